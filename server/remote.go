@@ -57,7 +57,8 @@ func (s *Server) startRemote(node *cluster.Node) {
 	})
 	s.registry.MustRegister(backups.Collector())
 	s.backups.Store(backups)
-	s.storeMaintenance.Store(storemaint.Start(node, storemaint.Options{Backups: backups, Logger: logger, Registerer: s.registry}))
+	maintenance := storemaint.Options{Backups: backups.Claims(), Logger: logger, Registerer: s.registry}
+	s.storeMaintenance.Store(storemaint.Start(node, maintenance))
 }
 
 // backupRoutes provides /v1/backups and /v1/restore. It returns nil while the broker is starting.

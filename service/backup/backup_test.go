@@ -408,7 +408,7 @@ func testRuleT4KeptBackupsNameTheirObjects(t *testing.T) {
 	sweep := func() (remote.Swept, error) {
 		return s.store.Sweep(t.Context(), remote.Sweep{
 			Referenced: func(ctx context.Context, clusters []string, keep func(string)) (bool, error) {
-				return true, s.Referenced(ctx, clusters, keep)
+				return true, s.claims.Referenced(ctx, clusters, keep)
 			},
 			Confirm: func(context.Context) error { return nil },
 		})
@@ -418,7 +418,7 @@ func testRuleT4KeptBackupsNameTheirObjects(t *testing.T) {
 		t.Fatalf("new objects were deleted: %+v: %v", swept, err)
 	}
 	store.Age(2 * remote.Grace)
-	m, err := s.open(t.Context(), "", newest.ID)
+	m, err := s.catalog.open(t.Context(), "", newest.ID)
 	testkit.Must(t, err)
 	store.Flip(m.Table.Object, m.Table.Offset)
 	if swept, err := sweep(); !errors.Is(err, errDamaged) || swept.DeletedObjects > 0 {
@@ -469,7 +469,7 @@ func testRuleT4BackupsOfAnotherClusterAreKept(t *testing.T) {
 	_, err := c.first().store.RenewMarker(t.Context())
 	testkit.Must(t, err)
 	isKept := func() (kept bool, err error) {
-		err = c.first().Referenced(t.Context(), clusters, func(name string) {
+		err = c.first().claims.Referenced(t.Context(), clusters, func(name string) {
 			kept = kept || name == remote.BackupsPrefix(last.Cluster)+last.ID
 		})
 		return kept, err

@@ -32,7 +32,7 @@ func testRuleT12RestoredClusterKeepsItsRecords(t *testing.T) {
 	if claims := memory.Objects(b.Cluster + "/claims/"); err != nil || len(claims) > 0 {
 		t.Errorf("a dry run has left %v: %v", claims, err)
 	}
-	if r.first().RestoredFrom(b.Cluster) {
+	if r.first().claims.RestoredFrom(b.Cluster) {
 		t.Error("a dry run counts as a restore")
 	}
 
@@ -52,7 +52,7 @@ func testRuleT12RestoredClusterKeepsItsRecords(t *testing.T) {
 
 	r.backUp()
 	r.restore(api.RestoreRequest{Topic: "orders", As: "own"})
-	if !r.first().RestoredFrom(b.Cluster) {
+	if !r.first().claims.RestoredFrom(b.Cluster) {
 		t.Error("a later restore has erased the source of the first")
 	}
 }
@@ -75,7 +75,7 @@ func testRestoreInterruptsASweepAndFindsFormerBackups(t *testing.T) {
 
 	sweeping, ended := make(chan struct{}), make(chan error, 1)
 	go func() {
-		ended <- c.first().Exclusive(t.Context(), func(ctx context.Context) error {
+		ended <- c.first().claims.Exclusive(t.Context(), func(ctx context.Context) error {
 			close(sweeping)
 			<-ctx.Done()
 			return ctx.Err()

@@ -39,6 +39,8 @@ type testCluster struct {
 
 type testBroker struct {
 	*Service // nil while the broker is down
+	node     *cluster.Node
+	store    *remote.Client
 	id       int32
 	dir      string
 	queues   *queue.Service
@@ -107,6 +109,7 @@ func (c *testCluster) boot(b *testBroker) {
 	}
 	node := clustertest.Start(t, o)
 	started.Store(node)
+	b.node, b.store = node, o.Remote
 	b.groups.Attach(node)
 	b.txn.Tenant().Attach(node)
 	b.txn.Start(node)
@@ -158,7 +161,7 @@ func (c *testCluster) awaitBrokers() {
 	for _, b := range c.running() {
 		testkit.UntilOK(c.t, "the broker is ready", b.node.Ready)
 		testkit.Until(c.t, "the broker knows the features and all brokers", func() bool {
-			return b.unavailable() == nil && !slices.ContainsFunc(c.running(), func(o *testBroker) bool {
+			return b.env.unavailable() == nil && !slices.ContainsFunc(c.running(), func(o *testBroker) bool {
 				return !b.node.Image().Unfenced(o.id) || !b.node.Alive(o.id)
 			})
 		})
@@ -329,7 +332,7 @@ func (c *testCluster) awaitRestore() {
 func (c *testCluster) table(b *api.Backup) map[string]*entry {
 	c.t.Helper()
 	ctx, s := c.t.Context(), c.first()
-	m, err := s.open(ctx, b.Cluster, b.ID)
+	m, err := s.catalog.open(ctx, b.Cluster, b.ID)
 	testkit.Must(c.t, err)
 	img, imageErr := m.readImage(ctx, c.store)
 	t, err := m.readTable(ctx, c.store)

@@ -48,7 +48,7 @@ func (a *attempt) uploadAll(ctx context.Context, tasks map[int32]table) error {
 	for broker, t := range tasks {
 		uploads.Go(func() {
 			if err := a.uploadOn(ctx, broker, t, receive); err != nil && ctx.Err() == nil {
-				a.s.log.Warn("A broker has not finished its part of a backup", "peer", broker, "err", err)
+				a.env.log.Warn("A broker has not finished its part of a backup", "peer", broker, "err", err)
 			}
 		})
 	}
@@ -81,7 +81,7 @@ func (a *attempt) addEntries(news uploadNews) {
 func (a *attempt) uploadOn(ctx context.Context, broker int32, tasks table, receive func(int32, uploadNews)) error {
 	pages := []table{tasks}
 	if a.takesPages[broker] {
-		pages = tasks.pages(a.s.o.pageWeight)
+		pages = tasks.pages(a.creator.pageWeight)
 	}
 	for i, page := range pages {
 		q := stepRequest{Step: stepUpload, Table: page.encode(), More: i < len(pages)-1}
@@ -115,7 +115,7 @@ func (a *attempt) ask(ctx context.Context, broker int32, q stepRequest) (stepRes
 	for began := time.Now(); ; {
 		o := a.send(ctx, []int32{broker}, callTimeout, q)[0]
 		_, refused := errors.AsType[calls.Refusal](o.Err)
-		if o.Err == nil || refused || !a.s.node.Alive(broker) || time.Since(began) > silenceLimit ||
+		if o.Err == nil || refused || !a.env.node.Alive(broker) || time.Since(began) > silenceLimit ||
 			retry.Sleep(ctx, tick) != nil {
 			return o.Result, o.Err
 		}

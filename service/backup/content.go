@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/balsa-broker/balsa/segment/remote"
@@ -15,31 +16,31 @@ import (
 // one whose backup needs the object.
 
 // verifyObject downloads and verifies what a backup needs of an object. Its error names the object.
-func (s *Service) verifyObject(ctx context.Context, cluster, name string, use *objectUse) error {
+func (dt *damageTracker) verifyObject(ctx context.Context, cluster, name string, use *objectUse) error {
 	if use.tiered == nil {
-		_, err := s.readExtentsFrom(ctx, s.throttled, cluster, name, use.extents)
+		_, err := dt.readExtentsFrom(ctx, dt.env.throttled, cluster, name, use.extents)
 		return err
 	}
-	err := withRetries(ctx, func() error { return tiered.Verify(ctx, s.throttled, use.tiered) })
+	err := withRetries(ctx, func() error { return tiered.Verify(ctx, dt.env.throttled, use.tiered) })
 	if err == nil {
-		return s.recordContent(ctx, cluster, name, use.extents, nil)
+		return dt.recordContent(ctx, cluster, name, use.extents, nil)
 	}
 	if !strings.Contains(err.Error(), name) {
 		err = fmt.Errorf("%s: %w", name, err)
 	}
 	// An object that is missing or too short needs no record, because a listing shows that.
-	if isLoss(err) && !isAbsence(s.store.Get(ctx, name, use.tiered.Size-1, make([]byte, 1))) {
-		return cmp.Or(s.recordContent(ctx, cluster, name, use.extents, use.extents), err)
+	if isLoss(err) && !isAbsence(dt.env.store.Get(ctx, name, use.tiered.Size-1, make([]byte, 1))) {
+		return cmp.Or(dt.recordContent(ctx, cluster, name, use.extents, use.extents), err)
 	}
 	return err
 }
 
 // readExtents downloads an object up to the end of the last of some extents, and verifies its header and those extents.
-func (s *Service) readExtents(ctx context.Context, cluster, name string, extents []*extent) ([]byte, error) {
-	return s.readExtentsFrom(ctx, s.store, cluster, name, extents)
+func (dt *damageTracker) readExtents(ctx context.Context, cluster, name string, extents []*extent) ([]byte, error) {
+	return dt.readExtentsFrom(ctx, dt.env.store, cluster, name, extents)
 }
 
-func (s *Service) readExtentsFrom(
+func (dt *damageTracker) readExtentsFrom(
 	ctx context.Context, store remote.Store, cluster, name string, extents []*extent,
 ) ([]byte, error) {
 	size := int64(len(objectHeader))
@@ -49,7 +50,7 @@ func (s *Service) readExtentsFrom(
 	object := make([]byte, size)
 	if err := withRetries(ctx, func() error { return store.Get(ctx, name, 0, object) }); err != nil {
 		if errors.Is(err, remote.ErrUnreadable) {
-			err = cmp.Or(s.recordContent(ctx, cluster, name, extents, extents), err)
+			err = cmp.Or(dt.recordContent(ctx, cluster, name, extents, extents), err)
 		}
 		return nil, err
 	}
@@ -63,8 +64,36 @@ func (s *Service) readExtentsFrom(
 	if string(object[:len(objectHeader)]) != objectHeader {
 		bad, damage = extents, fmt.Errorf("%s: %w: wrong header", name, errDamaged)
 	}
-	if err := cmp.Or(s.recordContent(ctx, cluster, name, extents, bad), damage); err != nil {
+	if err := cmp.Or(dt.recordContent(ctx, cluster, name, extents, bad), damage); err != nil {
 		return nil, err
 	}
 	return object, nil
+}
+
+// findLost returns the error of each object that is missing or too short. It also reads the objects that were found
+// corrupt earlier, by this cluster or by the backup.
+func (dt *damageTracker) findLost(ctx context.Context, b backupContents) (map[string]error, error) {
+	found, err := remote.Sizes(ctx, dt.env.store, b.table.objects(true))
+	if err != nil {
+		return nil, err
+	}
+	known, mentioned, lost := dt.known(), map[string]bool{}, map[string]error{}
+	for _, p := range b.manifest.Missing {
+		for word := range strings.FieldsSeq(p.Reason) {
+			mentioned[strings.TrimRight(word, ":,")] = true
+		}
+	}
+	for name, use := range b.table.uses() {
+		last := slices.MaxFunc(use.extents, func(a, b *extent) int { return cmp.Compare(a.end(), b.end()) })
+		err := inventory(found).check(*last)
+		if err == nil && (mentioned[name] || known.corrupt[name].affects(use.extents)) {
+			err = dt.verifyObject(ctx, b.manifest.Cluster, name, use)
+		}
+		if isLoss(err) {
+			lost[name] = err
+		} else if err != nil {
+			return nil, err
+		}
+	}
+	return lost, nil
 }

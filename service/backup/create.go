@@ -31,10 +31,24 @@ const (
 	markTimeout = 5 * time.Second
 )
 
+// creator makes backups, on the controller. It directs the participants of all brokers.
+type creator struct {
+	env        *env
+	catalog    *catalog
+	damage     *damageTracker
+	writer     *writer
+	drafts     *draftStore
+	sweeps     *sweepLock
+	restore    *restoreWatch // only read
+	version    string        // of Balsa
+	pageWeight int
+}
+
 // creation is the making of one backup, on the controller.
 type creation struct {
-	s      *Service
-	report func(api.BackupProgress)
+	env     *env
+	creator *creator
+	report  func(api.BackupProgress)
 
 	after  string    // the ID of the newest backup, if there is one
 	before *manifest // the newest readable backup; empty if there is none
@@ -71,13 +85,13 @@ type attempt struct {
 }
 
 // create makes a backup. If it fails, the next backup continues its uploads.
-func (s *Service) create(ctx context.Context, report func(api.BackupProgress)) (*manifest, error) {
-	if err := s.users.Acquire(ctx, 1); err != nil {
+func (cr *creator) create(ctx context.Context, report func(api.BackupProgress)) (*manifest, error) {
+	if err := cr.sweeps.share(ctx); err != nil {
 		return nil, err
 	}
-	defer s.users.Release(1)
+	defer cr.sweeps.release()
 	began := time.Now()
-	c := &creation{s: s, report: report, before: &manifest{}, reusable: table{}, drafted: table{}}
+	c := &creation{env: cr.env, creator: cr, report: report, before: &manifest{}, reusable: table{}, drafted: table{}}
 	report(api.BackupProgress{Step: "reading the previous backup", LeftMillis: -1})
 	if err := c.loadEarlier(ctx); err != nil {
 		return nil, err
@@ -87,7 +101,7 @@ func (s *Service) create(ctx context.Context, report func(api.BackupProgress)) (
 		c.saveDraft(ctx)
 		return nil, err
 	}
-	s.dropDraft(ctx)
+	cr.drafts.drop(ctx)
 	return m, nil
 }
 
@@ -116,7 +130,7 @@ func (c *creation) runAttempts(ctx context.Context, began time.Time) (*manifest,
 		case err == nil:
 			err = fmt.Errorf("%s-%d: %s", missing[0].Topic, missing[0].Partition, missing[0].Reason)
 		}
-		c.s.log.Info("A backup takes its marks again", "attempt", n, "missing_partitions", len(missing), "err", err)
+		c.env.log.Info("A backup takes its marks again", "attempt", n, "missing_partitions", len(missing), "err", err)
 		if backoff.Wait(ctx) != nil {
 			return nil, context.Cause(ctx)
 		}
@@ -148,16 +162,16 @@ func (a *attempt) run(ctx context.Context) error {
 func (a *attempt) end() {
 	all := slices.AppendSeq(slices.Clone(a.brokers), maps.Keys(a.failed))
 	request := stepRequest{Session: a.session, Step: stepEnd}
-	a.send(a.s.ctx, all, time.Second, request)
+	a.send(a.env.ctx, all, time.Second, request)
 }
 
 // send requests a step from the given brokers, and returns their outcomes in the same order.
 func (a *attempt) send(
 	ctx context.Context, brokers []int32, timeout time.Duration, q stepRequest,
 ) []calls.Outcome[stepResult] {
-	ctx, cancel := context.WithTimeout(ctx, a.s.timeout(timeout))
+	ctx, cancel := context.WithTimeout(ctx, a.env.timeout(timeout))
 	defer cancel()
-	return methodStep.CallAll(ctx, a.s.node, brokers, q)
+	return methodStep.CallAll(ctx, a.env.node, brokers, q)
 }
 
 // step takes a step on all brokers, and returns the results of those that remain in a.brokers. A broker that fails
@@ -177,9 +191,9 @@ func (a *attempt) step(ctx context.Context, timeout time.Duration, q stepRequest
 }
 
 func (a *attempt) latestImage(ctx context.Context) (*meta.Image, error) {
-	ctx, cancel := context.WithTimeout(ctx, a.s.timeout(markTimeout))
+	ctx, cancel := context.WithTimeout(ctx, a.env.timeout(markTimeout))
 	defer cancel()
-	img, err := a.s.node.LatestImage(ctx)
+	img, err := a.env.node.LatestImage(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("reading the metadata: %w", err)
 	}
@@ -194,13 +208,13 @@ func (a *attempt) takeMarks(ctx context.Context) error {
 		return err
 	}
 	for _, id := range slices.Sorted(maps.Keys(img.Brokers)) {
-		if a.s.node.Alive(id) {
+		if a.env.node.Alive(id) {
 			a.brokers = append(a.brokers, id)
 		}
 	}
 	a.step(ctx, holdTimeout, stepRequest{Step: stepHold, Version: img.Version})
 
-	a.time = a.s.now()
+	a.time = a.env.now()
 	paused := time.Now()
 	a.step(ctx, markTimeout, stepRequest{Step: stepPause})
 	a.step(ctx, markTimeout, stepRequest{Step: stepMark})
@@ -220,11 +234,11 @@ func (a *attempt) takeMarks(ctx context.Context) error {
 // noteSchemasLast notes the end of the schema registry's topic after all other ends. A schema is registered before it
 // is used, so the backup then has the schemas of all its records.
 func (a *attempt) noteSchemasLast(ctx context.Context) error {
-	switch topic := a.s.node.Config().SchemaTopic(); {
+	switch topic := a.env.node.Config().SchemaTopic(); {
 	case a.image.Feature(meta.FeatureBalsa) < meta.SchemaLevel:
 	case a.image.Topic(topic) != nil:
 		a.step(ctx, markTimeout, stepRequest{Step: stepLastSchemas, Topic: topic})
-	case a.s.node.Image().Topic(topic) != nil:
+	case a.env.node.Image().Topic(topic) != nil:
 		return errors.New("the first schema was registered while the backup took its marks")
 	}
 	return nil
@@ -293,7 +307,7 @@ func (a *attempt) noteUnconfirmed(unchanged map[int32]bool) {
 }
 
 func (a *attempt) whyUnconfirmed(key meta.PartitionKey) string {
-	leader, ok := a.s.node.Leader(key.Topic, key.Partition)
+	leader, ok := a.env.node.Leader(key.Topic, key.Partition)
 	switch {
 	case !ok:
 		return "it has no leader"
@@ -318,7 +332,7 @@ func (a *attempt) missing() (list []api.MissingPartition) {
 // omitDeletedTopics removes the topics that are incomplete because they were deleted during the attempt. Otherwise a
 // cluster that deletes topics all the time would never have a complete backup.
 func (a *attempt) omitDeletedTopics() {
-	now, deleted := a.s.node.Image(), map[meta.TopicID]bool{}
+	now, deleted := a.env.node.Image(), map[meta.TopicID]bool{}
 	for key, e := range a.entries {
 		if e.Missing != "" && now.TopicByID(key.Topic) == nil {
 			deleted[key.Topic] = true

@@ -119,7 +119,7 @@ func (c *testCluster) keptObjects() map[string]bool {
 	c.t.Helper()
 	kept := map[string]bool{}
 	keep := func(name string) { kept[name] = true }
-	testkit.Must(c.t, c.first().Referenced(c.t.Context(), []string{c.image().ClusterID}, keep))
+	testkit.Must(c.t, c.first().claims.Referenced(c.t.Context(), []string{c.image().ClusterID}, keep))
 	return kept
 }
 
@@ -143,11 +143,11 @@ func testSweepDecodesOnlyNewTables(t *testing.T) {
 		c.produce(topic, 0, "x")
 		needed[c.table(c.backUp())[topic+"-0"].Pieces[0].Object] = true
 		c.deleteTopic(topic)
-		manifests, err := c.first().listManifests(t.Context(), "")
+		manifests, err := c.first().catalog.listManifests(t.Context(), "")
 		testkit.Must(t, err)
 		reads.Store(0)
 		kept, spared := c.keptObjects(), map[string]bool{}
-		testkit.Must(t, c.first().Spared(t.Context(), manifests, func(name string) { spared[name] = true }))
+		testkit.Must(t, c.first().claims.Spared(t.Context(), manifests, func(name string) { spared[name] = true }))
 		for name := range needed {
 			if !kept[name] || !spared[name] || reads.Load() > 2+2 {
 				t.Fatalf("%s is kept: %v, and spared: %v, after %d tables", name, kept[name], spared[name], reads.Load())

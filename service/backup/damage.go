@@ -6,9 +6,11 @@ import (
 	"encoding/json"
 	"slices"
 	"strings"
+	"sync/atomic"
 
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/iolock"
 )
 
 // Manifests never change, so damage that is found later is recorded in the metadata. Each record is a runtime parameter
@@ -48,16 +50,31 @@ type damageRecord struct {
 	corrupt map[string]*corruptObject
 }
 
-func (s *Service) knownDamage() *damageRecord {
-	source := s.node.Image().Parameters
-	if r := s.damage.Load(); r != nil && r.source == source {
+// damageTracker checks the content of objects, and keeps the record of damage in the metadata.
+type damageTracker struct {
+	env     *env
+	catalog *catalog
+	jobs    *jobList // its newest backups depend on the damage
+
+	cache     atomic.Pointer[damageRecord] // the last result of known
+	surveyDue atomic.Bool
+	surveying iolock.Mutex // serializes the surveys, and guards suspected
+	suspected []string     // the clusters that the next survey must include
+}
+
+// requestSurvey notes that an object was lost or repaired since the last survey.
+func (dt *damageTracker) requestSurvey() { dt.surveyDue.Store(true) }
+
+func (dt *damageTracker) known() *damageRecord {
+	source := dt.env.node.Image().Parameters
+	if r := dt.cache.Load(); r != nil && r.source == source {
 		return r
 	}
 	all := source.Of(storeComponent)
 	r := &damageRecord{
 		source, decodeRecords[damagedBackup](all, damagedPrefix), decodeRecords[corruptObject](all, corruptPrefix),
 	}
-	s.damage.Store(r)
+	dt.cache.Store(r)
 	return r
 }
 
@@ -105,8 +122,8 @@ func (r *damageRecord) list() (list []api.BackupDamage) {
 }
 
 // recordContent records the result of reading some extents of an object, of which those in bad are corrupt.
-func (s *Service) recordContent(ctx context.Context, cluster, name string, read, bad []*extent) error {
-	known := s.knownDamage()
+func (dt *damageTracker) recordContent(ctx context.Context, cluster, name string, read, bad []*extent) error {
+	known := dt.known()
 	was := known.corrupt[name]
 	var record any // nil if the object was repaired
 	if isCorrupt := len(bad) > 0; isCorrupt == was.affects(read) {
@@ -125,33 +142,6 @@ func (s *Service) recordContent(ctx context.Context, cluster, name string, read,
 		now.Offsets = now.Offsets[:min(len(now.Offsets), maxListed)]
 		record = now
 	}
-	defer s.surveyDue.Store(true)
-	return s.setParameters(ctx, map[meta.ParameterKey]any{recordKey(corruptPrefix, name): record})
-}
-
-// setParameters stores those values as JSON that differ from the metadata. A nil value deletes its parameter.
-func (s *Service) setParameters(ctx context.Context, values map[meta.ParameterKey]any) error {
-	stored := s.node.Image().Parameters
-	var changes []meta.Parameter
-	for key, value := range values {
-		p := meta.Parameter{ParameterKey: key}
-		if value != nil {
-			encoded, err := json.Marshal(value)
-			if err != nil {
-				return err
-			}
-			p.Value = string(encoded)
-		}
-		if stored.Get(key) != p.Value {
-			changes = append(changes, p)
-		}
-	}
-	ctx, cancel := context.WithTimeout(ctx, s.timeout(callTimeout))
-	defer cancel()
-	for chunk := range slices.Chunk(changes, maxListed) {
-		if err := s.node.SetParameters(ctx, chunk...); err != nil {
-			return err
-		}
-	}
-	return nil
+	defer dt.requestSurvey()
+	return dt.env.setParameters(ctx, map[meta.ParameterKey]any{recordKey(corruptPrefix, name): record})
 }

@@ -171,11 +171,11 @@ func testEmptyClusterVerifiesTheBackupToRestore(t *testing.T) {
 	empty.verify(b.ID)
 	testkit.Must(t, store.Delete(t.Context(), remote.BackupsPrefix(b.Cluster)+b.ID))
 	testkit.Until(t, "the damage is forgotten with its backup", func() bool {
-		known := empty.first().knownDamage()
+		known := empty.first().damage.known()
 		return len(known.backups)+len(known.corrupt) == 0
 	})
 
-	testkit.Until(t, "the newest backups are looked up", func() bool { return !empty.first().newestStale.Load() })
+	testkit.Until(t, "the newest backups are looked up", func() bool { return !empty.first().jobs.newestStale.Load() })
 	testkit.Must(t, store.Delete(t.Context(), remote.BackupsPrefix(own.Cluster)+own.ID))
 	testkit.Until(t, "a deleted backup leaves the status", func() bool { return empty.status().LastComplete == nil })
 }
@@ -238,7 +238,7 @@ func testArchivedObjectsDoNotSpreadToLaterBackups(t *testing.T) {
 	c.verify(first.ID)
 	c.wantDamaged()
 
-	m, err := c.first().open(t.Context(), second.Cluster, second.ID)
+	m, err := c.first().catalog.open(t.Context(), second.Cluster, second.ID)
 	testkit.Must(t, err)
 	archive(m.Table.Object)
 	c.backUp()
@@ -253,7 +253,7 @@ func testUnreadableManifestLeavesTheStatus(t *testing.T) {
 	c := startCluster(t, store, 1)
 	b := c.backUp()
 	store.Flip(remote.BackupsPrefix(b.Cluster)+b.ID, 50)
-	err := c.first().Referenced(t.Context(), []string{b.Cluster}, func(string) {})
+	err := c.first().claims.Referenced(t.Context(), []string{b.Cluster}, func(string) {})
 	if err == nil || !strings.Contains(err.Error(), "delete the object "+remote.BackupsPrefix(b.Cluster)+b.ID) {
 		t.Errorf("the sweep gives %v", err)
 	}

@@ -23,9 +23,7 @@ import (
 
 // This file downloads the logs of this broker's replicas during a restore.
 
-const (
-	parallelDownloads = 32
-)
+const parallelDownloads = 32
 
 // downloadReport is one broker's progress in a restore.
 type downloadReport struct {
@@ -41,22 +39,26 @@ type downloadReport struct {
 	RoomBytes *int64 `json:"room_bytes,omitempty"`
 }
 
-// downloadState is the progress of the restore with the ID id.
-type downloadState struct {
-	mu       sync.Mutex // guards all fields
-	id       string
+// downloadTracker starts a downloader for each restore, and reports its progress to the controller.
+type downloadTracker struct {
+	env     *env
+	catalog *catalog
+	room    func() int64 // returns the bytes that a restore may still write
+
+	mu       sync.Mutex // guards the fields below
+	id       string     // of the restore
 	report   downloadReport
 	problems map[uint64]api.BackupProblem // by replica ID; 0 stands for the backup as a whole
 }
 
-func (d *downloadState) update(change func(*downloadReport)) {
+func (d *downloadTracker) update(change func(*downloadReport)) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	change(&d.report)
 }
 
 // setProblem records the outcome of an attempt, and reports whether its error is new.
-func (d *downloadState) setProblem(replica uint64, problem api.BackupProblem) (changed bool) {
+func (d *downloadTracker) setProblem(replica uint64, problem api.BackupProblem) (changed bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	changed = d.problems[replica] != problem
@@ -67,15 +69,14 @@ func (d *downloadState) setProblem(replica uint64, problem api.BackupProblem) (c
 	return changed && problem.Problem != ""
 }
 
-// downloadStatus serves the controller's request for the progress of a restore.
-func (s *Service) downloadStatus(_ context.Context, restore string) (downloadReport, error) {
-	if err := s.unavailable(); err != nil {
+// status serves the controller's request for the progress of a restore.
+func (d *downloadTracker) status(_ context.Context, restore string) (downloadReport, error) {
+	if err := d.env.unavailable(); err != nil {
 		return downloadReport{}, err
 	}
 	if restore == "" {
-		return downloadReport{RoomBytes: new(s.o.room())}, nil
+		return downloadReport{RoomBytes: new(d.room())}, nil
 	}
-	d := &s.downloads
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.id != restore {
@@ -89,15 +90,15 @@ func (s *Service) downloadStatus(_ context.Context, restore string) (downloadRep
 }
 
 // followRestores downloads this broker's replicas for each restore that the metadata announces.
-func (s *Service) followRestores() {
+func (d *downloadTracker) followRestores() {
 	var current string
 	var running sync.WaitGroup
 	stop := func() {}
 	defer running.Wait()
 	for {
-		changed := s.node.Changed()
+		changed := d.env.node.Changed()
 		wanted := ""
-		img := s.node.Image()
+		img := d.env.node.Image()
 		r := img.Restore
 		if r.Running() && r.State == meta.RestoreLoading && !recordOf(img, r.ID).FindingHoles {
 			wanted = r.ID
@@ -107,33 +108,33 @@ func (s *Service) followRestores() {
 			running.Wait()
 			current = wanted
 			if wanted != "" {
-				stop = s.startDownloads(&running, r)
+				stop = d.start(&running, r)
 			}
 		}
 		select {
 		case <-changed:
-		case <-s.ctx.Done():
+		case <-d.env.ctx.Done():
 			stop()
 			return
 		}
 	}
 }
 
-func (s *Service) startDownloads(running *sync.WaitGroup, r *meta.Restore) (stop func()) {
-	ctx, cancel := context.WithCancel(s.ctx)
-	d := &s.downloads
+func (d *downloadTracker) start(running *sync.WaitGroup, r *meta.Restore) (stop func()) {
+	ctx, cancel := context.WithCancel(d.env.ctx)
 	d.mu.Lock()
 	d.id, d.report, d.problems = r.ID, downloadReport{}, map[uint64]api.BackupProblem{}
 	d.mu.Unlock()
 	running.Go(func() {
-		(&downloader{s: s, restore: r, memory: &s.node.Memory().Copies}).run(ctx)
+		(&downloader{env: d.env, tracker: d, restore: r, memory: &d.env.node.Memory().Copies}).run(ctx)
 	})
 	return cancel
 }
 
 // downloader restores this broker's replicas for one restore.
 type downloader struct {
-	s          *Service
+	env        *env
+	tracker    *downloadTracker
 	restore    *meta.Restore
 	committing []int64
 	memory     *memory.Pool
@@ -177,7 +178,7 @@ func (w *downloader) run(ctx context.Context) {
 		}
 		_ = workers.Wait() // the workers return no errors
 		if downloads = slices.DeleteFunc(downloads, func(d *download) bool { return d.done }); len(downloads) == 0 {
-			w.s.downloads.update(func(r *downloadReport) { r.Done = true })
+			w.tracker.update(func(r *downloadReport) { r.Done = true })
 			return
 		}
 		if backoff.Wait(ctx) != nil {
@@ -195,15 +196,15 @@ func (w *downloader) noteReplica(ctx context.Context, d *download, err error) {
 
 // selection returns the flags that restore a topic again.
 func (w *downloader) selection(t *meta.Topic) string {
-	return cmp.Or(recordOf(w.s.node.Image(), w.restore.ID).Selection, "--topic "+t.Name)
+	return cmp.Or(recordOf(w.env.node.Image(), w.restore.ID).Selection, "--topic "+t.Name)
 }
 
 func (w *downloader) noteOutcome(ctx context.Context, replica uint64, problem api.BackupProblem, err error) {
 	if err != nil && ctx.Err() == nil && !errors.Is(err, cluster.ErrNotPlaced) {
-		problem.Problem = fmt.Sprintf("broker %d: %v", w.s.node.Self(), err)
+		problem.Problem = fmt.Sprintf("broker %d: %v", w.env.node.Self(), err)
 	}
-	if w.s.downloads.setProblem(replica, problem) {
-		w.s.log.Error("A download for a restore failed, and is retried",
+	if w.tracker.setProblem(replica, problem) {
+		w.env.log.Error("A download for a restore failed, and is retried",
 			"topic", problem.Topic, "partition", problem.Partition, "err", err)
 	}
 }
@@ -211,17 +212,16 @@ func (w *downloader) noteOutcome(ctx context.Context, replica uint64, problem ap
 // plan lists this broker's replicas. The groups' offsets come first, because every consumer needs them. The others are
 // in the same order on all brokers, so that partitions get their majorities one after another.
 func (w *downloader) plan(ctx context.Context) (downloads []*download, err error) {
-	s := w.s
-	m, err := s.open(ctx, w.restore.Cluster, w.restore.Backup)
+	m, err := w.tracker.catalog.open(ctx, w.restore.Cluster, w.restore.Backup)
 	if err != nil {
 		return nil, err
 	}
-	t, err := m.readTable(ctx, s.store)
+	t, err := m.readTable(ctx, w.env.store)
 	if err != nil {
 		return nil, err
 	}
 	w.committing = slices.Sorted(slices.Values(m.Committing))
-	img := s.node.Image()
+	img := w.env.node.Image()
 	if img.Restore == nil || img.Restore.ID != w.restore.ID {
 		return nil, cluster.ErrNotPlaced
 	}
@@ -231,7 +231,7 @@ func (w *downloader) plan(ctx context.Context) (downloads []*download, err error
 	}
 	report := downloadReport{Started: true}
 	for p := range restoredPartitions(img) {
-		i := slices.IndexFunc(p.present, func(v meta.Replica) bool { return v.Node == s.node.Self() })
+		i := slices.IndexFunc(p.present, func(v meta.Replica) bool { return v.Node == w.env.node.Self() })
 		if i < 0 {
 			continue
 		}
@@ -257,6 +257,6 @@ func (w *downloader) plan(ctx context.Context) (downloads []*download, err error
 		}
 		return cmp.Or(cmp.Compare(a.topic.Name, b.topic.Name), cmp.Compare(a.key.Partition, b.key.Partition))
 	})
-	s.downloads.update(func(r *downloadReport) { *r = report })
+	w.tracker.update(func(r *downloadReport) { *r = report })
 	return downloads, nil
 }

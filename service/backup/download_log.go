@@ -31,9 +31,9 @@ func (w *downloader) restoreReplica(ctx context.Context, d *download) error {
 	var counted int64
 	count := func(n int64) {
 		counted += n
-		w.s.downloads.update(func(r *downloadReport) { r.BytesDone += n })
+		w.tracker.update(func(r *downloadReport) { r.BytesDone += n })
 	}
-	err := w.s.node.RestoreReplica(d.key, d.replica, d.entry.size(), func() (partition.Source, error) {
+	err := w.env.node.RestoreReplica(d.key, d.replica, d.entry.size(), func() (partition.Source, error) {
 		return w.source(ctx, d, count)
 	})
 	if err != nil {
@@ -42,7 +42,7 @@ func (w *downloader) restoreReplica(ctx context.Context, d *download) error {
 	}
 	count(d.entry.size() - counted)
 	if d.counted {
-		w.s.downloads.update(func(r *downloadReport) { r.PartitionsDone++ })
+		w.tracker.update(func(r *downloadReport) { r.PartitionsDone++ })
 	}
 	return nil
 }
@@ -116,7 +116,7 @@ func (w *downloader) read(ctx context.Context, d *download, x extent, begun bool
 	if begun {
 		patience = readPatience
 	}
-	content, err := w.s.readPatiently(ctx, x, patience, func(err error) error {
+	content, err := x.readPatiently(ctx, w.env.throttled, patience, func(err error) error {
 		failed = true
 		return w.noteWait(ctx, d, err)
 	})
@@ -133,7 +133,7 @@ var errNoRoom = errors.New("the download waits for disk space, so that other top
 // withRoom calls write once the disk has room for size bytes.
 func (w *downloader) withRoom(ctx context.Context, d *download, size int64, write func() error) error {
 	waited := false
-	for w.writing.Add(size) > w.s.o.room() {
+	for w.writing.Add(size) > w.tracker.room() {
 		w.writing.Add(-size)
 		waited = true
 		if err := cmp.Or(w.noteWait(ctx, d, errNoRoom), retry.Sleep(ctx, time.Second)); err != nil {
@@ -149,7 +149,7 @@ func (w *downloader) withRoom(ctx context.Context, d *download, size int64, writ
 
 // noteWait reports why a download waits. It returns an error if the topic has been deleted.
 func (w *downloader) noteWait(ctx context.Context, d *download, reason error) error {
-	if w.s.node.Image().TopicByID(d.key.Topic) == nil {
+	if w.env.node.Image().TopicByID(d.key.Topic) == nil {
 		return cluster.ErrNotPlaced
 	}
 	w.noteReplica(ctx, d, reason)

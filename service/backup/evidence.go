@@ -15,17 +15,6 @@ import (
 
 // This file confirms that the store which gets a backup's manifest has all its objects (safety rule T13).
 
-// inventoryOf is takeInventory with retries. A directory that is not mounted is an error, and not a loss.
-func (s *Service) inventoryOf(ctx context.Context, names map[string]bool) (found inventory, err error) {
-	err = withRetries(ctx, func() (err error) {
-		if found, err = takeInventory(ctx, s.store, names); err == nil && len(found) < len(names) {
-			return s.store.CheckMarker(ctx)
-		}
-		return err
-	})
-	return found, err
-}
-
 // checkExtents returns an error if the checkpoint or a piece is missing, or is in an object known to be corrupt.
 func (e *entry) checkExtents(found inventory, known *damageRecord) error {
 	for x := range e.extents() {
@@ -43,11 +32,11 @@ func (e *entry) checkExtents(found inventory, known *damageRecord) error {
 // them again.
 func (a *attempt) confirmUploads(ctx context.Context) error {
 	a.report(api.BackupProgress{Step: "checking the objects", LeftMillis: -1})
-	found, err := a.s.inventoryOf(ctx, a.entries.objects(false))
+	found, err := inventoryOf(ctx, a.env.store, a.entries.objects(false))
 	if err != nil {
 		return err
 	}
-	known := a.s.knownDamage()
+	known := a.creator.damage.known()
 	for key, e := range a.entries {
 		if err := e.checkExtents(found, known); err != nil { // rule T13
 			a.entries[key] = &entry{Missing: fmt.Sprintf("the controller's store lacks its upload (%v); "+
@@ -67,17 +56,17 @@ type lostTieredObject struct {
 
 // findLostTiered returns the lost tiered objects of each partition of the attempt, in the order of their offsets.
 func (a *attempt) findLostTiered(ctx context.Context) (map[meta.PartitionKey][]lostTieredObject, error) {
-	s, names := a.s, map[string]bool{}
+	names := map[string]bool{}
 	for _, e := range a.entries {
 		for i := range e.Tiered {
 			names[e.Tiered[i].Key()] = true
 		}
 	}
-	found, err := s.inventoryOf(ctx, names)
+	found, err := inventoryOf(ctx, a.env.store, names)
 	if err != nil {
 		return nil, err
 	}
-	known, lost := s.knownDamage(), map[meta.PartitionKey][]lostTieredObject{}
+	known, lost := a.creator.damage.known(), map[meta.PartitionKey][]lostTieredObject{}
 	for key, e := range a.entries {
 		for i := range e.Tiered {
 			o := &e.Tiered[i]
@@ -85,7 +74,8 @@ func (a *attempt) findLostTiered(ctx context.Context) (map[meta.PartitionKey][]l
 			err := found.check(x)
 			// A listing shows neither corruption nor its repair.
 			if err == nil && (known.corrupt[x.Object] != nil || a.unreadable[x.Object]) {
-				err = s.verifyObject(ctx, a.image.ClusterID, x.Object, &objectUse{tiered: o, extents: []*extent{&x}})
+				use := &objectUse{tiered: o, extents: []*extent{&x}}
+				err = a.creator.damage.verifyObject(ctx, a.image.ClusterID, x.Object, use)
 			}
 			if err != nil {
 				lost[key] = append(lost[key], lostTieredObject{o, err})
@@ -138,7 +128,7 @@ func (a *attempt) noteMissing(m *manifest) {
 	slices.SortFunc(missing, compareMissing)
 	m.MissingCount, m.Missing, m.LostObjects = len(missing), missing[:min(len(missing), maxListed)], len(names)
 	if m.LostObjects != a.before.LostObjects || (a.repairRequested && m.LostObjects == 0) {
-		a.s.surveyDue.Store(true) // earlier backups share these objects
+		a.creator.damage.requestSurvey() // earlier backups share these objects
 	}
 }
 

@@ -26,7 +26,7 @@ func mayExclude(img *meta.Image) error {
 // omitExcluded removes the excluded topics and queues from the attempt's image. Restoring them empty instead would
 // leave their groups with offsets beyond the end, and these groups could skip new records.
 func (a *attempt) omitExcluded() error {
-	list := a.s.node.Config().BackupExclude()
+	list := a.env.node.Config().BackupExclude()
 	if allowed := mayExclude(a.image) == nil; list == "" || !allowed {
 		return nil // the status reports a setting that has no effect
 	}
@@ -63,7 +63,7 @@ func (x exclusion) covers(name string) bool {
 }
 
 // explainExclusion adds to a restore's plan, or else to the error of the planning, what was excluded from the backup.
-func (s *Service) explainExclusion(ctx context.Context, r api.RestoreRequest, plan *restorePlan, err error) error {
+func (pl *planner) explainExclusion(ctx context.Context, r api.RestoreRequest, plan *restorePlan, err error) error {
 	name := r.Topic + r.Queue
 	if name == "" {
 		if err == nil && plan.manifest.Excluded.Count > 0 {
@@ -73,7 +73,7 @@ func (s *Service) explainExclusion(ctx context.Context, r api.RestoreRequest, pl
 		}
 		return err
 	}
-	m := s.firstCandidate(ctx, r)
+	m := pl.firstCandidate(ctx, r)
 	switch {
 	case m == nil || !m.Excluded.covers(name):
 	case err != nil:
@@ -86,16 +86,16 @@ func (s *Service) explainExclusion(ctx context.Context, r api.RestoreRequest, pl
 }
 
 // firstCandidate returns the newest backup in which the restore of one topic or queue looks, or nil if it is unknown.
-func (s *Service) firstCandidate(ctx context.Context, r api.RestoreRequest) *manifest {
+func (pl *planner) firstCandidate(ctx context.Context, r api.RestoreRequest) *manifest {
 	source := r.Cluster
 	if source == "" && !byID(r) {
-		source = s.node.ClusterID()
+		source = pl.env.node.ClusterID()
 	}
-	objects, _ := s.candidates(ctx, source, r)
+	objects, _ := pl.catalog.candidates(ctx, source, r)
 	if len(objects) == 0 {
 		return nil
 	}
-	m, _ := s.readManifest(ctx, objects[0])
+	m, _ := pl.catalog.readManifest(ctx, objects[0])
 	return m
 }
 
@@ -106,13 +106,13 @@ func (a *attempt) omitUnrestored() {
 	if !r.Running() || r.Topic == "" {
 		return
 	}
-	t, progress := a.image.Topic(r.Topic), a.s.watch.describe(r).Progress
+	t, progress := a.image.Topic(r.Topic), a.creator.restore.describe(r).Progress
 	if t == nil || !r.Created(t.ID) || progress.Partitions == 0 || progress.PartitionsDone > 0 {
 		return
 	}
 	for i := range t.Partitions {
 		key := meta.PartitionKey{Topic: t.ID, Partition: int32(i)}
-		_, led := a.s.node.Leader(key.Topic, key.Partition)
+		_, led := a.env.node.Leader(key.Topic, key.Partition)
 		filled := r.Fills(key, t.Partitions[i].Replicas[0].ID)
 		e := a.entries[key]
 		if downloading := filled && !led; e == nil || e.Last > 0 || (e.Missing != "" && !downloading) {

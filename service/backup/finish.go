@@ -16,30 +16,29 @@ const minRepackBytes = 64 << 10
 
 // finish writes the image, the table and, last, the manifest.
 func (a *attempt) finish(ctx context.Context, began time.Time) (*manifest, error) {
-	s := a.s
 	partitions := len(a.entries)
 	a.report(api.BackupProgress{Step: "writing the manifest", Partitions: partitions, PartitionsDone: partitions})
 	slices.Sort(a.committing)
 	m := &manifest{
-		ID: newID(a.time), Cluster: a.image.ClusterID, Time: a.time, Version: s.o.Version,
+		ID: newID(a.time), Cluster: a.image.ClusterID, Time: a.time, Version: a.creator.version,
 		Committing: slices.Compact(a.committing), PauseMillis: a.pause.Milliseconds(),
 		Excluded: a.excluded,
 	}
 	a.noteMissing(m)
-	m.Settings = settingsOf(s.node.Config())
+	m.Settings = settingsOf(a.env.node.Config())
 	img := m.countTopics(a.image)
 	maps.DeleteFunc(a.entries, func(_ meta.PartitionKey, e *entry) bool { return e.Last == 0 && e.Missing == "" })
 	for _, e := range a.entries {
 		m.Bytes += e.size()
 	}
 
-	k := s.newPacker(ctx)
+	k := a.creator.writer.newPacker(ctx)
 	err := a.repack(ctx, k)
 	if err == nil {
-		m.Image, err = k.addDocument(meta.EncodeImage(img), a.before.Image)
+		m.Image, err = a.storeDocument(ctx, k, meta.EncodeImage(img), a.before.Image)
 	}
 	if err == nil {
-		m.Table, err = k.addDocument(a.entries.encode(), a.before.Table)
+		m.Table, err = a.storeDocument(ctx, k, a.entries.encode(), a.before.Table)
 	}
 	if err := cmp.Or(k.flush(), err); err != nil {
 		return nil, err
@@ -50,10 +49,24 @@ func (a *attempt) finish(ctx context.Context, began time.Time) (*manifest, error
 		return nil, err
 	}
 	// Only this broker's own sweep is known to have spared the new objects.
-	if !s.node.IsController() {
+	if !a.env.node.IsController() {
 		return nil, errNotController
 	}
-	return m, s.put(ctx, m.name(), encoded)
+	return m, a.creator.writer.put(ctx, m.name(), encoded)
+}
+
+// storeDocument stores content, unless the document before has the same content and is intact.
+func (a *attempt) storeDocument(ctx context.Context, k *packer, content []byte, before document) (document, error) {
+	if before.SHA256 == digest(content) {
+		_, err := a.creator.damage.readExtents(ctx, a.env.node.ClusterID(), before.Object, []*extent{&before.extent})
+		if err == nil {
+			return before, nil
+		}
+		if isLoss(err) {
+			a.creator.damage.requestSurvey()
+		}
+	}
+	return k.addDocument(content)
 }
 
 // countTopics counts the topics that the backup includes, and returns the image to store. That image has no version,
@@ -97,9 +110,9 @@ func (a *attempt) repack(ctx context.Context, k *packer) error {
 		if 4*used >= a.sizes[name] {
 			continue
 		}
-		object, err := a.s.readExtents(ctx, a.image.ClusterID, name, extents)
+		object, err := a.creator.damage.readExtents(ctx, a.image.ClusterID, name, extents)
 		if err == nil {
-			err = a.s.uploads.Wait(ctx, used)
+			err = a.creator.writer.throttle.Wait(ctx, used)
 		}
 		if err != nil {
 			return err

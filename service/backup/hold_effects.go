@@ -46,7 +46,7 @@ func (c *heldCount) covers(t *meta.Topic) bool {
 }
 
 // countHeld returns a count for each topic.
-func (s *Service) countHeld(ctx context.Context, img *meta.Image, topics []*meta.Topic) []heldCount {
+func (h *holds) countHeld(ctx context.Context, img *meta.Image, topics []*meta.Topic) []heldCount {
 	if len(topics) == 0 {
 		return nil
 	}
@@ -56,9 +56,10 @@ func (s *Service) countHeld(ctx context.Context, img *meta.Image, topics []*meta
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*countTimeout)
 	defer cancel()
-	brokers := slices.DeleteFunc(slices.Collect(maps.Keys(img.Brokers)), func(id int32) bool { return !s.node.Alive(id) })
+	brokers := slices.Collect(maps.Keys(img.Brokers))
+	brokers = slices.DeleteFunc(brokers, func(id int32) bool { return !h.env.node.Alive(id) })
 	counts := make([]heldCount, len(topics))
-	for _, o := range methodRequest.CallAll(ctx, s.node, brokers, q) {
+	for _, o := range methodRequest.CallAll(ctx, h.env.node, brokers, q) {
 		for i := range min(len(o.Result.Held), len(counts)) {
 			counts[i].add(o.Result.Held[i])
 		}
@@ -67,10 +68,10 @@ func (s *Service) countHeld(ctx context.Context, img *meta.Image, topics []*meta
 }
 
 // serveCountHeld is countHeld for the partitions that this broker leads.
-func (s *Service) serveCountHeld(ctx context.Context, topics []meta.TopicID) []heldCount {
+func (h *holds) serveCountHeld(ctx context.Context, topics []meta.TopicID) []heldCount {
 	ctx, cancel := context.WithTimeout(ctx, countTimeout)
 	defer cancel()
-	img, counts := s.node.Image(), make([]heldCount, len(topics))
+	img, counts := h.env.node.Image(), make([]heldCount, len(topics))
 	var workers errgroup.Group
 	workers.SetLimit(parallelCounts)
 	for i, id := range topics {
@@ -78,39 +79,39 @@ func (s *Service) serveCountHeld(ctx context.Context, topics []meta.TopicID) []h
 		case t == nil || ctx.Err() != nil:
 		case !t.HasLedger():
 			workers.Go(func() error {
-				counts[i] = s.countExpired(ctx, img, t)
+				counts[i] = h.countExpired(ctx, img, t)
 				return nil
 			})
-		case s.o.Queues != nil:
-			counts[i] = s.countRestored(t)
+		case h.queues != nil:
+			counts[i] = h.countRestored(t)
 		}
 	}
 	_ = workers.Wait() // the workers return no errors
 	return counts
 }
 
-func (s *Service) countRestored(t *meta.Topic) (c heldCount) {
+func (h *holds) countRestored(t *meta.Topic) (c heldCount) {
 	_, restored := config.HoldOf(t.Configs)
 	for i := range int32(len(t.Partitions)) {
 		key := meta.PartitionKey{Topic: t.ID, Partition: i}
-		if messages, consumers, leads := s.o.Queues.RestoredBacklog(key, restored); leads {
+		if messages, consumers, leads := h.queues.RestoredBacklog(key, restored); leads {
 			c.add(heldCount{[]int32{i}, messages, consumers})
 		}
 	}
 	return c
 }
 
-func (s *Service) countExpired(ctx context.Context, img *meta.Image, t *meta.Topic) (c heldCount) {
-	settings := s.resumedSettings(img, t)
+func (h *holds) countExpired(ctx context.Context, img *meta.Image, t *meta.Topic) (c heldCount) {
+	settings := h.resumedSettings(img, t)
 	if !settings.CleanupDelete || settings.RetentionTime < 0 {
 		return c
 	}
-	oldest := max(s.now().Add(-settings.RetentionTime).UnixMilli(), 0)
+	oldest := max(h.env.now().Add(-settings.RetentionTime).UnixMilli(), 0)
 	for i := int32(0); int(i) < len(t.Partitions) && ctx.Err() == nil; i++ {
-		if leader, ok := s.node.Leader(t.ID, i); !ok || leader.Node != s.node.Self() {
+		if leader, ok := h.env.node.Leader(t.ID, i); !ok || leader.Node != h.env.node.Self() {
 			continue
 		}
-		if n, ok := s.countBefore(ctx, t.ID, i, oldest); ok {
+		if n, ok := h.countBefore(ctx, t.ID, i, oldest); ok {
 			c.add(heldCount{Partitions: []int32{i}, Records: n})
 		}
 	}
@@ -118,11 +119,11 @@ func (s *Service) countExpired(ctx context.Context, img *meta.Image, t *meta.Top
 }
 
 // countBefore counts the offsets before the first record that has at least the given timestamp.
-func (s *Service) countBefore(ctx context.Context, topic meta.TopicID, id int32, timestamp int64) (n int64, ok bool) {
-	if s.node.Unwritten(topic, id) {
+func (h *holds) countBefore(ctx context.Context, topic meta.TopicID, id int32, timestamp int64) (n int64, ok bool) {
+	if h.env.node.Unwritten(topic, id) {
 		return 0, true
 	}
-	p, ok := s.node.Partition(topic, id)
+	p, ok := h.env.node.Partition(topic, id)
 	if !ok {
 		return 0, false
 	}
@@ -134,17 +135,17 @@ func (s *Service) countBefore(ctx context.Context, topic meta.TopicID, id int32,
 }
 
 // resumedSettings returns the settings that a topic has without its hold.
-func (s *Service) resumedSettings(img *meta.Image, t *meta.Topic) config.Topic {
+func (h *holds) resumedSettings(img *meta.Image, t *meta.Topic) config.Topic {
 	overrides := maps.Clone(img.EffectiveConfigs(t))
 	delete(overrides, config.RestoreHold)
-	c, _ := config.ResolveTopic(overrides, s.node.Config()) // the result is usable even with an error
+	c, _ := config.ResolveTopic(overrides, h.env.node.Config()) // the result is usable even with an error
 	return c
 }
 
 // effectsOfResume describes the topics that can lose something, those with the most records first.
-func (s *Service) effectsOfResume(ctx context.Context, img *meta.Image, topics []*meta.Topic) (all []api.ResumeEffect) {
-	for i, c := range s.countHeld(ctx, img, topics) {
-		t, describe := topics[i], s.topicEffects
+func (h *holds) effectsOfResume(ctx context.Context, img *meta.Image, topics []*meta.Topic) (all []api.ResumeEffect) {
+	for i, c := range h.countHeld(ctx, img, topics) {
+		t, describe := topics[i], h.topicEffects
 		if t.HasLedger() {
 			describe = queueEffects
 		}
@@ -169,12 +170,12 @@ func (c *heldCount) amount(t *meta.Topic, noun string) string {
 	return ""
 }
 
-func (s *Service) topicEffects(img *meta.Image, t *meta.Topic, c heldCount) (effects []string) {
-	own, settings := img.EffectiveConfigs(t), s.resumedSettings(img, t)
+func (h *holds) topicEffects(img *meta.Image, t *meta.Topic, c heldCount) (effects []string) {
+	own, settings := img.EffectiveConfigs(t), h.resumedSettings(img, t)
 	add := func(name, effect string) {
 		value, set := own[name]
 		if !set { // the backups of older versions do not record the original default
-			value = config.InheritedByTopic(name, s.node.Config()) + " (this cluster's default)"
+			value = config.InheritedByTopic(name, h.env.node.Config()) + " (this cluster's default)"
 		}
 		effects = append(effects, name+"="+value+" "+effect)
 	}

@@ -13,9 +13,15 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/retry"
+	"github.com/balsa-broker/balsa/service/queue/leader"
 )
 
-// This file ends holds: on request, and when a queue no longer needs its hold.
+// holds ends the holds of restored topics and queues: on request, and when a queue no longer needs its hold. The holds
+// themselves are settings in the metadata.
+type holds struct {
+	env    *env
+	queues *leader.Leaders // may be nil
+}
 
 func heldTopics(img *meta.Image) (held []*meta.Topic) {
 	for t := range img.Topics() {
@@ -26,12 +32,11 @@ func heldTopics(img *meta.Image) (held []*meta.Topic) {
 	return held
 }
 
-// ResumeRestored ends the hold of restored topics and queues. It needs no object store.
-func (s *Service) ResumeRestored(ctx context.Context, r api.ResumeRequest) (*api.Resumed, error) {
+func (h *holds) resume(ctx context.Context, r api.ResumeRequest) (*api.Resumed, error) {
 	if err := checkRequest(api.RestoreRequest{Topic: r.Topic, Queue: r.Queue, VHost: r.VHost}); err != nil {
 		return nil, err
 	}
-	img, err := s.node.LatestImage(ctx)
+	img, err := h.env.node.LatestImage(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -56,48 +61,49 @@ func (s *Service) ResumeRestored(ctx context.Context, r api.ResumeRequest) (*api
 	slices.Sort(result.Topics)
 	slices.Sort(result.Skipped)
 	if r.DryRun {
-		result.Effects = s.effectsOfResume(ctx, img, selected)
+		result.Effects = h.effectsOfResume(ctx, img, selected)
 		return result, nil
 	}
-	if err := s.endHolds(ctx, selected); err != nil {
+	if err := h.end(ctx, selected); err != nil {
 		return nil, fmt.Errorf("not everything was resumed: try again: %w", err)
 	}
-	return result, s.node.Everywhere(ctx)
+	return result, h.env.node.Everywhere(ctx)
 }
 
-func (s *Service) endHolds(ctx context.Context, topics []*meta.Topic) error {
+func (h *holds) end(ctx context.Context, topics []*meta.Topic) error {
 	var commands []meta.Command
 	for _, t := range topics {
 		commands = append(commands, meta.SetTopicConfigs{Topic: t.ID, Set: map[string]*string{config.RestoreHold: nil}})
 	}
-	return cmp.Or(s.node.Change(ctx, commands...)...)
+	return cmp.Or(h.env.node.Change(ctx, commands...)...)
 }
 
-// watchHolds runs on the controller. It checks less often as the last restore gets older.
-func (s *Service) watchHolds(ctx context.Context) {
+// watch runs on the controller. It checks less often as the last restore gets older.
+func (h *holds) watch(ctx context.Context) {
 	const shortestPause, longestPause = 5 * time.Second, 5 * time.Minute
 	var checked time.Time
 	for retry.Sleep(ctx, shortestPause) == nil {
-		img := s.node.Image()
+		img := h.env.node.Image()
 		r := img.Restore
-		if r == nil || r.Running() || time.Since(checked) < min(s.now().Sub(time.UnixMilli(r.Finished))/10, longestPause) {
+		if r == nil || r.Running() ||
+			time.Since(checked) < min(h.env.now().Sub(time.UnixMilli(r.Finished))/10, longestPause) {
 			continue
 		}
 		checked = time.Now()
-		if err := s.resumeDrained(ctx, img); err != nil && ctx.Err() == nil {
-			s.log.Warn("Restored queues could not be resumed, which is retried", "err", err)
+		if err := h.resumeDrained(ctx, img); err != nil && ctx.Err() == nil {
+			h.env.log.Warn("Restored queues could not be resumed, which is retried", "err", err)
 		}
 	}
 }
 
 // resumeDrained ends the hold of the queues that have no restored message left, unless that could delete them.
-func (s *Service) resumeDrained(ctx context.Context, img *meta.Image) error {
+func (h *holds) resumeDrained(ctx context.Context, img *meta.Image) error {
 	queues := slices.DeleteFunc(heldTopics(img), func(t *meta.Topic) bool {
 		_, restored := config.HoldOf(t.Configs)
 		return !t.HasLedger() || restored == math.MaxInt64 // an operator has set it
 	})
 	var drained []*meta.Topic
-	for i, c := range s.countHeld(ctx, img, queues) {
+	for i, c := range h.countHeld(ctx, img, queues) {
 		if t := queues[i]; c.covers(t) && c.Records == 0 && (c.Consumers > 0 || !deletedWhenUnused(img, t)) {
 			drained = append(drained, t)
 		}
@@ -105,6 +111,6 @@ func (s *Service) resumeDrained(ctx context.Context, img *meta.Image) error {
 	if len(drained) == 0 {
 		return nil
 	}
-	s.log.Info("Resuming the queues that have no restored message left", "queues", len(drained))
-	return s.endHolds(ctx, drained)
+	h.env.log.Info("Resuming the queues that have no restored message left", "queues", len(drained))
+	return h.end(ctx, drained)
 }

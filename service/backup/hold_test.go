@@ -121,7 +121,7 @@ func testCopyOfAQueueSendsNothing(t *testing.T) {
 	older.Features.Levels = map[string]int16{meta.FeatureBalsa: meta.RemoteLevel}
 	plain := &meta.Topic{Partitions: make([]meta.Partition, 1)}
 	logs := table{{}: {Last: 1}, {Topic: older.Topic("wait").ID}: {Last: 1}}
-	im := c.first().newImport(backupContents{&manifest{}, &older, logs}, importOptions{alone: true, holds: true})
+	im := newImport(c.first().node, backupContents{&manifest{}, &older, logs}, importOptions{alone: true, holds: true})
 	im.target = &older
 	configs := map[string]string{}
 	im.hold(older.Topic("wait"), configs)

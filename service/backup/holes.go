@@ -58,13 +58,13 @@ func (e *entry) parts() iter.Seq2[extent, uint64] {
 }
 
 // findHoles records the holes of the running restore, and thereby lets its downloads begin.
-func (s *Service) findHoles(ctx context.Context, img *meta.Image) error {
+func (rs *restorer) findHoles(ctx context.Context, img *meta.Image) error {
 	r := img.Restore
-	b, err := s.openRestored(ctx, img)
+	b, err := rs.openRestored(ctx, img)
 	if err != nil {
 		return err
 	}
-	lost, err := s.findLost(ctx, b)
+	lost, err := rs.damage.findLost(ctx, b)
 	if err != nil {
 		return err
 	}
@@ -75,31 +75,31 @@ func (s *Service) findHoles(ctx context.Context, img *meta.Image) error {
 	checks.SetLimit(parallelSearches)
 	for p := range restoredPartitions(img) {
 		checks.Go(func() error {
-			inTier, tierErr := s.holesInTier(checkCtx, r, p.key, b.table[p.from].Tiered, lost)
-			inLog, err := s.holesInLog(checkCtx, r, b.table[p.from])
+			inTier, tierErr := rs.holesInTier(checkCtx, r, p.key, b.table[p.from].Tiered, lost)
+			inLog, err := rs.holesInLog(checkCtx, r, b.table[p.from])
 			mu.Lock()
 			defer mu.Unlock()
 			holes[p.from] = append(inTier, inLog...)
 			progress.PartitionsDone++
-			s.watch.set(r.ID, progress, false, nil)
+			rs.watch.set(r.ID, progress, false, nil)
 			return cmp.Or(tierErr, err)
 		})
 	}
 	if err := checks.Wait(); err != nil {
 		return err
 	}
-	return s.recordHoles(ctx, r, b.image, holes)
+	return rs.recordHoles(ctx, r, b.image, holes)
 }
 
-func (s *Service) recordHoles(
+func (rs *restorer) recordHoles(
 	ctx context.Context, r *meta.Restore, backup *meta.Image, holes map[meta.PartitionKey][]hole,
 ) error {
-	img, err := s.node.LatestImage(ctx)
+	img, err := rs.env.node.LatestImage(ctx)
 	if err != nil {
 		return err
 	}
 	state := recordOf(img, r.ID)
-	if !state.FindingHoles || !s.node.IsController() {
+	if !state.FindingHoles || !rs.env.node.IsController() {
 		return errNotController
 	}
 	var changes []meta.Parameter
@@ -112,20 +112,20 @@ func (s *Service) recordHoles(
 			lost = append(lost, api.BackupProblem{Topic: name, Partition: key.Partition, Problem: h.text})
 		}
 	}
-	s.logLosses(lost)
+	rs.logLosses(lost)
 	state.FindingHoles, state.Holes = false, len(changes)
-	return s.changeParameters(ctx, append(changes, state.with(r.ID, lost...))...)
+	return rs.env.changeParameters(ctx, append(changes, state.with(r.ID, lost...))...)
 }
 
 // holesInLog reads the checkpoint and the pieces of a partition, and returns a hole for each run of lost ones.
-func (s *Service) holesInLog(ctx context.Context, r *meta.Restore, e *entry) (holes []hole, _ error) {
+func (rs *restorer) holesInLog(ctx context.Context, r *meta.Restore, e *entry) (holes []hole, _ error) {
 	var next int64 // the offset after the intact records so far
 	if n := len(e.Tiered); n > 0 {
 		next = e.Tiered[n-1].To
 	}
 	var open *hole
 	for x, first := range e.parts() {
-		content, err := s.readOrConfirmLoss(ctx, r, x)
+		content, err := rs.readOrConfirmLoss(ctx, r, x)
 		if isLoss(err) {
 			open = cmp.Or(open, &hole{First: first, text: err.Error()})
 			open.Last = first
@@ -171,21 +171,21 @@ func offsetsIn(content []byte, first uint64) (from, to int64, err error) {
 }
 
 // holesInTier stores a filler for each run of lost objects, so that readers continue after it.
-func (s *Service) holesInTier(
+func (rs *restorer) holesInTier(
 	ctx context.Context, r *meta.Restore, key meta.PartitionKey, list []tiered.Object, lost map[string]error,
 ) (holes []hole, _ error) {
 	check := func(i int) error { return lost[list[i].Key()] }
-	origin := tiered.Origin{Cluster: s.node.ClusterID(), Topic: key.Topic, Partition: key.Partition}
+	origin := tiered.Origin{Cluster: rs.env.node.ClusterID(), Topic: key.Topic, Partition: key.Partition}
 	for i := 0; i < len(list); i++ {
 		from, cause := list[i].From, check(i)
 		if cause == nil {
 			continue
 		}
 		// The list may have been made while a directory was not mounted.
-		if err := tiered.Verify(ctx, s.throttled, &list[i]); !isLoss(err) {
+		if err := tiered.Verify(ctx, rs.env.throttled, &list[i]); !isLoss(err) {
 			return nil, cmp.Or(err, fmt.Errorf("%s exists, but the store has not listed it", list[i].Key()))
 		}
-		if err := s.checkRestoreSource(ctx, r); err != nil {
+		if err := rs.checkRestoreSource(ctx, r); err != nil {
 			return nil, err
 		}
 		for i+1 < len(list) && check(i+1) != nil {
@@ -193,7 +193,7 @@ func (s *Service) holesInTier(
 		}
 		filler, err := tiered.Prepare(ctx, noRecords{}, origin, from, list[i].To, list[i].RetentionTime())
 		if err == nil {
-			err = s.store.Put(ctx, filler.Object.Key(), filler.Body())
+			err = rs.env.store.Put(ctx, filler.Object.Key(), filler.Body())
 		}
 		if err != nil {
 			return nil, err

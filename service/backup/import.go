@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 )
@@ -24,7 +25,7 @@ const (
 // metadataImport turns the image of a backup into commands for this cluster.
 type metadataImport struct {
 	importOptions
-	s        *Service
+	node     *cluster.Node
 	manifest *manifest
 	backup   *meta.Image
 	table    table
@@ -48,9 +49,9 @@ type importOptions struct {
 	started time.Time
 }
 
-func (s *Service) newImport(b backupContents, o importOptions) *metadataImport {
+func newImport(node *cluster.Node, b backupContents, o importOptions) *metadataImport {
 	im := &metadataImport{
-		importOptions: o, s: s, backup: b.image, table: b.table, target: s.node.Image(), config: s.node.Config(),
+		importOptions: o, node: node, backup: b.image, table: b.table, target: node.Image(), config: node.Config(),
 		manifest: b.manifest, keptDefaults: map[string]bool{},
 	}
 	for id := range im.target.Brokers {
@@ -67,19 +68,19 @@ func (s *Service) newImport(b backupContents, o importOptions) *metadataImport {
 }
 
 func (im *metadataImport) usable(broker int32) bool {
-	return im.target.Unfenced(broker) && im.s.node.Alive(broker)
+	return im.target.Unfenced(broker) && im.node.Alive(broker)
 }
 
 // importMetadata creates everything that the backup of a whole cluster defines. It can be repeated after a failure.
 // Users and ACLs come first, so that no topic is ever unprotected.
-func (s *Service) importMetadata(ctx context.Context, target *meta.Image) error {
+func (rs *restorer) importMetadata(ctx context.Context, target *meta.Image) error {
 	r := target.Restore
-	b, err := s.openContents(ctx, r)
+	b, err := rs.catalog.openContents(ctx, r)
 	if err != nil {
 		return err
 	}
 	o := importOptions{holds: recordOf(target, r.ID).Hold, started: time.UnixMilli(r.Started)}
-	img, im := b.image, s.newImport(b, o)
+	img, im := b.image, newImport(rs.env.node, b, o)
 	placed, err := im.topicCommands(r.ID)
 	if err != nil {
 		return err
@@ -91,7 +92,7 @@ func (s *Service) importMetadata(ctx context.Context, target *meta.Image) error 
 	definitions := img.Definitions(im.target, storeComponent)
 	settings := []meta.Command{meta.SetBrokerConfigs{Node: -1, Set: im.settings}}
 	for _, step := range append(definitions, settings, topics) {
-		if err := cmp.Or(s.node.Change(ctx, step...)...); err != nil {
+		if err := cmp.Or(rs.env.node.Change(ctx, step...)...); err != nil {
 			return err
 		}
 	}
@@ -99,15 +100,15 @@ func (s *Service) importMetadata(ctx context.Context, target *meta.Image) error 
 	for bind := range img.AllBindings() {
 		bindings = append(bindings, bind)
 	}
-	for _, err := range s.node.Change(ctx, bindings...) {
+	for _, err := range rs.env.node.Change(ctx, bindings...) {
 		if err != nil && !errors.Is(err, meta.ErrNotFound) { // a user may have deleted a restored queue already
 			return err
 		}
 	}
-	if err := s.node.Everywhere(ctx); err != nil {
+	if err := rs.env.node.Everywhere(ctx); err != nil {
 		return err
 	}
-	return s.advance(ctx, r, meta.RestoreLoading)
+	return rs.advance(ctx, r, meta.RestoreLoading)
 }
 
 // topicCommands places the topics that the restore with the given ID has not created yet. They keep their IDs, to which
@@ -225,7 +226,7 @@ func (im *metadataImport) clusterNotes() []string {
 	if len(kept) > 0 {
 		notes = append(notes, fmt.Sprintf("These users exist already, and keep their passwords: %s.", some(kept)))
 	}
-	if im.config.BackupInterval() < 0 && im.s.node.Config().BackupInterval() >= 0 {
+	if im.config.BackupInterval() < 0 && im.node.Config().BackupInterval() >= 0 {
 		notes = append(notes, "The backup sets balsa.backup.interval.ms=-1, which ends this cluster's scheduled backups.")
 	}
 	if len(im.backup.BrokerConfig) > 0 {

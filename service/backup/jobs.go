@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/api"
@@ -26,7 +27,9 @@ type job struct {
 
 // jobList is what the controller knows about backups. It is empty on other brokers.
 type jobList struct {
-	mu             sync.Mutex // guards all fields
+	newestStale atomic.Bool // last and complete must be looked up again
+
+	mu             sync.Mutex // guards the fields below
 	leading        bool
 	jobs           []*job // oldest first
 	last, complete *manifest

@@ -172,24 +172,14 @@ func digest(content []byte) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// addDocument stores content, unless the document before has the same content and is intact.
-func (k *packer) addDocument(content []byte, before document) (document, error) {
-	sum := digest(content)
-	if before.SHA256 == sum {
-		_, err := k.s.readExtents(k.ctx, k.s.node.ClusterID(), before.Object, []*extent{&before.extent})
-		if err == nil {
-			return before, nil
-		}
-		if isLoss(err) {
-			k.s.surveyDue.Store(true)
-		}
-	}
+// addDocument compresses and stores content.
+func (k *packer) addDocument(content []byte) (document, error) {
 	w, err := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithEncoderLevel(zstd.SpeedFastest),
 		zstd.WithLowerEncoderMem(true), zstd.WithWindowSize(1<<20))
 	if err != nil {
 		return document{}, err
 	}
-	return document{k.addAlone(w.EncodeAll(content, nil)), int64(len(content)), sum}, nil
+	return document{k.addAlone(w.EncodeAll(content, nil)), int64(len(content)), digest(content)}, nil
 }
 
 func (d document) load(ctx context.Context, store remote.Store) ([]byte, error) {

@@ -48,24 +48,25 @@ func (c collector) Collect(metrics chan<- prometheus.Metric) {
 		metrics <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v)
 	}
 	metrics <- prometheus.MustNewConstMetric(failuresDesc, prometheus.CounterValue, float64(s.failures.Load()))
-	metrics <- prometheus.MustNewConstMetric(uploadedDesc, prometheus.CounterValue, float64(s.uploadedBytes.Load()))
+	metrics <- prometheus.MustNewConstMetric(uploadedDesc, prometheus.CounterValue,
+		float64(s.writer.uploadedBytes.Load()))
 	if !s.jobs.isLeading() {
 		return
 	}
-	if interval := s.node.Config().BackupInterval(); interval >= 0 {
+	if interval := s.env.node.Config().BackupInterval(); interval >= 0 {
 		gauge(intervalDesc, interval.Seconds())
 	}
 	pending := 0
-	if r := s.watch.describe(s.node.Image().Restore); r != nil && r.State == api.JobRunning {
+	if r := s.restorer.watch.describe(s.env.node.Image().Restore); r != nil && r.State == api.JobRunning {
 		pending = r.Progress.Partitions - r.Progress.PartitionsDone
 	}
 	gauge(pendingDesc, float64(pending))
-	gauge(heldDesc, float64(len(heldTopics(s.node.Image()))))
+	gauge(heldDesc, float64(len(heldTopics(s.env.node.Image()))))
 
-	known := s.knownDamage()
+	known := s.damage.known()
 	gauge(damagedDesc, float64(len(known.backups)))
 	var status api.BackupStatus
-	if !s.jobs.describe(&status, known, s.now()) {
+	if !s.jobs.describe(&status, known, s.env.now()) {
 		return
 	}
 	var complete, missing float64

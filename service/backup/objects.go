@@ -81,10 +81,17 @@ func isAbsence(err error) bool {
 	return errors.Is(err, remote.ErrNotFound) || errors.Is(err, remote.ErrTruncated)
 }
 
+// writer stores this broker's objects for all backups.
+type writer struct {
+	env           *env
+	throttle      *remote.Throttle // callers wait for it before they add records
+	uploadedBytes atomic.Int64
+}
+
 // packer stores extents in new objects, in the background. An extent is durable only after a successful flush. A packer
 // is used by one goroutine, which must call flush last.
 type packer struct {
-	s      *Service
+	writer *writer
 	ctx    context.Context
 	prefix string
 
@@ -96,8 +103,9 @@ type packer struct {
 	uploaded atomic.Int64
 }
 
-func (s *Service) newPacker(ctx context.Context) *packer {
-	k := &packer{s: s, ctx: ctx, prefix: remote.PiecesPrefix(s.node.ClusterID()) + s.now().Format("20060102") + "/"}
+func (w *writer) newPacker(ctx context.Context) *packer {
+	prefix := remote.PiecesPrefix(w.env.node.ClusterID()) + w.env.now().Format("20060102") + "/"
+	k := &packer{writer: w, ctx: ctx, prefix: prefix}
 	k.puts.SetLimit(parallelPuts)
 	return k
 }
@@ -141,7 +149,7 @@ func (k *packer) put(name string, object []byte) {
 		if k.err() != nil {
 			return nil //nolint:nilerr // flush returns the first error
 		}
-		if err := k.s.put(k.ctx, name, object); err != nil {
+		if err := k.writer.put(k.ctx, name, object); err != nil {
 			k.failure.CompareAndSwap(nil, &err)
 		} else {
 			k.uploaded.Add(int64(len(object)))
@@ -166,21 +174,16 @@ func (k *packer) flush() error {
 }
 
 // put stores an object, with retries. A retry has the same content, so it may use the same name.
-func (s *Service) put(ctx context.Context, name string, object []byte) error {
-	err := withRetries(ctx, func() error { return s.store.Put(ctx, name, remote.Bytes(object)) })
+func (w *writer) put(ctx context.Context, name string, object []byte) error {
+	err := withRetries(ctx, func() error { return w.env.store.Put(ctx, name, remote.Bytes(object)) })
 	if err == nil {
-		s.uploadedBytes.Add(int64(len(object)))
+		w.uploadedBytes.Add(int64(len(object)))
 	}
 	return err
 }
 
 // inventory has the size of each object that exists in some directories of the store.
 type inventory map[string]int64
-
-// takeInventory lists the directories of the named objects.
-func takeInventory(ctx context.Context, store remote.Store, names map[string]bool) (inventory, error) {
-	return remote.Sizes(ctx, store, names)
-}
 
 // check returns an error unless the extent's object exists and is long enough.
 func (in inventory) check(x extent) error {
@@ -192,4 +195,15 @@ func (in inventory) check(x extent) error {
 		return fmt.Errorf("%s: %w", x.Object, remote.ErrTruncated)
 	}
 	return nil
+}
+
+// inventoryOf lists the directories of the named objects. A directory that is not mounted is an error, and not a loss.
+func inventoryOf(ctx context.Context, store *remote.Client, names map[string]bool) (found inventory, err error) {
+	err = withRetries(ctx, func() (err error) {
+		if found, err = remote.Sizes(ctx, store, names); err == nil && len(found) < len(names) {
+			return store.CheckMarker(ctx)
+		}
+		return err
+	})
+	return found, err
 }

@@ -11,9 +11,10 @@ import (
 	"github.com/balsa-broker/balsa/cluster/calls"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/retry"
+	"github.com/balsa-broker/balsa/segment/remote"
 )
 
-// This file passes an operator's requests to the controller. The methods of api.Client describe them.
+// This file serves an operator's requests, most of them on the controller. The methods of api.Client describe them.
 
 // controllerWait is how long a request waits for a controller that is ready.
 const controllerWait = 5 * time.Second
@@ -62,6 +63,28 @@ func (s *Service) Status(ctx context.Context) (*api.BackupStatus, error) {
 	return a.Status, err
 }
 
+// maxBackupsListed limits the response of List.
+const maxBackupsListed = 2000
+
+// List lists the backups of a cluster, newest first. An empty ID means all clusters that use the store.
+func (s *Service) List(ctx context.Context, cluster string) (*api.BackupList, error) {
+	if s.env.store == nil {
+		return nil, remote.ErrNotConfigured
+	}
+	objects, err := s.catalog.listManifests(ctx, cluster)
+	if err != nil {
+		return nil, err
+	}
+	list := &api.BackupList{Backups: []api.Backup{}}
+	for m, err := range s.catalog.readManifests(ctx, objects[:min(len(objects), maxBackupsListed)]) {
+		if err != nil {
+			return nil, err
+		}
+		list.Backups = append(list.Backups, *s.damage.known().describe(m))
+	}
+	return list, nil
+}
+
 // Create queues a backup.
 func (s *Service) Create(ctx context.Context) (*api.BackupJob, error) {
 	a, err := s.askController(ctx, request{Action: actionCreate})
@@ -86,15 +109,20 @@ func (s *Service) CancelRestore(ctx context.Context) (*api.Restore, error) {
 	return a.Restore, err
 }
 
+// ResumeRestored ends the hold of restored topics and queues. It needs no object store.
+func (s *Service) ResumeRestored(ctx context.Context, r api.ResumeRequest) (*api.Resumed, error) {
+	return s.holds.resume(ctx, r)
+}
+
 var errNoController = errors.New(api.NoController)
 
 // awaitAvailable is unavailable, but gives a broker that has just started time to learn the feature levels.
 func (s *Service) awaitAvailable(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, s.timeout(controllerWait))
+	ctx, cancel := context.WithTimeout(ctx, s.env.timeout(controllerWait))
 	defer cancel()
 	for {
-		unknown := s.store != nil && s.node.Image().Features.Epoch == 0
-		err := s.unavailable()
+		unknown := s.env.store != nil && s.env.node.Image().Features.Epoch == 0
+		err := s.env.unavailable()
 		if (!unknown && !errors.Is(err, errNoController)) || retry.Sleep(ctx, tick) != nil {
 			return err
 		}
@@ -108,10 +136,10 @@ func (s *Service) askController(ctx context.Context, q request) (answer, error) 
 	declined := func(a answer) bool { return a.NotController }
 	repeatable := q.Action == actionStatus || q.Action == actionCreate || q.Action == actionVerify
 	for attempt := 1; ; attempt++ {
-		asked := s.node.Controller()
-		a, err := methodRequest.CallController(ctx, s.node, s.timeout(controllerWait), q, declined)
+		asked := s.env.node.Controller()
+		a, err := methodRequest.CallController(ctx, s.env.node, s.env.timeout(controllerWait), q, declined)
 		_, refused := errors.AsType[calls.Refusal](err)
-		timedOut := ctx.Err() != nil && s.node.Controller() == asked
+		timedOut := ctx.Err() != nil && s.env.node.Controller() == asked
 		switch {
 		case errors.Is(err, calls.ErrNoController) || errors.Is(err, cluster.ErrNotSent):
 			return answer{}, errNoController
@@ -126,33 +154,33 @@ func (s *Service) askController(ctx context.Context, q request) (answer, error) 
 func (s *Service) serveRequest(ctx context.Context, q request) (a answer, err error) {
 	switch q.Action {
 	case actionCommit:
-		return a, s.serveCommit(ctx, q.Commit)
+		return a, s.restorer.serveCommit(ctx, q.Commit)
 	case actionCountHeld:
-		return answer{Held: s.serveCountHeld(ctx, q.Held)}, nil
+		return answer{Held: s.holds.serveCountHeld(ctx, q.Held)}, nil
 	}
-	if s.store == nil {
-		return a, fmt.Errorf("broker %d, the controller: %w", s.node.Self(), s.unavailable())
+	if s.env.store == nil {
+		return a, fmt.Errorf("broker %d, the controller: %w", s.env.node.Self(), s.env.unavailable())
 	}
-	if !s.jobs.isLeading() || !s.node.IsController() {
+	if !s.jobs.isLeading() || !s.env.node.IsController() {
 		return answer{NotController: true}, nil
 	}
 	switch q.Action {
 	case actionStatus:
 		a.Status = s.newStatus()
-		s.jobs.describe(a.Status, s.knownDamage(), s.now())
-		s.describeRestores(a.Status)
+		s.jobs.describe(a.Status, s.damage.known(), s.env.now())
+		s.restorer.describe(a.Status)
 	case actionCreate:
 		a.Job = s.jobs.queue(api.JobBackup, nil)
 		a.NotController = a.Job == nil
 	case actionVerify:
-		a.Job, err = s.queueVerification(ctx, q.Backup)
-		if err != nil && s.ctx.Err() != nil {
+		a.Job, err = s.verifier.queue(ctx, q.Backup)
+		if err != nil && s.env.ctx.Err() != nil {
 			return answer{NotController: true}, nil //nolint:nilerr // the next controller serves the request
 		}
 	case actionRestore:
-		a.Restore, err = s.beginRestore(ctx, q.Restore)
+		a.Restore, err = s.restorer.begin(ctx, q.Restore)
 	case actionCancel:
-		a.Restore, err = s.cancelRestore(ctx)
+		a.Restore, err = s.restorer.cancel(ctx)
 	default:
 		err = fmt.Errorf("unknown action %.100q", q.Action)
 	}
@@ -166,13 +194,13 @@ func (s *Service) newStatus() *api.BackupStatus {
 		}
 		return d.Milliseconds()
 	}
-	c := s.node.Config()
+	c := s.env.node.Config()
 	status := &api.BackupStatus{
 		IntervalMillis: millis(c.BackupInterval()), RetentionMillis: millis(c.BackupRetention()),
 		Jobs: []api.BackupJob{}, Exclude: c.BackupExclude(),
 		UploadRate: max(c.BackupUploadRate(), 0), DownloadRate: max(c.BackupDownloadRate(), 0),
 	}
-	if err := mayExclude(s.node.Image()); err != nil && status.Exclude != "" {
+	if err := mayExclude(s.env.node.Image()); err != nil && status.Exclude != "" {
 		status.ExcludeIgnored = err.Error()
 	}
 	return status

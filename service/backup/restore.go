@@ -6,23 +6,36 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/service/coordinator/group"
 )
 
-// This file starts and cancels a restore. It runs on the controller.
+// restorer starts, directs and cancels restores, on the controller. Only serveCommit runs on other brokers too.
+type restorer struct {
+	env     *env
+	catalog *catalog
+	damage  *damageTracker
+	planner *planner
+	sweeps  *sweepLock
+	groups  *group.Coordinator
 
-func (s *Service) beginRestore(ctx context.Context, r api.RestoreRequest) (*api.Restore, error) {
+	starting atomic.Bool // a restore is being recorded in the metadata
+	watch    restoreWatch
+}
+
+func (rs *restorer) begin(ctx context.Context, r api.RestoreRequest) (*api.Restore, error) {
 	if err := checkRequest(r); err != nil {
 		return nil, err
 	}
-	if err := s.interruptSweep(ctx); err != nil {
+	if err := rs.sweeps.interrupt(ctx); err != nil {
 		return nil, err
 	}
-	defer s.users.Release(1)
-	plan, err := s.planRestore(ctx, r)
+	defer rs.sweeps.release()
+	plan, err := rs.planner.plan(ctx, r)
 	if err != nil {
 		return nil, err
 	}
@@ -36,23 +49,24 @@ func (s *Service) beginRestore(ctx context.Context, r api.RestoreRequest) (*api.
 		result.State, result.Started, result.Progress.Step = api.JobPlanned, time.Time{}, ""
 		return result, nil
 	}
-	if err := s.start(ctx, plan); err != nil {
+	if err := rs.start(ctx, plan); err != nil {
 		return nil, err
 	}
-	s.log.Info("Restore started", "backup", plan.manifest.ID, "cluster", plan.manifest.Cluster, "topic", result.Topic)
-	if err := cmp.Or(s.node.Change(ctx, plan.bindings...)...); err != nil {
+	rs.env.log.Info("Restore started",
+		"backup", plan.manifest.ID, "cluster", plan.manifest.Cluster, "topic", result.Topic)
+	if err := cmp.Or(rs.env.node.Change(ctx, plan.bindings...)...); err != nil {
 		result.Notes = append(result.Notes, fmt.Sprintf("Not all bindings were restored: %v.", err))
 	}
 	return result, nil
 }
 
 // start records a restore in the metadata. Its parameters and ACLs come first, so that no topic exists without them.
-func (s *Service) start(ctx context.Context, p *restorePlan) error {
-	if !s.starting.CompareAndSwap(false, true) {
+func (rs *restorer) start(ctx context.Context, p *restorePlan) error {
+	if !rs.starting.CompareAndSwap(false, true) {
 		return errors.New("another restore is starting")
 	}
-	defer s.starting.Store(false)
-	img, err := s.node.LatestImage(ctx)
+	defer rs.starting.Store(false)
+	img, err := rs.env.node.LatestImage(ctx)
 	if err != nil {
 		return err
 	}
@@ -67,16 +81,16 @@ func (s *Service) start(ctx context.Context, p *restorePlan) error {
 	if p.offsets {
 		changes = append(changes, jsonParameter(meta.PendingOffsetsKey(p.begin.ID), true))
 	}
-	if err := s.changeParameters(ctx, changes...); err != nil {
+	if err := rs.env.changeParameters(ctx, changes...); err != nil {
 		return err
 	}
 	for part := range slices.Chunk(p.acls, 200) {
-		if err := s.node.Change(ctx, meta.SetACLs{Add: part})[0]; err != nil {
+		if err := rs.env.node.Change(ctx, meta.SetACLs{Add: part})[0]; err != nil {
 			return err
 		}
 	}
-	s.logLosses(p.missing)
-	return s.node.Change(ctx, p.begin)[0]
+	rs.logLosses(p.missing)
+	return rs.env.node.Change(ctx, p.begin)[0]
 }
 
 func checkRequest(r api.RestoreRequest) error {
@@ -96,17 +110,17 @@ func checkRequest(r api.RestoreRequest) error {
 	return nil
 }
 
-func (s *Service) cancelRestore(ctx context.Context) (*api.Restore, error) {
-	r := s.node.Image().Restore
+func (rs *restorer) cancel(ctx context.Context) (*api.Restore, error) {
+	r := rs.env.node.Image().Restore
 	if !r.Running() {
 		return nil, errors.New("no restore is running")
 	}
-	if err := s.advance(ctx, r, meta.RestoreCancelled); err != nil {
+	if err := rs.advance(ctx, r, meta.RestoreCancelled); err != nil {
 		return nil, err
 	}
-	return s.watch.describe(s.node.Image().Restore), nil
+	return rs.watch.describe(rs.env.node.Image().Restore), nil
 }
 
-func (s *Service) advance(ctx context.Context, r *meta.Restore, to meta.RestoreState) error {
-	return s.node.Change(ctx, meta.AdvanceRestore{ID: r.ID, State: to, At: s.now().UnixMilli()})[0]
+func (rs *restorer) advance(ctx context.Context, r *meta.Restore, to meta.RestoreState) error {
+	return rs.env.node.Change(ctx, meta.AdvanceRestore{ID: r.ID, State: to, At: rs.env.now().UnixMilli()})[0]
 }

@@ -1,12 +1,10 @@
 package backup
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/api"
@@ -44,18 +42,18 @@ func (p *restorePlan) checkMissing(allowed bool) error {
 }
 
 // checkObjects returns an error if objects are missing, unless the restore may give them up (safety rule T10).
-func (s *Service) checkObjects(ctx context.Context, p *restorePlan) error {
-	img := s.node.Image()
+func (pl *planner) checkObjects(ctx context.Context, p *restorePlan) error {
+	img := pl.env.node.Image()
 	p.record.FindingHoles = p.request.AllowPartial && canHold(img)
 	listCtx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
-	errs, err := s.findLost(listCtx, p.backupContents)
+	errs, err := pl.damage.findLost(listCtx, p.backupContents)
 	lost := p.describeLost(errs)
 	switch {
 	case err != nil && listCtx.Err() != nil && ctx.Err() == nil:
 		p.record.Unchecked = !p.record.FindingHoles
 		p.note("The objects could not be listed within %v. The restore checks them while it runs.", listTimeout)
-		if s.knownDamage().of(p.manifest) != nil {
+		if pl.damage.known().of(p.manifest) != nil {
 			p.note("Warning: this backup is known to be damaged, as `balsa backup status` shows.")
 		}
 		return nil
@@ -66,7 +64,7 @@ func (s *Service) checkObjects(ctx context.Context, p *restorePlan) error {
 		return nil
 	}
 	other := "Choose another backup"
-	if id := s.earlierIntact(listCtx, p, errs); id != "" {
+	if id := pl.earlierIntact(listCtx, p, errs); id != "" {
 		other = "Try backup " + id + ", which does not need them"
 	}
 	advice := other + ", or pass --allow-partial to restore everything else"
@@ -74,34 +72,6 @@ func (s *Service) checkObjects(ctx context.Context, p *restorePlan) error {
 		advice = other + ". " + err.Error()
 	}
 	return fmt.Errorf("backup %s lacks objects of %s. %s", p.manifest.ID, some(lost), advice)
-}
-
-// findLost returns the error of each object that is missing or too short. It also reads the objects that were found
-// corrupt earlier, by this cluster or by the backup.
-func (s *Service) findLost(ctx context.Context, b backupContents) (map[string]error, error) {
-	found, err := takeInventory(ctx, s.store, b.table.objects(true))
-	if err != nil {
-		return nil, err
-	}
-	known, mentioned, lost := s.knownDamage(), map[string]bool{}, map[string]error{}
-	for _, p := range b.manifest.Missing {
-		for word := range strings.FieldsSeq(p.Reason) {
-			mentioned[strings.TrimRight(word, ":,")] = true
-		}
-	}
-	for name, use := range b.table.uses() {
-		last := slices.MaxFunc(use.extents, func(a, b *extent) int { return cmp.Compare(a.end(), b.end()) })
-		err := found.check(*last)
-		if err == nil && (mentioned[name] || known.corrupt[name].affects(use.extents)) {
-			err = s.verifyObject(ctx, b.manifest.Cluster, name, use)
-		}
-		if isLoss(err) {
-			lost[name] = err
-		} else if err != nil {
-			return nil, err
-		}
-	}
-	return lost, nil
 }
 
 // describeLost describes the result of findLost for each partition.
@@ -126,27 +96,8 @@ func lossAdvice(r *meta.Restore, selection string) string {
 		"`balsa backup restore --allow-partial %s %s`", selection, r.Backup)
 }
 
-// checkObjectsLate is checkObjects for a running restore.
-func (s *Service) checkObjectsLate(ctx context.Context, img *meta.Image) error {
-	b, err := s.openRestored(ctx, img)
-	if err != nil {
-		return err
-	}
-	lost, err := s.findLost(ctx, b)
-	if err != nil {
-		return err
-	}
-	if len(lost) > 0 {
-		return fmt.Errorf("the backup lacks objects of %s: %s",
-			some(b.describeLost(lost)), lossAdvice(img.Restore, "--topic NAME"))
-	}
-	state := recordOf(img, img.Restore.ID)
-	state.Unchecked = false
-	return s.changeParameters(ctx, state.with(img.Restore.ID))
-}
-
 // checkRoom refuses a restore that would fill a broker's disk.
-func (s *Service) checkRoom(ctx context.Context, p *restorePlan) error {
+func (pl *planner) checkRoom(ctx context.Context, p *restorePlan) error {
 	needed := map[int32]int64{}
 	for _, t := range p.topics {
 		for i, brokers := range t.Topic.Partitions {
@@ -159,7 +110,7 @@ func (s *Service) checkRoom(ctx context.Context, p *restorePlan) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, markTimeout)
 	defer cancel()
-	for _, o := range methodDownload.CallAll(ctx, s.node, slices.Sorted(maps.Keys(needed)), "") {
+	for _, o := range methodDownload.CallAll(ctx, pl.env.node, slices.Sorted(maps.Keys(needed)), "") {
 		switch size, room := needed[o.Node], o.Result.RoomBytes; {
 		case room == nil:
 			p.note("Broker %d needs %s, and has not reported its free space.", o.Node, humanize.Bytes(size))

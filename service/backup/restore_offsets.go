@@ -44,16 +44,16 @@ func (p *restorePlan) planOffsets(img *meta.Image) {
 }
 
 // restoreOffsets commits the offsets from the backup. It can be repeated after a failure.
-func (s *Service) restoreOffsets(ctx context.Context, img *meta.Image) error {
+func (rs *restorer) restoreOffsets(ctx context.Context, img *meta.Image) error {
 	r := img.Restore
-	b, err := s.openContents(ctx, r)
+	b, err := rs.catalog.openContents(ctx, r)
 	if err != nil {
 		return err
 	}
 	var lost []api.BackupProblem
 	log := b.image.Topic(group.Topic)
 	for i := range int32(len(log.Partitions)) {
-		state, damage, err := s.readGroups(ctx, r, b.table[meta.PartitionKey{Topic: log.ID, Partition: i}])
+		state, damage, err := rs.readGroups(ctx, r, b.table[meta.PartitionKey{Topic: log.ID, Partition: i}])
 		if err != nil {
 			return err
 		}
@@ -65,26 +65,28 @@ func (s *Service) restoreOffsets(ctx context.Context, img *meta.Image) error {
 			state.EndTxn(producer, 0, damage == "")
 		}
 		for id, t := range r.Topics() {
-			if err := s.commitOffsets(ctx, img, id, t, state.OffsetsOf(b.image.TopicByID(t.From))); err != nil {
+			if err := rs.commitOffsets(ctx, img, id, t, state.OffsetsOf(b.image.TopicByID(t.From))); err != nil {
 				return err
 			}
 		}
 	}
-	s.logLosses(lost)
+	rs.logLosses(lost)
 	done := meta.Parameter{ParameterKey: meta.PendingOffsetsKey(r.ID)}
-	return s.changeParameters(ctx, recordOf(img, r.ID).with(r.ID, lost...), done)
+	return rs.env.changeParameters(ctx, recordOf(img, r.ID).with(r.ID, lost...), done)
 }
 
 // readGroups replays a partition of __consumer_offsets, whose entry may be nil. It skips lost parts, and describes the
 // first in the result damage.
-func (s *Service) readGroups(ctx context.Context, r *meta.Restore, e *entry) (_ *group.State, damage string, _ error) {
+func (rs *restorer) readGroups(
+	ctx context.Context, r *meta.Restore, e *entry,
+) (_ *group.State, damage string, _ error) {
 	state := group.NewState()
 	if e == nil {
 		return state, "", nil
 	}
 	damage = e.Missing
 	for x, first := range e.parts() {
-		content, err := s.readOrConfirmLoss(ctx, r, x)
+		content, err := rs.readOrConfirmLoss(ctx, r, x)
 		switch {
 		case isLoss(err):
 			damage, err = cmp.Or(damage, err.Error()), nil
@@ -107,7 +109,7 @@ func (s *Service) readGroups(ctx context.Context, r *meta.Restore, e *entry) (_ 
 	return state, damage, nil
 }
 
-func (s *Service) commitOffsets(
+func (rs *restorer) commitOffsets(
 	ctx context.Context, img *meta.Image, id meta.TopicID, t *meta.RestoredTopic,
 	groups map[string][]group.RestoredOffset,
 ) error {
@@ -120,11 +122,11 @@ func (s *Service) commitOffsets(
 		})
 		q := request{Action: actionCommit, Commit: offsetCommit{img.Version, id, []byte(name), offsets}}
 		commits.Go(func() error {
-			ctx, cancel := context.WithTimeout(ctx, s.timeout(callTimeout))
+			ctx, cancel := context.WithTimeout(ctx, rs.env.timeout(callTimeout))
 			defer cancel()
-			node, err := s.o.Groups.Find(ctx, name)
+			node, err := rs.groups.Find(ctx, name)
 			if err == nil {
-				_, err = methodRequest.Call(ctx, s.node, node, q)
+				_, err = methodRequest.Call(ctx, rs.env.node, node, q)
 			}
 			if err != nil {
 				return fmt.Errorf("committing the offsets of group %.100q: %w", name, err)
@@ -135,13 +137,13 @@ func (s *Service) commitOffsets(
 	return commits.Wait()
 }
 
-func (s *Service) serveCommit(ctx context.Context, c offsetCommit) error {
-	if err := s.node.AwaitVersion(ctx, c.Version); err != nil {
+func (rs *restorer) serveCommit(ctx context.Context, c offsetCommit) error {
+	if err := rs.env.node.AwaitVersion(ctx, c.Version); err != nil {
 		return err
 	}
-	t := s.node.Image().TopicByID(c.Topic)
+	t := rs.env.node.Image().TopicByID(c.Topic)
 	if t == nil {
 		return nil // the restore is cancelled
 	}
-	return s.o.Groups.CommitRestored(ctx, string(c.Group), t, c.Offsets)
+	return rs.groups.CommitRestored(ctx, string(c.Group), t, c.Offsets)
 }

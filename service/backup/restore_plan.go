@@ -16,7 +16,13 @@ import (
 	"github.com/balsa-broker/balsa/segment/remote"
 )
 
-// This file plans a restore, on the controller.
+// planner turns the request for a restore into a checked restorePlan, on the controller.
+type planner struct {
+	env     *env
+	catalog *catalog
+	damage  *damageTracker
+	claims  *Claims
+}
 
 // A restored log names replicas and producers of the original cluster, which may have allocated more IDs since the
 // backup. The restored cluster's counters skip ahead of them (safety rule T10).
@@ -57,26 +63,26 @@ func someDistinct(items []string) string {
 	return some(slices.Compact(slices.Sorted(slices.Values(items))))
 }
 
-func (s *Service) planRestore(ctx context.Context, r api.RestoreRequest) (*restorePlan, error) {
-	if running := s.node.Image().Restore; running.Running() {
+func (pl *planner) plan(ctx context.Context, r api.RestoreRequest) (*restorePlan, error) {
+	if running := pl.env.node.Image().Restore; running.Running() {
 		return nil, fmt.Errorf("another restore is running, from backup %s", running.Backup)
 	}
-	build := s.planCluster
+	build := pl.planCluster
 	if r.Topic != "" || r.Queue != "" {
-		build = s.planTopic
+		build = pl.planTopic
 	}
 	plan, err := build(ctx, r)
-	err = s.explainExclusion(ctx, r, plan, err)
+	err = pl.explainExclusion(ctx, r, plan, err)
 	if err != nil {
 		return nil, err
 	}
-	m, img := plan.manifest, s.node.Image()
+	m, img := plan.manifest, pl.env.node.Image()
 	if err := img.NeedsLevel(plan.image.Feature(meta.FeatureBalsa), "The contents of this backup"); err != nil {
 		return nil, err
 	}
 	info := &plan.begin.RestoreInfo
 	info.ID, info.Cluster, info.Backup = fmt.Sprintf("%016x", remote.Random()), m.Cluster, m.ID
-	info.BackupTime, info.Started = m.Time.UnixMilli(), s.now().UnixMilli()
+	info.BackupTime, info.Started = m.Time.UnixMilli(), pl.env.now().UnixMilli()
 	if m.Cluster != img.ClusterID { // rule T10
 		plan.begin.NextReplicaID = plan.image.NextReplicaID + skipReplicaIDs
 	}
@@ -86,25 +92,33 @@ func (s *Service) planRestore(ctx context.Context, r api.RestoreRequest) (*resto
 	if err := plan.checkMissing(r.AllowPartial); err != nil {
 		return nil, err
 	}
-	s.noteNewer(ctx, plan)
-	if err := s.checkRoom(ctx, plan); err != nil {
+	pl.noteNewer(ctx, plan)
+	if err := pl.checkRoom(ctx, plan); err != nil {
 		return nil, err
 	}
-	return plan, s.claimAndCheck(ctx, plan)
+	// The objects are checked only after they are claimed (safety rule T12).
+	claims, err := pl.claims.claim(ctx, plan)
+	if err == nil {
+		err = pl.checkObjects(ctx, plan)
+	}
+	if err != nil {
+		pl.env.store.Withdraw(ctx, claims)
+	}
+	return plan, err
 }
 
-func (s *Service) planCluster(ctx context.Context, r api.RestoreRequest) (*restorePlan, error) {
+func (pl *planner) planCluster(ctx context.Context, r api.RestoreRequest) (*restorePlan, error) {
 	// The state of this cluster is checked first, because it is the most likely mistake.
-	img := s.node.Image()
+	img := pl.env.node.Image()
 	trial := meta.BeginRestore{RestoreInfo: meta.RestoreInfo{ID: "check"}}
 	if _, _, err := meta.Apply(img, img.Version+1, trial); err != nil {
 		return nil, err
 	}
-	m, err := s.chooseForCluster(ctx, r)
+	m, err := pl.catalog.chooseForCluster(ctx, r)
 	if err != nil {
 		return nil, err
 	}
-	b, err := s.readContents(ctx, m)
+	b, err := pl.catalog.readContents(ctx, m)
 	if err != nil {
 		return nil, err
 	}
@@ -113,7 +127,7 @@ func (s *Service) planCluster(ctx context.Context, r api.RestoreRequest) (*resto
 		p.note("Warning: this backup has no topics and no queues. `balsa backup list` shows the others.")
 	}
 	p.begin.NextProducerID = p.image.NextProducerID + skipProducerIDs // rule T10
-	im := s.newImport(b, importOptions{holds: p.record.Hold, started: s.now()})
+	im := newImport(pl.env.node, b, importOptions{holds: p.record.Hold, started: pl.env.now()})
 	if p.topics, err = im.topicCommands(""); err != nil {
 		return nil, err
 	}
@@ -124,19 +138,19 @@ func (s *Service) planCluster(ctx context.Context, r api.RestoreRequest) (*resto
 	return p, nil
 }
 
-func (s *Service) planTopic(ctx context.Context, r api.RestoreRequest) (*restorePlan, error) {
-	p, old, err := s.findTopic(ctx, r)
+func (pl *planner) planTopic(ctx context.Context, r api.RestoreRequest) (*restorePlan, error) {
+	p, old, err := pl.findTopic(ctx, r)
 	if err != nil {
 		return nil, err
 	}
 	if old.Internal {
 		return nil, fmt.Errorf("%s is an internal topic, which is restored only with the whole cluster", old.Name)
 	}
-	o := importOptions{alone: true, renamed: p.renames(), holds: p.record.Hold, started: s.now()}
-	img, im := s.node.Image(), s.newImport(p.backupContents, o)
+	o := importOptions{alone: true, renamed: p.renames(), holds: p.record.Hold, started: pl.env.now()}
+	img, im := pl.env.node.Image(), newImport(pl.env.node, p.backupContents, o)
 	spec := cluster.TopicSpec{Name: cmp.Or(r.As, old.Name), Partitions: int32(len(old.Partitions))}
 	spec.ReplicationFactor, spec.Configs = im.adapt(old)
-	if spec.Name != old.Name && spec.Name != s.node.Config().SchemaTopic() {
+	if spec.Name != old.Name && spec.Name != pl.env.node.Config().SchemaTopic() {
 		delete(spec.Configs, config.SchemaRegistry) // The copy is an ordinary topic.
 	}
 	restored := &meta.Topic{ID: meta.TopicID(uuid.New()), Name: spec.Name}
@@ -153,7 +167,7 @@ func (s *Service) planTopic(ctx context.Context, r api.RestoreRequest) (*restore
 		return nil, fmt.Errorf("%q exists: delete it first, or restore under another name with --as",
 			cmp.Or(p.begin.Queue, spec.Name))
 	}
-	placed, errs := s.node.CreateTopics(ctx, []cluster.TopicSpec{spec}, true)
+	placed, errs := pl.env.node.CreateTopics(ctx, []cluster.TopicSpec{spec}, true)
 	if errs[0] != nil {
 		return nil, errs[0]
 	}

@@ -16,32 +16,9 @@ import (
 // readPatience is how long work that has made progress waits for a failing store, before it makes room for other work.
 const readPatience = 15 * time.Minute
 
-// backupContents is a backup with its metadata and its table.
-type backupContents struct {
-	manifest *manifest
-	image    *meta.Image
-	table    table
-}
-
-func (s *Service) readContents(ctx context.Context, m *manifest) (b backupContents, err error) {
-	b.manifest = m
-	if b.image, err = m.readImage(ctx, s.store); err == nil {
-		b.table, err = m.readTable(ctx, s.store)
-	}
-	return b, err
-}
-
-func (s *Service) openContents(ctx context.Context, r *meta.Restore) (backupContents, error) {
-	m, err := s.open(ctx, r.Cluster, r.Backup)
-	if err != nil {
-		return backupContents{}, err
-	}
-	return s.readContents(ctx, m)
-}
-
 // openRestored is openContents with only the partitions that the running restore fills.
-func (s *Service) openRestored(ctx context.Context, img *meta.Image) (backupContents, error) {
-	b, err := s.openContents(ctx, img.Restore)
+func (rs *restorer) openRestored(ctx context.Context, img *meta.Image) (backupContents, error) {
+	b, err := rs.catalog.openContents(ctx, img.Restore)
 	if err != nil {
 		return b, err
 	}
@@ -55,12 +32,12 @@ func (s *Service) openRestored(ctx context.Context, img *meta.Image) (backupCont
 
 // readPatiently reads an extent, and retries for the given time while the store fails. It calls failed before each
 // retry, which can end the wait with an error.
-func (s *Service) readPatiently(
-	ctx context.Context, x extent, patience time.Duration, failed func(error) error,
+func (x extent) readPatiently(
+	ctx context.Context, store remote.Store, patience time.Duration, failed func(error) error,
 ) ([]byte, error) {
 	backoff := retry.Backoff{Min: tick, Max: 10 * time.Second}
 	for began := time.Now(); ; {
-		content, err := x.read(ctx, s.throttled)
+		content, err := x.read(ctx, store)
 		if err == nil || isLoss(err) || time.Since(began) >= patience {
 			return content, err
 		}
@@ -75,16 +52,16 @@ func (s *Service) readPatiently(
 
 // readOrConfirmLoss reads an extent on the controller. It reports a loss only if it has seen it twice, and the store
 // still has the backup.
-func (s *Service) readOrConfirmLoss(ctx context.Context, r *meta.Restore, x extent) (content []byte, err error) {
+func (rs *restorer) readOrConfirmLoss(ctx context.Context, r *meta.Restore, x extent) (content []byte, err error) {
 	for range 2 {
-		content, err = s.readPatiently(ctx, x, readPatience, func(err error) error {
-			s.watch.setProblem(r, err)
+		content, err = x.readPatiently(ctx, rs.env.throttled, readPatience, func(err error) error {
+			rs.watch.setProblem(r, err)
 			return nil
 		})
 		if !isLoss(err) {
 			break
 		}
-		if err := s.checkRestoreSource(ctx, r); err != nil {
+		if err := rs.checkRestoreSource(ctx, r); err != nil {
 			return nil, err
 		}
 	}
@@ -92,12 +69,12 @@ func (s *Service) readOrConfirmLoss(ctx context.Context, r *meta.Restore, x exte
 }
 
 // checkRestoreSource returns an error that is not a loss if the manifest of a restore cannot be read.
-func (s *Service) checkRestoreSource(ctx context.Context, r *meta.Restore) error {
-	err := s.store.Get(ctx, remote.BackupsPrefix(r.Cluster)+r.Backup, 0, make([]byte, 1))
+func (rs *restorer) checkRestoreSource(ctx context.Context, r *meta.Restore) error {
+	err := rs.env.store.Get(ctx, remote.BackupsPrefix(r.Cluster)+r.Backup, 0, make([]byte, 1))
 	if !isLoss(err) {
 		return err
 	}
-	if _, err := s.open(ctx, r.Cluster, r.Backup); err != nil { // it may have expired, and have a copy
+	if _, err := rs.catalog.open(ctx, r.Cluster, r.Backup); err != nil { // it may have expired, and have a copy
 		return fmt.Errorf("the object store no longer has backup %s: check that it is mounted", r.Backup)
 	}
 	return nil

@@ -1,7 +1,6 @@
 package backup
 
 import (
-	"context"
 	"encoding/json"
 	"slices"
 
@@ -52,20 +51,10 @@ func (r restoreRecord) with(restore string, lost ...api.BackupProblem) meta.Para
 	}
 }
 
-// changeParameters applies the changes in order. A few changes are applied atomically.
-func (s *Service) changeParameters(ctx context.Context, changes ...meta.Parameter) error {
-	for part := range slices.Chunk(changes, 500) {
-		if err := s.node.Change(ctx, meta.SetParameters{Changes: part})[0]; err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 // logLosses names all losses, because the record describes only the first few.
-func (s *Service) logLosses(lost []api.BackupProblem) {
+func (rs *restorer) logLosses(lost []api.BackupProblem) {
 	for _, l := range lost {
-		s.log.Warn("A restore continues without a part of its backup",
+		rs.env.log.Warn("A restore continues without a part of its backup",
 			"topic", l.Topic, "partition", l.Partition, "err", l.Problem)
 	}
 }

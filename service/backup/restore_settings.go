@@ -103,7 +103,7 @@ func (im *metadataImport) importSettings() {
 		}
 	}
 	all := meta.Altered(im.target.ClusterConfig, im.settings, false)
-	im.config, _ = im.config.With(all, im.target.BrokerConfig[im.s.node.Self()]) // usable even with an error
+	im.config, _ = im.config.With(all, im.target.BrokerConfig[im.node.Self()]) // usable even with an error
 }
 
 // noteSettings describes the settings that a restore cannot keep.

@@ -251,7 +251,7 @@ func testRuleT10RestoreWaitsForItsLogs(t *testing.T) {
 	if _, err := r.first().CancelRestore(t.Context()); err == nil {
 		t.Error("the restore of a cluster was cancelled")
 	}
-	if err := r.first().Exclusive(t.Context(), func(context.Context) error { return nil }); err == nil {
+	if err := r.first().claims.Exclusive(t.Context(), func(context.Context) error { return nil }); err == nil {
 		t.Error("objects may be deleted during a restore")
 	}
 
@@ -318,7 +318,7 @@ func testTieredRecordsAreNotCopied(t *testing.T) {
 	object := c.table(backup)["history-0"].Tiered[0].Key()
 	kept := map[string]bool{}
 	keep := func(name string) { kept[name] = true }
-	testkit.Must(t, c.first().Referenced(t.Context(), []string{backup.Cluster}, keep))
+	testkit.Must(t, c.first().claims.Referenced(t.Context(), []string{backup.Cluster}, keep))
 	if !kept[object] {
 		t.Errorf("the backup does not keep %s", object)
 	}
@@ -353,7 +353,7 @@ func testBrokerThatIsDownCostsNoReplicas(t *testing.T) {
 	c.brokers[1].kill()
 	testkit.Until(t, "the broker is down", func() bool { return !c.first().node.Alive(2) })
 
-	im := c.first().newImport(backupContents{manifest: &manifest{}, image: backup}, importOptions{})
+	im := newImport(c.first().node, backupContents{manifest: &manifest{}, image: backup}, importOptions{})
 	if factor, configs := im.adapt(backup.Topic("orders")); factor != 2 || configs[minInsync] != "2" {
 		t.Errorf("the topic gets %d replicas and the settings %v", factor, configs)
 	}

@@ -1,33 +1,17 @@
 package backup
 
 import (
-	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
 	"time"
-
-	"github.com/balsa-broker/balsa/cluster/meta"
 )
 
 // This file finds what a backup need not upload: the logs of earlier backups, and those of an unfinished one.
 
 // minSaveInterval is the shortest time between two saves of a running backup's draft.
 const minSaveInterval = 10 * time.Second
-
-// draft has the uploads of backups that have not reached their manifest. The runtime parameter draftKey stores it as
-// JSON, so that another controller can continue. Nothing is ever restored from a draft.
-type draft struct {
-	Cluster string   `json:"cluster"`
-	After   string   `json:"after"` // the ID of the newest backup at that time; a later backup supersedes the draft
-	Table   document `json:"table"`
-
-	unsaved []byte // the encoded table, if it could not be stored
-}
-
-var draftKey = meta.ParameterKey{Component: storeComponent, Name: "backup-draft"}
 
 // logOnly returns a copy with only what an upload needs to continue the log.
 func (e *entry) logOnly() *entry {
@@ -36,63 +20,15 @@ func (e *entry) logOnly() *entry {
 	return &c
 }
 
-// readDraft returns the draft's table, which is empty if it is lost or if there is no draft.
-func (s *Service) readDraft(ctx context.Context) (t table, after string, err error) {
-	d := s.unsavedDraft.Load()
-	if d == nil {
-		d = &draft{}
-		_ = json.Unmarshal([]byte(s.node.Image().Parameters.Get(draftKey)), d) // an invalid draft counts as none
-	}
-	switch {
-	case d.unsaved != nil:
-		t, err = decodeTable(d.unsaved)
-	case d.Cluster == s.node.ClusterID() && d.Table.valid():
-		t, err = (&manifest{Table: d.Table}).readTable(ctx, s.store)
-	}
-	if isLoss(err) {
-		err = nil
-	}
-	return t, d.After, err
-}
-
-// keepDraft calls keep with the objects of the draft, because a first backup may take longer than the sweep's grace.
-func (s *Service) keepDraft(ctx context.Context, keep func(string)) error {
-	var saved draft
-	if json.Unmarshal([]byte(s.node.Image().Parameters.Get(draftKey)), &saved) == nil {
-		keep(saved.Table.Object)
-	}
-	t, _, err := s.readDraft(ctx)
-	for name := range t.objects(false) {
-		keep(name)
-	}
-	return err
-}
-
-// saveDraft saves c.drafted if it has changed. If that fails, only this controller can continue the uploads.
+// saveDraft saves c.drafted if it has changed.
 func (c *creation) saveDraft(ctx context.Context) {
 	c.mu.Lock()
 	changed, drafted := c.draftChanged, maps.Clone(c.drafted)
 	c.draftChanged = false
 	c.mu.Unlock()
-	if !changed {
-		return
+	if changed {
+		c.creator.drafts.save(ctx, c.after, drafted)
 	}
-	s := c.s
-	d := draft{Cluster: s.node.ClusterID(), After: c.after, unsaved: drafted.encode()}
-	s.unsavedDraft.Store(new(d))
-	ctx, cancel := context.WithTimeout(ctx, silenceLimit)
-	defer cancel()
-	k := s.newPacker(ctx)
-	var err error
-	d.Table, err = k.addDocument(d.unsaved, document{})
-	if err = cmp.Or(k.flush(), err); err == nil {
-		err = s.setParameters(ctx, map[meta.ParameterKey]any{draftKey: d})
-	}
-	if err != nil {
-		s.log.Debug("The progress of a backup was not saved", "err", err)
-		return
-	}
-	s.unsavedDraft.Store(nil)
 }
 
 // saveDraftsUntil saves the draft regularly. Each save stores the whole table, so the pauses grow with the time spent.
@@ -107,20 +43,14 @@ func (c *creation) saveDraftsUntil(ctx context.Context, done <-chan struct{}) {
 	}
 }
 
-func (s *Service) dropDraft(ctx context.Context) {
-	s.unsavedDraft.Store(nil)
-	_ = s.setParameters(ctx, map[meta.ParameterKey]any{draftKey: nil}) // the next backup ignores it, and tries again
-}
-
 // loadEarlier fills c.reusable from the newest backups and the draft. It leaves out every entry with a missing or
 // damaged object, so that such a loss does not spread to later backups.
 func (c *creation) loadEarlier(ctx context.Context) error {
-	s := c.s
 	tables, err := c.readEarlier(ctx)
 	if err != nil {
 		return err
 	}
-	drafted, after, err := s.readDraft(ctx)
+	drafted, after, err := c.creator.drafts.read(ctx)
 	if err != nil {
 		return err
 	}
@@ -132,11 +62,11 @@ func (c *creation) loadEarlier(ctx context.Context) error {
 	for _, t := range tables {
 		maps.Copy(names, t.objects(false))
 	}
-	if c.sizes, err = s.inventoryOf(ctx, names); err != nil {
+	if c.sizes, err = inventoryOf(ctx, c.env.store, names); err != nil {
 		return err
 	}
 	var loss error
-	known := s.knownDamage()
+	known := c.creator.damage.known()
 	for _, t := range tables {
 		for key, e := range t {
 			if err := e.checkExtents(c.sizes, known); err != nil {
@@ -147,30 +77,29 @@ func (c *creation) loadEarlier(ctx context.Context) error {
 		}
 	}
 	if loss != nil {
-		s.log.Error("Earlier backups have lost objects, so their partitions are uploaded again", "err", loss)
-		s.surveyDue.Store(true)
+		c.env.log.Error("Earlier backups have lost objects, so their partitions are uploaded again", "err", loss)
+		c.creator.damage.requestSurvey()
 	}
 	return nil
 }
 
 // readEarlier returns the tables of the newest complete backup and of the newest backup.
 func (c *creation) readEarlier(ctx context.Context) (tables []table, err error) {
-	s := c.s
-	last, complete, err := s.newest(ctx)
+	last, complete, err := c.creator.catalog.newest(ctx)
 	if err != nil || last == nil {
 		return nil, err
 	}
 	c.after = last.ID
-	known := s.knownDamage()
+	known := c.creator.damage.known()
 	for _, m := range slices.Compact([]*manifest{complete, last}) {
 		// With a full list of corrupt objects, any object of a damaged backup may be corrupt.
 		if m == nil || m.err != nil || (known.full() && known.of(m) != nil) {
 			continue
 		}
-		t, err := m.readTable(ctx, s.store)
+		t, err := m.readTable(ctx, c.env.store)
 		if isLoss(err) {
-			s.log.Error("An earlier backup is damaged, and is not continued", "backup", m.ID, "err", err)
-			s.surveyDue.Store(true)
+			c.env.log.Error("An earlier backup is damaged, and is not continued", "backup", m.ID, "err", err)
+			c.creator.damage.requestSurvey()
 			continue
 		}
 		if err != nil {

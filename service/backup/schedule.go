@@ -47,15 +47,15 @@ func (s *Service) runBackups(ctx context.Context) {
 	plan := schedule{leading: time.Now()}
 	loaded, reload := false, time.Time{}
 	for ; ctx.Err() == nil; _ = retry.Sleep(ctx, tick) {
-		if s.newestStale.Swap(false) {
+		if s.jobs.newestStale.Swap(false) {
 			loaded, reload = false, time.Time{}
 		}
 		if !loaded && !time.Now().Before(reload) {
 			loaded = s.loadNewest(ctx, &plan)
 			reload = time.Now().Add(reloadTime)
 		}
-		next := plan.next(s.node.Config().BackupInterval())
-		if r := s.node.Image().Restore; r.Running() && r.Topic == "" {
+		next := plan.next(s.env.node.Config().BackupInterval())
+		if r := s.env.node.Image().Restore; r.Running() && r.Topic == "" {
 			next = time.Time{}          // the backup would lack the partitions that are not restored yet
 			plan.complete = time.Time{} // that was a backup of the empty cluster
 		}
@@ -63,7 +63,7 @@ func (s *Service) runBackups(ctx context.Context) {
 		if !next.IsZero() && !time.Now().Before(next) {
 			s.jobs.queue(api.JobBackup, nil)
 		}
-		if j := s.jobs.start(api.JobBackup, s.now()); j != nil {
+		if j := s.jobs.start(api.JobBackup, s.env.now()); j != nil {
 			s.runBackup(ctx, j, &plan)
 		}
 	}
@@ -71,27 +71,28 @@ func (s *Service) runBackups(ctx context.Context) {
 
 // loadNewest finds the newest backup, and the newest that is complete and undamaged. It reports whether it succeeded.
 func (s *Service) loadNewest(ctx context.Context, plan *schedule) bool {
-	known := s.knownDamage()
-	last, complete, err := s.newestWhere(ctx, func(m *manifest) bool { return m.complete() && known.of(m) == nil })
+	known := s.damage.known()
+	intact := func(m *manifest) bool { return m.complete() && known.of(m) == nil }
+	last, complete, err := s.catalog.newestWhere(ctx, intact)
 	s.jobs.setNewest(last, complete, err)
 	if err != nil {
 		return false
 	}
 	plan.complete = time.Time{}
 	if complete != nil {
-		plan.complete = time.Now().Add(-max(s.now().Sub(complete.Time), 0))
+		plan.complete = time.Now().Add(-max(s.env.now().Sub(complete.Time), 0))
 	}
 	return true
 }
 
 func (s *Service) runBackup(ctx context.Context, j *job, plan *schedule) {
 	began := time.Now()
-	m, err := s.create(ctx, func(p api.BackupProgress) {
+	m, err := s.creator.create(ctx, func(p api.BackupProgress) {
 		s.jobs.update(j, func(j *api.BackupJob) { j.Progress = p })
 	})
 	err = interruption(ctx, err)
 	s.jobs.setOutcome(m, err)
-	s.surveyIfDue(ctx)
+	s.damage.surveyIfDue(ctx)
 	plan.failed = time.Now()
 	plan.lossy++
 	if err != nil || m.LostObjects == 0 {
@@ -100,14 +101,14 @@ func (s *Service) runBackup(ctx context.Context, j *job, plan *schedule) {
 	switch {
 	case err != nil:
 		s.failures.Add(1)
-		s.log.Error("Backup failed", "err", err)
+		s.env.log.Error("Backup failed", "err", err)
 	case !m.complete():
 		first := m.Missing[0]
-		s.log.Error("Backup is partial", "backup", m.ID, "missing_partitions", m.MissingCount,
+		s.env.log.Error("Backup is partial", "backup", m.ID, "missing_partitions", m.MissingCount,
 			"topic", first.Topic, "partition", first.Partition, "because", first.Reason)
-		s.newestStale.Store(true) // a store that was replaced lacks the last complete backup too
+		s.jobs.newestStale.Store(true) // a store that was replaced lacks the last complete backup too
 	default:
-		s.log.Info("Backup complete", "backup", m.ID, "partitions", m.Partitions, "bytes", m.Bytes,
+		s.env.log.Info("Backup complete", "backup", m.ID, "partitions", m.Partitions, "bytes", m.Bytes,
 			"uploaded_bytes", m.Uploaded, "took_ms", m.TookMillis, "pause_ms", m.PauseMillis)
 		plan.complete, plan.failed = began, time.Time{}
 	}
@@ -119,5 +120,5 @@ func (s *Service) runBackup(ctx context.Context, j *job, plan *schedule) {
 			}
 		})
 	}
-	s.jobs.finish(j, s.now(), err)
+	s.jobs.finish(j, s.env.now(), err)
 }

@@ -92,11 +92,12 @@ func included(t *meta.Topic) bool {
 
 // session is this broker's part in one attempt to make a backup.
 type session struct {
-	s      *Service
-	id     uint64
-	ctx    context.Context // ends with the session
-	cancel context.CancelFunc
-	expiry *time.Timer
+	env         *env
+	participant *participant
+	id          uint64
+	ctx         context.Context // ends with the session
+	cancel      context.CancelFunc
+	expiry      *time.Timer
 
 	mu     iolock.Mutex // serializes the steps, and guards the fields below
 	image  *meta.Image  // the image from which logs was built
@@ -117,56 +118,64 @@ type ledLog struct {
 	last            uint64
 }
 
-// sessionSlot has the broker's only session.
-type sessionSlot struct {
-	mu      sync.Mutex
+// participant takes the steps of backups on this broker, in one session at a time.
+type participant struct {
+	env          *env
+	writer       *writer
+	transactions *txn.Coordinator // may be nil
+	beforeStep   func(step string)
+	pageWeight   int
+	fingerprints fingerprints
+
+	mu      sync.Mutex // guards current
 	current *session
 }
 
 // replace ends the current session, and installs next, which may be nil.
-func (slot *sessionSlot) replace(next *session) {
-	slot.mu.Lock()
-	old := slot.current
-	slot.current = next
-	slot.mu.Unlock()
+func (p *participant) replace(next *session) {
+	p.mu.Lock()
+	old := p.current
+	p.current = next
+	p.mu.Unlock()
 	if old != nil {
 		old.end()
 	}
 }
 
-func (slot *sessionSlot) find(id uint64) *session {
-	slot.mu.Lock()
-	defer slot.mu.Unlock()
-	if slot.current == nil || slot.current.id != id {
+func (p *participant) find(id uint64) *session {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.current == nil || p.current.id != id {
 		return nil
 	}
-	return slot.current
+	return p.current
 }
 
 var errNoSession = errors.New("the broker has restarted, or has given up waiting for the controller")
 
 // takeStep serves the controller's requests.
-func (s *Service) takeStep(ctx context.Context, q stepRequest) (stepResult, error) {
-	if s.o.beforeStep != nil {
-		s.o.beforeStep(q.Step)
+func (p *participant) takeStep(ctx context.Context, q stepRequest) (stepResult, error) {
+	if p.beforeStep != nil {
+		p.beforeStep(q.Step)
 	}
 	if q.Step == stepRepair {
-		return stepResult{}, s.node.RepairTiered(ctx, q.Lost)
+		return stepResult{}, p.env.node.RepairTiered(ctx, q.Lost)
 	}
 	if q.Step == stepHold {
 		// A broker that has just started may not know the feature levels yet.
-		if err := s.node.AwaitVersion(ctx, q.Version); err != nil {
+		if err := p.env.node.AwaitVersion(ctx, q.Version); err != nil {
 			return stepResult{}, err
 		}
-		if err := s.unavailable(); err != nil {
+		if err := p.env.unavailable(); err != nil {
 			return stepResult{}, err
 		}
-		x := &session{s: s, id: q.Session, tasks: table{}, expiry: time.NewTimer(s.timeout(sessionTimeout))}
-		x.ctx, x.cancel = context.WithCancel(s.ctx)
-		s.sessions.replace(x)
-		s.spawn(x.endWhenAbandoned)
+		x := &session{env: p.env, participant: p, id: q.Session, tasks: table{}}
+		x.expiry = time.NewTimer(p.env.timeout(sessionTimeout))
+		x.ctx, x.cancel = context.WithCancel(p.env.ctx)
+		p.replace(x)
+		p.env.spawn(x.endWhenAbandoned)
 	}
-	x := s.sessions.find(q.Session)
+	x := p.find(q.Session)
 	if x == nil {
 		return stepResult{}, errNoSession
 	}
@@ -174,7 +183,7 @@ func (s *Service) takeStep(ctx context.Context, q stepRequest) (stepResult, erro
 		x.end()
 		return stepResult{}, nil
 	}
-	x.expiry.Reset(s.timeout(sessionTimeout))
+	x.expiry.Reset(p.env.timeout(sessionTimeout))
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(x.ctx, cancel)()
@@ -222,8 +231,8 @@ func (x *session) take(ctx context.Context, q stepRequest) (result stepResult, e
 	case stepHold:
 		err = x.holdNew(ctx, q.Version)
 	case stepPause:
-		if coordinator := x.s.o.Transactions; coordinator != nil && x.paused == nil {
-			x.paused = coordinator.Pause(ctx, x.s.timeout(maxPause))
+		if coordinator := x.participant.transactions; coordinator != nil && x.paused == nil {
+			x.paused = coordinator.Pause(ctx, x.env.timeout(maxPause))
 		}
 	case stepMark, stepMarkInternal:
 		x.noteMarks(q.Step == stepMarkInternal)
@@ -254,7 +263,7 @@ func (x *session) take(ctx context.Context, q stepRequest) (result stepResult, e
 
 // holdNew adds the partitions that this broker leads, and that were created after x.image.
 func (x *session) holdNew(ctx context.Context, version uint64) error {
-	node := x.s.node
+	node := x.env.node
 	if err := node.AwaitVersion(ctx, version); err != nil {
 		return err
 	}
@@ -292,7 +301,7 @@ func (x *session) holdNew(ctx context.Context, version uint64) error {
 // holdIfWritten sets l.hold, unless the partition has never been written. It returns false if this broker does not
 // lead the partition.
 func (x *session) holdIfWritten(l *ledLog) bool {
-	node := x.s.node
+	node := x.env.node
 	if l.hold != nil || node.Unwritten(l.key.Topic, l.key.Partition) {
 		return true
 	}
@@ -336,7 +345,7 @@ func (x *session) noteLasts() {
 
 // noteLastAgain moves the end of an ordinary topic past the ends that all brokers have noted for the other logs.
 func (x *session) noteLastAgain(topic string) {
-	t := x.s.node.Image().Topic(topic)
+	t := x.env.node.Image().Topic(topic)
 	if t == nil {
 		return
 	}
@@ -350,7 +359,7 @@ func (x *session) noteLastAgain(topic string) {
 
 // confirm returns the partitions that this broker has led without interruption. Their marks are therefore valid.
 func (x *session) confirm(ctx context.Context) (result stepResult) {
-	ctx, cancel := context.WithTimeout(ctx, x.s.timeout(confirmTimeout))
+	ctx, cancel := context.WithTimeout(ctx, x.env.timeout(confirmTimeout))
 	defer cancel()
 	var held []*ledLog
 	var replicas []*partition.Partition
@@ -365,7 +374,7 @@ func (x *session) confirm(ctx context.Context) (result stepResult) {
 	var heldErrs, unwrittenErrs []error
 	var checks sync.WaitGroup
 	checks.Go(func() { heldErrs = partition.VerifyLeaders(ctx, replicas) })
-	checks.Go(func() { unwrittenErrs = x.s.node.ConfirmUnwritten(ctx, unwritten) })
+	checks.Go(func() { unwrittenErrs = x.env.node.ConfirmUnwritten(ctx, unwritten) })
 	if x.paused != nil {
 		result.Unchanged, result.Committing = x.paused.Unchanged(ctx), x.paused.Committing
 	}
@@ -385,8 +394,9 @@ func (x *session) confirm(ctx context.Context) (result stepResult) {
 			confirmed[l.key] = e
 		}
 	}
-	result.Table, result.Fingerprints, result.TakesPages = confirmed.encode(), x.s.fingerprints.retain(confirmed), true
-	for _, d := range x.s.node.Tiering().Damaged {
+	result.Table, result.TakesPages = confirmed.encode(), true
+	result.Fingerprints = x.participant.fingerprints.retain(confirmed)
+	for _, d := range x.env.node.Tiering().Damaged {
 		result.Unreadable = append(result.Unreadable, d.Key)
 	}
 	return result

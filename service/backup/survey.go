@@ -21,8 +21,9 @@ const recheckTime = 30 * time.Second
 // survey finds all backups that a loss affects, because backups share their objects. It reads every table, so it runs
 // only after a loss or a repair.
 type survey struct {
-	s     *Service
-	known *damageRecord
+	env     *env
+	catalog *catalog
+	known   *damageRecord
 
 	listed  map[string]bool // the prefixes whose objects are in found
 	found   inventory
@@ -31,44 +32,44 @@ type survey struct {
 	records map[meta.ParameterKey]any
 }
 
-// watchDamage keeps the record of damage current while this broker is the controller.
-func (s *Service) watchDamage(ctx context.Context) {
+// watch keeps the record of damage current while this broker is the controller.
+func (dt *damageTracker) watch(ctx context.Context) {
 	for first := true; retry.Sleep(ctx, recheckTime) == nil; first = false {
 		// The previous controller may have failed between finding a corrupt object and its survey.
-		if (first && len(s.knownDamage().corrupt) > 0) || s.mayBeRepaired(ctx) {
-			s.surveyDue.Store(true)
+		if (first && len(dt.known().corrupt) > 0) || dt.mayBeRepaired(ctx) {
+			dt.requestSurvey()
 		}
-		s.surveyIfDue(ctx)
-		if s.lastBackupVanished(ctx) {
-			s.newestStale.Store(true)
+		dt.surveyIfDue(ctx)
+		if dt.lastBackupVanished(ctx) {
+			dt.jobs.newestStale.Store(true)
 		}
 	}
 }
 
 // lastBackupVanished reports whether the store lacks the backup that the status shows, as after it was replaced.
-func (s *Service) lastBackupVanished(ctx context.Context) bool {
+func (dt *damageTracker) lastBackupVanished(ctx context.Context) bool {
 	var status api.BackupStatus
-	s.jobs.describe(&status, s.knownDamage(), s.now())
+	dt.jobs.describe(&status, dt.known(), dt.env.now())
 	if status.Last == nil {
 		return false
 	}
-	err := s.store.Get(ctx, remote.BackupsPrefix(status.Last.Cluster)+status.Last.ID, 0, make([]byte, 1))
-	return errors.Is(err, remote.ErrNotFound) && s.store.CheckMarker(ctx) == nil
+	err := dt.env.store.Get(ctx, remote.BackupsPrefix(status.Last.Cluster)+status.Last.ID, 0, make([]byte, 1))
+	return errors.Is(err, remote.ErrNotFound) && dt.env.store.CheckMarker(ctx) == nil
 }
 
 // mayBeRepaired reports whether a missing object has returned, or a damaged backup was deleted.
-func (s *Service) mayBeRepaired(ctx context.Context) bool {
+func (dt *damageTracker) mayBeRepaired(ctx context.Context) bool {
 	absent, clusters, unseen := map[extent]bool{}, map[string]bool{}, map[string]bool{}
-	for name, d := range s.knownDamage().backups {
+	for name, d := range dt.known().backups {
 		absent[d.Absent], clusters[d.Cluster], unseen[name] = true, true, true
 	}
 	for x := range absent {
-		if x.Size > 0 && s.store.Get(ctx, x.Object, x.end()-1, make([]byte, 1)) == nil {
+		if x.Size > 0 && dt.env.store.Get(ctx, x.Object, x.end()-1, make([]byte, 1)) == nil {
 			return true
 		}
 	}
 	for cluster := range clusters {
-		manifests, err := s.listManifests(ctx, cluster)
+		manifests, err := dt.catalog.listManifests(ctx, cluster)
 		if err != nil {
 			return false
 		}
@@ -81,31 +82,36 @@ func (s *Service) mayBeRepaired(ctx context.Context) bool {
 
 // surveyIfDue surveys the backups of this cluster, of those with known damage, and of the suspected ones. A suspected
 // cluster makes a survey due, and a survey that fails stays due.
-func (s *Service) surveyIfDue(ctx context.Context, suspected ...string) {
-	s.surveying.Lock()
-	defer s.surveying.Unlock()
-	s.suspected = append(s.suspected, suspected...)
-	if !s.surveyDue.Swap(false) && len(s.suspected) == 0 {
+func (dt *damageTracker) surveyIfDue(ctx context.Context, suspected ...string) {
+	dt.surveying.Lock()
+	defer dt.surveying.Unlock()
+	dt.suspected = append(dt.suspected, suspected...)
+	if !dt.surveyDue.Swap(false) && len(dt.suspected) == 0 {
 		return
 	}
 	v := &survey{
-		s: s, known: s.knownDamage(), listed: map[string]bool{}, found: inventory{},
+		env: dt.env, catalog: dt.catalog, known: dt.known(), listed: map[string]bool{}, found: inventory{},
 		results: map[[2]string]damagedBackup{}, records: map[meta.ParameterKey]any{},
 	}
-	if err := v.run(ctx); err != nil {
-		s.surveyDue.Store(true)
+	err := v.run(ctx, dt.suspected)
+	if err == nil {
+		err = dt.env.setParameters(ctx, v.records)
+		dt.jobs.newestStale.Store(true)
+	}
+	if err != nil {
+		dt.requestSurvey()
 		if ctx.Err() == nil {
-			s.log.Warn("The backups could not be checked for lost objects", "err", err)
+			dt.env.log.Warn("The backups could not be checked for lost objects", "err", err)
 		}
 		return
 	}
-	s.suspected = nil
+	dt.suspected = nil
 }
 
-func (v *survey) run(ctx context.Context) error {
-	s := v.s
-	clusters := map[string]bool{s.node.ClusterID(): true}
-	for _, cluster := range s.suspected {
+// run collects the changes to the record of damage in v.records.
+func (v *survey) run(ctx context.Context, suspected []string) error {
+	clusters := map[string]bool{v.env.node.ClusterID(): true}
+	for _, cluster := range suspected {
 		clusters[cluster] = true
 	}
 	// A record is deleted unless the survey confirms it.
@@ -118,13 +124,13 @@ func (v *survey) run(ctx context.Context) error {
 	// All manifests are listed before any object, so that a backup that ends meanwhile does not appear damaged.
 	var manifests []remote.Object
 	for cluster := range clusters {
-		more, err := s.listManifests(ctx, cluster)
+		more, err := v.catalog.listManifests(ctx, cluster)
 		if err != nil {
 			return err
 		}
 		manifests = append(manifests, more...)
 	}
-	for m, err := range s.readManifests(ctx, manifests) {
+	for m, err := range v.catalog.readManifests(ctx, manifests) {
 		if err == nil && m.err == nil {
 			err = v.record(ctx, m)
 		}
@@ -133,25 +139,9 @@ func (v *survey) run(ctx context.Context) error {
 		}
 	}
 	if len(manifests) == 0 { // as in a directory that is not mounted
-		if err := s.store.CheckMarker(ctx); err != nil {
-			return err
-		}
-	} else if err := s.checkPresent(ctx, manifests[0].Name); err != nil {
-		return err
+		return v.env.store.CheckMarker(ctx)
 	}
-	defer s.newestStale.Store(true)
-	return s.setParameters(ctx, v.records)
-}
-
-// checkPresent returns an error if a manifest has disappeared. The absence of other objects then proves no damage.
-func (s *Service) checkPresent(ctx context.Context, manifest string) error {
-	switch err := s.store.Get(ctx, manifest, 0, make([]byte, 1)); {
-	case errors.Is(err, remote.ErrNotFound):
-		return fmt.Errorf("%s has disappeared: the backup has expired, or the store is not mounted", manifest)
-	case !errors.Is(err, remote.ErrTruncated):
-		return err
-	}
-	return nil
+	return v.catalog.checkPresent(ctx, manifests[0].Name)
 }
 
 func (v *survey) record(ctx context.Context, m *manifest) (err error) {
@@ -173,7 +163,7 @@ func (v *survey) record(ctx context.Context, m *manifest) (err error) {
 
 // examine compares what a backup needs with the listing of the store, and with the objects known to be corrupt.
 func (v *survey) examine(ctx context.Context, m *manifest) (d damagedBackup, err error) {
-	t, tableErr := m.readTable(ctx, v.s.store)
+	t, tableErr := m.readTable(ctx, v.env.store)
 	if tableErr != nil && !isLoss(tableErr) {
 		return d, tableErr
 	}
@@ -208,7 +198,7 @@ func (v *survey) examine(ctx context.Context, m *manifest) (d damagedBackup, err
 	first := slices.Min(slices.Collect(maps.Keys(lost)))
 	d.Objects, d.Example = len(lost), api.BackupProblem{Partition: -1, Problem: lost[first].Error()}
 	if partitions := uses[first].partitions; len(partitions) > 0 {
-		if img, err := m.readImage(ctx, v.s.store); err == nil {
+		if img, err := m.readImage(ctx, v.env.store); err == nil {
 			d.Example = problemsOf(img, partitions, lost[first])[0]
 		}
 	}
@@ -224,7 +214,7 @@ func (v *survey) list(ctx context.Context, name string) error {
 		return nil
 	}
 	v.listed[prefix] = true
-	return v.s.store.List(ctx, prefix, func(o remote.Object) error {
+	return v.env.store.List(ctx, prefix, func(o remote.Object) error {
 		v.found[o.Name] = o.Size
 		return nil
 	})

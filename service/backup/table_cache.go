@@ -5,6 +5,8 @@ import (
 	"maps"
 	"slices"
 	"sync/atomic"
+
+	"github.com/balsa-broker/balsa/segment/remote"
 )
 
 // tableDifferences has, for a pair of tables, the objects that the second names and the first does not. Tables are
@@ -14,7 +16,7 @@ type tableDifferences map[[2]string][]string
 // tableWalk enumerates the objects of a series of backups for one sweep. It uses the differences that the previous
 // sweep has found, and so decodes only the new tables and their neighbors.
 type tableWalk struct {
-	s             *Service
+	store         remote.Store
 	cache         *atomic.Pointer[tableDifferences]
 	cached, found tableDifferences
 
@@ -22,8 +24,8 @@ type tableWalk struct {
 	names    map[string]bool // of the previous table; nil if it was not decoded
 }
 
-func (s *Service) newTableWalk(cache *atomic.Pointer[tableDifferences]) *tableWalk {
-	w := &tableWalk{s: s, cache: cache, found: tableDifferences{}}
+func newTableWalk(store remote.Store, cache *atomic.Pointer[tableDifferences]) *tableWalk {
+	w := &tableWalk{store: store, cache: cache, found: tableDifferences{}}
 	if cached := cache.Load(); cached != nil {
 		w.cached = *cached
 	}
@@ -75,7 +77,7 @@ func (w *tableWalk) next(ctx context.Context, m *manifest) ([]string, error) {
 }
 
 func (w *tableWalk) read(ctx context.Context, m *manifest) (map[string]bool, error) {
-	t, err := m.readTable(ctx, w.s.store)
+	t, err := m.readTable(ctx, w.store)
 	return t.objects(true), err
 }
 

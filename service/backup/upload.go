@@ -36,9 +36,9 @@ type uploadProgress struct {
 
 // upload copies the logs of one session to the store.
 type upload struct {
-	s      *Service
-	packer *packer
-	ended  chan struct{}
+	participant *participant
+	packer      *packer
+	ended       chan struct{}
 
 	// Only run uses these fields. They describe the work since the last flush.
 	pending      []*task
@@ -77,8 +77,8 @@ func (x *session) startUpload(q stepRequest) error {
 			l.release()
 		}
 	}
-	u := &upload{s: x.s, packer: x.s.newPacker(x.ctx), ended: make(chan struct{})}
-	if !x.s.spawn(func() { u.run(x.ctx, tasks) }) {
+	u := &upload{participant: x.participant, packer: x.participant.writer.newPacker(x.ctx), ended: make(chan struct{})}
+	if !x.env.spawn(func() { u.run(x.ctx, tasks) }) {
 		return errNoSession
 	}
 	x.upload = u
@@ -102,7 +102,7 @@ func (u *upload) poll(ctx context.Context, received int) stepResult {
 	u.begun = nil // if the response is lost, the next flush makes up for it
 	u.mu.Unlock()
 	finished := table{}
-	for weight := 0; len(news) > 0 && weight < u.s.o.pageWeight; news = news[1:] {
+	for weight := 0; len(news) > 0 && weight < u.participant.pageWeight; news = news[1:] {
 		finished[news[0].log.key] = news[0].entry
 		weight += news[0].entry.weight()
 	}
@@ -127,7 +127,7 @@ func (u *upload) run(ctx context.Context, tasks []*task) {
 			u.update(func(p *uploadProgress) { p.Error = err.Error() })
 			return
 		}
-		t.plan(u.s.fingerprints.get(t.log.key))
+		t.plan(u.participant.fingerprints.get(t.log.key))
 		u.update(func(p *uploadProgress) { p.Bytes += t.bytes })
 	}
 	// A busy queue deletes its segments within seconds, so its Hold costs the most disk space.
@@ -169,7 +169,7 @@ func (u *upload) flush(ctx context.Context, begun table) error {
 	}
 	for _, t := range u.pending {
 		if t.entry.Missing == "" {
-			u.s.fingerprints.set(t.log.key, t.entry)
+			u.participant.fingerprints.set(t.log.key, t.entry)
 		}
 	}
 	u.mu.Lock()
@@ -300,7 +300,7 @@ func (u *upload) copyLog(ctx context.Context, t *task) error {
 
 // add stores content as soon as the rate limit allows it.
 func (u *upload) add(ctx context.Context, content []byte) (extent, error) {
-	if err := u.s.uploads.Wait(ctx, int64(len(content))); err != nil {
+	if err := u.participant.writer.throttle.Wait(ctx, int64(len(content))); err != nil {
 		return extent{}, err
 	}
 	u.pendingBytes += len(content)

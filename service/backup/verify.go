@@ -18,114 +18,73 @@ import (
 
 const parallelChecks = 4
 
-func (s *Service) queueVerification(ctx context.Context, id string) (*api.BackupJob, error) {
-	m, err := s.findToVerify(ctx, id)
+// verifier queues and runs the verifications, on the controller.
+type verifier struct {
+	env     *env
+	catalog *catalog
+	damage  *damageTracker
+	jobs    *jobList
+	sweeps  *sweepLock
+}
+
+func (vr *verifier) queue(ctx context.Context, id string) (*api.BackupJob, error) {
+	m, err := vr.catalog.findToVerify(ctx, id)
 	if err != nil {
 		return nil, err
 	}
-	j := s.jobs.queue(api.JobVerify, m)
+	j := vr.jobs.queue(api.JobVerify, m)
 	if j == nil {
 		return nil, fmt.Errorf("%d verifications are waiting already, which is the limit", maxQueuedJobs)
 	}
 	return j, nil
 }
 
-// findToVerify finds a backup of any cluster by its ID. The latest backup is this cluster's, unless that is empty: a
-// cluster that was started for a restore verifies the backup that the restore would use.
-func (s *Service) findToVerify(ctx context.Context, id string) (*manifest, error) {
-	if id != api.LatestBackup {
-		return s.open(ctx, "", id)
-	}
-	last, complete, err := s.newest(ctx)
-	switch {
-	case err != nil:
-		return nil, err
-	case last != nil && last.err != nil:
-		return nil, last.err
-	case complete != nil && (!complete.empty() || complete.Excluded.Count > 0):
-		return complete, nil
-	case last != nil && !last.empty():
-		return last, nil
-	}
-	others, err := s.newestOfOthers(ctx)
-	switch {
-	case err != nil:
-		return nil, err
-	case len(others) == 1:
-		return others[0], nil
-	case len(others) > 1:
-		var ids []string
-		for _, m := range others {
-			ids = append(ids, fmt.Sprintf("%s (cluster %s)", m.ID, m.Cluster))
-		}
-		return nil, fmt.Errorf("this cluster has no backup with a topic or a queue, but several others have. "+
-			"Name the backup to verify: %s", some(ids))
-	case last == nil:
-		return s.chooseForCluster(ctx, api.RestoreRequest{})
-	}
-	return cmp.Or(complete, last), nil
-}
-
-// newestOfOthers returns for each other cluster the backup that a restore would use, unless it is empty.
-func (s *Service) newestOfOthers(ctx context.Context) (found []*manifest, err error) {
-	clusters, err := s.store.Clusters(ctx)
-	if err != nil {
-		return nil, err
-	}
-	for _, id := range slices.DeleteFunc(clusters, func(id string) bool { return id == s.node.ClusterID() }) {
-		objects, err := s.listManifests(ctx, id)
-		if err != nil {
-			return nil, err
-		}
-		m, err := s.newestUsable(ctx, objects, api.RestoreRequest{})
-		if err != nil {
-			return nil, err
-		}
-		if m != nil && !m.empty() {
-			found = append(found, m)
-		}
-	}
-	return found, nil
-}
-
-// runVerifications runs the queued verifications, one at a time, while this broker is the controller.
-func (s *Service) runVerifications(ctx context.Context) {
+// run runs the queued verifications, one at a time, while this broker is the controller.
+func (vr *verifier) run(ctx context.Context) {
 	for retry.Sleep(ctx, tick) == nil {
-		if j := s.jobs.start(api.JobVerify, s.now()); j != nil {
-			err := s.runVerification(ctx, j)
-			s.jobs.finish(j, s.now(), interruption(ctx, err))
+		if j := vr.jobs.start(api.JobVerify, vr.env.now()); j != nil {
+			err := vr.verify(ctx, j)
+			vr.jobs.finish(j, vr.env.now(), interruption(ctx, err))
 		}
 	}
 }
 
-func (s *Service) runVerification(ctx context.Context, j *job) error {
-	v, m := &verification{s: s, job: j}, j.manifest
-	err := v.run(ctx)
+func (vr *verifier) verify(ctx context.Context, j *job) error {
+	m := j.manifest
+	v := &verification{env: vr.env, catalog: vr.catalog, damage: vr.damage, jobs: vr.jobs, job: j}
+	err := vr.sweeps.share(ctx)
+	if err == nil {
+		err = v.run(ctx)
+		vr.sweeps.release()
+	}
 	if err == nil && v.lost > 0 {
 		err = fmt.Errorf("%d of the backup's objects are missing or damaged", v.lost)
-		if m.Cluster != s.node.ClusterID() {
+		if m.Cluster != vr.env.node.ClusterID() {
 			err = fmt.Errorf("%w. If cluster %s still runs, verify the backup there now: until then it does not know "+
 				"of the damage, and may delete its own copy of the records", err, m.Cluster)
 		}
 	}
 	if err != nil {
-		s.log.Error("A backup failed its verification", "backup", m.ID, "err", err)
+		vr.env.log.Error("A backup failed its verification", "backup", m.ID, "err", err)
 	}
-	if v.lost > 0 || len(s.knownDamage().backups) > 0 {
-		s.surveyIfDue(ctx, m.Cluster)
+	if v.lost > 0 || len(vr.damage.known().backups) > 0 {
+		vr.damage.surveyIfDue(ctx, m.Cluster)
 	}
-	s.jobs.update(j, func(j *api.BackupJob) { j.Backup = s.knownDamage().describe(m) })
+	vr.jobs.update(j, func(j *api.BackupJob) { j.Backup = vr.damage.known().describe(m) })
 	// The next backup uploads the affected partitions again.
-	if v.lost > 0 && m.Cluster == s.node.ClusterID() {
-		s.jobs.queue(api.JobBackup, nil)
+	if v.lost > 0 && m.Cluster == vr.env.node.ClusterID() {
+		vr.jobs.queue(api.JobBackup, nil)
 	}
 	return err
 }
 
 // verification downloads every object of one backup, and compares it with its checksums.
 type verification struct {
-	s   *Service
-	job *job
+	env     *env
+	catalog *catalog
+	damage  *damageTracker
+	jobs    *jobList
+	job     *job
 
 	mu       sync.Mutex // guards the fields below
 	progress api.BackupProgress
@@ -176,11 +135,7 @@ func (u *objectUse) size() (total int64) {
 
 // run returns an error if the verification cannot be completed. Missing and damaged objects are added to the job.
 func (v *verification) run(ctx context.Context) error {
-	s, m := v.s, v.job.manifest
-	if err := s.users.Acquire(ctx, 1); err != nil {
-		return err
-	}
-	defer s.users.Release(1)
+	m := v.job.manifest
 	for _, d := range []*document{&m.Image, &m.Table} {
 		err := v.check(ctx, d.Object, &objectUse{extents: []*extent{&d.extent}})
 		if isLoss(err) {
@@ -192,11 +147,11 @@ func (v *verification) run(ctx context.Context) error {
 	if v.lost > 0 {
 		return nil
 	}
-	img, err := m.readImage(ctx, s.store)
+	img, err := m.readImage(ctx, v.env.store)
 	if err != nil {
 		return err
 	}
-	t, err := m.readTable(ctx, s.store)
+	t, err := m.readTable(ctx, v.env.store)
 	if err != nil {
 		return err
 	}
@@ -223,9 +178,9 @@ func (v *verification) run(ctx context.Context) error {
 // check verifies one object. It reports a loss only while the backup's manifest is in the store.
 func (v *verification) check(ctx context.Context, name string, use *objectUse) error {
 	m := v.job.manifest
-	err := v.s.verifyObject(ctx, m.Cluster, name, use)
+	err := v.damage.verifyObject(ctx, m.Cluster, name, use)
 	if isLoss(err) {
-		return cmp.Or(v.s.checkPresent(ctx, m.name()), err)
+		return cmp.Or(v.catalog.checkPresent(ctx, m.name()), err)
 	}
 	return err
 }
@@ -266,16 +221,16 @@ func (v *verification) noteChecked(use *objectUse) {
 			v.progress.PartitionsDone++
 		}
 	}
-	v.s.jobs.update(v.job, func(j *api.BackupJob) { j.Progress = v.estimate.of(v.progress) })
+	v.jobs.update(v.job, func(j *api.BackupJob) { j.Progress = v.estimate.of(v.progress) })
 }
 
 func (v *verification) noteLoss(problems []api.BackupProblem) {
-	v.s.log.Error("An object of a backup is missing or damaged", "backup", v.job.manifest.ID,
+	v.env.log.Error("An object of a backup is missing or damaged", "backup", v.job.manifest.ID,
 		"err", problems[0].Problem)
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.lost++
-	v.s.jobs.update(v.job, func(j *api.BackupJob) {
+	v.jobs.update(v.job, func(j *api.BackupJob) {
 		j.ProblemCount = v.lost
 		// The list is copied, because earlier responses share it.
 		j.Problems = slices.Concat(j.Problems, problems[:min(len(problems), maxListed-len(j.Problems))])

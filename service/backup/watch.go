@@ -60,10 +60,10 @@ func (w *restoreWatch) describe(r *meta.Restore) *api.Restore {
 	return out
 }
 
-// describeRestores adds the last restore and its holds to a status.
-func (s *Service) describeRestores(status *api.BackupStatus) {
-	img := s.node.Image()
-	status.Restore, status.Held = s.watch.describe(img.Restore), len(heldTopics(img))
+// describe adds the last restore and its holds to a status.
+func (rs *restorer) describe(status *api.BackupStatus) {
+	img := rs.env.node.Image()
+	status.Restore, status.Held = rs.watch.describe(img.Restore), len(heldTopics(img))
 	if r := status.Restore; r != nil {
 		state := recordOf(img, r.ID)
 		r.Lost, r.LostCount = state.Lost, state.LostCount
@@ -92,19 +92,19 @@ func (w *restoreWatch) set(id string, p api.BackupProgress, whole bool, problems
 	w.progress, w.problems = p, problems[:min(len(problems), maxListed)]
 }
 
-// directRestores runs while this broker is the controller.
-func (s *Service) directRestores(ctx context.Context) {
+// direct runs while this broker is the controller.
+func (rs *restorer) direct(ctx context.Context) {
 	backoff := retry.Backoff{Min: time.Second, Max: 30 * time.Second}
 	for retry.Sleep(ctx, tick) == nil {
-		img := s.node.Image()
+		img := rs.env.node.Image()
 		r := img.Restore
 		if !r.Running() {
 			continue
 		}
-		if err := s.continueRestore(ctx, img); err == nil || !s.isRunning(r) {
+		if err := rs.continueRestore(ctx, img); err == nil || !rs.isRunning(r) {
 			backoff.Reset()
 		} else if ctx.Err() == nil {
-			s.log.Error("A step of a restore failed, and is retried", "backup", r.Backup, "err", err)
+			rs.env.log.Error("A step of a restore failed, and is retried", "backup", r.Backup, "err", err)
 			_ = backoff.Wait(ctx) // the loop ends with ctx
 		}
 	}
@@ -112,55 +112,74 @@ func (s *Service) directRestores(ctx context.Context) {
 
 const stepChecking = "checking the objects"
 
-func (s *Service) isRunning(r *meta.Restore) bool {
-	now := s.node.Image().Restore
+func (rs *restorer) isRunning(r *meta.Restore) bool {
+	now := rs.env.node.Image().Restore
 	return now.Running() && now.ID == r.ID
 }
 
 // continueRestore takes the next step of the running restore.
-func (s *Service) continueRestore(ctx context.Context, img *meta.Image) error {
+func (rs *restorer) continueRestore(ctx context.Context, img *meta.Image) error {
 	r := img.Restore
 	for id := range r.Topics() {
 		if r.Topic != "" && img.TopicByID(id) == nil {
-			return s.advance(ctx, r, meta.RestoreCancelled) // a user has deleted the topic
+			return rs.advance(ctx, r, meta.RestoreCancelled) // a user has deleted the topic
 		}
 		break
 	}
 	switch state := recordOf(img, r.ID); {
 	case r.State == meta.RestoreImporting:
-		return s.runStep(ctx, img, "restoring the metadata", s.importMetadata)
+		return rs.runStep(ctx, img, "restoring the metadata", rs.importMetadata)
 	case state.FindingHoles:
-		return s.runStep(ctx, img, stepChecking, s.findHoles)
+		return rs.runStep(ctx, img, stepChecking, rs.findHoles)
 	case img.AwaitsOffsets(r.Topic):
-		return s.runStep(ctx, img, "restoring the offsets of groups", s.restoreOffsets)
+		return rs.runStep(ctx, img, "restoring the offsets of groups", rs.restoreOffsets)
 	case state.Unchecked:
-		return s.runStep(ctx, img, stepChecking, s.checkObjectsLate)
+		return rs.runStep(ctx, img, stepChecking, rs.checkObjectsLate)
 	}
-	return s.checkDownloads(ctx, img)
+	return rs.checkDownloads(ctx, img)
 }
 
 // runStep shows a step and its failure in the progress, and ends the step if the restore is cancelled.
-func (s *Service) runStep(
+func (rs *restorer) runStep(
 	ctx context.Context, img *meta.Image, name string, step func(context.Context, *meta.Image) error,
 ) error {
 	r := img.Restore
-	if s.watch.describe(r).Progress.Step != name {
-		s.watch.set(r.ID, api.BackupProgress{Step: name}, false, nil)
+	if rs.watch.describe(r).Progress.Step != name {
+		rs.watch.set(r.ID, api.BackupProgress{Step: name}, false, nil)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	s.spawn(func() {
+	rs.env.spawn(func() {
 		for retry.Sleep(ctx, tick) == nil {
-			if !s.isRunning(r) {
+			if !rs.isRunning(r) {
 				cancel()
 			}
 		}
 	})
 	err := step(ctx, img)
 	if err != nil {
-		s.watch.setProblem(r, err)
+		rs.watch.setProblem(r, err)
 	}
 	return err
+}
+
+// checkObjectsLate is checkObjects for a running restore.
+func (rs *restorer) checkObjectsLate(ctx context.Context, img *meta.Image) error {
+	b, err := rs.openRestored(ctx, img)
+	if err != nil {
+		return err
+	}
+	lost, err := rs.damage.findLost(ctx, b)
+	if err != nil {
+		return err
+	}
+	if len(lost) > 0 {
+		return fmt.Errorf("the backup lacks objects of %s: %s",
+			some(b.describeLost(lost)), lossAdvice(img.Restore, "--topic NAME"))
+	}
+	state := recordOf(img, img.Restore.ID)
+	state.Unchecked = false
+	return rs.env.changeParameters(ctx, state.with(img.Restore.ID))
 }
 
 // restoredPartition is a partition that gets its log from the running restore.
@@ -201,7 +220,7 @@ func restoredPartitions(img *meta.Image) iter.Seq[restoredPartition] {
 
 // checkDownloads collects the brokers' progress. It ends the restore when every replica has its log, and every
 // partition has a leader. A replica that fell asleep with its group counts as in sync, so none may be left out.
-func (s *Service) checkDownloads(ctx context.Context, img *meta.Image) error {
+func (rs *restorer) checkDownloads(ctx context.Context, img *meta.Image) error {
 	r := img.Restore
 	involved := map[int32]bool{}
 	for p := range restoredPartitions(img) {
@@ -209,8 +228,8 @@ func (s *Service) checkDownloads(ctx context.Context, img *meta.Image) error {
 			involved[v.Node] = true
 		}
 	}
-	callCtx, cancel := context.WithTimeout(ctx, s.timeout(markTimeout))
-	outcomes := methodDownload.CallAll(callCtx, s.node, slices.Sorted(maps.Keys(involved)), r.ID)
+	callCtx, cancel := context.WithTimeout(ctx, rs.env.timeout(markTimeout))
+	outcomes := methodDownload.CallAll(callCtx, rs.env.node, slices.Sorted(maps.Keys(involved)), r.ID)
 	cancel()
 	total := api.BackupProgress{Step: "downloading"}
 	var problems []api.BackupProblem
@@ -231,24 +250,24 @@ func (s *Service) checkDownloads(ctx context.Context, img *meta.Image) error {
 	}
 	if done {
 		total.Step = "electing leaders"
-		done, problems = s.allLed(img)
+		done, problems = rs.allLed(img)
 	}
-	s.watch.set(r.ID, total, whole, problems)
+	rs.watch.set(r.ID, total, whole, problems)
 	if !done {
 		return nil
 	}
-	if err := s.advance(ctx, r, meta.RestoreDone); err != nil {
+	if err := rs.advance(ctx, r, meta.RestoreDone); err != nil {
 		return err
 	}
-	s.log.Info("Restore complete", "backup", r.Backup, "topic", r.Topic, "partitions", total.Partitions)
+	rs.env.log.Info("Restore complete", "backup", r.Backup, "topic", r.Topic, "partitions", total.Partitions)
 	return nil
 }
 
 // allLed reports whether every restored partition has a leader. It also lists those that can never get one.
-func (s *Service) allLed(img *meta.Image) (all bool, problems []api.BackupProblem) {
+func (rs *restorer) allLed(img *meta.Image) (all bool, problems []api.BackupProblem) {
 	all = true
 	for p := range restoredPartitions(img) {
-		if _, led := s.node.Leader(p.key.Topic, p.key.Partition); led {
+		if _, led := rs.env.node.Leader(p.key.Topic, p.key.Partition); led {
 			continue
 		}
 		all = false

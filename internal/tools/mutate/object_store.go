@@ -39,7 +39,7 @@ var ofObjectStore = []removal{
 	},
 	{
 		ti + 4, "a list of manifests counts only with the marker", "service/backup:Referenced",
-		"s.store.CheckMarker(ctx); err != nil {", "s.store.CheckMarker(ctx); false {",
+		"c.env.store.CheckMarker(ctx); err != nil {", "c.env.store.CheckMarker(ctx); false {",
 		"service/backup", "TestRuleT4BackupsOfAnotherClusterAreKept",
 	},
 	{

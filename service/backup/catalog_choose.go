@@ -1,0 +1,158 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"path"
+	"slices"
+
+	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/segment/remote"
+)
+
+// This file chooses the backup that a restore or a verification means.
+
+// candidates returns the manifests that a request allows, newest first. An empty cluster ID means all clusters.
+func (c *catalog) candidates(ctx context.Context, cluster string, r api.RestoreRequest) ([]remote.Object, error) {
+	objects, err := c.listWithFormer(ctx, cluster)
+	return slices.DeleteFunc(objects, func(o remote.Object) bool {
+		id := path.Base(o.Name)
+		made, _ := timeOf(id)
+		return (byID(r) && id != r.Backup) || (!r.At.IsZero() && made.After(r.At))
+	}), err
+}
+
+func byID(r api.RestoreRequest) bool { return r.Backup != "" && r.Backup != api.LatestBackup }
+
+// usable reports whether a restore may use a backup that candidates has returned. A backup that cannot be read is an
+// error, because silently using an older backup would lose data.
+func usable(m *manifest, r api.RestoreRequest) (bool, error) {
+	if m.err != nil {
+		return false, fmt.Errorf("backup %s cannot be read; name an older backup to use that: %w", m.ID, m.err)
+	}
+	return r.At.IsZero() || !m.Time.After(r.At), nil
+}
+
+// chooseForCluster returns the backup from which a whole cluster is restored.
+func (c *catalog) chooseForCluster(ctx context.Context, r api.RestoreRequest) (*manifest, error) {
+	if byID(r) {
+		return c.open(ctx, r.Cluster, r.Backup)
+	}
+	objects, err := c.candidates(ctx, r.Cluster, r)
+	if err != nil {
+		return nil, err
+	}
+	byCluster := map[string][]remote.Object{}
+	for _, o := range objects {
+		if id := remote.ClusterOf(o.Name); id == r.Cluster || id != c.node.ClusterID() {
+			byCluster[id] = append(byCluster[id], o)
+		}
+	}
+	var found []*manifest
+	for _, id := range slices.Sorted(maps.Keys(byCluster)) {
+		m, err := c.newestUsable(ctx, byCluster[id], r)
+		if err != nil {
+			return nil, err
+		}
+		// A cluster that was started for a restore and then abandoned has left empty backups.
+		if m != nil && (m.Topics+m.Queues > 0 || len(byCluster) == 1) {
+			found = append(found, m)
+		}
+	}
+	switch len(found) {
+	case 0:
+		return nil, errors.New("the object store has no suitable backup of another cluster: `balsa backup list` " +
+			"shows the backups")
+	case 1:
+		return found[0], nil
+	}
+	var clusters []string
+	for _, m := range found {
+		clusters = append(clusters, fmt.Sprintf("%s (last backup %s)", m.Cluster, m.ID))
+	}
+	return nil, fmt.Errorf("the object store has backups of several clusters: %s. Choose one with --cluster",
+		some(clusters))
+}
+
+// newestUsable returns the newest complete backup, or the newest of any kind if partial ones are allowed or no backup
+// is complete. It returns nil if there is none.
+func (c *catalog) newestUsable(ctx context.Context, objects []remote.Object, r api.RestoreRequest) (*manifest, error) {
+	var partial *manifest
+	for m, err := range c.readManifests(ctx, objects) {
+		if err != nil {
+			return nil, err
+		}
+		ok, err := usable(m, r)
+		if err != nil {
+			return nil, err
+		}
+		if ok && (m.complete() || r.AllowPartial) {
+			return m, nil
+		}
+		if ok {
+			partial = cmp.Or(partial, m)
+		}
+	}
+	return partial, nil
+}
+
+// findToVerify finds a backup of any cluster by its ID. The latest backup is this cluster's, unless that is empty: a
+// cluster that was started for a restore verifies the backup that the restore would use.
+func (c *catalog) findToVerify(ctx context.Context, id string) (*manifest, error) {
+	if id != api.LatestBackup {
+		return c.open(ctx, "", id)
+	}
+	last, complete, err := c.newest(ctx)
+	switch {
+	case err != nil:
+		return nil, err
+	case last != nil && last.err != nil:
+		return nil, last.err
+	case complete != nil && (!complete.empty() || complete.Excluded.Count > 0):
+		return complete, nil
+	case last != nil && !last.empty():
+		return last, nil
+	}
+	others, err := c.newestOfOthers(ctx)
+	switch {
+	case err != nil:
+		return nil, err
+	case len(others) == 1:
+		return others[0], nil
+	case len(others) > 1:
+		var ids []string
+		for _, m := range others {
+			ids = append(ids, fmt.Sprintf("%s (cluster %s)", m.ID, m.Cluster))
+		}
+		return nil, fmt.Errorf("this cluster has no backup with a topic or a queue, but several others have. "+
+			"Name the backup to verify: %s", some(ids))
+	case last == nil:
+		return c.chooseForCluster(ctx, api.RestoreRequest{})
+	}
+	return cmp.Or(complete, last), nil
+}
+
+// newestOfOthers returns for each other cluster the backup that a restore would use, unless it is empty.
+func (c *catalog) newestOfOthers(ctx context.Context) (found []*manifest, err error) {
+	clusters, err := c.store.Clusters(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, id := range slices.DeleteFunc(clusters, func(id string) bool { return id == c.node.ClusterID() }) {
+		objects, err := c.listManifests(ctx, id)
+		if err != nil {
+			return nil, err
+		}
+		m, err := c.newestUsable(ctx, objects, api.RestoreRequest{})
+		if err != nil {
+			return nil, err
+		}
+		if m != nil && !m.empty() {
+			found = append(found, m)
+		}
+	}
+	return found, nil
+}

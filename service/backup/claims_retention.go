@@ -1,0 +1,135 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"path"
+	"slices"
+
+	"github.com/balsa-broker/balsa/segment/remote"
+)
+
+// This file tells the sweep which backups are kept.
+
+// Referenced calls keep with the name of every object of the backups that are kept, possibly more than once. It fails
+// if it cannot read such a backup (safety rule T4). The first of the clusters is this one, and the others are those
+// that it has taken over.
+//
+// A backup is kept for balsa.backup.retention.ms, and at least as long as the sweep spares its manifest. The newest
+// backup, the newest complete backup and the newest complete backup without known damage are always kept. Those of
+// another cluster are kept until this cluster has a complete, undamaged backup with a topic or a queue.
+func (c *Claims) Referenced(ctx context.Context, clusters []string, keep func(name string)) error {
+	expired, err := c.expiry(ctx)
+	if err != nil {
+		return err
+	}
+	if err := c.drafts.keep(ctx, keep); err != nil {
+		return err
+	}
+	tables := newTableWalk(c.env.store, &c.keptTables)
+	defer tables.end()
+	var replaced bool // this cluster has a backup that supersedes those of the others
+	for i, cluster := range clusters {
+		objects, err := c.catalog.listManifests(ctx, cluster)
+		if err != nil {
+			return err
+		}
+		// A directory that is not mounted has no manifests, and no marker either.
+		if err := c.env.store.CheckMarker(ctx); err != nil {
+			return err
+		}
+		kept, intact, err := c.chooseKept(ctx, objects, expired, replaced)
+		if err != nil {
+			return err
+		}
+		for _, m := range kept {
+			keep(m.name())
+			if err := tables.keep(ctx, m, keep); err != nil {
+				if isLoss(err) && c.damage.known().of(m) == nil {
+					c.damage.requestSurvey()
+				}
+				return c.stopSweep(m.name(), err)
+			}
+		}
+		replaced = replaced || (i == 0 && intact)
+	}
+	return nil
+}
+
+// chooseKept returns the kept backups of one cluster, and whether one of them is complete, undamaged and not empty. The
+// manifests are sorted with the newest first. If superseded is set, no expired backup is kept.
+func (c *Claims) chooseKept(
+	ctx context.Context, manifests []remote.Object, expired func(remote.Object) bool, superseded bool,
+) (kept []*manifest, intact bool, _ error) {
+	known, haveComplete := c.damage.known(), false
+	for n, o := range manifests {
+		if superseded && expired(o) {
+			continue
+		}
+		m, err := c.catalog.readManifest(ctx, o)
+		if err == nil {
+			err = m.err
+		}
+		if err != nil {
+			return nil, false, c.stopSweep(o.Name, err)
+		}
+		restorable := m.complete() && known.of(m) == nil
+		if n == 0 || !expired(o) || restorable || (m.complete() && !haveComplete) {
+			kept = append(kept, m)
+		}
+		haveComplete = haveComplete || m.complete()
+		if restorable {
+			superseded, intact = true, intact || m.Topics+m.Queues > 0
+		}
+	}
+	return kept, intact, nil
+}
+
+// stopSweep returns the error for a kept backup that cannot be read, and brings a loss into the status.
+func (c *Claims) stopSweep(manifest string, err error) error {
+	if !isLoss(err) {
+		return fmt.Errorf("backup %s: %w", path.Base(manifest), err)
+	}
+	c.jobs.newestStale.Store(true)
+	return fmt.Errorf("%w; repair it, or delete the object %s to give that backup up", err, manifest)
+}
+
+// Spared calls keep with the objects of the backups that have expired but are still listed, as far as they can be read.
+func (c *Claims) Spared(ctx context.Context, manifests []remote.Object, keep func(name string)) error {
+	tables := newTableWalk(c.env.store, &c.sparedTables)
+	defer tables.end()
+	sorted := slices.SortedFunc(slices.Values(manifests), func(a, b remote.Object) int {
+		return cmp.Compare(b.Name, a.Name)
+	})
+	for m, err := range c.catalog.readManifests(ctx, sorted) {
+		if err == nil {
+			err = m.err
+		}
+		if err == nil {
+			err = tables.keep(ctx, m, keep)
+		}
+		if err != nil && !isLoss(err) {
+			return err
+		}
+	}
+	return nil
+}
+
+// expiry returns a function that reports whether a manifest is old enough to be deleted.
+func (c *Claims) expiry(ctx context.Context) (func(remote.Object) bool, error) {
+	// The sweep has just renewed the marker, and measures ages from that time.
+	renewed, err := c.env.store.LastSeen(ctx, c.env.node.ClusterID())
+	if err != nil {
+		return nil, err
+	}
+	retention := c.env.node.Config().BackupRetention()
+	// The store's own clock may jump, so the brokers' clock must agree (safety rule 19).
+	_, distrust := c.env.node.Clock()
+	now := c.env.now()
+	return func(o remote.Object) bool {
+		made, _ := timeOf(path.Base(o.Name))
+		return retention >= 0 && distrust == nil && now.Sub(made) >= retention &&
+			!o.Modified.IsZero() && renewed.Sub(o.Modified) >= max(retention, remote.Grace)
+	}, nil
+}

@@ -1,0 +1,53 @@
+package backup
+
+import (
+	"context"
+	"math"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/semaphore"
+
+	"github.com/balsa-broker/balsa/internal/retry"
+	"github.com/balsa-broker/balsa/segment/remote"
+)
+
+const allUsers = math.MaxInt32
+
+// sweepLock is held either by one sweep, or by any number of backups, verifications and starts of a restore.
+type sweepLock struct {
+	users    *semaphore.Weighted                     // a sweep takes all units, and any other user one
+	endSweep atomic.Pointer[context.CancelCauseFunc] // interrupts the latest sweep
+}
+
+// lock takes the lock for a sweep. It polls, so that it does not delay further users while it waits.
+func (l *sweepLock) lock(ctx context.Context) error {
+	for !l.users.TryAcquire(allUsers) {
+		if err := retry.Sleep(ctx, time.Second); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (l *sweepLock) unlock() { l.users.Release(allUsers) }
+
+func (l *sweepLock) onInterrupt(cancel context.CancelCauseFunc) { l.endSweep.Store(&cancel) }
+
+// share waits for a running sweep, and prevents further ones until release.
+func (l *sweepLock) share(ctx context.Context) error { return l.users.Acquire(ctx, 1) }
+
+// interrupt is like share, but ends a running sweep.
+func (l *sweepLock) interrupt(ctx context.Context) error {
+	for !l.users.TryAcquire(1) {
+		if cancel := l.endSweep.Load(); cancel != nil {
+			(*cancel)(remote.ErrYielded)
+		}
+		if err := retry.Sleep(ctx, 10*time.Millisecond); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (l *sweepLock) release() { l.users.Release(1) }
