@@ -58,15 +58,15 @@ func (f *helpFlag) Apply(set *flag.FlagSet) error {
 
 // Main runs the command line and returns the exit code of the process.
 func Main(args []string) int {
-	return run(context.Background(), args, os.Stdin, os.Stdout, os.Stderr)
+	return Run(context.Background(), args, os.Stdin, os.Stdout, os.Stderr)
 }
 
-// run is Main with its context and streams as arguments, for tests.
-func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
+// Run is Main with its context and streams as arguments. It is exported for package clitest, and is not public API.
+func Run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 	out, errOut := base.NewEscaper(stdout), base.NewEscaper(stderr)
 	defer out.Flush()
 	defer errOut.Flush()
-	app := newApp(stdin, out, errOut)
+	app := NewApp(stdin, out, errOut)
 	args, err := normalizeArgs(app, args)
 	if err == nil {
 		ctx, stop := signalContext(ctx)
@@ -111,7 +111,8 @@ func signalContext(ctx context.Context) (context.Context, func()) {
 	}
 }
 
-func newApp(stdin io.Reader, stdout, stderr io.Writer) *cli.App {
+// NewApp returns the tree of all commands. It is exported for package clitest, and is not public API.
+func NewApp(stdin io.Reader, stdout, stderr io.Writer) *cli.App {
 	app := &cli.App{
 		Name:      "balsa",
 		Usage:     "a replicated message broker for Kafka, AMQP 0-9-1 and RocketMQ clients",
@@ -139,7 +140,7 @@ func newApp(stdin io.Reader, stdout, stderr io.Writer) *cli.App {
 		HideVersion:     true,
 		// A comma inside -c cleanup.policy=compact,delete belongs to the value.
 		DisableSliceFlagSeparator: true,
-		// Errors are printed once, by run; urfave must neither print nor exit.
+		// Errors are printed once, by Run; urfave must neither print nor exit.
 		ExitErrHandler: func(*cli.Context, error) {},
 		OnUsageError:   onUsageError,
 	}

@@ -1,13 +1,11 @@
 package cli
 
 import (
-	"net"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
-	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
@@ -50,29 +48,6 @@ func TestComplete(t *testing.T) {
 		got := strings.Join(complete(app.Commands, strings.Split(c.line, " "), ask), " ")
 		if got != c.want {
 			t.Errorf("%s: got %q, want %q", c.line, got, c.want)
-		}
-	}
-}
-
-// Completion gets names from the cluster, and prints nothing if no broker responds.
-func TestCompleteFromCluster(t *testing.T) {
-	c := commands{t, testBroker(t, nil)}
-	c.must("topic create orders -p 1")
-	c.must("group reset-offsets billing --topic orders --to-end --execute")
-	c.must("queue declare jobs")
-	silent, err := net.Listen("tcp", "127.0.0.1:0") // a frozen broker: it takes connections and says nothing
-	testkit.Must(t, err)
-	defer func() { _ = silent.Close() }()
-	t.Setenv("BALSA_BROKERS", c.addr)
-	c.addr = ""
-	for line, want := range map[string]string{
-		"__complete topic describe o": "orders\n", "__complete group lag b": "billing\n", "__complete cluster drain 1": "1\n",
-		"__complete queue purge j": "jobs\n", "__complete exchange bind amq.to": "amq.topic\n", "__complete queue list --vhost /": "/\n",
-		"__complete -b " + silent.Addr().String() + " topic describe o": "",
-	} {
-		code, out, stderr := c.run(line)
-		if code != base.ExitOK || out != want || stderr != "" {
-			t.Errorf("%s: exit code %d, %q, %q, want %q", line, code, out, stderr, want)
 		}
 	}
 }

@@ -19,7 +19,7 @@ func TestHelpFitsTheTerminal(t *testing.T) {
 	check := func(path []string) {
 		var out bytes.Buffer
 		args := append(append([]string{"balsa"}, path...), "--help")
-		if code := run(t.Context(), args, strings.NewReader(""), &out, io.Discard); code != 0 || out.Len() == 0 {
+		if code := Run(t.Context(), args, strings.NewReader(""), &out, io.Discard); code != 0 || out.Len() == 0 {
 			t.Errorf("%v: exit code %d", args, code)
 		}
 		for line := range strings.Lines(out.String()) {
@@ -38,7 +38,7 @@ func TestHelpFitsTheTerminal(t *testing.T) {
 		}
 	}
 	check(nil)
-	visit(nil, newApp(strings.NewReader(""), io.Discard, io.Discard).Commands)
+	visit(nil, NewApp(strings.NewReader(""), io.Discard, io.Discard).Commands)
 }
 
 func TestWrapExample(t *testing.T) {
@@ -91,9 +91,4 @@ func TestExamplesAreValidCommandLines(t *testing.T) {
 			t.Errorf("balsa %s: %v", example, err)
 		}
 	}
-}
-
-// The default of a flag is shown as the user would type it.
-func TestHelpShowsDefaultsAsTyped(t *testing.T) {
-	commands{t, ""}.must("consume --help", `(default: %v\n)`)
 }

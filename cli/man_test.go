@@ -14,7 +14,7 @@ import (
 // The page has every visible command, flag and exit code. If groff is installed, it reports no warnings.
 func TestManPage(t *testing.T) {
 	var out bytes.Buffer
-	if code := run(t.Context(), []string{"balsa", "__man"}, strings.NewReader(""), &out, &out); code != base.ExitOK {
+	if code := Run(t.Context(), []string{"balsa", "__man"}, strings.NewReader(""), &out, &out); code != base.ExitOK {
 		t.Fatalf("exit code %d: %s", code, out.String())
 	}
 	page := out.String()

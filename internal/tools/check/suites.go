@@ -27,7 +27,7 @@ type suite struct {
 
 var (
 	// slow lists the packages that start first, so that no long one is left for the end.
-	slow = []string{"integration/simulation", "cluster", "cli", "partition", "server/kafka", "integration/stored"}
+	slow = []string{"integration/simulation", "cluster", "cli/clitest", "partition", "server/kafka", "integration/stored"}
 	// untimed lists the packages that need much CPU time and wait for nothing in real time.
 	untimed = []string{
 		"integration/simulation", "cluster/meta", "cluster/plan", "service/queue/ledger", "protocol/record",

@@ -20,12 +20,12 @@ var ofStopping = []removal{
 	{
 		25, "a check without the permission asks the probes", "cluster/operations",
 		"probeEach(ctx, adm, brokers, whyNotInSync)", "\"\"",
-		"cli", "TestRule25CheckWithoutPermissionNeedsEvidence",
+		"cli/clitest", "TestRule25CheckWithoutPermissionNeedsEvidence",
 	},
 	{
 		25, "a drain through an older broker asks the others", "cli/cluster",
 		"action == api.Drain &&", "false &&",
-		"cli", "TestRule25DrainThroughAnOlderBroker",
+		"cli/clitest", "TestRule25DrainThroughAnOlderBroker",
 	},
 	{
 		25, "a stalled disk confirms nothing", "cluster",

@@ -21,7 +21,7 @@ import (
 	"github.com/balsa-broker/balsa/service/schema/frame"
 )
 
-// fakeRegistry answers requests without a network, and counts them. The tests of package cli use real brokers.
+// fakeRegistry answers requests without a network, and counts them. The tests in cli/clitest use real brokers.
 type fakeRegistry struct {
 	answer   func(*http.Request) (status int, body string)
 	requests atomic.Int64
