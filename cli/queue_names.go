@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"flag"
+	"math"
 	"net/http"
 	"regexp"
 	"slices"
@@ -20,19 +21,63 @@ import (
 
 // A queue is stored in a topic. The two have different names if the queue is in a virtual host other than "/", or if
 // its name is not a valid Kafka topic name. Users know only the queue's name, so every command accepts a queue name
-// wherever its help says TOPIC.
+// in place of a topic name.
+
+// topicInput says where a command takes the names of topics.
+type topicInput struct {
+	args       int    // how many of the first arguments are topics
+	flag       string // the flag whose values are topics
+	partitions bool   // a name may end in :PARTITION
+	literal    bool   // a name never stands for a queue
+}
+
+const allArgs = math.MaxInt
+
+// topicInputs lists the commands that take topics. It omits the commands of acl and bench, which have their own ways
+// to name queues.
+var topicInputs = map[string]topicInput{
+	"produce":        {args: 1},
+	"consume":        {args: allArgs},
+	"topic create":   {args: allArgs, literal: true},
+	"topic list":     {args: allArgs},
+	"topic describe": {args: allArgs},
+	"topic alter":    {args: allArgs},
+	"topic export":   {args: allArgs},
+	"topic empty":    {args: allArgs},
+	"topic trim":     {args: allArgs},
+	"topic delete":   {args: allArgs},
+
+	"partition list":            {args: allArgs},
+	"partition describe":        {args: allArgs, partitions: true},
+	"partition reassign":        {args: allArgs, partitions: true},
+	"partition elect-leader":    {args: allArgs, partitions: true},
+	"partition transfer-leader": {args: allArgs, partitions: true},
+	"partition recover":         {args: allArgs, partitions: true},
+	"partition rebuild":         {args: allArgs, partitions: true},
+
+	"group list":           {flag: "topic"},
+	"group reset-offsets":  {flag: "topic", partitions: true},
+	"group delete-offsets": {flag: "topic", partitions: true},
+	"txn abort":            {flag: "partition", partitions: true},
+	"txn find-hanging":     {args: allArgs, partitions: true},
+
+	"cluster plan":      {flag: "topic"},
+	"cluster rebalance": {flag: "topic"},
+	"config list":       {flag: "topic"},
+	"config describe":   {flag: "topic"},
+	"config set":        {flag: "topic"},
+	"config unset":      {flag: "topic"},
+}
 
 // acceptQueueNames wraps the commands so that they translate queue names to topic names before they run.
 func acceptQueueNames(commands []*cli.Command) {
-	for _, command := range commands {
-		if command.Name == "acl" { // ACLs have their own way to name queues.
+	for path, in := range topicInputs {
+		if in.literal {
 			continue
 		}
-		acceptQueueNames(command.Subcommands)
-		inArguments := strings.HasPrefix(strings.TrimLeft(command.ArgsUsage, "["), "TOPIC") && command.Name != "create"
-		flags := slices.DeleteFunc(slices.Clone(command.Flags), func(f cli.Flag) bool { return !strings.HasPrefix(flagPlaceholder(f), "TOPIC") })
-		if command.Action == nil || (!inArguments && len(flags) == 0) {
-			continue
+		command := &cli.Command{Subcommands: commands}
+		for name := range strings.FieldsSeq(path) {
+			command = command.Command(name)
 		}
 		if base.FindFlag(command.Flags, "vhost") == nil {
 			command.Flags = append(command.Flags, &cli.StringFlag{
@@ -42,7 +87,7 @@ func acceptQueueNames(commands []*cli.Command) {
 		}
 		action := command.Action
 		command.Action = func(c *cli.Context) error {
-			renamed, err := withTopicNames(c, inArguments, flags)
+			renamed, err := withTopicNames(c, in)
 			if err != nil {
 				return err
 			}
@@ -51,24 +96,20 @@ func acceptQueueNames(commands []*cli.Command) {
 	}
 }
 
-// withTopicNames returns a child context of c in which the arguments and the given flags hold topic names instead of
+// withTopicNames returns a child context of c in which the arguments and the flag hold topic names instead of
 // queue names.
-func withTopicNames(c *cli.Context, inArguments bool, flags []cli.Flag) (*cli.Context, error) {
+func withTopicNames(c *cli.Context, in topicInput) (*cli.Context, error) {
 	if c.Bool("regex") && c.String("vhost") != meta.DefaultVHost {
 		return nil, base.Usagef("--regex and --vhost cannot be combined: --regex matches the names of topics, and --vhost needs the name of a queue")
 	}
 	set := flag.NewFlagSet(c.Command.Name, flag.ContinueOnError)
-	for _, f := range flags {
-		name := f.Names()[0]
-		if !c.IsSet(name) {
-			continue
-		}
-		_, repeated := f.(*cli.StringSliceFlag)
+	if name := in.flag; name != "" && c.IsSet(name) {
+		_, repeated := base.FindFlag(c.Command.Flags, name).(*cli.StringSliceFlag)
 		given := []string{c.String(name)}
 		if repeated {
 			given = c.StringSlice(name)
 		}
-		topics, err := topicsOfNames(c, given, flagPlaceholder(f))
+		topics, err := topicsOfNames(c, given, in.partitions)
 		if err != nil {
 			return nil, err
 		}
@@ -84,31 +125,24 @@ func withTopicNames(c *cli.Context, inArguments bool, flags []cli.Flag) (*cli.Co
 		}
 	}
 	args := c.Args().Slice()
-	if inArguments {
-		n := len(args)
-		if strings.Contains(c.Command.ArgsUsage, "FILE") { // Files follow the topic.
-			n = min(n, 1)
-		}
-		topics, err := topicsOfNames(c, args[:n], c.Command.ArgsUsage)
-		if err != nil {
-			return nil, err
-		}
-		args = append(topics, args[n:]...)
+	n := min(len(args), in.args)
+	topics, err := topicsOfNames(c, args[:n], in.partitions)
+	if err != nil {
+		return nil, err
 	}
 	renamed := cli.NewContext(c.App, set, c)
 	renamed.Command = c.Command
-	return renamed, set.Parse(append([]string{"--"}, args...))
+	return renamed, set.Parse(slices.Concat([]string{"--"}, topics, args[n:]))
 }
 
 var partitionSuffix = regexp.MustCompile(`:[0-9]+(,[0-9]+)*$`)
 
-// topicsOfNames replaces queue names with topic names. The argument usage is the placeholder from the help text, which
-// shows whether a name may end in :PARTITION.
-func topicsOfNames(c *cli.Context, names []string, usage string) ([]string, error) {
+// topicsOfNames replaces queue names with topic names. If withPartitions is set, a name may end in :PARTITION.
+func topicsOfNames(c *cli.Context, names []string, withPartitions bool) ([]string, error) {
 	topics := make([]string, len(names))
 	for i, name := range names {
 		partitions := ""
-		if strings.Contains(usage, ":PARTITION") {
+		if withPartitions {
 			partitions = partitionSuffix.FindString(name)
 		}
 		topic, err := topicOfName(c, strings.TrimSuffix(name, partitions))

@@ -53,17 +53,22 @@ func (s spelling) hasName(name string) bool {
 	return strings.Contains(s.theirs, name) && slices.Contains(strings.Fields(s.theirs), name)
 }
 
+// lacks reports whether the command has no such flag or argument as a word of spelling.ours.
+func (t *translator) lacks(word string) bool {
+	switch word {
+	case "TOPIC":
+		return topicInputs[t.path].args == 0
+	case "GROUP":
+		return !strings.HasPrefix(t.path, "group ") || t.path == "group list"
+	}
+	return t.flag(word) == nil
+}
+
 // spellingsOf returns the spellings of a flag name that can apply to the command.
 func (t *translator) spellingsOf(name string) (found []spelling) {
-	lacks := func(word string) bool {
-		if word[0] == '-' {
-			return t.flag(word) == nil
-		}
-		return !strings.HasPrefix(strings.TrimPrefix(t.command.ArgsUsage, "["), word)
-	}
 	for _, s := range spellings {
 		if (s.on == "" || s.on == t.path) && s.hasName(name) && (s.shadows || t.flag(name) == nil) &&
-			!slices.ContainsFunc(strings.Fields(s.ours), lacks) {
+			!slices.ContainsFunc(strings.Fields(s.ours), t.lacks) {
 			found = append(found, s)
 		}
 	}

@@ -61,8 +61,7 @@ func applyProperty(c *cli.Context, name, value string, explicit bool) (used bool
 	name = strings.TrimPrefix(name, "topic.") // kcat's prefix for the properties of topics
 	for _, p := range propertyFlags {
 		// The settings of a share group decide what its members receive.
-		if p.command != c.Command.Name || !strings.HasPrefix(c.Command.ArgsUsage, "TOPIC") || c.IsSet("share-group") ||
-			!slices.Contains(strings.Fields(p.names), name) {
+		if p.command != CommandPath(c) || c.IsSet("share-group") || !slices.Contains(strings.Fields(p.names), name) {
 			continue
 		}
 		hint = " (see --" + p.flag + ")"
