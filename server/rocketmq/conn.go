@@ -54,7 +54,8 @@ type conn struct {
 	unwatchUser   func()       // set once the client has authenticated
 	askedUnsigned bool         // the client has used the name server without a signature, so no login is expected
 	sender        sender
-	gaveUp        time.Time // when a wait for memory last timed out
+	gaveUp        time.Time     // when a wait for memory last timed out
+	readPause     time.Duration // see throttleReader
 
 	received, sent atomic.Int64 // bytes
 	unstored       atomic.Int32 // requests whose messages are not stored yet

@@ -107,7 +107,9 @@ func (c *conn) handle(frame []byte) error {
 	}
 	r.handler.requests.Inc()
 	c.admit(r, len(frame))
-	if err := s.start(r); err != nil {
+	err := s.start(r)
+	c.awaitReadPause()
+	if err != nil {
 		r.answer(reply{}, err)
 	}
 	return nil

@@ -168,3 +168,17 @@ func TestQuotasCoverAllRequestsWithMessages(t *testing.T) {
 		wire.Text("msgId", "B"), wire.Int("commitOrRollback", wire.SysCommit))
 	b.awaitMetric("balsa_rocketmq_throttled_seconds_total", 600)
 }
+
+// Other producers need the memory while a sender pauses for its quota.
+func TestThrottledSenderReservesNoMemory(t *testing.T) {
+	t.Parallel()
+	b := start(t, 1, "quota.window.size.seconds=600")[0]
+	_, err := b.admin().AlterClientQuotas(t.Context(), []kadm.AlterClientQuotaEntry{{
+		Entity: kadm.ClientQuotaEntity{{Type: "client-id", Name: new(rocketmqtest.ProducerGroup)}},
+		Ops:    []kadm.AlterClientQuotaOp{{Key: "producer_byte_rate", Value: 1}},
+	}})
+	testkit.Must(t, err)
+	b.dial().Send("orders", 0, strings.Repeat("x", 100_000))
+	b.awaitMetric("balsa_rocketmq_throttled_seconds_total", 600)
+	b.awaitMetric(`balsa_memory_used_bytes{pool="publishes"}`, 0)
+}

@@ -18,13 +18,20 @@ func (s *Server) countBytes(r *request, rate, group string, bytes int) time.Dura
 	return s.o.Listener.Quotas().Record(rate, r.quotaClient(group), float64(bytes))
 }
 
-// throttleReader counts bytes against producer_byte_rate, and stops reading the connection while it is over the quota.
+// throttleReader counts bytes against producer_byte_rate. If they exceed it, the connection pauses after this request.
 // It runs on the reader goroutine.
 func (s *Server) throttleReader(r *request, group string, bytes int) {
-	if pause := s.countBytes(r, meta.QuotaProducerRate, group, bytes); pause > 0 {
-		s.m.throttled.Add(pause.Seconds())
-		r.conn.nc.Memory.Pause(false)      // a throttled client must not keep memory that others need
-		_ = retry.Sleep(r.conn.ctx, pause) // the reader notices by itself that the connection has ended
+	r.conn.readPause = s.countBytes(r, meta.QuotaProducerRate, group, bytes)
+}
+
+// awaitReadPause takes the pause that throttleReader has set. A throttled client must not keep memory that others need,
+// so the request must have released its reservation and its decompressed body.
+func (c *conn) awaitReadPause() {
+	if c.readPause > 0 {
+		c.s.m.throttled.Add(c.readPause.Seconds())
+		c.nc.Memory.Pause(false)
+		_ = retry.Sleep(c.ctx, c.readPause) // the reader notices by itself that the connection has ended
+		c.readPause = 0
 	}
 }
 

@@ -303,7 +303,7 @@ func (r *request) quotaClient(group string) quota.Client {
 	return quota.Client{Principal: r.identity.Principal, ID: group}
 }
 
-// throttleSender counts a send against producer_byte_rate, and stops reading the connection while it is over the quota.
+// throttleSender is throttleReader for a send.
 func (s *Server) throttleSender(r *request, m *send) {
 	if s.o.Listener.Quotas().None() {
 		return
