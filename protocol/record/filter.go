@@ -2,7 +2,6 @@ package record
 
 import (
 	"bytes"
-	"encoding/binary"
 	"io"
 	"math"
 )
@@ -65,10 +64,8 @@ func Filter(b Batch, limits Limits, keep func(*Record) bool) (out Batch, kept in
 		return nil, 0, ErrTooLarge
 	}
 	out = Batch(buf.Bytes())
-	binary.BigEndian.PutUint32(out[8:], uint32(len(out)-Overhead))
-	binary.BigEndian.PutUint32(out[57:], uint32(kept))
 	out.setMaxTimestamp(latest)
-	out.StampCRC()
+	out.reseal(b.Codec(), int32(kept))
 	return out, kept, nil
 }
 
@@ -76,9 +73,6 @@ func Filter(b Batch, limits Limits, keep func(*Record) bool) (out Batch, kept in
 // the timestamps, because the producer state is rebuilt from them.
 func Emptied(b Batch) Batch {
 	out := Batch(append(make([]byte, 0, HeaderSize), b[:HeaderSize]...))
-	out.setAttributes(out.Attributes() &^ 7)
-	binary.BigEndian.PutUint32(out[8:], HeaderSize-Overhead)
-	binary.BigEndian.PutUint32(out[57:], 0)
-	out.StampCRC()
+	out.reseal(CodecNone, 0)
 	return out
 }

@@ -1,9 +1,6 @@
 package record
 
-import (
-	"encoding/binary"
-	"slices"
-)
+import "slices"
 
 // Part holds consecutive records of a batch.
 type Part struct {
@@ -37,9 +34,6 @@ func PartAt(b Batch, offset int64, maxBytes, maxRecords int) (Part, error) {
 	if err != nil {
 		return Part{}, err
 	}
-	p.Data.setAttributes(b.Attributes() &^ 7)
-	binary.BigEndian.PutUint32(p.Data[8:], uint32(len(p.Data)-Overhead))
-	binary.BigEndian.PutUint32(p.Data[57:], uint32(count))
-	p.Data.StampCRC()
+	p.Data.reseal(CodecNone, int32(count))
 	return p, nil
 }

@@ -54,10 +54,16 @@ func Rewrite(b Batch, codec int8, level int, limits Limits) (Batch, error) {
 		return nil, ErrTooLarge
 	}
 	nb := Batch(out.Bytes())
-	nb.setAttributes(nb.Attributes()&^7 | int16(codec))
-	binary.BigEndian.PutUint32(nb[8:], uint32(len(nb)-Overhead))
-	nb.StampCRC()
+	nb.reseal(codec, b.Count())
 	return nb, nil
+}
+
+// reseal updates a copied header for the records that now follow it.
+func (b Batch) reseal(codec int8, count int32) {
+	b.setAttributes(b.Attributes()&^7 | int16(codec))
+	binary.BigEndian.PutUint32(b[8:], uint32(len(b)-Overhead))
+	binary.BigEndian.PutUint32(b[57:], uint32(count))
+	b.StampCRC()
 }
 
 // boundedWriter fails once its buffer would exceed max bytes.
