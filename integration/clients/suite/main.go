@@ -14,7 +14,6 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"net"
 	"os"
 	"os/exec"
 	"os/signal"
@@ -26,6 +25,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/integration/harness"
+	"github.com/balsa-broker/balsa/internal/testkit/loopback"
 )
 
 type options struct {
@@ -202,15 +202,9 @@ func run(ctx context.Context, s suite, o options) (failed bool, err error) {
 		return true, err
 	}
 	for _, address := range []string{s.http, s.amqp} {
-		if address == "" {
-			continue
+		if address != "" && !loopback.Free(address) { // the tests would connect to another process
+			return true, fmt.Errorf("cannot listen on %s: it may be in use", address)
 		}
-		// Check that the port is free. Otherwise the tests would connect to another process.
-		free, err := net.Listen("tcp", address)
-		if err != nil {
-			return true, err
-		}
-		_ = free.Close()
 	}
 	if s.http != "" {
 		c.Nodes[0].HTTPAddr = s.http
