@@ -199,3 +199,31 @@ func consume(ch *rabbit.Channel, queue string, count int) error {
 	}
 	return nil
 }
+
+// queues measures one queue with Balsa's own AMQP client, which uses less CPU time than amqp091-go.
+func queues(r *Run) error {
+	c, err := r.cluster(3, "cluster")
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	if _, err := r.bench(c.Bootstrap(), "publish", "--queue-type", "quorum", "--messages", 100_000, "--delete"); err != nil { // warm-up
+		return err
+	}
+	messages := r.rounds(3_000_000, 100_000)
+	var publishes, deliveries []float64
+	for range r.rounds(5, 1) {
+		published, err := r.bench(c.Bootstrap(), "publish", "--queue-type", "quorum", "--messages", messages)
+		if err != nil {
+			return err
+		}
+		delivered, err := r.bench(c.Bootstrap(), "deliver", "--queue-type", "quorum", "--messages", messages, "--delete")
+		if err != nil {
+			return err
+		}
+		publishes, deliveries = append(publishes, published.Rate), append(deliveries, delivered.Rate)
+	}
+	r.atLeast("Publish with confirms, 100 B", "messages/s", median(publishes), 300_000, publishes)
+	r.atLeast("Consume with acknowledgements, 100 B", "messages/s", median(deliveries), 300_000, deliveries)
+	return nil
+}

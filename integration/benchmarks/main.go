@@ -1,6 +1,6 @@
 //go:build benchmarks
 
-// Command verify compares Balsa with Kafka, RabbitMQ and RocketMQ, and measures Balsa against its performance targets.
+// Command benchmarks compares Balsa with Kafka, RabbitMQ and RocketMQ, and measures Balsa against its targets.
 // It runs real processes, and fails if a section fails or a target is missed. docs/benchmarks.md describes the method.
 package main
 
@@ -78,7 +78,6 @@ var sections = slices.Concat(figureSections, []section{
 	check("standby", "A standby cluster: distance, idle cost and failover", 110, standby),
 	check("sleeping", "A cluster with 100,000 sleeping partitions", 40, sleepingPartitions),
 	check("overload", "One record each to 20,000 sleeping partitions at once", 60, overload),
-	check("subscribers", "30,000 clients, each with a temporary queue", 40, subscribers),
 	check("fleet", "100,000 queues, 2,000 of them busy, while a broker is killed, drained and replaced", 2700, fleet),
 	check("frozen", "Failover when the leader is frozen with SIGSTOP", 35, frozen),
 	check("rolling", "Rolling restart under load", 50, rolling),
@@ -88,7 +87,6 @@ var sections = slices.Concat(figureSections, []section{
 	check("thousands", "A topic with 3,000 partitions", 115, thousands),
 	check("slow", "A leader that gets a tenth of the CPU time", 65, slowLeader),
 	check("slowdisk", "A leader whose every fsync takes 2 s longer", 120, slowDisk),
-	check("throughput", "Throughput with large records and with one partition", 80, throughput),
 	check("queues", "Throughput of a queue with `balsa bench`", 70, queues),
 	check("tls", "The cost of TLS for clients", 135, tlsCost),
 	check("journal", "Small batches to 1,000 partitions, with and without the journal", 155, journal),
@@ -125,13 +123,6 @@ type options struct {
 }
 
 func main() {
-	if job := os.Getenv(subscribersEnv); job != "" {
-		if err := runSubscribers(job); err != nil {
-			fmt.Fprintln(os.Stderr, err)
-			os.Exit(1)
-		}
-		return
-	}
 	var o options
 	flag.StringVar(&o.out, "out", "", "the docs directory for the results (default: only print the figures)")
 	flag.StringVar(&o.only, "only", "", "comma-separated sections to run (default: all)")
@@ -144,7 +135,7 @@ func main() {
 	flag.BoolVar(&o.short, "short", false, "a trial run with fewer rounds and less data")
 	flag.IntVar(&o.size, "size", 0,
 		"number of queues, partitions or clients for the sections sizing, shapes, create, sleeping, overload, "+
-			"subscribers, fleet, standby, moves, rebuild, backup and restore")
+			"fleet, standby, moves, rebuild, backup and restore")
 	flag.IntVar(&o.records, "records", 0, "number of records for the sections pipeline and compaction")
 	flag.IntVar(&o.movedMiB, "move-mib", 0, "MiB to reassign in the section move")
 	flag.IntVar(&o.historyMiB, "tiered-mib", 0, "MiB to write in the sections tiered-upload, tiered-read and tiered-move")

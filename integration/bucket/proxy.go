@@ -6,8 +6,6 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
-	"net/http/httputil"
-	"net/url"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -37,18 +35,6 @@ func StartProxy(server http.Handler) *Proxy {
 		}
 	}))
 	return p
-}
-
-// Forward returns a handler that passes requests to the server at an endpoint. It keeps the Host header, which is
-// part of the signature.
-func Forward(endpoint string) (http.Handler, error) {
-	target, err := url.Parse(endpoint)
-	if err != nil {
-		return nil, err
-	}
-	proxy := httputil.NewSingleHostReverseProxy(target)
-	proxy.ErrorHandler = func(w http.ResponseWriter, _ *http.Request, _ error) { w.WriteHeader(http.StatusBadGateway) }
-	return proxy, nil
 }
 
 // Setting returns the broker setting for this bucket.

@@ -82,7 +82,7 @@ func groupSchedule(seed uint64) (schedule []Fault) {
 func groupsUnderFaults(t *testing.T, newLoad newLoadFunc) {
 	forSeeds(t, *groupRuns, func(t *testing.T, seed uint64) {
 		withGroupLoad(t, seed, newLoad, func(t *testing.T, l *GroupLoad) {
-			nemesis := l.c.StartNemesis(l.c.newLoad(l.topic, 0, 0), groupSchedule(seed))
+			nemesis := l.c.StartNemesis(l.c.newLoad(l.topic, 0), groupSchedule(seed))
 			l.RunDuring(nemesis.Wait)
 			confirmed, settled, retried := l.history.counts()
 			t.Logf("%d messages confirmed, %d settled, %d retried, faults: %v",

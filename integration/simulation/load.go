@@ -34,9 +34,8 @@ type Load struct {
 	send sync.WaitGroup
 	read sync.WaitGroup
 
-	mu   sync.Mutex
-	bad  []string // responses that no client should receive
-	acks []int64  // acknowledged batches, by producer
+	mu  sync.Mutex
+	bad []string // responses that no client should receive
 }
 
 const (
@@ -48,7 +47,7 @@ const (
 
 // StartLoad starts the given number of producers and one consumer for each partition.
 func (c *Cluster) StartLoad(topic *meta.Topic, producers int, pace time.Duration) *Load {
-	l := c.newLoad(topic, producers, pace)
+	l := c.newLoad(topic, pace)
 	for p := range topic.Partitions {
 		for i := range producers {
 			l.send.Go(func() { l.produce(p*producers+i, int32(p)) })
@@ -63,10 +62,9 @@ func (c *Cluster) StartLoad(topic *meta.Topic, producers int, pace time.Duration
 	return l
 }
 
-func (c *Cluster) newLoad(topic *meta.Topic, producers int, pace time.Duration) *Load {
+func (c *Cluster) newLoad(topic *meta.Topic, pace time.Duration) *Load {
 	return &Load{
 		History: history.New(), Topic: topic, Pace: pace, c: c, stop: make(chan struct{}), done: make(chan struct{}),
-		acks: make([]int64, len(topic.Partitions)*producers),
 	}
 }
 
@@ -88,13 +86,6 @@ func (l *Load) Violations() []string {
 		out = append(out, v.String())
 	}
 	return out
-}
-
-// Acked returns how many batches of each producer were acknowledged.
-func (l *Load) Acked() []int64 {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return append([]int64(nil), l.acks...)
 }
 
 // batch is a batch that has not been acknowledged yet.
@@ -128,11 +119,6 @@ func (l *Load) produce(producer int, part int32) {
 		}
 		acked := l.round(part, unacked)
 		unacked = unacked[acked:]
-		if acked > 0 {
-			l.mu.Lock()
-			l.acks[producer] += int64(acked)
-			l.mu.Unlock()
-		}
 		if l.once && len(unacked) == 0 {
 			return
 		}

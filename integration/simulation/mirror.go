@@ -219,7 +219,7 @@ func (r *MirrorReport) run(p *Pair, plan Plan) error {
 	}
 	// A mirror refuses DeleteRecords.
 	startTargetFaults := func(seed uint64, length time.Duration) *Nemesis {
-		return p.Target.StartNemesis(p.Target.newLoad(copies[0], 0, 0),
+		return p.Target.StartNemesis(p.Target.newLoad(copies[0], 0),
 			slices.DeleteFunc(schedule(p.Target, seed, length), func(f Fault) bool { return f.Kind == Delete }))
 	}
 	sourceFaults := p.Source.StartNemesis(load, schedule(p.Source, plan.Seed, plan.Length))

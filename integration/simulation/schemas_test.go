@@ -86,7 +86,7 @@ func injectIntoRegistry(t *testing.T, c *Cluster, kinds []Kind, rng *rand.Rand) 
 		// The fault begins while the clients' requests are being handled.
 		at := time.Second - c.Now()%time.Second + time.Duration(rng.IntN(40))*time.Millisecond
 		fault := Fault{At: at, For: 8 * time.Second, Kind: kinds[k], A: victim, B: (victim + 1) % 3, Seed: rng.Uint64()}
-		nemesis := c.StartNemesis(c.newLoad(topic, 0, 0), []Fault{fault})
+		nemesis := c.StartNemesis(c.newLoad(topic, 0), []Fault{fault})
 		nemesis.Wait()
 		log = append(log, nemesis.Log()...)
 		for _, failure := range nemesis.Errors() {

@@ -37,7 +37,7 @@ func (c *Cluster) StartIdleLoad(ctx context.Context, within time.Duration) (*Loa
 	if err != nil {
 		return nil, err
 	}
-	l := c.newLoad(topic, 1, time.Minute)
+	l := c.newLoad(topic, time.Minute)
 	l.once = true
 	for part := range int32(idlePartitions) {
 		l.read.Go(func() { l.follow(part) })

@@ -79,10 +79,12 @@ func testPublishToAPartitionReportsTheOffset(t *testing.T) {
 		DeclareDurable(t, s, kind, map[string]any{"x-queue-type": kind, "x-partitions": 3})
 		var at storedAt
 		var other Confirms // its messages share batches with those of at
+		third := meta.PartitionKey{Topic: s.Node.Image().Queue("/", kind).ID, Partition: 2}
 		const count = 100
 		for tag := range uint64(count) {
 			m := &message.Message{RoutingKey: kind, Body: fmt.Append(nil, tag)}
-			Succeeds(t, s.PublishTo("/", kind, 2, nil, m, &other, tag), s.PublishTo("/", kind, 2, []byte("k"), m, &at, tag))
+			s.Enqueue(third, nil, m, &other, tag)
+			s.Enqueue(third, []byte("k"), m, &at, tag)
 		}
 		testkit.Until(t, "all are confirmed", func() bool { return at.Count() == count })
 		for tag := range uint64(count) {
@@ -94,15 +96,7 @@ func testPublishToAPartitionReportsTheOffset(t *testing.T) {
 		if f := found.Found; len(f) != 1 || f[0].Partition != 2 || string(f[0].Key) != "k" || string(f[0].Body) != "7" {
 			t.Errorf("%s has %+v at offset 15", kind, f)
 		}
-		WantRefusal(t, s.PublishTo("/", kind, 3, nil, &message.Message{}, &at, 0), refusal.Invalid, "no partition 3")
 	}
-	WantRefusal(t, s.PublishTo("/", "none", 0, nil, &message.Message{}, &Confirms{}, 0), refusal.NotFound, "no queue 'none'")
-
-	delayed, confirmed := (&message.Message{}).With(message.HeaderDelay, Never), make(ConfirmChan, 1)
-	WantRefusal(t, s.PublishTo("/", "stream", 0, nil, delayed, confirmed, 0), refusal.Unsupported, "delayed")
-	Succeeds(t, s.PublishTo("/", "classic", 0, nil, delayed, confirmed, 0))
-	Succeeds(t, <-confirmed)
-	WantText(t, string(GetOne(t, s, "classic", Acked).Message.Body), "0") // from partition 2: the delayed message waits
 }
 
 func TestConsumerWithZeroWindowGetsNothing(t *testing.T) {

@@ -68,36 +68,6 @@ func (s *Producers) Route(
 	return len(to) > 0, nil
 }
 
-// PublishTo is like Publish, but sends the message to one given partition of a queue or stream, without routing. The
-// record key may be nil. To learn the offset, pass a message.OffsetConfirmer.
-func (s *Producers) PublishTo(
-	vhost, queue string, partition int32, key []byte, m *message.Message, c message.Confirmer, tag uint64,
-) error {
-	if err := cmp.Or(s.AwaitLease(s.Ctx), s.checkSize(m)); err != nil {
-		return err
-	}
-	t := s.Node.Image().Queue(vhost, queue)
-	if t == nil || s.OwnerStopped(t) {
-		return refusal.NoQueue(vhost, queue)
-	}
-	if partition < 0 || int(partition) >= len(t.Partitions) {
-		return refusal.Errorf(refusal.Invalid, "queue '%s' has no partition %d", queue, partition)
-	}
-	if !t.HasLedger() && message.MayDelay(m.Properties) {
-		if at, _ := s.deliverAt(m, false); at > 0 { // s.prepare below reports any error
-			return refusal.Errorf(refusal.Unsupported, "a delayed message cannot choose its partition in stream '%s'",
-				queue)
-		}
-	}
-	to := []router.Target{{Topic: t, Key: string(key), Keyed: key != nil}}
-	m, err := s.prepare(vhost, m, to)
-	if err == nil {
-		s.Enqueue(meta.PartitionKey{Topic: t.ID, Partition: partition}, key, forTarget(t, cmp.Or(to[0].Message, m)), c,
-			tag)
-	}
-	return err
-}
-
 // prepare checks a message against the schema rules of its targets, applies its delay headers to them, and validates
 // the message for half queues.
 func (s *Producers) prepare(vhost string, m *message.Message, to []router.Target) (*message.Message, error) {

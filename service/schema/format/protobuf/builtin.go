@@ -29,8 +29,3 @@ func standardFile(name string) protoreflect.FileDescriptor {
 	found, _ := protocompile.WithStandardImports(nothing).FindFileByPath(name)
 	return found.Desc
 }
-
-func isBuiltIn(name string) bool {
-	_, ok := embeddedFile(name)
-	return ok || standardFile(name) != nil
-}

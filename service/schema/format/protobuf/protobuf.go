@@ -15,7 +15,6 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
-	"slices"
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
@@ -50,16 +49,6 @@ func Parse(src format.Source) (_ format.Schema, err error) {
 		}
 	}
 	return s, nil
-}
-
-// Imports lists the files that a schema imports directly, except for the built-in ones.
-func Imports(text string) (_ []string, err error) {
-	defer recoverTo(&err)
-	file, _, err := read(text, new(protoregistry.Types), maxFileTokens)
-	if err != nil {
-		return nil, err
-	}
-	return slices.DeleteFunc(file.Dependency, isBuiltIn), nil
 }
 
 // read returns the source form of a text or a descriptor, and its number of tokens.

@@ -125,9 +125,6 @@ func TestBuiltInFilesCanBeImportedAndRegistered(t *testing.T) {
 		formattest.Stable(t, Parse, format.Source{Text: file})
 	}
 	wantText(t, parse(t, text, references...).Normalized(), parse(t, text).Normalized())
-	names, err := Imports(text + `import "mine.proto"; import "google/api/http.proto";`)
-	testkit.Must(t, err)
-	wantText(t, strings.Join(names, " "), "mine.proto google/api/http.proto")
 }
 
 func TestImportsAreNotReadFromDisk(t *testing.T) {
