@@ -11,6 +11,8 @@ import (
 	"testing/iotest"
 
 	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 func TestInterruptible(t *testing.T) {
@@ -49,9 +51,7 @@ func TestSuggestedCommandQuotesConnectionFlags(t *testing.T) {
 	flags := flag.NewFlagSet("", flag.ContinueOnError)
 	flags.Var(cli.NewStringSlice(), "brokers", "")
 	flags.String("ca-file", "", "")
-	if err := flags.Parse([]string{"--brokers", "[::1]:9092", "--ca-file", "my files/ca.crt"}); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, flags.Parse([]string{"--brokers", "[::1]:9092", "--ca-file", "my files/ca.crt"}))
 	c := cli.NewContext(cli.NewApp(), flags, nil)
 	c.Command = &cli.Command{Flags: ConnectFlags()}
 	got := CommandFormatter(c)("cluster status")

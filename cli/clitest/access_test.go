@@ -38,9 +38,7 @@ func testAuthority(t *testing.T, name string) *signer {
 func (a *signer) sign(host string, end time.Time) string {
 	a.t.Helper()
 	pair, err := a.ca.Issue(pkix.Name{CommonName: host}, []string{host}, end.Add(-time.Hour), end)
-	if err != nil {
-		a.t.Fatal(err)
-	}
+	testkit.Must(a.t, err)
 	return writeFile(a.t, string(pair))
 }
 

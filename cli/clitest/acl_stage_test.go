@@ -29,6 +29,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/integration/harness"
 	"github.com/balsa-broker/balsa/internal/certs"
+	"github.com/balsa-broker/balsa/internal/testkit"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
 	"github.com/balsa-broker/balsa/server/console"
 	"github.com/balsa-broker/balsa/server/rocketmq/rocketmqtest"
@@ -116,9 +117,7 @@ func (s *aclStage) rocketMQ(user string, code wire.Code, fields ...wire.Field) e
 
 func (s *aclStage) check(err error) {
 	s.t.Helper()
-	if err != nil {
-		s.t.Fatal(err)
-	}
+	testkit.Must(s.t, err)
 }
 
 // kafkaClient makes a client that names topics by their names, not by their IDs.

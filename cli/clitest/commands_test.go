@@ -61,20 +61,17 @@ type commands struct {
 
 func (c commands) run(line string) (code int, stdout, stderr string) {
 	c.t.Helper()
-	var o, e bytes.Buffer
-	args := strings.Fields("balsa " + line)
-	if c.addr != "" {
-		args = append(args, "--brokers", c.addr)
-	}
-	code = cli.Run(c.t.Context(), args, strings.NewReader(""), &o, &e)
-	return code, o.String(), e.String()
+	return c.runWith("", line)
 }
 
 // runWith is run with a text on standard input.
 func (c commands) runWith(stdin, line string) (code int, stdout, stderr string) {
 	c.t.Helper()
 	var o, e bytes.Buffer
-	args := append(strings.Fields("balsa "+line), "--brokers", c.addr)
+	args := strings.Fields("balsa " + line)
+	if c.addr != "" {
+		args = append(args, "--brokers", c.addr)
+	}
 	code = cli.Run(c.t.Context(), args, strings.NewReader(stdin), &o, &e)
 	return code, o.String(), e.String()
 }
@@ -106,10 +103,8 @@ func (c commands) fails(line string, code int, says string) {
 // feed runs a command with an input, which must succeed.
 func (c commands) feed(line, input string) {
 	c.t.Helper()
-	var o, e bytes.Buffer
-	args := append(strings.Fields("balsa "+line), "--brokers", c.addr)
-	if code := cli.Run(c.t.Context(), args, strings.NewReader(input), &o, &e); code != 0 {
-		c.t.Fatalf("balsa %s: exit code %d\n%s%s", line, code, o.String(), e.String())
+	if code, stdout, stderr := c.runWith(input, line); code != 0 {
+		c.t.Fatalf("balsa %s: exit code %d\n%s%s", line, code, stdout, stderr)
 	}
 }
 
@@ -139,9 +134,7 @@ func squeezed(s string) string { return strings.Join(strings.Fields(s), " ") }
 func (c commands) client(opts ...kgo.Opt) *kgo.Client {
 	c.t.Helper()
 	cl, err := kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(c.addr), kgo.RecordPartitioner(kgo.ManualPartitioner())}, opts...)...)
-	if err != nil {
-		c.t.Fatal(err)
-	}
+	testkit.Must(c.t, err)
 	c.t.Cleanup(cl.CloseAllowingRebalance)
 	return cl
 }

@@ -31,9 +31,7 @@ func (c commands) membersOf(group string, n int) []operations.GroupMember {
 		code, out, _ := c.run("group describe " + group + " -o json")
 		var states []operations.GroupState
 		if code == 0 {
-			if err := json.Unmarshal([]byte(out), &states); err != nil {
-				c.t.Fatal(err)
-			}
+			testkit.Must(c.t, json.Unmarshal([]byte(out), &states))
 			if len(states[0].Members) == n {
 				return states[0].Members
 			}

@@ -12,6 +12,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/operations"
 	"github.com/balsa-broker/balsa/internal/humanize"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // A plan leaves drained brokers alone, empties leaving brokers, and counts moving partitions at their target. partition
@@ -34,16 +35,12 @@ func TestPlanOfView(t *testing.T) {
 	}
 	o := operations.PlanOptions{Topics: []string{"t"}}
 	p, err := o.Plan(v)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, err)
 	if len(p.Moves) != 1 || p.Moves[0].Partition != 2 || p.Moves[0].Bytes != 30 || p.Moves[0].Reasons[0] != "leaving" {
 		t.Errorf("%+v", p.Moves)
 	}
 	file := filepath.Join(t.TempDir(), "plan.json")
-	if err := writePlan(file, []operations.Move{{Topic: "t", Partition: 2, To: p.Moves[0].To}}); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, writePlan(file, []operations.Move{{Topic: "t", Partition: 2, To: p.Moves[0].To}}))
 	moves, err := readMoves(cli.NewContext(cli.NewApp(), nil, nil), file)
 	if err != nil || len(moves) != 1 || moves[0].Name() != "t:2" || !slices.Equal(moves[0].To, p.Moves[0].To) {
 		t.Errorf("%+v, %v", moves, err)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/operations"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 func TestPrintNodes(t *testing.T) {
@@ -35,9 +36,7 @@ func TestDamagedReplicasAreListed(t *testing.T) {
 	}
 	var out bytes.Buffer
 	app := &cli.App{Writer: &out}
-	if err := printDamaged(cli.NewContext(app, nil, nil), got); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, printDamaged(cli.NewContext(app, nil, nil), got))
 	for _, want := range []string{"damaged replicas 1", "orders", "waits: no leader", "a bad frame"} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("%q is not in\n%s", want, out.String())

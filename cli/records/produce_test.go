@@ -7,6 +7,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // Each digit is the partition, of seven, to which kcat sent a key; for java, Kafka's console producer. The last two
@@ -24,9 +26,7 @@ func TestPartitionersAgreeWithOtherClients(t *testing.T) {
 		"random": "", "round-robin": "",
 	} {
 		p, err := newPartitioner(name)
-		if err != nil {
-			t.Fatal(err)
-		}
+		testkit.Must(t, err)
 		var got []byte
 		for _, key := range keys {
 			if r := (&kgo.Record{Key: key, Context: t.Context()}); p.ForTopic("t").RequiresConsistency(r) {

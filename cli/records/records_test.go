@@ -11,6 +11,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // The client asks for a record's partition again when it begins a new batch, after writing its first choice into the
@@ -38,9 +40,7 @@ func TestPartitionerTakesOnlyTheUsersChoice(t *testing.T) {
 // The progress of a long run is for a person at a terminal. In a log file it would be noise.
 func TestProduceShowsNoProgressInFiles(t *testing.T) {
 	file, err := os.Create(filepath.Join(t.TempDir(), "log"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, err)
 	defer func() { _ = file.Close() }()
 	synctest.Test(t, func(t *testing.T) {
 		stop := new(sender).progress(cli.NewContext(&cli.App{ErrWriter: file}, nil, nil))

@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 func TestSecureSettings(t *testing.T) {
@@ -76,9 +78,7 @@ func TestSecureSettings(t *testing.T) {
 // The generated client files quote each value as their client requires.
 func TestClientFiles(t *testing.T) {
 	files, err := clientFiles{Brokers: []string{"a:1", "[::1]:2"}, User: "admin", Password: `se"cret`, CA: "/x/ca.crt"}.files()
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, err)
 	want := map[string]string{
 		"client.properties": "bootstrap.servers=a:1,[::1]:2\n", "client-librdkafka.conf": "sasl.password=se\"cret\n",
 		"client-franz-go.go": `kgo.SeedBrokers("a:1", "[::1]:2")`, "client-pika.py": "host=\"a\",\n    port=1,",
@@ -98,18 +98,12 @@ func TestSecureDevKeepsTheUser(t *testing.T) {
 	data := t.TempDir()
 	read := func(name string) string {
 		b, err := os.ReadFile(filepath.Join(data, "secure", name))
-		if err != nil {
-			t.Fatal(err)
-		}
+		testkit.Must(t, err)
 		return string(b)
 	}
-	if err := secureDev(filepath.Join(data, "secure"), []string{"127.0.0.1:9092"}, nil); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, secureDev(filepath.Join(data, "secure"), []string{"127.0.0.1:9092"}, nil))
 	password, certificate := read("admin.password"), read("localhost.pem")
-	if err := secureDev(filepath.Join(data, "secure"), []string{"127.0.0.1:9092"}, nil); err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, secureDev(filepath.Join(data, "secure"), []string{"127.0.0.1:9092"}, nil))
 	if read("admin.password") != password || read("localhost.pem") == certificate {
 		t.Error("a second run keeps the user, and makes a new certificate")
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/server"
 )
 
@@ -42,9 +43,7 @@ func TestServable(t *testing.T) {
 // While balsa dev stops, it logs errors but no warnings about missing brokers.
 func TestDevStopsWithoutWarnings(t *testing.T) {
 	b, err := config.NewBroker(map[string]string{"balsa.log.level": "warn"})
-	if err != nil {
-		t.Fatal(err)
-	}
+	testkit.Must(t, err)
 	var out bytes.Buffer
 	o := server.Options{Config: b}
 	o.Logger, o.Tail = server.NewLogger(b, &out)
