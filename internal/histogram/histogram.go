@@ -22,7 +22,6 @@ type Histogram struct {
 	counts [buckets]uint64
 	total  uint64
 	sum    time.Duration
-	min    time.Duration
 	max    time.Duration
 }
 
@@ -52,9 +51,6 @@ func (h *Histogram) RecordN(d time.Duration, n uint64) {
 		return
 	}
 	d = max(d, 0)
-	if h.total == 0 || d < h.min {
-		h.min = d
-	}
 	h.max = max(h.max, d)
 	h.counts[bucket(uint64(d))] += n
 	h.total += n
@@ -65,9 +61,6 @@ func (h *Histogram) RecordN(d time.Duration, n uint64) {
 func (h *Histogram) Merge(other *Histogram) {
 	if other.total == 0 {
 		return
-	}
-	if h.total == 0 || other.min < h.min {
-		h.min = other.min
 	}
 	h.max = max(h.max, other.max)
 	for i, n := range other.counts {
@@ -82,9 +75,6 @@ func (h *Histogram) Count() uint64 { return h.total }
 
 // Max is the largest duration recorded, exactly.
 func (h *Histogram) Max() time.Duration { return h.max }
-
-// Min is the smallest duration recorded, exactly.
-func (h *Histogram) Min() time.Duration { return h.min }
 
 // Mean is 0 when nothing was recorded.
 func (h *Histogram) Mean() time.Duration {
