@@ -68,8 +68,8 @@ linters:
       # The boot id is the kernel's, not a file of ours.
       - path: ^segment/boot_linux\.go$
         linters: [forbidigo]
-      # The pause is the point: it gathers the syncs of many files.
-      - path: ^cluster/opensync\.go$
+      # The pause is the point: it gathers the callers of a batch.
+      - path: ^internal/work/
         linters: [forbidigo]
       # The bridge passes on messages that others wrote.
       - path: ^internal/raftlog/

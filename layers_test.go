@@ -25,8 +25,8 @@ var layers = map[string]string{
 	"service/queue": "share queuetest > . > inspect > producer consumer leader > topology > options > rpc > " +
 		"deadletter host keyindex router > ledger message refusal",
 	"service/schema": ". > rest > registry > topiclog > validate > store serde > parser > format frame",
-	"cluster": "clustertest > testbed > . operations > failover > leaders > gossip > calls datadir health timing > " +
-		"controller > api > meta plan transport votes wire",
+	"cluster": "clustertest > testbed > . operations > moves repair > replica > failover > leaders > gossip > " +
+		"calls datadir health timing > controller > api > meta plan transport votes wire",
 	"segment": ". tiered > remote",
 }
 

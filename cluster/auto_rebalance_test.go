@@ -32,8 +32,8 @@ func testEvenLoop(t *testing.T) {
 	}
 	testkit.Until(t, "both know all leaders", func() bool { return led(topic, nodes...) })
 	for _, x := range nodes {
-		next, left := x.planner.rebalanceMoves(x.Image())
-		if uneven := x.planner.uneven(x.Image()); left != 4 || !uneven || len(next) != 4 {
+		next, left := x.planner.RebalanceMoves(x.Image())
+		if uneven := x.planner.Uneven(x.Image()); left != 4 || !uneven || len(next) != 4 {
 			t.Errorf("%+v, %d, %v", next, left, uneven)
 		}
 	}
@@ -41,7 +41,7 @@ func testEvenLoop(t *testing.T) {
 		t.Fatalf("moved without being asked: %v", h)
 	}
 	on := "true"
-	if err := n.AlterConfigs(ctxFor(t), ResourceBroker, "", map[string]*string{"balsa.rebalance.enable": &on}, false); err != nil {
+	if err := n.Admin.AlterConfigs(ctxFor(t), ResourceBroker, "", map[string]*string{"balsa.rebalance.enable": &on}, false); err != nil {
 		t.Fatal(err)
 	}
 	testkit.Until(t, "two hold about as much", func() bool { h := held(); return h[1] >= 4 && h[2] == 0 })
@@ -51,7 +51,7 @@ func testEvenLoop(t *testing.T) {
 	testkit.Until(t, "nothing is under way", func() bool {
 		return !slices.ContainsFunc(n.Image().TopicByID(topic.ID).Partitions, func(p meta.Partition) bool { return p.Reassign != nil })
 	})
-	if _, left := n.planner.rebalanceMoves(n.Image()); left > 0 || n.planner.uneven(n.Image()) {
+	if _, left := n.planner.RebalanceMoves(n.Image()); left > 0 || n.planner.Uneven(n.Image()) {
 		t.Errorf("%d moves are left", left)
 	}
 	holds(t, nodes, topic, 0, want)

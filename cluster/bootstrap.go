@@ -39,8 +39,14 @@ type bootstrapView struct {
 	Members []controller.Member `json:"founders"`
 }
 
+// bootstrapper forms a new cluster, and finalizes its first feature levels.
 type bootstrapper struct {
-	self     controller.Member
+	local
+	metadata *Metadata
+	peers    *peerView
+	ctl      *controller.Controller
+
+	member   controller.Member
 	expect   int
 	proposal string
 
@@ -54,7 +60,7 @@ type bootstrapper struct {
 }
 
 func newBootstrapper(self controller.Member, expect int) *bootstrapper {
-	return &bootstrapper{self: self, expect: expect, proposal: controller.NewClusterID(), met: map[int32]bool{}}
+	return &bootstrapper{member: self, expect: expect, proposal: controller.NewClusterID(), met: map[int32]bool{}}
 }
 
 // initialMembers returns the members of a new cluster according to gossip: the N lowest IDs among the brokers that
@@ -68,7 +74,7 @@ func (f *bootstrapper) initialMembers(known map[int32]gossip.Member) (list []con
 	for id, m := range known {
 		f.met[id] = m.ClusterID != "" // becomes false if the broker returns with an empty disk
 	}
-	list = []controller.Member{f.self}
+	list = []controller.Member{f.member}
 	var silent []controller.Member
 	for id, m := range known {
 		if m.ClusterID != "" {
@@ -94,7 +100,7 @@ func (f *bootstrapper) initialMembers(known map[int32]gossip.Member) (list []con
 	}
 	slices.SortFunc(list, func(a, b controller.Member) int { return cmp.Compare(a.Node, b.Node) })
 	list = list[:f.expect]
-	return list, slices.Contains(list, f.self)
+	return list, slices.Contains(list, f.member)
 }
 
 // promiseDuration is how long another broker may rely on a reported list: long enough to ask all members and write the
@@ -135,7 +141,7 @@ func (f *bootstrapper) list(known map[int32]gossip.Member) ([]controller.Member,
 		return nil, false
 	}
 	f.told = now
-	return f.named, slices.Contains(f.named, f.self)
+	return f.named, slices.Contains(f.named, f.member)
 }
 
 // others returns the brokers to send bootstrap requests to: the members of list, and all other live brokers with the
@@ -156,7 +162,7 @@ func (f *bootstrapper) follow(views map[int32]bootstrapView) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, id := range slices.Sorted(maps.Keys(views)) {
-		if v := views[id]; f.written == nil && v.HasState && v.ClusterID == "" && slices.Contains(v.Members, f.self) {
+		if v := views[id]; f.written == nil && v.HasState && v.ClusterID == "" && slices.Contains(v.Members, f.member) {
 			f.written = v.Members
 		}
 	}
@@ -183,7 +189,7 @@ func (f *bootstrapper) conflicts(list []controller.Member, views map[int32]boots
 func (f *bootstrapper) agree(list []controller.Member, views map[int32]bootstrapView) (clusterID string, ok bool) {
 	for _, m := range list {
 		v := bootstrapView{Proposal: f.proposal, Expect: f.expect, Members: list}
-		if m != f.self {
+		if m != f.member {
 			if v, ok = views[m.Node]; !ok {
 				return "", false
 			}
@@ -199,7 +205,7 @@ func (f *bootstrapper) agree(list []controller.Member, views map[int32]bootstrap
 	}
 	if clusterID == "" {
 		clusterID = f.proposal
-		if list[0] != f.self {
+		if list[0] != f.member {
 			clusterID = views[list[0].Node].Proposal
 		}
 	}
@@ -207,20 +213,20 @@ func (f *bootstrapper) agree(list []controller.Member, views map[int32]bootstrap
 }
 
 // bootstrapView returns this broker's response to a bootstrap request.
-func (n *Node) bootstrapView() bootstrapView {
+func (f *bootstrapper) bootstrapView() bootstrapView {
 	v := bootstrapView{
-		HasState: n.ctl.HasState(), ClusterID: n.ClusterID(), Proposal: n.bootstrapper.proposal,
-		Expect: n.bootstrapper.expect, Features: n.features,
+		HasState: f.ctl.HasState(), ClusterID: f.metadata.ClusterID(), Proposal: f.proposal,
+		Expect: f.expect, Features: f.opt.Features,
 	}
 	if v.HasState {
-		for _, m := range n.ctl.Members() {
+		for _, m := range f.ctl.Members() {
 			v.Members = append(v.Members, m.Member)
 		}
 		slices.SortFunc(v.Members, func(a, b controller.Member) int { return cmp.Compare(a.Node, b.Node) })
 		return v
 	}
-	if n.bootstrapper.expect > 0 {
-		v.Members, _ = n.bootstrapper.list(n.gossip.Known())
+	if f.expect > 0 {
+		v.Members, _ = f.list(f.peers.gossip.Known())
 	}
 	return v
 }
@@ -228,35 +234,36 @@ func (n *Node) bootstrapView() bootstrapView {
 // bootstrapLoop bootstraps the cluster if this broker is an initial member, and returns once a cluster exists. It first
 // waits for gossip to try the --join addresses, so that even a broker that expects only itself joins an existing
 // cluster.
-func (n *Node) bootstrapLoop(ctx context.Context) {
-	if n.bootstrapper.expect == 0 {
+func (f *bootstrapper) bootstrapLoop(ctx context.Context) {
+	if f.expect == 0 {
 		return
 	}
 	select {
-	case <-n.gossip.Asked:
+	case <-f.peers.gossip.Asked:
 	case <-ctx.Done():
 		return
 	}
 	told := 0
-	for !n.ctl.HasState() && n.ClusterID() == "" {
-		if here, of := n.bootstrapProgress(); here != told && here < of {
+	for !f.ctl.HasState() && f.metadata.ClusterID() == "" {
+		if here, of := f.bootstrapProgress(); here != told && here < of {
 			told = here
-			n.log.Info("Waiting for other brokers to bootstrap the cluster",
-				"here", here, "of", of, "looking_for", n.gossip.Targets())
+			f.log.Info("Waiting for other brokers to bootstrap the cluster",
+				"here", here, "of", of, "looking_for", f.peers.gossip.Targets())
 		}
-		known := n.gossip.Known()
-		list, named := n.bootstrapper.list(known)
-		views := n.fetchViews(ctx, n.bootstrapper.others(known, list))
-		n.bootstrapper.follow(views)
+		known := f.peers.gossip.Known()
+		list, named := f.list(known)
+		views := f.fetchViews(ctx, f.others(known, list))
+		f.follow(views)
 		if named {
-			if id, ok := n.bootstrapper.agree(list, views); ok && !n.bootstrapper.conflicts(list, views) &&
-				n.ClusterID() == "" && !n.ctl.HasState() {
-				n.log.Info("Bootstrapping a cluster", "cluster", id, "brokers", nodesOf(list))
-				if len(list) > 1 && list[0] == n.bootstrapper.self {
-					n.wg.Go(func() { n.electFirstController(ctx, list) })
+			if id, ok := f.agree(list, views); ok && !f.conflicts(list, views) &&
+				f.metadata.ClusterID() == "" && !f.ctl.HasState() {
+				f.log.Info("Bootstrapping a cluster", "cluster", id, "brokers", nodesOf(list))
+				if len(list) > 1 && list[0] == f.member {
+					f.tasks.Go(func() { f.electFirstController(ctx, list) })
 				}
-				if err := n.ctl.Bootstrap(ctx, list, id, n.commonFeatures(list, views)); err != nil && ctx.Err() == nil {
-					n.log.Error("Bootstrapping a cluster failed", "err", err)
+				err := f.ctl.Bootstrap(ctx, list, id, f.commonFeatures(list, views))
+				if err != nil && ctx.Err() == nil {
+					f.log.Error("Bootstrapping a cluster failed", "err", err)
 				}
 			}
 		}
@@ -269,21 +276,21 @@ func (n *Node) bootstrapLoop(ctx context.Context) {
 // electFirstController runs on the initial member with the lowest node ID. It starts an election as soon as all members
 // have the initial configuration, without waiting for Raft's timers. If a member fails meanwhile, Raft's timers start
 // the election.
-func (n *Node) electFirstController(ctx context.Context, list []controller.Member) {
+func (f *bootstrapper) electFirstController(ctx context.Context, list []controller.Member) {
 	for range 20 {
-		ready := n.ctl.HasState()
-		views := n.fetchViews(ctx, list)
+		ready := f.ctl.HasState()
+		views := f.fetchViews(ctx, list)
 		for _, m := range list {
-			if m != n.bootstrapper.self && !views[m.Node].HasState {
+			if m != f.member && !views[m.Node].HasState {
 				ready = false
 			}
 		}
-		if n.ClusterID() != "" {
+		if f.metadata.ClusterID() != "" {
 			return
 		}
 		if ready {
-			if err := n.ctl.Campaign(); err != nil {
-				n.log.Debug("Starting a controller election", "err", err)
+			if err := f.ctl.Campaign(); err != nil {
+				f.log.Debug("Starting a controller election", "err", err)
 			}
 			return
 		}
@@ -301,11 +308,11 @@ func nodesOf(list []controller.Member) []int32 {
 	return out
 }
 
-func (n *Node) fetchViews(ctx context.Context, list []controller.Member) map[int32]bootstrapView {
-	return n.bootstrapper.ask(ctx, list, func(ctx context.Context, node int32) ([]byte, error) {
-		b, err := n.Call(ctx, node, wire.KindBootstrap, nil)
+func (f *bootstrapper) fetchViews(ctx context.Context, list []controller.Member) map[int32]bootstrapView {
+	return f.ask(ctx, list, func(ctx context.Context, node int32) ([]byte, error) {
+		b, err := f.peers.Call(ctx, node, wire.KindBootstrap, nil)
 		if err != nil {
-			n.log.Debug("Bootstrap request failed", "peer", node, "err", err)
+			f.log.Debug("Bootstrap request failed", "peer", node, "err", err)
 		}
 		return b, err
 	})
@@ -322,7 +329,7 @@ func (f *bootstrapper) ask(
 	defer cancel()
 	var others []int32
 	for _, m := range list {
-		if m != f.self && !slices.Contains(others, m.Node) {
+		if m != f.member && !slices.Contains(others, m.Node) {
 			others = append(others, m.Node)
 		}
 	}
@@ -333,4 +340,19 @@ func (f *bootstrapper) ask(
 		}
 	}
 	return views
+}
+
+// bootstrapProgress returns how many initial members are alive, including this broker, and how many are required. The
+// second result is 0 if a cluster exists or this broker does not bootstrap one.
+func (f *bootstrapper) bootstrapProgress() (here, of int) {
+	if f.metadata.ClusterID() != "" || f.ctl.HasState() {
+		return 0, 0
+	}
+	here = 1
+	for id, m := range f.peers.gossip.Known() {
+		if id != f.self && m.Alive && m.Expect == f.expect {
+			here++
+		}
+	}
+	return here, f.expect
 }

@@ -8,24 +8,21 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/cluster/wire"
-	"github.com/balsa-broker/balsa/config"
-	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/internal/retry"
+	"github.com/balsa-broker/balsa/internal/work"
 	"github.com/balsa-broker/balsa/partition"
 )
-
-type cleanerHost interface {
-	Memory() *memory.Budget
-	Config() *config.Broker
-	askEach(context.Context, time.Duration, wire.Kind, map[int32][]byte, func(node int32, answer []byte))
-}
 
 // cleaner compacts the local replicas (docs/design/compaction.md). It starts with the logs that have the highest dirty
 // ratio, and limits both the number of concurrent compactions and their total I/O rate.
 type cleaner struct {
 	local
-	node cleanerHost
+	metadata *Metadata
+	peers    *peerView
+	disk     *diskGuard
+	replicas *replica.Table
 
 	runs, failures, bytes, reclaimed atomic.Uint64
 	running                          atomic.Int64
@@ -42,8 +39,9 @@ type cleaner struct {
 var errNoSpace = errors.New("cluster: not enough free disk space to compact")
 
 const (
-	cleanerRetry   = time.Minute // pause before a failed compaction is retried
-	cleanerMinFree = 64 << 20    // free disk space, in bytes, that compaction never uses
+	cleanerCallTimeout = 2 * time.Second
+	cleanerRetry       = time.Minute // pause before a failed compaction is retried
+	cleanerMinFree     = 64 << 20    // free disk space, in bytes, that compaction never uses
 )
 
 // run starts compactions, and sleeps for log.cleaner.backoff.ms when none is due. Nothing is compacted until the topic
@@ -52,20 +50,20 @@ func (c *cleaner) run(ctx context.Context) {
 	c.waits, c.at, c.changed = map[uint64]time.Time{}, map[uint64]bool{}, make(chan struct{}, 1)
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	if !c.node.Config().CleanerEnabled() {
+	if !c.metadata.Config().CleanerEnabled() {
 		return
 	}
 	wg.Go(func() {
-		for retry.Sleep(ctx, max(c.node.Config().CleanerBackoff(), 100*time.Millisecond)) == nil {
-			if c.replicas.current.Load() {
+		for retry.Sleep(ctx, max(c.metadata.Config().CleanerBackoff(), 100*time.Millisecond)) == nil {
+			if c.replicas.Current.Load() {
 				c.maintain(ctx)
 			}
 		}
 	})
 	for ctx.Err() == nil {
-		backoff := max(c.node.Config().CleanerBackoff(), 100*time.Millisecond)
+		backoff := max(c.metadata.Config().CleanerBackoff(), 100*time.Millisecond)
 		r := c.dirtiest()
-		if r == nil || int(c.running.Load()) >= c.node.Config().CleanerThreads() {
+		if r == nil || int(c.running.Load()) >= c.metadata.Config().CleanerThreads() {
 			select {
 			case <-ctx.Done():
 			case <-c.changed:
@@ -80,22 +78,22 @@ func (c *cleaner) run(ctx context.Context) {
 		wg.Go(func() {
 			c.clean(ctx, r, backoff)
 			c.running.Add(-1)
-			signal(c.changed)
+			work.Signal(c.changed)
 		})
 	}
 }
 
 // dirtiest returns the next replica to compact, or nil if none is due. It prefers overdue replicas, and then the
 // replica with the highest dirty ratio.
-func (c *cleaner) dirtiest() *replica {
-	if !c.replicas.current.Load() {
+func (c *cleaner) dirtiest() *replica.Local {
+	if !c.replicas.Current.Load() {
 		return nil
 	}
-	var best *replica
+	var best *replica.Local
 	var most float64
 	due := int64(0)
 	ratio := 0.0
-	for _, r := range c.replicas.maintained() {
+	for _, r := range c.replicas.Maintained() {
 		p := r.Partition()
 		if p == nil {
 			continue
@@ -122,15 +120,15 @@ func (c *cleaner) dirtiest() *replica {
 	return best
 }
 
-func (c *cleaner) clean(ctx context.Context, r *replica, backoff time.Duration) {
+func (c *cleaner) clean(ctx context.Context, r *replica.Local, backoff time.Duration) {
 	wait := backoff
 	begin := time.Now()
 	p := r.Partition()
 	if p != nil {
-		defer c.replicas.maintenanceDone(r, p)
-		conf := c.node.Config()
+		defer c.replicas.MaintenanceDone(r, p)
+		conf := c.metadata.Config()
 		done, err := p.Compactor().Clean(partition.Cleaner{
-			BufferBytes: min(conf.CleanerBufferBytes(), c.node.Memory().KeyMaps()) / int64(conf.CleanerThreads()),
+			BufferBytes: min(conf.CleanerBufferBytes(), c.opt.Memory.KeyMaps()) / int64(conf.CleanerThreads()),
 			Load:        conf.CleanerLoad(), Pace: c.pacer(ctx),
 		})
 		c.runs.Add(1)
@@ -140,10 +138,10 @@ func (c *cleaner) clean(ctx context.Context, r *replica, backoff time.Duration) 
 			c.failures.Add(1)
 			wait = max(wait, cleanerRetry)
 			c.log.Warn("Compacting a replica",
-				"topic", r.topic, "partition", r.key.Partition, "replica", r.Self.String(), "err", err)
+				"topic", r.Topic, "partition", r.Key.Partition, "replica", r.Self.String(), "err", err)
 		case err == nil:
 			c.log.Debug("Compacted",
-				"topic", r.topic, "partition", r.key.Partition, "before", done.BytesBefore, "after", done.BytesAfter,
+				"topic", r.Topic, "partition", r.Key.Partition, "before", done.BytesBefore, "after", done.BytesAfter,
 				"segments", done.SegmentsBefore, "now", done.SegmentsAfter, "passes", done.Passes, "took", time.Since(begin))
 		}
 	}
@@ -166,7 +164,7 @@ func (c *cleaner) pacer(ctx context.Context) func(int, <-chan struct{}) error {
 			return errNoSpace
 		}
 		c.bytes.Add(uint64(bytes))
-		took := float64(bytes) / c.node.Config().CleanerBytesPerSecond() * float64(time.Second)
+		took := float64(bytes) / c.metadata.Config().CleanerBytesPerSecond() * float64(time.Second)
 		c.mu.Lock()
 		now := time.Now()
 		if c.next.Before(now) {
@@ -190,17 +188,17 @@ func (c *cleaner) pacer(ctx context.Context) func(int, <-chan struct{}) error {
 // the offset up to which all replicas are compacted, so that tombstones below it can be removed (safety rule 20).
 func (c *cleaner) maintain(ctx context.Context) {
 	asks := map[int32][]partition.Replica{}
-	var leaders []*replica
-	for _, r := range c.replicas.maintained() {
+	var leaders []*replica.Local
+	for _, r := range c.replicas.Maintained() {
 		p := r.Partition()
 		if p == nil {
 			continue
 		}
 		if err := p.Compactor().Roll(); err != nil {
-			c.log.Warn("Rolling a segment for compaction", "topic", r.topic, "partition", r.key.Partition, "err", err)
+			c.log.Warn("Rolling a segment for compaction", "topic", r.Topic, "partition", r.Key.Partition, "err", err)
 		}
 		if p.Config().CleanupCompact {
-			c.replicas.maintenanceDone(r, p)
+			c.replicas.MaintenanceDone(r, p)
 		}
 		if _, leads := p.Leading(); !leads {
 			continue
@@ -217,14 +215,14 @@ func (c *cleaner) maintain(ctx context.Context) {
 			continue
 		}
 		// A partition without a quorum must not block the others.
-		pctx, cancel := context.WithTimeout(ctx, recoveryCallTimeout)
+		pctx, cancel := context.WithTimeout(ctx, cleanerCallTimeout)
 		err := p.Compactor().Purge(pctx, func(r partition.Replica) (int64, bool) {
 			at, ok := cleaned[r]
 			return at, ok
 		})
 		cancel()
 		if err != nil && ctx.Err() == nil && !errors.Is(err, partition.ErrNotLeader) {
-			c.log.Warn("Removing tombstones", "topic", r.topic, "partition", r.key.Partition, "err", err)
+			c.log.Warn("Removing tombstones", "topic", r.Topic, "partition", r.Key.Partition, "err", err)
 		}
 	}
 }
@@ -239,7 +237,7 @@ func (c *cleaner) askCleaned(ctx context.Context, asks map[int32][]partition.Rep
 			questions[node] = binary.AppendUvarint(questions[node], r.ID)
 		}
 	}
-	c.node.askEach(ctx, recoveryCallTimeout, wire.KindCleaned, questions, func(node int32, b []byte) {
+	c.peers.askEach(ctx, cleanerCallTimeout, wire.KindCleaned, questions, func(node int32, b []byte) {
 		answer := wire.Reader{Rest: b}
 		for _, r := range asks[node] {
 			if at := answer.Uvarint(); !answer.Bad && at > 0 {
@@ -260,7 +258,7 @@ func (c *cleaner) answerCleaned(payload []byte) ([]byte, error) {
 			return nil, wire.ErrMalformed
 		}
 		at := uint64(0)
-		if p := c.replicas.byReplica(id); p != nil && p.Err() == nil {
+		if p := c.replicas.ByReplica(id); p != nil && p.Err() == nil {
 			at = uint64(p.Compactor().CleanedOffset()) + 1
 		}
 		out = binary.AppendUvarint(out, at)

@@ -21,6 +21,10 @@ import (
 // 19). The method update uses them to estimate the median of all clocks, which queues use to delay and expire messages
 // (rule Q16).
 type clusterClock struct {
+	local
+	metadata *Metadata
+	peers    *peerView
+
 	origin       time.Time                  // reference point on the monotonic clock
 	estimate     atomic.Pointer[clockRange] // the median; nil until the first estimate
 	failedRounds int                        // calls of update that produced no first estimate
@@ -29,7 +33,7 @@ type clusterClock struct {
 	alive func() []int32       // the other live brokers
 
 	mu        sync.Mutex // guards the fields below
-	peers     map[int32]clockRange
+	measured  map[int32]clockRange
 	suspended bool
 }
 
@@ -49,7 +53,7 @@ func (c *clusterClock) record(node int32, answer []byte, sent time.Time) (clockR
 	r := c.reading(time.UnixMicro(int64(binary.BigEndian.Uint64(answer))), sent, time.Now())
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.peers[node] = r
+	c.measured[node] = r
 	return r, nil
 }
 
@@ -65,7 +69,7 @@ func (c *clusterClock) trusted(now time.Time) error {
 	agree, asked := 1, 0
 	c.mu.Lock()
 	for _, node := range peers {
-		s, ok := c.peers[node]
+		s, ok := c.measured[node]
 		if !ok {
 			continue
 		}
@@ -88,7 +92,7 @@ func (c *clusterClock) offset(now time.Time) time.Duration {
 	all := []time.Duration{0}
 	c.mu.Lock()
 	for _, node := range peers {
-		if s, ok := c.peers[node]; ok {
+		if s, ok := c.measured[node]; ok {
 			all = append(all, c.offsetOf(s, now))
 		}
 	}
@@ -102,7 +106,7 @@ func (c *clusterClock) measuredAll() bool {
 	peers := c.alive()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return !slices.ContainsFunc(peers, func(node int32) bool { _, ok := c.peers[node]; return !ok })
+	return !slices.ContainsFunc(peers, func(node int32) bool { _, ok := c.measured[node]; return !ok })
 }
 
 // changed records err, a result of the method trusted. It reports whether the clock has lost or regained trust since
@@ -116,23 +120,23 @@ func (c *clusterClock) changed(err error) bool {
 }
 
 // clockLoop measures the peers' clocks periodically, and logs when the local clock loses or regains trust.
-func (n *Node) clockLoop(ctx context.Context) {
+func (c *clusterClock) clockLoop(ctx context.Context) {
 	// A broker that has just started finds its peers one by one, so it measures more often at first.
-	early := retry.Backoff{Min: 100 * time.Millisecond, Max: n.timing.Clock}
+	early := retry.Backoff{Min: 100 * time.Millisecond, Max: c.timing.Clock}
 	for {
-		n.measureClocks(ctx)
-		wait, err := early.Next(), n.clock.trusted(n.opt.Now())
+		c.measureClocks(ctx)
+		wait, err := early.Next(), c.trusted(c.opt.Now())
 		switch {
 		case ctx.Err() != nil:
 			return
-		case !n.clock.measuredAll() || n.clock.estimate.Load() == nil:
+		case !c.measuredAll() || c.estimate.Load() == nil:
 			wait = min(wait, 100*time.Millisecond) // queues store nothing before the first estimate
-		case n.clock.changed(err):
+		case c.changed(err):
 			if err != nil {
-				n.log.Error("Retention by time is suspended: this broker's clock is far from the others'",
-					"offset", n.clock.offset(n.opt.Now()), "err", err)
+				c.log.Error("Retention by time is suspended: this broker's clock is far from the others'",
+					"offset", c.offset(c.opt.Now()), "err", err)
 			} else {
-				n.log.Info("This broker's clock agrees with the others': retention by time is resumed")
+				c.log.Info("This broker's clock agrees with the others': retention by time is resumed")
 			}
 		}
 		if retry.Sleep(ctx, wait) != nil {
@@ -141,26 +145,26 @@ func (n *Node) clockLoop(ctx context.Context) {
 	}
 }
 
-func (n *Node) measureClocks(ctx context.Context) {
+func (c *clusterClock) measureClocks(ctx context.Context) {
 	questions := make(map[int32][]byte)
-	for _, node := range n.alive.Peers() {
-		questions[node] = n.ping()
+	for _, node := range c.peers.alive.Peers() {
+		questions[node] = c.peers.ping()
 	}
 	sent, round := time.Now(), map[int32]clockRange{}
-	n.askEach(ctx, n.timing.Silence, wire.KindPing, questions, func(node int32, answer []byte) {
-		r, err := n.clock.record(node, answer, sent)
+	c.peers.askEach(ctx, c.timing.Silence, wire.KindPing, questions, func(node int32, answer []byte) {
+		r, err := c.record(node, answer, sent)
 		if err != nil {
-			n.log.Warn("Reading a broker's clock", "peer", node, "err", err)
+			c.log.Warn("Reading a broker's clock", "peer", node, "err", err)
 			return
 		}
 		round[node] = r
 	})
-	n.updateMedian(round)
+	c.updateMedian(round)
 }
 
 // Clock returns the median of the live brokers' wall clocks minus the local clock. If the result distrust is not nil,
 // it explains why nothing may be deleted by age.
-func (n *Node) Clock() (offset time.Duration, distrust error) {
-	now := n.opt.Now()
-	return n.clock.offset(now), n.clock.trusted(now)
+func (c *clusterClock) Clock() (offset time.Duration, distrust error) {
+	now := c.opt.Now()
+	return c.offset(now), c.trusted(now)
 }

@@ -30,7 +30,7 @@ func TestRule19ClockOfAMajority(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var peers []int32
-			g := &clusterClock{origin: time.Now(), limit: func() time.Duration { return 5 * time.Minute }, alive: func() []int32 { return peers }, peers: make(map[int32]clockRange)}
+			g := &clusterClock{origin: time.Now(), limit: func() time.Duration { return 5 * time.Minute }, alive: func() []int32 { return peers }, measured: make(map[int32]clockRange)}
 			for i, o := range c.offsets {
 				sent := time.Now()
 				time.Sleep(40 * time.Millisecond) // there
@@ -40,7 +40,7 @@ func TestRule19ClockOfAMajority(t *testing.T) {
 					t.Fatal(err)
 				}
 				peers = append(peers, int32(i))
-				r := g.peers[int32(i)]
+				r := g.measured[int32(i)]
 				if got := r.earliest + (r.latest-r.earliest)/2 - time.Duration(g.origin.UnixNano()); (got - o).Abs() > time.Millisecond {
 					t.Errorf("%s: offset %v measured as %v", c.what, o, got)
 				}
@@ -76,7 +76,7 @@ func TestMedianOfClocksDoesNotJump(t *testing.T) {
 	} {
 		wall := time.Duration(now.Add(c.offset).UnixNano())
 		sample := clockRange{wall - c.err, wall + c.err}
-		g := &clusterClock{origin: now, alive: func() []int32 { return []int32{2, 3} }, peers: map[int32]clockRange{2: sample, 3: sample}}
+		g := &clusterClock{origin: now, alive: func() []int32 { return []int32{2, 3} }, measured: map[int32]clockRange{2: sample, 3: sample}}
 		if got := g.offset(time.Now()); (got-c.want).Abs() > 100*time.Millisecond || c.want == 0 && got != 0 {
 			t.Errorf("clocks that are off by %v, measured to %v: %v, want %v", c.offset, c.err, got, c.want)
 		}

@@ -52,7 +52,7 @@ func testDecommission(t *testing.T) {
 	want := produce(t, nodes, topic, 0, 10)
 	single := produce(t, nodes, alone, 0, 10)
 	var e *meta.Error
-	if err := nodes[0].Decommission(ctxFor(t), id, false); !errors.As(err, &e) || !strings.Contains(e.Message, "affected partitions: 6") {
+	if err := nodes[0].Admin.Decommission(ctxFor(t), id, false); !errors.As(err, &e) || !strings.Contains(e.Message, "affected partitions: 6") {
 		t.Fatalf("there is nowhere to go: %v", err)
 	}
 	_, join := nodes[0].Addresses()
@@ -61,12 +61,12 @@ func testDecommission(t *testing.T) {
 	}
 	nodes = append(nodes, testNode(t, 4, dirs[3], 0, join))
 	waitReady(t, nodes...)
-	if err := nodes[3].Decommission(ctxFor(t), id, false); err != nil {
+	if err := nodes[3].Admin.Decommission(ctxFor(t), id, false); err != nil {
 		t.Fatal(err)
 	}
 	rest := slices.DeleteFunc(slices.Clone(nodes), func(n *Node) bool { return n.self == id })
 	testkit.Until(t, "it is gone from the metadata", func() bool {
-		s, err := rest[0].BrokerState(id)
+		s, err := rest[0].Admin.BrokerState(id)
 		return err == nil && s.State == api.StateDecommissioned
 	})
 	testkit.Until(t, "the others vote", func() bool {
@@ -93,7 +93,7 @@ func testDecommission(t *testing.T) {
 	old.Kill()
 	time.Sleep(time.Minute) // Serf keeps a failed member for this long
 	testkit.Until(t, "nobody looks for it", func() bool {
-		_, known := rest[0].resolve(id)
+		_, known := rest[0].peers.resolve(id)
 		return !known
 	})
 	again := testNode(t, id, dirs[id-1], 0, join)
@@ -131,7 +131,7 @@ func testDecommissionDead(t *testing.T) {
 	nodes[3].Kill()
 	rest := []*Node{nodes[0], nodes[1], nodes[2], nodes[4]}
 	testkit.Until(t, "it is known to be dead", func() bool { return !nodes[0].Image().Unfenced(4) && led(topic, rest...) })
-	if err := nodes[4].Decommission(ctxFor(t), 4, false); err != nil {
+	if err := nodes[4].Admin.Decommission(ctxFor(t), 4, false); err != nil {
 		t.Fatal(err)
 	}
 	id := controllerOf(t, rest)
@@ -141,7 +141,7 @@ func testDecommissionDead(t *testing.T) {
 	rest = []*Node{nodes[0], nodes[1], nodes[2], nodes[4]}
 	waitReady(t, rest...)
 	testkit.Until(t, "only what nobody else has is left", func() bool {
-		s, err := nodes[4].BrokerState(4)
+		s, err := nodes[4].Admin.BrokerState(4)
 		return err == nil && s.State == api.StateDecommissioning && s.Replicas == 1 && s.Waiting == 1 && s.Waits[0].Topic == "alone" &&
 			strings.Contains(s.Waits[0].Reason, "no leader")
 	})
@@ -153,16 +153,16 @@ func testDecommissionDead(t *testing.T) {
 			})
 		}
 	}
-	if err := nodes[4].Decommission(ctxFor(t), 4, true); err != nil {
+	if err := nodes[4].Admin.Decommission(ctxFor(t), 4, true); err != nil {
 		t.Fatal(err)
 	}
-	if s, err := nodes[4].BrokerState(4); err != nil || s.State != api.StateActive {
+	if s, err := nodes[4].Admin.BrokerState(4); err != nil || s.State != api.StateActive {
 		t.Errorf("%+v %v", s, err)
 	}
-	if err := nodes[4].Decommission(ctxFor(t), 4, false); err != nil {
+	if err := nodes[4].Admin.Decommission(ctxFor(t), 4, false); err != nil {
 		t.Fatal(err)
 	}
-	if err := errors.Join(nodes[0].DeleteTopics(ctxFor(t), []meta.TopicID{alone.ID})...); err != nil {
+	if err := errors.Join(nodes[0].Admin.DeleteTopics(ctxFor(t), []meta.TopicID{alone.ID})...); err != nil {
 		t.Fatal(err)
 	}
 	testkit.Until(t, "it is gone", func() bool { return nodes[0].Image().Brokers[4] == nil })
@@ -200,7 +200,7 @@ func testDecommissionGoesOnWithoutTheLost(t *testing.T) {
 		_, p, ok := nodes[0].Image().Lookup(topic.ID, 0)
 		return ok && slices.Contains(p.RemovingNodes(), 4)
 	}
-	if err := nodes[0].Decommission(ctxFor(t), 4, false); err != nil {
+	if err := nodes[0].Admin.Decommission(ctxFor(t), 4, false); err != nil {
 		t.Fatal(err)
 	}
 	testkit.Until(t, "the first one moves", func() bool { return moves(topics[0]) })
@@ -218,7 +218,7 @@ func TestMovesPlannedBeforeACancellationAreReverted(t *testing.T) {
 		_, gossip := n.Addresses()
 		waitReady(t, n, timedNode(t, 2, t.TempDir(), 2, held, gossip))
 		topic := placed(t, n, "t", 2)
-		n.planner.beginMoves(ctxFor(t), 2, []meta.SetReplicas{{Topic: topic.ID, Epoch: -1, Nodes: []int32{1}}})
+		n.planner.BeginMoves(ctxFor(t), 2, []meta.SetReplicas{{Topic: topic.ID, Epoch: -1, Nodes: []int32{1}}})
 		if _, p, _ := n.Image().Lookup(topic.ID, 0); !slices.Equal(p.Nodes(), []int32{2}) {
 			t.Errorf("the partition moves to %v, although its broker stays", p.Nodes())
 		}

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/internal/vfs"
 	"github.com/balsa-broker/balsa/partition"
@@ -44,7 +45,7 @@ const (
 	reserveAfter = time.Second
 	// exhaustedShare divides the threshold into the free space below which a follower stores no client records at all.
 	exhaustedShare = 8
-	// maxLagEntries is how far a voter may lag behind the commit index and still be counted by majorityHasSpace. Normal
+	// maxLagEntries is how far a voter may lag behind the commit index and still be counted by MajorityHasSpace. Normal
 	// load causes a lag of up to this size.
 	maxLagEntries = 512
 )
@@ -151,30 +152,30 @@ func (d *diskGuard) recordPing(node int32, ping []byte) {
 }
 
 // DiskFull reports whether a broker is known to have a full disk.
-func (n *Node) DiskFull(node int32) bool {
-	if node == n.self {
-		return n.disk.isFull()
+func (pv *peerView) DiskFull(node int32) bool {
+	if node == pv.self {
+		return pv.disk.isFull()
 	}
-	_, full := n.disk.others.Load(node)
+	_, full := pv.disk.others.Load(node)
 	return full
 }
 
-// majorityHasSpace returns the brokers of the partition's voters that have a full disk. The result enough is true if no
+// MajorityHasSpace returns the brokers of the partition's voters that have a full disk. The result enough is true if no
 // disk is full, or if a majority of the voters is alive, is nearly caught up and has space.
-func (d *diskGuard) majorityHasSpace(node clusterView, r *replica) (full []int32, enough bool) {
+func (pv *peerView) MajorityHasSpace(r *replica.Local) (full []int32, enough bool) {
 	p := r.Partition()
-	if p == nil || !d.isFull() && d.othersFull.Load() == 0 {
+	if p == nil || !pv.disk.isFull() && pv.disk.othersFull.Load() == 0 {
 		return nil, true
 	}
 	voters, room := r.Voters(), 0
 	for _, v := range voters {
-		if node.DiskFull(v.Node) {
+		if pv.DiskFull(v.Node) {
 			full = append(full, v.Node)
 			continue
 		}
-		match, _, heard := r.progress(v.ID)
+		match, _, heard := r.Progress(v.ID)
 		caughtUp := (heard && match+maxLagEntries >= p.Group().Committed()) || p.Followers().PresumedInSync(v)
-		if v == r.Self || (node.Alive(v.Node) && caughtUp) {
+		if v == r.Self || (pv.Alive(v.Node) && caughtUp) {
 			room++
 		}
 	}
@@ -184,9 +185,9 @@ func (d *diskGuard) majorityHasSpace(node clusterView, r *replica) (full []int32
 // diskFull returns an error if a partition that this broker leads must reject produce requests. Unless a majority of
 // the voters has space, new records would use up the remaining space on the full disks. Then nothing could be
 // committed, not even the retention commands that free space.
-func (n *Node) diskFull(r *replica) error {
-	full, enough := n.disk.majorityHasSpace(n, r)
-	if enough && !slices.Contains(full, n.self) {
+func (pv *peerView) diskFull(r *replica.Local) error {
+	full, enough := pv.MajorityHasSpace(r)
+	if enough && !slices.Contains(full, pv.self) {
 		return nil
 	}
 	return fmt.Errorf("%w: on brokers %v", partition.ErrDiskFull, full)
@@ -196,8 +197,8 @@ func (n *Node) diskFull(r *replica) error {
 // of brokers that are merely down.
 func (n *Node) forgetRemoved() {
 	brokers := n.Image().Brokers
-	if n.replicas.current.Load() { // older metadata may lack brokers that have joined since
-		n.gossip.Forget(func(node int32) bool { return brokers[node] == nil })
+	if n.replicas.Current.Load() { // older metadata may lack brokers that have joined since
+		n.peers.gossip.Forget(func(node int32) bool { return brokers[node] == nil })
 	}
 	n.disk.others.Range(func(node, _ any) bool {
 		if id := node.(int32); brokers[id] == nil {
@@ -233,7 +234,7 @@ func (n *Node) diskLoop(ctx context.Context) {
 		n.forgetRemoved()
 		reserved := n.disk.reserved.Load()
 		if reserved || wasReserved { // the last pass tells the leaders that there is space again
-			n.tendFullFollowers(ctx)
+			n.fullFollowers.tendFullFollowers(ctx)
 		}
 		wasReserved = reserved
 		if retry.Sleep(ctx, n.timing.Disk) != nil {

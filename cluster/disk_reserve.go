@@ -8,13 +8,22 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/calls"
+	"github.com/balsa-broker/balsa/cluster/leaders"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/partition"
 )
 
-// This file has the periodic work of a broker whose followers reject client records, because the rest of its disk is
-// reserved (safety rule 14). It visits only the replicas that are awake.
+// fullFollowers does the periodic work of a broker whose followers reject client records, because the rest of its disk
+// is reserved (safety rule 14). It visits only the replicas that are awake.
+type fullFollowers struct {
+	peers      *peerView
+	leaderView *leaderView
+	disk       *diskGuard
+	replicas   *replica.Table
+	leaders    *leaders.Table
+}
 
 // methodLag reports followers to their leaders' broker, which returns one backlog for each. An older broker does not
 // know the call. Its groups stay awake, and wait until the follower has space.
@@ -35,31 +44,31 @@ type laggard struct {
 }
 
 // tendFullFollowers lets the local followers unblock their groups, delete old segments, and fall asleep.
-func (n *Node) tendFullFollowers(ctx context.Context) {
+func (ff *fullFollowers) tendFullFollowers(ctx context.Context) {
 	followers := map[meta.PartitionKey]*partition.Partition{}
 	points := map[meta.PartitionKey]*partition.SleepPoint{}
 	var laggards []*laggard
-	for _, r := range n.replicas.open() {
-		p, leads := r.led()
+	for _, r := range ff.replicas.Open() {
+		p, leads := r.Led()
 		if p == nil || leads {
 			continue
 		}
-		followers[r.key] = p
+		followers[r.Key] = p
 		lag, lags := p.Reserve().Lag()
 		if !lags {
 			continue
 		}
 		laggards = append(laggards, &laggard{p: p, lag: lag})
-		if entry, ok := n.leaders.Get(r.key); ok && entry.Asleep != nil {
-			points[r.key] = entry.Asleep
+		if entry, ok := ff.leaders.Get(r.Key); ok && entry.Asleep != nil {
+			points[r.Key] = entry.Asleep
 		}
 	}
-	n.reportLags(ctx, laggards)
-	n.reportLags(ctx, admitBacklogs(laggards, n.disk.reserveLeft()))
+	ff.reportLags(ctx, laggards)
+	ff.reportLags(ctx, admitBacklogs(laggards, ff.disk.reserveLeft()))
 
 	// The commands that move the log start can be stuck behind rejected records. The points were read before the
 	// offsets, so a follower falls asleep only after it has learned the final log start.
-	for k, o := range n.Offsets(ctx, slices.Collect(maps.Keys(followers))) {
+	for k, o := range ff.leaderView.Offsets(ctx, slices.Collect(maps.Keys(followers))) {
 		followers[k].FollowStart(o.Start)
 		if at := points[k]; at != nil {
 			followers[k].Sleep().Follow(at)
@@ -92,7 +101,7 @@ func admitBacklogs(laggards []*laggard, spaceBytes int64) (admitted []*laggard) 
 }
 
 // reportLags reports the followers to their leaders, and stores the backlogs that these return.
-func (n *Node) reportLags(ctx context.Context, laggards []*laggard) {
+func (ff *fullFollowers) reportLags(ctx context.Context, laggards []*laggard) {
 	ctx, cancel := context.WithTimeout(ctx, lagTimeout)
 	defer cancel()
 	byNode := map[int32][]*laggard{}
@@ -106,7 +115,7 @@ func (n *Node) reportLags(ctx context.Context, laggards []*laggard) {
 			for i, l := range some {
 				lags[i] = l.lag
 			}
-			backlogs, err := methodLag.Call(ctx, n, node, lags)
+			backlogs, err := methodLag.Call(ctx, ff.peers, node, lags)
 			if err != nil {
 				return none, err
 			}
@@ -119,10 +128,10 @@ func (n *Node) reportLags(ctx context.Context, laggards []*laggard) {
 }
 
 // answerLags serves methodLag.
-func (n *Node) answerLags(_ context.Context, lags []partition.Lag) ([]partition.Backlog, error) {
+func (ff *fullFollowers) answerLags(_ context.Context, lags []partition.Lag) ([]partition.Backlog, error) {
 	backlogs := make([]partition.Backlog, len(lags))
 	for i, lag := range lags {
-		if r, ok := n.replicas.get(lag.Leader.ID); ok {
+		if r, ok := ff.replicas.Get(lag.Leader.ID); ok {
 			if p := r.Partition(); p != nil {
 				backlogs[i] = p.Followers().AnswerLag(lag)
 			}

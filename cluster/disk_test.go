@@ -127,7 +127,7 @@ func testRule14FullLeaderHandsOver(t *testing.T) {
 		if !ok {
 			return false
 		}
-		err := nodes[l.Node-1].Balancer.ElectPreferred(ctxFor(t), topic, int32(part))
+		err := nodes[l.Node-1].balancer.ElectPreferred(ctxFor(t), topic, int32(part))
 		if err == nil {
 			t.Fatal("the full broker was elected")
 		}
@@ -144,13 +144,13 @@ func testRule14FullLeaderHandsOver(t *testing.T) {
 	testkit.Until(t, "leaderships stay where they are", func() bool { // what had begun before has ended
 		won := func() (sum uint64) {
 			for _, n := range nodes {
-				sum += n.won.Load()
+				sum += n.publisher.won.Load()
 			}
 			return sum
 		}
 		before := won()
 		for _, n := range nodes {
-			n.Balancer.drainOnce(ctxFor(t), map[meta.PartitionKey]time.Time{})
+			n.balancer.DrainOnce(ctxFor(t), map[meta.PartitionKey]time.Time{})
 		}
 		return won() == before
 	})
@@ -179,12 +179,12 @@ func testRule14FullFollowers(t *testing.T) {
 	disks[2].free.Store(noRoom)
 	known(t, nodes, 3)
 	produceOne(t, nodes, topic, 0, "two of three have room")
-	r, _ := nodes[0].replicas.find(meta.PartitionKey{Topic: topic.ID, Partition: 0})
-	heard := r.endpoint.Swap(nil)
+	r, _ := nodes[0].replicas.Find(meta.PartitionKey{Topic: topic.ID, Partition: 0})
+	heard := r.Endpoint.Swap(nil)
 	if err := appendTo(p); !errors.Is(err, partition.ErrDiskFull) {
 		t.Errorf("of three, one is full and one was not heard: %v", err)
 	}
-	r.endpoint.Store(heard)
+	r.Endpoint.Store(heard)
 	disks[1].free.Store(noRoom)
 	known(t, nodes, 2, 3)
 	if err := appendTo(p); !errors.Is(err, partition.ErrDiskFull) || !strings.Contains(err.Error(), "[2 3]") {

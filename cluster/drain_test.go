@@ -33,19 +33,19 @@ func testDrain(t *testing.T) {
 	alone := placed(t, nodes[0], "alone", 2)
 	testkit.Until(t, "broker 2 leads its part", func() bool { // at once, unless it was late
 		for _, n := range nodes {
-			n.Balancer.rebalance(ctxFor(t), 100, func(int32) bool { return true })
+			n.balancer.Rebalance(ctxFor(t), 100, func(int32) bool { return true })
 		}
 		return leads(nodes[0], topic, 2) == 2
 	})
 	want := produce(t, nodes, topic, 0, 10)
-	if err := nodes[2].Drain(ctxFor(t), 2, true); err != nil {
+	if err := nodes[2].Admin.Drain(ctxFor(t), 2, true); err != nil {
 		t.Fatal(err)
 	}
 	testkit.Until(t, "broker 2 leads only what nobody else can", func() bool {
 		return slices.IndexFunc(nodes, func(n *Node) bool { return leads(n, topic, 2) > 0 || !led(topic, n) }) < 0
 	})
 	testkit.Until(t, "the state says so", func() bool {
-		s, err := nodes[0].BrokerState(2)
+		s, err := nodes[0].Admin.BrokerState(2)
 		return err == nil && s.State == api.StateDraining && s.Leads == 1 && s.Waiting == 1 && s.Waits[0].Topic == "alone" && s.Replicas == 7
 	})
 	if l, ok := nodes[0].Leader(alone.ID, 0); !ok || l.Node != 2 {
@@ -63,7 +63,7 @@ func testDrain(t *testing.T) {
 	}
 	// Nobody prefers it: neither balancing nor a preferred election brings leaderships back.
 	for _, n := range nodes {
-		if n.Balancer.rebalance(ctxFor(t), 100, func(id int32) bool { return id == 2 }) != 0 {
+		if n.balancer.Rebalance(ctxFor(t), 100, func(id int32) bool { return id == 2 }) != 0 {
 			t.Error("a leadership went to the drained broker")
 		}
 	}
@@ -77,18 +77,18 @@ func testDrain(t *testing.T) {
 				return false
 			}
 			var e *meta.Error
-			err := nodes[l.Node-1].Balancer.ElectPreferred(ctxFor(t), topic, int32(p))
+			err := nodes[l.Node-1].balancer.ElectPreferred(ctxFor(t), topic, int32(p))
 			return errors.As(err, &e) && e.Code == kerr.PreferredLeaderNotAvailable.Code && strings.Contains(e.Message, "drained")
 		})
 	}
 	// Another one dies: its leaderships go to the third.
 	nodes[0].Kill()
 	testkit.Until(t, "broker 3 leads all", func() bool { return leads(nodes[2], topic, 3) == 6 })
-	if err := nodes[2].Drain(ctxFor(t), 2, false); err != nil {
+	if err := nodes[2].Admin.Drain(ctxFor(t), 2, false); err != nil {
 		t.Fatal(err)
 	}
 	testkit.Until(t, "broker 2 has got back what it prefers", func() bool {
-		s, err := nodes[2].BrokerState(2)
+		s, err := nodes[2].Admin.BrokerState(2)
 		return err == nil && s.State == api.StateActive && leads(nodes[2], topic, 2) >= 2
 	})
 	holds(t, nodes[1:], topic, 0, want)
@@ -102,7 +102,7 @@ func testDrainGoesOnTrying(t *testing.T) {
 	nodes, dirs := testCluster(t)
 	topic := create(t, nodes[0], "t", 4, 2)
 	produce(t, nodes, topic, 0, 5)
-	if err := nodes[0].Drain(ctxFor(t), 3, true); err != nil {
+	if err := nodes[0].Admin.Drain(ctxFor(t), 3, true); err != nil {
 		t.Fatal(err)
 	}
 	testkit.Until(t, "broker 3 leads nothing", func() bool { return leads(nodes[0], topic, 3) == 0 && led(topic, nodes[0]) })
@@ -112,11 +112,11 @@ func testDrainGoesOnTrying(t *testing.T) {
 	nodes[2] = testNode(t, 3, dirs[2], 3, join)
 	waitReady(t, nodes...)
 	testkit.Until(t, "all is led, by others", func() bool { return led(topic, nodes[0]) && leads(nodes[0], topic, 3) == 0 })
-	if err := nodes[1].Drain(ctxFor(t), 1, true); err != nil {
+	if err := nodes[1].Admin.Drain(ctxFor(t), 1, true); err != nil {
 		t.Fatal(err)
 	}
 	var e *meta.Error
-	if err := nodes[1].Drain(ctxFor(t), 2, true); !errors.As(err, &e) || !strings.Contains(e.Message, "last one that is not drained") {
+	if err := nodes[1].Admin.Drain(ctxFor(t), 2, true); !errors.As(err, &e) || !strings.Contains(e.Message, "last one that is not drained") {
 		t.Error(err)
 	}
 }

@@ -50,9 +50,9 @@ func TestLeadersAreForgottenLater(t *testing.T) {
 // Compaction needs space before it frees any, so it does not use the last free space of a full disk.
 func TestCompactionLeavesTheLastRoom(t *testing.T) {
 	cfg := testbed.Config(t, nil)
-	n := &Node{disk: &diskGuard{}}
-	n.config.Store(cfg)
-	pace := (&cleaner{local: local{disk: n.disk}, node: n}).pacer(t.Context())
+	n := &cleaner{disk: &diskGuard{}, metadata: &Metadata{}}
+	n.metadata.config.Store(cfg)
+	pace := n.pacer(t.Context())
 	n.disk.mark.Store(1 << 30)
 	for _, c := range []struct {
 		free int64

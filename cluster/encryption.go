@@ -12,13 +12,13 @@ import (
 )
 
 // Security returns how a broker encrypts its traffic with other brokers.
-func (n *Node) Security(id int32) api.Security {
-	if id == n.self {
-		refused := n.mux.Insecure()
-		maps.Copy(refused, n.gossip.Incompatible())
-		return api.Security{Cluster: securityTag(n.opt.Config), Refused: refused}
+func (pv *peerView) Security(id int32) api.Security {
+	if id == pv.self {
+		refused := pv.mux.Insecure()
+		maps.Copy(refused, pv.gossip.Incompatible())
+		return api.Security{Cluster: securityTag(pv.opt.Config), Refused: refused}
 	}
-	if m, ok := n.gossip.Member(id); (ok && m.Alive) || securityTag(n.opt.Config) == "" {
+	if m, ok := pv.gossip.Member(id); (ok && m.Alive) || securityTag(pv.opt.Config) == "" {
 		return api.Security{Cluster: m.Security}
 	}
 	return api.Security{Cluster: api.SecurityUnknown}

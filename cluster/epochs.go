@@ -7,9 +7,12 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/balsa-broker/balsa/cluster/controller"
 	"github.com/balsa-broker/balsa/cluster/leaders"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/cluster/transport"
+	"github.com/balsa-broker/balsa/internal/work"
 	"github.com/balsa-broker/balsa/partition"
 )
 
@@ -31,12 +34,12 @@ func supportsAppointments(img *meta.Image) bool {
 // ClientLeader converts a result of Leader or Leadership to the leader and epoch that a Kafka client may be told (rule
 // E1). If the leader has no epoch of its own yet, ClientLeader returns its predecessor and false. The caller should then
 // ask again after some milliseconds. ClientLeader does not block.
-func (n *Node) ClientLeader(t *meta.Topic, p *meta.Partition, l Leader) (_ Leader, current bool) {
-	img, key := n.Image(), meta.PartitionKey{Topic: t.ID, Partition: p.ID}
+func (lv *leaderView) ClientLeader(t *meta.Topic, p *meta.Partition, l Leader) (_ Leader, current bool) {
+	img, key := lv.metadata.Image(), meta.PartitionKey{Topic: t.ID, Partition: p.ID}
 	if l.Node < 0 || t.InMemory() || !supportsAppointments(img) {
 		return l, true
 	}
-	entry, _ := n.leaders.Get(key)
+	entry, _ := lv.leaders.Get(key)
 	elected := lastElected(p, entry)
 	if elected.Epoch != l.Epoch { // the entry is newer than l
 		l = elected
@@ -57,8 +60,8 @@ func (n *Node) ClientLeader(t *meta.Topic, p *meta.Partition, l Leader) (_ Leade
 	case last.Node == l.Node && !contested:
 		return last, true
 	}
-	n.appointer.request(key, meta.Appointment{Node: l.Node, Epoch: last.Epoch + 1})
-	if n.appointer.overdue.Load() {
+	lv.appointer.request(key, meta.Appointment{Node: l.Node, Epoch: last.Epoch + 1})
+	if lv.appointer.overdue.Load() {
 		return Leader{Node: l.Node, Epoch: last.Epoch}, true
 	}
 	return last, false
@@ -75,14 +78,14 @@ func lastElected(p *meta.Partition, entry *leaders.Leadership) Leader {
 
 // lastEpoch returns an upper bound of the leader epochs that clients have seen in a topic that is being deleted (rule
 // E3). It returns 0 if the metadata cannot store that.
-func (n *Node) lastEpoch(img *meta.Image, id meta.TopicID) (epoch int32) {
+func (lv *leaderView) lastEpoch(img *meta.Image, id meta.TopicID) (epoch int32) {
 	t := img.TopicByID(id)
 	if t == nil || t.InMemory() || !supportsAppointments(img) {
 		return 0
 	}
 	for i := range t.Partitions {
 		key := meta.PartitionKey{Topic: id, Partition: int32(i)}
-		entry, _ := n.leaders.Get(key)
+		entry, _ := lv.leaders.Get(key)
 		epoch = max(epoch, lastElected(&t.Partitions[i], entry).Epoch, img.Appointment(key).Epoch)
 	}
 	return epoch + deletionMargin
@@ -90,7 +93,11 @@ func (n *Node) lastEpoch(img *meta.Image, id meta.TopicID) (epoch int32) {
 
 // appointer proposes the appointments that this broker's clients wait for. One command is in flight at a time.
 type appointer struct {
-	node    *Node
+	local
+	metadata *Metadata
+	ctl      *controller.Controller
+	leaders  *leaders.Table
+
 	pending chan struct{}
 	// overdue is set while the controller is slow or has no majority. Clients are then sent to stand-ins that have no
 	// new epoch yet, because partitions must not depend on the controller.
@@ -106,7 +113,7 @@ func (a *appointer) request(key meta.PartitionKey, want meta.Appointment) {
 	defer a.mu.Unlock()
 	if a.wanted == nil {
 		a.wanted = map[meta.PartitionKey]meta.Appointment{}
-		signal(a.pending)
+		work.Signal(a.pending)
 	}
 	a.wanted[key] = want
 }
@@ -130,9 +137,9 @@ func (a *appointer) take() (list []meta.PartitionAppointment) {
 	wanted := a.wanted
 	a.wanted = nil
 	a.mu.Unlock()
-	img := a.node.Image()
+	img := a.metadata.Image()
 	for key, want := range wanted {
-		entry, elected := a.node.leaders.Get(key)
+		entry, elected := a.leaders.Get(key)
 		if img.Appointment(key).Epoch < want.Epoch && (!elected || entry.Epoch < want.Epoch) {
 			list = append(list, meta.PartitionAppointment{PartitionKey: key, Appointment: want})
 		}
@@ -143,21 +150,21 @@ func (a *appointer) take() (list []meta.PartitionAppointment) {
 // propose commits a command, however long that takes. A client that was sent to a stand-in without a new epoch needs a
 // higher epoch even if the previous leader has returned by then.
 func (a *appointer) propose(ctx context.Context, cmd meta.Appoint) {
-	n, result := a.node, make(chan error, 1)
-	n.wg.Go(func() {
-		_, err := n.ctl.Propose(ctx, cmd)
+	result := make(chan error, 1)
+	a.tasks.Go(func() {
+		_, err := a.ctl.Propose(ctx, cmd)
 		result <- err
 	})
 	var err error
 	select {
 	case err = <-result:
-	case <-time.After(n.timing.Silence):
+	case <-time.After(a.timing.Silence):
 		a.overdue.Store(true)
 		err = <-result
 	}
 	a.overdue.Store(err != nil)
 	if err != nil && ctx.Err() == nil {
-		n.log.Debug("Appointing stand-ins", "partitions", len(cmd.Partitions), "err", err)
+		a.log.Debug("Appointing stand-ins", "partitions", len(cmd.Partitions), "err", err)
 	}
 }
 
@@ -165,12 +172,14 @@ func (a *appointer) propose(ctx context.Context, cmd meta.Appoint) {
 // (rule E2).
 type campaigner struct {
 	*transport.Mux
-	node *Node
+	self     int32
+	metadata *Metadata
+	replicas *replica.Table
 }
 
 func (c campaigner) TimeoutNow(id uint64) error {
-	if r, ok := c.node.replicas.get(id); ok {
-		before := uint64(max(c.node.Image().Appointment(r.key).MinTerm(c.node.self)-1, 0))
+	if r, ok := c.replicas.Get(id); ok {
+		before := uint64(max(c.metadata.Image().Appointment(r.Key).MinTerm(c.self)-1, 0))
 		if ra := r.Raft(); ra != nil && ra.CurrentTerm() < before {
 			if err := c.RaiseTerm(id, before); err != nil {
 				return err
@@ -182,17 +191,17 @@ func (c campaigner) TimeoutNow(id uint64) error {
 
 // repeatOutdatedElection makes a local leader campaign again if an appointment has taken its term (rule E2). That happens
 // if the appointment was concurrent with the election, or if Raft's own timer started the election. It does not block.
-func (n *Node) repeatOutdatedElection(r *replica, term int32) {
-	if term >= n.Image().Appointment(r.key).MinTerm(n.self) || r.repeating.Swap(true) {
+func (lp *leaderPublisher) repeatOutdatedElection(r *replica.Local, term int32) {
+	if term >= lp.metadata.Image().Appointment(r.Key).MinTerm(lp.self) || r.Repeating.Swap(true) {
 		return
 	}
-	n.wg.Go(func() {
-		defer r.repeating.Store(false)
+	lp.tasks.Go(func() {
+		defer r.Repeating.Store(false)
 		if p := r.Partition(); p == nil || !p.Group().Leads(uint64(term)) {
 			return
 		}
-		if err := (campaigner{n.mux, n}).TimeoutNow(r.Self.ID); err != nil {
-			n.log.Debug("Repeating an election", "topic", r.topic, "partition", r.key.Partition, "err", err)
+		if err := lp.campaigner.TimeoutNow(r.Self.ID); err != nil {
+			lp.log.Debug("Repeating an election", "topic", r.Topic, "partition", r.Key.Partition, "err", err)
 		}
 	})
 }

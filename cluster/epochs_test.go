@@ -63,7 +63,7 @@ func (c *epochClient) agreed() (l Leader) {
 func (c *epochClient) recreate(on ...int32) *meta.Topic {
 	c.t.Helper()
 	n := c.live()[0]
-	testkit.Must(c.t, n.DeleteTopics(ctxFor(c.t), []meta.TopicID{n.Image().Topic("t").ID})[0])
+	testkit.Must(c.t, n.Admin.DeleteTopics(ctxFor(c.t), []meta.TopicID{n.Image().Topic("t").ID})[0])
 	return placed(c.t, n, "t", on...)
 }
 
@@ -136,7 +136,7 @@ func TestRuleE2LateAppointmentIsOvertaken(t *testing.T) {
 		for _, ahead := range []int32{0, 5} {
 			l := c.agreed()
 			late := meta.Appointment{Node: l.Node%3 + 1, Epoch: l.Epoch + ahead}
-			testkit.Must(t, c.nodes[0].changeEverywhere(ctxFor(t), meta.Appoint{Partitions: []meta.PartitionAppointment{
+			testkit.Must(t, c.nodes[0].Lease.changeEverywhere(ctxFor(t), meta.Appoint{Partitions: []meta.PartitionAppointment{
 				{PartitionKey: meta.PartitionKey{Topic: topic.ID}, Appointment: late},
 			}}))
 			c.seen[Leader(late)] = true
@@ -263,7 +263,7 @@ func TestLastEpochOfARestoredTopic(t *testing.T) {
 	testbed.Simulate(t, func(t *testing.T) {
 		n := newSleepyCluster(t, 1, nil).nodes[0]
 		restored := &meta.Topic{Name: "t", ID: meta.TopicID{1}, Partitions: make([]meta.Partition, 1)}
-		if got := n.lastEpoch(n.Image().WithTopics(restored), restored.ID); got != 1+deletionMargin {
+		if got := n.leaderView.lastEpoch(n.Image().WithTopics(restored), restored.ID); got != 1+deletionMargin {
 			t.Errorf("the last epoch is %d", got)
 		}
 	})

@@ -21,10 +21,10 @@ import (
 // register.
 
 // commonFeatures returns the initial levels for these brokers, or nil if one of them predates feature levels.
-func (n *Node) commonFeatures(list []controller.Member, views map[int32]bootstrapView) map[string]int16 {
-	brokers := []map[string]meta.FeatureRange{n.features}
+func (f *bootstrapper) commonFeatures(list []controller.Member, views map[int32]bootstrapView) map[string]int16 {
+	brokers := []map[string]meta.FeatureRange{f.opt.Features}
 	for _, m := range list {
-		if m != n.bootstrapper.self {
+		if m != f.member {
 			brokers = append(brokers, views[m.Node].Features)
 		}
 	}
@@ -36,34 +36,34 @@ func (n *Node) commonFeatures(list []controller.Member, views map[int32]bootstra
 }
 
 // firstFeatures tries to finalize the initial feature levels. The controller calls it while no levels are finalized.
-func (n *Node) firstFeatures(ctx context.Context, img *meta.Image) {
+func (f *bootstrapper) firstFeatures(ctx context.Context, img *meta.Image) {
 	var list []controller.Member
 	for _, id := range slices.Sorted(maps.Keys(img.Brokers)) {
 		b := img.Brokers[id]
-		if !n.aliveAs(id, b.Incarnation) {
+		if !f.peers.aliveAs(id, b.Incarnation) {
 			return // a broker that is down cannot report what it supports
 		}
 		m := controller.Member{Node: id, Incarnation: b.Incarnation}
 		list = append(list, m)
 	}
-	levels := n.commonFeatures(list, n.fetchViews(ctx, list))
+	levels := f.commonFeatures(list, f.fetchViews(ctx, list))
 	if levels == nil {
-		n.log.Debug("Features cannot be finalized until all brokers are upgraded")
+		f.log.Debug("Features cannot be finalized until all brokers are upgraded")
 		return
 	}
-	if err := n.propose(ctx, 2*time.Second, meta.FinalizeFeatures{Levels: levels}); err != nil {
-		n.log.Debug("Finalizing features", "err", err)
+	if err := f.metadata.Propose(ctx, 2*time.Second, meta.FinalizeFeatures{Levels: levels}); err != nil {
+		f.log.Debug("Finalizing features", "err", err)
 		return
 	}
-	n.log.Info("Features finalized", "levels", levels)
+	f.log.Info("Features finalized", "levels", levels)
 }
 
 // featuresEvery is the interval between calls of firstFeatures.
 const featuresEvery = 2 * time.Second
 
 // UpdateFeatures changes the finalized levels atomically. It returns when they are in effect on every broker.
-func (n *Node) UpdateFeatures(ctx context.Context, updates []meta.FeatureUpdate, validateOnly bool) error {
-	img := n.Image()
+func (ad *Admin) UpdateFeatures(ctx context.Context, updates []meta.FeatureUpdate, validateOnly bool) error {
+	img := ad.metadata.Image()
 	if err := checkStreamPolicies(img, updates); err != nil {
 		return err
 	}
@@ -72,7 +72,7 @@ func (n *Node) UpdateFeatures(ctx context.Context, updates []meta.FeatureUpdate,
 		_, _, err := meta.Apply(img, img.Version+1, cmd)
 		return err
 	}
-	return n.changeEverywhere(ctx, cmd)
+	return ad.lease.changeEverywhere(ctx, cmd)
 }
 
 // checkStreamPolicies refuses to raise balsa.version to meta.TrustLevel if doing so would change the settings of a
@@ -147,6 +147,3 @@ func validateTopic(img *meta.Image, configs map[string]string, b *config.Broker)
 		"Invalid value %s for configuration %s: brokers of older versions would delete records. Upgrade them all, then run `balsa feature upgrade`; or %s",
 		configs[name], name, instead)}
 }
-
-// Features returns the feature ranges that this broker supports.
-func (n *Node) Features() map[string]meta.FeatureRange { return maps.Clone(n.features) }

@@ -42,13 +42,13 @@ func testFeaturesOfANewCluster(t *testing.T) {
 	}
 	testkit.Until(t, "registered with its features", func() bool { return len(n.Image().Brokers[1].Features) == 4 })
 	down := []meta.FeatureUpdate{{Name: meta.FeatureTransaction, Level: 1, Type: meta.SafeDowngrade}}
-	if err := n.UpdateFeatures(ctxFor(t), down, true); err != nil || n.Image().Feature(meta.FeatureTransaction) != 2 {
+	if err := n.Admin.UpdateFeatures(ctxFor(t), down, true); err != nil || n.Image().Feature(meta.FeatureTransaction) != 2 {
 		t.Fatal(err, n.Image().Features)
 	}
-	if err := n.UpdateFeatures(ctxFor(t), down, false); err != nil || n.Image().Feature(meta.FeatureTransaction) != 1 {
+	if err := n.Admin.UpdateFeatures(ctxFor(t), down, false); err != nil || n.Image().Feature(meta.FeatureTransaction) != 1 {
 		t.Fatal(err, n.Image().Features)
 	}
-	if err := n.UpdateFeatures(ctxFor(t), []meta.FeatureUpdate{{Name: meta.FeatureTransaction, Level: 3, Type: meta.Upgrade}}, false); !errors.Is(err, meta.ErrInvalidUpdate) {
+	if err := n.Admin.UpdateFeatures(ctxFor(t), []meta.FeatureUpdate{{Name: meta.FeatureTransaction, Level: 3, Type: meta.Upgrade}}, false); !errors.Is(err, meta.ErrInvalidUpdate) {
 		t.Fatal(err)
 	}
 	epoch := n.Image().Features.Epoch
@@ -81,7 +81,7 @@ func testFeaturesOfMixedBrokers(t *testing.T) {
 		img := a.Image()
 		return len(img.Brokers[1].Features) > 0 && len(img.Brokers[2].Features) > 0
 	})
-	err := a.UpdateFeatures(ctxFor(t), []meta.FeatureUpdate{{Name: meta.FeatureTransaction, Level: 2, Type: meta.Upgrade}}, false)
+	err := a.Admin.UpdateFeatures(ctxFor(t), []meta.FeatureUpdate{{Name: meta.FeatureTransaction, Level: 2, Type: meta.Upgrade}}, false)
 	if !errors.Is(err, meta.ErrInvalidUpdate) || !strings.Contains(err.Error(), "Broker 2") {
 		t.Fatal(err)
 	}
@@ -108,12 +108,12 @@ func testAllBrokersKnowANewLevel(t *testing.T) {
 	waitReady(t, nodes...)
 	for i := range 12 {
 		n := nodes[i%3]
-		testkit.Until(t, "the broker hears the others", func() bool { return len(n.alive.Peers()) == 2 })
+		testkit.Until(t, "the broker hears the others", func() bool { return len(n.peers.alive.Peers()) == 2 })
 		update := []meta.FeatureUpdate{
 			{Name: meta.FeatureTransaction, Level: 1, Type: meta.SafeDowngrade}, {Name: meta.FeatureTransaction, Level: 2, Type: meta.Upgrade},
 		}[i%2]
 		began := time.Now()
-		if err := n.UpdateFeatures(ctxFor(t), []meta.FeatureUpdate{update}, false); err != nil {
+		if err := n.Admin.UpdateFeatures(ctxFor(t), []meta.FeatureUpdate{update}, false); err != nil {
 			t.Fatal(err)
 		}
 		if time.Since(began) > time.Second {
@@ -142,15 +142,15 @@ func testFeaturesWaitForTheLastBroker(t *testing.T) {
 	if f := a.Image().Features; f.Epoch != 0 {
 		t.Fatalf("%+v", f)
 	}
-	if errs := a.AlterClientQuotas(ctxFor(t), []meta.SetClientQuotas{{
+	if errs := a.Admin.AlterClientQuotas(ctxFor(t), []meta.SetClientQuotas{{
 		Entity: meta.QuotaEntity{User: meta.QuotaName{Kind: meta.DefaultName}}, Set: map[string]*float64{meta.QuotaProducerRate: new(1.0)},
 	}}, false); !errors.Is(errs[0], meta.ErrUnsupported) {
 		t.Fatal(errs)
 	}
-	if err := a.AlterConfigs(ctxFor(t), ResourceGroup, "g", map[string]*string{"consumer.session.timeout.ms": new("50000")}, false); !errors.Is(err, meta.ErrUnsupported) {
+	if err := a.Admin.AlterConfigs(ctxFor(t), ResourceGroup, "g", map[string]*string{"consumer.session.timeout.ms": new("50000")}, false); !errors.Is(err, meta.ErrUnsupported) {
 		t.Fatal(err)
 	}
-	if err := a.UpdateFeatures(ctxFor(t), nil, false); !errors.Is(err, meta.ErrFeatureUpdate) {
+	if err := a.Admin.UpdateFeatures(ctxFor(t), nil, false); !errors.Is(err, meta.ErrFeatureUpdate) {
 		t.Fatal(err)
 	}
 	if len(a.Image().Brokers[1].Features) != 0 {
@@ -166,7 +166,7 @@ func testFeaturesWaitForTheLastBroker(t *testing.T) {
 		img := b.Image()
 		return len(img.Brokers[1].Features) == 4 && len(img.Brokers[2].Features) == 4
 	})
-	if err := b.AlterConfigs(ctxFor(t), ResourceGroup, "g", map[string]*string{"consumer.session.timeout.ms": new("50000")}, false); err != nil {
+	if err := b.Admin.AlterConfigs(ctxFor(t), ResourceGroup, "g", map[string]*string{"consumer.session.timeout.ms": new("50000")}, false); err != nil {
 		t.Fatal(err)
 	}
 	if b.Image().GroupConfig("g")["consumer.session.timeout.ms"] != "50000" {
@@ -184,19 +184,19 @@ func testSettingsThatOlderBrokersMisread(t *testing.T) {
 	for level, want := range map[int16]error{3: invalid, 4: nil} {
 		n := featureNode(t, 1, t.TempDir(), 1, map[string]meta.FeatureRange{meta.FeatureBalsa: {Max: level}})
 		waitReady(t, n)
-		if _, errs := n.CreateTopics(ctxFor(t), []TopicSpec{{Name: "plain", Partitions: 1, ReplicationFactor: 1}}, false); errs[0] != nil {
+		if _, errs := n.Admin.CreateTopics(ctxFor(t), []TopicSpec{{Name: "plain", Partitions: 1, ReplicationFactor: 1}}, false); errs[0] != nil {
 			t.Fatal(errs)
 		}
 		for name, value := range map[string]string{"cleanup.policy": " ", "retention.bytes": "-2"} {
 			spec := TopicSpec{Name: name, Partitions: 1, ReplicationFactor: 1, Configs: map[string]string{name: value}}
-			if _, errs := n.CreateTopics(ctxFor(t), []TopicSpec{spec}, false); !errors.Is(errs[0], want) {
+			if _, errs := n.Admin.CreateTopics(ctxFor(t), []TopicSpec{spec}, false); !errors.Is(errs[0], want) {
 				t.Errorf("level %d, a topic with %s=%q: %v", level, name, value, errs[0])
 			}
-			if err := n.AlterConfigs(ctxFor(t), ResourceTopic, "plain", map[string]*string{name: &value}, false); !errors.Is(err, want) {
+			if err := n.Admin.AlterConfigs(ctxFor(t), ResourceTopic, "plain", map[string]*string{name: &value}, false); !errors.Is(err, want) {
 				t.Errorf("level %d, %s=%q: %v", level, name, value, err)
 			}
 		}
-		if err := n.AlterConfigs(ctxFor(t), ResourceTopic, "plain", map[string]*string{"cleanup.policy": new("compact"), "retention.bytes": new("-1")}, false); err != nil {
+		if err := n.Admin.AlterConfigs(ctxFor(t), ResourceTopic, "plain", map[string]*string{"cleanup.policy": new("compact"), "retention.bytes": new("-1")}, false); err != nil {
 			t.Errorf("level %d: %v", level, err)
 		}
 	}
@@ -212,7 +212,7 @@ func testUpgradeDoesNotChangeTheRetentionOfStreams(t *testing.T) {
 	waitReady(t, n)
 	change := func(cmd meta.Command) {
 		t.Helper()
-		if err := n.changeEverywhere(ctxFor(t), cmd); err != nil {
+		if err := n.Lease.changeEverywhere(ctxFor(t), cmd); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -221,7 +221,7 @@ func testUpgradeDoesNotChangeTheRetentionOfStreams(t *testing.T) {
 		spec := TopicSpec{Name: name, Partitions: 1, ReplicationFactor: 1, Configs: q.TopicConfigs()}
 		key, value := q.Config()
 		spec.Configs[key] = value
-		if _, errs := n.CreateTopics(ctxFor(t), []TopicSpec{spec}, false); errs[0] != nil {
+		if _, errs := n.Admin.CreateTopics(ctxFor(t), []TopicSpec{spec}, false); errs[0] != nil {
 			t.Fatal(errs[0])
 		}
 	}
@@ -239,7 +239,7 @@ func testUpgradeDoesNotChangeTheRetentionOfStreams(t *testing.T) {
 
 	upgrade := []meta.FeatureUpdate{{Name: meta.FeatureBalsa, Level: meta.TrustLevel, Type: meta.Upgrade}}
 	for _, validateOnly := range []bool{true, false} {
-		err := n.UpdateFeatures(ctxFor(t), upgrade, validateOnly)
+		err := n.Admin.UpdateFeatures(ctxFor(t), upgrade, validateOnly)
 		if !errors.Is(err, meta.ErrFeatureUpdate) || !strings.Contains(err.Error(), `policy "cap" in vhost "/" (streams "a", "b", "c" and 1 more)`) {
 			t.Fatalf("validate only %v: %v", validateOnly, err)
 		}
@@ -251,7 +251,7 @@ func testUpgradeDoesNotChangeTheRetentionOfStreams(t *testing.T) {
 	narrowed.Policy.Pattern = "small"
 	for _, p := range []meta.SetPolicy{narrowed, policy} { // once the level is reached, the policy is no obstacle
 		change(p)
-		if err := n.UpdateFeatures(ctxFor(t), upgrade, false); err != nil {
+		if err := n.Admin.UpdateFeatures(ctxFor(t), upgrade, false); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -7,13 +7,14 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/protocol"
 )
 
 // FuzzDecodeMessages feeds any bytes to the readers of forwarded requests and of recovery's answers. None panics or keeps a core
 // busy. Answers that are accepted can be encoded and read again.
 func FuzzDecodeMessages(f *testing.F) {
-	f.Add(replicaReport{state: reportClean}.encode(nil))
+	f.Add(replica.Report{State: replica.ReportClean}.Encode(nil))
 	forwarded := &Node{}
 	forwarded.OnForwarded(func(_ context.Context, _ int32, req kmsg.Request) (kmsg.Response, error) {
 		return req.ResponseKind(), nil
@@ -29,12 +30,12 @@ func FuzzDecodeMessages(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		_, _ = forwarded.answerForwarded(t.Context(), 2, b)
-		if ss, err := decodeReports(b); err == nil {
+		if ss, err := replica.DecodeReports(b); err == nil {
 			var again []byte
 			for _, s := range ss {
-				again = s.encode(again)
+				again = s.Encode(again)
 			}
-			if more, err := decodeReports(again); err != nil || len(more) != len(ss) {
+			if more, err := replica.DecodeReports(again); err != nil || len(more) != len(ss) {
 				t.Fatalf("%d stands became %d: %v", len(ss), len(more), err)
 			}
 		}

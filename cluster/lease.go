@@ -3,11 +3,15 @@ package cluster
 import (
 	"context"
 	"errors"
+	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/balsa-broker/balsa/cluster/controller"
+	"github.com/balsa-broker/balsa/cluster/health"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/internal/retry"
 )
 
@@ -15,12 +19,18 @@ import (
 var ErrIsolated = errors.New("this broker cannot verify that its metadata is current: it does not reach a majority of the controller's voters, " +
 	"or it lags behind them")
 
-// metadataLease is this broker's permission to route messages and to authorize requests with its own copy of the
+// Lease is this broker's permission to route messages and to authorize requests with its own copy of the
 // metadata. While the lease is valid, the image includes every change for which Everywhere has returned on any broker.
 // docs/design/lease.md explains why.
-type metadataLease struct {
-	wallClock func() time.Time
-	until     atomic.Pointer[leaseEnd] // nil before the first renewal
+type Lease struct {
+	local
+	metadata *Metadata
+	peers    *peerView
+	ctl      *controller.Controller
+
+	holders  leaseHolders
+	onChange atomic.Pointer[func(context.Context)]
+	until    atomic.Pointer[leaseEnd] // nil before the first renewal
 
 	mu       sync.Mutex // guards isolated and changed
 	isolated bool
@@ -31,18 +41,18 @@ type metadataLease struct {
 // stops while the machine is suspended, and the wall clock can be set back.
 type leaseEnd struct{ monotonic, wall time.Time }
 
-func (l *metadataLease) endAfter(d time.Duration) leaseEnd {
-	return leaseEnd{monotonic: time.Now().Add(d), wall: l.wallClock().Round(0).Add(d)}
+func (l *Lease) endAfter(d time.Duration) leaseEnd {
+	return leaseEnd{monotonic: time.Now().Add(d), wall: l.opt.Now().Round(0).Add(d)}
 }
 
-func (l *metadataLease) valid() bool {
+func (l *Lease) valid() bool {
 	end := l.until.Load()
-	return end != nil && time.Until(end.monotonic) > 0 && l.wallClock().Before(end.wall)
+	return end != nil && time.Until(end.monotonic) > 0 && l.opt.Now().Before(end.wall)
 }
 
 // extend moves the end of the lease to the given time. It never shortens the lease, because renewals overlap and may
 // finish in any order.
-func (l *metadataLease) extend(until leaseEnd) {
+func (l *Lease) extend(until leaseEnd) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if old := l.until.Load(); old == nil || until.monotonic.After(old.monotonic) {
@@ -55,7 +65,7 @@ func (l *metadataLease) extend(until leaseEnd) {
 }
 
 // isolate marks the broker as isolated unless its lease is valid. It returns true if that changed the state.
-func (l *metadataLease) isolate() bool {
+func (l *Lease) isolate() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.isolated || l.valid() {
@@ -66,7 +76,7 @@ func (l *metadataLease) isolate() bool {
 	return true
 }
 
-func (l *metadataLease) notifyLocked() {
+func (l *Lease) notifyLocked() {
 	if l.changed != nil {
 		close(l.changed)
 		l.changed = nil
@@ -74,8 +84,7 @@ func (l *metadataLease) notifyLocked() {
 }
 
 // Isolated reports whether the broker is isolated (see ErrIsolated). The channel is closed when the answer may have changed.
-func (n *Node) Isolated() (isolated bool, changed <-chan struct{}) {
-	l := &n.lease
+func (l *Lease) Isolated() (isolated bool, changed <-chan struct{}) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.changed == nil {
@@ -99,29 +108,29 @@ func usesLeases(img *meta.Image) bool {
 
 // Leased reports whether this broker holds the metadata lease. If it does, an image that is read afterwards includes every change that was
 // complete before the call. It takes no lock.
-func (n *Node) Leased() bool {
-	return n.lease.valid() || (n.registered.Load() && !usesLeases(n.Image()))
+func (l *Lease) Leased() bool {
+	return l.valid() || (l.metadata.registered.Load() && !usesLeases(l.metadata.Image()))
 }
 
 // AwaitLease waits until Leased is true. Once the broker has been without a lease for a few seconds, AwaitLease returns
 // ErrIsolated without waiting.
-func (n *Node) AwaitLease(ctx context.Context) error {
-	if n.Leased() {
+func (l *Lease) AwaitLease(ctx context.Context) error {
+	if l.Leased() {
 		return nil
 	}
 	for {
-		isolated, changed := n.Isolated()
+		isolated, changed := l.Isolated()
 		switch {
-		case n.Leased():
+		case l.Leased():
 			return nil
-		case isolated, !n.registered.Load():
+		case isolated, !l.metadata.registered.Load():
 			return ErrIsolated
 		}
 		select {
 		case <-changed:
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-n.ctx.Done():
+		case <-l.ctx.Done():
 			return ErrIsolated
 		}
 	}
@@ -129,27 +138,27 @@ func (n *Node) AwaitLease(ctx context.Context) error {
 
 // leaseLoop renews the lease. It measures the time without a lease by counting its own sleeps, so that a process that
 // was paused does not conclude that it is isolated.
-func (n *Node) leaseLoop(ctx context.Context) {
+func (l *Lease) leaseLoop(ctx context.Context) {
 	var without time.Duration
 	for {
-		step := n.timing.LeaseRenewal
-		switch registered := n.registered.Load(); {
-		case n.Leased():
+		step := l.timing.LeaseRenewal
+		switch registered := l.metadata.registered.Load(); {
+		case l.Leased():
 			without = 0
-		case without < n.timing.Isolation:
+		case without < l.timing.Isolation:
 			step /= 10 // retry sooner, because clients are waiting
 			if registered {
 				without += step
 			}
-		case n.lease.isolate():
-			if !n.decommissioned() {
-				n.log.Error("This broker is isolated: it closes its AMQP connections and is not ready",
+		case l.isolate():
+			if !l.metadata.decommissioned() {
+				l.log.Error("This broker is isolated: it closes its AMQP connections and is not ready",
 					"err", ErrIsolated)
 			}
 		}
-		if n.registered.Load() && usesLeases(n.Image()) {
+		if l.metadata.registered.Load() && usesLeases(l.metadata.Image()) {
 			// Each attempt has its own goroutine, so that a dead connection does not delay the next attempt.
-			n.wg.Go(func() { n.renewLease(ctx) })
+			l.tasks.Go(func() { l.renewLease(ctx) })
 		}
 		if retry.Sleep(ctx, step) != nil {
 			return
@@ -159,21 +168,21 @@ func (n *Node) leaseLoop(ctx context.Context) {
 
 // renewLease asks all brokers for their metadata versions. It extends the lease once this broker has applied the
 // versions that enough of them reported.
-func (n *Node) renewLease(ctx context.Context) {
-	until := n.lease.endAfter(n.timing.MetadataLease)
+func (l *Lease) renewLease(ctx context.Context) {
+	until := l.endAfter(l.timing.MetadataLease)
 	ctx, cancel := context.WithDeadline(ctx, until.monotonic)
 	defer cancel()
-	img, voters := n.Image(), n.newQuorum()
+	img, voters := l.metadata.Image(), l.metadata.newQuorum()
 	answers, pending := make(chan versionAnswer, len(img.Brokers)), 0
 	for id := range img.Brokers {
-		if id == n.self {
+		if id == l.self {
 			continue
 		}
 		pending++
 		go func() {
-			a := n.askVersion(ctx, id, 0)
+			a := l.askVersion(ctx, id, 0)
 			if a.err == nil {
-				a.err = n.ctl.WaitVersion(ctx, a.version)
+				a.err = l.ctl.WaitVersion(ctx, a.version)
 			}
 			answers <- a
 		}()
@@ -190,15 +199,50 @@ func (n *Node) renewLease(ctx context.Context) {
 	}
 	// If no majority answered, this broker may have missed a change that was completed by a broker that has since
 	// stopped. Only a lease that has not expired rules that out.
-	if !voters.majority() && (!accounted || !n.lease.valid()) {
+	if !voters.majority() && (!accounted || !l.valid()) {
 		return
 	}
 	if voters.majority() && oldest == img.Version {
-		n.holders.majorityHas(img, n.timing.MetadataLease)
+		l.holders.majorityHas(img, l.timing.MetadataLease)
 	}
 	// A fenced or removed broker must not extend its lease, because metadata changes do not wait for such a broker.
-	if b := n.Image().Brokers[n.self]; b != nil && !b.Fenced && b.Incarnation == n.identity.Incarnation {
-		n.followSettings()
-		n.lease.extend(until)
+	if b := l.metadata.Image().Brokers[l.self]; b != nil && !b.Fenced && b.Incarnation == l.incarnation {
+		l.metadata.followSettings()
+		l.extend(until)
 	}
+}
+
+// Outdated reports whether another broker may know newer topics and leaders, because this one is sick or cut off. An
+// isolated broker that reaches most brokers is not outdated: the controller then has no majority anywhere.
+func (l *Lease) Outdated() bool {
+	brokers := l.metadata.Image().Brokers
+	if l.peers.Broker(l.self).Sick() {
+		return len(brokers) > 1
+	}
+	if isolated, _ := l.Isolated(); !isolated {
+		return false
+	}
+	working := 0
+	for id := range brokers {
+		working += int(replica.CountOf(l.peers.Broker(id).Works()))
+	}
+	return working <= len(brokers)/2
+}
+
+// Fault returns an error if this broker is sick, or is cut off from brokers that are alive.
+func (l *Lease) Fault() error {
+	if l.peers.Broker(l.self).Sick() {
+		return fmt.Errorf("broker %d does not work: %s", l.self, l.peers.faultOf(l.self))
+	}
+	if !l.Outdated() {
+		return nil
+	}
+	brokers, unreachable := l.metadata.Image().Brokers, 0
+	for id := range brokers {
+		unreachable += int(replica.CountOf(l.peers.Alive(id) && l.peers.Broker(id).State == health.Unreachable))
+	}
+	if 2*unreachable < len(brokers) {
+		return nil
+	}
+	return fmt.Errorf("broker %d is cut off: other brokers run, but it cannot reach them on the cluster port", l.self)
 }

@@ -3,6 +3,7 @@ package cluster
 import (
 	"testing"
 
+	"github.com/balsa-broker/balsa/cluster/health"
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
 
@@ -25,10 +26,9 @@ func TestLeasesBeginWhenAllBrokersSupportThem(t *testing.T) {
 
 func TestEndOfAProcessSaysNothingOfLaterTopics(t *testing.T) {
 	old, later := meta.TopicID{1}, meta.TopicID{2}
-	n := &Node{}
-	n.ended.Store(int32(2), meta.NewImage().WithTopics(&meta.Topic{ID: old}))
-	if !n.EndedAfter(2, old) || n.EndedAfter(2, later) || n.EndedAfter(3, old) {
-		t.Error("only the topics from before the end of broker 2 count")
+	b := health.Broker{EndedAt: meta.NewImage().WithTopics(&meta.Topic{ID: old})}
+	if !b.EndedAfter(old) || b.EndedAfter(later) || (health.Broker{}).EndedAfter(old) {
+		t.Error("only the topics from before the end of the broker count")
 	}
 }
 

@@ -28,8 +28,8 @@ type versionAnswer struct {
 	stopped bool // nothing listens at the broker's address, so its process is not running
 }
 
-func (n *Node) askVersion(ctx context.Context, node int32, version uint64) versionAnswer {
-	b, err := n.Call(ctx, node, wire.KindVersion, binary.AppendUvarint(nil, version))
+func (l *Lease) askVersion(ctx context.Context, node int32, version uint64) versionAnswer {
+	b, err := l.peers.Call(ctx, node, wire.KindVersion, binary.AppendUvarint(nil, version))
 	a := versionAnswer{node: node, err: err, stopped: transport.NotListening(err)}
 	if err == nil && len(b) > 0 {
 		r := wire.Reader{Rest: b}
@@ -42,26 +42,23 @@ func (n *Node) askVersion(ctx context.Context, node int32, version uint64) versi
 	return a
 }
 
-func (n *Node) answerVersion(ctx context.Context, _ int32, payload []byte) ([]byte, error) {
+func (l *Lease) answerVersion(ctx context.Context, payload []byte) ([]byte, error) {
 	r := wire.Reader{Rest: payload}
 	version := r.Uvarint()
 	if r.Bad {
 		return nil, wire.ErrMalformed
 	}
-	if !n.awaitStart() {
-		return nil, transport.ErrClosed
-	}
 	if version > 0 {
-		ctx, cancel := context.WithTimeout(ctx, n.timing.MetadataLease)
+		ctx, cancel := context.WithTimeout(ctx, l.timing.MetadataLease)
 		defer cancel()
-		if err := n.ctl.WaitVersion(ctx, version); err != nil {
+		if err := l.ctl.WaitVersion(ctx, version); err != nil {
 			return nil, err
 		}
-		n.applyChange(ctx)
+		l.applyChange(ctx)
 	}
 	// Read the voters before the image. If voters are listed, the image then includes this broker's registration.
-	voters := n.newQuorum().names
-	return append(binary.AppendUvarint(nil, n.Image().Version), voters...), nil
+	voters := l.metadata.newQuorum().names
+	return append(binary.AppendUvarint(nil, l.metadata.Image().Version), voters...), nil
 }
 
 // quorum counts the responses of the controller's voters. A response counts only if it lists the same voters that this
@@ -73,18 +70,18 @@ type quorum struct {
 }
 
 // newQuorum begins a count with this broker's own vote.
-func (n *Node) newQuorum() *quorum {
+func (md *Metadata) newQuorum() *quorum {
 	q := &quorum{}
-	if !n.registered.Load() {
+	if !md.registered.Load() {
 		return q
 	}
-	for _, m := range n.ctl.Members() {
+	for _, m := range md.ctl.Members() {
 		if m.Voter {
 			q.names += string(m.ServerID()) + " "
 			q.voters = append(q.voters, m.Node)
 		}
 	}
-	q.add(versionAnswer{node: n.self, voters: q.names})
+	q.add(versionAnswer{node: md.self, voters: q.names})
 	return q
 }
 

@@ -4,7 +4,9 @@ import (
 	"context"
 	"time"
 
+	"github.com/balsa-broker/balsa/cluster/leaders"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/internal/retry"
 )
 
@@ -14,7 +16,14 @@ const scanPause = 50 * time.Microsecond
 // availabilityLog logs what this broker sees of the controller and of all partitions (docs/design/logging.md). It
 // sends no request, so it also works without a controller or a majority. It belongs to the goroutine of run.
 type availabilityLog struct {
-	node       *Node
+	local
+	metadata   *Metadata
+	peers      *peerView
+	leaderView *leaderView
+	sleep      *sleeper
+	leaders    *leaders.Table
+
+	serves     func() error // see Node.Serves
 	partitions *partitionLog
 
 	controller     int32 // as last logged; -1 for none
@@ -30,15 +39,10 @@ type scanInputs struct {
 	brokers           *brokerView
 }
 
-func newAvailabilityLog(n *Node) *availabilityLog {
-	partitions := newPartitionLog(n.log, n.timing.CandidateStuck, n.timing.Election)
-	return &availabilityLog{node: n, partitions: partitions, controller: -1}
-}
-
 func (a *availabilityLog) run(ctx context.Context) {
-	n, serves := a.node, false
-	for retry.Sleep(ctx, n.timing.ISRAnnounce) == nil && !n.sleep.stopping.Load() {
-		serves = serves || n.Serves() == nil // Until then, this broker does not know the leaders.
+	serves := false
+	for retry.Sleep(ctx, a.timing.ISRAnnounce) == nil && !a.sleep.stopping.Load() {
+		serves = serves || a.serves() == nil // Until then, this broker does not know the leaders.
 		if serves {
 			a.checkController()
 			a.checkPartitions()
@@ -47,8 +51,7 @@ func (a *availabilityLog) run(ctx context.Context) {
 }
 
 func (a *availabilityLog) checkController() {
-	n := a.node
-	id := n.Controller()
+	id := a.peers.Controller()
 	if id >= 0 {
 		a.controllerSeen = time.Now()
 	}
@@ -56,17 +59,17 @@ func (a *availabilityLog) checkController() {
 	case id == a.controller:
 	case id >= 0:
 		a.controller = id
-		n.log.Info("The cluster has a controller", "controller", id)
-	case lasted(a.controllerSeen, n.timing.Isolation):
+		a.log.Info("The cluster has a controller", "controller", id)
+	case lasted(a.controllerSeen, a.timing.Isolation):
 		a.controller = id
-		up, majority := n.controllerVoters(n.Alive)
-		n.log.Warn("The cluster has no controller", "voters_up", up, "majority", majority)
+		up, majority := a.metadata.controllerVoters(a.peers.Alive)
+		a.log.Warn("The cluster has no controller", "voters_up", up, "majority", majority)
 	}
 }
 
 func (a *availabilityLog) checkPartitions() {
-	n, img := a.node, a.node.Image()
-	in := scanInputs{img.Version, n.leaders.Version(), n.sleep.brokers.current.Load()}
+	img := a.metadata.Image()
+	in := scanInputs{img.Version, a.leaders.Version(), a.sleep.brokers.current.Load()}
 	if in == a.scanned && !a.partitions.undecided {
 		return
 	}
@@ -89,16 +92,16 @@ func (a *availabilityLog) checkPartitions() {
 }
 
 func (a *availabilityLog) healthOf(t *meta.Topic, p *meta.Partition) partitionHealth {
-	leader, inSync := a.node.Leadership(t, p)
+	leader, inSync := a.leaderView.Leadership(t, p)
 	up, missing := 0, len(p.Replicas)
 	if p.Reassign != nil {
 		missing -= len(p.Reassign.Adding)
 	}
 	for _, r := range p.Replicas {
-		up += int(countOf(a.node.Alive(r.Node)))
+		up += int(replica.CountOf(a.peers.Alive(r.Node)))
 	}
 	for _, id := range inSync {
-		missing -= int(countOf(a.node.Alive(id)))
+		missing -= int(replica.CountOf(a.peers.Alive(id)))
 	}
 	return partitionHealth{
 		key: meta.PartitionKey{Topic: t.ID, Partition: p.ID}, topic: t.Name, leader: leader.Node,

@@ -95,31 +95,31 @@ type TimeRange struct {
 }
 
 // MedianTime returns the cluster's time. It takes no lock.
-func (n *Node) MedianTime() TimeRange {
-	e := n.clock.estimate.Load()
+func (c *clusterClock) MedianTime() TimeRange {
+	e := c.estimate.Load()
 	if e == nil {
-		now := n.opt.Now()
+		now := c.opt.Now()
 		return TimeRange{Earliest: now, Latest: now}
 	}
-	since := time.Since(n.clock.origin)
+	since := time.Since(c.origin)
 	return TimeRange{
 		Earliest: time.Unix(0, int64(e.earliest+since)), Latest: time.Unix(0, int64(e.latest+since)),
-		Known: true, Trusted: e.within(n.Config().ClockMaxOffset()),
+		Known: true, Trusted: e.within(c.metadata.Config().ClockMaxOffset()),
 	}
 }
 
 // updateMedian estimates the cluster's time from the clocks of the peers that answered one round of pings.
-func (n *Node) updateMedian(peers map[int32]clockRange) {
+func (c *clusterClock) updateMedian(peers map[int32]clockRange) {
 	from := time.Now()
-	wall := n.opt.Now()
-	clocks := []clockRange{n.clock.reading(wall, from, time.Now())}
-	img, voters := n.Image(), len(n.Voters())
+	wall := c.opt.Now()
+	clocks := []clockRange{c.reading(wall, from, time.Now())}
+	img, voters := c.metadata.Image(), len(c.metadata.Voters())
 	for id, r := range peers {
 		if img.Brokers[id] != nil {
 			clocks = append(clocks, r)
 		}
 	}
-	if n.registered.Load() && voters > 0 && len(clocks) > voters/2 {
-		n.clock.update(clocks, max(len(img.Brokers), voters, len(clocks)), n.Config().ClockMaxOffset())
+	if c.metadata.registered.Load() && voters > 0 && len(clocks) > voters/2 {
+		c.update(clocks, max(len(img.Brokers), voters, len(clocks)), c.metadata.Config().ClockMaxOffset())
 	}
 }

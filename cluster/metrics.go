@@ -1,13 +1,12 @@
 package cluster
 
-import "github.com/prometheus/client_golang/prometheus"
+import (
+	"github.com/prometheus/client_golang/prometheus"
 
-// collector reports this broker's metrics (docs/metrics.md). The metrics named balsa_cluster_* describe the whole
-// cluster as this broker sees it; all others must be summed over the brokers. No label contains a name chosen by
-// clients. A scrape takes a few hundred nanoseconds per replica and never waits for a replica's goroutines.
-type collector struct{ n *Node }
+	"github.com/balsa-broker/balsa/cluster/repair"
+)
 
-// allDescs holds every descriptor of the collector.
+// allDescs holds every descriptor that Collect uses.
 var allDescs []*prometheus.Desc
 
 func describe(name, help string, labels ...string) *prometheus.Desc {
@@ -87,15 +86,18 @@ func newSyncTimes() prometheus.Histogram {
 	})
 }
 
-func (c collector) Describe(ch chan<- *prometheus.Desc) {
+// Describe implements prometheus.Collector.
+func (n *Node) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range allDescs {
 		ch <- d
 	}
-	c.n.store.syncTimes.Describe(ch)
+	n.store.syncTimes.Describe(ch)
 }
 
-func (c collector) Collect(ch chan<- prometheus.Metric) {
-	n := c.n
+// Collect reports this broker's metrics (docs/metrics.md). The metrics named balsa_cluster_* describe the whole
+// cluster as this broker sees it; all others must be summed over the brokers. No label contains a name chosen by
+// clients. A scrape takes a few hundred nanoseconds per replica and never waits for a replica's goroutines.
+func (n *Node) Collect(ch chan<- prometheus.Metric) {
 	s := n.Status()
 	gauge := func(d *prometheus.Desc, v float64, labels ...string) {
 		ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v, labels...)
@@ -121,8 +123,8 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	}
 	gauge(descMarked, float64(drained), "drained")
 	gauge(descMarked, float64(leaving), "leaving")
-	if n.replicas.current.Load() { // an image from before the start could make the counter go backwards
-		counter(descLosses, losses(n.Image()))
+	if n.replicas.Current.Load() { // an image from before the start could make the counter go backwards
+		counter(descLosses, repair.Losses(n.Image()))
 	}
 
 	ctl := n.ctl.Raft()
@@ -149,8 +151,8 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 
 	counter(descElections, n.failover.Elections.Load())
 	counter(descTerms, n.store.votes.TermChanges())
-	counter(descWon, n.won.Load())
-	counter(descLost, n.lost.Load())
+	counter(descWon, n.publisher.won.Load())
+	counter(descLost, n.publisher.lost.Load())
 	gauge(descUncommitted, float64(s.Uncommitted))
 	gauge(descCommitLag, float64(s.MaxUncommitted))
 
@@ -190,17 +192,18 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	counter(descTimeouts, t.Timeouts)
 	counter(descOverloads, t.Overloads)
 	gauge(descWaiting, float64(t.WaitingBytes))
-	counter(descThrottled, n.throttler.leader.given.Load(), "leader")
-	counter(descThrottled, n.throttler.follower.given.Load(), "follower")
+	asLeader, asFollower := n.throttler.Granted()
+	counter(descThrottled, asLeader, "leader")
+	counter(descThrottled, asFollower, "follower")
 	gauge(descCalls, float64(t.Calls))
 }
 
-// registerMetrics registers the collector. If several nodes share a registry, only the first one succeeds.
+// registerMetrics registers the node as a collector. If several nodes share a registry, only the first one succeeds.
 func (n *Node) registerMetrics() {
 	if n.opt.Registerer == nil {
 		return
 	}
-	if err := n.opt.Registerer.Register(collector{n}); err != nil {
+	if err := n.opt.Registerer.Register(n); err != nil {
 		n.log.Debug("Metrics", "err", err)
 	}
 }

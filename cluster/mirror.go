@@ -10,25 +10,6 @@ import (
 	"github.com/balsa-broker/balsa/config"
 )
 
-// MirrorLink returns a topic's link to its mirror in the form that partitions use.
-func MirrorLink(t *meta.Topic) config.MirrorLink {
-	if t.Mirror == nil {
-		return config.MirrorLink{}
-	}
-	link := config.MirrorLink{Name: t.Mirror.Name, Generation: t.Mirror.Generation}
-	switch t.Mirror.Phase {
-	case meta.MirrorCopying:
-		link.Phase = config.MirrorCopying
-	case meta.MirrorPromoting:
-		link.Phase = config.MirrorPromoting
-	case meta.MirrorOpening, meta.MirrorPromoted:
-		link.Phase = config.MirrorPromoted
-	case meta.MirrorClosed:
-		link.Phase = config.MirrorClosing
-	}
-	return link
-}
-
 // HasOwnRetention reports whether a mirror excludes a setting of retention. This cluster then decides when the records
 // of its copies expire, and does not follow the source's log start.
 func HasOwnRetention(m *meta.Mirror) bool {

@@ -64,7 +64,7 @@ func waitReady(t *testing.T, nodes ...*Node) {
 	}
 	for _, n := range nodes {
 		for _, o := range nodes {
-			testkit.Until(t, "all know all", func() bool { return n.Image().Unfenced(o.self) && n.Works(o.self) })
+			testkit.Until(t, "all know all", func() bool { return n.Image().Unfenced(o.self) && n.Broker(o.self).Works() })
 		}
 	}
 }
@@ -83,7 +83,7 @@ func create(t *testing.T, n *Node, name string, partitions int32, factor int16) 
 func createTopic(t *testing.T, n *Node, spec TopicSpec) (topic *meta.Topic) {
 	t.Helper()
 	accepted(t, func() error {
-		topics, errs := n.CreateTopics(ctxFor(t), []TopicSpec{spec}, false)
+		topics, errs := n.Admin.CreateTopics(ctxFor(t), []TopicSpec{spec}, false)
 		topic = topics[0]
 		return errs[0]
 	})
@@ -108,7 +108,7 @@ func accepted(t *testing.T, request func() error) {
 // led reports whether each of the nodes knows a live leader for every partition of a topic.
 func led(topic *meta.Topic, nodes ...*Node) bool {
 	for _, n := range nodes {
-		if n.countKnownLeaders(topic.ID, len(topic.Partitions)) < len(topic.Partitions) {
+		if n.leaderView.countKnownLeaders(topic.ID, len(topic.Partitions)) < len(topic.Partitions) {
 			return false
 		}
 	}
@@ -127,13 +127,13 @@ func TestSingleBroker(t *testing.T) {
 	if len(topic.Partitions) != 3 || len(topic.Partitions[0].Replicas) != 1 {
 		t.Fatalf("%+v", topic)
 	}
-	if _, errs := n.CreateTopics(ctxFor(t), []TopicSpec{{Name: "one", Partitions: 1, ReplicationFactor: 1}}, false); !errors.Is(errs[0], meta.ErrTopicExists) {
+	if _, errs := n.Admin.CreateTopics(ctxFor(t), []TopicSpec{{Name: "one", Partitions: 1, ReplicationFactor: 1}}, false); !errors.Is(errs[0], meta.ErrTopicExists) {
 		t.Fatal(errs)
 	}
 	if _, err := tryStart(t, Options{NodeID: 1, DataDir: dir}); !errors.Is(err, datadir.ErrLocked) {
 		t.Fatalf("second broker on the folder: %v", err)
 	}
-	first, count, err := n.ProducerIDs(ctxFor(t))
+	first, count, err := n.Admin.ProducerIDs(ctxFor(t))
 	if err != nil || count <= 0 {
 		t.Fatal(first, count, err)
 	}
@@ -147,7 +147,7 @@ func TestSingleBroker(t *testing.T) {
 	if n.ClusterID() != id {
 		t.Fatalf("cluster %q became %q", id, n.ClusterID())
 	}
-	if errs := n.DeleteTopics(ctxFor(t), []meta.TopicID{topic.ID}); errs[0] != nil {
+	if errs := n.Admin.DeleteTopics(ctxFor(t), []meta.TopicID{topic.ID}); errs[0] != nil {
 		t.Fatal(errs)
 	}
 	testkit.Until(t, "the folders go", func() bool {
@@ -233,12 +233,12 @@ func testForeignBrokersAreRefused(t *testing.T) {
 	dir := b.opt.DataDir
 	b.Kill()
 	b = testNode(t, 2, dir, 0, g) // of another cluster
-	testkit.Until(t, "refused", func() bool { return errors.Is(b.gossip.RefusedLately(), datadir.ErrWrongCluster) })
+	testkit.Until(t, "refused", func() bool { return errors.Is(b.peers.gossip.RefusedLately(), datadir.ErrWrongCluster) })
 	if a.Alive(2) {
 		t.Fatal("a broker of another cluster is alive here")
 	}
 	twin := testNode(t, 1, t.TempDir(), 0, g)
-	testkit.Until(t, "second node 1 is refused", func() bool { return twin.gossip.RefusedLately() != nil })
+	testkit.Until(t, "second node 1 is refused", func() bool { return twin.peers.gossip.RefusedLately() != nil })
 	if twin.Ready() == nil {
 		t.Fatal("ready")
 	}

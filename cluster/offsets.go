@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/cluster/wire"
 )
 
@@ -23,12 +24,12 @@ const (
 // Offsets fetches the offsets of partitions from their leaders concurrently, within five seconds. A partition is
 // omitted if its leader is unknown or does not respond. Leadership is not verified, so a deposed leader may report a
 // slightly stale high watermark.
-func (n *Node) Offsets(ctx context.Context, parts []meta.PartitionKey) map[meta.PartitionKey]Offsets {
+func (lv *leaderView) Offsets(ctx context.Context, parts []meta.PartitionKey) map[meta.PartitionKey]Offsets {
 	ctx, cancel := context.WithTimeout(ctx, offsetsTimeout)
 	defer cancel()
 	byLeader := map[int32][]meta.PartitionKey{}
 	for _, p := range parts {
-		if l, ok := n.Leader(p.Topic, p.Partition); ok {
+		if l, ok := lv.Leader(p.Topic, p.Partition); ok {
 			byLeader[l.Node] = append(byLeader[l.Node], p)
 		}
 	}
@@ -42,7 +43,7 @@ func (n *Node) Offsets(ctx context.Context, parts []meta.PartitionKey) map[meta.
 				delete(byLeader, node)
 			}
 		}
-		n.askEach(ctx, offsetsTimeout, wire.KindOffsets, questions, func(node int32, answer []byte) {
+		lv.peers.askEach(ctx, offsetsTimeout, wire.KindOffsets, questions, func(node int32, answer []byte) {
 			r := wire.Reader{Rest: answer}
 			for _, p := range asked[node] {
 				start, mark := r.Uvarint(), r.Uvarint()
@@ -81,7 +82,7 @@ func (n *Node) answerOffsets(payload []byte) ([]byte, error) {
 			return nil, wire.ErrMalformed
 		}
 		start, mark := uint64(0), uint64(0)
-		if r, ok := n.replicas.find(k); ok && r.stands.Load() && n.replicas.stateOf(r).rest == restUnwritten {
+		if r, ok := n.replicas.Find(k); ok && r.Stands.Load() && n.replicas.StateOf(r).Rest == replica.RestUnwritten {
 			start = 1 // it is empty, and need not be loaded
 		} else if p, ok := n.Partition(k.Topic, k.Partition); ok {
 			if _, leads := p.Leading(); leads {

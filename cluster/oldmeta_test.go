@@ -36,7 +36,7 @@ func onOldMetadata(
 		n.Kill()
 	}
 	one = timedNode(t, 1, dir, 3, settings)
-	testkit.Until(t, "the metadata of the disk is followed", one.replicas.reconciled.Load)
+	testkit.Until(t, "the metadata of the disk is followed", one.replicas.Reconciled.Load)
 	return one, topic
 }
 
@@ -48,20 +48,20 @@ func TestOldMetadataTellsNoBrokerState(t *testing.T) {
 
 func testOldMetadataTellsNoBrokerState(t *testing.T, state sleepState) {
 	one, _ := onOldMetadata(t, state, TopicSpec{}, timing.Settings{}, func(one *Node, _ *meta.Topic) {
-		if err := one.Decommission(ctxFor(t), 3, false); err != nil {
+		if err := one.Admin.Decommission(ctxFor(t), 3, false); err != nil {
 			t.Fatal(err)
 		}
-		if s, err := one.BrokerState(3); err != nil || s.State == api.StateActive {
+		if s, err := one.Admin.BrokerState(3); err != nil || s.State == api.StateActive {
 			t.Fatal(s, err)
 		}
 	})
 	if b := one.Image().Brokers[3]; b == nil || b.Leaving {
 		t.Fatalf("the metadata is not from before the decommission: %+v", b)
 	}
-	if s, err := one.BrokerState(3); !errors.Is(err, errOldMetadata) {
+	if s, err := one.Admin.BrokerState(3); !errors.Is(err, errOldMetadata) {
 		t.Fatalf("%+v %v", s, err)
 	}
-	if err := one.Decommission(ctxFor(t), 3, false); !errors.Is(err, errOldMetadata) {
+	if err := one.Admin.Decommission(ctxFor(t), 3, false); !errors.Is(err, errOldMetadata) {
 		t.Error(err)
 	}
 }
@@ -78,7 +78,7 @@ func testOldMetadataDeletesNothing(t *testing.T, state sleepState) {
 	one, topic := onOldMetadata(t, state, spec, often, func(one *Node, topic *meta.Topic) {
 		produce(t, []*Node{one}, topic, 0, 10)
 		all := "-1"
-		if err := one.AlterConfigs(ctxFor(t), 2, topic.Name, map[string]*string{"retention.bytes": &all}, false); err != nil {
+		if err := one.Admin.AlterConfigs(ctxFor(t), 2, topic.Name, map[string]*string{"retention.bytes": &all}, false); err != nil {
 			t.Fatal(err)
 		}
 	})
@@ -112,7 +112,7 @@ func snapshotted(t *testing.T, n *Node) {
 		var entries errgroup.Group // concurrent proposals share the writes of the log
 		for i := s.LastIndex; i < s.Snapshot+100; i++ {
 			entries.Go(func() error {
-				_, _, err := n.ProducerIDs(ctxFor(t))
+				_, _, err := n.Admin.ProducerIDs(ctxFor(t))
 				return err
 			})
 		}

@@ -5,10 +5,10 @@ import (
 	"io/fs"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/balsa-broker/balsa/internal/vfs"
 	"github.com/balsa-broker/balsa/internal/vfs/staging"
+	"github.com/balsa-broker/balsa/internal/work"
 )
 
 // openSync batches the syncs of replicas that are opened at the same time. Each replica would otherwise sync several
@@ -25,16 +25,12 @@ type openSync struct {
 
 	once  sync.Once
 	whole *vfs.Volume // nil if the file system cannot be synced as a whole
-	all   shared
-	names shared
+	all   work.Batch
+	names work.Batch
 }
 
-const (
-	// batchThreshold is how many replicas must be opening for their syncs to be batched.
-	batchThreshold = 4
-	// batchDelay is how long a batch waits for more callers.
-	batchDelay = time.Millisecond
-)
+// batchThreshold is how many replicas must be opening for their syncs to be batched.
+const batchThreshold = 4
 
 // begin returns the file system to use for opening one replica. The caller must call the function end when the replica
 // is open.
@@ -69,7 +65,7 @@ func (s *openSync) syncNames() error {
 	if !s.many() {
 		return syncDir()
 	}
-	return s.names.do(syncDir)
+	return s.names.Do(syncDir)
 }
 
 // many reports whether enough replicas are opening to batch their syncs.
@@ -83,51 +79,7 @@ func (s *openSync) syncAll() error {
 	if s.whole == nil || !s.many() {
 		return errNotBatched
 	}
-	return s.all.do(s.whole.Sync)
-}
-
-// shared runs a function once for a batch of concurrent callers.
-type shared struct {
-	mu      sync.Mutex // guards the fields below
-	running bool
-	next    *sharedRun
-}
-
-type sharedRun struct {
-	over chan struct{} // closed when the run has finished
-	err  error
-}
-
-// do waits for a run of f that starts after the call, and returns its error. All callers must pass the same f.
-func (s *shared) do(f func() error) error {
-	s.mu.Lock()
-	if s.next == nil {
-		s.next = &sharedRun{over: make(chan struct{})}
-		if !s.running {
-			s.running = true
-			go s.run(f)
-		}
-	}
-	r := s.next
-	s.mu.Unlock()
-	<-r.over
-	return r.err
-}
-
-func (s *shared) run(f func() error) {
-	for {
-		time.Sleep(batchDelay)
-		s.mu.Lock()
-		r := s.next
-		s.next = nil
-		s.running = r != nil
-		s.mu.Unlock()
-		if r == nil {
-			return
-		}
-		r.err = f()
-		close(r.over)
-	}
+	return s.all.Do(s.whole.Sync)
 }
 
 type openFS struct {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net"
 	"time"
 
@@ -106,6 +107,12 @@ func (o Options) withDefaults() (Options, error) {
 	if o.DataDir == "" {
 		return o, errors.New("cluster: no data directory")
 	}
+	features := map[string]meta.FeatureRange{
+		meta.FeatureMetadata: {Min: meta.MetadataLevel, Max: meta.MetadataLevel},
+		meta.FeatureBalsa:    {Max: meta.BalsaLevel},
+	}
+	maps.Copy(features, o.Features)
+	o.Features = features
 	if o.Memory == nil {
 		o.Memory = memory.NewBudget(memory.Unlimited)
 	}

@@ -2,10 +2,13 @@ package cluster
 
 import (
 	"context"
+	"path/filepath"
 	"testing"
 	"time"
 
+	"github.com/balsa-broker/balsa/cluster/datadir"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/cluster/timing"
 	"github.com/balsa-broker/balsa/internal/testkit"
@@ -32,7 +35,7 @@ func testWaitForADeletedTopicEnds(t *testing.T) {
 	gone := &meta.Topic{ID: meta.TopicID{7}, Name: "gone", Partitions: make([]meta.Partition, 3)}
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
-	if errs := n.awaitLeaders(ctx, []*meta.Topic{gone}); errs[0] != nil {
+	if errs := n.leaderView.awaitLeaders(ctx, []*meta.Topic{gone}); errs[0] != nil {
 		t.Error(errs[0])
 	}
 }
@@ -47,7 +50,7 @@ func testRepeatedReassignmentTakesNoCommand(t *testing.T) {
 	create(t, n, "t", 1, 1)
 	over, cancel := context.WithCancel(t.Context())
 	cancel()
-	if err := n.Reassign(over, false, Reassignment{Topic: "t", Nodes: []int32{1}})[0]; err != nil {
+	if err := n.Admin.Reassign(over, false, Reassignment{Topic: "t", Nodes: []int32{1}})[0]; err != nil {
 		t.Errorf("the same replicas again: %v", err)
 	}
 }
@@ -87,23 +90,17 @@ func testFullDiskKeepsNoDamagedFolders(t *testing.T) {
 	n := quietNode(t)
 	topic := create(t, n, "t", 1, 1)
 	defer openAgain(t, n, topic)() // a successor that does not vote yet
-	id := topic.Partitions[0].Replicas[0].ID
-	quarantined := func(put bool) int {
-		n.replicas.mu.Lock()
-		defer n.replicas.mu.Unlock()
-		if put {
-			n.replicas.quarantined[quarantineKey(replicaDirName("t", 0, id), id)] = replicaDirName("t", 0, 1) + damagedSuffix
-		}
-		return len(n.replicas.quarantined)
-	}
-	quarantined(true)
-	n.Repair.noteRebuilt()
-	if quarantined(false) != 1 {
+	old := &replica.Local{Dir: filepath.Join(n.opt.DataDir, datadir.TopicsDir, replica.DirName("t", 0, 99))}
+	old.Self.ID = 99
+	testkit.Must(t, n.opt.FS.MkdirAll(old.Dir, 0o755))
+	n.replicas.Quarantine(old)
+	n.Repair.NoteRebuilt()
+	if n.replicas.Quarantined() != 1 {
 		t.Error("what the successor may be compared with is gone")
 	}
 	n.disk.full.Store(true)
-	n.Repair.noteRebuilt()
-	if quarantined(false) != 0 {
+	n.Repair.NoteRebuilt()
+	if n.replicas.Quarantined() != 0 {
 		t.Error("a full disk keeps what the successor needs the room of")
 	}
 }
@@ -111,21 +108,10 @@ func testFullDiskKeepsNoDamagedFolders(t *testing.T) {
 // openAgain makes the replica of a topic's partition 0 look as if it were being opened, until opened is called.
 func openAgain(t *testing.T, n *Node, topic *meta.Topic) (opened func()) {
 	t.Helper()
-	r, ok := n.replicas.find(meta.PartitionKey{Topic: topic.ID})
+	r, ok := n.replicas.Find(meta.PartitionKey{Topic: topic.ID})
 	if !ok {
 		t.Fatalf("%s has no replica here", topic.Name)
 	}
-	n.replicas.load(r)
-	n.replicas.mu.Lock()
-	defer n.replicas.mu.Unlock()
-	r.busy = true
-	p := r.Running.Swap(nil)
-	n.replicas.trackLocked(r)
-	return func() {
-		n.replicas.mu.Lock()
-		defer n.replicas.mu.Unlock()
-		r.Running.Store(p)
-		r.busy = false
-		n.replicas.trackLocked(r)
-	}
+	n.replicas.Load(r)
+	return n.replicas.Suspend(r)
 }

@@ -17,10 +17,10 @@ func (n *Node) Ready() error {
 	if err := n.Joined(); err != nil {
 		return err
 	}
-	if isolated, _ := n.Isolated(); isolated {
+	if isolated, _ := n.Lease.Isolated(); isolated {
 		return ErrIsolated
 	}
-	if total, opening, _ := n.replicas.state(); opening > 0 {
+	if total, opening, _ := n.replicas.Counts(); opening > 0 {
 		return fmt.Errorf("%d of %d replicas are being opened", opening, total)
 	}
 	return n.sleep.starting()
@@ -33,7 +33,7 @@ func (n *Node) Serves() error {
 	if err := n.Joined(); err != nil {
 		return err
 	}
-	if opening := n.replicas.openingInternal(); opening > 0 {
+	if opening := n.replicas.OpeningInternal(); opening > 0 {
 		return fmt.Errorf("replicas of internal topics are being opened (%d left)", opening)
 	}
 	return n.sleep.starting()
@@ -45,29 +45,28 @@ func (n *Node) Joined() error {
 	if n.ctx.Err() != nil {
 		return errors.New("closing")
 	}
-	n.mu.Lock()
-	refused, imageErr := n.refused, n.imageErr
-	n.mu.Unlock()
+	refused, imageErr := n.registrar.failures()
 	if imageErr != nil {
 		return imageErr
 	}
 	if err := n.ctl.Err(); err != nil {
 		return fmt.Errorf("this broker's member of the controller group has stopped, start the broker again: %w", err)
 	}
-	if n.Controller() < 0 || n.ClusterID() == "" || !n.replicas.reconciled.Load() {
-		if err := n.gossip.RefusedLately(); err != nil {
+	if n.Controller() < 0 || n.ClusterID() == "" || !n.replicas.Reconciled.Load() {
+		if err := n.peers.gossip.RefusedLately(); err != nil {
 			return err
 		}
 		if _, ok := errors.AsType[*meta.Error](refused); ok { // a rejected broker never learns of a controller
 			return fmt.Errorf("not registered: %w", refused)
 		}
-		if here, of := n.bootstrapProgress(); of > 1 {
+		if here, of := n.bootstrapper.bootstrapProgress(); of > 1 {
 			return fmt.Errorf("no controller is known: %d of %d brokers needed to bootstrap the cluster are up; "+
-				"looking for %s", here, of, strings.Join(n.gossip.Targets(), ", "))
+				"looking for %s", here, of, strings.Join(n.peers.gossip.Targets(), ", "))
 		}
 		select {
-		case <-n.gossip.Asked:
-			if isolated, _ := n.Isolated(); n.registered.Load() && !isolated && n.majorityLost() == nil {
+		case <-n.peers.gossip.Asked:
+			isolated, _ := n.Lease.Isolated()
+			if n.Metadata.registered.Load() && !isolated && n.peers.majorityLost() == nil {
 				return ErrControllerElection
 			}
 			return errors.New("no controller is known")
@@ -76,32 +75,12 @@ func (n *Node) Joined() error {
 				"bootstrap a cluster until one does")
 		}
 	}
-	if b := n.Image().Brokers[n.self]; b == nil || b.Incarnation != n.identity.Incarnation || b.Fenced || !n.registered.Load() {
+	b := n.Image().Brokers[n.self]
+	if b == nil || b.Incarnation != n.incarnation || b.Fenced || !n.Metadata.registered.Load() {
 		if refused != nil {
 			return fmt.Errorf("not registered: %w", refused)
 		}
 		return errors.New("not registered with the controller")
 	}
 	return nil
-}
-
-// bootstrapProgress returns how many initial members are alive, including this broker, and how many are required. The
-// second result is 0 if a cluster exists or this broker does not bootstrap one.
-func (n *Node) bootstrapProgress() (here, of int) {
-	if n.ClusterID() != "" || n.ctl.HasState() {
-		return 0, 0
-	}
-	here = 1
-	for id, m := range n.gossip.Known() {
-		if id != n.self && m.Alive && m.Expect == n.bootstrapper.expect {
-			here++
-		}
-	}
-	return here, n.bootstrapper.expect
-}
-
-func (n *Node) setRefused(err error) {
-	n.mu.Lock()
-	n.refused = err
-	n.mu.Unlock()
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/moves"
 	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/cluster/timing"
 	"github.com/balsa-broker/balsa/internal/testkit"
@@ -45,7 +46,7 @@ func testMovesAreDrivenByEvents(t *testing.T, state sleepState) {
 	leader, _ := nodes[0].Leader(topic.ID, 0)
 
 	before := nodes[0].Image().Version
-	for p, err := range nodes[0].Reassign(ctxFor(t), false, moves...) {
+	for p, err := range nodes[0].Admin.Reassign(ctxFor(t), false, moves...) {
 		if err != nil {
 			t.Fatalf("partition %d: %v", p, err)
 		}
@@ -67,15 +68,15 @@ func testMovesAreDrivenByEvents(t *testing.T, state sleepState) {
 
 // laggingView is a broker whose metadata stays old until it waits for a command of its own.
 type laggingView struct {
-	*Node
+	*Metadata
 	old *meta.Image
 }
 
-func (v *laggingView) currentImage() (*meta.Image, error) { return cmp.Or(v.old, v.Image()), nil }
+func (v *laggingView) CurrentImage() (*meta.Image, error) { return cmp.Or(v.old, v.Image()), nil }
 
 func (v *laggingView) Change(ctx context.Context, cmds ...meta.Command) []error {
 	v.old = nil
-	return v.Node.Change(ctx, cmds...)
+	return v.Metadata.Change(ctx, cmds...)
 }
 
 func TestNewLeaderDoesNotUndoAMove(t *testing.T) { testbed.Simulate(t, testNewLeaderDoesNotUndoAMove) }
@@ -85,15 +86,16 @@ func testNewLeaderDoesNotUndoAMove(t *testing.T) {
 	topic := placed(t, nodes[0], "t", 1, 2, 3)
 	produce(t, nodes, topic, 0, 3)
 	reassign(t, nodes[0], Reassignment{Topic: "t", Nodes: []int32{1, 3, 2}}, false)
-	view := &laggingView{Node: nodes[1], old: nodes[0].Image()}
+	view := &laggingView{Metadata: nodes[1].Metadata, old: nodes[0].Image()}
 	reassign(t, nodes[0], Reassignment{Topic: "t", Nodes: []int32{2}}, true)
 	reassigned(t, nodes, topic, 0, 2)
 
-	m := *view.reassigner
-	m.node, m.reports = view, &commandBatcher{ctx: t.Context(), change: view.Change}
-	r, p, _ := view.replicas.led(meta.PartitionKey{Topic: topic.ID})
+	n, env := nodes[1], nodes[1].envOfMoves()
+	env.Metadata = view
+	m := moves.NewReassigner(t.Context(), env, n.tasks, n.publisher.announceChanges, n.sleep.starts.review)
+	r, p, _ := n.replicas.Led(meta.PartitionKey{Topic: topic.ID})
 	before := p.ConfigurationIndex()
-	testkit.Must(t, m.advance(t.Context(), r))
+	testkit.Must(t, m.Advance(t.Context(), r))
 	if p.ConfigurationIndex() != before {
 		t.Errorf("the leader acted on metadata from before the move: %+v", p.Status())
 	}

@@ -16,12 +16,14 @@ import (
 	"github.com/balsa-broker/balsa/cluster/controller"
 	"github.com/balsa-broker/balsa/cluster/datadir"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/moves"
 	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/cluster/timing"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/iolock"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/internal/vfs"
+	"github.com/balsa-broker/balsa/internal/work"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/protocol/record"
 )
@@ -37,14 +39,14 @@ func replicaNodes(n *Node, topic *meta.Topic, part int32) []int32 {
 
 func reassign(t *testing.T, n *Node, r Reassignment, factorMayChange bool) {
 	t.Helper()
-	accepted(t, func() error { return n.Reassign(ctxFor(t), factorMayChange, r)[0] })
+	accepted(t, func() error { return n.Admin.Reassign(ctxFor(t), factorMayChange, r)[0] })
 }
 
 // takeSteps lets each group that a broker leads take one step.
 func takeSteps(t *testing.T, n *Node) {
-	pool := newWorkerPool(parallelSteps, memberTimeout)
-	n.reassigner.startSteps(t.Context(), pool, n.replicas.open())
-	pool.wg.Wait()
+	pool := work.NewPool(moves.ParallelSteps, timing.ChangeTimeout)
+	n.reassigner.StartSteps(t.Context(), pool, n.replicas.Open())
+	pool.Wait()
 }
 
 // reassigned waits until the partition is on exactly these brokers, every replica votes, and no move is in progress.
@@ -75,8 +77,8 @@ func describeReplicas(nodes []*Node, topic *meta.Topic, part int32) string {
 		_, mp, _ := n.Image().Lookup(topic.ID, part)
 		entry, _ := n.leaders.Get(key)
 		fmt.Fprintf(&b, "\nbroker %d (ready: %v)\n\tmetadata %+v\n\tleader table %+v", n.self, n.Ready(), mp, entry)
-		if r, ok := n.replicas.find(key); ok {
-			fmt.Fprintf(&b, "\n\treplica %+v, changing members: %v", n.replicas.stateOf(r), r.stepping.Load())
+		if r, ok := n.replicas.Find(key); ok {
+			fmt.Fprintf(&b, "\n\treplica %+v, changing members: %v", n.replicas.StateOf(r), r.Stepping.Load())
 			if p := r.Partition(); p != nil {
 				fmt.Fprintf(&b, "\n\tstatus %+v", p.Status())
 			}
@@ -100,7 +102,7 @@ func testReassign(t *testing.T) {
 	refusedAs := func(code *kerr.Error, r Reassignment, mayChange bool) {
 		t.Helper()
 		var e *meta.Error
-		if err := nodes[3].Reassign(ctxFor(t), mayChange, r)[0]; !errors.As(err, &e) || e.Code != code.Code {
+		if err := nodes[3].Admin.Reassign(ctxFor(t), mayChange, r)[0]; !errors.As(err, &e) || e.Code != code.Code {
 			t.Errorf("%+v: %v, want %v", r, err, code)
 		}
 	}
@@ -132,7 +134,7 @@ func testReassign(t *testing.T) {
 		if !ok {
 			return false
 		}
-		err := nodes[l.Node-1].Balancer.ElectPreferred(ctxFor(t), topic, 0)
+		err := nodes[l.Node-1].balancer.ElectPreferred(ctxFor(t), topic, 0)
 		var e *meta.Error
 		return errors.As(err, &e) && e.Code == kerr.ElectionNotNeeded.Code && l.Node == 4
 	})
@@ -228,7 +230,7 @@ func testMovedReplicaStaysGone(t *testing.T) {
 	one.Kill()
 	two.Kill()
 	one = start(1, dirs[0])
-	testkit.Until(t, "the metadata of the disk is followed", one.replicas.reconciled.Load)
+	testkit.Until(t, "the metadata of the disk is followed", one.replicas.Reconciled.Load)
 	if got := replicaNodes(one, topic, 0); !slices.Equal(got, []int32{1}) {
 		t.Fatalf("the metadata is not from before the move: %v", got)
 	}
@@ -268,11 +270,11 @@ func TestReassignStepsAfterADeath(t *testing.T) {
 			testkit.Until(t, "the first broker leads", func() bool {
 				l, ok := one.Leader(topic.ID, 0)
 				if ok && l.Node == 2 {
-					nodes[1].Balancer.rebalance(ctxFor(t), 1, func(int32) bool { return true })
+					nodes[1].balancer.Rebalance(ctxFor(t), 1, func(int32) bool { return true })
 				}
 				return ok && l.Node == 1
 			})
-			r, _ := one.replicas.find(meta.PartitionKey{Topic: topic.ID, Partition: 0})
+			r, _ := one.replicas.Find(meta.PartitionKey{Topic: topic.ID, Partition: 0})
 			p := r.Partition()
 			reassign(t, one, Reassignment{Topic: "t", Nodes: c.to}, true)
 			testkit.Until(t, "it dies", func() bool {
@@ -286,7 +288,7 @@ func TestReassignStepsAfterADeath(t *testing.T) {
 					}
 				case "has caught up":
 					if learns { // without a further step, or it would vote
-						return caughtUp(r, p, added)
+						return moves.CaughtUp(r, p, added)
 					}
 				case "votes":
 					if slices.Contains(s.InSync, added) && len(mp.AddingNodes()) == 0 {
@@ -300,7 +302,7 @@ func TestReassignStepsAfterADeath(t *testing.T) {
 			if c.name == "learns" {
 				testkit.Until(t, "the other one has caught up", func() bool {
 					_, mp, _ := one.Image().Lookup(topic.ID, 0)
-					return caughtUp(r, p, replicaOn(mp, 2))
+					return moves.CaughtUp(r, p, replicaOn(mp, 2))
 				})
 			}
 			for range 3 {
@@ -416,7 +418,7 @@ func testOnlyLogIsLost(t *testing.T, state sleepState) {
 	recovered(disk, -1)
 	testkit.Until(t, "broker 3 has a replica", func() (ok bool) {
 		if state == whileAsleep { // a new replica stays closed while its group sleeps
-			_, ok = nodes[2].replicas.find(meta.PartitionKey{Topic: down.ID})
+			_, ok = nodes[2].replicas.Find(meta.PartitionKey{Topic: down.ID})
 		} else {
 			_, ok = nodes[2].Partition(down.ID, 0)
 		}
@@ -486,7 +488,7 @@ func testHungLeaderIsReplaced(t *testing.T) {
 	topic := placed(t, one, "t", 2, 1, 3)
 	testkit.Until(t, "broker 2 leads", func() bool { // at once, unless it was late
 		for _, n := range nodes {
-			n.Balancer.rebalance(ctxFor(t), 1, func(int32) bool { return true })
+			n.balancer.Rebalance(ctxFor(t), 1, func(int32) bool { return true })
 		}
 		l, _ := one.Leader(topic.ID, 0)
 		return l.Node == 2

@@ -5,11 +5,30 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"sync"
 	"time"
 
+	"github.com/balsa-broker/balsa/cluster/controller"
+	"github.com/balsa-broker/balsa/cluster/datadir"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/internal/retry"
 )
+
+// registrar makes this broker a member of its cluster: it stores the cluster ID, and registers with the controller.
+type registrar struct {
+	local
+	metadata     *Metadata
+	peers        *peerView
+	ctl          *controller.Controller
+	replicas     *replica.Table
+	identity     datadir.Identity
+	registration meta.Broker
+
+	mu       sync.Mutex // guards the fields below
+	refused  error      // result of the last registration
+	imageErr error      // set if the metadata belongs to another cluster
+}
 
 // A registration completes when a majority has synced it. The timeout doubles with each attempt, because with slow
 // disks every attempt would otherwise time out.
@@ -21,22 +40,22 @@ const (
 // registerLoop keeps this broker's registration up to date. It registers once after every start, even if the stored
 // registration is correct: the metadata on disk may be stale, and the proposal returns only when this broker's image
 // includes it.
-func (n *Node) registerLoop(ctx context.Context) {
+func (rg *registrar) registerLoop(ctx context.Context) {
 	pause, limit := retry.Backoff{Min: 50 * time.Millisecond, Max: 2 * time.Second}, registerLimit
 	last := ""
 	asked := false // true once the controller has required this broker's feature ranges
 	for {
-		img := n.Image()
-		if b := img.Brokers[n.self]; b == nil || !n.registeredAs(b, img) || !n.registered.Load() {
-			cmd := meta.RegisterBroker{Broker: n.registration}
+		img := rg.metadata.Image()
+		if b := img.Brokers[rg.self]; b == nil || !rg.registeredAs(b, img) || !rg.metadata.registered.Load() {
+			cmd := meta.RegisterBroker{Broker: rg.registration}
 			if asked || img.Features.Epoch > 0 {
-				cmd.Broker.Features = n.features
+				cmd.Broker.Features = rg.opt.Features
 			}
-			err := n.propose(ctx, limit, cmd)
+			err := rg.metadata.Propose(ctx, limit, cmd)
 			switch {
 			case err == nil:
-				n.registered.Store(true)
-				n.replicas.reconcileSoon() // new replicas may be created now
+				rg.metadata.registered.Store(true)
+				rg.replicas.ReconcileSoon() // new replicas may be created now
 				pause.Reset()
 				limit, last = registerLimit, ""
 			case ctx.Err() != nil:
@@ -47,22 +66,22 @@ func (n *Node) registerLoop(ctx context.Context) {
 			default:
 				if err.Error() != last {
 					last = err.Error()
-					n.logRefusal(err)
+					rg.logRefusal(err)
 				}
-				n.setRefused(err)
+				rg.setRefused(err)
 				if pause.Wait(ctx) != nil {
 					return
 				}
 				limit = min(2*limit, registerLimitMax)
 				continue
 			}
-			n.setRefused(nil)
+			rg.setRefused(nil)
 		} else {
-			n.registered.Store(true)
-			n.setRefused(nil)
+			rg.metadata.registered.Store(true)
+			rg.setRefused(nil)
 		}
-		changed := n.ctl.Changed()
-		if n.Image() != img {
+		changed := rg.ctl.Changed()
+		if rg.metadata.Image() != img {
 			continue
 		}
 		select {
@@ -75,9 +94,9 @@ func (n *Node) registerLoop(ctx context.Context) {
 
 // registeredAs reports whether a registration matches this broker. Supported features are compared only once features
 // are finalized, because older brokers could not decode them.
-func (n *Node) registeredAs(a *meta.Broker, img *meta.Image) bool {
-	b := &n.registration
-	if img.Features.Epoch > 0 && !maps.Equal(a.Features, n.features) {
+func (rg *registrar) registeredAs(a *meta.Broker, img *meta.Image) bool {
+	b := &rg.registration
+	if img.Features.Epoch > 0 && !maps.Equal(a.Features, rg.opt.Features) {
 		return false
 	}
 	return a.ID == b.ID && a.Incarnation == b.Incarnation && a.Rack == b.Rack && a.Version == b.Version &&
@@ -85,20 +104,58 @@ func (n *Node) registeredAs(a *meta.Broker, img *meta.Image) bool {
 }
 
 // logRefusal logs a failed registration. A refusal is the expected end of a running broker's decommission.
-func (n *Node) logRefusal(err error) {
+func (rg *registrar) logRefusal(err error) {
 	stale := errors.Is(err, meta.ErrStaleBroker)
 	switch {
-	case stale && n.registered.Load() && n.decommissioned():
-		n.log.Info("This broker was decommissioned and can be stopped")
+	case stale && rg.metadata.registered.Load() && rg.metadata.decommissioned():
+		rg.log.Info("This broker was decommissioned and can be stopped")
 	case stale, errors.Is(err, meta.ErrDuplicateBroker), errors.Is(err, meta.ErrUnsupported):
-		n.log.Error("Registering this broker", "err", err)
+		rg.log.Error("Registering this broker", "err", err)
 	default:
-		n.log.Debug("Registering this broker", "err", err)
+		rg.log.Debug("Registering this broker", "err", err)
 	}
 }
 
-// decommissioned reports whether this broker has been removed from the cluster.
-func (n *Node) decommissioned() bool {
-	img := n.Image()
-	return img.Brokers[n.self] == nil && wasRetired(img, n.self)
+// adopt durably stores the metadata's cluster ID the first time it is seen. It returns false for metadata of another
+// cluster, which this broker must not apply.
+func (rg *registrar) adopt(img *meta.Image) bool {
+	if img.ClusterID == "" {
+		return false
+	}
+	switch id := rg.metadata.ClusterID(); id {
+	case img.ClusterID:
+		return true
+	case "":
+	default:
+		err := datadir.WrongCluster(rg.opt.DataDir, id, img.ClusterID)
+		rg.mu.Lock()
+		rg.imageErr = err
+		rg.mu.Unlock()
+		rg.log.Error("Metadata of another cluster", "err", err)
+		return false
+	}
+	next := rg.identity
+	next.ClusterID = img.ClusterID
+	if err := next.Save(rg.opt.FS, rg.opt.DataDir); err != nil {
+		rg.log.Error("Storing the cluster ID", "err", err)
+		return false
+	}
+	rg.metadata.cluster.Store(&next.ClusterID)
+	if err := rg.peers.gossip.JoinedCluster(img.ClusterID); err != nil {
+		rg.log.Warn("Announcing the cluster ID", "err", err)
+	}
+	rg.log.Info("Member of the cluster", "cluster", img.ClusterID)
+	return true
+}
+
+func (rg *registrar) setRefused(err error) {
+	rg.mu.Lock()
+	rg.refused = err
+	rg.mu.Unlock()
+}
+
+func (rg *registrar) failures() (refused, imageErr error) {
+	rg.mu.Lock()
+	defer rg.mu.Unlock()
+	return rg.refused, rg.imageErr
 }

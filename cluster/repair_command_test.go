@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/api"
@@ -69,32 +68,6 @@ func testRebuildByCommand(t *testing.T) {
 	}
 }
 
-// After a leadership transfer there may briefly be no leader, or the new leader may not yet know which replicas are in
-// sync. The rebuild waits for that. A lasting refusal is reported.
-func TestRebuildGoesOnAfterHandingOver(t *testing.T) {
-	for _, c := range []struct {
-		answers []api.Rebuild // the last one is repeated
-		want    api.Rebuild
-	}{
-		{[]api.Rebuild{{HandsOver: true}, {Refused: noLeaderKnown}, {Refused: "not in sync"}, {Successor: 7}}, api.Rebuild{Successor: 7}},
-		{[]api.Rebuild{{HandsOver: true}, {Refused: noLeaderKnown}, {HandsOver: true}, {Refused: noLeaderKnown}, {Successor: 7}}, api.Rebuild{Successor: 7}},
-		{[]api.Rebuild{{HandsOver: true}, {Refused: "broker 2 is gone"}}, api.Rebuild{Refused: "broker 2 is gone"}},
-		{[]api.Rebuild{{Refused: noLeaderKnown}, {Successor: 7}}, api.Rebuild{Refused: noLeaderKnown}},
-	} {
-		synctest.Test(t, func(t *testing.T) {
-			asked := 0
-			b, err := rebuildSteps(t.Context(), true, func() (*api.Rebuild, error) {
-				b := c.answers[min(asked, len(c.answers)-1)]
-				asked++
-				return &b, nil
-			})
-			if err != nil || b.Refused != c.want.Refused || b.Successor != c.want.Successor {
-				t.Errorf("%+v, %v; want %+v", b, err, c.want)
-			}
-		})
-	}
-}
-
 // rebuildBy has a broker rebuild a replica, once all that it needs for that answers.
 func rebuildBy(t *testing.T, asked *Node, node int32, accept bool) (b *api.Rebuild) {
 	t.Helper()
@@ -147,7 +120,7 @@ func testRebuildIsRefused(t *testing.T) {
 	if err := nodes[gone-1].Close(ctxFor(t)); err != nil {
 		t.Fatal(err)
 	}
-	testkit.Until(t, "the broker is missed", func() bool { return !leader.alive.IsAlive(gone) && !nodes[other-1].alive.IsAlive(gone) })
+	testkit.Until(t, "the broker is missed", func() bool { return !leader.peers.alive.IsAlive(gone) && !nodes[other-1].peers.alive.IsAlive(gone) })
 	refused(leader, three, gone, "is down")
 	refused(nodes[other-1], three, other, "is not in sync")
 	refused(nodes[other-1], three, leader.self, "is not in sync")
@@ -220,8 +193,8 @@ func testRebuildKeepsTheOldFolder(t *testing.T) {
 		return len(old) > 0
 	}
 	testkit.Until(t, "the successor is there", func() bool {
-		r, ok := nodes[node-1].replicas.get(b.Successor)
-		_, old := nodes[node-1].replicas.get(b.Replica)
+		r, ok := nodes[node-1].replicas.Get(b.Successor)
+		_, old := nodes[node-1].replicas.Get(b.Replica)
 		return ok && r.Partition() != nil && !old
 	})
 	time.Sleep(100 * time.Millisecond) // time enough to delete it

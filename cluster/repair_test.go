@@ -16,6 +16,8 @@ import (
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/datadir"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/repair"
+	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/cluster/timing"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/partition"
@@ -133,10 +135,7 @@ func whole(t *testing.T, nodes []*Node, topic *meta.Topic) {
 			if now == nil || len(n.Status().Failed) > 0 {
 				return false
 			}
-			n.replicas.mu.RLock()
-			quarantined := len(n.replicas.quarantined)
-			n.replicas.mu.RUnlock()
-			if quarantined > 0 {
+			if n.replicas.Quarantined() > 0 {
 				return false
 			}
 			for i := range now.Partitions {
@@ -237,28 +236,6 @@ func restart(t *testing.T, nodes []*Node, i int) {
 	waitReady(t, nodes...)
 }
 
-// A replica whose store fails now and then is not kept closed for long though its disk is fine.
-func TestStoreFailuresArePassing(t *testing.T) {
-	now, r := time.Now(), &replica{}
-	for i, c := range []struct{ worked, away time.Duration }{
-		{time.Hour, 5 * time.Second},
-		{2 * time.Minute, 5 * time.Second},
-		{2 * time.Minute, 5 * time.Second},
-		{time.Second, 10 * time.Second},
-		{time.Second, 20 * time.Second},
-		{time.Second, 30 * time.Second},
-		{time.Second, 30 * time.Second},
-		{2 * time.Minute, 5 * time.Second},
-	} {
-		r.Opened = now
-		now = now.Add(c.worked)
-		if r.storeFailed(now); r.retryAt.Sub(now) != c.away {
-			t.Errorf("failure %d, after %v: away for %v, want %v", i, c.worked, r.retryAt.Sub(now), c.away)
-		}
-		now = r.retryAt
-	}
-}
-
 // A replica that has lost the checkpoint below its first entry fills no other. It is rebuilt by itself, and works until then.
 func TestReplicaThatFillsNoneIsRebuilt(t *testing.T) {
 	awakeAndAsleep(t, testReplicaThatFillsNoneIsRebuilt)
@@ -290,18 +267,18 @@ func testReplicaThatFillsNoneIsRebuilt(t *testing.T, state sleepState) {
 	disks[n.self-1].free.Store(noRoom)
 	known(t, nodes, n.self)
 	first := fmt.Sprintf("%020d.checkpoint", q.Group().FirstIndex()-1)
-	if err := os.Remove(filepath.Join(n.opt.DataDir, datadir.TopicsDir, replicaDirName("t", 0, old.ID), first)); err != nil {
+	if err := os.Remove(filepath.Join(n.opt.DataDir, datadir.TopicsDir, replica.DirName("t", 0, old.ID), first)); err != nil {
 		t.Fatal(err)
 	}
 	if err := n.scrubber.pass(ctxFor(t)); err != nil || q.Err() != nil {
 		t.Fatal(err, q.Err())
 	}
 	testkit.Until(t, "the others are well", func() bool {
-		b, err := n.Repair.requestRebuild(ctxFor(t), rebuildRequest{Topic: topic.ID, Node: n.self})
+		b, err := n.Repair.RebuildReplica(ctxFor(t), "t", 0, n.self, false)
 		return err == nil && b.Refused == ""
 	})
-	r, _ := n.replicas.find(meta.PartitionKey{Topic: topic.ID, Partition: 0})
-	if n.Repair.rebuildUnusableSource(ctxFor(t), r); replaced() {
+	r, _ := n.replicas.Find(meta.PartitionKey{Topic: topic.ID, Partition: 0})
+	if n.Repair.RebuildUnusableSource(ctxFor(t), r); replaced() {
 		t.Error("it has a successor that could not be filled")
 	}
 	disks[n.self-1].free.Store(muchRoom)
@@ -376,18 +353,18 @@ func testRebuiltThoughTheAnswerIsLost(t *testing.T, state sleepState) {
 	flipBit(t, replicaFiles(t, dirs[2], old.ID, "replica")[0], 20, 3)
 	_, join := nodes[0].Addresses()
 	n := timedNode(t, 3, dirs[2], 0, timing.Settings{Repair: time.Hour}, join) // the test takes the steps
-	var damaged []*replica
-	testkit.Until(t, "the damage is found", func() bool { damaged = n.replicas.dueForRepair(time.Now()); return len(damaged) == 1 })
+	var damaged []*replica.Local
+	testkit.Until(t, "the damage is found", func() bool { damaged = n.replicas.DueForRepair(time.Now()); return len(damaged) == 1 })
 	lost, cancel := context.WithCancel(t.Context())
 	cancel()
-	n.Repair.reportDamage(lost, damaged[0])
+	n.Repair.ReportDamage(lost, damaged[0])
 	testkit.Until(t, "it is replaced", func() bool {
 		leader, _ := leaderOf(t, nodes[:2], topic, 0)
-		_ = leader.Repair.replaceDamaged(ctxFor(t), 3, damageReport{Topic: topic.ID, Replica: old.ID})
+		_ = leader.Repair.ReplaceDamaged(ctxFor(t), 3, repair.DamageReport{Topic: topic.ID, Replica: old.ID})
 		_, mp, _ := leader.Image().Lookup(topic.ID, 0)
 		return replicaOn(mp, 3) != old
 	})
-	testkit.Until(t, "rebuilt", func() bool { n.Repair.noteRebuilt(); return n.Status().Rebuilt == 1 })
+	testkit.Until(t, "rebuilt", func() bool { n.Repair.NoteRebuilt(); return n.Status().Rebuilt == 1 })
 }
 
 // A leader that meets a flipped bit in its log, for a consumer or for a follower, passes nothing of it on: it stops,

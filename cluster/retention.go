@@ -5,14 +5,18 @@ import (
 	"errors"
 	"time"
 
+	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/internal/retry"
+	"github.com/balsa-broker/balsa/internal/work"
 	"github.com/balsa-broker/balsa/partition"
 )
 
 // retention deletes expired records from the partitions that this broker leads.
 type retention struct {
 	local
-	settled chan *replica // see retainSoon
+	replicas *replica.Table
+
+	settled chan *replica.Local // see retainSoon
 }
 
 // run applies time and size retention to the partitions that this broker leads. It pauses between two deletions from a
@@ -22,7 +26,7 @@ type retention struct {
 func (rt *retention) run(ctx context.Context) {
 	due := time.NewTimer(rt.timing.Retention)
 	defer due.Stop()
-	atOnce := newWorkerPool(parallelTasks, retentionMaxWait)
+	atOnce := work.NewPool(work.Parallel, retentionMaxWait)
 	for {
 		select {
 		case <-ctx.Done():
@@ -30,29 +34,29 @@ func (rt *retention) run(ctx context.Context) {
 		case r := <-rt.settled:
 			rt.retain(ctx, atOnce, r)
 		case <-due.C:
-			all := newWorkerPool(parallelTasks, retentionMaxWait)
-			for _, r := range rt.replicas.maintained() {
+			all := work.NewPool(work.Parallel, retentionMaxWait)
+			for _, r := range rt.replicas.Maintained() {
 				rt.retain(ctx, all, r)
 			}
-			all.wg.Wait()
+			all.Wait()
 			due.Reset(rt.timing.Retention)
 		}
 	}
 }
 
 // retain starts retention for one partition, unless it is already running.
-func (rt *retention) retain(ctx context.Context, c *workerPool, r *replica) {
+func (rt *retention) retain(ctx context.Context, c *work.Pool, r *replica.Local) {
 	p := r.Partition()
-	if p == nil || !rt.replicas.current.Load() || !r.retaining.CompareAndSwap(false, true) {
+	if p == nil || !rt.replicas.Current.Load() || !r.Retaining.CompareAndSwap(false, true) {
 		return
 	}
-	c.run(rt.tasks, func() {
-		defer r.retaining.Store(false)
-		defer rt.replicas.maintenanceDone(r, p)
+	c.Run(rt.tasks, func() {
+		defer r.Retaining.Store(false)
+		defer rt.replicas.MaintenanceDone(r, p)
 		repeatSteps(ctx, rt.timing.Clock, func() bool {
 			more, err := p.Retain(ctx)
 			if err != nil && !errors.Is(err, partition.ErrNotLeader) && ctx.Err() == nil {
-				rt.log.Warn("Retention", "topic", r.topic, "partition", r.key.Partition, "err", err)
+				rt.log.Warn("Retention", "topic", r.Topic, "partition", r.Key.Partition, "err", err)
 			}
 			return more
 		})
@@ -61,7 +65,7 @@ func (rt *retention) retain(ctx context.Context, c *workerPool, r *replica) {
 
 // retainSoon schedules retention for a partition. If many requests are pending, this request is dropped, and the
 // partition repeats it later.
-func (rt *retention) retainSoon(r *replica) {
+func (rt *retention) retainSoon(r *replica.Local) {
 	select {
 	case rt.settled <- r:
 	default:

@@ -6,19 +6,23 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/cluster/controller"
+	"github.com/balsa-broker/balsa/cluster/leaders"
+	"github.com/balsa-broker/balsa/cluster/replica"
+	"github.com/balsa-broker/balsa/internal/work"
 )
 
 // Safety says which brokers can stop now, and what would stop with each (safety rule 25, docs/design/operate.md). It
 // relies only on positions that the replicas confirm after the call has begun. It takes seconds if a replica lags or a
 // broker does not answer. The caller must not change the result.
-func (n *Node) Safety(ctx context.Context) *api.Safety { return &n.surveys.verdict(ctx, 0).Safety }
+func (sv *Surveyor) Safety(ctx context.Context) *api.Safety { return &sv.verdict(ctx, 0).Safety }
 
 // RecentSafety is Safety for callers that ask periodically. It waits only briefly, and in a large cluster it may return
 // an earlier result.
-func (n *Node) RecentSafety(ctx context.Context) *api.Safety {
+func (sv *Surveyor) RecentSafety(ctx context.Context) *api.Safety {
 	ctx, cancel := context.WithTimeout(ctx, periodicWait)
 	defer cancel()
-	return &n.surveys.verdict(ctx, metricReuse).Safety
+	return &sv.verdict(ctx, metricReuse).Safety
 }
 
 const (
@@ -29,9 +33,18 @@ const (
 	probeReuse  = 50 * time.Microsecond
 )
 
-// surveyor runs one survey at a time, for all callers that were waiting when it began.
-type surveyor struct {
-	node   *Node
+// Surveyor runs one survey at a time, for all callers that were waiting when it began.
+type Surveyor struct {
+	local
+	metadata   *Metadata
+	peers      *peerView
+	lease      *Lease
+	leaderView *leaderView
+	sleep      *sleeper
+	ctl        *controller.Controller
+	replicas   *replica.Table
+	leaders    *leaders.Table
+
 	wanted chan struct{}
 	probe  inSyncProbe
 
@@ -46,63 +59,61 @@ type surveyRun struct {
 	verdict *verdict
 }
 
-func newSurveyor(n *Node) *surveyor { return &surveyor{node: n, wanted: make(chan struct{}, 1)} }
-
 func unknownVerdict(reason string) *verdict {
 	return &verdict{Safety: api.Safety{Unknown: reason}, unproven: reason}
 }
 
 // verdict returns the result of the next survey, or of the last one if it is younger than reuse for each partition.
-func (s *surveyor) verdict(ctx context.Context, reuse time.Duration) *verdict {
-	s.mu.Lock()
-	run := s.last
-	if run == nil || time.Since(run.began) >= reuse*time.Duration(run.verdict.partitions) || s.outdated(run) {
-		if s.next == nil {
-			s.next = &surveyRun{done: make(chan struct{})}
-			signal(s.wanted)
+func (sv *Surveyor) verdict(ctx context.Context, reuse time.Duration) *verdict {
+	sv.mu.Lock()
+	run := sv.last
+	if run == nil || time.Since(run.began) >= reuse*time.Duration(run.verdict.partitions) || sv.outdated(run) {
+		if sv.next == nil {
+			sv.next = &surveyRun{done: make(chan struct{})}
+			work.Signal(sv.wanted)
 		}
-		run = s.next
+		run = sv.next
 	}
-	s.mu.Unlock()
+	sv.mu.Unlock()
 	select {
 	case <-run.done:
 		return run.verdict
 	case <-ctx.Done():
-	case <-s.node.ctx.Done():
+	case <-sv.ctx.Done():
 	}
 	return unknownVerdict("the replicas have not confirmed their positions in time")
 }
 
 // outdated reports whether a broker that worked during a survey may have failed or restarted since.
-func (s *surveyor) outdated(run *surveyRun) bool {
+func (sv *Surveyor) outdated(run *surveyRun) bool {
 	for _, b := range run.verdict.Brokers {
-		if b.Up != s.node.dependable(b.ID) || (b.Up && s.node.linkChanged(b.ID, run.began)) {
+		if b.Up != sv.peers.dependable(b.ID) || (b.Up && sv.peers.linkChanged(b.ID, run.began)) {
 			return true
 		}
 	}
 	return false
 }
 
-func (s *surveyor) run(ctx context.Context) {
+func (sv *Surveyor) run(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-s.wanted:
+		case <-sv.wanted:
 		}
-		s.mu.Lock()
-		run := s.next
-		s.next = nil
-		s.mu.Unlock()
+		sv.mu.Lock()
+		run := sv.next
+		sv.next = nil
+		sv.mu.Unlock()
 		run.began = time.Now()
 		var err error
-		if run.verdict, err = s.node.surveyCluster(ctx); err != nil {
+		if run.verdict, err = sv.surveyCluster(ctx); err != nil {
 			run.verdict = unknownVerdict(err.Error())
 		}
-		s.probe.record(run.verdict, s.node.seemsOutOfSync())
-		s.mu.Lock()
-		s.last = run
-		s.mu.Unlock()
+		sv.probe.record(run.verdict, sv.seemsOutOfSync())
+		sv.mu.Lock()
+		sv.last = run
+		sv.mu.Unlock()
 		close(run.done)
 	}
 }

@@ -8,23 +8,24 @@ import (
 	"sync"
 
 	"github.com/balsa-broker/balsa/cluster/leaders"
+	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/partition"
 )
 
 // CaughtUp returns nil if the other brokers can rely on this broker's replicas, so that an orchestrator may stop one of
 // them (docs/design/operate.md). The failure of another broker does not make it fail. While all is well, it sends no
 // request and visits no sleeping replica.
-func (n *Node) CaughtUp(ctx context.Context) error {
-	if err := n.Fault(); err != nil {
+func (sv *Surveyor) CaughtUp(ctx context.Context) error {
+	if err := sv.lease.Fault(); err != nil {
 		return err
 	}
-	probe := &n.surveys.probe
-	if probe.result() == nil && !n.seemsOutOfSync() {
+	probe := &sv.probe
+	if probe.result() == nil && !sv.seemsOutOfSync() {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, periodicWait)
 	defer cancel()
-	n.surveys.verdict(ctx, probeReuse) // if the survey takes longer, a later call sees its result
+	sv.verdict(ctx, probeReuse) // if the survey takes longer, a later call sees its result
 	return probe.result()
 }
 
@@ -61,12 +62,12 @@ func (p *inSyncProbe) result() error {
 }
 
 // seemsOutOfSync reports whether a local replica has failed, or is missing from its group's in-sync set.
-func (n *Node) seemsOutOfSync() bool {
-	if len(n.replicas.failures()) > 0 || n.sleep.leftBehind.Load() > 0 {
+func (sv *Surveyor) seemsOutOfSync() bool {
+	if len(sv.replicas.Failures()) > 0 || sv.sleep.leftBehind.Load() > 0 {
 		return true
 	}
-	return slices.ContainsFunc(n.replicas.open(), func(r *replica) bool {
-		entry, ok := n.leaders.Get(r.key)
+	return slices.ContainsFunc(sv.replicas.Open(), func(r *replica.Local) bool {
+		entry, ok := sv.leaders.Get(r.Key)
 		return ok && !entry.Resigned && !listsInSync(entry, r.Self)
 	})
 }

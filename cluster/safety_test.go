@@ -8,6 +8,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/controller"
 	"github.com/balsa-broker/balsa/cluster/leaders"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/partition"
@@ -44,7 +45,7 @@ func positionsOf(img *meta.Image, letters, minInSync string) *groupPositions {
 		if letter == 'a' {
 			p.Reassign.Adding = append(p.Reassign.Adding, r.ID)
 		} else if letter != 'l' {
-			voters = append(voters, raftReplica(r))
+			voters = append(voters, replica.InRaft(r))
 		}
 	}
 	g := &groupPositions{}
@@ -158,17 +159,17 @@ func testSurveyLoadsAndWakesNothing(t *testing.T) {
 	topic := create(t, c.nodes[0], "new", surveyBatch+100, 3)
 	wakes := c.wakes()
 	for _, n := range c.nodes {
-		if v := n.surveys.verdict(t.Context(), 0); stoppable(v) != "123" || v.partitions != len(topic.Partitions)+1 {
+		if v := n.Surveys.verdict(t.Context(), 0); stoppable(v) != "123" || v.partitions != len(topic.Partitions)+1 {
 			t.Errorf("broker %d: %+v", n.self, v)
 		}
-		testkit.Must(t, n.CaughtUp(t.Context()))
+		testkit.Must(t, n.Surveys.CaughtUp(t.Context()))
 		if !n.Unwritten(topic.ID, 7) || c.wakes() != wakes {
 			t.Errorf("the survey has loaded or woken replicas of broker %d", n.self)
 		}
 	}
 	c.kill(2)
 	testkit.Until(t, "the broker is down", func() bool { return !c.nodes[0].Alive(3) })
-	if s := c.nodes[0].RecentSafety(t.Context()).Of(1); s.CanStop {
+	if s := c.nodes[0].Surveys.RecentSafety(t.Context()).Of(1); s.CanStop {
 		t.Errorf("a result from before the failure was reused: %+v", s)
 	}
 }
@@ -191,7 +192,7 @@ func TestRule25ProbeNoticesAGroupThatSleepsWithoutIt(t *testing.T) {
 	testbed.Simulate(t, func(t *testing.T) {
 		c := newFullCluster(t)
 		topic := c.written("t")
-		probe := func() error { return c.nodes[2].CaughtUp(t.Context()) }
+		probe := func() error { return c.nodes[2].Surveys.CaughtUp(t.Context()) }
 		testkit.UntilOK(t, "the probe passes", probe)
 		c.fill(lastRoom)
 		produceOne(t, c.nodes, topic, 0, "rejected")

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/partition"
 )
@@ -15,7 +16,8 @@ import (
 // Repairer handles any damage that it finds.
 type scrubber struct {
 	local
-	node clusterView
+	metadata *Metadata
+	replicas *replica.Table
 
 	bytes  atomic.Uint64
 	passes atomic.Uint64
@@ -37,7 +39,7 @@ func (s *scrubber) run(ctx context.Context) {
 	}
 	var began time.Time // of the last pass
 	for ctx.Err() == nil {
-		c := s.node.Config()
+		c := s.metadata.Config()
 		if c.ScrubBytesPerSecond() > 0 && (began.IsZero() || time.Since(began) >= c.ScrubInterval()) {
 			began = time.Now()
 			_ = s.pass(ctx)
@@ -50,19 +52,19 @@ func (s *scrubber) run(ctx context.Context) {
 func (s *scrubber) pass(ctx context.Context) error {
 	s.done.Store(0)
 	pace := s.pacer(ctx)
-	all := s.replicas.all()
-	slices.SortFunc(all, byReplicaID)
+	all := s.replicas.All()
+	slices.SortFunc(all, replica.ByID)
 	for _, r := range all {
-		if s.replicas.stateOf(r).rest == restStored {
-			s.replicas.load(r)
+		if s.replicas.StateOf(r).Rest == replica.RestStored {
+			s.replicas.Load(r)
 		}
 		if p := r.Partition(); p != nil && !p.Sleep().Unwritten() {
 			if err := p.Integrity().Scrub(pace); err != nil && ctx.Err() == nil && !errors.Is(err, partition.ErrClosed) {
 				s.log.Warn("Scrubbing a replica",
-					"topic", r.topic, "partition", r.key.Partition, "replica", r.Self.String(), "err", err)
+					"topic", r.Topic, "partition", r.Key.Partition, "replica", r.Self.String(), "err", err)
 			}
 			if p.Sleep().Point() != nil {
-				s.replicas.track(r) // it may need a repair now
+				s.replicas.Track(r) // it may need a repair now
 				_ = retry.Sleep(ctx, sleepingScrubPause)
 			}
 		}
@@ -81,7 +83,7 @@ func (s *scrubber) pacer(ctx context.Context) func(bytes int) error {
 	owed := time.Duration(0)
 	return func(bytes int) error {
 		s.bytes.Add(uint64(bytes))
-		rate := max(s.node.Config().ScrubBytesPerSecond(), minScrubRate)
+		rate := max(s.metadata.Config().ScrubBytesPerSecond(), minScrubRate)
 		owed += time.Duration(float64(bytes) / float64(rate) * float64(time.Second))
 		if owed >= scrubTick {
 			_ = retry.Sleep(ctx, owed)

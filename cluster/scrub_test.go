@@ -11,7 +11,7 @@ import (
 
 func setBrokerConfig(t *testing.T, n *Node, name, value string) {
 	t.Helper()
-	testkit.Must(t, n.AlterConfigs(ctxFor(t), ResourceBroker, "", map[string]*string{name: &value}, false))
+	testkit.Must(t, n.Admin.AlterConfigs(ctxFor(t), ResourceBroker, "", map[string]*string{name: &value}, false))
 }
 
 func TestShorterScrubIntervalAppliesToTheCurrentWait(t *testing.T) {

@@ -32,7 +32,7 @@ func testChangeUsersAndACLs(t *testing.T) {
 	nodes, _ := testCluster(t)
 	for i, n := range nodes {
 		user, acl := sha256User(fmt.Sprint("user", i)), topicACL(fmt.Sprint("topic", i))
-		if err := errors.Join(n.ChangeUsers(ctxFor(t), []meta.UserChange{user}), n.ChangeACLs(ctxFor(t), nil, []meta.ACL{acl})); err != nil {
+		if err := errors.Join(n.Admin.ChangeUsers(ctxFor(t), []meta.UserChange{user}), n.Admin.ChangeACLs(ctxFor(t), nil, []meta.ACL{acl})); err != nil {
 			t.Fatal(err)
 		}
 		for _, other := range nodes {
@@ -43,7 +43,7 @@ func testChangeUsersAndACLs(t *testing.T) {
 	}
 	user := sha256User("user0")
 	user.Credential = nil
-	if err := nodes[2].ChangeUsers(ctxFor(t), []meta.UserChange{user}); err != nil || nodes[0].Image().Users.ByName["user0"] != nil {
+	if err := nodes[2].Admin.ChangeUsers(ctxFor(t), []meta.UserChange{user}); err != nil || nodes[0].Image().Users.ByName["user0"] != nil {
 		t.Fatal(err, nodes[0].Image().Users)
 	}
 }
@@ -75,7 +75,7 @@ func testSecurityNeedsItsLevel(t *testing.T) {
 	n := featureNode(t, 1, t.TempDir(), 1, map[string]meta.FeatureRange{meta.FeatureBalsa: {Max: meta.SecurityLevel - 1}})
 	waitReady(t, n)
 	for _, err := range []error{
-		n.ChangeUsers(ctxFor(t), []meta.UserChange{sha256User("alice")}), n.ChangeACLs(ctxFor(t), nil, []meta.ACL{topicACL("t")}),
+		n.Admin.ChangeUsers(ctxFor(t), []meta.UserChange{sha256User("alice")}), n.Admin.ChangeACLs(ctxFor(t), nil, []meta.ACL{topicACL("t")}),
 	} {
 		if !errors.Is(err, meta.ErrUnsupported) || !strings.Contains(err.Error(), "balsa feature upgrade") {
 			t.Error(err)

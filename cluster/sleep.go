@@ -9,9 +9,12 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/balsa-broker/balsa/cluster/failover"
 	"github.com/balsa-broker/balsa/cluster/leaders"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/internal/retry"
+	"github.com/balsa-broker/balsa/internal/work"
 	"github.com/balsa-broker/balsa/partition"
 )
 
@@ -19,7 +22,17 @@ import (
 // settle, which compares a replica with the leader table, the metadata and the state of the brokers. Whatever changes
 // one of these inputs queues the replicas concerned, so sleeping replicas cost nothing while nothing changes.
 type sleeper struct {
-	node *Node
+	local
+	metadata   *Metadata
+	peers      *peerView
+	leaderView *leaderView
+	publisher  *leaderPublisher
+	disk       *diskGuard
+	store      *storage
+	replicas   *replica.Table
+	leaders    *leaders.Table
+	announce   *leaders.Announcer
+	failover   *failover.Driver
 
 	brokers standInBrokers
 	starts  starter
@@ -36,8 +49,8 @@ type sleeper struct {
 	sleeps, wakes atomic.Uint64
 	leftBehind    atomic.Int64 // the local replicas whose groups sleep without them
 
-	queue *replicaQueue // to be settled
-	all   atomic.Bool   // all replicas must be settled
+	queue *replica.Queue // to be settled
+	all   atomic.Bool    // all replicas must be settled
 }
 
 const (
@@ -53,12 +66,14 @@ const (
 	settlePause = 5 * time.Millisecond
 )
 
-func newSleeper(n *Node) *sleeper {
-	s := &sleeper{node: n, queue: newReplicaQueue()}
+func (s *sleeper) init() {
+	s.queue = replica.NewQueue()
 	s.brokers.init()
 	s.starts.init(s)
-	s.terms.init(n)
-	return s
+	s.terms = termChecker{
+		local: s.local, metadata: s.metadata, peers: s.peers, store: s.store, replicas: s.replicas,
+		waiting: map[int32][]termQuestion{}, sending: map[int32]bool{},
+	}
 }
 
 // supportsSleep reports whether all brokers understand sleeping partitions (rule L7).
@@ -66,35 +81,35 @@ func supportsSleep(img *meta.Image) bool { return img.Feature(meta.FeatureBalsa)
 
 // sleepAfter returns how long a partition must be idle before it sleeps, or 0 if partitions do not sleep.
 func (s *sleeper) sleepAfter() time.Duration {
-	if !supportsSleep(s.node.Image()) {
+	if !supportsSleep(s.metadata.Image()) {
 		return 0
 	}
-	return s.node.Config().ReplicaSleep()
+	return s.metadata.Config().ReplicaSleep()
 }
 
 // maySleep reports whether a topic's partitions can sleep. The coordinators of internal topics rely on epochs that
 // belong to one broker.
 func maySleep(t *meta.Topic) bool { return !t.Internal && !t.InMemory() }
 
-// changed queues a replica for settle. It does not block.
-func (s *sleeper) changed(r *replica) { s.queue.add(r) }
+// Changed queues a replica for settle. It does not block.
+func (s *sleeper) Changed(r *replica.Local) { s.queue.Add(r) }
 
-// changedAll queues all replicas for settle. It does not block.
-func (s *sleeper) changedAll() {
+// ChangedAll queues all replicas for settle. It does not block.
+func (s *sleeper) ChangedAll() {
 	s.all.Store(true)
-	signal(s.queue.pending)
+	work.Signal(s.queue.Pending)
 }
 
 // leaderChanged is called when another broker's announcement has changed the leader table.
 func (s *sleeper) leaderChanged(l *leaders.Leadership) {
-	r, ok := s.node.replicas.find(l.Key)
+	r, ok := s.replicas.Find(l.Key)
 	if !ok {
 		return
 	}
 	if l.Asleep == nil && !l.Resigned {
 		s.starts.elected(r)
 	}
-	s.changed(r)
+	s.Changed(r)
 }
 
 // run settles the queued replicas.
@@ -105,7 +120,7 @@ func (s *sleeper) run(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-s.queue.pending:
+		case <-s.queue.Pending:
 			s.settleQueued(ctx)
 		}
 	}
@@ -113,7 +128,7 @@ func (s *sleeper) run(ctx context.Context) {
 
 // watch follows the state of the brokers and the number of awake replicas. It never waits for the disk.
 func (s *sleeper) watch(ctx context.Context) {
-	for retry.Sleep(ctx, s.node.timing.Ping) == nil {
+	for retry.Sleep(ctx, s.timing.Ping) == nil {
 		s.refresh()
 		s.starts.reviewBackground()
 		s.starts.limitAwake()
@@ -131,8 +146,8 @@ func (s *sleeper) settleQueued(ctx context.Context) {
 	if !all {
 		return
 	}
-	var loaded, unloaded []*replica
-	for _, r := range s.node.replicas.all() {
+	var loaded, unloaded []*replica.Local
+	for _, r := range s.replicas.All() {
 		if r.Partition() != nil {
 			loaded = append(loaded, r)
 		} else {
@@ -144,7 +159,7 @@ func (s *sleeper) settleQueued(ctx context.Context) {
 }
 
 // settleInSteps settles many replicas. Between two steps it pauses, and serves the queue.
-func (s *sleeper) settleInSteps(ctx context.Context, replicas []*replica, pause time.Duration) {
+func (s *sleeper) settleInSteps(ctx context.Context, replicas []*replica.Local, pause time.Duration) {
 	for len(replicas) > 0 && ctx.Err() == nil {
 		step := min(len(replicas), settleStep)
 		for _, r := range replicas[:step] {
@@ -159,7 +174,7 @@ func (s *sleeper) settleInSteps(ctx context.Context, replicas []*replica, pause 
 
 // settleWaiting settles the replicas in the queue.
 func (s *sleeper) settleWaiting() {
-	for _, r := range s.queue.take() {
+	for _, r := range s.queue.Take() {
 		s.settle(r)
 	}
 }
@@ -167,22 +182,21 @@ func (s *sleeper) settleWaiting() {
 // start runs once. It compares the local replicas with the other brokers' leader tables, offers this broker as a
 // stand-in, and then loads the replicas that slept when the broker stopped.
 func (s *sleeper) start(ctx context.Context) {
-	n := s.node
-	for !n.replicas.current.Load() {
+	for !s.replicas.Current.Load() {
 		if retry.Sleep(ctx, 10*time.Millisecond) != nil {
 			return
 		}
 	}
-	for begin := time.Now(); n.announce.Pulling() && time.Since(begin) < maxCompareWait; {
+	for begin := time.Now(); s.announce.Pulling() && time.Since(begin) < maxCompareWait; {
 		if retry.Sleep(ctx, 5*time.Millisecond) != nil {
 			return
 		}
 	}
 	s.compared.Store(true)
-	for _, r := range n.replicas.all() {
+	for _, r := range s.replicas.All() {
 		s.settle(r)
 	}
-	stored := n.replicas.stored()
+	stored := s.replicas.Stored()
 	s.loaded.Store(len(stored) == 0)
 	s.offer()
 
@@ -194,7 +208,7 @@ func (s *sleeper) start(ctx context.Context) {
 			break
 		}
 		loads.Go(func() error {
-			n.replicas.load(r)
+			s.replicas.Load(r)
 			return nil
 		})
 	}
@@ -211,85 +225,93 @@ func (s *sleeper) starting() error {
 	return nil
 }
 
-// kindOf decides whether a replica that is new to the table starts without being opened. It also returns the point at
-// which a stored replica sleeps. replicaTable.mu must be held.
-func (s *sleeper) kindOf(r *replica, t *meta.Topic, p *meta.Partition) (restKind, *partition.SleepPoint) {
-	votes := s.node.store.votes
+// KindOf decides whether a replica that is new to the table starts without being opened. It also returns the point at
+// which a stored replica sleeps. The table's lock is held.
+func (s *sleeper) KindOf(
+	img *meta.Image, r *replica.Local, t *meta.Topic, found bool,
+) (replica.RestKind, *partition.SleepPoint) {
+	votes, p := s.store.votes, &t.Partitions[r.Key.Partition]
 	switch {
-	case s.node.awaitsRestore(s.node.replicas.seen, r):
-		return restRestoring, nil
+	case s.awaitsRestore(img, r):
+		return replica.RestRestoring, nil
 	case !maySleep(t):
-	case r.found && votes.Has(r.Self.ID):
+	case found && votes.Has(r.Self.ID):
 		if at := partition.SavedSleepPoint(votes.Replica(r.Self.ID)); at != nil {
-			return restStored, at
+			return replica.RestStored, at
 		}
-	case r.found || s.node.store.mayHaveVoted(r) || s.sleepAfter() <= 0: // rule L4
+	case found || s.store.mayHaveVoted(r) || s.sleepAfter() <= 0: // rule L4
 	case !p.InitialReplica(r.Self.ID):
-		return restJoining, nil
-	case partition.UnwrittenPoint(initialVoters(p)) != nil:
-		return restUnwritten, nil
+		return replica.RestJoining, nil
+	case partition.UnwrittenPoint(replica.InitialVoters(p)) != nil:
+		return replica.RestUnwritten, nil
 	}
-	return restNone, nil
+	return replica.RestNone, nil
+}
+
+// awaitsRestore reports whether a replica must get its log from a backup before it is opened.
+func (s *sleeper) awaitsRestore(img *meta.Image, r *replica.Local) bool {
+	id := r.Self.ID
+	return img.Restore.Fills(r.Key, id) && s.store.votes.Term(id) == 0 && id >= s.store.votes.ForgottenBelow()
 }
 
 // settle brings one replica into line with what this broker knows about its partition.
-func (s *sleeper) settle(r *replica) {
-	r.settling.Lock()
-	defer r.settling.Unlock()
-	state, img := s.node.replicas.stateOf(r), s.node.Image()
-	t, mp, ok := img.Lookup(r.key.Topic, r.key.Partition)
-	if !ok || state.unwanted || !maySleep(t) || !supportsSleep(img) {
+func (s *sleeper) settle(r *replica.Local) {
+	r.Settling.Lock()
+	defer r.Settling.Unlock()
+	state, img := s.replicas.StateOf(r), s.metadata.Image()
+	t, mp, ok := img.Lookup(r.Key.Topic, r.Key.Partition)
+	if !ok || state.Unwanted || !maySleep(t) || !supportsSleep(img) {
 		return
 	}
 	p := r.Partition()
-	entry, _ := s.node.leaders.Get(r.key)
-	s.setLeftBehind(r, entry != nil && entry.Asleep != nil && !canFollow(r, entry))
-	at := state.point
+	entry, _ := s.leaders.Get(r.Key)
+	s.SetLeftBehind(r, entry != nil && entry.Asleep != nil && !canFollow(r, entry))
+	at := state.Point
 	switch {
 	case p != nil:
 		at = p.Sleep().Point()
-	case state.rest == restUnwritten:
-		at = partition.UnwrittenPoint(initialVoters(mp))
+	case state.Rest == replica.RestUnwritten:
+		at = partition.UnwrittenPoint(replica.InitialVoters(mp))
 	}
 	stands := false
 	switch {
-	case state.failed || (p != nil && p.Err() != nil):
-		s.settleFailed(r, mp, entry, state.found)
-	case state.rest == restRestoring:
-	case state.rest == restJoining:
+	case state.Failed || (p != nil && p.Err() != nil):
+		s.settleFailed(r, mp, entry, state.Found)
+	case state.Rest == replica.RestRestoring:
+	case state.Rest == replica.RestJoining:
 		s.settleJoining(r, t, mp, entry)
 	case at == nil:
-		s.settleAwake(r, p, entry, state.found)
+		s.settleAwake(r, p, entry, state.Found)
 	default:
 		stands = s.settleAsleep(r, mp, entry, at)
 	}
-	r.stands.Store(stands)
+	r.Stands.Store(stands)
 	switch {
 	case p != nil && at != nil:
 		p.Sleep().Stand(stands)
 		s.schedule(r, p)
-	case stands && state.rest == restUnwritten && img.MayExpire(t):
-		s.node.replicas.loadSettling(r) // its leader must set a timer, although the queue was never used (rule L5)
+	case stands && state.Rest == replica.RestUnwritten && img.MayExpire(t):
+		s.replicas.LoadSettling(r) // its leader must set a timer, although the queue was never used (rule L5)
 	}
 }
 
 // settleAsleep reports whether a replica that sleeps at a point is the stand-in. It wakes the replica if the others
 // have moved on, and wakes the stand-in if the group has work to do.
 func (s *sleeper) settleAsleep(
-	r *replica, mp *meta.Partition, entry *leaders.Leadership, at *partition.SleepPoint,
+	r *replica.Local, mp *meta.Partition, entry *leaders.Leadership, at *partition.SleepPoint,
 ) bool {
-	own := sleepEntry(r.key, at, 0)
+	own := sleepEntry(r.Key, at, 0)
 	if entry == nil || own.After(entry) {
 		entry = own
 		if at.Term != partition.UnwrittenEpoch && s.compared.Load() {
-			s.node.announce.Announce(sleepEntry(r.key, at, 0))
+			s.announce.Announce(sleepEntry(r.Key, at, 0))
 		}
 	}
 	switch {
 	case entry.Asleep == nil: // there is a newer leader, or an election
 		s.starts.request(r, startForPeer)
 		return false
-	case entry.Asleep.Term == at.Term && !at.IsInSync(r.Self) && s.node.disk.full.Load() && s.sleepAfter() > 0:
+	case entry.Asleep.Term == at.Term && !at.IsInSync(r.Self) && s.disk.full.Load() && s.sleepAfter() > 0:
 		return false // it could not store the records that it lacks
 	case entry.Asleep.Term != at.Term || !canFollow(r, entry): // rule L6
 		s.starts.request(r, startInBackground)
@@ -302,28 +324,28 @@ func (s *sleeper) settleAsleep(
 	return stands
 }
 
-// beforeUse is called with a replica that was opened asleep, before anybody else can use it. r.settling is held.
-func (s *sleeper) beforeUse(r *replica, p *partition.Partition) {
-	_, mp, ok := s.node.Image().Lookup(r.key.Topic, r.key.Partition)
+// BeforeUse is called with a replica that was opened asleep, before anybody else can use it. r.Settling is held.
+func (s *sleeper) BeforeUse(r *replica.Local, p *partition.Partition) {
+	_, mp, ok := s.metadata.Image().Lookup(r.Key.Topic, r.Key.Partition)
 	if at := p.Sleep().Point(); ok && at != nil {
-		entry, _ := s.node.leaders.Get(r.key)
+		entry, _ := s.leaders.Get(r.Key)
 		p.Sleep().Stand(s.settleAsleep(r, mp, entry, at))
 	}
 }
 
-func (s *sleeper) isStandIn(r *replica, mp *meta.Partition, entry *leaders.Leadership) bool {
+func (s *sleeper) isStandIn(r *replica.Local, mp *meta.Partition, entry *leaders.Leadership) bool {
 	standIn, ok := s.brokers.view().standIn(mp, entry.Asleep, entry.Failed)
 	return ok && standIn == r.Self
 }
 
 // canFollow reports whether a sleeping group counts a replica as in sync.
-func canFollow(r *replica, entry *leaders.Leadership) bool { return listsInSync(entry, r.Self) }
+func canFollow(r *replica.Local, entry *leaders.Leadership) bool { return listsInSync(entry, r.Self) }
 
-// setLeftBehind records whether a replica's group sleeps without it. r.settling must be held.
-func (s *sleeper) setLeftBehind(r *replica, behind bool) {
-	if r.leftBehind != behind {
-		r.leftBehind = behind
-		s.leftBehind.Add(2*countOf(behind) - 1)
+// SetLeftBehind records whether a replica's group sleeps without it. r.Settling must be held.
+func (s *sleeper) SetLeftBehind(r *replica.Local, behind bool) {
+	if r.LeftBehind != behind {
+		r.LeftBehind = behind
+		s.leftBehind.Add(2*replica.CountOf(behind) - 1)
 	}
 }
 
@@ -332,12 +354,12 @@ func membersChanging(mp *meta.Partition, voters []partition.Replica) bool {
 	if mp.Reassign != nil || mp.Recovery != nil || len(mp.Removing) > 0 || len(mp.Replicas) != len(voters) {
 		return true
 	}
-	isNew := func(r meta.Replica) bool { return !slices.Contains(voters, raftReplica(r)) }
+	isNew := func(r meta.Replica) bool { return !slices.Contains(voters, replica.InRaft(r)) }
 	return slices.ContainsFunc(mp.Replicas, isNew)
 }
 
 // settleAwake lets a follower follow its leader to sleep. p is nil while the replica is being opened.
-func (s *sleeper) settleAwake(r *replica, p *partition.Partition, entry *leaders.Leadership, found bool) {
+func (s *sleeper) settleAwake(r *replica.Local, p *partition.Partition, entry *leaders.Leadership, found bool) {
 	switch {
 	case s.sleepAfter() <= 0:
 	case entry == nil && found:
@@ -349,19 +371,19 @@ func (s *sleeper) settleAwake(r *replica, p *partition.Partition, entry *leaders
 
 // announceWritten tells the other brokers that a partition without an entry in the leader table has been written, and
 // needs an election. After a restart of all brokers they would otherwise take it for a new partition.
-func (s *sleeper) announceWritten(r *replica) {
+func (s *sleeper) announceWritten(r *replica.Local) {
 	if s.compared.Load() {
-		s.node.announce.Announce(&leaders.Leadership{
-			Key: r.key, Node: s.node.self, Epoch: partition.UnwrittenEpoch, Resigned: true,
+		s.announce.Announce(&leaders.Leadership{
+			Key: r.Key, Node: s.self, Epoch: partition.UnwrittenEpoch, Resigned: true,
 		})
 	}
 }
 
 // settleFailed tells the other brokers that a replica of a sleeping group is damaged, lost or waits for recovery. The
 // replica then cannot be the stand-in, and the group wakes to replace it (rule L6).
-func (s *sleeper) settleFailed(r *replica, mp *meta.Partition, entry *leaders.Leadership, found bool) {
+func (s *sleeper) settleFailed(r *replica.Local, mp *meta.Partition, entry *leaders.Leadership, found bool) {
 	if entry == nil {
-		at := partition.UnwrittenPoint(initialVoters(mp))
+		at := partition.UnwrittenPoint(replica.InitialVoters(mp))
 		switch {
 		case !s.compared.Load() || s.sleepAfter() <= 0:
 			return
@@ -369,24 +391,24 @@ func (s *sleeper) settleFailed(r *replica, mp *meta.Partition, entry *leaders.Le
 			s.announceWritten(r)
 			return
 		}
-		entry = sleepEntry(r.key, at, 0)
+		entry = sleepEntry(r.Key, at, 0)
 	}
 	if entry.Asleep == nil {
 		return
 	}
 	if i := slices.Index(entry.Asleep.Voters, r.Self); i >= 0 {
-		s.node.announce.Announce(sleepEntry(r.key, entry.Asleep, 1<<i))
+		s.announce.Announce(sleepEntry(r.Key, entry.Asleep, 1<<i))
 	}
 }
 
 // settleJoining opens a replica that is being added, unless its group sleeps. A replaced disk gets all its replicas at
 // once, and they must not all run Raft while they wait for their turn, or for a broker that is down.
-func (s *sleeper) settleJoining(r *replica, t *meta.Topic, mp *meta.Partition, entry *leaders.Leadership) {
+func (s *sleeper) settleJoining(r *replica.Local, t *meta.Topic, mp *meta.Partition, entry *leaders.Leadership) {
 	if !s.compared.Load() && entry == nil {
 		return
 	}
-	if at, _ := s.node.sleepPointOf(t, mp, entry); at == nil || s.sleepAfter() <= 0 {
-		s.node.replicas.openJoining(r)
+	if at, _ := s.leaderView.sleepPointOf(t, mp, entry); at == nil || s.sleepAfter() <= 0 {
+		s.replicas.OpenJoining(r)
 	}
 }
 
@@ -395,69 +417,31 @@ func sleepEntry(k meta.PartitionKey, at *partition.SleepPoint, failed partition.
 }
 
 // schedule hands a sleeping replica to retention and compaction while they have work to do, and otherwise sets a timer
-// for when they will (rule L5). The timers of all replicas share the runtime's heap. r.settling must be held.
-func (s *sleeper) schedule(r *replica, p *partition.Partition) {
+// for when they will (rule L5). The timers of all replicas share the runtime's heap. r.Settling must be held.
+func (s *sleeper) schedule(r *replica.Local, p *partition.Partition) {
 	due := p.Due()
-	wait := due.Sub(s.node.opt.Now())
-	s.node.replicas.setDue(r, !due.IsZero() && wait <= 0)
+	wait := due.Sub(s.opt.Now())
+	s.replicas.SetDue(r, !due.IsZero() && wait <= 0)
 	switch {
 	case due.IsZero() || wait <= 0:
-		r.stopTimer()
-	case r.timer == nil:
-		r.timer = time.AfterFunc(min(wait, dueRechecks*s.node.timing.Retention), func() { s.changed(r) })
+		r.StopTimer()
+	case r.Timer == nil:
+		r.Timer = time.AfterFunc(min(wait, dueRechecks*s.timing.Retention), func() { s.Changed(r) })
 	default:
-		r.timer.Reset(min(wait, dueRechecks*s.node.timing.Retention))
+		r.Timer.Reset(min(wait, dueRechecks*s.timing.Retention))
 	}
 }
 
 // standIfDue makes a sleeping replica stand in without waiting for its turn, if this broker already sends clients to it.
 // After a failover, settling all replicas takes a while.
-func (s *sleeper) standIfDue(r *replica, p *partition.Partition) {
-	if p.Sleep().Point() == nil || r.stands.Load() {
+func (s *sleeper) standIfDue(r *replica.Local, p *partition.Partition) {
+	if p.Sleep().Point() == nil || r.Stands.Load() {
 		return
 	}
 	if _, leads := p.Leading(); leads {
 		return
 	}
-	if l, ok := s.node.Leader(r.key.Topic, r.key.Partition); ok && l.Node == s.node.self {
+	if l, ok := s.leaderView.Leader(r.Key.Topic, r.Key.Partition); ok && l.Node == s.self {
 		s.settle(r)
 	}
 }
-
-// Unwritten reports whether this broker has a replica of a partition that is empty and has not been loaded. Callers
-// that walk all partitions can use it to avoid Partition, which would load the replica.
-func (n *Node) Unwritten(t meta.TopicID, p int32) bool {
-	r, ok := n.replicas.find(meta.PartitionKey{Topic: t, Partition: p})
-	return ok && r.Partition() == nil && n.replicas.stateOf(r).rest == restUnwritten
-}
-
-// UnwrittenPartition names a partition whose local replica is empty and has not been loaded.
-type UnwrittenPartition struct {
-	meta.PartitionKey
-	Name string // of the topic
-}
-
-// UnwrittenQueues lists the partitions of queues for which this broker stands in, and which Unwritten reports.
-func (n *Node) UnwrittenQueues() (list []UnwrittenPartition) {
-	rs := n.replicas
-	rs.mu.RLock()
-	defer rs.mu.RUnlock()
-	for _, r := range rs.byID {
-		if r.hasLedger && r.rest == restUnwritten && !r.unwanted && r.stands.Load() {
-			list = append(list, UnwrittenPartition{r.key, r.topic})
-		}
-	}
-	return list
-}
-
-// Sleeping returns the number of local replicas that sleep.
-func (n *Node) Sleeping() int { return int(n.replicas.sleeping.Load()) }
-
-// Awake returns how many replicas on this broker run Raft.
-func (n *Node) Awake() int { return int(n.replicas.awake.Load()) }
-
-// Wakes returns how often a local replica has woken since the broker started.
-func (n *Node) Wakes() uint64 { return n.sleep.wakes.Load() }
-
-// TermChecks returns the number of requests with which this broker has verified the leaders of sleeping partitions.
-func (n *Node) TermChecks() uint64 { return n.sleep.terms.calls.Load() }

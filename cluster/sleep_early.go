@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/partition"
 )
 
@@ -21,15 +22,15 @@ const (
 )
 
 type idleLeader struct {
-	r     *replica
+	r     *replica.Local
 	p     *partition.Partition
 	since time.Time
 }
 
 // electedLeaders lists the running replicas that lead.
 func (st *starter) electedLeaders() (leaders []idleLeader) {
-	for _, r := range st.s.node.replicas.open() {
-		if p, leads := r.led(); leads && !p.Sleep().Asleep() {
+	for _, r := range st.s.replicas.Open() {
+		if p, leads := r.Led(); leads && !p.Sleep().Asleep() {
 			leaders = append(leaders, idleLeader{r, p, p.Sleep().IdleSince()})
 		}
 	}
@@ -70,8 +71,8 @@ func (st *starter) yieldToBacklog(now time.Time) (asked int) {
 		return 0
 	}
 	for _, l := range st.electedLeaders() {
-		if now.Sub(l.since) >= backlogIdle && now.UnixNano() >= l.r.nextYield.Load() && l.p.Sleep().Early() {
-			l.r.nextYield.Store(now.Add(yieldEvery).UnixNano())
+		if now.Sub(l.since) >= backlogIdle && now.UnixNano() >= l.r.NextYield.Load() && l.p.Sleep().Early() {
+			l.r.NextYield.Store(now.Add(yieldEvery).UnixNano())
 			asked++
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/internal/vfs/staging"
 	"github.com/balsa-broker/balsa/partition"
 )
@@ -12,7 +13,7 @@ import (
 // sleepHost implements partition.SleepHost for one replica.
 type sleepHost struct {
 	s      *sleeper
-	r      *replica
+	r      *replica.Local
 	staged *staging.Dir // the directory of an unwritten replica; otherwise nil
 }
 
@@ -21,21 +22,20 @@ func (h *sleepHost) SleepAfter() time.Duration { return h.s.sleepAfter() }
 // MaySleep requires current metadata that asks for no change of the members. Every live broker of the group must offer
 // to stand in: a broker that does not let its replicas sleep would wake the group again.
 func (h *sleepHost) MaySleep(voters []partition.Replica) bool {
-	n := h.s.node
-	_, mp, ok := n.Image().Lookup(h.r.key.Topic, h.r.key.Partition)
+	_, mp, ok := h.s.metadata.Image().Lookup(h.r.Key.Topic, h.r.Key.Partition)
 	if !ok || !h.s.compared.Load() || membersChanging(mp, voters) {
 		return false
 	}
 	view := h.s.brokers.view()
 	return !slices.ContainsFunc(voters, func(v partition.Replica) bool {
-		return n.replicates(v.Node) && view[v.Node].offer == offerNone
+		return h.s.peers.replicates(v.Node) && view[v.Node].offer == offerNone
 	})
 }
 
-func (h *sleepHost) Alive(r partition.Replica) bool { return h.s.node.replicates(r.Node) }
+func (h *sleepHost) Alive(r partition.Replica) bool { return h.s.peers.replicates(r.Node) }
 
 func (h *sleepHost) Failed(r partition.Replica) bool {
-	entry, ok := h.s.node.leaders.Get(h.r.key)
+	entry, ok := h.s.leaders.Get(h.r.Key)
 	return ok && entry.Asleep != nil && entry.Failed.Has(slices.Index(entry.Asleep.Voters, r))
 }
 
@@ -46,7 +46,7 @@ func (h *sleepHost) Confirm(at *partition.SleepPoint) <-chan error { return h.s.
 func (h *sleepHost) SendQuestions() { h.s.terms.flush() }
 
 func (h *sleepHost) Create(build func() error) error {
-	_, done := h.s.node.store.opens.begin()
+	_, done := h.s.store.opens.begin()
 	defer done()
 	err := h.staged.Discard() // remains of an earlier attempt
 	if err == nil {
@@ -63,26 +63,25 @@ func (h *sleepHost) Create(build func() error) error {
 
 // Slept announces the point at once, so that the announcement precedes any new election by this replica.
 func (h *sleepHost) Slept(at *partition.SleepPoint) {
-	n := h.s.node
 	h.s.sleeps.Add(1)
-	h.r.endpoint.Store(nil)
-	n.announce.Announce(sleepEntry(h.r.key, at, 0))
-	n.replicas.track(h.r)
-	h.s.changed(h.r)
+	h.r.Endpoint.Store(nil)
+	h.s.announce.Announce(sleepEntry(h.r.Key, at, 0))
+	h.s.replicas.Track(h.r)
+	h.s.Changed(h.r)
 }
 
 // Started tells the failover driver first, because a scan would take the replica for one that has lost its leader.
 func (h *sleepHost) Started() {
 	h.s.wakes.Add(1)
-	h.s.node.failover.Woken(&h.r.Replica, false, false)
-	h.s.node.replicas.track(h.r)
+	h.s.failover.Woken(&h.r.Replica, false, false)
+	h.s.replicas.Track(h.r)
 }
 
 func (h *sleepHost) Resumed(p *partition.Partition, epoch int32) {
-	h.s.node.announceLeader(h.r, p, epoch)
+	h.s.publisher.announceLeader(h.r, p, epoch)
 }
 
 func (h *sleepHost) Stopped() {
-	h.s.node.replicas.track(h.r)
-	h.s.changed(h.r)
+	h.s.replicas.Track(h.r)
+	h.s.Changed(h.r)
 }

@@ -8,8 +8,8 @@ import (
 	"sync/atomic"
 
 	"github.com/balsa-broker/balsa/cluster/health"
-	"github.com/balsa-broker/balsa/cluster/leaders"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/partition"
 )
@@ -100,7 +100,7 @@ func (v brokerView) inSync(
 	nodes := make([]int32, 0, len(at.Voters))
 	for _, set := range [2][]meta.Replica{mp.Replicas, mp.Removing} {
 		for _, r := range set {
-			i, b := slices.Index(at.Voters, raftReplica(r)), v[r.Node]
+			i, b := slices.Index(at.Voters, replica.InRaft(r)), v[r.Node]
 			confirmed := b.offer == offerReady && b.incarnation == r.Incarnation && at.InSync.Has(i) && !failed.Has(i)
 			if confirmed || r.ID == standIn.ID {
 				nodes = append(nodes, r.Node)
@@ -113,9 +113,8 @@ func (v brokerView) inSync(
 // standInBrokers holds the brokers' offers, and the view that is made from them.
 type standInBrokers struct {
 	current atomic.Pointer[brokerView]
-	own     atomic.Uint32 // this broker's offer
 
-	mu      sync.Mutex // guards the fields below, and orders the writes of current and own
+	mu      sync.Mutex // guards the fields below, and orders the writes of current and peerView.offer
 	offers  map[int32]offer
 	enabled bool // whether replicas could sleep at the last refresh
 }
@@ -130,9 +129,9 @@ func (b *standInBrokers) view() brokerView { return *b.current.Load() }
 // ownOffer returns what this broker should offer now.
 func (s *sleeper) ownOffer(enabled bool) offer {
 	switch {
-	case !s.serving.Load(), !enabled && s.node.Sleeping() == 0:
+	case !s.serving.Load(), !enabled && s.replicas.Sleeping() == 0:
 		return offerNone
-	case !enabled || !s.loaded.Load() || s.stopping.Load() || s.starts.stalled() || s.node.sick(s.node.self):
+	case !enabled || !s.loaded.Load() || s.stopping.Load() || s.starts.stalled() || s.peers.Broker(s.self).Sick():
 		return offerReluctant
 	}
 	return offerReady
@@ -140,34 +139,34 @@ func (s *sleeper) ownOffer(enabled bool) offer {
 
 // refresh rebuilds the view of the brokers. If the view has changed, all replicas are settled again. It does not block.
 func (s *sleeper) refresh() {
-	n, b := s.node, &s.brokers
+	b := &s.brokers
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	img, enabled := n.Image(), s.sleepAfter() > 0
+	img, enabled := s.metadata.Image(), s.sleepAfter() > 0
 	own := s.ownOffer(enabled)
-	b.offers[n.self] = own
+	b.offers[s.self] = own
 	next := brokerView{}
-	for _, id := range n.alive.List() {
+	for _, id := range s.peers.alive.List() {
 		broker := img.Brokers[id]
 		if broker == nil {
 			continue
 		}
 		state := brokerState{incarnation: broker.Incarnation, offer: b.offers[id], draining: img.Draining(id)}
-		state.sick, state.unreachable = n.sick(id), n.health.State(id) == health.Unreachable
+		state.sick, state.unreachable = s.peers.Broker(id).Sick(), s.peers.Broker(id).State == health.Unreachable
 		if broker.Fenced || state.sick { // clients are not sent to it
 			state.offer = min(state.offer, offerReluctant)
 		}
-		_, state.full = n.disk.others.Load(id)
-		state.full = state.full || (id == n.self && n.disk.full.Load())
+		_, state.full = s.disk.others.Load(id)
+		state.full = state.full || (id == s.self && s.disk.full.Load())
 		next[id] = state
 	}
 	if !maps.Equal(next, b.view()) || enabled != b.enabled {
 		b.current.Store(&next)
 		b.enabled = enabled
-		s.changedAll()
+		s.ChangedAll()
 	}
-	if offer(b.own.Swap(uint32(own))) != own {
-		n.pingAll()
+	if offer(s.peers.offer.Swap(uint32(own))) != own {
+		s.peers.pingAll()
 	}
 }
 
@@ -192,58 +191,14 @@ func (s *sleeper) recordOffer(node int32, o offer) {
 
 // handOver makes the other brokers stand in for this one wherever they can, and waits until they know.
 func (s *sleeper) handOver(ctx context.Context) {
-	n := s.node
 	s.stopping.Store(true)
 	s.refresh()
-	if n.Sleeping() == 0 {
+	if s.replicas.Sleeping() == 0 {
 		return
 	}
 	pings := map[int32][]byte{}
-	for _, id := range n.alive.Peers() {
-		pings[id] = n.ping()
+	for _, id := range s.peers.alive.Peers() {
+		pings[id] = s.peers.ping()
 	}
-	n.askEach(ctx, n.timing.RoundTimeout, wire.KindPing, pings, func(int32, []byte) {})
-}
-
-// sleepPointOf returns the point at which a partition sleeps, and the voters that have failed since. The point is nil
-// if the partition is awake. entry is the partition's entry in the leader table, or nil.
-func (n *Node) sleepPointOf(
-	t *meta.Topic, mp *meta.Partition, entry *leaders.Leadership,
-) (*partition.SleepPoint, partition.VoterSet) {
-	if entry != nil {
-		return entry.Asleep, entry.Failed
-	}
-	if !maySleep(t) || !n.sleep.compared.Load() {
-		return nil, 0
-	}
-	return partition.UnwrittenPoint(initialVoters(mp)), 0
-}
-
-// standInOf returns the leader of a sleeping partition. ok is false if the partition is awake or has no stand-in.
-func (n *Node) standInOf(t *meta.Topic, mp *meta.Partition, entry *leaders.Leadership) (Leader, bool) {
-	if at, failed := n.sleepPointOf(t, mp, entry); at != nil {
-		if r, ok := n.sleep.brokers.view().standIn(mp, at, failed); ok {
-			return Leader{Node: r.Node, Epoch: int32(at.Term)}, true
-		}
-	}
-	return noLeader, false
-}
-
-// Asleep reports whether a partition sleeps and has a stand-in, as far as this broker knows.
-func (n *Node) Asleep(id meta.TopicID, p int32) bool {
-	t, mp, ok := n.Image().Lookup(id, p)
-	if ok {
-		entry, _ := n.leaders.Get(meta.PartitionKey{Topic: id, Partition: p})
-		_, ok = n.standInOf(t, mp, entry)
-	}
-	return ok
-}
-
-// initialVoters returns the voters with which a partition's group bootstraps.
-func initialVoters(p *meta.Partition) []partition.Replica {
-	voters := make([]partition.Replica, len(p.Initial))
-	for i, r := range p.Initial {
-		voters[i] = raftReplica(r)
-	}
-	return voters
+	s.peers.askEach(ctx, s.timing.RoundTimeout, wire.KindPing, pings, func(int32, []byte) {})
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/failover"
+	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/partition"
 )
 
@@ -51,21 +52,21 @@ type starter struct {
 	urgentAwake  int // running replicas from which leaders need not be idle for crowdedIdle
 	wg           sync.WaitGroup
 
-	mu         sync.Mutex // guards the fields below, and replica.wanted
-	queues     [startReasons][]*replica
+	mu         sync.Mutex // guards the fields below, and replica.Local.Wanted
+	queues     [startReasons][]*replica.Local
 	running    [startReasons]int
-	started    map[*replica]chan struct{} // closed when a polled replica has started
-	electing   map[*replica]chan struct{} // closed when the group has a leader
-	beginnings map[*time.Time]struct{}    // of the starts that are reading or writing files
-	background map[*replica]time.Time     // when each group was woken for background work, until it sleeps again
-	finished   replicaSet                 // the groups in background that only wait to fall asleep
+	started    map[*replica.Local]chan struct{} // closed when a polled replica has started
+	electing   map[*replica.Local]chan struct{} // closed when the group has a leader
+	beginnings map[*time.Time]struct{}          // of the starts that are reading or writing files
+	background map[*replica.Local]time.Time     // when each group was woken for background work, until it sleeps again
+	finished   replica.Set                      // the groups in background that only wait to fall asleep
 	lastStart  [startReasons]time.Time
 	window     electionWindow
 	stopped    bool
 }
 
 func (st *starter) init(s *sleeper) {
-	cores, o := runtime.GOMAXPROCS(0), &s.node.opt
+	cores, o := runtime.GOMAXPROCS(0), s.opt
 	st.s, st.maxElections = s, electionsPerCore*cores
 	st.window = electionWindow{size: float64(st.maxElections), limit: float64(st.maxElections)}
 	st.maxAwake = cmp.Or(o.MaxAwake, awakePerCore*cores)
@@ -74,9 +75,9 @@ func (st *starter) init(s *sleeper) {
 		st.urgentAwake = int(min(uint64(st.urgentAwake), o.MaxOpenFiles/filesPerAwake))
 		st.maxAwake = min(st.maxAwake, st.urgentAwake)
 	}
-	st.beginnings, st.background = map[*time.Time]struct{}{}, map[*replica]time.Time{}
-	st.finished = replicaSet{}
-	st.started, st.electing = map[*replica]chan struct{}{}, map[*replica]chan struct{}{}
+	st.beginnings, st.background = map[*time.Time]struct{}{}, map[*replica.Local]time.Time{}
+	st.finished = replica.Set{}
+	st.started, st.electing = map[*replica.Local]chan struct{}{}, map[*replica.Local]chan struct{}{}
 }
 
 // stop waits for the running starts. No replica is started afterwards.
@@ -88,15 +89,15 @@ func (st *starter) stop() {
 }
 
 // request queues the start of a sleeping replica. It does not block.
-func (st *starter) request(r *replica, why startReason) {
+func (st *starter) request(r *replica.Local, why startReason) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	st.requestLocked(r, why)
 }
 
-func (st *starter) requestLocked(r *replica, why startReason) {
-	if r.wanted&(1<<why) == 0 {
-		r.wanted |= 1 << why
+func (st *starter) requestLocked(r *replica.Local, why startReason) {
+	if r.Wanted&(1<<why) == 0 {
+		r.Wanted |= 1 << why
 		st.queues[why] = append(st.queues[why], r)
 		st.dispatchLocked()
 	}
@@ -109,10 +110,10 @@ func (st *starter) dispatchLocked() {
 			r := st.queues[why][0]
 			st.queues[why][0] = nil
 			st.queues[why] = st.queues[why][1:]
-			if r.wanted&(1<<why) == 0 {
+			if r.Wanted&(1<<why) == 0 {
 				continue // it was started for another reason
 			}
-			r.wanted = 0
+			r.Wanted = 0
 			st.running[why]++
 			st.lastStart[why] = time.Now()
 			st.wg.Go(func() { st.start(r, why) })
@@ -124,8 +125,8 @@ func (st *starter) hasRoomLocked(why startReason) bool {
 	elections := st.running[startForClient] + st.running[startInBackground]
 	switch {
 	case why == startForPeer:
-		return st.running[why] < parallelOpens
-	case why == startForClient && st.s.sleepAfter() > 0 && st.s.node.Awake() >= st.s.node.Memory().AwakeReplicas():
+		return st.running[why] < replica.ParallelOpens
+	case why == startForClient && st.s.sleepAfter() > 0 && st.s.replicas.Awake() >= st.s.opt.Memory.AwakeReplicas():
 		return time.Since(st.lastStart[why]) >= time.Second // the awake replicas may all be busy for good
 	case why == startForClient:
 		return elections < int(st.window.size)
@@ -142,24 +143,23 @@ func (st *starter) hasRoomLocked(why startReason) bool {
 
 // limits returns maxAwake and urgentAwake, lowered to what the memory budget allows at present.
 func (st *starter) limits() (maxAwake, urgentAwake int) {
-	fit := st.s.node.Memory().AwakeReplicas()
+	fit := st.s.opt.Memory.AwakeReplicas()
 	return min(st.maxAwake, fit*3/4), min(st.urgentAwake, fit)
 }
 
 // excess returns how many more replicas are awake than should be. It is negative while there is room.
 func (st *starter) excess() int {
 	maxAwake, _ := st.limits()
-	return st.s.node.Awake() - maxAwake
+	return st.s.replicas.Awake() - maxAwake
 }
 
 // start starts one replica. Unless that is for a peer, it also starts an election, and waits for the result.
-func (st *starter) start(r *replica, why startReason) {
-	n := st.s.node
+func (st *starter) start(r *replica.Local, why startReason) {
 	began := new(time.Now())
 	st.mu.Lock()
 	st.beginnings[began] = struct{}{}
 	st.mu.Unlock()
-	p := n.replicas.load(r)
+	p := st.s.replicas.Load(r)
 	started := p != nil && p.Sleep().Start()
 	var elected chan struct{}
 	st.mu.Lock()
@@ -167,7 +167,7 @@ func (st *starter) start(r *replica, why startReason) {
 	closeAndDelete(st.started, r)
 	r.Starting.Store(false)
 	if started && p.Sleep().Point() == nil {
-		r.wanted &^= 1 << startInBackground // a request from during the start would wake the group again later
+		r.Wanted &^= 1 << startInBackground // a request from during the start would wake the group again later
 	}
 	if started && why != startForPeer {
 		closeAndDelete(st.electing, r)
@@ -177,7 +177,7 @@ func (st *starter) start(r *replica, why startReason) {
 	st.mu.Unlock()
 	if started {
 		if _, stands := p.Leading(); stands || why != startForPeer {
-			n.failover.Woken(&r.Replica, true, stands && why != startForPeer)
+			st.s.failover.Woken(&r.Replica, true, stands && why != startForPeer)
 		}
 	}
 	if elected != nil {
@@ -201,15 +201,14 @@ func (st *starter) start(r *replica, why startReason) {
 
 // awaitElection returns when a woken group has a leader. An election that does not end, for example without a majority,
 // holds up others for one leader lease.
-func (st *starter) awaitElection(r *replica, elected <-chan struct{}) {
-	n := st.s.node
-	ticker := time.NewTicker(n.timing.Ping)
+func (st *starter) awaitElection(r *replica.Local, elected <-chan struct{}) {
+	ticker := time.NewTicker(st.s.timing.Ping)
 	defer ticker.Stop()
-	for begin := time.Now(); time.Since(begin) < n.timing.Lease; {
+	for begin := time.Now(); time.Since(begin) < st.s.timing.Lease; {
 		select {
 		case <-elected:
 			return
-		case <-n.ctx.Done():
+		case <-st.s.ctx.Done():
 			return
 		case <-ticker.C:
 			if !st.leaderless(r) {
@@ -220,11 +219,11 @@ func (st *starter) awaitElection(r *replica, elected <-chan struct{}) {
 }
 
 // leaderless reports whether a replica runs, and no elected leader of its group has been announced.
-func (st *starter) leaderless(r *replica) bool {
+func (st *starter) leaderless(r *replica.Local) bool {
 	if p := r.Partition(); p == nil || p.Sleep().Point() != nil || p.Err() != nil {
 		return false
 	}
-	entry, ok := st.s.node.leaders.Get(r.key)
+	entry, ok := st.s.leaders.Get(r.Key)
 	return !ok || entry.Asleep != nil || entry.Resigned
 }
 
@@ -258,14 +257,14 @@ func (st *starter) reviewBackground() {
 
 // review lets a group that was woken for background work sleep as soon as that work is done, and admits another in its
 // place. A replaced disk would otherwise wake groups faster than they are repaired.
-func (st *starter) review(r *replica) {
+func (st *starter) review(r *replica.Local) {
 	st.mu.Lock()
 	since, woken := st.background[r]
 	st.mu.Unlock()
 	if !woken {
 		return
 	}
-	p, leads := r.led()
+	p, leads := r.Led()
 	recent := time.Since(since) < maxBackgroundWait
 	var finished, over bool
 	if recent && leads && p.Sleep().Point() == nil {
@@ -279,7 +278,7 @@ func (st *starter) review(r *replica) {
 	if !st.background[r].Equal(since) {
 		return
 	}
-	st.finished.set(r, finished)
+	st.finished.Set(r, finished)
 	if over {
 		delete(st.background, r)
 	}
@@ -287,8 +286,8 @@ func (st *starter) review(r *replica) {
 }
 
 // isComplete reports whether an elected leader's group has the members that the metadata asks for, all in sync.
-func (st *starter) isComplete(r *replica, p *partition.Partition) bool {
-	_, mp, ok := st.s.node.Image().Lookup(r.key.Topic, r.key.Partition)
+func (st *starter) isComplete(r *replica.Local, p *partition.Partition) bool {
+	_, mp, ok := st.s.metadata.Image().Lookup(r.Key.Topic, r.Key.Partition)
 	status := p.Status()
 	return ok && !status.Asleep && !membersChanging(mp, status.Voters) && len(status.InSync) == len(status.Voters)
 }
@@ -299,14 +298,14 @@ func (st *starter) stalled() bool {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	for began := range st.beginnings {
-		if time.Since(*began) > st.s.node.timing.Raft().StartLimit() {
+		if time.Since(*began) > st.s.timing.Raft().StartLimit() {
 			return true
 		}
 	}
 	return false
 }
 
-func closeAndDelete(signals map[*replica]chan struct{}, r *replica) {
+func closeAndDelete(signals map[*replica.Local]chan struct{}, r *replica.Local) {
 	if c := signals[r]; c != nil {
 		close(c)
 		delete(signals, r)
@@ -314,7 +313,7 @@ func closeAndDelete(signals map[*replica]chan struct{}, r *replica) {
 }
 
 // elected is called when a replica's group has a new leader.
-func (st *starter) elected(r *replica) {
+func (st *starter) elected(r *replica.Local) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	closeAndDelete(st.electing, r)
@@ -323,10 +322,9 @@ func (st *starter) elected(r *replica) {
 // polled is called before this broker answers a poll of the given replicas (see failover.Driver). It wakes those that
 // sleep, and waits a moment for them to start. The poll is repeated for any that are late.
 func (st *starter) polled(polls []failover.Poll) {
-	n := st.s.node
 	var waits []chan struct{}
 	for _, poll := range polls {
-		r, ok := n.replicas.get(poll.Replica)
+		r, ok := st.s.replicas.Get(poll.Replica)
 		if !ok || !st.sleeps(r, poll.By) {
 			continue
 		}
@@ -342,24 +340,24 @@ func (st *starter) polled(polls []failover.Poll) {
 	if len(waits) == 0 {
 		return
 	}
-	timeout := time.NewTimer(min(maxPollWait, n.timing.RoundTimeout/2))
+	timeout := time.NewTimer(min(maxPollWait, st.s.timing.RoundTimeout/2))
 	defer timeout.Stop()
 	for _, started := range waits {
 		select {
 		case <-started:
 		case <-timeout.C:
 			return
-		case <-n.ctx.Done():
+		case <-st.s.ctx.Done():
 			return
 		}
 	}
 }
 
 // sleeps reports whether a polled replica must be started.
-func (st *starter) sleeps(r *replica, polledBy partition.Replica) bool {
-	state := st.s.node.replicas.stateOf(r)
+func (st *starter) sleeps(r *replica.Local, polledBy partition.Replica) bool {
+	state := st.s.replicas.StateOf(r)
 	if p := r.Partition(); p != nil {
 		return !p.Sleep().Polled(polledBy)
 	}
-	return state.rest.sleeps()
+	return state.Rest.Sleeps()
 }

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/partition"
@@ -43,7 +44,12 @@ var (
 // termChecker confirms the terms of sleeping groups. One request at a time is in flight to each broker, and the next
 // request carries all checks that have arrived meanwhile.
 type termChecker struct {
-	node  *Node
+	local
+	metadata *Metadata
+	peers    *peerView
+	store    *storage
+	replicas *replica.Table
+
 	calls atomic.Uint64
 	wg    sync.WaitGroup
 
@@ -67,10 +73,6 @@ type termQuestion struct {
 	replica uint64
 }
 
-func (tc *termChecker) init(n *Node) {
-	tc.node, tc.waiting, tc.sending = n, map[int32][]termQuestion{}, map[int32]bool{}
-}
-
 func (tc *termChecker) stop() {
 	tc.mu.Lock()
 	tc.stopped = true
@@ -79,19 +81,19 @@ func (tc *termChecker) stop() {
 }
 
 // confirm implements partition.SleepHost.Confirm for a local replica that sleeps at a point.
-func (tc *termChecker) confirm(r *replica, at *partition.SleepPoint) <-chan error {
-	n := tc.node
+func (tc *termChecker) confirm(r *replica.Local, at *partition.SleepPoint) <-chan error {
 	c := &termCheck{
-		term: at.Term, deadline: time.Now().Add(n.timing.Lease), needed: len(at.Voters) / 2, result: make(chan error, 1),
+		term: at.Term, deadline: time.Now().Add(tc.timing.Lease), needed: len(at.Voters) / 2,
+		result: make(chan error, 1),
 	}
 	others := slices.DeleteFunc(slices.Clone(at.Voters), func(v partition.Replica) bool {
-		return v == r.Self || !n.Alive(v.Node)
+		return v == r.Self || !tc.peers.Alive(v.Node)
 	})
 	c.open = len(others)
 	tc.mu.Lock()
 	defer tc.mu.Unlock()
 	switch {
-	case r.overruled.Load() || tc.stopped || c.open < c.needed:
+	case r.Overruled.Load() || tc.stopped || c.open < c.needed:
 		c.result <- errNotConfirmed
 	case c.needed == 0:
 		c.result <- nil
@@ -125,7 +127,7 @@ func (tc *termChecker) flush() {
 	defer tc.mu.Unlock()
 	for node, questions := range tc.waiting {
 		switch {
-		case tc.stopped || tc.node.ctx.Err() != nil:
+		case tc.stopped || tc.ctx.Err() != nil:
 			for _, q := range questions {
 				q.check.count(errNotConfirmed)
 			}
@@ -161,10 +163,10 @@ func (tc *termChecker) call(node int32, questions []termQuestion) []termAnswer {
 	for _, q := range questions {
 		request = binary.AppendUvarint(binary.AppendUvarint(request, q.replica), q.check.term)
 	}
-	ctx, cancel := context.WithTimeout(tc.node.ctx, tc.node.timing.Lease)
+	ctx, cancel := context.WithTimeout(tc.ctx, tc.timing.Lease)
 	defer cancel()
 	tc.calls.Add(1)
-	answers, err := tc.node.Call(ctx, node, wire.KindTerms, request)
+	answers, err := tc.peers.Call(ctx, node, wire.KindTerms, request)
 	if err != nil || len(answers) != len(questions) {
 		return make([]termAnswer, len(questions))
 	}
@@ -183,7 +185,7 @@ func (tc *termChecker) record(node int32, questions []termQuestion, answers []te
 			q.check.count(nil)
 		case answers[i] == termLater:
 			q.check.count(errLaterTerm)
-		case now.After(q.check.deadline) || !tc.node.Alive(node):
+		case now.After(q.check.deadline) || !tc.peers.Alive(node):
 			q.check.count(errNotConfirmed)
 		case !q.check.decided():
 			again = append(again, q)
@@ -193,7 +195,7 @@ func (tc *termChecker) record(node int32, questions []termQuestion, answers []te
 		return
 	}
 	tc.wg.Go(func() {
-		_ = retry.Sleep(tc.node.ctx, termRetry) // if the node is stopping, flush fails the questions
+		_ = retry.Sleep(tc.ctx, termRetry) // if the node is stopping, flush fails the questions
 		tc.mu.Lock()
 		tc.waiting[node] = append(tc.waiting[node], again...)
 		tc.mu.Unlock()
@@ -217,19 +219,18 @@ func (tc *termChecker) answer(payload []byte) ([]byte, error) {
 // answerFor compares a local replica's saved term with the given term. Only a replica that could vote confirms a term.
 // A lost replica has forgotten its terms, and a recovery chooses a new leader without the votes of the others.
 func (tc *termChecker) answerFor(id, term uint64) termAnswer {
-	n := tc.node
-	r, ok := n.replicas.get(id)
+	r, ok := tc.replicas.Get(id)
 	if !ok {
 		return termUnknown
 	}
 	// The term is read first, because the votes are deleted only after the replica has been marked as unwanted.
-	saved := n.store.votes.Term(id)
-	state, p := n.replicas.stateOf(r), r.Partition()
+	saved := tc.store.votes.Term(id)
+	state, p := tc.replicas.StateOf(r), r.Partition()
 	switch {
 	case saved > term:
 		return termLater
-	case state.unwanted || overruled(n.Image(), r):
-	case state.rest.sleeps(), p != nil && p.Err() == nil:
+	case state.Unwanted || replica.Overruled(tc.metadata.Image(), r):
+	case state.Rest.Sleeps(), p != nil && p.Err() == nil:
 		return termUnchanged
 	}
 	return termUnknown

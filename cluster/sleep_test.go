@@ -11,12 +11,12 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/datadir"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/cluster/timing"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/internal/testkit"
-	"github.com/balsa-broker/balsa/internal/vfs"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/protocol/record"
 )
@@ -57,7 +57,7 @@ func (c *sleepyCluster) start(i int) *Node {
 		Timing: timing.Settings{Retention: 200 * time.Millisecond},
 	}
 	for _, n := range c.live() {
-		o.Join = append(o.Join, n.gossip.Addr)
+		o.Join = append(o.Join, n.peers.gossip.Addr)
 	}
 	if c.modify != nil {
 		c.modify(&o)
@@ -153,7 +153,7 @@ func testNewPartitionsSleep(t *testing.T) {
 	if dirs := c.replicaDirs(0); len(dirs) != 1 {
 		t.Errorf("after one write there are the directories %v", dirs)
 	}
-	testkit.Must(t, n.DeleteTopics(ctxFor(t), []meta.TopicID{topic.ID})[0])
+	testkit.Must(t, n.Admin.DeleteTopics(ctxFor(t), []meta.TopicID{topic.ID})[0])
 	testkit.Until(t, "the replicas are deleted", func() bool {
 		return n.Status().Replicas == 0 && n.Sleeping() == 0 && len(c.replicaDirs(0)) == 0
 	})
@@ -182,9 +182,9 @@ func testSleepingLeaderMovesWithoutElections(t *testing.T) {
 	c.start(0)
 	ledBy(1)
 	waitReady(t, c.nodes...)
-	testkit.Must(t, c.nodes[1].Drain(ctxFor(t), 1, true))
+	testkit.Must(t, c.nodes[1].Admin.Drain(ctxFor(t), 1, true))
 	ledBy(2)
-	testkit.Must(t, c.nodes[1].Drain(ctxFor(t), 1, false))
+	testkit.Must(t, c.nodes[1].Admin.Drain(ctxFor(t), 1, false))
 	ledBy(1)
 	for i := range c.nodes {
 		c.kill(i)
@@ -204,7 +204,7 @@ func testRuleL2VotersCompareTheirTerms(t *testing.T) {
 	c := newSleepyCluster(t, 3, nil)
 	topic := c.written("t")
 	n := c.nodes[0]
-	r, _ := n.replicas.find(meta.PartitionKey{Topic: topic.ID})
+	r, _ := n.replicas.Find(meta.PartitionKey{Topic: topic.ID})
 	old := c.untilLedBy(topic, 1).Sleep().Point()
 	produceOne(t, c.nodes, topic, 0, "second")
 	c.untilAsleep(topic)
@@ -313,14 +313,14 @@ func testNewReplicasWaitForSleepingGroups(t *testing.T) {
 	c.kill(1)
 	c.dirs[1] = t.TempDir()
 	replaced := c.start(1)
-	var joining *replica
+	var joining *replica.Local
 	testkit.Until(t, "the new disk has a replica, and knows that its group sleeps", func() (ok bool) {
 		entry, _ := replaced.leaders.Get(meta.PartitionKey{Topic: topic.ID})
-		joining, ok = replaced.replicas.find(meta.PartitionKey{Topic: topic.ID})
+		joining, ok = replaced.replicas.Find(meta.PartitionKey{Topic: topic.ID})
 		return ok && entry != nil && replaced.sleep.compared.Load() && !replaced.Asleep(topic.ID, 0)
 	})
 	replaced.sleep.settle(joining)
-	if rest := replaced.replicas.stateOf(joining).rest; rest != restJoining {
+	if rest := replaced.replicas.StateOf(joining).Rest; rest != replica.RestJoining {
 		t.Fatalf("the new replica was opened, although its group cannot wake: rest = %d", rest)
 	}
 
@@ -329,38 +329,6 @@ func testNewReplicasWaitForSleepingGroups(t *testing.T) {
 		return err == nil && len(plans) == 1 && plans[0].Refused == ""
 	})
 	produceOne(t, c.live(), topic, 0, "second")
-}
-
-// A broker that starts with stale metadata may have 100,000 replicas without a directory. They count as not open yet,
-// but the frequent walks over the pending replicas skip them.
-func TestUnwrittenReplicasAreNotPendingDuringAStart(t *testing.T) {
-	testbed.Simulate(t, testUnwrittenReplicasAreNotPendingDuringAStart)
-}
-
-func testUnwrittenReplicasAreNotPendingDuringAStart(t *testing.T) {
-	c := newSleepyCluster(t, 3, nil)
-	topic := placed(t, c.nodes[0], "t", 1, 2, 3)
-	c.untilAsleep(topic)
-	img := c.nodes[0].Image()
-	rs, err := newReplicaTable(c.nodes[0], vfs.OS(), t.TempDir(), 1, img.Brokers[1].Incarnation, testbed.Logger(t, 1))
-	testkit.Must(t, err)
-	rs.sleep = unwrittenRules{}
-
-	rs.reconcile(img, false)
-	if _, opening, _ := rs.state(); opening != 1 || len(rs.pending) != 0 {
-		t.Errorf("with stale metadata, %d replicas are opening and %d are pending", opening, len(rs.pending))
-	}
-	rs.reconcile(img, true)
-	if _, opening, _ := rs.state(); opening != 0 || rs.sleeping.Load() != 1 {
-		t.Errorf("with current metadata, %d replicas are opening and %d sleep", opening, rs.sleeping.Load())
-	}
-}
-
-// unwrittenRules takes every replica for unwritten.
-type unwrittenRules struct{ neverSleep }
-
-func (unwrittenRules) kindOf(*replica, *meta.Topic, *meta.Partition) (restKind, *partition.SleepPoint) {
-	return restUnwritten, nil
 }
 
 // Rule L7: nothing sleeps until every broker understands it.
@@ -380,7 +348,7 @@ func testRuleL7NothingSleepsBeforeTheUpgrade(t *testing.T) {
 	c.modify = nil
 	c.startAll()
 	upgrade := []meta.FeatureUpdate{{Name: meta.FeatureBalsa, Level: meta.LightLevel, Type: meta.Upgrade}}
-	testkit.Must(t, c.nodes[0].UpdateFeatures(ctxFor(t), upgrade, false))
+	testkit.Must(t, c.nodes[0].Admin.UpdateFeatures(ctxFor(t), upgrade, false))
 	c.untilAsleep(topic)
 }
 
@@ -488,7 +456,7 @@ func testIdleLeadersYieldToABacklogOnce(t *testing.T) {
 		starts.mu.Lock()
 		window := starts.window
 		starts.window = electionWindow{} // no start is dispatched
-		starts.queues[startForClient] = slices.Repeat([]*replica{{}}, starts.maxElections+1)
+		starts.queues[startForClient] = slices.Repeat([]*replica.Local{{}}, starts.maxElections+1)
 		starts.mu.Unlock()
 		f()
 		starts.mu.Lock()
@@ -573,7 +541,7 @@ func turnSleepOff(t *testing.T, nodes []*Node) {
 func setSleepTime(t *testing.T, n *Node, d time.Duration) {
 	t.Helper()
 	setting := map[string]*string{"balsa.replica.sleep.ms": new(fmt.Sprint(d.Milliseconds()))}
-	testkit.Must(t, n.AlterConfigs(ctxFor(t), ResourceBroker, "", setting, false))
+	testkit.Must(t, n.Admin.AlterConfigs(ctxFor(t), ResourceBroker, "", setting, false))
 }
 
 func TestElectionWindow(t *testing.T) {
@@ -645,28 +613,4 @@ func testBackgroundWorkTakesTurns(t *testing.T) {
 	joined, _ := c.nodes[1].Partition(topics[0].ID, 0)
 	produceOne(t, c.nodes, topics[0], 0, "first")
 	testkit.Must(t, joined.Err())
-}
-
-// A replica can be loaded after a change of settings was handled, but before the replica table has seen that image.
-func TestAReplicaThatLoadsDuringAChangeGetsTheNewSettings(t *testing.T) {
-	testbed.Simulate(t, testAReplicaThatLoadsDuringAChangeGetsTheNewSettings)
-}
-
-func testAReplicaThatLoadsDuringAChangeGetsTheNewSettings(t *testing.T) {
-	n := newSleepyCluster(t, 1, nil).nodes[0]
-	n.Kill() // The test takes the place of the image loop.
-	id := meta.TopicID{1}
-	create := meta.CreateTopic{ID: id, Name: "t", Partitions: [][]int32{{1}}}
-	old, _, err := meta.Apply(n.Image(), n.Image().Version+1, create)
-	testkit.Must(t, err)
-	alter := meta.SetTopicConfigs{Topic: id, Set: map[string]*string{"retention.bytes": new("12345")}}
-	next, _, err := meta.Apply(old, old.Version+1, alter)
-	testkit.Must(t, err)
-
-	n.replicas.configsChanged(old, next, false)
-	n.replicas.mu.Lock()
-	defer n.replicas.mu.Unlock()
-	if got := n.replicas.configLocked(old.TopicByID(id)).Load().RetentionBytes; got != 12345 {
-		t.Errorf("retention.bytes is %d", got)
-	}
 }

@@ -4,6 +4,8 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/cluster/controller"
+	"github.com/balsa-broker/balsa/cluster/transport"
 )
 
 // Status summarizes the state of this broker.
@@ -38,14 +40,14 @@ type Status struct {
 
 // Status returns the current state of this broker.
 func (n *Node) Status() Status {
-	total, opening, damaged := n.replicas.state()
+	total, opening, damaged := n.replicas.Counts()
 	s := Status{
-		Node: n.self, ClusterID: n.ClusterID(), Incarnation: n.identity.Incarnation, Controller: n.Controller(),
-		Alive:    n.alive.List(),
+		Node: n.self, ClusterID: n.ClusterID(), Incarnation: n.incarnation, Controller: n.Controller(),
+		Alive:    n.peers.alive.List(),
 		Replicas: total, Opening: opening, Leaderless: n.failover.Leaderless(), DiskFull: n.disk.isFull(),
-		Failed: n.replicas.failures(), Damaged: damaged, Rebuilt: n.Repair.rebuilt.Load(),
-		FoundDamage: n.replicas.foundDamaged.Load(),
-		Awake:       int(n.replicas.awake.Load()), Sleeping: n.Sleeping(),
+		Failed: n.replicas.Failures(), Damaged: damaged, Rebuilt: n.Repair.Rebuilt.Load(),
+		FoundDamage: n.replicas.FoundDamaged.Load(),
+		Awake:       n.replicas.Awake(), Sleeping: n.replicas.Sleeping(),
 		Sleeps: n.sleep.sleeps.Load(), Wakes: n.Wakes(),
 	}
 	s.ClockOffset, s.ClockErr = n.Clock()
@@ -55,9 +57,9 @@ func (n *Node) Status() Status {
 			s.NeedsRecovery++
 		}
 	}
-	for _, r := range n.replicas.all() {
+	for _, r := range n.replicas.All() {
 		p := r.Partition()
-		if p == nil && r.stands.Load() {
+		if p == nil && r.Stands.Load() {
 			s.Leading++
 		}
 		if p != nil {
@@ -71,4 +73,25 @@ func (n *Node) Status() Status {
 		}
 	}
 	return s
+}
+
+// RaftStatus describes Raft on this broker: the controller group, the traffic of all groups, and partition elections.
+// For a single partition, see Partition.Status.
+type RaftStatus struct {
+	Controller controller.RaftStatus `json:"controller"`
+	Transport  transport.Stats       `json:"transport"`
+	Leaderless int                   `json:"leaderless_replicas"`
+	Elections  uint64                `json:"elections_started"`
+	Terms      uint64                `json:"term_changes"`
+	Won        uint64                `json:"leaderships_won"`
+	Lost       uint64                `json:"leaderships_lost"`
+}
+
+// RaftStatus returns the current values. They are not read atomically.
+func (n *Node) RaftStatus() RaftStatus {
+	return RaftStatus{
+		Controller: n.ctl.Raft(), Transport: n.mux.Stats(), Leaderless: n.failover.Leaderless(),
+		Elections: n.failover.Elections.Load(),
+		Terms:     n.store.votes.TermChanges(), Won: n.publisher.won.Load(), Lost: n.publisher.lost.Load(),
+	}
 }

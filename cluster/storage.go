@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -14,6 +15,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/datadir"
 	"github.com/balsa-broker/balsa/cluster/gossip"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/cluster/votes"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/partition"
@@ -64,10 +66,10 @@ func (st *storage) recordStop(kind datadir.Stop) {
 // anything that already has the new name. The renamed file is kept for inspection only.
 func (st *storage) quarantine(name string) error {
 	from := filepath.Join(st.opt.DataDir, name)
-	if err := st.opt.FS.RemoveAll(from + damagedSuffix); err != nil {
+	if err := st.opt.FS.RemoveAll(from + replica.DamagedSuffix); err != nil {
 		return fmt.Errorf("cluster: quarantining %s: %w", from, err)
 	}
-	if err := st.opt.FS.Rename(from, from+damagedSuffix); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := st.opt.FS.Rename(from, from+replica.DamagedSuffix); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("cluster: quarantining %s: %w", from, err)
 	}
 	return st.opt.FS.SyncDir(st.opt.DataDir)
@@ -108,7 +110,8 @@ func (st *storage) markReplicasUnclean() error {
 		return nil
 	}
 	for _, e := range entries {
-		if name := e.Name(); err == nil && !strings.HasSuffix(name, deletedSuffix) && !strings.HasSuffix(name, damagedSuffix) {
+		if name := e.Name(); err == nil && !strings.HasSuffix(name, replica.DeletedSuffix) &&
+			!strings.HasSuffix(name, replica.DamagedSuffix) {
 			err = partition.MarkSuspect(st.opt.FS, filepath.Join(topics, name))
 		}
 	}
@@ -180,6 +183,23 @@ func (n *Node) openController() (*controller.Controller, error) {
 	return n.startController()
 }
 
+func (n *Node) startController() (*controller.Controller, error) {
+	return controller.Open(controller.Options{
+		Dir: filepath.Join(n.opt.DataDir, datadir.ControllerDir), Node: n.self,
+		Incarnation: n.identity.Member().Incarnation, Mux: n.mux,
+		WasMember: n.ClusterID() != "", ReserveBytes: n.opt.ReserveBytes, OnStore: n.opt.ControllerStore,
+		OnVote: n.opt.VoteStore, Timing: n.timing.Controller, Logger: n.log,
+		Voters:       func() int { return n.Config().ControllerVoters() },
+		VoterTimeout: func() time.Duration { return n.Config().ControllerVoterTimeout() },
+		Peers: func() []int32 {
+			if !n.peers.isStarted() {
+				return nil
+			}
+			return n.peers.alive.Peers()
+		},
+	})
+}
+
 // alone reports whether this broker has never seen another broker and was started without --join.
 func (n *Node) alone() bool {
 	return len(n.opt.Join) == 0 && len(gossip.LoadHints(n.opt.FS, n.opt.DataDir)) == 0
@@ -187,15 +207,15 @@ func (n *Node) alone() bool {
 
 // isNew reports whether this disk never had the replica. That is the case if the replica has no directory and no votes,
 // and its votes cannot have been lost.
-func (st *storage) isNew(r *replica) bool {
-	if r.found || st.mayHaveVoted(r) {
+func (st *storage) isNew(r *replica.Local) bool {
+	if st.mayHaveVoted(r) {
 		return false
 	}
-	_, err := st.opt.FS.Stat(r.dir)
+	_, err := st.opt.FS.Stat(r.Dir)
 	return errors.Is(err, fs.ErrNotExist)
 }
 
 // mayHaveVoted reports whether the replica has votes, or may have had some in a vote file that was lost.
-func (st *storage) mayHaveVoted(r *replica) bool {
+func (st *storage) mayHaveVoted(r *replica.Local) bool {
 	return st.votes.Has(r.Self.ID) || r.Self.ID < st.votes.ForgottenBelow()
 }

@@ -13,9 +13,10 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/datadir"
-	"github.com/balsa-broker/balsa/cluster/leaders"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/cluster/testbed"
+	"github.com/balsa-broker/balsa/cluster/timing"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/internal/vfs/crashfs"
@@ -190,7 +191,7 @@ func testDamagedControllerMemberComesBack(t *testing.T, state sleepState) {
 	if _, mp, _ := n.Image().Lookup(topic.ID, 0); !slices.Equal(mp.Replicas, topic.Partitions[0].Replicas) {
 		t.Fatalf("replicas %v were %v", mp.Replicas, topic.Partitions[0].Replicas)
 	}
-	if errs := n.DeleteTopics(ctxFor(t), []meta.TopicID{topic.ID}); errs[0] != nil {
+	if errs := n.Admin.DeleteTopics(ctxFor(t), []meta.TopicID{topic.ID}); errs[0] != nil {
 		t.Fatal(errs[0])
 	}
 }
@@ -295,7 +296,7 @@ func TestRecoveryEndsThoughTheAnswerIsLate(t *testing.T) {
 
 func testRecoveryEndsThoughTheAnswerIsLate(t *testing.T) {
 	dir, topic, want := stopped(t, 1, whileAwake) // a sleeping replica needs no recovery
-	state := filepath.Join(dir, datadir.TopicsDir, replicaDirName("one", 0, topic.Partitions[0].Replicas[0].ID), "state")
+	state := filepath.Join(dir, datadir.TopicsDir, replica.DirName("one", 0, topic.Partitions[0].Replicas[0].ID), "state")
 	if err := errors.Join(os.Remove(state), os.MkdirAll(filepath.Join(dir, datadir.JournalDir), 0o755),
 		os.WriteFile(filepath.Join(dir, datadir.JournalDir, "journal-left"), []byte("damaged"), 0o644)); err != nil {
 		t.Fatal(err)
@@ -310,7 +311,7 @@ func testRecoveryEndsThoughTheAnswerIsLate(t *testing.T) {
 				return
 			}
 			if _, p, ok := n.Image().Lookup(topic.ID, 0); ok && p.Recovery != nil { // what is stored now is its end
-				once.Do(func() { time.Sleep(memberTimeout + time.Second) })
+				once.Do(func() { time.Sleep(timing.ChangeTimeout + time.Second) })
 			}
 		},
 	})
@@ -318,15 +319,5 @@ func testRecoveryEndsThoughTheAnswerIsLate(t *testing.T) {
 	holds(t, []*Node{n}, topic, 0, want)
 	if _, p, _ := n.Image().Lookup(topic.ID, 0); p.Losses != 1 {
 		t.Fatalf("%d losses, want 1", p.Losses)
-	}
-}
-
-// A replica that refused a choice, because it had lost more data by then, is chosen again in a term that it has not
-// refused.
-func TestChoiceAnewHasAnotherTerm(t *testing.T) {
-	n := &Recoverer{leaders: leaders.NewTable(), now: time.Now}
-	q := &recoveryQuery{t: &meta.Topic{}, p: &meta.Partition{Recovery: &meta.Recovery{Term: 8}}}
-	if c := n.choice(q, recoveryDecision{term: 8}); c.Term != 9 {
-		t.Errorf("term %d", c.Term)
 	}
 }

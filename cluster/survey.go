@@ -12,13 +12,14 @@ import (
 	"github.com/balsa-broker/balsa/cluster/calls"
 	"github.com/balsa-broker/balsa/cluster/controller"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/internal/retry"
 )
 
 // survey asks the replicas of all groups for their positions (docs/design/operate.md). One goroutine uses it, once.
 type survey struct {
-	node    *Node
+	*Surveyor
 	answers map[int32]bool // the brokers that work, and have answered every call so far
 }
 
@@ -40,36 +41,36 @@ func surveyPauses() retry.Backoff {
 }
 
 // surveyCluster runs a survey, and evaluates it.
-func (n *Node) surveyCluster(ctx context.Context) (*verdict, error) {
-	if err := n.Fault(); err != nil {
+func (sv *Surveyor) surveyCluster(ctx context.Context) (*verdict, error) {
+	if err := sv.lease.Fault(); err != nil {
 		return nil, err
 	}
-	if n.health.Stalled(n.self) {
-		return nil, fmt.Errorf("broker %d confirms nothing: %s", n.self, n.faultOf(n.self))
+	if sv.peers.health.Stalled(sv.self) {
+		return nil, fmt.Errorf("broker %d confirms nothing: %s", sv.self, sv.peers.faultOf(sv.self))
 	}
-	if isolated, _ := n.Isolated(); isolated {
+	if isolated, _ := sv.lease.Isolated(); isolated {
 		return nil, ErrIsolated
 	}
-	if !n.sleep.compared.Load() {
+	if !sv.sleep.compared.Load() {
 		return nil, errOldMetadata
 	}
 	working := map[int32]bool{}
-	for id := range n.Image().Brokers {
-		working[id] = n.dependable(id)
+	for id := range sv.metadata.Image().Brokers {
+		working[id] = sv.peers.dependable(id)
 	}
-	s := survey{node: n, answers: maps.Clone(working)}
-	s.answers[n.self] = true
+	s := survey{Surveyor: sv, answers: maps.Clone(working)}
+	s.answers[sv.self] = true
 	members, confirmed, err := s.askControllers(ctx)
 	if err != nil {
 		return nil, err
 	}
-	img := n.Image()
-	t := newStopTally(img, n.Config(), n.self, working, n.DiskFull)
+	img := sv.metadata.Image()
+	t := newStopTally(img, sv.metadata.Config(), sv.self, working, sv.peers.DiskFull)
 	t.addController(members, confirmed)
 	s.askPartitions(ctx, img, t.addPartition)
 	for id, b := range t.brokers {
-		if !b.Up && n.Alive(id) {
-			b.NotWorking, b.Fault = true, n.faultOf(id)
+		if !b.Up && sv.peers.Alive(id) {
+			b.NotWorking, b.Fault = true, sv.peers.faultOf(id)
 		}
 	}
 	return t.finish(), ctx.Err()
@@ -78,7 +79,7 @@ func (n *Node) surveyCluster(ctx context.Context) (*verdict, error) {
 // askControllers returns the members of the controller group, and the brokers whose members have applied this broker's
 // log. It fails unless this broker has applied what the others had, because it would miss partitions or voters.
 func (s *survey) askControllers(ctx context.Context) ([]controller.MemberStatus, map[int32]bool, error) {
-	ctl, applied := s.node.ctl, map[int32]uint64{}
+	ctl, applied := s.ctl, map[int32]uint64{}
 	var members []controller.MemberStatus
 	var target uint64
 	lagging := func() (nodes []int32) {
@@ -114,7 +115,7 @@ func (s *survey) askControllers(ctx context.Context) ([]controller.MemberStatus,
 	for node, index := range applied {
 		confirmed[node] = index >= target
 	}
-	if !confirmed[s.node.self] || !slices.Equal(members, ctl.Members()) {
+	if !confirmed[s.self] || !slices.Equal(members, ctl.Members()) {
 		return nil, nil, errMetadataBehind
 	}
 	return members, confirmed, nil
@@ -129,7 +130,7 @@ func (s *survey) askPartitions(ctx context.Context, img *meta.Image, done func(*
 		for _, g := range groups {
 			g.aim()
 			switch {
-			case waited > 0 && s.node.Image().TopicByID(g.topic.ID) == nil: // deleted meanwhile
+			case waited > 0 && s.metadata.Image().TopicByID(g.topic.ID) == nil: // deleted meanwhile
 			case waited < surveyPatience && g.awaits(waited < surveyOpening):
 				waiting = append(waiting, g)
 			default:
@@ -138,7 +139,7 @@ func (s *survey) askPartitions(ctx context.Context, img *meta.Image, done func(*
 			}
 		}
 	}
-	sleeps := s.node.sleep.sleepAfter() > 0
+	sleeps := s.sleep.sleepAfter() > 0
 	for t := range img.Topics() {
 		if t.Temporary() {
 			continue
@@ -150,9 +151,9 @@ func (s *survey) askPartitions(ctx context.Context, img *meta.Image, done func(*
 			g := spare[len(spare)-1]
 			spare = spare[:len(spare)-1]
 			g.reset(img, t, &t.Partitions[i])
-			g.entry, _ = s.node.leaders.Get(meta.PartitionKey{Topic: t.ID, Partition: g.partition.ID})
+			g.entry, _ = s.leaders.Get(meta.PartitionKey{Topic: t.ID, Partition: g.partition.ID})
 			if sleeps {
-				g.asleep, _ = s.node.sleepPointOf(t, g.partition, g.entry)
+				g.asleep, _ = s.leaderView.sleepPointOf(t, g.partition, g.entry)
 			}
 			if batch = append(batch, g); len(batch) == surveyBatch {
 				ask(batch, 0)
@@ -192,7 +193,7 @@ func (s *survey) askSleeping(ctx context.Context, groups []*groupPositions) {
 		requests[r.Node] = binary.AppendUvarint(binary.AppendUvarint(requests[r.Node], r.ID), g.asleep.Term)
 	})
 	answers := s.call(ctx, wire.KindTerms, requests)
-	n, view := s.node, s.node.sleep.brokers.view()
+	view := s.sleep.brokers.view()
 	var woken []*groupPositions
 	s.unconfirmed(groups, true, func(g *groupPositions, r *replicaPosition) {
 		rest := answers[r.Node]
@@ -200,7 +201,7 @@ func (s *survey) askSleeping(ctx context.Context, groups []*groupPositions) {
 			return
 		}
 		answers[r.Node] = rest[1:]
-		switch loaded := view[r.Node].offer == offerReady || (r.Node == n.self && n.sleep.loaded.Load()); {
+		switch loaded := view[r.Node].offer == offerReady || (r.Node == s.self && s.sleep.loaded.Load()); {
 		case rest[0] == termLater:
 			woken = append(woken, g)
 		case !loaded: // the broker does not know yet whether it has the files
@@ -221,16 +222,16 @@ func (s *survey) askAwake(ctx context.Context, groups []*groupPositions) {
 	s.unconfirmed(groups, false, func(_ *groupPositions, r *replicaPosition) {
 		requests[r.Node] = binary.AppendUvarint(requests[r.Node], r.ID)
 	})
-	reports := map[int32][]replicaReport{}
+	reports := map[int32][]replica.Report{}
 	for node, answer := range s.call(ctx, wire.KindRecovery, requests) {
-		reports[node], _ = decodeReports(answer) // a malformed response has no reports
+		reports[node], _ = replica.DecodeReports(answer) // a malformed response has no reports
 	}
 	s.unconfirmed(groups, false, func(_ *groupPositions, r *replicaPosition) {
 		*r = replicaPosition{Replica: r.Replica}
 		if rest := reports[r.Node]; len(rest) > 0 {
 			reports[r.Node] = rest[1:]
-			r.heard, r.intact, r.unclean = true, rest[0].clean(), rest[0].state == reportUnclean
-			r.end, r.voters = rest[0].end(), rest[0].Voters
+			r.heard, r.intact, r.unclean = true, rest[0].Clean(), rest[0].State == replica.ReportUnclean
+			r.end, r.voters = rest[0].End(), rest[0].Voters
 		}
 	})
 }
@@ -239,12 +240,12 @@ func (s *survey) askAwake(ctx context.Context, groups []*groupPositions) {
 func (s *survey) call(ctx context.Context, kind wire.Kind, requests map[int32][]byte) map[int32][]byte {
 	nodes := slices.Collect(maps.Keys(requests))
 	return askBrokers(ctx, s, nodes, func(ctx context.Context, node int32) ([]byte, error) {
-		return s.node.Call(ctx, node, kind, requests[node])
+		return s.peers.Call(ctx, node, kind, requests[node])
 	})
 }
 
 // askBrokers calls brokers concurrently. The survey does not call a broker again after it has failed to answer. Unlike
-// Node.askEach, it also stops waiting for this broker, whose disk may hang.
+// peerView.askEach, it also stops waiting for this broker, whose disk may hang.
 func askBrokers[T any](
 	ctx context.Context, s *survey, nodes []int32, call func(context.Context, int32) (T, error),
 ) map[int32]T {

@@ -5,6 +5,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/leaders"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/partition"
 )
 
@@ -39,7 +40,7 @@ func (g *groupPositions) reset(img *meta.Image, t *meta.Topic, p *meta.Partition
 	for _, set := range [2][]meta.Replica{p.Replicas, p.Removing} {
 		for _, r := range set {
 			if b := img.Brokers[r.Node]; b != nil && b.Incarnation == r.Incarnation {
-				g.replicas = append(g.replicas, replicaPosition{Replica: raftReplica(r)})
+				g.replicas = append(g.replicas, replicaPosition{Replica: replica.InRaft(r)})
 			}
 		}
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/datadir"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/partition"
 )
@@ -20,6 +21,12 @@ import (
 // meta.Topic.InMemory). They are not in the replica table, because they are never elected, announced, repaired or
 // moved.
 type temporaryTable struct {
+	local
+	metadata *Metadata
+	peers    *peerView
+	clock    *clusterClock
+	disk     *diskGuard
+
 	process uint64 // see Node.Process
 	pool    *partition.MemoryPool
 	count   atomic.Int64 // open partitions
@@ -52,48 +59,44 @@ func (p *temporaryPartition) setLeading(leading bool) {
 	}
 }
 
-// initTemporary prepares the table, and removes the files of an earlier process.
-func (n *Node) initTemporary() error {
-	dir := filepath.Join(n.opt.DataDir, datadir.TemporaryDir)
-	if err := n.opt.FS.RemoveAll(dir); err != nil {
+// init prepares the table, and removes the files of an earlier process.
+func (tt *temporaryTable) init() error {
+	dir := filepath.Join(tt.opt.DataDir, datadir.TemporaryDir)
+	if err := tt.opt.FS.RemoveAll(dir); err != nil {
 		return fmt.Errorf("cluster: removing the files of temporary queues: %w", err)
 	}
-	n.temporary.process = uint64(time.Now().UnixNano())
-	n.temporary.pool = partition.NewMemoryPool(partition.MemoryOptions{
-		FS: n.opt.FS, Dir: dir, Memory: &n.opt.Memory.Temporary, Logger: n.log,
+	tt.process = uint64(time.Now().UnixNano())
+	tt.pool = partition.NewMemoryPool(partition.MemoryOptions{
+		FS: tt.opt.FS, Dir: dir, Memory: &tt.opt.Memory.Temporary, Logger: tt.log,
 	})
-	n.temporary.topics = map[meta.TopicID]*temporaryTopic{}
+	tt.topics = map[meta.TopicID]*temporaryTopic{}
 	return nil
 }
 
-// Process identifies this process among the runs of this broker. It is the Run of the temporary queues declared here.
-func (n *Node) Process() uint64 { return n.temporary.process }
-
 // holdsInMemory reports whether t, which may be nil, is an in-memory queue of this process.
-func (n *Node) holdsInMemory(t *meta.Topic) bool {
-	return t.InMemory() && t.Queue.Broker == n.self && t.Queue.Run == n.temporary.process
+func (tt *temporaryTable) holdsInMemory(t *meta.Topic) bool {
+	return t.InMemory() && t.Queue.Broker == tt.self && t.Queue.Run == tt.process
 }
 
-// temporaryLeader returns the leader of a partition of an in-memory queue. It is the broker that declared the queue.
+// leader returns the leader of a partition of an in-memory queue. It is the broker that declared the queue.
 // Only that broker itself can tell that the queue belongs to an earlier process.
-func (n *Node) temporaryLeader(t *meta.Topic, p int32) (Leader, bool) {
+func (tt *temporaryTable) leader(t *meta.Topic, p int32) (Leader, bool) {
 	broker := t.Queue.Broker
-	if p < 0 || int(p) >= len(t.Partitions) || !n.Alive(broker) || (broker == n.self && !n.holdsInMemory(t)) {
+	if p < 0 || int(p) >= len(t.Partitions) || !tt.peers.Alive(broker) || (broker == tt.self && !tt.holdsInMemory(t)) {
 		return noLeader, false
 	}
 	return Leader{Node: broker, Epoch: partition.MemoryEpoch}, true
 }
 
-// temporaryPartition returns a partition of an in-memory queue of this process. It opens the queue if temporaryLoop has
+// find returns a partition of an in-memory queue of this process. It opens the queue if temporaryLoop has
 // not done so yet.
-func (n *Node) temporaryPartition(id meta.TopicID, p int32) (*partition.Partition, bool) {
-	tt := &n.temporary
+func (tt *temporaryTable) find(id meta.TopicID, p int32) (*partition.Partition, bool) {
 	tt.mu.RLock()
 	open := tt.topics[id]
 	tt.mu.RUnlock()
-	if open == nil && n.holdsInMemory(n.Image().TopicByID(id)) {
+	if open == nil && tt.holdsInMemory(tt.metadata.Image().TopicByID(id)) {
 		tt.changing.Lock()
-		if open = n.openTemporary(n.Image().TopicByID(id)); open != nil {
+		if open = tt.open(tt.metadata.Image().TopicByID(id)); open != nil {
 			tt.early = append(tt.early, id)
 		}
 		tt.changing.Unlock()
@@ -104,28 +107,28 @@ func (n *Node) temporaryPartition(id meta.TopicID, p int32) (*partition.Partitio
 	return open.partitions[p].Partition, true
 }
 
-// openTemporary opens t unless it is open. It returns nil unless t is an in-memory queue of this process.
-// n.temporary.changing must be held.
-func (n *Node) openTemporary(t *meta.Topic) *temporaryTopic {
-	tt := &n.temporary
-	if tt.closed || !n.holdsInMemory(t) || n.opt.Machine == nil {
+// open opens t unless it is open. It returns nil unless t is an in-memory queue of this process.
+// tt.changing must be held.
+func (tt *temporaryTable) open(t *meta.Topic) *temporaryTopic {
+	if tt.closed || !tt.holdsInMemory(t) || tt.opt.Machine == nil {
 		return nil
 	}
 	if open := tt.topics[t.ID]; open != nil {
 		return open
 	}
 	open := &temporaryTopic{partitions: make([]temporaryPartition, len(t.Partitions))}
-	open.config.Store(new(n.topicConfig(t)))
+	open.config.Store(new(tt.metadata.TopicConfig(t)))
 	for i := range t.Partitions {
 		o := partition.Options{
-			Topic: t.Name, TopicID: t.ID, ID: int32(i), Self: raftReplica(t.Partitions[i].Replicas[0]),
-			Machine: n.opt.Machine(t, int32(i)), Config: func() config.Topic { return *open.config.Load() },
-			DiskFull: n.ownDiskFull, ClockTrusted: n.clock.trusted, Logger: n.log, Now: n.opt.Now, Memory: n.opt.Memory,
+			Topic: t.Name, TopicID: t.ID, ID: int32(i), Self: replica.InRaft(t.Partitions[i].Replicas[0]),
+			Machine: tt.opt.Machine(t, int32(i)), Config: func() config.Topic { return *open.config.Load() },
+			DiskFull: tt.ownDiskFull, ClockTrusted: tt.clock.trusted, Logger: tt.log, Now: tt.opt.Now,
+			Memory:            tt.opt.Memory,
 			ReplicationFactor: func() int { return 1 },
-			ProducerExpiry:    func() time.Duration { return n.Config().ProducerIDExpiration() },
+			ProducerExpiry:    func() time.Duration { return tt.metadata.Config().ProducerIDExpiration() },
 		}
-		if n.opt.Shares != nil {
-			o.Shares = n.opt.Shares(t, int32(i))
+		if tt.opt.Shares != nil {
+			o.Shares = tt.opt.Shares(t, int32(i))
 		}
 		open.partitions[i] = temporaryPartition{partition.OpenMemory(o, tt.pool), [2]any{o.Machine, o.Shares}}
 	}
@@ -141,9 +144,9 @@ func (n *Node) openTemporary(t *meta.Topic) *temporaryTopic {
 
 // ownDiskFull returns an error while this broker's disk is full. A temporary queue then rejects messages, because it
 // could not move them out of memory.
-func (n *Node) ownDiskFull() error {
-	if n.disk.isFull() {
-		return fmt.Errorf("%w: on broker %d", partition.ErrDiskFull, n.self)
+func (tt *temporaryTable) ownDiskFull() error {
+	if tt.disk.isFull() {
+		return fmt.Errorf("%w: on broker %d", partition.ErrDiskFull, tt.self)
 	}
 	return nil
 }
@@ -164,7 +167,7 @@ func (tt *temporaryTable) close(id meta.TopicID) {
 	}
 }
 
-// closeAll closes every queue. None is opened afterwards.
+// CloseAll closes every queue. None is opened afterwards.
 func (tt *temporaryTable) closeAll() {
 	tt.changing.Lock()
 	defer tt.changing.Unlock()
@@ -175,40 +178,39 @@ func (tt *temporaryTable) closeAll() {
 }
 
 // temporaryLoop opens and closes in-memory queues as the metadata changes, and applies retention to them.
-func (n *Node) temporaryLoop(ctx context.Context) {
-	defer n.temporary.closeAll()
-	retention := time.NewTicker(n.timing.Retention)
+func (tt *temporaryTable) temporaryLoop(ctx context.Context) {
+	defer tt.closeAll()
+	retention := time.NewTicker(tt.timing.Retention)
 	defer retention.Stop()
 	var seen *meta.Image
 	var settings *config.Broker
 	for {
-		changed := n.Changed()
-		n.followSettings()
-		current := n.Config()
-		seen, settings = n.followTemporary(seen, current != settings), current
+		changed := tt.metadata.Changed()
+		tt.metadata.followSettings()
+		current := tt.metadata.Config()
+		seen, settings = tt.follow(seen, current != settings), current
 		select {
 		case <-ctx.Done():
 			return
 		case <-changed:
 		case <-retention.C:
-			n.retainTemporary(ctx)
+			tt.retain(ctx)
 		}
 	}
 }
 
-// followTemporary applies the changes since an earlier image, and returns the image that it has reached.
-func (n *Node) followTemporary(seen *meta.Image, newSettings bool) *meta.Image {
-	tt := &n.temporary
+// follow applies the changes since an earlier image, and returns the image that it has reached.
+func (tt *temporaryTable) follow(seen *meta.Image, newSettings bool) *meta.Image {
 	tt.changing.Lock()
 	defer tt.changing.Unlock()
-	img := n.Image() // read under the lock, so that it is at least as new as every open queue
+	img := tt.metadata.Image() // read under the lock, so that it is at least as new as every open queue
 	for _, c := range img.TopicChanges(seen) {
 		if c.New == nil {
 			tt.close(c.Old.ID)
 		} else if open := tt.topics[c.New.ID]; open != nil {
-			open.config.Store(new(n.topicConfig(c.New)))
+			open.config.Store(new(tt.metadata.TopicConfig(c.New)))
 		} else {
-			n.openTemporary(c.New)
+			tt.open(c.New)
 		}
 	}
 	// A queue that was created and deleted between the two images is not among the changes.
@@ -220,16 +222,16 @@ func (n *Node) followTemporary(seen *meta.Image, newSettings bool) *meta.Image {
 	tt.early = nil
 	if newSettings {
 		for id, open := range tt.topics {
-			open.config.Store(new(n.topicConfig(img.TopicByID(id))))
+			open.config.Store(new(tt.metadata.TopicConfig(img.TopicByID(id))))
 		}
 	}
 	return img
 }
 
-func (n *Node) retainTemporary(ctx context.Context) {
-	n.temporary.mu.RLock()
-	all := slices.Collect(maps.Values(n.temporary.topics))
-	n.temporary.mu.RUnlock()
+func (tt *temporaryTable) retain(ctx context.Context) {
+	tt.mu.RLock()
+	all := slices.Collect(maps.Values(tt.topics))
+	tt.mu.RUnlock()
 	for _, open := range all {
 		for _, p := range open.partitions {
 			_, _ = p.Retain(ctx) // an in-memory partition finishes in one step, and cannot fail
@@ -244,26 +246,4 @@ func (tt *temporaryTable) addTo(s *Status) {
 	s.Replicas += count
 	s.Leading += count
 	s.LogBytes += files
-}
-
-// TemporaryBytes returns how many bytes this broker's temporary queues have in memory and in files.
-func (n *Node) TemporaryBytes() (memory, files int64) { return n.temporary.pool.Usage() }
-
-// DeleteTogether deletes topics with as few commands as the cluster's feature level allows. Topics that do not exist
-// are ignored. After an error, some of the topics may have been deleted.
-func (n *Node) DeleteTogether(ctx context.Context, ids []meta.TopicID) error {
-	if n.Image().Feature(meta.FeatureBalsa) < meta.LightLevel {
-		for i, err := range n.DeleteTopics(ctx, ids) {
-			if err != nil && n.Image().TopicByID(ids[i]) != nil {
-				return err
-			}
-		}
-		return nil
-	}
-	for some := range slices.Chunk(ids, meta.MaxDeletedTopics) {
-		if _, err := n.ctl.Propose(ctx, meta.DeleteTopics{IDs: some}); err != nil {
-			return err
-		}
-	}
-	return nil
 }

@@ -4,69 +4,16 @@ import (
 	"math"
 	"slices"
 	"strconv"
-	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/balsa-broker/balsa/cluster/moves"
 	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
-
-// Several takers of a bucket get its rate together, and a changed rate at once.
-func TestBucket(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var mu sync.Mutex
-		perSecond := int64(1 << 20)
-		set := func(n int64) { mu.Lock(); defer mu.Unlock(); perSecond = n }
-		b := &bucket{rate: func() int64 { mu.Lock(); defer mu.Unlock(); return perSecond }}
-		takes := func(goroutines int, d time.Duration) int64 {
-			began, before := time.Now(), b.given.Load()
-			var wg sync.WaitGroup
-			for range goroutines {
-				wg.Go(func() {
-					for time.Since(began) < d {
-						given, wait := b.take(maxThrottleStep)
-						if given == 0 && wait == 0 {
-							t.Error("nothing, and no pause")
-							return
-						}
-						time.Sleep(wait)
-					}
-				})
-			}
-			wg.Wait()
-			return int64(b.given.Load() - before)
-		}
-		// What is given at the end may be up to throttleAhead early, at the beginning half a second's worth is there.
-		for _, goroutines := range []int{1, 20} {
-			if n := takes(goroutines, 100*time.Second); n < 99<<20 || n > 102<<20 {
-				t.Errorf("%d takers: %d bytes in 100 s at 1 MiB/s", goroutines, n)
-			}
-			time.Sleep(2 * time.Second)
-		}
-		set(100) // less than a step in a second
-		if n := takes(3, 1000*time.Second); n < 90_000 || n > 110_000+minThrottleStep {
-			t.Errorf("%d bytes in 1000 s at 100 B/s", n)
-		}
-		set(0)
-		if n := takes(3, 10*time.Second); n != 0 {
-			t.Errorf("%d bytes at a rate of 0", n)
-		}
-		set(10 << 20)
-		time.Sleep(time.Second)
-		if n := takes(3, 10*time.Second); n < 95<<20 || n > 116<<20 {
-			t.Errorf("%d bytes in 10 s at 10 MiB/s", n)
-		}
-		set(math.MaxInt64)
-		if given, wait := b.take(12345); given != 12345 || wait != 0 {
-			t.Error(given, wait)
-		}
-	})
-}
 
 // setConfigs sets dynamic settings of a topic or of all brokers.
 func setConfigs(t *testing.T, n *Node, topic string, kv ...string) {
@@ -79,7 +26,7 @@ func setConfigs(t *testing.T, n *Node, topic string, kv ...string) {
 	if topic == "" {
 		kind = kmsg.ConfigResourceTypeBroker
 	}
-	if err := n.AlterConfigs(ctxFor(t), int8(kind), topic, set, false); err != nil {
+	if err := n.Admin.AlterConfigs(ctxFor(t), int8(kind), topic, set, false); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -106,8 +53,8 @@ func testThrottledReassignment(t *testing.T) {
 	const all = 6_000_000
 	given := func() (sent, got uint64) {
 		for _, n := range nodes {
-			sent += n.throttler.leader.given.Load()
-			got += n.throttler.follower.given.Load()
+			leader, follower := n.throttler.Granted()
+			sent, got = sent+leader, got+follower
 		}
 		return sent, got
 	}
@@ -132,7 +79,7 @@ func testThrottledReassignment(t *testing.T) {
 		sent, got = nowSent-sent, nowGot-got
 		t.Logf("%s: %v, %d bytes sent, %d got", side.name, took, sent, got)
 		// The bucket starts with half a second's worth, and a learner becomes a voter before it has the last bytes.
-		if least := (all - 1_500_000 - catchUpBytes) * time.Second / 3_000_000; took < least {
+		if least := (all - 1_500_000 - moves.CatchUpBytes) * time.Second / 3_000_000; took < least {
 			t.Errorf("%s: 6 MB took %v at 3 MB/s, at least %v", side.name, took, least)
 		}
 		for i, n := range []uint64{sent, got} {

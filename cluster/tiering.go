@@ -10,8 +10,10 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/retry"
+	"github.com/balsa-broker/balsa/internal/work"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/segment/remote"
 	"github.com/balsa-broker/balsa/segment/tiered"
@@ -26,11 +28,15 @@ const (
 	maxUploadPause = 10 * time.Second
 )
 
-// tierer uploads the closed segments of the tiered partitions that this broker leads, and deletes uploaded segments
+// Tierer uploads the closed segments of the tiered partitions that this broker leads, and deletes uploaded segments
 // from all local replicas (docs/design/tiered.md). It visits sleeping replicas only when they have work that is due.
-type tierer struct {
+type Tierer struct {
 	local
-	node  clusterView
+	metadata *Metadata
+	peers    *peerView
+	disk     *diskGuard
+	replicas *replica.Table
+
 	store *remote.Client // nil if the broker has no object store
 	cache *tiered.Cache  // nil like store
 
@@ -40,12 +46,12 @@ type tierer struct {
 	searchedAt time.Time // when the sleeping replicas were last searched for disk space; owned by run
 
 	evicting   atomic.Bool
-	evictPause retry.Backoff     // owned by the running evictions
-	repairing  chan struct{}     // a lock that repair holds
-	damaged    map[*replica]bool // those with damage after the last repair; guarded by repairing
+	evictPause retry.Backoff           // owned by the running evictions
+	repairing  chan struct{}           // a lock that repair holds
+	damaged    map[*replica.Local]bool // those with damage after the last repair; guarded by repairing
 
 	mu       sync.Mutex // guards the fields below
-	uploads  map[*replica]*uploadState
+	uploads  map[*replica.Local]*uploadState
 	running  int
 	storeErr error // why the last upload failed, if the store was the cause
 	resumeAt time.Time
@@ -59,21 +65,26 @@ type uploadState struct {
 	err     error     // of the last attempt, unless the store was the cause
 }
 
-func newTierer(l local, node clusterView, store *remote.Client) *tierer {
-	t := &tierer{
-		local: l, node: node, store: store, again: make(chan struct{}, 1), uploads: map[*replica]*uploadState{},
+func newTierer(l local, metadata *Metadata, peers *peerView, replicas *replica.Table, disk *diskGuard) *Tierer {
+	store := l.opt.Remote
+	t := &Tierer{
+		local: l, metadata: metadata, peers: peers, replicas: replicas, disk: disk,
+		store: store, again: make(chan struct{}, 1), uploads: map[*replica.Local]*uploadState{},
 		pause:      retry.Backoff{Min: minUploadPause, Max: maxUploadPause},
 		evictPause: retry.Backoff{Min: minUploadPause, Max: maxUploadPause}, repairing: make(chan struct{}, 1),
 	}
 	if store != nil {
 		t.throttled = remote.Throttled{
 			Store:     store,
-			Uploads:   remote.NewThrottle(func() int64 { return node.Config().RemoteUploadRate() }),
-			Downloads: remote.NewThrottle(func() int64 { return node.Config().RemoteDownloadRate() }),
+			Uploads:   remote.NewThrottle(func() int64 { return metadata.Config().RemoteUploadRate() }),
+			Downloads: remote.NewThrottle(func() int64 { return metadata.Config().RemoteDownloadRate() }),
 		}
 		t.cache = tiered.NewCache(t.throttled, func() tiered.Limits {
-			c := node.Config()
-			return tiered.Limits{Bytes: min(c.RemoteCacheBytes(), node.Memory().RemoteCache()), Downloads: c.RemoteDownloads()}
+			c := metadata.Config()
+			return tiered.Limits{
+				Bytes:     min(c.RemoteCacheBytes(), l.opt.Memory.RemoteCache()),
+				Downloads: c.RemoteDownloads(),
+			}
 		})
 	}
 	return t
@@ -97,7 +108,7 @@ func validateTiering(img *meta.Image, configs map[string]string, store *remote.C
 	return nil
 }
 
-func (t *tierer) run(ctx context.Context) {
+func (t *Tierer) run(ctx context.Context) {
 	if t.store == nil {
 		t.warnOfMissingStore(ctx)
 		return
@@ -116,7 +127,7 @@ func (t *tierer) run(ctx context.Context) {
 		}
 		wait := t.timing.Disk
 		// The settings of a topic may have changed while this broker was down.
-		if t.replicas.current.Load() && supportsTiering(t.node.Image()) && t.pass(ctx) && t.disk.isTight() {
+		if t.replicas.Current.Load() && supportsTiering(t.metadata.Image()) && t.pass(ctx) && t.disk.isTight() {
 			wait /= tightPasses
 		}
 		timer.Reset(wait)
@@ -124,25 +135,25 @@ func (t *tierer) run(ctx context.Context) {
 }
 
 // warnOfMissingStore logs an error if a broker without an object store has started in a cluster with tiered topics.
-func (t *tierer) warnOfMissingStore(ctx context.Context) {
-	for !t.replicas.current.Load() {
+func (t *Tierer) warnOfMissingStore(ctx context.Context) {
+	for !t.replicas.Current.Load() {
 		if retry.Sleep(ctx, time.Second) != nil {
 			return
 		}
 	}
-	if t.lacksStore() {
+	if t.LacksStore() {
 		t.log.Error("Tiered records can be neither read nor uploaded", "err", remote.ErrNotConfigured)
 	}
 }
 
 // pass starts the uploads that are due, and evicts segments. It reports whether it has visited a tiered replica.
-func (t *tierer) pass(ctx context.Context) (found bool) {
+func (t *Tierer) pass(ctx context.Context) (found bool) {
 	short, anyFull := t.disk.shortage(), t.disk.full.Load() || t.disk.othersFull.Load() > 0
-	replicas := t.replicas.maintained()
+	replicas := t.replicas.Maintained()
 	if now := time.Now(); (short > 0 || anyFull) && now.Sub(t.searchedAt) >= maxUploadPause {
-		replicas, t.searchedAt = t.replicas.all(), now
+		replicas, t.searchedAt = t.replicas.All(), now
 	}
-	var due, local []*replica
+	var due, local []*replica.Local
 	for _, r := range replicas {
 		p := r.Partition()
 		if p == nil {
@@ -164,26 +175,26 @@ func (t *tierer) pass(ctx context.Context) (found bool) {
 }
 
 // urgent reports whether uploads ignore the copy lag, because this or another broker needs disk space.
-func (t *tierer) urgent() bool { return t.disk.shortage() > 0 || t.disk.othersFull.Load() > 0 }
+func (t *Tierer) urgent() bool { return t.disk.shortage() > 0 || t.disk.othersFull.Load() > 0 }
 
 // closeForSpace closes a replica's active segment if this broker's disk is full, or if the replica leads and rejects
 // records because the other disks are full.
-func (t *tierer) closeForSpace(r *replica) {
-	p, leads := r.led()
+func (t *Tierer) closeForSpace(r *replica.Local) {
+	p, leads := r.Led()
 	if p == nil {
 		return
 	}
 	if !t.disk.full.Load() {
-		if _, enough := t.disk.majorityHasSpace(t.node, r); enough || !leads {
+		if _, enough := t.peers.MajorityHasSpace(r); enough || !leads {
 			return
 		}
 	}
 	closed, err := p.Tier().CloseForSpace()
 	if err != nil {
-		t.log.Debug("Cannot close a segment", "topic", r.topic, "partition", r.key.Partition, "err", err)
+		t.log.Debug("Cannot close a segment", "topic", r.Topic, "partition", r.Key.Partition, "err", err)
 	}
 	if closed {
-		t.replicas.maintenanceDone(r, p)
+		t.replicas.MaintenanceDone(r, p)
 	}
 }
 
@@ -195,10 +206,10 @@ func (d *diskGuard) shortage() int64 {
 
 // startUploads starts one upload each for the replicas that have waited longest. While the store fails, only one upload
 // runs at a time, because every attempt reads a whole segment.
-func (t *tierer) startUploads(ctx context.Context, due []*replica) {
+func (t *Tierer) startUploads(ctx context.Context, due []*replica.Local) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	now, states := time.Now(), make(map[*replica]*uploadState, len(due))
+	now, states := time.Now(), make(map[*replica.Local]*uploadState, len(due))
 	for r, s := range t.uploads {
 		if s.running {
 			states[r] = s
@@ -211,12 +222,12 @@ func (t *tierer) startUploads(ctx context.Context, due []*replica) {
 	if len(states) == 0 {
 		t.storeErr = nil
 	}
-	limit := t.node.Config().RemoteUploads()
+	limit := t.metadata.Config().RemoteUploads()
 	if t.storeErr != nil {
 		limit = 1
 	}
-	slices.SortFunc(due, func(a, b *replica) int {
-		return cmp.Or(states[a].endedAt.Compare(states[b].endedAt), byReplicaID(a, b))
+	slices.SortFunc(due, func(a, b *replica.Local) int {
+		return cmp.Or(states[a].endedAt.Compare(states[b].endedAt), replica.ByID(a, b))
 	})
 	for _, r := range due {
 		s := states[r]
@@ -232,12 +243,12 @@ func (t *tierer) startUploads(ctx context.Context, due []*replica) {
 }
 
 // upload uploads one object of a replica.
-func (t *tierer) upload(ctx context.Context, r *replica, s *uploadState) {
+func (t *Tierer) upload(ctx context.Context, r *replica.Local, s *uploadState) {
 	var size int64
 	var err error
 	if p := r.Partition(); p != nil {
 		size, err = p.Tier().Upload(ctx, t.throttled, t.store.ClusterID(), t.urgent())
-		t.replicas.maintenanceDone(r, p)
+		t.replicas.MaintenanceDone(r, p)
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -247,7 +258,7 @@ func (t *tierer) upload(ctx context.Context, r *replica, s *uploadState) {
 	if size > 0 {
 		t.storeErr, t.resumeAt = nil, time.Time{}
 		t.pause.Reset()
-		signal(t.again)
+		work.Signal(t.again)
 	}
 	switch {
 	case err == nil || ctx.Err() != nil:
@@ -258,7 +269,7 @@ func (t *tierer) upload(ctx context.Context, r *replica, s *uploadState) {
 	default:
 		s.err = err
 		if was == nil {
-			t.log.Warn("Cannot upload a segment", "topic", r.topic, "partition", r.key.Partition, "err", err)
+			t.log.Warn("Cannot upload a segment", "topic", r.Topic, "partition", r.Key.Partition, "err", err)
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/segment/remote"
@@ -20,14 +21,14 @@ const concurrentEvictions = 8
 
 // eviction is the work of one replica. See Partition.Evict.
 type eviction struct {
-	r             *replica
+	r             *replica.Local
 	p             *partition.Partition
 	atLeast, most int64 // the bytes that it must free for lack of space, and those that it could free
 }
 
 // planEvictions applies local retention. If that frees less than short bytes, it takes more from the replicas that have
 // most to give.
-func planEvictions(replicas []*replica, short int64) (plan []eviction) {
+func planEvictions(replicas []*replica.Local, short int64) (plan []eviction) {
 	for _, r := range replicas {
 		if p := r.Partition(); p != nil {
 			plan = append(plan, eviction{r: r, p: p})
@@ -39,7 +40,7 @@ func planEvictions(replicas []*replica, short int64) (plan []eviction) {
 	}
 	if short > 0 {
 		slices.SortFunc(plan, func(a, b eviction) int {
-			return cmp.Or(cmp.Compare(b.most, a.most), byReplicaID(a.r, b.r))
+			return cmp.Or(cmp.Compare(b.most, a.most), replica.ByID(a.r, b.r))
 		})
 	}
 	for i := 0; i < len(plan) && short > 0; i++ {
@@ -52,7 +53,7 @@ func planEvictions(replicas []*replica, short int64) (plan []eviction) {
 
 // startEvictions evicts segments in the background, because that waits for the store. It does nothing while the
 // previous evictions are running.
-func (t *tierer) startEvictions(ctx context.Context, replicas []*replica, short int64) {
+func (t *Tierer) startEvictions(ctx context.Context, replicas []*replica.Local, short int64) {
 	if t.evicting.Load() {
 		return
 	}
@@ -72,7 +73,7 @@ func (t *tierer) startEvictions(ctx context.Context, replicas []*replica, short 
 }
 
 // evict carries out a plan. It returns an error only if the store has failed.
-func (t *tierer) evict(ctx context.Context, plan []eviction) error {
+func (t *Tierer) evict(ctx context.Context, plan []eviction) error {
 	// A cluster that has taken over may delete the objects at any time (rule T3).
 	if err := t.store.CheckCachedMarker(ctx); err != nil {
 		return err
@@ -82,12 +83,12 @@ func (t *tierer) evict(ctx context.Context, plan []eviction) error {
 	for _, e := range plan {
 		group.Go(func() error {
 			_, err := e.p.Tier().Evict(ctx, e.atLeast)
-			t.replicas.maintenanceDone(e.r, e.p)
+			t.replicas.MaintenanceDone(e.r, e.p)
 			if remote.CauseOf(err) != "" {
 				return err // the client has logged it
 			}
 			if err != nil && ctx.Err() == nil && !errors.Is(err, tiered.ErrDamaged) {
-				t.log.Warn("Cannot delete uploaded segments", "topic", e.r.topic, "partition", e.r.key.Partition,
+				t.log.Warn("Cannot delete uploaded segments", "topic", e.r.Topic, "partition", e.r.Key.Partition,
 					"err", err)
 			}
 			return nil

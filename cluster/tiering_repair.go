@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/partition"
@@ -33,14 +34,14 @@ const (
 var errNotLoaded = errors.New("a replica is not loaded yet")
 
 // tieredReplicas yields the local replicas of tiered topics, one topic at a time.
-func (t *tierer) tieredReplicas() iter.Seq[*replica] {
-	return func(yield func(*replica) bool) {
-		for topic := range t.node.Image().Topics() {
+func (t *Tierer) tieredReplicas() iter.Seq[*replica.Local] {
+	return func(yield func(*replica.Local) bool) {
+		for topic := range t.metadata.Image().Topics() {
 			if !config.Tiered(topic.Configs) {
 				continue
 			}
 			for i := range topic.Partitions {
-				if r, ok := t.replicas.find(meta.PartitionKey{Topic: topic.ID, Partition: int32(i)}); ok && !yield(r) {
+				if r, ok := t.replicas.Find(meta.PartitionKey{Topic: topic.ID, Partition: int32(i)}); ok && !yield(r) {
 					return
 				}
 			}
@@ -50,13 +51,13 @@ func (t *tierer) tieredReplicas() iter.Seq[*replica] {
 
 // auditLoop finds the objects that the store has lost, before a reader or an eviction meets them. Damage is not stored
 // on disk, so this also brings it back into the status after a restart.
-func (t *tierer) auditLoop(ctx context.Context) {
+func (t *Tierer) auditLoop(ctx context.Context) {
 	due, pause := time.Now().Add(auditDelay), retry.Backoff{Min: auditDelay, Max: auditInterval}
 	for retry.Sleep(ctx, time.Second) == nil {
 		switch cause := t.store.Health().Cause; {
 		case cause == remote.NoMarker:
 			due = time.Now()
-		case cause != "" || time.Now().Before(due) || !t.replicas.current.Load():
+		case cause != "" || time.Now().Before(due) || !t.replicas.Current.Load():
 		case t.audit(ctx) != nil:
 			due = time.Now().Add(pause.Next())
 		default:
@@ -66,8 +67,8 @@ func (t *tierer) auditLoop(ctx context.Context) {
 	}
 }
 
-func (t *tierer) audit(ctx context.Context) (err error) {
-	if len(t.replicas.stored()) > 0 {
+func (t *Tierer) audit(ctx context.Context) (err error) {
+	if len(t.replicas.Stored()) > 0 {
 		err = errNotLoaded
 	}
 	var batch []*partition.Partition
@@ -87,7 +88,7 @@ func (t *tierer) audit(ctx context.Context) (err error) {
 }
 
 // auditTogether lists the objects of some replicas, and examines those that are missing or have the wrong size.
-func (t *tierer) auditTogether(ctx context.Context, batch []*partition.Partition) error {
+func (t *Tierer) auditTogether(ctx context.Context, batch []*partition.Partition) error {
 	suspects, want := map[string]bool{}, map[string]int64{}
 	for _, p := range batch {
 		for _, o := range p.Tier().Objects() {
@@ -109,7 +110,7 @@ func (t *tierer) auditTogether(ctx context.Context, batch []*partition.Partition
 }
 
 // repairLoop calls repair for as long as any damage is known.
-func (t *tierer) repairLoop(ctx context.Context) {
+func (t *Tierer) repairLoop(ctx context.Context) {
 	pause := retry.Backoff{Min: minRepairPause, Max: maxRepairPause}
 	var again <-chan time.Time
 	for {
@@ -129,17 +130,17 @@ func (t *tierer) repairLoop(ctx context.Context) {
 }
 
 // repair uploads again what the store has lost and this broker still has. It reports whether damage remains.
-func (t *tierer) repair(ctx context.Context) bool {
+func (t *Tierer) repair(ctx context.Context) bool {
 	select {
 	case t.repairing <- struct{}{}:
 		defer func() { <-t.repairing }()
 	case <-ctx.Done():
 		return true
 	}
-	mayReplace := t.node.Image().Feature(meta.FeatureBalsa) >= replacedObjectLevel
-	visited := map[*replica]*partition.Partition{}
+	mayReplace := t.metadata.Image().Feature(meta.FeatureBalsa) >= replacedObjectLevel
+	visited := map[*replica.Local]*partition.Partition{}
 	var group errgroup.Group
-	group.SetLimit(t.node.Config().RemoteUploads())
+	group.SetLimit(t.metadata.Config().RemoteUploads())
 	for r := range t.tieredReplicas() {
 		p := r.Partition()
 		if p == nil || (len(p.Tier().Damage()) == 0 && !t.damaged[r]) {
@@ -149,26 +150,26 @@ func (t *tierer) repair(ctx context.Context) bool {
 		group.Go(func() error {
 			err := p.Tier().Repair(ctx, t.throttled, t.store.ClusterID(), mayReplace)
 			if err != nil && ctx.Err() == nil && remote.CauseOf(err) == "" {
-				t.log.Warn("Cannot upload lost records again", "topic", r.topic, "partition", r.key.Partition, "err", err)
+				t.log.Warn("Cannot upload lost records again",
+					"topic", r.Topic, "partition", r.Key.Partition, "err", err)
 			}
 			return nil
 		})
 	}
 	_ = group.Wait()
-	t.damaged = map[*replica]bool{}
+	t.damaged = map[*replica.Local]bool{}
 	for r, p := range visited {
 		if len(p.Tier().Damage()) > 0 {
 			t.damaged[r] = true
 		}
-		t.replicas.maintenanceDone(r, p) // an eviction may have waited for the repair
+		t.replicas.MaintenanceDone(r, p) // an eviction may have waited for the repair
 	}
 	return len(t.damaged) > 0
 }
 
 // RepairTiered examines the named objects of this broker's replicas, and uploads the damaged ones again if it has their
 // records. Damage that remains appears in Tiering. The repair continues in the background if ctx ends.
-func (n *Node) RepairTiered(ctx context.Context, names map[string]bool) error {
-	t := n.tierer
+func (t *Tierer) RepairTiered(ctx context.Context, names map[string]bool) error {
 	if t.store == nil {
 		return remote.ErrNotConfigured
 	}

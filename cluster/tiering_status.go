@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/segment/remote"
 )
@@ -36,8 +37,7 @@ type DamagedObject struct {
 const maxDamagedObjects = 100
 
 // Tiering reports on the tiered topics. It does no I/O, and neither loads nor wakes a replica.
-func (n *Node) Tiering() TieringStatus {
-	t := n.tierer
+func (t *Tierer) Tiering() TieringStatus {
 	s := TieringStatus{UploadError: t.uploadError()}
 	if t.cache != nil {
 		s.CacheBytes = t.cache.Bytes()
@@ -56,13 +56,11 @@ func (n *Node) Tiering() TieringStatus {
 }
 
 // LacksStore reports whether the cluster has tiered topics, and this broker has no object store.
-func (n *Node) LacksStore() bool { return n.tierer.lacksStore() }
-
-func (t *tierer) lacksStore() bool {
+func (t *Tierer) LacksStore() bool {
 	if t.store != nil {
 		return false
 	}
-	for topic := range t.node.Image().Topics() {
+	for topic := range t.metadata.Image().Topics() {
 		if config.Tiered(topic.Configs) {
 			return true
 		}
@@ -71,9 +69,9 @@ func (t *tierer) lacksStore() bool {
 }
 
 // add counts a replica of a tiered topic.
-func (s *TieringStatus) add(r *replica) {
-	p, leads := r.led()
-	if leads || (p == nil && r.stands.Load()) {
+func (s *TieringStatus) add(r *replica.Local) {
+	p, leads := r.Led()
+	if leads || (p == nil && r.Stands.Load()) {
 		s.Partitions++
 	}
 	if p == nil {
@@ -81,7 +79,7 @@ func (s *TieringStatus) add(r *replica) {
 	}
 	own := p.Tier().Status()
 	for _, d := range own.Damaged {
-		s.Damaged = append(s.Damaged, DamagedObject{r.topic, r.key.Partition, d.Key, d.From, d.To, d.Err.Error()})
+		s.Damaged = append(s.Damaged, DamagedObject{r.Topic, r.Key.Partition, d.Key, d.From, d.To, d.Err.Error()})
 	}
 	if !leads {
 		return
@@ -95,20 +93,20 @@ func (s *TieringStatus) add(r *replica) {
 }
 
 // uploadError returns the store's failure, or else that of the first partition whose upload fails.
-func (t *tierer) uploadError() string {
+func (t *Tierer) uploadError() string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.storeErr != nil {
 		return t.storeErr.Error()
 	}
-	var first *replica
+	var first *replica.Local
 	for r, s := range t.uploads {
-		if s.err != nil && (first == nil || byReplicaID(r, first) < 0) {
+		if s.err != nil && (first == nil || replica.ByID(r, first) < 0) {
 			first = r
 		}
 	}
 	if first == nil {
 		return ""
 	}
-	return fmt.Sprintf("%s-%d: %v", first.topic, first.key.Partition, t.uploads[first].err)
+	return fmt.Sprintf("%s-%d: %v", first.Topic, first.Key.Partition, t.uploads[first].err)
 }

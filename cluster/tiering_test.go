@@ -73,7 +73,7 @@ func (c *tieredCluster) untilReplicas(topic *meta.Topic, what string, ok func(pa
 // tiering adds up the status of all brokers.
 func (c *tieredCluster) tiering() (sum TieringStatus) {
 	for _, n := range c.live() {
-		s := n.Tiering()
+		s := n.Tiers.Tiering()
 		sum.Objects += s.Objects
 		sum.PendingBytes += s.PendingBytes
 		sum.UploadError += s.UploadError
@@ -151,7 +151,7 @@ func testSleepingTieredReplicasMakeRoomWithoutWaking(t *testing.T) {
 	}
 
 	off := map[string]*string{config.RemoteStorageEnable: new("false")}
-	if err := c.nodes[0].AlterConfigs(ctxFor(t), ResourceTopic, "t", off, false); err == nil {
+	if err := c.nodes[0].Admin.AlterConfigs(ctxFor(t), ResourceTopic, "t", off, false); err == nil {
 		t.Error("tiering was disabled without a confirmation")
 	}
 	setConfigs(t, c.nodes[0], "t", config.RemoteStorageEnable, "false", "remote.log.delete.on.disable", "true")
@@ -181,10 +181,10 @@ func TestRuleT11NoTieringBeforeTheFeatureLevel(t *testing.T) {
 
 func testRuleT11NoTieringBeforeTheFeatureLevel(t *testing.T) {
 	c := newTieredCluster(t, 1, map[string]meta.FeatureRange{meta.FeatureBalsa: {Max: meta.RemoteLevel - 1}})
-	_, errs := c.nodes[0].CreateTopics(ctxFor(t), []TopicSpec{tieredSpec(1)}, false)
+	_, errs := c.nodes[0].Admin.CreateTopics(ctxFor(t), []TopicSpec{tieredSpec(1)}, false)
 	placed(t, c.nodes[0], "plain", 1)
 	on := map[string]*string{config.RemoteStorageEnable: new("true")}
-	for _, err := range []error{errs[0], c.nodes[0].AlterConfigs(ctxFor(t), ResourceTopic, "plain", on, false)} {
+	for _, err := range []error{errs[0], c.nodes[0].Admin.AlterConfigs(ctxFor(t), ResourceTopic, "plain", on, false)} {
 		if !strings.Contains(fmt.Sprint(err), "balsa feature upgrade") {
 			t.Errorf("the result is %v", err)
 		}
@@ -197,7 +197,7 @@ func TestTieringNeedsAnObjectStore(t *testing.T) {
 
 func testTieringNeedsAnObjectStore(t *testing.T) {
 	c := newSleepyCluster(t, 1, nil)
-	_, errs := c.nodes[0].CreateTopics(ctxFor(t), []TopicSpec{tieredSpec(1)}, false)
+	_, errs := c.nodes[0].Admin.CreateTopics(ctxFor(t), []TopicSpec{tieredSpec(1)}, false)
 	if _, ok := errors.AsType[*meta.Error](errs[0]); !ok || !strings.Contains(errs[0].Error(), "balsa.remote.url") {
 		t.Errorf("the result is %v", errs[0])
 	}
@@ -243,13 +243,13 @@ func testReplacedStoreIsFilledAgain(t *testing.T) {
 		}
 		return f
 	})
-	testkit.Must(t, n.RepairTiered(t.Context(), map[string]bool{objects[0].Key(): true}))
-	if d := n.Tiering().Damaged; len(d) != 1 || n.Remote().Health().Cause != "" {
+	testkit.Must(t, n.Tiers.RepairTiered(t.Context(), map[string]bool{objects[0].Key(): true}))
+	if d := n.Tiers.Tiering().Damaged; len(d) != 1 || n.Remote().Health().Cause != "" {
 		t.Errorf("with an archived object, the damage is %+v, and the store is %+v", d, n.Remote().Health())
 	}
 	c.store.SetHook(nil)
-	testkit.Until(t, "the damage is forgotten", func() bool { return len(n.Tiering().Damaged) == 0 })
+	testkit.Until(t, "the damage is forgotten", func() bool { return len(n.Tiers.Tiering().Damaged) == 0 })
 
 	replace()
-	testkit.Until(t, "the loss is reported without a reader", func() bool { return len(n.Tiering().Damaged) == 3 })
+	testkit.Until(t, "the loss is reported without a reader", func() bool { return len(n.Tiers.Tiering().Damaged) == 3 })
 }

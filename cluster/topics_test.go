@@ -22,7 +22,7 @@ func testTopicsOfOneRequest(t *testing.T) {
 	var topics []*meta.Topic
 	accepted(t, func() error {
 		var errs []error
-		topics, errs = nodes[0].CreateTopics(ctxFor(t), specs, false)
+		topics, errs = nodes[0].Admin.CreateTopics(ctxFor(t), specs, false)
 		if errs[0] == nil && !errors.Is(errs[1], meta.ErrTopicExists) {
 			t.Fatalf("the second of two topics with one name: %v", errs[1])
 		}
@@ -45,7 +45,7 @@ func testTopicsOfOneRequest(t *testing.T) {
 		calls := 0
 		missing, err := queryLeaders(asked, func(b []byte) ([]byte, error) {
 			calls++
-			return nodes[1].answerConfirm(b[:min(len(b), 17*rows)])
+			return nodes[1].leaderView.answerConfirm(b[:min(len(b), 17*rows)])
 		})
 		if err != nil || len(missing) != 1 || missing[0] != unknown || calls != len(asked)/rows {
 			t.Errorf("%s: topics without a leader: %v, %v after %d calls", name, missing, err, calls)

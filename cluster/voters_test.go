@@ -44,7 +44,7 @@ func testVotersHeal(t *testing.T) {
 	rest = append(rest, nodes[4])
 	voting("a vote in every rack again", nodes[4], func(v []int32) bool { return len(v) == 3 && slices.Contains(v, 4) && slices.Contains(v, 5) })
 	id := controllerOf(t, rest)
-	if err := rest[0].Drain(ctxFor(t), id, true); err != nil {
+	if err := rest[0].Admin.Drain(ctxFor(t), id, true); err != nil {
 		t.Fatal(err)
 	}
 	voting("the drained one votes no more", rest[3], func(v []int32) bool { return len(v) == 3 && !slices.Contains(v, id) && rest[3].Controller() != id })

@@ -2,60 +2,80 @@ package cluster
 
 import (
 	"context"
-	"time"
+	"encoding/binary"
+	"encoding/json"
 
+	"github.com/balsa-broker/balsa/cluster/calls"
+	"github.com/balsa-broker/balsa/cluster/controller"
 	"github.com/balsa-broker/balsa/cluster/failover"
-	"github.com/balsa-broker/balsa/cluster/gossip"
+	"github.com/balsa-broker/balsa/cluster/health"
 	"github.com/balsa-broker/balsa/cluster/leaders"
+	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/cluster/transport"
 	"github.com/balsa-broker/balsa/cluster/wire"
-	"github.com/balsa-broker/balsa/internal/retry"
+	"github.com/balsa-broker/balsa/partition"
 )
 
 // This file connects the transport, gossip, the leader table, the failover driver and the replica table.
 
 // electable adapts the replica table and the controller group to the failover driver.
-type electable struct{ node *Node }
+type electable struct {
+	metadata   *Metadata
+	replicas   *replica.Table
+	ctlReplica *failover.Replica
+}
 
 func (e electable) Get(id uint64) (*failover.Replica, bool) {
-	if id == e.node.ctlReplica.Self.ID {
-		return e.node.ctlReplica, true
+	if id == e.ctlReplica.Self.ID {
+		return e.ctlReplica, true
 	}
-	if r, ok := e.node.replicas.get(id); ok {
+	if r, ok := e.replicas.Get(id); ok {
 		return &r.Replica, true
 	}
 	return nil, false
 }
 
 func (e electable) Open() []*failover.Replica {
-	open := e.node.replicas.open()
+	open := e.replicas.Open()
 	out := make([]*failover.Replica, len(open), len(open)+1)
 	for i, r := range open {
 		out[i] = &r.Replica
 	}
-	if e.node.ClusterID() != "" { // the bootstrap starts the first election itself
-		out = append(out, e.node.ctlReplica)
+	if e.metadata.ClusterID() != "" { // the bootstrap starts the first election itself
+		out = append(out, e.ctlReplica)
 	}
 	return out
 }
 
-// resigned is called when another broker has resigned as a partition's leader.
-func (n *Node) resigned(l *leaders.Leadership) {
-	if r, ok := n.replicas.find(l.Key); ok {
-		n.failover.Resigned(&r.Replica, l.Node)
-	}
+// controllerGroup presents the controller group to the failover driver, which elects its leader like a partition's.
+type controllerGroup struct {
+	*controller.Election
+	metadata *Metadata
 }
 
-func (n *Node) deleteVotes(id uint64) error { return n.store.votes.Delete(id) }
-func (n *Node) releaseLog(dir string) error { return n.store.journal.Release(dir) }
-func (n *Node) replicaOpened(r *replica)    { n.failover.Opened(&r.Replica) }
+// Voters returns the voters in the order of Raft's configuration, except that drained brokers come last.
+func (g controllerGroup) Voters() []partition.Replica {
+	img := g.metadata.Image()
+	var preferred, drained []partition.Replica
+	for _, v := range failover.Voters(g.Raft()) {
+		if img.Draining(v.Node) {
+			drained = append(drained, v)
+		} else {
+			preferred = append(preferred, v)
+		}
+	}
+	return append(preferred, drained...)
+}
 
-func (n *Node) isStarted() bool {
-	select {
-	case <-n.started:
-		return true
-	default:
-		return false
+// replicating tells the failover driver which brokers can take part in an election.
+type replicating struct{ peers *peerView }
+
+func (r replicating) IsAlive(id int32) bool { return r.peers.replicates(id) }
+
+// resigned is called when another broker has resigned as a partition's leader.
+func (n *Node) resigned(l *leaders.Leadership) {
+	if r, ok := n.replicas.Find(l.Key); ok {
+		n.failover.Resigned(&r.Replica, l.Node)
 	}
 }
 
@@ -69,114 +89,108 @@ func (n *Node) awaitStart() bool {
 	}
 }
 
-func (n *Node) knownMembers() map[int32]gossip.Member {
-	if !n.isStarted() {
-		return nil
-	}
-	return n.gossip.Known()
-}
-
-// resolve returns a broker's address. It tries gossip, then the broker's registration, then the addresses saved before
-// the last restart.
-func (n *Node) resolve(node int32) (string, bool) {
-	if !n.isStarted() {
-		return "", false
-	}
-	if m, ok := n.gossip.Member(node); ok && m.ClusterAddr != "" {
-		return m.ClusterAddr, true
-	}
-	if b := n.Image().Brokers[node]; b != nil && b.ClusterAddr != "" {
-		return b.ClusterAddr, true
-	}
-	if h, ok := n.gossip.Hint(node); ok && h.Cluster != "" {
-		return h.Cluster, true
-	}
-	return "", false
-}
-
-// mayRelay reports whether a relay is worth trying. Older brokers do not relay.
-func (n *Node) mayRelay(node int32) bool {
-	return n.isStarted() && usesLeases(n.Image()) && n.Alive(node)
-}
-
 // onPeer is called when a connection to another broker is made or lost. It must not block.
 func (n *Node) onPeer(e transport.PeerEvent) {
-	if !n.isStarted() {
+	if !n.peers.isStarted() {
 		return
 	}
-	n.links.Store(e.Node, time.Now())
-	signal(n.linked)
-	n.health.Linked(e.Node, e.Up)
-	if e.Ended {
-		n.ended.Store(e.Node, n.Image())
-	} else {
-		n.ended.Delete(e.Node)
-	}
+	n.peers.recordLink(e)
 	switch {
 	case e.Up:
-		n.peerLog.connected(e.Node)
-		n.alive.SetRefused(e.Node, false)
+		n.peers.peerLog.connected(e.Node)
+		n.peers.alive.SetRefused(e.Node, false)
 		n.failover.NodeUp(e.Node)
 		n.announce.Pull(e.Node)
-		n.mux.Notify(e.Node, wire.KindPing, n.ping())
+		n.mux.Notify(e.Node, wire.KindPing, n.peers.ping())
 	case e.Refused:
-		n.alive.SetRefused(e.Node, true)
+		n.peers.alive.SetRefused(e.Node, true)
 	}
 }
 
 // onAlive is called when another broker goes down or comes back.
 func (n *Node) onAlive(node int32, alive bool) {
 	if alive {
-		n.peerLog.up(node)
+		n.peers.peerLog.up(node)
 		n.announce.Pull(node)
 		n.sleep.refresh()
 		return
 	}
-	n.peerLog.down(node)
+	n.peers.peerLog.down(node)
 	n.sleep.recordOffer(node, offerNone) // it may come back as a new process
 	n.sleep.refresh()
 	n.failover.NodeDown()
-	if n.ctx.Err() == nil && n.mixedVersions() {
-		go n.replaceController(node)
+	if n.ctx.Err() == nil && n.Metadata.mixedVersions() {
+		go n.duties.replaceController(node)
 	}
 }
 
-// pingLoop periodically tells every known broker that this one is alive.
-func (n *Node) pingLoop(ctx context.Context) {
-	for retry.Sleep(ctx, n.timing.Ping) == nil {
-		n.checkHealth()
-		n.pingAll()
-		n.alive.Tick(n.timing.Ping)
+// onHealth is called when the state of a broker changes.
+func (n *Node) onHealth(node int32, from, to health.State) {
+	switch {
+	case !n.Alive(node):
+		return
+	case to.Sick() && !from.Sick():
+		n.peers.peerLog.sick(node, to)
+	case from.Sick() && !to.Sick():
+		n.peers.peerLog.works(node)
+	}
+	n.sleep.refresh()
+	if !to.Replicates() {
+		n.failover.NodeDown()
 	}
 }
 
-func (n *Node) pingAll() {
-	ping := n.ping()
-	for _, id := range n.knownBrokers() {
-		n.mux.Notify(id, wire.KindPing, ping)
-	}
-}
-
-// ping returns the payload of a ping: 1 if the disk is full, the offer to stand in, and a health.Report. Older
-// brokers send and read at most the first two bytes.
-func (n *Node) ping() []byte {
-	ping := []byte{0, byte(n.sleep.brokers.own.Load())}
-	copy(ping, n.disk.ping())
-	return n.healthReport().Append(ping)
-}
-
-func (n *Node) knownBrokers() []int32 {
-	img := n.Image()
-	var ids []int32
-	for id := range img.Brokers {
-		if id != n.self {
-			ids = append(ids, id)
+// OnCall sets the handler for one kind of request. Handlers are not called until Start has finished.
+func (n *Node) OnCall(k wire.Kind, f calls.ServeFunc) {
+	n.mux.Handle(k, func(ctx context.Context, from int32, payload []byte) ([]byte, error) {
+		if !n.awaitStart() {
+			return nil, transport.ErrClosed
 		}
-	}
-	for id, m := range n.gossip.Known() {
-		if m.Alive && img.Brokers[id] == nil {
-			ids = append(ids, id)
+		if from != n.self {
+			n.peers.alive.RecordContact(from)
 		}
+		return f(ctx, from, payload)
+	})
+}
+
+// registerHandlers directs each kind of request to its part. The parts need not exist yet, because a handler runs only
+// after Start has finished.
+func (n *Node) registerHandlers() {
+	handle := func(k wire.Kind, f func(from int32, payload []byte) ([]byte, error)) {
+		n.OnCall(k, func(_ context.Context, from int32, payload []byte) ([]byte, error) { return f(from, payload) })
 	}
-	return ids
+	handle(wire.KindPing, func(from int32, b []byte) ([]byte, error) {
+		n.disk.recordPing(from, b)
+		if len(b) > 1 {
+			n.peers.health.Pinged(from, health.ParseReport(b[2:]))
+			n.sleep.recordOffer(from, min(offer(b[1]), offerReady))
+		} else {
+			n.peers.health.Pinged(from, nil)
+		}
+		return binary.BigEndian.AppendUint64(nil, uint64(n.opt.Now().UnixMicro())), nil
+	})
+	handle(wire.KindRound, func(_ int32, b []byte) ([]byte, error) { return n.failover.Answer(b) })
+	handle(wire.KindAnnounce, func(_ int32, b []byte) ([]byte, error) { return n.announce.Receive(b) })
+	handle(wire.KindPull, func(_ int32, b []byte) ([]byte, error) { return n.announce.AnswerPull(b) })
+	handle(wire.KindChanges, func(_ int32, b []byte) ([]byte, error) { return n.announce.AnswerChanges(b) })
+	handle(wire.KindTerms, func(_ int32, b []byte) ([]byte, error) { return n.sleep.terms.answer(b) })
+	handle(wire.KindStopping, n.peers.peerLog.receiveStop)
+	handle(wire.KindDigest, n.announce.AnswerDigest)
+	handle(wire.KindBootstrap, func(int32, []byte) ([]byte, error) {
+		return json.Marshal(n.bootstrapper.bootstrapView())
+	})
+	handle(wire.KindRecovery, func(_ int32, b []byte) ([]byte, error) { return n.replicas.AnswerReports(b) })
+	handle(wire.KindConfirm, func(_ int32, b []byte) ([]byte, error) { return n.leaderView.answerConfirm(b) })
+	handle(wire.KindCleaned, func(_ int32, b []byte) ([]byte, error) { return n.cleaner.answerCleaned(b) })
+	handle(wire.KindThrottle, func(_ int32, b []byte) ([]byte, error) { return n.throttler.AnswerThrottle(b) })
+	handle(wire.KindOffsets, func(_ int32, b []byte) ([]byte, error) { return n.answerOffsets(b) })
+	calls.Serve(n, methodLag.Handler(n.fullFollowers.answerLags))
+	n.Repair.Serve(n.ctx, n)
+	n.mux.Handle(wire.KindKafka, n.answerForwarded)
+	n.mux.Handle(wire.KindVersion, func(ctx context.Context, _ int32, b []byte) ([]byte, error) {
+		if !n.awaitStart() {
+			return nil, transport.ErrClosed
+		}
+		return n.Lease.answerVersion(ctx, b)
+	})
 }

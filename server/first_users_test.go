@@ -51,7 +51,7 @@ func TestFirstUsersWithinAnUpgrade(t *testing.T) {
 		t.Fatal(err)
 	}
 	raise := func() error {
-		return node.UpdateFeatures(ctx, []meta.FeatureUpdate{{Name: meta.FeatureBalsa, Level: meta.SecurityLevel, Type: meta.Upgrade}}, false)
+		return node.Admin.UpdateFeatures(ctx, []meta.FeatureUpdate{{Name: meta.FeatureBalsa, Level: meta.SecurityLevel, Type: meta.Upgrade}}, false)
 	}
 	for err := raise(); err != nil; err = raise() { // until the broker has registered with its new version
 		if ctx.Err() != nil {

@@ -127,17 +127,17 @@ func (s *Server) actOnBroker(ctx context.Context, id int32, do api.BrokerAction)
 	var err error
 	switch do {
 	case api.Drain, api.Undrain:
-		err = n.Drain(ctx, id, do == api.Drain)
+		err = n.Admin.Drain(ctx, id, do == api.Drain)
 	case api.Decommission, api.CancelDecommission:
-		err = n.Decommission(ctx, id, do == api.CancelDecommission)
+		err = n.Admin.Decommission(ctx, id, do == api.CancelDecommission)
 	case api.Inspect:
 	}
 	if err != nil {
 		return nil, err
 	}
-	state, err := n.BrokerState(id)
+	state, err := n.Admin.BrokerState(id)
 	if err == nil && state.State == api.StateDrained && state.Alive {
-		state.Safety = new(n.Safety(ctx).Of(id))
+		state.Safety = new(n.Surveys.Safety(ctx).Of(id))
 	}
 	return state, err
 }

@@ -38,12 +38,12 @@ func newMirroredTopic(t *testing.T) *mirroredTopic {
 		"balsa.rocketmq.listen": "127.0.0.1:0", "balsa.rocketmq.gateway.port": "0",
 	})
 	testkit.UntilOK(t, "the mirror is created", func() error {
-		return s.node.Load().Change(ctx, meta.CreateMirror{Name: "old", SourceClusterID: "source", At: 1})[0]
+		return s.node.Load().Metadata.Change(ctx, meta.CreateMirror{Name: "old", SourceClusterID: "source", At: 1})[0]
 	})
 	spec := cluster.TopicSpec{
 		Name: "orders", Partitions: 1, ReplicationFactor: 1, Origin: &meta.MirrorOrigin{Mirror: "old"},
 	}
-	made, errs := s.node.Load().CreateTopics(ctx, []cluster.TopicSpec{spec}, false)
+	made, errs := s.node.Load().Admin.CreateTopics(ctx, []cluster.TopicSpec{spec}, false)
 	testkit.Must(t, errs[0])
 	return &mirroredTopic{t: t, s: s, address: address, id: made[0].ID, cl: client(t, address)}
 }
@@ -53,7 +53,7 @@ func (x *mirroredTopic) setPhase(phase meta.MirrorPhase) {
 		img := x.s.node.Load().Image()
 		m, link := img.Mirror("old"), *img.TopicByID(x.id).Mirror
 		link.Phase = phase
-		return x.s.node.Load().Change(x.t.Context(), meta.UpdateMirror{
+		return x.s.node.Load().Metadata.Change(x.t.Context(), meta.UpdateMirror{
 			Name: m.Name, Revision: m.Revision, State: m.MirrorState,
 			Links: []meta.MirrorLink{{Topic: x.id, Link: link}},
 		})[0]

@@ -161,7 +161,7 @@ func TestNotReadyWhileDrained(t *testing.T) {
 		}
 	}
 	for _, drain := range []bool{true, false} {
-		if err := nodes[0].node.Load().Drain(ctx, 2, drain); err != nil {
+		if err := nodes[0].node.Load().Admin.Drain(ctx, 2, drain); err != nil {
 			t.Fatal(err)
 		}
 		want := map[bool]int{true: http.StatusServiceUnavailable, false: http.StatusOK}[drain]

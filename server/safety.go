@@ -14,7 +14,7 @@ import (
 // safety provides /v1/safety.
 func (s *Server) safety(ctx context.Context) *api.Safety {
 	if n := s.node.Load(); n != nil {
-		return n.Safety(ctx)
+		return n.Surveys.Safety(ctx)
 	}
 	return &api.Safety{Unknown: errStarting.Error()}
 }
@@ -26,7 +26,7 @@ func (s *Server) inSync(ctx context.Context) error {
 		err = nil // the failure of the controller must not take the other brokers out of service
 	}
 	if err == nil {
-		err = s.node.Load().CaughtUp(ctx)
+		err = s.node.Load().Surveys.CaughtUp(ctx)
 	}
 	s.wasInSync.Store(err == nil)
 	if err != nil {
@@ -49,7 +49,7 @@ func canStopMetric(n *cluster.Node) prometheus.Collector {
 		Help: "1 if enough other replicas have confirmed their positions that this broker can stop, and 0 if not " +
 			"or if that is unknown. The value can be half a second old for every 1,000 partitions.",
 	}, func() float64 {
-		if n.RecentSafety(context.Background()).Of(n.Self()).CanStop {
+		if n.Surveys.RecentSafety(context.Background()).Of(n.Self()).CanStop {
 			return 1
 		}
 		return 0

@@ -210,7 +210,7 @@ func TestSchemaValidationOnAnotherBroker(t *testing.T) {
 	t.Parallel()
 	brokers := servertest.StartCluster(t, 3, func(int) map[string]string { return everyProtocol(t, nil) })
 	x, registry := publishersOf(t, brokers[0]), publishersOf(t, brokers[2])
-	_, errs := x.Services().Node.CreateTopics(t.Context(), []cluster.TopicSpec{{
+	_, errs := x.Services().Node.Admin.CreateTopics(t.Context(), []cluster.TopicSpec{{
 		Name: "orders", Partitions: -1, ReplicationFactor: -1, Assignment: map[int32][]int32{0: {1}},
 		Configs: map[string]string{config.ValueValidation: "true", config.ValueStrategy: "RecordNameStrategy"},
 	}, {

@@ -261,9 +261,9 @@ func (s *Server) startNode(ctx context.Context, advertised []meta.Listener) erro
 	s.node.Store(node)
 	go s.guard.Follow(s.ctx, node.Changed)
 	for _, t := range tenants {
-		t.Attach(node)
+		t.Attach(node.WithAdmin())
 	}
-	s.txn.Start(node)
+	s.txn.Start(node.WithAdmin())
 	s.locks.Start(node)
 	s.startSchemas(node)
 	s.queues.Schemas = validate.New(s.schemas.Load(), s.registry)
@@ -299,7 +299,7 @@ func (s *Server) image() *meta.Image {
 func (s *Server) awaitLease(ctx context.Context) error {
 	select {
 	case <-s.kafkaStarted:
-		return s.node.Load().AwaitLease(ctx)
+		return s.node.Load().Lease.AwaitLease(ctx)
 	default:
 		return nil
 	}
@@ -341,7 +341,8 @@ func (s *Server) serveClients(objects startupObjects) (err error) {
 		return err
 	}
 	s.kafka, err = kafka.New(kafka.Options{
-		Node: node, Listener: s.listener, Config: node.Config, Logger: s.o.Logger, Registry: s.registry, Groups: s.groups, Shares: s.shares, Txn: s.txn,
+		Node: node.WithAdmin(), Listener: s.listener, Config: node.Config, Logger: s.o.Logger, Registry: s.registry,
+		Groups: s.groups, Shares: s.shares, Txn: s.txn,
 		Operator: s.http.Handler(), Guard: s.guard, ExpectTransaction: s.queues.ExpectTransaction, QueueTime: node.MedianTime,
 		PrepareQueue: s.queues.PrepareAppend, OtherMembers: s.rocketMQMembers, Now: s.env.Now,
 		Schemas: s.queues.Schemas,

@@ -188,7 +188,7 @@ func (p *provisioner) createTopics(ctx context.Context) (failure error) {
 	if len(missing) == 0 {
 		return nil
 	}
-	_, errs := p.node.CreateTopics(ctx, missing, false)
+	_, errs := p.node.Admin.CreateTopics(ctx, missing, false)
 	for i, err := range errs {
 		if err == nil {
 			p.log.Info("created a configured topic", "topic", missing[i].Name)

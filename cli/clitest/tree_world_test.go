@@ -137,7 +137,7 @@ func (w *treeWorld) prepare(step treeStep) {
 		w.respond(args[0])
 	case "disable": // FEATURE
 		update := []meta.FeatureUpdate{{Name: args[0], Type: meta.SafeDowngrade}}
-		testkit.Must(t, w.clusters[0][0].Services().Node.UpdateFeatures(t.Context(), update, false))
+		testkit.Must(t, w.clusters[0][0].Services().Node.Admin.UpdateFeatures(t.Context(), update, false))
 	default:
 		t.Fatalf("unknown verb %q", step.verb)
 	}

@@ -135,7 +135,7 @@ func TestDevStartsTheBrokersThatItsClusterHas(t *testing.T) {
 	testkit.Must(t, os.RemoveAll(filepath.Join(dir, "broker-4")))
 	run("", 4, "", func(d *devCluster) {
 		node := d.running[1].Services().Node
-		testkit.UntilOK(t, "decommissioning", func() error { return node.Decommission(t.Context(), 4, false) })
+		testkit.UntilOK(t, "decommissioning", func() error { return node.Admin.Decommission(t.Context(), 4, false) })
 		testkit.Until(t, "broker 4 has left", func() bool { return node.Image().Brokers[4] == nil })
 	})
 	run("", 3, "broker 4 was decommissioned", nil)

@@ -65,7 +65,7 @@ func WaitReady(t testing.TB, nodes ...*cluster.Node) {
 		testkit.Until(t, "the features are finalized", func() bool { return n.Image().Features.Epoch > 0 })
 		for _, other := range nodes {
 			testkit.Until(t, fmt.Sprintf("broker %d knows broker %d", n.Self(), other.Self()), func() bool {
-				return n.Image().Unfenced(other.Self()) && n.Works(other.Self())
+				return n.Image().Unfenced(other.Self()) && n.Broker(other.Self()).Works()
 			})
 		}
 	}

@@ -1,11 +1,14 @@
 package gossip
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/balsa-broker/balsa/cluster/health"
 )
 
 // Liveness tracks which brokers are alive. A broker is down if it refuses connections. It is also down if gossip
@@ -14,12 +17,11 @@ import (
 type Liveness struct {
 	self    int32
 	silence time.Duration
-	alive   atomic.Pointer[map[int32]bool]
+	brokers atomic.Pointer[map[int32]health.Presence] // those that are or were alive
 
-	mu       sync.Mutex // guards refused, quiet and lost
+	mu       sync.Mutex // guards refused and quiet, and orders the writes of brokers
 	refused  map[int32]bool
 	quiet    map[int32]time.Duration // time since the last contact, excluding pauses of this process
-	lost     map[int32]time.Time     // when each formerly live broker went down
 	gossip   func() map[int32]Member
 	onChange func(node int32, alive bool)
 }
@@ -27,22 +29,17 @@ type Liveness struct {
 func NewLiveness(self int32, silence time.Duration, gossip func() map[int32]Member, onChange func(int32, bool)) *Liveness {
 	l := &Liveness{
 		self: self, silence: silence, refused: make(map[int32]bool), quiet: make(map[int32]time.Duration),
-		lost: make(map[int32]time.Time), gossip: gossip, onChange: onChange,
+		gossip: gossip, onChange: onChange,
 	}
-	l.alive.Store(&map[int32]bool{self: true})
+	l.brokers.Store(&map[int32]health.Presence{self: {Alive: true}})
 	return l
 }
 
 // IsAlive reports whether a broker is alive. It takes no lock.
-func (l *Liveness) IsAlive(node int32) bool { return (*l.alive.Load())[node] }
+func (l *Liveness) IsAlive(node int32) bool { return l.Presence(node).Alive }
 
-// DownSince returns when a broker that was alive before went down.
-func (l *Liveness) DownSince(node int32) (at time.Time, known bool) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	at, known = l.lost[node]
-	return at, known
-}
+// Presence describes a broker. It takes no lock.
+func (l *Liveness) Presence(node int32) health.Presence { return (*l.brokers.Load())[node] }
 
 // Peers lists the brokers that are alive, without this one.
 func (l *Liveness) Peers() []int32 {
@@ -51,18 +48,8 @@ func (l *Liveness) Peers() []int32 {
 
 // List returns the live brokers, including this one.
 func (l *Liveness) List() []int32 {
-	return slices.Collect(maps.Keys(*l.alive.Load()))
-}
-
-// Silent reports whether a broker has stopped sending pings but has not been declared down yet. This is the earliest
-// sign of failure. It is used to avoid sending a client back to a broker that the client has just given up on. If the
-// pings stay away but the broker is not declared down, only its link to this broker has failed, and Silent returns
-// false again.
-func (l *Liveness) Silent(node int32) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	quiet := l.quiet[node]
-	return quiet >= l.silence*2/3 && quiet <= 3*l.silence
+	brokers := *l.brokers.Load()
+	return slices.DeleteFunc(slices.Collect(maps.Keys(brokers)), func(id int32) bool { return !brokers[id].Alive })
 }
 
 // Tick adds the ping interval, given as the argument every, to each broker's time since the last contact. It is called
@@ -80,7 +67,7 @@ func (l *Liveness) RecordContact(node int32) {
 	l.mu.Lock()
 	l.quiet[node] = 0
 	l.mu.Unlock()
-	if !l.IsAlive(node) {
+	if p := l.Presence(node); !p.Alive || p.Silent {
 		l.Update()
 	}
 }
@@ -102,43 +89,30 @@ func (l *Liveness) SetRefused(node int32, refused bool) {
 func (l *Liveness) Update() {
 	l.mu.Lock()
 	known := l.gossip() // under the lock, so that a later update never uses older data
-	next := map[int32]bool{l.self: true}
+	next := map[int32]health.Presence{l.self: {Alive: true}}
 	for id, m := range known {
 		if m.Alive && !l.refused[id] {
-			next[id] = true
+			next[id] = health.Presence{Alive: true}
 		}
 	}
 	for id, quiet := range l.quiet {
-		if quiet <= l.silence && !l.refused[id] {
-			next[id] = true
+		if next[id].Alive || (quiet <= l.silence && !l.refused[id]) {
+			next[id] = health.Presence{Alive: true, Silent: quiet >= l.silence*2/3 && quiet <= 3*l.silence}
 		}
 	}
-	prev := *l.alive.Load()
-	same := maps.Equal(prev, next)
-	if !same {
-		l.alive.Store(&next)
-		now := time.Now()
-		for id := range prev {
-			if !next[id] {
-				l.lost[id] = now
-			}
-		}
-		for id := range next {
-			delete(l.lost, id)
+	prev, now := *l.brokers.Load(), time.Now()
+	for id, was := range prev {
+		if !next[id].Alive {
+			next[id] = health.Presence{DownSince: cmp.Or(was.DownSince, now)}
 		}
 	}
+	l.brokers.Store(&next)
 	l.mu.Unlock()
-	if same {
-		return
-	}
-	for id := range prev {
-		if !next[id] {
-			l.onChange(id, false)
-		}
-	}
-	for id := range next {
-		if !prev[id] {
-			l.onChange(id, true)
+	for _, alive := range []bool{false, true} { // losses come first
+		for id, p := range next {
+			if p.Alive == alive && prev[id].Alive != alive {
+				l.onChange(id, alive)
+			}
 		}
 	}
 }

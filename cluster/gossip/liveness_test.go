@@ -13,16 +13,16 @@ func TestDownSince(t *testing.T) {
 	l.Update()
 	before := time.Now()
 	l.SetRefused(2, true)
-	if at, ok := l.DownSince(2); !ok || at.Before(before) || time.Since(at) < 0 || l.IsAlive(2) {
-		t.Errorf("%v, %v, alive %v", at, ok, l.IsAlive(2))
+	if at := l.Presence(2).DownSince; at.Before(before) || time.Since(at) < 0 || l.IsAlive(2) {
+		t.Errorf("%v, alive %v", at, l.IsAlive(2))
 	}
 	for _, id := range []int32{1, 3, 4} {
-		if _, ok := l.DownSince(id); ok {
+		if !l.Presence(id).DownSince.IsZero() {
 			t.Errorf("broker %d was never lost", id)
 		}
 	}
 	l.SetRefused(2, false)
-	if _, ok := l.DownSince(2); ok || !l.IsAlive(2) {
+	if !l.Presence(2).DownSince.IsZero() || !l.IsAlive(2) {
 		t.Error("it is alive again")
 	}
 }
@@ -50,18 +50,18 @@ func TestSilent(t *testing.T) {
 	l.RecordContact(2)
 	for second := range 12 {
 		// A client that waits as long as the silence takes finds it doubted when it asks.
-		if got, want := l.Silent(2), second >= 2 && second <= 9; got != want {
+		if got, want := l.Presence(2).Silent, second >= 2 && second <= 9; got != want {
 			t.Errorf("after %d s: silent %v", second, got)
 		}
 		l.Tick(time.Second)
 	}
-	if l.RecordContact(2); l.Silent(2) || l.Silent(1) || l.Silent(3) {
+	if l.RecordContact(2); l.Presence(2).Silent || l.Presence(1).Silent || l.Presence(3).Silent {
 		t.Error("heard again, or never")
 	}
 	for range 2 {
 		l.Tick(time.Second)
 	}
-	if !l.Silent(2) || !l.IsAlive(2) {
+	if !l.Presence(2).Silent || !l.IsAlive(2) {
 		t.Error("it is silent again, and not given up")
 	}
 }

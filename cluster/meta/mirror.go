@@ -4,6 +4,8 @@ import (
 	"iter"
 	"maps"
 	"slices"
+
+	"github.com/balsa-broker/balsa/config"
 )
 
 // Limits of mirrors.
@@ -114,4 +116,23 @@ func (i *Image) MirrorTopics(name string) iter.Seq[*Topic] {
 			}
 		}
 	}
+}
+
+// MirrorLink returns a topic's link to its mirror in the form that partitions use.
+func (t *Topic) MirrorLink() config.MirrorLink {
+	if t.Mirror == nil {
+		return config.MirrorLink{}
+	}
+	link := config.MirrorLink{Name: t.Mirror.Name, Generation: t.Mirror.Generation}
+	switch t.Mirror.Phase {
+	case MirrorCopying:
+		link.Phase = config.MirrorCopying
+	case MirrorPromoting:
+		link.Phase = config.MirrorPromoting
+	case MirrorOpening, MirrorPromoted:
+		link.Phase = config.MirrorPromoted
+	case MirrorClosed:
+		link.Phase = config.MirrorClosing
+	}
+	return link
 }

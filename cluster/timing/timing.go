@@ -9,6 +9,9 @@ import (
 	"github.com/balsa-broker/balsa/partition"
 )
 
+// ChangeTimeout limits one change of the metadata, of the members of a Raft group, or of its leader.
+const ChangeTimeout = 10 * time.Second
+
 // Settings holds all timeouts and intervals of the cluster layer (safety rule 18). A zero field selects its default.
 // docs/design/liveness.md derives the failover times from them.
 type Settings struct {

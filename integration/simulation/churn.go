@@ -54,7 +54,7 @@ func (c *Cluster) deleteChurn(others ...string) error {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
-	return errors.Join(n.DeleteTopics(ctx, ids)...)
+	return errors.Join(n.Admin.DeleteTopics(ctx, ids)...)
 }
 
 // WaitDeleted deletes the remaining topics that Cluster.churn and the idle load created, and waits until their

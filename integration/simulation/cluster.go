@@ -154,7 +154,7 @@ func (c *Cluster) WaitReady(limit time.Duration) error {
 				return fmt.Errorf("broker %d: %w", b.ID, err)
 			}
 			for _, o := range c.Brokers {
-				if !p.Node.Image().Unfenced(o.ID) || !p.Node.Works(o.ID) {
+				if !p.Node.Image().Unfenced(o.ID) || !p.Node.Broker(o.ID).Works() {
 					return fmt.Errorf("broker %d does not know broker %d", b.ID, o.ID)
 				}
 			}
@@ -188,6 +188,6 @@ func (c *Cluster) createTopic(
 		return nil, errors.New("no broker runs")
 	}
 	spec := cluster.TopicSpec{Name: name, Partitions: partitions, ReplicationFactor: 3, Configs: configs}
-	topics, errs := n.CreateTopics(ctx, []cluster.TopicSpec{spec}, false)
+	topics, errs := n.Admin.CreateTopics(ctx, []cluster.TopicSpec{spec}, false)
 	return topics[0], errs[0]
 }

@@ -209,7 +209,7 @@ func (c *Cluster) moveReplicas(ctx context.Context, topic meta.TopicID, stays in
 				break
 			}
 		}
-		if err := n.SetReplicas(ctx, topic, p.ID, p.Epoch, nodes); err != nil {
+		if err := n.Admin.SetReplicas(ctx, topic, p.ID, p.Epoch, nodes); err != nil {
 			return err
 		}
 	}

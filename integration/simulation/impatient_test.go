@@ -178,7 +178,7 @@ func (o *impatientOperator) stop(b *Broker) {
 func (o *impatientOperator) undrain(b *Broker) {
 	n := nodeOf(o.c.Brokers[int(b.ID)%len(o.c.Brokers)])
 	if n.Image().Draining(b.ID) {
-		o.await("no undrain", offlineAfter, func(ctx context.Context) error { return n.Drain(ctx, b.ID, false) })
+		o.await("no undrain", offlineAfter, func(ctx context.Context) error { return n.Admin.Drain(ctx, b.ID, false) })
 	}
 }
 
@@ -194,7 +194,7 @@ func (o *impatientOperator) mustWork(partitions int32) {
 func (o *impatientOperator) throttle(bytesPerSecond int) {
 	rate := map[string]*string{"follower.replication.throttled.rate": new(strconv.Itoa(bytesPerSecond))}
 	o.await("the controller is offline", offlineAfter, func(ctx context.Context) error {
-		return o.c.any().AlterConfigs(ctx, int8(kmsg.ConfigResourceTypeBroker), "", rate, false)
+		return o.c.any().Admin.AlterConfigs(ctx, int8(kmsg.ConfigResourceTypeBroker), "", rate, false)
 	})
 }
 

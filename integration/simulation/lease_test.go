@@ -196,7 +196,7 @@ func TestRuleQ9LapsedLeaseNeedsAMajority(t *testing.T) {
 		s.must(errors.Join(controller.Kill(false), third.Kill(false)))
 		heal()
 		time.Sleep(time.Minute)
-		if nodeOf(victim).Leased() {
+		if nodeOf(victim).Lease.Leased() {
 			s.t.Error("a broker that missed a change has a lease")
 		}
 	})
@@ -277,7 +277,7 @@ func TestQueuesAreDeclaredWhileABrokerIsDrained(t *testing.T) {
 	inScene(t, 3, func(s scene) {
 		controller, drained, _ := s.roles()
 		n := nodeOf(controller)
-		s.must(n.Drain(s.t.Context(), drained.ID, true))
+		s.must(n.Admin.Drain(s.t.Context(), drained.ID, true))
 		s.subscribe(controller, "durable", false)
 		s.subscribe(drained, "temporary", true)
 		if replicas := n.Image().Queue(vhost, "durable").Partitions[0].Replicas; len(replicas) != 3 || replicas[0].Node == drained.ID {
@@ -286,7 +286,7 @@ func TestQueuesAreDeclaredWhileABrokerIsDrained(t *testing.T) {
 		if replicas := n.Image().Queue(vhost, "temporary").Partitions[0].Replicas; len(replicas) != 1 || replicas[0].Node != drained.ID {
 			s.t.Errorf("the exclusive queue of broker %d has the replicas %v", drained.ID, replicas)
 		}
-		state, err := n.BrokerState(drained.ID)
+		state, err := n.Admin.BrokerState(drained.ID)
 		if err != nil || state.State != api.StateDrained || state.Temporary != 1 {
 			s.t.Errorf("%+v, %v", state, err)
 		}
@@ -298,12 +298,12 @@ func TestDecommissionDeletesTemporaryQueuesLast(t *testing.T) {
 		controller, leaving, _ := s.roles()
 		s.subscribe(leaving, "temporary", true)
 		n := nodeOf(controller)
-		s.must(n.Decommission(s.t.Context(), leaving.ID, false))
+		s.must(n.Admin.Decommission(s.t.Context(), leaving.ID, false))
 		time.Sleep(time.Minute)
 		if img := n.Image(); img.Brokers[leaving.ID] != nil || img.QueueCount() > 0 {
 			s.t.Errorf("%d brokers and %d queues are left", len(img.Brokers), img.QueueCount())
 		}
-		if nodeOf(leaving).Leased() {
+		if nodeOf(leaving).Lease.Leased() {
 			s.t.Error("the decommissioned broker still routes messages")
 		}
 	})
@@ -328,7 +328,7 @@ func TestBrokerSettingAppliesWhenItsRequestReturns(t *testing.T) {
 		controller, _, _ := s.roles()
 		for _, open := range []bool{true, false} {
 			set := map[string]*string{"allow.everyone.if.no.acl.found": new(fmt.Sprint(open))}
-			s.must(nodeOf(controller).AlterConfigs(s.t.Context(), cluster.ResourceBroker, "", set, false))
+			s.must(nodeOf(controller).Admin.AlterConfigs(s.t.Context(), cluster.ResourceBroker, "", set, false))
 			for _, b := range s.Brokers {
 				if nodeOf(b).Config().AllowWithoutACL() != open {
 					s.t.Errorf("broker %d does not have the value %v yet", b.ID, open)
@@ -419,14 +419,14 @@ func TestRuleQ9LeaseEndsByTheWallClockToo(t *testing.T) {
 	inScene(t, 3, func(s scene) {
 		_, victim, _ := s.roles()
 		victim.skew.Add(int64(-time.Hour))
-		if !nodeOf(victim).Leased() {
+		if !nodeOf(victim).Lease.Leased() {
 			s.t.Error("a step back has ended the lease")
 		}
 		time.Sleep(time.Second)
 		victim.skew.Add(int64(time.Minute))
-		if nodeOf(victim).Leased() {
+		if nodeOf(victim).Lease.Leased() {
 			s.t.Error("the lease has outlived a suspend")
 		}
-		s.within(time.Second, "the renewal", func() { s.must(nodeOf(victim).AwaitLease(s.t.Context())) })
+		s.within(time.Second, "the renewal", func() { s.must(nodeOf(victim).Lease.AwaitLease(s.t.Context())) })
 	})
 }

@@ -35,7 +35,7 @@ func TestCutLink(t *testing.T) {
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 			began := time.Now()
-			topics, errs := n.CreateTopics(ctx, []cluster.TopicSpec{{Name: fmt.Sprint("t", b.ID), Partitions: 6, ReplicationFactor: 3}}, false)
+			topics, errs := n.Admin.CreateTopics(ctx, []cluster.TopicSpec{{Name: fmt.Sprint("t", b.ID), Partitions: 6, ReplicationFactor: 3}}, false)
 			cancel()
 			if errs[0] != nil {
 				t.Errorf("through broker %d after %v: %v", b.ID, time.Since(began), errs[0])

@@ -61,7 +61,7 @@ func (w *ward) create(name string) *meta.Topic {
 	defer cancel()
 	size := len(w.Brokers)
 	spec := cluster.TopicSpec{Name: name, Partitions: int32(size), ReplicationFactor: int16(min(size, 3))}
-	topics, errs := nodeOf(w.asked).CreateTopics(ctx, []cluster.TopicSpec{spec}, false)
+	topics, errs := nodeOf(w.asked).Admin.CreateTopics(ctx, []cluster.TopicSpec{spec}, false)
 	w.must(errs[0])
 	return topics[0]
 }
@@ -125,8 +125,8 @@ func (w *ward) expectWorking(sick *Broker) {
 	w.t.Helper()
 	n := nodeOf(w.asked)
 	for _, b := range w.up() {
-		if want := b != sick; n.Works(b.ID) != want || n.Image().Unfenced(b.ID) != want || !n.Alive(b.ID) {
-			w.t.Errorf("broker %d: alive %v, works %v, unfenced %v", b.ID, n.Alive(b.ID), n.Works(b.ID),
+		if want := b != sick; n.Broker(b.ID).Works() != want || n.Image().Unfenced(b.ID) != want || !n.Alive(b.ID) {
+			w.t.Errorf("broker %d: alive %v, works %v, unfenced %v", b.ID, n.Alive(b.ID), n.Broker(b.ID).Works(),
 				n.Image().Unfenced(b.ID))
 		}
 	}
@@ -160,7 +160,7 @@ func (w *ward) drain(b *Broker, limit time.Duration, topics ...*meta.Topic) {
 	n := nodeOf(w.asked)
 	ctx, cancel := context.WithTimeout(w.t.Context(), limit)
 	defer cancel()
-	w.must(n.Drain(ctx, b.ID, true))
+	w.must(n.Admin.Drain(ctx, b.ID, true))
 	w.must(w.wait(limit, func() error {
 		for _, topic := range topics {
 			for part := range int32(len(topic.Partitions)) {
@@ -372,13 +372,13 @@ func TestBrokersWorkWithoutAController(t *testing.T) {
 	inWard(t, "two of three lose power", 3, func(w *ward) {
 		n := nodeOf(w.asked)
 		spec := cluster.TopicSpec{Name: "t", Partitions: -1, ReplicationFactor: -1, Assignment: map[int32][]int32{0: {1}}}
-		topics, errs := n.CreateTopics(w.t.Context(), []cluster.TopicSpec{spec}, false)
+		topics, errs := n.Admin.CreateTopics(w.t.Context(), []cluster.TopicSpec{spec}, false)
 		w.must(errs[0])
 		for _, b := range w.Brokers[1:] {
 			w.must(b.Kill(true))
 		}
 		time.Sleep(30 * time.Second)
-		if isolated, _ := n.Isolated(); !isolated {
+		if isolated, _ := n.Lease.Isolated(); !isolated {
 			w.t.Fatal("the broker has a lease")
 		}
 		w.expectWorking(nil)

@@ -139,7 +139,7 @@ func (l *Load) producerID() (int64, bool) {
 	for {
 		if n := l.c.any(); n != nil {
 			ctx, cancel := context.WithTimeout(context.Background(), answerLimit)
-			first, count, err := n.ProducerIDs(ctx)
+			first, count, err := n.Admin.ProducerIDs(ctx)
 			cancel()
 			if err == nil && count > 0 {
 				return first, true

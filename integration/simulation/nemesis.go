@@ -369,9 +369,9 @@ func (n *Nemesis) inflict(f Fault) {
 		}
 		n.note(f, "partition %d on broker %d: %+v, %v", part, a.ID, r, err)
 	case Drain:
-		if n.operate(f, func(ctx context.Context, node *cluster.Node) error { return node.Drain(ctx, a.ID, true) }) {
+		if n.operate(f, func(ctx context.Context, at *cluster.Node) error { return at.Admin.Drain(ctx, a.ID, true) }) {
 			during(func() {
-				n.operate(f, func(ctx context.Context, node *cluster.Node) error { return node.Drain(ctx, a.ID, false) })
+				n.operate(f, func(ctx context.Context, at *cluster.Node) error { return at.Admin.Drain(ctx, a.ID, false) })
 			}, "broker %d", a.ID)
 		}
 	case Leave:
@@ -430,13 +430,13 @@ func (n *Nemesis) operate(f Fault, do func(context.Context, *cluster.Node) error
 // disk.
 func (n *Nemesis) leave(b *Broker, f Fault, rng *rand.Rand, count func()) {
 	id := b.ID
-	if !n.operate(f, func(ctx context.Context, node *cluster.Node) error { return node.Decommission(ctx, id, false) }) {
+	if !n.operate(f, func(ctx context.Context, at *cluster.Node) error { return at.Admin.Decommission(ctx, id, false) }) {
 		return
 	}
 	count()
 	n.note(f, "broker %d is to leave", id)
 	time.Sleep(2 * f.For)
-	if rng.IntN(2) == 0 && n.operate(f, func(ctx context.Context, node *cluster.Node) error { return node.Decommission(ctx, id, true) }) {
+	if rng.IntN(2) == 0 && n.operate(f, func(ctx context.Context, at *cluster.Node) error { return at.Admin.Decommission(ctx, id, true) }) {
 		n.note(f, "broker %d stays", id)
 		return
 	}
@@ -445,7 +445,7 @@ func (n *Nemesis) leave(b *Broker, f Fault, rng *rand.Rand, count func()) {
 		if node == nil {
 			return errors.New("no broker runs")
 		}
-		s, err := node.BrokerState(id)
+		s, err := node.Admin.BrokerState(id)
 		if err == nil && s.State != api.StateDecommissioned {
 			err = fmt.Errorf("%+v", *s)
 		}
@@ -454,7 +454,7 @@ func (n *Nemesis) leave(b *Broker, f Fault, rng *rand.Rand, count func()) {
 	if err := n.c.wait(2*recoveryLimit, gone); err != nil {
 		// Other faults can delay the decommission beyond this limit. In that case it must be possible to cancel it.
 		n.note(f, "broker %d has not left: %v", id, err)
-		if n.operate(f, func(ctx context.Context, node *cluster.Node) error { return node.Decommission(ctx, id, true) }) {
+		if n.operate(f, func(ctx context.Context, at *cluster.Node) error { return at.Admin.Decommission(ctx, id, true) }) {
 			return
 		}
 	}

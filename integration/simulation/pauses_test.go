@@ -34,7 +34,7 @@ func (w *ward) expectWrites(limit time.Duration, when string, topics ...*meta.To
 	for _, b := range w.up() {
 		timed(fmt.Sprint("a publish at broker ", b.ID), func() error { return w.publish(b) })
 	}
-	timed("a change of the metadata", func() error { return nodeOf(w.asked).Drain(w.t.Context(), w.asked.ID, false) })
+	timed("a change of the metadata", func() error { return nodeOf(w.asked).Admin.Drain(w.t.Context(), w.asked.ID, false) })
 	for i, got := range w.write(time.Minute, topics...) {
 		w.atMost(limit, when+", topic "+topics[i].Name, got.took)
 	}

@@ -91,7 +91,7 @@ func (r *rest) prepare() error {
 			Assignment: map[int32][]int32{0: r.queue.Partitions[0].Members()},
 		}
 	}
-	topics, errs := n.CreateTopics(ctx, []cluster.TopicSpec{
+	topics, errs := n.Admin.CreateTopics(ctx, []cluster.TopicSpec{
 		spec("kept", nil), spec("expiring", map[string]string{"retention.ms": fmt.Sprint(restLifetime.Milliseconds())}),
 	}, false)
 	if err := errors.Join(errs...); err != nil {
@@ -211,7 +211,7 @@ func (r *rest) flip() error {
 		ctx, cancel := context.WithTimeout(context.Background(), answerLimit)
 		defer cancel()
 		often := map[string]*string{"balsa.scrub.interval.ms": new("10000")}
-		return r.c.any().AlterConfigs(ctx, cluster.ResourceBroker, "", often, false)
+		return r.c.any().Admin.AlterConfigs(ctx, cluster.ResourceBroker, "", often, false)
 	})
 	if err != nil {
 		return err

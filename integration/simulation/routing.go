@@ -120,7 +120,7 @@ func (l *RoutingLoad) binding(ctx context.Context, s session, key string) {
 func (l *RoutingLoad) expectImage(ctx context.Context, what string, holds func(*meta.Image) bool) {
 	l.everywhere(func(s session) string {
 		n, _ := s.broker.Node()
-		if n != nil && n.AwaitLease(ctx) == nil && !holds(n.Image()) {
+		if n != nil && n.Lease.AwaitLease(ctx) == nil && !holds(n.Image()) {
 			return "does not know that " + what
 		}
 		return ""
@@ -147,11 +147,11 @@ func (l *RoutingLoad) acl(ctx context.Context, s session, name string) {
 	}}
 	exists := func(img *meta.Image) bool { return img.ACLs != nil && len(img.ACLs.ByResource[resource]) > 0 }
 	n, _ := s.broker.Node()
-	if n == nil || n.ChangeACLs(ctx, nil, rules) != nil || !s.answered() {
+	if n == nil || n.Admin.ChangeACLs(ctx, nil, rules) != nil || !s.answered() {
 		return
 	}
 	l.expectImage(ctx, "the ACL on "+name+" was added", exists)
-	if n.ChangeACLs(ctx, rules, nil) == nil && s.answered() {
+	if n.Admin.ChangeACLs(ctx, rules, nil) == nil && s.answered() {
 		l.expectImage(ctx, "the ACL on "+name+" was removed", func(img *meta.Image) bool { return !exists(img) })
 	}
 }

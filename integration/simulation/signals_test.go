@@ -81,11 +81,11 @@ func TestRule25IsolatedBrokerHoldsTheNextStop(t *testing.T) {
 			o.c.net.Block(b.ip(), isolated.ip(), clusterPort)
 			o.c.net.Block(isolated.ip(), b.ip(), clusterPort)
 		}
-		if s := nodeOf(controller).Safety(t.Context()); s.Of(controller.ID).CanStop {
+		if s := nodeOf(controller).Surveys.Safety(t.Context()); s.Of(controller.ID).CanStop {
 			t.Errorf("before the fault is detected: %+v", s)
 		}
 		time.Sleep(20 * time.Second)
-		if s := nodeOf(controller).Safety(t.Context()).Of(isolated.ID); s.Up || !s.NotWorking || !s.CanStop {
+		if s := nodeOf(controller).Surveys.Safety(t.Context()).Of(isolated.ID); s.Up || !s.NotWorking || !s.CanStop {
 			t.Errorf("the isolated broker: %+v", s)
 		}
 		o.mustNameFault(isolated, "is cut off")
@@ -110,14 +110,14 @@ func TestRule25RebuildHoldsTheNextStop(t *testing.T) {
 // The survivors of a failure stay in service, and also start without the failed broker, whatever their topics lack.
 func TestRule25ProbeIgnoresAFailedBroker(t *testing.T) {
 	withSignals(t, func(t *testing.T, o *impatientOperator) {
-		topics, errs := o.c.any().CreateTopics(t.Context(), []cluster.TopicSpec{
+		topics, errs := o.c.any().Admin.CreateTopics(t.Context(), []cluster.TopicSpec{
 			{Name: "one", Partitions: 3, ReplicationFactor: 1},
 			{Name: "two", Partitions: 3, ReplicationFactor: 2},
 		}, false)
 		testkit.Must(t, errors.Join(errs...))
 		testkit.Must(t, o.c.writeOne(topics[1]))
 		o.awaitHealth()
-		if s := o.c.any().Safety(t.Context()); s.TooFewReplicas.Names() != "one, two" {
+		if s := o.c.any().Surveys.Safety(t.Context()); s.TooFewReplicas.Names() != "one, two" {
 			t.Errorf("too few replicas: %+v", s.TooFewReplicas)
 		}
 		failed := o.c.Brokers[o.c.any().Controller()-1]
@@ -184,7 +184,7 @@ func TestRule25WakeKeepsFollowersInSync(t *testing.T) {
 func TestRule25LeaderlessPartitionHasNoInSyncReplicas(t *testing.T) {
 	withSignals(t, func(t *testing.T, o *impatientOperator) {
 		spec := cluster.TopicSpec{Name: "two", Partitions: 1, ReplicationFactor: 2}
-		topics, errs := o.c.any().CreateTopics(t.Context(), []cluster.TopicSpec{spec}, false)
+		topics, errs := o.c.any().Admin.CreateTopics(t.Context(), []cluster.TopicSpec{spec}, false)
 		testkit.Must(t, errs[0])
 		testkit.Must(t, o.c.writeOne(topics[0]))
 		b := o.c.Brokers[topics[0].Partitions[0].Replicas[0].Node-1]
@@ -210,7 +210,7 @@ func TestRule25LeaderlessPartitionHasNoInSyncReplicas(t *testing.T) {
 func (o *impatientOperator) mustNameFault(b *Broker, fault string) {
 	o.t.Helper()
 	ctx := o.t.Context()
-	for i, says := range []any{o.checkThrough(ctx, b), o.http(b).Get(ctx, "/readyz", nil), nodeOf(b).Safety(ctx)} {
+	for i, says := range []any{o.checkThrough(ctx, b), o.http(b).Get(ctx, "/readyz", nil), nodeOf(b).Surveys.Safety(ctx)} {
 		if !strings.Contains(fmt.Sprint(says), fault) {
 			o.t.Errorf("signal %d does not say %q: %v", i, fault, says)
 		}
@@ -225,7 +225,7 @@ func TestRule25StalledDiskConfirmsNothing(t *testing.T) {
 		defer hung.paused.open()
 		time.Sleep(7 * time.Second)
 		for _, b := range o.c.Brokers {
-			if nodeOf(b).Safety(t.Context()).Of(controller.ID).CanStop {
+			if nodeOf(b).Surveys.Safety(t.Context()).Of(controller.ID).CanStop {
 				t.Errorf("broker %d relies on a stalled disk", b.ID)
 			}
 		}
@@ -235,7 +235,7 @@ func TestRule25StalledDiskConfirmsNothing(t *testing.T) {
 		}
 		time.Sleep(30 * time.Second)
 		o.mustNameFault(hung, "its disk hangs")
-		if s := nodeOf(controller).Safety(t.Context()).Of(hung.ID); s.Fault != "its disk hangs" {
+		if s := nodeOf(controller).Surveys.Safety(t.Context()).Of(hung.ID); s.Fault != "its disk hangs" {
 			t.Errorf("the hung broker: %+v", s)
 		}
 	})

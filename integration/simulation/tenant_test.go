@@ -42,7 +42,7 @@ func newTenant(s scene, source *Cluster, number int) *tenant {
 	u.produce(u.ownTopic)
 	u.call(http.MethodPut, "/api/queues/%2F/"+u.ownQueue, object{"durable": true})
 	spec := cluster.TopicSpec{Name: u.ownSource, Partitions: 1, ReplicationFactor: 1}
-	_, errs := source.any().CreateTopics(s.t.Context(), []cluster.TopicSpec{spec}, false)
+	_, errs := source.any().Admin.CreateTopics(s.t.Context(), []cluster.TopicSpec{spec}, false)
 	s.must(errs[0])
 	return u
 }

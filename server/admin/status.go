@@ -11,6 +11,8 @@ import (
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/repair"
+	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/partition"
 )
@@ -124,7 +126,7 @@ func addLocal(s *api.ClusterStatus, n Node, img *meta.Image, q StatusQuery) {
 			} else if err := n.ReplicaError(t.ID, p.ID); err != nil {
 				r.State, r.Error = "failed", err.Error()
 				switch {
-				case errors.Is(err, cluster.ErrNeedsRecovery):
+				case errors.Is(err, replica.ErrNeedsRecovery):
 					r.State = "needs-recovery"
 				case partition.IsDamage(err):
 					r.State = "damaged"
@@ -197,7 +199,7 @@ func countPartitions(s *api.ClusterStatus, n Node, img *meta.Image, minISR func(
 			if l := p.Loss; l != nil && len(s.DataLosses) < maxNamed {
 				s.DataLosses = append(s.DataLosses, api.LossStatus{
 					Topic: name, Partition: p.ID, Events: p.Losses, At: time.UnixMilli(l.At).UTC(), Broker: l.Node,
-					RecoveryLoss: cluster.DescribeLoss(l),
+					RecoveryLoss: repair.DescribeLoss(l),
 				})
 			}
 			named := func() api.PartitionInfo {

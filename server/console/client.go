@@ -199,7 +199,7 @@ func (r *relay) exchange(to int32, frame []byte) ([]byte, error) {
 	defer cancel()
 	go func() {
 		defer cancel()
-		for r.node.Alive(to) && !r.node.Silent(to) {
+		for b := r.node.Broker(to); b.Alive && !b.Silent; b = r.node.Broker(to) {
 			if retry.Sleep(ctx, silencePoll) != nil {
 				return
 			}

@@ -17,6 +17,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/controller"
+	"github.com/balsa-broker/balsa/cluster/health"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/partition"
@@ -60,18 +61,21 @@ func (n *metaNode) put(t *testing.T, c meta.Command) {
 	}
 }
 
-func (n *metaNode) DownSince(id int32) (time.Time, bool) {
-	return time.UnixMilli(1_000_000), n.Image().Brokers[id].Fenced
+func (n *metaNode) Broker(id int32) (b health.Broker) {
+	registered := n.Image().Brokers[id]
+	b.Alive = registered != nil
+	if b.Alive && registered.Fenced {
+		b.DownSince = time.UnixMilli(1_000_000)
+	}
+	return b
 }
 
 func (n *metaNode) Security(int32) api.Security { return api.Security{} }
 func (n *metaNode) DiskFull(id int32) bool      { return id == 3 }
 func (n *metaNode) Voters() []int32             { return []int32{1, 2} }
 
-func (n *metaNode) Self() int32         { return 1 }
-func (n *metaNode) Controller() int32   { return n.controller }
-func (n *metaNode) Alive(id int32) bool { return n.Image().Brokers[id] != nil }
-func (n *metaNode) Silent(int32) bool   { return false }
+func (n *metaNode) Self() int32       { return 1 }
+func (n *metaNode) Controller() int32 { return n.controller }
 func (n *metaNode) Image() *meta.Image {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -28,7 +28,7 @@ func (s *Server) nodeInfo(b *meta.Broker) []byte {
 		Version: b.Version, Drained: b.Drained, Leaving: b.Leaving, DiskFull: s.node.DiskFull(b.ID),
 		Voter: slices.Contains(s.node.Voters(), b.ID), Security: s.node.Security(b.ID),
 	}
-	if at, ok := s.node.DownSince(b.ID); ok {
+	if at := s.node.Broker(b.ID).DownSince; !at.IsZero() {
 		info.Down = at.UTC().Truncate(time.Millisecond)
 	}
 	j, err := json.Marshal(info)
@@ -64,7 +64,7 @@ func handleDescribeCluster(s *Server, r *requestContext, kreq kmsg.Request) (kms
 	resp.ClusterID, resp.ControllerID = img.ClusterID, s.node.Controller()
 	for _, id := range slices.Sorted(maps.Keys(img.Brokers)) {
 		b := img.Brokers[id]
-		fenced := b.Fenced || !s.node.Alive(id) && id != s.node.Self()
+		fenced := b.Fenced || !s.node.Broker(id).Alive && id != s.node.Self()
 		if fenced && !req.IncludeFencedBrokers {
 			continue
 		}

@@ -54,13 +54,13 @@ func groupServer(t *testing.T, settings map[string]string, with ...func(*Options
 		Listeners: advertised,
 		Machine:   coordinator.Machines(groups, txns.Tenant()), Features: Features(), Shares: shares.Machine,
 	})
-	groups.Attach(node)
-	txns.Tenant().Attach(node)
-	txns.Start(node)
+	groups.Attach(node.WithAdmin())
+	txns.Tenant().Attach(node.WithAdmin())
+	txns.Start(node.WithAdmin())
 	queues.Start(node)
 	shares.Start(node, groups)
 	o := Options{
-		Node: node, Config: node.Config, Logger: log, Groups: groups, Shares: shares, Txn: txns,
+		Node: node.WithAdmin(), Config: node.Config, Logger: log, Groups: groups, Shares: shares, Txn: txns,
 		ShareTimeout: time.Minute, // the machine may be busy
 	}
 	for _, f := range with {

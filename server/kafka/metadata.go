@@ -45,7 +45,8 @@ func (s *Server) alive(img *meta.Image, id int32) bool {
 	if id == s.node.Self() {
 		return true
 	}
-	return img.Brokers[id] != nil && s.node.Alive(id) && !s.node.Silent(id)
+	b := s.node.Broker(id)
+	return img.Brokers[id] != nil && b.Alive && !b.Silent
 }
 
 // advertisedBrokers returns the sorted ids of the live brokers. If fewer than half appear alive, this broker itself is

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/health"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/protocol"
 	"github.com/balsa-broker/balsa/protocol/record"
@@ -262,8 +263,11 @@ type cutOff struct {
 	unheard []int32
 }
 
-func (n cutOff) Alive(id int32) bool  { return id%2 == 0 || !n.Silent(id) }
-func (n cutOff) Silent(id int32) bool { return slices.Contains(n.unheard, id) }
+func (n cutOff) Broker(id int32) health.Broker {
+	silent := slices.Contains(n.unheard, id)
+	return health.Broker{Presence: health.Presence{Alive: id%2 == 0 || !silent, Silent: silent}}
+}
+
 func (n cutOff) Leader(meta.TopicID, int32) (cluster.Leader, bool) {
 	return cluster.Leader{Node: 2, Epoch: 1}, true
 }

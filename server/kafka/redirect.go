@@ -69,7 +69,7 @@ func (s *Server) othersCanChange() bool {
 	}
 	brokers, alive := s.image().Brokers, 0
 	for id := range brokers {
-		if s.node.Alive(id) {
+		if s.node.Broker(id).Alive {
 			alive++
 		}
 	}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/cluster/health"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/loglevel"
@@ -32,16 +33,14 @@ import (
 	"github.com/balsa-broker/balsa/service/schema/validate"
 )
 
-// Node is what the server needs of the cluster. *cluster.Node implements it, and tests use simpler implementations.
+// Node is what the server needs of the cluster. Tests use simpler implementations than cluster.NodeWithAdmin.
 type Node interface {
 	Self() int32
 	Image() *meta.Image
 	Controller() int32
-	Alive(id int32) bool
-	Silent(id int32) bool
+	Broker(id int32) health.Broker
 	Outdated() bool
 	Fault() error
-	DownSince(id int32) (at time.Time, known bool)
 	DiskFull(id int32) bool
 	Security(id int32) api.Security
 	Voters() []int32
@@ -70,7 +69,7 @@ type Node interface {
 	Decommission(ctx context.Context, node int32, cancel bool) error
 }
 
-var _ Node = (*cluster.Node)(nil)
+var _ Node = cluster.NodeWithAdmin{}
 
 // LocalListener is the name of the listener for the local socket. Its clients must use that socket for every address in the metadata.
 const LocalListener = listener.Local

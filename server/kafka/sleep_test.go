@@ -35,7 +35,7 @@ func newSleepyTopic(t *testing.T, partitions int32) *sleepyTopic {
 	for p := range partitions {
 		x.all, spec.Assignment[p] = append(x.all, p), []int32{1, 2, 3}
 	}
-	made, errs := x.nodes[0].CreateTopics(x.ctx, []cluster.TopicSpec{spec}, false)
+	made, errs := x.nodes[0].Admin.CreateTopics(x.ctx, []cluster.TopicSpec{spec}, false)
 	testkit.Must(t, errs[0])
 	x.id = made[0].ID
 	return x
@@ -195,7 +195,7 @@ func TestRuleL2SleepingLeaderConfirmsTheLatestOffset(t *testing.T) {
 	var ends sleepingEnds
 	var first kmsg.ListOffsetsResponseTopicPartition
 	testkit.Until(t, "broker 1 stands in", func() bool {
-		return ends.add(&Server{node: x.nodes[0]}, x.nodes[0].Image().Topic("t"), &req.Topics[0].Partitions[0], &first)
+		return ends.add(&Server{node: x.nodes[0].WithAdmin()}, x.nodes[0].Image().Topic("t"), &req.Topics[0].Partitions[0], &first)
 	})
 	x.nodes[1].Kill()
 	x.nodes[2].Kill()
@@ -214,7 +214,7 @@ func TestTransactionsInASleepingPartition(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s, addr := groupServer(t, map[string]string{"balsa.replica.sleep.ms": "100"})
-			ctx, node := t.Context(), s.node.(*cluster.Node)
+			ctx, node := t.Context(), s.node.(cluster.NodeWithAdmin)
 			_, err := adminOf(groupClient(t, addr)).CreateTopic(ctx, 1, 1, nil, "t")
 			testkit.Must(t, err)
 			asleep := func() bool { return node.Sleeping() == 1 }

@@ -21,6 +21,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/cluster/health"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/vfs"
@@ -106,13 +107,13 @@ func (n *soloNode) Image() *meta.Image {
 	return n.image
 }
 func (n *soloNode) Controller() int32 { return 1 }
-func (n *soloNode) Alive(int32) bool  { return true }
-func (n *soloNode) Silent(int32) bool { return n.silent.Load() }
+func (n *soloNode) Broker(int32) health.Broker {
+	return health.Broker{Presence: health.Presence{Alive: true, Silent: n.silent.Load()}}
+}
 
-func (n *soloNode) Security(int32) api.Security       { return api.Security{} }
-func (n *soloNode) DownSince(int32) (time.Time, bool) { return time.Time{}, false }
-func (n *soloNode) DiskFull(int32) bool               { return false }
-func (n *soloNode) Voters() []int32                   { return []int32{1} }
+func (n *soloNode) Security(int32) api.Security { return api.Security{} }
+func (n *soloNode) DiskFull(int32) bool         { return false }
+func (n *soloNode) Voters() []int32             { return []int32{1} }
 
 func (n *soloNode) Clock() (time.Duration, error) { return 0, nil }
 

@@ -33,7 +33,7 @@ func (s *Server) unregister(ctx context.Context, id int32) error {
 	if s.image().Brokers[id] == nil {
 		return apiError(protocol.BrokerIDNotRegistered, fmt.Sprintf("Broker %d is not registered.", id))
 	}
-	if s.node.Alive(id) {
+	if s.node.Broker(id).Alive {
 		return apiError(protocol.InvalidRequest, fmt.Sprintf("Broker %d is alive. Stop it first, or decommission it.", id))
 	}
 	if err := s.node.Decommission(ctx, id, false); err != nil && !errors.Is(err, meta.ErrUnknownBroker) {

@@ -87,11 +87,11 @@ func (s *Server) updateTopic(r *request) (reply, error) {
 	if err := s.chargeMutations(r, "", int(queues)-len(t.Partitions)); err != nil {
 		return reply{}, err
 	}
-	if err := s.node.CreatePartitions(r.ctx, t.Name, int32(queues), nil, false); err != nil {
+	if err := s.node.Admin.CreatePartitions(r.ctx, t.Name, int32(queues), nil, false); err != nil {
 		return reply{}, err
 	}
 	s.guard.Changed(r.identity, r.handler.name, fmt.Sprintf("grew topic %s to %d partitions", name, queues))
-	return reply{}, s.node.Everywhere(r.ctx) // the client repeats the request on the next broker
+	return reply{}, s.node.Lease.Everywhere(r.ctx) // the client repeats the request on the next broker
 }
 
 // deleteTopic serves DeleteTopicInBroker. It also deletes the topic's delayed messages. A missing topic is no error.

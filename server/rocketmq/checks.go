@@ -160,7 +160,7 @@ func (s *Server) passChecks(ctx context.Context, group string) error {
 func (s *Server) passCheck(ctx context.Context, group string, from *meta.Topic, check *message.Message) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTime)
 	defer cancel()
-	if err := s.node.AwaitLease(ctx); err != nil { // the permissions must be current
+	if err := s.node.Lease.AwaitLease(ctx); err != nil { // the permissions must be current
 		return err
 	}
 	producers := s.checkable(group)

@@ -116,7 +116,7 @@ func testTopicParts(t *testing.T, b *broker, _ *rocketmqtest.Client) {
 	for i := range specs {
 		specs[i] = cluster.TopicSpec{Name: fmt.Sprint("ids-", i), Partitions: 1, ReplicationFactor: 1}
 	}
-	topics, errs := b.Services().Node.CreateTopics(t.Context(), specs, true)
+	topics, errs := b.Services().Node.Admin.CreateTopics(t.Context(), specs, true)
 	testkit.Must(t, errors.Join(errs...))
 	parts := map[int]bool{}
 	for _, topic := range topics {

@@ -98,7 +98,7 @@ func (c *conn) handle(frame []byte) error {
 		return nil
 	}
 	// The request must see the topics, users and permissions that existed when the client sent it.
-	if err := s.node.AwaitLease(c.ctx); err != nil {
+	if err := s.node.Lease.AwaitLease(c.ctx); err != nil {
 		return err
 	}
 	r.handler = s.handlers[r.Code]

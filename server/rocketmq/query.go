@@ -53,7 +53,7 @@ func (s *Server) indexIfKeyed(t *meta.Topic, messages []wire.Message) {
 		ctx, cancel := context.WithTimeout(s.ctx, requestTime)
 		defer cancel()
 		change := map[string]*string{config.KeyIndex: new("true")}
-		if err := s.node.AlterConfigs(ctx, cluster.ResourceTopic, t.Name, change, false); err != nil {
+		if err := s.node.Admin.AlterConfigs(ctx, cluster.ResourceTopic, t.Name, change, false); err != nil {
 			s.log.Warn("the key index of a topic was not enabled", "topic", t.Name, "err", err)
 		} else {
 			s.log.Info("enabled the key index of a topic, because a RocketMQ client has sent keys", "topic", t.Name)

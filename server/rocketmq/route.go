@@ -57,7 +57,7 @@ func (s *Server) ownGateways(context.Context, struct{}) ([]Gateway, error) {
 // liveBrokers returns the sorted IDs of this broker and of those that respond.
 func (s *Server) liveBrokers() []int32 {
 	return slices.DeleteFunc(s.node.LiveBrokers(), func(id int32) bool {
-		return id != s.node.Self() && s.node.Silent(id)
+		return id != s.node.Self() && s.node.Broker(id).Silent
 	})
 }
 

@@ -168,7 +168,7 @@ func (s *Server) spawn(task func()) bool {
 // server.
 func (s *Server) watchIsolation() {
 	for {
-		isolated, changed := s.node.Isolated()
+		isolated, changed := s.node.Lease.Isolated()
 		if isolated {
 			for _, c := range s.connections() {
 				c.kill()

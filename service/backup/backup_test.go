@@ -94,7 +94,7 @@ func TestAnotherLeaderContinuesTheBackup(t *testing.T) {
 
 func testAnotherLeaderContinuesTheBackup(t *testing.T) {
 	c := startCluster(t, &remotetest.Memory{}, 3)
-	_, errs := c.first().node.CreateTopics(t.Context(), []cluster.TopicSpec{{
+	_, errs := c.first().node.Admin.CreateTopics(t.Context(), []cluster.TopicSpec{{
 		Name: "orders", Partitions: -1, ReplicationFactor: -1, Assignment: map[int32][]int32{0: {2, 3, 1}},
 	}}, false)
 	testkit.Must(t, errs[0])
@@ -248,7 +248,7 @@ func TestPartitionWithoutLeaderMakesTheBackupPartial(t *testing.T) {
 func testPartitionWithoutLeaderMakesTheBackupPartial(t *testing.T) {
 	store := &remotetest.Memory{}
 	c := startCluster(t, store, 2)
-	_, errs := c.first().node.CreateTopics(t.Context(), []cluster.TopicSpec{{
+	_, errs := c.first().node.Admin.CreateTopics(t.Context(), []cluster.TopicSpec{{
 		Name: "orders", Partitions: -1, ReplicationFactor: -1, Assignment: map[int32][]int32{0: {1}, 1: {2}},
 	}}, false)
 	testkit.Must(t, errs[0])

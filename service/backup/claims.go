@@ -39,7 +39,7 @@ func (c *Claims) Exclusive(ctx context.Context, f func(context.Context) error) e
 		return err
 	}
 	defer c.sweeps.unlock()
-	img, err := c.env.node.LatestImage(ctx)
+	img, err := c.env.node.Metadata.LatestImage(ctx)
 	if err != nil {
 		return err
 	}
@@ -135,7 +135,7 @@ func (c *Claims) rememberSource(ctx context.Context) error {
 		return nil
 	}
 	source := meta.Parameter{ParameterKey: sourceKey(r.Cluster), Value: "true"}
-	return c.env.node.Change(ctx, meta.SetParameters{Changes: []meta.Parameter{source}})[0]
+	return c.env.node.Metadata.Change(ctx, meta.SetParameters{Changes: []meta.Parameter{source}})[0]
 }
 
 // RestoredFrom reports whether this cluster has restored anything from a backup of another cluster.

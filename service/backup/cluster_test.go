@@ -110,9 +110,9 @@ func (c *testCluster) boot(b *testBroker) {
 	node := clustertest.Start(t, o)
 	started.Store(node)
 	b.node, b.store = node, o.Remote
-	b.groups.Attach(node)
-	b.txn.Tenant().Attach(node)
-	b.txn.Start(node)
+	b.groups.Attach(node.WithAdmin())
+	b.txn.Tenant().Attach(node.WithAdmin())
+	b.txn.Start(node.WithAdmin())
 	b.queues.Start(node)
 	b.shares.Start(node, grantAll(b.id))
 	b.Service = Start(node, Options{
@@ -177,7 +177,7 @@ func (c *testCluster) createTopic(name string, partitions int32, settings ...str
 	for pair := range slices.Chunk(settings, 2) {
 		spec.Configs[pair[0]] = pair[1]
 	}
-	_, errs := c.first().node.CreateTopics(c.t.Context(), []cluster.TopicSpec{spec}, false)
+	_, errs := c.first().node.Admin.CreateTopics(c.t.Context(), []cluster.TopicSpec{spec}, false)
 	testkit.Must(c.t, errs[0])
 }
 
@@ -189,7 +189,7 @@ func (c *testCluster) deleteTopic(name string) {
 func (c *testCluster) change(commands ...meta.Command) {
 	c.t.Helper()
 	for _, command := range commands {
-		testkit.Must(c.t, c.first().node.Change(c.t.Context(), command)[0])
+		testkit.Must(c.t, c.first().node.Metadata.Change(c.t.Context(), command)[0])
 	}
 }
 

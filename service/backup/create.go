@@ -193,7 +193,7 @@ func (a *attempt) step(ctx context.Context, timeout time.Duration, q stepRequest
 func (a *attempt) latestImage(ctx context.Context) (*meta.Image, error) {
 	ctx, cancel := context.WithTimeout(ctx, a.env.timeout(markTimeout))
 	defer cancel()
-	img, err := a.env.node.LatestImage(ctx)
+	img, err := a.env.node.Metadata.LatestImage(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("reading the metadata: %w", err)
 	}

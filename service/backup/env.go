@@ -106,7 +106,7 @@ func (e *env) setParameters(ctx context.Context, values map[meta.ParameterKey]an
 	ctx, cancel := context.WithTimeout(ctx, e.timeout(callTimeout))
 	defer cancel()
 	for chunk := range slices.Chunk(changes, maxListed) {
-		if err := e.node.SetParameters(ctx, chunk...); err != nil {
+		if err := e.node.Admin.SetParameters(ctx, chunk...); err != nil {
 			return err
 		}
 	}
@@ -116,7 +116,7 @@ func (e *env) setParameters(ctx context.Context, values map[meta.ParameterKey]an
 // changeParameters applies the changes in order. A few changes are applied atomically.
 func (e *env) changeParameters(ctx context.Context, changes ...meta.Parameter) error {
 	for part := range slices.Chunk(changes, 500) {
-		if err := e.node.Change(ctx, meta.SetParameters{Changes: part})[0]; err != nil {
+		if err := e.node.Metadata.Change(ctx, meta.SetParameters{Changes: part})[0]; err != nil {
 			return err
 		}
 	}

@@ -49,7 +49,7 @@ func (a *attempt) finish(ctx context.Context, began time.Time) (*manifest, error
 		return nil, err
 	}
 	// Only this broker's own sweep is known to have spared the new objects.
-	if !a.env.node.IsController() {
+	if !a.env.node.Metadata.IsController() {
 		return nil, errNotController
 	}
 	return m, a.creator.writer.put(ctx, m.name(), encoded)

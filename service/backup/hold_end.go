@@ -36,7 +36,7 @@ func (h *holds) resume(ctx context.Context, r api.ResumeRequest) (*api.Resumed, 
 	if err := checkRequest(api.RestoreRequest{Topic: r.Topic, Queue: r.Queue, VHost: r.VHost}); err != nil {
 		return nil, err
 	}
-	img, err := h.env.node.LatestImage(ctx)
+	img, err := h.env.node.Metadata.LatestImage(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -67,7 +67,7 @@ func (h *holds) resume(ctx context.Context, r api.ResumeRequest) (*api.Resumed, 
 	if err := h.end(ctx, selected); err != nil {
 		return nil, fmt.Errorf("not everything was resumed: try again: %w", err)
 	}
-	return result, h.env.node.Everywhere(ctx)
+	return result, h.env.node.Lease.Everywhere(ctx)
 }
 
 func (h *holds) end(ctx context.Context, topics []*meta.Topic) error {
@@ -75,7 +75,7 @@ func (h *holds) end(ctx context.Context, topics []*meta.Topic) error {
 	for _, t := range topics {
 		commands = append(commands, meta.SetTopicConfigs{Topic: t.ID, Set: map[string]*string{config.RestoreHold: nil}})
 	}
-	return cmp.Or(h.env.node.Change(ctx, commands...)...)
+	return cmp.Or(h.env.node.Metadata.Change(ctx, commands...)...)
 }
 
 // watch runs on the controller. It checks less often as the last restore gets older.

@@ -94,12 +94,12 @@ func (rs *restorer) findHoles(ctx context.Context, img *meta.Image) error {
 func (rs *restorer) recordHoles(
 	ctx context.Context, r *meta.Restore, backup *meta.Image, holes map[meta.PartitionKey][]hole,
 ) error {
-	img, err := rs.env.node.LatestImage(ctx)
+	img, err := rs.env.node.Metadata.LatestImage(ctx)
 	if err != nil {
 		return err
 	}
 	state := recordOf(img, r.ID)
-	if !state.FindingHoles || !rs.env.node.IsController() {
+	if !state.FindingHoles || !rs.env.node.Metadata.IsController() {
 		return errNotController
 	}
 	var changes []meta.Parameter

@@ -92,7 +92,7 @@ func (rs *restorer) importMetadata(ctx context.Context, target *meta.Image) erro
 	definitions := img.Definitions(im.target, storeComponent)
 	settings := []meta.Command{meta.SetBrokerConfigs{Node: -1, Set: im.settings}}
 	for _, step := range append(definitions, settings, topics) {
-		if err := cmp.Or(rs.env.node.Change(ctx, step...)...); err != nil {
+		if err := cmp.Or(rs.env.node.Metadata.Change(ctx, step...)...); err != nil {
 			return err
 		}
 	}
@@ -100,12 +100,12 @@ func (rs *restorer) importMetadata(ctx context.Context, target *meta.Image) erro
 	for bind := range img.AllBindings() {
 		bindings = append(bindings, bind)
 	}
-	for _, err := range rs.env.node.Change(ctx, bindings...) {
+	for _, err := range rs.env.node.Metadata.Change(ctx, bindings...) {
 		if err != nil && !errors.Is(err, meta.ErrNotFound) { // a user may have deleted a restored queue already
 			return err
 		}
 	}
-	if err := rs.env.node.Everywhere(ctx); err != nil {
+	if err := rs.env.node.Lease.Everywhere(ctx); err != nil {
 		return err
 	}
 	return rs.advance(ctx, r, meta.RestoreLoading)

@@ -54,7 +54,7 @@ func (rs *restorer) begin(ctx context.Context, r api.RestoreRequest) (*api.Resto
 	}
 	rs.env.log.Info("Restore started",
 		"backup", plan.manifest.ID, "cluster", plan.manifest.Cluster, "topic", result.Topic)
-	if err := cmp.Or(rs.env.node.Change(ctx, plan.bindings...)...); err != nil {
+	if err := cmp.Or(rs.env.node.Metadata.Change(ctx, plan.bindings...)...); err != nil {
 		result.Notes = append(result.Notes, fmt.Sprintf("Not all bindings were restored: %v.", err))
 	}
 	return result, nil
@@ -66,7 +66,7 @@ func (rs *restorer) start(ctx context.Context, p *restorePlan) error {
 		return errors.New("another restore is starting")
 	}
 	defer rs.starting.Store(false)
-	img, err := rs.env.node.LatestImage(ctx)
+	img, err := rs.env.node.Metadata.LatestImage(ctx)
 	if err != nil {
 		return err
 	}
@@ -85,12 +85,12 @@ func (rs *restorer) start(ctx context.Context, p *restorePlan) error {
 		return err
 	}
 	for part := range slices.Chunk(p.acls, 200) {
-		if err := rs.env.node.Change(ctx, meta.SetACLs{Add: part})[0]; err != nil {
+		if err := rs.env.node.Metadata.Change(ctx, meta.SetACLs{Add: part})[0]; err != nil {
 			return err
 		}
 	}
 	rs.logLosses(p.missing)
-	return rs.env.node.Change(ctx, p.begin)[0]
+	return rs.env.node.Metadata.Change(ctx, p.begin)[0]
 }
 
 func checkRequest(r api.RestoreRequest) error {
@@ -122,5 +122,5 @@ func (rs *restorer) cancel(ctx context.Context) (*api.Restore, error) {
 }
 
 func (rs *restorer) advance(ctx context.Context, r *meta.Restore, to meta.RestoreState) error {
-	return rs.env.node.Change(ctx, meta.AdvanceRestore{ID: r.ID, State: to, At: rs.env.now().UnixMilli()})[0]
+	return rs.env.node.Metadata.Change(ctx, meta.AdvanceRestore{ID: r.ID, State: to, At: rs.env.now().UnixMilli()})[0]
 }

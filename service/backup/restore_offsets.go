@@ -138,7 +138,7 @@ func (rs *restorer) commitOffsets(
 }
 
 func (rs *restorer) serveCommit(ctx context.Context, c offsetCommit) error {
-	if err := rs.env.node.AwaitVersion(ctx, c.Version); err != nil {
+	if err := rs.env.node.Metadata.AwaitVersion(ctx, c.Version); err != nil {
 		return err
 	}
 	t := rs.env.node.Image().TopicByID(c.Topic)

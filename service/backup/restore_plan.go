@@ -167,7 +167,7 @@ func (pl *planner) planTopic(ctx context.Context, r api.RestoreRequest) (*restor
 		return nil, fmt.Errorf("%q exists: delete it first, or restore under another name with --as",
 			cmp.Or(p.begin.Queue, spec.Name))
 	}
-	placed, errs := pl.env.node.CreateTopics(ctx, []cluster.TopicSpec{spec}, true)
+	placed, errs := pl.env.node.Admin.CreateTopics(ctx, []cluster.TopicSpec{spec}, true)
 	if errs[0] != nil {
 		return nil, errs[0]
 	}

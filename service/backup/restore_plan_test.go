@@ -136,7 +136,7 @@ func testDeletedTopicComesBackWithItsOffsets(t *testing.T) {
 
 	store.Set(remotetest.Fault{Delay: time.Second})
 	_, err := c.first().Restore(t.Context(), api.RestoreRequest{Topic: "orders", Backup: good.ID})
-	testkit.Must(t, errors.Join(err, c.first().node.Everywhere(t.Context())))
+	testkit.Must(t, errors.Join(err, c.first().node.Lease.Everywhere(t.Context())))
 	c.commitOffset("c", "orders", 1)
 	c.wantOffset("a", "orders", 2) // a consumer waits for its offset
 	c.awaitRestore()

@@ -35,7 +35,7 @@ func TestManyIdleQueues(t *testing.T) {
 		configs[setting] = declaration
 		specs = append(specs, cluster.TopicSpec{Name: q.Name, Partitions: 1, ReplicationFactor: -1, Configs: configs})
 	}
-	_, errs := c.first().node.CreateTopics(t.Context(), specs, false)
+	_, errs := c.first().node.Admin.CreateTopics(t.Context(), specs, false)
 	testkit.Must(t, errors.Join(errs...))
 	var used []string
 	for _, spec := range specs[:*usedQueues] {

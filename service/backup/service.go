@@ -134,7 +134,7 @@ var errNotController = errors.New("the controller has changed")
 // leadWhileController runs the controller's work during each period in which this broker is the controller.
 func (s *Service) leadWhileController() {
 	for retry.Sleep(s.env.ctx, tick) == nil {
-		if !s.env.node.IsController() || s.env.unavailable() != nil {
+		if !s.env.node.Metadata.IsController() || s.env.unavailable() != nil {
 			continue
 		}
 		ctx, cancel := context.WithCancelCause(s.env.ctx)
@@ -145,7 +145,7 @@ func (s *Service) leadWhileController() {
 		}
 		work.Go(func() { s.damage.watch(ctx) })
 		work.Go(func() { s.holds.watch(ctx) })
-		for s.env.node.IsController() {
+		for s.env.node.Metadata.IsController() {
 			if retry.Sleep(ctx, tick) != nil {
 				break
 			}

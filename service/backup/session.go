@@ -159,11 +159,11 @@ func (p *participant) takeStep(ctx context.Context, q stepRequest) (stepResult, 
 		p.beforeStep(q.Step)
 	}
 	if q.Step == stepRepair {
-		return stepResult{}, p.env.node.RepairTiered(ctx, q.Lost)
+		return stepResult{}, p.env.node.Tiers.RepairTiered(ctx, q.Lost)
 	}
 	if q.Step == stepHold {
 		// A broker that has just started may not know the feature levels yet.
-		if err := p.env.node.AwaitVersion(ctx, q.Version); err != nil {
+		if err := p.env.node.Metadata.AwaitVersion(ctx, q.Version); err != nil {
 			return stepResult{}, err
 		}
 		if err := p.env.unavailable(); err != nil {
@@ -264,7 +264,7 @@ func (x *session) take(ctx context.Context, q stepRequest) (result stepResult, e
 // holdNew adds the partitions that this broker leads, and that were created after x.image.
 func (x *session) holdNew(ctx context.Context, version uint64) error {
 	node := x.env.node
-	if err := node.AwaitVersion(ctx, version); err != nil {
+	if err := node.Metadata.AwaitVersion(ctx, version); err != nil {
 		return err
 	}
 	img := node.Image()
@@ -396,7 +396,7 @@ func (x *session) confirm(ctx context.Context) (result stepResult) {
 	}
 	result.Table, result.TakesPages = confirmed.encode(), true
 	result.Fingerprints = x.participant.fingerprints.retain(confirmed)
-	for _, d := range x.env.node.Tiering().Damaged {
+	for _, d := range x.env.node.Tiers.Tiering().Damaged {
 		result.Unreadable = append(result.Unreadable, d.Key)
 	}
 	return result

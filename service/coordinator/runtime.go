@@ -31,7 +31,7 @@ var (
 	ErrLoading        = kerr.CoordinatorLoadInProgress
 )
 
-// Node is what a Runtime needs of the cluster. *cluster.Node implements it.
+// Node is what a Runtime needs of the cluster. cluster.NodeWithAdmin implements it.
 type Node interface {
 	Self() int32
 	Image() *meta.Image

@@ -93,7 +93,7 @@ func newRuntime(o coordinator.Options[*counters]) *runtime {
 func start(t *testing.T, dir string, r *runtime) *cluster.Node {
 	t.Helper()
 	n := clustertest.Start(t, cluster.Options{DataDir: dir, Machine: coordinator.Machines(r)})
-	r.Attach(n)
+	r.Attach(n.WithAdmin())
 	clustertest.WaitReady(t, n)
 	return n
 }
@@ -328,7 +328,7 @@ func TestForward(t *testing.T) {
 	}
 }
 
-var _ coordinator.Node = (*cluster.Node)(nil)
+var _ coordinator.Node = cluster.NodeWithAdmin{}
 
 // A listing that misses a moving partition returns a retriable error. The Java client does not retry NOT_COORDINATOR
 // here.

@@ -106,7 +106,7 @@ func (w *worker) copyACLs(ctx context.Context, r *round) error {
 		return err
 	}
 	if len(p.add)+len(p.remove) > 0 {
-		if err := w.node.ChangeACLs(ctx, p.remove, p.add); err != nil {
+		if err := w.node.Admin.ChangeACLs(ctx, p.remove, p.add); err != nil {
 			return fmt.Errorf("copying ACLs: %w", err)
 		}
 		w.log.Info("security", "audit", "change", "api", "mirror", "what",

@@ -86,7 +86,7 @@ func (s *Service) createMirror(ctx context.Context, m api.NewMirror, clusterID s
 	if _, err := meta.NewDraft(s.node.Image()).Apply(c); err != nil || dryRun {
 		return src.addresses, err
 	}
-	return src.addresses, s.node.Change(ctx, c)[0]
+	return src.addresses, s.node.Metadata.Change(ctx, c)[0]
 }
 
 // tryConnection checks the settings of a mirror, and connects to its source with them.
@@ -221,7 +221,7 @@ func (s *Service) pause(ctx context.Context, a *action) error {
 	if err != nil {
 		return err
 	}
-	return s.node.Everywhere(ctx)
+	return s.node.Lease.Everywhere(ctx)
 }
 
 // reset deletes copies, so that the next round creates them again.
@@ -279,7 +279,7 @@ func (s *Service) reset(ctx context.Context, a *action) error {
 	if a.DryRun {
 		return nil
 	}
-	return cmp.Or(s.node.DeleteTopics(ctx, ids)...)
+	return cmp.Or(s.node.Admin.DeleteTopics(ctx, ids)...)
 }
 
 // delete deletes a mirror. Its ACLs and definitions stay.
@@ -308,10 +308,10 @@ func (s *Service) delete(ctx context.Context, a *action) error {
 	if err != nil || a.DryRun {
 		return err
 	}
-	if err := cmp.Or(s.node.DeleteTopics(ctx, copies)...); err != nil {
+	if err := cmp.Or(s.node.Admin.DeleteTopics(ctx, copies)...); err != nil {
 		return err
 	}
-	return s.node.Change(ctx, meta.DeleteMirror{Name: a.Name})[0]
+	return s.node.Metadata.Change(ctx, meta.DeleteMirror{Name: a.Name})[0]
 }
 
 // sentence turns an error into a sentence for the status.

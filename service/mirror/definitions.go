@@ -324,7 +324,7 @@ func (w *worker) applyDefinitions(
 	for _, d := range p.remove {
 		removals = append(removals, d.remove)
 	}
-	if err := errors.Join(w.node.Change(ctx, removals...)...); err != nil {
+	if err := errors.Join(w.node.Metadata.Change(ctx, removals...)...); err != nil {
 		return nil, err
 	}
 	changed := len(removals)
@@ -338,7 +338,7 @@ func (w *worker) applyDefinitions(
 	if changed > 0 {
 		w.log.Info("security", "audit", "change", "api", "mirror", "what",
 			fmt.Sprintf("changed %d users, quotas and other definitions", changed))
-		if err := w.node.Everywhere(ctx); err != nil {
+		if err := w.node.Lease.Everywhere(ctx); err != nil {
 			return nil, err
 		}
 	}
@@ -367,5 +367,5 @@ func (w *worker) createDefinitions(ctx context.Context, p *definitionPlan, stage
 	if err := w.setOwned(ctx, sortedKeys(accepted), true); err != nil {
 		return 0, err
 	}
-	return len(accepted), errors.Join(w.node.Change(ctx, slices.Collect(maps.Values(accepted))...)...)
+	return len(accepted), errors.Join(w.node.Metadata.Change(ctx, slices.Collect(maps.Values(accepted))...)...)
 }

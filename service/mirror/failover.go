@@ -78,7 +78,7 @@ func (s *Service) awaitOpened(ctx context.Context, name string) {
 	for {
 		changed := s.node.Changed()
 		if len(topicsIn(s.node.Image(), name, meta.MirrorOpening)) == 0 {
-			_ = s.node.Everywhere(ctx) // a broker that misses the change rejects producers a little longer
+			_ = s.node.Lease.Everywhere(ctx) // a broker that misses the change rejects producers a little longer
 			return
 		}
 		select {

@@ -129,7 +129,8 @@ func (w *worker) recordGaps(ctx context.Context, included map[meta.TopicID]int32
 		if next.Known == m.Gaps.Known && slices.Equal(next.Entries, m.Gaps.Entries) {
 			return nil
 		}
-		switch err := w.node.Change(ctx, meta.SetMirrorGaps{Name: m.Name, Revision: m.Revision, Gaps: next})[0]; {
+		err := w.node.Metadata.Change(ctx, meta.SetMirrorGaps{Name: m.Name, Revision: m.Revision, Gaps: next})[0]
+		switch {
 		case err == nil:
 			w.publish(func(v *view) { v.unstored = meta.MirrorGaps{} })
 			return nil

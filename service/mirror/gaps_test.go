@@ -239,13 +239,13 @@ func TestTopicsThatTheUserCannotSeeAreNoted(t *testing.T) {
 	acls := []meta.ACL{
 		rule("ANONYMOUS", true, topic, "orders"), rule("team", true, topic, "secret"), rule("team", true, topic, "*"),
 	}
-	testkit.Must(t, src.node.ChangeACLs(t.Context(), nil, acls))
+	testkit.Must(t, src.node.Admin.ChangeACLs(t.Context(), nil, acls))
 	b.create(src.address, 1)
 	b.awaitGap("hidden-topic", api.SeverityNote)
 	b.awaitGap("hidden-topic:secret", api.SeverityNote)
 	b.do(api.MirrorPromote, api.MirrorChange{DryRun: true})
 
-	testkit.Must(t, src.node.ChangeACLs(t.Context(), acls[2:], nil))
+	testkit.Must(t, src.node.Admin.ChangeACLs(t.Context(), acls[2:], nil))
 	b.awaitGap("hidden-topic", "")
 	b.alterMirror(config.MirrorTopicsInclude, "orders")
 	b.awaitGap("hidden-topic:secret", "")

@@ -20,7 +20,7 @@ func (b *broker) backdate(topic string) {
 		img := b.node.Image()
 		m, link := img.Mirror(name), *img.Topic(topic).Mirror
 		link.FailedOver, link.PromotedAt = false, time.Now().AddDate(0, 0, -2).UnixMilli()
-		return b.node.Change(b.t.Context(), meta.UpdateMirror{
+		return b.node.Metadata.Change(b.t.Context(), meta.UpdateMirror{
 			Name: name, Revision: m.Revision, State: m.MirrorState,
 			Links: []meta.MirrorLink{{Topic: img.Topic(topic).ID, Link: link}},
 		})[0]
@@ -36,7 +36,7 @@ func TestSourceChangesAfterOneTopicHasMoved(t *testing.T) {
 		src.commit("early", topic, 1)
 	}
 	src.hire("shop", "wide")
-	testkit.Must(t, src.node.ChangeACLs(t.Context(), nil, []meta.ACL{rule("wide", true, kmsg.ACLResourceTypeTopic, "*")}))
+	testkit.Must(t, src.node.Admin.ChangeACLs(t.Context(), nil, []meta.ACL{rule("wide", true, kmsg.ACLResourceTypeTopic, "*")}))
 	b.create(src.address, 2)
 	b.do(api.MirrorFailover, api.MirrorChange{Topics: "orders"})
 	b.backdate("orders")

@@ -53,7 +53,7 @@ func (b *broker) asReversedByLevel11() {
 	b.do(api.MirrorPause, all)
 	testkit.UntilOK(b.t, "the removal of the keys", func() error {
 		m := b.node.Image().Mirror(name)
-		return b.node.Change(b.t.Context(), meta.UpdateMirror{
+		return b.node.Metadata.Change(b.t.Context(), meta.UpdateMirror{
 			Name: name, Revision: m.Revision, State: m.MirrorState, Disown: slices.Collect(maps.Keys(m.Owned)),
 		})[0]
 	})
@@ -129,17 +129,17 @@ func TestRuleM15ACLsMoveWithTheirTopic(t *testing.T) {
 		rule("shop", true, topic, "orders"), rule("shop", true, group, "shop"), wide,
 		rule("web", true, topic, "other"), rule("web", true, group, "web"),
 	}
-	testkit.Must(t, src.node.ChangeACLs(t.Context(), nil, granted))
+	testkit.Must(t, src.node.Admin.ChangeACLs(t.Context(), nil, granted))
 	b.create(src.address, 2)
 	b.do(api.MirrorFailover, api.MirrorChange{Topics: "orders"})
-	testkit.Must(t, src.node.ChangeACLs(t.Context(), granted, []meta.ACL{rule("lock", false, topic, "orders")}))
+	testkit.Must(t, src.node.Admin.ChangeACLs(t.Context(), granted, []meta.ACL{rule("lock", false, topic, "orders")}))
 	if m := b.awaitRound(); !leavesOut(m, "acl-conflict", "User:wide") || m.Missing != 1 {
 		t.Errorf("%+v", m.LeftOut)
 	}
 	testkit.Must(t, equal(b.allowed(), "shop shop wide"))
 	testkit.Must(t, equal(b.node.Image().ACLs.Count, 3))
 
-	testkit.Must(t, b.node.ChangeACLs(t.Context(), []meta.ACL{wide}, nil))
+	testkit.Must(t, b.node.Admin.ChangeACLs(t.Context(), []meta.ACL{wide}, nil))
 	b.awaitRound()
 	b.reverse()
 	src.awaitRound()

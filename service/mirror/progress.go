@@ -21,7 +21,7 @@ func (s *Service) fetcherMirrors(img *meta.Image, linked map[meta.TopicID]*meta.
 	for _, t := range linked {
 		topics[t.Mirror.Name] = append(topics[t.Mirror.Name], fetcher.Topic{
 			ID: t.ID, Name: t.Name, SourceID: t.Mirror.SourceID, Partitions: int32(len(t.Partitions)),
-			Link: cluster.MirrorLink(t), Stopped: t.Mirror.Stopped, Synced: t.Mirror.Synced,
+			Link: t.MirrorLink(), Stopped: t.Mirror.Stopped, Synced: t.Mirror.Synced,
 		})
 	}
 	var mirrors []fetcher.Mirror

@@ -287,7 +287,7 @@ func (s *Service) closeTopics(ctx context.Context, name string, req api.MirrorRe
 	if err != nil {
 		return err
 	}
-	return s.node.Everywhere(ctx)
+	return s.node.Lease.Everywhere(ctx)
 }
 
 // followPromoted starts to copy the closed topics, and returns the names of those that continue at their ends.

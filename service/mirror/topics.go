@@ -110,7 +110,7 @@ func (w *worker) create(ctx context.Context, r *round, names []string) error {
 		}
 		specs = append(specs, spec)
 	}
-	_, errs := w.node.CreateTopics(ctx, specs, false)
+	_, errs := w.node.Admin.CreateTopics(ctx, specs, false)
 	created := 0
 	for i, failed := range errs {
 		if _, rejected := errors.AsType[*meta.Error](failed); rejected {
@@ -225,7 +225,7 @@ func (w *worker) growTopics(ctx context.Context, r *round, topics []*meta.Topic)
 		if count == len(t.Partitions) {
 			continue
 		}
-		failed := w.node.GrowTopic(ctx, t.Name, int32(count), nil, false)
+		failed := w.node.Admin.GrowTopic(ctx, t.Name, int32(count), nil, false)
 		if _, rejected := errors.AsType[*meta.Error](failed); rejected {
 			r.leaveOut("topic", t.Name, "its new partitions cannot be created: "+failed.Error())
 			continue
@@ -290,7 +290,7 @@ func (w *worker) applySettings(
 	if now := w.node.Image().TopicByID(t.ID); len(changes) == 0 || now == nil || !now.Mirrored() {
 		return leftOut, nil
 	}
-	return leftOut, w.node.AlterConfigs(ctx, cluster.ResourceTopic, t.Name, changes, false)
+	return leftOut, w.node.Admin.AlterConfigs(ctx, cluster.ResourceTopic, t.Name, changes, false)
 }
 
 // someNames returns a phrase such as "topics a, b, c and 7 more". It sorts the names.

@@ -30,7 +30,7 @@ func (s *Service) update(ctx context.Context, name string, edit editor) error {
 		} else if err != nil {
 			return err
 		}
-		if err := s.node.Change(ctx, c)[0]; !errors.Is(err, meta.ErrMirrorChanged) {
+		if err := s.node.Metadata.Change(ctx, c)[0]; !errors.Is(err, meta.ErrMirrorChanged) {
 			return err
 		}
 		if err := pause.Wait(ctx); err != nil {

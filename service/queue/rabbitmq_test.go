@@ -175,7 +175,7 @@ func TestDefaultQueueType(t *testing.T) {
 	SetForCluster(t, s, "balsa.amqp.default.queue.type", "stream")
 	expect(Declare{Name: "old", Durable: true}, "classic")
 	expect(Declare{Name: "log", Durable: true}, "stream")
-	Succeeds(t, s.Node.SetParameters(t.Context(), meta.Parameter{
+	Succeeds(t, s.Node.Admin.SetParameters(t.Context(), meta.Parameter{
 		ParameterKey: meta.ParameterKey{Component: meta.VHostMetadata, VHost: "/"}, Value: `{"default_queue_type":"quorum"}`,
 	}))
 	expect(Declare{Name: "new", Durable: true}, "quorum")

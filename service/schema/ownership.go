@@ -92,7 +92,7 @@ func (s *Service) ensureTopic(ctx context.Context) (*meta.Topic, error) {
 	if factor := n.Config().DefaultReplicationFactor(); factor > 0 {
 		spec.ReplicationFactor = max(factor, int16(min(minReplicas, len(n.Image().Brokers))))
 	}
-	topics, errs := n.CreateTopics(ctx, []cluster.TopicSpec{spec}, false)
+	topics, errs := n.Admin.CreateTopics(ctx, []cluster.TopicSpec{spec}, false)
 	if errs[0] != nil { // If another request has created it, the next attempt finds it.
 		return nil, fmt.Errorf("creating the topic %s: %w", spec.Name, errs[0])
 	}
@@ -141,7 +141,7 @@ func (s *Service) takeOver(ctx context.Context, view *topiclog.View, group strin
 	for setting, value := range topicSettings() {
 		set[setting] = &value
 	}
-	err = s.o.Node.AlterConfigs(ctx, cluster.ResourceTopic, name, set, false)
+	err = s.o.Node.Admin.AlterConfigs(ctx, cluster.ResourceTopic, name, set, false)
 	if refusal, ok := errors.AsType[*meta.Error](err); ok && !kerr.IsRetriable(kerr.ErrorForCode(refusal.Code)) {
 		return registry.NotPermitted.Errorf("The topic %s cannot be adopted: %v", name, err)
 	}

@@ -179,10 +179,10 @@ func TestAMirrorThatMayBringTheTopicPreventsItsCreation(t *testing.T) {
 	t.Parallel()
 	b := start(t, nil)
 	node := b.Services().Node
-	testkit.Must(t, node.Change(t.Context(), meta.CreateMirror{
+	testkit.Must(t, node.Metadata.Change(t.Context(), meta.CreateMirror{
 		Name: "old", SourceClusterID: "other", Settings: map[string]string{"bootstrap.servers": loopback.Fixed(t)},
 	})[0])
 	clientOf(t, b).expect("POST /subjects/a/versions", submission(`"int"`), "mirror alter old --exclude-topics _schemas")
-	testkit.Must(t, node.Change(t.Context(), meta.DeleteMirror{Name: "old"})[0])
+	testkit.Must(t, node.Metadata.Change(t.Context(), meta.DeleteMirror{Name: "old"})[0])
 	clientOf(t, b).expect("POST /subjects/a/versions", submission(`"int"`), `"id":1,`)
 }

@@ -70,7 +70,7 @@ func (k *Service) readTokens(ctx context.Context) (stored, known []string, _ err
 	}
 	ctx, cancel := context.WithTimeout(ctx, controllerTimeout)
 	defer cancel()
-	img, err := k.node.LatestImage(ctx)
+	img, err := k.node.Metadata.LatestImage(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -150,7 +150,7 @@ func (k *Service) commitTokens(ctx context.Context, known []string, added ...str
 	}
 	ctx, cancel := context.WithTimeout(ctx, controllerTimeout)
 	defer cancel()
-	return k.node.Change(ctx, meta.SetParameters{Changes: changes})[0]
+	return k.node.Metadata.Change(ctx, meta.SetParameters{Changes: changes})[0]
 }
 
 // forgetCopies accepts the tokens that copies have left. A copy that is still running stores a new one.

@@ -88,13 +88,13 @@ func (k *Service) createMarker(ctx context.Context) error {
 	k.o.Logger.Info("created the cluster's marker in the object store", "location", k.store.Location())
 	ctx, cancel := context.WithTimeout(ctx, controllerTimeout)
 	defer cancel()
-	return k.node.SetParameters(ctx, markerParameter(k.node.Image()))
+	return k.node.Admin.SetParameters(ctx, markerParameter(k.node.Image()))
 }
 
 func (k *Service) confirmController(ctx context.Context) (term uint64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, controllerTimeout)
 	defer cancel()
-	return k.node.ConfirmController(ctx)
+	return k.node.Metadata.ConfirmController(ctx)
 }
 
 // CreateMarker creates the marker at an operator's request, after the store was emptied or replaced. It also forgets

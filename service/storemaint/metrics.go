@@ -83,7 +83,7 @@ func (c collector) Collect(metrics chan<- prometheus.Metric) {
 	counter(deletedDesc, float64(deleted))
 	counter(sweepFailuresDesc, float64(failed))
 
-	tiering := k.node.Tiering()
+	tiering := k.node.Tiers.Tiering()
 	var since float64
 	if !tiering.PendingSince.IsZero() {
 		since = float64(tiering.PendingSince.Unix())

@@ -59,7 +59,7 @@ func testRuleT5ClusterOwnsOnlyWhatItHasReplaced(t *testing.T) {
 		meta.BeginRestore{RestoreInfo: meta.RestoreInfo{ID: "1", Cluster: "other"}},
 		meta.AdvanceRestore{ID: "1", State: meta.RestoreDone},
 	} {
-		testkit.Must(t, b.node.Change(t.Context(), command)[0])
+		testkit.Must(t, b.node.Metadata.Change(t.Context(), command)[0])
 	}
 	hasClaim := func() bool { return len(store.Objects("other/claims/"+b.store.ClusterID())) > 0 }
 	testkit.Until(t, "the cluster claims what it needs", hasClaim)

@@ -22,7 +22,7 @@ type statusResponse struct {
 // Status collects the view of every live broker. It does not access the store.
 func (k *Service) Status(ctx context.Context) *api.RemoteStatus {
 	s := &api.RemoteStatus{Brokers: []api.RemoteBroker{}}
-	if k.node.LacksStore() {
+	if k.node.Tiers.LacksStore() {
 		s.Brokers = append(s.Brokers, api.RemoteBroker{Broker: k.node.Self(), Tiered: k.tierStatus()})
 	}
 	if k.store == nil {
@@ -63,7 +63,7 @@ func (k *Service) serveStatus(context.Context, struct{}) (statusResponse, error)
 }
 
 func (k *Service) tierStatus() api.TierStatus {
-	t := k.node.Tiering()
+	t := k.node.Tiers.Tiering()
 	s := api.TierStatus{
 		Bytes: t.Bytes, PendingBytes: t.PendingBytes, PendingSince: t.PendingSince, UploadError: t.UploadError,
 		UnreadableCount: len(t.Damaged),

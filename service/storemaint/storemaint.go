@@ -135,7 +135,7 @@ func (k *Service) probeLoop(ctx context.Context) {
 
 // health returns the state of the store. It is normal for the marker to be missing until the cluster has created it.
 func (k *Service) health() remote.Health {
-	if k.node.LacksStore() {
+	if k.node.Tiers.LacksStore() {
 		return remote.Health{Cause: remote.Down, Err: remote.ErrNotConfigured}
 	}
 	if k.store == nil {

@@ -18,7 +18,7 @@ import (
 // createTiered creates a tiered topic with one replica, which is on this broker.
 func (b *broker) createTiered(t *testing.T, localRetentionMillis string) *meta.Topic {
 	t.Helper()
-	topics, errs := b.node.CreateTopics(t.Context(), []cluster.TopicSpec{{
+	topics, errs := b.node.Admin.CreateTopics(t.Context(), []cluster.TopicSpec{{
 		Name: "orders", Partitions: -1, ReplicationFactor: -1, Assignment: map[int32][]int32{0: {b.node.Self()}},
 		Configs: map[string]string{
 			config.RemoteStorageEnable: "true", "segment.bytes": "524288", "local.retention.ms": localRetentionMillis,
@@ -39,7 +39,7 @@ func testBrokerWithoutAStoreReportsTieredTopics(t *testing.T) {
 		t.Errorf("without tiered topics, the status is %+v, and the health is %+v", s, b.health())
 	}
 	brokers[0].createTiered(t, "-2")
-	testkit.Must(t, brokers[0].node.Everywhere(t.Context()))
+	testkit.Must(t, brokers[0].node.Lease.Everywhere(t.Context()))
 	if s := b.Status(t.Context()); len(s.Brokers) != 1 || s.Brokers[0].Location != "" || b.health().Cause == "" {
 		t.Errorf("with a tiered topic, the status is %+v, and the health is %+v", s, b.health())
 	}

@@ -95,7 +95,7 @@ var ofBackups = []removal{
 	},
 	{
 		ti + 10, "a restored replica waits for its log", "cluster",
-		"case s.node.awaitsRestore(s.node.replicas.seen, r):", "case false:",
+		"case s.awaitsRestore(img, r):", "case false:",
 		"service/backup", "TestRuleT10RestoreWaitsForItsLogs",
 	},
 	{

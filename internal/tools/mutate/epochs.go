@@ -19,7 +19,7 @@ var ofEpochs = []removal{
 	},
 	{
 		ep + 2, "a leader whose term was appointed campaigns again", "cluster",
-		"|| r.repeating.Swap(true) {", "|| true {",
+		"|| r.Repeating.Swap(true) {", "|| true {",
 		"cluster", "TestRuleE2LateAppointmentIsOvertaken",
 	},
 	{

@@ -6,7 +6,7 @@ var further = []struct {
 	rule     rule
 	pkg, run string // same meaning as in the type removal
 }{
-	{1, "cluster", "TestWipedBrokerIsRebuilt"},
+	{1, "cluster", "TestWipedBrokerIsRebuilt|TestMovedReplicaStaysGone"},
 	{3, "cluster", "TestForeignBrokersAreRefused|TestControllerGoesOnWithoutItsMajority"},
 	{3, "cluster/controller", "TestHalfABootstrap|TestSuccessorID"},
 	{6, "partition", "TestRule6DivergentLogIsWiped|TestRule6WipeOfALogPutRightMeanwhile"},
@@ -18,7 +18,7 @@ var further = []struct {
 	{12, "partition", "TestHighWatermarkNeverFalls"},
 	{12, "segment", "TestMissingSegment"},
 	{13, "partition", "TestRule13AllLosePower"},
-	{13, "cluster", "TestRule13LossIsBounded"},
+	{13, "cluster/repair", "TestRule13LossIsBounded"},
 	{13, "integration/simulation", "TestRule13PowerLoss|TestRule13PowerAgain|TestRule13OperatorDecides|TestRule13ChoiceFallsWhenOthersLead"},
 	{13, "segment", "TestCrashUnsynced"},
 	{14, "cluster", "TestRule14FullLeaderHandsOver|TestRule14FullFollowerKeepsRoom|TestRule14FullFollowerMakesRoom"},

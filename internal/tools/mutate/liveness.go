@@ -39,7 +39,7 @@ var ofLiveness = []removal{
 	},
 	{
 		24, "a sick broker does not stand in", "cluster",
-		"state.sick, state.unreachable = n.sick(id),", "_, _ = n.sick(id),",
+		"state.sick, state.unreachable = s.peers.Broker(id).Sick(),", "_, _ = s.peers.Broker(id).Sick(),",
 		"integration/simulation", "TestRule24IdleBrokerIsFoundSick",
 	},
 	{

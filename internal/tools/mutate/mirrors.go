@@ -137,7 +137,7 @@ var ofMirrors = []removal{
 	},
 	{
 		mi + 12, "a copy has no retention until its promotion", "cluster",
-		"if FollowsSourceRetention(n.Image(), t) {", "if false {",
+		"if FollowsSourceRetention(md.Image(), t) {", "if false {",
 		"service/mirror", "TestRuleM12CopyExpiresOnlyWithItsSource",
 	},
 	{

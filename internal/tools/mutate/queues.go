@@ -39,7 +39,7 @@ var ofQueues = []removal{
 	},
 	{
 		q + 3, "the session of a process that has ended is detached at once", "service/queue/leader",
-		"case incarnation > rpc.IncarnationOf(s.Number) || l.s.Node.Ended(s.Broker):", "case false:",
+		"case incarnation > rpc.IncarnationOf(s.Number) || l.s.Node.Broker(s.Broker).Ended():", "case false:",
 		"service/queue", "TestRestartWithoutConsumers",
 	},
 	{
@@ -89,27 +89,27 @@ var ofQueues = []removal{
 	},
 	{
 		q + 9, "a binding is confirmed when it is in effect on all brokers", "service/queue/topology",
-		"return s.Node.Everywhere(ctx)", "return nil",
+		"return s.Node.Lease.Everywhere(ctx)", "return nil",
 		"service/queue/topology", "TestRuleQ9BindIsKnownEverywhere",
 	},
 	{
 		q + 9, "a broker routes only under a lease", "cluster",
-		"return n.lease.valid() || (", "return n.registered.Load() || (",
+		"return l.valid() || (", "return l.metadata.registered.Load() || (",
 		"integration/simulation", "TestRuleQ9NoBrokerRoutesByStaleMetadata",
 	},
 	{
 		q + 9, "a change waits until the lease of a silent broker has ended", "cluster",
-		"n.timing.MetadataLease * 21 / 20", "n.timing.MetadataLease / 20",
+		"l.timing.MetadataLease * 21 / 20", "l.timing.MetadataLease / 20",
 		"integration/simulation", "TestRuleQ9NoBrokerRoutesByStaleMetadata",
 	},
 	{
 		q + 9, "a lease ends by the wall clock too", "cluster",
-		"&& l.wallClock().Before(end.wall)", "",
+		"&& l.opt.Now().Before(end.wall)", "",
 		"integration/simulation", "TestRuleQ9LeaseEndsByTheWallClockToo",
 	},
 	{
 		q + 9, "refused connections do not restore a lease that has lapsed", "cluster",
-		"(!accounted || !n.lease.valid())", "!accounted",
+		"(!accounted || !l.valid())", "!accounted",
 		"integration/simulation", "TestRuleQ9LapsedLeaseNeedsAMajority",
 	},
 	{
@@ -143,8 +143,8 @@ var ofQueues = []removal{
 		"partition", "TestRuleQ13UnsettledRecordsStay",
 	},
 	{
-		q + 14, "a data folder is marked before it stores a ledger", "cluster:openPartition",
-		"if err := n.store.folder.MarkQueues(n.opt.FS); err != nil {", "if err := error(nil); err != nil {",
+		q + 14, "a data folder is marked before it stores a ledger", "cluster:OpenPartition",
+		"if err := op.store.folder.MarkQueues(op.opt.FS); err != nil {", "if err := error(nil); err != nil {",
 		"cluster", "TestRuleQ14FolderIsMarkedFirst",
 	},
 	{

@@ -39,7 +39,7 @@ var ofSleep = []removal{
 	},
 	{
 		sl + 4, "a replica that may have voted is not unwritten", "cluster",
-		"r.found || s.node.store.mayHaveVoted(r) ||", "r.found ||",
+		"found || s.store.mayHaveVoted(r) ||", "found ||",
 		"cluster", "TestRuleL4LostDirectoryIsNotUnwritten",
 	},
 	{
@@ -49,7 +49,7 @@ var ofSleep = []removal{
 	},
 	{
 		sl + 5, "retention visits the sleeping replicas that are due", "cluster",
-		"rt.replicas.maintained()", "rt.replicas.open()",
+		"rt.replicas.Maintained()", "rt.replicas.Open()",
 		"cluster", "TestRuleL5RetentionAfterAFailover",
 	},
 	{
@@ -63,8 +63,8 @@ var ofSleep = []removal{
 		"service/queue/leader", "TestRuleL5PolicyWakesAQueueWithMessages",
 	},
 	{
-		sl + 5, "a new policy reaches queues that were never used", "cluster",
-		"rs.sleep.changedAll()", "",
+		sl + 5, "a new policy reaches queues that were never used", "cluster/replica",
+		"rs.Sleep.ChangedAll()", "",
 		"service/queue/leader", "TestRuleL5PolicyExpiresAnUnusedQueue",
 	},
 	{
@@ -89,7 +89,7 @@ var ofSleep = []removal{
 	},
 	{
 		sl + 6, "the scrubber checks sleeping replicas", "cluster",
-		"all := s.replicas.all()", "all := s.replicas.open()",
+		"all := s.replicas.All()", "all := s.replicas.Open()",
 		"cluster", "TestRuleL6SleepingReplicasAreRepaired",
 	},
 	{

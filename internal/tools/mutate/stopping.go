@@ -4,7 +4,7 @@ package main
 var ofStopping = []removal{
 	{
 		25, "the probe waits for the broker's replicas", "server",
-		"err = s.node.Load().CaughtUp(ctx)", "err = s.acceptsClients()",
+		"err = s.node.Load().Surveys.CaughtUp(ctx)", "err = s.acceptsClients()",
 		"integration/simulation", "TestImpatientOperator",
 	},
 	{
@@ -29,7 +29,7 @@ var ofStopping = []removal{
 	},
 	{
 		25, "a stalled disk confirms nothing", "cluster",
-		"&& !n.health.Stalled(id)", "",
+		"&& !pv.health.Stalled(id)", "",
 		"integration/simulation", "TestRule25StalledDiskConfirmsNothing",
 	},
 	{
@@ -44,8 +44,8 @@ var ofStopping = []removal{
 	},
 	{
 		25, "a live voter is not in sync until it has caught up", "cluster",
-		"p.Followers().InSync(), func(x partition.Replica) bool { return n.unconfirmed(r, p, x) }",
-		"p.Group().Voters(), func(x partition.Replica) bool { return !n.Alive(x.Node) }",
+		"p.Followers().InSync(), func(x partition.Replica) bool { return lp.unconfirmed(r, p, x) }",
+		"p.Group().Voters(), func(x partition.Replica) bool { return !lp.peers.Alive(x.Node) }",
 		"integration/simulation", "TestRule25ReturningReplicaIsNotInSync",
 	},
 	{

@@ -20,7 +20,7 @@ func TestExportLeavesOutTheQueuesOfBrokers(t *testing.T) {
 	spec := cluster.TopicSpec{Name: "half", Partitions: 1, ReplicationFactor: -1, Configs: q.TopicConfigs()}
 	name, value := q.Config()
 	spec.Configs[name] = value
-	_, errs := node.CreateTopics(t.Context(), []cluster.TopicSpec{spec}, false)
+	_, errs := node.Admin.CreateTopics(t.Context(), []cluster.TopicSpec{spec}, false)
 	testkit.Must(t, errs[0])
 
 	_, exported := request(t, server, "GET /api/definitions")

@@ -270,7 +270,7 @@ func (a *handlers) commit(r *http.Request, c *aclChange) error {
 	if len(remove)+len(add) == 0 {
 		return nil
 	}
-	if err := a.Node.ChangeACLs(r.Context(), remove, add); err != nil {
+	if err := a.Node.Admin.ChangeACLs(r.Context(), remove, add); err != nil {
 		return err
 	}
 	for _, rule := range remove {

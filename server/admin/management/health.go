@@ -44,7 +44,7 @@ func (a *handlers) checkCritical(r *http.Request) (any, error) {
 	if len(img.Brokers) == 1 {
 		return object{"status": "ok", "reason": "single node cluster"}, nil
 	}
-	if s := a.Node.Safety(r.Context()).Of(self); !s.CanStop {
+	if s := a.Node.Surveys.Safety(r.Context()).Of(self); !s.CanStop {
 		return nil, unavailable("this broker cannot stop yet: " + s.Reason)
 	}
 	var critical []string // the topic of each partition with two replicas, which always needs both

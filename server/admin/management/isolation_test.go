@@ -19,7 +19,7 @@ const fullAccess = ` {"configure": ".*", "write": ".*", "read": ".*"}`
 func allowRead(t *testing.T, n *cluster.Node, user, vhost, name string) {
 	t.Helper()
 	rule := meta.ACL{ACLResource: resourceOf(vhost, selector{name: name}), ACLRule: ruleFor(user, kmsg.ACLOperationRead, true)}
-	if err := n.ChangeACLs(t.Context(), nil, []meta.ACL{rule}); err != nil {
+	if err := n.Admin.ChangeACLs(t.Context(), nil, []meta.ACL{rule}); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -27,9 +27,9 @@ func allowRead(t *testing.T, n *cluster.Node, user, vhost, name string) {
 // interleave applies commands after the next change of the metadata, as another broker can in the middle of a request.
 func interleave(t *testing.T, n *cluster.Node, commands ...meta.Command) {
 	var done atomic.Bool
-	n.OnChange(func(context.Context) {
+	n.Lease.OnChange(func(context.Context) {
 		if done.CompareAndSwap(false, true) {
-			if err := errors.Join(n.Change(t.Context(), commands...)...); err != nil {
+			if err := errors.Join(n.Metadata.Change(t.Context(), commands...)...); err != nil {
 				t.Error(err)
 			}
 		}

@@ -33,7 +33,7 @@ func (a *handlers) setParameters(ctx context.Context, list ...meta.Parameter) er
 	list = slices.DeleteFunc(list, func(p meta.Parameter) bool { return stored.Get(p.ParameterKey) == p.Value })
 	const atOnce = 200 // this many parameters of the maximum size fit into one command
 	for some := range slices.Chunk(list, atOnce) {
-		if err := a.Node.SetParameters(ctx, some...); err != nil {
+		if err := a.Node.Admin.SetParameters(ctx, some...); err != nil {
 			return err
 		}
 	}

@@ -190,7 +190,7 @@ func (a *handlers) setUser(r *http.Request, u *user) error {
 		changes = withoutPassword(u.Name)
 	}
 	if changes != nil {
-		if err := a.Node.ChangeUsers(r.Context(), changes); err != nil {
+		if err := a.Node.Admin.ChangeUsers(r.Context(), changes); err != nil {
 			return err
 		}
 		a.audit(r, "set the password of user "+u.Name)
@@ -259,7 +259,7 @@ func (a *handlers) removeUser(r *http.Request, name string) error {
 	if err := a.revokeAll(r, name); err != nil {
 		return err
 	}
-	if err := a.Node.ChangeUsers(r.Context(), changes); err != nil {
+	if err := a.Node.Admin.ChangeUsers(r.Context(), changes); err != nil {
 		return err
 	}
 	a.audit(r, "deleted user "+name)

@@ -117,7 +117,7 @@ func TestPermissionsAreACLs(t *testing.T) {
 
 	// A rule from another tool shows, and the next PUT replaces it.
 	rule := meta.ACL{ACLResource: resourceOf("shop", selector{"a.b", true}), ACLRule: ruleFor("ann", write, true)}
-	if err := n.ChangeACLs(t.Context(), nil, []meta.ACL{rule}); err != nil {
+	if err := n.Admin.ChangeACLs(t.Context(), nil, []meta.ACL{rule}); err != nil {
 		t.Fatal(err)
 	}
 	expect(t, server, `GET /api/vhosts/shop/permissions`, 200, `[{"configure": "^(tmp|cache)-", "write": "^a\\.b.*|^orders$"}]`)
@@ -158,7 +158,7 @@ func TestPermissionInOneVHostGrantsNothingInAnother(t *testing.T) {
 func TestDenyRuleOfAnotherToolStays(t *testing.T) {
 	server, n := startNode(t, nil)
 	expect(t, server, `PUT /api/vhosts/shop`, 201, ``)
-	if err := n.ChangeACLs(t.Context(), nil, []meta.ACL{fence("shop", "ann", kmsg.ACLOperationAll)}); err != nil {
+	if err := n.Admin.ChangeACLs(t.Context(), nil, []meta.ACL{fence("shop", "ann", kmsg.ACLOperationAll)}); err != nil {
 		t.Fatal(err)
 	}
 	for _, vhost := range []string{"%2F", "shop"} {

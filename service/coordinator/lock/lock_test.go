@@ -35,7 +35,7 @@ func start(t *testing.T, size int) *brokers {
 			NodeID: int32(i + 1), Join: clustertest.Join(nodes...), BootstrapExpect: size,
 			Machine: coordinator.Machines(c.Tenant()),
 		})
-		c.Tenant().Attach(n)
+		c.Tenant().Attach(n.WithAdmin())
 		c.Start(n)
 		nodes, b.all = append(nodes, n), append(b.all, c)
 	}

@@ -23,7 +23,7 @@ import (
 	"github.com/balsa-broker/balsa/service/coordinator"
 )
 
-// Node is what the coordinator needs of the cluster. *cluster.Node implements it.
+// Node is what the coordinator needs of the cluster. cluster.NodeWithAdmin implements it.
 type Node interface {
 	Self() int32
 	Image() *meta.Image
@@ -35,7 +35,7 @@ type Node interface {
 	Clock() (offset time.Duration, err error)
 }
 
-var _ Node = (*cluster.Node)(nil)
+var _ Node = cluster.NodeWithAdmin{}
 
 // Log is a partition of __transaction_state and its applied state, for one leader epoch. It abstracts coordinator.Lead.
 type Log interface {

@@ -34,7 +34,7 @@ func startBalsa(t *testing.T, partitions int32) (*cluster.Node, *meta.Topic, str
 		Listeners: advertised,
 	})
 	clients := listener.New(listener.Options{Config: node.Config, Image: node.Image, Guard: auth.Open(), Logger: log})
-	s, err := kafka.New(kafka.Options{Node: node, Config: node.Config, Logger: log, Listener: clients})
+	s, err := kafka.New(kafka.Options{Node: node.WithAdmin(), Config: node.Config, Logger: log, Listener: clients})
 	testkit.Must(t, err)
 	port := clients.Listen(socket, "P", s.Protocol())
 	t.Cleanup(func() {
@@ -46,7 +46,7 @@ func startBalsa(t *testing.T, partitions int32) (*cluster.Node, *meta.Topic, str
 	})
 	clustertest.WaitReady(t, node)
 	spec := cluster.TopicSpec{Name: topicName, Partitions: partitions, ReplicationFactor: 1}
-	made, errs := node.CreateTopics(t.Context(), []cluster.TopicSpec{spec}, false)
+	made, errs := node.Admin.CreateTopics(t.Context(), []cluster.TopicSpec{spec}, false)
 	testkit.Must(t, errs[0])
 	return node, made[0], socket.Addr().String()
 }

@@ -290,7 +290,7 @@ func testTakerEndsWithTheLeadership(t *testing.T) {
 		t.Errorf("%d messages from offset %d on", messages, start)
 	}
 
-	if err := leader.Node.Drain(t.Context(), leader.ID, true); err != nil {
+	if err := leader.Node.Admin.Drain(t.Context(), leader.ID, true); err != nil {
 		t.Fatal(err)
 	}
 	other, _ := Subscribe(t, leader, key, 10)

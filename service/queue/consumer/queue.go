@@ -247,5 +247,5 @@ func (c *queueConsumer) awaitAutoDelete(ctx context.Context) {
 			return
 		}
 	}
-	_ = s.Node.Everywhere(ctx) // ignore errors, because the consumer has ended either way
+	_ = s.Node.Lease.Everywhere(ctx) // ignore errors, because the consumer has ended either way
 }

@@ -152,7 +152,7 @@ func TestMorePartitions(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := b.Node.CreatePartitions(ctx, "queue", 3, nil, false); !errors.Is(err, meta.ErrInvalidPartitions) {
+	if err := b.Node.Admin.CreatePartitions(ctx, "queue", 3, nil, false); !errors.Is(err, meta.ErrInvalidPartitions) {
 		t.Errorf("a queue gets more partitions: %v", err)
 	}
 	wake := make(chan struct{}, 10)
@@ -161,7 +161,7 @@ func TestMorePartitions(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer f.Close()
-	if err := b.Node.CreatePartitions(ctx, "stream", 3, nil, false); err != nil {
+	if err := b.Node.Admin.CreatePartitions(ctx, "stream", 3, nil, false); err != nil {
 		t.Fatal(err)
 	}
 	key := meta.PartitionKey{Topic: b.Node.Image().Queue("/", "stream").ID, Partition: 2}

@@ -33,7 +33,7 @@ func (h *Host) StartTime(ctx context.Context) (time.Time, error) {
 		if now := h.Node.MedianTime(); now.Known {
 			return now.Latest, nil
 		}
-		if isolated, _ := h.Node.Isolated(); isolated {
+		if isolated, _ := h.Node.Lease.Isolated(); isolated {
 			return time.Time{}, refusal.ErrIsolated
 		}
 		if err := ctx.Err(); err != nil {

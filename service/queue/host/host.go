@@ -112,7 +112,7 @@ func Backoff() retry.Backoff {
 // AwaitLease waits until this broker's metadata is known to include every completed change (rule Q9). If the broker is isolated, it returns a
 // *refusal.Error that closes the connection.
 func (h *Host) AwaitLease(ctx context.Context) error {
-	err := h.Node.AwaitLease(ctx)
+	err := h.Node.Lease.AwaitLease(ctx)
 	if errors.Is(err, cluster.ErrIsolated) {
 		return refusal.ErrIsolated
 	}
@@ -121,7 +121,7 @@ func (h *Host) AwaitLease(ctx context.Context) error {
 
 // Isolated returns the error that closes the connections of an isolated broker, or nil. The channel is closed when the answer may have changed.
 func (h *Host) Isolated() (changed <-chan struct{}, reason error) {
-	isolated, changed := h.Node.Isolated()
+	isolated, changed := h.Node.Lease.Isolated()
 	if isolated {
 		return changed, refusal.ErrIsolated
 	}
@@ -134,5 +134,5 @@ func (h *Host) OwnerStopped(t *meta.Topic) bool {
 	if t.InMemory() && t.Queue.Broker == h.Self {
 		return t.Queue.Run != h.Node.Process()
 	}
-	return t.Temporary() && t.Queue.Broker != h.Self && h.Node.EndedAfter(t.Queue.Broker, t.ID)
+	return t.Temporary() && t.Queue.Broker != h.Self && h.Node.Broker(t.Queue.Broker).EndedAfter(t.ID)
 }

@@ -29,7 +29,7 @@ func idOf(n int) string  { return fmt.Sprintf("AC1100020001%020X", n) }
 
 // fill creates the topic "orders" without an index, and stores messages of 100 bytes with a key and an ID each.
 func fill(t testing.TB, s *queue.Service, partitions int32, messages int) {
-	topics, errs := s.Node.CreateTopics(t.Context(),
+	topics, errs := s.Node.Admin.CreateTopics(t.Context(),
 		[]cluster.TopicSpec{{Name: "orders", Partitions: partitions, ReplicationFactor: -1}}, false)
 	testkit.Must(t, errs[0])
 	var b record.Builder
@@ -44,7 +44,7 @@ func fill(t testing.TB, s *queue.Service, partitions int32, messages int) {
 }
 
 func setIndex(t testing.TB, s *queue.Service, value *string) {
-	testkit.Must(t, s.Node.AlterConfigs(t.Context(), cluster.ResourceTopic, "orders",
+	testkit.Must(t, s.Node.Admin.AlterConfigs(t.Context(), cluster.ResourceTopic, "orders",
 		map[string]*string{config.KeyIndex: value}, false))
 }
 
@@ -146,7 +146,7 @@ func TestIndexWaitsForItsLevel(t *testing.T) {
 	t.Parallel()
 	s := queuetest.OneBroker(t, meta.RocketMQLevel-1)
 	fill(t, s, 1, 1)
-	if s.Node.AlterConfigs(t.Context(), cluster.ResourceTopic, "orders",
+	if s.Node.Admin.AlterConfigs(t.Context(), cluster.ResourceTopic, "orders",
 		map[string]*string{config.KeyIndex: new("true")}, false) == nil {
 		t.Error("a cluster with older brokers accepts the setting")
 	}

@@ -91,7 +91,7 @@ func (s *Leaders) hasEnded(process int64) bool {
 		return false
 	}
 	for id := range s.Node.Image().Brokers {
-		if s.Node.Ended(id) {
+		if s.Node.Broker(id).Ended() {
 			continue
 		}
 		if p := s.processOf(id); p == 0 || p == process {
@@ -131,7 +131,7 @@ func (l *Leadership) detachSilent(now time.Time, urgent bool) (again bool) {
 				heard = time.Time{}
 			}
 			switch {
-			case incarnation > rpc.IncarnationOf(s.Number) || l.s.Node.Ended(s.Broker):
+			case incarnation > rpc.IncarnationOf(s.Number) || l.s.Node.Broker(s.Broker).Ended():
 				outcome = ledger.Modified
 			case min(now.Sub(heard), now.Sub(since)) < l.silenceLimit():
 				again = again || overdue(heard, now)
@@ -193,7 +193,7 @@ func (s *Leaders) gatewayLost(now time.Time) (lost bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for broker, c := range s.contacts {
-		state := gatewayState{c.incarnation, overdue(c.at, now), s.Node.Ended(broker)}
+		state := gatewayState{c.incarnation, overdue(c.at, now), s.Node.Broker(broker).Ended()}
 		was := s.visits.gateways[broker]
 		s.visits.gateways[broker] = state
 		lost = lost || state.incarnation != was.incarnation || (state.overdue && !was.overdue) ||

@@ -93,7 +93,7 @@ func (s *Leaders) Start() {
 	s.Node.OnCall(clusterwire.KindLedger, s.serveLedger)
 	s.Node.OnCall(clusterwire.KindDeliver, s.serveDeliver)
 	s.Node.OnCall(clusterwire.KindStream, s.serveStream)
-	s.Node.OnChange(s.applyPolicies)
+	s.Node.Lease.OnChange(s.applyPolicies)
 	s.Go(s.detectPauses)
 }
 

@@ -229,7 +229,7 @@ const (
 // no metadata lease, because the broker may have missed a policy change.
 func (l *Leadership) clock() (ms int64, trusted bool) {
 	ms, trusted = l.s.Clock()
-	return ms, trusted && l.s.Node.Leased()
+	return ms, trusted && l.s.Node.Lease.Leased()
 }
 
 // frameTime returns the time for a new frame. It returns 0 while the clock is not trusted, so that the ledger's time

@@ -153,7 +153,7 @@ func (l *Leadership) maintainOnce() {
 		l.markStale() // the leader of a stalled disk may continue
 		return
 	}
-	if !l.s.Node.Leased() { // without the metadata lease, this broker may have missed a policy change
+	if !l.s.Node.Lease.Leased() { // without the metadata lease, this broker may have missed a policy change
 		l.retrySoon()
 		return
 	}

@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/internal/tally"
 	"github.com/balsa-broker/balsa/service/queue/ledger"
 )
@@ -40,7 +40,9 @@ func (s *Leaders) Reports() []Report {
 	unused := s.Node.UnwrittenQueues() // listed first, so that a partition that is being loaded is not missed
 	s.mu.Lock()
 	leads := slices.Collect(maps.Values(s.leaderships))
-	unused = slices.DeleteFunc(unused, func(p cluster.UnwrittenPartition) bool { return s.leaderships[p.PartitionKey] != nil })
+	unused = slices.DeleteFunc(unused, func(p replica.UnwrittenPartition) bool {
+		return s.leaderships[p.PartitionKey] != nil
+	})
 	s.mu.Unlock()
 	reports := slices.Grow(reportsOf(leads), len(unused))
 	for _, p := range unused {

@@ -111,7 +111,7 @@ func (l *Leadership) republish(limits *options.Queue, confirm *republication) {
 	}
 	d := &confirm.delivery
 	confirm.limits = limits
-	if l.republisherFull() || !l.s.Node.Leased() {
+	if l.republisherFull() || !l.s.Node.Lease.Leased() {
 		confirm.retry()
 		return
 	}

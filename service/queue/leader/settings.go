@@ -137,7 +137,7 @@ func (s *Leaders) applyPolicies(ctx context.Context) {
 // acceptsAppends reports whether the ledger's settings reflect every completed policy change. If they do not, a limit
 // that has been removed could still drop a new message.
 func (l *Leadership) acceptsAppends() bool {
-	if !l.s.Node.Leased() {
+	if !l.s.Node.Lease.Leased() {
 		return false
 	}
 	l.syncSettings()
@@ -168,7 +168,7 @@ func (s *Leaders) PrepareAppend(key meta.PartitionKey) <-chan bool {
 // messages that exceed a limit, and before logging their removal. This ensures that a limit never removes a message
 // that was confirmed after the limit was deleted.
 func (l *Leadership) limitsCurrent(limits *options.Queue) bool {
-	if l.s.Node.Leased() && l.syncSettings() == limits {
+	if l.s.Node.Lease.Leased() && l.syncSettings() == limits {
 		return true
 	}
 	l.retrySoon()

@@ -42,7 +42,7 @@ func (l *Leadership) asleepAndEmpty() (empty bool) {
 // that a gateway is silent or that the queue is unused.
 func (l *Leadership) watchingSince() time.Time {
 	since := l.began
-	if !l.log.Sleep().Asleep() && !l.s.Node.Leased() {
+	if !l.log.Sleep().Asleep() && !l.s.Node.Lease.Leased() {
 		return since // the partition has its majority, although the controller may not
 	}
 	if resumed := l.s.pauses.tick(); resumed.After(since) {

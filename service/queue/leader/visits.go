@@ -74,7 +74,10 @@ func (l *Leadership) touch() {
 // Maintain does the periodic work for the busy partitions that this broker leads. Calls must not overlap.
 func (s *Leaders) Maintain() {
 	img := s.Node.Image()
-	r := round{now: time.Now(), img: img, policies: policiesOf(img), leased: s.Node.Leased(), checks: sleepingChecks}
+	r := round{
+		now: time.Now(), img: img, policies: policiesOf(img), leased: s.Node.Lease.Leased(),
+		checks: sleepingChecks,
+	}
 	if !r.leased {
 		s.sleepers.unleased.Store(new(r.now))
 	}

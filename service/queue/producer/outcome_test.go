@@ -20,7 +20,7 @@ func TestRule27RefusalAfterAnUncertainAttemptIsUnknown(t *testing.T) {
 	n := clustertest.Start(t, cluster.Options{})
 	clustertest.WaitReady(t, n)
 	spec := cluster.TopicSpec{Name: "t", Partitions: 1, ReplicationFactor: 1}
-	topics, errs := n.CreateTopics(t.Context(), []cluster.TopicSpec{spec}, false)
+	topics, errs := n.Admin.CreateTopics(t.Context(), []cluster.TopicSpec{spec}, false)
 	testkit.Must(t, errs[0])
 	answers := make(chan rpc.AppendOutcome, 2)
 	n.OnCall(clusterwire.KindAppend, func(context.Context, int32, []byte) ([]byte, error) {

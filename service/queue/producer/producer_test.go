@@ -20,7 +20,7 @@ func TestPipeMarksOnlyABatchThatMayBeStored(t *testing.T) {
 	t.Parallel()
 	n := clustertest.Start(t, cluster.Options{})
 	clustertest.WaitReady(t, n)
-	topics, errs := n.CreateTopics(t.Context(), []cluster.TopicSpec{{Name: "t", Partitions: 1, ReplicationFactor: 1}}, false)
+	topics, errs := n.Admin.CreateTopics(t.Context(), []cluster.TopicSpec{{Name: "t", Partitions: 1, ReplicationFactor: 1}}, false)
 	testkit.Must(t, errs[0])
 	outcomes := []rpc.AppendOutcome{rpc.AppendNotStored, rpc.AppendNotStored, rpc.AppendRetry, rpc.AppendNotStored, rpc.AppendStored}
 	marked := make(chan bool, len(outcomes))

@@ -280,7 +280,7 @@ func (p *producerIDs) fetch(s *Producers) {
 	pause := host.Backoff()
 	for {
 		ctx, cancel := context.WithTimeout(s.Ctx, rpc.AttemptTimeout)
-		first, count, err := s.Node.ProducerIDs(ctx)
+		first, count, err := s.Node.Admin.ProducerIDs(ctx)
 		cancel()
 		if err != nil && s.Sleep(pause.Next()) == nil {
 			continue

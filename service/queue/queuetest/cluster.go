@@ -146,7 +146,8 @@ func KeyOf(s *queue.Service, name string) meta.PartitionKey {
 // Configure changes a setting of a topic.
 func Configure(t *testing.T, s *queue.Service, topic, name, value string) {
 	t.Helper()
-	if err := s.Node.AlterConfigs(t.Context(), cluster.ResourceTopic, topic, map[string]*string{name: &value}, false); err != nil {
+	err := s.Node.Admin.AlterConfigs(t.Context(), cluster.ResourceTopic, topic, map[string]*string{name: &value}, false)
+	if err != nil {
 		t.Fatal(err)
 	}
 }
@@ -155,7 +156,8 @@ func Configure(t *testing.T, s *queue.Service, topic, name, value string) {
 func SetForCluster(t *testing.T, s *queue.Service, name, value string) {
 	t.Helper()
 	before := s.Node.Config()
-	Succeeds(t, s.Node.Change(t.Context(), meta.SetBrokerConfigs{Node: -1, Set: map[string]*string{name: &value}})...)
+	cmd := meta.SetBrokerConfigs{Node: -1, Set: map[string]*string{name: &value}}
+	Succeeds(t, s.Node.Metadata.Change(t.Context(), cmd)...)
 	testkit.Until(t, name+" applies", func() bool { return s.Node.Config() != before })
 }
 

@@ -115,7 +115,7 @@ func (s *Service) findLetterTopic(ctx context.Context, name string) (*meta.Topic
 	if t != nil || err != nil {
 		return t, err
 	}
-	made, errs := s.node.CreateTopics(ctx, []cluster.TopicSpec{{
+	made, errs := s.node.Admin.CreateTopics(ctx, []cluster.TopicSpec{{
 		Name: name, Partitions: -1, ReplicationFactor: -1, Configs: map[string]string{takesLetters: "true", "cleanup.policy": "delete"},
 	}}, false)
 	return made[0], errs[0]

@@ -34,7 +34,7 @@ func TestGroupOfASleepingPartition(t *testing.T) {
 func testGroupOfASleepingPartition(t *testing.T) {
 	w := newWorld(t, 3, map[string]string{"cleanup.policy": "compact,delete"})
 	sleep := meta.SetBrokerConfigs{Node: -1, Set: map[string]*string{"balsa.replica.sleep.ms": new("100")}}
-	testkit.Must(t, w.brokers[0].node.Change(w.ctx, sleep)[0])
+	testkit.Must(t, w.brokers[0].node.Metadata.Change(w.ctx, sleep)[0])
 	w.produce(numbers(3)...)
 	w.awaitAsleep()
 	c := w.session("g")

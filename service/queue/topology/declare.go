@@ -107,7 +107,7 @@ func (s *Topology) DeclareQueue(ctx context.Context, d Declare) (Info, error) {
 			return info, err
 		}
 		if topic := s.Node.Image().Queue(d.VHost, d.Name); topic != nil {
-			if err := s.Node.DeleteTopics(ctx, []meta.TopicID{topic.ID})[0]; err == nil {
+			if err := s.Node.Admin.DeleteTopics(ctx, []meta.TopicID{topic.ID})[0]; err == nil {
 				continue
 			}
 		}
@@ -161,7 +161,7 @@ func (s *Topology) create(ctx context.Context, q *meta.Queue) error {
 	s.placeTemporary(q, &spec)
 	name, value := q.Config()
 	spec.Configs[name] = value
-	topics, errs := s.Node.CreateTopics(ctx, []cluster.TopicSpec{spec}, false)
+	topics, errs := s.Node.Admin.CreateTopics(ctx, []cluster.TopicSpec{spec}, false)
 	if errs[0] == nil {
 		s.track(topics[0])
 		if q.InMemory {
@@ -216,7 +216,7 @@ func (s *Topology) declareExisting(ctx context.Context, d Declare) (info Info, e
 		}
 		switch {
 		case err == nil: // wait for all brokers, because another client's declaration may be in progress
-			return info, true, refusal.Of(s.Node.Everywhere(ctx))
+			return info, true, refusal.Of(s.Node.Lease.Everywhere(ctx))
 		case !errors.Is(err, errDeleting):
 			return info, true, err
 		case d.Passive:

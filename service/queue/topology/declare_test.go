@@ -122,7 +122,7 @@ func TestStreams(t *testing.T) { testbed.Simulate(t, testStreams) }
 
 func testStreams(t *testing.T) {
 	s, ctx := OneBroker(t, meta.BalsaLevel), t.Context()
-	if _, errs := s.Node.CreateTopics(ctx, []cluster.TopicSpec{{Name: "events", Partitions: 2, ReplicationFactor: 1, Configs: map[string]string{"retention.ms": "60000"}}}, false); errs[0] != nil {
+	if _, errs := s.Node.Admin.CreateTopics(ctx, []cluster.TopicSpec{{Name: "events", Partitions: 2, ReplicationFactor: 1, Configs: map[string]string{"retention.ms": "60000"}}}, false); errs[0] != nil {
 		t.Fatal(errs)
 	}
 	declare := func(name string, args fieldtable.Table) error {
@@ -158,7 +158,7 @@ func TestNoQueuesBeforeTheirLevel(t *testing.T) {
 	s := OneBroker(t, meta.QueuesLevel-1)
 	_, err := s.DeclareQueue(t.Context(), Declare{VHost: "/", Name: "q", Durable: true})
 	WantRefusal(t, err, refusal.Invalid, "balsa feature upgrade")
-	_, errs := s.Node.CreateTopics(t.Context(), []cluster.TopicSpec{{Name: "q", Partitions: 1, ReplicationFactor: 1, Configs: map[string]string{
+	_, errs := s.Node.Admin.CreateTopics(t.Context(), []cluster.TopicSpec{{Name: "q", Partitions: 1, ReplicationFactor: 1, Configs: map[string]string{
 		meta.QueueConfig: `{"durable":true}`, "message.timestamp.type": "LogAppendTime", "cleanup.policy": "delete",
 	}}}, false)
 	if !errors.Is(errs[0], meta.ErrUnsupported) {

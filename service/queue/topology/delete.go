@@ -55,7 +55,7 @@ func (s *Topology) DeleteTopic(
 	limited, cancel := context.WithTimeout(ctx, DeletionTimeout)
 	defer cancel()
 	s.untrack(topic)
-	err = s.Node.DeleteTopics(limited, []meta.TopicID{topic.ID})[0]
+	err = s.Node.Admin.DeleteTopics(limited, []meta.TopicID{topic.ID})[0]
 	if errors.Is(err, meta.ErrUnknownTopicID) {
 		return 0, nil // another client has deleted it first
 	}
@@ -69,7 +69,7 @@ func (s *Topology) DeleteTopic(
 		done()
 	}
 	if err == nil {
-		err = s.Node.Everywhere(ctx)
+		err = s.Node.Lease.Everywhere(ctx)
 	}
 	return messages, refusal.Of(err)
 }

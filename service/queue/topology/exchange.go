@@ -83,7 +83,7 @@ func (s *Topology) redeclareExchange(ctx context.Context, old *meta.Exchange, x 
 	if err := sameExchange(old, x); err != nil {
 		return err
 	}
-	return refusal.Of(s.Node.Everywhere(ctx))
+	return refusal.Of(s.Node.Lease.Everywhere(ctx))
 }
 
 // checkType refuses an exchange type that the cluster does not support, and arguments that are invalid for the type.
@@ -200,7 +200,7 @@ func (s *Topology) Bind(ctx context.Context, b Binding, owner string) error {
 	// may have become stricter.
 	binding, targetErr := s.binding(b, owner)
 	if targetErr == nil && x.Bindings.Has(&binding) {
-		return refusal.Of(s.Node.Everywhere(ctx))
+		return refusal.Of(s.Node.Lease.Everywhere(ctx))
 	}
 	if err := cmp.Or(router.CheckKey(router.Kind(x), b.Key), router.CheckBinding(router.Kind(x), b.Arguments)); err != nil {
 		return refusal.Errorf(refusal.Invalid, "%v", err)

@@ -17,7 +17,8 @@ func EnsureTopic(ctx context.Context, node *cluster.Node, name string, partition
 		if node.Image().Queue(meta.DefaultVHost, name) != nil {
 			return nil
 		}
-		_, errs := node.CreateTopics(ctx, []cluster.TopicSpec{rocketMQSpec(node.Image(), name, partitions)}, false)
+		spec := rocketMQSpec(node.Image(), name, partitions)
+		_, errs := node.Admin.CreateTopics(ctx, []cluster.TopicSpec{spec}, false)
 		if !errors.Is(errs[0], meta.ErrTopicExists) {
 			return errs[0]
 		}

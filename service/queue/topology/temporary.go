@@ -230,7 +230,7 @@ func (s *Topology) ConnectionClosed(owner string) {
 		}
 	}
 	s.deleteOrphans(ctx, ids)
-	_ = s.Node.Everywhere(ctx) // the client may reconnect to another broker and declare the queues again
+	_ = s.Node.Lease.Everywhere(ctx) // the client may reconnect to another broker and declare the queues again
 }
 
 // watchOrphans periodically deletes the temporary queues whose process or connection has ended. It checks only the new
@@ -269,7 +269,7 @@ func (s *Topology) deleteOrphans(ctx context.Context, ids []meta.TopicID) {
 	if len(ids) == 0 {
 		return
 	}
-	if err := s.Node.DeleteTogether(ctx, ids); err != nil {
+	if err := s.Node.Admin.DeleteTogether(ctx, ids); err != nil {
 		s.Log.Debug("Deleting queues whose owner has gone", "queues", len(ids), "err", err)
 		s.orphansLeft.Store(true)
 	}

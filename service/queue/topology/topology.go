@@ -79,10 +79,10 @@ func (s *Topology) propose(ctx context.Context, c meta.Command) error {
 	if s.Node.Image().Feature(meta.FeatureBalsa) < meta.QueuesLevel {
 		return refusal.Errorf(refusal.Invalid, "%s", meta.NoQueues) // an older broker could not read the command
 	}
-	if err := s.Node.Change(ctx, c)[0]; err != nil {
+	if err := s.Node.Metadata.Change(ctx, c)[0]; err != nil {
 		return err
 	}
-	return s.Node.Everywhere(ctx)
+	return s.Node.Lease.Everywhere(ctx)
 }
 
 // Declared is a queue or stream as it was declared.

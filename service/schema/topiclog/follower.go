@@ -127,7 +127,7 @@ func (f *Follower) publish(v *View) {
 
 func (f *Follower) readToEnd() (*View, error) {
 	// Without the lease, the broker might not know that the topic has been created or replaced.
-	if err := f.node.AwaitLease(f.ctx); err != nil {
+	if err := f.node.Lease.AwaitLease(f.ctx); err != nil {
 		return nil, err
 	}
 	restoring := f.node.Image().Restore.Running()

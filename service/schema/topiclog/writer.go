@@ -93,7 +93,7 @@ func (w *Writer) Change(ctx context.Context, decide func(*View) ([]store.Record,
 func (w *Writer) beginLineage(ctx context.Context, p *partition.Partition, epoch int32, view *View) error {
 	n := w.follower.node
 	// A broker that did not know the topic would report its schemas as missing.
-	if err := n.Everywhere(ctx); err != nil {
+	if err := n.Lease.Everywhere(ctx); err != nil {
 		return err
 	}
 	current := lineageOf(view.Topic).in(n.ClusterID())

@@ -1,0 +1,126 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/balsa-broker/balsa/cluster/controller"
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/moves"
+	"github.com/balsa-broker/balsa/cluster/timing"
+	"github.com/balsa-broker/balsa/internal/retry"
+)
+
+// controllerDuties does the periodic work of the controller, and replaces a controller that has failed.
+type controllerDuties struct {
+	local
+	metadata     *Metadata
+	peers        *peerView
+	bootstrapper *bootstrapper
+	ctl          *controller.Controller
+	planner      *moves.Planner
+}
+
+// reconcileController adjusts the membership of the controller group to the live brokers. It runs on the controller.
+func (cd *controllerDuties) reconcileController(ctx context.Context, img *meta.Image) error {
+	ctx, cancel := context.WithTimeout(ctx, timing.ChangeTimeout)
+	defer cancel()
+	for {
+		changed, err := cd.ctl.Reconcile(ctx, cd.aliveMembers())
+		if !changed || err != nil {
+			return err
+		}
+	}
+}
+
+func (cd *controllerDuties) aliveMembers() []controller.Member {
+	list := []controller.Member{cd.bootstrapper.member}
+	for id, m := range cd.peers.gossip.Known() {
+		if cd.peers.Alive(id) {
+			list = append(list, controller.MemberOf(id, m.Incarnation, m.Generation))
+		}
+	}
+	slices.SortFunc(list, func(a, b controller.Member) int { return cmp.Compare(a.Node, b.Node) })
+	return list
+}
+
+// replaceController is called when a broker is down or cannot replicate. If that broker is the controller, the
+// remaining voter with the lowest ID starts an election; brokers that are not drained are preferred. If the election
+// fails, Raft's timers start another after 2 s. This is a fallback for voters that are too old to answer the failover
+// driver's polls.
+func (cd *controllerDuties) replaceController(gone int32) {
+	if id, ok := cd.ctl.Leader(); !ok || id != gone {
+		return
+	}
+	img := cd.metadata.Image()
+	voters, majority := cd.metadata.controllerVoters(cd.peers.replicates)
+	first := max(0, slices.IndexFunc(voters, func(id int32) bool { return !img.Draining(id) }))
+	if !majority || voters[first] != cd.self {
+		return
+	}
+	if err := cd.ctl.Campaign(); err != nil {
+		cd.log.Debug("Starting a controller election", "err", err)
+	}
+}
+
+// controllerLoop does the controller's periodic work. It fences and unfences brokers, moves replicas off brokers that
+// are leaving, raises replication factors, and adjusts the membership of the controller group. On the other brokers it
+// replaces a sick controller, whose heartbeats may keep Raft from doing so.
+func (cd *controllerDuties) controllerLoop(ctx context.Context) {
+	var featuresAgain, controllerFit time.Time
+	fences := &fencer{
+		local: cd.local, metadata: cd.metadata, peers: cd.peers,
+		deadSince: map[int32]time.Time{}, sickSince: map[int32]time.Time{},
+	}
+	evacuate := func() {
+		cd.planner.Evacuate(ctx, cd.metadata.Image(), func(id int32) bool {
+			return fences.deadFor(id, cd.metadata.Config().ControllerVoterTimeout())
+		})
+	}
+	for cd.awaitDuties(ctx, evacuate) == nil {
+		if !cd.ctl.IsLeader() {
+			fences.reset()
+			// The delay lets a broker whose own fault has just ended reconnect to all others first.
+			id := cd.peers.Controller()
+			if id < 0 || cd.peers.replicates(id) {
+				controllerFit = time.Now()
+			} else if lasted(controllerFit, cd.timing.FenceAfter) {
+				cd.replaceController(id)
+			}
+			continue
+		}
+		img := cd.metadata.Image()
+		fences.pass(ctx, img)
+		if img.Features.Epoch == 0 && len(img.Brokers) > 0 && !time.Now().Before(featuresAgain) {
+			featuresAgain = time.Now().Add(featuresEvery)
+			cd.bootstrapper.firstFeatures(ctx, img)
+		}
+		evacuate()
+		cd.planner.RaiseFactors(ctx, img)
+		if err := cd.reconcileController(ctx, img); err != nil && ctx.Err() == nil {
+			cd.log.Debug("Controller members", "err", err)
+		}
+	}
+}
+
+// awaitDuties waits for the controller's next periodic pass. While a broker is leaving, it calls evacuate after changes
+// of the metadata, so that a move that has ended is followed by the next. Planning visits every partition, so it gets at
+// most a quarter of the time.
+func (cd *controllerDuties) awaitDuties(ctx context.Context, evacuate func()) error {
+	wait, cancel := context.WithTimeout(ctx, cd.timing.Duties)
+	defer cancel()
+	for changed := cd.ctl.Changed(); wait.Err() == nil && cd.ctl.IsLeader() && moves.AnyLeaving(cd.metadata.Image()); {
+		select {
+		case <-wait.Done():
+		case <-changed:
+			changed = cd.ctl.Changed()
+			began := time.Now()
+			evacuate()
+			_ = retry.Sleep(wait, max(3*time.Since(began), cd.timing.Duties/50)) // the loop checks the context
+		}
+	}
+	<-wait.Done()
+	return ctx.Err()
+}

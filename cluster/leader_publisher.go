@@ -1,0 +1,168 @@
+package cluster
+
+import (
+	"context"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/balsa-broker/balsa/cluster/failover"
+	"github.com/balsa-broker/balsa/cluster/leaders"
+	"github.com/balsa-broker/balsa/cluster/moves"
+	"github.com/balsa-broker/balsa/cluster/replica"
+	"github.com/balsa-broker/balsa/partition"
+)
+
+// leaderPublisher announces the leaders on this broker and their in-sync sets to the cluster.
+type leaderPublisher struct {
+	local
+	metadata   *Metadata
+	peers      *peerView
+	sleep      *sleeper
+	replicas   *replica.Table
+	leaders    *leaders.Table
+	announce   *leaders.Announcer
+	failover   *failover.Driver
+	campaigner campaigner
+	balancer   *moves.Balancer
+
+	won, lost atomic.Uint64 // how often a local replica gained or lost leadership
+}
+
+// onLeader is called when a local replica gains or loses leadership. A stand-in is not announced, because every broker
+// computes it.
+func (lp *leaderPublisher) onLeader(r *replica.Local, p *partition.Partition, leading bool, epoch int32) {
+	if p.Sleep().SleptIn(epoch) {
+		return
+	}
+	lp.log.Debug("Leadership of a partition",
+		"topic", r.Topic, "partition", r.Key.Partition, "term", epoch, "leading", leading)
+	if leading {
+		lp.won.Add(1)
+		lp.announceLeader(r, p, epoch)
+		return
+	}
+	lp.lost.Add(1)
+	lp.announce.Announce(&leaders.Leadership{Key: r.Key, Node: lp.self, Epoch: epoch, Resigned: true})
+	lp.failover.Kick()
+}
+
+// announceLeader announces that a local replica has been elected.
+func (lp *leaderPublisher) announceLeader(r *replica.Local, p *partition.Partition, epoch int32) {
+	r.HadLeader.Store(true)
+	r.Elected.Store(&replica.Election{epoch, time.Now()})
+	lp.announceUntilInSync(r, p, epoch, firstRecheck)
+	lp.sleep.starts.elected(r)
+	lp.replicas.Moved.Add(r)
+	lp.failover.Kick()
+	lp.balancer.WakeDrain(lp.metadata.Image())
+}
+
+// A new leader checks again for followers that have answered, after pauses that double between these limits.
+const (
+	firstRecheck = 5 * time.Millisecond
+	lastRecheck  = 500 * time.Millisecond
+)
+
+// announceUntilInSync announces a new leader's in-sync set. While a live voter is missing, it does so again after a
+// pause, because a healthy follower answers long before the next pass of leadersLoop.
+func (lp *leaderPublisher) announceUntilInSync(
+	r *replica.Local, p *partition.Partition, epoch int32, pause time.Duration,
+) {
+	nodes := lp.announceInSync(r, p, epoch)
+	missing := func(v partition.Replica) bool { return lp.peers.Alive(v.Node) && !slices.Contains(nodes, v.Node) }
+	if pause > lastRecheck || !slices.ContainsFunc(p.Group().Voters(), missing) {
+		return
+	}
+	time.AfterFunc(pause, func() {
+		if now, leading := p.Leading(); leading && now == epoch && !p.Sleep().Asleep() && lp.ctx.Err() == nil {
+			lp.announceUntilInSync(r, p, epoch, 2*pause)
+		}
+	})
+}
+
+// announceInSync announces an elected leader with its in-sync set, unless the leader table has both. It returns the
+// set.
+func (lp *leaderPublisher) announceInSync(r *replica.Local, p *partition.Partition, epoch int32) []int32 {
+	// The entry is read first, so that a concurrent call with a newer set is not overruled.
+	l, ok := lp.leaders.Get(r.Key)
+	inSync := slices.DeleteFunc(p.Followers().InSync(), func(x partition.Replica) bool {
+		return lp.unconfirmed(r, p, x)
+	})
+	nodes, seq := inSyncNodes(r, inSync), uint32(1)
+	if ok && l.Epoch == epoch {
+		if l.Node == lp.self && slices.Equal(l.InSync, nodes) {
+			return nodes
+		}
+		seq = l.Seq + 1
+	}
+	lp.announce.Announce(&leaders.Leadership{Key: r.Key, Node: lp.self, Epoch: epoch, Seq: seq, InSync: nodes})
+	return nodes
+}
+
+// leadersLoop announces changed in-sync sets, periodically and whenever a connection is established or lost. It also
+// triggers the periodic comparison of leader tables.
+func (lp *leaderPublisher) leadersLoop(ctx context.Context) {
+	last := time.Now()
+	tick := time.NewTicker(lp.timing.ISRAnnounce)
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		case <-lp.peers.linked:
+		}
+		for _, r := range lp.replicas.Open() {
+			lp.announceChanges(r)
+		}
+		if time.Since(last) >= lp.timing.AntiEntropy {
+			last = time.Now()
+			lp.announce.Compare()
+		}
+	}
+}
+
+// announceChanges brings the leader table up to date if a replica is an elected leader.
+func (lp *leaderPublisher) announceChanges(r *replica.Local) {
+	p := r.Partition()
+	if p == nil {
+		return
+	}
+	epoch, leading := p.Leading()
+	if won := r.Elected.Load(); leading && !p.Sleep().Asleep() && won != nil && won.Epoch == epoch {
+		lp.repeatOutdatedElection(r, epoch)
+		lp.announceInSync(r, p, epoch)
+	}
+}
+
+// unconfirmed reports whether the connection to a follower's broker was lost or established after the follower was last
+// caught up. That broker may have restarted, even with an empty disk, so a rolling restart must not rely on the
+// follower's earlier state. The check of min.insync.replicas still counts such a follower, because a connection may
+// break only briefly.
+//
+// A follower that has not answered since a wake stays in sync if it was in sync while the group slept.
+func (lp *leaderPublisher) unconfirmed(r *replica.Local, p *partition.Partition, x partition.Replica) bool {
+	if x == r.Self {
+		return false
+	}
+	if p.Followers().PresumedInSync(x) {
+		_, mp, ok := lp.metadata.Image().Lookup(r.Key.Topic, r.Key.Partition)
+		view := lp.sleep.brokers.view()
+		if ok {
+			_, ok = view.usable(mp, x)
+		}
+		return !ok || view[x.Node].offer != offerReady || lp.peers.linkChanged(x.Node, r.Elected.Load().At)
+	}
+	_, caughtUp, _ := r.Progress(x.ID)
+	return lp.peers.linkChanged(x.Node, caughtUp)
+}
+
+// inSyncNodes returns the brokers of the in-sync replicas, in the order of the metadata.
+func inSyncNodes(r *replica.Local, inSync []partition.Replica) []int32 {
+	out := make([]int32, 0, len(inSync))
+	for _, x := range failover.OrderVoters(inSync, r.Order.Load()) {
+		out = append(out, x.Node)
+	}
+	return out
+}

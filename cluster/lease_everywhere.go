@@ -1,0 +1,134 @@
+package cluster
+
+import (
+	"context"
+	"encoding/binary"
+	"fmt"
+	"time"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/wire"
+	"github.com/balsa-broker/balsa/internal/retry"
+)
+
+// changeEverywhere proposes commands one after the other, and waits until they are in effect on every broker.
+func (l *Lease) changeEverywhere(ctx context.Context, cmds ...meta.Command) error {
+	for _, cmd := range cmds {
+		if _, err := l.ctl.Propose(ctx, cmd); err != nil {
+			return err
+		}
+	}
+	return l.Everywhere(ctx)
+}
+
+// OnChange sets a function that puts the newest metadata into effect. This broker calls f before it confirms a metadata
+// change to another broker. f must return when its context ends, and may be called concurrently.
+func (l *Lease) OnChange(f func(context.Context)) { l.onChange.Store(&f) }
+
+func (l *Lease) applyChange(ctx context.Context) {
+	l.metadata.followSettings()
+	if f := l.onChange.Load(); f != nil {
+		ctx, cancel := context.WithTimeout(ctx, l.timing.MetadataLease/2)
+		defer cancel()
+		(*f)(ctx)
+	}
+}
+
+// Everywhere waits until this broker's current metadata is in effect on every broker (rule Q9). When it returns, each
+// broker has applied that metadata, is not running, or has lost its metadata lease and so cannot serve requests with
+// older metadata. After an error the metadata may still take effect later.
+func (l *Lease) Everywhere(ctx context.Context) error {
+	img := l.metadata.Image()
+	// Changes that shared a commit also share the requests to the other brokers. If those requests fail, this call
+	// sends its own.
+	if running := l.holders.completing(img.Version); running != nil {
+		select {
+		case <-running:
+		case <-ctx.Done():
+		}
+	}
+	if l.holders.isComplete(img.Version) {
+		return nil
+	}
+	defer l.holders.beginCompleting(img.Version)()
+	l.applyChange(ctx)
+	if !usesLeases(img) {
+		l.notifyLiveBrokers(ctx, img)
+		return nil
+	}
+	if err := l.awaitLeaseExpiry(ctx, img); err != nil {
+		return fmt.Errorf("the change is stored, but may not be in effect on all brokers yet: %w", err)
+	}
+	l.holders.complete(img.Version)
+	return nil
+}
+
+// notifyLiveBrokers implements Everywhere for a cluster without leases. It cannot know whether a broker that does not
+// answer still serves clients.
+func (l *Lease) notifyLiveBrokers(ctx context.Context, img *meta.Image) {
+	questions := map[int32][]byte{}
+	for _, node := range l.peers.alive.Peers() {
+		questions[node] = binary.AppendUvarint(nil, img.Version)
+	}
+	l.peers.askEach(ctx, l.timing.MetadataLease, wire.KindVersion, questions, func(int32, []byte) {})
+}
+
+// awaitLeaseExpiry waits for all brokers to apply img. Once a majority of the voters has applied img, no broker can
+// renew its metadata lease without applying img too. The wait for unresponsive brokers therefore ends one lease period
+// later.
+func (l *Lease) awaitLeaseExpiry(ctx context.Context, img *meta.Image) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	waiting, voters := l.holders.candidates(img), l.metadata.newQuorum()
+	delete(waiting, l.self)
+	answers := make(chan versionAnswer, len(waiting))
+	for id := range waiting {
+		go l.awaitVersion(ctx, id, img.Version, answers)
+	}
+	var known time.Time // when a majority was first known to have the image
+	for len(waiting) > 0 {
+		var expired <-chan time.Time
+		if voters.majority() {
+			if known.IsZero() {
+				known = time.Now()
+				l.holders.majorityHas(img, l.timing.MetadataLease)
+			}
+			// The margin covers clocks that run at different rates.
+			end := l.holders.lastRenewal(img, waiting, known).Add(l.timing.MetadataLease * 21 / 20)
+			expired = time.After(time.Until(end))
+		}
+		isolated, changed := l.Isolated()
+		if isolated {
+			return ErrIsolated
+		}
+		select {
+		case a := <-answers:
+			delete(waiting, a.node)
+			voters.add(a)
+		case <-expired:
+			return nil
+		case <-changed:
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-l.ctx.Done():
+			return ErrIsolated
+		}
+	}
+	return nil
+}
+
+// awaitVersion retries until a broker has applied a version or is found not to be running, and then sends the result.
+func (l *Lease) awaitVersion(ctx context.Context, node int32, version uint64, answers chan<- versionAnswer) {
+	for {
+		attempt, cancel := context.WithTimeout(ctx, l.timing.MetadataLease)
+		a := l.askVersion(attempt, node, version)
+		cancel()
+		if a.err == nil || a.stopped {
+			answers <- a
+			return
+		}
+		if retry.Sleep(ctx, l.timing.LeaseRenewal/10) != nil {
+			return
+		}
+	}
+}

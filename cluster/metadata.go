@@ -1,0 +1,197 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/balsa-broker/balsa/cluster/controller"
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/config"
+)
+
+// Metadata is this broker's client of the replicated metadata. It reads the newest image, derives the broker's settings
+// from it, and proposes commands to the controller. It is safe for concurrent use.
+type Metadata struct {
+	local
+	ctl *controller.Controller
+
+	cluster    atomic.Pointer[string] // the cluster ID, once known
+	config     atomic.Pointer[config.Broker]
+	settings   followedSettings
+	registered atomic.Bool // the controller has accepted this process's registration
+}
+
+// ClusterID is "" until the broker belongs to a cluster.
+func (md *Metadata) ClusterID() string {
+	if id := md.cluster.Load(); id != nil {
+		return *id
+	}
+	return ""
+}
+
+// Image returns the newest metadata that this broker has.
+func (md *Metadata) Image() *meta.Image { return md.ctl.Image() }
+
+var errOldMetadata = errors.New("this broker has not reached the controller since it started: try again, or use " +
+	"another broker")
+
+// CurrentImage returns the newest image, or errOldMetadata until the broker has registered. Before the registration,
+// the image may lack changes that were made while this broker was down.
+func (md *Metadata) CurrentImage() (*meta.Image, error) {
+	if !md.registered.Load() {
+		return nil, errOldMetadata
+	}
+	return md.Image(), nil
+}
+
+// LatestImage returns an image with every change that was committed before the call. It costs one commit, and needs
+// meta.LightLevel.
+func (md *Metadata) LatestImage(ctx context.Context) (*meta.Image, error) {
+	if _, err := md.ctl.Propose(ctx, meta.Sequence{}); err != nil {
+		return nil, err
+	}
+	return md.Image(), nil
+}
+
+// Changed returns a channel that is closed when newer metadata may be available. Call it before Image, so that no
+// change is missed.
+func (md *Metadata) Changed() <-chan struct{} { return md.ctl.Changed() }
+
+// AwaitVersion waits until this broker's metadata has reached a version.
+func (md *Metadata) AwaitVersion(ctx context.Context, version uint64) error {
+	return md.ctl.WaitVersion(ctx, version)
+}
+
+// Change proposes metadata commands whose order does not matter. It returns one error per command, once this broker's
+// image includes them.
+func (md *Metadata) Change(ctx context.Context, cmds ...meta.Command) []error {
+	return md.ctl.ProposeAll(ctx, cmds)
+}
+
+// Propose commits one command within a time limit. It returns when this broker's image includes the command.
+func (md *Metadata) Propose(ctx context.Context, limit time.Duration, c meta.Command) error {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	_, err := md.ctl.Propose(ctx, c)
+	return err
+}
+
+// IsController reports whether this broker leads the controller group and serves as its leader.
+func (md *Metadata) IsController() bool { return md.ctl.IsLeader() }
+
+var errNotTheController = errors.New("this broker is not the controller")
+
+// ConfirmController commits an empty change to prove that this broker is the controller, and returns its Raft term.
+// Image then includes every change that was committed before the call. It needs TrustLevel.
+func (md *Metadata) ConfirmController(ctx context.Context) (term uint64, err error) {
+	term = md.ctl.Raft().Term
+	if !md.ctl.IsLeader() {
+		return 0, errNotTheController
+	}
+	if _, err := md.ctl.Propose(ctx, meta.SetParameters{}); err != nil {
+		return 0, err
+	}
+	if !md.ctl.IsLeader() || md.ctl.Raft().Term != term { // another controller has committed the change
+		return 0, errNotTheController
+	}
+	return term, nil
+}
+
+// Voters returns the brokers that vote for the controller, as this broker knows them.
+func (md *Metadata) Voters() (ids []int32) {
+	for _, m := range md.ctl.Members() {
+		if m.Voter {
+			ids = append(ids, m.Node)
+		}
+	}
+	return ids
+}
+
+// controllerVoters returns the brokers of the controller's voters that meet a condition, sorted by ID, and whether
+// they are a majority.
+func (md *Metadata) controllerVoters(meets func(id int32) bool) (ids []int32, majority bool) {
+	voters := 0
+	for _, m := range md.ctl.Members() {
+		if !m.Voter {
+			continue
+		}
+		voters++
+		if meets(m.Node) {
+			ids = append(ids, m.Node)
+		}
+	}
+	slices.Sort(ids)
+	return ids, len(ids) > voters/2
+}
+
+// decommissioned reports whether this broker has been removed from the cluster.
+func (md *Metadata) decommissioned() bool {
+	img := md.Image()
+	return img.Brokers[md.self] == nil && wasRetired(img, md.self)
+}
+
+// mixedVersions reports whether a broker runs another release, which may not answer polls about the controller group.
+func (md *Metadata) mixedVersions() bool {
+	for _, b := range md.Image().Brokers {
+		if b.Version != md.opt.Version {
+			return true
+		}
+	}
+	return false
+}
+
+// Config returns an immutable snapshot of the broker's configuration, including dynamic settings.
+func (md *Metadata) Config() *config.Broker { return md.config.Load() }
+
+// TopicConfig resolves the settings of a topic, including defaults and policies.
+func (md *Metadata) TopicConfig(t *meta.Topic) config.Topic {
+	c, err := config.ResolveTopic(md.Image().EffectiveConfigs(t), md.Config())
+	if err != nil {
+		md.log.Warn("Some settings of a topic are not usable", "topic", t.Name, "err", err)
+	}
+	c.Mirror = t.MirrorLink()
+	if FollowsSourceRetention(md.Image(), t) {
+		c.RetentionTime, c.RetentionBytes = -1, -1
+	}
+	return c
+}
+
+// followedSettings is the image from which the broker's dynamic settings were last taken.
+type followedSettings struct {
+	mu  sync.Mutex // guards img, and orders the writes of Metadata.config
+	img *meta.Image
+}
+
+// settingsDiffer reports whether two images give this broker different dynamic settings.
+func (md *Metadata) settingsDiffer(a, b *meta.Image) bool {
+	return !maps.Equal(a.ClusterConfig, b.ClusterConfig) ||
+		!maps.Equal(a.BrokerConfig[md.self], b.BrokerConfig[md.self])
+}
+
+// followSettings applies the dynamic settings of the newest image. Some settings control access, so they must be
+// applied before the metadata lease is extended or a change is confirmed.
+func (md *Metadata) followSettings() {
+	f := &md.settings
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	img := md.Image()
+	if img == f.img || img.ClusterID == "" || img.ClusterID != md.ClusterID() {
+		return
+	}
+	if f.img == nil {
+		f.img = meta.NewImage()
+	}
+	if md.settingsDiffer(f.img, img) {
+		c, err := md.opt.Config.With(img.ClusterConfig, img.BrokerConfig[md.self])
+		if err != nil {
+			md.log.Warn("Some dynamic settings are not usable", "err", err)
+		}
+		md.config.Store(c)
+	}
+	f.img = img
+}

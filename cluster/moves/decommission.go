@@ -1,0 +1,117 @@
+package moves
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+)
+
+// The controller moves the replicas off brokers that are being decommissioned (docs/design/operate.md).
+
+// Planner runs on the controller and decides which replicas to move or add. It empties brokers that are leaving, fills
+// new brokers, and raises replication factors. It has no state of its own, so a new controller continues where the old
+// one stopped.
+type Planner struct {
+	Env
+	Leader       func(t meta.TopicID, p int32) (node int32, ok bool)
+	DeleteTopics func(context.Context, []meta.TopicID) []error
+}
+
+// Evacuate takes the next steps for each broker that is leaving. It starts a limited number of moves, redirects moves
+// whose target broker is lost, and retires a broker that has no replicas left.
+func (pl *Planner) Evacuate(ctx context.Context, img *meta.Image, lost func(int32) bool) {
+	for _, b := range img.Brokers {
+		if !b.Leaving || ctx.Err() != nil {
+			continue
+		}
+		ev := meta.Evacuate(img, b.ID, pl.Peers.Placeable(img), lost)
+		if ev.Replicas == 0 {
+			pl.retire(ctx, b)
+			continue
+		}
+		begin, copied := ev.Again, 0
+		for _, m := range ev.Moving {
+			if t := img.Topic(m.Topic); pl.copying(t, &t.Partitions[m.Partition]) {
+				copied++
+			}
+		}
+		for _, c := range ev.Next {
+			if copied+len(begin)-len(ev.Again) >= pl.Metadata.Config().DecommissionMoves() {
+				break
+			}
+			// A partition without a leader cannot be copied, so its move would only occupy a slot.
+			if _, led := pl.Leader(c.Topic, c.Partition); led {
+				begin = append(begin, c)
+			}
+		}
+		pl.BeginMoves(ctx, b.ID, begin)
+	}
+}
+
+func (pl *Planner) BeginMoves(ctx context.Context, leaving int32, moves []meta.SetReplicas) {
+	commands := make([]meta.Command, len(moves))
+	for i, c := range moves {
+		commands[i] = c
+	}
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+	if err := cmp.Or(pl.Metadata.Change(ctx, commands...)...); err != nil {
+		pl.Log.Debug("Moving a replica from a broker that is leaving", "peer", leaving, "err", err)
+	}
+	if b := pl.Metadata.Image().Brokers[leaving]; b != nil && !b.Leaving {
+		pl.revertMoves(ctx, leaving, moves)
+	}
+}
+
+// revertMoves cancels moves that were planned before their decommission was cancelled, but committed after that.
+func (pl *Planner) revertMoves(ctx context.Context, broker int32, moves []meta.SetReplicas) {
+	var commands []meta.Command
+	img := pl.Metadata.Image()
+	for _, c := range moves {
+		if _, p, ok := img.Lookup(c.Topic, c.Partition); ok && p.Reassign != nil && slices.Equal(p.Nodes(), c.Nodes) {
+			c.Epoch, c.Nodes = p.Epoch, p.Reassign.Before
+			commands = append(commands, c)
+		}
+	}
+	if err := cmp.Or(pl.Metadata.Change(ctx, commands...)...); err != nil {
+		pl.Log.Warn("Moves of a cancelled decommission may continue", "peer", broker, "err", err)
+	}
+}
+
+func AnyLeaving(img *meta.Image) bool {
+	for _, b := range img.Brokers {
+		if b.Leaving {
+			return true
+		}
+	}
+	return false
+}
+
+// copying reports whether a new replica of the partition is copying the log. Only such moves count against the limit on
+// concurrent moves, because a move that waits for a leader or for its target broker may wait forever.
+func (pl *Planner) copying(t *meta.Topic, p *meta.Partition) bool {
+	_, led := pl.Leader(t.ID, p.ID)
+	return led && slices.ContainsFunc(p.AddingNodes(), pl.Peers.Alive)
+}
+
+// retire removes a broker without replicas from the cluster, once it is no longer a controller voter.
+func (pl *Planner) retire(ctx context.Context, b *meta.Broker) {
+	if slices.Contains(pl.Metadata.Voters(), b.ID) {
+		return
+	}
+	deleting, cancel := context.WithTimeout(ctx, 2*time.Second)
+	// If a temporary queue cannot be deleted, the controller rejects RetireBroker, and a later call tries again.
+	pl.DeleteTopics(deleting, pl.Metadata.Image().TemporaryOn(b.ID))
+	cancel()
+	err := pl.Metadata.Propose(ctx, 2*time.Second, meta.RetireBroker{ID: b.ID, Incarnation: b.Incarnation})
+	if err != nil {
+		if ctx.Err() == nil {
+			pl.Log.Debug("Retiring a broker", "peer", b.ID, "err", err)
+		}
+		return
+	}
+	pl.Log.Info("Broker decommissioned", "peer", b.ID)
+}

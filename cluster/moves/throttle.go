@@ -1,0 +1,241 @@
+package moves
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"math"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/raft"
+	"golang.org/x/time/rate"
+
+	"github.com/balsa-broker/balsa/cluster/replica"
+	"github.com/balsa-broker/balsa/cluster/transport"
+	"github.com/balsa-broker/balsa/cluster/wire"
+	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/partition"
+)
+
+// The replication throttle (KIP-73) limits the traffic to out-of-sync replicas that are listed in the topic's settings.
+// For each chunk, the leader takes tokens from its own broker's bucket, and requests tokens from the receiving broker's
+// bucket.
+
+// Throttler holds a broker's two buckets.
+type Throttler struct {
+	Env
+
+	leader, follower bucket
+}
+
+// NewThrottler returns a Throttler whose rates follow the broker's settings.
+func NewThrottler(env Env) *Throttler {
+	return &Throttler{
+		Env:      env,
+		leader:   bucket{rate: func() int64 { return env.Metadata.Config().LeaderThrottledRate() }},
+		follower: bucket{rate: func() int64 { return env.Metadata.Config().FollowerThrottledRate() }},
+	}
+}
+
+// Granted returns how many bytes each bucket has granted.
+func (th *Throttler) Granted() (leader, follower uint64) {
+	return th.leader.given.Load(), th.follower.given.Load()
+}
+
+const (
+	maxThrottleStep = 1 << 20
+	minThrottleStep = 4 << 10
+	// throttleAhead is how far in advance tokens may be reserved. Within that time, callers are served in order.
+	throttleAhead = time.Second
+	// throttlePause is the longest wait before tokens are requested again, so that a new rate takes effect quickly.
+	throttlePause = time.Second
+	// throttleCallTimeout limits a request for the other broker's tokens.
+	throttleCallTimeout = 2 * time.Second
+)
+
+// bucket is a token bucket of bytes whose rate may change at any time. It holds half a second's worth.
+type bucket struct {
+	rate  func() int64 // bytes per second; math.MaxInt64: no limit
+	given atomic.Uint64
+
+	mu    sync.Mutex // guards the fields below
+	lim   *rate.Limiter
+	limit int64
+}
+
+// stepOf returns the largest number of bytes to request at once: an eighth of a second at the given rate.
+func stepOf(perSecond int64) int {
+	return int(min(max(perSecond/8, minThrottleStep), maxThrottleStep))
+}
+
+// take grants up to n bytes, which may be sent after the returned delay. If it grants no bytes, the caller should retry
+// after that delay.
+func (b *bucket) take(n int) (given int, wait time.Duration) {
+	perSecond := b.rate()
+	if perSecond == 0 {
+		return 0, throttlePause
+	}
+	if perSecond < math.MaxInt64 {
+		n = min(n, stepOf(perSecond))
+		var ok bool
+		if wait, ok = b.reserve(perSecond, n); !ok {
+			return 0, throttlePause
+		}
+	}
+	b.given.Add(uint64(n))
+	return n, wait
+}
+
+// reserve reserves n bytes if they are available within throttleAhead. Reservations are serialized, because a cancelled
+// reservation returns all its tokens only if no later reservation exists.
+func (b *bucket) reserve(perSecond int64, n int) (wait time.Duration, ok bool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	now := time.Now()
+	r := b.limiter(perSecond, now).ReserveN(now, n)
+	if wait = r.DelayFrom(now); !r.OK() || wait > throttleAhead {
+		r.CancelAt(now)
+		return 0, false
+	}
+	return wait, true
+}
+
+// limiter returns the limiter, adjusted to the current rate. The caller holds b.mu.
+func (b *bucket) limiter(perSecond int64, now time.Time) *rate.Limiter {
+	burst := int(min(max(perSecond/2, int64(stepOf(perSecond))), math.MaxInt32))
+	switch {
+	case b.lim == nil:
+		b.lim = rate.NewLimiter(rate.Limit(perSecond), burst)
+	case b.limit != perSecond:
+		b.lim.SetLimitAt(now, rate.Limit(perSecond))
+		b.lim.SetBurstAt(now, burst)
+	}
+	b.limit = perSecond
+	return b.lim
+}
+
+// AnswerThrottle grants a leader bytes from this broker's follower bucket.
+//
+//	request:  bytes uvarint
+//	response: bytes granted uvarint | nanoseconds to wait uvarint
+func (th *Throttler) AnswerThrottle(payload []byte) ([]byte, error) {
+	r := wire.Reader{Rest: payload}
+	bytes := r.Uvarint()
+	if r.Bad || bytes > maxThrottleStep {
+		return nil, wire.ErrMalformed
+	}
+	given, wait := th.follower.take(int(bytes))
+	return binary.AppendUvarint(binary.AppendUvarint(nil, uint64(given)), uint64(wait)), nil
+}
+
+// throttle paces the replication from a local leader to one follower. It implements transport.Throttle.
+type throttle struct {
+	*Throttler
+	r   *replica.Local
+	cfg func() config.Topic
+	c   transport.Copying
+	// The fields own and theirs count the bytes of the current chunk that the leader's bucket and the follower's bucket
+	// have granted so far.
+	own, theirs int
+}
+
+var errDeposed = errors.New("cluster: the sending replica is no longer the leader")
+
+// ThrottleOf returns the throttle for a follower, or nil if it is not throttled.
+func (th *Throttler) ThrottleOf(r *replica.Local, cfg func() config.Topic, c transport.Copying) transport.Throttle {
+	t := &throttle{Throttler: th, r: r, cfg: cfg, c: c}
+	if byLeader, byFollower := t.sides(); !byLeader && !byFollower || !t.behind() {
+		return nil
+	}
+	return t
+}
+
+// sides reports which of the two buckets apply.
+func (t *throttle) sides() (byLeader, byFollower bool) {
+	c := t.cfg()
+	return c.LeaderThrottled.Has(t.r.Key.Partition, t.Self), c.FollowerThrottled.Has(t.r.Key.Partition, t.c.Node)
+}
+
+// A voter within these limits is not throttled. A busy leader can have this much data in flight, and right after an
+// election no follower is known to be in sync.
+const (
+	exemptEntries = 512
+	exemptBytes   = 64 << 20
+)
+
+// behind reports whether the follower may be throttled: it is out of sync, and commits do not depend on it.
+func (t *throttle) behind() bool {
+	p, to := t.r.Partition(), partition.Replica{Node: t.c.Node, ID: t.c.Replica}
+	if p == nil {
+		return false
+	}
+	if _, last, ok := t.r.Progress(to.ID); ok && !last.IsZero() &&
+		time.Since(last) <= t.Metadata.Config().ReplicaLagTimeMax() {
+		return false
+	}
+	s := p.Status()
+	if !slices.Contains(s.Voters, to) {
+		return true
+	}
+	if t.c.Lacks <= exemptEntries {
+		if bytes, err := p.SizeFrom(t.c.Next); err != nil || bytes <= exemptBytes {
+			return false
+		}
+	}
+	return len(s.InSync) > len(s.Voters)/2
+}
+
+// Step implements transport.Throttle.
+func (t *throttle) Step() int { return stepOf(t.leader.rate()) }
+
+// Take implements transport.Throttle.
+func (t *throttle) Take(ctx context.Context, n int) (wait time.Duration, ok bool, err error) {
+	if ra := t.r.Raft(); ra == nil || ra.State() != raft.Leader || ra.CurrentTerm() != t.c.Term {
+		return 0, false, errDeposed
+	}
+	byLeader, byFollower := t.sides()
+	if !t.behind() {
+		byLeader, byFollower = false, false
+	}
+	if byLeader && t.own < n {
+		given, w := t.leader.take(n - t.own)
+		t.own, wait = t.own+given, w
+	}
+	if byFollower && t.theirs < n {
+		given, w, err := t.ask(ctx, n-t.theirs)
+		if err != nil {
+			return 0, false, err
+		}
+		t.theirs, wait = t.theirs+given, max(wait, w)
+	}
+	if byLeader && t.own < n || byFollower && t.theirs < n {
+		return wait, false, nil
+	}
+	t.own, t.theirs = 0, 0
+	return wait, true, nil
+}
+
+// ask requests bytes from the follower's bucket.
+func (t *throttle) ask(ctx context.Context, n int) (given int, wait time.Duration, err error) {
+	cctx, cancel := context.WithTimeout(ctx, throttleCallTimeout)
+	defer cancel()
+	b, err := t.Peers.Call(cctx, t.c.Node, wire.KindThrottle, binary.AppendUvarint(nil, uint64(n)))
+	switch {
+	case ctx.Err() != nil:
+		return 0, 0, ctx.Err()
+	case errors.Is(err, transport.ErrNoHandler): // an older broker without throttling
+		return n, 0, nil
+	case err != nil: // the broker may be busy, so retry later
+		t.Log.Debug("Requesting throttle tokens", "peer", t.c.Node, "err", err)
+		return 0, throttlePause, nil
+	}
+	r := wire.Reader{Rest: b}
+	given, wait = int(r.Uvarint()), time.Duration(r.Uvarint())
+	if r.Bad || given < 0 || given > n || wait < 0 || wait > time.Minute {
+		return 0, 0, wire.ErrMalformed
+	}
+	return given, wait, nil
+}

@@ -1,0 +1,127 @@
+package cluster
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/balsa-broker/balsa/cluster/failover"
+	"github.com/balsa-broker/balsa/cluster/gossip"
+	"github.com/balsa-broker/balsa/cluster/health"
+	"github.com/balsa-broker/balsa/cluster/moves"
+	"github.com/balsa-broker/balsa/cluster/repair"
+	"github.com/balsa-broker/balsa/cluster/replica"
+	"github.com/balsa-broker/balsa/cluster/timing"
+	"github.com/balsa-broker/balsa/partition"
+)
+
+// local is what all parts of a Node know about their broker. It is immutable.
+type local struct {
+	self        int32
+	incarnation uint64 // of the data directory
+	opt         *Options
+	log         *slog.Logger
+	timing      timing.Settings
+	ctx         context.Context // ends when the node stops
+	tasks       *sync.WaitGroup // goroutines that Node.Close waits for
+}
+
+// assembleBase creates the parts that must exist before the transport and the controller group start.
+func (n *Node) assembleBase() {
+	n.Metadata = &Metadata{local: n.local}
+	n.Metadata.config.Store(n.opt.Config)
+	if id := n.identity.ClusterID; id != "" {
+		n.Metadata.cluster.Store(&id)
+	}
+	minFree := func(total int64) int64 { return n.Config().DiskMinFree(total) }
+	n.disk = &diskGuard{fs: n.opt.FS, dir: n.opt.DataDir, minFree: minFree}
+	n.peers = &peerView{
+		local: n.local, metadata: n.Metadata, disk: n.disk, started: n.started, linked: make(chan struct{}, 1),
+		health: health.NewMonitor(health.Options{
+			Self: n.self, Unheard: n.timing.Unheard, Stall: n.timing.Stall, OnChange: n.onHealth,
+		}),
+	}
+	n.peers.alive = gossip.NewLiveness(n.self, n.timing.Silence, n.peers.knownMembers, n.onAlive)
+	n.peers.peerLog = &peerLog{log: n.log, members: n.peers.knownMembers}
+	n.clock = &clusterClock{
+		local: n.local, metadata: n.Metadata, peers: n.peers, origin: time.Now(), measured: map[int32]clockRange{},
+		limit: func() time.Duration { return n.Config().ClockMaxOffset() }, alive: n.peers.alive.Peers,
+	}
+	n.temporary = &temporaryTable{local: n.local, metadata: n.Metadata, peers: n.peers, clock: n.clock, disk: n.disk}
+	// Handlers and other parts refer to these before assembleReplicas fills them in.
+	n.sleep, n.opener, n.fullFollowers, n.Repair = new(sleeper), new(opener), new(fullFollowers), repair.NewRepairer()
+}
+
+// assembleCluster creates the parts that deal with the cluster as a whole.
+func (n *Node) assembleCluster() {
+	l, md, peers := n.local, n.Metadata, n.peers
+	md.ctl, peers.ctl, peers.mux = n.ctl, n.ctl, n.mux
+	n.Lease = &Lease{local: l, metadata: md, peers: peers, ctl: n.ctl}
+	n.leaderView = &leaderView{
+		metadata: md, peers: peers, temporary: n.temporary, sleep: n.sleep, leaders: n.leaders,
+		appointer: &appointer{local: l, metadata: md, ctl: n.ctl, leaders: n.leaders, pending: make(chan struct{}, 1)},
+	}
+	n.Admin = &Admin{local: l, metadata: md, peers: peers, lease: n.Lease, leaderView: n.leaderView, ctl: n.ctl}
+	b := newBootstrapper(n.identity.Member(), n.opt.BootstrapExpect)
+	b.local, b.metadata, b.peers, b.ctl = l, md, peers, n.ctl
+	n.bootstrapper = b
+	n.registrar = &registrar{
+		local: l, metadata: md, peers: peers, ctl: n.ctl, replicas: n.replicas,
+		identity: n.identity, registration: n.registration,
+	}
+	n.planner = &moves.Planner{Env: n.envOfMoves(), Leader: n.leaderView.leaderNode, DeleteTopics: n.Admin.DeleteTopics}
+	n.duties = &controllerDuties{local: l, metadata: md, peers: peers, bootstrapper: b, ctl: n.ctl, planner: n.planner}
+	n.Surveys = &Surveyor{
+		local: l, metadata: md, peers: peers, lease: n.Lease, leaderView: n.leaderView, sleep: n.sleep, ctl: n.ctl,
+		replicas: n.replicas, leaders: n.leaders, wanted: make(chan struct{}, 1),
+	}
+}
+
+// assembleReplicas creates the parts that work on the local replicas.
+func (n *Node) assembleReplicas() {
+	l, md, peers, replicas := n.local, n.Metadata, n.peers, n.replicas
+	replicas.Sleep, replicas.Newest = n.sleep, md.Image
+	elections := campaigner{Mux: n.mux, self: n.self, metadata: md, replicas: replicas}
+	groups := electable{metadata: md, replicas: replicas, ctlReplica: &failover.Replica{
+		Self: partition.ReplicaOf(n.identity.Member().ServerID()), Controller: controllerGroup{n.ctl.Election(), md},
+	}}
+	n.failover = failover.New(elections, replicating{peers}, groups, n.self, n.timing, n.log)
+	n.failover.OnPoll = n.sleep.starts.polled
+	n.balancer, n.throttler = moves.NewBalancer(n.envOfMoves()), moves.NewThrottler(n.envOfMoves())
+	n.publisher = &leaderPublisher{
+		local: l, metadata: md, peers: peers, sleep: n.sleep, replicas: replicas, leaders: n.leaders,
+		announce: n.announce, failover: n.failover, campaigner: elections, balancer: n.balancer,
+	}
+	*n.sleep = sleeper{
+		local: l, metadata: md, peers: peers, leaderView: n.leaderView, publisher: n.publisher, disk: n.disk,
+		store: n.store, replicas: replicas, leaders: n.leaders, announce: n.announce, failover: n.failover,
+	}
+	n.sleep.init()
+	n.reassigner = moves.NewReassigner(n.ctx, n.envOfMoves(), n.tasks,
+		n.publisher.announceChanges, n.sleep.starts.review)
+	n.Repair.Env = repair.Env{
+		Self: n.self, Log: n.log, Timing: n.timing, Replicas: replicas, Metadata: md, Peers: peers,
+		Probe:  replica.Prober{Replicas: replicas, Peers: peers},
+		Leader: n.leaderView.leaderNode, Operate: n.Admin.operate,
+	}
+	n.Recovery = repair.NewRecoverer(n.Repair, n.ctl, n.leaders, n.opt.Now)
+	n.retention = &retention{local: l, replicas: replicas, settled: make(chan *replica.Local, 64)}
+	n.Tiers = newTierer(l, md, peers, replicas, n.disk)
+	n.scrubber = &scrubber{local: l, metadata: md, replicas: replicas}
+	n.cleaner = &cleaner{local: l, metadata: md, peers: peers, disk: n.disk, replicas: replicas}
+	*n.fullFollowers = fullFollowers{
+		peers: peers, leaderView: n.leaderView, disk: n.disk, replicas: replicas, leaders: n.leaders,
+	}
+	*n.opener = opener{
+		local: l, metadata: md, peers: peers, publisher: n.publisher, clock: n.clock, sleep: n.sleep, mux: n.mux,
+		disk: n.disk, store: n.store, replicas: replicas, failover: n.failover, throttler: n.throttler,
+		retention: n.retention, tierCache: n.Tiers.cache,
+	}
+}
+
+func (n *Node) envOfMoves() moves.Env {
+	return moves.Env{
+		Self: n.self, Log: n.log, Timing: n.timing, Replicas: n.replicas, Metadata: n.Metadata, Peers: n.peers,
+	}
+}

@@ -1,0 +1,117 @@
+package cluster
+
+import (
+	"context"
+	"maps"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/balsa-broker/balsa/cluster/calls"
+	"github.com/balsa-broker/balsa/cluster/datadir"
+	"github.com/balsa-broker/balsa/cluster/health"
+	"github.com/balsa-broker/balsa/cluster/transport"
+	"github.com/balsa-broker/balsa/cluster/wire"
+	"github.com/balsa-broker/balsa/internal/retry"
+)
+
+// ErrNotSent is the error of a Call that had no connection to its broker. The request has had no effect.
+var ErrNotSent = transport.ErrUnreachable
+
+// Call sends a request to a broker, which may be this one, and waits for the response. The payload may be reused when
+// Call returns.
+func (pv *peerView) Call(ctx context.Context, node int32, k wire.Kind, payload []byte) ([]byte, error) {
+	return pv.mux.Call(ctx, node, k, payload)
+}
+
+// askEach sends each broker its request concurrently, and returns when all have answered or failed. A broker that does
+// not answer within the timeout is skipped. The callback heard receives each response as soon as it arrives, because
+// measureClocks depends on the round-trip time.
+func (pv *peerView) askEach(
+	ctx context.Context, timeout time.Duration, k wire.Kind, questions map[int32][]byte,
+	heard func(node int32, answer []byte),
+) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	arrivals := calls.StartAll(slices.Collect(maps.Keys(questions)), func(node int32) ([]byte, error) {
+		return pv.Call(ctx, node, k, questions[node])
+	})
+	for range len(questions) {
+		if o := <-arrivals; o.Err != nil {
+			pv.log.Debug("Request to a broker failed", "peer", o.Node, "kind", k, "err", o.Err)
+		} else {
+			heard(o.Node, o.Result)
+		}
+	}
+}
+
+// Broadcast notifies the other live brokers. It does not wait.
+func (pv *peerView) Broadcast(k wire.Kind, payload []byte) {
+	for _, id := range pv.alive.Peers() {
+		pv.mux.Notify(id, k, payload)
+	}
+}
+
+// resolve returns a broker's address. It tries gossip, then the broker's registration, then the addresses saved before
+// the last restart.
+func (pv *peerView) resolve(node int32) (string, bool) {
+	if !pv.isStarted() {
+		return "", false
+	}
+	if m, ok := pv.gossip.Member(node); ok && m.ClusterAddr != "" {
+		return m.ClusterAddr, true
+	}
+	if b := pv.metadata.Image().Brokers[node]; b != nil && b.ClusterAddr != "" {
+		return b.ClusterAddr, true
+	}
+	if h, ok := pv.gossip.Hint(node); ok && h.Cluster != "" {
+		return h.Cluster, true
+	}
+	return "", false
+}
+
+// mayRelay reports whether a relay is worth trying. Older brokers do not relay.
+func (pv *peerView) mayRelay(node int32) bool {
+	return pv.isStarted() && usesLeases(pv.metadata.Image()) && pv.Alive(node)
+}
+
+// pingLoop periodically tells every known broker that this one is alive.
+func (pv *peerView) pingLoop(ctx context.Context) {
+	for retry.Sleep(ctx, pv.timing.Ping) == nil {
+		pv.checkHealth()
+		pv.pingAll()
+		pv.alive.Tick(pv.timing.Ping)
+	}
+}
+
+func (pv *peerView) pingAll() {
+	ping := pv.ping()
+	for _, id := range pv.knownBrokers() {
+		pv.mux.Notify(id, wire.KindPing, ping)
+	}
+}
+
+// ping returns the payload of a ping: 1 if the disk is full, the offer to stand in, and a health.Report. Older
+// brokers send and read at most the first two bytes.
+func (pv *peerView) ping() []byte {
+	ping := []byte{0, byte(pv.offer.Load())}
+	copy(ping, pv.disk.ping())
+	return pv.healthReport().Append(ping)
+}
+
+func (pv *peerView) healthReport() health.Report {
+	return health.Report{
+		Hung: pv.diskProbe.Hung.Load(), Stalled: pv.diskProbe.Stalled.Load(),
+		Version: pv.metadata.Image().Version,
+	}
+}
+
+// checkHealth is called once in each ping interval.
+func (pv *peerView) checkHealth() {
+	pv.diskProbe.Tick(pv.timing.Ping, pv.timing.Stall)
+	pv.health.Tick(pv.timing.Ping, pv.knownBrokers(), pv.healthReport())
+}
+
+func (pv *peerView) probeDisk(ctx context.Context) {
+	pv.diskProbe.Run(ctx, pv.opt.FS, filepath.Join(pv.opt.DataDir, datadir.ProbeFile), pv.timing.Probe)
+}

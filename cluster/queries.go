@@ -1,0 +1,208 @@
+package cluster
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/cluster/controller"
+	"github.com/balsa-broker/balsa/cluster/health"
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/replica"
+	"github.com/balsa-broker/balsa/cluster/wire"
+	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/memory"
+	"github.com/balsa-broker/balsa/partition"
+	"github.com/balsa-broker/balsa/segment/remote"
+)
+
+// This file has the questions that the front ends and services ask of a Node. Most are answered by one of its parts.
+
+// Self is this broker's id.
+func (n *Node) Self() int32 { return n.self }
+
+// Process identifies this process among the runs of this broker. It is the Run of the temporary queues declared here.
+func (n *Node) Process() uint64 { return n.temporary.process }
+
+// Memory returns the broker's memory budget.
+func (n *Node) Memory() *memory.Budget { return n.opt.Memory }
+
+// Remote returns the broker's object store, or nil if it has none.
+func (n *Node) Remote() *remote.Client { return n.opt.Remote }
+
+// FormerIDs returns the IDs under which the cluster used its object store before it was recovered, newest first. The
+// broker must have an object store.
+func (n *Node) FormerIDs(ctx context.Context) (former []string, err error) {
+	stored, err := n.opt.Remote.Clusters(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for id := n.ClusterID(); ; {
+		i := slices.IndexFunc(stored, func(old string) bool {
+			_, _, ok := controller.RecoveredFrom(id, old)
+			return ok
+		})
+		if i < 0 {
+			return former, nil
+		}
+		id = stored[i]
+		former, stored = append(former, id), slices.Delete(stored, i, i+1)
+	}
+}
+
+// Features returns the feature ranges that this broker supports.
+func (n *Node) Features() map[string]meta.FeatureRange { return maps.Clone(n.opt.Features) }
+
+// LeaderLease is how long a partition's leader keeps leading without contact to a majority.
+func (n *Node) LeaderLease() time.Duration { return n.timing.Lease }
+
+// Partition returns the local replica of a partition, if that replica exists and is open or sleeps. It does not wake
+// the replica, but may have to read its files.
+func (n *Node) Partition(t meta.TopicID, p int32) (*partition.Partition, bool) {
+	r, ok := n.replicas.Find(meta.PartitionKey{Topic: t, Partition: p})
+	if !ok {
+		return n.temporary.find(t, p)
+	}
+	pt := n.replicas.Load(r)
+	if pt == nil {
+		return nil, false
+	}
+	n.sleep.standIfDue(r, pt)
+	return pt, true
+}
+
+// ReplicaError returns the reason why the local replica of a partition is not open. It is nil if there is no local
+// replica or no error.
+func (n *Node) ReplicaError(t meta.TopicID, p int32) error {
+	r, ok := n.replicas.Find(meta.PartitionKey{Topic: t, Partition: p})
+	if !ok {
+		return nil
+	}
+	return n.replicas.ErrOf(r)
+}
+
+// Unwritten reports whether this broker has a replica of a partition that is empty and has not been loaded. Callers
+// that walk all partitions can use it to avoid Partition, which would load the replica.
+func (n *Node) Unwritten(t meta.TopicID, p int32) bool {
+	r, ok := n.replicas.Find(meta.PartitionKey{Topic: t, Partition: p})
+	return ok && r.Partition() == nil && n.replicas.StateOf(r).Rest == replica.RestUnwritten
+}
+
+// ConfirmUnwritten is partition.VerifyLeaders for replicas for which Unwritten has returned true, and does not load
+// them. A nil error means that the partition was still empty at that time.
+func (n *Node) ConfirmUnwritten(ctx context.Context, keys []meta.PartitionKey) []error {
+	img := n.Image()
+	answers := make([]<-chan error, len(keys))
+	for i, k := range keys {
+		r, found := n.replicas.Find(k)
+		if _, p, ok := img.Lookup(k.Topic, k.Partition); ok && found && len(p.Initial) > 0 {
+			answers[i] = n.sleep.terms.confirm(r, partition.UnwrittenPoint(replica.InitialVoters(p)))
+		}
+	}
+	n.sleep.terms.flush()
+	errs := make([]error, len(keys))
+	for i, k := range keys {
+		if answers[i] == nil {
+			errs[i] = errNotConfirmed
+			continue
+		}
+		select {
+		case errs[i] = <-answers[i]:
+		case <-ctx.Done():
+			errs[i] = ctx.Err()
+		}
+		if errs[i] == nil || n.Unwritten(k.Topic, k.Partition) {
+			continue
+		}
+		// This replica may have been woken since, as the first leader of the partition.
+		if p, ok := n.Partition(k.Topic, k.Partition); ok && p.VerifyLeader(ctx) == nil {
+			if p.LeadsSince(partition.UnwrittenEpoch) {
+				errs[i] = nil
+			}
+		}
+	}
+	return errs
+}
+
+// UnwrittenQueues lists the partitions of queues for which this broker stands in, and which Unwritten reports.
+func (n *Node) UnwrittenQueues() []replica.UnwrittenPartition { return n.replicas.UnwrittenQueues() }
+
+// Sleeping returns the number of local replicas that sleep.
+func (n *Node) Sleeping() int { return n.replicas.Sleeping() }
+
+// Awake returns how many replicas on this broker run Raft.
+func (n *Node) Awake() int { return n.replicas.Awake() }
+
+// Wakes returns how often a local replica has woken since the broker started.
+func (n *Node) Wakes() uint64 { return n.sleep.wakes.Load() }
+
+// TermChecks returns the number of requests with which this broker has verified the leaders of sleeping partitions.
+func (n *Node) TermChecks() uint64 { return n.sleep.terms.calls.Load() }
+
+// TemporaryBytes returns how many bytes this broker's temporary queues have in memory and in files.
+func (n *Node) TemporaryBytes() (memory, files int64) { return n.temporary.pool.Usage() }
+
+// Damaged is Repairer.Damaged, for the front ends.
+func (n *Node) Damaged(node int32) []api.ReplicaFailure { return n.Repair.Damaged(node) }
+
+// ElectPreferred is Balancer.ElectPreferred, for the front ends.
+func (n *Node) ElectPreferred(ctx context.Context, t *meta.Topic, part int32) error {
+	return n.balancer.ElectPreferred(ctx, t, part)
+}
+
+// The following methods are documented on Metadata.
+
+func (n *Node) Image() *meta.Image       { return n.Metadata.Image() }
+func (n *Node) Changed() <-chan struct{} { return n.Metadata.Changed() }
+func (n *Node) Config() *config.Broker   { return n.Metadata.Config() }
+func (n *Node) ClusterID() string        { return n.Metadata.ClusterID() }
+func (n *Node) Voters() (ids []int32)    { return n.Metadata.Voters() }
+
+// The following methods are documented on peerView.
+
+func (n *Node) Controller() int32              { return n.peers.Controller() }
+func (n *Node) Alive(id int32) bool            { return n.peers.Alive(id) }
+func (n *Node) Broker(id int32) health.Broker  { return n.peers.Broker(id) }
+func (n *Node) LiveBrokers() []int32           { return n.peers.LiveBrokers() }
+func (n *Node) DiskFull(node int32) bool       { return n.peers.DiskFull(node) }
+func (n *Node) Security(id int32) api.Security { return n.peers.Security(id) }
+func (n *Node) Call(ctx context.Context, node int32, k wire.Kind, payload []byte) ([]byte, error) {
+	return n.peers.Call(ctx, node, k, payload)
+}
+
+// The following methods are documented on Lease.
+
+func (n *Node) Outdated() bool { return n.Lease.Outdated() }
+func (n *Node) Fault() error   { return n.Lease.Fault() }
+
+// The following methods are documented on leaderView.
+
+func (n *Node) Leader(t meta.TopicID, p int32) (Leader, bool) { return n.leaderView.Leader(t, p) }
+func (n *Node) InSync(t meta.TopicID, p int32) []int32        { return n.leaderView.InSync(t, p) }
+func (n *Node) Leadership(t *meta.Topic, p *meta.Partition) (leader Leader, inSync []int32) {
+	return n.leaderView.Leadership(t, p)
+}
+
+func (n *Node) ClientLeader(t *meta.Topic, p *meta.Partition, l Leader) (_ Leader, current bool) {
+	return n.leaderView.ClientLeader(t, p, l)
+}
+func (n *Node) Asleep(id meta.TopicID, p int32) bool { return n.leaderView.Asleep(id, p) }
+func (n *Node) Offsets(ctx context.Context, parts []meta.PartitionKey) map[meta.PartitionKey]Offsets {
+	return n.leaderView.Offsets(ctx, parts)
+}
+
+// The following methods are documented on clusterClock.
+
+func (n *Node) Clock() (offset time.Duration, distrust error) { return n.clock.Clock() }
+func (n *Node) MedianTime() TimeRange                         { return n.clock.MedianTime() }
+
+// NodeWithAdmin is for a consumer whose interface has methods of both a Node and its Admin.
+type NodeWithAdmin struct {
+	*Node
+	*Admin
+}
+
+// WithAdmin combines the node with its Admin.
+func (n *Node) WithAdmin() NodeWithAdmin { return NodeWithAdmin{n, n.Admin} }

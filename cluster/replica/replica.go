@@ -1,0 +1,153 @@
+package replica
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/balsa-broker/balsa/cluster/failover"
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/transport"
+	"github.com/balsa-broker/balsa/internal/iolock"
+	"github.com/balsa-broker/balsa/internal/work"
+	"github.com/balsa-broker/balsa/partition"
+)
+
+// Local is one partition replica that the metadata places on this broker and on this disk.
+type Local struct {
+	failover.Replica
+	Key       meta.PartitionKey
+	Topic     string
+	Dir       string
+	hasLedger bool // the topic is a queue
+	internal  bool
+
+	// The following exported fields belong to the parts of packages cluster and moves that their comments name.
+	Endpoint    atomic.Pointer[transport.Endpoint]
+	Stepping    atomic.Bool // a membership change is pending
+	StepSkipped atomic.Bool // the reassigner saw the replica while Stepping was set
+	Retaining   atomic.Bool // retention is running, or its command is not committed yet
+	Overruled   atomic.Bool // another replica's log was chosen for recovery; see func Overruled
+	Repeating   atomic.Bool // see leaderPublisher.repeatOutdatedElection
+
+	HandedOver time.Time // see moves.Reassigner; owned by the goroutine that holds Stepping
+
+	Elected atomic.Pointer[Election] // the last one, or nil
+
+	Stands atomic.Bool // the replica is the stand-in of its sleeping partition
+	// NextYield is the earliest Unix time, in ns, at which starter.yieldToBacklog may put the replica to sleep again.
+	NextYield atomic.Int64
+
+	// Settling serializes sleeper.settle and the loading of a resting replica. It is taken before Table.mu.
+	Settling   iolock.Mutex
+	Timer      *time.Timer // see sleeper.schedule; guarded by Settling
+	LeftBehind bool        // see sleeper.SetLeftBehind
+	Wanted     uint8       // a bit for each startReason for which a start is queued; guarded by starter.mu
+
+	// The remaining fields are guarded by Table.mu.
+	point               *partition.SleepPoint // set with RestStored
+	rest                RestKind
+	classified          bool // rest has been decided
+	unwanted            bool // the metadata no longer lists the replica
+	isAwake, isSleeping bool // how the table counts the replica
+	found               bool // the directory existed at startup, so stale metadata may open the replica
+	old                 bool // the replica was opened from stale metadata
+	busy                bool // being opened, closed or restarted
+	err                 error
+	retryAt             time.Time
+	damaged             bool                   // reopening cannot fix err, so the replica must be rebuilt
+	waits               string                 // why the replica has not been rebuilt or recovered yet
+	failures            int                    // consecutive write failures, for the backoff
+	unclean             *partition.LogPosition // set while the replica waits for recovery after a power loss
+	refused             uint64                 // the term of a recovery that the replica rejected
+}
+
+// Election is an election that a local replica has won and announced.
+type Election struct {
+	Epoch int32
+	At    time.Time
+}
+
+// StopTimer cancels the timer of a sleeping replica. r.Settling must be held.
+func (r *Local) StopTimer() {
+	if r.Timer != nil {
+		r.Timer.Stop()
+		r.Timer = nil
+	}
+}
+
+// Led returns the partition, and whether this replica serves as its leader.
+func (r *Local) Led() (p *partition.Partition, ok bool) {
+	if p = r.Running.Load(); p != nil {
+		_, ok = p.Leading()
+	}
+	return p, ok
+}
+
+// preference returns a partition's replicas in their order of preference as leader. This is the order in the metadata,
+// except that replicas on drained brokers come last.
+func preference(img *meta.Image, p *meta.Partition) []partition.Replica {
+	order := make([]partition.Replica, 0, len(p.Replicas))
+	for _, drained := range []bool{false, true} {
+		for _, r := range p.Replicas {
+			if img.Draining(r.Node) == drained {
+				order = append(order, InRaft(r))
+			}
+		}
+	}
+	return order
+}
+
+// Progress returns a follower's match index, and the time at which the follower was last caught up. r must be the
+// leader.
+func (r *Local) Progress(id uint64) (match uint64, caughtUp time.Time, ok bool) {
+	if e := r.Endpoint.Load(); e != nil {
+		return e.Progress(id)
+	}
+	return 0, time.Time{}, false
+}
+
+// InRaft converts a replica of the metadata to its name in a Raft group.
+func InRaft(r meta.Replica) partition.Replica { return partition.Replica{Node: r.Node, ID: r.ID} }
+
+// InitialVoters returns the voters with which a partition's group bootstraps.
+func InitialVoters(p *meta.Partition) []partition.Replica {
+	voters := make([]partition.Replica, len(p.Initial))
+	for i, r := range p.Initial {
+		voters[i] = InRaft(r)
+	}
+	return voters
+}
+
+// Queue holds the replicas that wait for one goroutine, each at most once, in their order of arrival.
+type Queue struct {
+	Pending chan struct{} // signalled after each add
+
+	mu     sync.Mutex // guards the fields below
+	order  []*Local
+	queued Set
+}
+
+func NewQueue() *Queue {
+	return &Queue{Pending: make(chan struct{}, 1), queued: Set{}}
+}
+
+// Add does not block.
+func (q *Queue) Add(r *Local) {
+	q.mu.Lock()
+	if _, ok := q.queued[r]; !ok {
+		q.queued[r] = struct{}{}
+		q.order = append(q.order, r)
+	}
+	q.mu.Unlock()
+	work.Signal(q.Pending)
+}
+
+// Take empties the queue.
+func (q *Queue) Take() []*Local {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	order := q.order
+	q.order, q.queued = nil, Set{}
+	return order
+}
