@@ -9,11 +9,11 @@ import (
 	"sync"
 	"time"
 
-	"github.com/balsa-broker/balsa/cluster/calls"
 	"github.com/balsa-broker/balsa/cluster/controller"
 	"github.com/balsa-broker/balsa/cluster/gossip"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/wire"
+	"github.com/balsa-broker/balsa/internal/fanout"
 	"github.com/balsa-broker/balsa/internal/retry"
 )
 
@@ -333,7 +333,7 @@ func (f *bootstrapper) ask(
 			others = append(others, m.Node)
 		}
 	}
-	for _, o := range calls.CallAll(others, func(node int32) ([]byte, error) { return call(ctx, node) }) {
+	for _, o := range fanout.CallAll(others, func(node int32) ([]byte, error) { return call(ctx, node) }) {
 		var v bootstrapView
 		if o.Err == nil && json.Unmarshal(o.Result, &v) == nil {
 			views[o.Node] = v

@@ -12,6 +12,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/cluster/wire"
+	"github.com/balsa-broker/balsa/internal/fanout"
 	"github.com/balsa-broker/balsa/partition"
 )
 
@@ -109,7 +110,7 @@ func (ff *fullFollowers) reportLags(ctx context.Context, laggards []*laggard) {
 		byNode[l.lag.Leader.Node] = append(byNode[l.lag.Leader.Node], l)
 	}
 	// The next pass repeats a call that fails.
-	calls.CallAll(slices.Collect(maps.Keys(byNode)), func(node int32) (none struct{}, _ error) {
+	fanout.CallAll(slices.Collect(maps.Keys(byNode)), func(node int32) (none struct{}, _ error) {
 		for some := range slices.Chunk(byNode[node], maxLagsPerCall) {
 			lags := make([]partition.Lag, len(some))
 			for i, l := range some {

@@ -7,11 +7,11 @@ import (
 	"slices"
 	"time"
 
-	"github.com/balsa-broker/balsa/cluster/calls"
 	"github.com/balsa-broker/balsa/cluster/datadir"
 	"github.com/balsa-broker/balsa/cluster/health"
 	"github.com/balsa-broker/balsa/cluster/transport"
 	"github.com/balsa-broker/balsa/cluster/wire"
+	"github.com/balsa-broker/balsa/internal/fanout"
 	"github.com/balsa-broker/balsa/internal/retry"
 )
 
@@ -33,7 +33,7 @@ func (pv *peerView) askEach(
 ) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	arrivals := calls.StartAll(slices.Collect(maps.Keys(questions)), func(node int32) ([]byte, error) {
+	arrivals := fanout.StartAll(slices.Collect(maps.Keys(questions)), func(node int32) ([]byte, error) {
 		return pv.Call(ctx, node, k, questions[node])
 	})
 	for range len(questions) {

@@ -9,11 +9,11 @@ import (
 	"slices"
 	"time"
 
-	"github.com/balsa-broker/balsa/cluster/calls"
 	"github.com/balsa-broker/balsa/cluster/controller"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/cluster/wire"
+	"github.com/balsa-broker/balsa/internal/fanout"
 	"github.com/balsa-broker/balsa/internal/retry"
 )
 
@@ -252,7 +252,7 @@ func askBrokers[T any](
 	ctx, cancel := context.WithTimeout(ctx, surveyCallTimeout)
 	defer cancel()
 	nodes = slices.DeleteFunc(nodes, func(node int32) bool { return !s.answers[node] })
-	arrivals := calls.StartAll(nodes, func(node int32) (T, error) { return call(ctx, node) })
+	arrivals := fanout.StartAll(nodes, func(node int32) (T, error) { return call(ctx, node) })
 	results := map[int32]T{}
 	for range nodes {
 		select {

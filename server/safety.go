@@ -37,7 +37,7 @@ func (s *Server) inSync(ctx context.Context) error {
 
 func (s *Server) notDrained() error {
 	if id := s.o.Config.NodeID(); s.node.Load().Image().Draining(id) {
-		return fmt.Errorf("%sbalsa cluster undrain %d ends it", api.DrainedReason, id)
+		return fmt.Errorf("%w: balsa cluster undrain %d ends it", api.ErrDrained, id)
 	}
 	return nil
 }

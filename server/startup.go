@@ -119,9 +119,9 @@ func (p *provisioner) pending() error {
 	default:
 	}
 	if failure := p.failure.Load(); failure != nil {
-		return fmt.Errorf("%s: %w", api.StartupReason, *failure)
+		return fmt.Errorf("%w: %w", api.ErrStarting, *failure)
 	}
-	return errors.New(api.StartupReason)
+	return api.ErrStarting
 }
 
 // run returns when all objects exist. A broker that runs alone gives up at the first failure. In a cluster, the cause

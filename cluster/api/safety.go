@@ -10,11 +10,25 @@ import (
 // InSyncProbe is the path of the readiness probe for orchestrators, which stop the next broker when it succeeds.
 const InSyncProbe = "/readyz/in-sync"
 
-// DrainedReason begins the reason of a probe that fails only because the broker is drained.
-const DrainedReason = "drained: "
+// NotReady begins the response of a probe that fails. The reason follows.
+const NotReady = "not ready: "
 
-// StartupReason begins the reason of a probe that fails because a configured topic or queue does not exist yet.
-const StartupReason = "creating the configured topics and queues"
+// notReadyError is the beginning of a reason. Brokers of all versions send these texts, so they must not change.
+type notReadyError string
+
+func (e notReadyError) Error() string { return string(e) }
+
+// A broker wraps these errors in the result of a probe, and a client finds them with errors.Is.
+const (
+	ErrDrained  notReadyError = "drained" // the probe fails for no other reason
+	ErrStarting notReadyError = "creating the configured topics and queues"
+)
+
+// Is reports whether the response is a probe's failure for the given reason.
+func (e *Error) Is(target error) bool {
+	reason, ok := target.(notReadyError)
+	return ok && strings.HasPrefix(e.Reason, NotReady+string(reason))
+}
 
 // Safety asks which brokers can stop now. An older broker responds with status 404.
 func (c Client) Safety(ctx context.Context) (*Safety, error) {

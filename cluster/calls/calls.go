@@ -13,6 +13,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/transport"
 	"github.com/balsa-broker/balsa/cluster/wire"
+	"github.com/balsa-broker/balsa/internal/fanout"
 	"github.com/balsa-broker/balsa/internal/retry"
 )
 
@@ -25,6 +26,9 @@ type Route struct {
 
 // Method is a function that brokers can call on each other.
 type Method[Args, Result any] Route
+
+// Outcome is one broker's result or error.
+type Outcome[Result any] = fanout.Outcome[Result]
 
 // Caller sends a request to a broker, and waits for the response. *cluster.Node implements it.
 type Caller interface {
@@ -82,5 +86,5 @@ func (m Method[Args, Result]) CallController(
 
 // CallAll runs the method on the given brokers concurrently, and returns their outcomes in the order of nodes.
 func (m Method[Args, Result]) CallAll(ctx context.Context, c Caller, nodes []int32, args Args) []Outcome[Result] {
-	return CallAll(nodes, func(node int32) (Result, error) { return m.Call(ctx, c, node, args) })
+	return fanout.CallAll(nodes, func(node int32) (Result, error) { return m.Call(ctx, c, node, args) })
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/transport"
 	"github.com/balsa-broker/balsa/cluster/wire"
+	"github.com/balsa-broker/balsa/internal/fanout"
 )
 
 func TestMethodsShareAKind(t *testing.T) {
@@ -97,9 +98,14 @@ func TestCallAllReturnsEveryOutcomeInOrder(t *testing.T) {
 		defer cancel()
 		got := identify.CallAll(ctx, &scriptedCluster{}, []int32{frozen, declining, failing}, struct{}{})
 		want := []Outcome[int32]{
-			{frozen, 0, context.DeadlineExceeded, 0}, {declining, declining, nil, 1}, {failing, 0, errFailed, 2},
+			{Node: frozen, Err: context.DeadlineExceeded},
+			{Node: declining, Result: declining},
+			{Node: failing, Err: errFailed},
 		}
-		if !slices.Equal(got, want) {
+		same := func(a, b Outcome[int32]) bool {
+			return a.Node == b.Node && a.Result == b.Result && errors.Is(a.Err, b.Err)
+		}
+		if !slices.EqualFunc(got, want, same) {
 			t.Errorf("got %v, want %v", got, want)
 		}
 	})
@@ -108,7 +114,7 @@ func TestCallAllReturnsEveryOutcomeInOrder(t *testing.T) {
 // synctest also fails the test if the call whose outcome is never received stays blocked.
 func TestStartAllDoesNotWaitForASlowBroker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		arrivals := StartAll([]int32{frozen, failing}, func(node int32) (int32, error) {
+		arrivals := fanout.StartAll([]int32{frozen, failing}, func(node int32) (int32, error) {
 			return identify.Call(t.Context(), &scriptedCluster{}, node, struct{}{})
 		})
 		if o := <-arrivals; o.Node != failing {

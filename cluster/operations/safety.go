@@ -8,9 +8,9 @@ import (
 	"net/http"
 	"slices"
 	"strings"
-	"sync"
 
 	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/internal/fanout"
 	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
@@ -75,16 +75,14 @@ func (r *Status) addSafety(ctx context.Context, adm Client, brokers []int32) {
 // probeEach probes the brokers concurrently, and returns the first objection.
 func probeEach(
 	ctx context.Context, adm Client, brokers []int32, probe func(context.Context, api.Client, int32) string,
-) string {
+) (objection string) {
 	ctx, cancel := context.WithTimeout(ctx, adm.optionalTimeout())
 	defer cancel()
-	objections := make([]string, len(brokers))
-	var wg sync.WaitGroup
-	for i, id := range brokers {
-		wg.Go(func() { objections[i] = probe(ctx, adm.API().At(id), id) })
+	ask := func(id int32) (string, error) { return probe(ctx, adm.API().At(id), id), nil }
+	for _, o := range fanout.CallAll(brokers, ask) {
+		objection = cmp.Or(objection, o.Result)
 	}
-	wg.Wait()
-	return cmp.Or(objections...)
+	return objection
 }
 
 // whyNotServing finds a broker that replicates, but lacks its configured topics or has not opened its client ports. In
@@ -96,7 +94,7 @@ func (r *Status) whyNotServing(ctx context.Context, client api.Client, id int32)
 	switch err := client.Get(ctx, "/readyz", nil); {
 	case api.HasStatus(err, http.StatusBadGateway):
 		return fmt.Sprintf("Broker %d does not serve clients yet.", id)
-	case err != nil && strings.HasPrefix(err.Error(), "not ready: "+api.StartupReason):
+	case errors.Is(err, api.ErrStarting):
 		return fmt.Sprintf("Broker %d is %s.", id, strings.TrimRight(err.Error(), ".\n"))
 	}
 	return ""
@@ -108,7 +106,7 @@ func whyNotInSync(ctx context.Context, client api.Client, id int32) string {
 	if api.HasStatus(err, http.StatusNotFound) {
 		err = client.Get(ctx, "/readyz", nil)
 	}
-	if err == nil || strings.HasPrefix(err.Error(), "not ready: "+api.DrainedReason) {
+	if err == nil || errors.Is(err, api.ErrDrained) {
 		return ""
 	}
 	return fmt.Sprintf("Broker %d has not shown that it is in sync (%v).", id, err)

@@ -5,17 +5,18 @@ import (
 	"errors"
 	"slices"
 	"sync"
-	"sync/atomic"
+
+	"golang.org/x/sync/semaphore"
 )
 
 // link holds the connections that this broker has dialed to another. If one fails, all are closed.
 type link struct {
 	control, data *conn
-	election      *conn         // nil if the other broker is too old for it
-	conns         []*conn       // those of the above that exist
-	openingBytes  atomic.Int64  // entries in flight on the election connection
-	via           int32         // the broker that relays the connections, or the constant direct
-	down          chan struct{} // closed when a connection is lost
+	election      *conn               // nil if the other broker is too old for it
+	conns         []*conn             // those of the above that exist
+	openingBytes  *semaphore.Weighted // entries in flight on the election connection
+	via           int32               // the broker that relays the connections, or the constant direct
+	down          chan struct{}       // closed when a connection is lost
 	once          sync.Once
 	err           error // may be read once the channel down is closed
 }
@@ -46,6 +47,7 @@ func (p *peer) dialLink(via int32) (*link, error) {
 		return nil, err
 	}
 	l := &link{control: control, via: via, down: make(chan struct{})}
+	l.openingBytes = semaphore.NewWeighted(maxOpeningBytesInFlight)
 	var dialing sync.WaitGroup
 	var errElection error
 	if control.peer.features&featureElectionConn != 0 {

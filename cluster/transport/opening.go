@@ -20,11 +20,8 @@ func (e *Endpoint) appendConn(l *link, f *follower, q *raft.AppendEntriesRequest
 	if l.election == nil || f.sentIn(q.Term) >= openingRequests {
 		return l.data, func() {}
 	}
-	if size, fits := e.openingSize(q.Entries); fits {
-		if l.openingBytes.Add(size) <= maxOpeningBytesInFlight {
-			return l.election, func() { l.openingBytes.Add(-size) }
-		}
-		l.openingBytes.Add(-size)
+	if size, fits := e.openingSize(q.Entries); fits && l.openingBytes.TryAcquire(size) {
+		return l.election, func() { l.openingBytes.Release(size) }
 	}
 	return l.data, func() {}
 }

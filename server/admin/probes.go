@@ -30,7 +30,7 @@ func (s *Server) inSync(w http.ResponseWriter, r *http.Request) {
 
 func writeReadiness(w http.ResponseWriter, err error) {
 	if err != nil {
-		writeText(w, http.StatusServiceUnavailable, "not ready: "+err.Error()+"\n")
+		writeText(w, http.StatusServiceUnavailable, api.NotReady+err.Error()+"\n")
 		return
 	}
 	writeText(w, http.StatusOK, "ready\n")

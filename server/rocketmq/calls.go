@@ -7,6 +7,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/calls"
 	clusterwire "github.com/balsa-broker/balsa/cluster/wire"
+	"github.com/balsa-broker/balsa/internal/fanout"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
 	"github.com/balsa-broker/balsa/server/rocketmq/search"
 )
@@ -90,7 +91,7 @@ func gather[A any](
 	ctx context.Context, live func() []int32, ask func(node int32) (A, error),
 ) (answers map[int32]A, late []int32) {
 	answers, late = map[int32]A{}, live()
-	outcomes := calls.StartAll(late, ask)
+	outcomes := fanout.StartAll(late, ask)
 	tick := time.NewTicker(livenessInterval)
 	defer tick.Stop()
 	for len(late) > 0 && ctx.Err() == nil {

@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -228,12 +229,22 @@ func Decide[S State, T any](ctx context.Context, l *Lead[S], key string, f func(
 		v, err := f()
 		c <- outcome{v, err}
 	}()
+	o, err := Await(ctx, l, nil, c)
+	return o.v, cmp.Or(err, o.err)
+}
+
+// Await receives a result from c. It returns REQUEST_TIMED_OUT if ctx ends first, and NOT_COORDINATOR if l is
+// deposed or the channel ended, which may be nil, is closed.
+func Await[T any](ctx context.Context, l interface{ Deposed() bool }, ended <-chan struct{}, c <-chan T) (T, error) {
+	var zero T
 	for {
 		select {
-		case o := <-c:
-			return o.v, o.err
+		case v := <-c:
+			return v, nil
 		case <-ctx.Done():
 			return zero, kerr.RequestTimedOut
+		case <-ended:
+			return zero, ErrNotCoordinator
 		case <-time.After(partition.DeposedPoll):
 			if l.Deposed() {
 				return zero, ErrNotCoordinator

@@ -1,6 +1,7 @@
 package group
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"maps"
@@ -331,18 +332,8 @@ func (s *shard) decide(ctx context.Context, id string, f func(*group) error) err
 
 // await returns the result of an operation, unless ctx ends or this broker is deposed first.
 func (s *shard) await(ctx context.Context, done <-chan error) error {
-	for {
-		select {
-		case err := <-done:
-			return err
-		case <-ctx.Done():
-			return kerr.RequestTimedOut
-		case <-time.After(partition.DeposedPoll):
-			if s.lead.Deposed() {
-				return coordinator.ErrNotCoordinator
-			}
-		}
-	}
+	result, err := coordinator.Await(ctx, s.lead, nil, done)
+	return cmp.Or(err, result)
 }
 
 // withExclusive is like decide, but synchronous. It is for background work on a known group.

@@ -2,13 +2,14 @@ package group
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/balsa-broker/balsa/partition"
+	"github.com/balsa-broker/balsa/service/coordinator"
 )
 
 // Client identifies the sender of a request.
@@ -77,20 +78,11 @@ func (c *Coordinator) JoinGroup(ctx context.Context, client Client, req *kmsg.Jo
 
 // answered waits for a deferred response, until this broker stops being the coordinator or ctx ends.
 func answered[T any](ctx context.Context, s *shard, wait <-chan T) (answer T, err error) {
-	for {
-		select {
-		case answer = <-wait:
-			return answer, nil
-		case <-s.lead.Context().Done():
-			return answer, kerr.NotCoordinator
-		case <-ctx.Done():
-			return answer, kerr.CoordinatorNotAvailable // the client disconnected, or the broker is stopping
-		case <-time.After(partition.DeposedPoll):
-			if s.lead.Deposed() {
-				return answer, kerr.NotCoordinator
-			}
-		}
+	answer, err = coordinator.Await(ctx, s.lead, s.lead.Context().Done(), wait)
+	if errors.Is(err, kerr.RequestTimedOut) {
+		err = kerr.CoordinatorNotAvailable // the client disconnected, or the broker is stopping
 	}
+	return answer, err
 }
 
 // join handles a JoinGroup. The response is sent to wait, immediately or when the generation starts.

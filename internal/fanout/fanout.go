@@ -1,4 +1,5 @@
-package calls
+// Package fanout calls several brokers concurrently.
+package fanout
 
 // Outcome is one broker's result or error.
 type Outcome[Result any] struct {
@@ -10,7 +11,7 @@ type Outcome[Result any] struct {
 }
 
 // CallAll runs call for the given brokers concurrently, and returns their outcomes in the order of nodes. Unlike
-// Method.CallAll, it works with any protocol, and with a different request for each broker.
+// calls.Method.CallAll, it works with any protocol, and with a different request for each broker.
 func CallAll[Result any](nodes []int32, call func(node int32) (Result, error)) []Outcome[Result] {
 	outcomes := make([]Outcome[Result], len(nodes))
 	arrivals := StartAll(nodes, call)
