@@ -118,7 +118,7 @@ func (r *clusterReader) read() error {
 	return errors.Join(r.readTopics(), r.readGroups(), r.readTransactions(), r.readBrokers())
 }
 
-// readMetadata omits what brokers change by themselves: liveness, counters, and the progress of mirrors.
+// readMetadata omits what brokers change by themselves: liveness, counters, tokens, and the progress of mirrors.
 func (r *clusterReader) readMetadata() {
 	img := r.image
 	r.add([]any{img.ClusterConfig, img.BrokerConfig, img.Features, img.Restore, img.Retired}, "settings")
@@ -126,6 +126,11 @@ func (r *clusterReader) readMetadata() {
 	others.Users, others.ACLs = nil, nil // Each of these gets its own key.
 	var definitions []string             // exchanges, quotas, policies, group settings and more
 	for _, command := range slices.Concat(others.Definitions(meta.NewImage(), "")...) {
+		if set, ok := command.(meta.SetParameters); ok {
+			command = meta.SetParameters{Changes: slices.DeleteFunc(set.Changes, func(p meta.Parameter) bool {
+				return p.Component == "object-store" && strings.HasPrefix(p.Name, "tokens/")
+			})}
+		}
 		encoded, err := json.Marshal(command)
 		testkit.Must(r.t, err)
 		definitions = append(definitions, string(encoded))
