@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"maps"
 	"slices"
 	"time"
 
@@ -51,9 +50,6 @@ func (n *Node) FormerIDs(ctx context.Context) (former []string, err error) {
 		former, stored = append(former, id), slices.Delete(stored, i, i+1)
 	}
 }
-
-// Features returns the feature ranges that this broker supports.
-func (n *Node) Features() map[string]meta.FeatureRange { return maps.Clone(n.opt.Features) }
 
 // LeaderLease is how long a partition's leader keeps leading without contact to a majority.
 func (n *Node) LeaderLease() time.Duration { return n.timing.Lease }

@@ -157,7 +157,7 @@ var ofMirrors = []removal{
 	},
 	{
 		mi + 14, "mirrors need their feature level", "cluster/meta",
-		"img.NeedsMirrorLevel(), Check", "Check",
+		"img.NeedsMirrorLevel(), CheckMirrorName", "CheckMirrorName",
 		"cluster/meta", "TestRuleM14MirrorsNeedTheirLevel",
 	},
 	{

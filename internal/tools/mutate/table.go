@@ -596,7 +596,7 @@ var ofLogs = []removal{
 	},
 	{
 		14, "full followers store the records in flight", "partition",
-		"index > r.leaderCommit.Load()", "false",
+		"index > rs.leaderCommit.Load()", "false",
 		"partition", "TestRule14FullFollowersStoreRecordsInFlight",
 	},
 	{
@@ -872,7 +872,7 @@ var ofLogs = []removal{
 	},
 	{
 		19, "the log start moves by a replicated command", "partition",
-		"if _, err = rt.replica.propose(ctx, encodeLogStart(to)); errors", "rt.replica.logStart.Store(to)\nif err = ctx.Err(); errors",
+		"if _, err = rt.replica.propose(ctx, encodeLogStart(to)); errors", "rt.replica.(*Partition).logStart.Store(to)\nif err = ctx.Err(); errors",
 		"partition", "TestRetention",
 	},
 	{
