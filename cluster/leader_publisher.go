@@ -50,7 +50,7 @@ func (lp *leaderPublisher) onLeader(r *replica.Local, p *partition.Partition, le
 // announceLeader announces that a local replica has been elected.
 func (lp *leaderPublisher) announceLeader(r *replica.Local, p *partition.Partition, epoch int32) {
 	r.HadLeader.Store(true)
-	r.Elected.Store(&replica.Election{epoch, time.Now()})
+	r.Elected.Store(&replica.Election{Epoch: epoch, At: time.Now()})
 	lp.announceUntilInSync(r, p, epoch, firstRecheck)
 	lp.sleep.starts.elected(r)
 	lp.replicas.Moved.Add(r)

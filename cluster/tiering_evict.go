@@ -19,7 +19,7 @@ import (
 // concurrentEvictions limits the replicas that wait for the store's confirmation at one time.
 const concurrentEvictions = 8
 
-// eviction is the work of one replica. See Partition.Evict.
+// eviction is the work of one replica. See partition.Tier.Evict.
 type eviction struct {
 	r             *replica.Local
 	p             *partition.Partition

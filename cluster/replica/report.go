@@ -119,7 +119,7 @@ func (s ReportState) String() string {
 
 // Encode appends a report. A KindRecovery request is a list of replica IDs, and the response has one report for each:
 //
-//	state (1 byte), and unless it is reportNone these uvarints:
+//	state (1 byte), and unless it is ReportNone these uvarints:
 //	term | last term | last index | log end | known + 1 | flushed (ms, 0: unknown) | number of voters
 //	for each voter: node | ID
 func (s Report) Encode(b []byte) []byte {

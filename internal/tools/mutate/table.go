@@ -872,7 +872,8 @@ var ofLogs = []removal{
 	},
 	{
 		19, "the log start moves by a replicated command", "partition",
-		"if _, err = rt.replica.propose(ctx, encodeLogStart(to)); errors", "rt.replica.(*Partition).logStart.Store(to)\nif err = ctx.Err(); errors",
+		"if _, err = rt.replica.propose(ctx, encodeLogStart(to)); errors",
+		"rt.replica.(*Partition).logStart.Store(to)\nif err = ctx.Err(); errors",
 		"partition", "TestRetention",
 	},
 	{
