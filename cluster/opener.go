@@ -171,3 +171,9 @@ func (op *opener) ReleaseLog(dir string) error    { return op.store.journal.Rele
 func (op *opener) ReplicaOpened(r *replica.Local) { op.failover.Opened(&r.Replica) }
 
 func (op *opener) TopicConfig(t *meta.Topic) config.Topic { return op.metadata.TopicConfig(t) }
+
+// The transport finds these optional interfaces only at run time.
+var (
+	_ transport.Resumer        = (*partition.Group)(nil)
+	_ transport.CommitObserver = (*partition.Group)(nil)
+)
