@@ -15,8 +15,10 @@ BUILD   := CGO_ENABLED=0 GOGC=400 $(GO) build -trimpath -buildvcs=false -ldflags
 # time.
 TOOL    := $(GO) run -modfile=internal/tools/go.mod
 LINTER  := $(abspath $(BIN))/check/golangci-lint
-# internal/tools/check compiles, schedules and reports suites of tests. SEED replaces the seed that it derives from the commit.
-CHECK   := $(GO) -C internal/tools build -o $(abspath $(BIN))/check/check ./check && $(BIN)/check/check -bin $(BIN) $(SEED:%=-seed %)
+# internal/tools/check compiles, schedules and reports suites of tests. SEED replaces the seed that it derives from the
+# commit. With STRICT=1, an unexpected skip is a failure.
+CHECK   := $(GO) -C internal/tools build -o $(abspath $(BIN))/check/check ./check && \
+  $(BIN)/check/check -bin $(BIN) $(SEED:%=-seed %) $(STRICT:%=-strict=%)
 COMPOSE := $(shell docker compose version >/dev/null 2>&1 && echo docker compose || echo docker-compose)
 # How long `make fuzz` runs each fuzz test.
 FUZZTIME ?= 60s
@@ -44,7 +46,7 @@ build: ## build the static binary bin/balsa
 	$(BUILD) -o $(BALSA) .
 
 # WITH names further suites of internal/tools/check/suites.go, which then share the machine with these tests.
-test: ## run the tests that need only Go (a few minutes)
+test: ## run the quick tests of every area; they need only Go (about two minutes)
 	$(CHECK) $@ $(WITH)
 
 demo: build ## a tour of a cluster: kill a broker, restart it, add another, check every record (half a minute)
@@ -62,7 +64,10 @@ help: ## print this list
 	  /^[a-z0-9-]+:.*## / { printf "  make %-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 ##@ Before a commit
-.PHONY: fmt lint lint-fast vet cross race ci
+.PHONY: test-all fmt lint lint-fast vet cross race vulncheck ci
+
+test-all: ## run all tests that need only Go, at their full sizes (about five minutes)
+	$(CHECK) $@
 
 fmt: ## format the sources
 	$(TOOL) mvdan.cc/gofumpt -w $$(git ls-files '*.go')
@@ -93,6 +98,9 @@ cross: ## type-check and vet the sources for Linux, macOS and Windows
 
 race: ## run the short tests under the race detector (needs a C compiler)
 	$(CHECK) race race-sequential
+
+vulncheck: ## look for known vulnerabilities in the code that the binary can reach (needs the Go vulnerability database)
+	$(GO) run golang.org/x/vuln/cmd/govulncheck@v1.10.0 .
 
 ci: ## run everything that CI runs (as root, this installs Debian packages)
 	.ci/run
@@ -157,17 +165,17 @@ rabbit-hole: build ## run rabbit-hole's own test suite, for RabbitMQ's managemen
 mutation-tests: ## remove each safety rule from the code and check that a test fails (half an hour; RULE=15 or Q1: one rule; PACKAGES=queue: by package; LIST=1: list the tests)
 	$(GO) -C internal/tools run ./mutate $(if $(RULE),-rule $(RULE)) $(if $(PACKAGES),-packages '$(value PACKAGES)') $(if $(LIST),-list)
 
-# This visits every sync point, whereas `make test` takes a sample.
+# This visits every sync point, whereas `make test-all` takes a sample.
 crash: ## test power loss, kills, torn sectors, and failing or lying syncs at every sync point (minutes)
 	BALSA_CRASH=1 $(GO) test -count=1 -timeout 60m -run 'Crash|Kill|PowerLoss|Torn|Flipped|FailedSync|SideFiles|EveryError' ./segment ./partition -rapid.checks=1000
 	BALSA_CRASH=1 $(GO) test -count=1 -timeout 60m -run 'Torn|Flipped|Failed' ./cluster/votes ./internal/vfs/crashfs
 	BALSA_CRASH=1 $(GO) test -count=1 -timeout 60m -run 'IdentityMatrix' ./integration/simulation
 
-corruption-tests: ## flip a bit at FLIPS (1000) positions in each kind of file; no corrupt data may be served, and all must be repaired
+corruption-tests: ## flip a bit at FLIPS (1000) positions in each kind of file; no corrupt data may be served, and all must be repaired (up to half an hour)
 	BALSA_FLIPS=$(or $(FLIPS),1000) $(GO) test -count=1 -v -timeout 90m -run 'TestFlips$$|TestJournalFlips|TestFlippedBitsOfTheIdentity' ./cluster ./cluster/datadir ./cluster/controller ./segment
 	BALSA_CRASH=1 $(GO) test -count=1 -v -timeout 30m -run 'TestFlippedBits$$' ./cluster/votes
 
-ledger-tests: ## run random faults and commands against the queue ledger, TIMES (50) as many as in `make test` (minutes)
+ledger-tests: ## run random faults and commands against the queue ledger, TIMES (50) as many as in `make test-all` (minutes)
 	BALSA_LEDGER=$(or $(TIMES),50) $(GO) test -count=1 -timeout 60m -run 'Naive|Faults' ./service/queue/ledger
 
 deletions: ## in the simulation, create and delete each kind of object TIMES (2000) times, and check for leaks (minutes)
@@ -216,12 +224,11 @@ console-bench: build ## measure the console's load times and CPU cost on a large
 	cd integration/browser && BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) test -run '^$$' -bench '$(or $(BENCH),Console)' -benchtime 1x -timeout 40m . -replicas $(or $(REPLICAS),3)
 
 ##@ Releases
-.PHONY: dist dist-check deploy-check image man console-picture clean
+.PHONY: dist manifests notices dist-check deploy-check image man console-picture clean
 
 dist: ## build a release in dist/: make dist VERSION=v0.1.0 (archives for six targets, deb, rpm, SBOM, SHA256SUMS)
 	$(GO) -C internal/tools/dist run . -repository $(CURDIR) -out $(abspath $(DIST)) -version $(VERSION) $(if $(ONLY),-only $(ONLY))
 
-.PHONY: manifests notices
 manifests: ## regenerate deploy/kubernetes and deploy/kubernetes-secure from the Helm chart (needs micromamba)
 	$(GO) -C deploy/kubernetes test -count=1 -run '^TestManifestsAreCurrent$$' . -update
 

@@ -2,8 +2,12 @@ package main
 
 import (
 	"errors"
+	"fmt"
+	"io"
+	"io/fs"
 	"os"
 	"os/exec"
+	"path"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -47,7 +51,7 @@ func TestReportOfRealPackages(t *testing.T) {
 	}
 	schedule(p.steps, capacities(1), func(s *step) { s.run(t.Context(), root) }, func(*step) {})
 	var b strings.Builder
-	if report(&b, p.steps, 0) {
+	if report(&b, p.steps, 0, false) {
 		t.Error("the run passed")
 	}
 	text := b.String()
@@ -116,15 +120,74 @@ func TestOnlyTimedPackagesHaveTheTimeoutOfTheirSuite(t *testing.T) {
 }
 
 func TestListedPackagesExist(t *testing.T) {
-	dirs := slices.Concat(slow, untimed, onDisk, prerequisites)
+	dirs := slices.Concat(slow, untimed, onDisk, prerequisites, notQuick)
 	for _, s := range suites("", 1) {
 		for dir := range s.loads {
 			dirs = append(dirs, dir)
 		}
 	}
 	for _, dir := range dirs {
-		if files, _ := filepath.Glob(filepath.Join("..", "..", "..", dir, "*_test.go")); files == nil {
+		if testFiles(dir) == nil {
 			t.Errorf("%s has no tests", dir)
+		}
+	}
+}
+
+var repository = os.DirFS("../../..")
+
+// testFiles returns the test files in the directories that match a pattern.
+func testFiles(dirs string) []string {
+	files, _ := fs.Glob(repository, dirs+"/*_test.go")
+	return files
+}
+
+func TestSelectedTestsExist(t *testing.T) {
+	for dir, s := range quickTests {
+		var source strings.Builder
+		for _, file := range testFiles(dir) {
+			text, _ := fs.ReadFile(repository, file)
+			source.Write(text)
+		}
+		for name := range strings.FieldsSeq(s.run + " " + s.skip) {
+			if !strings.Contains(source.String(), "func Test"+name+"(") {
+				t.Errorf("%s has no Test%s", dir, name)
+			}
+		}
+	}
+}
+
+// An area is a top-level directory, a front end or a service.
+func TestQuickTierHasEveryArea(t *testing.T) {
+	for _, file := range slices.Concat(testFiles("*"), testFiles("server/*"), testFiles("service/*")) {
+		area := path.Dir(file)
+		files := append(testFiles(area), testFiles(area+"/*")...)
+		if !slices.ContainsFunc(files, func(file string) bool { return quick(path.Dir(file)) }) {
+			t.Fatalf("the quick tier has no package of %s", area)
+		}
+	}
+}
+
+func TestSuiteReplacesItsPart(t *testing.T) {
+	var p planner
+	all := []suite{{name: "part", partOf: "whole", command: "true"}, {name: "whole", command: "true"}}
+	if err := p.plan(t.Context(), all, []string{"part", "whole"}); err != nil || fmt.Sprint(p.steps) != "[whole]" {
+		t.Errorf("planned %v: %v", p.steps, err)
+	}
+}
+
+func TestOnlyAStrictRunFailsOnAnUnexpectedSkip(t *testing.T) {
+	skip := func(test string) string {
+		return mark + "=== RUN " + test + "\n  a reason\n" + mark + "--- SKIP: " + test + " (0.00s)\n"
+	}
+	for text, expected := range map[string]bool{
+		skip("TestGivenBucket"):              true,
+		skip("TestContainers"):               false,
+		"SKIP: pyflakes3 is not installed":   false,
+		"Skipped on this machine: full disk": false,
+	} {
+		steps := []*step{{suite: "integration", output: parse(text)}}
+		if !report(io.Discard, steps, 0, false) || report(io.Discard, steps, 0, true) != expected {
+			t.Errorf("wrong result for %q", text)
 		}
 	}
 }

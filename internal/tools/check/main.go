@@ -1,6 +1,6 @@
 // Command check compiles and runs suites of tests and other checks, for `make test` and for CI.
 //
-//	check [-seed N] SUITE... [-- TEST FLAGS]
+//	check [-seed N] [-strict] SUITE... [-- TEST FLAGS]
 //
 // It must run in the root of the repository. The complete output of each step is kept in bin/check/logs. The report at
 // the end has the time of each suite, the slowest and the skipped tests, and a command that reproduces each failure.
@@ -27,13 +27,14 @@ import (
 func main() {
 	seed := flag.Uint64("seed", 0, "the seed of the randomized tests (default: derived from the commit)")
 	bin := flag.String("bin", "bin", "the `DIRECTORY` of the binary balsa, and of this command's files")
+	strict := flag.Bool("strict", false, "fail if a test is skipped unexpectedly, for example because a tool is missing")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	if *seed == 0 {
 		*seed = seedOfCommit(ctx)
 	}
-	ok, err := check(ctx, *bin, *seed, flag.Args())
+	ok, err := check(ctx, *bin, *seed, *strict, flag.Args())
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "check:", err)
 		os.Exit(2)
@@ -43,7 +44,7 @@ func main() {
 	}
 }
 
-func check(ctx context.Context, bin string, seed uint64, args []string) (ok bool, err error) {
+func check(ctx context.Context, bin string, seed uint64, strict bool, args []string) (ok bool, err error) {
 	began := time.Now()
 	p := planner{seed: seed}
 	if p.bin, err = filepath.Abs(bin); err != nil {
@@ -75,7 +76,7 @@ func check(ctx context.Context, bin string, seed uint64, args []string) (ok bool
 	schedule(p.steps, capacities(runtime.GOMAXPROCS(0)),
 		func(s *step) { s.run(ctx, logs) },
 		func(s *step) { printStep(os.Stdout, s, time.Since(began), verbose) })
-	return report(os.Stdout, p.steps, time.Since(began)), nil
+	return report(os.Stdout, p.steps, time.Since(began), strict), nil
 }
 
 // seedOfCommit returns a seed that is the same in every run of a commit. It is 1 in a source archive.

@@ -36,7 +36,7 @@ var (
 	eventLine   = regexp.MustCompile(`^=== (RUN|PAUSE|CONT|NAME) *(\S*)`)
 	verdictLine = regexp.MustCompile(`^ *--- (PASS|FAIL|SKIP): (\S+) \((\S+)\)`)
 	// skipLine is how a program, or a test that continues, reports what it has left out.
-	skipLine  = regexp.MustCompile(`^ *(?:\S+\.go:\d+: )?(?:SKIP|skipped): (.*)`)
+	skipLine  = regexp.MustCompile(`^ *(?:\S+\.go:\d+: )?(?:SKIP|skipped|Skipped on this machine): (.*)`)
 	crashLine = regexp.MustCompile(`^(panic|fatal error): `)
 )
 

@@ -30,7 +30,7 @@ func (p *planner) plan(ctx context.Context, all []suite, names []string) error {
 		}
 	}
 	for _, s := range all {
-		if !slices.Contains(names, s.name) {
+		if !slices.Contains(names, s.name) || slices.Contains(names, s.partOf) {
 			continue
 		}
 		if s.command != "" {
@@ -93,7 +93,7 @@ func (p *planner) addPackage(s suite, dir, binary string, after *step) {
 		after = p.add(s, dir+" prerequisites", after, binary, "-test.run=^TestPrerequisites$")
 		after.dir = dir
 	}
-	flags := slices.Concat([]string{"-timeout=20m"}, s.flags)
+	flags := slices.Concat([]string{"-timeout=20m"}, s.flags, s.tests[dir].flags())
 	if slices.Contains(untimed, dir) {
 		flags = append(flags, fmt.Sprint("-timeout=", untimedTimeout))
 	}

@@ -53,9 +53,10 @@ func printEnds(w io.Writer, lines []string, limit int) {
 	}
 }
 
-// report prints the summary of a run, and returns whether all steps passed.
-func report(w io.Writer, steps []*step, elapsed time.Duration) bool {
-	printSkipped(w, steps)
+// report prints the summary of a run, and returns whether all steps passed. If strict is set, an unexpected skip
+// counts as a failure.
+func report(w io.Writer, steps []*step, elapsed time.Duration, strict bool) bool {
+	printSkipped(w, "Skipped tests", skips(steps))
 	printRepeated(w, steps)
 	printSlowest(w, steps)
 	printTimes(w, steps, elapsed)
@@ -81,6 +82,12 @@ func report(w io.Writer, steps []*step, elapsed time.Duration) bool {
 			count[passed]++
 		}
 	}
+	if strict {
+		unexpected := slices.DeleteFunc(skips(steps), expectedSkip.MatchString)
+		printSkipped(w, "FAILED: skips that internal/tools/check/skips.go does not expect", unexpected)
+		count[failed] += len(unexpected)
+		count[skipped] -= len(unexpected)
+	}
 	if notRun > 0 {
 		fmt.Fprintf(w, "\n%d steps did not run, because of a failure or an interrupt.\n", notRun)
 	}
@@ -99,23 +106,6 @@ func failedTests(s *step) (names []string) {
 		return []string{""}
 	}
 	return names
-}
-
-func printSkipped(w io.Writer, steps []*step) {
-	heading := "\nSkipped tests:\n"
-	for _, s := range steps {
-		for _, t := range s.output.tests {
-			if t.verdict != skipped {
-				continue
-			}
-			reason := ""
-			if len(t.lines) > 0 {
-				reason = ": " + strings.TrimSpace(t.lines[len(t.lines)-1])
-			}
-			fmt.Fprintf(w, "%s  %s %.200s\n", heading, s, t.name+reason)
-			heading = ""
-		}
-	}
 }
 
 // printRepeated lists the tests that the suite of a client library has run again.

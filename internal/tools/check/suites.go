@@ -10,6 +10,7 @@ import (
 // A suite is either the tests of some packages of one module, or a command. Suites with the same name run together.
 type suite struct {
 	name   string
+	partOf string // a suite that includes this one, and replaces it if both are requested
 	module string // the directory of the Go module; empty for the main one
 	env    []string
 	load   int // the average CPU use of each package or of the command, in percent of one core
@@ -18,6 +19,7 @@ type suite struct {
 	only     func(dir string) bool // selects among the packages; nil selects all
 	build    string                // build flags
 	flags    []string              // test flags, as for `go test`
+	tests    map[string]selection  // selects among the tests of some packages
 	loads    map[string]int        // replaces load for some packages
 
 	command string
@@ -27,7 +29,10 @@ type suite struct {
 
 var (
 	// slow lists the packages that start first, so that no long one is left for the end.
-	slow = []string{"integration/simulation", "cluster", "cli/clitest", "partition", "server/kafka", "integration/stored"}
+	slow = []string{
+		"integration/simulation", "cluster", "cli/clitest", "partition", "server/kafka", "integration/stored",
+		"server/console", "service/backup", "segment", "server/rocketmq", "server/amqp", "service/coordinator/group",
+	}
 	// untimed lists the packages that need much CPU time and wait for nothing in real time.
 	untimed = []string{
 		"integration/simulation", "cluster/meta", "cluster/plan", "service/queue/ledger", "protocol/record",
@@ -52,7 +57,7 @@ func concurrent(dir string) bool {
 	return dir == "integration/simulation" || !sequential.MatchString(dir)
 }
 
-// notIntegration matches the packages below integration that belong to the suites test and mirrors.
+// notIntegration matches the packages below integration that belong to the suites test-all and mirrors.
 var notIntegration = regexp.MustCompile(`/(simulation|stored|drill|mirrors)$`)
 
 // suites returns all suites, in the order in which they are compiled and started.
@@ -76,9 +81,13 @@ func suites(bin string, seed uint64) []suite {
 		}
 	}
 	return []suite{
-		{name: "test", packages: "./...", flags: flags("-parallel=8 -timeout=15m"), load: 50},
-		{name: "test", module: "internal/tools", packages: "./check ./notices ./mutate", load: 50},
-		{name: "test", module: "examples/gotest", packages: ".", flags: flags("-parallel=20"), load: 100},
+		{
+			name: "test", partOf: "test-all", packages: "./...", only: quick, tests: quickTests,
+			flags: flags("-short -parallel=8"), load: 50,
+		},
+		{name: "test-all", packages: "./...", flags: flags("-parallel=8 -timeout=15m"), load: 50},
+		{name: "test-all", module: "internal/tools", packages: "./check ./notices ./mutate", load: 50},
+		{name: "test-all", module: "examples/gotest", packages: ".", flags: flags("-parallel=20"), load: 100},
 		{
 			name: "integration", packages: "./integration/...", build: "-tags=integration,robustness",
 			only: func(dir string) bool { return !notIntegration.MatchString(dir) },
