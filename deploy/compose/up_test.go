@@ -80,7 +80,8 @@ func TestShellcheck(t *testing.T) {
 	if _, err := exec.LookPath("shellcheck"); err != nil {
 		t.Skip("shellcheck is not installed")
 	}
-	cmd := exec.CommandContext(t.Context(), "shellcheck", "deploy/compose/up.sh", "deploy/compose/secure.sh")
+	cmd := exec.CommandContext(t.Context(), "shellcheck",
+		"deploy/compose/up.sh", "deploy/compose/secure.sh", "deploy/image/context.sh", ".ci/run", ".ci/publish")
 	cmd.Dir = "../.."
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Errorf("%v\n%s", err, out)
