@@ -11,7 +11,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
-// beforeAppointments is the last release whose stand-ins have no epochs of their own.
+// beforeAppointments is the last baseline whose stand-ins have no epochs of their own.
 const beforeAppointments = "df48c05c"
 
 // Busy, sleeping and unwritten partitions work through a rolling upgrade at the pace that the manual's check allows.

@@ -19,11 +19,11 @@ import (
 	"github.com/balsa-broker/balsa/server/amqp/client"
 )
 
-// Brokers of the first release are upgraded one at a time, under load. A client that declares a queue is told which command makes that possible.
+// Brokers of the oldest baseline are upgraded one at a time, under load. A client that declares a queue is told which command makes that possible.
 // It runs, and queues lose nothing. From then on a broker of the older version is not let in, and its log says why.
 func TestUpgradeToQueues(t *testing.T) {
 	t.Parallel()
-	u := startUpgrade(t, released)
+	u := startUpgrade(t, oldest)
 	u.roll(u.new)
 	u.run(u.refusedQueue(nil))
 	load, err := u.StartQueueLoad(deadline(t, time.Minute), harness.QueueLoadOptions{Prefix: "after", Queues: 3, Pace: 5 * time.Millisecond})
@@ -54,7 +54,7 @@ func TestUpgradeToQueues(t *testing.T) {
 	u.finish()
 }
 
-// beforeRetries is a release with queues of balsa.version 7.
+// beforeRetries is a baseline with queues of balsa.version 7.
 const beforeRetries = "2dd707f"
 
 // Queues of the version before work through a rolling upgrade, and lose nothing. Retries, filters and half messages wait for the feature level, and
@@ -118,7 +118,7 @@ func (u *upgrade) refusedQueue(arguments wire.Table) string {
 	return found[1]
 }
 
-// beforeSleep is the last release whose replicas never sleep.
+// beforeSleep is the last baseline whose replicas never sleep.
 const beforeSleep = "1993ab0"
 
 // Topics and queues work through a rolling upgrade, and no replica sleeps until the feature level is raised (rule L7).

@@ -11,10 +11,10 @@ import (
 	"github.com/balsa-broker/balsa/integration/harness"
 )
 
-// beforeUsers is the commit of a release that has queues, and neither users nor ACLs.
+// beforeUsers is a baseline that has queues, and neither users nor ACLs.
 const beforeUsers = "2ca8832"
 
-// Brokers of a release without users are upgraded one at a time, under load. Whoever creates a user or a rule is told which command makes that
+// Brokers of a baseline without users are upgraded one at a time, under load. Whoever creates a user or a rule is told which command makes that
 // possible. It runs, and all brokers know the user and the rule, also one that starts again.
 func TestUpgradeToUsers(t *testing.T) {
 	t.Parallel()

@@ -14,8 +14,8 @@ import (
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
-// released is the commit of the first release: its brokers are upgraded, and taken back, while they work (docs/upgrade.md).
-const released = "49aa284"
+// oldest is the first compatibility baseline. Its brokers are upgraded and downgraded under load (docs/upgrade.md).
+const oldest = "49aa284"
 
 // upgrade is a cluster of three brokers of an older commit, under load.
 type upgrade struct {
@@ -83,7 +83,7 @@ func (u *upgrade) finish() {
 // or binary to begin with.
 func TestUpgradeAndDowngrade(t *testing.T) {
 	t.Parallel()
-	u := startUpgrade(t, cmp.Or(os.Getenv("BALSA_UPGRADE_FROM"), released))
+	u := startUpgrade(t, cmp.Or(os.Getenv("BALSA_UPGRADE_FROM"), oldest))
 	cl, err := u.Client()
 	testkit.Must(t, err)
 	defer cl.Close()

@@ -109,7 +109,7 @@ func TestOverlaysFindWhatWasReleased(t *testing.T) {
 		testkit.Must(t, err)
 		for list, want := range addressable(decode(t, released)) {
 			if got := addressable(m)[list]; len(got) < len(want) || !slices.Equal(got[:len(want)], want) {
-				t.Errorf("%s: %s is %q, but was released as %q", name, list, got, want)
+				t.Errorf("%s: %s is %q, but the compatibility baseline has %q", name, list, got, want)
 			}
 		}
 	}

@@ -86,7 +86,7 @@ type party struct {
 	w    *walk.Walk
 	name string
 
-	older bool // it runs the release from which the test upgrades
+	older bool // it runs the baseline from which the test upgrades
 }
 
 func startParty(w *walk.Walk, name, binary string) *party {

@@ -12,10 +12,10 @@ import (
 	"github.com/balsa-broker/balsa/integration/walk"
 )
 
-// beforeGaps is a release whose mirrors neither store what they lack, nor hand over their definitions in a reversal.
+// beforeGaps is a baseline whose mirrors neither store what they lack, nor hand over their definitions in a reversal.
 const beforeGaps = "df48c05c"
 
-// TestPrerequisites builds the older release. It is not parallel, so no compiler runs beside the other tests.
+// TestPrerequisites builds the baseline. It is not parallel, so no compiler runs beside the other tests.
 func TestPrerequisites(t *testing.T) { harness.BuildForTest(t, beforeGaps) }
 
 func (p *party) upgrade() {
@@ -24,7 +24,7 @@ func (p *party) upgrade() {
 	p.older = false
 }
 
-// awaitOlderStandby allows for a fault of the older release, which copies a binding one round after its queue.
+// awaitOlderStandby allows for a fault of the baseline, which copies a binding one round after its queue.
 func (m *model) awaitOlderStandby() {
 	if m.standby.older {
 		m.awaitRounds(time.Now())
@@ -60,7 +60,7 @@ func TestUpgradeOfOneSideOfAMirror(t *testing.T) {
 	walk.Script(t, func(w *walk.Walk) {
 		m := startModel(w, harness.BuildForTest(t, beforeGaps))
 		m.standby.upgrade()
-		m.deleteUser(m.names[kindUser][0]) // The mirror still owns what the older release has copied.
+		m.deleteUser(m.names[kindUser][0]) // The mirror still owns what the baseline has copied.
 		m.mustFollow()
 		m.standby.run("feature", "upgrade")
 		for range 2 {
@@ -70,7 +70,7 @@ func TestUpgradeOfOneSideOfAMirror(t *testing.T) {
 	})
 }
 
-// The older release has reversed the mirror, and has left a revoked user in the standby.
+// The baseline has reversed the mirror, and has left a revoked user in the standby.
 func TestUpgradeOfAReversedMirror(t *testing.T) {
 	t.Parallel()
 	walk.Script(t, func(w *walk.Walk) {

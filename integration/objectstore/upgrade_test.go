@@ -11,13 +11,13 @@ import (
 	"github.com/balsa-broker/balsa/integration/walk"
 )
 
-// beforeClaims is a release whose restored clusters leave no claims in the store.
+// beforeClaims is a baseline whose restored clusters leave no claims in the store.
 const beforeClaims = "df48c05c"
 
-// TestPrerequisites builds the older release. It is not parallel, so no compiler runs beside the other tests.
+// TestPrerequisites builds the baseline. It is not parallel, so no compiler runs beside the other tests.
 func TestPrerequisites(t *testing.T) { harness.BuildForTest(t, beforeClaims) }
 
-// The older release has written the store, and has restored one cluster from another. Both are then upgraded. The
+// The baseline has written the store, and has restored one cluster from another. Both are then upgraded. The
 // model's actions check all records and backups.
 func TestUpgradeOfClustersThatShareAStore(t *testing.T) {
 	t.Parallel()
@@ -36,7 +36,7 @@ func TestUpgradeOfClustersThatShareAStore(t *testing.T) {
 		restored := m.clusters[1]
 		m.backUp(restored)
 
-		// Until the feature level is raised, the older release restores the new backups, and sweeps beside the claims.
+		// Until the feature level is raised, the baseline restores the new backups, and sweeps beside the claims.
 		upgrade(restored)
 		m.writeTo(restored, restored.topicNames()[0])
 		m.backUp(restored)
@@ -55,7 +55,7 @@ func TestUpgradeOfClustersThatShareAStore(t *testing.T) {
 		m.checkAfterRestart(restored)
 		m.MustHaveSeen(sawTemptation, sawExpiry)
 
-		// The restore by the older release justifies a take-over, after which its objects are deleted.
+		// The restore by the baseline justifies a take-over, after which its objects are deleted.
 		original.destroy()
 		m.passDays()
 		restored.run("remote", "take-over", "--yes", "--", original.id)

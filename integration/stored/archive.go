@@ -1,4 +1,4 @@
-// Package stored checks that the current version opens data directories written by released versions without loss.
+// Package stored checks that the current version opens data directories written by compatibility baselines without loss.
 // testdata has one compressed archive for each version and kind of shutdown. testdata/backups has the object store of
 // each version, whose backup the current version must restore.
 package stored

@@ -27,11 +27,11 @@ func directoryURL(dir string) string {
 	return (&url.URL{Scheme: "file", Path: "/" + strings.TrimPrefix(filepath.ToSlash(dir), "/")}).String()
 }
 
-// TestStoredBackups restores the backup of each release with this version, and finds everything in it.
+// TestStoredBackups restores the backup of each baseline with this version, and finds everything in it.
 func TestStoredBackups(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
-		t.Skip("without -short it runs in make test")
+		t.Skip("without -short it runs in make test-all")
 	}
 	archives, err := filepath.Glob(filepath.Join("testdata", "backups", "*.tar.zst"))
 	if err != nil || len(archives) == 0 {
@@ -73,12 +73,12 @@ func startEmpty(t *testing.T, store string) (string, api.Client) {
 	return b.Address, api.Client{Root: "http://" + b.HTTPAddress()}
 }
 
-// TestMakeBackup stores the object store of a release, with one backup and the tiered objects that it refers to.
+// TestMakeBackup stores the object store of a baseline, with one backup and the tiered objects that it refers to.
 //
 //	go test ./integration/stored -run TestMakeBackup -binary /path/to/balsa -release v1.2.3
 func TestMakeBackup(t *testing.T) {
 	if *binary == "" {
-		t.Skip("only to add a release: -binary and -release")
+		t.Skip("only to add a baseline: -binary and -release")
 	}
 	ctx, store := t.Context(), t.TempDir()
 	c := harness.StartForTest(t, harness.Options{Nodes: nodes, Binary: *binary, Set: []string{

@@ -14,7 +14,7 @@ import (
 )
 
 // After a kill, the segments already have all journaled bytes. This test erases those bytes, as a power loss could, so
-// that only a complete replay of the release's journal restores the segments.
+// that only a complete replay of the baseline's journal restores the segments.
 func TestStoredJournalIsReplayedWhole(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

@@ -15,7 +15,7 @@ import (
 	amqp "github.com/balsa-broker/balsa/server/amqp/client"
 )
 
-// The additional content of releases that have queues and users.
+// The additional content of baselines that have queues and users.
 const (
 	vhost    = "shop"
 	exchange = "events"   // a topic exchange

@@ -19,19 +19,19 @@ import (
 // nodes is how many brokers wrote an archive.
 const nodes = 3
 
-// beforeQueues are the releases that had neither queues nor users.
+// beforeQueues are the baselines that had neither queues nor users.
 var beforeQueues = []string{"2ca8832", "319b9a6", "49aa284"}
 
 var (
-	binary  = flag.String("binary", "", "the binary of a release: TestMake stores its data folders in testdata")
-	release = flag.String("release", "", "the name of that release")
+	binary  = flag.String("binary", "", "the binary of a baseline: TestMake stores its data folders in testdata")
+	release = flag.String("release", "", "the name of that baseline")
 )
 
-// TestStoredFolders opens the data folders of each release with this version: the brokers find each other again, and everything is there.
+// TestStoredFolders opens the data folders of each baseline with this version: the brokers find each other again, and everything is there.
 func TestStoredFolders(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
-		t.Skip("without -short it runs in make test")
+		t.Skip("without -short it runs in make test-all")
 	}
 	archives, err := filepath.Glob(filepath.Join("testdata", "*.tar.zst"))
 	if err != nil || len(archives) == 0 {
@@ -74,12 +74,12 @@ func open(t *testing.T, dir string) (addresses []string) {
 	return addresses
 }
 
-// TestMake stores the data folders of a release: once after a clean stop, once after a kill.
+// TestMake stores the data folders of a baseline: once after a clean stop, once after a kill.
 //
 //	go test ./integration/stored -run TestMake -binary /path/to/balsa -release v1.2.3
 func TestMake(t *testing.T) {
 	if *binary == "" {
-		t.Skip("only to add a release: -binary and -release")
+		t.Skip("only to add a baseline: -binary and -release")
 	}
 	for _, stop := range []struct {
 		name string
