@@ -55,7 +55,9 @@ jobs:
       - name: Publish the image, the chart and the files
         env:
           GH_TOKEN: ${{ github.token }}
+          REGISTRY: ${{ vars.REGISTRY }}
         run: |
-          docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$GH_TOKEN"
-          helm registry login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$GH_TOKEN"
-          .ci/publish "$GITHUB_REF_NAME" "ghcr.io/${GITHUB_REPOSITORY_OWNER,,}"
+          : "${REGISTRY:?Set this variable of the repository; see docs/design/dist.md.}"
+          docker login "$REGISTRY" --username "$GITHUB_ACTOR" --password-stdin <<<"$GH_TOKEN"
+          helm registry login "$REGISTRY" --username "$GITHUB_ACTOR" --password-stdin <<<"$GH_TOKEN"
+          .ci/publish "$GITHUB_REF_NAME" "$REGISTRY/${GITHUB_REPOSITORY_OWNER,,}"
