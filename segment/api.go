@@ -1,5 +1,5 @@
 // Package segment stores the log of one partition replica, in segment files that serve as both the Raft log and the
-// Kafka log.
+// Kafka log. append.go writes the records, and syncer.go makes them durable.
 package segment
 
 import (

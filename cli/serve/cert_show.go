@@ -24,7 +24,7 @@ import (
 
 const (
 	showTimeout = 10 * time.Second
-	// expiryWarningDays is how many days before expiry a certificate is reported. The alert CertificateExpires uses the
+	// expiryWarningDays is how many days before expiry a certificate is reported. The alert BalsaCertificateEnds uses the
 	// same number.
 	expiryWarningDays = 14
 )

@@ -32,7 +32,7 @@ func FuzzMember(f *testing.F) {
 	})
 }
 
-// FuzzHints feeds any bytes to loadHints as the file of remembered peers. A damaged file holds no hints and stops nothing.
+// FuzzHints feeds any bytes to LoadHints as the file of remembered peers. A damaged file holds no hints and stops nothing.
 func FuzzHints(f *testing.F) {
 	f.Add([]byte(`{"3":{}}`))
 	f.Add([]byte(`null`))

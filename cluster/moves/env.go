@@ -1,6 +1,6 @@
 // Package moves moves replicas and leadership between brokers (docs/design/reassignment.md, docs/design/operate.md).
 // The Planner decides on the controller which replicas move, the Reassigner of a partition's leader carries the move
-// out, and the Throttler limits its rate. The Balancer moves leadership.
+// out, and the Throttler limits its rate. The Balancer moves leadership. They reach the broker through Env.
 //
 // Single passes of the loops are exported, so that tests of whole nodes can run them.
 package moves

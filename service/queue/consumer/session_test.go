@@ -219,7 +219,7 @@ func TestDeliveriesOfAnEndedSessionAreReclaimed(t *testing.T) {
 	}
 }
 
-// Rule Q3: a gateway that has not heard from the leader for freshFor delivers nothing, although it has the message.
+// Rule Q3: a gateway that has not heard from the leader for rpc.FreshFor delivers nothing, although it has the message.
 func TestRuleQ3CutOffGatewayStopsDelivering(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := detached()

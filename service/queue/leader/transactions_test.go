@@ -169,7 +169,7 @@ func testExpiryBehindAnOpenTransaction(t *testing.T) {
 	WantDeadLetter(t, GetOne(t, s, "dead", Acked), "stale", "jobs", "expired")
 }
 
-// A screened ledger admits no more than its ReturnedLimit. The limits of a longer queue hold all the same.
+// A screened ledger admits no more than its PendingLimit. The limits of a longer queue hold all the same.
 func TestLimitsBeyondWhatIsAdmitted(t *testing.T) {
 	t.Parallel()
 	for _, limit := range []string{"x-max-length", "x-max-length-bytes"} {
