@@ -310,7 +310,7 @@ func agree(n int, singular, plural string) string {
 	return plural
 }
 
-func isAre(ids []int32) string { return idsText(ids) + agree(len(ids), " is", " are") }
+func isAre(ids []int32) string          { return idsText(ids) + agree(len(ids), " is", " are") }
 func areText(n int, noun string) string { return humanize.Plural(n, noun) + agree(n, " is", " are") }
 
 func hasText(n int, noun string) string { return humanize.Plural(n, noun) + agree(n, " has", " have") }
