@@ -60,7 +60,7 @@ var ofBackups = []removal{
 	},
 	{
 		ti + 9, "a restored drill is consistent only with the pause", "service/backup",
-		"a.step(ctx, markTimeout, stepRequest{Step: stepMark})\na.step(ctx, markTimeout, stepRequest{Step: stepMarkInternal})\nif a.image, err = a.latestImage(ctx); err != nil {\nreturn err\n}\na.step(ctx, markTimeout, stepRequest{Step: stepLast, Version: a.image.Version})\nif err := a.noteSchemasLast(ctx); err != nil {\nreturn err\n}\na.step(ctx, markTimeout, stepRequest{Step: stepResume})", "a.step(ctx, markTimeout, stepRequest{Step: stepResume})\na.step(ctx, markTimeout, stepRequest{Step: stepMark})\na.step(ctx, markTimeout, stepRequest{Step: stepMarkInternal})\nif a.image, err = a.latestImage(ctx); err != nil {\nreturn err\n}\na.step(ctx, markTimeout, stepRequest{Step: stepLast, Version: a.image.Version})\nif err := a.noteSchemasLast(ctx); err != nil {\nreturn err\n}",
+		stepsInThePause + resumeStep, resumeStep + stepsInThePause,
 		"integration/simulation", "TestRulesT8AndT9SlowLinks",
 	},
 	{
