@@ -45,8 +45,11 @@ func suites() []suite {
 		},
 		{
 			name: "identity", what: "loss of the log, the votes, the high watermark, the metadata or the whole disk", share: 0.04,
-			args: []string{"-run", "Rule1[A-Z]|Rule12|Rule13|Wiped|LostReplica|Identity|Founders|Foreign", "./partition", "./cluster", "./cluster/controller", "./integration/simulation"},
-			env:  newSeed,
+			args: []string{
+				"-run", "Rule1[A-Z]|Rule12|Rule13|Wiped|LostReplica|Identity|Founders|Foreign", "./partition", "./cluster",
+				"./cluster/controller", "./cluster/moves", "./cluster/repair", "./cluster/replica", "./integration/simulation",
+			},
+			env: newSeed,
 		},
 		{
 			name: "simulation", what: "whole clusters in one process, in simulated time", share: 0.25,
