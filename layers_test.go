@@ -36,6 +36,12 @@ var exceptions = map[string]string{
 	"service/queue": "service/schema/validate", // checks published messages
 }
 
+// testExceptions lists what the tests of a package may import from its own layer.
+var testExceptions = map[string][]string{
+	"cluster/moves":    {"cluster/repair"}, // the model interleaves moves and repairs
+	"docs/commandtest": {"internal/testkit"},
+}
+
 // forClients lists all that the client packages cluster/api and cluster/operations may import: data types and
 // algorithms, but no part of a running broker.
 var forClients = []string{"cluster/api", "cluster/meta", "cluster/plan", "config", "internal", "protocol"}
@@ -45,16 +51,25 @@ var storeAMQP = []string{"service/queue/message", "service/queue/deadletter", "s
 
 func TestLayers(t *testing.T) {
 	const module = "github.com/balsa-broker/balsa"
-	out, err := exec.CommandContext(t.Context(), "go", "list", "-f", `{{.ImportPath}} {{join .Imports " "}}`, "./...").Output()
+	const format = `{{.ImportPath}} {{join .Imports " "}};{{join .TestImports " "}} {{join .XTestImports " "}}`
+	out, err := exec.CommandContext(t.Context(), "go", "list", "-f", format, "./...").Output()
 	if err != nil {
 		t.Fatalf("go list: %v", err)
 	}
 	for line := range strings.Lines(string(out)) {
-		packages := strings.Fields(line)
+		product, tests, _ := strings.Cut(line, ";")
+		packages := strings.Fields(product)
 		from := strings.TrimPrefix(strings.TrimPrefix(packages[0], module), "/")
 		for _, imported := range packages[1:] {
 			if to, ours := strings.CutPrefix(imported, module+"/"); ours && !mayImport(from, to) {
 				t.Errorf("%s may not import %s, or one of them is missing in layers", from, to)
+			}
+		}
+		// A test may import higher layers, but no other package of its own layer.
+		for imported := range strings.FieldsSeq(tests) {
+			if to, ours := strings.CutPrefix(imported, module+"/"); ours && to != from && shareLayer(from, to) &&
+				!within(to, testExceptions[from]...) {
+				t.Errorf("a test of %s imports %s of the same layer", from, to)
 			}
 		}
 	}
@@ -67,15 +82,25 @@ func mayImport(from, to string) bool {
 	case within(from, "service/queue") && to == "protocol/amqp":
 		return within(from, storeAMQP...)
 	}
-	// The directory in which the two paths diverge decides.
+	dir, a, b := diverge(from, to)
+	order, ordered := layers[dir]
+	upper, lower := position(order, a), position(order, b)
+	return !ordered || exceptions[path.Join(dir, a)] == to || (0 <= upper && upper < lower)
+}
+
+func shareLayer(from, to string) bool {
+	dir, a, b := diverge(from, to)
+	layer := position(layers[dir], a)
+	return layer >= 0 && layer == position(layers[dir], b) && !mayImport(from, to)
+}
+
+// diverge returns the directory in which the paths of two different packages diverge, and their names in it.
+func diverge(from, to string) (dir, fromName, toName string) {
 	a, b := strings.Split(strings.TrimPrefix(from+"/.", "/"), "/"), strings.Split(to+"/.", "/")
-	dir := ""
 	for a[0] == b[0] {
 		dir, a, b = path.Join(dir, a[0]), a[1:], b[1:]
 	}
-	order, ordered := layers[dir]
-	upper, lower := position(order, a[0]), position(order, b[0])
-	return !ordered || exceptions[path.Join(dir, a[0])] == to || (0 <= upper && upper < lower)
+	return dir, a[0], b[0]
 }
 
 // position returns the index of the layer that has a name, or -1.

@@ -3,6 +3,7 @@ package cluster
 import (
 	"testing"
 
+	"github.com/balsa-broker/balsa/cluster/gossip"
 	"github.com/balsa-broker/balsa/cluster/health"
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
@@ -26,9 +27,10 @@ func TestLeasesBeginWhenAllBrokersSupportThem(t *testing.T) {
 
 func TestEndOfAProcessSaysNothingOfLaterTopics(t *testing.T) {
 	old, later := meta.TopicID{1}, meta.TopicID{2}
-	b := health.Broker{EndedAt: meta.NewImage().WithTopics(&meta.Topic{ID: old})}
-	if !b.EndedAfter(old) || b.EndedAfter(later) || (health.Broker{}).EndedAfter(old) {
-		t.Error("only the topics from before the end of the broker count")
+	pv := &peerView{alive: gossip.NewLiveness(1, 0, nil, nil), health: health.NewMonitor(health.Options{Self: 1})}
+	pv.ended.Store(int32(2), meta.NewImage().WithTopics(&meta.Topic{ID: old}))
+	if !pv.Broker(2).EndedAfter(old) || pv.Broker(2).EndedAfter(later) || pv.Broker(3).EndedAfter(old) {
+		t.Error("only the topics from before the end of broker 2 count")
 	}
 }
 
