@@ -16,8 +16,8 @@ const chain = "integration examples deploy > . > cli balsatest > server > servic
 // layers orders the contents of directories in the same way. Directories without an entry have no inner order.
 var layers = map[string]string{
 	"": chain,
-	"cli": "clitest > . > topic records queue cluster access bench serve backup mirror schema > recordio profile > " +
-		"base > container",
+	"cli": "clitest > . > topic records queue cluster access bench serve backup mirror schema > sender > " +
+		"recordio profile > base > container",
 	"server":          "servertest > . > console > kafka amqp rocketmq admin > listener",
 	"server/rocketmq": ". > reader search > records members offsets traffic rocketmqtest",
 	"service":         "schema > mirror backup storemaint > coordinator auth > queue",

@@ -43,6 +43,7 @@ type spelling struct {
 
 const (
 	anyValue      = ".*"
+	rpkTime       = `\d{10}|\d{13}|\d{4}-\d\d-\d\dT[\d:.]+Z`
 	ioProperty    = "property formatter-property reader-property"
 	clientSetting = "X client-property producer-property consumer-property command-property"
 )
@@ -93,7 +94,8 @@ var spellings = []spelling{
 	{on: "produce", theirs: ioProperty, hint: "use --key-separator, --header, --null or --input json, or -X"},
 	{theirs: "separator", value: anyValue, ours: "--key-separator=$0"},
 
-	{on: "consume", theirs: "C q quiet u"},
+	{on: "consume", theirs: "q quiet u"},
+	{on: "consume", theirs: "C", ours: "--client-property=isolation.level=read_committed", fallback: true},
 	{on: "consume", theirs: "e exit", ours: "--follow=false"},
 	{on: "consume", theirs: "from-beginning", ours: "--from=start"},
 	{on: "consume", theirs: "c max-messages num", value: anyValue, ours: "--count=$0"},
@@ -111,6 +113,11 @@ var spellings = []spelling{
 	{on: "consume", theirs: "o offset", value: `e(@\d+)`, ours: "--until=$1", shadows: true},
 	{on: "consume", theirs: "o offset", value: `:(\d+|end)`, ours: "--until=$1", shadows: true},
 	{on: "consume", theirs: "o offset", value: `(\d+):(\d+|end)`, ours: "--from=$1 --until=$2", shadows: true},
+	{
+		on: "consume", theirs: "o offset", value: `@(` + rpkTime + `):(` + rpkTime + `)`, ours: "--from=@$1 --until=@$2",
+		shadows: true,
+	},
+	{on: "consume", theirs: "o offset", value: `@(` + rpkTime + `):end`, ours: "--from=@$1", shadows: true},
 	{
 		on: "consume", theirs: "o", value: `beginning|start|oldest|earliest|end|newest|latest|-?\d+|@.+`,
 		ours: "--from=$0", shadows: true,
@@ -142,5 +149,7 @@ var spellings = []spelling{
 	{theirs: "to-earliest", ours: "--to-start"},
 	{theirs: "to-latest", ours: "--to-end"},
 	{theirs: "to-datetime", value: anyValue, ours: "--to-time=$0"},
+	{on: "group reset-offsets", theirs: "all-topics"},
+	{on: "group reset-offsets", theirs: "by-duration", hint: "use --to-time with a duration, such as --to-time 1h30m"},
 	{theirs: "shift-by", value: anyValue, ours: "--shift=$0"},
 }

@@ -20,7 +20,7 @@ func TestSpellingsOfOtherTools(t *testing.T) {
 		"produce t -K: --property parse.key=true": "produce -K=: -- t",
 		"produce t --property key.separator=$1":   "produce --key-separator=$1 -- t",
 		"produce t --producer-property acks=1":    "produce --client-property=acks=1 -- t",
-		"consume -Ceq -tt -o beginning -c1":       "consume --follow=false --from=beginning --count=1 -- t",
+		"consume -Ceq -tt -o beginning -c1":       "consume --client-property=isolation.level=read_committed --follow=false --from=beginning --count=1 -- t",
 		"consume --topic t --from-beginning":      "consume --from=start -- t",
 		"consume t --max-messages 2 -o-5 -J":      "consume --count=2 --from=-5 --output=json -- t",
 		"topic consume t -o 2:5 --format json":    "consume --from=2 --until=5 --output=json -- t",

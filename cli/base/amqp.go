@@ -3,6 +3,7 @@ package base
 import (
 	"context"
 	"errors"
+	"io"
 	"strings"
 	"time"
 
@@ -90,6 +91,9 @@ func CloseAMQP(cl *client.Client) error {
 
 // AMQPError adds an exit code and a hint to an AMQP error from the broker.
 func AMQPError(err error) error {
+	if errors.Is(err, io.EOF) {
+		return Errorf(ExitCode(err), "the broker closed the connection")
+	}
 	refused, ok := errors.AsType[*client.Error](err)
 	if !ok {
 		return err
@@ -117,6 +121,3 @@ func CloseAfter(cl *client.Client, err error) error {
 	_ = CloseAMQP(cl)
 	return nil
 }
-
-// MaxUnconfirmed is the maximum number of published messages that await a confirm.
-const MaxUnconfirmed = 10_000

@@ -30,8 +30,22 @@ func HTTPFlag() cli.Flag {
 	}
 }
 
-// APIFlags appends the connection flags of a command that uses only the HTTP API.
-func APIFlags(own ...cli.Flag) []cli.Flag { return append(WithConnectFlags(own), HTTPFlag()) }
+// APIFlags appends the connection flags of a command that uses only the HTTP API, and --timeout unless it has one.
+func APIFlags(own ...cli.Flag) []cli.Flag {
+	flags := append(WithConnectFlags(own), HTTPFlag())
+	if FindFlag(own, "timeout") != nil {
+		return flags
+	}
+	return append(flags, &cli.DurationFlag{
+		Name: "timeout", DefaultText: api.Timeout.String() + " per request", Usage: "maximum time for the command",
+		Action: func(c *cli.Context, limit time.Duration) error {
+			ctx, cancel := context.WithTimeout(c.Context, limit)
+			context.AfterFunc(c.Context, cancel)
+			c.Context = ctx
+			return nil
+		},
+	})
+}
 
 // WithAPI runs f with a client for the HTTP API at --http or --brokers.
 func WithAPI(c *cli.Context, f func(api.Client) error) error {
@@ -181,8 +195,11 @@ func (t apiTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if err == nil || errors.Is(err, api.ErrUnsupported) {
 		return response, err
 	}
+	if t.connector == nil { // The host of a tunnel is no address.
+		return nil, Errorf(ExitUnreachable, "no broker answers (%w)", neterr.Cause(err))
+	}
 	root := r.URL.Scheme + "://" + r.URL.Host
-	if e, ok := errors.AsType[*neterr.TLSError](neterr.Cause(err)); ok && t.connector != nil {
+	if e, ok := errors.AsType[*neterr.TLSError](neterr.Cause(err)); ok {
 		return nil, Errorf(ExitRefused, "%s: %w%s", root, e, t.connector.tlsAdvice(e.Fault))
 	}
 	return nil, Errorf(ExitUnreachable, "no broker answers at %s (%w)", root, neterr.Cause(err))

@@ -190,7 +190,8 @@ func startPublishers(ctx context.Context, c *cli.Context, values *payloads, star
 		l := &publishLoad{
 			queue: q, values: new(*values), limit: 1 << 62, rate: c.Float64("rate") / float64(len(queues)), stamp: true,
 		}
-		if err := l.connect(c, base.MaxUnconfirmed); err != nil {
+		const maxUnconfirmed = 10_000
+		if err := l.connect(c, maxUnconfirmed); err != nil {
 			return err
 		}
 		l.start = start

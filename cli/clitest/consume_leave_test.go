@@ -18,7 +18,6 @@ import (
 
 	"github.com/balsa-broker/balsa/cli"
 	"github.com/balsa-broker/balsa/cli/base"
-	"github.com/balsa-broker/balsa/cli/recordio"
 	"github.com/balsa-broker/balsa/cli/records"
 	"github.com/balsa-broker/balsa/cluster/operations"
 	"github.com/balsa-broker/balsa/internal/testkit"
@@ -51,7 +50,7 @@ func TestInterruptedWhileJoining(t *testing.T) {
 	c.must("topic create orders -p 1")
 	c.produce("orders", 0, 1)
 	// This member does not join again, so that the next one waits.
-	opts, err := records.GroupOptions("billing", "classic", []string{"orders"}, recordio.Position{Kind: recordio.AtStart})
+	opts, err := records.GroupOptions("billing", "classic", []string{"orders"})
 	testkit.Must(t, err)
 	busy := c.client(opts...)
 	for busy.PollFetches(t.Context()).NumRecords() == 0 {
@@ -97,7 +96,7 @@ func TestClosedPipe(t *testing.T) {
 	}
 	_ = out.Close()
 	_ = p.Wait()
-	if code := p.ProcessState.ExitCode(); code != records.ExitPipeClosed || stderr.Len() > 0 {
+	if code := p.ProcessState.ExitCode(); code != base.ExitPipeClosed || stderr.Len() > 0 {
 		t.Errorf("exit code %d: %s", code, stderr.String())
 	}
 	if m := c.membersOf("billing", 0); len(m) != 0 {
@@ -113,7 +112,7 @@ func TestRemoveMember(t *testing.T) {
 	c.produce("orders", 0, 1)
 	for _, protocol := range []string{"classic", "consumer"} {
 		t.Run(protocol, func(t *testing.T) {
-			opts, err := records.GroupOptions(protocol, protocol, []string{"orders"}, recordio.Position{Kind: recordio.AtStart})
+			opts, err := records.GroupOptions(protocol, protocol, []string{"orders"})
 			testkit.Must(t, err)
 			cl := c.client(append(opts, kgo.InstanceID("i-1"))...)
 			for cl.PollFetches(t.Context()).NumRecords() == 0 {
@@ -137,8 +136,8 @@ func TestMemberKnowsWhatIsLeft(t *testing.T) {
 	c := commands{t, testBroker(t, nil)}
 	c.must("topic create orders -p 1")
 	c.produce("orders", 0, 3)
-	start := recordio.Position{Kind: recordio.AtStart}
-	opts, err := records.GroupOptions("billing", "classic", []string{"orders"}, start)
+	noStart := func(base.TopicPartition) (int64, bool) { return 0, false }
+	opts, err := records.GroupOptions("billing", "classic", []string{"orders"})
 	testkit.Must(t, err)
 	cl := c.client(opts...)
 	cl.PauseFetchTopics("orders")
@@ -149,7 +148,7 @@ func TestMemberKnowsWhatIsLeft(t *testing.T) {
 	command.Context = t.Context()
 	left := func() (part string) {
 		testkit.Until(t, "the member has its partitions", func() bool {
-			settled, some, err := records.RemainingRecords(command, cl, []string{"orders"}, start, map[base.TopicPartition]int64{})
+			settled, some, err := records.RemainingRecords(command, cl, []string{"orders"}, noStart, map[base.TopicPartition]int64{})
 			testkit.Must(t, err)
 			part = some
 			return settled

@@ -9,7 +9,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/balsa-broker/balsa/cli/base"
-	"github.com/balsa-broker/balsa/cli/recordio"
 	"github.com/balsa-broker/balsa/cli/records"
 	"github.com/balsa-broker/balsa/cluster/operations"
 	"github.com/balsa-broker/balsa/internal/testkit"
@@ -83,7 +82,7 @@ func TestGroupCommands(t *testing.T) {
 	c.fails("consume orders --group-protocol consumer", base.ExitUsage, "needs --group")
 
 	c.must("group delete-offsets billing --topic orders:1", "orders:1: offset deleted")
-	if out := c.must("group lag billing"); strings.Contains(squeezed(out), "orders 1 ") {
+	if out := c.must("group lag billing"); !strings.Contains(squeezed(out), "orders 1 - ") {
 		t.Errorf("the offset is still there:\n%s", out)
 	}
 	c.fails("group delete-offsets billing --topic orders:1", base.ExitNotFound, "has no offset in these partitions")
@@ -104,7 +103,7 @@ func TestGroupWithMembers(t *testing.T) {
 			if protocol == "consumer" && !servesConsumerGroups(c) {
 				t.Skip("the broker does not serve KIP-848")
 			}
-			opts, err := records.GroupOptions("billing", protocol, []string{"orders"}, recordio.Position{Kind: recordio.AtStart})
+			opts, err := records.GroupOptions("billing", protocol, []string{"orders"})
 			testkit.Must(t, err)
 			cl := c.client(append(opts, kgo.ClientID("member"))...)
 			for {

@@ -55,7 +55,7 @@ func TestProduceOptions(t *testing.T) {
 			{"topic":"j","key":"rpk","headers":[{"key":"a","value":"1"}],"timestamp":1700000000002,"offset":9}
 			{"value":[1, 2],"headers":{"z":1,"a":"x"},"ts":3}`)
 		c.printsExactly("consume json -f %T:%k:%s:%h;",
-			"1700000000001:kcat:v:a=1,n=,a=2,;1700000000002:rpk::a=1,;3::[1,2]:z=1,a=x,;", "")
+			"1700000000001:kcat:v:a=1,n=NULL,a=2;1700000000002:rpk::a=1;3::[1,2]:z=1,a=x;", "")
 	})
 	t.Run("client properties", func(t *testing.T) {
 		c := commands{t, address}
@@ -113,7 +113,9 @@ func TestProduceOptions(t *testing.T) {
 		c.awaits("consume txn --read-committed", "y")
 		c.printsExactly("consume txn -X isolation.level=read_committed", "x\ny\n", "")
 		c.printsExactly("consume txn --last 3 --read-committed", "x\ny\n", "")
-		c.printsExactly("consume txn --last 3", "open\nx\ny\n", "")
+		c.printsExactly("consume txn --last 3", "open\nx\ny\n", "can include aborted records")
+		c.printsExactly("consume txn --last 3 --read-committed=false", "open\nx\ny\n", "")
+		c.printsExactly("consume -C -t txn -e", "x\ny\n", "")
 	})
 }
 

@@ -98,7 +98,7 @@ func TestProduceNamesTheLine(t *testing.T) {
 		{"t --rate 0", "", "--rate must be"},
 		{"t --partitioner md5", "", "--partitioner must be"},
 		{"t --transactional-id x --acks 1", "", "needs --acks all"},
-		{"t --input xml", "", `--input must be lines or json, not "xml"`},
+		{"t --input xml", "", `--input must be lines, json or csv, not "xml"`},
 		{"t --encoding klingon", "", `"klingon" is not known`},
 		{"t --key a --key-separator :", "", "cannot be combined"},
 	} {

@@ -9,10 +9,12 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cli/recordio"
+	"github.com/balsa-broker/balsa/cli/sender"
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/internal/humanize"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
@@ -268,27 +270,29 @@ Examples:
 }
 
 func publishDecisions(c *cli.Context, queue string, ids []string, decision string) error {
-	p := newPublisher(c.Duration("timeout"))
-	cl, err := base.ConnectAMQP(c, client.Options{Confirmed: p.confirmed, Returned: p.returned, Blocked: p.setBlocked})
-	if err != nil {
-		return err
-	}
-	err = cl.Confirm(c.Context)
+	p := &publisher{c: c, properties: func(r *kgo.Record) []byte {
+		properties := wire.Properties{Headers: headerTable(r.Headers)}
+		return properties.Append(nil)
+	}}
+	defer p.close()
+	var decisions []*kgo.Record
 	for _, id := range ids {
-		if err != nil {
-			break
+		decisions = append(decisions, &kgo.Record{Key: []byte(queue), Headers: []kgo.RecordHeader{
+			{Key: message.HeaderHalfID, Value: []byte(id)}, {Key: message.HeaderHalfDecision, Value: []byte(decision)},
+		}})
+	}
+	for i, result := range sender.Round(c.Context, p, decisions, c.Duration("timeout")) {
+		switch {
+		case result.Outcome == sender.Stored:
+		case errors.Is(result.Err, errRejected) && strings.HasPrefix(queue, rocketmq.HalfPrefix):
+			return errors.New("only a producer of the RocketMQ group can decide its half messages; drop one with " +
+				"`balsa queue cancel --message-id`, or deliver it with `balsa queue redrive --to TOPIC` " +
+				"once it is a dead letter")
+		case result.Outcome == sender.Unknown:
+			return fmt.Errorf("%w; the decisions from %s on may or may not be stored", result.Err, ids[i])
+		default:
+			return fmt.Errorf("%s: %w", ids[i], result.Err)
 		}
-		properties := wire.Properties{Headers: wire.Table{message.HeaderHalfID: id, message.HeaderHalfDecision: decision}}
-		p.change(func() { p.sent++ })
-		_, err = cl.Publish("", queue, true, properties.Append(nil), nil)
 	}
-	if err == nil {
-		err = p.wait(c.Context, cl, 0)
-	}
-	if errors.Is(err, errRejected) && strings.HasPrefix(queue, rocketmq.HalfPrefix) {
-		err = errors.New("only a producer of the RocketMQ group can decide its half messages; drop one with " +
-			"`balsa queue cancel --message-id`, or deliver it with `balsa queue redrive --to TOPIC` " +
-			"once it is a dead letter")
-	}
-	return errors.Join(err, base.CloseAfter(cl, err))
+	return nil
 }

@@ -2,6 +2,7 @@ package queue
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -10,12 +11,14 @@ import (
 	"math"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cli/recordio"
+	"github.com/balsa-broker/balsa/internal/humanize"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/server/amqp/client"
 	"github.com/balsa-broker/balsa/service/schema/frame"
@@ -72,32 +75,58 @@ func get(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	flushed := func(m *client.Delivery) error { return errors.Join(show(m), out.Flush()) }
-	if c.Bool("follow") {
-		return followQueue(c, args[0], flushed)
+	defer base.HandleClosedOutput(c)()
+	var printed atomic.Int64
+	flushed := func(m *client.Delivery) error {
+		err := cmp.Or(show(m), out.Flush())
+		if err == nil {
+			printed.Add(1)
+		}
+		return err
 	}
+	read := pollQueue
+	if c.Bool("follow") {
+		read = followQueue
+	}
+	closed, err := read(c, args[0], flushed)
+	switch count := humanize.Plural(int(printed.Load()), "message"); {
+	case err == nil || printed.Load() == 0 || !c.Bool("ack"):
+	case closed:
+		err = fmt.Errorf("%w (%s printed and acknowledged)", base.AMQPError(err), count)
+	default:
+		return fmt.Errorf("%w (%s printed); the last of them may be delivered again, because the broker has not "+
+			"confirmed the acknowledgements", base.AMQPError(err), count)
+	}
+	return base.QuietPipe(base.AMQPError(err))
+}
+
+// pollQueue prints the messages that are ready. It reports whether the broker has confirmed the end of the connection,
+// and thereby the acknowledgements.
+func pollQueue(c *cli.Context, queue string, show func(*client.Delivery) error) (closed bool, err error) {
 	if c.IsSet("prefetch") || c.IsSet("argument") {
-		return base.Usagef("--prefetch and --argument need --follow")
+		return false, base.Usagef("--prefetch and --argument need --follow")
 	}
 	cl, err := base.ConnectAMQP(c, client.Options{})
 	if err != nil {
-		return err
+		return false, err
 	}
-	n, err := getMessages(c, cl, args[0], flushed)
-	if err = errors.Join(err, base.CloseAfter(cl, err)); err != nil {
-		return base.AMQPError(err)
+	n, err := getMessages(c, cl, queue, show)
+	if n == 0 && err == nil {
+		base.Notef(c, "queue %s has no message that is ready", queue)
 	}
-	if n == 0 {
-		fmt.Fprintf(c.App.ErrWriter, "balsa: queue %s has no message that is ready\n", args[0])
-	}
-	return nil
+	closing := base.CloseAMQP(cl)
+	return closing == nil, cmp.Or(err, closing)
 }
 
 // getMessages fetches and prints messages, and then acknowledges or requeues them.
 func getMessages(c *cli.Context, cl *client.Client, queue string, show func(*client.Delivery) error) (n int, err error) {
 	var last uint64
 	for ; c.Bool("all") || n < c.Int("count"); n++ {
-		ctx, cancel := context.WithTimeout(c.Context, c.Duration("timeout"))
+		if err = context.Cause(c.Context); err != nil {
+			break
+		}
+		// An interrupted call would end the connection, and lose the acknowledgement of the previous message.
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(c.Context), c.Duration("timeout"))
 		answer, err := client.Call[any](ctx, cl, &wire.BasicGet{Queue: queue})
 		cancel()
 		if err != nil {
@@ -118,7 +147,7 @@ func getMessages(c *cli.Context, cl *client.Client, queue string, show func(*cli
 	if last > 0 && !c.Bool("ack") {
 		cl.Nack(last, true)
 	}
-	return n, nil
+	return n, err
 }
 
 // messagePrinter returns a function that prints a message according to --format, or as one line of JSON with -o json.
@@ -225,11 +254,11 @@ func (f *queueFollower) delivered(m *client.Delivery) {
 }
 
 // followQueue consumes until it has printed --count messages or is interrupted. Unacknowledged messages return to the
-// queue.
-func followQueue(c *cli.Context, queue string, show func(*client.Delivery) error) error {
+// queue. The results are those of pollQueue.
+func followQueue(c *cli.Context, queue string, show func(*client.Delivery) error) (closed bool, err error) {
 	arguments, err := consumerArguments(c)
 	if err != nil {
-		return err
+		return false, err
 	}
 	_, stream := arguments["x-stream-offset"] // Always acknowledge on a stream, because an ack removes nothing there.
 	f := &queueFollower{show: show, ack: c.Bool("ack") || stream, done: make(chan struct{}), left: math.MaxInt}
@@ -239,24 +268,25 @@ func followQueue(c *cli.Context, queue string, show func(*client.Delivery) error
 	prefetch := min(c.Int("prefetch"), f.left)
 	switch {
 	case c.Bool("all"):
-		return base.Usagef("--all and --follow cannot be combined")
+		return false, base.Usagef("--all and --follow cannot be combined")
 	case prefetch < 1 || prefetch > math.MaxUint16:
-		return base.Usagef("--prefetch must be a number from 1 to 65535")
+		return false, base.Usagef("--prefetch must be a number from 1 to 65535")
 	case !f.ack && f.left > math.MaxUint16:
-		return base.Usagef("--follow without --ack leaves every message unacknowledged: " +
+		return false, base.Usagef("--follow without --ack leaves every message unacknowledged: " +
 			"add --ack, or a --count up to 65535")
 	case !f.ack:
 		prefetch = f.left
 	}
 	cl, err := base.ConnectAMQP(c, client.Options{Delivered: f.delivered})
 	if err != nil {
-		return err
+		return false, err
 	}
 	f.mu.Lock()
 	f.client = cl
 	f.mu.Unlock()
 	err = f.run(c, cl, prefetch, &wire.BasicConsume{Queue: queue, ConsumerTag: "balsa-get", Arguments: arguments})
-	return base.AMQPError(errors.Join(err, base.CloseAfter(cl, err)))
+	closing := base.CloseAMQP(cl)
+	return closing == nil, cmp.Or(err, closing)
 }
 
 func (f *queueFollower) run(c *cli.Context, cl *client.Client, prefetch int, consume *wire.BasicConsume) error {

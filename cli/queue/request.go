@@ -2,8 +2,10 @@ package queue
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"strconv"
 	"time"
@@ -117,16 +119,16 @@ func (a *requester) run(c *cli.Context, lines recordio.Source, show func(*client
 		return err
 	}
 	for n := 1; ; n++ {
-		r, line, err := lines.Next()
+		item, err := lines.Next()
 		if errors.Is(err, io.EOF) {
 			return nil
 		}
-		if err != nil {
-			return &recordio.LineError{Line: line, Record: nil, Err: err}
+		if err := cmp.Or(err, item.Invalid); err != nil {
+			return fmt.Errorf("line %s: %w", item.At, err)
 		}
-		m, err := a.call(c.Context, strconv.Itoa(n), r.Value, c.Duration("timeout"))
+		m, err := a.call(c.Context, strconv.Itoa(n), item.Record.Value, c.Duration("timeout"))
 		if err != nil {
-			return err
+			return fmt.Errorf("line %s: %w", item.At, base.AMQPError(err))
 		}
 		if err := show(m); err != nil {
 			return err

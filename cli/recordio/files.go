@@ -33,11 +33,9 @@ type fileSource struct {
 
 // newFileSource checks all files first, so that a mistyped name does not leave the earlier files sent.
 func newFileSource(c *cli.Context, template kgo.Record, names []string, encoders Encoders) (Source, error) {
-	for _, flag := range []string{"input", "delimiter", "key-separator", "encoding"} {
-		if c.IsSet(flag) {
-			return nil, base.Usagef("--%s does not apply to a FILE, which is sent unchanged as one record; to split "+
-				"a file, use < FILE", flag)
-		}
+	if flag := firstSet(c, "input", "delimiter", "key-separator", "encoding"); flag != "" {
+		return nil, base.Usagef("--%s does not apply to a FILE, which is sent unchanged as one record; to split "+
+			"a file, use < FILE", flag)
 	}
 	for i, name := range names {
 		if name == "-" {
@@ -61,6 +59,9 @@ func newFileSource(c *cli.Context, template kgo.Record, names []string, encoders
 
 // CheckFileSizes refuses a file that exceeds --max-line-bytes or the topic's limit, before the earlier files are sent.
 func CheckFileSizes(c *cli.Context, names []string, topicLimit int32) error {
+	if firstSet(c, "rejects", "resume") != "" {
+		return nil // Such a file may be left out.
+	}
 	limit, setting := c.Int("max-line-bytes"), "--max-line-bytes"
 	if int(topicLimit) < limit && !c.IsSet("value-schema") { // An encoded value has another size.
 		limit, setting = int(topicLimit), "max.message.bytes"
@@ -81,12 +82,18 @@ func (s *fileSource) Open(in io.Reader) error {
 	return nil
 }
 
-func (s *fileSource) Next() (*kgo.Record, int, error) {
+func (s *fileSource) Next() (Item, error) {
+	item := itemOnLine(s.done+1, nil)
 	if s.done == len(s.names) {
-		return nil, 0, io.EOF
+		return item, io.EOF
 	}
-	value, err := s.read(s.names[s.done])
+	item.Record, item.Invalid = s.record(s.names[s.done])
 	s.done++
+	return item, context.Cause(s.ctx)
+}
+
+func (s *fileSource) record(name string) (*kgo.Record, error) {
+	value, err := s.read(name)
 	if err == nil && s.encoders.value != nil && len(value) > 0 {
 		value, err = textfile.Document(value)
 		if first, _, _ := bytes.Cut(value, []byte("\n")); json.Valid(first) && !json.Valid(value) {
@@ -94,13 +101,13 @@ func (s *fileSource) Next() (*kgo.Record, int, error) {
 		}
 	}
 	if err != nil {
-		return nil, s.done, err
+		return nil, err
 	}
 	r := s.template
 	if len(value) > 0 || !s.null {
 		r.Value = value
 	}
-	return &r, s.done, s.encoders.encode(&r)
+	return &r, s.encoders.encode(&r)
 }
 
 func (s *fileSource) read(name string) ([]byte, error) {
@@ -116,7 +123,7 @@ func (s *fileSource) read(name string) ([]byte, error) {
 	limit := min(s.limit, 1<<30)
 	value, err := io.ReadAll(io.LimitReader(in, int64(limit)+1))
 	if len(value) > limit {
-		return nil, fmt.Errorf("longer than --max-line-bytes %d", limit)
+		return nil, errTooLong(limit)
 	}
 	return value, err
 }

@@ -13,12 +13,8 @@ import (
 	"github.com/balsa-broker/balsa/cli/base"
 )
 
-// kcatVerbs translates the verbs in which kcat's formats differ from ours.
-var kcatVerbs = strings.NewReplacer(
-	"%%", "%%", "%s", "%v", "%S", "%V", "%R", "%V{big32}", "%T", "%d", "%h{", "%h{", "%h", "%h{%k=%v,}")
-
 // formatter returns the formatter that --format, or else --key-separator and --delimiter describe.
-func formatter(c *cli.Context) (*kgo.RecordFormatter, error) {
+func formatter(c *cli.Context) (recordFormat, error) {
 	layout := c.String("format")
 	if !c.IsSet("format") && len(separatorFlags(c)) > 0 {
 		layout = `%v\n`
@@ -29,10 +25,10 @@ func formatter(c *cli.Context) (*kgo.RecordFormatter, error) {
 			layout = "%k" + literal(c.String("key-separator")) + layout
 		}
 	}
-	format, err := kgo.NewRecordFormatter(layout)
-	if err != nil {
-		format, err = kgo.NewRecordFormatter(kcatVerbs.Replace(layout))
+	if ours, err := kgo.NewRecordFormatter(layout); err == nil {
+		return ours.AppendRecord, nil
 	}
+	format, err := kcatFormat(layout)
 	return format, base.AsUsage("--format", err)
 }
 

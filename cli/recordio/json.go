@@ -1,6 +1,7 @@
 package recordio
 
 import (
+	"bufio"
 	"bytes"
 	"encoding/json"
 	"errors"
@@ -26,17 +27,14 @@ type jsonSource struct {
 	limit    int
 	encoders Encoders
 
-	in      *lineCounter
-	decoder *json.Decoder
+	objects jsonSplitter
 }
 
 func (s *jsonSource) Warning() string { return "" }
 
 func (s *jsonSource) Open(in io.Reader) error {
 	decoded, err := textfile.NewReader(in, "utf-8") // encoding/json would replace bytes that are not UTF-8
-	s.in = &lineCounter{in: decoded, line: 1}
-	s.decoder = json.NewDecoder(s.in)
-	s.decoder.DisallowUnknownFields()
+	s.objects = jsonSplitter{in: bufio.NewReaderSize(decoded, 64<<10), limit: s.limit, at: Place{Line: 1}}
 	return err
 }
 
@@ -76,20 +74,24 @@ type headerInput struct {
 	ValueBase64 []byte          `json:"value_base64"`
 }
 
-func (s *jsonSource) Next() (*kgo.Record, int, error) {
-	s.in.budget = 2*s.limit + 1<<16 // This allows for the overhead of base64 and escapes.
-	s.decoder.More()                // skips white space before the record
-	line := s.in.lineAt(s.decoder.InputOffset())
-	var in recordInput
-	err := s.decoder.Decode(&in)
-	switch {
-	case errors.Is(err, io.EOF):
-		return nil, line, err
-	case err != nil:
-		return nil, line, fmt.Errorf("this is not a JSON record: %w", expectedForm(err))
+func (s *jsonSource) Next() (Item, error) {
+	item, err := s.objects.next()
+	if err != nil {
+		return item, fmt.Errorf("this is not a JSON record: %w", err)
 	}
-	r, err := s.record(&in)
-	return r, line, err
+	var in recordInput
+	d := json.NewDecoder(bytes.NewReader(item.Text))
+	d.DisallowUnknownFields()
+	err = d.Decode(&in)
+	if err == nil && item.Text[0] != '{' { // The decoder accepts null, and would ignore the text after it.
+		err = errors.New(recordForm)
+	}
+	if err != nil {
+		item.Invalid = fmt.Errorf("this is not a JSON record: %w", expectedForm(err))
+		return item, nil
+	}
+	item.Record, item.Invalid = s.record(&in)
+	return item, nil
 }
 
 func (s *jsonSource) record(in *recordInput) (*kgo.Record, error) {
@@ -149,17 +151,19 @@ func (s *jsonSource) record(in *recordInput) (*kgo.Record, error) {
 	return &r, err
 }
 
+const recordForm = `a record is an object such as {"key":"k","value":"v"}`
+
 // expectedForm rewords the errors of encoding/json, which name Go types.
 func expectedForm(err error) error {
-	const form = `a record is an object such as {"key":"k","value":"v"}`
 	if name, unknown := strings.CutPrefix(err.Error(), "json: unknown field "); unknown {
-		return fmt.Errorf("the field %s is not known; %s. To send each line as a value, omit --input json", name, form)
+		return fmt.Errorf("the field %s is not known; %s. To send each line as a value, omit --input json",
+			name, recordForm)
 	}
 	switch e, ok := errors.AsType[*json.UnmarshalTypeError](err); {
 	case !ok:
 		return err
 	case e.Field == "":
-		return errors.New(form + "; jq '.[]' splits a list of them")
+		return errors.New(recordForm + "; jq '.[]' splits a list of them")
 	case strings.HasSuffix(e.Field, "_base64"):
 		return fmt.Errorf("%q must be a string in base64", e.Field)
 	default:
@@ -230,39 +234,4 @@ func timeOf(raw json.RawMessage) (time.Time, error) {
 		return at, fmt.Errorf("the timestamp %w", err)
 	}
 	return at, nil
-}
-
-// lineCounter maps offsets of its input to lines, and bounds the size of one record.
-type lineCounter struct {
-	in     io.Reader
-	budget int // bytes that may still be read
-	read   int64
-	ends   []int64 // the offset after each newline that lineAt has not passed yet
-	line   int     // number of the line that ends at ends[0]
-}
-
-func (c *lineCounter) Read(p []byte) (int, error) {
-	if c.budget <= 0 {
-		return 0, errors.New("the record is longer than --max-line-bytes")
-	}
-	n, err := c.in.Read(p[:min(len(p), c.budget)])
-	c.budget -= n
-	for i, b := range p[:n] {
-		if b == '\n' {
-			c.ends = append(c.ends, c.read+int64(i)+1)
-		}
-	}
-	c.read += int64(n)
-	return n, err
-}
-
-// lineAt returns the line of an offset. Offsets must not decrease from call to call.
-func (c *lineCounter) lineAt(offset int64) int {
-	passed := 0
-	for passed < len(c.ends) && c.ends[passed] <= offset {
-		passed++
-	}
-	c.ends = c.ends[passed:]
-	c.line += passed
-	return c.line
 }

@@ -1,5 +1,3 @@
-// Package recordio turns input into records, prints records, and resolves positions to offsets. The commands for
-// topics, queues and benchmarks share it. It defines no commands.
 package recordio
 
 import (
@@ -21,42 +19,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/textfile"
 )
 
-// Source turns an input into records.
-type Source interface {
-	// Open is called once, before Next.
-	Open(in io.Reader) error
-	// Next returns a record that the caller owns, and the line on which it begins. A source without lines numbers
-	// its records from 1 instead. Next returns io.EOF at the end.
-	Next() (r *kgo.Record, line int, err error)
-	// Warning returns a warning about the input, to be printed when the command ends, or "".
-	Warning() string
-}
-
-// NewSource returns the source that the flags and the FILE arguments describe.
-func NewSource(c *cli.Context, template kgo.Record, files []string, encoders Encoders) (Source, error) {
-	if len(files) > 0 {
-		return newFileSource(c, template, files, encoders)
-	}
-	switch c.String("input") {
-	case "lines":
-		return NewLineSource(c, template, encoders)
-	case "json":
-	default:
-		return nil, base.Usagef("--input must be lines or json, not %q", c.String("input"))
-	}
-	for _, flag := range []string{"key", "key-separator", "delimiter", "encoding"} {
-		if c.IsSet(flag) {
-			return nil, base.Usagef("--%s applies to lines, not to --input json", flag)
-		}
-	}
-	return &jsonSource{
-		template: template, spread: c.IsSet("partition"), null: c.Bool("null"), limit: c.Int("max-line-bytes"),
-		encoders: encoders,
-	}, nil
-}
-
-// NewLineSource returns the source that makes a record of each line.
-func NewLineSource(c *cli.Context, template kgo.Record, encoders Encoders) (Source, error) {
+func newLineSource(c *cli.Context, template kgo.Record, encoders Encoders) (Source, error) {
 	separator := c.String("key-separator")
 	if !c.IsSet("delimiter") { // A line contains no line ends, so \n and \r stand for themselves.
 		separator = strings.NewReplacer(`\n`, `\x5cn`, `\r`, `\x5cr`).Replace(separator)
@@ -64,11 +27,6 @@ func NewLineSource(c *cli.Context, template kgo.Record, encoders Encoders) (Sour
 	separator = unescape(separator)
 	if c.IsSet("key") && separator != "" {
 		return nil, base.Usagef("--key and --key-separator cannot be combined")
-	}
-	if name := c.String("encoding"); name != "" && name != textfile.Binary {
-		if _, err := textfile.Named(name); err != nil {
-			return nil, base.Usagef("--encoding: %v", err)
-		}
 	}
 	delimiter, encoding := cmp.Or(unescape(c.String("delimiter")), "\n"), c.String("encoding")
 	switch {
@@ -129,30 +87,28 @@ type lineSource struct {
 
 func (s *lineSource) Open(in io.Reader) error {
 	decoded, err := textfile.NewReader(in, s.encoding)
-	if _, ok := errors.AsType[*textfile.NotUTF8](err); ok {
-		return fmt.Errorf("%w; name its encoding, as in --encoding windows-1252, or send the bytes as they are with --encoding binary", err)
+	if isNotUTF8(err) {
+		return fmt.Errorf("%w; %s, or send the bytes as they are with --encoding binary", err, encodingAdvice)
 	}
 	s.lines = bufio.NewReaderSize(decoded, 256<<10)
 	return err
 }
 
-func (s *lineSource) Next() (*kgo.Record, int, error) {
+func (s *lineSource) Next() (Item, error) {
 	for {
 		line, err := s.readLine()
-		if errors.Is(err, io.EOF) {
-			return nil, 0, err
+		item := itemOnLine(s.number+1, line)
+		if err != nil {
+			return item, err
 		}
 		s.number++
-		if err != nil {
-			return nil, s.number, err
-		}
 		blank := len(bytes.TrimSpace(line)) == 0
 		if blank && (len(s.separator) > 0 || (s.encoders.value != nil && !s.null)) {
 			continue // a blank line has neither key nor value
 		}
 		s.inspect(line, blank)
-		r, err := s.record(line)
-		return r, s.number, err
+		item.Record, item.Invalid = s.record(line)
+		return item, nil
 	}
 }
 
@@ -216,7 +172,7 @@ func (s *lineSource) readLine() ([]byte, error) {
 	for {
 		part, err := s.lines.ReadSlice(s.delimiter[len(s.delimiter)-1])
 		if len(line)+len(part)-len(s.delimiter)-len("\r") > s.limit {
-			return nil, fmt.Errorf("longer than --max-line-bytes %d", s.limit)
+			return nil, errTooLong(s.limit)
 		}
 		line = append(line, part...)
 		switch record, complete := bytes.CutSuffix(line, s.delimiter); {
@@ -234,40 +190,5 @@ func (s *lineSource) readLine() ([]byte, error) {
 		}
 		s.unsplit = s.number == 0 && bytes.Contains(line, []byte("\n"))
 		return line, nil
-	}
-}
-
-// LineError is an error about a particular input line.
-type LineError struct {
-	Line   int
-	Name   string      // names the place instead of the line, if set
-	Record *kgo.Record // nil if the line could not be parsed
-	Err    error
-}
-
-// Where names the place in the input.
-func (e *LineError) Where() string { return cmp.Or(e.Name, "line "+strconv.Itoa(e.Line)) }
-
-func (e *LineError) Error() string { return fmt.Sprintf("%s: %v", e.Where(), e.Err) }
-func (e *LineError) Unwrap() error { return e.Err }
-
-// RecordTemplate returns a record with the topic, partition, key and headers that the flags set for all records.
-func RecordTemplate(c *cli.Context, topic string) (kgo.Record, error) {
-	r := kgo.Record{Topic: topic, Partition: int32(c.Int("partition"))}
-	headers, err := base.KeyValues("header", c.StringSlice("header"))
-	for _, h := range headers {
-		r.Headers = append(r.Headers, kgo.RecordHeader{Key: h[0], Value: []byte(h[1])})
-	}
-	if c.IsSet("key") {
-		r.Key = []byte(c.String("key"))
-	}
-	return r, err
-}
-
-// EncodingFlag returns --encoding, which NewLineSource reads.
-func EncodingFlag() cli.Flag {
-	return &cli.StringFlag{
-		Name: "encoding", DefaultText: "UTF-8 or UTF-16",
-		Usage: "encoding `NAME` of the input, such as windows-1252, or binary",
 	}
 }

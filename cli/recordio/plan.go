@@ -59,13 +59,13 @@ func (p *ReadPlan) Advance(part base.TopicPartition, offset int64) {
 
 func (p *ReadPlan) Complete() bool { return p.Ends != nil && len(p.Ends) == 0 }
 
-// Missing names the partitions that were not read to their end.
+// Missing names the offsets that have not been read.
 func (p *ReadPlan) Missing() string {
 	var names []string
 	for _, part := range slices.SortedFunc(maps.Keys(p.Ends), func(a, b base.TopicPartition) int {
 		return cmp.Or(strings.Compare(a.Topic, b.Topic), int(a.Partition-b.Partition))
 	}) {
-		names = append(names, fmt.Sprintf("%s before offset %d", part, p.Ends[part]))
+		names = append(names, fmt.Sprintf("%s offsets %d to %d", part, p.Next[part], p.Ends[part]-1))
 	}
 	return strings.Join(names, ", ")
 }

@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"io"
+	"strings"
 	"unicode/utf8"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -29,7 +30,7 @@ func styledFormat(c *cli.Context) bool {
 	if err != nil || base.JSONOutput(c) {
 		return false
 	}
-	own := format.AppendRecord(nil, &kgo.Record{})
+	own := format(nil, &kgo.Record{})
 	return !bytes.Equal(own, base.AppendEscaped(nil, own))
 }
 
@@ -59,8 +60,14 @@ func RecordPrinter(c *cli.Context, out *bufio.Writer, decoder *Decoder) (func(*k
 	}
 	escapeFields := styledFormat(c) && base.IsTerminal(c.App.Writer)
 	showsKey, showsValue := shows(c, &kgo.Record{Key: []byte("k")}), shows(c, &kgo.Record{Value: []byte("v")})
+	// %K is valid in both kinds of format. Only kcat's tells a null key from an empty one.
+	hidesNull := strings.Contains(c.String("format"), "%K") && !shows(c, &kgo.Record{Key: []byte{}})
 	var buf []byte
 	return func(r *kgo.Record) error {
+		if hidesNull && r.Key == nil {
+			hidesNull = false
+			base.Notef(c, "in this --format, %%K is 0 for a null key; it is -1 only beside kcat's %%s or %%S")
+		}
 		if decoder != nil {
 			decoded := *r
 			if showsKey {
@@ -74,7 +81,7 @@ func RecordPrinter(c *cli.Context, out *bufio.Writer, decoder *Decoder) (func(*k
 		if escapeFields {
 			r = escapedRecord(r)
 		}
-		buf = format.AppendRecord(buf[:0], r)
+		buf = format(buf[:0], r)
 		_, err := out.Write(buf)
 		return err
 	}, nil
@@ -83,7 +90,7 @@ func RecordPrinter(c *cli.Context, out *bufio.Writer, decoder *Decoder) (func(*k
 // shows reports whether --format prints any field that is set in r.
 func shows(c *cli.Context, r *kgo.Record) bool {
 	format, err := formatter(c) // A formatter counts its records for %i, so this must not be the one that prints.
-	return err == nil && !bytes.Equal(format.AppendRecord(nil, r), format.AppendRecord(nil, &kgo.Record{}))
+	return err == nil && !bytes.Equal(format(nil, r), format(nil, &kgo.Record{}))
 }
 
 // jsonRecord returns a record in the form that balsa produce --input json reads. A key or value that is not valid UTF-8

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -26,7 +27,8 @@ func ConsumeCommand() *cli.Command {
 		Name: "consume", Usage: "print the records of topics", ArgsUsage: "TOPIC...",
 		Description: `Prints the existing records and stops, unless --follow is given. TOPIC may be a quoted pattern
 such as 'orders-*', or a regular expression with --regex. On a terminal, control characters in records are escaped; a
-file or pipe gets the exact bytes. With --group, records that --key or --grep skip are committed too.
+file or pipe gets the exact bytes. With --group, records that a filter skips are committed too, and --from applies
+only to topics in which the group has no offset.
 
 With --decode, keys and values that have a registered schema are printed as JSON, and --key and --grep match that JSON.
 Other records are printed unchanged.
@@ -39,17 +41,17 @@ Examples:
   balsa consume orders --from @15m --partition 0,3
   balsa consume orders --last 10 --follow
   balsa consume orders --decode | jq .amount  # Avro or Protobuf as JSON
-  balsa consume orders --key customer-7
+  balsa consume orders --key customer-7 --header source=shop
   balsa consume orders --grep '(?i)refund' --count 10
   balsa consume orders --group billing --follow  # commits what it prints
   balsa consume jobs --share-group workers --follow  # each record is delivered to one member
   balsa consume orders --from -5 --format '%p:%o %k=%v\n'  # the last five records of each partition
-  balsa consume orders -o json > orders.json  # for produce --input json
+  balsa consume orders --read-committed -o json > orders.json  # for produce --input json
 
 --format accepts %t (topic), %p (partition), %o (offset), %k (key), %v (value), %d (timestamp, or formatted as in
 %d{go[2006-01-02T15:04:05Z]}), %h{%k=%v } (headers), %K and %V (key and value size), %e (leader epoch), %% (percent
 sign), \n and \t. For binary data, %v{hex} and %v{base64} encode the value, and %k{hex} and %k{base64} the key.
-kcat's %s also prints the value. --format json is the same as -o json.`,
+With kcat's %s, %S, %R or plain %h, the whole format has kcat's meaning. --format json is the same as -o json.`,
 		Flags: base.ClientFlags(
 			&cli.StringFlag{
 				Name: "from", Aliases: []string{"offset"}, Value: "start",
@@ -70,6 +72,10 @@ kcat's %s also prints the value. --format json is the same as -o json.`,
 			&cli.StringFlag{
 				Name:  "grep",
 				Usage: "only records whose value matches this regular `EXPRESSION`; a leading (?i) ignores case",
+			},
+			&cli.StringSliceFlag{
+				Name: "header", Aliases: []string{"H"}, KeepSpace: true,
+				Usage: "only records with the header `KEY=VALUE`, or with KEY and any value",
 			},
 			base.RegexFlag(),
 			&cli.Int64Flag{Name: "count", Aliases: []string{"n"}, Usage: "stop after `N` records"},
@@ -179,6 +185,9 @@ func consume(c *cli.Context) error {
 	if wanted.Committed {
 		opts = append(opts, kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 	}
+	if !c.IsSet("read-committed") {
+		show = warnOfTransactions(c, show)
+	}
 	if c.IsSet("group") {
 		return consumeAsMember(c, names, wanted, opts, show, out)
 	}
@@ -210,6 +219,19 @@ func consume(c *cli.Context) error {
 		return nil
 	}
 	return printPlanned(c, cl, plan, wanted, names, show, out)
+}
+
+// warnOfTransactions wraps show, and warns at the first record of a transaction, whose outcome is not known yet.
+func warnOfTransactions(c *cli.Context, show func(*kgo.Record) error) func(*kgo.Record) error {
+	warned := false
+	return func(r *kgo.Record) error {
+		if r.Attrs.IsTransactional() && !warned {
+			warned = true
+			base.Notef(c, "warning: %s has transactions, so the output can include aborted records; --read-committed "+
+				"skips them, and --read-committed=false turns this warning off", r.Topic)
+		}
+		return show(r)
+	}
 }
 
 // printNotes prints the first notes about partitions, and counts the others.
@@ -249,7 +271,7 @@ func printPlanned(c *cli.Context, cl *kgo.Client, plan *recordio.ReadPlan, wante
 		fetches := cl.PollFetches(poll)
 		cancel()
 		if c.Context.Err() != nil && !wanted.Follow {
-			return context.Cause(c.Context)
+			return fmt.Errorf("%w; the end was not reached: %s", context.Cause(c.Context), plan.Missing())
 		}
 		if ctx.Err() != nil {
 			return nil // an interruption is the normal end of --follow
@@ -290,7 +312,7 @@ func printPlanned(c *cli.Context, cl *kgo.Client, plan *recordio.ReadPlan, wante
 	}
 }
 
-// recordFilter returns a function that reports whether a record passes --key and --grep.
+// recordFilter returns a function that reports whether a record passes --key, --header and --grep.
 func recordFilter(c *cli.Context, decoder *recordio.Decoder) (func(*kgo.Record) bool, error) {
 	key, byKey := []byte(c.String("key")), c.IsSet("key")
 	var pattern *regexp.Regexp
@@ -300,12 +322,24 @@ func recordFilter(c *cli.Context, decoder *recordio.Decoder) (func(*kgo.Record) 
 			return nil, base.Usagef(`--grep: %v; \Q at its start makes it plain text`, err)
 		}
 	}
+	headers := c.StringSlice("header")
 	return func(r *kgo.Record) bool {
+		if slices.ContainsFunc(headers, func(wanted string) bool { return !hasHeader(r, wanted) }) {
+			return false
+		}
 		if byKey && (r.Key == nil || !hasKey(decoder, r, key)) {
 			return false
 		}
 		return pattern == nil || pattern.Match(decoder.Value(r).Or(r.Value))
 	}, nil
+}
+
+// hasHeader looks for a header that is given as KEY=VALUE or KEY.
+func hasHeader(r *kgo.Record, wanted string) bool {
+	key, value, byValue := strings.Cut(wanted, "=")
+	return slices.ContainsFunc(r.Headers, func(h kgo.RecordHeader) bool {
+		return h.Key == key && (!byValue || (h.Value != nil && string(h.Value) == value))
+	})
 }
 
 // hasKey compares the key as it is printed. The quotes around a decoded string are optional.

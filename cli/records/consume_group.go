@@ -2,12 +2,11 @@ package records
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"os/signal"
 	"slices"
-	"syscall"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -25,7 +24,6 @@ import (
 // consumeAsMember runs balsa consume --group. It commits records after it has printed them. Without --follow, it stops
 // when this member's partitions have nothing left to print.
 func consumeAsMember(c *cli.Context, names *base.TopicSelector, wanted recordio.ReadRange, opts []kgo.Opt, show func(*kgo.Record) error, out *bufio.Writer) error {
-	from := wanted.From
 	if c.String("group") == "" {
 		return base.Usagef("--group must not be empty")
 	}
@@ -37,23 +35,18 @@ func consumeAsMember(c *cli.Context, names *base.TopicSelector, wanted recordio.
 	if err != nil {
 		return err
 	}
-	own, err := GroupOptions(c.String("group"), c.String("group-protocol"), topics, from)
+	own, err := GroupOptions(c.String("group"), c.String("group-protocol"), topics)
 	if err != nil {
 		return err
 	}
-	if c.IsSet("from") {
-		// This call only prints a note about --from. Ignore its error, because joining the group reports any problem.
-		_ = base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
-			_, err := unreadTopics(ctx, c, adm, c.String("group"), topics)
-			return err
-		})
+	start, err := planGroupStart(c, topics, wanted)
+	if err != nil {
+		return err
 	}
-	defer handleClosedOutput(c)()
+	defer start.warnIfUncommitted()
+	defer base.HandleClosedOutput(c)()
 	own = append(own, kgo.OnOffsetsFetched(noteDeletedOffsets(c)))
-	if from.Kind == recordio.AtEnd {
-		own = append(own, readAddedTopicsFromStart(topics))
-	}
-	cl, err := base.Connect(c, append(opts, own...)...)
+	cl, err := start.connect(append(opts, own...))
 	if err != nil {
 		return err
 	}
@@ -61,6 +54,14 @@ func consumeAsMember(c *cli.Context, names *base.TopicSelector, wanted recordio.
 	if c.Bool("follow") {
 		go followMember(c.Context, cl, names, &lives, nil)
 	}
+	return printAssigned(c, cl, topics, start, wanted, show, out)
+}
+
+// printAssigned prints and commits the records of a member until their end, --count or an interruption.
+func printAssigned(
+	c *cli.Context, cl *kgo.Client, topics []string, start *groupStart, wanted recordio.ReadRange,
+	show func(*kgo.Record) error, out *bufio.Writer,
+) error {
 	remaining := int64(-1)
 	if c.IsSet("count") {
 		remaining = c.Int64("count")
@@ -78,16 +79,16 @@ func consumeAsMember(c *cli.Context, names *base.TopicSelector, wanted recordio.
 			if remaining == 0 {
 				break
 			}
+			printed = append(printed, r)
 			if !r.Attrs.IsControl() && wanted.Selects(r) {
 				if err := show(r); err != nil {
-					return quietPipe(err)
+					return mayRepeat(err, printed)
 				}
 				remaining--
 			}
-			printed = append(printed, r)
 		}
 		if err := out.Flush(); err != nil {
-			return quietPipe(err)
+			return mayRepeat(err, printed)
 		}
 		if err := commitPrinted(c, cl, printed); err != nil {
 			return err
@@ -96,15 +97,18 @@ func consumeAsMember(c *cli.Context, names *base.TopicSelector, wanted recordio.
 		case c.Context.Err() != nil && c.Bool("follow"):
 			return nil
 		case c.Context.Err() != nil:
-			return context.Cause(c.Context)
+			return resumable(context.Cause(c.Context))
 		case remaining == 0:
 			return nil
 		case len(records) > 0:
 			idle = 0
 		case !c.Bool("follow"):
-			settled, left, err := RemainingRecords(c, cl, topics, from, looked)
-			if err != nil || (settled && left == "") {
-				return err
+			settled, left, err := RemainingRecords(c, cl, topics, start.pending, looked)
+			if err != nil {
+				return resumable(cmp.Or(context.Cause(c.Context), operations.GroupError(c.String("group"), err, "")))
+			}
+			if settled && left == "" {
+				return nil
 			}
 			if idle += min(time.Since(asked), 2*recordio.PollTime); !settled { // No record can arrive while the member is joining.
 				idle = 0
@@ -116,6 +120,10 @@ func consumeAsMember(c *cli.Context, names *base.TopicSelector, wanted recordio.
 		}
 		cl.AllowRebalance()
 	}
+}
+
+func resumable(err error) error {
+	return fmt.Errorf("%w; the same command continues at the committed offsets", err)
 }
 
 // noteDeletedOffsets returns a callback that reports committed offsets below the start of their partition. The client
@@ -177,38 +185,29 @@ func pollMember(c *cli.Context, cl *kgo.Client, group string) ([]*kgo.Record, er
 	defer cancel()
 	fetches := cl.PollFetches(ctx)
 	for _, e := range fetches.Errors() {
-		if errors.Is(e.Err, context.DeadlineExceeded) || errors.Is(e.Err, context.Canceled) || kerr.IsRetriable(e.Err) {
+		if isAny(e.Err, context.DeadlineExceeded, context.Canceled) || kerr.IsRetriable(e.Err) || rebalanced(e.Err) {
 			continue
+		}
+		if lost, ok := errors.AsType[*kgo.ErrDataLoss](e.Err); ok {
+			reset := fmt.Sprintf("group reset-offsets %s --topic %s:%d --to-offset %d --execute",
+				humanize.Shell(group), lost.Topic, lost.Partition, max(lost.ResetTo, 0))
+			return nil, fmt.Errorf("%s/%d has lost records that the group had read, before offset %d; to continue "+
+				"with the records that replace them, run %s", lost.Topic, lost.Partition, lost.ConsumedTo,
+				base.CommandFormatter(c)(reset))
 		}
 		return nil, operations.GroupError(group, e.Err, "")
 	}
 	return fetches.Records(), nil
 }
 
-// commitPrinted commits the offsets of printed records, even if the command has been interrupted.
-func commitPrinted(c *cli.Context, cl *kgo.Client, records []*kgo.Record) error {
-	if len(records) == 0 {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(c.Context), c.Duration("timeout"))
-	defer cancel()
-	err := cl.CommitRecords(ctx, records...)
-	switch {
-	case err == nil:
-		return nil
-	case errors.Is(err, kerr.RebalanceInProgress), errors.Is(err, kerr.IllegalGeneration), errors.Is(err, kerr.UnknownMemberID),
-		errors.Is(err, kerr.StaleMemberEpoch):
-		// Another member gets the partitions and reads from the last commit, so some records are printed twice.
-		fmt.Fprintf(c.App.ErrWriter, "balsa: the group was rebalanced before a commit: %v\n", err)
-		return nil
-	}
-	return operations.GroupError(c.String("group"), err, "")
-}
-
 // RemainingRecords checks whether records remain to be read in this member's partitions. The result `settled` is false
 // until the member has its assignment. The result `left` names the first partition with remaining records, or is "" if
-// there is none. With --read-committed, records of aborted transactions do not count.
-func RemainingRecords(c *cli.Context, cl *kgo.Client, names []string, from recordio.Position, looked map[base.TopicPartition]int64) (settled bool, left string, err error) {
+// there is none. With --read-committed, records of aborted transactions do not count. A partition whose start is
+// pending is not finished.
+func RemainingRecords(
+	c *cli.Context, cl *kgo.Client, names []string, pending func(base.TopicPartition) (int64, bool),
+	looked map[base.TopicPartition]int64,
+) (settled bool, left string, err error) {
 	ctx, cancel := context.WithTimeout(c.Context, c.Duration("timeout"))
 	defer cancel()
 	adm := operations.NewClient(cl)
@@ -222,6 +221,12 @@ func RemainingRecords(c *cli.Context, cl *kgo.Client, names []string, from recor
 		return false, "", nil
 	}
 	own := s.Members[i].Partitions
+	defer func() {
+		if err == nil && left == "" && len(s.Members) > 1 {
+			base.Notef(c, "group %s has %s, whose partitions were not read; a member that has failed stays until its "+
+				"session expires", humanize.Name(s.Group), humanize.Plural(len(s.Members)-1, "other member"))
+		}
+	}()
 	if len(own) == 0 {
 		return true, "", nil
 	}
@@ -244,26 +249,13 @@ func RemainingRecords(c *cli.Context, cl *kgo.Client, names []string, from recor
 	if err != nil {
 		return true, "", err
 	}
-	fresh := plan // start offsets for partitions without a commit
-	if from.Kind != recordio.AtStart {
-		whole.From = from
-		if fresh, err = recordio.PlanRead(ctx, cl, whole); kerr.IsRetriable(err) {
-			return true, err.Error(), nil
-		} else if err != nil {
-			return true, "", err
-		}
-	}
 	for topic, parts := range own {
 		for _, p := range parts {
 			part := base.TopicPartition{Topic: topic, Partition: p}
-			end, some := plan.Ends[part]
-			at, begins := fresh.Next[part]
-			if o, ok := committed.Lookup(topic, p); ok && o.At >= 0 {
-				at, begins = max(o.At, plan.Next[part]), true
+			if _, waits := pending(part); waits {
+				return true, part.String(), nil
 			}
-			if !some || !begins {
-				continue
-			}
+			end, at := plan.Ends[part], max(committed[topic][p].At, plan.Next[part])
 			for at = max(at, looked[part]); at < end; looked[part] = at {
 				next := recordio.NextRecordOffset(ctx, cl, topics[topic], p, at, c.Bool("read-committed"))
 				if next <= at {
@@ -305,19 +297,10 @@ func ignoreNotFound(err error) error {
 }
 
 // GroupOptions returns the options with which balsa consume joins a group.
-func GroupOptions(group, protocol string, topics []string, from recordio.Position) ([]kgo.Opt, error) {
+func GroupOptions(group, protocol string, topics []string) ([]kgo.Opt, error) {
 	opts := []kgo.Opt{
 		kgo.ConsumerGroup(group), kgo.ConsumeTopics(topics...), kgo.DisableAutoCommit(), kgo.BlockRebalanceOnPoll(),
-	}
-	switch from.Kind {
-	case recordio.AtStart:
-		opts = append(opts, kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
-	case recordio.AtEnd:
-		opts = append(opts, kgo.ConsumeResetOffset(kgo.NewOffset().AtEnd()))
-	case recordio.AtTime:
-		opts = append(opts, kgo.ConsumeResetOffset(kgo.NewOffset().AfterMilli(from.Value)))
-	default:
-		return nil, base.Usagef("with --group, --from must be start, end or @TIME")
+		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
 	}
 	switch protocol {
 	case "classic":
@@ -370,27 +353,3 @@ func closeWithTimeout(cl *kgo.Client) {
 	case <-time.After(leaveTimeout):
 	}
 }
-
-// handleClosedOutput keeps SIGPIPE and SIGHUP from killing the process, so that the command can leave its group or
-// abort its transaction when its pipe or terminal closes. The returned function restores the signals.
-func handleClosedOutput(c *cli.Context) func() {
-	stop := func() {}
-	if !signal.Ignored(syscall.SIGHUP) { // SIGHUP is ignored under nohup.
-		c.Context, stop = signal.NotifyContext(c.Context, syscall.SIGHUP)
-	}
-	signal.Ignore(syscall.SIGPIPE) // a write to a closed pipe then returns an error
-	return func() {
-		signal.Reset(syscall.SIGPIPE)
-		stop()
-	}
-}
-
-// quietPipe turns a write to a closed pipe, as in "| head", into the exit code of SIGPIPE without a message.
-func quietPipe(err error) error {
-	if errors.Is(err, syscall.EPIPE) {
-		return base.Errorf(ExitPipeClosed, "")
-	}
-	return err
-}
-
-const ExitPipeClosed = 128 + int(syscall.SIGPIPE)

@@ -27,7 +27,7 @@ func consumeShared(c *cli.Context, names *base.TopicSelector, from recordio.Posi
 	if group == "" {
 		return base.Usagef("--share-group must not be empty")
 	}
-	for _, flag := range []string{"group", "partition", "until", "key", "grep", "read-committed"} {
+	for _, flag := range []string{"group", "partition", "until", "key", "grep", "header", "read-committed"} {
 		if c.IsSet(flag) {
 			return base.Usagef("--%s and --share-group cannot be combined: the group's settings decide which records "+
 				"are delivered", flag)
@@ -59,7 +59,7 @@ func consumeShared(c *cli.Context, names *base.TopicSelector, from recordio.Posi
 		remaining = c.Int64("count")
 		opts = append(opts, kgo.ShareMaxRecords(int32(min(remaining, maxShareRecords))), kgo.ShareMaxRecordsStrict())
 	}
-	defer handleClosedOutput(c)()
+	defer base.HandleClosedOutput(c)()
 	cl, err := base.Connect(c, opts...)
 	if err != nil {
 		return err
@@ -123,12 +123,15 @@ func printShared(c *cli.Context, cl *kgo.Client, records []*kgo.Record, show fun
 	}
 	if err != nil {
 		cl.MarkAcks(kgo.AckRelease)
-		return quietPipe(err)
+		return mayRepeat(err, records)
 	}
 	cl.MarkAcks(kgo.AckAccept)
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(c.Context), c.Duration("timeout"))
 	defer cancel()
-	return cl.FlushAcks(ctx)
+	if err := cl.FlushAcks(ctx); err != nil {
+		return mayRepeat(err, records)
+	}
+	return nil
 }
 
 // beginShareGroup makes a share group begin at --from in the topics that it has not read yet.

@@ -155,21 +155,3 @@ func followMember(
 		}
 	}
 }
-
-// readAddedTopicsFromStart makes a member read all but its initial topics from their start, unless the group has
-// offsets there. It would otherwise skip the records that arrive before followMember finds a topic.
-func readAddedTopicsFromStart(topics []string) kgo.Opt {
-	type offsets = map[string]map[int32]kgo.Offset
-	initial := slices.Sorted(slices.Values(topics))
-	return kgo.AdjustFetchOffsetsFn(func(_ context.Context, assigned offsets) (offsets, error) {
-		for topic, partitions := range assigned {
-			_, isInitial := slices.BinarySearch(initial, topic)
-			for id, offset := range partitions {
-				if !isInitial && offset.EpochOffset().Offset < 0 {
-					partitions[id] = kgo.NewOffset().AtStart()
-				}
-			}
-		}
-		return assigned, nil
-	})
-}

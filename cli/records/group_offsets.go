@@ -19,7 +19,8 @@ func groupResetCommand() *cli.Command {
 		Name: "reset-offsets", Usage: "reset a group's offsets", ArgsUsage: "GROUP",
 		Description: `Shows the new offsets, and applies them only with --execute. The group must have no members.
 Without --topic, the command resets all topics in which the group has offsets, or all topics of the source group or
-file. Offsets outside a partition's range are clamped to its start or end.
+file. Offsets outside a partition's range are clamped to its start or end. --shift leaves out partitions without
+an offset.
 
 --to-file reads the output of balsa group export-offsets: JSON, or CSV lines of TOPIC,PARTITION,OFFSET, which may also
 come from a spreadsheet.

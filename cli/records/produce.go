@@ -2,11 +2,9 @@
 package records
 
 import (
-	"errors"
 	"fmt"
 	"math"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -14,6 +12,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cli/recordio"
+	"github.com/balsa-broker/balsa/cli/sender"
 	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
@@ -28,6 +27,8 @@ With --input json, each record is an object in the format of balsa consume -o js
 value_base64, or null), headers, timestamp and partition. Add --partition -1 to repartition the records by key.
 A value may be any JSON value. The output of kcat -J and rpk topic consume is accepted too.
 
+With --input csv, the first row names the columns, and each other row becomes a JSON object.
+
 With --value-schema, each value is JSON, and is encoded with a schema from balsa schema register. latest means the
 latest version of the subject TOPIC-value, or of TOPIC-key for --key-schema. A field that the schema lacks is an error.
 
@@ -35,6 +36,7 @@ A key reaches the same partition as from another client only with that client's 
 franz-go and rpk), librdkafka (CRC-32, also in kcat) or sarama (FNV-1a). The values of librdkafka's partitioner property
 are accepted too. round-robin and random ignore the key.
 
+` + sender.Help + `
 With --transactional-id, the end of the input commits all records, and an error or an interrupt aborts them.
 
 Examples:
@@ -47,11 +49,12 @@ Examples:
   balsa produce notes --delimiter '\n\n' --rate 100 < paragraphs.txt
   balsa produce orders --transactional-id import-7 < orders.txt
   balsa produce logs --compression zstd --partition 0 < big.log
-  balsa consume orders -o json | balsa produce copy --input json  # copy records into the same partitions
+  balsa produce customers --input csv --key-column id --rejects rejected.json < customers.csv
+  balsa consume orders --read-committed -o json | balsa produce copy --input json  # into the same partitions
   echo k: | balsa produce orders --key-separator : --null  # a tombstone`,
-		Flags: base.ClientFlags(
+		Flags: base.ClientFlags(slices.Concat([]cli.Flag{
 			&cli.StringFlag{
-				Name: "input", Aliases: []string{"i"}, Value: "lines", Usage: "input `FORMAT`: lines or json",
+				Name: "input", Aliases: []string{"i"}, Value: "lines", Usage: "input `FORMAT`: lines, json or csv",
 			},
 			recordio.EncodingFlag(), recordio.ValueSchemaFlag(), recordio.MessageFlag(),
 			&cli.StringFlag{Name: "key-schema", Usage: "encode JSON keys with this `SCHEMA`, as for --value-schema"},
@@ -83,7 +86,7 @@ Examples:
 			&cli.BoolFlag{Name: "quiet", Aliases: []string{"q"}, Usage: "print no progress and no summary"},
 			&cli.StringSliceFlag{
 				Name: "header", Aliases: []string{"H"}, KeepSpace: true,
-				Usage: "add the header `KEY=VALUE` to every record",
+				Usage: "add the header `KEY=VALUE` to every record; KEY alone has a null value",
 			},
 			recordio.CompressionFlag("none"), recordio.AcksFlag(),
 			&cli.BoolFlag{Name: "null", Aliases: []string{"Z"}, Usage: "send empty values as null (tombstones)"},
@@ -92,8 +95,9 @@ Examples:
 				Usage: "maximum length of a line or file; the topic's max.message.bytes also applies, before " +
 					"compression",
 			},
+			&cli.BoolFlag{Name: "print-offsets", Usage: "print the line, partition and offset of each stored record"},
 			base.OutputFlag(),
-		),
+		}, recordio.CSVFlags(), sender.Flags())...),
 		Action: produce,
 	}
 }
@@ -110,12 +114,13 @@ func producerOptions(c *cli.Context, txn *transaction) ([]kgo.Opt, error) {
 	if err != nil {
 		return nil, err
 	}
-	switch {
-	case txn != nil:
+	for _, flag := range []string{"print-offsets", "rejects"} {
+		if c.IsSet(flag) && acksNone(c) {
+			return nil, base.Usagef("--%s needs acknowledgements, which --acks 0 turns off", flag)
+		}
+	}
+	if txn != nil {
 		opts = append(opts, txn.options()...)
-	case acksAll(c):
-		// Without this option, the client would wait forever for a broker that died.
-		opts = append(opts, kgo.AllowIdempotentProduceCancellation())
 	}
 	if c.String("partitioner") == "java" && c.Int("partition") < 0 && c.String("input") != "json" {
 		return opts, nil // The client's default also keeps records without a key away from slow brokers.
@@ -132,9 +137,7 @@ func produce(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	if txn != nil {
-		defer handleClosedOutput(c)()
-	}
+	defer base.HandleClosedOutput(c)()
 	opts, err := producerOptions(c, txn)
 	if err != nil {
 		return err
@@ -151,6 +154,13 @@ func produce(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
+	s, err := sender.New(c, sender.Options{
+		Noun: "record", Verb: "acknowledged", Unconfirmed: acksNone(c), Files: c.Args().Tail(),
+		OnStored: offsetPrinter(c),
+	})
+	if err != nil {
+		return err
+	}
 	topic, err := produceTopic(c, template.Topic)
 	if err != nil {
 		return err
@@ -159,67 +169,56 @@ func produce(c *cli.Context) error {
 		return err
 	}
 	topic.explicitPartitions = c.String("input") == "json" && !c.IsSet("partition")
-	refusals := &retryLog{}
-	cl, err := base.Connect(c, append(opts,
-		kgo.WithLogger(refusals),
-		kgo.AllowAutoTopicCreation(), kgo.UnknownTopicRetries(20),
-		kgo.MaxBufferedBytes(max(64<<20, int(topic.maxBytes))), kgo.ProducerLinger(5*time.Millisecond),
-		kgo.ProducerBatchMaxBytes(topic.maxBytes), kgo.BrokerMaxWriteBytes(1<<30),
-	)...)
-	if err != nil {
+	sink := &topicSink{topic: topic}
+	if sink.client, err = base.Connect(c, append(opts, sink.options()...)...); err != nil {
 		return err
 	}
-	defer cl.Close()
+	defer sink.client.Close()
+	return sendInput(c, s, source, sink, txn)
+}
 
-	s := &sender{client: cl, timeout: c.Duration("timeout"), pace: newPace(c.Float64("rate"))}
-	send := func() error { return topic.explain(sendInput(c, s, source), refusals.last()) }
+// sendInput sends the records and reports the result. txn may be nil.
+func sendInput(c *cli.Context, s *sender.Sender, source recordio.Source, sink *topicSink, txn *transaction) (err error) {
 	if txn != nil {
-		err = txn.run(c, cl, send)
-	} else if err = send(); err != nil {
-		records, _ := s.acknowledged()
-		err = fmt.Errorf("%w (%s acknowledged)", err, humanize.Plural(int(records), "record"))
+		err = txn.run(c, sink.client, func() error { return s.Run(source, sink) })
+	} else if err = s.Run(source, sink); err != nil {
+		err = s.Stopped(err)
+	}
+	records, bytes := s.Stored()
+	if sink.topic.missing && records > 0 && !c.Bool("quiet") {
+		base.Notef(c, "topic %s did not exist, and was created", sink.topic.name)
 	}
 	if err != nil {
 		return err
 	}
-	return reportProduced(c, s, source)
-}
-
-// sendInput sends all records of the source. An error names its place in the input.
-func sendInput(c *cli.Context, s *sender, source recordio.Source) error {
-	defer s.progress(c)()
-	in, files := c.App.Reader, c.Args().Tail()
-	if len(files) > 0 && !slices.Contains(files, "-") {
-		in = strings.NewReader("") // Standard input may belong to a loop in the calling script.
-	}
-	err := s.run(c.Context, source, in)
-	switch at, ok := errors.AsType[*recordio.LineError](err); {
-	case ok && len(files) > 0:
-		at.Name = "file " + files[at.Line-1]
-	case ok && c.IsSet("delimiter"):
-		at.Name = fmt.Sprint("record ", at.Line)
-	}
-	return err
-}
-
-func reportProduced(c *cli.Context, s *sender, source recordio.Source) error {
-	if note := source.Warning(); note != "" {
-		base.Notef(c, "%s", note)
-	}
-	if s.pinned && c.IsSet("partitioner") {
+	if sink.pinned && c.IsSet("partitioner") {
 		base.Notef(c, "warning: the partitioner had no effect on records with a given partition; --partition -1 "+
 			"applies it to all records")
 	}
-	records, bytes := s.acknowledged()
-	result, outcome := map[string]any{"topic": c.Args().First(), "records": records, "bytes": bytes}, ""
-	if c.IsSet("transactional-id") {
-		result["transaction"], outcome = "committed", ", committed"
+	result := map[string]any{"topic": sink.topic.name, "records": records, "bytes": bytes}
+	summary := humanize.Plural(int(records), "record") + " to " + sink.topic.name
+	if txn != nil {
+		result["transaction"] = "committed"
+		summary += ", committed"
 	}
+	return s.Completed(result, summary)
+}
+
+// offsetPrinter returns the function that implements --print-offsets, or nil without that flag.
+func offsetPrinter(c *cli.Context) func([]recordio.Item) error {
+	if !c.Bool("print-offsets") {
+		return nil
+	}
+	layout := "%d\t%d\t%d\n"
 	if base.JSONOutput(c) {
-		return base.PrintJSON(c.App.Writer, result)
+		layout = `{"line":%d,"partition":%d,"offset":%d}` + "\n"
 	}
-	if !c.Bool("quiet") {
-		fmt.Fprintf(c.App.ErrWriter, "%s to %s%s\n", humanize.Plural(int(records), "record"), c.Args().First(), outcome)
+	return func(items []recordio.Item) error {
+		var b []byte
+		for _, item := range items {
+			b = fmt.Appendf(b, layout, item.At.Line, item.Record.Partition, item.Record.Offset)
+		}
+		_, err := c.App.Writer.Write(b)
+		return err
 	}
-	return nil
 }

@@ -11,19 +11,19 @@ import (
 	"github.com/balsa-broker/balsa/cli/base"
 )
 
-// partitionKey is the context key under which toPartition stores a record's partition.
+// partitionKey is the context key under which pin stores a record's partition.
 type partitionKey struct{}
 
-// toPartition returns a context that pins a record to its partition. A record with partition -1 is partitioned by key.
-// Record.Partition cannot carry this choice to the partitioner, because the client overwrites that field.
-func toPartition(ctx context.Context, r *kgo.Record) context.Context {
-	if r.Partition < 0 {
-		return ctx
+// pin sets the context of a record, and stores its partition there unless it is -1. Record.Partition cannot carry this
+// choice to the partitioner, because the client overwrites that field.
+func pin(ctx context.Context, r *kgo.Record) {
+	r.Context = ctx
+	if r.Partition >= 0 {
+		r.Context = context.WithValue(ctx, partitionKey{}, r.Partition)
 	}
-	return context.WithValue(ctx, partitionKey{}, r.Partition)
 }
 
-// partitioner uses the partition from toPartition, or else the hash of the key, or else a fallback. It serves one
+// partitioner uses the partition from pin, or else the hash of the key, or else a fallback. It serves one
 // topic, and the client serializes its calls.
 type partitioner struct {
 	hashes   func(key []byte) bool // reports whether a key decides the partition
@@ -46,7 +46,7 @@ func newPartitioner(name string) (kgo.Partitioner, error) {
 		_, _ = h.Write(key)
 		return h.Sum32()
 	})
-	p := partitioner{fallback: kgo.StickyPartitioner().ForTopic("")}
+	p := partitioner{fallback: &randomPartitioner{stickyBytes: 1 << 20}}
 	switch name {
 	case "java", "murmur2_random":
 		p.hashes, p.hash = notNull, murmur2
@@ -63,24 +63,14 @@ func newPartitioner(name string) (kgo.Partitioner, error) {
 	case "round-robin":
 		p.hashes, p.fallback = never, kgo.RoundRobinPartitioner().ForTopic("")
 	case "random":
-		p.hashes, p.fallback = never, randomPartitioner{}
+		p.hashes, p.fallback = never, &randomPartitioner{}
 	default:
 		return nil, base.Usagef("--partitioner must be java, librdkafka, sarama, round-robin or random, not %q", name)
 	}
 	return p, nil
 }
 
-// ForTopic adds OnNewBatch only for a fallback that needs it. With that method, the client partitions the first record
-// of each batch twice, and round-robin would skip partitions.
-func (p partitioner) ForTopic(string) kgo.TopicPartitioner {
-	if sticky, ok := p.fallback.(kgo.TopicPartitionerOnNewBatch); ok {
-		return struct {
-			partitioner
-			kgo.TopicPartitionerOnNewBatch
-		}{p, sticky}
-	}
-	return p
-}
+func (p partitioner) ForTopic(string) kgo.TopicPartitioner { return p }
 
 func (p partitioner) RequiresConsistency(r *kgo.Record) bool {
 	return r.Context.Value(partitionKey{}) != nil || p.hashes(r.Key)
@@ -96,7 +86,16 @@ func (p partitioner) Partition(r *kgo.Record, n int) int {
 	return p.fallback.Partition(r, n)
 }
 
-type randomPartitioner struct{}
+// randomPartitioner draws a new partition after a number of bytes. The client's sticky partitioner would do so after
+// each round, and scatter even a short input.
+type randomPartitioner struct{ stickyBytes, left, drawn int }
 
-func (randomPartitioner) RequiresConsistency(*kgo.Record) bool { return false }
-func (randomPartitioner) Partition(_ *kgo.Record, n int) int   { return rand.IntN(n) }
+func (*randomPartitioner) RequiresConsistency(*kgo.Record) bool { return false }
+
+func (p *randomPartitioner) Partition(r *kgo.Record, n int) int {
+	if p.left <= 0 {
+		p.left, p.drawn = p.stickyBytes, rand.Int()
+	}
+	p.left -= len(r.Value) + 1
+	return p.drawn % n
+}

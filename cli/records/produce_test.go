@@ -39,25 +39,9 @@ func TestPartitionersAgreeWithOtherClients(t *testing.T) {
 	}
 }
 
-// The rate holds with a coarse timer, and a pause in the input does not allow a flood afterwards.
-func TestPaceKeepsTheRate(t *testing.T) {
-	for _, perSecond := range []float64{0.5, 10, 5000} {
-		pace, now, sent := newPace(perSecond), time.Now().Add(time.Hour), 0.0
-		for range 2000 {
-			now = now.Add(5 * time.Millisecond)
-			for pace.AllowN(now, 1) {
-				sent++
-			}
-		}
-		if sent < 9.9*perSecond || sent > 10.1*perSecond {
-			t.Errorf("--rate %v sends %v records in 10 s", perSecond, sent)
-		}
-	}
-}
-
 func TestTimeoutNamesMinInSyncReplicas(t *testing.T) {
 	topic := producedTopic{name: "t", inSync: "3"}
-	err := topic.explain(new(ackTimeoutError), kerr.NotEnoughReplicas.Error())
+	err := topic.timeoutError(time.Second, kerr.NotEnoughReplicas.Error())
 	if !strings.Contains(err.Error(), "t needs 3 in sync (min.insync.replicas)") {
 		t.Error(err)
 	}

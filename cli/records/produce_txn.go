@@ -41,6 +41,9 @@ func newTransaction(c *cli.Context) (*transaction, error) {
 		return nil, nil
 	case t.id == "":
 		return nil, base.Usagef("--transactional-id must not be empty")
+	case c.IsSet("rejects"):
+		return nil, base.Usagef("--rejects and --transactional-id cannot be combined: a transaction stores all " +
+			"records or none")
 	case !acksAll(c):
 		return nil, base.Usagef("--transactional-id needs --acks all")
 	case t.lifetime < time.Millisecond || t.lifetime > 24*24*time.Hour: // The protocol has 31 bits of milliseconds.
@@ -50,6 +53,8 @@ func newTransaction(c *cli.Context) (*transaction, error) {
 }
 
 func acksAll(c *cli.Context) bool { return c.String("acks") == "all" || c.String("acks") == "-1" }
+
+func acksNone(c *cli.Context) bool { return c.String("acks") == "0" || c.String("acks") == "none" }
 
 func (t *transaction) options() []kgo.Opt {
 	return []kgo.Opt{kgo.TransactionalID(t.id), kgo.TransactionTimeout(t.lifetime), kgo.WithHooks(t)}

@@ -2,53 +2,30 @@ package records
 
 import (
 	"fmt"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
-	"testing/synctest"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/urfave/cli/v2"
-
-	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
-// The client asks for a record's partition again when it begins a new batch, after writing its first choice into the
+// The client asks for a record's partition again when it is sent again, after writing its first choice into the
 // record. That value must not count as the user's choice: fewer partitions may have a leader by then, and all records
 // would go to one partition.
 func TestPartitionerTakesOnlyTheUsersChoice(t *testing.T) {
 	java, _ := newPartitioner("java")
 	p := java.ForTopic("orders")
-	free := &kgo.Record{Partition: -1}
-	free.Context = toPartition(t.Context(), free)
+	free := &kgo.Record{Partition: -1, Value: make([]byte, 1<<20)}
+	pin(t.Context(), free)
 	free.Partition = 5
 	for range 20 {
 		if got := p.Partition(free, 4); got >= 4 || p.RequiresConsistency(free) {
 			t.Fatalf("a record without a partition goes to %d of 4", got)
 		}
-		p.(kgo.TopicPartitionerOnNewBatch).OnNewBatch()
 	}
 	bound := &kgo.Record{Partition: 3}
-	bound.Context = toPartition(t.Context(), bound)
+	pin(t.Context(), bound)
 	if got := p.Partition(bound, 6); got != 3 || !p.RequiresConsistency(bound) {
 		t.Errorf("a record for partition 3 goes to %d", got)
-	}
-}
-
-// The progress of a long run is for a person at a terminal. In a log file it would be noise.
-func TestProduceShowsNoProgressInFiles(t *testing.T) {
-	file, err := os.Create(filepath.Join(t.TempDir(), "log"))
-	testkit.Must(t, err)
-	defer func() { _ = file.Close() }()
-	synctest.Test(t, func(t *testing.T) {
-		stop := new(sender).progress(cli.NewContext(&cli.App{ErrWriter: file}, nil, nil))
-		time.Sleep(10 * time.Second) // of the bubble's clock
-		stop()
-	})
-	if said, err := os.ReadFile(file.Name()); err != nil || len(said) > 0 {
-		t.Errorf("%q, %v", said, err)
 	}
 }
 

@@ -2,6 +2,7 @@ package operations
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"regexp"
@@ -45,9 +46,14 @@ var causes = map[int16]string{
 // SASL settings when it first connected, so the guess is misleading.
 var guessAtClose = regexp.MustCompile(`broker closed the connection immediately [^?]*\?`)
 
+// shardCount matches the admin client's prefix for the error of a request that goes to several brokers.
+var shardCount = regexp.MustCompile(`request \w+ has \d+ separate shard errors, first: `)
+
 // ErrorText returns the text of an error for a user. It rewords the Kafka errors that did not pass through BrokerError.
 func ErrorText(err error) string {
 	text := guessAtClose.ReplaceAllString(err.Error(), "a broker closed the connection")
+	text = strings.ReplaceAll(text, context.DeadlineExceeded.Error(), "timed out")
+	text = shardCount.ReplaceAllString(text, "")
 	for code, cause := range causes {
 		ke := kerr.TypedErrorForCode(code)
 		text = strings.ReplaceAll(text, ke.Error(), cause+" ("+ke.Message+")")

@@ -67,7 +67,7 @@ func (p *PartitionLag) LagText() string {
 	return strconv.FormatInt(*p.Lag, 10)
 }
 
-// LagOf returns a group's lag in the partitions for which it has committed offsets or assignments.
+// LagOf returns a group's lag in all partitions of the topics in which it has committed offsets or assignments.
 func LagOf(ctx context.Context, adm Client, s *GroupState) (*GroupLag, error) {
 	if err := LagsOf(ctx, adm, []*GroupState{s})[s.Group]; err != nil {
 		return nil, err
@@ -107,9 +107,10 @@ func LagsOf(ctx context.Context, adm Client, groups []*GroupState) map[string]er
 	if len(topics) == 0 {
 		return failures
 	}
+	details, listErr := adm.ListTopicsWithInternal(ctx, sortedKeys(topics)...)
 	starts, startErr := adm.ListStartOffsets(ctx, sortedKeys(topics)...)
 	ends, endErr := adm.ListEndOffsets(ctx, sortedKeys(topics)...)
-	for _, err := range []error{startErr, endErr} {
+	for _, err := range []error{listErr, startErr, endErr} {
 		if _, some := errors.AsType[*kadm.ShardErrors](err); err != nil && !some {
 			for _, s := range groups {
 				failures[s.Group] = err
@@ -119,13 +120,14 @@ func LagsOf(ctx context.Context, adm Client, groups []*GroupState) map[string]er
 	}
 	for _, s := range groups {
 		if s.Lag != nil {
+			s.Lag.complete(details)
 			s.Lag.sum(starts, ends)
 		}
 	}
 	return failures
 }
 
-// partitionsOf returns the sorted partitions for which a group has committed offsets or assignments.
+// partitionsOf returns the partitions for which a group has committed offsets or assignments.
 func partitionsOf(s *GroupState, committed []kadm.Offset) []PartitionLag {
 	type key struct {
 		topic string
@@ -153,10 +155,25 @@ func partitionsOf(s *GroupState, committed []kadm.Offset) []PartitionLag {
 	for _, r := range rows {
 		out = append(out, *r)
 	}
-	slices.SortFunc(out, func(a, b PartitionLag) int {
+	return out
+}
+
+// complete adds the other partitions of the group's topics, and sorts them all.
+func (l *GroupLag) complete(topics kadm.TopicDetails) {
+	var listed kadm.TopicsSet
+	for _, p := range l.Partitions {
+		listed.Add(p.Topic, p.Partition)
+	}
+	for topic := range listed {
+		for id := range topics[topic].Partitions {
+			if !listed.Lookup(topic, id) {
+				l.Partitions = append(l.Partitions, PartitionLag{Topic: topic, Partition: id})
+			}
+		}
+	}
+	slices.SortFunc(l.Partitions, func(a, b PartitionLag) int {
 		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
 	})
-	return out
 }
 
 // sum computes the lag of each partition and the total.

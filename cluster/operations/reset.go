@@ -60,7 +60,7 @@ type OffsetMove struct {
 }
 
 // PlanReset computes the new offsets of the partitions in the argument `wanted`. If that is empty, it uses the
-// partitions in target.Exact, or else the partitions in which the group has offsets. The group must have no members.
+// partitions in target.Exact, or else the whole topics in which the group has offsets. The group must have no members.
 func PlanReset(ctx context.Context, adm Client, group string, target ResetTarget, wanted WantedTopics) ([]OffsetMove, error) {
 	s, err := DescribeGroup(ctx, adm, group)
 	switch {
@@ -102,9 +102,10 @@ func PlanReset(ctx context.Context, adm Client, group string, target ResetTarget
 		}
 		for _, p := range sortedKeys(logs.starts[t]) {
 			_, has := named[t][p]
-			// With --topic, all selected partitions are reset, even those without a committed offset. That does not
-			// apply if the new offsets come from a file or another group.
-			if whole := len(wanted) > 0 && target.Exact == nil; !wanted.Has(t, p) || (!has && !whole) {
+			// Partitions without a committed offset are reset too, unless the new offsets come from a file or another
+			// group. A shift needs an offset, so it fails for such a partition only if --topic selects it.
+			whole := target.Exact == nil && (len(wanted) > 0 || target.Flag != "shift")
+			if !wanted.Has(t, p) || (!has && !whole) {
 				continue
 			}
 			m := OffsetMove{Topic: t, Partition: p, share: share}

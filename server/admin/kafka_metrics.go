@@ -130,7 +130,7 @@ var (
 	kafkaCommitted = kafkaDesc("consumergroup_current_offset", "The group's committed offset, which is the offset of the next record to read.", "consumergroup", "topic", "partition")
 	kafkaSum       = kafkaDesc("consumergroup_current_offset_sum", "Sum of the offsets that the group committed in the topic.", "consumergroup", "topic")
 	kafkaLag       = kafkaDesc("consumergroup_lag", "The high watermark minus the committed offset, or minus the log start offset if that is higher. The series is absent while the partition's leader does not respond.", "consumergroup", "topic", "partition")
-	kafkaLagSum    = kafkaDesc("consumergroup_lag_sum", "Sum of the group's lag in the topic.", "consumergroup", "topic")
+	kafkaLagSum    = kafkaDesc("consumergroup_lag_sum", "Sum of the group's lag in the topic's partitions that have a committed offset.", "consumergroup", "topic")
 )
 
 // kafkaCollector holds the metrics of one scrape.

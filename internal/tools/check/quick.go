@@ -11,7 +11,7 @@ import (
 // notQuick lists the packages that the quick tier leaves out, because their tests take long to compile and link. The
 // product's code in them is also run by the tests of the packages above them.
 var notQuick = []string{
-	"cli/access", "cli/base", "cli/cluster", "cli/recordio", "cli/records", "cli/serve", "cli/topic",
+	"cli/access", "cli/base", "cli/cluster", "cli/recordio", "cli/records", "cli/sender", "cli/serve", "cli/topic",
 	"cluster/operations", "docs/commandtest",
 	"integration/benchmarks/report", "integration/drill", "integration/harness", "integration/peers",
 	"integration/stored", "server", "server/rocketmq/reader",

@@ -1,0 +1,48 @@
+package clitest
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
+
+func TestProduceCSVAsSpreadsheetsSaveIt(t *testing.T) {
+	t.Parallel()
+	c := commands{t, testBroker(t, nil)}
+	const clean = "id,name\n007,\"Zoë <\"\"Z\"\">\nLee\"\n8,\n"
+	change := func(pairs ...string) string { return strings.NewReplacer(pairs...).Replace(clean) }
+	for i, input := range []string{
+		clean, "\xEF\xBB\xBF" + change("\n", "\r\n"), change("\n", "\r"), change(",", "\t"), "sep=;\n" + change(",", ";"),
+		"\n,\n" + clean + ",\n \n", change("name", " name ,,", "8,\n", "8,,,"),
+	} {
+		c.feed(fmt.Sprint("produce -i csv --key-column id t", i), input)
+		c.printsExactly(fmt.Sprint("consume -K = -D ; t", i),
+			`007={"id":"007","name":"Zoë <\"Z\">\nLee"};8={"id":"8","name":""};`, "")
+	}
+	for input, says := range map[string]string{
+		clean + "\n9\n":                              "line 6: the row has 1 cell",
+		clean + "9,a,b\n":                            `line 5: "b" is in column 3, which has no name`,
+		clean + "9,\"a\n10,b\n":                      "line 5: a quoted cell that reaches line 6",
+		clean + "9,5\" disk\n":                       "line 5: this is not CSV",
+		"Customers,\n" + clean:                       "without a title above it",
+		"id,id\n":                                    `two columns have the name "id"`,
+		change("ë", "\xEB"):                          "--encoding windows-1252",
+		"PK\x03\x04\x14\x00\x06":                     "save a workbook as CSV",
+		clean + "9,\"" + strings.Repeat("x\n", 9000): "line 5: longer than --max-line-bytes",
+	} {
+		c.stops("produce bad -i csv --key-column id --max-line-bytes 9000", input, says)
+	}
+}
+
+func TestHeadersOfRecords(t *testing.T) {
+	t.Parallel()
+	c := commands{t, testBroker(t, nil)}
+	c.feed("produce t -i csv --value-column v --header-column from --null -H flag", "v,from,n\na,eu,1\nb,us,2\n,,3\n")
+	c.feed("produce t", "plain")
+	c.printsExactly("consume t -H from=us -H flag", "b\n", "")
+	c.printsExactly("consume t -H from", "a\nb\n\n", "")
+	c.printsExactly("consume t -H flag=", "", "")
+	c.printsExactly("consume t -H from= -f %K:%S:%R:%h", "-1:-1:\xFF\xFF\xFF\xFF:flag=NULL,from=", "")
+	c.printsExactly("consume t -n 1 -f %K", "0", "%K is 0 for a null key")
+	c.stops("produce t -H from:eu", "", "expects KEY=VALUE")
+}

@@ -1,0 +1,171 @@
+package recordio
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/internal/humanize"
+	"github.com/balsa-broker/balsa/internal/textfile"
+)
+
+// CSVFlags returns the flags that describe the columns of --input csv.
+func CSVFlags() []cli.Flag {
+	return []cli.Flag{
+		&cli.StringFlag{Name: "key-column", Usage: "with CSV, take the key from this `COLUMN`"},
+		&cli.StringFlag{
+			Name: "value-column", DefaultText: "the row as JSON", Usage: "with CSV, take the value from this `COLUMN`",
+		},
+		&cli.StringSliceFlag{Name: "header-column", Usage: "with CSV, add this `COLUMN` as a header"},
+	}
+}
+
+// csvSource makes a record of each row. The first row names the columns.
+type csvSource struct {
+	template   kgo.Record
+	encoding   string
+	key, value string // names of columns, or ""
+	headers    []string
+	null       bool
+	limit      int
+	encoders   Encoders
+
+	rows    *csvRows
+	names   []string       // "" for a column without a name, which must stay empty
+	columns map[string]int // indexes by name
+}
+
+const headerAdvice = "the first row must name the columns, without a title above it"
+
+func newCSVSource(c *cli.Context, template kgo.Record, encoders Encoders) (Source, error) {
+	if flag := firstSet(c, "key-separator", "delimiter"); flag != "" {
+		return nil, base.Usagef("--%s applies to lines; with --input csv, the separator is detected, and "+
+			"--key-column selects the key", flag)
+	}
+	if c.IsSet("key") && c.IsSet("key-column") {
+		return nil, base.Usagef("--key and --key-column cannot be combined")
+	}
+	for _, flag := range []string{"key-column", "value-column", "header-column"} {
+		if c.IsSet(flag) && (c.String(flag) == "" || slices.Contains(c.StringSlice(flag), "")) {
+			return nil, base.Usagef("--%s must not be empty", flag)
+		}
+	}
+	return &csvSource{
+		template: template, encoding: c.String("encoding"), null: c.Bool("null"), limit: c.Int("max-line-bytes"),
+		key: c.String("key-column"), value: c.String("value-column"), headers: c.StringSlice("header-column"),
+		encoders: encoders, columns: map[string]int{},
+	}, nil
+}
+
+func (s *csvSource) Warning() string { return "" }
+
+func (s *csvSource) Open(in io.Reader) error {
+	decoded, err := textfile.NewReader(in, s.encoding)
+	if isNotUTF8(err) {
+		return fmt.Errorf("%w; %s", err, encodingAdvice)
+	} else if err != nil {
+		return err
+	}
+	if s.rows, err = newCSVRows(decoded, s.limit); err != nil {
+		return err
+	}
+	header, names, err := s.rows.next()
+	if bytes.IndexByte(header.Text, 0) >= 0 {
+		return errors.New("the input is binary; save a workbook as CSV first")
+	}
+	if err := cmp.Or(err, header.Invalid, s.nameColumns(names)); err != nil {
+		return fmt.Errorf("line %s: %w", header.At, err)
+	}
+	return nil
+}
+
+func (s *csvSource) nameColumns(names []string) error {
+	for i := range names {
+		names[i] = strings.TrimSpace(names[i])
+		if _, twice := s.columns[names[i]]; twice {
+			return fmt.Errorf("two columns have the name %q; %s", base.Truncate(names[i]), headerAdvice)
+		}
+		if names[i] != "" {
+			s.columns[names[i]], s.names = i, names[:i+1]
+		}
+	}
+	for _, name := range append([]string{s.key, s.value}, s.headers...) {
+		if _, ok := s.columns[name]; !ok && name != "" {
+			return base.Usagef("there is no column %q in %q; %s", name, base.Truncate(strings.Join(s.names, ", ")),
+				headerAdvice)
+		}
+	}
+	return nil
+}
+
+func (s *csvSource) Next() (Item, error) {
+	item, cells, err := s.rows.next()
+	if err == nil && item.Invalid == nil {
+		item.Record, item.Invalid = s.record(cells)
+	}
+	return item, err
+}
+
+func (s *csvSource) record(cells []string) (*kgo.Record, error) {
+	if len(cells) < len(s.names) {
+		return nil, fmt.Errorf("the row has %s, but the first row has %d", humanize.Plural(len(cells), "cell"),
+			len(s.names))
+	}
+	for i, cell := range cells {
+		if (i >= len(s.names) || s.names[i] == "") && hasText(cell) {
+			return nil, fmt.Errorf("%q is in column %d, which has no name; %s, and a cell that contains %q needs "+
+				"quotes", base.Truncate(cell), i+1, headerAdvice, s.rows.reader.Comma)
+		}
+	}
+	r := s.template
+	if key := cells[s.columns[s.key]]; s.key != "" && key != "" {
+		r.Key = s.encoders.key.whole(key)
+	}
+	switch value := cells[s.columns[s.value]]; {
+	case s.value == "":
+		r.Value = s.object(cells)
+	case value != "" || !s.null:
+		r.Value = s.encoders.value.whole(value)
+	}
+	r.Headers = slices.Clip(r.Headers) // All records share the headers from --header.
+	for _, name := range s.headers {
+		r.Headers = append(r.Headers, kgo.RecordHeader{Key: name, Value: []byte(cells[s.columns[name]])})
+	}
+	return &r, s.encoders.encode(&r)
+}
+
+// object returns a row as JSON, in the order of the columns.
+func (s *csvSource) object(cells []string) []byte {
+	b := []byte{'{'}
+	for i, name := range s.names {
+		if name == "" {
+			continue
+		}
+		if len(b) > 1 {
+			b = append(b, ',')
+		}
+		b = append(appendString(b, name), ':')
+		b = appendString(b, cells[i])
+	}
+	return append(b, '}')
+}
+
+func (e *partEncoder) whole(cell string) []byte { return []byte(cell) }
+
+// appendString appends a JSON string, without json.Marshal's escapes for HTML.
+func appendString(b []byte, s string) []byte {
+	out := bytes.NewBuffer(b)
+	e := json.NewEncoder(out)
+	e.SetEscapeHTML(false)
+	_ = e.Encode(s)
+	return out.Bytes()[:out.Len()-len("\n")]
+}

@@ -1,0 +1,125 @@
+package recordio
+
+import (
+	"bufio"
+	"bytes"
+	"encoding/csv"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"unicode/utf8"
+)
+
+// csvRows reads CSV with the separators and line ends of any spreadsheet, and keeps the text of each row.
+type csvRows struct {
+	reader *csv.Reader
+	in     io.Reader
+	limit  int
+	onlyCR bool   // lines end with a carriage return alone
+	text   []byte // what the reader has received after the last row
+	line   int    // the line on which text begins
+}
+
+// newCSVRows detects the separator and the line ends in the first line that is not blank.
+func newCSVRows(in io.Reader, limit int) (*csvRows, error) {
+	buffered := bufio.NewReader(in)
+	head, err := firstCSVLine(buffered, limit)
+	if err != nil && !errors.Is(err, io.EOF) {
+		return nil, err
+	}
+	r := &csvRows{in: io.MultiReader(bytes.NewReader(head), buffered), limit: limit, line: 1}
+	if bytes.HasSuffix(head, []byte("\r")) {
+		next, _ := buffered.Peek(1)
+		r.onlyCR = string(next) != "\n"
+	}
+	r.reader = csv.NewReader(r)
+	r.reader.FieldsPerRecord, r.reader.Comma = -1, csvSeparator(string(head))
+	if named, ok := strings.CutPrefix(strings.Trim(string(head), "\r\n\""), "sep="); ok && len(named) == 1 {
+		r.reader.Comma = rune(named[0])
+		_, _, err = r.next()
+		return r, err
+	}
+	return r, nil
+}
+
+// firstCSVLine reads up to the first line end that follows some text, outside of quotes.
+func firstCSVLine(in *bufio.Reader, limit int) (head []byte, err error) {
+	for quoted, blank := false, true; len(head) <= limit; {
+		c, err := in.ReadByte()
+		if err != nil {
+			return head, err
+		}
+		head = append(head, c)
+		if (c == '\n' || c == '\r') && !quoted && !blank {
+			return head, nil
+		}
+		quoted, blank = quoted != (c == '"'), blank && c <= ' '
+	}
+	return nil, fmt.Errorf("the first row is %w", errTooLong(limit))
+}
+
+// csvSeparator returns the most frequent separator outside of quotes. A tie goes to the one that is rarer in names.
+func csvSeparator(header string) rune {
+	counts, quoted := map[rune]int{}, false
+	for _, c := range header {
+		quoted = quoted != (c == '"')
+		if !quoted {
+			counts[c]++
+		}
+	}
+	best := slices.MaxFunc([]rune("\t;,|"), func(a, b rune) int { return counts[a] - counts[b] })
+	if counts[best] == 0 {
+		return ','
+	}
+	return best
+}
+
+// Read supplies the csv.Reader, which asks for more only while its row is incomplete.
+func (r *csvRows) Read(p []byte) (int, error) {
+	if len(r.text) > r.limit {
+		return 0, fmt.Errorf("%w; a quote may be unclosed", errTooLong(r.limit))
+	}
+	n, err := r.in.Read(p)
+	if r.onlyCR {
+		copy(p, bytes.ReplaceAll(p[:n], []byte("\r"), []byte("\n")))
+	}
+	r.text = append(r.text, p[:n]...)
+	return n, err
+}
+
+// next returns the next row that is not blank, as an item without its record.
+func (r *csvRows) next() (Item, []string, error) {
+	for {
+		start := r.reader.InputOffset()
+		cells, err := r.reader.Read()
+		item := r.take(int(r.reader.InputOffset() - start))
+		switch syntax, malformed := errors.AsType[*csv.ParseError](err); {
+		case malformed && syntax.Line > syntax.StartLine:
+			// The quote has swallowed other lines, so it is unknown where the next row begins.
+			return item, nil, fmt.Errorf("a quoted cell that reaches line %d is not closed properly", syntax.Line)
+		case malformed:
+			item.Invalid = fmt.Errorf("this is not CSV: %w at position %d", syntax.Err, syntax.Column)
+		case err != nil:
+			return item, nil, err
+		case !utf8.Valid(item.Text):
+			item.Invalid = errors.New("the row is not UTF-8; " + encodingAdvice)
+		case !slices.ContainsFunc(cells, hasText):
+			continue
+		}
+		return item, cells, nil
+	}
+}
+
+// take consumes the text of a row, including the empty lines before it.
+func (r *csvRows) take(size int) Item {
+	row := bytes.TrimLeft(r.text[:size], "\r\n")
+	first := r.line + bytes.Count(r.text[:size-len(row)], []byte("\n"))
+	item := itemOnLine(first, bytes.TrimRight(row, "\r\n"))
+	item.After.Line += bytes.Count(item.Text, []byte("\n"))
+	r.text, r.line = r.text[size:], item.After.Line
+	return item
+}
+
+func hasText(cell string) bool { return strings.TrimSpace(cell) != "" }

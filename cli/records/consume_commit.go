@@ -1,0 +1,64 @@
+package records
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"syscall"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/cluster/operations"
+)
+
+// commitRecords commits the offsets after some records, even if the command has been interrupted.
+func commitRecords(c *cli.Context, cl *kgo.Client, records []*kgo.Record) error {
+	if len(records) == 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(c.Context), c.Duration("timeout"))
+	defer cancel()
+	return cl.CommitRecords(ctx, records...)
+}
+
+// commitPrinted commits printed records. If it cannot, it says which ones the group may deliver again.
+func commitPrinted(c *cli.Context, cl *kgo.Client, records []*kgo.Record) error {
+	switch err := commitRecords(c, cl, records); {
+	case err == nil:
+		return nil
+	case rebalanced(err):
+		base.Notef(c, "%v", mayRepeat(fmt.Errorf("the group was rebalanced before a commit: %w", err), records))
+		return nil
+	default:
+		cause := operations.GroupError(c.String("group"), err, "")
+		return mayRepeat(fmt.Errorf("the commit was not confirmed: %w", cause), records)
+	}
+}
+
+// rebalanced reports whether an error only means that the member must join its group again, which the client does.
+func rebalanced(err error) bool {
+	return isAny(err, kerr.RebalanceInProgress, kerr.IllegalGeneration, kerr.UnknownMemberID, kerr.StaleMemberEpoch)
+}
+
+// mayRepeat adds to an error the offsets of records that may have been printed without a commit.
+func mayRepeat(err error, records []*kgo.Record) error {
+	if errors.Is(err, syscall.EPIPE) || len(records) == 0 {
+		return base.QuietPipe(err)
+	}
+	offsets := map[base.TopicPartition][]int64{}
+	for _, r := range records {
+		part := base.TopicPartition{Topic: r.Topic, Partition: r.Partition}
+		offsets[part] = append(offsets[part], r.Offset)
+	}
+	var ranges []string
+	for part, all := range offsets {
+		ranges = append(ranges, fmt.Sprintf("%s offsets %d to %d", part, slices.Min(all), slices.Max(all)))
+	}
+	slices.Sort(ranges)
+	return fmt.Errorf("%w; these records may be printed again: %s", err, strings.Join(ranges, ", "))
+}
