@@ -13,9 +13,9 @@ func TestProduceCSVAsSpreadsheetsSaveIt(t *testing.T) {
 	change := func(pairs ...string) string { return strings.NewReplacer(pairs...).Replace(clean) }
 	for i, input := range []string{
 		clean, "\xEF\xBB\xBF" + change("\n", "\r\n"), change("\n", "\r"), change(",", "\t"), "sep=;\n" + change(",", ";"),
-		"\n,\n" + clean + ",\n \n", change("name", " name ,,", "8,\n", "8,,,"),
+		"\n,\n" + clean + ",\n \n", change("name", " name ,,", "8,\n", "8,,,"), change(",", ", "),
 	} {
-		c.feed(fmt.Sprint("produce -i csv --key-column id t", i), input)
+		c.feed(fmt.Sprint("produce -i csv --key-column ID t", i), input)
 		c.printsExactly(fmt.Sprint("consume -K = -D ; t", i),
 			`007={"id":"007","name":"Zoë <\"Z\">\nLee"};8={"id":"8","name":""};`, "")
 	}

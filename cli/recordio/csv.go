@@ -99,7 +99,11 @@ func (s *csvSource) nameColumns(names []string) error {
 		}
 	}
 	for _, name := range append([]string{s.key, s.value}, s.headers...) {
-		if _, ok := s.columns[name]; !ok && name != "" {
+		if _, ok := s.columns[name]; ok || name == "" {
+			continue
+		}
+		s.columns[name] = slices.IndexFunc(names, func(column string) bool { return strings.EqualFold(column, name) })
+		if s.columns[name] < 0 {
 			return base.Usagef("there is no column %q in %q; %s", name, base.Truncate(strings.Join(s.names, ", ")),
 				headerAdvice)
 		}

@@ -36,6 +36,10 @@ func newCSVRows(in io.Reader, limit int) (*csvRows, error) {
 	}
 	r.reader = csv.NewReader(r)
 	r.reader.FieldsPerRecord, r.reader.Comma = -1, csvSeparator(string(head))
+	// A space after each separator of the first row shows that the file was typed that way.
+	comma := []byte(string(r.reader.Comma))
+	spaced := bytes.Count(head, append(comma, ' '))
+	r.reader.TrimLeadingSpace = spaced > 0 && spaced == bytes.Count(head, comma) && r.reader.Comma != '\t'
 	if named, ok := strings.CutPrefix(strings.Trim(string(head), "\r\n\""), "sep="); ok && len(named) == 1 {
 		r.reader.Comma = rune(named[0])
 		_, _, err = r.next()

@@ -28,6 +28,8 @@ type jsonSource struct {
 	encoders Encoders
 
 	objects jsonSplitter
+	text    bytes.Reader
+	decoder *json.Decoder // reads text; nil after an error
 }
 
 func (s *jsonSource) Warning() string { return "" }
@@ -80,13 +82,17 @@ func (s *jsonSource) Next() (Item, error) {
 		return item, fmt.Errorf("this is not a JSON record: %w", err)
 	}
 	var in recordInput
-	d := json.NewDecoder(bytes.NewReader(item.Text))
-	d.DisallowUnknownFields()
-	err = d.Decode(&in)
+	if s.decoder == nil {
+		s.decoder = json.NewDecoder(&s.text)
+		s.decoder.DisallowUnknownFields()
+	}
+	s.text.Reset(item.Text)
+	err = s.decoder.Decode(&in)
 	if err == nil && item.Text[0] != '{' { // The decoder accepts null, and would ignore the text after it.
 		err = errors.New(recordForm)
 	}
 	if err != nil {
+		s.decoder = nil
 		item.Invalid = fmt.Errorf("this is not a JSON record: %w", expectedForm(err))
 		return item, nil
 	}
