@@ -113,8 +113,8 @@ check_cluster() { "$BALSA" cluster status --check --brokers "$(brokers)" "$@" 2>
 
 await_healthy() {
   local status
-  status=$(check_cluster --wait --timeout 5s) && return
-  printf '%s\n' "Waiting up to 5 minutes until all replicas are in sync:" "$status"
+  check_cluster --wait --timeout 5s >/dev/null && return
+  echo "Waiting up to 5 minutes until all replicas are in sync."
   status=$(check_cluster --wait --timeout 5m) || fail "$status"
 }
 

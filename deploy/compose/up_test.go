@@ -18,6 +18,7 @@ var scripted = map[string]string{
 esac`,
 	"docker": `[ "$1" = pull ] && echo "$*" >>log`,
 	"balsa": `case "$*" in
+"cluster status"*"--timeout ${SLOW:-never}") echo "a status page"; exit 6 ;;
 "cluster status"*--wait*) echo healthy >>log ;;
 "cluster status"*) exit "${STATUS:-5}" ;;
 "cluster nodes"*) echo "$NODES" ;;
@@ -38,6 +39,7 @@ func TestUp(t *testing.T) {
 	must(t, err)
 	for name, c := range map[string]struct{ env, calls, says string }{
 		"nothing runs":         {"STATUS=5", all, "Waiting for broker 1: not ready: no controller is known"},
+		"a replica lags":       {"SLOW=5s", all, "are in sync.\nKafka:"},
 		"all is well":          {"STATUS=0", rolling, "export BALSA_BROKERS=127.0.0.1:19092,127.0.0.1:19093,"},
 		"a broker is down":     {"STATUS=6", "up -d --no-deps broker-2; " + rolling, "amqp://127.0.0.1:19092/"},
 		"a fourth broker runs": {"FOURTH=1234", "--profile scale " + all, "127.0.0.1:19878;127.0.0.1:19879\n"},

@@ -51,6 +51,8 @@ func TestConfigReachesTheBrokerUnchanged(t *testing.T) {
 	m := render(t, `
 extraEnv:
   - {name: BALSA_LISTENERS, value: "PLAINTEXT://0.0.0.0:9092,MY_APPS://127.0.0.1:9093"}
+  - {name: BALSA_LOG_SEGMENT_BYTES, value: 104857600}
+  - {name: BALSA_HTTP_PPROF_ENABLE, value: true}
 config:
   log.retention.ms: 1209600000
   log.cleaner.min.cleanable.ratio: 0.25
@@ -63,7 +65,7 @@ config:
 	out := broker.must(t, "", append([]string{"config", "show"}, m.broker().Args[1:]...)...)
 	contains(t, strings.Join(strings.Fields(out), " "), "log.retention.ms 1209600000", "cleanable.ratio 0.25",
 		"auto.create.topics.enable false", "compact,delete", `a$$b"{id}`, "log.format text", "num.partitions 7",
-		"my_apps.ssl.client.auth requested")
+		"my_apps.ssl.client.auth requested", "log.segment.bytes 104857600", "pprof.enable true")
 }
 
 func TestMemoryLimitFollowsTheContainer(t *testing.T) {
@@ -93,6 +95,8 @@ func TestMistakesInValuesAreNamed(t *testing.T) {
 		{"image: {repository: ''}", "image.repository is required"},
 		{"image: {repository: 'balsa:v1'}", "set image.tag"},
 		{"{replicaCount: 1, initialReplicaCount: 3}", "lower it to 1"},
+		{"resources: {limit: {memory: 1Gi}}", "'limit' not allowed"},
+		{"extraEnv: [{name: A, vaule: b}]", "'vaule' not allowed"},
 		{"replicas: 5", "'replicas' not allowed"},
 		{"fullnameOverride: " + strings.Repeat("a", 51), "at most 50"},
 		{"resources: {limits: {memory: 512m}}", "at least 128Mi"},

@@ -31,7 +31,9 @@ contents:
   - { src: build/completions/_balsa, dst: /usr/share/zsh/site-functions/_balsa, packager: rpm, file_info: { mode: 0o644 } }
   - { src: README.md, dst: /usr/share/doc/balsa/README.md, file_info: { mode: 0o644 } }
   - { src: CHANGELOG.md, dst: /usr/share/doc/balsa/CHANGELOG.md, file_info: { mode: 0o644 } }
-  - { src: LICENSE, dst: /usr/share/doc/balsa/copyright, packager: deb, file_info: { mode: 0o644 } }
+  - { src: build/changelog.Debian.gz, dst: /usr/share/doc/balsa/changelog.Debian.gz, packager: deb, file_info: { mode: 0o644 } }
+  - { src: deploy/package/lintian-overrides, dst: /usr/share/lintian/overrides/balsa, packager: deb, file_info: { mode: 0o644 } }
+  - { src: deploy/package/copyright, dst: /usr/share/doc/balsa/copyright, packager: deb, file_info: { mode: 0o644 } }
   - { src: LICENSE, dst: /usr/share/licenses/balsa/LICENSE, packager: rpm, file_info: { mode: 0o644 } }
   - { src: NOTICES, dst: /usr/share/doc/balsa/NOTICES, packager: deb, file_info: { mode: 0o644 } }
   - { src: NOTICES, dst: /usr/share/licenses/balsa/NOTICES, packager: rpm, file_info: { mode: 0o644 } }

@@ -195,7 +195,7 @@ func archived(t *testing.T, dir, version string, w target) {
 	case "windows":
 		want[slices.Index(want, "balsa")] = "balsa.exe"
 	case "linux":
-		want = append(want, "deploy/package/balsa.yaml", "deploy/systemd/balsa.service")
+		want = append(want, "deploy/package/balsa.yaml", "deploy/systemd/balsa.service", "deploy/systemd/secure.conf")
 		slices.Sort(want)
 	}
 	var got []string
@@ -288,6 +288,7 @@ func unpacked(t *testing.T, deb string) {
 		"etc/balsa/balsa.yaml": 0o644, "usr/share/man/man1/balsa.1.gz": 0o644, "usr/share/doc/balsa/copyright": 0o644,
 		"usr/share/bash-completion/completions/balsa": 0o644, "usr/share/zsh/vendor-completions/_balsa": 0o644,
 		"usr/share/fish/vendor_completions.d/balsa.fish": 0o644, "usr/share/doc/balsa/NOTICES": 0o644,
+		"usr/share/doc/balsa/changelog.Debian.gz": 0o644, "usr/share/lintian/overrides/balsa": 0o644,
 	} {
 		if fi, err := os.Stat(filepath.Join(root, name)); err != nil || fi.Mode() != mode {
 			t.Errorf("%s: %v %v, want %v", name, fi, err, mode)

@@ -3,8 +3,11 @@ package main
 import (
 	"bytes"
 	"compress/gzip"
+	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
+	"time"
 
 	"github.com/goreleaser/nfpm/v2"
 	_ "github.com/goreleaser/nfpm/v2/deb" // these imports register the package formats
@@ -22,7 +25,13 @@ func (r *release) packages(t target, binary string, extras map[string][]byte) er
 	if err != nil {
 		return err
 	}
-	built := map[string]file{"balsa": {data, 0o755}, "man/balsa.1.gz": {page, 0o644}}
+	changes, err := compressed(r.debianChangelog())
+	if err != nil {
+		return err
+	}
+	built := map[string]file{
+		"balsa": {data, 0o755}, "man/balsa.1.gz": {page, 0o644}, "changelog.Debian.gz": {changes, 0o644},
+	}
 	for name, text := range extras {
 		built[name] = file{text, 0o644}
 	}
@@ -72,7 +81,14 @@ func (r *release) packages(t target, binary string, extras map[string][]byte) er
 	return nil
 }
 
-// compressed returns a man page in the gzip format that packages use.
+// debianChangelog returns the changelog that Debian's policy requires.
+func (r *release) debianChangelog() []byte {
+	version := strings.Replace(strings.TrimPrefix(r.version, "v"), "-", "~", 1)
+	return fmt.Appendf(nil, "balsa (%s-1) unstable; urgency=medium\n\n  * See CHANGELOG.md in this directory.\n\n"+
+		" -- The Balsa authors <balsa-broker@users.noreply.github.com>  %s\n", version, r.time.Format(time.RFC1123Z))
+}
+
+// compressed returns a text in the gzip format that packages use.
 func compressed(text []byte) ([]byte, error) {
 	var b bytes.Buffer
 	zw, err := gzip.NewWriterLevel(&b, gzip.BestCompression)

@@ -6,7 +6,7 @@
   {{- /* Kubernetes would expand $(NAME), and reduces $$ to $. */ -}}
   {{- replace "$" "$$" . -}}
 {{- else if and (kindIs "float64" .) (ge . 0x1p53) -}}
-  {{- fail (printf "config: put the number %v in quotes, because Helm rounds it" .) -}}
+  {{- fail (printf "put the number %v in quotes, because Helm rounds it" .) -}}
 {{- else -}}
   {{- toJson . -}}
 {{- end -}}
@@ -57,6 +57,9 @@
 {{- range concat $all (.Values.extraEnv | default list) -}}
   {{- $names = append $names .name -}}
   {{- $_ := set $byName .name . -}}
+  {{- if not (or (kindIs "string" .value) (kindIs "invalid" .value)) -}}
+    {{- $_ := set $byName .name (dict "name" .name "value" (include "balsa.settingValue" .value)) -}}
+  {{- end -}}
 {{- end -}}
 {{- $env := list -}}
 {{- range uniq $names -}}
