@@ -14,7 +14,6 @@ import (
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cluster/operations"
 	"github.com/balsa-broker/balsa/internal/keyedload"
-	"github.com/balsa-broker/balsa/internal/retry"
 )
 
 func benchKeyedCommand() *cli.Command {
@@ -99,7 +98,7 @@ func startKeyed(c *cli.Context, values *payloads) (*keyedload.Load, error) {
 	})
 }
 
-// countPartitions returns the size of the topic. Kafka's brokers learn of a new topic only after it was created.
+// countPartitions returns the size of the topic.
 func countPartitions(c *cli.Context) (int, error) {
 	client, err := base.Connect(c)
 	if err != nil {
@@ -110,20 +109,15 @@ func countPartitions(c *cli.Context) (int, error) {
 	defer cancel()
 	request := kmsg.NewPtrMetadataRequest()
 	request.Topics = []kmsg.MetadataRequestTopic{{Topic: new(c.String("topic"))}}
-	for {
-		response, err := request.RequestWith(ctx, client)
-		if err != nil || len(response.Topics) == 0 {
-			return 0, cmp.Or[error](err, kerr.UnknownTopicOrPartition)
-		}
-		topic := response.Topics[0]
-		if len(topic.Partitions) > 0 {
-			return len(topic.Partitions), nil
-		}
-		err = cmp.Or[error](kerr.ErrorForCode(topic.ErrorCode), kerr.UnknownTopicOrPartition)
-		if !c.Bool("create") || !kerr.IsRetriable(err) || retry.Sleep(ctx, 100*time.Millisecond) != nil {
-			return 0, err
-		}
+	response, err := request.RequestWith(ctx, client)
+	if err != nil || len(response.Topics) == 0 {
+		return 0, cmp.Or[error](err, kerr.UnknownTopicOrPartition)
 	}
+	topic := response.Topics[0]
+	if len(topic.Partitions) == 0 {
+		return 0, cmp.Or[error](kerr.ErrorForCode(topic.ErrorCode), kerr.UnknownTopicOrPartition)
+	}
+	return len(topic.Partitions), nil
 }
 
 func keyedReport(c *cli.Context, result *keyedload.Result) *benchReport {

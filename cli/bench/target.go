@@ -7,12 +7,15 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cluster/operations"
+	"github.com/balsa-broker/balsa/internal/retry"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/server/amqp/client"
 )
@@ -127,8 +130,33 @@ func createTopic(c *cli.Context) error {
 		case err != nil:
 			return operations.BrokerError(topic, err, answer.ErrMessage)
 		}
-		return nil
+		return awaitTopic(ctx, adm, topic)
 	})
+}
+
+// awaitTopic waits until no broker denies that a new topic exists. Kafka's brokers learn of it only after it was
+// created, each at its own time. The benchmark itself reports all other failures.
+func awaitTopic(ctx context.Context, adm operations.Client, topic string) error {
+	request := kmsg.NewPtrMetadataRequest()
+	request.Topics = []kmsg.MetadataRequestTopic{{Topic: &topic}}
+	cluster, err := request.RequestWith(ctx, adm.Kafka)
+	if err != nil {
+		return err
+	}
+	denies := func(broker int32) bool {
+		ctx, cancel := context.WithTimeout(ctx, operations.ControllerWait) // The broker may be down.
+		defer cancel()
+		m, err := new(*request).RequestWith(ctx, adm.Kafka.Broker(int(broker)))
+		return err == nil && len(m.Topics) == 1 && kerr.IsRetriable(kerr.ErrorForCode(m.Topics[0].ErrorCode))
+	}
+	for _, b := range cluster.Brokers {
+		for denies(b.NodeID) {
+			if err := retry.Sleep(ctx, 50*time.Millisecond); err != nil {
+				return fmt.Errorf("broker %d does not know the new topic %s: %w", b.NodeID, topic, err)
+			}
+		}
+	}
+	return nil
 }
 
 func deleteTopic(c *cli.Context) error {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"io"
+	"net/netip"
 	"strings"
 	"testing"
 
@@ -68,6 +69,26 @@ func benchBroker(t *testing.T) (*kfake.Cluster, commands) {
 	testkit.Must(t, err)
 	t.Cleanup(broker.Close)
 	return broker, commands{t, broker.ListenAddrs()[0]}
+}
+
+func TestBenchmarkWaitsForItsNewTopic(t *testing.T) {
+	t.Parallel()
+	broker, c := benchBroker(t)
+	address, denials := netip.MustParseAddrPort(c.addr), 0
+	broker.ControlKey(kmsg.Metadata.Int16(), func(request kmsg.Request) (kmsg.Response, error, bool) {
+		broker.KeepControl()
+		if len(request.(*kmsg.MetadataRequest).Topics) == 0 || denials == 10 {
+			return nil, nil, false
+		}
+		denials++
+		response := request.ResponseKind().(*kmsg.MetadataResponse)
+		response.Brokers = []kmsg.MetadataResponseBroker{{Host: address.Addr().String(), Port: int32(address.Port())}}
+		response.Topics = []kmsg.MetadataResponseTopic{
+			{Topic: new("balsa-bench"), ErrorCode: kerr.UnknownTopicOrPartition.Code},
+		}
+		return response, nil, true
+	})
+	c.must("bench produce --create -r 1 -n 1")
 }
 
 func TestBenchmarkFailsIfItsTopicRemains(t *testing.T) {
