@@ -3,6 +3,8 @@ package balsatest
 import (
 	"fmt"
 	"net"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"strings"
 	"testing"
@@ -102,5 +104,11 @@ func BenchmarkFirstRecord(b *testing.B) {
 		testkit.Must(b, client.PollRecords(b.Context(), 1).Err())
 		client.Close()
 		testkit.Must(b, broker.Close())
+	}
+}
+
+func TestImportRegistersNoProfiles(t *testing.T) {
+	if _, pattern := http.DefaultServeMux.Handler(httptest.NewRequest("GET", "/debug/pprof/", nil)); pattern != "" {
+		t.Errorf("the application's default mux has %s", pattern)
 	}
 }

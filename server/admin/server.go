@@ -13,7 +13,6 @@ import (
 	"io"
 	"log/slog"
 	"net/http"
-	"net/http/pprof"
 	"net/url"
 	"strconv"
 	"time"
@@ -250,11 +249,9 @@ func (s *Server) routes() http.Handler {
 		}
 	}
 	if s.o.Pprof {
-		mux.HandleFunc("GET /debug/pprof/", pprof.Index)
-		mux.HandleFunc("GET /debug/pprof/cmdline", pprof.Cmdline)
-		mux.HandleFunc("GET /debug/pprof/profile", pprof.Profile)
-		mux.HandleFunc("GET /debug/pprof/symbol", pprof.Symbol)
-		mux.HandleFunc("GET /debug/pprof/trace", pprof.Trace)
+		for _, name := range []string{"", "cmdline", "profile", "symbol", "trace"} {
+			mux.HandleFunc("GET "+profilesRoot+name, serveProfile)
+		}
 	}
 	s.patterns = mux.patterns
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -264,7 +261,7 @@ func (s *Server) routes() http.Handler {
 			s.registry(w, r)
 			return
 		}
-		mux.mux.ServeHTTP(w, r)
+		mux.mux.ServeHTTP(w, management.NameDefaultExchange(r))
 	})
 }
 

@@ -52,6 +52,10 @@ func TestPaths(t *testing.T) {
 		{full, "GET", "/v1/cluster", 200, `"controller": 2`},
 		{full, "GET", "/v1/config", 500, "cannot encode"},
 		{full, "GET", "/debug/pprof/", 200, "goroutine"},
+		{full, "GET", "/debug/pprof/heap?gc=1&debug=1", 200, "heap profile"},
+		{full, "GET", "/debug/pprof/trace?seconds=0.01", 200, "trace"},
+		{full, "GET", "/debug/pprof/profile?seconds=1000", 400, "seconds"},
+		{full, "GET", "/debug/pprof/nothing", 404, "unknown"},
 		{full, "POST", "/readyz", 405, ""},
 		{full, "GET", "/nothing", 404, ""},
 		{bare, "GET", "/readyz", 200, "ready"},
@@ -121,5 +125,20 @@ func TestServeAndShutdown(t *testing.T) {
 	}
 	if err := <-served; err != nil {
 		t.Error(err)
+	}
+}
+
+func TestDefaultExchangeMayHaveItsEmptyName(t *testing.T) {
+	echo := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { w.Write([]byte(r.URL.EscapedPath())) })
+	s := New(Options{Management: func() http.Handler { return echo }})
+	for _, path := range []string{
+		"/api/exchanges/%2F//publish", "/api/exchanges/a%2Fb//bindings/source", "/api/bindings/%2F/e//q/a%2F%2Fb",
+		"/api/exchanges/%2F/",
+	} {
+		w := httptest.NewRecorder()
+		s.Handler().ServeHTTP(w, httptest.NewRequest("GET", path, nil))
+		if want := strings.Replace(path, "//", "/amq.default/", 1); w.Body.String() != want {
+			t.Errorf("%s: %d %s", path, w.Code, w.Body)
+		}
 	}
 }

@@ -117,6 +117,26 @@ func keepEscapes(next http.Handler) http.Handler {
 	})
 }
 
+// NameDefaultExchange replaces the empty name of the default exchange in the path of a request. Call it before any
+// http.ServeMux, which would redirect to the path without that segment.
+func NameDefaultExchange(r *http.Request) *http.Request {
+	if !strings.HasPrefix(r.URL.Path, "/api/") || !strings.Contains(r.URL.EscapedPath(), "//") {
+		return r
+	}
+	// The segments are exchanges/VHOST/NAME/... or bindings/VHOST/e/SOURCE/e/DESTINATION/...
+	segments := strings.Split(strings.TrimPrefix(r.URL.EscapedPath(), "/api/"), "/")
+	for i, segment := range segments[:len(segments)-1] {
+		inBinding := segments[0] == "bindings" && (i == 3 || i == 5) && segments[i-1] == "e"
+		if segment == "" && (inBinding || (segments[0] == "exchanges" && i == 2)) {
+			segments[i] = defaultExchange
+		}
+	}
+	r = r.Clone(r.Context())
+	r.URL.RawPath = "/api/" + strings.Join(segments, "/")
+	r.URL.Path, _ = url.PathUnescape(r.URL.RawPath) // EscapedPath is always valid.
+	return r
+}
+
 // pathValue returns an unescaped path parameter.
 func pathValue(r *http.Request, name string) string {
 	s, err := url.PathUnescape(r.PathValue(name))
