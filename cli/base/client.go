@@ -10,6 +10,8 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -41,26 +43,48 @@ func brokersFlag() cli.Flag {
 }
 
 // seedBrokers parses the values of --brokers, each of which is a comma-separated list. The default port is 9092.
-func seedBrokers(lists []string) ([]string, error) {
+func (a *Connector) seedBrokers(lists []string) ([]string, error) {
 	var out []string
 	for _, s := range lists {
 		for b := range strings.SplitSeq(s, ",") {
 			if b = strings.TrimSpace(b); b == "" {
 				continue
 			}
-			if _, _, err := net.SplitHostPort(b); err != nil {
-				if strings.ContainsAny(b, "[]/ ") || strings.Count(b, ":") > 1 {
-					return nil, Usagef("--brokers: %q is not HOST:PORT", b)
-				}
-				b = net.JoinHostPort(b, "9092")
+			address, err := a.seedAddress(b)
+			if err != nil {
+				return nil, err
 			}
-			out = append(out, b)
+			out = append(out, address)
 		}
 	}
 	if len(out) == 0 {
 		out = []string{DefaultBrokers}
 	}
 	return out, nil
+}
+
+// seedAddress parses [LISTENER://]HOST[:PORT]. As in Kafka's clients, the listener's name selects no protocol.
+func (a *Connector) seedAddress(given string) (string, error) {
+	if strings.ContainsAny(given, `"'`) {
+		return "", fmt.Errorf("%.100s is not HOST:PORT; remove the quotes", given)
+	}
+	name, address, named := strings.Cut(given, "://")
+	if !named {
+		name, address = "", given
+	}
+	if !strings.Contains(address, ":") && address != "" {
+		address += ":9092"
+	}
+	name = strings.ToUpper(name)
+	host, port, _ := net.SplitHostPort(address) // After an error, the port is empty.
+	_, err := strconv.ParseUint(port, 10, 16)
+	switch {
+	case err != nil || strings.ContainsAny(host, "/@ ") || slices.Contains([]string{"HTTP", "HTTPS", "AMQPS"}, name):
+		return "", fmt.Errorf("%.100q is not HOST:PORT", given)
+	case (name == "SSL" || name == "SASL_SSL") && !a.conf.Encrypted():
+		return "", fmt.Errorf("%s:// does not turn TLS on; use --ca-file, or -X security.protocol=%[1]s", name)
+	}
+	return address, nil
 }
 
 // Connect returns a Kafka client once a broker has responded, and fails quickly if none does. The caller closes the
@@ -170,7 +194,7 @@ func (a *Connector) open(ctx context.Context, address string) (net.Conn, error) 
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
 	dialer := net.Dialer{Timeout: dialTimeout}
-	conn, err := dialer.DialContext(ctx, "tcp", address)
+	conn, err := dialer.DialContext(ctx, "tcp", a.route(address))
 	if err != nil || a.tls == nil {
 		return conn, err
 	}

@@ -16,11 +16,13 @@ import (
 
 // Connector holds the addresses, TLS configuration and credentials with which a command connects to brokers.
 type Connector struct {
-	seeds    []string
-	noSeeds  error // why seeds is empty; only --http works then
-	clientID string
-	conf     *clientconf.Config
-	tls      *tls.Config // nil if connections are not encrypted
+	seeds     []string
+	noSeeds   error             // why seeds is empty; only --http works then
+	byDefault bool              // the user gave no address
+	routes    map[string]string // the local address for each one that a broker of this container advertises
+	clientID  string
+	conf      *clientconf.Config
+	tls       *tls.Config // nil if connections are not encrypted
 
 	warnings io.Writer // may be nil
 	warned   sync.Once
@@ -114,6 +116,9 @@ func ConnectorOf(c *cli.Context) (*Connector, error) {
 		case o.err == nil:
 			o.connector.warnings = c.App.ErrWriter
 			o.connector.ApplyProperties(c)
+			if o.connector.byDefault && !target.OneBroker {
+				o.connector.findContainerBrokers(c.Context)
+			}
 		case target.Profile != "":
 			o.err = fmt.Errorf("profile %s: %w", target.Profile, o.err)
 		}
@@ -137,23 +142,27 @@ func NewConnector(o ConnectorOptions) (*Connector, error) {
 		return nil, err
 	}
 	a := &Connector{conf: conf}
-	brokers := o.Brokers
+	brokers, source := o.Brokers, "--brokers"
 	if len(brokers) == 0 && a.conf.Brokers != "" {
-		brokers = []string{a.conf.Brokers}
+		brokers, source = []string{a.conf.Brokers}, "bootstrap.servers"
+		if o.Config != "" && !o.hasProperty("bootstrap.servers", "metadata.broker.list") {
+			source += " in " + o.Config
+		}
 	}
 	noAddress := strings.Trim(strings.Join(brokers, ""), ", ") == ""
 	if noAddress && o.needsAddress {
 		return nil, Usagef("a profile needs --brokers, or a --client-config file with bootstrap.servers")
 	}
-	if noAddress && o.bypassed != "" { // The user may mean either that cluster or the local one.
-		a.noSeeds = Usagef("the connection options turn profile %s off, but name no Kafka address; "+
-			"add --profile or --brokers", o.bypassed)
-	} else if a.seeds, err = seedBrokers(brokers); err != nil {
-		return nil, err
-	}
 	if err := a.applyFlags(o); err != nil {
 		return nil, err
 	}
+	if noAddress && o.bypassed != "" { // The user may mean either that cluster or the local one.
+		a.noSeeds = Usagef("the connection options turn profile %s off, but name no Kafka address; "+
+			"add --profile or --brokers", o.bypassed)
+	} else if a.seeds, err = a.seedBrokers(brokers); err != nil {
+		return nil, AsUsage(source, err)
+	}
+	a.byDefault = noAddress && a.noSeeds == nil
 	if a.tls, err = a.conf.TLS(); err != nil {
 		return nil, Usagef("%v", err)
 	}

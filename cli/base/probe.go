@@ -47,7 +47,7 @@ func (a *Connector) anySeed(ctx context.Context, probe func(conn net.Conn, host 
 	results := make(chan bool, len(a.seeds))
 	for _, seed := range a.seeds {
 		go func() {
-			conn, err := new(net.Dialer).DialContext(ctx, "tcp", seed)
+			conn, err := new(net.Dialer).DialContext(ctx, "tcp", a.route(seed))
 			if err != nil {
 				results <- false
 				return
