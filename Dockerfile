@@ -10,10 +10,14 @@ RUN cli=github.com/balsa-broker/balsa/cli && CGO_ENABLED=0 go build -trimpath -b
     -ldflags "-s -w -X $cli.Version=$VERSION -X $cli.Commit=$COMMIT" -o /out/balsa .
 COPY CHANGELOG.md LICENSE NOTICES /out/doc/
 RUN chmod 644 /out/doc/*
-# A new volume inherits the owner and mode of its directory. The later lines have the usual volumes of Kafka's images.
+# A new volume inherits the owner and mode of its directory. The later lines have the usual volumes of other images.
 RUN mkdir -p -m 770 /out/var/lib/balsa
 RUN mkdir -p -m 770 /out/var/lib/kafka/data /out/tmp/kraft-combined-logs /out/tmp/kafka-logs /out/bitnami/kafka
-RUN mkdir -p -m 770 /out/kafka
+RUN mkdir -p -m 770 /out/kafka /out/kafka/data /out/bitnami/kafka/data /out/bitnami/rabbitmq/mnesia
+RUN mkdir -p -m 770 /out/var/lib/rabbitmq /out/var/lib/rabbitmq/mnesia
+# A tmpfs inherits only the mode, and belongs to 0:0. The user is therefore also a member of group 0.
+RUN mkdir -p /out/etc && printf '%s\n' root:x:0:0::/: balsa:x:65532:65532::/: > /out/etc/passwd
+RUN mkdir -p /out/etc && printf '%s\n' root:x:0:balsa balsa:x:65532: > /out/etc/group
 
 # `make image` uses only this stage; see deploy/image/context.sh.
 FROM scratch
@@ -21,6 +25,7 @@ COPY --from=build --chown=65532:0 /out/var /var
 COPY --from=build --chown=65532:0 /out/tmp /tmp
 COPY --from=build --chown=65532:0 /out/bitnami /bitnami
 COPY --from=build --chown=65532:0 /out/kafka /kafka
+COPY --from=build /out/etc /etc
 COPY --from=build /out/doc /usr/share/doc/balsa
 COPY --from=build /out/balsa /balsa
 ARG VERSION=dev
@@ -34,9 +39,10 @@ LABEL org.opencontainers.image.title="Balsa" \
       org.opencontainers.image.revision="$COMMIT"
 ENV PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/
 ENV BALSA_CONTAINER_DEFAULTS=auto
-USER 65532:65532
+# With a group here, the engine would ignore /etc/group.
+USER 65532
 VOLUME /var/lib/balsa
 EXPOSE 5672 9092 9192 9193 9644 9876 10909 10911
-HEALTHCHECK --interval=2s --timeout=4s --start-period=30s --retries=7 CMD ["/balsa", "health"]
+HEALTHCHECK --interval=3s --timeout=4s --start-period=30s --retries=5 CMD ["/balsa", "health"]
 ENTRYPOINT ["/balsa"]
 CMD ["serve", "--data-dir", "/var/lib/balsa"]

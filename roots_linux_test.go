@@ -14,6 +14,7 @@ import (
 func TestPublicAuthoritiesAreTrustedWithoutSystemRoots(t *testing.T) {
 	t.Setenv("SSL_CERT_FILE", os.DevNull)
 	t.Setenv("SSL_CERT_DIR", t.TempDir())
+	setFallbackRoots()
 	missing := map[string]bool{"Amazon Root CA 1": true, "ISRG Root X1": true, "DigiCert Global Root G2": true}
 	for root := range bundle.Roots() {
 		c, err := x509.ParseCertificate(root.Certificate)

@@ -139,11 +139,13 @@ const (
 	EncryptionKMS = "aws:kms"
 )
 
+const maxKMSKeyBytes = 1000
+
 var (
 	bucketName = regexp.MustCompile(`^[a-z0-9][a-z0-9._-]{1,61}[a-z0-9]$`)
 	keyPrefix  = regexp.MustCompile(`^([A-Za-z0-9_=-][A-Za-z0-9_=.-]*/)*$`)
 	regionName = regexp.MustCompile(`^[A-Za-z0-9_-]{0,64}$`)
-	kmsKey     = regexp.MustCompile(`^[A-Za-z0-9:/_-]{1,1000}$`)
+	kmsKey     = regexp.MustCompile(`^[A-Za-z0-9:/_-]+$`) // A counted repetition would slow every start.
 )
 
 // ParseRemoteLocation parses the URL of an object store. Its errors do not quote the URL.
@@ -199,7 +201,7 @@ func (l *RemoteLocation) parseParameters(query string) error {
 			l.Addressing = v
 		case name == "encryption" && (v == EncryptionKMS || (v == EncryptionS3 && !parameters.Has("kms-key"))):
 			l.Encryption = v
-		case name == "kms-key" && kmsKey.MatchString(v):
+		case name == "kms-key" && len(v) <= maxKMSKeyBytes && kmsKey.MatchString(v):
 			l.Encryption, l.KMSKey = EncryptionKMS, v
 		case name == "endpoint":
 			e, err := url.Parse(v)

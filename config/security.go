@@ -186,13 +186,14 @@ func (b *Broker) GossipKeys() string { return b.v["balsa.gossip.keys.location"] 
 // HTTPSecurity reports whether the HTTP port uses TLS and whether it requires authentication.
 func (b *Broker) HTTPSecurity() (tls, login bool) {
 	v := b.v["balsa.http.security"]
-	return v != "plaintext", v == "login"
+	return v == "tls" || v == "login", v == "login" || v == "plaintext-login"
 }
 
 // Secured reports whether any encryption, authentication or authorization is configured.
 func (b *Broker) Secured() bool {
 	on, _ := b.Authorizer()
-	if on || b.FirstUsers() != "" || len(b.EncryptedListeners()) > 0 {
+	_, login := b.HTTPSecurity()
+	if on || login || b.FirstUsers() != "" || len(b.EncryptedListeners()) > 0 {
 		return true
 	}
 	return slices.ContainsFunc(b.ClientListeners(), func(l Listener) bool { _, sasl := b.Protocol(l.Name); return sasl })
@@ -230,7 +231,7 @@ func superUsers() (func(string) error, string) {
 
 func authorizerClass() (func(string) error, string) {
 	return func(v string) error {
-		if v != "" && v != standardAuthorizer {
+		if v != "" && v != standardAuthorizer && !slices.Contains(olderAuthorizers, v) {
 			return errors.New("the only authorizer is " + standardAuthorizer)
 		}
 		return nil

@@ -58,7 +58,9 @@ func TestCheckSecurity(t *testing.T) {
 		{require, map[string]string{"ssl.truststore.location": "ca"}, "balsa.gossip.keys.location"},
 		{require, map[string]string{"ssl.truststore.location": "ca", "balsa.gossip.keys.location": "g"}, ""},
 		{nil, map[string]string{"balsa.http.security": "login"}, "http is encrypted"},
-		{nil, map[string]string{"authorizer.class.name": "kafka.security.authorizer.AclAuthorizer"}, "the only authorizer"},
+		{nil, map[string]string{"authorizer.class.name": "kafka.security.authorizer.AclAuthorizer"}, ""},
+		{nil, map[string]string{"authorizer.class.name": "com.example.AclAuthorizer"}, "the only authorizer"},
+		{nil, map[string]string{"balsa.http.security": "plaintext-login"}, ""},
 		{nil, map[string]string{"super.users": "admin"}, "User:NAME"},
 		{nil, map[string]string{"security.inter.broker.protocol": "SSL"}, "balsa.cluster.security encrypts"},
 	} {

@@ -1,7 +1,10 @@
 package config
 
-// standardAuthorizer is the only class that authorizer.class.name can name.
+// standardAuthorizer is the only authorizer that Balsa implements.
 const standardAuthorizer = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
+
+// olderAuthorizers are its names in Kafka with ZooKeeper.
+var olderAuthorizers = []string{"kafka.security.authorizer.AclAuthorizer", "kafka.security.auth.SimpleAclAuthorizer"}
 
 // passwordRow defines a setting for the password of a key or store. Secrets are never stored in the metadata, so only
 // the static value applies.
@@ -50,7 +53,8 @@ var securitySettings = []*Setting{
 	brokerRow("connections.max.reauth.ms", Long, ReadOnly, "0", "How often a Kafka client must re-authenticate. At this interval, the broker also checks each AMQP connection and closes it if its user's password has changed. 0 disables both.").any().perListener(),
 	brokerRow("connection.failed.authentication.delay.ms", Int, ReadOnly, "100", "How long the broker delays its response to a failed authentication. It is capped at 10 s.").any(),
 
-	brokerRow("authorizer.class.name", String, ReadOnly, "", "Set it to enable authorization with ACLs. If it is empty, every client may do everything.").
+	brokerRow("authorizer.class.name", String, ReadOnly, "", "Set it to enable authorization with ACLs. If it is empty, every client may do everything. "+
+		"The older `AclAuthorizer` and `SimpleAclAuthorizer` mean the same.").
 		with(authorizerClass()),
 	brokerRow("super.users", String, ClusterWide, "", "Users who bypass all ACLs, separated by semicolons: `User:admin;User:CN=ops`.").with(superUsers()),
 	brokerRow("allow.everyone.if.no.acl.found", Boolean, ClusterWide, "false", "Whether every user may access a resource that has no ACLs.").any(),
@@ -63,8 +67,9 @@ var securitySettings = []*Setting{
 			"per rolling restart.").with(oneOf("plaintext", "accept", "send", "require")),
 	nullRow("balsa.gossip.keys.location", String, ReadOnly, "A file with the gossip encryption keys, in base64, one per line. The first key encrypts, and all keys decrypt.").any(),
 	brokerRow("balsa.http.security", String, ReadOnly, "plaintext",
-		"The security of the HTTP port. `plaintext` has none. `tls` encrypts. `login` encrypts and requires authentication for every path except /healthz and /readyz.").
-		with(oneOf("plaintext", "tls", "login")),
+		"The security of the HTTP port. `plaintext` has none. `tls` encrypts. `login` encrypts and requires authentication for every path except /healthz and /readyz. "+
+			"`plaintext-login` requires the same without encryption, so passwords are readable on the network.").
+		with(oneOf("plaintext", "tls", "login", "plaintext-login")),
 	nullRow("balsa.first.users.location", String, ReadOnly,
 		"A file with the cluster's initial users, in the format of `balsa user create --print`. The broker that bootstraps the cluster reads the file, but only if the cluster has never had users.").any(),
 }

@@ -68,6 +68,8 @@ type Options struct {
 	Version, Commit string
 	// Memory comes from PrepareProcess. If it is nil, the broker assumes that memory is ample.
 	Memory *ProcessMemory
+	// Account is created at each start, before the broker is ready.
+	Account Account
 }
 
 // Server is a started broker. All methods may be called concurrently.
@@ -325,7 +327,7 @@ func (s *Server) serveClients(objects startupObjects) (err error) {
 	}
 	s.startup = &provisioner{
 		objects: objects, node: node, queues: s.queues, api: s.management.Load(), log: s.o.Logger,
-		done: make(chan struct{}),
+		account: s.o.Account, done: make(chan struct{}),
 	}
 	s.startup.start(s.ctx, s.fail)
 	s.mu.Lock()

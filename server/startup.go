@@ -27,6 +27,12 @@ const (
 	definitionsSize  = 64 << 20 // limit on the file size
 )
 
+// Account is an administrator and a list of virtual hosts. Either may be empty. An existing user gets the password.
+type Account struct {
+	User, Password string
+	VHosts         []string
+}
+
 // startupObjects are the topics, queues and definitions that the configuration tells a starting broker to create.
 type startupObjects struct {
 	topics      []config.StartupTopic
@@ -86,6 +92,7 @@ func startupError(setting, value string, err error) error {
 // provisioner creates the startup objects. All brokers of a cluster may do so at the same time.
 type provisioner struct {
 	objects startupObjects
+	account Account
 	node    *cluster.Node
 	queues  *queue.Service
 	api     *management.API
@@ -154,6 +161,9 @@ func (p *provisioner) alone() bool {
 
 // create makes one attempt. The file comes before the queues, because it may give one of them arguments.
 func (p *provisioner) create(ctx context.Context) error {
+	if err := p.api.LoadAccount(ctx, p.account.User, p.account.Password, p.account.VHosts); err != nil {
+		return err
+	}
 	if err := p.createTopics(ctx); err != nil {
 		return err
 	}

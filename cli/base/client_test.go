@@ -28,7 +28,8 @@ func TestBootstrapAddresses(t *testing.T) {
 			t.Errorf("%s: got %s, want %s", given, got, want)
 		}
 	}
-	_, err := NewConnector(ConnectorOptions{Brokers: []string{"SSL://a:1"}, Properties: []string{"security.protocol=SSL"}})
+	encrypted := ConnectorOptions{Brokers: []string{"SSL://a:1"}, Properties: []string{"security.protocol=SSL"}}
+	_, err := NewConnector(encrypted)
 	testkit.Must(t, err)
 }
 

@@ -3,6 +3,8 @@ package cluster
 import (
 	"context"
 	"crypto/tls"
+	"fmt"
+	"io"
 	"net"
 	"net/http"
 	"os"
@@ -18,8 +20,11 @@ import (
 	"github.com/balsa-broker/balsa/internal/textfile"
 )
 
-// localDialTimeout is shorter than the timeout of the image's health check.
-const localDialTimeout = 3 * time.Second
+// Together, these are shorter than the timeout of the image's health check.
+const (
+	quickTimeout     = 500 * time.Millisecond
+	localDialTimeout = 3 * time.Second
+)
 
 // configuredHTTP returns the HTTP address of a broker that has this process's environment and configuration file.
 // Other settings do not matter here, even if they are invalid.
@@ -39,6 +44,21 @@ func configuredHTTP() string {
 		return net.JoinHostPort("127.0.0.1", port)
 	}
 	return address
+}
+
+// QuickHealth answers the image's health check if all brokers are ready, without the cost of building the command
+// tree. If it returns false, it has printed nothing, and the ordinary command must run.
+func QuickHealth(args []string, w io.Writer) bool {
+	if !slices.Equal(args, []string{"health"}) || !container.Inside() || os.Getenv("BALSA_OUTPUT") != "" {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), quickTimeout)
+	defer cancel()
+	answer, err := askSockets(ctx, "/readyz")
+	if err == nil {
+		fmt.Fprintln(w, answer)
+	}
+	return err == nil
 }
 
 // askContainer asks the brokers in this container. It uses HTTP if one has no socket, because it is starting or its

@@ -1,5 +1,5 @@
 // Package container provides the defaults of the container image: open ports, the data directory, and the variables of
-// Kafka's images. docs/image.md has the rules, and docs/design/image.md the reasons.
+// Kafka's and RabbitMQ's images. docs/image.md has the rules, and docs/design/image.md the reasons.
 package container
 
 import (
@@ -32,13 +32,16 @@ type Container struct {
 	Notes Notes
 	// Variables maps each setting that came from one of Kafka's variables to that variable.
 	Variables map[string]string
-	// Opened is true if Apply has opened ports without authentication.
+	// Opened is true if Apply has opened the default ports.
 	Opened bool
+	// Account is set by ReadAccount.
+	Account Account
 	// DropSecurity lets Apply open a data directory that was secured.
 	DropSecurity bool
 
 	mode       string
 	env        map[string]string
+	args       []string
 	root       fs.FS
 	workingDir string
 	hostname   string
@@ -46,6 +49,10 @@ type Container struct {
 	newDir     string // the data directory, if it has no data yet
 	readsKafka bool
 	shared     error // why the network may not be the container's own
+	ownService bool  // the service was written for Balsa, and Kafka's settings do not apply
+	ownSecured bool  // Balsa's own settings configure security
+
+	usedVariables, usedPaths []string // what was read in addition to the settings
 }
 
 // Inside reports whether this process runs in the image.
@@ -53,10 +60,13 @@ func Inside() bool { return os.Getenv(modeVariable) != "" }
 
 // Inspect examines the container. The process must be Inside.
 func Inspect() (*Container, error) {
-	c := &Container{env: map[string]string{}, root: os.DirFS("/"), shared: containernet.CheckOwn()}
+	c := &Container{env: map[string]string{}, args: os.Args[1:], root: os.DirFS("/"), shared: containernet.CheckOwn()}
 	for _, entry := range os.Environ() {
 		name, value, _ := strings.Cut(entry, "=")
-		c.env[name] = strings.TrimSpace(value)
+		if !strings.HasPrefix(name, "RABBITMQ_") { // A space may be part of a password.
+			value = strings.TrimSpace(value)
+		}
+		c.env[name] = value
 	}
 	c.mode = c.env[modeVariable]
 	if c.mode != modeAuto && c.mode != modeOpen && c.mode != modeClosed {
@@ -82,6 +92,7 @@ func (c *Container) Apply(static map[string]string, free func(address string) bo
 	if err != nil {
 		return err
 	}
+	c.ownService, c.ownSecured = own != "" && !c.readsKafka, c.ownSecurity(static) != ""
 	if dir := kafka["log.dirs"]; dir != "" && dir != c.kafkaDir && dir != static["log.dirs"] {
 		c.notef(slog.LevelWarn, "Kafka's log.dirs %s is not used; the data is in %s", dir, static["log.dirs"])
 	}
@@ -95,10 +106,14 @@ func (c *Container) Apply(static map[string]string, free func(address string) bo
 			static[name] = value
 		}
 	}
+	if err := c.ReadAccount(static); err != nil {
+		return err
+	}
+	c.ReportUnused(static)
 	if c.Opened = c.MayOpen(static, !c.DropSecurity && c.WasSecured(static["log.dirs"])); c.Opened {
 		c.openDefaults(static, free)
 	}
-	return nil
+	return c.Protect(static)
 }
 
 // Note is a message for the broker's log, which does not exist yet when the defaults are chosen.

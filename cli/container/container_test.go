@@ -20,6 +20,8 @@ type scenario struct {
 
 	want, says string // effective settings, and a part of the notes
 	refused    string // a part of the error
+	account    string // the formatted Account
+	quiet      bool   // there is no warning
 }
 
 func pairs(list string) map[string]string {
@@ -58,6 +60,12 @@ func (s scenario) run(t *testing.T) {
 		if got, _ := b.Get(name); got != want {
 			t.Errorf("%s is %q, want %q", name, got, want)
 		}
+	}
+	if s.account != "" && fmt.Sprint(c.Account) != s.account {
+		t.Errorf("the account is %v, want %s", c.Account, s.account)
+	}
+	if s.quiet && strings.Contains(fmt.Sprint(c.Notes), "WARN") {
+		t.Errorf("there is a warning in %v", c.Notes)
 	}
 	if !strings.Contains(fmt.Sprint(c.Notes), s.says) {
 		t.Errorf("%q is missing from %v", s.says, c.Notes)
@@ -149,10 +157,10 @@ func TestKafkaSecurityIsNeverDroppedSilently(t *testing.T) {
 		{env: "KAFKA_ADVERTISED_LISTENERS=SASL_PLAINTEXT://a:1", refused: "requires SASL"},
 		{env: "KAFKA_LISTENERS=a://:1 KAFKA_LISTENER_SECURITY_PROTOCOL_MAP=A:sasl_ssl", refused: "requires SASL"},
 		{files: kafkaFiles[0] + "=listeners=SASL_SSL://:1", refused: "requires SASL"},
-		{env: "KAFKA_LISTENERS=SSL://:1 KAFKA_SSL_KEYSTORE_FILENAME=a.jks", refused: "needs a certificate"},
+		{env: "KAFKA_LISTENERS=SSL://:1 KAFKA_TLS_TYPE=JKS", refused: "needs a certificate"},
 		{env: "KAFKA_CFG_LISTENERS=CLIENT://:1 KAFKA_CLIENT_USERS=a", refused: "has no protocol"},
 		{env: "KAFKA_LISTENER_NAME_A_B_SSL_CLIENT_AUTH=required", refused: "KAFKA_LISTENER_NAME_A_B"},
-		{env: "KAFKA_AUTHORIZER_CLASS_NAME=kafka.security.authorizer.AclAuthorizer", refused: "the only authorizer"},
+		{env: "KAFKA_AUTHORIZER_CLASS_NAME=com.example.Authorizer", refused: "the only authorizer"},
 		{env: "KAFKA_OPTS=-Djava.security.auth.login.config=a", want: allClosed, says: "KAFKA_OPTS configures security"},
 		{env: forceOpen + "KAFKA_CLIENT_PASSWORDS=a", want: allClosed},
 		{env: "KAFKA_LISTENERS=PLAINTEXT://:1 KAFKA_CLIENT_USERS=a", says: "no authentication despite"},
@@ -192,8 +200,8 @@ func TestDataDecidesWhetherKafkaSettingsApply(t *testing.T) {
 func TestVariablesOfOtherImages(t *testing.T) {
 	for _, s := range []scenario{
 		{env: "KAFKA_ADVERTISED_LISTENERS=A://_{HOSTNAME_COMMAND}:1", refused: "placeholder"},
-		{env: "RABBITMQ_DEFAULT_USER=a", says: "RABBITMQ_DEFAULT_USER"},
-		{env: "KAFKA_ADVERTISED_PORT=1", says: "ignored: KAFKA_ADVERTISED_PORT"},
+		{env: "RABBITMQ_DEFAULT_USER=a", refused: "RABBITMQ_DEFAULT_USER names a user without a password"},
+		{env: "KAFKA_ADVERTISED_PORT=x", refused: "KAFKA_ADVERTISED_PORT"},
 		{env: "KAFKA_BROKER_ID=-1", want: "node.id=1"},
 		{env: "BALSA_SECURE=/a KAFKA_NODE_ID=2", own: "super.users=User:a", says: "because BALSA_SECURE is set"},
 	} {

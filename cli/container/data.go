@@ -17,10 +17,12 @@ import (
 // volume is the image's volume.
 const volume = "/var/lib/balsa"
 
-// kafkaVolumes are the usual mount points of volumes for Kafka's images.
-var kafkaVolumes = []string{
-	"/var/lib/kafka/data", "/var/lib/kafka", "/tmp/kraft-combined-logs", "/tmp/kafka-logs", "/bitnami/kafka", "/bitnami",
-	"/kafka",
+// otherVolumes are the usual mount points of data volumes for Kafka's and RabbitMQ's images. The Dockerfile creates
+// them, because the broker could not write to a new volume elsewhere. ReportUnused names all other mounts.
+var otherVolumes = []string{
+	"/var/lib/kafka/data", "/var/lib/kafka", "/tmp/kraft-combined-logs", "/tmp/kafka-logs", "/bitnami/kafka/data",
+	"/bitnami/kafka", "/bitnami/rabbitmq/mnesia", "/bitnami", "/kafka/data", "/kafka", "/var/lib/rabbitmq/mnesia",
+	"/var/lib/rabbitmq",
 }
 
 // subdirectory keeps Balsa's files apart from Kafka's.
@@ -53,7 +55,8 @@ func (c *Container) dataDir(given string, replacesKafka bool) (string, error) {
 		return volume, nil
 	}
 	c.kafkaDir = mounted[i]
-	c.notef(slog.LevelWarn, "the broker starts empty in the volume %s, and does not read Kafka's files", c.kafkaDir)
+	c.notef(slog.LevelWarn, "the broker starts empty in the volume %s, and does not read Kafka's or RabbitMQ's files",
+		c.kafkaDir)
 	return path.Join(c.kafkaDir, subdirectory), nil
 }
 
@@ -129,7 +132,7 @@ func (c *Container) kafkaMounts() (mounted []string) {
 		mounted = append(mounted, file["log.dirs"])
 	}
 	mounted = slices.DeleteFunc(mounted, func(dir string) bool { return c.mountOf(dir) == "/" })
-	for _, dir := range kafkaVolumes {
+	for _, dir := range otherVolumes {
 		if c.mountOf(dir) == dir {
 			mounted = append(mounted, dir)
 		}

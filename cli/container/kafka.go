@@ -30,7 +30,7 @@ func (c *Container) kafkaVariables() (all []kafkaVariable) {
 	for _, name := range slices.Sorted(maps.Keys(c.env)) {
 		rest, prefixed := strings.CutPrefix(name, "KAFKA_")
 		link := config.IsServiceLink(name) && !strings.HasSuffix(name, "_ADVERTISED_PORT")
-		if (!prefixed && name != "CLUSTER_ID") || c.env[name] == "" || link {
+		if (!prefixed && name != "CLUSTER_ID" && name != "CREATE_TOPICS") || c.env[name] == "" || link {
 			continue
 		}
 		setting := config.Canonical(kafkaSpelling.Replace(strings.ToLower(strings.TrimPrefix(rest, "CFG_"))))
@@ -122,6 +122,7 @@ func (c *Container) readKafkaFile(k kafkaSettings) error {
 	}
 	if name != "" {
 		maps.Copy(k, settings)
+		c.usedPaths = append(c.usedPaths, name)
 		c.notef(slog.LevelInfo, "read Kafka's settings from %s", name)
 	}
 	return nil
@@ -132,6 +133,11 @@ func (c *Container) readKafkaVariables(k kafkaSettings) error {
 	var used, ignored []string
 	var mistakes []error
 	for _, v := range c.kafkaVariables() {
+		v, err := c.resolveFile(v)
+		if err != nil {
+			mistakes = append(mistakes, err)
+			continue
+		}
 		if v.setting == "node.id" && v.value == "-1" { // Kafka then chooses an ID.
 			continue
 		}
@@ -146,6 +152,12 @@ func (c *Container) readKafkaVariables(k kafkaSettings) error {
 		}
 		c.Variables[v.setting] = v.name
 		used = append(used, v.name)
+	}
+	applied, err := c.readAdvertisedHost(k)
+	mistakes = append(mistakes, err)
+	ignored = slices.DeleteFunc(ignored, func(name string) bool { return slices.Contains(applied, name) })
+	for i, name := range ignored {
+		ignored[i] = withReplacement(name)
 	}
 	if len(used) > 0 {
 		c.notef(slog.LevelInfo, "read Kafka's variables: %s. If the service has a health check for Kafka, delete it, "+

@@ -23,9 +23,8 @@ var (
 	// securityName also matches names that only Kafka's images have, such as ssl.keystore.filename and client.users.
 	securityName = regexp.MustCompile(
 		`(^|\.)(ssl|tls|sasl|jaas|security|authorizer|acl|users|passwords?|gossip\.keys|anonymous)(\.|$)`)
-	rabbitMQVariable = regexp.MustCompile(`^RABBITMQ_(DEFAULT_)?(USER|PASS|VHOST)`)
-	securityValue    = regexp.MustCompile(`(?i)SSL|SASL`)
-	securedListener  = regexp.MustCompile(`(?i)(SSL|SASL)\w*://`)
+	securityValue   = regexp.MustCompile(`(?i)SSL|SASL`)
+	securedListener = regexp.MustCompile(`(?i)(SSL|SASL)\w*://`)
 )
 
 func isAddress(name, _ string) bool { return name == protocolMap || addressName.MatchString(name) }
@@ -66,23 +65,16 @@ func (c *Container) ownSecurity(static map[string]string) string {
 	return c.spelled(firstSetting(static, isSecurity))
 }
 
-// ignoreRabbitMQ warns about the variables with which RabbitMQ's images create a user or a virtual host.
-func (c *Container) ignoreRabbitMQ() {
-	names := slices.DeleteFunc(slices.Sorted(maps.Keys(c.env)), func(name string) bool {
-		return !rabbitMQVariable.MatchString(name)
-	})
-	if len(names) > 0 {
-		c.notef(slog.LevelWarn, "RabbitMQ's variables are ignored: %s. BALSA_DEFINITIONS_FILE creates users and "+
-			"virtual hosts, and BALSA_SECURE requires a login", strings.Join(names, " "))
-	}
+// security returns the name under which the user configured security for Balsa or for Kafka, or "".
+func (c *Container) security(static map[string]string) string {
+	return cmp.Or(c.ownSecurity(static), c.firstOfKafka(restrictsClients), c.firstOfKafka(isSecurity))
 }
 
 // MayOpen reports whether ports that the user's settings do not mention may listen on all addresses.
 func (c *Container) MayOpen(static map[string]string, wasSecured bool) bool {
 	const closed = "ports without a configured address stay on 127.0.0.1, where publishing does not reach them"
 	const advice = modeVariable + "=open opens them"
-	c.ignoreRabbitMQ()
-	security := cmp.Or(c.ownSecurity(static), c.firstOfKafka(restrictsClients), c.firstOfKafka(isSecurity))
+	security, password, login := c.security(static), c.password(static), c.Account.User != ""
 	address := c.spelled(firstSetting(static, isAddress))
 	level := slog.LevelInfo
 	if static[listeners] == "" { // No Kafka client can reach this broker.
@@ -93,11 +85,14 @@ func (c *Container) MayOpen(static map[string]string, wasSecured bool) bool {
 		c.notef(slog.LevelInfo, "%s, because %s is %s", closed, modeVariable, modeClosed)
 	case security != "":
 		c.notef(level, "%s, because %s configures security", closed, security)
+	case password != "" && !login:
+		c.notef(slog.LevelWarn, "%s, because the broker cannot use the password in %s; RABBITMQ_DEFAULT_USER and "+
+			"RABBITMQ_DEFAULT_PASS open them with a login", closed, password)
 	case c.mode == modeOpen:
 		return true
 	case address != "":
 		c.notef(level, "%s, because %s is set; %s", closed, address, advice)
-	case wasSecured:
+	case wasSecured && !login:
 		c.notef(slog.LevelWarn, "%s, because the data directory is private, as after a start with security; "+
 			"restore the security settings, or %s", closed, advice)
 	case c.shared != nil:
@@ -133,7 +128,7 @@ func (c *Container) openDefaults(static map[string]string, free func(address str
 		}
 	}
 	if len(opened) > 0 {
-		c.notef(slog.LevelInfo, "opened without authentication: %s", strings.Join(opened, " "))
+		c.notef(slog.LevelInfo, "opened %s: %s", c.Authentication(), strings.Join(opened, " "))
 	}
 	c.admitOthers(static)
 }
@@ -157,7 +152,9 @@ func (c *Container) OpenDev(static, given map[string]string) (opened []string) {
 
 // admitOthers lets clients outside the container use the ports that were opened.
 func (c *Container) admitOthers(static map[string]string) {
-	setDefault(static, anonymousAccess, config.ConsoleEverywhere)
+	if c.Account.User == "" {
+		setDefault(static, anonymousAccess, config.ConsoleEverywhere)
+	}
 	c.advertiseByConnection(static)
 }
 

@@ -27,6 +27,7 @@ func DevCommand() *cli.Command {
 		},
 		&cli.StringFlag{Name: "data-dir", Value: "./balsa-dev", Usage: "`DIR` for the data of all brokers"},
 		&cli.IntFlag{Name: "port-offset", Usage: "add `N` to every default port"},
+		&cli.BoolFlag{Name: "detach", Aliases: []string{"d"}, Usage: "run in the background, and return when ready"},
 		&cli.BoolFlag{Name: "secure", Usage: "enable TLS, authentication and ACLs"},
 		&cli.StringFlag{Name: "log-level", Value: "warn", Usage: "debug, info, warn or error"},
 		&cli.StringFlag{
@@ -41,7 +42,8 @@ func DevCommand() *cli.Command {
 		}
 	}
 	return &cli.Command{
-		Name: "dev", Usage: "run a test cluster in one process", ArgsUsage: "[stop|kill|start|restart] [BROKER]",
+		Name: "dev", Usage: "run a test cluster in one process",
+		ArgsUsage: "[status|stop|kill|start|restart|purge] [BROKER]",
 		Description: `The brokers listen for Kafka and AMQP clients on 127.0.0.1:9092, 9093 and so on, for RocketMQ
 clients on 9876, 9877 and so on, and for HTTP on 9644, 9645 and so on. They share one process and therefore fail
 together. For data that must survive, run balsa serve on several machines.
@@ -49,8 +51,8 @@ together. For data that must survive, run balsa serve on several machines.
 An address that you set belongs to broker 1. Each further broker adds 1 to the Kafka and HTTP ports, and 2 to the
 cluster and gossip ports. Only broker 1 uses an AMQP or RocketMQ address that you set.
 
-With arguments, the command acts on one broker of the cluster that runs in DIR. Unlike stop, kill does not transfer
-leadership first. Starting the next unused ID adds a broker.
+With arguments, the command acts on the cluster in DIR. Unlike stop, kill does not transfer a broker's leadership
+first. Starting the next unused ID adds a broker. "stop all" ends the cluster, and purge also deletes its data.
 
 Examples:
   balsa dev
@@ -58,14 +60,13 @@ Examples:
   balsa dev --nodes 5 --data-dir /tmp/five --set num.partitions=6
   balsa dev --port-offset 1000  # Kafka on 10092, the console on 10644
   balsa dev kill 2  # in a second terminal
-  balsa dev start 2`,
-		Flags: append(flags, configFlags()...),
-		Action: withExitLimit(func(c *cli.Context) error {
-			if c.Args().Present() {
-				return sendDevRequest(c)
-			}
-			return dev(c)
-		}),
+  balsa dev start 2
+  balsa dev --detach
+  balsa dev status
+  balsa dev stop all
+  balsa dev purge`,
+		Flags:  base.RemovalFlags(append(flags, configFlags()...)...),
+		Action: withExitLimit(devAction),
 	}
 }
 
@@ -86,10 +87,14 @@ func dev(c *cli.Context) error {
 	if !c.IsSet("log-level") {
 		silenceWarnings(d.options())
 	}
-	return orInterrupted(c.Context, d.stopAll(), err)
+	stopErr := d.stopAll()
+	if d.stopper != nil {
+		answerDev(d.stopper, devResponse{}, stopErr)
+	}
+	return orInterrupted(c.Context, stopErr, err)
 }
 
-// runDev starts the brokers, and serves requests to stop and start them until a broker fails or a signal arrives.
+// runDev starts the brokers, and serves requests until a broker fails, or a signal or a request ends the cluster.
 func runDev(c *cli.Context, d *devCluster) error {
 	if err := d.startAll(c.Context); err != nil {
 		return err
@@ -109,7 +114,7 @@ func runDev(c *cli.Context, d *devCluster) error {
 	if adminProblem != nil && c.Context.Err() == nil {
 		plan.warn("%v", adminProblem)
 	}
-	for {
+	for d.stopper == nil {
 		select {
 		case <-c.Context.Done():
 			return nil
@@ -119,6 +124,7 @@ func runDev(c *cli.Context, d *devCluster) error {
 			serveDevRequest(c.Context, d, caller)
 		}
 	}
+	return nil
 }
 
 // silenceWarnings suppresses warnings while all brokers stop, since each would warn that the others are down.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net"
 	"slices"
 	"strings"
 	"sync"
@@ -31,6 +32,7 @@ type devCluster struct {
 	plan    *devPlan
 	running map[int]devBroker
 	failed  chan error // receives the first failure of a broker
+	stopper net.Conn   // the caller that waits until all brokers have stopped, or nil
 }
 
 type devBroker struct {
@@ -212,6 +214,24 @@ func (d *devCluster) stopAll() error {
 func (d *devCluster) options() (all []server.Options) {
 	for _, id := range slices.Sorted(maps.Keys(d.running)) {
 		all = append(all, d.running[id].options)
+	}
+	return all
+}
+
+// status describes all brokers, ordered by ID.
+func (d *devCluster) status() (all []devBrokerStatus) {
+	for id := 1; id <= d.plan.size; id++ {
+		s := devBrokerStatus{ID: id, State: "stopped"}
+		if b, runs := d.running[id]; runs {
+			s.State, s.Address = "ready", clientAddress(b.options.Config)
+			if b.Ready() != nil {
+				s.State = "not ready"
+			}
+			if address := b.HTTPAddress(); address != "" {
+				s.Console = consoleURL(b.options.Config, address)
+			}
+		}
+		all = append(all, s)
 	}
 	return all
 }

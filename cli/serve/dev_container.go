@@ -3,6 +3,7 @@ package serve
 import (
 	"fmt"
 	"log/slog"
+	"maps"
 	"path/filepath"
 	"strings"
 
@@ -22,7 +23,7 @@ func devDir(c *cli.Context) string {
 	return c.String("data-dir")
 }
 
-// inspectContainer sets p.openIn if the brokers may open their ports.
+// inspectContainer sets p.image, and decides whether the brokers may open their ports.
 func (p *devPlan) inspectContainer() error {
 	if !container.Inside() {
 		return nil
@@ -32,10 +33,19 @@ func (p *devPlan) inspectContainer() error {
 		return base.Usagef("%v", err)
 	}
 	image.IgnoreKafka("the command is dev")
+	p.image = image
+	static := maps.Clone(p.given)
+	static["log.dirs"] = p.dir
+	if p.secured == "" {
+		if err := image.ReadAccount(static); err != nil {
+			return base.Usagef("%v", err)
+		}
+	}
+	image.ReportUnused(static)
 	switch {
-	case p.secured == "" && image.MayOpen(p.given, p.wasSecured(image)):
-		p.openIn = image
-	case p.secured != "" && !p.isGiven("listeners"):
+	case p.secured == "":
+		p.open = image.MayOpen(static, p.wasSecured(image))
+	case !p.isGiven("listeners"):
 		p.warn("with --secure, the ports stay on 127.0.0.1, where publishing does not reach them; " +
 			"set --kafka-listen and --kafka-advertise")
 	}
@@ -61,8 +71,8 @@ func (p *devPlan) wasSecured(image *container.Container) bool {
 
 // openPorts applies the image's open defaults to the settings of a broker, and reports them once.
 func (p *devPlan) openPorts(id int, static map[string]string) {
-	opened := strings.Join(p.openIn.OpenDev(static, p.given), " ")
+	opened := strings.Join(p.image.OpenDev(static, p.given), " ")
 	if _, reported := p.reported.LoadOrStore(opened, true); !reported && opened != "" {
-		fmt.Fprintf(p.log, "balsa: broker %d opened without authentication: %s\n", id, opened)
+		fmt.Fprintf(p.log, "balsa: broker %d opened %s: %s\n", id, p.image.Authentication(), opened)
 	}
 }

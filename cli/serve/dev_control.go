@@ -12,11 +12,8 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
-
-	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/server"
@@ -30,6 +27,10 @@ const (
 	devRequestTimeout = 10 * time.Second // for reading a request
 )
 
+// devStopAll is the action that ends the cluster. Like "status", it needs no broker.
+const devStopAll = "stop all"
+
+// devActions are the actions on one broker.
 var devActions = []string{"stop", "kill", "start", "restart"}
 
 type devRequest struct {
@@ -38,13 +39,26 @@ type devRequest struct {
 }
 
 type devResponse struct {
-	ExitCode int    `json:"exit_code"`
-	Text     string `json:"text"` // the state of the broker, or the error
+	ExitCode int               `json:"exit_code"`
+	Text     string            `json:"text"` // the state of the broker, or the error
+	Brokers  []devBrokerStatus `json:"brokers"`
+}
+
+// devBrokerStatus is a row of balsa dev status. A stopped broker has no addresses.
+type devBrokerStatus struct {
+	ID      int    `json:"id"`
+	State   string `json:"state"`
+	Address string `json:"address"`
+	Console string `json:"console"`
 }
 
 func (r devRequest) check() error {
 	if !slices.Contains(devActions, r.Action) {
-		return base.Usagef("dev: %q is not one of %s", r.Action, strings.Join(devActions, ", "))
+		return base.Usagef("dev: %q is not one of %s; status and purge take no broker",
+			r.Action, strings.Join(devActions, ", "))
+	}
+	if r.Action == "stop" && r.Broker == 0 {
+		return base.Usagef("dev stop needs the ID of a broker, or the word all")
 	}
 	if r.Broker < 1 || r.Broker > maxDevNodes {
 		return base.Usagef("dev %s needs the ID of a broker, from 1 to %d", r.Action, maxDevNodes)
@@ -52,41 +66,31 @@ func (r devRequest) check() error {
 	return nil
 }
 
-// sendDevRequest implements balsa dev ACTION BROKER.
-func sendDevRequest(c *cli.Context) error {
-	request := devRequest{Action: c.Args().First()}
-	request.Broker, _ = strconv.Atoi(c.Args().Get(1)) // check rejects the result of an error
-	if err := request.check(); err != nil {
-		return err
-	}
-	for _, f := range c.Command.Flags {
-		fromEnvironment := f.IsSet()
-		if name := f.Names()[0]; name != "data-dir" && c.IsSet(name) && !fromEnvironment {
-			return base.Usagef("dev %s: --%s applies only when the whole cluster starts", request.Action, name)
-		}
-	}
-	dir := devDir(c)
-	conn, err := server.DialLocal(c.Context, filepath.Join(dir, devControlDir, server.LocalSocket))
+func devSocket(dir string) string { return filepath.Join(dir, devControlDir, server.LocalSocket) }
+
+// askDev sends a request to the cluster that runs in dir.
+func askDev(ctx context.Context, dir string, request devRequest) (*devResponse, error) {
+	conn, err := server.DialLocal(ctx, devSocket(dir))
 	if errors.Is(err, fs.ErrPermission) {
-		return base.Errorf(base.ExitFailed, "%s: permission denied; run the command as the user of balsa dev", dir)
+		return nil, base.Errorf(base.ExitFailed, "%s: permission denied; run the command as the user of balsa dev", dir)
 	}
 	if err != nil {
-		return base.Errorf(base.ExitUnreachable, "no balsa dev is ready in %s; start it, or give its --data-dir", dir)
+		return nil, base.Errorf(base.ExitUnreachable,
+			"no balsa dev is ready in %s; start it, or give its --data-dir", dir)
 	}
 	defer conn.Close()
-	defer context.AfterFunc(c.Context, func() { _ = conn.Close() })()
+	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
 	if err := json.NewEncoder(conn).Encode(request); err != nil {
-		return err
+		return nil, err
 	}
 	var response devResponse
 	if err := json.NewDecoder(io.LimitReader(conn, devMessageBytes)).Decode(&response); err != nil {
-		return cmp.Or(context.Cause(c.Context), fmt.Errorf("balsa dev in %s did not answer: %w", dir, err))
+		return nil, cmp.Or(context.Cause(ctx), fmt.Errorf("balsa dev in %s did not answer: %w", dir, err))
 	}
 	if response.ExitCode != base.ExitOK {
-		return base.Errorf(response.ExitCode, "%s", response.Text)
+		return nil, base.Errorf(response.ExitCode, "%s", response.Text)
 	}
-	fmt.Fprintf(c.App.Writer, "broker %d: %s\n", request.Broker, response.Text)
-	return nil
+	return &response, nil
 }
 
 // listenDevRequests opens the socket, and delivers its connections one at a time.
@@ -122,17 +126,30 @@ func listenDevRequests(ctx context.Context, dataDir string) (_ <-chan net.Conn, 
 }
 
 func serveDevRequest(ctx context.Context, d *devCluster, conn net.Conn) {
-	defer conn.Close()
 	_ = conn.SetReadDeadline(time.Now().Add(devRequestTimeout))
 	var request devRequest
 	if json.NewDecoder(io.LimitReader(conn, devMessageBytes)).Decode(&request) != nil {
+		_ = conn.Close()
 		return
 	}
-	var response devResponse
-	err := request.check()
-	if err == nil {
-		response.Text, err = d.apply(ctx, request.Action, request.Broker)
+	var text string
+	var err error
+	switch request.Action {
+	case devStopAll:
+		d.stopper = conn
+		return
+	case "status":
+	default:
+		if err = request.check(); err == nil {
+			text, err = d.apply(ctx, request.Action, request.Broker)
+		}
 	}
+	answerDev(conn, devResponse{Text: text, Brokers: d.status()}, err)
+}
+
+// answerDev sends the error, or else the response, and closes the connection.
+func answerDev(conn net.Conn, response devResponse, err error) {
+	defer conn.Close()
 	if err != nil {
 		response = devResponse{ExitCode: base.ExitCode(err), Text: err.Error()}
 	}

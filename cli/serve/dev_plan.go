@@ -33,7 +33,8 @@ type devPlan struct {
 	given    map[string]string // the settings from the file, the environment and the flags
 	log      io.Writer
 	memory   *server.ProcessMemory
-	openIn   *container.Container // nil unless the open defaults of the image apply
+	image    *container.Container // nil outside the image
+	open     bool                 // the open defaults of the image apply
 	reported sync.Map             // the lists of ports that openPorts has printed
 }
 
@@ -171,8 +172,15 @@ func (p *devPlan) options(id int) (server.Options, error) {
 			return server.Options{}, err
 		}
 	}
-	if p.openIn != nil {
+	if p.open {
 		p.openPorts(id, static)
+	}
+	var account server.Account
+	if p.image != nil {
+		account = server.Account(p.image.Account)
+		if err := p.image.Protect(static); err != nil {
+			return server.Options{}, base.Usagef("%v", err)
+		}
 	}
 	b, err := config.NewBroker(static)
 	if err != nil {
@@ -185,7 +193,7 @@ func (p *devPlan) options(id int) (server.Options, error) {
 		}
 	}
 	o := serverOptions(b)
-	o.Memory = p.memory
+	o.Memory, o.Account = p.memory, account
 	o.Logger, o.Tail = server.NewLogger(b, p.log)
 	return o, nil
 }

@@ -174,7 +174,8 @@ func TestDevStopsAndStartsOneBroker(t *testing.T) {
 		request(invalid, base.ExitUsage, "")
 	}
 	request("stop 4", base.ExitNotFound, "")
-	request("stop 1", base.ExitOK, "broker 1: stopped")
+	request("stop 1", base.ExitOK, "broker 1: stopped\nbalsa: while broker 1 is down, commands need --brokers 127.")
+	request("status", base.ExitOK, "stopped")
 	firstListens(false)
 	request("kill 2", base.ExitOK, "broker 2: killed")
 	request("restart 3", base.ExitOK, "not ready until more brokers run")

@@ -9,6 +9,7 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	_ "net/http/pprof" // for --pprof; no port serves http.DefaultServeMux itself
 	"path/filepath"
 	"runtime"
 	"strings"
@@ -99,6 +100,7 @@ func serve(c *cli.Context) error {
 		return err
 	}
 	o := serverOptions(s.Broker)
+	o.Account = server.Account(s.image.Account)
 	o.Pprof = o.Pprof || c.Bool("pprof")
 	o.Logger, o.Tail = server.NewLogger(o.Config, c.App.ErrWriter)
 	s.image.Notes.Log(c.Context, o.Logger)

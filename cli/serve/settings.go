@@ -3,6 +3,7 @@ package serve
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
 	"net"
 	"os"
@@ -76,6 +77,11 @@ func loadSettings(c *cli.Context) (settings, error) {
 		s.image = *image
 	}
 	if s.Broker, err = config.NewBroker(static); err != nil {
+		for _, note := range s.image.Notes { // An ignored variable may be the cause.
+			if note.Level >= slog.LevelWarn {
+				base.Notef(c, "warning: %s", note.Text)
+			}
+		}
 		return settings{}, s.explain(base.Usagef("%v", err))
 	}
 	return s, nil

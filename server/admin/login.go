@@ -18,7 +18,6 @@ type Security struct {
 	Guard *auth.Guard // required if TLS or Login is set
 	TLS   bool
 	// Login requires authentication by password, OAuth token or certificate on every path except the probes.
-	// It requires TLS.
 	Login bool
 }
 

@@ -21,7 +21,8 @@ func (c *Console) cookieName() string { return fmt.Sprintf("balsa-session-%d", c
 // setCookie sets the cookie of a session. A negative age removes it.
 func (c *Console) setCookie(w http.ResponseWriter, value string, age time.Duration) {
 	http.SetCookie(w, &http.Cookie{
-		Name: c.cookieName(), Value: value, Path: "/", MaxAge: int(age.Seconds()), HttpOnly: true, Secure: true, SameSite: http.SameSiteStrictMode,
+		Name: c.cookieName(), Value: value, Path: "/", MaxAge: int(age.Seconds()), HttpOnly: true,
+		Secure: c.o.Security.TLS, SameSite: http.SameSiteStrictMode,
 	})
 }
 

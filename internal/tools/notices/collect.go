@@ -18,7 +18,7 @@ var targets = []string{"darwin/amd64", "darwin/arm64", "linux/amd64", "linux/arm
 // mozillaData lists the packages that contain data under the MPL, which the licences of their modules do not mention.
 var mozillaData = map[string]struct{ name, source string }{
 	"golang.org/x/net/publicsuffix": {"The Public Suffix List", "https://publicsuffix.org/list/public_suffix_list.dat"},
-	"golang.org/x/crypto/x509roots/fallback": {
+	"golang.org/x/crypto/x509roots/fallback/bundle": {
 		"Mozilla's root certificates",
 		"https://raw.githubusercontent.com/mozilla/nss/refs/heads/master/lib/ckfw/builtins/certdata.txt",
 	},

@@ -42,8 +42,7 @@ func (d Definitions) IsComment(name string) bool {
 // exchanges with their entries, because a later change to one of them must not prevent a restart. If entries fail, it
 // imports the others and returns an error that lists the failed ones.
 func (a *API) Load(ctx context.Context, d Definitions) (*ImportReport, error) {
-	ctx = auth.WithIdentity(ctx, auth.Identity{Operator: true})
-	r, err := http.NewRequestWithContext(ctx, http.MethodPost, "/api/definitions", http.NoBody)
+	r, err := ownRequest(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -56,4 +55,31 @@ func (a *API) Load(ctx context.Context, d Definitions) (*ImportReport, error) {
 		return nil, &importError{i.report.NotTaken}
 	}
 	return &i.report, nil
+}
+
+// LoadAccount creates the virtual hosts that are missing. Unless name is empty, it also makes that user an
+// administrator with the password.
+func (a *API) LoadAccount(ctx context.Context, name, password string, vhosts []string) error {
+	r, err := ownRequest(ctx)
+	if err != nil {
+		return err
+	}
+	if name != "" {
+		u := &user{Name: name, Password: &password, Tags: &tags{"administrator"}}
+		if err := a.handlers.setUser(r, u); err != nil {
+			return fmt.Errorf("creating the user %.100q: %w", name, err)
+		}
+	}
+	for _, vhost := range vhosts {
+		if err := a.handlers.createVHost(r, vhost); err != nil {
+			return fmt.Errorf("creating the virtual host %.100q: %w", vhost, err)
+		}
+	}
+	return nil
+}
+
+// ownRequest returns a request with which the broker itself calls the handlers.
+func ownRequest(ctx context.Context) (*http.Request, error) {
+	ctx = auth.WithIdentity(ctx, auth.Identity{Operator: true})
+	return http.NewRequestWithContext(ctx, http.MethodPost, "/api/definitions", http.NoBody)
 }

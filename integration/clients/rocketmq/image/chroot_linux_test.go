@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -72,7 +73,6 @@ func (e *chroots) create(t testing.TB, o options) *chroot {
 		root: dir + "/root", log: dir + "/log", ip: fmt.Sprint("198.51.100.", 1+e.containers),
 	}
 	c.env = slices.Concat(e.env, o.env)
-	value(fmt.Sscanf(cmp.Or(o.user, e.user), "%d:%d", &c.credential.Uid, &c.credential.Gid))(t)
 
 	// All processes of the container end with the first one, even if the test is killed.
 	first := exec.Command("cat")
@@ -85,7 +85,7 @@ func (e *chroots) create(t testing.TB, o options) *chroot {
 		mount --make-rprivate /; install -d "$1/proc" "$1/etc"; mount -t proc proc "$1/proc"
 		umask 022; printf '127.0.0.1 localhost\n%s balsa\n' $3 >"$1/etc/hosts"`, c.root, c.ip, cmp.Or(e.broker, c.ip))
 	for _, step := range e.copies {
-		c.shell(t, `install -d "${2%/*}"; cp -a "$1" "$2"; chown -R $3 "$2"`, step.from, c.root+step.to, step.owner)
+		c.shell(t, `install -d "${2%/*}"; cp -aT "$1" "$2"; chown -R $3 "$2"`, step.from, c.root+step.to, step.owner)
 	}
 	volumes := map[string]string{e.volume: "anonymous-" + c.ip}
 	maps.Copy(volumes, o.volumes)
@@ -93,7 +93,25 @@ func (e *chroots) create(t testing.TB, o options) *chroot {
 		c.shell(t, `umask 022; mkdir -p "$2"; [ -e "$1" ] || cp -a "$2" "$1"; mount --bind "$1" "$2"`,
 			filepath.Join(e.volumes, name), c.root+path)
 	}
+	if o.tmpfs != "" { // As with runc, it gets the mode of the directory, but not its owner.
+		c.shell(t, `mount -t tmpfs -o mode=$(stat -c %a "$1") tmpfs "$1"`, c.root+o.tmpfs)
+	}
+	c.setUser(t, cmp.Or(o.user, e.user))
 	return c
+}
+
+// setUser resolves UID[:GID] as Docker does. Only without a GID, the groups come from the image's files.
+func (c *chroot) setUser(t testing.TB, user string) {
+	if !strings.Contains(user, ":") {
+		const script = `NR == FNR && $3 == id { name = $1; printf "%s:%s", id, $4 }
+			NR > FNR && $4 == name { printf ":%s", $3 }`
+		user = must(t, "awk", "-F:", "-v", "id="+user, script, c.root+"/etc/passwd", c.root+"/etc/group")
+	}
+	var ids []uint32
+	for id := range strings.SplitSeq(user, ":") {
+		ids = append(ids, uint32(value(strconv.Atoi(id))(t)))
+	}
+	c.credential = syscall.Credential{Uid: ids[0], Gid: ids[1], Groups: ids[2:]}
 }
 
 func (e *chroots) start(t testing.TB, o options) container {

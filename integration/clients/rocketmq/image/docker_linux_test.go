@@ -59,6 +59,9 @@ func (e dockerEngine) start(t testing.TB, o options) container {
 	if o.user != "" {
 		flags = append(flags, "--user", o.user)
 	}
+	if o.tmpfs != "" {
+		flags = append(flags, "--tmpfs", o.tmpfs)
+	}
 	for _, variable := range o.env {
 		flags = append(flags, "--env", variable)
 	}

@@ -14,7 +14,8 @@ import (
 var checks = map[string]func(*testing.T, engine){
 	"defaults": checkDefaults, "random ports": checkRandomPorts, "dev": checkDev, "Kafka service": checkKafkaService,
 	"volume": checkVolume, "users": checkUsers, "configured": checkConfigured, "secured": checkSecured,
-	"secured dev": checkSecuredDev,
+	"secured dev": checkSecuredDev, "RabbitMQ service": checkRabbitMQService, "Bitnami service": checkBitnamiService,
+	"tmpfs": checkTmpfs,
 }
 
 func TestWithoutEngine(t *testing.T) {
@@ -91,7 +92,8 @@ func checkDev(t *testing.T, e engine) {
 	c := startHealthy(t, e, o)
 	contains(t, c.logs(), "3 brokers", "data in /var/lib/balsa/dev,", "broker 3 opened without authentication")
 	useAllProtocols(t, e, c)
-	balsa(t, c, "dev kill 3")
+	balsa(t, c, "dev kill 1")
+	balsa(t, c, "topic list")
 }
 
 func checkKafkaService(t *testing.T, e engine) {

@@ -25,6 +25,7 @@ func TestMain(m *testing.M) {
 type options struct {
 	args, env []string
 	user      string
+	tmpfs     string            // a mount point
 	ports     map[int]int       // the host's port for each published port; 0 selects a random one
 	volumes   map[string]string // the name of the volume at each path
 }
