@@ -106,11 +106,12 @@ func (c *Container) Apply(static map[string]string, free func(address string) bo
 			static[name] = value
 		}
 	}
-	if err := c.ReadAccount(static); err != nil {
+	wasSecured := !c.DropSecurity && c.WasSecured(static["log.dirs"])
+	if err := c.ReadAccount(static, wasSecured); err != nil {
 		return err
 	}
 	c.ReportUnused(static)
-	if c.Opened = c.MayOpen(static, !c.DropSecurity && c.WasSecured(static["log.dirs"])); c.Opened {
+	if c.Opened = c.MayOpen(static, wasSecured); c.Opened {
 		c.openDefaults(static, free)
 	}
 	return c.Protect(static)

@@ -23,11 +23,15 @@ func (c *Container) RecordChoice() error {
 	if c.newDir == "" {
 		return nil
 	}
-	marker := path.Join(c.newDir, kafkaMarker)
-	if c.readsKafka {
-		return errors.Join(os.MkdirAll(c.newDir, 0o755), os.WriteFile(marker, nil, 0o600))
+	return setMarker(path.Join(c.newDir, kafkaMarker), c.readsKafka) // A failed start may have left it.
+}
+
+// setMarker creates or removes an empty file.
+func setMarker(marker string, present bool) error {
+	if present {
+		return errors.Join(os.MkdirAll(path.Dir(marker), 0o755), os.WriteFile(marker, nil, 0o600))
 	}
-	if err := os.Remove(marker); !errors.Is(err, fs.ErrNotExist) { // A failed start may have left it.
+	if err := os.Remove(marker); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return nil

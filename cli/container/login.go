@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"path"
 	"regexp"
 	"slices"
 	"strings"
@@ -28,10 +29,24 @@ type Account struct {
 	VHosts         []string
 }
 
-// ReadAccount sets c.Account. A cluster or a broker with other security gets none, because a variable that was meant
-// for an application must not add an administrator there.
-func (c *Container) ReadAccount(static map[string]string) error {
+// accountMarker is an empty file in a data directory whose only security has been the login of an Account.
+const accountMarker = "secured-by-login-only"
+
+// RecordAccount keeps the marker up to date. Call it before the broker starts, which syncs the directory.
+func (c *Container) RecordAccount(dir string, secured bool) error {
+	if !secured || c.mode == "" {
+		return nil
+	}
+	return setMarker(path.Join(dir, accountMarker), c.Account.User != "")
+}
+
+// ReadAccount sets c.Account. A cluster gets none, and neither does a broker that has or had other security, because a
+// variable that was meant for an application must not add an administrator there.
+func (c *Container) ReadAccount(static map[string]string, wasSecured bool) error {
 	if c.security(static) != "" || static["balsa.join"] != "" {
+		return nil
+	}
+	if wasSecured && c.mode != modeOpen && !c.exists(path.Join(static["log.dirs"], accountMarker)) {
 		return nil
 	}
 	userFrom, user, userErr := c.take("RABBITMQ_DEFAULT_USER", "RABBITMQ_USERNAME", "RABBITMQ_USER")

@@ -85,7 +85,7 @@ func (c *Container) MayOpen(static map[string]string, wasSecured bool) bool {
 		c.notef(slog.LevelInfo, "%s, because %s is %s", closed, modeVariable, modeClosed)
 	case security != "":
 		c.notef(level, "%s, because %s configures security", closed, security)
-	case password != "" && !login:
+	case password != "" && !login && (!wasSecured || c.mode == modeOpen):
 		c.notef(slog.LevelWarn, "%s, because the broker cannot use the password in %s; RABBITMQ_DEFAULT_USER and "+
 			"RABBITMQ_DEFAULT_PASS open them with a login", closed, password)
 	case c.mode == modeOpen:

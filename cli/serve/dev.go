@@ -82,6 +82,11 @@ func dev(c *cli.Context) error {
 	if plan.memory, err = prepareProcess(c, first.Logger, plan.size); err != nil {
 		return err
 	}
+	if plan.image != nil {
+		if err := plan.image.RecordAccount(plan.dir, first.Config.Secured()); err != nil {
+			return err
+		}
+	}
 	d := newDevCluster(plan)
 	err = spellingsOf(c, plan.given).explain(runDev(c, d))
 	if !c.IsSet("log-level") {

@@ -37,7 +37,7 @@ func (p *devPlan) inspectContainer() error {
 	static := maps.Clone(p.given)
 	static["log.dirs"] = p.dir
 	if p.secured == "" {
-		if err := image.ReadAccount(static); err != nil {
+		if err := image.ReadAccount(static, p.wasSecured(image)); err != nil {
 			return base.Usagef("%v", err)
 		}
 	}

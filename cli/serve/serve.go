@@ -112,7 +112,8 @@ func runBroker(c *cli.Context, o server.Options, image *container.Container) (er
 	if o.Memory, err = prepareProcess(c, o.Logger, 1); err != nil {
 		return err
 	}
-	recordErr := image.RecordChoice() // Start has the better explanation for an unusable directory.
+	// Start has the better explanation for an unusable directory.
+	recordErr := errors.Join(image.RecordChoice(), image.RecordAccount(o.Config.DataDir(), o.Config.Secured()))
 	s, err := server.Start(c.Context, o)
 	if err != nil {
 		return err

@@ -31,8 +31,15 @@ func checkRabbitMQService(t *testing.T, e engine) {
 		contains(t, balsa(t, c, "queue list"+login+password), "kept")
 		c.remove()
 	}
-	o.env = nil
-	contains(t, startHealthy(t, e, o).logs(), "restore the security settings")
+	// The password alone does not reopen data that has had other security since.
+	for _, env := range [][]string{nil, {"BALSA_LISTENERS=SASL_PLAINTEXT://127.0.0.1:9092"}, o.env} {
+		o.env = env
+		c = startHealthy(t, e, o)
+		if len(env) != 1 {
+			contains(t, c.logs(), "restore the security settings")
+		}
+		c.remove()
+	}
 }
 
 // useLogin checks that the HTTP port at USER:PASSWORD@ADDRESS needs this login, from tools and from browsers.
