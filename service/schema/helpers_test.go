@@ -95,8 +95,10 @@ func readLines[T any](t testing.TB, file string) (list []T) {
 	return list
 }
 
-func recordedTopic(t testing.TB) (records []*kgo.Record) {
-	for _, r := range readLines[struct{ Key, Value *string }](t, "testdata/schemas-topic.jsonl") {
+func recordedTopic(t testing.TB) []*kgo.Record { return readRecords(t, "testdata/schemas-topic.jsonl") }
+
+func readRecords(t testing.TB, file string) (records []*kgo.Record) {
+	for _, r := range readLines[struct{ Key, Value *string }](t, file) {
 		record := &kgo.Record{Key: []byte(*r.Key)}
 		if r.Value != nil {
 			record.Value = []byte(*r.Value)

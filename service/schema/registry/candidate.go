@@ -200,9 +200,31 @@ func (s *Session) find(c *candidate, deleted bool) (*store.Version, error) {
 	if v := s.findText(c); v != nil {
 		return v, nil
 	}
+	v, err := s.findBy(c, deleted, func(v *store.Version) (bool, error) { return s.sameOrInlined(c, v) })
+	if v != nil || err != nil || c.Type == format.Protobuf {
+		return v, err
+	}
+	return s.findReordered(c, deleted)
+}
+
+// findReordered finds an Avro schema whose attributes have another order, or a JSON schema that is stored with sorted
+// keys. Karapace sorts the keys of both, while producers keep sending their own order.
+func (s *Session) findReordered(c *candidate, deleted bool) (*store.Version, error) {
+	sorted := digest(c.parsed.Normalized())
+	return s.findBy(c, deleted, func(v *store.Version) (bool, error) {
+		if c.Type != v.Type || !slices.Equal(c.References, v.References) {
+			return false, nil
+		}
+		summary, err := s.summary(v)
+		return err == nil && (summary.Sorted == sorted || summary.Digest == sorted), err
+	})
+}
+
+// findBy returns the latest matching version with the candidate's metadata and rules. It prefers one that is live.
+func (s *Session) findBy(c *candidate, deleted bool, match func(*store.Version) (bool, error)) (*store.Version, error) {
 	var found *store.Version
 	for v := range s.State.Versions(c.subject, deleted) {
-		same, err := s.sameOrInlined(c, v)
+		same, err := match(v)
 		if err != nil {
 			return nil, err
 		}

@@ -84,6 +84,9 @@ func (s *Session) summary(v *store.Version) (*store.Summary, error) {
 	switch {
 	case err == nil:
 		summary.Digest = digest(parsed.Text())
+		if v.Type == format.Avro {
+			summary.Sorted = digest(parsed.Normalized())
+		}
 		if avro, ok := parsed.(format.Inlinable); ok && len(v.References) > 0 {
 			summary.Inlined = digest(avro.Inlined())
 		}

@@ -135,3 +135,28 @@ func FuzzRequests(f *testing.F) {
 		}
 	})
 }
+
+func TestAnEmptyValueDeletesItsKey(t *testing.T) {
+	m := newMemory(t)
+	for key, value := range map[string]string{
+		schemaKey("s", 1): schema(`"int"`, `"id":1`),
+		`{"keytype":"CONFIG","subject":"s","magic":0}`: `{"compatibilityLevel":"NONE"}`,
+		`{"keytype":"MODE","subject":"s","magic":0}`:   `{"mode":"READONLY"}`,
+	} {
+		m.foreign(key, value)
+		m.append(store.Record{Key: []byte(key), Value: []byte{}})
+	}
+	m.expect("GET /schemas/ids/1", "", "40403")
+	m.register("s", schema(`"long"`), `"id":2,`)
+	m.register("s", schema(`"string"`), "incompatible")
+}
+
+// Earlier versions of Balsa stored a version for each order of the attributes.
+func TestAnExactMatchPrecedesOneInAnotherOrder(t *testing.T) {
+	m := newMemory(t)
+	m.foreign(schemaKey("s", 1), schema(`{"b":1,"a":1,"c":1,"type":"int"}`, `"id":1`))
+	m.foreign(schemaKey("s", 2), schema(`{"a":1,"b":1,"c":1,"type":"int"}`, `"id":2`))
+	m.register("s", schema(`{"type":"int","b":1,"a":1,"c":1}`), `"id":1,`)
+	m.register("s", schema(`{"type":"int","c":1,"b":1,"a":1}`), `"id":2,`)
+	m.register("s", schema(`{"type":"int","c":2,"b":1,"a":1}`), `"id":3,`)
+}

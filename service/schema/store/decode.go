@@ -61,6 +61,9 @@ func decodeAll(entries []Entry) iter.Seq[*decoded] {
 }
 
 func decode(e Entry) decoded {
+	if len(e.Value) == 0 { // Karapace deletes a key with an empty value.
+		e.Value = nil
+	}
 	var k struct {
 		key
 		Seq *int64 `json:"seq"`

@@ -1,6 +1,6 @@
 package store
 
-// The records of the topic have Confluent's format. Keys and values are JSON, and a null value deletes its key.
+// The records of the topic have Confluent's format. Keys and values are JSON. A null or empty value deletes its key.
 //
 //	keytype         other members of the key   value
 //	SCHEMA          subject, version           schemaValue

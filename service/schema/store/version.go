@@ -43,6 +43,7 @@ type Version struct {
 type Summary struct {
 	Digest  [sha256.Size]byte // of format.Schema.Text
 	Inlined [sha256.Size]byte // of format.Inlinable.Inlined, if the schema has references
+	Sorted  [sha256.Size]byte // of format.Schema.Normalized, for Avro
 	Names   []string          // those of format.Schema.Names with which the subject's name ends
 }
 
