@@ -172,6 +172,41 @@ func TestSchemaValidationCoversForwardingButNotDeadLettering(t *testing.T) {
 	x.awaitEnd("orders", 2)
 }
 
+func TestSchemaValidationCoversHalfMessagesButNotDecisions(t *testing.T) {
+	t.Parallel()
+	x, valid, foreign := startValidating(t)
+	x.declare("checks", nil)
+	x.declare("checkout", rabbit.Table{meta.ForwardExchange: "", meta.ForwardKey: "jobs", meta.HalfCheck: "checks"})
+	x.register("checkout-value", "Order")
+	half := rabbit.Table{message.HeaderHalfID: "a"}
+	commit := rabbit.Table{message.HeaderHalfID: "a", message.HeaderHalfDecision: message.Commit}
+	batch := func(value []byte, table rabbit.Table) (b record.Builder) {
+		var headers []record.Header
+		for name, text := range table {
+			headers = append(headers, record.Header{Key: []byte(name), Value: []byte(text.(string))})
+		}
+		b.Add(time.Now().UnixMilli(), nil, value, headers...)
+		return b
+	}
+	for _, validatesItself := range []string{"false", "true"} {
+		testkit.Must(t, x.set("checkout", config.ValueValidation, validatesItself))
+		x.mentions(x.publish("", "checkout", foreign, half), "406", rejectsValue)
+		x.mentions(x.produce("checkout", batch(foreign, half)), "INVALID_RECORD")
+		testkit.Must(t, x.publish("", "checkout", valid, half))
+		testkit.Must(t, x.publish("", "checkout", nil, commit))
+		x.accepts("checkout", batch(valid, half))
+		x.accepts("checkout", batch(plainText, commit))
+	}
+	x.awaitEnd("jobs", 4)
+	x.mentions(x.publish("", "jobs", plainText, commit), "406", rejectsValue)
+
+	// A confirmed half message is delivered even if the rules change before its commit.
+	testkit.Must(t, x.publish("", "checkout", valid, half))
+	testkit.Must(t, x.set("jobs", config.ValueStrategy, "RecordNameStrategy"))
+	testkit.Must(t, x.publish("", "checkout", nil, commit))
+	x.awaitEnd("jobs", 5)
+}
+
 func TestSchemaValidationOverRocketMQ(t *testing.T) {
 	t.Parallel()
 	x, valid, foreign := startValidating(t)

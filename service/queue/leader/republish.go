@@ -401,7 +401,7 @@ func (l *Leadership) forward(f *options.Forwarding, from *stored, c message.Conf
 			to[i].Key, to[i].Keyed = string(from.key), true
 		}
 	}
-	validated := l.brokerOnly || (f.Exchange == "" && !l.half) // when it was published; see validate.FixedTarget
+	validated := l.brokerOnly || f.Exchange == "" // when it was published; see validate.FixedTarget
 	if !validated && !m.Letter {
 		if err := l.checkForwarded(to, m); err != nil {
 			return err

@@ -7,6 +7,7 @@ import (
 
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/protocol/fieldtable"
+	"github.com/balsa-broker/balsa/service/schema/validate"
 )
 
 // AddHeader returns the properties with one more header. It overrides earlier headers of the same name, because clients
@@ -137,9 +138,9 @@ func (f *Fields) Get(name string) (text string, ok bool) {
 
 // Headers of half messages, which are not delivered until a second message (the decision) commits their transaction.
 const (
-	HeaderHalfID       = "balsa-half-id"       // the transaction ID, on half messages and on decisions
-	HeaderHalfDecision = "balsa-half-decision" // marks a message as the decision of a transaction
-	HeaderHalfQuestion = "balsa-half-question" // the number of a check request, starting at 1
+	HeaderHalfID       = "balsa-half-id"         // the transaction ID, on half messages and on decisions
+	HeaderHalfDecision = validate.DecisionHeader // marks a message as the decision of a transaction
+	HeaderHalfQuestion = "balsa-half-question"   // the number of a check request, starting at 1
 )
 
 // Values of the header balsa-half-decision.

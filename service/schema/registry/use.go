@@ -12,13 +12,25 @@ import (
 // versions count.
 func Known(state *store.State, ref frame.Ref, use frame.Use) bool {
 	if use.Strategy == frame.TopicName {
-		for v := range state.Uses(ref, use.Subject("")) {
-			return applies(state, v)
+		subject := store.Subject{Name: use.Subject("")}
+		if has(state, subject, ref) {
+			return true
 		}
-		return false
+		c := state.Config(subject) // Serializers get their IDs from the subject for which an alias stands.
+		return c != nil && c.Alias != "" && has(state, store.ParseSubject(c.Alias, ""), ref)
 	}
 	for v := range state.Uses(ref, "") {
 		if summary := v.Summary.Load(); summary != nil && isNamedFor(v, summary, use) && applies(state, v) {
+			return true
+		}
+	}
+	return false
+}
+
+// has reports whether a subject has a schema. For a subject of the default context, a namesake may apply instead.
+func has(state *store.State, subject store.Subject, ref frame.Ref) bool {
+	for v := range state.Uses(ref, subject.Name) {
+		if v.Subject == subject || (subject.Context == "" && v.Subject.Name == subject.Name && applies(state, v)) {
 			return true
 		}
 	}

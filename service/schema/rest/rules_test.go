@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/balsa-broker/balsa/service/schema/format"
+	"github.com/balsa-broker/balsa/service/schema/frame"
+	"github.com/balsa-broker/balsa/service/schema/registry"
 	"github.com/balsa-broker/balsa/service/schema/store"
 )
 
@@ -180,4 +182,17 @@ func TestReservedIDsAreLeftToAnImport(t *testing.T) {
 	m.register("live", schema(`"int"`), `"id":51,`)
 	m.expect("PUT /mode/old", `{"mode":"IMPORT"}`, "IMPORT")
 	m.register("old", schema(`"long"`, `"id":50`), `"id":50,`)
+}
+
+func TestValidationFollowsAnAlias(t *testing.T) {
+	m := newMemory(t)
+	m.register("t-value", schema(`"int"`), `"id":1,`)
+	m.register("target", schema(`"long"`), `"id":2,`)
+	m.register("other", schema(`"float"`), `"id":3,`)
+	m.expect("PUT /config/t-value", `{"alias":"target"}`, "target")
+	for id, want := range map[int32]bool{1: true, 2: true, 3: false} {
+		if registry.Known(m.state, frame.Ref{ID: id}, frame.Use{Topic: "t"}) != want {
+			t.Errorf("ID %d: want valid = %t", id, want)
+		}
+	}
 }

@@ -20,12 +20,19 @@ const (
 	recentRefs = 8
 )
 
+// DecisionHeader marks the commit or rollback of half messages. A decision is never delivered, so it needs no schema.
+const DecisionHeader = "balsa-half-decision"
+
 // Headers are the names of the headers that Check.Visit reads. The slice must not be modified.
-var Headers = []string{frame.KeyHeader, frame.ValueHeader}
+var Headers = []string{frame.KeyHeader, frame.ValueHeader, DecisionHeader}
 
 // Record has the parts of a record that can name schemas. nil stands for null, or for a missing header. Of a repeated
 // header, the last one applies.
-type Record struct{ Key, Value, KeyHeader, ValueHeader []byte }
+type Record struct {
+	Key, Value, KeyHeader, ValueHeader []byte
+
+	decides bool // it has the DecisionHeader
+}
 
 // Check validates records that are accepted or rejected together. It is used by one goroutine, and keeps none of the
 // records' memory.
@@ -33,6 +40,7 @@ type Check struct {
 	v       *Validator
 	rules   [4]rule // for the keys and values of the topic, and of its FixedTarget
 	used    int     // the number of rules
+	half    bool    // the topic is a queue of half messages
 	records int32
 
 	rejection *Rejection
@@ -75,7 +83,7 @@ var strategies = [...]frame.Strategy{
 
 // Begin starts the check of records for a topic.
 func (v *Validator) Begin(img *meta.Image, t *meta.Topic) (c Check) {
-	c.v = v
+	c.v, c.half = v, t.Queue.Half()
 	for _, t := range [...]*meta.Topic{t, FixedTarget(img, t)} {
 		if t != nil {
 			c.require(t.Name, true, t.Schema.Key)
@@ -108,13 +116,15 @@ func (c *Check) Visit(r *record.Record) {
 	c.Add(&parts)
 }
 
-// NoteHeader keeps the value of a header if the header is one of those that name schemas.
+// NoteHeader takes a header into account if it is one of Headers.
 func (r *Record) NoteHeader(name, value []byte) {
 	switch string(name) {
 	case frame.KeyHeader:
 		r.KeyHeader = value
 	case frame.ValueHeader:
 		r.ValueHeader = value
+	case DecisionHeader:
+		r.decides = len(value) > 0
 	}
 }
 
@@ -125,7 +135,7 @@ func (c *Check) Add(r *Record) {
 		if rule.use.Key {
 			data, header = r.Key, r.KeyHeader
 		}
-		if data == nil {
+		if data == nil || (c.half && r.decides) {
 			continue
 		}
 		if header != nil {

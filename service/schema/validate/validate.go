@@ -66,7 +66,7 @@ func Applies(img *meta.Image, t *meta.Topic) bool {
 // that its publisher receives the error.
 func FixedTarget(img *meta.Image, t *meta.Topic) *meta.Topic {
 	q := t.Queue
-	if !q.Forwards() || q.Half() || q.Arguments[meta.ForwardExchange] != "" {
+	if !q.Forwards() || q.BrokerOnly || q.Arguments[meta.ForwardExchange] != "" {
 		return nil
 	}
 	name, _ := q.Arguments[meta.ForwardKey].(string)
