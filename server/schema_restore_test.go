@@ -3,6 +3,7 @@ package server_test
 import (
 	"bytes"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/balsa-broker/balsa/cluster/api"
@@ -40,6 +41,24 @@ func TestSchemaIDsSurviveARestore(t *testing.T) {
 	})
 	original.register("lost-value", "Lost")
 
+	cluster := original.Services().Node.Image().ClusterID
+	warns := func(x *publishers, want bool) {
+		t.Helper()
+		plan, err := x.operator().Restore(t.Context(), api.RestoreRequest{
+			Backup: list.Backups[0].ID, Cluster: cluster, Topic: "orders", As: "old", DryRun: true,
+		})
+		testkit.Must(t, err)
+		if strings.Contains(strings.Join(plan.Notes, " "), "schema IDs") != want {
+			t.Errorf("the notes are %q, want a warning = %t", plan.Notes, want)
+		}
+	}
+	warns(original, false)
+	other := startPublishers(t, settings)
+	warns(other, true)
+	other.register("weather-value", "Weather")
+	warns(other, true)
+	other.Stop()
+
 	check := func(x *publishers) {
 		x.accepts("orders", record.Builder{}, kept)
 		x.mentions(x.produce("orders", record.Builder{}, plainText), "INVALID_RECORD")
@@ -66,4 +85,5 @@ func TestSchemaIDsSurviveARestore(t *testing.T) {
 	restored := startPublishers(t, settings)
 	restored.restore(api.RestoreRequest{Backup: list.Backups[0].ID})
 	check(restored)
+	warns(restored, false)
 }
