@@ -1,11 +1,15 @@
 package clitest
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 
 	"golang.org/x/text/encoding/unicode"
 
@@ -106,4 +110,30 @@ func TestSchemaListWarnsAboutAForeignTopic(t *testing.T) {
 	c.answers("", "schema list", 0, "belongs to another registry", "1 unreadable record")
 	c.answers(orderSchema, "schema register a", base.ExitFailed, "read-only")
 	c.answers("", "schema adopt", base.ExitFailed, "has no schemas")
+}
+
+func TestTheOwnerOfTheRegistrysTopicChangesOnlyWithAlterOnTheCluster(t *testing.T) {
+	t.Parallel()
+	c := commands{t, testBroker(t, map[string]string{
+		"authorizer.class.name":          "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+		"allow.everyone.if.no.acl.found": "true",
+	})}
+	c.feed("schema register s", `"int"`)
+	c.must("topic create foreign -p 1 -c cleanup.policy=compact")
+	c.answers("", "topic delete * --dry-run", base.ExitFailed, "foreign: would be deleted", "_schemas holds the schema")
+	c.must("acl allow * describe,describe-configs --cluster")
+	c.answers("", "topic alter foreign -c balsa.schema.registry=TRUE", base.ExitRefused)
+	c.answers("", "topic alter _schemas -c balsa.schema.registry=false", base.ExitRefused)
+	admin := kadm.NewClient(c.client())
+	change := []kadm.AlterConfig{{Op: kadm.DeleteConfig, Name: "balsa.schema.registry", Value: new("true")}}
+	deleted, err := admin.AlterTopicConfigs(t.Context(), change, "_schemas")
+	testkit.Must(t, err)
+	replaced, err := admin.AlterTopicConfigsState(t.Context(), change, "foreign") // This request has no operations.
+	testkit.Must(t, err)
+	for _, r := range []kadm.AlterConfigsResponse{deleted[0], replaced[0]} {
+		if !errors.Is(r.Err, kerr.ClusterAuthorizationFailed) {
+			t.Errorf("%s: %v", r.Name, r.Err)
+		}
+	}
+	c.must("topic alter _schemas -c balsa.schema.registry=true -c segment.ms=3600000")
 }

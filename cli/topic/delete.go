@@ -159,6 +159,7 @@ func planDeletion(ctx context.Context, adm operations.Client, topics []string) (
 	ctx, cancel := context.WithTimeout(ctx, sizeTimeout)
 	defer cancel()
 	queues, _ := operations.QueuesOfTopics(ctx, adm, topics...)
+	refusals := registryRefusals(ctx, adm, topics)
 	messages := queueMessages(ctx, adm, queues)
 	starts, _ := adm.ListStartOffsets(ctx, topics...)
 	ends, _ := adm.ListEndOffsets(ctx, topics...)
@@ -168,6 +169,8 @@ func planDeletion(ctx context.Context, adm operations.Client, topics []string) (
 		switch {
 		case d.Err != nil:
 			t.err = operations.BrokerError(d.Topic, d.Err, "")
+		case refusals[d.Topic] != nil:
+			t.Status, t.err = "cannot be deleted, because it holds the schema registry", refusals[d.Topic]
 		case t.Queue != nil && !t.Queue.Stream():
 			t.Messages = messages[d.Topic]
 		default:

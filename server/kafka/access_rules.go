@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/protocol"
 	"github.com/balsa-broker/balsa/service/auth"
 )
@@ -89,22 +90,43 @@ var privilegeSettings = []string{"super.users", "allow.everyone.if.no.acl.found"
 
 // checkPrivilegeSettings requires Alter on the cluster for changes to privilegeSettings, as for a change of ACLs. An
 // AlterConfigs request replaces all settings, so it also counts as a change if it omits a privilege setting that is
-// currently set.
+// currently set. Adopting or releasing the topic of the schema registry needs the same permission.
 func checkPrivilegeSettings(q *accessCheck) {
 	_, replaces := q.req.(*kmsg.AlterConfigsRequest)
 	q.filterList("Resources", "Resources", func(entry reflect.Value) int16 {
-		if kmsg.ConfigResourceType(entry.FieldByName("ResourceType").Int()) != kmsg.ConfigResourceTypeBroker {
-			return 0
-		}
-		touches := replaces && q.s.hasPrivilegeSettings(entry.FieldByName("ResourceName").String())
-		for configs, i := entry.FieldByName("Configs"), 0; i < configs.Len(); i++ {
-			touches = touches || slices.Contains(privilegeSettings, configs.Index(i).FieldByName("Name").String())
+		name, configs := entry.FieldByName("ResourceName").String(), entry.FieldByName("Configs")
+		touches := false
+		switch kmsg.ConfigResourceType(entry.FieldByName("ResourceType").Int()) {
+		case kmsg.ConfigResourceTypeTopic:
+			touches = changesRegistryOwner(q.s.image().Topic(name), configs)
+		case kmsg.ConfigResourceTypeBroker:
+			touches = replaces && q.s.hasPrivilegeSettings(name)
+			for _, c := range configs.Seq2() {
+				touches = touches || slices.Contains(privilegeSettings, c.FieldByName("Name").String())
+			}
 		}
 		if !touches || q.may(opAlter, aCluster, auth.ClusterName) {
 			return 0
 		}
 		return protocol.ClusterAuthorizationFailed
 	})
+}
+
+// changesRegistryOwner reports whether the settings in a request change config.SchemaRegistry of a topic, which may be
+// nil. Tools repeat the present value, and a request that omits the setting keeps it.
+func changesRegistryOwner(t *meta.Topic, configs reflect.Value) bool {
+	for _, c := range configs.Seq2() {
+		if c.FieldByName("Name").String() != config.SchemaRegistry {
+			continue
+		}
+		op, value := c.FieldByName("Op"), c.FieldByName("Value").Interface().(*string)
+		deletes := op.IsValid() && op.Interface() == kmsg.IncrementalAlterConfigOpDelete
+		holds := !deletes && value != nil && config.HoldsRegistry(map[string]string{config.SchemaRegistry: *value})
+		if holds != t.HoldsRegistry() {
+			return true
+		}
+	}
+	return false
 }
 
 // hasPrivilegeSettings reports whether any of privilegeSettings is set for a broker. An empty broker id means the

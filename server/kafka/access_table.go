@@ -81,8 +81,8 @@ var accessOf = map[int16][]accessRule{
 	protocol.DeleteTopics:            {{"Delete on the cluster or the topic", checkDeleteTopics}},
 	protocol.CreatePartitions:        {onTopics(opAlter)},
 	protocol.DescribeConfigs:         {onResources(opDescribeConfigs)},
-	protocol.AlterConfigs:            {onResources(opAlterConfigs), {"Alter on the cluster for authorizer settings", checkPrivilegeSettings}, onDeadLetterTopic},
-	protocol.IncrementalAlterConfigs: {onResources(opAlterConfigs), {"Alter on the cluster for authorizer settings", checkPrivilegeSettings}, onDeadLetterTopic},
+	protocol.AlterConfigs:            {onResources(opAlterConfigs), {"Alter on the cluster for privileged settings", checkPrivilegeSettings}, onDeadLetterTopic},
+	protocol.IncrementalAlterConfigs: {onResources(opAlterConfigs), {"Alter on the cluster for privileged settings", checkPrivilegeSettings}, onDeadLetterTopic},
 
 	protocol.DescribeACLs:         {onCluster(opDescribe)},
 	protocol.CreateACLs:           {onCluster(opAlter)},
