@@ -27,8 +27,14 @@ func member(name, typ string) string { return `{"name":"` + name + `","type":` +
 func array(items string) string { return `{"type":"array","items":` + items + `}` }
 
 func TestRecordedVerdicts(t *testing.T) {
-	// Confluent lets the precision and scale of a decimal change, which changes the values.
+	// Confluent lets the scale of a decimal change, which changes the values.
 	formattest.Verdicts(t, format.Avro, Parse, [2]int{20, 21}, [2]int{21, 20})
+}
+
+func TestADecimalMayGainPrecision(t *testing.T) {
+	narrow, wide := mustParse(t, money), mustParse(t, strings.Replace(money, "5", "12", 1))
+	formattest.WantReason(t, wide.CanRead(narrow, ""), "")
+	formattest.WantReason(t, narrow.CanRead(wide, ""), "precision 5")
 }
 
 func TestRecordedTexts(t *testing.T) { formattest.Texts(t, format.Avro, Parse) }

@@ -65,8 +65,8 @@ func (c *comparison) compare(reader, writer *node, at *explain.Path) {
 			c.compare(r.element, w.element, at.Child("[]"))
 		case r.size != w.size:
 			c.reasons.Add(at, "the reader's %v has %d bytes, but the writer's has %d", r, r.size, w.size)
-		case isDecimal(r) && isDecimal(w) && *r.logical != *w.logical:
-			// Java ignores this rule of the specification, and then reads 1.00 as 0.100.
+		case isDecimal(r) && isDecimal(w) && !r.logical.holds(w.logical):
+			// Java accepts any change, and then reads 1.00 as 0.100.
 			c.reasons.Add(at, "the reader's decimal has precision %d and scale %d, but the writer's has %d and %d",
 				r.logical.precision, r.logical.scale, w.logical.precision, w.logical.scale)
 		case (r.kind == kindRecord || r.kind == kindEnum) && !c.seen[[2]*node{r, w}]:
@@ -78,6 +78,9 @@ func (c *comparison) compare(reader, writer *node, at *explain.Path) {
 }
 
 func isDecimal(n *node) bool { return n.logical != nil && n.logical.kind == logicalDecimal }
+
+// holds reports whether every value of the decimal w is the same value of the decimal l.
+func (l *logical) holds(w *logical) bool { return l.scale == w.scale && l.precision >= w.precision }
 
 // resolve returns the reader, or the branch of it, that receives the values of w. It returns nil if there is none.
 func (c *comparison) resolve(reader, w *node) *node {

@@ -2,18 +2,24 @@ package protobuf
 
 import (
 	"fmt"
+	"strings"
 
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/balsa-broker/balsa/service/schema/format"
 )
 
-const maxReasons = 100
+const (
+	maxReasons = 100
+	// These limit a comparison, because a message can be paired with its namesakes in many packages.
+	maxComparedFields = 2_000_000
+	maxPairs          = 200_000
+)
 
-// comparison compares each message once, with the message of the same full name, so it takes linear time.
+// comparison compares each pair of messages once. The two have the same name, but may be in different packages.
 type comparison struct {
 	pending []messagePair // a queue, because messages can refer to each other in very long chains
-	seen    map[protoreflect.FullName]bool
+	seen    map[messagePair]bool
 	reasons []string
 }
 
@@ -27,15 +33,20 @@ func (s *schema) CanRead(writer format.Schema, _ format.Policy) []string {
 	if !ok {
 		return []string{"The reader is a Protobuf schema, but the writer is not."}
 	}
-	c := comparison{seen: map[protoreflect.FullName]bool{}}
+	c := comparison{seen: map[messagePair]bool{}}
 	if s.file.Package() != w.file.Package() {
 		c.reject("The package is %q in the reader, but %q in the writer.", s.file.Package(), w.file.Package())
 		return c.reasons
 	}
 	c.declared(s.file.Messages(), w.file.Messages())
-	for i := 0; i < len(c.pending); i++ {
-		c.fields(c.pending[i].reader, c.pending[i].writer)
-		c.oneofs(c.pending[i].reader, c.pending[i].writer)
+	for i, fields := 0, 0; i < len(c.pending); i++ {
+		p := c.pending[i]
+		fields += p.reader.Fields().Len() + p.writer.Fields().Len()
+		if fields > maxComparedFields || len(c.pending) > maxPairs {
+			return append(c.reasons, "The reader and the writer are too complex to compare.")
+		}
+		c.fields(p.reader, p.writer)
+		c.oneofs(p.reader, p.writer)
 	}
 	return c.reasons
 }
@@ -47,9 +58,9 @@ func (c *comparison) reject(reason string, args ...any) {
 }
 
 func (c *comparison) enqueue(reader, writer protoreflect.MessageDescriptor) {
-	if !c.seen[writer.FullName()] {
-		c.seen[writer.FullName()] = true
-		c.pending = append(c.pending, messagePair{reader, writer})
+	if p := (messagePair{reader, writer}); !c.seen[p] {
+		c.seen[p] = true
+		c.pending = append(c.pending, p)
 	}
 }
 
@@ -69,15 +80,15 @@ func (c *comparison) declared(reader, writer protoreflect.MessageDescriptors) {
 
 func (c *comparison) fields(reader, writer protoreflect.MessageDescriptor) {
 	for r := range each(reader.Fields()) {
-		// As in Confluent's registry, a field that enters or leaves a oneof counts as a new field.
 		switch w := writer.Fields().ByNumber(r.Number()); {
-		case w == nil || oneofName(r) != oneofName(w):
+		case w == nil || (r.Cardinality() == protoreflect.Required && oneofName(w) != ""):
 			if r.Cardinality() == protoreflect.Required {
 				c.reject("The field %s is required in the reader, but not in the writer.", r.FullName())
 			}
 		case !c.sameEncoding(r, w):
 			c.reject("The field %s (number %d) has the type %s in the reader, but %s in the writer.",
 				r.FullName(), r.Number(), describeType(r), describeType(w))
+		case oneofName(r) != oneofName(w) && !w.IsList(): // A single value fits any label.
 		case isNumeric(r) && hasLabel(r) && hasLabel(w) && r.Cardinality() != w.Cardinality():
 			c.reject("The field %s (number %d) is %s in the reader, but %s in the writer.",
 				r.FullName(), r.Number(), r.Cardinality(), w.Cardinality())
@@ -106,15 +117,30 @@ func (c *comparison) oneofs(reader, writer protoreflect.MessageDescriptor) {
 					first.FullName(), w.FullName(), oneof.Name())
 			}
 		}
-		if old := writer.Oneofs().ByName(oneof.Name()); old != nil && !old.IsSynthetic() {
-			for w := range each(old.Fields()) {
-				if oneof.Fields().ByNumber(w.Number()) == nil {
-					c.reject("The field %s is in the oneof %s in the writer, but not in the reader.",
-						w.FullName(), oneof.Name())
-				}
-			}
+		c.keepsFields(oneof, writer.Oneofs().ByName(oneof.Name()))
+		if first != nil && oneofName(first) != oneof.Name() { // The oneof may have been renamed.
+			c.keepsFields(oneof, first.ContainingOneof())
 		}
 	}
+}
+
+// keepsFields reports the first field that has left a oneof. The writer's oneof may be nil.
+func (c *comparison) keepsFields(reader, writer protoreflect.OneofDescriptor) {
+	if writer == nil || writer.IsSynthetic() {
+		return
+	}
+	for w := range each(writer.Fields()) {
+		if reader.Fields().ByNumber(w.Number()) == nil {
+			c.reject("The field %s is in the oneof %s in the writer, but not in the reader.",
+				w.FullName(), writer.Name())
+			return
+		}
+	}
+}
+
+// localName returns the name of a message within its package.
+func localName(m protoreflect.MessageDescriptor) string {
+	return strings.TrimPrefix(string(m.FullName()[len(m.ParentFile().Package()):]), ".")
 }
 
 // sameEncoding compares the types of two fields, and enqueues the messages that they contain.
@@ -126,7 +152,7 @@ func (c *comparison) sameEncoding(r, w protoreflect.FieldDescriptor) bool {
 		return false
 	case r.Message() == nil:
 		return true
-	case r.Message().FullName() != w.Message().FullName():
+	case localName(r.Message()) != localName(w.Message()):
 		return false
 	}
 	c.enqueue(r.Message(), w.Message())
