@@ -147,3 +147,63 @@ func TestProduceExplainsSchemaValidation(t *testing.T) {
 	c.answers(`{"id":1}`, "produce orders", base.ExitFailed, "use --value-schema")
 	c.feed("produce orders --value-schema latest", `{"id":1}`)
 }
+
+func TestCopiesKeepTheMessageOrSayWhatChanges(t *testing.T) {
+	t.Parallel()
+	c := commands{t, testBroker(t, nil)}
+	c.must("topic create events copy -p 1")
+	const created = `syntax = "proto3"; package shop; message Created { string id = 1; }`
+	c.feed("schema register events-value", created)
+	c.feed("schema register events-value", created+"message Cancelled { string id = 1; }")
+	c.answers(`{"id":"7"}`, "produce events --value-schema latest", 0, "encoded as shop.Created", "--message")
+	c.feed("produce events --value-schema latest --message Cancelled", `{"id":"7"}`)
+	c.answers("", "consume events --decode", 0, "several types", "shop.Cancelled")
+	decoded := c.must("consume events --decode -o json", `"version":2,"message":"shop.Cancelled"`)
+	const produce = "produce copy --input json --value-schema "
+	c.feed(produce+"events-value", decoded)
+	c.printsOnly("consume copy", c.must("consume events"))
+	c.answers(decoded, produce+"events-value:1", base.ExitFailed, "line 2", "cannot keep its type")
+	c.answers(decoded, produce+"1 --message Created", 0, "events-value:2 are converted to schema events-value:1")
+
+	const earlierOutput = `{"value":{"id":"7"},"value_schema":{"id":2,"type":"PROTOBUF"}}`
+	c.answers(earlierOutput, produce+"2", 0, "encoded as shop.Created")
+	c.answers(earlierOutput, produce+"same", base.ExitFailed, "no GUID")
+	c.answers(`{"value":1,"value_schema":{"id":2,"guid":"`+uuid.Max.String()+`"}}`, produce+"same",
+		base.ExitNotFound, "this cluster lacks")
+	c.fails("produce copy --value-schema same", base.ExitUsage, "--input json")
+
+	c.feed("produce events -", "\x00\x00\x00\x00\x01\x00\n\x017\x10\x01")
+	c.answers("", "consume events --decode", 0, "offset 2", "fields of shop.Created are not shown")
+	edited := strings.Replace(c.must("consume events --decode -o json --last 1"), `"7"`, `"8"`, 1)
+	c.answers(edited, produce+"same", 0, "from its JSON alone", "fields of shop.Created")
+	c.printsOnly("consume copy --decode --last 1", `{"id":"8"}`+"\n")
+
+	c.must("queue declare jobs")
+	c.answers("{}", "publish --queue jobs --value-schema 2", 0, "encoded as shop.Created")
+	c.feed("publish --queue jobs --value-schema 2 --message Cancelled", "{}")
+	c.awaits("queue peek jobs --decode -o json -n 2", `"message":"shop.Cancelled"`)
+	c.answers("", "get jobs --decode --all", 0, "several types")
+}
+
+func TestAmbiguousSchemaIDsAreNamed(t *testing.T) {
+	t.Parallel()
+	c := commands{t, testBroker(t, nil)}
+	for subject, field := range map[string]string{":.eu:pay-value": "cents", ":.us:pay-value": "usd", "t-value": "n"} {
+		c.feed("schema register "+subject, `{"type":"record","name":"R","fields":[{"name":"`+field+`","type":"int"}]}`)
+	}
+	for _, topic := range []string{"pay", "other"} {
+		c.answers(`{"usd":5}`, "produce "+topic+" --value-schema :.us:pay-value", 0, "need --schema-context .us")
+		c.answers("", "consume --decode "+topic, 0, "ID 1 is ambiguous", "--schema-context")
+		c.printsOnly("consume --decode --schema-context .us "+topic, `{"usd":5}`+"\n")
+		c.printsOnly("consume --decode --schema-context . "+topic, `{"n":5}`+"\n")
+	}
+	c.feed("produce t --value-schema latest", `{"n":5}`)
+	c.printsOnly("consume t --decode", `{"n":5}`+"\n") // Only one context has the topic's subject.
+}
+
+func TestUncheckedPatternsAreNamed(t *testing.T) {
+	t.Parallel()
+	c := commands{t, testBroker(t, nil)}
+	c.answers(`{"pattern":"^(?!x)"}`, "schema register users-value --type json", 0, "^(?!x)", "not checked")
+	c.answers(`"x"`, "produce users --value-schema latest", 0, "^(?!x)", "not checked")
+}

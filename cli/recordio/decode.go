@@ -10,7 +10,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/google/uuid"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/urfave/cli/v2"
 
@@ -19,10 +18,7 @@ import (
 	"github.com/balsa-broker/balsa/service/schema/serde"
 )
 
-const (
-	lookupTimeout     = 10 * time.Second
-	maxDecodeWarnings = 5
-)
+const lookupTimeout = 10 * time.Second
 
 // DecodeFlag returns --decode, which NewDecoder reads.
 func DecodeFlag() cli.Flag {
@@ -38,8 +34,8 @@ func SchemaContextFlag() cli.Flag {
 	return &cli.StringFlag{Name: "schema-context", Usage: "with --decode: look up schema IDs in this `CONTEXT`"}
 }
 
-// Decoder decodes the records that a command prints or filters, and warns about those that stay bytes. It is safe for
-// concurrent use. A nil Decoder decodes nothing.
+// Decoder decodes the records that a command prints or filters, and warns about those that stay bytes or are
+// ambiguous. It is safe for concurrent use. A nil Decoder decodes nothing.
 type Decoder struct {
 	c *cli.Context
 	// ctx ignores an interruption, after which the command still prints and commits the records that it has fetched.
@@ -47,8 +43,12 @@ type Decoder struct {
 	decoder *serde.Decoder
 	tunnel  lazyTunnel
 
-	mu     sync.Mutex // guards warned
-	warned map[string]bool
+	failures, doubts *warnings
+
+	mu sync.Mutex // guards messages
+	// messages has the first message type of each topic's keys and values. It is nil if the output names the types,
+	// and after the note that it does not.
+	messages map[[2]string]string
 }
 
 // asksForBytes matches the verbs of --format that print the size or an encoding of a key or value.
@@ -66,7 +66,14 @@ func NewDecoder(c *cli.Context) *Decoder {
 		}
 		return nil
 	}
-	d := &Decoder{c: c, ctx: context.WithoutCancel(c.Context), tunnel: lazyTunnel{c: c}, warned: map[string]bool{}}
+	d := &Decoder{
+		c: c, ctx: context.WithoutCancel(c.Context), tunnel: lazyTunnel{c: c},
+		failures: newWarnings(c, "more data is not decoded; --decode -o json shows each reason"),
+		doubts:   newWarnings(c, "more data is ambiguous or incomplete; --decode -o json shows each reason"),
+	}
+	if !base.JSONOutput(c) {
+		d.messages = map[[2]string]string{}
+	}
 	client := api.Client{Root: "http://" + api.AnyHost, Transport: &d.tunnel}
 	if c.String("http") != "" {
 		client, _ = base.FallbackAPI(c.Context, c) // With an invalid address, the command fails before it has a record.
@@ -101,29 +108,44 @@ func (d *Decoder) Value(r *kgo.Record) serde.Decoded {
 
 // report warns once about each of the first few reasons.
 func (d *Decoder) report(part string, r *kgo.Record, result serde.Decoded) serde.Decoded {
-	if result.Err == nil {
-		return result
-	}
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	reason := strings.Replace(result.Err.Error(), api.ErrUnsupported.Error(), "the broker is too old, or not Balsa", 1)
-	if d.warned[reason] || len(d.warned) > maxDecodeWarnings {
-		return result
-	}
-	d.warned[reason] = true
-	if len(d.warned) > maxDecodeWarnings {
-		base.Notef(d.c, "warning: more data is not decoded; --decode -o json shows each reason")
+	d.noteMessage(part, r.Topic, result.Message)
+	if result.Err == nil && len(result.Warnings) == 0 {
 		return result
 	}
 	what := "a message"
 	if r.Offset >= 0 {
 		what = fmt.Sprintf("the %s at offset %d of %s:%d", part, r.Offset, r.Topic, r.Partition)
 	}
-	base.Notef(d.c, "warning: %s is not decoded: %s", what, base.OneLine(reason))
+	if result.Err != nil {
+		d.failures.add(what+" is not decoded: ",
+			strings.Replace(result.Err.Error(), api.ErrUnsupported.Error(), "the broker is too old, or not Balsa", 1))
+	}
+	for i, warning := range result.Warnings {
+		if result.Ambiguous && i == len(result.Warnings)-1 {
+			warning += "; choose one with --schema-context"
+		}
+		d.doubts.add(what+": ", warning)
+	}
 	return result
 }
 
-// PutDecoded is like PutBytes, but embeds decoded data as JSON, with its ID or GUID in the field NAME_schema. For bytes
+// noteMessage points out once that a topic has several message types, which can look the same in JSON.
+func (d *Decoder) noteMessage(part, topic, message string) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	place := [2]string{topic, part}
+	switch first := d.messages[place]; {
+	case message == "" || d.messages == nil:
+	case first == "":
+		d.messages[place] = message
+	case first != message:
+		d.messages = nil
+		base.Notef(d.c, "the %ss have several types, such as %q and %q; --decode -o json names the type of each",
+			part, first, message)
+	}
+}
+
+// PutDecoded is like PutBytes, but embeds decoded data as JSON, with its origin in the field NAME_schema. For bytes
 // that could not be decoded, the field NAME_error has the reason.
 func PutDecoded(m map[string]any, name string, raw []byte, d serde.Decoded) {
 	if d.JSON == nil {
@@ -133,13 +155,7 @@ func PutDecoded(m map[string]any, name string, raw []byte, d serde.Decoded) {
 		}
 		return
 	}
-	schema := map[string]any{"type": d.Type}
-	if d.Ref.GUID != uuid.Nil {
-		schema["guid"] = d.Ref.GUID
-	} else {
-		schema["id"] = d.Ref.ID
-	}
-	m[name], m[name+"_schema"] = json.RawMessage(d.JSON), schema
+	m[name], m[name+"_schema"] = json.RawMessage(d.JSON), d.Origin(name == "key")
 }
 
 // lazyTunnel connects at its first request, so that records without schemas cost nothing.

@@ -139,11 +139,11 @@ func (s *jsonSource) record(in *recordInput) (*kgo.Record, error) {
 		}
 		r.Headers = append(r.Headers, kgo.RecordHeader{Key: string(key), Value: value})
 	}
-	key := inputField{"key", in.Key, r.Key, in.KeySchema != nil, in.KeyError != nil}
+	key := inputField{"key", in.Key, r.Key, in.KeySchema, in.KeyError != nil}
 	if r.Key, err = s.encoders.key.encodeField(&r, key); err != nil {
 		return nil, err
 	}
-	value := inputField{"value", in.Value, r.Value, in.ValueSchema != nil, in.ValueError != nil}
+	value := inputField{"value", in.Value, r.Value, in.ValueSchema, in.ValueError != nil}
 	if r.Value, err = s.encoders.value.encodeField(&r, value); err != nil {
 		return nil, err
 	}

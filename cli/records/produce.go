@@ -31,6 +31,7 @@ With --input csv, the first row names the columns, and each other row becomes a 
 
 With --value-schema, each value is JSON, and is encoded with a schema from balsa schema register. latest means the
 latest version of the subject TOPIC-value, or of TOPIC-key for --key-schema. A field that the schema lacks is an error.
+With --input json, the schema same keeps the schema and message of each record from balsa consume --decode -o json.
 
 A key reaches the same partition as from another client only with that client's --partitioner: java (murmur2, also in
 franz-go and rpk), librdkafka (CRC-32, also in kcat) or sarama (FNV-1a). The values of librdkafka's partitioner property

@@ -54,6 +54,9 @@ func withSchema(f func(context.Context, *cli.Context, *sr.Client, sr.Schema) err
 		if e, ok := errors.AsType[*sr.ResponseError](err); ok && e.ErrorCode == sr.ErrInvalidSchema.Code {
 			return base.Usagef("%s: %v", fileName(c.Args().Get(1)), err)
 		}
+		for _, warning := range serde.Unchecked(s) {
+			base.Notef(c, "warning: when Balsa encodes a value, %s", base.OneLine(warning))
+		}
 		return err
 	}
 }

@@ -16,16 +16,17 @@ import (
 
 // These constants limit how much of a key, a value or a header is shown.
 const (
-	listedBytes = 300       // in a list
-	shownBytes  = 128 << 10 // on the page of one message
-	dumpedBytes = 16 << 10  // for a hex dump or truncated JSON, which need many lines
-	maxIndent   = 32
+	listedBytes   = 300       // in a list
+	indentedBytes = 2 << 10   // in a list that indents JSON
+	shownBytes    = 128 << 10 // on the page of one message
+	dumpedBytes   = 16 << 10  // for a hex dump or truncated JSON, which need many lines
+	maxIndent     = 32
 )
 
 // Content is a key, a value or a header, or the beginning of one.
 type Content struct {
 	// Kind is "null", "text", "json" or "bytes". For a truncated value, it is detected from the part that is shown. A
-	// truncated value in a list never has the kind "json".
+	// truncated value in a list has the kind "json" only if the list is indented.
 	Kind  string `json:"kind"`
 	Size  int    `json:"size"` // the full size
 	Cut   bool   `json:"cut,omitempty"`
@@ -69,6 +70,12 @@ func beginsJSON(head []byte) bool {
 	return errors.Is(json.NewDecoder(bytes.NewReader(head)).Decode(new(json.RawMessage)), io.ErrUnexpectedEOF)
 }
 
+// IsJSON reports whether the text is JSON, or the beginning of an object or array.
+func (c Content) IsJSON() bool {
+	return c.Kind == "json" ||
+		(c.Cut && strings.IndexAny(strings.TrimSpace(c.Text), "{[") == 0 && beginsJSON([]byte(c.Text)))
+}
+
 // Hex returns the bytes in hexadecimal on one line.
 func (c Content) Hex() string { return fmt.Sprintf("% x", c.Bytes) }
 
@@ -78,9 +85,44 @@ func (c Content) Dump() string { return hex.Dump(c.Bytes) }
 // highlight turns valid JSON, which may be truncated, into indented HTML with its keys, strings and numbers marked. All
 // input is HTML-escaped. Numbers, escape sequences and the order of keys stay as they were written.
 func highlight(text string) template.HTML {
-	return template.HTML(indentJSON(text, math.MaxInt, func(class, token string) string {
-		return `<span class="` + class + `">` + template.HTMLEscapeString(token) + `</span>`
-	}))
+	return template.HTML(indentJSON(text, math.MaxInt, markToken))
+}
+
+// highlightLine is like highlight, but keeps the white space of the text.
+func highlightLine(text string) template.HTML {
+	var out strings.Builder
+	for text != "" {
+		rest := strings.TrimLeft(text, "{}[],:"+blanks)
+		out.WriteString(text[:len(text)-len(rest)])
+		if rest == "" {
+			break
+		}
+		class, n := nextToken(rest)
+		out.WriteString(markToken(class, rest[:n]))
+		text = rest[n:]
+	}
+	return template.HTML(out.String())
+}
+
+func markToken(class, token string) string {
+	return `<span class="` + class + `">` + template.HTMLEscapeString(token) + `</span>`
+}
+
+const blanks = " \t\r\n"
+
+// nextToken returns the class and the length of the key, string or literal at the start of text.
+func nextToken(text string) (class string, n int) {
+	if text[0] != '"' {
+		if n = strings.IndexAny(text, ",]}"+blanks); n < 0 {
+			n = len(text)
+		}
+		return "literal", n
+	}
+	n = stringLength(text)
+	if strings.HasPrefix(strings.TrimLeft(text[n:], blanks), ":") {
+		return "key", n
+	}
+	return "string", n
 }
 
 // indentJSON indents JSON, and passes everything but its punctuation through the function `format`. It stops when the
@@ -89,8 +131,6 @@ func indentJSON(text string, limit int, format func(class, token string) string)
 	var out strings.Builder
 	depth := 0
 	newline := func() { out.WriteString("\n" + strings.Repeat("  ", min(max(depth, 0), maxIndent))) }
-	mark := func(class, token string) { out.WriteString(format(class, token)) }
-	const blanks = " \t\r\n"
 	for text = strings.TrimLeft(text, blanks); text != "" && out.Len() < limit; text = strings.TrimLeft(text, blanks) {
 		n := 1
 		switch text[0] {
@@ -112,18 +152,10 @@ func indentJSON(text string, limit int, format func(class, token string) string)
 			newline()
 		case ':':
 			out.WriteString(": ")
-		case '"':
-			n = stringLength(text)
-			if strings.HasPrefix(strings.TrimLeft(text[n:], blanks), ":") {
-				mark("key", text[:n])
-			} else {
-				mark("string", text[:n])
-			}
 		default:
-			if n = strings.IndexAny(text, ",]}"+blanks); n < 0 {
-				n = len(text)
-			}
-			mark("literal", text[:n])
+			var class string
+			class, n = nextToken(text)
+			out.WriteString(format(class, text[:n]))
 		}
 		text = text[n:]
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/google/uuid"
@@ -25,12 +26,24 @@ const schemaCacheBytes = 16 << 20
 
 var errDecodedEnough = errors.New("this page has reached its decoding limit; open the message by itself")
 
+var contextParam = field{name: "schema-context", help: "The context in which schema IDs are looked up, such as .eu."}
+
 // ContentSchema is the schema that a key or a value names.
 type ContentSchema struct {
 	ID      string `json:"id"` // a number or a GUID
 	Type    string `json:"type"`
 	Subject string `json:"subject,omitempty"` // one use of the schema; unknown for a GUID
 	Version int    `json:"version,omitempty"`
+	Message string `json:"message,omitempty"` // the full name of the Protobuf message or Avro type
+	// Warnings say what the decoded JSON omits, or which other reading the bytes have.
+	Warnings []string `json:"warnings,omitempty"`
+
+	ambiguous bool // another context has the same ID
+}
+
+// ShortMessage returns the name of the message without its package.
+func (s *ContentSchema) ShortMessage() string {
+	return s.Message[strings.LastIndexByte(s.Message, '.')+1:]
 }
 
 // Link returns the URL of the schema's page, or of the list of its subjects.
@@ -106,7 +119,9 @@ func (d *decoder) decode(p payload, budget *decodeBudget) serde.Decoded {
 		return serde.Decoded{Err: p.err}
 	}
 	if d.serde == nil {
-		d.serde = serde.NewDecoder(d.v.registry(), serde.Options{CacheBytes: schemaCacheBytes, Timeout: registryTime})
+		d.serde = serde.NewDecoder(d.v.registry(), serde.Options{
+			CacheBytes: schemaCacheBytes, Timeout: registryTime, Context: d.v.query.Get(contextParam.name),
+		})
 		d.busy = d.v.takePlace() != nil
 	}
 	out, began := serde.Decoded{Err: errSchemasBusy}, time.Now()
@@ -176,7 +191,13 @@ func (d *decoder) show(c *Content, p payload, limit int) {
 		out = d.decode(p, &d.display)
 	}
 	if out.Type != "" {
-		c.Schema = &ContentSchema{out.Ref.String(), string(out.Type), out.Subject, out.Version}
+		c.Schema = &ContentSchema{
+			ID: out.Ref.String(), Type: string(out.Type), Subject: out.Subject, Version: out.Version,
+			Message: fmt.Sprintf("%.*s", listedBytes, out.Message), ambiguous: out.Ambiguous,
+		}
+		for _, warning := range out.Warnings {
+			c.Schema.Warnings = append(c.Schema.Warnings, fmt.Sprintf("%.*s", 2*listedBytes, warning))
+		}
 	}
 	if out.Err != nil {
 		c.DecodeError = reasonOf(out.Err)

@@ -4,8 +4,10 @@ import (
 	"bytes"
 	"encoding/binary"
 	"fmt"
+	"html"
 	"net/http"
 	"net/url"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -241,6 +243,46 @@ func TestDecodingNeedsPermissionOnEveryPage(t *testing.T) {
 		got := shop.send("GET", "/v1/console/"+view, "").body
 		if strings.Contains(got, "private") || strings.Contains(got, "item") {
 			t.Errorf("%s: %s", view, got)
+		}
+	}
+}
+
+func TestPagesSayWhatWasAssumed(t *testing.T) {
+	t.Parallel()
+	b := start(t)
+	b.createTopic("pay", 1)
+	var s registered
+	for context, name := range map[string]string{"eu": "Cents", "us": "Dollars"} {
+		s = b.register(":."+context+":pay-value", object{
+			"schemaType": "PROTOBUF", "schema": `syntax = "proto3"; package shop; message A {} message ` + name + ` {}`,
+		})
+	}
+	b.write("pay", &kgo.Record{Value: s.prefixed([]byte{2, 2, 8, 5})})
+	for _, page := range []string{"messages?", "messages?indent=true&", "message?partition=0&offset=0&"} {
+		b.shows(page+"topic=pay", "Cents</bdi>", "is ambiguous", "fields of shop.Cents are not shown")
+		b.shows(page+"topic=pay&schema-context=us", "Dollars</bdi>", "schema-context")
+	}
+	produced := b.try("produce", "topic", "pay", "value", "{}", "value-schema", ":.us:pay-value")
+	for _, text := range []string{"Protobuf shop.A", "--schema-context .us"} {
+		b.expect("produce", produced, http.StatusOK, text)
+	}
+}
+
+func TestListsFormatJSONWithoutChangingIt(t *testing.T) {
+	t.Parallel()
+	b := start(t)
+	b.createTopic("orders", 1)
+	const value = `{"z":12345678901234567890.10,"a":"<b>","z":[]}`
+	b.write("orders", &kgo.Record{Value: []byte(value)},
+		&kgo.Record{Value: []byte(`{"long":"` + strings.Repeat("x", 9000) + `"}`)})
+	for page, want := range map[string]string{
+		"messages?topic=orders":             value,
+		"messages?topic=orders&indent=true": "{\n  \"z\": 12345678901234567890.10,\n  \"a\": \"<b>\",\n  \"z\": []\n}",
+	} {
+		b.shows(page, `<span class="key">&#34;long&#34;</span>`)
+		text := regexp.MustCompile(`<[^>]*>`).ReplaceAllString(b.send("GET", "/console/"+page, "").body, "")
+		if !strings.Contains(html.UnescapeString(text), want) {
+			t.Errorf("%s lacks %s:\n%s", page, want, text)
 		}
 	}
 }

@@ -45,12 +45,15 @@ func (v *visit) encodeRecord(c *Change, typed kgo.Record, in url.Values) (r *kgo
 			return nil, operations.Invalid("the header %s would override the %s schema", part.header, part.name)
 		}
 		use := frame.Use{Topic: r.Topic, Key: part.name == "key"}
-		var s serde.Info
+		var s *serde.Encoder
 		if *part.data, s, err = v.encode(use, selector, part.message, *part.data); err != nil {
 			return nil, fmt.Errorf("cannot encode the %s: %w", part.name, err)
 		}
 		c.Columns = []string{"Encoded", "Type", "Subject", "Version", "Schema ID"}
-		c.row(part.name, typeName(string(s.Type)), s.Subject, s.Version, s.Ref)
+		c.row(part.name, strings.TrimSpace(typeName(string(s.Type))+" "+s.Message), s.Subject, s.Version, s.Ref)
+		for _, warning := range s.Warnings {
+			c.Warnings = append(c.Warnings, sentence(warning))
+		}
 		if strings.Trim(selector, "0123456789") != "" { // The latest version may change before the confirmation.
 			in.Set(part.name+"-schema", fmt.Sprintf("%s:%d", s.Subject, s.Version))
 		}
@@ -58,7 +61,9 @@ func (v *visit) encodeRecord(c *Change, typed kgo.Record, in url.Values) (r *kgo
 	return r, nil
 }
 
-func (v *visit) encode(use frame.Use, selector, message string, text []byte) (data []byte, s serde.Info, err error) {
+func (v *visit) encode(
+	use frame.Use, selector, message string, text []byte,
+) (data []byte, s *serde.Encoder, err error) {
 	err = v.convert(func() error {
 		encoder, err := serde.NewEncoder(v.ctx, v.registry(), use, selector, message)
 		if wrong, ok := errors.AsType[serde.MessageError](err); ok {
@@ -67,7 +72,7 @@ func (v *visit) encode(use frame.Use, selector, message string, text []byte) (da
 		if err != nil {
 			return err
 		}
-		s = encoder.Info
+		s = encoder
 		if data, err = encoder.Encode(text); err != nil {
 			return operations.Invalid("it does not match schema %s: %v", s.Ref, err)
 		}

@@ -15,7 +15,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/units"
 )
 
-// templateFuncs returns the functions that the templates can call. Only highlight returns markup.
+// templateFuncs returns the functions that the templates can call. Only highlight and jsonLine return markup.
 func templateFuncs() template.FuncMap {
 	return template.FuncMap{
 		"link":       link,
@@ -41,6 +41,7 @@ func templateFuncs() template.FuncMap {
 		"arguments":  listArguments,
 		"hasPrefix":  strings.HasPrefix,
 		"highlight":  highlight,
+		"jsonLine":   highlightLine,
 		"schemaType": typeName,
 		"json":       jsonText,
 	}

@@ -40,12 +40,16 @@ var messagesParams = []field{
 	{name: "header", help: "Only records with this header: NAME, or NAME=VALUE for exactly this value."},
 	{name: "field", help: "Only records whose JSON value has this field: PATH or PATH=VALUE, such as items.0.id=7."},
 	{name: "bytes", help: "true: records with a schema are shown and searched as they are stored."},
+	contextParam,
+	{name: "indent", help: "true: the page has more of each value, and indents JSON."},
 	{name: "committed", help: "true: without open and aborted transactions."},
 	{name: "cursor", help: "The value of next from the previous page."},
 	{name: "tail", help: "true: the page follows the newest records."},
 }
 
-var messageParams = []field{topicParam, {name: "partition", required: true}, {name: "offset", required: true}}
+var messageParams = []field{
+	topicParam, {name: "partition", required: true}, {name: "offset", required: true}, contextParam,
+}
 
 // Messages is a page of records.
 type Messages struct {
@@ -69,6 +73,12 @@ func (m *Messages) isStatic() bool { return !m.Tail }
 // HasDecoded reports whether the page shows a decoded key or value.
 func (m *Messages) HasDecoded() bool {
 	return slices.ContainsFunc(m.Messages, func(m Message) bool { return m.Key.Decoded != nil || m.Value.Decoded != nil })
+}
+
+// NeedsContext reports whether the page has a schema ID that another context might explain.
+func (m *Messages) NeedsContext() bool {
+	doubtful := func(c Content) bool { return c.DecodeError != "" || (c.Schema != nil && c.Schema.ambiguous) }
+	return slices.ContainsFunc(m.Messages, func(m Message) bool { return doubtful(m.Key) || doubtful(m.Value) })
 }
 
 // Message is a record.
@@ -123,7 +133,7 @@ func readMessages(v *visit) (*Messages, error) {
 	}
 	m := &merger{limit: messagesPerPage, backwards: out.Tail || out.From == "newest"}
 	m.kafka, m.topic, m.id, m.committed = v.adm.Kafka, topic.Topic, topic.ID, v.query.Get("committed") == "true"
-	m.decoder = v.decoder(topic.Topic)
+	m.decoder, m.indent = v.decoder(topic.Topic), v.query.Get("indent") == "true"
 	if m.match, err = recordFilter(v.query, m.decoder); err != nil {
 		return nil, err
 	}
@@ -151,7 +161,7 @@ func readMessages(v *visit) (*Messages, error) {
 		return nil, err
 	}
 	for i := range out.Messages {
-		out.Messages[i].decode(m.decoder, listedBytes)
+		out.Messages[i].decode(m.decoder, m.valueBytes())
 	}
 	out.Scanned, out.SearchWarning = m.scanned, m.decoder.searchWarning()
 	if m.more() {
@@ -294,6 +304,9 @@ func readMessage(v *visit) (*OneMessage, error) {
 	flags := []string{"--partition", fmt.Sprint(r.Partition), "--offset", fmt.Sprint(r.Offset), "--count", "1"}
 	if m.Key.Decoded != nil || m.Value.Decoded != nil {
 		flags = append(flags, "--decode")
+		if name := v.query.Get(contextParam.name); name != "" {
+			flags = append(flags, "--schema-context", name)
+		}
 	}
 	return &OneMessage{
 		Topic: r.Topic, Message: m, Transactional: r.Attrs.IsTransactional(),

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"html"
+	"html/template"
 	"regexp"
 	"slices"
 	"strings"
@@ -48,6 +49,10 @@ func FuzzHighlight(f *testing.F) {
 		got := marks.ReplaceAllString(string(highlight(text)), "")
 		if strings.ContainsAny(got, `<>"'`) {
 			t.Fatalf("markup in %q", got)
+		}
+		line := marks.ReplaceAllString(string(highlightLine(text)), "")
+		if line != template.HTMLEscapeString(text) {
+			t.Fatalf("on one line: %q", line)
 		}
 		var want bytes.Buffer
 		if json.Indent(&want, []byte(strings.TrimSpace(text)), "", "  ") == nil && json.Valid([]byte(text)) && len(text) < maxIndent*2 && html.UnescapeString(got) != want.String() {

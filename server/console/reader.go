@@ -56,6 +56,7 @@ type merger struct {
 	limit     int
 	match     func(*kgo.Record) bool // nil matches every record
 	decoder   *decoder
+	indent    bool // the page indents JSON values
 	spans     []*span
 	scanned   int64 // the number of offsets examined
 }
@@ -186,7 +187,7 @@ func (m *merger) load(s *span, candidates []*kgo.Record) (rest []*kgo.Record) {
 			m.scanned -= int64(len(candidates) - i)
 			return candidates[i:]
 		case !undecided || m.match(r):
-			message := messageOf(r, listedBytes, listedHeaders)
+			message := messageOf(r, m.valueBytes(), listedHeaders)
 			message.key, message.value = m.decoder.keep(keyPayload(r)), m.decoder.keep(valuePayload(r))
 			s.loaded = append(s.loaded, message)
 		}
@@ -223,4 +224,12 @@ func (m *merger) takeBackwards(s *span, got fetched) {
 	}
 	s.maxBytes = int32(min(max(2*s.window*perOffset, minPartitionBytes), windowBytes))
 	s.next, s.found, s.bytes = -1, nil, 0
+}
+
+// valueBytes returns how much of each value the page shows.
+func (m *merger) valueBytes() int {
+	if m.indent {
+		return indentedBytes
+	}
+	return listedBytes
 }

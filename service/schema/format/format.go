@@ -62,11 +62,33 @@ type Schema interface {
 	// is a sentence that names the field, and calls the two schemas "the reader" and "the writer". A comparison that
 	// exceeds its limit gives a reason too.
 	CanRead(writer Schema, policy Policy) (reasons []string)
-	// Decode converts a payload without its prefix into one line of JSON. Only Protobuf uses the message indexes.
-	Decode(payload []byte, indexes []int) ([]byte, error)
+	// Decode converts a payload without its prefix into JSON. Only Protobuf uses the message indexes.
+	Decode(payload []byte, indexes []int) (Value, error)
 	// Encode is the inverse of Decode. It rejects unknown fields. Only Protobuf returns indexes and uses message,
 	// which is a full or an unambiguous short name, or empty for the first message.
 	Encode(json []byte, message string) (payload []byte, indexes []int, err error)
+}
+
+// Value is a decoded payload.
+type Value struct {
+	JSON []byte // one line, of at most MaxDecodedBytes
+	// Message is the full name of the Protobuf message or of the Avro type, if it has one.
+	Message string
+	// Warnings say what the JSON omits, or which other reading the payload has. They do not quote the payload, so that
+	// callers can report each of them once.
+	Warnings []string
+}
+
+// Indexed is a Schema with several messages. Protobuf schemas implement it.
+type Indexed interface {
+	// Indexes returns the indexes that Encode returns for a message.
+	Indexes(message string) ([]int, error)
+}
+
+// Approximate is a Schema of which Encode may ignore some constraints. JSON schemas implement it.
+type Approximate interface {
+	// Unchecked returns a warning for each such constraint, up to a limit.
+	Unchecked() []string
 }
 
 // Serializable is a Schema with a binary form. Protobuf schemas implement it.

@@ -34,9 +34,10 @@ type Options struct {
 // Decoder converts keys and values to JSON. It is safe for concurrent use, and needs no closing. It caches schemas and
 // refusals, so users with different permissions must not share one.
 type Decoder struct {
-	client  *sr.Client
-	options Options
-	turn    chan struct{} // held during a lookup, so that concurrent callers share its result
+	client   *sr.Client
+	options  Options
+	turn     chan struct{} // held during a lookup, so that concurrent callers share its result
+	contexts contexts      // guarded by turn
 
 	mu       sync.Mutex // guards schemas, failures, outage and misses
 	schemas  *cache[*loaded]
@@ -58,8 +59,13 @@ func NewDecoder(client *sr.Client, o Options) *Decoder {
 // Decoded is the result for one key or value. If JSON and Err are both nil, the bytes are null or name no schema.
 type Decoded struct {
 	Info
-	JSON []byte // one line, of at most format.MaxDecodedBytes
-	Err  error  // why bytes that seem to name a schema were not decoded
+	format.Value
+	// Ambiguous is set if the last of the warnings concerns the context of the ID, which Options.Context can select.
+	Ambiguous bool
+	Err       error // why bytes that seem to name a schema were not decoded
+
+	schema  format.Schema
+	payload []byte // shares the memory of the record
 }
 
 // Or returns the JSON, or the given bytes if there is none.
@@ -112,8 +118,8 @@ func (d *Decoder) Decode(ctx context.Context, use frame.Use, header, data []byte
 	decoded := s.decode(ref, rest, data, inHeader)
 	if decoded.Err != nil && s.Type == format.Protobuf && !inHeader && len(rest) > 0 {
 		// @kafkajs/confluent-schema-registry writes no message indexes. Up to three indexes never begin like a field.
-		if json, err := s.schema.Decode(rest, nil); err == nil {
-			return Decoded{Info: s.Info, JSON: json}
+		if bare := s.decodePayload(rest, nil); bare.Err == nil {
+			return bare
 		}
 	}
 	return decoded
@@ -131,9 +137,19 @@ func (s *loaded) decode(ref frame.Ref, rest, data []byte, inHeader bool) Decoded
 	if !inHeader {
 		data = rest
 	}
-	json, err := s.schema.Decode(data, indexes)
+	return s.decodePayload(data, indexes)
+}
+
+func (s *loaded) decodePayload(payload []byte, indexes []int) Decoded {
+	d := Decoded{Info: s.Info, Ambiguous: s.ambiguity != "", schema: s.schema, payload: payload}
+	value, err := s.schema.Decode(payload, indexes)
 	if err != nil {
-		return Decoded{Info: s.Info, Err: fmt.Errorf("the bytes do not match schema %s: %w", ref, err)}
+		d.Err = fmt.Errorf("the bytes do not match schema %s: %w", s.Ref, err)
+	} else {
+		d.Value = value
 	}
-	return Decoded{Info: s.Info, JSON: json}
+	if d.Ambiguous {
+		d.Warnings = append(d.Warnings, s.ambiguity)
+	}
+	return d
 }

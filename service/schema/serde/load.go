@@ -19,6 +19,7 @@ const parsedBytesPerByte = 36
 // Info describes the schema of a key or value.
 type Info struct {
 	Ref  frame.Ref
+	GUID uuid.UUID // identifies the schema in any registry, even if Ref is an ID
 	Type format.Type
 	// Subject and Version name one use of the schema. They are zero if the registry names none, as for a GUID.
 	Subject string
@@ -30,6 +31,8 @@ type loaded struct {
 	Info
 	schema format.Schema
 	bytes  int // estimated
+	// ambiguity says why the ID may mean another schema, or is empty.
+	ambiguity string
 }
 
 // fetch reads the schema that a reference names. Each context has its own IDs, and the subject selects the context.
@@ -72,6 +75,7 @@ func load(ctx context.Context, client *sr.Client, ref frame.Ref, s sr.SubjectSch
 		return nil, err
 	}
 	info := Info{Ref: ref, Type: format.Type(s.Type.String()), Subject: s.Subject, Version: s.Version}
+	info.GUID, _ = uuid.Parse(s.GUID) // It stays zero if the registry has no GUIDs.
 	schema, err := parser.Parse(info.Type, format.Source{Text: s.Schema.Schema, Imports: imports, Lax: true})
 	if err != nil {
 		return nil, err
@@ -80,7 +84,7 @@ func load(ctx context.Context, client *sr.Client, ref frame.Ref, s sr.SubjectSch
 	if sized, ok := schema.(interface{ SizeBytes() int }); ok {
 		bytes = max(bytes, sized.SizeBytes())
 	}
-	return &loaded{info, schema, bytes}, nil
+	return &loaded{Info: info, schema: schema, bytes: bytes}, nil
 }
 
 func references(refs []sr.SchemaReference, referrer string) []parser.Reference {

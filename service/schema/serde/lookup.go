@@ -7,7 +7,6 @@ import (
 	"math/bits"
 	"net/http"
 	"net/url"
-	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/sr"
@@ -112,17 +111,22 @@ func (d *Decoder) request(ctx context.Context, l lookup) (*loaded, error) {
 	ctx, cancel := context.WithTimeout(ctx, d.options.Timeout)
 	defer cancel()
 	subject := frame.Use{Topic: l.topic, Key: l.key}.Subject("")
+	find := fetch
 	if name := d.options.Context; name != "" {
-		subject = ":." + strings.TrimPrefix(strings.Trim(name, ":"), ".") + ":" + subject
+		find, subject = fetchInContext, inContext(name, subject)
 	}
-	s, err := fetch(ctx, d.client, l.ref, subject)
+	s, err := find(ctx, d.client, l.ref, subject)
 	if NotFound(err) {
 		return nil, errors.New("it is not registered, or you may not read it")
 	}
 	if err != nil {
 		return nil, err
 	}
-	return load(ctx, d.client, l.ref, s)
+	result, err := load(ctx, d.client, l.ref, s)
+	if err == nil && d.options.Context == "" && l.ref.ID != 0 {
+		result.ambiguity = d.contexts.ambiguity(ctx, d.client, result.Info, subject)
+	}
+	return result, err
 }
 
 // explain words the failure of a lookup. The result keeps only the text of err, so that its size is known.

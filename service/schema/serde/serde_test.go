@@ -1,6 +1,7 @@
 package serde
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -25,11 +26,20 @@ import (
 type fakeRegistry struct {
 	answer   func(*http.Request) (status int, body string)
 	requests atomic.Int64
+
+	// The list of contexts is answered and counted separately.
+	contextsStatus int
+	listings       atomic.Int64
 }
 
 func (f *fakeRegistry) RoundTrip(r *http.Request) (*http.Response, error) {
-	f.requests.Add(1)
-	status, body := f.answer(r)
+	status, body := cmp.Or(f.contextsStatus, 200), `["."]`
+	if strings.HasSuffix(r.URL.Path, "/contexts") {
+		f.listings.Add(1)
+	} else {
+		f.requests.Add(1)
+		status, body = f.answer(r)
+	}
 	if status == 0 {
 		return nil, errors.Join(errors.New(body), r.Context().Err())
 	}
@@ -154,6 +164,21 @@ func TestSchemasAreFetchedOnceWithinTheLimitOfTheCache(t *testing.T) {
 	if requests, kept := f.requests.Load(), len(d.schemas.byKey); requests != 100 || kept > 10 {
 		t.Errorf("%d requests, %d schemas in the cache", requests, kept)
 	}
+}
+
+func TestKnownIDsAreDecodedWhileContextsCannotBeListed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := &fakeRegistry{answer: always(200, intSchema), contextsStatus: 503}
+		d := NewDecoder(f.client(), Options{})
+		seven(t.Context(), d, 1)
+		listings := f.listings.Load()
+		if got := seven(t.Context(), d, 2); string(got.JSON) != "7" || !got.Ambiguous {
+			t.Errorf("got %s, %q, %v", got.JSON, got.Warnings, got.Err)
+		}
+		if f.listings.Load() != listings {
+			t.Error("each schema waits for the contexts again")
+		}
+	})
 }
 
 func TestCancellationIsNotRemembered(t *testing.T) {

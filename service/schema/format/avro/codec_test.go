@@ -58,26 +58,51 @@ var values = []struct{ schema, json, hex string }{
 
 func TestValuesHaveTheSpecifiedEncoding(t *testing.T) {
 	for _, c := range values {
-		s := mustParse(t, c.schema)
-		payload, _, err := s.Encode([]byte(c.json), "")
+		s := mustParse(t, c.schema).(*schema)
+		payload, err := s.encode([]byte(c.json))
 		if err != nil || hex.EncodeToString(payload) != c.hex {
 			t.Errorf("%s: %s gives %x, %v", c.schema, c.json, payload, err)
 		}
-		if got, err := s.Decode(payload, nil); err != nil || string(got) != c.json {
+		if got, err := s.decode(payload); err != nil || string(got) != c.json {
 			t.Errorf("%s: %s returns as %s, %v", c.schema, c.json, got, err)
 		}
 		for size := range payload {
-			_, err := s.Decode(payload[:size], nil)
+			_, err := s.decode(payload[:size])
 			formattest.WantError(t, err, "ends too early")
 		}
-		_, err = s.Decode(append(payload, 0), nil)
+		_, err = s.decode(append(payload, 0))
 		formattest.WantError(t, err, "ends after")
+	}
+}
+
+func TestTopLevelBytesHaveNoLength(t *testing.T) {
+	for _, c := range [][3]string{{`"bytes"`, `"hello"`, "hello"}, {`"bytes"`, `""`, ""}, {money, "1.28", "\x00\x80"}} {
+		s, json, bare := mustParse(t, c[0]), c[1], []byte(c[2])
+		if payload, _, err := s.Encode([]byte(json), ""); err != nil || string(payload) != c[2] {
+			t.Errorf("%s gives %q, %v", json, payload, err)
+		}
+		for warning, payload := range map[string][]byte{
+			"": bare, "their own length": append([]byte{byte(2 * len(bare))}, bare...),
+		} {
+			got, err := s.Decode(payload, nil)
+			if err != nil || string(got.JSON) != json {
+				t.Errorf("%q gives %s, %v", payload, got.JSON, err)
+			}
+			formattest.WantReason(t, got.Warnings, warning)
+		}
 	}
 }
 
 func TestEncodeAcceptsOtherNotations(t *testing.T) {
 	for _, c := range [][3]string{
 		{`["null","string"]`, `{"string":"a"}`, `"a"`},
+		{array(`"int"`), `[2.0,-0.0,-1.2e3]`, `[2,0,-1200]`},
+		{array(`["null","long"]`), `[null,9007199254740993.0]`, `[null,9007199254740993]`},
+		{`["int",` + money + `]`, `2.0`, `2.00`},
+		{
+			`["null",` + record("R", member("a", `"int"`), member("b", `["int","double"]`)) + `]`,
+			`{"a":2.0,"b":2.0}`, `{"a":2,"b":2.0}`,
+		},
 		{money, `"1.5"`, `1.50`},
 		{millis, `1000`, `"1970-01-01T00:00:01Z"`},
 		{millis, `"2020-01-01T01:00:00+01:00"`, `"2020-01-01T00:00:00Z"`},
@@ -87,7 +112,7 @@ func TestEncodeAcceptsOtherNotations(t *testing.T) {
 		s := mustParse(t, c[0])
 		payload, _, err := s.Encode([]byte(c[1]), "")
 		testkit.Must(t, err)
-		if got, err := s.Decode(payload, nil); err != nil || string(got) != c[2] {
+		if got, err := s.Decode(payload, nil); err != nil || string(got.JSON) != c[2] {
 			t.Errorf("%s returns as %s, %v", c[1], got, err)
 		}
 	}
@@ -100,6 +125,9 @@ func TestEncodeNamesTheInvalidField(t *testing.T) {
 		{order, `{"items":[{}]}`, `"items[0].n": missing`},
 		{order, `{"items":[{"n":2147483648}]}`, `"items[0].n": expected int`},
 		{order, `{"items":[],"\u0069tems":[]}`, `"items" occurs twice`},
+		{`"long"`, `2.5`, "expected long"},
+		{`"long"`, `1e999999999`, "expected long"},
+		{`"int"`, `3e9`, "expected int"},
 		{money, `0.001`, "does not fit"},
 		{money, `1e999999999`, "does not fit"},
 		{`"double"`, `1e999999999`, "expected double"},

@@ -31,7 +31,32 @@ type decoder struct {
 	trial   encoder // finds out whether a union needs a tag
 }
 
-func (s *schema) Decode(payload []byte, _ []int) ([]byte, error) {
+// Decode accepts a top-level bytes value with or without its length. Confluent's serializers for Java, Python and
+// JavaScript omit the length, while that for Go and earlier versions of Balsa write it.
+func (s *schema) Decode(payload []byte, _ []int) (v format.Value, err error) {
+	n := s.root
+	first, size := binary.Varint(payload)
+	switch {
+	case n.kind == kindBytes && size > 0 && first == int64(len(payload)-size):
+		v.Warnings = []string{"the bytes begin with their own length, which is not shown; " +
+			"it is part of the value if the producer writes no length"}
+	case n.kind == kindBytes:
+		payload = append(binary.AppendVarint(nil, int64(len(payload))), payload...)
+	}
+	if v.JSON, err = s.decode(payload); err != nil {
+		return format.Value{}, err
+	}
+	if n.kind == kindUnion {
+		n = n.union.branches[first]
+	}
+	if n.named() {
+		v.Message = n.name.String()
+	}
+	return v, nil
+}
+
+// decode converts a payload in the encoding of Avro's specification.
+func (s *schema) decode(payload []byte) ([]byte, error) {
 	d := decoder{in: payload, out: make([]byte, 0, min(2*len(payload), format.MaxDecodedBytes)+2*headroomBytes)}
 	fault := d.value(s.root, 0)
 	switch {

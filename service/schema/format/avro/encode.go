@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"slices"
 	"strconv"
+	"strings"
 	"unicode/utf8"
 
 	"github.com/balsa-broker/balsa/service/schema/format"
@@ -32,18 +33,31 @@ type encoder struct {
 	inDefault bool
 	// checking accepts any string for an enum, a fixed and bytes, as Java does when it checks defaults.
 	checking bool
+	// strict refuses an integer that is written like 2.0. refusedWhole is set when that has happened.
+	strict, refusedWhole bool
 }
 
+// Encode writes a top-level bytes value without its length; see Decode.
 func (s *schema) Encode(json []byte, _ string) ([]byte, []int, error) {
+	payload, err := s.encode(json)
+	if err == nil && s.root.kind == kindBytes {
+		_, size := binary.Varint(payload)
+		payload = payload[size:]
+	}
+	return payload, nil, err
+}
+
+// encode returns a payload in the encoding of Avro's specification.
+func (s *schema) encode(json []byte) ([]byte, error) {
 	v, err := jsontree.ParseValue(json)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	e := encoder{out: make([]byte, 0, len(json)+headroomBytes)}
 	if fault := e.value(s.root, v, 0); fault != nil {
-		return nil, nil, fault
+		return nil, fault
 	}
-	return e.out, nil, nil
+	return e.out, nil
 }
 
 func mismatch(n *node, v jsontree.Value) *explain.Fault {
@@ -95,8 +109,8 @@ func (e *encoder) scalar(n *node, v jsontree.Value) *explain.Fault {
 			e.out[len(e.out)-1] = 1
 		}
 	case kindInt, kindLong:
-		i, err := strconv.ParseInt(v.Raw(), 10, 64)
-		ok = err == nil && (n.kind == kindLong || i == int64(int32(i)))
+		i, whole := e.integer(v)
+		ok = whole && (n.kind == kindLong || i == int64(int32(i)))
 		e.out = binary.AppendVarint(e.out, i)
 	case kindFloat, kindDouble:
 		ok = e.float(n, v)
@@ -110,6 +124,30 @@ func (e *encoder) scalar(n *node, v jsontree.Value) *explain.Fault {
 		return mismatch(n, v)
 	}
 	return nil
+}
+
+// integer also accepts whole numbers such as 2.0, which pandas writes for a column of integers with gaps.
+func (e *encoder) integer(v jsontree.Value) (int64, bool) {
+	const maxDigits = 19
+	i, err := strconv.ParseInt(v.Raw(), 10, 64)
+	if err == nil || e.inDefault || v.Kind() != jsontree.Number {
+		return i, err == nil
+	}
+	e.steps += logicalSteps
+	d := v.Decimal()
+	if d.Exponent < 0 || int64(len(d.Digits))+d.Exponent > maxDigits {
+		return 0, false
+	}
+	if e.strict {
+		e.refusedWhole = true
+		return 0, false
+	}
+	digits := "0" + d.Digits + strings.Repeat("0", int(d.Exponent))
+	if d.Negative {
+		digits = "-" + digits
+	}
+	i, err = strconv.ParseInt(digits, 10, 64)
+	return i, err == nil
 }
 
 func (e *encoder) string(s string) { e.out = append(binary.AppendVarint(e.out, int64(len(s))), s...) }

@@ -105,9 +105,9 @@ func TestRandomPayloadsSurviveJSON(t *testing.T) {
 			if rest, err := other.Decode(payload, new(any)); err != nil || len(rest) > 0 {
 				t.Fatalf("%s: %x is invalid: %v", text, payload, err)
 			}
-			decoded, err := s.Decode(payload, nil)
+			decoded, err := s.(*schema).decode(payload)
 			testkit.Must(t, err)
-			if got, _, err := s.Encode(decoded, ""); err != nil || !bytes.Equal(got, payload) {
+			if got, err := s.(*schema).encode(decoded); err != nil || !bytes.Equal(got, payload) {
 				t.Fatalf("%s: %x becomes %s, and then %x, %v", text, payload, decoded, got, err)
 			}
 		}
@@ -116,7 +116,7 @@ func TestRandomPayloadsSurviveJSON(t *testing.T) {
 
 func TestBlocksMayHaveSizes(t *testing.T) {
 	got, err := mustParse(t, array(`"int"`)).Decode([]byte{3, 4, 2, 4, 2, 6, 0}, nil)
-	if err != nil || string(got) != "[1,2,3]" {
+	if err != nil || string(got.JSON) != "[1,2,3]" {
 		t.Errorf("got %s, %v", got, err)
 	}
 }
@@ -132,15 +132,15 @@ func FuzzValues(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if line, err := s.Decode(payload, nil); err == nil && (!json.Valid(line) || bytes.ContainsRune(line, '\n')) {
-			t.Fatalf("%x becomes %q", payload, line)
+		if v, err := s.Decode(payload, nil); err == nil && (!json.Valid(v.JSON) || bytes.ContainsRune(v.JSON, '\n')) {
+			t.Fatalf("%x becomes %q", payload, v.JSON)
 		}
-		if payload, _, err = s.Encode(value, ""); err != nil {
+		if payload, err = s.(*schema).encode(value); err != nil {
 			return
 		}
-		line, err := s.Decode(payload, nil)
+		line, err := s.(*schema).decode(payload)
 		testkit.Must(t, err)
-		if got, _, err := s.Encode(line, ""); err != nil || !bytes.Equal(got, payload) {
+		if got, err := s.(*schema).encode(line); err != nil || !bytes.Equal(got, payload) {
 			t.Fatalf("%x becomes %s, and then %x, %v", payload, line, got, err)
 		}
 	})

@@ -90,8 +90,24 @@ func accepts(n *node) jsontree.Kind {
 	return jsontree.String
 }
 
-// union tries the branch that a tag names, then the records with exactly the given fields, then the other branches.
+// union reads a number such as 2.0 as an integer only if no branch accepts the value otherwise.
 func (e *encoder) union(n *node, v jsontree.Value, depth int) *explain.Fault {
+	if e.strict {
+		return e.branch(n, v, depth)
+	}
+	start := len(e.out)
+	e.strict, e.refusedWhole = true, false
+	fault := e.branch(n, v, depth)
+	e.strict = false
+	if fault == nil || !e.refusedWhole || e.exhausted() {
+		return fault
+	}
+	e.out = e.out[:start]
+	return e.branch(n, v, depth)
+}
+
+// branch tries the branch that a tag names, then the records with exactly the given fields, then the other branches.
+func (e *encoder) branch(n *node, v jsontree.Value, depth int) *explain.Fault {
 	u, start := n.union, len(e.out)
 	var best *explain.Fault
 	attempts := 0

@@ -27,6 +27,7 @@ type compiler struct {
 	byURL         map[string]*resource
 	byName        map[string]*resource // the imports
 	references    []reference
+	withPatterns  []*keyword
 	children      map[jsontree.Value]map[string]jsontree.Value // of the values that pointers lead through
 	dynamicNames  map[string]bool
 	dynamic       bool // two resources have the same dynamic anchor
@@ -191,6 +192,9 @@ func (c *compiler) add(n *node, r *rule, v jsontree.Value) (fault *explain.Fault
 	k := &keyword{rule: r, value: v}
 	if r.applies != 0 {
 		n.keywords = append(n.keywords, k)
+	}
+	if r.shape == aPattern || r.name == "patternProperties" {
+		c.withPatterns = append(c.withPatterns, k)
 	}
 	switch r.shape {
 	case aSchema:

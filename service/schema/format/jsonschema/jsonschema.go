@@ -1,5 +1,5 @@
 // Package jsonschema implements JSON Schema, drafts 4 to 2020-12, for the registry. A schema without a known $schema
-// is draft 7. The keyword format is an annotation, and patterns that Go does not support are not checked.
+// is draft 7. The keyword format is an annotation, and Unchecked lists the patterns that are not supported.
 //
 // Validation and comparison work on the same graph of nodes. Both count their work, because a small schema can
 // make either exponential.
@@ -26,6 +26,8 @@ type schema struct {
 	imports []format.Import
 	// dynamic is set if the target of a reference can depend on the path by which it is reached.
 	dynamic bool
+	// patterns has the keywords pattern and patternProperties.
+	patterns []*keyword
 }
 
 // Parse parses a JSON schema. A $ref can only refer to the schema itself and to its imports. With Lax, malformed
@@ -48,7 +50,10 @@ func Parse(src format.Source) (format.Schema, error) {
 		return nil, fault
 	}
 	text := jsontree.Style{Number: javaNumber}.Append(make([]byte, 0, len(src.Text)), main.source)
-	return &schema{c.nodes[main.source], main.source, string(text), slices.Clone(src.Imports), c.dynamic}, nil
+	return &schema{
+		root: c.nodes[main.source], source: main.source, text: string(text), imports: slices.Clone(src.Imports),
+		dynamic: c.dynamic, patterns: c.withPatterns,
+	}, nil
 }
 
 func (s *schema) Text() string { return s.text }
@@ -65,7 +70,10 @@ func (s *schema) Names() []string {
 }
 
 // Decode does not validate, so that users can see invalid records too.
-func (s *schema) Decode(payload []byte, _ []int) ([]byte, error) { return jsontree.Compact(payload) }
+func (s *schema) Decode(payload []byte, _ []int) (format.Value, error) {
+	line, err := jsontree.Compact(payload)
+	return format.Value{JSON: line}, err
+}
 
 func (s *schema) Encode(text []byte, _ string) ([]byte, []int, error) {
 	v, err := jsontree.ParseValue(text)

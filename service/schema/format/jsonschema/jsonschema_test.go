@@ -6,6 +6,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"testing"
 
@@ -73,7 +74,7 @@ func TestOnlyLaxAcceptsMalformedKeywords(t *testing.T) {
 func TestDecodeGivesOnePrintableLine(t *testing.T) {
 	s := mustParse(t, str)
 	got, err := s.Decode([]byte("{\n \"b\": 1.0, \"a\": \"<\u009b\" }"), nil)
-	if err != nil || string(got) != `{"b":1.0,"a":"<\u009B"}` {
+	if err != nil || string(got.JSON) != `{"b":1.0,"a":"<\u009B"}` {
 		t.Errorf("got %s, %v", got, err)
 	}
 	_, err = s.Decode([]byte("[\n1,]"), nil)
@@ -90,6 +91,11 @@ var values = [][3]string{
 	{`{"multipleOf":3}`, `1e999999999`, "multipleOf"},
 	{`{` + draft4 + `"maximum":1,"exclusiveMaximum":true}`, `1`, "exclusiveMaximum"},
 	{`{"oneOf":[{"pattern":"^(?!x)"},{"const":"x"}]}`, `"x"`, ""},
+	{`{"pattern":"^[a-z]{1,1024}$"}`, `"` + strings.Repeat("a", 1024) + `"`, ""},
+	{`{"pattern":"^[a-z]{1,1024}$"}`, `"` + strings.Repeat("a", 1025) + `"`, "pattern"},
+	{`{"pattern":"^.{2,65535}$"}`, `"é"`, "pattern"},
+	{`{"pattern":"^([a-z]{1,63}[.]){1,127}$"}`, `"a.b."`, ""},
+	{`{"pattern":"^([a-z]{1,63}[.]){1,127}$"}`, `"a..b."`, "pattern"},
 	{`{"pattern":"^\\u0041$"}`, `"B"`, "pattern"},
 	{`{"uniqueItems":true}`, `[{"a":1,"b":2},{"b":2.0,"\u0061":1}]`, "uniqueItems"},
 	{`{"$ref":"#/x/a~1%20/0","x":{"a/ ":[` + str + `]}}`, `1`, "expected string"},

@@ -2,6 +2,7 @@ package jsonschema
 
 import (
 	"errors"
+	"fmt"
 	"regexp"
 	"regexp/syntax"
 	"slices"
@@ -17,6 +18,7 @@ const maxCachedSteps = 2_000_000
 // pattern is a compiled regular expression.
 type pattern struct {
 	regexp       *regexp.Regexp // nil if Go does not support it
+	counted      *syntax.Regexp // set instead of regexp if only the counts of its repetitions are too large for Go
 	instructions int
 	steps        int // the cost of compiling it
 }
@@ -122,6 +124,8 @@ func (b *budget) pattern(text string) *pattern {
 			return p
 		}
 		p.regexp, _ = regexp.Compile(translated) // nil means unsupported
+	} else {
+		p.counted = parseCounted(translated)
 	}
 	compiled.put(text, p)
 	return p
@@ -140,9 +144,36 @@ func (b *budget) match(text, s string) (matches, known bool) {
 		p = b.pattern(text)
 		b.patterns[text] = p
 	}
+	if p.counted != nil {
+		matches = b.matchCounted(p.counted, s)
+		return matches, b.spend(1)
+	}
 	b.steps += int64(p.instructions) * int64(len(s)+1) / bytesPerStep
 	if !b.spend(1) || p.regexp == nil {
 		return false, false
 	}
 	return p.regexp.MatchString(s), true
+}
+
+// maxUnchecked limits the patterns that Unchecked names.
+const maxUnchecked = 20
+
+func (s *schema) Unchecked() (warnings []string) {
+	var b budget
+	for _, k := range s.patterns {
+		for _, text := range k.names {
+			if b.patterns[text] != nil {
+				continue
+			}
+			switch _, known := b.match(text, ""); {
+			case known:
+			case !b.spend(0) || len(warnings) == maxUnchecked:
+				return append(warnings, "the schema has too many patterns to list all that are not checked")
+			default:
+				warnings = append(warnings,
+					fmt.Sprintf("the pattern %#.200q is not checked, because its syntax is not supported", text))
+			}
+		}
+	}
+	return warnings
 }

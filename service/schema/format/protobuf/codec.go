@@ -17,34 +17,59 @@ import (
 )
 
 // Decode uses Protobuf's JSON mapping with the field names of the .proto file. No indexes mean the first message.
-func (s *schema) Decode(payload []byte, indexes []int) (_ []byte, err error) {
+func (s *schema) Decode(payload []byte, indexes []int) (v format.Value, err error) {
 	defer recoverTo(&err)
 	desc, err := s.messageAt(indexes)
 	if err != nil {
-		return nil, err
+		return v, err
 	}
-	types := anyTypes{s.types}
+	types := &anyTypes{Types: s.types}
 	m := meter{extensions: types, messages: types}
 	if err := m.message(payload, desc, 1); err != nil {
-		return nil, err
+		return v, err
 	}
 	value := dynamicpb.NewMessage(desc)
 	if err := (proto.UnmarshalOptions{Resolver: types, DiscardUnknown: true}).Unmarshal(payload, value); err != nil {
-		return nil, plain(err)
+		return v, plain(err)
 	}
+	if v, err = toJSON(value, types, m.textBytes); err != nil {
+		return v, err
+	}
+	v.Message = string(desc.FullName())
+	if m.unknownIn != "" {
+		v.Warnings = append(v.Warnings,
+			fmt.Sprintf("fields of %s are not shown, because the schema does not define them", m.unknownIn))
+	}
+	switch {
+	case len(indexes) == 0 && s.file.Messages().Len() > 1:
+		v.Warnings = append(v.Warnings, v.Message+" is assumed, because the record does not name its message")
+	case hasAmbiguousIndex(desc):
+		v.Warnings = append(v.Warnings,
+			v.Message+" is assumed, but serializers number the nested messages beside a map field differently")
+	}
+	return v, nil
+}
+
+func toJSON(value *dynamicpb.Message, types *anyTypes, textBytes int) (v format.Value, _ error) {
 	writer := protojson.MarshalOptions{Resolver: types, UseProtoNames: true, AllowPartial: true}
-	spaced, err := writer.MarshalAppend(make([]byte, 0, m.textBytes+m.textBytes/8+64), value)
+	buffer := make([]byte, 0, textBytes+textBytes/8+64)
+	spaced, err := writer.MarshalAppend(buffer, value)
 	if err != nil {
-		return nil, plain(err)
+		writer.Resolver = tolerantTypes{types}
+		if spaced, err = writer.MarshalAppend(buffer, tolerant{value}); err != nil {
+			return v, plain(err)
+		}
+		v.Warnings = []string{"a Timestamp, Duration, Value or FieldMask has no JSON form, so its fields are shown"}
 	}
 	var line bytes.Buffer // protojson adds spaces that vary between builds
 	if err := json.Compact(&line, spaced); err != nil {
-		return nil, err
+		return v, err
 	}
 	if line.Len() > format.MaxDecodedBytes {
-		return nil, errValueSize
+		return v, errValueSize
 	}
-	return line.Bytes(), nil
+	v.JSON = line.Bytes()
+	return v, nil
 }
 
 // Encode also accepts the JSON names of fields. The indexes of the first message are [0].
@@ -57,19 +82,36 @@ func (s *schema) Encode(text []byte, message string) (payload []byte, indexes []
 	if err := s.measureJSON(text); err != nil {
 		return nil, nil, err
 	}
-	value := dynamicpb.NewMessage(desc)
-	if err := (protojson.UnmarshalOptions{Resolver: anyTypes{s.types}}).Unmarshal(text, value); err != nil {
+	value, types := dynamicpb.NewMessage(desc), &anyTypes{Types: s.types}
+	if err := (protojson.UnmarshalOptions{Resolver: types}).Unmarshal(text, value); err != nil {
 		// The caller knows the line. The runtime's line number is relative to this value.
-		return nil, nil, fmt.Errorf("%s: %s", desc.FullName(), withoutPosition(plain(err).Error()))
+		reason := withoutPosition(plain(err).Error())
+		if types.unknown != "" {
+			reason += fmt.Sprintf("; the schema does not import %.200q, so that Any needs its bytes in %q",
+				types.unknown, opaqueField)
+		}
+		return nil, nil, fmt.Errorf("%s: %s", desc.FullName(), reason)
 	}
 	if payload, err = (proto.MarshalOptions{Deterministic: true}).Marshal(value); err != nil {
 		return nil, nil, plain(err)
 	}
+	return payload, indexesOf(desc), nil
+}
+
+func (s *schema) Indexes(message string) ([]int, error) {
+	desc, err := s.messageNamed(message)
+	if err != nil {
+		return nil, err
+	}
+	return indexesOf(desc), nil
+}
+
+func indexesOf(desc protoreflect.MessageDescriptor) (indexes []int) {
 	for d := protoreflect.Descriptor(desc); d.Parent() != nil; d = d.Parent() {
 		indexes = append(indexes, d.Index())
 	}
 	slices.Reverse(indexes)
-	return payload, indexes, nil
+	return indexes
 }
 
 func withoutPosition(message string) string {
@@ -112,6 +154,21 @@ func messageIn(list protoreflect.MessageDescriptors, i int) protoreflect.Message
 		return nil
 	}
 	return messages[i]
+}
+
+// hasAmbiguousIndex reports whether a serializer that counts map entries differently could mean another message.
+func hasAmbiguousIndex(m protoreflect.MessageDescriptor) bool {
+	parent, nested := m.Parent().(protoreflect.MessageDescriptor)
+	if !nested {
+		return false
+	}
+	entries := 0
+	for sibling := range each(parent.Messages()) {
+		if sibling.IsMapEntry() {
+			entries++
+		}
+	}
+	return (entries > 0 && parent.Messages().Len()-entries > 1) || hasAmbiguousIndex(parent)
 }
 
 func (s *schema) messageNamed(name string) (protoreflect.MessageDescriptor, error) {

@@ -3,6 +3,7 @@ package protobuf
 import (
 	"encoding/json"
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/balsa-broker/balsa/internal/testkit"
@@ -16,7 +17,12 @@ var values = []struct{ sample, json, wire string }{
 	{"proto3", `{"state":"NEW","at":"1970-01-01T00:01:00Z"}`, "\x20\x00\x2a\x02\x08\x3c"},
 	{"proto3", `{"history":["PAID",7]}`, "\x6a\x02\x01\x07"},
 	{"proto3", `{"extra":{"@type":"x/shop.v1.Order","order_id":"1"}}`, "\x32\x15\n\x0fx/shop.v1.Order\x12\x02\x10\x01"},
-	{"proto3", `{"extra":{"@type":"x/Unknown","value":"EAE="}}`, "\x32\x0f\n\x09x/Unknown\x12\x02\x10\x01"},
+	{"proto3", `{"extra":{"@type":"x/Unknown","unknown_type_base64":"EAE="}}`, extra("Unknown", "\x10\x01")},
+	{"proto3", `{"extra":{"@type":"x/google.type.Date","day":1}}`, extra("google.type.Date", "\x18\x01")},
+	{
+		"proto3", `{"extra":{"@type":"x/google.protobuf.StringValue","value":"paid"}}`,
+		extra("google.protobuf.StringValue", "\n\x04paid"),
+	},
 	{"proto2", `{"name":"","Part":[{"n":1}],"[more]":2}`, "\xa0\x06\x02\n\x00\x33\x08\x01\x34"},
 	{"editions", `{"explicit":0,"child":{"implicit":1}}`, "\x10\x00\x1b\x08\x01\x1c"},
 }
@@ -24,12 +30,55 @@ var values = []struct{ sample, json, wire string }{
 func TestValuesConvertInBothDirections(t *testing.T) {
 	for _, v := range values {
 		s := parse(t, sample(t, v.sample))
-		text, err := s.Decode([]byte(v.wire), nil)
+		text, err := s.Decode([]byte(v.wire), []int{0})
 		testkit.Must(t, err)
-		wantText(t, string(text), v.json)
+		wantText(t, string(text.JSON), v.json)
+		formattest.WantReason(t, text.Warnings, "")
 		wire, _, err := s.Encode([]byte(v.json), "")
 		testkit.Must(t, err)
 		wantText(t, fmt.Sprintf("%q", wire), fmt.Sprintf("%q", v.wire))
+	}
+}
+
+// extra returns an Order with an Any.
+func extra(name, content string) string {
+	return delimited(6, delimited(1, "x/"+name)+delimited(2, content))
+}
+
+func TestDecodeSaysWhatJSONCannotExpress(t *testing.T) {
+	const late, nan = "\x08\x80\x80\x80\x80\x80\x20", "\x11\x00\x00\x00\x00\x00\x00\xf8\x7f"
+	const seconds, noForm, unknown = `"seconds":"1099511627776"`, "no JSON form", "fields of shop.v1.Order"
+	inStruct := delimited(5, delimited(1, delimited(1, "k")+delimited(2, nan)))
+	s := parse(t, sample(t, "proto3"))
+	for _, c := range []struct{ wire, json, warning string }{
+		{"\x10\x01\x78\x01", `{"order_id":"1"}`, unknown},
+		{"\x08\x01", `{}`, unknown}, // a number in a field of strings
+		{extra("shop.v1.Order", "\x78\x01"), `{"extra":{"@type":"x/shop.v1.Order"}}`, unknown},
+		{
+			delimited(5, "") + delimited(9, delimited(5, late)),
+			`{"at":"1970-01-01T00:00:00Z","parts":[{"at":{` + seconds + `}}]}`, noForm,
+		},
+		{delimited(11, inStruct), `{"free":{"k":{"number_value":"NaN"}}}`, noForm},
+		{delimited(11, "") + extra("U", ""), `{"extra":{"@type":"x/U","unknown_type_base64":""},"free":{}}`, noForm},
+		{delimited(12, delimited(1, "orderId")), `{"mask":{"paths":["orderId"]}}`, noForm},
+		{
+			extra("google.protobuf.Duration", late),
+			`{"extra":{"@type":"x/google.protobuf.Duration",` + seconds + `}}`, noForm,
+		},
+	} {
+		got, err := s.Decode([]byte(c.wire), []int{0})
+		testkit.Must(t, err)
+		wantText(t, string(got.JSON), c.json)
+		formattest.WantReason(t, got.Warnings, c.warning)
+	}
+}
+
+func TestDecodeSaysWhenItAssumesTheMessage(t *testing.T) {
+	s := parse(t, proto3+"message A {} message B { map<string, A> m = 1; message Opened {} message Closed {} }")
+	for want, indexes := range map[string][]int{"": {1}, "A is assumed": nil, "B.Closed is assumed": {1, 1}} {
+		got, err := s.Decode(nil, indexes)
+		testkit.Must(t, err)
+		formattest.WantReason(t, got.Warnings, want)
 	}
 }
 
@@ -47,7 +96,7 @@ func TestIndexesCountTheMessagesOfTheText(t *testing.T) {
 		for _, indexes := range [][]int{{1, 0}, {1, 1}} { // as the serializers for JavaScript and Go count
 			decoded, err := s.Decode(wire, indexes)
 			testkit.Must(t, err)
-			wantText(t, string(decoded), `{"n":1}`)
+			wantText(t, string(decoded.JSON), `{"n":1}`)
 		}
 		wantText(t, fmt.Sprint(s.Names()), "[First M M.Inner]")
 	}
@@ -59,6 +108,7 @@ func TestInvalidValuesAreRefusedWithTheReason(t *testing.T) {
 		{`{"orderId":1,"remark":""}`, "shop.v1.Order", ""},
 		{`{"count":1}`, "Order.Line", ""},
 		{`{"color":1}`, "", `shop.v1.Order: unknown field "color"`},
+		{`{"extra":{"@type":"x/Unknown","value":"paid"}}`, "", opaqueField},
 		{`{"state":"OLD"}`, "", "state"},
 		{`{"note":`, "", "invalid JSON"},
 		{`{} {}`, "", "unexpected"},
@@ -89,13 +139,16 @@ func FuzzDecode(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if !json.Valid(text) {
+		if !json.Valid(text.JSON) {
 			t.Fatalf("invalid JSON: %s", text)
 		}
-		wire, _, err = s.Encode(text, "")
+		if strings.Contains(strings.Join(text.Warnings, ""), "no JSON form") {
+			return
+		}
+		wire, _, err = s.Encode(text.JSON, "")
 		testkit.Must(t, err)
 		again, err := s.Decode(wire, nil)
 		testkit.Must(t, err)
-		wantText(t, string(again), string(text))
+		wantText(t, string(again.JSON), string(text.JSON))
 	})
 }

@@ -30,6 +30,8 @@ type meter struct {
 	messages   protoregistry.MessageTypeResolver // nil if Any is not expanded
 	cost       int
 	textBytes  int // of the names and strings in its text form
+	// unknownIn names a message with a field that the runtime discards, if there is one.
+	unknownIn protoreflect.FullName
 
 	// The runtime merges the occurrences of a singular field. An Any without content can thereby change the type of
 	// content that has been measured.
@@ -65,7 +67,11 @@ func (m *meter) message(b []byte, desc protoreflect.MessageDescriptor, depth int
 		if wire == protowire.StartGroupType {
 			m.cost += size // each level of groups is read once more to find its end
 		}
-		switch f := m.find(desc, number); {
+		f := m.find(desc, number)
+		if f == nil || !acceptsWire(f, wire) {
+			m.unknownIn = desc.FullName()
+		}
+		switch {
 		case isAny && wire == protowire.BytesType && number == 1:
 			url = value
 			m.textBytes += escapedBytes(url)
@@ -93,6 +99,22 @@ func (m *meter) message(b []byte, desc protoreflect.MessageDescriptor, depth int
 		return m.anyContent(string(url), content, depth)
 	}
 	return nil
+}
+
+// acceptsWire reports whether a field can have a wire type. The runtime treats any other as an unknown field.
+func acceptsWire(f protoreflect.FieldDescriptor, wire protowire.Type) bool {
+	packed := wire == protowire.BytesType && f.IsList()
+	switch encoding(f.Kind()) {
+	case protoreflect.Int64Kind, protoreflect.Sint64Kind:
+		return packed || wire == protowire.VarintType
+	case protoreflect.Fixed32Kind, protoreflect.FloatKind:
+		return packed || wire == protowire.Fixed32Type
+	case protoreflect.Fixed64Kind, protoreflect.DoubleKind:
+		return packed || wire == protowire.Fixed64Type
+	case protoreflect.GroupKind:
+		return wire == protowire.StartGroupType
+	}
+	return wire == protowire.BytesType
 }
 
 // anyContent measures the content of an Any.

@@ -25,10 +25,13 @@ func (s *schema) measureJSON(text []byte) error {
 	var open []level
 	cost := len(text) * byteCost
 	tokenCost := fieldCost + s.widestOneof*oneofCost
-	if s.knows("google.protobuf.Value") { // any token can become a message
+	// An Any can name a built-in type that the schema does not import, and its URL can have escapes.
+	builtin := s.knows("google.protobuf.Any") &&
+		(bytes.Contains(text, []byte("google.protobuf.")) || bytes.Contains(text, []byte(`\u00`)))
+	if builtin || s.knows("google.protobuf.Value") { // any token can become a message
 		tokenCost += messageCost
 	}
-	hasMasks := s.knows("google.protobuf.FieldMask") // any string can become a list
+	hasMasks := builtin || s.knows("google.protobuf.FieldMask") // any string can become a list
 	decoder := json.NewDecoder(bytes.NewReader(text))
 	decoder.UseNumber()
 	for cost <= maxValueCost {
