@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/google/uuid"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sr"
 
@@ -22,6 +23,9 @@ const sameSchema = "same"
 
 // maxOwnSchemas limits the schemas of decoded records that stay in memory.
 const maxOwnSchemas = 256
+
+// errSchemaLookup marks an error that is not the fault of the record, such as an unavailable registry.
+var errSchemaLookup = errors.New("the record's schema cannot be looked up")
 
 // ownSchema identifies the schema of a decoded record.
 type ownSchema struct {
@@ -84,6 +88,8 @@ func (e *partEncoder) encoderFor(o serde.Origin) (*serde.Encoder, error) {
 	case serde.NotFound(found.err):
 		return nil, fmt.Errorf("this cluster lacks the %s's schema %s: %w (see balsa schema register and import)",
 			e.part, schemaName(o), found.err)
+	case found.err != nil && o.GUID != uuid.Nil:
+		return nil, fmt.Errorf("%w: %w", errSchemaLookup, found.err)
 	case found.err != nil:
 		return nil, fmt.Errorf("--%s-schema same: %w", e.part, found.err)
 	}

@@ -53,9 +53,13 @@ func TestSchemas(t *testing.T) {
 	refund := v.act("value", `{"amount":{"cents":250}}`, "value-schema", "payments-value:1", "message", "Refund")
 	v.click("Live tail")
 	c.run(refund)
-	v.shows(".messages tbody", `(?s)(Protobuf v1 {"amount":{"cents":250}}.*){2}("ann".*"note":"cold".*){2}not registered`)
+	v.shows(".messages tbody",
+		`(?s)(Protobuf v1 Refund {"amount":{"cents":250}}.*){2}("ann".*"note":"cold".*){2}not registered`)
 	v.click("Stop tail")
 	v.page("messages")
+	v.open("/console/messages?topic=orders&indent=true")
+	v.shows(".messages pre", `\n +"cents": 250`)
+	v.page("messages-indented")
 	for _, search := range [][3]string{
 		{"key", "ann", "^0:3\n0:2$"}, {"field", "amount.cents=250", "^0:5\n0:4$"}, {"contains", "4711", "^0:0$"},
 	} {
