@@ -46,3 +46,24 @@ func TestHeadersOfRecords(t *testing.T) {
 	c.printsExactly("consume t -n 1 -f %K", "0", "%K is 0 for a null key")
 	c.stops("produce t -H from:eu", "", "expects KEY=VALUE")
 }
+
+func TestCSVCellsGetTheTypesOfASchema(t *testing.T) {
+	t.Parallel()
+	c := commands{t, testBroker(t, nil)}
+	c.feed("schema register id", `"string"`)
+	for format, schema := range map[string]string{
+		"avro": `{"type":"record","name":"R","fields":[{"name":"zip","type":"string"},
+			{"name":"n","type":["null","int"]},{"name":"ok","type":"boolean"}]}`,
+		"protobuf": `syntax = "proto3"; message R { string zip = 1; optional int32 n = 2; bool ok = 3; }`,
+		"json": `{"type":"object","definitions":{"b":{"type":"boolean"}},"properties":{"zip":{"type":"string"},
+			"n":{"oneOf":[{"type":"null"},{"type":"integer"}]},"ok":{"$ref":"#/definitions/b"}}}`,
+	} {
+		c.feed("schema register --type "+format+" "+format+"-value", schema)
+		c.stops("produce -i csv --key-column zip --key-schema id --value-schema latest "+format,
+			"zip;n;ok\n10115;7;TRUE\n01067;;true\n1;1,5;true\n", "line 4: the value does not match")
+		got := strings.ReplaceAll(c.must("consume --decode -K = -D ; "+format), `"n":null,`, "")
+		if got != `"10115"={"zip":"10115","n":7,"ok":true};"01067"={"zip":"01067","ok":true};` {
+			t.Errorf("%s: got %s", format, got)
+		}
+	}
+}

@@ -3,7 +3,6 @@ package recordio
 import (
 	"bytes"
 	"cmp"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -16,6 +15,7 @@ import (
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/internal/humanize"
 	"github.com/balsa-broker/balsa/internal/textfile"
+	"github.com/balsa-broker/balsa/service/schema/format"
 )
 
 // CSVFlags returns the flags that describe the columns of --input csv.
@@ -41,6 +41,7 @@ type csvSource struct {
 
 	rows    *csvRows
 	names   []string       // "" for a column without a name, which must stay empty
+	fields  []format.Field // of each column
 	columns map[string]int // indexes by name
 }
 
@@ -91,6 +92,7 @@ func (s *csvSource) Open(in io.Reader) error {
 func (s *csvSource) nameColumns(names []string) error {
 	for i := range names {
 		names[i] = strings.TrimSpace(names[i])
+		s.fields = append(s.fields, s.encoders.value.field(names[i]))
 		if _, twice := s.columns[names[i]]; twice {
 			return fmt.Errorf("two columns have the name %q; %s", base.Truncate(names[i]), headerAdvice)
 		}
@@ -151,25 +153,14 @@ func (s *csvSource) record(cells []string) (*kgo.Record, error) {
 func (s *csvSource) object(cells []string) []byte {
 	b := []byte{'{'}
 	for i, name := range s.names {
-		if name == "" {
-			continue
+		if f := s.fields[i]; name == "" || (cells[i] == "" && !f.Text && !f.Nullable) {
+			continue // The field gets its default, if it has one.
 		}
 		if len(b) > 1 {
 			b = append(b, ',')
 		}
 		b = append(appendString(b, name), ':')
-		b = appendString(b, cells[i])
+		b = appendCell(b, cells[i], s.fields[i])
 	}
 	return append(b, '}')
-}
-
-func (e *partEncoder) whole(cell string) []byte { return []byte(cell) }
-
-// appendString appends a JSON string, without json.Marshal's escapes for HTML.
-func appendString(b []byte, s string) []byte {
-	out := bytes.NewBuffer(b)
-	e := json.NewEncoder(out)
-	e.SetEscapeHTML(false)
-	_ = e.Encode(s)
-	return out.Bytes()[:out.Len()-len("\n")]
 }

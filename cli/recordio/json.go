@@ -97,6 +97,9 @@ func (s *jsonSource) Next() (Item, error) {
 		return item, nil
 	}
 	item.Record, item.Invalid = s.record(&in)
+	if errors.Is(item.Invalid, errSchemaLookup) {
+		return item, item.Invalid
+	}
 	return item, nil
 }
 

@@ -67,6 +67,14 @@ type Schema interface {
 	// Encode is the inverse of Decode. It rejects unknown fields. Only Protobuf returns indexes and uses message,
 	// which is a full or an unambiguous short name, or empty for the first message.
 	Encode(json []byte, message string) (payload []byte, indexes []int, err error)
+	// Field describes a top-level field of a message as in Encode, or the whole value if the name is empty.
+	Field(message, name string) Field
+}
+
+// Field says how text without a type, such as a cell of a table, becomes JSON for Encode.
+type Field struct {
+	Text     bool // It is a string, even if it looks like a number.
+	Nullable bool
 }
 
 // Value is a decoded payload.

@@ -126,6 +126,9 @@ func (e *Encoder) Encode(json []byte) ([]byte, error) {
 	return append(e.prefix(indexes), payload...), nil
 }
 
+// Field describes a top-level field of the input of Encode, or the whole input if the name is empty.
+func (e *Encoder) Field(name string) format.Field { return e.schema.Field(e.Message, name) }
+
 // prefix returns the bytes that name the schema and the message.
 func (e *Encoder) prefix(indexes []int) []byte {
 	const idBytes = 5
