@@ -50,6 +50,7 @@ type Container struct {
 	readsKafka bool
 	shared     error // why the network may not be the container's own
 	ownService bool  // the service was written for Balsa, and Kafka's settings do not apply
+	login      bool  // clients must log in as the Account, or as a user of the definitions
 	ownSecured bool  // Balsa's own settings configure security
 
 	usedVariables, usedPaths []string // what was read in addition to the settings

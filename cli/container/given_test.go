@@ -25,6 +25,8 @@ func TestRabbitMQLoginIsRequired(t *testing.T) {
 		"large file":    {env: file, files: "/s=" + strings.Repeat("p", maxValueBytes+1), refused: "larger"},
 		"cluster":       {env: password, own: "balsa.join=a:1 listeners=A://a:2", refused: "need none at a:2"},
 		"mapped":        {env: password, own: "listeners=A://a:2 " + protocolMap + "=A:PLAINTEXT", refused: "at a:2"},
+		"definitions":   {own: "balsa.definitions.file=/d", files: `/d="password_hash"`, want: allOpen + needsLogin},
+		"cluster port":  {env: password, own: "balsa.cluster.listen=a:3", refused: "at a:3"},
 		"half secured":  {env: password, own: "super.users=User:a balsa.http.listen=:1", refused: "at :1"},
 		"secured": {
 			env: password, own: "listeners=SASL_PLAINTEXT://a:1,PLAINTEXT://a:2",
@@ -63,7 +65,8 @@ func TestOtherSecretsDoNotStopABroker(t *testing.T) {
 		{mounts: "/r.conf", files: "/r.conf=#default_pass=p", want: allOpen},
 		{env: "KAFKA_SASL_PASSWORD=p RABBITMQ_USER=u", own: "listeners=A://a:1", says: "RABBITMQ_USER"},
 		{env: "KAFKA_LISTENERS=PLAINTEXT://:1 KAFKA_CERTIFICATE_PASSWORD=p", says: "no authentication despite"},
-		{own: "balsa.definitions.file=/d", mounts: "/d", files: `/d="password_hash"`, says: "no port requires a login"},
+		{env: "RABBITMQ_SECURE_PASSWORD=no", want: allOpen},
+		{env: forceOpen, own: "balsa.definitions.file=/d", files: `/d="password_hash"`, says: "no port requires a login"},
 	} {
 		t.Run(s.env+s.files, s.run)
 	}

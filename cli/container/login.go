@@ -16,8 +16,8 @@ import (
 
 var (
 	passwordName = regexp.MustCompile(`^(KAFKA|RABBITMQ)_(\w+_)?PASS(WORDS?|WD)?(_|$)`)
-	// keyPassword matches the variables whose password unlocks a file, and is not for a login.
-	keyPassword = regexp.MustCompile(`_(KEY|KEYSTORE|TRUSTSTORE|CERTIFICATE|SSL)_PASS`)
+	// keyPassword matches the variables whose password unlocks a file, and others that are not for a login.
+	keyPassword = regexp.MustCompile(`_(KEY|KEYSTORE|TRUSTSTORE|CERTIFICATE|SSL|SECURE)_PASS|_PASSWORD_ENCODER_`)
 	// passwordText matches a password in RabbitMQ's settings or definitions, or in the JAAS settings of a Kafka broker.
 	passwordText = regexp.MustCompile(`(?m)^[^#%\n]*\bdefault_pass\b|"password_hash"|` +
 		`"users"\s*:\s*\[[^}]*"password"|LoginModule[^;]*\buser_|\bKafkaServer\s*\{`)
@@ -37,7 +37,7 @@ func (c *Container) RecordAccount(dir string, secured bool) error {
 	if !secured || c.mode == "" {
 		return nil
 	}
-	return setMarker(path.Join(dir, accountMarker), c.Account.User != "")
+	return setMarker(path.Join(dir, accountMarker), c.login)
 }
 
 // ReadAccount sets c.Account. A cluster gets none, and neither does a broker that has or had other security, because a
@@ -60,7 +60,13 @@ func (c *Container) ReadAccount(static map[string]string, wasSecured bool) error
 	if vhost != "" {
 		c.Account.VHosts = append(c.Account.VHosts, vhost)
 	}
+	definitions := static[config.DefinitionsFile]
 	switch {
+	case password == "" && definitions != "" && c.mode == modeAuto && !c.ownService && c.hasPassword(definitions):
+		c.login = true
+		c.notef(slog.LevelWarn, "clients of all protocols and the console must log in, because %s has users; "+
+			"%s=%s turns that off", definitions, modeVariable, modeOpen)
+		return nil
 	case password == "" && user == "":
 		return nil
 	case password == "" && c.ownService:
@@ -72,6 +78,7 @@ func (c *Container) ReadAccount(static map[string]string, wasSecured bool) error
 		user = cmp.Or(user, "user") // Bitnami's default
 	}
 	c.Account.User, c.Account.Password = cmp.Or(user, "guest"), password
+	c.login = true
 	c.notef(slog.LevelInfo, "clients of all protocols and the console must log in as %q, because %s is set. "+
 		"Connections are not encrypted; BALSA_SECURE adds TLS", c.Account.User, from)
 	return nil
@@ -79,16 +86,16 @@ func (c *Container) ReadAccount(static map[string]string, wasSecured bool) error
 
 // Authentication describes the ports that the defaults open.
 func (c *Container) Authentication() string {
-	if c.Account.User != "" {
+	if c.login {
 		return "with a login"
 	}
 	return "without authentication"
 }
 
-// Protect makes the ports of a broker require the login of c.Account. It returns an error if the container was given
+// Protect makes the ports of a broker require a login, if ReadAccount has found one. It returns an error if the container was given
 // a password, but other machines could still use the broker without one. The settings must be complete.
 func (c *Container) Protect(static map[string]string) error {
-	if c.Account.User != "" {
+	if c.login {
 		requireLogin(static)
 	}
 	password := c.password(static)
@@ -140,6 +147,9 @@ func openAddresses(b *config.Broker) (open []string) {
 	}
 	if _, login := b.HTTPSecurity(); !login {
 		open = append(open, b.HTTPListen(), b.SchemaListen())
+	}
+	if b.ClusterSecurity() != "require" {
+		open = append(open, b.ClusterListen())
 	}
 	return slices.DeleteFunc(open, func(address string) bool { return address == "" || auth.IsLoopback(address) })
 }

@@ -74,7 +74,7 @@ func (c *Container) security(static map[string]string) string {
 func (c *Container) MayOpen(static map[string]string, wasSecured bool) bool {
 	const closed = "ports without a configured address stay on 127.0.0.1, where publishing does not reach them"
 	const advice = modeVariable + "=open opens them"
-	security, password, login := c.security(static), c.password(static), c.Account.User != ""
+	security, password := c.security(static), c.password(static)
 	address := c.spelled(firstSetting(static, isAddress))
 	level := slog.LevelInfo
 	if static[listeners] == "" { // No Kafka client can reach this broker.
@@ -85,14 +85,14 @@ func (c *Container) MayOpen(static map[string]string, wasSecured bool) bool {
 		c.notef(slog.LevelInfo, "%s, because %s is %s", closed, modeVariable, modeClosed)
 	case security != "":
 		c.notef(level, "%s, because %s configures security", closed, security)
-	case password != "" && !login && (!wasSecured || c.mode == modeOpen):
+	case password != "" && !c.login && (!wasSecured || c.mode == modeOpen):
 		c.notef(slog.LevelWarn, "%s, because the broker cannot use the password in %s; RABBITMQ_DEFAULT_USER and "+
 			"RABBITMQ_DEFAULT_PASS open them with a login", closed, password)
 	case c.mode == modeOpen:
 		return true
 	case address != "":
 		c.notef(level, "%s, because %s is set; %s", closed, address, advice)
-	case wasSecured && !login:
+	case wasSecured && !c.login:
 		c.notef(slog.LevelWarn, "%s, because the data directory is private, as after a start with security; "+
 			"restore the security settings, or %s", closed, advice)
 	case c.shared != nil:
@@ -152,7 +152,7 @@ func (c *Container) OpenDev(static, given map[string]string) (opened []string) {
 
 // admitOthers lets clients outside the container use the ports that were opened.
 func (c *Container) admitOthers(static map[string]string) {
-	if c.Account.User == "" {
+	if !c.login {
 		setDefault(static, anonymousAccess, config.ConsoleEverywhere)
 	}
 	c.advertiseByConnection(static)

@@ -33,7 +33,7 @@ func (c *Container) ReportUnused(static map[string]string) {
 		c.notef(slog.LevelWarn, "%s is mounted, but the broker's configuration does not use it%s", point, advice)
 	}
 	file := static[config.DefinitionsFile]
-	if file != "" && c.Account.User == "" && c.security(static) == "" && c.hasPassword(file) {
+	if file != "" && !c.login && c.security(static) == "" && c.hasPassword(file) {
 		c.notef(slog.LevelWarn, "%s has users, but no port requires a login; set RABBITMQ_DEFAULT_USER and "+
 			"RABBITMQ_DEFAULT_PASS, or BALSA_SECURE", file)
 	}
