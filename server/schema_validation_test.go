@@ -176,7 +176,11 @@ func TestSchemaValidationCoversHalfMessagesButNotDecisions(t *testing.T) {
 	t.Parallel()
 	x, valid, foreign := startValidating(t)
 	x.declare("checks", nil)
-	x.declare("checkout", rabbit.Table{meta.ForwardExchange: "", meta.ForwardKey: "jobs", meta.HalfCheck: "checks"})
+	x.declare("failed", nil)
+	x.declare("checkout", rabbit.Table{
+		meta.ForwardExchange: "", meta.ForwardKey: "jobs", meta.HalfCheck: "checks",
+		"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "failed",
+	})
 	x.register("checkout-value", "Order")
 	half := rabbit.Table{message.HeaderHalfID: "a"}
 	commit := rabbit.Table{message.HeaderHalfID: "a", message.HeaderHalfDecision: message.Commit}
@@ -200,11 +204,12 @@ func TestSchemaValidationCoversHalfMessagesButNotDecisions(t *testing.T) {
 	x.awaitEnd("jobs", 4)
 	x.mentions(x.publish("", "jobs", plainText, commit), "406", rejectsValue)
 
-	// A confirmed half message is delivered even if the rules change before its commit.
-	testkit.Must(t, x.publish("", "checkout", valid, half))
-	testkit.Must(t, x.set("jobs", config.ValueStrategy, "RecordNameStrategy"))
+	// The queue ignores a header of this size, so the record is a half message that passed for a decision.
+	disguised := rabbit.Table{message.HeaderHalfID: "a", message.HeaderHalfDecision: strings.Repeat("x", 300_000)}
+	x.accepts("checkout", batch(foreign, disguised))
 	testkit.Must(t, x.publish("", "checkout", nil, commit))
-	x.awaitEnd("jobs", 5)
+	x.awaitEnd("failed", 1)
+	x.awaitEnd("jobs", 4)
 }
 
 func TestSchemaValidationOverRocketMQ(t *testing.T) {

@@ -401,7 +401,8 @@ func (l *Leadership) forward(f *options.Forwarding, from *stored, c message.Conf
 			to[i].Key, to[i].Keyed = string(from.key), true
 		}
 	}
-	validated := l.brokerOnly || f.Exchange == "" // when it was published; see validate.FixedTarget
+	// See validate.FixedTarget. A half message is checked again, because odd headers can make it pass for a decision.
+	validated := l.brokerOnly || (f.Exchange == "" && !l.half)
 	if !validated && !m.Letter {
 		if err := l.checkForwarded(to, m); err != nil {
 			return err

@@ -76,7 +76,9 @@ func TestValuesHaveTheSpecifiedEncoding(t *testing.T) {
 }
 
 func TestTopLevelBytesHaveNoLength(t *testing.T) {
-	for _, c := range [][3]string{{`"bytes"`, `"hello"`, "hello"}, {`"bytes"`, `""`, ""}, {money, "1.28", "\x00\x80"}} {
+	for _, c := range [][3]string{
+		{`"bytes"`, `"hello"`, "hello"}, {`"bytes"`, `""`, ""}, {money, "1.28", "\x00\x80"}, {money, "5.28", "\x00\x02\x10"},
+	} {
 		s, json, bare := mustParse(t, c[0]), c[1], []byte(c[2])
 		if payload, _, err := s.Encode([]byte(json), ""); err != nil || string(payload) != c[2] {
 			t.Errorf("%s gives %q, %v", json, payload, err)

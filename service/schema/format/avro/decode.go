@@ -35,9 +35,8 @@ type decoder struct {
 // JavaScript omit the length, while that for Go and earlier versions of Balsa write it.
 func (s *schema) Decode(payload []byte, _ []int) (v format.Value, err error) {
 	n := s.root
-	first, size := binary.Varint(payload)
 	switch {
-	case n.kind == kindBytes && size > 0 && first == int64(len(payload)-size):
+	case n.kind == kindBytes && beginsWithLength(payload):
 		v.Warnings = []string{"the bytes begin with their own length, which is not shown; " +
 			"it is part of the value if the producer writes no length"}
 	case n.kind == kindBytes:
@@ -47,12 +46,18 @@ func (s *schema) Decode(payload []byte, _ []int) (v format.Value, err error) {
 		return format.Value{}, err
 	}
 	if n.kind == kindUnion {
-		n = n.union.branches[first]
+		branch, _ := binary.Varint(payload)
+		n = n.union.branches[branch]
 	}
 	if n.named() {
 		v.Message = n.name.String()
 	}
 	return v, nil
+}
+
+func beginsWithLength(payload []byte) bool {
+	length, size := binary.Varint(payload)
+	return size > 0 && length == int64(len(payload)-size)
 }
 
 // decode converts a payload in the encoding of Avro's specification.

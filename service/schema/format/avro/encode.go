@@ -43,6 +43,9 @@ func (s *schema) Encode(json []byte, _ string) ([]byte, []int, error) {
 	if err == nil && s.root.kind == kindBytes {
 		_, size := binary.Varint(payload)
 		payload = payload[size:]
+		for s.root.logical != nil && beginsWithLength(payload) { // Extending its sign does not change a decimal.
+			payload = append([]byte{byte(int8(payload[0]) >> 7)}, payload...)
+		}
 	}
 	return payload, nil, err
 }

@@ -125,7 +125,7 @@ func (b *budget) pattern(text string) *pattern {
 		}
 		p.regexp, _ = regexp.Compile(translated) // nil means unsupported
 	} else {
-		p.counted = parseCounted(translated)
+		p.counted = parseCounted(translate(text))
 	}
 	compiled.put(text, p)
 	return p

@@ -67,6 +67,9 @@ func (b *budget) matchCounted(re *syntax.Regexp, s string) bool {
 		return false
 	}
 	m := treeMatcher{b, []rune(s)}
+	if re.Op == syntax.OpConcat && re.Sub[0].Op == syntax.OpBeginText {
+		return len(m.ends(re, []int{0})) > 0
+	}
 	starts := make([]int, len(m.text)+1)
 	for i := range starts {
 		starts[i] = i
@@ -117,6 +120,9 @@ func (m treeMatcher) ends(re *syntax.Regexp, starts []int) (ends []int) {
 
 // repeat is like ends for a repetition. If most is -1, it has no upper limit.
 func (m treeMatcher) repeat(re *syntax.Regexp, least, most int, starts []int) []int {
+	if len(starts) == 1 && (re.Op == syntax.OpCharClass || re.Op == syntax.OpAnyChar || re.Op == syntax.OpAnyCharNotNL) {
+		return m.repeatCharacter(re, least, most, starts[0])
+	}
 	seen := map[int]bool{}
 	m.spend(positionSteps)
 	for count := 0; len(starts) > 0; count++ {
@@ -129,6 +135,19 @@ func (m treeMatcher) repeat(re *syntax.Regexp, least, most int, starts []int) []
 		starts = m.ends(re, starts)
 	}
 	return slices.Collect(maps.Keys(seen))
+}
+
+// repeatCharacter is the usual case of repeat, which reaches no position twice.
+func (m treeMatcher) repeatCharacter(re *syntax.Regexp, least, most, start int) (ends []int) {
+	for count := 0; m.spend(1); count++ {
+		if count >= least {
+			ends = append(ends, start+count)
+		}
+		if _, ok := m.leaf(re, start+count); !ok || count == most {
+			break
+		}
+	}
+	return ends
 }
 
 // positionSteps is the cost of remembering a position.

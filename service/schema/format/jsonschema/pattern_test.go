@@ -3,6 +3,7 @@ package jsonschema
 import (
 	"math/rand/v2"
 	"regexp"
+	"strings"
 	"testing"
 
 	"github.com/balsa-broker/balsa/service/schema/format"
@@ -44,5 +45,11 @@ func TestUncheckedPatternsAreNamed(t *testing.T) {
 		`{"allOf":[` + numbered(30, `{"pattern":"(?=@)"}`) + `]}`: "too many",
 	} {
 		formattest.WantReason(t, mustParse(t, text).(format.Approximate).Unchecked(), want)
+	}
+}
+
+func TestLargeCountMatchesALongString(t *testing.T) {
+	if matches, known := new(budget).match(`^[a-z]{1,1000000}$`, strings.Repeat("a", 1_000_000)); !matches || !known {
+		t.Errorf("matches: %t, known: %t", matches, known)
 	}
 }
