@@ -12,6 +12,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -118,12 +119,9 @@ func (s *script) run(line, input string, disturb disturbance) (stdout, stderr st
 
 // repeat calls run with each disturbance and then without any, until it reports that the work is done.
 func (s *script) repeat(run func(disturbance) (done bool)) {
-	for _, d := range append(s.disturbances(), nil, nil, nil) {
-		if run(d) {
-			return
-		}
+	if !slices.ContainsFunc(append(s.disturbances(), nil, nil, nil), run) {
+		s.t.Fatal("the command still fails without a disturbance")
 	}
-	s.t.Fatal("the command still fails without a disturbance")
 }
 
 var (

@@ -129,6 +129,10 @@ func TestPublishSaysHowToContinue(t *testing.T) {
 		t.Errorf("the rejects are %s", got)
 	}
 
+	c.must("queue declare full -a x-max-length=0 -a x-overflow=reject-publish")
+	c.must("exchange bind amq.fanout full")
+	c.stops("publish amq.fanout", "1\n2\n3\n", "other queues of the exchange may have it", "can arrive twice")
+
 	// A message that is too large closes the channel.
 	c.feed("publish -q q --max-line-bytes 20MB --rejects "+os.DevNull, "1\n"+strings.Repeat("x", 17<<20)+"\n3\n")
 	c.printsExactly("get q --ack --all", "1\n3\n", "")

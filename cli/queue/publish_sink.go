@@ -59,6 +59,8 @@ func (r *confirmRound) settle(i int, outcome sender.Outcome, err error) {
 // errRejected stands for basic.nack, which carries no reason. This is the usual one.
 var errRejected = errors.New("the message was rejected because a queue is full")
 
+var errPartlyRejected = fmt.Errorf("%w, but other queues of the exchange may have it", errRejected)
+
 // connect returns the open connection, or a new one.
 func (p *publisher) connect(ctx context.Context) (*client.Client, error) {
 	if cl := p.current(); cl != nil {
@@ -177,8 +179,10 @@ func (p *publisher) confirmed(tag uint64, ok bool) {
 		p.round.settle(i, sender.Stored, nil)
 	case p.exchange == "":
 		p.round.settle(i, sender.Rejected, errRejected)
+	case p.c.IsSet("rejects"):
+		p.round.settle(i, sender.Rejected, errPartlyRejected)
 	default:
-		p.round.settle(i, sender.Rejected, fmt.Errorf("%w; other queues of the exchange may have it", errRejected))
+		p.round.settle(i, sender.Unknown, errPartlyRejected)
 	}
 }
 

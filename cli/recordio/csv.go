@@ -123,8 +123,8 @@ func (s *csvSource) Next() (Item, error) {
 
 func (s *csvSource) record(cells []string) (*kgo.Record, error) {
 	if len(cells) < len(s.names) {
-		return nil, fmt.Errorf("the row has %s, but the first row has %d", humanize.Plural(len(cells), "cell"),
-			len(s.names))
+		return nil, fmt.Errorf("the row has %s, but the first row has %d; if the separator is not %q, name it in a "+
+			"first line such as sep=;", humanize.Plural(len(cells), "cell"), len(s.names), s.rows.reader.Comma)
 	}
 	for i, cell := range cells {
 		if (i >= len(s.names) || s.names[i] == "") && hasText(cell) {

@@ -78,8 +78,11 @@ func awaitDetached(c *cli.Context, dir string, cmd *exec.Cmd) error {
 	defer log.Close()
 	showLog := func() { _, _ = io.Copy(c.App.ErrWriter, log) }
 	defer showLog()
-	exited := make(chan error, 1)
-	go func() { exited <- cmd.Wait() }()
+	exited := make(chan struct{})
+	go func() {
+		_ = cmd.Wait() // ProcessState has the result.
+		close(exited)
+	}()
 	ctx, cancel := context.WithTimeoutCause(c.Context, devStartTimeout,
 		base.Errorf(base.ExitUnhealthy, "the cluster was not ready within %v, and was stopped", devStartTimeout))
 	defer cancel()
