@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+	"time"
 
 	"github.com/urfave/cli/v2"
 
@@ -98,10 +99,17 @@ func signalContext(ctx context.Context) (context.Context, func()) {
 		case <-done:
 			return
 		}
-		select {
-		case <-signals:
-			os.Exit(base.ExitInterrupted)
-		case <-done:
+		// timeout(1) signals both its child and the process group, which must count as one signal.
+		const echo = 100 * time.Millisecond
+		for first := time.Now(); ; {
+			select {
+			case <-signals:
+				if time.Since(first) > echo {
+					os.Exit(base.ExitInterrupted)
+				}
+			case <-done:
+				return
+			}
 		}
 	}()
 	return ctx, func() {

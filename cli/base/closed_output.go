@@ -1,9 +1,13 @@
 package base
 
 import (
+	"context"
 	"errors"
+	"fmt"
+	"io"
 	"os/signal"
 	"syscall"
+	"time"
 
 	"github.com/urfave/cli/v2"
 )
@@ -31,3 +35,36 @@ func QuietPipe(err error) error {
 }
 
 const ExitPipeClosed = 128 + int(syscall.SIGPIPE)
+
+// InterruptWait limits the wait for work in flight after a signal. Docker kills a process after ten seconds.
+const InterruptWait = 5 * time.Second
+
+// InterruptibleWriter returns a writer that fails if a write is still blocked InterruptWait after the command's context
+// has ended, as on a pipe that nobody reads. That write keeps its buffer, so the caller must stop.
+func InterruptibleWriter(c *cli.Context, w io.Writer) io.Writer { return interruptibleWriter{c, w} }
+
+type interruptibleWriter struct {
+	c *cli.Context // HandleClosedOutput may still replace its context.
+	w io.Writer
+}
+
+func (w interruptibleWriter) Write(p []byte) (int, error) {
+	var n int
+	done := make(chan error, 1)
+	go func() {
+		var err error
+		n, err = w.w.Write(p)
+		done <- err
+	}()
+	select {
+	case err := <-done:
+		return n, err
+	case <-w.c.Done():
+	}
+	select {
+	case err := <-done:
+		return n, err
+	case <-time.After(InterruptWait):
+		return 0, fmt.Errorf("%w while the output was blocked", context.Cause(w.c.Context))
+	}
+}

@@ -33,6 +33,8 @@ func TestLagAndResetIncludePartitionsWithoutACommit(t *testing.T) {
 	c.must("group reset-offsets g --topic t:0 --to-end --execute")
 	c.must("group lag g", "t 1 - 5 -", "t 2 - 0 0", "total lag: unknown")
 	c.must("group reset-offsets g --shift 1 --execute")
+	saved := writeFile(t, c.must("group export-offsets g"))
 	c.must("group reset-offsets g --all-topics --to-end --execute")
 	c.must("group lag g", "t 1 5 5 0", "total lag: 0")
+	c.notes("group reset-offsets g --to-file "+saved, "the source has no offset for t:1")
 }

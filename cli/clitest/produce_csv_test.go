@@ -34,6 +34,16 @@ func TestProduceCSVAsSpreadsheetsSaveIt(t *testing.T) {
 	}
 }
 
+func TestRejectedRowsKeepTheirHeader(t *testing.T) {
+	t.Parallel()
+	c, rejects := commands{t, testBroker(t, nil)}, writeFile(t, "")
+	_, said := c.send("t -i csv --rejects "+rejects, "a, b;c, d\n1, 2;3,4\n5\n")
+	if got := fileText(t, rejects); !strings.Contains(got, `"header":"a, b;c, d","input":"5"`) ||
+		!strings.Contains(said, "';' was assumed") {
+		t.Errorf("got %s and %s", got, said)
+	}
+}
+
 func TestHeadersOfRecords(t *testing.T) {
 	t.Parallel()
 	c := commands{t, testBroker(t, nil)}

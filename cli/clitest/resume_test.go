@@ -140,6 +140,31 @@ func TestPublishSaysHowToContinue(t *testing.T) {
 	c.stops("publish amq.direct -K : --no-confirm", "a:1\nc:2\n", "line 2: ", "up to line 1 is sent without confirmation")
 }
 
+func TestADeletedDestinationNeedsTheWholeInput(t *testing.T) {
+	t.Parallel()
+	c := commands{t, testBroker(t, nil)}
+	c.must("topic create topic")
+	c.must("queue declare queue")
+	for name, send := range map[string]string{"topic": "produce ", "queue": "publish -q "} {
+		in, w := io.Pipe()
+		var said testkit.Buffer
+		ended := make(chan int, 1)
+		go func() {
+			ended <- cli.Run(t.Context(), strings.Fields("balsa "+send+name+" -b "+c.addr), in, &said, &said)
+		}()
+		for _, line := range []string{"first", "second"} { // The second one proves that the first was acknowledged.
+			fmt.Fprintln(w, line)
+			c.awaits("consume "+name, line)
+		}
+		c.must(name + " delete --yes " + name)
+		go fmt.Fprintln(w, "third")
+		if code := <-ended; code == 0 || !strings.Contains(said.String(), "send the whole input again") {
+			t.Errorf("%s: exit code %d: %s", name, code, said.String())
+		}
+		testkit.Must(t, w.Close())
+	}
+}
+
 // failingWriter accepts a number of writes.
 type failingWriter struct{ left int }
 

@@ -194,8 +194,8 @@ func (p *publisher) returned(_ string, m *client.Delivery) {
 		switch i, r := round.returned, round.records[round.returned]; {
 		case round.answered[i] || !bytes.Equal(r.Value, m.Body):
 		case p.exchange == "":
-			round.settle(i, sender.NotStored,
-				base.Errorf(base.ExitNotFound, "there is no queue %q; balsa queue declare creates it", r.Key))
+			round.settle(i, sender.NotStored, sender.Deleted(
+				base.Errorf(base.ExitNotFound, "there is no queue %q; balsa queue declare creates it", r.Key)))
 			return
 		case bytes.Equal(r.Key, m.RoutingKey) && bytes.Equal(round.properties[i], m.Properties):
 			round.settle(i, sender.Rejected, fmt.Errorf(

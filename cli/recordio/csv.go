@@ -40,6 +40,7 @@ type csvSource struct {
 	encoders   Encoders
 
 	rows    *csvRows
+	header  string
 	names   []string       // "" for a column without a name, which must stay empty
 	fields  []format.Field // of each column
 	columns map[string]int // indexes by name
@@ -67,7 +68,15 @@ func newCSVSource(c *cli.Context, template kgo.Record, encoders Encoders) (Sourc
 	}, nil
 }
 
-func (s *csvSource) Warning() string { return "" }
+func (s *csvSource) Header() string { return s.rows.sepLine + s.header }
+
+func (s *csvSource) Warning() string {
+	if s.rows == nil || !s.rows.guessed {
+		return ""
+	}
+	return fmt.Sprintf("warning: the first row has several kinds of separator, and %q was assumed; a first line such "+
+		"as sep=; names it", s.rows.reader.Comma)
+}
 
 func (s *csvSource) Open(in io.Reader) error {
 	decoded, err := textfile.NewReader(in, s.encoding)
@@ -80,6 +89,7 @@ func (s *csvSource) Open(in io.Reader) error {
 		return err
 	}
 	header, names, err := s.rows.next()
+	s.header = string(header.Text)
 	if bytes.IndexByte(header.Text, 0) >= 0 {
 		return errors.New("the input is binary; save a workbook as CSV first")
 	}

@@ -14,12 +14,14 @@ import (
 
 // csvRows reads CSV with the separators and line ends of any spreadsheet, and keeps the text of each row.
 type csvRows struct {
-	reader *csv.Reader
-	in     io.Reader
-	limit  int
-	onlyCR bool   // lines end with a carriage return alone
-	text   []byte // what the reader has received after the last row
-	line   int    // the line on which text begins
+	reader  *csv.Reader
+	in      io.Reader
+	limit   int
+	sepLine string // the line that names the separator, if there is one
+	guessed bool   // the first row has other possible separators
+	onlyCR  bool   // lines end with a carriage return alone
+	text    []byte // what the reader has received after the last row
+	line    int    // the line on which text begins
 }
 
 // newCSVRows detects the separator and the line ends in the first line that is not blank.
@@ -35,13 +37,14 @@ func newCSVRows(in io.Reader, limit int) (*csvRows, error) {
 		r.onlyCR = string(next) != "\n"
 	}
 	r.reader = csv.NewReader(r)
-	r.reader.FieldsPerRecord, r.reader.Comma = -1, csvSeparator(string(head))
+	r.reader.FieldsPerRecord = -1
+	r.reader.Comma, r.guessed = csvSeparator(string(head))
 	// A space after each separator of the first row shows that the file was typed that way.
 	comma := []byte(string(r.reader.Comma))
 	spaced := bytes.Count(head, append(comma, ' '))
 	r.reader.TrimLeadingSpace = spaced > 0 && spaced == bytes.Count(head, comma) && r.reader.Comma != '\t'
 	if named, ok := strings.CutPrefix(strings.Trim(string(head), "\r\n\""), "sep="); ok && len(named) == 1 {
-		r.reader.Comma = rune(named[0])
+		r.reader.Comma, r.sepLine = rune(named[0]), "sep="+named+"\n"
 		_, _, err = r.next()
 		return r, err
 	}
@@ -64,8 +67,8 @@ func firstCSVLine(in *bufio.Reader, limit int) (head []byte, err error) {
 	return nil, fmt.Errorf("the first row is %w", errTooLong(limit))
 }
 
-// csvSeparator returns the most frequent separator outside of quotes. A tie goes to the one that is rarer in names.
-func csvSeparator(header string) rune {
+// csvSeparator returns the separator outside of quotes. Of several, it takes the one that is least likely in a name.
+func csvSeparator(header string) (separator rune, guessed bool) {
 	counts, quoted := map[rune]int{}, false
 	for _, c := range header {
 		quoted = quoted != (c == '"')
@@ -73,11 +76,11 @@ func csvSeparator(header string) rune {
 			counts[c]++
 		}
 	}
-	best := slices.MaxFunc([]rune("\t;,|"), func(a, b rune) int { return counts[a] - counts[b] })
-	if counts[best] == 0 {
-		return ','
+	found := slices.DeleteFunc([]rune("\t;,|"), func(c rune) bool { return counts[c] == 0 })
+	if len(found) == 0 {
+		return ',', false
 	}
-	return best
+	return found[0], len(found) > 1
 }
 
 // Read supplies the csv.Reader, which asks for more only while its row is incomplete.

@@ -17,10 +17,11 @@ import (
 // RecordWriter returns the writer on which records and messages are printed. Files and pipes receive the exact bytes.
 // On a terminal, control characters are escaped.
 func RecordWriter(c *cli.Context) io.Writer {
+	w := base.DataWriter(c.App.Writer)
 	if styledFormat(c) {
-		return base.Unescaped(c.App.Writer) // RecordPrinter escapes the fields instead
+		w = base.Unescaped(c.App.Writer) // RecordPrinter escapes the fields instead
 	}
-	return base.DataWriter(c.App.Writer)
+	return base.InterruptibleWriter(c, w)
 }
 
 // styledFormat reports whether the --format string itself contains control characters, such as color codes. Those come

@@ -28,6 +28,12 @@ type Source interface {
 	Warning() string
 }
 
+// Table is a Source whose items can be read again only below its header.
+type Table interface {
+	// Header may be called concurrently with Next.
+	Header() string
+}
+
 // Item is the part of an input that describes one record.
 type Item struct {
 	At      Place

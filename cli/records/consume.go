@@ -3,6 +3,7 @@ package records
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -293,7 +294,7 @@ func printPlanned(c *cli.Context, cl *kgo.Client, plan *recordio.ReadPlan, wante
 			}
 			plan.Advance(part, r.Offset)
 		})
-		if err := errors.Join(writeErr, out.Flush()); err != nil {
+		if err := cmp.Or(writeErr, out.Flush()); err != nil {
 			return err
 		}
 		if fetches.NumRecords() > 0 || !wanted.Follow && plan.Skip(ctx, cl, wanted.Committed) {

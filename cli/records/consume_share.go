@@ -123,7 +123,8 @@ func printShared(c *cli.Context, cl *kgo.Client, records []*kgo.Record, show fun
 	}
 	if err != nil {
 		cl.MarkAcks(kgo.AckRelease)
-		return mayRepeat(err, records)
+		return mayRepeat(fmt.Errorf("%w; this counts as a failed delivery, and a record is not delivered again after "+
+			"the group's share.delivery.count.limit", err), records)
 	}
 	cl.MarkAcks(kgo.AckAccept)
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(c.Context), c.Duration("timeout"))

@@ -75,6 +75,7 @@ func groupReset(c *cli.Context) error {
 			}
 			target.Exact = operations.TableOf(offsets)
 		}
+		warnOfKeptOffsets(ctx, c, adm, target.Exact, wanted)
 		moves, err := operations.PlanReset(ctx, adm, group, target, wanted)
 		if err != nil {
 			return err
@@ -229,4 +230,26 @@ func groupExport(c *cli.Context) error {
 		w.Flush()
 		return errors.Join(append(failures, w.Error())...)
 	})
+}
+
+// warnOfKeptOffsets names the group's offsets that a file or another group lacks, although it has their topic. An export
+// omits the partitions without a commit, so it does not undo a reset of those.
+func warnOfKeptOffsets(
+	ctx context.Context, c *cli.Context, adm operations.Client, source operations.OffsetTable,
+	wanted operations.WantedTopics,
+) {
+	if source == nil {
+		return
+	}
+	committed, _ := operations.CommittedOffsets(ctx, adm, c.Args().First()) // PlanReset reports an error.
+	var kept []string
+	for _, o := range committed {
+		if _, has := source[o.Topic][o.Partition]; !has && source[o.Topic] != nil && wanted.Has(o.Topic, o.Partition) {
+			kept = append(kept, fmt.Sprintf("%s:%d", o.Topic, o.Partition))
+		}
+	}
+	if len(kept) > 0 {
+		base.Notef(c, "warning: the source has no offset for %s, where the group keeps its position; "+
+			"balsa group delete-offsets removes it", base.ShortList(kept))
+	}
 }

@@ -219,7 +219,7 @@ func offsetPrinter(c *cli.Context) func([]recordio.Item) error {
 		for _, item := range items {
 			b = fmt.Appendf(b, layout, item.At.Line, item.Record.Partition, item.Record.Offset)
 		}
-		_, err := c.App.Writer.Write(b)
+		_, err := base.InterruptibleWriter(c, base.Unescaped(c.App.Writer)).Write(b)
 		return err
 	}
 }

@@ -27,6 +27,7 @@ type topicSink struct {
 	// client fails all records that it has for the partition. One that it received later would overtake them.
 	buffering sync.Mutex
 	lost      atomic.Bool  // a request of this round got no response
+	throttled atomic.Bool  // a broker has applied a quota
 	refusal   atomic.Value // the text of the last broker error that caused a retry in this round
 }
 
@@ -43,6 +44,9 @@ func (s *topicSink) Doubtful(r *kgo.Record) bool { return s.topic.exceedsLimit(r
 
 func (s *topicSink) Stalled(timeout time.Duration) error {
 	refusal, _ := s.refusal.Load().(string)
+	if refusal == "" && s.throttled.Load() {
+		refusal = "a quota is exceeded; use a lower --rate or a longer --timeout"
+	}
 	return s.topic.timeoutError(timeout, refusal)
 }
 
@@ -74,6 +78,9 @@ func (s *topicSink) result(r *kgo.Record, err error, alone bool) sender.Result {
 		s.topic.partitions = max(s.topic.partitions, r.Partition+1)
 		return sender.Result{Outcome: sender.Stored}
 	}
+	if isAny(err, kerr.UnknownTopicOrPartition, kerr.UnknownTopicID) {
+		err = sender.Deleted(err)
+	}
 	// These errors depend only on the records, so earlier attempts have failed too.
 	invalid := isAny(err, kerr.InvalidRecord, kerr.InvalidTimestamp, kerr.MessageTooLarge, kerr.RecordListTooLarge,
 		kerr.CorruptMessage) || isMissingPartition(err)
@@ -100,6 +107,11 @@ func (s *topicSink) OnBrokerE2E(_ kgo.BrokerMetadata, key int16, request kgo.Bro
 	if request.Err() != nil {
 		s.lost.Store(true)
 	}
+}
+
+// OnBrokerThrottle implements kgo.HookBrokerThrottle.
+func (s *topicSink) OnBrokerThrottle(kgo.BrokerMetadata, time.Duration, bool) {
+	s.throttled.Store(true)
 }
 
 func (*topicSink) Level() kgo.LogLevel { return kgo.LogLevelDebug }

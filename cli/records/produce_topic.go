@@ -137,6 +137,8 @@ func (t *producedTopic) timeoutError(timeout time.Duration, refusal string) erro
 // cause describes why a record was refused. It returns "" if the error's own text is enough.
 func (t *producedTopic) cause(r *kgo.Record, err error) string {
 	switch {
+	case errors.Is(err, kerr.MessageTooLarge) && !t.exceedsLimit(r): // The limit has changed, or could not be read.
+		return fmt.Sprintf("a record of %d bytes is too large for max.message.bytes", len(r.Key)+len(r.Value))
 	case errors.Is(err, kerr.MessageTooLarge):
 		return fmt.Sprintf("a record of %d bytes is too large, a batch may have %d (max.message.bytes)",
 			len(r.Key)+len(r.Value), t.maxBytes)

@@ -17,10 +17,11 @@ import (
 type rejectFile struct {
 	file    *os.File
 	regular bool
+	source  recordio.Source
 	inputs  []string // the FILE arguments
 }
 
-func openRejects(c *cli.Context, inputs []string) (*rejectFile, error) {
+func openRejects(c *cli.Context, source recordio.Source, inputs []string) (*rejectFile, error) {
 	name := c.String("rejects")
 	if name == "-" {
 		return nil, base.Usagef("--rejects needs the name of a file, such as /dev/stderr")
@@ -30,7 +31,7 @@ func openRejects(c *cli.Context, inputs []string) (*rejectFile, error) {
 		return nil, base.Usagef("--rejects: %v", err)
 	}
 	own, err := f.Stat()
-	r := &rejectFile{file: f, regular: err == nil && own.Mode().IsRegular(), inputs: inputs}
+	r := &rejectFile{file: f, regular: err == nil && own.Mode().IsRegular(), source: source, inputs: inputs}
 	same := func(other os.FileInfo, err error) bool { return r.regular && err == nil && os.SameFile(own, other) }
 	stdin, isFile := c.App.Reader.(*os.File)
 	isInput := isFile && same(stdin.Stat())
@@ -55,6 +56,9 @@ func (r *rejectFile) write(entries []entry) error {
 			m["file"] = r.inputs[e.At.Line-1]
 		} else {
 			recordio.PutBytes(m, "input", e.Text)
+		}
+		if table, ok := r.source.(recordio.Table); ok {
+			m["header"] = table.Header()
 		}
 		_ = out.Encode(m)
 	}

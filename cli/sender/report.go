@@ -41,6 +41,11 @@ func (s *Sender) Completed(result map[string]any, summary string) error {
 // other names than those of a success.
 func (s *Sender) Stopped(cause error) error {
 	at, stored := s.standing, int(s.records.Load())
+	advice := s.advice()
+	if errors.Is(cause, errDeleted) && stored > 0 {
+		at.left = everything
+		advice = "; the destination no longer exists, so create it and send the whole input again, without --resume"
+	}
 	result := map[string]any{
 		"error": operations.ErrorText(cause), "stored": stored, "unknown": at.unknown, "resume": at.left.String(),
 	}
@@ -48,7 +53,7 @@ func (s *Sender) Stopped(cause error) error {
 		result["stored"], result["unknown"] = 0, stored+at.unknown
 	}
 	s.noteRejects(result)
-	err := fmt.Errorf("%w (%s %s)%s", cause, humanize.Plural(stored, s.Noun), s.Verb, s.advice())
+	err := fmt.Errorf("%w (%s %s)%s", cause, humanize.Plural(stored, s.Noun), s.Verb, advice)
 	if base.JSONOutput(s.c) {
 		return errors.Join(err, s.printJSON(result))
 	}

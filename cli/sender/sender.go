@@ -21,9 +21,6 @@ import (
 	"github.com/balsa-broker/balsa/internal/retry"
 )
 
-// interruptWait limits the wait for records in flight after a signal. Docker kills a process after ten seconds.
-const interruptWait = 5 * time.Second
-
 // Help describes Flags in the help of a command.
 const Help = `If the command stops early, it says what is stored, and which --resume continues with the same input.
 With --rejects, it appends each rejected line and the reason to a file, as JSON, and continues.`
@@ -87,7 +84,7 @@ func (s *Sender) Stored() (records, bytes int64) { return s.records.Load(), s.by
 // Run sends the input, and returns the reason why it stopped before the end. Stopped adds the advice.
 func (s *Sender) Run(source recordio.Source, sink Sink) (err error) {
 	if s.c.IsSet("rejects") {
-		if s.rejects, err = openRejects(s.c, s.Files); err != nil {
+		if s.rejects, err = openRejects(s.c, source, s.Files); err != nil {
 			return err
 		}
 		defer s.rejects.close()
@@ -102,7 +99,7 @@ func (s *Sender) Run(source recordio.Source, sink Sink) (err error) {
 	sending, stopSending := context.WithCancelCause(context.WithoutCancel(reading))
 	defer stopSending(nil)
 	context.AfterFunc(reading, func() {
-		_ = retry.Sleep(sending, interruptWait)
+		_ = retry.Sleep(sending, base.InterruptWait)
 		stopSending(context.Cause(reading))
 	})
 	input := newReadAhead(s.wanted, newPace(s.c.Float64("rate")), s.name)

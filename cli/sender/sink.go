@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/balsa-broker/balsa/cluster/operations"
 )
 
 // Outcome says what became of a record.
@@ -89,5 +91,10 @@ func Round(ctx context.Context, sink Sink, records []*kgo.Record, timeout time.D
 	}
 	return giveUp(sink.Stalled(timeout))
 }
+
+var errDeleted = errors.New("deleted")
+
+// Deleted marks an error which means that the topic or queue no longer exists, and neither do its earlier records.
+func Deleted(err error) error { return operations.Reworded(err.Error(), errors.Join(err, errDeleted)) }
 
 var errUnanswered = errors.New("the broker has not answered")

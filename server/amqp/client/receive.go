@@ -69,7 +69,7 @@ func (c *Client) receive(f wire.Frame, m *content) error {
 	case *wire.ConnectionClose:
 		return &Error{method.ReplyCode, method.ReplyText}
 	case *wire.BasicCancel:
-		return fmt.Errorf("the server has ended the consumer: its queue is gone")
+		return fmt.Errorf("the server has ended the consumer: its queue was deleted, or a permission was revoked")
 	case *wire.ConnectionBlocked:
 		c.blocked(method.Reason)
 	case *wire.ConnectionUnblocked:
