@@ -3,13 +3,16 @@ package raftlog
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"log"
 	"log/slog"
+	"slices"
 	"strings"
 
 	"github.com/hashicorp/go-hclog"
+	"github.com/hashicorp/raft"
 )
 
 // New returns an hclog.Logger that writes to l. The libraries' info messages (elections, probes) do not concern
@@ -61,9 +64,18 @@ func isPerPeer(msg string) bool {
 	return false
 }
 
+// needsSnapshot reports whether a message only says that a follower needs an entry from before the log's start. Raft
+// then sends a snapshot. Where a missing entry is a fault, Raft also panics or returns the error.
+func needsSnapshot(msg string, args []any) bool {
+	return msg == "failed to get log" && slices.ContainsFunc(args, func(arg any) bool {
+		err, _ := arg.(error)
+		return errors.Is(err, raft.ErrLogNotFound)
+	})
+}
+
 func (l *logger) Log(level hclog.Level, msg string, args ...any) {
 	lv := levelOf(level)
-	if isPerPeer(msg) {
+	if isPerPeer(msg) || needsSnapshot(msg, args) {
 		lv = slog.LevelDebug
 	}
 	if !l.slog.Enabled(context.Background(), lv) {

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/hashicorp/go-hclog"
+	"github.com/hashicorp/raft"
 )
 
 func TestLevels(t *testing.T) {
@@ -15,6 +16,8 @@ func TestLevels(t *testing.T) {
 		want string // level, or "" for nothing at the level info
 	}{
 		{func(l hclog.Logger) { l.Warn("memberlist: Got ping for unexpected node '4.2b'") }, ""},
+		{func(l hclog.Logger) { l.Error("failed to get log", "index", 1, "error", raft.ErrLogNotFound) }, ""},
+		{func(l hclog.Logger) { l.Error("failed to get log", "index", 1, "error", "bad checksum") }, "ERROR"},
 		{func(l hclog.Logger) { l.Info("entering follower state") }, ""},
 		{func(l hclog.Logger) { l.Warn("failed to contact", "server-id", "2/4") }, ""},
 		{func(l hclog.Logger) { l.Error("failed to heartbeat to", "peer", "2/4") }, ""},
