@@ -192,6 +192,7 @@ model-tests: build ## run the model tests of shared object stores, mirrors and r
 	BALSA_BIN=$(or $(BALSA_BIN),$(CURDIR)/$(BALSA)) $(GO) test -tags integration -count=1 -timeout 0 -run '^TestModelOf' \
 	  ./integration/objectstore ./integration/mirrors -walk.seed $(or $(SEED),1) -walk.count $(or $(TIMES),40)
 	$(GO) test -count=1 -timeout 0 -run '^TestRandomRecordsSurvive' ./cli/clitest -copy.seed $(or $(SEED),1) -copy.count $(or $(TIMES),40)
+	$(GO) test -count=1 -run Traffic ./cluster/plan -traffic-seeds 1500
 
 overload: ## flood three brokers that have slow disks and little memory (minutes; OVERLOAD="-limits 192 -sync 1s")
 	$(GO) test -tags integration -count=1 -v -timeout 0 -run Fit ./integration/overload -phase 20s $(OVERLOAD)

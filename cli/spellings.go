@@ -49,12 +49,19 @@ const (
 )
 
 var spellings = []spelling{
-	{on: "partition reassign", theirs: "reassignment-json-file", value: anyValue, ours: "--file=$0"},
-	{on: "partition reassign", theirs: "execute additional"},
+	{
+		on: "partition reassign", theirs: "reassignment-json-file", value: anyValue,
+		ours: "--file=$0 --kafka-action=none", fallback: true,
+	},
+	{
+		on: "partition reassign", theirs: "topics-to-move-json-file", value: anyValue,
+		ours: "--topics-file=$0 --dry-run", // Kafka's tool only generates a plan from this file.
+	},
+	{on: "partition reassign", theirs: "execute", ours: "--kafka-action=execute"},
+	{on: "partition reassign", theirs: "additional"},
 	{on: "partition reassign", theirs: "broker-list", value: anyValue, ours: "--spread=$0"},
 	{on: "partition reassign", theirs: "preserve-throttles", hint: "--verify and --cancel never remove the rates"},
 	{on: "partition reassign", theirs: "generate", ours: "--dry-run"},
-	{on: "partition reassign", theirs: "topics-to-move-json-file", hint: "name the topics as arguments"},
 	{on: "partition reassign", theirs: "list", hint: "use balsa partition reassignments"},
 	// In rpk, this flag describes the input, so the general spelling of --format json must not apply.
 	{on: "produce", theirs: "f format", hint: "describe the input with --key-separator, --delimiter or --input json"},

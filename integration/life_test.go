@@ -187,7 +187,7 @@ func (l *life) grow() {
 
 func (l *life) rebalance() {
 	l.Helper()
-	l.command("cluster", "rebalance", "--yes", "--wait")
+	l.command("cluster", "rebalance", "--yes", "--wait", "--measure", "1s")
 }
 
 // retire takes a broker out of the cluster, whose leaderships go first when it is drained, and throws its disk away.

@@ -50,7 +50,7 @@ func even(ctx context.Context, t *testing.T, c *harness.Cluster) {
 		// A broker that others gave up has lost its leaderships, and gets them back only every five minutes.
 		if now := givenUp(c); err != nil && now > was {
 			was = now
-			_, _ = balsa(ctx, c, "cluster", "rebalance", "--yes", "--wait")
+			_, _ = balsa(ctx, c, "cluster", "rebalance", "--yes", "--wait", "--measure", "0")
 		}
 		return err
 	}))
@@ -66,7 +66,7 @@ func givenUp(c *harness.Cluster) (count int) {
 
 func uneven(ctx context.Context, c *harness.Cluster) error {
 	var p plan.Plan
-	out, err := balsa(ctx, c, "cluster", "plan", "-o", "json")
+	out, err := balsa(ctx, c, "cluster", "plan", "--measure", "0", "-o", "json")
 	if err == nil {
 		err = json.Unmarshal([]byte(out), &p)
 	}
@@ -174,7 +174,7 @@ func TestRebalanceUnderLoad(t *testing.T) {
 	testkit.Must(t, err)
 	testkit.Must(t, load.WaitAcks(deadline(t, 20*time.Second)))
 	grow(t, c, 5)
-	out, err := balsa(deadline(t, 30*time.Second), c, "cluster", "plan")
+	out, err := balsa(deadline(t, 30*time.Second), c, "cluster", "plan", "--measure", "200ms")
 	testkit.Must(t, err)
 	t.Log(out)
 
@@ -188,12 +188,14 @@ func TestRebalanceUnderLoad(t *testing.T) {
 	set("follower.replication.throttled.replicas=*", "--topic", "load")
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 	defer cancel()
-	if out, err := balsa(ctx, c, "cluster", "rebalance", "--yes", "--wait", "--max-moves", "1"); err == nil {
+	out, err = balsa(ctx, c, "cluster", "rebalance", "--yes", "--wait", "--max-moves", "1", "--measure", "0")
+	if err == nil {
 		t.Fatalf("it was done before it was killed:\n%s", out)
 	}
 	result := make(chan error, 1)
 	go func() {
-		out, err := balsa(deadline(t, 3*time.Minute), c, "cluster", "rebalance", "--yes", "--wait", "--max-moves", "3")
+		out, err := balsa(deadline(t, 3*time.Minute), c, "cluster", "rebalance", "--yes", "--wait", "--max-moves", "3",
+			"--measure", "200ms")
 		if err != nil {
 			err = fmt.Errorf("%w\n%s", err, out)
 		}

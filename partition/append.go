@@ -249,6 +249,7 @@ func (p *Partition) propose(ctx context.Context, data []byte) (any, error) {
 // submit waits for capacity, assigns the proposal a ticket (its sequence number), and submits it to Raft. It gives up
 // when the channel stop is closed.
 func (p *Partition) submit(o *proposal, timeout time.Duration, stop <-chan struct{}) *Pending {
+	p.traffic.Written.Add(int64(len(o.data)))
 	return p.engine.submit(o, timeout, stop)
 }
 

@@ -48,6 +48,7 @@ type Partition struct {
 
 	loop    loopState
 	watches watchList // see Watcher
+	traffic Traffic
 
 	// The parts that keep the files.
 	store       logStore

@@ -4,81 +4,20 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"path"
-	"regexp"
 	"slices"
 	"strconv"
-	"strings"
 
-	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cluster/operations"
-	"github.com/balsa-broker/balsa/internal/pattern"
 )
 
-// TopicSelector holds the topics of a command line: names, patterns with * and ?, or regular expressions. A pattern
-// never matches an internal topic.
-type TopicSelector struct {
-	given    []string
-	patterns []func(name string) bool // parallel to given; nil for a plain name
-}
+// TopicSelector holds the topics of a command line.
+type TopicSelector = operations.TopicSelector
 
 // NewTopicSelector reads arguments. With regex, each is a regular expression that must match a whole name.
 func NewTopicSelector(args []string, regex bool) (*TopicSelector, error) {
-	n := &TopicSelector{given: args, patterns: make([]func(string) bool, len(args))}
-	for i, a := range args {
-		var re *regexp.Regexp
-		var err error
-		switch {
-		case regex:
-			re, err = pattern.Compile(a)
-			if err == nil {
-				n.patterns[i] = re.MatchString
-			}
-		case strings.ContainsAny(a, "*?["):
-			_, err = path.Match(a, "")
-			n.patterns[i] = func(name string) bool { ok, _ := path.Match(a, name); return ok }
-		}
-		if err != nil {
-			return nil, Usagef("%q is not a valid topic pattern: %v", a, err)
-		}
-	}
-	return n, nil
-}
-
-func (n *TopicSelector) HasPatterns() bool {
-	return slices.ContainsFunc(n.patterns, func(p func(string) bool) bool { return p != nil })
-}
-
-// Resolve returns the names of the topics, sorted if there is a pattern. A pattern that matches no topic is an error,
-// which is returned together with the other topics.
-func (n *TopicSelector) Resolve(ctx context.Context, cl *kgo.Client) ([]string, error) {
-	if !n.HasPatterns() {
-		return n.given, nil
-	}
-	all, err := operations.ReadMetadata(ctx, operations.NewClient(cl))
-	if err != nil {
-		return nil, err
-	}
-	var out []string
-	for i, given := range n.given {
-		if n.patterns[i] == nil {
-			out = append(out, given)
-			continue
-		}
-		before := len(out)
-		for _, t := range all.Topics {
-			if name := operations.TextOf(t.Topic); !t.IsInternal && n.patterns[i](name) {
-				out = append(out, name)
-			}
-		}
-		if len(out) == before && err == nil {
-			err = Errorf(ExitNotFound, "no topic matches %q", given)
-		}
-	}
-	slices.Sort(out)
-	return slices.Compact(out), err
+	return operations.NewTopicSelector(args, regex)
 }
 
 // TopicPartition names a partition.

@@ -15,8 +15,8 @@ import (
 
 func clusterDecommissionCommand() *cli.Command {
 	return &cli.Command{
-		Name: "decommission", Usage: "move all replicas off a broker and remove it from the cluster",
-		ArgsUsage: "BROKER",
+		Name: "decommission", Usage: "move all replicas off brokers and remove them from the cluster",
+		ArgsUsage: "BROKER...",
 		Description: `Shows the plan, and asks for confirmation at a terminal. The controller then drains the broker
 and moves its replicas, balsa.decommission.moves partitions at a time. Each replica moves to the rack that has the
 fewest replicas of its partition, and there to the broker with the fewest replicas. The targets can differ from the plan
@@ -26,13 +26,15 @@ can stop it.
 The operation survives crashes of any broker, and also works for a broker that is permanently down. The broker cannot
 rejoin with its old data directory, but its ID can be reused with an empty one.
 
+Name all brokers that must leave in one command, so that none of them receives the replicas of another.
+
 Repeat the command to wait again or to change the throttle. The plan and the throttle need --brokers, not --http.
 --cancel reverts the moves in progress. Replicas that have already moved stay where they are, unless you then pass the
 --save-rollback file to balsa partition reassign.
 
 Examples:
   balsa cluster decommission 4 --dry-run
-  balsa cluster decommission 4 --throttle 50MB --wait
+  balsa cluster decommission 4 5 --throttle 50MB --wait
   balsa cluster decommission 4 --cancel`,
 		Flags:  brokerFlags(moveFlags(&cli.BoolFlag{Name: "cancel", Usage: "cancel the decommission"})...),
 		Action: clusterDecommission,
@@ -40,7 +42,7 @@ Examples:
 }
 
 func clusterDecommission(c *cli.Context) error {
-	broker, err := brokerArgument(c)
+	brokers, err := brokerArguments(c)
 	if err != nil {
 		return err
 	}
@@ -56,30 +58,28 @@ func clusterDecommission(c *cli.Context) error {
 	}
 	var overHTTP func(api.Client) error
 	if firstGiven(c, needPlan...) == "" {
-		overHTTP = func(client api.Client) error { return decommissionWithoutPlan(c, client, broker) }
+		overHTTP = func(client api.Client) error { return decommissionWithoutPlan(c, client, brokers) }
 	}
 	return base.WithKafkaOrHTTP(c, func(cl *kgo.Client) error {
 		if c.Bool("cancel") {
-			return cancelDecommission(c, operations.NewClient(cl), broker)
+			return cancelDecommission(c, operations.NewClient(cl), brokers)
 		}
-		return decommission(c, operations.NewClient(cl), broker, rate)
+		return decommission(c, operations.NewClient(cl), brokers, rate)
 	}, overHTTP)
 }
 
-func cancelDecommission(c *cli.Context, adm operations.Client, broker int32) error {
-	if err := decommissionWithoutPlan(c, base.Tunnel(adm.Kafka), broker); err != nil {
+func cancelDecommission(c *cli.Context, adm operations.Client, brokers []int32) error {
+	if err := decommissionWithoutPlan(c, base.Tunnel(adm.Kafka), brokers); err != nil {
 		return err
 	}
-	if note := operations.RemainingThrottle(c.Context, adm); note != "" {
-		fmt.Fprintln(c.App.ErrWriter, note)
-	}
+	noteThrottle(c, adm)
 	return nil
 }
 
-func decommission(c *cli.Context, adm operations.Client, broker int32, rate int64) error {
+func decommission(c *cli.Context, adm operations.Client, brokers []int32, rate int64) error {
 	planning, cancel := context.WithTimeout(c.Context, api.Timeout)
 	defer cancel()
-	d, err := operations.PlanDecommission(planning, adm, broker, rate)
+	d, err := operations.PlanDecommission(planning, adm, brokers, rate)
 	if err != nil {
 		return err
 	}
@@ -91,23 +91,23 @@ func decommission(c *cli.Context, adm operations.Client, broker int32, rate int6
 		return err
 	}
 	if c.Bool("dry-run") {
-		return showUnchanged(c, d, &d.BrokerState)
+		return showUnchanged(c, d, d.Brokers)
 	}
 	if !d.Begun() {
-		if ok, err := confirmDecommission(c, broker); !ok || err != nil {
+		if ok, err := confirmDecommission(c, brokers); !ok || err != nil {
 			return err
 		}
 	}
 	// There is no overall deadline, because the time to set the throttle grows with the number of topics.
-	s, err := d.Start(c.Context, adm)
+	states, err := d.Start(c.Context, adm)
 	if err == nil {
-		err = followBroker(c, base.Tunnel(adm.Kafka), api.Decommission, s)
+		err = followBrokers(c, base.Tunnel(adm.Kafka), api.Decommission, states)
 	}
 	return finishThrottle(c, adm, &d.Throttler, api.Timeout, err)
 }
 
 // decommissionWithoutPlan cancels a decommission, or starts one when only the HTTP API is reachable.
-func decommissionWithoutPlan(c *cli.Context, client api.Client, broker int32) error {
+func decommissionWithoutPlan(c *cli.Context, client api.Client, brokers []int32) error {
 	action := api.Decommission
 	switch {
 	case c.Bool("dry-run"):
@@ -115,33 +115,37 @@ func decommissionWithoutPlan(c *cli.Context, client api.Client, broker int32) er
 	case c.Bool("cancel"):
 		action = api.CancelDecommission
 	default:
-		if ok, err := confirmDecommission(c, broker); !ok || err != nil {
+		if ok, err := confirmDecommission(c, brokers); !ok || err != nil {
 			return err
 		}
 	}
-	s, err := client.Broker(c.Context, broker, action)
+	states, err := operations.OnBrokers(c.Context, client, brokers, action)
 	if err != nil {
 		return err
 	}
 	if action != api.Inspect {
-		return followBroker(c, client, action, s)
+		return followBrokers(c, client, action, states)
 	}
 	if !c.Bool("cancel") {
 		fmt.Fprintln(c.App.ErrWriter, "balsa: warning: the moves were not validated; that needs --brokers")
 	}
-	return showUnchanged(c, s, s)
+	return showUnchanged(c, oneOrAll(states), states)
 }
 
-// showUnchanged ends a dry run with the broker's current state.
-func showUnchanged(c *cli.Context, value any, s *api.BrokerState) error {
+// showUnchanged ends a dry run with the brokers' current states.
+func showUnchanged(c *cli.Context, value any, states []*api.BrokerState) error {
 	return base.ShowText(c, value, func(w io.Writer) error {
-		_, err := fmt.Fprintf(w, "%s\nnothing was changed\n", operations.BrokerLine(s))
+		_, err := fmt.Fprintf(w, "%snothing was changed\n", brokerLines(states))
 		return err
 	})
 }
 
 // confirmDecommission asks at a terminal. In a script without --yes, it only warns.
-func confirmDecommission(c *cli.Context, broker int32) (bool, error) {
-	effect := fmt.Sprintf("broker %d will be removed from the cluster, and cannot rejoin with its data", broker)
-	return base.ConfirmEffects(c, effect)
+func confirmDecommission(c *cli.Context, brokers []int32) (bool, error) {
+	var effects []string
+	for _, id := range brokers {
+		effects = append(effects,
+			fmt.Sprintf("broker %d will be removed from the cluster, and cannot rejoin with its data", id))
+	}
+	return base.ConfirmEffects(c, effects...)
 }

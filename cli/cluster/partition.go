@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -213,7 +214,7 @@ func printPlans(c *cli.Context, plans []*api.RecoveryPlan) error {
 		if l := p.Loss; l != nil {
 			row = []string{
 				p.Topic, strconv.Itoa(int(p.Partition)), strconv.Itoa(int(p.Choice)), strconv.FormatInt(l.FromOffset, 10),
-				strconv.FormatInt(l.KnownLost, 10), strconv.Itoa(int(l.Unheard)), cmp.Or(p.Refused, l.AtMost),
+				strconv.FormatInt(l.KnownLost, 10), strconv.Itoa(unreachable(p)), cmp.Or(p.Refused, l.AtMost),
 			}
 		}
 		rows = append(rows, row)
@@ -239,10 +240,37 @@ func printPlans(c *cli.Context, plans []*api.RecoveryPlan) error {
 	return nil
 }
 
+// replacedDisks returns the broker of each replica that is on a replaced disk, in ascending order.
+func replacedDisks(p *api.RecoveryPlan) (brokers []int32) {
+	for _, r := range p.Replicas {
+		if r.State == api.DiskReplaced {
+			brokers = append(brokers, r.Node)
+		}
+	}
+	slices.Sort(brokers)
+	return brokers
+}
+
+// unreachable counts the replicas that did not respond, except those whose brokers run with another disk.
+func unreachable(p *api.RecoveryPlan) int { return max(0, int(p.Loss.Unheard)-len(replacedDisks(p))) }
+
+// replicasByBroker merges each replica on a replaced disk into its successor, which is listed before it.
+func replicasByBroker(p *api.RecoveryPlan) (merged []api.RecoveryReplica) {
+	for _, r := range p.Replicas {
+		i := slices.IndexFunc(merged, func(m api.RecoveryReplica) bool { return m.Node == r.Node })
+		if i < 0 || r.State != api.DiskReplaced {
+			merged = append(merged, r)
+		} else if !strings.HasSuffix(merged[i].State, api.DiskReplaced) {
+			merged[i].State += "; " + api.DiskReplaced
+		}
+	}
+	return merged
+}
+
 func printPlan(c *cli.Context, p *api.RecoveryPlan) error {
 	w := c.App.Writer
 	var rows [][]string
-	for _, r := range p.Replicas {
+	for _, r := range replicasByBroker(p) {
 		end := []string{"-", "-", "-"}
 		if r.LastIndex > 0 {
 			end = []string{strconv.FormatUint(r.LastTerm, 10), strconv.FormatUint(r.LastIndex, 10), strconv.FormatInt(r.LogEnd, 10)}
@@ -261,7 +289,10 @@ func printPlan(c *cli.Context, p *api.RecoveryPlan) error {
 	}
 	fmt.Fprintf(w, "\n%s:%d %s from the log on broker %d. Records from offset %d onward are lost:\n"+
 		"at least %d acknowledged records, at most %s. Unreachable replicas: %d.\n",
-		p.Topic, p.Partition, verb, p.Choice, p.Loss.FromOffset, p.Loss.KnownLost, p.Loss.AtMost, p.Loss.Unheard)
+		p.Topic, p.Partition, verb, p.Choice, p.Loss.FromOffset, p.Loss.KnownLost, p.Loss.AtMost, unreachable(p))
+	if wiped := replacedDisks(p); len(wiped) > 0 {
+		fmt.Fprintf(w, "Brokers whose replaced disks may have more records: %s.\n", humanize.Ints(slices.Compact(wiped)))
+	}
 	if !p.Chosen {
 		fmt.Fprintln(w, "Nothing was changed; use --accept-data-loss to recover the partition.")
 	}

@@ -29,12 +29,16 @@ is in sync. Without arguments, the command applies to all topics.
 
 Examples:
   balsa partition elect-leader
-  balsa partition elect-leader orders:3`,
-		Flags: base.ClientFlags(base.OutputFlag()),
+  balsa partition elect-leader orders:3,4 'logs-*'`,
+		Flags: base.ClientFlags(base.RegexFlag(), base.OutputFlag()),
 		Action: func(c *cli.Context) error {
 			return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
+				names, err := operations.MatchPartitions(ctx, adm, c.Args().Slice(), c.Bool("regex"))
+				if err != nil {
+					return err
+				}
 				var set kadm.TopicsSet
-				for _, a := range c.Args().Slice() {
+				for _, a := range names {
 					topic, part, err := operations.TopicPartition(a)
 					if err != nil {
 						return err
@@ -141,7 +145,7 @@ Examples:
 			if err != nil {
 				return err
 			}
-			if part < 0 {
+			if part < 0 || strings.ContainsAny(topic, "*?[") {
 				return base.Usagef("%q is not TOPIC:PARTITION", args[0])
 			}
 			to, err := base.Int32(c, "to")

@@ -19,15 +19,19 @@ func partitionListCommand() *cli.Command {
 		Name: "list", Usage: "list partitions with leader, replicas, size and health", ArgsUsage: "[TOPIC...]",
 		Description: `Examples:
   balsa partition list
-  balsa partition list orders --unhealthy
+  balsa partition list 'order*' --unhealthy
   balsa partition list -o json | jq '.[] | select(.leader == 2) | .topic'`,
 		Flags: base.ClientFlags(
 			&cli.BoolFlag{Name: "unhealthy", Usage: "only partitions without a leader, with replicas out of sync, or being reassigned"},
-			base.OutputFlag(),
+			base.RegexFlag(), base.OutputFlag(),
 		),
 		Action: func(c *cli.Context) error {
 			return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
-				states, err := operations.PartitionStates(ctx, adm, c.Args().Slice())
+				topics, err := operations.MatchTopics(ctx, adm, c.Args().Slice(), c.Bool("regex"))
+				if err != nil {
+					return err
+				}
+				states, err := operations.PartitionStates(ctx, adm, topics)
 				if c.Bool("unhealthy") {
 					states = slices.DeleteFunc(states, func(s operations.PartitionState) bool { return s.Health == "ok" })
 				}

@@ -4,8 +4,8 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"strconv"
 	"strings"
+	"time"
 
 	"github.com/urfave/cli/v2"
 
@@ -18,11 +18,16 @@ import (
 // planFlags returns the flags that limit a plan.
 func planFlags(own ...cli.Flag) []cli.Flag {
 	return base.ClientFlags(append([]cli.Flag{
-		&cli.StringSliceFlag{Name: "topic", Usage: "balance only this `TOPIC`"},
+		&cli.StringSliceFlag{Name: "topic", Usage: "balance only this `TOPIC`, which can be a pattern"},
+		base.RegexFlag(),
 		&cli.StringSliceFlag{Name: "exclude", Usage: "move nothing to or from these `BROKERS`, such as 3,4"},
 		&cli.IntFlag{
 			Name: "tolerance", Value: operations.DefaultTolerance,
-			Usage: "allowed deviation of a broker's bytes from the mean, in `PERCENT`; 1 GiB is always allowed",
+			Usage: "allowed deviation of a broker's bytes and traffic from the mean, in `PERCENT`",
+		},
+		&cli.DurationFlag{
+			Name: "measure", Value: operations.DefaultMeasure,
+			Usage: "measure the traffic for this `TIME`; 0 ignores traffic",
 		},
 		base.OutputFlag(),
 	}, own...)...)
@@ -31,9 +36,12 @@ func planFlags(own ...cli.Flag) []cli.Flag {
 func clusterPlanCommand() *cli.Command {
 	return &cli.Command{
 		Name: "plan", Usage: "show the moves that would balance the cluster",
-		Description: `Computes the fewest moves that balance replicas, leaders and bytes across the brokers, and that
+		Description: `Computes moves that balance replicas, leaders, bytes and traffic across the brokers, and that
 keep the replicas of a partition in different racks where possible. Each topic is spread evenly first, and then the
 totals are balanced. With --topic, only that topic is balanced. Brokers that are down or drained are left alone.
+
+CLIENTS is what clients write to and read from the partitions that a broker leads, and WRITES is what all its replicas
+store. Measure for longer if the load comes in bursts. Differences below 1 GiB and 32 KiB/s are always tolerated.
 
 Nothing is changed. To apply the plan, use balsa cluster rebalance, or pass the --out file to balsa partition reassign.
 The column WHY gives the reason for each move:
@@ -44,6 +52,7 @@ The column WHY gives the reason for each move:
   topics    a broker has more replicas of one topic
   bytes     a broker has more bytes
   leaders   a broker leads more partitions; nothing is copied
+  traffic   a broker is busier; a busy partition trades places with a quiet one
 
 Examples:
   balsa cluster plan
@@ -54,8 +63,8 @@ Examples:
 			if err != nil {
 				return err
 			}
-			return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
-				made, p, err := o.Review(ctx, adm, 0)
+			return base.WithAdmin(c, func(_ context.Context, adm operations.Client) error {
+				made, p, err := reviewRebalance(c, adm, &o, 0)
 				if err != nil {
 					return err
 				}
@@ -66,7 +75,10 @@ Examples:
 }
 
 func readPlanOptions(c *cli.Context) (o operations.PlanOptions, err error) {
-	o.Topics = c.StringSlice("topic")
+	o.Topics, o.Regex, o.Measure = c.StringSlice("topic"), c.Bool("regex"), c.Duration("measure")
+	if o.Measure < 0 || o.Measure > time.Hour {
+		return o, base.Usagef("--measure must be 0 to 1h, not %s", o.Measure)
+	}
 	if o.Exclude, err = operations.NodeIDs("--exclude", strings.Join(c.StringSlice("exclude"), ",")); err != nil {
 		return o, err
 	}
@@ -76,6 +88,18 @@ func readPlanOptions(c *cli.Context) (o operations.PlanOptions, err error) {
 	}
 	o.Tolerance = float64(percent) / 100
 	return o, nil
+}
+
+// reviewRebalance makes the plan. The measurement does not count towards --timeout.
+func reviewRebalance(
+	c *cli.Context, adm operations.Client, o *operations.PlanOptions, rate int64,
+) (plan.Plan, *operations.MovePlan, error) {
+	if o.Measure > 0 && base.IsTerminal(c.App.ErrWriter) {
+		base.Notef(c, "measuring the traffic for up to %s", o.Measure)
+	}
+	ctx, cancel := context.WithTimeout(c.Context, o.Measure+c.Duration("timeout"))
+	defer cancel()
+	return o.Review(ctx, adm, rate)
 }
 
 // presentRebalance is presentPlan followed by each broker's load before and after the moves.
@@ -92,27 +116,37 @@ func presentRebalance(c *cli.Context, made plan.Plan, p *operations.MovePlan, li
 }
 
 func printBalance(w io.Writer, p plan.Plan) error {
-	if len(p.Moves) == 0 {
+	if len(p.Moves) == 0 && len(p.Busy) > 0 {
+		fmt.Fprintln(w, "the cluster is balanced, except for its traffic: nothing needs to move")
+	} else if len(p.Moves) == 0 {
 		fmt.Fprintln(w, "the cluster is balanced: nothing needs to move")
-		return nil
 	}
 	fmt.Fprintln(w)
-	var rows [][]string
-	for i, b := range p.Before {
-		a := p.After[i]
-		rows = append(rows, []string{
-			strconv.Itoa(int(b.Broker)), changeText(strconv.Itoa(b.Replicas), strconv.Itoa(a.Replicas)),
-			changeText(strconv.Itoa(b.Leaders), strconv.Itoa(a.Leaders)), changeText(humanize.Bytes(b.Bytes), humanize.Bytes(a.Bytes)),
-		})
-	}
-	return base.PrintTable(w, []string{"BROKER", "REPLICAS", "PREFERRED", "BYTES"}, rows)
+	header := []string{"BROKER", "REPLICAS", "PREFERRED", "BYTES", "CLIENTS", "WRITES"}
+	return base.PrintTable(w, header, balanceRows(p.Before, p.After))
 }
 
-func changeText(before, after string) string {
-	if before == after {
-		return before
+func balanceRows(before, after []plan.Load) (rows [][]string) {
+	cells := func(l plan.Load) []string {
+		clients, writes := "unknown", "unknown"
+		if l.Traffic != nil {
+			clients, writes = humanize.Bytes(l.Traffic.Clients)+"/s", humanize.Bytes(l.Traffic.Writes)+"/s"
+		}
+		return []string{
+			fmt.Sprint(l.Broker), fmt.Sprint(l.Replicas), fmt.Sprint(l.Leaders), humanize.Bytes(l.Bytes),
+			clients, writes,
+		}
 	}
-	return before + " -> " + after
+	for i := range before {
+		row := cells(before[i])
+		for k, cell := range cells(after[i]) {
+			if cell != row[k] {
+				row[k] += " -> " + cell
+			}
+		}
+		rows = append(rows, row)
+	}
+	return rows
 }
 
 func clusterRebalanceCommand() *cli.Command {
@@ -124,7 +158,7 @@ Moves in progress continue, and the next run computes a new plan. Cancelling one
 
 The command returns when the last move has started. With --wait, it returns when all moves are complete and the
 preferred replicas lead. It plans again if the cluster has changed by then; --out and --save-rollback cover only the
-first plan.
+first plan. The command waits without a limit, unless --timeout is given.
 
 Examples:
   balsa cluster rebalance --wait
@@ -142,8 +176,8 @@ Examples:
 			if err != nil {
 				return err
 			}
-			if n := c.Int("max-moves"); n < 1 || n > operations.MaxMoves {
-				return base.Usagef("--max-moves must be 1 to %d, not %d", operations.MaxMoves, n)
+			if err := checkMaxMoves(c); err != nil {
+				return err
 			}
 			if base.JSONOutput(c) && !c.Bool("yes") && !c.Bool("dry-run") && !base.ShouldPrompt(c) {
 				return base.Usagef("-o json cannot ask for confirmation, so --yes is needed")
@@ -152,13 +186,15 @@ Examples:
 			if err != nil {
 				return err
 			}
-			return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error { return rebalance(ctx, c, adm, &o, rate) })
+			return base.WithAdmin(c, func(_ context.Context, adm operations.Client) error {
+				return rebalance(c, adm, &o, rate)
+			})
 		},
 	}
 }
 
-func rebalance(ctx context.Context, c *cli.Context, adm operations.Client, o *operations.PlanOptions, rate int64) error {
-	made, p, err := o.Review(ctx, adm, rate)
+func rebalance(c *cli.Context, adm operations.Client, o *operations.PlanOptions, rate int64) error {
+	made, p, err := reviewRebalance(c, adm, o, rate)
 	if err != nil {
 		return err
 	}
@@ -174,13 +210,10 @@ func rebalance(ctx context.Context, c *cli.Context, adm operations.Client, o *op
 			return err
 		}
 	}
-	r := &operations.Rebalancer{
-		Adm: adm, Options: o, Out: c.App.Writer, Warnings: c.App.ErrWriter, Limit: c.Int("max-moves"),
-		Throttler: p.Throttler, Wait: c.Bool("wait"), Timeout: c.Duration("timeout"),
-	}
-	if base.JSONOutput(c) {
-		r.Out = io.Discard
-	}
+	r := newRebalancer(c, adm, p)
+	r.Options, r.Wait = o, c.Bool("wait")
 	r.Follow(made)
-	return finishThrottle(c, adm, &r.Throttler, r.Timeout, r.Run(c.Context))
+	ctx, cancel := waitContext(c)
+	defer cancel()
+	return finishThrottle(c, adm, &r.Throttler, r.Timeout, r.Run(ctx))
 }

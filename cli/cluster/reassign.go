@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"io"
+	"strings"
 
 	"github.com/urfave/cli/v2"
 
@@ -16,16 +18,21 @@ func partitionReassignCommand() *cli.Command {
 		Name: "reassign", Usage: "move partitions, or change their replication factor",
 		ArgsUsage: "[TOPIC[:PARTITION]...]",
 		Description: `Makes a plan, validates all of it, shows it and starts it. At a terminal, a plan that lowers a
-replication factor asks first. Old replicas are removed only after the new ones have caught up. Clients keep working
-throughout. A reassignment survives broker crashes, and can be cancelled until it completes.
+replication factor or raises the throttle of a running move asks first. Old replicas are removed only after the new
+ones have caught up. Clients keep working throughout. A reassignment survives broker crashes, and can be cancelled
+until it completes.
+
+TOPIC can be a pattern such as 'order*', which never matches an internal topic, and PARTITION a list such as 0,1. With
+--max-moves, the command runs until it has started the last move. It waits without a limit, unless --timeout is given.
 
 --to lists every replica, so its length is the new replication factor. For a whole topic the order rotates, which
 spreads the leaders. --spread keeps the factor, and balances replicas and leaders over the named brokers and their
 racks. --replication-factor only adds or removes replicas, unless it is combined with --spread.
 
 --throttle never limits in-sync replicas. It must exceed the producers' write rate, or the new replicas never catch up.
-Without a plan, it changes the limit of the running reassignments. A partition's throttle ends with its move. The
-brokers' rate settings remain until --wait restores their earlier values, or --remove-throttle removes them.
+Without a plan, it changes the limit of the running reassignments. A broker has one rate for all its moves, so a plan
+changes their limit too. The settings remain until --wait restores their earlier values, or --remove-throttle removes
+them. Until then they can limit later moves, of which the plan warns.
 
 For a partition that is already moving, --save-rollback saves the target of that move, whereas --cancel returns to the
 replicas before it. Only balsa cluster decommission --cancel reverts the moves of a decommission.
@@ -35,8 +42,8 @@ Files have the format of kafka-reassign-partitions.sh:
   {"version":1,"partitions":[{"topic":"t","partition":0,"replicas":[1,2,3]}]}
 
 Examples:
-  balsa partition reassign orders:3 --to 2,3,4 --throttle 50MB --wait
-  balsa partition reassign orders --replication-factor 3
+  balsa partition reassign orders:0,3 --to 2,3,4 --throttle 50MB --wait
+  balsa partition reassign 'order*' --replication-factor 3 --max-moves 5
   balsa partition reassign orders --spread 1,2,3,4 --dry-run --out plan.json
   balsa partition reassign --file plan.json --save-rollback undo.json
   balsa partition reassign --file plan.json --verify
@@ -52,6 +59,12 @@ Examples:
 				Usage: "give each partition this `NUMBER` of replicas",
 			},
 			&cli.StringFlag{Name: "file", Usage: "`FILE` with a JSON plan, or - for standard input"},
+			&cli.StringFlag{Name: "topics-file", Usage: "`FILE` with the topics to move, in Kafka's JSON format"},
+			base.RegexFlag(),
+			&cli.IntFlag{
+				Name: "max-moves", DefaultText: "all", Usage: "number of `PARTITIONS` to copy at the same time",
+			},
+			&cli.StringFlag{Name: actionFlag, Hidden: true, Usage: "`ACTION` in Kafka's spelling, or none"},
 			&cli.BoolFlag{Name: keepFactorFlag, Usage: "reject a plan that changes a replication factor"},
 			&cli.BoolFlag{Name: "verify", Usage: "only compare the cluster with --file; exit with 6 if it differs"},
 			&cli.BoolFlag{Name: "cancel", Usage: "cancel and return to the previous replicas"},
@@ -63,10 +76,14 @@ Examples:
 	}
 }
 
-const keepFactorFlag = "disallow-replication-factor-change"
+const (
+	keepFactorFlag = "disallow-replication-factor-change"
+	// actionFlag is set by the translation of Kafka's flags. It is "none" if they name a file, but not --execute.
+	actionFlag = "kafka-action"
+)
 
 func partitionReassign(c *cli.Context) error {
-	if err := checkReassignFlags(c); err != nil {
+	if err := cmp.Or(checkReassignFlags(c), checkMaxMoves(c)); err != nil {
 		return err
 	}
 	request, err := readMoveRequest(c)
@@ -99,9 +116,13 @@ func partitionReassign(c *cli.Context) error {
 // checkReassignFlags rejects combinations in which a flag or argument would have no effect.
 func checkReassignFlags(c *cli.Context) error {
 	target := firstGiven(c, "to", "file", "spread", "replication-factor")
-	ofPlans := []string{"to", "spread", "replication-factor", keepFactorFlag, "out", "save-rollback"}
-	hasFile, hasArguments := c.String("file") != "", c.Args().Present()
+	ofPlans := []string{"to", "spread", "replication-factor", keepFactorFlag, "out", "save-rollback", "max-moves"}
+	hasFile, hasArguments := c.String("file") != "", c.Args().Present() || c.String("topics-file") != ""
 	switch {
+	case c.String(actionFlag) == "execute" && c.String("topics-file") != "":
+		return base.Usagef("--execute needs a plan; to move the topics in a file at once, use only --topics-file")
+	case c.Bool("regex") && (!c.Args().Present() || c.String("topics-file") != ""):
+		return base.Usagef("--regex applies only to topics that are given as arguments")
 	case hasFile && hasArguments, target != "" && !hasFile && !hasArguments:
 		return base.Usagef("give the partitions either as arguments (TOPIC or TOPIC:PARTITION) or in --file")
 	case c.Bool("verify") && !hasFile:
@@ -135,43 +156,83 @@ func readMoveRequest(c *cli.Context) (*operations.MoveRequest, error) {
 	rate, rateErr := throttleRate(c)
 	r := &operations.MoveRequest{
 		Partitions: c.Args().Slice(), To: to, Spread: spread, Factor: c.Int("replication-factor"),
-		KeepFactor: c.Bool(keepFactorFlag), Rate: rate,
+		KeepFactor: c.Bool(keepFactorFlag), Rate: rate, Regex: c.Bool("regex"),
 	}
 	err := cmp.Or(toErr, spreadErr, rateErr)
 	if file := c.String("file"); file != "" && err == nil {
 		r.Moves, err = readMoves(c, file)
 	}
+	if file := c.String("topics-file"); file != "" && err == nil {
+		var topics []string
+		topics, err = readTopicsFile(c, file)
+		r.Partitions = append(r.Partitions, topics...)
+	}
 	return r, err
 }
 
 func executePlan(c *cli.Context, adm operations.Client, p *operations.MovePlan) error {
-	err := presentPlan(c, p, len(p.Moves), c.App.Writer, c.App.ErrWriter)
-	if err != nil {
+	if lacksAction(c) {
+		p.Warnings = append(p.Warnings, "no action was given, so the plan is executed, whereas "+
+			"kafka-reassign-partitions.sh would refuse; add --execute, --verify or --dry-run")
+	}
+	if err := presentPlan(c, p, len(p.Moves), c.App.Writer, c.App.ErrWriter); err != nil {
 		return err
 	}
-	asks := p.LowersFactor() && base.ShouldPrompt(c)
-	if asks {
-		if ok, err := base.ConfirmOn(c, c.App.ErrWriter, "Continue?"); !ok || err != nil {
-			return err
-		}
+	if c.Bool("dry-run") {
+		return printMovesAsJSON(c, p)
+	}
+	if ok, err := confirmPlan(c, adm, p); !ok || err != nil {
+		return err
+	}
+	ctx, cancel := waitContext(c)
+	defer cancel()
+	err := errors.Join(startPlan(ctx, c, adm, p), printMovesAsJSON(c, p))
+	if err == nil && c.Bool("wait") {
+		err = watchReassignments(ctx, c, adm, p.Moves)
+	}
+	return finishThrottle(c, adm, &p.Throttler, c.Duration("timeout"), err)
+}
+
+func lacksAction(c *cli.Context) bool {
+	return c.String(actionFlag) == "none" && firstGiven(c, "dry-run", "cancel") == ""
+}
+
+func printMovesAsJSON(c *cli.Context, p *operations.MovePlan) error {
+	return base.ShowText(c, p.Moves, func(io.Writer) error { return nil })
+}
+
+// confirmPlan asks before a risky plan, and then validates it again. Like other commands that delete what a pattern
+// selects, it needs --yes in a script to lower the replication factor of such topics.
+func confirmPlan(c *cli.Context, adm operations.Client, p *operations.MovePlan) (ok bool, err error) {
+	patterns := c.Bool("regex") || strings.ContainsAny(strings.Join(c.Args().Slice(), ""), "*?[")
+	switch {
+	case patterns && p.LowersFactor() && !c.Bool("yes"):
+		ok, err = base.RequireConsent(c, "this deletes replicas of topics that a pattern has selected")
+	case (p.LowersFactor() || p.RaisesThrottle || lacksAction(c)) && base.ShouldPrompt(c):
+		ok, err = base.ConfirmOn(c, c.App.ErrWriter, "Continue?")
+	default:
+		return true, nil
+	}
+	if !ok {
+		return false, err
 	}
 	ctx, cancel := context.WithTimeout(c.Context, c.Duration("timeout"))
 	defer cancel()
-	if asks {
-		if err := p.Recheck(ctx, adm); err != nil {
-			return err
-		}
+	return true, p.Recheck(ctx, adm)
+}
+
+// startPlan returns when all moves have started. The context limits the wait between batches.
+func startPlan(waiting context.Context, c *cli.Context, adm operations.Client, p *operations.MovePlan) error {
+	if c.IsSet("max-moves") {
+		r := newRebalancer(c, adm, p)
+		err := r.RunBatches(waiting, p)
+		p.Throttler = r.Throttler
+		return err
 	}
-	if !c.Bool("dry-run") {
-		shown := len(p.Warnings)
-		err = p.Start(ctx, adm)
-		printPlanWarnings(c, p.Warnings[shown:])
-	}
-	if base.JSONOutput(c) {
-		err = errors.Join(err, base.PrintJSON(c.App.Writer, p.Moves))
-	}
-	if err == nil {
-		err = waitIfAsked(c, adm, p.Moves)
-	}
-	return finishThrottle(c, adm, &p.Throttler, c.Duration("timeout"), err)
+	ctx, cancel := context.WithTimeout(c.Context, c.Duration("timeout"))
+	defer cancel()
+	shown := len(p.Warnings)
+	err := p.Start(ctx, adm)
+	printPlanWarnings(c, p.Warnings[shown:])
+	return err
 }

@@ -58,6 +58,33 @@ func readMoves(c *cli.Context, file string) ([]operations.Move, error) {
 	return moves, nil
 }
 
+// readTopicsFile reads the --topics-to-move-json-file of kafka-reassign-partitions.sh.
+func readTopicsFile(c *cli.Context, file string) (topics []string, err error) {
+	b, err := base.ReadDocument(c, file)
+	if err != nil {
+		return nil, err
+	}
+	list := struct {
+		Version int `json:"version"`
+		Topics  []struct {
+			Topic string `json:"topic"`
+		} `json:"topics"`
+	}{Version: 1}
+	if err := base.DecodeDocument(b, &list); err != nil {
+		return nil, fmt.Errorf("%s: %w", file, err)
+	}
+	if list.Version != 1 || len(list.Topics) == 0 {
+		return nil, fmt.Errorf(`%s: expected {"version":1,"topics":[{"topic":"NAME"}]}`, file)
+	}
+	for _, t := range list.Topics {
+		if err := checkTopicName(t.Topic); err != nil {
+			return nil, fmt.Errorf("%s: %w", file, err)
+		}
+		topics = append(topics, t.Topic)
+	}
+	return topics, nil
+}
+
 func parsePlan(b []byte) ([]operations.Move, error) {
 	b, err := textfile.Document(b)
 	if err != nil {

@@ -43,6 +43,13 @@ func throttleRate(c *cli.Context) (int64, error) {
 	return 0, nil
 }
 
+func checkMaxMoves(c *cli.Context) error {
+	if n := c.Int("max-moves"); c.IsSet("max-moves") && (n < 1 || n > operations.MaxMoves) {
+		return base.Usagef("--max-moves must be 1 to %d, not %d", operations.MaxMoves, n)
+	}
+	return nil
+}
+
 // firstGiven returns the first of the flags that has a value, or "". An empty text and false count as no value.
 func firstGiven(c *cli.Context, flags ...string) string {
 	for _, name := range flags {
@@ -65,6 +72,9 @@ func refuseWith(c *cli.Context, flag string, others ...string) error {
 func presentPlan(c *cli.Context, p *operations.MovePlan, limit int, table, summary io.Writer) error {
 	if err := savePlan(c, p); err != nil {
 		return err
+	}
+	if c.String("save-rollback") != "" {
+		p.WarnOfRollback()
 	}
 	if !base.JSONOutput(c) && len(p.Moves) > 0 {
 		if err := printMoves(table, p, limit); err != nil {
@@ -118,6 +128,9 @@ func printMoves(w io.Writer, p *operations.MovePlan, limit int) error {
 func finishThrottle(
 	c *cli.Context, adm operations.Client, t *operations.Throttler, timeout time.Duration, outcome error,
 ) error {
+	if t.Rate == 0 && outcome == nil && (c.Bool("wait") || c.Bool("cancel")) && !c.Bool("dry-run") {
+		noteThrottle(c, adm) // An earlier command may have throttled these moves.
+	}
 	if c.Bool("wait") && (outcome == nil || errors.Is(outcome, operations.ErrOffTarget)) {
 		ctx, cancel := context.WithTimeout(c.Context, timeout)
 		defer cancel()
@@ -127,4 +140,11 @@ func finishThrottle(
 		fmt.Fprintln(c.App.ErrWriter, note)
 	}
 	return outcome
+}
+
+// noteThrottle names the brokers on which a throttle rate remains.
+func noteThrottle(c *cli.Context, adm operations.Client) {
+	if note := operations.RemainingThrottle(c.Context, adm); note != "" {
+		fmt.Fprintln(c.App.ErrWriter, note)
+	}
 }

@@ -41,7 +41,7 @@ func removeThrottle(ctx context.Context, c *cli.Context, adm operations.Client) 
 	if err := change.show(c, "removed from "+humanize.Plural(topics, "topic")+" and"); err != nil {
 		return err
 	}
-	return waitIfAsked(c, adm, nil)
+	return waitIfAsked(c, adm)
 }
 
 // changeThrottle sets the rate limit of the running reassignments.
@@ -62,7 +62,7 @@ func changeThrottle(ctx context.Context, c *cli.Context, adm operations.Client, 
 		err = throttleChange{Rate: &rate, Brokers: th.Brokers}.show(c, humanize.Bytes(rate)+"/s on")
 	}
 	if err == nil {
-		err = waitIfAsked(c, adm, nil)
+		err = waitIfAsked(c, adm)
 	}
 	return finishThrottle(c, adm, throttler, c.Duration("timeout"), err)
 }

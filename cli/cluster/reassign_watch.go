@@ -2,12 +2,9 @@ package cluster
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"math"
-	"slices"
 	"strconv"
 	"time"
 
@@ -21,7 +18,9 @@ import (
 func partitionReassignmentsCommand() *cli.Command {
 	return &cli.Command{
 		Name: "reassignments", Usage: "show the reassignments in progress",
-		Description: `Examples:
+		Description: `--watch waits without a limit, unless --timeout is given.
+
+Examples:
   balsa partition reassignments
   balsa partition reassignments --watch  # with rates and remaining time
   balsa partition reassignments --watch -o json  # one JSON line per second`,
@@ -32,7 +31,9 @@ func partitionReassignmentsCommand() *cli.Command {
 		Action: func(c *cli.Context) error {
 			return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
 				if c.Bool("watch") {
-					return watchReassignments(c, adm, nil)
+					ctx, cancel := waitContext(c)
+					defer cancel()
+					return watchReassignments(ctx, c, adm, nil)
 				}
 				states, err := operations.Reassigning(ctx, adm)
 				if err != nil {
@@ -46,41 +47,55 @@ func partitionReassignmentsCommand() *cli.Command {
 						_, err := fmt.Fprintln(w, "no reassignment is under way")
 						return err
 					}
-					return printProgress(c, now)
+					return printProgress(w, now)
 				})
 			})
 		},
 	}
 }
 
-const (
-	watchInterval = time.Second
-	// logInterval is the time between progress tables when the output is not a terminal.
-	logInterval = 10 * time.Second
-)
+// waitContext returns the context of a wait for moves. It ends after --timeout only if that flag is given, because the
+// default is meant for single requests.
+func waitContext(c *cli.Context) (context.Context, context.CancelFunc) {
+	if !c.IsSet("timeout") {
+		return context.WithCancel(c.Context)
+	}
+	return context.WithTimeoutCause(c.Context, c.Duration("timeout"), base.Errorf(base.ExitFailed,
+		"not finished after %s; the moves that have started continue", c.Duration("timeout")))
+}
 
-func waitIfAsked(c *cli.Context, adm operations.Client, moves []operations.Move) error {
+// waitIfAsked waits for all reassignments if --wait is given.
+func waitIfAsked(c *cli.Context, adm operations.Client) error {
 	if !c.Bool("wait") || c.Bool("dry-run") {
 		return nil
 	}
-	return watchReassignments(c, adm, moves)
+	ctx, cancel := waitContext(c)
+	defer cancel()
+	return watchReassignments(ctx, c, adm, nil)
 }
 
 // watchReassignments shows the progress until the moves have reached their targets. If moves is nil, it watches every
 // reassignment.
-func watchReassignments(c *cli.Context, adm operations.Client, moves []operations.Move) error {
-	w := &moveWatch{c: c, adm: adm, interval: logInterval, only: map[string]bool{}}
-	if base.JSONOutput(c) || base.IsTerminal(c.App.Writer) {
-		w.interval = watchInterval
-	}
-	for _, m := range moves {
-		w.only[m.Name()] = true
-	}
-	if moves != nil {
-		w.next = time.Now().Add(w.interval) // The plan has just been printed.
-	}
-	if err := operations.AwaitMoves(c.Context, adm, moves, c.Duration("timeout"), w.report); err != nil {
+func watchReassignments(ctx context.Context, c *cli.Context, adm operations.Client, moves []operations.Move) error {
+	w := newMoveWatch(c, adm, moves)
+	if err := operations.AwaitMoves(ctx, adm, moves, c.Duration("timeout"), w.report); err != nil {
+		if c.Context.Err() != nil {
+			base.Notef(c, "the moves continue; see %s", base.CommandFormatter(c)("partition reassignments"))
+		}
 		return err
+	}
+	if w.live != nil {
+		w.live.draw("")
+	}
+	if c.String("spread") != "" {
+		remaining, err := operations.AwaitLeaders(ctx, adm, moves)
+		if err != nil {
+			return err
+		}
+		if remaining > 0 {
+			base.Notef(c, "warning: the preferred replica does not lead in %s; see balsa partition elect-leader",
+				humanize.Plural(remaining, "partition"))
+		}
 	}
 	return base.ShowText(c, []operations.Progress{}, func(out io.Writer) error {
 		_, err := fmt.Fprintln(out, "all reassignments are done")
@@ -88,46 +103,16 @@ func watchReassignments(c *cli.Context, adm operations.Client, moves []operation
 	})
 }
 
-// moveWatch prints the progress of reassignments at an interval.
-type moveWatch struct {
-	c        *cli.Context
-	adm      operations.Client
-	only     map[string]bool // the partitions to show; empty for all
-	interval time.Duration
-	next     time.Time
-	meter    operations.ProgressMeter
-}
-
-func (w *moveWatch) report(ctx context.Context) error {
-	if time.Now().Before(w.next) {
-		return nil
-	}
-	w.next = time.Now().Add(w.interval)
-	states, _ := operations.Reassigning(ctx, w.adm) // A failure only shortens this report.
-	states = slices.DeleteFunc(states,
-		func(s operations.PartitionState) bool { return len(w.only) > 0 && !w.only[s.Name()] })
-	if len(states) == 0 {
-		return nil
-	}
-	seen := w.meter.Update(states, time.Now())
-	operations.AddThrottles(ctx, w.adm, seen)
-	if base.JSONOutput(w.c) {
-		return json.NewEncoder(w.c.App.Writer).Encode(seen)
-	}
-	if err := printProgress(w.c, seen); err != nil {
-		return err
-	}
-	_, err := fmt.Fprintln(w.c.App.Writer)
-	return err
-}
-
 // verifyPlan compares the cluster with a plan, and fails unless every move is complete. With --wait, it first waits for
 // the moves in progress.
 func verifyPlan(c *cli.Context, adm operations.Client, moves []operations.Move) error {
 	if c.Bool("wait") {
 		silent := func(context.Context) error { return nil }
-		err := operations.AwaitMoves(c.Context, adm, moves, c.Duration("timeout"), silent)
-		if err != nil && !errors.Is(err, operations.ErrOffTarget) {
+		ctx, cancel := waitContext(c)
+		defer cancel()
+		err := operations.AwaitMoves(ctx, adm, moves, c.Duration("timeout"), silent)
+		late := ctx.Err() != nil && c.Context.Err() == nil
+		if err != nil && !late && !errors.Is(err, operations.ErrOffTarget) {
 			return err
 		}
 	}
@@ -155,30 +140,9 @@ func verifyPlan(c *cli.Context, adm operations.Client, moves []operations.Move) 
 	}
 	err = base.Show(c, all, []string{"TOPIC", "PARTITION", "REPLICAS", "TARGET", "STATUS"}, rows)
 	if err != nil || incomplete == 0 {
+		noteThrottle(c, adm)
 		return err
 	}
 	return base.Errorf(base.ExitUnhealthy, "the plan is not complete for %d of %s",
 		incomplete, humanize.Plural(len(all), "partition"))
-}
-
-// printProgress prints a line for each reassignment, with its progress, rate and remaining time.
-func printProgress(c *cli.Context, all []operations.Progress) error {
-	var rows [][]string
-	for _, p := range all {
-		rate, eta := "-", "-"
-		if p.PerSecond != nil {
-			rate = humanize.Bytes(int64(*p.PerSecond)) + "/s"
-		}
-		if p.ETA != nil && *p.ETA < 1e9 {
-			eta = (time.Duration(math.Ceil(*p.ETA)) * time.Second).String()
-		}
-		rows = append(rows, []string{
-			p.Topic, strconv.Itoa(int(p.Partition)), humanize.Ints(p.Adding), humanize.Ints(p.Removing),
-			operations.ProgressBar(p.Copied, p.Copied+p.Left), humanize.Bytes(p.Left), rate, eta, p.ThrottleText(), p.State,
-		})
-	}
-	header := []string{
-		"TOPIC", "PARTITION", "ADDING", "REMOVING", "PROGRESS", "LEFT", "RATE", "ETA", "THROTTLE", "STATE",
-	}
-	return base.PrintTable(c.App.Writer, header, rows)
 }

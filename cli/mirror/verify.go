@@ -32,7 +32,9 @@ something as missing, and with 1 if a partition could not be compared.
 Examples:
   balsa mirror verify old
   balsa mirror verify old --topics orders -o json`,
-		Flags:  base.APIFlags(topicsFlag(), base.OutputFlag()),
+		Flags: base.APIFlags(topicsFlag(), base.OutputFlag(), &cli.DurationFlag{
+			Name: "timeout", DefaultText: "no limit", Usage: "cancel the comparison and exit with 1 after this time",
+		}),
 		Action: verify,
 	}
 }
@@ -78,16 +80,22 @@ func followVerification(c *cli.Context, client api.Client, v *api.Verification) 
 	}()
 	line := newProgressLine(c)
 	defer line.clear()
+	ctx, cancel := base.WithTimeLimit(c, "timeout")
+	defer cancel()
 	const patience = time.Minute
 	began := time.Now()
 	for answered := began; !v.Done; {
 		line.show(verificationProgress(v, time.Since(began)))
-		next, err := client.PollVerification(c.Context, v)
+		next, err := client.PollVerification(ctx, v)
 		switch {
 		case err == nil:
 			v, answered = next, time.Now()
-		case !isTemporary(err) || time.Since(answered) > patience || retry.Sleep(c.Context, time.Second) != nil:
+		case ctx.Err() != nil && c.Context.Err() == nil:
+			return nil, base.Errorf(base.ExitFailed, "the comparison was cancelled after %s", c.Duration("timeout"))
+		case ctx.Err() != nil || !isTemporary(err) || time.Since(answered) > patience:
 			return nil, err
+		default:
+			_ = retry.Sleep(ctx, time.Second) // The next poll reports the end of ctx.
 		}
 	}
 	return v, nil

@@ -30,7 +30,8 @@ func topicApplyCommand() *cli.Command {
         retention.bytes: null  # resets the setting
 
 The brokers validate every change before the first one is made. Topics and settings that the files do not mention are
-kept. Fewer partitions or another replication factor are errors; balsa partition reassign changes the factor.
+kept. Fewer partitions are an error. So is another replication factor, unless --reassign allows the moves that change
+it. They continue after the command has ended. More partitions send most keys to another partition.
 
 A change that can delete records, such as a shorter retention, needs confirmation, or --yes in a script. If the command
 is interrupted, run it again.
@@ -39,7 +40,11 @@ Examples:
   balsa topic export > topics.yaml
   balsa topic apply topics.yaml --dry-run
   balsa topic apply topics/*.yaml`,
-		Flags:  base.ClientFlags(base.YesFlag(), base.DryRunFlag(), base.OutputFlag()),
+		Flags: base.ClientFlags(
+			&cli.BoolFlag{Name: "reassign", Usage: "add or remove replicas to reach the declared replication factors"},
+			&cli.StringFlag{Name: "throttle", Usage: "with --reassign: limit copying to `BYTES` per second and broker"},
+			base.YesFlag(), base.DryRunFlag(), base.OutputFlag(),
+		),
 		Action: topicApply,
 	}
 }
@@ -48,6 +53,7 @@ Examples:
 type topicChange struct {
 	declaration
 	create, grow bool
+	resize       bool // the replication factor changes
 	settings     []operations.SettingChange
 	summary      []string // describes each difference
 	losses       []string // describes those that can delete records
@@ -55,6 +61,9 @@ type topicChange struct {
 }
 
 func topicApply(c *cli.Context) error {
+	if c.IsSet("throttle") && !c.Bool("reassign") {
+		return base.Usagef("--throttle needs --reassign")
+	}
 	declared, err := readDeclarations(c)
 	if err != nil {
 		return err
@@ -66,7 +75,7 @@ func topicApply(c *cli.Context) error {
 			return errors.Join(err, errors.New("nothing was changed"))
 		}
 		warnOfTwoReplicas(c, adm, plan)
-		if ok, err := confirmLosses(c, plan); !ok {
+		if ok, err := confirmChanges(c, adm, plan); !ok {
 			return err
 		}
 		if !c.Bool("dry-run") {
@@ -95,7 +104,7 @@ func planChanges(c *cli.Context, adm operations.Client, declared []declaration) 
 	}
 	var failures []error
 	for _, d := range declared {
-		if change, err := compare(d, existing[d.Name]); err != nil {
+		if change, err := compare(d, existing[d.Name], c.Bool("reassign")); err != nil {
 			failures = append(failures, base.Usagef("%s: %v", d.Name, err))
 		} else {
 			plan = append(plan, change)
@@ -105,8 +114,9 @@ func planChanges(c *cli.Context, adm operations.Client, declared []declaration) 
 }
 
 // compare returns the change that gives a topic its declared state. The topic is nil if it does not exist.
-func compare(d declaration, t *existingTopic) (*topicChange, error) {
+func compare(d declaration, t *existingTopic, mayResize bool) (*topicChange, error) {
 	change := &topicChange{declaration: d}
+	change.resize = t != nil && d.Factor > 0 && !slices.Equal(t.factors, []int{d.Factor})
 	switch {
 	case t == nil:
 		change.create, t = true, &existingTopic{}
@@ -118,8 +128,8 @@ func compare(d declaration, t *existingTopic) (*topicChange, error) {
 		}
 	case d.Partitions > 0 && d.Partitions < t.partitions:
 		return nil, fmt.Errorf("the topic has %d partitions, which cannot be reduced to %d", t.partitions, d.Partitions)
-	case d.Factor > 0 && !slices.Equal(t.factors, []int{d.Factor}):
-		return nil, fmt.Errorf("the replication factor is %s, not %d; change it with balsa partition reassign",
+	case change.resize && !mayResize:
+		return nil, fmt.Errorf("the replication factor is %s, not %d; use --reassign, or balsa partition reassign",
 			humanize.Ints(t.factors), d.Factor)
 	case d.Partitions > t.partitions:
 		change.grow = true
@@ -149,6 +159,13 @@ func compare(d declaration, t *existingTopic) (*topicChange, error) {
 	}
 	if !change.create {
 		change.losses = t.RecordLosses(change.settings)
+	}
+	if change.resize {
+		summary := fmt.Sprintf("replication factor from %s to %d", humanize.Ints(t.factors), d.Factor)
+		change.summary = append(change.summary, summary)
+		if d.Factor < slices.Max(t.factors) {
+			change.losses = append(change.losses, d.Name+": lowering the "+summary+" deletes replicas")
+		}
 	}
 	return change, nil
 }
@@ -182,15 +199,21 @@ func warnOfTwoReplicas(c *cli.Context, adm operations.Client, plan []*topicChang
 	}
 }
 
-func confirmLosses(c *cli.Context, plan []*topicChange) (bool, error) {
+// confirmChanges asks at a terminal. A script needs --yes for losses, and is only warned of more partitions.
+func confirmChanges(c *cli.Context, adm operations.Client, plan []*topicChange) (bool, error) {
 	var losses []string
+	totals := map[string]int{}
 	for _, change := range plan {
 		losses = append(losses, change.losses...)
+		if change.grow {
+			totals[change.Name] = change.Partitions
+		}
 	}
+	effects := append(growthEffects(c, adm, totals), losses...)
 	if len(losses) == 0 || c.Bool("dry-run") || base.ShouldPrompt(c) {
-		return base.ConfirmEffects(c, losses...)
+		return base.ConfirmEffects(c, effects...)
 	}
-	return base.RequireConsent(c, base.ShortList(losses))
+	return base.RequireConsent(c, base.ShortList(effects))
 }
 
 func (t *topicChange) status(dryRun bool) string {

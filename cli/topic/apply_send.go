@@ -33,15 +33,15 @@ func sendChanges(c *cli.Context, adm operations.Client, plan []*topicChange, val
 			creations = creations[n:]
 		} else {
 			err = updateTopic(c, adm, updates[0], validateOnly)
-			updates[0].accepted = err == nil
+			updates[0].accepted = err == nil && !updates[0].resize
 			updates = updates[1:]
 		}
 		failures = append(failures, err)
 		if err != nil && (!validateOnly || c.Context.Err() != nil || base.ExitCode(err) == base.ExitUnreachable) {
-			break
+			return errors.Join(failures...)
 		}
 	}
-	return errors.Join(failures...)
+	return errors.Join(append(failures, sendFactors(c, adm, plan, validateOnly))...)
 }
 
 // fitInRequest returns how many of the first topics one request can create.

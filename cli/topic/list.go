@@ -20,7 +20,7 @@ func topicListCommand() *cli.Command {
 		Name: "list", Aliases: []string{"ls"}, Usage: "list topics", ArgsUsage: "[TOPIC...]",
 		Description: `SIZE is the total size of the leaders' logs, so it counts each record once. The last column
 marks topics that store a queue or stream. Patterns match the names of topics, not those of
-queues. balsa topic describe shows the retention of a topic.
+queues. balsa topic describe shows the retention of a topic. REPLICAS is a range if the partitions differ.
 
 Examples:
   balsa topic list
@@ -39,7 +39,8 @@ type listedTopic struct {
 	Topic      string `json:"topic"`
 	ID         string `json:"id"`
 	Partitions int    `json:"partitions"`
-	Factor     int    `json:"replication_factor"`
+	Factor     int    `json:"replication_factor"` // the lowest of the partitions
+	MaxFactor  int    `json:"max_replication_factor"`
 	Internal   bool   `json:"internal"`
 	Bytes      *int64 `json:"bytes"` // total size of the leaders' logs; null if any is unknown
 	// Queue is the queue or stream that the topic stores.
@@ -84,15 +85,17 @@ func topicList(c *cli.Context) error {
 				Topic: name, ID: topicID(t.TopicID), Partitions: len(t.Partitions), Internal: t.IsInternal,
 				Queue: queues[name],
 			}
-			if len(t.Partitions) > 0 {
-				r.Factor = moves.TargetFactor(name, t.Partitions[0])
+			r.Factor, r.MaxFactor = moves.FactorRange(t)
+			factor := strconv.Itoa(r.Factor)
+			if r.MaxFactor > r.Factor {
+				factor += "-" + strconv.Itoa(r.MaxFactor)
 			}
 			if size, known := sizes[name]; known {
 				r.Bytes = &size
 			}
 			rows = append(rows, r)
 			size := base.OptionalBytes(r.Bytes)
-			table = append(table, []string{r.Topic, strconv.Itoa(r.Partitions), strconv.Itoa(r.Factor), size, queueNote(r.Queue)})
+			table = append(table, []string{r.Topic, strconv.Itoa(r.Partitions), factor, size, queueNote(r.Queue)})
 		}
 		return base.ShowWith(c, rows, []string{"TOPIC", "PARTITIONS", "REPLICAS", "SIZE", ""}, table, errors.Join(failures...))
 	})

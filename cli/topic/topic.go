@@ -38,7 +38,8 @@ func topicCreateCommand() *cli.Command {
 Examples:
   balsa topic create orders
   balsa topic create orders -p 12 -r 3 -c retention.ms=7d -c min.insync.replicas=2
-  balsa topic create orders --if-not-exists`,
+  balsa topic create orders --if-not-exists
+  balsa topic create orders --replica-assignment 1:2:3,2:3:4`,
 		Flags: base.ClientFlags(
 			&cli.IntFlag{
 				Name: "partitions", Aliases: []string{"p"}, Value: -1, DefaultText: "set by the broker",
@@ -47,6 +48,9 @@ Examples:
 			&cli.IntFlag{
 				Name: "replication-factor", Aliases: []string{"r"}, Value: -1, DefaultText: "set by the broker",
 				Usage: "`N` replicas of each partition",
+			},
+			&cli.StringFlag{
+				Name: "replica-assignment", Usage: "`LIST` of each partition's brokers, such as 1:2:3,2:3:4",
 			},
 			base.ConfigFlag("topic setting `KEY=VALUE`"),
 			&cli.BoolFlag{Name: "if-not-exists", Usage: "succeed even if a topic already exists"},
@@ -70,6 +74,10 @@ func topicCreate(c *cli.Context) error {
 	for _, kv := range pairs {
 		configs[kv[0]] = new(kv[1])
 	}
+	assigned, err := readAssignment(c)
+	if err != nil {
+		return err
+	}
 	partitions, factor := c.Int("partitions"), c.Int("replication-factor")
 	if partitions == 0 || partitions < -1 || partitions > 1<<20 {
 		return base.Usagef("--partitions: %d is not a number of partitions", partitions)
@@ -82,8 +90,11 @@ func topicCreate(c *cli.Context) error {
 		if c.Bool("validate-only") {
 			create = adm.ValidateCreateTopics
 		}
-		size := min(topicsPerRequest, partitionsPerRequest/max(partitions, 1))
+		size := min(topicsPerRequest, partitionsPerRequest/max(partitions, len(assigned), 1))
 		answers, err := inRequests(topics, size, func(part []string) (kadm.CreateTopicResponses, error) {
+			if assigned != nil {
+				return assigned.create(ctx, c, adm, configs, part)
+			}
 			return create(ctx, int32(partitions), int16(factor), configs, part...)
 		})
 		if err != nil && len(answers) == 0 {
@@ -188,7 +199,11 @@ func selectedTopicsText(topics []string, what string) string {
 func topicAlterCommand() *cli.Command {
 	return &cli.Command{
 		Name: "alter", Usage: "change a topic's configuration or add partitions", ArgsUsage: "TOPIC...",
-		Description: `Examples:
+		Description: `Adding partitions cannot be undone, and sends most keys to another partition. The new records
+of such a key are not ordered after its old ones, and compaction cannot remove the old ones. If the topic has records,
+the command therefore asks at a terminal, and warns in a script.
+
+Examples:
   balsa topic alter orders -c retention.ms=12h -c retention.bytes=50GB
   balsa topic alter orders --delete-config retention.ms
   balsa topic alter orders --partitions 24
@@ -226,6 +241,9 @@ func topicAlter(c *cli.Context) error {
 		return base.Usagef("topic alter: nothing to change; give --config, --delete-config or --partitions")
 	}
 	if topics, err = selectTopics(c, topics, changes); err != nil || len(topics) == 0 {
+		return err
+	}
+	if ok, err := confirmGrowth(c, topics); !ok {
 		return err
 	}
 	return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {

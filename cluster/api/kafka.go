@@ -25,6 +25,9 @@ const (
 	// OutdatedTag asks, in a Metadata request, which brokers may give outdated answers. The response has the tag if the
 	// responding broker may, with its fault as the value if that is known. Each other such broker has an empty tag.
 	OutdatedTag = 64_403
+	// TrafficTag asks, in a DescribeLogDirs request, for the traffic of the replicas. The response then has the tag with
+	// an empty value, and each loaded replica has it with a ReplicaTraffic.
+	TrafficTag = 64_404
 	// ReplicaLagTag is set on a partition in a DescribeLogDirs response by the partition's leader. It has one entry for
 	// each other replica: the broker ID (int32), followed by the number of bytes of the leader's log that the replica
 	// lacks (int64).
@@ -93,6 +96,8 @@ type NodeInfo struct {
 	Leaving  bool   `json:"decommissioning,omitempty"`
 	Voter    bool   `json:"controller_voter,omitempty"` // a voting member of the controller quorum
 	DiskFull bool   `json:"disk_full,omitempty"`        // the broker rejects records for lack of disk space
+	// Throttled says whether a replication throttle rate is set. It is nil if an older broker responds.
+	Throttled *bool `json:"throttled,omitempty"`
 	// Down is the time when the responding broker lost contact with the described broker. It is zero if the described
 	// broker is alive or the time is unknown.
 	Down time.Time `json:"down_since,omitzero"`
@@ -110,4 +115,20 @@ func DecodeReplicaLag(b []byte) map[int32]int64 {
 		out[int32(binary.BigEndian.Uint32(b))] = int64(binary.BigEndian.Uint64(b[4:]))
 	}
 	return out
+}
+
+// ReplicaTraffic holds the bytes that clients have written to a replica and read from it since it was opened.
+type ReplicaTraffic struct{ Written, Read int64 }
+
+// Encode returns the value of TrafficTag: both fields as int64.
+func (t ReplicaTraffic) Encode() []byte {
+	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, uint64(t.Written)), uint64(t.Read))
+}
+
+// DecodeReplicaTraffic is the inverse of Encode. It ignores further fields.
+func DecodeReplicaTraffic(b []byte) (t ReplicaTraffic, ok bool) {
+	if len(b) < 16 {
+		return t, false
+	}
+	return ReplicaTraffic{int64(binary.BigEndian.Uint64(b)), int64(binary.BigEndian.Uint64(b[8:]))}, true
 }

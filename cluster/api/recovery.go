@@ -69,6 +69,9 @@ type RecoveryPlan struct {
 	Chosen    bool              `json:"chosen"`            // the choice is committed to the metadata
 }
 
+// DiskReplaced is the state of a replica on an earlier disk of its broker, which usually has a successor there.
+const DiskReplaced = "its disk was replaced"
+
 // RecoveryReplica is one replica in a RecoveryPlan.
 type RecoveryReplica struct {
 	Node int32  `json:"broker"`

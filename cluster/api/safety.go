@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 	"slices"
+	"strconv"
 	"strings"
 )
 
@@ -106,8 +107,12 @@ func (s *PartitionSet) Add(topic string) {
 
 // Names returns the first few topics, for use in a sentence.
 func (s *PartitionSet) Names() string {
-	if len(s.Topics) > maxShownTopics {
-		return strings.Join(s.Topics[:maxShownTopics], ", ") + " and others"
+	var quoted []string
+	for _, topic := range s.Topics[:min(len(s.Topics), maxShownTopics)] {
+		quoted = append(quoted, strconv.Quote(topic))
 	}
-	return strings.Join(s.Topics, ", ")
+	if len(s.Topics) > maxShownTopics {
+		return strings.Join(quoted, ", ") + " and others"
+	}
+	return strings.Join(quoted, ", ")
 }

@@ -8,6 +8,23 @@ import (
 	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
+// OnBrokers applies an action to one broker after the other, and returns their states. It stops at the first error.
+func OnBrokers(
+	ctx context.Context, client api.Client, brokers []int32, action api.BrokerAction,
+) (states []*api.BrokerState, err error) {
+	for i, id := range brokers {
+		s, err := client.Broker(ctx, id, action)
+		if err != nil && i > 0 && action != api.Inspect {
+			err = fmt.Errorf("%w; the request for %s was accepted and is not undone", err, BrokersText(brokers[:i]))
+		}
+		if err != nil {
+			return states, err
+		}
+		states = append(states, s)
+	}
+	return states, nil
+}
+
 // BrokerLine describes the progress of a drain or decommission in one line.
 func BrokerLine(s *api.BrokerState) string {
 	line := fmt.Sprintf("broker %d: %s, leads %s, holds %s", s.Broker, s.State, humanize.Plural(s.Leads, "partition"), humanize.Plural(s.Replicas, "replica"))

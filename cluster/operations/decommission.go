@@ -12,26 +12,32 @@ import (
 	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
-// Decommission is the plan for removing a broker. The controller chooses each target when that move starts, so the
+// Decommission is the plan for removing brokers. The controller chooses each target when that move starts, so the
 // targets can differ if the cluster changes.
 type Decommission struct {
-	api.BrokerState // before the decommission
+	api.BrokerState                    // of the first broker
+	Brokers         []*api.BrokerState `json:"brokers"` // before the decommission
 	MovePlan
 }
 
-// PlanDecommission predicts and validates the moves that empty a broker, with a throttle of rate bytes per second.
-func PlanDecommission(ctx context.Context, adm Client, broker int32, rate int64) (*Decommission, error) {
-	s, err := adm.API().Broker(ctx, broker, api.Inspect)
+// PlanDecommission predicts and validates the moves that empty one or more brokers, with a throttle of rate bytes per
+// second.
+func PlanDecommission(ctx context.Context, adm Client, brokers []int32, rate int64) (*Decommission, error) {
+	if len(brokers) == 0 {
+		return nil, Invalid("no broker is named")
+	}
+	states, err := OnBrokers(ctx, adm.API(), brokers, api.Inspect)
 	if err != nil {
 		return nil, err
 	}
-	d := &Decommission{*s, MovePlan{Moves: []Move{}, Throttler: Throttler{Rate: rate, removes: []int32{broker}}}}
+	d := &Decommission{BrokerState: *states[0], Brokers: states}
+	d.MovePlan = MovePlan{Moves: []Move{}, Throttler: Throttler{Rate: rate, removes: brokers}}
 	v, err := viewForMoves(ctx, adm, nil)
 	if err != nil {
 		return nil, err
 	}
 	for _, n := range v.Nodes {
-		if n.ID != broker && !n.Drained && !n.Leaving {
+		if !d.removes(n.ID) && !n.Drained && !n.Leaving {
 			d.candidates = append(d.candidates, n.ID)
 		}
 	}
@@ -40,59 +46,82 @@ func PlanDecommission(ctx context.Context, adm Client, broker int32, rate int64)
 	case d.Begun():
 		d.warn("no broker can take the replica of %s", stuck)
 	case len(d.candidates) == 0:
-		return nil, fmt.Errorf("broker %d is the last one that is not drained: no broker would be left", broker)
+		return nil, fmt.Errorf("%s %s not drained: no broker would be left",
+			BrokersText(brokers), agree(len(brokers), "is the last one that is", "are the last ones that are"))
 	case len(stuck) > 0:
-		return nil, fmt.Errorf("broker %d cannot be decommissioned: every broker that is alive and not drained "+
+		return nil, fmt.Errorf("%s cannot be decommissioned: every broker that is alive and not drained "+
 			"already has a replica of %s. Add a broker, or use balsa partition reassign --replication-factor",
-			broker, humanize.List(stuck, 3))
-	case len(d.Moves) < s.Replicas-s.Moving:
-		d.Warnings = append(d.Warnings, fmt.Sprintf("the plan and its throttle cover only %d of %s, because they "+
-			"omit topics that you may not describe", len(d.Moves), humanize.Plural(s.Replicas, "replica")))
+			BrokersText(brokers), humanize.List(stuck, 3))
 	}
-	if s.Temporary > 0 {
-		d.Warnings = append(d.Warnings, humanize.Plural(s.Temporary, "temporary queue")+" will be deleted")
+	for _, s := range states {
+		d.warnOfOmissions(s)
 	}
 	return d, d.review(ctx, adm, v)
 }
 
-// predict adds the moves, and returns the partitions whose replica no other broker can take.
+func (d *Decommission) removes(broker int32) bool {
+	return slices.Contains(d.Throttler.removes, broker)
+}
+
+// warnOfOmissions reports the replicas of a broker that the plan does not move.
+func (d *Decommission) warnOfOmissions(s *api.BrokerState) {
+	covered := len(d.where(func(m *Move) bool { return slices.Contains(m.From, s.Broker) }))
+	if !isLeavingOrGone(s) && covered < s.Replicas-s.Moving {
+		d.Warnings = append(d.Warnings, fmt.Sprintf("the plan and its throttle cover only %d of %s, because they "+
+			"omit topics that you may not describe", covered, humanize.Plural(s.Replicas, "replica")))
+	}
+	if s.Temporary > 0 {
+		d.Warnings = append(d.Warnings, humanize.Plural(s.Temporary, "temporary queue")+" will be deleted")
+	}
+}
+
+// predict adds the moves, and returns the partitions with a replica that no other broker can take.
 func (d *Decommission) predict(v *View) (stuck []string) {
-	placer := plan.NewPlacer(v.forPlanner(func(id int32) bool { return id == d.Broker }))
+	placer := plan.NewPlacer(v.forPlanner(d.removes))
 	for i := range v.Partitions {
 		s := &v.Partitions[i]
-		if !slices.Contains(s.Replicas, d.Broker) || v.temporary[s.Topic] {
+		if !slices.ContainsFunc(s.Replicas, d.removes) || v.temporary[s.Topic] {
 			continue
 		}
-		to, ok := s.target(), true
-		if slices.Contains(to, d.Broker) {
-			to, ok = placer.Replace(s.forPlanner(), d.Broker)
+		p, steps, ok := s.forPlanner(), 0, true
+		for _, id := range s.target() {
+			if ok && d.removes(id) {
+				p.Replicas, ok = placer.Replace(p, id)
+				steps++
+			}
 		}
-		if ok {
-			m := Move{Topic: s.Topic, Partition: s.Partition, From: s.Replicas, To: to}
-			m.queued = (s.Moving && !slices.Equal(to, s.target())) || slices.ContainsFunc(to, v.isLeaving)
-			d.Moves = append(d.Moves, m)
-		} else {
+		if !ok {
 			stuck = append(stuck, s.Name())
+			continue
 		}
+		m := Move{Topic: s.Topic, Partition: s.Partition, From: s.Replicas, To: p.Replicas}
+		// The controller replaces one replica of a partition at a time.
+		m.queued = steps > 1 || (s.Moving && steps > 0) || slices.ContainsFunc(m.To, v.isLeaving)
+		d.Moves = append(d.Moves, m)
 	}
 	return stuck
 }
 
-// Begun reports whether an earlier request has already started the decommission.
-func (d *Decommission) Begun() bool {
-	return d.State == api.StateDecommissioning || d.State == api.StateDecommissioned
+func isLeavingOrGone(s *api.BrokerState) bool {
+	return s.State == api.StateDecommissioning || s.State == api.StateDecommissioned
 }
 
-// Start sets the throttle, and asks the controller to empty and remove the broker.
-func (d *Decommission) Start(ctx context.Context, adm Client) (*api.BrokerState, error) {
+// Begun reports whether earlier requests have already started the decommission of every broker.
+func (d *Decommission) Begun() bool {
+	return !slices.ContainsFunc(d.Brokers, func(s *api.BrokerState) bool { return !isLeavingOrGone(s) })
+}
+
+// Start sets the throttle, and asks the controller to empty and remove the brokers.
+func (d *Decommission) Start(ctx context.Context, adm Client) ([]*api.BrokerState, error) {
 	th, err := d.throttle(ctx, adm)
 	if err != nil {
 		return nil, err
 	}
-	s, err := adm.API().Broker(ctx, d.Broker, api.Decommission)
-	// After any other error, the decommission may have started, and must stay throttled.
-	if refusal, ok := errors.AsType[*api.Error](err); ok && refusal.Status < http.StatusInternalServerError {
+	states, err := OnBrokers(ctx, adm.API(), d.Throttler.removes, api.Decommission)
+	// After any other error, a decommission may have started, and must stay throttled.
+	refusal, ok := errors.AsType[*api.Error](err)
+	if ok && refusal.Status < http.StatusInternalServerError && len(states) == 0 {
 		return nil, errors.Join(err, d.unthrottle(ctx, adm, th))
 	}
-	return s, err
+	return states, err
 }

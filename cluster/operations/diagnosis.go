@@ -79,6 +79,7 @@ func (r *Status) Diagnose(now time.Time, program string, command func(string) st
 		d.note(r.WeakEvidence)
 	}
 	d.inProgress()
+	d.idleThrottle()
 	d.tooFewReplicas()
 	d.cappedMinISR()
 	d.mirrorNotes()
@@ -116,12 +117,13 @@ func (d *diagnosis) controller() {
 	d.noQuorum = len(voters) > 0 && len(voters)-len(down) <= len(voters)/2
 	switch {
 	case d.noQuorum:
-		start := "start " + brokersText(down)
+		start := "start " + BrokersText(down)
 		if missing := len(voters)/2 + 1 - (len(voters) - len(down)); missing < len(down) {
-			start = fmt.Sprintf("start %d of %s", missing, brokersText(down))
+			start = fmt.Sprintf("start %d of %s", missing, BrokersText(down))
 		}
 		d.trouble(fmt.Sprintf("The controller has no majority: %s vote, and %s down. Partitions that have a leader keep working. Nothing can be created, moved or recovered.",
-			brokersText(voters), isAre(down)), start, "only if too many of their disks are lost for good: "+d.program+" cluster recover --help")
+			BrokersText(voters), isAre(down)), start,
+			"only if too many of their disks are lost for good: "+d.program+" cluster recover --help")
 		d.found[len(d.found)-1].Start = true
 	case d.r.Controller < 0 && d.r.Cluster == "" && len(voters) == 0: // waiting for a majority, or to bootstrap a cluster
 		d.trouble("This broker has started and knows no cluster yet: it looks for the others.", d.command("cluster status --watch"))
@@ -192,7 +194,10 @@ func (d *diagnosis) leaderless() {
 	if len(offline) > 0 {
 		var next []string
 		if !d.noQuorum {
-			next = []string{"start " + brokersText(sortedKeys(missing)), "if the disks are lost for good: " + d.command("partition recover --all")}
+			next = []string{
+				"start " + BrokersText(sortedKeys(missing)),
+				"if the disks are lost for good: " + d.command("partition recover --all"),
+			}
 		}
 		d.trouble(fmt.Sprintf("%s no leader, because half of their replicas or more are down: %s.", hasText(len(offline), "partition"), fewNames(offline)), next...)
 	}
@@ -234,7 +239,8 @@ func (d *diagnosis) underReplicated() {
 		}
 	}
 	if behind > 0 {
-		d.trouble(fmt.Sprintf("%s replicas that are not in sync on %s: they are catching up.", hasText(behind, "partition"), brokersText(sortedKeys(slow))),
+		d.trouble(fmt.Sprintf("%s replicas that are not in sync on %s: they are catching up.",
+			hasText(behind, "partition"), BrokersText(sortedKeys(slow))),
 			d.command("cluster status --check --wait"))
 	}
 	if short > 0 {
@@ -286,8 +292,8 @@ func usersFirst(list []Partition) []Partition {
 	return list
 }
 
-// brokersText returns "broker 2" or "brokers 1, 2 and 3".
-func brokersText(ids []int32) string {
+// BrokersText returns "broker 2" or "brokers 1, 2 and 3".
+func BrokersText(ids []int32) string {
 	return agree(len(ids), "broker ", "brokers ") + idsText(ids)
 }
 

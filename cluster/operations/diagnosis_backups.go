@@ -21,7 +21,7 @@ func (d *diagnosis) storeLocations(store *api.RemoteStatus) {
 	}
 	var parts []string
 	for _, location := range sortedKeys(users) {
-		parts = append(parts, location+" on "+brokersText(users[location]))
+		parts = append(parts, location+" on "+BrokersText(users[location]))
 	}
 	d.warnRemote(fmt.Sprintf("The brokers have different values of balsa.remote.url: %s. Unless these name the same "+
 		"store, backups are partial and tiered records are spread over several stores.", strings.Join(parts, "; ")),

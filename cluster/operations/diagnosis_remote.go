@@ -50,7 +50,7 @@ func (d *diagnosis) storeAdvice(store *api.RemoteStatus) {
 		}
 	}
 	for _, warning := range sortedKeys(warned) {
-		d.note(fmt.Sprintf("On %s, %s.", brokersText(warned[warning]), warning))
+		d.note(fmt.Sprintf("On %s, %s.", BrokersText(warned[warning]), warning))
 	}
 	if s := store.Sweep; s != nil && s.ClaimedBytes > 0 {
 		d.note(fmt.Sprintf("The last sweep kept %s only for clusters that were restored from this one.",
@@ -102,8 +102,8 @@ func (d *diagnosis) storeFailures(store *api.RemoteStatus) (failing bool) {
 	}
 	if len(without) > 0 {
 		d.warnRemote(fmt.Sprintf("The setting balsa.remote.url is missing on %s. Backups fail there, and tiered "+
-			"records cannot be read.", brokersText(without)),
-			"set it on every broker, and restart "+brokersText(without))
+			"records cannot be read.", BrokersText(without)),
+			"set it on every broker, and restart "+BrokersText(without))
 	}
 	for _, cause := range sortedKeys(affected) {
 		failure, known := storeFailures[cause]
@@ -118,7 +118,8 @@ func (d *diagnosis) storeFailures(store *api.RemoteStatus) (failing bool) {
 			next = append(next, "if the take-over was a mistake: "+d.command("remote take-over --undo CLUSTER-ID"))
 		}
 		d.warnRemote(fmt.Sprintf("%s, for %s on %s. Writes and local reads continue. The last error was: %s.",
-			failure.says, ageText(d.now, example[cause].Since), brokersText(affected[cause]), example[cause].Error), next...)
+			failure.says, ageText(d.now, example[cause].Since), BrokersText(affected[cause]),
+			example[cause].Error), next...)
 	}
 	return len(without)+len(affected) > 0
 }

@@ -61,7 +61,7 @@ func (d *diagnosis) security() {
 		}
 	}
 	restart := func(ids []int32, step int) string {
-		return fmt.Sprintf("restart %s with balsa.cluster.security=%s", brokersText(ids), securitySteps[step])
+		return fmt.Sprintf("restart %s with balsa.cluster.security=%s", BrokersText(ids), securitySteps[step])
 	}
 	switch last - first {
 	case 0:
@@ -70,7 +70,7 @@ func (d *diagnosis) security() {
 		}
 	case 1:
 		not := agree(len(at[first]), "does", "do")
-		d.note(fmt.Sprintf("%s, %s %s not yet.", securityText(at[last], last), brokersText(at[first]), not),
+		d.note(fmt.Sprintf("%s, %s %s not yet.", securityText(at[last], last), BrokersText(at[first]), not),
 			restart(at[first], last), "or, to go back: "+restart(at[last], first))
 	default:
 		d.trouble(fmt.Sprintf("%s. %s. They cannot communicate.", securityText(at[last], last), securityText(at[first], first)), restart(at[first], last-1))
@@ -80,5 +80,5 @@ func (d *diagnosis) security() {
 // securityText returns the start of a sentence that describes the brokers at a step.
 func securityText(ids []int32, step int) string {
 	words := agree(len(ids), securityWords[step][0], securityWords[step][1])
-	return "B" + strings.TrimPrefix(brokersText(ids), "b") + " " + words
+	return "B" + strings.TrimPrefix(BrokersText(ids), "b") + " " + words
 }

@@ -50,3 +50,22 @@ func (d *diagnosis) cappedMinISR() {
 			"Writes with acks=all wait only for the replicas that exist.", s.MinISRCapped.Names()))
 	}
 }
+
+// idleThrottle reports throttle rates that have outlived their moves.
+func (d *diagnosis) idleThrottle() {
+	if len(d.r.Reassigning) > 0 || slices.ContainsFunc(d.r.Brokers, func(b Broker) bool { return b.Leaving }) {
+		return
+	}
+	var throttled []int32
+	for _, b := range d.r.Brokers {
+		if b.Throttled {
+			throttled = append(throttled, b.ID)
+		}
+	}
+	if len(throttled) > 0 {
+		d.note("A replication throttle is set on "+BrokersText(throttled)+", although nothing is being moved. "+
+			"It can slow down later moves, and replicas that are catching up.",
+			"see its settings: "+d.command("config list"),
+			"if moves have left it behind: "+d.command("partition reassign --remove-throttle"))
+	}
+}

@@ -252,3 +252,9 @@ func TopicPartition(s string) (topic string, partition int32, err error) {
 	}
 	return topic, int32(n), nil
 }
+
+// GrowthEffect describes the effect of adding partitions to topics.
+func GrowthEffect(topics string) string {
+	return "more partitions in " + topics + " cannot be undone, and send most keys to another partition: their new " +
+		"records are not ordered after the old ones, and compaction cannot replace or delete the old ones"
+}

@@ -4,77 +4,90 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/balsa-broker/balsa/cluster/plan"
 	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
-// DefaultTolerance is the percentage by which the bytes on a broker may differ from the mean.
+// DefaultTolerance is the percentage by which the bytes or the traffic of a broker may differ from the mean.
 const DefaultTolerance = 20
 
 // PlanOptions limit a plan.
 type PlanOptions struct {
-	Topics  []string
+	Topics  []string // names or patterns; Review replaces the patterns
+	Regex   bool
 	Exclude []int32
+	Measure time.Duration // how long Review measures the traffic; 0 ignores it
 	plan.Options
+
+	rates traffic // the result, which later plans reuse
 }
 
 // Plan makes a rebalance plan for the cluster as it will be after the reassignments in progress.
 func (o *PlanOptions) Plan(v *View) (plan.Plan, error) {
-	var brokers []plan.Broker
-	for _, n := range v.Nodes {
-		excluded := slices.Contains(o.Exclude, n.ID)
-		brokers = append(brokers, plan.Broker{ID: n.ID, Rack: n.Rack, Alive: n.Up && !n.Drained && !excluded, Leaving: n.Leaving && !excluded})
-	}
 	for _, id := range o.Exclude {
-		if !slices.ContainsFunc(brokers, func(b plan.Broker) bool { return b.ID == id }) {
+		if v.node(id) == nil {
 			return plan.Plan{}, Invalid("--exclude: there is no broker %d", id)
 		}
 	}
 	seen := map[string]bool{}
-	var parts []plan.Partition
-	others := map[int32]*plan.Load{} // each broker's load from topics outside the plan
 	for i := range v.Partitions {
-		p := &v.Partitions[i]
-		seen[p.Topic] = true
-		if len(o.Topics) > 0 && !slices.Contains(o.Topics, p.Topic) {
-			addLoad(others, p)
-			continue
-		}
-		parts = append(parts, plan.Partition{
-			Topic: p.Topic, ID: p.Partition, Replicas: p.target(), Bytes: p.Size(),
-			// Adding and Removing differ in length while the controller raises the replication factor. The plan must
-			// not move such a partition.
-			Fixed: p.Leader < 0 || len(p.Adding) != len(p.Removing) || v.temporary[p.Topic],
-		})
+		seen[v.Partitions[i].Topic] = true
 	}
 	for _, t := range o.Topics {
 		if !seen[t] {
 			return plan.Plan{}, Missing("there is no topic %q", t)
 		}
 	}
-	made := plan.Make(brokers, parts, o.Options)
-	for _, loads := range [][]plan.Load{made.Before, made.After} {
-		for i := range loads {
-			if other := others[loads[i].Broker]; other != nil {
-				loads[i].Replicas += other.Replicas
-				loads[i].Leaders += other.Leaders
-				loads[i].Bytes += other.Bytes
-			}
-		}
-	}
-	return made, nil
+	return o.planExisting(v), nil
 }
 
-func addLoad(loads map[int32]*plan.Load, p *PartitionState) {
-	for i, id := range p.target() {
-		if loads[id] == nil {
-			loads[id] = &plan.Load{}
+// selection returns a function that reports whether a topic is part of the plan.
+func (o *PlanOptions) selection() func(topic string) bool {
+	named := map[string]bool{}
+	for _, topic := range o.Topics {
+		named[topic] = true
+	}
+	return func(topic string) bool { return len(named) == 0 || named[topic] }
+}
+
+// planExisting is Plan, but ignores the named topics and brokers that no longer exist.
+func (o *PlanOptions) planExisting(v *View) plan.Plan {
+	var brokers []plan.Broker
+	for _, n := range v.Nodes {
+		excluded := slices.Contains(o.Exclude, n.ID)
+		brokers = append(brokers, plan.Broker{
+			ID: n.ID, Rack: n.Rack, Alive: n.Up && !n.Drained && !excluded, Leaving: n.Leaving && !excluded,
+		})
+	}
+	var parts, others []plan.Partition
+	selected := o.selection()
+	for i := range v.Partitions {
+		s := &v.Partitions[i]
+		p, rate := s.forPlanner(), o.rates[s.Name()]
+		p.Written, p.Read = rate.Written, rate.Read
+		// Adding and Removing differ in length while the controller raises the replication factor. The plan must not
+		// move such a partition.
+		p.Fixed = s.Leader < 0 || len(s.Adding) != len(s.Removing) || v.temporary[s.Topic]
+		if selected(s.Topic) {
+			parts = append(parts, p)
+		} else {
+			others = append(others, p)
 		}
-		loads[id].Replicas++
-		loads[id].Bytes += p.Size()
-		if i == 0 {
-			loads[id].Leaders++
+	}
+	made := plan.Make(brokers, parts, o.Options)
+	addLoads(made.Before, others)
+	addLoads(made.After, others)
+	return made
+}
+
+func addLoads(loads []plan.Load, parts []plan.Partition) {
+	for i := range loads {
+		for k := range parts {
+			if position := slices.Index(parts[k].Replicas, loads[i].Broker); position >= 0 {
+				loads[i].Add(&parts[k], position == 0)
+			}
 		}
 	}
 }
@@ -112,7 +125,12 @@ func costOf(moves []plan.Move) (partitions, replicas int, size int64) {
 // splitMoves separates the moves that copy data from the moves that only reorder replicas. It sorts the first kind by
 // urgency: moves that empty a decommissioned broker come first, followed by moves that spread replicas over racks.
 func splitMoves(moves []plan.Move) (copies, orders []plan.Move) {
-	urgency := []plan.Reason{plan.Leaving, plan.Racks, plan.Replicas, plan.Leaders, plan.Topics, plan.Bytes}
+	urgency := func(m plan.Move) int {
+		order := []plan.Reason{
+			plan.Leaving, plan.Racks, plan.Traffic, plan.Replicas, plan.Leaders, plan.Topics, plan.Bytes,
+		}
+		return slices.IndexFunc(order, func(r plan.Reason) bool { return slices.Contains(m.Reasons, r) })
+	}
 	for _, m := range moves {
 		if len(m.Added) > 0 {
 			copies = append(copies, m)
@@ -120,8 +138,6 @@ func splitMoves(moves []plan.Move) (copies, orders []plan.Move) {
 			orders = append(orders, m)
 		}
 	}
-	slices.SortStableFunc(copies, func(a, b plan.Move) int {
-		return slices.Index(urgency, a.Reasons[0]) - slices.Index(urgency, b.Reasons[0])
-	})
+	slices.SortStableFunc(copies, func(a, b plan.Move) int { return urgency(a) - urgency(b) })
 	return copies, orders
 }

@@ -16,6 +16,7 @@ const rateWindow = 10 * time.Second
 // Progress is the progress of one reassignment.
 type Progress struct {
 	PartitionState
+	Known     bool     `json:"progress_known"` // if false, Copied and Left are 0
 	Copied    int64    `json:"bytes_copied"`
 	Left      int64    `json:"bytes_left"`
 	PerSecond *float64 `json:"bytes_per_second"` // nil if not known yet
@@ -44,7 +45,11 @@ func (m *ProgressMeter) Update(states []PartitionState, now time.Time) []Progres
 	out := make([]Progress, 0, len(states))
 	for _, s := range states {
 		p := Progress{PartitionState: s, State: s.Step()}
-		p.Copied, p.Left = s.copied()
+		p.Copied, p.Left, p.Known = s.copied()
+		if !p.Known {
+			out = append(out, p)
+			continue
+		}
 		old := m.seen[s.Name()]
 		for len(old) > 0 && now.Sub(old[0].at) > rateWindow {
 			if len(old) == 1 && now.Sub(old[0].at) < 2*rateWindow {
@@ -70,16 +75,18 @@ func (m *ProgressMeter) Update(states []PartitionState, now time.Time) []Progres
 	return out
 }
 
-// copied returns how many bytes of the leader's log the added replicas have, and how many they still lack. Both results
-// are 0 if the leader does not report sizes.
-func (s *PartitionState) copied() (have, lack int64) {
+// copied returns how many bytes of the leader's log the added replicas have, and how many they still lack. That is
+// unknown if the leader does not report sizes.
+func (s *PartitionState) copied() (have, lack int64, known bool) {
 	all := s.Sizes[s.Leader]
 	for _, node := range s.Adding {
-		if n, ok := s.Left(node); ok {
-			have, lack = have+max(0, all-n), lack+n
+		n, ok := s.Left(node)
+		if !ok {
+			return 0, 0, false
 		}
+		have, lack = have+max(0, all-n), lack+n
 	}
-	return have, lack
+	return have, lack, true
 }
 
 // waits returns the reasons why a reassignment cannot continue now.
@@ -99,6 +106,9 @@ func (s *PartitionState) waits() (why []string) {
 	return why
 }
 
+// StepCopying is the step in which the new replicas catch up.
+const StepCopying = "copying"
+
 // Step describes the current step of a reassignment, or what it waits for.
 func (s *PartitionState) Step() string {
 	why := s.waits()
@@ -106,7 +116,7 @@ func (s *PartitionState) Step() string {
 	case len(why) > 0:
 		return "waits: " + strings.Join(why, ", ")
 	case len(s.Adding) > 0:
-		return "copying"
+		return StepCopying
 	}
 	return "removing " + humanize.Ints(s.Removing)
 }
@@ -132,6 +142,22 @@ func ProgressBar(done, all int64) string {
 	share := share(done, all)
 	filled := int(share * width)
 	return fmt.Sprintf("[%s%s] %3d%%", strings.Repeat("#", filled), strings.Repeat("-", width-filled), int(share*100))
+}
+
+// BarText returns the progress bar, or "unknown".
+func (p Progress) BarText() string {
+	if !p.Known {
+		return "unknown"
+	}
+	return ProgressBar(p.Copied, p.Copied+p.Left)
+}
+
+// LeftText returns the amount that remains to be copied, or a dash.
+func (p Progress) LeftText() string {
+	if !p.Known {
+		return "-"
+	}
+	return humanize.Bytes(p.Left)
 }
 
 // Share returns the fraction that has been copied, from 0 to 1.

@@ -21,6 +21,8 @@ type MovePlan struct {
 	Moves     []Move    `json:"moves"`
 	Warnings  []string  `json:"warnings,omitempty"`
 	Throttler Throttler `json:"-"`
+	// RaisesThrottle is true if the plan lets a running move copy faster.
+	RaisesThrottle bool `json:"-"`
 
 	keepFactor bool
 	// candidates lists the possible targets if the controller chooses them, so that Moves is only a prediction.
@@ -29,6 +31,19 @@ type MovePlan struct {
 
 // Review plans a rebalance and validates it, with a throttle of rate bytes per second.
 func (o *PlanOptions) Review(ctx context.Context, adm Client, rate int64) (plan.Plan, *MovePlan, error) {
+	topics, err := MatchTopics(ctx, adm, o.Topics, o.Regex)
+	if err != nil {
+		return plan.Plan{}, nil, err
+	}
+	o.Topics, o.Regex = topics, false
+	p := &MovePlan{Throttler: Throttler{Rate: rate}}
+	if o.Measure > 0 {
+		o.rates, err = measureTraffic(ctx, adm, o.Measure)
+		o.Measured = err == nil
+		if err != nil {
+			p.Warnings = append(p.Warnings, "the traffic is unknown, so the plan does not balance it: "+err.Error())
+		}
+	}
 	v, err := viewForMoves(ctx, adm, nil)
 	if err != nil {
 		return plan.Plan{}, nil, err
@@ -37,7 +52,11 @@ func (o *PlanOptions) Review(ctx context.Context, adm Client, rate int64) (plan.
 	if err != nil {
 		return made, nil, err
 	}
-	p := &MovePlan{Moves: movesOf(made.Moves), Throttler: Throttler{Rate: rate}}
+	p.Moves = movesOf(made.Moves)
+	if len(made.Busy) > 0 {
+		p.Warnings = append(p.Warnings, "the traffic of "+BrokersText(made.Busy)+" stays above the tolerance: "+
+			"no further move was found that clearly lowers it and keeps the racks, replicas and bytes balanced")
+	}
 	return made, p, p.review(ctx, adm, v)
 }
 
@@ -45,6 +64,9 @@ func (o *PlanOptions) Review(ctx context.Context, adm Client, rate int64) (plan.
 func (p *MovePlan) LowersFactor() bool {
 	return slices.ContainsFunc(p.Moves, func(m Move) bool { return m.ToFactor < m.FromFactor })
 }
+
+// TopicsText names the first few topics of the plan.
+func (p *MovePlan) TopicsText() string { return humanize.List(topicsOfMoves(p.Moves), 3) }
 
 // Summary describes what the plan copies and changes, in one line.
 func (p *MovePlan) Summary() string {
@@ -75,6 +97,12 @@ func (p *MovePlan) Rollback() []Move {
 		back[i] = Move{Topic: m.Topic, Partition: m.Partition, From: m.To, To: m.state.target()}
 	}
 	return back
+}
+
+// WarnOfRollback adds a warning if Rollback does not restore the replicas that partitions have now.
+func (p *MovePlan) WarnOfRollback() {
+	p.warn("the rollback plan has the target of the running move of %s, not the replicas before that move; "+
+		"to return to those, cancel the move", p.where((*Move).InProgress))
 }
 
 // Recheck validates the plan again after a pause, such as a question to the user.

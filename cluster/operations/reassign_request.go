@@ -19,7 +19,8 @@ import (
 // Spread, Factor or both.
 type MoveRequest struct {
 	Moves      []Move   // explicit targets, as in a file
-	Partitions []string // TOPIC or TOPIC:PARTITION
+	Partitions []string // see MatchPartitions
+	Regex      bool     // the topics in Partitions are regular expressions
 	To         []int32  // the replicas of each partition; their order rotates within a whole topic
 	Spread     []int32  // the brokers over which the replicas are balanced
 	Factor     int      // the new replication factor, or 0
@@ -29,7 +30,7 @@ type MoveRequest struct {
 
 // Plan computes and validates the moves. It changes nothing. An invalid plan is returned with the error.
 func (r *MoveRequest) Plan(ctx context.Context, adm Client) (*MovePlan, error) {
-	topics, err := r.topics()
+	r, topics, err := r.resolve(ctx, adm)
 	if err != nil {
 		return nil, err
 	}
@@ -90,6 +91,10 @@ func (r *MoveRequest) selectCancellations(ctx context.Context, adm Client, runni
 		}
 		return &MovePlan{Moves: running.cancellations()}, nil
 	}
+	r, _, err := r.resolve(ctx, adm)
+	if err != nil {
+		return nil, err
+	}
 	moves, err := r.Select(ctx, adm)
 	if err != nil {
 		return nil, err
@@ -132,7 +137,7 @@ func (r Reassignments) cancellations() (moves []Move) {
 
 // Select returns a move for each selected partition, with its current replicas. It does not validate the targets.
 func (r *MoveRequest) Select(ctx context.Context, adm Client) ([]Move, error) {
-	topics, err := r.topics()
+	r, topics, err := r.resolve(ctx, adm)
 	if err != nil {
 		return nil, err
 	}
@@ -143,16 +148,22 @@ func (r *MoveRequest) Select(ctx context.Context, adm Client) ([]Move, error) {
 	return r.selectFrom(v)
 }
 
-func (r *MoveRequest) topics() ([]string, error) {
-	topics := topicsOfMoves(r.Moves)
-	for _, name := range r.Partitions {
+// resolve returns the request without patterns and lists, and its topics.
+func (r *MoveRequest) resolve(ctx context.Context, adm Client) (plain *MoveRequest, topics []string, err error) {
+	plain, topics = new(*r), topicsOfMoves(r.Moves)
+	if plain.Partitions, err = MatchPartitions(ctx, adm, r.Partitions, r.Regex); err != nil {
+		return nil, nil, err
+	}
+	for _, name := range plain.Partitions {
 		topic, _, err := TopicPartition(name)
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 		topics = append(topics, topic)
 	}
-	return topics, nil
+	slices.Sort(topics)
+	plain.Regex = false
+	return plain, slices.Compact(topics), nil
 }
 
 // selectFrom resolves the request in a view. If a partition is selected twice, the later selection applies.

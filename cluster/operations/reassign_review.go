@@ -22,14 +22,20 @@ func (p *MovePlan) review(ctx context.Context, adm Client, v *View) error {
 	p.warnOfFactors(v)
 	p.warnOfMinimum(ctx, adm)
 	p.warnOfPlacement(v)
-	p.warnOfDisks(v)
-	if p.Throttler.Rate == 0 {
-		return nil
-	}
 	running, err := requireReassignments(ctx, adm)
 	if err != nil {
 		return err
 	}
+	copying, err := copyingOf(ctx, adm, running)
+	if err != nil {
+		return err
+	}
+	p.warnOfDisks(v, p.stillToReceive(copying))
+	if p.Throttler.Rate == 0 {
+		p.warnOfOldThrottle(ctx, adm, v)
+		return nil
+	}
+	p.warnOfNewThrottle(ctx, adm, copying)
 	return p.Throttler.Check(ctx, adm, ThrottleOf(p.throttled(), running))
 }
 
@@ -79,16 +85,18 @@ func (p *MovePlan) checkMove(v *View, m *Move) error {
 			return err
 		}
 	}
-	original := m.FromFactor
+	original, doubtful := m.FromFactor, 0
 	if len(m.state.Adding) > 0 { // Brokers compare with the factor before the move in progress.
 		original = len(except(m.state.Replicas, m.state.Adding))
+		// These may be left over from a target that was replaced. The broker knows, and checks again.
+		doubtful = len(except(m.state.Removing, m.state.InSync))
 	}
 	switch {
 	case len(m.To) > meta.HardMaxReplicas && v.isBalsa():
 		return fmt.Errorf("a partition has at most %d replicas", meta.HardMaxReplicas)
 	case v.temporary[m.Topic] && m.changes():
 		return errors.New("an exclusive or non-durable queue cannot move to another broker")
-	case p.keepFactor && original != m.ToFactor:
+	case p.keepFactor && (m.ToFactor > original || m.ToFactor < original-doubtful):
 		return fmt.Errorf("the replication factor would change from %d to %d", original, m.ToFactor)
 	}
 	return nil
@@ -214,8 +222,8 @@ func (m *Move) sharesRack() bool {
 }
 
 // warnOfDisks compares the bytes that each broker receives with its free space. Replicas that leave the broker are not
-// subtracted, because they may be deleted last.
-func (p *MovePlan) warnOfDisks(v *View) {
+// subtracted, because they may be deleted last. The map has the bytes that are on their way already.
+func (p *MovePlan) warnOfDisks(v *View, underway map[int32]int64) {
 	incoming := map[int32]int64{}
 	for _, m := range p.Moves {
 		for _, id := range m.Added {
@@ -231,6 +239,9 @@ func (p *MovePlan) warnOfDisks(v *View) {
 		case size > 0 && size > *n.FreeBytes:
 			p.Warnings = append(p.Warnings,
 				fmt.Sprintf("broker %d receives %s, but has only %s free", n.ID, humanize.Bytes(size), n.FreeText()))
+		case size > 0 && size+underway[n.ID] > *n.FreeBytes:
+			p.Warnings = append(p.Warnings, fmt.Sprintf("broker %d receives %s, and %s from running moves, but has "+
+				"only %s free", n.ID, humanize.Bytes(size), humanize.Bytes(underway[n.ID]), n.FreeText()))
 		}
 	}
 	p.warn("no broker reported the size of %s, so the total may be too low",

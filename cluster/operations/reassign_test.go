@@ -37,7 +37,7 @@ func TestPlanIsCheckedAgainstBrokersAndDisks(t *testing.T) {
 	} {
 		p := &MovePlan{Moves: moves}
 		err := p.check(v)
-		p.warnOfDisks(v)
+		p.warnOfDisks(v, nil)
 		got := strings.Join(p.Warnings, "\n")
 		if err != nil {
 			got = err.Error()
@@ -120,9 +120,32 @@ func TestThrottleOutlastsTheFirstOfTwoEvacuations(t *testing.T) {
 		Nodes:      []Node{{ID: 1, Up: true}, {ID: 2, NodeInfo: api.NodeInfo{Leaving: true}}, {ID: 3, Up: true}},
 		Partitions: []PartitionState{{Topic: "t", Replicas: []int32{1, 2}}},
 	}
-	d := &Decommission{api.BrokerState{Broker: 1}, MovePlan{candidates: []int32{3}}}
+	d := &Decommission{MovePlan: MovePlan{candidates: []int32{3}, Throttler: Throttler{removes: []int32{1}}}}
 	d.predict(v)
 	if err := d.check(v); err != nil || !ThrottleOf(d.throttled(), nil).whole["t"] {
 		t.Errorf("the throttle ends with the first move (%v)", err)
+	}
+}
+
+func TestRunningMovesNeedDiskSpaceToo(t *testing.T) {
+	v := &View{Nodes: []Node{{ID: 2, Up: true, DiskSpace: DiskSpace{FreeBytes: new(int64(150))}}}}
+	for _, topic := range []string{"planned", "other"} {
+		v.Partitions = append(v.Partitions, PartitionState{
+			Topic: topic, Replicas: []int32{1, 2}, Adding: []int32{2}, Sizes: map[int32]int64{1: 100, 2: 10},
+		})
+	}
+	p := &MovePlan{Moves: []Move{{Topic: "planned", To: []int32{2}}}}
+	err := p.check(v)
+	p.warnOfDisks(v, p.stillToReceive(v.Partitions))
+	if err != nil || len(p.Warnings) != 1 || !strings.Contains(p.Warnings[0], "90 B from running moves") {
+		t.Errorf("%v, warnings %q", err, p.Warnings)
+	}
+}
+
+func TestProgressWithoutALeaderIsUnknown(t *testing.T) {
+	s := PartitionState{Leader: -1, Adding: []int32{2}, Sizes: map[int32]int64{2: 10}}
+	p := new(ProgressMeter).Update([]PartitionState{s}, time.Now())[0]
+	if p.BarText() != "unknown" || p.LeftText() != "-" {
+		t.Errorf("%s, %s left", p.BarText(), p.LeftText())
 	}
 }

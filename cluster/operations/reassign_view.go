@@ -79,6 +79,18 @@ func (r Reassignments) TargetFactor(topic string, p kmsg.MetadataResponseTopicPa
 	return len(p.Replicas)
 }
 
+// FactorRange returns the lowest and the highest TargetFactor of a topic's partitions.
+func (r Reassignments) FactorRange(t kmsg.MetadataResponseTopic) (lowest, highest int) {
+	for i, p := range t.Partitions {
+		factor := r.TargetFactor(TextOf(t.Topic), p)
+		if i == 0 || factor < lowest {
+			lowest = factor
+		}
+		highest = max(highest, factor)
+	}
+	return lowest, highest
+}
+
 type requestFunc func(context.Context, kmsg.Request) (kmsg.Response, error)
 
 // preferring returns a function that sends a request to the given broker, or to any broker if that fails.

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/balsa-broker/balsa/internal/humanize"
+	"github.com/balsa-broker/balsa/internal/retry"
 )
 
 // leaderWait is how long a rebalance waits for a broker that is down or a partition that has no leader. After that
@@ -27,12 +28,12 @@ func (o *PlanOptions) unpreferred(v *View) (set kadm.TopicsSet, leaderless int) 
 	for _, n := range v.Nodes {
 		up[n.ID] = n.Up && !n.Drained && !n.Leaving && !slices.Contains(o.Exclude, n.ID)
 	}
-	n := 0
+	n, selected := 0, o.selection()
 	for i := range v.Partitions {
 		p := &v.Partitions[i]
 		first := p.Replicas[0]
 		switch {
-		case p.Leader == first || !up[first] || len(o.Topics) > 0 && !slices.Contains(o.Topics, p.Topic):
+		case p.Leader == first || !up[first] || !selected(p.Topic):
 		case p.Leader < 0:
 			leaderless++
 		default:
@@ -52,9 +53,9 @@ func (r *Rebalancer) replan(v *View) (again bool, err error) {
 	if _, leaderless := r.Options.unpreferred(v); leaderless+v.down() > 0 && time.Since(r.progress) < leaderWait {
 		return true, nil
 	}
-	p, err := r.Options.Plan(v)
-	if err != nil || len(p.Moves) == 0 {
-		return false, err
+	p := r.Options.planExisting(v)
+	if len(p.Moves) == 0 {
+		return false, nil
 	}
 	if r.plans == maxPlans {
 		return false, fmt.Errorf("the cluster is unbalanced after %d plans, because it keeps changing; "+
@@ -109,4 +110,44 @@ func (r *Rebalancer) elect(ctx context.Context) (done bool, err error) {
 		}
 	}
 	return false, nil
+}
+
+// AwaitLeaders elects the preferred replicas of partitions that have moved. It returns the number of partitions that
+// still have another leader or none, after leaderWait without progress.
+func AwaitLeaders(ctx context.Context, adm Client, moves []Move) (remaining int, _ error) {
+	moved := map[string]bool{}
+	for i := range moves {
+		moved[moves[i].Name()] = true
+	}
+	remaining = len(moves)
+	for progress := time.Now(); time.Since(progress) < leaderWait; {
+		asked := time.Now()
+		n, err := electOnce(ctx, adm, topicsOfMoves(moves), moved)
+		if err == nil && n < remaining {
+			remaining, progress = n, time.Now()
+		}
+		if remaining == 0 || Refused(err) {
+			break
+		}
+		if retry.Sleep(ctx, PollPause(time.Since(progress), time.Since(asked))) != nil {
+			return remaining, context.Cause(ctx)
+		}
+	}
+	return remaining, nil
+}
+
+// electOnce requests the elections that the named partitions need, and returns how many lack their preferred leader.
+func electOnce(ctx context.Context, adm Client, topics []string, names map[string]bool) (int, error) {
+	ctx, cancel := context.WithTimeout(ctx, StatusTimeout)
+	defer cancel()
+	v, err := viewAssignments(ctx, adm, topics)
+	if err != nil {
+		return 0, err
+	}
+	v.Partitions = slices.DeleteFunc(v.Partitions,
+		func(s PartitionState) bool { return !names[s.Name()] || s.Leader == s.Replicas[0] })
+	if set, _ := new(PlanOptions).unpreferred(v); len(set) > 0 {
+		_, err = adm.ElectLeaders(ctx, kadm.ElectPreferredReplica, set)
+	}
+	return len(v.Partitions), err
 }

@@ -31,11 +31,15 @@ type Rebalancer struct {
 	Options *PlanOptions
 	// Out receives a line whenever there is progress. Warnings receives a line for each blocked move.
 	Out, Warnings io.Writer
-	Limit         int // the maximum number of concurrent copies, including those that other clients started
-	Throttler     Throttler
-	Wait          bool          // wait until all moves are done and the preferred replicas lead
-	Timeout       time.Duration // limits one step, and also how long Run continues without progress
+	// Draw, if it is set, receives the progress after each step in place of Out.
+	Draw      func(total string, moving []PartitionState)
+	Limit     int // the maximum number of concurrent copies, including those that other clients started
+	Throttler Throttler
+	Wait      bool          // wait until all moves are done and the preferred replicas lead
+	Timeout   time.Duration // limits one step, and also how long Run continues without progress
 
+	resizes        bool            // the moves may change replication factors
+	skipped        []string        // the partitions that others have moved or deleted since they were planned
 	started        map[string]bool // the partitions whose moves were accepted
 	unconfirmed    []Move          // the accepted copies whose end has not been checked
 	revertedSince  time.Time       // since when one of them has appeared cancelled, or zero
@@ -60,6 +64,27 @@ func (r *Rebalancer) Follow(p plan.Plan) {
 	r.progress = time.Now()
 }
 
+// RunBatches starts the moves of a reassignment, r.Limit at a time. r.Wait must be false.
+func (r *Rebalancer) RunBatches(ctx context.Context, p *MovePlan) error {
+	var moves []plan.Move
+	for _, m := range p.Moves {
+		if m.changes() {
+			moves = append(moves,
+				plan.Move{Topic: m.Topic, Partition: m.Partition, From: m.state.target(), To: m.To, Added: m.Added})
+			r.resizes = r.resizes || (!p.keepFactor && (m.FromFactor != m.ToFactor || m.InProgress()))
+		}
+	}
+	if _, err := r.Throttler.limit(ctx, r.Adm, nil); err != nil { // A repeated plan may have only running moves.
+		return err
+	}
+	r.Follow(plan.Plan{Moves: moves})
+	if err := r.Run(ctx); err != nil || len(r.skipped) == 0 {
+		return err
+	}
+	return kind(ErrOffTarget, fmt.Errorf("the plan is incomplete, because %s was moved or deleted in the meantime",
+		humanize.List(r.skipped, 3)))
+}
+
 // Run starts the moves, a few at a time. If r.Wait is set, it also waits for them to finish. It retries rejected moves
 // until there has been no progress for r.Timeout.
 func (r *Rebalancer) Run(ctx context.Context) error {
@@ -67,7 +92,8 @@ func (r *Rebalancer) Run(ctx context.Context) error {
 		began := time.Now()
 		done, err := r.step(ctx)
 		if ctx.Err() != nil {
-			fmt.Fprintln(r.Out, "interrupted: the moves that have started continue (balsa partition reassignments); run it again for the rest")
+			fmt.Fprintln(r.Out, "interrupted: the moves that have started continue (balsa partition reassignments); "+
+				"run it again for the rest")
 			return context.Cause(ctx)
 		}
 		if done {
@@ -211,7 +237,7 @@ func (r *Rebalancer) confirmEnded(ctx context.Context, moving []PartitionState) 
 	case r.revertedSince.IsZero():
 		r.revertedSince = time.Now()
 	case time.Since(r.revertedSince) > metadataLag:
-		return false, kind(ErrOffTarget, fmt.Errorf("the rebalance stopped, because the move of %s was cancelled; "+
+		return false, kind(ErrOffTarget, fmt.Errorf("the plan stopped, because the move of %s was cancelled; "+
 			"run it again to continue", humanize.List(reverted, 3)))
 	}
 	return false, nil
@@ -229,6 +255,8 @@ func (r *Rebalancer) unchanged(ctx context.Context, moves []plan.Move) (still []
 	for i, m := range moves {
 		if s := states[asked[i].Name()]; s != nil && slices.Equal(s.target(), m.From) {
 			still = append(still, m)
+		} else if s == nil || !slices.Equal(s.target(), m.To) {
+			r.skipped = append(r.skipped, asked[i].Name())
 		}
 	}
 	return still, nil
@@ -238,8 +266,11 @@ func (r *Rebalancer) unchanged(ctx context.Context, moves []plan.Move) (still []
 func (r *Rebalancer) begin(ctx context.Context, moves []plan.Move) (again []plan.Move) {
 	asked := movesOf(moves)
 	th, err := r.Throttler.limit(ctx, r.Adm, asked)
+	if !r.resizes {
+		ctx = kadm.ForbidAlterRf(ctx)
+	}
 	if err == nil {
-		err = SubmitMoves(kadm.ForbidAlterRf(ctx), r.Adm, asked)
+		err = SubmitMoves(ctx, r.Adm, asked)
 	}
 	if slices.ContainsFunc(asked, func(m Move) bool { return m.failure != nil }) {
 		err = nil // each failed move has its own error
@@ -271,10 +302,12 @@ func (r *Rebalancer) begin(ctx context.Context, moves []plan.Move) (again []plan
 // show prints the progress if it has changed.
 func (r *Rebalancer) show(moving []PartitionState) {
 	var left int64
+	atLeast := ""
 	for i := range moving {
-		for _, id := range moving[i].Adding {
-			n, _ := moving[i].Left(id)
-			left += n
+		_, lack, known := moving[i].copied()
+		left += lack
+		if !known {
+			atLeast = "at least "
 		}
 	}
 	if r.partitions == 0 && len(moving) == 0 {
@@ -282,11 +315,13 @@ func (r *Rebalancer) show(moving []PartitionState) {
 	}
 	done := max(0, r.partitions-len(r.copies)-len(moving))
 	line := fmt.Sprintf("%s %d of %s done, %d under way with %s to copy", ProgressBar(int64(done), int64(r.partitions)), done,
-		humanize.Plural(r.partitions, "partition"), len(moving), humanize.Bytes(left))
+		humanize.Plural(r.partitions, "partition"), len(moving), atLeast+humanize.Bytes(left))
 	if n := len(r.refused); n > 0 {
 		line += fmt.Sprintf(", %d refused", n)
 	}
-	if line != r.shown {
+	if r.Draw != nil {
+		r.Draw(line, moving)
+	} else if line != r.shown {
 		fmt.Fprintln(r.Out, line)
 		r.shown = line
 	}

@@ -102,3 +102,10 @@ func TestRebalancePassesTheStalled(t *testing.T) {
 		t.Error("waits for ever")
 	}
 }
+
+func TestRebalanceOutlivesItsTopicsAndExcludedBrokers(t *testing.T) {
+	r := &Rebalancer{Options: &PlanOptions{Topics: []string{"deleted"}, Exclude: []int32{9}}}
+	if again, err := r.replan(&View{Nodes: []Node{{ID: 1, Up: true}}}); again || err != nil {
+		t.Errorf("again %t, %v", again, err)
+	}
+}

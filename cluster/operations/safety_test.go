@@ -50,10 +50,10 @@ func TestDiagnosisOfSafety(t *testing.T) {
 	}{
 		{func(s *api.Safety) { *s = api.Safety{Unknown: "timeout"} }, false, "not known whether a broker can stop"},
 		{func(s *api.Safety) { s.Brokers[1] = api.BrokerSafety{ID: 2, NotWorking: true} }, false, "Broker 2 runs, but"},
-		{func(s *api.Safety) { s.Brokers[1].Unconfirmed.Add("orders") }, false, "in sync with 1 partition of orders"},
+		{func(s *api.Safety) { s.Brokers[1].Unconfirmed.Add("orders") }, false, `in sync with 1 partition of "orders"`},
 		{func(s *api.Safety) { s.Brokers[1].HasMetadata = false }, false, "that it has the current metadata"},
 		{func(s *api.Safety) { s.Brokers[1].CanStop = false }, false, "Broker 2 cannot stop yet"},
-		{func(s *api.Safety) { s.TooFewReplicas.Add("orders") }, true, "while a broker is stopped, in orders"},
+		{func(s *api.Safety) { s.TooFewReplicas.Add("orders") }, true, `while a broker is stopped, in "orders"`},
 	} {
 		r := Status{Controller: 1, Safety: &api.Safety{}}
 		for id := int32(1); id <= 3; id++ {

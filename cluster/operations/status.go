@@ -173,6 +173,8 @@ type Broker struct {
 	Voter   bool `json:"controller_voter,omitempty"`
 	// DiskFull is true if the broker rejects records for lack of disk space.
 	DiskFull bool `json:"disk_full,omitempty"`
+	// Throttled is true if the broker is known to have a replication throttle rate.
+	Throttled bool `json:"throttled,omitempty"`
 	api.Security
 	DiskSpace
 }
@@ -261,7 +263,7 @@ func (r *Status) AddNodes(nodes []Node) {
 		b.Address, b.Rack = n.Address, cmp.Or(b.Rack, n.Rack)
 		b.Up = b.Up && n.Up // an isolated broker still lists dead brokers in its metadata
 		b.Down, b.Drained, b.Leaving, b.Voter, b.DiskFull = n.Down, n.Drained, n.Leaving, n.Voter, n.DiskFull
-		b.Security = n.Security
+		b.Security, b.Throttled = n.Security, n.Throttled != nil && *n.Throttled
 	}
 }
 

@@ -25,7 +25,7 @@ type Throttler struct {
 	earlier map[int32]namedSettings // the previous rates of each throttled broker; nil if it did not respond
 	pending []int32                 // the brokers that have not confirmed the new rate
 	undo    map[string]listChange   // by topic: the change that restores its lists
-	removes []int32                 // the broker that this operation decommissions, if any
+	removes []int32                 // the brokers that this operation decommissions
 }
 
 var rateSettings = []string{config.LeaderThrottledRate, config.FollowerThrottledRate}
@@ -100,7 +100,7 @@ func (t *Throttler) rateChanges() []SettingChange {
 }
 
 // End restores the earlier rates after the moves have ended. It keeps the throttle while other reassignments or
-// decommissions are in progress, because it applies to them too.
+// decommissions are in progress, because it applies to them too, but does not leave their limit raised.
 func (t *Throttler) End(ctx context.Context, adm Client, notes io.Writer) error {
 	if len(t.earlier) == 0 {
 		return nil
@@ -116,7 +116,7 @@ func (t *Throttler) End(ctx context.Context, adm Client, notes io.Writer) error 
 	leaves := func(n Node) bool { return n.Leaving && !slices.Contains(t.removes, n.ID) }
 	if len(running) > 0 || slices.ContainsFunc(v.Nodes, leaves) {
 		fmt.Fprintln(notes, "Other reassignments are under way.")
-		return nil
+		return t.restoreLower(ctx, adm, notes)
 	}
 	for _, id := range t.unreported() {
 		fmt.Fprintf(notes, "Broker %d did not report its earlier throttle rate, so none is restored.\n", id)
@@ -133,6 +133,30 @@ func (t *Throttler) End(ctx context.Context, adm Client, notes io.Writer) error 
 	}
 	if len(kept) > 0 {
 		fmt.Fprintf(notes, "The earlier throttle (%s) applies %s\n", humanize.List(kept, 20), untilRemoved)
+	}
+	return nil
+}
+
+// restoreLower restores the earlier rates that were lower than t.Rate, unless they have been changed again since.
+func (t *Throttler) restoreLower(ctx context.Context, adm Client, notes io.Writer) error {
+	now := readRates(ctx, adm, except(sortedKeys(t.earlier), t.removes))
+	var restored []int32
+	for _, id := range sortedKeys(now) {
+		changes := slices.DeleteFunc(ownRates(t.earlier[id]), func(c SettingChange) bool {
+			rate, err := strconv.ParseInt(TextOf(c.Value), 10, 64)
+			return err != nil || rate >= t.Rate || TextOf(now[id][c.Name].Value) != strconv.FormatInt(t.Rate, 10)
+		})
+		if len(changes) == 0 {
+			continue
+		}
+		if err := alterRates(ctx, adm, []int32{id}, changes, false); err != nil {
+			return err
+		}
+		restored = append(restored, id)
+		t.earlier[id] = namedSettings{} // The broker stays throttled, but no rate of it is replaced any more.
+	}
+	if len(restored) > 0 {
+		fmt.Fprintf(notes, "Their lower throttle applies again on %s.\n", BrokersText(restored))
 	}
 	return nil
 }
@@ -184,9 +208,21 @@ func throttleStays(brokers []int32) string {
 func RemainingThrottle(ctx context.Context, adm Client) string {
 	ctx, cancel := context.WithTimeout(ctx, StatusTimeout)
 	defer cancel()
-	brokers, _ := adm.ListBrokers(ctx) // The note is optional.
-	rates := readRates(ctx, adm, brokers.NodeIDs())
-	maps.DeleteFunc(rates, func(_ int32, r namedSettings) bool { return !hasOwnRate(r) })
+	v, err := ViewNodes(ctx, adm)
+	if err != nil {
+		return "" // The note is optional.
+	}
+	var brokers []int32
+	for _, n := range v.Nodes {
+		if n.Up && n.mayThrottle() {
+			brokers = append(brokers, n.ID)
+		}
+	}
+	rates := readRawRates(ctx, adm, brokers)
+	maps.DeleteFunc(rates, func(_ int32, r namedSettings) bool {
+		return !slices.ContainsFunc(rateSettings,
+			func(name string) bool { return r[name].Source == kmsg.ConfigSourceDynamicBrokerConfig })
+	})
 	if len(rates) == 0 {
 		return ""
 	}
@@ -211,6 +247,19 @@ func ownRates(rates namedSettings) (changes []SettingChange) {
 
 // readRates returns the throttle rates of each broker, or nil for a broker that does not report them.
 func readRates(ctx context.Context, adm Client, brokers []int32) map[int32]namedSettings {
+	rates := readRawRates(ctx, adm, brokers)
+	for id := range rates {
+		for _, c := range rates[id] {
+			if c.IsSensitive { // Some versions of Apache Kafka hide the value.
+				rates[id] = nil
+			}
+		}
+	}
+	return rates
+}
+
+// readRawRates is readRates, but includes settings whose values are hidden.
+func readRawRates(ctx context.Context, adm Client, brokers []int32) map[int32]namedSettings {
 	ctx, cancel := adm.optional(ctx)
 	defer cancel()
 	names := make([]string, len(brokers))
@@ -221,11 +270,6 @@ func readRates(ctx context.Context, adm Client, brokers []int32) map[int32]named
 	rates := map[int32]namedSettings{}
 	for i, id := range brokers {
 		rates[id] = settings[names[i]]
-		for _, c := range rates[id] {
-			if c.IsSensitive { // Some versions of Apache Kafka hide the value.
-				rates[id] = nil
-			}
-		}
 	}
 	return rates
 }

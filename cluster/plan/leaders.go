@@ -39,6 +39,7 @@ func (s *state) evenLeaders() {
 	l := &leaderState{state: s, leads: make([]int, len(s.brokers)), neutral: handovers{}}
 	for _, t := range s.topics {
 		t.handovers = handovers{}
+		clear(t.leads)
 	}
 	l.countLeaders()
 	for _, t := range s.topics {

@@ -25,6 +25,8 @@ type Partition struct {
 	Replicas []int32
 	Bytes    int64 // the size of one replica
 	Fixed    bool  // counted, but never moved
+	// Written and Read are the bytes per second that clients write and read.
+	Written, Read int64
 }
 
 // Options of a plan. The zero value means the defaults.
@@ -33,6 +35,8 @@ type Options struct {
 	// GiB), whichever is more.
 	Tolerance  float64
 	SlackBytes int64
+	// Measured says that the traffic of the partitions is known. It may then exceed the mean by Tolerance.
+	Measured bool
 }
 
 // Reason says why a partition moves. There may be several.
@@ -45,6 +49,7 @@ const (
 	Topics   Reason = "topics"   // a topic was imbalanced
 	Bytes    Reason = "bytes"    // bytes were imbalanced
 	Leaders  Reason = "leaders"  // preferred leaders were imbalanced; usually only the order changes
+	Traffic  Reason = "traffic"  // a broker was busier than the others
 )
 
 // Move gives a partition a new replica set, preferred leader first. Added lists the brokers that must copy the
@@ -61,20 +66,44 @@ type Move struct {
 
 // Load is what a broker holds. Leaders counts the partitions for which the broker is the preferred leader.
 type Load struct {
-	Broker   int32 `json:"broker"`
-	Replicas int   `json:"replicas"`
-	Leaders  int   `json:"leaders"`
-	Bytes    int64 `json:"bytes"`
+	Broker   int32  `json:"broker"`
+	Replicas int    `json:"replicas"`
+	Leaders  int    `json:"leaders"`
+	Bytes    int64  `json:"bytes"`
+	Traffic  *Rates `json:"traffic"` // nil if it is unknown
+}
+
+// Rates is the traffic of a broker in bytes per second, once the preferred replicas lead.
+type Rates struct {
+	Clients int64 `json:"client_bytes_per_second"`  // written to and read from the partitions that it leads
+	Writes  int64 `json:"written_bytes_per_second"` // written to all its replicas
+}
+
+// Add counts a replica of a partition.
+func (l *Load) Add(p *Partition, leads bool) {
+	l.Replicas++
+	l.Bytes += p.Bytes
+	if leads {
+		l.Leaders++
+	}
+	if l.Traffic == nil {
+		return
+	}
+	l.Traffic.Writes += p.Written
+	if leads {
+		l.Traffic.Clients += p.Written + p.Read
+	}
 }
 
 // Plan holds the moves, sorted by topic and partition, and the load of each registered broker before and after them.
 type Plan struct {
-	Moves  []Move `json:"moves"`
-	Before []Load `json:"before"`
-	After  []Load `json:"after"`
+	Moves  []Move  `json:"moves"`
+	Before []Load  `json:"before"`
+	After  []Load  `json:"after"`
+	Busy   []int32 `json:"-"` // the brokers whose traffic still exceeds the tolerance after the moves
 }
 
-// Make computes a plan in six steps, each of which preserves the results of the earlier steps.
+// Make computes a plan in seven steps, each of which preserves the results of the earlier steps.
 //
 //  1. Empty the leaving brokers, and spread each partition's replicas over racks as evenly as possible.
 //  2. Balance the replica counts of each topic to within one, as far as replication factors and racks allow.
@@ -82,6 +111,7 @@ type Plan struct {
 //  4. Move partitions so that no broker is the only possible leader of more than its fair share of them.
 //  5. Bring the bytes within the tolerance, as far as whole replicas allow.
 //  6. Balance the preferred leaders of each topic and then their totals, by reordering replicas, which copies nothing.
+//  7. Bring the traffic within the tolerance, by letting busy partitions trade places with quiet ones.
 //
 // Replication factors never change. Planning again on the result gives no moves.
 func Make(brokers []Broker, partitions []Partition, o Options) Plan {
@@ -92,6 +122,20 @@ func Make(brokers []Broker, partitions []Partition, o Options) Plan {
 	s.release()
 	s.place()
 	s.countSole()
+	s.evenCounts()
+	p.Moves, p.After = s.moves(), s.loads()
+	if !o.Measured {
+		return p
+	}
+	p.Busy = s.newTrafficState().tooBusy()
+	if s.evenTraffic(len(p.Moves) > 0) {
+		p.Moves, p.After, p.Busy = s.moves(), s.loads(), s.newTrafficState().tooBusy()
+	}
+	return p
+}
+
+// evenCounts takes the steps 2 to 6.
+func (s *state) evenCounts() {
 	for before := -1; before != s.changes; { // a later step can make another move of an earlier step possible
 		before = s.changes
 		s.evenTopics()
@@ -100,8 +144,6 @@ func Make(brokers []Broker, partitions []Partition, o Options) Plan {
 		s.evenBytes()
 	}
 	s.evenLeaders()
-	p.Moves, p.After = s.moves(), s.loads()
-	return p
 }
 
 // moves returns the partitions whose replica set has changed.
@@ -109,20 +151,23 @@ func (s *state) moves() []Move {
 	moves := []Move{}
 	for i := range s.parts {
 		p := &s.parts[i]
-		if slices.Equal(p.now, p.home) {
+		if slices.Equal(p.now, p.origin) {
 			continue
 		}
-		m := Move{Topic: p.Topic, Partition: p.ID, From: s.ids(p.home), To: s.ids(p.now)}
+		m := Move{Topic: p.Topic, Partition: p.ID, From: s.ids(p.origin), To: s.ids(p.now)}
 		for _, b := range p.now {
-			if !slices.Contains(p.home, b) {
+			if !slices.Contains(p.origin, b) {
 				m.Added = append(m.Added, s.brokers[b].ID)
 				m.Bytes += p.Bytes
 			}
 		}
-		for _, r := range []Reason{Leaving, Racks, Replicas, Leaders, Topics, Bytes} {
-			if len(m.Added) > 0 && slices.Contains(p.why, r) || len(m.Added) == 0 && r == Leaders {
+		for _, r := range []Reason{Leaving, Racks, Replicas, Leaders, Topics, Bytes, Traffic} {
+			if slices.Contains(p.why, r) && (len(m.Added) > 0 || r == Traffic) {
 				m.Reasons = append(m.Reasons, r)
 			}
+		}
+		if m.Reasons == nil {
+			m.Reasons = []Reason{Leaders}
 		}
 		moves = append(moves, m)
 	}
@@ -139,15 +184,19 @@ func (s *state) ids(brokers []int) []int32 {
 
 func (s *state) loads() []Load {
 	loads := make([]Load, 0, len(s.brokers))
-	leaders := make([]int, len(s.brokers))
-	for i := range s.parts {
-		if now := s.parts[i].now; len(now) > 0 {
-			leaders[now[0]]++
+	for i := range s.brokers {
+		if b := &s.brokers[i]; b.registered { // These come first.
+			loads = append(loads, Load{Broker: b.ID})
+			if s.Measured {
+				loads[i].Traffic = &Rates{}
+			}
 		}
 	}
-	for i := range s.brokers {
-		if b := &s.brokers[i]; b.registered {
-			loads = append(loads, Load{b.ID, b.load, leaders[i], b.bytes})
+	for i := range s.parts {
+		for position, b := range s.parts[i].now {
+			if s.brokers[b].registered {
+				loads[b].Add(&s.parts[i].Partition, position == 0)
+			}
 		}
 	}
 	return loads

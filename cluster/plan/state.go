@@ -36,11 +36,12 @@ type broker struct {
 
 type part struct {
 	Partition
-	home []int // the original brokers
-	now  []int // the planned brokers, preferred leader first; -1 for an unplaced replica
-	cap  int   // maximum replicas per rack
-	sole bool  // only one available broker has a replica
-	why  []Reason
+	origin []int // the original brokers
+	home   []int // the same, or the result of the last search of evenTraffic
+	now    []int // the planned brokers, preferred leader first; -1 for an unplaced replica
+	cap    int   // maximum replicas per rack
+	sole   bool  // only one available broker has a replica
+	why    []Reason
 	// spread is the distribution of the partition's topic over the brokers, or nil if it is the only partition.
 	spread *spread
 }
@@ -84,7 +85,7 @@ func newState(brokers []Broker, partitions []Partition, o Options) *state {
 				s.brokers[b].held = append(s.brokers[b].held, i)
 			}
 		}
-		p.now = slices.Clone(p.home)
+		p.origin, p.now = p.home, slices.Clone(p.home)
 	}
 	for i := range s.brokers {
 		slices.SortFunc(s.brokers[i].held, s.byBytes)

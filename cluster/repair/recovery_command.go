@@ -105,7 +105,7 @@ func (rc *Recoverer) replicaState(r meta.Replica, s replica.Report) string {
 		return s.State.String()
 	}
 	if onReplacedDisk(rc.Metadata.Image(), r) {
-		return "its disk was replaced"
+		return api.DiskReplaced
 	}
 	if slices.ContainsFunc(rc.failures(r.Node), func(f api.ReplicaFailure) bool { return f.Replica == r.ID && f.Damaged }) {
 		return "damaged"

@@ -21,6 +21,7 @@ func (v *tour) moves() {
 
 	v.click("Plan")
 	v.fill("topic", "bulk")
+	v.fill("measure", "0")
 	v.arrived(v.press("form", "Plan"))
 	v.shows(".note", "2 replicas of 2 partitions to copy")
 	v.page("plan")
@@ -32,10 +33,12 @@ func (v *tour) moves() {
 	v.shows("#rebalance", "has ended")
 	v.click("Remove the throttle")
 	v.act()
-	v.c.shows("balsa partition reassignments; balsa cluster plan --topic bulk", `(?s)no reassignment.*1 replica of 1 partition to copy`)
+	v.c.shows("balsa partition reassignments; balsa cluster plan --topic bulk --measure 0",
+		`(?s)no reassignment.*1 replica of 1 partition to copy`)
 	v.click("Rebalance")
-	v.act("topic", "bulk")
-	v.c.shows("balsa partition reassignments; balsa cluster plan --topic bulk", `(?s)no reassignment.*the cluster is balanced`)
+	v.act("topic", "bulk", "measure", "0")
+	v.c.shows("balsa partition reassignments; balsa cluster plan --topic bulk --measure 0",
+		`(?s)no reassignment.*the cluster is balanced`)
 	v.shows("#rebalance", `(?s)has ended.*done: every preferred replica leads`)
 }
 

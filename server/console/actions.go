@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/operations"
+	"github.com/balsa-broker/balsa/cluster/plan"
 	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
@@ -68,6 +69,9 @@ type Change struct {
 	Done    string     `json:"done,omitempty"` // the outcome; empty in a preview
 
 	Warnings []string `json:"warnings,omitempty"`
+	// Before and After are the loads of the brokers in a rebalance.
+	Before []plan.Load `json:"before,omitempty"`
+	After  []plan.Load `json:"after,omitempty"`
 
 	back string // the URL of the page that shows the effect of the change
 	do   func() (done string, err error)

@@ -20,7 +20,10 @@ var throttleField = field{name: "throttle", label: "Throttle", help: "Bytes per 
 func clusterActions() []*action {
 	const section = "operations"
 	ofBroker := []field{{name: "broker", label: "Broker", required: true, kind: fixed}}
-	ofPartitions := field{name: "partitions", label: "Partitions", help: "TOPIC:PARTITION, or TOPIC for all of its partitions.", required: true, kind: fixed}
+	ofPartitions := field{
+		name: "partitions", label: "Partitions", required: true, kind: fixed,
+		help: "A topic, a pattern such as order*, or partitions such as orders:0,1.",
+	}
 	return []*action{
 		{
 			name: "drain", section: section, title: "Drain a broker", verb: "Drain", fields: ofBroker,
@@ -32,7 +35,9 @@ func clusterActions() []*action {
 		},
 		{
 			name: "decommission", section: section, title: "Decommission a broker", verb: "Decommission", danger: true,
-			fields:  []field{ofBroker[0], throttleField},
+			fields: []field{
+				{name: "broker", label: "Broker", help: "One or several: 4,5", required: true}, throttleField,
+			},
 			prepare: decommission,
 		},
 		{
@@ -61,6 +66,7 @@ func clusterActions() []*action {
 				{name: "topic", label: "Only the topic", help: "Empty: all."},
 				{name: "exclude", label: "Leave alone", help: "Brokers: 3,4"},
 				{name: "max-moves", label: "Partitions at a time", help: "Empty: 10."},
+				measureField,
 				throttleField,
 			},
 		},
@@ -146,7 +152,10 @@ func rebalance(v *visit, in url.Values) (*Change, error) {
 		return nil, err
 	}
 	flags := flagsOf(in, "exclude", "max-moves", "throttle")
-	for _, topic := range options.Topics {
+	if options.Measure != operations.DefaultMeasure {
+		flags = append(flags, "--measure", options.Measure.String())
+	}
+	for topic := range strings.FieldsSeq(in.Get("topic")) {
 		flags = append(flags, "--topic", topic)
 	}
 	c := &Change{
@@ -158,6 +167,7 @@ func rebalance(v *visit, in url.Values) (*Change, error) {
 		},
 	}
 	c.showPlan(reviewed)
+	c.Before, c.After = p.Before, p.After
 	return c, nil
 }
 

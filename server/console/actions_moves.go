@@ -55,7 +55,7 @@ func reassign(v *visit, in url.Values) (*Change, error) {
 	}
 	flags := flagsOf(in, "to", "spread", "replication-factor", "throttle")
 	c := &Change{
-		Says:    fmt.Sprintf("Move %s of %s%s: %s.", some, p.Moves[0].Topic, where, p.Summary()),
+		Says:    fmt.Sprintf("Move %s of %s%s: %s.", some, p.TopicsText(), where, p.Summary()),
 		Command: v.command("partition reassign", r.Partitions, flags...), back: link("operations"),
 		do: func() (string, error) {
 			err := p.Start(v.ctx, v.adm)
@@ -74,7 +74,7 @@ func cancelReassignment(v *visit, in url.Values) (*Change, error) {
 	}
 	some := humanize.Plural(len(p.Moves), "partition")
 	c := &Change{
-		Says:    fmt.Sprintf("Cancel the move of %s of %s.", some, p.Moves[0].Topic),
+		Says:    fmt.Sprintf("Cancel the move of %s of %s.", some, p.TopicsText()),
 		Command: v.command("partition reassign", r.Partitions, "--cancel"), back: link("operations"),
 		do: func() (string, error) {
 			if err := p.Start(v.ctx, v.adm); err != nil || len(p.Warnings) == 0 {
@@ -88,26 +88,30 @@ func cancelReassignment(v *visit, in url.Values) (*Change, error) {
 }
 
 func decommission(v *visit, in url.Values) (*Change, error) {
-	id, err := number(in, "broker", -1, 0, math.MaxInt32)
+	brokers, err := operations.NodeIDs("broker", in.Get("broker"))
 	rate, other := rateOf(in)
 	if err := cmp.Or(err, other); err != nil {
 		return nil, err
 	}
-	d, err := operations.PlanDecommission(v.ctx, v.adm, int32(id), rate)
+	d, err := operations.PlanDecommission(v.ctx, v.adm, brokers, rate)
 	if err != nil {
 		return nil, v.planError(err)
 	}
 	c := &Change{
-		Says: fmt.Sprintf("Move all replicas away from broker %d (%s), and remove it from the cluster. "+
-			"Its data directory cannot rejoin.", id, d.Summary()),
-		Command: v.command("cluster decommission", []string{fmt.Sprint(id)}, flagsOf(in, "throttle")...),
+		Says: fmt.Sprintf("Move all replicas away from %s (%s). An emptied broker is removed from the cluster. "+
+			"Its data directory cannot rejoin.", operations.BrokersText(brokers), d.Summary()),
+		Command: v.command("cluster decommission", []string{humanize.Ints(brokers)}, flagsOf(in, "throttle")...),
 		back:    link("operations"),
 		do: func() (string, error) {
 			after, err := d.Start(v.ctx, v.adm)
 			if err != nil {
 				return "", err
 			}
-			return strings.TrimSpace(sentence(operations.BrokerLine(after)) + " " + d.Throttler.Remaining()), nil
+			var lines []string
+			for _, s := range after {
+				lines = append(lines, sentence(operations.BrokerLine(s)))
+			}
+			return strings.TrimSpace(strings.Join(append(lines, d.Throttler.Remaining()), " ")), nil
 		},
 	}
 	c.showPlan(&d.MovePlan)

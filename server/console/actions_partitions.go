@@ -48,9 +48,11 @@ func addPartitions(v *visit, in url.Values) (*Change, error) {
 		return nil
 	}
 	return &Change{
-		Says: fmt.Sprintf("Add %s to the topic %s, for a total of %d. New records of a key may then go to another partition than its earlier ones. "+
-			"This cannot be undone.", humanize.Plural(int(total)-now, "partition"), name, total),
-		Command: v.command("topic alter", []string{name}, "--partitions", fmt.Sprint(total)), back: link("topic", "topic", name),
+		Says: fmt.Sprintf("Add %s to the topic %s, for a total of %d.",
+			humanize.Plural(int(total)-now, "partition"), name, total),
+		Warnings: []string{sentence(operations.GrowthEffect(name))},
+		Command:  v.command("topic alter", []string{name}, "--partitions", fmt.Sprint(total)),
+		back:     link("topic", "topic", name),
 		do: func() (string, error) {
 			return fmt.Sprintf("The topic %s has %d partitions now.", name, total), update(v.adm.UpdatePartitions)
 		},

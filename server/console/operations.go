@@ -86,6 +86,8 @@ type Plan struct {
 	Moves  []plan.Move `json:"moves"`
 	Before []plan.Load `json:"before"`
 	After  []plan.Load `json:"after"`
+
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 func readPlan(v *visit) (*Plan, error) {
@@ -93,22 +95,34 @@ func readPlan(v *visit) (*Plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	p, _, err := options.Review(v.ctx, v.adm, 0)
+	p, reviewed, err := options.Review(v.ctx, v.adm, 0)
 	if err != nil {
 		return nil, err
 	}
-	out := &Plan{Cost: operations.CostText(p.Moves), Before: p.Before, After: p.After}
+	out := &Plan{Cost: operations.CostText(p.Moves), Before: p.Before, After: p.After, Warnings: reviewed.Warnings}
 	out.Moves, out.Paging, err = pageOf(v, p.Moves, rowsPerPage)
 	return out, err
 }
 
-// planOptions reads the parameters topic and exclude, which work as in `balsa cluster plan`.
+// maxMeasureSeconds leaves half of viewTime for the plan itself.
+const maxMeasureSeconds = 10
+
+var measureField = field{
+	name: "measure", label: "Seconds to measure the traffic", help: "At most 10; 0 ignores traffic. Empty: 5.",
+}
+
+// planOptions reads the parameters topic, exclude and measure, which work as in `balsa cluster plan`.
 func (v *visit) planOptions(values url.Values) (o *operations.PlanOptions, err error) {
 	if err := v.mayDescribe(); err != nil {
 		return nil, err
 	}
 	o = &operations.PlanOptions{Topics: strings.Fields(values.Get("topic"))}
 	o.Tolerance = operations.DefaultTolerance / 100.0
+	seconds, err := number(values, "measure", int64(operations.DefaultMeasure/time.Second), 0, maxMeasureSeconds)
+	if err != nil {
+		return nil, err
+	}
+	o.Measure = time.Duration(seconds) * time.Second
 	o.Exclude, err = operations.NodeIDs("exclude", strings.TrimSpace(values.Get("exclude")))
 	return o, err
 }

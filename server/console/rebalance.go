@@ -79,8 +79,8 @@ func (v *visit) beginRebalance(r *operations.Rebalancer, p plan.Plan) error {
 		defer stop()
 		defer adm.Close()
 		err := r.Run(ctx)
-		if err == nil {
-			err = r.Throttler.End(ctx, adm, m)
+		if err == nil || errors.Is(err, operations.ErrOffTarget) {
+			err = errors.Join(err, r.Throttler.End(ctx, adm, m))
 		}
 		if note := r.Throttler.Remaining(); note != "" {
 			fmt.Fprintln(m, note)

@@ -29,10 +29,11 @@ type Topics struct {
 
 // TopicRow summarizes a topic. A field is nil if the visitor may not see it or no broker reported it.
 type TopicRow struct {
-	Topic      string `json:"topic"`
-	Internal   bool   `json:"internal,omitempty"`
-	Partitions int    `json:"partitions"`
-	Replicas   int    `json:"replication_factor"` // during a move, that of the target
+	Topic       string `json:"topic"`
+	Internal    bool   `json:"internal,omitempty"`
+	Partitions  int    `json:"partitions"`
+	Replicas    int    `json:"replication_factor"` // the lowest of the partitions, once their moves have ended
+	MaxReplicas int    `json:"max_replication_factor"`
 	// Moving, Leaderless and UnderReplicated count partitions.
 	Moving          int        `json:"moving"`
 	Leaderless      int        `json:"leaderless"`
@@ -99,12 +100,12 @@ func (v *visit) topicRows(m *kmsg.MetadataResponse) []TopicRow {
 	rows := make([]TopicRow, 0, len(m.Topics))
 	for _, t := range m.Topics {
 		row := TopicRow{Topic: operations.TextOf(t.Topic), Internal: t.IsInternal, Partitions: len(t.Partitions)}
+		row.Replicas, row.MaxReplicas = moves.FactorRange(t)
 		for _, p := range t.Partitions {
 			adding, removing := moves.Counts(row.Topic, p.Partition)
 			if adding+removing > 0 {
 				row.Moving++
 			}
-			row.Replicas = cmp.Or(row.Replicas, len(p.Replicas)-removing)
 			if p.Leader < 0 {
 				row.Leaderless++
 			} else if len(p.ISR) < len(p.Replicas)-adding {

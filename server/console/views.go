@@ -147,7 +147,11 @@ func views() []*view {
 		},
 		{
 			name: "plan", section: "operations", title: "Plan", about: "The moves that would balance the cluster.", reader: reads(readPlan),
-			params: []field{{name: "topic", help: "Balance only this topic."}, {name: "exclude", help: "Brokers to exclude, such as 3,4."}, pageParam},
+			params: []field{
+				{name: "topic", help: "Balance only this topic, which can be a pattern."},
+				{name: "exclude", help: "Brokers to exclude, such as 3,4."},
+				measureField, pageParam,
+			},
 		},
 		{name: "quotas", section: "operations", title: "Quotas", about: "The quotas of users, clients and addresses.", reader: reads(readQuotas), params: []field{pageParam}},
 		{name: "search", section: "manual", title: "Search", about: "The sections of the manual that match a search.", always: true, reader: reads(readSearch), params: []field{{name: "q", help: "The words to search for."}}},

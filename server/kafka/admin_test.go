@@ -566,8 +566,9 @@ func TestDescribeCluster(t *testing.T) {
 	}
 	req.UnknownTags.Set(api.NodeTag, nil)
 	got := call[*kmsg.DescribeClusterResponse](t, s, req, 2)
-	if up, down := info(&got.Brokers[0]), info(&got.Brokers[2]); up != `64400 {"version":"1.2","controller_voter":true}` ||
-		down != `64400 {"version":"1.2","disk_full":true,"down_since":"1970-01-01T00:16:40Z"}` {
+	up, down := info(&got.Brokers[0]), info(&got.Brokers[2])
+	if up != `64400 {"version":"1.2","controller_voter":true,"throttled":false}` ||
+		down != `64400 {"version":"1.2","disk_full":true,"throttled":false,"down_since":"1970-01-01T00:16:40Z"}` {
 		t.Errorf("%s, %s", up, down)
 	}
 	req.EndpointType = 2

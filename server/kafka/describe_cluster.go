@@ -19,14 +19,22 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/protocol"
 	"github.com/balsa-broker/balsa/service/auth"
 )
+
+// hasThrottleRate reports whether the dynamic settings of a broker or of the cluster limit its replication.
+func hasThrottleRate(img *meta.Image, broker int32) bool {
+	return slices.ContainsFunc([]string{config.LeaderThrottledRate, config.FollowerThrottledRate},
+		func(name string) bool { return img.BrokerConfig[broker][name] != "" || img.ClusterConfig[name] != "" })
+}
 
 func (s *Server) nodeInfo(b *meta.Broker) []byte {
 	info := api.NodeInfo{
 		Version: b.Version, Drained: b.Drained, Leaving: b.Leaving, DiskFull: s.node.DiskFull(b.ID),
 		Voter: slices.Contains(s.node.Voters(), b.ID), Security: s.node.Security(b.ID),
+		Throttled: new(hasThrottleRate(s.node.Image(), b.ID)),
 	}
 	if at := s.node.Broker(b.ID).DownSince; !at.IsZero() {
 		info.Down = at.UTC().Truncate(time.Millisecond)

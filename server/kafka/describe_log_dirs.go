@@ -5,8 +5,9 @@ package kafka
 // Reports the one data directory, with all open replicas or the requested ones. OffsetLag is how far the log end is
 // below the high watermark, which is 0 for a healthy replica.
 //
-// Deviation from Kafka: from version 2, a partition that this broker leads has the tagged field api.ReplicaLagTag, with the
-// bytes that each other replica is missing. Other clients skip unknown tags.
+// Deviation from Kafka: from version 2, a partition that this broker leads has the tagged field api.ReplicaLagTag,
+// with the bytes that each other replica is missing. api.TrafficTag adds counters of traffic. Other clients skip
+// unknown tags.
 
 import (
 	"encoding/binary"
@@ -48,10 +49,14 @@ func handleDescribeLogDirs(s *Server, _ *requestContext, req *kmsg.DescribeLogDi
 	} else {
 		dir.TotalBytes, dir.UsableBytes = int64(total), int64(free)
 	}
+	traffic := api.TagValue(&req.UnknownTags, api.TrafficTag) != nil
+	if traffic {
+		resp.UnknownTags.Set(api.TrafficTag, nil)
+	}
 	img := s.node.Image()
 	if req.Topics == nil {
 		for t := range img.Topics() {
-			dir.Topics = s.addReplicas(dir.Topics, t, nil)
+			dir.Topics = s.addReplicas(dir.Topics, t, nil, traffic)
 		}
 	} else {
 		named := seen[string]{}
@@ -61,7 +66,7 @@ func handleDescribeLogDirs(s *Server, _ *requestContext, req *kmsg.DescribeLogDi
 				for _, p := range a.Partitions {
 					wanted[p] = true
 				}
-				dir.Topics = s.addReplicas(dir.Topics, t, wanted)
+				dir.Topics = s.addReplicas(dir.Topics, t, wanted, traffic)
 			}
 		}
 	}
@@ -70,7 +75,9 @@ func handleDescribeLogDirs(s *Server, _ *requestContext, req *kmsg.DescribeLogDi
 
 // addReplicas appends the topic's replicas that are open on this broker. If the map wanted is not nil, only the
 // partitions in it are included.
-func (s *Server) addReplicas(to []kmsg.DescribeLogDirsResponseDirTopic, t *meta.Topic, wanted map[int32]bool) []kmsg.DescribeLogDirsResponseDirTopic {
+func (s *Server) addReplicas(
+	to []kmsg.DescribeLogDirsResponseDirTopic, t *meta.Topic, wanted map[int32]bool, traffic bool,
+) []kmsg.DescribeLogDirsResponseDirTopic {
 	rt := kmsg.NewDescribeLogDirsResponseDirTopic()
 	rt.Topic = t.Name
 	for i := range t.Partitions {
@@ -90,6 +97,10 @@ func (s *Server) addReplicas(to []kmsg.DescribeLogDirsResponseDirTopic, t *meta.
 		}
 		st := p.Status()
 		rp.Size, rp.OffsetLag = st.Size, max(0, st.HighWatermark-st.LogEnd)
+		if traffic {
+			counts := api.ReplicaTraffic{Written: p.Traffic().Written.Load(), Read: p.Traffic().Read.Load()}
+			rp.UnknownTags.Set(api.TrafficTag, counts.Encode())
+		}
 		if lacks, err := p.Followers().Backlogs(); err == nil && len(lacks) > 0 {
 			rp.UnknownTags.Set(api.ReplicaLagTag, encodeLacks(lacks))
 		}

@@ -5,6 +5,8 @@ package kafka
 // It is served from this broker's copy of the metadata.
 
 import (
+	"slices"
+
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
@@ -22,7 +24,7 @@ func handleListPartitionReassignments(s *Server, _ *requestContext, req *kmsg.Li
 			}
 			rp := kmsg.NewListPartitionReassignmentsResponseTopicPartition()
 			rp.Partition, rp.Replicas = p.ID, p.Members()
-			rp.AddingReplicas, rp.RemovingReplicas = p.AddingNodes(), p.RemovingNodes()
+			rp.AddingReplicas, rp.RemovingReplicas = s.newReplicas(t, p), p.RemovingNodes()
 			rt.Partitions = append(rt.Partitions, rp)
 		}
 		if len(rt.Partitions) > 0 {
@@ -46,4 +48,12 @@ func handleListPartitionReassignments(s *Server, _ *requestContext, req *kmsg.Li
 			add(t, func(p int32) bool { return wanted[p] })
 		}
 	}
+}
+
+// newReplicas returns the brokers that must copy a moving partition. If a new target keeps a replica that the previous
+// one was removing, the metadata lists it as being added until the leader confirms that it still votes.
+func (s *Server) newReplicas(t *meta.Topic, p *meta.Partition) []int32 {
+	return slices.DeleteFunc(p.AddingNodes(), func(id int32) bool {
+		return slices.Contains(p.Reassign.Before, id) && slices.Contains(s.node.InSync(t.ID, p.ID), id)
+	})
 }

@@ -30,4 +30,7 @@ func (s *Server) countFetched(p *fetchPart, bytes int) {
 		id = t.ID
 	}
 	s.traffic.Out(id, bytes)
+	if local, ok := s.node.Partition(id, p.partition); ok {
+		local.Traffic().Read.Add(int64(bytes))
+	}
 }

@@ -271,7 +271,7 @@ func (p *pull) send(res *reader.Result) {
 	p.s.traffic.Pulled(p.read.Topic, p.group, res.Count, len(res.Body), p.readTime)
 	if res.Count > 0 {
 		p.s.m.pulled.Add(float64(res.Count))
-		p.s.queues.CountDelivered(p.read.Key.Topic, len(res.Body))
+		p.s.queues.CountDelivered(p.read.Key, len(res.Body))
 	}
 	if !p.IsOneWay() && p.conn.ctx.Err() == nil {
 		response := p.Response(pullCodes[res.Status])

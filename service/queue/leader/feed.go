@@ -372,6 +372,7 @@ func (w *deliveryFeed) deliver(b []byte, l *Leadership, window int) (_ []byte, m
 		t.sent[a.consumer] = sentState{number: a.Number, bytes: was.bytes + m.message.Size()}
 	}
 	l.s.volumes.delivered(l.key.Topic, delivered)
+	l.log.Traffic().Read.Add(int64(delivered))
 	if len(skipped) > 0 {
 		// If the proposal fails, the next leader skips these messages again.
 		l.s.Go(func() { _ = l.propose(&proposal{commands: skipped}) })

@@ -97,7 +97,7 @@ func (s *Leaders) serveStream(ctx context.Context, _ int32, request []byte) ([]b
 		}
 		break
 	}
-	s.volumes.delivered(key.Topic, len(reader.out))
+	s.CountDelivered(key, len(reader.out))
 	if reader.partial != nil {
 		s.partialBatches.keep(streamPosition{key, epoch, reader.next}, reader.partial)
 	}

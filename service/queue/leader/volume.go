@@ -2,5 +2,10 @@ package leader
 
 import "github.com/balsa-broker/balsa/cluster/meta"
 
-// CountDelivered adds to a topic's Volume the bytes that a front end has read from the log by itself.
-func (s *Leaders) CountDelivered(topic meta.TopicID, bytes int) { s.volumes.delivered(topic, bytes) }
+// CountDelivered counts bytes that were read from a partition's log for a consumer, without a ledger.
+func (s *Leaders) CountDelivered(key meta.PartitionKey, bytes int) {
+	s.volumes.delivered(key.Topic, bytes)
+	if p, ok := s.Node.Partition(key.Topic, key.Partition); ok {
+		p.Traffic().Read.Add(int64(bytes))
+	}
+}
