@@ -82,7 +82,9 @@ func normalizeArgs(app *cli.App, argv []string) ([]string, error) {
 		}
 		return append(path, early...), nil
 	}
-	words, named, err := translate(command, path[1:], append(early, words...))
+	words = append(early, words...)
+	warnOfLoneSeparator(app.ErrWriter, command, words)
+	words, named, err := translate(command, path[1:], words)
 	if err != nil {
 		return nil, err
 	}

@@ -1,6 +1,8 @@
 package cli
 
 import (
+	"fmt"
+	"io"
 	"regexp"
 	"slices"
 	"strings"
@@ -37,6 +39,19 @@ func translate(command *cli.Command, path, words []string) (translated, args []s
 	}
 	t.fallbacks = slices.DeleteFunc(t.fallbacks, func(w string) bool { return slices.Contains(t.given, t.flag(w)) })
 	return slices.Concat(t.fallbacks, t.words, words), t.args, nil
+}
+
+// warnOfLoneSeparator warns about key.separator without the property that Kafka's tools need for it to apply.
+func warnOfLoneSeparator(w io.Writer, command *cli.Command, words []string) {
+	given := func(property string) bool {
+		return slices.ContainsFunc(words, func(word string) bool {
+			return strings.HasPrefix(word, property) || strings.Contains(word, "property="+property)
+		})
+	}
+	needed := map[string]string{"produce": "parse.key=true", "consume": "print.key=true"}[command.Name]
+	if needed != "" && given("key.separator=") && !given(needed) {
+		fmt.Fprintf(w, "balsa: warning: unlike in Kafka's tools, key.separator applies without %s\n", needed)
+	}
 }
 
 func cutFlag(word string) (name, value string, hasValue bool) {

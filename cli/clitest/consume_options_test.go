@@ -74,6 +74,8 @@ func TestConsumeOptions(t *testing.T) {
 		c.printsExactly("consume formats --format json", asJSON, "")
 		c.printsExactly("consume formats --format %v -o json", asJSON, "--format has no effect")
 		c.printsExactly("consume formats --format %v{hex},%v{base64} -K:", "746561,dGVh", "--key-separator has no")
+		c.printsExactly("consume formats --property key.separator=:", "k:tea\n", "without print.key=true")
+		c.notes("produce formats --property=key.separator=:", "without parse.key=true")
 		c.printsExactly("consume formats --property print.key=true", "k\ttea\n", "")
 		c.printsExactly("consume formats --key a --key k", "tea\n", "--key is given more than once")
 		c.fails("consume formats --group g --format yaml", base.ExitUsage, "expects a template")
