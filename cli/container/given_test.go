@@ -43,6 +43,7 @@ func TestUnusablePasswordOpensNothing(t *testing.T) {
 		{mounts: "/etc/rabbitmq", files: "/etc/rabbitmq/conf.d/a.conf=default_pass=p "},
 		{mounts: "/d", files: `/d={"users":[{"name":"u","password_hash":"h"}]} `},
 		{mounts: "/d", files: `/d={"users":[{"name":"u","password":"p"}]} `},
+		{env: "RABBITMQ_DEFINITIONS_FILE=/d", files: `/d="password_hash" `},
 		{mounts: "/j", files: "/j/jaas.conf=KafkaServer{} "},
 	}
 	for name := range strings.FieldsSeq(`KAFKA_CLIENT_PASSWORDS KAFKA_INTER_BROKER_PASSWORD KAFKA_CONTROLLER_PASSWORD
@@ -65,6 +66,8 @@ func TestOtherSecretsDoNotStopABroker(t *testing.T) {
 		{mounts: "/r.conf", files: "/r.conf=#default_pass=p", want: allOpen},
 		{env: "KAFKA_SASL_PASSWORD=p RABBITMQ_USER=u", own: "listeners=A://a:1", says: "RABBITMQ_USER"},
 		{env: "KAFKA_LISTENERS=PLAINTEXT://:1 KAFKA_CERTIFICATE_PASSWORD=p", says: "no authentication despite"},
+		{env: "RABBITMQ_DEFAULT_PASS=", says: "RABBITMQ_DEFAULT_PASS is empty"},
+		{mounts: "/d", files: `/d={"users":[{"name":"guest","password":"guest"}]}`, want: allOpen},
 		{env: "RABBITMQ_SECURE_PASSWORD=no", want: allOpen},
 		{env: forceOpen, own: "balsa.definitions.file=/d", files: `/d="password_hash"`, says: "no port requires a login"},
 	} {

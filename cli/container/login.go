@@ -64,8 +64,8 @@ func (c *Container) ReadAccount(static map[string]string, wasSecured bool) error
 	switch {
 	case password == "" && definitions != "" && c.mode == modeAuto && !c.ownService && c.hasPassword(definitions):
 		c.login = true
-		c.notef(slog.LevelWarn, "clients of all protocols and the console must log in, because %s has users; "+
-			"%s=%s turns that off", definitions, modeVariable, modeOpen)
+		c.notef(slog.LevelWarn, "clients of all protocols and the console must log in, because %s has users. "+
+			"Their permissions are not enforced without BALSA_SECURE; %s=%s turns the login off", definitions, modeVariable, modeOpen)
 		return nil
 	case password == "" && user == "":
 		return nil
@@ -181,6 +181,8 @@ func (c *Container) isPassword(variable string) bool {
 		return false
 	case passwordText.MatchString(c.env[variable]) || strings.HasPrefix(variable, "KAFKA_CLIENT_PASSWORDS"):
 		return true
+	case variable == "RABBITMQ_DEFINITIONS_FILE":
+		return !c.login && c.hasPassword(c.env[variable])
 	case kafka && c.ownService: // An application's .env file has names such as KAFKA_SASL_PASSWORD.
 		return false
 	}

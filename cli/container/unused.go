@@ -1,6 +1,7 @@
 package container
 
 import (
+	"bytes"
 	"io/fs"
 	"log/slog"
 	"maps"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/textfile"
+	"github.com/balsa-broker/balsa/server/admin/management"
 )
 
 // platformMount matches what engines mount, and what the Go runtime reads without a setting.
@@ -107,6 +109,9 @@ func (c *Container) hasPassword(file string) bool {
 	}
 	if decoded, err := textfile.Document(text); err == nil {
 		text = decoded
+	}
+	if bytes.Contains(text, []byte(`"guest"`)) && management.OnlyGuest(text) {
+		return false // Every export has this user, whose password is public.
 	}
 	return passwordText.Match(text)
 }

@@ -47,6 +47,9 @@ func (c *Container) take(names ...string) (name, value string, err error) {
 			c.usedVariables = append(c.usedVariables, name)
 			return name, c.env[name], nil
 		}
+		if _, set := c.env[name]; set {
+			c.notef(slog.LevelWarn, "%s is empty, and is ignored", name)
+		}
 	}
 	return "", "", nil
 }

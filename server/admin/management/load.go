@@ -83,3 +83,10 @@ func ownRequest(ctx context.Context) (*http.Request, error) {
 	ctx = auth.WithIdentity(ctx, auth.Identity{Operator: true})
 	return http.NewRequestWithContext(ctx, http.MethodPost, "/api/definitions", http.NoBody)
 }
+
+// OnlyGuest reports whether valid definitions have no user except RabbitMQ's default, which an import skips.
+func OnlyGuest(definitions []byte) bool {
+	var d struct{ Users []user }
+	return json.Unmarshal(definitions, &d) == nil &&
+		!slices.ContainsFunc(d.Users, func(u user) bool { return !u.isDefaultGuest() })
+}
