@@ -27,6 +27,11 @@ func (s moveStage) secondPlan() {
 	s.awaits("partition reassignments", "1.0 KiB/s copying")
 	s.warns("partition reassign t:0 --to 2 --dry-run --save-rollback "+s.t.TempDir()+"/undo", "cancel the move")
 
+	s.warns("cluster decommission 2 --dry-run", "running move of t:0 becomes part of the decommission")
+	s.warns("cluster decommission 1 --cancel --dry-run", "reverts the whole move of t:0")
+	s.warns("partition reassign --remove-throttle --dry-run", "sets its throttle again")
+	s.says("", "partition reassign t:0 --to 2 --max-moves 1", 0, "including t:0 from another command")
+
 	code, screen := s.atTerminal("", strings.Fields("partition reassign t:0 --to 2 --wait --timeout 3s")...)
 	if code != base.ExitFailed || !strings.Contains(screen, "t:0  [---") || !strings.Contains(screen, "after 3s") {
 		s.t.Errorf("exit code %d\n%s", code, screen)
@@ -88,5 +93,6 @@ func (s moveStage) declaredShape() {
 	s.says(grown, "topic apply - --reassign", 0, "most keys")
 	s.must("partition reassignments --watch")
 	s.says(grown, "topic apply -", 0, "t: unchanged")
+	s.says(grown, "topic apply - --reassign --throttle 1MB", 0, "--throttle has no effect")
 	s.says("topics: [{name: t, replication_factor: 1}]", "topic apply - --reassign", base.ExitUsage, "deletes replicas")
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/urfave/cli/v2"
@@ -69,11 +70,29 @@ func clusterDecommission(c *cli.Context) error {
 }
 
 func cancelDecommission(c *cli.Context, adm operations.Client, brokers []int32) error {
+	warnOfReversals(c, adm, brokers)
 	if err := decommissionWithoutPlan(c, base.Tunnel(adm.Kafka), brokers); err != nil {
 		return err
 	}
 	noteThrottle(c, adm)
 	return nil
+}
+
+// warnOfReversals names the moves that a cancellation reverts. The metadata does not record who started a move.
+func warnOfReversals(c *cli.Context, adm operations.Client, brokers []int32) {
+	ctx, cancel := context.WithTimeout(c.Context, operations.StatusTimeout)
+	defer cancel()
+	moving, _ := operations.Reassigning(ctx, adm) // The warning is optional.
+	var names []string
+	for i := range moving {
+		if slices.ContainsFunc(moving[i].Removing, func(id int32) bool { return slices.Contains(brokers, id) }) {
+			names = append(names, moving[i].Name())
+		}
+	}
+	if len(names) > 0 {
+		base.Notef(c, "warning: cancelling a decommission reverts the whole move of %s, including any earlier "+
+			"reassignment or change of the replication factor that has not finished", base.ShortList(names))
+	}
 }
 
 func decommission(c *cli.Context, adm operations.Client, brokers []int32, rate int64) error {

@@ -41,6 +41,9 @@ func removeThrottle(ctx context.Context, c *cli.Context, adm operations.Client) 
 	if err := change.show(c, "removed from "+humanize.Plural(topics, "topic")+" and"); err != nil {
 		return err
 	}
+	if moving, _ := operations.Reassigning(ctx, adm); len(moving) > 0 {
+		base.Notef(c, "a command that is still starting moves sets its throttle again; a higher --throttle stays")
+	}
 	return waitIfAsked(c, adm)
 }
 

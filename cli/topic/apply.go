@@ -75,6 +75,10 @@ func topicApply(c *cli.Context) error {
 			return errors.Join(err, errors.New("nothing was changed"))
 		}
 		warnOfTwoReplicas(c, adm, plan)
+		if c.IsSet("throttle") && !slices.ContainsFunc(plan, func(change *topicChange) bool { return change.resize }) {
+			base.Notef(c, "no move starts, so --throttle has no effect; balsa partition reassign --throttle changes "+
+				"the rate of running moves")
+		}
 		if ok, err := confirmChanges(c, adm, plan); !ok {
 			return err
 		}

@@ -53,6 +53,15 @@ func PlanDecommission(ctx context.Context, adm Client, brokers []int32, rate int
 			"already has a replica of %s. Add a broker, or use balsa partition reassign --replication-factor",
 			BrokersText(brokers), humanize.List(stuck, 3))
 	}
+	if !d.Begun() {
+		var running []string
+		for i := range v.Partitions {
+			if s := &v.Partitions[i]; s.Moving && slices.ContainsFunc(s.Replicas, d.removes) {
+				running = append(running, s.Name())
+			}
+		}
+		d.warn("the running move of %s becomes part of the decommission, and is cancelled with it", running)
+	}
 	for _, s := range states {
 		d.warnOfOmissions(s)
 	}

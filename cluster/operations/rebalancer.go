@@ -313,9 +313,19 @@ func (r *Rebalancer) show(moving []PartitionState) {
 	if r.partitions == 0 && len(moving) == 0 {
 		return
 	}
-	done := max(0, r.partitions-len(r.copies)-len(moving))
-	line := fmt.Sprintf("%s %d of %s done, %d under way with %s to copy", ProgressBar(int64(done), int64(r.partitions)), done,
-		humanize.Plural(r.partitions, "partition"), len(moving), atLeast+humanize.Bytes(left))
+	var others []string // They count against r.Limit too.
+	for i := range moving {
+		if name := moving[i].Name(); !r.started[name] {
+			others = append(others, name)
+		}
+	}
+	total := r.partitions + len(others)
+	done := max(0, total-len(r.copies)-len(moving))
+	line := fmt.Sprintf("%s %d of %s done, %d under way with %s to copy", ProgressBar(int64(done), int64(total)), done,
+		humanize.Plural(total, "partition"), len(moving), atLeast+humanize.Bytes(left))
+	if len(others) > 0 {
+		line += ", including " + humanize.List(others, 3) + " from another command"
+	}
 	if n := len(r.refused); n > 0 {
 		line += fmt.Sprintf(", %d refused", n)
 	}

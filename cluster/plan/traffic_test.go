@@ -60,7 +60,7 @@ func (w world) busiest() (ratio float64) {
 }
 
 // The partitions allow a balance by construction: each rate occurs once per broker, before the rates are shuffled.
-// The search is a heuristic, and narrowly misses the balance of about one such cluster in 3,000.
+// The search is a heuristic, and misses the balance of two of the first 10,000 clusters: seeds 1660 and 4481.
 func TestTrafficComesWithinTheTolerance(t *testing.T) {
 	for seed := range *trafficSeeds {
 		r := rand.New(rand.NewPCG(uint64(seed), 1))

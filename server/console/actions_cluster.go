@@ -42,7 +42,7 @@ func clusterActions() []*action {
 		},
 		{
 			name: "cancel-decommission", section: section, title: "Cancel a decommission", verb: "Let it stay", fields: ofBroker,
-			prepare: onBroker(api.CancelDecommission, "Let broker %d stay. Moves in progress are cancelled. Replicas that have already moved stay where they are.", "cluster decommission", "--cancel"),
+			prepare: onBroker(api.CancelDecommission, "Let broker %d stay. Moves off this broker are cancelled, even if they began before the decommission. Replicas that have already moved stay where they are.", "cluster decommission", "--cancel"),
 		},
 		{
 			name: "reassign", section: section, title: "Move partitions", verb: "Move", prepare: reassign,
@@ -183,7 +183,7 @@ func stopRebalance(v *visit, _ url.Values) (*Change, error) {
 		Command: v.command("partition reassignments", nil, "--watch"),
 		do: func() (string, error) {
 			v.c.moves.stopRebalance()
-			return "The rebalance was stopped.", nil
+			return v.withThrottle("The rebalance was stopped."), nil
 		},
 	}, nil
 }

@@ -78,7 +78,7 @@ func cancelReassignment(v *visit, in url.Values) (*Change, error) {
 		Command: v.command("partition reassign", r.Partitions, "--cancel"), back: link("operations"),
 		do: func() (string, error) {
 			if err := p.Start(v.ctx, v.adm); err != nil || len(p.Warnings) == 0 {
-				return "The move of " + some + " was cancelled.", err
+				return v.withThrottle("The move of " + some + " was cancelled."), err
 			}
 			return "Only some moves were cancelled. " + sentence(strings.Join(p.Warnings, "; ")), nil
 		},
@@ -131,4 +131,9 @@ func (v *visit) brokersToChoose() (brokers []operations.Node) {
 		return err
 	})
 	return brokers
+}
+
+// withThrottle adds to the result of a change that a throttle remains, if one does.
+func (v *visit) withThrottle(result string) string {
+	return strings.TrimSpace(result + " " + operations.RemainingThrottle(v.ctx, v.adm))
 }
