@@ -201,7 +201,7 @@ func (ch *channel) close() []*consumer {
 	}
 	ch.returned, ch.lastGet = nil, nil
 	for k := range open {
-		k.queue.Close()
+		k.close()
 		returned = append(returned, k)
 	}
 	return returned

@@ -2,6 +2,7 @@ package amqp
 
 import (
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/google/uuid"
@@ -26,8 +27,9 @@ type consumer struct {
 	// x-retries) add it, because some clients cannot read it.
 	addsDeliveryCount bool
 
-	ownTimeout time.Duration // x-consumer-timeout of basic.consume; 0 if the queue's timeout applies
-	timeout    time.Duration // how long the client may leave a delivery unacknowledged
+	releasing  sync.WaitGroup // the releases that timedOut has begun
+	ownTimeout time.Duration  // x-consumer-timeout of basic.consume; 0 if the queue's timeout applies
+	timeout    time.Duration  // how long the client may leave a delivery unacknowledged
 
 	prefetch  int  // the basic.qos value when the consumer began; 0 for no limit
 	limit     int  // the prefetch passed to the queue: the lower of k.prefetch and ch.limit
@@ -196,7 +198,7 @@ func (ch *channel) notifyCancelled(k *consumer) {
 	}
 	delete(ch.consumers, k.tag)
 	if ch.removeIfDone(k) {
-		go k.queue.Close() // the queue engine may be calling this function with one of its locks held
+		go k.close() // the queue engine may be calling this function with one of its locks held
 	}
 }
 
@@ -211,12 +213,18 @@ func (ch *channel) removeIfDone(k *consumer) bool {
 	return true
 }
 
+// close returns the remaining deliveries to the queue, as failed ones. The caller must not hold the lock.
+func (k *consumer) close() {
+	k.releasing.Wait()
+	k.queue.Close()
+}
+
 // unlockAndCloseIfDone releases the connection's lock, and closes the consumer if removeIfDone has removed it.
 func (k *consumer) unlockAndCloseIfDone() {
 	done := k.ch.removeIfDone(k)
 	k.ch.c.mu.Unlock()
 	if done {
-		k.queue.Close()
+		k.close()
 	}
 }
 

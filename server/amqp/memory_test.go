@@ -17,19 +17,20 @@ import (
 
 // memoryQueues has queues in memory, for tests of the protocol. It knows the default exchange only. Tests can hold up its answers.
 type memoryQueues struct {
-	mu      sync.Mutex
-	queues  map[string]*memoryQueue
-	named   int
-	closed  []string // owners whose connections have ended
-	blocked string
-	changed chan struct{}
-	hold    bool                        // publishes are answered by release
-	held    []func()                    // their answers
-	refuse  error                       // what publishes are answered with
-	onTake  func()                      // is called when a consumer has taken messages
-	onGet   func(context.Context) error // is called before Get looks for a message
-	onFlush func(context.Context) error // stands for the commit of what was settled
-	flushes atomic.Int32
+	mu           sync.Mutex
+	queues       map[string]*memoryQueue
+	named        int
+	closed       []string // owners whose connections have ended
+	blocked      string
+	changed      chan struct{}
+	hold         bool                        // publishes are answered by release
+	held         []func()                    // their answers
+	refuse       error                       // what publishes are answered with
+	onTake       func()                      // is called when a consumer has taken messages
+	onGet        func(context.Context) error // is called before Get looks for a message
+	releaseDelay time.Duration               // how long a release takes to arrive
+	onFlush      func(context.Context) error // stands for the commit of what was settled
+	flushes      atomic.Int32
 
 	timeouts  sync.Map     // consumer timeouts by queue
 	largest   atomic.Int64 // raises the size limit of messages
@@ -179,6 +180,9 @@ func (k *memoryConsumer) Take(limit int) (out []queue.Delivery) {
 }
 
 func (k *memoryConsumer) Settle(o queue.Outcome, numbers ...uint64) {
+	if o == queue.Released {
+		time.Sleep(k.m.releaseDelay)
+	}
 	k.m.mu.Lock()
 	for _, n := range numbers {
 		msg, ok := k.held[n]

@@ -105,6 +105,7 @@ func (k *consumer) timedOut(numbers []uint64) {
 	c, timeout := k.ch.c, k.timeout
 	c.log.Warn("a client has not settled its messages in time", "channel", k.ch.id, "consumer", k.tag, "messages", len(numbers), "limit", timeout)
 	c.s.m.overdue.Add(float64(len(numbers)))
+	k.releasing.Add(1)
 	cancel := k.ch.consumers[k.tag] == k
 	if cancel {
 		k.active, k.stopped = false, true
@@ -112,6 +113,7 @@ func (k *consumer) timedOut(numbers []uint64) {
 	}
 	go func() {
 		k.queue.Settle(queue.Released, numbers...)
+		k.releasing.Done()
 		if !cancel {
 			return
 		}

@@ -44,3 +44,26 @@ func TestConsumerTimeoutsAreExact(t *testing.T) {
 		cancelled("raised", consumerTimeout+time.Second)
 	})
 }
+
+// A client may disconnect as soon as it receives basic.cancel. Its overdue messages must not count as failed deliveries.
+func TestAReleaseAfterATimeoutPrecedesTheClose(t *testing.T) {
+	inTime(t, func(t *testing.T, _ *Server, m *memoryQueues, nc net.Conn) {
+		q := &memoryQueue{ready: []memoryMessage{{message: messageOf(nil)}}}
+		m.queues["q"], m.releaseDelay = q, time.Second
+		r := connect(t, nc, 0)
+		r.method(1, &wire.BasicConsume{Queue: "q"})
+		expectRaw[wire.BasicConsumeOk](r)
+		expectRaw[wire.BasicDeliver](r)
+		if _, err := r.next(); err != nil { // the content header
+			t.Fatal(err)
+		}
+		expectRaw[wire.BasicCancel](r)
+		_ = nc.Close()
+		time.Sleep(time.Minute)
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		if len(q.ready) != 1 || q.ready[0].failed != 0 {
+			t.Errorf("the queue has %+v", q.ready)
+		}
+	})
+}
