@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -13,6 +14,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/service/auth"
 	"github.com/balsa-broker/balsa/service/schema/registry"
 	"github.com/balsa-broker/balsa/service/schema/topiclog"
@@ -130,6 +132,10 @@ func (s *Service) takeOver(ctx context.Context, view *topiclog.View, group strin
 			"delete. Set balsa.schema.topic to another name.", name, view.State.Unreadable)
 	}
 	members, err := s.countMembers(ctx, group)
+	// The lookup may have created the topic of the offsets, whose coordinator is then still loading.
+	for kerr.IsRetriable(err) && retry.Sleep(ctx, 50*time.Millisecond) == nil {
+		members, err = s.countMembers(ctx, group)
+	}
 	if err != nil {
 		return fmt.Errorf("describing the group %s: %w", group, err)
 	}
