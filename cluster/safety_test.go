@@ -97,7 +97,7 @@ func TestRule25PartitionsThatNeedABroker(t *testing.T) {
 		tally := tallyFor(t, c.replicas)
 		tally.addPartition(positionsOf(tally.img, c.replicas, c.minInSync))
 		v := tally.finish()
-		tooFew := v.TooFewReplicas.Names() == "t"
+		tooFew := v.TooFewReplicas.Names() == `"t"`
 		if stoppable(v) != c.canStop || tooFew != c.tooFew || (v.unproven == "") != c.firstCaughtUp {
 			t.Errorf("%+v: got %+v", c, v)
 		}

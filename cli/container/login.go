@@ -65,7 +65,8 @@ func (c *Container) ReadAccount(static map[string]string, wasSecured bool) error
 	case password == "" && definitions != "" && c.mode == modeAuto && !c.ownService && c.hasPassword(definitions):
 		c.login = true
 		c.notef(slog.LevelWarn, "clients of all protocols and the console must log in, because %s has users. "+
-			"Their permissions are not enforced without BALSA_SECURE; %s=%s turns the login off", definitions, modeVariable, modeOpen)
+			"Their permissions are not enforced without BALSA_SECURE; %s=%s turns the login off",
+			definitions, modeVariable, modeOpen)
 		return nil
 	case password == "" && user == "":
 		return nil
@@ -92,8 +93,9 @@ func (c *Container) Authentication() string {
 	return "without authentication"
 }
 
-// Protect makes the ports of a broker require a login, if ReadAccount has found one. It returns an error if the container was given
-// a password, but other machines could still use the broker without one. The settings must be complete.
+// Protect makes the ports of a broker require a login, if ReadAccount has found one. It returns an error if the
+// container was given a password, but other machines could still use the broker without one. The settings must be
+// complete.
 func (c *Container) Protect(static map[string]string) error {
 	if c.login {
 		requireLogin(static)

@@ -84,7 +84,8 @@ func newPartEncoder(c *cli.Context, use frame.Use) (*partEncoder, error) {
 		return e, nil
 	case selector == "latest" && use.Topic == "":
 		return nil, base.Usagef("--%s latest needs --queue; for an exchange, name the subject", flag)
-	case use.Key && firstSet(c, "key", "key-column") == "" && c.String("key-separator") == "" && c.String("input") != "json":
+	case use.Key && firstSet(c, "key", "key-column") == "" && c.String("key-separator") == "" &&
+		c.String("input") != "json":
 		return nil, base.Usagef("--key-schema needs keys: add --key, --key-separator, --key-column or --input json")
 	}
 	err := base.WithRegistry(c, func(registry *sr.Client) (err error) {

@@ -124,7 +124,8 @@ func resumeUntilDone(t *testing.T, seed uint64) {
 	for resume := "1"; ; {
 		ctx, cancel := context.WithCancel(t.Context())
 		sink.interrupt = cancel
-		s, err := sendJSON(ctx, t, sink, input.String(), []string{"--resume=" + resume, "--rejects=" + rejects}[:1+rng.IntN(2)]...)
+		args := []string{"--resume=" + resume, "--rejects=" + rejects}
+		s, err := sendJSON(ctx, t, sink, input.String(), args[:1+rng.IntN(2)]...)
 		cancel()
 		if err == nil {
 			break

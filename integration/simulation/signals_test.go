@@ -117,7 +117,7 @@ func TestRule25ProbeIgnoresAFailedBroker(t *testing.T) {
 		testkit.Must(t, errors.Join(errs...))
 		testkit.Must(t, o.c.writeOne(topics[1]))
 		o.awaitHealth()
-		if s := o.c.any().Surveys.Safety(t.Context()); s.TooFewReplicas.Names() != "one, two" {
+		if s := o.c.any().Surveys.Safety(t.Context()); s.TooFewReplicas.Names() != `"one", "two"` {
 			t.Errorf("too few replicas: %+v", s.TooFewReplicas)
 		}
 		failed := o.c.Brokers[o.c.any().Controller()-1]
