@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"os/signal"
 	"syscall"
 	"time"
@@ -41,7 +42,14 @@ const InterruptWait = 5 * time.Second
 
 // InterruptibleWriter returns a writer that fails if a write is still blocked InterruptWait after the command's context
 // has ended, as on a pipe that nobody reads. That write keeps its buffer, so the caller must stop.
-func InterruptibleWriter(c *cli.Context, w io.Writer) io.Writer { return interruptibleWriter{c, w} }
+func InterruptibleWriter(c *cli.Context, w io.Writer) io.Writer {
+	if f, ok := w.(*os.File); ok {
+		if info, err := f.Stat(); err == nil && info.Mode().IsRegular() {
+			return w // A file waits for no reader, and a goroutine costs as much as a small write.
+		}
+	}
+	return interruptibleWriter{c, w}
+}
 
 type interruptibleWriter struct {
 	c *cli.Context // HandleClosedOutput may still replace its context.
