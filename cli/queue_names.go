@@ -159,7 +159,7 @@ func topicsOfNames(c *cli.Context, names []string, withPartitions bool) ([]strin
 func topicOfName(c *cli.Context, name string) (string, error) {
 	vhost := c.String("vhost")
 	elsewhere := vhost != meta.DefaultVHost
-	pattern := c.Bool("regex") || strings.ContainsAny(name, "*?[")
+	pattern := c.Bool("regex") || operations.IsPattern(name)
 	ordinary := meta.ValidateName(name) == nil && !strings.HasPrefix(name, "__")
 	if name == "" || (!elsewhere && (pattern || ordinary || name == "__consumer_offsets" || name == "__transaction_state")) {
 		return name, nil

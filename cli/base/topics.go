@@ -12,14 +12,6 @@ import (
 	"github.com/balsa-broker/balsa/cluster/operations"
 )
 
-// TopicSelector holds the topics of a command line.
-type TopicSelector = operations.TopicSelector
-
-// NewTopicSelector reads arguments. With regex, each is a regular expression that must match a whole name.
-func NewTopicSelector(args []string, regex bool) (*TopicSelector, error) {
-	return operations.NewTopicSelector(args, regex)
-}
-
 // TopicPartition names a partition.
 type TopicPartition struct {
 	Topic     string

@@ -145,7 +145,7 @@ Examples:
 			if err != nil {
 				return err
 			}
-			if part < 0 || strings.ContainsAny(topic, "*?[") {
+			if part < 0 || operations.IsPattern(topic) {
 				return base.Usagef("%q is not TOPIC:PARTITION", args[0])
 			}
 			to, err := base.Int32(c, "to")

@@ -5,7 +5,7 @@ import (
 	"context"
 	"errors"
 	"io"
-	"strings"
+	"slices"
 
 	"github.com/urfave/cli/v2"
 
@@ -204,7 +204,7 @@ func printMovesAsJSON(c *cli.Context, p *operations.MovePlan) error {
 // confirmPlan asks before a risky plan, and then validates it again. Like other commands that delete what a pattern
 // selects, it needs --yes in a script to lower the replication factor of such topics.
 func confirmPlan(c *cli.Context, adm operations.Client, p *operations.MovePlan) (ok bool, err error) {
-	patterns := c.Bool("regex") || strings.ContainsAny(strings.Join(c.Args().Slice(), ""), "*?[")
+	patterns := c.Bool("regex") || slices.ContainsFunc(c.Args().Slice(), operations.IsPattern)
 	switch {
 	case patterns && p.LowersFactor() && !c.Bool("yes"):
 		ok, err = base.RequireConsent(c, "this deletes replicas of topics that a pattern has selected")

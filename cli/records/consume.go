@@ -175,7 +175,7 @@ func consume(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	names, err := base.NewTopicSelector(args, c.Bool("regex"))
+	names, err := operations.NewTopicSelector(args, c.Bool("regex"))
 	if err != nil {
 		return err
 	}
@@ -248,7 +248,7 @@ func printNotes(c *cli.Context, notes []string) {
 }
 
 // printPlanned prints the records of a plan until its end, --count or an interruption.
-func printPlanned(c *cli.Context, cl *kgo.Client, plan *recordio.ReadPlan, wanted recordio.ReadRange, names *base.TopicSelector, show func(*kgo.Record) error, out *bufio.Writer) error {
+func printPlanned(c *cli.Context, cl *kgo.Client, plan *recordio.ReadPlan, wanted recordio.ReadRange, names *operations.TopicSelector, show func(*kgo.Record) error, out *bufio.Writer) error {
 	ctx := c.Context
 	if !wanted.Deadline.IsZero() {
 		var cancel context.CancelFunc

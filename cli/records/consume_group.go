@@ -23,7 +23,7 @@ import (
 
 // consumeAsMember runs balsa consume --group. It commits records after it has printed them. Without --follow, it stops
 // when this member's partitions have nothing left to print.
-func consumeAsMember(c *cli.Context, names *base.TopicSelector, wanted recordio.ReadRange, opts []kgo.Opt, show func(*kgo.Record) error, out *bufio.Writer) error {
+func consumeAsMember(c *cli.Context, names *operations.TopicSelector, wanted recordio.ReadRange, opts []kgo.Opt, show func(*kgo.Record) error, out *bufio.Writer) error {
 	if c.String("group") == "" {
 		return base.Usagef("--group must not be empty")
 	}
@@ -269,7 +269,7 @@ func RemainingRecords(
 }
 
 // topicsOfMember returns the topics to subscribe to. They must exist.
-func topicsOfMember(c *cli.Context, names *base.TopicSelector, lives *topicTracker) (topics []string, err error) {
+func topicsOfMember(c *cli.Context, names *operations.TopicSelector, lives *topicTracker) (topics []string, err error) {
 	err = base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
 		if topics, err = names.Resolve(ctx, adm.Kafka); err != nil {
 			return err

@@ -22,7 +22,7 @@ const maxShareRecords = 500
 
 // consumeShared runs balsa consume --share-group. It acknowledges records after it has printed them. Without --follow,
 // it stops when the group has no unsettled records left in the topics.
-func consumeShared(c *cli.Context, names *base.TopicSelector, from recordio.Position, show func(*kgo.Record) error, out *bufio.Writer) error {
+func consumeShared(c *cli.Context, names *operations.TopicSelector, from recordio.Position, show func(*kgo.Record) error, out *bufio.Writer) error {
 	group := c.String("share-group")
 	if group == "" {
 		return base.Usagef("--share-group must not be empty")

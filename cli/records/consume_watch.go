@@ -14,8 +14,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/urfave/cli/v2"
 
-	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cli/recordio"
+	"github.com/balsa-broker/balsa/cluster/operations"
 	"github.com/balsa-broker/balsa/internal/retry"
 )
 
@@ -28,13 +28,13 @@ const refreshInterval = 3 * time.Second
 type topicWatcher struct {
 	wanted  recordio.ReadRange
 	cl      *kgo.Client
-	names   *base.TopicSelector
+	names   *operations.TopicSelector
 	known   map[string]map[int32]kgo.Offset
 	tracker topicTracker
 }
 
 func newTopicWatcher(
-	c *cli.Context, cl *kgo.Client, reads map[string]map[int32]kgo.Offset, names *base.TopicSelector,
+	c *cli.Context, cl *kgo.Client, reads map[string]map[int32]kgo.Offset, names *operations.TopicSelector,
 	wanted recordio.ReadRange,
 ) *topicWatcher {
 	known := map[string]map[int32]kgo.Offset{}
@@ -58,7 +58,7 @@ func newTopicTracker(c *cli.Context) topicTracker {
 
 // describe returns the selected topics, and those that were seen before, because a pattern does not match a deleted
 // topic. After an error it returns none, and the next refresh tries again.
-func (l *topicTracker) describe(ctx context.Context, cl *kgo.Client, selector *base.TopicSelector) kadm.TopicDetails {
+func (l *topicTracker) describe(ctx context.Context, cl *kgo.Client, selector *operations.TopicSelector) kadm.TopicDetails {
 	ctx, cancel := context.WithTimeout(ctx, refreshInterval)
 	defer cancel()
 	names, _ := selector.Resolve(ctx, cl)
@@ -136,7 +136,7 @@ func (f *topicWatcher) refresh(ctx context.Context) {
 // created again, because the client would wait for the old one forever. If onAdded is not nil, it receives the new
 // topics.
 func followMember(
-	ctx context.Context, cl *kgo.Client, names *base.TopicSelector, lives *topicTracker, onAdded func([]string),
+	ctx context.Context, cl *kgo.Client, names *operations.TopicSelector, lives *topicTracker, onAdded func([]string),
 ) {
 	for retry.Sleep(ctx, refreshInterval) == nil {
 		var added []string

@@ -65,7 +65,7 @@ func queueText(q *operations.TopicQueue) string {
 
 func topicDelete(c *cli.Context) error {
 	args := c.Args().Slice()
-	names, err := base.NewTopicSelector(args, c.Bool("regex"))
+	names, err := operations.NewTopicSelector(args, c.Bool("regex"))
 	if err != nil {
 		return err
 	}

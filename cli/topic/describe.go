@@ -34,7 +34,7 @@ func topicDescribeCommand() *cli.Command {
 		),
 		Action: func(c *cli.Context) error {
 			args := c.Args().Slice()
-			names, err := base.NewTopicSelector(args, c.Bool("regex"))
+			names, err := operations.NewTopicSelector(args, c.Bool("regex"))
 			if err != nil {
 				return err
 			}

@@ -37,7 +37,7 @@ func topicExport(c *cli.Context) error {
 	if format := c.String("output"); format != "yaml" && format != "json" {
 		return base.Usagef("--output must be yaml or json, not %q", format)
 	}
-	selector, err := base.NewTopicSelector(c.Args().Slice(), c.Bool("regex"))
+	selector, err := operations.NewTopicSelector(c.Args().Slice(), c.Bool("regex"))
 	if err != nil {
 		return err
 	}

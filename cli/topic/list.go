@@ -49,7 +49,7 @@ type listedTopic struct {
 
 func topicList(c *cli.Context) error {
 	args := c.Args().Slice()
-	names, err := base.NewTopicSelector(args, c.Bool("regex"))
+	names, err := operations.NewTopicSelector(args, c.Bool("regex"))
 	if err != nil {
 		return err
 	}

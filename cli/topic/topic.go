@@ -163,7 +163,7 @@ func topicID(id [16]byte) string { return base64.RawURLEncoding.EncodeToString(i
 // confirmation of the described changes, except in a dry run. For names, it asks only if records can be deleted. It
 // returns no topics if the user declines.
 func selectTopics(c *cli.Context, args []string, changes []kadm.AlterConfig) (topics []string, err error) {
-	names, err := base.NewTopicSelector(args, c.Bool("regex"))
+	names, err := operations.NewTopicSelector(args, c.Bool("regex"))
 	if err != nil {
 		return nil, err
 	}

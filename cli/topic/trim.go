@@ -97,7 +97,7 @@ func queueWarnings(plan []trimmed) (warnings []string) {
 
 func topicTrim(c *cli.Context, before recordio.Position) error {
 	args := c.Args().Slice()
-	names, err := base.NewTopicSelector(args, c.Bool("regex"))
+	names, err := operations.NewTopicSelector(args, c.Bool("regex"))
 	if err != nil {
 		return err
 	}
@@ -132,7 +132,7 @@ func topicTrim(c *cli.Context, before recordio.Position) error {
 }
 
 // planTrim returns the partitions that have records before the given position.
-func planTrim(ctx context.Context, c *cli.Context, adm operations.Client, names *base.TopicSelector, before recordio.Position) ([]trimmed, error) {
+func planTrim(ctx context.Context, c *cli.Context, adm operations.Client, names *operations.TopicSelector, before recordio.Position) ([]trimmed, error) {
 	topics, err := names.Resolve(ctx, adm.Kafka)
 	if err != nil {
 		return nil, err

@@ -31,7 +31,7 @@ func NewTopicSelector(args []string, regex bool) (*TopicSelector, error) {
 			if err == nil {
 				n.patterns[i] = re.MatchString
 			}
-		case strings.ContainsAny(a, "*?["):
+		case IsPattern(a):
 			_, err = path.Match(a, "")
 			n.patterns[i] = func(name string) bool { ok, _ := path.Match(a, name); return ok }
 		}
@@ -41,6 +41,9 @@ func NewTopicSelector(args []string, regex bool) (*TopicSelector, error) {
 	}
 	return n, nil
 }
+
+// IsPattern reports whether an argument has wildcards.
+func IsPattern(arg string) bool { return strings.ContainsAny(arg, "*?[") }
 
 func (n *TopicSelector) HasPatterns() bool {
 	return slices.ContainsFunc(n.patterns, func(p func(string) bool) bool { return p != nil })
