@@ -46,13 +46,9 @@ func exists(img *meta.Image, name string) bool {
 
 // Follow ends the connections of users who are deleted, until ctx ends. changed returns a channel that is closed when there is newer metadata.
 func (g *Guard) Follow(ctx context.Context, changed func() <-chan struct{}) {
-	var last *meta.Users
 	for {
 		next := changed() // get the channel before reading the metadata, so that no change is missed
-		if img := g.o.Image(); img.Users != last {
-			last = img.Users
-			g.sessions.endDeleted(img)
-		}
+		g.sessions.endDeleted(g.o.Image)
 		select {
 		case <-next:
 		case <-ctx.Done():
@@ -61,9 +57,10 @@ func (g *Guard) Follow(ctx context.Context, changed func() <-chan struct{}) {
 	}
 }
 
-func (s *sessions) endDeleted(img *meta.Image) {
+func (s *sessions) endDeleted(image func() *meta.Image) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	img := image() // Metadata from before the lock could lack a new user who has logged in since.
 	for name, list := range s.byUser {
 		if exists(img, name) {
 			continue
