@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"sync"
 	"testing"
+	"testing/synctest"
 
 	"go.uber.org/goleak"
 
@@ -148,10 +149,16 @@ func copyFile(t *testing.T, from, to string) {
 	testkit.Must(t, os.WriteFile(to, b, 0o600))
 }
 
-func TestConcurrentWritersShareCommits(t *testing.T) {
+func TestConcurrentWritersShareCommits(t *testing.T) { synctest.Test(t, writeConcurrently) }
+
+func writeConcurrently(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "votes")
 	commits := 0
-	s := open(t, path, Options{beforeCommit: func() error { commits++; return nil }})
+	s := open(t, path, Options{beforeCommit: func() error {
+		commits++
+		synctest.Wait() // The commit lasts until the other writers wait, however late they are scheduled.
+		return nil
+	}})
 	var wg sync.WaitGroup
 	const writers, rounds = 1000, 3
 	for i := range uint64(writers) {
