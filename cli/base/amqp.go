@@ -106,8 +106,12 @@ func AMQPError(err error) error {
 		text += "; balsa exchange list shows those that exist, and balsa exchange declare creates one"
 	}
 	code := ExitFailed
-	if refused.Code == wire.NotFound {
+	switch {
+	case refused.Code == wire.NotFound:
 		code = ExitNotFound
+	case refused.Code != wire.AccessRefused:
+	case strings.HasPrefix(text, "Login was refused"), strings.Contains(text, "' refused for user '"):
+		code = ExitRefused // The reply code alone also stands for an exclusive consumer or an internal exchange.
 	}
 	return Errorf(code, "%s", text)
 }

@@ -102,7 +102,10 @@ func (c *Client) open(ctx context.Context) error {
 		Mechanism: "PLAIN", Response: []byte("\x00" + user + "\x00" + password), Locale: "en_US",
 		ClientProperties: wire.Table{
 			"product": "balsa", "connection_name": c.options.Name,
-			"capabilities": wire.Table{"basic.nack": true, "consumer_cancel_notify": true, "publisher_confirms": true},
+			"capabilities": wire.Table{
+				"basic.nack": true, "consumer_cancel_notify": true, "publisher_confirms": true,
+				"authentication_failure_close": true, // Otherwise a failed login only closes the socket.
+			},
 		},
 	})
 	tune, err := reply[*wire.ConnectionTune](ctx, c)
