@@ -25,6 +25,8 @@ const (
 	devControlDir     = "control"
 	devMessageBytes   = 64 << 10
 	devRequestTimeout = 10 * time.Second // for reading a request
+	// devResponseTimeout covers a restart, which is the longest action.
+	devResponseTimeout = 2 * devStartTimeout
 )
 
 // devStopAll is the action that ends the cluster. Like "status", it needs no broker.
@@ -78,7 +80,16 @@ func askDev(ctx context.Context, dir string, request devRequest) (*devResponse, 
 		return nil, base.Errorf(base.ExitUnreachable,
 			"no balsa dev is ready in %s; start it, or give its --data-dir", dir)
 	}
+	return exchangeWithDev(ctx, conn, dir, request)
+}
+
+// exchangeWithDev sends the request, reads the response and closes the connection.
+func exchangeWithDev(ctx context.Context, conn net.Conn, dir string, request devRequest) (*devResponse, error) {
 	defer conn.Close()
+	ctx, cancel := context.WithTimeoutCause(ctx, devResponseTimeout, fmt.Errorf(
+		"balsa dev in %s did not answer within %v; if it is suspended, it may still carry out the request later",
+		dir, devResponseTimeout))
+	defer cancel()
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
 	if err := json.NewEncoder(conn).Encode(request); err != nil {
 		return nil, err

@@ -4,11 +4,13 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"net"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/balsa-broker/balsa/cli/base"
@@ -63,4 +65,16 @@ func TestDevRunsInTheBackgroundUntilPurged(t *testing.T) {
 	if left, err := os.ReadDir(dir); len(left) != 1 || left[0].Name() != "notes" {
 		t.Errorf("the directory has %v, %v", left, err)
 	}
+}
+
+// ExitUnreachable would tell purge and --detach that no cluster runs.
+func TestRequestToAFrozenDevFails(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		conn, frozen := net.Pipe()
+		go io.Copy(io.Discard, frozen)
+		_, err := exchangeWithDev(t.Context(), conn, "data", devRequest{Action: devStopAll})
+		if base.ExitCode(err) != base.ExitFailed || !strings.Contains(err.Error(), "may still") {
+			t.Errorf("exit code %d: %v", base.ExitCode(err), err)
+		}
+	})
 }
