@@ -72,9 +72,27 @@ func HasPassword(user meta.User) bool {
 	return len(user) > 0 && (!plainOnly || c.Salt[0] != 0)
 }
 
-// ImportedPasswordIs reports whether a meta.PlainOnly credential accepts a password. It takes about a millisecond.
-func ImportedPasswordIs(c meta.Credential, password string) bool {
-	return credentialOf(meta.ScramSHA256, rabbitDigest(c, password), c.Salt, c.Iterations) == c
+// PasswordIs reports whether a user has credentials, and all of them accept a password. It takes milliseconds, and is
+// not meant for logins, because it limits neither attempts nor CPU use.
+func PasswordIs(user meta.User, password string) bool {
+	for mechanism, c := range user {
+		secret := password
+		if mechanism == meta.PlainOnly {
+			mechanism, secret = meta.ScramSHA256, rabbitDigest(c, password)
+		}
+		if credentialOf(mechanism, secret, c.Salt, c.Iterations) != c {
+			return false
+		}
+	}
+	return len(user) > 0
+}
+
+// ImportedFrom reports whether a user's credential was converted from a RabbitMQ password hash.
+func ImportedFrom(user meta.User, passwordHash string) bool {
+	c, imported := user[meta.PlainOnly]
+	decoded, err := base64.StdEncoding.DecodeString(passwordHash)
+	return imported && err == nil && len(decoded) > rabbitSaltBytes &&
+		credentialOf(meta.ScramSHA256, string(decoded[rabbitSaltBytes:]), c.Salt, c.Iterations) == c
 }
 
 func wrapDigest(algorithm byte, rabbitSalt []byte, digest string) meta.Credential {

@@ -90,8 +90,9 @@ type importer struct {
 	first int
 	// confined imports every entry into vhost, whichever virtual host the entry names.
 	confined bool
-	// keepExisting skips the entries of existing queues and exchanges, instead of checking that they are equivalent.
-	keepExisting bool
+	// atStartup skips the entries of existing queues and exchanges, instead of checking that they are equivalent. It
+	// also reports changed passwords, which over HTTP would let a client test guesses.
+	atStartup bool
 
 	mu     sync.Mutex // guards report
 	report ImportReport
@@ -261,7 +262,11 @@ func (i *importer) virtualHost(v *virtualHost) error {
 
 // user creates a user. An existing user keeps the password and tags, so an import cannot lock out an administrator.
 func (i *importer) user(u *user) error {
-	if credentialsOf(i.a.Node.Image(), u.Name) != nil {
+	if stored := credentialsOf(i.a.Node.Image(), u.Name); stored != nil {
+		if i.atStartup && u.setsPassword() && !u.hasPasswordOf(stored) {
+			i.add(&i.report.Notes, "users "+u.Name+": the user exists, so the password in the file is not applied; "+
+				"`balsa user password` changes it")
+		}
 		return nil
 	}
 	if u.isDefaultGuest() {
@@ -286,7 +291,7 @@ func (u *user) isDefaultGuest() bool {
 		return false
 	}
 	c, err := auth.ImportedCredential(*u.Hash, u.Algorithm)
-	return err == nil && auth.ImportedPasswordIs(c, "guest")
+	return err == nil && auth.PasswordIs(meta.User{meta.PlainOnly: c}, "guest")
 }
 
 func (i *importer) permission(p *permission) error {
@@ -356,7 +361,7 @@ func (i *importer) exchange(d *declaration) error {
 		return nil // the default exchange
 	}
 	d.VHost = i.vhostOf(d.VHost)
-	if i.keepExisting && i.a.Node.Image().Exchange(d.VHost, d.Name) != nil {
+	if i.atStartup && i.a.Node.Image().Exchange(d.VHost, d.Name) != nil {
 		return nil
 	}
 	return i.a.declareExchange(i.r.Context(), d)
@@ -368,7 +373,7 @@ func (i *importer) queue(d *declaration) error {
 	}
 	d.VHost = i.vhostOf(d.VHost)
 	img := i.a.Node.Image()
-	if t := img.Queue(d.VHost, d.Name); i.keepExisting && t != nil && t.Queue != nil {
+	if t := img.Queue(d.VHost, d.Name); i.atStartup && t != nil && t.Queue != nil {
 		return nil
 	}
 	// A queue gets the type in the file, even if its virtual host has another default type.

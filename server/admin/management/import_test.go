@@ -1,12 +1,14 @@
 package management
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 func TestEachEntryOfAnImportSucceedsOrIsNamed(t *testing.T) {
@@ -132,5 +134,37 @@ func TestWholeNumbersMayHaveADecimalPoint(t *testing.T) {
 	_, answer := expect(t, server, `PUT /api/queues/%2F/r {"arguments": {"x-max-length": 1.5}}`, 400, ``)
 	if !strings.Contains(answer, "floating-point") {
 		t.Error(answer)
+	}
+}
+
+func TestLoadNamesAPasswordThatItDoesNotApply(t *testing.T) {
+	server := start(t)
+	const plain, hashed = `"password": "test12"`, `"password_hash": "` + hashOfTest12 + `"`
+	const none, hidden = `"password_hash": ""`, `"password_hash": "(hidden)"`
+	for n, tc := range []struct {
+		first, second string
+		notes         int
+	}{
+		{plain, plain, 0},
+		{hashed, hashed, 0},
+		{hashed, plain, 0},
+		{none, none, 0},
+		{plain, hidden, 0},
+		{plain, `"password": "other"`, 1},
+		{hashed, `"password_hash": "` + hashOfGuest + `"`, 1},
+		{hashed, `"password_hash": "AA=="`, 1},
+		{plain, none, 1},
+		{none, plain, 1},
+	} {
+		load := func(password string) []string {
+			users := fmt.Appendf(nil, `[{"name": "u%d", %s}]`, n, password)
+			report, err := server.Config.Handler.(*API).Load(t.Context(), Definitions{"users": users})
+			testkit.Must(t, err)
+			return report.Notes
+		}
+		load(tc.first)
+		if notes := load(tc.second); len(notes) != tc.notes {
+			t.Errorf("%s, then %s: notes %q, want %d", tc.first, tc.second, notes, tc.notes)
+		}
 	}
 }

@@ -46,7 +46,7 @@ func (a *API) Load(ctx context.Context, d Definitions) (*ImportReport, error) {
 	if err != nil {
 		return nil, err
 	}
-	i := &importer{a: a.handlers, r: r, parts: maps.Clone(d), keepExisting: true}
+	i := &importer{a: a.handlers, r: r, parts: maps.Clone(d), atStartup: true}
 	maps.DeleteFunc(i.parts, func(name string, _ json.RawMessage) bool { return d.IsComment(name) })
 	if err := i.run(); err != nil {
 		return nil, err

@@ -54,18 +54,37 @@ type user struct {
 	Limits    fields  `json:"limits"`
 }
 
+// setsPassword reports whether the request sets or removes the password.
+func (u *user) setsPassword() bool {
+	if u.Hash != nil && *u.Hash == hiddenHash {
+		return u.Password != nil && *u.Password != ""
+	}
+	return u.Hash != nil || u.Password != nil
+}
+
+// hasPasswordOf reports whether the password that the request sets is known to be the stored one.
+func (u *user) hasPasswordOf(stored meta.User) bool {
+	switch {
+	case u.Password != nil && *u.Password != "":
+		return auth.PasswordIs(stored, *u.Password)
+	case u.Hash == nil || *u.Hash == "":
+		return !auth.HasPassword(stored)
+	}
+	return auth.ImportedFrom(stored, *u.Hash)
+}
+
 // credentials returns the changes that set the password, or nil if the request has none. An empty password or hash
 // leaves the user without a password.
 func (u *user) credentials() ([]meta.UserChange, error) {
 	switch {
+	case !u.setsPassword():
+		return nil, nil
 	case u.Password != nil && *u.Password != "":
 		var changes []meta.UserChange
 		for _, m := range []int8{meta.ScramSHA256, meta.ScramSHA512} {
 			changes = append(changes, meta.UserChange{Name: u.Name, Mechanism: m, Credential: new(auth.NewCredential(m, *u.Password))})
 		}
 		return changes, nil
-	case u.Hash != nil && *u.Hash == hiddenHash, u.Hash == nil && u.Password == nil:
-		return nil, nil
 	case u.Hash == nil || *u.Hash == "":
 		return withoutPassword(u.Name), nil
 	}
