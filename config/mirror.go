@@ -28,6 +28,7 @@ const (
 	MirrorThrottledRate     = "mirror.replication.throttled.rate"
 	MirrorFactor            = "mirror.replication.factor"
 	MirrorAccepted          = "mirror.accepted"
+	MirrorTiering           = "mirror.tiered.storage.enable"
 )
 
 // MirrorName is the read-only topic setting that names the mirror of a topic until the topic is promoted.
@@ -76,8 +77,10 @@ var mirrorSettings = []*Setting{
 		"Whether the users, quotas, virtual hosts, exchanges, bindings and policies of a Balsa source are copied.").any(),
 	mirrorRow(MirrorPropertiesExclude, String,
 		`.*\.replication\.throttled\.replicas,min\.insync\.replicas,unclean\.leader\.election\.enable`,
-		"The topic settings that are not copied, and can be set in this cluster instead. The settings of tiered "+
-			"storage are never copied.").with(checkPatterns, patternsText),
+		"The topic settings that are not copied, and can be set in this cluster instead.").
+		with(checkPatterns, patternsText),
+	mirrorRow(MirrorTiering, Boolean, "false",
+		"Whether the copies of tiered topics are tiered too, with the source's local retention.").any(),
 	mirrorRow(MirrorRefresh, Long, "5000", "The pause between the rounds that copy topics, settings, ACLs and offsets.").
 		with(between(100, 3_600_000)),
 	mirrorRow(MirrorThrottledRate, Long, maxLong, "The bytes per second that each broker fetches for the mirror.").
@@ -148,6 +151,7 @@ type Mirror struct {
 	ThrottledRate     int64 // bytes per second and broker; 0 if there is no limit
 	ReplicationFactor int16 // -1 for the default
 	Definitions       bool
+	Tiering           bool
 
 	topics, notTopics, groups, notGroups, acls, notProperties, accepted Patterns
 }
@@ -176,11 +180,11 @@ func (m *Mirror) CopiesACL(resource, principal string) bool {
 // CopiesACLs is false if no ACL can be selected.
 func (m *Mirror) CopiesACLs() bool { return m.acls.re != nil }
 
-// CopiesProperty reports whether a topic setting is copied. The settings of tiered storage never are, because each
-// cluster has its own.
+// CopiesProperty reports whether a topic setting follows the source. The settings of tiered storage do not, because
+// each cluster has its own store.
 func (m *Mirror) CopiesProperty(name string) bool {
 	tiering := strings.HasPrefix(name, "remote.") || strings.HasPrefix(name, "local.retention.")
-	return !tiering && name != RestoreHold && !m.notProperties.Match(name)
+	return !tiering && !m.notProperties.Match(name)
 }
 
 // ValidateMirror checks the settings of a mirror. Its error never quotes the value of an unknown setting, which may be
@@ -221,8 +225,8 @@ func ResolveMirror(settings map[string]string) *Mirror {
 	}
 	m := &Mirror{
 		Refresh: millis(v.long(MirrorRefresh)), ReplicationFactor: int16(v.long(MirrorFactor)),
-		Definitions: v[MirrorDefinitions] == "true",
-		topics:      compile(MirrorTopicsInclude), notTopics: compile(MirrorTopicsExclude),
+		Definitions: v[MirrorDefinitions] == "true", Tiering: v[MirrorTiering] == "true",
+		topics: compile(MirrorTopicsInclude), notTopics: compile(MirrorTopicsExclude),
 		groups: compile(MirrorGroupsInclude), notGroups: compile(MirrorGroupsExclude),
 		acls: compile(MirrorACLInclude), notProperties: compile(MirrorPropertiesExclude),
 		accepted: compile(MirrorAccepted),

@@ -190,12 +190,15 @@ func (s *Setting) effectiveLong(overrides map[string]string, b *Broker) int64 {
 
 // InheritedByTopic returns the value of a topic setting for topics that do not override it. It returns "" for an
 // unknown name.
-func InheritedByTopic(name string, b *Broker) string {
+func InheritedByTopic(name string, b *Broker) string { return InheritedWith(name, nil, b) }
+
+// InheritedWith is InheritedByTopic for a topic whose other overrides may change the default.
+func InheritedWith(name string, overrides map[string]string, b *Broker) string {
 	s := topicByName[name]
 	if s == nil {
 		return ""
 	}
-	v, _ := s.inherited(b)
+	v, _ := s.inheritedBy(overrides, b)
 	return v
 }
 

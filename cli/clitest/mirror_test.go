@@ -282,3 +282,21 @@ func TestMirrorCheckAndVerifyNeedPermissions(t *testing.T) {
 		t.Errorf("%+v", v)
 	}
 }
+
+func TestOnlyItsOwnTopicsKeepAGroupFromMoving(t *testing.T) {
+	t.Parallel()
+	source, c := twoClusters(t)
+	for _, topic := range []string{"orders", "deleted", "taken"} {
+		source.must("topic create -p 1 " + topic)
+		source.produce(topic, 0, 2)
+		source.must("consume " + topic + " --group " + topic)
+	}
+	c.must("topic create taken")
+	c.must("mirror create old --from " + source.addr + quickRounds)
+	c.must("mirror status old --wait --group deleted")
+	source.must("topic delete deleted --yes")
+	c.awaits("mirror status old", "deleted stopped")
+	c.must("mirror status old --wait --group orders", "orders ready")
+	decode[api.Mirror](c, "mirror status old --wait --group taken", base.ExitUnhealthy)
+	decode[api.Mirror](c, "mirror status old --wait", base.ExitUnhealthy)
+}

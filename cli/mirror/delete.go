@@ -38,11 +38,18 @@ func reset(c *cli.Context) error {
 	with := api.MirrorChange{Topics: topics, Force: c.Bool("force")}
 	return confirmed(c, api.MirrorReset, with, func(r *api.MirrorResult, preview bool) (string, []string) {
 		if preview {
-			return topicsText(r.Topics) + " would be deleted in this cluster and copied again", nil
+			return topicsText(r.Topics) + " would be deleted in this cluster and copied again", destroyed(r)
 		}
 		next := "  next: " + suggest(c, "status", "--wait")
-		return "deleted " + topicsText(r.Topics) + " to copy again", []string{next}
+		return "deleted " + topicsText(r.Topics) + " to copy again", append(destroyed(r), next)
 	})
+}
+
+func destroyed(r *api.MirrorResult) (lines []string) {
+	for _, what := range r.Destroys {
+		lines = append(lines, "This deletes "+what+".")
+	}
+	return shortened(lines)
 }
 
 // description returns what an action would do or has done, as the arguments of showResult.
@@ -106,7 +113,7 @@ func deleteMirror(c *cli.Context) (err error) {
 			if with.DeleteTopics {
 				outcome += " with " + topicsText(r.Topics)
 			}
-			return outcome, nil
+			return outcome, destroyed(r)
 		})
 	} else {
 		err = apply(c, api.MirrorDelete, with, "deleted")

@@ -27,9 +27,12 @@ func printLeftOut(w io.Writer, notices []api.MirrorNotice) error {
 
 // gapLines returns the lines with which a promotion, reversal or failover names what the mirror lacks.
 func gapLines(r *api.MirrorResult, more ...string) []string {
-	lines := operations.MirrorGaps(r)
+	return append(shortened(operations.MirrorGaps(r)), more...)
+}
+
+func shortened(lines []string) []string {
 	if cut := len(lines) - maxListed; cut > 0 {
 		lines = append(lines[:maxListed], fmt.Sprintf("... and %d more; -o json lists all", cut))
 	}
-	return append(lines, more...)
+	return lines
 }

@@ -167,11 +167,12 @@ func reverseCommand() *cli.Command {
 		Name: "reverse", Usage: "swap the roles of this cluster and its Balsa source", ArgsUsage: "MIRROR",
 		Description: `The source closes its topics for producers, this cluster finishes the copy and makes the topics
 writable, and the source then mirrors this cluster. No record is lost or copied again. Move the clients to this cluster
-afterwards. Like promote, the command is refused if something would stay behind, such as the messages of a queue.
+afterwards. The command is refused if something would stay behind, such as the messages of a queue that is no dead-letter
+queue. If an obstacle appears later, the source is opened again. Messages that arrive meanwhile are only named.
 
-The flags describe the new mirror at the source, so --from names brokers of this cluster. If this cluster requires
-authentication, the source's brokers need a properties file for that mirror. The user of this mirror needs ALTER on the
-source cluster.
+All topics of the mirror are switched. The flags describe the new mirror at the source, so --from names brokers of this
+cluster. If this cluster requires authentication, the source's brokers need a properties file for that mirror. The
+user of this mirror needs ALTER on the source cluster.
 
 Examples:
   balsa mirror reverse primary --wait
@@ -206,13 +207,7 @@ func reverse(c *cli.Context) error {
 		case !c.Bool("wait"):
 			return showResult(c, result, "reversing "+named, gapLines(result, "  next: "+suggest(c, "status"))...)
 		}
-		writable := promoted("")
-		last, err := await(c, client, func(m *api.Mirror) (bool, error) {
-			if m.Reversing {
-				return false, nil
-			}
-			return writable(m)
-		})
+		last, err := await(c, client, reversed)
 		if err != nil {
 			return err
 		}
@@ -221,4 +216,15 @@ func reverse(c *cli.Context) error {
 		return showResult(c, result, "reversed; this cluster is writable, and its former source copies from it",
 			gapLines(result, next)...)
 	})
+}
+
+// reversed is the condition of reverse --wait.
+func reversed(m *api.Mirror) (bool, error) {
+	switch {
+	case m.Reversing:
+		return false, nil
+	case m.Cancelled != "":
+		return false, fmt.Errorf("the reversal was cancelled, and the source stays the primary, because %s", m.Cancelled)
+	}
+	return promoted("")(m)
 }

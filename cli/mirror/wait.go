@@ -140,13 +140,19 @@ func firstCopyDone(c *cli.Context) func(*api.Mirror) (bool, error) {
 			if len(groups) > 0 && n.IsGroup() { // other groups do not keep these from moving
 				return n.IsMissing() && slices.Contains(groups, n.Name)
 			}
-			return n.IsMissing() && m.State != api.MirrorPromoted
+			return n.IsMissing() && m.State != api.MirrorPromoted && (!n.IsTopic() || needs(m, groups, n.Name))
 		})
+		stopped, firstCopy := m.Stopped, m.FirstCopy
+		for _, t := range m.Topics {
+			if t.Stopped > 0 && !needs(m, groups, t.Name) {
+				stopped, firstCopy = stopped-t.Stopped, firstCopy-t.FirstCopy
+			}
+		}
 		switch {
 		case m.State == api.MirrorPaused:
 			return false, base.Errorf(base.ExitUnhealthy, "the mirror is paused; continue with %s",
 				suggest(c, "resume"))
-		case m.Stopped > 0:
+		case stopped > 0:
 			return false, base.Errorf(base.ExitUnhealthy,
 				"the copy cannot become complete, because partitions have stopped")
 		case leftOut >= 0:
@@ -156,8 +162,25 @@ func firstCopyDone(c *cli.Context) func(*api.Mirror) (bool, error) {
 			return false, base.Errorf(base.ExitUnhealthy, "the copy cannot become complete without the %s %s: %s",
 				m.LeftOut[leftOut].Kind, humanize.Name(m.LeftOut[leftOut].Name), m.LeftOut[leftOut].Reason)
 		}
-		return m.AllPromoted() || (!m.CompleteUpTo.IsZero() && m.FirstCopy == 0), nil
+		return m.AllPromoted() || (!reached(m, groups).IsZero() && firstCopy == 0), nil
 	}
+}
+
+// needs reports whether a topic matters to a wait for the given groups. Without groups, all topics do.
+func needs(m *api.Mirror, groups []string, topic string) bool {
+	return len(groups) == 0 || slices.ContainsFunc(m.Groups, func(g api.MirrorGroup) bool {
+		return slices.Contains(groups, g.Name) && (g.Topics == nil || slices.Contains(g.Topics, topic))
+	})
+}
+
+// reached returns the time up to which a wait is satisfied. Where the time of completeness stands still, the state of
+// a group decides, which refers to the last round.
+func reached(m *api.Mirror, groups []string) time.Time {
+	lacksTopic := slices.ContainsFunc(m.LeftOut, func(n api.MirrorNotice) bool { return n.IsTopic() && n.IsMissing() })
+	if len(groups) > 0 && (m.AllPromoted() || lacksTopic) {
+		return m.Observed
+	}
+	return m.CompleteUpTo
 }
 
 // upToDate returns a function for await that is satisfied when the mirror has everything that the source had at the
@@ -171,13 +194,9 @@ func upToDate(c *cli.Context) func(*api.Mirror) (bool, error) {
 			rounds = append(rounds, m.Observed)
 		}
 		done, err := copied(m)
-		reached := m.CompleteUpTo
-		if m.AllPromoted() {
-			if !c.IsSet("group") || (m.State == api.MirrorPromoted && time.Now().After(m.WatchedUntil)) {
-				return done, err
-			}
-			reached = m.Observed // Only offsets are still copied, and the state of a group refers to this round.
+		if m.AllPromoted() && (!c.IsSet("group") || (m.State == api.MirrorPromoted && time.Now().After(m.WatchedUntil))) {
+			return done, err
 		}
-		return done && len(rounds) == 2 && reached.After(rounds[1]), err
+		return done && len(rounds) == 2 && reached(m, c.StringSlice("group")).After(rounds[1]), err
 	}
 }

@@ -17,6 +17,7 @@ const (
 	NoticeNewTopic     = "new-topic"     // a topic has appeared in the source since the promotion
 	NoticeHiddenTopic  = "hidden-topic"  // the source would not show selected topics with this name or prefix
 	NoticeRecords      = "records"       // a topic has stopped, or has skipped records
+	NoticeOlderRecords = "older-records" // the log of a copy starts later than the source's
 	NoticeMessages     = "messages"      // a queue of the source is not empty
 	NoticeLateMessages = "late-messages" // a queue of the source has received messages since a planned reversal
 	NoticeGroup        = "group"         // a group's offsets cannot be read or committed
@@ -30,7 +31,7 @@ const (
 	NoticeSetting      = "setting"
 	NoticeACL          = "acl"
 	NoticeACLConflict  = "acl-conflict"  // a changed ACL covers both a copy and a promoted topic
-	NoticeRevoked      = "revoked"       // a user or an ACL of a former source may have been revoked since the reversal
+	NoticeRevoked      = "revoked"       // the source may have revoked a user or an ACL that this cluster keeps
 	NoticeQueue        = "queue"         // a queue has other arguments in the source
 	NoticeDeletedQueue = "deleted-queue" // only this cluster still has a copied queue
 )

@@ -17,15 +17,10 @@ func (c Client) MirrorDefinitions(ctx context.Context, since uint64) (*MirrorDef
 	return fetch[MirrorDefinitions](ctx, c, http.MethodGet, path, "")
 }
 
-// MirrorCopied returns what the cluster has copied from another one. The result is nil if it has no promoted mirror of
-// that cluster, or if its version does not know the request.
-func (c Client) MirrorCopied(ctx context.Context, clusterID string) (*MirrorCopied, error) {
+// MirrorCopied returns only what the cluster has copied from another one.
+func (c Client) MirrorCopied(ctx context.Context, clusterID string) (*MirrorDefinitions, error) {
 	query := url.Values{"since": {strconv.FormatUint(math.MaxUint64, 10)}, "copied_from": {clusterID}}
-	result, err := fetch[MirrorDefinitions](ctx, c, http.MethodGet, "/v1/mirror-definitions?"+query.Encode(), "")
-	if err != nil {
-		return nil, err
-	}
-	return result.Copied, nil
+	return fetch[MirrorDefinitions](ctx, c, http.MethodGet, "/v1/mirror-definitions?"+query.Encode(), "")
 }
 
 // MirrorCopied identifies the ACLs and definitions that a cluster has copied, even if it has deleted them since.
@@ -39,8 +34,10 @@ type MirrorDefinitions struct {
 	Definitions []MirrorDefinition `json:"definitions"`
 	// SigningUsers lists the users that have a secret for RocketMQ clients. The secrets never leave the cluster.
 	SigningUsers []string `json:"signing_users,omitempty"`
-	// Copied is set only for the request of Client.MirrorCopied.
-	Copied *MirrorCopied `json:"copied,omitempty"`
+	// For Client.MirrorCopied: Copied has the keys of the promoted mirrors, or is nil if there is none. Following has
+	// the keys of the mirrors that still copy. Older versions omit Following, or both.
+	Copied    *MirrorCopied `json:"copied,omitempty"`
+	Following *MirrorCopied `json:"following,omitempty"`
 }
 
 // MirrorDefinition is a command of the metadata log that creates one definition.
@@ -68,6 +65,8 @@ type MirrorReversal struct {
 	Step     ReversalStep       `json:"step"`
 	DryRun   bool               `json:"dry_run,omitempty"`
 	Topics   []ReversedTopic    `json:"topics"`
+	// Accepted is the sender's mirror.accepted. It is not among Defaults, because an older receiver would refuse it.
+	Accepted string `json:"accepted,omitempty"`
 	// TakesOver is set by the versions whose mirrors own the ACLs and definitions after a reversal.
 	TakesOver bool `json:"takes_over,omitempty"`
 }

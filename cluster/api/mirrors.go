@@ -115,6 +115,8 @@ type MirrorResult struct {
 	// Incomplete lists the topics of a failover for which Mirror.CompleteUpTo does not hold, because they were stopped or
 	// in their first copy.
 	Incomplete []string `json:"incomplete,omitempty"`
+	// Destroys lists what is deleted with the topics, and may exist nowhere else.
+	Destroys []string `json:"destroys,omitempty"`
 	// LeftOut lists what the mirror lacked when a failover began.
 	LeftOut []MirrorNotice `json:"left_out,omitempty"`
 }
@@ -161,6 +163,8 @@ type Mirror struct {
 	// Waiting says in sentences what a promotion, a reversal or a delayed round is waiting for.
 	Waiting   []string `json:"waiting,omitempty"`
 	Reversing bool     `json:"reversing,omitempty"`
+	// Cancelled says why the mirror has cancelled its last reversal by itself. A new controller does not know it.
+	Cancelled string `json:"cancelled,omitempty"`
 	// WatchedUntil is when the mirror stops watching the source of its promoted topics, unless it still copies.
 	WatchedUntil time.Time `json:"watched_until,omitzero"`
 	TopicCount   int       `json:"topic_count"`
@@ -250,4 +254,6 @@ type MirrorGroup struct {
 	// ActiveAtSource is set if the group has members at the source. For a moved group, it runs in both clusters.
 	ActiveAtSource bool `json:"active_at_source,omitempty"`
 	Offsets        int  `json:"offsets"` // the number of mirrored partitions for which the source has an offset
+	// Topics lists the topics for which the source has offsets. Older brokers omit it.
+	Topics []string `json:"topics,omitempty"`
 }

@@ -24,7 +24,7 @@ type Mirror struct {
 	Revision        uint64 // the image version of the last change to the mirror or to its topics' links
 	MirrorState
 	// Owned holds the keys of the ACLs and other definitions that the mirror has created. The mirror changes and
-	// removes no others (rule M13).
+	// removes no others (rule M13). Further classes of keys record where other things have come from.
 	Owned map[string]struct{}
 	Gaps  MirrorGaps
 }
@@ -89,6 +89,7 @@ type TopicMirror struct {
 	// Reversed is set if the source's topic has become a mirror of this one.
 	Reversed bool
 	// PromotedAt and Ends are set in MirrorPromoted. Ends has the first offset of each partition that was not copied.
+	// While an adopted topic copies, Ends has the source's log starts at the reversal instead (rule M17).
 	PromotedAt int64
 	Ends       []int64
 }

@@ -92,6 +92,9 @@ func DiagnoseMirror(m *api.Mirror, now time.Time, command func(string) string) (
 			"stop the producers that still write to the source, and save those records")
 	}
 	switch {
+	case m.Reversing && m.State != api.MirrorPromoted:
+		warn(name+" is being reversed. Until that ends, neither cluster accepts writes to its topics.",
+			"to open the source again: "+suggest("cancel"))
 	case m.Reversing:
 		note(name + " is being reversed.")
 	case m.State == api.MirrorPaused:
@@ -99,7 +102,10 @@ func DiagnoseMirror(m *api.Mirror, now time.Time, command func(string) string) (
 	case m.State == api.MirrorPromoting:
 		note(name+" is being promoted.", suggest("promote", "--wait"))
 	case m.State == api.MirrorClosed:
-		note(name + " waits until the other cluster has been promoted.")
+		warn(name+" has closed its topics for a reversal, and waits until the other cluster has been promoted.",
+			"run balsa mirror status against the other cluster", "if that is lost for good: "+suggest("failover"))
+	case m.Cancelled != "":
+		note(fmt.Sprintf("%s has cancelled a reversal, because %s.", name, m.Cancelled))
 	case copying && firstCopy && m.Error == "":
 		note(fmt.Sprintf("%s is making its first copy: %s.", name, MirrorProgress(m)), suggest("status", "--wait"))
 	}

@@ -23,6 +23,8 @@ func TestDiagnosisOfMirrors(t *testing.T) {
 		"source down": {func(m *api.Mirror) { m.Error = "no broker answers" }, "copy: no broker answers.", true},
 		"behind":      {func(m *api.Mirror) { m.CompleteUpTo = now.Add(-time.Hour) }, "1h0m0s old", true},
 		"stopped":     {func(m *api.Mirror) { m.Stopped = 1 }, "stopped copying 1 partition", true},
+		"closed":      {func(m *api.Mirror) { m.State = api.MirrorClosed }, "has closed its topics", true},
+		"reversing":   {func(m *api.Mirror) { m.State, m.Reversing = api.MirrorPromoting, true }, "neither cluster", true},
 		"behind for lack of a topic": {
 			func(m *api.Mirror) {
 				m.CompleteUpTo, m.LeftOut = now.Add(-time.Hour), []api.MirrorNotice{{Kind: api.NoticeTopic, Name: "orders"}}

@@ -43,13 +43,19 @@ func newACLScope(img *meta.Image, m *meta.Mirror, r *round, here, source map[str
 	for t := range img.Topics() { // in the order of their names
 		switch {
 		case t.Internal || t.Mirrored():
+		case t.Mirror != nil && t.Mirror.Stopped != "" && !r.hasLeft(m, t.Name): // the kept copy of a deleted topic
 		case t.Mirror != nil && sameSource(img.Mirror(t.Mirror.Name), m):
 			s.moved = append(s.moved, t.Name)
-		case r.handover != neverReversed && !r.config.CopiesTopic(t.Name):
+		case r.homes.reversed && !r.config.CopiesTopic(t.Name):
 			s.stayed = append(s.stayed, t.Name)
 		}
 	}
-	if len(s.moved)+len(s.stayed) == 0 {
+	for name := range r.source {
+		if r.hasLeft(m, name) && (img.Topic(name) == nil || img.Topic(name).Mirror == nil) { // deleted since
+			s.moved = append(s.moved, name)
+		}
+	}
+	if slices.Sort(s.moved); len(s.moved)+len(s.stayed) == 0 {
 		return s
 	}
 	for _, name := range sortedKeys(r.source) {
@@ -89,19 +95,16 @@ type aclPlan struct {
 }
 
 // planACLs compares the ACLs of both clusters, and reports the differences that will remain to the round.
-func planACLs(img *meta.Image, m *meta.Mirror, r *round, acls []meta.ACL) (p aclPlan) {
-	here, source := aclsOf(img), map[string]meta.ACL{}
-	for _, a := range acls {
-		source[aclKey(a)] = a
-	}
+func planACLs(img *meta.Image, m *meta.Mirror, r *round) (p aclPlan) {
+	here, source := aclsOf(img), aclsByKey(r.acls)
 	scope := newACLScope(img, m, r, here, source)
 	for _, key := range sortedKeys(source) {
 		a := source[key]
 		switch _, exists := here[key]; {
-		case exists:
-			p.own = r.handover.claim(p.own, m, key)
+		case exists, r.homes.isEcho(m, key):
+			p.own = r.homes.claim(p.own, m, key)
 		case scope.isLocal(a):
-			p.own = r.handover.claim(p.own, m, key)
+			p.own = r.homes.claim(p.own, m, key)
 			scope.report(r, a, "only the source has it")
 		default:
 			p.add, p.own = append(p.add, a), append(p.own, key)
@@ -112,8 +115,9 @@ func planACLs(img *meta.Image, m *meta.Mirror, r *round, acls []meta.ACL) (p acl
 		switch _, stays := source[key]; {
 		case stays:
 		case !owns(m, key): // rule M13
-			if r.handover != neverReversed && !scope.isLocal(a) && r.config.CopiesACL(a.Name, a.Principal) {
-				r.leftOut = append(r.leftOut, r.handover.notice(api.NoticeACL, a.String()))
+			if !scope.isLocal(a) && r.config.CopiesACL(a.Name, a.Principal) {
+				kept[seenInSource+key] = true
+				r.leftOut = append(r.leftOut, r.homes.onlyHere(m, key, api.NoticeACL, a.String())...)
 			}
 		case scope.isLocal(a):
 			kept[key] = true

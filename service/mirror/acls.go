@@ -21,7 +21,7 @@ func aclKey(a meta.ACL) string {
 // aclsOf returns the ACLs of a cluster by their keys.
 func aclsOf(img *meta.Image) map[string]meta.ACL {
 	if img.ACLs == nil {
-		return nil
+		return aclsByKey(nil)
 	}
 	all := make(map[string]meta.ACL, img.ACLs.Count)
 	for resource, rules := range img.ACLs.ByResource {
@@ -29,6 +29,14 @@ func aclsOf(img *meta.Image) map[string]meta.ACL {
 			a := meta.ACL{ACLResource: resource, ACLRule: rule}
 			all[aclKey(a)] = a
 		}
+	}
+	return all
+}
+
+func aclsByKey(acls []meta.ACL) map[string]meta.ACL {
+	all := map[string]meta.ACL{}
+	for _, a := range acls {
+		all[aclKey(a)] = a
 	}
 	return all
 }
@@ -81,9 +89,8 @@ func (s *source) acls(ctx context.Context, m *config.Mirror) (acls []meta.ACL, l
 	return acls, leftOut, nil
 }
 
-// copyACLs adds the source's ACLs, and removes those that the mirror owns and the source no longer has (rule M13).
-// The mirror records an ACL as its own before it adds the ACL, so that an interruption leaves no ACL behind for ever.
-func (w *worker) copyACLs(ctx context.Context, r *round) error {
+// readACLs sets r.acls, unless the mirror does not copy ACLs.
+func (w *worker) readACLs(ctx context.Context, r *round) error {
 	if !r.config.CopiesACLs() {
 		return nil
 	}
@@ -92,16 +99,19 @@ func (w *worker) copyACLs(ctx context.Context, r *round) error {
 		r.leaveOut("acl", "*", err.Error())
 		return nil
 	}
-	if err != nil || acls == nil {
-		return err
-	}
 	r.acls, r.leftOut = acls, append(r.leftOut, leftOut...)
+	return err
+}
+
+// copyACLs adds the source's ACLs, and removes those that the mirror owns and the source no longer has (rule M13).
+// The mirror records an ACL as its own before it adds the ACL, so that an interruption leaves no ACL behind for ever.
+func (w *worker) copyACLs(ctx context.Context, r *round) error {
 	img := w.node.Image()
 	m := w.mirror(img)
-	if m == nil || m.Paused || !m.Phase.Copies() {
+	if r.acls == nil || m == nil || m.Paused || !m.Phase.Copies() {
 		return nil
 	}
-	p := planACLs(img, m, r, acls)
+	p := planACLs(img, m, r)
 	if err := w.setOwned(ctx, p.own, true); err != nil {
 		return err
 	}

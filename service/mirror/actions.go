@@ -3,7 +3,6 @@ package mirror
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -214,8 +213,10 @@ func connectionSettings(settings map[string]string) map[string]string {
 
 // pause pauses or resumes a mirror. When it returns, no broker starts another fetch for a paused mirror.
 func (s *Service) pause(ctx context.Context, a *action) error {
-	err := s.apply(ctx, a, func(_ *meta.Image, _ *meta.Mirror, c *meta.UpdateMirror) error {
-		c.State.Paused = a.Do != api.MirrorResume
+	err := s.apply(ctx, a, func(_ *meta.Image, m *meta.Mirror, c *meta.UpdateMirror) error {
+		if c.State.Paused = a.Do != api.MirrorResume; c.State.Paused {
+			return checkNotReversing(m)
+		}
 		return nil
 	})
 	if err != nil {
@@ -224,94 +225,11 @@ func (s *Service) pause(ctx context.Context, a *action) error {
 	return s.node.Lease.Everywhere(ctx)
 }
 
-// reset deletes copies, so that the next round creates them again.
-func (s *Service) reset(ctx context.Context, a *action) error {
-	if a.whole() {
-		return errors.New("name the topics to copy again with --topics; '.*' selects all")
+func checkNotReversing(m *meta.Mirror) error {
+	if m.Reverse != "" {
+		return fmt.Errorf("mirror %s is being reversed; wait for that, or run `balsa mirror cancel %[1]s`", m.Name)
 	}
-	patterns, err := config.CompilePatterns(a.Topics)
-	if err != nil {
-		return err
-	}
-	m, err := s.node.Image().FindMirror(a.Name)
-	if err != nil {
-		return err
-	}
-	if !m.Phase.Copies() {
-		return fmt.Errorf("mirror %s is promoted, and copies no topics; `balsa mirror create` makes a new one", m.Name)
-	}
-	// A copy may be all that is left of a topic, so it is deleted only if the source has the topic.
-	src, err := s.connect(ctx, m.Name, m.Settings, m.SourceClusterID)
-	if err != nil {
-		return fmt.Errorf("nothing was deleted, because it could not be copied again: %w", err)
-	}
-	defer src.Close()
-	r := &round{config: config.ResolveMirror(m.Settings)}
-	if r.source, err = src.topics(ctx); err != nil {
-		return src.explain(err)
-	}
-	var ids []meta.TopicID
-	for t := range s.node.Image().Topics() {
-		linked := t.Mirror != nil && t.Mirror.Name == m.Name
-		switch {
-		case !patterns.Match(t.Name), t.Internal, t.HasLedger(), !linked && !r.selects(t.Name):
-			continue
-		case linked && t.Mirror.Phase != meta.MirrorCopying:
-			return fmt.Errorf("topic %s is promoted or about to be, so it is not reset; `balsa mirror cancel %s` takes "+
-				"back a promotion that is waiting", t.Name, m.Name)
-		case linked && !r.selects(t.Name):
-			return fmt.Errorf("topic %s would not be copied again, because the source lacks it or the mirror excludes "+
-				"it. Keep it with `balsa mirror failover %s --topics %[1]s`, or run `balsa topic delete %[1]s`", t.Name, m.Name)
-		case !linked && t.Mirrored():
-			return fmt.Errorf("topic %s is a copy in mirror %s; exclude it from one of the mirrors", t.Name, t.Mirror.Name)
-		case !linked && t.HoldsRegistry():
-			return fmt.Errorf("topic %s holds the schema registry of this cluster. %s", t.Name, ownRegistryAdvice(t.Name))
-		case !linked && !s.node.Config().DeleteTopics():
-			return fmt.Errorf("topic %s is not a copy, and cannot be deleted because delete.topic.enable is false", t.Name)
-		case !linked && !a.Force:
-			return fmt.Errorf("topic %s is not a copy, so its records would be lost; add --force to replace it", t.Name)
-		}
-		ids, a.result.Topics = append(ids, t.ID), append(a.result.Topics, t.Name)
-	}
-	if len(ids) == 0 {
-		return a.noMatch()
-	}
-	if a.DryRun {
-		return nil
-	}
-	return cmp.Or(s.node.Admin.DeleteTopics(ctx, ids)...)
-}
-
-// delete deletes a mirror. Its ACLs and definitions stay.
-func (s *Service) delete(ctx context.Context, a *action) error {
-	status, err := s.status(ctx, statusRequest{Name: a.Name})
-	if err != nil {
-		return err
-	}
-	a.result.Mirror = *status
-	var copies []meta.TopicID
-	err = s.apply(ctx, a, func(img *meta.Image, m *meta.Mirror, c *meta.UpdateMirror) error {
-		if m.Reverse != "" {
-			return fmt.Errorf("mirror %s is being reversed; wait for that, or run `balsa mirror cancel %[1]s`", m.Name)
-		}
-		topics, _ := a.selectTopics(img, func(t *meta.Topic) bool { return a.DeleteTopics && t.Mirrored() })
-		draft := meta.NewDraft(img)
-		copies = nil
-		for _, t := range topics {
-			copies = append(copies, t.ID)
-			_, _ = draft.Apply(meta.DeleteTopic{ID: t.ID}) // the topic is in the image
-		}
-		_, err := draft.Apply(meta.DeleteMirror{Name: m.Name})
-		c.State.Paused = true // so that no round creates or promotes topics meanwhile
-		return err
-	})
-	if err != nil || a.DryRun {
-		return err
-	}
-	if err := cmp.Or(s.node.Admin.DeleteTopics(ctx, copies)...); err != nil {
-		return err
-	}
-	return s.node.Metadata.Change(ctx, meta.DeleteMirror{Name: a.Name})[0]
+	return nil
 }
 
 // sentence turns an error into a sentence for the status.

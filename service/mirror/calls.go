@@ -27,6 +27,7 @@ func (s *Service) serveCalls() {
 		methodProgress.Handler(s.localProgress),
 		methodCommit.Handler(s.commitLocal),
 		methodCopied.Handler(s.localCopied),
+		methodReaders.Handler(s.localReaders),
 		methodFile.Handler(s.checkLocalFile),
 		methodList.Handler(s.list),
 		methodStatus.Handler(s.status),

@@ -11,92 +11,96 @@ import (
 // cancelPromotion takes back the promotions that are not decided yet. If that ends a reversal, the source's topics are
 // opened again.
 func (s *Service) cancelPromotion(ctx context.Context, a *action) error {
-	if m := s.node.Image().Mirror(a.Name); m != nil && onlyCopies(s.node.Image(), m) {
-		s.refresh(ctx, a.Name)
+	if len(topicsIn(s.node.Image(), a.Name, meta.MirrorPromoting)) == 0 {
+		s.refresh(ctx, a.Name) // The round completes an earlier cancellation.
 	}
-	last := s.worker(a.Name).snapshot()
-	var reversed *meta.Mirror
+	w := s.worker(a.Name)
+	var before *meta.Mirror
 	err := s.apply(ctx, a, func(img *meta.Image, m *meta.Mirror, c *meta.UpdateMirror) error {
 		topics, err := a.selectTopics(img, func(t *meta.Topic) bool { return t.Mirror.Phase == meta.MirrorPromoting })
-		switch abandoned := last.abandonedReversal(img, m); {
+		switch v := w.snapshot(); {
 		case err != nil:
 			return err
-		case a.whole() && abandoned != "":
-			reversed = new(*m)
-			reversed.Reverse = abandoned
-			return errUnchanged
 		case !a.whole() && m.Phase == meta.MirrorPromoting:
 			return fmt.Errorf("the whole mirror is being promoted; run `balsa mirror cancel %s` without --topics", m.Name)
-		case len(topics) == 0 && m.Phase != meta.MirrorPromoting && m.Reverse == "":
+		case len(topics) == 0 && m.Phase != meta.MirrorPromoting && m.Reverse == "" && (v.cancelled == "" || v.err != nil):
 			return fmt.Errorf("mirror %s has no waiting promotion; `balsa mirror status %[1]s` shows its state", m.Name)
 		}
-		for _, t := range topics {
-			relink(c, t, func(link *meta.TopicMirror) { link.Phase, link.Forced = meta.MirrorCopying, false })
-		}
-		reversed = nil
-		if m.Phase == meta.MirrorPromoting {
-			c.State.Phase = meta.MirrorCopying
-			// The source stays closed if clients may already write to some of the topics here.
-			if m.Reverse != "" && len(topics) == len(reversalOf(img, m).Topics) {
-				reversed = m
-			}
-		}
-		c.State.Reverse = ""
+		before = m
+		takeBack(c, topics)
 		return nil
 	})
-	if err != nil || reversed == nil || a.DryRun {
+	if err != nil || a.DryRun {
 		return err
 	}
-	if err := s.reopenSource(ctx, reversed); err != nil {
-		return fmt.Errorf("the reversal is cancelled, but the source's topics are still closed; repeat this "+
-			"command when the source is back: %w", err)
+	if before.Phase == meta.MirrorPromoting && before.Reverse != "" {
+		err = s.reopenSource(ctx, a.Name, before.Reverse, "")
+	}
+	w.publish(func(v *view) { v.cancelled = "" })
+	return err
+}
+
+// takeBack makes a command cancel the promotion of topics, and that of their mirror.
+func takeBack(c *meta.UpdateMirror, topics []*meta.Topic) {
+	for _, t := range topics {
+		relink(c, t, func(link *meta.TopicMirror) { link.Phase, link.Forced = meta.MirrorCopying, false })
+	}
+	if c.State.Reverse = ""; c.State.Phase == meta.MirrorPromoting {
+		c.State.Phase = meta.MirrorCopying
+	}
+}
+
+// undoReversal cancels a reversal that cannot finish, unless the mirror has changed.
+func (w *worker) undoReversal(ctx context.Context, m *meta.Mirror, cause error) error {
+	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
+	defer cancel()
+	w.log.Warn("Cancelling the reversal of a mirror", "err", cause)
+	w.publish(func(v *view) { v.cancelled = cause.Error() })
+	c := meta.UpdateMirror{Name: m.Name, Revision: m.Revision, State: m.MirrorState}
+	takeBack(&c, topicsIn(w.node.Image(), m.Name, meta.MirrorPromoting))
+	if err := w.node.Metadata.Change(ctx, c)[0]; err != nil {
+		w.publish(func(v *view) { v.cancelled = "" })
+		return err
+	}
+	return w.s.reopenSource(ctx, m.Name, m.Reverse, cause.Error())
+}
+
+// undoAbandonedReversal opens the source's topics if they are closed for a reversal that this cluster does not pursue.
+func (w *worker) undoAbandonedReversal(ctx context.Context, r *round) error {
+	for _, other := range r.homes.opposite {
+		if other.State == api.MirrorClosed && r.sourceMirrors[other.Name] {
+			return w.s.reopenSource(ctx, w.name, other.Name, "it was interrupted")
+		}
 	}
 	return nil
 }
 
-// onlyCopies reports whether no promotion or reversal of a mirror has begun, so no client can have written here.
-func onlyCopies(img *meta.Image, m *meta.Mirror) bool {
-	for t := range img.MirrorTopics(m.Name) {
-		if t.Mirror.Phase != meta.MirrorCopying {
-			return false
-		}
-	}
-	return m.Phase == meta.MirrorCopying && m.Reverse == ""
-}
-
-// findAbandonedReversal notices that the source's topics are closed for a reversal that this cluster does not pursue.
-func (w *worker) findAbandonedReversal(ctx context.Context, r *round, m *meta.Mirror) {
-	img := w.node.Image()
-	if len(r.sourceMirrors) == 0 || !w.source.balsa || m.Reverse != "" || !onlyCopies(img, m) {
-		return
-	}
-	mirrors, _ := w.source.api().Mirrors(ctx) // the next round asks again
-	for _, other := range mirrors {
-		if r.sourceMirrors[other.Name] && other.State == api.MirrorClosed && other.SourceClusterID == img.ClusterID {
-			r.abandoned = other.Name
-		}
-	}
-}
-
-// abandonedReversal returns the name of the source's mirror that waits for such a reversal, or "".
-func (v *view) abandonedReversal(img *meta.Image, m *meta.Mirror) string {
-	if v.latest == nil || v.latest.abandoned == "" || !onlyCopies(img, m) {
-		return ""
-	}
-	return v.latest.abandoned
-}
-
-// reopenSource opens the topics that a cancelled reversal has closed in the source.
-func (s *Service) reopenSource(ctx context.Context, m *meta.Mirror) error {
-	src, err := s.connect(ctx, m.Name, m.Settings, m.SourceClusterID)
+// reopenSource opens the topics that a cancelled reversal has closed for the source's mirror other. It does nothing
+// if this cluster's mirror is being promoted. The argument why becomes api.Mirror.Cancelled.
+func (s *Service) reopenSource(ctx context.Context, name, other, why string) error {
+	s.switching.Lock()
+	defer s.switching.Unlock()
+	img, err := s.node.Metadata.LatestImage(ctx) // An older one could hide a promotion.
 	if err != nil {
 		return err
 	}
-	defer src.Close()
-	_, err = src.reverse(ctx, api.MirrorReversal{
-		ClusterID: m.SourceClusterID, SourceClusterID: s.node.Image().ClusterID, Name: m.Reverse, Step: api.ReversalCancel,
-	})
-	return err
+	m := img.Mirror(name)
+	if m == nil || m.Phase != meta.MirrorCopying {
+		return nil
+	}
+	src, err := s.connect(ctx, name, m.Settings, m.SourceClusterID)
+	if err == nil {
+		defer src.Close()
+		_, err = src.reverse(ctx, api.MirrorReversal{
+			ClusterID: m.SourceClusterID, SourceClusterID: img.ClusterID, Name: other, Step: api.ReversalCancel,
+		})
+	}
+	if err != nil {
+		return fmt.Errorf("the reversal is cancelled, but the source's topics are still closed; the mirror keeps trying "+
+			"to open them: %w", err)
+	}
+	s.worker(name).publish(func(v *view) { v.cancelled = why })
+	return nil
 }
 
 // reopenTopics ends the mirror of a cancelled reversal. The other cluster still copies from this one, so the mirror

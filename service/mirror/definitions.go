@@ -153,7 +153,7 @@ func definitionsOf(img *meta.Image) map[string]definition {
 func (s *Service) Definitions(since uint64, asker string) *api.MirrorDefinitions {
 	img := s.node.Image()
 	out := &api.MirrorDefinitions{Version: img.Version, Definitions: []api.MirrorDefinition{}}
-	out.Copied = copiedFrom(img, asker)
+	out.Copied, out.Following = copiedFrom(img, asker)
 	if img.Version <= since {
 		return out
 	}
@@ -173,12 +173,16 @@ type definitionCopy struct {
 	leftOut []api.MirrorNotice
 }
 
-// copyMetadata copies the definitions and ACLs, and creates new topics and queues. A failed step stops no other.
-func (w *worker) copyMetadata(ctx context.Context, r *round, m *meta.Mirror) (err error) {
-	r.handover, err = w.takeOver(ctx, r, m)
-	ok, unread := w.readDefinitions(ctx, r)
-	if !ok {
-		return cmp.Or(err, unread, w.copyACLs(ctx, r), w.createTopics(ctx, r))
+// copyMetadata copies the definitions and ACLs, and creates new topics and queues.
+func (w *worker) copyMetadata(ctx context.Context, r *round, m *meta.Mirror) error {
+	unknown := w.findEchoes(ctx, r)
+	ok, err := w.readDefinitions(ctx, r)
+	err = cmp.Or(err, w.readACLs(ctx, r))
+	if unknown = cmp.Or(unknown, w.findEchoes(ctx, r)); unknown != nil {
+		return cmp.Or(unknown, w.createTopics(ctx, r))
+	}
+	if err = cmp.Or(err, w.settleOwnership(ctx, r, m)); !ok {
+		return cmp.Or(err, w.copyACLs(ctx, r), w.createTopics(ctx, r))
 	}
 	// A queue needs its virtual host, and a binding needs its queue. This round may be the last before a promotion.
 	err = cmp.Or(err, w.copyDefinitions(ctx, r), w.copyACLs(ctx, r), w.createTopics(ctx, r), w.copyDefinitions(ctx, r))
@@ -197,7 +201,7 @@ func (w *worker) readDefinitions(ctx context.Context, r *round) (bool, error) {
 	case api.HasStatus(err, http.StatusForbidden):
 		r.leaveOut("definition", "*", "the source's user needs ALTER on the cluster to read users, quotas and exchanges")
 		return false, nil
-	case api.HasStatus(err, http.StatusNotFound), errors.Is(err, api.ErrUnsupported):
+	case isRefusal(err):
 		r.leaveOut("definition", "*", "the source must be upgraded before its users, quotas and exchanges are copied")
 		return false, nil
 	case err != nil:
@@ -263,7 +267,7 @@ func (d definition) equal(other definition) bool {
 
 func userKey(name string) string { return ownedKey(ownedDefinition, "user", name) }
 
-func planDefinitions(img *meta.Image, m *meta.Mirror, h handover, source []api.MirrorDefinition) (p definitionPlan) {
+func planDefinitions(img *meta.Image, m *meta.Mirror, h *homes, source []api.MirrorDefinition) (p definitionPlan) {
 	wanted, unknown := decodeDefinitions(img, source)
 	have := definitionsOf(img)
 	foreign := func(key string) bool {
@@ -278,6 +282,11 @@ func planDefinitions(img *meta.Image, m *meta.Mirror, h handover, source []api.M
 			if user := userKey(d.user); !foreign(user) || have[user].equal(wanted[user]) {
 				p.claimed = h.claim(p.claimed, m, key)
 			}
+		case h.isEcho(m, key) && (!exists || !owns(m, key)):
+			p.claimed = h.claim(p.claimed, m, key)
+		case h.isEcho(m, key), foreign(key) && owns(m, seenInSource+key) && d.owner() != "":
+			const reason = "it was equal in both clusters, but one has changed it. Delete it here, and set it in the source"
+			p.leftOut = append(p.leftOut, api.MirrorNotice{Kind: api.NoticeRevoked, Name: d.name, Reason: reason})
 		case foreign(key):
 			p.leaveOut(d.name, "this cluster has a different one that the mirror did not create")
 		case d.user != "" && foreign(userKey(d.user)):
@@ -292,14 +301,14 @@ func planDefinitions(img *meta.Image, m *meta.Mirror, h handover, source []api.M
 		p.leaveOut("*", "the source has definitions that this version does not know; upgrade this cluster")
 		return p
 	}
-	if h != neverReversed && img.Users != nil {
-		for _, name := range sortedKeys(img.Users.ByName) {
-			if key := userKey(name); foreign(key) && wanted[key].create == nil {
-				p.leftOut = append(p.leftOut, h.notice("definition", "User:"+name))
-			}
+	kept := map[string]bool{}
+	for key, d := range have {
+		if _, isUser := d.create.(meta.SetUsers); isUser && foreign(key) && wanted[key].create == nil {
+			kept[seenInSource+key] = true
+			p.leftOut = append(p.leftOut, h.onlyHere(m, key, "definition", "User:"+d.owner())...)
 		}
 	}
-	p.gone = unwanted(m, ownedDefinition, wanted)
+	p.gone = slices.DeleteFunc(unwanted(m, ownedDefinition, wanted), func(key string) bool { return kept[key] })
 	for _, key := range p.gone {
 		if old := have[key]; old.remove != nil {
 			p.remove = append(p.remove, old)
@@ -315,7 +324,7 @@ func (w *worker) applyDefinitions(
 	if m == nil || m.Paused || !m.Phase.Copies() {
 		return nil, nil
 	}
-	p := planDefinitions(img, m, r.handover, source)
+	p := planDefinitions(img, m, &r.homes, source)
 	p.keepMovedUsers(img, m, r)
 	if err := w.setOwned(ctx, p.claimed, true); err != nil {
 		return nil, err

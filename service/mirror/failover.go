@@ -28,7 +28,7 @@ func (s *Service) failover(ctx context.Context, a *action) error {
 				}
 			})
 		}
-		a.result.LeftOut = last.gaps(m)
+		a.result.LeftOut = last.gaps(img, m)
 		s.commitSafeOffsets(ctx, a, &last, topics, progress)
 		if a.whole() {
 			c.State.Phase = meta.MirrorPromoted

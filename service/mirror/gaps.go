@@ -25,6 +25,9 @@ const (
 	maxNoticeText = 500
 )
 
+// protections are the settings without which a topic would lose records, or accept invalid ones.
+var protections = []string{config.RestoreHold, config.KeyValidation, config.ValueValidation}
+
 // severityOf says what follows from an entry. A promotion or failover has settled the entries that it reported.
 func severityOf(n api.MirrorNotice, settings *config.Mirror, promoted bool) string {
 	all := n.Name == api.NoticeAll
@@ -40,7 +43,8 @@ func severityOf(n api.MirrorNotice, settings *config.Mirror, promoted bool) stri
 		n.Kind == api.NoticeACLConflict, n.Kind == api.NoticeQueue:
 		return api.SeverityMissing
 	case n.Kind == api.NoticeShareGroup, n.Kind == api.NoticeMessages, n.Kind == api.NoticeSetting && all,
-		n.Kind == api.NoticeRevoked:
+		n.Kind == api.NoticeRevoked, n.Kind == api.NoticeOlderRecords,
+		n.Kind == api.NoticeSetting && slices.Contains(protections, n.Name):
 		return api.SeverityBlocking
 	}
 	return api.SeverityNote
@@ -103,11 +107,16 @@ func (v *view) listed(m *meta.Mirror, kind string) map[string]bool {
 }
 
 // gaps returns what a mirror lacks, the most severe first.
-func (v *view) gaps(m *meta.Mirror) (notices []api.MirrorNotice) {
+func (v *view) gaps(img *meta.Image, m *meta.Mirror) []api.MirrorNotice {
+	return rank(append(v.notices(m), deletedCopies(img, m, v.listed(m, api.NoticeTopic))...), m)
+}
+
+// notices returns the recorded entries.
+func (v *view) notices(m *meta.Mirror) (notices []api.MirrorNotice) {
 	for _, g := range v.recorded(m).Entries {
 		notices = append(notices, api.MirrorNotice{Kind: g.Kind, Name: g.Name, Reason: g.Reason})
 	}
-	return rank(notices, m)
+	return notices
 }
 
 // recordGaps brings the list up to date with the latest round. The argument included is that of worker.finish, or nil.
@@ -153,7 +162,7 @@ func (v *view) nextGaps(img *meta.Image, m *meta.Mirror, included map[meta.Topic
 	for _, n := range notices {
 		found[[2]string{n.Kind, shorten(n.Name)}] = true
 	}
-	for _, n := range v.gaps(m) {
+	for _, n := range v.notices(m) {
 		if !found[[2]string{n.Kind, n.Name}] && !v.rechecked(n) {
 			notices = append(notices, n)
 		}
@@ -203,13 +212,12 @@ func (v *view) partitionGaps(img *meta.Image, m *meta.Mirror) (notices []api.Mir
 	return notices
 }
 
-// checkNothingLacks returns an error if the list prevents a promotion. The function promoted selects the topics of the
-// promotion, and is nil for the whole mirror.
-func (v *view) checkNothingLacks(m *meta.Mirror, promoted func(topic string) bool) error {
+// checkNothingLacks returns an error if the list prevents a promotion. Only the entries that matter count.
+func (v *view) checkNothingLacks(img *meta.Image, m *meta.Mirror, matters func(api.MirrorNotice) bool) error {
 	var names []string
 	reason := ""
-	for _, n := range v.gaps(m) {
-		if n.Blocks() && (promoted == nil || v.concerns(n, promoted)) {
+	for _, n := range v.gaps(img, m) {
+		if n.Blocks() && matters(n) {
 			names, reason = append(names, n.Kind+" "+humanize.Name(n.Name)), cmp.Or(reason, n.Reason)
 		}
 	}
@@ -217,20 +225,19 @@ func (v *view) checkNothingLacks(m *meta.Mirror, promoted func(topic string) boo
 		return nil
 	}
 	return fmt.Errorf("the mirror does not copy %s (%s). `balsa mirror status %s` lists what this cluster lacks. "+
-		"Remove the causes, accept entries with `balsa mirror alter %[3]s --accept KIND:NAME,...` (name them all), "+
-		"or add --force",
+		"Remove the causes, accept entries with `balsa mirror alter %[3]s --accept KIND:PATTERN,...`, or add --force",
 		humanize.List(names, 10), reason, m.Name)
 }
 
 // concerns reports whether an entry may matter to the applications of the selected topics.
 func (v *view) concerns(n api.MirrorNotice, selected func(topic string) bool) bool {
 	switch {
-	case n.IsTopic(), n.Kind == api.NoticeMessages, n.Kind == api.NoticeQueue:
+	case n.IsTopic(), n.Kind == api.NoticeMessages, n.Kind == api.NoticeQueue, n.Kind == api.NoticeOlderRecords:
 		return selected(n.Name)
 	case n.IsGroup() && v.latest != nil && len(v.latest.groupTopics[n.Name]) > 0:
 		return slices.ContainsFunc(v.latest.groupTopics[n.Name], selected)
 	}
-	return n.Kind != api.NoticeSetting
+	return n.Kind != api.NoticeSetting || slices.Contains(protections, n.Name)
 }
 
 // checkAcceptedLevel refuses the setting mirror.accepted while an older controller might ignore it.

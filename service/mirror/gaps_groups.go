@@ -107,7 +107,9 @@ const movedConflict = "it has been used in this cluster, but has newer offsets i
 
 // compareMoved compares the offsets of a moved group in the two clusters. A lower offset in the source is normal,
 // unless the group has committed there since it moved. The argument before is the previous outcome, or zero.
-func (o *groupOutcome) compareMoved(img *meta.Image, offsets []copiedOffset, local []int64, before groupOutcome) {
+func (o *groupOutcome) compareMoved(
+	img *meta.Image, r *round, offsets []copiedOffset, local []int64, before groupOutcome,
+) {
 	if len(local) != len(offsets) { // the group has not moved, or its coordinator is older
 		return
 	}
@@ -122,9 +124,9 @@ func (o *groupOutcome) compareMoved(img *meta.Image, offsets []copiedOffset, loc
 			continue
 		}
 		o.behind = o.behind || from.Offset > local[i]
-		o.ahead = o.ahead || (t.Mirror.Adopted && t.Mirrored() && from.Offset < local[i])
-		// After a reversal, a lower offset in the source is itself the reason why the group counts as moved.
-		o.resumed = o.resumed || before.resumed || (changed && (before.Moved || t.Mirror.Adopted))
+		o.ahead = o.ahead || (r.balsa && t.Mirrored() && from.Offset < local[i])
+		// One round may see commits in both clusters. That is a quick move in a migration, but a drill in a standby.
+		o.resumed = o.resumed || before.resumed || (changed && (before.Moved || o.ahead))
 	}
 }
 
@@ -143,7 +145,7 @@ func (v *view) groupGaps(img *meta.Image, included map[meta.TopicID]int32) (noti
 			add(api.NoticeGroup, outcome.Problem)
 		case outcome.ahead:
 			add(api.NoticeOffsets, "it has higher offsets here than in the source, so its consumers may skip records "+
-				"after a switch. Run `balsa group delete` here to copy the source's offsets")
+				"after a switch. Unless they have moved here, run `balsa group delete` here to copy the source's offsets")
 		}
 		var waiting []string
 		for _, o := range g.offsets {

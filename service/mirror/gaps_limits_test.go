@@ -31,7 +31,7 @@ func TestEntriesBeyondTheLimitPreventPromotion(t *testing.T) {
 	m := &meta.Mirror{}
 	m.Gaps.Entries = storedForm(rank(append(notices, api.MirrorNotice{Kind: api.NoticeGroup, Name: "app"}), m))
 	m.Settings = map[string]string{config.MirrorAccepted: "topic:.*"}
-	if err := new(view).checkNothingLacks(m, nil); err == nil || len(m.Gaps.Entries) != maxNotices+2 {
+	if err := new(view).checkNothingLacks(meta.NewImage(), m, api.MirrorNotice.Blocks); err == nil || len(m.Gaps.Entries) != maxNotices+2 {
 		t.Errorf("%d entries: %v", len(m.Gaps.Entries), err)
 	}
 }

@@ -13,6 +13,9 @@ import (
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/service/queue/message"
+	"github.com/balsa-broker/balsa/service/queue/options"
+	"github.com/balsa-broker/balsa/service/queue/router"
 )
 
 // outageGrace is how long the rounds wait for a topic or group that the source cannot serve, before they continue
@@ -53,6 +56,38 @@ func hasSetting(settings []sourceSetting, name string) bool {
 	})
 }
 
+// deadLetterQueues returns the topics of the queues in which dead-lettered messages end. They are seldom empty.
+func deadLetterQueues(img *meta.Image) map[string]bool {
+	dead, visited := map[string]bool{}, map[*meta.Exchange]bool{}
+	add := func(t *meta.Topic) {
+		if t != nil && len(options.Routes(img, t)) == 0 { // otherwise it is part of a loop of retries
+			dead[t.Name] = true
+		}
+	}
+	for t := range img.Queues() {
+		if strings.HasPrefix(t.Queue.Name, options.DLQPrefix) {
+			add(t)
+		}
+		for _, route := range options.Routes(img, t) {
+			switch x := img.Exchange(t.Queue.VHost, route.Exchange); {
+			case route.Forwards:
+			case !route.KeepsKey:
+				m := &message.Message{Exchange: route.Exchange, RoutingKey: route.Key}
+				targets, _ := router.RouteLetter(img, t.Queue.VHost, m, nil) // A missing exchange has no targets.
+				for _, target := range targets {
+					add(target.Topic)
+				}
+			case x != nil && !visited[x]:
+				visited[x] = true
+				for b := range x.Bindings.All() {
+					add(img.TopicByID(b.Topic))
+				}
+			}
+		}
+	}
+	return dead
+}
+
 // findMessages lists the queues of a Balsa source that are not empty. It must follow the reading of the groups, because
 // a RocketMQ consumer commits an offset after it has sent the message to its queue of retries.
 func (w *worker) findMessages(ctx context.Context, r *round, m *meta.Mirror) error {
@@ -82,7 +117,7 @@ func (w *worker) findMessages(ctx context.Context, r *round, m *meta.Mirror) err
 				fmt.Sprintf("queue %.200q has received messages in the standby. Move its publishers, and drain it", q.Name))
 		default:
 			r.leaveOut(api.NoticeMessages, q.Topic,
-				fmt.Sprintf("queue %.200q has messages, which stay in the source; let it drain before a switch", q.Name))
+				fmt.Sprintf("queue %.200q has messages, which stay in the source and can be consumed there", q.Name))
 		}
 	}
 	return w.checkUnlistedQueues(ctx, r, listed)
@@ -129,7 +164,7 @@ func (w *worker) findNewTopics(ctx context.Context, r *round, m *meta.Mirror) er
 	known := v.listed(m, api.NoticeTopic) // the promotion has reported them
 	earlier, isStandby := v.listed(m, api.NoticeNewTopic), false
 	for t := range img.MirrorTopics(w.name) {
-		known[t.Name] = true
+		known[t.Name] = known[t.Name] || r.isLinked(t, w.name)
 		isStandby = isStandby || (t.Mirror.Reversed && m.Reverse == "")
 	}
 	var names []string

@@ -32,7 +32,7 @@ type groupOutcome struct {
 
 	refused bool // the coordinator has reported the problem, so waiting does not help
 	behind  bool // it has moved, but the source has a higher offset
-	ahead   bool // it ran here before a reversal, and the source has a lower offset
+	ahead   bool // it has run here, and a Balsa source has a lower offset
 	resumed bool // it has moved, but has committed other offsets in the source since
 }
 
@@ -132,13 +132,20 @@ func (w *worker) commitGroups(
 	if err != nil {
 		return nil, err
 	}
-	before := w.snapshot().groups
+	v := w.snapshot()
+	before := v.groups
+	if m := w.mirror(img); before == nil && m != nil { // a new controller continues from the stored list
+		before = map[string]groupOutcome{}
+		for name := range v.listed(m, api.NoticeMovedGroup) {
+			before[name] = groupOutcome{resumed: true}
+		}
+	}
 	for _, commit := range commits {
 		name := string(commit.Group)
 		outcome, result := outcomes[name], results[name]
 		outcome.Moved, outcome.Problem = result.Moved, cmp.Or(result.Problem, outcome.Problem)
 		outcome.refused = result.Problem != ""
-		outcome.compareMoved(img, commit.Offsets, result.Local, before[name])
+		outcome.compareMoved(img, r, commit.Offsets, result.Local, before[name])
 		outcomes[name] = outcome
 	}
 	return outcomes, nil
@@ -284,6 +291,7 @@ func (v *view) groupStatus(m *meta.Mirror) []api.MirrorGroup {
 	for _, name := range sortedKeys(v.latest.groups) {
 		g, outcome := v.latest.groups[name], v.groups[name]
 		status := api.MirrorGroup{Name: name, ActiveAtSource: g.active || g.committing, Offsets: len(g.offsets)}
+		status.Topics = g.topics
 		switch {
 		case outcome.conflicts() && !v.latest.config.Accepts(api.NoticeMovedGroup+":"+name):
 			status.State, status.Reason = api.GroupMoved, movedConflict

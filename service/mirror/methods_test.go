@@ -16,6 +16,7 @@ func TestMethodsKeepTheirRoutes(t *testing.T) {
 		{calls.Route(methodProgress), {Kind: 110, Name: "progress", Envelope: calls.Standard}},
 		{calls.Route(methodReverse), {Kind: 110, Name: "reverse", Envelope: calls.Standard}},
 		{calls.Route(methodCopied), {Kind: 110, Name: "copied", Envelope: calls.Standard}},
+		{calls.Route(methodReaders), {Kind: 110, Name: "readers", Envelope: calls.Standard}},
 		{calls.Route(methodList), {Kind: 110, Name: "list", Envelope: calls.Standard}},
 		{calls.Route(methodStatus), {Kind: 110, Name: "status", Envelope: calls.Standard}},
 	} {

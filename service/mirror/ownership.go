@@ -1,13 +1,12 @@
 package mirror
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
-	"errors"
+	"encoding/json"
 	"fmt"
-	"net/http"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/balsa-broker/balsa/cluster/api"
@@ -19,19 +18,19 @@ const (
 	ownedACL        = "a"
 	ownedDefinition = "d"
 	copiedQueue     = "q" // never changed or removed
-	// seenInSource precedes the key of something that the source has, but that the mirror did not create here. The
-	// mirror never changes it, but a reversal hands it over like an owned key.
+	copiedTopic     = "t" // precedes the name of a copy
+	promotedTopic   = "p" // a topic of the source that has left the mirror
+	// seenInSource precedes the key of something that the source has, but that the mirror did not create here. A standby
+	// owns it from the next round on. Any other cluster reports it when the source revokes it.
 	seenInSource = "s"
+	// homeIsHere precedes the key of something that the source has copied from this cluster.
+	homeIsHere = "o"
 	// takenOver precedes the generation of the newest link whose reversal has handed over its keys.
 	takenOver = "h"
 )
 
 // keysPerCommand limits the keys that one command adds to or removes from meta.Mirror.Owned.
-const keysPerCommand = 50_000
-
-// maybeRevoked is the reason in the notice about a user or an ACL that a reversal could not hand over.
-const maybeRevoked = "only this cluster has it, and the source does not say whether it was revoked there after the " +
-	"reversal. Delete it here, or create it in the source"
+const keysPerCommand = 20_000
 
 // ownedKey returns the key under which a mirror remembers something that it has created. Keys are stored, and are
 // compared between clusters, so the parts that identify a thing must not change between versions.
@@ -48,10 +47,18 @@ func owns(m *meta.Mirror, key string) bool {
 	return owned
 }
 
+// isDefinition reports whether a key stands for an ACL or a definition that the mirror owns.
+func isDefinition(key string) bool {
+	return strings.HasPrefix(key, ownedACL) || strings.HasPrefix(key, ownedDefinition)
+}
+
+// thingOf removes the prefix that says where something has come from.
+func thingOf(key string) string { return strings.TrimLeft(key, seenInSource+homeIsHere) }
+
 // countOwned returns the number of ACLs and definitions that a mirror owns.
 func countOwned(m *meta.Mirror) (n int) {
 	for key := range m.Owned {
-		if strings.HasPrefix(key, ownedACL) || strings.HasPrefix(key, ownedDefinition) {
+		if isDefinition(key) {
 			n++
 		}
 	}
@@ -79,7 +86,7 @@ func (w *worker) setOwned(ctx context.Context, keys []string, owned bool) error 
 // unwanted returns the mirror's keys for the things of a class that the source no longer has.
 func unwanted[V any](m *meta.Mirror, class string, wanted map[string]V) (keys []string) {
 	for key := range m.Owned {
-		thing := strings.TrimPrefix(key, seenInSource)
+		thing := thingOf(key)
 		if _, ok := wanted[thing]; !ok && strings.HasPrefix(thing, class) {
 			keys = append(keys, key)
 		}
@@ -87,105 +94,82 @@ func unwanted[V any](m *meta.Mirror, class string, wanted map[string]V) (keys []
 	return keys
 }
 
-// handover says whether a mirror has received the keys of the mirror that it has replaced in a reversal.
-type handover uint8
-
-const (
-	neverReversed handover = iota
-	handedOver
-	// handoverMissing means that the source runs an older version, refuses the request, or has deleted its mirror.
-	handoverMissing
-)
-
-// notice returns the entry for a user or an ACL that only the standby has after a reversal.
-func (h handover) notice(kind, name string) api.MirrorNotice {
-	if h == handoverMissing {
-		return api.MirrorNotice{Kind: api.NoticeRevoked, Name: name, Reason: maybeRevoked}
-	}
-	return api.MirrorNotice{Kind: kind, Name: name, Reason: "only this cluster has it, and a switch back would copy it"}
-}
-
-// claim appends the key that a mirror must record, if any, for something in the source that it does not create.
-func (h handover) claim(keys []string, m *meta.Mirror, key string) []string {
-	switch {
-	case owns(m, key):
-	case h != neverReversed:
-		return append(keys, key)
-	case !owns(m, seenInSource+key):
-		return append(keys, seenInSource+key)
-	}
-	return keys
-}
-
-// takeOver makes the mirror own the ACLs and definitions that its source had copied from this cluster before a reversal
-// (rule M15). It asks the source once for each reversal, so it also repairs one that an older version has made.
-func (w *worker) takeOver(ctx context.Context, r *round, m *meta.Mirror) (handover, error) {
-	img := w.node.Image()
-	due, done := reversals(img, m)
-	switch {
-	case due == 0 && done == 0:
-		return neverReversed, nil
-	case due <= done:
-		return handedOver, nil
-	}
-	copied, err := w.source.api().MirrorCopied(ctx, img.ClusterID)
-	refused := api.HasStatus(err, http.StatusForbidden) || errors.Is(err, api.ErrUnsupported)
-	if err != nil && !refused {
-		return handoverMissing, fmt.Errorf("asking which ACLs and definitions the source has copied: %w", err)
-	}
-	if copied == nil {
-		return handoverMissing, nil
-	}
-	acls, definitions, queues := aclsOf(img), definitionsOf(img), queuesOf(img)
-	var keys []string
-	for _, raw := range copied.Keys {
-		key := string(raw)
-		a, isACL := acls[key]
-		_, isDefinition := definitions[key]
-		if isDefinition || queues[key] != nil || (isACL && r.config.CopiesACL(a.Name, a.Principal)) {
-			keys = append(keys, key)
-		}
-	}
-	if err := w.setOwned(ctx, keys, true); err != nil {
-		return handoverMissing, err
-	}
-	w.log.Info("A reversed mirror has taken over ACLs and definitions", "count", len(keys))
-	return handedOver, w.update(ctx, func(_ *meta.Image, _ *meta.Mirror, c *meta.UpdateMirror) error {
-		c.Disown, c.Own = []string{fmt.Sprint(takenOver, done)}, []string{fmt.Sprint(takenOver, due)}
-		return nil
-	})
-}
-
-// reversals returns the generations of the last reversal into a mirror, and of the last that was handed over, or 0.
-func reversals(img *meta.Image, m *meta.Mirror) (due, done uint64) {
-	for t := range img.MirrorTopics(m.Name) {
-		if t.Mirror.Adopted {
-			due = max(due, t.Mirror.Generation)
-		}
-	}
-	for key := range m.Owned {
-		if generation, ok := strings.CutPrefix(key, takenOver); ok {
-			done, _ = strconv.ParseUint(generation, 10, 64) // takeOver has written it
-		}
-	}
-	return due, done
-}
-
-// copiedFrom returns the keys of the promoted mirrors of a cluster, or nil if there is no such mirror.
-func copiedFrom(img *meta.Image, clusterID string) (copied *api.MirrorCopied) {
+// copiedFrom returns the keys of the mirrors of a cluster; see api.MirrorDefinitions.
+func copiedFrom(img *meta.Image, clusterID string) (promoted, following *api.MirrorCopied) {
+	following = &api.MirrorCopied{}
 	for _, name := range img.MirrorNames() {
 		m := img.Mirror(name)
-		if m.SourceClusterID != clusterID || m.Phase != meta.MirrorPromoted {
+		if m.SourceClusterID != clusterID || len(topicsIn(img, name, meta.MirrorClosed)) > 0 {
 			continue
 		}
-		if copied == nil {
-			copied = &api.MirrorCopied{}
+		into := following
+		if !m.Phase.Copies() {
+			promoted = cmp.Or(promoted, &api.MirrorCopied{})
+			into = promoted
 		}
 		for key := range m.Owned {
-			if !strings.HasPrefix(key, takenOver) {
-				copied.Keys = append(copied.Keys, []byte(strings.TrimPrefix(key, seenInSource)))
+			if into == promoted {
+				key = strings.TrimPrefix(key, seenInSource)
+			}
+			if isDefinition(key) || strings.HasPrefix(key, copiedQueue) {
+				into.Keys = append(into.Keys, []byte(key))
 			}
 		}
 	}
-	return copied
+	return promoted, following
+}
+
+// The keys of a deleted mirror wait in runtime parameters for the next mirror of its source. Each value is an
+// api.MirrorCopied.
+const (
+	savedKeys        = "mirror-of-" // precedes the source's cluster ID in the component
+	keysPerParameter = 500
+)
+
+// saveKeys keeps the keys of a mirror that is about to be deleted. After a promotion, applications in this cluster may
+// need what was copied, so it counts only as seen.
+func (s *Service) saveKeys(ctx context.Context, name string) error {
+	img := s.node.Image()
+	m, err := img.FindMirror(name)
+	if err != nil {
+		return err
+	}
+	promoted := !m.Phase.Copies() || len(topicsIn(img, name, meta.MirrorPromoted)) > 0
+	var keys [][]byte
+	for _, key := range sortedKeys(m.Owned) {
+		if promoted && isDefinition(key) {
+			key = seenInSource + key
+		}
+		if isDefinition(thingOf(key)) {
+			keys = append(keys, []byte(key))
+		}
+	}
+	var commands []meta.Command
+	for some := range slices.Chunk(keys, keysPerParameter) {
+		value, _ := json.Marshal(api.MirrorCopied{Keys: some}) // cannot fail
+		key := meta.ParameterKey{Component: savedKeys + m.SourceClusterID, Name: fmt.Sprint(m.CreatedAt, len(commands))}
+		commands = append(commands, meta.SetParameters{Changes: []meta.Parameter{{ParameterKey: key, Value: string(value)}}})
+	}
+	return cmp.Or(s.node.Metadata.Change(ctx, commands...)...)
+}
+
+// inheritKeys takes over the keys of the earlier mirrors of the same source.
+func (w *worker) inheritKeys(ctx context.Context, r *round, m *meta.Mirror) error {
+	saved := w.node.Image().Parameters.Of(savedKeys + m.SourceClusterID)
+	// A mirror that is being deleted is paused, and must not take its own keys.
+	if now := w.mirror(w.node.Image()); len(saved) == 0 || now == nil || now.Paused {
+		return nil
+	}
+	var all [][]byte
+	for i := range saved {
+		var some api.MirrorCopied
+		if err := json.Unmarshal([]byte(saved[i].Value), &some); err != nil {
+			return fmt.Errorf("reading what a deleted mirror had copied: %w", err)
+		}
+		all, saved[i].Value = append(all, some.Keys...), ""
+	}
+	if err := w.adopt(ctx, r, all); err != nil {
+		return err
+	}
+	return w.node.Metadata.Change(ctx, meta.SetParameters{Changes: saved})[0]
 }

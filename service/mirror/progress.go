@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"hash/fnv"
+	"math"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -19,9 +21,13 @@ import (
 func (s *Service) fetcherMirrors(img *meta.Image, linked map[meta.TopicID]*meta.Topic) []fetcher.Mirror {
 	topics := map[string][]fetcher.Topic{}
 	for _, t := range linked {
+		floors := t.Mirror.Ends
+		if t.Mirror.Adopted && t.OnHold() {
+			floors = slices.Repeat([]int64{math.MaxInt64}, len(t.Partitions))
+		}
 		topics[t.Mirror.Name] = append(topics[t.Mirror.Name], fetcher.Topic{
 			ID: t.ID, Name: t.Name, SourceID: t.Mirror.SourceID, Partitions: int32(len(t.Partitions)),
-			Link: t.MirrorLink(), Stopped: t.Mirror.Stopped, Synced: t.Mirror.Synced,
+			Link: t.MirrorLink(), Stopped: t.Mirror.Stopped, Synced: t.Mirror.Synced, Floors: floors,
 		})
 	}
 	var mirrors []fetcher.Mirror
@@ -121,6 +127,16 @@ func (m progressMap) firstStop(t *meta.Topic) string {
 		}
 	}
 	return ""
+}
+
+// compareStarts reports whether a partition of a topic starts earlier than its source, and whether one starts later.
+func (m progressMap) compareStarts(t *meta.Topic, starts []int64) (earlier, later bool) {
+	for p, start := range starts {
+		if at := m.of(t, int32(p)); at != nil {
+			earlier, later = earlier || at.Start < min(start, at.End), later || at.Start > start
+		}
+	}
+	return earlier, later
 }
 
 // methodProgress returns the progress of the named mirror's partitions that the receiver leads.

@@ -1,11 +1,14 @@
 package mirror
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
+	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/retry"
@@ -43,11 +46,21 @@ func (w *worker) decidePromotion(ctx context.Context, r *round, progress progres
 	img := w.node.Image()
 	m, topics := w.mirror(img), topicsIn(img, w.name, meta.MirrorPromoting)
 	if m == nil || m.Paused || (len(topics) == 0 && m.Phase != meta.MirrorPromoting) {
+		w.blocked = time.Time{}
 		return r.closing, nil
 	}
 	obstacles := r.obstacles(m, topics, progress, w.s.o.Quiet)
-	if err := w.checkGaps(m, topics); err != nil {
-		obstacles = append(obstacles, sentence(err))
+	lacks := w.checkGaps(img, m, topics)
+	if lacks != nil {
+		obstacles = append(obstacles, sentence(lacks))
+	}
+	switch cause := cmp.Or(lacks, unpromotable(m.Name, topics, progress, false)); {
+	case cause == nil || m.Reverse == "":
+		w.blocked = time.Time{}
+	case w.blocked.IsZero(): // it may pass, like a topic that the source is just creating
+		w.blocked = time.Now()
+	case time.Since(w.blocked) >= w.s.o.Quiet: // rule M18
+		return nil, w.undoReversal(ctx, m, cause)
 	}
 	if len(obstacles) > 0 {
 		return obstacles, nil
@@ -157,37 +170,39 @@ func unpromotable(mirror string, topics []*meta.Topic, progress progressMap, for
 }
 
 // checkGaps returns an error if the mirror lacks something that a waiting promotion needs.
-func (w *worker) checkGaps(m *meta.Mirror, topics []*meta.Topic) error {
+func (w *worker) checkGaps(img *meta.Image, m *meta.Mirror, topics []*meta.Topic) error {
 	v, unforced := w.snapshot(), map[string]bool{}
 	for _, t := range topics {
 		if !t.Mirror.Forced {
 			unforced[t.Name] = true
 		}
 	}
-	switch whole := m.Phase == meta.MirrorPromoting; {
-	case whole && len(unforced) == len(topics) && !v.forced:
-		return v.checkNothingLacks(m, nil)
-	case !whole && len(unforced) > 0:
-		return v.checkNothingLacks(m, func(topic string) bool { return unforced[topic] })
-	}
-	return nil
+	return v.checkNothingLacks(img, m, func(n api.MirrorNotice) bool {
+		if m.Phase != meta.MirrorPromoting {
+			return len(unforced) > 0 && v.concerns(n, func(topic string) bool { return unforced[topic] })
+		}
+		// Messages that arrive during a reversal are only reported, because queues stay open.
+		return len(unforced) == len(topics) && !v.forced && (m.Reverse == "" || n.Kind != api.NoticeMessages)
+	})
 }
 
 // checkGaps returns an error if the mirror lacks something that a requested promotion needs.
-func (s *Service) checkGaps(a *action, m *meta.Mirror) error {
+func (s *Service) checkGaps(a *action, img *meta.Image, m *meta.Mirror) error {
 	w := s.worker(m.Name)
-	if w != nil && !a.DryRun && a.whole() {
-		w.publish(func(v *view) { v.forced = a.Force })
+	if !a.DryRun && a.whole() {
+		w.publish(func(v *view) { v.forced, v.cancelled = a.Force, "" })
 	}
-	v := w.snapshot()
-	switch {
-	case a.Force, !m.Phase.Copies():
+	if a.Force || !m.Phase.Copies() {
 		return nil
-	case a.whole():
-		return v.checkNothingLacks(m, nil)
 	}
+	v, dead := w.snapshot(), deadLetterQueues(img)
 	patterns, _ := config.CompilePatterns(a.Topics) // selectTopics has checked them
-	return v.checkNothingLacks(m, patterns.Match)
+	return v.checkNothingLacks(img, m, func(n api.MirrorNotice) bool {
+		if a.Do == api.MirrorReverse {
+			return n.Kind != api.NoticeMessages || !dead[n.Name]
+		}
+		return a.whole() || v.concerns(n, patterns.Match)
+	})
 }
 
 // recordPromotions completes the promotions that the metadata has decided. It does not need the source.
@@ -220,7 +235,7 @@ func (w *worker) recordOpened(ctx context.Context) (done bool) {
 	}
 	progress := w.s.gather(ctx, w.name)
 	w.publish(func(v *view) { v.progress = progress })
-	err := w.update(ctx, func(img *meta.Image, _ *meta.Mirror, c *meta.UpdateMirror) error {
+	err := w.update(ctx, func(img *meta.Image, m *meta.Mirror, c *meta.UpdateMirror) error {
 		size := 0
 		for _, t := range topicsIn(img, w.name, meta.MirrorOpening) {
 			ends := progress.promotedEnds(t)
@@ -228,6 +243,9 @@ func (w *worker) recordOpened(ctx context.Context) (done bool) {
 				continue
 			}
 			size += len(ends)
+			if m.Phase.Copies() && !strings.HasPrefix(t.Mirror.Stopped, sourceChanged) {
+				c.Own = append(c.Own, promotedKey(t.Name, t.Mirror.SourceID))
+			}
 			relink(c, t, func(link *meta.TopicMirror) {
 				link.Phase, link.PromotedAt, link.Ends = meta.MirrorPromoted, time.Now().UnixMilli(), ends
 			})
@@ -281,7 +299,7 @@ func (s *Service) beginPromotion(
 	if err := unpromotable(m.Name, topics, progress, a.Force); err != nil {
 		return err
 	}
-	if err := s.checkGaps(a, m); err != nil {
+	if err := s.checkGaps(a, img, m); err != nil {
 		return err
 	}
 	if a.whole() && m.Phase.Copies() {

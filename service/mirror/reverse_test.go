@@ -2,7 +2,6 @@ package mirror_test
 
 import (
 	"net/http"
-	"strings"
 	"testing"
 
 	"github.com/balsa-broker/balsa/cluster/api"
@@ -53,7 +52,7 @@ func TestCancellationCanBeRepeated(t *testing.T) {
 	b.refuses(api.MirrorCancel, all, "still closed")
 	src.start()
 	b.alterMirror(config.MirrorBootstrap, src.address)
-	b.await("the warning", func(m *api.Mirror) bool { return strings.Contains(m.Error, "balsa mirror cancel") })
+	src.awaitState(api.MirrorPromoted) // rule M18
 	b.do(api.MirrorCancel, all)
 	src.produce("orders", "a")
 	testkit.Must(t, equal(b.awaitRound().Error, ""))

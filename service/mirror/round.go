@@ -28,17 +28,17 @@ type round struct {
 	whole  bool // everything was read, so the round can be finished
 	// promotesAll is set if the whole mirror was being promoted when the round began.
 	promotesAll bool
-	handover    handover
+	homes       homes
 	source      map[string]*sourceTopic
 	copies      map[meta.TopicID]*copyRead // the linked topics whose source topic was found
 	groups      map[string]*sourceGroup
 	closing     []string // for a reversal: why the source's partitions are not closed yet
 	closed      bool     // for a reversal: the source has confirmed that they are closed
+	balsa       bool     // the source is a Balsa cluster
 	watches     bool     // the mirror was promoted when the round began
 
 	acls          []meta.ACL      // the source's, if they are copied
 	sourceMirrors map[string]bool // the source's mirrors, as far as the settings that were read name them
-	abandoned     string          // the one of them that waits for a cancelled reversal
 
 	leftOut        []api.MirrorNotice
 	groupTopics    map[string][]string // the sorted topics of each group, as far as they are known
@@ -55,6 +55,7 @@ func newRound(settings *config.Mirror, previous *round) *round {
 	r := &round{
 		began: time.Now(), config: settings, copies: map[meta.TopicID]*copyRead{}, groupTopics: map[string][]string{},
 		postponed: map[string]bool{}, outages: map[string]time.Time{}, sourceMirrors: map[string]bool{},
+		homes: homes{echoes: map[string]bool{}},
 	}
 	if previous != nil {
 		r.earlierOutages = previous.outages
@@ -65,7 +66,7 @@ func newRound(settings *config.Mirror, previous *round) *round {
 // copyRead is what a round has read about the source of one linked topic.
 type copyRead struct {
 	promoting    bool      // the topic was being promoted when its settings were read
-	starts, ends []int64   // by partition; -1 if unknown. starts is read only during the first copy
+	starts, ends []int64   // by partition; -1 if unknown
 	before       []int64   // the ends in the previous round, or nil
 	still        time.Time // since when the ends have not changed
 }
@@ -100,14 +101,14 @@ func (w *worker) read(ctx context.Context, m *meta.Mirror, settings *config.Mirr
 	if r.source, err = w.source.topics(ctx); err != nil {
 		return nil, w.source.explain(err)
 	}
+	r.balsa = w.source.balsa
 	changes, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
 	var errs []error
 	if m.Phase.Copies() {
 		errs = append(errs, w.copyMetadata(changes, r, m), w.compareQueues(changes, r), w.findHiddenTopics(ctx, r, m))
 	}
-	errs = append(errs, w.followTopics(changes, r))
-	w.findAbandonedReversal(ctx, r, m)
+	errs = append(errs, w.followTopics(changes, r), w.undoAbandonedReversal(changes, r))
 	if m.Reverse != "" {
 		errs = append(errs, w.continueReversal(changes, r))
 	}
@@ -133,7 +134,7 @@ func (w *worker) read(ctx context.Context, m *meta.Mirror, settings *config.Mirr
 // readEnds reads the offsets of the source's partitions.
 func (w *worker) readEnds(ctx context.Context, r *round) error {
 	img := w.node.Image()
-	var all, first []*sourceTopic
+	var all, copying []*sourceTopic
 	for id := range r.copies {
 		t := img.TopicByID(id)
 		if t == nil {
@@ -141,17 +142,19 @@ func (w *worker) readEnds(ctx context.Context, r *round) error {
 			continue
 		}
 		all = append(all, r.source[t.Name])
-		if t.Mirrored() && int(t.Mirror.Synced) < len(t.Partitions) {
-			first = append(first, r.source[t.Name])
+		if t.Mirrored() {
+			copying = append(copying, r.source[t.Name])
 		}
 	}
-	starts, _ := w.source.offsets(ctx, first, logStart) // they serve only the status
+	here := w.s.gather(ctx, w.name) // first, because a copy follows the source's log start at once
+	starts, unstarted := w.source.offsets(ctx, copying, logStart)
 	ends, err := w.source.offsets(ctx, all, logEnd)
+	err = cmp.Or(err, unstarted)
 	now, needed := time.Now(), false
 	for id, c := range r.copies {
 		t, memory := img.TopicByID(id), w.topics[id]
 		c.starts, c.ends, c.before = starts[t.Name], ends[t.Name], memory.ends
-		if p := slices.Index(c.ends, -1); p >= 0 {
+		if p := max(slices.Index(c.starts, -1), slices.Index(c.ends, -1)); p >= 0 {
 			c.still = now
 			cause := fmt.Errorf("the source does not report the end of partition %d", p)
 			if t.Mirrored() && (errors.Is(err, errWrongCluster) || r.skipTopic(t, w.name, cause) != nil) {
@@ -163,6 +166,10 @@ func (w *worker) readEnds(ctx context.Context, r *round) error {
 			memory.ends, memory.still = c.ends, now
 		}
 		c.still = memory.still
+		if _, later := here.compareStarts(t, c.starts); later { // rule M17
+			r.leaveOut(api.NoticeOlderRecords, t.Name, "this cluster has deleted records that the source still has. "+
+				"To get them, raise the retention here, and reset the topic")
+		}
 	}
 	if !needed { // a topic that is only watched does not hold up the round
 		return nil

@@ -116,7 +116,7 @@ func TestRoundDoesNotWaitForRecordsThatSourceHasLost(t *testing.T) {
 		resp.Topics = []kmsg.ListOffsetsResponseTopic{
 			{Topic: "orders", Partitions: []kmsg.ListOffsetsResponseTopicPartition{{Offset: 100}}},
 		}
-		return resp, nil, !lost.Load()
+		return resp, nil, !lost.Load() && req.(*kmsg.ListOffsetsRequest).Topics[0].Partitions[0].Timestamp == -1
 	})
 	b.await("the higher end", func(m *api.Mirror) bool { return m.Lag == 99 })
 	lost.Store(true)
@@ -267,6 +267,7 @@ func TestRuleM13OnlyCopiedACLsAreRemoved(t *testing.T) {
 	}
 	testkit.Must(t, equal(b.awaitRound().Definitions, 0))
 	testkit.Must(t, equal(b.allowed(), "both ours"))
+	b.refuses(api.MirrorPromote, all, "for User:both")
 }
 
 func TestMirrorContinuesAfterRestart(t *testing.T) {

@@ -45,6 +45,8 @@ type Service struct {
 	tasks  sync.WaitGroup
 	// closing counts the first steps of reversals that are in progress in this cluster, the former source.
 	closing atomic.Int32
+	// switching is held while a reversal has closed the source, but is not in this cluster's metadata yet.
+	switching sync.Mutex
 
 	mu      sync.Mutex         // guards workers
 	workers map[string]*worker // by mirror; empty unless this broker is the controller's leader

@@ -46,11 +46,11 @@ func copySettings(
 			overrides[name] = value
 			continue
 		}
-		if name == config.RestoreHold && value != config.HoldNone && !hasSetting(source, meta.QueueConfig) {
-			const reason = "the source holds restored records, which can expire in this cluster after a promotion"
-			leftOut = append(leftOut, api.MirrorNotice{Kind: api.NoticeSetting, Name: name, Reason: reason})
+		if name == config.RestoreHold && hasSetting(source, meta.QueueConfig) { // its messages are not copied
+			continue
 		}
-		if !m.CopiesProperty(name) {
+		tiers := m.Tiering && (name == config.RemoteStorageEnable || strings.HasPrefix(name, "local.retention."))
+		if !m.CopiesProperty(name) && !(tiers && isTiered(source)) {
 			continue
 		}
 		reason := ""
@@ -80,6 +80,11 @@ func valueOf(source []sourceSetting, name string) (string, bool) {
 		}
 	}
 	return "", false
+}
+
+func isTiered(source []sourceSetting) bool {
+	value, _ := valueOf(source, config.RemoteStorageEnable)
+	return value == "true"
 }
 
 // hiddenSettings returns the pinned settings that affect a topic, but that the source omits or shows as null.
@@ -131,4 +136,21 @@ func settingChanges(have, want map[string]string, hidden []string, m *config.Mir
 		return isDeclaration(name) || (set && slices.Contains(hidden, name))
 	})
 	return changes
+}
+
+// keepOwnSettings reduces the changes to a former primary's topic to those of effective values (rule M17).
+func keepOwnSettings(changes map[string]*string, have map[string]string, source []sourceSetting, b *config.Broker) {
+	for name, value := range changes {
+		if value != nil && *value != config.InheritedWith(name, have, b) {
+			continue
+		}
+		changes[name] = nil
+		// The source's lack of a setting means nothing if it could not copy the setting.
+		_, shown := valueOf(source, name)
+		s := config.Lookup(config.ScopeTopic, name)
+		uncopied := !shown || s == nil || s.NoEffect() || name == config.RestoreHold || name == config.SchemaRegistry
+		if _, set := have[name]; !set || uncopied {
+			delete(changes, name)
+		}
+	}
 }

@@ -71,10 +71,10 @@ func TestCopyAcceptsTheTimestampsThatItsSourceAccepts(t *testing.T) {
 	}
 }
 
-// Nobody would end the hold of a copy, and a cluster that is being upgraded would refuse the topic.
-func TestHoldOfARestoreIsNamedButNotCopied(t *testing.T) {
+// A cluster that is being upgraded would refuse the topic.
+func TestHoldIsNamedUntilTheClusterSupportsIt(t *testing.T) {
 	source := []sourceSetting{{Name: config.RestoreHold, Value: new(config.HoldExpiry)}}
-	overrides, leftOut := copySettings(source, config.ResolveMirror(nil), config.Default())
+	overrides, leftOut := usableSettings(meta.NewImage(), source, config.ResolveMirror(nil), config.Default())
 	if overrides[config.RestoreHold] != "" || leftOut[len(leftOut)-1].Name != config.RestoreHold {
 		t.Errorf("the copy gets %v, and lacks %v", overrides, leftOut)
 	}

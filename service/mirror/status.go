@@ -106,7 +106,8 @@ func (v *view) describe(img *meta.Image, m *meta.Mirror, allPartitions bool) *ap
 		Name: m.Name, State: api.MirrorCopying, SourceClusterID: m.SourceClusterID, Settings: m.Settings,
 		Source:  cmp.Or(m.Settings[config.MirrorBootstrap], strings.Join(v.addresses, ",")),
 		Created: timeOf(m.CreatedAt), CompleteUpTo: timeOf(m.CompleteAt), Reversing: m.Reverse != "",
-		Definitions: countOwned(m), LeftMillis: -1, LeftOut: v.gaps(m), LeftOutKnown: v.recorded(m).Known,
+		Definitions: countOwned(m), LeftMillis: -1, LeftOut: v.gaps(img, m), LeftOutKnown: v.recorded(m).Known,
+		Cancelled: v.cancelled,
 	}
 	for _, n := range out.LeftOut {
 		if n.IsMissing() {
@@ -118,10 +119,6 @@ func (v *view) describe(img *meta.Image, m *meta.Mirror, allPartitions bool) *ap
 	}
 	if v.latest != nil {
 		out.Observed, out.GroupCount = timeOf(v.latest.began.UnixMilli()), len(v.latest.groups)
-	}
-	if v.abandonedReversal(img, m) != "" {
-		out.Error = "an interrupted reversal has left the topics read-only in both clusters. Open them in the source " +
-			"with `balsa mirror cancel " + m.Name + "` in this cluster, or reverse again"
 	}
 	if v.err != nil {
 		out.Error = v.err.Error()
@@ -246,7 +243,7 @@ func describePartition(t *meta.Topic, id int32, state string, at *progress, read
 	if read != nil && int(id) < len(read.starts) {
 		p.SourceStart = read.starts[id]
 	}
-	if int(id) < len(t.Mirror.Ends) {
+	if t.Mirror.Phase == meta.MirrorPromoted && int(id) < len(t.Mirror.Ends) {
 		p.PromotedOffset = t.Mirror.Ends[id]
 	}
 	if !t.Mirrored() {

@@ -59,7 +59,10 @@ func (w *worker) createTopics(ctx context.Context, r *round) error {
 		switch t, from := img.Topic(name), r.source[name]; {
 		case temporary[from.id]:
 			w.temporary[from.id] = true
-		case !r.selects(name), t != nil && t.Mirror != nil && t.Mirror.Name == w.name:
+		case !r.selects(name), r.isLinked(t, w.name):
+		case t == nil && r.hasLeft(w.mirror(img), name):
+			r.leaveOut("topic", name, fmt.Sprintf("it was promoted, and then deleted in this cluster. Exclude it from the "+
+				"mirror, or copy it again with `balsa mirror reset %s --topics %s`", w.name, name))
 		case t != nil && t.HasLedger() && w.source.balsa:
 		case t.HoldsRegistry() && !t.Mirrored():
 			r.leaveOut("topic", name, "it holds the schema registry of this cluster. "+ownRegistryAdvice(name))
@@ -79,7 +82,7 @@ func (w *worker) createTopics(ctx context.Context, r *round) error {
 			return err
 		}
 	}
-	return nil
+	return w.rememberTopics(ctx, r)
 }
 
 func (w *worker) create(ctx context.Context, r *round, names []string) error {
@@ -287,6 +290,13 @@ func (w *worker) applySettings(
 ) ([]api.MirrorNotice, error) {
 	overrides, leftOut := usableSettings(w.node.Image(), source, m, w.node.Config())
 	changes := settingChanges(t.Configs, overrides, hiddenSettings(source, m), m)
+	if t.Mirror.Adopted {
+		keepOwnSettings(changes, t.Configs, source, w.node.Config())
+	}
+	if isTiered(source) && !m.Tiering && !config.Tiered(t.Configs) {
+		const reason = "this cluster keeps all records on its disks, unless the mirror has " + config.MirrorTiering + "=true"
+		leftOut = append(leftOut, api.MirrorNotice{Kind: api.NoticeSetting, Name: config.RemoteStorageEnable, Reason: reason})
+	}
 	if now := w.node.Image().TopicByID(t.ID); len(changes) == 0 || now == nil || !now.Mirrored() {
 		return leftOut, nil
 	}

@@ -47,6 +47,7 @@ type worker struct {
 	definitions  definitionCopy
 	declarations map[meta.TopicID]string // of the source's topics that are queues here; "" for an ordinary topic
 	hurried      time.Time               // when the worker started or last created a topic or partition
+	blocked      time.Time               // since when a reversal has had an obstacle that waiting does not remove, or zero
 
 	mu   sync.Mutex // guards view
 	view view
@@ -66,6 +67,7 @@ type view struct {
 	unstored   meta.MirrorGaps // what the mirror lacks, below meta.MirrorGapsLevel
 	attempted  time.Time       // when the last round began that has published its findings or has failed
 	forced     bool            // the last promotion was forced; a mirror without topics has no link that records this
+	cancelled  string          // see api.Mirror.Cancelled
 }
 
 func (s *Service) startWorker(ctx context.Context, m *meta.Mirror) *worker {
@@ -109,7 +111,11 @@ func (w *worker) snapshot() view {
 	return w.view
 }
 
+// publish changes what the worker knows. The worker may be nil.
 func (w *worker) publish(change func(*view)) {
+	if w == nil {
+		return
+	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	change(&w.view)

@@ -167,13 +167,33 @@ var ofMirrors = []removal{
 	},
 	{
 		mi + 15, "a reversal hands over the ACLs and definitions", "service/mirror",
-		"case due <= done:", "case true:",
+		"; due <= done {", "; true {",
 		"service/mirror", "TestRuleM15RevokedUserStaysRevoked",
 	},
 	{
 		mi + 15, "the source does not control the ACLs of a promoted topic", "service/mirror",
 		"s.moved = append(s.moved, t.Name)", "",
 		"service/mirror", "TestRuleM15ACLsMoveWithTheirTopic",
+	},
+	{
+		mi + 15, "nothing is copied back to its home", "service/mirror",
+		"h.echoes[string(key)] = true", "_ = key",
+		"service/mirror", "TestRuleM15NothingIsCopiedBackToItsHome",
+	},
+	{
+		mi + 15, "the keys outlive their mirror", "service/mirror",
+		"len(saved) == 0 ||", "true ||",
+		"service/mirror", "TestRuleM15OwnershipOutlivesTheMirror",
+	},
+	{
+		mi + 15, "a reversal checks for missed revocations", "service/mirror",
+		"err != nil && !a.Force", "err != nil && false",
+		"service/mirror", "TestRuleM15ReversalDoesNotUndoAMissedRevocation",
+	},
+	{
+		mi + 16, "a deleted copy is listed", "service/mirror",
+		"&& !listed[name] && (t == nil", "&& false && (t == nil",
+		"service/mirror", "TestRuleM16FailoverNamesDeletedCopies",
 	},
 	{
 		mi + 16, "what a mirror lacks is stored", "service/mirror",
@@ -189,5 +209,25 @@ var ofMirrors = []removal{
 		mi + 16, "the list of groups counts only if all coordinators are online", "service/mirror",
 		"case problem == nil:", "case true:",
 		"service/mirror", "TestRuleM16OfflineCoordinatorIsNoticed",
+	},
+	{
+		mi + 17, "a switch compares the log starts", "service/mirror",
+		"at.Start > start", "false",
+		"service/mirror", "TestRuleM17SwitchComparesTheStartsOfTheLogs",
+	},
+	{
+		mi + 17, "a former primary keeps its older records", "service/mirror",
+		"floors[p] = min(floors[p], start)", "floors[p] = 0",
+		"service/mirror", "TestRuleM17FormerPrimaryFollowsOnlyLaterDeletions",
+	},
+	{
+		mi + 17, "a former primary obeys its hold", "service/mirror",
+		"t.Mirror.Adopted && t.OnHold()", "false",
+		"service/mirror", "TestRuleM17HoldProtectsBothClusters",
+	},
+	{
+		mi + 18, "a blocked reversal is undone", "service/mirror",
+		"case time.Since(w.blocked) >= w.s.o.Quiet:", "case false:",
+		"service/mirror", "TestRuleM18BlockedReversalUndoesItself",
 	},
 }

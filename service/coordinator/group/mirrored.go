@@ -158,6 +158,20 @@ func (c *Coordinator) LocalOffsets(id string, partitions []MirroredOffset) ([]in
 // MirroredTopics returns, for the groups that this broker coordinates, the topics of a mirror for which they have
 // offsets that follow the source.
 func (c *Coordinator) MirroredTopics(mirror string) (map[string][]string, error) {
+	return c.topicsByGroup(func(t *meta.Topic, o Offset) bool {
+		return t.Mirror != nil && t.Mirror.Name == mirror && followsSource(o, t.Mirror)
+	})
+}
+
+// OwnTopics is like MirroredTopics for the offsets that clients have committed here. The topics must be sorted.
+func (c *Coordinator) OwnTopics(topics []string) (map[string][]string, error) {
+	return c.topicsByGroup(func(t *meta.Topic, o Offset) bool {
+		_, selected := slices.BinarySearch(topics, t.Name)
+		return selected && !o.Mirrored
+	})
+}
+
+func (c *Coordinator) topicsByGroup(counts func(*meta.Topic, Offset) bool) (map[string][]string, error) {
 	shards, complete := c.leads()
 	if !complete {
 		return nil, kerr.CoordinatorLoadInProgress
@@ -167,8 +181,7 @@ func (c *Coordinator) MirroredTopics(mirror string) (map[string][]string, error)
 		s.lead.View(func(st *State) {
 			st.Groups(func(g *Group) {
 				for _, o := range g.Offsets {
-					t := img.TopicByID(o.TopicID)
-					if t != nil && t.Mirror != nil && t.Mirror.Name == mirror && followsSource(o, t.Mirror) {
+					if t := img.TopicByID(o.TopicID); t != nil && counts(t, o) {
 						topics[g.ID] = append(topics[g.ID], t.Name)
 					}
 				}

@@ -53,6 +53,8 @@ type Topic struct {
 	Synced     int32 // see meta.TopicMirror.Synced
 	Link       config.MirrorLink
 	Stopped    string // if it is not empty, nothing is fetched, and it is reported as the reason
+	// Floors has an offset for some partitions. The log start follows the source's only beyond it (rule M17).
+	Floors []int64
 }
 
 // State is the state of a partition's copy.

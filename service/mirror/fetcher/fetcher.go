@@ -237,7 +237,7 @@ func (f *Fetcher) inProgress(t *Topic, key meta.PartitionKey, src *source) bool 
 	if pt.stream == nil && !pt.writing && !waits {
 		return false
 	}
-	pt.seen, pt.topic.Synced = f.scans, t.Synced
+	pt.seen, pt.topic.Synced, pt.topic.Floors = f.scans, t.Synced, t.Floors
 	return true
 }
 

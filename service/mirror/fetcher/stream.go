@@ -165,8 +165,8 @@ func (st *stream) accept(a *answer, buf *buffer, sent time.Time) {
 	}
 	if st.wouldDiscardRetained(a) {
 		st.retry(fmt.Sprintf("the source has deleted offsets %d to %d before they were copied, and skipping them "+
-			"would delete the older records that this cluster retains. To skip them, remove the settings of "+
-			"retention from %s", st.end, st.offset-1, config.MirrorPropertiesExclude), true)
+			"would delete the older records that this cluster retains. To skip them, end the topic's hold, or remove "+
+			"the settings of retention from %s", st.end, st.offset-1, config.MirrorPropertiesExclude), true)
 		return
 	}
 	c, overlap := st.continuation(a)
@@ -209,10 +209,16 @@ func (st *stream) accept(a *answer, buf *buffer, sent time.Time) {
 	}
 }
 
-// wouldDiscardRetained reports whether rule M5 would delete records that the copy keeps by its own retention.
+// retains reports whether the copy keeps its records below the given log start of the source.
+func (st *stream) retains(start int64) bool {
+	floors := st.part.topic.Floors
+	return st.source.retains || (int(st.partition) < len(floors) && start <= floors[st.partition])
+}
+
+// wouldDiscardRetained reports whether rule M5 would delete records that the copy retains.
 func (st *stream) wouldDiscardRetained(a *answer) bool {
 	lost := st.offset > st.end && (len(a.batches) == 0 || a.batches[0].BaseOffset() > st.end)
-	return st.source.retains && lost && st.end > max(st.start, st.part.local.LogStart())
+	return st.retains(st.offset) && lost && st.end > max(st.start, st.part.local.LogStart())
 }
 
 // noteStarvation tracks a source that returns nothing below its high watermark. The offsets are not skipped, because
@@ -278,7 +284,7 @@ func (st *stream) continuation(a *answer) (c chunk, overlap record.Batch) {
 		st.checkTombstones(&c, compacted, hadRecords)
 	}
 	st.offset = max(st.offset, st.end)
-	if start := min(a.start, st.end); start > st.start && !(st.source.retains && hadRecords) {
+	if start := min(a.start, st.end); start > st.start && !(st.retains(a.start) && hadRecords) {
 		c.start, st.start = start, start
 	}
 	return c, overlap

@@ -1,0 +1,166 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/cluster/meta"
+)
+
+// homes is what a round knows about the cluster in which each ACL and definition is maintained (rule M15).
+type homes struct {
+	reversed bool // the mirror has replaced one in the other direction
+	unsure   bool // that one has not handed over its keys, because it is older, deleted or refuses the request
+	standby  bool // the mirror owns whatever both clusters have
+
+	opposite     []api.Mirror    // the source's mirrors of this cluster
+	echoes       map[string]bool // the keys that those mirrors own
+	echoesHidden bool            // the source does not report these keys
+}
+
+// isEcho reports whether the source may have copied something from this cluster. It is never copied back.
+func (h *homes) isEcho(m *meta.Mirror, key string) bool {
+	return h.echoes[key] || (!owns(m, key) && (h.echoesHidden || owns(m, homeIsHere+key)))
+}
+
+// claim appends the key that a mirror must record, if any, for something in the source that it does not create.
+func (h *homes) claim(keys []string, m *meta.Mirror, key string) []string {
+	mark := seenInSource + key
+	if h.isEcho(m, key) {
+		mark = homeIsHere + key
+	}
+	if h.echoesHidden || owns(m, key) || owns(m, mark) {
+		return keys
+	}
+	return append(keys, mark)
+}
+
+// onlyHere returns the entry, if any, for a user or an ACL that the source lacks and the mirror does not own.
+func (h *homes) onlyHere(m *meta.Mirror, key, kind, name string) []api.MirrorNotice {
+	switch {
+	case h.unsure, owns(m, seenInSource+key):
+		const reason = "the source may have revoked it. Delete it here, or create it in the source"
+		return []api.MirrorNotice{{Kind: api.NoticeRevoked, Name: name, Reason: reason}}
+	case h.standby:
+		return []api.MirrorNotice{{Kind: kind, Name: name, Reason: "only this cluster has it, and a switch would copy it"}}
+	}
+	return nil
+}
+
+// isRefusal reports whether a source is too old for a request, or lacks the permission.
+func isRefusal(err error) bool {
+	return api.HasStatus(err, http.StatusForbidden) || api.HasStatus(err, http.StatusNotFound) ||
+		errors.Is(err, api.ErrUnsupported)
+}
+
+// findEchoes adds what the source has copied from this cluster. A mirror owns a thing from before its creation until
+// after its removal, so a round asks both before and after it reads the source's ACLs and definitions.
+func (w *worker) findEchoes(ctx context.Context, r *round) error {
+	if !r.balsa {
+		return nil
+	}
+	h, self := &r.homes, w.node.ClusterID()
+	mirrors, err := w.source.api().Mirrors(ctx)
+	if err != nil && !isRefusal(err) {
+		return fmt.Errorf("listing the source's mirrors: %w", err)
+	}
+	h.opposite = slices.DeleteFunc(mirrors, func(m api.Mirror) bool { return m.SourceClusterID != self })
+	if !(r.config.CopiesACLs() || r.config.Definitions) || !slices.ContainsFunc(h.opposite, func(m api.Mirror) bool {
+		return m.Definitions > 0 && m.State != api.MirrorPromoted && m.State != api.MirrorClosed
+	}) {
+		return nil
+	}
+	switch read, err := w.source.api().MirrorCopied(ctx, self); {
+	case err != nil && !isRefusal(err):
+		return fmt.Errorf("asking which ACLs and definitions the source has copied: %w", err)
+	case err != nil || read.Following == nil:
+		h.echoesHidden = true
+		r.leaveOut(api.NoticeACL, api.NoticeAll, "new ACLs and definitions are not copied, because the source may have "+
+			"copied them from this cluster. Upgrade the source, and give its user ALTER on the cluster")
+	default:
+		for _, key := range read.Following.Keys {
+			h.echoes[string(key)] = true
+		}
+	}
+	return nil
+}
+
+// settleOwnership brings the mirror's keys up to date, before the round changes ACLs and definitions.
+func (w *worker) settleOwnership(ctx context.Context, r *round, m *meta.Mirror) error {
+	if err := cmp.Or(w.inheritKeys(ctx, r, m), w.takeOver(ctx, r, m)); err != nil {
+		return err
+	}
+	img, h := w.node.Image(), &r.homes
+	h.standby = h.reversed || (r.balsa && len(slices.Collect(img.MirrorTopics(w.name))) > 0)
+	for t := range img.Topics() {
+		h.standby = h.standby && (h.reversed || t.Internal || t.HasLedger() || t.Mirrored())
+	}
+	if m = w.mirror(img); m == nil || !h.standby {
+		return nil
+	}
+	var seen [][]byte
+	for mark := range m.Owned {
+		if key, ok := strings.CutPrefix(mark, seenInSource); ok && !owns(m, key) && !h.isEcho(m, key) {
+			seen = append(seen, []byte(key))
+		}
+	}
+	return w.adopt(ctx, r, seen)
+}
+
+// adopt adds keys to the mirror, except those of echoes and of the ACLs that it does not select.
+func (w *worker) adopt(ctx context.Context, r *round, offered [][]byte) error {
+	if len(offered) == 0 {
+		return nil
+	}
+	acls := aclsOf(w.node.Image())
+	var keys []string
+	for _, raw := range offered {
+		key := string(raw)
+		a, isACL := acls[key]
+		known := isDefinition(thingOf(key)) || strings.HasPrefix(key, copiedQueue)
+		if known && !r.homes.echoes[key] && (!isACL || r.config.CopiesACL(a.Name, a.Principal)) {
+			keys = append(keys, key)
+		}
+	}
+	return w.setOwned(ctx, keys, true)
+}
+
+// takeOver makes the mirror own what its source had copied from this cluster before a reversal. It asks the source once
+// for each reversal, so it also repairs one that an older version has made.
+func (w *worker) takeOver(ctx context.Context, r *round, m *meta.Mirror) error {
+	var due, done uint64 // the generations of the last reversal, and of the last one that was handed over
+	for t := range w.node.Image().MirrorTopics(m.Name) {
+		if t.Mirror.Adopted {
+			due = max(due, t.Mirror.Generation)
+		}
+	}
+	for key := range m.Owned {
+		if generation, ok := strings.CutPrefix(key, takenOver); ok {
+			done, _ = strconv.ParseUint(generation, 10, 64) // it is written below
+		}
+	}
+	if r.homes.reversed = due+done > 0; due <= done {
+		return nil
+	}
+	read, err := w.source.api().MirrorCopied(ctx, w.node.ClusterID())
+	if err != nil && !isRefusal(err) {
+		return fmt.Errorf("asking which ACLs and definitions the source has copied: %w", err)
+	}
+	if r.homes.unsure = err != nil || read.Copied == nil; r.homes.unsure {
+		return nil
+	}
+	if err := w.adopt(ctx, r, read.Copied.Keys); err != nil {
+		return err
+	}
+	return w.update(ctx, func(_ *meta.Image, _ *meta.Mirror, c *meta.UpdateMirror) error {
+		c.Disown, c.Own = []string{fmt.Sprint(takenOver, done)}, []string{fmt.Sprint(takenOver, due)}
+		return nil
+	})
+}
