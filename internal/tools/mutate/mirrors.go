@@ -44,13 +44,13 @@ var ofMirrors = []removal{
 	},
 	{
 		mi + 4, "the source is asked where the copied epoch ends", "service/mirror/fetcher",
-		"case q.epochEnd >= 0 && (q.epochEnd < st.end || q.foundEpoch < q.epoch):", "case false:",
+		"case q.epochEnd >= 0 && (q.epochEnd < q.end || q.foundEpoch < q.epoch):", "case false:",
 		"service/mirror/fetcher", "TestRuleM4SourceTruncates",
 	},
 	{
-		mi + 4, "without an epoch, the last batch is compared", "service/mirror/fetcher",
-		"st.offset = st.end - 1", "st.offset = st.end",
-		"service/mirror/fetcher", "TestRuleM4AdoptedLogMustBeAPrefix",
+		mi + 4, "the last copied batch is compared", "service/mirror/fetcher",
+		"q.offset = q.end - 1", "q.offset = q.end",
+		"service/mirror/fetcher", "TestRuleM4AdoptedLogMustBeAPrefix|TestRuleM4LastBatchIsAlwaysCompared",
 	},
 	{
 		mi + 5, "offsets that the source has deleted are recorded", "service/mirror/fetcher",

@@ -14,7 +14,8 @@ import (
 // asked where the leader epoch of the last copied batch ends, as a consumer asks it (KIP-320). Every later request
 // names the leader's epoch, so another election makes a request fail, and the check is repeated.
 //
-// Where epochs prove too little, the last copied batch is fetched again and compared.
+// The last copied batch is also fetched again and compared, because a source can use an epoch twice: after its disk was
+// rolled back, or in a topic without an ID that was created again.
 
 // The timestamps of ListOffsets that ask for the bounds of a log.
 const (
@@ -22,15 +23,10 @@ const (
 	earliestOffset = -2
 )
 
-// query is what is asked and learned about one stream.
+// query is what is learned about one stream. Only its lane changes the position of a stream that is not checked yet,
+// so the lane reads it without Fetcher.mu.
 type query struct {
-	stream *stream
-	// Copies of the stream's fields.
-	leaderEpoch, epoch int32
-	end                int64
-	outOfRange, hasID  bool
-	last               batchID
-
+	*stream
 	code             int16 // the first error
 	unanswered       int   // the number of requests whose response has not listed the partition
 	foundEpoch       int32 // the source's latest epoch that is not above epoch
@@ -44,12 +40,8 @@ type queries map[string]map[int32]*query
 func (l *lane) check(streams []*stream) error {
 	f := l.broker.source.f
 	all, epochs, bounds := make([]*query, 0, len(streams)), queries{}, queries{}
-	f.mu.Lock()
 	for _, st := range streams {
-		q := &query{
-			stream: st, leaderEpoch: st.leaderEpoch, epoch: st.epoch, end: st.end, outOfRange: st.outOfRange,
-			hasID: st.sourceID != [16]byte{} && st.fetchID == st.sourceID, last: st.last, epochEnd: -1,
-		}
+		q := &query{stream: st, epochEnd: -1}
 		all = append(all, q)
 		if q.epoch >= 0 {
 			epochs.add(q, 1)
@@ -58,7 +50,6 @@ func (l *lane) check(streams []*stream) error {
 			bounds.add(q, 2)
 		}
 	}
-	f.mu.Unlock()
 	if err := l.askEpochEnds(epochs); err != nil {
 		return err
 	}
@@ -68,17 +59,14 @@ func (l *lane) check(streams []*stream) error {
 		}
 	}
 	for _, q := range all {
-		var err error
-		if q.needsComparison() && q.last == (batchID{}) {
-			q.last, err = lastBatchOf(q.stream.part.local, q.end)
-		}
+		last, err := q.lastBatch()
 		f.mu.Lock()
-		switch st := q.stream; {
-		case st.lane != l:
+		switch {
+		case q.lane != l:
 		case err != nil:
-			st.retry("cannot read the last copied batch: "+err.Error(), false)
+			q.retry("cannot read the last copied batch: "+err.Error(), false)
 		default:
-			st.judge(q)
+			q.judge(last)
 		}
 		f.mu.Unlock()
 	}
@@ -86,10 +74,10 @@ func (l *lane) check(streams []*stream) error {
 }
 
 func (qs queries) add(q *query, requests int) {
-	if qs[q.stream.topic] == nil {
-		qs[q.stream.topic] = map[int32]*query{}
+	if qs[q.topic] == nil {
+		qs[q.topic] = map[int32]*query{}
 	}
-	qs[q.stream.topic][q.stream.partition] = q
+	qs[q.topic][q.partition] = q
 	q.unanswered += requests
 }
 
@@ -99,10 +87,6 @@ func (q *query) answered(code int16) {
 		q.code = code
 	}
 }
-
-// needsComparison reports whether the source's answers could also fit a different log. Without topic IDs, a topic that
-// was created again has the same epochs as its predecessor.
-func (q *query) needsComparison() bool { return q.end > 0 && (q.epochEnd < 0 || !q.hasID) }
 
 func (l *lane) askEpochEnds(qs queries) error {
 	if len(qs) == 0 {
@@ -170,50 +154,63 @@ func (l *lane) askBound(qs queries, timestamp int64) error {
 }
 
 // judge decides from the source's answers where the stream continues. Fetcher.mu must be held.
-func (st *stream) judge(q *query) {
+func (q *query) judge(last batchID) {
 	switch {
 	case q.code != 0:
-		st.retryAfter(q.code)
+		q.retryAfter(q.code)
 	case q.unanswered != 0 || (q.outOfRange && (q.earliest < 0 || q.latest < 0)):
-		st.retry("the source has not reported the offsets of the partition", false)
+		q.retry("the source has not reported the offsets of the partition", false)
 	case q.epoch >= 0 && q.epochEnd < 0 && q.leaderEpoch >= 0 && q.leaderEpoch < q.epoch:
-		st.retry(fmt.Sprintf("the source's leader has epoch %d, but the copy has records of epoch %d: "+
+		q.retry(fmt.Sprintf("the source's leader has epoch %d, but the copy has records of epoch %d: "+
 			"the leader is outdated, or the topic was created again", q.leaderEpoch, q.epoch), true)
-	case q.epochEnd >= 0 && (q.epochEnd < st.end || q.foundEpoch < q.epoch): // rule M4
-		st.diverged(fmt.Sprintf("the source has lost records that were copied: the copy has leader epoch %d up to "+
-			"offset %d, but the source's epoch %d ends before offset %d", q.epoch, st.end-1, q.foundEpoch, q.epochEnd))
-	case q.outOfRange && q.latest < st.end:
-		st.diverged(fmt.Sprintf("the source has lost records that were copied: the copy reaches offset %d, "+
-			"but the source ends before offset %d", st.end-1, q.latest))
+	case q.epochEnd >= 0 && (q.epochEnd < q.end || q.foundEpoch < q.epoch): // rule M4
+		q.diverged(fmt.Sprintf("the source has lost records that were copied: the copy has leader epoch %d up to "+
+			"offset %d, but the source's epoch %d ends before offset %d", q.epoch, q.end-1, q.foundEpoch, q.epochEnd))
+	case q.outOfRange && q.latest < q.end:
+		q.diverged(fmt.Sprintf("the source has lost records that were copied: the copy reaches offset %d, "+
+			"but the source ends before offset %d", q.end-1, q.latest))
 	default:
-		st.offset, st.last = st.end, q.last
-		if q.needsComparison() && q.last.next == st.end {
-			st.offset = st.end - 1
+		q.offset, q.last = q.end, last
+		if last.next == q.end && q.start < q.end {
+			q.offset = q.end - 1
 		}
 		if q.outOfRange {
-			st.offset = max(st.offset, q.earliest)
+			q.offset = max(q.offset, q.earliest)
 		}
-		st.checked, st.outOfRange = true, false
+		q.checked, q.outOfRange = true, false
 	}
 }
 
 // batchID holds the fields by which a batch is recognized.
 type batchID struct {
 	base, next   int64
-	count        int32
+	whole        bool // compaction has removed no record
+	attributes   int16
 	maxTimestamp int64
 	crc          uint32
 }
 
 func idOf(b record.Batch) batchID {
 	return batchID{
-		base: b.BaseOffset(), next: b.NextOffset(), count: b.Count(), maxTimestamp: b.MaxTimestamp(), crc: b.CRC(),
+		base: b.BaseOffset(), next: b.NextOffset(), whole: b.Count() > b.LastOffsetDelta(),
+		attributes: b.Attributes(), maxTimestamp: b.MaxTimestamp(), crc: b.CRC(),
 	}
 }
 
-// lastBatchOf returns the local batch before the offset end, or zero if it has been deleted or is a gap.
-func lastBatchOf(local *partition.Partition, end int64) (batchID, error) {
-	b, err := local.ReadBatch(end-1, end, nil)
+// matches reports whether two batches can be the same one. Compaction never changes a batch's offsets, but it removes
+// records, and Kafka's rewrites a whole batch to give it the attribute of a delete horizon.
+func (a batchID) matches(b batchID, compacted bool) bool {
+	rewritten := compacted || a.attributes != b.attributes
+	sameRecords := a.maxTimestamp == b.maxTimestamp && (rewritten || a.crc == b.crc)
+	return a.base == b.base && a.next == b.next && (sameRecords || !a.whole || !b.whole)
+}
+
+// lastBatch returns the last copied batch, or zero if it has been deleted or is a gap. It may read the local log.
+func (st *stream) lastBatch() (batchID, error) {
+	if st.last != (batchID{}) {
+		return st.last, nil
+	}
+	b, err := st.part.local.ReadBatch(st.end-1, st.end, nil)
 	switch {
 	case errors.Is(err, partition.ErrOffsetOutOfRange):
 		return batchID{}, nil
@@ -224,26 +221,20 @@ func lastBatchOf(local *partition.Partition, end int64) (batchID, error) {
 }
 
 // compare compares the last copied batch with the first batch of an answer, and reports whether the stream may
-// continue. Compaction on either side may have removed the batch or some of its records, but it never changes a batch's
-// offsets. Fetcher.mu must be held.
+// continue. It may if compaction has removed the batch from the source. Fetcher.mu must be held.
 func (st *stream) compare(a *answer) bool {
-	compacted := st.part.local.Config().CleanupCompact
-	if len(a.batches) == 0 && a.invalid == nil && !compacted {
-		if a.end < st.end {
-			st.part.problem = fmt.Sprintf("the source ends before offset %d, which the copy has", st.end-1)
-		} else if !st.lane.isBulk() { // the response had no room for this partition
-			st.moveTo(st.lane.broker.leastBusy())
-		}
-		return false
+	compacted, empty := st.part.local.Config().CleanupCompact, len(a.batches) == 0 && a.invalid == nil
+	switch {
+	case empty && a.end < st.end:
+		st.part.problem = fmt.Sprintf("the source ends before offset %d, which the copy has", st.end-1)
+	case empty && !(a.hadRoom && st.lane.isBulk()): // a bulk lane has more room, and waits for tiered storage
+		st.chooseLane(false, false)
+	case empty && !compacted:
+		st.part.problem = fmt.Sprintf("the source does not return offset %d, which is compared with the copy", st.end-1)
+	case len(a.batches) > 0 && a.batches[0].BaseOffset() < st.end && !idOf(a.batches[0]).matches(st.last, compacted):
+		st.diverged(fmt.Sprintf("the source has other records than the copy at offset %d", st.end-1))
+	default:
+		st.offset = st.end
 	}
-	if len(a.batches) > 0 && a.batches[0].BaseOffset() < st.end {
-		theirs, ours := idOf(a.batches[0]), st.last
-		sameRecords := theirs.maxTimestamp == ours.maxTimestamp && (compacted || theirs.crc == ours.crc)
-		if theirs.base != ours.base || theirs.next != ours.next || (theirs.count == ours.count && !sameRecords) {
-			st.diverged(fmt.Sprintf("the source has other records than the copy at offset %d", st.end-1))
-			return false
-		}
-	}
-	st.offset = st.end
-	return true
+	return st.offset == st.end
 }

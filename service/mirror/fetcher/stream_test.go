@@ -16,12 +16,13 @@ func TestMissingEndOfLogIsExplainedAndNotSkipped(t *testing.T) {
 			x.produce(0, "a")
 			x.update()
 			x.awaitCopied()
+			last := x.sourceBatches(x.client(), 0)[0]
 			stop := x.answerFetches(2, nil)
 			explained := func(s Status) bool {
 				return s.State == want && s.End == 1 && strings.Contains(s.Reason, "no records for offsets 1 to 1")
 			}
 			x.await(0, "the wait is explained", explained)
-			stopRepeating := x.answerFetches(2, batchAt(0, "a")) // as when the last batch is fetched to be compared
+			stopRepeating := x.answerFetches(2, last) // as when the last batch is fetched to be compared
 			stop()
 			time.Sleep(starvedAfter)
 			if s := x.status(0); !explained(s) {
