@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl"
 	"github.com/twmb/franz-go/pkg/sasl/aws"
 
+	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/awskeys"
 )
 
@@ -26,25 +27,41 @@ func (c *Config) iamOption(name, value string) error {
 	return nil
 }
 
-// awsKeys chooses the first source that is present, like Amazon's own client: a named profile, the environment, the
-// default credentials file, and the IAM role.
-func (c *Config) awsKeys() *awskeys.Keys {
-	home, _ := os.UserHomeDir()
-	named := os.Getenv("AWS_SHARED_CREDENTIALS_FILE")
-	file := cmp.Or(named, filepath.Join(cmp.Or(home, "/"), ".aws", "credentials"))
-	switch _, err := os.Stat(file); {
-	case c.awsProfile == "" && os.Getenv("AWS_ACCESS_KEY_ID") != "":
-		return awskeys.FromEnvironment()
-	case c.awsProfile != "" || named != "" || err == nil:
-		return awskeys.FromFile(file, c.awsProfile)
+// awsCredentials parses balsa.aws.credentials, which has the values of a broker's balsa.remote.credentials.
+func awsCredentials(c *Config, _, v string) error {
+	if v != "" && v != config.CredentialsFromEnvironment && v != config.CredentialsFromRole && !filepath.IsAbs(v) {
+		return errors.New("must be env, role, or the absolute path of an AWS credentials file") // v may be a key
 	}
-	return awskeys.FromRole()
+	c.awsSource = v
+	return nil
+}
+
+// awsKeys returns the selected source or profile. Without one, it chooses the first source that has a key, like
+// Amazon's own client: the environment, the credentials file, and the IAM role. skipped says why the file has none.
+func (c *Config) awsKeys() (keys *awskeys.Keys, skipped error) {
+	home, _ := os.UserHomeDir()
+	file := cmp.Or(os.Getenv("AWS_SHARED_CREDENTIALS_FILE"), filepath.Join(cmp.Or(home, "/"), ".aws", "credentials"))
+	selected := c.awsSource != "" || c.awsProfile != ""
+	switch {
+	case c.awsSource == config.CredentialsFromRole:
+		return awskeys.FromRole(), nil
+	case c.awsSource == config.CredentialsFromEnvironment, !selected && os.Getenv("AWS_ACCESS_KEY_ID") != "":
+		return awskeys.FromEnvironment(), nil
+	}
+	keys = awskeys.FromFile(cmp.Or(c.awsSource, file), c.awsProfile)
+	if _, err := keys.Retrieve(); err != nil && !selected {
+		return awskeys.FromRole(), err
+	}
+	return keys, nil
 }
 
 func (c *Config) iamMechanism() sasl.Mechanism {
-	keys := c.awsKeys()
+	keys, skipped := c.awsKeys()
 	return aws.ManagedStreamingIAM(func(context.Context) (aws.Auth, error) {
 		v, err := keys.Cache.GetWithContext(nil)
+		if err != nil && skipped != nil {
+			err = fmt.Errorf("%w; the IAM role: %w", skipped, err)
+		}
 		if err != nil {
 			return aws.Auth{}, fmt.Errorf("AWS_MSK_IAM: %s", err.Error()) // it must not look like a broker's failure
 		}

@@ -33,6 +33,7 @@ type Config struct {
 	properties []Property // in the order in which they were applied
 	oauth      tokenSource
 	awsProfile string
+	awsSource  string // see awsCredentials
 
 	folder                                            string // the file's directory, a fallback for relative paths
 	module                                            string // login module in sasl.jaas.config

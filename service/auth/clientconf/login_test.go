@@ -108,22 +108,56 @@ func TestTokenEndpoint(t *testing.T) {
 }
 
 func TestAmazonIAM(t *testing.T) {
+	role := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		fmt.Fprint(w, `{"AccessKeyId": "assumed", "SecretAccessKey": "hush", "Expiration": "2100-01-01T00:00:00Z"}`)
+	}))
+	defer role.Close()
 	file := filepath.Join(t.TempDir(), "credentials")
 	testkit.Must(t, os.WriteFile(file, []byte("[msk]\naws_access_key_id=filed\naws_secret_access_key=hush"), 0o600))
-	t.Setenv("AWS_SHARED_CREDENTIALS_FILE", file) // so that no case asks for a role
-	t.Setenv("AWS_ACCESS_KEY_ID", "exported")
-	t.Setenv("AWS_SECRET_ACCESS_KEY", "hush")
-	t.Setenv("AWS_REGION", "eu-west-1")
-	for option, key := range map[string]string{"": "exported", `awsProfileName="msk"`: "filed"} {
-		c, err := parse([]byte("security.protocol=SASL_SSL\nsasl.mechanism=AWS_MSK_IAM\n" +
+	for name, value := range map[string]string{
+		"AWS_SHARED_CREDENTIALS_FILE": file, "AWS_SECRET_ACCESS_KEY": "hush", "AWS_REGION": "eu-west-1",
+		// With these, only the mock is asked for a role.
+		"AWS_CONTAINER_CREDENTIALS_FULL_URI": role.URL, "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI": "",
+		"AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE": "", "AWS_WEB_IDENTITY_TOKEN_FILE": "",
+	} {
+		t.Setenv(name, value)
+	}
+	read := func(option, source string) (*Config, error) {
+		return parse([]byte("security.protocol=SASL_SSL\nsasl.mechanism=AWS_MSK_IAM\n" +
 			"sasl.jaas.config=software.amazon.msk.auth.iam.IAMLoginModule required " + option + ";\n" +
-			"sasl.client.callback.handler.class=software.amazon.msk.auth.iam.IAMClientCallbackHandler"))
+			"sasl.client.callback.handler.class=software.amazon.msk.auth.iam.IAMClientCallbackHandler\n" +
+			"balsa.aws.credentials=" + filepath.ToSlash(source)))
+	}
+	const named = `awsProfileName="msk"`
+	for _, x := range []struct{ exported, profile, option, source, key string }{
+		{exported: "exported", profile: "msk", key: "exported"},
+		{exported: "exported", option: named, key: "filed"},
+		{profile: "msk", key: "filed"},
+		{exported: "exported", source: "role", key: "assumed"},
+		{exported: "exported", source: file, profile: "msk", key: "filed"},
+		{exported: "exported", source: "env", option: named, key: "exported"},
+		{key: "assumed"}, // The file has no default profile.
+	} {
+		t.Setenv("AWS_ACCESS_KEY_ID", x.exported)
+		t.Setenv("AWS_PROFILE", x.profile)
+		c, err := read(x.option, x.source)
 		testkit.Must(t, err)
 		got := login(t, c)
-		for _, want := range []string{"AWS_MSK_IAM {", `"` + key + "/", "/eu-west-1/kafka-cluster/", "x-amz-signature"} {
+		key := `"` + x.key + "/"
+		for _, want := range []string{"AWS_MSK_IAM {", key, "/eu-west-1/kafka-cluster/", "x-amz-signature"} {
 			if !strings.Contains(got, want) || strings.Contains(got, "hush") || c.UsesPassword() {
-				t.Errorf("%q: the broker has received %s", option, got)
+				t.Errorf("%+v: the broker has received %s", x, got)
 			}
 		}
+	}
+	for option, source := range map[string]string{`awsProfileName="other"`: "", "": file, named: "env"} {
+		c, err := read(option, source)
+		testkit.Must(t, err)
+		if _, _, err := c.SASL()[0].Authenticate(t.Context(), "broker:9098"); err == nil {
+			t.Errorf("%s %s: another key has replaced the selected one", option, source)
+		}
+	}
+	if _, err := read("", "id:hush"); err == nil || strings.Contains(err.Error(), "hush") {
+		t.Errorf("a key in place of its source: %v", err)
 	}
 }

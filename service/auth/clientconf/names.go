@@ -30,6 +30,8 @@ var settings = map[string]func(c *Config, name, value string) error{
 	"sasl.username":    func(c *Config, _, v string) error { c.User = v; return nil },
 	"sasl.password":    func(c *Config, _, v string) error { c.Password = v; return nil },
 
+	"balsa.aws.credentials": awsCredentials, // other clients do not have it
+
 	"sasl.oauthbearer.token.endpoint.url":               tokenEndpoint,
 	"sasl.oauthbearer.client.id":                        clientID,
 	"sasl.oauthbearer.client.credentials.client.id":     clientID,
