@@ -100,6 +100,37 @@ func TestMirrorIsCreatedVerifiedAndFailsOver(t *testing.T) {
 	c.must("mirror delete old --if-exists", "old: not there")
 }
 
+func TestRefusalsOfACopyNameItsMirror(t *testing.T) {
+	t.Parallel()
+	source, c := twoClusters(t)
+	source.must("topic create orders -p 1")
+	source.must("topic create state -p 1 -c cleanup.policy=compact")
+	source.feed("produce state --key k", "v")
+	source.produce("orders", 0, 2)
+	c.must("mirror create old --wait --from " + source.addr + quickRounds)
+	refused := func(says string, lines ...string) {
+		t.Helper()
+		for _, line := range lines {
+			code, _, said := c.runWith("v", line)
+			if code == 0 || !strings.Contains(said, says) || strings.Contains(said, "min.insync") {
+				t.Errorf("balsa %s: exit code %d, want %q: %s", line, code, says, said)
+			}
+		}
+	}
+	refused("copy in mirror old", "topic trim orders --before 1 --yes", "topic empty state --yes", "produce orders",
+		"produce state", "topic alter orders --partitions 2")
+
+	open := source.client(kgo.TransactionalID("t")) // The promotion waits for its transaction.
+	testkit.Must(t, open.BeginTransaction())
+	testkit.Must(t, open.ProduceSync(t.Context(), &kgo.Record{Topic: "orders"}).FirstErr())
+	c.must("mirror promote old")
+	testkit.Until(t, "the partition's leader knows of the promotion", func() bool {
+		_, _, said := c.run("topic empty orders --yes")
+		return strings.Contains(said, "mirror old is promoting")
+	})
+	refused("mirror old is promoting", "produce orders --timeout 2s")
+}
+
 func TestMirrorWaitFailsIfATopicIsLeftOut(t *testing.T) {
 	t.Parallel()
 	source, c := twoClusters(t)

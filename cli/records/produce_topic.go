@@ -16,6 +16,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cluster/operations"
+	"github.com/balsa-broker/balsa/config"
 )
 
 // producedTopic holds the settings that decide which records a topic accepts.
@@ -24,6 +25,7 @@ type producedTopic struct {
 	maxBytes           int32 // max.message.bytes: a larger batch is refused as a whole
 	compacted          bool
 	holdsRegistry      bool
+	mirror             string   // the mirror of which the topic is a copy, or empty
 	validates          []string // "key" and "value", if they need a registered schema
 	inSync             string   // min.insync.replicas
 	explicitPartitions bool     // each record names its partition
@@ -76,6 +78,8 @@ func produceTopic(c *cli.Context, topic string) (producedTopic, error) {
 				}
 			case "balsa.schema.registry":
 				t.holdsRegistry = strings.EqualFold(k.MaybeValue(), "true")
+			case config.MirrorName:
+				t.mirror = k.MaybeValue()
 			case "min.insync.replicas":
 				t.inSync = k.MaybeValue()
 			}
@@ -118,6 +122,9 @@ func (t *producedTopic) explain(r *kgo.Record, err error) error {
 // timeoutError explains why no acknowledgement came in time. refusal is the broker's last answer, or "".
 func (t *producedTopic) timeoutError(timeout time.Duration, refusal string) error {
 	text := fmt.Sprintf("no record was acknowledged for %v", timeout)
+	if strings.HasPrefix(refusal, kerr.NotEnoughReplicas.Message) && t.mirror != "" {
+		refusal = operations.WhyReadOnly(t.mirror, kerr.NotEnoughReplicas)
+	}
 	if refusal != "" {
 		text += "; the broker answers: " + refusal
 	}
@@ -137,6 +144,8 @@ func (t *producedTopic) timeoutError(timeout time.Duration, refusal string) erro
 // cause describes why a record was refused. It returns "" if the error's own text is enough.
 func (t *producedTopic) cause(r *kgo.Record, err error) string {
 	switch {
+	case t.mirror != "" && (errors.Is(err, kerr.PolicyViolation) || errors.Is(err, kerr.InvalidRecord)):
+		return operations.WhyReadOnly(t.mirror, kerr.PolicyViolation) // It would refuse a valid record too.
 	case errors.Is(err, kerr.MessageTooLarge) && !t.exceedsLimit(r): // The limit has changed, or could not be read.
 		return fmt.Sprintf("a record of %d bytes is too large for max.message.bytes", len(r.Key)+len(r.Value))
 	case errors.Is(err, kerr.MessageTooLarge):

@@ -10,14 +10,11 @@ import (
 	"strconv"
 
 	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cli/recordio"
-	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/operations"
-	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
@@ -200,34 +197,13 @@ func trim(ctx context.Context, adm operations.Client, plan []trimmed) error {
 			failures = append(failures, fmt.Errorf("%s/%d: the broker did not answer for it", t.Topic, t.Partition))
 		case a.Err != nil:
 			t.Status, t.Start = "failed", t.From
-			message := ""
-			if errors.Is(a.Err, kerr.PolicyViolation) {
-				message = whyNotTrimmed(ctx, adm, t.Topic)
-			}
+			message := operations.WhyNotTrimmed(ctx, adm, t.Topic, a.Err)
 			failures = append(failures, operations.BrokerError(base.TopicPartition{Topic: t.Topic, Partition: t.Partition}.String(), a.Err, message))
 		default:
 			t.Status, t.Start = "deleted", a.LowWatermark
 		}
 	}
 	return errors.Join(failures...)
-}
-
-// whyNotTrimmed explains a POLICY_VIOLATION from DeleteRecords.
-func whyNotTrimmed(ctx context.Context, adm operations.Client, topic string) string {
-	configs, _ := adm.DescribeTopicConfigs(ctx, topic) // After an error, assume that compaction is the reason.
-	for _, r := range configs {
-		for _, c := range r.Configs {
-			if c.Key == config.SchemaRegistry && c.MaybeValue() == "true" {
-				return "the topic holds the schema registry; use balsa schema delete"
-			}
-			if c.Key == meta.QueueConfig && c.MaybeValue() != "" {
-				return "the topic stores a queue with unacknowledged messages; the other messages were deleted, so " +
-					"try again once these are acknowledged"
-			}
-		}
-	}
-	return "its cleanup.policy keeps the newest record of each key; allow deletion with " +
-		"balsa topic alter " + topic + " -c cleanup.policy=compact,delete"
 }
 
 func printTrimmed(c *cli.Context, plan []trimmed) error {

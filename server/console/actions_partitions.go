@@ -3,7 +3,6 @@ package console
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"math"
 	"net/url"
@@ -104,10 +103,7 @@ func (v *visit) deleteRecords(topic string, newStarts kadm.Offsets) error {
 		if a.Err == nil {
 			continue
 		}
-		message := ""
-		if errors.Is(a.Err, kerr.PolicyViolation) {
-			message = "records cannot be deleted from a topic whose cleanup.policy is only compact, nor while consumers of a queue have not acknowledged them"
-		}
+		message := operations.WhyNotTrimmed(v.ctx, v.adm, topic, a.Err)
 		return operations.BrokerError(fmt.Sprintf("%s:%d", topic, a.Partition), a.Err, message)
 	}
 	return nil

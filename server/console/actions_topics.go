@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/balsa-broker/balsa/cluster/operations"
+	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
@@ -240,7 +241,8 @@ func (v *visit) write(r *kgo.Record, partition int32) (string, error) {
 		return "", operations.Invalid("the topic %s requires registered schemas, and has rejected the record; "+
 			"choose a value or key schema from its subjects (%v)", r.Topic, err)
 	case err != nil:
-		return "", operations.BrokerError("topic "+r.Topic, err, "")
+		mirror := operations.TopicSettings(ctx, v.adm, r.Topic)[config.MirrorName]
+		return "", operations.BrokerError("topic "+r.Topic, err, operations.WhyReadOnly(mirror, err))
 	}
 	return fmt.Sprintf("The record was written to partition %d at offset %d.", r.Partition, r.Offset), nil
 }

@@ -46,6 +46,10 @@ func TestMirrorIsShownPausedAndFailedOver(t *testing.T) {
 	b.expect("the mirror", b.send("GET", "/console/mirror?mirror=old", ""), http.StatusOK, "<bdi>&lt;blink&gt;</bdi>")
 	b.expect("another", b.send("GET", "/console/mirror?mirror=new", ""), http.StatusNotFound, "no mirror")
 
+	for _, action := range []string{"empty-topic", "produce"} {
+		b.expect(action, b.try(action, "topic", "copied"), http.StatusConflict, "copy in mirror old")
+	}
+
 	b.act("pause-mirror", "Pause the mirror old", "mirror", "old")
 	b.await("/console/overview", "Mirror old is paused.")
 	b.act("resume-mirror", "Resume the mirror old", "mirror", "old")
