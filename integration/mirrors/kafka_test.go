@@ -45,6 +45,7 @@ func TestFromKafka(t *testing.T) {
 			if testing.Short() && version == peers.OldKafkaVersion {
 				return
 			}
+			t.Run("pause", func(t *testing.T) { pauseDuringCompaction(t, k.site, k.startTarget(t, password)) })
 			t.Run("schemas", k.testSchemasMove)
 			t.Run("consumers", k.testConsumersMove)
 			t.Run("streams", k.testStreamsMoves)
