@@ -1,7 +1,6 @@
 package server
 
 import (
-	"context"
 	"net/http"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -17,7 +16,7 @@ import (
 type mirrorChecks struct {
 	s       *Server
 	console *console.Console // provides the clients of this cluster
-	jobs    verify.Jobs
+	verify.Jobs
 }
 
 // Check implements admin.MirrorChecks.
@@ -36,33 +35,16 @@ func (m *mirrorChecks) StartVerification(r *http.Request, name, topics string) (
 	if err != nil {
 		return nil, err
 	}
-	v, release, err := m.s.mirrors.Load().Verification(r.Context(), name, topics, local)
+	v, err := m.s.mirrors.Load().Verification(r.Context(), name, topics, local)
 	if err != nil {
 		local.Close()
 		return nil, err
 	}
-	id, err := m.jobs.Start(m.s.ctx, v, func() {
-		release()
-		local.Close()
-	})
+	id, err := m.Start(m.s.ctx, v)
 	if err != nil {
 		return nil, err
 	}
 	return m.PollVerification(r.Context(), id)
-}
-
-// PollVerification implements admin.MirrorChecks.
-func (m *mirrorChecks) PollVerification(ctx context.Context, id string) (*api.Verification, error) {
-	v, err := m.jobs.Poll(ctx, id)
-	if err == nil {
-		v.Broker = m.s.o.Config.NodeID()
-	}
-	return v, err
-}
-
-// CancelVerification implements admin.MirrorChecks.
-func (m *mirrorChecks) CancelVerification(id string) (*api.Verification, error) {
-	return m.jobs.Cancel(id)
 }
 
 func mirrorMetrics(service *mirror.Service) []prometheus.Collector {

@@ -58,7 +58,7 @@ func (r *Status) Diagnose(now time.Time, program string, command func(string) st
 	d.refusedPeers()
 	d.unauthenticated()
 	d.objectStore()
-	d.mirrorWarnings()
+	d.mirrors(true)
 	d.stuck()
 	r.Healthy = !slices.ContainsFunc(d.found, func(f Finding) bool { return f.Trouble })
 	if r.Healthy {
@@ -82,7 +82,7 @@ func (r *Status) Diagnose(now time.Time, program string, command func(string) st
 	d.idleThrottle()
 	d.tooFewReplicas()
 	d.cappedMinISR()
-	d.mirrorNotes()
+	d.mirrors(false)
 	r.Diagnosis = d.found
 }
 

@@ -24,23 +24,15 @@ func readMirrors(ctx context.Context, adm Client) []api.Mirror {
 	return all
 }
 
-// mirrorWarnings reports the mirrors that need attention. It is still safe to restart brokers.
-func (d *diagnosis) mirrorWarnings() {
+// mirrors reports either the mirrors that need attention, or first copies, promotions and paused mirrors. It is still
+// safe to restart brokers.
+func (d *diagnosis) mirrors(warnings bool) {
 	for _, m := range d.r.Mirrors {
 		for _, f := range DiagnoseMirror(&m, d.now, d.command) {
 			if f.Warning {
 				f.Next = []string{humanize.Command(d.command, "mirror status", []string{m.Name})}
-				d.found = append(d.found, f)
 			}
-		}
-	}
-}
-
-// mirrorNotes reports first copies, promotions and paused mirrors.
-func (d *diagnosis) mirrorNotes() {
-	for _, m := range d.r.Mirrors {
-		for _, f := range DiagnoseMirror(&m, d.now, d.command) {
-			if !f.Warning {
+			if f.Warning == warnings {
 				d.found = append(d.found, f)
 			}
 		}

@@ -8,14 +8,9 @@ import (
 	"github.com/balsa-broker/balsa/cluster/api"
 )
 
-// mirrorCollector computes the metrics of mirrors on each scrape.
-type mirrorCollector func() []api.Mirror
-
-// MirrorCollector returns the metrics of the mirrors that the function lists. It must not block, and lists mirrors only
-// on the controller, so that sums over all brokers are correct.
-func MirrorCollector(mirrors func() []api.Mirror) prometheus.Collector {
-	return mirrorCollector(mirrors)
-}
+// MirrorCollector computes the metrics of the mirrors that the function lists, on each scrape. The function must not
+// block, and lists mirrors only on the controller, so that sums over all brokers are correct.
+type MirrorCollector func() []api.Mirror
 
 func mirrorDesc(name, help string, labels ...string) *prometheus.Desc {
 	return prometheus.NewDesc("balsa_mirror_"+name, help, append([]string{"mirror"}, labels...), nil)
@@ -39,7 +34,7 @@ var (
 	descMirrorKnown = mirrorDesc("left_out_known", "1 if it is known what the mirror does not copy.")
 )
 
-func (mirrorCollector) Describe(ch chan<- *prometheus.Desc) {
+func (MirrorCollector) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		descMirrorAge, descMirrorLag, descMirrorFailing, descMirrorPaused, descMirrorPartitions, descMirrorFirstCopy,
 		descMirrorSkipped, descMirrorStray, descMirrorLeftOut, descMirrorKnown,
@@ -48,7 +43,7 @@ func (mirrorCollector) Describe(ch chan<- *prometheus.Desc) {
 	}
 }
 
-func (c mirrorCollector) Collect(ch chan<- prometheus.Metric) {
+func (c MirrorCollector) Collect(ch chan<- prometheus.Metric) {
 	for _, m := range c() {
 		gauge := func(d *prometheus.Desc, value int64, labels ...string) {
 			ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, float64(value),

@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -33,57 +34,52 @@ type checker struct {
 	queues  []string // the selected topics that are queues, sorted
 	report  api.MirrorCheck
 
-	registries []string // the selected topics that hold a schema registry of Balsa
+	warnings   []api.CheckFinding // they follow the problems in the report
+	oldest     map[int32][]probe  // the first offset of each partition with records, by leader
+	registries []string           // the selected topics that hold a schema registry of Balsa
 }
 
 // Check examines the source of a mirror that need not exist, and changes nothing. It returns an error only for an
 // invalid request. The client local connects to this cluster.
 func (s *Service) Check(ctx context.Context, r api.MirrorCheckRequest, local *kgo.Client) (*api.MirrorCheck, error) {
-	if r.Name == "" {
-		r.Name = unnamed
-	}
+	r.Name = cmp.Or(r.Name, unnamed)
 	if err := errors.Join(meta.CheckMirrorName(r.Name), config.ValidateMirror(r.Settings)); err != nil {
 		return nil, err
 	}
 	c := &checker{
 		service: s, img: s.node.Image(), config: config.ResolveMirror(r.Settings), name: r.Name,
-		include: r.Settings[config.MirrorTopicsInclude],
-		report:  api.MirrorCheck{Topics: []api.CheckedTopic{}, Users: []string{}, Findings: []api.CheckFinding{}},
+		include: r.Settings[config.MirrorTopicsInclude], oldest: map[int32][]probe{},
+		report: api.MirrorCheck{Topics: []api.CheckedTopic{}, Users: []string{}, Findings: []api.CheckFinding{}},
 	}
-	if err := c.img.NeedsMirrorLevel(); err != nil {
-		c.problem("", "%v.", err)
-		return &c.report, nil
-	}
-	var err error
-	if c.source, err = s.tryConnection(ctx, r.Name, r.Settings, ""); err != nil {
-		c.problem("", "The brokers cannot connect to the source: %v.", err)
-		return &c.report, nil
-	}
-	defer c.source.Close()
-	c.run(ctx, local)
-	slices.SortStableFunc(c.report.Findings, func(a, b api.CheckFinding) int {
-		switch {
-		case a.Problem == b.Problem:
-			return 0
-		case a.Problem:
-			return -1
-		}
-		return 1
-	})
+	c.run(ctx, r.Settings, local)
+	c.report.Findings = append(c.report.Findings, c.warnings...)
 	return &c.report, nil
 }
 
 func (c *checker) problem(remedy, format string, args ...any) {
-	c.warn(remedy, format, args...)
-	c.report.Findings[len(c.report.Findings)-1].Problem = true
+	c.report.Findings = append(c.report.Findings, finding(true, remedy, format, args...))
 }
 
 func (c *checker) warn(remedy, format string, args ...any) {
-	says := strings.TrimRight(fmt.Sprintf(format, args...), ".") + "." // An error at the end may have its own period.
-	c.report.Findings = append(c.report.Findings, api.CheckFinding{Says: says, Remedy: remedy})
+	c.warnings = append(c.warnings, finding(false, remedy, format, args...))
 }
 
-func (c *checker) run(ctx context.Context, local *kgo.Client) {
+func finding(problem bool, remedy, format string, args ...any) api.CheckFinding {
+	says := strings.TrimRight(fmt.Sprintf(format, args...), ".") + "." // An error at the end may have its own period.
+	return api.CheckFinding{Problem: problem, Says: says, Remedy: remedy}
+}
+
+func (c *checker) run(ctx context.Context, settings map[string]string, local *kgo.Client) {
+	err := c.img.NeedsMirrorLevel()
+	if err != nil {
+		c.problem("", "%v.", err)
+		return
+	}
+	if c.source, err = c.service.tryConnection(ctx, c.name, settings, ""); err != nil {
+		c.problem("", "The brokers cannot connect to the source: %v.", err)
+		return
+	}
+	defer c.source.Close()
 	c.report.ClusterID, c.report.Brokers = c.source.id, len(c.source.brokers)
 	if c.source.id == c.img.ClusterID {
 		c.problem("Use --from to name a broker of the other cluster.", "A cluster cannot mirror itself.")
@@ -140,10 +136,11 @@ func (c *checker) countOffsets(ctx context.Context) error {
 		c.problem("", "Some partitions cannot be copied now: %v.", c.source.explain(err))
 	}
 	for i, t := range c.topics {
-		for p := range t.leaders {
+		for p, leader := range t.leaders {
 			if start, end := starts[t.name][p], ends[t.name][p]; start >= 0 && end > start {
 				c.report.Topics[i].Offsets += end - start
 				c.report.Offsets += end - start
+				c.oldest[leader] = append(c.oldest[leader], probe{t, int32(p), start})
 			}
 		}
 	}
@@ -152,37 +149,23 @@ func (c *checker) countOffsets(ctx context.Context) error {
 
 // checkReading fetches from one partition of each topic, because only a fetch needs the permission READ.
 func (c *checker) checkReading(ctx context.Context) error {
-	requests := map[int32]*kmsg.FetchRequest{}
-	names := map[meta.TopicID]string{}
+	byLeader, names := map[int32][]probe{}, map[meta.TopicID]string{}
 	for _, t := range c.topics {
-		if len(t.leaders) == 0 || t.leaders[0] < 0 {
-			continue
+		if len(t.leaders) > 0 && t.leaders[0] >= 0 {
+			byLeader[t.leaders[0]] = append(byLeader[t.leaders[0]], probe{topic: t})
+			names[t.id] = t.name
 		}
-		leader := t.leaders[0]
-		if requests[leader] == nil {
-			requests[leader] = kmsg.NewPtrFetchRequest()
-			requests[leader].MaxBytes = 1
-		}
-		p := kmsg.NewFetchRequestTopicPartition()
-		p.PartitionMaxBytes = 1
-		requests[leader].Topics = append(requests[leader].Topics,
-			kmsg.FetchRequestTopic{Topic: t.name, TopicID: t.id, Partitions: []kmsg.FetchRequestTopicPartition{p}})
-		names[t.id] = t.name
 	}
 	var refused []string
-	for leader, req := range requests {
-		resp, err := c.source.ask(ctx, leader, req)
+	for leader, probes := range byLeader {
+		resp, err := c.source.ask(ctx, leader, probeRequest(probes, 1, 0))
 		if err != nil {
 			return err
 		}
 		for _, t := range resp.(*kmsg.FetchResponse).Topics {
-			if len(t.Partitions) == 0 || t.Partitions[0].ErrorCode != kerr.TopicAuthorizationFailed.Code {
-				continue
+			if len(t.Partitions) > 0 && t.Partitions[0].ErrorCode == kerr.TopicAuthorizationFailed.Code {
+				refused = append(refused, cmp.Or(t.Topic, names[t.TopicID])) // Later versions name topics by ID.
 			}
-			if t.Topic == "" { // Later versions name topics by ID.
-				t.Topic = names[t.TopicID]
-			}
-			refused = append(refused, t.Topic)
 		}
 	}
 	if len(refused) > 0 {
@@ -206,7 +189,7 @@ func (c *checker) checkSettings(ctx context.Context) error {
 		c.lacks(api.NoticeTopic, unknown, "", "The settings of %s cannot be read: %v.",
 			firstNames(unknown), refused[unknown[0]])
 	}
-	var oldFormat, tiered, queues []string
+	var oldFormat, tiered []string
 	leftOut := map[string][]string{} // topics, by setting and reason
 	for _, name := range sortedKeys(settings) {
 		overrides, notices := usableSettings(c.img, settings[name], c.config, c.service.node.Config())
@@ -218,16 +201,13 @@ func (c *checker) checkSettings(ctx context.Context) error {
 			c.registries = append(c.registries, name)
 		}
 		if _, isQueue := overrides[meta.QueueConfig]; isQueue {
-			queues = append(queues, name)
+			c.queues = append(c.queues, name)
 		}
-		for _, s := range settings[name] {
-			switch {
-			case s.Value == nil:
-			case s.Name == "message.format.version" && isOldFormat(*s.Value):
-				oldFormat = append(oldFormat, name)
-			case s.Name == "remote.storage.enable" && *s.Value == "true":
-				tiered = append(tiered, name)
-			}
+		if version, _ := valueOf(settings[name], "message.format.version"); isOldFormat(version) {
+			oldFormat = append(oldFormat, name)
+		}
+		if enabled, _ := valueOf(settings[name], "remote.storage.enable"); enabled == "true" {
+			tiered = append(tiered, name)
 		}
 	}
 	for _, what := range sortedKeys(leftOut) {
@@ -241,9 +221,8 @@ func (c *checker) checkSettings(ctx context.Context) error {
 		c.warn("Make sure that this cluster has room for their whole retention.",
 			"The sizes leave out the records in tiered storage, which are copied too: %s.", firstNames(tiered))
 	}
-	c.queues = queues
-	if len(queues) > 0 {
-		c.warn("", "These queues would be declared, but their messages are not copied: %s.", firstNames(queues))
+	if len(c.queues) > 0 {
+		c.warn("", "These queues would be declared, but their messages are not copied: %s.", firstNames(c.queues))
 	}
 	return nil
 }
@@ -324,15 +303,12 @@ func (c *checker) findUsers(ctx context.Context, acls []meta.ACL) error {
 			users[u.User] = true
 		}
 	}
-	var local map[string]meta.User
 	if c.img.Users != nil {
-		local = c.img.Users.ByName
-	}
-	for _, name := range sortedKeys(users) {
-		if _, exists := local[name]; !exists {
-			c.report.Users = append(c.report.Users, name)
+		for name := range c.img.Users.ByName {
+			delete(users, name)
 		}
 	}
+	c.report.Users = append(c.report.Users, sortedKeys(users)...)
 	if len(c.report.Users) > 0 {
 		c.warn("Create those that authenticate with a password: balsa user create USER",
 			"Passwords cannot be copied, and these users do not exist in this cluster: %s.", firstNames(c.report.Users))
@@ -346,13 +322,13 @@ func (c *checker) checkNames() {
 	for _, t := range c.topics {
 		local := c.img.Topic(t.name)
 		_, isQueue := slices.BinarySearch(c.queues, t.name)
-		if local != nil && !(isQueue && local.HasLedger()) && (local.Mirror == nil || local.Mirror.Name != c.name) {
-			if local.HoldsRegistry() && !local.Mirrored() {
-				c.lacks(api.NoticeTopic, []string{t.name}, ownRegistryAdvice(t.name)+".",
-					"This cluster has its own schemas in the topic %s, so the source's would not be copied, and "+
-						"the IDs in copied records could name the wrong schemas.", t.name)
-				continue
-			}
+		switch {
+		case local == nil, isQueue && local.HasLedger(), local.Mirror != nil && local.Mirror.Name == c.name:
+		case local.HoldsRegistry() && !local.Mirrored():
+			c.lacks(api.NoticeTopic, []string{t.name}, ownRegistryAdvice(t.name)+".",
+				"This cluster has its own schemas in the topic %s, so the source's would not be copied, and "+
+					"the IDs in copied records could name the wrong schemas.", t.name)
+		default:
 			taken = append(taken, t.name)
 		}
 	}

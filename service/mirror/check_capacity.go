@@ -2,59 +2,47 @@ package mirror
 
 import (
 	"context"
-	"sync"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/balsa-broker/balsa/internal/fanout"
 	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
 // measure finds the size of each topic, which is the sum of its leaders' logs. The sizes stay unknown if a broker does
 // not report them.
 func (c *checker) measure(ctx context.Context) error {
-	index := map[string]int{}
-	for i, t := range c.topics {
-		index[t.name] = i
-	}
-	var mu sync.Mutex // guards sizes and known
-	sizes, known := make([]int64, len(c.topics)), true
-	err := eachBroker(c.source.brokers, func(broker int32) error {
-		answer, err := c.source.ask(ctx, broker, kmsg.NewPtrDescribeLogDirsRequest())
-		if err != nil {
-			return err
+	sizes := map[string]int64{}
+	for _, o := range fanout.CallAll(c.source.brokers, func(broker int32) (kmsg.Response, error) {
+		return c.source.ask(ctx, broker, kmsg.NewPtrDescribeLogDirsRequest())
+	}) {
+		resp, _ := o.Result.(*kmsg.DescribeLogDirsResponse)
+		if o.Err != nil || resp.ErrorCode != 0 || len(resp.Dirs) == 0 {
+			c.warn("Make sure that this cluster has enough disk space.",
+				"The source does not report the sizes of its topics.")
+			return ctx.Err()
 		}
-		resp := answer.(*kmsg.DescribeLogDirsResponse)
-		mu.Lock()
-		defer mu.Unlock()
-		known = known && resp.ErrorCode == 0 && len(resp.Dirs) > 0
 		for _, dir := range resp.Dirs {
 			for _, t := range dir.Topics {
-				i, selected := index[t.Topic]
 				for _, p := range t.Partitions {
-					if selected && !p.IsFuture && c.topics[i].isLeader(p.Partition, broker) {
-						sizes[i] += p.Size
+					if !p.IsFuture && c.all[t.Topic].isLeader(p.Partition, o.Node) {
+						sizes[t.Topic] += p.Size
 					}
 				}
 			}
 		}
-		return nil
-	})
-	if err != nil || !known {
-		c.warn("Make sure that this cluster has enough disk space.",
-			"The source does not report the sizes of its topics.")
-		return ctx.Err()
 	}
 	c.report.Bytes = new(int64)
-	for i := range sizes {
-		c.report.Topics[i].Bytes = &sizes[i]
-		*c.report.Bytes += sizes[i]
+	for i, t := range c.topics {
+		c.report.Topics[i].Bytes = new(sizes[t.name])
+		*c.report.Bytes += sizes[t.name]
 	}
 	return nil
 }
 
 func (t *sourceTopic) isLeader(partition, broker int32) bool {
-	return partition >= 0 && int(partition) < len(t.leaders) && t.leaders[partition] == broker
+	return t != nil && partition >= 0 && int(partition) < len(t.leaders) && t.leaders[partition] == broker
 }
 
 // checkCapacity compares what the copies need with this cluster's brokers, limits and free disk space.
@@ -84,19 +72,15 @@ func (c *checker) checkCapacity(ctx context.Context, local *kgo.Client) {
 			bytes += *t.Bytes * int64(factor)
 		}
 	}
-	for _, l := range []struct {
-		setting      string
-		need, allows int
-	}{
-		{"balsa.max.topics", topics, settings.MaxTopics()},
-		{"balsa.max.partitions", partitions, settings.MaxPartitions()},
-		{"balsa.max.partitions.per.topic", largest, settings.MaxPartitionsPerTopic()},
-	} {
-		if l.need > l.allows {
-			c.problem("Raise the limit, or copy fewer topics.", "The copies need %s=%d, but it is %d.", l.setting,
-				l.need, l.allows)
+	limit := func(setting string, need, allows int) {
+		if need > allows {
+			c.problem("Raise the limit, or copy fewer topics.", "The copies need %s=%d, but it is %d.",
+				setting, need, allows)
 		}
 	}
+	limit("balsa.max.topics", topics, settings.MaxTopics())
+	limit("balsa.max.partitions", partitions, settings.MaxPartitions())
+	limit("balsa.max.partitions.per.topic", largest, settings.MaxPartitionsPerTopic())
 
 	const remedy = "Add disk space or brokers, or shorten the retention at the source."
 	switch free, known := c.freeBytes(ctx, local); {
@@ -115,10 +99,7 @@ func (c *checker) freeBytes(ctx context.Context, local *kgo.Client) (free int64,
 	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()
 	node := c.service.node
-	for id := range c.img.Brokers {
-		if id != node.Self() && !node.Alive(id) {
-			continue
-		}
+	for _, id := range node.LiveBrokers() {
 		req := kmsg.NewPtrDescribeLogDirsRequest()
 		req.Topics = []kmsg.DescribeLogDirsRequestTopic{} // Without topics, the response describes only the disk.
 		resp, err := req.RequestWith(ctx, local.Broker(int(id)))

@@ -4,11 +4,11 @@ import (
 	"context"
 	"maps"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/balsa-broker/balsa/internal/fanout"
 	"github.com/balsa-broker/balsa/internal/humanize"
 	"github.com/balsa-broker/balsa/service/mirror/fetcher"
 )
@@ -16,11 +16,12 @@ import (
 // Limits of the search for old record formats.
 const (
 	probeTime        = 10 * time.Second
+	probeWaitMillis  = 500      // A read from tiered storage needs the time.
 	probeBytes       = 32 << 10 // for each partition
 	probesPerRequest = 64
 )
 
-// probe is the first offset of a partition with records.
+// probe is an offset that a check fetches.
 type probe struct {
 	topic     *sourceTopic
 	partition int32
@@ -33,32 +34,19 @@ func (c *checker) checkFormats(ctx context.Context) {
 	if c.source.balsa {
 		return
 	}
-	starts, _ := c.source.offsets(ctx, c.topics, logStart) // countOffsets reports the errors
-	ends, _ := c.source.offsets(ctx, c.topics, logEnd)
-	byLeader, unread := map[int32][]probe{}, 0
-	for _, t := range c.topics {
-		for p, leader := range t.leaders {
-			if start := starts[t.name][p]; start >= 0 && ends[t.name][p] > start {
-				byLeader[leader] = append(byLeader[leader], probe{t, int32(p), start})
-				unread++
+	ctx, cancel := context.WithTimeout(ctx, probeTime)
+	defer cancel()
+	old, unread := map[string]bool{}, 0
+	for _, o := range fanout.CallAll(slices.Collect(maps.Keys(c.oldest)), func(leader int32) (map[probe]bool, error) {
+		return c.source.oldFormats(ctx, leader, c.oldest[leader])
+	}) {
+		unread += len(c.oldest[o.Node]) - len(o.Result) // also those that follow an error
+		for p, isOld := range o.Result {
+			if isOld {
+				old[p.topic.name] = true
 			}
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, probeTime)
-	defer cancel()
-	var mu sync.Mutex // guards unread and old
-	old := map[string]bool{}
-	// After an error, the remaining partitions of that broker count as unread.
-	_ = eachBroker(slices.Collect(maps.Keys(byLeader)), func(leader int32) error {
-		return c.source.firstBatches(ctx, leader, byLeader[leader], func(topic string, data []byte) {
-			mu.Lock()
-			defer mu.Unlock()
-			unread--
-			if fetcher.HasOldFormat(data) {
-				old[topic] = true
-			}
-		})
-	})
 	if len(old) > 0 {
 		c.problem("Delete those records in the source, or exclude the topics and copy them with MirrorMaker 2.",
 			"These topics begin with records in a format before Kafka 0.11, which cannot be copied: %s.",
@@ -70,37 +58,39 @@ func (c *checker) checkFormats(ctx context.Context) {
 	}
 }
 
-// firstBatches calls found for each probe for which the leader returns records.
-func (s *source) firstBatches(ctx context.Context, leader int32, probes []probe, found func(string, []byte)) error {
+// oldFormats reports for each probe for which the leader returns records whether they have an old format.
+func (s *source) oldFormats(ctx context.Context, leader int32, probes []probe) (map[probe]bool, error) {
+	old := map[probe]bool{}
 	for some := range slices.Chunk(probes, probesPerRequest) {
 		// A response has at most one batch that exceeds probeBytes, so the other partitions are asked again.
 		for before := 0; len(some) > 0 && len(some) != before; {
-			resp, err := s.ask(ctx, leader, probeRequest(some))
+			resp, err := s.ask(ctx, leader, probeRequest(some, probeBytes, probeWaitMillis))
 			if err != nil {
-				return err
+				return old, err
 			}
 			before = len(some)
 			some = slices.DeleteFunc(some, func(p probe) bool {
 				data := p.recordsIn(resp.(*kmsg.FetchResponse))
 				if len(data) > 0 {
-					found(p.topic.name, data)
+					old[p] = fetcher.HasOldFormat(data)
 				}
 				return len(data) > 0
 			})
 		}
 	}
-	return nil
+	return old, nil
 }
 
-func probeRequest(probes []probe) *kmsg.FetchRequest {
+// probeRequest asks for about size bytes at each of the probes, which must be grouped by topic.
+func probeRequest(probes []probe, size, waitMillis int32) *kmsg.FetchRequest {
 	req := kmsg.NewPtrFetchRequest()
-	req.MinBytes, req.MaxWaitMillis = 1, 500 // A read from tiered storage needs the time.
+	req.MinBytes, req.MaxWaitMillis = 1, waitMillis
 	for i, p := range probes {
 		if i == 0 || p.topic != probes[i-1].topic {
 			req.Topics = append(req.Topics, kmsg.FetchRequestTopic{Topic: p.topic.name, TopicID: p.topic.id})
 		}
 		rp := kmsg.NewFetchRequestTopicPartition()
-		rp.Partition, rp.FetchOffset, rp.PartitionMaxBytes = p.partition, p.offset, probeBytes
+		rp.Partition, rp.FetchOffset, rp.PartitionMaxBytes = p.partition, p.offset, size
 		last := &req.Topics[len(req.Topics)-1]
 		last.Partitions = append(last.Partitions, rp)
 	}

@@ -2,7 +2,6 @@ package mirror
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -31,10 +30,13 @@ func (c *checker) surveyGroups(ctx context.Context) (*round, map[string]*sourceG
 // lacks reports that the mirror would lack the named things of one kind. That is a problem if the status of the mirror
 // would list one of them as missing, and otherwise a warning.
 func (c *checker) lacks(kind string, names []string, remedy, format string, args ...any) {
-	c.warn(remedy, format, args...)
-	c.report.Findings[len(c.report.Findings)-1].Problem = slices.ContainsFunc(names, func(name string) bool {
-		return severityOf(api.MirrorNotice{Kind: kind, Name: name}, c.config, false) == api.SeverityMissing
-	})
+	report := c.warn
+	for _, name := range names {
+		if severityOf(api.MirrorNotice{Kind: kind, Name: name}, c.config, false) == api.SeverityMissing {
+			report = c.problem
+		}
+	}
+	report(remedy, format, args...)
 }
 
 // reportGaps reports the notices that a round would raise, in one finding for each reason.

@@ -156,9 +156,7 @@ func groupsOf(resp *kmsg.OffsetFetchResponse, only string) []kmsg.OffsetFetchRes
 	for _, rt := range resp.Topics {
 		t := kmsg.OffsetFetchResponseGroupTopic{Topic: rt.Topic}
 		for _, p := range rt.Partitions {
-			t.Partitions = append(t.Partitions, kmsg.OffsetFetchResponseGroupTopicPartition{
-				Partition: p.Partition, Offset: p.Offset, Metadata: p.Metadata, ErrorCode: p.ErrorCode,
-			})
+			t.Partitions = append(t.Partitions, kmsg.OffsetFetchResponseGroupTopicPartition(p))
 		}
 		g.Topics = append(g.Topics, t)
 	}

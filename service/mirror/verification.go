@@ -16,18 +16,18 @@ import (
 )
 
 // Verification prepares the comparison of a mirror's topics with its source. The argument topics is a list of patterns,
-// or empty for all topics. The client local connects to this cluster. The caller must call release afterwards.
+// or empty for all topics. The client local connects to this cluster. The verification takes it over.
 func (s *Service) Verification(
 	ctx context.Context, name, topics string, local *kgo.Client,
-) (v *verify.Verification, release func(), err error) {
+) (*verify.Verification, error) {
 	img := s.node.Image()
 	m, err := img.FindMirror(name)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	patterns, err := config.CompilePatterns(topics)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	var partitions []verify.Partition
 	progress := s.gather(ctx, name)
@@ -37,8 +37,7 @@ func (s *Service) Verification(
 		}
 		switch t.Mirror.Phase {
 		case meta.MirrorOpening:
-			return nil, nil, fmt.Errorf("topic %s is being promoted; try again when all its partitions are writable",
-				t.Name)
+			return nil, fmt.Errorf("topic %s is being promoted; try again when all its partitions are writable", t.Name)
 		case meta.MirrorPromoted: // Partitions that were added after the promotion have no end.
 			for p, end := range t.Mirror.Ends {
 				partitions = append(partitions, verify.Partition{Topic: t.Name, Partition: int32(p), PromotedAt: &end})
@@ -48,13 +47,13 @@ func (s *Service) Verification(
 			for p := range t.Partitions {
 				at := progress.of(t, int32(p))
 				partitions = append(partitions, verify.Partition{
-					Topic: t.Name, Partition: int32(p), FollowsStart: follows, Stopped: at != nil && at.Stopped != "",
+					Topic: t.Name, Partition: int32(p), FollowsStart: follows, Stopped: at.stopped(),
 				})
 			}
 		}
 	}
 	if len(partitions) == 0 {
-		return nil, nil, &meta.Error{
+		return nil, &meta.Error{
 			Code: kerr.ResourceNotFound.Code,
 			Message: fmt.Sprintf("mirror %s has no topic to compare; `balsa mirror status %[1]s` lists its topics",
 				name),
@@ -63,16 +62,15 @@ func (s *Service) Verification(
 	fresh := statusRequest{Name: name, Fresh: true}
 	status, err := methodStatus.CallController(ctx, peers{s.node}, electionWait, fresh, nil)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	leftOut := slices.DeleteFunc(status.LeftOut, func(n api.MirrorNotice) bool {
 		return topics != "" && !((n.IsTopic() || n.Kind == api.NoticeRecords) && patterns.Match(n.Name))
 	})
 	src, err := s.connect(ctx, name, m.Settings, m.SourceClusterID)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
-	v = verify.New(src.Client, local, partitions)
-	v.SetLeftOut(leftOut, status.LeftOutKnown)
-	return v, src.Close, nil
+	state := api.Verification{Broker: s.node.Self(), LeftOut: leftOut, LeftOutKnown: status.LeftOutKnown}
+	return verify.New(src.Client, local, partitions, state), nil
 }

@@ -4,7 +4,6 @@ package fetcher
 
 import (
 	"log/slog"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -83,21 +82,13 @@ type Status struct {
 	// Current means that the source's present leader continues this log (rule M4), and has answered the last fetch.
 	Current bool
 
-	Start, Stable, End int64 // the log start, the last stable offset and the end of the committed records
-	SourceEnd          int64 // the source's high watermark in the last response, or -1 before the first
-	// CaughtUp is the last time at which the source had no records above End. It is zero until this leader has
-	// observed such a time.
-	CaughtUp time.Time
-	Bytes    int64 // copied by this leader
+	Start, End int64 // the log start, and the end of the committed records
+	SourceEnd  int64 // the source's high watermark in the last response, or -1 before the first
 
-	Open      []partition.MirrorTxn // the oldest open transactions
-	OpenCount int
-	Lost      partition.LostOffsets // rule M5
-	// Incomplete means that tombstones at or above the offset IncompleteFrom may have been missed (rule M6).
-	Incomplete     bool
-	IncompleteFrom int64
+	Open       []partition.MirrorTxn // the oldest open transactions
+	Lost       partition.LostOffsets // rule M5
+	Incomplete bool                  // tombstones may have been missed (rule M6)
 
-	PromotedAt   int64                 // the first offset that was not copied
-	Aborted      []partition.MirrorTxn // the oldest transactions that the promotion has aborted
-	AbortedCount int
+	PromotedAt int64                 // the first offset that was not copied
+	Aborted    []partition.MirrorTxn // the oldest transactions that the promotion has aborted
 }

@@ -1,6 +1,7 @@
 package fetcher
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 
@@ -28,11 +29,13 @@ const (
 type query struct {
 	*stream
 	code             int16 // the first error
-	unanswered       int   // the number of requests whose response has not listed the partition
 	foundEpoch       int32 // the source's latest epoch that is not above epoch
-	epochEnd         int64 // where that epoch ends, or -1 if that is not known
+	epochEnd         int64 // where that epoch ends, or -1 if the source does not know that
 	earliest, latest int64
 }
+
+// unanswered stands for an offset in a query until a response lists the partition.
+const unanswered = -2
 
 type queries map[string]map[int32]*query
 
@@ -41,13 +44,13 @@ func (l *lane) check(streams []*stream) error {
 	f := l.broker.source.f
 	all, epochs, bounds := make([]*query, 0, len(streams)), queries{}, queries{}
 	for _, st := range streams {
-		q := &query{stream: st, epochEnd: -1}
+		q := &query{stream: st, epochEnd: unanswered, earliest: unanswered, latest: unanswered}
 		all = append(all, q)
 		if q.epoch >= 0 {
-			epochs.add(q, 1)
+			epochs.add(q)
 		}
 		if q.outOfRange {
-			bounds.add(q, 2)
+			bounds.add(q)
 		}
 	}
 	if err := l.askEpochEnds(epochs); err != nil {
@@ -73,19 +76,11 @@ func (l *lane) check(streams []*stream) error {
 	return nil
 }
 
-func (qs queries) add(q *query, requests int) {
+func (qs queries) add(q *query) {
 	if qs[q.topic] == nil {
 		qs[q.topic] = map[int32]*query{}
 	}
 	qs[q.topic][q.partition] = q
-	q.unanswered += requests
-}
-
-func (q *query) answered(code int16) {
-	q.unanswered--
-	if q.code == 0 {
-		q.code = code
-	}
 }
 
 func (l *lane) askEpochEnds(qs queries) error {
@@ -110,7 +105,7 @@ func (l *lane) askEpochEnds(qs queries) error {
 	for _, t := range resp.(*kmsg.OffsetForLeaderEpochResponse).Topics {
 		for _, p := range t.Partitions {
 			if q := qs[t.Topic][p.Partition]; q != nil {
-				q.answered(p.ErrorCode)
+				q.code = cmp.Or(q.code, p.ErrorCode)
 				q.foundEpoch, q.epochEnd = p.LeaderEpoch, p.EndOffset
 			}
 		}
@@ -142,7 +137,7 @@ func (l *lane) askBound(qs queries, timestamp int64) error {
 			if q == nil {
 				continue
 			}
-			q.answered(p.ErrorCode)
+			q.code = cmp.Or(q.code, p.ErrorCode)
 			if timestamp == earliestOffset {
 				q.earliest = p.Offset
 			} else {
@@ -158,7 +153,7 @@ func (q *query) judge(last batchID) {
 	switch {
 	case q.code != 0:
 		q.retryAfter(q.code)
-	case q.unanswered != 0 || (q.outOfRange && (q.earliest < 0 || q.latest < 0)):
+	case q.epoch >= 0 && q.epochEnd == unanswered, q.outOfRange && (q.earliest < 0 || q.latest < 0):
 		q.retry("the source has not reported the offsets of the partition", false)
 	case q.epoch >= 0 && q.epochEnd < 0 && q.leaderEpoch >= 0 && q.leaderEpoch < q.epoch:
 		q.retry(fmt.Sprintf("the source's leader has epoch %d, but the copy has records of epoch %d: "+

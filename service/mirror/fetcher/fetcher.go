@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -67,8 +68,7 @@ type part struct {
 	stopped   bool // the problem will not pass by itself
 	current   bool
 	sourceEnd int64
-	caughtUp  time.Time
-	bytes     int64
+	caughtUp  time.Time // when this leader last saw that the source had no records above the committed ones
 }
 
 // New starts a Fetcher without mirrors.
@@ -155,7 +155,7 @@ func (f *Fetcher) updateSources(mirrors []Mirror) {
 	f.sources = make(map[string]*source, len(old))
 	for i := range mirrors {
 		m := &mirrors[i]
-		if !m.fetched() {
+		if m.Paused || m.Connect == nil || !slices.ContainsFunc(m.Topics, Topic.fetched) {
 			continue
 		}
 		s := old[m.Name]
@@ -172,19 +172,7 @@ func (f *Fetcher) updateSources(mirrors []Mirror) {
 	}
 }
 
-func (m *Mirror) fetched() bool {
-	if m.Paused || m.Connect == nil {
-		return false
-	}
-	for i := range m.Topics {
-		if m.Topics[i].fetched() {
-			return true
-		}
-	}
-	return false
-}
-
-func (t *Topic) fetched() bool {
+func (t Topic) fetched() bool {
 	return t.Stopped == "" && (t.Link.Phase == config.MirrorCopying || t.Link.Phase == config.MirrorPromoting)
 }
 
@@ -246,15 +234,12 @@ func (f *Fetcher) led(key meta.PartitionKey) (*partition.Partition, int32) {
 	if l, ok := f.node.Leader(key.Topic, key.Partition); !ok || l.Node != f.node.Self() {
 		return nil, -1
 	}
-	local, ok := f.node.Partition(key.Topic, key.Partition)
-	if !ok {
-		return nil, -1
+	if local, ok := f.node.Partition(key.Topic, key.Partition); ok {
+		if epoch, leads := local.Leading(); leads {
+			return local, epoch
+		}
 	}
-	epoch, leads := local.Leading()
-	if !leads {
-		return nil, -1
-	}
-	return local, epoch
+	return nil, -1
 }
 
 // partFor returns the part of a partition without work in progress, and keeps it until the next scan.
@@ -342,24 +327,22 @@ func (f *Fetcher) status(t *Topic, p int32) (Status, bool) {
 		return Status{}, false
 	}
 	out := Status{Topic: t.ID, Partition: p, LeaderEpoch: epoch, Generation: t.Link.Generation, SourceEnd: -1}
-	// The log is read last, so that End is not older than CaughtUp or the state.
+	// The log is read last, so that End is not older than the state.
 	f.mu.Lock()
 	if pt := f.parts[key]; pt != nil && pt.local == local && pt.topic.Link.Generation == t.Link.Generation {
-		out.Reason, out.Current = pt.problem, pt.current
-		out.SourceEnd, out.CaughtUp, out.Bytes = pt.sourceEnd, pt.caughtUp, pt.bytes
+		out.Reason, out.Current, out.SourceEnd = pt.problem, pt.current, pt.sourceEnd
 		if pt.stopped {
 			out.State = Stopped
 		}
 	}
 	f.mu.Unlock()
-	open, stable := !local.Mirror().Mirrored(), local.LastStableOffset()
+	open := !local.Mirror().Mirrored()
 	s := local.Mirror().Status()
-	out.Start, out.Stable, out.End, out.IncompleteFrom = s.Start, stable, s.End, -1
+	out.Start, out.End = s.Start, s.End
 	linked := s.Generation == t.Link.Generation
 	if linked {
-		out.Open, out.OpenCount, out.Lost = s.Open, s.OpenCount, s.Lost
-		out.Incomplete, out.IncompleteFrom = s.IncompleteFrom >= 0, s.IncompleteFrom
-		out.PromotedAt, out.Aborted, out.AbortedCount = s.PromotedAt, s.Aborted, s.AbortedCount
+		out.Open, out.Lost, out.Incomplete = s.Open, s.Lost, s.IncompleteFrom >= 0
+		out.PromotedAt, out.Aborted = s.PromotedAt, s.Aborted
 	}
 	switch {
 	case t.Link.Phase == config.MirrorPromoted && open:

@@ -50,7 +50,7 @@ func TestCopiesBatchesAsTheyAre(t *testing.T) {
 				x.update()
 				x.awaitCopied()
 				aborted, err := x.node.parts[1].AbortedTxns(0, 6)
-				if err != nil || len(aborted) != 1 || aborted[0].FirstOffset != 3 || x.status(1).Stable != 6 {
+				if err != nil || len(aborted) != 1 || aborted[0].FirstOffset != 3 || x.stable(1) != 6 {
 					x.t.Errorf("the aborted transactions are %v, %v; %+v", aborted, err, x.status(1))
 				}
 				if s := x.status(2); s.Lost.Total != 0 {
@@ -293,7 +293,7 @@ func TestAdoptedLogIsNotCopiedAgain(t *testing.T) {
 		x.awaitStopped(0, "has records that this mirror has not copied")
 		x.adopt()
 		x.awaitCopied()
-		if got := x.status(0).Bytes; got != int64(len(batches[2])) || x.f.CopiedBytes() != got {
+		if got := x.f.CopiedBytes(); got != int64(len(batches[2])) {
 			x.t.Errorf("%d bytes were copied, want the %d of the last batch", got, len(batches[2]))
 		}
 	})
@@ -306,7 +306,7 @@ func TestRuleM5RetentionOvertakesTheCopy(t *testing.T) {
 			testkit.Must(x.t, txn.BeginTransaction())
 			x.send(txn, 0, "open")
 			x.update()
-			if s := x.awaitEnd(0); s.OpenCount != 1 || s.Stable != 0 {
+			if s := x.awaitEnd(0); len(s.Open) != 1 || x.stable(0) != 0 {
 				x.t.Errorf("%+v", s)
 			}
 			x.mirror.Paused = true
@@ -319,7 +319,7 @@ func TestRuleM5RetentionOvertakesTheCopy(t *testing.T) {
 			x.update()
 			x.awaitCopied()
 			lost := partition.LostOffsets{From: 1, To: start, Total: start - 1}
-			if s := x.status(0); s.Lost != lost || s.Stable != 5 {
+			if s := x.status(0); s.Lost != lost || x.stable(0) != 5 {
 				x.t.Errorf("%+v", s)
 			}
 			x.restart()
@@ -355,7 +355,7 @@ func TestRuleM6MissedTombstones(t *testing.T) {
 				x.answerFetches(10, batchAt(9, "c"))
 				x.update()
 				s := x.await(0, "the gap is copied", func(s Status) bool { return s.End == 10 })
-				if s.Incomplete != c.want || (c.want && s.IncompleteFrom != 2) {
+				if s.Incomplete != c.want || (c.want && x.node.parts[0].Mirror().Status().IncompleteFrom != 2) {
 					x.t.Errorf("%+v", s)
 				}
 			})
@@ -389,7 +389,7 @@ func TestBatchThatIsCutOffIsFetchedAgain(t *testing.T) {
 		batches := x.sourceBatches(x.client(), 0)
 		stop := x.answerFetches(2, slices.Concat(batches[0], batches[1][:65]))
 		x.update()
-		if s := x.await(0, "one batch is stored", func(s Status) bool { return s.End == 1 }); !s.CaughtUp.IsZero() {
+		if s := x.await(0, "one batch is stored", func(s Status) bool { return s.End == 1 }); !x.caughtUp(0).IsZero() {
 			x.t.Errorf("%+v", s)
 		}
 		stop()
@@ -446,7 +446,7 @@ func TestPromotionNeedsNoSource(t *testing.T) {
 		x.update()
 		for p, next := range []int64{2, 0} {
 			s := x.await(int32(p), "the partition is promoted", func(s Status) bool { return s.State == Promoted })
-			if s.PromotedAt != next/2 || s.AbortedCount != int(next/2) || s.Stable != next {
+			if s.PromotedAt != next/2 || len(s.Aborted) != int(next/2) || x.stable(p) != next {
 				x.t.Errorf("%+v", s)
 			}
 			r := x.node.parts[p].Append(batchAt(0, "new"), 1, time.Minute).Result()

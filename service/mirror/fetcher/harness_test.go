@@ -230,6 +230,14 @@ func (x *setup) status(p int32) Status {
 	return all[p]
 }
 
+func (x *setup) caughtUp(p int32) time.Time {
+	x.f.mu.Lock()
+	defer x.f.mu.Unlock()
+	return x.f.parts[meta.PartitionKey{Topic: localID, Partition: p}].caughtUp
+}
+
+func (x *setup) stable(p int) int64 { return x.node.parts[p].LastStableOffset() }
+
 // await waits until a partition's status meets a condition, and returns that status.
 func (x *setup) await(p int32, what string, condition func(Status) bool) (s Status) {
 	x.t.Helper()
@@ -270,7 +278,7 @@ func (x *setup) awaitEnd(p int32) Status {
 	x.t.Helper()
 	info, since := x.source.PartitionInfo(topicName, p), time.Now()
 	return x.await(p, "the partition has caught up", func(s Status) bool {
-		return s.State == Copying && s.Current && s.Reason == "" && !s.CaughtUp.Before(since) &&
+		return s.State == Copying && s.Current && s.Reason == "" && !x.caughtUp(p).Before(since) &&
 			s.Start == info.LogStartOffset && s.End == info.HighWatermark && s.SourceEnd == s.End
 	})
 }

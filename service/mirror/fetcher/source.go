@@ -22,6 +22,7 @@ import (
 const (
 	// minLookupPause lets the partitions that fail at about the same time share one Metadata request.
 	minLookupPause = 20 * time.Millisecond
+	maxLookupPause = 5 * time.Second
 	lookupTimeout  = 15 * time.Second
 	// reportEvery limits how often the log repeats that a source cannot be reached.
 	reportEvery = time.Minute
@@ -129,9 +130,7 @@ func (s *source) fail(streams []*stream, err error) {
 	defer s.f.mu.Unlock()
 	s.report(err)
 	for _, st := range streams {
-		if !st.ended() {
-			st.retry("cannot read the source's metadata: "+err.Error(), errors.Is(err, errOtherCluster))
-		}
+		st.retry("cannot read the source's metadata: "+err.Error(), errors.Is(err, errOtherCluster))
 	}
 }
 
@@ -150,9 +149,7 @@ func (s *source) lookUp(client *kgo.Client, streams []*stream) error {
 	for _, st := range streams {
 		if _, asked := topics[st.topic]; !asked {
 			topics[st.topic] = map[int32]*kmsg.MetadataResponseTopicPartition{}
-			t := kmsg.NewMetadataRequestTopic()
-			t.Topic = &st.topic
-			req.Topics = append(req.Topics, t)
+			req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &st.topic})
 		}
 	}
 	ctx, cancel := context.WithTimeout(s.ctx, lookupTimeout)

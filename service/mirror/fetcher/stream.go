@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/protocol/record"
 )
@@ -42,7 +43,7 @@ type stream struct {
 	leaderEpoch int32    // the epoch of the source's leader, which that leader compares with its own in each request
 	checked     bool     // that leader's log continues the copy (rule M4), or compare is set
 	outOfRange  bool     // the source has rejected the offset, so its bounds must be read
-	failures    int
+	pause       retry.Backoff
 	retryAt     time.Time
 	lastRecords time.Time
 	emptySince  time.Time // since when the source has returned nothing below its high watermark, or zero
@@ -74,7 +75,7 @@ func (s *source) startStream(pt *part) {
 		return
 	}
 	st := &stream{
-		part: pt, source: s, copier: copier,
+		part: pt, source: s, copier: copier, pause: retry.Backoff{Min: minLookupPause, Max: maxLookupPause},
 		topic: pt.topic.Name, sourceID: pt.topic.SourceID, partition: pt.key.Partition,
 		start: status.Start, end: status.End, offset: status.End, epoch: status.SourceEpoch,
 		complete: status.Complete, incomplete: status.IncompleteFrom >= 0, lastRecords: time.Now(),
@@ -114,16 +115,15 @@ func (st *stream) moveTo(l *lane) {
 // retry makes the source look up the stream's leader again after a pause. The argument lasting says that the problem
 // will probably not pass by itself.
 func (st *stream) retry(problem string, lasting bool) {
-	if st.source.ctx.Err() != nil {
-		return // the request was interrupted on purpose, and the stream is about to end
+	if st.ended() || st.source.ctx.Err() != nil {
+		return // the stream has ended, or its request was interrupted because it is about to
 	}
 	pt := st.part
 	if lasting && !pt.stopped {
 		pt.log.Warn("A mirrored partition cannot be copied", "reason", problem)
 	}
 	pt.problem, pt.stopped, pt.current = problem, lasting, false
-	st.failures++
-	st.retryAt = time.Now().Add(backoff(st.failures))
+	st.retryAt = time.Now().Add(st.pause.Next())
 	st.moveTo(nil)
 	st.source.unplaced[st] = struct{}{}
 	st.source.changed.raise()
@@ -201,7 +201,8 @@ func (st *stream) accept(a *answer, buf *buffer, sent time.Time) {
 		st.retry(fmt.Sprintf("the source returns no records for offsets %d to %d. If compaction has removed them, "+
 			"the copy continues as soon as a record is written to this partition", st.offset, a.end-1), true)
 	default:
-		pt.problem, pt.stopped, pt.current, st.failures = "", false, true, 0
+		pt.problem, pt.stopped, pt.current = "", false, true
+		st.pause.Reset()
 		if st.starved {
 			pt.problem = fmt.Sprintf("the source returns no records for offsets %d to %d", st.offset, a.end-1)
 		}

@@ -106,7 +106,6 @@ func (st *stream) stored(chunks []chunk) {
 		c := &chunks[i]
 		st.queuedChunks--
 		st.queuedBytes -= c.bytes
-		pt.bytes += c.bytes
 		st.source.f.copied.Add(c.bytes)
 		if !c.caughtUp.IsZero() {
 			pt.caughtUp = c.caughtUp

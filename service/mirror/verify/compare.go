@@ -2,6 +2,7 @@ package verify
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"maps"
 	"math"
@@ -14,13 +15,6 @@ import (
 // defaultMaxSuspects limits the keys that the comparison of one compacted partition keeps in memory.
 const defaultMaxSuspects = 500_000
 
-// progress is what a comparison has done since its last report.
-type progress struct {
-	records, bytes int64
-	compared       int64 // offsets, including the deleted ones
-	deleted        int64 // offsets that one side deleted before they were read
-}
-
 // comparison compares the offsets [from, until) of one partition. It is used by one goroutine.
 //
 // In a partition that is not compacted, both sides must have the same records. In a compacted partition, each side
@@ -32,10 +26,10 @@ type comparison struct {
 	from, until    int64
 	compacted      bool
 	maxSuspects    int
-	report         func(progress)
+	report         func(api.Verification) // receives the counts since its last call
 	differs        func(offset int64, kind api.DifferenceKind)
 
-	unreported progress
+	unreported api.Verification
 	// suspects holds the suspects whose hash is in [lowKey, highKey]. If there are too many, the range is halved, and
 	// the partition is read again for the other keys.
 	suspects        map[uint64]struct{}
@@ -58,12 +52,12 @@ func (c *comparison) run(ctx context.Context) error {
 
 func (c *comparison) flush() {
 	c.report(c.unreported)
-	c.unreported = progress{}
+	c.unreported = api.Verification{}
 }
 
 func (c *comparison) open(l log) *cursor {
 	return &cursor{log: l, next: c.from, read: func(n int) {
-		c.unreported.bytes += int64(n)
+		c.unreported.Bytes += int64(n)
 		c.flush()
 	}}
 }
@@ -76,17 +70,14 @@ func (c *comparison) merge(ctx context.Context) error {
 	advance := func(to, records int64) {
 		to = min(to, c.until)
 		if first && to > position {
-			c.unreported.deleted += max(0, min(max(source.start, mirror.start), to)-position)
-			c.unreported.compared += to - position
-			c.unreported.records += records
+			c.unreported.Deleted += max(0, min(max(source.start, mirror.start), to)-position)
+			c.unreported.Compared += to - position
+			c.unreported.Records += records
 			position = to
 		}
 	}
 	for {
-		if err := source.fill(ctx, c.until); err != nil {
-			return err
-		}
-		if err := mirror.fill(ctx, c.until); err != nil {
+		if err := cmp.Or(source.fill(ctx, c.until), mirror.fill(ctx, c.until)); err != nil {
 			return err
 		}
 		if b := source.batch; c.sameBatch(source, mirror) {
@@ -99,16 +90,12 @@ func (c *comparison) merge(ctx context.Context) error {
 			continue
 		}
 
-		s, inSource, err := source.peek(ctx, c.until)
-		if err != nil {
-			return err
-		}
-		m, inMirror, err := mirror.peek(ctx, c.until)
-		if err != nil {
-			return err
-		}
+		s, inSource, sourceErr := source.peek(ctx, c.until)
+		m, inMirror, mirrorErr := mirror.peek(ctx, c.until)
 		deletedBelow := max(source.start, mirror.start)
 		switch {
+		case sourceErr != nil || mirrorErr != nil:
+			return cmp.Or(sourceErr, mirrorErr)
 		case !inSource && !inMirror:
 			advance(c.until, 0)
 			return nil
@@ -142,21 +129,18 @@ func (c *comparison) sameBatch(source, mirror *cursor) bool {
 }
 
 // onBothSides compares two records with the same offset. It returns 1 if a consumer receives the same record from both.
-func (c *comparison) onBothSides(s, m entry, report bool) int64 {
+func (c *comparison) onBothSides(s, m entry, first bool) int64 {
 	if s.visible() && s.hasKey {
 		delete(c.suspects, s.key)
 	}
-	var kind api.DifferenceKind
 	switch {
+	case !first: // The first run has counted and reported the record.
 	case s.digest != m.digest:
-		kind = api.RecordChanged
+		c.differs(s.offset, api.RecordChanged)
 	case s.aborted != m.aborted:
-		kind = api.OutcomeChanged
+		c.differs(s.offset, api.OutcomeChanged)
 	case s.visible():
 		return 1
-	}
-	if kind != "" && report {
-		c.differs(s.offset, kind)
 	}
 	return 0
 }
@@ -195,7 +179,7 @@ func (c *comparison) checkSuspects(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	var missing, extra []int64
+	found := map[int64]api.DifferenceKind{}
 	for key := range c.suspects {
 		s, inS := inSource[key]
 		m, inM := inMirror[key]
@@ -205,16 +189,13 @@ func (c *comparison) checkSuspects(ctx context.Context) error {
 		case last >= c.until: // A record after the compared range has replaced the suspect.
 		case last < max(sourceStart, mirrorStart): // Retention has deleted the record on one side.
 		case inS && s.offset == last:
-			missing = append(missing, last)
+			found[last] = api.RecordMissing
 		default:
-			extra = append(extra, last)
+			found[last] = api.RecordExtra
 		}
 	}
-	for _, offset := range slices.Sorted(slices.Values(missing)) {
-		c.differs(offset, api.RecordMissing)
-	}
-	for _, offset := range slices.Sorted(slices.Values(extra)) {
-		c.differs(offset, api.RecordExtra)
+	for _, offset := range slices.Sorted(maps.Keys(found)) {
+		c.differs(offset, found[offset])
 	}
 	return nil
 }

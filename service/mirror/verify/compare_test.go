@@ -51,7 +51,7 @@ func (l *modelLog) read(_ context.Context, offset int64) (page, error) {
 			n++
 		}
 		if first.aborted && !first.marker {
-			p.aborted = append(p.aborted, abortedTxn{first.producer, first.offset})
+			p.aborted = append(p.aborted, abortedTxn{ProducerID: first.producer, FirstOffset: first.offset})
 		}
 		p.batches = append(p.batches, l.batch(rest[:n])...)
 		rest = rest[n:]
@@ -145,22 +145,22 @@ func (l *modelLog) remove(offset int64) {
 }
 
 // compare runs a comparison up to the end of the mirror. The small limit on suspects makes it read in several parts.
-func compare(t *testing.T, source, mirror *modelLog, compacted bool) (found []api.Difference, sum progress) {
+func compare(t *testing.T, source, mirror *modelLog, compacted bool) (found []api.Difference, sum api.Verification) {
 	t.Helper()
 	c := &comparison{
 		source: source, mirror: mirror, until: mirror.end, compacted: compacted, maxSuspects: 12,
-		report: func(p progress) {
-			sum.records += p.records
-			sum.compared += p.compared
-			sum.deleted += p.deleted
+		report: func(p api.Verification) {
+			sum.Records += p.Records
+			sum.Compared += p.Compared
+			sum.Deleted += p.Deleted
 		},
 		differs: func(offset int64, kind api.DifferenceKind) {
 			found = append(found, api.Difference{Offset: offset, Kind: kind})
 		},
 	}
 	testkit.Must(t, c.run(t.Context()))
-	if sum.compared != mirror.end {
-		t.Errorf("%d of %d offsets were compared", sum.compared, mirror.end)
+	if sum.Compared != mirror.end {
+		t.Errorf("%d of %d offsets were compared", sum.Compared, mirror.end)
 	}
 	return found, sum
 }
@@ -186,8 +186,8 @@ func TestEqualLogsHaveNoDifference(t *testing.T) {
 	eachSeed(t, func(t *testing.T, random *rand.Rand) {
 		all := history(random, 100)
 		found, sum := compare(t, newModelLog(random, all), newModelLog(random, all), false)
-		if want := int64(len(visible(all))); len(found) > 0 || sum.records != want {
-			t.Errorf("differences %v, and %d of %d records are equal", found, sum.records, want)
+		if want := int64(len(visible(all))); len(found) > 0 || sum.Records != want {
+			t.Errorf("differences %v, and %d of %d records are equal", found, sum.Records, want)
 		}
 	})
 }
@@ -325,8 +325,8 @@ func TestRetentionDuringComparisonIsNoDifference(t *testing.T) {
 			l.beforeRead = func() { l.start = min(l.end, l.start+random.Int64N(12)) }
 		}
 		found, sum := compare(t, source, mirror, random.IntN(2) == 0)
-		if len(found) > 0 || sum.deleted < 5 {
-			t.Errorf("found %v, and %d offsets count as deleted", found, sum.deleted)
+		if len(found) > 0 || sum.Deleted < 5 {
+			t.Errorf("found %v, and %d offsets count as deleted", found, sum.Deleted)
 		}
 	})
 }
@@ -348,7 +348,8 @@ func TestInvalidResponseIsAnError(t *testing.T) {
 		"repeated": valid, "cut off": valid[:len(valid)-1],
 		"corrupt": corrupt,
 	} {
-		c := &comparison{source: fixedLog(batches), mirror: fixedLog(batches), until: 10, report: func(progress) {}}
+		both := fixedLog(batches)
+		c := &comparison{source: both, mirror: both, until: 10, report: func(api.Verification) {}}
 		if err := c.run(t.Context()); err == nil {
 			t.Errorf("%s: no error", name)
 		}

@@ -3,11 +3,12 @@ package verify
 import (
 	"cmp"
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"hash/maphash"
 	"slices"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/protocol/record"
 )
@@ -29,7 +30,7 @@ type page struct {
 	aborted       []abortedTxn
 }
 
-type abortedTxn struct{ producer, first int64 }
+type abortedTxn = kmsg.FetchResponseTopicPartitionAbortedTransaction
 
 // entry is the summary of one record.
 type entry struct {
@@ -50,11 +51,12 @@ type cursor struct {
 	log  log
 	read func(bytes int) // is called for each page
 
-	next   int64 // the offset from which to continue after the current batch
-	start  int64 // the highest log start offset that was seen
-	atEnd  bool  // next has reached the last stable offset
-	page   page
-	aborts map[int64]bool // the producers that are inside an aborted transaction
+	next     int64 // the offset from which to continue after the current batch
+	expected int64 // the offset that the current page must at least reach
+	start    int64 // the highest log start offset that was seen
+	atEnd    bool  // next has reached the last stable offset
+	page     page
+	aborts   map[int64]bool // the producers that are inside an aborted transaction
 
 	batch   record.Batch // the current batch, until it is decoded or skipped
 	from    int64        // the records of batch below this offset are ignored
@@ -83,45 +85,28 @@ func (c *cursor) fill(ctx context.Context, until int64) error {
 }
 
 func (c *cursor) fetch(ctx context.Context) (err error) {
+	if c.next < c.expected { // The cursor would fetch forever.
+		return fmt.Errorf("the response for offset %d has no complete batch with that offset or a later one", c.next)
+	}
+	c.expected = c.next + 1
 	if c.page, err = c.log.read(ctx, c.next); err != nil {
 		return err
 	}
 	c.read(len(c.page.batches))
-	slices.SortFunc(c.page.aborted, func(a, b abortedTxn) int { return cmp.Compare(a.first, b.first) })
+	slices.SortFunc(c.page.aborted, func(a, b abortedTxn) int { return cmp.Compare(a.FirstOffset, b.FirstOffset) })
 	c.start, c.aborts = max(c.start, c.page.start), map[int64]bool{}
 	if c.next < c.start {
 		c.next, c.page = c.start, page{}
 		return nil
 	}
 	c.atEnd = len(c.page.batches) == 0
-	if !c.atEnd && !advances(c.page.batches, c.next) {
-		return fmt.Errorf("the response for offset %d has no complete batch with that offset or a later one", c.next)
-	}
 	return nil
-}
-
-// advances reports whether reading the batches would pass an offset, or fail. Otherwise a cursor would fetch forever.
-func advances(batches []byte, offset int64) bool {
-	for len(batches) >= record.HeaderSize {
-		b := record.Batch(batches)
-		if b.Magic() != 2 || b.Size() < record.HeaderSize {
-			return true
-		}
-		if b.Size() > len(batches) {
-			return false
-		}
-		if b.NextOffset() > offset {
-			return true
-		}
-		batches = batches[b.Size():]
-	}
-	return false
 }
 
 // take makes a batch the current one. It tracks aborted transactions as a consumer does.
 func (c *cursor) take(b record.Batch) {
-	for len(c.page.aborted) > 0 && c.page.aborted[0].first <= b.LastOffset() {
-		c.aborts[c.page.aborted[0].producer] = true
+	for len(c.page.aborted) > 0 && c.page.aborted[0].FirstOffset <= b.LastOffset() {
+		c.aborts[c.page.aborted[0].ProducerID] = true
 		c.page.aborted = c.page.aborted[1:]
 	}
 	if end, ok := record.ParseEndTxn(b); ok && !end.Commit {
@@ -178,18 +163,14 @@ func (c *cursor) decode() error {
 func digest(b record.Batch, r *record.Record) uint64 {
 	var h maphash.Hash
 	h.SetSeed(seed)
-	number := func(n int64) {
-		var encoded [8]byte
-		binary.LittleEndian.PutUint64(encoded[:], uint64(n))
-		_, _ = h.Write(encoded[:]) // never fails
-	}
+	number := func(n int64) { maphash.WriteComparable(&h, n) }
 	field := func(content []byte) {
 		if content == nil {
 			number(-1)
 			return
 		}
 		number(int64(len(content)))
-		_, _ = h.Write(content)
+		_, _ = h.Write(content) // never fails
 	}
 	const kindBits = 8 | 16 | 32 // the attributes for the timestamp type, transactional batches and control batches
 	number(int64(b.Attributes() & kindBits))

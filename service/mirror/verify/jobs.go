@@ -2,9 +2,9 @@ package verify
 
 import (
 	"context"
-	"crypto/rand"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -15,7 +15,7 @@ import (
 
 const (
 	maxJobs = 2
-	// pollTime is how long Poll waits for the end of a verification.
+	// pollTime is how long a poll waits for the end of a verification.
 	pollTime = time.Second
 	// abandonAfter is how long a verification continues, or keeps its result, after the last poll.
 	abandonAfter = time.Minute
@@ -33,9 +33,8 @@ var (
 // Jobs runs the verifications of one broker in the background, because they last longer than a request. The zero value
 // is ready, and all methods may be called concurrently.
 type Jobs struct {
-	mu      sync.Mutex // guards byID and running
-	byID    map[string]*job
-	running int
+	byID    sync.Map // of *job
+	running atomic.Int32
 }
 
 type job struct {
@@ -45,77 +44,53 @@ type job struct {
 	abandon *time.Timer
 }
 
-// Start runs a verification until it is done, cancelled or abandoned, or until ctx ends. It returns the ID for Poll.
-// It calls release when the verification no longer needs its clients, also if it returns an error.
-func (j *Jobs) Start(ctx context.Context, v *Verification, release func()) (id string, err error) {
-	j.mu.Lock()
-	if j.running >= maxJobs {
-		j.mu.Unlock()
-		release()
+// Start runs a verification until it is done, cancelled or abandoned, or until ctx ends, and returns its ID. The
+// verification's clients are closed afterwards, also if Start returns an error.
+func (j *Jobs) Start(ctx context.Context, v *Verification) (id string, err error) {
+	if j.running.Add(1) > maxJobs {
+		j.running.Add(-1)
+		v.close()
 		return "", ErrBusy
 	}
-	defer j.mu.Unlock()
 	ctx, cancel := context.WithCancel(ctx)
-	id = rand.Text()
+	id = v.state.ID
 	started := &job{Verification: v, cancel: cancel, done: make(chan struct{})}
-	started.abandon = time.AfterFunc(abandonAfter, func() { j.remove(id) })
-	if j.byID == nil {
-		j.byID = map[string]*job{}
-	}
-	j.byID[id] = started
-	j.running++
+	started.abandon = time.AfterFunc(abandonAfter, func() { _, _ = j.CancelVerification(id) })
+	j.byID.Store(id, started)
 	go func() {
 		defer close(started.done)
 		v.Run(ctx)
-		release()
-		j.mu.Lock()
-		defer j.mu.Unlock()
-		j.running--
+		v.close()
+		j.running.Add(-1) // before it is reported as done, so that the next one can start
+		v.update(func(s *api.Verification) { s.Done = true })
 	}()
 	return id, nil
 }
 
-// Poll returns the state of a verification when it is done, or after pollTime.
-func (j *Jobs) Poll(ctx context.Context, id string) (*api.Verification, error) {
-	j.mu.Lock()
-	found := j.byID[id]
-	j.mu.Unlock()
-	if found == nil {
+// PollVerification returns the state of a verification when it is done, or after pollTime.
+func (j *Jobs) PollVerification(ctx context.Context, id string) (*api.Verification, error) {
+	value, _ := j.byID.Load(id)
+	found, ok := value.(*job)
+	if !ok {
 		return nil, ErrUnknown
 	}
 	found.abandon.Reset(abandonAfter)
-	ctx, cancel := context.WithTimeout(ctx, pollTime)
-	defer cancel()
-	done := false
 	select {
 	case <-found.done:
-		done = true
+	case <-time.After(pollTime):
 	case <-ctx.Done():
 	}
-	state := found.State()
-	state.ID, state.Done = id, done
-	return &state, nil
+	return found.State(), nil
 }
 
-// Cancel stops a verification and forgets it. It returns the last state.
-func (j *Jobs) Cancel(id string) (*api.Verification, error) {
-	found := j.remove(id)
-	if found == nil {
+// CancelVerification stops a verification and forgets it. It returns the last state.
+func (j *Jobs) CancelVerification(id string) (*api.Verification, error) {
+	value, _ := j.byID.LoadAndDelete(id)
+	found, ok := value.(*job)
+	if !ok {
 		return nil, ErrUnknown
 	}
-	state := found.State()
-	state.ID = id
-	return &state, nil
-}
-
-func (j *Jobs) remove(id string) *job {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	found := j.byID[id]
-	if found != nil {
-		found.abandon.Stop()
-		found.cancel()
-		delete(j.byID, id)
-	}
-	return found
+	found.abandon.Stop()
+	found.cancel()
+	return found.State(), nil
 }

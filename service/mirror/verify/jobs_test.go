@@ -10,20 +10,19 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // startUnanswered starts a verification of clusters that never answer. The channel is closed when it is released.
-func startUnanswered(t *testing.T, jobs *Jobs) (id string, released chan struct{}, err error) {
+func startUnanswered(t *testing.T, jobs *Jobs) (id string, released <-chan struct{}, err error) {
 	refuse := func(context.Context, string, string) (net.Conn, error) { return nil, errors.New("no network") }
-	cl, err := kgo.NewClient(kgo.Dialer(refuse))
+	source, err := kgo.NewClient(kgo.Dialer(refuse))
 	testkit.Must(t, err)
-	released = make(chan struct{})
-	id, err = jobs.Start(t.Context(), New(cl, cl, []Partition{{Topic: "orders"}}), func() {
-		cl.Close()
-		close(released)
-	})
-	return id, released, err
+	mirror, err := kgo.NewClient(kgo.Dialer(refuse))
+	testkit.Must(t, err)
+	id, err = jobs.Start(t.Context(), New(source, mirror, []Partition{{Topic: "orders"}}, api.Verification{}))
+	return id, mirror.Context().Done(), err
 }
 
 func TestUnreachableClusterIsAnErrorAndNoSuccess(t *testing.T) {
@@ -32,7 +31,7 @@ func TestUnreachableClusterIsAnErrorAndNoSuccess(t *testing.T) {
 		id, _, err := startUnanswered(t, &jobs)
 		testkit.Must(t, err)
 		for {
-			v, err := jobs.Poll(t.Context(), id)
+			v, err := jobs.PollVerification(t.Context(), id)
 			testkit.Must(t, err)
 			if v.Done {
 				if v.ErrorCount != 1 || len(v.Errors) != 1 {
@@ -42,7 +41,7 @@ func TestUnreachableClusterIsAnErrorAndNoSuccess(t *testing.T) {
 			}
 		}
 		time.Sleep(abandonAfter + time.Second)
-		if _, err := jobs.Poll(t.Context(), id); !errors.Is(err, ErrUnknown) {
+		if _, err := jobs.PollVerification(t.Context(), id); !errors.Is(err, ErrUnknown) {
 			t.Errorf("an abandoned verification is still known: %v", err)
 		}
 	})
@@ -51,7 +50,7 @@ func TestUnreachableClusterIsAnErrorAndNoSuccess(t *testing.T) {
 func TestVerificationsAreLimitedUntilOneIsCancelled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var jobs Jobs
-		running := map[string]chan struct{}{}
+		running := map[string]<-chan struct{}{}
 		for range maxJobs {
 			id, released, err := startUnanswered(t, &jobs)
 			testkit.Must(t, err)
@@ -62,14 +61,14 @@ func TestVerificationsAreLimitedUntilOneIsCancelled(t *testing.T) {
 			t.Errorf("one verification too many: %v", err)
 		}
 		for id, released := range running {
-			_, err := jobs.Cancel(id)
+			_, err := jobs.CancelVerification(id)
 			testkit.Must(t, err)
 			<-released
 		}
 		synctest.Wait()
 		id, released, err := startUnanswered(t, &jobs)
 		testkit.Must(t, err)
-		_, err = jobs.Cancel(id)
+		_, err = jobs.CancelVerification(id)
 		testkit.Must(t, err)
 		<-released
 	})

@@ -1,9 +1,12 @@
 package verify
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -25,9 +28,10 @@ const (
 
 // cluster is one side of a verification. It is read-only after describe.
 type cluster struct {
-	name   string // "the source" or "the mirror"
-	client *kgo.Client
-	topics kadm.TopicDetails
+	name      string // "the source" or "the mirror"
+	client    *kgo.Client
+	topics    kadm.TopicDetails
+	compacted map[string]bool // by topic
 	// The offsets at the beginning of the verification.
 	starts, stables, ends kadm.ListedOffsets
 }
@@ -35,13 +39,20 @@ type cluster struct {
 // bounds holds the log start offset, the last stable offset and the high watermark of a partition.
 type bounds struct{ start, stable, end int64 }
 
-// describe reads the leaders and offsets of all topics at once. It ignores errors, because bounds asks again for
-// whatever is missing.
+// describe reads the leaders, offsets and cleanup policies of all topics at once. It ignores errors, because bounds
+// asks again for missing leaders and offsets.
 func (c *cluster) describe(ctx context.Context, topics []string) {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	adm := kadm.NewClient(c.client)
 	c.topics, _ = adm.ListTopics(ctx, topics...)
+	described, _ := adm.DescribeTopicConfigs(ctx, topics...)
+	c.compacted = map[string]bool{}
+	for _, topic := range described {
+		c.compacted[topic.Name] = slices.ContainsFunc(topic.Configs, func(s kadm.Config) bool {
+			return s.Key == "cleanup.policy" && strings.Contains(s.MaybeValue(), "compact")
+		})
+	}
 	c.starts, _ = adm.ListStartOffsets(ctx, topics...)
 	c.stables, _ = adm.ListCommittedOffsets(ctx, topics...)
 	c.ends, _ = adm.ListEndOffsets(ctx, topics...)
@@ -92,6 +103,7 @@ const (
 )
 
 var (
+	errNoTopic     = errors.New("the topic does not exist")
 	errNoPartition = errors.New("the response does not contain the partition")
 	errNoRecords   = errors.New("the leader returns no records, although its log continues")
 	errThrottled   = errors.New("a quota withholds the records; raise consumer_byte_rate")
@@ -153,29 +165,21 @@ func (l *kafkaLog) fetch(ctx context.Context, leader *kgo.Broker, offset int64) 
 	if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
 		return page{}, err
 	}
+	var throttled error
+	if resp.ThrottleMillis > 0 {
+		throttled = errThrottled
+	}
 	if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
-		return page{}, unlessThrottled(resp, errNoPartition)
+		return page{}, cmp.Or(throttled, errNoPartition)
 	}
 	got := resp.Topics[0].Partitions[0]
 	if err := kerr.ErrorForCode(got.ErrorCode); err != nil {
 		return page{}, err
 	}
-	out := page{start: got.LogStartOffset, stable: got.LastStableOffset, batches: got.RecordBatches}
-	if len(out.batches) == 0 && offset >= out.start && offset < out.stable {
-		return page{}, unlessThrottled(resp, errNoRecords)
+	if len(got.RecordBatches) == 0 && offset >= got.LogStartOffset && offset < got.LastStableOffset {
+		return page{}, cmp.Or(throttled, errNoRecords)
 	}
-	for _, t := range got.AbortedTransactions {
-		out.aborted = append(out.aborted, abortedTxn{t.ProducerID, t.FirstOffset})
-	}
-	return out, nil
-}
-
-// unlessThrottled returns the error for a response without records.
-func unlessThrottled(resp *kmsg.FetchResponse, err error) error {
-	if resp.ThrottleMillis > 0 {
-		return errThrottled
-	}
-	return err
+	return page{got.LogStartOffset, got.LastStableOffset, got.RecordBatches, got.AbortedTransactions}, nil
 }
 
 // withLeader calls request with the partition's leader. It retries until an error is final, or patience has passed.
@@ -203,8 +207,6 @@ func (l *kafkaLog) withLeader(ctx context.Context, request func(context.Context,
 		}
 	}
 }
-
-var errNoTopic = errors.New("the topic does not exist")
 
 func (l *kafkaLog) findLeader(ctx context.Context) error {
 	if l.leader >= 0 {

@@ -6,13 +6,13 @@ package verify
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/balsa-broker/balsa/cluster/api"
 )
@@ -40,22 +40,27 @@ type Partition struct {
 type Verification struct {
 	source, mirror cluster
 	partitions     []Partition
-	compacted      map[string]bool // by topic
 
 	mu    sync.Mutex // guards state
 	state api.Verification
 }
 
-// New returns a verification that has not begun. The caller closes the clients after Run has returned.
-func New(source, mirror *kgo.Client, partitions []Partition) *Verification {
+// New returns a verification that has not begun, and that adds its findings to state. Jobs.Start closes the clients.
+func New(source, mirror *kgo.Client, partitions []Partition, state api.Verification) *Verification {
+	state.ID, state.Partitions = rand.Text(), len(partitions)
 	return &Verification{
 		source: cluster{name: "the source", client: source}, mirror: cluster{name: "the mirror", client: mirror},
-		partitions: partitions, compacted: map[string]bool{}, state: api.Verification{Partitions: len(partitions)},
+		partitions: partitions, state: state,
 	}
 }
 
+func (v *Verification) close() {
+	v.source.client.Close()
+	v.mirror.client.Close()
+}
+
 // State returns the progress so far.
-func (v *Verification) State() api.Verification {
+func (v *Verification) State() *api.Verification {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	s := v.state
@@ -65,12 +70,7 @@ func (v *Verification) State() api.Verification {
 			cmp.Compare(a.Offset, b.Offset))
 	})
 	slices.Sort(s.Errors)
-	return s
-}
-
-// SetLeftOut adds the list of what the mirror lacks to the result.
-func (v *Verification) SetLeftOut(notices []api.MirrorNotice, known bool) {
-	v.update(func(s *api.Verification) { s.LeftOut, s.LeftOutKnown = notices, known })
+	return &s
 }
 
 func (v *Verification) update(change func(*api.Verification)) {
@@ -81,19 +81,14 @@ func (v *Verification) update(change func(*api.Verification)) {
 
 // Run compares the records that both sides have now. If ctx ends, the remaining partitions count as errors.
 func (v *Verification) Run(ctx context.Context) {
-	defer v.update(func(s *api.Verification) { s.Done = true })
 	var topics []string
 	for _, p := range v.partitions {
 		topics = append(topics, p.Topic)
 	}
-	slices.Sort(topics)
-	if topics = slices.Compact(topics); len(topics) == 0 {
-		return
-	}
+	topics = slices.Compact(slices.Sorted(slices.Values(topics)))
 	// The mirror's offsets are read first, so they are beyond the source's only if the source has lost records.
 	v.mirror.describe(ctx, topics)
 	v.source.describe(ctx, topics)
-	v.findCompacted(ctx, topics)
 
 	comparisons := make([]*comparison, len(v.partitions))
 	v.eachPartition(func(i int) (err error) {
@@ -110,41 +105,19 @@ func (v *Verification) Run(ctx context.Context) {
 	})
 }
 
-// findCompacted notes the topics that either side compacts. If a side does not answer, the other one decides, which can
-// only make the comparison stricter.
-func (v *Verification) findCompacted(ctx context.Context, topics []string) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
-	for _, client := range []*kgo.Client{v.mirror.client, v.source.client} {
-		described, _ := kadm.NewClient(client).DescribeTopicConfigs(ctx, topics...)
-		for _, topic := range described {
-			for _, setting := range topic.Configs {
-				if setting.Key == "cleanup.policy" && strings.Contains(setting.MaybeValue(), "compact") {
-					v.compacted[topic.Name] = true
-				}
-			}
-		}
-	}
-}
-
 // eachPartition calls f with the index of each partition, from several goroutines, and records its errors.
 func (v *Verification) eachPartition(f func(i int) error) {
-	indexes := make(chan int)
-	var running sync.WaitGroup
-	for range workers {
-		running.Go(func() {
-			for i := range indexes {
-				if err := f(i); err != nil {
-					v.fail(v.partitions[i], err)
-				}
+	var running errgroup.Group
+	running.SetLimit(workers)
+	for i, p := range v.partitions {
+		running.Go(func() error {
+			if err := f(i); err != nil {
+				v.fail(p, err)
 			}
+			return nil
 		})
 	}
-	for i := range v.partitions {
-		indexes <- i
-	}
-	close(indexes)
-	running.Wait()
+	_ = running.Wait()
 }
 
 func (v *Verification) fail(p Partition, err error) {
@@ -173,7 +146,9 @@ func (v *Verification) plan(ctx context.Context, p Partition) (*comparison, erro
 	end := min(s.end, m.end)
 	c := &comparison{
 		source: source, mirror: mirror, from: min(max(s.start, m.start), end), until: min(s.stable, m.stable, end),
-		compacted: v.compacted[p.Topic], maxSuspects: defaultMaxSuspects, report: v.add, differs: v.differencesOf(p),
+		maxSuspects: defaultMaxSuspects, report: v.add, differs: v.differencesOf(p),
+		// If a side has not answered, the other one decides, which can only make the comparison stricter.
+		compacted: source.compacted[p.Topic] || mirror.compacted[p.Topic],
 	}
 	c.until = max(c.until, c.from)
 	if p.FollowsStart && c.from > s.start {
@@ -194,12 +169,12 @@ func (v *Verification) plan(ctx context.Context, p Partition) (*comparison, erro
 	return c, nil
 }
 
-func (v *Verification) add(p progress) {
+func (v *Verification) add(p api.Verification) {
 	v.update(func(s *api.Verification) {
-		s.Records += p.records
-		s.Bytes += p.bytes
-		s.Compared += p.compared
-		s.Deleted += p.deleted
+		s.Records += p.Records
+		s.Bytes += p.Bytes
+		s.Compared += p.Compared
+		s.Deleted += p.Deleted
 	})
 }
 
