@@ -74,6 +74,17 @@ func BuildForTest(t testing.TB, commit string) string {
 	return bin
 }
 
+// FromEach runs a parallel subtest with the binary of each commit.
+func FromEach(t *testing.T, commits []string, test func(t *testing.T, binary string)) {
+	for _, commit := range commits {
+		t.Run(commit, func(t *testing.T) {
+			binary := BuildForTest(t, commit)
+			t.Parallel()
+			test(t, binary)
+		})
+	}
+}
+
 // UpgradeForTest restarts a broker with the binary under test, and waits until it is ready.
 func (n *Node) UpgradeForTest(t testing.TB) {
 	t.Helper()

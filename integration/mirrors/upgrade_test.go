@@ -3,6 +3,7 @@
 package mirrors
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -12,11 +13,12 @@ import (
 	"github.com/balsa-broker/balsa/integration/walk"
 )
 
-// beforeGaps is a baseline whose mirrors neither store what they lack, nor hand over their definitions in a reversal.
-const beforeGaps = "df48c05c"
+// baselines are the commits from which mirrors are upgraded. The mirrors of the first one neither store what they lack,
+// nor hand over their definitions in a reversal.
+var baselines = []string{"df48c05c", "2a235658"}
 
-// TestPrerequisites builds the baseline. It is not parallel, so no compiler runs beside the other tests.
-func TestPrerequisites(t *testing.T) { harness.BuildForTest(t, beforeGaps) }
+// TestPrerequisites builds the baselines. It is not parallel, so no compiler runs beside the other tests.
+func TestPrerequisites(t *testing.T) { harness.FromEach(t, baselines, func(*testing.T, string) {}) }
 
 func (p *party) upgrade() {
 	p.w.Step("%s is upgraded", p.name)
@@ -24,7 +26,7 @@ func (p *party) upgrade() {
 	p.older = false
 }
 
-// awaitOlderStandby allows for a fault of the baseline, which copies a binding one round after its queue.
+// awaitOlderStandby allows for a fault of the first baseline, which copies a binding one round after its queue.
 func (m *model) awaitOlderStandby() {
 	if m.standby.older {
 		m.awaitRounds(time.Now())
@@ -57,8 +59,12 @@ func (m *model) mustReverse() {
 // Each version copies from the other one, and drives a reversal with it.
 func TestUpgradeOfOneSideOfAMirror(t *testing.T) {
 	t.Parallel()
+	harness.FromEach(t, baselines, testUpgradeOfOneSideOfAMirror)
+}
+
+func testUpgradeOfOneSideOfAMirror(t *testing.T, binary string) {
 	walk.Script(t, func(w *walk.Walk) {
-		m := startModel(w, harness.BuildForTest(t, beforeGaps))
+		m := startModel(w, binary)
 		m.standby.upgrade()
 		m.deleteUser(m.names[kindUser][0]) // The mirror still owns what the baseline has copied.
 		m.mustFollow()
@@ -70,21 +76,34 @@ func TestUpgradeOfOneSideOfAMirror(t *testing.T) {
 	})
 }
 
-// The baseline has reversed the mirror, and has left a revoked user in the standby.
+// The baseline has reversed the mirror, and the primary is upgraded first. Users from before the upgrade are revoked
+// during the upgrade, which the first baseline misses, and after each further switch.
 func TestUpgradeOfAReversedMirror(t *testing.T) {
 	t.Parallel()
+	harness.FromEach(t, baselines, testUpgradeOfAReversedMirror)
+}
+
+func testUpgradeOfAReversedMirror(t *testing.T, binary string) {
 	walk.Script(t, func(w *walk.Walk) {
-		m := startModel(w, harness.BuildForTest(t, beforeGaps))
+		m := startModel(w, binary)
+		for range 2 {
+			m.createUser(m.newName(kindUser))
+		}
+		users := slices.Clone(m.names[kindUser])
+		m.awaitOlderStandby()
 		m.mustReverse()
 		m.primary.upgrade()
 		m.mustFollow()
-		m.deleteUser(m.names[kindUser][0])
+		m.deleteUser(users[0])
 		m.standby.upgrade()
 		m.mustFollow()
 		m.primary.run("feature", "upgrade")
 		m.standby.run("feature", "upgrade")
-		m.mustReverse()
-		m.mustFollow()
+		for _, user := range users[1:] {
+			m.mustReverse()
+			m.deleteUser(user)
+			m.mustFollow()
+		}
 		m.failOver()
 	})
 }
@@ -92,9 +111,13 @@ func TestUpgradeOfAReversedMirror(t *testing.T) {
 // With each mix of versions, the standby copies the records of a running producer, and a group's offsets.
 func TestRollingUpgradeOfAStandby(t *testing.T) {
 	t.Parallel()
+	harness.FromEach(t, baselines, testRollingUpgradeOfAStandby)
+}
+
+func testRollingUpgradeOfAStandby(t *testing.T, binary string) {
 	startOld := func(brokers int) *site {
 		return attach(t, harness.StartForTest(t, harness.Options{
-			Nodes: brokers, Binary: harness.BuildForTest(t, beforeGaps),
+			Nodes: brokers, Binary: binary,
 			Set: []string{"offsets.topic.num.partitions=3", "balsa.amqp.listen="},
 		}))
 	}

@@ -11,18 +11,23 @@ import (
 	"github.com/balsa-broker/balsa/integration/walk"
 )
 
-// beforeClaims is a baseline whose restored clusters leave no claims in the store.
-const beforeClaims = "df48c05c"
+// baselines are the commits from which clusters are upgraded. The restored clusters of the first one leave no claims in
+// the store.
+var baselines = []string{"df48c05c", "2a235658"}
 
-// TestPrerequisites builds the baseline. It is not parallel, so no compiler runs beside the other tests.
-func TestPrerequisites(t *testing.T) { harness.BuildForTest(t, beforeClaims) }
+// TestPrerequisites builds the baselines. It is not parallel, so no compiler runs beside the other tests.
+func TestPrerequisites(t *testing.T) { harness.FromEach(t, baselines, func(*testing.T, string) {}) }
 
 // The baseline has written the store, and has restored one cluster from another. Both are then upgraded. The
 // model's actions check all records and backups.
 func TestUpgradeOfClustersThatShareAStore(t *testing.T) {
 	t.Parallel()
+	harness.FromEach(t, baselines, testUpgradeOfClustersThatShareAStore)
+}
+
+func testUpgradeOfClustersThatShareAStore(t *testing.T, binary string) {
 	walk.Script(t, func(w *walk.Walk) {
-		m := &model{Walk: w, store: directoryStore(t), binary: harness.BuildForTest(t, beforeClaims)}
+		m := &model{Walk: w, store: directoryStore(t), binary: binary}
 		upgrade := func(c *member) {
 			m.Step("%s is upgraded", c.name)
 			c.Nodes[0].UpgradeForTest(t)
@@ -71,8 +76,12 @@ func TestUpgradeOfClustersThatShareAStore(t *testing.T) {
 // With each mix of versions, the brokers upload, evict, continue the previous backup, verify it and restore it.
 func TestRollingUpgradeWithAStore(t *testing.T) {
 	t.Parallel()
+	harness.FromEach(t, baselines, testRollingUpgradeWithAStore)
+}
+
+func testRollingUpgradeWithAStore(t *testing.T, binary string) {
 	o := directoryStore(t).options(3, "log.retention.check.interval.ms=500")
-	o.Binary = harness.BuildForTest(t, beforeClaims)
+	o.Binary = binary
 	c := start(t, o)
 	orders := c.tieredTopic("orders", "local.retention.bytes", "1")
 	work := func() {
