@@ -108,6 +108,9 @@ func (s *Service) reopenSource(ctx context.Context, name, other, why string) err
 func (s *Service) reopenTopics(ctx context.Context, name string) error {
 	err := s.update(ctx, name, func(img *meta.Image, _ *meta.Mirror, c *meta.UpdateMirror) error {
 		for t := range img.MirrorTopics(name) {
+			if t.Mirror.Phase.Copies() && t.Mirror.Adopted { // the request was delayed
+				return fmt.Errorf("mirror %s already copies topic %s, so its topics stay closed", name, t.Name)
+			}
 			if t.Mirrored() {
 				relink(c, t, func(link *meta.TopicMirror) {
 					link.Reversed = link.Phase == meta.MirrorClosed

@@ -265,6 +265,12 @@ func (d definition) equal(other definition) bool {
 		bytes.Equal(meta.EncodeCommand(d.create), meta.EncodeCommand(other.create))
 }
 
+func (d definition) isUser() bool { return d.key == userKey(d.owner()) }
+
+func (d definition) contentKey() string {
+	return ownedKey(userAtFailover, string(meta.EncodeCommand(d.create)))
+}
+
 func userKey(name string) string { return ownedKey(ownedDefinition, "user", name) }
 
 func planDefinitions(img *meta.Image, m *meta.Mirror, h *homes, source []api.MirrorDefinition) (p definitionPlan) {
@@ -282,9 +288,9 @@ func planDefinitions(img *meta.Image, m *meta.Mirror, h *homes, source []api.Mir
 			if user := userKey(d.user); !foreign(user) || have[user].equal(wanted[user]) {
 				p.claimed = h.claim(p.claimed, m, key)
 			}
-		case h.isEcho(m, key) && (!exists || !owns(m, key)):
+		case h.isEcho(m, key) && !exists, h.echoes[key] && !owns(m, key):
 			p.claimed = h.claim(p.claimed, m, key)
-		case h.isEcho(m, key), foreign(key) && owns(m, seenInSource+key) && d.owner() != "":
+		case h.echoes[key], foreign(key) && owns(m, seenInSource+key) && d.owner() != "":
 			const reason = "it was equal in both clusters, but one has changed it. Delete it here, and set it in the source"
 			p.leftOut = append(p.leftOut, api.MirrorNotice{Kind: api.NoticeRevoked, Name: d.name, Reason: reason})
 		case foreign(key):
@@ -303,7 +309,7 @@ func planDefinitions(img *meta.Image, m *meta.Mirror, h *homes, source []api.Mir
 	}
 	kept := map[string]bool{}
 	for key, d := range have {
-		if _, isUser := d.create.(meta.SetUsers); isUser && foreign(key) && wanted[key].create == nil {
+		if d.isUser() && foreign(key) && wanted[key].create == nil {
 			kept[seenInSource+key] = true
 			p.leftOut = append(p.leftOut, h.onlyHere(m, key, "definition", "User:"+d.owner())...)
 		}

@@ -17,6 +17,9 @@ func (s *Service) failover(ctx context.Context, a *action) error {
 	last := s.worker(a.Name).snapshot()
 	var topics []*meta.Topic
 	err := s.apply(ctx, a, func(img *meta.Image, m *meta.Mirror, c *meta.UpdateMirror) (err error) {
+		if !a.whole() && m.Phase.Copies() && m.Reverse != "" { // a cancellation would open them in the source too
+			return checkNotReversing(m)
+		}
 		if topics, err = a.selectTopics(img, (*meta.Topic).Mirrored); err != nil {
 			return err
 		}
@@ -30,8 +33,13 @@ func (s *Service) failover(ctx context.Context, a *action) error {
 		}
 		a.result.LeftOut = last.gaps(img, m)
 		s.commitSafeOffsets(ctx, a, &last, topics, progress)
-		if a.whole() {
-			c.State.Phase = meta.MirrorPromoted
+		if a.whole() && m.Phase.Copies() {
+			c.State.Phase, c.Disown = meta.MirrorPromoted, unwanted[bool](m, userAtFailover, nil)
+			for key, d := range definitionsOf(img) {
+				if d.isUser() && owns(m, key) && len(m.Owned)+len(c.Own) < meta.MaxMirrorOwned {
+					c.Own = append(c.Own, d.contentKey())
+				}
+			}
 		}
 		if !last.completeAt.IsZero() {
 			c.State.CompleteAt = max(m.CompleteAt, last.completeAt.UnixMilli())

@@ -100,7 +100,7 @@ func (w *worker) settleOwnership(ctx context.Context, r *round, m *meta.Mirror) 
 	img, h := w.node.Image(), &r.homes
 	h.standby = h.reversed || (r.balsa && len(slices.Collect(img.MirrorTopics(w.name))) > 0)
 	for t := range img.Topics() {
-		h.standby = h.standby && (h.reversed || t.Internal || t.HasLedger() || t.Mirrored())
+		h.standby = h.standby && (h.reversed || t.Internal || t.Mirrored() || (t.HasLedger() && r.selects(t.Name)))
 	}
 	if m = w.mirror(img); m == nil || !h.standby {
 		return nil

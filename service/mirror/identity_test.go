@@ -111,7 +111,24 @@ func TestRuleM15OwnershipOutlivesTheMirror(t *testing.T) {
 	b.employs("stayer")
 }
 
-// The source may have a new cluster ID, so that no earlier mirror has left its keys.
+func TestKeysWaitForTheNextMirrorOfTheSameName(t *testing.T) {
+	t.Parallel()
+	src, b := startPair(t)
+	src.hire("leaver", "stayer")
+	_, err := b.api.CreateMirror(t.Context(), api.NewMirror{Name: "sibling", Settings: map[string]string{
+		config.MirrorBootstrap: src.address, config.MirrorRefresh: "100", config.MirrorTopicsInclude: "none",
+		config.MirrorACLInclude: "", config.MirrorDefinitions: "false",
+	}})
+	testkit.Must(t, err)
+	b.awaitRound()
+	b.do(api.MirrorDelete, withTopics)
+	restored := startBroker(t)
+	restored.hire("stayer")
+	b.create(restored.address, 0)
+	b.awaitRound()
+	b.employs("stayer")
+}
+
 func TestStandbyOwnsWhatBothClustersHad(t *testing.T) {
 	t.Parallel()
 	src, b := startPair(t)
@@ -122,6 +139,12 @@ func TestStandbyOwnsWhatBothClustersHad(t *testing.T) {
 	if m := b.awaitRound(); b.allowed() != "ours" || !leavesOut(m, "acl", "User:ours") {
 		t.Errorf("the standby allows %s, and lists %+v", b.allowed(), m.LeftOut)
 	}
+	b.manage(http.MethodPut, object{"durable": true}, "queues", "/", "own") // It is no mere standby now.
+	src.allow("ours")
+	b.awaitRound()
+	src.revoke("ours")
+	b.awaitRound()
+	testkit.Must(t, equal(b.allowed(), "ours"))
 }
 
 func TestRuleM15NothingIsCopiedBackToItsHome(t *testing.T) {
@@ -161,6 +184,9 @@ func TestRuleM15ReversalDoesNotUndoAMissedRevocation(t *testing.T) {
 	first.revoke("leaver")
 	second.refuses(api.MirrorReverse, all, "leaver")
 	second.revoke("leaver")
+	first.manage(http.MethodPut, object{"password": "after a leak", "tags": ""}, "users", "stayer")
+	second.refuses(api.MirrorReverse, all, "stayer")
+	second.manage(http.MethodPut, object{"password": "after a leak", "tags": ""}, "users", "stayer")
 	second.reverse()
 	first.awaitRound()
 	first.employs("stayer")

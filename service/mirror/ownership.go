@@ -20,6 +20,7 @@ const (
 	copiedQueue     = "q" // never changed or removed
 	copiedTopic     = "t" // precedes the name of a copy
 	promotedTopic   = "p" // a topic of the source that has left the mirror
+	userAtFailover  = "u" // the credentials that a user had at the last failover
 	// seenInSource precedes the key of something that the source has, but that the mirror did not create here. A standby
 	// owns it from the next round on. Any other cluster reports it when the source revokes it.
 	seenInSource = "s"
@@ -119,10 +120,10 @@ func copiedFrom(img *meta.Image, clusterID string) (promoted, following *api.Mir
 	return promoted, following
 }
 
-// The keys of a deleted mirror wait in runtime parameters for the next mirror of its source. Each value is an
-// api.MirrorCopied.
+// The keys of a deleted mirror wait in runtime parameters for the next mirror with its source or its name. A parameter is
+// named "MIRROR TIME NUMBER CLUSTERID", and its value is an api.MirrorCopied.
 const (
-	savedKeys        = "mirror-of-" // precedes the source's cluster ID in the component
+	savedKeys        = "deleted-mirror" // the component
 	keysPerParameter = 500
 )
 
@@ -147,17 +148,25 @@ func (s *Service) saveKeys(ctx context.Context, name string) error {
 	var commands []meta.Command
 	for some := range slices.Chunk(keys, keysPerParameter) {
 		value, _ := json.Marshal(api.MirrorCopied{Keys: some}) // cannot fail
-		key := meta.ParameterKey{Component: savedKeys + m.SourceClusterID, Name: fmt.Sprint(m.CreatedAt, len(commands))}
+		key := meta.ParameterKey{Component: savedKeys}
+		key.Name = fmt.Sprintf("%s %d %d %.200s", m.Name, m.CreatedAt, len(commands), m.SourceClusterID)
 		commands = append(commands, meta.SetParameters{Changes: []meta.Parameter{{ParameterKey: key, Value: string(value)}}})
 	}
 	return cmp.Or(s.node.Metadata.Change(ctx, commands...)...)
 }
 
-// inheritKeys takes over the keys of the earlier mirrors of the same source.
+// inheritKeys takes over the keys of deleted mirrors in the first rounds of a new one. A restored source has another
+// cluster ID, so the mirror's name counts too.
 func (w *worker) inheritKeys(ctx context.Context, r *round, m *meta.Mirror) error {
-	saved := w.node.Image().Parameters.Of(savedKeys + m.SourceClusterID)
+	if m.CompleteAt != 0 || !(r.config.CopiesACLs() || r.config.Definitions) {
+		return nil
+	}
+	img := w.node.Image()
+	saved := slices.DeleteFunc(img.Parameters.Of(savedKeys), func(p meta.Parameter) bool {
+		return !strings.HasSuffix(p.Name, " "+m.SourceClusterID) && !(r.balsa && strings.HasPrefix(p.Name, m.Name+" "))
+	})
 	// A mirror that is being deleted is paused, and must not take its own keys.
-	if now := w.mirror(w.node.Image()); len(saved) == 0 || now == nil || now.Paused {
+	if m = w.mirror(img); len(saved) == 0 || m == nil || m.Paused {
 		return nil
 	}
 	var all [][]byte

@@ -54,12 +54,16 @@ func (w *worker) decidePromotion(ctx context.Context, r *round, progress progres
 	if lacks != nil {
 		obstacles = append(obstacles, sentence(lacks))
 	}
-	switch cause := cmp.Or(lacks, unpromotable(m.Name, topics, progress, false)); {
+	cause, patience := cmp.Or(lacks, unpromotable(m.Name, topics, progress, false)), w.s.o.Quiet
+	if cause == nil && !r.whole {
+		cause, patience = w.snapshot().err, outageGrace
+	}
+	switch {
 	case cause == nil || m.Reverse == "":
 		w.blocked = time.Time{}
 	case w.blocked.IsZero(): // it may pass, like a topic that the source is just creating
 		w.blocked = time.Now()
-	case time.Since(w.blocked) >= w.s.o.Quiet: // rule M18
+	case time.Since(w.blocked) >= patience: // rule M18
 		return nil, w.undoReversal(ctx, m, cause)
 	}
 	if len(obstacles) > 0 {

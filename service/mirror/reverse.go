@@ -73,14 +73,18 @@ func (s *Service) reverse(ctx context.Context, a *action) error {
 		return fmt.Errorf("mirror %s has no topics to reverse. To switch back, run `balsa mirror reverse` in the other "+
 			"cluster", m.Name)
 	}
-	req.Name, req.DefaultName, req.Settings = cmp.Or(a.MirrorChange.Name, m.Reverse), m.Name, a.Settings
+	req.Name, req.DefaultName, req.Settings = cmp.Or(a.MirrorChange.Name, m.Reverse), m.Name, map[string]*string{}
+	if excluded, ok := m.Settings[config.MirrorPropertiesExclude]; ok { // an older source may ignore the defaults
+		req.Settings[config.MirrorPropertiesExclude] = &excluded
+	}
+	maps.Copy(req.Settings, a.Settings)
 	req.Defaults, req.Step, req.DryRun = reverseDefaults(img, m), api.ReversalBegin, a.DryRun
 	src, err := s.connect(ctx, m.Name, m.Settings, m.SourceClusterID)
 	if err != nil {
 		return fmt.Errorf("%w. Without the source, only `balsa mirror failover %s` is possible", err, m.Name)
 	}
 	defer src.Close()
-	if err := src.checkMissedRevocations(ctx, img, m); err != nil && !a.Force {
+	if err := src.checkMissedChanges(ctx, img, m, s.node.Config()); err != nil && !a.Force {
 		return err
 	}
 	s.switching.Lock()

@@ -131,7 +131,7 @@ func copiesOtherTopics(img *meta.Image, name string, req api.MirrorReversal) boo
 		if asked[t.ID] && t.Mirror.Phase == meta.MirrorClosed {
 			return false
 		}
-		others = others || (!asked[t.ID] && t.Mirror.Phase.Copies())
+		others = others || (!asked[t.ID] && t.Mirrored())
 	}
 	return others
 }

@@ -1,10 +1,12 @@
 package mirror
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
@@ -12,7 +14,8 @@ import (
 	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
-// This file refuses the reversals that would bring back a revoked permission (rule M15).
+// This file refuses the reversals that would bring back a revoked permission (rule M15), or an outdated
+// retention (rule M17).
 
 // permissions are the ACLs and definitions of a cluster, by their keys. A map is nil if it is unknown.
 type permissions struct {
@@ -38,18 +41,19 @@ func (s *source) permissions(ctx context.Context, img *meta.Image) (p permission
 	return p, nil
 }
 
-// revokedIn names the users and ACLs that a mirror has copied, and that p has but other lacks. If changed is true, it
-// includes the users that differ.
+// revokedIn names the users and ACLs that a mirror has copied, and that p has but other lacks. It includes the
+// users that differ, if changed is true or p has not changed them since a failover.
 func (p permissions) revokedIn(other permissions, m *meta.Mirror, changed bool) (names []string) {
+	copied := func(key string) bool { return owns(m, key) || owns(m, seenInSource+key) }
 	for key, a := range p.acls {
-		if _, exists := other.acls[key]; !exists && other.acls != nil && a.Allow && owns(m, key) {
+		if _, exists := other.acls[key]; !exists && other.acls != nil && a.Allow && copied(key) {
 			names = append(names, humanize.Name(a.String()))
 		}
 	}
 	for key, d := range p.definitions {
 		theirs, exists := other.definitions[key]
-		_, isUser := d.create.(meta.SetUsers)
-		if isUser && other.definitions != nil && owns(m, key) && (!exists || (changed && !d.equal(theirs))) {
+		outdated := !exists || ((changed || owns(m, d.contentKey())) && !d.equal(theirs))
+		if d.isUser() && other.definitions != nil && copied(key) && outdated {
 			names = append(names, d.name)
 		}
 	}
@@ -57,18 +61,37 @@ func (p permissions) revokedIn(other permissions, m *meta.Mirror, changed bool) 
 	return names
 }
 
-// checkMissedRevocations refuses a reversal after a failover that has kept users or ACLs which the source has deleted.
-func (s *source) checkMissedRevocations(ctx context.Context, img *meta.Image, m *meta.Mirror) error {
-	failedOver := func(t *meta.Topic) bool { return t.Mirror.FailedOver }
-	if !s.balsa || m.Phase.Copies() || !slices.ContainsFunc(slices.Collect(img.MirrorTopics(m.Name)), failedOver) {
+// checkMissedChanges refuses a reversal after a failover that has missed a revocation or a longer retention.
+func (s *source) checkMissedChanges(ctx context.Context, img *meta.Image, m *meta.Mirror, b *config.Broker) error {
+	var failedOver []string
+	for t := range img.MirrorTopics(m.Name) {
+		if t.Mirror.FailedOver {
+			failedOver = append(failedOver, t.Name)
+		}
+	}
+	if !s.balsa || m.Phase.Copies() || len(failedOver) == 0 {
 		return nil
 	}
 	theirs, err := s.permissions(ctx, img)
-	if revoked := permissionsOf(img).revokedIn(theirs, m, false); len(revoked) > 0 {
-		return fmt.Errorf("the source has revoked %s, which this cluster has kept since the failover. Delete these here, "+
-			"or add --force to copy them back", humanize.List(revoked, 10))
+	missed, copies := permissionsOf(img).revokedIn(theirs, m, false), config.ResolveMirror(m.Settings).CopiesProperty
+	settings, _, unread := s.settings(ctx, failedOver)
+	limit := func(value string) uint64 { // A negative value is the highest.
+		n, _ := strconv.ParseInt(value, 10, 64)
+		return uint64(max(n, -1))
 	}
-	return err
+	for _, topic := range failedOver {
+		for _, name := range []string{"retention.bytes", "retention.ms"} {
+			there, _ := valueOf(settings[topic], name)
+			if copies(name) && limit(there) > limit(cmp.Or(img.Topic(topic).Configs[name], config.InheritedByTopic(name, b))) {
+				missed = append(missed, "the higher "+name+" of topic "+topic)
+			}
+		}
+	}
+	if len(missed) > 0 {
+		return fmt.Errorf("the failover may have missed changes or revocations in the source, which a reversal would "+
+			"undo: %s. Make these changes here, or add --force", humanize.List(missed, 10))
+	}
+	return cmp.Or(err, unread)
 }
 
 // checkNoneReturns refuses a switch back to an older version that still has users, passwords or ACLs that were revoked

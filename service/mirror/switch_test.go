@@ -75,6 +75,9 @@ func TestRuleM17FormerPrimaryFollowsOnlyLaterDeletions(t *testing.T) {
 	second.do(api.MirrorFailover, all)
 	second.trim("orders", 1)
 	second.produce("orders", "d")
+	first.set("orders", "retention.ms", new("-1"))
+	second.refuses(api.MirrorReverse, all, "retention.ms of topic orders")
+	second.set("orders", "retention.ms", new("-1"))
 	second.reverse()
 	first.awaitCopied(1)
 	first.reads("orders", "0:a", "1:b", "2:c", "3:d")
@@ -160,6 +163,7 @@ func TestRuleM18BlockedReversalUndoesItself(t *testing.T) {
 	first.begin("orders", "open")
 	second.do(api.MirrorReverse, all)
 	second.refuses(api.MirrorPause, all, "is being reversed")
+	second.refuses(api.MirrorFailover, onlyOrders, "is being reversed")
 	second.createTopic("taken", 1, nil)
 	first.createTopic("taken", 1, nil)
 	if m := fmt.Sprint(second.awaitState(api.MirrorCopying)); !strings.Contains(m, "does not copy topic taken") {
@@ -167,6 +171,27 @@ func TestRuleM18BlockedReversalUndoesItself(t *testing.T) {
 	}
 	first.awaitState(api.MirrorPromoted)
 	first.produce("orders", "d")
+}
+
+func TestTwoReversalsDoNotShareAMirror(t *testing.T) {
+	t.Parallel()
+	first, second := startPair(t)
+	first.begin("orders", "open")
+	second.do(api.MirrorReverse, all)
+	_, err := first.api.ReverseMirror(t.Context(), api.MirrorReversal{
+		ClusterID: first.node.ClusterID(), SourceClusterID: second.node.ClusterID(), Step: api.ReversalBegin,
+	})
+	failsWith(t, err, "--name")
+}
+
+func TestLateCancellationOpensNoStandby(t *testing.T) {
+	t.Parallel()
+	first, second := startPair(t)
+	second.reverse()
+	_, err := first.api.ReverseMirror(t.Context(), api.MirrorReversal{
+		ClusterID: first.node.ClusterID(), SourceClusterID: second.node.ClusterID(), Step: api.ReversalCancel, Name: name,
+	})
+	failsWith(t, err, "already copies")
 }
 
 func TestReversalRefusesToSelectTopics(t *testing.T) {
