@@ -173,11 +173,11 @@ func needs(m *api.Mirror, groups []string, topic string) bool {
 	})
 }
 
-// reached returns the time up to which a wait is satisfied. Where the time of completeness stands still, the state of
-// a group decides, which refers to the last round.
+// reached returns the time up to which a wait is satisfied. Where the time of completeness may stand still, the last
+// round counts, to which the state of a group refers.
 func reached(m *api.Mirror, groups []string) time.Time {
 	lacksTopic := slices.ContainsFunc(m.LeftOut, func(n api.MirrorNotice) bool { return n.IsTopic() && n.IsMissing() })
-	if len(groups) > 0 && (m.AllPromoted() || lacksTopic) {
+	if m.AllPromoted() || (len(groups) > 0 && lacksTopic) {
 		return m.Observed
 	}
 	return m.CompleteUpTo
@@ -194,7 +194,7 @@ func upToDate(c *cli.Context) func(*api.Mirror) (bool, error) {
 			rounds = append(rounds, m.Observed)
 		}
 		done, err := copied(m)
-		if m.AllPromoted() && (!c.IsSet("group") || (m.State == api.MirrorPromoted && time.Now().After(m.WatchedUntil))) {
+		if m.State == api.MirrorPromoted && (!c.IsSet("group") || time.Now().After(m.WatchedUntil)) {
 			return done, err
 		}
 		return done && len(rounds) == 2 && reached(m, c.StringSlice("group")).After(rounds[1]), err

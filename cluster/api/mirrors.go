@@ -117,7 +117,7 @@ type MirrorResult struct {
 	Incomplete []string `json:"incomplete,omitempty"`
 	// Destroys lists what is deleted with the topics, and may exist nowhere else.
 	Destroys []string `json:"destroys,omitempty"`
-	// LeftOut lists what the mirror lacked when a failover began.
+	// LeftOut lists what the mirror lacked when a failover or reversal began.
 	LeftOut []MirrorNotice `json:"left_out,omitempty"`
 }
 

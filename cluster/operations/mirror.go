@@ -181,9 +181,11 @@ func MirrorGaps(r *api.MirrorResult) (sentences []string) {
 	if !r.Mirror.LeftOutKnown {
 		sentences = append(sentences, GapsUnknown)
 	}
-	notices := r.LeftOut
-	if notices == nil {
-		notices = r.Mirror.LeftOut
+	notices := slices.Clone(r.LeftOut)
+	for _, n := range r.Mirror.LeftOut {
+		if !slices.ContainsFunc(r.LeftOut, func(was api.MirrorNotice) bool { return was.Kind == n.Kind && was.Name == n.Name }) {
+			notices = append(notices, n)
+		}
 	}
 	for _, n := range notices {
 		if n.Kind == api.NoticeCoordinators {

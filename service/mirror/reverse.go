@@ -60,6 +60,11 @@ func (s *Service) reverse(ctx context.Context, a *action) error {
 	if err := s.beginPromotion(a, img, m, &meta.UpdateMirror{}, progress); err != nil {
 		return err
 	}
+	// Groups are not compared after the switch. Offsets that only wait for records arrive before it.
+	v := s.worker(a.Name).snapshot()
+	a.result.LeftOut = slices.DeleteFunc(v.gaps(img, m), func(n api.MirrorNotice) bool {
+		return n.Kind == api.NoticeOffsets && !v.groups[n.Name].ahead
+	})
 	before, after := config.ResolveMirror(m.Settings), config.ResolveMirror(meta.Altered(m.Settings, a.Settings, false))
 	var names []string
 	for t := range img.MirrorTopics(m.Name) {

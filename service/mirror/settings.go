@@ -148,7 +148,7 @@ func keepOwnSettings(changes map[string]*string, have map[string]string, source 
 		// The source's lack of a setting means nothing if it could not copy the setting.
 		_, shown := valueOf(source, name)
 		s := config.Lookup(config.ScopeTopic, name)
-		uncopied := !shown || s == nil || s.NoEffect() || name == config.RestoreHold || name == config.SchemaRegistry
+		uncopied := !shown || s == nil || s.NoEffect() || name == config.SchemaRegistry
 		if _, set := have[name]; !set || uncopied {
 			delete(changes, name)
 		}

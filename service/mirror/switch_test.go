@@ -94,13 +94,19 @@ func TestRuleM17HoldProtectsBothClusters(t *testing.T) {
 		testkit.Must(t, equal(second.node.Image().Topic("orders").Hold(), hold))
 	}
 	second.reverse()
-	second.set("orders", config.RestoreHold, nil) // as in a version that does not copy holds
 	second.trim("orders", 2)
 	second.produce("orders", "d")
 	first.awaitRound()
 	first.reads("orders", "0:a", "1:b", "2:c", "3:d")
-	first.set("orders", config.RestoreHold, nil)
+	second.set("orders", config.RestoreHold, nil)
 	first.awaitStart("orders", 2)
+
+	// A hold that was never copied stays.
+	first.do(api.MirrorFailover, all)
+	second.set("orders", config.RestoreHold, new(config.HoldAll))
+	first.reverse()
+	second.awaitGap("setting:"+config.RestoreHold, api.SeverityBlocking)
+	testkit.Must(t, equal(second.node.Image().Topic("orders").Hold(), config.HoldAll))
 }
 
 func TestSwitchChangesNoSettingOfThePrimary(t *testing.T) {
@@ -220,4 +226,6 @@ func TestGroupThatIsAheadInTheStandbyIsNamed(t *testing.T) {
 	second.start()
 	second.awaitGroup("running", api.GroupMoved)
 	second.refuses(api.MirrorReverse, all, "moved-group running")
+	named := second.do(api.MirrorReverse, api.MirrorChange{Force: true}).LeftOut
+	testkit.Must(t, equal(severity(named, "offsets:idle")+" "+severity(named, "moved-group:running"), "note missing"))
 }

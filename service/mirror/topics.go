@@ -35,7 +35,8 @@ const sourceChanged = "the source's topic "
 type topicMemory struct {
 	absent       int // consecutive rounds in which the source's topic was missing
 	settingsRead time.Time
-	promoting    bool // it was being promoted when its settings were last read
+	promoting    bool   // it was being promoted when its settings were last read
+	heldSince    uint64 // the generation of the link under which the source has had a hold, or 0
 	leftOut      []api.MirrorNotice
 	ends         []int64
 	still        time.Time // when ends was first read
@@ -292,6 +293,13 @@ func (w *worker) applySettings(
 	changes := settingChanges(t.Configs, overrides, hiddenSettings(source, m), m)
 	if t.Mirror.Adopted {
 		keepOwnSettings(changes, t.Configs, source, w.node.Config())
+	}
+	if kind, _ := config.HoldOf(overrides); kind != config.HoldNone {
+		w.topics[t.ID].heldSince = t.Mirror.Generation
+	} else if t.Mirror.Adopted && t.OnHold() && w.topics[t.ID].heldSince != t.Mirror.Generation { // rule M17
+		const reason = "only this cluster has the hold, and a switch would bring it back. `balsa backup resume` ends it"
+		leftOut = append(leftOut, api.MirrorNotice{Kind: api.NoticeSetting, Name: config.RestoreHold, Reason: reason})
+		delete(changes, config.RestoreHold)
 	}
 	if isTiered(source) && !m.Tiering && !config.Tiered(t.Configs) {
 		const reason = "this cluster keeps all records on its disks, unless the mirror has " + config.MirrorTiering + "=true"
