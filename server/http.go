@@ -45,7 +45,7 @@ func (s *Server) startHTTP() error {
 		Recovery: s.recover,
 		Rebuild:  s.rebuild,
 		Broker:   s.actOnBroker,
-		Remote:   s.remoteRoutes,
+		Remote:   s.storeMaintenance.Load,
 		Backups:  s.backupRoutes,
 		Schemas:  s.schemaRoutes,
 

@@ -69,14 +69,6 @@ func (s *Server) backupRoutes() admin.Backups {
 	return nil
 }
 
-// remoteRoutes provides /v1/remote. It returns nil while the broker is starting.
-func (s *Server) remoteRoutes() admin.Remote {
-	if k := s.storeMaintenance.Load(); k != nil {
-		return k
-	}
-	return nil
-}
-
 func (s *Server) closeRemote() {
 	if k := s.storeMaintenance.Load(); k != nil {
 		k.Close()

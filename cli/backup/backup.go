@@ -29,6 +29,13 @@ func Command() *cli.Command {
 	}
 }
 
+// withAPI returns an action that makes all its requests with one client.
+func withAPI(action func(*cli.Context, api.Client) error) cli.ActionFunc {
+	return func(c *cli.Context) error {
+		return base.WithAPI(c, func(client api.Client) error { return action(c, client) })
+	}
+}
+
 func createCommand() *cli.Command {
 	return &cli.Command{
 		Name: "create", Usage: "back up the cluster now",
@@ -40,22 +47,20 @@ object. The setting balsa.backup.topics.exclude leaves topics and queues out.
 Examples:
    balsa backup create --wait`,
 		Flags: base.APIFlags(waitFlag(), timeoutFlag(), base.OutputFlag()),
-		Action: func(c *cli.Context) error {
-			return base.WithAPI(c, func(client api.Client) error {
-				if !c.Bool("wait") {
-					job, err := client.CreateBackup(c.Context)
-					if err != nil {
-						return err
-					}
-					return showLine(c, job, "the backup has started; follow it with %s", followCommand(c))
-				}
-				job, err := runJob(c, client, client.CreateBackup)
+		Action: withAPI(func(c *cli.Context, client api.Client) error {
+			if !c.Bool("wait") {
+				job, err := client.CreateBackup(c.Context)
 				if err != nil {
 					return err
 				}
-				return showCreated(c, job)
-			})
-		},
+				return showLine(c, job, "the backup has started; follow it with %s", followCommand(c))
+			}
+			job, err := runJob(c, client, client.CreateBackup)
+			if err != nil {
+				return err
+			}
+			return showCreated(c, job)
+		}),
 	}
 }
 
@@ -108,10 +113,8 @@ Examples:
 			&cli.StringFlag{Name: "cluster", Usage: "list only the backups of the cluster with this `ID`"},
 			base.OutputFlag(),
 		),
-		Action: func(c *cli.Context) error {
-			list, err := base.CallAPI(c, func(client api.Client) (*api.BackupList, error) {
-				return client.Backups(c.Context, c.String("cluster"))
-			})
+		Action: withAPI(func(c *cli.Context, client api.Client) error {
+			list, err := client.Backups(c.Context, c.String("cluster"))
 			if err != nil {
 				return err
 			}
@@ -124,7 +127,7 @@ Examples:
 			}
 			header := []string{"BACKUP", "TIME", "STATE", "TOPICS", "QUEUES", "SIZE", "UPLOADED", "CLUSTER"}
 			return base.Show(c, append([]api.Backup{}, list.Backups...), header, rows)
-		},
+		}),
 	}
 }
 
@@ -135,18 +138,16 @@ func statusCommand() *cli.Command {
    balsa backup status
    balsa backup status --wait    # until no backup or restore is running`,
 		Flags: base.APIFlags(waitFlag(), timeoutFlag(), base.OutputFlag()),
-		Action: func(c *cli.Context) error {
-			return base.WithAPI(c, func(client api.Client) error {
-				s, err := client.BackupStatus(c.Context)
-				if err == nil && c.Bool("wait") {
-					s, err = follow(c, client, func(s *api.BackupStatus) (string, error) { return runningText(s), nil })
-				}
-				if err != nil {
-					return err
-				}
-				return base.ShowText(c, s, func(w io.Writer) error { return printStatus(w, s) })
-			})
-		},
+		Action: withAPI(func(c *cli.Context, client api.Client) error {
+			s, err := client.BackupStatus(c.Context)
+			if err == nil && c.Bool("wait") {
+				s, err = follow(c, client, func(s *api.BackupStatus) (string, error) { return runningText(s), nil })
+			}
+			if err != nil {
+				return err
+			}
+			return base.ShowText(c, s, func(w io.Writer) error { return printStatus(w, s) })
+		}),
 	}
 }
 
@@ -251,17 +252,15 @@ Examples:
    balsa backup verify
    balsa backup verify 20261226T193000Z-5f3a9c1e`,
 		Flags: base.APIFlags(timeoutFlag(), base.OutputFlag()),
-		Action: func(c *cli.Context) error {
-			return base.WithAPI(c, func(client api.Client) error {
-				job, err := runJob(c, client, func(ctx context.Context) (*api.BackupJob, error) {
-					return client.VerifyBackup(ctx, cmp.Or(c.Args().First(), api.LatestBackup))
-				})
-				if err != nil {
-					return err
-				}
-				return showVerified(c, job)
+		Action: withAPI(func(c *cli.Context, client api.Client) error {
+			job, err := runJob(c, client, func(ctx context.Context) (*api.BackupJob, error) {
+				return client.VerifyBackup(ctx, cmp.Or(c.Args().First(), api.LatestBackup))
 			})
-		},
+			if err != nil {
+				return err
+			}
+			return showVerified(c, job)
+		}),
 	}
 }
 

@@ -43,14 +43,15 @@ Examples:
 			case c.Bool("undo") && c.Bool("force"):
 				return base.Usagef("--force does not apply to --undo")
 			case c.Bool("undo"):
-				return undoTakeOver(c, c.Args().First())
+				return withAPI(undoTakeOver)(c)
 			}
-			return takeOver(c, c.Args().First(), c.Bool("force"))
+			return withAPI(takeOver)(c)
 		},
 	}
 }
 
-func takeOver(c *cli.Context, other string, force bool) error {
+func takeOver(c *cli.Context, client api.Client) error {
+	other, force := c.Args().First(), c.Bool("force")
 	preview := struct {
 		Effect string `json:"effect"`
 		*api.TakeOverPlan
@@ -58,10 +59,8 @@ func takeOver(c *cli.Context, other string, force bool) error {
 		"retention and including the newest, and so all its topics and queues that were not restored",
 		humanize.Name(other))}
 	if c.Bool("dry-run") || base.ShouldPrompt(c) {
-		plan, err := callIfKnown(c, func(client api.Client) (*api.TakeOverPlan, error) {
-			return client.PlanTakeOver(c.Context, other, force)
-		})
-		if err != nil {
+		plan, err := client.PlanTakeOver(c.Context, other, force)
+		if err != nil && !lacksRoute(err) {
 			return err
 		}
 		preview.TakeOverPlan = plan
@@ -73,24 +72,16 @@ func takeOver(c *cli.Context, other string, force bool) error {
 	if agreed, err := base.RequireConsent(c, preview.Effect); !agreed {
 		return err
 	}
-	owner, err := base.CallAPI(c, func(client api.Client) (*api.RemoteOwner, error) {
-		return client.TakeOver(c.Context, other, force)
-	})
+	owner, err := client.TakeOver(c.Context, other, force)
 	if err != nil {
 		return err
 	}
 	return showLine(c, owner, "cluster %s now manages the objects of cluster %s", owner.Cluster, other)
 }
 
-// callIfKnown returns nil without an error if the broker is too old to have the route.
-func callIfKnown[T any](c *cli.Context, call func(api.Client) (*T, error)) (*T, error) {
-	return base.CallAPI(c, func(client api.Client) (*T, error) {
-		result, err := call(client)
-		if api.HasStatus(err, http.StatusNotFound) || api.HasStatus(err, http.StatusMethodNotAllowed) {
-			return nil, nil
-		}
-		return result, err
-	})
+// lacksRoute reports whether a request has failed because the broker is too old for it.
+func lacksRoute(err error) bool {
+	return api.HasStatus(err, http.StatusNotFound) || api.HasStatus(err, http.StatusMethodNotAllowed)
 }
 
 func takeOverText(p *api.TakeOverPlan) string {
@@ -108,15 +99,11 @@ func takeOverText(p *api.TakeOverPlan) string {
 	return text
 }
 
-func undoTakeOver(c *cli.Context, cluster string) error {
-	owner, err := checkAndChange(c, api.Client.UndoTakeOver, cluster, func(*api.RemoteOwner) string {
+func undoTakeOver(c *cli.Context, client api.Client) error {
+	return checkAndChange(c, client.UndoTakeOver, "the take-over of cluster %s is undone", func(*api.RemoteOwner) string {
 		return fmt.Sprintf("this lets cluster %s delete its objects again, except those that other clusters have "+
-			"claimed; objects that were deleted since the take-over do not return", humanize.Name(cluster))
+			"claimed; objects that were deleted since the take-over do not return", humanize.Name(c.Args().First()))
 	})
-	if owner == nil {
-		return err
-	}
-	return showLine(c, owner, "the take-over of cluster %s is undone", cluster)
 }
 
 func releaseCommand() *cli.Command {
@@ -132,41 +119,35 @@ instead. Put -- before an ID that starts with a dash.
 Examples:
    balsa remote release q1Sh-9_ISia_zwGINzRvyQ`,
 		Flags: base.APIFlags(base.RemovalFlags()...),
-		Action: func(c *cli.Context) error {
-			cluster := c.Args().First()
-			released, err := checkAndChange(c, api.Client.ReleaseClaims, cluster, func(r *api.RemoteClaims) string {
+		Action: withAPI(func(c *cli.Context, client api.Client) error {
+			return checkAndChange(c, client.ReleaseClaims, "released the claims of cluster %s", func(r *api.RemoteClaims) string {
 				var objects int64
 				for _, claim := range r.Claims {
 					objects += claim.Objects
 				}
 				return fmt.Sprintf("this lets the cluster delete %s that cluster %s and its backups need",
-					humanize.Plural(objects, "object"), humanize.Name(cluster))
+					humanize.Plural(objects, "object"), humanize.Name(c.Args().First()))
 			})
-			if released == nil {
-				return err
-			}
-			return showLine(c, released, "released the claims of cluster %s", cluster)
-		},
+		}),
 	}
 }
 
-// checkAndChange makes a request as a dry run, confirms its effect, and repeats it. It returns nil unless the change
-// was made.
+// checkAndChange makes a request about the command's argument as a dry run, confirms its effect, and repeats it. It
+// then prints the format done with that argument.
 func checkAndChange[T any](
-	c *cli.Context, request func(api.Client, context.Context, string, bool) (*T, error), cluster string,
-	effect func(*T) string,
-) (*T, error) {
-	call := func(dryRun bool) (*T, error) {
-		return base.CallAPI(c, func(client api.Client) (*T, error) { return request(client, c.Context, cluster, dryRun) })
-	}
-	plan, err := call(true)
+	c *cli.Context, request func(context.Context, string, bool) (*T, error), done string, effect func(*T) string,
+) error {
+	result, err := request(c.Context, c.Args().First(), true)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	if agreed, err := consent(c, effect(plan)); !agreed {
-		return nil, err
+	if agreed, err := consent(c, effect(result)); !agreed {
+		return err
 	}
-	return call(false)
+	if result, err = request(c.Context, c.Args().First(), false); err != nil {
+		return err
+	}
+	return showLine(c, result, done, c.Args().First())
 }
 
 // storeStatus is the output of balsa remote status.
@@ -177,14 +158,14 @@ type storeStatus struct {
 }
 
 // withClaims adds the claims to a status, unless the store is known to fail.
-func withClaims(c *cli.Context, s *api.RemoteStatus) storeStatus {
+func withClaims(c *cli.Context, client api.Client, s *api.RemoteStatus) storeStatus {
 	if !s.Works() {
 		return storeStatus{RemoteStatus: s}
 	}
 	ctx, cancel := context.WithTimeout(c.Context, claimsTimeout)
 	defer cancel()
-	claims, err := callIfKnown(c, func(client api.Client) (*api.RemoteClaims, error) { return client.RemoteClaims(ctx) })
-	if err != nil {
+	claims, err := client.RemoteClaims(ctx)
+	if err != nil && !lacksRoute(err) {
 		return storeStatus{RemoteStatus: s, ClaimsError: err.Error()}
 	}
 	return storeStatus{RemoteStatus: s, RemoteClaims: claims}

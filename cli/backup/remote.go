@@ -36,17 +36,17 @@ clusters claim objects of this one, and the reverse.
 Examples:
    balsa remote status`,
 		Flags: base.APIFlags(base.OutputFlag()),
-		Action: func(c *cli.Context) error {
-			s, err := base.CallAPI(c, func(client api.Client) (*api.RemoteStatus, error) { return client.Remote(c.Context) })
+		Action: withAPI(func(c *cli.Context, client api.Client) error {
+			s, err := client.Remote(c.Context)
 			if err != nil {
 				return err
 			}
 			if s.Location == "" {
 				return remote.ErrNotConfigured
 			}
-			status := withClaims(c, s)
+			status := withClaims(c, client, s)
 			return base.ShowText(c, status, func(w io.Writer) error { return printRemoteStatus(c, w, status) })
-		},
+		}),
 	}
 }
 
@@ -90,10 +90,8 @@ The command exits with 6 if a step fails, or if the brokers do not use the same 
 Examples:
    balsa remote check`,
 		Flags: base.APIFlags(base.OutputFlag()),
-		Action: func(c *cli.Context) error {
-			check, err := base.CallAPI(c, func(client api.Client) (*api.RemoteCheck, error) {
-				return client.CheckRemote(c.Context)
-			})
+		Action: withAPI(func(c *cli.Context, client api.Client) error {
+			check, err := client.CheckRemote(c.Context)
 			if err != nil {
 				return err
 			}
@@ -114,7 +112,7 @@ Examples:
 				})
 			}
 			return errors.Join(base.Show(c, check, []string{"BROKER", "WRITE", "READ", "DELETE", "RESULT"}, rows), failed)
-		},
+		}),
 	}
 }
 
@@ -131,19 +129,17 @@ those that only the copy needs.
 Examples:
    balsa remote init`,
 		Flags: base.APIFlags(base.RemovalFlags()...),
-		Action: func(c *cli.Context) error {
+		Action: withAPI(func(c *cli.Context, client api.Client) error {
 			const question = "this lets the cluster write to an object store that may lack its backups and tiered records"
 			if agreed, err := consent(c, question); !agreed {
 				return err
 			}
-			owner, err := base.CallAPI(c, func(client api.Client) (*api.RemoteOwner, error) {
-				return client.CreateRemoteMarker(c.Context)
-			})
+			owner, err := client.CreateRemoteMarker(c.Context)
 			if err != nil {
 				return err
 			}
 			return showLine(c, owner, "created the marker of cluster %s in %s", owner.Cluster, owner.Location)
-		},
+		}),
 	}
 }
 

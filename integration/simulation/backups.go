@@ -110,7 +110,7 @@ func (c *Cluster) SweepAndVerify(takeOver ...string) (swept remote.Swept, err er
 		}},
 		{"take over", func(ctx context.Context, p *Process) error {
 			for _, id := range takeOver {
-				if _, err := p.StoreMaintenance.TakeOver(ctx, id); err != nil {
+				if _, err := p.StoreMaintenance.TakeOver(ctx, id, false); err != nil {
 					return err
 				}
 			}

@@ -107,16 +107,14 @@ func (c *Client) sumUp(ctx context.Context, claims []claim) (list []Dependency, 
 	}
 	for d, count := range counts {
 		d.Objects = count
+		if d.LastSeen, err = c.LastSeen(ctx, d.Claimant); err != nil {
+			return nil, err
+		}
 		list = append(list, d)
 	}
 	slices.SortFunc(list, func(a, b Dependency) int {
 		return cmp.Or(cmp.Compare(a.Claimant, b.Claimant), cmp.Compare(a.Owner, b.Owner))
 	})
-	for i := range list {
-		if list[i].LastSeen, err = c.LastSeen(ctx, list[i].Claimant); err != nil {
-			return nil, err
-		}
-	}
 	return list, nil
 }
 

@@ -8,6 +8,7 @@ import (
 	"io"
 	"log/slog"
 	"slices"
+	"sync/atomic"
 	"time"
 )
 
@@ -35,10 +36,10 @@ type Options struct {
 // Client is a broker's access to a Store, and is itself a Store. Every call has a deadline (safety rule T6), and only
 // this cluster's objects can be changed, while its marker is present (T5). A Client does not retry failed calls.
 type Client struct {
-	store  Store
-	o      Options
-	health health
-	marker markerCache
+	store       Store
+	o           Options
+	health      health
+	markerValid atomic.Pointer[time.Time] // until when the marker need not be read again
 }
 
 // NewClient returns a client of store. It does not access the store.
@@ -211,7 +212,7 @@ func (c *Client) begin(ctx context.Context, op Op, name string, size int64, extr
 func (k *call) callBack(f func() error) error {
 	k.busy <- struct{}{}
 	defer func() { <-k.busy }()
-	if err := ended(k.ctx); err != nil {
+	if err := context.Cause(k.ctx); err != nil {
 		return err
 	}
 	k.timer.Stop()
@@ -226,7 +227,7 @@ func (k *call) callBack(f func() error) error {
 
 // end finishes the call with the store's result, records the outcome, and returns the error for the caller.
 func (k *call) end(err error) error {
-	timedOut := ended(k.ctx)
+	timedOut := context.Cause(k.ctx)
 	k.cancel(nil)
 	k.busy <- struct{}{}
 	k.timer.Stop()

@@ -44,7 +44,7 @@ func (d *Directory) path(name string) string { return filepath.Join(d.root, file
 // run calls f in a new goroutine, because file operations cannot be interrupted. If ctx ends, run returns while f may
 // still be running.
 func (d *Directory) run(ctx context.Context, f func() error) error {
-	if err := ended(ctx); err != nil {
+	if err := context.Cause(ctx); err != nil {
 		return err
 	}
 	select {
@@ -63,6 +63,19 @@ func (d *Directory) run(ctx context.Context, f func() error) error {
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
+}
+
+// query is run for an operation that returns something about a file.
+func query[T any](ctx context.Context, d *Directory, operation func(string) (T, error), file string) (none T, _ error) {
+	var result T // an abandoned operation may still write it
+	err := d.run(ctx, func() (err error) {
+		result, err = operation(file)
+		return err
+	})
+	if err != nil {
+		return none, err
+	}
+	return result, nil
 }
 
 func classifyFileError(err error) error {
@@ -123,7 +136,7 @@ func (d *Directory) write(ctx context.Context, file string, body Body) (err erro
 	defer func() { err = errors.Join(err, f.Close()) }()
 	r, buffer := body.Open(), make([]byte, min(body.Size, copyBufferBytes))
 	for written := int64(0); written < body.Size; {
-		if err := ended(ctx); err != nil {
+		if err := context.Cause(ctx); err != nil {
 			return err
 		}
 		chunk := buffer[:min(body.Size-written, copyBufferBytes)]
@@ -203,30 +216,19 @@ func (d *Directory) List(ctx context.Context, prefix string, visit func(Object) 
 
 // Clusters implements ClusterLister.
 func (d *Directory) Clusters(ctx context.Context) ([]string, error) {
-	var entries []fs.DirEntry
-	err := d.run(ctx, func() (err error) {
-		entries, err = d.fs.ReadDir(d.root)
-		return err
-	})
-	if err != nil {
-		return nil, err
-	}
+	entries, err := query(ctx, d, d.fs.ReadDir, d.root)
 	var ids []string
 	for _, e := range entries {
 		if e.IsDir() {
 			ids = append(ids, e.Name())
 		}
 	}
-	return ids, nil
+	return ids, err
 }
 
 // walk visits the objects below those entries of dir whose names begin with start. dir is empty or ends with a slash.
 func (d *Directory) walk(ctx context.Context, dir, start string, visit func(Object) error) error {
-	var entries []fs.DirEntry
-	err := d.run(ctx, func() (err error) {
-		entries, err = d.fs.ReadDir(d.path(dir))
-		return err
-	})
+	entries, err := query(ctx, d, d.fs.ReadDir, d.path(dir))
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) {
 		return nil
 	}
@@ -251,11 +253,7 @@ func (d *Directory) walk(ctx context.Context, dir, start string, visit func(Obje
 }
 
 func (d *Directory) visitFile(ctx context.Context, name string, visit func(Object) error) error {
-	var info fs.FileInfo
-	err := d.run(ctx, func() (err error) {
-		info, err = d.fs.Stat(d.path(name))
-		return err
-	})
+	info, err := query(ctx, d, d.fs.Stat, d.path(name))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil // deleted since the directory was read
 	}
@@ -292,12 +290,7 @@ func (c *Client) OnFileSystemOf(ctx context.Context, local string) bool {
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.o.Timeout())
 	defer cancel()
-	var root, other fs.FileInfo
-	err := d.run(ctx, func() (err error) {
-		if root, err = d.fs.Stat(d.root); err == nil {
-			other, err = d.fs.Stat(local)
-		}
-		return err
-	})
-	return err == nil && sameDevice(root, other)
+	root, rootErr := query(ctx, d, d.fs.Stat, d.root)
+	other, err := query(ctx, d, d.fs.Stat, local)
+	return rootErr == nil && err == nil && sameDevice(root, other)
 }

@@ -1,9 +1,6 @@
 package remote
 
-import (
-	"context"
-	"errors"
-)
+import "errors"
 
 // Errors about a single object. They do not affect the store's health.
 var (
@@ -69,12 +66,4 @@ func CauseOf(err error) Cause {
 func AboutObject(err error) bool {
 	return errors.Is(err, ErrNotFound) || errors.Is(err, ErrTruncated) || errors.Is(err, ErrUnreadable) ||
 		errors.Is(err, ErrLocked)
-}
-
-// ended returns the reason why ctx has ended, or nil.
-func ended(ctx context.Context) error {
-	if ctx.Err() == nil {
-		return nil
-	}
-	return context.Cause(ctx)
 }

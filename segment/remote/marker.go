@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"sync"
 	"time"
 )
 
@@ -26,11 +25,6 @@ type marker struct {
 	found   bool
 	renewed time.Time // by the store's clock
 	takenBy []string
-}
-
-type markerCache struct {
-	mu    sync.Mutex // guards valid
-	valid time.Time  // until when the marker need not be read again
 }
 
 func (c *Client) readMarker(ctx context.Context, cluster string) (marker, error) {
@@ -70,9 +64,7 @@ func (c *Client) ownMarker(ctx context.Context) (marker, error) {
 	default:
 		valid = began.Add(markerValidity)
 	}
-	c.marker.mu.Lock()
-	c.marker.valid = valid
-	c.marker.mu.Unlock()
+	c.markerValid.Store(&valid)
 	c.health.record(opMarker, 0, err)
 	return m, err
 }
@@ -90,10 +82,7 @@ func (c *Client) mayChange(ctx context.Context, name string) error {
 
 // CheckCachedMarker is like CheckMarker, but trusts a success for a minute.
 func (c *Client) CheckCachedMarker(ctx context.Context) error {
-	c.marker.mu.Lock()
-	valid := time.Now().Before(c.marker.valid)
-	c.marker.mu.Unlock()
-	if valid {
+	if until := c.markerValid.Load(); until != nil && time.Now().Before(*until) {
 		return nil
 	}
 	return c.CheckMarker(ctx)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/service/auth/authtest"
+	"github.com/balsa-broker/balsa/service/storemaint"
 )
 
 // A client without permissions is denied every route except the public ones. Each route is in routePermissions, and
@@ -28,7 +29,7 @@ func TestStranger(t *testing.T) {
 		Broker:   func(context.Context, int32, api.BrokerAction) (any, error) { return "secret", nil },
 		Mirrors:  func() Mirrors { return nil },
 		Backups:  func() Backups { return nil },
-		Remote:   func() Remote { return nil },
+		Remote:   func() *storemaint.Service { return nil },
 		Management: func() http.Handler {
 			return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusTeapot) })
 		},

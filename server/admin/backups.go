@@ -5,16 +5,13 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
-	"time"
 
 	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/cluster/operations"
 	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
-const (
-	backupTimeout     = 35 * time.Second
-	maxRestoreRequest = 16 << 10
-)
+const maxRestoreRequest = 16 << 10
 
 // Backups provides /v1/backups and /v1/restore. The methods of api.Client describe the operations.
 type Backups interface {
@@ -44,21 +41,12 @@ func (s *Server) backupRoutes(mux *authorizingMux) {
 	mux.HandleFunc("GET /v1/backups", limited(s.backups(func(b Backups, r *http.Request) (any, error) {
 		return b.List(r.Context(), r.URL.Query().Get("cluster"))
 	})))
-	mux.HandleFunc("GET /v1/backups/status", s.backups(func(b Backups, r *http.Request) (any, error) {
-		return b.Status(r.Context())
-	}))
-	mux.HandleFunc("POST /v1/backups", s.backups(func(b Backups, r *http.Request) (any, error) {
-		job, err := b.Create(r.Context())
-		s.auditURL(r, err)
-		return job, err
-	}))
-	mux.HandleFunc("POST /v1/backups/{backup}/verify", limited(s.backups(func(b Backups, r *http.Request) (any, error) {
-		job, err := b.Verify(r.Context(), r.PathValue("backup"))
-		s.auditURL(r, err)
-		return job, err
-	})))
-	mux.HandleFunc("POST /v1/restore", limited(s.restore))
-	mux.HandleFunc("POST /v1/restore/resume", limited(s.resumeRestored))
+	mux.HandleFunc("GET /v1/backups/status", s.backups(withoutArguments(Backups.Status)))
+	mux.HandleFunc("POST /v1/backups", s.backups(auditedByURL(s, withoutArguments(Backups.Create))))
+	verify := func(b Backups, r *http.Request) (any, error) { return b.Verify(r.Context(), r.PathValue("backup")) }
+	mux.HandleFunc("POST /v1/backups/{backup}/verify", limited(s.backups(auditedByURL(s, verify))))
+	mux.HandleFunc("POST /v1/restore", limited(withSelection(s, s.restore)))
+	mux.HandleFunc("POST /v1/restore/resume", limited(withSelection(s, s.resumeRestored)))
 	mux.HandleFunc("DELETE /v1/restore", s.backups(func(b Backups, r *http.Request) (any, error) {
 		result, err := b.CancelRestore(r.Context())
 		s.auditFailure(r, err)
@@ -71,72 +59,43 @@ func (s *Server) backupRoutes(mux *authorizingMux) {
 
 // backups responds with the result of an operation.
 func (s *Server) backups(operation func(Backups, *http.Request) (any, error)) http.HandlerFunc {
+	return storeHandler(api.BackupHeader, s.o.Backups, operation)
+}
+
+// withSelection passes the body to an operation. It rejects unknown fields, because a misspelled "topic" or "dry_run"
+// would change what is affected.
+func withSelection[T any](s *Server, operation func(Backups, *http.Request, T) (any, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		if r.Method != http.MethodGet && r.Method != http.MethodHead && r.Header.Get(api.BackupHeader) != "yes" {
-			writeText(w, http.StatusForbidden, "the header "+api.BackupHeader+": yes is missing\n")
+		var request T
+		body := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxRestoreRequest))
+		body.DisallowUnknownFields()
+		if err := body.Decode(&request); err != nil && r.Header.Get(api.BackupHeader) == "yes" {
+			writeText(w, http.StatusBadRequest, "the body must describe the request in JSON: "+err.Error()+"\n")
 			return
 		}
-		b := s.o.Backups()
-		if b == nil {
-			writeText(w, http.StatusServiceUnavailable, "the broker is starting\n")
-			return
-		}
-		ctx, cancel := context.WithTimeout(r.Context(), backupTimeout)
-		defer cancel()
-		result, err := operation(b, r.WithContext(ctx))
-		writeResult(w, result, err)
+		s.backups(func(b Backups, r *http.Request) (any, error) { return operation(b, r, request) })(w, r)
 	}
 }
 
-// readSelection rejects unknown fields, because a misspelled "topic" or "dry_run" would change what is affected.
-func readSelection(w http.ResponseWriter, r *http.Request, request any) (ok bool) {
-	body := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxRestoreRequest))
-	body.DisallowUnknownFields()
-	if err := body.Decode(request); err != nil && r.Header.Get(api.BackupHeader) == "yes" {
-		writeText(w, http.StatusBadRequest, "the body must describe the request in JSON: "+err.Error()+"\n")
-		return false
+func (s *Server) resumeRestored(b Backups, r *http.Request, request api.ResumeRequest) (any, error) {
+	result, err := b.ResumeRestored(r.Context(), request)
+	s.auditFailure(r, err)
+	if err == nil && !request.DryRun && len(result.Topics) > 0 {
+		s.audit(r, "end of the hold on "+humanize.List(result.Topics, 10))
 	}
-	return true
+	return result, err
 }
 
-func (s *Server) resumeRestored(w http.ResponseWriter, r *http.Request) {
-	var request api.ResumeRequest
-	if !readSelection(w, r, &request) {
-		return
+func (s *Server) restore(b Backups, r *http.Request, request api.RestoreRequest) (any, error) {
+	result, err := b.Restore(r.Context(), request)
+	s.auditFailure(r, err)
+	if err == nil && !request.DryRun {
+		s.audit(r, describeRestore(result))
 	}
-	s.backups(func(b Backups, r *http.Request) (any, error) {
-		result, err := b.ResumeRestored(r.Context(), request)
-		s.auditFailure(r, err)
-		if err == nil && !request.DryRun && len(result.Topics) > 0 {
-			s.audit(r, "end of the hold on "+humanize.List(result.Topics, 10))
-		}
-		return result, err
-	})(w, r)
-}
-
-func (s *Server) restore(w http.ResponseWriter, r *http.Request) {
-	var request api.RestoreRequest
-	if !readSelection(w, r, &request) {
-		return
-	}
-	s.backups(func(b Backups, r *http.Request) (any, error) {
-		result, err := b.Restore(r.Context(), request)
-		s.auditFailure(r, err)
-		if err == nil && !request.DryRun {
-			s.audit(r, describeRestore(result))
-		}
-		return result, err
-	})(w, r)
+	return result, err
 }
 
 // describeRestore names a restore in the audit log.
 func describeRestore(r *api.Restore) string {
-	target := "the cluster"
-	switch {
-	case r.Queue != "":
-		target = "queue " + r.Queue
-	case r.Topic != "":
-		target = "topic " + r.Topic
-	}
-	return fmt.Sprintf("restore of %s from backup %s of cluster %s", target, r.Backup, r.Cluster)
+	return fmt.Sprintf("restore of %s from backup %s of cluster %s", operations.RestoreSubject(r), r.Backup, r.Cluster)
 }

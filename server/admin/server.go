@@ -24,6 +24,7 @@ import (
 	"github.com/balsa-broker/balsa/server/admin/management"
 	"github.com/balsa-broker/balsa/server/listener"
 	"github.com/balsa-broker/balsa/service/auth"
+	"github.com/balsa-broker/balsa/service/storemaint"
 )
 
 // Limits of the server. A client that exceeds one gets an error or is disconnected.
@@ -66,7 +67,7 @@ type Options struct {
 	// Backups returns the provider of /v1/backups and /v1/restore, or nil while the broker is starting.
 	Backups func() Backups
 	// Remote provides /v1/remote. It returns nil while the broker is starting.
-	Remote func() Remote
+	Remote func() *storemaint.Service
 	// Kafka provides the node and the groups for /metrics/kafka. ok is false while the broker is starting.
 	Kafka func() (n KafkaNode, groups Committed, ok bool)
 	// Metadata, Raft and Log provide /v1/metadata, /v1/raft and /v1/log. Log writes the last lines of the broker's log.

@@ -37,17 +37,17 @@ func timeOf(id string) (time.Time, bool) {
 	return at, err == nil
 }
 
-// listManifests returns the objects of a cluster's manifests, newest first. An empty ID means all clusters.
-func (c *catalog) listManifests(ctx context.Context, cluster string) (found []remote.Object, err error) {
-	clusters := []string{cluster}
-	if cluster == "" {
+// listManifests returns the objects of some clusters' manifests, newest first. An empty ID means all clusters.
+func (c *catalog) listManifests(ctx context.Context, clusters ...string) (found []remote.Object, err error) {
+	if slices.Contains(clusters, "") {
 		if clusters, err = c.store.Clusters(ctx); err != nil {
 			return nil, err
 		}
-	} else if remote.ValidName(cluster) != nil || strings.Contains(cluster, "/") {
-		return nil, fmt.Errorf("%.100q is not a cluster ID", cluster)
 	}
 	for _, cluster := range clusters {
+		if remote.ValidName(cluster) != nil || strings.Contains(cluster, "/") {
+			return nil, fmt.Errorf("%.100q is not a cluster ID", cluster)
+		}
 		err := c.store.List(ctx, remote.BackupsPrefix(cluster), func(o remote.Object) error {
 			id := path.Base(o.Name)
 			if _, ok := timeOf(id); ok && o.Name == remote.BackupsPrefix(cluster)+id {
@@ -73,14 +73,8 @@ func (c *catalog) listWithFormer(ctx context.Context, cluster string) ([]remote.
 	if err != nil {
 		return nil, err
 	}
-	for _, id := range former {
-		more, err := c.listManifests(ctx, id)
-		if err != nil {
-			return nil, err
-		}
-		found = append(found, more...)
-	}
-	return found, nil
+	earlier, err := c.listManifests(ctx, former...)
+	return append(found, earlier...), err
 }
 
 // readManifest returns an error only if the store fails. A manifest that is damaged or too new has its field err set.
@@ -136,6 +130,15 @@ func (c *catalog) readManifests(ctx context.Context, objects []remote.Object) it
 	}
 }
 
+// newestOwn returns this cluster's newest backup and its newest complete backup.
+func (c *catalog) newestOwn(ctx context.Context) (last, complete *manifest, _ error) {
+	objects, err := c.listManifests(ctx, c.node.ClusterID())
+	if err != nil {
+		return nil, nil, err
+	}
+	return c.newest(ctx, objects, (*manifest).complete)
+}
+
 // open returns a readable manifest by its ID. An empty cluster ID means any cluster.
 func (c *catalog) open(ctx context.Context, cluster, id string) (*manifest, error) {
 	objects, err := c.listManifests(ctx, cluster)
@@ -156,17 +159,10 @@ func (c *catalog) open(ctx context.Context, cluster, id string) (*manifest, erro
 	return m, m.err
 }
 
-// newest returns this cluster's newest backup and its newest complete backup. Each may be nil.
-func (c *catalog) newest(ctx context.Context) (last, complete *manifest, err error) {
-	return c.newestWhere(ctx, (*manifest).complete)
-}
-
-// newestWhere returns this cluster's newest backup, and the newest for which accept returns true.
-func (c *catalog) newestWhere(ctx context.Context, accept func(*manifest) bool) (last, accepted *manifest, err error) {
-	objects, err := c.listManifests(ctx, c.node.ClusterID())
-	if err != nil {
-		return nil, nil, err
-	}
+// newest returns the first of some manifests, and the first for which accept returns true. Each may be nil.
+func (c *catalog) newest(
+	ctx context.Context, objects []remote.Object, accept func(*manifest) bool,
+) (last, accepted *manifest, _ error) {
 	for m, err := range c.readManifests(ctx, objects) {
 		if err != nil {
 			return nil, nil, err

@@ -41,6 +41,30 @@ func (c *catalog) chooseForCluster(ctx context.Context, r api.RestoreRequest) (*
 	if byID(r) {
 		return c.open(ctx, r.Cluster, r.Backup)
 	}
+	found, err := c.newestOfOthers(ctx, r)
+	switch {
+	case err != nil:
+		return nil, err
+	case len(found) == 0:
+		return nil, errors.New("the object store has no suitable backup of another cluster: `balsa backup list` " +
+			"shows the backups")
+	case len(found) > 1:
+		return nil, fmt.Errorf("the object store has backups of several clusters: %s. Choose one with --cluster",
+			someBackups(found))
+	}
+	return found[0], nil
+}
+
+func someBackups(list []*manifest) string {
+	var names []string
+	for _, m := range list {
+		names = append(names, fmt.Sprintf("%s (last backup %s)", m.Cluster, m.ID))
+	}
+	return some(names)
+}
+
+// newestOfOthers returns for each other cluster the backup that a restore would use.
+func (c *catalog) newestOfOthers(ctx context.Context, r api.RestoreRequest) (found []*manifest, _ error) {
 	objects, err := c.candidates(ctx, r.Cluster, r)
 	if err != nil {
 		return nil, err
@@ -51,30 +75,17 @@ func (c *catalog) chooseForCluster(ctx context.Context, r api.RestoreRequest) (*
 			byCluster[id] = append(byCluster[id], o)
 		}
 	}
-	var found []*manifest
 	for _, id := range slices.Sorted(maps.Keys(byCluster)) {
 		m, err := c.newestUsable(ctx, byCluster[id], r)
 		if err != nil {
 			return nil, err
 		}
 		// A cluster that was started for a restore and then abandoned has left empty backups.
-		if m != nil && (m.Topics+m.Queues > 0 || len(byCluster) == 1) {
+		if m != nil && (!m.empty() || len(byCluster) == 1) {
 			found = append(found, m)
 		}
 	}
-	switch len(found) {
-	case 0:
-		return nil, errors.New("the object store has no suitable backup of another cluster: `balsa backup list` " +
-			"shows the backups")
-	case 1:
-		return found[0], nil
-	}
-	var clusters []string
-	for _, m := range found {
-		clusters = append(clusters, fmt.Sprintf("%s (last backup %s)", m.Cluster, m.ID))
-	}
-	return nil, fmt.Errorf("the object store has backups of several clusters: %s. Choose one with --cluster",
-		some(clusters))
+	return found, nil
 }
 
 // newestUsable returns the newest complete backup, or the newest of any kind if partial ones are allowed or no backup
@@ -105,7 +116,7 @@ func (c *catalog) findToVerify(ctx context.Context, id string) (*manifest, error
 	if id != api.LatestBackup {
 		return c.open(ctx, "", id)
 	}
-	last, complete, err := c.newest(ctx)
+	last, complete, err := c.newestOwn(ctx)
 	switch {
 	case err != nil:
 		return nil, err
@@ -116,43 +127,17 @@ func (c *catalog) findToVerify(ctx context.Context, id string) (*manifest, error
 	case last != nil && !last.empty():
 		return last, nil
 	}
-	others, err := c.newestOfOthers(ctx)
+	others, err := c.newestOfOthers(ctx, api.RestoreRequest{})
 	switch {
 	case err != nil:
 		return nil, err
-	case len(others) == 1:
+	case len(others) == 1 && !others[0].empty():
 		return others[0], nil
 	case len(others) > 1:
-		var ids []string
-		for _, m := range others {
-			ids = append(ids, fmt.Sprintf("%s (cluster %s)", m.ID, m.Cluster))
-		}
 		return nil, fmt.Errorf("this cluster has no backup with a topic or a queue, but several others have. "+
-			"Name the backup to verify: %s", some(ids))
+			"Name the backup to verify: %s", someBackups(others))
 	case last == nil:
 		return c.chooseForCluster(ctx, api.RestoreRequest{})
 	}
 	return cmp.Or(complete, last), nil
-}
-
-// newestOfOthers returns for each other cluster the backup that a restore would use, unless it is empty.
-func (c *catalog) newestOfOthers(ctx context.Context) (found []*manifest, err error) {
-	clusters, err := c.store.Clusters(ctx)
-	if err != nil {
-		return nil, err
-	}
-	for _, id := range slices.DeleteFunc(clusters, func(id string) bool { return id == c.node.ClusterID() }) {
-		objects, err := c.listManifests(ctx, id)
-		if err != nil {
-			return nil, err
-		}
-		m, err := c.newestUsable(ctx, objects, api.RestoreRequest{})
-		if err != nil {
-			return nil, err
-		}
-		if m != nil && !m.empty() {
-			found = append(found, m)
-		}
-	}
-	return found, nil
 }

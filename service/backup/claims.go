@@ -7,7 +7,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
@@ -24,8 +23,9 @@ type Claims struct {
 	jobs    *jobList
 	sweeps  *sweepLock
 
-	keptTables   atomic.Pointer[tableDifferences] // from the last call of Referenced
-	sparedTables atomic.Pointer[tableDifferences] // from the last call of Spared
+	// Only a sweep uses these fields, inside Exclusive.
+	keptTables   tableDifferences // from the last call of Referenced
+	sparedTables tableDifferences // from the last call of Spared
 }
 
 // claimLevel is the balsa.version from which every broker of a cluster respects claims.
@@ -123,9 +123,7 @@ func (c *Claims) noteOwners(p *restorePlan, objects map[string]bool) {
 	}
 }
 
-func sourceKey(cluster string) meta.ParameterKey {
-	return meta.ParameterKey{Component: storeComponent, Name: "restored-from/" + cluster}
-}
+func sourceKey(cluster string) meta.ParameterKey { return recordKey("restored-from/", cluster) }
 
 // rememberSource records the source of the last restore, before the next restore replaces it in the metadata.
 func (c *Claims) rememberSource(ctx context.Context) error {
@@ -134,8 +132,7 @@ func (c *Claims) rememberSource(ctx context.Context) error {
 	if r == nil || r.State != meta.RestoreDone || r.Cluster == img.ClusterID {
 		return nil
 	}
-	source := meta.Parameter{ParameterKey: sourceKey(r.Cluster), Value: "true"}
-	return c.env.node.Metadata.Change(ctx, meta.SetParameters{Changes: []meta.Parameter{source}})[0]
+	return c.env.changeParameters(ctx, jsonParameter(sourceKey(r.Cluster), true))
 }
 
 // RestoredFrom reports whether this cluster has restored anything from a backup of another cluster.

@@ -28,7 +28,6 @@ func (c *Claims) Referenced(ctx context.Context, clusters []string, keep func(na
 		return err
 	}
 	tables := newTableWalk(c.env.store, &c.keptTables)
-	defer tables.end()
 	var replaced bool // this cluster has a backup that supersedes those of the others
 	for i, cluster := range clusters {
 		objects, err := c.catalog.listManifests(ctx, cluster)
@@ -80,7 +79,7 @@ func (c *Claims) chooseKept(
 		}
 		haveComplete = haveComplete || m.complete()
 		if restorable {
-			superseded, intact = true, intact || m.Topics+m.Queues > 0
+			superseded, intact = true, intact || !m.empty()
 		}
 	}
 	return kept, intact, nil
@@ -98,7 +97,6 @@ func (c *Claims) stopSweep(manifest string, err error) error {
 // Spared calls keep with the objects of the backups that have expired but are still listed, as far as they can be read.
 func (c *Claims) Spared(ctx context.Context, manifests []remote.Object, keep func(name string)) error {
 	tables := newTableWalk(c.env.store, &c.sparedTables)
-	defer tables.end()
 	sorted := slices.SortedFunc(slices.Values(manifests), func(a, b remote.Object) int {
 		return cmp.Compare(b.Name, a.Name)
 	})

@@ -18,7 +18,7 @@ import (
 // verifyObject downloads and verifies what a backup needs of an object. Its error names the object.
 func (dt *damageTracker) verifyObject(ctx context.Context, cluster, name string, use *objectUse) error {
 	if use.tiered == nil {
-		_, err := dt.readExtentsFrom(ctx, dt.env.throttled, cluster, name, use.extents)
+		_, err := dt.readExtents(ctx, dt.env.throttled, cluster, name, use.extents)
 		return err
 	}
 	err := withRetries(ctx, func() error { return tiered.Verify(ctx, dt.env.throttled, use.tiered) })
@@ -36,11 +36,7 @@ func (dt *damageTracker) verifyObject(ctx context.Context, cluster, name string,
 }
 
 // readExtents downloads an object up to the end of the last of some extents, and verifies its header and those extents.
-func (dt *damageTracker) readExtents(ctx context.Context, cluster, name string, extents []*extent) ([]byte, error) {
-	return dt.readExtentsFrom(ctx, dt.env.store, cluster, name, extents)
-}
-
-func (dt *damageTracker) readExtentsFrom(
+func (dt *damageTracker) readExtents(
 	ctx context.Context, store remote.Store, cluster, name string, extents []*extent,
 ) ([]byte, error) {
 	size := int64(len(objectHeader))

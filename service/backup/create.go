@@ -207,11 +207,7 @@ func (a *attempt) takeMarks(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for _, id := range slices.Sorted(maps.Keys(img.Brokers)) {
-		if a.env.node.Alive(id) {
-			a.brokers = append(a.brokers, id)
-		}
-	}
+	a.brokers = a.env.node.LiveBrokers()
 	a.step(ctx, holdTimeout, stepRequest{Step: stepHold, Version: img.Version})
 
 	a.time = a.env.now()

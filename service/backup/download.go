@@ -91,44 +91,28 @@ func (d *downloadTracker) status(_ context.Context, restore string) (downloadRep
 
 // followRestores downloads this broker's replicas for each restore that the metadata announces.
 func (d *downloadTracker) followRestores() {
-	var current string
-	var running sync.WaitGroup
-	stop := func() {}
-	defer running.Wait()
-	for {
-		changed := d.env.node.Changed()
-		wanted := ""
-		img := d.env.node.Image()
+	for last := ""; d.env.ctx.Err() == nil; {
+		changed, img := d.env.node.Changed(), d.env.node.Image()
 		r := img.Restore
-		if r.Running() && r.State == meta.RestoreLoading && !recordOf(img, r.ID).FindingHoles {
-			wanted = r.ID
-		}
-		if wanted != current {
-			stop()
-			running.Wait()
-			current = wanted
-			if wanted != "" {
-				stop = d.start(&running, r)
-			}
+		if r.Running() && r.ID != last && r.State == meta.RestoreLoading && !recordOf(img, r.ID).FindingHoles {
+			last = r.ID
+			d.download(r)
 		}
 		select {
 		case <-changed:
 		case <-d.env.ctx.Done():
-			stop()
-			return
 		}
 	}
 }
 
-func (d *downloadTracker) start(running *sync.WaitGroup, r *meta.Restore) (stop func()) {
-	ctx, cancel := context.WithCancel(d.env.ctx)
+// download returns when this broker has its replicas, or when the restore has ended.
+func (d *downloadTracker) download(r *meta.Restore) {
+	ctx, stop := d.env.while(d.env.ctx, func() bool { return d.env.isRunning(r) }, nil)
+	defer stop()
 	d.mu.Lock()
 	d.id, d.report, d.problems = r.ID, downloadReport{}, map[uint64]api.BackupProblem{}
 	d.mu.Unlock()
-	running.Go(func() {
-		(&downloader{env: d.env, tracker: d, restore: r, memory: &d.env.node.Memory().Copies}).run(ctx)
-	})
-	return cancel
+	(&downloader{env: d.env, tracker: d, restore: r, memory: &d.env.node.Memory().Copies}).run(ctx)
 }
 
 // downloader restores this broker's replicas for one restore.
@@ -189,14 +173,10 @@ func (w *downloader) run(ctx context.Context) {
 
 func (w *downloader) noteReplica(ctx context.Context, d *download, err error) {
 	if isLoss(err) && !d.topic.Internal {
-		err = fmt.Errorf("%w; %s", err, lossAdvice(w.restore, w.selection(d.topic)))
+		selection := cmp.Or(recordOf(w.env.node.Image(), w.restore.ID).Selection, "--topic "+d.topic.Name)
+		err = fmt.Errorf("%w; %s", err, lossAdvice(w.restore, selection))
 	}
 	w.noteOutcome(ctx, d.replica, api.BackupProblem{Topic: d.topic.Name, Partition: d.key.Partition}, err)
-}
-
-// selection returns the flags that restore a topic again.
-func (w *downloader) selection(t *meta.Topic) string {
-	return cmp.Or(recordOf(w.env.node.Image(), w.restore.ID).Selection, "--topic "+t.Name)
 }
 
 func (w *downloader) noteOutcome(ctx context.Context, replica uint64, problem api.BackupProblem, err error) {
@@ -249,13 +229,8 @@ func (w *downloader) plan(ctx context.Context) (downloads []*download, err error
 		}
 	}
 	slices.SortFunc(downloads, func(a, b *download) int {
-		if a.topic.Internal != b.topic.Internal {
-			if a.topic.Internal {
-				return -1
-			}
-			return 1
-		}
-		return cmp.Or(cmp.Compare(a.topic.Name, b.topic.Name), cmp.Compare(a.key.Partition, b.key.Partition))
+		return cmp.Or(trueFirst(a.topic.Internal, b.topic.Internal),
+			cmp.Compare(a.topic.Name, b.topic.Name), cmp.Compare(a.key.Partition, b.key.Partition))
 	})
 	w.tracker.update(func(r *downloadReport) { *r = report })
 	return downloads, nil

@@ -3,7 +3,6 @@ package backup
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -12,6 +11,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/segment/remote"
 )
 
@@ -61,6 +61,19 @@ func (e *env) spawn(f func()) bool {
 	return true
 }
 
+// while returns a context that ends with the given cause as soon as condition is found to be false.
+func (e *env) while(ctx context.Context, condition func() bool, cause error) (_ context.Context, stop func()) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	e.spawn(func() {
+		for retry.Sleep(ctx, tick) == nil {
+			if !condition() {
+				cancel(cause)
+			}
+		}
+	})
+	return ctx, func() { cancel(nil) }
+}
+
 // unavailable returns the reason why the cluster can neither make nor restore backups, or nil.
 func (e *env) unavailable() error {
 	if e.store == nil {
@@ -93,11 +106,7 @@ func (e *env) setParameters(ctx context.Context, values map[meta.ParameterKey]an
 	for key, value := range values {
 		p := meta.Parameter{ParameterKey: key}
 		if value != nil {
-			encoded, err := json.Marshal(value)
-			if err != nil {
-				return err
-			}
-			p.Value = string(encoded)
+			p = jsonParameter(key, value)
 		}
 		if stored.Get(key) != p.Value {
 			changes = append(changes, p)

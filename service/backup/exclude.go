@@ -1,15 +1,11 @@
 package backup
 
 import (
-	"context"
-	"fmt"
 	"maps"
 	"slices"
 
-	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
-	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
 // exclusion is a manifest's record of what balsa.backup.topics.exclude has left out.
@@ -60,43 +56,6 @@ func (x exclusion) covers(name string) bool {
 	}
 	patterns, err := config.CompilePatterns(x.Patterns)
 	return err == nil && patterns.Match(name)
-}
-
-// explainExclusion adds to a restore's plan, or else to the error of the planning, what was excluded from the backup.
-func (pl *planner) explainExclusion(ctx context.Context, r api.RestoreRequest, plan *restorePlan, err error) error {
-	name := r.Topic + r.Queue
-	if name == "" {
-		if err == nil && plan.manifest.Excluded.Count > 0 {
-			x := plan.manifest.Excluded
-			plan.note("These topics and queues are not restored, because balsa.backup.topics.exclude has excluded "+
-				"them from the backup (%d in total): %s.", x.Count, humanize.List(x.Names, maxListed))
-		}
-		return err
-	}
-	m := pl.firstCandidate(ctx, r)
-	switch {
-	case m == nil || !m.Excluded.covers(name):
-	case err != nil:
-		return fmt.Errorf("%w (balsa.backup.topics.exclude has excluded %q from backup %s)", err, name, m.ID)
-	case m.ID > plan.manifest.ID:
-		plan.note("An older backup is used, because balsa.backup.topics.exclude has excluded %q from backup %s.",
-			name, m.ID)
-	}
-	return err
-}
-
-// firstCandidate returns the newest backup in which the restore of one topic or queue looks, or nil if it is unknown.
-func (pl *planner) firstCandidate(ctx context.Context, r api.RestoreRequest) *manifest {
-	source := r.Cluster
-	if source == "" && !byID(r) {
-		source = pl.env.node.ClusterID()
-	}
-	objects, _ := pl.catalog.candidates(ctx, source, r)
-	if len(objects) == 0 {
-		return nil
-	}
-	m, _ := pl.catalog.readManifest(ctx, objects[0])
-	return m
 }
 
 // omitUnrestored removes a topic that is being restored alone, as long as none of its partitions can have new records.

@@ -33,6 +33,7 @@ func (a *attempt) finish(ctx context.Context, began time.Time) (*manifest, error
 	}
 
 	k := a.creator.writer.newPacker(ctx)
+	defer k.fail(nil) // releases its context
 	err := a.repack(ctx, k)
 	if err == nil {
 		m.Image, err = a.storeDocument(ctx, k, meta.EncodeImage(img), a.before.Image)
@@ -58,7 +59,7 @@ func (a *attempt) finish(ctx context.Context, began time.Time) (*manifest, error
 // storeDocument stores content, unless the document before has the same content and is intact.
 func (a *attempt) storeDocument(ctx context.Context, k *packer, content []byte, before document) (document, error) {
 	if before.SHA256 == digest(content) {
-		_, err := a.creator.damage.readExtents(ctx, a.env.node.ClusterID(), before.Object, []*extent{&before.extent})
+		_, err := a.creator.damage.readExtents(ctx, a.env.store, a.image.ClusterID, before.Object, []*extent{&before.extent})
 		if err == nil {
 			return before, nil
 		}
@@ -110,7 +111,7 @@ func (a *attempt) repack(ctx context.Context, k *packer) error {
 		if 4*used >= a.sizes[name] {
 			continue
 		}
-		object, err := a.creator.damage.readExtents(ctx, a.image.ClusterID, name, extents)
+		object, err := a.creator.damage.readExtents(ctx, a.env.store, a.image.ClusterID, name, extents)
 		if err == nil {
 			err = a.creator.writer.throttle.Wait(ctx, used)
 		}

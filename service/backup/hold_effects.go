@@ -46,7 +46,7 @@ func (c *heldCount) covers(t *meta.Topic) bool {
 }
 
 // countHeld returns a count for each topic.
-func (h *holds) countHeld(ctx context.Context, img *meta.Image, topics []*meta.Topic) []heldCount {
+func (h *holds) countHeld(ctx context.Context, topics []*meta.Topic) []heldCount {
 	if len(topics) == 0 {
 		return nil
 	}
@@ -56,10 +56,8 @@ func (h *holds) countHeld(ctx context.Context, img *meta.Image, topics []*meta.T
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*countTimeout)
 	defer cancel()
-	brokers := slices.Collect(maps.Keys(img.Brokers))
-	brokers = slices.DeleteFunc(brokers, func(id int32) bool { return !h.env.node.Alive(id) })
 	counts := make([]heldCount, len(topics))
-	for _, o := range methodRequest.CallAll(ctx, h.env.node, brokers, q) {
+	for _, o := range methodRequest.CallAll(ctx, h.env.node, h.env.node.LiveBrokers(), q) {
 		for i := range min(len(o.Result.Held), len(counts)) {
 			counts[i].add(o.Result.Held[i])
 		}
@@ -144,7 +142,7 @@ func (h *holds) resumedSettings(img *meta.Image, t *meta.Topic) config.Topic {
 
 // effectsOfResume describes the topics that can lose something, those with the most records first.
 func (h *holds) effectsOfResume(ctx context.Context, img *meta.Image, topics []*meta.Topic) (all []api.ResumeEffect) {
-	for i, c := range h.countHeld(ctx, img, topics) {
+	for i, c := range h.countHeld(ctx, topics) {
 		t, describe := topics[i], h.topicEffects
 		if t.HasLedger() {
 			describe = queueEffects

@@ -103,7 +103,7 @@ func (h *holds) resumeDrained(ctx context.Context, img *meta.Image) error {
 		return !t.HasLedger() || restored == math.MaxInt64 // an operator has set it
 	})
 	var drained []*meta.Topic
-	for i, c := range h.countHeld(ctx, img, queues) {
+	for i, c := range h.countHeld(ctx, queues) {
 		if t := queues[i]; c.covers(t) && c.Records == 0 && (c.Consumers > 0 || !deletedWhenUnused(img, t)) {
 			drained = append(drained, t)
 		}

@@ -27,11 +27,11 @@ type job struct {
 
 // jobList is what the controller knows about backups. It is empty on other brokers.
 type jobList struct {
+	leading     atomic.Bool // this broker does the work of the controller
 	newestStale atomic.Bool // last and complete must be looked up again
 
 	mu             sync.Mutex // guards the fields below
-	leading        bool
-	jobs           []*job // oldest first
+	jobs           []*job     // oldest first
 	last, complete *manifest
 	loaded         bool  // last and complete are known
 	err            error // of the last attempt
@@ -39,24 +39,13 @@ type jobList struct {
 	next           time.Time
 }
 
-func (l *jobList) begin() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.leading = true
-}
-
 func (l *jobList) end() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.leading, l.jobs, l.next = false, nil, time.Time{}
+	l.leading.Store(false)
+	l.jobs, l.next = nil, time.Time{}
 	l.last, l.complete, l.loaded = nil, nil, false
 	l.err, l.loadErr = nil, nil
-}
-
-func (l *jobList) isLeading() bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.leading
 }
 
 // queue adds a job, or returns an equal job that has not started yet. It returns nil if the queue is full, or if this
@@ -74,7 +63,7 @@ func (l *jobList) queue(kind string, m *manifest) *api.BackupJob {
 		}
 		queued++
 	}
-	if !l.leading || queued == maxQueuedJobs {
+	if !l.leading.Load() || queued == maxQueuedJobs {
 		return nil
 	}
 	j := &job{manifest: m, BackupJob: api.BackupJob{

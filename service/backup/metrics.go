@@ -34,12 +34,11 @@ type collector struct{ s *Service }
 
 func (collector) Describe(descs chan<- *prometheus.Desc) {
 	all := []*prometheus.Desc{
-		completeDesc, missingDesc, damagedDesc, intervalDesc, pendingDesc, failuresDesc, uploadedDesc,
+		completeDesc, missingDesc, damagedDesc, intervalDesc, pendingDesc, heldDesc, failuresDesc, uploadedDesc,
 	}
 	for _, d := range all {
 		descs <- d
 	}
-	descs <- heldDesc
 }
 
 func (c collector) Collect(metrics chan<- prometheus.Metric) {
@@ -50,7 +49,7 @@ func (c collector) Collect(metrics chan<- prometheus.Metric) {
 	metrics <- prometheus.MustNewConstMetric(failuresDesc, prometheus.CounterValue, float64(s.failures.Load()))
 	metrics <- prometheus.MustNewConstMetric(uploadedDesc, prometheus.CounterValue,
 		float64(s.writer.uploadedBytes.Load()))
-	if !s.jobs.isLeading() {
+	if !s.jobs.leading.Load() {
 		return
 	}
 	if interval := s.env.node.Config().BackupInterval(); interval >= 0 {

@@ -92,20 +92,21 @@ type writer struct {
 // is used by one goroutine, which must call flush last.
 type packer struct {
 	writer *writer
-	ctx    context.Context
+	ctx    context.Context // ends with the first failed upload
+	fail   context.CancelCauseFunc
 	prefix string
 
 	name string // of the object that small extents are added to
 	pack []byte
 	puts errgroup.Group
 
-	failure  atomic.Pointer[error] // the first failed upload
 	uploaded atomic.Int64
 }
 
 func (w *writer) newPacker(ctx context.Context) *packer {
 	prefix := remote.PiecesPrefix(w.env.node.ClusterID()) + w.env.now().Format("20060102") + "/"
-	k := &packer{writer: w, ctx: ctx, prefix: prefix}
+	k := &packer{writer: w, prefix: prefix}
+	k.ctx, k.fail = context.WithCancelCause(ctx)
 	k.puts.SetLimit(parallelPuts)
 	return k
 }
@@ -146,11 +147,8 @@ func (k *packer) seal() {
 
 func (k *packer) put(name string, object []byte) {
 	k.puts.Go(func() error {
-		if k.err() != nil {
-			return nil //nolint:nilerr // flush returns the first error
-		}
 		if err := k.writer.put(k.ctx, name, object); err != nil {
-			k.failure.CompareAndSwap(nil, &err)
+			k.fail(err)
 		} else {
 			k.uploaded.Add(int64(len(object)))
 		}
@@ -158,19 +156,11 @@ func (k *packer) put(name string, object []byte) {
 	})
 }
 
-// err returns the error of the first upload that has failed so far.
-func (k *packer) err() error {
-	if err := k.failure.Load(); err != nil {
-		return *err
-	}
-	return nil
-}
-
 // flush returns nil when all extents that were added are durable.
 func (k *packer) flush() error {
 	k.seal()
-	_ = k.puts.Wait() // the error is in k.failure
-	return k.err()
+	_ = k.puts.Wait() // the error is the cause of k.ctx
+	return context.Cause(k.ctx)
 }
 
 // put stores an object, with retries. A retry has the same content, so it may use the same name.

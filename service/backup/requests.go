@@ -161,7 +161,7 @@ func (s *Service) serveRequest(ctx context.Context, q request) (a answer, err er
 	if s.env.store == nil {
 		return a, fmt.Errorf("broker %d, the controller: %w", s.env.node.Self(), s.env.unavailable())
 	}
-	if !s.jobs.isLeading() || !s.env.node.Metadata.IsController() {
+	if !s.jobs.leading.Load() || !s.env.node.Metadata.IsController() {
 		return answer{NotController: true}, nil
 	}
 	switch q.Action {

@@ -20,7 +20,7 @@ const listTimeout = 15 * time.Second
 // checkMissing removes the partitions that a partial backup lacks from the plan, if that is allowed.
 func (p *restorePlan) checkMissing(allowed bool) error {
 	var missing []string
-	for _, key := range slices.SortedFunc(maps.Keys(p.table), compareKeys) {
+	for _, key := range p.table.keys() {
 		if t := p.image.TopicByID(key.Topic); t == nil {
 			return fmt.Errorf("%s: %w: it has a topic that the metadata lacks", p.manifest.Table.Object, errDamaged)
 		} else if e := p.table[key]; e.Missing != "" {
@@ -64,8 +64,8 @@ func (pl *planner) checkObjects(ctx context.Context, p *restorePlan) error {
 		return nil
 	}
 	other := "Choose another backup"
-	if id := pl.earlierIntact(listCtx, p, errs); id != "" {
-		other = "Try backup " + id + ", which does not need them"
+	if m := pl.earlierIntact(listCtx, p, errs); m != nil {
+		other = "Try backup " + m.ID + ", which does not need them"
 	}
 	advice := other + ", or pass --allow-partial to restore everything else"
 	if err := img.NeedsLevel(meta.RestoreHoldLevel, "Restores without them"); err != nil {

@@ -30,6 +30,7 @@ func (pl *planner) findTopic(ctx context.Context, r api.RestoreRequest) (*restor
 	if err != nil {
 		return nil, nil, err
 	}
+	var excluded string          // why a newer backup lacks the topic
 	lacking := map[string]bool{} // the images that do not have the topic
 	for m, err := range pl.catalog.readManifests(ctx, objects) {
 		if err != nil {
@@ -47,12 +48,18 @@ func (pl *planner) findTopic(ctx context.Context, r api.RestoreRequest) (*restor
 		t := findNamed(p.image, r.Topic, r.VHost, r.Queue)
 		if t == nil {
 			lacking[m.Image.SHA256] = true
+			if name := r.Topic + r.Queue; excluded == "" && m.Excluded.covers(name) {
+				excluded = fmt.Sprintf("balsa.backup.topics.exclude has excluded %q from backup %s", name, m.ID)
+			}
 			continue
 		}
 		if p.table, err = m.readTable(ctx, pl.env.store); err != nil {
 			return nil, nil, err
 		}
 		if whole := p.restrictTo(t); whole || r.AllowPartial || byID(r) {
+			if excluded != "" {
+				p.note("An older backup is used, because %s.", excluded)
+			}
 			pl.notePredecessor(ctx, p, t, objects)
 			return p, t, nil
 		}
@@ -63,7 +70,7 @@ func (pl *planner) findTopic(ctx context.Context, r api.RestoreRequest) (*restor
 	} else if source != r.Cluster {
 		advice += ", and --cluster searches those of another cluster"
 	}
-	return nil, nil, fmt.Errorf("no suitable backup contains %q: %s", r.Topic+r.Queue, advice)
+	return nil, nil, fmt.Errorf("no suitable backup contains %q: %s", r.Topic+r.Queue, cmp.Or(excluded, advice))
 }
 
 // restrictTo removes the other topics from the plan's table, and reports whether the backup has all partitions of t.
@@ -145,21 +152,15 @@ func (pl *planner) noteNewer(ctx context.Context, p *restorePlan) {
 	}
 }
 
-// earlierIntact returns the ID of the newest earlier backup that has records for the plan, and needs none of the lost
-// objects for them. It returns "" if it finds none. The operator must choose it, because it lacks newer records.
-func (pl *planner) earlierIntact(ctx context.Context, p *restorePlan, lost map[string]error) string {
+// earlierIntact returns the newest earlier backup that has records for the plan, and needs none of the lost
+// objects for them. It returns nil if it finds none. The operator must choose it, because it lacks newer records.
+func (pl *planner) earlierIntact(ctx context.Context, p *restorePlan, lost map[string]error) *manifest {
 	ctx, cancel := context.WithTimeout(ctx, historyTimeout)
 	defer cancel()
-	objects, err := pl.catalog.candidates(ctx, p.manifest.Cluster, api.RestoreRequest{At: p.manifest.Time})
-	if err != nil {
-		return ""
-	}
-	for m, err := range pl.catalog.readManifests(ctx, objects) {
-		if err != nil || ctx.Err() != nil {
-			break
-		}
+	objects, _ := pl.catalog.candidates(ctx, p.manifest.Cluster, api.RestoreRequest{At: p.manifest.Time})
+	_, found, _ := pl.catalog.newest(ctx, objects, func(m *manifest) bool {
 		if !m.complete() {
-			continue
+			return false
 		}
 		t, err := m.readTable(ctx, pl.env.store)
 		if only := p.begin.Only; only != nil {
@@ -169,9 +170,7 @@ func (pl *planner) earlierIntact(ctx context.Context, p *restorePlan, lost map[s
 		for name := range t.objects(true) {
 			intact = intact && lost[name] == nil
 		}
-		if intact {
-			return m.ID
-		}
-	}
-	return ""
+		return intact
+	})
+	return found
 }

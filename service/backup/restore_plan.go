@@ -72,7 +72,6 @@ func (pl *planner) plan(ctx context.Context, r api.RestoreRequest) (*restorePlan
 		build = pl.planTopic
 	}
 	plan, err := build(ctx, r)
-	err = pl.explainExclusion(ctx, r, plan, err)
 	if err != nil {
 		return nil, err
 	}
@@ -125,6 +124,10 @@ func (pl *planner) planCluster(ctx context.Context, r api.RestoreRequest) (*rest
 	p := newPlan(r, b)
 	if m.empty() {
 		p.note("Warning: this backup has no topics and no queues. `balsa backup list` shows the others.")
+	}
+	if x := m.Excluded; x.Count > 0 {
+		p.note("These topics and queues are not restored, because balsa.backup.topics.exclude has excluded them from "+
+			"the backup (%d in total): %s.", x.Count, humanize.List(x.Names, maxListed))
 	}
 	p.begin.NextProducerID = p.image.NextProducerID + skipProducerIDs // rule T10
 	im := newImport(pl.env.node, b, importOptions{holds: p.record.Hold, started: pl.env.now()})

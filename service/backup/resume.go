@@ -85,7 +85,7 @@ func (c *creation) loadEarlier(ctx context.Context) error {
 
 // readEarlier returns the tables of the newest complete backup and of the newest backup.
 func (c *creation) readEarlier(ctx context.Context) (tables []table, err error) {
-	last, complete, err := c.creator.catalog.newest(ctx)
+	last, complete, err := c.creator.catalog.newestOwn(ctx)
 	if err != nil || last == nil {
 		return nil, err
 	}

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -73,7 +74,9 @@ func (s *Service) runBackups(ctx context.Context) {
 func (s *Service) loadNewest(ctx context.Context, plan *schedule) bool {
 	known := s.damage.known()
 	intact := func(m *manifest) bool { return m.complete() && known.of(m) == nil }
-	last, complete, err := s.catalog.newestWhere(ctx, intact)
+	objects, listErr := s.catalog.listManifests(ctx, s.env.node.ClusterID())
+	last, complete, err := s.catalog.newest(ctx, objects, intact)
+	err = cmp.Or(listErr, err)
 	s.jobs.setNewest(last, complete, err)
 	if err != nil {
 		return false

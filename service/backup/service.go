@@ -65,6 +65,7 @@ type Service struct {
 	verifier    *verifier
 	restorer    *restorer
 	holds       *holds
+	downloads   *downloadTracker
 
 	jobs     jobList
 	failures atomic.Int64
@@ -108,13 +109,13 @@ func Start(node *cluster.Node, o Options) *Service {
 		env: e, writer: s.writer, transactions: o.Transactions, beforeStep: o.beforeStep, pageWeight: pageWeight,
 		fingerprints: fingerprints{known: map[meta.PartitionKey]uint64{}},
 	}
-	downloads := &downloadTracker{env: e, catalog: s.catalog, room: o.room}
+	s.downloads = &downloadTracker{env: e, catalog: s.catalog, room: o.room}
 
 	calls.Serve(node, methodStep.Handler(s.participant.takeStep), methodRequest.Handler(s.serveRequest),
-		methodDownload.Handler(downloads.status))
+		methodDownload.Handler(s.downloads.status))
 	if e.store != nil {
 		e.spawn(s.leadWhileController)
-		e.spawn(downloads.followRestores)
+		e.spawn(s.downloads.followRestores)
 	}
 	return s
 }
@@ -133,25 +134,19 @@ var errNotController = errors.New("the controller has changed")
 
 // leadWhileController runs the controller's work during each period in which this broker is the controller.
 func (s *Service) leadWhileController() {
+	loops := []func(context.Context){s.runBackups, s.verifier.run, s.restorer.direct, s.damage.watch, s.holds.watch}
 	for retry.Sleep(s.env.ctx, tick) == nil {
 		if !s.env.node.Metadata.IsController() || s.env.unavailable() != nil {
 			continue
 		}
-		ctx, cancel := context.WithCancelCause(s.env.ctx)
-		s.jobs.begin()
+		ctx, stop := s.env.while(s.env.ctx, s.env.node.Metadata.IsController, errNotController)
+		s.jobs.leading.Store(true)
 		var work sync.WaitGroup
-		for _, loop := range []func(context.Context){s.runBackups, s.verifier.run, s.restorer.direct} {
+		for _, loop := range loops {
 			work.Go(func() { loop(ctx) })
 		}
-		work.Go(func() { s.damage.watch(ctx) })
-		work.Go(func() { s.holds.watch(ctx) })
-		for s.env.node.Metadata.IsController() {
-			if retry.Sleep(ctx, tick) != nil {
-				break
-			}
-		}
-		cancel(errNotController)
 		work.Wait()
+		stop()
 		s.jobs.end()
 		s.drafts.forgetUnsaved() // the next controller may save a newer one
 	}

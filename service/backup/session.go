@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
@@ -97,7 +98,7 @@ type session struct {
 	id          uint64
 	ctx         context.Context // ends with the session
 	cancel      context.CancelFunc
-	expiry      *time.Timer
+	expiry      *time.Timer // ends a session that the controller has abandoned
 
 	mu     iolock.Mutex // serializes the steps, and guards the fields below
 	image  *meta.Image  // the image from which logs was built
@@ -126,29 +127,15 @@ type participant struct {
 	beforeStep   func(step string)
 	pageWeight   int
 	fingerprints fingerprints
-
-	mu      sync.Mutex // guards current
-	current *session
+	current      atomic.Pointer[session]
 }
 
 // replace ends the current session, and installs next, which may be nil.
 func (p *participant) replace(next *session) {
-	p.mu.Lock()
-	old := p.current
-	p.current = next
-	p.mu.Unlock()
-	if old != nil {
+	if old := p.current.Swap(next); old != nil {
+		old.expiry.Stop()
 		old.end()
 	}
-}
-
-func (p *participant) find(id uint64) *session {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.current == nil || p.current.id != id {
-		return nil
-	}
-	return p.current
 }
 
 var errNoSession = errors.New("the broker has restarted, or has given up waiting for the controller")
@@ -170,13 +157,12 @@ func (p *participant) takeStep(ctx context.Context, q stepRequest) (stepResult, 
 			return stepResult{}, err
 		}
 		x := &session{env: p.env, participant: p, id: q.Session, tasks: table{}}
-		x.expiry = time.NewTimer(p.env.timeout(sessionTimeout))
 		x.ctx, x.cancel = context.WithCancel(p.env.ctx)
+		x.expiry = time.AfterFunc(p.env.timeout(sessionTimeout), x.end)
 		p.replace(x)
-		p.env.spawn(x.endWhenAbandoned)
 	}
-	x := p.find(q.Session)
-	if x == nil {
+	x := p.current.Load()
+	if x == nil || x.id != q.Session {
 		return stepResult{}, errNoSession
 	}
 	if q.Step == stepEnd {
@@ -193,15 +179,6 @@ func (p *participant) takeStep(ctx context.Context, q stepRequest) (stepResult, 
 		return stepResult{}, errNoSession
 	}
 	return x.take(ctx, q)
-}
-
-func (x *session) endWhenAbandoned() {
-	defer x.expiry.Stop()
-	select {
-	case <-x.expiry.C:
-		x.end()
-	case <-x.ctx.Done():
-	}
 }
 
 // end releases everything. It may be called more than once.

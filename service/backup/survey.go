@@ -68,16 +68,11 @@ func (dt *damageTracker) mayBeRepaired(ctx context.Context) bool {
 			return true
 		}
 	}
-	for cluster := range clusters {
-		manifests, err := dt.catalog.listManifests(ctx, cluster)
-		if err != nil {
-			return false
-		}
-		for _, o := range manifests {
-			delete(unseen, o.Name)
-		}
+	manifests, err := dt.catalog.listManifests(ctx, slices.Collect(maps.Keys(clusters))...)
+	for _, o := range manifests {
+		delete(unseen, o.Name)
 	}
-	return len(unseen) > 0
+	return err == nil && len(unseen) > 0
 }
 
 // surveyIfDue surveys the backups of this cluster, of those with known damage, and of the suspected ones. A suspected
@@ -122,13 +117,9 @@ func (v *survey) run(ctx context.Context, suspected []string) error {
 		clusters[c.Cluster], v.records[recordKey(corruptPrefix, name)] = true, nil
 	}
 	// All manifests are listed before any object, so that a backup that ends meanwhile does not appear damaged.
-	var manifests []remote.Object
-	for cluster := range clusters {
-		more, err := v.catalog.listManifests(ctx, cluster)
-		if err != nil {
-			return err
-		}
-		manifests = append(manifests, more...)
+	manifests, err := v.catalog.listManifests(ctx, slices.Collect(maps.Keys(clusters))...)
+	if err != nil {
+		return err
 	}
 	for m, err := range v.catalog.readManifests(ctx, manifests) {
 		if err == nil && m.err == nil {
@@ -196,12 +187,8 @@ func (v *survey) examine(ctx context.Context, m *manifest) (d damagedBackup, err
 		return d, nil
 	}
 	first := slices.Min(slices.Collect(maps.Keys(lost)))
-	d.Objects, d.Example = len(lost), api.BackupProblem{Partition: -1, Problem: lost[first].Error()}
-	if partitions := uses[first].partitions; len(partitions) > 0 {
-		if img, err := m.readImage(ctx, v.env.store); err == nil {
-			d.Example = problemsOf(img, partitions, lost[first])[0]
-		}
-	}
+	img, _ := m.readImage(ctx, v.env.store) // without it, the example names no partition
+	d.Objects, d.Example = len(lost), problemsOf(img, uses[first].partitions, lost[first])[0]
 	return d, nil
 }
 

@@ -4,7 +4,6 @@ import (
 	"context"
 	"maps"
 	"slices"
-	"sync/atomic"
 
 	"github.com/balsa-broker/balsa/segment/remote"
 )
@@ -17,18 +16,16 @@ type tableDifferences map[[2]string][]string
 // sweep has found, and so decodes only the new tables and their neighbors.
 type tableWalk struct {
 	store         remote.Store
-	cache         *atomic.Pointer[tableDifferences]
 	cached, found tableDifferences
 
 	previous *manifest
 	names    map[string]bool // of the previous table; nil if it was not decoded
 }
 
-func newTableWalk(store remote.Store, cache *atomic.Pointer[tableDifferences]) *tableWalk {
-	w := &tableWalk{store: store, cache: cache, found: tableDifferences{}}
-	if cached := cache.Load(); cached != nil {
-		w.cached = *cached
-	}
+// newTableWalk uses the differences in cache, and replaces them with its own for the next sweep.
+func newTableWalk(store remote.Store, cache *tableDifferences) *tableWalk {
+	w := &tableWalk{store: store, cached: *cache, found: tableDifferences{}}
+	*cache = w.found
 	return w
 }
 
@@ -79,10 +76,4 @@ func (w *tableWalk) next(ctx context.Context, m *manifest) ([]string, error) {
 func (w *tableWalk) read(ctx context.Context, m *manifest) (map[string]bool, error) {
 	t, err := m.readTable(ctx, w.store)
 	return t.objects(true), err
-}
-
-// end keeps the differences for the next sweep.
-func (w *tableWalk) end() {
-	found := w.found
-	w.cache.Store(&found)
 }

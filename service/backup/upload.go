@@ -88,12 +88,10 @@ func (x *session) startUpload(q stepRequest) error {
 // poll reports the progress, and the finished partitions after the first received ones.
 func (u *upload) poll(ctx context.Context, received int) stepResult {
 	ended := false
-	wait := time.NewTimer(pollWait)
-	defer wait.Stop()
 	select {
 	case <-u.ended:
 		ended = true
-	case <-wait.C:
+	case <-time.After(pollWait):
 	case <-ctx.Done():
 	}
 	u.mu.Lock()
@@ -131,13 +129,9 @@ func (u *upload) run(ctx context.Context, tasks []*task) {
 		u.update(func(p *uploadProgress) { p.Bytes += t.bytes })
 	}
 	// A busy queue deletes its segments within seconds, so its Hold costs the most disk space.
-	rank := func(t *task) int {
-		if t.log.queue {
-			return 0
-		}
-		return 1
-	}
-	slices.SortStableFunc(tasks, func(a, b *task) int { return cmp.Or(rank(a)-rank(b), cmp.Compare(a.bytes, b.bytes)) })
+	slices.SortStableFunc(tasks, func(a, b *task) int {
+		return cmp.Or(trueFirst(a.log.queue, b.log.queue), cmp.Compare(a.bytes, b.bytes))
+	})
 
 	u.flushed = time.Now()
 	for i, t := range tasks {
@@ -154,6 +148,11 @@ func (u *upload) run(ctx context.Context, tasks []*task) {
 			return
 		}
 	}
+}
+
+func trueFirst(a, b bool) int {
+	rank := map[bool]int{true: 0, false: 1}
+	return rank[a] - rank[b]
 }
 
 func (u *upload) flushDue() bool {
@@ -275,7 +274,7 @@ func (u *upload) copyLog(ctx context.Context, t *task) error {
 		}
 	}
 	for e.stored() < e.Last {
-		if err := cmp.Or(u.packer.err(), ctx.Err()); err != nil {
+		if err := context.Cause(u.packer.ctx); err != nil {
 			return err
 		}
 		first := e.stored() + 1

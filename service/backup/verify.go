@@ -51,10 +51,10 @@ func (vr *verifier) run(ctx context.Context) {
 
 func (vr *verifier) verify(ctx context.Context, j *job) error {
 	m := j.manifest
-	v := &verification{env: vr.env, catalog: vr.catalog, damage: vr.damage, jobs: vr.jobs, job: j}
+	v := &verification{verifier: vr, job: j}
 	err := vr.sweeps.share(ctx)
 	if err == nil {
-		err = v.run(ctx)
+		err = v.checkAll(ctx)
 		vr.sweeps.release()
 	}
 	if err == nil && v.lost > 0 {
@@ -80,11 +80,8 @@ func (vr *verifier) verify(ctx context.Context, j *job) error {
 
 // verification downloads every object of one backup, and compares it with its checksums.
 type verification struct {
-	env     *env
-	catalog *catalog
-	damage  *damageTracker
-	jobs    *jobList
-	job     *job
+	*verifier
+	job *job
 
 	mu       sync.Mutex // guards the fields below
 	progress api.BackupProgress
@@ -133,60 +130,56 @@ func (u *objectUse) size() (total int64) {
 	return total
 }
 
-// run returns an error if the verification cannot be completed. Missing and damaged objects are added to the job.
-func (v *verification) run(ctx context.Context) error {
+// checkAll returns an error if the verification cannot be completed. Missing and damaged objects are added to the job.
+func (v *verification) checkAll(ctx context.Context) error {
 	m := v.job.manifest
 	for _, d := range []*document{&m.Image, &m.Table} {
-		err := v.check(ctx, d.Object, &objectUse{extents: []*extent{&d.extent}})
-		if isLoss(err) {
-			v.noteLoss([]api.BackupProblem{{Partition: -1, Problem: err.Error()}})
-		} else if err != nil {
+		if err := v.check(ctx, nil, d.Object, &objectUse{extents: []*extent{&d.extent}}); err != nil {
 			return err
 		}
 	}
 	if v.lost > 0 {
 		return nil
 	}
-	img, err := m.readImage(ctx, v.env.store)
+	b, err := v.catalog.readContents(ctx, m)
 	if err != nil {
 		return err
 	}
-	t, err := m.readTable(ctx, v.env.store)
-	if err != nil {
-		return err
-	}
-	uses := t.uses()
+	uses := b.table.uses()
 	v.begin(uses)
 	checks, ctx := errgroup.WithContext(ctx)
 	checks.SetLimit(parallelChecks)
 	for _, name := range slices.Sorted(maps.Keys(uses)) {
 		checks.Go(func() error {
-			use := uses[name]
-			err := v.check(ctx, name, use)
-			if isLoss(err) {
-				v.noteLoss(problemsOf(img, use.partitions, err))
-			} else if err != nil {
-				return err
+			err := v.check(ctx, b.image, name, uses[name])
+			if err == nil {
+				v.noteChecked(uses[name])
 			}
-			v.noteChecked(use)
-			return nil
+			return err
 		})
 	}
 	return checks.Wait()
 }
 
-// check verifies one object. It reports a loss only while the backup's manifest is in the store.
-func (v *verification) check(ctx context.Context, name string, use *objectUse) error {
+// check verifies one object. It adds a loss to the job only while the backup's manifest is in the store.
+func (v *verification) check(ctx context.Context, img *meta.Image, name string, use *objectUse) error {
 	m := v.job.manifest
 	err := v.damage.verifyObject(ctx, m.Cluster, name, use)
 	if isLoss(err) {
-		return cmp.Or(v.catalog.checkPresent(ctx, m.name()), err)
+		err = cmp.Or(v.catalog.checkPresent(ctx, m.name()), err)
 	}
-	return err
+	if !isLoss(err) {
+		return err
+	}
+	v.noteLoss(problemsOf(img, use.partitions, err))
+	return nil
 }
 
-// problemsOf describes a problem for each of the first few partitions that it affects.
+// problemsOf describes a problem for each of the first few partitions that it affects, or else for the backup.
 func problemsOf(img *meta.Image, partitions []meta.PartitionKey, err error) (problems []api.BackupProblem) {
+	if img == nil || len(partitions) == 0 {
+		return []api.BackupProblem{{Partition: -1, Problem: err.Error()}}
+	}
 	for _, key := range partitions[:min(len(partitions), maxListed)] {
 		problem := api.BackupProblem{Topic: key.Topic.String(), Partition: key.Partition, Problem: err.Error()}
 		if t := img.TopicByID(key.Topic); t != nil {

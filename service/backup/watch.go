@@ -101,7 +101,7 @@ func (rs *restorer) direct(ctx context.Context) {
 		if !r.Running() {
 			continue
 		}
-		if err := rs.continueRestore(ctx, img); err == nil || !rs.isRunning(r) {
+		if err := rs.continueRestore(ctx, img); err == nil || !rs.env.isRunning(r) {
 			backoff.Reset()
 		} else if ctx.Err() == nil {
 			rs.env.log.Error("A step of a restore failed, and is retried", "backup", r.Backup, "err", err)
@@ -112,8 +112,8 @@ func (rs *restorer) direct(ctx context.Context) {
 
 const stepChecking = "checking the objects"
 
-func (rs *restorer) isRunning(r *meta.Restore) bool {
-	now := rs.env.node.Image().Restore
+func (e *env) isRunning(r *meta.Restore) bool {
+	now := e.node.Image().Restore
 	return now.Running() && now.ID == r.ID
 }
 
@@ -147,15 +147,8 @@ func (rs *restorer) runStep(
 	if rs.watch.describe(r).Progress.Step != name {
 		rs.watch.set(r.ID, api.BackupProgress{Step: name}, false, nil)
 	}
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	rs.env.spawn(func() {
-		for retry.Sleep(ctx, tick) == nil {
-			if !rs.isRunning(r) {
-				cancel()
-			}
-		}
-	})
+	ctx, stop := rs.env.while(ctx, func() bool { return rs.env.isRunning(r) }, nil)
+	defer stop()
 	err := step(ctx, img)
 	if err != nil {
 		rs.watch.setProblem(r, err)
@@ -204,10 +197,7 @@ func restoredPartitions(img *meta.Image) iter.Seq[restoredPartition] {
 					broker := img.Brokers[v.Node]
 					return !ok || broker == nil || broker.Incarnation != listed.Incarnation
 				}
-				present := voters
-				if slices.ContainsFunc(voters, lost) {
-					present = slices.DeleteFunc(slices.Clone(voters), lost)
-				}
+				present := slices.DeleteFunc(slices.Clone(voters), lost)
 				key := meta.PartitionKey{Topic: id, Partition: p.ID}
 				from := meta.PartitionKey{Topic: t.From, Partition: p.ID}
 				if !yield(restoredPartition{key, from, voters, present}) {

@@ -148,9 +148,7 @@ func (k *Service) commitTokens(ctx context.Context, known []string, added ...str
 	if len(changes) == 0 {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, controllerTimeout)
-	defer cancel()
-	return k.node.Metadata.Change(ctx, meta.SetParameters{Changes: changes})[0]
+	return k.node.Metadata.Propose(ctx, controllerTimeout, meta.SetParameters{Changes: changes})
 }
 
 // forgetCopies accepts the tokens that copies have left. A copy that is still running stores a new one.

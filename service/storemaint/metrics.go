@@ -41,12 +41,7 @@ var (
 type collector struct{ k *Service }
 
 func (c collector) Describe(descriptions chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{
-		failingDesc, requestsDesc, failuresDesc, writtenDesc, readDesc, deletedDesc, claimedDesc, sweepFailuresDesc,
-		tieredBytesDesc, pendingDesc, pendingSinceDesc, unreadableDesc, cacheDesc,
-	} {
-		descriptions <- d
-	}
+	prometheus.DescribeByCollect(c, descriptions)
 }
 
 func (c collector) Collect(metrics chan<- prometheus.Metric) {

@@ -65,13 +65,11 @@ func (k *Service) collectObjects(ctx context.Context, keep func(name string)) er
 func (k *Service) askObjects(ctx context.Context, leader int32, request []partitionID) (r objectsResponse, err error) {
 	ctx, cancel := context.WithTimeout(ctx, objectsTimeout)
 	defer cancel()
-	if r, err = methodObjects.Call(ctx, k.node, leader, request); err != nil {
-		return r, err
+	r, err = methodObjects.Call(ctx, k.node, leader, request)
+	if err == nil && (r.Done <= 0 || r.Done > len(request)) {
+		err = wire.ErrMalformed
 	}
-	if r.Done <= 0 || r.Done > len(request) {
-		return r, wire.ErrMalformed
-	}
-	return r, nil
+	return r, err
 }
 
 // serveObjects does not wake sleeping partitions.

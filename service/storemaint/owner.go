@@ -11,20 +11,10 @@ import (
 
 // This file serves the operator's requests about the owners of objects and the claims on them. They run on any broker.
 
-// TakeOver makes this cluster the owner of the objects of a stopped cluster from which it was restored or recovered.
-func (k *Service) TakeOver(ctx context.Context, cluster string) (*api.RemoteOwner, error) {
-	if err := k.ready(ctx); err != nil {
-		return nil, err
-	}
-	if err := k.checkRelated(ctx, cluster); err != nil {
-		return nil, err
-	}
-	return k.ForceTakeOver(ctx, cluster)
-}
-
-// ForceTakeOver is TakeOver for any stopped cluster.
-func (k *Service) ForceTakeOver(ctx context.Context, cluster string) (*api.RemoteOwner, error) {
-	if err := k.ready(ctx); err != nil {
+// TakeOver makes this cluster the owner of the objects of a stopped cluster. Without force, this cluster must have been
+// restored or recovered from it.
+func (k *Service) TakeOver(ctx context.Context, cluster string, force bool) (*api.RemoteOwner, error) {
+	if err := k.mayTakeOver(ctx, cluster, force); err != nil {
 		return nil, err
 	}
 	if err := k.store.TakeOver(ctx, cluster); err != nil {
@@ -34,27 +24,19 @@ func (k *Service) ForceTakeOver(ctx context.Context, cluster string) (*api.Remot
 	return k.owner(ctx)
 }
 
-// PlanTakeOver makes the checks of TakeOver or ForceTakeOver, and describes what the sweep could then delete.
+// PlanTakeOver makes the checks of TakeOver, and describes what the sweep could then delete.
 func (k *Service) PlanTakeOver(ctx context.Context, cluster string, force bool) (*api.TakeOverPlan, error) {
-	if err := k.ready(ctx); err != nil {
+	if err := k.mayTakeOver(ctx, cluster, force); err != nil {
 		return nil, err
-	}
-	if !force {
-		if err := k.checkRelated(ctx, cluster); err != nil {
-			return nil, err
-		}
 	}
 	p, err := k.store.PlanTakeOver(ctx, cluster)
-	if err != nil {
-		return nil, err
-	}
-	return new(api.TakeOverPlan(p)), nil
+	return new(api.TakeOverPlan(p)), err
 }
 
-// checkRelated refuses a cluster that this one has not replaced, and that may only be switched off (safety rule T5).
-func (k *Service) checkRelated(ctx context.Context, cluster string) error {
-	if k.o.Backups != nil && k.o.Backups.RestoredFrom(cluster) {
-		return nil
+// mayTakeOver refuses a cluster that this one has not replaced, and that may only be switched off (safety rule T5).
+func (k *Service) mayTakeOver(ctx context.Context, cluster string, force bool) error {
+	if err := k.ready(ctx); err != nil || force || k.o.Backups.RestoredFrom(cluster) {
+		return err
 	}
 	former, err := k.node.FormerIDs(ctx)
 	if err != nil || slices.Contains(former, cluster) {

@@ -45,8 +45,7 @@ type Backups interface {
 
 // Options configure a Service.
 type Options struct {
-	// Backups enables the sweep. If it is nil, nothing is deleted.
-	Backups    Backups
+	Backups    Backups               // required
 	Logger     *slog.Logger          // default: none
 	Registerer prometheus.Registerer // default: none
 }
@@ -81,8 +80,6 @@ func Start(node *cluster.Node, o Options) *Service {
 	if k.store != nil {
 		k.loops.Go(func() { k.markerLoop(ctx) })
 		k.loops.Go(func() { k.probeLoop(ctx) })
-	}
-	if k.store != nil && o.Backups != nil {
 		k.loops.Go(func() { k.sweepLoop(ctx) })
 		k.loops.Go(func() { k.claimLoop(ctx) })
 	}

@@ -51,9 +51,6 @@ func (k *Service) runSweep(ctx context.Context, onlyClaims bool) (swept remote.S
 	if err := k.available(); err != nil {
 		return swept, err
 	}
-	if k.o.Backups == nil {
-		return swept, errors.New("the broker has no backup service")
-	}
 	// Another controller may start a restore, which makes old objects referenced again. So the sweep ends with its term.
 	term, err := k.confirmController(ctx)
 	if err != nil {

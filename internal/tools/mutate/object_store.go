@@ -64,7 +64,7 @@ var ofObjectStore = []removal{
 	},
 	{
 		ti + 5, "a write needs the marker", "segment/remote",
-		"if valid {", "if valid || true {",
+		"until != nil && time.Now().Before(*until) {", "until != nil || true {",
 		"segment/remote", "TestRuleT5WritesNeedTheMarker",
 	},
 	{
@@ -99,7 +99,7 @@ var ofObjectStore = []removal{
 	},
 	{
 		ti + 5, "an unrelated cluster is not taken over", "service/storemaint",
-		"&& k.o.Backups.RestoredFrom(cluster) {", "{",
+		"|| k.o.Backups.RestoredFrom(cluster) {", "|| true {",
 		"service/storemaint", "TestRuleT5ClusterOwnsOnlyWhatItHasReplaced",
 	},
 	{
