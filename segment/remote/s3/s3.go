@@ -29,6 +29,8 @@ const (
 	// server error. Longer outages are left to the callers.
 	attempts   = 3
 	retryPause = 100 * time.Millisecond
+	// Google Cloud Storage and R2 accept one write a second to an object, such as the marker.
+	throttledPause = time.Second
 	// idleConnections is enough for the concurrent downloads of a busy broker.
 	idleConnections = 64
 )
@@ -94,8 +96,11 @@ func (s *Store) Put(ctx context.Context, name string, body remote.Body) error {
 	for attempt := 1; ; attempt++ {
 		_, err := s.uploads.PutObject(ctx, s.bucket, s.prefix+name, body.Open(), body.Size, digest, "", options)
 		err = s.classify(err)
-		transient := errors.Is(err, remote.ErrDown) || errors.Is(err, remote.ErrSlow)
-		if !transient || attempt == attempts || retry.Sleep(ctx, time.Duration(attempt)*retryPause) != nil {
+		pause, transient := retryPause, errors.Is(err, remote.ErrDown)
+		if errors.Is(err, remote.ErrSlow) {
+			pause, transient = throttledPause, true
+		}
+		if !transient || attempt == attempts || retry.Sleep(ctx, time.Duration(attempt)*pause) != nil {
 			return err
 		}
 	}

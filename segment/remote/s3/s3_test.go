@@ -17,6 +17,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/testkit"
@@ -107,6 +108,22 @@ func TestOccasionalServerErrorsAreRetried(t *testing.T) {
 	testkit.Must(t, s.Put(t.Context(), "a/x", remote.Bytes([]byte("abc"))))
 	if got, err := remotetest.ReadAll(t.Context(), s, "a/x", 3); string(got) != "abc" {
 		t.Errorf("got %q, %v", got, err)
+	}
+}
+
+func TestObjectIsReplacedDespiteALimitOfOneWriteASecond(t *testing.T) {
+	var written atomic.Int64
+	bucket := s3test.Handler("bucket")
+	s := open(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if time.Since(time.UnixMilli(written.Load())) < time.Second {
+			w.WriteHeader(http.StatusTooManyRequests)
+			return
+		}
+		written.Store(time.Now().UnixMilli())
+		bucket.ServeHTTP(w, r)
+	}))
+	for range 2 {
+		testkit.Must(t, s.Put(t.Context(), "a/marker", remote.Bytes([]byte("abc"))))
 	}
 }
 
