@@ -39,6 +39,12 @@ func (n *Node) RestoreReplica(
 	})
 }
 
+// AwaitsRestore reports whether this broker has a replica of a partition that still lacks its log from the backup.
+func (n *Node) AwaitsRestore(key meta.PartitionKey) bool {
+	r, ok := n.replicas.Find(key)
+	return ok && n.replicas.StateOf(r).Rest == replica.RestRestoring
+}
+
 func (op *opener) writeRestored(
 	r *replica.Local, t *meta.Topic, s partition.Source, staged bool, cfg func() config.Topic,
 ) error {

@@ -22,9 +22,9 @@ import (
 const cmdRestored = 14
 
 const (
-	// restoredTermGap separates the terms of a restored partition from those that the original used after the backup,
+	// RestoredTermGap separates the terms of a restored partition from those that the original used after the backup,
 	// so that clients never see a leader epoch decrease.
-	restoredTermGap = 100_000
+	RestoredTermGap = 100_000
 	// restoreAppendBytes limits one append. Segments roll only between appends.
 	restoreAppendBytes = 256 << 10
 )
@@ -97,7 +97,7 @@ type restorer struct {
 func (w *restorer) run() (*SleepPoint, error) {
 	p, s := w.p, &w.source
 	at := UnwrittenPoint(s.Voters)
-	if at == nil || s.Term > math.MaxInt32-2*restoredTermGap {
+	if at == nil || s.Term > math.MaxInt32-2*RestoredTermGap {
 		return nil, fmt.Errorf("cannot continue term %d with %d voters", s.Term, len(s.Voters))
 	}
 	if err := p.integrity.openLog(false, nil); err != nil {
@@ -119,7 +119,7 @@ func (w *restorer) run() (*SleepPoint, error) {
 	if err := w.replayAll(); err != nil {
 		return nil, err
 	}
-	at.Term = s.Term + restoredTermGap
+	at.Term = s.Term + RestoredTermGap
 	w.addEnding(at)
 	at.Index = w.next - 1
 	return at, w.replayAll()

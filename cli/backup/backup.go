@@ -25,6 +25,7 @@ func Command() *cli.Command {
 		Name: "backup", Usage: "back up the cluster to an object store, and restore it",
 		Subcommands: []*cli.Command{
 			createCommand(), listCommand(), statusCommand(), verifyCommand(), restoreCommand(), resumeCommand(),
+			deleteCommand(),
 		},
 	}
 }
@@ -184,7 +185,7 @@ func printStatus(w io.Writer, s *api.BackupStatus) error {
 		schedule += ", next at " + timeText(s.Next)
 	}
 	if s.RetentionMillis >= 0 {
-		retention = millisText(s.RetentionMillis)
+		retention = millisText(s.RetentionMillis) + ", but the newest complete backup never expires"
 	}
 	rows := [][]string{{"schedule", schedule}, {"retention", retention}, {"last backup", describe(s.Last)}}
 	if s.Last != nil && !s.Last.Complete() {
@@ -238,6 +239,26 @@ func settingRows(s *api.BackupStatus) (rows [][]string) {
 		rows = append(rows, []string{"download limit", humanize.Bytes(s.DownloadRate) + "/s for each broker"})
 	}
 	return rows
+}
+
+func deleteCommand() *cli.Command {
+	return &cli.Command{
+		Name: "delete", Usage: "delete a backup before it expires", ArgsUsage: "BACKUP",
+		Description: `BACKUP is the ID of a backup of this cluster, or of one that it has taken over. The other backups stay
+complete. The command is refused while a backup, a verification or a restore is running.
+
+Examples:
+   balsa backup delete 20261226T193000Z-5f3a9c1e --dry-run`,
+		Flags: base.APIFlags(base.RemovalFlags()...),
+		Action: withAPI(func(c *cli.Context, client api.Client) error {
+			effect := func(d *api.BackupDeletion) string { return d.Effect }
+			err := checkAndChange(c, client.DeleteBackup, "deleted backup %s; a later sweep frees its space", effect)
+			if e, ok := errors.AsType[*api.Error](err); ok && strings.HasPrefix(e.Reason, api.NoBackup) {
+				return base.Errorf(base.ExitNotFound, "%s", e.Reason)
+			}
+			return err
+		}),
+	}
 }
 
 func verifyCommand() *cli.Command {

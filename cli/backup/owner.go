@@ -171,7 +171,7 @@ func withClaims(c *cli.Context, client api.Client, s *api.RemoteStatus) storeSta
 	return storeStatus{RemoteStatus: s, RemoteClaims: claims}
 }
 
-func (s storeStatus) printClaims(w io.Writer) {
+func (s storeStatus) printClaims(w io.Writer, command func(string) string) {
 	if s.ClaimsError != "" {
 		fmt.Fprintln(w, "the claims are unknown: "+base.OneLine(s.ClaimsError))
 	}
@@ -186,6 +186,20 @@ func (s storeStatus) printClaims(w io.Writer) {
 			return "this cluster"
 		}
 		return "cluster " + humanize.Name(id)
+	}
+	for _, u := range s.Usage {
+		has := " has "
+		if u.Partial {
+			has = " has at least "
+		}
+		fmt.Fprintf(w, "%s%s in %s, and %s of tiered records\n", name(u.Cluster)+has, humanize.Bytes(u.BackupBytes),
+			humanize.Plural(u.Backups, "backup"), humanize.Bytes(u.TieredBytes))
+		if u.Abandoned {
+			fmt.Fprintf(w, "  stopped since %s; if it is gone for good, this lets its objects expire: %s -- %s\n",
+				timeText(u.LastSeen), command("remote take-over --force"), u.Cluster)
+		} else if u.Cluster == s.Cluster && u.Backups > 0 {
+			fmt.Fprintln(w, "  the newest backup never expires, and keeps its tiered records; see balsa backup delete --help")
+		}
 	}
 	for _, claim := range s.Claims {
 		fmt.Fprintf(w, "%s claims %s of %s", name(claim.Claimant), humanize.Plural(claim.Objects, "object"), name(claim.Owner))

@@ -29,9 +29,9 @@ func RemoteCommand() *cli.Command {
 
 func remoteStatusCommand() *cli.Command {
 	return &cli.Command{
-		Name: "status", Usage: "show the health of the object store, and pending uploads",
-		Description: `Shows what each broker saw in its last requests. If the store works, it also shows which
-clusters claim objects of this one, and the reverse.
+		Name: "status", Usage: "show the health of the object store, what occupies it, and pending uploads",
+		Description: `Shows what each broker saw in its last requests. If the store works, it also shows how much
+each cluster occupies, which clusters have stopped, which claim objects of this one, and the reverse.
 
 Examples:
    balsa remote status`,
@@ -65,7 +65,7 @@ func printRemoteStatus(c *cli.Context, w io.Writer, s storeStatus) error {
 	} else if sweep != nil {
 		fmt.Fprintf(w, "last sweep %s: %s\n", timeText(sweep.Time), base.OneLine(sweep.Error))
 	}
-	s.printClaims(w)
+	s.printClaims(w, base.CommandFormatter(c))
 	fmt.Fprintln(w)
 	var rows [][]string
 	for _, b := range s.Brokers {

@@ -46,12 +46,15 @@ Examples:
 			&cli.StringFlag{Name: "as", Usage: "give the topic or queue another `NAME`"},
 			&cli.BoolFlag{Name: "allow-partial", Usage: "restore what is left of a partial or damaged backup"},
 			&cli.BoolFlag{Name: "no-hold", Usage: "let retention, TTLs and forwarding apply at once"},
-			&cli.BoolFlag{Name: "cancel", Usage: "end the running restore of a topic or queue, and delete what it has created"},
+			&cli.BoolFlag{Name: "cancel", Usage: "end the restore of a topic or queue, and delete it if it has no new records"},
 			base.YesFlag(), base.DryRunFlag(), waitFlag(), timeoutFlag(), base.OutputFlag(),
 		),
 		Action: func(c *cli.Context) error {
 			if c.Bool("cancel") {
-				return cancelRestore(c)
+				if c.Args().Present() || slices.ContainsFunc(selectors, c.IsSet) {
+					return base.Usagef("--cancel ends the running restore, and cannot be combined with a selection")
+				}
+				return withAPI(cancelRestore)(c)
 			}
 			request, err := restoreRequest(c)
 			if err != nil {
@@ -166,16 +169,27 @@ func restoreText(r *api.Restore) string {
 	return text
 }
 
-func cancelRestore(c *cli.Context) error {
-	if c.Args().Present() || slices.ContainsFunc(selectors, c.IsSet) {
-		return base.Usagef("--cancel ends the running restore, and cannot be combined with a selection")
-	}
-	if ok, err := base.PreviewOrConfirm(c, "this ends any running restore, and deletes what it has created"); !ok {
+func cancelRestore(c *cli.Context, client api.Client) error {
+	effect := "this ends any running restore, and deletes its topic or queue with all that clients have written to it"
+	r, err := client.PlanCancel(c.Context)
+	if err == nil {
+		effect = "this deletes " + cancelText(r)
+	} else if !lacksRoute(err) {
 		return err
 	}
-	r, err := base.CallAPI(c, func(client api.Client) (*api.Restore, error) { return client.CancelRestore(c.Context) })
-	if err != nil {
+	if c.Bool("dry-run") {
+		result := map[string]any{"dry_run": true, "effect": effect, "validated": err == nil}
+		return showLine(c, result, "nothing was changed; without --dry-run, %s", effect)
+	}
+	if ok, err := base.ConfirmEffects(c, effect); !ok {
 		return err
 	}
-	return showLine(c, r, "cancelled the restore of %s", operations.RestoreSubject(r))
+	if r, err = client.CancelRestore(c.Context); err != nil {
+		return err
+	}
+	return showLine(c, r, "cancelled the restore of %s", cancelText(r))
+}
+
+func cancelText(r *api.Restore) string {
+	return strings.Join(append([]string{operations.RestoreSubject(r)}, r.Notes...), ". ")
 }

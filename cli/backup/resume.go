@@ -20,8 +20,8 @@ func resumeCommand() *cli.Command {
 This command ends the hold. Records that are too old are then deleted or dead-lettered, and auto-delete queues without
 a consumer are deleted. --dry-run shows what each topic and queue would lose.
 
-Without --topic or --queue, it resumes everything except copies of queues, and forwarding queues that were restored
-alone. These must be named, because they may send messages that other queues have already received.
+Without --topic or --queue, it resumes everything except copies of queues, forwarding queues that were restored alone,
+and queues under a lower length limit. These must be named, because they may send messages again or drop them.
 
 Examples:
    balsa backup resume --dry-run

@@ -89,6 +89,13 @@ func TestBackupCommands(t *testing.T) {
 	c.must("config set balsa.backup.topics.exclude=old balsa.backup.upload.max.bytes.per.second=1048576")
 	c.awaits("backup status", "upload limit 1.0 MiB/s")
 	c.must("backup create --wait", "is complete: 1 topic", "excluded: old")
+
+	remove := "backup delete " + backups[0].ID
+	c.fails(remove, base.ExitUsage, "--yes")
+	c.must(remove+" --yes -o json", `"effect"`, backups[0].ID)
+	c.fails(remove+" --dry-run", base.ExitNotFound, "there is no backup")
+	c.must("remote status", "this cluster has", "backup delete")
+	c.fails("backup restore --cancel --dry-run", base.ExitFailed, "no restore is running")
 }
 
 func TestRemoteCommands(t *testing.T) {
@@ -108,7 +115,14 @@ func TestRemoteCommands(t *testing.T) {
 	c.fails("remote take-over old", base.ExitUsage, "--yes")
 	c.fails("remote take-over old --force --dry-run", base.ExitFailed, "may still be running")
 	c.fails("remote take-over old --force --yes", base.ExitFailed, "may still be running")
+	testkit.Must(t, os.Mkdir(filepath.Join(old, "pieces"), 0o755))
+	testkit.Must(t, os.WriteFile(filepath.Join(old, "pieces", "x"), make([]byte, 2048), 0o600))
+	if out := c.must("remote status", "cluster old has 2.0 KiB"); strings.Contains(out, "take-over") {
+		t.Errorf("the status advises to take over a running cluster: %s", out)
+	}
 	makeOld(t, old)
+	c.must("remote status", "stopped since", "remote take-over --force", "-- old")
+	c.fails("remote release old --yes", base.ExitFailed, "take-over --force -- old")
 	c.fails("remote take-over old --dry-run", base.ExitFailed, "no record of a restore")
 	c.fails("remote take-over old --yes", base.ExitFailed, "no record of a restore")
 	c.must("remote take-over old --force --dry-run", "nothing was changed", "expired backups of cluster old", "0 backups")

@@ -4,14 +4,18 @@ import (
 	"context"
 	"net/http"
 	"net/url"
+	"strconv"
 	"time"
 )
 
-// BackupHeader must be "yes" in a request that starts a backup, a verification or a restore, or cancels a restore.
+// BackupHeader must be "yes" in a POST or DELETE to /v1/backups and /v1/restore.
 const BackupHeader = "X-Balsa-Backup"
 
 // LatestBackup stands for the newest complete backup, in place of a backup's ID.
 const LatestBackup = "latest"
+
+// NoBackup begins the reason with which a request for an unknown backup fails.
+const NoBackup = "there is no backup"
 
 // NoController is the reason with which a request about backups fails while the broker knows no working controller.
 const NoController = "the cluster has no controller at the moment: try again"
@@ -48,9 +52,21 @@ func (c Client) Restore(ctx context.Context, r RestoreRequest) (*Restore, error)
 	return exchange[Restore](ctx, c, http.MethodPost, "/v1/restore", BackupHeader, r)
 }
 
-// CancelRestore ends the running restore of one topic or queue, and deletes that topic or queue.
+// CancelRestore ends the running restore of one topic or queue, and deletes that topic or queue. It is refused if
+// clients may have written to it.
 func (c Client) CancelRestore(ctx context.Context) (*Restore, error) {
 	return fetch[Restore](ctx, c, http.MethodDelete, "/v1/restore", BackupHeader)
+}
+
+// PlanCancel makes the checks of CancelRestore. It is a GET, because older brokers would ignore a parameter dry_run.
+func (c Client) PlanCancel(ctx context.Context) (*Restore, error) {
+	return fetch[Restore](ctx, c, http.MethodGet, "/v1/restore/cancel", "")
+}
+
+// DeleteBackup deletes a backup of this cluster, or of one that it has taken over.
+func (c Client) DeleteBackup(ctx context.Context, backup string, dryRun bool) (*BackupDeletion, error) {
+	path := "/v1/backups/" + url.PathEscape(backup) + "?dry_run=" + strconv.FormatBool(dryRun)
+	return fetch[BackupDeletion](ctx, c, http.MethodDelete, path, BackupHeader)
 }
 
 // ResumeRestored ends the hold of restored topics and queues.
@@ -61,6 +77,12 @@ func (c Client) ResumeRestored(ctx context.Context, r ResumeRequest) (*Resumed, 
 // BackupList is the response of GET /v1/backups.
 type BackupList struct {
 	Backups []Backup `json:"backups"` // newest first
+}
+
+// BackupDeletion is the response of DELETE /v1/backups/{backup}.
+type BackupDeletion struct {
+	Backup *Backup `json:"backup"`
+	Effect string  `json:"effect"` // what is lost with it, and when its space is freed
 }
 
 // Backup describes one backup in the object store.
@@ -249,7 +271,7 @@ type Restore struct {
 	Progress   BackupProgress `json:"progress"`
 
 	// Notes lists how the result differs from the backup, for example in a lower replication factor. Only the response
-	// to the request that starts or plans the restore has them.
+	// to the request that starts, plans or cancels the restore has them.
 	Notes    []string        `json:"notes,omitempty"`
 	Problems []BackupProblem `json:"problems,omitempty"`
 

@@ -58,6 +58,20 @@ type RemoteClaims struct {
 	Cluster   string        `json:"cluster"`
 	TakenOver []string      `json:"taken_over"`
 	Claims    []RemoteClaim `json:"claims"`
+	Usage     []RemoteUsage `json:"usage,omitempty"` // only in the response to a GET
+}
+
+// RemoteUsage is what one cluster has in the object store.
+type RemoteUsage struct {
+	Cluster       string    `json:"cluster"`
+	Backups       int64     `json:"backups"`
+	BackupBytes   int64     `json:"backup_bytes"`
+	TieredObjects int64     `json:"tiered_objects"`
+	TieredBytes   int64     `json:"tiered_bytes"`      // including those that only backups need
+	Partial       bool      `json:"partial,omitempty"` // the listing took too long, so there may be more
+	LastSeen      time.Time `json:"last_seen,omitzero"`
+	// Abandoned means that the cluster has stopped and was not taken over, so that nothing deletes its objects.
+	Abandoned bool `json:"abandoned,omitempty"`
 }
 
 // RemoteClaim says that one cluster needs objects of another, which are therefore not deleted.

@@ -12,15 +12,17 @@ const RestoreHoldLevel = 12
 // its ID.
 const RestoreParameter = "restore"
 
-// PendingOffsetsKey names the parameter that exists until the restore of one topic has committed its groups' offsets.
+// PendingOffsetsKey names the parameter that exists until a restore has committed its groups' offsets.
 func PendingOffsetsKey(restore string) ParameterKey {
 	return ParameterKey{Component: RestoreParameter, Name: restore + "/offsets"}
 }
 
-// AwaitsOffsets reports whether the running restore may still commit offsets for a topic.
-func (i *Image) AwaitsOffsets(topic string) bool {
+// AwaitsOffsets reports whether the running restore may still commit offsets for a topic. Only the restore of a whole
+// cluster changes an offset that is already committed.
+func (i *Image) AwaitsOffsets(topic string, committed bool) bool {
 	r := i.Restore
-	return r.Running() && r.Topic == topic && i.Parameters.Get(PendingOffsetsKey(r.ID)) != ""
+	return r.Running() && (r.Topic == "" || (r.Topic == topic && !committed)) &&
+		i.Parameters.Get(PendingOffsetsKey(r.ID)) != ""
 }
 
 // Hold returns the kind of the topic's config.RestoreHold. t may be nil.

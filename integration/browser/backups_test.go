@@ -11,6 +11,7 @@ import (
 
 var backupPages = []string{
 	"backups", "do/create-backup", "do/verify-backup", "do/restore", "do/cancel-restore", "do/resume-restored",
+	"do/delete-backup",
 }
 
 // TestBackups makes and verifies a backup, and restores a topic from it twice. The second restore cannot download its
@@ -57,6 +58,10 @@ func TestBackups(t *testing.T) {
 	v.click("Cancel the restore")
 	v.act()
 	v.shows("#restore", "is cancelled")
+	v.shows("#usage tbody", "B")
+	v.arrived(v.press("#backups", "Delete"))
+	v.act()
+	v.shows("#last", "none")
 	for _, name := range backupPages {
 		if !v.used[name] {
 			t.Errorf("the test leaves out %s", name)

@@ -137,8 +137,7 @@ func (c *Client) Release(ctx context.Context, claimant string, dryRun bool) ([]D
 	}
 	claims = slices.DeleteFunc(claims, func(k claim) bool { return k.claimant != claimant })
 	if len(claims) == 0 {
-		return nil, fmt.Errorf("cluster %s has no claim on this cluster's objects: `balsa remote status` shows the claims",
-			claimant)
+		return nil, fmt.Errorf("cluster %s has no claim on this cluster's objects; %s", claimant, takeOverAdvice(claimant))
 	}
 	if err := c.checkStopped(ctx, now, claimant); err != nil {
 		return nil, err

@@ -106,27 +106,30 @@ func (c *Client) PlanTakeOver(ctx context.Context, other string) (p TakeOverPlan
 	if err := claimed.update(ctx, c, p.Clusters); err != nil {
 		return p, err
 	}
-	errEnough, began := errors.New("enough"), time.Now()
-	for _, cluster := range p.Clusters {
-		if err := c.List(ctx, BackupsPrefix(cluster), func(Object) error { p.Backups++; return nil }); err != nil {
-			return p, err
-		}
-		err := c.List(ctx, TopicsPrefix(cluster), func(o Object) error {
-			if time.Since(began) > countTime {
-				p.Partial = true
-				return errEnough
-			}
-			if !claimed[o.Name] {
-				p.Objects++
-				p.Bytes += o.Size
-			}
-			return nil
-		})
-		if err != nil && !errors.Is(err, errEnough) {
-			return p, err
-		}
+	usage, err := c.measure(ctx, p.Clusters, claimed, countTime)
+	for _, u := range usage {
+		p.Backups += u.Backups
+		p.Objects += u.TieredObjects
+		p.Bytes += u.TieredBytes
+		p.Partial = p.Partial || u.Partial
 	}
-	return p, nil
+	return p, err
+}
+
+// DeleteManifest deletes the manifest of a backup, if this cluster owns it.
+func (c *Client) DeleteManifest(ctx context.Context, name string, dryRun bool) error {
+	owned, err := c.Owned(ctx)
+	if err == nil && !slices.Contains(owned, ClusterOf(name)) {
+		err = fmt.Errorf("%w: delete the backup there, or %s", ErrForeign, takeOverAdvice(ClusterOf(name)))
+	}
+	if err != nil || dryRun {
+		return err
+	}
+	return c.delete(ctx, name)
+}
+
+func takeOverAdvice(cluster string) string {
+	return "if that cluster is gone for good, give up its backups with `balsa remote take-over --force -- " + cluster + "`"
 }
 
 // UndoTakeOver returns its objects to a cluster. That is either a cluster that this one has taken over, or this cluster

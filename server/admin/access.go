@@ -44,7 +44,8 @@ var routePermissions = map[string]kmsg.ACLOperation{
 	"GET /v1/backups": kmsg.ACLOperationDescribe, "GET /v1/backups/status": kmsg.ACLOperationDescribe,
 	"POST /v1/backups": kmsg.ACLOperationAlter, "POST /v1/backups/{backup}/verify": kmsg.ACLOperationAlter,
 	"POST /v1/restore": kmsg.ACLOperationAlter, "DELETE /v1/restore": kmsg.ACLOperationAlter,
-	"POST /v1/restore/resume": kmsg.ACLOperationAlter,
+	"POST /v1/restore/resume": kmsg.ACLOperationAlter, "GET /v1/restore/cancel": kmsg.ACLOperationAlter,
+	"DELETE /v1/backups/{backup}": kmsg.ACLOperationAlter,
 
 	"GET /v1/rocketmq/groups": 0,
 

@@ -21,6 +21,8 @@ type Backups interface {
 	Verify(ctx context.Context, backup string) (*api.BackupJob, error)
 	Restore(ctx context.Context, r api.RestoreRequest) (*api.Restore, error)
 	CancelRestore(ctx context.Context) (*api.Restore, error)
+	PlanCancel(ctx context.Context) (*api.Restore, error)
+	Delete(ctx context.Context, backup string, dryRun bool) (*api.BackupDeletion, error)
 	ResumeRestored(ctx context.Context, r api.ResumeRequest) (*api.Resumed, error)
 }
 
@@ -45,8 +47,11 @@ func (s *Server) backupRoutes(mux *authorizingMux) {
 	mux.HandleFunc("POST /v1/backups", s.backups(auditedByURL(s, withoutArguments(Backups.Create))))
 	verify := func(b Backups, r *http.Request) (any, error) { return b.Verify(r.Context(), r.PathValue("backup")) }
 	mux.HandleFunc("POST /v1/backups/{backup}/verify", limited(s.backups(auditedByURL(s, verify))))
+	remove := withArguments("backup", "dry_run", Backups.Delete)
+	mux.HandleFunc("DELETE /v1/backups/{backup}", limited(s.backups(auditedByURL(s, remove))))
 	mux.HandleFunc("POST /v1/restore", limited(withSelection(s, s.restore)))
 	mux.HandleFunc("POST /v1/restore/resume", limited(withSelection(s, s.resumeRestored)))
+	mux.HandleFunc("GET /v1/restore/cancel", limited(s.backups(withoutArguments(Backups.PlanCancel))))
 	mux.HandleFunc("DELETE /v1/restore", s.backups(func(b Backups, r *http.Request) (any, error) {
 		result, err := b.CancelRestore(r.Context())
 		s.auditFailure(r, err)

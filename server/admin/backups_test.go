@@ -73,6 +73,8 @@ func TestBackupRoutesRefuseUnclearRequests(t *testing.T) {
 		{"POST", "/v1/backups", "yes", "", 200, "create"},
 		{"POST", "/v1/backups", "", "", 403, ""},
 		{"POST", "/v1/backups/latest/verify", "", "", 403, ""},
+		{"DELETE", "/v1/backups/b", "", "", 403, ""},
+		{"DELETE", "/v1/backups/b?dryrun=true", "yes", "", 409, ""},
 		{"DELETE", "/v1/restore", "", "", 403, ""},
 		{"POST", "/v1/restore", "yes", `{"topic": "orders"}`, 200, "restore orders"},
 		{"POST", "/v1/restore", "", `{"topic": "orders"}`, 403, ""},

@@ -89,8 +89,12 @@ func restore(v *visit, in url.Values) (*Change, error) {
 }
 
 func cancelRestore(v *visit, _ url.Values) (*Change, error) {
+	plan, err := v.adm.API().PlanCancel(v.ctx)
+	if err != nil {
+		return nil, err
+	}
 	return &Change{
-		Says:    "End the running restore, and delete the topic or queue that it has created.",
+		Says: "End the running restore, and delete " + operations.RestoreSubject(plan) + ".", Warnings: plan.Notes,
 		Command: v.command("backup restore", nil, "--cancel"), back: link("backups"),
 		do: func() (string, error) {
 			_, err := v.adm.API().CancelRestore(v.ctx)

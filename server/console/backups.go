@@ -24,6 +24,7 @@ type Backups struct {
 	Status    *api.BackupStatus    `json:"status"` // nil if there is no object store or no controller
 	Backups   []api.Backup         `json:"backups"`
 	Claims    []api.RemoteClaim    `json:"claims"`
+	Usage     []api.RemoteUsage    `json:"usage"`
 }
 
 func backupsView() *view {
@@ -46,7 +47,7 @@ func readBackups(v *visit) (*Backups, error) {
 		out.Diagnosis = operations.DiagnoseRemote(&out.Remote, out.Status, time.Now(), v.complete)
 		all, err = v.listBackups(out.Status, out.Remote.Works())
 		out.note(err)
-		out.Claims = v.claims
+		out.Claims, out.Usage = v.claims.Claims, v.claims.Usage
 	}
 	var err error
 	out.Backups, out.Paging, err = pageOf(v, all, rowsPerPage)
@@ -78,7 +79,7 @@ func (v *visit) listBackups(s *api.BackupStatus, withClaims bool) ([]api.Backup,
 			return list.Backups, fmt.Errorf("the claims cannot be listed: %w", err)
 		}
 	}
-	v.seen, v.backups, v.claims = version, list.Backups, claims.Claims
+	v.seen, v.backups, v.claims = version, list.Backups, *claims
 	return list.Backups, nil
 }
 
@@ -117,6 +118,10 @@ func backupActions() []*action {
 			prepare: verifyBackup,
 			fields:  []field{{name: "backup", label: "Backup", required: true, kind: fixed}},
 		},
+		{
+			name: "delete-backup", section: section, list: list, title: "Delete a backup", verb: "Delete", danger: true,
+			prepare: deleteBackup, fields: []field{{name: "backup", label: "Backup", required: true, kind: fixed}},
+		},
 	}
 }
 
@@ -139,6 +144,22 @@ func verifyBackup(v *visit, in url.Values) (*Change, error) {
 		do: func() (string, error) {
 			_, err := v.adm.API().VerifyBackup(v.ctx, id)
 			return "The verification has started.", err
+		},
+	}, nil
+}
+
+func deleteBackup(v *visit, in url.Values) (*Change, error) {
+	id := in.Get("backup")
+	plan, err := v.adm.API().DeleteBackup(v.ctx, id, true)
+	if err != nil {
+		return nil, err
+	}
+	return &Change{
+		Says:    "If you continue, " + plan.Effect + ".",
+		Command: v.command("backup delete", []string{id}), back: link("backups"),
+		do: func() (string, error) {
+			_, err := v.adm.API().DeleteBackup(v.ctx, id, false)
+			return "The backup was deleted.", err
 		},
 	}, nil
 }

@@ -100,6 +100,11 @@ func brokerOperations() []operation {
 			pattern: "POST /v1/restore/resume", about: "End the hold of restored topics and queues.",
 			answers: answer[api.Resumed](), consent: api.BackupHeader, request: reflect.TypeFor[api.ResumeRequest](),
 		},
+		operation{
+			pattern: "DELETE /v1/backups/{backup}", about: "Delete a backup.",
+			answers: answer[api.BackupDeletion](), query: query("dry_run"), consent: api.BackupHeader,
+		},
+		operation{pattern: "GET /v1/restore/cancel", about: "Check whether the restore can be cancelled.", answers: answer[api.Restore]()},
 		operation{pattern: "DELETE /v1/restore", about: "Cancel the restore of a topic or queue.", answers: answer[api.Restore](), consent: api.BackupHeader},
 		operation{pattern: "GET /v1/remote", about: "The health of the object store on each broker, and pending uploads.", answers: answer[api.RemoteStatus]()},
 		operation{pattern: "POST /v1/remote/check", about: "Test the object store from every broker.", answers: answer[api.RemoteCheck](), consent: api.RemoteHeader},
@@ -117,7 +122,7 @@ func brokerOperations() []operation {
 			answers: answer[api.RemoteOwner](), query: query("dry_run"), consent: api.RemoteHeader,
 		},
 		operation{
-			pattern: "GET /v1/remote/claims", about: "Which clusters need objects of this one, and the reverse.",
+			pattern: "GET /v1/remote/claims", about: "Which clusters need objects of this one and the reverse, and what each occupies.",
 			answers: answer[api.RemoteClaims](),
 		},
 		operation{
@@ -395,7 +400,8 @@ func TestAnswersFitOpenAPI(t *testing.T) {
 		}
 	}
 	for _, o := range brokerOperations() {
-		needsFault := strings.Contains(o.pattern, "{partition}") || strings.Contains(o.pattern, "{cluster}")
+		needsFault := strings.Contains(o.pattern, "{partition}") || strings.Contains(o.pattern, "{cluster}") ||
+			o.pattern == "GET /v1/restore/cancel"
 		if path, isGet := strings.CutPrefix(o.pattern, "GET "); isGet && o.answers != nil && !needsFault {
 			check("get", path, b.send("GET", strings.NewReplacer("{node}", "1", "{topic}", "orders", "{name}", "old", "{id}", verification).Replace(path)+"?curves=true&queue=jobs&topics=true&group=billing", ""), "200")
 		}

@@ -41,7 +41,7 @@ type visit struct {
 	seen string
 	// backups and claims are the lists that the view of the backups showed last.
 	backups []api.Backup
-	claims  []api.RemoteClaim
+	claims  api.RemoteClaims
 }
 
 // statusError is an error with its HTTP status.

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/segment/remote"
 )
@@ -139,7 +140,7 @@ func (c *catalog) newestOwn(ctx context.Context) (last, complete *manifest, _ er
 	return c.newest(ctx, objects, (*manifest).complete)
 }
 
-// open returns a readable manifest by its ID. An empty cluster ID means any cluster.
+// open returns a manifest by its ID, with an error if it is unreadable. An empty cluster ID means any cluster.
 func (c *catalog) open(ctx context.Context, cluster, id string) (*manifest, error) {
 	objects, err := c.listManifests(ctx, cluster)
 	if err != nil {
@@ -150,7 +151,7 @@ func (c *catalog) open(ctx context.Context, cluster, id string) (*manifest, erro
 		if r := c.node.Image().Restore; r.Running() && r.Cluster == cluster && r.Backup == id {
 			return c.openClaimed(ctx, r)
 		}
-		return nil, fmt.Errorf("there is no backup %.100q: `balsa backup list` shows the backups", id)
+		return nil, fmt.Errorf(api.NoBackup+" %.100q: `balsa backup list` shows the backups", id)
 	}
 	m, err := c.readManifest(ctx, objects[i])
 	if err != nil {

@@ -7,7 +7,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/segment/remote"
@@ -68,12 +67,6 @@ func (c *Claims) claim(ctx context.Context, p *restorePlan) ([]string, error) {
 	if err := c.rememberSource(ctx); err != nil {
 		return nil, err
 	}
-	// This cluster does not sweep during a restore. But a sweep that was just interrupted may have sent the request that
-	// deletes an expired manifest.
-	retention := c.env.node.Config().BackupRetention()
-	if m.Cluster == c.env.node.ClusterID() && (retention < 0 || c.env.now().Sub(m.Time) < retention-time.Second) {
-		return nil, nil
-	}
 	if p.offsets { // the offsets of a single topic are read from a log that is not in its plan
 		internal, err := m.readTable(ctx, c.env.store)
 		if err != nil {
@@ -89,15 +82,18 @@ func (c *Claims) claim(ctx context.Context, p *restorePlan) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
+	// This cluster deletes nothing during a restore, but its request to delete the manifest may still be under way.
+	own := m.Cluster == c.env.node.ClusterID()
 	claims, err := c.env.store.ClaimBackup(ctx, m.name(), encoded, objects)
 	switch cause := remote.CauseOf(err); {
-	case err == nil:
+	case err == nil, own && cause != "":
+		err = nil
 	case cause == remote.Refused, cause == remote.Full, cause == remote.NoMarker:
 		// After a disaster, a read-only copy of the store may be all that is left.
 		p.note("The backup's objects could not be claimed, so the cluster that owns them may delete them: %v.", err)
 		err = nil
 	case errors.Is(err, remote.ErrNotFound):
-		err = fmt.Errorf("backup %s has just expired: choose a later one", m.ID)
+		err = fmt.Errorf("backup %s has just expired or was deleted: choose another one", m.ID)
 	}
 	return claims, err
 }
@@ -116,7 +112,7 @@ func (c *Claims) noteOwners(p *restorePlan, objects map[string]bool) {
 	}
 	names := some(slices.Sorted(maps.Keys(owners)))
 	p.note("Older records are not copied: this cluster claims their objects from cluster %s. If you discard this "+
-		"cluster, run `balsa remote release -- %s` there.", names, c.env.node.ClusterID())
+		"cluster, run `balsa remote take-over --force -- %s` there.", names, c.env.node.ClusterID())
 	if p.image.Feature(meta.FeatureBalsa) < claimLevel {
 		p.note("Cluster %s may run a version of Balsa that ignores claims. Upgrade it or take it over. Otherwise it "+
 			"deletes tiered records that this cluster still needs.", p.manifest.Cluster)

@@ -61,7 +61,7 @@ func (c *Claims) Referenced(ctx context.Context, clusters []string, keep func(na
 func (c *Claims) chooseKept(
 	ctx context.Context, manifests []remote.Object, expired func(remote.Object) bool, superseded bool,
 ) (kept []*manifest, intact bool, _ error) {
-	known, haveComplete := c.damage.known(), false
+	haveComplete := false
 	for n, o := range manifests {
 		if superseded && expired(o) {
 			continue
@@ -73,7 +73,7 @@ func (c *Claims) chooseKept(
 		if err != nil {
 			return nil, false, c.stopSweep(o.Name, err)
 		}
-		restorable := m.complete() && known.of(m) == nil
+		restorable := c.damage.intact(m)
 		if n == 0 || !expired(o) || restorable || (m.complete() && !haveComplete) {
 			kept = append(kept, m)
 		}
@@ -91,7 +91,7 @@ func (c *Claims) stopSweep(manifest string, err error) error {
 		return fmt.Errorf("backup %s: %w", path.Base(manifest), err)
 	}
 	c.jobs.newestStale.Store(true)
-	return fmt.Errorf("%w; repair it, or delete the object %s to give that backup up", err, manifest)
+	return fmt.Errorf("%w; repair it, or give that backup up with `balsa backup delete %s`", err, path.Base(manifest))
 }
 
 // Spared calls keep with the objects of the backups that have expired but are still listed, as far as they can be read.

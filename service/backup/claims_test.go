@@ -73,6 +73,8 @@ func testRestoreInterruptsASweepAndFindsFormerBackups(t *testing.T) {
 	c.boot(c.first())
 	c.awaitBrokers()
 
+	testkit.Until(t, "the status shows the backup", func() bool { return c.status().LastComplete != nil })
+
 	sweeping, ended := make(chan struct{}), make(chan error, 1)
 	go func() {
 		ended <- c.first().claims.Exclusive(t.Context(), func(ctx context.Context) error {

@@ -78,6 +78,9 @@ func (dt *damageTracker) known() *damageRecord {
 	return r
 }
 
+// intact reports whether a backup is complete, and has no known damage.
+func (dt *damageTracker) intact(m *manifest) bool { return m.complete() && dt.known().of(m) == nil }
+
 func decodeRecords[T any](all []meta.Parameter, prefix string) map[string]*T {
 	records := map[string]*T{}
 	for _, p := range all {

@@ -254,7 +254,7 @@ func testUnreadableManifestLeavesTheStatus(t *testing.T) {
 	b := c.backUp()
 	store.Flip(remote.BackupsPrefix(b.Cluster)+b.ID, 50)
 	err := c.first().claims.Referenced(t.Context(), []string{b.Cluster}, func(string) {})
-	if err == nil || !strings.Contains(err.Error(), "delete the object "+remote.BackupsPrefix(b.Cluster)+b.ID) {
+	if err == nil || !strings.Contains(err.Error(), "balsa backup delete "+b.ID) {
 		t.Errorf("the sweep gives %v", err)
 	}
 	testkit.Until(t, "the status has no complete backup", func() bool { return c.status().LastComplete == nil })

@@ -48,6 +48,7 @@ type downloadTracker struct {
 	mu       sync.Mutex // guards the fields below
 	id       string     // of the restore
 	report   downloadReport
+	terms    map[meta.PartitionKey]uint64 // the last term of each log in the backup
 	problems map[uint64]api.BackupProblem // by replica ID; 0 stands for the backup as a whole
 }
 
@@ -209,7 +210,7 @@ func (w *downloader) plan(ctx context.Context) (downloads []*download, err error
 	if err != nil {
 		return nil, err
 	}
-	report := downloadReport{Started: true}
+	report, terms := downloadReport{Started: true}, map[meta.PartitionKey]uint64{}
 	for p := range restoredPartitions(img) {
 		i := slices.IndexFunc(p.present, func(v meta.Replica) bool { return v.Node == w.env.node.Self() })
 		if i < 0 {
@@ -222,7 +223,7 @@ func (w *downloader) plan(ctx context.Context) (downloads []*download, err error
 		if d.entry == nil || d.entry.Last == 0 {
 			return nil, fmt.Errorf("%s: %w: it lacks %s-%d", m.Table.Object, errDamaged, d.topic.Name, p.key.Partition)
 		}
-		downloads = append(downloads, d)
+		downloads, terms[p.key] = append(downloads, d), d.entry.Term
 		report.Bytes += d.entry.size()
 		if d.counted {
 			report.Partitions++
@@ -232,6 +233,6 @@ func (w *downloader) plan(ctx context.Context) (downloads []*download, err error
 		return cmp.Or(trueFirst(a.topic.Internal, b.topic.Internal),
 			cmp.Compare(a.topic.Name, b.topic.Name), cmp.Compare(a.key.Partition, b.key.Partition))
 	})
-	w.tracker.update(func(r *downloadReport) { *r = report })
+	w.tracker.update(func(r *downloadReport) { *r, w.tracker.terms = report, terms })
 	return downloads, nil
 }

@@ -1,13 +1,16 @@
 package backup
 
 import (
+	"encoding/json"
 	"fmt"
+	"reflect"
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/humanize"
 	"github.com/balsa-broker/balsa/service/coordinator/group"
+	"github.com/balsa-broker/balsa/service/queue/options"
 )
 
 // This file decides which restored topics and queues are put on hold. See config.RestoreHold.
@@ -42,15 +45,33 @@ func (im *metadataImport) offsetsAtRisk() bool {
 	return !im.alone && left < timeToReturn && im.backup.Topic(group.Topic) != nil
 }
 
+// comparePolicies notes a policy that applies to a queue only in this cluster, and reports whether it could drop
+// restored messages. Such a policy may be the very reason for the restore.
+func (im *metadataImport) comparePolicies(t *meta.Topic) (drops bool) {
+	name, policy := im.target.PolicyOf(t)
+	if _, was := im.backup.PolicyOf(t); len(policy) == 0 || im.renamed || reflect.DeepEqual(policy, was) {
+		return false
+	}
+	definition, _ := json.Marshal(policy) // it was decoded from JSON
+	im.otherPolicy = append(im.otherPolicy, fmt.Sprintf("%s (policy %s %.300s)", t.Queue.Name, name, definition))
+	was, now := options.WithoutHold(im.backup, t), options.WithoutHold(im.target, t)
+	lower := func(now, was int64) bool { return now >= 0 && (was < 0 || now < was) }
+	drops = t.HasLedger() && !now.RejectPublish && (lower(now.MaxLength, was.MaxLength) || lower(now.MaxBytes, was.MaxBytes))
+	if drops {
+		im.limited = append(im.limited, t.Queue.Name)
+	}
+	return drops
+}
+
 // holdFor returns the kind of hold that a restored topic needs. A queue that is restored alone may have sent its
 // messages to other queues since the backup. In a restored cluster, those queues are as old as it is.
 func (im *metadataImport) holdFor(t *meta.Topic, configs map[string]string) string {
-	switch {
+	switch drops := im.comparePolicies(t); {
 	case t.Hold() == config.HoldAll && (im.holds || !im.alone): // the backup has a copy from an earlier restore
 		return config.HoldAll
 	case !im.holds || !im.mayExpire(t, configs):
 		return config.HoldNone
-	case im.renamed || (im.alone && t.Queue.Forwards()):
+	case drops || im.renamed || (im.alone && t.Queue.Forwards()):
 		return config.HoldAll
 	}
 	return config.HoldExpiry
@@ -78,7 +99,7 @@ func (im *metadataImport) hold(t *meta.Topic, configs map[string]string) {
 // noteHold says what is suspended, and how to resume it. The argument only is nil for a whole cluster.
 func (p *restorePlan) noteHold(only *meta.Topic) {
 	if !p.record.Hold {
-		p.note("Retention, TTLs, dead-lettering and the deletion of unused queues apply at once, also to old records.")
+		p.note("Retention, TTLs, limits, dead-lettering and the deletion of unused queues apply at once, also to old records.")
 	}
 	var held []string
 	for _, t := range p.topics {
@@ -99,11 +120,16 @@ func (p *restorePlan) noteHold(only *meta.Topic) {
 	}
 }
 
-func (p *restorePlan) noteQueueHold(q *meta.Queue) {
-	command := "balsa backup resume --queue " + humanize.Shell(q.Name)
+// queueArguments names a queue in a command line.
+func queueArguments(q *meta.Queue) string {
 	if q.VHost != meta.DefaultVHost {
-		command += " --vhost " + humanize.Shell(q.VHost)
+		return humanize.Shell(q.Name) + " --vhost " + humanize.Shell(q.VHost)
 	}
+	return humanize.Shell(q.Name)
+}
+
+func (p *restorePlan) noteQueueHold(q *meta.Queue) {
+	command := "balsa backup resume --queue " + queueArguments(q)
 	if kind, _ := config.HoldOf(p.begin.Only.Topic.Configs); kind == config.HoldAll {
 		p.note("The queue is on hold: it is not deleted when unused, and no restored message expires, or is dropped, "+
 			"dead-lettered or forwarded, until you run `%s`.", command)

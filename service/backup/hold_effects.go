@@ -26,7 +26,7 @@ const (
 	parallelCounts = 16
 )
 
-// heldCount describes some partitions of a topic on hold.
+// heldCount describes some partitions of a restored topic.
 type heldCount struct {
 	Partitions []int32 `json:"partitions,omitempty"`
 	// Records counts the offsets that are older than the retention time. For a queue, see Leaders.RestoredBacklog.
@@ -190,7 +190,7 @@ func (h *holds) topicEffects(img *meta.Image, t *meta.Topic, c heldCount) (effec
 }
 
 func queueEffects(img *meta.Image, t *meta.Topic, c heldCount) (effects []string) {
-	o, fate := options.ForQueue(img, t.ID), "deleted"
+	o, fate := options.WithoutHold(img, t), "deleted"
 	if o.DeadLetters && lacksDeadLetterTarget(img, t.Queue.VHost, o) {
 		fate = "lost (the dead-letter target does not exist)"
 	} else if o.DeadLetters {
@@ -204,6 +204,10 @@ func queueEffects(img *meta.Image, t *meta.Topic, c heldCount) (effects []string
 		effects = append(effects, fmt.Sprintf("%s can be %s, because the TTL is %d ms", messages, fate, o.TTL))
 	default:
 		effects = append(effects, fmt.Sprintf("%s can be %s, but only by their own TTL or a limit", messages, fate))
+	}
+	if t.Hold() == config.HoldAll && !o.RejectPublish && max(o.MaxLength, o.MaxBytes) >= 0 {
+		effects = append(effects, fmt.Sprintf("the oldest messages beyond max-length=%d or max-length-bytes=%d are %s",
+			o.MaxLength, o.MaxBytes, fate))
 	}
 	if c.Consumers == 0 && deletedWhenUnused(img, t) {
 		effects = append(effects, "the queue has no consumer, and can be deleted with its messages for being unused")

@@ -35,12 +35,19 @@ type hole struct {
 	Last  uint64 `json:"last"`
 	// Filler is set instead for tiered objects. It is a list of one object without records, which replaces them.
 	Filler []byte `json:"filler,omitempty"`
+	// End is set if the end of the log is lost. It is the offset at which new records continue.
+	End *int64 `json:"end,omitempty"`
 
 	text string // describes the loss
 }
 
 func holeKey(restore string, n int) meta.ParameterKey {
 	return restoreKey(restore + "/holes/" + strconv.Itoa(n))
+}
+
+func readHole(img *meta.Image, n int) (h hole, _ meta.PartitionKey, err error) {
+	err = json.Unmarshal([]byte(img.Parameters.Get(holeKey(img.Restore.ID, n))), &h)
+	return h, meta.PartitionKey{Topic: h.Topic, Partition: h.Partition}, err
 }
 
 // parts yields the checkpoint with the index 0, and each piece with the index of its first entry.
@@ -149,8 +156,8 @@ func (rs *restorer) holesInLog(ctx context.Context, r *meta.Restore, e *entry) (
 		next = max(next, to)
 	}
 	if open != nil {
-		open.text = fmt.Sprintf("offsets from %d on, which new records use again, so reset the groups that are "+
-			"further: %s", next, open.text)
+		open.text = fmt.Sprintf("offsets from %d on, which new records use again: %s", next, open.text)
+		open.End = &next
 		holes = append(holes, *open)
 	}
 	return holes, nil
@@ -218,9 +225,7 @@ func (noRecords) Aborted(_, _ int64) ([]tiered.Txn, error) { return nil, nil }
 func skipHoles(img *meta.Image, t table) (map[meta.PartitionKey]*partition.Loss, error) {
 	losses := map[meta.PartitionKey]*partition.Loss{}
 	for n := range recordOf(img, img.Restore.ID).Holes {
-		var h hole
-		err := json.Unmarshal([]byte(img.Parameters.Get(holeKey(img.Restore.ID, n))), &h)
-		key := meta.PartitionKey{Topic: h.Topic, Partition: h.Partition}
+		h, key, err := readHole(img, n)
 		e := t[key]
 		if err != nil || e == nil {
 			return nil, fmt.Errorf("the restore's record of hole %d is invalid", n)

@@ -39,6 +39,7 @@ type metadataImport struct {
 	// These lists say how the result differs from the backup.
 	fewerReplicas, lowerMinimum, mirrored, keptSettings []string
 	unprotected, unlimited                              []string // for lack of holds
+	otherPolicy, limited                                []string // see comparePolicies
 	keptDefaults                                        map[string]bool
 }
 
@@ -166,7 +167,7 @@ func (im *metadataImport) adapt(t *meta.Topic) (factor int16, configs map[string
 		im.hold(t, configs)
 	}
 	maps.DeleteFunc(configs, func(name, _ string) bool { return strings.Contains(name, ".replication.throttled.") })
-	if t.Mirror != nil {
+	if t.Mirrored() {
 		im.mirrored = append(im.mirrored, t.Name)
 	}
 	if replicas == had {
@@ -193,6 +194,9 @@ func (im *metadataImport) notes() (notes []string) {
 		{im.fewerReplicas, "These topics get fewer replicas than they had, because too few brokers are available: %s."},
 		{im.lowerMinimum, "These topics get a lower min.insync.replicas, so that they accept writes: %s."},
 		{im.mirrored, "Mirrors are not restored. These topics become ordinary, writable topics: %s."},
+		{im.otherPolicy, "Warning: another policy than in the backup applies to these queues: %s."},
+		{im.limited, "Warning: these queues have a lower length limit here, which drops or dead-letters their oldest " +
+			"messages unless they are on hold: %s. Correct the policy before `balsa backup resume --queue NAME`."},
 		{im.unprotected, "Warning: holds need a higher balsa.version, so these queues can expire, dead-letter or " +
 			"forward old messages at once, or be deleted if they are unused or auto-delete: %s."},
 		{im.unlimited, "Holds need a higher balsa.version, so these topics get retention.ms=-1 and " +

@@ -24,11 +24,13 @@ const (
 	actionCreate  = "create"
 	actionVerify  = "verify"
 	actionRestore = "restore"
-	actionCancel  = "cancel"
+	actionCancel  = "cancel" // only from older brokers
+	actionDelete  = "delete"
 	// actionCommit goes from the controller to the coordinator of a group. It needs meta.RestoreHoldLevel.
 	actionCommit = "commit"
 	// actionCountHeld goes to all brokers, and needs the same level.
-	actionCountHeld = "count-held"
+	actionCountHeld    = "count-held"
+	actionCountWritten = "count-written" // goes to all brokers; older ones reject it
 )
 
 type request struct {
@@ -36,6 +38,8 @@ type request struct {
 	Backup  string             `json:"backup,omitempty"`
 	Restore api.RestoreRequest `json:"restore,omitzero"`
 	Commit  offsetCommit       `json:"commit,omitzero"`
+	DryRun  bool               `json:"dry_run,omitempty"`
+	Topic   meta.TopicID       `json:"topic,omitzero"`
 	Held    []meta.TopicID     `json:"held,omitempty"`
 }
 
@@ -44,10 +48,12 @@ type answer struct {
 	// NotController means that the broker has done nothing, so that the request can be repeated.
 	NotController bool `json:"not_controller,omitempty"`
 
-	Status  *api.BackupStatus `json:"status,omitempty"`
-	Job     *api.BackupJob    `json:"job,omitempty"`
-	Restore *api.Restore      `json:"restore,omitempty"`
-	Held    []heldCount       `json:"held,omitempty"`
+	Status  *api.BackupStatus   `json:"status,omitempty"`
+	Job     *api.BackupJob      `json:"job,omitempty"`
+	Restore *api.Restore        `json:"restore,omitempty"`
+	Deleted *api.BackupDeletion `json:"deleted,omitempty"`
+	Written writtenCount        `json:"written,omitzero"`
+	Held    []heldCount         `json:"held,omitempty"`
 }
 
 // Status returns the state of the cluster's backups, verifications and restores.
@@ -105,8 +111,18 @@ func (s *Service) Restore(ctx context.Context, r api.RestoreRequest) (*api.Resto
 
 // CancelRestore ends the restore of one topic or queue, and deletes that topic or queue.
 func (s *Service) CancelRestore(ctx context.Context) (*api.Restore, error) {
-	a, err := s.askController(ctx, request{Action: actionCancel})
-	return a.Restore, err
+	return s.restorer.cancel(ctx, false)
+}
+
+// PlanCancel makes the checks of CancelRestore.
+func (s *Service) PlanCancel(ctx context.Context) (*api.Restore, error) {
+	return s.restorer.cancel(ctx, true)
+}
+
+// Delete deletes the backup with an ID, unless it is a dry run.
+func (s *Service) Delete(ctx context.Context, backup string, dryRun bool) (*api.BackupDeletion, error) {
+	a, err := s.askController(ctx, request{Action: actionDelete, Backup: backup, DryRun: dryRun})
+	return a.Deleted, err
 }
 
 // ResumeRestored ends the hold of restored topics and queues. It needs no object store.
@@ -155,6 +171,8 @@ func (s *Service) serveRequest(ctx context.Context, q request) (a answer, err er
 	switch q.Action {
 	case actionCommit:
 		return a, s.restorer.serveCommit(ctx, q.Commit)
+	case actionCountWritten:
+		return answer{Written: s.downloads.countWritten(ctx, q.Topic)}, nil
 	case actionCountHeld:
 		return answer{Held: s.holds.serveCountHeld(ctx, q.Held)}, nil
 	}
@@ -180,7 +198,9 @@ func (s *Service) serveRequest(ctx context.Context, q request) (a answer, err er
 	case actionRestore:
 		a.Restore, err = s.restorer.begin(ctx, q.Restore)
 	case actionCancel:
-		a.Restore, err = s.restorer.cancel(ctx)
+		a.Restore, err = s.CancelRestore(ctx)
+	case actionDelete:
+		a.Deleted, err = s.delete(ctx, q.Backup, q.DryRun)
 	default:
 		err = fmt.Errorf("unknown action %.100q", q.Action)
 	}

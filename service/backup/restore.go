@@ -14,7 +14,7 @@ import (
 	"github.com/balsa-broker/balsa/service/coordinator/group"
 )
 
-// restorer starts, directs and cancels restores, on the controller. Only serveCommit runs on other brokers too.
+// restorer starts and directs restores, on the controller. Only cancel and serveCommit run on other brokers too.
 type restorer struct {
 	env     *env
 	catalog *catalog
@@ -108,17 +108,6 @@ func checkRequest(r api.RestoreRequest) error {
 		return errors.New("choose the backup either by its ID or by a time")
 	}
 	return nil
-}
-
-func (rs *restorer) cancel(ctx context.Context) (*api.Restore, error) {
-	r := rs.env.node.Image().Restore
-	if !r.Running() {
-		return nil, errors.New("no restore is running")
-	}
-	if err := rs.advance(ctx, r, meta.RestoreCancelled); err != nil {
-		return nil, err
-	}
-	return rs.watch.describe(rs.env.node.Image().Restore), nil
 }
 
 func (rs *restorer) advance(ctx context.Context, r *meta.Restore, to meta.RestoreState) error {

@@ -16,8 +16,8 @@ import (
 	"github.com/balsa-broker/balsa/service/coordinator/group"
 )
 
-// This file brings back the groups' offsets for a topic that is restored alone. Until it has done so, the coordinators
-// make consumers wait, which would otherwise reset their positions.
+// This file brings back the groups' offsets for a topic that is restored alone, and rewinds those that are beyond the
+// end of a shortened log (safety rule T17). Until it has done so, the coordinators make consumers wait.
 
 const parallelCommits = 16
 
@@ -33,6 +33,8 @@ type offsetCommit struct {
 func (p *restorePlan) planOffsets(img *meta.Image) {
 	switch {
 	case p.image.Topic(group.Topic) == nil:
+	case p.begin.Only == nil: // a whole cluster gets the log of the offsets
+		p.offsets = p.request.AllowPartial && canHold(img)
 	case p.renames():
 		p.note("Groups have no offsets for the new name. A restore under the original name brings them back.")
 	case !canHold(img):
@@ -41,6 +43,28 @@ func (p *restorePlan) planOffsets(img *meta.Image) {
 		p.offsets = true
 		p.note("Consumer groups continue from their offsets in the backup. Share groups start as in a new topic.")
 	}
+	if p.request.AllowPartial && p.offsets {
+		p.note("A group that is beyond the end of a restored partition is set back to that end. A group whose offsets " +
+			"are lost starts according to its auto.offset.reset.")
+	} else if p.request.AllowPartial && p.begin.Only == nil && !canHold(img) {
+		p.note("Warning: reset the groups of each missing partition, or they skip its new records.")
+	}
+}
+
+// shortenedLogs returns the end offset of each partition that the backup lacks, or whose last records are lost.
+func shortenedLogs(img *meta.Image, t table) (ends map[meta.PartitionKey]int64, topics map[meta.TopicID]bool) {
+	ends, topics = map[meta.PartitionKey]int64{}, map[meta.TopicID]bool{}
+	for key, e := range t {
+		if e.Missing != "" {
+			ends[key], topics[key.Topic] = 0, true
+		}
+	}
+	for n := range recordOf(img, img.Restore.ID).Holes {
+		if h, key, _ := readHole(img, n); h.End != nil { // an invalid record stops the downloads
+			ends[key], topics[key.Topic] = *h.End, true
+		}
+	}
+	return ends, topics
 }
 
 // restoreOffsets commits the offsets from the backup. It can be repeated after a failure.
@@ -51,13 +75,14 @@ func (rs *restorer) restoreOffsets(ctx context.Context, img *meta.Image) error {
 		return err
 	}
 	var lost []api.BackupProblem
+	ends, shortened := shortenedLogs(img, b.table)
 	log := b.image.Topic(group.Topic)
 	for i := range int32(len(log.Partitions)) {
 		state, damage, err := rs.readGroups(ctx, r, b.table[meta.PartitionKey{Topic: log.ID, Partition: i}])
 		if err != nil {
 			return err
 		}
-		if damage != "" {
+		if damage != "" && r.Topic != "" { // a whole cluster has listed this loss already
 			text := "the offsets of its groups may be missing or older: " + damage
 			lost = append(lost, api.BackupProblem{Topic: group.Topic, Partition: i, Problem: text})
 		}
@@ -65,7 +90,10 @@ func (rs *restorer) restoreOffsets(ctx context.Context, img *meta.Image) error {
 			state.EndTxn(producer, 0, damage == "")
 		}
 		for id, t := range r.Topics() {
-			if err := rs.commitOffsets(ctx, img, id, t, state.OffsetsOf(b.image.TopicByID(t.From))); err != nil {
+			if r.Topic == "" && !shortened[id] {
+				continue
+			}
+			if err := rs.commitOffsets(ctx, img, id, t, ends, state.OffsetsOf(b.image.TopicByID(t.From))); err != nil {
 				return err
 			}
 		}
@@ -111,15 +139,18 @@ func (rs *restorer) readGroups(
 
 func (rs *restorer) commitOffsets(
 	ctx context.Context, img *meta.Image, id meta.TopicID, t *meta.RestoredTopic,
-	groups map[string][]group.RestoredOffset,
+	ends map[meta.PartitionKey]int64, groups map[string][]group.RestoredOffset,
 ) error {
 	commits, ctx := errgroup.WithContext(ctx)
 	commits.SetLimit(parallelCommits)
 	for name, offsets := range groups {
-		// A partition that the backup lacks starts again at offset 0.
-		offsets = slices.DeleteFunc(offsets, func(o group.RestoredOffset) bool {
-			return int(o.Partition) >= len(t.Voters) || (len(t.Voters[o.Partition]) == 0 && o.Offset > 0)
-		})
+		offsets = slices.DeleteFunc(offsets, func(o group.RestoredOffset) bool { return int(o.Partition) >= len(t.Voters) })
+		for i, o := range offsets {
+			end, short := ends[meta.PartitionKey{Topic: t.From, Partition: o.Partition}]
+			if short || len(t.Voters[o.Partition]) == 0 {
+				offsets[i].Offset, offsets[i].Rewind = min(o.Offset, end), img.Restore.Topic == ""
+			}
+		}
 		q := request{Action: actionCommit, Commit: offsetCommit{img.Version, id, []byte(name), offsets}}
 		commits.Go(func() error {
 			ctx, cancel := context.WithTimeout(ctx, rs.env.timeout(callTimeout))

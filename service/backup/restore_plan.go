@@ -137,6 +137,8 @@ func (pl *planner) planCluster(ctx context.Context, r api.RestoreRequest) (*rest
 	p.notes = append(p.notes, im.clusterNotes()...)
 	p.noteSettings(im.config)
 	p.checkAuthorizer(im.config)
+	p.planOffsets(img)
+	p.noteMirrors(nil)
 	p.noteHold(nil)
 	return p, nil
 }
@@ -209,29 +211,8 @@ func (p *restorePlan) planSurroundings(img *meta.Image, settings *config.Broker,
 	}
 	p.planACLs(img, settingsOf(settings), old, restored)
 	p.checkSchemas(img, settings.SchemaTopic(), old)
+	p.noteMirrors(old)
 	p.noteHold(restored)
-}
-
-// checkSchemas warns if the records of a single topic were written with another schema registry than the one that
-// this cluster serves from the named topic.
-func (p *restorePlan) checkSchemas(img *meta.Image, served string, old *meta.Topic) {
-	theirs := cmp.Or(p.image.Topic(served), p.image.Topic(config.Default().SchemaTopic()))
-	for t := range p.image.Topics() {
-		if t.HoldsRegistry() && !theirs.HoldsRegistry() {
-			theirs = t
-		}
-	}
-	mirrors := func(a, b *meta.Topic) bool { return a.Mirror != nil && a.Mirror.SourceID == b.ID }
-	switch ours := img.Topic(served); {
-	case theirs == nil || theirs.ID == old.ID:
-	case ours == nil:
-		p.note("Warning: the backup has a schema registry, and this cluster has none. If the records have schema IDs, "+
-			"also restore the topic %s before any schema is registered here.", theirs.Name)
-	case ours.ID != theirs.ID && !mirrors(ours, theirs) && !mirrors(theirs, ours):
-		p.note("Warning: this cluster's topic %s is not the schema registry of the backup. Unless it was restored or "+
-			"imported from that registry, any schema IDs in the records are unknown here or name other schemas, "+
-			"so consumers can read wrong values.", served)
-	}
 }
 
 // planBindings restores the bindings to a topic from those exchanges that still exist.

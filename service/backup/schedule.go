@@ -72,17 +72,15 @@ func (s *Service) runBackups(ctx context.Context) {
 
 // loadNewest finds the newest backup, and the newest that is complete and undamaged. It reports whether it succeeded.
 func (s *Service) loadNewest(ctx context.Context, plan *schedule) bool {
-	known := s.damage.known()
-	intact := func(m *manifest) bool { return m.complete() && known.of(m) == nil }
-	objects, listErr := s.catalog.listManifests(ctx, s.env.node.ClusterID())
-	last, complete, err := s.catalog.newest(ctx, objects, intact)
+	objects, listErr := s.catalog.listWithFormer(ctx, s.env.node.ClusterID())
+	last, complete, err := s.catalog.newest(ctx, objects, s.damage.intact)
 	err = cmp.Or(listErr, err)
 	s.jobs.setNewest(last, complete, err)
 	if err != nil {
 		return false
 	}
 	plan.complete = time.Time{}
-	if complete != nil {
+	if complete != nil && complete.Cluster == s.env.node.ClusterID() { // a recovery makes a backup due
 		plan.complete = time.Now().Add(-max(s.env.now().Sub(complete.Time), 0))
 	}
 	return true

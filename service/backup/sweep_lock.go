@@ -14,7 +14,7 @@ import (
 
 const allUsers = math.MaxInt32
 
-// sweepLock is held either by one sweep, or by any number of backups, verifications and starts of a restore.
+// sweepLock is held either by one sweep or deletion, or by any backups, verifications and starts of a restore.
 type sweepLock struct {
 	users    *semaphore.Weighted                     // a sweep takes all units, and any other user one
 	endSweep atomic.Pointer[context.CancelCauseFunc] // interrupts the latest sweep
@@ -23,8 +23,8 @@ type sweepLock struct {
 // lock takes the lock for a sweep. It polls, so that it does not delay further users while it waits.
 func (l *sweepLock) lock(ctx context.Context) error {
 	for !l.users.TryAcquire(allUsers) {
-		if err := retry.Sleep(ctx, time.Second); err != nil {
-			return err
+		if retry.Sleep(ctx, time.Second) != nil {
+			return context.Cause(ctx)
 		}
 	}
 	return nil

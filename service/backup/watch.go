@@ -131,7 +131,7 @@ func (rs *restorer) continueRestore(ctx context.Context, img *meta.Image) error 
 		return rs.runStep(ctx, img, "restoring the metadata", rs.importMetadata)
 	case state.FindingHoles:
 		return rs.runStep(ctx, img, stepChecking, rs.findHoles)
-	case img.AwaitsOffsets(r.Topic):
+	case img.AwaitsOffsets(r.Topic, false):
 		return rs.runStep(ctx, img, "restoring the offsets of groups", rs.restoreOffsets)
 	case state.Unchecked:
 		return rs.runStep(ctx, img, stepChecking, rs.checkObjectsLate)

@@ -1,6 +1,7 @@
 package storemaint
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -70,16 +71,17 @@ func (k *Service) UndoTakeOver(ctx context.Context, cluster string, dryRun bool)
 	return k.owner(ctx)
 }
 
-// Claims reads from the store which clusters depend on this one's objects, and the reverse.
+// Claims reads from the store which clusters depend on this one's objects and the reverse, and what each occupies.
 func (k *Service) Claims(ctx context.Context) (*api.RemoteClaims, error) {
 	if err := k.ready(ctx); err != nil {
 		return nil, err
 	}
-	list, err := k.store.Dependencies(ctx)
-	if err != nil {
+	list, listErr := k.store.Dependencies(ctx)
+	usage, err := k.store.Usage(ctx)
+	if err := cmp.Or(listErr, err); err != nil {
 		return nil, err
 	}
-	return k.describeClaims(ctx, list)
+	return k.describeClaims(ctx, list, usage...)
 }
 
 // Release deletes the claims of a stopped cluster on this one's objects, and returns them.
@@ -97,7 +99,9 @@ func (k *Service) Release(ctx context.Context, cluster string, dryRun bool) (*ap
 	return k.describeClaims(ctx, list)
 }
 
-func (k *Service) describeClaims(ctx context.Context, list []remote.Dependency) (*api.RemoteClaims, error) {
+func (k *Service) describeClaims(
+	ctx context.Context, list []remote.Dependency, usage ...remote.Usage,
+) (*api.RemoteClaims, error) {
 	owner, err := k.owner(ctx)
 	if err != nil {
 		return nil, err
@@ -105,6 +109,9 @@ func (k *Service) describeClaims(ctx context.Context, list []remote.Dependency) 
 	out := &api.RemoteClaims{Cluster: owner.Cluster, TakenOver: owner.TakenOver, Claims: []api.RemoteClaim{}}
 	for _, d := range list {
 		out.Claims = append(out.Claims, api.RemoteClaim(d))
+	}
+	for _, u := range usage {
+		out.Usage = append(out.Usage, api.RemoteUsage(u))
 	}
 	return out, nil
 }

@@ -145,7 +145,42 @@ var ofBackups = []removal{
 	},
 	{
 		ti + 15, "consumers wait for restored offsets", "service/coordinator/group",
-		"|| img.AwaitsOffsets(name)", "",
+		"|| img.AwaitsOffsets(name, a.Offset >= 0)", "",
 		"service/backup", "TestDeletedTopicComesBackWithItsOffsets",
+	},
+	{
+		ti + 15, "a lower length limit is suspended", "service/backup",
+		"case drops || im.renamed", "case (drops && false) || im.renamed",
+		"service/backup", "TestRestoredQueueSurvivesALowerLimit",
+	},
+	{
+		ti + 17, "a restored cluster rewinds its groups", "service/backup",
+		"p.offsets = p.request.AllowPartial && canHold(img)", "",
+		"service/backup", "TestRuleT17NoGroupIsAheadOfItsRestoredLog",
+	},
+	{
+		ti + 17, "a lost end of a log rewinds its groups", "service/backup",
+		"open.End = &next", "",
+		"service/backup", "TestRuleT17NoGroupIsAheadOfItsRestoredLog",
+	},
+	{
+		ti + 18, "new records prevent a cancellation", "service/backup",
+		"p.HighWatermark() - max(end, 0)", "0 * end",
+		"service/backup", "TestRuleT18CancellingDeletesNoNewRecord",
+	},
+	{
+		ti + 18, "a partition without a leader may have new records", "service/backup",
+		"ok || 2*waiting[p.ID] >= len(p.Replicas)", "ok || true",
+		"service/backup", "TestRuleT18CancellingDeletesNoNewRecord",
+	},
+	{
+		ti + 19, "no backup is deleted during a restore", "service/backup:Exclusive",
+		"if img.Restore.Running() {", "if img == nil {",
+		"service/backup", "TestRuleT19DeletionHarmsNothingElse",
+	},
+	{
+		ti + 19, "only its owner deletes a backup", "segment/remote",
+		"!slices.Contains(owned, ClusterOf(name))", "owned == nil",
+		"service/backup", "TestRuleT19DeletionHarmsNothingElse",
 	},
 }

@@ -301,7 +301,7 @@ func (c *Coordinator) fetchOffsets(
 					continue
 				}
 				a := r.answer(img, Partition{Topic: name, ID: p}, stable)
-				if a.Offset < 0 && (awaitsMirror(img, Partition{Topic: name, ID: p}) || img.AwaitsOffsets(name)) {
+				if (a.Offset < 0 && awaitsMirror(img, Partition{Topic: name, ID: p})) || img.AwaitsOffsets(name, a.Offset >= 0) {
 					resp.Topics, err = nil, kerr.CoordinatorLoadInProgress
 					return
 				}

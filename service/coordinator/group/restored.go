@@ -13,6 +13,7 @@ type RestoredOffset struct {
 	Partition int32  `json:"p"`
 	Offset    int64  `json:"o"`
 	Metadata  []byte `json:"m,omitempty"` // not a string, because JSON would replace invalid UTF-8
+	Rewind    bool   `json:"r,omitempty"` // it replaces a higher offset
 }
 
 // OffsetsOf returns each group's committed offsets for a topic.
@@ -21,15 +22,15 @@ func (s *State) OffsetsOf(t *meta.Topic) map[string][]RestoredOffset {
 	for id, g := range s.groups {
 		for p, o := range g.Offsets {
 			if p.Topic == t.Name && (o.TopicID == t.ID || o.TopicID == [16]byte{}) {
-				offsets[id] = append(offsets[id], RestoredOffset{p.ID, o.Offset, []byte(o.Metadata)})
+				offsets[id] = append(offsets[id], RestoredOffset{p.ID, o.Offset, []byte(o.Metadata), false})
 			}
 		}
 	}
 	return offsets
 }
 
-// CommitRestored commits a group's offsets for a restored topic, even if the group has members. It never replaces an
-// offset, so it can be repeated.
+// CommitRestored commits a group's offsets for a restored topic, even if the group has members. It replaces an
+// offset only to rewind it, so it can be repeated.
 func (c *Coordinator) CommitRestored(ctx context.Context, id string, t *meta.Topic, offsets []RestoredOffset) error {
 	s, err := c.lead(id)
 	if err != nil {
@@ -59,7 +60,7 @@ func (c *Coordinator) restoredRecords(st *State, id string, t *meta.Topic, offse
 	now := c.now().UnixMilli()
 	for _, o := range offsets {
 		p := Partition{Topic: t.Name, ID: o.Partition}
-		if g != nil && (g.unstable(p) || g.Offsets[p].TopicID == t.ID) {
+		if g != nil && (g.unstable(p) || (g.Offsets[p].TopicID == t.ID && (!o.Rewind || g.Offsets[p].Offset <= o.Offset))) {
 			continue
 		}
 		records = append(records, offsetRecord(id, p, Offset{

@@ -238,7 +238,7 @@ func ForQueue(img *meta.Image, id meta.TopicID) *Queue {
 	if t == nil {
 		return nil
 	}
-	l := argumentsOf(img, t).parse()
+	l := WithoutHold(img, t)
 	if kind, restored := config.HoldOf(t.Configs); kind != config.HoldNone {
 		l.OnHold, l.Restored, l.NoRepublish = true, restored, kind == config.HoldAll
 	}
@@ -247,6 +247,9 @@ func ForQueue(img *meta.Image, id meta.TopicID) *Queue {
 	}
 	return l
 }
+
+// WithoutHold returns the options of a queue that is not on hold, under the policies of img.
+func WithoutHold(img *meta.Image, t *meta.Topic) *Queue { return argumentsOf(img, t).parse() }
 
 // MessageTTL returns the field TTL of ForQueue, without the cost of parsing the other options.
 func MessageTTL(img *meta.Image, t *meta.Topic) int64 {
