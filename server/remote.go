@@ -55,10 +55,10 @@ func (s *Server) startRemote(node *cluster.Node) {
 		Transactions: s.txn, Groups: s.groups, Queues: s.queues.Leaders,
 		Version: s.o.Version, Now: s.env.Now, Logger: logger,
 	})
-	s.registry.MustRegister(backups.Collector())
 	s.backups.Store(backups)
-	maintenance := storemaint.Options{Backups: backups.Claims(), Logger: logger, Registerer: s.registry}
-	s.storeMaintenance.Store(storemaint.Start(node, maintenance))
+	maintenance := storemaint.Start(node, storemaint.Options{Backups: backups.Claims(), Logger: logger})
+	s.registry.MustRegister(backups, maintenance)
+	s.storeMaintenance.Store(maintenance)
 }
 
 // backupRoutes provides /v1/backups and /v1/restore. It returns nil while the broker is starting.

@@ -50,26 +50,18 @@ Examples:
 	}
 }
 
-func takeOver(c *cli.Context, client api.Client) error {
+func takeOver(c *cli.Context, client api.Client) (err error) {
 	other, force := c.Args().First(), c.Bool("force")
-	preview := struct {
-		Effect string `json:"effect"`
-		*api.TakeOverPlan
-	}{Effect: fmt.Sprintf("this lets the cluster delete the expired backups of cluster %s, by this cluster's "+
-		"retention and including the newest, and so all its topics and queues that were not restored",
-		humanize.Name(other))}
+	var plan *api.TakeOverPlan
+	effect := fmt.Sprintf("this lets the cluster delete the expired backups of cluster %s, by this cluster's retention "+
+		"and including the newest, and so all its topics and queues that were not restored", humanize.Name(other))
 	if c.Bool("dry-run") || base.ShouldPrompt(c) {
-		plan, err := client.PlanTakeOver(c.Context, other, force)
-		if err != nil && !lacksRoute(err) {
+		if plan, err = client.PlanTakeOver(c.Context, other, force); err != nil && !lacksRoute(err) {
 			return err
 		}
-		preview.TakeOverPlan = plan
-		preview.Effect += " (" + takeOverText(plan) + ")"
+		effect += " (" + takeOverText(plan) + ")"
 	}
-	if c.Bool("dry-run") {
-		return showLine(c, preview, "nothing was changed; without --dry-run, %s", preview.Effect)
-	}
-	if agreed, err := base.RequireConsent(c, preview.Effect); !agreed {
+	if agreed, err := consent(c, preview{effect, plan}); !agreed {
 		return err
 	}
 	owner, err := client.TakeOver(c.Context, other, force)
@@ -120,7 +112,8 @@ Examples:
    balsa remote release q1Sh-9_ISia_zwGINzRvyQ`,
 		Flags: base.APIFlags(base.RemovalFlags()...),
 		Action: withAPI(func(c *cli.Context, client api.Client) error {
-			return checkAndChange(c, client.ReleaseClaims, "released the claims of cluster %s", func(r *api.RemoteClaims) string {
+			const done = "released the claims of cluster %s"
+			return checkAndChange(c, client.ReleaseClaims, done, func(r *api.RemoteClaims) string {
 				var objects int64
 				for _, claim := range r.Claims {
 					objects += claim.Objects
@@ -141,7 +134,7 @@ func checkAndChange[T any](
 	if err != nil {
 		return err
 	}
-	if agreed, err := consent(c, effect(result)); !agreed {
+	if agreed, err := consent(c, preview{Effect: effect(result)}); !agreed {
 		return err
 	}
 	if result, err = request(c.Context, c.Args().First(), false); err != nil {

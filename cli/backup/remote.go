@@ -131,7 +131,7 @@ Examples:
 		Flags: base.APIFlags(base.RemovalFlags()...),
 		Action: withAPI(func(c *cli.Context, client api.Client) error {
 			const question = "this lets the cluster write to an object store that may lack its backups and tiered records"
-			if agreed, err := consent(c, question); !agreed {
+			if agreed, err := consent(c, preview{Effect: question}); !agreed {
 				return err
 			}
 			owner, err := client.CreateRemoteMarker(c.Context)
@@ -143,10 +143,16 @@ Examples:
 	}
 }
 
-// consent asks whether a change of the store's ownership may proceed. With --dry-run, it only prints the effect.
-func consent(c *cli.Context, effect string) (bool, error) {
+// preview is the output of a dry run.
+type preview struct {
+	Effect string `json:"effect"`
+	*api.TakeOverPlan
+}
+
+// consent asks whether a change to the store may proceed. With --dry-run, it only prints the effect.
+func consent(c *cli.Context, p preview) (bool, error) {
 	if c.Bool("dry-run") {
-		return false, showLine(c, map[string]string{"effect": effect}, "nothing was changed; without --dry-run, %s", effect)
+		return false, showLine(c, p, "nothing was changed; without --dry-run, %s", p.Effect)
 	}
-	return base.RequireConsent(c, effect)
+	return base.RequireConsent(c, p.Effect)
 }

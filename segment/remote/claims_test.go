@@ -137,7 +137,8 @@ func TestTakeOversFormAChainAndCanBeUndone(t *testing.T) {
 
 		c := a.join("c")
 		plan, err := c.PlanTakeOver(c.ctx, "b")
-		if err != nil || !slices.Equal(plan.Clusters, []string{"b", "a"}) || plan.Backups != 1 || plan.Objects != 1 {
+		if err != nil || len(plan) != 2 || plan[0] != (remote.Usage{Cluster: "b"}) ||
+			plan[1].Cluster != "a" || plan[1].Backups != 1 || plan[1].TieredObjects != 1 {
 			t.Errorf("got %+v: %v", plan, err)
 		}
 		c.wantOwned("c")

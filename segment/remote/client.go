@@ -8,6 +8,7 @@ import (
 	"io"
 	"log/slog"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 )
@@ -121,6 +122,16 @@ func (c *Client) List(ctx context.Context, prefix string, visit func(Object) err
 	return call.end(c.store.List(call.ctx, prefix, func(o Object) error {
 		return call.callBack(func() error { return visit(o) })
 	}))
+}
+
+// Names returns the sorted names of the objects with a prefix, without that prefix.
+func (c *Client) Names(ctx context.Context, prefix string) (names []string, err error) {
+	err = c.List(ctx, prefix, func(o Object) error {
+		names = append(names, strings.TrimPrefix(o.Name, prefix))
+		return nil
+	})
+	slices.Sort(names)
+	return names, err
 }
 
 // Clusters returns the sorted IDs of the clusters that have, or once had, objects in the store.

@@ -1,6 +1,8 @@
 package remote
 
 import (
+	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -134,21 +136,11 @@ func (d *Directory) write(ctx context.Context, file string, body Body) (err erro
 		return err
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
-	r, buffer := body.Open(), make([]byte, min(body.Size, copyBufferBytes))
-	for written := int64(0); written < body.Size; {
-		if err := context.Cause(ctx); err != nil {
-			return err
-		}
-		chunk := buffer[:min(body.Size-written, copyBufferBytes)]
-		if _, err := io.ReadFull(r, chunk); err != nil {
-			return err
-		}
-		if _, err := f.WriteAt(chunk, written); err != nil {
-			return err
-		}
-		written += int64(len(chunk))
+	w := bufio.NewWriterSize(io.NewOffsetWriter(f, 0), int(min(body.Size, copyBufferBytes)))
+	if _, err := io.CopyN(w, body.Open(), body.Size); err != nil { // a Client's body fails when its call has ended
+		return err
 	}
-	return f.Sync()
+	return cmp.Or(w.Flush(), context.Cause(ctx), f.Sync())
 }
 
 // publish durably renames a file to an object's name. It syncs every directory up to the root, because another call
@@ -178,10 +170,7 @@ func (d *Directory) Get(ctx context.Context, name string, offset int64, p []byte
 	err := d.run(ctx, func() error {
 		f, err := d.fs.OpenFile(d.path(name), os.O_RDONLY, 0)
 		if errors.Is(err, fs.ErrNotExist) {
-			if err := d.checkRoot(); err != nil {
-				return err
-			}
-			return ErrNotFound
+			return cmp.Or(d.checkRoot(), ErrNotFound)
 		}
 		if err != nil {
 			return err

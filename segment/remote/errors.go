@@ -1,6 +1,9 @@
 package remote
 
-import "errors"
+import (
+	"errors"
+	"slices"
+)
 
 // Errors about a single object. They do not affect the store's health.
 var (
@@ -40,24 +43,18 @@ const (
 	TakenOver Cause = "taken_over"
 )
 
-// Causes lists all causes.
-var Causes = []Cause{Down, Slow, Full, Refused, NoMarker, TakenOver}
+// Causes lists all causes, from the least to the most specific. causeErrors has their errors.
+var (
+	Causes      = []Cause{Down, Slow, Full, Refused, NoMarker, TakenOver}
+	causeErrors = []error{ErrDown, ErrSlow, ErrFull, ErrRefused, ErrNoMarker, ErrTakenOver}
+)
 
 // CauseOf classifies an error of a Client. It returns "" if err is not a failure of the store.
 func CauseOf(err error) Cause {
-	switch {
-	case errors.Is(err, ErrTakenOver):
-		return TakenOver
-	case errors.Is(err, ErrNoMarker):
-		return NoMarker
-	case errors.Is(err, ErrRefused):
-		return Refused
-	case errors.Is(err, ErrFull):
-		return Full
-	case errors.Is(err, ErrSlow):
-		return Slow
-	case errors.Is(err, ErrDown):
-		return Down
+	for i, cause := range slices.Backward(Causes) {
+		if errors.Is(err, causeErrors[i]) {
+			return cause
+		}
 	}
 	return ""
 }

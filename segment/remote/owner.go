@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 )
 
@@ -14,7 +13,7 @@ import (
 const (
 	// TakeOverAfter is how long a marker must not have been renewed before its cluster counts as stopped.
 	TakeOverAfter = time.Hour
-	// countTime limits the listing for a TakeOverPlan.
+	// countTime limits the listing of PlanTakeOver.
 	countTime = 15 * time.Second
 )
 
@@ -84,36 +83,22 @@ func (c *Client) TakeOver(ctx context.Context, other string) error {
 	return c.putOnce(ctx, adoptedPrefix(c.ClusterID())+other, markerContent)
 }
 
-// TakeOverPlan says what sweeps may delete after a take-over.
-type TakeOverPlan struct {
-	Clusters []string // the other cluster, and those that it has taken over
-	Backups  int64
-	// The tiered objects that neither this cluster nor a third one claims. If Partial is set, there may be more.
-	Objects, Bytes int64
-	Partial        bool
-}
-
-// PlanTakeOver makes the checks of TakeOver, and describes its effect.
-func (c *Client) PlanTakeOver(ctx context.Context, other string) (p TakeOverPlan, err error) {
+// PlanTakeOver makes the checks of TakeOver. It returns what sweeps may then delete: the objects of the other cluster
+// and of those that it has taken over, unless this cluster or a third one claims them.
+func (c *Client) PlanTakeOver(ctx context.Context, other string) ([]Usage, error) {
 	now, err := c.checkTakeOver(ctx, other)
 	if err != nil {
-		return p, err
+		return nil, err
 	}
-	if p.Clusters, err = c.ownedBy(ctx, other, now); err != nil {
-		return p, err
+	clusters, err := c.ownedBy(ctx, other, now)
+	if err != nil {
+		return nil, err
 	}
 	claimed := claimedSet{}
-	if err := claimed.update(ctx, c, p.Clusters); err != nil {
-		return p, err
+	if err := claimed.update(ctx, c, clusters); err != nil {
+		return nil, err
 	}
-	usage, err := c.measure(ctx, p.Clusters, claimed, countTime)
-	for _, u := range usage {
-		p.Backups += u.Backups
-		p.Objects += u.TieredObjects
-		p.Bytes += u.TieredBytes
-		p.Partial = p.Partial || u.Partial
-	}
-	return p, err
+	return c.measure(ctx, clusters, claimed, countTime)
 }
 
 // DeleteManifest deletes the manifest of a backup, if this cluster owns it.
@@ -216,16 +201,10 @@ func (c *Client) Owned(ctx context.Context) ([]string, error) {
 func (c *Client) ownedBy(ctx context.Context, cluster string, now time.Time) ([]string, error) {
 	owned := []string{cluster}
 	for i := 0; i < len(owned); i++ {
-		var adopted []string
-		prefix := adoptedPrefix(owned[i])
-		err := c.List(ctx, prefix, func(o Object) error {
-			adopted = append(adopted, strings.TrimPrefix(o.Name, prefix))
-			return nil
-		})
+		adopted, err := c.Names(ctx, adoptedPrefix(owned[i]))
 		if err != nil {
 			return nil, err
 		}
-		slices.Sort(adopted)
 		for _, other := range adopted {
 			sole, err := c.soleOwner(ctx, owned[i], other, now)
 			if err != nil {

@@ -38,11 +38,11 @@ func (c *Client) Usage(ctx context.Context) ([]Usage, error) {
 }
 
 // measure adds up the objects of some clusters for a limited time, except for the claimed ones.
-func (c *Client) measure(ctx context.Context, clusters []string, except claimedSet, limit time.Duration) ([]Usage, error) {
-	all, errEnough, began := make([]Usage, len(clusters)), errors.New("enough"), time.Now()
+func (c *Client) measure(ctx context.Context, ids []string, except claimedSet, limit time.Duration) ([]Usage, error) {
+	all, errEnough, began := make([]Usage, len(ids)), errors.New("enough"), time.Now()
 	var lists errgroup.Group
 	lists.SetLimit(parallelLists)
-	for i, cluster := range clusters {
+	for i, cluster := range ids {
 		add := func(prefix string, objects, bytes *int64) error {
 			return c.List(ctx, prefix, func(o Object) error {
 				if !except[o.Name] {

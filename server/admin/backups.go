@@ -28,18 +28,7 @@ type Backups interface {
 
 // backupRoutes adds the routes. Those that may read the object store share a limit on concurrent requests.
 func (s *Server) backupRoutes(mux *authorizingMux) {
-	slots := make(chan struct{}, maxStatusRequests)
-	limited := func(h http.HandlerFunc) http.HandlerFunc {
-		return func(w http.ResponseWriter, r *http.Request) {
-			select {
-			case slots <- struct{}{}:
-				defer func() { <-slots }()
-				h(w, r)
-			default:
-				writeText(w, http.StatusTooManyRequests, "too many requests for backups at once\n")
-			}
-		}
-	}
+	limited := limiter("requests for backups")
 	mux.HandleFunc("GET /v1/backups", limited(s.backups(func(b Backups, r *http.Request) (any, error) {
 		return b.List(r.Context(), r.URL.Query().Get("cluster"))
 	})))

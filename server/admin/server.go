@@ -304,18 +304,26 @@ func (s *Server) cluster(query url.Values) (any, error) {
 // longer than encoding.
 const maxIndented = 1 << 20
 
+// limiter returns a wrapper for handlers that together serve at most maxStatusRequests requests at a time.
+func limiter(what string) func(http.HandlerFunc) http.HandlerFunc {
+	slots := make(chan struct{}, maxStatusRequests)
+	return func(h http.HandlerFunc) http.HandlerFunc {
+		return func(w http.ResponseWriter, r *http.Request) {
+			select {
+			case slots <- struct{}{}:
+				defer func() { <-slots }()
+				h(w, r)
+			default:
+				writeText(w, http.StatusTooManyRequests, "too many "+what+" at once\n")
+			}
+		}
+	}
+}
+
 // json responds with the result of get, whose error describes an invalid query. It serves at most maxStatusRequests
 // requests at a time.
 func (s *Server) json(get func(url.Values) (any, error)) http.Handler {
-	slots := make(chan struct{}, maxStatusRequests)
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		select {
-		case slots <- struct{}{}:
-			defer func() { <-slots }()
-		default:
-			writeText(w, http.StatusTooManyRequests, "too many status requests at once\n")
-			return
-		}
+	return limiter("status requests")(func(w http.ResponseWriter, r *http.Request) {
 		value, err := get(r.URL.Query())
 		if err != nil {
 			writeText(w, http.StatusBadRequest, err.Error()+"\n")

@@ -418,7 +418,7 @@ func testRuleT4KeptBackupsNameTheirObjects(t *testing.T) {
 		t.Fatalf("new objects were deleted: %+v: %v", swept, err)
 	}
 	store.Age(2 * remote.Grace)
-	m, err := s.catalog.open(t.Context(), "", newest.ID)
+	m, err := s.env.catalog.open(t.Context(), "", newest.ID)
 	testkit.Must(t, err)
 	store.Flip(m.Table.Object, m.Table.Offset)
 	if swept, err := sweep(); !errors.Is(err, errDamaged) || swept.DeletedObjects > 0 {

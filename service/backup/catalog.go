@@ -38,6 +38,8 @@ func timeOf(id string) (time.Time, bool) {
 	return at, err == nil
 }
 
+func newestFirst(a, b remote.Object) int { return cmp.Compare(path.Base(b.Name), path.Base(a.Name)) }
+
 // listManifests returns the objects of some clusters' manifests, newest first. An empty ID means all clusters.
 func (c *catalog) listManifests(ctx context.Context, clusters ...string) (found []remote.Object, err error) {
 	if slices.Contains(clusters, "") {
@@ -60,7 +62,7 @@ func (c *catalog) listManifests(ctx context.Context, clusters ...string) (found 
 			return nil, err
 		}
 	}
-	slices.SortFunc(found, func(a, b remote.Object) int { return cmp.Compare(path.Base(b.Name), path.Base(a.Name)) })
+	slices.SortFunc(found, newestFirst)
 	return found, nil
 }
 

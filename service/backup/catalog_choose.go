@@ -27,13 +27,12 @@ func (c *catalog) candidates(ctx context.Context, cluster string, r api.RestoreR
 
 func byID(r api.RestoreRequest) bool { return r.Backup != "" && r.Backup != api.LatestBackup }
 
-// usable reports whether a restore may use a backup that candidates has returned. A backup that cannot be read is an
-// error, because silently using an older backup would lose data.
-func usable(m *manifest, r api.RestoreRequest) (bool, error) {
-	if m.err != nil {
-		return false, fmt.Errorf("backup %s cannot be read; name an older backup to use that: %w", m.ID, m.err)
-	}
-	return r.At.IsZero() || !m.Time.After(r.At), nil
+// tooLate reports whether a backup that candidates has returned is newer than requested, by less than a second.
+func tooLate(m *manifest, r api.RestoreRequest) bool { return !r.At.IsZero() && m.Time.After(r.At) }
+
+// unreadable is the error for a candidate that cannot be read, because silently using an older backup would lose data.
+func unreadable(m *manifest) error {
+	return fmt.Errorf("backup %s cannot be read; name an older backup to use that: %w", m.ID, m.err)
 }
 
 // chooseForCluster returns the backup from which a whole cluster is restored.
@@ -93,17 +92,15 @@ func (c *catalog) newestOfOthers(ctx context.Context, r api.RestoreRequest) (fou
 func (c *catalog) newestUsable(ctx context.Context, objects []remote.Object, r api.RestoreRequest) (*manifest, error) {
 	var partial *manifest
 	for m, err := range c.readManifests(ctx, objects) {
-		if err != nil {
+		switch {
+		case err != nil:
 			return nil, err
-		}
-		ok, err := usable(m, r)
-		if err != nil {
-			return nil, err
-		}
-		if ok && (m.complete() || r.AllowPartial) {
+		case m.err != nil:
+			return nil, unreadable(m)
+		case tooLate(m, r):
+		case m.complete() || r.AllowPartial:
 			return m, nil
-		}
-		if ok {
+		default:
 			partial = cmp.Or(partial, m)
 		}
 	}

@@ -15,12 +15,11 @@ import (
 // Claims protects what backups and restores need from the sweeps of this cluster and of others. Its exported methods
 // are for this cluster's sweep. See docs/design/object-store.md.
 type Claims struct {
-	env     *env
-	catalog *catalog
-	damage  *damageTracker
-	drafts  *draftStore
-	jobs    *jobList
-	sweeps  *sweepLock
+	env    *env
+	damage *damageTracker
+	drafts *draftStore
+	jobs   *jobList
+	sweeps *sweepLock
 
 	// Only a sweep uses these fields, inside Exclusive.
 	keptTables   tableDifferences // from the last call of Referenced
@@ -34,25 +33,16 @@ const claimLevel = 12
 // for backups and verifications without delaying further ones. It returns remote.ErrYielded during a restore, and if
 // the request for a restore has interrupted f.
 func (c *Claims) Exclusive(ctx context.Context, f func(context.Context) error) error {
-	if err := c.sweeps.lock(ctx); err != nil {
-		return err
-	}
-	defer c.sweeps.unlock()
-	img, err := c.env.node.Metadata.LatestImage(ctx)
-	if err != nil {
-		return err
-	}
-	if img.Restore.Running() {
-		return remote.ErrYielded
-	}
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	c.sweeps.onInterrupt(cancel)
-	err = f(ctx)
-	if err != nil && ctx.Err() != nil {
-		return context.Cause(ctx)
-	}
-	return err
+	return c.sweeps.exclusive(ctx, func(ctx context.Context) error {
+		img, err := c.env.node.Metadata.LatestImage(ctx)
+		if err != nil {
+			return err
+		}
+		if img.Restore.Running() {
+			return remote.ErrYielded
+		}
+		return f(ctx)
+	})
 }
 
 // claim claims the objects of a restore, unless it is a dry run. If the restore does not begin, the caller must
@@ -67,17 +57,7 @@ func (c *Claims) claim(ctx context.Context, p *restorePlan) ([]string, error) {
 	if err := c.rememberSource(ctx); err != nil {
 		return nil, err
 	}
-	if p.offsets { // the offsets of a single topic are read from a log that is not in its plan
-		internal, err := m.readTable(ctx, c.env.store)
-		if err != nil {
-			return nil, err
-		}
-		maps.DeleteFunc(internal, func(key meta.PartitionKey, _ *entry) bool {
-			t := p.image.TopicByID(key.Topic)
-			return t == nil || !t.Internal
-		})
-		maps.Copy(objects, internal.objects(false))
-	}
+	maps.Copy(objects, p.groupLogs.objects(false))
 	encoded, err := m.encode()
 	if err != nil {
 		return nil, err

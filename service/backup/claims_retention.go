@@ -1,7 +1,6 @@
 package backup
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"path"
@@ -30,7 +29,7 @@ func (c *Claims) Referenced(ctx context.Context, clusters []string, keep func(na
 	tables := newTableWalk(c.env.store, &c.keptTables)
 	var replaced bool // this cluster has a backup that supersedes those of the others
 	for i, cluster := range clusters {
-		objects, err := c.catalog.listManifests(ctx, cluster)
+		objects, err := c.env.catalog.listManifests(ctx, cluster)
 		if err != nil {
 			return err
 		}
@@ -66,7 +65,7 @@ func (c *Claims) chooseKept(
 		if superseded && expired(o) {
 			continue
 		}
-		m, err := c.catalog.readManifest(ctx, o)
+		m, err := c.env.catalog.readManifest(ctx, o)
 		if err == nil {
 			err = m.err
 		}
@@ -97,10 +96,8 @@ func (c *Claims) stopSweep(manifest string, err error) error {
 // Spared calls keep with the objects of the backups that have expired but are still listed, as far as they can be read.
 func (c *Claims) Spared(ctx context.Context, manifests []remote.Object, keep func(name string)) error {
 	tables := newTableWalk(c.env.store, &c.sparedTables)
-	sorted := slices.SortedFunc(slices.Values(manifests), func(a, b remote.Object) int {
-		return cmp.Compare(b.Name, a.Name)
-	})
-	for m, err := range c.catalog.readManifests(ctx, sorted) {
+	slices.SortFunc(manifests, newestFirst)
+	for m, err := range c.env.catalog.readManifests(ctx, manifests) {
 		if err == nil {
 			err = m.err
 		}

@@ -332,7 +332,7 @@ func (c *testCluster) awaitRestore() {
 func (c *testCluster) table(b *api.Backup) map[string]*entry {
 	c.t.Helper()
 	ctx, s := c.t.Context(), c.first()
-	m, err := s.catalog.open(ctx, b.Cluster, b.ID)
+	m, err := s.env.catalog.open(ctx, b.Cluster, b.ID)
 	testkit.Must(c.t, err)
 	img, imageErr := m.readImage(ctx, c.store)
 	t, err := m.readTable(ctx, c.store)

@@ -81,7 +81,7 @@ func (a *attempt) addEntries(news uploadNews) {
 func (a *attempt) uploadOn(ctx context.Context, broker int32, tasks table, receive func(int32, uploadNews)) error {
 	pages := []table{tasks}
 	if a.takesPages[broker] {
-		pages = tasks.pages(a.creator.pageWeight)
+		pages = tasks.pages(a.pageWeight)
 	}
 	for i, page := range pages {
 		q := stepRequest{Step: stepUpload, Table: page.encode(), More: i < len(pages)-1}
@@ -111,7 +111,6 @@ func (a *attempt) uploadOn(ctx context.Context, broker int32, tasks table, recei
 
 // ask repeats a request until the broker responds, is down, or has been silent for too long.
 func (a *attempt) ask(ctx context.Context, broker int32, q stepRequest) (stepResult, error) {
-	q.Session = a.session
 	for began := time.Now(); ; {
 		o := a.send(ctx, []int32{broker}, callTimeout, q)[0]
 		_, refused := errors.AsType[calls.Refusal](o.Err)

@@ -60,10 +60,7 @@ func (dt *damageTracker) readExtents(
 	if string(object[:len(objectHeader)]) != objectHeader {
 		bad, damage = extents, fmt.Errorf("%s: %w: wrong header", name, errDamaged)
 	}
-	if err := cmp.Or(dt.recordContent(ctx, cluster, name, extents, bad), damage); err != nil {
-		return nil, err
-	}
-	return object, nil
+	return object, cmp.Or(dt.recordContent(ctx, cluster, name, extents, bad), damage)
 }
 
 // findLost returns the error of each object that is missing or too short. It also reads the objects that were found

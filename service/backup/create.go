@@ -34,7 +34,6 @@ const (
 // creator makes backups, on the controller. It directs the participants of all brokers.
 type creator struct {
 	env        *env
-	catalog    *catalog
 	damage     *damageTracker
 	writer     *writer
 	drafts     *draftStore
@@ -46,9 +45,8 @@ type creator struct {
 
 // creation is the making of one backup, on the controller.
 type creation struct {
-	env     *env
-	creator *creator
-	report  func(api.BackupProgress)
+	*creator
+	report func(api.BackupProgress)
 
 	after  string    // the ID of the newest backup, if there is one
 	before *manifest // the newest readable backup; empty if there is none
@@ -80,7 +78,8 @@ type attempt struct {
 	pause      time.Duration
 	image      *meta.Image
 	committing []int64
-	entries    table // has every included partition of image, and the unconfirmed ones of the transaction log
+	entries    table     // has every included partition of image, and the unconfirmed ones of the transaction log
+	found      inventory // of the objects of entries, after the uploads
 	lost       map[meta.PartitionKey][]lostTieredObject
 }
 
@@ -91,7 +90,7 @@ func (cr *creator) create(ctx context.Context, report func(api.BackupProgress)) 
 	}
 	defer cr.sweeps.release()
 	began := time.Now()
-	c := &creation{env: cr.env, creator: cr, report: report, before: &manifest{}, reusable: table{}, drafted: table{}}
+	c := &creation{creator: cr, report: report, before: &manifest{}, reusable: table{}, drafted: table{}}
 	report(api.BackupProgress{Step: "reading the previous backup", LeftMillis: -1})
 	if err := c.loadEarlier(ctx); err != nil {
 		return nil, err
@@ -161,8 +160,7 @@ func (a *attempt) run(ctx context.Context) error {
 // end ends the brokers' sessions. A broker that does not receive the request ends its session after sessionTimeout.
 func (a *attempt) end() {
 	all := slices.AppendSeq(slices.Clone(a.brokers), maps.Keys(a.failed))
-	request := stepRequest{Session: a.session, Step: stepEnd}
-	a.send(a.env.ctx, all, time.Second, request)
+	a.send(a.env.ctx, all, time.Second, stepRequest{Step: stepEnd})
 }
 
 // send requests a step from the given brokers, and returns their outcomes in the same order.
@@ -171,13 +169,13 @@ func (a *attempt) send(
 ) []calls.Outcome[stepResult] {
 	ctx, cancel := context.WithTimeout(ctx, a.env.timeout(timeout))
 	defer cancel()
+	q.Session = a.session
 	return methodStep.CallAll(ctx, a.env.node, brokers, q)
 }
 
 // step takes a step on all brokers, and returns the results of those that remain in a.brokers. A broker that fails
 // takes no further steps, so none of its marks can be taken out of order.
 func (a *attempt) step(ctx context.Context, timeout time.Duration, q stepRequest) (results []stepResult) {
-	q.Session = a.session
 	var remaining []int32
 	for _, o := range a.send(ctx, a.brokers, timeout, q) {
 		if o.Err != nil {

@@ -143,7 +143,7 @@ func testSweepDecodesOnlyNewTables(t *testing.T) {
 		c.produce(topic, 0, "x")
 		needed[c.table(c.backUp())[topic+"-0"].Pieces[0].Object] = true
 		c.deleteTopic(topic)
-		manifests, err := c.first().catalog.listManifests(t.Context(), "")
+		manifests, err := c.first().env.catalog.listManifests(t.Context(), "")
 		testkit.Must(t, err)
 		reads.Store(0)
 		kept, spared := c.keptObjects(), map[string]bool{}

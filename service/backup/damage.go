@@ -52,9 +52,8 @@ type damageRecord struct {
 
 // damageTracker checks the content of objects, and keeps the record of damage in the metadata.
 type damageTracker struct {
-	env     *env
-	catalog *catalog
-	jobs    *jobList // its newest backups depend on the damage
+	env  *env
+	jobs *jobList // its newest backups depend on the damage
 
 	cache     atomic.Pointer[damageRecord] // the last result of known
 	surveyDue atomic.Bool

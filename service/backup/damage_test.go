@@ -238,7 +238,7 @@ func testArchivedObjectsDoNotSpreadToLaterBackups(t *testing.T) {
 	c.verify(first.ID)
 	c.wantDamaged()
 
-	m, err := c.first().catalog.open(t.Context(), second.Cluster, second.ID)
+	m, err := c.first().env.catalog.open(t.Context(), second.Cluster, second.ID)
 	testkit.Must(t, err)
 	archive(m.Table.Object)
 	c.backUp()

@@ -13,7 +13,7 @@ import (
 // delete deletes a backup's manifest, on the controller. Only the sweep deletes other objects, because it knows what
 // later backups, partitions and other clusters need (safety rule T19).
 func (s *Service) delete(ctx context.Context, id string, dryRun bool) (*api.BackupDeletion, error) {
-	m, err := s.catalog.open(ctx, "", id)
+	m, err := s.env.catalog.open(ctx, "", id)
 	if m == nil { // an unreadable backup can be deleted too
 		return nil, err
 	}
@@ -42,8 +42,8 @@ func (s *Service) delete(ctx context.Context, id string, dryRun bool) (*api.Back
 // describeDeletion says what is lost with a backup.
 func (s *Service) describeDeletion(ctx context.Context, m *manifest) (string, error) {
 	effect := fmt.Sprintf("this deletes backup %s of cluster %s. ", m.ID, m.Cluster)
-	objects, listErr := s.catalog.listManifests(ctx, m.Cluster)
-	_, other, err := s.catalog.newest(ctx, objects, func(o *manifest) bool { return o.ID != m.ID && s.damage.intact(o) })
+	all, listErr := s.env.catalog.listManifests(ctx, m.Cluster)
+	_, other, err := s.env.catalog.newest(ctx, all, func(o *manifest) bool { return o.ID != m.ID && s.damage.intact(o) })
 	if other == nil {
 		effect += "That cluster has no other complete backup. "
 	} else if other.ID < m.ID {

@@ -16,7 +16,6 @@ import (
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
-	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/partition"
 )
@@ -41,14 +40,13 @@ type downloadReport struct {
 
 // downloadTracker starts a downloader for each restore, and reports its progress to the controller.
 type downloadTracker struct {
-	env     *env
-	catalog *catalog
-	room    func() int64 // returns the bytes that a restore may still write
+	env  *env
+	room func() int64 // returns the bytes that a restore may still write
 
 	mu       sync.Mutex // guards the fields below
 	id       string     // of the restore
 	report   downloadReport
-	terms    map[meta.PartitionKey]uint64 // the last term of each log in the backup
+	epochs   map[meta.PartitionKey]int32  // with which the restored logs end; the map is never changed
 	problems map[uint64]api.BackupProblem // by replica ID; 0 stands for the backup as a whole
 }
 
@@ -56,18 +54,6 @@ func (d *downloadTracker) update(change func(*downloadReport)) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	change(&d.report)
-}
-
-// setProblem records the outcome of an attempt, and reports whether its error is new.
-func (d *downloadTracker) setProblem(replica uint64, problem api.BackupProblem) (changed bool) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	changed = d.problems[replica] != problem
-	d.problems[replica] = problem
-	if problem.Problem == "" {
-		delete(d.problems, replica)
-	}
-	return changed && problem.Problem != ""
 }
 
 // status serves the controller's request for the progress of a restore.
@@ -113,16 +99,14 @@ func (d *downloadTracker) download(r *meta.Restore) {
 	d.mu.Lock()
 	d.id, d.report, d.problems = r.ID, downloadReport{}, map[uint64]api.BackupProblem{}
 	d.mu.Unlock()
-	(&downloader{env: d.env, tracker: d, restore: r, memory: &d.env.node.Memory().Copies}).run(ctx)
+	(&downloader{downloadTracker: d, restore: r}).run(ctx)
 }
 
 // downloader restores this broker's replicas for one restore.
 type downloader struct {
-	env        *env
-	tracker    *downloadTracker
+	*downloadTracker
 	restore    *meta.Restore
 	committing []int64
-	memory     *memory.Pool
 	writing    atomic.Int64 // the bytes for which room on the disk is reserved
 }
 
@@ -163,7 +147,7 @@ func (w *downloader) run(ctx context.Context) {
 		}
 		_ = workers.Wait() // the workers return no errors
 		if downloads = slices.DeleteFunc(downloads, func(d *download) bool { return d.done }); len(downloads) == 0 {
-			w.tracker.update(func(r *downloadReport) { r.Done = true })
+			w.update(func(r *downloadReport) { r.Done = true })
 			return
 		}
 		if backoff.Wait(ctx) != nil {
@@ -180,11 +164,15 @@ func (w *downloader) noteReplica(ctx context.Context, d *download, err error) {
 	w.noteOutcome(ctx, d.replica, api.BackupProblem{Topic: d.topic.Name, Partition: d.key.Partition}, err)
 }
 
+// noteOutcome records the outcome of an attempt, and logs its error if that is new.
 func (w *downloader) noteOutcome(ctx context.Context, replica uint64, problem api.BackupProblem, err error) {
-	if err != nil && ctx.Err() == nil && !errors.Is(err, cluster.ErrNotPlaced) {
-		problem.Problem = fmt.Sprintf("broker %d: %v", w.env.node.Self(), err)
-	}
-	if w.tracker.setProblem(replica, problem) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	problem.Problem = fmt.Sprintf("broker %d: %v", w.env.node.Self(), err)
+	if err == nil || ctx.Err() != nil || errors.Is(err, cluster.ErrNotPlaced) {
+		delete(w.problems, replica)
+	} else if w.problems[replica] != problem {
+		w.problems[replica] = problem
 		w.env.log.Error("A download for a restore failed, and is retried",
 			"topic", problem.Topic, "partition", problem.Partition, "err", err)
 	}
@@ -193,7 +181,7 @@ func (w *downloader) noteOutcome(ctx context.Context, replica uint64, problem ap
 // plan lists this broker's replicas. The groups' offsets come first, because every consumer needs them. The others are
 // in the same order on all brokers, so that partitions get their majorities one after another.
 func (w *downloader) plan(ctx context.Context) (downloads []*download, err error) {
-	m, err := w.tracker.catalog.open(ctx, w.restore.Cluster, w.restore.Backup)
+	m, err := w.env.catalog.open(ctx, w.restore.Cluster, w.restore.Backup)
 	if err != nil {
 		return nil, err
 	}
@@ -210,7 +198,7 @@ func (w *downloader) plan(ctx context.Context) (downloads []*download, err error
 	if err != nil {
 		return nil, err
 	}
-	report, terms := downloadReport{Started: true}, map[meta.PartitionKey]uint64{}
+	report, epochs := downloadReport{Started: true}, map[meta.PartitionKey]int32{}
 	for p := range restoredPartitions(img) {
 		i := slices.IndexFunc(p.present, func(v meta.Replica) bool { return v.Node == w.env.node.Self() })
 		if i < 0 {
@@ -223,7 +211,7 @@ func (w *downloader) plan(ctx context.Context) (downloads []*download, err error
 		if d.entry == nil || d.entry.Last == 0 {
 			return nil, fmt.Errorf("%s: %w: it lacks %s-%d", m.Table.Object, errDamaged, d.topic.Name, p.key.Partition)
 		}
-		downloads, terms[p.key] = append(downloads, d), d.entry.Term
+		downloads, epochs[p.key] = append(downloads, d), int32(d.entry.Term+partition.RestoredTermGap)
 		report.Bytes += d.entry.size()
 		if d.counted {
 			report.Partitions++
@@ -233,6 +221,6 @@ func (w *downloader) plan(ctx context.Context) (downloads []*download, err error
 		return cmp.Or(trueFirst(a.topic.Internal, b.topic.Internal),
 			cmp.Compare(a.topic.Name, b.topic.Name), cmp.Compare(a.key.Partition, b.key.Partition))
 	})
-	w.tracker.update(func(r *downloadReport) { *r, w.tracker.terms = report, terms })
+	w.update(func(r *downloadReport) { *r, w.epochs = report, epochs })
 	return downloads, nil
 }

@@ -23,15 +23,15 @@ func (w *downloader) restoreReplica(ctx context.Context, d *download) error {
 		largest = max(largest, x.Size)
 	}
 	memory := 2 * largest // the next piece is downloaded while one is written
-	if err := w.memory.Acquire(ctx, memory); err != nil {
+	if err := w.env.node.Memory().Copies.Acquire(ctx, memory); err != nil {
 		return err
 	}
-	defer w.memory.Release(memory)
+	defer w.env.node.Memory().Copies.Release(memory)
 
 	var counted int64
 	count := func(n int64) {
 		counted += n
-		w.tracker.update(func(r *downloadReport) { r.BytesDone += n })
+		w.update(func(r *downloadReport) { r.BytesDone += n })
 	}
 	err := w.env.node.RestoreReplica(d.key, d.replica, d.entry.size(), func() (partition.Source, error) {
 		return w.source(ctx, d, count)
@@ -42,7 +42,7 @@ func (w *downloader) restoreReplica(ctx context.Context, d *download) error {
 	}
 	count(d.entry.size() - counted)
 	if d.counted {
-		w.tracker.update(func(r *downloadReport) { r.PartitionsDone++ })
+		w.update(func(r *downloadReport) { r.PartitionsDone++ })
 	}
 	return nil
 }
@@ -76,37 +76,18 @@ func (w *downloader) source(ctx context.Context, d *download, count func(int64))
 func (w *downloader) readPieces(
 	ctx context.Context, d *download, write func(first uint64, frames []byte) error, count func(int64),
 ) error {
-	pieces := d.entry.Pieces
-	stages, ctx := errgroup.WithContext(ctx)
-	contents := make(chan []byte)
-	stages.Go(func() error {
-		defer close(contents)
-		for i, p := range pieces {
-			content, err := w.read(ctx, d, p.extent, i > 0)
-			if err != nil {
-				return err
-			}
-			select {
-			case contents <- content:
-			case <-ctx.Done():
-				return ctx.Err()
-			}
+	var previous errgroup.Group // the write of the previous piece
+	for i, p := range d.entry.Pieces {
+		content, err := w.read(ctx, d, p.extent, i > 0)
+		if err := cmp.Or(previous.Wait(), err); err != nil {
+			return err
 		}
-		return nil
-	})
-	stages.Go(func() error {
-		i := 0
-		for content := range contents {
-			err := w.withRoom(ctx, d, pieces[i].Size, func() error { return write(pieces[i].First, content) })
-			if err != nil {
-				return err
-			}
-			count(pieces[i].Size)
-			i++
-		}
-		return nil
-	})
-	return stages.Wait()
+		previous.Go(func() error {
+			defer count(p.Size)
+			return w.withRoom(ctx, d, p.Size, func() error { return write(p.First, content) })
+		})
+	}
+	return previous.Wait()
 }
 
 // read downloads an extent. An error discards the partial log, so a download that has begun waits for the store. One
@@ -133,7 +114,7 @@ var errNoRoom = errors.New("the download waits for disk space, so that other top
 // withRoom calls write once the disk has room for size bytes.
 func (w *downloader) withRoom(ctx context.Context, d *download, size int64, write func() error) error {
 	waited := false
-	for w.writing.Add(size) > w.tracker.room() {
+	for w.writing.Add(size) > w.room() {
 		w.writing.Add(-size)
 		waited = true
 		if err := cmp.Or(w.noteWait(ctx, d, errNoRoom), retry.Sleep(ctx, time.Second)); err != nil {

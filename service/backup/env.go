@@ -21,6 +21,7 @@ type env struct {
 	node      *cluster.Node
 	store     *remote.Client // nil if the broker has no object store
 	throttled remote.Store   // store with the rate limit for downloads
+	catalog   catalog
 	log       *slog.Logger
 	clock     func() time.Time
 	patience  int // multiplies the timeouts
@@ -34,7 +35,7 @@ type env struct {
 func newEnv(node *cluster.Node, o Options) *env {
 	e := &env{
 		node: node, store: node.Remote(), log: cmp.Or(o.Logger, slog.New(slog.DiscardHandler)),
-		clock: o.Now, patience: o.patience,
+		clock: o.Now, patience: o.patience, catalog: catalog{node, node.Remote()},
 	}
 	e.throttled = remote.Throttled{
 		Store: e.store, Downloads: remote.NewThrottle(func() int64 { return node.Config().BackupDownloadRate() }),

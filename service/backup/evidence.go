@@ -30,15 +30,14 @@ func (e *entry) checkExtents(found inventory, known *damageRecord) error {
 
 // confirmUploads marks the partitions as missing whose uploads the controller does not find. The next attempt uploads
 // them again.
-func (a *attempt) confirmUploads(ctx context.Context) error {
+func (a *attempt) confirmUploads(ctx context.Context) (err error) {
 	a.report(api.BackupProgress{Step: "checking the objects", LeftMillis: -1})
-	found, err := inventoryOf(ctx, a.env.store, a.entries.objects(false))
-	if err != nil {
+	if a.found, err = inventoryOf(ctx, a.env.store, a.entries.objects(true)); err != nil {
 		return err
 	}
-	known := a.creator.damage.known()
+	known := a.damage.known()
 	for key, e := range a.entries {
-		if err := e.checkExtents(found, known); err != nil { // rule T13
+		if err := e.checkExtents(a.found, known); err != nil { // rule T13
 			a.entries[key] = &entry{Missing: fmt.Sprintf("the controller's store lacks its upload (%v); "+
 				"`balsa remote check` tests whether all brokers use the same store", err)}
 			delete(a.reusable, key)
@@ -56,26 +55,16 @@ type lostTieredObject struct {
 
 // findLostTiered returns the lost tiered objects of each partition of the attempt, in the order of their offsets.
 func (a *attempt) findLostTiered(ctx context.Context) (map[meta.PartitionKey][]lostTieredObject, error) {
-	names := map[string]bool{}
-	for _, e := range a.entries {
-		for i := range e.Tiered {
-			names[e.Tiered[i].Key()] = true
-		}
-	}
-	found, err := inventoryOf(ctx, a.env.store, names)
-	if err != nil {
-		return nil, err
-	}
-	known, lost := a.creator.damage.known(), map[meta.PartitionKey][]lostTieredObject{}
+	known, lost := a.damage.known(), map[meta.PartitionKey][]lostTieredObject{}
 	for key, e := range a.entries {
 		for i := range e.Tiered {
 			o := &e.Tiered[i]
 			x := extent{Object: o.Key(), Size: o.Size}
-			err := found.check(x)
+			err := a.found.check(x)
 			// A listing shows neither corruption nor its repair.
 			if err == nil && (known.corrupt[x.Object] != nil || a.unreadable[x.Object]) {
 				use := &objectUse{tiered: o, extents: []*extent{&x}}
-				err = a.creator.damage.verifyObject(ctx, a.image.ClusterID, x.Object, use)
+				err = a.damage.verifyObject(ctx, a.image.ClusterID, x.Object, use)
 			}
 			if err != nil {
 				lost[key] = append(lost[key], lostTieredObject{o, err})
@@ -128,7 +117,7 @@ func (a *attempt) noteMissing(m *manifest) {
 	slices.SortFunc(missing, compareMissing)
 	m.MissingCount, m.Missing, m.LostObjects = len(missing), missing[:min(len(missing), maxListed)], len(names)
 	if m.LostObjects != a.before.LostObjects || (a.repairRequested && m.LostObjects == 0) {
-		a.creator.damage.requestSurvey() // earlier backups share these objects
+		a.damage.requestSurvey() // earlier backups share these objects
 	}
 }
 

@@ -65,7 +65,7 @@ func (a *attempt) omitUnrestored() {
 	if !r.Running() || r.Topic == "" {
 		return
 	}
-	t, progress := a.image.Topic(r.Topic), a.creator.restore.describe(r).Progress
+	t, progress := a.image.Topic(r.Topic), a.restore.describe(r).Progress
 	if t == nil || !r.Created(t.ID) || progress.Partitions == 0 || progress.PartitionsDone > 0 {
 		return
 	}

@@ -20,7 +20,7 @@ func (a *attempt) finish(ctx context.Context, began time.Time) (*manifest, error
 	a.report(api.BackupProgress{Step: "writing the manifest", Partitions: partitions, PartitionsDone: partitions})
 	slices.Sort(a.committing)
 	m := &manifest{
-		ID: newID(a.time), Cluster: a.image.ClusterID, Time: a.time, Version: a.creator.version,
+		ID: newID(a.time), Cluster: a.image.ClusterID, Time: a.time, Version: a.version,
 		Committing: slices.Compact(a.committing), PauseMillis: a.pause.Milliseconds(),
 		Excluded: a.excluded,
 	}
@@ -32,7 +32,7 @@ func (a *attempt) finish(ctx context.Context, began time.Time) (*manifest, error
 		m.Bytes += e.size()
 	}
 
-	k := a.creator.writer.newPacker(ctx)
+	k := a.writer.newPacker(ctx)
 	defer k.fail(nil) // releases its context
 	err := a.repack(ctx, k)
 	if err == nil {
@@ -53,18 +53,18 @@ func (a *attempt) finish(ctx context.Context, began time.Time) (*manifest, error
 	if !a.env.node.Metadata.IsController() {
 		return nil, errNotController
 	}
-	return m, a.creator.writer.put(ctx, m.name(), encoded)
+	return m, a.writer.put(ctx, m.name(), encoded)
 }
 
 // storeDocument stores content, unless the document before has the same content and is intact.
 func (a *attempt) storeDocument(ctx context.Context, k *packer, content []byte, before document) (document, error) {
 	if before.SHA256 == digest(content) {
-		_, err := a.creator.damage.readExtents(ctx, a.env.store, a.image.ClusterID, before.Object, []*extent{&before.extent})
+		_, err := a.damage.readExtents(ctx, a.env.store, a.image.ClusterID, before.Object, []*extent{&before.extent})
 		if err == nil {
 			return before, nil
 		}
 		if isLoss(err) {
-			a.creator.damage.requestSurvey()
+			a.damage.requestSurvey()
 		}
 	}
 	return k.addDocument(content)
@@ -95,25 +95,14 @@ func (m *manifest) countTopics(img *meta.Image) *meta.Image {
 // repack copies the extents of mostly obsolete objects to new objects. Otherwise one idle partition would keep the
 // deleted records of all partitions with which it once shared an object.
 func (a *attempt) repack(ctx context.Context, k *packer) error {
-	needed := map[string][]*extent{}
-	for _, e := range a.entries {
-		for x := range e.extents() {
-			if a.sizes[x.Object] >= minRepackBytes {
-				needed[x.Object] = append(needed[x.Object], x)
-			}
-		}
-	}
-	for name, extents := range needed {
-		used := int64(0)
-		for _, x := range extents {
-			used += x.Size
-		}
-		if 4*used >= a.sizes[name] {
+	for name, use := range a.entries.uses() {
+		used, extents := use.size(), use.extents
+		if a.sizes[name] < minRepackBytes || 4*used >= a.sizes[name] { // a.sizes has no tiered objects
 			continue
 		}
-		object, err := a.creator.damage.readExtents(ctx, a.env.store, a.image.ClusterID, name, extents)
+		object, err := a.damage.readExtents(ctx, a.env.store, a.image.ClusterID, name, extents)
 		if err == nil {
-			err = a.creator.writer.throttle.Wait(ctx, used)
+			err = a.writer.throttle.Wait(ctx, used)
 		}
 		if err != nil {
 			return err

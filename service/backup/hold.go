@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"reflect"
+	"slices"
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
@@ -24,11 +25,7 @@ func deletedWhenUnused(img *meta.Image, t *meta.Topic) bool {
 
 // mayExpire reports whether anything that is restored for a topic could expire under the given overrides.
 func (im *metadataImport) mayExpire(t *meta.Topic, configs map[string]string) bool {
-	written := false
-	for i := range t.Partitions {
-		written = written || im.stores(t, i)
-	}
-	if !written {
+	if !slices.Contains(im.stored(t), true) {
 		return deletedWhenUnused(im.backup, t)
 	}
 	if t.Queue != nil || im.offsetsAtRisk() { // a policy or a message can set a limit
@@ -56,7 +53,8 @@ func (im *metadataImport) comparePolicies(t *meta.Topic) (drops bool) {
 	im.otherPolicy = append(im.otherPolicy, fmt.Sprintf("%s (policy %s %.300s)", t.Queue.Name, name, definition))
 	was, now := options.WithoutHold(im.backup, t), options.WithoutHold(im.target, t)
 	lower := func(now, was int64) bool { return now >= 0 && (was < 0 || now < was) }
-	drops = t.HasLedger() && !now.RejectPublish && (lower(now.MaxLength, was.MaxLength) || lower(now.MaxBytes, was.MaxBytes))
+	drops = t.HasLedger() && !now.RejectPublish &&
+		(lower(now.MaxLength, was.MaxLength) || lower(now.MaxBytes, was.MaxBytes))
 	if drops {
 		im.limited = append(im.limited, t.Queue.Name)
 	}
@@ -99,7 +97,7 @@ func (im *metadataImport) hold(t *meta.Topic, configs map[string]string) {
 // noteHold says what is suspended, and how to resume it. The argument only is nil for a whole cluster.
 func (p *restorePlan) noteHold(only *meta.Topic) {
 	if !p.record.Hold {
-		p.note("Retention, TTLs, limits, dead-lettering and the deletion of unused queues apply at once, also to old records.")
+		p.note("Retention, TTLs, limits, dead-lettering and the deletion of unused queues apply at once, also to old data.")
 	}
 	var held []string
 	for _, t := range p.topics {

@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"iter"
 	"maps"
 	"math"
 	"slices"
@@ -50,18 +49,12 @@ func readHole(img *meta.Image, n int) (h hole, _ meta.PartitionKey, err error) {
 	return h, meta.PartitionKey{Topic: h.Topic, Partition: h.Partition}, err
 }
 
-// parts yields the checkpoint with the index 0, and each piece with the index of its first entry.
-func (e *entry) parts() iter.Seq2[extent, uint64] {
-	return func(yield func(extent, uint64) bool) {
-		if e.Base > 0 && !yield(e.Checkpoint, 0) {
-			return
-		}
-		for _, p := range e.Pieces {
-			if !yield(p.extent, p.First) {
-				return
-			}
-		}
+// parts returns the pieces, preceded by the checkpoint as a piece with the index 0.
+func (e *entry) parts() []piece {
+	if e.Base == 0 {
+		return e.Pieces
 	}
+	return append([]piece{{extent: e.Checkpoint}}, e.Pieces...)
 }
 
 // findHoles records the holes of the running restore, and thereby lets its downloads begin.
@@ -131,17 +124,17 @@ func (rs *restorer) holesInLog(ctx context.Context, r *meta.Restore, e *entry) (
 		next = e.Tiered[n-1].To
 	}
 	var open *hole
-	for x, first := range e.parts() {
-		content, err := rs.readOrConfirmLoss(ctx, r, x)
+	for _, p := range e.parts() {
+		content, err := rs.readOrConfirmLoss(ctx, r, p.extent)
 		if isLoss(err) {
-			open = cmp.Or(open, &hole{First: first, text: err.Error()})
-			open.Last = first
+			open = cmp.Or(open, &hole{First: p.First, text: err.Error()})
+			open.Last = p.First
 			continue
 		}
 		if err != nil {
 			return nil, err
 		}
-		from, to, err := offsetsIn(content, first)
+		from, to, err := offsetsIn(content, p.First)
 		if err != nil {
 			return nil, err
 		}
@@ -181,10 +174,9 @@ func offsetsIn(content []byte, first uint64) (from, to int64, err error) {
 func (rs *restorer) holesInTier(
 	ctx context.Context, r *meta.Restore, key meta.PartitionKey, list []tiered.Object, lost map[string]error,
 ) (holes []hole, _ error) {
-	check := func(i int) error { return lost[list[i].Key()] }
 	origin := tiered.Origin{Cluster: rs.env.node.ClusterID(), Topic: key.Topic, Partition: key.Partition}
 	for i := 0; i < len(list); i++ {
-		from, cause := list[i].From, check(i)
+		from, cause := list[i].From, lost[list[i].Key()]
 		if cause == nil {
 			continue
 		}
@@ -195,7 +187,7 @@ func (rs *restorer) holesInTier(
 		if err := rs.checkRestoreSource(ctx, r); err != nil {
 			return nil, err
 		}
-		for i+1 < len(list) && check(i+1) != nil {
+		for i+1 < len(list) && lost[list[i+1].Key()] != nil {
 			i++
 		}
 		filler, err := tiered.Prepare(ctx, noRecords{}, origin, from, list[i].To, list[i].RetentionTime())

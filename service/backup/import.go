@@ -76,7 +76,7 @@ func (im *metadataImport) usable(broker int32) bool {
 // Users and ACLs come first, so that no topic is ever unprotected.
 func (rs *restorer) importMetadata(ctx context.Context, target *meta.Image) error {
 	r := target.Restore
-	b, err := rs.catalog.openContents(ctx, r)
+	b, err := rs.env.catalog.openContents(ctx, r)
 	if err != nil {
 		return err
 	}
@@ -116,11 +116,8 @@ func (rs *restorer) importMetadata(ctx context.Context, target *meta.Image) erro
 // group offsets and bindings refer.
 func (im *metadataImport) topicCommands(restore string) (commands []meta.RestoreTopic, err error) {
 	// The draft only counts the replicas on each broker, so it needs neither virtual hosts nor real names.
-	placed := im.target
-	if placed.Restore != nil {
-		placed = placed.WithTopics()
-		placed.Restore = nil
-	}
+	placed := im.target.WithTopics() // a private copy
+	placed.Restore = nil
 	draft := meta.NewDraft(placed)
 	for t := range im.backup.Topics() {
 		if !included(t) || (im.target.Restore.Running() && im.target.Restore.Created(t.ID)) {
@@ -134,26 +131,22 @@ func (im *metadataImport) topicCommands(restore string) (commands []meta.Restore
 		if err != nil {
 			return nil, fmt.Errorf("placing topic %s: %w", t.Name, err)
 		}
-		commands = append(commands, im.restoreTopic(restore, t, meta.CreateTopic{
+		create := meta.CreateTopic{
 			ID: t.ID, Name: t.Name, Internal: t.Internal, Partitions: nodes, Configs: configs,
 			DefaultFactor: t.DefaultFactor,
-		}))
+		}
+		commands = append(commands, meta.RestoreTopic{Restore: restore, Topic: create, From: t.ID, Stored: im.stored(t)})
 	}
 	return commands, nil
 }
 
-func (im *metadataImport) restoreTopic(restore string, old *meta.Topic, create meta.CreateTopic) meta.RestoreTopic {
-	c := meta.RestoreTopic{Restore: restore, Topic: create, From: old.ID, Stored: make([]bool, len(old.Partitions))}
-	for i := range c.Stored {
-		c.Stored[i] = im.stores(old, i)
+// stored reports for each partition whether the backup has a log for it.
+func (im *metadataImport) stored(t *meta.Topic) (stored []bool) {
+	for _, p := range t.Partitions {
+		e := im.table[meta.PartitionKey{Topic: t.ID, Partition: p.ID}]
+		stored = append(stored, e != nil && e.Last > 0)
 	}
-	return c
-}
-
-// stores reports whether the backup has a log for a partition.
-func (im *metadataImport) stores(t *meta.Topic, partition int) bool {
-	e := im.table[meta.PartitionKey{Topic: t.ID, Partition: int32(partition)}]
-	return e != nil && e.Last > 0
+	return stored
 }
 
 // adapt returns the replication factor and the settings with which a topic works on this cluster's brokers.

@@ -27,8 +27,9 @@ type job struct {
 
 // jobList is what the controller knows about backups. It is empty on other brokers.
 type jobList struct {
-	leading     atomic.Bool // this broker does the work of the controller
-	newestStale atomic.Bool // last and complete must be looked up again
+	leading     atomic.Bool               // this broker does the work of the controller
+	next        atomic.Pointer[time.Time] // of the next scheduled backup
+	newestStale atomic.Bool               // last and complete must be looked up again
 
 	mu             sync.Mutex // guards the fields below
 	jobs           []*job     // oldest first
@@ -36,14 +37,14 @@ type jobList struct {
 	loaded         bool  // last and complete are known
 	err            error // of the last attempt
 	loadErr        error // of the last search for last and complete
-	next           time.Time
 }
 
 func (l *jobList) end() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.leading.Store(false)
-	l.jobs, l.next = nil, time.Time{}
+	l.next.Store(nil)
+	l.jobs = nil
 	l.last, l.complete, l.loaded = nil, nil, false
 	l.err, l.loadErr = nil, nil
 }
@@ -143,12 +144,6 @@ func (l *jobList) setOutcome(m *manifest, err error) {
 	}
 }
 
-func (l *jobList) setNext(next time.Time) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.next = next
-}
-
 // describe fills in the fields of the status that concern backups and verifications. It reports whether the newest
 // backups are known.
 func (l *jobList) describe(status *api.BackupStatus, known *damageRecord, now time.Time) (loaded bool) {
@@ -163,8 +158,8 @@ func (l *jobList) describe(status *api.BackupStatus, known *damageRecord, now ti
 	if err := cmp.Or(l.err, l.loadErr); err != nil {
 		status.Error = err.Error()
 	}
-	if !l.next.IsZero() {
-		status.Next = now.Add(max(time.Until(l.next), 0)).Round(time.Second)
+	if next := l.next.Load(); next != nil && !next.IsZero() {
+		status.Next = now.Add(max(time.Until(*next), 0)).Round(time.Second)
 	}
 	for _, j := range l.jobs {
 		status.Jobs = append(status.Jobs, j.BackupJob)

@@ -27,12 +27,8 @@ var (
 	uploadedDesc = newDesc("uploaded_bytes_total", "Bytes that this broker has stored for backups.")
 )
 
-// Collector returns the service's metrics.
-func (s *Service) Collector() prometheus.Collector { return collector{s} }
-
-type collector struct{ s *Service }
-
-func (collector) Describe(descs chan<- *prometheus.Desc) {
+// Describe and Collect implement prometheus.Collector.
+func (*Service) Describe(descs chan<- *prometheus.Desc) {
 	all := []*prometheus.Desc{
 		completeDesc, missingDesc, damagedDesc, intervalDesc, pendingDesc, heldDesc, failuresDesc, uploadedDesc,
 	}
@@ -41,8 +37,7 @@ func (collector) Describe(descs chan<- *prometheus.Desc) {
 	}
 }
 
-func (c collector) Collect(metrics chan<- prometheus.Metric) {
-	s := c.s
+func (s *Service) Collect(metrics chan<- prometheus.Metric) {
 	gauge := func(d *prometheus.Desc, v float64) {
 		metrics <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v)
 	}

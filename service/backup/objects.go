@@ -64,10 +64,7 @@ func (x extent) read(ctx context.Context, store remote.Store) ([]byte, error) {
 	if err := store.Get(ctx, x.Object, x.Offset, content); err != nil {
 		return nil, err
 	}
-	if err := x.check(content); err != nil {
-		return nil, err
-	}
-	return content, nil
+	return content, x.check(content)
 }
 
 // isLoss reports whether err means that an object is missing, damaged or archived, and not that the store has failed.

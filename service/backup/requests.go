@@ -43,7 +43,7 @@ type request struct {
 	Held    []meta.TopicID     `json:"held,omitempty"`
 }
 
-// answer has the field that belongs to the request's action.
+// answer has the fields that belong to the request's action.
 type answer struct {
 	// NotController means that the broker has done nothing, so that the request can be repeated.
 	NotController bool `json:"not_controller,omitempty"`
@@ -52,7 +52,8 @@ type answer struct {
 	Job     *api.BackupJob      `json:"job,omitempty"`
 	Restore *api.Restore        `json:"restore,omitempty"`
 	Deleted *api.BackupDeletion `json:"deleted,omitempty"`
-	Written writtenCount        `json:"written,omitzero"`
+	Waiting []int32             `json:"waiting,omitempty"` // see countWritten
+	Written heldCount           `json:"written,omitzero"`
 	Held    []heldCount         `json:"held,omitempty"`
 }
 
@@ -77,12 +78,12 @@ func (s *Service) List(ctx context.Context, cluster string) (*api.BackupList, er
 	if s.env.store == nil {
 		return nil, remote.ErrNotConfigured
 	}
-	objects, err := s.catalog.listManifests(ctx, cluster)
+	objects, err := s.env.catalog.listManifests(ctx, cluster)
 	if err != nil {
 		return nil, err
 	}
 	list := &api.BackupList{Backups: []api.Backup{}}
-	for m, err := range s.catalog.readManifests(ctx, objects[:min(len(objects), maxBackupsListed)]) {
+	for m, err := range s.env.catalog.readManifests(ctx, objects[:min(len(objects), maxBackupsListed)]) {
 		if err != nil {
 			return nil, err
 		}
@@ -172,7 +173,7 @@ func (s *Service) serveRequest(ctx context.Context, q request) (a answer, err er
 	case actionCommit:
 		return a, s.restorer.serveCommit(ctx, q.Commit)
 	case actionCountWritten:
-		return answer{Written: s.downloads.countWritten(ctx, q.Topic)}, nil
+		return s.downloads.countWritten(ctx, q.Topic), nil
 	case actionCountHeld:
 		return answer{Held: s.holds.serveCountHeld(ctx, q.Held)}, nil
 	}

@@ -17,7 +17,6 @@ import (
 // restorer starts and directs restores, on the controller. Only cancel and serveCommit run on other brokers too.
 type restorer struct {
 	env     *env
-	catalog *catalog
 	damage  *damageTracker
 	planner *planner
 	sweeps  *sweepLock
@@ -43,7 +42,7 @@ func (rs *restorer) begin(ctx context.Context, r api.RestoreRequest) (*api.Resto
 	for _, e := range plan.table {
 		first.Partitions, first.Bytes = first.Partitions+1, first.Bytes+e.size()
 	}
-	result := describeRestore(&meta.Restore{RestoreInfo: plan.begin.RestoreInfo, State: meta.RestoreImporting})
+	result := rs.watch.describe(&meta.Restore{RestoreInfo: plan.begin.RestoreInfo, State: meta.RestoreImporting})
 	result.Progress, result.Notes = first, plan.notes
 	if r.DryRun {
 		result.State, result.Started, result.Progress.Step = api.JobPlanned, time.Time{}, ""

@@ -12,6 +12,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/segment/remote"
+	"github.com/balsa-broker/balsa/service/coordinator/group"
 	"github.com/balsa-broker/balsa/service/coordinator/txn"
 )
 
@@ -26,19 +27,19 @@ func (pl *planner) findTopic(ctx context.Context, r api.RestoreRequest) (*restor
 	if source == "" && !byID(r) {
 		source = pl.env.node.ClusterID()
 	}
-	objects, err := pl.catalog.candidates(ctx, source, r)
+	objects, err := pl.env.catalog.candidates(ctx, source, r)
 	if err != nil {
 		return nil, nil, err
 	}
 	var excluded string          // why a newer backup lacks the topic
 	lacking := map[string]bool{} // the images that do not have the topic
-	for m, err := range pl.catalog.readManifests(ctx, objects) {
-		if err != nil {
+	for m, err := range pl.env.catalog.readManifests(ctx, objects) {
+		switch {
+		case err != nil:
 			return nil, nil, err
-		}
-		if ok, err := usable(m, r); err != nil {
-			return nil, nil, err
-		} else if !ok || lacking[m.Image.SHA256] {
+		case m.err != nil:
+			return nil, nil, unreadable(m)
+		case tooLate(m, r) || lacking[m.Image.SHA256]:
 			continue
 		}
 		p := newPlan(r, backupContents{manifest: m})
@@ -80,6 +81,9 @@ func (p *restorePlan) restrictTo(t *meta.Topic) (whole bool) {
 	maps.DeleteFunc(p.table, func(key meta.PartitionKey, e *entry) bool {
 		whole = whole && (key.Topic != t.ID || e.Missing == "")
 		unpaused = unpaused || (transactions != nil && key.Topic == transactions.ID)
+		if log := p.image.Topic(group.Topic); log != nil && key.Topic == log.ID {
+			p.groupLogs[key] = e
+		}
 		return key.Topic != t.ID
 	})
 	if unpaused {
@@ -122,10 +126,10 @@ func (pl *planner) notePredecessor(ctx context.Context, p *restorePlan, t *meta.
 	}
 	// The backups that have t follow each other.
 	before := sort.Search(len(older), func(i int) bool {
-		other := topicIn(pl.catalog.readManifest(ctx, older[i]))
+		other := topicIn(pl.env.catalog.readManifest(ctx, older[i]))
 		return other == nil || other.ID != t.ID
 	})
-	for m, err := range pl.catalog.readManifests(ctx, older[before:]) {
+	for m, err := range pl.env.catalog.readManifests(ctx, older[before:]) {
 		if other := topicIn(m, err); other != nil && other.ID != t.ID {
 			p.note("%q was deleted and created again. To restore the earlier one, name backup %s.",
 				r.Topic+r.Queue, m.ID)
@@ -143,11 +147,11 @@ func (pl *planner) noteNewer(ctx context.Context, p *restorePlan) {
 	if byID(p.request) || p.request.AllowPartial {
 		return
 	}
-	objects, err := pl.catalog.candidates(ctx, p.manifest.Cluster, p.request)
+	objects, err := pl.env.catalog.candidates(ctx, p.manifest.Cluster, p.request)
 	if err != nil || len(objects) == 0 || objects[0].Name == p.manifest.name() {
 		return
 	}
-	if m, err := pl.catalog.readManifest(ctx, objects[0]); err == nil && m.MissingCount > 0 {
+	if m, err := pl.env.catalog.readManifest(ctx, objects[0]); err == nil && m.MissingCount > 0 {
 		p.note("Backup %s is newer, but partial. With --allow-partial, such backups are used too.", m.ID)
 	}
 }
@@ -157,8 +161,8 @@ func (pl *planner) noteNewer(ctx context.Context, p *restorePlan) {
 func (pl *planner) earlierIntact(ctx context.Context, p *restorePlan, lost map[string]error) *manifest {
 	ctx, cancel := context.WithTimeout(ctx, historyTimeout)
 	defer cancel()
-	objects, _ := pl.catalog.candidates(ctx, p.manifest.Cluster, api.RestoreRequest{At: p.manifest.Time})
-	_, found, _ := pl.catalog.newest(ctx, objects, func(m *manifest) bool {
+	objects, _ := pl.env.catalog.candidates(ctx, p.manifest.Cluster, api.RestoreRequest{At: p.manifest.Time})
+	_, found, _ := pl.env.catalog.newest(ctx, objects, func(m *manifest) bool {
 		if !m.complete() {
 			return false
 		}

@@ -70,7 +70,7 @@ func shortenedLogs(img *meta.Image, t table) (ends map[meta.PartitionKey]int64, 
 // restoreOffsets commits the offsets from the backup. It can be repeated after a failure.
 func (rs *restorer) restoreOffsets(ctx context.Context, img *meta.Image) error {
 	r := img.Restore
-	b, err := rs.catalog.openContents(ctx, r)
+	b, err := rs.env.catalog.openContents(ctx, r)
 	if err != nil {
 		return err
 	}
@@ -113,17 +113,17 @@ func (rs *restorer) readGroups(
 		return state, "", nil
 	}
 	damage = e.Missing
-	for x, first := range e.parts() {
-		content, err := rs.readOrConfirmLoss(ctx, r, x)
+	for _, p := range e.parts() {
+		content, err := rs.readOrConfirmLoss(ctx, r, p.extent)
 		switch {
 		case isLoss(err):
 			damage, err = cmp.Or(damage, err.Error()), nil
 		case err != nil:
-		case first == 0:
+		case p.First == 0:
 			_, snapshot, readErr := partition.ReadCheckpoint(content)
 			err = cmp.Or(readErr, state.Restore(snapshot))
 		default:
-			err = segment.ParseFrames(first, content, func(at segment.Entry, frame []byte) error {
+			err = segment.ParseFrames(p.First, content, func(at segment.Entry, frame []byte) error {
 				if at.Type != segment.Batch || at.Index <= e.Base {
 					return nil
 				}

@@ -18,10 +18,9 @@ import (
 
 // planner turns the request for a restore into a checked restorePlan, on the controller.
 type planner struct {
-	env     *env
-	catalog *catalog
-	damage  *damageTracker
-	claims  *Claims
+	env    *env
+	damage *damageTracker
+	claims *Claims
 }
 
 // A restored log names replicas and producers of the original cluster, which may have allocated more IDs since the
@@ -36,11 +35,12 @@ type restorePlan struct {
 	backupContents // its table has only the partitions that are restored
 	request        api.RestoreRequest
 
-	acls     []meta.ACL // for a single topic, as are bindings and offsets
-	bindings []meta.Command
-	offsets  bool
-	begin    meta.BeginRestore
-	record   restoreRecord
+	acls      []meta.ACL // for a single topic, as are bindings and offsets
+	bindings  []meta.Command
+	offsets   bool
+	groupLogs table // from which the offsets of a single topic are read
+	begin     meta.BeginRestore
+	record    restoreRecord
 
 	topics  []meta.RestoreTopic // a whole cluster places them again when it creates them
 	missing []api.BackupProblem
@@ -48,7 +48,7 @@ type restorePlan struct {
 }
 
 func newPlan(r api.RestoreRequest, b backupContents) *restorePlan {
-	return &restorePlan{backupContents: b, request: r, record: restoreRecord{Hold: !r.NoHold}}
+	return &restorePlan{backupContents: b, request: r, groupLogs: table{}, record: restoreRecord{Hold: !r.NoHold}}
 }
 
 func (p *restorePlan) note(format string, args ...any) {
@@ -113,11 +113,11 @@ func (pl *planner) planCluster(ctx context.Context, r api.RestoreRequest) (*rest
 	if _, _, err := meta.Apply(img, img.Version+1, trial); err != nil {
 		return nil, err
 	}
-	m, err := pl.catalog.chooseForCluster(ctx, r)
+	m, err := pl.env.catalog.chooseForCluster(ctx, r)
 	if err != nil {
 		return nil, err
 	}
-	b, err := pl.catalog.readContents(ctx, m)
+	b, err := pl.env.catalog.readContents(ctx, m)
 	if err != nil {
 		return nil, err
 	}
@@ -182,7 +182,7 @@ func (pl *planner) planTopic(ctx context.Context, r api.RestoreRequest) (*restor
 	for i := range placed[0].Partitions {
 		create.Partitions = append(create.Partitions, placed[0].Partitions[i].Nodes())
 	}
-	p.begin.Topic, p.begin.Only = spec.Name, new(im.restoreTopic("", old, create))
+	p.begin.Topic, p.begin.Only = spec.Name, &meta.RestoreTopic{Topic: create, From: old.ID, Stored: im.stored(old)}
 	p.notes = append(p.notes, im.notes()...)
 	p.topics = []meta.RestoreTopic{*p.begin.Only}
 	p.planSurroundings(img, im.config, old, restored)

@@ -18,7 +18,7 @@ const readPatience = 15 * time.Minute
 
 // openRestored is openContents with only the partitions that the running restore fills.
 func (rs *restorer) openRestored(ctx context.Context, img *meta.Image) (backupContents, error) {
-	b, err := rs.catalog.openContents(ctx, img.Restore)
+	b, err := rs.env.catalog.openContents(ctx, img.Restore)
 	if err != nil {
 		return b, err
 	}
@@ -74,7 +74,7 @@ func (rs *restorer) checkRestoreSource(ctx context.Context, r *meta.Restore) err
 	if !isLoss(err) {
 		return err
 	}
-	if _, err := rs.catalog.open(ctx, r.Cluster, r.Backup); err != nil { // it may have expired, and have a copy
+	if _, err := rs.env.catalog.open(ctx, r.Cluster, r.Backup); err != nil { // it may have expired, and have a copy
 		return fmt.Errorf("the object store no longer has backup %s: check that it is mounted", r.Backup)
 	}
 	return nil

@@ -27,7 +27,7 @@ func (c *creation) saveDraft(ctx context.Context) {
 	c.draftChanged = false
 	c.mu.Unlock()
 	if changed {
-		c.creator.drafts.save(ctx, c.after, drafted)
+		c.drafts.save(ctx, c.after, drafted)
 	}
 }
 
@@ -50,7 +50,7 @@ func (c *creation) loadEarlier(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	drafted, after, err := c.creator.drafts.read(ctx)
+	drafted, after, err := c.drafts.read(ctx)
 	if err != nil {
 		return err
 	}
@@ -66,7 +66,7 @@ func (c *creation) loadEarlier(ctx context.Context) error {
 		return err
 	}
 	var loss error
-	known := c.creator.damage.known()
+	known := c.damage.known()
 	for _, t := range tables {
 		for key, e := range t {
 			if err := e.checkExtents(c.sizes, known); err != nil {
@@ -78,19 +78,19 @@ func (c *creation) loadEarlier(ctx context.Context) error {
 	}
 	if loss != nil {
 		c.env.log.Error("Earlier backups have lost objects, so their partitions are uploaded again", "err", loss)
-		c.creator.damage.requestSurvey()
+		c.damage.requestSurvey()
 	}
 	return nil
 }
 
 // readEarlier returns the tables of the newest complete backup and of the newest backup.
 func (c *creation) readEarlier(ctx context.Context) (tables []table, err error) {
-	last, complete, err := c.creator.catalog.newestOwn(ctx)
+	last, complete, err := c.env.catalog.newestOwn(ctx)
 	if err != nil || last == nil {
 		return nil, err
 	}
 	c.after = last.ID
-	known := c.creator.damage.known()
+	known := c.damage.known()
 	for _, m := range slices.Compact([]*manifest{complete, last}) {
 		// With a full list of corrupt objects, any object of a damaged backup may be corrupt.
 		if m == nil || m.err != nil || (known.full() && known.of(m) != nil) {
@@ -99,7 +99,7 @@ func (c *creation) readEarlier(ctx context.Context) (tables []table, err error) 
 		t, err := m.readTable(ctx, c.env.store)
 		if isLoss(err) {
 			c.env.log.Error("An earlier backup is damaged, and is not continued", "backup", m.ID, "err", err)
-			c.creator.damage.requestSurvey()
+			c.damage.requestSurvey()
 			continue
 		}
 		if err != nil {

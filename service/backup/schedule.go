@@ -60,7 +60,7 @@ func (s *Service) runBackups(ctx context.Context) {
 			next = time.Time{}          // the backup would lack the partitions that are not restored yet
 			plan.complete = time.Time{} // that was a backup of the empty cluster
 		}
-		s.jobs.setNext(next)
+		s.jobs.next.Store(&next)
 		if !next.IsZero() && !time.Now().Before(next) {
 			s.jobs.queue(api.JobBackup, nil)
 		}
@@ -72,8 +72,8 @@ func (s *Service) runBackups(ctx context.Context) {
 
 // loadNewest finds the newest backup, and the newest that is complete and undamaged. It reports whether it succeeded.
 func (s *Service) loadNewest(ctx context.Context, plan *schedule) bool {
-	objects, listErr := s.catalog.listWithFormer(ctx, s.env.node.ClusterID())
-	last, complete, err := s.catalog.newest(ctx, objects, s.damage.intact)
+	objects, listErr := s.env.catalog.listWithFormer(ctx, s.env.node.ClusterID())
+	last, complete, err := s.env.catalog.newest(ctx, objects, s.damage.intact)
 	err = cmp.Or(listErr, err)
 	s.jobs.setNewest(last, complete, err)
 	if err != nil {

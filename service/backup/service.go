@@ -55,7 +55,6 @@ type Options struct {
 // on any broker.
 type Service struct {
 	env         *env
-	catalog     *catalog
 	damage      *damageTracker
 	writer      *writer
 	drafts      *draftStore
@@ -91,25 +90,25 @@ func Start(node *cluster.Node, o Options) *Service {
 	}
 	e, pageWeight := newEnv(node, o), cmp.Or(o.pageWeight, defaultPageWeight)
 	sweeps := &sweepLock{users: semaphore.NewWeighted(allUsers)}
-	s := &Service{env: e, catalog: &catalog{node: node, store: e.store}, holds: &holds{env: e, queues: o.Queues}}
-	s.damage = &damageTracker{env: e, catalog: s.catalog, jobs: &s.jobs}
+	s := &Service{env: e, holds: &holds{env: e, queues: o.Queues}}
+	s.damage = &damageTracker{env: e, jobs: &s.jobs}
 	s.writer = &writer{env: e, throttle: remote.NewThrottle(func() int64 { return node.Config().BackupUploadRate() })}
 	s.drafts = &draftStore{env: e, writer: s.writer}
-	s.claims = &Claims{env: e, catalog: s.catalog, damage: s.damage, drafts: s.drafts, jobs: &s.jobs, sweeps: sweeps}
-	s.verifier = &verifier{env: e, catalog: s.catalog, damage: s.damage, jobs: &s.jobs, sweeps: sweeps}
+	s.claims = &Claims{env: e, damage: s.damage, drafts: s.drafts, jobs: &s.jobs, sweeps: sweeps}
+	s.verifier = &verifier{env: e, damage: s.damage, jobs: &s.jobs, sweeps: sweeps}
 	s.restorer = &restorer{
-		env: e, catalog: s.catalog, damage: s.damage, sweeps: sweeps, groups: o.Groups,
-		planner: &planner{env: e, catalog: s.catalog, damage: s.damage, claims: s.claims},
+		env: e, damage: s.damage, sweeps: sweeps, groups: o.Groups,
+		planner: &planner{env: e, damage: s.damage, claims: s.claims},
 	}
 	s.creator = &creator{
-		env: e, catalog: s.catalog, damage: s.damage, writer: s.writer, drafts: s.drafts, sweeps: sweeps,
+		env: e, damage: s.damage, writer: s.writer, drafts: s.drafts, sweeps: sweeps,
 		restore: &s.restorer.watch, version: o.Version, pageWeight: pageWeight,
 	}
 	s.participant = &participant{
 		env: e, writer: s.writer, transactions: o.Transactions, beforeStep: o.beforeStep, pageWeight: pageWeight,
 		fingerprints: fingerprints{known: map[meta.PartitionKey]uint64{}},
 	}
-	s.downloads = &downloadTracker{env: e, catalog: s.catalog, room: o.room}
+	s.downloads = &downloadTracker{env: e, room: o.room}
 
 	calls.Serve(node, methodStep.Handler(s.participant.takeStep), methodRequest.Handler(s.serveRequest),
 		methodDownload.Handler(s.downloads.status))

@@ -21,9 +21,8 @@ const recheckTime = 30 * time.Second
 // survey finds all backups that a loss affects, because backups share their objects. It reads every table, so it runs
 // only after a loss or a repair.
 type survey struct {
-	env     *env
-	catalog *catalog
-	known   *damageRecord
+	env   *env
+	known *damageRecord
 
 	listed  map[string]bool // the prefixes whose objects are in found
 	found   inventory
@@ -68,7 +67,7 @@ func (dt *damageTracker) mayBeRepaired(ctx context.Context) bool {
 			return true
 		}
 	}
-	manifests, err := dt.catalog.listManifests(ctx, slices.Collect(maps.Keys(clusters))...)
+	manifests, err := dt.env.catalog.listManifests(ctx, slices.Collect(maps.Keys(clusters))...)
 	for _, o := range manifests {
 		delete(unseen, o.Name)
 	}
@@ -85,7 +84,7 @@ func (dt *damageTracker) surveyIfDue(ctx context.Context, suspected ...string) {
 		return
 	}
 	v := &survey{
-		env: dt.env, catalog: dt.catalog, known: dt.known(), listed: map[string]bool{}, found: inventory{},
+		env: dt.env, known: dt.known(), listed: map[string]bool{}, found: inventory{},
 		results: map[[2]string]damagedBackup{}, records: map[meta.ParameterKey]any{},
 	}
 	err := v.run(ctx, dt.suspected)
@@ -117,11 +116,11 @@ func (v *survey) run(ctx context.Context, suspected []string) error {
 		clusters[c.Cluster], v.records[recordKey(corruptPrefix, name)] = true, nil
 	}
 	// All manifests are listed before any object, so that a backup that ends meanwhile does not appear damaged.
-	manifests, err := v.catalog.listManifests(ctx, slices.Collect(maps.Keys(clusters))...)
+	manifests, err := v.env.catalog.listManifests(ctx, slices.Collect(maps.Keys(clusters))...)
 	if err != nil {
 		return err
 	}
-	for m, err := range v.catalog.readManifests(ctx, manifests) {
+	for m, err := range v.env.catalog.readManifests(ctx, manifests) {
 		if err == nil && m.err == nil {
 			err = v.record(ctx, m)
 		}
@@ -132,7 +131,7 @@ func (v *survey) run(ctx context.Context, suspected []string) error {
 	if len(manifests) == 0 { // as in a directory that is not mounted
 		return v.env.store.CheckMarker(ctx)
 	}
-	return v.catalog.checkPresent(ctx, manifests[0].Name)
+	return v.env.catalog.checkPresent(ctx, manifests[0].Name)
 }
 
 func (v *survey) record(ctx context.Context, m *manifest) (err error) {

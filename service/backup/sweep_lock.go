@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"math"
 	"sync/atomic"
@@ -20,19 +21,22 @@ type sweepLock struct {
 	endSweep atomic.Pointer[context.CancelCauseFunc] // interrupts the latest sweep
 }
 
-// lock takes the lock for a sweep. It polls, so that it does not delay further users while it waits.
-func (l *sweepLock) lock(ctx context.Context) error {
+// exclusive runs f with the lock. It polls, so that it does not delay further users while it waits.
+func (l *sweepLock) exclusive(ctx context.Context, f func(context.Context) error) error {
 	for !l.users.TryAcquire(allUsers) {
 		if retry.Sleep(ctx, time.Second) != nil {
 			return context.Cause(ctx)
 		}
 	}
+	defer l.users.Release(allUsers)
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	l.endSweep.Store(&cancel)
+	if err := f(ctx); err != nil {
+		return cmp.Or(context.Cause(ctx), err)
+	}
 	return nil
 }
-
-func (l *sweepLock) unlock() { l.users.Release(allUsers) }
-
-func (l *sweepLock) onInterrupt(cancel context.CancelCauseFunc) { l.endSweep.Store(&cancel) }
 
 // share waits for a running sweep, and prevents further ones until release.
 func (l *sweepLock) share(ctx context.Context) error { return l.users.Acquire(ctx, 1) }

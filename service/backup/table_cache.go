@@ -2,8 +2,6 @@ package backup
 
 import (
 	"context"
-	"maps"
-	"slices"
 
 	"github.com/balsa-broker/balsa/segment/remote"
 )
@@ -25,6 +23,7 @@ type tableWalk struct {
 // newTableWalk uses the differences in cache, and replaces them with its own for the next sweep.
 func newTableWalk(store remote.Store, cache *tableDifferences) *tableWalk {
 	w := &tableWalk{store: store, cached: *cache, found: tableDifferences{}}
+	w.previous, w.names = &manifest{}, map[string]bool{}
 	*cache = w.found
 	return w
 }
@@ -33,32 +32,16 @@ func newTableWalk(store remote.Store, cache *tableDifferences) *tableWalk {
 func (w *tableWalk) keep(ctx context.Context, m *manifest, f func(name string)) error {
 	f(m.Image.Object)
 	f(m.Table.Object)
-	names, err := w.next(ctx, m)
-	for _, name := range names {
-		f(name)
-	}
-	return err
-}
-
-// next returns the objects of a backup's table. It may leave out those that it has returned before.
-func (w *tableWalk) next(ctx context.Context, m *manifest) ([]string, error) {
-	if w.previous == nil {
-		names, err := w.read(ctx, m)
-		if err == nil {
-			w.previous, w.names = m, names
-		}
-		return slices.Collect(maps.Keys(names)), err
-	}
 	pair := [2]string{w.previous.Table.SHA256, m.Table.SHA256}
-	if pair[0] == pair[1] {
-		return nil, nil
+	if pair[0] != "" && pair[0] == pair[1] {
+		return nil
 	}
 	added, cached := w.cached[pair]
 	var names map[string]bool
 	if !cached {
 		var err error
 		if names, err = w.read(ctx, m); err != nil {
-			return nil, err
+			return err
 		}
 		if w.names == nil {
 			w.names, _ = w.read(ctx, w.previous) // without it, the difference is only larger
@@ -69,8 +52,14 @@ func (w *tableWalk) next(ctx context.Context, m *manifest) ([]string, error) {
 			}
 		}
 	}
-	w.found[pair], w.previous, w.names = added, m, names
-	return added, nil
+	if pair[0] != "" { // the first table has no predecessor, and is too large to keep
+		w.found[pair] = added
+	}
+	w.previous, w.names = m, names
+	for _, name := range added {
+		f(name)
+	}
+	return nil
 }
 
 func (w *tableWalk) read(ctx context.Context, m *manifest) (map[string]bool, error) {

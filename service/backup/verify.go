@@ -20,15 +20,14 @@ const parallelChecks = 4
 
 // verifier queues and runs the verifications, on the controller.
 type verifier struct {
-	env     *env
-	catalog *catalog
-	damage  *damageTracker
-	jobs    *jobList
-	sweeps  *sweepLock
+	env    *env
+	damage *damageTracker
+	jobs   *jobList
+	sweeps *sweepLock
 }
 
 func (vr *verifier) queue(ctx context.Context, id string) (*api.BackupJob, error) {
-	m, err := vr.catalog.findToVerify(ctx, id)
+	m, err := vr.env.catalog.findToVerify(ctx, id)
 	if err != nil {
 		return nil, err
 	}
@@ -141,7 +140,7 @@ func (v *verification) checkAll(ctx context.Context) error {
 	if v.lost > 0 {
 		return nil
 	}
-	b, err := v.catalog.readContents(ctx, m)
+	b, err := v.env.catalog.readContents(ctx, m)
 	if err != nil {
 		return err
 	}
@@ -166,7 +165,7 @@ func (v *verification) check(ctx context.Context, img *meta.Image, name string, 
 	m := v.job.manifest
 	err := v.damage.verifyObject(ctx, m.Cluster, name, use)
 	if isLoss(err) {
-		err = cmp.Or(v.catalog.checkPresent(ctx, m.name()), err)
+		err = cmp.Or(v.env.catalog.checkPresent(ctx, m.name()), err)
 	}
 	if !isLoss(err) {
 		return err

@@ -26,36 +26,27 @@ type restoreWatch struct {
 	estimate *estimate // set when all brokers have first reported
 }
 
-func describeRestore(r *meta.Restore) *api.Restore {
-	out := &api.Restore{
-		ID: r.ID, State: api.JobRunning, Backup: r.Backup, Cluster: r.Cluster, Topic: r.Topic, Queue: r.Queue,
-		BackupTime: time.UnixMilli(r.BackupTime).UTC(), Started: time.UnixMilli(r.Started).UTC(),
-		Progress: api.BackupProgress{Step: "starting", LeftMillis: -1},
-	}
-	if r.Running() {
-		return out
-	}
-	out.State, out.Finished, out.Progress = api.JobDone, time.UnixMilli(r.Finished).UTC(), api.BackupProgress{}
-	if r.State == meta.RestoreCancelled {
-		out.State = api.JobCancelled
-	}
-	return out
-}
-
 // describe returns the description of r with its progress, or nil if r is nil.
 func (w *restoreWatch) describe(r *meta.Restore) *api.Restore {
 	if r == nil {
 		return nil
 	}
-	out := describeRestore(r)
+	out := &api.Restore{
+		ID: r.ID, State: api.JobRunning, Backup: r.Backup, Cluster: r.Cluster, Topic: r.Topic, Queue: r.Queue,
+		BackupTime: time.UnixMilli(r.BackupTime).UTC(), Started: time.UnixMilli(r.Started).UTC(),
+		Progress: api.BackupProgress{Step: "starting", LeftMillis: -1},
+	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.id != r.ID {
-		return out
+	if w.id == r.ID {
+		out.Progress, out.Problems = w.progress, w.problems
 	}
-	out.Progress, out.Problems = w.progress, w.problems
 	if !r.Running() {
+		out.State, out.Finished = api.JobDone, time.UnixMilli(r.Finished).UTC()
 		out.Progress.Step, out.Progress.LeftMillis, out.Problems = "", 0, nil
+	}
+	if r.State == meta.RestoreCancelled {
+		out.State = api.JobCancelled
 	}
 	return out
 }
@@ -120,11 +111,8 @@ func (e *env) isRunning(r *meta.Restore) bool {
 // continueRestore takes the next step of the running restore.
 func (rs *restorer) continueRestore(ctx context.Context, img *meta.Image) error {
 	r := img.Restore
-	for id := range r.Topics() {
-		if r.Topic != "" && img.TopicByID(id) == nil {
-			return rs.advance(ctx, r, meta.RestoreCancelled) // a user has deleted the topic
-		}
-		break
+	if t := img.Topic(r.Topic); r.Topic != "" && (t == nil || !r.Created(t.ID)) {
+		return rs.advance(ctx, r, meta.RestoreCancelled) // a user has deleted the topic
 	}
 	switch state := recordOf(img, r.ID); {
 	case r.State == meta.RestoreImporting:

@@ -54,17 +54,11 @@ func (k *Service) tokenName(token string) string {
 // readTokens returns the sorted tokens of the store and of the metadata. It reads the metadata last, so it has every
 // stored token of this cluster's own controllers.
 func (k *Service) readTokens(ctx context.Context) (stored, known []string, _ error) {
-	prefix := k.tokenName("")
-	err := k.store.List(ctx, prefix, func(o remote.Object) error {
-		if token := strings.TrimPrefix(o.Name, prefix); tokenFormat.MatchString(token) {
-			stored = append(stored, token)
-		}
-		return nil
-	})
+	stored, err := k.store.Names(ctx, k.tokenName(""))
 	if err != nil {
 		return nil, nil, err
 	}
-	slices.Sort(stored)
+	stored = slices.DeleteFunc(stored, func(token string) bool { return !tokenFormat.MatchString(token) })
 	if known = knownTokens(k.node.Image()); len(foreignTokens(stored, known)) == 0 {
 		return stored, known, nil
 	}

@@ -16,14 +16,9 @@ import (
 // JSON string, so it does not apply to a cluster that was restored from this one.
 var markerCreated = meta.ParameterKey{Component: "object-store", Name: "marker"}
 
-func markerParameter(img *meta.Image) meta.Parameter {
-	return meta.Parameter{ParameterKey: markerCreated, Value: `"` + img.ClusterID + `"`}
-}
-
 // marked reports whether the cluster has ever created its marker.
 func (k *Service) marked() bool {
-	img := k.node.Image()
-	return img.Parameters.Get(markerCreated) == markerParameter(img).Value
+	return k.markedID() != "" && k.markedID() == k.node.Image().ClusterID
 }
 
 // markedID returns the ID under which the cluster last created a marker, or "". A recovery changes the cluster's ID.
@@ -88,7 +83,8 @@ func (k *Service) createMarker(ctx context.Context) error {
 	k.o.Logger.Info("created the cluster's marker in the object store", "location", k.store.Location())
 	ctx, cancel := context.WithTimeout(ctx, controllerTimeout)
 	defer cancel()
-	return k.node.Admin.SetParameters(ctx, markerParameter(k.node.Image()))
+	created := meta.Parameter{ParameterKey: markerCreated, Value: `"` + k.node.Image().ClusterID + `"`}
+	return k.node.Admin.SetParameters(ctx, created)
 }
 
 func (k *Service) confirmController(ctx context.Context) (term uint64, err error) {

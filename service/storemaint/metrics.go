@@ -37,21 +37,18 @@ var (
 	cacheDesc = describe("balsa_tiered_cache_bytes", "Memory that holds downloaded records.")
 )
 
-// collector exports the same series with and without an object store.
-type collector struct{ k *Service }
-
-func (c collector) Describe(descriptions chan<- *prometheus.Desc) {
-	prometheus.DescribeByCollect(c, descriptions)
+// Describe and Collect implement prometheus.Collector, with the same series with and without an object store.
+func (k *Service) Describe(descriptions chan<- *prometheus.Desc) {
+	prometheus.DescribeByCollect(k, descriptions)
 }
 
-func (c collector) Collect(metrics chan<- prometheus.Metric) {
+func (k *Service) Collect(metrics chan<- prometheus.Metric) {
 	gauge := func(d *prometheus.Desc, v float64, labels ...string) {
 		metrics <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v, labels...)
 	}
 	counter := func(d *prometheus.Desc, v float64, labels ...string) {
 		metrics <- prometheus.MustNewConstMetric(d, prometheus.CounterValue, v, labels...)
 	}
-	k := c.k
 
 	failing := map[remote.Cause]float64{k.health().Cause: 1}
 	for _, cause := range remote.Causes {

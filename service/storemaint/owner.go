@@ -30,8 +30,15 @@ func (k *Service) PlanTakeOver(ctx context.Context, cluster string, force bool) 
 	if err := k.mayTakeOver(ctx, cluster, force); err != nil {
 		return nil, err
 	}
-	p, err := k.store.PlanTakeOver(ctx, cluster)
-	return new(api.TakeOverPlan(p)), err
+	usage, err := k.store.PlanTakeOver(ctx, cluster)
+	p := &api.TakeOverPlan{}
+	for _, u := range usage {
+		p.Clusters, p.Partial = append(p.Clusters, u.Cluster), p.Partial || u.Partial
+		p.Backups += u.Backups
+		p.Objects += u.TieredObjects
+		p.Bytes += u.TieredBytes
+	}
+	return p, err
 }
 
 // mayTakeOver refuses a cluster that this one has not replaced, and that may only be switched off (safety rule T5).

@@ -50,7 +50,8 @@ func testRuleT5ClusterOwnsOnlyWhatItHasReplaced(t *testing.T) {
 	store.Age(remote.Grace)
 	b := startIn(t, dir, store)
 	testkit.Until(t, "the cluster has its marker", b.marked)
-	if _, err := b.TakeOver(t.Context(), "other", false); err == nil || !strings.Contains(err.Error(), "no record of a restore") {
+	if _, err := b.TakeOver(t.Context(), "other", false); err == nil ||
+		!strings.Contains(err.Error(), "no record of a restore") {
 		t.Fatalf("the take-over of an unrelated cluster gives %v", err)
 	}
 

@@ -5,9 +5,6 @@ import "context"
 // checkPlacement returns a warning if the store is a directory on one of the broker's own file systems, and records it
 // for the status. No marker protects a mount point that was not mounted when the cluster first started.
 func (k *Service) checkPlacement(ctx context.Context) (warning string) {
-	if k.store == nil {
-		return ""
-	}
 	const advice = ", and would be lost with it. If the directory is a mount point, its file system is not mounted"
 	switch {
 	case k.store.OnFileSystemOf(ctx, k.node.Config().DataDir()):

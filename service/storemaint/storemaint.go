@@ -11,8 +11,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/calls"
@@ -45,9 +43,8 @@ type Backups interface {
 
 // Options configure a Service.
 type Options struct {
-	Backups    Backups               // required
-	Logger     *slog.Logger          // default: none
-	Registerer prometheus.Registerer // default: none
+	Backups Backups      // required
+	Logger  *slog.Logger // default: none
 }
 
 // Service runs on every broker, also on one without an object store, so that other brokers can report that it has none.
@@ -74,9 +71,6 @@ func Start(node *cluster.Node, o Options) *Service {
 	k := &Service{node: node, store: node.Remote(), o: o, cancel: cancel}
 	calls.Serve(node,
 		methodStatus.Handler(k.serveStatus), methodCheck.Handler(k.serveCheck), methodObjects.Handler(k.serveObjects))
-	if o.Registerer != nil {
-		o.Registerer.MustRegister(collector{k})
-	}
 	if k.store != nil {
 		k.loops.Go(func() { k.markerLoop(ctx) })
 		k.loops.Go(func() { k.probeLoop(ctx) })

@@ -170,7 +170,7 @@ var ofBackups = []removal{
 	},
 	{
 		ti + 18, "a partition without a leader may have new records", "service/backup",
-		"ok || 2*waiting[p.ID] >= len(p.Replicas)", "ok || true",
+		"2*waiting[p.ID] >= len(p.Replicas)", "true",
 		"service/backup", "TestRuleT18CancellingDeletesNoNewRecord",
 	},
 	{

@@ -139,7 +139,7 @@ var ofObjectStore = []removal{
 	},
 	{
 		ti + 12, "the restore of a topic claims the offsets log", "service/backup",
-		"internal.objects(false)", "map[string]bool{}",
+		"p.groupLogs.objects(false)", "map[string]bool{}",
 		"service/backup", "TestRuleT12RestoreOfATopicClaimsTheOffsetsLog",
 	},
 	{
