@@ -171,25 +171,25 @@ func restoreText(r *api.Restore) string {
 
 func cancelRestore(c *cli.Context, client api.Client) error {
 	effect := "this ends any running restore, and deletes its topic or queue with all that clients have written to it"
-	r, err := client.PlanCancel(c.Context)
+	plan, err := client.PlanCancel(c.Context)
 	if err == nil {
-		effect = "this deletes " + cancelText(r)
+		effect = strings.Join(append([]string{"this deletes " + operations.RestoreSubject(plan)}, plan.Notes...), ". ")
 	} else if !lacksRoute(err) {
 		return err
+	} else if !base.ReportsEffects(c) {
+		base.Notef(c, "warning: the broker is too old to check for new records, so %s", effect)
 	}
 	if c.Bool("dry-run") {
-		result := map[string]any{"dry_run": true, "effect": effect, "validated": err == nil}
+		result := map[string]any{"dry_run": true, "effect": effect, "validated": plan != nil}
 		return showLine(c, result, "nothing was changed; without --dry-run, %s", effect)
 	}
 	if ok, err := base.ConfirmEffects(c, effect); !ok {
 		return err
 	}
-	if r, err = client.CancelRestore(c.Context); err != nil {
+	r, err := client.CancelRestore(c.Context)
+	if err != nil {
 		return err
 	}
-	return showLine(c, r, "cancelled the restore of %s", cancelText(r))
-}
-
-func cancelText(r *api.Restore) string {
-	return strings.Join(append([]string{operations.RestoreSubject(r)}, r.Notes...), ". ")
+	sentences := append([]string{operations.RestoreSubject(r)}, r.Notes...)
+	return showLine(c, r, "cancelled the restore of %s", strings.Join(sentences, ". "))
 }
