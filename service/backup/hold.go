@@ -118,16 +118,11 @@ func (p *restorePlan) noteHold(only *meta.Topic) {
 	}
 }
 
-// queueArguments names a queue in a command line.
-func queueArguments(q *meta.Queue) string {
-	if q.VHost != meta.DefaultVHost {
-		return humanize.Shell(q.Name) + " --vhost " + humanize.Shell(q.VHost)
-	}
-	return humanize.Shell(q.Name)
-}
-
 func (p *restorePlan) noteQueueHold(q *meta.Queue) {
-	command := "balsa backup resume --queue " + queueArguments(q)
+	command := "balsa backup resume --queue " + humanize.Shell(q.Name)
+	if q.VHost != meta.DefaultVHost {
+		command += " --vhost " + humanize.Shell(q.VHost)
+	}
 	if kind, _ := config.HoldOf(p.begin.Only.Topic.Configs); kind == config.HoldAll {
 		p.note("The queue is on hold: it is not deleted when unused, and no restored message expires, or is dropped, "+
 			"dead-lettered or forwarded, until you run `%s`.", command)

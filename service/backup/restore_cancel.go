@@ -55,12 +55,9 @@ func (rs *restorer) checkUnwritten(ctx context.Context, t *meta.Topic) (notes []
 		}
 	}
 	if records := total.amount(t, "new record"); records != "" {
-		command := "topic delete " + t.Name
-		if t.Queue != nil {
-			command = "queue delete " + queueArguments(t.Queue)
-		}
+		// This also deletes a queue, whereas `queue delete` would wait for its leaders.
 		return nil, fmt.Errorf("cancelling would delete %s that clients have written since the restore began: let the "+
-			"restore finish, or end it and give these records up with `balsa %s`", records, command)
+			"restore finish, or end it and give these records up with `balsa topic delete -- %s`", records, t.Name)
 	}
 	return notes, nil
 }
