@@ -71,10 +71,10 @@ type LostOffsets struct {
 	Total    int64 // the number of offsets in all ranges
 }
 
-// MirrorTxn is a transaction that was begun at the source.
+// MirrorTxn is a transaction that was begun at the source. Brokers exchange it as JSON.
 type MirrorTxn struct {
-	ProducerID  int64
-	FirstOffset int64
+	ProducerID  int64 `json:"producer"`
+	FirstOffset int64 `json:"offset"`
 }
 
 // MirrorStatus is what a replica's log says about its mirror.

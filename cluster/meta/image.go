@@ -20,6 +20,14 @@ func (t TopicID) String() string {
 	return h[:8] + "-" + h[8:12] + "-" + h[12:16] + "-" + h[16:20] + "-" + h[20:]
 }
 
+// TopicIDOf converts an ID that has crossed the network. A malformed ID matches no topic.
+func TopicIDOf(b []byte) (id TopicID) {
+	if len(b) == len(id) {
+		copy(id[:], b)
+	}
+	return id
+}
+
 // Broker is one registered broker. Addresses are those of its last registration.
 type Broker struct {
 	ID          int32

@@ -41,7 +41,7 @@ func (i *Image) Definitions(target *Image, except string) (steps [][]Command) {
 	parameters := i.Parameters.list(func(key ParameterKey) bool {
 		return key.Component != except && key.Component != RestoreParameter && target.Parameters.Get(key) == ""
 	})
-	for _, some := range chunksBySize(parameters, Parameter.size) {
+	for _, some := range ChunksBySize(parameters, MaxCommand/8, Parameter.size) {
 		second = append(second, SetParameters{Changes: some})
 	}
 	return [][]Command{first, second}
@@ -77,7 +77,7 @@ func (i *Image) userCommands(target *Image) (commands []Command) {
 		users = append(users, changes)
 	}
 	size := func(changes []UserChange) int { return len(EncodeCommand(SetUsers{Changes: changes})) }
-	for _, some := range chunksBySize(users, size) {
+	for _, some := range ChunksBySize(users, MaxCommand/8, size) {
 		commands = append(commands, SetUsers{Secret: i.Users.Secret, Changes: slices.Concat(some...)})
 	}
 	return commands
@@ -94,7 +94,7 @@ func (i *Image) aclCommands() (commands []Command) {
 		}
 	}
 	size := func(a ACL) int { return len(EncodeCommand(SetACLs{Add: []ACL{a}})) }
-	for _, some := range chunksBySize(all, size) {
+	for _, some := range ChunksBySize(all, MaxCommand/8, size) {
 		commands = append(commands, SetACLs{Add: some})
 	}
 	return commands
@@ -109,12 +109,12 @@ func asChanges[V any](m map[string]V) map[string]*V {
 	return changes
 }
 
-// chunksBySize splits items into parts that stay well below MaxCommand.
-func chunksBySize[T any](items []T, size func(T) int) (chunks [][]T) {
+// ChunksBySize splits items into parts. A part ends with the item that makes it reach the limit.
+func ChunksBySize[T any](items []T, limit int, size func(T) int) (chunks [][]T) {
 	for len(items) > 0 {
 		n := 0
-		for bytes := 0; n < len(items) && bytes < MaxCommand/8; n++ {
-			bytes += size(items[n])
+		for total := 0; n < len(items) && total < limit; n++ {
+			total += size(items[n])
 		}
 		chunks, items = append(chunks, items[:n]), items[n:]
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/service/coordinator/group"
 )
 
 // safeOffsets returns offsets for the partitions of a failover that are in their first copy. A group gets its offset
@@ -34,7 +35,7 @@ func (v *view) safeOffsets(topics []*meta.Topic, progress progressMap) (commits 
 			if !rewound {
 				offset = max(at.Start, min(o.offset, at.End))
 			}
-			commit.Offsets = append(commit.Offsets, copiedOffset{Topic: t.ID[:], Partition: o.partition, Offset: offset})
+			commit.Offsets = append(commit.Offsets, group.MirroredOffset{Topic: t.ID[:], Partition: o.partition, Offset: offset})
 		}
 		if len(commit.Offsets) > 0 {
 			commits = append(commits, commit)

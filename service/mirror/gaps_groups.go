@@ -108,7 +108,7 @@ const movedConflict = "it has been used in this cluster, but has newer offsets i
 // compareMoved compares the offsets of a moved group in the two clusters. A lower offset in the source is normal,
 // unless the group has committed there since it moved. The argument before is the previous outcome, or zero.
 func (o *groupOutcome) compareMoved(
-	img *meta.Image, r *round, offsets []copiedOffset, local []int64, before groupOutcome,
+	img *meta.Image, r *round, offsets []group.MirroredOffset, local []int64, before groupOutcome,
 ) {
 	if len(local) != len(offsets) { // the group has not moved, or its coordinator is older
 		return
@@ -119,7 +119,7 @@ func (o *groupOutcome) compareMoved(
 		return !found || before.offsets[i].offset != now.offset
 	})
 	for i, from := range offsets {
-		t := img.TopicByID(topicID(from.Topic))
+		t := img.TopicByID(meta.TopicIDOf(from.Topic))
 		if t == nil || t.Mirror == nil || t.Mirror.Reversed || from.Offset == local[i] {
 			continue
 		}
@@ -151,7 +151,7 @@ func (v *view) groupGaps(img *meta.Image, included map[meta.TopicID]int32) (noti
 		for _, o := range g.offsets {
 			t := img.Topic(o.topic)
 			if t == nil || t.Mirror == nil || (t.Mirrored() && (v.latest.copies[t.ID] == nil ||
-				o.partition >= max(t.Mirror.Synced, included[t.ID]) || v.progress.of(t, o.partition).stopped())) {
+				o.partition >= max(t.Mirror.Synced, included[t.ID]) || v.progress.of(t, o.partition).IsStopped())) {
 				waiting = append(waiting, o.topic)
 			}
 		}

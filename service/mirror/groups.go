@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sync"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"golang.org/x/sync/errgroup"
@@ -75,16 +76,8 @@ func (w *worker) readGroups(ctx context.Context, r *round) (err error) {
 
 // groupCommit is the offsets of one group, on their way to its coordinator.
 type groupCommit struct {
-	Group   []byte         `json:"group"` // not a string, because JSON would replace invalid UTF-8
-	Offsets []copiedOffset `json:"offsets"`
-}
-
-// copiedOffset is the form of group.MirroredOffset on the wire.
-type copiedOffset struct {
-	Topic     []byte `json:"t"`
-	Partition int32  `json:"p"`
-	Offset    int64  `json:"o"`
-	Metadata  []byte `json:"m,omitempty"`
+	Group   []byte                 `json:"group"` // not a string, because JSON would replace invalid UTF-8
+	Offsets []group.MirroredOffset `json:"offsets"`
 }
 
 type commitRequest struct {
@@ -115,12 +108,13 @@ func (w *worker) commitGroups(
 				problem = "is not being copied"
 			case t.Mirrored() && o.partition >= included[t.ID]:
 				problem = "is in its first copy"
-			case t.Mirrored() && progress.of(t, o.partition).stopped():
+			case t.Mirrored() && progress.of(t, o.partition).IsStopped():
 				problem = "is stopped"
 			case !t.Mirrored() && (t.Mirror.FailedOver || !promotedAreWhole):
 				problem = "is promoted, and the source may have records that this cluster lacks"
 			default:
-				commit.Offsets = append(commit.Offsets, copiedOffset{t.ID[:], o.partition, o.offset, []byte(o.metadata)})
+				commit.Offsets = append(commit.Offsets,
+					group.MirroredOffset{Topic: t.ID[:], Partition: o.partition, Offset: o.offset, Metadata: []byte(o.metadata)})
 				continue
 			}
 			outcome.Problem = cmp.Or(outcome.Problem, "partition "+partitionName(o.topic, o.partition)+" "+problem)
@@ -204,44 +198,27 @@ func (s *Service) commitAll(ctx context.Context, commits []groupCommit, readAt i
 		}
 		byCoordinator[node] = append(byCoordinator[node], commit)
 	}
-	nodes := slices.Sorted(maps.Keys(byCoordinator))
-	results := make([][]groupOutcome, len(nodes))
-	err := eachBroker(nodes, func(node int32) (err error) {
-		results[slices.Index(nodes, node)], err = s.commitAt(ctx, node, byCoordinator[node], readAt)
-		return err
-	})
-	if err != nil {
-		return nil, fmt.Errorf("committing group offsets: %w", err)
-	}
+	var mu sync.Mutex // guards outcomes
 	outcomes := map[string]groupOutcome{}
-	for i, node := range nodes {
-		for k, commit := range byCoordinator[node] {
-			outcomes[string(commit.Group)] = results[i][k]
+	err := eachBroker(slices.Sorted(maps.Keys(byCoordinator)), func(node int32) error {
+		size := func(c groupCommit) int { return 1 + len(c.Offsets) }
+		for _, some := range meta.ChunksBySize(byCoordinator[node], offsetsPerCall, size) {
+			results, err := methodCommit.Call(ctx, peers{s.node}, node, commitRequest{readAt, some})
+			if err == nil && len(results) != len(some) {
+				err = fmt.Errorf("broker %d answered for %d of %d groups", node, len(results), len(some))
+			}
+			if err != nil {
+				return fmt.Errorf("committing group offsets: %w", err)
+			}
+			mu.Lock()
+			for i, commit := range some {
+				outcomes[string(commit.Group)] = results[i]
+			}
+			mu.Unlock()
 		}
-	}
-	return outcomes, nil
-}
-
-// commitAt sends commits to their coordinator, and returns one outcome for each.
-func (s *Service) commitAt(
-	ctx context.Context, node int32, commits []groupCommit, readAt int64,
-) ([]groupOutcome, error) {
-	var outcomes []groupOutcome
-	for len(commits) > 0 {
-		n, size := 0, 0
-		for ; n < len(commits) && size < offsetsPerCall; n++ {
-			size += 1 + len(commits[n].Offsets)
-		}
-		some, err := methodCommit.Call(ctx, peers{s.node}, node, commitRequest{readAt, commits[:n]})
-		if err != nil {
-			return nil, err
-		}
-		if len(some) != n {
-			return nil, fmt.Errorf("broker %d answered for %d of %d groups", node, len(some), n)
-		}
-		outcomes, commits = append(outcomes, some...), commits[n:]
-	}
-	return outcomes, nil
+		return nil
+	})
+	return outcomes, err
 }
 
 func (s *Service) commitLocal(ctx context.Context, req commitRequest) ([]groupOutcome, error) {
@@ -250,16 +227,10 @@ func (s *Service) commitLocal(ctx context.Context, req commitRequest) ([]groupOu
 	commits.SetLimit(parallelCommits)
 	for i, g := range req.Groups {
 		commits.Go(func() error {
-			offsets := make([]group.MirroredOffset, len(g.Offsets))
-			for k, o := range g.Offsets {
-				offsets[k] = group.MirroredOffset{
-					Topic: topicID(o.Topic), Partition: o.Partition, Offset: o.Offset, Metadata: string(o.Metadata),
-				}
-			}
-			switch err := s.o.Groups.CommitMirrored(ctx, string(g.Group), offsets, req.ReadAt); {
+			switch err := s.o.Groups.CommitMirrored(ctx, string(g.Group), g.Offsets, req.ReadAt); {
 			case errors.Is(err, group.ErrMoved):
 				outcomes[i].Moved = true
-				outcomes[i].Local, err = s.o.Groups.LocalOffsets(string(g.Group), offsets)
+				outcomes[i].Local, err = s.o.Groups.LocalOffsets(string(g.Group), g.Offsets)
 				return err
 			case errors.Is(err, kerr.OffsetMetadataTooLarge):
 				outcomes[i].Problem = "the metadata of an offset is longer than offset.metadata.max.bytes in this cluster"
@@ -272,14 +243,6 @@ func (s *Service) commitLocal(ctx context.Context, req commitRequest) ([]groupOu
 		})
 	}
 	return outcomes, commits.Wait()
-}
-
-// topicID converts an ID that has crossed the network. A malformed ID matches no topic.
-func topicID(b []byte) (id meta.TopicID) {
-	if len(b) == len(id) {
-		copy(id[:], b)
-	}
-	return id
 }
 
 // groupStatus says of each group whether it may move.

@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"encoding/json"
 	"testing"
 
 	"github.com/balsa-broker/balsa/cluster/calls"
@@ -22,6 +23,22 @@ func TestMethodsKeepTheirRoutes(t *testing.T) {
 	} {
 		if got, want := c[0], c[1]; got != want {
 			t.Errorf("got %+v, want %+v", got, want)
+		}
+	}
+}
+
+// Older brokers send and expect these forms during a rolling upgrade.
+func TestMessagesKeepTheirJSON(t *testing.T) {
+	const report = `{"t":"AQ==","p":1,"e":2,"g":3,"stopped":"a","error":"b","current":true,"closed":true,` +
+		`"promoted":true,"start":4,"end":5,"source_end":6,"promoted_at":7,"open":[{"producer":8,"offset":9}],` +
+		`"aborted":[{"producer":1,"offset":2}],"lost":{"from":3,"to":4},"missed_tombstones":true}`
+	const commit = `{"read_at":1,"groups":[{"group":"/w==","offsets":[{"t":"AQ==","p":2,"o":3,"m":"/w=="}]}]}`
+	for want, message := range map[string]any{report: new(progress), commit: new(commitRequest)} {
+		if err := json.Unmarshal([]byte(want), message); err != nil {
+			t.Fatal(err)
+		}
+		if got, err := json.Marshal(message); err != nil || string(got) != want {
+			t.Errorf("got %s (%v), want %s", got, err, want)
 		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/partition"
 )
 
 // promotion is a topic with one partition, for which a round has found no obstacle.
@@ -48,7 +49,7 @@ func TestPromotionNeedsEqualAndQuietLogs(t *testing.T) {
 		{func(p *promotion) { p.at.End = 11 }, behind}, // the source has lost records
 		{func(p *promotion) { p.at.Current = false }, behind},
 		{func(p *promotion) { p.at.Generation = 6 }, behind},
-		{func(p *promotion) { p.at.Open = []transaction{{1, 9}} }, "A transaction is open"},
+		{func(p *promotion) { p.at.Open = []partition.MirrorTxn{{FirstOffset: 9}} }, "A transaction is open"},
 		{func(p *promotion) { p.at.Stopped = "truncated" }, "is stopped: truncated"},
 		{func(p *promotion) { p.read.still = p.read.still.Add(time.Millisecond) }, "Producers must have stopped"},
 		{func(p *promotion) { p.read.ends = []int64{-1} }, unread},

@@ -10,10 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/balsa-broker/balsa/cluster"
-	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
-	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/service/mirror/fetcher"
 )
 
@@ -53,60 +51,8 @@ func (s *Service) fetcherMirrors(img *meta.Image, linked map[meta.TopicID]*meta.
 	return mirrors
 }
 
-// progress is what the leader of a mirrored partition reports. It is fetcher.Status in the form that brokers exchange.
-type progress struct {
-	Topic       []byte `json:"t"`
-	Partition   int32  `json:"p"`
-	LeaderEpoch int32  `json:"e"`
-	Generation  uint64 `json:"g"`
-
-	Stopped  string `json:"stopped,omitempty"`
-	Error    string `json:"error,omitempty"`
-	Current  bool   `json:"current,omitempty"`
-	Closed   bool   `json:"closed,omitempty"`
-	Promoted bool   `json:"promoted,omitempty"`
-
-	Start      int64 `json:"start,omitempty"`
-	End        int64 `json:"end,omitempty"`
-	SourceEnd  int64 `json:"source_end,omitempty"`
-	PromotedAt int64 `json:"promoted_at,omitempty"`
-
-	Open             []transaction    `json:"open,omitempty"` // the oldest ones
-	Aborted          []transaction    `json:"aborted,omitempty"`
-	Lost             *api.OffsetRange `json:"lost,omitempty"`
-	MissedTombstones bool             `json:"missed_tombstones,omitempty"`
-}
-
-type transaction struct {
-	ProducerID  int64 `json:"producer"`
-	FirstOffset int64 `json:"offset"`
-}
-
-func progressOf(s *fetcher.Status) *progress {
-	transactions := func(list []partition.MirrorTxn) (out []transaction) {
-		for _, txn := range list {
-			out = append(out, transaction(txn))
-		}
-		return out
-	}
-	p := &progress{
-		Topic: s.Topic[:], Partition: s.Partition, LeaderEpoch: s.LeaderEpoch, Generation: s.Generation,
-		Current: s.Current, Closed: s.State == fetcher.Closed, Promoted: s.State == fetcher.Promoted,
-		Start: s.Start, End: s.End, SourceEnd: s.SourceEnd, PromotedAt: s.PromotedAt,
-		Open: transactions(s.Open), Aborted: transactions(s.Aborted), MissedTombstones: s.Incomplete,
-	}
-	if s.State == fetcher.Stopped {
-		p.Stopped = s.Reason
-	} else {
-		p.Error = s.Reason
-	}
-	if s.Lost.Total > 0 {
-		p.Lost = &api.OffsetRange{From: s.Lost.From, To: s.Lost.To}
-	}
-	return p
-}
-
-func (at *progress) stopped() bool { return at != nil && at.Stopped != "" }
+// progress is what the leader of a mirrored partition reports.
+type progress = fetcher.Status
 
 // progressMap holds the reports of the leaders that have responded. It is immutable.
 type progressMap map[meta.PartitionKey]*progress
@@ -122,7 +68,7 @@ func (m progressMap) of(t *meta.Topic, partition int32) *progress {
 // firstStop returns why the first stopped partition of a topic has stopped, or "".
 func (m progressMap) firstStop(t *meta.Topic) string {
 	for p := range int32(len(t.Partitions)) {
-		if at := m.of(t, p); at.stopped() {
+		if at := m.of(t, p); at.IsStopped() {
 			return fmt.Sprintf("partition %d: %s", p, at.Stopped)
 		}
 	}
@@ -140,15 +86,10 @@ func (m progressMap) compareStarts(t *meta.Topic, starts []int64) (earlier, late
 }
 
 // methodProgress returns the progress of the named mirror's partitions that the receiver leads.
-var methodProgress = method[string, []*progress]("progress")
+var methodProgress = method[string, []progress]("progress")
 
-func (s *Service) localProgress(_ context.Context, mirror string) ([]*progress, error) {
-	statuses := s.fetcher.Status(mirror)
-	list := make([]*progress, len(statuses))
-	for i := range statuses {
-		list[i] = progressOf(&statuses[i])
-	}
-	return list, nil
+func (s *Service) localProgress(_ context.Context, mirror string) ([]progress, error) {
+	return s.fetcher.Status(mirror), nil
 }
 
 // gather asks all brokers for the progress of a mirror's partitions.
@@ -158,9 +99,9 @@ func (s *Service) gather(ctx context.Context, mirror string) progressMap {
 	defer cancel()
 	for _, o := range methodProgress.CallAll(ctx, s.node, s.node.LiveBrokers(), mirror) {
 		for _, p := range o.Result {
-			key := meta.PartitionKey{Topic: topicID(p.Topic), Partition: p.Partition}
+			key := meta.PartitionKey{Topic: meta.TopicIDOf(p.Topic), Partition: p.Partition}
 			if other := all[key]; other == nil || other.LeaderEpoch < p.LeaderEpoch {
-				all[key] = p
+				all[key] = &p
 			}
 		}
 	}

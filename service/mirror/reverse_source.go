@@ -124,7 +124,7 @@ func (s *Service) mirrorForReversal(ctx context.Context, req api.MirrorReversal)
 func copiesOtherTopics(img *meta.Image, name string, req api.MirrorReversal) bool {
 	asked := map[meta.TopicID]bool{}
 	for _, topic := range req.Topics {
-		asked[topicID(topic.ID)] = true
+		asked[meta.TopicIDOf(topic.ID)] = true
 	}
 	others := false
 	for t := range img.MirrorTopics(name) {
@@ -144,7 +144,7 @@ func (s *Service) closeTopics(ctx context.Context, name string, req api.MirrorRe
 				"run `balsa mirror cancel` or `balsa mirror reverse` again", name)
 		}
 		for _, topic := range req.Topics {
-			t, sourceID := img.TopicByID(topicID(topic.ID)), topicID(topic.SourceID)
+			t, sourceID := img.TopicByID(meta.TopicIDOf(topic.ID)), meta.TopicIDOf(topic.SourceID)
 			if t == nil || (t.Mirrored() && t.Mirror.Name == name && t.Mirror.SourceID == sourceID) {
 				continue
 			}
@@ -171,7 +171,7 @@ func (s *Service) followPromoted(
 	}
 	ends := map[meta.TopicID][]int64{}
 	for _, topic := range req.Topics {
-		ends[topicID(topic.ID)] = topic.Ends
+		ends[meta.TopicIDOf(topic.ID)] = topic.Ends
 	}
 	err = s.update(ctx, name, func(img *meta.Image, _ *meta.Mirror, c *meta.UpdateMirror) error {
 		following = nil

@@ -243,7 +243,7 @@ func (r *round) arrived(img *meta.Image, progress progressMap) (included map[met
 		}
 		included[id] = n
 		for p := range n {
-			if why := progress.of(t, p).lacks(t.Name, p, c.ends[p]); why != "" && (lacking == "" || why < lacking) {
+			if why := lacks(progress.of(t, p), t.Name, p, c.ends[p]); why != "" && (lacking == "" || why < lacking) {
 				lacking = why
 			}
 		}
@@ -267,7 +267,7 @@ func (c *copyRead) leavesFirstCopy(t *meta.Topic, progress progressMap) bool {
 
 // lacks says what a partition is missing of the records below end, or returns "". A transaction that began below end
 // must have ended too: its offsets may already be visible in the source, and a failover would abort its records.
-func (at *progress) lacks(topic string, partition int32, end int64) string {
+func lacks(at *progress, topic string, partition int32, end int64) string {
 	switch {
 	case at == nil:
 		return fmt.Sprintf("the leader of %s in this cluster responds", partitionName(topic, partition))

@@ -47,7 +47,7 @@ func (s *Service) Verification(
 			for p := range t.Partitions {
 				at := progress.of(t, int32(p))
 				partitions = append(partitions, verify.Partition{
-					Topic: t.Name, Partition: int32(p), FollowsStart: follows, Stopped: at.stopped(),
+					Topic: t.Name, Partition: int32(p), FollowsStart: follows, Stopped: at.IsStopped(),
 				})
 			}
 		}

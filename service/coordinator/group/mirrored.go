@@ -21,12 +21,12 @@ var errOutdated = errors.New("a later round has committed the group's offsets")
 // rounds out. Without a limit, one round of a controller with a wrong clock would block the group.
 const clockTolerance = time.Minute
 
-// MirroredOffset is an offset that a group has committed in a mirror's source.
+// MirroredOffset is an offset that a group has committed in a mirror's source. Brokers exchange it as JSON.
 type MirroredOffset struct {
-	Topic     meta.TopicID
-	Partition int32
-	Offset    int64
-	Metadata  string
+	Topic     []byte `json:"t"` // the ID
+	Partition int32  `json:"p"`
+	Offset    int64  `json:"o"`
+	Metadata  []byte `json:"m,omitempty"`
 }
 
 // CommitMirrored commits the offsets that a mirror read from its source at the time readAt, in Unix milliseconds. It
@@ -68,7 +68,7 @@ func (c *Coordinator) CommitMirrored(ctx context.Context, id string, offsets []M
 // topics, so that a coordinator with outdated metadata fails the round.
 func awaitedOffsets(img *meta.Image, g *Group, offsets []MirroredOffset) []MirroredOffset {
 	return slices.DeleteFunc(slices.Clone(offsets), func(o MirroredOffset) bool {
-		t := img.TopicByID(o.Topic)
+		t := img.TopicByID(meta.TopicIDOf(o.Topic))
 		if t == nil {
 			return false
 		}
@@ -93,7 +93,7 @@ func (c *Coordinator) mirroredRecords(st *State, id string, offsets []MirroredOf
 	}
 	var records []Record
 	for _, o := range offsets {
-		t := img.TopicByID(o.Topic)
+		t := img.TopicByID(meta.TopicIDOf(o.Topic))
 		if t == nil || t.Mirror == nil {
 			return nil, kerr.UnknownTopicID
 		}
@@ -113,13 +113,13 @@ func (c *Coordinator) mirroredRecords(st *State, id string, offsets []MirroredOf
 			if o.Offset < have.Offset {
 				return nil, ErrMoved
 			}
-		case have.Offset == o.Offset && have.Metadata == o.Metadata && have.CommitTime > renewBefore:
+		case have.Offset == o.Offset && have.Metadata == string(o.Metadata) && have.CommitTime > renewBefore:
 			continue
 		case have.CommitTime > readAt && have.CommitTime < now.Add(clockTolerance).UnixMilli():
 			return nil, errOutdated
 		}
 		// The source's leader epochs mean nothing in this cluster (rule M8).
-		r, err := c.commitRecord(id, t, o.Partition, &o.Metadata, Offset{
+		r, err := c.commitRecord(id, t, o.Partition, new(string(o.Metadata)), Offset{
 			Offset: o.Offset, LeaderEpoch: -1, CommitTime: readAt, ExpireTime: -1, Mirrored: true,
 		})
 		if err != nil {
@@ -147,7 +147,7 @@ func (c *Coordinator) LocalOffsets(id string, partitions []MirroredOffset) ([]in
 	s.lead.View(func(st *State) {
 		g := st.Group(id)
 		for i, p := range partitions {
-			if t := img.TopicByID(p.Topic); t != nil && g != nil {
+			if t := img.TopicByID(meta.TopicIDOf(p.Topic)); t != nil && g != nil {
 				local[i] = g.answer(img, Partition{Topic: t.Name, ID: p.Partition}, false).Offset
 			}
 		}

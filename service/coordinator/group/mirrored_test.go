@@ -20,7 +20,7 @@ func (w *stage) createMirrored(link meta.TopicMirror) {
 // mirror commits an offset that a round has read at the given time.
 func (w *stage) mirror(offset int64, readAt time.Time, want error) {
 	w.t.Helper()
-	offsets := []MirroredOffset{{Topic: meta.TopicID{1}, Offset: offset, Metadata: "source"}}
+	offsets := []MirroredOffset{{Topic: []byte{1, 15: 0}, Offset: offset, Metadata: []byte("source")}}
 	if err := w.c.CommitMirrored(w.t.Context(), "g", offsets, readAt.UnixMilli()); !errors.Is(err, want) {
 		w.t.Fatalf("copying offset %d: %v, want %v", offset, err, want)
 	}
@@ -145,7 +145,7 @@ func TestRuleM10OffsetOfClientDoesNotKeepOutFirstOffsets(t *testing.T) {
 	onStage(t, nil, func(w *stage) {
 		w.createMirrored(meta.TopicMirror{})
 		w.code(w.commit(10, nil), nil)
-		offsets := []MirroredOffset{{Topic: meta.TopicID{1}, Offset: 3}, {Topic: meta.TopicID{1}, Partition: 1, Offset: 4}}
+		offsets := []MirroredOffset{{Topic: []byte{1, 15: 0}, Offset: 3}, {Topic: []byte{1, 15: 0}, Partition: 1, Offset: 4}}
 		if err := w.c.CommitMirrored(w.t.Context(), "g", offsets, time.Now().UnixMilli()); !errors.Is(err, ErrMoved) {
 			w.t.Errorf("got %v, want %v", err, ErrMoved)
 		}

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/memory"
@@ -56,39 +57,32 @@ type Topic struct {
 	Floors []int64
 }
 
-// State is the state of a partition's copy.
-type State uint8
-
-const (
-	// Copying means that the leader follows the source, or tries to, or has not finished closing or promoting the
-	// partition.
-	Copying State = iota
-	// Stopped means that the copy cannot continue without a change at the source or a decision of the operator.
-	Stopped
-	// Closed means that the link is in config.MirrorClosing and the log is closed for clients, so its end is final.
-	Closed
-	// Promoted means that the partition accepts clients' writes.
-	Promoted
-)
-
-// Status describes a partition that this broker leads.
+// Status describes a partition that this broker leads. Brokers of different versions exchange it as JSON.
 type Status struct {
-	Topic       meta.TopicID
-	Partition   int32
-	LeaderEpoch int32  // of this broker's leadership; the highest wins if two brokers report a partition
-	Generation  uint64 // of the link by which the state was judged
-	State       State
-	Reason      string // why the copy has stopped, or the last error while it is being retried
+	Topic       []byte `json:"t"` // the ID
+	Partition   int32  `json:"p"`
+	LeaderEpoch int32  `json:"e"` // of this broker's leadership; the highest wins if two brokers report a partition
+	Generation  uint64 `json:"g"` // of the link by which the state was judged
+
+	// Stopped says why the copy cannot continue without a change at the source or a decision of the operator.
+	Stopped string `json:"stopped,omitempty"`
+	Error   string `json:"error,omitempty"` // the last error, while it is being retried
 	// Current means that the source's present leader continues this log (rule M4), and has answered the last fetch.
-	Current bool
+	Current  bool `json:"current,omitempty"`
+	Closed   bool `json:"closed,omitempty"`   // a reversal has closed the log for clients, so its end is final
+	Promoted bool `json:"promoted,omitempty"` // the partition accepts clients' writes
 
-	Start, End int64 // the log start, and the end of the committed records
-	SourceEnd  int64 // the source's high watermark in the last response, or -1 before the first
+	Start      int64 `json:"start,omitempty"`
+	End        int64 `json:"end,omitempty"`         // of the committed records
+	SourceEnd  int64 `json:"source_end,omitempty"`  // the source's last high watermark, or -1 before the first response
+	PromotedAt int64 `json:"promoted_at,omitempty"` // the first offset that was not copied
 
-	Open       []partition.MirrorTxn // the oldest open transactions
-	Lost       partition.LostOffsets // rule M5
-	Incomplete bool                  // tombstones may have been missed (rule M6)
+	Open    []partition.MirrorTxn `json:"open,omitempty"`    // the oldest open transactions
+	Aborted []partition.MirrorTxn `json:"aborted,omitempty"` // the oldest that the promotion has aborted
 
-	PromotedAt int64                 // the first offset that was not copied
-	Aborted    []partition.MirrorTxn // the oldest transactions that the promotion has aborted
+	Lost             *api.OffsetRange `json:"lost,omitempty"`              // rule M5
+	MissedTombstones bool             `json:"missed_tombstones,omitempty"` // rule M6
 }
+
+// IsStopped reports whether the copy is known to have stopped. The status may be nil.
+func (s *Status) IsStopped() bool { return s != nil && s.Stopped != "" }

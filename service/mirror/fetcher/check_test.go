@@ -59,8 +59,8 @@ func TestRuleM4LastBatchIsAlwaysCompared(t *testing.T) {
 				x.answerFetches(3, slices.Concat(c.theirs, batchAt(2, "c")))
 				stop()
 				x.update()
-				s := x.await(0, "it is compared", func(s Status) bool { return s.End == 3 || s.State == Stopped })
-				if strings.Contains(s.Reason, "other records") != c.stops || (s.End == 2) != c.stops {
+				s := x.await(0, "it is compared", func(s Status) bool { return s.End == 3 || s.IsStopped() })
+				if strings.Contains(s.Stopped, "other records") != c.stops || (s.End == 2) != c.stops {
 					x.t.Errorf("%+v", s)
 				}
 			})
@@ -81,7 +81,7 @@ func TestCopyContinuesIfTheSourceHasDeletedItsLastBatch(t *testing.T) {
 			x.await(0, "the copy continues", func(s Status) bool { return s.Current })
 			x.moveLeader(0)
 			x.produce(0, "b")
-			x.await(0, "nothing is lost", func(s Status) bool { return s.Current && s.End == 2 && s.Lost.Total == 0 })
+			x.await(0, "nothing is lost", func(s Status) bool { return s.Current && s.End == 2 && s.Lost == nil })
 		})
 	}
 }
@@ -98,7 +98,7 @@ func TestLastBatchThatTheSourceDoesNotReturn(t *testing.T) {
 			stop := x.answerFetches(1, nil)
 			x.update()
 			x.await(0, "the copy continues or says why it waits", func(s Status) bool {
-				return s.State == Copying && s.Current == compacted && (s.Reason == "") == compacted
+				return !s.IsStopped() && s.Current == compacted && (s.Error == "") == compacted
 			})
 			stop()
 			x.awaitCopied()

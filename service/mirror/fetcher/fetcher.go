@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/memory"
@@ -326,13 +327,13 @@ func (f *Fetcher) status(t *Topic, p int32) (Status, bool) {
 	if local == nil {
 		return Status{}, false
 	}
-	out := Status{Topic: t.ID, Partition: p, LeaderEpoch: epoch, Generation: t.Link.Generation, SourceEnd: -1}
+	out := Status{Topic: t.ID[:], Partition: p, LeaderEpoch: epoch, Generation: t.Link.Generation, SourceEnd: -1}
 	// The log is read last, so that End is not older than the state.
 	f.mu.Lock()
 	if pt := f.parts[key]; pt != nil && pt.local == local && pt.topic.Link.Generation == t.Link.Generation {
-		out.Reason, out.Current, out.SourceEnd = pt.problem, pt.current, pt.sourceEnd
+		out.Error, out.Current, out.SourceEnd = pt.problem, pt.current, pt.sourceEnd
 		if pt.stopped {
-			out.State = Stopped
+			out.Stopped, out.Error = pt.problem, ""
 		}
 	}
 	f.mu.Unlock()
@@ -341,20 +342,24 @@ func (f *Fetcher) status(t *Topic, p int32) (Status, bool) {
 	out.Start, out.End = s.Start, s.End
 	linked := s.Generation == t.Link.Generation
 	if linked {
-		out.Open, out.Lost, out.Incomplete = s.Open, s.Lost, s.IncompleteFrom >= 0
+		out.Open, out.MissedTombstones = s.Open, s.IncompleteFrom >= 0
 		out.PromotedAt, out.Aborted = s.PromotedAt, s.Aborted
+		if s.Lost.Total > 0 {
+			out.Lost = &api.OffsetRange{From: s.Lost.From, To: s.Lost.To}
+		}
 	}
 	switch {
 	case t.Link.Phase == config.MirrorPromoted && open:
-		out.State, out.Reason, out.Current = Promoted, "", false
+		out.Promoted, out.Current = true, false
+		out.Stopped, out.Error = "", ""
 	case t.Link.Phase == config.MirrorPromoted:
-		out.State, out.Current = Copying, false
+		out.Stopped, out.Error, out.Current = "", cmp.Or(out.Stopped, out.Error), false
 	case t.Link.Phase == config.MirrorClosing && linked:
-		out.State, out.Reason = Closed, ""
+		out.Closed, out.Stopped, out.Error = true, "", ""
 	case linked && s.Stopped != "":
-		out.State, out.Reason, out.Current = Stopped, s.Stopped, false
+		out.Stopped, out.Error, out.Current = s.Stopped, "", false
 	case t.Stopped != "":
-		out.State, out.Reason, out.Current = Stopped, t.Stopped, false
+		out.Stopped, out.Error, out.Current = t.Stopped, "", false
 	}
 	return out, true
 }

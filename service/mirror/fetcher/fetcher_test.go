@@ -16,10 +16,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/kversion"
 
+	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/testkit"
-	"github.com/balsa-broker/balsa/partition"
 )
 
 // kafka21 is the oldest supported source. It has no topic IDs.
@@ -53,7 +53,7 @@ func TestCopiesBatchesAsTheyAre(t *testing.T) {
 				if err != nil || len(aborted) != 1 || aborted[0].FirstOffset != 3 || x.stable(1) != 6 {
 					x.t.Errorf("the aborted transactions are %v, %v; %+v", aborted, err, x.status(1))
 				}
-				if s := x.status(2); s.Lost.Total != 0 {
+				if s := x.status(2); s.Lost != nil {
 					x.t.Errorf("a log that begins late has lost nothing: %+v", s)
 				}
 				if s := x.node.parts[3].Mirror().Status(); s.Closed {
@@ -135,7 +135,7 @@ func TestConnectionSettingsAreReadAgain(t *testing.T) {
 		}
 		x.produce(0, "v")
 		x.update()
-		x.await(0, "the error is reported", func(s Status) bool { return strings.Contains(s.Reason, "no password") })
+		x.await(0, "the error is reported", func(s Status) bool { return strings.Contains(s.Error, "no password") })
 		repaired.Store(true)
 		x.awaitCopied()
 	})
@@ -157,7 +157,7 @@ func TestSeedBrokerIsNeededOnlyAtFirst(t *testing.T) {
 			}
 			return nil, nil, false
 		})
-		x.await(0, "the source is down", func(s Status) bool { return strings.Contains(s.Reason, "metadata") })
+		x.await(0, "the source is down", func(s Status) bool { return strings.Contains(s.Error, "metadata") })
 		testkit.Must(x.t, x.source.MoveTopicPartition(topicName, 0, 1))
 		failing.Remove()
 		down.Store(false)
@@ -262,7 +262,7 @@ func (x *setup) adopt(values ...string) {
 	}
 	x.topic.Link.Phase = config.MirrorClosing
 	x.update()
-	x.await(0, "the partition is closed", func(s Status) bool { return s.State == Closed })
+	x.await(0, "the partition is closed", func(s Status) bool { return s.Closed })
 	x.topic.Link.Phase = config.MirrorCopying
 	x.update()
 }
@@ -318,8 +318,9 @@ func TestRuleM5RetentionOvertakesTheCopy(t *testing.T) {
 			x.mirror.Paused = false
 			x.update()
 			x.awaitCopied()
-			lost := partition.LostOffsets{From: 1, To: start, Total: start - 1}
-			if s := x.status(0); s.Lost != lost || x.stable(0) != 5 {
+			lost := api.OffsetRange{From: 1, To: start}
+			total := x.node.parts[0].Mirror().Status().Lost.Total
+			if s := x.status(0); s.Lost == nil || *s.Lost != lost || total != start-1 || x.stable(0) != 5 {
 				x.t.Errorf("%+v", s)
 			}
 			x.restart()
@@ -355,7 +356,7 @@ func TestRuleM6MissedTombstones(t *testing.T) {
 				x.answerFetches(10, batchAt(9, "c"))
 				x.update()
 				s := x.await(0, "the gap is copied", func(s Status) bool { return s.End == 10 })
-				if s.Incomplete != c.want || (c.want && x.node.parts[0].Mirror().Status().IncompleteFrom != 2) {
+				if s.MissedTombstones != c.want || (c.want && x.node.parts[0].Mirror().Status().IncompleteFrom != 2) {
 					x.t.Errorf("%+v", s)
 				}
 			})
@@ -410,7 +411,7 @@ func TestPauseReportsNoProblem(t *testing.T) {
 		synctest.Wait()
 		x.mirror.Paused = true
 		x.update()
-		if s := x.await(0, "the copy pauses", func(s Status) bool { return !s.Current }); s.Reason != "" {
+		if s := x.await(0, "the copy pauses", func(s Status) bool { return !s.Current }); s.Stopped+s.Error != "" {
 			x.t.Errorf("%+v", s)
 		}
 	})
@@ -422,7 +423,7 @@ func TestFullDiskPausesTheCopy(t *testing.T) {
 		x.awaitCopied()
 		x.node.diskFull.Store(true)
 		x.produce(0, "a", "b")
-		x.await(0, "the disk is reported", func(s Status) bool { return strings.Contains(s.Reason, "disk is full") })
+		x.await(0, "the disk is reported", func(s Status) bool { return strings.Contains(s.Error, "disk is full") })
 		time.Sleep(time.Second)
 		x.takeFetches()
 		time.Sleep(time.Minute)
@@ -445,7 +446,7 @@ func TestPromotionNeedsNoSource(t *testing.T) {
 		x.topic.Link.Phase, x.mirror.Connect = config.MirrorPromoted, nil
 		x.update()
 		for p, next := range []int64{2, 0} {
-			s := x.await(int32(p), "the partition is promoted", func(s Status) bool { return s.State == Promoted })
+			s := x.await(int32(p), "the partition is promoted", func(s Status) bool { return s.Promoted })
 			if s.PromotedAt != next/2 || len(s.Aborted) != int(next/2) || x.stable(p) != next {
 				x.t.Errorf("%+v", s)
 			}

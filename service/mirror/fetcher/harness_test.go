@@ -256,7 +256,7 @@ func (x *setup) await(p int32, what string, condition func(Status) bool) (s Stat
 func (x *setup) awaitStopped(p int32, reason string) Status {
 	x.t.Helper()
 	return x.await(p, "the partition stops with the reason "+reason, func(s Status) bool {
-		return s.State == Stopped && !s.Current && strings.Contains(s.Reason, reason)
+		return s.IsStopped() && !s.Current && strings.Contains(s.Stopped, reason)
 	})
 }
 
@@ -278,7 +278,7 @@ func (x *setup) awaitEnd(p int32) Status {
 	x.t.Helper()
 	info, since := x.source.PartitionInfo(topicName, p), time.Now()
 	return x.await(p, "the partition has caught up", func(s Status) bool {
-		return s.State == Copying && s.Current && s.Reason == "" && !x.caughtUp(p).Before(since) &&
+		return !s.IsStopped() && s.Current && s.Error == "" && !x.caughtUp(p).Before(since) &&
 			s.Start == info.LogStartOffset && s.End == info.HighWatermark && s.SourceEnd == s.End
 	})
 }

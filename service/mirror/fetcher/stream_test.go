@@ -10,7 +10,7 @@ import (
 )
 
 func TestMissingEndOfLogIsExplainedAndNotSkipped(t *testing.T) {
-	for compacted, want := range map[bool]State{true: Stopped, false: Copying} {
+	for _, compacted := range []bool{true, false} {
 		withSource(t, 1, nil, func(x *setup) {
 			x.node.configure(func(c *config.Topic) { c.CleanupCompact = compacted })
 			x.produce(0, "a")
@@ -19,7 +19,8 @@ func TestMissingEndOfLogIsExplainedAndNotSkipped(t *testing.T) {
 			last := x.sourceBatches(x.client(), 0)[0]
 			stop := x.answerFetches(2, nil)
 			explained := func(s Status) bool {
-				return s.State == want && s.End == 1 && strings.Contains(s.Reason, "no records for offsets 1 to 1")
+				return s.IsStopped() == compacted && s.End == 1 &&
+					strings.Contains(s.Stopped+s.Error, "no records for offsets 1 to 1")
 			}
 			x.await(0, "the wait is explained", explained)
 			stopRepeating := x.answerFetches(2, last) // as when the last batch is fetched to be compared
