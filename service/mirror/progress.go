@@ -4,8 +4,6 @@ import (
 	"context"
 	"fmt"
 	"hash/fnv"
-	"math"
-	"slices"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -17,16 +15,9 @@ import (
 
 // fetcherMirrors returns what the fetcher must do. It includes the topics of deleted mirrors, under the empty name.
 func (s *Service) fetcherMirrors(img *meta.Image, linked map[meta.TopicID]*meta.Topic) []fetcher.Mirror {
-	topics := map[string][]fetcher.Topic{}
+	topics := map[string][]*meta.Topic{}
 	for _, t := range linked {
-		floors := t.Mirror.Ends
-		if t.Mirror.Adopted && t.OnHold() {
-			floors = slices.Repeat([]int64{math.MaxInt64}, len(t.Partitions))
-		}
-		topics[t.Mirror.Name] = append(topics[t.Mirror.Name], fetcher.Topic{
-			ID: t.ID, Name: t.Name, SourceID: t.Mirror.SourceID, Partitions: int32(len(t.Partitions)),
-			Link: t.MirrorLink(), Stopped: t.Mirror.Stopped, Synced: t.Mirror.Synced, Floors: floors,
-		})
+		topics[t.Mirror.Name] = append(topics[t.Mirror.Name], t)
 	}
 	var mirrors []fetcher.Mirror
 	for _, name := range sortedKeys(topics) {

@@ -10,7 +10,6 @@ import (
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
-	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/partition"
 )
@@ -41,20 +40,7 @@ type Mirror struct {
 	// is called again after a failure, and when Version changes. If it is nil, nothing is fetched.
 	Connect func() ([]kgo.Opt, error)
 	Version uint64
-	Topics  []Topic
-}
-
-// Topic is a local topic with a link to a mirror.
-type Topic struct {
-	ID         meta.TopicID
-	Name       string   // the same in both clusters
-	SourceID   [16]byte // zero if the source has no topic IDs
-	Partitions int32
-	Synced     int32 // see meta.TopicMirror.Synced
-	Link       config.MirrorLink
-	Stopped    string // if it is not empty, nothing is fetched, and it is reported as the reason
-	// Floors has an offset for some partitions. The log start follows the source's only beyond it (rule M17).
-	Floors []int64
+	Topics  []*meta.Topic
 }
 
 // Status describes a partition that this broker leads. Brokers of different versions exchange it as JSON.

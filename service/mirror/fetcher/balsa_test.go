@@ -13,7 +13,6 @@ import (
 	"github.com/balsa-broker/balsa/cluster/clustertest"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/testbed"
-	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/server/kafka"
@@ -66,9 +65,9 @@ func TestSleepingPartitionsOnBothSides(t *testing.T) {
 	mirrors := []Mirror{{
 		Name: "old", ClusterID: source.ClusterID(),
 		Connect: func() ([]kgo.Opt, error) { return []kgo.Opt{kgo.SeedBrokers(address)}, nil },
-		Topics: []Topic{{
-			ID: ours.ID, Name: topicName, SourceID: theirs.ID, Partitions: partitions,
-			Link: config.MirrorLink{Name: "old", Generation: 1, Phase: config.MirrorCopying},
+		Topics: []*meta.Topic{{
+			ID: ours.ID, Name: topicName, Partitions: ours.Partitions,
+			Mirror: &meta.TopicMirror{Name: "old", SourceID: theirs.ID, Generation: 1},
 		}},
 	}}
 	var f *Fetcher

@@ -31,7 +31,7 @@ var (
 
 // newClient returns a client of the source that sends only the requests that it is given.
 func (s *source) newClient(more ...kgo.Opt) (*kgo.Client, error) {
-	opts, err := s.connect()
+	opts, err := s.mirror.Connect()
 	if err != nil {
 		return nil, err
 	}
@@ -47,8 +47,8 @@ func (s *source) checkCluster(resp *kmsg.MetadataResponse) error {
 	if resp.ClusterID != nil {
 		id = *resp.ClusterID
 	}
-	if id != s.clusterID {
-		return fmt.Errorf("%w: its cluster ID is %q, and the mirror's source has %q", errOtherCluster, id, s.clusterID)
+	if want := s.mirror.ClusterID; id != want {
+		return fmt.Errorf("%w: its cluster ID is %q, and the mirror's source has %q", errOtherCluster, id, want)
 	}
 	return nil
 }

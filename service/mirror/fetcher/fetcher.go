@@ -56,7 +56,8 @@ type Fetcher struct {
 // part is a partition that this broker leads, and that has work to do.
 type part struct {
 	key   meta.PartitionKey
-	topic Topic
+	topic *meta.Topic       // as of the last scan
+	link  config.MirrorLink // under which the work began
 	local *partition.Partition
 	log   *slog.Logger
 	seen  uint64 // the last scan that found the part
@@ -122,18 +123,16 @@ func (f *Fetcher) scan(mirrors []Mirror) {
 	}
 	promotedAt := map[meta.TopicID]time.Time{}
 	f.updateSources(mirrors)
-	for i := range mirrors {
-		m := &mirrors[i]
-		for j := range m.Topics {
-			t := &m.Topics[j]
-			if t.Link.Phase == config.MirrorPromoted {
+	for _, m := range mirrors {
+		for _, t := range m.Topics {
+			if t.Mirror.Phase.Opens() {
 				promotedAt[t.ID] = cmp.Or(f.promotedAt[t.ID], now)
 				if !late && now.Sub(promotedAt[t.ID]) > promotionAge {
 					continue
 				}
 			}
-			for p := int32(0); p < t.Partitions && f.ctx.Err() == nil; p++ {
-				f.settle(m, t, meta.PartitionKey{Topic: t.ID, Partition: p})
+			for p := int32(0); int(p) < len(t.Partitions) && f.ctx.Err() == nil; p++ {
+				f.settle(t, meta.PartitionKey{Topic: t.ID, Partition: p})
 			}
 		}
 	}
@@ -154,13 +153,13 @@ func (f *Fetcher) scan(mirrors []Mirror) {
 func (f *Fetcher) updateSources(mirrors []Mirror) {
 	old := f.sources
 	f.sources = make(map[string]*source, len(old))
-	for i := range mirrors {
-		m := &mirrors[i]
-		if m.Paused || m.Connect == nil || !slices.ContainsFunc(m.Topics, Topic.fetched) {
+	for _, m := range mirrors {
+		if m.Paused || m.Connect == nil || !slices.ContainsFunc(m.Topics, fetched) {
 			continue
 		}
 		s := old[m.Name]
-		if s != nil && s.version == m.Version && s.clusterID == m.ClusterID && s.retains == m.OwnRetention {
+		if s != nil && s.mirror.Version == m.Version && s.mirror.ClusterID == m.ClusterID &&
+			s.mirror.OwnRetention == m.OwnRetention {
 			delete(old, m.Name)
 		} else {
 			s = f.newSource(m)
@@ -173,15 +172,13 @@ func (f *Fetcher) updateSources(mirrors []Mirror) {
 	}
 }
 
-func (t Topic) fetched() bool {
-	return t.Stopped == "" && (t.Link.Phase == config.MirrorCopying || t.Link.Phase == config.MirrorPromoting)
-}
+func fetched(t *meta.Topic) bool { return t.Mirror.Stopped == "" && t.Mirror.Phase.Copies() }
 
 // settle starts or ends the work for one partition.
-func (f *Fetcher) settle(m *Mirror, t *Topic, key meta.PartitionKey) {
+func (f *Fetcher) settle(t *meta.Topic, key meta.PartitionKey) {
 	var src *source
-	if t.fetched() {
-		src = f.sources[m.Name]
+	if fetched(t) {
+		src = f.sources[t.Mirror.Name]
 	}
 	if f.inProgress(t, key, src) {
 		return
@@ -190,19 +187,19 @@ func (f *Fetcher) settle(m *Mirror, t *Topic, key meta.PartitionKey) {
 	if local == nil {
 		return
 	}
-	s, generation := local.Mirror().Status(), t.Link.Generation
+	s, generation := local.Mirror().Status(), t.Mirror.Generation
 	switch {
-	case t.Link.Phase == config.MirrorPromoted:
+	case t.Mirror.Phase.Opens():
 		if s.Closed && s.Generation <= generation {
-			f.change(f.partFor(m, t, key, local), local.Mirror().Promote)
+			f.change(f.partFor(t, key, local), local.Mirror().Promote)
 		}
 	// An empty partition may have been closed by an earlier link.
-	case t.Link.Phase == config.MirrorClosing, s.Closed && s.End == 0 && s.Generation < generation:
+	case t.Mirror.Phase == meta.MirrorClosed, s.Closed && s.End == 0 && s.Generation < generation:
 		if s.Generation < generation {
-			f.change(f.partFor(m, t, key, local), local.Mirror().Adopt)
+			f.change(f.partFor(t, key, local), local.Mirror().Adopt)
 		}
 	default:
-		pt := f.partFor(m, t, key, local)
+		pt := f.partFor(t, key, local)
 		if src != nil && s.Stopped == "" {
 			src.startStream(pt)
 		}
@@ -211,22 +208,22 @@ func (f *Fetcher) settle(m *Mirror, t *Topic, key meta.PartitionKey) {
 
 // inProgress reports whether the partition needs no new work now. It ends a stream that must not continue. The argument
 // src is nil if the partition must not be fetched.
-func (f *Fetcher) inProgress(t *Topic, key meta.PartitionKey, src *source) bool {
+func (f *Fetcher) inProgress(t *meta.Topic, key meta.PartitionKey, src *source) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	pt := f.parts[key]
 	if pt == nil {
 		return false
 	}
-	sameLink := pt.topic.Link.Generation == t.Link.Generation && pt.topic.SourceID == t.SourceID
+	sameLink := pt.link.Generation == t.Mirror.Generation && pt.topic.Mirror.SourceID == t.Mirror.SourceID
 	if st := pt.stream; st != nil && !(st.source == src && sameLink && st.copier.Leads()) {
 		pt.endStream()
 	}
-	waits := pt.topic.Link == t.Link && time.Now().Before(pt.retryAt)
+	waits := pt.link == t.MirrorLink() && time.Now().Before(pt.retryAt)
 	if pt.stream == nil && !pt.writing && !waits {
 		return false
 	}
-	pt.seen, pt.topic.Synced, pt.topic.Floors = f.scans, t.Synced, t.Floors
+	pt.topic, pt.seen = t, f.scans
 	return true
 }
 
@@ -244,16 +241,16 @@ func (f *Fetcher) led(key meta.PartitionKey) (*partition.Partition, int32) {
 }
 
 // partFor returns the part of a partition without work in progress, and keeps it until the next scan.
-func (f *Fetcher) partFor(m *Mirror, t *Topic, key meta.PartitionKey, local *partition.Partition) *part {
+func (f *Fetcher) partFor(t *meta.Topic, key meta.PartitionKey, local *partition.Partition) *part {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	pt := f.parts[key]
-	if pt == nil || pt.local != local || pt.topic.Link.Generation != t.Link.Generation {
-		log := f.log.With("mirror", m.Name, "topic", t.Name, "partition", key.Partition)
+	if pt == nil || pt.local != local || pt.link.Generation != t.Mirror.Generation {
+		log := f.log.With("mirror", t.Mirror.Name, "topic", t.Name, "partition", key.Partition)
 		pt = &part{key: key, local: local, log: log, sourceEnd: -1}
 		f.parts[key] = pt
 	}
-	pt.topic, pt.seen = *t, f.scans
+	pt.topic, pt.link, pt.seen = t, t.MirrorLink(), f.scans
 	return pt
 }
 
@@ -262,7 +259,7 @@ func (f *Fetcher) change(pt *part, do func(ctx context.Context, generation uint6
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	pt.writing = true
-	generation := pt.topic.Link.Generation
+	generation := pt.link.Generation
 	f.wg.Go(func() {
 		err := do(f.ctx, generation)
 		f.mu.Lock()
@@ -310,9 +307,9 @@ func (f *Fetcher) Status(mirror string) []Status {
 		if m.Name != mirror {
 			continue
 		}
-		for i := range m.Topics {
-			for p := range m.Topics[i].Partitions {
-				if s, ok := f.status(&m.Topics[i], p); ok {
+		for _, t := range m.Topics {
+			for p := range int32(len(t.Partitions)) {
+				if s, ok := f.status(t, p); ok {
 					out = append(out, s)
 				}
 			}
@@ -321,16 +318,16 @@ func (f *Fetcher) Status(mirror string) []Status {
 	return out
 }
 
-func (f *Fetcher) status(t *Topic, p int32) (Status, bool) {
+func (f *Fetcher) status(t *meta.Topic, p int32) (Status, bool) {
 	key := meta.PartitionKey{Topic: t.ID, Partition: p}
 	local, epoch := f.led(key)
 	if local == nil {
 		return Status{}, false
 	}
-	out := Status{Topic: t.ID[:], Partition: p, LeaderEpoch: epoch, Generation: t.Link.Generation, SourceEnd: -1}
+	out := Status{Topic: t.ID[:], Partition: p, LeaderEpoch: epoch, Generation: t.Mirror.Generation, SourceEnd: -1}
 	// The log is read last, so that End is not older than the state.
 	f.mu.Lock()
-	if pt := f.parts[key]; pt != nil && pt.local == local && pt.topic.Link.Generation == t.Link.Generation {
+	if pt := f.parts[key]; pt != nil && pt.local == local && pt.link.Generation == t.Mirror.Generation {
 		out.Error, out.Current, out.SourceEnd = pt.problem, pt.current, pt.sourceEnd
 		if pt.stopped {
 			out.Stopped, out.Error = pt.problem, ""
@@ -340,7 +337,7 @@ func (f *Fetcher) status(t *Topic, p int32) (Status, bool) {
 	open := !local.Mirror().Mirrored()
 	s := local.Mirror().Status()
 	out.Start, out.End = s.Start, s.End
-	linked := s.Generation == t.Link.Generation
+	linked := s.Generation == t.Mirror.Generation
 	if linked {
 		out.Open, out.MissedTombstones = s.Open, s.IncompleteFrom >= 0
 		out.PromotedAt, out.Aborted = s.PromotedAt, s.Aborted
@@ -349,17 +346,17 @@ func (f *Fetcher) status(t *Topic, p int32) (Status, bool) {
 		}
 	}
 	switch {
-	case t.Link.Phase == config.MirrorPromoted && open:
+	case t.Mirror.Phase.Opens() && open:
 		out.Promoted, out.Current = true, false
 		out.Stopped, out.Error = "", ""
-	case t.Link.Phase == config.MirrorPromoted:
+	case t.Mirror.Phase.Opens():
 		out.Stopped, out.Error, out.Current = "", cmp.Or(out.Stopped, out.Error), false
-	case t.Link.Phase == config.MirrorClosing && linked:
+	case t.Mirror.Phase == meta.MirrorClosed && linked:
 		out.Closed, out.Stopped, out.Error = true, "", ""
 	case linked && s.Stopped != "":
 		out.Stopped, out.Error, out.Current = s.Stopped, "", false
-	case t.Stopped != "":
-		out.Stopped, out.Error, out.Current = t.Stopped, "", false
+	case t.Mirror.Stopped != "":
+		out.Stopped, out.Error, out.Current = t.Mirror.Stopped, "", false
 	}
 	return out, true
 }

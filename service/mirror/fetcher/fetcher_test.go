@@ -62,7 +62,7 @@ func TestCopiesBatchesAsTheyAre(t *testing.T) {
 
 				// Both sides change their leaders, with and without new records.
 				for round := range 4 {
-					for p := range x.topic.Partitions {
+					for p := range int32(len(x.node.parts)) {
 						x.moveLeader(p)
 						if round%2 == 1 {
 							x.produce(p, "more")
@@ -260,10 +260,10 @@ func (x *setup) adopt(values ...string) {
 	for _, v := range values {
 		testkit.Must(x.t, x.node.parts[0].Append(batchAt(0, v), 1, time.Minute).Result().Err)
 	}
-	x.topic.Link.Phase = config.MirrorClosing
+	x.link.Phase = meta.MirrorClosed
 	x.update()
 	x.await(0, "the partition is closed", func(s Status) bool { return s.Closed })
-	x.topic.Link.Phase = config.MirrorCopying
+	x.link.Phase = meta.MirrorCopying
 	x.update()
 }
 
@@ -443,7 +443,7 @@ func TestPromotionNeedsNoSource(t *testing.T) {
 		x.update()
 		x.awaitCopied()
 		x.source.Close()
-		x.topic.Link.Phase, x.mirror.Connect = config.MirrorPromoted, nil
+		x.link.Phase, x.mirror.Connect = meta.MirrorPromoted, nil
 		x.update()
 		for p, next := range []int64{2, 0} {
 			s := x.await(int32(p), "the partition is promoted", func(s Status) bool { return s.Promoted })
@@ -461,7 +461,7 @@ func TestPromotionNeedsNoSource(t *testing.T) {
 // fill writes about the given number of MiB to each partition of the source.
 func (x *setup) fill(mib int) {
 	values := slices.Repeat([]string{strings.Repeat("x", 64<<10)}, 16*mib)
-	for p := range x.topic.Partitions {
+	for p := range int32(len(x.node.parts)) {
 		x.produce(p, values...)
 	}
 }
@@ -492,7 +492,7 @@ func TestThrottle(t *testing.T) {
 func TestDistantSource(t *testing.T) {
 	withSource(t, 4, nil, func(x *setup) {
 		const roundTrip, mib = 50 * time.Millisecond, 8
-		for p := range x.topic.Partitions {
+		for p := range int32(len(x.node.parts)) {
 			testkit.Must(x.t, x.source.MoveTopicPartition(topicName, p, 0))
 		}
 		x.fill(mib)
@@ -514,7 +514,7 @@ func TestDistantSource(t *testing.T) {
 
 func TestIdlePartitionsCostOneSmallRequest(t *testing.T) {
 	withSource(t, 20, nil, func(x *setup) {
-		for p := range x.topic.Partitions {
+		for p := range int32(len(x.node.parts)) {
 			testkit.Must(x.t, x.source.MoveTopicPartition(topicName, p, 0))
 		}
 		x.update()

@@ -111,7 +111,7 @@ type setup struct {
 	node    *fakeNode
 	f       *Fetcher
 	mirror  Mirror
-	topic   Topic
+	link    meta.TopicMirror
 
 	mu      sync.Mutex
 	fetches []*kmsg.FetchRequest // those that the source has received
@@ -123,13 +123,10 @@ func withSource(t *testing.T, partitions int32, opts []kfake.Opt, test func(*set
 		t.Cleanup(func() { time.Sleep(time.Second) }) // lets the source's delayed requests end
 		x := &setup{t: t, network: &kfake.VirtualNetwork{}, node: newFakeNode(t, partitions)}
 		x.startSource(partitions, opts...)
-		x.topic = Topic{
-			ID: localID, Name: topicName, Partitions: partitions,
-			Link: config.MirrorLink{Name: "old", Generation: 3, Phase: config.MirrorCopying},
-		}
+		x.link = meta.TopicMirror{Name: "old", Generation: 3}
 		topics, err := kmsg.NewPtrMetadataRequest().RequestWith(t.Context(), x.client())
 		testkit.Must(t, err)
-		x.topic.SourceID = topics.Topics[0].TopicID
+		x.link.SourceID = topics.Topics[0].TopicID
 		x.mirror = Mirror{
 			Name: "old", ClusterID: sourceName, Connect: func() ([]kgo.Opt, error) { return x.clientOptions(), nil },
 		}
@@ -184,11 +181,13 @@ func (x *setup) restart() {
 	x.f = New(Options{Node: x.node, Logger: slog.New(slog.NewTextHandler(x.t.Output(), nil))})
 }
 
-// update passes x.mirror and x.topic to the partitions and the Fetcher.
+// update passes x.mirror and x.link to the partitions and the Fetcher.
 func (x *setup) update() {
-	x.node.configure(func(c *config.Topic) { c.Mirror = x.topic.Link })
+	t := &meta.Topic{ID: localID, Name: topicName, Mirror: new(x.link)}
+	t.Partitions = make([]meta.Partition, len(x.node.parts))
+	x.node.configure(func(c *config.Topic) { c.Mirror = t.MirrorLink() })
 	m := x.mirror
-	m.Topics = []Topic{x.topic}
+	m.Topics = []*meta.Topic{t}
 	x.f.Update([]Mirror{m})
 }
 
@@ -224,7 +223,7 @@ func (x *setup) produce(p int32, values ...string) {
 func (x *setup) status(p int32) Status {
 	x.t.Helper()
 	all := x.f.Status(x.mirror.Name)
-	if len(all) != int(x.topic.Partitions) {
+	if len(all) != int(int32(len(x.node.parts))) {
 		x.t.Fatalf("the status has %d partitions", len(all))
 	}
 	return all[p]
@@ -265,7 +264,7 @@ func (x *setup) awaitCopied() {
 	x.t.Helper()
 	cl := x.client()
 	defer cl.Close()
-	for p := range x.topic.Partitions {
+	for p := range int32(len(x.node.parts)) {
 		x.awaitEnd(p)
 		got, want := localBatches(x.t, x.node.parts[p]), x.sourceBatches(cl, p)
 		if !reflect.DeepEqual(got, want) {
@@ -334,7 +333,7 @@ func (x *setup) answerFetches(end int64, data []byte) (stop func()) {
 		p.HighWatermark, p.LogStartOffset, p.RecordBatches = end, 0, data
 		resp := r.ResponseKind().(*kmsg.FetchResponse)
 		resp.Topics = []kmsg.FetchResponseTopic{{
-			Topic: topicName, TopicID: x.topic.SourceID, Partitions: []kmsg.FetchResponseTopicPartition{p},
+			Topic: topicName, TopicID: x.link.SourceID, Partitions: []kmsg.FetchResponseTopicPartition{p},
 		}}
 		return resp, nil, true
 	})

@@ -31,16 +31,13 @@ const (
 // source is the cluster that one mirror copies, as seen from this broker. It finds the leader of each stream, and gives
 // the stream to the lanes for that leader.
 type source struct {
-	f         *Fetcher
-	log       *slog.Logger
-	ctx       context.Context
-	cancel    context.CancelFunc
-	clusterID string
-	version   uint64
-	retains   bool // see Mirror.OwnRetention
-	connect   func() ([]kgo.Opt, error)
-	throttle  throttle
-	changed   signal
+	f        *Fetcher
+	log      *slog.Logger
+	ctx      context.Context
+	cancel   context.CancelFunc
+	mirror   Mirror // as of the creation of the source, so its rate and topics may be outdated
+	throttle throttle
+	changed  signal
 
 	// Owned by the source's goroutine.
 	clients int      // the number of clients that it has created
@@ -58,11 +55,10 @@ type endpoint struct {
 	byName  bool // the broker reports no topic IDs
 }
 
-func (f *Fetcher) newSource(m *Mirror) *source {
+func (f *Fetcher) newSource(m Mirror) *source {
 	s := &source{
-		f: f, log: f.log.With("mirror", m.Name), clusterID: m.ClusterID, version: m.Version, connect: m.Connect,
+		f: f, log: f.log.With("mirror", m.Name), mirror: m,
 		changed: newSignal(), unplaced: map[*stream]struct{}{}, brokers: map[endpoint]*broker{},
-		retains: m.OwnRetention,
 	}
 	s.ctx, s.cancel = context.WithCancel(f.ctx)
 	f.wg.Go(s.run)

@@ -67,7 +67,7 @@ type stream struct {
 
 // startStream begins to copy a partition at the end of its log.
 func (s *source) startStream(pt *part) {
-	copier, status, err := pt.local.Mirror().NewCopier(pt.topic.Link.Generation)
+	copier, status, err := pt.local.Mirror().NewCopier(pt.link.Generation)
 	s.f.mu.Lock()
 	defer s.f.mu.Unlock()
 	if err != nil {
@@ -76,7 +76,7 @@ func (s *source) startStream(pt *part) {
 	}
 	st := &stream{
 		part: pt, source: s, copier: copier, pause: retry.Backoff{Min: minLookupPause, Max: maxLookupPause},
-		topic: pt.topic.Name, sourceID: pt.topic.SourceID, partition: pt.key.Partition,
+		topic: pt.topic.Name, sourceID: pt.topic.Mirror.SourceID, partition: pt.key.Partition,
 		start: status.Start, end: status.End, offset: status.End, epoch: status.SourceEpoch,
 		complete: status.Complete, incomplete: status.IncompleteFrom >= 0, lastRecords: time.Now(),
 	}
@@ -210,10 +210,12 @@ func (st *stream) accept(a *answer, buf *buffer, sent time.Time) {
 	}
 }
 
-// retains reports whether the copy keeps its records below the given log start of the source.
+// retains reports whether the copy keeps its records below the given log start of the source. A former
+// primary follows only the deletions since the reversal, and none during a hold (rule M17).
 func (st *stream) retains(start int64) bool {
-	floors := st.part.topic.Floors
-	return st.source.retains || (int(st.partition) < len(floors) && start <= floors[st.partition])
+	t := st.part.topic
+	floors, held := t.Mirror.Ends, t.Mirror.Adopted && t.OnHold()
+	return st.source.mirror.OwnRetention || held || (int(st.partition) < len(floors) && start <= floors[st.partition])
 }
 
 // wouldDiscardRetained reports whether rule M5 would delete records that the copy retains.
@@ -264,7 +266,7 @@ func (st *stream) continuation(a *answer) (c chunk, overlap record.Batch) {
 			c.skipTo = min(c.skipTo, batches[0].BaseOffset())
 		}
 		// A first copy begins at the source's log start, and loses nothing by that.
-		c.lost = (st.end > 0 || st.partition < st.part.topic.Synced) && c.skipTo > st.end
+		c.lost = (st.end > 0 || st.partition < st.part.topic.Mirror.Synced) && c.skipTo > st.end
 		if c.lost {
 			st.epoch, st.last, hadRecords = -1, batchID{}, false
 		}
