@@ -101,11 +101,7 @@ func (w *writer) acls(list []ACL) {
 }
 
 func (r *reader) acls() []ACL {
-	list := make([]ACL, r.count(7))
-	for i := range list {
-		list[i] = ACL{r.aclResource(), r.aclRule()}
-	}
-	return list
+	return readList(r, 7, func() ACL { return ACL{r.aclResource(), r.aclRule()} })
 }
 
 func (w *writer) aclResource(s ACLResource) {
@@ -176,10 +172,7 @@ func (w *writer) allACLs(a *ACLs) {
 	w.uvarint(uint64(len(a.ByResource)))
 	for _, s := range slices.SortedFunc(maps.Keys(a.ByResource), CompareACLResources) {
 		w.aclResource(s)
-		w.uvarint(uint64(len(a.ByResource[s])))
-		for _, rule := range a.ByResource[s] {
-			w.aclRule(rule)
-		}
+		writeList(w, a.ByResource[s], w.aclRule)
 	}
 }
 

@@ -34,10 +34,17 @@ func (w *writer) string(s string) {
 	w.b = append(w.b, s...)
 }
 
-func (w *writer) nodes(nodes []int32) {
-	w.uvarint(uint64(len(nodes)))
-	for _, n := range nodes {
-		w.varint(int64(n))
+func (w *writer) nodes(nodes []int32) { writeList(w, nodes, w.int32) }
+
+func (w *writer) int32(n int32) { w.varint(int64(n)) }
+
+func (w *writer) topicID(id TopicID) { w.b = append(w.b, id[:]...) }
+
+// writeList writes the number of elements, and then each element.
+func writeList[T any](w *writer, list []T, element func(T)) {
+	w.uvarint(uint64(len(list)))
+	for _, e := range list {
+		element(e)
 	}
 }
 
@@ -153,27 +160,27 @@ func (r *reader) topicID() (t TopicID) {
 	return t
 }
 
-func (r *reader) nodes() []int32 {
-	nodes := make([]int32, r.count(1))
-	for i := range nodes {
-		nodes[i] = r.int32()
+func (r *reader) nodes() []int32 { return readList(r, 1, r.int32) }
+
+func (r *reader) assignment() [][]int32 { return readList(r, 1, r.nodes) }
+
+func (w *writer) assignment(parts [][]int32) { writeList(w, parts, w.nodes) }
+
+// readList reads a list whose elements take at least size bytes each. The result is never nil.
+func readList[T any](r *reader, size int, element func() T) []T {
+	list := make([]T, r.count(size))
+	for i := range list {
+		list[i] = element()
 	}
-	return nodes
+	return list
 }
 
-func (r *reader) assignment() [][]int32 {
-	parts := make([][]int32, r.count(1))
-	for i := range parts {
-		parts[i] = r.nodes()
+// readListOrNil is like readList, but returns nil for an empty list.
+func readListOrNil[T any](r *reader, size int, element func() T) []T {
+	if list := readList(r, size, element); len(list) > 0 {
+		return list
 	}
-	return parts
-}
-
-func (w *writer) assignment(parts [][]int32) {
-	w.uvarint(uint64(len(parts)))
-	for _, nodes := range parts {
-		w.nodes(nodes)
-	}
+	return nil
 }
 
 // readMap reads a map whose entries take at least size bytes each. It rejects keys that are out of order, so that a map

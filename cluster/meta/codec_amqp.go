@@ -92,10 +92,7 @@ func compareQueueNames(a, b QueueName) int {
 
 // amqp writes vhosts, exchanges by name, each with its bindings, and policies by name.
 func (w *writer) amqp(img *Image) {
-	w.uvarint(uint64(len(img.VHosts)))
-	for _, v := range slices.Sorted(maps.Keys(img.VHosts)) {
-		w.string(v)
-	}
+	writeList(w, slices.Sorted(maps.Keys(img.VHosts)), w.string)
 	exchanges := maps.Collect(img.Exchanges())
 	w.uvarint(uint64(len(exchanges)))
 	for _, name := range slices.SortedFunc(maps.Keys(exchanges), compareQueueNames) {

@@ -320,20 +320,9 @@ func (r *reader) partition(id int32) Partition {
 	return p
 }
 
-func (w *writer) ids(ids []uint64) {
-	w.uvarint(uint64(len(ids)))
-	for _, id := range ids {
-		w.uvarint(id)
-	}
-}
+func (w *writer) ids(ids []uint64) { writeList(w, ids, w.uvarint) }
 
-func (r *reader) ids() []uint64 {
-	ids := make([]uint64, r.count(1))
-	for i := range ids {
-		ids[i] = r.uvarint()
-	}
-	return ids
-}
+func (r *reader) ids() []uint64 { return readList(r, 1, r.uvarint) }
 
 func (w *writer) logEnd(l LogEnd) {
 	w.uvarint(l.Term)
@@ -370,13 +359,7 @@ func (w *writer) replicas(rs []Replica) {
 }
 
 func (r *reader) replicas() []Replica {
-	n := r.count(10)
-	if n == 0 {
-		return nil
-	}
-	rs := make([]Replica, n)
-	for i := range rs {
-		rs[i] = Replica{Node: r.int32(), ID: r.uvarint(), Incarnation: r.Uint64()}
-	}
-	return rs
+	return readListOrNil(r, 10, func() Replica {
+		return Replica{Node: r.int32(), ID: r.uvarint(), Incarnation: r.Uint64()}
+	})
 }

@@ -204,13 +204,5 @@ func (w *writer) retired(list []Retired) {
 }
 
 func (r *reader) retired() []Retired {
-	n := r.count(9)
-	if n == 0 {
-		return nil
-	}
-	list := make([]Retired, n)
-	for i := range list {
-		list[i] = Retired{Node: r.int32(), Incarnation: r.Uint64()}
-	}
-	return list
+	return readListOrNil(r, 9, func() Retired { return Retired{Node: r.int32(), Incarnation: r.Uint64()} })
 }

@@ -66,10 +66,7 @@ func writeEpochs(w *writer, img *Image) {
 		}
 		w.string(t.Name)
 		w.varint(int64(epochs.first))
-		w.uvarint(uint64(len(epochs.appointed)))
-		for _, a := range epochs.appointed {
-			w.appointment(a)
-		}
+		writeList(w, epochs.appointed, w.appointment)
 	}
 	for i := range s.deleted {
 		w.uvarint(uint64(s.deleted[i].Len()))
@@ -103,9 +100,6 @@ func readEpochs(r *reader, img *Image) {
 }
 
 func (r *reader) topicEpochs() *topicEpochs {
-	epochs := &topicEpochs{first: r.int32(), appointed: make([]Appointment, r.count(2))}
-	for i := range epochs.appointed {
-		epochs.appointed[i] = r.appointment()
-	}
+	epochs := &topicEpochs{first: r.int32(), appointed: readList(r, 2, r.appointment)}
 	return epochs
 }

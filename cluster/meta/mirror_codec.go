@@ -30,22 +30,22 @@ func (c UpdateMirror) encode(w *writer) {
 	w.string(c.Name)
 	w.uvarint(c.Revision)
 	w.mirrorState(c.State)
-	w.mirrorLinks(c.Links)
-	w.ownedKeys(c.Own)
-	w.ownedKeys(c.Disown)
+	writeList(w, c.Links, w.mirrorLink)
+	writeList(w, c.Own, w.string)
+	writeList(w, c.Disown, w.string)
 }
 
 func (c DeleteMirror) encode(w *writer) { w.string(c.Name) }
 
 func (c CreateMirroredTopic) encode(w *writer) {
-	w.b = append(w.b, c.ID[:]...)
+	w.topicID(c.ID)
 	w.string(c.Name)
 	w.bool(c.Internal)
 	w.assignment(c.Partitions)
 	w.strings(c.Configs)
 	w.bool(c.DefaultFactor)
 	w.string(c.Mirror)
-	w.b = append(w.b, c.SourceID[:]...)
+	w.topicID(c.SourceID)
 	w.varint(c.At)
 }
 
@@ -60,7 +60,7 @@ func (r *reader) mirrorCommand(k kind) Command {
 	case kindUpdateMirror:
 		return UpdateMirror{
 			Name: r.string(), Revision: r.uvarint(), State: r.mirrorState(), Links: r.mirrorLinks(),
-			Own: r.ownedKeys(), Disown: r.ownedKeys(),
+			Own: readListOrNil(r, 1, r.string), Disown: readListOrNil(r, 1, r.string),
 		}
 	case kindDeleteMirror:
 		return DeleteMirror{Name: r.string()}
@@ -97,66 +97,43 @@ func (r *reader) mirrorPhase() MirrorPhase {
 	return phase
 }
 
-func (w *writer) ownedKeys(keys []string) {
-	w.uvarint(uint64(len(keys)))
-	for _, key := range keys {
-		w.string(key)
-	}
-}
-
-func (r *reader) ownedKeys() (keys []string) {
-	for n := r.count(1); n > 0 && !r.Bad; n-- {
-		keys = append(keys, r.string())
-	}
-	return keys
-}
-
-// mirrorLinks writes the number of links, and then for each:
+// mirrorLink writes at least 41 bytes:
 //
 //	+----------+--------+-----------+------------+-------+-------+--------+---------+-------+-------------+------+
 //	| topic ID | mirror | source ID | generation | since | phase | synced | stopped | flags | promoted at | ends |
 //	+----------+--------+-----------+------------+-------+-------+--------+---------+-------+-------------+------+
-func (w *writer) mirrorLinks(links []MirrorLink) {
-	w.uvarint(uint64(len(links)))
-	for i := range links {
-		l := &links[i].Link
-		w.b = append(w.b, links[i].Topic[:]...)
-		w.string(l.Name)
-		w.b = append(w.b, l.SourceID[:]...)
-		w.uvarint(l.Generation)
-		w.varint(l.Since)
-		w.byte(byte(l.Phase))
-		w.varint(int64(l.Synced))
-		w.string(l.Stopped)
-		w.flags(l.Adopted, l.Forced, l.FailedOver, l.Reversed)
-		w.varint(l.PromotedAt)
-		w.uvarint(uint64(len(l.Ends)))
-		for _, end := range l.Ends {
-			w.varint(end)
-		}
-	}
+func (w *writer) mirrorLink(link MirrorLink) {
+	l := &link.Link
+	w.topicID(link.Topic)
+	w.string(l.Name)
+	w.topicID(l.SourceID)
+	w.uvarint(l.Generation)
+	w.varint(l.Since)
+	w.byte(byte(l.Phase))
+	w.varint(int64(l.Synced))
+	w.string(l.Stopped)
+	w.flags(l.Adopted, l.Forced, l.FailedOver, l.Reversed)
+	w.varint(l.PromotedAt)
+	writeList(w, l.Ends, w.varint)
 }
 
-func (r *reader) mirrorLinks() (links []MirrorLink) {
-	for n := r.count(41); n > 0 && !r.Bad; n-- {
-		topic := r.topicID()
-		l := TopicMirror{
-			Name: r.string(), SourceID: r.topicID(), Generation: r.uvarint(), Since: r.varint(), Phase: r.mirrorPhase(),
-			Synced: r.int32(), Stopped: r.string(),
-		}
-		flags := r.Byte()
-		if flags >= 1<<4 {
-			r.fail("mirror flags")
-		}
-		l.Adopted, l.Forced = flags&1 != 0, flags&2 != 0
-		l.FailedOver, l.Reversed = flags&4 != 0, flags&8 != 0
-		l.PromotedAt = r.varint()
-		for k := r.count(1); k > 0 && !r.Bad; k-- {
-			l.Ends = append(l.Ends, r.varint())
-		}
-		links = append(links, MirrorLink{topic, l})
+func (r *reader) mirrorLinks() []MirrorLink { return readListOrNil(r, 41, r.mirrorLink) }
+
+func (r *reader) mirrorLink() MirrorLink {
+	topic := r.topicID()
+	l := TopicMirror{
+		Name: r.string(), SourceID: r.topicID(), Generation: r.uvarint(), Since: r.varint(), Phase: r.mirrorPhase(),
+		Synced: r.int32(), Stopped: r.string(),
 	}
-	return links
+	flags := r.Byte()
+	if flags >= 1<<4 {
+		r.fail("mirror flags")
+	}
+	l.Adopted, l.Forced = flags&1 != 0, flags&2 != 0
+	l.FailedOver, l.Reversed = flags&4 != 0, flags&8 != 0
+	l.PromotedAt = r.varint()
+	l.Ends = readListOrNil(r, 1, r.varint)
+	return MirrorLink{topic, l}
 }
 
 // writeMirrors writes the section of mirrors: the mirrors by name, and then the links in the order of the topics'
@@ -176,9 +153,9 @@ func writeMirrors(w *writer, img *Image) {
 		w.varint(m.CreatedAt)
 		w.uvarint(m.Revision)
 		w.mirrorState(m.MirrorState)
-		w.ownedKeys(slices.Sorted(maps.Keys(m.Owned)))
+		writeList(w, slices.Sorted(maps.Keys(m.Owned)), w.string)
 	})
-	w.mirrorLinks(links)
+	writeList(w, links, w.mirrorLink)
 }
 
 func readMirrors(r *reader, img *Image) {

@@ -72,11 +72,8 @@ func (w *writer) mirrorGaps(g MirrorGaps) {
 }
 
 func (r *reader) mirrorGaps() MirrorGaps {
-	g := MirrorGaps{Known: r.bool()}
-	for n := r.count(3); n > 0 && !r.Bad; n-- {
-		g.Entries = append(g.Entries, MirrorGap{Kind: r.string(), Name: r.string(), Reason: r.string()})
-	}
-	return g
+	entry := func() MirrorGap { return MirrorGap{Kind: r.string(), Name: r.string(), Reason: r.string()} }
+	return MirrorGaps{Known: r.bool(), Entries: readListOrNil(r, 3, entry)}
 }
 
 // IsZero reports whether nothing has been recorded.

@@ -170,11 +170,9 @@ func (w *writer) parameters(list []Parameter) {
 }
 
 func (r *reader) parameters() []Parameter {
-	list := make([]Parameter, r.count(5))
-	for i := range list {
-		list[i] = Parameter{ParameterKey{r.string(), r.string(), r.string(), r.string()}, r.string()}
-	}
-	return list
+	return readList(r, 5, func() Parameter {
+		return Parameter{ParameterKey{r.string(), r.string(), r.string(), r.string()}, r.string()}
+	})
 }
 
 // allParameters writes the parameters of an image in the order of their keys.

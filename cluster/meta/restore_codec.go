@@ -33,11 +33,8 @@ func (c RestoreTopic) encode(w *writer) {
 	w.string(c.Restore)
 	w.byte(versionOf(c.Topic))
 	c.Topic.encode(w)
-	w.b = append(w.b, c.From[:]...)
-	w.uvarint(uint64(len(c.Stored)))
-	for _, stored := range c.Stored {
-		w.bool(stored)
-	}
+	w.topicID(c.From)
+	writeList(w, c.Stored, w.bool)
 }
 
 func (c AdvanceRestore) encode(w *writer) {
@@ -67,10 +64,7 @@ func (r *reader) restoreTopic() RestoreTopic {
 		r.fail("topic version")
 	}
 	c.Topic, c.From = r.createTopic(version), r.topicID()
-	c.Stored = make([]bool, r.count(1))
-	for i := range c.Stored {
-		c.Stored[i] = r.bool()
-	}
+	c.Stored = readList(r, 1, r.bool)
 	return c
 }
 
@@ -107,10 +101,7 @@ func writeRestore(w *writer, img *Image) {
 	for _, id := range slices.SortedFunc(maps.Keys(topics), compareTopicIDs) {
 		t := topics[id]
 		w.b = append(append(w.b, id[:]...), t.From[:]...)
-		w.uvarint(uint64(len(t.Voters)))
-		for _, voters := range t.Voters {
-			w.replicas(voters)
-		}
+		writeList(w, t.Voters, w.replicas)
 	}
 }
 
@@ -127,11 +118,7 @@ func readRestore(r *reader, img *Image) {
 		if compareTopicIDs(last, id) >= 0 {
 			r.fail("restored topics")
 		}
-		t := &RestoredTopic{From: r.topicID(), Voters: make([][]Replica, r.count(1))}
-		for i := range t.Voters {
-			t.Voters[i] = r.replicas()
-		}
-		restore.topics.Set(id, t)
+		restore.topics.Set(id, &RestoredTopic{From: r.topicID(), Voters: readList(r, 1, r.replicas)})
 		last = id
 	}
 	img.Restore = restore

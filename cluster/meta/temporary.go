@@ -45,18 +45,10 @@ func (c DeleteTopics) DeletedTopics() []TopicID { return c.IDs }
 
 func (DeleteTopics) kind() kind { return kindDeleteTopics }
 
-func (c DeleteTopics) encode(w *writer) {
-	w.uvarint(uint64(len(c.IDs)))
-	for _, id := range c.IDs {
-		w.b = append(w.b, id[:]...)
-	}
-}
+func (c DeleteTopics) encode(w *writer) { writeList(w, c.IDs, w.topicID) }
 
-func (r *reader) deleteTopics() (c DeleteTopics) {
-	for range r.count(len(TopicID{})) {
-		c.IDs = append(c.IDs, r.topicID())
-	}
-	return c
+func (r *reader) deleteTopics() DeleteTopics {
+	return DeleteTopics{IDs: readListOrNil(r, len(TopicID{}), r.topicID)}
 }
 
 func (c DeleteTopics) apply(e *edit) (any, error) {
