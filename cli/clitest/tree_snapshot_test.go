@@ -151,7 +151,7 @@ func (r *clusterReader) readMetadata() {
 			r.add(true, "exchange %s %s", vhost, name)
 		}
 	}
-	for binding := range img.AllBindings() {
+	for _, binding := range img.AllBindings() {
 		r.add(true, "binding %v", binding)
 	}
 	if img.Users != nil {

@@ -1,7 +1,6 @@
 package meta
 
 import (
-	"iter"
 	"maps"
 	"slices"
 )
@@ -13,7 +12,23 @@ import (
 // after those of the previous step. The target's users and runtime parameters are not replaced, and the parameters of
 // the component named by the argument except are left out.
 func (i *Image) Definitions(target *Image, except string) (steps [][]Command) {
-	first := slices.Concat(i.userCommands(target), i.aclCommands())
+	first, second := i.BasicDefinitions(target)
+	first = slices.Concat(i.userCommands(target), i.aclCommands(), first)
+	for group, configs := range i.groupConfigs.All() {
+		first = append(first, SetGroupConfigs{Group: group, Set: asChanges(configs)})
+	}
+
+	parameters := i.Parameters.list(func(key ParameterKey) bool {
+		return key.Component != except && key.Component != RestoreParameter && target.Parameters.Get(key) == ""
+	})
+	for _, some := range ChunksBySize(parameters, MaxCommand/8, Parameter.size) {
+		second = append(second, SetParameters{Changes: some})
+	}
+	return [][]Command{first, second}
+}
+
+// BasicDefinitions is the part of Definitions with one command for each virtual host, quota, exchange and policy.
+func (i *Image) BasicDefinitions(target *Image) (first, second []Command) {
 	for _, name := range slices.Sorted(maps.Keys(i.VHosts)) {
 		first = append(first, SetVHost{Name: name, Exists: true})
 	}
@@ -22,11 +37,6 @@ func (i *Image) Definitions(target *Image, except string) (steps [][]Command) {
 			first = append(first, SetClientQuotas{Entity: entity, Set: asChanges(values)})
 		}
 	}
-	for group, configs := range i.groupConfigs.All() {
-		first = append(first, SetGroupConfigs{Group: group, Set: asChanges(configs)})
-	}
-
-	var second []Command
 	for name, x := range i.Exchanges() {
 		if target.Exchange(name.VHost, name.Name) == nil && predeclared[name.Name] == nil {
 			second = append(second, SetExchange{Name: name, Exchange: Exchange{
@@ -38,26 +48,17 @@ func (i *Image) Definitions(target *Image, except string) (steps [][]Command) {
 	for _, name := range i.Policies.Names() {
 		second = append(second, SetPolicy{Name: name, Policy: *i.Policies.Get(name)})
 	}
-	parameters := i.Parameters.list(func(key ParameterKey) bool {
-		return key.Component != except && key.Component != RestoreParameter && target.Parameters.Get(key) == ""
-	})
-	for _, some := range ChunksBySize(parameters, MaxCommand/8, Parameter.size) {
-		second = append(second, SetParameters{Changes: some})
-	}
-	return [][]Command{first, second}
+	return first, second
 }
 
-// AllBindings yields the command that creates each binding.
-func (i *Image) AllBindings() iter.Seq[Bind] {
-	return func(yield func(Bind) bool) {
-		for name, x := range i.Exchanges() {
-			for b := range x.Bindings.All() {
-				if !yield(Bind{Source: name, Binding: *b}) {
-					return
-				}
-			}
+// AllBindings returns the command that creates each binding.
+func (i *Image) AllBindings() (all []Bind) {
+	for name, x := range i.Exchanges() {
+		for b := range x.Bindings.All() {
+			all = append(all, Bind{Source: name, Binding: *b})
 		}
 	}
+	return all
 }
 
 // userCommands keeps the credentials of a user in one command, so that a repeated import can skip existing users.
@@ -83,18 +84,22 @@ func (i *Image) userCommands(target *Image) (commands []Command) {
 	return commands
 }
 
-func (i *Image) aclCommands() (commands []Command) {
+// AllACLs returns the ACLs in no particular order.
+func (i *Image) AllACLs() (all []ACL) {
 	if i.ACLs == nil {
 		return nil
 	}
-	var all []ACL
 	for resource, rules := range i.ACLs.ByResource {
 		for _, rule := range rules {
 			all = append(all, ACL{resource, rule})
 		}
 	}
+	return all
+}
+
+func (i *Image) aclCommands() (commands []Command) {
 	size := func(a ACL) int { return len(EncodeCommand(SetACLs{Add: []ACL{a}})) }
-	for _, some := range ChunksBySize(all, MaxCommand/8, size) {
+	for _, some := range ChunksBySize(i.AllACLs(), MaxCommand/8, size) {
 		commands = append(commands, SetACLs{Add: some})
 	}
 	return commands

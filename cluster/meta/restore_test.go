@@ -120,7 +120,7 @@ func TestDefinitionsRecreateAnImage(t *testing.T) {
 		for _, c := range slices.Concat(from.img.Definitions(to.img, "local")...) {
 			to.must(c)
 		}
-		for bind := range from.img.AllBindings() {
+		for _, bind := range from.img.AllBindings() {
 			to.must(bind)
 		}
 	}

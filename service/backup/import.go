@@ -98,7 +98,7 @@ func (rs *restorer) importMetadata(ctx context.Context, target *meta.Image) erro
 		}
 	}
 	var bindings []meta.Command
-	for bind := range img.AllBindings() {
+	for _, bind := range img.AllBindings() {
 		bindings = append(bindings, bind)
 	}
 	for _, err := range rs.env.node.Metadata.Change(ctx, bindings...) {

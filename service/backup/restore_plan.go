@@ -218,7 +218,7 @@ func (p *restorePlan) planSurroundings(img *meta.Image, settings *config.Broker,
 // planBindings restores the bindings to a topic from those exchanges that still exist.
 func (p *restorePlan) planBindings(img *meta.Image, from, to meta.TopicID) {
 	var gone []string
-	for bind := range p.image.AllBindings() {
+	for _, bind := range p.image.AllBindings() {
 		switch {
 		case bind.Binding.Topic != from:
 		case img.Exchange(bind.Source.VHost, bind.Source.Name) == nil:

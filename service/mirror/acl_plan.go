@@ -38,7 +38,7 @@ type aclScope struct {
 	movedUsers map[string]bool
 }
 
-func newACLScope(img *meta.Image, m *meta.Mirror, r *round, here, source map[string]meta.ACL) aclScope {
+func newACLScope(img *meta.Image, m *meta.Mirror, r *round, here, source aclSet) aclScope {
 	s := aclScope{movedUsers: map[string]bool{}}
 	for t := range img.Topics() { // in the order of their names
 		switch {
@@ -96,7 +96,7 @@ type aclPlan struct {
 
 // planACLs compares the ACLs of both clusters, and reports the differences that will remain to the round.
 func planACLs(img *meta.Image, m *meta.Mirror, r *round) (p aclPlan) {
-	here, source := aclsOf(img), aclsByKey(r.acls)
+	here, source := aclsOf(img), r.acls
 	scope := newACLScope(img, m, r, here, source)
 	for _, key := range sortedKeys(source) {
 		a := source[key]

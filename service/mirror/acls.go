@@ -18,24 +18,12 @@ func aclKey(a meta.ACL) string {
 	return ownedKey(ownedACL, a.Name, a.Principal, a.Host, numbers)
 }
 
-// aclsOf returns the ACLs of a cluster by their keys.
-func aclsOf(img *meta.Image) map[string]meta.ACL {
-	if img.ACLs == nil {
-		return aclsByKey(nil)
-	}
-	all := make(map[string]meta.ACL, img.ACLs.Count)
-	for resource, rules := range img.ACLs.ByResource {
-		for _, rule := range rules {
-			a := meta.ACL{ACLResource: resource, ACLRule: rule}
-			all[aclKey(a)] = a
-		}
-	}
-	return all
-}
+// aclSet holds ACLs by their keys.
+type aclSet map[string]meta.ACL
 
-func aclsByKey(acls []meta.ACL) map[string]meta.ACL {
-	all := map[string]meta.ACL{}
-	for _, a := range acls {
+func aclsOf(img *meta.Image) aclSet {
+	all := aclSet{}
+	for _, a := range img.AllACLs() {
 		all[aclKey(a)] = a
 	}
 	return all
@@ -44,9 +32,9 @@ func aclsByKey(acls []meta.ACL) map[string]meta.ACL {
 // errNoACLs is wrapped by the error for a source that does not show its ACLs.
 var errNoACLs = errors.New("the source's ACLs cannot be read")
 
-// acls returns the ACLs that the mirror selects, and notices for those that Balsa cannot enforce. The list is nil if
+// acls returns the ACLs that the mirror selects, and notices for those that Balsa cannot enforce. The set is nil if
 // the source has no authorizer.
-func (s *source) acls(ctx context.Context, m *config.Mirror) (acls []meta.ACL, leftOut []api.MirrorNotice, err error) {
+func (s *source) acls(ctx context.Context, m *config.Mirror) (acls aclSet, leftOut []api.MirrorNotice, err error) {
 	if !s.listsACLs {
 		return nil, nil, fmt.Errorf("%w, because it does not support DescribeAcls. Create the ACLs in this cluster, and "+
 			"set %s to an empty value", errNoACLs, config.MirrorACLInclude)
@@ -66,7 +54,7 @@ func (s *source) acls(ctx context.Context, m *config.Mirror) (acls []meta.ACL, l
 	case code != 0:
 		return nil, nil, fmt.Errorf("%w; its user needs DESCRIBE on the cluster: %w", errNoACLs, kerr.ErrorForCode(code))
 	}
-	acls = []meta.ACL{}
+	acls = aclSet{}
 	for _, r := range resp.Resources {
 		resource := meta.ACLResource{
 			Type: r.ResourceType, Name: r.ResourceName, Prefixed: r.ResourcePatternType == kmsg.ACLResourcePatternTypePrefixed,
@@ -83,7 +71,7 @@ func (s *source) acls(ctx context.Context, m *config.Mirror) (acls []meta.ACL, l
 				leftOut = append(leftOut, api.MirrorNotice{Kind: "acl", Name: a.String(), Reason: err.Error()})
 				continue
 			}
-			acls = append(acls, a)
+			acls[aclKey(a)] = a
 		}
 	}
 	return acls, leftOut, nil

@@ -290,7 +290,7 @@ func (c *checker) checkAccess(ctx context.Context) error {
 	return c.findUsers(ctx, acls)
 }
 
-func (c *checker) findUsers(ctx context.Context, acls []meta.ACL) error {
+func (c *checker) findUsers(ctx context.Context, acls aclSet) error {
 	users := map[string]bool{}
 	for _, a := range acls {
 		if name, ok := strings.CutPrefix(a.Principal, "User:"); ok && name != "*" && name != "ANONYMOUS" {

@@ -6,13 +6,12 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
 // checkReach names the source's ACLs that would change the access to this cluster's own topics, or to the cluster.
-func (c *checker) checkReach(acls []meta.ACL) {
+func (c *checker) checkReach(acls aclSet) {
 	var own topicNames
 	for t := range c.img.Topics() {
 		if !t.Internal && (t.Mirror == nil || t.Mirror.Name != c.name) {
@@ -21,8 +20,8 @@ func (c *checker) checkReach(acls []meta.ACL) {
 	}
 	here := aclsOf(c.img)
 	var onTopics, onCluster []string
-	for _, a := range acls {
-		switch _, exists := here[aclKey(a)]; {
+	for key, a := range acls {
+		switch _, exists := here[key]; {
 		case exists:
 		case a.Type == kmsg.ACLResourceTypeCluster:
 			onCluster = append(onCluster, humanize.Name(a.String()))

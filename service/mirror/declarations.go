@@ -59,15 +59,11 @@ func (w *worker) compareQueues(ctx context.Context, r *round) error {
 func (w *worker) readDeclarations(ctx context.Context, r *round, queues map[string]*meta.Topic) error {
 	known := map[meta.TopicID]string{}
 	var names []string
-	for _, t := range queues {
-		from := r.source[t.Name]
-		if from == nil {
-			continue
-		}
+	for name, from := range r.source {
 		if declaration, ok := w.declarations[from.id]; ok {
 			known[from.id] = declaration
-		} else {
-			names = append(names, t.Name)
+		} else if queues[queueKey(name)] != nil {
+			names = append(names, name)
 		}
 	}
 	settings, _, err := w.source.settings(ctx, names)

@@ -108,41 +108,22 @@ func definitionsOf(img *meta.Image) map[string]definition {
 			all[d.key] = d
 		}
 	}
-	for name := range img.VHosts {
-		add(meta.SetVHost{Name: name, Exists: true}, "")
+	for _, c := range slices.Concat(img.BasicDefinitions(meta.NewImage())) {
+		add(c, "")
 	}
 	if img.Users != nil {
 		for name, user := range img.Users.ByName {
 			add(setUser(name, user), "")
 		}
 	}
-	if img.ClientQuotas != nil {
-		for entity, values := range img.ClientQuotas.Values {
-			c := meta.SetClientQuotas{Entity: entity, Set: map[string]*float64{}}
-			for key, value := range values {
-				c.Set[key] = &value
-			}
-			add(c, "")
-		}
-	}
-	for _, name := range img.Policies.Names() {
-		add(meta.SetPolicy{Name: name, Policy: *img.Policies.Get(name)}, "")
-	}
 	for _, p := range img.Parameters.All() {
 		add(meta.SetParameters{Changes: []meta.Parameter{p}}, "")
 	}
-	for name, x := range img.Exchanges() {
-		if !meta.Predeclared(name.Name) {
-			add(meta.SetExchange{Name: name, Exchange: meta.Exchange{
-				Type: x.Type, Durable: x.Durable, AutoDelete: x.AutoDelete, Internal: x.Internal, Arguments: x.Arguments,
-			}}, "")
-		}
-		for b := range x.Bindings.All() {
-			if t := img.TopicByID(b.Topic); t == nil {
-				add(meta.Bind{Source: name, Binding: *b}, "")
-			} else if !t.Temporary() {
-				add(meta.Bind{Source: name, Binding: *b}, t.Name)
-			}
+	for _, bind := range img.AllBindings() {
+		if t := img.TopicByID(bind.Binding.Topic); t == nil {
+			add(bind, "")
+		} else if !t.Temporary() {
+			add(bind, t.Name)
 		}
 	}
 	return all
@@ -216,7 +197,7 @@ func (w *worker) readDefinitions(ctx context.Context, r *round) (bool, error) {
 func (w *worker) copyDefinitions(ctx context.Context, r *round) (err error) {
 	state := &w.definitions
 	if img := w.node.Image(); img.Version != state.applied {
-		if state.leftOut, err = w.applyDefinitions(ctx, img, r, state.source.Definitions); err != nil {
+		if state.leftOut, err = w.applyDefinitions(ctx, img, r); err != nil {
 			return fmt.Errorf("copying definitions: %w", err)
 		}
 		state.applied = img.Version
@@ -323,14 +304,12 @@ func planDefinitions(img *meta.Image, m *meta.Mirror, h *homes, source []api.Mir
 	return p
 }
 
-func (w *worker) applyDefinitions(
-	ctx context.Context, img *meta.Image, r *round, source []api.MirrorDefinition,
-) ([]api.MirrorNotice, error) {
+func (w *worker) applyDefinitions(ctx context.Context, img *meta.Image, r *round) ([]api.MirrorNotice, error) {
 	m := w.mirror(img)
 	if m == nil || m.Paused || !m.Phase.Copies() {
 		return nil, nil
 	}
-	p := planDefinitions(img, m, &r.homes, source)
+	p := planDefinitions(img, m, &r.homes, w.definitions.source.Definitions)
 	p.keepMovedUsers(img, m, r)
 	if err := w.setOwned(ctx, p.claimed, true); err != nil {
 		return nil, err

@@ -29,7 +29,7 @@ const (
 
 // unlistedNames returns the selected names that the patterns in include or the source's ACLs suggest, but that the
 // source does not list.
-func unlistedNames(settings *config.Mirror, include string, acls []meta.ACL, listed map[string]*sourceTopic) []string {
+func unlistedNames(settings *config.Mirror, include string, acls aclSet, listed map[string]*sourceTopic) []string {
 	names := map[string]bool{}
 	add := func(name string, whole bool) {
 		if !whole {
@@ -77,23 +77,20 @@ func (s *source) hiddenTopics(ctx context.Context, names []string) (notices []ap
 type hiddenMemory struct {
 	asked   time.Time
 	names   []string
-	acls    map[meta.ACL]bool
+	acls    aclSet
 	notices []api.MirrorNotice
 }
 
 // findHiddenTopics lists the selected topics that the source would not show.
 func (w *worker) findHiddenTopics(ctx context.Context, r *round, m *meta.Mirror) error {
-	names, acls := unlistedNames(r.config, m.Settings[config.MirrorTopicsInclude], r.acls, r.source), map[meta.ACL]bool{}
-	for _, a := range r.acls {
-		acls[a] = true
-	}
+	names := unlistedNames(r.config, m.Settings[config.MirrorTopicsInclude], r.acls, r.source)
 	last := &w.source.hidden
-	if r.began.Sub(last.asked) >= hiddenPause || !slices.Equal(names, last.names) || !maps.Equal(acls, last.acls) {
+	if r.began.Sub(last.asked) >= hiddenPause || !slices.Equal(names, last.names) || !maps.Equal(r.acls, last.acls) {
 		notices, err := w.source.hiddenTopics(ctx, names)
 		if err != nil {
 			return err
 		}
-		*last = hiddenMemory{asked: r.began, names: names, acls: acls, notices: notices}
+		*last = hiddenMemory{asked: r.began, names: names, acls: r.acls, notices: notices}
 	}
 	r.leftOut = append(r.leftOut, last.notices...)
 	return nil

@@ -19,17 +19,14 @@ import (
 
 // permissions are the ACLs and definitions of a cluster, by their keys. A map is nil if it is unknown.
 type permissions struct {
-	acls        map[string]meta.ACL
+	acls        aclSet
 	definitions map[string]definition
 }
 
 func permissionsOf(img *meta.Image) permissions { return permissions{aclsOf(img), definitionsOf(img)} }
 
-func (s *source) permissions(ctx context.Context, img *meta.Image) (p permissions, _ error) {
-	switch acls, _, err := s.acls(ctx, config.ResolveMirror(nil)); {
-	case err == nil:
-		p.acls = aclsByKey(acls)
-	case !errors.Is(err, errNoACLs):
+func (s *source) permissions(ctx context.Context, img *meta.Image) (p permissions, err error) {
+	if p.acls, _, err = s.acls(ctx, config.ResolveMirror(nil)); err != nil && !errors.Is(err, errNoACLs) {
 		return p, s.explain(err)
 	}
 	switch read, err := s.api().MirrorDefinitions(ctx, 0); {

@@ -37,7 +37,7 @@ type round struct {
 	balsa       bool     // the source is a Balsa cluster
 	watches     bool     // the mirror was promoted when the round began
 
-	acls          []meta.ACL      // the source's, if they are copied
+	acls          aclSet          // the source's, if they are copied
 	sourceMirrors map[string]bool // the source's mirrors, as far as the settings that were read name them
 
 	leftOut        []api.MirrorNotice
