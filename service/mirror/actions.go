@@ -28,21 +28,6 @@ func (s *Service) Create(ctx context.Context, m api.NewMirror) (*api.Mirror, err
 	if err := s.node.Image().NeedsMirrorLevel(); err != nil {
 		return nil, err
 	}
-	return s.create(ctx, m)
-}
-
-// Change applies an action to a mirror.
-func (s *Service) Change(
-	ctx context.Context, name string, do api.MirrorAction, change api.MirrorChange,
-) (*api.MirrorResult, error) {
-	if err := s.node.Image().NeedsMirrorLevel(); err != nil {
-		return nil, err
-	}
-	req := changeRequest{Name: name, Do: do, MirrorChange: change}
-	return methodChange.CallController(ctx, peers{s.node}, electionWait, req, nil)
-}
-
-func (s *Service) create(ctx context.Context, m api.NewMirror) (*api.Mirror, error) {
 	addresses, err := s.createMirror(ctx, m, "", false)
 	if err != nil {
 		return nil, err
@@ -55,6 +40,17 @@ func (s *Service) create(ctx context.Context, m api.NewMirror) (*api.Mirror, err
 	status := new(view).describe(img, created, false)
 	status.Source = strings.Join(addresses, ",")
 	return status, nil
+}
+
+// Change applies an action to a mirror.
+func (s *Service) Change(
+	ctx context.Context, name string, do api.MirrorAction, change api.MirrorChange,
+) (*api.MirrorResult, error) {
+	if err := s.node.Image().NeedsMirrorLevel(); err != nil {
+		return nil, err
+	}
+	req := changeRequest{Name: name, Do: do, MirrorChange: change}
+	return methodChange.CallController(ctx, peers{s.node}, electionWait, req, nil)
 }
 
 // createMirror returns the bootstrap addresses of the new mirror. If clusterID is empty, any source is accepted.

@@ -31,7 +31,7 @@ func (s *Service) serveCalls() {
 		methodFile.Handler(s.checkLocalFile),
 		methodList.Handler(s.list),
 		methodStatus.Handler(s.status),
-		methodCreate.Handler(s.create),
+		methodCreate.Handler(s.Create),
 		methodChange.Handler(s.change),
 		methodReverse.Handler(s.reverseHere),
 	)

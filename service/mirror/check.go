@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -203,10 +204,10 @@ func (c *checker) checkSettings(ctx context.Context) error {
 		if _, isQueue := overrides[meta.QueueConfig]; isQueue {
 			c.queues = append(c.queues, name)
 		}
-		if version, _ := valueOf(settings[name], "message.format.version"); isOldFormat(version) {
+		if version := valueOf(settings[name], "message.format.version"); isOldFormat(version) {
 			oldFormat = append(oldFormat, name)
 		}
-		if enabled, _ := valueOf(settings[name], "remote.storage.enable"); enabled == "true" {
+		if isTiered(settings[name]) {
 			tiered = append(tiered, name)
 		}
 	}
@@ -303,10 +304,8 @@ func (c *checker) findUsers(ctx context.Context, acls aclSet) error {
 			users[u.User] = true
 		}
 	}
-	if c.img.Users != nil {
-		for name := range c.img.Users.ByName {
-			delete(users, name)
-		}
+	if here := c.img.Users; here != nil {
+		maps.DeleteFunc(users, func(name string, _ bool) bool { return here.ByName[name] != nil })
 	}
 	c.report.Users = append(c.report.Users, sortedKeys(users)...)
 	if len(c.report.Users) > 0 {

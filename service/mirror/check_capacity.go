@@ -41,10 +41,6 @@ func (c *checker) measure(ctx context.Context) error {
 	return nil
 }
 
-func (t *sourceTopic) isLeader(partition, broker int32) bool {
-	return t != nil && partition >= 0 && int(partition) < len(t.leaders) && t.leaders[partition] == broker
-}
-
 // checkCapacity compares what the copies need with this cluster's brokers, limits and free disk space.
 func (c *checker) checkCapacity(ctx context.Context, local *kgo.Client) {
 	settings := c.service.node.Config()

@@ -69,7 +69,7 @@ func (w *worker) readDeclarations(ctx context.Context, r *round, queues map[stri
 	settings, _, err := w.source.settings(ctx, names)
 	for _, name := range names {
 		if settings[name] != nil {
-			known[r.source[name].id], _ = valueOf(settings[name], meta.QueueConfig)
+			known[r.source[name].id] = valueOf(settings[name], meta.QueueConfig)
 		}
 	}
 	w.declarations = known

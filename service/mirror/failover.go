@@ -26,9 +26,7 @@ func (s *Service) failover(ctx context.Context, a *action) error {
 		for _, t := range topics {
 			relink(c, t, func(link *meta.TopicMirror) {
 				link.Phase, link.FailedOver = meta.MirrorOpening, true
-				if link.Stopped == "" {
-					link.Stopped = progress.firstStop(t) // the status remembers it
-				}
+				link.Stopped = progress.whyStopped(t) // the status remembers it
 			})
 		}
 		a.result.LeftOut = last.gaps(img, m)
@@ -50,8 +48,7 @@ func (s *Service) failover(ctx context.Context, a *action) error {
 		return err
 	}
 	for _, t := range topics {
-		stopped := t.Mirror.Stopped != "" || progress.firstStop(t) != ""
-		if stopped || last.skipped[t.ID] || int(t.Mirror.Synced) < len(t.Partitions) {
+		if progress.whyStopped(t) != "" || last.skipped[t.ID] || int(t.Mirror.Synced) < len(t.Partitions) {
 			a.result.Incomplete = append(a.result.Incomplete, t.Name)
 		}
 	}

@@ -17,7 +17,7 @@ func (v *view) safeOffsets(topics []*meta.Topic, progress progressMap) (commits 
 	rewound = len(v.skipped) != 1 || v.latest.lacksTopics()
 	for _, t := range topics {
 		selected[t.Name] = t
-		rewound = rewound || t.Mirror.Stopped != "" || progress.firstStop(t) != ""
+		rewound = rewound || progress.whyStopped(t) != ""
 	}
 	for name, g := range v.groups {
 		commit := groupCommit{Group: []byte(name)}

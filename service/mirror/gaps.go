@@ -3,7 +3,6 @@ package mirror
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -123,10 +122,8 @@ func (v *view) notices(m *meta.Mirror) (notices []api.MirrorNotice) {
 func (w *worker) recordGaps(ctx context.Context, included map[meta.TopicID]int32) error {
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
-	for {
-		changed := w.node.Changed()
-		img, v := w.node.Image(), w.snapshot()
-		m := w.mirror(img)
+	return w.s.propose(ctx, func(img *meta.Image) error {
+		m, v := w.mirror(img), w.snapshot()
 		if m == nil || m.Paused || v.latest == nil || v.latest.watches == m.Phase.Copies() {
 			return nil // the mirror has changed during the round, whose findings may result from that
 		}
@@ -139,19 +136,12 @@ func (w *worker) recordGaps(ctx context.Context, included map[meta.TopicID]int32
 			return nil
 		}
 		err := w.node.Metadata.Change(ctx, meta.SetMirrorGaps{Name: m.Name, Revision: m.Revision, Gaps: next})[0]
-		switch {
-		case err == nil:
-			w.publish(func(v *view) { v.unstored = meta.MirrorGaps{} })
-			return nil
-		case !errors.Is(err, meta.ErrMirrorChanged):
+		if err != nil {
 			return fmt.Errorf("storing what the mirror lacks: %w", err)
 		}
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-changed:
-		}
-	}
+		w.publish(func(v *view) { v.unstored = meta.MirrorGaps{} })
+		return nil
+	})
 }
 
 // nextGaps returns the findings of the latest round, and the earlier entries that it could not check.
@@ -193,7 +183,7 @@ func (v *view) rechecked(n api.MirrorNotice) bool {
 // partitionGaps returns a notice for each topic that is known to lack records.
 func (v *view) partitionGaps(img *meta.Image, m *meta.Mirror) (notices []api.MirrorNotice) {
 	for t := range img.MirrorTopics(m.Name) {
-		reason := cmp.Or(t.Mirror.Stopped, v.progress.firstStop(t))
+		reason := v.progress.whyStopped(t)
 		for p := int32(0); reason == "" && int(p) < len(t.Partitions); p++ {
 			switch at := v.progress.of(t, p); {
 			case m.Phase.Copies() && v.latest.copies[t.ID].stray(img, t, p) != nil:

@@ -50,12 +50,6 @@ func (r *round) skipTopic(t *meta.Topic, mirror string, cause error) error {
 
 var errTopicDenied = errors.New("the source's user needs DESCRIBE and READ on the topic")
 
-func hasSetting(settings []sourceSetting, name string) bool {
-	return slices.ContainsFunc(settings, func(s sourceSetting) bool {
-		return s.Name == name && s.Value != nil && *s.Value != ""
-	})
-}
-
 // deadLetterQueues returns the topics of the queues in which dead-lettered messages end. They are seldom empty.
 func deadLetterQueues(img *meta.Image) map[string]bool {
 	dead, visited := map[string]bool{}, map[*meta.Exchange]bool{}

@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"hash/fnv"
@@ -64,6 +65,11 @@ func (m progressMap) firstStop(t *meta.Topic) string {
 		}
 	}
 	return ""
+}
+
+// whyStopped returns why a topic or one of its partitions has stopped, or "".
+func (m progressMap) whyStopped(t *meta.Topic) string {
+	return cmp.Or(t.Mirror.Stopped, m.firstStop(t))
 }
 
 // compareStarts reports whether a partition of a topic starts earlier than its source, and whether one starts later.

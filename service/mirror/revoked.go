@@ -78,7 +78,7 @@ func (s *source) checkMissedChanges(ctx context.Context, img *meta.Image, m *met
 	}
 	for _, topic := range failedOver {
 		for _, name := range []string{"retention.bytes", "retention.ms"} {
-			there, _ := valueOf(settings[topic], name)
+			there := valueOf(settings[topic], name)
 			if copies(name) && limit(there) > limit(cmp.Or(img.Topic(topic).Configs[name], config.InheritedByTopic(name, b))) {
 				missed = append(missed, "the higher "+name+" of topic "+topic)
 			}

@@ -204,25 +204,19 @@ func (w *worker) settle(ctx context.Context, latest *round, progress progressMap
 	return append(obstacles, waiting...), err
 }
 
-// isAhead reports whether a later round has found a lower end. The source has then lost records after an unclean
-// election, so the copies may never reach the ends of r, and its offsets may point past the records.
-func (r *round) isAhead(later *round) bool {
+// isObsolete reports whether a later round shows that the records of r may never arrive. Either it has left out a
+// topic, or it has found a lower end. The source has then lost records after an unclean election, and the offsets of r
+// may point past the records.
+func (r *round) isObsolete(later *round) bool {
 	for id, c := range r.copies {
 		now := later.copies[id]
-		for p := 0; now != nil && p < min(len(c.ends), len(now.ends)); p++ {
+		if now == nil {
+			return true
+		}
+		for p := range min(len(c.ends), len(now.ends)) {
 			if now.ends[p] >= 0 && now.ends[p] < c.ends[p] {
 				return true
 			}
-		}
-	}
-	return false
-}
-
-// awaitsSkipped reports whether r has a topic that a later round has left out, and whose records may never arrive.
-func (r *round) awaitsSkipped(later *round) bool {
-	for id := range r.copies {
-		if later.copies[id] == nil {
-			return true
 		}
 	}
 	return false

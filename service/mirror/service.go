@@ -5,6 +5,7 @@
 package mirror
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"maps"
@@ -54,14 +55,9 @@ type Service struct {
 
 // New starts the service of a broker. The caller must call Close before it closes the node.
 func New(o Options) *Service {
-	if o.Logger == nil {
-		o.Logger = slog.Default()
-	}
+	o.Logger, o.Quiet = cmp.Or(o.Logger, slog.Default()), cmp.Or(o.Quiet, 5*time.Second)
 	if o.Dial == nil {
 		o.Dial = (&net.Dialer{}).DialContext
-	}
-	if o.Quiet == 0 {
-		o.Quiet = 5 * time.Second
 	}
 	s := &Service{o: o, node: o.Node, log: o.Logger, workers: map[string]*worker{}}
 	s.fetcher = fetcher.New(fetcher.Options{Node: o.Node, Memory: &o.Node.Memory().Copies, Logger: o.Logger})
@@ -84,7 +80,7 @@ func (s *Service) Fetcher() *fetcher.Fetcher { return s.fetcher }
 
 // run follows the metadata. A broker without mirrors wakes only when the metadata changes.
 func (s *Service) run(ctx context.Context) {
-	var links linkTable
+	links := linkTable{topics: map[meta.TopicID]*meta.Topic{}}
 	for {
 		changed := s.node.Changed()
 		img := s.node.Image()
@@ -116,11 +112,8 @@ func (s *Service) superviseWorkers(ctx context.Context, img *meta.Image) {
 			delete(s.workers, name)
 		}
 	}
-	if !leads {
-		return
-	}
 	for _, name := range img.MirrorNames() {
-		if s.workers[name] == nil {
+		if leads && s.workers[name] == nil {
 			s.workers[name] = s.startWorker(ctx, img.Mirror(name))
 		}
 	}
@@ -144,9 +137,6 @@ type linkTable struct {
 func (l *linkTable) follow(img *meta.Image) (changed bool) {
 	if img == l.seen {
 		return false
-	}
-	if l.topics == nil {
-		l.topics = map[meta.TopicID]*meta.Topic{}
 	}
 	for _, c := range img.TopicChanges(l.seen) {
 		switch {

@@ -72,29 +72,33 @@ func copySettings(
 	return overrides, leftOut
 }
 
-// valueOf returns the value of a setting, and whether the source shows it.
-func valueOf(source []sourceSetting, name string) (string, bool) {
+// valueOf returns the value of a setting, or "" if the source does not show it.
+func valueOf(source []sourceSetting, name string) string {
 	for i := range source {
 		if s := &source[i]; s.Name == name && s.Value != nil {
-			return *s.Value, true
+			return *s.Value
 		}
 	}
-	return "", false
+	return ""
 }
 
+// shows reports whether the source shows a setting, even with an empty value.
+func shows(source []sourceSetting, name string) bool {
+	return slices.ContainsFunc(source, func(s sourceSetting) bool { return s.Name == name && s.Value != nil })
+}
+
+func hasSetting(source []sourceSetting, name string) bool { return valueOf(source, name) != "" }
+
 func isTiered(source []sourceSetting) bool {
-	value, _ := valueOf(source, config.RemoteStorageEnable)
-	return value == "true"
+	return valueOf(source, config.RemoteStorageEnable) == "true"
 }
 
 // hiddenSettings returns the pinned settings that affect a topic, but that the source omits or shows as null.
 func hiddenSettings(source []sourceSetting, m *config.Mirror) []string {
-	policy, known := valueOf(source, "cleanup.policy")
-	uncompacted := known && !strings.Contains(policy, "compact")
+	uncompacted := shows(source, "cleanup.policy") && !strings.Contains(valueOf(source, "cleanup.policy"), "compact")
 	return slices.DeleteFunc(slices.Clone(pinnedSettings), func(name string) bool {
-		_, shown := valueOf(source, name)
 		ofCompaction := name == "delete.retention.ms" || name == "min.compaction.lag.ms"
-		return shown || !m.CopiesProperty(name) || (ofCompaction && uncompacted)
+		return shows(source, name) || !m.CopiesProperty(name) || (ofCompaction && uncompacted)
 	})
 }
 
@@ -102,11 +106,10 @@ func hiddenSettings(source []sourceSetting, m *config.Mirror) []string {
 // Until Kafka 4.0, it applies wherever they are unlimited. A source without any of them accepts every timestamp.
 func withTimestampLimits(source []sourceSetting) []sourceSetting {
 	const legacy, unlimited = "message.timestamp.difference.max.ms", "9223372036854775807"
-	difference, _ := valueOf(source, legacy)
-	difference = cmp.Or(difference, unlimited)
+	difference := cmp.Or(valueOf(source, legacy), unlimited)
 	out := slices.DeleteFunc(slices.Clone(source), func(s sourceSetting) bool { return s.Name == legacy })
 	for _, name := range []string{"message.timestamp.after.max.ms", "message.timestamp.before.max.ms"} {
-		if value, shown := valueOf(source, name); !shown || (value == unlimited && difference != unlimited) {
+		if !shows(source, name) || (valueOf(source, name) == unlimited && difference != unlimited) {
 			out = slices.DeleteFunc(out, func(s sourceSetting) bool { return s.Name == name })
 			out = append(out, sourceSetting{Name: name, Value: &difference})
 		}
@@ -146,9 +149,8 @@ func keepOwnSettings(changes map[string]*string, have map[string]string, source 
 		}
 		changes[name] = nil
 		// The source's lack of a setting means nothing if it could not copy the setting.
-		_, shown := valueOf(source, name)
 		s := config.Lookup(config.ScopeTopic, name)
-		uncopied := !shown || s == nil || s.NoEffect() || name == config.SchemaRegistry
+		uncopied := !shows(source, name) || s == nil || s.NoEffect() || name == config.SchemaRegistry
 		if _, set := have[name]; !set || uncopied {
 			delete(changes, name)
 		}

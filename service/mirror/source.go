@@ -39,6 +39,8 @@ type source struct {
 	batches bool   // one OffsetFetch request can name several groups
 	fileTip string // where the file of client properties belongs
 
+	openedWith map[string]string // the settings of the mirror
+
 	listsACLs         bool // it supports DescribeAcls
 	hidesCoordinators bool // its user may not describe __consumer_offsets
 	hidden            hiddenMemory
@@ -62,7 +64,7 @@ func (s *Service) connect(
 		return nil, err
 	}
 	src := &source{
-		connection: c, id: clusterID, opened: map[int32]int{}, checked: map[int32]int{},
+		connection: c, id: clusterID, openedWith: settings, opened: map[int32]int{}, checked: map[int32]int{},
 		fileTip: cmp.Or(fileOf(dir, name), name+".properties in balsa.mirror.dir"),
 	}
 	options, err := s.clientOptions(name, c)
@@ -72,7 +74,7 @@ func (s *Service) connect(
 	versions := kversion.Stable()
 	versions.SetMaxKeyVersion(int16(kmsg.OffsetFetch), 9) // later versions name topics by ID
 	src.Client, err = kgo.NewClient(append(options,
-		kgo.WithHooks(connectionCounter{src}), kgo.MaxVersions(versions), kgo.RequestTimeoutOverhead(sourceTimeout))...)
+		kgo.WithHooks(src), kgo.MaxVersions(versions), kgo.RequestTimeoutOverhead(sourceTimeout))...)
 	if err != nil {
 		return nil, err
 	}
@@ -83,13 +85,11 @@ func (s *Service) connect(
 	return src, nil
 }
 
-// connectionCounter is the hook that tells a source about new connections.
-type connectionCounter struct{ src *source }
-
-func (c connectionCounter) OnBrokerConnect(b kgo.BrokerMetadata, _ time.Duration, _ net.Conn, _ error) {
-	c.src.mu.Lock()
-	defer c.src.mu.Unlock()
-	c.src.opened[b.NodeID]++
+// OnBrokerConnect implements kgo.HookBrokerConnect.
+func (s *source) OnBrokerConnect(b kgo.BrokerMetadata, _ time.Duration, _ net.Conn, _ error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.opened[b.NodeID]++
 }
 
 // greet finds the source's brokers, and learns what they support.

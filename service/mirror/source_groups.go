@@ -183,9 +183,8 @@ func (g *sourceGroup) read(resp *kmsg.OffsetFetchResponseGroup) {
 	}
 	slices.SortFunc(g.offsets, byPartition)
 	g.topics = nil
-	for i, o := range g.offsets {
-		if i == 0 || o.topic != g.offsets[i-1].topic {
-			g.topics = append(g.topics, o.topic)
-		}
+	for _, o := range g.offsets {
+		g.topics = append(g.topics, o.topic)
 	}
+	g.topics = slices.Compact(g.topics)
 }

@@ -31,6 +31,10 @@ type sourceTopic struct {
 	err      error   // why the source cannot describe it
 }
 
+func (t *sourceTopic) isLeader(partition, broker int32) bool {
+	return t != nil && partition >= 0 && int(partition) < len(t.leaders) && t.leaders[partition] == broker
+}
+
 // sourceSetting is the effective value of a topic's setting in the source.
 type sourceSetting = kmsg.DescribeConfigsResponseResourceConfig
 
@@ -103,8 +107,9 @@ func (s *source) settings(
 func (s *source) offsets(ctx context.Context, topics []*sourceTopic, which int64) (map[string][]int64, error) {
 	offsets := make(map[string][]int64, len(topics))
 	requests := map[int32]*kmsg.ListOffsetsRequest{}
+	byName := map[string]*sourceTopic{}
 	for _, t := range topics {
-		offsets[t.name] = slices.Repeat([]int64{-1}, len(t.leaders))
+		byName[t.name], offsets[t.name] = t, slices.Repeat([]int64{-1}, len(t.leaders))
 		for p, leader := range t.leaders {
 			if leader < 0 {
 				continue
@@ -122,10 +127,6 @@ func (s *source) offsets(ctx context.Context, topics []*sourceTopic, which int64
 			last.Partitions = append(last.Partitions, rp)
 		}
 	}
-	leaders := map[string][]int32{}
-	for _, t := range topics {
-		leaders[t.name] = t.leaders
-	}
 	err := eachBroker(slices.Sorted(maps.Keys(requests)), func(broker int32) error {
 		resp, err := s.ask(ctx, broker, requests[broker])
 		if err != nil {
@@ -134,7 +135,7 @@ func (s *source) offsets(ctx context.Context, topics []*sourceTopic, which int64
 		for _, rt := range resp.(*kmsg.ListOffsetsResponse).Topics {
 			for _, rp := range rt.Partitions {
 				// Each broker writes only the elements of its own partitions.
-				if p := int(rp.Partition); p < 0 || p >= len(leaders[rt.Topic]) || leaders[rt.Topic][p] != broker {
+				if !byName[rt.Topic].isLeader(rp.Partition, broker) {
 					continue
 				}
 				if refused := kerr.ErrorForCode(rp.ErrorCode); refused != nil {

@@ -217,12 +217,10 @@ func stateOf(m *meta.Mirror, link *meta.TopicMirror) string {
 		return api.MirrorPromoted
 	case link.Phase == meta.MirrorClosed:
 		return api.MirrorClosed
-	case link.Phase == meta.MirrorOpening:
+	case link.Phase == meta.MirrorOpening, link.Phase == meta.MirrorPromoting && !m.Paused:
 		return api.MirrorPromoting
 	case m.Paused:
 		return api.MirrorPaused
-	case link.Phase == meta.MirrorPromoting:
-		return api.MirrorPromoting
 	}
 	return api.MirrorCopying
 }

@@ -258,7 +258,7 @@ func (w *worker) followSettings(ctx context.Context, r *round, topics []*meta.To
 	for _, t := range due {
 		memory := w.topics[t.ID]
 		failed := cmp.Or(refused[t.Name], errors.New("the source sent no settings"))
-		if mirror, _ := valueOf(settings[t.Name], config.MirrorName); mirror != "" {
+		if mirror := valueOf(settings[t.Name], config.MirrorName); mirror != "" {
 			r.sourceMirrors[mirror] = true
 		}
 		memory.leftOut = nil

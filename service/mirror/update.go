@@ -18,23 +18,29 @@ type editor func(img *meta.Image, m *meta.Mirror, c *meta.UpdateMirror) error
 // update changes a mirror. It calls edit again if the mirror changes before the command is applied, or if the response
 // to the command was lost.
 func (s *Service) update(ctx context.Context, name string, edit editor) error {
-	for pause := (retry.Backoff{Min: 5 * time.Millisecond, Max: 200 * time.Millisecond}); ; {
-		img := s.node.Image()
+	return s.propose(ctx, func(img *meta.Image) error {
 		m, err := img.FindMirror(name)
 		if err != nil {
 			return err
 		}
 		c := meta.UpdateMirror{Name: name, Revision: m.Revision, State: m.MirrorState}
-		if err := edit(img, m, &c); errors.Is(err, errUnchanged) {
+		if err := edit(img, m, &c); err != nil {
+			return err
+		}
+		return s.node.Metadata.Change(ctx, c)[0]
+	})
+}
+
+// propose calls attempt with the newest metadata, until its command is no longer based on an outdated revision.
+func (s *Service) propose(ctx context.Context, attempt func(*meta.Image) error) error {
+	for pause := (retry.Backoff{Min: 5 * time.Millisecond, Max: 200 * time.Millisecond}); ; {
+		switch err := attempt(s.node.Image()); {
+		case errors.Is(err, errUnchanged):
 			return nil
-		} else if err != nil {
+		case !errors.Is(err, meta.ErrMirrorChanged):
 			return err
-		}
-		if err := s.node.Metadata.Change(ctx, c)[0]; !errors.Is(err, meta.ErrMirrorChanged) {
-			return err
-		}
-		if err := pause.Wait(ctx); err != nil {
-			return err
+		case pause.Wait(ctx) != nil:
+			return ctx.Err()
 		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/retry"
+	"github.com/balsa-broker/balsa/internal/work"
 )
 
 const (
@@ -39,9 +40,8 @@ type worker struct {
 	wake    chan struct{} // starts the next round now
 
 	// These fields belong to the goroutine of the rounds.
-	source       *source           // nil while disconnected
-	connectedAs  map[string]string // the settings with which source was opened
-	pending      *round            // the oldest round whose records have not all arrived, or nil
+	source       *source // nil while disconnected
+	pending      *round  // the oldest round whose records have not all arrived, or nil
 	topics       map[meta.TopicID]*topicMemory
 	temporary    map[meta.TopicID]bool // the source's temporary queues, which need not be described again
 	definitions  definitionCopy
@@ -123,12 +123,8 @@ func (w *worker) publish(change func(*view)) {
 
 // kick starts the next round without the pause. The worker may be nil.
 func (w *worker) kick() {
-	if w == nil {
-		return
-	}
-	select {
-	case w.wake <- struct{}{}:
-	default:
+	if w != nil {
+		work.Signal(w.wake)
 	}
 }
 
@@ -228,7 +224,7 @@ func (w *worker) runRound(
 	if err != nil {
 		defer w.disconnect() // the next round reads the credentials again
 	}
-	if err == nil && (w.pending == nil || w.pending.isAhead(r) || w.pending.awaitsSkipped(r)) {
+	if err == nil && (w.pending == nil || w.pending.isObsolete(r)) {
 		w.pending = r
 	}
 	next := time.Now().Add(w.pause(img, m, settings))
@@ -248,11 +244,7 @@ func (w *worker) runRound(
 // topics leave their first copy quickly.
 func (w *worker) pause(img *meta.Image, m *meta.Mirror, settings *config.Mirror) time.Duration {
 	pause := min(settings.Refresh, max(shortPause, time.Since(w.hurried)))
-	promotes := m.Phase == meta.MirrorPromoting || m.Reverse != ""
-	for t := range img.MirrorTopics(m.Name) {
-		promotes = promotes || t.Mirror.Phase == meta.MirrorPromoting
-	}
-	if promotes {
+	if m.Phase == meta.MirrorPromoting || m.Reverse != "" || len(topicsIn(img, m.Name, meta.MirrorPromoting)) > 0 {
 		return min(pause, w.s.o.Quiet/5)
 	}
 	return pause
@@ -271,14 +263,13 @@ func (w *worker) report(err error) {
 }
 
 func (w *worker) connect(ctx context.Context, m *meta.Mirror) (err error) {
-	if w.source != nil && maps.Equal(w.connectedAs, m.Settings) {
+	if w.source != nil && maps.Equal(w.source.openedWith, m.Settings) {
 		return nil
 	}
 	w.disconnect()
 	if w.source, err = w.s.connect(ctx, m.Name, m.Settings, m.SourceClusterID); err != nil {
 		return err
 	}
-	w.connectedAs = m.Settings
 	w.publish(func(v *view) { v.addresses = w.source.addresses })
 	return nil
 }
