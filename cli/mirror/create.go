@@ -10,6 +10,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/cluster/meta"
 )
 
 func createCommand() *cli.Command {
@@ -75,7 +76,7 @@ Examples:
 			if err != nil {
 				return err
 			}
-			with := api.MirrorChange{Settings: nullable(settings)}
+			with := api.MirrorChange{Settings: meta.AsChanges(settings)}
 			for _, name := range c.StringSlice("unset") {
 				if with.Settings[name] != nil {
 					return base.Usagef("%s cannot be both set and unset", name)
@@ -88,14 +89,6 @@ Examples:
 			return apply(c, api.MirrorAlter, with, "changed")
 		},
 	}
-}
-
-func nullable(settings map[string]string) map[string]*string {
-	out := map[string]*string{}
-	for name, value := range settings {
-		out[name] = &value
-	}
-	return out
 }
 
 // apply applies an action that needs neither a confirmation nor a wait, and prints the outcome.

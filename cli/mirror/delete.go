@@ -28,14 +28,10 @@ Examples:
 }
 
 func reset(c *cli.Context) error {
-	topics, err := topicsOf(c)
-	if err != nil {
-		return err
-	}
-	if topics == "" {
+	if topicsOf(c) == "" {
 		return base.Usagef("--topics is missing; use --topics '.*' to copy all topics again")
 	}
-	with := api.MirrorChange{Topics: topics, Force: c.Bool("force")}
+	with := api.MirrorChange{Topics: topicsOf(c), Force: c.Bool("force")}
 	return confirmed(c, api.MirrorReset, with, func(r *api.MirrorResult, preview bool) (string, []string) {
 		if preview {
 			return topicsText(r.Topics) + " would be deleted in this cluster and copied again", destroyed(r)

@@ -114,18 +114,18 @@ func topicsFlag() cli.Flag {
 	return &cli.StringSliceFlag{
 		Name:  "topics",
 		Usage: "only the topics that match a regular expression in `PATTERN,...`",
+		Action: func(c *cli.Context, _ []string) error {
+			if strings.Trim(topicsOf(c), ", ") == "" {
+				return base.Usagef("--topics is empty; check whether a shell variable is unset")
+			}
+			_, err := config.CompilePatterns(topicsOf(c))
+			return base.AsUsage("--topics", err)
+		},
 	}
 }
 
 // topicsOf returns the patterns of --topics, or "" for all topics.
-func topicsOf(c *cli.Context) (string, error) {
-	list := strings.Join(c.StringSlice("topics"), ",")
-	if c.IsSet("topics") && strings.Trim(list, ", ") == "" {
-		return "", base.Usagef("--topics is empty; check whether a shell variable is unset")
-	}
-	_, err := config.CompilePatterns(list)
-	return list, base.AsUsage("--topics", err)
-}
+func topicsOf(c *cli.Context) string { return strings.Join(c.StringSlice("topics"), ",") }
 
 // suggest returns the command line of a mirror command for the same mirror and cluster.
 func suggest(c *cli.Context, verb string, flags ...string) string {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/operations"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/humanize"
@@ -40,36 +41,46 @@ Examples:
 }
 
 func promote(c *cli.Context) error {
-	topics, err := topicsOf(c)
-	if err != nil {
-		return err
-	}
+	return switchOver(c, api.MirrorPromote, api.MirrorChange{Topics: topicsOf(c)}, promoted(topicsOf(c)))
+}
+
+// switchOver starts a promotion or a reversal. With --wait, it then waits until finished is satisfied.
+func switchOver(
+	c *cli.Context, action api.MirrorAction, with api.MirrorChange, finished func(*api.Mirror) (bool, error),
+) error {
+	with.Force, with.DryRun = c.Bool("force"), c.Bool("dry-run")
 	return base.WithAPI(c, func(client api.Client) error {
-		with := api.MirrorChange{Topics: topics, Force: c.Bool("force"), DryRun: c.Bool("dry-run")}
-		result, err := change(c, client, api.MirrorPromote, with)
+		result, err := change(c, client, action, with)
 		if err != nil {
 			return err
 		}
 		named := topicsText(result.Topics)
+		planned, started, done := named+" would be promoted", "promoting "+named, "promoted "+named
+		var next []string
+		if action == api.MirrorReverse {
+			planned, started = named+" would be closed at the source and promoted here", "reversing "+named
+			done = "reversed; this cluster is writable, and its former source copies from it"
+			next = []string{"  next: run balsa mirror list against the former source, and check that no partition has stopped"}
+		}
 		switch {
 		case with.DryRun:
-			return showResult(c, result, named+" would be promoted", gapLines(result)...)
+			return showResult(c, result, planned, gapLines(result)...)
 		case !c.Bool("wait"):
-			return showResult(c, result, "promoting "+named, gapLines(result, "  next: "+suggest(c, "status"))...)
+			return showResult(c, result, started, gapLines(result, "  next: "+suggest(c, "status"))...)
 		}
-		last, err := await(c, client, promoted(topics))
+		last, err := await(c, client, finished)
 		if err != nil {
 			return err
 		}
 		result.Mirror = *last
-		return showResult(c, result, "promoted "+named, gapLines(result)...)
+		return showResult(c, result, done, gapLines(result, next...)...)
 	})
 }
 
 // promoted returns a function for await that is satisfied when the topics that match a list of patterns are writable.
 // An empty list matches all topics.
 func promoted(list string) func(*api.Mirror) (bool, error) {
-	patterns, _ := config.CompilePatterns(list) // topicsOf has checked them
+	patterns, _ := config.CompilePatterns(list) // topicsFlag has checked them
 	return func(m *api.Mirror) (bool, error) {
 		done := list != "" || m.State != api.MirrorPromoting
 		for _, t := range m.Topics {
@@ -97,11 +108,7 @@ Examples:
   balsa mirror cancel old`,
 		Flags: base.APIFlags(topicsFlag(), base.OutputFlag()),
 		Action: func(c *cli.Context) error {
-			topics, err := topicsOf(c)
-			if err != nil {
-				return err
-			}
-			return apply(c, api.MirrorCancel, api.MirrorChange{Topics: topics}, "cancelled")
+			return apply(c, api.MirrorCancel, api.MirrorChange{Topics: topicsOf(c)}, "cancelled")
 		},
 	}
 }
@@ -120,11 +127,7 @@ Examples:
   balsa mirror failover primary --yes`,
 		Flags: base.APIFlags(base.RemovalFlags(topicsFlag())...),
 		Action: func(c *cli.Context) error {
-			topics, err := topicsOf(c)
-			if err != nil {
-				return err
-			}
-			return confirmed(c, api.MirrorFailover, api.MirrorChange{Topics: topics}, describeFailover)
+			return confirmed(c, api.MirrorFailover, api.MirrorChange{Topics: topicsOf(c)}, describeFailover)
 		},
 	}
 }
@@ -193,29 +196,8 @@ func reverse(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	return base.WithAPI(c, func(client api.Client) error {
-		result, err := change(c, client, api.MirrorReverse, api.MirrorChange{
-			Name: c.String("name"), Settings: nullable(settings), Force: c.Bool("force"), DryRun: c.Bool("dry-run"),
-		})
-		if err != nil {
-			return err
-		}
-		named := topicsText(result.Topics)
-		switch {
-		case c.Bool("dry-run"):
-			return showResult(c, result, named+" would be closed at the source and promoted here", gapLines(result)...)
-		case !c.Bool("wait"):
-			return showResult(c, result, "reversing "+named, gapLines(result, "  next: "+suggest(c, "status"))...)
-		}
-		last, err := await(c, client, reversed)
-		if err != nil {
-			return err
-		}
-		result.Mirror = *last
-		const next = "  next: run balsa mirror list against the former source, and check that no partition has stopped"
-		return showResult(c, result, "reversed; this cluster is writable, and its former source copies from it",
-			gapLines(result, next)...)
-	})
+	with := api.MirrorChange{Name: c.String("name"), Settings: meta.AsChanges(settings)}
+	return switchOver(c, api.MirrorReverse, with, reversed)
 }
 
 // reversed is the condition of reverse --wait.

@@ -2,6 +2,7 @@ package mirror
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -40,12 +41,8 @@ Examples:
 }
 
 func verify(c *cli.Context) error {
-	topics, err := topicsOf(c)
-	if err != nil {
-		return err
-	}
 	v, err := base.CallAPI(c, func(client api.Client) (*api.Verification, error) {
-		v, err := client.StartVerification(c.Context, c.Args().First(), topics)
+		v, err := client.StartVerification(c.Context, c.Args().First(), topicsOf(c))
 		if err != nil {
 			return nil, err
 		}
@@ -135,9 +132,6 @@ func printVerification(w io.Writer, v *api.Verification) error {
 	if !v.LeftOutKnown {
 		fmt.Fprintln(w, base.WrapText(operations.GapsUnknown, base.PageWidth, ""))
 	}
-	if err := printLeftOut(w, v.LeftOut); err != nil {
-		return err
-	}
 	var rows, failures [][]string
 	for _, d := range v.Differences {
 		rows = append(rows,
@@ -146,8 +140,8 @@ func printVerification(w io.Writer, v *api.Verification) error {
 	for _, e := range v.Errors {
 		failures = append(failures, []string{e})
 	}
-	if err := printRows(w, []string{"TOPIC", "PARTITION", "OFFSET", "DIFFERENCE"}, rows); err != nil {
-		return err
-	}
-	return printRows(w, []string{"NOT COMPARED"}, failures)
+	return errors.Join(
+		printLeftOut(w, v.LeftOut), printRows(w, []string{"TOPIC", "PARTITION", "OFFSET", "DIFFERENCE"}, rows),
+		printRows(w, []string{"NOT COMPARED"}, failures),
+	)
 }

@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -85,7 +86,7 @@ func await(c *cli.Context, client api.Client, finished func(*api.Mirror) (bool, 
 			if done, err := finished(m); done || err != nil {
 				return m, err
 			}
-			newReason = waitReason(m)
+			newReason = cmp.Or(m.Error, strings.Join(m.Waiting, " "))
 		case ctx.Err() != nil:
 		case isTemporary(err):
 			newReason = err.Error()
@@ -110,13 +111,6 @@ func await(c *cli.Context, client api.Client, finished func(*api.Mirror) (bool, 
 		return last, base.Errorf(base.ExitUnhealthy, "not finished after %s, but the brokers continue; see %s",
 			c.Duration("timeout"), suggest(c, "status"))
 	}
-}
-
-func waitReason(m *api.Mirror) string {
-	if m.Error != "" {
-		return m.Error
-	}
-	return strings.Join(m.Waiting, " ")
 }
 
 func progressText(m *api.Mirror) string {

@@ -15,7 +15,7 @@ func (i *Image) Definitions(target *Image, except string) (steps [][]Command) {
 	first, second := i.BasicDefinitions(target)
 	first = slices.Concat(i.userCommands(target), i.aclCommands(), first)
 	for group, configs := range i.groupConfigs.All() {
-		first = append(first, SetGroupConfigs{Group: group, Set: asChanges(configs)})
+		first = append(first, SetGroupConfigs{Group: group, Set: AsChanges(configs)})
 	}
 
 	parameters := i.Parameters.list(func(key ParameterKey) bool {
@@ -34,7 +34,7 @@ func (i *Image) BasicDefinitions(target *Image) (first, second []Command) {
 	}
 	if i.ClientQuotas != nil {
 		for entity, values := range i.ClientQuotas.Values {
-			first = append(first, SetClientQuotas{Entity: entity, Set: asChanges(values)})
+			first = append(first, SetClientQuotas{Entity: entity, Set: AsChanges(values)})
 		}
 	}
 	for name, x := range i.Exchanges() {
@@ -105,8 +105,8 @@ func (i *Image) aclCommands() (commands []Command) {
 	return commands
 }
 
-// asChanges returns the changes that set all values of m.
-func asChanges[V any](m map[string]V) map[string]*V {
+// AsChanges returns the changes that set all values of m.
+func AsChanges[V any](m map[string]V) map[string]*V {
 	changes := make(map[string]*V, len(m))
 	for key, value := range m {
 		changes[key] = &value
