@@ -130,7 +130,7 @@ func (m *Mirror) checkWriter(o *proposal) checkResult {
 		return checkResult{}
 	}
 	switch {
-	case o.marker != nil && link.Phase == config.MirrorClosing && m.state.phase == mirrorOpen:
+	case o.marker != nil && link.Phase == config.MirrorClosed && m.state.phase == mirrorOpen:
 		return checkResult{} // the transaction must end before the partition can be closed
 	case o.marker != nil && !o.marker.Client:
 		// A producer has added the partition to its transaction, but cannot have written to it.

@@ -91,9 +91,8 @@ type MirrorStatus struct {
 	IncompleteFrom int64
 	Lost           LostOffsets
 	Stopped        string // why nothing more is copied, or empty
-	// Open lists the oldest open transactions of a closed partition, and OpenCount counts all of them.
-	Open      []MirrorTxn
-	OpenCount int
+	// Open lists the oldest open transactions of a closed partition.
+	Open []MirrorTxn
 	// PromotedAt is the offset at which the copy ended. The records below it are the source's.
 	PromotedAt int64
 	// Aborted lists the oldest transactions that the promotion has aborted, and AbortedCount counts all of them.
@@ -115,7 +114,7 @@ func (m *Mirror) Status() MirrorStatus {
 	out.IncompleteFrom, out.Lost, out.Stopped = s.incomplete, s.lost, s.stopped
 	out.PromotedAt, out.Aborted, out.AbortedCount = s.promotedAt, slices.Clone(s.aborted), s.abortedCount
 	if out.Closed {
-		out.Open, out.OpenCount = listTxns(m.applied.txns.open), len(m.applied.txns.open)
+		out.Open = listTxns(m.applied.txns.open)
 	}
 	return out
 }

@@ -359,7 +359,7 @@ func TestAdoptedPartitionContinuesAtItsEnd(t *testing.T) {
 		c.startAll()
 		l, ctx := c.leader(), t.Context()
 		c.appendTxn(l, txnBatch(2, 5, 0, 0, "own"))
-		c.link(testGeneration, config.MirrorClosing)
+		c.link(testGeneration, config.MirrorClosed)
 		wantError(t, "a client", produce(l.p).Err, ErrMirrored)
 		wantError(t, "closing with an open transaction", l.p.Mirror().Adopt(ctx, testGeneration), ErrWritesPending)
 		if at := c.mark(l, Marker{ProducerID: 5, Commit: true}); at != 2 {

@@ -42,30 +42,16 @@ type MirrorState struct {
 	Reverse string
 }
 
-// MirrorPhase is the progress of a mirrored topic. The numbers are stored.
-type MirrorPhase uint8
+// MirrorPhase is declared in package config, because partitions need it too.
+type MirrorPhase = config.MirrorPhase
 
 const (
-	// MirrorCopying means that the leaders copy the topic, and that clients cannot write to it.
-	MirrorCopying MirrorPhase = iota
-	// MirrorPromoting is like MirrorCopying, but a promotion is waiting for the source. Producers get an error that
-	// they retry.
-	MirrorPromoting
-	// MirrorOpening means that the promotion is decided. Each leader stops copying, aborts the open transactions and
-	// opens its partition for clients.
-	MirrorOpening
-	// MirrorPromoted means that all partitions are open.
-	MirrorPromoted
-	// MirrorClosed is the first step of a reversal at the former source. Clients cannot write, and nothing is copied
-	// yet.
-	MirrorClosed
+	MirrorCopying   = config.MirrorCopying
+	MirrorPromoting = config.MirrorPromoting
+	MirrorOpening   = config.MirrorOpening
+	MirrorPromoted  = config.MirrorPromoted
+	MirrorClosed    = config.MirrorClosed
 )
-
-// Copies reports whether leaders fetch from the source in this phase.
-func (p MirrorPhase) Copies() bool { return p == MirrorCopying || p == MirrorPromoting }
-
-// Opens reports whether the promotion is decided or complete.
-func (p MirrorPhase) Opens() bool { return p == MirrorOpening || p == MirrorPromoted }
 
 // TopicMirror links a topic to its source topic, which has the same name. It is immutable. The link outlives the
 // promotion and even the mirror, because a partition whose log is still closed opens itself by it.
@@ -124,16 +110,9 @@ func (t *Topic) MirrorLink() config.MirrorLink {
 	if t.Mirror == nil {
 		return config.MirrorLink{}
 	}
-	link := config.MirrorLink{Name: t.Mirror.Name, Generation: t.Mirror.Generation}
-	switch t.Mirror.Phase {
-	case MirrorCopying:
-		link.Phase = config.MirrorCopying
-	case MirrorPromoting:
-		link.Phase = config.MirrorPromoting
-	case MirrorOpening, MirrorPromoted:
-		link.Phase = config.MirrorPromoted
-	case MirrorClosed:
-		link.Phase = config.MirrorClosing
+	link := config.MirrorLink{Name: t.Mirror.Name, Generation: t.Mirror.Generation, Phase: t.Mirror.Phase}
+	if link.Phase.Opens() {
+		link.Phase = MirrorPromoted
 	}
 	return link
 }
