@@ -94,7 +94,7 @@ func (d *downloadTracker) followRestores() {
 
 // download returns when this broker has its replicas, or when the restore has ended.
 func (d *downloadTracker) download(r *meta.Restore) {
-	ctx, stop := d.env.while(d.env.ctx, func() bool { return d.env.isRunning(r) }, nil)
+	ctx, stop := retry.CancelWhen(d.env.ctx, tick, func() bool { return !d.env.isRunning(r) })
 	defer stop()
 	d.mu.Lock()
 	d.id, d.report, d.problems = r.ID, downloadReport{}, map[uint64]api.BackupProblem{}

@@ -11,7 +11,6 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
-	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/segment/remote"
 )
 
@@ -60,19 +59,6 @@ func (e *env) spawn(f func()) bool {
 	}
 	e.wg.Go(f)
 	return true
-}
-
-// while returns a context that ends with the given cause as soon as condition is found to be false.
-func (e *env) while(ctx context.Context, condition func() bool, cause error) (_ context.Context, stop func()) {
-	ctx, cancel := context.WithCancelCause(ctx)
-	e.spawn(func() {
-		for retry.Sleep(ctx, tick) == nil {
-			if !condition() {
-				cancel(cause)
-			}
-		}
-	})
-	return ctx, func() { cancel(nil) }
 }
 
 // unavailable returns the reason why the cluster can neither make nor restore backups, or nil.

@@ -23,6 +23,7 @@ type holds struct {
 	queues *leader.Leaders // may be nil
 }
 
+// heldTopics returns the topics and queues on hold, in the order of their names.
 func heldTopics(img *meta.Image) (held []*meta.Topic) {
 	for t := range img.Topics() {
 		if t.OnHold() {
@@ -58,8 +59,6 @@ func (h *holds) resume(ctx context.Context, r api.ResumeRequest) (*api.Resumed, 
 			selected = append(selected, t)
 		}
 	}
-	slices.Sort(result.Topics)
-	slices.Sort(result.Skipped)
 	if r.DryRun {
 		result.Effects = h.effectsOfResume(ctx, img, selected)
 		return result, nil

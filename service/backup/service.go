@@ -138,7 +138,7 @@ func (s *Service) leadWhileController() {
 		if !s.env.node.Metadata.IsController() || s.env.unavailable() != nil {
 			continue
 		}
-		ctx, stop := s.env.while(s.env.ctx, s.env.node.Metadata.IsController, errNotController)
+		ctx, stop := retry.CancelWhen(s.env.ctx, tick, func() bool { return !s.env.node.Metadata.IsController() })
 		s.jobs.leading.Store(true)
 		var work sync.WaitGroup
 		for _, loop := range loops {

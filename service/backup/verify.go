@@ -64,7 +64,7 @@ func (vr *verifier) verify(ctx context.Context, j *job) error {
 		}
 	}
 	if err != nil {
-		vr.env.log.Error("A backup failed its verification", "backup", m.ID, "err", err)
+		vr.env.log.Error("A backup failed its verification", "backup", m.ID, "err", interruption(ctx, err))
 	}
 	if v.lost > 0 || len(vr.damage.known().backups) > 0 {
 		vr.damage.surveyIfDue(ctx, m.Cluster)

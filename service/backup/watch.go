@@ -135,7 +135,7 @@ func (rs *restorer) runStep(
 	if rs.watch.describe(r).Progress.Step != name {
 		rs.watch.set(r.ID, api.BackupProgress{Step: name}, false, nil)
 	}
-	ctx, stop := rs.env.while(ctx, func() bool { return rs.env.isRunning(r) }, nil)
+	ctx, stop := retry.CancelWhen(ctx, tick, func() bool { return !rs.env.isRunning(r) })
 	defer stop()
 	err := step(ctx, img)
 	if err != nil {

@@ -1,6 +1,7 @@
 package s3
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/http"
@@ -58,11 +59,7 @@ func (s *Store) classify(err error) error {
 	kind, text := remote.ErrDown, err.Error()
 	if response, ok := errors.AsType[minio.ErrorResponse](err); ok {
 		text = response.Code + ": " + text
-		if known := byCode[response.Code]; known != nil {
-			kind = known
-		} else if known := byStatus[response.StatusCode]; known != nil {
-			kind = known
-		}
+		kind = cmp.Or(byCode[response.Code], byStatus[response.StatusCode], kind)
 	}
 	text = strings.Join(strings.Fields(s.keys.Redact(text)), " ")
 	if len(text) > maxMessageBytes {
