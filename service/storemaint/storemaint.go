@@ -15,6 +15,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/calls"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/segment/remote"
 )
@@ -138,3 +139,10 @@ func (k *Service) health() remote.Health {
 	}
 	return h
 }
+
+// The calls between the services of two brokers.
+var (
+	methodStatus  = calls.Method[struct{}, statusResponse]{Kind: wire.KindRemoteStatus, Envelope: calls.Plain}
+	methodCheck   = calls.Method[checkRequest, checkResponse]{Kind: wire.KindRemoteCheck, Envelope: calls.Plain}
+	methodObjects = calls.Method[[]partitionID, objectsResponse]{Kind: wire.KindRemoteObjects, Envelope: calls.Plain}
+)
