@@ -82,6 +82,7 @@ func TestMirrorIsCreatedVerifiedAndFailsOver(t *testing.T) {
 	c.must("mirror status old --wait")
 	c.must("mirror verify old --topics orders", "5 equal records")
 
+	c.fails("mirror failover old --yes --topics=", base.ExitUsage, "empty")
 	c.must("mirror failover old --dry-run", "2 topics (orders, payments) would be promoted", "may be missing")
 	if code, _, _ := c.run("mirror failover old"); code != base.ExitUsage {
 		t.Errorf("a failover without --yes: exit code %d", code)

@@ -106,7 +106,7 @@ func await(c *cli.Context, client api.Client, finished func(*api.Mirror) (bool, 
 			continue
 		}
 		if c.Context.Err() != nil {
-			return last, context.Cause(c.Context)
+			return last, fmt.Errorf("%w, but the brokers continue; see %s", context.Cause(c.Context), suggest(c, "status"))
 		}
 		return last, base.Errorf(base.ExitUnhealthy, "not finished after %s, but the brokers continue; see %s",
 			c.Duration("timeout"), suggest(c, "status"))

@@ -83,6 +83,12 @@ type TopicMirror struct {
 // Mirrored reports whether the metadata closes the topic for clients' writes.
 func (t *Topic) Mirrored() bool { return t.Mirror != nil && !t.Mirror.Phase.Opens() }
 
+// KeepsBelow reports whether a former primary's partition ignores the given log start of its source. It follows only
+// the deletions since the reversal, and none during a hold (rule M17).
+func (t *Topic) KeepsBelow(partition int32, start int64) bool {
+	return (t.Mirror.Adopted && t.OnHold()) || (int(partition) < len(t.Mirror.Ends) && start <= t.Mirror.Ends[partition])
+}
+
 // InFirstCopy reports whether a partition is mirrored and has not received its groups' offsets yet (rule M10).
 func (t *Topic) InFirstCopy(partition int32) bool {
 	return t.Mirrored() && t.Mirror.Phase != MirrorClosed && !t.Mirror.Adopted && partition >= t.Mirror.Synced

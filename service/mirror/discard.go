@@ -130,7 +130,9 @@ func (s *Service) discard(ctx context.Context, a *action, topics []*meta.Topic) 
 	var ids []meta.TopicID
 	for _, t := range topics {
 		ids = append(ids, t.ID)
-		if !t.Mirrored() || v.err != nil || v.latest == nil || v.latest.copies[t.ID] == nil || progress.firstStop(t) != "" {
+		if t.Mirrored() && progress.whyStopped(t) != "" {
+			destroys("all records of topic %s, which has stopped: %s", t.Name, progress.whyStopped(t))
+		} else if !t.Mirrored() || v.err != nil || v.latest == nil || v.latest.copies[t.ID] == nil {
 			destroys("records of topic %s that the source may lack", t.Name)
 		} else if earlier, _ := progress.compareStarts(t, v.latest.copies[t.ID].starts); earlier {
 			destroys("older records of topic %s that the source no longer has", t.Name)

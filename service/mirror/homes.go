@@ -146,6 +146,9 @@ func (w *worker) takeOver(ctx context.Context, r *round, m *meta.Mirror) error {
 			done, _ = strconv.ParseUint(generation, 10, 64) // it is written below
 		}
 	}
+	if done == handoverDue {
+		due = max(due, handoverDue+1)
+	}
 	if r.homes.reversed = due+done > 0; due <= done {
 		return nil
 	}

@@ -28,6 +28,8 @@ const (
 	homeIsHere = "o"
 	// takenOver precedes the generation of the newest link whose reversal has handed over its keys.
 	takenOver = "h"
+	// handoverDue takes the place of that generation until then. It is lower than that of any link.
+	handoverDue = 1
 )
 
 // keysPerCommand limits the keys that one command adds to or removes from meta.Mirror.Owned.

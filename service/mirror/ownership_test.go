@@ -140,8 +140,9 @@ func TestRuleM15ACLsMoveWithTheirTopic(t *testing.T) {
 	testkit.Must(t, equal(b.node.Image().ACLs.Count, 3))
 
 	testkit.Must(t, b.node.Admin.ChangeACLs(t.Context(), []meta.ACL{wide}, nil))
-	b.awaitRound()
-	b.reverse()
+	b.refuses(api.MirrorReverse, all, "User:shop") // The source may have meant to revoke them.
+	b.do(api.MirrorReverse, api.MirrorChange{Force: true})
+	b.awaitState(api.MirrorPromoted)
 	src.awaitRound()
 	testkit.Must(t, equal(src.allowed(), "shop shop"))
 	testkit.Must(t, equal(src.node.Image().ACLs.Count, 2)) // the lock must not come back with a second reversal

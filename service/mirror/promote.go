@@ -159,8 +159,8 @@ func unpromotable(mirror string, topics []*meta.Topic, progress progressMap, for
 				reason = at.Stopped
 			}
 			if reason != "" {
-				return fmt.Errorf("partition %s is stopped: %s. Copy it again with `balsa mirror reset %s --topics %s`, "+
-					"or accept it as it is with `balsa mirror failover %[3]s --topics %[4]s`",
+				return fmt.Errorf("partition %s is stopped: %s. Keep it as it is with `balsa mirror failover %s --topics %s`. "+
+					"If the source has the topic, `balsa mirror reset %[3]s --topics %[4]s` copies it again",
 					partitionName(t.Name, p), reason, mirror, t.Name)
 			}
 			if at != nil && at.MissedTombstones && !force && !t.Mirror.Forced { // rule M6

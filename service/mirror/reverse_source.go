@@ -153,6 +153,10 @@ func (s *Service) closeTopics(ctx context.Context, name string, req api.MirrorRe
 			}})
 		}
 		c.State.Phase, c.State.Paused, c.State.CompleteAt = meta.MirrorCopying, false, 0
+		if req.Step == api.ReversalBegin { // even if none of the topics exists
+			c.Disown, c.Own = unwanted[bool](m, takenOver, nil), []string{fmt.Sprint(takenOver, handoverDue)}
+			return nil
+		}
 		return unlessEmpty(c)
 	})
 	if err != nil {
@@ -179,6 +183,9 @@ func (s *Service) followPromoted(
 			stopped := t.Mirror.Stopped
 			if t.Mirror.Phase == meta.MirrorClosed {
 				stopped = divergence(t, ends[t.ID], progress)
+				if older, _ := progress.compareStarts(t, starts[t.Name]); older && stopped != "" {
+					stopped += ". It also lacks the oldest records"
+				}
 				floors := slices.Clone(ends[t.ID]) // rule M17
 				for p, start := range starts[t.Name] {
 					if p < len(floors) && start >= 0 {

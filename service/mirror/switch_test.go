@@ -8,8 +8,10 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
@@ -228,4 +230,40 @@ func TestGroupThatIsAheadInTheStandbyIsNamed(t *testing.T) {
 	second.refuses(api.MirrorReverse, all, "moved-group running")
 	named := second.do(api.MirrorReverse, api.MirrorChange{Force: true}).LeftOut
 	testkit.Must(t, equal(severity(named, "offsets:idle")+" "+severity(named, "moved-group:running"), "note missing"))
+}
+
+func TestReversalRefusesToDeleteOrGrantInTheSource(t *testing.T) {
+	t.Parallel()
+	first, second := startPair(t)
+	limit := object{"pattern": ".*", "definition": object{"max-length": 1}}
+	second.manage(http.MethodPut, limit, "policies", "/", "cap")
+	second.refuses(api.MirrorReverse, all, "cap")
+	first.manage(http.MethodPut, limit, "policies", "/", "cap")
+	first.allow("leaver")
+	second.do(api.MirrorReverse, api.MirrorChange{DryRun: true})
+
+	second.do(api.MirrorFailover, onlyOrders)
+	first.revoke("leaver")
+	second.refuses(api.MirrorReverse, all, "User:leaver")
+	second.do(api.MirrorFailover, all)
+	first.set("orders", "cleanup.policy", new("compact"))
+	second.refuses(api.MirrorReverse, all, "cleanup.policy of topic orders")
+	denial := rule("eve", false, kmsg.ACLResourceTypeTopic, "orders")
+	testkit.Must(t, first.node.Admin.ChangeACLs(t.Context(), nil, []meta.ACL{denial}))
+	second.refuses(api.MirrorReverse, all, "User:eve")
+}
+
+func TestReversalWithoutACommonTopic(t *testing.T) {
+	t.Parallel()
+	first, second := startPair(t)
+	second.reverse()
+	first.reverse()
+	first.hire("leaver", "stayer")
+	second.awaitRound()
+	second.do(api.MirrorFailover, all)
+	second.revoke("leaver")
+	first.deleteTopic("orders")
+	second.reverse()
+	first.awaitCopied(1)
+	first.employs("stayer")
 }

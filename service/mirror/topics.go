@@ -297,7 +297,8 @@ func (w *worker) applySettings(
 	if kind, _ := config.HoldOf(overrides); kind != config.HoldNone {
 		w.topics[t.ID].heldSince = t.Mirror.Generation
 	} else if t.Mirror.Adopted && t.OnHold() && w.topics[t.ID].heldSince != t.Mirror.Generation { // rule M17
-		const reason = "only this cluster has the hold, and a switch would bring it back. `balsa backup resume` ends it"
+		const reason = "only this cluster has the hold, so it may have the last copy of the records. Accept this " +
+			"entry to keep them, or let them expire with `balsa backup resume`"
 		leftOut = append(leftOut, api.MirrorNotice{Kind: api.NoticeSetting, Name: config.RestoreHold, Reason: reason})
 		delete(changes, config.RestoreHold)
 	}

@@ -221,7 +221,7 @@ var ofMirrors = []removal{
 		"service/mirror", "TestRuleM17FormerPrimaryFollowsOnlyLaterDeletions",
 	},
 	{
-		mi + 17, "a former primary obeys its hold", "service/mirror/fetcher",
+		mi + 17, "a former primary obeys its hold", "cluster/meta",
 		"t.Mirror.Adopted && t.OnHold()", "false",
 		"service/mirror", "TestRuleM17HoldProtectsBothClusters",
 	},

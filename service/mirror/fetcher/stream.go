@@ -210,12 +210,9 @@ func (st *stream) accept(a *answer, buf *buffer, sent time.Time) {
 	}
 }
 
-// retains reports whether the copy keeps its records below the given log start of the source. A former
-// primary follows only the deletions since the reversal, and none during a hold (rule M17).
+// retains reports whether the copy keeps its records below the given log start of the source.
 func (st *stream) retains(start int64) bool {
-	t := st.part.topic
-	floors, held := t.Mirror.Ends, t.Mirror.Adopted && t.OnHold()
-	return st.source.mirror.OwnRetention || held || (int(st.partition) < len(floors) && start <= floors[st.partition])
+	return st.source.mirror.OwnRetention || st.part.topic.KeepsBelow(st.partition, start)
 }
 
 // wouldDiscardRetained reports whether rule M5 would delete records that the copy retains.
