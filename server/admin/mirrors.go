@@ -158,9 +158,15 @@ type MirrorChecks interface {
 func (s *Server) mirrorCheckRoutes(mux *authorizingMux) {
 	checks := s.o.MirrorChecks
 	route := func(pattern string, serve func(*http.Request) (any, error)) {
-		mux.Handle(pattern, s.mirrorRoute(func(r *http.Request, _ Mirrors) (any, error) { return serve(r) }))
+		mux.Handle(pattern, s.mirrorRoute(func(r *http.Request, _ Mirrors) (any, error) {
+			result, err := serve(r)
+			if err == nil {
+				s.auditURL(r, nil) // only changes are logged
+			}
+			return result, err
+		}))
 	}
-	route("POST /v1/mirror-check", func(r *http.Request) (any, error) {
+	mux.Handle("POST /v1/mirror-check", s.mirrorRoute(func(r *http.Request, _ Mirrors) (any, error) {
 		var req api.MirrorCheckRequest
 		if err := readMirrorRequest(r, maxMirrorRequest, &req, true); err != nil {
 			return nil, err
@@ -169,22 +175,14 @@ func (s *Server) mirrorCheckRoutes(mux *authorizingMux) {
 		s.audit(r, fmt.Sprintf("check of the source %.1000s for mirror %.200q",
 			req.Settings["bootstrap.servers"], req.Name))
 		return checks.Check(r, req)
-	})
+	}))
 	route("POST /v1/mirror-verifications", func(r *http.Request) (any, error) {
-		result, err := checks.StartVerification(r, r.URL.Query().Get("mirror"), r.URL.Query().Get("topics"))
-		if err == nil {
-			s.auditURL(r, nil)
-		}
-		return result, err
+		return checks.StartVerification(r, r.URL.Query().Get("mirror"), r.URL.Query().Get("topics"))
 	})
 	route("GET /v1/mirror-verifications/{id}", func(r *http.Request) (any, error) {
 		return checks.PollVerification(r.Context(), r.PathValue("id"))
 	})
 	route("DELETE /v1/mirror-verifications/{id}", func(r *http.Request) (any, error) {
-		result, err := checks.CancelVerification(r.PathValue("id"))
-		if err == nil {
-			s.auditURL(r, nil)
-		}
-		return result, err
+		return checks.CancelVerification(r.PathValue("id"))
 	})
 }

@@ -115,11 +115,15 @@ func bootstrapAddresses(list string) []string {
 	return addresses
 }
 
-// clientOptions reads the certificates, and returns the options of a Kafka client for the source.
-func (s *Service) clientOptions(name string, c *connection) ([]kgo.Opt, error) {
+// clientOptions reads a mirror's file and certificates, and returns the options of a Kafka client for the source.
+func (s *Service) clientOptions(name string, settings map[string]string) (*connection, []kgo.Opt, error) {
+	c, err := readConnection(s.node.Config().MirrorDir(), name, settings)
+	if err != nil {
+		return nil, nil, err
+	}
 	encryption, err := c.client.TLS()
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	dial := func(ctx context.Context, network, address string) (net.Conn, error) {
 		ctx, cancel := context.WithTimeout(ctx, dialTimeout)
@@ -137,7 +141,7 @@ func (s *Service) clientOptions(name string, c *connection) ([]kgo.Opt, error) {
 		}
 		return encrypted, nil
 	}
-	return []kgo.Opt{
+	return c, []kgo.Opt{
 		kgo.SeedBrokers(c.addresses...), kgo.Dialer(dial), kgo.SASL(c.client.SASL()...),
 		kgo.ClientID("balsa-mirror-" + name), kgo.DisableClientMetrics(),
 	}, nil
@@ -153,12 +157,11 @@ type fileQuestion struct {
 var methodFile = method[fileQuestion, string]("file")
 
 func (s *Service) checkLocalFile(_ context.Context, q fileQuestion) (string, error) {
-	c, err := readConnection(s.node.Config().MirrorDir(), q.Name, q.Settings)
+	c, _, err := s.clientOptions(q.Name, q.Settings)
 	if err != nil {
 		return "", err
 	}
-	_, err = s.clientOptions(q.Name, c)
-	return c.file, err
+	return c.file, nil
 }
 
 // checkFiles checks that either all live brokers have a usable file for a mirror, or none has a file. Any broker may

@@ -31,11 +31,8 @@ func (s *Service) fetcherMirrors(img *meta.Image, linked map[meta.TopicID]*meta.
 			fmt.Fprint(version, m.CreatedAt, connectionSettings(m.Settings)) // maps are printed in order
 			out.Version = version.Sum64()
 			out.Connect = func() ([]kgo.Opt, error) {
-				c, err := readConnection(s.node.Config().MirrorDir(), name, m.Settings)
-				if err != nil {
-					return nil, err
-				}
-				return s.clientOptions(name, c)
+				_, options, err := s.clientOptions(name, m.Settings)
+				return options, err
 			}
 		}
 		mirrors = append(mirrors, out)

@@ -3,6 +3,7 @@ package mirror
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -86,23 +87,19 @@ func (w *worker) decidePromotion(ctx context.Context, r *round, progress progres
 	if slices.ContainsFunc(topics, grown) {
 		return lastRound, nil
 	}
-	decided := false
-	err = w.update(ctx, func(_ *meta.Image, now *meta.Mirror, c *meta.UpdateMirror) error {
-		if decided = now.Revision == m.Revision; !decided { // the next round judges the change
-			return errUnchanged
-		}
-		for _, t := range topics {
-			relink(c, t, func(link *meta.TopicMirror) { link.Phase = meta.MirrorOpening })
-		}
-		if m.Phase == meta.MirrorPromoting {
-			c.State.Phase = meta.MirrorPromoted
-		}
-		if r.isComplete() {
-			c.State.CompleteAt = r.began.UnixMilli()
-		}
-		return nil
-	})
-	if err != nil || !decided {
+	c := meta.UpdateMirror{Name: m.Name, Revision: m.Revision, State: m.MirrorState}
+	for _, t := range topics {
+		relink(&c, t, func(link *meta.TopicMirror) { link.Phase = meta.MirrorOpening })
+	}
+	if m.Phase == meta.MirrorPromoting {
+		c.State.Phase = meta.MirrorPromoted
+	}
+	if r.isComplete() {
+		c.State.CompleteAt = r.began.UnixMilli()
+	}
+	if err := w.node.Metadata.Propose(ctx, changeTimeout, c); errors.Is(err, meta.ErrMirrorChanged) {
+		return lastRound, nil // the next round judges the change
+	} else if err != nil {
 		return lastRound, err
 	}
 	w.log.Info("Promoting the topics of a mirror", "topics", len(topics))

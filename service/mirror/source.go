@@ -58,18 +58,13 @@ type source struct {
 func (s *Service) connect(
 	ctx context.Context, name string, settings map[string]string, clusterID string,
 ) (*source, error) {
-	dir := s.node.Config().MirrorDir()
-	c, err := readConnection(dir, name, settings)
+	c, options, err := s.clientOptions(name, settings)
 	if err != nil {
 		return nil, err
 	}
 	src := &source{
 		connection: c, id: clusterID, openedWith: settings, opened: map[int32]int{}, checked: map[int32]int{},
-		fileTip: cmp.Or(fileOf(dir, name), name+".properties in balsa.mirror.dir"),
-	}
-	options, err := s.clientOptions(name, c)
-	if err != nil {
-		return nil, err
+		fileTip: cmp.Or(fileOf(s.node.Config().MirrorDir(), name), name+".properties in balsa.mirror.dir"),
 	}
 	versions := kversion.Stable()
 	versions.SetMaxKeyVersion(int16(kmsg.OffsetFetch), 9) // later versions name topics by ID
