@@ -62,6 +62,8 @@ func TestMirrorIsCreatedVerifiedAndFailsOver(t *testing.T) {
 	c.fails("mirror create old --from "+source.addr, base.ExitExists, "old")
 	c.must("mirror status old --wait --check --group billing --partitions", "billing ready", "orders 1 copying 0 5 5 0")
 	c.fails("mirror verify old --topics nothing", base.ExitNotFound, "no topic")
+	c.fails("mirror failover old --yes --topics ,", base.ExitUsage, "--topics is empty")
+	c.fails("mirror promote old --topics (", base.ExitUsage, "regular expression")
 	c.must("mirror verify old", "6 equal records in 4 partitions, 0 differences")
 	c.must("mirror list", "old copying "+source.addr+" 2 0 0")
 	c.awaits("cluster status", "mirror old copying 2 topics lag 0")
