@@ -150,7 +150,6 @@ func compare(t *testing.T, q query, got, want []string) {
 
 // The special timestamps of ListOffsets.
 const (
-	latest        = -1
 	earliest      = -2
 	earliestLocal = -4
 	latestTiered  = -5
@@ -193,14 +192,6 @@ func (x *topic) awaitEviction(number int) {
 
 // fetch sends one Fetch request to the leader. It returns the offsets of the records, or the partition's error.
 func (x *topic) fetch(ctx context.Context, offset int64) (offsets []int64, err error) {
-	records, err := x.fetchRecords(ctx, offset)
-	for _, r := range records {
-		offsets = append(offsets, r.Offset)
-	}
-	return offsets, err
-}
-
-func (x *topic) fetchRecords(ctx context.Context, offset int64) ([]*kgo.Record, error) {
 	m, err := x.c.Metadata(ctx, []string{x.name})
 	if err != nil {
 		return nil, err
@@ -218,5 +209,8 @@ func (x *topic) fetchRecords(ctx context.Context, offset int64) ([]*kgo.Record, 
 	}
 	fetched, _ := kgo.ProcessFetchPartition(kgo.ProcessFetchPartitionOpts{Offset: offset},
 		&resp.Topics[0].Partitions[0], kgo.DefaultDecompressor(), nil)
-	return fetched.Records, fetched.Err
+	for _, r := range fetched.Records {
+		offsets = append(offsets, r.Offset)
+	}
+	return offsets, fetched.Err
 }

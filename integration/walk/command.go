@@ -45,3 +45,9 @@ func (w *Walk) Command(name string, c *harness.Cluster, args ...string) string {
 	}
 	return out
 }
+
+// HasCommand reports whether a cluster's binary has a command.
+func (w *Walk) HasCommand(c *harness.Cluster, command ...string) bool {
+	binary := cmp.Or(c.Nodes[0].Binary, c.Binary())
+	return exec.CommandContext(w.Context(), binary, append(command, "--help")...).Run() == nil
+}

@@ -44,7 +44,7 @@ var (
 	}
 	// prerequisites lists the packages that build or download programs in TestPrerequisites or in TestMain.
 	prerequisites = []string{
-		"integration", "integration/objectstore", "integration/mirrors", "integration/overload",
+		"integration", "integration/objectstore", "integration/mirrors", "integration/world", "integration/overload",
 		"integration/clients/rocketmq", "integration/clients/runtimes", "deploy/kubernetes",
 	}
 )
@@ -92,7 +92,9 @@ func suites(bin string, seed uint64) []suite {
 			name: "integration", packages: "./integration/...", build: "-tags=integration,robustness",
 			only: func(dir string) bool { return !notIntegration.MatchString(dir) },
 			env:  []string{binary, fmt.Sprint("BALSA_SEED=", seed)}, flags: flags("-parallel=4"),
-			load: 50, loads: map[string]int{"integration": 100, "integration/objectstore": 100, "integration/overload": 150},
+			load: 50, loads: map[string]int{
+				"integration": 100, "integration/objectstore": 100, "integration/world": 100, "integration/overload": 150,
+			},
 		},
 		{
 			name: "mirrors", packages: "./integration/mirrors", build: "-tags=integration", env: broker,
