@@ -227,7 +227,7 @@ var ofMirrors = []removal{
 	},
 	{
 		mi + 18, "a blocked reversal is undone", "service/mirror",
-		"case time.Since(w.blocked) >= patience:", "case false:",
+		"case time.Since(w.blocked) >= patience:", "case patience < 0:",
 		"service/mirror", "TestRuleM18BlockedReversalUndoesItself",
 	},
 }
