@@ -209,7 +209,13 @@ func (m *Mirror) ReadOnly() error {
 }
 
 // Mirrored reports whether the partition is closed for clients' writes, because its records come from another cluster.
-func (m *Mirror) Mirrored() bool { return m.ReadOnly() != nil }
+// Unlike ReadOnly, it formats no error, because fetches call it.
+func (m *Mirror) Mirrored() bool {
+	link := m.o.Config().Mirror
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.mirroredLocked(link)
+}
 
 // emptiedBySource reports whether a mirror has moved the log start past all records. A copy has no retention that would
 // close its active segment, so the deleted records would otherwise stay on the disk.
