@@ -170,8 +170,7 @@ func needs(m *api.Mirror, groups []string, topic string) bool {
 // reached returns the time up to which a wait is satisfied. Where the time of completeness may stand still, the last
 // round counts, to which the state of a group refers.
 func reached(m *api.Mirror, groups []string) time.Time {
-	lacksTopic := slices.ContainsFunc(m.LeftOut, func(n api.MirrorNotice) bool { return n.IsTopic() && n.IsMissing() })
-	if m.AllPromoted() || (len(groups) > 0 && lacksTopic) {
+	if m.AllPromoted() || (len(groups) > 0 && operations.LacksTopic(m)) {
 		return m.Observed
 	}
 	return m.CompleteUpTo

@@ -52,7 +52,7 @@ func DiagnoseMirror(m *api.Mirror, now time.Time, command func(string) string) (
 	note := func(says string, next ...string) { found = append(found, Finding{Says: says, Next: next}) }
 
 	copying := (m.State == api.MirrorCopying || m.State == api.MirrorPromoting) && !m.AllPromoted()
-	lacksTopic := slices.ContainsFunc(m.LeftOut, func(n api.MirrorNotice) bool { return n.IsTopic() && n.IsMissing() })
+	lacksTopic := LacksTopic(m)
 	firstCopy := (m.CompleteUpTo.IsZero() && !lacksTopic) || m.FirstCopy > m.Stopped
 	switch age := now.Sub(m.CompleteUpTo); {
 	case copying && m.Error != "":
@@ -102,6 +102,11 @@ func DiagnoseMirror(m *api.Mirror, now time.Time, command func(string) string) (
 		note(fmt.Sprintf("%s is making its first copy: %s.", name, MirrorProgress(m)), suggest("status", "--wait"))
 	}
 	return found
+}
+
+// LacksTopic reports whether a missing topic stops a mirror's time of completeness.
+func LacksTopic(m *api.Mirror) bool {
+	return slices.ContainsFunc(m.LeftOut, func(n api.MirrorNotice) bool { return n.IsTopic() && n.IsMissing() })
 }
 
 // MirrorProgress returns a text such as "40 % of 1000 offsets, 20 per second, 30s left".

@@ -16,6 +16,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/integration/bucket"
+	"github.com/balsa-broker/balsa/integration/harness"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/segment/remote/s3/s3test"
 )
@@ -147,7 +148,7 @@ type object struct {
 // left two objects with the same offsets, because the names do not show which one the partition uses.
 func listedObjects(t *testing.T, s store) (objects []object) {
 	t.Helper()
-	for _, path := range s.files(t, "topics") {
+	for _, path := range harness.StoreFiles(t, s.dir, "topics") {
 		o := object{path: path}
 		_, err := fmt.Sscanf(filepath.Base(path), "%d-%d-", &o.from, &o.to)
 		testkit.Must(t, err)

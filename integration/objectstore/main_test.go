@@ -7,11 +7,9 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
 	"net/url"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -69,30 +67,6 @@ func s3Store(t *testing.T) store {
 	testkit.Must(t, err)
 	t.Cleanup(s.Close)
 	return store{setting: "balsa.remote.url=" + s.URL("test"), env: s.Env()}
-}
-
-// files returns the sorted paths of the objects of one kind, such as "topics", in a directory store.
-func (s store) files(t *testing.T, kind string) (paths []string) {
-	t.Helper()
-	roots, err := filepath.Glob(filepath.Join(s.dir, "*", kind))
-	testkit.Must(t, err)
-	for _, root := range roots {
-		testkit.Must(t, filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
-			if err == nil && !d.IsDir() {
-				paths = append(paths, path)
-			}
-			return unlessVanished(err)
-		}))
-	}
-	return paths
-}
-
-// unlessVanished ignores the error for a file that a running broker has just renamed or deleted.
-func unlessVanished(err error) error {
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	return err
 }
 
 // cluster is a running cluster with an object store. It makes backups only on request.

@@ -63,7 +63,7 @@ func (m *model) startCluster(name string, s store) *cluster {
 		return err
 	})
 	c.await("has created its marker", func(context.Context) error {
-		if !slices.ContainsFunc(s.files(m.T, "marker*"), c.wrote) {
+		if !slices.ContainsFunc(harness.StoreFiles(m.T, s.dir, "marker*"), c.wrote) {
 			return os.ErrNotExist
 		}
 		return nil

@@ -4,8 +4,6 @@ package world
 
 import (
 	"bytes"
-	"errors"
-	"io/fs"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -14,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/balsa-broker/balsa/integration/harness"
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
@@ -27,36 +26,12 @@ func (s store) setting() string {
 	return "balsa.remote.url=" + (&url.URL{Scheme: "file", Path: s.dir}).String()
 }
 
-// files returns the sorted paths of the objects of one kind, such as "topics".
-func (s store) files(t *testing.T, kind string) (paths []string) {
-	t.Helper()
-	roots, err := filepath.Glob(filepath.Join(s.dir, "*", kind))
-	testkit.Must(t, err)
-	for _, root := range roots {
-		testkit.Must(t, filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
-			if err == nil && !d.IsDir() {
-				paths = append(paths, path)
-			}
-			return unlessVanished(err)
-		}))
-	}
-	return paths
-}
-
-// unlessVanished ignores the error for a file that a running broker has just renamed or deleted.
-func unlessVanished(err error) error {
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	return err
-}
-
 func (s store) clone(t *testing.T) store {
 	cloned := store{t.TempDir()}
-	for _, path := range s.files(t, "*") {
+	for _, path := range harness.StoreFiles(t, s.dir, "*") {
 		to := filepath.Join(cloned.dir, strings.TrimPrefix(path, s.dir))
 		testkit.Must(t, os.MkdirAll(filepath.Dir(to), 0o755))
-		testkit.Must(t, unlessVanished(os.Link(path, to)))
+		testkit.Must(t, harness.UnlessVanished(os.Link(path, to)))
 	}
 	return cloned
 }
@@ -70,7 +45,10 @@ func isTiered(path string) bool { return strings.Contains(filepath.ToSlash(path)
 
 // objects returns the paths of the tiered objects and of those of backups, oldest first.
 func (m *model) objects() []string {
-	paths := slices.Concat(m.store.files(m.T, "topics"), m.store.files(m.T, "pieces"), m.store.files(m.T, "backups"))
+	var paths []string
+	for _, kind := range []string{"topics", "pieces", "backups"} {
+		paths = append(paths, harness.StoreFiles(m.T, m.store.dir, kind)...)
+	}
 	slices.SortStableFunc(paths, func(a, b string) int { return m.modified(a).Compare(m.modified(b)) })
 	return paths
 }
@@ -82,7 +60,7 @@ func (m *model) objectsWith(value string) []string {
 func (m *model) modified(path string) time.Time {
 	info, err := os.Stat(path)
 	if err != nil { // An upload has just renamed its temporary file.
-		testkit.Must(m.T, unlessVanished(err))
+		testkit.Must(m.T, harness.UnlessVanished(err))
 		return time.Now()
 	}
 	return info.ModTime()
@@ -91,7 +69,7 @@ func (m *model) modified(path string) time.Time {
 // contains returns a function that reports whether an object has a record.
 func (m *model) contains(path string) func(value string) bool {
 	object, err := os.ReadFile(path)
-	testkit.Must(m.T, unlessVanished(err))
+	testkit.Must(m.T, harness.UnlessVanished(err))
 	return func(value string) bool { return bytes.Contains(object, []byte(value)) }
 }
 
@@ -112,5 +90,5 @@ func (m *model) lose(path string) {
 		}
 	}
 	m.harmed = true
-	testkit.Must(m.T, unlessVanished(os.Remove(path)))
+	testkit.Must(m.T, harness.UnlessVanished(os.Remove(path)))
 }

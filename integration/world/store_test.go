@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/balsa-broker/balsa/integration/harness"
 	"github.com/balsa-broker/balsa/integration/walk"
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
@@ -149,7 +150,7 @@ func (m *model) checkDeletions(c *cluster, deleted []string) {
 // isTempted reports whether c has written an old object with a record that it has deleted since, and that another
 // cluster has only in the store.
 func (m *model) isTempted(c *cluster) bool {
-	return slices.ContainsFunc(m.store.files(m.T, "topics"), func(path string) bool {
+	return slices.ContainsFunc(harness.StoreFiles(m.T, m.store.dir, "topics"), func(path string) bool {
 		inObject := m.contains(path)
 		if !c.wrote(path) || time.Since(m.modified(path)) < 24*time.Hour || c.topics.hasValue(inObject) {
 			return false
@@ -184,13 +185,13 @@ func (m *model) cleanUpShared() bool {
 // passDays makes all objects older, except the markers that running clusters would have renewed.
 func (m *model) passDays() bool {
 	m.Step("nine days pass")
-	for _, path := range m.store.files(m.T, "*") {
+	for _, path := range harness.StoreFiles(m.T, m.store.dir, "*") {
 		renews := func(c *cluster) bool { return strings.HasPrefix(path, filepath.Join(m.store.dir, c.id, "marker")) }
 		info, err := os.Stat(path)
 		if err == nil && !slices.ContainsFunc(m.running(), renews) {
 			err = os.Chtimes(path, time.Time{}, info.ModTime().AddDate(0, 0, -9))
 		}
-		testkit.Must(m.T, unlessVanished(err))
+		testkit.Must(m.T, harness.UnlessVanished(err))
 	}
 	for _, b := range m.backups {
 		b.old = true
