@@ -109,7 +109,7 @@ var tails = sync.Pool{New: func() any { return &tail{read: new(int64)} }}
 // for an invalid frame.
 func (l *Log) checkRange(f vfs.File, c, to cursor) error {
 	now := l.o.Now()
-	l.NoteReader()
+	l.lastRead.Store(now.Unix())
 	if c.s.checked.covers(c.pos, to.pos, now) {
 		return nil
 	}

@@ -68,7 +68,7 @@ func checkEntries(p appendPart, logs []*raft.Log) error {
 // commit index only to the end of the local log, so it could commit divergent local entries that lie beyond the
 // request's last entry.
 func clampCommit(q *raft.AppendEntriesRequest) {
-	q.LeaderCommitIndex = min(q.LeaderCommitIndex, q.PrevLogEntry+uint64(len(q.Entries)))
+	q.LeaderCommitIndex = min(q.LeaderCommitIndex, lastEntry(q))
 }
 
 // belowLogStart implements safety rule 5. If a request's previous entry lies before the start of the local log, Raft
@@ -82,7 +82,7 @@ func belowLogStart(g Group, q *raft.AppendEntriesRequest) {
 	if q.PrevLogEntry >= floor {
 		return
 	}
-	end := q.PrevLogEntry + uint64(len(q.Entries))
+	end := lastEntry(q)
 	if end <= floor {
 		if end == 0 {
 			return // already empty

@@ -159,7 +159,7 @@ var ofLogs = []removal{
 	// Validation of Raft requests.
 	{
 		4, "the commit index ends with the request", "cluster/transport",
-		"q.LeaderCommitIndex = min(q.LeaderCommitIndex, q.PrevLogEntry+uint64(len(q.Entries)))", "",
+		"q.LeaderCommitIndex = min(q.LeaderCommitIndex, lastEntry(q))", "",
 		"cluster/transport", "TestRule4CommitIndexIsClamped|TestInboxConformance",
 	},
 	{
