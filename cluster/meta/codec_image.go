@@ -170,7 +170,7 @@ func DecodeImage(b []byte) (*Image, error) {
 		r.amqp(img)
 	}
 	if version >= 5 {
-		img.Users, img.ACLs = r.users(), r.allACLs()
+		img.Users, img.ACLs = r.users(img.Version), r.allACLs()
 	}
 	if version >= 6 {
 		img.Parameters = r.allParameters()

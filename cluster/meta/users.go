@@ -1,6 +1,7 @@
 package meta
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"strings"
@@ -46,6 +47,21 @@ type Users struct {
 	ByName map[string]User
 	// Secret is used to derive fake salts for unknown user names. The first SetUsers command sets it.
 	Secret string
+
+	since map[string]uint64 // not encoded; see Since
+}
+
+// Since returns the metadata version from which a user is known to have existed without interruption. That is the
+// version of its creation, or of a later snapshot that this broker has loaded. It differs between brokers, so no command
+// may depend on it.
+func (u *Users) Since(name string) uint64 { return u.since[name] }
+
+// noteSince fills in the result of Since. Users that are not in known get the given version.
+func (u *Users) noteSince(known map[string]uint64, version uint64) {
+	u.since = make(map[string]uint64, len(u.ByName))
+	for name := range u.ByName {
+		u.since[name] = cmp.Or(known[name], version)
+	}
 }
 
 // SetUsers changes credentials atomically.
@@ -115,7 +131,7 @@ func (w *writer) users(u *Users) {
 	})
 }
 
-func (r *reader) users() *Users {
+func (r *reader) users(version uint64) *Users {
 	u := &Users{Secret: r.string()}
 	users := readMap(r, 7, func() User {
 		user := User{}
@@ -131,6 +147,7 @@ func (r *reader) users() *Users {
 	})
 	if len(users) > 0 {
 		u.ByName = users
+		u.noteSince(nil, version)
 	}
 	if u.Secret == "" {
 		if len(users) > 0 {
@@ -193,6 +210,7 @@ func (c SetUsers) apply(e *edit) (any, error) {
 		return nil, refuse(kerr.PolicyViolation, "the cluster has %d users, the limit is %d", len(old.ByName), HardMaxUsers)
 	}
 	e.img.Users = &Users{ByName: next, Secret: old.Secret}
+	e.img.Users.noteSince(old.since, e.img.Version)
 	e.img.Parameters = e.img.Parameters.without(func(key ParameterKey) bool { return key.User != "" && next[key.User] == nil })
 	return nil, nil
 }

@@ -37,7 +37,8 @@ func (u *users) set(name string, mechanism int8, password string) {
 	if password != "" {
 		change.Credential = new(NewCredential(mechanism, password))
 	}
-	img, _, err := meta.Apply(u.img.Load(), 1, meta.SetUsers{Secret: "secret", Changes: []meta.UserChange{change}})
+	old := u.img.Load()
+	img, _, err := meta.Apply(old, old.Version+1, meta.SetUsers{Secret: "secret", Changes: []meta.UserChange{change}})
 	if err != nil {
 		u.t.Fatal(err)
 	}

@@ -2,6 +2,7 @@ package auth
 
 import (
 	"context"
+	"maps"
 	"strings"
 	"sync"
 
@@ -11,7 +12,30 @@ import (
 // sessions tracks the connections that must be closed when their user is deleted.
 type sessions struct {
 	mu     sync.Mutex // guards byUser
-	byUser map[string]map[*func()]struct{}
+	byUser map[string]*userSessions
+}
+
+// userSessions holds the connections of one user, and that user's state at the last check.
+type userSessions struct {
+	ends        map[*func()]struct{}
+	since       uint64
+	credentials meta.User
+}
+
+// endIfDeleted ends the sessions if the user was deleted after the last check. A broker that catches up applies many
+// commands at once, so a new user may already have the name.
+func (u *userSessions) endIfDeleted(users *meta.Users, name string) {
+	if exists(users, name) {
+		since, credentials := users.Since(name), users.ByName[name]
+		same := since == u.since || maps.Equal(credentials, u.credentials)
+		u.since, u.credentials = since, credentials
+		if same {
+			return
+		}
+	}
+	for end := range u.ends {
+		(*end)()
+	}
 }
 
 // EndWithUser calls end when the user is deleted, or immediately if the user does not exist. end must not block, and
@@ -21,27 +45,31 @@ func (g *Guard) EndWithUser(name string, end func()) (forget func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.byUser == nil {
-		s.byUser = map[string]map[*func()]struct{}{}
+		s.byUser = map[string]*userSessions{}
 	}
-	if s.byUser[name] == nil {
-		s.byUser[name] = map[*func()]struct{}{}
+	u := s.byUser[name]
+	if u == nil {
+		u = &userSessions{ends: map[*func()]struct{}{}}
+		s.byUser[name] = u
 	}
-	s.byUser[name][&end] = struct{}{}
-	if !exists(g.o.Image(), name) { // Follow may have handled the deletion before this registration
+	users := g.o.Image().Users
+	u.endIfDeleted(users, name) // The new session must not end with those of an earlier user of this name.
+	u.ends[&end] = struct{}{}
+	if !exists(users, name) { // Follow may have handled the deletion before this registration
 		end()
 	}
 	return func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		delete(s.byUser[name], &end)
-		if len(s.byUser[name]) == 0 {
+		delete(u.ends, &end)
+		if len(u.ends) == 0 && s.byUser[name] == u {
 			delete(s.byUser, name)
 		}
 	}
 }
 
-func exists(img *meta.Image, name string) bool {
-	return img.Users != nil && len(img.Users.ByName[name]) > 0
+func exists(users *meta.Users, name string) bool {
+	return users != nil && len(users.ByName[name]) > 0
 }
 
 // Follow ends the connections of users who are deleted, until ctx ends. changed returns a channel that is closed when there is newer metadata.
@@ -61,13 +89,8 @@ func (s *sessions) endDeleted(image func() *meta.Image) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	img := image() // Metadata from before the lock could lack a new user who has logged in since.
-	for name, list := range s.byUser {
-		if exists(img, name) {
-			continue
-		}
-		for end := range list {
-			(*end)()
-		}
+	for name, u := range s.byUser {
+		u.endIfDeleted(img.Users, name)
 	}
 }
 

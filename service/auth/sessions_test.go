@@ -2,6 +2,7 @@ package auth
 
 import (
 	"context"
+	"strings"
 	"testing"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
@@ -42,6 +43,50 @@ func TestSessionOfANewUserSurvivesAnEarlierChange(t *testing.T) {
 		return withoutBob
 	}
 	followOnce(t.Context(), g)
+}
+
+// A broker that catches up never sees the metadata between the deletion of a user and its new creation.
+func TestSessionEndsIfTheUserIsCreatedAgain(t *testing.T) {
+	for steps, want := range map[string]bool{
+		"delete set":                true,
+		"delete set login":          true,
+		"delete set snapshot":       true,
+		"delete set snapshot login": true,
+		"set":                       false,
+		"set login":                 false,
+		"snapshot":                  false,
+		"set follow snapshot":       false,
+		"snapshot follow set":       false,
+	} {
+		u := newUsers(t)
+		u.set("alice", meta.ScramSHA256, "stolen")
+		u.set("bob", meta.ScramSHA256, "other")
+		g := u.guard(nil, nil)
+		ended := false
+		g.EndWithUser("alice", func() { ended = true })
+		g.EndWithUser("bob", func() { t.Errorf("%s: the session of another user ended", steps) })
+		for step := range strings.FieldsSeq(steps + " follow") {
+			switch step {
+			case "delete":
+				u.set("alice", meta.ScramSHA256, "")
+			case "set":
+				u.set("alice", meta.ScramSHA256, "new")
+			case "login":
+				g.EndWithUser("alice", func() { t.Errorf("%s: the new session ended", steps) })
+			case "snapshot":
+				img, err := meta.DecodeImage(meta.EncodeImage(u.img.Load()))
+				if err != nil {
+					t.Fatal(err)
+				}
+				u.img.Store(img)
+			case "follow":
+				followOnce(t.Context(), g)
+			}
+		}
+		if ended != want {
+			t.Errorf("%s: the old session ended: %v, want %v", steps, ended, want)
+		}
+	}
 }
 
 func followOnce(ctx context.Context, g *Guard) {
