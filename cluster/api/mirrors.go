@@ -119,6 +119,8 @@ type MirrorResult struct {
 	Destroys []string `json:"destroys,omitempty"`
 	// LeftOut lists what the mirror lacked when a failover or reversal began.
 	LeftOut []MirrorNotice `json:"left_out,omitempty"`
+	// Overrides lists the differences between the clusters that a forced reversal decides in favour of this one.
+	Overrides []string `json:"overrides,omitempty"`
 }
 
 // MirrorTransaction is a transaction of the source that is open in a partition's copy.

@@ -181,10 +181,13 @@ func FailoverLoss(m *api.Mirror, now time.Time) string {
 const GapsUnknown = "It is unknown whether whole topics or groups are missing, because no complete reading of the " +
 	"source is on record."
 
-// MirrorGaps names in sentences what a mirror lacks at a promotion, reversal or failover.
+// MirrorGaps names in sentences what a mirror lacks at a promotion, reversal or failover, and what it overrides.
 func MirrorGaps(r *api.MirrorResult) (sentences []string) {
 	if !r.Mirror.LeftOutKnown {
 		sentences = append(sentences, GapsUnknown)
+	}
+	if len(r.Overrides) > 0 {
+		sentences = append(sentences, "This cluster prevails over its source in "+humanize.List(r.Overrides, 10)+".")
 	}
 	notices := slices.Clone(r.LeftOut)
 	for _, n := range r.Mirror.LeftOut {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
+	"regexp"
 	"slices"
 	"testing"
 	"time"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/operations"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
@@ -141,7 +143,12 @@ func TestRuleM15ACLsMoveWithTheirTopic(t *testing.T) {
 
 	testkit.Must(t, b.node.Admin.ChangeACLs(t.Context(), []meta.ACL{wide}, nil))
 	b.refuses(api.MirrorReverse, all, "User:shop") // The source may have meant to revoke them.
-	b.do(api.MirrorReverse, api.MirrorChange{Force: true})
+	for _, dryRun := range []bool{true, false} {
+		result := b.do(api.MirrorReverse, api.MirrorChange{Force: true, DryRun: dryRun})
+		if said := fmt.Sprint(operations.MirrorGaps(result)); !regexp.MustCompile("prevails.*User:shop").MatchString(said) {
+			t.Errorf("a forced reversal does not name what it overrides: %s", said)
+		}
+	}
 	b.awaitState(api.MirrorPromoted)
 	src.awaitRound()
 	testkit.Must(t, equal(src.allowed(), "shop shop"))

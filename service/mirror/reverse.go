@@ -89,7 +89,7 @@ func (s *Service) reverse(ctx context.Context, a *action) error {
 		return fmt.Errorf("%w. Without the source, only `balsa mirror failover %s` is possible", err, m.Name)
 	}
 	defer src.Close()
-	if err := src.checkDifferences(ctx, img, m, s.node.Config()); err != nil && !a.Force && src.balsa {
+	if err := s.checkDifferences(ctx, a, src, img, m); err != nil && src.balsa {
 		return err
 	}
 	s.switching.Lock()

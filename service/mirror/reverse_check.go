@@ -81,8 +81,9 @@ func keepsMore(value, other string) bool {
 	return value != other && (err != nil || (b >= 0 && (a < 0 || a > b)))
 }
 
-// checkDifferences compares both clusters before a reversal, which makes this one prevail.
-func (s *source) checkDifferences(ctx context.Context, img *meta.Image, m *meta.Mirror, b *config.Broker) error {
+// differences compares both clusters before a reversal, which makes this one prevail. With an error, the list may be
+// incomplete.
+func (s *source) differences(ctx context.Context, img *meta.Image, m *meta.Mirror, b *config.Broker) ([]string, error) {
 	ours, selected := ruleSetOf(img), config.ResolveMirror(m.Settings)
 	theirs, err := s.ruleSet(ctx, img)
 	found := slices.Concat(ours.revokedIn(theirs, m, false), ours.limitsNotIn(theirs), theirs.limitsNotIn(ours))
@@ -104,11 +105,25 @@ func (s *source) checkDifferences(ctx context.Context, img *meta.Image, m *meta.
 			}
 		}
 	}
-	if slices.Sort(found); len(found) > 0 {
+	slices.Sort(found)
+	return slices.Compact(found), cmp.Or(err, unread)
+}
+
+// checkDifferences refuses a reversal between clusters that differ. A forced reversal reports the differences instead.
+func (s *Service) checkDifferences(ctx context.Context, a *action, src *source, img *meta.Image, m *meta.Mirror) error {
+	found, err := src.differences(ctx, img, m, s.node.Config())
+	switch {
+	case a.Force:
+		if err != nil {
+			found = slices.Insert(found, 0, fmt.Sprintf("whatever could not be compared (%v)", err))
+		}
+		a.result.Overrides = found
+		return nil
+	case len(found) > 0:
 		return fmt.Errorf("a reversal could undo a revocation or delete data, because the clusters differ in %s. Make "+
-			"them equal, or add --force to let this cluster prevail", humanize.List(slices.Compact(found), 10))
+			"them equal, or add --force to let this cluster prevail", humanize.List(found, 10))
 	}
-	return cmp.Or(err, unread)
+	return err
 }
 
 // checkNoneReturns refuses a switch back to an older version that still has users, passwords or ACLs that were revoked
