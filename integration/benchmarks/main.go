@@ -126,7 +126,7 @@ func main() {
 	flag.StringVar(&o.out, "out", "", "the docs directory for the results (default: only print the figures)")
 	flag.StringVar(&o.only, "only", "", "comma-separated sections to run (default: all)")
 	flag.StringVar(&o.dir, "dir", "", "directory for the brokers' data (default: a temporary one)")
-	flag.DurationVar(&o.within, "within", 54*time.Minute,
+	flag.DurationVar(&o.within, "within", 75*time.Minute,
 		"planned duration of the comparisons, and their limit with -figures; JVMs warm up in the time that is left")
 	flag.BoolVar(&o.figures, "figures", false, "without -only, run only the sections of make benchmarks")
 	flag.StringVar(&o.baseline, "baseline", "",
