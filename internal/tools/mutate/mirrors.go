@@ -187,7 +187,7 @@ var ofMirrors = []removal{
 	},
 	{
 		mi + 15, "a reversal checks for missed revocations", "service/mirror",
-		"err != nil && !a.Force", "err != nil && false",
+		"err != nil && src.balsa", "err != nil && false",
 		"service/mirror", "TestRuleM15ReversalDoesNotUndoAMissedRevocation",
 	},
 	{
