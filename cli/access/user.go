@@ -170,10 +170,8 @@ func withUsers(c *cli.Context, f func(ctx context.Context, adm operations.Client
 	if c.IsSet("profile") {
 		return base.Usagef("--local and --profile cannot be combined")
 	}
-	for _, flag := range base.ConnectFlags() {
-		if name := flag.Names()[0]; c.IsSet(name) {
-			base.Notef(c, "warning: --%s has no effect with --local", name)
-		}
+	for _, name := range base.GivenConnectFlags(c) {
+		base.Notef(c, "warning: --%s has no effect with --local", name)
 	}
 	socket, err := base.FindSocket(c.String("data-dir"))
 	if err != nil {

@@ -85,6 +85,19 @@ func connectFlagValue(c *cli.Context, name string) string {
 	return c.String(name)
 }
 
+// GivenConnectFlags returns the names of the connection flags that are set, except those that the command uses for
+// another purpose.
+func GivenConnectFlags(c *cli.Context) (names []string) {
+	for _, flag := range ConnectFlags() {
+		name := flag.Names()[0]
+		_, ambiguous := flag.(*connectFlag)
+		if c.IsSet(name) && (!ambiguous || connectFlagValue(c, name) != "") {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
 // connectorCache holds the Connector of a running command, so that the command prompts for a password only once.
 type connectorCache struct {
 	once      sync.Once

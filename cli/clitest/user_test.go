@@ -55,6 +55,11 @@ func TestWrongUsers(t *testing.T) {
 		c.fails(line, base.ExitUsage, says)
 	}
 	c.notes("user list --local --data-dir "+t.TempDir(), "--brokers has no effect with --local")
+	c.notes("user list --password-file x --local --data-dir "+t.TempDir(), "--password-file has no effect")
+	_, _, stderr := commands{t, ""}.runWith("secret\n", "user create a --password-file - --local --data-dir "+t.TempDir())
+	if !strings.Contains(stderr, "no broker runs in") || strings.Contains(stderr, "no effect") {
+		t.Errorf("the file with the new user's password is no connection flag: %s", stderr)
+	}
 	commands{t, ""}.fails("user list --local --data-dir "+t.TempDir(), base.ExitUnreachable, "no broker runs in")
 }
 
