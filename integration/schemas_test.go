@@ -54,8 +54,10 @@ func costlySchemas() map[string]costlySchema {
 
 // A broker with a full registry parses, compares, lists and decodes its most expensive inputs, all at once. It has the
 // runtime limit that it would choose in a container of 1 GiB.
+//
+// The test is not parallel. A registration needs a second of CPU time, which the broker may not get within the request's
+// time limit while the clusters of other tests are under load.
 func TestCostlySchemasFitIntoOneGiB(t *testing.T) {
-	t.Parallel()
 	c := harness.StartForTest(t, harness.Options{Nodes: 1, Env: []string{"GOMEMLIMIT=768MiB"}})
 	n, ctx := c.Nodes[0], deadline(t, 8*time.Minute)
 	kafka, err := kgo.NewClient(kgo.SeedBrokers(n.KafkaAddr), kgo.RequestTimeoutOverhead(time.Minute))
