@@ -58,16 +58,22 @@ func spawnDev(c *cli.Context, dir string) (*exec.Cmd, error) {
 			cmd.Args = append(cmd.Args, fmt.Sprintf("--%s=%v", name, c.Value(name)))
 		}
 	}
-	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return nil, err
-	}
-	log, err := os.OpenFile(filepath.Join(dir, devLog), os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	log, err := createDevLog(dir)
 	if err != nil {
 		return nil, err
 	}
 	defer log.Close()
 	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = log, log, detached()
 	return cmd, cmd.Start()
+}
+
+// createDevLog empties the log. It is opened for appending, because the previous process may not have exited yet, and
+// would otherwise write at its old position.
+func createDevLog(dir string) (*os.File, error) {
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return nil, err
+	}
+	return os.OpenFile(filepath.Join(dir, devLog), os.O_WRONLY|os.O_CREATE|os.O_TRUNC|os.O_APPEND, 0o600)
 }
 
 func awaitDetached(c *cli.Context, dir string, cmd *exec.Cmd) error {

@@ -67,6 +67,25 @@ func TestDevRunsInTheBackgroundUntilPurged(t *testing.T) {
 	}
 }
 
+// The process of a stopped cluster may still write to the log when the next one has started.
+func TestLateOutputDoesNotOverwriteTheNextDevLog(t *testing.T) {
+	dir := t.TempDir()
+	previous, err := createDevLog(dir)
+	testkit.Must(t, err)
+	defer previous.Close()
+	fmt.Fprintln(previous, "old")
+
+	next, err := createDevLog(dir)
+	testkit.Must(t, err)
+	defer next.Close()
+	fmt.Fprintln(previous, "late")
+	fmt.Fprintln(next, "ready")
+
+	if text, err := os.ReadFile(next.Name()); string(text) != "late\nready\n" {
+		t.Errorf("the log is %q, %v", text, err)
+	}
+}
+
 // ExitUnreachable would tell purge and --detach that no cluster runs.
 func TestRequestToAFrozenDevFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
