@@ -92,6 +92,24 @@ func ScanProperties(b []byte) (s Scanned, err error) {
 	return s, nil
 }
 
+// Append appends the property list.
+func (s *Scanned) Append(dst []byte) []byte {
+	at := len(dst)
+	dst = append(dst, 0, 0)
+	for p := range properties {
+		switch {
+		case s[p] == nil:
+			continue
+		case p == Headers || p == DeliveryMode || p == Priority || p == Timestamp:
+			dst = append(dst, s[p]...)
+		default:
+			dst = fieldtable.AppendShort(dst, s[p])
+		}
+		dst[at+int(p)/8] |= 0x80 >> (p % 8)
+	}
+	return dst
+}
+
 // ReadProperties decodes a property list. An empty slice has no properties.
 func ReadProperties(b []byte) (p Properties, err error) {
 	if len(b) == 0 {

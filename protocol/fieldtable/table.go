@@ -4,12 +4,14 @@
 package fieldtable
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"maps"
 	"math"
 	"slices"
+	"strconv"
 	"time"
 	"unicode/utf8"
 )
@@ -31,6 +33,23 @@ type Table map[string]any
 type Decimal struct {
 	Scale uint8
 	Value int32
+}
+
+// Append appends the number as text, without rounding: 1234 with scale 2 is 12.34.
+func (d Decimal) Append(dst []byte) []byte {
+	digits := strconv.AppendInt(nil, int64(d.Value), 10)
+	if d.Value < 0 {
+		dst, digits = append(dst, '-'), digits[1:]
+	}
+	if missing := int(d.Scale) + 1 - len(digits); missing > 0 {
+		digits = append(bytes.Repeat([]byte{'0'}, missing), digits...)
+	}
+	point := len(digits) - int(d.Scale)
+	dst = append(dst, digits[:point]...)
+	if d.Scale > 0 {
+		dst = append(append(dst, '.'), digits[point:]...)
+	}
+	return dst
 }
 
 // fixedSize maps the type tag of a fixed-size value to its encoded size, including the tag. Other tags map to 0.
@@ -276,6 +295,12 @@ func Skip(b []byte) (rest []byte, err error) { return skipTable(b, 1) }
 
 // Decode decodes a table that Skip has validated.
 func Decode(b []byte) Table { return table(b[4:]) }
+
+// DecodeValue decodes a value that Each has returned.
+func DecodeValue(b []byte) any {
+	v, _ := value(b)
+	return v
+}
 
 // ReadShort reads a string with a one-byte length. The argument ok is the result of the previous read, so that calls
 // can be chained: if it is false, this read fails too.
