@@ -74,7 +74,7 @@ func TestNumbersAreThoseOfTheCode(t *testing.T) {
 		{"design/queues.md", "wait up to 20 ms for others", "gatherAcks = 20 * time.Millisecond"},
 		{"design/queues.md", "four times the duration of a commit", "gatherCommits = 4"},
 		{"design/queues.md", "or 200 ms in a temporary queue", "gatherLazyAcks = 200 * time.Millisecond"},
-		{"upgrade.md", "\n| 13 | ", "BalsaLevel = 13"},
+		{"upgrade.md", "\n| 14 | ", "BalsaLevel = 14"},
 		{"limits.md", "a point every 10 s", "HistoryStep = 10 * time.Second"},
 		{"limits.md", "Lag charts per broker | 10,000 |", "maxSeries = 10_000"},
 		{"limits.md", "page of messages | 64 MiB |", "readBytes = 64 << 20"},

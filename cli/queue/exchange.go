@@ -73,7 +73,7 @@ Examples:
   balsa exchange declare orders --type topic
   balsa exchange declare orders --type topic --argument alternate-exchange=unrouted`,
 		Flags: managementFlags(
-			&cli.StringFlag{Name: "type", Aliases: []string{"t"}, Value: "direct", Usage: "direct, topic, fanout, headers, x-consistent-hash or x-delayed-message"},
+			&cli.StringFlag{Name: "type", Aliases: []string{"t"}, Value: "direct", Usage: "direct, topic, fanout, headers, x-consistent-hash, x-local-random or x-delayed-message"},
 			argumentFlag("exchange `ARGUMENT=VALUE`"),
 			&cli.BoolFlag{Name: "auto-delete", Usage: "delete the exchange when its last binding is removed"},
 			&cli.BoolFlag{Name: "internal", Usage: "accept messages only from other exchanges"},

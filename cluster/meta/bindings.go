@@ -20,6 +20,11 @@ func (s *Bindings) Len() int { return s.set.Len() }
 // All yields the bindings in order. Those with the same target are adjacent.
 func (s *Bindings) All() iter.Seq[*Binding] { return s.set.Each }
 
+// From is like All, but starts at the position of b.
+func (s *Bindings) From(b *Binding) iter.Seq[*Binding] {
+	return func(yield func(*Binding) bool) { s.set.EachFrom(b, yield) }
+}
+
 // Has reports whether b is in the set.
 func (s *Bindings) Has(b *Binding) bool { return s.set.Get(b) != nil }
 

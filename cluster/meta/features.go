@@ -33,11 +33,16 @@ const (
 	//	11 see MirrorLevel and RemoteLevel
 	//	12 see EpochLevel
 	//	13 see SchemaLevel
+	//	14 see LinkLevel
 	FeatureBalsa = "balsa.version"
 )
 
 // BalsaLevel is the balsa.version of this version of Balsa.
-const BalsaLevel = 13
+const BalsaLevel = 14
+
+// LinkLevel is the balsa.version that adds AMQP 1.0 and random exchanges. Older brokers would stop at ledger commands
+// with credit or annotations.
+const LinkLevel = 14
 
 // EpochLevel is the balsa.version that adds leader epochs for stand-ins and for recreated topics. Older brokers would
 // elect leaders in terms that these epochs have taken.

@@ -11,6 +11,7 @@ import (
 const (
 	DelayedExchange = "x-delayed-message"
 	HashExchange    = "x-consistent-hash"
+	RandomExchange  = "x-local-random"
 
 	AlternateArgument    = "alternate-exchange" // also a key of policies
 	DelayedTypeArgument  = "x-delayed-type"

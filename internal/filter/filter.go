@@ -65,11 +65,17 @@ func Tags(expression string) (*Filter, error) {
 }
 
 // SQL compiles a condition.
-func SQL(expression string) (*Filter, error) {
+func SQL(expression string) (*Filter, error) { return compile(expression, false) }
+
+// AMQPSQL compiles a condition in the dialect of AMQP 1.0 filter expressions. There, double quotes enclose text,
+// brackets enclose a name, and the division of integers truncates. It adds %, UTC() and binary constants such as 0xff.
+func AMQPSQL(expression string) (*Filter, error) { return compile(expression, true) }
+
+func compile(expression string, amqp bool) (*Filter, error) {
 	if len(expression) > MaxLength {
 		return nil, &SyntaxError{Msg: fmt.Sprintf("the expression has %d bytes, the limit is %d", len(expression), MaxLength)}
 	}
-	p := &parser{text: expression}
+	p := &parser{text: expression, amqp: amqp}
 	p.advance()
 	n := p.condition(0)
 	if p.err == nil && p.now.kind != end {

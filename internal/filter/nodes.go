@@ -1,6 +1,9 @@
 package filter
 
-import "math"
+import (
+	"math"
+	"time"
+)
 
 // node is a node of the syntax tree. A condition evaluates to a boolean, or to the zero Value if it is unknown.
 type node interface {
@@ -18,6 +21,12 @@ type property string
 
 func (n property) eval(get func(string) Value) Value { return get(string(n)) }
 func (n property) walk(f func(node))                 { f(n) }
+
+// clock evaluates to the current time in Unix ms.
+type clock struct{}
+
+func (clock) eval(func(string) Value) Value { return Int(time.Now().UnixMilli()) }
+func (n clock) walk(f func(node))           { f(n) }
 
 type not struct{ x node }
 
@@ -167,6 +176,9 @@ type arithmetic struct {
 	a, b node
 }
 
+// truncatingDivision is the operator of a division that drops the remainder of two integers.
+const truncatingDivision = '\\'
+
 func (n arithmetic) eval(get func(string) Value) Value {
 	a, first := n.a.eval(get).number()
 	b, second := n.b.eval(get).number()
@@ -186,6 +198,8 @@ func (n arithmetic) eval(get func(string) Value) Value {
 		x -= y
 	case '*':
 		x *= y
+	case '%':
+		return Value{} // it is defined only for integers
 	default:
 		x /= y
 	}
@@ -211,8 +225,11 @@ func integers(op byte, a, b int64) (Value, bool) {
 		c := a * b
 		return Int(c), c/b == a && (a != math.MinInt64 || b != -1) && (b != math.MinInt64 || a != -1)
 	}
-	if b == 0 || a == math.MinInt64 && b == -1 || a%b != 0 {
+	if b == 0 || a == math.MinInt64 && b == -1 || (op == '/' && a%b != 0) {
 		return Value{}, false
+	}
+	if op == '%' {
+		return Int(a % b), true
 	}
 	return Int(a / b), true
 }

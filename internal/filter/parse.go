@@ -1,6 +1,7 @@
 package filter
 
 import (
+	"encoding/hex"
 	"fmt"
 	"math"
 	"slices"
@@ -23,7 +24,8 @@ import (
 //	factor:     (+ | -) factor | number | 'text' | TRUE | FALSE | name | "name" | ( condition )
 type parser struct {
 	text string
-	at   int // the position after the current token
+	amqp bool // see AMQPSQL
+	at   int  // the position after the current token
 	now  token
 	err  *SyntaxError
 }
@@ -71,6 +73,12 @@ func (p *parser) advance() {
 	switch {
 	case r == '\'' || r == '"':
 		p.quoted(byte(r))
+		return
+	case p.amqp && r == '[':
+		p.quoted(']')
+		return
+	case p.amqp && strings.HasPrefix(rest, "0x"):
+		p.binary(rest[2:])
 		return
 	case r >= '0' && r <= '9' || r == '.' && len(rest) > 1 && rest[1] >= '0' && rest[1] <= '9':
 		size = numberLength(rest)
@@ -132,12 +140,23 @@ func (p *parser) quoted(quote byte) {
 		}
 		p.at = i + 1
 		p.now.s, p.now.kind = b.String(), quotedText
-		if quote == '"' {
+		if quote == ']' || (quote == '"' && !p.amqp) {
 			p.now.kind = quotedName
 		}
 		return
 	}
 	p.fail("the closing %c is missing", quote)
+}
+
+// binary reads the hexadecimal digits at the start of s as text.
+func (p *parser) binary(s string) {
+	digits := s[:len(s)-len(strings.TrimLeft(s, "0123456789abcdefABCDEF"))]
+	b, err := hex.DecodeString(digits)
+	p.at += len("0x") + len(digits)
+	p.now.s, p.now.kind = string(b), quotedText
+	if err != nil {
+		p.fail("a binary constant needs an even number of digits")
+	}
 }
 
 // keyword consumes the current token if it is the keyword w, and reports whether it did.
@@ -340,7 +359,10 @@ func (p *parser) product(depth int) node { return p.chain(depth, p.factor, "*", 
 // chain parses operands that are joined by the left-associative operators a and b.
 func (p *parser) chain(depth int, operand func(int) node, a, b string) node {
 	x := operand(depth)
-	for op := p.now.s; p.sign(a) || p.sign(b); op = p.now.s {
+	for op := p.now.s; p.sign(a) || p.sign(b) || (p.amqp && b == "/" && p.sign("%")); op = p.now.s {
+		if p.amqp && op == "/" {
+			op = string(truncatingDivision)
+		}
 		x = arithmetic{op[0], x, operand(depth)}
 	}
 	return x
@@ -370,6 +392,9 @@ func (p *parser) factor(depth int) node {
 	case t.kind == quotedName:
 		p.advance()
 		return property(t.s)
+	case p.amqp && strings.HasPrefix(p.text[p.at:], "(") && p.keyword("UTC"):
+		p.must(p.sign("(") && p.sign(")"), ")")
+		return clock{}
 	case p.keyword("TRUE"):
 		return constant{boolean(true)}
 	case p.keyword("FALSE"):

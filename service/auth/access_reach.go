@@ -142,7 +142,7 @@ func (w *walk) take(route options.Route, from step) {
 func (w *walk) route(next step) {
 	w.message = message.Message{Exchange: next.exchange, RoutingKey: next.key, Properties: w.properties, Letter: true}
 	// The router ignores malformed headers here, as it does when it really dead-letters the message.
-	w.targets, _ = router.RouteLetter(w.q.img, w.vhost, &w.message, w.targets[:0])
+	w.targets = router.Possible(w.q.img, w.vhost, &w.message, w.targets[:0])
 	w.arriveAtTargets(next)
 }
 

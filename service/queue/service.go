@@ -111,6 +111,7 @@ type (
 
 	Consume        = consumer.Consume
 	Consumer       = consumer.Consumer
+	Link           = consumer.Link
 	Outcome        = consumer.Outcome
 	Mailbox        = consumer.Mailbox
 	OffsetConsumer = consumer.OffsetConsumer

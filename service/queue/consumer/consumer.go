@@ -26,6 +26,10 @@ type Consume struct {
 	Arguments fieldtable.Table
 	Wake      func()      // called when Take may have deliveries; must not block
 	Cancelled func(error) // called once if the queue is deleted or the broker cancels the consumer
+	// Filter, if set, selects the messages of a stream on this broker. It may be called concurrently.
+	Filter func(*message.Message) bool
+
+	link bool // see OpenLink
 }
 
 // ZeroWindow is a prefetch value that pauses a consumer: the consumer stays attached, but Take returns nothing. (A
@@ -79,12 +83,15 @@ func (s *Consumers) Consume(ctx context.Context, o Consume) (Consumer, error) {
 	if !t.HasLedger() {
 		return s.consumeStream(ctx, o, t)
 	}
+	if o.Filter != nil {
+		return nil, refusal.Errorf(refusal.Unsupported, "'%s' is a queue, and only streams support filters", o.Queue)
+	}
 	parsed, err := options.ForQueueConsumer(s.Node.Image(), t, o.Arguments)
 	if err != nil {
 		return nil, err
 	}
 	c := &queueConsumer{o: o, priority: parsed.Priority, nacked: nackedIn(t), autoDelete: t.Queue.AutoDelete}
-	c.grows = !o.NoAck && t.Queue.Type() == "classic"
+	c.grows = !o.NoAck && (o.link || t.Queue.Type() == "classic")
 	if o.Exclusive && options.FlagsOf(t.Queue.Arguments).SingleActive {
 		return nil, refusal.Errorf(refusal.Forbidden,
 			"queue '%s' has a single active consumer, so it takes no exclusive one", o.Queue)

@@ -11,6 +11,7 @@ import (
 	clusterwire "github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/internal/binfields"
 	"github.com/balsa-broker/balsa/internal/memory"
+	"github.com/balsa-broker/balsa/service/queue/ledger"
 	"github.com/balsa-broker/balsa/service/queue/message"
 	"github.com/balsa-broker/balsa/service/queue/refusal"
 	"github.com/balsa-broker/balsa/service/queue/rpc"
@@ -157,6 +158,18 @@ func (m *Mailbox) Limit(int) {}
 func (m *Mailbox) Reclaimed(...uint64) bool { return false }
 
 func (m *Mailbox) Flush(context.Context) error { return nil }
+
+// Grant and Annotate do nothing either, because a mailbox has only one consumer.
+func (m *Mailbox) Grant(int, bool) {}
+
+func (m *Mailbox) Annotate(Outcome, ledger.Annotations, ...uint64) {}
+
+// Drained implements Link.
+func (m *Mailbox) Drained() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return len(m.waiting) == 0
+}
 
 func (s *Consumers) serveReply(ctx context.Context, _ int32, b []byte) ([]byte, error) {
 	if len(b) == 0 {

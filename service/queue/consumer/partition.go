@@ -28,6 +28,7 @@ type partitionConsumer struct {
 	isListed   bool                                // the consumer is in session.settling
 	cancelled  bool                                // the consumer gets no new deliveries
 	refused    error
+	credit     partitionCredit // only for a Link
 }
 
 // attached returns a channel that receives the result once the session's pending commands are committed.
@@ -66,7 +67,11 @@ func (p *partitionConsumer) attachCommand() ledger.Command {
 
 // attachLocked attaches the consumer in the current session, and opens a session if there is none.
 func (p *partitionConsumer) attachLocked() {
-	p.session.addLocked(p.attachCommand())
+	if p.consumer.o.link {
+		p.addCreditLocked(p.attachCommand())
+	} else {
+		p.session.addLocked(p.attachCommand())
+	}
 	p.attachedIn = p.session.number
 }
 
@@ -105,6 +110,9 @@ func (p *partitionConsumer) take(list []rpc.Delivery, limit int) []rpc.Delivery 
 	n := min(limit-len(list), len(p.buffer))
 	list = append(list, p.buffer[:n]...)
 	p.dropLocked(n)
+	if p.consumer.o.link {
+		p.consumer.credit.Add(-int64(n))
+	}
 	p.grantCreditLocked()
 	return list
 }
@@ -128,7 +136,7 @@ var storedOutcomes = [...]ledger.Outcome{
 	Rejected: ledger.Rejected,
 }
 
-func (p *partitionConsumer) settle(o Outcome, numbers []uint64) {
+func (p *partitionConsumer) settle(o Outcome, a ledger.Annotations, numbers []uint64) {
 	x := p.session
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -140,6 +148,9 @@ func (p *partitionConsumer) settle(o Outcome, numbers []uint64) {
 		urgent, x.gotSettled = !p.looping, time.Now()
 	}
 	stored := storedOutcomes[o]
+	if a != nil {
+		p.takeSettledLocked() // earlier outcomes must not get the annotations
+	}
 	for _, public := range numbers {
 		n := public & (1<<numberBits - 1)
 		if n <= p.base || n > p.base+p.received {
@@ -155,12 +166,20 @@ func (p *partitionConsumer) settle(o Outcome, numbers []uint64) {
 			p.settled[stored] = append(ranges, ledger.Range{First: n, Last: n})
 		}
 	}
-	if !p.isListed {
-		p.isListed = true
-		x.settling = append(x.settling, p)
+	if a != nil {
+		p.annotateLocked(stored, a)
 	}
+	p.listLocked()
 	p.forgetLocked()
 	x.sendLocked(urgent || o != Acked || x.lazy && !p.lazy())
+}
+
+// listLocked makes the session call takeSettledLocked before its next request.
+func (p *partitionConsumer) listLocked() {
+	if !p.isListed {
+		p.isListed = true
+		p.session.settling = append(p.session.settling, p)
+	}
 }
 
 // lazy reports whether the consumer's acknowledgements may wait longer than usual. That is so if the client did not send
@@ -174,7 +193,7 @@ func (p *partitionConsumer) forgetLocked() {
 	}
 }
 
-// takeSettledLocked turns the collected outcomes into commands.
+// takeSettledLocked turns the collected outcomes, and a change of credit, into commands.
 func (p *partitionConsumer) takeSettledLocked() {
 	p.isListed, p.gathered = false, 0
 	for o, ranges := range p.settled {
@@ -187,6 +206,9 @@ func (p *partitionConsumer) takeSettledLocked() {
 			ranges = ranges[n:]
 		}
 		p.settled[o] = nil
+	}
+	if p.credit.outdated && p.attachedLocked() {
+		p.attachLocked()
 	}
 }
 

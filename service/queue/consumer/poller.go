@@ -198,6 +198,9 @@ func (x *session) receiveLocked(id uint64, d rpc.Delivery) *queueConsumer {
 		return nil
 	}
 	p.arrived += d.Message.Size()
+	if p.consumer.o.link && d.Number > p.received+1 { // the deliveries in between have used credit
+		p.updateCreditLocked()
+	}
 	p.received = d.Number
 	p.unsettled++
 	d.Number += p.base
@@ -215,6 +218,9 @@ func (x *session) skipLocked(id, number uint64) *queueConsumer {
 		return nil
 	}
 	p.received = number
+	if p.consumer.o.link {
+		p.updateCreditLocked()
+	}
 	if !p.once {
 		return nil
 	}

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/service/queue/ledger"
@@ -22,12 +23,15 @@ type queueConsumer struct {
 	grows      bool                 // a prefetch of 0 is truly unlimited, as in RabbitMQ's classic queues
 	extra      atomic.Int64         // if c.grows is set, the ledger's prefetch is `unlimited` plus this value
 	parts      []*partitionConsumer // one for each partition; immutable
+	credit     atomic.Int64         // the remaining credit of a Link
 
 	mu      sync.Mutex // guards the fields below
 	turn    int
 	taken   int  // deliveries that the client has not settled
 	starved bool // the prefetch is exhausted, and more deliveries are buffered
 	closed  bool
+	surplus *time.Timer // see watchSurplusLocked
+	lowered bool        // credit was taken back, so ledgers may have assigned more than their last limit
 }
 
 const (
@@ -59,6 +63,9 @@ func (c *queueConsumer) Take(limit int) (list []rpc.Delivery) {
 		c.turn = (c.turn + 1) % len(c.parts)
 	}
 	c.taken += len(list)
+	if c.o.link && len(list) > 0 {
+		c.watchSurplusLocked()
+	}
 	c.growPrefetchLocked()
 	c.starved = limited && slices.ContainsFunc(c.parts, (*partitionConsumer).hasBuffered)
 	return list
@@ -76,7 +83,9 @@ func (c *queueConsumer) growPrefetchLocked() {
 	c.sendPrefetch()
 }
 
-func (c *queueConsumer) Settle(o Outcome, numbers ...uint64) {
+func (c *queueConsumer) Settle(o Outcome, numbers ...uint64) { c.settle(o, nil, numbers) }
+
+func (c *queueConsumer) settle(o Outcome, a ledger.Annotations, numbers []uint64) {
 	if o == Nacked {
 		o = c.nacked
 	}
@@ -87,7 +96,7 @@ func (c *queueConsumer) Settle(o Outcome, numbers ...uint64) {
 			n++
 		}
 		if index < uint64(len(c.parts)) {
-			c.parts[index].settle(o, numbers[i:n])
+			c.parts[index].settle(o, a, numbers[i:n])
 		}
 		i = n
 	}
@@ -148,7 +157,9 @@ func (c *queueConsumer) Close() {
 	over := c.closed
 	c.closed = true
 	c.mu.Unlock()
-	if !over {
+	if !over && c.o.link {
+		c.detach(ledger.Released)
+	} else if !over {
 		c.detach(ledger.Modified)
 	}
 }
@@ -184,15 +195,10 @@ func (c *queueConsumer) Limit(prefetch int) {
 
 // sendPrefetch sends the current prefetch to the ledgers.
 func (c *queueConsumer) sendPrefetch() {
-	for _, p := range c.parts {
-		x := p.session
-		x.mu.Lock()
-		if x.parts[p.id] == p && !p.cancelled {
-			x.addLocked(p.attachCommand())
-			x.sendLocked(true)
-		}
-		x.mu.Unlock()
-	}
+	c.eachAttached(func(p *partitionConsumer) {
+		p.attachLocked()
+		p.session.sendLocked(true)
+	})
 }
 
 func (c *queueConsumer) Flush(ctx context.Context) error {

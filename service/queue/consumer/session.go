@@ -53,6 +53,7 @@ type session struct {
 	asking   bool // the goroutine session.askLeader is running
 	lazy     bool // session.send is waiting for gatherLazyAcks
 
+	annotated   int              // the size of the annotations in x.commands
 	gotSettled  time.Time        // when the message of a get was last settled
 	commitTimes [2]time.Duration // how long the last two successful requests took
 
@@ -172,7 +173,7 @@ func (x *session) send() {
 			return
 		}
 		number := x.number
-		some := x.commands[:min(len(x.commands), sendAtOnce)]
+		some := x.nextCommandsLocked()
 		payload := rpc.Request(x.key, rpc.OpCommands)
 		payload = ledger.AppendCommands(payload, some)
 		x.mu.Unlock()
@@ -201,12 +202,22 @@ func (x *session) send() {
 			if status.Session == number && status.Open {
 				x.refuseLocked(status.Refusals)
 				x.commitLocked(status.LastCommand)
+				x.noteDrainsLocked(status.Drains)
 			} else {
 				x.restartLocked(status.Session)
 			}
 		}
 		x.mu.Unlock()
 	}
+}
+
+// nextCommandsLocked returns the commands for one request.
+func (x *session) nextCommandsLocked() []ledger.Command {
+	n := 0
+	for size := 0; n < min(len(x.commands), sendAtOnce) && size < ledger.MaxFrame; n++ {
+		size += x.commands[n].Annotations.Size()
+	}
+	return x.commands[:n]
 }
 
 // beginGatherLocked returns how long the collected outcomes may wait for others.
@@ -252,6 +263,7 @@ func (x *session) refuseLocked(list []rpc.AttachRefusal) {
 func (x *session) commitLocked(last uint64) {
 	n := 0
 	for n < len(x.commands) && x.commands[n].Seq <= last {
+		x.annotated -= x.commands[n].Annotations.Size()
 		n++
 	}
 	if x.commands = x.commands[n:]; len(x.commands) == 0 {
@@ -275,7 +287,7 @@ func (x *session) restartLocked(seen uint64) {
 		w.done <- rpc.ErrSessionEnded
 	}
 	x.waiters, x.commands, x.settling = nil, nil, x.settling[:0]
-	x.number = 0
+	x.number, x.annotated = 0, 0
 	if seen > 0 {
 		x.s.raiseIncarnation(seen)
 	}

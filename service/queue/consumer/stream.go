@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"math"
+	"slices"
 	"sync"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
@@ -36,15 +37,18 @@ type streamConsumer struct {
 	taken   int // deliveries that the client has not acknowledged
 	stopped bool
 	drained *sync.Cond // signalled when buffer shrinks, the prefetch has room, or the consumer ends
+
+	positions map[meta.PartitionKey]int64 // the next offset of each partition, or 0 until it is known
+	drain     streamDrain
 }
 
 // consumeStream adds a consumer to a stream. If the consumer starts at the end, that offset is fixed before
 // consumeStream returns.
 func (s *Consumers) consumeStream(ctx context.Context, o Consume, t *meta.Topic) (Consumer, error) {
-	if o.NoAck {
+	if o.NoAck && !o.link {
 		return nil, refusal.Errorf(refusal.Unsupported, "consuming from stream '%s' with no-ack", o.Queue)
 	}
-	if o.Prefetch == 0 {
+	if o.Prefetch == 0 && !o.link {
 		return nil, refusal.Errorf(refusal.Invalid, "consumer prefetch count is not set for stream '%s'", o.Queue)
 	}
 	parsed, err := options.ForStreamConsumer(s.Node.Image(), t, o.Arguments)
@@ -70,6 +74,7 @@ func (s *Consumers) consumeStream(ctx context.Context, o Consume, t *meta.Topic)
 	if only >= 0 {
 		f.reading = math.MaxInt
 	}
+	f.positions = map[meta.PartitionKey]int64{}
 	f.drained = sync.NewCond(&f.mu)
 	f.ctx, f.cancel = context.WithCancel(s.Ctx)
 	context.AfterFunc(f.ctx, func() {
@@ -81,7 +86,7 @@ func (s *Consumers) consumeStream(ctx context.Context, o Consume, t *meta.Topic)
 	})
 	for i := range t.Partitions {
 		if only < 0 || only == i {
-			s.Go(func() { f.read(s, meta.PartitionKey{Topic: t.ID, Partition: int32(i)}, where, begin[i]) })
+			f.start(meta.PartitionKey{Topic: t.ID, Partition: int32(i)}, where, begin[i])
 		}
 	}
 	return f, nil
@@ -100,6 +105,16 @@ func (s *Consumers) streamEnd(ctx context.Context, key meta.PartitionKey) (int64
 		return 0, clusterwire.ErrMalformed
 	}
 	return end, nil
+}
+
+// start begins to read a partition.
+func (f *streamConsumer) start(key meta.PartitionKey, where byte, at int64) {
+	if where == rpc.FromOffset {
+		f.advance(key, at)
+	} else {
+		f.advance(key, 0)
+	}
+	f.s.Go(func() { f.read(f.s, key, where, at) })
 }
 
 // read reads one partition until the consumer ends.
@@ -135,6 +150,7 @@ func (f *streamConsumer) read(s *Consumers, key meta.PartitionKey, where byte, a
 			next := int64(r.Uvarint())
 			if err = f.receive(&r, uint64(key.Partition)<<numberBits); err == nil {
 				where, at = rpc.FromOffset, next
+				f.advance(key, next)
 				pause.Reset()
 				continue
 			}
@@ -173,13 +189,19 @@ func (f *streamConsumer) readNewPartitions(s *Consumers, topic meta.TopicID) {
 	t := s.Node.Image().TopicByID(topic)
 	for ; t != nil && f.reading < len(t.Partitions); f.reading++ {
 		key := meta.PartitionKey{Topic: topic, Partition: int32(f.reading)}
-		s.Go(func() { f.read(s, key, rpc.FromFirst, 0) })
+		f.start(key, rpc.FromFirst, 0)
 	}
 }
 
 // receive buffers the messages of a response. The messages share memory with the response.
 func (f *streamConsumer) receive(r *binfields.Reader, partition uint64) error {
 	list, err := rpc.ReadDeliveries(r)
+	if f.o.Filter != nil {
+		list = slices.DeleteFunc(list, func(d rpc.Delivery) bool { return f.ctx.Err() != nil || !f.o.Filter(&d.Message) })
+		for i := range list { // a few messages must not keep a whole response in memory
+			list[i].Message = list[i].Message.Clone()
+		}
+	}
 	if len(list) == 0 {
 		return err
 	}

@@ -78,7 +78,9 @@ func New(m *message.Message, d Death) (*Letter, error) {
 	} else if m.BCC != nil {
 		p.Headers[bccHeader] = m.BCC
 	}
-	l.Message = message.Message{Exchange: d.Exchange, RoutingKey: key, Properties: p.Append(nil), Body: m.Body, Letter: true}
+	l.Message = message.Message{
+		Exchange: d.Exchange, RoutingKey: key, Properties: p.Append(nil), Body: m.Body, Sections: m.Sections, Letter: true,
+	}
 	return l, nil
 }
 
@@ -151,7 +153,7 @@ func Revive(m *message.Message) (revived message.Message, queue string, err erro
 	if err != nil {
 		return revived, "", fmt.Errorf("queue: a dead letter: %w", err)
 	}
-	revived = message.Message{Exchange: m.Exchange, RoutingKey: m.RoutingKey, Body: m.Body}
+	revived = message.Message{Exchange: m.Exchange, RoutingKey: m.RoutingKey, Body: m.Body, Sections: m.Sections}
 	// The header is trusted only if the broker wrote it. Otherwise a client could choose the queue.
 	if deaths, _ := p.Headers[deathHeader].([]any); m.Letter && len(deaths) > 0 {
 		latest, _ := deaths[0].(fieldtable.Table)

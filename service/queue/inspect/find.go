@@ -99,7 +99,7 @@ func (s *Inspector) find(ctx context.Context, t *meta.Topic, o *Search) (found S
 						return found, err
 					}
 				}
-				found.Found, size = append(found.Found, f), size+len(f.Key)+len(f.Properties)+len(f.Body)
+				found.Found, size = append(found.Found, f), size+len(f.Key)+len(f.Properties)+len(f.Sections)+len(f.Body)
 			}
 			c[i].from, found.Read = a.Scan.Next, found.Read+a.Scan.Read
 			if len(found.Found) >= o.Limit || size >= findBytes || time.Since(began) >= s.time {

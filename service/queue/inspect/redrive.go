@@ -215,7 +215,8 @@ func (m *mover) count(list []moving) {
 // resolveTarget returns the target of a message, or the reason why the message cannot be moved.
 func (m *mover) resolveTarget(f *Found, mayWrite func(string) bool) (letter moving, reason string) {
 	revived, origin, err := deadletter.Revive(&message.Message{
-		Exchange: string(f.Exchange), RoutingKey: string(f.RoutingKey), Properties: f.Properties, Body: f.Body, Letter: f.Letter,
+		Exchange: string(f.Exchange), RoutingKey: string(f.RoutingKey), Properties: f.Properties, Body: f.Body,
+		Sections: f.Sections, Letter: f.Letter,
 	})
 	letter = moving{offset: f.Offset, target: m.o.To, message: revived}
 	if letter.target == "" && origin != topology.Name(m.topic) {

@@ -96,6 +96,7 @@ type Found struct {
 	RoutingKey []byte `json:"routing_key"`
 	Properties []byte `json:"properties"`
 	Body       []byte `json:"body"`
+	Sections   []byte `json:"sections,omitempty"`
 	Size       int    `json:"size"`             // the size of the whole body, even if Body is truncated
 	Letter     bool   `json:"letter,omitempty"` // the message was dead-lettered
 
@@ -273,10 +274,11 @@ func (r *scanner) visit(rec *record.Record) bool {
 	if r.q.Body >= 0 {
 		body = body[:min(len(body), r.q.Body)]
 	}
-	r.bytes += len(rec.Key) + len(m.Properties) + len(body)
+	r.bytes += len(rec.Key) + len(m.Properties) + len(m.Sections) + len(body)
 	r.Found = append(r.Found, Found{
 		Partition: r.parser.Partition, Offset: rec.Offset, Time: rec.Timestamp, Key: bytes.Clone(rec.Key), Exchange: []byte(m.Exchange),
-		RoutingKey: []byte(m.RoutingKey), Properties: bytes.Clone(m.Properties), Body: bytes.Clone(body), Size: len(m.Body), Letter: m.Letter,
+		RoutingKey: []byte(m.RoutingKey), Properties: bytes.Clone(m.Properties), Body: bytes.Clone(body),
+		Sections: bytes.Clone(m.Sections), Size: len(m.Body), Letter: m.Letter,
 	})
 	return true
 }

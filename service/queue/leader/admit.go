@@ -177,7 +177,7 @@ func (l *Leadership) admit(x *admitCommands, limits *options.Queue, next, end in
 				l.s.Counters.Filtered.Add(1)
 			}
 			next = m.offset + 1
-			read += len(m.message.Body) + len(m.message.Properties)
+			read += m.message.Size()
 			if x.size >= admitSize || (match != nil && l.ctx.Err() != nil) {
 				return nil //nolint:nilerr // one batch may have more records than a command takes, and the caller notices the end of the leadership
 			}

@@ -39,14 +39,16 @@ func (s *Leaders) serveLedger(ctx context.Context, from int32, payload []byte) (
 			if !l.prepareCommands() {
 				return nil, rpc.ErrNotLeader
 			}
-			if slices.ContainsFunc(commands, func(c ledger.Command) bool { return c.Once && c.Prefetch > 0 }) {
+			if slices.ContainsFunc(commands, func(c ledger.Command) bool { return c.Drain || (c.Once && c.Prefetch > 0) }) {
 				l.AwaitAdmitted(ctx)
 			}
 			if err := l.propose(&proposal{commands: commands}); err != nil {
 				return nil, err
 			}
 		}
-		l.View(func(state *ledger.Ledger) { st.Refusals = refusals(state, commands) })
+		l.View(func(state *ledger.Ledger) {
+			st.Refusals, st.Drains = refusals(state, commands), drains(state, commands)
+		})
 	case rpc.OpStatus:
 		if l.autoDeleting() {
 			l.schedule(0)
@@ -107,6 +109,17 @@ func refusals(state *ledger.Ledger, commands []ledger.Command) (list []rpc.Attac
 			}
 		} else if !state.Attached(who) {
 			list = append(list, rpc.AttachRefusal{Consumer: c.Consumer, Reason: rpc.ReasonOf(state.CheckAttach(c.Exclusive, false))})
+		}
+	}
+	return list
+}
+
+// drains lists the results of the commands with Drain.
+func drains(state *ledger.Ledger, commands []ledger.Command) (list []rpc.Drain) {
+	for i := range commands {
+		if c := &commands[i]; c.Drain {
+			last := state.CreditUsed(ledger.Consumer{Session: c.Session, ID: c.Consumer})
+			list = append(list, rpc.Drain{Consumer: c.Consumer, Seq: c.Seq, Last: last})
 		}
 	}
 	return list

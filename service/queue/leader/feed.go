@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/balsa-broker/balsa/cluster/meta"
 	clusterwire "github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/internal/binfields"
 	"github.com/balsa-broker/balsa/service/queue/host"
@@ -57,65 +58,6 @@ type deliveryFeed struct {
 type credit struct {
 	l                           *Leadership
 	session, consumer, received uint64
-}
-
-// feedState is what a feed has sent about one partition.
-type feedState struct {
-	session   uint64
-	open      bool
-	asleep    bool                 // the gateway was told not to deliver, because the partition sleeps
-	sent      map[uint64]sentState // by consumer
-	pending   []uint64             // consumers with unsent deliveries, without duplicates
-	isPending map[uint64]bool
-	pruneAt   int // prune runs when t.sent has this many entries
-}
-
-// sentState is the number of the last delivery sent to a consumer, and the bytes sent since its last credit.
-type sentState struct {
-	number uint64
-	bytes  int
-	full   bool // ItemWindowFull was sent
-}
-
-// appendFull tells the gateway that a consumer has used up its byte limit (window), unless the gateway was already
-// told.
-func (t *feedState) appendFull(b []byte, consumer uint64, window int) []byte {
-	was := t.sent[consumer]
-	if was.full || window >= rpc.WindowBytes {
-		return b
-	}
-	was.full = true
-	t.sent[consumer] = was
-	return binary.AppendUvarint(append(b, rpc.ItemWindowFull), consumer)
-}
-
-func newFeedState(session uint64) *feedState {
-	return &feedState{session: session, sent: map[uint64]sentState{}, isPending: map[uint64]bool{}, pruneAt: pruneSent}
-}
-
-// pruneSent is how many entries feedState.sent may gain between two calls of prune. The map keeps growing because every
-// basic.get is a new consumer.
-const pruneSent = 1000
-
-// prune forgets the consumers that the ledger no longer has.
-func (t *feedState) prune(state *ledger.Ledger, broker int32) {
-	if len(t.sent) < t.pruneAt {
-		return
-	}
-	kept := map[uint64]sentState{}
-	state.EachConsumer(broker, func(id uint64) {
-		if n, ok := t.sent[id]; ok {
-			kept[id] = n
-		}
-	})
-	t.sent, t.pruneAt = kept, 2*len(kept)+pruneSent
-}
-
-func (t *feedState) add(consumer uint64) {
-	if !t.isPending[consumer] {
-		t.isPending[consumer] = true
-		t.pending = append(t.pending, consumer)
-	}
 }
 
 func newFeed(broker int32, run, id uint64) *deliveryFeed {
@@ -266,10 +208,13 @@ func appendLeaderItem(b []byte, item byte, l *Leadership) []byte {
 	return binary.AppendUvarint(b, uint64(l.electedEpoch()))
 }
 
-// assigned is a delivery to a consumer.
-type assigned struct {
-	consumer uint64
-	ledger.Delivery
+func appendSkipped(b []byte, a *assigned) []byte {
+	return binary.AppendUvarint(binary.AppendUvarint(append(b, rpc.ItemSkipped), a.consumer), a.Number)
+}
+
+// sendsSections reports whether all gateways can read Message.Sections. A mirror can bring such messages earlier.
+func (s *Leaders) sendsSections() bool {
+	return s.Node.Image().Feature(meta.FeatureBalsa) >= meta.LinkLevel
 }
 
 // deliver appends the unsent deliveries of one partition. The result `more` reports whether some deliveries did not
@@ -303,14 +248,7 @@ func (w *deliveryFeed) deliver(b []byte, l *Leadership, window int) (_ []byte, m
 				continue // the window is full; a credit puts the consumer back in t.pending
 			}
 			consumer := ledger.Consumer{Session: ledger.Session{Broker: w.broker, Number: session}, ID: id}
-			state.EachUnacked(consumer, t.sent[id].number, func(d ledger.Delivery) bool {
-				if len(list) == deliverAtOnce {
-					t.add(id)
-					return false
-				}
-				list = append(list, assigned{id, d})
-				return true
-			})
+			list = t.appendUnsent(list, state, consumer)
 		}
 	})
 	w.scratch = list
@@ -329,7 +267,7 @@ func (w *deliveryFeed) deliver(b []byte, l *Leadership, window int) (_ []byte, m
 	}
 	start := len(b)
 	var skipped []ledger.Command
-	unreadable := false
+	unreadable, sections := false, l.s.sendsSections()
 	delivered := 0 // bytes
 	for _, id := range full {
 		b = t.appendFull(b, id, window)
@@ -344,6 +282,11 @@ func (w *deliveryFeed) deliver(b []byte, l *Leadership, window int) (_ []byte, m
 			more = true
 			break
 		}
+		if a.ended {
+			b = appendSkipped(b, &a)
+			t.sent[a.consumer] = sentState{number: a.Number, bytes: t.sent[a.consumer].bytes}
+			continue
+		}
 		m, err := l.messages.read(l, a.Offset, end)
 		if expired := err == nil && l.expired(&a.Delivery, &m); expired || errors.Is(err, rpc.ErrNoMessage) {
 			outcome := ledger.Acked
@@ -355,8 +298,7 @@ func (w *deliveryFeed) deliver(b []byte, l *Leadership, window int) (_ []byte, m
 				Ranges: []ledger.Range{{First: a.Number, Last: a.Number}},
 			})
 			m = stored{}
-			b = binary.AppendUvarint(append(b, rpc.ItemSkipped), a.consumer)
-			b = binary.AppendUvarint(b, a.Number)
+			b = appendSkipped(b, &a)
 		} else if err != nil {
 			l.s.Log.Error("A message cannot be read", "queue", l.queue, "offset", a.Offset, "err", err)
 			t.resume(list[i:])
@@ -364,6 +306,10 @@ func (w *deliveryFeed) deliver(b []byte, l *Leadership, window int) (_ []byte, m
 			time.AfterFunc(time.Second, func() { w.markDirty(l) })
 			break
 		} else {
+			m.message.Annotate(a.annotations)
+			if !sections {
+				m.message.Sections = nil
+			}
 			b = reserve(b, &m.message, len(list)-i, window)
 			b = rpc.AppendDelivery(b, a.consumer, &a.Delivery, &m.message)
 			delivered += m.message.Size()
@@ -395,13 +341,6 @@ func reserve(b []byte, m *message.Message, n, window int) []byte {
 		return b
 	}
 	return slices.Grow(b, min(n*size, min(answerBytes-len(b), window)+size))
-}
-
-// resume marks the consumers of unsent deliveries as pending, so that the next answer includes those deliveries.
-func (t *feedState) resume(rest []assigned) {
-	for _, a := range rest {
-		t.add(a.consumer)
-	}
 }
 
 // notifyFeeds tells the feeds of all gateways to check the partition, for example after a change of leader.

@@ -126,6 +126,9 @@ func (l *Leadership) republish(limits *options.Queue, confirm *republication) {
 		confirm.retry()
 		return
 	}
+	var annotations ledger.Annotations
+	l.View(func(state *ledger.Ledger) { annotations = state.Annotations(d.Offset) })
+	m.message.Annotate(annotations)
 	// Many queues may have been reading at the same time.
 	pool, size := &l.s.Memory.Publishes, int64(m.message.Size())
 	if l.republisherFull() {

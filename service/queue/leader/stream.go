@@ -54,7 +54,7 @@ func (s *Leaders) serveStream(ctx context.Context, _ int32, request []byte) ([]b
 	}
 	reader := streamReader{
 		batches: partition.BatchIterator{Log: p, ReadCommitted: true, NoWait: true},
-		parser:  message.Parser{Queue: t.Name, Partition: key.Partition}, next: offset,
+		parser:  message.Parser{Queue: t.Name, Partition: key.Partition}, next: offset, sections: s.sendsSections(),
 	}
 	if len(r.Rest) > 0 {
 		arguments, _, err := fieldtable.Read(r.Rest)
@@ -135,11 +135,12 @@ func ResolveStart(ctx context.Context, p *partition.Partition, where byte, at in
 
 // streamReader builds one answer from a log, skipping aborted transactions.
 type streamReader struct {
-	batches partition.BatchIterator
-	parser  message.Parser
-	next    int64
-	out     []byte
-	partial record.Batch // a batch that was already read and contains the offset r.next, or nil
+	batches  partition.BatchIterator
+	parser   message.Parser
+	next     int64
+	out      []byte
+	partial  record.Batch // a batch that was already read and contains the offset r.next, or nil
+	sections bool         // see sendsSections
 
 	filter  *router.Filter // nil if all messages pass
 	due     time.Time      // when filtering stops, so that the answer arrives before the gateway times out
@@ -182,6 +183,9 @@ func (r *streamReader) read(ctx context.Context) error {
 				m := r.parser.Parse(rec)
 				if r.filter != nil && !r.filter.Match(&m) {
 					return !r.filteredEnough(ctx)
+				}
+				if !r.sections {
+					m.Sections = nil
 				}
 				m.Properties = message.AddInt64(m.Properties, "x-stream-offset", rec.Offset)
 				r.out = rpc.AppendDelivery(r.out, 0, &ledger.Delivery{Number: uint64(rec.Offset), Count: 1}, &m)

@@ -61,6 +61,10 @@ func (l *Ledger) Apply(frame []byte) (removed int64, err error) {
 			l.retire(c)
 			l.forget(c)
 		}
+		if c.drain {
+			c.drain, c.limit = false, c.last
+			l.waiting.drop(c)
+		}
 		l.once[i] = nil
 	}
 	l.once = l.once[:0]
@@ -90,6 +94,9 @@ func (l *Ledger) accept(c *Command) bool {
 // to the consumer's lastSettled.
 func (l *Ledger) apply(c *Command, follows bool) {
 	s := l.session(c.Session.Broker)
+	if c.Credited || c.Annotations != nil {
+		l.linked, l.extended = true, true
+	}
 	switch c.Kind {
 	case Open:
 		if s != nil {
@@ -164,6 +171,7 @@ func (l *Ledger) relocate(offset, due int64) {
 	r.offset = l.takeNext(0).offset
 	l.delayed.insert(pendingRecord{due, r})
 	l.unsettled.remove(offset)
+	l.annotated.add(r.offset, l.annotated.remove(offset))
 	if key, head := l.keys.heads[offset]; head {
 		delete(l.keys.heads, offset)
 		l.keys.heads[r.offset] = key
@@ -196,6 +204,10 @@ func (l *Ledger) attach(s *session, a *Command) {
 		return
 	}
 	c.until = 0
+	c.credited, c.drain, c.limit = a.Credited, a.Drain, a.Limit
+	if c.drain {
+		l.once = append(l.once, c)
+	}
 	c.prefetch = int(a.Prefetch)
 	if c.prefetch == 0 {
 		c.prefetch = defaultPrefetch
@@ -236,6 +248,7 @@ func (l *Ledger) settle(c *consumer, s *Command) {
 				if outcome == Acked {
 					l.traffic.done++
 				}
+				l.annotated.add(c.unacked.list[i].offset, s.Annotations)
 				l.finish(c.unacked.end(i), outcome, s.Due)
 			}
 		}
@@ -295,6 +308,7 @@ func (l *Ledger) offer(r record, due int64) {
 
 func (l *Ledger) markSettled(offset int64) {
 	l.unsettled.remove(offset)
+	l.annotated.remove(offset)
 	l.unblockKey(offset)
 }
 

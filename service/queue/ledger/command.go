@@ -155,6 +155,13 @@ type Command struct {
 	Once      bool
 	Exclusive bool  // Attach: the consumer must be the queue's only consumer
 	Priority  int32 // Attach: higher priorities are served first; values other than 0 need balsa.version 7
+	// Credited makes an Attach without Once set Limit, the highest delivery number that the consumer may be assigned. With
+	// Drain, the credit that this frame cannot use is withdrawn. They need balsa.version 14.
+	Credited, Drain bool
+	Limit           uint64
+
+	// Annotations are added to the records of a Settle that has no Due. They need balsa.version 14.
+	Annotations Annotations
 
 	Outcome Outcome // Settle, Detach
 	// Due is a time in Unix ms. For Settle, it is the earliest redelivery, or 0 to use the retry settings. For
@@ -204,7 +211,8 @@ var ErrCorrupt = errors.New("ledger: invalid or unsupported data")
 //	frame:       version (1 byte), the leader's time in ms, items
 //	session:     1, broker ±, number, seq. The following commands are numbered seq, seq+1, ..., or all 0 if seq is 0
 //	open:        2
-//	attach:      3, consumer, prefetch, flags (1 byte: 1 once, 2 exclusive, 4 a priority ± follows)
+//	attach:      3, consumer, prefetch, flags (1 byte: 1 once, 2 exclusive, 4 a priority ± follows, 8 a limit
+//	             follows, 16 drain)
 //	detach:      4, consumer, outcome (1 byte)
 //	remove:      5, reason (1 byte), ranges
 //	set:         6, setting (1 byte), value ±
@@ -217,6 +225,7 @@ var ErrCorrupt = errors.New("ledger: invalid or unsupported data")
 //	settle:      16 + outcome, consumer, ranges
 //	settle:      32 + outcome, consumer, due ±, ranges
 //	settle:      48 + outcome, consumer, n - 1. It settles the n numbers after the consumer's last settled one
+//	settle:      64 + outcome, consumer, annotations, ranges
 //	ranges:      for each: first - (last of the previous range, or 0) ±, 2 * (last - first) + (1 if more follow)
 const (
 	itemSession    = 1
@@ -234,10 +243,13 @@ const (
 	itemSettle     = 16
 	itemDelayed    = 32
 	itemNext       = 48
+	itemAnnotated  = 64
 
 	flagOnce      = 1
 	flagExclusive = 2
 	flagPriority  = 4
+	flagCredited  = 8
+	flagDrain     = 16
 
 	admitDiscard  = 1
 	admitPriority = 2
@@ -325,7 +337,7 @@ func (e *encoder) follows(c *Command) bool {
 		return false
 	}
 	found.frame = frame
-	return c.Due == 0 && len(c.Ranges) == 1 && c.Ranges[0].First == found.lastSettled+1
+	return c.Due == 0 && len(c.Annotations) == 0 && len(c.Ranges) == 1 && c.Ranges[0].First == found.lastSettled+1
 }
 
 func (e *encoder) append(b []byte, c *Command) []byte {
@@ -345,11 +357,15 @@ func (e *encoder) append(b []byte, c *Command) []byte {
 	case Attach:
 		b = binary.AppendUvarint(append(b, itemAttach), c.Consumer)
 		b = binary.AppendUvarint(b, uint64(c.Prefetch))
-		flags := flag(c.Once, flagOnce) | flag(c.Exclusive, flagExclusive)
+		b = append(b, flag(c.Once, flagOnce)|flag(c.Exclusive, flagExclusive)|flag(c.Priority != 0, flagPriority)|
+			flag(c.Credited, flagCredited)|flag(c.Drain, flagDrain))
 		if c.Priority != 0 {
-			return binary.AppendVarint(append(b, flags|flagPriority), int64(c.Priority))
+			b = binary.AppendVarint(b, int64(c.Priority))
 		}
-		return append(b, flags)
+		if c.Credited {
+			b = binary.AppendUvarint(b, c.Limit)
+		}
+		return b
 	case Detach:
 		b = binary.AppendUvarint(append(b, itemDetach), c.Consumer)
 		return append(b, byte(c.Outcome))
@@ -358,7 +374,10 @@ func (e *encoder) append(b []byte, c *Command) []byte {
 			b = binary.AppendUvarint(append(b, itemNext+byte(c.Outcome)), c.Consumer)
 			return binary.AppendUvarint(b, c.Ranges[0].Last-c.Ranges[0].First)
 		}
-		if c.Due == 0 {
+		if len(c.Annotations) > 0 {
+			b = binary.AppendUvarint(append(b, itemAnnotated+byte(c.Outcome)), c.Consumer)
+			b = appendAnnotations(b, c.Annotations)
+		} else if c.Due == 0 {
 			b = binary.AppendUvarint(append(b, itemSettle+byte(c.Outcome)), c.Consumer)
 		} else {
 			b = binary.AppendUvarint(append(b, itemDelayed+byte(c.Outcome)), c.Consumer)
@@ -419,160 +438,4 @@ func appendRanges(b []byte, ranges []Range) []byte {
 		before = r.Last
 	}
 	return b
-}
-
-// decoder decodes the items of a frame. Its method next stores each command in d.c, whose slices are valid until the
-// following call.
-type decoder struct {
-	r       binfields.Reader
-	c       Command
-	session Session
-	seq     uint64
-	ranges  []Range
-	list    []Admission
-	follows bool // c.Ranges is one range, relative to the consumer's lastSettled
-	err     error
-}
-
-// next decodes the next command. It returns false at the end of the data, or after an error, which it stores in d.err.
-func (d *decoder) next() bool {
-	for len(d.r.Rest) > 0 {
-		item := d.r.Byte()
-		if item == itemSession {
-			broker := d.r.Varint()
-			d.session = Session{Broker: int32(broker), Number: d.r.Uvarint()}
-			d.seq = d.r.Uvarint()
-			if int64(d.session.Broker) != broker {
-				d.r.Fail()
-			}
-			if d.r.Bad {
-				break
-			}
-			continue
-		}
-		d.c, d.follows = Command{Session: d.session, Seq: d.seq}, false
-		if d.seq > 0 {
-			d.seq++
-		}
-		if !d.command(item) || d.r.Bad {
-			break
-		}
-		return true
-	}
-	if d.r.Bad {
-		d.err = fmt.Errorf("%w: a truncated or invalid command", ErrCorrupt)
-	}
-	return false
-}
-
-func (d *decoder) command(item byte) bool {
-	c, r := &d.c, &d.r
-	switch item {
-	case itemOpen:
-		c.Kind = Open
-	case itemAttach:
-		c.Kind, c.Consumer = Attach, r.Uvarint()
-		prefetch, flags := r.Uvarint(), r.Byte()
-		c.Prefetch, c.Once, c.Exclusive = uint32(prefetch), flags&flagOnce != 0, flags&flagExclusive != 0
-		if flags&flagPriority != 0 {
-			priority := r.Varint()
-			c.Priority = int32(priority)
-			d.must(int64(c.Priority) == priority && priority != 0)
-		}
-		d.must(uint64(c.Prefetch) == prefetch && flags <= flagOnce|flagExclusive|flagPriority && c.Consumer > 0)
-	case itemDetach:
-		c.Kind, c.Consumer, c.Outcome = Detach, r.Uvarint(), Outcome(r.Byte())
-		d.must(c.Outcome == Released || c.Outcome == Modified)
-	case itemRemove:
-		c.Kind, c.Reason = Remove, Reason(r.Byte())
-		d.must(c.Reason <= ReasonDeliveryLimit)
-		d.readRanges()
-	case itemSet:
-		c.Kind, c.Setting, c.Value = Set, Setting(r.Byte()), r.Varint()
-		d.must(c.Setting > 0 && c.Setting < SettingsEnd)
-	case itemAdmit:
-		c.Kind, c.First = Admit, d.offset()
-		d.readAdmissions()
-	case itemEndDelay, itemDiscard:
-		c.Kind, c.Discard, c.First, c.Until = EndDelay, item == itemDiscard, d.offset(), r.Varint()
-	case itemReschedule:
-		c.Kind, c.First = Reschedule, d.offset()
-		c.Until, c.Due = r.Varint(), d.offset()
-	case itemRelocate:
-		c.Kind, c.First = Relocate, d.offset()
-		c.Until, c.Copy = r.Varint(), d.offset()
-	case itemDeadLetter:
-		c.Kind, c.First, c.Until = DeadLetterDelayed, d.offset(), r.Varint()
-	default:
-		c.Kind = Settle
-		switch {
-		case item >= itemSettle && item <= itemSettle+byte(Expired):
-			c.Outcome, c.Consumer = Outcome(item-itemSettle), r.Uvarint()
-		case item >= itemDelayed && item <= itemDelayed+byte(Expired):
-			c.Outcome, c.Consumer, c.Due = Outcome(item-itemDelayed), r.Uvarint(), r.Varint()
-		case item >= itemNext && item <= itemNext+byte(Expired):
-			c.Outcome, c.Consumer = Outcome(item-itemNext), r.Uvarint()
-			d.ranges = append(d.ranges[:0], Range{1, r.Uvarint() + 1})
-			c.Ranges, d.follows = d.ranges, true
-			return true
-		default:
-			d.err = fmt.Errorf("%w: command %d", ErrCorrupt, item)
-			return false
-		}
-		d.readRanges()
-	}
-	return true
-}
-
-func (d *decoder) offset() int64 {
-	offset := d.r.Uvarint()
-	d.must(offset <= maxNumber)
-	return int64(offset)
-}
-
-func (d *decoder) readAdmissions() {
-	n := d.r.Uvarint()
-	d.must(n > 0 && n <= MaxRanges)
-	d.list = d.list[:0]
-	for ; n > 0 && !d.r.Bad; n-- {
-		head := d.r.Uvarint()
-		a := Admission{N: uint32(head >> 4), Discard: head&admitDiscard != 0}
-		d.must(uint64(a.N) == head>>4 && a.N > 0)
-		if head&admitPriority != 0 {
-			a.Priority = d.r.Byte()
-		}
-		if head&admitDue != 0 {
-			a.Due = d.r.Varint()
-		}
-		if head&admitKey != 0 {
-			a.Key = d.r.Uint64()
-		}
-		d.list = append(d.list, a)
-	}
-	d.c.Admitted = d.list
-}
-
-func (d *decoder) must(ok bool) {
-	if !ok {
-		d.r.Fail()
-	}
-}
-
-func (d *decoder) readRanges() {
-	d.ranges = d.ranges[:0]
-	before := uint64(0)
-	for {
-		first := before + uint64(d.r.Varint())
-		n := d.r.Uvarint()
-		before = first + n>>1
-		if d.r.Bad || before < first || len(d.ranges) == MaxRanges {
-			d.r.Fail()
-			return
-		}
-		d.ranges = append(d.ranges, Range{first, before})
-		if n&1 == 0 {
-			d.c.Ranges = d.ranges
-			return
-		}
-	}
 }

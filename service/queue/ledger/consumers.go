@@ -13,6 +13,9 @@ type consumer struct {
 	id          uint64
 	prefetch    int
 	until       uint64 // for Command.Once: the highest delivery number allowed in this frame; otherwise 0
+	credited    bool   // see Command.Credited
+	drain       bool   // the credit ends with this frame
+	limit       uint64 // if credited, the highest delivery number allowed
 	exclusive   bool
 	priority    int32
 	last        uint64 // the number of its last delivery
@@ -180,6 +183,9 @@ func (l *Ledger) consumer(c Consumer) *consumer {
 
 // wants reports whether c may be assigned another record.
 func (l *Ledger) wants(c *consumer) bool {
+	if c.credited && c.last >= c.limit {
+		return false
+	}
 	return c.until > c.last || c.prefetch > c.unacked.n && (!l.single || c == l.active && c == l.attached.first())
 }
 
@@ -220,6 +226,7 @@ func (l *Ledger) retire(c *consumer) {
 		l.chooseActive()
 	}
 	c.prefetch, c.until, c.exclusive = 0, 0, false
+	c.credited, c.drain, c.limit = false, false, 0
 	l.waiting.drop(c)
 }
 

@@ -13,6 +13,8 @@
 //	basic.get        Attach with Once, a prefetch of 1 and a new ID. If EachUnacked finds nothing, the queue is empty
 //	basic.cancel     Attach with Once and a prefetch of 0. The consumer is removed when it has settled its records
 //	ack, nack        Settle
+//	flow (AMQP 1.0)  Attach with Credited. After a Drain, CreditUsed returns the last delivery
+//	modified         Settle with Annotations
 //	channel closed   Detach with Modified. Detach of consumer 0 ends the whole session
 //	queue.purge      Remove of all offsets with ReasonPurged. Apply returns the number of removed records
 //	queue.delete     Set Closed with a condition. Then call Closed

@@ -69,7 +69,7 @@ func writeLog(t *testing.T, path string) {
 	t.Helper()
 	r := rand.New(rand.NewPCG(5, 5))
 	l, n := New(), newNaive()
-	n.more = true
+	n.more, n.links = true, true
 	var log, states []byte
 	for entry := range 40 * stateEvery {
 		records, frame := r.Int64N(5)*r.Int64N(2), []byte(nil)

@@ -38,7 +38,7 @@ func TestInspectLikeANaiveLedger(t *testing.T) {
 	for seed := range seeds(t, 40) {
 		r := rand.New(rand.NewPCG(seed, 3))
 		l, n := New(), newNaive()
-		n.more = seed%2 == 1
+		n.more, n.links = seed%2 == 1, seed%4 == 3
 		trackers, offsets := make([]Tracker, 200), make([]int64, 200)
 		for i := range trackers {
 			trackers[i].Offset, offsets[i] = int64(i), int64(i)

@@ -50,6 +50,7 @@ type Ledger struct {
 	byKey          bool
 	forward        bool
 	extended       bool // a setting or priority that needs balsa.version 7 was used
+	linked         bool // credit or annotations were used, which need balsa.version 14; implies extended
 
 	sessions    []*session // sorted by broker
 	republisher consumer   // holds the dead records
@@ -58,9 +59,10 @@ type Ledger struct {
 	active      *consumer  // see chooseActive
 	hadConsumer bool       // the ledger has had a consumer at some time
 
-	ready   pendingList // sorted by priority: see pendingRecord
-	delayed pendingList
-	keys    keys
+	ready     pendingList // sorted by priority: see pendingRecord
+	delayed   pendingList
+	keys      keys
+	annotated annotated
 
 	// Derived from the fields above.
 	unsettled unsettled
@@ -68,7 +70,7 @@ type Ledger struct {
 	consumers int // the number of consumers in l.attached
 	known     int // consumers in all sessions, including canceled ones
 
-	once     []*consumer // consumers attached for the current frame only
+	once     []*consumer // consumers that are attached, or have credit, for the current frame only
 	ended    []record    // scratch space for l.settle
 	removed  int64       // records removed by the current frame
 	stored   int64       // the first offset of the records being added; see Delivery.Immediate
@@ -134,7 +136,8 @@ func (l *Ledger) ClosedBy() int64 { return l.closedBy }
 // Memory estimates the ledger's size in bytes. Records at or above l.next need no memory.
 func (l *Ledger) Memory() int64 {
 	const perRecord, perKey, perConsumer = 32, 200, 300 // including the spare capacity of lists
-	return perRecord*int64(l.unacked+l.pending()) + perKey*int64(len(l.keys.heads)) + perConsumer*int64(l.known)
+	return perRecord*int64(l.unacked+l.pending()) + perKey*int64(len(l.keys.heads)) + perConsumer*int64(l.known) +
+		int64(l.annotated.size) + perKey*int64(len(l.annotated.byOffset))
 }
 
 // Unadmitted returns how many records are waiting for an Admit. It is 0 while the pending limit is reached.
@@ -202,6 +205,14 @@ func (l *Ledger) CheckAttach(exclusive, once bool) error {
 func (l *Ledger) Attached(c Consumer) bool {
 	found := l.consumer(c)
 	return found != nil && found.prefetch > 0
+}
+
+// CreditUsed returns the number of the last delivery to a consumer with credit. It returns 0 for other consumers.
+func (l *Ledger) CreditUsed(c Consumer) uint64 {
+	if found := l.consumer(c); found != nil && found.credited {
+		return found.last
+	}
+	return 0
 }
 
 // EachConsumer calls f for each consumer of a broker's latest session, including canceled ones that still hold records.

@@ -3,6 +3,7 @@ package ledger
 import (
 	"bytes"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"os"
 	"slices"
@@ -27,6 +28,9 @@ func compare(l *Ledger, n *naive) error {
 	start := n.next
 	for o := range n.records {
 		start = min(start, o)
+		if got, want := l.Annotations(o), n.records[o].notes; !maps.Equal(got, want) {
+			return fmt.Errorf("record %d has the annotations %v, want %v", o, got, want)
+		}
 	}
 	for _, x := range []struct {
 		name      string
@@ -119,6 +123,12 @@ func someCommand(r *rand.Rand, n *naive, before []Command) Command {
 		if n.more {
 			c.Priority = r.Int32N(3) - 1
 		}
+		if n.links && !c.Once && r.IntN(3) > 0 {
+			c.Credited, c.Drain, c.Limit = true, r.IntN(3) == 0, r.Uint64N(6)
+			if found := n.find(Consumer{c.Session, c.Consumer}); found != nil {
+				c.Limit += max(found.last, 1) - 1
+			}
+		}
 	case k < 8:
 		c.Kind, c.Outcome = Detach, Released+Outcome(r.IntN(2))
 		if r.IntN(4) == 0 {
@@ -131,6 +141,9 @@ func someCommand(r *rand.Rand, n *naive, before []Command) Command {
 		}
 		if c.Outcome == Released || c.Outcome == Modified {
 			c.Due = max(0, n.time+r.Int64N(30)-20)
+		}
+		if n.links && c.Due == 0 && r.IntN(2) == 0 {
+			c.Annotations = Annotations{fmt.Sprint("x-", r.IntN(3)): fmt.Sprint(r.IntN(9))}
 		}
 		if r.IntN(6) == 0 { // dead letters
 			c.Session, c.Seq, c.Consumer = Session{}, 0, 0
@@ -215,7 +228,7 @@ func TestLikeANaiveLedger(t *testing.T) {
 	for seed := range seeds(t, 40) {
 		r := rand.New(rand.NewPCG(seed, 2))
 		l, n, absolute := New(), newNaive(), New()
-		n.more = seed%2 == 1
+		n.more, n.links = seed%2 == 1, seed%4 == 3
 		for step := range 300 {
 			var what []Command
 			if r.IntN(4) == 0 {

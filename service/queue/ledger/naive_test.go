@@ -23,6 +23,7 @@ type naive struct {
 	chosen                *naiveConsumer         // the active one
 	admitted              int64                  // records from here on were admitted by the present frame
 	more                  bool                   // the test uses what needs balsa.version 7
+	links                 bool                   // the same for version 14
 	records               map[int64]*naiveRecord // below next, not settled
 	sessions              map[int32]*naiveSession
 	consumers             []*naiveConsumer // as they were attached
@@ -39,7 +40,8 @@ type naiveRecord struct {
 	prompt          bool
 	priority        uint8
 	key             uint64 // 0: none
-	behind          bool   // an older record of the key is in the queue
+	notes           Annotations
+	behind          bool // an older record of the key is in the queue
 }
 
 // free says whether a consumer could get the record now.
@@ -51,12 +53,14 @@ type naiveSession struct {
 }
 
 type naiveConsumer struct {
-	name      Consumer
-	prefetch  int
-	once      int
-	exclusive bool
-	last      uint64
-	priority  int32
+	name            Consumer
+	prefetch        int
+	once            int
+	credited, drain bool
+	limit           uint64
+	exclusive       bool
+	last            uint64
+	priority        int32
 }
 
 func newNaive() *naive {
@@ -129,6 +133,9 @@ func (n *naive) sort() {
 	may := func(c *naiveConsumer) bool {
 		if c.once > 0 {
 			return true
+		}
+		if c.credited && c.last >= c.limit {
+			return false
 		}
 		return c.prefetch > len(n.holds(c)) && (!n.single || n.active()[0] == c && n.chosen == c)
 	}
@@ -284,6 +291,9 @@ func (n *naive) apply(time int64, commands []Command) {
 	n.admitted = math.MaxInt64
 	for _, c := range slices.Clone(n.consumers) {
 		c.once = 0
+		if c.drain {
+			c.drain, c.limit = false, c.last
+		}
 		n.clean(c)
 	}
 	n.trim()
@@ -392,6 +402,7 @@ func (n *naive) command(c *Command, s *naiveSession) {
 				n.queue = slices.DeleteFunc(n.queue, func(o *naiveConsumer) bool { return o == found })
 			}
 		}
+		found.credited, found.drain, found.limit = c.Credited, c.Drain, c.Limit
 		found.once, found.prefetch = 0, int(c.Prefetch)
 		if c.Prefetch == 0 {
 			found.prefetch = 2000
@@ -410,6 +421,9 @@ func (n *naive) command(c *Command, s *naiveSession) {
 		for _, r := range c.Ranges {
 			for _, o := range n.holds(found) {
 				if x := n.records[o]; r.First <= x.number && x.number <= min(r.Last, last) {
+					if found != n.worker {
+						maps.Copy(x.notes, c.Annotations)
+					}
 					n.finish(o, c.Outcome, c.Due)
 				}
 			}
@@ -504,7 +518,7 @@ func (n *naive) remove(r Range, reason Reason) {
 }
 
 func (n *naive) take() *naiveRecord {
-	r := &naiveRecord{}
+	r := &naiveRecord{notes: Annotations{}}
 	if n.next < n.seen {
 		r.count = 1
 	}

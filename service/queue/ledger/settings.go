@@ -150,4 +150,9 @@ func (l *Ledger) restart(start int64) {
 		return true
 	})
 	l.unsettled.fill(offsets)
+	for offset := range l.annotated.byOffset {
+		if !l.unsettled.has(offset) {
+			l.annotated.remove(offset)
+		}
+	}
 }

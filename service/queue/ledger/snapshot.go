@@ -34,8 +34,13 @@ import (
 //	after the attached consumers: 1 + the position of the active one, or 0
 //	at the end: number of keys; for each, in order: the key, its head's offset, number of blocked records; for each:
 //	  offset - the previous offset, due ±, record
+//
+// Version 3 is for a ledger that has used credit or annotations. It adds:
+//
+//	after each consumer's priority: 1 + its limit, or 0 if it uses no credit
+//	at the end: number of annotated records; for each, in order: offset, annotations
 const (
-	snapshotVersion = 2
+	snapshotVersion = 3
 
 	stateDeadLetters = 1
 	stateSingle      = 2
@@ -51,7 +56,7 @@ const (
 // Snapshot encodes the state.
 func (l *Ledger) Snapshot() []byte {
 	w := writer{b: make([]byte, 0, 128+6*(l.unacked+l.pending())), extended: l.extended}
-	w.b = append(w.b, 1+flag(w.extended, 1))
+	w.b = append(w.b, 1+flag(w.extended, 1)+flag(l.linked, 1))
 	w.numbers(uint64(l.time), uint64(l.end), uint64(l.next), uint64(l.redeliveredBelow))
 	w.numbers(uint64(l.deliveryLimit), uint64(l.unackedLimit), uint64(l.pendingLimit))
 	w.signed(l.maxLength)
@@ -79,6 +84,9 @@ func (l *Ledger) Snapshot() []byte {
 			w.b = append(w.b, flag(c.exclusive, 1))
 			if w.extended {
 				w.signed(int64(c.priority))
+			}
+			if l.linked {
+				w.numbers(uint64(flag(c.credited, 1)) + c.limit)
 			}
 			w.numbers(c.last, c.lastSettled)
 			w.deliveries(&c.unacked)
@@ -116,6 +124,9 @@ func (l *Ledger) Snapshot() []byte {
 	if w.extended {
 		w.keys(&l.keys)
 	}
+	if l.linked {
+		w.annotations(&l.annotated)
+	}
 	return w.b
 }
 
@@ -128,7 +139,7 @@ func flag(set bool, bit byte) byte {
 
 type writer struct {
 	b        []byte
-	extended bool // write snapshot version 2
+	extended bool // write snapshot version 2 or later
 }
 
 func (w *writer) keys(k *keys) {
@@ -200,7 +211,8 @@ func (l *Ledger) Restore(b []byte) error {
 	if b[0] == 0 || b[0] > snapshotVersion {
 		return fmt.Errorf("%w: a snapshot of version %d", ErrCorrupt, b[0])
 	}
-	r := reader{Reader: binfields.Reader{Rest: b[1:]}, l: New(), extended: b[0] == 2}
+	r := reader{Reader: binfields.Reader{Rest: b[1:]}, l: New(), extended: b[0] >= 2}
+	r.l.linked = b[0] >= 3
 	r.all()
 	if r.Bad || len(r.Rest) > 0 {
 		return fmt.Errorf("%w: an inconsistent snapshot", ErrCorrupt)
@@ -214,7 +226,7 @@ func (l *Ledger) Restore(b []byte) error {
 type reader struct {
 	binfields.Reader
 	l        *Ledger
-	extended bool    // the snapshot has version 2
+	extended bool    // the snapshot has version 2 or later
 	offsets  []int64 // the offsets of all unsettled records
 	places   []*consumer
 }
@@ -300,6 +312,9 @@ func (r *reader) all() {
 		_, found := slices.BinarySearch(r.offsets, head)
 		r.must(found)
 	}
+	if l.linked {
+		r.annotations()
+	}
 }
 
 func (r *reader) keys() {
@@ -344,6 +359,11 @@ func (r *reader) session() {
 			priority := r.Varint()
 			c.priority = int32(priority)
 			r.must(int64(c.priority) == priority)
+		}
+		if r.l.linked {
+			limit := r.number(maxNumber + 1)
+			c.credited, c.limit = limit > 0, max(limit, 1)-1
+			r.must(!c.credited || c.prefetch > 0)
 		}
 		c.last, c.lastSettled = r.number(maxNumber), r.Uvarint()
 		r.deliveries(c)

@@ -30,9 +30,10 @@ func AppendRecord(dst []byte, timestampDelta int64, offsetDelta int32, key []byt
 		properties = []byte{0, 0}
 	}
 	var text *textHeaders
-	if flags := binary.BigEndian.Uint16(properties); flags&(flagHeaders|flagPriority|flagExpiration) != 0 {
+	if binary.BigEndian.Uint16(properties)&(flagHeaders|flagPriority|flagExpiration) != 0 || len(m.Sections) > 0 {
 		text = pool.Get().(*textHeaders)
 		properties = text.fill(properties)
+		text.hide(m.Sections)
 	}
 	exchange, routingKey := m.Exchange[:min(len(m.Exchange), maxName)], m.RoutingKey[:min(len(m.RoutingKey), maxName)]
 	amqp := 1 + 1 + len(exchange) + 1 + len(routingKey) + len(properties)
@@ -120,7 +121,7 @@ func varintSize(v int64) int {
 type textHeaders struct {
 	bytes   []byte
 	count   int
-	hidden  []byte // a table with the header BCC, if there is one
+	hidden  []byte // the hidden table, unless it is empty
 	scratch []byte // a buffer for formatting numbers
 }
 

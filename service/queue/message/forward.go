@@ -16,7 +16,7 @@ type Kafka struct{ Headers []record.Header }
 // Clone returns a deep copy of m.
 func (m *Message) Clone() Message {
 	c := *m
-	c.Properties, c.Body = bytes.Clone(m.Properties), bytes.Clone(m.Body)
+	c.Properties, c.Body, c.Sections = bytes.Clone(m.Properties), bytes.Clone(m.Body), bytes.Clone(m.Sections)
 	if m.Kafka != nil {
 		c.Kafka = &Kafka{make([]record.Header, len(m.Kafka.Headers))}
 		for i, h := range m.Kafka.Headers {

@@ -19,7 +19,7 @@
 // Version 2 has two more fields directly after the version. Consumers never see them:
 //
 //	letter         1 byte: 1 if the message was dead-lettered
-//	hidden         field table with the header BCC, or an empty one
+//	hidden         field table with the header BCC and, as "1.0", Message.Sections; each only if there is one
 package message
 
 import (
@@ -35,6 +35,8 @@ type Message struct {
 	RoutingKey string
 	Properties []byte // the encoded property list; nil if there are no properties
 	Body       []byte
+	// Sections is what only AMQP 1.0 receivers get; see amqp10.Stored. It is not validated.
+	Sections []byte
 
 	// Letter is set if the broker dead-lettered the message. Only then is the header x-death trusted, because any
 	// client can set it.
@@ -54,7 +56,7 @@ type Message struct {
 }
 
 // Size returns the number of bytes that count against limits.
-func (m *Message) Size() int { return len(m.Body) + len(m.Properties) }
+func (m *Message) Size() int { return len(m.Body) + len(m.Properties) + len(m.Sections) }
 
 // Expiration returns the expiration property in ms. ok is false if it is missing or not a number.
 func (m *Message) Expiration() (ms int64, ok bool) {

@@ -47,11 +47,19 @@ func (p *Parser) published(r *record.Record) (Message, bool) {
 	}
 	m := Message{Body: r.Value}
 	if b[0] == versionHidden {
-		hidden, rest, err := fieldtable.Read(b[2:])
+		rest, err := fieldtable.Skip(b[2:])
 		if err != nil || b[1] > 1 {
 			return Message{}, false
 		}
-		m.Letter, m.BCC = b[1] == 1, hidden[hiddenHeader]
+		m.Letter = b[1] == 1
+		fieldtable.Each(b[2:len(b)-len(rest)], func(name, value []byte) bool {
+			if string(name) == hiddenHeader {
+				m.BCC = fieldtable.DecodeValue(value)
+			} else if string(name) == hiddenSections && value[0] == 'x' {
+				m.Sections = value[1+4:]
+			}
+			return true
+		})
 		b = rest
 	} else {
 		b = b[1:]

@@ -1,7 +1,6 @@
 package message
 
 import (
-	"bytes"
 	"encoding/binary"
 	"math"
 	"strconv"
@@ -12,6 +11,22 @@ import (
 
 // hiddenHeader holds routing keys that consumers must not see. They apply again if the message is dead-lettered.
 const hiddenHeader = "BCC"
+
+// hiddenSections is the name of Message.Sections in the hidden table.
+const hiddenSections = "1.0"
+
+// hide adds Message.Sections to the hidden table.
+func (t *textHeaders) hide(sections []byte) {
+	if len(sections) == 0 {
+		return
+	}
+	if len(t.hidden) == 0 {
+		t.hidden = append(t.hidden, emptyTable...)
+	}
+	t.hidden = binary.BigEndian.AppendUint32(append(appendName(t.hidden, hiddenSections), 'x'), uint32(len(sections)))
+	t.hidden = append(t.hidden, sections...)
+	binary.BigEndian.PutUint32(t.hidden, uint32(len(t.hidden)-4))
+}
 
 // fill builds the text headers for a message. It returns the properties to store, which lack the header BCC.
 func (t *textHeaders) fill(properties []byte) []byte {
@@ -79,27 +94,10 @@ func (t *textHeaders) text(value []byte) ([]byte, bool) {
 	case 'd':
 		out = strconv.AppendFloat(out, math.Float64frombits(binary.BigEndian.Uint64(b)), 'g', -1, 64)
 	case 'D':
-		out = appendDecimal(out, b[0], int32(binary.BigEndian.Uint32(b[1:])))
+		out = fieldtable.Decimal{Scale: b[0], Value: int32(binary.BigEndian.Uint32(b[1:]))}.Append(out)
 	default:
 		return nil, false
 	}
 	t.scratch = out
 	return out, true
-}
-
-// appendDecimal appends value / 10^scale without rounding: 1234 with scale 2 is 12.34.
-func appendDecimal(dst []byte, scale uint8, value int32) []byte {
-	digits := strconv.AppendInt(nil, int64(value), 10)
-	if value < 0 {
-		dst, digits = append(dst, '-'), digits[1:]
-	}
-	if missing := int(scale) + 1 - len(digits); missing > 0 {
-		digits = append(bytes.Repeat([]byte{'0'}, missing), digits...)
-	}
-	point := len(digits) - int(scale)
-	dst = append(dst, digits[:point]...)
-	if scale > 0 {
-		dst = append(append(dst, '.'), digits[point:]...)
-	}
-	return dst
 }

@@ -25,7 +25,7 @@ type exchange struct {
 	all      list                         // fanout and headers
 	byKey    persistent.Map[string, list] // direct
 	patterns *node                        // topic; nil if there are no bindings
-	hashed   hashTable                    // x-consistent-hash
+	hashed   hashTable                    // x-consistent-hash and x-local-random
 }
 
 // binding is a compiled binding: its destination, its filter and the source of the record key.
@@ -107,7 +107,7 @@ func compile(x *meta.Exchange, before any) any {
 	kind := Kind(x)
 	// A consistent hash exchange scores all its bindings for each message, so rebuilding it costs about as much as
 	// routing one message.
-	if old, ok := before.(*exchange); ok && old.kind == kind && kind != meta.HashExchange {
+	if old, ok := before.(*exchange); ok && old.kind == kind && kind != meta.HashExchange && kind != meta.RandomExchange {
 		if added, removed, ok := x.Bindings.Changes(&old.of); ok {
 			c := *old
 			c.of, c.version, c.byKey = x.Bindings, old.version+1, old.byKey.Fork()
@@ -137,7 +137,7 @@ func (c *exchange) add(b *meta.Binding) {
 	to.source, to.header, _ = recordKeySource(arguments)
 	to.filter, _ = CompileFilter(arguments)
 	switch c.kind {
-	case meta.HashExchange:
+	case meta.HashExchange, meta.RandomExchange:
 		c.hashed.add(to)
 		return
 	case "headers":
@@ -187,6 +187,8 @@ func (c *exchange) match(r *run) {
 		}
 	case meta.HashExchange:
 		c.hashed.match(r)
+	case meta.RandomExchange:
+		c.hashed.pick(r)
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"math/rand/v2"
 	"slices"
 	"strconv"
 
@@ -87,6 +88,20 @@ func (t *hashTable) match(r *run) {
 		}
 	}
 	r.follow(list{few: winner}, r.m.RoutingKey)
+}
+
+// pick follows a random binding.
+func (t *hashTable) pick(r *run) {
+	entries := t.entries
+	if len(entries) > 1 && !r.everyChoice {
+		entries = entries[rand.IntN(len(entries)):][:1]
+	}
+	for i := range entries {
+		r.follow(list{few: entries[i].to[:]}, r.m.RoutingKey)
+	}
+	if r.everyChoice && slices.ContainsFunc(entries, func(e hashEntry) bool { return e.to[0].filter != nil }) {
+		r.fits = false // the chosen binding may not match, which leads to the alternate exchange
+	}
 }
 
 // hash hashes the configured header or property of a message, or its routing key. All messages that lack the header or

@@ -1,5 +1,5 @@
-// Package router computes the queues and streams to which an exchange routes a message. Routing is a pure function of
-// the metadata and the message:
+// Package router computes the queues and streams to which an exchange routes a message. Apart from one random type,
+// routing is a pure function of the metadata and the message:
 //
 //	default exchange    the queue that the routing key names
 //	direct              bindings whose key equals the routing key
@@ -7,6 +7,7 @@
 //	topic               bindings whose pattern matches the routing key (topic.go)
 //	headers             bindings whose arguments match the headers (headers.go)
 //	x-consistent-hash   one binding, chosen by a hash of the routing key, a header or a property (hash.go)
+//	x-local-random      one random binding
 //
 // A binding can also have a filter on the message's properties (filter.go). The headers CC and BCC add routing keys. A
 // binding can lead to another exchange, which routes by the same keys and headers. If no binding of an exchange
@@ -55,23 +56,36 @@ func Route(img *meta.Image, vhost string, m *message.Message, to []Target) ([]Ta
 	if err != nil {
 		return to, err
 	}
-	return route(img, vhost, m, more, x, to), nil
+	r := run{img: img, vhost: vhost, m: m, more: more, targets: to}
+	return r.from(x), nil
 }
 
 // RouteLetter is like Route, but for messages that the broker itself publishes, such as dead-lettered messages. They
 // may go to internal exchanges, and a missing exchange yields no targets. Invalid keys in the headers CC and BCC are
 // ignored: there is no publisher to correct them, and a Kafka client may use these header names for something else.
 func RouteLetter(img *meta.Image, vhost string, m *message.Message, to []Target) ([]Target, error) {
-	x := img.Exchange(vhost, m.Exchange)
-	if x == nil {
-		return to, nil
-	}
-	more, _ := MoreKeys(m.Properties)
-	return route(img, vhost, m, more, x, to), nil
+	r := run{img: img, vhost: vhost, m: m, targets: to}
+	return r.leniently(), nil
 }
 
-func route(img *meta.Image, vhost string, m *message.Message, more []string, x *meta.Exchange, to []Target) []Target {
-	r := run{img: img, vhost: vhost, m: m, more: more, targets: to}
+// Possible is like RouteLetter, but follows all bindings of a random exchange. Permissions must not depend on chance.
+func Possible(img *meta.Image, vhost string, m *message.Message, to []Target) []Target {
+	r := run{img: img, vhost: vhost, m: m, targets: to, everyChoice: true}
+	return r.leniently()
+}
+
+func (r *run) leniently() []Target {
+	x := r.img.Exchange(r.vhost, r.m.Exchange)
+	if x == nil {
+		return r.targets
+	}
+	r.more, _ = MoreKeys(r.m.Properties)
+	return r.from(x)
+}
+
+// from routes the message, starting at its own exchange.
+func (r *run) from(x *meta.Exchange) []Target {
+	img, vhost, m := r.img, r.vhost, r.m
 	if m.Exchange == "" {
 		r.toQueue(m.RoutingKey)
 		for _, key := range r.more {
@@ -117,6 +131,8 @@ type run struct {
 	// keys.
 	taken map[listID]bool
 	fits  bool // a binding of the current exchange has matched
+
+	everyChoice bool // see Possible
 }
 
 // through applies the bindings of one exchange.

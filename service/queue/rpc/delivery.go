@@ -42,6 +42,8 @@ const (
 //	Skipped:     5, consumer, number (varints). The delivery has no message, for example because it expired.
 //	WindowFull:  6, consumer (varint). The leader has more for the consumer and waits for credit. It is not sent
 //	             if the window is WindowBytes, because the gateway then grants credit by itself.
+//	Sections:    7, Message.Sections (with a varint length). It belongs to the Message before it, and needs
+//	             meta.LinkLevel.
 const (
 	ItemLeader     = 1
 	ItemNotLeader  = 2
@@ -49,6 +51,7 @@ const (
 	ItemRestart    = 4
 	ItemSkipped    = 5
 	ItemWindowFull = 6
+	itemSections   = 7
 )
 
 func IncarnationOf(session uint64) uint64 { return session >> SessionBits }
@@ -73,7 +76,12 @@ func AppendDelivery(b []byte, consumer uint64, a *ledger.Delivery, m *message.Me
 	b = binary.AppendUvarint(b, uint64(len(m.Properties)))
 	b = append(b, m.Properties...)
 	b = binary.AppendUvarint(b, uint64(len(m.Body)))
-	return append(b, m.Body...)
+	b = append(b, m.Body...)
+	if len(m.Sections) > 0 {
+		b = binary.AppendUvarint(append(b, itemSections), uint64(len(m.Sections)))
+		b = append(b, m.Sections...)
+	}
+	return b
 }
 
 // ReadDelivery reads an item that AppendDelivery wrote. The caller has already read its first byte. The message shares
@@ -83,6 +91,10 @@ func ReadDelivery(r *binfields.Reader, name func([]byte) string) (consumer uint6
 	d = Delivery{Number: r.Uvarint(), Count: uint32(r.Uvarint()), Failed: uint32(r.Uvarint())}
 	bytes := func() []byte { return r.Bytes(r.Count(r.Uvarint(), 1)) }
 	d.Message = message.Message{Exchange: name(bytes()), RoutingKey: name(bytes()), Properties: bytes(), Body: bytes()}
+	if len(r.Rest) > 0 && r.Rest[0] == itemSections {
+		r.Byte()
+		d.Message.Sections = bytes()
+	}
 	return consumer, d
 }
 

@@ -41,6 +41,13 @@ type Status struct {
 	Consumers   int64
 	Removed     int64 // messages removed by OpPurge or OpCancelDelayed
 	Refusals    []AttachRefusal
+	Drains      []Drain // absent from the encoding if there are none
+}
+
+// Drain is the result of an Attach command with Drain.
+type Drain struct {
+	Consumer, Seq uint64
+	Last          uint64 // the number of the consumer's last delivery
 }
 
 // AttachRefusal identifies a consumer that the ledger has refused to attach, or a get that found no message.
@@ -105,6 +112,9 @@ func (st *Status) Append(b []byte) []byte {
 	for _, r := range st.Refusals {
 		b = append(binary.AppendUvarint(b, r.Consumer), byte(r.Reason))
 	}
+	for _, d := range st.Drains {
+		b = binary.AppendUvarint(binary.AppendUvarint(binary.AppendUvarint(b, d.Consumer), d.Seq), d.Last)
+	}
 	return b
 }
 
@@ -118,6 +128,9 @@ func ReadStatus(b []byte) (st Status, err error) {
 	}
 	for range r.Count(r.Uvarint(), 2) {
 		st.Refusals = append(st.Refusals, AttachRefusal{r.Uvarint(), RefusalReason(r.Byte())})
+	}
+	for len(r.Rest) > 0 && !r.Bad {
+		st.Drains = append(st.Drains, Drain{r.Uvarint(), r.Uvarint(), r.Uvarint()})
 	}
 	if r.Bad {
 		return Status{}, clusterwire.ErrMalformed

@@ -23,7 +23,7 @@ type Exchange struct {
 	Arguments                              fieldtable.Table
 }
 
-var exchangeTypes = []string{"direct", "fanout", "topic", "headers", meta.HashExchange}
+var exchangeTypes = []string{"direct", "fanout", "topic", "headers", meta.HashExchange, meta.RandomExchange}
 
 const alternateExchange = meta.AlternateArgument
 
@@ -102,6 +102,9 @@ func (x *Exchange) checkType(img *meta.Image) error {
 	if !slices.Contains(exchangeTypes, kind) {
 		return refusal.Errorf(refusal.Invalid, "unknown exchange type '%s': this version has %s, %s", x.Type, all,
 			router.Delayed)
+	}
+	if kind == meta.RandomExchange {
+		return refusal.Of(img.NeedsLevel(meta.LinkLevel, "exchanges of type "+kind))
 	}
 	if kind != meta.HashExchange {
 		return nil
@@ -232,6 +235,25 @@ func (s *Topology) Unbind(ctx context.Context, b Binding, owner string) error {
 		return err
 	}
 	return s.change(ctx, meta.Unbind{Source: meta.QueueName{VHost: b.VHost, Name: b.Source}, Binding: binding})
+}
+
+// BindingArguments returns the arguments of each binding that has the source, target and key of b.
+func (s *Topology) BindingArguments(b Binding) (list []fieldtable.Table) {
+	img, wanted := s.Node.Image(), meta.Binding{Key: b.Key}
+	if b.ToExchange {
+		wanted.Exchange = b.Target
+	} else if t := img.Queue(b.VHost, b.Target); t != nil {
+		wanted.Topic = t.ID
+	}
+	if x := img.Exchange(b.VHost, b.Source); x != nil {
+		for found := range x.Bindings.From(&wanted) {
+			if found.Exchange != wanted.Exchange || found.Topic != wanted.Topic || found.Key != wanted.Key {
+				break
+			}
+			list = append(list, decodeArguments(found.Arguments))
+		}
+	}
+	return list
 }
 
 // binding converts b to the form in which the metadata stores it.
