@@ -18,7 +18,7 @@ var layers = map[string]string{
 	"": chain,
 	"cli": "clitest > . > topic records queue cluster access bench serve backup mirror schema > sender > " +
 		"recordio profile > base > container",
-	"server":          "servertest > . > console > kafka amqp rocketmq admin > listener",
+	"server":          "servertest > . > console > kafka amqp amqp10 rocketmq admin > amqpconn > listener",
 	"server/rocketmq": ". > reader search > records members offsets traffic rocketmqtest",
 	"service":         "schema > mirror backup storemaint > coordinator auth > queue",
 	// The producer, the consumer and the leader communicate only through rpc and small interfaces.

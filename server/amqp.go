@@ -7,6 +7,8 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/server/amqp"
+	"github.com/balsa-broker/balsa/server/amqp10"
+	"github.com/balsa-broker/balsa/server/amqpconn"
 	"github.com/balsa-broker/balsa/server/kafka"
 	"github.com/balsa-broker/balsa/server/rocketmq"
 )
@@ -49,8 +51,9 @@ func (s *Server) listenAMQP() (sockets []namedSocket, err error) {
 
 // serveAMQP creates the AMQP server and opens the AMQP-only ports. The caller holds mu.
 func (s *Server) serveAMQP(node *cluster.Node) (err error) {
-	s.amqp, err = amqp.New(amqp.Options{
+	s.amqp, err = amqpconn.New(amqpconn.Options{
 		Queues: s.queues, Cluster: s.queues, Guard: s.guard, Logger: s.o.Logger, Registry: s.registry, Version: s.o.Version,
+		Versions:    []amqpconn.Version{amqp.Accept, amqp10.Version(s.queues)},
 		Listener:    s.listener,
 		Image:       node.Image,
 		ClusterName: func() string { return node.Image().ClusterName() },
@@ -78,7 +81,7 @@ func (s *Server) AMQPAddress() string {
 }
 
 // closeClients closes the connections of all clients. Requests in progress may finish until ctx ends.
-func closeClients(ctx context.Context, kafka *kafka.Server, amqp *amqp.Server, rocketMQ *rocketmq.Server) {
+func closeClients(ctx context.Context, kafka *kafka.Server, amqp *amqpconn.Server, rocketMQ *rocketmq.Server) {
 	var all sync.WaitGroup
 	if rocketMQ != nil {
 		all.Go(func() { rocketMQ.Close(ctx) })

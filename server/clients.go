@@ -4,7 +4,7 @@ import (
 	"strings"
 
 	"github.com/balsa-broker/balsa/cluster/api"
-	"github.com/balsa-broker/balsa/server/amqp"
+	"github.com/balsa-broker/balsa/server/amqpconn"
 )
 
 // clients implements admin.Clients for the connections of all protocols.
@@ -38,7 +38,7 @@ func (c clients) Connections() []api.Connection {
 	return list
 }
 
-func amqpConnection(broker int32, i *amqp.ConnectionInfo) api.Connection {
+func amqpConnection(broker int32, i *amqpconn.ConnectionInfo) api.Connection {
 	const maxText = 256 // limits client-supplied properties
 	property := func(name string) string {
 		text, _ := i.ClientProperties[name].(string)

@@ -11,7 +11,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/server/admin/management"
-	"github.com/balsa-broker/balsa/server/amqp"
+	"github.com/balsa-broker/balsa/server/amqpconn"
 )
 
 // serveManagement enables the management API. The queue service must have started.
@@ -56,7 +56,7 @@ func (s *Server) otherListeners() (list []management.Listener) {
 }
 
 // amqpClients returns the AMQP server, or nil before clients are served.
-func (s *Server) amqpClients() *amqp.Server {
+func (s *Server) amqpClients() *amqpconn.Server {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.amqp
@@ -71,7 +71,8 @@ func (s *Server) amqpConnections() []management.Connection {
 	list := []management.Connection{}
 	for _, i := range clients.Connections() {
 		c := management.Connection{
-			Name: i.Name, User: i.User, VHost: i.VHost, Protocol: "AMQP 0-9-1", State: "running", ClientProperties: management.JSONTable(i.ClientProperties),
+			Name: i.Name, User: i.User, VHost: i.VHost, Protocol: i.Protocol, ContainerID: i.ContainerID,
+			State: "running", ClientProperties: management.JSONTable(i.ClientProperties),
 			ConnectedAt: i.Connected.UnixMilli(), ChannelMax: int(i.ChannelMax), FrameMax: i.FrameMax, Timeout: int(i.Heartbeat.Seconds()),
 			Received: i.Received, Sent: i.Sent, Channels: len(i.Channels),
 		}

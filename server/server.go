@@ -26,7 +26,7 @@ import (
 	"github.com/balsa-broker/balsa/segment/remote/s3"
 	"github.com/balsa-broker/balsa/server/admin"
 	"github.com/balsa-broker/balsa/server/admin/management"
-	"github.com/balsa-broker/balsa/server/amqp"
+	"github.com/balsa-broker/balsa/server/amqpconn"
 	"github.com/balsa-broker/balsa/server/kafka"
 	"github.com/balsa-broker/balsa/server/listener"
 	"github.com/balsa-broker/balsa/server/rocketmq"
@@ -110,7 +110,7 @@ type Server struct {
 
 	mu    sync.Mutex // guards the fields below
 	kafka *kafka.Server
-	amqp  *amqp.Server
+	amqp  *amqpconn.Server
 	ports []*listener.Port
 	// kafkaPorts are the ports of the Kafka listeners, until they are served.
 	kafkaPorts []kafkaPort

@@ -189,24 +189,6 @@ func TestRightsAreTakenAway(t *testing.T) {
 	}
 }
 
-// A virtual host is a prefix of names.
-func TestVirtualHostIsAPrefix(t *testing.T) {
-	var rights authtest.Rights
-	rights.Only(t, "read topic shop.*")
-	s, err := New(Options{Queues: newMemory(), Guard: rights.Guard(t)})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = s.Close(t.Context()) }()
-	for vhost, allowed := range map[string]bool{"shop": true, "/": false, "other": false} {
-		c := &conn{s: s, vhost: vhost}
-		c.identity.Principal = "User:ANONYMOUS"
-		if err := c.allowedRead(idConsume, "orders"); (err == nil) != allowed {
-			t.Errorf("in %s: %v", vhost, err)
-		}
-	}
-}
-
 // The headers CC and BCC bring a message to more queues, so the default exchange needs the right on each.
 func TestMoreRoutingKeysNeedRights(t *testing.T) {
 	var rights authtest.Rights

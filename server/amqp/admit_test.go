@@ -12,7 +12,7 @@ import (
 // The broker reads nothing from a publisher that waits for memory, and this one has asked for no heartbeats.
 func TestPublisherThatLeavesWhileItWaitsIsNoticed(t *testing.T) {
 	withLimits(t, nil, func(l *limited) {
-		pool := &l.s.memory.Publishes
+		pool := &l.s.o.Listener.Memory().Publishes
 		pool.Add(pool.Limit())
 		r := l.connect()
 		go func() { _, _ = r.conn.Write(messageFrames(1, 1<<20)) }()
@@ -22,7 +22,7 @@ func TestPublisherThatLeavesWhileItWaitsIsNoticed(t *testing.T) {
 		}
 		_ = r.conn.Close()
 		time.Sleep(4 * memory.StuckAfter)
-		if l.s.open.Load() != 0 {
+		if l.s.ConnectionCount() != 0 {
 			l.t.Error("the connection is still open")
 		}
 	})
@@ -31,7 +31,7 @@ func TestPublisherThatLeavesWhileItWaitsIsNoticed(t *testing.T) {
 // The acknowledgements that would free the pool may be behind the returned message.
 func TestMessageIsReturnedWhileDeliveriesFillTheirPool(t *testing.T) {
 	withLimits(t, nil, func(l *limited) {
-		pool := &l.s.memory.Deliveries
+		pool := &l.s.o.Listener.Memory().Deliveries
 		pool.Add(pool.Limit())
 		r := l.connect()
 		mandatory := wire.AppendPublish(nil, 1, "", "nowhere", true)

@@ -11,6 +11,7 @@ import (
 	client "github.com/rabbitmq/amqp091-go"
 
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/server/amqpconn"
 )
 
 // Confirms come in any order of the queues' answers, each message once, and a refused one as a nack.
@@ -213,7 +214,7 @@ func TestGracefulStop(t *testing.T) {
 	until(t, func() bool { return len(m.held) == 1 }, m)
 	done := make(chan error)
 	go func() { done <- s.Close(context.Background()) }()
-	for !func() bool { s.mu.Lock(); defer s.mu.Unlock(); return s.closing }() {
+	for len(s.Connections()) > 0 {
 		time.Sleep(time.Millisecond)
 	}
 	m.release()
@@ -237,14 +238,14 @@ func TestConnections(t *testing.T) {
 	if _, err := ch.Consume("q", "tag", false, false, false, false, nil); err != nil {
 		t.Fatal(err)
 	}
-	var c ConnectionInfo
+	var c amqpconn.ConnectionInfo
 	until(t, func() bool { // while the broker looks for messages, the consumer seems to hold one
 		list := s.Connections()
 		if len(list) != 1 {
 			t.Fatalf("%+v", list)
 		}
 		c = list[0]
-		return len(c.Channels) == 1 && len(c.Channels[0].Consuming) == 1 && c.Channels[0].Consuming[0] == ConsumerInfo{Tag: "tag", Queue: "q"}
+		return len(c.Channels) == 1 && len(c.Channels[0].Consuming) == 1 && c.Channels[0].Consuming[0] == amqpconn.ConsumerInfo{Tag: "tag", Queue: "q"}
 	}, m)
 	if want := conn.LocalAddr().String() + " -> " + address; c.Name != want || c.User != "guest" || c.VHost != "/" || len(c.Channels) != 1 || c.Channels[0].Consumers != 1 {
 		t.Errorf("%+v", c)

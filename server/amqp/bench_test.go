@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/server/amqpconn"
 	"github.com/balsa-broker/balsa/service/auth"
 	"github.com/balsa-broker/balsa/service/auth/authtest"
 	"github.com/balsa-broker/balsa/service/queue"
@@ -39,7 +40,7 @@ func (e *endless) Consume(_ context.Context, c queue.Consume) (queue.Consumer, e
 type endlessConsumer struct {
 	c              queue.Consume
 	taken, settled atomic.Int64
-	messages       [takeAtOnce]queue.Delivery
+	messages       [amqpconn.TakeAtOnce]queue.Delivery
 }
 
 func (k *endlessConsumer) Take(limit int) []queue.Delivery {

@@ -1,17 +1,13 @@
 package amqp
 
 import (
-	"context"
-	"runtime/debug"
 	"time"
 
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/server/amqpconn"
 	"github.com/balsa-broker/balsa/service/auth"
 	"github.com/balsa-broker/balsa/service/queue"
 )
-
-// flushTime bounds how long a client waits for a queue to commit, for example while it has no leader.
-const flushTime = time.Second
 
 // channel is one channel of a connection. The fields above the field `closed` belong to the connection's reader
 // goroutine. While an asynchronous method runs (see runAsync), they belong to that method.
@@ -21,7 +17,7 @@ type channel struct {
 	busy chan struct{} // closed when the asynchronous method is done; nil if none is running
 	// pending holds the frames that arrived while the channel was busy. Only the reader goroutine changes it, and it
 	// holds the connection's lock when it adds a frame.
-	pending   fifo[wire.Frame]
+	pending   amqpconn.FIFO[wire.Frame]
 	lastQueue string       // the last queue declared; used if a method names no queue
 	prefetch  int          // the prefetch for consumers that start later
 	tx        *transaction // nil unless the channel is transactional
@@ -107,7 +103,7 @@ func (c *conn) handleConnection(f wire.Frame) error {
 	}
 	switch m := m.(type) {
 	case *wire.ConnectionClose:
-		return errClosedByClient
+		return amqpconn.ErrClosedByClient
 	case *wire.ConnectionUpdateSecret:
 		return c.updateSecret(m)
 	}
@@ -131,12 +127,12 @@ func (c *conn) openChannel(f wire.Frame) error {
 		return nil // both sides have closed the channel at the same time
 	case id != idChannelOpen:
 		return &methodError{id, &wire.Error{Code: wire.ChannelError, Text: "expected 'channel.open'"}}
-	case f.Channel > c.channelMax:
-		return &methodError{id, notAllowed("channel %d is above the negotiated channel_max (%d)", f.Channel, c.channelMax)}
+	case f.Channel > c.ChannelMax:
+		return &methodError{id, notAllowed("channel %d is above the negotiated channel_max (%d)", f.Channel, c.ChannelMax)}
 	}
 	ch := &channel{c: c, id: f.Channel, consumers: map[string]*consumer{}, open: map[*consumer]struct{}{}}
 	ch.confirms = newConfirms(ch, false)
-	if err := c.addChannel(ch); err != nil {
+	if err := c.AddChannel(func() { c.channels[ch.id] = ch }); err != nil {
 		return &methodError{id, err}
 	}
 	c.send(f.Channel, &wire.ChannelOpenOk{})
@@ -158,25 +154,25 @@ func (ch *channel) handleClosed(f wire.Frame) error {
 
 // forget frees the channel number.
 func (ch *channel) forget() {
-	ch.c.mu.Lock()
+	ch.c.Mu.Lock()
 	delete(ch.c.channels, ch.id)
-	ch.c.mu.Unlock()
+	ch.c.Mu.Unlock()
 	ch.c.recent = nil
 }
 
 // fail reports the error of a method to the client. It closes the channel, or returns an error that closes the
 // connection.
 func (ch *channel) fail(id wire.MethodID, err error) error {
-	if err == nil || ch.c.ctx.Err() != nil {
+	if err == nil || ch.c.Ctx.Err() != nil {
 		return nil //nolint:nilerr // the client is gone
 	}
 	code, text := replyOf(err)
 	if !wire.ClosesChannel(code) {
 		return &methodError{id, err}
 	}
-	ch.c.s.m.errors.WithLabelValues(wire.ReplyName(code)).Inc()
-	ch.c.log.Info("closing an AMQP channel", "channel", ch.id, "code", code, "method", id, "reason", err)
-	ch.c.s.flush(ch.close())
+	ch.c.Metrics.Errors.WithLabelValues(wire.ReplyName(code)).Inc()
+	ch.c.Log.Info("closing an AMQP channel", "channel", ch.id, "code", code, "method", id, "reason", err)
+	ch.c.flushConsumers(ch.close())
 	ch.c.send(ch.id, &wire.ChannelClose{ReplyCode: code, ReplyText: text, ClassID: id.Class(), MethodID: id.Method()})
 	return nil
 }
@@ -185,16 +181,16 @@ func (ch *channel) fail(id wire.MethodID, err error) error {
 // flush.
 func (ch *channel) close() []*consumer {
 	ch.dropPartialInput()
-	ch.c.mu.Lock()
+	ch.c.Mu.Lock()
 	ch.closed = true
-	for ch.unwritten > 0 && !ch.c.ended { // no-ack deliveries that are being written must not be requeued
-		ch.c.changed.Wait()
+	for ch.unwritten > 0 && !ch.c.Ended { // no-ack deliveries that are being written must not be requeued
+		ch.c.Changed.Wait()
 	}
 	ch.confirms.on = false
 	ch.overdue.stop()
 	open := ch.open
 	ch.open, ch.consumers, ch.unacked = nil, nil, unacked{}
-	ch.c.mu.Unlock()
+	ch.c.Mu.Unlock()
 	returned := ch.returned
 	if ch.lastGet != nil {
 		returned = append(returned, ch.lastGet)
@@ -207,13 +203,13 @@ func (ch *channel) close() []*consumer {
 	return returned
 }
 
-// flush waits for up to flushTime until the consumers' acknowledgements and requeues are committed. Once a client gets
+// flushConsumers waits for up to FlushTime until the consumers' acknowledgements and requeues are committed. Once a client gets
 // the reply to its next method, other consumers can therefore receive the messages that it has requeued.
-func (s *Server) flush(returned []*consumer) {
+func (c *conn) flushConsumers(returned []*consumer) {
 	if len(returned) == 0 {
 		return
 	}
-	ctx, cancel := context.WithTimeout(s.ctx, flushTime)
+	ctx, cancel := c.FlushContext()
 	defer cancel()
 	for _, k := range returned {
 		if k.queue.Flush(ctx) != nil {
@@ -224,7 +220,7 @@ func (s *Server) flush(returned []*consumer) {
 
 // flushReturned flushes the consumers in ch.returned.
 func (ch *channel) flushReturned() {
-	ch.c.s.flush(ch.returned)
+	ch.c.flushConsumers(ch.returned)
 	ch.returned = ch.returned[:0]
 }
 
@@ -233,25 +229,20 @@ func (ch *channel) flushReturned() {
 func (ch *channel) runAsync(id wire.MethodID, run func() error) {
 	done := make(chan struct{})
 	ch.busy = done
-	ch.c.s.tasks.Go(func() {
+	ch.c.Go(func() {
 		defer func() {
-			ch.c.mu.Lock()
-			defer ch.c.mu.Unlock()
+			ch.c.Mu.Lock()
+			defer ch.c.Mu.Unlock()
 			// After close(done), the reader goroutine may change ch.pending, so read it first.
-			resume := ch.pending.len() > 0
+			resume := ch.pending.Len() > 0
 			close(done)
 			if resume {
-				_ = ch.c.nc.SetReadDeadline(time.Unix(1, 0)) // wakes the reader
+				_ = ch.c.Net.SetReadDeadline(time.Unix(1, 0)) // wakes the reader
 			}
 		}()
-		defer func() {
-			if p := recover(); p != nil {
-				ch.c.log.Error("panic while serving an AMQP client", "method", id, "panic", p, "stack", string(debug.Stack()))
-				ch.c.stop(&methodError{id, &wire.Error{Code: wire.InternalError, Text: "the broker failed; its log says why"}})
-			}
-		}()
+		defer ch.c.Recover(func(err error) { ch.c.Stop(&methodError{id, err}) })
 		if err := ch.fail(id, run()); err != nil {
-			ch.c.stop(err)
+			ch.c.Stop(err)
 		}
 	})
 }
@@ -295,7 +286,7 @@ func (ch *channel) handleMethod(id wire.MethodID, arguments, payload []byte) err
 	ch.flushReturned()
 	switch m := m.(type) {
 	case *wire.ChannelClose:
-		ch.c.s.flush(ch.close())
+		ch.c.flushConsumers(ch.close())
 		ch.forget()
 		ch.c.send(ch.id, &wire.ChannelCloseOk{})
 	case *wire.ChannelOpen:

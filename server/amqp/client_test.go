@@ -1,17 +1,50 @@
 package amqp
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net"
+	"sync"
 	"testing"
 	"time"
 
 	client "github.com/rabbitmq/amqp091-go"
 
 	"github.com/balsa-broker/balsa/internal/testkit/loopback"
+	"github.com/balsa-broker/balsa/server/amqpconn"
+	"github.com/balsa-broker/balsa/server/listener"
 	"github.com/balsa-broker/balsa/service/auth"
 )
+
+type Options = amqpconn.Options
+
+// Server is a server for AMQP 0-9-1 that shows its connections to tests.
+type Server struct {
+	*amqpconn.Server
+	o Options
+
+	mu    sync.Mutex
+	conns map[*conn]bool // including closed ones
+}
+
+func New(o Options) (s *Server, err error) {
+	if o.Listener == nil {
+		o.Listener = listener.New(listener.Options{Guard: cmp.Or(o.Guard, auth.Open())})
+	}
+	s = &Server{o: o, conns: map[*conn]bool{}}
+	o.Versions = append(o.Versions, func(c *amqpconn.Conn, header string) amqpconn.FrontEnd {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		front := Accept(c, header)
+		if front != nil {
+			s.conns[front.(*conn)] = true
+		}
+		return front
+	})
+	s.Server, err = amqpconn.New(o)
+	return s, err
+}
 
 // start starts a server with queues in memory. It stops with the test.
 func start(t testing.TB) (s *Server, m *memoryQueues, address string) {
@@ -52,7 +85,7 @@ func listen(t testing.TB, s *Server, socket net.Listener) {
 
 // ServeConn serves a connection that did not come through a port.
 func (s *Server) ServeConn(nc net.Conn, listener string, id auth.Identity) {
-	s.serveConn(s.o.Listener.Adopt(nc, listener, id))
+	s.Server.ServeConn(s.o.Listener.Adopt(nc, listener, id))
 }
 
 func dial(t testing.TB, address string) *client.Connection {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/server/amqpconn"
 )
 
 // After connection.close-ok the client closes the socket first. The broker discards what still arrives, and closes only after a time limit.
@@ -21,8 +22,8 @@ func TestClientClosesSocketFirst(t *testing.T) {
 		if list := s.Connections(); len(list) != 0 {
 			t.Errorf("a closed connection is listed: %+v", list)
 		}
-		if after, _ := r.ends(); after != closeTimeout {
-			t.Errorf("the broker closed the socket after %v, want %v", after, closeTimeout)
+		if after, _ := r.ends(); after != amqpconn.CloseTimeout {
+			t.Errorf("the broker closed the socket after %v, want %v", after, amqpconn.CloseTimeout)
 		}
 		if got := bodies(m, "q"); len(got) != 0 {
 			t.Errorf("published after the close: %v", got)

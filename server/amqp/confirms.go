@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/server/amqpconn"
 	"github.com/balsa-broker/balsa/service/queue/rpc"
 )
 
@@ -17,7 +18,7 @@ type confirms struct {
 	last uint64 // the tag of the last message
 	// window lists messages in tag order. It has every message whose confirm is not written yet, and may still have
 	// some whose confirm is written.
-	window  fifo[published]
+	window  amqpconn.FIFO[published]
 	done    int      // the number of messages at the start of c.window that the queues have answered
 	early   []uint64 // tags answered out of order and not yet written
 	written int      // out-of-order confirms written since the last call of compact
@@ -46,46 +47,46 @@ func newConfirms(ch *channel, on bool) *confirms { return &confirms{ch: ch, on: 
 // Confirmed implements queue.Confirmer.
 func (c *confirms) Confirmed(tags []uint64, err error) {
 	conn := c.ch.c
-	conn.mu.Lock()
-	defer conn.mu.Unlock()
+	conn.Mu.Lock()
+	defer conn.Mu.Unlock()
 	// AMQP has no confirm for an unknown outcome. The connection closes instead (safety rule 27).
 	unknown := c.on && errors.Is(err, rpc.ErrUnknownOutcome)
 	if unknown {
-		go conn.stop(forced(rpc.ErrUnknownOutcome.Text)) // it takes the lock
+		go conn.Stop(amqpconn.Forced(rpc.ErrUnknownOutcome.Text)) // it takes the lock
 	}
 	for _, tag := range tags {
 		var size int
-		if list := c.window.list(); unknown {
+		if list := c.window.List(); unknown {
 			size = int(list[find(list, tag)].size) // the message keeps waiting, so no later ack covers it
 		} else {
 			size = c.answered(tag, err == nil)
 		}
-		conn.unconfirmed -= size
+		conn.Unconfirmed -= size
 	}
 	c.failed = c.failed || err != nil
-	conn.changed.Broadcast()
+	conn.Changed.Broadcast()
 	if !c.on {
 		c.appendTo(nil, 0)
 		return
 	}
-	conn.unread += len(tags)
+	conn.Unread += len(tags)
 	if !c.ch.answering {
 		c.ch.answering = true
 		conn.answers = append(conn.answers, c.ch)
-		conn.startWriter()
+		conn.StartWriter()
 	}
 }
 
 // add assigns the next tag to a message.
 func (c *confirms) add(size int) uint64 {
 	c.last++
-	c.window.push(published{tag: c.last, size: uint32(size)})
+	c.window.Push(published{tag: c.last, size: uint32(size)})
 	return c.last
 }
 
 // answered records the outcome of a message, and returns its size.
 func (c *confirms) answered(tag uint64, ok bool) int {
-	list := c.window.list()
+	list := c.window.List()
 	i := find(list, tag)
 	list[i].state = nacked
 	if ok {
@@ -113,7 +114,7 @@ func find(list []published, tag uint64) int {
 }
 
 // unanswered reports whether any message still awaits its outcome.
-func (c *confirms) unanswered() bool { return c.done < c.window.len() }
+func (c *confirms) unanswered() bool { return c.done < c.window.Len() }
 
 // appendTo appends the acks and nacks that are not written yet, if the channel is in confirm mode.
 //
@@ -129,7 +130,7 @@ func (c *confirms) appendTo(dst []byte, channel uint16) []byte {
 			count = 0
 		}
 	}
-	list := c.window.list()
+	list := c.window.List()
 	if c.on {
 		for i, p := range list[:c.done] {
 			if i > 0 && p.tag != list[i-1].tag+1 { // compact has removed a message here, which may have been nacked
@@ -148,9 +149,9 @@ func (c *confirms) appendTo(dst []byte, channel uint16) []byte {
 		}
 		flush()
 	}
-	c.window.drop(c.done)
+	c.window.Drop(c.done)
 	c.done = 0
-	list = c.window.list()
+	list = c.window.List()
 	for _, tag := range c.early {
 		if len(list) == 0 || tag < list[0].tag {
 			continue
@@ -171,7 +172,7 @@ func (c *confirms) appendTo(dst []byte, channel uint16) []byte {
 	}
 	c.written += len(c.early)
 	c.early = c.early[:0]
-	if c.written > max(1000, c.window.len()/2) {
+	if c.written > max(1000, c.window.Len()/2) {
 		c.compact()
 	}
 	return dst
@@ -180,11 +181,11 @@ func (c *confirms) appendTo(dst []byte, channel uint16) []byte {
 // compact removes the messages whose confirms are written. Without it the window could grow very large: while one
 // message waits for its queue, the client may publish millions to other queues.
 func (c *confirms) compact() {
-	var kept []published
-	for _, p := range c.window.list() {
+	var kept amqpconn.FIFO[published]
+	for _, p := range c.window.List() {
 		if p.state == waiting {
-			kept = append(kept, p)
+			kept.Push(p)
 		}
 	}
-	c.window, c.written = fifo[published]{buf: kept}, 0
+	c.window, c.written = kept, 0
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/server/amqpconn"
 	"github.com/balsa-broker/balsa/service/queue"
 	"github.com/balsa-broker/balsa/service/queue/options"
 )
@@ -40,17 +41,22 @@ type consumer struct {
 	unsettled int  // the number of unsettled deliveries
 }
 
+type (
+	delivery = amqpconn.Delivery[consumer]
+	unacked  = amqpconn.Unacked[consumer]
+)
+
 // wake makes the writer goroutine fetch the consumer's deliveries. It is the callback queue.Consume.Wake.
 func (k *consumer) wake() {
-	k.ch.c.mu.Lock()
+	k.ch.c.Mu.Lock()
 	k.wakeNow()
-	k.ch.c.mu.Unlock()
+	k.ch.c.Mu.Unlock()
 }
 
 func (k *consumer) wakeNow() {
 	if k.active && !k.awake {
 		k.ch.c.awake = append(k.ch.c.awake, k)
-		k.ch.c.startWriter()
+		k.ch.c.StartWriter()
 	}
 	k.awake = true
 }
@@ -87,10 +93,10 @@ func (ch *channel) qos(m *wire.BasicQos) error {
 		return notImplemented("prefetch_size!=0")
 	}
 	if m.Global {
-		ch.c.mu.Lock()
+		ch.c.Mu.Lock()
 		ch.limit = int(m.PrefetchCount)
 		ch.wakeStarved()
-		ch.c.mu.Unlock()
+		ch.c.Mu.Unlock()
 		ch.limitConsumers()
 	} else {
 		ch.prefetch = int(m.PrefetchCount)
@@ -108,14 +114,14 @@ func (ch *channel) consume(id wire.MethodID, m *wire.BasicConsume) error {
 		m.ConsumerTag = "amq.ctag-" + uuid.NewString()
 	}
 	c := ch.c
-	c.mu.Lock()
+	c.Mu.Lock()
 	twice := ch.consumers[m.ConsumerTag] != nil
 	k := &consumer{
 		ch: ch, tag: m.ConsumerTag, name: name, noAck: m.NoAck, exclusive: m.Exclusive,
 		prefetch: ch.prefetch,
 	}
 	k.limit = lower(ch.prefetch, ch.limit)
-	c.mu.Unlock()
+	c.Mu.Unlock()
 	if twice {
 		return notAllowed("attempt to reuse consumer tag '%s'", m.ConsumerTag)
 	}
@@ -123,8 +129,8 @@ func (ch *channel) consume(id wire.MethodID, m *wire.BasicConsume) error {
 		return preconditionFailed("reply consumer already set")
 	}
 	ch.runAsync(id, func() error {
-		k.queue, err = c.s.q.Consume(c.clientContext(), queue.Consume{
-			VHost: c.vhost, Queue: name, Tag: k.tag, Owner: c.owner, Prefetch: k.limit, NoAck: k.noAck, Exclusive: m.Exclusive,
+		k.queue, err = c.Queues.Consume(c.ClientContext(c.Ctx), queue.Consume{
+			VHost: c.VHost, Queue: name, Tag: k.tag, Owner: c.Owner, Prefetch: k.limit, NoAck: k.noAck, Exclusive: m.Exclusive,
 			Arguments: m.Arguments, Wake: k.wake, Cancelled: k.cancelled,
 		})
 		if err != nil {
@@ -136,7 +142,7 @@ func (ch *channel) consume(id wire.MethodID, m *wire.BasicConsume) error {
 			ch.mailbox = m.Name()
 		}
 		ch.reply(m.NoWait, &wire.BasicConsumeOk{ConsumerTag: k.tag})
-		c.mu.Lock()
+		c.Mu.Lock()
 		ch.consumers[k.tag], ch.open[k] = k, struct{}{}
 		if k.stopped { // the queue has already cancelled the consumer
 			ch.notifyCancelled(k)
@@ -144,8 +150,8 @@ func (ch *channel) consume(id wire.MethodID, m *wire.BasicConsume) error {
 			k.awake = false
 			k.wakeNow()
 		}
-		c.mu.Unlock()
-		if c.allowedRead(id, name) != nil { // the permission was revoked before watchPermissions could see the consumer
+		c.Mu.Unlock()
+		if c.allowedRead(id, name) != nil { // the permission was revoked before RecheckPermissions could see the consumer
 			k.revoke()
 		}
 		return nil
@@ -166,7 +172,7 @@ func lower(a, b int) int {
 // this broker.
 func (ch *channel) limitConsumers() {
 	c := ch.c
-	c.mu.Lock()
+	c.Mu.Lock()
 	var changed []*consumer
 	for _, k := range ch.consumers {
 		if limit := lower(k.prefetch, ch.limit); limit != k.limit && !k.noAck {
@@ -174,7 +180,7 @@ func (ch *channel) limitConsumers() {
 			changed = append(changed, k)
 		}
 	}
-	c.mu.Unlock()
+	c.Mu.Unlock()
 	for _, k := range changed {
 		k.queue.Limit(k.limit)
 	}
@@ -182,8 +188,8 @@ func (ch *channel) limitConsumers() {
 
 // cancelled is the callback queue.Consume.Cancelled. It runs if the queue was deleted or has refused the consumer.
 func (k *consumer) cancelled(error) {
-	k.ch.c.mu.Lock()
-	defer k.ch.c.mu.Unlock()
+	k.ch.c.Mu.Lock()
+	defer k.ch.c.Mu.Unlock()
 	k.stopped = true
 	if k.ch.consumers[k.tag] == k {
 		k.ch.notifyCancelled(k)
@@ -222,7 +228,7 @@ func (k *consumer) close() {
 // unlockAndCloseIfDone releases the connection's lock, and closes the consumer if removeIfDone has removed it.
 func (k *consumer) unlockAndCloseIfDone() {
 	done := k.ch.removeIfDone(k)
-	k.ch.c.mu.Unlock()
+	k.ch.c.Mu.Unlock()
 	if done {
 		k.close()
 	}
@@ -231,13 +237,13 @@ func (k *consumer) unlockAndCloseIfDone() {
 // cancel handles basic.cancel. The client can still settle the consumer's deliveries.
 func (ch *channel) cancel(id wire.MethodID, m *wire.BasicCancel) {
 	c := ch.c
-	c.mu.Lock()
+	c.Mu.Lock()
 	k := ch.consumers[m.ConsumerTag]
 	delete(ch.consumers, m.ConsumerTag)
 	if k != nil {
 		k.active = false
 	}
-	c.mu.Unlock()
+	c.Mu.Unlock()
 	if k == nil {
 		ch.reply(m.NoWait, &wire.BasicCancelOk{ConsumerTag: m.ConsumerTag})
 		return
@@ -246,10 +252,10 @@ func (ch *channel) cancel(id wire.MethodID, m *wire.BasicCancel) {
 		ch.mailbox = ""
 	}
 	ch.runAsync(id, func() error {
-		if err := k.queue.Cancel(c.ctx); err != nil {
+		if err := k.queue.Cancel(c.Ctx); err != nil {
 			return err
 		}
-		c.mu.Lock()
+		c.Mu.Lock()
 		k.stopped = true
 		k.unlockAndCloseIfDone()
 		ch.reply(m.NoWait, &wire.BasicCancelOk{ConsumerTag: m.ConsumerTag})
@@ -259,16 +265,16 @@ func (ch *channel) cancel(id wire.MethodID, m *wire.BasicCancel) {
 
 // countsFailures reports whether the messages of a queue get the header x-delivery-count.
 func (c *conn) countsFailures(name string) bool {
-	q, _ := c.s.q.Queue(c.vhost, name)
+	q, _ := c.Queues.Queue(c.VHost, name)
 	return q.Type == "quorum" || options.FlagsOf(q.Arguments).Retries
 }
 
 // settle handles basic.ack, basic.nack and basic.reject.
 func (ch *channel) settle(tag uint64, multiple bool, o queue.Outcome) error {
 	c := ch.c
-	c.mu.Lock()
-	ds, ok := ch.unacked.take(c.settling[:0], tag, multiple)
-	c.mu.Unlock()
+	c.Mu.Lock()
+	ds, ok := ch.unacked.Take(c.settling[:0], tag, multiple)
+	c.Mu.Unlock()
 	c.settling = ds
 	if !ok {
 		return preconditionFailed("unknown delivery tag %d", tag)
@@ -300,13 +306,13 @@ func (ch *channel) recover(requeue bool, reply any) error {
 // is returned for reuse.
 func (ch *channel) settleWithQueues(ds []delivery, o queue.Outcome, numbers []uint64) []uint64 {
 	for len(ds) > 0 {
-		k := ds[0].consumer
+		k := ds[0].Consumer
 		numbers = numbers[:0]
 		count := 0
-		for ; len(ds) > 0 && ds[0].consumer == k; ds = ds[1:] {
+		for ; len(ds) > 0 && ds[0].Consumer == k; ds = ds[1:] {
 			count++
-			if ds[0].number != requeued {
-				numbers = append(numbers, ds[0].number)
+			if ds[0].Number != requeued {
+				numbers = append(numbers, ds[0].Number)
 			}
 		}
 		k.queue.Settle(o, numbers...)
@@ -316,7 +322,7 @@ func (ch *channel) settleWithQueues(ds []delivery, o queue.Outcome, numbers []ui
 		if o != queue.Acked && !slices.Contains(ch.returned, k) {
 			ch.returned = append(ch.returned, k)
 		}
-		ch.c.mu.Lock()
+		ch.c.Mu.Lock()
 		k.unsettled -= count
 		if !k.get {
 			ch.delivered -= count

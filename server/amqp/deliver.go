@@ -4,6 +4,7 @@ import (
 	"time"
 
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/server/amqpconn"
 	"github.com/balsa-broker/balsa/service/queue"
 )
 
@@ -29,15 +30,15 @@ func (r *writerRound) appendDeliveries(c *conn, b []byte) []byte {
 		if tag := r.assignTags(g.consumer, []queue.Delivery{g.delivery}); tag != 0 {
 			m := &g.delivery.Message
 			b = wire.AppendGetOk(b, g.consumer.ch.id, tag, g.delivery.Count > 1, m.Exchange, m.RoutingKey, g.ready)
-			b = wire.AppendContent(b, g.consumer.ch.id, g.consumer.properties(&g.delivery), m.Body, c.frameMax)
+			b = wire.AppendContent(b, g.consumer.ch.id, g.consumer.properties(&g.delivery), m.Body, c.FrameMax)
 		}
 	}
 	clear(r.gets)
 	for i, k := range r.awake {
-		if len(b) >= writeAt {
-			c.mu.Lock()
+		if len(b) >= amqpconn.WriteAt {
+			c.Mu.Lock()
 			c.awake = append(c.awake, r.awake[i:]...)
-			c.mu.Unlock()
+			c.Mu.Unlock()
 			break
 		}
 		b = r.take(k, b)
@@ -49,16 +50,16 @@ func (r *writerRound) appendDeliveries(c *conn, b []byte) []byte {
 // take appends the deliveries that a consumer may get now.
 func (r *writerRound) take(k *consumer, b []byte) []byte {
 	c := k.ch.c
-	c.mu.Lock()
+	c.Mu.Lock()
 	k.awake = false // cleared before Take, so that a later delivery wakes the consumer again
-	limit := k.credit(takeAtOnce)
+	limit := k.credit(amqpconn.TakeAtOnce)
 	if limit == 0 {
-		c.mu.Unlock()
+		c.Mu.Unlock()
 		return b
 	}
 	// This extra count keeps a concurrent cancellation from closing the consumer while the writer has its messages.
 	k.unsettled++
-	c.mu.Unlock()
+	c.Mu.Unlock()
 	defer k.taken()
 	ds := k.queue.Take(limit)
 	if len(ds) == 0 {
@@ -71,7 +72,7 @@ func (r *writerRound) take(k *consumer, b []byte) []byte {
 	for i := range ds {
 		d := &ds[i]
 		b = wire.AppendDeliver(b, k.ch.id, k.tag, tag+uint64(i), d.Count > 1, d.Message.Exchange, d.Message.RoutingKey)
-		b = wire.AppendContent(b, k.ch.id, k.properties(d), d.Message.Body, c.frameMax)
+		b = wire.AppendContent(b, k.ch.id, k.properties(d), d.Message.Body, c.FrameMax)
 	}
 	if len(ds) == limit {
 		k.wake()
@@ -81,7 +82,7 @@ func (r *writerRound) take(k *consumer, b []byte) []byte {
 
 // taken undoes the increment of k.unsettled in writerRound.take.
 func (k *consumer) taken() {
-	k.ch.c.mu.Lock()
+	k.ch.c.Mu.Lock()
 	k.unsettled--
 	k.unlockAndCloseIfDone()
 }
@@ -90,19 +91,19 @@ func (k *consumer) taken() {
 // messages have already been requeued.
 func (r *writerRound) assignTags(k *consumer, ds []queue.Delivery) (first uint64) {
 	ch := k.ch
-	ch.c.mu.Lock()
-	defer ch.c.mu.Unlock()
+	ch.c.Mu.Lock()
+	defer ch.c.Mu.Unlock()
 	if ch.closed {
 		return 0
 	}
 	first = ch.lastTag + 1
-	now := time.Since(ch.c.started)
+	now := time.Since(ch.c.Started)
 	for i := range ds {
 		ch.lastTag++
 		if k.noAck {
 			r.numbers = append(r.numbers, ds[i].Number)
 		} else {
-			ch.unacked.push(delivery{ch.lastTag, ds[i].Number, k, now})
+			ch.unacked.Push(delivery{Tag: ch.lastTag, Number: ds[i].Number, Consumer: k, At: now})
 		}
 	}
 	k.unsettled += len(ds)
@@ -115,7 +116,7 @@ func (r *writerRound) assignTags(k *consumer, ds []queue.Delivery) (first uint64
 			ch.delivered += len(ds)
 		}
 	}
-	ch.c.s.m.delivered.Add(float64(len(ds)))
+	ch.c.Metrics.Delivered.Add(float64(len(ds)))
 	return first
 }
 
@@ -126,10 +127,10 @@ func (r *writerRound) settleNoAck() {
 		u.consumer.queue.Settle(queue.Acked, numbers[:u.count]...)
 		numbers = numbers[u.count:]
 		ch := u.consumer.ch
-		ch.c.mu.Lock()
+		ch.c.Mu.Lock()
 		ch.unwritten -= u.count
 		u.consumer.unsettled -= u.count
-		ch.c.changed.Broadcast()
+		ch.c.Changed.Broadcast()
 		u.consumer.unlockAndCloseIfDone()
 	}
 	clear(r.noAck)

@@ -1,16 +1,11 @@
 package amqp
 
 import (
-	"cmp"
-	"errors"
 	"fmt"
-	"io"
-	"net"
-	"os"
 	"strings"
 
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
-	"github.com/balsa-broker/balsa/service/queue/refusal"
+	"github.com/balsa-broker/balsa/server/amqpconn"
 )
 
 // IDs of the methods that errors refer to, or that are recognized without decoding.
@@ -35,44 +30,6 @@ type methodError struct {
 func (e *methodError) Error() string { return e.id.String() + ": " + e.err.Error() }
 func (e *methodError) Unwrap() error { return e.err }
 
-// errClosedByClient ends the reader after the client's connection.close.
-var errClosedByClient = errors.New("the client closed the connection")
-
-// replyCodes maps the queue engine's kinds of errors to AMQP reply codes.
-var replyCodes = map[refusal.Kind]uint16{
-	refusal.Isolated:    wire.ConnectionForced,
-	refusal.Forbidden:   wire.AccessRefused,
-	refusal.NotFound:    wire.NotFound,
-	refusal.Locked:      wire.ResourceLocked,
-	refusal.Invalid:     wire.PreconditionFailed,
-	refusal.NoVHost:     wire.NotAllowed,
-	refusal.Unsupported: wire.NotImplemented,
-	refusal.Unavailable: wire.InternalError,
-}
-
-// replyOf returns the AMQP reply code and text for an error. As in RabbitMQ, the text begins with the name of the code.
-// The code is 0 if the client has closed the connection or the socket has failed.
-func replyOf(err error) (code uint16, text string) {
-	protocolErr, isProtocol := errors.AsType[*wire.Error](err)
-	refused, isRefused := errors.AsType[*refusal.Error](err)
-	_, isNet := errors.AsType[net.Error](err)
-	switch {
-	case isProtocol:
-		code, text = protocolErr.Code, protocolErr.Text
-	case isRefused:
-		code, text = cmp.Or(replyCodes[refused.Kind], wire.InternalError), refused.Text
-	case errors.Is(err, errClosedByClient), errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, io.ErrClosedPipe),
-		errors.Is(err, net.ErrClosed), errors.Is(err, os.ErrDeadlineExceeded), isNet:
-		return 0, ""
-	default:
-		code, text = wire.InternalError, err.Error()
-	}
-	if name := wire.ReplyName(code); !strings.HasPrefix(text, name) {
-		text = name + " - " + text
-	}
-	return code, text
-}
-
 func notAllowed(format string, args ...any) error {
 	return &wire.Error{Code: wire.NotAllowed, Text: fmt.Sprintf(format, args...)}
 }
@@ -87,4 +44,13 @@ func preconditionFailed(format string, args ...any) error {
 
 func unexpectedFrame(format string, args ...any) error {
 	return &wire.Error{Code: wire.UnexpectedFrame, Text: fmt.Sprintf(format, args...)}
+}
+
+// replyOf is like amqpconn.Classify. As in RabbitMQ, the text begins with the name of the code.
+func replyOf(err error) (code uint16, text string) {
+	code, text = amqpconn.Classify(err)
+	if name := wire.ReplyName(code); code != 0 && !strings.HasPrefix(text, name) {
+		text = name + " - " + text
+	}
+	return code, text
 }

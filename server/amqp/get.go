@@ -47,7 +47,7 @@ func (ch *channel) takeOne(name string) (d *queue.Delivery, from queue.Consumer,
 	c := ch.c
 	var until time.Time
 	for first := true; ; first = false {
-		if d, from, ready, err = c.s.q.Get(c.clientContext(), c.vhost, name, c.owner); d != nil || err != nil {
+		if d, from, ready, err = c.Queues.Get(c.ClientContext(c.Ctx), c.VHost, name, c.Owner); d != nil || err != nil {
 			ch.polling.expects = false
 			return d, from, ready, err
 		}
@@ -57,7 +57,7 @@ func (ch *channel) takeOne(name string) (d *queue.Delivery, from queue.Consumer,
 		if !time.Now().Before(until) || ch.hasPending() {
 			return nil, nil, 0, nil
 		}
-		if err := retry.Sleep(c.ctx, lingerStep); err != nil {
+		if err := retry.Sleep(c.Ctx, lingerStep); err != nil {
 			return nil, nil, 0, err
 		}
 	}
@@ -71,7 +71,7 @@ func (ch *channel) get(id wire.MethodID, m *wire.BasicGet) error {
 	}
 	ch.runAsync(id, func() error {
 		c := ch.c
-		c.awaitDeliveryQuota()
+		c.AwaitDeliveryQuota()
 		d, from, ready, err := ch.takeOne(name)
 		if err != nil {
 			return err
@@ -86,11 +86,11 @@ func (ch *channel) get(id wire.MethodID, m *wire.BasicGet) error {
 		}
 		k.refreshTimeout()
 		ch.lastGet = k
-		c.mu.Lock()
+		c.Mu.Lock()
 		ch.open[k] = struct{}{}
 		c.gets = append(c.gets, getReply{k, *d, uint32(ready)})
-		c.startWriter()
-		c.mu.Unlock()
+		c.StartWriter()
+		c.Mu.Unlock()
 		return nil
 	})
 	return nil

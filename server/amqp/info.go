@@ -1,113 +1,27 @@
 package amqp
 
-import (
-	"cmp"
-	"maps"
-	"slices"
-	"time"
+import "github.com/balsa-broker/balsa/server/amqpconn"
 
-	wire "github.com/balsa-broker/balsa/protocol/amqp"
-)
+// ChannelCount implements amqpconn.FrontEnd.
+func (c *conn) ChannelCount() int { return len(c.channels) }
 
-// ConnectionInfo describes a client's connection.
-type ConnectionInfo struct {
-	Name             string // both addresses, as in RabbitMQ: "127.0.0.1:40000 -> 127.0.0.1:5672"
-	User, VHost      string
-	ClientProperties wire.Table
-	Connected        time.Time
-	ChannelMax       uint16
-	FrameMax         int
-	Heartbeat        time.Duration
-	Received, Sent   uint64 // bytes
-	Unconfirmed      int    // bytes of published messages that await their outcome
-	Blocked          bool
-	Channels         []ChannelInfo // sorted by number
-}
-
-// ChannelInfo describes a channel.
-type ChannelInfo struct {
-	Number      uint16
-	Consumers   int
-	Unacked     int
-	GlobalLimit int // the global prefetch of basic.qos; 0 for none
-	Confirms    bool
-	Consuming   []ConsumerInfo // sorted by tag
-}
-
-// ConsumerInfo describes a consumer.
-type ConsumerInfo struct {
-	Tag, Queue       string
-	Prefetch         int // 0: no limit
-	Held             int // unacknowledged deliveries
-	NoAck, Exclusive bool
-}
-
-// Connections lists the connections that have completed the handshake, sorted by name.
-func (s *Server) Connections() []ConnectionInfo {
-	s.mu.Lock()
-	conns := slices.Collect(maps.Keys(s.conns))
-	s.mu.Unlock()
-	var out []ConnectionInfo
-	for _, c := range conns {
-		if info, open := c.info(); open {
-			out = append(out, info)
-		}
-	}
-	slices.SortFunc(out, func(a, b ConnectionInfo) int { return cmp.Compare(a.Name, b.Name) })
-	return out
-}
-
-// CloseConnection closes a client's connection with the given reason. It returns false if there is no connection of
-// this name.
-func (s *Server) CloseConnection(name, reason string) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for c := range s.conns {
-		if c.name() == name {
-			// As in RabbitMQ, the operator's reason is sent unchanged.
-			c.stop(&wire.Error{Code: wire.ConnectionForced, Text: reason})
-			return true
-		}
-	}
-	return false
-}
-
-func (c *conn) name() string { return c.nc.RemoteAddr().String() + " -> " + c.nc.LocalAddr().String() }
-
-func (c *conn) info() (i ConnectionInfo, open bool) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.tick == nil { // the handshake is still writing the fields that are read below
-		return i, false
-	}
-	if c.final || c.stopping() { // the connection is closing, although the client's socket may still be open
-		return i, false
-	}
-	i = ConnectionInfo{
-		Name: c.name(), User: c.user, VHost: c.vhost, ClientProperties: c.properties, Connected: c.started, ChannelMax: c.channelMax, FrameMax: c.frameMax,
-		Heartbeat: c.heartbeat, Received: c.bytesRead.Load(), Sent: c.written, Unconfirmed: c.unconfirmed, Blocked: c.blocked,
-	}
+// Describe implements amqpconn.FrontEnd.
+func (c *conn) Describe(i *amqpconn.ConnectionInfo) {
+	i.Protocol = "AMQP 0-9-1"
 	for _, ch := range c.channels {
 		if ch.closed {
 			continue
 		}
-		info := ChannelInfo{Number: ch.id, Consumers: len(ch.consumers), Unacked: ch.unacked.count(), GlobalLimit: ch.limit, Confirms: ch.confirms.on}
+		info := amqpconn.ChannelInfo{
+			Number: ch.id, Consumers: len(ch.consumers), Unacked: ch.unacked.Count(),
+			GlobalLimit: ch.limit, Confirms: ch.confirms.on,
+		}
 		for _, k := range ch.consumers {
-			info.Consuming = append(info.Consuming, ConsumerInfo{
+			info.Consuming = append(info.Consuming, amqpconn.ConsumerInfo{
 				Tag: k.tag, Queue: k.name, Prefetch: k.prefetch,
 				Held: k.unsettled, NoAck: k.noAck, Exclusive: k.exclusive,
 			})
 		}
-		slices.SortFunc(info.Consuming, func(a, b ConsumerInfo) int { return cmp.Compare(a.Tag, b.Tag) })
 		i.Channels = append(i.Channels, info)
 	}
-	slices.SortFunc(i.Channels, func(a, b ChannelInfo) int { return cmp.Compare(a.Number, b.Number) })
-	return i, true
-}
-
-// ConnectionCount returns the number of open connections, without the cost of describing them.
-func (s *Server) ConnectionCount() int {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return len(s.conns)
 }

@@ -40,10 +40,10 @@ func (ch *channel) checkOverdueBy(at time.Duration) {
 	}
 	o.stop()
 	o.at = at
-	o.timer = time.AfterFunc(at-time.Since(ch.c.started), func() {
-		ch.c.mu.Lock()
-		defer ch.c.mu.Unlock()
-		if !ch.closed && !ch.c.ended {
+	o.timer = time.AfterFunc(at-time.Since(ch.c.Started), func() {
+		ch.c.Mu.Lock()
+		defer ch.c.Mu.Unlock()
+		if !ch.closed && !ch.c.Ended {
 			ch.refreshTimeouts()
 			ch.requeueOverdue()
 		}
@@ -53,7 +53,7 @@ func (ch *channel) checkOverdueBy(at time.Duration) {
 // refreshTimeout reloads the consumer timeout, and reports whether it has changed.
 func (k *consumer) refreshTimeout() bool {
 	c, old := k.ch.c, k.timeout
-	k.timeout = cmp.Or(k.ownTimeout, c.s.q.ConsumerTimeout(c.vhost, k.name))
+	k.timeout = cmp.Or(k.ownTimeout, c.Queues.ConsumerTimeout(c.VHost, k.name))
 	return k.timeout != old
 }
 
@@ -65,8 +65,8 @@ func (ch *channel) refreshTimeouts() (changed bool) {
 	return changed
 }
 
-// applyTimeouts applies changes of policies and settings to the consumer timeouts of all channels. The caller holds the lock.
-func (c *conn) applyTimeouts() {
+// Tick applies changes of policies and settings to the consumer timeouts of all channels. The caller holds the lock.
+func (c *conn) Tick() {
 	for _, ch := range c.channels {
 		if ch.refreshTimeouts() {
 			ch.requeueOverdue()
@@ -78,18 +78,18 @@ func (c *conn) applyTimeouts() {
 // The client may still settle these deliveries, which then has no effect. The caller holds the lock.
 func (ch *channel) requeueOverdue() {
 	ch.overdue.stop()
-	now, next := time.Since(ch.c.started), options.NoTimeout
+	now, next := time.Since(ch.c.Started), options.NoTimeout
 	overdue := map[*consumer][]uint64{}
-	list := ch.unacked.list()
+	list := ch.unacked.List()
 	for i := range list {
 		d := &list[i]
 		switch {
-		case d.consumer == nil || d.number == requeued:
-		case now < d.at+d.consumer.timeout:
-			next = min(next, d.at+d.consumer.timeout)
+		case d.Consumer == nil || d.Number == requeued:
+		case now < d.At+d.Consumer.timeout:
+			next = min(next, d.At+d.Consumer.timeout)
 		default:
-			overdue[d.consumer] = append(overdue[d.consumer], d.number)
-			d.number = requeued
+			overdue[d.Consumer] = append(overdue[d.Consumer], d.Number)
+			d.Number = requeued
 		}
 	}
 	if next < options.NoTimeout {
@@ -103,8 +103,8 @@ func (ch *channel) requeueOverdue() {
 // timedOut requeues deliveries and cancels the consumer. The caller holds the lock.
 func (k *consumer) timedOut(numbers []uint64) {
 	c, timeout := k.ch.c, k.timeout
-	c.log.Warn("a client has not settled its messages in time", "channel", k.ch.id, "consumer", k.tag, "messages", len(numbers), "limit", timeout)
-	c.s.m.overdue.Add(float64(len(numbers)))
+	c.Log.Warn("a client has not settled its messages in time", "channel", k.ch.id, "consumer", k.tag, "messages", len(numbers), "limit", timeout)
+	c.Metrics.Overdue.Add(float64(len(numbers)))
 	k.releasing.Add(1)
 	cancel := k.ch.consumers[k.tag] == k
 	if cancel {
@@ -117,10 +117,10 @@ func (k *consumer) timedOut(numbers []uint64) {
 		if !cancel {
 			return
 		}
-		_ = k.queue.Cancel(c.ctx)
+		_ = k.queue.Cancel(c.Ctx)
 		// A client that does not accept basic.cancel would wait for messages forever, so close its connection.
 		if wants, _ := c.capabilities["consumer_cancel_notify"].(bool); !wants {
-			c.stop(preconditionFailed("delivery acknowledgement on channel %d timed out. Timeout value used: %d ms", k.ch.id, timeout.Milliseconds()))
+			c.Stop(preconditionFailed("delivery acknowledgement on channel %d timed out. Timeout value used: %d ms", k.ch.id, timeout.Milliseconds()))
 		}
 	}()
 }

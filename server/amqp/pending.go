@@ -5,10 +5,11 @@ import (
 	"time"
 
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/server/amqpconn"
 )
 
 const (
-	// maxPending bounds the bytes of frames that a connection queues for its busy channels. If Server.unconfirmedLimit
+	// maxPending bounds the bytes of frames that a connection queues for its busy channels. If UnconfirmedLimit
 	// is lower, as it is with many connections, that limit applies instead.
 	maxPending = 1 << 20
 	// finishTime is how long asynchronous methods may still wait after the client has left.
@@ -19,42 +20,40 @@ const (
 // many bytes are queued.
 func (ch *channel) enqueue(f wire.Frame) bool {
 	c := ch.c
-	size := len(f.Payload) + messageCost
-	if c.pending+size > min(maxPending, c.s.unconfirmedLimit()) {
+	size := len(f.Payload) + amqpconn.MessageCost
+	if c.pending+size > min(maxPending, c.UnconfirmedLimit()) {
 		return false
 	}
-	c.mu.Lock() // so that the asynchronous method sees this frame when it finishes
-	defer c.mu.Unlock()
-	if isClosed(ch.busy) || !c.nc.Memory.TryTake(size) {
+	c.Mu.Lock() // so that the asynchronous method sees this frame when it finishes
+	defer c.Mu.Unlock()
+	if isClosed(ch.busy) || !c.Net.Memory.TryTake(size) {
 		return false
 	}
 	f.Payload = bytes.Clone(f.Payload)
-	ch.pending.push(f)
+	ch.pending.Push(f)
 	c.pending += size
 	return true
 }
 
 // hasPending reports whether frames are waiting for the channel's asynchronous method.
 func (ch *channel) hasPending() bool {
-	ch.c.mu.Lock()
-	defer ch.c.mu.Unlock()
-	return ch.pending.len() > 0
+	ch.c.Mu.Lock()
+	defer ch.c.Mu.Unlock()
+	return ch.pending.Len() > 0
 }
 
 // catchUp waits for the channel's asynchronous method, and then handles the queued frames until another such method
 // starts.
 func (ch *channel) catchUp() error {
-	select {
-	case <-ch.busy:
-	case <-ch.c.stopped:
-		return ch.c.reason
+	if err := ch.c.Await(ch.busy); err != nil {
+		return err
 	}
 	ch.busy = nil
-	for ch.busy == nil && ch.pending.len() > 0 {
-		f := ch.pending.list()[0]
-		ch.pending.drop(1)
-		ch.c.pending -= len(f.Payload) + messageCost
-		ch.c.nc.Memory.Release(len(f.Payload) + messageCost)
+	for ch.busy == nil && ch.pending.Len() > 0 {
+		f := ch.pending.List()[0]
+		ch.pending.Drop(1)
+		ch.c.pending -= len(f.Payload) + amqpconn.MessageCost
+		ch.c.Net.Memory.Release(len(f.Payload) + amqpconn.MessageCost)
 		if err := ch.c.handle(f); err != nil { // the frame may belong to a reopened channel with the same number
 			return err
 		}
@@ -62,10 +61,10 @@ func (ch *channel) catchUp() error {
 	return nil
 }
 
-// resume handles the queued frames of channels that are no longer busy. It returns false if there are none.
-func (c *conn) resume() (resumed bool, err error) {
+// Resume handles the queued frames of channels that are no longer busy. It returns false if there are none.
+func (c *conn) Resume() (resumed bool, err error) {
 	for _, ch := range c.channels {
-		if ch.pending.len() > 0 && isClosed(ch.busy) {
+		if ch.pending.Len() > 0 && isClosed(ch.busy) {
 			resumed = true
 			if err := ch.catchUp(); err != nil {
 				return true, err
@@ -81,10 +80,10 @@ func (c *conn) finish(reason error) error {
 	if code, _ := replyOf(reason); code != 0 {
 		return reason // the broker is closing the connection, so the frames are dropped
 	}
-	defer time.AfterFunc(finishTime, c.cancel).Stop()
+	defer time.AfterFunc(finishTime, c.Cancel).Stop()
 	for c.pending > 0 { // the frames can open channels, which the inner loop may miss
 		for _, ch := range c.channels {
-			if ch.pending.len() == 0 {
+			if ch.pending.Len() == 0 {
 				continue
 			}
 			if err := ch.catchUp(); err != nil {

@@ -157,8 +157,8 @@ func TestEndWithPending(t *testing.T) {
 				r.publish(1, "q", "1")
 				leave(r)
 				time.Sleep(finishTime + time.Second)
-				if got := fmt.Sprint(bodies(m, "q")); got != "[0 1]" || s.open.Load() != 0 {
-					t.Errorf("the queue has %v, and %d connections are left", got, s.open.Load())
+				if got := fmt.Sprint(bodies(m, "q")); got != "[0 1]" || s.ConnectionCount() != 0 {
+					t.Errorf("the queue has %v, and %d connections are left", got, s.ConnectionCount())
 				}
 			})
 		})

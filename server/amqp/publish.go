@@ -13,15 +13,11 @@ import (
 const (
 	// maxMessage is the default and the minimum of balsa.amqp.message.max.bytes.
 	maxMessage = 16 << 20
-	// messageCost is the memory that a message needs in addition to its contents.
-	messageCost = 128
 	// maxTransaction is how many bytes a transaction may publish.
 	maxTransaction = 4 * maxMessage
 	// returnTime limits how long a returned message waits for memory. The acknowledgements that would free it may be
 	// behind that message.
 	returnTime = 3 * time.Second
-	// shutdownTime is how long a forced close waits for the confirms of published messages.
-	shutdownTime = 2 * time.Second
 )
 
 type contentState uint8
@@ -76,7 +72,7 @@ func (ch *channel) handleContent(f wire.Frame) error {
 			return err
 		}
 		if size > maxMessage {
-			if limit := ch.c.s.q.MaxMessageBytes(); size > uint64(limit) {
+			if limit := ch.c.Queues.MaxMessageBytes(); size > uint64(limit) {
 				return ch.fail(wire.IDPublish, preconditionFailed("message size %d is larger than max size %d (balsa.amqp.message.max.bytes, or the memory limit)", size, limit))
 			}
 		}
@@ -84,12 +80,12 @@ func (ch *channel) handleContent(f wire.Frame) error {
 			return err
 		}
 		if size > memory.Small && ch.tx == nil {
-			if err := ch.awaitTurn(int(size)); err != nil {
+			if err := ch.c.AwaitTurn(int(size)); err != nil {
 				return err
 			}
 		}
 		if size > memory.Small { // the read buffer may have to wait for memory before the first part has arrived
-			ch.c.nc.Memory.Expect(int(size))
+			ch.c.Net.Memory.Expect(int(size))
 		}
 		m.missing = int(size)
 		m.state = wantsBody
@@ -102,7 +98,7 @@ func (ch *channel) handleContent(f wire.Frame) error {
 			return &methodError{wire.IDPublish, &wire.Error{Code: wire.FrameError, Text: "the body is longer than its header says"}}
 		}
 		m.missing -= len(f.Payload)
-		ch.c.inBody = m.missing > 0
+		ch.c.InBody = m.missing > 0
 		if m.missing == 0 && len(m.body) == 0 {
 			return ch.publishContent(f.Payload)
 		}
@@ -128,7 +124,7 @@ func (ch *channel) publish(body []byte) error {
 	if err != nil {
 		return &methodError{wire.IDPublish, err}
 	}
-	if err := message.CheckPublished(&p, ch.c.user, ch.mailbox != ""); err != nil {
+	if err := message.CheckPublished(&p, ch.c.User, ch.mailbox != ""); err != nil {
 		return err
 	}
 	if string(p[wire.ReplyTo]) == queue.ReplyTo {
@@ -157,39 +153,21 @@ func (ch *channel) setReplyTo(m *content) error {
 
 // route passes a message to the queue engine. It waits while the connection or the broker has too many.
 func (ch *channel) route(m *message.Message, mandatory bool) error {
-	c := ch.c
-	size := m.Size() + messageCost
-	pool, reserved := &c.s.memory.Publishes, false
-	c.mu.Lock()
-	// A small message that need not wait needs no reservation.
-	if size > memory.Small || !c.published || c.windowFullLocked() || pool.Full() {
-		c.mu.Unlock()
-		if err := ch.admit(size); err != nil {
-			return err
-		}
-		reserved = true
-		c.mu.Lock()
-	}
-	c.unconfirmed += size
-	confirms := ch.confirms
-	tag := confirms.add(size)
-	c.mu.Unlock()
-
-	routed, err := c.s.q.Publish(c.vhost, m, confirms, tag)
-	if reserved {
-		pool.Release(int64(size))
-	}
-	if err == nil && routed {
-		c.s.m.published.Inc()
-		return nil
+	c, confirms, tag := ch.c, ch.confirms, uint64(0)
+	routed, err := c.Publish(m, ch.tx == nil, confirms, func(size int) uint64 {
+		tag = confirms.add(size)
+		return tag
+	})
+	if tag == 0 || (err == nil && routed) {
+		return err
 	}
 	if err == nil && mandatory {
 		c.returnMessage(ch.id, m)
 	}
 	if err != nil {
-		c.mu.Lock()
+		c.Mu.Lock()
 		confirms.on = false // the error closes the channel
-		c.mu.Unlock()
+		c.Mu.Unlock()
 	}
 	confirms.Confirmed([]uint64{tag}, nil)
 	return err
@@ -197,46 +175,21 @@ func (ch *channel) route(m *message.Message, mandatory bool) error {
 
 // returnMessage returns an unroutable mandatory message to its publisher.
 func (c *conn) returnMessage(channel uint16, m *message.Message) {
-	c.s.m.returned.Inc()
-	if pool := &c.s.memory.Deliveries; len(m.Body) > memory.Small && pool.Full() {
-		ctx, cancel := context.WithTimeout(c.waitCtx, returnTime)
+	c.Metrics.Returned.Inc()
+	if pool := &c.Budget.Deliveries; len(m.Body) > memory.Small && pool.Full() {
+		ctx, cancel := context.WithTimeout(c.WaitCtx, returnTime)
 		defer cancel()
 		_ = pool.Await(ctx)
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.awaitRoom()
-	if !c.final && !c.ended {
-		c.out = wire.AppendMethod(c.buffer(), channel, &wire.BasicReturn{
+	c.Mu.Lock()
+	defer c.Mu.Unlock()
+	c.AwaitRoom()
+	if !c.Final && !c.Ended {
+		c.Out = wire.AppendMethod(c.Buffer(), channel, &wire.BasicReturn{
 			ReplyCode: wire.NoRoute, ReplyText: wire.ReplyName(wire.NoRoute), Exchange: m.Exchange, RoutingKey: m.RoutingKey,
 		})
-		c.out = wire.AppendContent(c.out, channel, m.Properties, m.Body, c.frameMax)
-		c.startWriter()
-	}
-}
-
-// awaitConfirms waits for up to shutdownTime until all published messages are confirmed to the client.
-func (c *conn) awaitConfirms() {
-	c.await(shutdownTime, func() bool { return c.unconfirmed == 0 && !c.writing })
-}
-
-// await waits on c.changed until done() returns true or the time limit has passed. It calls done() with the lock held.
-func (c *conn) await(limit time.Duration, done func() bool) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if done() {
-		return
-	}
-	late := false
-	timer := time.AfterFunc(limit, func() {
-		c.mu.Lock()
-		late = true
-		c.changed.Broadcast()
-		c.mu.Unlock()
-	})
-	defer timer.Stop()
-	for !done() && !late && !c.gone() {
-		c.changed.Wait()
+		c.Out = wire.AppendContent(c.Out, channel, m.Properties, m.Body, c.FrameMax)
+		c.StartWriter()
 	}
 }
 
@@ -245,50 +198,21 @@ func (ch *channel) selectConfirms(m *wire.ConfirmSelect) error {
 	if ch.tx != nil {
 		return preconditionFailed("cannot switch from tx to confirm mode")
 	}
-	ch.c.mu.Lock()
+	ch.c.Mu.Lock()
 	if !ch.confirms.on {
 		ch.confirms = newConfirms(ch, true)
 	}
-	ch.c.mu.Unlock()
+	ch.c.Mu.Unlock()
 	ch.reply(m.NoWait, &wire.ConfirmSelectOk{})
 	return nil
 }
 
-// watchBlocked sends connection.blocked and connection.unblocked to publishers.
-func (s *Server) watchBlocked() {
-	for {
-		changed := s.q.BlockedChanged()
-		var now *string
-		if reason, blocked := s.q.Blocked(); blocked {
-			now = &reason
-		}
-		s.blocked.Store(now) // clients that start to publish after the loop below read this value
-		s.mu.Lock()
-		for c := range s.conns {
-			c.mu.Lock()
-			c.notifyBlocked(now)
-			c.mu.Unlock()
-		}
-		s.mu.Unlock()
-		select {
-		case <-changed:
-		case <-s.ctx.Done():
-			return
-		}
-	}
-}
-
-// notifyBlocked sends connection.blocked, or connection.unblocked if reason is nil. Only clients that have published
-// and have the capability connection.blocked are notified. The caller holds mu.
-func (c *conn) notifyBlocked(reason *string) {
-	if !c.published || c.blocked == (reason != nil) {
-		return
-	}
-	c.blocked = reason != nil
+// Blocked implements amqpconn.FrontEnd, for clients with the capability connection.blocked.
+func (c *conn) Blocked(reason *string) {
 	if wants, _ := c.capabilities["connection.blocked"].(bool); !wants {
 		return
 	}
-	if c.blocked {
+	if reason != nil {
 		c.sendNow(0, &wire.ConnectionBlocked{Reason: *reason})
 	} else {
 		c.sendNow(0, &wire.ConnectionUnblocked{})

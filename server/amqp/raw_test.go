@@ -13,6 +13,7 @@ import (
 
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/protocol/fieldtable"
+	"github.com/balsa-broker/balsa/server/amqpconn"
 	"github.com/balsa-broker/balsa/service/auth"
 )
 
@@ -307,7 +308,7 @@ func TestSilentClients(t *testing.T) {
 		inTime(t, func(t *testing.T, _ *Server, _ *memoryQueues, nc net.Conn) {
 			r := &raw{t: t, conn: nc}
 			r.send([]byte("AMQP"))
-			if after, _ := r.ends(); after != handshakeTime {
+			if after, _ := r.ends(); after != amqpconn.HandshakeTime {
 				t.Errorf("closed after %v", after)
 			}
 		})
@@ -322,7 +323,7 @@ func TestPauseWithinFrame(t *testing.T) {
 		synctest.Wait()
 		s.mu.Lock()
 		for c := range s.conns {
-			c.frameMax = frameMax
+			c.FrameMax = frameMax
 		}
 		s.mu.Unlock()
 		b := wire.AppendContent(wire.AppendPublish(nil, 1, "", "q", false), 1, nil, make([]byte, 100_000), frameMax)
@@ -386,18 +387,18 @@ func TestClientThatNeverReads(t *testing.T) {
 		synctest.Wait()
 		s.mu.Lock()
 		for c := range s.conns {
-			c.mu.Lock()
-			if len(c.out) > maxOut+100 || len(m.queues["q"].ready) < 9_000 {
-				t.Errorf("%d bytes of answers wait, and %d messages are left in the queue", len(c.out), len(m.queues["q"].ready))
+			c.Mu.Lock()
+			if len(c.Out) > amqpconn.MaxOut+100 || len(m.queues["q"].ready) < 9_000 {
+				t.Errorf("%d bytes of answers wait, and %d messages are left in the queue", len(c.Out), len(m.queues["q"].ready))
 			}
-			c.mu.Unlock()
+			c.Mu.Unlock()
 		}
 		s.mu.Unlock()
 		began := time.Now()
-		for s.open.Load() > 0 {
+		for s.ConnectionCount() > 0 {
 			time.Sleep(time.Minute)
 		}
-		if after := time.Since(began); after < stallTime || after > stallTime+5*time.Minute {
+		if after := time.Since(began); after < amqpconn.StallTime || after > amqpconn.StallTime+5*time.Minute {
 			t.Errorf("closed after %v", after)
 		}
 	})
@@ -410,7 +411,7 @@ func TestConfirmsThatNobodyReads(t *testing.T) {
 		r := connect(t, nc, 0)
 		r.method(1, &wire.ConfirmSelect{})
 		expectRaw[wire.ConfirmSelectOk](r)
-		const rounds, atOnce = maxUnread/1000 + 50, 1000
+		const rounds, atOnce = amqpconn.MaxUnread/1000 + 50, 1000
 		var b []byte
 		for range atOnce {
 			b = wire.AppendContent(wire.AppendPublish(b, 1, "", "q", false), 1, nil, nil, frameMax)
@@ -422,7 +423,7 @@ func TestConfirmsThatNobodyReads(t *testing.T) {
 			}
 		}()
 		synctest.Wait()
-		if sent == rounds || len(m.queues["q"].ready) < maxUnread {
+		if sent == rounds || len(m.queues["q"].ready) < amqpconn.MaxUnread {
 			t.Errorf("the broker has read %d messages", len(m.queues["q"].ready))
 		}
 		for last := uint64(0); last < rounds*atOnce; {

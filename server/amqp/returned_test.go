@@ -8,6 +8,7 @@ import (
 	"time"
 
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/server/amqpconn"
 )
 
 // A client that has received close-ok or recover-ok may rely on its unacknowledged messages being back in their queues.
@@ -32,7 +33,7 @@ func TestMessagesAreBackBeforeTheReply(t *testing.T) {
 				var committed atomic.Bool
 				m.onFlush = func(ctx context.Context) error {
 					select {
-					case <-time.After(flushTime - time.Millisecond):
+					case <-time.After(amqpconn.FlushTime - time.Millisecond):
 						committed.Store(len(bodies(m, "q")) == 1)
 						return nil
 					case <-ctx.Done():

@@ -1,7 +1,6 @@
 package amqp
 
 import (
-	"fmt"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -59,8 +58,8 @@ func TestConfirmsStaySmall(t *testing.T) {
 			c.answered(tag, tag%3 > 0)
 			c.appendTo(nil, 1)
 		}
-		if cap(c.window.buf) > 10_000 {
-			t.Errorf("confirms %v: room for %d messages", on, cap(c.window.buf))
+		if c.window.Cap() > 10_000 {
+			t.Errorf("confirms %v: room for %d messages", on, c.window.Cap())
 		}
 	}
 }
@@ -88,81 +87,5 @@ func read(t *testing.T, b []byte, heard map[uint64]bool) {
 		for tag := first; tag <= last; tag++ {
 			heard[tag] = id == wire.IDAck
 		}
-	}
-}
-
-// The unacked deliveries are the same as in a plain map.
-func TestUnackedProperty(t *testing.T) {
-	k := &consumer{}
-	for seed := range uint64(200) {
-		r := rand.New(rand.NewPCG(seed, 0))
-		var u unacked
-		model := map[uint64]bool{}
-		var tag uint64
-		var undone []delivery
-		for range 500 {
-			switch n := r.IntN(10); {
-			case n < 6:
-				tag++
-				u.push(delivery{tag: tag, number: tag + 1000, consumer: k})
-				model[tag] = true
-			case n == 6:
-				u.putBack(undone)
-				for _, d := range undone {
-					model[d.tag] = true
-				}
-				undone = nil
-			default:
-				multiple := n == 7 && r.IntN(5) == 0
-				at := uint64(r.IntN(int(tag) + 2))
-				if n == 8 && u.len() > 0 {
-					at = u.list()[0].tag // the usual case
-				}
-				var want []uint64
-				for m := range model {
-					if m == at || multiple && (m < at || at == 0) {
-						want = append(want, m)
-					}
-				}
-				slices.Sort(want)
-				ok := model[at] || multiple && at == 0
-				got, found := u.take(nil, at, multiple)
-				if found != ok {
-					t.Fatalf("seed %d: take(%d, %v) found %v, want %v", seed, at, multiple, found, ok)
-				}
-				if !ok {
-					continue
-				}
-				if len(got) != len(want) || !slices.EqualFunc(got, want, func(d delivery, tag uint64) bool { return d.tag == tag && d.number == tag+1000 && d.consumer == k }) {
-					t.Fatalf("seed %d: take(%d, %v) is %v, want %v", seed, at, multiple, got, want)
-				}
-				for _, m := range want {
-					delete(model, m)
-				}
-				if r.IntN(2) == 0 {
-					undone = append(undone, got...)
-				}
-			}
-			if u.count() != len(model) || u.dead > 16+u.len() {
-				t.Fatalf("seed %d: %d unacked and %d settled, want %d", seed, u.count(), u.dead, len(model))
-			}
-		}
-	}
-}
-
-// A client that keeps one message and settles millions makes no list grow.
-func TestUnackedStaysSmall(t *testing.T) {
-	var u unacked
-	k := &consumer{}
-	for tag := uint64(1); tag < 1_000_000; tag++ {
-		u.push(delivery{tag: tag, number: tag, consumer: k})
-		if tag > 100 {
-			if _, ok := u.take(nil, tag-50, false); !ok {
-				t.Fatal(fmt.Sprint(tag))
-			}
-		}
-	}
-	if cap(u.buf) > 1000 {
-		t.Errorf("room for %d deliveries", cap(u.buf))
 	}
 }

@@ -38,16 +38,13 @@ func (ch *channel) topology(id wire.MethodID, method any) error {
 			m.RoutingKey = name
 		}
 	}
-	if err == nil {
-		err = ch.allowedTopology(id, method, name)
-	}
 	if err != nil {
 		return err
 	}
 	if m, ok := method.(*wire.QueueDeclare); ok {
 		m.Queue = spelled // declare-ok repeats the name as the client sent it
 	}
-	ch.runAsync(id, func() error { return ch.auditedChange(id, method, name) })
+	ch.runAsync(id, func() error { return ch.change(method, name) })
 	return nil
 }
 
@@ -57,7 +54,7 @@ func (c *conn) cleanName(name string) string {
 	if strings.IndexByte(name, '\n') < 0 && strings.IndexByte(name, '\r') < 0 {
 		return name
 	}
-	return cmp.Or(c.s.q.CleanName(c.vhost, name), name)
+	return cmp.Or(c.Queues.CleanName(c.VHost, name), name)
 }
 
 // cleanNames applies cleanName to the names in a method.
@@ -89,7 +86,7 @@ func (ch *channel) cleanNames(method any) {
 
 // change applies a topology change and answers the client.
 func (ch *channel) change(method any, name string) error {
-	c, ctx, q := ch.c, ch.c.ctx, ch.c.s.q
+	c, ctx := ch.c, ch.c.Ctx
 	answer := func(err error, noWait bool, ok any) error {
 		if err == nil {
 			ch.reply(noWait, ok)
@@ -98,9 +95,9 @@ func (ch *channel) change(method any, name string) error {
 	}
 	switch m := method.(type) {
 	case *wire.QueueDeclare:
-		info, err := q.DeclareQueue(ctx, queue.Declare{
-			VHost: c.vhost, Name: name, Passive: m.Passive, Durable: m.Durable, Exclusive: m.Exclusive, AutoDelete: m.AutoDelete,
-			Arguments: m.Arguments, Owner: c.owner,
+		info, err := c.DeclareQueue(ctx, queue.Declare{
+			Name: name, Passive: m.Passive, Durable: m.Durable, Exclusive: m.Exclusive, AutoDelete: m.AutoDelete,
+			Arguments: m.Arguments,
 		})
 		if err != nil {
 			return err
@@ -111,31 +108,31 @@ func (ch *channel) change(method any, name string) error {
 			Queue: cmp.Or(m.Queue, info.Name), MessageCount: count(info.Messages), ConsumerCount: count(info.Consumers),
 		})
 	case *wire.QueueDelete:
-		n, err := q.DeleteQueue(ctx, c.vhost, name, c.owner, m.IfUnused, m.IfEmpty)
+		n, err := c.DeleteQueue(ctx, name, m.IfUnused, m.IfEmpty)
 		return answer(err, m.NoWait, &wire.QueueDeleteOk{MessageCount: count(n)})
 	case *wire.QueuePurge:
-		n, err := q.PurgeQueue(ctx, c.vhost, name, c.owner)
+		n, err := c.PurgeQueue(ctx, name)
 		return answer(err, m.NoWait, &wire.QueuePurgeOk{MessageCount: count(n)})
 	case *wire.QueueBind:
-		b := queue.Binding{VHost: c.vhost, Source: m.Exchange, Target: name, Key: m.RoutingKey, Arguments: m.Arguments}
-		return answer(q.Bind(ctx, b, c.owner), m.NoWait, &wire.QueueBindOk{})
+		b := queue.Binding{Source: m.Exchange, Target: name, Key: m.RoutingKey, Arguments: m.Arguments}
+		return answer(c.Bind(ctx, b), m.NoWait, &wire.QueueBindOk{})
 	case *wire.QueueUnbind:
-		b := queue.Binding{VHost: c.vhost, Source: m.Exchange, Target: name, Key: m.RoutingKey, Arguments: m.Arguments}
-		return answer(q.Unbind(ctx, b, c.owner), false, &wire.QueueUnbindOk{})
+		b := queue.Binding{Source: m.Exchange, Target: name, Key: m.RoutingKey, Arguments: m.Arguments}
+		return answer(c.Unbind(ctx, b), false, &wire.QueueUnbindOk{})
 	case *wire.ExchangeDeclare:
-		err := q.DeclareExchange(ctx, queue.Exchange{
-			VHost: c.vhost, Name: m.Exchange, Type: m.Type, Passive: m.Passive, Durable: m.Durable, AutoDelete: m.AutoDelete, Internal: m.Internal,
+		err := c.DeclareExchange(ctx, queue.Exchange{
+			Name: m.Exchange, Type: m.Type, Passive: m.Passive, Durable: m.Durable, AutoDelete: m.AutoDelete, Internal: m.Internal,
 			Arguments: m.Arguments,
 		})
 		return answer(err, m.NoWait, &wire.ExchangeDeclareOk{})
 	case *wire.ExchangeDelete:
-		return answer(q.DeleteExchange(ctx, c.vhost, m.Exchange, m.IfUnused), m.NoWait, &wire.ExchangeDeleteOk{})
+		return answer(c.DeleteExchange(ctx, m.Exchange, m.IfUnused), m.NoWait, &wire.ExchangeDeleteOk{})
 	case *wire.ExchangeBind:
-		b := queue.Binding{VHost: c.vhost, Source: m.Source, Target: m.Destination, ToExchange: true, Key: m.RoutingKey, Arguments: m.Arguments}
-		return answer(q.Bind(ctx, b, c.owner), m.NoWait, &wire.ExchangeBindOk{})
+		b := queue.Binding{Source: m.Source, Target: m.Destination, ToExchange: true, Key: m.RoutingKey, Arguments: m.Arguments}
+		return answer(c.Bind(ctx, b), m.NoWait, &wire.ExchangeBindOk{})
 	case *wire.ExchangeUnbind:
-		b := queue.Binding{VHost: c.vhost, Source: m.Source, Target: m.Destination, ToExchange: true, Key: m.RoutingKey, Arguments: m.Arguments}
-		return answer(q.Unbind(ctx, b, c.owner), m.NoWait, &wire.ExchangeUnbindOk{})
+		b := queue.Binding{Source: m.Source, Target: m.Destination, ToExchange: true, Key: m.RoutingKey, Arguments: m.Arguments}
+		return answer(c.Unbind(ctx, b), m.NoWait, &wire.ExchangeUnbindOk{})
 	}
 	return nil
 }

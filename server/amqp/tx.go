@@ -6,6 +6,7 @@ import (
 	"time"
 
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/server/amqpconn"
 	"github.com/balsa-broker/balsa/service/queue"
 	"github.com/balsa-broker/balsa/service/queue/message"
 )
@@ -29,14 +30,14 @@ type txOutcome struct {
 }
 
 func (tx *transaction) publish(c *conn, m *message.Message, mandatory bool) error {
-	size := m.Size() + messageCost
+	size := m.Size() + amqpconn.MessageCost
 	if tx.size+size > maxTransaction {
 		return preconditionFailed("a transaction may publish %d bytes", maxTransaction)
 	}
-	if err := c.reserve(size); err != nil {
+	if err := c.Reserve(size); err != nil {
 		return err
 	}
-	c.nc.Memory.Received(size)
+	c.Net.Memory.Received(size)
 	tx.size += size
 	kept := *m
 	kept.Properties, kept.Body = bytes.Clone(m.Properties), bytes.Clone(m.Body)
@@ -46,8 +47,8 @@ func (tx *transaction) publish(c *conn, m *message.Message, mandatory bool) erro
 
 // release returns the memory of the messages to the budget for partial input.
 func (tx *transaction) release(c *conn) {
-	c.nc.Memory.Release(tx.size)
-	c.nc.Memory.Consumed(tx.size)
+	c.Net.Memory.Release(tx.size)
+	c.Net.Memory.Consumed(tx.size)
 }
 
 func (ch *channel) selectTx() error {
@@ -77,25 +78,25 @@ func (ch *channel) commit(id wire.MethodID) error {
 		}
 		// No message may be stored if a later one lacks its schema. Publishing checks the first one in time.
 		for i := 1; i < len(tx.messages); i++ {
-			if err := c.s.q.CheckPublish(c.vhost, &tx.messages[i].message); err != nil {
+			if err := c.Queues.CheckPublish(c.VHost, &tx.messages[i].message); err != nil {
 				return err
 			}
 		}
-		c.mu.Lock()
+		c.Mu.Lock()
 		ch.confirms = newConfirms(ch, false)
-		c.mu.Unlock()
+		c.Mu.Unlock()
 		for i := range tx.messages {
 			if err := ch.route(&tx.messages[i].message, tx.messages[i].mandatory); err != nil {
 				return err
 			}
-			c.nc.Memory.Received(tx.messages[i].message.Size()) // a commit that advances has not stalled
+			c.Net.Memory.Received(tx.messages[i].message.Size()) // a commit that advances has not stalled
 		}
-		c.mu.Lock()
-		for ch.confirms.unanswered() && !c.gone() {
-			c.changed.Wait()
+		c.Mu.Lock()
+		for ch.confirms.unanswered() && !c.Gone() {
+			c.Changed.Wait()
 		}
 		failed := ch.confirms.failed || ch.confirms.unanswered()
-		c.mu.Unlock()
+		c.Mu.Unlock()
 		if failed {
 			return preconditionFailed("partial tx completion")
 		}
@@ -114,14 +115,14 @@ func (ch *channel) rollback() error {
 	if ch.tx == nil {
 		return preconditionFailed("channel is not transactional")
 	}
-	ch.c.mu.Lock()
+	ch.c.Mu.Lock()
 	for _, s := range ch.tx.settled {
-		ch.unacked.putBack(s.deliveries)
+		ch.unacked.PutBack(s.deliveries)
 	}
 	if len(ch.tx.settled) > 0 { // the consumer timeouts of these deliveries apply again
-		ch.checkOverdueBy(time.Since(ch.c.started) + overduePause)
+		ch.checkOverdueBy(time.Since(ch.c.Started) + overduePause)
 	}
-	ch.c.mu.Unlock()
+	ch.c.Mu.Unlock()
 	ch.tx.release(ch.c)
 	ch.tx = &transaction{}
 	ch.c.send(ch.id, &wire.TxRollbackOk{})
@@ -135,12 +136,12 @@ func (ch *channel) storeOutcomes(list []txOutcome) error {
 	numbers := map[*consumer][]uint64{}
 	for _, s := range list {
 		for _, d := range s.deliveries {
-			numbers[d.consumer] = append(numbers[d.consumer], d.number)
+			numbers[d.Consumer] = append(numbers[d.Consumer], d.Number)
 		}
 		ch.settleWithQueues(s.deliveries, s.outcome, nil)
 	}
 	for k, settled := range numbers {
-		if err := k.queue.Flush(ch.c.ctx); err != nil {
+		if err := k.queue.Flush(ch.c.Ctx); err != nil {
 			return err
 		}
 		if slices.Contains(settled, requeued) || k.queue.Reclaimed(settled...) {

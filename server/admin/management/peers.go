@@ -35,6 +35,7 @@ type Connection struct {
 	PeerHost         string         `json:"peer_host"`
 	PeerPort         int            `json:"peer_port"`
 	Protocol         string         `json:"protocol"`
+	ContainerID      string         `json:"container_id,omitempty"`
 	State            string         `json:"state"` // running or blocked
 	ClientProperties map[string]any `json:"client_properties"`
 	ConnectedAt      int64          `json:"connected_at"` // Unix milliseconds

@@ -1,4 +1,4 @@
-package amqp
+package amqpconn
 
 import (
 	"net"
@@ -12,22 +12,22 @@ import (
 // to a consumer. Bytes are counted for each read from and write to the socket, not for each message.
 
 // meter counts bytes against a quota, and returns how long the client must pause.
-func (c *conn) meter(name string, bytes int) time.Duration {
+func (c *Conn) meter(name string, bytes int) time.Duration {
 	quotas := c.s.o.Listener.Quotas()
 	if quotas.None() {
 		return 0
 	}
-	id, _ := c.properties["connection_name"].(string)
-	return quotas.Record(name, quota.Client{Principal: c.identity.Principal, ID: id}, float64(bytes))
+	id, _ := c.Properties["connection_name"].(string)
+	return quotas.Record(name, quota.Client{Principal: c.Identity.Principal, ID: id}, float64(bytes))
 }
 
 // throttlePublisher counts what the client has published since the last call, and waits while it is over producer_byte_rate.
-func (c *conn) throttlePublisher() error {
-	if c.unmetered == 0 {
+func (c *Conn) throttlePublisher() error {
+	if c.Unmetered == 0 {
 		return nil
 	}
-	pause := c.meter(meta.QuotaProducerRate, c.unmetered)
-	c.unmetered = 0
+	pause := c.meter(meta.QuotaProducerRate, c.Unmetered)
+	c.Unmetered = 0
 	if pause == 0 {
 		return nil
 	}
@@ -40,38 +40,38 @@ func (c *conn) throttlePublisher() error {
 		return nil
 	case <-c.stopped:
 		return c.reason
-	case <-c.ctx.Done():
+	case <-c.Ctx.Done():
 		return net.ErrClosed
 	}
 }
 
 // meterDeliveries counts delivered bytes, and pauses deliveries while the client is over consumer_byte_rate. Other frames are still written.
-func (c *conn) meterDeliveries(bytes int) {
+func (c *Conn) meterDeliveries(bytes int) {
 	pause := c.meter(meta.QuotaConsumerRate, bytes)
 	if pause == 0 {
 		return
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.throttle != nil || c.ended {
+	c.Mu.Lock()
+	defer c.Mu.Unlock()
+	if c.throttle != nil || c.Ended {
 		return
 	}
 	c.throttle = time.AfterFunc(pause, func() {
-		c.mu.Lock()
-		defer c.mu.Unlock()
+		c.Mu.Lock()
+		defer c.Mu.Unlock()
 		c.throttle = nil
-		c.changed.Broadcast()
-		if len(c.awake) > 0 && !c.ended {
-			c.startWriter()
+		c.Changed.Broadcast()
+		if c.front.Pending(true) && !c.Ended {
+			c.StartWriter()
 		}
 	})
 }
 
-// awaitDeliveryQuota waits until deliveries are no longer paused.
-func (c *conn) awaitDeliveryQuota() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for c.throttle != nil && !c.gone() && !c.stopping() {
-		c.changed.Wait()
+// AwaitDeliveryQuota waits until deliveries are no longer paused.
+func (c *Conn) AwaitDeliveryQuota() {
+	c.Mu.Lock()
+	defer c.Mu.Unlock()
+	for c.throttle != nil && !c.Gone() && !c.stopping() {
+		c.Changed.Wait()
 	}
 }

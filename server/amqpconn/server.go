@@ -1,9 +1,9 @@
-// Package amqp serves AMQP 0-9-1 clients as RabbitMQ does. It translates between their connections and package queue,
-// and stores nothing.
+// Package amqpconn has what the front ends for AMQP 0-9-1 and AMQP 1.0 share: the list of connections, their buffers,
+// heartbeats, logins, permissions, quotas, memory limits and metrics. Its errors carry the reply codes of AMQP 0-9-1.
 //
 // A connection has a reader goroutine, which handles the client's frames, and a writer goroutine, which runs only while
 // there is something to write. One lock guards what they share.
-package amqp
+package amqpconn
 
 import (
 	"context"
@@ -20,7 +20,6 @@ import (
 	"github.com/balsa-broker/balsa/internal/loglevel"
 	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/internal/tasks"
-	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/server/listener"
 	"github.com/balsa-broker/balsa/service/auth"
 	"github.com/balsa-broker/balsa/service/queue"
@@ -29,7 +28,8 @@ import (
 
 // Options configures a Server.
 type Options struct {
-	Queues Queues
+	Versions []Version
+	Queues   Queues
 	// Cluster says when the broker may serve clients. If it is nil, clients are always served.
 	Cluster Cluster
 	// Guard authenticates and authorizes clients. If it is nil, everything is allowed.
@@ -50,7 +50,7 @@ type Server struct {
 	o      Options
 	q      Queues
 	log    *slog.Logger
-	m      *metrics
+	m      *Metrics
 	memory *memory.Budget
 
 	ctx      context.Context // ends when Close gives up waiting
@@ -62,8 +62,8 @@ type Server struct {
 	blocked  atomic.Pointer[string] // why publishers are blocked, or nil
 
 	mu      sync.Mutex // guards the fields below
-	conns   map[*conn]struct{}
-	owners  map[string]*conn // the same connections, by conn.owner
+	conns   map[*Conn]struct{}
+	owners  map[string]*Conn // the same connections, by conn.Owner
 	closing bool
 }
 
@@ -87,7 +87,7 @@ func New(o Options) (*Server, error) {
 	}
 	s := &Server{
 		o: o, q: o.Queues, log: loglevel.For(o.Logger, loglevel.AMQP), m: newMetrics(), memory: o.Listener.Memory(),
-		conns: map[*conn]struct{}{}, owners: map[string]*conn{},
+		conns: map[*Conn]struct{}{}, owners: map[string]*Conn{},
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	if o.Registry != nil {
@@ -107,11 +107,11 @@ func New(o Options) (*Server, error) {
 // Protocol returns the hook with which a listener hands AMQP clients to the server. AMQP and Kafka can share a port,
 // because no Kafka request starts with the bytes "AMQP": they would be a request length of more than 1 GB.
 func (s *Server) Protocol() listener.Protocol {
-	return listener.Protocol{Magic: "AMQP", Serve: s.serveConn, Refused: func(time.Duration) { s.m.refused.Inc() }}
+	return listener.Protocol{Magic: "AMQP", Serve: s.ServeConn, Refused: func(time.Duration) { s.m.refused.Inc() }}
 }
 
-// serveConn serves one client, and closes its connection before it returns.
-func (s *Server) serveConn(link *listener.Conn) {
+// ServeConn serves one client, and closes its connection before it returns.
+func (s *Server) ServeConn(link *listener.Conn) {
 	s.mu.Lock()
 	if s.closing {
 		s.mu.Unlock()
@@ -119,7 +119,7 @@ func (s *Server) serveConn(link *listener.Conn) {
 		return
 	}
 	c := newConn(s, link)
-	s.conns[c], s.owners[c.owner] = struct{}{}, c
+	s.conns[c], s.owners[c.Owner] = struct{}{}, c
 	s.serving.Add(1)
 	s.open.Add(1)
 	s.mu.Unlock()
@@ -132,8 +132,21 @@ func (s *Server) serveConn(link *listener.Conn) {
 	s.open.Add(-1)
 	s.mu.Lock()
 	delete(s.conns, c)
-	delete(s.owners, c.owner)
+	delete(s.owners, c.Owner)
 	s.mu.Unlock()
+}
+
+// eachOpen calls f with the lock of each connection that has completed its handshake.
+func (s *Server) eachOpen(f func(*Conn)) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for c := range s.conns {
+		c.Mu.Lock()
+		if c.opened {
+			f(c)
+		}
+		c.Mu.Unlock()
+	}
 }
 
 // Close confirms the pending publishes of all clients and then asks them to connect to another broker. It kills the
@@ -142,7 +155,7 @@ func (s *Server) Close(ctx context.Context) error {
 	s.mu.Lock()
 	s.closing = true
 	for c := range s.conns {
-		c.stop(forced("shutdown"))
+		c.Stop(Forced("shutdown"))
 	}
 	s.mu.Unlock()
 	done := make(chan struct{})
@@ -156,19 +169,13 @@ func (s *Server) Close(ctx context.Context) error {
 	s.cancel()
 	s.mu.Lock()
 	for c := range s.conns {
-		c.kill()
+		c.Kill()
 	}
 	s.mu.Unlock()
 	<-done
 	s.tasks.Close()
 	s.watching.Wait()
 	return err
-}
-
-// forced returns the error for a connection that the broker closes although the client did nothing wrong. Clients
-// reconnect after this error.
-func forced(reason string) error {
-	return &wire.Error{Code: wire.ConnectionForced, Text: fmt.Sprintf("broker forced connection closure with reason '%s'", reason)}
 }
 
 // Queues is the queue engine: a *queue.Service, or an in-memory fake in tests. Get, and the methods that count

@@ -1,4 +1,4 @@
-package amqp
+package amqpconn
 
 import "context"
 
@@ -15,13 +15,13 @@ type Cluster interface {
 
 // awaitLease waits until the broker's metadata is current. It is called after each read from the socket, so that frames
 // are handled with bindings, users and permissions that are at least as new as when the client sent the frames.
-func (c *conn) awaitLease() error {
+func (c *Conn) awaitLease() error {
 	if c.s.o.Cluster == nil {
 		return nil
 	}
-	c.nc.Memory.Pause(true)
-	defer c.nc.Memory.Pause(false)
-	return c.s.o.Cluster.AwaitLease(c.ctx)
+	c.Net.Memory.Pause(true)
+	defer c.Net.Memory.Pause(false)
+	return c.s.o.Cluster.AwaitLease(c.Ctx)
 }
 
 // watchIsolation closes all connections when the broker is cut off from the cluster. Otherwise, clients that only wait
@@ -43,11 +43,11 @@ func (s *Server) watchIsolation() {
 // closeOwner closes the connection whose exclusive queue was deleted. The client then reconnects and declares a new
 // queue.
 func (s *Server) closeOwner(owner string) {
-	reason := forced("an exclusive queue of this connection was deleted, for example while this broker was unreachable")
+	reason := Forced("an exclusive queue of this connection was deleted, for example while this broker was unreachable")
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if c := s.owners[owner]; c != nil {
-		c.stop(reason)
+		c.Stop(reason)
 	}
 }
 
@@ -55,6 +55,6 @@ func (s *Server) stopAll(reason error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for c := range s.conns {
-		c.stop(reason)
+		c.Stop(reason)
 	}
 }

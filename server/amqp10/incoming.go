@@ -1,0 +1,193 @@
+package amqp10
+
+import (
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	wire "github.com/balsa-broker/balsa/protocol/amqp10"
+	"github.com/balsa-broker/balsa/server/amqpconn"
+	"github.com/balsa-broker/balsa/service/auth"
+	"github.com/balsa-broker/balsa/service/queue"
+	"github.com/balsa-broker/balsa/service/queue/message"
+	"github.com/balsa-broker/balsa/service/queue/refusal"
+	"github.com/balsa-broker/balsa/service/queue/rpc"
+)
+
+// publishCredit bounds a publisher's credit and its messages without an outcome together. A queue that stores nothing
+// therefore stops only its own links, unless their messages are large.
+const publishCredit = 4096
+
+// incoming is a link on which a client sends messages.
+type incoming struct {
+	*link
+
+	// These fields are written while the link opens.
+	anonymous  bool // each message has its address in the property `to`
+	management bool
+	window     uint32 // see publishCredit
+	maxSize    int
+
+	// These fields belong to the reader goroutine.
+	address   string // on an anonymous link, the address that in.to was parsed from
+	to        destination
+	permitted auth.Publisher
+	current   wire.Transfer // the first frame of the message that is arriving
+	parts     []byte
+
+	// The connection's lock guards the fields below.
+	receiving bool   // more frames of in.current follow
+	pending   uint32 // messages without an outcome
+	requests  amqpconn.FIFO[request]
+}
+
+func (in *incoming) open(request, reply *wire.Attach) error {
+	target, err := wire.ReadTerminus(request.Target)
+	in.window, in.maxSize = publishCredit, in.c.Queues.MaxMessageBytes()
+	switch {
+	case err != nil:
+	case target.Dynamic:
+		err = in.declareTemporary()
+		in.to.key, target.Address = in.temporary, wire.QueueAddress(in.temporary)
+	case target.Address == managementAddress:
+		in.management, in.window, in.maxSize = true, requestCredit, maxRequest
+		reply.Properties = paired
+	case target.Address == "":
+		in.anonymous = true
+	case isTopic(&target):
+		err = errTopic
+	default:
+		if in.to, err = parseAddress(target.Address); err == nil {
+			err = in.checkTarget()
+		}
+	}
+	reply.Target, reply.MaxMessageSize = target.Target(), uint64(in.maxSize)
+	return err
+}
+
+// checkTarget refuses a link whose messages would all be refused.
+func (in *incoming) checkTarget() error {
+	c := in.c
+	if name := in.to.exchange; name != "" {
+		if err := c.Allowed("attach", auth.OnExchange(kmsg.ACLOperationWrite, c.VHost, name)); err != nil {
+			return err
+		}
+		if c.engine.Node.Image().Exchange(c.VHost, name) == nil {
+			return refusal.NoExchange(c.VHost, name)
+		}
+		return nil
+	}
+	if err := c.AllowedMessage("attach", &in.permitted, &message.Message{RoutingKey: in.to.key}); err != nil {
+		return err
+	}
+	if _, exists := c.Queues.Queue(c.VHost, in.to.key); !exists && !rpc.IsMailbox(in.to.key) {
+		return refusal.NoQueue(c.VHost, in.to.key)
+	}
+	return nil
+}
+
+func (in *incoming) startLocked() { in.grantLocked() }
+
+func (in *incoming) flowLocked(*wire.Flow) {} // only a receiver changes the credit
+
+// grantLocked renews the credit once that at least doubles it.
+func (in *incoming) grantLocked() {
+	if room := in.window - in.pending; room > 0 && room >= 2*in.credit && !in.closing {
+		in.credit = room
+		in.sendFlowLocked()
+	}
+}
+
+// close gives earlier messages time to get their outcomes.
+func (in *incoming) close(queue.Outcome) {
+	in.dropParts()
+	in.c.AwaitChange(amqpconn.FlushTime, func() bool { return in.pending == 0 || (in.pending == 1 && in.receiving) })
+}
+
+func (s *session) transfer(f *wire.Frame) error {
+	t, err := wire.ReadTransfer(f.Fields)
+	if err != nil {
+		return err
+	}
+	s.c.Unmetered += len(f.Payload)
+	s.c.InBody = t.More
+	in := s.countTransfer(&t)
+	if in == nil {
+		return nil
+	}
+	defer in.busy.Done()
+	return in.receive(&t, f.Payload)
+}
+
+// countTransfer returns the link of a frame and marks it as busy. It returns nil if the frame is to be ignored.
+func (s *session) countTransfer(t *wire.Transfer) *incoming {
+	s.c.Mu.Lock()
+	defer s.c.Mu.Unlock()
+	s.nextIncoming++
+	var in *incoming
+	if l := s.links[t.Handle]; l != nil {
+		in, _ = l.role.(*incoming)
+	}
+	switch {
+	case in == nil:
+		s.endLocked(wire.Errorf(wire.UnattachedHandle, "handle %d is not that of a sending link", t.Handle))
+		return nil
+	case in.closing:
+	case in.receiving && (!t.HasID || t.ID == in.current.ID):
+		in.current.Settled = in.current.Settled || t.Settled
+	case in.receiving || !t.HasID:
+		in.closeLocked(wire.Errorf(wire.InvalidField, "the delivery-id is missing, or changes within a message"))
+	case in.credit == 0:
+		in.closeLocked(wire.Errorf(wire.TransferLimitExceeded, "the link has no credit"))
+	case t.Format != 0:
+		in.closeLocked(wire.Errorf(wire.NotImplemented, "the message format %#x is not supported", t.Format))
+	default:
+		in.current = wire.Transfer{ID: t.ID, Settled: t.Settled}
+		in.count++
+		in.credit--
+		in.pending++
+	}
+	if kind, _ := t.State.Descriptor(); kind == wire.DescribesTransactionalState {
+		in.closeLocked(errTransactions)
+	}
+	if in.closing {
+		return nil
+	}
+	in.receiving = t.More && !t.Aborted
+	in.busy.Add(1)
+	return in
+}
+
+var errTransactions = wire.Errorf(wire.NotImplemented, "transactions are not supported")
+
+// receive handles the payload of a frame. A message that arrives in one frame is not copied.
+func (in *incoming) receive(t *wire.Transfer, payload []byte) (err error) {
+	switch {
+	case t.Aborted:
+		in.dropParts()
+		in.finish(nil)
+		return nil
+	case len(in.parts)+len(payload) > in.maxSize:
+		in.fail(wire.Errorf(wire.MessageSizeExceeded, "a message is larger than the max-message-size of %d", in.maxSize))
+		in.finish(nil)
+		return nil
+	case t.More && in.parts == nil:
+		if err := in.c.AwaitTurn(len(payload)); err != nil {
+			return err
+		}
+	}
+	if t.More || in.parts != nil {
+		if in.parts, err = in.c.AppendPart(in.parts, payload, in.maxSize); err != nil || t.More {
+			return err
+		}
+		payload = in.parts
+		defer in.dropParts()
+	}
+	if in.management {
+		return in.enqueueRequest(payload)
+	}
+	return in.publish(payload)
+}
+
+func (in *incoming) dropParts() {
+	in.c.ReleaseParts(in.parts)
+	in.parts = nil
+}

@@ -1,0 +1,194 @@
+package amqp10
+
+import (
+	"math"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	wire "github.com/balsa-broker/balsa/protocol/amqp10"
+	"github.com/balsa-broker/balsa/protocol/fieldtable"
+	"github.com/balsa-broker/balsa/service/auth"
+	"github.com/balsa-broker/balsa/service/queue"
+)
+
+// volatileQueue is the capability with which a dynamic source asks for direct replies.
+const volatileQueue = "rabbitmq:volatile-queue"
+
+// source supplies the messages of an outgoing link: a queue.Link, or the replies to management requests.
+type source interface {
+	Grant(credit int, drain bool)
+	Take(limit int) []queue.Delivery
+	Drained() bool
+	Close()
+}
+
+// outgoing is a link on which a client receives messages.
+type outgoing struct {
+	*link
+
+	// These fields are written while the link opens.
+	source   source
+	consumer queue.Link // the source, if its deliveries must be settled
+	queue    string     // empty for management replies
+	settled  bool       // deliveries are settled when they are sent
+	direct   bool       // the source is a mailbox, which needs no permission
+	maxSize  uint64
+
+	// These fields belong to the writer goroutine.
+	taken      []queue.Delivery // not sent yet
+	current    wire.Transfer
+	rest       []byte // the unsent part of the current message
+	uncharge   func() // set while taken and rest count against the memory budget
+	presettled []uint64
+
+	// The connection's lock guards the fields below.
+	awake   bool // the link is in conn.awake or conn.round
+	regrant bool // the source does not know the credit yet
+	held    int  // unsettled deliveries
+}
+
+var errTopic = wire.Errorf(wire.NotImplemented, "JMS topics are not supported: bind a queue to an exchange instead")
+
+// isTopic reports whether a JMS client expects a bare name to be a topic. A queue would not copy its messages.
+func isTopic(t *wire.Terminus) bool {
+	return t.Capabilities.Has("topic") && !strings.HasPrefix(t.Address, "/")
+}
+
+func (o *outgoing) open(request, reply *wire.Attach) error {
+	o.settled, o.maxSize = request.SendMode == wire.SendSettled, request.MaxMessageSize
+	from, err := wire.ReadTerminus(request.Source)
+	switch {
+	case err != nil:
+	case from.Address == managementAddress:
+		o.source, reply.Properties = &replies{bytes: &o.c.replyBytes}, paired
+	default:
+		if err = o.resolve(&from); err == nil {
+			err = o.consume(&from, request.Properties)
+		}
+	}
+	reply.Source = from.Source()
+	return err
+}
+
+// resolve sets o.queue.
+func (o *outgoing) resolve(from *wire.Terminus) error {
+	switch {
+	case from.Dynamic && from.Capabilities.Has(volatileQueue):
+		o.queue, o.direct = queue.ReplyTo, true
+		if !o.settled {
+			return wire.Errorf(wire.InvalidField, "a volatile queue needs the sender settle mode 'settled'")
+		}
+		return nil
+	case from.Dynamic:
+		err := o.declareTemporary()
+		o.queue, from.Address = o.temporary, wire.QueueAddress(o.temporary)
+		return err
+	case isTopic(from):
+		return errTopic
+	}
+	d, err := parseAddress(from.Address)
+	if err == nil && (d.exchange != "" || d.key == queue.ReplyTo) {
+		return wire.Errorf(wire.InvalidField, "the source %.100q is not a queue or a stream", from.Address)
+	}
+	o.queue = d.key
+	return err
+}
+
+func (o *outgoing) consume(from *wire.Terminus, properties wire.Value) error {
+	if err := o.authorize(); err != nil {
+		return err
+	}
+	c := o.c
+	k := queue.Consume{
+		VHost: c.VHost, Queue: o.queue, Tag: label(o.name), Owner: c.Owner, NoAck: o.settled,
+		Arguments: fieldtable.Table{}, Wake: o.wake, Cancelled: o.fail,
+	}
+	if priority, ok := properties.Get("rabbitmq:priority").Int(); ok {
+		k.Arguments["x-priority"] = priority
+	}
+	q, exists := c.Queues.Queue(c.VHost, o.queue)
+	stream := exists && !q.Topic.HasLedger()
+	if exists && !stream && from.DistributionMode == "copy" {
+		return wire.Errorf(wire.NotImplemented, "'%s' is a queue, and only streams can be browsed", o.queue)
+	}
+	if err := applyFilters(&k, from.Filters, exists && !stream); err != nil {
+		return err
+	}
+	opened, err := c.engine.OpenLink(c.ClientContext(o.ctx), k)
+	if err != nil {
+		return err
+	}
+	o.source = opened
+	if opened.Settles() {
+		o.consumer = opened
+	}
+	if mailbox, ok := opened.(*queue.Mailbox); ok {
+		from.Address = wire.QueueAddress(mailbox.Name())
+	}
+	return nil
+}
+
+func (o *outgoing) authorize() error {
+	if o.direct || o.queue == "" {
+		return nil
+	}
+	return o.c.Allowed("attach", auth.OnQueue(kmsg.ACLOperationRead, o.c.VHost, o.queue))
+}
+
+// recheckLocked closes the link if the client has lost its permission.
+func (o *outgoing) recheckLocked() {
+	if err := o.authorize(); err != nil {
+		o.closeLocked(err)
+	}
+}
+
+func (o *outgoing) startLocked() {
+	o.recheckLocked() // RecheckPermissions could not see the link so far
+	o.wakeLocked()
+}
+
+func (o *outgoing) flowLocked(w *wire.Flow) {
+	credit := o.credit
+	if w.HasCredit {
+		credit = remaining(w.Credit, o.count-w.DeliveryCount)
+	}
+	if credit != o.credit || w.Drain || o.drain {
+		o.credit, o.drain, o.regrant = credit, w.Drain, true
+		o.wakeLocked()
+	}
+}
+
+func (o *outgoing) wake() { o.c.locked(o.wakeLocked) }
+
+func (o *outgoing) wakeLocked() {
+	if o.activeLocked() && !o.awake {
+		o.awake = true
+		o.c.awake = append(o.c.awake, o)
+		o.c.StartWriter()
+	}
+}
+
+func (o *outgoing) close(outcome queue.Outcome) {
+	var numbers []uint64
+	o.c.locked(func() {
+		o.taken, o.rest = nil, nil
+		o.holdLocked()
+		if o.held > 0 {
+			for _, d := range o.s.unsettled.TakeRange(nil, 0, math.MaxUint64, o) {
+				numbers = append(numbers, d.Number)
+			}
+		}
+	})
+	if o.consumer == nil {
+		if o.source != nil {
+			o.source.Close()
+		}
+		return
+	}
+	o.consumer.Settle(outcome, numbers...)
+	o.consumer.Close()
+	ctx, cancel := o.c.FlushContext()
+	defer cancel()
+	_ = o.consumer.Flush(ctx) // after a timeout, the gateway still retries
+}

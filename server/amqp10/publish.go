@@ -1,0 +1,179 @@
+package amqp10
+
+import (
+	"errors"
+	"slices"
+
+	amqp091 "github.com/balsa-broker/balsa/protocol/amqp"
+	wire "github.com/balsa-broker/balsa/protocol/amqp10"
+	"github.com/balsa-broker/balsa/server/amqpconn"
+	"github.com/balsa-broker/balsa/service/queue/message"
+	"github.com/balsa-broker/balsa/service/queue/refusal"
+	"github.com/balsa-broker/balsa/service/queue/rpc"
+)
+
+// tag identifies a published message to the queue engine. It holds all that the outcome needs, so a link keeps no list.
+//
+//	settled by the client (1 bit), size in Conn.Unconfirmed (31 bits), delivery ID (32 bits)
+type tag uint64
+
+const settledTag tag = 1 << 63
+
+func (t tag) id() uint32    { return uint32(t) }
+func (t tag) size() int     { return int(t &^ settledTag >> 32) }
+func (t tag) settled() bool { return t&settledTag != 0 }
+
+// tagOf returns the tag of the current message.
+func (in *incoming) tagOf(size int) uint64 {
+	t := tag(size)<<32 | tag(in.current.ID)
+	if in.current.Settled {
+		t |= settledTag
+	}
+	return uint64(t)
+}
+
+// publish publishes a complete message. An error closes the connection.
+func (in *incoming) publish(payload []byte) error {
+	c := in.c
+	defer c.releaseScratch()
+	t, routed := in.tagOf(0), false
+	err := in.convert(payload)
+	if err == nil {
+		routed, err = c.Publish(&c.message, true, in, func(size int) uint64 {
+			t = in.tagOf(size)
+			return t
+		})
+		if routed && err == nil {
+			return nil
+		}
+		if tag(t).size() == 0 { // the wait for memory was interrupted
+			return err
+		}
+	}
+	c.Mu.Lock()
+	defer c.Mu.Unlock()
+	if errors.Is(err, refusal.ErrIsolated) {
+		in.finishLocked([]uint64{t}, nil)
+		return err
+	}
+	in.refuseLocked(t, err)
+	return nil
+}
+
+// refuseLocked answers a message that was refused, or with a nil error one that is unroutable. A failure is never
+// reported as released, which some clients take for success.
+func (in *incoming) refuseLocked(t uint64, err error) {
+	tags := []uint64{t}
+	switch {
+	case err == nil && (in.anonymous || in.to.exchange != "" || rpc.IsMailbox(in.to.key)):
+		in.c.Metrics.Returned.Inc()
+		in.finishLocked(tags, wire.Released)
+	case err == nil:
+		in.closeLocked(wire.Errorf(wire.ResourceDeleted, "%v", refusal.NoQueue(in.c.VHost, in.to.key)))
+		in.finishLocked(tags, nil)
+	case !in.anonymous && in.c.failure(err).Condition == wire.NotFound:
+		in.closeLocked(err)
+		in.finishLocked(tags, nil)
+	default:
+		in.rejectLocked(tags, err)
+	}
+}
+
+// convert checks a message, and leaves its stored form in conn.message.
+func (in *incoming) convert(payload []byte) (err error) {
+	c := in.c
+	var m wire.Message
+	if err := m.Read(payload); err != nil {
+		return err
+	}
+	if to := m.Properties[wire.To].Bytes(); in.anonymous && (len(to) == 0 || string(to) != in.address) {
+		if len(to) == 0 {
+			return wire.Errorf(wire.PreconditionFailed, "the link has no target address, so a message needs the property 'to'")
+		}
+		parsed, err := parseAddress(string(to))
+		if err != nil {
+			return err
+		}
+		in.address, in.to = string(to), parsed
+	}
+	if err := c.stored.Store(&m); err != nil {
+		return err
+	}
+	c.message = message.Message{
+		Exchange: in.to.exchange, RoutingKey: in.to.key,
+		Properties: c.stored.Properties, Body: c.stored.Body, Sections: c.stored.Sections,
+	}
+	if err := c.AllowedMessage("transfer", &in.permitted, &c.message); err != nil {
+		return err
+	}
+	properties, err := amqp091.ScanProperties(c.message.Properties)
+	if err != nil {
+		return err
+	}
+	return message.CheckPublished(&properties, c.User, false)
+}
+
+// releaseScratch keeps an idle connection from holding on to its last message.
+func (c *conn) releaseScratch() {
+	c.message, c.stored.Body = message.Message{}, nil
+	if cap(c.stored.Properties)+cap(c.stored.Sections) > keepScratch {
+		c.stored = wire.Stored{}
+	}
+}
+
+// Confirmed implements queue.Confirmer.
+func (in *incoming) Confirmed(tags []uint64, err error) {
+	in.c.Mu.Lock()
+	defer in.c.Mu.Unlock()
+	switch {
+	case err == nil:
+		in.finishLocked(tags, wire.Accepted)
+	case errors.Is(err, rpc.ErrUnknownOutcome): // AMQP has no such outcome, so the connection closes (safety rule 27)
+		in.finishLocked(tags, nil)
+		go in.c.Stop(amqpconn.Forced(rpc.ErrUnknownOutcome.Text)) // it takes the lock
+	default:
+		in.rejectLocked(tags, err)
+	}
+}
+
+// rejectLocked rejects messages. A client that has settled a message learns of the error by losing its link. A full
+// queue just drops such a message, as it does without confirms in AMQP 0-9-1.
+func (in *incoming) rejectLocked(tags []uint64, err error) {
+	in.finishLocked(tags, wire.Append(nil, wire.Composite(wire.DescribesRejected, in.c.failure(err))))
+	if !errors.Is(err, rpc.ErrQueueFull) && slices.ContainsFunc(tags, func(t uint64) bool { return tag(t).settled() }) {
+		in.closeLocked(err)
+	}
+}
+
+// finish is finishLocked for the current message, which was not published.
+func (in *incoming) finish(outcome wire.Value) {
+	in.c.locked(func() { in.finishLocked([]uint64{in.tagOf(0)}, outcome) })
+}
+
+// finishLocked returns the memory and the credit of messages, and sends their outcome unless it is nil. Consecutive
+// deliveries share a frame.
+func (in *incoming) finishLocked(tags []uint64, outcome wire.Value) {
+	d := wire.Disposition{Receiver: true, Settled: true, State: outcome}
+	inRange := false
+	for _, number := range tags {
+		t := tag(number)
+		in.c.Unconfirmed -= t.size()
+		if t.settled() || outcome == nil || in.detachSent {
+			continue
+		}
+		if inRange && (t.id() != d.Last+1 || t.id() == 0) { // some clients cannot handle a range that wraps around
+			in.s.sendDispositionLocked(&d)
+			inRange = false
+		}
+		if !inRange {
+			d.First, inRange = t.id(), true
+		}
+		d.Last = t.id()
+	}
+	if inRange {
+		in.s.sendDispositionLocked(&d)
+	}
+	in.pending -= uint32(len(tags))
+	in.grantLocked()
+	in.c.Changed.Broadcast()
+}

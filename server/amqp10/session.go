@@ -1,0 +1,188 @@
+package amqp10
+
+import (
+	"maps"
+	"math"
+	"slices"
+	"time"
+
+	wire "github.com/balsa-broker/balsa/protocol/amqp10"
+	"github.com/balsa-broker/balsa/server/amqpconn"
+)
+
+// sessionWindow is the window that the broker announces in both directions. Link credit and TCP limit publishers
+// instead.
+const sessionWindow = math.MaxInt32
+
+// session is one session of a connection. The broker uses the client's channel and handle numbers as its own. Counters
+// of 32 bits wrap around.
+type session struct {
+	c       *conn
+	channel uint16
+	done    chan struct{} // closed when the broker has sent its end frame
+
+	// The connection's lock guards the fields below.
+	links                map[uint32]*link
+	ending               bool // either side has ended the session, so frames are ignored
+	endSent, endReceived bool
+
+	nextIncoming, nextOutgoing uint32    // these count transfer frames
+	window                     uint32    // how many more transfer frames the client accepts
+	holder                     *outgoing // the link with messages that did not fit into the window
+	stalled                    bool      // a link waits for the window, or for the holder
+
+	nextDelivery uint64 // its low 32 bits are the next delivery ID
+	unsettled    amqpconn.Unacked[outgoing]
+	overdue      *time.Timer // set while there may be unsettled deliveries
+}
+
+func (c *conn) begin(f *wire.Frame) error {
+	b, err := wire.ReadBegin(f.Fields)
+	if err != nil {
+		return err
+	}
+	if f.Channel > c.ChannelMax {
+		return wire.Errorf(wire.FramingError, "channel %d is above the channel-max of %d", f.Channel, c.ChannelMax)
+	}
+	c.Mu.Lock()
+	old := c.sessions[f.Channel]
+	inUse := old != nil && !old.endReceived
+	c.Mu.Unlock()
+	if inUse {
+		return wire.Errorf(wire.IllegalState, "channel %d already has a session", f.Channel)
+	}
+	if old != nil { // a client may reuse a number without waiting for the reply
+		if err := c.Await(old.done); err != nil {
+			return err
+		}
+	}
+	return c.AddChannel(func() {
+		c.sessions[f.Channel] = &session{
+			c: c, channel: f.Channel, done: make(chan struct{}), links: map[uint32]*link{},
+			nextIncoming: b.NextOutgoingID, window: b.IncomingWindow,
+		}
+		reply := wire.Begin{
+			RemoteChannel: wire.Append(nil, f.Channel), IncomingWindow: sessionWindow, OutgoingWindow: sessionWindow,
+			HandleMax: min(b.HandleMax, handleMax),
+		}
+		c.sendLocked(f.Channel, reply.Encode())
+	})
+}
+
+func (s *session) handle(f *wire.Frame) error {
+	switch f.Performative {
+	case wire.DescribesTransfer:
+		return s.transfer(f)
+	case wire.DescribesDisposition:
+		return s.disposition(f.Fields)
+	case wire.DescribesAttach:
+		return s.attach(f.Fields)
+	}
+	s.c.Mu.Lock()
+	defer s.c.Mu.Unlock()
+	switch f.Performative {
+	case wire.DescribesFlow:
+		return s.flowLocked(f.Fields)
+	case wire.DescribesDetach:
+		return s.detachLocked(f.Fields)
+	case wire.DescribesEnd:
+		s.endReceived = true
+		s.endLocked(nil)
+		s.forgetLocked()
+		return nil
+	}
+	return wire.Errorf(wire.IllegalState, "the performative %#x may not come in a session", f.Performative)
+}
+
+func (s *session) flowLocked(fields wire.Value) error {
+	w, err := wire.ReadFlow(fields)
+	if err != nil || s.ending {
+		return err
+	}
+	s.window = remaining(w.IncomingWindow, s.nextOutgoing-w.NextIncomingID)
+	s.resumeLocked()
+	if l := s.links[w.Handle]; w.HasLink && l != nil && !l.closing {
+		l.role.flowLocked(&w)
+		if w.Echo && l.attached {
+			l.sendFlowLocked()
+		}
+	} else if w.Echo && !w.HasLink {
+		s.sendFlowLocked(wire.Flow{})
+	}
+	return nil
+}
+
+// remaining subtracts from a window or credit what the client had not received when it sent its flow frame.
+func remaining(granted, inFlight uint32) uint32 {
+	if int32(inFlight) < 0 { // the client claims to have received more than was sent
+		return granted
+	}
+	return granted - min(granted, inFlight)
+}
+
+// resumeLocked wakes the links that were waiting for the window.
+func (s *session) resumeLocked() {
+	switch {
+	case s.window == 0:
+	case s.holder != nil:
+		s.holder.wakeLocked()
+	case s.stalled:
+		s.stalled = false
+		for _, l := range s.links {
+			if o, ok := l.role.(*outgoing); ok && l.credit > 0 {
+				o.wakeLocked()
+			}
+		}
+	}
+}
+
+func (s *session) sendFlowLocked(w wire.Flow) {
+	w.NextIncomingID, w.NextOutgoingID = s.nextIncoming, s.nextOutgoing
+	w.IncomingWindow, w.OutgoingWindow = sessionWindow, sessionWindow
+	s.c.sendLocked(s.channel, w.Encode())
+}
+
+func (s *session) sendDispositionLocked(d *wire.Disposition) {
+	if c := s.c; !s.endSent && !s.endReceived && !c.Final && !c.Ended {
+		c.Out = wire.AppendDisposition(c.Buffer(), s.channel, d)
+		c.StartWriter()
+	}
+}
+
+// endLocked closes all links, and then sends the end frame.
+func (s *session) endLocked(err error) {
+	if s.ending {
+		return
+	}
+	s.ending = true
+	reason, links := s.c.report("session", err), slices.Collect(maps.Values(s.links))
+	for _, l := range links {
+		l.closeLocked(nil)
+	}
+	if s.overdue != nil {
+		s.overdue.Stop()
+	}
+	s.c.spawn(func() {
+		defer close(s.done)
+		for _, l := range links {
+			<-l.done
+		}
+		s.c.locked(func() {
+			for _, l := range links {
+				l.forgetLocked()
+			}
+			if s.endReceived || reason != nil { // otherwise the connection is closing, which the client must learn first
+				s.c.sendLocked(s.channel, wire.Composite(wire.DescribesEnd, reason))
+			}
+			s.endSent = true
+			s.forgetLocked()
+		})
+	})
+}
+
+// forgetLocked frees the channel once both sides have ended the session.
+func (s *session) forgetLocked() {
+	if s.endSent && s.endReceived {
+		delete(s.c.sessions, s.channel)
+	}
+}

@@ -1,0 +1,138 @@
+package amqp10
+
+import (
+	"time"
+
+	wire "github.com/balsa-broker/balsa/protocol/amqp10"
+	"github.com/balsa-broker/balsa/server/amqpconn"
+	"github.com/balsa-broker/balsa/service/queue"
+	"github.com/balsa-broker/balsa/service/queue/ledger"
+	"github.com/balsa-broker/balsa/service/queue/options"
+)
+
+type delivery = amqpconn.Delivery[outgoing]
+
+// overdueInterval is how often a session with unsettled deliveries checks their consumer timeouts.
+const overdueInterval = time.Second
+
+// outcome is what a disposition asks for.
+type outcome struct {
+	kind        queue.Outcome
+	annotations ledger.Annotations
+	refused     error // why the annotations are not stored
+}
+
+// outcomeOf returns false for a state that does not end a delivery.
+func outcomeOf(d *wire.Disposition) (o outcome, terminal bool) {
+	switch kind, fields := d.State.Descriptor(); kind {
+	case wire.DescribesAccepted:
+		o.kind = queue.Acked
+	case wire.DescribesRejected:
+		o.kind = queue.Rejected
+	case wire.DescribesReleased:
+	case wire.DescribesModified:
+		if failed, undeliverable := fields.Field(0), fields.Field(1); undeliverable.IsTrue() {
+			o.kind = queue.Rejected
+		} else if failed.IsTrue() {
+			o.kind = queue.Modified
+		}
+		o.annotations, o.refused = annotationsOf(fields.Field(2))
+	case wire.DescribesTransactionalState:
+		o.refused = errTransactions
+	default:
+		return o, d.Settled // the default outcome is released
+	}
+	return o, true
+}
+
+func annotationsOf(v wire.Value) (ledger.Annotations, error) {
+	a := ledger.Annotations{}
+	for key, value := range v.Entries() {
+		a[key.Text()] = string(value)
+	}
+	if a.Size() > ledger.MaxRecordAnnotations {
+		return nil, wire.Errorf(wire.ResourceLimitExceeded, "the annotations of an outcome have more than %d bytes",
+			ledger.MaxRecordAnnotations)
+	}
+	if err := wire.CheckAnnotations(v); err != nil || len(a) == 0 {
+		return nil, err
+	}
+	return a, nil
+}
+
+// disposition settles a range of deliveries, which may belong to several links.
+func (s *session) disposition(fields wire.Value) error {
+	d, err := wire.ReadDisposition(fields)
+	result, terminal := outcomeOf(&d)
+	if err != nil || !d.Receiver || !terminal {
+		return err
+	}
+	c := s.c
+	list := s.takeSettled(&d)
+	for rest := list; len(rest) > 0; {
+		o := rest[0].Consumer
+		for c.numbers = c.numbers[:0]; len(rest) > 0 && rest[0].Consumer == o; rest = rest[1:] {
+			c.numbers = append(c.numbers, rest[0].Number)
+		}
+		// If the broker has just closed the link, the messages are redelivered.
+		o.consumer.Annotate(result.kind, result.annotations, c.numbers...)
+		if result.refused != nil {
+			o.fail(result.refused)
+		}
+	}
+	clear(list)
+	c.settling = list[:0]
+	return nil
+}
+
+func (s *session) takeSettled(d *wire.Disposition) []delivery {
+	s.c.Mu.Lock()
+	defer s.c.Mu.Unlock()
+	if !d.Settled {
+		s.sendDispositionLocked(&wire.Disposition{First: d.First, Last: d.Last, Settled: true, State: d.State})
+	}
+	// An ID stands for the nearest number that has the same low bits.
+	widen := func(id uint32) int64 { return int64(s.nextDelivery) + int64(int32(id-uint32(s.nextDelivery))) }
+	first, last := widen(d.First), widen(d.Last)
+	if last < 0 {
+		return nil
+	}
+	list := s.unsettled.TakeRange(s.c.settling, uint64(max(first, 0)), uint64(last), nil)
+	for i := range list {
+		list[i].Consumer.held--
+	}
+	return list
+}
+
+func (s *session) watchOverdueLocked() {
+	if s.overdue == nil {
+		s.overdue = time.AfterFunc(overdueInterval, func() { s.c.locked(s.closeOverdueLocked) })
+	}
+}
+
+// closeOverdueLocked closes the links that have exceeded their consumer timeouts, which requeues their messages.
+func (s *session) closeOverdueLocked() {
+	s.overdue = nil
+	if s.ending || s.unsettled.Count() == 0 {
+		return
+	}
+	s.watchOverdueLocked()
+	c, timeouts, shortest := s.c, map[*outgoing]time.Duration{}, options.NoTimeout
+	s.eachOutgoingLocked(func(o *outgoing) {
+		if o.held > 0 {
+			timeouts[o] = c.Queues.ConsumerTimeout(c.VHost, o.queue)
+			shortest = min(shortest, timeouts[o])
+		}
+	})
+	now := time.Since(c.Started)
+	for _, d := range s.unsettled.List() {
+		if now-d.At < shortest {
+			break
+		}
+		if o := d.Consumer; o != nil && !o.closing && now-d.At >= timeouts[o] {
+			c.Metrics.Overdue.Add(float64(o.held))
+			o.closeLocked(wire.Errorf(wire.PreconditionFailed,
+				"a delivery was not settled within the consumer timeout of %d ms", timeouts[o].Milliseconds()))
+		}
+	}
+}

@@ -1,0 +1,153 @@
+package amqpconn
+
+import (
+	"errors"
+	"os"
+	"sync/atomic"
+	"time"
+
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
+)
+
+const (
+	idleBuffer = 4 << 10   // the size of the read buffer of a quiet connection
+	readBuffer = 256 << 10 // the size of the read buffer of a busy connection
+	tailBytes  = 32        // the input that a closing connection keeps; see Discard
+)
+
+// input is the state of a connection's reader goroutine. Other goroutines read only the atomic fields.
+type input struct {
+	in         []byte // in[start:end] is read and not yet handled
+	start, end int
+	filled     bool // the last read filled the buffer
+	inCharged  int  // bytes of c.in that are charged to the listener's memory budget
+	InBody     bool // the last frame was a part of a message, and more parts follow
+	Unmetered  int  // bytes of published messages that quotas have not counted yet
+
+	reads, bytesRead atomic.Uint64
+	// reading is set while the reader goroutine is blocked in Read. midFrame is set while it has an incomplete frame.
+	reading, midFrame atomic.Bool
+	awaitsMemory      atomic.Bool // the reader goroutine waits for the pool Publishes
+}
+
+// Input returns the bytes that are read and not yet handled. They are valid until the next Fill.
+func (c *Conn) Input() []byte { return c.in[c.start:c.end] }
+
+// Skip marks n bytes of Input as handled.
+func (c *Conn) Skip(n int) { c.start += n }
+
+// ReadHeader reads a protocol header.
+func (c *Conn) ReadHeader() (string, error) {
+	const size = len(wire.Preamble)
+	for len(c.Input()) < size {
+		if err := c.Fill(); err != nil {
+			return "", err
+		}
+	}
+	defer c.Skip(size)
+	return string(c.Input()[:size]), nil
+}
+
+// Fill reads more bytes from the socket.
+func (c *Conn) Fill() error {
+	if err := c.throttlePublisher(); err != nil {
+		return err
+	}
+	if err := c.resizeInput(c.inputSize()); err != nil {
+		return err
+	}
+	c.midFrame.Store(c.end > 0)
+	for {
+		c.reading.Store(true)
+		n, err := c.Net.Read(c.in[c.end:c.readLimit()])
+		c.reading.Store(false)
+		if n > 0 {
+			c.reads.Add(1)
+			c.bytesRead.Add(uint64(n))
+			c.end += n
+			c.filled = c.end == len(c.in)
+			return c.awaitLease()
+		}
+		if errors.Is(err, os.ErrDeadlineExceeded) && c.opened {
+			_ = c.Net.SetReadDeadline(time.Time{})
+		}
+		if c.stopping() { // check this after clearing the deadline, which may have come from c.Stop
+			return c.reason
+		}
+		if !errors.Is(err, os.ErrDeadlineExceeded) || !c.opened {
+			return err
+		}
+		resumed, err := c.front.Resume()
+		if err != nil {
+			return err
+		}
+		if !resumed { // the connection was idle
+			if err := c.resizeInput(min(len(c.in), c.end+idleBuffer)); err != nil {
+				return err
+			}
+		}
+	}
+}
+
+// moveTo moves the unhandled bytes to the start of a buffer of this size.
+func (c *Conn) moveTo(size int) {
+	to := c.in
+	if size != len(c.in) {
+		to = make([]byte, size)
+	}
+	c.end = copy(to, c.in[c.start:c.end])
+	c.in, c.start = to, 0
+}
+
+// readAhead is one connection's share of the memory for reading ahead.
+func (s *Server) readAhead() int {
+	size := readBuffer
+	for size > idleBuffer && int64(size)*s.open.Load() > s.memory.ReadAhead() {
+		size /= 2
+	}
+	return size
+}
+
+// inputSize returns the size of the buffer for the next read. The buffer grows while the client keeps filling it. It
+// exceeds the connection's share only for a frame that would not fit otherwise.
+func (c *Conn) inputSize() int {
+	size, share, unhandled := len(c.in), c.s.readAhead(), c.end-c.start
+	switch {
+	case unhandled == size:
+		return 2 * size
+	case size < share && c.filled:
+		return min(2*size, share)
+	case size > share && unhandled < share && !c.InBody:
+		return share
+	}
+	return size
+}
+
+// readLimit returns the position in the buffer up to which the next read may fill it. Beyond the connection's share,
+// only the current frame is read. The buffer can then shrink after each message, and other connections get their turn.
+func (c *Conn) readLimit() int {
+	if c.inCharged == 0 {
+		return len(c.in)
+	}
+	return min(len(c.in), max(c.s.readAhead(), c.front.FrameSize(c.in[:c.end])))
+}
+
+// resizeInput moves the unhandled bytes to the start of a buffer of this size.
+func (c *Conn) resizeInput(size int) error {
+	if err := c.Recharge(&c.inCharged, max(0, size-c.s.readAhead())); err != nil {
+		return err
+	}
+	c.moveTo(size)
+	return nil
+}
+
+// DropInput frees the read buffer and the memory account of a connection that handles no more frames.
+func (c *Conn) DropInput() {
+	c.keepTail()
+	c.Net.Memory.Close()
+}
+
+func (c *Conn) keepTail() {
+	c.start = max(c.start, c.end-tailBytes)
+	c.moveTo(idleBuffer)
+}

@@ -1,0 +1,66 @@
+package amqpconn
+
+import (
+	"github.com/balsa-broker/balsa/cluster/meta"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
+)
+
+// This file enforces the limits of virtual hosts and users that are set through RabbitMQ's management API. Each broker
+// counts only its own clients, and only while a limit is set.
+
+// Enter selects the virtual host. It refuses a connection that would exceed the limit of that host or of its user.
+func (c *Conn) Enter(vhost string) error {
+	if err := c.Queues.CheckVHost(vhost); err != nil {
+		return err
+	}
+	c.VHost = vhost
+	s, img := c.s, c.s.o.Image()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if limit, ok := img.VHostLimit(c.VHost, meta.MaxConnectionsLimit); ok {
+		if open, _ := s.count(func(o *Conn) bool { return o.VHost == c.VHost }); open >= limit {
+			return wire.Errorf(wire.NotAllowed,
+				"access to vhost '%s' refused for user '%s': connection limit (%d) is reached", c.VHost, c.User, limit)
+		}
+	}
+	if limit, ok := img.UserLimit(c.User, meta.MaxConnectionsLimit); ok {
+		if open, _ := s.count(func(o *Conn) bool { return o.User == c.User }); open >= limit {
+			return wire.Errorf(wire.NotAllowed,
+				"connection refused for user '%s': user connection limit (%d) is reached", c.User, limit)
+		}
+	}
+	c.admitted = true
+	return nil
+}
+
+// AddChannel calls add with the lock, unless the user has reached the channel limit.
+func (c *Conn) AddChannel(add func()) error {
+	if limit, ok := c.s.o.Image().UserLimit(c.User, meta.MaxChannelsLimit); ok {
+		c.s.mu.Lock()
+		defer c.s.mu.Unlock()
+		if _, channels := c.s.count(func(o *Conn) bool { return o.User == c.User }); channels >= limit {
+			return wire.Errorf(wire.NotAllowed,
+				"number of channels opened for user '%s' has reached the maximum allowed user limit of (%d)", c.User, limit)
+		}
+	}
+	c.Mu.Lock()
+	defer c.Mu.Unlock()
+	add()
+	return nil
+}
+
+// count counts the open connections that match, and their channels. The caller holds s.mu.
+func (s *Server) count(matches func(*Conn) bool) (connections, channels int) {
+	for c := range s.conns {
+		if !c.admitted || !matches(c) {
+			continue
+		}
+		c.Mu.Lock()
+		if !c.Final && !c.Ended {
+			connections++
+			channels += c.front.ChannelCount()
+		}
+		c.Mu.Unlock()
+	}
+	return connections, channels
+}
