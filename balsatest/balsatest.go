@@ -1,4 +1,4 @@
-// Package balsatest runs a Balsa broker inside a Go test, for clients of Kafka, AMQP 0-9-1 and RocketMQ.
+// Package balsatest runs a Balsa broker inside a Go test, for clients of Kafka, AMQP and RocketMQ.
 //
 //	func TestOrders(t *testing.T) {
 //		t.Parallel()
@@ -172,7 +172,7 @@ func (b *Broker) Close() error {
 // KafkaAddress returns the bootstrap address for Kafka clients, as host:port.
 func (b *Broker) KafkaAddress() string { return b.ports.address(clientPort) }
 
-// AMQPURL returns the URL of the default virtual host for AMQP 0-9-1 clients.
+// AMQPURL returns the URL of the default virtual host for AMQP clients.
 func (b *Broker) AMQPURL() string {
 	scheme := "amqp"
 	if encrypted, _ := b.options.Config.Protocol(listenerName); encrypted {

@@ -123,7 +123,7 @@ func signalContext(ctx context.Context) (context.Context, func()) {
 func NewApp(stdin io.Reader, stdout, stderr io.Writer) *cli.App {
 	app := &cli.App{
 		Name:      "balsa",
-		Usage:     "a replicated message broker for Kafka, AMQP 0-9-1 and RocketMQ clients",
+		Usage:     "a replicated message broker for Kafka, AMQP and RocketMQ clients",
 		UsageText: "balsa COMMAND [FLAGS] [ARGUMENTS]",
 		Version:   base.VersionString(),
 		Reader:    stdin,

@@ -22,7 +22,7 @@ func manCommand() *cli.Command {
 	}
 }
 
-const manAbout = `Balsa is a replicated message broker. Kafka clients and AMQP 0-9-1 (RabbitMQ) clients connect to it
+const manAbout = `Balsa is a replicated message broker. Kafka clients and AMQP (RabbitMQ) clients connect to it
 unchanged, and can exchange messages with each other. It stores topics, queues and streams in partitions, each of which
 is a Raft group. By default, a write is acknowledged once it is on disk on a majority of the replicas. One binary
 contains both the broker and these commands, and needs no other service.`

@@ -61,7 +61,7 @@ var brokerSettings = []*Setting{
 	brokerRow("balsa.gossip.listen", String, ReadOnly, "127.0.0.1:9193", "The listen address for membership gossip (TCP and UDP).").with(hostPort()),
 	nullRow("balsa.gossip.advertise", String, ReadOnly, "The address at which other brokers reach balsa.gossip.listen.").with(hostPort()),
 	brokerRow("balsa.amqp.listen", String, ReadOnly, "127.0.0.1:5672",
-		"The listen addresses for AMQP 0-9-1 clients: `host:port`, or `NAME://host:port,...` to select a security "+
+		"The listen addresses for AMQP clients: `host:port`, or `NAME://host:port,...` to select a security "+
 			"protocol as for Kafka listeners. Empty disables them. Kafka listeners also accept AMQP clients. If this "+
 			"setting is absent and the default port is in use, the broker starts without an AMQP listener.").any(),
 	brokerRow("balsa.amqp.consumer.timeout.ms", Long, ClusterWide, "1800000",

@@ -11,9 +11,9 @@ maintainer: The Balsa authors <balsa-broker@users.noreply.github.com>
 vendor: Balsa
 license: Apache-2.0
 description: |
-  replicated message broker for Kafka, AMQP 0-9-1 and RocketMQ clients
+  replicated message broker for Kafka, AMQP and RocketMQ clients
   Balsa serves topics through the Kafka protocol and queues through
-  AMQP 0-9-1, the protocol of RabbitMQ. It is one static binary without
+  AMQP, the protocol of RabbitMQ. It is one static binary without
   external dependencies. Partitions and queues are replicated with Raft, and
   by default a message is acknowledged only after a majority of the replicas
   has it on disk.

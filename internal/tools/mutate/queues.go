@@ -202,4 +202,9 @@ var ofQueues = []removal{
 		"if l != nil && l.settingsLogged() {", "if l != nil {",
 		"service/queue/leader", "TestRuleQ22SettingsPrecedeTheFirstUse",
 	},
+	{
+		q + 23, "a link learns of deliveries that have ended unseen", "service/queue/leader",
+		"used > last && !t.isPending[c.ID] {", "used > last && false {",
+		"service/queue/leader", "TestRuleQ23UnseenDeliveriesUseNoCredit",
+	},
 }

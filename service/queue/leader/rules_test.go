@@ -207,3 +207,23 @@ func TestDeletionByKilledBroker(t *testing.T) {
 		})
 	}
 }
+
+// Rule Q23: a link gets its credit back for deliveries that have ended before its gateway received them.
+func TestRuleQ23UnseenDeliveriesUseNoCredit(t *testing.T) {
+	testbed.Simulate(t, testRuleQ23UnseenDeliveriesUseNoCredit)
+}
+
+func testRuleQ23UnseenDeliveriesUseNoCredit(t *testing.T) {
+	s := OneBroker(t, meta.BalsaLevel)
+	l := s.LeadershipOf(LedQueue(t, s, "work"))
+	PublishBodies(t, s, "work", "", strings.Repeat("x", rpc.WindowBytes), "unseen", "next")
+	wake := make(chan struct{}, 100)
+	c, err := s.OpenLink(t.Context(), Consume{VHost: "/", Queue: "work", Wake: func() { wake <- struct{}{} }})
+	testkit.Must(t, err)
+	defer c.Close()
+	c.Grant(2, false)
+	time.Sleep(time.Second) // the first message arrives, and fills the window
+	Succeeds(t, l.Propose([]ledger.Command{{Kind: ledger.Set, Setting: ledger.Start, Value: 2}}))
+	TakeOne(t, c, wake)
+	WantText(t, string(TakeOne(t, c, wake).Message.Body), "next")
+}

@@ -108,3 +108,17 @@ func TestOnlyTargetsBehindADelayedExchangeAreDelayed(t *testing.T) {
 		}
 	}
 }
+
+func TestRandomExchangeChoosesOneBinding(t *testing.T) {
+	w := newWorld(t)
+	w.exchange("any", meta.RandomExchange, nil)
+	w.bind("any", "a", "", nil)
+	w.bind("any", "b", "", nil)
+	counts := map[string]int{}
+	for range 200 {
+		counts[w.route("any", "k", nil)]++
+	}
+	if len(counts) != 2 || counts["a"] == 0 || counts["b"] == 0 {
+		t.Errorf("the messages went to %v", counts)
+	}
+}
