@@ -42,6 +42,8 @@ func (s *annotationSet) setHeaders(table []byte, wanted func(name []byte) bool) 
 			s.set("x-opt-deaths", deathsOf(fieldtable.DecodeValue(value)))
 		case string(name) == "CC":
 			s.set("x-cc", FromField(fieldtable.DecodeValue(value)))
+		case !isAnnotation(name):
+			s.set("x-opt-"+string(name), FromField(fieldtable.DecodeValue(value)))
 		default:
 			s.set(string(name), FromField(fieldtable.DecodeValue(value)))
 		}
@@ -52,7 +54,7 @@ func (s *annotationSet) setHeaders(table []byte, wanted func(name []byte) bool) 
 // setByBroker reports whether the broker adds or changes a header after the message was converted.
 func setByBroker(name []byte) bool {
 	switch string(name) {
-	case "x-death", "x-stream-offset", "x-delay":
+	case "x-death", "x-stream-offset", "x-delay", "balsa-deliver-at", "balsa-half-question", "balsa-redriven":
 		return true
 	}
 	return bytes.HasPrefix(name, []byte("x-first-death-")) || bytes.HasPrefix(name, []byte("x-last-death-"))

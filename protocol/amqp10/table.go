@@ -75,6 +75,8 @@ func appendFieldValue(dst []byte, v Value) []byte {
 		return binary.BigEndian.AppendUint64(append(dst, 'l'), uint64(n))
 	case t == TypeDecimal:
 		return fieldtable.AppendValue(dst, []byte(v[1:]))
+	case t == TypeArray && v.count() > uint64(2*len(v)): // empty elements would expand a small message
+		return fieldtable.AppendValue(dst, []byte(v))
 	case t == TypeDescribed:
 		return appendFieldValue(dst, skipDescriptors(v))
 	case t == TypeMap:

@@ -320,9 +320,14 @@ func (v Value) Elements() iter.Seq[Value] {
 	}
 }
 
-func (v Value) arrayElements(yield func(Value) bool) {
+// count returns the number of elements of an array.
+func (v Value) count() uint64 {
 	width := widths[v[0]>>4]
-	count := unsigned(v[1+width:][:width])
+	return unsigned(v[1+width:][:width])
+}
+
+func (v Value) arrayElements(yield func(Value) bool) {
+	count := v.count()
 	if count == 0 {
 		return
 	}

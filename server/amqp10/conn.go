@@ -48,13 +48,19 @@ type conn struct {
 	numbers  []uint64
 
 	// These fields belong to the writer goroutine.
-	round   []*outgoing
-	encoded []byte
+	round       []*outgoing
+	encoded     []byte
+	presettling []*outgoing // links with deliveries to acknowledge after the write
+
+	// delivering keeps flow frames from lowering the credit or the window between taking a message and sending it. It is
+	// locked before Conn.Mu.
+	delivering sync.Mutex
 
 	// Conn.Mu guards the fields below, and the state of sessions and links.
 	sessions           map[uint16]*session
 	links, attachBytes int
 	awake              []*outgoing // links that may have something to send
+	replying           []*outgoing // the same for management links
 }
 
 // Version returns the amqpconn.Version for AMQP 1.0.
@@ -185,7 +191,6 @@ func (c *conn) ChannelCount() int               { return len(c.sessions) }
 func (c *conn) Resume() (bool, error)           { return false, nil }
 func (c *conn) Blocked(*string)                 {}
 func (c *conn) Tick()                           {}
-func (c *conn) Written()                        {}
 
 func (c *conn) RecheckPermissions() {
 	for _, s := range c.sessions {

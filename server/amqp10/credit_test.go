@@ -188,3 +188,54 @@ func TestConsumerTimeoutDetachesTheLink(t *testing.T) {
 	r.expectError(wire.DescribesDetach, "consumer timeout")
 	equal(t, b.ready("q"), 1)
 }
+
+func TestDrainGoesBeyondThePrefetch(t *testing.T) {
+	b := start(t, "q")
+	queuetest.PublishNumbered(t, b.Service, "q", 1, 5000, "")
+	ready := b.ready("q")
+	r := b.raw().settledReceiver("q")
+	equal(t, int64(len(r.drain(0, 0, 9000))), ready)
+	r.detach(0)
+	equal(t, b.ready("q"), 0)
+}
+
+func (r *raw) settledReceiver(address string) *raw {
+	a := receiving(0, wire.Terminus{Address: address})
+	a.SendMode = wire.SendSettled
+	r.send(a.Encode())
+	r.expect(wire.DescribesAttach)
+	return r
+}
+
+func TestSettledMessageIsKeptUntilItIsWritten(t *testing.T) {
+	b := start(t, "q")
+	b.fill("q", strings.Repeat("x", 2000))
+	r := b.dialRaw(wire.Open{MaxFrameSize: wire.MinFrameSize}).begin().settledReceiver("q")
+	r.window = 1
+	r.flow(wire.Flow{HasLink: true, Credit: 1})
+	r.expect(wire.DescribesTransfer)
+	r.detach(0)
+	equal(t, b.ready("q"), 1)
+}
+
+func TestPauseKeepsTheOrder(t *testing.T) {
+	b := start(t, "q")
+	b.fill("q", strings.Repeat("x", 600), "a", "b", "c")
+	r := b.dialRaw(wire.Open{MaxFrameSize: wire.MinFrameSize}).begin().receiver(0, "q")
+	r.window = 2
+	r.flow(wire.Flow{HasLink: true, Credit: 9})
+	r.expect(wire.DescribesTransfer)
+	r.expect(wire.DescribesTransfer)
+	r.window = 9
+	r.drain(0, 1, 0)
+	equal(t, bodies(t, r.drain(0, 1, 9)), "abc")
+}
+
+func TestHeadersOfTheBrokerBecomeAnnotations(t *testing.T) {
+	b := start(t, "q")
+	r := b.raw().sender(0, "q").receiver(1, "q")
+	r.publish(append(section(wire.DescribesApplicationProperties, wire.Map{message.HeaderDelay, int64(1)}), data("a")...))
+	r.flow(wire.Flow{HasLink: true, Handle: 1, Credit: 1})
+	m := parse(t, r.expect(wire.DescribesTransfer).Payload)
+	equal(t, m.Annotations.Get("x-opt-"+message.HeaderDeliverAt).Type(), wire.TypeLong)
+}

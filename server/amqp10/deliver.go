@@ -12,13 +12,18 @@ import (
 
 // This file runs on the writer goroutine.
 
-// Pending implements amqpconn.FrontEnd.
-func (c *conn) Pending(deliver bool) bool { return deliver && len(c.awake) > 0 }
+// Pending implements amqpconn.FrontEnd. A quota does not hold back management replies.
+func (c *conn) Pending(deliver bool) bool {
+	return len(c.replying) > 0 || (deliver && len(c.awake) > 0)
+}
 
 // Collect implements amqpconn.FrontEnd.
 func (c *conn) Collect(b []byte, deliver bool) []byte {
+	c.round, c.replying = append(c.round, c.replying...), nil
 	if deliver {
-		c.round, c.awake = c.awake, c.round
+		c.round = append(c.round, c.awake...)
+		clear(c.awake)
+		c.awake = c.awake[:0]
 	}
 	return b
 }
@@ -26,7 +31,7 @@ func (c *conn) Collect(b []byte, deliver bool) []byte {
 // AppendDeliveries implements amqpconn.FrontEnd.
 func (c *conn) AppendDeliveries(b []byte) []byte {
 	for i, o := range c.round {
-		if i > 0 && len(b) >= amqpconn.WriteAt {
+		if i > 0 && len(b) >= amqpconn.WriteAt && o.queue != "" {
 			c.locked(func() { c.awake = slices.Insert(c.awake, 0, c.round[i:]...) })
 			break
 		}
@@ -40,10 +45,21 @@ func (c *conn) AppendDeliveries(b []byte) []byte {
 	return b
 }
 
+// Written implements amqpconn.FrontEnd. It acknowledges the deliveries that were sent settled.
+func (c *conn) Written() {
+	for _, o := range c.presettling {
+		o.consumer.Settle(queue.Acked, o.presettled...)
+		c.locked(func() {
+			o.presettled = o.presettled[:0]
+			c.Changed.Broadcast()
+		})
+	}
+	c.presettling = nil
+}
+
 // turn is the state of a link at the start of deliver.
 type turn struct {
 	credit         int
-	room           int // how many messages the session can take
 	regrant, drain bool
 }
 
@@ -54,111 +70,59 @@ func (o *outgoing) beginTurn() (t turn, ok bool) {
 	if o.closing {
 		return t, false
 	}
-	t = turn{credit: int(min(o.credit, math.MaxInt32)), regrant: o.regrant, drain: o.drain}
-	if o.s.holder == nil {
-		t.room = int(min(o.s.window, amqpconn.TakeAtOnce))
-	}
-	o.s.stalled = o.s.stalled || t.room == 0
+	t = turn{int(min(o.credit, math.MaxInt32)), o.regrant, o.drain}
 	o.awake, o.regrant = false, false // cleared before Take, so that a later delivery wakes the link again
 	o.busy.Add(1)
 	return t, true
 }
 
-// deliver appends the messages that the link's credit and the session's window allow.
+// deliver appends the messages that the link's credit and the session's window allow. The window counts frames, so it
+// takes one message at a time: a message that waited here could meanwhile go to another consumer (rule Q3).
 func (o *outgoing) deliver(b []byte) []byte {
+	c := o.c
+	c.delivering.Lock()
+	defer c.delivering.Unlock()
 	t, ok := o.beginTurn()
 	if !ok {
 		return b
 	}
 	defer o.busy.Done()
-	if len(o.taken) > t.credit && o.consumer != nil { // the client has taken credit back
-		for _, d := range o.taken[t.credit:] {
-			o.consumer.Settle(queue.Released, d.Number)
-		}
-		o.taken = o.taken[:t.credit]
-	}
 	if t.regrant {
-		o.source.Grant(max(t.credit-len(o.taken), 0), t.drain)
+		o.source.Grant(t.credit, t.drain)
 	}
-	more := len(o.taken) > 0
-	if limit := min(t.credit, t.room); limit > 0 && !more {
-		o.taken = o.source.Take(limit)
-		more = len(o.taken) == limit
-	}
-	drained := t.drain && o.source.Drained()
-	o.c.locked(func() {
-		b = o.appendTakenLocked(b)
-		o.answerDrainLocked(drained)
-		if more && t.room > 0 && o.credit > 0 {
-			o.wakeLocked()
+	var room bool
+	c.locked(func() { b, room = o.appendRestLocked(b) })
+	now, sent := time.Since(c.Started), 0
+	for ; room; sent++ {
+		if sent > 0 && len(b) >= amqpconn.WriteAt {
+			o.wake()
+			break
 		}
-	})
-	if len(o.presettled) > 0 {
-		o.consumer.Settle(queue.Acked, o.presettled...)
-		o.presettled = o.presettled[:0]
+		taken := o.source.Take(1)
+		if len(taken) == 0 {
+			break
+		}
+		encoded := o.encode(&taken[0])
+		c.locked(func() {
+			o.beginMessageLocked(taken[0].Number, encoded, now)
+			b, room = o.appendRestLocked(b)
+		})
+	}
+	if o.queue != "" {
+		c.Metrics.Delivered.Add(float64(sent))
+	}
+	if t.drain && o.rest == nil && (sent == t.credit || o.source.Drained()) {
+		c.locked(o.answerDrainLocked)
 	}
 	return b
 }
 
-func (o *outgoing) appendTakenLocked(b []byte) []byte {
-	c, s := o.c, o.s
-	if s.holder != nil && s.holder != o {
-		return b
+func (o *outgoing) encode(d *queue.Delivery) []byte {
+	if o.queue == "" {
+		return d.Message.Body
 	}
-	// Flow frames that were queued meanwhile have the counters from before these transfers.
-	b, c.Out = append(b, c.Out...), c.Out[:0]
-	now, before := time.Since(c.Started), o.count
-	for s.window > 0 && !o.closing && (len(o.rest) > 0 || o.beginMessageLocked(now)) {
-		n := min(len(o.rest), c.FrameMax-wire.TransferOverhead)
-		frames := min(len(o.rest)/n+1, int(min(s.window, math.MaxInt32)))
-		b = slices.Grow(b, min(len(o.rest), frames*n)+frames*wire.TransferOverhead)
-		o.current.More = n < len(o.rest)
-		b = wire.AppendTransfer(b, s.channel, &o.current, o.rest[:n])
-		o.rest = o.rest[n:]
-		s.nextOutgoing++
-		s.window--
-	}
-	if len(o.rest) > 0 {
-		c.encoded = nil // the link keeps the buffer
-	}
-	if o.queue != "" {
-		c.Metrics.Delivered.Add(float64(o.count - before))
-	}
-	o.holdLocked()
-	return b
-}
-
-// beginMessageLocked encodes the next message into o.rest, and reports whether there is one.
-func (o *outgoing) beginMessageLocked(now time.Duration) bool {
-	if len(o.taken) == 0 || o.credit == 0 {
-		return false
-	}
-	s, d := o.s, &o.taken[0]
-	encoded := d.Message.Body
-	if o.queue != "" {
-		o.c.encoded = appendMessage(o.c.encoded[:0], d)
-		encoded = o.c.encoded
-	}
-	if o.maxSize > 0 && uint64(len(encoded)) > o.maxSize {
-		o.closeLocked(wire.Errorf(wire.MessageSizeExceeded,
-			"a message of %d bytes is larger than the link's max-message-size of %d", len(encoded), o.maxSize))
-		return false
-	}
-	switch {
-	case o.consumer == nil:
-	case o.settled:
-		o.presettled = append(o.presettled, d.Number)
-	default:
-		s.unsettled.Push(delivery{Tag: s.nextDelivery, Number: d.Number, Consumer: o, At: now})
-		o.held++
-		s.watchOverdueLocked()
-	}
-	o.current = wire.Transfer{Handle: o.handle, ID: uint32(s.nextDelivery), Settled: o.settled}
-	o.rest, o.taken = encoded, o.taken[1:]
-	s.nextDelivery++
-	o.count++
-	o.credit--
-	return true
+	o.c.encoded = appendMessage(o.c.encoded[:0], d)
+	return o.c.encoded
 }
 
 func appendMessage(dst []byte, d *queue.Delivery) []byte {
@@ -170,34 +134,84 @@ func appendMessage(dst []byte, d *queue.Delivery) []byte {
 	return converted.Append(dst)
 }
 
-// holdLocked charges the messages that were taken but not sent to the memory budget. While they wait for the window,
-// the session's other links take none.
-func (o *outgoing) holdLocked() {
-	unsent := len(o.taken) > 0 || len(o.rest) > 0
-	if unsent && o.uncharge == nil {
-		size := len(o.rest)
-		for i := range o.taken {
-			size += o.taken[i].Message.Size()
-		}
-		o.uncharge = o.c.Net.Delivering(size)
-	} else if !unsent {
-		if o.uncharge != nil {
-			o.uncharge()
-		}
-		o.taken, o.rest, o.uncharge = nil, nil, nil
+// beginMessageLocked makes a message the current one. If the link is closing, its source requeues the message.
+func (o *outgoing) beginMessageLocked(number uint64, encoded []byte, now time.Duration) {
+	if o.maxSize > 0 && uint64(len(encoded)) > o.maxSize {
+		o.closeLocked(wire.Errorf(wire.MessageSizeExceeded,
+			"a message of %d bytes is larger than the link's max-message-size of %d", len(encoded), o.maxSize))
 	}
-	if s := o.s; len(o.rest) > 0 || (unsent && o.credit > 0) {
-		s.holder = o
-	} else if s.holder == o {
+	if o.closing {
+		return
+	}
+	s := o.s
+	if o.consumer != nil && !o.settled {
+		s.unsettled.Push(delivery{Tag: s.nextDelivery, Number: number, Consumer: o, At: now})
+		o.held++
+		s.watchOverdueLocked()
+	}
+	o.current = wire.Transfer{Handle: o.handle, ID: uint32(s.nextDelivery), Settled: o.settled}
+	o.rest, o.number = encoded, number
+	s.nextDelivery++
+	o.count++
+	o.credit--
+}
+
+// appendRestLocked appends as much of the current message as the window allows. It reports whether the link may begin
+// another message.
+func (o *outgoing) appendRestLocked(b []byte) (_ []byte, room bool) {
+	c, s := o.c, o.s
+	if o.closing {
+		return b, false
+	}
+	// Flow frames that were queued meanwhile have the counters from before these transfers.
+	b, c.Out = append(b, c.Out...), c.Out[:0]
+	perFrame := c.FrameMax - wire.TransferOverhead
+	if frames := min(uint32(len(o.rest)/perFrame+1), s.window); frames > 1 {
+		b = slices.Grow(b, int(frames)*c.FrameMax)
+	}
+	for o.rest != nil && s.window > 0 {
+		n := min(len(o.rest), perFrame)
+		o.current.More = n < len(o.rest)
+		b = wire.AppendTransfer(b, s.channel, &o.current, o.rest[:n])
+		o.rest = o.rest[n:]
+		s.nextOutgoing++
+		s.window--
+		if !o.current.More {
+			o.endMessageLocked()
+		}
+	}
+	if o.rest != nil && s.holder == nil {
+		s.holder, o.uncharge = o, c.Net.Delivering(len(o.rest))
+		c.encoded = nil // the link keeps the buffer
+	}
+	open := s.window > 0 && s.holder == nil
+	s.stalled = s.stalled || !open
+	return b, open && o.credit > 0
+}
+
+func (o *outgoing) endMessageLocked() {
+	if o.consumer != nil && o.settled {
+		if len(o.presettled) == 0 {
+			o.c.presettling = append(o.c.presettling, o)
+		}
+		o.presettled = append(o.presettled, o.number)
+	}
+	o.dropRestLocked()
+}
+
+// dropRestLocked frees the current message, and lets the session's other links continue.
+func (o *outgoing) dropRestLocked() {
+	o.rest = nil
+	if s := o.s; s.holder == o {
+		o.uncharge()
 		s.holder = nil
 		s.resumeLocked()
 	}
 }
 
-// answerDrainLocked ends a drain whose messages are all sent, by using up the remaining credit.
-func (o *outgoing) answerDrainLocked(drained bool) {
-	complete := o.credit == 0 || (drained && len(o.taken) == 0)
-	if !o.drain || !complete || o.regrant || o.closing || len(o.rest) > 0 {
+// answerDrainLocked ends a drain by using up the remaining credit.
+func (o *outgoing) answerDrainLocked() {
+	if o.closing {
 		return
 	}
 	o.count += o.credit

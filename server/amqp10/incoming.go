@@ -41,7 +41,7 @@ type incoming struct {
 
 func (in *incoming) open(request, reply *wire.Attach) error {
 	target, err := wire.ReadTerminus(request.Target)
-	in.window, in.maxSize = publishCredit, in.c.Queues.MaxMessageBytes()
+	in.window, in.maxSize = publishCredit, in.c.Queues.MaxMessageBytes()-queue.MessageReserve
 	switch {
 	case err != nil:
 	case target.Dynamic:

@@ -31,7 +31,7 @@ type link struct {
 	detachSent, detachReceived bool
 	suspended                  bool   // the client has detached the link without closing it
 	count, credit              uint32 // delivery-count and link-credit
-	drain                      bool
+	drain, echo                bool
 }
 
 // role is the part of a link that depends on its direction.
@@ -124,6 +124,7 @@ func (l *link) answer(a *wire.Attach) {
 		l.closeLocked(err)
 	} else if !l.closing {
 		l.role.startLocked()
+		l.echoLocked()
 	}
 }
 
@@ -135,6 +136,14 @@ func (l *link) declareTemporary() error {
 }
 
 func (l *link) activeLocked() bool { return l.attached && !l.closing }
+
+// echoLocked answers a request for the link's state, which may arrive before the link is attached.
+func (l *link) echoLocked() {
+	if l.echo && l.attached {
+		l.echo = false
+		l.sendFlowLocked()
+	}
+}
 
 func (l *link) sendFlowLocked() {
 	l.s.sendFlowLocked(wire.Flow{HasLink: true, Handle: l.handle, DeliveryCount: l.count, Credit: l.credit, Drain: l.drain})

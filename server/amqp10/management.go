@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -29,7 +30,7 @@ var statuses = map[wire.Symbol]int{
 // expect to learn of a missing permission.
 func (c *conn) serveRequest(ctx context.Context, encoded []byte) ([]byte, error) {
 	var m wire.Message
-	if err := cmp.Or(ctx.Err(), m.Read(encoded)); err != nil {
+	if err := cmp.Or(ctx.Err(), m.Read(bodyLast(encoded))); err != nil {
 		return nil, err
 	}
 	status, body, err := c.route(ctx, m.Properties[wire.Subject].Text(), m.Properties[wire.To].Text(), m.Value())
@@ -46,6 +47,15 @@ func (c *conn) serveRequest(ctx context.Context, encoded []byte) ([]byte, error)
 	reply = wire.Append(reply,
 		wire.Described{Descriptor: wire.DescribesApplicationProperties, Value: wire.Map{"http:response", "1.1"}})
 	return wire.Append(reply, wire.Described{Descriptor: wire.DescribesAMQPValue, Value: body}), nil
+}
+
+// bodyLast repairs the requests of RabbitMQ's Python client, which puts an empty body before the properties.
+func bodyLast(encoded []byte) []byte {
+	first, rest, _ := wire.ReadValue(encoded) // Message.Read reports the error
+	if kind, _ := first.Descriptor(); kind == wire.DescribesAMQPValue {
+		return slices.Concat(rest, []byte(first))
+	}
+	return encoded
 }
 
 func (c *conn) route(ctx context.Context, method, target string, body wire.Value) (status int, reply any, err error) {
@@ -130,7 +140,16 @@ func (c *conn) putQueue(ctx context.Context, name string, body wire.Value) (int,
 	if err != nil {
 		return 0, nil, err
 	}
-	return c.declareQueue(ctx, d)
+	// The engine lets a classic queue stand for a quorum queue and the reverse, on which 0-9-1 programs may rely.
+	status, reply, err := c.declareQueue(ctx, d)
+	q, _ := c.Queues.Queue(c.VHost, name)
+	asked, _ := d.Arguments["x-queue-type"].(string)
+	if current, _ := q.Arguments["x-queue-type"].(string); err == nil && asked != "" && current != "" && asked != current {
+		err = wire.Errorf(wire.PreconditionFailed,
+			"inequivalent arg 'x-queue-type' for queue '%s' in vhost '%s': received '%s' but current is '%s'",
+			name, c.VHost, asked, current)
+	}
+	return status, reply, err
 }
 
 func (c *conn) declareQueue(ctx context.Context, d queue.Declare) (status int, reply any, err error) {

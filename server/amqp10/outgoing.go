@@ -35,15 +35,15 @@ type outgoing struct {
 	direct   bool       // the source is a mailbox, which needs no permission
 	maxSize  uint64
 
-	// These fields belong to the writer goroutine.
-	taken      []queue.Delivery // not sent yet
+	// The writer goroutine changes these fields, and holds the lock to do so.
 	current    wire.Transfer
-	rest       []byte // the unsent part of the current message
-	uncharge   func() // set while taken and rest count against the memory budget
-	presettled []uint64
+	number     uint64   // the queue's number of the current message
+	rest       []byte   // its unsent part, or nil
+	uncharge   func()   // returns o.rest to the memory budget, while the link is session.holder
+	presettled []uint64 // deliveries to acknowledge after the write
 
 	// The connection's lock guards the fields below.
-	awake   bool // the link is in conn.awake or conn.round
+	awake   bool // the link waits for its turn
 	regrant bool // the source does not know the credit yet
 	held    int  // unsettled deliveries
 }
@@ -164,7 +164,11 @@ func (o *outgoing) wake() { o.c.locked(o.wakeLocked) }
 func (o *outgoing) wakeLocked() {
 	if o.activeLocked() && !o.awake {
 		o.awake = true
-		o.c.awake = append(o.c.awake, o)
+		if o.queue == "" {
+			o.c.replying = append(o.c.replying, o)
+		} else {
+			o.c.awake = append(o.c.awake, o)
+		}
 		o.c.StartWriter()
 	}
 }
@@ -172,8 +176,10 @@ func (o *outgoing) wakeLocked() {
 func (o *outgoing) close(outcome queue.Outcome) {
 	var numbers []uint64
 	o.c.locked(func() {
-		o.taken, o.rest = nil, nil
-		o.holdLocked()
+		o.dropRestLocked()
+		for len(o.presettled) > 0 && !o.c.Ended { // these must not be requeued
+			o.c.Changed.Wait()
+		}
 		if o.held > 0 {
 			for _, d := range o.s.unsettled.TakeRange(nil, 0, math.MaxUint64, o) {
 				numbers = append(numbers, d.Number)

@@ -28,7 +28,7 @@ type session struct {
 
 	nextIncoming, nextOutgoing uint32    // these count transfer frames
 	window                     uint32    // how many more transfer frames the client accepts
-	holder                     *outgoing // the link with messages that did not fit into the window
+	holder                     *outgoing // the link whose current message did not fit into the window
 	stalled                    bool      // a link waits for the window, or for the holder
 
 	nextDelivery uint64 // its low 32 bits are the next delivery ID
@@ -77,6 +77,9 @@ func (s *session) handle(f *wire.Frame) error {
 		return s.disposition(f.Fields)
 	case wire.DescribesAttach:
 		return s.attach(f.Fields)
+	case wire.DescribesFlow:
+		s.c.delivering.Lock()
+		defer s.c.delivering.Unlock()
 	}
 	s.c.Mu.Lock()
 	defer s.c.Mu.Unlock()
@@ -103,9 +106,8 @@ func (s *session) flowLocked(fields wire.Value) error {
 	s.resumeLocked()
 	if l := s.links[w.Handle]; w.HasLink && l != nil && !l.closing {
 		l.role.flowLocked(&w)
-		if w.Echo && l.attached {
-			l.sendFlowLocked()
-		}
+		l.echo = l.echo || w.Echo
+		l.echoLocked()
 	} else if w.Echo && !w.HasLink {
 		s.sendFlowLocked(wire.Flow{})
 	}

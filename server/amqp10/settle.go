@@ -74,15 +74,23 @@ func (s *session) disposition(fields wire.Value) error {
 		for c.numbers = c.numbers[:0]; len(rest) > 0 && rest[0].Consumer == o; rest = rest[1:] {
 			c.numbers = append(c.numbers, rest[0].Number)
 		}
-		// If the broker has just closed the link, the messages are redelivered.
-		o.consumer.Annotate(result.kind, result.annotations, c.numbers...)
-		if result.refused != nil {
-			o.fail(result.refused)
-		}
+		o.settle(result, c.numbers)
 	}
 	clear(list)
 	c.settling = list[:0]
 	return nil
+}
+
+// settle passes an outcome to the queue. If the broker has just closed the link, the messages are redelivered.
+func (o *outgoing) settle(result outcome, numbers []uint64) {
+	if result.annotations != nil {
+		result.refused = o.c.AllowedAnnotation(o.queue)
+	}
+	if result.refused != nil {
+		result.annotations = nil
+		defer o.fail(result.refused)
+	}
+	o.consumer.Annotate(result.kind, result.annotations, numbers...)
 }
 
 func (s *session) takeSettled(d *wire.Disposition) []delivery {

@@ -55,6 +55,15 @@ func (c *Conn) AllowedMessage(request string, p *auth.Publisher, m *message.Mess
 	return nil
 }
 
+// AllowedAnnotation checks the permission to annotate the messages of a queue.
+func (c *Conn) AllowedAnnotation(queue string) error {
+	if c.s.o.Guard.MayAnnotate(c.Identity, c.VHost, queue) {
+		return nil
+	}
+	return wire.Errorf(wire.AccessRefused,
+		"user '%s' may not annotate messages of queue '%s', because they can be dead-lettered to a denied queue", c.User, queue)
+}
+
 // permissionsInterval is how often the server looks for changed ACLs or settings, which may revoke a consumer's
 // permission.
 const permissionsInterval = 500 * time.Millisecond

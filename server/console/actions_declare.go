@@ -48,7 +48,10 @@ func declareActions() []*action {
 				vhostParam,
 				{name: "exchange", label: "Name", required: true, isName: true},
 				{
-					name: "type", label: "Type", choices: []string{"direct", "topic", "fanout", "headers", meta.HashExchange, meta.DelayedExchange},
+					name: "type", label: "Type",
+					choices: []string{
+						"direct", "topic", "fanout", "headers", meta.HashExchange, meta.RandomExchange, meta.DelayedExchange,
+					},
 					help: "direct compares the routing key, topic matches it with patterns, fanout copies to every binding, and headers compares headers.",
 				},
 				{name: "internal", label: "Internal", choices: []string{"no", "yes"}, help: "Only other exchanges can send to an internal exchange."},

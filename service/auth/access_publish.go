@@ -108,6 +108,23 @@ func (g *Guard) CheckRecord(id Identity, api string, t *meta.Topic, m *message.M
 	return !v.denies() || g.enforce(id, api, OnRecords(kmsg.ACLOperationWrite, t.Name), v)
 }
 
+// MayAnnotate reports whether a consumer may add headers to the messages of a queue. Headers can steer a dead-lettered
+// message, so no deny rule may apply to any queue that it can reach.
+func (g *Guard) MayAnnotate(id Identity, vhost, queue string) bool {
+	q := g.evaluatorFor(id)
+	t := q.img.Queue(vhost, queue)
+	if t == nil || !g.ChecksRecords(id, t) {
+		return true
+	}
+	v := q.walk(vhost, nil, func(w *walk) {
+		w.anyHeaders = true
+		for _, route := range options.Routes(q.img, t) {
+			w.take(route, step{anyKey: true})
+		}
+	})
+	return !v.denies() || g.enforce(id, "modified", OnRecords(kmsg.ACLOperationWrite, t.Name), v)
+}
+
 // MayClaim reports whether a client may set a message's user_id to user. Consumers trust that property, so an
 // authenticated client may use only its own name. An anonymous client may not set user_id if all listeners require
 // authentication. If ACLs are enforced, it may not use the name of an existing user.

@@ -56,6 +56,7 @@ type walk struct {
 	q          evaluator
 	vhost      string
 	properties []byte
+	anyHeaders bool // the walk stands for messages with any headers
 	found      verdict
 	pending    []step
 	visited    map[step]bool
@@ -79,6 +80,7 @@ func (q evaluator) walk(vhost string, properties []byte, start func(*walk)) verd
 		clear(w.routes)
 	}
 	w.q, w.vhost, w.properties, w.found = q, vhost, properties, verdict{}
+	w.anyHeaders = false
 	start(w)
 	for i := 0; i < len(w.pending) && !w.found.denies(); i++ {
 		from := w.pending[i]
@@ -130,7 +132,7 @@ func (w *walk) take(route options.Route, from step) {
 		w.arrive(next)
 	case route.Exchange == "" && next.anyKey:
 		w.anyQueue()
-	case next.anyKey:
+	case next.anyKey || (w.anyHeaders && route.Exchange != ""):
 		w.targets = router.Reachable(w.q.img, w.vhost, route.Exchange, w.targets[:0])
 		w.arriveAtTargets(next)
 	default:

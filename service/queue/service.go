@@ -138,6 +138,9 @@ const (
 // ReplyTo is the pseudo-queue from which a client consumes direct replies.
 const ReplyTo = message.ReplyTo
 
+// MessageReserve is producer.MessageReserve.
+const MessageReserve = producer.MessageReserve
+
 // ErrConsumerEnded is consumer.ErrConsumerEnded.
 var ErrConsumerEnded = consumer.ErrConsumerEnded
 

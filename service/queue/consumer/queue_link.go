@@ -22,8 +22,9 @@ type partitionCredit struct {
 	drain    bool // the ledger is to withdraw what it cannot use at once
 	recall   bool // the buffer is to be requeued when the drain is complete
 
-	limit    uint64 // the ledger assigns no higher delivery number once it has the last command
-	drainSeq uint64 // the sequence number of the last command, if that is a drain that is not committed yet
+	limit      uint64 // the ledger assigns no higher delivery number once it has the last command
+	prefetched uint64 // the same, as far as the prefetch is concerned
+	drainSeq   uint64 // the sequence number of the last command, if that is a drain that is not committed yet
 }
 
 // Grant implements Link.
@@ -66,6 +67,7 @@ func (p *partitionConsumer) updateCreditLocked() {
 func (p *partitionConsumer) addCreditLocked(c ledger.Command) {
 	k := &p.credit
 	k.limit = p.received - uint64(len(p.buffer)) + uint64(p.consumer.credit.Load())
+	k.prefetched = p.received + uint64(c.Prefetch) - uint64(p.unsettled+p.gathered)
 	c.Credited, c.Limit, c.Drain = true, k.limit, k.drain
 	p.session.addLocked(c)
 	k.outdated, k.drainSeq = false, 0
@@ -94,7 +96,14 @@ func (p *partitionConsumer) drainedLocked() bool {
 // Drained implements Link.
 func (c *queueConsumer) Drained() bool {
 	drained := true
-	c.eachAttached(func(p *partitionConsumer) { drained = drained && p.drainedLocked() && len(p.buffer) == 0 })
+	c.eachAttached(func(p *partitionConsumer) {
+		complete := p.drainedLocked() && len(p.buffer) == 0
+		if complete && p.credit.limit >= p.credit.prefetched { // the prefetch has cut the drain short
+			complete = false
+			p.updateCreditLocked()
+		}
+		drained = drained && complete
+	})
 	return drained
 }
 

@@ -181,6 +181,9 @@ const recordOverhead = 2 << 10
 // deathHeadroom is reserved for x-death headers, so that a published message still fits when it is dead-lettered.
 const deathHeadroom = 64 << 10
 
+// MessageReserve is the part of MaxMessageBytes that a published message may not use.
+const MessageReserve = recordOverhead + deathHeadroom
+
 // fanoutConfirmer confirms a message to its publisher once all its targets have answered.
 type fanoutConfirmer struct {
 	c    message.Confirmer
@@ -221,12 +224,11 @@ func (s *Producers) MaxMessageBytes() int {
 
 // checkSize refuses a message that is too large to be published. A dead-lettered message is limited only by its target.
 func (s *Producers) checkSize(m *message.Message) error {
-	const reserve = recordOverhead + deathHeadroom
 	size := m.Size()
-	if size <= rpc.MaxMessage-reserve || m.Letter { // the setting is never below MaxMessage
+	if size <= rpc.MaxMessage-MessageReserve || m.Letter { // the setting is never below MaxMessage
 		return nil
 	}
-	if limit := s.MaxMessageBytes() - reserve; size > limit {
+	if limit := s.MaxMessageBytes() - MessageReserve; size > limit {
 		return refusal.Errorf(refusal.Invalid,
 			"message size %d is larger than the limit of %d (balsa.amqp.message.max.bytes, or the memory limit)", size, limit)
 	}
