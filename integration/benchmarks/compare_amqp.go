@@ -132,7 +132,7 @@ func (c *queueComparison) publishAndConsume(w workload) error {
 			return transfer{count: float64(count), seconds: time.Since(start).Seconds()}, err
 		}, func() (transfer, error) {
 			start := time.Now()
-			err := consume(ch, queue, count)
+			err := consume(ch, queue, count, ackEvery)
 			return transfer{count: float64(count), seconds: time.Since(start).Seconds()}, err
 		})
 		if err == nil {
@@ -186,8 +186,8 @@ func publish(
 	return latencies, context.Cause(ctx)
 }
 
-// consume receives and acknowledges count messages.
-func consume(ch *rabbit.Channel, queue string, count int) error {
+// consume receives and acknowledges count messages. One acknowledgement covers perAck of them.
+func consume(ch *rabbit.Channel, queue string, count, perAck int) error {
 	if err := ch.Qos(prefetch, 0, false); err != nil {
 		return err
 	}
@@ -200,8 +200,8 @@ func consume(ch *rabbit.Channel, queue string, count int) error {
 		if !open {
 			return errors.New("the channel was closed")
 		}
-		if i%ackEvery == 0 || i == count {
-			if err := delivery.Ack(true); err != nil {
+		if i%perAck == 0 || i == count {
+			if err := delivery.Ack(perAck > 1); err != nil {
 				return err
 			}
 		}
