@@ -128,7 +128,7 @@ alerts: build ## check the alert rules with promtool, and fire each alert by cau
 	cd integration/alerts && $(GO) vet ./... && BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) test -count=1 -timeout 20m .
 
 ##@ Tests with client libraries
-.PHONY: clients runtimes rocketmq kgo kgo-share watermill amqp091 watermill-amqp rabbit-hole
+.PHONY: clients runtimes rocketmq kgo kgo-share watermill amqp091 watermill-amqp rabbit-hole rabbitmq-amqp
 
 clients: build ## test common Kafka and RabbitMQ client libraries (docs/ecosystem.md)
 	$(CHECK) $@ -- $(CLIENTS)
@@ -158,6 +158,9 @@ watermill-amqp: build ## run watermill-amqp's own test suite (WATERMILL=-short: 
 
 rabbit-hole: build ## run rabbit-hole's own test suite, for RabbitMQ's management API
 	$(CHECK) $@ -- $(RABBIT_HOLE)
+
+rabbitmq-amqp: build ## run rabbitmq-amqp-go-client's own test suite, for AMQP 1.0
+	$(CHECK) $@ $@-sasl -- $(RABBITMQ_AMQP)
 
 ##@ Long safety tests
 .PHONY: mutation-tests crash corruption-tests ledger-tests deletions restart-tests restore-tests model-tests overload robustness robustness-ci fuzz

@@ -13,6 +13,10 @@ import (
 // specs are read from Ginkgo's own report.
 type ginkgoSuite struct {
 	omitted []omission
+	// only, if set, is a regular expression for the specs to run. The package's examples are then left out.
+	only string
+	// retried gives a failed spec further attempts.
+	retried bool
 }
 
 // omission excludes the specs whose full text matches a regular expression, and gives the reason.
@@ -20,9 +24,15 @@ type omission struct{ specs, reason string }
 
 // flags returns the Ginkgo flags for the test binary.
 func (g *ginkgoSuite) flags(report string) []string {
-	flags := []string{"-ginkgo.no-color", "-ginkgo.json-report=" + report}
+	flags := []string{"-ginkgo.no-color", "-ginkgo.fail-on-empty", "-ginkgo.json-report=" + report}
 	for _, o := range g.omitted {
 		flags = append(flags, "-ginkgo.skip="+o.specs)
+	}
+	if g.only != "" {
+		flags = append(flags, "-ginkgo.focus="+g.only, "-test.skip=^Example")
+	}
+	if g.retried {
+		flags = append(flags, fmt.Sprint("-ginkgo.flake-attempts=", tries))
 	}
 	return flags
 }
@@ -53,6 +63,9 @@ func (g *ginkgoSuite) read(report string, ran result) (result, error) {
 				r.passed++
 			}
 		case "skipped", "pending":
+			if !regexp.MustCompile(g.only).MatchString(name) {
+				continue
+			}
 			reason := "by its authors: " + spec.Failure.Message
 			for _, o := range g.omitted {
 				if regexp.MustCompile(o.specs).MatchString(name) {

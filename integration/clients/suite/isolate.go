@@ -20,7 +20,7 @@ func compileAndRun(ctx context.Context, s suite, o options) (failed bool, err er
 			return true, err
 		}
 		defer func() { _ = os.RemoveAll(dir) }()
-		if o.modfile, err = s.patch.apply(ctx, dir); err != nil {
+		if o.modfile, err = s.patch.apply(ctx, s, dir); err != nil {
 			return true, err
 		}
 	}

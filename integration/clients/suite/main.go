@@ -1,5 +1,6 @@
 // Command suite runs a client library's own tests against brokers that it starts. The libraries are franz-go's kgo and
-// watermill-kafka (Kafka), amqp091-go and watermill-amqp (AMQP), and rabbit-hole (RabbitMQ's management API).
+// watermill-kafka (Kafka), amqp091-go and watermill-amqp (AMQP 0-9-1), rabbitmq-amqp-go-client (AMQP 1.0), and
+// rabbit-hole (RabbitMQ's management API).
 //
 // It exits with status 1 if a test failed or the brokers did not receive the expected requests, and with status 2 if it
 // could not run the tests.
@@ -46,8 +47,8 @@ type suite struct {
 	env    func(c *harness.Cluster, o options) []string
 	// patch, if set, is applied to the client library.
 	patch *patch
-	// secured makes the brokers use TLS, authentication and ACLs (see secure.go).
-	secured bool
+	// configure, if set, creates the files that the brokers need, such as certificates, and adds their settings.
+	configure func(ctx context.Context, o *harness.Options) error
 	// apart lists the tests that cannot run with the environment from env. They run separately, with the environment
 	// from envApart.
 	apart    []string
@@ -75,13 +76,13 @@ type suite struct {
 
 // pinnedModule is the module for the suites that their authors run with amqp091-go 1.10, which many programs still use.
 // With 1.17, two specs of rabbit-hole fail at random, because that version can close a NotifyClose channel before it
-// sends the error.
+// sends the error. This module also keeps rabbitmq-amqp-go-client at the version of go-amqp that it requires.
 const pinnedModule = "suite/pinned"
 
 var suites = map[string]suite{
 	"kgo": {
 		pkg: "github.com/twmb/franz-go/pkg/kgo",
-		env: kgoSecured, secured: true, prepare: allowKgo,
+		env: kgoSecured, configure: secure, prepare: allowKgo,
 		// This test sets its own dialer, which kgo does not accept together with a TLS configuration.
 		apart: []string{"TestIssue769"}, envApart: kgoPlain,
 		// If a broker lacks KIP-848, the suite skips those parts and the client silently falls back to the classic
@@ -128,7 +129,9 @@ var suites = map[string]suite{
 			return []string{"WATERMILL_TEST_AMQP_URI=amqp://guest:guest@" + c.Bootstrap()[0] + "/"}
 		},
 	},
-	"rabbit-hole": rabbitHole,
+	"rabbit-hole":        rabbitHole,
+	"rabbitmq-amqp":      rabbitMQAMQP,
+	"rabbitmq-amqp-sasl": rabbitMQAMQPWithSASL,
 }
 
 func main() {
@@ -192,8 +195,8 @@ func run(ctx context.Context, s suite, o options) (failed bool, err error) {
 		return true, err
 	}
 	cluster := harness.Options{Nodes: o.brokers, Dir: data, Set: slices.Concat(s.set, o.set)}
-	if s.secured {
-		if err := secure(ctx, &cluster); err != nil {
+	if s.configure != nil {
+		if err := s.configure(ctx, &cluster); err != nil {
 			return true, err
 		}
 	}

@@ -9,11 +9,12 @@ import (
 	"strings"
 )
 
-// patch fixes a bug in a client library that makes its own tests fail at random against any broker. Tests are never
-// patched.
+// patch fixes a bug in a client library that makes its own tests fail at random against any broker, or replaces
+// credentials that are built into the tests. The steps and assertions of a test are never patched.
 type patch struct {
 	module, file string
 	old, new     string
+	imports      string // a package that the new text needs, if any
 }
 
 // amqp091CallRace fixes Channel.call of amqp091-go 1.17, which sends a request before it reads the Go channels on which
@@ -49,13 +50,13 @@ var amqp091CallRace = &patch{
 
 // apply writes a patched copy of the module into dir. It returns the path of a go.mod file that uses the copy, for go
 // test's -modfile flag.
-func (p *patch) apply(ctx context.Context, dir string) (modfile string, err error) {
-	out, err := exec.CommandContext(ctx, "go", "list", "-f", "{{.Module.Dir}}", p.module).Output()
+func (p *patch) apply(ctx context.Context, s suite, dir string) (modfile string, err error) {
+	original, err := moduleDir(ctx, s.module, s.pkg)
 	if err != nil {
-		return "", fmt.Errorf("locating %s: %w", p.module, err)
+		return "", err
 	}
 	patched := filepath.Join(dir, "patched")
-	if err := os.CopyFS(patched, os.DirFS(strings.TrimSpace(string(out)))); err != nil {
+	if err := os.CopyFS(patched, os.DirFS(original)); err != nil {
 		return "", err
 	}
 	file := filepath.Join(patched, p.file)
@@ -66,11 +67,15 @@ func (p *patch) apply(ctx context.Context, dir string) (modfile string, err erro
 	if strings.Count(string(source), p.old) != 1 {
 		return "", fmt.Errorf("the patch of %s does not apply: remove it if this version has the fix", p.module)
 	}
-	if err := os.WriteFile(file, []byte(strings.Replace(string(source), p.old, p.new, 1)), 0o600); err != nil {
+	text := strings.Replace(string(source), p.old, p.new, 1)
+	if p.imports != "" {
+		text = strings.Replace(text, "import (", fmt.Sprintf("import (%q;", p.imports), 1)
+	}
+	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 		return "", err
 	}
 	for name, suffix := range map[string]string{"go.sum": "", "go.mod": fmt.Sprintf("\nreplace %s => %q\n", p.module, patched)} {
-		content, err := os.ReadFile(name)
+		content, err := os.ReadFile(filepath.Join(s.module, name))
 		if err != nil {
 			return "", err
 		}
@@ -79,4 +84,15 @@ func (p *patch) apply(ctx context.Context, dir string) (modfile string, err erro
 		}
 	}
 	return filepath.Join(dir, "go.mod"), nil
+}
+
+// moduleDir returns the root directory of the library that contains pkg, in the version that the module in dir requires.
+func moduleDir(ctx context.Context, dir, pkg string) (string, error) {
+	list := exec.CommandContext(ctx, "go", "list", "-f", "{{.Module.Dir}}", pkg)
+	list.Dir = dir
+	out, err := list.Output()
+	if err != nil {
+		return "", fmt.Errorf("locating %s: %w", pkg, err)
+	}
+	return strings.TrimSpace(string(out)), nil
 }

@@ -38,8 +38,7 @@ const noFederation = "Balsa does not have the federation plugin"
 // prepareRabbitHole creates the users, virtual host and permissions that the suite's own script,
 // bin/ci/before_build.sh, creates with rabbitmqctl.
 func prepareRabbitHole(ctx context.Context, c *harness.Cluster) error {
-	const everything = `{"configure": ".*", "write": ".*", "read": ".*"}`
-	for _, put := range [][2]string{
+	return putAll(ctx, c, [][2]string{
 		{"users/guest", `{"password": "guest", "tags": "administrator"}`},
 		{"users/policymaker", `{"password": "policymaker", "tags": "policymaker"}`},
 		{"vhosts/rabbit%2Fhole", `{}`},
@@ -47,7 +46,15 @@ func prepareRabbitHole(ctx context.Context, c *harness.Cluster) error {
 		{"permissions/%2F/policymaker", everything},
 		{"permissions/rabbit%2Fhole/guest", everything},
 		{"cluster-name", `{"name": "rabbitmq@localhost"}`},
-	} {
+	})
+}
+
+// everything is the request body that grants all permissions in a virtual host.
+const everything = `{"configure": ".*", "write": ".*", "read": ".*"}`
+
+// putAll sends PUT requests to the management API. Each consists of a path below /api and a body.
+func putAll(ctx context.Context, c *harness.Cluster, puts [][2]string) error {
+	for _, put := range puts {
 		r, err := http.NewRequestWithContext(ctx, http.MethodPut, "http://"+c.Nodes[0].HTTPAddr+"/api/"+put[0], strings.NewReader(put[1]))
 		if err != nil {
 			return err

@@ -12,7 +12,7 @@ var expectedSkip = regexp.MustCompile(strings.Join([]string{
 	// These suites use -short. The suite test-all has the same tests, and reveals what the machine lacks.
 	`^(test|race|race-sequential) `,
 	// The suites of client libraries leave out tests for reasons of their own, and fail if they cannot start.
-	`^(amqp091|kgo|kgo-share|rabbit-hole|watermill|watermill-amqp) `,
+	`^(amqp091|kgo|kgo-share|rabbit-hole|rabbitmq-amqp|watermill|watermill-amqp) `,
 	// These tests run only on request.
 	` Test(Make|MakeBackup|Storm|GivenBucket|PictureOfTheReadme): `,
 	`: a sample; BALSA_CRASH=1 for all$`,

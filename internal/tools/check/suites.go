@@ -102,6 +102,8 @@ func suites(bin string, seed uint64) []suite {
 		},
 		race("race", concurrent),
 		library("amqp091", "amqp091", 25),
+		library("rabbitmq-amqp", "rabbitmq-amqp -timeout=6m", 25),
+		library("rabbitmq-amqp-sasl", "rabbitmq-amqp-sasl -timeout=3m", 25),
 		{
 			name: "clients", module: clients, packages: ". ./queues ./logins", env: []string{binary, "CGO_ENABLED="},
 			flags: flags("-parallel=4"), load: 50,

@@ -5,9 +5,11 @@ go 1.26.0
 require (
 	github.com/ThreeDotsLabs/watermill-amqp/v3 v3.0.2
 	github.com/michaelklishin/rabbit-hole/v3 v3.5.0
+	github.com/rabbitmq/rabbitmq-amqp-go-client v0.4.0
 )
 
 require (
+	github.com/Azure/go-amqp v1.5.0 // indirect
 	github.com/ThreeDotsLabs/watermill v1.5.1 // indirect
 	github.com/cenkalti/backoff/v3 v3.2.2 // indirect
 	github.com/google/uuid v1.6.0 // indirect

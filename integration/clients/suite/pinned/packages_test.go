@@ -4,4 +4,5 @@ package pinned
 import (
 	_ "github.com/ThreeDotsLabs/watermill-amqp/v3/pkg/amqp"
 	_ "github.com/michaelklishin/rabbit-hole/v3"
+	_ "github.com/rabbitmq/rabbitmq-amqp-go-client/pkg/rabbitmqamqp"
 )
