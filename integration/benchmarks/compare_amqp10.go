@@ -153,7 +153,7 @@ func withSession(ctx context.Context, addr string, f func(*amqp.Session) error) 
 	if err != nil {
 		return err
 	}
-	defer conn.Close()
+	defer func() { _ = conn.Close() }()
 	session, err := conn.NewSession(ctx, nil)
 	if err != nil {
 		return err
