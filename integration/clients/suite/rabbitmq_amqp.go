@@ -19,7 +19,7 @@ const (
 
 	// specsWithSASL matches the specs that test passwords and tokens.
 	specsWithSASL = `OAuth2 Tests (OAuth2 Connection|Setting OAuth2)|AMQP SASLTypePlain connection|` +
-		`AMQP connection should (success in different vhosts|fail with user_1)`
+		`AMQP connection should success in different vhosts`
 
 	dialsOtherHosts = "it dials other hosts"
 	withACLs        = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"
@@ -39,6 +39,10 @@ var rabbitMQAMQP = suite{
 	prepare:   prepareRabbitMQAMQP,
 	specs: &ginkgoSuite{omitted: []omission{
 		{specsWithSASL, "it runs in the suite rabbitmq-amqp-sasl"},
+		{
+			`should fail with user_1 does not have the grant for /`,
+			"Balsa checks permissions on queues and exchanges, and has none for entering a virtual host",
+		},
 		{`AMQP TLS connection should fail with error`, dialsOtherHosts},
 		{`should connect to the one correct uri and fails the others`, dialsOtherHosts},
 		{`should fail due of wrong Host`, dialsOtherHosts},
