@@ -63,6 +63,24 @@ func InstallJars(ctx context.Context, name string, artifacts ...string) (string,
 // InstallWheel installs a binary package from PyPI for python3, and returns the directory for PYTHONPATH. Each pin,
 // such as "protobuf==4.25.8", selects the version of a dependency.
 func InstallWheel(ctx context.Context, name, version string, pins ...string) (string, error) {
+	return installPython(ctx, name, version, pins, "python3", "-m", "pip", "install", "--only-binary=:all:")
+}
+
+// BuildWheel is like InstallWheel, but compiles the packages that PyPI has only as source code.
+func BuildWheel(ctx context.Context, name, version string, pins ...string) (string, error) {
+	if err := install.RequireTool("gcc", "Debian: apt-get install gcc"); err != nil {
+		return "", err
+	}
+	const findHeader = "import os, sysconfig; os.stat(sysconfig.get_path('include') + '/Python.h')"
+	if exec.CommandContext(ctx, "python3", "-c", findHeader).Run() != nil {
+		return "", fmt.Errorf("%w: Python.h is not installed (Debian: apt-get install python3-dev)", ErrUnavailable)
+	}
+	// Optimizing would take most of the time of the build.
+	return installPython(ctx, name, version, pins, "env", "CFLAGS=-O0 -g0", "python3", "-m", "pip", "install")
+}
+
+// installPython installs a package with the command pip, unless it is already installed.
+func installPython(ctx context.Context, name, version string, pins []string, pip ...string) (string, error) {
 	const printTag = "import pip, sys; print(sys.implementation.cache_tag)"
 	tag, err := exec.CommandContext(ctx, "python3", "-c", printTag).Output()
 	if err != nil {
@@ -81,11 +99,8 @@ func InstallWheel(ctx context.Context, name, version string, pins ...string) (st
 		return dir, nil
 	}
 	partial := dir + ".partial"
-	pip := []string{
-		"-m", "pip", "install", "--quiet", "--retries=1", "--upgrade", "--only-binary=:all:", "--target", partial,
-		name + "==" + version,
-	}
-	if err := install.Download(ctx, "", "PyPI", "python3", append(pip, pins...)...); err != nil {
+	pip = append(pip, "--quiet", "--retries=1", "--upgrade", "--target", partial, name+"=="+version)
+	if err := install.Download(ctx, "", "PyPI", pip[0], append(pip[1:], pins...)...); err != nil {
 		return "", err
 	}
 	return dir, os.Rename(partial, dir)
