@@ -134,7 +134,7 @@ clients: build ## test common Kafka and RabbitMQ client libraries (docs/ecosyste
 	$(CHECK) $@ -- $(CLIENTS)
 
 # A test skips and says so if its tools are missing, or if Maven Central or the npm registry is unreachable.
-runtimes: build ## test the Java and Node.js clients and examples, with and without TLS, while brokers are killed (needs mvn and npm)
+runtimes: build ## test the Java, Node.js and AMQP 1.0 clients and examples, with and without TLS, while brokers are killed (needs mvn and npm)
 	$(CHECK) $@ -- $(RUNTIMES)
 
 # The tests run in a network namespace. They skip and say so if they cannot create one, or if Java or Maven is missing.

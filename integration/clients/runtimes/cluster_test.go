@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"log/slog"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -27,6 +28,7 @@ const (
 )
 
 func TestMain(m *testing.M) {
+	slog.SetLogLoggerLevel(slog.LevelError) // a requester of RabbitMQ's Go client warns in a loop while it closes
 	code := m.Run()
 	harness.RemoveBuild()
 	os.Exit(code)
@@ -87,6 +89,14 @@ func (c *cluster) String() string {
 }
 
 func (c *cluster) addresses() string { return strings.Join(c.Bootstrap(), ",") }
+
+// amqpURL returns the URL of the first broker, with the clients' credentials if the cluster is secure.
+func (c *cluster) amqpURL() string {
+	if c.secure {
+		return "amqps://" + user + ":" + password + "@" + c.Bootstrap()[0]
+	}
+	return "amqp://" + c.Bootstrap()[0]
+}
 
 func (c *cluster) caFile() string { return filepath.Join(c.SecureDir(), "ca.crt") }
 

@@ -26,4 +26,14 @@
 // TestSerializers runs the serializers of Python, JavaScript and Go against the schema registry. The programs in
 // serializers/ read a job from standard input. They write one record to each of its topics, or read one from each and
 // print a JSON object with the value or the error by topic.
+//
+// TestAMQP10 runs the programs in amqp10/, and RabbitMQ's Go client, against one cluster. A program has the arguments
+//
+//	PUBLISH_URL CONSUME_URL PREFIX SCENARIO...
+//
+// It prints "ok SCENARIO" for each scenario that passes. The name of a scenario's queue is PREFIX followed by SCENARIO,
+// and prepareScenario declares the queue. The URLs name different brokers; the Spring applications use only the first.
+// The same programs pass against RabbitMQ 4.2, which shows whether a scenario is correct:
+//
+//	go test ./runtimes -run AMQP10 -amqp amqp://guest:guest@127.0.0.1:5672
 package runtimes

@@ -18,6 +18,9 @@ const installTime = 5 * time.Minute
 // Compiling less and using a simpler collector saves CPU time in programs that run for seconds.
 const quickJIT, serialGC = "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"
 
+// javaLint omits the warnings about class files, because RabbitMQ's AMQP 1.0 client uses annotations that it does not ship.
+const javaLint = "-Xlint:all,-classfile"
+
 var examples = filepath.Join("..", "..", "..", "examples")
 
 // unreachable matches what Maven and npm print when they cannot connect to their registry. A version that the registry does
@@ -27,9 +30,11 @@ var unreachable = regexp.MustCompile(`(?i)unknown host|name resolution|name or s
 
 // language has the installed libraries of Java or Node.js, and says how to start programs that use them.
 type language struct {
-	// command runs the program with the given name: "clients", "kafka" or "queues". The last two are examples.
+	// command runs the program with the given name: "clients", or one of the examples.
 	command func(program string, args ...string) []string
 	env     []string
+	// amqpExamples names the examples other than "kafka".
+	amqpExamples []string
 }
 
 func need(t *testing.T, debianPackages string, tools ...string) {
@@ -66,7 +71,7 @@ func installJava(t *testing.T, caFile string) language {
 	download(t, "java", "mvn", "--batch-mode", "--quiet", "dependency:copy-dependencies", "-DoutputDirectory="+lib)
 
 	classPath := filepath.Join(lib, "*")
-	javac := []string{"javac", "-J" + quickJIT, "-J" + serialGC, "-Xlint:all", "-Werror", "-proc:none", "-cp", classPath, "-d", classes}
+	javac := []string{"javac", "-J" + quickJIT, "-J" + serialGC, javaLint, "-Werror", "-proc:none", "-cp", classPath, "-d", classes}
 	for _, sources := range []string{"java", filepath.Join(examples, "java")} {
 		files, err := filepath.Glob(filepath.Join(sources, "*.java"))
 		testkit.Must(t, err)
@@ -76,8 +81,8 @@ func installJava(t *testing.T, caFile string) language {
 	const storePassword = "changeit"
 	run(t, nil, "keytool", "-importcert", "-noprompt", "-file", caFile, "-keystore", trust, "-storepass", storePassword)
 
-	mainClass := map[string]string{"clients": "Clients", "kafka": "Example", "queues": "Queues"}
-	return language{command: func(program string, args ...string) []string {
+	mainClass := map[string]string{"clients": "Clients", "kafka": "Example", "queues": "Queues", "amqp10": "Amqp10"}
+	return language{amqpExamples: []string{"queues", "amqp10"}, command: func(program string, args ...string) []string {
 		return append([]string{
 			"java", quickJIT, serialGC, "-Xmx512m", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",
 			"-Djavax.net.ssl.trustStore=" + trust, "-Djavax.net.ssl.trustStorePassword=" + storePassword,
@@ -92,7 +97,8 @@ func installNode(t *testing.T, caFile string) language {
 	installNodeModules(t, dir)
 	script := map[string]string{"clients": "clients.js", "kafka": "example.js", "queues": "queues.js"}
 	return language{
-		env: []string{"NODE_EXTRA_CA_CERTS=" + caFile},
+		env:          []string{"NODE_EXTRA_CA_CERTS=" + caFile},
+		amqpExamples: []string{"queues"},
 		command: func(program string, args ...string) []string {
 			return append([]string{"node", filepath.Join(dir, script[program])}, args...)
 		},

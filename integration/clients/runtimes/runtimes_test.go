@@ -17,12 +17,13 @@ const partitions = 3
 
 func TestJava(t *testing.T) {
 	t.Parallel()
-	testLanguage(t, installJava, "kafka-classic", "kafka-consumer", "kafka-share", "rabbitmq", "spring")
+	testLanguage(t, installJava, "kafka-classic", "kafka-consumer", "kafka-share", "rabbitmq", "spring",
+		"amqp10-rabbitmq", "amqp10-jms")
 }
 
 func TestNode(t *testing.T) {
 	t.Parallel()
-	testLanguage(t, installNode, "kafkajs", "amqplib")
+	testLanguage(t, installNode, "kafkajs", "amqplib", "amqp10-rhea")
 }
 
 // testLanguage runs every library against a plain and a secure cluster at the same time. Each broker is killed in turn, so every
@@ -40,6 +41,9 @@ func testLanguage(t *testing.T, install func(t *testing.T, caFile string) langua
 			clients = append(clients, k)
 			if k.speaksKafka() {
 				topics = append(topics, k.name())
+			}
+			if strings.HasPrefix(library, "amqp10") {
+				c.declareQueue(t, k.name())
 			}
 			if library == "kafka-share" {
 				c.balsa(t, "config", "set", "--group", k.name(), "share.auto.offset.reset=earliest")
@@ -100,12 +104,10 @@ func checkLog(t *testing.T, c *client) {
 	}
 }
 
-// testExamples runs the two programs of examples/ in a language.
+// testExamples runs the programs of examples/ in a language.
 func testExamples(t *testing.T, l language, c *cluster) {
-	address := c.Bootstrap()[0]
-	kafka, url, env := []string{address}, "amqp://"+address, l.env
+	kafka, env := []string{c.Bootstrap()[0]}, l.env
 	if c.secure {
-		url = fmt.Sprintf("amqps://%s:%s@%s", user, password, address)
 		// The Java example reads a client file, and the Node.js example reads its environment.
 		file := filepath.Join(t.TempDir(), "client.properties")
 		testkit.Must(t, os.WriteFile(file, fmt.Appendf(nil, "security.protocol=SASL_SSL\nsasl.mechanism=SCRAM-SHA-512\n"+
@@ -114,13 +116,15 @@ func testExamples(t *testing.T, l language, c *cluster) {
 		kafka = append(kafka, file)
 		env = slices.Concat(env, []string{"KAFKA_USER=" + user, "KAFKA_PASSWORD=" + password})
 	}
-	for _, example := range []struct {
+	type program struct {
 		command []string
 		want    string
-	}{
-		{l.command("kafka", kafka...), "read hello\nread bonjour\nread hallo\n"},
-		{l.command("queues", url), "took tea\ntook milk\ntook bread\n"},
-	} {
+	}
+	programs := []program{{l.command("kafka", kafka...), "read hello\nread bonjour\nread hallo\n"}}
+	for _, name := range l.amqpExamples {
+		programs = append(programs, program{l.command(name, c.amqpURL()), "took tea\ntook milk\ntook bread\n"})
+	}
+	for _, example := range programs {
 		out := run(t, env, example.command...)
 		var received string
 		for line := range strings.Lines(out) {

@@ -17,7 +17,10 @@ import (
 const pythonSerializers = "confluent-kafka[avro,json,protobuf]"
 
 // TestPrerequisites installs the serializers before the timed tests start.
-func TestPrerequisites(t *testing.T) { installSerializers(t) }
+func TestPrerequisites(t *testing.T) {
+	installSerializers(t)
+	installAMQP10(t)
+}
 
 // installSerializers returns the serializers that are available. Each of the others has a skipped subtest.
 func installSerializers(t *testing.T) map[string]serializer {

@@ -35,6 +35,8 @@ public final class Clients {
             case "kafka-share" -> KafkaClients.runShareGroup(workload);
             case "rabbitmq" -> RabbitClient.run(workload);
             case "spring" -> SpringClient.run(workload);
+            case "amqp10-rabbitmq" -> Amqp10Clients.runRabbit(workload);
+            case "amqp10-jms" -> Amqp10Clients.runJms(workload);
             default -> throw new IllegalArgumentException("unknown library " + library);
         }
     }

@@ -3,7 +3,11 @@
 const readline = require('node:readline');
 const { Workload } = require('./workload');
 
-const libraries = { amqplib: require('./amqplib_client'), kafkajs: require('./kafkajs_client') };
+const libraries = {
+  amqplib: require('./amqplib_client'),
+  kafkajs: require('./kafkajs_client'),
+  'amqp10-rhea': require('./rhea_client'),
+};
 
 const workloads = process.argv.slice(2).map((arg) => {
   const [library, name, security, addresses] = arg.split(';');
