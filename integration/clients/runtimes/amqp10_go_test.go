@@ -25,7 +25,7 @@ func dialAMQP10(t *testing.T, url string, config *tls.Config) *rabbit.AmqpConnec
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), patience)
 		defer cancel()
-		_ = conn.Close(ctx) // the broker may have been killed
+		_ = conn.Close(ctx) // the test may have closed it
 	})
 	return conn
 }
@@ -42,8 +42,11 @@ func (c *cluster) declareQueue(t *testing.T, name string) {
 	var config *tls.Config
 	if c.secure {
 		config = c.tlsConfig(t)
+		config.ServerName = "localhost" // the client would otherwise verify the name "vhost:/"
 	}
-	declare(t, dialAMQP10(t, c.amqpURL(), config), &rabbit.QuorumQueueSpecification{Name: name})
+	conn := dialAMQP10(t, c.amqpURL(), config)
+	declare(t, conn, &rabbit.QuorumQueueSpecification{Name: name})
+	testkit.Must(t, conn.Close(deadline(t)))
 }
 
 // goScenario runs one scenario with RabbitMQ's AMQP 1.0 client for Go.
@@ -126,9 +129,13 @@ func (s goScenario) large() {
 
 // request receives one reply through an exclusive queue, and one through direct reply-to.
 func (s goScenario) request() {
+	// The requester drops a reply that arrives before its Publish has returned, also with RabbitMQ.
+	published := make(chan struct{}, 1)
+	defer close(published)
 	responder, err := s.consuming.NewResponder(s.ctx, rabbit.ResponderOptions{
 		RequestQueue: s.queue,
 		Handler: func(_ context.Context, request *amqp.Message) (*amqp.Message, error) {
+			<-published
 			return textMessage("re: " + string(request.GetData())), nil
 		},
 	})
@@ -142,6 +149,7 @@ func (s goScenario) request() {
 		defer requester.Close(s.ctx)
 		replies, err := requester.Publish(s.ctx, textMessage("tea"))
 		testkit.Must(s, err)
+		published <- struct{}{}
 		reply := <-replies
 		if reply == nil {
 			s.Fatalf("no reply arrived (direct reply-to: %v)", direct)
