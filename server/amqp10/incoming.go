@@ -175,7 +175,11 @@ func (in *incoming) receive(t *wire.Transfer, payload []byte) (err error) {
 		}
 	}
 	if t.More || in.parts != nil {
-		if in.parts, err = in.c.AppendPart(in.parts, payload, in.maxSize); err != nil || t.More {
+		limit := len(in.parts) + len(payload)
+		if t.More { // the size is not announced
+			limit = min(2*limit, in.maxSize)
+		}
+		if in.parts, err = in.c.AppendPart(in.parts, payload, limit); err != nil || t.More {
 			return err
 		}
 		payload = in.parts

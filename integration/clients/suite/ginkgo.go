@@ -15,8 +15,6 @@ type ginkgoSuite struct {
 	omitted []omission
 	// only, if set, is a regular expression for the specs to run. The package's examples are then left out.
 	only string
-	// retried gives a failed spec further attempts.
-	retried bool
 }
 
 // omission excludes the specs whose full text matches a regular expression, and gives the reason.
@@ -30,9 +28,6 @@ func (g *ginkgoSuite) flags(report string) []string {
 	}
 	if g.only != "" {
 		flags = append(flags, "-ginkgo.focus="+g.only, "-test.skip=^Example")
-	}
-	if g.retried {
-		flags = append(flags, fmt.Sprint("-ginkgo.flake-attempts=", tries))
 	}
 	return flags
 }

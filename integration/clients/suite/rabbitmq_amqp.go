@@ -67,12 +67,11 @@ var rabbitMQAMQPWithSASL = suite{
 	patch:     asymmetricTokens,
 	configure: trustTokenKey,
 	prepare:   prepareRabbitMQAMQP,
-	// Three specs create a token for one second, and round its expiry down to a whole second. Such a token sometimes
-	// expires before the spec has used or refreshed it.
-	specs: &ginkgoSuite{only: specsWithSASL, retried: true},
+	specs:     &ginkgoSuite{only: specsWithSASL},
 }
 
 // asymmetricTokens makes the suite sign its tokens with Ed25519, because Balsa does not accept a shared secret (HS256).
+// It also rounds their expiry up instead of down, so that a token for one second does not expire at once.
 var asymmetricTokens = &patch{
 	module: rabbitMQAMQPModule, file: "pkg/rabbitmqamqp/oauth2_test.go", imports: "crypto/ed25519",
 	old: `jwt.SigningMethodHS256, claims)
@@ -82,6 +81,7 @@ var asymmetricTokens = &patch{
 	tokenString, err := token.SignedString(decodedKey)`,
 	new: `jwt.SigningMethodEdDSA, claims)
 	token.Header["kid"] = "token-key"
+	claims["exp"] = jwt.NewNumericDate(duration.Add(time.Second))
 	tokenString, err := token.SignedString(ed25519.NewKeyFromSeed(decodedKey[:ed25519.SeedSize]))`,
 }
 
