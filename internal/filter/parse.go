@@ -84,10 +84,11 @@ func (p *parser) advance() {
 		size = numberLength(rest)
 		p.now.kind = number
 	case nameStart(r):
-		size = strings.IndexFunc(rest, func(r rune) bool { return !nameStart(r) && !unicode.IsDigit(r) && r != '.' })
-		if size < 0 {
-			size = len(rest)
-		}
+		// The name of an annotation always has a hyphen.
+		annotation := p.amqp && (strings.HasPrefix(rest, "m.") || strings.HasPrefix(rest, "message_annotations."))
+		size = len(rest) - len(strings.TrimLeftFunc(rest, func(r rune) bool {
+			return nameStart(r) || unicode.IsDigit(r) || r == '.' || (annotation && r == '-')
+		}))
 		p.now.kind = word
 	default:
 		if i := slices.IndexFunc([]string{"<>", "<=", ">=", "!="}, func(s string) bool { return strings.HasPrefix(rest, s) }); i >= 0 {

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"unicode/utf8"
 )
 
 // These types, and those of Go that Append lists, stand for values that are to be encoded.
@@ -29,7 +30,7 @@ type (
 // Composite returns a described list, such as a performative.
 func Composite(d Descriptor, fields ...any) Described { return Described{d, fields} }
 
-// Append encodes a value. A []any becomes a list, and a Value is copied. Invalid UTF-8 in a string or symbol is replaced.
+// Append encodes a value. A []any becomes a list, and a Value is copied. Invalid UTF-8 in a string is replaced.
 func Append(dst []byte, v any) []byte {
 	switch v := v.(type) {
 	case nil:
@@ -70,7 +71,7 @@ func Append(dst []byte, v any) []byte {
 	case string:
 		return appendVariable(dst, codeString, validText(v))
 	case Symbol:
-		return appendVariable(dst, codeSymbol, validText(string(v)))
+		return appendVariable(dst, codeSymbol, asciiText(string(v)))
 	case Described:
 		return Append(appendDescriptor(dst, v.Descriptor), v.Value)
 	case *Error:
@@ -180,3 +181,11 @@ func appendWideText(dst []byte, s string) []byte {
 }
 
 func validText(s string) string { return strings.ToValidUTF8(s, "\ufffd") }
+
+// asciiText percent-encodes a name that is not ASCII, because Qpid Proton cannot decode such a symbol.
+func asciiText(s string) string {
+	if strings.ContainsFunc(s, func(r rune) bool { return r >= utf8.RuneSelf }) {
+		return Escape(s)
+	}
+	return s
+}

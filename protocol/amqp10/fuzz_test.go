@@ -146,3 +146,19 @@ func BenchmarkConversion(b *testing.B) {
 		})
 	}
 }
+
+func TestFooterMayPrecedeTheBody(t *testing.T) {
+	footer, body := Append(nil, Described{DescribesFooter, Map{}}), Append(nil, Described{DescribesAMQPValue, "a"})
+	var m Message
+	var d Delivery
+	testkit.Must(t, errors.Join(m.Read(slices.Concat(footer, body)), d.Store(&m)))
+	if got := d.Append(nil); !bytes.HasSuffix(got, slices.Concat(body, footer)) {
+		t.Errorf("the receiver gets %x", got)
+	}
+}
+
+func TestSymbolsAreASCII(t *testing.T) {
+	if got := Value(Append(nil, Symbol("x-ö"))).Text(); got != "x-%C3%B6" {
+		t.Errorf("the symbol is %q", got)
+	}
+}

@@ -73,7 +73,13 @@ func (m *Message) Read(b []byte) error {
 		case DescribesApplicationProperties:
 			m.beforeBody, m.ApplicationProperties, err = extend(m.beforeBody), v, checkNames(v)
 		case DescribesFooter:
+			if m.footer != nil {
+				return Errorf(DecodeError, "a message has two footers")
+			}
 			m.footer = section
+			if m.body == nil { // rhea sends the footer before the body
+				kind = DescribesApplicationProperties
+			}
 		default:
 			m.body = extend(m.body)
 		}

@@ -133,7 +133,12 @@ func (s *Stored) storeProperties(m *Message) error {
 
 func appendHeaders(table []byte, m *Message) []byte {
 	for key, v := range m.ApplicationProperties.Entries() {
-		if name := key.Bytes(); string(name) != "CC" && string(name) != "BCC" { // these would route the message
+		switch name := key.Bytes(); {
+		case string(name) == "CC" || string(name) == "BCC": // these would route the message
+		case string(name) == "balsa-deliver-at" && v.Type() == TypeTimestamp: // queues expect milliseconds
+			ms, _ := v.Int()
+			table = fieldtable.AppendValue(fieldtable.AppendShort(table, name), ms)
+		default:
 			table = appendField(table, name, v)
 		}
 	}

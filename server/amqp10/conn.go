@@ -7,6 +7,7 @@
 package amqp10
 
 import (
+	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -36,6 +37,7 @@ type conn struct {
 	engine     *queue.Service
 	tasks      sync.WaitGroup
 	replyBytes atomic.Int64 // the management replies that wait for credit
+	abandoned  atomic.Bool  // the connection is closing, and no client waits for its outcomes to be stored
 
 	// These fields are written only during the handshake.
 	sasl        bool
@@ -81,6 +83,7 @@ func (c *conn) Serve() {
 		return
 	}
 	err := c.read()
+	c.abandoned.Store(!errors.Is(err, amqpconn.ErrClosedByClient))
 	c.BeginClose(err)
 	c.locked(func() {
 		for _, s := range c.sessions {

@@ -70,13 +70,26 @@ func TestExpiredMessagesUseNoCredit(t *testing.T) {
 
 func TestSurplusOfPartitionsIsRequeued(t *testing.T) {
 	b := start(t)
-	queuetest.DeclareDurable(t, b.Service, "q", fieldtable.Table{"x-partitions": int64(3)})
+	queuetest.DeclareDurable(t, b.Service, "q", fieldtable.Table{
+		"x-partitions": int64(3), "x-queue-type": "quorum", "x-delayed-retry-type": "all", "x-delayed-retry-min": int64(3600_000),
+	})
 	b.fill("q", slices.Repeat([]string{"x"}, 200)...)
 	r := b.raw().receiver(0, "q")
 	r.flow(wire.Flow{HasLink: true, Credit: 1})
 	r.expect(wire.DescribesTransfer)
 	testkit.Until(t, "the other messages are ready", func() bool { return b.ready("q") == 199 })
 	equal(t, len(r.drain(0, 1, 500)), 199)
+}
+
+func TestPartitionsShareTheCredit(t *testing.T) {
+	b := start(t)
+	queuetest.DeclareDurable(t, b.Service, "q", fieldtable.Table{"x-partitions": int64(3)})
+	b.fill("q", slices.Repeat([]string{"x"}, 200)...)
+	r := b.raw().receiver(0, "q")
+	r.window = 0
+	r.flow(wire.Flow{HasLink: true, Credit: 30})
+	testkit.Until(t, "messages are assigned", func() bool { return b.ready("q") <= 170 })
+	equal(t, len(b.raw().receiver(0, "q").drain(0, 0, 170)), 170)
 }
 
 func TestCreditThatIsTakenBackIsRequeued(t *testing.T) {
@@ -229,6 +242,13 @@ func TestPauseKeepsTheOrder(t *testing.T) {
 	r.window = 9
 	r.drain(0, 1, 0)
 	equal(t, bodies(t, r.drain(0, 1, 9)), "abc")
+}
+
+func TestDeliveryTimeMayBeATimestamp(t *testing.T) {
+	r := start(t, "q").raw().sender(0, "q").receiver(1, "q")
+	later := section(wire.DescribesApplicationProperties, wire.Map{message.HeaderDeliverAt, time.Now().Add(time.Hour)})
+	equal(t, r.publish(append(later, data("a")...)), wire.DescribesAccepted)
+	equal(t, len(r.drain(1, 0, 1)), 0)
 }
 
 func TestHeadersOfTheBrokerBecomeAnnotations(t *testing.T) {

@@ -177,7 +177,7 @@ func (in *incoming) receive(t *wire.Transfer, payload []byte) (err error) {
 	if t.More || in.parts != nil {
 		limit := len(in.parts) + len(payload)
 		if t.More { // the size is not announced
-			limit = min(2*limit, in.maxSize)
+			limit = in.maxSize
 		}
 		if in.parts, err = in.c.AppendPart(in.parts, payload, limit); err != nil || t.More {
 			return err

@@ -201,6 +201,7 @@ func TestStreamFilters(t *testing.T) {
 		"3":  section(wire.DescribesApplicationPropertiesFilter, wire.Map{"n", uint8(3)}),
 		"13": sql(`a.n % 2 = 1 AND h.priority = 4 AND UTC() > 0`),
 		"2":  sql(`[a b] AND properties.subject LIKE "g%"`),
+		"1":  sql(`m.x-stream-filter-value = 'green'`),
 		"01": sql(`n / 2 = 0`),
 		"0":  sql(`p.subject = 0x726564`),
 		"":   sql(`missing > 1`),

@@ -194,6 +194,9 @@ func (o *outgoing) close(outcome queue.Outcome) {
 	}
 	o.consumer.Settle(outcome, numbers...)
 	o.consumer.Close()
+	if o.c.abandoned.Load() {
+		return
+	}
 	ctx, cancel := o.c.FlushContext()
 	defer cancel()
 	_ = o.consumer.Flush(ctx) // after a timeout, the gateway still retries

@@ -214,13 +214,26 @@ func (p *partitionConsumer) takeSettledLocked() {
 
 // releaseBufferLocked requeues the deliveries that the client has not taken.
 func (p *partitionConsumer) releaseBufferLocked() {
-	for _, d := range p.buffer {
-		n := d.Number&(1<<numberBits-1) - p.base
-		p.settled[ledger.Released] = append(p.settled[ledger.Released], ledger.Range{First: n, Last: n})
-		p.unsettled--
+	if n := len(p.buffer); n > 0 {
+		// The buffer has the most recent deliveries, apart from those that the leader has skipped and is settling.
+		for start, i := 0, 1; i <= n; i++ {
+			if i == n || p.buffer[i].Number != p.buffer[i-1].Number+1 {
+				p.releaseUnseenLocked(p.buffer[start].Number&lastNumber-p.base, p.buffer[i-1].Number&lastNumber-p.base)
+				start = i
+			}
+		}
+		p.unsettled -= n
+		p.dropLocked(n)
 	}
-	p.dropLocked(len(p.buffer))
 	p.takeSettledLocked()
+}
+
+// releaseUnseenLocked requeues deliveries that no client has seen. A due time in the past spares them the retry delay.
+func (p *partitionConsumer) releaseUnseenLocked(first, last uint64) {
+	p.session.addLocked(ledger.Command{
+		Kind: ledger.Settle, Consumer: p.id, Outcome: ledger.Released, Due: 1,
+		Ranges: []ledger.Range{{First: first, Last: last}},
+	})
 }
 
 // restartLocked attaches the consumer in a new session. It returns false for a get or a cancelled consumer, which are

@@ -36,6 +36,7 @@ type queueConsumer struct {
 
 const (
 	numberBits = 48 // the bits of a delivery number above these hold the partition index
+	lastNumber = 1<<numberBits - 1
 
 	// maxPrefetch is the highest prefetch, as in RabbitMQ.
 	maxPrefetch = 1<<16 - 1
@@ -65,6 +66,8 @@ func (c *queueConsumer) Take(limit int) (list []rpc.Delivery) {
 	c.taken += len(list)
 	if c.o.link && len(list) > 0 {
 		c.watchSurplusLocked()
+	} else if c.o.link && len(c.parts) > 1 {
+		c.reshareLocked()
 	}
 	c.growPrefetchLocked()
 	c.starved = limited && slices.ContainsFunc(c.parts, (*partitionConsumer).hasBuffered)
@@ -126,12 +129,7 @@ func (c *queueConsumer) Cancel(ctx context.Context) error {
 			x.addLocked(ledger.Command{Kind: ledger.Attach, Consumer: p.id, Once: true})
 			p.releaseBufferLocked()
 			// Also release the messages that the leader has assigned but not sent, for lack of credit.
-			x.addLocked(ledger.Command{
-				Kind: ledger.Settle, Consumer: p.id, Outcome: ledger.Released,
-				Ranges: []ledger.Range{{
-					First: p.received + 1, Last: 1<<numberBits - 1,
-				}},
-			})
+			p.releaseUnseenLocked(p.received+1, lastNumber)
 			waits = append(waits, x.waitLocked())
 			p.forgetLocked()
 			x.sendLocked(true)
@@ -174,6 +172,9 @@ func (c *queueConsumer) detach(o ledger.Outcome) {
 		x.mu.Lock()
 		if x.parts[p.id] == p {
 			p.releaseBufferLocked()
+			if c.o.link {
+				p.releaseUnseenLocked(1, lastNumber) // the front end has settled what it has sent
+			}
 			x.addLocked(ledger.Command{Kind: ledger.Detach, Consumer: p.id, Outcome: o})
 			delete(x.parts, p.id)
 			x.sendLocked(true)

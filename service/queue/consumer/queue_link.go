@@ -8,8 +8,8 @@ import (
 	"github.com/balsa-broker/balsa/service/queue/rpc"
 )
 
-// This file implements Link for a queue. Each partition's ledger gets the link's whole credit, as the highest delivery
-// number that it may assign.
+// This file implements Link for a queue. Each partition's ledger gets a share of the link's credit, as the highest
+// delivery number that it may assign.
 
 // surplusWait is how long a link without credit keeps the messages that were assigned beyond its credit. That happens
 // if a queue has several partitions, or if a client takes credit back. Requeuing them at once would mark most messages
@@ -22,6 +22,8 @@ type partitionCredit struct {
 	drain    bool // the ledger is to withdraw what it cannot use at once
 	recall   bool // the buffer is to be requeued when the drain is complete
 
+	share      int64  // the most credit that the partition gets
+	granted    uint64 // the limit in the last command
 	limit      uint64 // the ledger assigns no higher delivery number once it has the last command
 	prefetched uint64 // the same, as far as the prefetch is concerned
 	drainSeq   uint64 // the sequence number of the last command, if that is a drain that is not committed yet
@@ -31,16 +33,43 @@ type partitionCredit struct {
 func (c *queueConsumer) Grant(credit int, drain bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if before := c.credit.Swap(int64(credit)); int64(credit) < before {
+	if before := c.credit.Swap(int64(credit)); int64(credit) < before || len(c.parts) > 1 {
 		c.lowered = true
 	}
 	c.eachAttached(func(p *partitionConsumer) {
 		if credit > 0 || !p.credit.drain { // after a drain, the ledger has no credit to withdraw
+			p.credit.share = shareOf(int64(credit), len(c.parts))
 			p.credit.drain, p.credit.recall = drain || credit == 0, false
 			p.updateCreditLocked()
 		}
 	})
 	c.watchSurplusLocked()
+}
+
+// shareOf rounds up, because any partition may be the only one with a message.
+func shareOf(credit int64, partitions int) int64 {
+	return (credit + int64(partitions) - 1) / int64(partitions)
+}
+
+// exhaustedLocked reports whether the client has taken the partition's whole share, and has credit left.
+func (p *partitionConsumer) exhaustedLocked() bool {
+	return !p.credit.outdated && len(p.buffer) == 0 && p.received >= p.credit.granted && p.consumer.credit.Load() > 0
+}
+
+// reshareLocked divides the remaining credit among the partitions that have used up their shares.
+func (c *queueConsumer) reshareLocked() {
+	exhausted := 0
+	c.eachAttached(func(p *partitionConsumer) {
+		if p.exhaustedLocked() {
+			exhausted++
+		}
+	})
+	c.eachAttached(func(p *partitionConsumer) {
+		if p.exhaustedLocked() {
+			p.credit.share = shareOf(c.credit.Load(), max(exhausted, 1))
+			p.updateCreditLocked()
+		}
+	})
 }
 
 // eachAttached calls f with the session's lock, for each partition in which the consumer gets deliveries.
@@ -66,7 +95,8 @@ func (p *partitionConsumer) updateCreditLocked() {
 // addCreditLocked queues an Attach command with the current credit.
 func (p *partitionConsumer) addCreditLocked(c ledger.Command) {
 	k := &p.credit
-	k.limit = p.received - uint64(len(p.buffer)) + uint64(p.consumer.credit.Load())
+	k.limit = p.received - uint64(len(p.buffer)) + uint64(min(k.share, p.consumer.credit.Load()))
+	k.granted = k.limit
 	k.prefetched = p.received + uint64(c.Prefetch) - uint64(p.unsettled+p.gathered)
 	c.Credited, c.Limit, c.Drain = true, k.limit, k.drain
 	p.session.addLocked(c)
@@ -97,7 +127,7 @@ func (p *partitionConsumer) drainedLocked() bool {
 func (c *queueConsumer) Drained() bool {
 	drained := true
 	c.eachAttached(func(p *partitionConsumer) {
-		complete := p.drainedLocked() && len(p.buffer) == 0
+		complete := p.drainedLocked() && len(p.buffer) == 0 && !p.exhaustedLocked()
 		if complete && p.credit.limit >= p.credit.prefetched { // the prefetch has cut the drain short
 			complete = false
 			p.updateCreditLocked()
@@ -146,7 +176,7 @@ func (p *partitionConsumer) recallLocked() {
 	}
 	k.recall = false
 	if k.limit > p.received {
-		p.settled[ledger.Released] = append(p.settled[ledger.Released], ledger.Range{First: p.received + 1, Last: k.limit})
+		p.releaseUnseenLocked(p.received+1, k.limit)
 		p.received = k.limit
 	}
 	p.releaseBufferLocked()
