@@ -72,10 +72,10 @@ func (m *Message) DeliverAt(now int64, x bool) (int64, error) {
 		var n int64
 		if value[0] != 'V' { // null means no delay
 			b, _ := text.text(value)
-if value[0] == 'T' && to == &at { // a timestamp is in seconds
-b = append(b, "000"...)
-}
-if n, err = delayValue(string(name), b); err != nil {
+			if value[0] == 'T' && to == &at { // a timestamp is in seconds
+				b = append(b, "000"...)
+			}
+			if n, err = delayValue(string(name), b); err != nil {
 				return false
 			}
 		}
