@@ -193,6 +193,14 @@ func (h *History) WrongClocks() {
 	h.rightUntil = min(h.rightUntil, h.now())
 }
 
+// SeesOwnOutcomes reports whether a second delivery of a message to this consumer proves that the consumer's outcome
+// for the first one was applied.
+func (c *Consumer) SeesOwnOutcomes() bool {
+	c.h.mu.Lock()
+	defer c.h.mu.Unlock()
+	return !c.doubtful && !c.h.style.copies()
+}
+
 // certain reports whether the acknowledgement of the consumer's nth delivery is known to be committed.
 func (c *Consumer) certain(n int) bool {
 	return c.acked[n-1] && !c.doubtful && (c.clean || c.prefetch > 0 && n <= len(c.got)-c.prefetch)

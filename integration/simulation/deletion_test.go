@@ -69,6 +69,7 @@ var lifecycles = map[string]func(u *tenant, name string){
 	"stream":        (*tenant).stream,
 	"exchange":      (*tenant).exchange,
 	"channel":       (*tenant).channel,
+	"link":          (*tenant).link,
 	"vhost":         (*tenant).virtualHost,
 	"policy":        (*tenant).policy,
 	"user":          (*tenant).user,

@@ -10,17 +10,20 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/balsa-broker/balsa/integration/deliveries"
 	"github.com/balsa-broker/balsa/integration/history"
+	"github.com/balsa-broker/balsa/internal/testkit/simnet"
 	"github.com/balsa-broker/balsa/service/queue"
 	"github.com/balsa-broker/balsa/service/queue/message"
 )
 
 // QueueLoad runs a publisher with confirms and consumers with acknowledgements on one queue. Each client connects to a
-// random broker, and reconnects elsewhere when its broker goes down. The clients call the broker's queue.Service
-// directly, as the AMQP server does.
+// random broker, and reconnects elsewhere when its broker goes down. The clients in this file call the broker's
+// queue.Service directly, as the server for AMQP 0-9-1 does. Two more consumers, and every second connection of the
+// publisher, use AMQP 1.0.
 type QueueLoad struct {
 	History *deliveries.History
 
@@ -31,11 +34,26 @@ type QueueLoad struct {
 	publishers int
 	stop       chan struct{} // closed to stop publishing
 	done       chan struct{} // closed to end the consumers
-	publishing sync.WaitGroup
+	published  chan struct{} // closed when the publisher has ended
 	consuming  sync.WaitGroup
+
+	host                *simnet.Host // of the AMQP 1.0 clients
+	accepted, annotated atomic.Int64 // see Report
+
+	mu  sync.Mutex // guards bad
+	bad []string
 }
 
-const vhost = "/"
+const (
+	vhost          = "/"
+	maxUnconfirmed = 20 // for each connection
+)
+
+func (l *QueueLoad) violation(format string, args ...any) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.bad = append(l.bad, fmt.Sprintf(format, args...)+" (queue "+l.name+")")
+}
 
 // StartQueueLoad declares a queue and begins to use it.
 func (c *Cluster) StartQueueLoad(ctx context.Context, name string, style deliveries.Style, pace time.Duration) (*QueueLoad, error) {
@@ -59,13 +77,18 @@ func (c *Cluster) StartQueueLoad(ctx context.Context, name string, style deliver
 	l := &QueueLoad{History: deliveries.New(style), c: c, name: name, layout: layout, pace: pace, stop: make(chan struct{}), done: make(chan struct{})}
 	c.mu.Lock()
 	c.queues = append(c.queues, l)
+	ip := fmt.Sprintf("10.3.%d.%d", c.o.Subnet, len(c.queues))
 	c.mu.Unlock()
-	l.publishing.Go(l.publish)
+	l.host, l.published = c.net.Host(ip), make(chan struct{})
+	go l.publish()
 	if style == deliveries.Half {
 		l.consuming.Go(l.decide)
 	}
 	for i, prefetch := range []int{1, 5, 100} {
 		l.consuming.Go(func() { l.consume(i, prefetch) })
+	}
+	for _, credit := range []int{1, 200} {
+		l.consuming.Go(func() { l.consumeOnLinks(credit) })
 	}
 	return l, nil
 }
@@ -130,13 +153,18 @@ func (c *confirms) Confirmed(tags []uint64, err error) {
 
 // publish publishes until the load is stopped. It then waits for the remaining confirms, unless its broker ends.
 func (l *QueueLoad) publish() {
-	for {
+	defer close(l.published)
+	for !isClosed(l.stop) {
 		s, ok := l.c.connect(l.stop)
 		if !ok {
 			return
 		}
 		l.publishers++
-		c := &confirms{l, s, l.publishers, make(chan struct{}, 20)}
+		if l.publishers%2 == int(l.c.o.Seed%2) {
+			l.overAMQP10(s.broker, l.publishOnLink)
+			continue
+		}
+		c := &confirms{l, s, l.publishers, make(chan struct{}, maxUnconfirmed)}
 		leave := time.After(l.c.between(0, 5*time.Minute)) // reconnect after a random time
 		for seq, connected := 0, true; connected; seq++ {
 			select {
@@ -265,6 +293,9 @@ func (l *QueueLoad) consumeAt(s session, name string, prefetch int) (more bool) 
 func (l *QueueLoad) Finish(limit time.Duration) (bad []string) {
 	close(l.stop)
 	err := l.c.wait(limit, func() error {
+		if !isClosed(l.published) {
+			return errors.New("the publisher still waits for confirms")
+		}
 		for _, q := range slices.Backward(l.layout.Queues) {
 			if err := l.c.settled(q.Queue); err != nil {
 				return err
@@ -279,8 +310,9 @@ func (l *QueueLoad) Finish(limit time.Duration) (bad []string) {
 		bad = append(bad, fmt.Sprintf("stuck: queue %s, %v after all faults ended: %v", l.name, limit, err))
 	}
 	close(l.done)
-	l.publishing.Wait()
+	<-l.published
 	l.consuming.Wait()
+	bad = append(bad, l.bad...)
 	for _, v := range l.History.Check() {
 		bad = append(bad, v.String())
 	}

@@ -41,6 +41,8 @@ type Report struct {
 	Acked      int    // acknowledged records
 	Operations int    // operations in the history
 	Messages   int    // messages that a queue confirmed
+	Accepted   int64  // those of them that were published with AMQP 1.0
+	Annotated  int64  // deliveries with the annotation of an earlier outcome
 	Changes    int64  // checks that a broker applied a changed binding, policy or ACL
 	Commits    int64  // acknowledged offset commits
 	Fetches    int    // fetches of committed offsets
@@ -140,6 +142,7 @@ func (r *Report) run(c *Cluster, p Plan) error {
 	// the backlog of each key is then delivered one message at a time.
 	r.Bad = append(r.Bad, styled.Finish(r.patience(recoveryLimit+longestSkew+p.Length))...)
 	r.Messages, _ = queues.History.Counts()
+	r.Accepted, r.Annotated = queues.accepted.Load(), queues.annotated.Load()+styled.annotated.Load()
 	if len(r.Bad) == 0 && p.Bucket != nil {
 		if r.Store, err = load.checkStore(); err != nil {
 			r.Bad = append(r.Bad, err.Error())
@@ -188,6 +191,7 @@ func (r Report) String() string {
 		r.Seed, r.Brokers, r.Policy, r.Simulated.Round(time.Second), r.Acked, r.Operations)
 	fmt.Fprintf(&b, "%d messages confirmed, %d changes checked, %d offsets committed, %d fetched, %d terms, ",
 		r.Messages, r.Changes, r.Commits, r.Fetches, r.Terms)
+	fmt.Fprintf(&b, "%d messages accepted and %d annotated with AMQP 1.0, ", r.Accepted, r.Annotated)
 	if r.Store != (StoreReport{}) {
 		fmt.Fprintf(&b, "store: %+v, ", r.Store)
 	}

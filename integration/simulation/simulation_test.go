@@ -204,9 +204,14 @@ func TestSimulation(t *testing.T) {
 		length = 3 * time.Minute
 	}
 	t.Setenv("BALSA_SIM_LENGTH", length.String())
+	var accepted, annotated int64
 	for seed := range uint64(3) {
 		setSeed(t, seed)
-		sound(t, planOf(seed, length))
+		r := sound(t, planOf(seed, length))
+		accepted, annotated = accepted+r.Accepted, annotated+r.Annotated
+	}
+	if accepted == 0 || annotated == 0 {
+		t.Errorf("AMQP 1.0 was not exercised: %d messages accepted, %d annotated", accepted, annotated)
 	}
 }
 

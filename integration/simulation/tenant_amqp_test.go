@@ -9,6 +9,7 @@ import (
 	"time"
 
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/protocol/amqp10/amqp10test"
 	"github.com/balsa-broker/balsa/server/amqp/client"
 )
 
@@ -114,6 +115,23 @@ func (u *tenant) channel(name string) {
 	u.amqp.do(&wire.ChannelClose{ReplyCode: wire.ReplySuccess})
 	u.amqp.do(&wire.ChannelOpen{})
 	u.amqp.do(&wire.BasicQos{PrefetchCount: 1})
+}
+
+// link uses AMQP 1.0 to delete a queue that has links and an annotated message.
+func (u *tenant) link(name string) {
+	u.amqp.do(&wire.QueueDeclare{Queue: name, Durable: true})
+	conn, err := u.host.Dial(u.t.Context(), u.broker.kafkaAddress())
+	u.must(err)
+	c, err := amqp10test.Open(conn, amqp10test.Options{Name: name})
+	u.must(err)
+	defer c.Close()
+	link, err := c.Receiver(name)
+	u.must(errors.Join(err, c.Publish(name, amqp10test.Data(nil))))
+	d, err := link.Receive()
+	u.must(err)
+	link.Settle(d.ID, amqp10test.Modified(true, "x-opt-name", name))
+	_, err = c.Receiver(u.ownQueue)
+	u.must(errors.Join(err, c.Manage(http.MethodDelete, "/queues/"+name, nil)))
 }
 
 // virtualHost deletes a virtual host that still has a connection, a queue and a binding.
