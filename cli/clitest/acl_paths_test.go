@@ -12,6 +12,8 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/protocol/amqp10"
+	"github.com/balsa-broker/balsa/protocol/amqp10/amqp10test"
 )
 
 func (s *aclStage) want(what string, got, want error) {
@@ -47,6 +49,8 @@ func TestNoRouteLeadsToADeniedTopic(t *testing.T) {
 		"checks of half messages":        {"x-forward-exchange": "amq.direct", "x-half-check": "payments"},
 	} {
 		s.want("AMQP, "+what, s.declare("alice", "/", "mine", arguments), errRefused)
+		body := aclJSON{"arguments": aclJSON(arguments)}
+		s.want("AMQP 1.0, "+what, s.manage("alice", "/", http.MethodPut, "/queues/mine", body), errRefused)
 		s.want("/api, "+what, s.api("alice", http.MethodPut, aclJSON{"arguments": arguments}, "queues", "/", "mine"), errRefused)
 	}
 	other := amqp.Table{"x-dead-letter-exchange": "bank", "x-dead-letter-routing-key": "other"}
@@ -55,6 +59,23 @@ func TestNoRouteLeadsToADeniedTopic(t *testing.T) {
 	s.want("an alternate exchange", s.api("alice", http.MethodPut, alternate, "exchanges", "/", "x"), errRefused)
 	s.want("a binding to its exchange", s.api("alice", http.MethodPost, nil, "bindings", "/", "e", "amq.direct", "e", "bank"), errRefused)
 	s.want("deleting with Delete on the cluster", s.api("alice", http.MethodDelete, nil, "queues", "/", "payments"), errRefused)
+
+	s.want("AMQP 1.0, alternate exchange", s.manage("alice", "/", http.MethodPut, "/exchanges/x", alternate), errRefused)
+	for kind, name := range map[string]string{"destination_exchange": "bank", "destination_queue": "payments"} {
+		binding := aclJSON{"source": "amq.direct", kind: name}
+		s.want("AMQP 1.0, a binding to "+name, s.manage("alice", "/", http.MethodPost, "/bindings", binding), errRefused)
+	}
+	s.want("x-cc with its name", s.transfer("alice", "/", "mine", ccAnnotation("payments")), errRefused)
+	for key, want := range map[string]error{"pay": errRefused, "other": amqp10test.ErrReleased} {
+		s.want("a target with "+key, s.transfer("alice", "/", "/exchanges/bank/"+key), want)
+		s.want("x-cc "+key, s.transfer("alice", "/", "/exchanges/bank/x", ccAnnotation(key)), want)
+	}
+	s.want("the second address of an anonymous link", s.session("alice", "/", func(c *amqp10test.Client) error {
+		link, err := c.Sender("")
+		s.check(err)
+		s.check(link.Send(append(amqp10test.To("mine"), amqp10test.Data(nil)...)))
+		return link.Send(append(amqp10test.To("payments"), amqp10test.Data(nil)...))
+	}), errRefused)
 
 	for key, want := range map[string]error{"pay": errRefused, "other": nil} {
 		s.want("publishing with "+key, s.publish("alice", "/", "bank", key, amqp.Publishing{}), want)
@@ -82,6 +103,7 @@ func TestDefaultExchangeGrantsOnlyByARule(t *testing.T) {
 	} {
 		s.setRules(true, forBob, c.rule)
 		s.want(c.rule, s.publish("alice", "/", "", "payments", amqp.Publishing{}), c.want)
+		s.want("AMQP 1.0 with "+c.rule, s.transfer("alice", "/", "payments"), c.want)
 		s.want("Kafka with "+c.rule, s.produce("alice", "payments", kmsg.Record{}, false), errRefused)
 	}
 	s.must("acl explain alice write payments", "may not write", "AMQP clients may still publish")
@@ -146,6 +168,10 @@ func TestUserIDCannotBeForged(t *testing.T) {
 		body := aclJSON{"routing_key": "q", "payload": "x", "properties": aclJSON{"user_id": user}}
 		if err := s.api("alice", http.MethodPost, body, "exchanges", "/", "amq.default", "publish"); (err == nil) != allowed {
 			t.Errorf("/api with user_id %q: %v", user, err)
+		}
+		properties := amqp10test.Section(amqp10.DescribesProperties, []any{nil, []byte(user)})
+		if err := s.transfer("alice", "/", "q", properties); (err == nil) != allowed {
+			t.Errorf("AMQP 1.0 with user-id %q: %v", user, err)
 		}
 		want := map[bool]error{false: kerr.InvalidRecord}[allowed]
 		s.want("Kafka with user_id "+user, s.produce("alice", "q", amqpRecord("q", user, 1), false), want)

@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/protocol/amqp10/amqp10test"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
 	"github.com/balsa-broker/balsa/server/rocketmq/rocketmqtest"
 	"github.com/balsa-broker/balsa/service/auth"
@@ -130,6 +131,12 @@ func (s *aclStage) paths() []accessPath {
 		s.check(err)
 		return id
 	}
+	every := func(*aclResource) bool { return true }
+	manage := func(method, suffix string) func(string, *aclResource) error {
+		return func(user string, p *aclResource) error {
+			return s.manage(user, p.vhost, method, p.address()+suffix, nil)
+		}
+	}
 	return []accessPath{
 		{"Kafka", "write", true, false, stored, func(user string, p *aclResource) error {
 			return s.produce(user, p.topic, kmsg.Record{Value: []byte("x")}, false)
@@ -205,6 +212,22 @@ func (s *aclStage) paths() []accessPath {
 		{"/api", "delete", false, false, scratch, func(user string, p *aclResource) error {
 			return s.api(user, http.MethodDelete, nil, "queues", p.vhost, p.name)
 		}},
+		{"AMQP 1.0", "write", false, false, stored, func(user string, p *aclResource) error {
+			return s.transfer(user, p.vhost, p.address())
+		}},
+		{"AMQP 1.0", "write", false, false, isExchange, func(user string, p *aclResource) error {
+			return s.transfer(user, p.vhost, p.address())
+		}},
+		{"AMQP 1.0 without a target", "write", false, false, every, func(user string, p *aclResource) error {
+			return s.transfer(user, p.vhost, "", amqp10test.To(p.address()))
+		}},
+		{"AMQP 1.0", "read", false, false, consumable, func(user string, p *aclResource) error {
+			return s.session(user, p.vhost, func(c *amqp10test.Client) error { _, err := c.Receiver(p.address()); return err })
+		}},
+		{"AMQP 1.0 purging", "read", false, false, simple, manage(http.MethodDelete, "/messages")},
+		{"AMQP 1.0", "describe", false, false, stored, manage(http.MethodGet, "")},
+		{"AMQP 1.0", "create", false, false, simple, manage(http.MethodPut, "")},
+		{"AMQP 1.0", "delete", false, false, scratch, manage(http.MethodDelete, "")},
 		{"RocketMQ", "write", false, false, inDefault, func(user string, p *aclResource) error {
 			return s.rocketMQ(user, wire.SendMessageV2, rocketmqtest.SendFields(p.name, 0)...)
 		}},

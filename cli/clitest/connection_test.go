@@ -3,8 +3,10 @@ package clitest
 import (
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"net"
+	"net/http"
 	"strings"
 	"testing"
 	"time"
@@ -15,6 +17,7 @@ import (
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/internal/testkit"
+	"github.com/balsa-broker/balsa/protocol/amqp10/amqp10test"
 )
 
 // kafkaSocket opens a connection that has sent one ApiVersions request. Unlike a real client, it does not reconnect.
@@ -43,10 +46,13 @@ func TestConnectionsOfAllProtocolsAreListedAndClosed(t *testing.T) {
 	if _, err := worker.Channel(); err != nil {
 		t.Fatal(err)
 	}
+	modern, err := amqp10test.Dial(c.addr, amqp10test.Options{Name: "modern"})
+	testkit.Must(t, err)
+	defer modern.Close()
 
-	// The AMQP client on the Kafka port is listed once, and the command does not list itself.
+	// Each AMQP client on the Kafka port is listed once, and the command does not list itself.
 	var all []api.Connection
-	if err := json.Unmarshal([]byte(c.must("connection list -o json")), &all); err != nil || len(all) != 3 {
+	if err := json.Unmarshal([]byte(c.must("connection list -o json")), &all); err != nil || len(all) != 4 {
 		t.Fatalf("%v: %+v", err, all)
 	}
 	for _, k := range all {
@@ -55,7 +61,7 @@ func TestConnectionsOfAllProtocolsAreListedAndClosed(t *testing.T) {
 		}
 	}
 	c.must("connection list", billing.LocalAddr().String()+" 1 kafka ANONYMOUS billing library 1.2 -", "worker pika /")
-	if out := c.must("connection list --protocol amqp"); strings.Contains(out, "billing") {
+	if out := c.must("connection list --protocol amqp", "worker", "modern"); strings.Contains(out, "billing") {
 		t.Errorf("the filter does not apply:\n%s", out)
 	}
 
@@ -67,7 +73,7 @@ func TestConnectionsOfAllProtocolsAreListedAndClosed(t *testing.T) {
 		if code != base.ExitUsage {
 			t.Fatalf("without an answer: exit code %d\n%s", code, stderr)
 		}
-		if !strings.Contains(stderr, "Close 3 connections?") {
+		if !strings.Contains(stderr, "Close 4 connections?") {
 			return errors.New(stderr)
 		}
 		return nil
@@ -81,5 +87,65 @@ func TestConnectionsOfAllProtocolsAreListedAndClosed(t *testing.T) {
 	if err := <-closed; err == nil || !strings.Contains(err.Reason, "maintenance") {
 		t.Errorf("the AMQP client received %v", err)
 	}
+	if err := modern.Wait(); !strings.Contains(err.Error(), "maintenance") {
+		t.Errorf("the AMQP 1.0 client received %v", err)
+	}
 	c.must("connection list", other.LocalAddr().String())
+}
+
+func TestBothAMQPVersionsAreListedAndCounted(t *testing.T) {
+	t.Parallel()
+	address, broker := runBroker(t, map[string]string{"balsa.http.listen": "127.0.0.1:0"})
+	c := commands{t, address}
+	c.must("queue declare jobs")
+	shows := func(path string, parts ...string) {
+		t.Helper()
+		testkit.UntilOK(t, path+" is up to date", func() error {
+			resp, err := http.Get("http://guest:guest@" + broker.HTTPAddress() + path)
+			testkit.Must(t, err)
+			defer resp.Body.Close()
+			body, err := io.ReadAll(resp.Body)
+			for _, part := range parts {
+				if !strings.Contains(string(body), part) {
+					return fmt.Errorf("%q is missing in %s", part, body)
+				}
+			}
+			return err
+		})
+	}
+
+	// Each client publishes an unroutable message and a stored one, and receives one without acknowledging it.
+	modern, err := amqp10test.Dial(address, amqp10test.Options{Name: "modern"})
+	testkit.Must(t, err)
+	defer modern.Close()
+	if err := modern.Publish("/exchanges/amq.direct", amqp10test.Data(nil)); !errors.Is(err, amqp10test.ErrReleased) {
+		t.Errorf("an unroutable message: %v", err)
+	}
+	link, err := modern.Receiver("/queues/jobs")
+	testkit.Must(t, errors.Join(err, modern.Publish("jobs", amqp10test.Data(nil))))
+	_, err = link.Receive()
+	testkit.Must(t, errors.Join(err, modern.Manage(http.MethodGet, "/queues/jobs", nil))) // counts as no message
+	_, _ = modern.Receiver("missing")
+
+	worker, err := amqp.Dial("amqp://" + address)
+	testkit.Must(t, err)
+	defer worker.Close()
+	ch, err := worker.Channel()
+	testkit.Must(t, err)
+	for _, key := range []string{"missing", "jobs"} {
+		testkit.Must(t, ch.Publish("", key, true, false, amqp.Publishing{}))
+	}
+	_, err = ch.Consume("jobs", "worker-1", false, false, false, false, nil)
+	testkit.Must(t, err)
+
+	shows("/metrics", "amqp_published_total 2\n", "amqp_returned_total 2\n", "amqp_delivered_total 2\n",
+		"amqp_connections 2\n", "amqp_channels 2\n", "amqp_unconfirmed_bytes 0\n", "balsa_queue_consumers 2\n",
+		`amqp_errors_total{error="NOT_FOUND"} 1`)
+	shows("/api/connections", `"protocol":"AMQP 0-9-1"`, `"protocol":"AMQP 1-0"`, `"container_id":"modern"`)
+	shows("/api/consumers", `"consumer_tag":"worker-1"`, `"consumer_tag":"/queues/jobs"`)
+	shows("/api/queues/%2F/jobs", `"consumers":2`, `"messages_unacknowledged":2`)
+	c.must("queue describe jobs", "worker-1", "/queues/jobs")
+	c.must("queue trace jobs --offset 0", "/queues/jobs")
+	modern.Close()
+	shows("/metrics", "amqp_connections 1\n", "amqp_channels 1\n", "balsa_queue_consumers 1\n")
 }

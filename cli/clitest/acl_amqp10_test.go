@@ -1,0 +1,98 @@
+package clitest
+
+import (
+	"net/http"
+	"testing"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/balsa-broker/balsa/protocol/amqp10"
+	"github.com/balsa-broker/balsa/protocol/amqp10/amqp10test"
+)
+
+// session calls f with a new AMQP 1.0 connection.
+func (s *aclStage) session(user, vhost string, f func(*amqp10test.Client) error) error {
+	s.t.Helper()
+	c, err := amqp10test.Dial(s.clients, amqp10test.Options{User: user, Password: stagePassword, VHost: vhost})
+	s.check(err)
+	defer c.Close()
+	if err = f(c); amqp10test.Condition(err) == amqp10.UnauthorizedAccess {
+		return errRefused
+	}
+	return err
+}
+
+// transfer sends a message with the given sections before its body.
+func (s *aclStage) transfer(user, vhost, target string, sections ...[]byte) error {
+	return s.session(user, vhost, func(c *amqp10test.Client) error {
+		return c.Publish(target, append(sections, amqp10test.Data(nil))...)
+	})
+}
+
+func (s *aclStage) manage(user, vhost, method, path string, body aclJSON) error {
+	return s.session(user, vhost, func(c *amqp10test.Client) error { return c.Manage(method, path, body) })
+}
+
+func ccAnnotation(key string) []byte {
+	return amqp10test.Section(amqp10.DescribesMessageAnnotations, amqp10.Map{amqp10.Symbol("x-cc"), []any{key}})
+}
+
+func (p *aclResource) address() string {
+	if p.topic == "" {
+		return "/exchanges/" + p.name
+	}
+	return amqp10.QueueAddress(p.name)
+}
+
+func TestRevokedPermissionsApplyToAttachedLinks(t *testing.T) {
+	t.Parallel()
+	s := newACLStage(t)
+	s.check(s.declare("root", "/", "q", nil))
+	s.setRules(false, "acl allow alice read,write --queue q")
+	s.want("the sender", s.session("alice", "/", func(c *amqp10test.Client) error {
+		sender, err := c.Sender("q")
+		s.check(err)
+		receiver, err := c.Receiver("q")
+		s.check(err)
+		s.check(sender.Send(amqp10test.Data(nil)))
+		_, err = receiver.Receive()
+		s.check(err)
+
+		s.must("acl deny alice read --queue q")
+		if err := receiver.Wait(); amqp10test.Condition(err) != amqp10.UnauthorizedAccess {
+			t.Errorf("the receiver ends with %v", err)
+		}
+		s.check(sender.Send(amqp10test.Data(nil)))
+		s.must("acl deny alice write --queue q")
+		return sender.Send(amqp10test.Data(nil))
+	}), errRefused)
+	s.check(s.channel("root", "/", func(ch *amqp.Channel) error {
+		q, err := ch.QueueDeclarePassive("q", true, false, false, false, nil)
+		if q.Messages != 2 || q.Consumers != 0 {
+			t.Errorf("want the unsettled message and one more, and no consumer: %+v", q)
+		}
+		return err
+	}))
+}
+
+func TestDeniedQueueBehindARandomExchangeAlwaysRefuses(t *testing.T) {
+	t.Parallel()
+	s := newACLStage(t)
+	s.check(s.api("root", http.MethodPut, aclJSON{"type": "x-local-random"}, "exchanges", "/", "dice"))
+	s.check(s.api("root", http.MethodPost, nil, "bindings", "/", "e", "amq.fanout", "e", "dice"))
+	for _, queue := range []string{"open", "secret"} {
+		s.check(s.declare("root", "/", queue, nil))
+		s.check(s.api("root", http.MethodPost, nil, "bindings", "/", "e", "dice", "q", queue))
+	}
+	s.setRules(false, "acl allow * all --topic *", "acl deny alice write --queue secret")
+	for range 10 {
+		for user, want := range map[string]error{"alice": errRefused, "bob": nil} {
+			for _, x := range []string{"dice", "amq.fanout"} {
+				s.want("AMQP 0-9-1 to "+x, s.publish(user, "/", x, "", amqp.Publishing{}), want)
+				s.want("AMQP 1.0 to "+x, s.transfer(user, "/", "/exchanges/"+x), want)
+				message := aclJSON{"routing_key": "", "payload": "x"}
+				s.want("/api to "+x, s.api(user, http.MethodPost, message, "exchanges", "/", x, "publish"), want)
+			}
+		}
+	}
+}
