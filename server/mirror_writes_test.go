@@ -16,6 +16,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/testkit"
+	"github.com/balsa-broker/balsa/protocol/amqp10/amqp10test"
 	"github.com/balsa-broker/balsa/protocol/record"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
 	"github.com/balsa-broker/balsa/server/rocketmq/rocketmqtest"
@@ -112,6 +113,14 @@ func TestMirroredTopicRejectsWritesOnEveryProtocol(t *testing.T) {
 	}
 	if publish().Wait() {
 		t.Error("AMQP: the message was confirmed")
+	}
+
+	modern, err := amqp10test.Dial(x.address, amqp10test.Options{})
+	testkit.Must(t, err)
+	defer modern.Close()
+	err = modern.Publish("orders", amqp10test.Data(nil))
+	if !errors.Is(err, amqp10test.ErrRejected) || !strings.Contains(err.Error(), promoteAdvice) {
+		t.Errorf("AMQP 1.0: %v", err)
 	}
 
 	rocket := rocketmqtest.Dial(t, x.s.RocketMQAddress())

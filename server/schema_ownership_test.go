@@ -196,6 +196,7 @@ func TestRegistryTopicRejectsWritesOnEveryRoute(t *testing.T) {
 	testkit.Must(t, x.set("_schemas", config.SchemaRegistry, "true"))
 
 	x.mentions(x.produce("_schemas", record.Builder{}, v), "POLICY_VIOLATION", ownedByRegistry)
+	x.mentions(x.transfer("_schemas", v), "rejected", ownedByRegistry)
 	x.mentions(x.transact("_schemas", v), "POLICY_VIOLATION")
 	x.mentions(x.publish("", "_schemas", v, nil), "403", ownedByRegistry)
 	x.mentions(x.publish("", "_schemas", v, rabbit.Table{"balsa-delay": 1000}), "403", ownedByRegistry)

@@ -20,6 +20,8 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/testkit"
+	"github.com/balsa-broker/balsa/protocol/amqp10"
+	"github.com/balsa-broker/balsa/protocol/amqp10/amqp10test"
 	"github.com/balsa-broker/balsa/protocol/record"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
 	"github.com/balsa-broker/balsa/server/rocketmq/rocketmqtest"
@@ -63,6 +65,15 @@ func startValidating(t *testing.T) (x *publishers, valid, foreign []byte) {
 func (x *publishers) accepts(topic string, b record.Builder, values ...[]byte) {
 	x.t.Helper()
 	testkit.Must(x.t, kerr.ErrorForCode(x.produce(topic, b, values...).ErrorCode))
+}
+
+// transfer publishes with AMQP 1.0. The headers are alternating names and values.
+func (x *publishers) transfer(address string, body []byte, headers ...any) error {
+	c, err := amqp10test.Dial(x.Address, amqp10test.Options{})
+	testkit.Must(x.t, err)
+	defer c.Close()
+	properties := amqp10test.Section(amqp10.DescribesApplicationProperties, amqp10.Map(headers))
+	return c.Publish(address, properties, amqp10test.Data(body))
 }
 
 func TestSchemaValidationOverKafka(t *testing.T) {
@@ -128,6 +139,8 @@ func TestSchemaValidationOverAMQPAndHTTP(t *testing.T) {
 		for _, invalid := range [][]byte{nil, plainText, foreign} {
 			x.mentions(x.publish("", queue, invalid, nil), "406", rejectsValue)
 			x.mentions(x.publish("", queue, invalid, delayed), "406", rejectsValue)
+			x.mentions(x.transfer(queue, invalid), "rejected", rejectsValue)
+			x.mentions(x.transfer(queue, invalid, message.HeaderDelay, int64(1)), "rejected", rejectsValue)
 			x.mentions(post(invalid), "400", rejectsValue)
 		}
 		x.mentions(x.publish("", queue, valid, rabbit.Table{frame.ValueHeader: 1}), "406", "header")
@@ -135,7 +148,10 @@ func TestSchemaValidationOverAMQPAndHTTP(t *testing.T) {
 		testkit.Must(t, x.publish("", queue, valid, delayed))
 		testkit.Must(t, x.publish("", queue, plainText, rabbit.Table{frame.ValueHeader: valid}))
 		x.mentions(post(valid), "200")
-		x.awaitEnd(queue, 4)
+		testkit.Must(t, x.transfer(queue, valid))
+		testkit.Must(t, x.transfer(queue, valid, message.HeaderDelay, int64(1)))
+		testkit.Must(t, x.transfer(queue, plainText, frame.ValueHeader, valid))
+		x.awaitEnd(queue, 7)
 	}
 	x.mentions(x.publish("", "%DELAY%orders", foreign, nil), "406", rejectsValue)
 	delays := x.Services().Node.Image().Queue("/", "%DELAY%orders").Name
@@ -195,6 +211,7 @@ func TestSchemaValidationCoversHalfMessagesButNotDecisions(t *testing.T) {
 	for _, validatesItself := range []string{"false", "true"} {
 		testkit.Must(t, x.set("checkout", config.ValueValidation, validatesItself))
 		x.mentions(x.publish("", "checkout", foreign, half), "406", rejectsValue)
+		x.mentions(x.transfer("checkout", foreign, message.HeaderHalfID, "a"), "rejected", rejectsValue)
 		x.mentions(x.produce("checkout", batch(foreign, half)), "INVALID_RECORD")
 		testkit.Must(t, x.publish("", "checkout", valid, half))
 		testkit.Must(t, x.publish("", "checkout", nil, commit))

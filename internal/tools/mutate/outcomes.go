@@ -37,4 +37,9 @@ var ofOutcomes = []removal{
 		"unknown := c.on && errors.Is(", "unknown := false && errors.Is(",
 		"server/amqp", "TestRule27UnknownOutcomeIsNotNacked",
 	},
+	{
+		27, "an unknown outcome gets no disposition", "server/amqp10",
+		"case errors.Is(err, rpc.ErrUnknownOutcome):", "case false:",
+		"server/amqp10", "TestRule27UnknownOutcomeGetsNoDisposition",
+	},
 }

@@ -1,0 +1,56 @@
+package amqp10
+
+import (
+	"errors"
+	"net"
+	"testing"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/testkit"
+	"github.com/balsa-broker/balsa/internal/testkit/loopback"
+	wire "github.com/balsa-broker/balsa/protocol/amqp10"
+	"github.com/balsa-broker/balsa/protocol/amqp10/amqp10test"
+	"github.com/balsa-broker/balsa/server/amqpconn"
+	"github.com/balsa-broker/balsa/server/listener"
+	"github.com/balsa-broker/balsa/service/auth"
+	"github.com/balsa-broker/balsa/service/queue"
+	"github.com/balsa-broker/balsa/service/queue/message"
+	"github.com/balsa-broker/balsa/service/queue/queuetest"
+	"github.com/balsa-broker/balsa/service/queue/rpc"
+)
+
+// scriptedWrites is a queue engine in which the routing key selects the outcome of a write.
+type scriptedWrites struct{ *queue.Service }
+
+func (scriptedWrites) Publish(_ string, m *message.Message, c queue.Confirmer, tag uint64) (bool, error) {
+	outcomes := map[string]error{"refused": rpc.ErrQueueFull, "unknown": rpc.ErrUnknownOutcome}
+	go c.Confirmed([]uint64{tag}, outcomes[m.RoutingKey])
+	return true, nil
+}
+
+func TestRule27UnknownOutcomeGetsNoDisposition(t *testing.T) {
+	t.Parallel()
+	engine, ports := queuetest.OneBroker(t, meta.BalsaLevel), listener.New(listener.Options{Guard: auth.Open()})
+	server, err := amqpconn.New(amqpconn.Options{
+		Versions: []amqpconn.Version{Version(engine)}, Queues: scriptedWrites{engine}, Listener: ports,
+	})
+	testkit.Must(t, err)
+	defer server.Close(t.Context())
+	socket, err := net.Listen("tcp", loopback.Any(t))
+	testkit.Must(t, err)
+	defer ports.Listen(socket, "AMQP", server.Protocol()).Close()
+	c, err := amqp10test.Dial(socket.Addr().String(), amqp10test.Options{})
+	testkit.Must(t, err)
+	defer c.Close()
+
+	// Publish returns at the first disposition.
+	write := func(outcome string) error { return c.Publish("/exchanges/amq.direct/"+outcome, amqp10test.Data(nil)) }
+	testkit.Must(t, write("stored"))
+	if err := write("refused"); !errors.Is(err, amqp10test.ErrRejected) {
+		t.Errorf("a refused write: %v", err)
+	}
+	err = write("unknown")
+	if errors.Is(err, amqp10test.ErrRejected) || amqp10test.Condition(err) != wire.ConnectionForced {
+		t.Errorf("a write with an unknown outcome: %v", err)
+	}
+}
