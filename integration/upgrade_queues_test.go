@@ -123,6 +123,7 @@ const beforeSleep = "1993ab0"
 
 // Topics and queues work through a rolling upgrade, and no replica sleeps until the feature level is raised (rule L7).
 // The replicas that the older version has written then sleep, survive the loss of a broker, and wake with their data.
+// AMQP 1.0 clients also wait for the feature level.
 func TestUpgradeToSleepingReplicas(t *testing.T) {
 	t.Parallel()
 	u := startUpgrade(t, beforeSleep)
@@ -143,6 +144,7 @@ func TestUpgradeToSleepingReplicas(t *testing.T) {
 	})
 	testkit.Must(t, err)
 	defer queues.Stop()
+	u.fillBacklog()
 
 	for _, n := range u.Nodes {
 		n.Set = []string{"balsa.replica.sleep.ms=100"}
@@ -154,7 +156,9 @@ func TestUpgradeToSleepingReplicas(t *testing.T) {
 			t.Fatalf("replicas sleep before the feature level is raised: %+v", counts)
 		}
 	}
+	u.refusesAMQP10()
 	u.run("balsa feature upgrade")
+	u.readBacklog()
 	testkit.Must(t, u.WaitAsleep(ctx, quiet))
 
 	testkit.Must(t, u.Nodes[0].Kill())

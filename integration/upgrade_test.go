@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/integration/harness"
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
@@ -80,7 +81,7 @@ func (u *upgrade) finish() {
 }
 
 // The cluster goes to this version, back, and there again, under load, and committed offsets stay. BALSA_UPGRADE_FROM is another commit, tag
-// or binary to begin with.
+// or binary to begin with. If that version has queues, an AMQP 1.0 client reads one after the feature level is raised.
 func TestUpgradeAndDowngrade(t *testing.T) {
 	t.Parallel()
 	u := startUpgrade(t, cmp.Or(os.Getenv("BALSA_UPGRADE_FROM"), oldest))
@@ -89,13 +90,25 @@ func TestUpgradeAndDowngrade(t *testing.T) {
 	defer cl.Close()
 	adm := kadm.NewClient(cl)
 	u.commitOffset(adm, 7)
+	level := u.level(cl)
+	u.Logf("the old version has %s %d", meta.FeatureBalsa, level)
+	if level >= meta.QueuesLevel {
+		u.fillBacklog()
+	}
 	u.roll(u.new)
+	if level < meta.LinkLevel {
+		u.refusesAMQP10()
+	}
 	u.committed(adm, 7)
 	u.commitOffset(adm, 8)
 	u.roll(u.old)
 	u.committed(adm, 8)
 	u.roll(u.new)
 	u.committed(adm, 8)
+	if level >= meta.QueuesLevel {
+		u.run("balsa feature upgrade")
+		u.readBacklog()
+	}
 	u.finish()
 }
 

@@ -64,14 +64,14 @@ func (c queueClient) send(exchange, key string, priority uint8, body string) err
 	}
 }
 
-// take removes all messages from a queue, and returns their bodies.
+// take returns the bodies of all messages of a queue. They are requeued when the connection closes.
 func (c queueClient) take(ctx context.Context, queue string) (bodies []string, err error) {
 	ok, err := amqp.Call[*wire.QueueDeclareOk](ctx, c.Client, &wire.QueueDeclare{Queue: queue, Passive: true})
 	if err != nil {
 		return nil, err
 	}
 	for range ok.MessageCount {
-		m, err := amqp.Call[*amqp.Get](ctx, c.Client, &wire.BasicGet{Queue: queue, NoAck: true})
+		m, err := amqp.Call[*amqp.Get](ctx, c.Client, &wire.BasicGet{Queue: queue})
 		if err != nil {
 			return nil, err
 		}
@@ -172,16 +172,21 @@ func verifyQueues(ctx context.Context, broker string) error {
 		return err
 	}
 	errs := []error{c.send(exchange, "job.new", 0, "50"), c.send("", short, 0, "a"), c.send("", short, 0, "b"), c.send("", short, 0, "c")}
-	want := map[string][]string{failed: {"expired"}, urgent: {"high", "low"}, short: {"b", "c"}}
-	for i := 10; i <= 50; i++ {
-		want[jobs] = append(want[jobs], fmt.Sprint(i))
-	}
-	for queue, bodies := range want {
+	for queue, bodies := range queueContents() {
 		if got, err := c.take(ctx, queue); err != nil || !slices.Equal(got, bodies) {
 			errs = append(errs, fmt.Errorf("queue %s has %v, want %v", queue, got, bodies), err)
 		}
 	}
 	return errors.Join(append(errs, c.Close(ctx), verifyUsers(ctx, broker))...)
+}
+
+// queueContents returns the bodies that each queue has after verifyQueues.
+func queueContents() map[string][]string {
+	want := map[string][]string{failed: {"expired"}, urgent: {"high", "low"}, short: {"b", "c"}}
+	for i := 10; i <= 50; i++ {
+		want[jobs] = append(want[jobs], fmt.Sprint(i))
+	}
+	return want
 }
 
 func verifyUsers(ctx context.Context, broker string) error {

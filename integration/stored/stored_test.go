@@ -12,7 +12,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/integration/harness"
+	"github.com/balsa-broker/balsa/internal/testkit"
+	"github.com/balsa-broker/balsa/protocol/amqp10/amqp10test"
 	"github.com/balsa-broker/balsa/server/servertest"
 )
 
@@ -46,7 +49,7 @@ func TestStoredFolders(t *testing.T) {
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 			defer cancel()
-			brokers := open(t, dir)
+			first, brokers := open(t, dir)
 			if err := verify(ctx, brokers); err != nil {
 				t.Error(err)
 			}
@@ -54,13 +57,41 @@ func TestStoredFolders(t *testing.T) {
 				if err := verifyQueues(ctx, brokers[0]); err != nil {
 					t.Error(err)
 				}
+				verifyWithAMQP10(t, first)
 			}
 		})
 	}
 }
 
-// open starts a broker of this version on each data directory, and returns their addresses.
-func open(t *testing.T, dir string) (addresses []string) {
+// verifyWithAMQP10 raises the feature level, and reads what verifyQueues has left.
+func verifyWithAMQP10(t *testing.T, b *servertest.Broker) {
+	node, o := b.Services().Node, amqp10test.Options{VHost: vhost}
+	if node.Image().Feature(meta.FeatureBalsa) < meta.LinkLevel {
+		if _, err := amqp10test.Dial(b.Address, o); !strings.Contains(fmt.Sprint(err), "balsa feature upgrade") {
+			t.Errorf("a client before the feature level is raised: %v", err)
+		}
+		update := []meta.FeatureUpdate{{Name: meta.FeatureBalsa, Level: meta.LinkLevel, Type: meta.Upgrade}}
+		testkit.Must(t, node.Admin.UpdateFeatures(t.Context(), update, false))
+	}
+	c, err := amqp10test.Dial(b.Address, o)
+	testkit.Must(t, err)
+	defer c.Close()
+	for queue, want := range queueContents() {
+		link, err := c.Receiver(queue)
+		testkit.Must(t, err)
+		list, err := link.Drain(100)
+		var got []string
+		for _, d := range list {
+			got = append(got, d.Value().Text())
+		}
+		if err != nil || !slices.Equal(got, want) {
+			t.Errorf("queue %s has %v, want %v: %v", queue, got, want, err)
+		}
+	}
+}
+
+// open starts a broker of this version on each data directory, and returns the first one and all addresses.
+func open(t *testing.T, dir string) (first *servertest.Broker, addresses []string) {
 	t.Helper()
 	brokers := servertest.StartCluster(t, nodes, func(id int) map[string]string {
 		return map[string]string{
@@ -71,7 +102,7 @@ func open(t *testing.T, dir string) (addresses []string) {
 	for _, b := range brokers {
 		addresses = append(addresses, b.Address)
 	}
-	return addresses
+	return brokers[0], addresses
 }
 
 // TestMake stores the data folders of a baseline: once after a clean stop, once after a kill.
