@@ -3,6 +3,7 @@
 package overload
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"math/rand/v2"
@@ -11,12 +12,14 @@ import (
 	"testing"
 	"time"
 
+	goamqp "github.com/Azure/go-amqp"
 	rabbit "github.com/rabbitmq/amqp091-go"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/balsa-broker/balsa/integration/harness"
 	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/internal/testkit"
+	"github.com/balsa-broker/balsa/protocol/amqp10/amqp10test"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
 	"github.com/balsa-broker/balsa/server/rocketmq/rocketmqtest"
 )
@@ -117,7 +120,7 @@ func (c *clients) kafkaConsumer(topic string, m *messages) {
 }
 
 func (c *clients) amqp(session func(*rabbit.Channel, *rand.Rand)) {
-	c.connected(func(n *harness.Node) string { return n.KafkaAddr }, func(nc net.Conn, rng *rand.Rand) {
+	c.connected(kafkaPort, func(nc net.Conn, rng *rand.Rand) {
 		login := []rabbit.Authentication{&rabbit.PlainAuth{Username: "guest", Password: "guest"}}
 		if conn, err := rabbit.Open(nc, rabbit.Config{SASL: login, Vhost: "/", Locale: "en_US"}); err == nil {
 			if ch, err := conn.Channel(); err == nil {
@@ -162,7 +165,80 @@ func (c *clients) amqpConsumer(queue string, arguments rabbit.Table, m *messages
 	})
 }
 
-func gateway(n *harness.Node) string { return n.GatewayAddr }
+// queuedWrites lets a client with one goroutine read outcomes while the broker does not read its messages.
+type queuedWrites struct {
+	net.Conn
+	frames chan []byte
+}
+
+func (q queuedWrites) Write(b []byte) (int, error) {
+	q.frames <- bytes.Clone(b)
+	return len(b), nil
+}
+
+// amqp10Publisher does not use go-amqp, which reports no outcomes while a write blocks, and so would seem to starve.
+func (c *clients) amqp10Publisher(exchange, key string, m *messages, size int) {
+	acknowledged := c.newWriter(m, fmt.Sprint("amqp10Publisher of ", size))
+	address := "/queues/" + key
+	if exchange != "" {
+		address = "/exchanges/" + exchange + "/" + key
+	}
+	c.connected(kafkaPort, func(nc net.Conn, rng *rand.Rand) {
+		frames := make(chan []byte, 1000) // more than a window
+		defer close(frames)
+		c.wg.Go(func() {
+			for frame := range frames {
+				_, _ = nc.Write(frame) // the next read fails too
+			}
+		})
+		client, err := amqp10test.Open(queuedWrites{nc, frames}, amqp10test.Options{})
+		if err != nil {
+			return
+		}
+		var sent []uint64
+		answered := 0
+		client.Outcome = func(delivery uint32, err error) {
+			answered++
+			if err == nil {
+				acknowledged(sent[delivery])
+			}
+		}
+		for link, err := client.Sender(address); err == nil; {
+			id, body := m.next(rng, size)
+			sent = append(sent, id)
+			if err = link.Post(amqp10test.Data(body)); err == nil {
+				err = link.Await(time.Hour, func() bool { return len(sent)-answered < window(size) })
+			}
+		}
+	})
+}
+
+func (c *clients) amqp10Consumer(queue string, arguments rabbit.Table, m *messages) {
+	options := goamqp.ReceiverOptions{Credit: 1000}
+	if offset, ok := arguments["x-stream-offset"]; ok {
+		options.Filters = []goamqp.LinkFilter{goamqp.NewLinkFilter("rabbitmq:stream-offset-spec", 0, offset)}
+	}
+	c.connected(kafkaPort, func(nc net.Conn, _ *rand.Rand) {
+		conn, err := goamqp.NewConn(c.ctx, nc, nil)
+		if err != nil {
+			return
+		}
+		s, err := conn.NewSession(c.ctx, nil)
+		if err != nil {
+			return
+		}
+		for receiver, err := s.NewReceiver(c.ctx, "/queues/"+queue, &options); err == nil; {
+			var d *goamqp.Message
+			if d, err = receiver.Receive(c.ctx, nil); err == nil {
+				m.received(d.GetData())
+				err = receiver.AcceptMessage(c.ctx, d)
+			}
+		}
+	})
+}
+
+func kafkaPort(n *harness.Node) string { return n.KafkaAddr }
+func gateway(n *harness.Node) string   { return n.GatewayAddr }
 
 // response returns the response to a RocketMQ request, or nil if the connection ends first.
 func response(client *rocketmqtest.Client, pending <-chan *wire.Command) *wire.Command {

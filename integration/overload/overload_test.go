@@ -49,7 +49,7 @@ func faultyBinary(t *testing.T) string {
 	return binary
 }
 
-// About 250 writers of all three protocols offer over 2 GiB at once to three brokers with slow disks. One broker is
+// About 250 writers of all four protocols offer over 2 GiB at once to three brokers with slow disks. One broker is
 // killed, and catches up while consumers begin to read the backlog. No broker may exceed its memory limit or evict a
 // client, no writer may starve, and every acknowledged message must be read.
 func TestBrokersFitTheirMemoryLimit(t *testing.T) {
@@ -142,15 +142,16 @@ func (s *scenario) startWriters() *clients {
 		c.kafkaProducer("kafka", s.messages["kafka"], size())
 		c.rocketMQProducer("rocketmq", s.messages["rocketmq"], size())
 	}
+	publishers := []func(exchange, key string, m *messages, size int){c.amqpPublisher, c.amqp10Publisher}
 	for i := range 170 {
-		c.amqpPublisher("", fmt.Sprint("queue", i%queues), s.messages["queues"], size())
+		publishers[i/queues%2]("", fmt.Sprint("queue", i%queues), s.messages["queues"], size())
 	}
 	for i := range 3 {
-		c.amqpPublisher("", fmt.Sprint("queue", i), s.messages["queues"], *largest)
+		publishers[i%2]("", fmt.Sprint("queue", i), s.messages["queues"], *largest)
 	}
-	for range 9 {
-		c.amqpPublisher("amq.fanout", "", s.messages["fanout"], size())
-		c.amqpPublisher("", "stream", s.messages["stream"], size())
+	for i := range 9 {
+		publishers[i%2]("amq.fanout", "", s.messages["fanout"], size())
+		publishers[i%2]("", "stream", s.messages["stream"], size())
 	}
 	return c
 }
@@ -158,12 +159,13 @@ func (s *scenario) startWriters() *clients {
 func (s *scenario) startReaders() {
 	c := newClients(s.t, s.cluster, s.rng)
 	c.kafkaConsumer("kafka", s.messages["kafka"])
+	consumers := []func(queue string, arguments rabbit.Table, m *messages){c.amqpConsumer, c.amqp10Consumer}
 	for i := range partitions {
 		c.rocketMQConsumer("rocketmq", i, s.messages["rocketmq"])
-		c.amqpConsumer("stream", rabbit.Table{"x-stream-offset": "first"}, s.messages["stream"])
+		consumers[i%2]("stream", rabbit.Table{"x-stream-offset": "first"}, s.messages["stream"])
 	}
 	for i := range 5 * queues {
-		c.amqpConsumer(fmt.Sprint("queue", i%queues), nil, s.messages["queues"])
+		consumers[i%2](fmt.Sprint("queue", i%queues), nil, s.messages["queues"])
 	}
 	c.amqpConsumer(fmt.Sprint("copy", s.rng.IntN(queues)), nil, s.messages["fanout"])
 }
