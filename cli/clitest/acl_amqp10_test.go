@@ -96,3 +96,28 @@ func TestDeniedQueueBehindARandomExchangeAlwaysRefuses(t *testing.T) {
 		}
 	}
 }
+
+func TestAnnotationsCannotSteerAMessageToADeniedQueue(t *testing.T) {
+	t.Parallel()
+	s := newACLStage(t)
+	s.check(s.declare("root", "/", "q", amqp.Table{"x-dead-letter-exchange": "amq.headers"}))
+	s.check(s.declare("root", "/", "secret", nil))
+	match := aclJSON{"arguments": aclJSON{"x-match": "all-with-x", "x-route": "a"}}
+	s.check(s.api("root", http.MethodPost, match, "bindings", "/", "e", "amq.headers", "q", "secret"))
+	s.setRules(false, "acl allow * all --topic *", "acl deny alice write --queue secret")
+	s.check(s.transfer("alice", "/", "q"))
+	annotate := func(c *amqp10test.Client) error {
+		link, err := c.Receiver("q")
+		s.check(err)
+		d, err := link.Receive()
+		s.check(err)
+		if d.Annotations.Get("x-route") != nil {
+			t.Error("the refused annotation was stored")
+		}
+		link.Settle(d.ID, amqp10test.Modified(false, "x-route", "a"))
+		_, err = link.Receive()
+		return err
+	}
+	s.want("alice", s.session("alice", "/", annotate), errRefused)
+	s.want("bob", s.session("bob", "/", annotate), nil)
+}

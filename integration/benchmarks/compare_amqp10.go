@@ -4,7 +4,6 @@ package main
 
 import (
 	"context"
-	"crypto/rand"
 	"fmt"
 	"math"
 	"os"
@@ -33,14 +32,15 @@ const (
 // durable messages, and equal limits on the messages in flight. Each delivery is acknowledged separately, because
 // go-amqp cannot settle a range.
 type queueClient struct {
+	suffix string // for the names of its figures
 	// publish sends until it reaches the count or the time limit, and returns the number of messages stored.
 	publish func(ctx context.Context, addr, queue string, count int, limit time.Duration) (int, error)
 	consume func(ctx context.Context, addr, queue string, count int) error
 }
 
 var (
-	amqp10Client  = queueClient{publish10, consume10}
-	amqp091Client = queueClient{publish091, consume091}
+	amqp10Client  = queueClient{"", publish10, consume10}
+	amqp091Client = queueClient{"", publish091, consume091}
 )
 
 // compareAMQP10 starts each product once, so that all of its runs follow one warm-up.
@@ -65,19 +65,26 @@ func compareAMQP10(r *Run) error {
 	if failure != nil {
 		return failure
 	}
-	return r.judge(medians,
-		target{publishRate, rabbitMQName, 2}, target{consumeRate, rabbitMQName, 2},
-		target{publishRate, balsa091Name, 0.8}, target{consumeRate, balsa091Name, 0.8})
+	var targets []target
+	for _, rate := range []string{publishRate, consumeRate, publishRate + batching, consumeRate + batching} {
+		targets = append(targets, target{rate, rabbitMQName, 2}, target{rate, balsa091Name, 0.8})
+	}
+	return r.judge(medians, targets...)
 }
 
 // protocolRounds warms up a product and then measures it. On Balsa, the two protocols take turns.
 func (c *queueComparison) protocolRounds(product string) error {
 	round := func(title string, seconds int) error {
-		err := c.fillAndEmpty(title, product, amqp10Client, seconds)
-		if err == nil && c.isBalsa {
-			err = c.fillAndEmpty(title, balsa091Name, amqp091Client, seconds)
+		for _, pair := range [][2]queueClient{{amqp10Client, amqp091Client}, {batching10Client, batching091Client}} {
+			err := c.fillAndEmpty(title, product, pair[0], seconds)
+			if err == nil && c.isBalsa {
+				err = c.fillAndEmpty(title, balsa091Name, pair[1], seconds)
+			}
+			if err != nil {
+				return err
+			}
 		}
-		return err
+		return nil
 	}
 	warmUpSeconds := rabbitMQWarmUpSeconds
 	if c.isBalsa {
@@ -100,13 +107,15 @@ func (c *queueComparison) fillAndEmpty(title, product string, client queueClient
 		return err
 	}
 	addr := c.brokers.Bootstrap()[leader]
-	count, err := c.withCPUTime(publishRate, func() (int, error) {
+	count, err := c.withCPUTime(publishRate+client.suffix, func() (int, error) {
 		return client.publish(c.ctx, addr, queue, c.roomFor(2*queueMessages.size), c.length(seconds))
 	})
 	if err != nil {
 		return err
 	}
-	_, err = c.withCPUTime(consumeRate, func() (int, error) { return count, client.consume(c.ctx, addr, queue, count) })
+	_, err = c.withCPUTime(consumeRate+client.suffix, func() (int, error) {
+		return count, client.consume(c.ctx, addr, queue, count)
+	})
 	if err != nil {
 		return err
 	}
@@ -162,9 +171,8 @@ func withSession(ctx context.Context, addr string, f func(*amqp.Session) error) 
 }
 
 func publish10(ctx context.Context, addr, queue string, count int, limit time.Duration) (stored int, err error) {
-	message := amqp.NewMessage(make([]byte, queueMessages.size))
+	message := amqp.NewMessage(randomBody())
 	message.Header = &amqp.MessageHeader{Durable: true, Priority: 4} // 4 is the protocol's default
-	_, _ = rand.Read(message.GetData())
 	err = withSession(ctx, addr, func(session *amqp.Session) error {
 		sender, err := session.NewSender(ctx, "/queues/"+queue,
 			&amqp.SenderOptions{SettlementMode: amqp.SenderSettleModeUnsettled.Ptr()})

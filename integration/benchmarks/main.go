@@ -72,7 +72,7 @@ var sections = slices.Concat(figureSections, []section{
 	check("stop", "Graceful shutdown of all brokers in turn", 4, stopAll),
 	check("bytes", "Write amplification", 8, diskBytes),
 	check("shapes", "Many queues, short-lived clients and single messages, compared with RabbitMQ", 400, compareShapes),
-	check("amqp10", "One queue with AMQP 1.0, compared with RabbitMQ and with AMQP 0-9-1", 240, compareAMQP10),
+	check("amqp10", "One queue with AMQP 1.0, compared with RabbitMQ and with AMQP 0-9-1", 400, compareAMQP10),
 	check("rocketmq-sync", "Compared with RocketMQ with SYNC_FLUSH", 340, rocketMQ("rocketmq-sync", true)).withJVM(5),
 	check("create", "Creation of topics, compared with Apache Kafka", 30, compareCreation),
 	check("mirror", "A move from Apache Kafka, compared with MirrorMaker 2", 300, compareMirrors),

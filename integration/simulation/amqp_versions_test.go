@@ -147,6 +147,13 @@ func TestQuotasSlowAMQPClients(t *testing.T) {
 				if took := time.Since(began); (took > 40*time.Second) != (user == "alice") || took > 150*time.Second {
 					s.t.Errorf("alice has a %s of 1 kB/s, and 100 kB of %s took %v", quota, user, took)
 				}
+				if quota == meta.QuotaConsumerRate {
+					s.must(c.pass(100_000))
+					began = time.Now()
+					if s.must(c.refresh(amqpPassword)); time.Since(began) > time.Second {
+						s.t.Errorf("the pause of deliveries has delayed a request by %v", time.Since(began))
+					}
+				}
 				c.close()
 			}
 		})

@@ -1,7 +1,9 @@
 package amqp10
 
 import (
+	"fmt"
 	"math"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
@@ -258,4 +260,33 @@ func TestHeadersOfTheBrokerBecomeAnnotations(t *testing.T) {
 	r.flow(wire.Flow{HasLink: true, Handle: 1, Credit: 1})
 	m := parse(t, r.expect(wire.DescribesTransfer).Payload)
 	equal(t, m.Annotations.Get("x-opt-"+message.HeaderDeliverAt).Type(), wire.TypeLong)
+}
+
+// Random grants and drains return every message of a queue with several partitions, also if a leader fails meanwhile.
+func TestPartitionsAreDrainedAcrossAFailure(t *testing.T) {
+	t.Parallel()
+	brokers := queuetest.Cluster(t, 3)
+	queuetest.DeclareDurable(t, brokers[0].Service, "q", fieldtable.Table{"x-partitions": int64(5)})
+	leader := queuetest.LeaderOf(t, brokers, queuetest.KeyOf(brokers[0].Service, "q"))
+	b := serve(t, brokers[leader.ID%3].Service)
+	const total = 700
+	var all []string
+	for i := range total {
+		all = append(all, fmt.Sprint(i))
+	}
+	queuetest.PublishBodies(t, b.Service, "q", "", all...)
+	r, random, seen := b.raw().receiver(0, "q"), rand.New(rand.NewPCG(1, 1)), map[string]bool{}
+	for step := 0; r.received < total; step++ {
+		count := r.received
+		credit := min(1+random.Uint32N(50), total-count)
+		r.flow(wire.Flow{HasLink: true, DeliveryCount: count, Credit: random.Uint32N(credit)})
+		if step == 5 {
+			leader.Kill()
+		}
+		for _, m := range r.drain(0, count, credit) {
+			seen[parse(t, m).Value().Text()] = true
+		}
+		equal(t, len(seen), int(count+credit))
+		r.settle(count, r.received-1, wire.Accepted)
+	}
 }
