@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"math"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -69,7 +70,7 @@ func (s *Stored) storeBody(m *Message) error {
 			return errMetadata
 		}
 		if s.Body == nil {
-			s.Body = content[:len(content):len(content)]
+			s.Body = slices.Clip(content)
 		} else {
 			s.Body = append(s.Body, content...)
 		}
