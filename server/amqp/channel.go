@@ -203,8 +203,8 @@ func (ch *channel) close() []*consumer {
 	return returned
 }
 
-// flushConsumers waits for up to FlushTime until the consumers' acknowledgements and requeues are committed. Once a client gets
-// the reply to its next method, other consumers can therefore receive the messages that it has requeued.
+// flushConsumers waits for up to FlushTime until the consumers' acknowledgements and requeues are committed. Once a
+// client gets the reply to its next method, other consumers can therefore receive the messages that it has requeued.
 func (c *conn) flushConsumers(returned []*consumer) {
 	if len(returned) == 0 {
 		return

@@ -71,8 +71,8 @@ func (c *conn) Serve() {
 	}
 }
 
-// read performs the handshake and then handles the client's frames. It always returns an error: amqpconn.ErrClosedByClient, an
-// error with a reply code for the client, or a socket error.
+// read performs the handshake and then handles the client's frames. It always returns an error:
+// amqpconn.ErrClosedByClient, an error with a reply code for the client, or a socket error.
 func (c *conn) read() (err error) {
 	defer c.Recover(func(failed error) { err = failed })
 	if err := c.handshake(); err != nil {

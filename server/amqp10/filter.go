@@ -37,7 +37,8 @@ func applyFilters(k *queue.Consume, filters wire.Value, isQueue bool) error {
 		switch name := descriptor.Text(); {
 		case entry.IsNull():
 		case isQueue:
-			return wire.Errorf(wire.NotImplemented, "'%s' is a queue, and only streams support filters and selectors", k.Queue)
+			return wire.Errorf(wire.NotImplemented,
+				"'%s' is a queue, and only streams support filters and selectors", k.Queue)
 		case name == offsetFilter:
 			k.Arguments["x-stream-offset"] = offsetOf(v)
 		case name == valueFilter && values == nil:

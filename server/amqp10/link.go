@@ -183,7 +183,8 @@ func (l *link) closeLocked(err error) {
 		l.deleteTemporary()
 		c.locked(func() {
 			if !withSession && l.attached {
-				c.sendLocked(l.s.channel, wire.Composite(wire.DescribesDetach, l.handle, !l.suspended || reason != nil, reason))
+				closed := !l.suspended || reason != nil
+				c.sendLocked(l.s.channel, wire.Composite(wire.DescribesDetach, l.handle, closed, reason))
 			}
 			l.detachSent = true
 			if l.detachReceived {

@@ -75,7 +75,8 @@ func (in *incoming) replyLocked(reply []byte) error {
 			}
 		}
 	}
-	return wire.Errorf(wire.PreconditionFailed, "no receiving link named %.100q is attached to %s", in.name, managementAddress)
+	return wire.Errorf(wire.PreconditionFailed,
+		"no receiving link named %.100q is attached to %s", in.name, managementAddress)
 }
 
 // replies is the source of a link for management replies. The body of each delivery is a whole encoded message.

@@ -88,7 +88,8 @@ func (in *incoming) convert(payload []byte) (err error) {
 	}
 	if to := m.Properties[wire.To].Bytes(); in.anonymous && (len(to) == 0 || string(to) != in.address) {
 		if len(to) == 0 {
-			return wire.Errorf(wire.PreconditionFailed, "the link has no target address, so a message needs the property 'to'")
+			return wire.Errorf(wire.PreconditionFailed,
+				"the link has no target address, so a message needs the property 'to'")
 		}
 		parsed, err := parseAddress(string(to))
 		if err != nil {

@@ -34,7 +34,8 @@ func (c *Conn) refused(r auth.Right) error {
 		what = "exchange"
 	}
 	user := userOf(c.Identity)
-	return wire.Errorf(wire.AccessRefused, "access to %s '%s' in vhost '%s' refused for user '%s'", what, r.Name, c.VHost, user)
+	return wire.Errorf(wire.AccessRefused,
+		"access to %s '%s' in vhost '%s' refused for user '%s'", what, r.Name, c.VHost, user)
 }
 
 // AllowedMessage checks the permission to publish a message.
@@ -61,7 +62,8 @@ func (c *Conn) AllowedAnnotation(queue string) error {
 		return nil
 	}
 	return wire.Errorf(wire.AccessRefused,
-		"user '%s' may not annotate messages of queue '%s', because they can be dead-lettered to a denied queue", c.User, queue)
+		"user '%s' may not annotate messages of queue '%s', because they can be dead-lettered to a denied queue",
+		c.User, queue)
 }
 
 // permissionsInterval is how often the server looks for changed ACLs or settings, which may revoke a consumer's

@@ -86,7 +86,8 @@ func (c *Conn) FlushContext() (context.Context, context.CancelFunc) {
 	return context.WithTimeout(c.s.ctx, FlushTime)
 }
 
-// AwaitChange waits on c.Changed until done() returns true or the time limit has passed. It calls done() with the lock held.
+// AwaitChange waits on c.Changed until done() returns true or the time limit has passed. It calls done() with the
+// lock held.
 func (c *Conn) AwaitChange(limit time.Duration, done func() bool) {
 	c.Mu.Lock()
 	defer c.Mu.Unlock()
@@ -114,8 +115,9 @@ func (c *Conn) NoteClose(code uint16, err error) {
 	c.Log.Info("closing an AMQP connection", "code", code, "reason", err)
 }
 
-// AwaitHangUp reads and discards until the client closes its socket, for CloseTimeout at most. If the broker closed first, some clients would
-// report a lost connection, and those that still write buffered frames would get a reset instead of the reply.
+// AwaitHangUp reads and discards until the client closes its socket, for CloseTimeout at most. If the broker closed
+// first, some clients would report a lost connection, and those that still write buffered frames would get a reset
+// instead of the reply.
 func (c *Conn) AwaitHangUp() {
 	_ = c.Net.SetReadDeadline(time.Now().Add(CloseTimeout))
 	if !c.stopping() { // check this after setting the deadline, which may replace that of c.Stop

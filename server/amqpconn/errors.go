@@ -3,7 +3,6 @@ package amqpconn
 import (
 	"cmp"
 	"errors"
-	"fmt"
 	"io"
 	"net"
 	"os"
@@ -38,8 +37,8 @@ func Classify(err error) (code uint16, text string) {
 		code, text = protocolErr.Code, protocolErr.Text
 	case isRefused:
 		code, text = cmp.Or(replyCodes[refused.Kind], wire.InternalError), refused.Text
-	case errors.Is(err, ErrClosedByClient), errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, io.ErrClosedPipe),
-		errors.Is(err, net.ErrClosed), errors.Is(err, os.ErrDeadlineExceeded), isNet:
+	case errors.Is(err, ErrClosedByClient), errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF),
+		errors.Is(err, io.ErrClosedPipe), errors.Is(err, net.ErrClosed), errors.Is(err, os.ErrDeadlineExceeded), isNet:
 		return 0, ""
 	default:
 		code, text = wire.InternalError, err.Error()
@@ -50,5 +49,5 @@ func Classify(err error) (code uint16, text string) {
 // Forced returns the error for a connection that the broker closes although the client did nothing wrong. Clients
 // reconnect after this error.
 func Forced(reason string) error {
-	return &wire.Error{Code: wire.ConnectionForced, Text: fmt.Sprintf("broker forced connection closure with reason '%s'", reason)}
+	return wire.Errorf(wire.ConnectionForced, "broker forced connection closure with reason '%s'", reason)
 }

@@ -214,17 +214,16 @@ func (p *partitionConsumer) takeSettledLocked() {
 
 // releaseBufferLocked requeues the deliveries that the client has not taken.
 func (p *partitionConsumer) releaseBufferLocked() {
-	if n := len(p.buffer); n > 0 {
-		// The buffer has the most recent deliveries, apart from those that the leader has skipped and is settling.
-		for start, i := 0, 1; i <= n; i++ {
-			if i == n || p.buffer[i].Number != p.buffer[i-1].Number+1 {
-				p.releaseUnseenLocked(p.buffer[start].Number&lastNumber-p.base, p.buffer[i-1].Number&lastNumber-p.base)
-				start = i
-			}
+	// Gaps in the buffer are deliveries that the leader has skipped, and settles itself.
+	n := len(p.buffer)
+	for start, i := 0, 1; i <= n; i++ {
+		if i == n || p.buffer[i].Number != p.buffer[i-1].Number+1 {
+			p.releaseUnseenLocked(p.buffer[start].Number&lastNumber-p.base, p.buffer[i-1].Number&lastNumber-p.base)
+			start = i
 		}
-		p.unsettled -= n
-		p.dropLocked(n)
 	}
+	p.unsettled -= n
+	p.dropLocked(n)
 	p.takeSettledLocked()
 }
 
