@@ -87,7 +87,7 @@ func TestBadInput(t *testing.T) {
 // TestWrongGreeting: the server answers with the version that it speaks, and closes the connection.
 func TestWrongGreeting(t *testing.T) {
 	t.Parallel()
-	for _, greeting := range []string{"AMQP\x00\x01\x00\x00", "AMQP\x01\x01\x00\x0a", "AMQP\x00\x00\x09\x09"} {
+	for _, greeting := range []string{"AMQP\x00\x02\x00\x00", "AMQP\x01\x01\x00\x0a", "AMQP\x00\x00\x09\x09"} {
 		conn := dialTCP(t)
 		_, err := conn.Write([]byte(greeting))
 		testkit.Must(t, err)
