@@ -15,6 +15,7 @@ import jakarta.jms.Queue;
 import java.time.Duration;
 import java.util.Arrays;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Executors;
 import java.util.concurrent.atomic.AtomicInteger;
 import javax.net.ssl.SSLContext;
 import org.apache.qpid.jms.JmsConnectionFactory;
@@ -36,11 +37,14 @@ final class Amqp10Clients {
             }
             Connection connection = builder.build();
             connection.management().queue(workload.name).quorum().queue().declare();
+            // The handler must not block: after a recovery, the library drops the deliveries that do not fit into its
+            // work queue beside those of the old connection.
+            var worker = Executors.newSingleThreadExecutor();
             connection.consumerBuilder().queue(workload.name).initialCredits(Workload.PREFETCH)
-                .messageHandler((context, message) -> {
+                .messageHandler((context, message) -> worker.execute(() -> {
                     workload.process(new String(message.body(), UTF_8));
                     context.accept();
-                }).build();
+                })).build();
             Publisher publisher = connection.publisherBuilder().queue(workload.name).build();
             workload.produce(number -> {
                 var outcome = new CompletableFuture<Publisher.Status>();
