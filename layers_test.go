@@ -16,9 +16,9 @@ const chain = "integration examples deploy > . > cli balsatest > server > servic
 // layers orders the contents of directories in the same way. Directories without an entry have no inner order.
 var layers = map[string]string{
 	"": chain,
-	"cli": "clitest > . > topic records queue cluster access bench serve backup mirror schema > sender > " +
+	"cli": "clitest > . > topic records queue cluster access bench serve backup mirror schema zeromq > sender > " +
 		"recordio profile > base > container",
-	"server":          "servertest > . > console > kafka amqp amqp10 rocketmq admin > amqpconn > listener",
+	"server":          "servertest > . > console > kafka amqp amqp10 rocketmq zeromq admin > amqpconn > listener",
 	"server/rocketmq": ". > reader search > records members offsets traffic rocketmqtest",
 	"service":         "schema > mirror backup storemaint > coordinator auth > queue",
 	// The producer, the consumer and the leader communicate only through rpc and small interfaces.

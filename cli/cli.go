@@ -30,6 +30,7 @@ import (
 	"github.com/balsa-broker/balsa/cli/schema"
 	"github.com/balsa-broker/balsa/cli/serve"
 	"github.com/balsa-broker/balsa/cli/topic"
+	"github.com/balsa-broker/balsa/cli/zeromq"
 	"github.com/balsa-broker/balsa/cluster/operations"
 )
 
@@ -123,7 +124,7 @@ func signalContext(ctx context.Context) (context.Context, func()) {
 func NewApp(stdin io.Reader, stdout, stderr io.Writer) *cli.App {
 	app := &cli.App{
 		Name:      "balsa",
-		Usage:     "a replicated message broker for Kafka, AMQP and RocketMQ clients",
+		Usage:     "a replicated message broker for Kafka, AMQP, RocketMQ and ZeroMQ clients",
 		UsageText: "balsa COMMAND [FLAGS] [ARGUMENTS]",
 		Version:   base.VersionString(),
 		Reader:    stdin,
@@ -134,7 +135,7 @@ func NewApp(stdin io.Reader, stdout, stderr io.Writer) *cli.App {
 			topic.Command(), records.ProduceCommand(), records.ConsumeCommand(), schema.Command(),
 			queue.Command(), queue.ExchangeCommand(), queue.VHostCommand(), queue.PolicyCommand(),
 			queue.PublishCommand(), queue.GetCommand(), queue.RequestCommand(), queue.DefinitionsCommand(),
-			cluster.ConnectionCommand(), records.GroupCommand(), records.TxnCommand(),
+			zeromq.Command(), cluster.ConnectionCommand(), records.GroupCommand(), records.TxnCommand(),
 			cluster.Command(), cluster.PartitionCommand(), cluster.ConfigCommand(serve.ConfigCommands()...),
 			backup.Command(), backup.RemoteCommand(),
 			mirror.Command(),

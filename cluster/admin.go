@@ -109,7 +109,7 @@ func (d *newTopicsDraft) add(ctx context.Context, s TopicSpec) (meta.Command, *m
 	if err := validateTiering(d.Image(), s.Configs, d.admin.opt.Remote); err != nil {
 		return nil, nil, invalidConfig(err)
 	}
-	if err := d.Image().CheckDeclared(s.Name, s.Configs); err != nil {
+	if err := cmp.Or(d.Image().CheckDeclared(s.Name, s.Configs), d.Image().CheckEndpoints(s.Name, s.Configs)); err != nil {
 		return nil, nil, err
 	}
 	spec := meta.TopicSpec{
@@ -244,21 +244,22 @@ func (ad *Admin) AlterConfigs(
 			return meta.ErrUnknownTopic
 		}
 		if replaceAll {
-			set = keepHold(t, set)
+			set = keepManaged(t, set)
 		}
 		set = meta.KeepRegistry(t.Configs, set, replaceAll)
 		next := meta.Altered(t.Configs, set, replaceAll)
 		if err := meta.KeepQueue(t.Configs, next, replaceAll); err != nil {
 			return err
 		}
-		if err := meta.CheckQueueTopic(next); err != nil {
+		if err := cmp.Or(meta.CheckQueueTopic(next), img.CheckEndpoints(t.Name, next)); err != nil {
 			return err
 		}
 		if err := cmp.Or(validateTopic(img, next, ad.metadata.Config()), config.ValidateTierChange(t.Configs, next),
 			validateTiering(img, next, ad.opt.Remote)); err != nil {
 			return invalidConfig(err)
 		}
-		everywhere = config.SchemaRulesOf(next) != t.Schema
+		everywhere = config.SchemaRulesOf(next) != t.Schema ||
+			next[config.ZeroMQEndpoints] != t.Configs[config.ZeroMQEndpoints]
 		cmd = meta.SetTopicConfigs{Topic: t.ID, Set: set, ReplaceAll: replaceAll}
 	case ResourceBroker:
 		node := int32(-1)
@@ -303,7 +304,7 @@ func (ad *Admin) AlterConfigs(
 	if err == nil && everywhere {
 		// Wait until every broker has the new settings. A share group's start offset is fixed by its first fetch, which
 		// any broker may serve, and broker settings such as super.users control access. Every broker enforces a
-		// topic's schema rules for its own publishers.
+		// topic's schema rules for its own publishers, and opens its ZeroMQ ports.
 		err = ad.lease.Everywhere(ctx)
 	}
 	return err
@@ -343,13 +344,16 @@ func (ad *Admin) ProducerIDs(ctx context.Context) (first int64, count int, err e
 	return ids.First, int(ids.Count), nil
 }
 
-// keepHold adds a topic's hold to the settings that replace all of its own, unless they name the hold. A tool that
-// applies the desired settings knows nothing of a restore.
-func keepHold(t *meta.Topic, set map[string]*string) map[string]*string {
-	if !t.OnHold() {
-		return set
+// keepManaged adds a topic's hold and its ZeroMQ endpoints to the settings that replace all of its own, unless they
+// name them. A tool that applies the desired settings knows nothing of the commands that manage these.
+func keepManaged(t *meta.Topic, set map[string]*string) map[string]*string {
+	kept := map[string]*string{}
+	if t.OnHold() {
+		kept[config.RestoreHold] = new(t.Configs[config.RestoreHold])
 	}
-	kept := map[string]*string{config.RestoreHold: new(t.Configs[config.RestoreHold])}
+	if endpoints := t.Configs[config.ZeroMQEndpoints]; endpoints != "" {
+		kept[config.ZeroMQEndpoints] = &endpoints
+	}
 	maps.Copy(kept, set)
 	return kept
 }

@@ -181,10 +181,10 @@ func (m *Mirror) CopiesACL(resource, principal string) bool {
 func (m *Mirror) CopiesACLs() bool { return m.acls.re != nil }
 
 // CopiesProperty reports whether a topic setting follows the source. The settings of tiered storage do not, because
-// each cluster has its own store.
+// each cluster has its own store. ZeroMQ endpoints do not, because a source must not open ports here.
 func (m *Mirror) CopiesProperty(name string) bool {
 	tiering := strings.HasPrefix(name, "remote.") || strings.HasPrefix(name, "local.retention.")
-	return !tiering && !m.notProperties.Match(name)
+	return !tiering && name != ZeroMQEndpoints && !m.notProperties.Match(name)
 }
 
 // ValidateMirror checks the settings of a mirror. Its error never quotes the value of an unknown setting, which may be

@@ -65,6 +65,11 @@ var topicSettings = []*Setting{
 		"Whether the topic is reserved for the built-in schema registry. Clients cannot write to such a topic, truncate "+
 			"it or delete it. It has one partition, cleanup.policy=compact and flush.policy=fsync.").any(),
 	declared("balsa.stream", "Like balsa.queue, for a topic that an AMQP client declared with `x-queue-type=stream`."),
+	topicRow(ZeroMQEndpoints, List, "",
+		"The ports that brokers open for ZeroMQ sockets, and the peers to which they connect. `balsa zeromq` maintains "+
+			"it. Changing it needs Alter on the cluster.").
+		with(func(v string) error { _, err := ParseEndpoint(v); return err },
+			"`PORT` or `tcp://HOST:PORT`, optionally with `?confirm=true&user=NAME`"),
 	topicRow("cleanup.policy", List, "delete",
 		"`delete` removes old segments by age and size. `compact` keeps the latest record for each key. The two can be combined. If the list is empty, all records are kept.",
 		from("log.cleanup.policy")).with(oneOf("compact", "delete")).orEmpty(),

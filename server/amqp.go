@@ -1,16 +1,12 @@
 package server
 
 import (
-	"context"
 	"net"
-	"sync"
 
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/server/amqp"
 	"github.com/balsa-broker/balsa/server/amqp10"
 	"github.com/balsa-broker/balsa/server/amqpconn"
-	"github.com/balsa-broker/balsa/server/kafka"
-	"github.com/balsa-broker/balsa/server/rocketmq"
 )
 
 // namedSocket is an open socket, and the name of its listener in the configuration.
@@ -78,15 +74,4 @@ func (s *Server) AMQPAddress() string {
 		return ""
 	}
 	return s.amqpSockets[0].Addr().String()
-}
-
-// closeClients closes the connections of all clients. Requests in progress may finish until ctx ends.
-func closeClients(ctx context.Context, kafka *kafka.Server, amqp *amqpconn.Server, rocketMQ *rocketmq.Server) {
-	var all sync.WaitGroup
-	if rocketMQ != nil {
-		all.Go(func() { rocketMQ.Close(ctx) })
-	}
-	all.Go(func() { _ = kafka.Close(ctx) }) // clients retry interrupted requests on another broker
-	all.Go(func() { _ = amqp.Close(ctx) })
-	all.Wait()
 }

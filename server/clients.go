@@ -1,10 +1,15 @@
 package server
 
 import (
+	"context"
 	"strings"
+	"sync"
 
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/server/amqpconn"
+	"github.com/balsa-broker/balsa/server/kafka"
+	"github.com/balsa-broker/balsa/server/rocketmq"
+	"github.com/balsa-broker/balsa/server/zeromq"
 )
 
 // clients implements admin.Clients for the connections of all protocols.
@@ -34,6 +39,9 @@ func (c clients) Connections() []api.Connection {
 				Client: i.ClientID, Software: i.Software, Connected: i.Connected, Received: i.Received, Sent: i.Sent,
 			})
 		}
+	}
+	if server := c.s.zeroMQ.Load(); server != nil {
+		list = append(list, server.Connections()...)
 	}
 	return list
 }
@@ -65,6 +73,25 @@ func (c clients) Close(name, reason string) bool {
 	if server := c.s.rocketMQServer(); server != nil && server.CloseConnection(name) {
 		return true
 	}
+	if server := c.s.zeroMQ.Load(); server != nil && server.CloseConnection(name) {
+		return true
+	}
 	kafka := c.s.kafkaServer()
 	return kafka != nil && kafka.CloseClient(name)
+}
+
+// closeClients closes the connections of all clients. Requests in progress may finish until ctx ends.
+func closeClients(
+	ctx context.Context, kafka *kafka.Server, amqp *amqpconn.Server, rocketMQ *rocketmq.Server, zeroMQ *zeromq.Server,
+) {
+	var all sync.WaitGroup
+	if zeroMQ != nil {
+		all.Go(func() { zeroMQ.Close(ctx) })
+	}
+	if rocketMQ != nil {
+		all.Go(func() { rocketMQ.Close(ctx) })
+	}
+	all.Go(func() { _ = kafka.Close(ctx) }) // clients retry interrupted requests on another broker
+	all.Go(func() { _ = amqp.Close(ctx) })
+	all.Wait()
 }

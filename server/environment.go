@@ -17,7 +17,7 @@ import (
 type Environment struct {
 	// Listen opens all TCP ports except that of gossip. If it is set, the broker has no local socket.
 	Listen func(address string) (net.Listener, error)
-	// Dial connects to other brokers, and to the sources of mirrors.
+	// Dial connects to other brokers, to the sources of mirrors, and to ZeroMQ peers.
 	Dial            func(ctx context.Context, address string) (net.Conn, error)
 	GossipTransport memberlist.Transport
 	// FS holds the partitions and the broker's identity. The votes and the controller's log are always real files.
@@ -42,6 +42,13 @@ func (e *Environment) listenTCP(address string) (net.Listener, error) {
 		return e.Listen(address)
 	}
 	return net.Listen("tcp", address)
+}
+
+func (e *Environment) dialTCP(ctx context.Context, address string) (net.Conn, error) {
+	if e.Dial != nil {
+		return e.Dial(ctx, address)
+	}
+	return new(net.Dialer).DialContext(ctx, "tcp", address)
 }
 
 // listen opens a TCP socket. Its error names the flag to change.

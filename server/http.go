@@ -41,6 +41,7 @@ func (s *Server) startHTTP() error {
 		Guard:    s.guard,
 		Clients:  clients{s},
 		RocketMQ: rocketMQGroups{s},
+		ZeroMQ:   s.zeroMQEndpoints,
 		Mirrors:  s.mirrorService,
 		Recovery: s.recover,
 		Rebuild:  s.rebuild,

@@ -1,5 +1,5 @@
 // Package server assembles a broker from the cluster node, the coordinators, the queue services, and the Kafka, AMQP,
-// RocketMQ and HTTP servers.
+// RocketMQ, ZeroMQ and HTTP servers.
 package server
 
 import (
@@ -30,6 +30,7 @@ import (
 	"github.com/balsa-broker/balsa/server/kafka"
 	"github.com/balsa-broker/balsa/server/listener"
 	"github.com/balsa-broker/balsa/server/rocketmq"
+	"github.com/balsa-broker/balsa/server/zeromq"
 	"github.com/balsa-broker/balsa/service/auth"
 	"github.com/balsa-broker/balsa/service/backup"
 	"github.com/balsa-broker/balsa/service/coordinator"
@@ -90,6 +91,7 @@ type Server struct {
 	storeMaintenance atomic.Pointer[storemaint.Service] // nil until the node has started
 	backups          atomic.Pointer[backup.Service]     // nil until the node has started
 	schemas          atomic.Pointer[schema.Service]     // nil until the node has started
+	zeroMQ           atomic.Pointer[zeromq.Server]      // nil until clients are served
 	guard            *auth.Guard
 	listener         *listener.Server
 	management       atomic.Pointer[management.API] // nil until the queues have started
@@ -355,6 +357,7 @@ func (s *Server) serveClients(objects startupObjects) (err error) {
 	if err := s.serveRocketMQ(node); err != nil {
 		return err
 	}
+	s.serveZeroMQ()
 	node.OnForwarded(s.kafka.ServeBroker) // An answer shows the status check that all client ports are open.
 	for _, p := range s.kafkaPorts {
 		s.ports = append(s.ports, s.listener.Listen(p.socket, p.name, s.kafka.Protocol(), s.amqp.Protocol()))
@@ -482,7 +485,7 @@ func (s *Server) stop(ctx context.Context) error {
 	}
 	if kafka != nil {
 		drain, cancel := context.WithTimeout(ctx, drainTimeout)
-		closeClients(drain, kafka, amqp, rocketMQ)
+		closeClients(drain, kafka, amqp, rocketMQ, s.zeroMQ.Load())
 		cancel()
 	}
 	if m := s.mirrors.Load(); m != nil {

@@ -23,7 +23,7 @@ import (
 
 func ConnectionCommand() *cli.Command {
 	return &cli.Command{
-		Name: "connection", Usage: "list and close the connections of Kafka, AMQP and RocketMQ clients",
+		Name: "connection", Usage: "list and close the connections of clients",
 		Subcommands: []*cli.Command{connectionListCommand(), connectionCloseCommand()},
 	}
 }
@@ -34,10 +34,10 @@ var connectionFilters = []string{"protocol", "of-user", "client", "host", "vhost
 func connectionFlags(own ...cli.Flag) []cli.Flag {
 	return base.ClientFlags(append([]cli.Flag{
 		&cli.StringFlag{
-			Name: "protocol", Usage: "only connections with this `PROTOCOL`: kafka, amqp or rocketmq",
+			Name: "protocol", Usage: "only connections with this `PROTOCOL`: kafka, amqp, rocketmq or zeromq",
 			Action: func(_ *cli.Context, v string) error {
-				if v != api.ProtocolKafka && v != api.ProtocolAMQP && v != api.ProtocolRocketMQ {
-					return base.Usagef("--protocol must be kafka, amqp or rocketmq, not %q", v)
+				if !slices.Contains(api.Protocols(), v) {
+					return base.Usagef("--protocol must be kafka, amqp, rocketmq or zeromq, not %q", v)
 				}
 				return nil
 			},

@@ -163,6 +163,7 @@ func (p *devPlan) options(id int) (server.Options, error) {
 			join = append(join, cmp.Or(at["balsa.gossip.advertise"], at["balsa.gossip.listen"]))
 		}
 	}
+	allowZeroMQ(static, id)
 	static["node.id"] = strconv.Itoa(id)
 	static["log.dirs"] = p.brokerDir(id)
 	static["balsa.join"] = strings.Join(join, ",")

@@ -80,6 +80,22 @@ func (p *devPlan) adjustRocketMQ(addresses map[string]string, id int) {
 	}
 }
 
+// allowZeroMQ allows ZeroMQ endpoints on the loopback interface, and gives each broker its own ports.
+func allowZeroMQ(static map[string]string, id int) {
+	const step = 100
+	for setting, value := range map[string]string{
+		config.ZeroMQListen: "127.0.0.1:1024-65535", config.ZeroMQHosts: "localhost,127.0.0.0/8,::1",
+		config.ZeroMQOffset: "0",
+	} {
+		if _, given := static[setting]; !given {
+			static[setting] = value
+		}
+	}
+	if offset, err := strconv.Atoi(strings.TrimSpace(static[config.ZeroMQOffset])); err == nil {
+		static[config.ZeroMQOffset] = strconv.Itoa(offset + step*(id-1))
+	}
+}
+
 // shiftPorts adds a distance to each port in a list of [NAME://][HOST:]PORT.
 func shiftPorts(setting, list string, distance int) (string, error) {
 	optional := strings.HasPrefix(setting, "balsa.amqp.") || strings.HasPrefix(setting, "balsa.rocketmq.")

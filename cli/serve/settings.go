@@ -31,6 +31,7 @@ var settingFlags = []struct{ flag, setting, usage string }{
 	{"gossip-advertise", "balsa.gossip.advertise", "`HOST:PORT` advertised to other brokers"},
 	{"amqp-listen", "balsa.amqp.listen", "`HOST:PORT` for AMQP clients, which may also use the Kafka listeners"},
 	{"rocketmq-listen", "balsa.rocketmq.listen", "`HOST:PORT` of the name server for RocketMQ clients"},
+	{"zeromq-listen", config.ZeroMQListen, "`HOST:PORT-PORT` that balsa zeromq bind may open"},
 	{"http-listen", "balsa.http.listen", "`HOST:PORT` for the console, HTTP API, health checks and metrics"},
 	{"schema-listen", "balsa.schema.listen", "`HOST:PORT` for the schema registry alone; --http-listen has it at /registry"},
 	{"join", "balsa.join", "gossip `HOST:PORT,...` of brokers to join; retried forever"},

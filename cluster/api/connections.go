@@ -25,7 +25,13 @@ const (
 	ProtocolKafka    = "kafka"
 	ProtocolAMQP     = "amqp"
 	ProtocolRocketMQ = "rocketmq"
+	ProtocolZeroMQ   = "zeromq"
 )
+
+// Protocols returns all values of Connection.Protocol.
+func Protocols() []string {
+	return []string{ProtocolKafka, ProtocolAMQP, ProtocolRocketMQ, ProtocolZeroMQ}
+}
 
 // Connection describes the connection of a client to one broker.
 type Connection struct {
@@ -35,6 +41,7 @@ type Connection struct {
 	Peer     string `json:"peer"` // the client's address
 	User     string `json:"user"`
 	// Client is the client ID of a Kafka or RocketMQ client, or the connection name that an AMQP client has chosen.
+	// For ZeroMQ, it is the type of the socket and its destination.
 	Client    string    `json:"client"`
 	Software  string    `json:"software"` // the client library and its version, if the client has sent them
 	Connected time.Time `json:"connected"`

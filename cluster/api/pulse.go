@@ -23,6 +23,8 @@ type Pulse struct {
 	// Stuck lists the stuck groups that this broker coordinates. A long list is cut to the groups with the most lag.
 	Stuck       []StuckGroup `json:"stuck_groups,omitempty"`
 	StuckQueues []StuckQueue `json:"stuck_queues,omitempty"`
+	// Endpoints lists the ZeroMQ endpoints that are down or have had recent incidents.
+	Endpoints []Endpoint `json:"zeromq_problems,omitempty"`
 
 	// The remaining fields are set only on request.
 	Curves *RateHistory     `json:"curves,omitempty"`

@@ -34,11 +34,12 @@ const (
 	//	12 see EpochLevel
 	//	13 see SchemaLevel
 	//	14 see LinkLevel
+	//	15 see ZeroMQLevel
 	FeatureBalsa = "balsa.version"
 )
 
 // BalsaLevel is the balsa.version of this version of Balsa.
-const BalsaLevel = 14
+const BalsaLevel = 15
 
 // LinkLevel is the balsa.version that adds AMQP 1.0 and random exchanges. Older brokers would stop at ledger commands
 // with credit or annotations.

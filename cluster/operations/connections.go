@@ -16,7 +16,18 @@ import (
 // some brokers fail, it returns an error together with the connections of the other brokers. It needs Describe on the
 // cluster.
 func ListConnections(ctx context.Context, adm Client) ([]api.Connection, error) {
-	all := []api.Connection{}
+	all, err := fromAllBrokers(ctx, adm, "connections", api.Client.Connections)
+	slices.SortFunc(all, func(a, b api.Connection) int {
+		return cmp.Or(cmp.Compare(a.Broker, b.Broker), cmp.Compare(a.Name, b.Name))
+	})
+	return all, err
+}
+
+// fromAllBrokers joins the lists of all live brokers. The argument `what` names their items in errors.
+func fromAllBrokers[T any](
+	ctx context.Context, adm Client, what string, list func(api.Client, context.Context) ([]T, error),
+) ([]T, error) {
+	all := []T{}
 	m, err := adm.BrokerMetadata(ctx)
 	if err != nil {
 		return all, err
@@ -24,11 +35,11 @@ func ListConnections(ctx context.Context, adm Client) ([]api.Connection, error) 
 	ctx, cancel := context.WithTimeout(ctx, adm.optionalTimeout())
 	defer cancel()
 	ids := m.Brokers.NodeIDs()
-	lists, failures := make([][]api.Connection, len(ids)), make([]error, len(ids))
+	lists, failures := make([][]T, len(ids)), make([]error, len(ids))
 	var wg sync.WaitGroup
 	for i, id := range ids {
 		wg.Go(func() {
-			lists[i], failures[i] = adm.API().At(id).Connections(ctx)
+			lists[i], failures[i] = list(adm.API().At(id), ctx)
 		})
 	}
 	wg.Wait()
@@ -37,15 +48,12 @@ func ListConnections(ctx context.Context, adm Client) ([]api.Connection, error) 
 		case api.HasStatus(err, http.StatusForbidden): // every broker would return the same error
 			return all, err
 		case api.HasStatus(err, http.StatusNotFound):
-			failures[i] = fmt.Errorf("broker %d has an older version, which does not list its connections", ids[i])
+			failures[i] = fmt.Errorf("broker %d has an older version, which does not list its %s", ids[i], what)
 		case err != nil:
-			failures[i] = fmt.Errorf("the connections of broker %d are missing: %w", ids[i], err)
+			failures[i] = fmt.Errorf("the %s of broker %d are missing: %w", what, ids[i], err)
 		}
 		all = append(all, lists[i]...)
 	}
-	slices.SortFunc(all, func(a, b api.Connection) int {
-		return cmp.Or(cmp.Compare(a.Broker, b.Broker), cmp.Compare(a.Name, b.Name))
-	})
 	return all, errors.Join(failures...)
 }
 

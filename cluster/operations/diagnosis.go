@@ -60,6 +60,7 @@ func (r *Status) Diagnose(now time.Time, program string, command func(string) st
 	d.objectStore()
 	d.mirrors(true)
 	d.stuck()
+	d.endpoints()
 	r.Healthy = !slices.ContainsFunc(d.found, func(f Finding) bool { return f.Trouble })
 	if r.Healthy {
 		up := 0

@@ -47,7 +47,7 @@ var routePermissions = map[string]kmsg.ACLOperation{
 	"POST /v1/restore/resume": kmsg.ACLOperationAlter, "GET /v1/restore/cancel": kmsg.ACLOperationAlter,
 	"DELETE /v1/backups/{backup}": kmsg.ACLOperationAlter,
 
-	"GET /v1/rocketmq/groups": 0,
+	"GET /v1/rocketmq/groups": 0, "GET /v1/zeromq": kmsg.ACLOperationDescribe,
 
 	"GET /v1/mirrors": kmsg.ACLOperationDescribe, "GET /v1/mirrors/{name}": kmsg.ACLOperationDescribe,
 	"POST /v1/mirrors": kmsg.ACLOperationAlter, "DELETE /v1/mirrors/{name}": kmsg.ACLOperationAlter,

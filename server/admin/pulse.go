@@ -17,6 +17,7 @@ func (s *Server) pulse(w http.ResponseWriter, r *http.Request) {
 	if query.Get("groups") == "true" {
 		p.Groups = s.o.History.Lags()
 	}
+	p.Endpoints = s.troubledEndpoints()
 	p.Queue = s.o.History.Queue(query.Get("queue"))
 	if p.Queue == nil { // A queue that has been sleeping for long has no history.
 		p.Queue = currentQueue(now, query.Get("queue"))

@@ -75,6 +75,8 @@ type Options struct {
 	Log            io.WriterTo
 	// Traffic provides /v1/traffic.
 	Traffic func() any
+	// ZeroMQ provides /v1/zeromq. It returns nil while the broker starts.
+	ZeroMQ func() []api.Endpoint
 	// Clients provides /v1/clients.
 	Clients Clients
 	// RocketMQ provides /v1/rocketmq/groups, and the series of these groups in /metrics/kafka.
@@ -208,6 +210,9 @@ func (s *Server) routes() http.Handler {
 	if s.o.Clients != nil {
 		mux.HandleFunc("GET /v1/clients", s.listClients)
 		mux.HandleFunc("DELETE /v1/clients/{name}", s.closeClient)
+	}
+	if s.o.ZeroMQ != nil {
+		mux.HandleFunc("GET /v1/zeromq", s.listEndpoints)
 	}
 	if s.o.RocketMQ != nil {
 		mux.HandleFunc("GET /v1/rocketmq/groups", s.rocketMQGroups)

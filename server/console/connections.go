@@ -33,7 +33,7 @@ var connectionSorting = sorting[api.Connection]{
 
 var connectionParams = connectionSorting.params(
 	field{name: "q", help: "Only connections whose client, software, address or user contains this text."},
-	field{name: "protocol", choices: []string{"all", api.ProtocolKafka, api.ProtocolAMQP, api.ProtocolRocketMQ}},
+	field{name: "protocol", choices: append([]string{"all"}, api.Protocols()...)},
 	pageParam,
 )
 

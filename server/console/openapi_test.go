@@ -66,6 +66,7 @@ func brokerOperations() []operation {
 			pattern: "GET /v1/access", about: "Whether ACLs are enforced. With a user: whether that user is allowed an operation, and why.",
 			answers: append(answer[api.AccessStatus](), answer[api.Explanation]()...), query: query("user", "operation", "resource", "name", "host", "vhost", "key"),
 		},
+		{pattern: "GET /v1/zeromq", about: "The ZeroMQ endpoints on this broker.", answers: answer[[]api.Endpoint]()},
 		{pattern: "GET /v1/clients", about: "The connections of clients to this broker.", answers: answer[[]api.Connection]()},
 		{
 			pattern: "GET /v1/rocketmq/groups", about: "The cluster's RocketMQ consumer groups that the user may describe, with their members.",

@@ -63,13 +63,16 @@ func (q *accessCheck) mayCreate(topic string) bool { return q.may(opCreate, aTop
 
 // mayDeclare checks a new topic that is a queue or a stream, which requires the same permissions as an AMQP
 // declaration. ACLs on the topic's name will apply to the queue, so the client must not gain a permission by choosing
-// that name.
+// that name. For ZeroMQ endpoints, see checkPrivilegeSettings.
 func (q *accessCheck) mayDeclare(t kmsg.CreateTopicsRequestTopic) bool {
 	configs := map[string]string{}
 	for _, c := range t.Configs {
 		if c.Value != nil {
 			configs[c.Name] = *c.Value
 		}
+	}
+	if configs[config.ZeroMQEndpoints] != "" && !q.may(opAlter, aCluster, auth.ClusterName) {
+		return false
 	}
 	queue, err := meta.ParseQueue(t.Topic, configs)
 	if err != nil || queue == nil {
@@ -90,7 +93,8 @@ var privilegeSettings = []string{"super.users", "allow.everyone.if.no.acl.found"
 
 // checkPrivilegeSettings requires Alter on the cluster for changes to privilegeSettings, as for a change of ACLs. An
 // AlterConfigs request replaces all settings, so it also counts as a change if it omits a privilege setting that is
-// currently set. Adopting or releasing the topic of the schema registry needs the same permission.
+// currently set. Adopting or releasing the topic of the schema registry needs the same permission. So does
+// changing ZeroMQ endpoints, which can act as any user.
 func checkPrivilegeSettings(q *accessCheck) {
 	_, replaces := q.req.(*kmsg.AlterConfigsRequest)
 	q.filterList("Resources", "Resources", func(entry reflect.Value) int16 {
@@ -98,7 +102,8 @@ func checkPrivilegeSettings(q *accessCheck) {
 		touches := false
 		switch kmsg.ConfigResourceType(entry.FieldByName("ResourceType").Int()) {
 		case kmsg.ConfigResourceTypeTopic:
-			touches = changesRegistryOwner(q.s.image().Topic(name), configs)
+			t := q.s.image().Topic(name)
+			touches = changesRegistryOwner(t, configs) || changesEndpoints(t, configs)
 		case kmsg.ConfigResourceTypeBroker:
 			touches = replaces && q.s.hasPrivilegeSettings(name)
 			for _, c := range configs.Seq2() {
@@ -123,6 +128,21 @@ func changesRegistryOwner(t *meta.Topic, configs reflect.Value) bool {
 		deletes := op.IsValid() && op.Interface() == kmsg.IncrementalAlterConfigOpDelete
 		holds := !deletes && value != nil && config.HoldsRegistry(map[string]string{config.SchemaRegistry: *value})
 		if holds != t.HoldsRegistry() {
+			return true
+		}
+	}
+	return false
+}
+
+// changesEndpoints is like changesRegistryOwner for config.ZeroMQEndpoints.
+func changesEndpoints(t *meta.Topic, configs reflect.Value) bool {
+	for _, c := range configs.Seq2() {
+		if c.FieldByName("Name").String() != config.ZeroMQEndpoints {
+			continue
+		}
+		op, value := c.FieldByName("Op"), c.FieldByName("Value").Interface().(*string)
+		sets := value != nil && (!op.IsValid() || op.Interface() == kmsg.IncrementalAlterConfigOpSet)
+		if t == nil || !sets || *value != t.Configs[config.ZeroMQEndpoints] {
 			return true
 		}
 	}

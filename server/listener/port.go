@@ -27,6 +27,8 @@ type Protocol struct {
 	Magic string
 	// Serve serves a connection until it ends, and closes it. On a listener with SASL it calls EndLogin after authentication.
 	Serve func(*Conn)
+	// Login makes the limits on unauthenticated connections apply even without SASL, if it is set for the first protocol.
+	Login bool
 	// Refused is called when a limit refuses a connection. Its argument is positive if the limit is the connection
 	// rate. Failed is called when a connection fails before its protocol is known. Both functions feed metrics, are
 	// optional, and are called only for the first protocol of a port.
@@ -170,6 +172,7 @@ func (p *Port) prepare(c *Conn) (_ *Protocol, err error) {
 		}
 	}()
 	encrypted, sasl := s.o.Guard.Protocol(p.name)
+	sasl = sasl || p.protocols[0].Login
 	if encrypted || sasl {
 		if c.login, err = s.logins.enter(c.Socket, c.Identity.Host, max(s.o.Config().MaxConnections()/10, 1)); err != nil {
 			return nil, err

@@ -37,10 +37,10 @@ type metadataImport struct {
 	defaults map[string]string  // see originalDefaults
 
 	// These lists say how the result differs from the backup.
-	fewerReplicas, lowerMinimum, mirrored, keptSettings []string
-	unprotected, unlimited                              []string // for lack of holds
-	otherPolicy, limited                                []string // see comparePolicies
-	keptDefaults                                        map[string]bool
+	fewerReplicas, lowerMinimum, mirrored, keptSettings, withEndpoints []string
+	unprotected, unlimited                                             []string // for lack of holds
+	otherPolicy, limited                                               []string // see comparePolicies
+	keptDefaults                                                       map[string]bool
 }
 
 type importOptions struct {
@@ -160,6 +160,10 @@ func (im *metadataImport) adapt(t *meta.Topic) (factor int16, configs map[string
 		im.hold(t, configs)
 	}
 	maps.DeleteFunc(configs, func(name, _ string) bool { return strings.Contains(name, ".replication.throttled.") })
+	if configs[config.ZeroMQEndpoints] != "" {
+		im.withEndpoints = append(im.withEndpoints, t.Name)
+	}
+	delete(configs, config.ZeroMQEndpoints)
 	if t.Mirrored() {
 		im.mirrored = append(im.mirrored, t.Name)
 	}
@@ -187,6 +191,7 @@ func (im *metadataImport) notes() (notes []string) {
 		{im.fewerReplicas, "These topics get fewer replicas than they had, because too few brokers are available: %s."},
 		{im.lowerMinimum, "These topics get a lower min.insync.replicas, so that they accept writes: %s."},
 		{im.mirrored, "Mirrors are not restored. These topics become ordinary, writable topics: %s."},
+		{im.withEndpoints, "ZeroMQ endpoints are not restored. Add them again for these topics: %s."},
 		{im.otherPolicy, "Warning: another policy than in the backup applies to these queues: %s."},
 		{im.limited, "Warning: these queues have a lower length limit here, which drops or dead-letters their oldest " +
 			"messages unless they are on hold: %s. Correct the policy before `balsa backup resume --queue NAME`."},

@@ -264,7 +264,7 @@ func (m *mover) resolveTarget(f *Found, mayWrite func(string) bool) (letter movi
 // formerKey returns the record key that a message had in its original queue. The dead-lettered record has the key from
 // the dead-letter queue's binding instead.
 func formerKey(img *meta.Image, vhost, origin string, m *message.Message) []byte {
-	if key, ok := message.HeaderText(m.Properties, "x-kafka-key"); ok && m.Exchange == "" {
+	if key, ok := message.HeaderText(m.Properties, message.HeaderKey); ok && m.Exchange == "" {
 		return []byte(key)
 	}
 	to, _ := router.RouteLetter(img, vhost, m, nil) // without a route, the message has no key

@@ -49,6 +49,11 @@ func AddInt64(properties []byte, name string, value int64) []byte {
 	return AddHeader(properties, name, binary.BigEndian.AppendUint64([]byte{'l'}, uint64(value)))
 }
 
+// AddText is AddHeader for a string, or for a byte array if the value is not UTF-8.
+func AddText(properties []byte, name string, value []byte) []byte {
+	return AddHeader(properties, name, appendText(nil, nil, value)[1:]) // without the length of the empty name
+}
+
 // HeaderText returns a header as text, in the form that AppendRecord writes for Kafka clients. It returns false if the
 // header is missing, null, an array or a table.
 func HeaderText(properties []byte, name string) (text string, ok bool) {

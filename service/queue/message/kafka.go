@@ -20,7 +20,7 @@ const (
 
 // Headers that are added to a message that a Kafka client wrote.
 const (
-	headerKey       = "x-kafka-key"
+	HeaderKey       = "x-kafka-key"
 	headerNull      = "x-kafka-null" // true if the record's value was null, which AMQP cannot express
 	headerPartition = "x-kafka-partition"
 	headerOffset    = "x-kafka-offset"
@@ -64,7 +64,7 @@ func kafkaProperties(r *record.Record, partition int32) []byte {
 		return true
 	})
 	if r.Key != nil {
-		add([]byte(headerKey), r.Key)
+		add([]byte(HeaderKey), r.Key)
 	}
 	// These headers come last, so that a header of the record cannot override them.
 	if r.Value == nil {
@@ -125,7 +125,7 @@ func RecordHeaders(properties []byte) (headers []record.Header) {
 		return nil
 	}
 	fieldtable.Each(scanned[wire.Headers], func(name, value []byte) bool {
-		if (value[0] == 'S' || value[0] == 'x') && string(name) != headerKey {
+		if (value[0] == 'S' || value[0] == 'x') && string(name) != HeaderKey {
 			headers = append(headers, record.Header{Key: name, Value: value[1+4:]})
 		}
 		return true

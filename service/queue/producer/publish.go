@@ -68,6 +68,23 @@ func (s *Producers) Route(
 	return len(to) > 0, nil
 }
 
+// PublishTo is like Route for a message with one known target. A nil key means that the record has none.
+func (s *Producers) PublishTo(t *meta.Topic, key []byte, m *message.Message, c message.Confirmer, tag uint64) error {
+	if err := s.checkSize(m); err != nil {
+		return err
+	}
+	vhost := meta.DefaultVHost
+	if t.Queue != nil {
+		vhost = t.Queue.VHost
+	}
+	to := []router.Target{{Topic: t, Key: string(key), Keyed: key != nil}}
+	m, err := s.prepare(vhost, m, to)
+	if err == nil {
+		s.Send(to, m, c, tag)
+	}
+	return err
+}
+
 // prepare checks a message against the schema rules of its targets, applies its delay headers to them, and validates
 // the message for half queues.
 func (s *Producers) prepare(vhost string, m *message.Message, to []router.Target) (*message.Message, error) {

@@ -1,0 +1,134 @@
+package zeromq
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/operations"
+	"github.com/balsa-broker/balsa/config"
+)
+
+func bindCommand() *cli.Command {
+	return &cli.Command{
+		Name: "bind", Usage: "open a port for a queue or stream on every broker", ArgsUsage: "PORT",
+		Description: `PULL and REP sockets receive from a queue, and SUB sockets from a stream. Senders use the same port.
+A missing destination is created. Repeating the command replaces the options. The brokers must allow the port in
+balsa.zeromq.listen.
+
+Examples:
+  balsa zeromq bind 5557 --queue tasks
+  balsa zeromq bind 5560 --queue orders --confirm
+  balsa zeromq bind 5556 --stream events --as sensors`,
+		Flags: addFlags(), Action: add,
+	}
+}
+
+func connectCommand() *cli.Command {
+	return &cli.Command{
+		Name: "connect", Usage: "connect a queue or stream to a socket that binds", ArgsUsage: "ADDRESS",
+		Description: `One broker at a time connects, and retries until the peer is there. A missing destination is created.
+The brokers must allow the host in balsa.zeromq.connect.hosts.
+
+Examples:
+  balsa zeromq connect tcp://sensor:5556 --stream readings`,
+		Flags: addFlags(), Action: add,
+	}
+}
+
+func addFlags() []cli.Flag {
+	return base.ClientFlags(
+		&cli.StringFlag{Name: "queue", Usage: "the `NAME` of the queue"},
+		&cli.StringFlag{Name: "stream", Usage: "the `NAME` of the stream or Kafka topic"},
+		&cli.BoolFlag{Name: "confirm", Usage: "answer each request with stored or refused, instead of a worker's reply"},
+		&cli.StringFlag{Name: "as", Usage: "give peers without a login the permissions of this `USER`"},
+		base.VHostFlag(), base.OutputFlag(),
+	)
+}
+
+func add(c *cli.Context) error {
+	e, err := endpointArgument(c)
+	switch {
+	case err != nil:
+		return err
+	case e.Dials() != (c.Command.Name == "connect"):
+		return base.Usagef("zeromq bind takes a port, and zeromq connect takes tcp://HOST:PORT")
+	case (c.String("queue") == "") == (c.String("stream") == ""):
+		return base.Usagef("%s: give either --queue or --stream", base.CommandPath(c))
+	}
+	e.Confirm = e.Confirm || c.Bool("confirm")
+	e.User = cmp.Or(strings.TrimPrefix(c.String("as"), "User:"), e.User)
+	return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
+		topic, err := destination(ctx, c, adm, e)
+		if err != nil {
+			return err
+		}
+		if err := operations.SetEndpoint(ctx, adm, topic, e.Name(), e); err != nil {
+			return err
+		}
+		states, err := statesOf(ctx, c, adm, e.Name())
+		if len(states) == 0 {
+			return cmp.Or(err, errors.New("a concurrent change has removed the endpoint; repeat the command"))
+		}
+		if slices.ContainsFunc(states, func(e api.Endpoint) bool { return e.State == api.EndpointFailed }) {
+			err = fmt.Errorf("the endpoint is stored, and opens when the problem is solved; to undo this, run: %s",
+				base.CommandFormatter(c)("zeromq remove "+e.Name()))
+		}
+		return errors.Join(show(c, states), err)
+	})
+}
+
+// destination returns the topic of the queue or stream, which it creates if necessary.
+func destination(ctx context.Context, c *cli.Context, adm operations.Client, e config.Endpoint) (string, error) {
+	name := meta.QueueName{VHost: c.String("vhost"), Name: cmp.Or(c.String("queue"), c.String("stream"))}
+	q, err := adm.API().Queue(ctx, name.VHost, name.Name)
+	if api.HasStatus(err, http.StatusNotFound) {
+		if err := create(ctx, c, adm, name, e); err != nil {
+			return "", err
+		}
+		q, err = adm.API().Queue(ctx, name.VHost, name.Name)
+	}
+	switch {
+	case err != nil:
+		return "", err
+	case q.Type == "stream" && c.String("queue") != "":
+		return "", base.Usagef("%q is a stream; use --stream, or another name", name.Name)
+	case q.Type != "stream" && c.String("stream") != "":
+		return "", base.Usagef("%q is a queue; use --queue, or another name", name.Name)
+	}
+	return q.Topic, nil
+}
+
+// create creates a destination, unless the endpoint is going to be refused. A stream is created as a plain topic where
+// possible, because a declared stream would keep its messages forever.
+func create(ctx context.Context, c *cli.Context, adm operations.Client, name meta.QueueName, e config.Endpoint) error {
+	all, err := adm.API().ZeroMQ(ctx)
+	if api.HasStatus(err, http.StatusNotFound) {
+		return errors.New("the broker has an older version, which does not support ZeroMQ")
+	}
+	if i := slices.IndexFunc(all, func(o api.Endpoint) bool { return o.Endpoint == e.Name() }); i >= 0 {
+		return fmt.Errorf("the endpoint %s already belongs to topic %s", e.Name(), all[i].Topic)
+	}
+	switch {
+	case err != nil:
+	case c.String("queue") != "":
+		_, err = adm.API().DeclareQueue(ctx, name.VHost, api.Declaration{Name: name.Name, Durable: true})
+	case name.VHost != meta.DefaultVHost:
+		err = operations.Missing("%s", base.NoQueue(c, name.Name))
+	default:
+		_, err = adm.CreateTopic(ctx, 1, -1, nil, name.Name)
+	}
+	if err == nil {
+		base.Notef(c, "created %q with the default settings", name.Name)
+	}
+	return err
+}

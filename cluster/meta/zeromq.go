@@ -1,0 +1,42 @@
+package meta
+
+import (
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/balsa-broker/balsa/config"
+)
+
+// ZeroMQLevel is the balsa.version that adds ZeroMQ endpoints. Older brokers would refuse all changes to a topic with
+// that setting.
+const ZeroMQLevel = 15
+
+// maxEndpoints limits the ZeroMQ endpoints of a cluster. Each takes a socket on every broker.
+const maxEndpoints = 1000
+
+// CheckEndpoints checks the ZeroMQ endpoints in the new settings of a topic against those of all other topics.
+func (i *Image) CheckEndpoints(topic string, configs map[string]string) error {
+	if _, set := configs[config.ZeroMQEndpoints]; !set {
+		return nil
+	}
+	if err := i.NeedsLevel(ZeroMQLevel, "ZeroMQ endpoints"); err != nil {
+		return refuse(kerr.InvalidConfig, "%v", err)
+	}
+	owners := map[string]string{}
+	for t := range i.Topics() {
+		for _, e := range config.EndpointsOf(t.Configs) {
+			if t.Name != topic {
+				owners[e.Name()] = t.Name
+			}
+		}
+	}
+	for _, e := range config.EndpointsOf(configs) {
+		if owner, taken := owners[e.Name()]; taken {
+			return refuse(kerr.InvalidConfig, "The ZeroMQ endpoint %s already belongs to topic %s.", e.Name(), owner)
+		}
+		owners[e.Name()] = topic
+	}
+	if len(owners) > maxEndpoints {
+		return refuse(kerr.InvalidConfig, "A cluster can have at most %d ZeroMQ endpoints.", maxEndpoints)
+	}
+	return nil
+}

@@ -1,0 +1,74 @@
+package zeromq
+
+import (
+	"errors"
+	"sync"
+
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/protocol/zmtp"
+	"github.com/balsa-broker/balsa/service/queue/rpc"
+)
+
+// confirmer is the role for REQ and DEALER sockets on a confirming endpoint. It answers each message with its outcome,
+// in the order of the messages.
+type confirmer struct {
+	passive
+	c *conn
+
+	mu      sync.Mutex // guards pending, and the text of each answer
+	pending []*answer
+}
+
+type answer struct {
+	owner    *confirmer
+	envelope []byte
+	text     string // empty until the outcome is known
+}
+
+func (a *answer) cost() int64 { return int64(len(a.envelope) + messageCost) }
+
+func (r *confirmer) message(m zmtp.Message, tooLarge error) error {
+	envelope, body, err := splitRequest(m)
+	if err != nil {
+		return err
+	}
+	a := &answer{owner: r, envelope: envelope}
+	r.c.unconfirmed.bytes.Add(a.cost())
+	r.mu.Lock()
+	r.pending = append(r.pending, a)
+	r.mu.Unlock()
+	if tooLarge != nil {
+		a.Confirmed([]uint64{0}, tooLarge)
+		return nil
+	}
+	return r.c.store(body, wire.Properties{}, a)
+}
+
+// Confirmed implements queue.Confirmer.
+func (a *answer) Confirmed(sizes []uint64, err error) {
+	r, text := a.owner, "stored"
+	r.c.Confirmed(sizes, err)
+	if errors.Is(err, rpc.ErrUnknownOutcome) { // Neither answer would be true.
+		r.c.end(err)
+		return
+	}
+	if err != nil {
+		text = "refused: " + reasonOf(err)
+	}
+	r.mu.Lock()
+	a.text = text
+	r.mu.Unlock()
+	r.c.wake()
+}
+
+func (r *confirmer) appendOutput(b []byte) ([]byte, int, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for len(r.pending) > 0 && r.pending[0].text != "" {
+		a := r.pending[0]
+		r.pending[0], r.pending = nil, r.pending[1:]
+		b = zmtp.AppendFrame(append(b, a.envelope...), []byte(a.text), false)
+		r.c.unconfirmed.release(a.cost())
+	}
+	return b, 0, nil
+}

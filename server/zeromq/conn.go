@@ -1,0 +1,162 @@
+package zeromq
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"runtime/debug"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/internal/retry"
+	"github.com/balsa-broker/balsa/protocol/zmtp"
+	"github.com/balsa-broker/balsa/server/listener"
+	"github.com/balsa-broker/balsa/server/listener/quota"
+)
+
+// drainTime is how long a connection may take to end in an orderly way.
+const drainTime = 2 * time.Second
+
+// conn is the connection of one peer. It has a reader goroutine and a writer goroutine, which call its role.
+type conn struct {
+	s       *Server
+	e       *endpoint
+	link    *listener.Conn
+	peer    string
+	started time.Time
+
+	ctx      context.Context
+	end      context.CancelCauseFunc // closes the connection at once
+	draining atomic.Bool
+	wakeups  chan struct{} // tells the writer that there may be output
+
+	// The handshake writes these fields, and then sets ready.
+	greeting   zmtp.Greeting
+	socketName string
+	socketType socketType
+	role       role
+	access
+	ready atomic.Bool
+
+	input
+	pong           atomic.Pointer[[]byte] // a PONG for the writer
+	unconfirmed    unconfirmed
+	received, sent atomic.Int64
+}
+
+// serve runs a connection, and drains it when ctx ends. It returns the reason if the broker has refused the peer.
+func serve(ctx context.Context, e *endpoint, link *listener.Conn) error {
+	c := &conn{
+		s: e.s, e: e, link: link, peer: link.RemoteAddr().String(), started: time.Now(), wakeups: make(chan struct{}, 1),
+		unconfirmed: unconfirmed{shrunk: make(chan struct{}, 1)},
+	}
+	c.reader = zmtp.NewReader(c, c)
+	c.ctx, c.end = context.WithCancelCause(context.Background())
+	if !c.s.add(c) {
+		return link.Close()
+	}
+	defer c.s.remove(c)
+	defer context.AfterFunc(ctx, c.drain)()
+	context.AfterFunc(c.ctx, func() { _ = link.Close() })
+	link.Memory.Feeds(&c.s.Queues.Memory.Publishes)
+	link.Memory.OnEvict(func() { c.end(listener.ErrEvicted) })
+
+	c.run()
+	err := cmp.Or(link.EndLogin(), context.Cause(c.ctx))
+	if isDisconnect(err) {
+		return nil
+	}
+	e.noteRefused(c.peer, err)
+	c.s.Guard.Refused(link.RemoteAddr(), link.Listener, err)
+	return err
+}
+
+func (c *conn) run() {
+	defer c.recoverPanic()
+	var writer sync.WaitGroup
+	err := c.handshake()
+	if c.role != nil {
+		defer c.role.close()
+	}
+	if err == nil {
+		c.ready.Store(true)
+		c.e.countPeer(1)
+		defer c.e.countPeer(-1)
+		writer.Go(c.write)
+		err = c.read()
+	}
+	if c.draining.Load() { // The broker may be about to stop.
+		_ = c.unconfirmed.await(c.ctx, 0)
+	}
+	c.end(err)
+	writer.Wait()
+}
+
+// drain makes the writer close only the broker's side of the connection. The peer then disconnects, and the reader
+// still gets the messages and receipts that were in transit.
+func (c *conn) drain() {
+	if !c.draining.Swap(true) {
+		time.AfterFunc(drainTime, func() { c.end(net.ErrClosed) })
+		c.wake()
+	}
+}
+
+// check is called every checkInterval, always by the same goroutine.
+func (c *conn) check() {
+	if !c.ready.Load() {
+		return
+	}
+	if err := c.recheckAccess(); err != nil {
+		c.end(err)
+	}
+	if _, isolated := c.s.Queues.Isolated(); isolated != nil && !c.socketType.stays {
+		c.end(isolated)
+	}
+	c.role.tick()
+}
+
+// awaitLease waits until the broker's metadata, and with it the permissions, are current.
+func (c *conn) awaitLease() error {
+	for {
+		err := c.s.Queues.AwaitLease(c.ctx)
+		if err == nil || !c.ready.Load() || retry.Sleep(c.ctx, checkInterval) != nil {
+			return err
+		}
+	}
+}
+
+// throttle counts bytes against a quota, and returns how long the peer must pause.
+func (c *conn) throttle(name string, bytes int) time.Duration {
+	quotas := c.s.Listener.Quotas()
+	if quotas.None() {
+		return 0
+	}
+	return quotas.Record(name, quota.Client{Principal: c.identity.Principal}, float64(bytes))
+}
+
+func (c *conn) recoverPanic() {
+	if p := recover(); p != nil {
+		c.s.Logger.Error("panic while serving a ZeroMQ peer", "panic", p, "stack", string(debug.Stack()))
+		c.end(errors.New("the broker failed; its log says why"))
+	}
+}
+
+func isDisconnect(err error) bool {
+	_, network := errors.AsType[*net.OpError](err)
+	return network || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, net.ErrClosed)
+}
+
+func (c *conn) name() string { return c.peer + " -> " + c.link.LocalAddr().String() }
+
+func (c *conn) describe() api.Connection {
+	return api.Connection{
+		Name: c.name(), Broker: c.s.Queues.Self, Protocol: api.ProtocolZeroMQ, Peer: c.peer, User: c.user(),
+		Client: c.socketName + " " + c.e.queue.Name, Software: fmt.Sprintf("ZMTP 3.%d", c.greeting.Minor),
+		Connected: c.started, Received: c.received.Load(), Sent: c.sent.Load(),
+	}
+}

@@ -1,0 +1,127 @@
+package zeromq
+
+import (
+	"errors"
+	"net"
+	"os"
+	"time"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/memory"
+	"github.com/balsa-broker/balsa/internal/retry"
+	"github.com/balsa-broker/balsa/protocol/zmtp"
+	"github.com/balsa-broker/balsa/service/auth"
+	"github.com/balsa-broker/balsa/service/queue"
+	"github.com/balsa-broker/balsa/service/queue/message"
+)
+
+// quietTime is how long the reader must have kept up with a peer before it answers a PING. Any write to a sender that
+// has already closed its socket resets the connection, which destroys the messages in the sender's TCP buffer.
+const quietTime = 50 * time.Millisecond
+
+// input is the state of the reader goroutine. Its cached values are renewed after each read from the socket.
+type input struct {
+	reader    *zmtp.Reader
+	owedPong  []byte
+	backlogAt time.Time // when a read last filled its buffer
+
+	publisher   auth.Publisher
+	outgoing    message.Message // reused, so that publishing does not allocate
+	destination *meta.Topic
+	sizeLimit   int
+	window      int64 // the limit of unconfirmed bytes
+}
+
+// read is the reader goroutine.
+func (c *conn) read() error {
+	for {
+		if err := c.unconfirmed.await(c.ctx, c.window); err != nil {
+			return err
+		}
+		limit := zmtp.MaxCommand
+		if c.socketType.sends {
+			limit = c.sizeLimit
+		}
+		m, err := c.reader.ReadMessage(limit, c.command)
+		if err == nil || errors.Is(err, zmtp.ErrTooLarge) {
+			err = c.role.message(m, err)
+		}
+		if err != nil {
+			return err
+		}
+		c.outgoing = message.Message{}
+		c.reader.Reset()
+	}
+}
+
+func (c *conn) command(command zmtp.Command) error {
+	if command.Name == zmtp.Ping {
+		c.owedPong = command.Pong().Append(nil)
+		return nil
+	}
+	return c.role.command(command)
+}
+
+// Read supplies the zmtp.Reader. It applies the producer's quota, and returns when the broker's metadata is at least as
+// new as the input.
+func (c *conn) Read(b []byte) (int, error) {
+	n, err := c.readSocket(b)
+	if n == 0 {
+		return 0, err
+	}
+	c.received.Add(int64(n))
+	c.link.Memory.Received(n)
+	if c.socketType.sends {
+		if pause := c.throttle(meta.QuotaProducerRate, n); pause > 0 && retry.Sleep(c.ctx, pause) != nil {
+			return 0, net.ErrClosed
+		}
+	}
+	c.link.Memory.Pause(true)
+	err = c.awaitLease()
+	c.link.Memory.Pause(false)
+	if err == nil {
+		c.destination, err = c.e.topic()
+	}
+	if err != nil {
+		return 0, err
+	}
+	c.sizeLimit, c.window = c.s.Queues.MaxMessageBytes()-queue.MessageReserve, c.s.publishWindow()
+	return n, nil
+}
+
+// readSocket reads from the socket, and releases an owed PONG once the peer has no backlog.
+func (c *conn) readSocket(b []byte) (int, error) {
+	if c.owedPong != nil {
+		_ = c.link.SetReadDeadline(time.Now().Add(quietTime))
+	}
+	n, err := c.link.Read(b)
+	if n == len(b) {
+		c.backlogAt = time.Now()
+	}
+	if c.owedPong != nil && time.Since(c.backlogAt) >= quietTime {
+		_ = c.link.SetReadDeadline(time.Time{})
+		c.pong.Store(new(c.owedPong))
+		c.owedPong = nil
+		c.wake()
+	}
+	if errors.Is(err, os.ErrDeadlineExceeded) {
+		return c.readSocket(b)
+	}
+	return n, err
+}
+
+// Reserve implements zmtp.Memory.
+func (c *conn) Reserve(n, announced int) error {
+	c.link.Memory.Expect(announced)
+	if err := c.link.Memory.Take(c.ctx, n); err != nil {
+		return err
+	}
+	memory.MakeRoom(min(2*n, announced))
+	return nil
+}
+
+// Release implements zmtp.Memory.
+func (c *conn) Release(n int) {
+	c.link.Memory.Release(n)
+	c.link.Memory.Consumed(n)
+}

@@ -1,0 +1,101 @@
+package zeromq
+
+import (
+	"time"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/buffers"
+	"github.com/balsa-broker/balsa/service/queue"
+)
+
+const (
+	// takeAtOnce is the most deliveries in one write.
+	takeAtOnce  = 512
+	writeBuffer = 64 << 10
+)
+
+// wake makes the writer look for output. It never blocks.
+func (c *conn) wake() { signal(c.wakeups) }
+
+func signal(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}
+
+// write is the writer goroutine.
+func (c *conn) write() {
+	defer c.recoverPanic()
+	var resume <-chan time.Time // set while the consumer's quota is exceeded
+	var pause time.Duration
+	if c.socketType.reads {
+		pause = c.throttle(meta.QuotaConsumerRate, 0) // Other connections may have used up the quota.
+	}
+	for c.wake(); !c.draining.Load(); {
+		if pause > 0 {
+			resume, pause = time.After(pause), 0
+		}
+		select {
+		case <-c.wakeups:
+		case <-resume:
+			resume = nil
+		case <-c.ctx.Done():
+			return
+		}
+		var err error
+		if pong := c.pong.Swap(nil); pong != nil {
+			err = c.send(*pong)
+		}
+		if err == nil && resume == nil && !c.draining.Load() {
+			pause, err = c.writeOutput()
+		}
+		if isDisconnect(err) {
+			c.drain() // The peer's last messages and receipts may still be unread.
+		} else if err != nil {
+			c.end(err)
+			return
+		}
+	}
+	if socket, ok := c.link.Socket.(interface{ CloseWrite() error }); ok {
+		_ = socket.CloseWrite()
+	}
+}
+
+// writeOutput writes what the role has, and returns how long deliveries must then pause.
+func (c *conn) writeOutput() (pause time.Duration, err error) {
+	if err := c.awaitLease(); err != nil {
+		return 0, err
+	}
+	buffer := buffers.Get(writeBuffer)
+	defer buffers.Put(buffer)
+	b, deliveries, err := c.role.appendOutput((*buffer)[:0])
+	if err != nil || len(b) == 0 {
+		return 0, err
+	}
+	if deliveries > 0 {
+		c.s.metrics.delivered.Add(float64(deliveries))
+		pause = c.throttle(meta.QuotaConsumerRate, len(b))
+	}
+	if err := c.send(b); err != nil {
+		return 0, err
+	}
+	c.role.written()
+	return pause, nil
+}
+
+// take returns the next deliveries for the writer, and makes it come back for more.
+func (c *conn) take(from queue.Consumer) []queue.Delivery {
+	list := from.Take(takeAtOnce)
+	if len(list) > 0 {
+		c.wake()
+	}
+	return list
+}
+
+func (c *conn) send(b []byte) error {
+	defer c.link.Delivering(len(b))()
+	n, err := c.link.Write(b)
+	c.sent.Add(int64(n))
+	return err
+}

@@ -1,0 +1,99 @@
+package zeromq
+
+import (
+	"encoding/binary"
+	"net"
+	"time"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/protocol/zmtp"
+	"github.com/balsa-broker/balsa/service/queue"
+)
+
+const (
+	// A PULL socket's prefetch follows the number of messages that it takes in prefetchPeriod. A fast worker is then not
+	// limited by round trips, and a slow worker withholds little from the others.
+	prefetchPeriod = time.Second
+	maxPrefetch    = 8192
+	// blindBuffer is the TCP send buffer for a peer without receipts, whose contents are lost with the peer.
+	blindBuffer = 32 << 10
+)
+
+// puller is the role for PULL sockets. It follows its messages with a PING. The PONG is their receipt, because libzmq
+// sends it only when the earlier messages are in the socket's queue. Peers with ZMTP 3.0 may not know PING, so their
+// messages are settled when they are written.
+type puller struct {
+	worker
+	receipts bool
+
+	taken  int // messages settled since period
+	period time.Time
+}
+
+func openPuller(c *conn, t *meta.Topic) (role, error) {
+	p := &puller{receipts: c.greeting.Minor > 0, period: time.Now()}
+	if socket, ok := c.link.Socket.(*net.TCPConn); ok && !p.receipts {
+		_ = socket.SetWriteBuffer(blindBuffer)
+	}
+	return p, p.open(c, t)
+}
+
+func (p *puller) appendOutput(b []byte) ([]byte, int, error) {
+	err := p.attach()
+	p.mu.Lock()
+	list := p.takeLocked()
+	sent := p.sent
+	p.mu.Unlock()
+	for i := range list {
+		b = decode(&list[i].Message).append(b)
+	}
+	if len(list) > 0 && p.receipts {
+		b = zmtp.NewPing(binary.BigEndian.AppendUint64(nil, sent)).Append(b)
+	}
+	return b, len(list), err
+}
+
+func (p *puller) written() {
+	if !p.receipts {
+		p.acknowledge(p.sent) // Only the writer changes p.sent.
+	}
+}
+
+func (p *puller) command(c zmtp.Command) error {
+	if c.Name == zmtp.Pong && len(c.Data) == 8 {
+		p.acknowledge(binary.BigEndian.Uint64(c.Data))
+	}
+	return nil
+}
+
+func (p *puller) acknowledge(upTo uint64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.taken += p.settleLocked(upTo, queue.Acked)
+	if p.taken >= 2*p.prefetch {
+		p.adaptLocked()
+	}
+}
+
+func (p *puller) tick() {
+	p.worker.tick()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if time.Since(p.period) < prefetchPeriod {
+		return
+	}
+	if p.taken <= p.prefetch/2 {
+		p.adaptLocked()
+	}
+	p.taken, p.period = 0, time.Now()
+}
+
+func (p *puller) adaptLocked() {
+	if prefetch := min(max(p.taken, 1), maxPrefetch); prefetch != p.prefetch && p.consumer != nil {
+		p.prefetch = prefetch
+		p.consumer.Limit(prefetch)
+	}
+}
+
+// close does not count failed deliveries, because messages without a receipt have usually not reached the application.
+func (p *puller) close() { p.closeWith(queue.Released) }

@@ -1,0 +1,210 @@
+// Package zeromq is the front end for ZeroMQ sockets. It opens the ports and dials the peers that the topics' settings
+// list, and translates each type of socket into a publisher or consumer of the queue engine.
+//
+// docs/design/zeromq.md explains the design.
+package zeromq
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"maps"
+	"net"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/retry"
+	"github.com/balsa-broker/balsa/server/listener"
+	"github.com/balsa-broker/balsa/service/auth"
+	"github.com/balsa-broker/balsa/service/queue"
+)
+
+// checkInterval is how often ports are retried, and leaders, permissions and timeouts are checked.
+const checkInterval = 250 * time.Millisecond
+
+// Options configures a Server. All fields are required.
+type Options struct {
+	Queues   *queue.Service // already started
+	Guard    *auth.Guard
+	Listener *listener.Server
+	Listen   func(address string) (net.Listener, error)
+	Dial     func(ctx context.Context, address string) (net.Conn, error)
+	Logger   *slog.Logger
+	Registry prometheus.Registerer
+}
+
+// Server serves the ZeroMQ endpoints of one broker. All methods are safe for concurrent use.
+type Server struct {
+	Options
+	metrics *metrics
+
+	ctx     context.Context // ends when Close is called
+	cancel  context.CancelFunc
+	running sync.WaitGroup
+
+	mu        sync.Mutex  // guards the fields below
+	seen      *meta.Image // the metadata that the endpoints reflect
+	endpoints map[meta.TopicID][]*endpoint
+	conns     map[*conn]struct{}
+}
+
+// Start starts a server, and opens the ports of the existing endpoints.
+func Start(o Options) *Server {
+	s := &Server{
+		Options: o, metrics: newMetrics(o.Registry),
+		endpoints: map[meta.TopicID][]*endpoint{}, conns: map[*conn]struct{}{},
+	}
+	s.ctx, s.cancel = context.WithCancel(context.Background())
+	s.reconcile()
+	s.running.Go(s.watch)
+	return s
+}
+
+func (s *Server) watch() {
+	for retry.Sleep(s.ctx, checkInterval) == nil {
+		changed := s.Queues.Node.Changed()
+		endpoints := s.reconcile()
+		for _, c := range s.connections() {
+			c.check()
+		}
+		if len(endpoints) == 0 {
+			select {
+			case <-changed:
+			case <-s.ctx.Done():
+			}
+		}
+	}
+}
+
+// reconcile opens and closes endpoints according to the newest metadata, and returns them.
+func (s *Server) reconcile() (all []*endpoint) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.ctx.Err() != nil {
+		return nil
+	}
+	img := s.Queues.Node.Image()
+	for _, change := range img.TopicChanges(s.seen) {
+		s.applyLocked(change)
+	}
+	s.seen = img
+	claims := map[string]int{}
+	for _, ofTopic := range s.endpoints {
+		for _, e := range ofTopic {
+			all = append(all, e)
+			claims[e.Name()]++
+		}
+	}
+	down := 0
+	for _, e := range all {
+		e.maintain(claims[e.Name()] > 1)
+		if e.status().Problem != "" {
+			down++
+		}
+	}
+	s.metrics.down.Set(float64(down))
+	return all
+}
+
+// applyLocked updates the endpoints of a topic. Those that have not changed keep their connections.
+func (s *Server) applyLocked(change meta.TopicChange) {
+	var added []config.Endpoint
+	if change.New != nil {
+		added = config.EndpointsOf(change.New.Configs)
+	}
+	var list []*endpoint
+	for _, e := range s.endpoints[change.ID()] {
+		if i := slices.Index(added, e.Endpoint); i >= 0 {
+			list, added = append(list, e), slices.Delete(added, i, i+1)
+		} else {
+			e.close()
+		}
+	}
+	for _, setting := range added {
+		list = append(list, newEndpoint(s, change.New, setting))
+	}
+	delete(s.endpoints, change.ID())
+	if len(list) > 0 {
+		s.endpoints[change.ID()] = list
+	}
+}
+
+// Endpoints returns the states of all endpoints, including those that were added just now.
+func (s *Server) Endpoints() []api.Endpoint {
+	list := []api.Endpoint{}
+	for _, e := range s.reconcile() {
+		list = append(list, e.status())
+	}
+	slices.SortFunc(list, func(a, b api.Endpoint) int { return cmp.Compare(a.Endpoint, b.Endpoint) })
+	return list
+}
+
+// add registers a connection, unless the server is closing.
+func (s *Server) add(c *conn) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.ctx.Err() != nil {
+		return false
+	}
+	s.conns[c] = struct{}{}
+	s.running.Add(1)
+	return true
+}
+
+func (s *Server) remove(c *conn) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.conns, c)
+	s.running.Done()
+}
+
+func (s *Server) connections() []*conn {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Collect(maps.Keys(s.conns))
+}
+
+// Connections lists the peers that have completed their handshakes.
+func (s *Server) Connections() (list []api.Connection) {
+	for _, c := range s.connections() {
+		if c.ready.Load() {
+			list = append(list, c.describe())
+		}
+	}
+	return list
+}
+
+// CloseConnection closes the connection with this name, and reports whether there was one.
+func (s *Server) CloseConnection(name string) bool {
+	for _, c := range s.connections() {
+		if c.name() == name {
+			c.drain()
+			return true
+		}
+	}
+	return false
+}
+
+// Close closes the ports, and drains the connections until ctx ends. All goroutines have ended when it returns.
+func (s *Server) Close(ctx context.Context) {
+	s.mu.Lock()
+	s.cancel()
+	for _, ofTopic := range s.endpoints {
+		for _, e := range ofTopic {
+			e.close()
+		}
+	}
+	s.mu.Unlock()
+	defer context.AfterFunc(ctx, func() {
+		for _, c := range s.connections() {
+			c.end(net.ErrClosed)
+		}
+	})()
+	s.running.Wait()
+}

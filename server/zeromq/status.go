@@ -1,0 +1,66 @@
+package zeromq
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/balsa-broker/balsa/cluster/api"
+)
+
+// ZMTP cannot report an error to an application, so each endpoint keeps its errors for the operator.
+
+// maxReason limits the length of an error in the status and in an answer.
+const maxReason = 400
+
+func reasonOf(err error) string {
+	if err == nil {
+		return ""
+	}
+	return fmt.Sprintf("%.*s", maxReason, err.Error())
+}
+
+func (e *endpoint) status() api.Endpoint {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	state := e.state
+	if state.State == api.EndpointConnecting && state.Peers > 0 {
+		state.State, state.Problem = api.EndpointConnected, ""
+	}
+	return state
+}
+
+func (e *endpoint) setState(state string, problem error) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if problem != nil && e.state.Problem == "" {
+		e.s.Logger.Warn("a ZeroMQ endpoint is down", "endpoint", e.Name(), "topic", e.state.Topic, "err", problem)
+	}
+	e.state.State, e.state.Problem = state, reasonOf(problem)
+}
+
+func (e *endpoint) countPeer(change int) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.state.Peers += change
+}
+
+func (e *endpoint) noteRefused(peer string, reason error) {
+	e.s.metrics.refused.Inc()
+	e.note(&e.state.Refused, 1, peer, reason)
+}
+
+// noteDropped logs only the first of a series of dropped messages.
+func (e *endpoint) noteDropped(count int, peer string, reason error) {
+	e.s.metrics.dropped.Add(float64(count))
+	if previous := e.note(&e.state.Dropped, count, peer, reason); time.Since(previous) > time.Minute {
+		e.s.Logger.Warn("dropping ZeroMQ messages", "endpoint", e.Name(), "remote", peer, "err", reason)
+	}
+}
+
+func (e *endpoint) note(in *api.Incidents, count int, peer string, reason error) (previous time.Time) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	previous = in.Time
+	*in = api.Incidents{Count: in.Count + int64(count), Time: time.Now(), Peer: peer, Reason: reasonOf(reason)}
+	return previous
+}
