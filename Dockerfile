@@ -31,7 +31,7 @@ COPY --from=build /out/balsa /balsa
 ARG VERSION=dev
 ARG COMMIT
 LABEL org.opencontainers.image.title="Balsa" \
-      org.opencontainers.image.description="A replicated message broker for Kafka, AMQP and RocketMQ clients" \
+      org.opencontainers.image.description="A replicated message broker for Kafka, AMQP, RocketMQ and ZeroMQ clients" \
       org.opencontainers.image.source="https://github.com/balsa-broker/balsa" \
       org.opencontainers.image.documentation="https://github.com/balsa-broker/balsa/blob/main/docs/image.md" \
       org.opencontainers.image.licenses="Apache-2.0" \

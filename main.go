@@ -1,4 +1,4 @@
-// Command balsa is a replicated message broker for Kafka, AMQP and RocketMQ clients, in one static binary.
+// Command balsa is a replicated message broker for Kafka, AMQP, RocketMQ and ZeroMQ clients, in one static binary.
 package main
 
 import (

@@ -169,7 +169,7 @@ var brokerSettings = []*Setting{
 
 	// Connections and requests.
 	brokerRow("connections.max.idle.ms", Long, ReadOnly, "600000", "Idle connections are closed after this time. -1 keeps them open.").with(orForever()).onceAccepted("0"),
-	brokerRow("max.connections", Int, ClusterWide, "12000", "The maximum number of Kafka, AMQP and RocketMQ connections to a broker, combined. HTTP requests are counted separately against the same limit.").
+	brokerRow("max.connections", Int, ClusterWide, "12000", "The maximum number of Kafka, AMQP, RocketMQ and ZeroMQ connections to a broker, combined. HTTP requests are counted separately against the same limit.").
 		differs(maxInt, "Balsa gives every resource a finite limit.").with(atLeast(1)).onceAccepted("0"),
 	brokerRow("max.connections.per.ip", Int, ClusterWide, maxInt, "The maximum number of client connections to a broker from one IP address. 0 is allowed only if max.connections.per.ip.overrides is set.").with(atLeast(0)),
 	brokerRow("max.connections.per.ip.overrides", String, ClusterWide, "", "Per-address overrides of max.connections.per.ip, such as `127.0.0.1:200,...`.").with(addresses()),

@@ -11,7 +11,7 @@ maintainer: The Balsa authors <balsa-broker@users.noreply.github.com>
 vendor: Balsa
 license: Apache-2.0
 description: |
-  replicated message broker for Kafka, AMQP and RocketMQ clients
+  replicated message broker for Kafka, AMQP, RocketMQ and ZeroMQ clients
   Balsa serves topics through the Kafka protocol and queues through
   AMQP, the protocol of RabbitMQ. It is one static binary without
   external dependencies. Partitions and queues are replicated with Raft, and

@@ -9,7 +9,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/memory"
 )
 
-// This file applies the broker's memory budget to the complete messages of AMQP and RocketMQ clients.
+// This file applies the broker's memory budget to the complete messages of AMQP, RocketMQ and ZeroMQ clients.
 
 // unreadTime is how long a write must have taken before its client can be closed.
 const unreadTime = 3 * time.Second

@@ -1,5 +1,5 @@
 // Package listener is the entry point of every client connection. It accepts connections, applies the connection limits, runs the TLS
-// handshake, detects the protocol, and hands the connection to that protocol's front end (Kafka, AMQP, RocketMQ or HTTP). It also owns what the front ends
+// handshake, detects the protocol, and hands the connection to that protocol's front end. It also owns what the front ends
 // share: client quotas, and the memory budget for input that clients have only partly sent.
 //
 // docs/design/listener.md explains the design.
@@ -94,7 +94,7 @@ func (s *Server) Collectors() []prometheus.Collector {
 	}
 	return []prometheus.Collector{
 		prometheus.NewGaugeFunc(
-			prometheus.GaugeOpts(opts("connections", "Open Kafka, AMQP and RocketMQ connections, which count against max.connections.")),
+			prometheus.GaugeOpts(opts("connections", "Open client connections except HTTP, which count against max.connections.")),
 			func() float64 { return float64(s.Connections()) }),
 		prometheus.NewGaugeFunc(
 			prometheus.GaugeOpts(opts("partial_input_bytes", "Memory for requests, messages and AMQP transactions that clients have partly sent.")),

@@ -1,6 +1,6 @@
 apiVersion: v2
 name: balsa
-description: A replicated message broker for Kafka, AMQP and RocketMQ clients
+description: A replicated message broker for Kafka, AMQP, RocketMQ and ZeroMQ clients
 type: application
 version: 0.1.0
 # "-0" admits the versions of managed clusters, such as v1.31.2-eks-7f9249a.
