@@ -73,6 +73,7 @@ var sections = slices.Concat(figureSections, []section{
 	check("bytes", "Write amplification", 8, diskBytes),
 	check("shapes", "Many queues, short-lived clients and single messages, compared with RabbitMQ", 400, compareShapes),
 	check("amqp10", "One queue with AMQP 1.0, compared with RabbitMQ and with AMQP 0-9-1", 400, compareAMQP10),
+	check("zeromq", "ZeroMQ sockets, compared with zmq.proxy", 240, compareZeroMQ),
 	check("rocketmq-sync", "Compared with RocketMQ with SYNC_FLUSH", 340, rocketMQ("rocketmq-sync", true)).withJVM(5),
 	check("create", "Creation of topics, compared with Apache Kafka", 30, compareCreation),
 	check("mirror", "A move from Apache Kafka, compared with MirrorMaker 2", 300, compareMirrors),
@@ -135,7 +136,7 @@ func main() {
 	flag.BoolVar(&o.short, "short", false, "a trial run with fewer rounds and less data")
 	flag.IntVar(&o.size, "size", 0,
 		"number of queues, partitions or clients for the sections sizing, shapes, create, sleeping, overload, "+
-			"fleet, standby, moves, rebuild, backup and restore")
+			"fleet, standby, moves, rebuild, backup and restore, or of messages for the section zeromq")
 	flag.IntVar(&o.records, "records", 0, "number of records for the sections pipeline and compaction")
 	flag.IntVar(&o.movedMiB, "move-mib", 0, "MiB to reassign in the section move")
 	flag.IntVar(&o.historyMiB, "tiered-mib", 0, "MiB to write in the sections tiered-upload, tiered-read and tiered-move")

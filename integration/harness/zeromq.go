@@ -1,0 +1,46 @@
+package harness
+
+import (
+	"context"
+	"fmt"
+	"os/exec"
+	"strconv"
+	"strings"
+)
+
+// AllowZeroMQ lets the brokers open ZeroMQ ports and connect to peers on loopback, from their next Start on.
+func (c *Cluster) AllowZeroMQ() {
+	for _, n := range c.Nodes {
+		n.Set = append(n.Set, "balsa.zeromq.listen=127.0.0.1:1024-65000", "balsa.zeromq.connect.hosts=127.0.0.1",
+			fmt.Sprint("balsa.zeromq.port.offset=", n.ID-1))
+	}
+}
+
+// ZeroMQAddr returns the broker's address for a port from BindZeroMQ.
+func (n *Node) ZeroMQAddr(port int) string { return fmt.Sprint("tcp://127.0.0.1:", port+n.ID-1) }
+
+// BindZeroMQ runs `balsa zeromq bind` with the given flags, and returns the port that it chose.
+func (c *Cluster) BindZeroMQ(ctx context.Context, flags ...string) (int, error) {
+	port, err := consecutivePorts(len(c.Nodes))
+	if err != nil {
+		return 0, err
+	}
+	args := []string{"zeromq", "bind", strconv.Itoa(port), "--brokers", strings.Join(c.Bootstrap(), ",")}
+	if out, err := exec.CommandContext(ctx, c.o.Binary, append(args, flags...)...).CombinedOutput(); err != nil {
+		return 0, fmt.Errorf("balsa zeromq bind: %w: %s", err, out)
+	}
+	return port, nil
+}
+
+// consecutivePorts returns the first of n consecutive free ports.
+func consecutivePorts(n int) (int, error) {
+	for {
+		ports, err := FreePorts(n)
+		if err != nil {
+			return 0, err
+		}
+		if ports[n-1] == ports[0]+n-1 {
+			return ports[0], nil
+		}
+	}
+}
