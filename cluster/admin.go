@@ -244,7 +244,7 @@ func (ad *Admin) AlterConfigs(
 			return meta.ErrUnknownTopic
 		}
 		if replaceAll {
-			set = keepManaged(t, set)
+			set = keepHold(t, set)
 		}
 		set = meta.KeepRegistry(t.Configs, set, replaceAll)
 		next := meta.Altered(t.Configs, set, replaceAll)
@@ -344,16 +344,13 @@ func (ad *Admin) ProducerIDs(ctx context.Context) (first int64, count int, err e
 	return ids.First, int(ids.Count), nil
 }
 
-// keepManaged adds a topic's hold and its ZeroMQ endpoints to the settings that replace all of its own, unless they
-// name them. A tool that applies the desired settings knows nothing of the commands that manage these.
-func keepManaged(t *meta.Topic, set map[string]*string) map[string]*string {
-	kept := map[string]*string{}
-	if t.OnHold() {
-		kept[config.RestoreHold] = new(t.Configs[config.RestoreHold])
+// keepHold adds a topic's hold to the settings that replace all of its own, unless they name the hold. A tool that
+// applies the desired settings knows nothing of a restore.
+func keepHold(t *meta.Topic, set map[string]*string) map[string]*string {
+	if !t.OnHold() {
+		return set
 	}
-	if endpoints := t.Configs[config.ZeroMQEndpoints]; endpoints != "" {
-		kept[config.ZeroMQEndpoints] = &endpoints
-	}
+	kept := map[string]*string{config.RestoreHold: new(t.Configs[config.RestoreHold])}
 	maps.Copy(kept, set)
 	return kept
 }

@@ -360,6 +360,7 @@ func (c SetTopicConfigs) apply(e *edit) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	c.keepEndpoints(t, configs)
 	if err := CheckRegistryTopic(configs, len(t.Partitions), t.Internal); err != nil {
 		return nil, err
 	}

@@ -40,3 +40,11 @@ func (i *Image) CheckEndpoints(topic string, configs map[string]string) error {
 	}
 	return nil
 }
+
+// keepEndpoints adds a topic's endpoints to its next settings, unless the command names them. A client may replace all
+// settings without the permission to change this one.
+func (c SetTopicConfigs) keepEndpoints(t *Topic, next map[string]string) {
+	if _, named := c.Set[config.ZeroMQEndpoints]; !named && t.Configs[config.ZeroMQEndpoints] != "" {
+		next[config.ZeroMQEndpoints] = t.Configs[config.ZeroMQEndpoints]
+	}
+}

@@ -134,10 +134,13 @@ func changesRegistryOwner(t *meta.Topic, configs reflect.Value) bool {
 	return false
 }
 
-// changesEndpoints is like changesRegistryOwner for config.ZeroMQEndpoints.
+// changesEndpoints is like changesRegistryOwner for config.ZeroMQEndpoints. It removes an unchanged value from the
+// request, because that value could undo a concurrent change.
 func changesEndpoints(t *meta.Topic, configs reflect.Value) bool {
+	others := reflect.MakeSlice(configs.Type(), 0, configs.Len())
 	for _, c := range configs.Seq2() {
 		if c.FieldByName("Name").String() != config.ZeroMQEndpoints {
+			others = reflect.Append(others, c)
 			continue
 		}
 		op, value := c.FieldByName("Op"), c.FieldByName("Value").Interface().(*string)
@@ -146,6 +149,7 @@ func changesEndpoints(t *meta.Topic, configs reflect.Value) bool {
 			return true
 		}
 	}
+	configs.Set(others)
 	return false
 }
 

@@ -1,6 +1,7 @@
 package zeromq
 
 import (
+	"cmp"
 	"errors"
 	"sync"
 
@@ -33,10 +34,9 @@ func (r *confirmer) message(m zmtp.Message, tooLarge error) error {
 		return err
 	}
 	a := &answer{owner: r, envelope: envelope}
-	r.c.unconfirmed.bytes.Add(a.cost())
-	r.mu.Lock()
-	r.pending = append(r.pending, a)
-	r.mu.Unlock()
+	if !r.expect(a) {
+		return nil
+	}
 	if tooLarge != nil {
 		a.Confirmed([]uint64{0}, tooLarge)
 		return nil
@@ -44,12 +44,32 @@ func (r *confirmer) message(m zmtp.Message, tooLarge error) error {
 	return r.c.store(body, wire.Properties{}, a)
 }
 
+// expect returns false while the connection drains. A message is then not stored, because its sender would get no answer
+// and repeat it.
+func (r *confirmer) expect(a *answer) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.c.draining.Load() {
+		return false
+	}
+	r.c.unconfirmed.bytes.Add(a.cost())
+	r.pending = append(r.pending, a)
+	return true
+}
+
+func (r *confirmer) busy() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return len(r.pending) > 0
+}
+
 // Confirmed implements queue.Confirmer.
 func (a *answer) Confirmed(sizes []uint64, err error) {
 	r, text := a.owner, "stored"
 	r.c.Confirmed(sizes, err)
-	if errors.Is(err, rpc.ErrUnknownOutcome) { // Neither answer would be true.
-		r.c.end(err)
+	// Neither answer is true of an unknown outcome. The engine also confirms what it discards with a deleted queue.
+	if _, deleted := r.c.e.topic(); deleted != nil || errors.Is(err, rpc.ErrUnknownOutcome) {
+		r.c.end(cmp.Or(deleted, err))
 		return
 	}
 	if err != nil {

@@ -97,14 +97,16 @@ func (c *conn) run() {
 	writer.Wait()
 }
 
-// drain makes the writer close only the broker's side of the connection. The peer then disconnects, and the reader
-// still gets the messages and receipts that were in transit.
+// drain makes the writer finish the open exchanges, and then close only the broker's side of the connection. The peer
+// disconnects in turn, and the reader still gets the messages that were in transit.
 func (c *conn) drain() {
 	if !c.draining.Swap(true) {
-		time.AfterFunc(drainTime, func() { c.end(net.ErrClosed) })
+		c.endSoon()
 		c.wake()
 	}
 }
+
+func (c *conn) endSoon() { time.AfterFunc(drainTime, func() { c.end(net.ErrClosed) }) }
 
 // check is called every checkInterval, always by the same goroutine.
 func (c *conn) check() {

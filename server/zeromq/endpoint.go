@@ -32,7 +32,7 @@ type endpoint struct {
 
 var (
 	errContested   = errors.New("several topics have this endpoint; remove it and add it again")
-	errNoTopic     = errors.New("the topic is deleted, is internal, or has the name of another queue")
+	errNoTopic     = errors.New("the topic is deleted, internal or a temporary queue, or it has the name of another queue")
 	errConnections = errors.New("the broker has reached a limit on connections or on their rate")
 )
 
@@ -52,7 +52,7 @@ func newEndpoint(s *Server, t *meta.Topic, setting config.Endpoint) *endpoint {
 // refer to the topic that has the endpoint.
 func (e *endpoint) topic() (*meta.Topic, error) {
 	t := e.s.Queues.Node.Image().Queue(e.queue.VHost, e.queue.Name)
-	if t == nil || t.ID != e.topicID || strings.HasPrefix(e.queue.Name, queue.ReplyTo) {
+	if t == nil || t.ID != e.topicID || t.Temporary() || strings.HasPrefix(e.queue.Name, queue.ReplyTo) {
 		return nil, errNoTopic
 	}
 	return t, nil

@@ -27,12 +27,31 @@ func signal(c chan<- struct{}) {
 // write is the writer goroutine.
 func (c *conn) write() {
 	defer c.recoverPanic()
+	switch err := c.writeUntilDrained(); {
+	case isDisconnect(err):
+		c.endSoon() // The peer's last messages and receipts may still be unread.
+	case err != nil:
+		c.end(err)
+	default:
+		if socket, ok := c.link.Socket.(interface{ CloseWrite() error }); ok {
+			_ = socket.CloseWrite()
+		}
+	}
+}
+
+func (c *conn) writeUntilDrained() (err error) {
 	var resume <-chan time.Time // set while the consumer's quota is exceeded
+	var giveUp <-chan time.Time // set while draining
 	var pause time.Duration
 	if c.socketType.reads {
 		pause = c.throttle(meta.QuotaConsumerRate, 0) // Other connections may have used up the quota.
 	}
-	for c.wake(); !c.draining.Load(); {
+	for c.wake(); err == nil; {
+		if draining := c.draining.Load(); draining && !c.role.busy() {
+			return nil
+		} else if draining && giveUp == nil {
+			giveUp = time.After(drainTime / 2)
+		}
 		if pause > 0 {
 			resume, pause = time.After(pause), 0
 		}
@@ -40,26 +59,19 @@ func (c *conn) write() {
 		case <-c.wakeups:
 		case <-resume:
 			resume = nil
+		case <-giveUp:
+			return nil
 		case <-c.ctx.Done():
-			return
+			return c.ctx.Err()
 		}
-		var err error
 		if pong := c.pong.Swap(nil); pong != nil {
 			err = c.send(*pong)
 		}
-		if err == nil && resume == nil && !c.draining.Load() {
+		if err == nil && resume == nil {
 			pause, err = c.writeOutput()
 		}
-		if isDisconnect(err) {
-			c.drain() // The peer's last messages and receipts may still be unread.
-		} else if err != nil {
-			c.end(err)
-			return
-		}
 	}
-	if socket, ok := c.link.Socket.(interface{ CloseWrite() error }); ok {
-		_ = socket.CloseWrite()
-	}
+	return err
 }
 
 // writeOutput writes what the role has, and returns how long deliveries must then pause.
@@ -85,8 +97,8 @@ func (c *conn) writeOutput() (pause time.Duration, err error) {
 }
 
 // take returns the next deliveries for the writer, and makes it come back for more.
-func (c *conn) take(from queue.Consumer) []queue.Delivery {
-	list := from.Take(takeAtOnce)
+func (c *conn) take(from queue.Consumer, limit int) []queue.Delivery {
+	list := from.Take(limit)
 	if len(list) > 0 {
 		c.wake()
 	}

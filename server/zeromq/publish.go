@@ -2,20 +2,23 @@ package zeromq
 
 import (
 	"context"
+	"errors"
 	"sync/atomic"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/memory"
+	"github.com/balsa-broker/balsa/internal/retry"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/protocol/zmtp"
 	"github.com/balsa-broker/balsa/service/queue"
-	"github.com/balsa-broker/balsa/service/queue/message"
 	"github.com/balsa-broker/balsa/service/queue/refusal"
 )
 
 const (
 	// messageCost is the memory that an unconfirmed message needs in addition to its contents.
 	messageCost = 128
+	// sizeBytes is about what a frame adds to sizesHeader.
+	sizeBytes = 4
 	// The bounds of a connection's unconfirmed bytes, at which the broker stops reading from it.
 	minWindow, maxWindow = 16 << 10, 4 << 20
 )
@@ -59,12 +62,13 @@ func (c *conn) store(body zmtp.Message, properties wire.Properties, to queue.Con
 	if err := c.mayPublish(&c.publisher, m); err != nil {
 		return err
 	}
-	return c.publish(m, to, func(tag uint64) error { return c.s.Queues.PublishTo(c.destination, key, m, to, tag) })
+	size := len(body.Data) + sizeBytes*len(body.Sizes) + len(m.Properties)
+	return c.publish(size, to, func(tag uint64) error { return c.s.Queues.PublishTo(c.destination, key, m, to, tag) })
 }
 
 // publish calls enqueue when the broker has room for a message. The tag is the size that counts as unconfirmed.
-func (c *conn) publish(m *message.Message, to queue.Confirmer, enqueue func(tag uint64) error) error {
-	size := m.Size() + messageCost
+func (c *conn) publish(size int, to queue.Confirmer, enqueue func(tag uint64) error) error {
+	size += messageCost
 	if pool := &c.s.Queues.Memory.Publishes; size > memory.Small || pool.Full() {
 		if !c.link.TryAdmit(size, c.unconfirmed.bytes.Load() == 0) {
 			if err := c.link.Admit(c.ctx, size); err != nil {
@@ -74,10 +78,23 @@ func (c *conn) publish(m *message.Message, to queue.Confirmer, enqueue func(tag 
 		defer pool.Release(int64(size))
 	}
 	c.unconfirmed.bytes.Add(int64(size))
-	if refused := enqueue(uint64(size)); refused != nil {
+	refused := enqueue(uint64(size))
+	for isTransient(refused) && retry.Sleep(c.ctx, checkInterval) == nil {
+		if t, err := c.e.topic(); err == nil { // An operator may have turned the validation off.
+			c.destination = t
+		}
+		refused = enqueue(uint64(size))
+	}
+	if refused != nil {
 		to.Confirmed([]uint64{uint64(size)}, refused)
 	}
 	return nil
+}
+
+// isTransient reports whether a message was refused only because the schema registry is unavailable.
+func isTransient(err error) bool {
+	e, ok := errors.AsType[*refusal.Error](err)
+	return ok && e.Kind == refusal.Unavailable
 }
 
 // Confirmed implements queue.Confirmer.

@@ -10,7 +10,6 @@ import (
 	"github.com/balsa-broker/balsa/protocol/zmtp"
 	"github.com/balsa-broker/balsa/service/queue"
 	"github.com/balsa-broker/balsa/service/queue/message"
-	"github.com/balsa-broker/balsa/service/queue/rpc"
 )
 
 // replier is the role for REP sockets, which get one request at a time. The reply settles the request.
@@ -81,17 +80,13 @@ func (r *replier) reply(to *request, body zmtp.Message) error {
 	if err := c.mayPublish(&c.publisher, m); err != nil {
 		return c.drop(err)
 	}
-	err := c.publish(m, c, func(tag uint64) error {
+	return c.publish(m.Size(), c, func(tag uint64) error {
 		routed, err := c.s.Queues.Route(c.e.queue.VHost, m, nil, c, tag)
 		if err == nil && !routed {
 			return fmt.Errorf("the reply queue %q does not exist", to.replyTo)
 		}
 		return err
 	})
-	if err != nil || rpc.IsMailbox(to.replyTo) { // A client's frozen broker must not hold up the worker.
-		return err
-	}
-	return c.unconfirmed.await(c.ctx, 0) // A reply to a queue is stored before its request is removed.
 }
 
 // close counts a failed delivery if the peer has disconnected, so that a request cannot crash workers forever.

@@ -68,7 +68,12 @@ func (r *requester) message(m zmtp.Message, tooLarge error) error {
 }
 
 func (r *requester) appendOutput(b []byte) (_ []byte, deliveries int, _ error) {
-	for _, d := range r.c.take(r.mailbox) {
+	for len(b) < writeBuffer { // A mailbox can hold more than should be copied at once.
+		list := r.c.take(r.mailbox, 1)
+		if len(list) == 0 {
+			break
+		}
+		d := &list[0]
 		id, err := base64.RawURLEncoding.AppendDecode(nil, message.Property(d.Message.Properties, "correlation_id"))
 		if err != nil || len(id) < 8 || !zmtp.IsEnvelope(id[8:]) {
 			_ = r.c.drop(errReplyID)
@@ -85,5 +90,7 @@ func (r *requester) appendOutput(b []byte) (_ []byte, deliveries int, _ error) {
 	}
 	return b, deliveries, nil
 }
+
+func (r *requester) busy() bool { return r.answered != r.requests.Load() }
 
 func (r *requester) close() { r.mailbox.Close() }

@@ -18,6 +18,7 @@ type role interface {
 	// The writer goroutine calls these methods. Only deliveries count against the consumer's quota.
 	appendOutput(b []byte) (_ []byte, deliveries int, err error)
 	written()
+	busy() bool // an answer or a receipt is outstanding
 
 	tick()  // every checkInterval, concurrently with all other methods
 	close() // after both goroutines have ended
@@ -30,6 +31,7 @@ func (passive) message(zmtp.Message, error) error          { return nil }
 func (passive) command(zmtp.Command) error                 { return nil }
 func (passive) appendOutput(b []byte) ([]byte, int, error) { return b, 0, nil }
 func (passive) written()                                   {}
+func (passive) busy() bool                                 { return false }
 func (passive) tick()                                      {}
 func (passive) close()                                     {}
 

@@ -12,6 +12,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -42,7 +43,8 @@ type Options struct {
 // Server serves the ZeroMQ endpoints of one broker. All methods are safe for concurrent use.
 type Server struct {
 	Options
-	metrics *metrics
+	metrics           *metrics
+	subscriptionBytes atomic.Int64 // of all subscribers
 
 	ctx     context.Context // ends when Close is called
 	cancel  context.CancelFunc

@@ -2,12 +2,14 @@ package zeromq
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"sync/atomic"
 
 	iradix "github.com/hashicorp/go-immutable-radix"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/protocol/zmtp"
 	"github.com/balsa-broker/balsa/service/queue"
 )
@@ -30,6 +32,7 @@ type subscriber struct {
 	consumer queue.Consumer
 	// prefixes is a set, because peers send every repeated subscription but only its last cancellation.
 	prefixes atomic.Pointer[iradix.Tree]
+	bytes    int64 // the memory of the prefixes
 }
 
 func openSubscriber(c *conn, t *meta.Topic) (_ role, err error) {
@@ -60,26 +63,34 @@ func (s *subscriber) command(c zmtp.Command) error {
 }
 
 func (s *subscriber) change(prefix []byte, subscribe bool) error {
-	tree, cost := s.prefixes.Load(), len(prefix)+subscriptionCost
+	tree, cost := s.prefixes.Load(), int64(len(prefix)+subscriptionCost)
 	switch _, known := tree.Get(prefix); {
 	case known == subscribe:
 	case known:
 		tree, _, _ = tree.Delete(prefix)
-		s.c.link.Memory.Release(cost)
+		s.charge(-cost)
 	case tree.Len() == maxSubscriptions || len(prefix) > maxKey:
 		return errSubscriptions
+	case s.bytes > memory.Small && s.c.s.subscriptionBytes.Load() > s.c.s.Queues.Memory.Deliveries.Limit()/4:
+		return errors.New("the broker has no memory for more subscriptions")
 	default:
-		if err := s.c.link.Memory.Take(s.c.ctx, cost); err != nil {
-			return err
-		}
+		s.charge(cost)
 		tree, _, _ = tree.Insert(bytes.Clone(prefix), nil)
 	}
 	s.prefixes.Store(tree)
 	return nil
 }
 
+// charge counts subscriptions in the pool Deliveries. In the budget for partial input, they would look like a stalled
+// message.
+func (s *subscriber) charge(bytes int64) {
+	s.bytes += bytes
+	s.c.s.subscriptionBytes.Add(bytes)
+	s.c.s.Queues.Memory.Deliveries.Release(-bytes)
+}
+
 func (s *subscriber) appendOutput(b []byte) (_ []byte, deliveries int, _ error) {
-	list := s.c.take(s.consumer)
+	list := s.c.take(s.consumer, takeAtOnce)
 	if len(list) == 0 {
 		return b, 0, nil
 	}
@@ -96,4 +107,7 @@ func (s *subscriber) appendOutput(b []byte) (_ []byte, deliveries int, _ error) 
 	return b, deliveries, nil
 }
 
-func (s *subscriber) close() { s.consumer.Close() }
+func (s *subscriber) close() {
+	s.consumer.Close()
+	s.charge(-s.bytes)
+}

@@ -48,13 +48,13 @@ func (w *worker) attach() error {
 }
 
 func (w *worker) takeLocked() []queue.Delivery {
-	if w.consumer == nil {
+	if w.consumer == nil || w.c.draining.Load() {
 		return nil
 	}
 	if len(w.held) == 0 {
 		w.since = time.Now()
 	}
-	list := w.c.take(w.consumer)
+	list := w.c.take(w.consumer, takeAtOnce)
 	for i := range list {
 		w.held = append(w.held, list[i].Number)
 	}
@@ -70,11 +70,18 @@ func (w *worker) settleLocked(upTo uint64, o queue.Outcome) int {
 	n := len(w.held) - int(w.sent-upTo)
 	if w.consumer != nil {
 		w.consumer.Settle(o, w.held[:n]...)
-	} else {
+	}
+	if w.consumer == nil || w.c.draining.Load() { // The writer waits until the peer holds nothing.
 		w.c.wake()
 	}
 	w.held, w.since = w.held[n:], time.Now()
 	return n
+}
+
+func (w *worker) busy() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return len(w.held) > 0
 }
 
 func (w *worker) tick() {
