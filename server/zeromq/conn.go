@@ -45,6 +45,7 @@ type conn struct {
 
 	input
 	pong           atomic.Pointer[[]byte] // a PONG for the writer
+	lastWrite      int                    // the size of the writer's last output
 	unconfirmed    unconfirmed
 	received, sent atomic.Int64
 }

@@ -10,8 +10,9 @@ import (
 
 const (
 	// takeAtOnce is the most deliveries in one write.
-	takeAtOnce  = 512
-	writeBuffer = 64 << 10
+	takeAtOnce = 4096
+	// The bounds of the buffer with which a write starts.
+	minWrite, maxWrite = 4 << 10, 1 << 20
 )
 
 // wake makes the writer look for output. It never blocks.
@@ -79,12 +80,13 @@ func (c *conn) writeOutput() (pause time.Duration, err error) {
 	if err := c.awaitLease(); err != nil {
 		return 0, err
 	}
-	buffer := buffers.Get(writeBuffer)
+	buffer := buffers.Get(min(max(2*c.lastWrite, minWrite), maxWrite))
 	defer buffers.Put(buffer)
 	b, deliveries, err := c.role.appendOutput((*buffer)[:0])
 	if err != nil || len(b) == 0 {
 		return 0, err
 	}
+	c.lastWrite = len(b)
 	if deliveries > 0 {
 		c.s.metrics.delivered.Add(float64(deliveries))
 		pause = c.throttle(meta.QuotaConsumerRate, len(b))

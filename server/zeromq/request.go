@@ -68,7 +68,7 @@ func (r *requester) message(m zmtp.Message, tooLarge error) error {
 }
 
 func (r *requester) appendOutput(b []byte) (_ []byte, deliveries int, _ error) {
-	for len(b) < writeBuffer { // A mailbox can hold more than should be copied at once.
+	for len(b) < maxWrite { // A mailbox can hold more than should be copied at once.
 		list := r.c.take(r.mailbox, 1)
 		if len(list) == 0 {
 			break

@@ -108,7 +108,11 @@ func (p *partitionConsumer) take(list []rpc.Delivery, limit int) []rpc.Delivery 
 		return list
 	}
 	n := min(limit-len(list), len(p.buffer))
-	list = append(list, p.buffer[:n]...)
+	if len(list) == 0 && n == len(p.buffer) {
+		list = p.buffer
+	} else {
+		list = append(list, p.buffer[:n]...)
+	}
 	p.dropLocked(n)
 	if p.consumer.o.link {
 		p.consumer.credit.Add(-int64(n))
@@ -124,10 +128,12 @@ func (p *partitionConsumer) dropLocked(n int) {
 		size += p.buffer[i].Message.Size()
 	}
 	p.session.s.buffered.Release(int64(size))
-	clear(p.buffer[:n])
-	if p.buffer = p.buffer[n:]; len(p.buffer) == 0 {
-		p.buffer = nil
+	if n == len(p.buffer) {
+		p.buffer = nil // It is not cleared, because take may have handed it over.
+		return
 	}
+	clear(p.buffer[:n])
+	p.buffer = p.buffer[n:]
 }
 
 // storedOutcomes maps outcomes to the ledger's values. queueConsumer.Settle has already resolved Nacked.

@@ -1,9 +1,11 @@
 package consumer
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
@@ -26,6 +28,7 @@ type deliveryPoller struct {
 	feed        uint64
 	poll        uint64
 	sent        time.Time         // when the last poll was sent
+	series      []rpc.Delivery    // see readSeries
 	names       map[string]string // interned exchange names and routing keys
 }
 
@@ -149,24 +152,46 @@ func (k *deliveryPoller) receiveFor(x *session, epoch int32, number uint64, open
 			}
 			continue
 		}
-		id, d := rpc.ReadDelivery(r, k.intern)
-		if r.Bad {
-			return false
+		id := k.readSeries(r)
+		if x != nil && !r.Bad {
+			if c := x.receiveSeriesLocked(id, k.series); c != nil {
+				wake = append(wake, c)
+			}
 		}
-		if x == nil {
-			continue
-		}
-		if c := x.receiveLocked(id, d); c != nil && (len(wake) == 0 || wake[len(wake)-1] != c) {
-			wake = append(wake, c)
+		clear(k.series)
+	}
+	return !r.Bad
+}
+
+// readSeries reads consecutive deliveries for one consumer into k.series. The caller has read the first byte.
+func (k *deliveryPoller) readSeries(r *binfields.Reader) (consumer uint64) {
+	for k.series = k.series[:0]; ; r.Byte() {
+		consumer, d := rpc.ReadDelivery(r, k.intern)
+		k.series = append(k.series, d)
+		if next := *r; next.Byte() != rpc.ItemMessage || next.Uvarint() != consumer {
+			return consumer
 		}
 	}
-	return true
+}
+
+// receiveSeriesLocked is receiveLocked for several deliveries. It grows the buffer only once.
+func (x *session) receiveSeriesLocked(id uint64, series []rpc.Delivery) (wake *queueConsumer) {
+	if p := x.parts[id]; p != nil && cap(p.buffer)-len(p.buffer) < len(series) {
+		p.buffer = slices.Grow(p.buffer, max(len(series), len(p.buffer)))
+	}
+	for i := range series {
+		wake = cmp.Or(x.receiveLocked(id, series[i]), wake)
+	}
+	return wake
 }
 
 // maxNames bounds the names that a poller interns.
 const maxNames = 10_000
 
 func (k *deliveryPoller) intern(b []byte) string {
+	if len(b) == 0 {
+		return ""
+	}
 	if s, ok := k.names[string(b)]; ok {
 		return s
 	}

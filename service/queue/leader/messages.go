@@ -59,6 +59,9 @@ func (m *messageCache) read(l *Leadership, offset, end int64) (stored, error) {
 	if err != nil {
 		return stored{}, err
 	}
+	if i := offset - b.base; i < int64(len(b.stored)) && b.stored[i].offset == offset { // Most batches have no gaps.
+		return b.stored[i], nil
+	}
 	i, ok := slices.BinarySearchFunc(b.stored, offset, func(s stored, offset int64) int { return int(s.offset - offset) })
 	if !ok {
 		return stored{}, rpc.ErrNoMessage

@@ -27,7 +27,7 @@ func AppendRecord(dst []byte, timestampDelta int64, offsetDelta int32, key []byt
 	}
 	properties := m.Properties
 	if len(properties) < 2 {
-		properties = []byte{0, 0}
+		properties = noProperties
 	}
 	var text *textHeaders
 	if binary.BigEndian.Uint16(properties)&(flagHeaders|flagPriority|flagExpiration) != 0 || len(m.Sections) > 0 {
@@ -97,7 +97,10 @@ func appendNullable(dst, b []byte) []byte {
 	return appendBytes(dst, b)
 }
 
-var emptyTable = fieldtable.Append(nil, nil)
+var (
+	emptyTable   = fieldtable.Append(nil, nil)
+	noProperties = []byte{0, 0}
+)
 
 func appendBytes[T string | []byte](dst []byte, b T) []byte {
 	return append(binary.AppendVarint(dst, int64(len(b))), b...)

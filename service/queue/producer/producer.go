@@ -115,6 +115,9 @@ func (o *batch) add(key []byte, m *message.Message, c message.Confirmer, tag uin
 		return false
 	}
 	o.unshare()
+	if o.count > 0 { // The first message may be large, and often stays alone.
+		o.reserve(len(o.data) + m.Size() + recordOverhead)
+	}
 	if len(o.data) == 0 {
 		o.data = append(o.data, make([]byte, record.HeaderSize)...)
 	}
