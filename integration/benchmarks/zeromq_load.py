@@ -47,7 +47,9 @@ def receive(kind: int, address: str, sender: Connection) -> None:
         socket.send(message)
         return message
 
-    recv: Callable[[], bytes] = echo if kind == zmq.REP else socket.recv
+    recv: Callable[[], bytes] = socket.recv
+    if kind == zmq.REP:
+        recv = echo
     recv()
     sender.send(None)
     while recv() != START:
@@ -77,7 +79,9 @@ def load(pattern: str, front: str, back: str, count: int) -> None:
         latencies.append(time.perf_counter() - sent)
 
     # The base class has the compiled method. Its wrapper in Python would slow the sender down.
-    send: Callable[[bytes], object] = request if kind == zmq.REQ else super(zmq.Socket, socket).send
+    send: Callable[[bytes], object] = super(zmq.Socket, socket).send
+    if kind == zmq.REQ:
+        send = request
     while not reports.poll(0.05):
         send(b"probe")
     reports.recv()
