@@ -83,7 +83,7 @@ lint-fast: ## run only gofumpt and go vet
 	  if [ -n "$$unformatted" ]; then echo "not formatted (make fmt):"; echo "$$unformatted"; exit 1; fi
 	$(GO) vet -tags integration,benchmarks,robustness ./...
 
-vet: ## run go vet on the test modules, which lint does not cover, and pyflakes on the Python programs
+vet: ## run go vet on the test modules, which lint does not cover, and pyflakes and mypy on the Python programs
 	$(GO) -C examples/gotest vet ./...
 	CGO_ENABLED= $(GO) -C integration/clients vet ./...
 	for module in integration/clients/rocketmq integration/clients/rocketmq/tagged \
@@ -91,6 +91,9 @@ vet: ## run go vet on the test modules, which lint does not cover, and pyflakes 
 	  $(GO) -C $$module vet ./...; done
 	@if command -v pyflakes3 >/dev/null; then pyflakes3 $$(git ls-files '*.py') </dev/null; \
 	  else echo "SKIP: pyflakes3 is not installed"; fi
+	@if /usr/bin/python3 -c 'import mypy, zmq' 2>/dev/null; then \
+	  /usr/bin/python3 -m mypy --strict --cache-dir=/dev/null examples/zeromq integration/clients/runtimes/zeromq; \
+	  else echo "SKIP: mypy or python3-zmq is not installed"; fi
 
 cross: ## type-check and vet the sources for Linux, macOS and Windows
 	$(GO) -C internal/tools test ./cross
@@ -134,7 +137,7 @@ clients: build ## test common Kafka and RabbitMQ client libraries (docs/ecosyste
 	$(CHECK) $@ -- $(CLIENTS)
 
 # A test skips and says so if its tools are missing, or if Maven Central or the npm registry is unreachable.
-runtimes: build ## test the Java, Node.js and AMQP 1.0 clients and examples, with and without TLS, while brokers are killed (needs mvn and npm)
+runtimes: build ## test the Java, Node.js, AMQP 1.0 and ZeroMQ clients and examples, with and without TLS, while brokers are killed (needs mvn and npm)
 	$(CHECK) $@ -- $(RUNTIMES)
 
 # The tests run in a network namespace. They skip and say so if they cannot create one, or if Java or Maven is missing.

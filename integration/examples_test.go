@@ -3,7 +3,6 @@
 package integration
 
 import (
-	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -86,54 +85,13 @@ func TestExamples(t *testing.T) {
 	}
 }
 
-// zeroMQSender sends one message through a REQ socket and one through a PUSH socket, and prints the reply to the first.
-const zeroMQSender = `
-import sys, zmq
-context = zmq.Context()
-request, push = context.socket(zmq.REQ), context.socket(zmq.PUSH)
-request.connect(sys.argv[1])
-request.send(b"requested")
-print(request.recv().decode())
-push.connect(sys.argv[2])
-push.send_multipart([b"push", b"ed"])
-context.destroy(linger=-1)
-`
-
-func TestZeroMQBridge(t *testing.T) {
-	t.Parallel()
-	python := pythonWith(t, "zmq", "pika")
-	cluster := harness.StartForTest(t, harness.Options{Nodes: 1})
-	ports, err := harness.FreePorts(2)
-	testkit.Must(t, err)
-	rep, pull := fmt.Sprint("tcp://127.0.0.1:", ports[0]), fmt.Sprint("tcp://127.0.0.1:", ports[1])
-	bridge := exec.CommandContext(t.Context(), python, filepath.Join("..", "examples", "python", "zeromq_bridge.py"),
-		"amqp://"+cluster.Bootstrap()[0], "--queue", "jobs", "--rep", rep, "--pull", pull)
-	bridge.Stderr = t.Output()
-	testkit.Must(t, bridge.Start())
-	t.Cleanup(func() { bridge.Wait() })
-
-	ctx := deadline(t, 2*time.Minute)
-	reply, err := exec.CommandContext(ctx, python, "-c", zeroMQSender, rep, pull).CombinedOutput()
-	if err != nil || string(reply) != "stored\n" {
-		t.Fatalf("%v\n%s", err, reply)
-	}
-	testkit.Must(t, harness.Until(ctx, 50*time.Millisecond, "read the queue", func() error {
-		out, err := exec.CommandContext(ctx, cluster.Binary(), "consume", "jobs", "--brokers", cluster.Bootstrap()[0]).Output()
-		if err == nil && string(out) != "requested\npushed\n" {
-			err = fmt.Errorf("it has %q", out)
-		}
-		return err
-	}))
-}
-
-// pythonWith finds an interpreter that has the modules: Debian's packages are for its own, which may not be the first in PATH.
-func pythonWith(t *testing.T, modules ...string) string {
+// pythonWith finds an interpreter that has the module. Debian's own interpreter may not be the first in PATH.
+func pythonWith(t *testing.T, module string) string {
 	for _, python := range []string{"python3", "/usr/bin/python3"} {
-		if exec.CommandContext(t.Context(), python, "-c", "import "+strings.Join(modules, ",")).Run() == nil {
+		if exec.CommandContext(t.Context(), python, "-c", "import "+module).Run() == nil {
 			return python
 		}
 	}
-	packages := strings.ReplaceAll(strings.Join(modules, " python3-"), "_", "-")
-	t.Skipf("no python3 has %s (Debian: apt-get install python3-%s)", strings.Join(modules, " and "), packages)
+	t.Skipf("no python3 has %s (Debian: apt-get install python3-%s)", module, strings.ReplaceAll(module, "_", "-"))
 	return ""
 }

@@ -20,6 +20,7 @@ const pythonSerializers = "confluent-kafka[avro,json,protobuf]"
 func TestPrerequisites(t *testing.T) {
 	installSerializers(t)
 	installAMQP10(t)
+	installZeroMQ(t)
 }
 
 // installSerializers returns the serializers that are available. Each of the others has a skipped subtest.

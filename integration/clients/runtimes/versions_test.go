@@ -9,7 +9,7 @@ import (
 func TestManualNamesThePinnedVersions(t *testing.T) {
 	read := func(path string) string { return readFile(t, path) }
 	page, pins := read("../../../docs/ecosystem.md"), read("java/pom.xml")+read("node/package.json")
-	pins += read("serializers/package.json")
+	pins += read("serializers/package.json") + read("zeromq/package.json")
 	for _, versions := range [][]string{javaVersions, librdkafkaVersions} {
 		if cell := "| " + strings.Join(versions, ", ") + " |"; !strings.Contains(page, cell) {
 			t.Errorf("docs/ecosystem.md lacks the versions %q", cell)
@@ -17,7 +17,7 @@ func TestManualNamesThePinnedVersions(t *testing.T) {
 	}
 	for library, title := range map[string]string{
 		"kafka-clients": "Apache Kafka's Java client", "amqp-client": "RabbitMQ's Java client", "spring-rabbit": "Spring AMQP",
-		"kafkajs": "kafkajs", "amqplib": "amqplib", "rhea": "rhea",
+		"kafkajs": "kafkajs", "amqplib": "amqplib", "rhea": "rhea", "zeromq": "`zeromq` for Node.js",
 		"schemaregistry":            "`@confluentinc/schemaregistry`",
 		"confluent-schema-registry": "`@kafkajs/confluent-schema-registry`",
 	} {
@@ -26,6 +26,15 @@ func TestManualNamesThePinnedVersions(t *testing.T) {
 			t.Fatalf("%s has no pinned version", library)
 		}
 		if row := "| " + title + " | " + pin[1] + " |"; !strings.Contains(page, row) {
+			t.Errorf("docs/ecosystem.md lacks the row %q", row)
+		}
+	}
+}
+
+func TestManualNamesTheZeroMQVersions(t *testing.T) {
+	page := readFile(t, "../../../docs/ecosystem.md")
+	for title, pin := range map[string]string{"pyzmq": pyzmqVersion, "JeroMQ": jeroMQVersion} {
+		if row := "| " + title + " | " + pin + " |"; !strings.Contains(page, row) {
 			t.Errorf("docs/ecosystem.md lacks the row %q", row)
 		}
 	}
