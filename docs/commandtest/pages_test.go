@@ -14,6 +14,7 @@ type fixture struct {
 	store   bool              // The brokers have an object store.
 	before  map[string]string // Each value runs before the commands that contain its key.
 	after   []string          // These commands check the effects of the page.
+	python  string            // The page's Python program needs this module. If it is set, the program runs last.
 }
 
 var fixtures = map[string]fixture{
@@ -93,6 +94,7 @@ var fixtures = map[string]fixture{
 		after: []string{"! echo tea | balsa produce orders"},
 	},
 	"tiered.md": {store: true},
+	"zeromq.md": {python: "zmq"},
 	// Securing a running cluster is an alternative to securing a new one, so it starts without certificates.
 	"security.md": {before: map[string]string{"--brokers broker-1:9093": "rm -r secure"}},
 }

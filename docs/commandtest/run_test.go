@@ -3,7 +3,7 @@
 // Each page gets its own brokers and working directory, and its commands run in order. Every command must exit with 0.
 // If the page shows it after a "$ " prompt, it must also print the lines that follow. A command that cannot run here
 // (see whyNotRun) must at least use commands and flags that exist. In a page, write an address other than
-// 127.0.0.1:9092 as a placeholder, such as HOST:PORT, so that the test does not connect to it.
+// 127.0.0.1:9092 or tcp://127.0.0.1:PORT as a placeholder, such as HOST:PORT, so that the test does not connect to it.
 package commandtest
 
 import (
@@ -53,7 +53,7 @@ func TestCommandsOfThePages(t *testing.T) {
 		if commands := extract(source); len(commands) > 0 {
 			t.Run(filepath.Base(path), func(t *testing.T) {
 				t.Parallel()
-				runPage(t, filepath.Base(path), commands)
+				runPage(t, filepath.Base(path), source, commands)
 			})
 		}
 	}
@@ -71,7 +71,7 @@ func TestReadmeShowsOutput(t *testing.T) {
 	}
 }
 
-func runPage(t *testing.T, page string, commands []command) {
+func runPage(t *testing.T, page string, source []byte, commands []command) {
 	f := fixtures[page]
 	s := newShell(t, f)
 	if f.other != "" {
@@ -109,6 +109,9 @@ func runPage(t *testing.T, page string, commands []command) {
 	for _, line := range f.after {
 		s.run(line)
 	}
+	if f.python != "" {
+		s.runPython(source, f.python)
+	}
 }
 
 // A shell runs command lines in one working directory, against one cluster.
@@ -139,6 +142,7 @@ func newShell(t *testing.T, f fixture) *shell {
 		env: append(env, "PATH="+bin+string(os.PathListSeparator)+os.Getenv("PATH"), "BALSA_BROKERS="+address),
 		adapt: strings.NewReplacer(
 			"127.0.0.1:9092", address,
+			"tcp://127.0.0.1:", "tcp://"+zeroMQHost(t)+":",
 			"/var/lib/balsa", first.Config.DataDir(),
 			"/etc/balsa/balsa.yaml", packagedConfig,
 			"balsa health", "balsa health --http "+first.HTTPAddress(),
@@ -167,6 +171,9 @@ func (s *shell) run(line string) string {
 	return string(out)
 }
 
+// zeroMQHost returns the test's own loopback address, on which a page can use the ports that it shows.
+func zeroMQHost(t *testing.T) string { return strings.TrimSuffix(loopback.Any(t), ":0") }
+
 // startCluster starts n brokers, and returns the first.
 func startCluster(t *testing.T, n int, withStore bool) *servertest.Broker {
 	data, store := t.TempDir(), t.TempDir()
@@ -175,6 +182,10 @@ func startCluster(t *testing.T, n int, withStore bool) *servertest.Broker {
 			"log.dirs":          filepath.Join(data, strconv.Itoa(id)),
 			"balsa.http.listen": loopback.Any(t),
 			"balsa.mirror.dir":  filepath.Join(data, "mirrors"),
+			// ZeroMQ endpoints are allowed as in `balsa dev`, but on the test's own address.
+			"balsa.zeromq.listen":        zeroMQHost(t) + ":1024-9999",
+			"balsa.zeromq.port.offset":   strconv.Itoa(100 * (id - 1)),
+			"balsa.zeromq.connect.hosts": zeroMQHost(t),
 			// These settings only save time.
 			"offsets.topic.num.partitions":     "1",
 			"group.initial.rebalance.delay.ms": "0",
