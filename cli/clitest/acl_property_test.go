@@ -104,6 +104,8 @@ func (s *aclStage) paths() []accessPath {
 	simple := func(p *aclResource) bool { return stored(p) && !p.plain && p.arguments == nil }
 	scratch := func(p *aclResource) bool { return p.name == "tmp:1" }
 	inDefault := func(p *aclResource) bool { return stored(p) && p.vhost == "/" }
+	lasting := func(p *aclResource) bool { return stored(p) && !scratch(p) } // an endpoint ends with its topic
+	lastingQueue := func(p *aclResource) bool { return lasting(p) && consumable(p) }
 	message := func(key string) aclJSON { return aclJSON{"routing_key": key, "payload": "x"} }
 	view := func(user, name string, query url.Values) error {
 		return s.call(user, http.MethodGet, "/v1/console/"+name+"?"+query.Encode(), nil)
@@ -237,6 +239,11 @@ func (s *aclStage) paths() []accessPath {
 		{"RocketMQ", "describe", false, false, inDefault, func(user string, p *aclResource) error {
 			return s.rocketMQ(user, wire.GetRoute, wire.Text("topic", p.name))
 		}},
+		{"ZeroMQ PUSH", "write", false, false, lasting, s.zeroMQ("PUSH")},
+		{"ZeroMQ REQ", "write", false, false, lasting, s.zeroMQ("REQ")},
+		{"ZeroMQ PULL", "read", false, false, lastingQueue, s.zeroMQ("PULL")},
+		{"ZeroMQ REP", "read", false, false, lastingQueue, s.zeroMQ("REP")},
+		{"ZeroMQ SUB", "read", false, false, func(p *aclResource) bool { return p.plain }, s.zeroMQ("SUB")},
 		{"/registry", "write", true, false, stored, func(user string, p *aclResource) error {
 			_, err := register(user, p.topic+"-value")
 			return err

@@ -30,13 +30,14 @@ import (
 	"github.com/balsa-broker/balsa/integration/harness"
 	"github.com/balsa-broker/balsa/internal/certs"
 	"github.com/balsa-broker/balsa/internal/testkit"
+	"github.com/balsa-broker/balsa/internal/testkit/loopback"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
 	"github.com/balsa-broker/balsa/server/console"
 	"github.com/balsa-broker/balsa/server/rocketmq/rocketmqtest"
 )
 
 // aclStage is a broker that enforces ACLs, with the users alice and bob and the super user root. They can use Kafka, AMQP, RocketMQ,
-// /api and the console. Commands run as a super user, on a listener of their own.
+// ZeroMQ, /api and the console. Commands run as a super user, on a listener of their own.
 type aclStage struct {
 	commands
 	clients string // the address of the listener with SASL
@@ -47,7 +48,8 @@ type aclStage struct {
 	amqp    map[string]*amqp.Connection
 	rocket  map[string]*rocketmqtest.Client
 
-	rocketAddress string
+	rocketAddress   string
+	zeroMQAddresses map[string]string // by topic
 }
 
 const stagePassword = "secret"
@@ -71,7 +73,9 @@ func newACLStage(t *testing.T) *aclStage {
 		"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users": "User:ANONYMOUS;User:root",
 		"balsa.rocketmq.listen": "SASL_PLAINTEXT://127.0.0.1:0", "balsa.rocketmq.gateway.port": "0",
 		"sasl.enabled.mechanisms": "PLAIN,SCRAM-SHA-256", "auto.create.topics.enable": "false", "balsa.log.level": "info",
+		"balsa.zeromq.listen": strings.TrimSuffix(loopback.Any(t), "0") + "1024-65535",
 	})
+	s.zeroMQAddresses = map[string]string{}
 	roots := x509.NewCertPool()
 	certificate, _ := ca.PEM()
 	roots.AppendCertsFromPEM(certificate)

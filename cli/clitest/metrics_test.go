@@ -152,6 +152,7 @@ func TestMetricsPage(t *testing.T) {
 		{"Queues", "balsa_queue_"},
 		{"AMQP clients", "balsa_amqp_"},
 		{"RocketMQ clients", "balsa_rocketmq_"},
+		{"ZeroMQ peers", "balsa_zeromq_"},
 		{"Other metrics", "balsa_"},
 	} {
 		all = table(s.title, s.prefix, all)

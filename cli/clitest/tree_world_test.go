@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"net"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -109,6 +110,9 @@ func (w *treeWorld) prepare(step treeStep) {
 		var object map[string]any
 		testkit.Must(t, json.Unmarshal([]byte(w.printed), &object))
 		w.variables[args[0]] = fmt.Sprint(object[args[1]])
+	case "address": // VARIABLE for a free address, whose parts are VARIABLE_HOST and VARIABLE_PORT
+		w.variables[args[0]] = loopback.Fixed(t)
+		w.variables[args[0]+"_HOST"], w.variables[args[0]+"_PORT"], _ = net.SplitHostPort(w.variables[args[0]])
 	case "settle":
 		testkit.Until(t, "all moves and recoveries have ended", w.settled)
 	case "start": // NAME SIZE SETTING=VALUE...

@@ -13,6 +13,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/internal/testkit/loopback"
 )
@@ -94,6 +95,27 @@ func describeSecondDevBroker(t *testing.T, args string) string {
 		parts = append(parts, l.Address, l.Gateway)
 	}
 	return strings.Join(parts, " ")
+}
+
+func TestDevAllowsZeroMQOnLoopback(t *testing.T) {
+	t.Chdir(t.TempDir())
+	for _, c := range []struct{ args, host, want string }{
+		{"", "", "127.0.0.1:5657"},
+		{"--set balsa.zeromq.port.offset=1", "", "127.0.0.1:5658"},
+		{"--zeromq-listen=", "", ""},
+		{"", "localhost", "localhost:5557"},
+		{"", "127.0.0.2", "127.0.0.2:5557"},
+		{"", "::1", "[::1]:5557"},
+		{"", "192.0.2.1", ""},
+	} {
+		plan, err := planDev(t, io.Discard, strings.Fields("--port-offset 1000 "+c.args)...)
+		testkit.Must(t, err)
+		second, err := plan.options(2)
+		testkit.Must(t, err)
+		if got, err := second.Config.ZeroMQAddress(config.Endpoint{Host: c.host, Port: 5557}); got != c.want {
+			t.Errorf("%+v: got %q, %v", c, got, err)
+		}
+	}
 }
 
 func TestDevClientFilesFollowThePorts(t *testing.T) {
