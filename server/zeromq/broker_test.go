@@ -1,6 +1,8 @@
 package zeromq_test
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
 	"net"
 	"strings"
@@ -90,7 +92,7 @@ func (b *broker) awaitQueue(name string, ready, unacknowledged int64) {
 	testkit.UntilOK(b.t, "the messages of "+name, func() error {
 		q, err := b.admin.API().Queue(b.t.Context(), "/", name)
 		if err != nil || q.Ready == nil {
-			return fmt.Errorf("no counts: %w", err)
+			return cmp.Or(err, errors.New("the queue has no counts"))
 		}
 		if *q.Ready != ready || *q.Held != unacknowledged {
 			return fmt.Errorf("%d are ready and %d unacknowledged", *q.Ready, *q.Held)
@@ -144,7 +146,7 @@ func (e endpoint) await(what string, condition func(api.Endpoint) bool) {
 				return nil
 			}
 		}
-		return fmt.Errorf("%+v, %w", all, err)
+		return cmp.Or(err, fmt.Errorf("%+v", all))
 	})
 }
 

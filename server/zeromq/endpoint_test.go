@@ -1,0 +1,145 @@
+package zeromq_test
+
+import (
+	"bytes"
+	"io"
+	"maps"
+	"net"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/cluster/operations"
+	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/testkit"
+	"github.com/balsa-broker/balsa/internal/testkit/loopback"
+	"github.com/balsa-broker/balsa/protocol/zmtp/zmtptest"
+	"github.com/balsa-broker/balsa/server/servertest"
+)
+
+func listen(t *testing.T) net.Listener {
+	socket, err := net.Listen("tcp", loopback.Any(t))
+	testkit.Must(t, err)
+	t.Cleanup(func() { _ = socket.Close() })
+	testkit.Must(t, socket.(*net.TCPListener).SetDeadline(time.Now().Add(testkit.Timeout)))
+	return socket
+}
+
+func TestEndpointsNeedTheBrokersConfiguration(t *testing.T) {
+	t.Parallel()
+	for name, settings := range map[string]map[string]string{
+		"default":   nil,
+		"elsewhere": {config.ZeroMQListen: "127.0.0.1:5550-5599", config.ZeroMQHosts: "localhost,::1/128"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			b, source, address := wrap(t, servertest.Start(t, settings)), listen(t), loopback.Fixed(t)
+			_, port, _ := net.SplitHostPort(address)
+			remote := "tcp://" + source.Addr().String()
+			endpoints := map[string]*string{config.ZeroMQEndpoints: new(port + "," + remote)}
+			_, err := b.admin.CreateTopic(t.Context(), 1, 1, endpoints, "events")
+			testkit.Must(t, err)
+			b.run("produce events < the partition has a leader")
+			for name, setting := range map[string]string{port: config.ZeroMQListen, remote: config.ZeroMQHosts} {
+				endpoint{broker: b, name: name}.await("the endpoint fails", func(s api.Endpoint) bool {
+					return s.State == api.EndpointFailed && strings.Contains(s.Problem, setting)
+				})
+			}
+			expect(t, loopback.Free(address), true)
+
+			// A connection of the broker would be accepted before this one.
+			own, err := net.Dial("tcp", source.Addr().String())
+			testkit.Must(t, err)
+			defer own.Close()
+			first, err := source.Accept()
+			testkit.Must(t, err)
+			defer first.Close()
+			expect(t, first.RemoteAddr().String(), own.LocalAddr().String())
+		})
+	}
+}
+
+func TestOneBrokerDialsAndAnotherTakesOver(t *testing.T) {
+	t.Parallel()
+	brokers := servertest.StartCluster(t, 3, func(int) map[string]string { return staticSettings(t) })
+	b, source := wrap(t, brokers[0]), listen(t)
+	b.run("topic create readings -p 1 -r 3")
+	b.run("zeromq connect tcp://" + source.Addr().String() + " --stream readings --confirm")
+	store := func() *zmtptest.Peer {
+		conn, err := source.Accept()
+		testkit.Must(t, err)
+		peer, err := zmtptest.Handshake(t, conn, zmtptest.Options{Type: "REQ"})
+		testkit.Must(t, err)
+		peer.Send("", "reading")
+		peer.Expect("", "stored")
+		return peer
+	}
+	store().Close()
+	peer := store()
+	states, err := operations.ListEndpoints(t.Context(), b.admin)
+	testkit.Must(t, err)
+	states = slices.DeleteFunc(states, func(s api.Endpoint) bool { return s.State == api.EndpointStandby })
+	expect(t, len(states), 1)
+	expect(t, states[0].State, api.EndpointConnected)
+
+	go brokers[states[0].Broker-1].Stop() // The test's cleanup waits for it.
+	peer.AwaitEnd()
+	store()
+}
+
+func TestSocketTypesFitTheirDestination(t *testing.T) {
+	b := start(t)
+	queue, stream := b.bind("--queue q"), b.bind("--stream s")
+	for socketType, partner := range map[string]string{
+		"PUSH": "PULL", "PULL": "PUSH", "REQ": "ROUTER", "DEALER": "ROUTER", "REP": "DEALER",
+	} {
+		peer := queue.dialWith(asAlice(socketType)) // Without security, any login is accepted.
+		expect(t, peer.Partner, partner)
+		peer.Ping()
+	}
+	queue.refuses(zmtptest.Options{Type: "SUB"}, "needs a stream")
+	queue.refuses(zmtptest.Options{Type: "ROUTER"}, "not supported")
+	stream.refuses(zmtptest.Options{Type: "PULL"}, "needs a queue")
+	stream.refuses(zmtptest.Options{Type: "REQ"}, "without --confirm")
+	stream.refuses(zmtptest.Options{Type: "REP"}, `"REP" socket: it needs a queue`)
+}
+
+func TestEndpointEndsWithItsTopic(t *testing.T) {
+	e := start(t).bind("--stream events")
+	sender, subscriber := e.dial("PUSH"), e.subscribe()
+	e.bind("--stream events --confirm") // Other changes keep the connections.
+	sender.Send("event")
+	subscriber.Expect("event")
+
+	e.run("topic delete events --yes")
+	e.run("topic create events")
+	sender.AwaitEnd()
+	subscriber.AwaitEnd()
+	testkit.Until(t, "the port is closed", func() bool { return loopback.Free(e.address) })
+}
+
+func TestGracefulStopStoresWhatIsInTransit(t *testing.T) {
+	t.Parallel()
+	settings := loopback.Broker(t)
+	maps.Copy(settings, staticSettings(t, "log.dirs="+t.TempDir()))
+	e := wrap(t, servertest.Start(t, settings)).bind("--queue tasks")
+	sender, worker := e.dial("PUSH"), e.dial("PULL")
+	sender.Send("received")
+	worker.Expect("received")
+
+	// These messages and the receipt cross the broker's end of the connection.
+	go e.Stop()
+	_, err := io.ReadAll(sender)
+	testkit.Must(t, err)
+	sender.SendBytes(bytes.Repeat(zmtptest.Encode("in transit"), 100))
+	sender.Close()
+	worker.AnswerPing()
+	worker.AwaitEnd()
+	e.Stop()
+
+	e.broker = wrap(t, servertest.Start(t, settings))
+	e.awaitQueue("tasks", 100, 0)
+	e.dial("PULL").Expect("in transit")
+}

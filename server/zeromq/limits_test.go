@@ -1,0 +1,150 @@
+package zeromq_test
+
+import (
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/balsa-broker/balsa/internal/testkit"
+	"github.com/balsa-broker/balsa/protocol/zmtp"
+	"github.com/balsa-broker/balsa/protocol/zmtp/zmtptest"
+)
+
+func TestConnectionContinuesAfterAnOversizedMessage(t *testing.T) {
+	e := start(t).bind("--queue tasks")
+	large := strings.Repeat("x", 16<<20)
+	sender, worker := e.dial("PUSH"), e.dialWith(oldPuller)
+	sender.Send(large)
+	sender.Send(make([]string, zmtp.MaxFrames+1)...)
+	sender.Send(make([]string, zmtp.MaxFrames)...)
+	worker.Expect(make([]string, zmtp.MaxFrames)...)
+	e.awaitDropped(2, "too large")
+
+	client := e.bind("--stream events --confirm").dial("DEALER")
+	client.Send("1", "", large)
+	client.Send("2", "", large[:2<<20]) // above the topic's limit only
+	client.Send("3", "", "small")
+	expectRefusal(t, client, "1", "too large")
+	expectRefusal(t, client, "2", "")
+	client.Expect("3", "", "stored")
+}
+
+func TestOversizedReplySettlesItsRequest(t *testing.T) {
+	e := start(t).bind("--queue rpc")
+	client, worker := e.dial("DEALER"), e.dial("REP")
+	client.Send("first")
+	client.Send("second")
+	worker.Send(append(worker.Receive(), make([]string, zmtp.MaxFrames)...)...)
+	worker.Send(worker.Receive()...)
+	client.Expect("second")
+	e.awaitDropped(1, "too large")
+}
+
+func TestEnvelopeLimit(t *testing.T) {
+	e := start(t).bind("--queue rpc")
+	longest := strings.Repeat("i", 180-2*2) // Each frame has a header of 2 bytes.
+	client, worker := e.dial("DEALER"), e.dial("REP")
+	client.Send(longest+"i", "", "dropped")
+	client.Send(longest, "", "question")
+	worker.Send(takeRequest(t, worker, "question"), "", "answer")
+	client.Expect(longest, "", "answer")
+	e.awaitDropped(1, "180 bytes")
+
+	confirming := e.bind("--queue rpc --confirm")
+	client = confirming.dial("DEALER")
+	client.Send(longest+"i", "", "cannot be answered")
+	client.AwaitEnd()
+	confirming.awaitRefused("180 bytes")
+}
+
+// subscriptions encodes a command for each of n prefixes.
+func subscriptions(command string, n int) (b []byte) {
+	for i := range n {
+		b = zmtp.Command{Name: command, Data: []byte(strconv.Itoa(i))}.Append(b)
+	}
+	return b
+}
+
+func TestSubscriptionLimits(t *testing.T) {
+	e := start(t).bind("--stream events")
+	longest := "\x01" + strings.Repeat("p", 1024)
+	for excess, allowed := range map[string][]byte{
+		longest + "p":              zmtptest.Encode(longest),
+		strings.Repeat(longest, 9): nil,
+		"\x01one more":             subscriptions(zmtp.Subscribe, 100_000),
+	} {
+		subscriber := e.dial("SUB")
+		subscriber.SendBytes(allowed)
+		subscriber.Ping()
+		subscriber.Send(excess)
+		subscriber.AwaitEnd()
+	}
+	e.awaitRefused("100000 subscriptions")
+}
+
+func TestPartialMessagesAndSubscriptionsDrawOnTheBudget(t *testing.T) {
+	e := start(t).bind("--stream events")
+	budget := e.Services().Queues.Memory
+	const part = 256 << 10
+	message := zmtptest.Encode(strings.Repeat("x", 3*part))
+	for socketType, input := range map[string]struct{ charges, releases []byte }{
+		"PUSH": {message[:2*part], message[2*part:]},
+		"SUB":  {subscriptions(zmtp.Subscribe, 1000), subscriptions(zmtp.Cancel, 1000)},
+	} {
+		peer := e.dial(socketType)
+		for _, release := range []func(){func() { peer.SendBytes(input.releases) }, func() { peer.Close() }} {
+			peer.SendBytes(input.charges)
+			testkit.Until(t, socketType+" is charged", func() bool { return budget.Input.Used() > part })
+			release()
+			testkit.Until(t, socketType+" releases its memory", func() bool {
+				return budget.Input.Used() == 0 && budget.Publishes.Used() == 0
+			})
+		}
+	}
+}
+
+func TestMaxConnectionsCountsPeers(t *testing.T) {
+	const limit = 20
+	e := start(t, "max.connections="+strconv.Itoa(limit)).bind("--queue tasks")
+	var peers []*zmtptest.Peer
+	for range limit + 1 {
+		if peer, err := zmtptest.Dial(t, e.address, zmtptest.Options{Type: "PUSH"}); err == nil {
+			peers = append(peers, peer)
+		}
+	}
+	for _, peer := range peers {
+		peer.Close()
+	}
+	e.awaitRefused("limit on connections")
+	e.dial("PUSH")
+}
+
+// At one byte a second, the pause after one message outlasts the test. The other user shows how far a peer would get.
+func TestProducerQuota(t *testing.T) {
+	b := start(t)
+	b.run("quota set producer_byte_rate=1 --user alice")
+	limited, free := b.bind("--queue tasks --as alice"), b.bind("--queue tasks --as bob")
+	limited.dial("PUSH").Send(strings.Repeat("x", 64<<10))
+	sender, worker := free.dial("PUSH"), free.dialWith(oldPuller)
+	for range 3 {
+		sender.Ping()
+		sender.Send("free")
+		worker.Expect("free")
+	}
+}
+
+func TestConsumerQuota(t *testing.T) {
+	b := start(t)
+	b.run("quota set consumer_byte_rate=1 --user alice")
+	limited, free := b.bind("--stream events --as alice"), b.bind("--stream events --as bob")
+	slow, fast, sender := limited.subscribe(), free.subscribe(), free.dial("PUSH")
+	large := strings.Repeat("x", 64<<10)
+	sender.Send(large)
+	slow.Expect(large)
+	reconnected := limited.subscribe()
+	sender.Send("next")
+	fast.Expect(large)
+	fast.Expect("next")
+	slow.Ping() // The PONG arrives instead of the message.
+	reconnected.Ping()
+}

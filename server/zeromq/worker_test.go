@@ -1,0 +1,97 @@
+package zeromq_test
+
+import (
+	"strconv"
+	"testing"
+
+	"github.com/balsa-broker/balsa/protocol/zmtp"
+	"github.com/balsa-broker/balsa/protocol/zmtp/zmtptest"
+)
+
+// oldPuller receives without receipts.
+var oldPuller = zmtptest.Options{Type: "PULL", Version30: true}
+
+func TestPullKeepsAMessageUntilItsReceipt(t *testing.T) {
+	b := start(t)
+	b.declare("tasks", map[string]any{"x-delivery-limit": 1})
+	e := b.bind("--queue tasks")
+	e.dial("PUSH").Send("task")
+	for range 3 { // These deliveries do not count against the limit.
+		worker := e.dial("PULL")
+		worker.Expect("task")
+		for _, context := range []string{"", "12345678", string(make([]byte, 8))} {
+			worker.SendCommand(zmtp.Pong, context)
+		}
+		b.awaitQueue("tasks", 0, 1)
+		worker.Close()
+	}
+	worker := e.dial("PULL")
+	worker.Expect("task")
+	worker.AnswerPing()
+	worker.Close()
+	b.awaitQueue("tasks", 0, 0)
+}
+
+func TestVersion30PullsInOrderWithoutPings(t *testing.T) {
+	e := start(t).bind("--queue tasks")
+	sender := e.dial("PUSH")
+	for i := range 2000 {
+		sender.Send(strconv.Itoa(i))
+	}
+	sender.Close()
+	worker := e.dialWith(oldPuller)
+	for i := range 2000 {
+		worker.Expect(strconv.Itoa(i))
+	}
+	e.awaitQueue("tasks", 0, 0)
+}
+
+func TestStaleReplyIsDropped(t *testing.T) {
+	e := start(t).bind("--queue rpc")
+	client, worker := e.dial("REQ"), e.dial("REP")
+	client.Send("", "question")
+	stale := takeRequest(t, worker, "question")
+	worker.Close()
+
+	worker = e.dial("REP")
+	id := takeRequest(t, worker, "question")
+	worker.Send(stale, "", "stale")
+	worker.Send("no envelope")
+	worker.Send(id, "", "answer")
+	client.Expect("", "answer")
+	e.awaitQueue("rpc", 0, 0)
+}
+
+func TestRequestThatCrashesWorkersIsDeadLettered(t *testing.T) {
+	b := start(t)
+	dead := b.bind("--queue dead")
+	b.declare("rpc", map[string]any{
+		"x-delivery-limit": 1, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead",
+	})
+	e := b.bind("--queue rpc")
+	e.dial("PUSH").Send("key", "a", "b")
+	for range 2 {
+		worker := e.dial("REP")
+		takeRequest(t, worker, "key", "a", "b")
+		worker.Close()
+	}
+	dead.dial("PULL").Expect("key", "a", "b")
+}
+
+func TestWorkerPausesAfterTheConsumerTimeoutUntilItResponds(t *testing.T) {
+	b := start(t)
+	b.declare("tasks", map[string]any{"x-consumer-timeout": 1})
+	e := b.bind("--queue tasks")
+	e.dial("PUSH").Send("task")
+
+	puller := e.dial("PULL")
+	puller.Expect("task")
+	replier := e.dial("REP")
+	id := takeRequest(t, replier, "task")
+	b.awaitQueue("tasks", 1, 0)
+
+	puller.AnswerPing()
+	puller.Expect("task")
+	replier.Send(id, "", "late")
+	takeRequest(t, replier, "task")
+}
