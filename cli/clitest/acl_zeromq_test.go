@@ -28,10 +28,10 @@ func (s *aclStage) zeroMQ(socketType string) func(string, *aclResource) error {
 		}
 		login := zmtptest.Options{Type: socketType, User: user, Password: stagePassword}
 		peer, err := zmtptest.Dial(s.t, s.zeroMQAddresses[p.topic], login)
-		defer peer.Close()
 		if err != nil {
 			return s.zeroMQRefusal(peer)
 		}
+		defer peer.Close()
 		if socketType == "REQ" {
 			peer.Send("", "x")
 			peer.Expect("", "stored")

@@ -58,6 +58,11 @@ func TestZeroMQCommands(t *testing.T) {
 	peer.Send("", "task")
 	peer.Expect("", "stored")
 	c.must("connection list", "REQ tasks", "shop")
+	other, err := zmtptest.Dial(t, address, zmtptest.Options{Type: "PUSH"})
+	testkit.Must(t, err)
+	other.Ping()
+	c.must("connection close --yes " + other.LocalAddr().String())
+	other.AwaitEnd()
 	c.must("zeromq remove "+port+" --yes", port+": removed")
 	if !loopback.Free(address) {
 		t.Error("the port is still open")

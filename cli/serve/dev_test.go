@@ -102,7 +102,7 @@ func TestDevAllowsZeroMQOnLoopback(t *testing.T) {
 	for _, c := range []struct{ args, host, want string }{
 		{"", "", "127.0.0.1:5657"},
 		{"--set balsa.zeromq.port.offset=1", "", "127.0.0.1:5658"},
-		{"--zeromq-listen=", "", ""},
+		{"--set balsa.zeromq.listen=", "", ""},
 		{"", "localhost", "localhost:5557"},
 		{"", "127.0.0.2", "127.0.0.2:5557"},
 		{"", "::1", "[::1]:5557"},
