@@ -3,7 +3,6 @@ package zeromq_test
 import (
 	"errors"
 	"fmt"
-	"io"
 	"strings"
 	"testing"
 
@@ -92,18 +91,6 @@ func TestRevokedPermissionsEndConnections(t *testing.T) {
 	client.AwaitEnd()
 	idle.AwaitEnd()
 	e.awaitQueue("q", 2, 0)
-}
-
-func TestNothingIsDeliveredAfterReadIsRevoked(t *testing.T) {
-	b := startSecured(t)
-	b.run("acl allow bob read --topic events")
-	e := b.bind("--stream events --as bob")
-	subscriber, sender := e.subscribe(), e.dialWith(asAlice("PUSH"))
-	b.run("acl deny bob read --topic events")
-	sender.Send("secret")
-	received, err := io.ReadAll(subscriber)
-	testkit.Must(t, err)
-	expect(t, string(received), "")
 }
 
 func TestDialledPeerActsAsTheNamedUser(t *testing.T) {

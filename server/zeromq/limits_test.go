@@ -115,8 +115,11 @@ func TestMaxConnectionsCountsPeers(t *testing.T) {
 	for _, peer := range peers {
 		peer.Close()
 	}
+	testkit.UntilOK(t, "there is room again", func() error {
+		_, err := zmtptest.Dial(t, e.address, zmtptest.Options{Type: "PUSH"})
+		return err
+	})
 	e.awaitRefused("limit on connections")
-	e.dial("PUSH")
 }
 
 // At one byte a second, the pause after one message outlasts the test. The other user shows how far a peer would get.

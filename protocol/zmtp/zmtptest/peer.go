@@ -1,5 +1,5 @@
-// Package zmtptest is a raw ZMTP peer for tests. Unlike a real socket, it never reconnects, adds no envelope and answers
-// no PING by itself.
+// Package zmtptest is a raw ZMTP peer for tests. Unlike a real socket, it never reconnects, adds no envelope and
+// answers no PING by itself.
 package zmtptest
 
 import (
@@ -38,6 +38,7 @@ func (unlimited) Reserve(int, int) error { return nil }
 func (unlimited) Release(int)            {}
 
 // Dial connects to an address that must be open, and returns the error of the handshake.
+// The peer is never nil.
 func Dial(t testing.TB, address string, o Options) (*Peer, error) {
 	t.Helper()
 	conn, err := net.Dial("tcp", address)
