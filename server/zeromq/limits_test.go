@@ -80,11 +80,18 @@ func TestSubscriptionLimits(t *testing.T) {
 		subscriber.AwaitEnd()
 	}
 	e.awaitRefused("100000 subscriptions")
+
+	e.Services().Queues.Memory.Deliveries.SetCeiling(1 << 20)
+	subscriber := e.dial("SUB")
+	subscriber.SendBytes(subscriptions(zmtp.Subscribe, 1000))
+	subscriber.AwaitEnd()
+	e.awaitRefused("no memory for more subscriptions")
 }
 
 func TestPartialMessagesAndSubscriptionsDrawOnTheBudget(t *testing.T) {
 	e := start(t).bind("--stream events")
 	budget := e.Services().Queues.Memory
+	used := func() int64 { return budget.Input.Used() + budget.Publishes.Used() + budget.Deliveries.Used() }
 	const part = 256 << 10
 	message := zmtptest.Encode(strings.Repeat("x", 3*part))
 	for socketType, input := range map[string]struct{ charges, releases []byte }{
@@ -94,11 +101,9 @@ func TestPartialMessagesAndSubscriptionsDrawOnTheBudget(t *testing.T) {
 		peer := e.dial(socketType)
 		for _, release := range []func(){func() { peer.SendBytes(input.releases) }, func() { peer.Close() }} {
 			peer.SendBytes(input.charges)
-			testkit.Until(t, socketType+" is charged", func() bool { return budget.Input.Used() > part })
+			testkit.Until(t, socketType+" is charged", func() bool { return used() > part })
 			release()
-			testkit.Until(t, socketType+" releases its memory", func() bool {
-				return budget.Input.Used() == 0 && budget.Publishes.Used() == 0
-			})
+			testkit.Until(t, socketType+" releases its memory", func() bool { return used() == 0 })
 		}
 	}
 }
