@@ -167,6 +167,15 @@ func ResolveTopic(overrides map[string]string, b *Broker) (Topic, error) {
 	return t, errors.Join(errs...)
 }
 
+// Compacts returns Topic.CleanupCompact. Unlike ResolveTopic, it is fast enough to be called for each message.
+func Compacts(overrides map[string]string, b *Broker) bool {
+	policy, own := overrides["cleanup.policy"]
+	if !own {
+		policy = b.v["log.cleanup.policy"]
+	}
+	return strings.Contains(policy, "compact") && !Tiered(overrides)
+}
+
 // inherited returns the value of a setting that is not overridden. The value comes from the first of its broker
 // settings (s.synonyms) that is set, or else from the default.
 func (s *Setting) inherited(b *Broker) (string, Source) {

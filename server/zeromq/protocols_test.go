@@ -87,3 +87,20 @@ func TestKafkaClientsReadAndWriteTheSameQueue(t *testing.T) {
 	worker.Expect("key", "a", "bc")
 	worker.Expect("k", "v")
 }
+
+// The cleaner deletes records without a key.
+func TestCompactedTopicNeedsKeys(t *testing.T) {
+	b := start(t)
+	b.run("topic create latest -c cleanup.policy=compact")
+	dealer := b.bind("--stream latest --confirm").dial("DEALER")
+	dealer.Send("1", "", "value")
+	expectRefusal(t, dealer, "1", "needs a key")
+	dealer.Send("2", "", "key", "value")
+	dealer.Expect("2", "", "stored")
+
+	channel := b.channel()
+	testkit.Must(t, channel.Confirm(false))
+	confirm, err := channel.PublishWithDeferredConfirm("", "latest", false, false, amqp.Publishing{})
+	testkit.Must(t, err)
+	expect(t, confirm.Wait(), false)
+}

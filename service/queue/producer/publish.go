@@ -85,11 +85,11 @@ func (s *Producers) PublishTo(t *meta.Topic, key []byte, m *message.Message, c m
 	return err
 }
 
-// prepare checks a message against the schema rules of its targets, applies its delay headers to them, and validates
+// prepare checks a message against the rules of its targets, applies its delay headers to them, and validates
 // the message for half queues.
 func (s *Producers) prepare(vhost string, m *message.Message, to []router.Target) (*message.Message, error) {
 	if !m.Letter {
-		if err := s.CheckSchemas(s.Ctx, to, m); err != nil {
+		if err := s.checkTargets(to, m); err != nil {
 			return nil, err
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/service/queue/message"
 	"github.com/balsa-broker/balsa/service/queue/refusal"
 	"github.com/balsa-broker/balsa/service/queue/router"
@@ -42,7 +43,18 @@ func (s *Producers) CheckSchemas(ctx context.Context, to []router.Target, m *mes
 	return nil
 }
 
-// CheckPublish returns the error that the schema rules would cause in Publish, and stores nothing.
+// checkTargets is like CheckSchemas, but also refuses a message without a key, if compaction would delete it for that.
+func (s *Producers) checkTargets(to []router.Target, m *message.Message) error {
+	for i := range to {
+		t := to[i].Topic
+		if !to[i].Keyed && !t.HasLedger() && !t.HoldsRegistry() && config.Compacts(t.Configs, s.Node.Config()) {
+			return refusal.Errorf(refusal.Invalid, "the topic '%s' is compacted, so each message needs a key", t.Name)
+		}
+	}
+	return s.CheckSchemas(s.Ctx, to, m)
+}
+
+// CheckPublish returns the error that the targets' rules would cause in Publish, and stores nothing.
 func (s *Producers) CheckPublish(vhost string, m *message.Message) error {
 	if err := s.AwaitLease(s.Ctx); err != nil {
 		return err
@@ -51,5 +63,5 @@ func (s *Producers) CheckPublish(vhost string, m *message.Message) error {
 	defer targets.Put(list)
 	*list, _ = router.Route(s.Node.Image(), vhost, m, (*list)[:0]) // Publish reports the errors of routing
 	defer clear(*list)
-	return s.CheckSchemas(s.Ctx, *list, m)
+	return s.checkTargets(*list, m)
 }

@@ -57,7 +57,7 @@ func SplitAnswer(count int32) []byte {
 
 var (
 	ErrQueueFull = errors.New("queue: the queue is full, and refuses new messages")
-	ErrTooLarge  = refusal.Errorf(refusal.Invalid, "message is larger than the queue's topic takes")
+	ErrTooLarge  = refusal.Errorf(refusal.Invalid, "message is larger than the topic's max.message.bytes")
 	// ErrUnknownOutcome means that a producer has given up on a message after an attempt that may have stored it.
 	ErrUnknownOutcome = refusal.Errorf(refusal.Unavailable, "the message may or may not have been stored")
 )
