@@ -92,7 +92,8 @@ vet: ## run go vet on the test modules, which lint does not cover, and pyflakes 
 	@if command -v pyflakes3 >/dev/null; then pyflakes3 $$(git ls-files '*.py') </dev/null; \
 	  else echo "SKIP: pyflakes3 is not installed"; fi
 	@if /usr/bin/python3 -c 'import mypy, zmq' 2>/dev/null; then \
-	  /usr/bin/python3 -m mypy --strict --cache-dir=/dev/null examples/zeromq integration/clients/runtimes/zeromq; \
+	  /usr/bin/python3 -m mypy --strict --cache-dir=/dev/null examples/zeromq integration/clients/runtimes/zeromq \
+	    integration/benchmarks/zeromq_load.py integration/testdata/zeromq_peer.py; \
 	  else echo "SKIP: mypy or python3-zmq is not installed"; fi
 
 cross: ## type-check and vet the sources for Linux, macOS and Windows

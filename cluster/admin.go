@@ -109,7 +109,10 @@ func (d *newTopicsDraft) add(ctx context.Context, s TopicSpec) (meta.Command, *m
 	if err := validateTiering(d.Image(), s.Configs, d.admin.opt.Remote); err != nil {
 		return nil, nil, invalidConfig(err)
 	}
-	if err := cmp.Or(d.Image().CheckDeclared(s.Name, s.Configs), d.Image().CheckEndpoints(s.Name, s.Configs)); err != nil {
+	if err := d.Image().CheckDeclared(s.Name, s.Configs); err != nil {
+		return nil, nil, err
+	}
+	if err := d.Image().CheckEndpoints(s.Name, s.Configs); err != nil {
 		return nil, nil, err
 	}
 	spec := meta.TopicSpec{

@@ -66,8 +66,8 @@ var topicSettings = []*Setting{
 			"it or delete it. It has one partition, cleanup.policy=compact and flush.policy=fsync.").any(),
 	declared("balsa.stream", "Like balsa.queue, for a topic that an AMQP client declared with `x-queue-type=stream`."),
 	topicRow(ZeroMQEndpoints, List, "",
-		"The ports that brokers open for ZeroMQ sockets, and the peers to which they connect. `balsa zeromq` maintains "+
-			"it. Changing it needs Alter on the cluster.").
+		"The ports that brokers open for ZeroMQ sockets, and the peers to which they connect. `balsa zeromq` "+
+			"maintains it. Changing it needs Alter on the cluster.").
 		with(func(v string) error { _, err := ParseEndpoint(v); return err },
 			"`PORT` or `tcp://HOST:PORT`, optionally with `?confirm=true&user=NAME`"),
 	topicRow("cleanup.policy", List, "delete",

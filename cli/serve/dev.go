@@ -11,6 +11,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/humanize"
 	"github.com/balsa-broker/balsa/internal/loglevel"
 	"github.com/balsa-broker/balsa/server"
@@ -37,7 +38,7 @@ func DevCommand() *cli.Command {
 		},
 	}
 	for _, f := range settingFlags {
-		if _, isAddress := devPortSteps[f.setting]; isAddress {
+		if _, isAddress := devPortSteps[f.setting]; isAddress || f.setting == config.ZeroMQListen {
 			flags = append(flags, &cli.StringFlag{Name: f.flag, Usage: f.usage})
 		}
 	}

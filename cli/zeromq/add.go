@@ -21,8 +21,8 @@ import (
 func bindCommand() *cli.Command {
 	return &cli.Command{
 		Name: "bind", Usage: "open a port for a queue or stream on every broker", ArgsUsage: "PORT",
-		Description: `PULL and REP sockets receive from a queue, and SUB sockets from a stream. Senders use the same port.
-A missing destination is created. Repeating the command replaces the options. The brokers must allow the port in
+		Description: `PULL and REP sockets receive from a queue, and SUB sockets from a stream. Senders use the same
+port. A missing destination is created. Repeating the command replaces the options. The brokers must allow the port in
 balsa.zeromq.listen.
 
 Examples:
@@ -36,8 +36,8 @@ Examples:
 func connectCommand() *cli.Command {
 	return &cli.Command{
 		Name: "connect", Usage: "connect a queue or stream to a socket that binds", ArgsUsage: "ADDRESS",
-		Description: `One broker at a time connects, and retries until the peer is there. A missing destination is created.
-The brokers must allow the host in balsa.zeromq.connect.hosts.
+		Description: `One broker at a time connects, and retries until the peer is there. A missing destination is
+created. The brokers must allow the host in balsa.zeromq.connect.hosts.
 
 Examples:
   balsa zeromq connect tcp://sensor:5556 --stream readings`,
@@ -49,7 +49,7 @@ func addFlags() []cli.Flag {
 	return base.ClientFlags(
 		&cli.StringFlag{Name: "queue", Usage: "the `NAME` of the queue"},
 		&cli.StringFlag{Name: "stream", Usage: "the `NAME` of the stream or Kafka topic"},
-		&cli.BoolFlag{Name: "confirm", Usage: "answer each request with stored or refused, instead of a worker's reply"},
+		&cli.BoolFlag{Name: "confirm", Usage: "answer requests with stored or refused, instead of a worker's reply"},
 		&cli.StringFlag{Name: "as", Usage: "give peers without a login the permissions of this `USER`"},
 		base.VHostFlag(), base.OutputFlag(),
 	)
@@ -72,7 +72,7 @@ func add(c *cli.Context) error {
 		if err != nil {
 			return err
 		}
-		if err := operations.SetEndpoint(ctx, adm, topic, e.Name(), e); err != nil {
+		if err := operations.SetEndpoint(ctx, adm, topic, e.Name(), e.String()); err != nil {
 			return err
 		}
 		states, err := statesOf(ctx, c, adm, e.Name())
@@ -108,24 +108,26 @@ func destination(ctx context.Context, c *cli.Context, adm operations.Client, e c
 	return q.Topic, nil
 }
 
-// create creates a destination, unless the endpoint is going to be refused. A stream is created as a plain topic where
-// possible, because a declared stream would keep its messages forever.
+// create creates a destination, unless the endpoint is going to be refused. A stream is created as a plain topic,
+// because a declared stream would keep its messages forever.
 func create(ctx context.Context, c *cli.Context, adm operations.Client, name meta.QueueName, e config.Endpoint) error {
 	all, err := adm.API().ZeroMQ(ctx)
 	if api.HasStatus(err, http.StatusNotFound) {
-		return errors.New("the broker has an older version, which does not support ZeroMQ")
+		return operations.ErrNoZeroMQ
 	}
 	if i := slices.IndexFunc(all, func(o api.Endpoint) bool { return o.Endpoint == e.Name() }); i >= 0 {
 		return fmt.Errorf("the endpoint %s already belongs to topic %s", e.Name(), all[i].Topic)
+	}
+	if err == nil {
+		_, err = adm.API().VHost(ctx, name.VHost)
+		err = base.ReplaceNotFound(err, fmt.Sprintf("there is no virtual host %q", name.VHost))
 	}
 	switch {
 	case err != nil:
 	case c.String("queue") != "":
 		_, err = adm.API().DeclareQueue(ctx, name.VHost, api.Declaration{Name: name.Name, Durable: true})
-	case name.VHost != meta.DefaultVHost:
-		err = operations.Missing("%s", base.NoQueue(c, name.Name))
 	default:
-		_, err = adm.CreateTopic(ctx, 1, -1, nil, name.Name)
+		_, err = adm.CreateTopic(ctx, 1, -1, nil, name.Resource())
 	}
 	if err == nil {
 		base.Notef(c, "created %q with the default settings", name.Name)

@@ -50,7 +50,7 @@ func remove(c *cli.Context) error {
 	}
 	return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
 		for topic := range topics {
-			if err := operations.SetEndpoint(ctx, adm, topic, e.Name()); err != nil {
+			if err := operations.SetEndpoint(ctx, adm, topic, e.Name(), ""); err != nil {
 				return err
 			}
 		}

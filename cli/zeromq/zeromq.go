@@ -49,8 +49,9 @@ func statesOf(ctx context.Context, c *cli.Context, adm operations.Client, name s
 
 func statusCommand() *cli.Command {
 	return &cli.Command{
-		Name: "status", Aliases: []string{"list", "ls"}, Usage: "show the endpoints and their problems on each broker",
-		Description: `REFUSED counts connections, and DROPPED counts messages. The last reason for each follows the table.
+		Name: "status", Aliases: []string{"list", "ls"},
+		Usage: "show the endpoints and their problems on each live broker",
+		Description: `REFUSED counts connections, and DROPPED counts messages. The last reasons follow the table.
 
 Examples:
   balsa zeromq status
@@ -69,13 +70,16 @@ Examples:
 }
 
 func show(c *cli.Context, all []api.Endpoint) error {
-	header := []string{"ENDPOINT", "TOPIC", "CONFIRM", "AS", "BROKER", "ADDRESS", "STATE", "PEERS", "REFUSED", "DROPPED"}
+	header := []string{
+		"ENDPOINT", "TOPIC", "CONFIRM", "AS", "BROKER", "ADDRESS", "STATE", "PEERS", "REFUSED", "DROPPED",
+	}
 	var rows [][]string
 	var problems strings.Builder
 	for _, e := range all {
 		rows = append(rows, []string{
 			e.Endpoint, e.Topic, strconv.FormatBool(e.Confirm), cmp.Or(e.User, "-"), fmt.Sprint(e.Broker),
-			cmp.Or(e.Address, "-"), e.State, fmt.Sprint(e.Peers), fmt.Sprint(e.Refused.Count), fmt.Sprint(e.Dropped.Count),
+			cmp.Or(e.Address, "-"), e.State, fmt.Sprint(e.Peers),
+			fmt.Sprint(e.Refused.Count), fmt.Sprint(e.Dropped.Count),
 		})
 		for _, sentence := range operations.EndpointProblems(&e, time.Now()) {
 			fmt.Fprintln(&problems, base.OneLine(sentence))

@@ -42,9 +42,12 @@ func (i *Image) CheckEndpoints(topic string, configs map[string]string) error {
 }
 
 // keepEndpoints adds a topic's endpoints to its next settings, unless the command names them. A client may replace all
-// settings without the permission to change this one.
+// settings without the permission to change this one. An empty list is not stored.
 func (c SetTopicConfigs) keepEndpoints(t *Topic, next map[string]string) {
 	if _, named := c.Set[config.ZeroMQEndpoints]; !named && t.Configs[config.ZeroMQEndpoints] != "" {
 		next[config.ZeroMQEndpoints] = t.Configs[config.ZeroMQEndpoints]
+	}
+	if next[config.ZeroMQEndpoints] == "" {
+		delete(next, config.ZeroMQEndpoints)
 	}
 }

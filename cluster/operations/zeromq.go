@@ -3,6 +3,7 @@ package operations
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -25,29 +26,47 @@ func ListEndpoints(ctx context.Context, adm Client) ([]api.Endpoint, error) {
 	return all, err
 }
 
-// SetEndpoint replaces the endpoint of a topic that has the given name. Without a replacement, it removes the endpoint.
-func SetEndpoint(ctx context.Context, adm Client, topic, name string, replacement ...config.Endpoint) error {
-	target := ConfigTarget{kmsg.ConfigResourceTypeTopic, topic}
-	described, err := DescribeConfigs(ctx, adm, []ConfigTarget{target})
+// SetEndpoint replaces the endpoint of a topic that has the given name. An empty replacement removes the endpoint.
+func SetEndpoint(ctx context.Context, adm Client, topic, name, replacement string) error {
+	described, err := DescribeConfigs(ctx, adm, []ConfigTarget{{kmsg.ConfigResourceTypeTopic, topic}})
+	if len(described) == 0 {
+		return cmp.Or(err, Missing("there is no topic %q", topic))
+	}
+	setting := described[0].Find(config.ZeroMQEndpoints)
+	if setting == nil {
+		return ErrNoZeroMQ
+	}
+	for _, text := range config.SplitList(TextOf(setting.Value)) {
+		if e, _ := config.ParseEndpoint(text); e.Name() == name && text != replacement {
+			err = editEndpoints(ctx, adm, topic, kmsg.IncrementalAlterConfigOpSubtract, text)
+		}
+	}
+	if err != nil || replacement == "" {
+		return err
+	}
+	return editEndpoints(ctx, adm, topic, kmsg.IncrementalAlterConfigOpAppend, replacement)
+}
+
+// ErrNoZeroMQ means that a broker predates ZeroMQ endpoints.
+var ErrNoZeroMQ = errors.New("a broker has an older version, which does not support ZeroMQ")
+
+// editEndpoints sends all edits to the controller, because a broker orders only the edits that it receives itself.
+func editEndpoints(ctx context.Context, adm Client, topic string, op kmsg.IncrementalAlterConfigOp, text string) error {
+	m, err := adm.BrokerMetadata(ctx)
 	if err != nil {
 		return err
 	}
-	var list []config.Endpoint
-	for _, d := range described {
-		if setting := d.Find(config.ZeroMQEndpoints); setting != nil {
-			list = config.EndpointsOf(map[string]string{setting.Name: TextOf(setting.Value)})
-		}
+	if m.Controller < 0 {
+		return errors.New("the cluster has no controller")
 	}
-	list = slices.DeleteFunc(list, func(e config.Endpoint) bool { return e.Name() == name })
-	var texts []string
-	for _, e := range append(list, replacement...) {
-		texts = append(texts, e.String())
-	}
-	change := SettingChange{Name: config.ZeroMQEndpoints}
-	if len(texts) > 0 {
-		change.Value = new(strings.Join(texts, ","))
-	}
-	return AlterConfigs(ctx, adm, []ConfigTarget{target}, []SettingChange{change}, false)[target]
+	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
+	req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{{
+		ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic,
+		Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{
+			{Name: config.ZeroMQEndpoints, Op: op, Value: &text},
+		},
+	}}
+	return alteredConfigs(adm.Kafka.Broker(int(m.Controller)).RetriableRequest(ctx, req))
 }
 
 // EndpointProblems describes what is or was wrong with an endpoint on one broker.

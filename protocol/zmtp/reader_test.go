@@ -39,7 +39,8 @@ func ignore(Command) error { return nil }
 func TestSessionOfLibzmq(t *testing.T) {
 	r := readerOf(libzmqGreeting + libzmqHello + libzmqInitiate + libzmqRequest)
 	g, err := r.ReadGreeting()
-	if err != nil || g != (Greeting{Minor: 1, Mechanism: Plain}) || Opening+string(g.AppendRest(nil)) != libzmqGreeting {
+	if err != nil || g != (Greeting{Minor: 1, Mechanism: Plain}) ||
+		Opening+string(g.AppendRest(nil)) != libzmqGreeting {
 		t.Fatalf("the greeting: %+v, %v", g, err)
 	}
 	hello, err := r.ReadCommand(Hello)
@@ -55,7 +56,8 @@ func TestSessionOfLibzmq(t *testing.T) {
 	m, err := r.ReadMessage(259, ignore)
 	testkit.Must(t, err)
 	envelope, body := m.Envelope()
-	if !slices.Equal(body.Sizes, []int{3, 256}) || string(body.Append(envelope.Append(nil, true), false)) != libzmqRequest {
+	if !slices.Equal(body.Sizes, []int{3, 256}) ||
+		string(body.Append(envelope.Append(nil, true), false)) != libzmqRequest {
 		t.Errorf("the request: %v, %v", envelope, body)
 	}
 	if ping := NewPing(nil).Append(nil); string(ping) != libzmqPing {
@@ -110,8 +112,8 @@ func TestMalformedFrames(t *testing.T) {
 	}
 }
 
-// FuzzReader checks that no input causes a panic, that memory is accounted for and bounded by the limit and by the input
-// that has arrived, and that a decoded message survives encoding.
+// FuzzReader checks that no input causes a panic, that memory is accounted for and bounded by the limit and by the
+// input that has arrived, and that a decoded message survives encoding.
 func FuzzReader(f *testing.F) {
 	f.Add(libzmqGreeting+libzmqHello+libzmqInitiate+libzmqRequest+libzmqPing, uint32(1000))
 	f.Add(libzmqRequest+libzmqRequest, uint32(100))

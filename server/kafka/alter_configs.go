@@ -68,15 +68,29 @@ func handleIncrementalAlterConfigs(s *Server, r *requestContext, req *kmsg.Incre
 		if res.kind == kmsg.ConfigResourceTypeBrokerLogger && !twice[res] {
 			err = s.alterLoggers(res.name, a.Configs, req.ValidateOnly)
 		} else {
-			err = s.alter(ctx, res, twice[res], req.ValidateOnly, false, func(t target) (map[string]*string, error) {
-				return t.incremental(a.Configs)
-			})
+			err = s.alterIncrementally(ctx, res, twice[res], req.ValidateOnly, a.Configs)
 		}
 		ra := kmsg.NewIncrementalAlterConfigsResponseResource()
 		ra.ResourceType, ra.ResourceName = res.kind, res.name
 		ra.ErrorCode, ra.ErrorMessage = adminError(err)
 		resp.Resources = append(resp.Resources, ra)
 	}
+}
+
+// alterIncrementally runs the requests that edit lists one at a time, because each proposes the whole new list.
+func (s *Server) alterIncrementally(
+	ctx context.Context, res resource, twice, validateOnly bool,
+	ops []kmsg.IncrementalAlterConfigsRequestResourceConfig,
+) error {
+	if slices.ContainsFunc(ops, func(c kmsg.IncrementalAlterConfigsRequestResourceConfig) bool {
+		return c.Op == kmsg.IncrementalAlterConfigOpAppend || c.Op == kmsg.IncrementalAlterConfigOpSubtract
+	}) {
+		s.listEdits.Lock()
+		defer s.listEdits.Unlock()
+	}
+	return s.alter(ctx, res, twice, validateOnly, false, func(t target) (map[string]*string, error) {
+		return t.incremental(ops)
+	})
 }
 
 type resource struct {

@@ -20,6 +20,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/health"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/iolock"
 	"github.com/balsa-broker/balsa/internal/loglevel"
 	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/internal/tally"
@@ -125,8 +126,9 @@ type Server struct {
 	began  time.Time
 	m      *metrics
 
-	traffic tally.Topics[meta.TopicID]
-	clients clientList
+	traffic   tally.Topics[meta.TopicID]
+	clients   clientList
+	listEdits iolock.Mutex // see alterIncrementally
 
 	transactions Transactions
 	operator     http.Handler

@@ -27,7 +27,8 @@ type Protocol struct {
 	Magic string
 	// Serve serves a connection until it ends, and closes it. On a listener with SASL it calls EndLogin after authentication.
 	Serve func(*Conn)
-	// Login makes the limits on unauthenticated connections apply even without SASL, if it is set for the first protocol.
+	// Login makes the limits on unauthenticated connections apply even without SASL. Only the first protocol
+	// of a port can set it.
 	Login bool
 	// Refused is called when a limit refuses a connection. Its argument is positive if the limit is the connection
 	// rate. Failed is called when a connection fails before its protocol is known. Both functions feed metrics, are

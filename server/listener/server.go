@@ -1,6 +1,6 @@
-// Package listener is the entry point of every client connection. It accepts connections, applies the connection limits, runs the TLS
-// handshake, detects the protocol, and hands the connection to that protocol's front end. It also owns what the front ends
-// share: client quotas, and the memory budget for input that clients have only partly sent.
+// Package listener is the entry point of every client connection. It accepts connections, applies the connection
+// limits, runs the TLS handshake, detects the protocol, and hands the connection to that protocol's front end. It also
+// owns what the front ends share: client quotas, and the memory budget for input that clients have only partly sent.
 //
 // docs/design/listener.md explains the design.
 package listener

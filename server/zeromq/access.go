@@ -76,5 +76,5 @@ func (c *conn) denial(missing auth.Right, allowed bool) error {
 	if allowed {
 		return nil
 	}
-	return fmt.Errorf("user %q lacks the permission %s", c.user(), missing.Describe())
+	return fmt.Errorf("user %q lacks the permission %s (see balsa acl explain)", c.user(), missing.Describe())
 }

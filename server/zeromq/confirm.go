@@ -44,8 +44,8 @@ func (r *confirmer) message(m zmtp.Message, tooLarge error) error {
 	return r.c.store(body, wire.Properties{}, a)
 }
 
-// expect returns false while the connection drains. A message is then not stored, because its sender would get no answer
-// and repeat it.
+// expect returns false while the connection drains. A message is then not stored, because its sender would get no
+// answer and repeat it.
 func (r *confirmer) expect(a *answer) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()

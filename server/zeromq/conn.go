@@ -53,8 +53,8 @@ type conn struct {
 // serve runs a connection, and drains it when ctx ends. It returns the reason if the broker has refused the peer.
 func serve(ctx context.Context, e *endpoint, link *listener.Conn) error {
 	c := &conn{
-		s: e.s, e: e, link: link, peer: link.RemoteAddr().String(), started: time.Now(), wakeups: make(chan struct{}, 1),
-		unconfirmed: unconfirmed{shrunk: make(chan struct{}, 1)},
+		s: e.s, e: e, link: link, peer: link.RemoteAddr().String(), started: time.Now(),
+		wakeups: make(chan struct{}, 1), unconfirmed: unconfirmed{shrunk: make(chan struct{}, 1)},
 	}
 	c.reader = zmtp.NewReader(c, c)
 	c.ctx, c.end = context.WithCancelCause(context.Background())

@@ -32,12 +32,13 @@ type endpoint struct {
 
 var (
 	errContested   = errors.New("several topics have this endpoint; remove it and add it again")
-	errNoTopic     = errors.New("the topic is deleted, internal or a temporary queue, or it has the name of another queue")
+	errNoTopic     = errors.New("the topic is deleted, internal or a temporary queue, or another queue has its name")
 	errConnections = errors.New("the broker has reached a limit on connections or on their rate")
 )
 
 func newEndpoint(s *Server, t *meta.Topic, setting config.Endpoint) *endpoint {
-	e := &endpoint{Endpoint: setting, s: s, topicID: t.ID, queue: meta.QueueName{VHost: meta.DefaultVHost, Name: t.Name}}
+	e := &endpoint{Endpoint: setting, s: s, topicID: t.ID}
+	e.queue = meta.QueueName{VHost: meta.DefaultVHost, Name: t.Name}
 	if t.Queue != nil {
 		e.queue = t.Queue.Key()
 	}

@@ -6,7 +6,9 @@ import (
 	"maps"
 	"net"
 	"slices"
+	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -142,4 +144,44 @@ func TestGracefulStopStoresWhatIsInTransit(t *testing.T) {
 	e.broker = wrap(t, servertest.Start(t, settings))
 	e.awaitQueue("tasks", 100, 0)
 	e.dial("PULL").Expect("in transit")
+}
+
+func TestConcurrentChangesAllTakeEffect(t *testing.T) {
+	b := start(t)
+	b.declare("q", nil)
+	for _, wanted := range []int{8, 0} {
+		var changes sync.WaitGroup
+		for port := 1; port <= 8; port++ { // The broker does not allow these ports.
+			name, replacement := strconv.Itoa(port), ""
+			if wanted > 0 {
+				replacement = name
+			}
+			changes.Go(func() {
+				if err := operations.SetEndpoint(t.Context(), b.admin, "q", name, replacement); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		changes.Wait()
+		all, err := operations.ListEndpoints(t.Context(), b.admin)
+		testkit.Must(t, err)
+		expect(t, len(all), wanted)
+	}
+}
+
+func TestTemporaryQueueGetsNoPort(t *testing.T) {
+	b := start(t)
+	_, err := b.channel().QueueDeclare("q", false, false, true, false, nil)
+	testkit.Must(t, err)
+	_, port, _ := net.SplitHostPort(loopback.Fixed(t))
+	testkit.Must(t, operations.SetEndpoint(t.Context(), b.admin, "q", port, port))
+	e := endpoint{broker: b, name: port}
+	e.await("the problem", func(s api.Endpoint) bool { return strings.Contains(s.Problem, "temporary") })
+}
+
+func TestStreamIsCreatedInAVirtualHost(t *testing.T) {
+	b := start(t)
+	b.run("vhost create shop")
+	e := b.bind("--stream events --vhost shop")
+	e.await("the topic", func(s api.Endpoint) bool { return s.Topic == "shop.events" })
 }

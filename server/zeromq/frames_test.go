@@ -16,7 +16,8 @@ import (
 func FuzzFrames(f *testing.F) {
 	long := strings.Repeat("x", maxKey)
 	for _, frames := range []string{
-		"", "a", "|", "key|", "|value", "\xff|a||b", "||", long + "|a", long + "x|a", strings.Repeat("|", zmtp.MaxFrames-1),
+		"", "a", "|", "key|", "|value", "\xff|a||b", "||", long + "|a", long + "x|a",
+		strings.Repeat("|", zmtp.MaxFrames-1),
 	} {
 		f.Add(frames, false)
 		f.Add(frames, true)

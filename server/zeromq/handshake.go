@@ -63,7 +63,8 @@ func (c *conn) authenticate() (metadata zmtp.Command, err error) {
 	case !plain && secured && c.e.User == "":
 		return metadata, errors.New("the peer must log in with PLAIN, because the endpoint names no user (--as)")
 	}
-	if err := c.send(zmtp.Greeting{Minor: 1, Mechanism: c.greeting.Mechanism, Server: plain}.AppendRest(nil)); err != nil {
+	own := zmtp.Greeting{Minor: 1, Mechanism: c.greeting.Mechanism, Server: plain}
+	if err := c.send(own.AppendRest(nil)); err != nil {
 		return metadata, err
 	}
 	if !plain {

@@ -3,6 +3,7 @@ package zeromq
 import (
 	"encoding/binary"
 	"net"
+	"slices"
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
@@ -11,10 +12,12 @@ import (
 )
 
 const (
-	// A PULL socket's prefetch follows the number of messages that it takes in prefetchPeriod. A fast worker is then not
-	// limited by round trips, and a slow worker withholds little from the others.
+	// A PULL socket's prefetch follows the number of messages that it takes in prefetchPeriod. A fast worker is then
+	// not limited by round trips, and a slow worker withholds little from the others.
 	prefetchPeriod = time.Second
 	maxPrefetch    = 8192
+	// receiptsPerPrefetch limits the messages that are delivered again when a worker leaves between two receipts.
+	receiptsPerPrefetch = 32
 	// blindBuffer is the TCP send buffer for a peer without receipts, whose contents are lost with the peer.
 	blindBuffer = 32 << 10
 )
@@ -42,13 +45,16 @@ func (p *puller) appendOutput(b []byte) ([]byte, int, error) {
 	err := p.attach()
 	p.mu.Lock()
 	list := p.takeLocked()
-	sent := p.sent
+	sent, interval := p.sent-uint64(len(list)), max(p.prefetch/receiptsPerPrefetch, 1)
 	p.mu.Unlock()
-	for i := range list {
-		b = decode(&list[i].Message).append(b)
-	}
-	if len(list) > 0 && p.receipts {
-		b = zmtp.NewPing(binary.BigEndian.AppendUint64(nil, sent)).Append(b)
+	for some := range slices.Chunk(list, interval) {
+		for i := range some {
+			b = decode(&some[i].Message).append(b)
+		}
+		sent += uint64(len(some))
+		if p.receipts {
+			b = zmtp.NewPing(binary.BigEndian.AppendUint64(nil, sent)).Append(b)
+		}
 	}
 	return b, len(list), err
 }

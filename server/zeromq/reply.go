@@ -19,8 +19,8 @@ type replier struct {
 }
 
 type request struct {
-	// id is sent as the envelope. It is random, because a socket that has reconnected, possibly to another broker, sends
-	// its old reply on the new connection.
+	// id is sent as the envelope. It is random, because a socket that has reconnected, possibly to another broker,
+	// sends its old reply on the new connection.
 	id                   string
 	replyTo, correlation string
 }

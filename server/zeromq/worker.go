@@ -9,7 +9,8 @@ import (
 	"github.com/balsa-broker/balsa/service/queue"
 )
 
-// worker is what the roles for PULL and REP sockets share: a consumer of a queue, whose deliveries are settled in order.
+// worker is what the roles for PULL and REP sockets share: a consumer of a queue, whose deliveries are settled in
+// order.
 type worker struct {
 	passive
 	c *conn

@@ -42,4 +42,9 @@ var ofOutcomes = []removal{
 		"case errors.Is(err, rpc.ErrUnknownOutcome):", "case false:",
 		"server/amqp10", "TestRule27UnknownOutcomeGetsNoDisposition",
 	},
+	{
+		27, "an unknown outcome gets no answer", "server/zeromq",
+		"|| errors.Is(err, rpc.ErrUnknownOutcome)", "|| errors.Is(nil, rpc.ErrUnknownOutcome)",
+		"server/zeromq", "TestRule27UnknownOutcomeGetsNoAnswer",
+	},
 }
