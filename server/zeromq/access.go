@@ -69,6 +69,9 @@ func (c *conn) recheckAccess() error {
 }
 
 func (c *conn) mayPublish(p *auth.Publisher, m *message.Message) error {
+	if !c.s.Guard.Checks(c.identity) {
+		return nil
+	}
 	return c.denial(p.Check(c.s.Guard, c.identity, requestName, c.e.queue.VHost, m))
 }
 

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"sync"
 
-	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/protocol/zmtp"
 	"github.com/balsa-broker/balsa/service/queue/rpc"
 )
@@ -41,7 +40,7 @@ func (r *confirmer) message(m zmtp.Message, tooLarge error) error {
 		a.Confirmed([]uint64{0}, tooLarge)
 		return nil
 	}
-	return r.c.store(body, wire.Properties{}, a)
+	return r.c.store(body, nil, a)
 }
 
 // expect returns false while the connection drains. A message is then not stored, because its sender would get no

@@ -45,7 +45,7 @@ type conn struct {
 
 	input
 	pong           atomic.Pointer[[]byte] // a PONG for the writer
-	lastWrite      int                    // the size of the writer's last output
+	recentWrite    int                    // the size of the writer's largest recent output
 	unconfirmed    unconfirmed
 	received, sent atomic.Int64
 }

@@ -23,7 +23,7 @@ const (
 
 // encode fills in the contents of m, and returns the record key, which is nil if there is none. If plain is set, m is
 // stored as a Kafka client would write it, without properties.
-func encode(m *message.Message, value zmtp.Message, properties wire.Properties, plain bool) (key []byte) {
+func encode(m *message.Message, value zmtp.Message, properties []byte, plain bool) (key []byte) {
 	if value.Data == nil { // An empty frame is neither a null key nor a tombstone.
 		value.Data = []byte{}
 	}
@@ -44,9 +44,7 @@ func encode(m *message.Message, value zmtp.Message, properties wire.Properties, 
 		m.Kafka = &message.Kafka{Headers: headers}
 		return key
 	}
-	if properties.CorrelationID != "" {
-		m.Properties = properties.Append(nil)
-	}
+	m.Properties = properties
 	if key != nil { // Deliveries and dead-lettered messages do not carry the record key.
 		m.Properties = message.AddText(m.Properties, message.HeaderKey, key)
 	}

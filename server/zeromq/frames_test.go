@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	"github.com/balsa-broker/balsa/internal/testkit"
-	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/protocol/record"
 	"github.com/balsa-broker/balsa/protocol/zmtp"
 	"github.com/balsa-broker/balsa/service/queue/message"
@@ -29,7 +28,7 @@ func FuzzFrames(f *testing.F) {
 			sent.Data, sent.Sizes = append(sent.Data, part...), append(sent.Sizes, len(part))
 		}
 		var m message.Message
-		key := encode(&m, sent, wire.Properties{}, plain)
+		key := encode(&m, sent, nil, plain)
 		batch := record.Batch(message.AppendRecord(make([]byte, record.HeaderSize), 0, 0, key, &m))
 		batch.Seal(0, 1, 0, 0, -1, 0, 0)
 		var received []byte

@@ -80,13 +80,13 @@ func (c *conn) writeOutput() (pause time.Duration, err error) {
 	if err := c.awaitLease(); err != nil {
 		return 0, err
 	}
-	buffer := buffers.Get(min(max(2*c.lastWrite, minWrite), maxWrite))
+	buffer := buffers.Get(min(max(2*c.recentWrite, minWrite), maxWrite))
 	defer buffers.Put(buffer)
 	b, deliveries, err := c.role.appendOutput((*buffer)[:0])
 	if err != nil || len(b) == 0 {
 		return 0, err
 	}
-	c.lastWrite = len(b)
+	c.recentWrite = max(len(b), c.recentWrite*3/4)
 	if deliveries > 0 {
 		c.s.metrics.delivered.Add(float64(deliveries))
 		pause = c.throttle(meta.QuotaConsumerRate, len(b))

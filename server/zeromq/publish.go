@@ -8,7 +8,6 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/internal/retry"
-	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/protocol/zmtp"
 	"github.com/balsa-broker/balsa/service/queue"
 	"github.com/balsa-broker/balsa/service/queue/refusal"
@@ -55,7 +54,7 @@ func (u *unconfirmed) await(ctx context.Context, limit int64) error {
 
 // store publishes a message to the destination, and reports the outcome to the confirmer, which must pass it on to
 // c.Confirmed. An error ends the connection, so that a sender keeps the messages that would be refused too.
-func (c *conn) store(body zmtp.Message, properties wire.Properties, to queue.Confirmer) error {
+func (c *conn) store(body zmtp.Message, properties []byte, to queue.Confirmer) error {
 	m := &c.outgoing
 	m.RoutingKey = c.e.queue.Name
 	key := encode(m, body, properties, !c.destination.HasLedger())
@@ -132,5 +131,5 @@ func (s sender) message(m zmtp.Message, tooLarge error) error {
 	if err := refusal.IfReadOnly(s.c.destination); err != nil {
 		return err
 	}
-	return s.c.store(m, wire.Properties{}, s.c)
+	return s.c.store(m, nil, s.c)
 }

@@ -76,7 +76,8 @@ func (r *replier) message(m zmtp.Message, tooLarge error) (err error) {
 func (r *replier) reply(to *request, body zmtp.Message) error {
 	c, m := r.c, &r.c.outgoing
 	m.RoutingKey = to.replyTo
-	encode(m, body, wire.Properties{CorrelationID: to.correlation}, false)
+	properties := wire.Properties{CorrelationID: to.correlation}
+	encode(m, body, properties.Append(nil), false)
 	if err := c.mayPublish(&c.publisher, m); err != nil {
 		return c.drop(err)
 	}

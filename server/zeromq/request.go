@@ -64,7 +64,8 @@ func (r *requester) message(m zmtp.Message, tooLarge error) error {
 		return r.c.drop(err)
 	}
 	correlation := base64.RawURLEncoding.EncodeToString(append(id, envelope...))
-	return r.c.store(body, wire.Properties{ReplyTo: r.mailbox.Name(), CorrelationID: correlation}, r.c)
+	properties := wire.Properties{ReplyTo: r.mailbox.Name(), CorrelationID: correlation}
+	return r.c.store(body, properties.Append(nil), r.c)
 }
 
 func (r *requester) appendOutput(b []byte) (_ []byte, deliveries int, _ error) {
