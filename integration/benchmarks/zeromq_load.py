@@ -26,7 +26,7 @@ PATTERNS = {
 }
 
 
-def new_socket(kind: int) -> zmq.Socket:
+def new_socket(kind: int) -> "zmq.Socket[bytes]":
     socket = zmq.Context.instance().socket(kind)
     socket.sndtimeo = socket.rcvtimeo = TIMEOUT_MILLIS
     socket.linger = 0

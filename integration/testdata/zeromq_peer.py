@@ -20,7 +20,7 @@ def report(*fields: bytes) -> None:
     os.write(1, b" ".join(fields) + b"\n")
 
 
-def connect(kind: int) -> zmq.Socket:
+def connect(kind: int) -> "zmq.Socket[bytes]":
     socket = zmq.Context.instance().socket(kind)
     socket.linger = 0
     socket.connect(ADDRESS)
