@@ -10,17 +10,15 @@ import (
 	"github.com/balsa-broker/balsa/integration/harness"
 )
 
-// baselines are the commits from which mirrors are upgraded. The mirrors of the first one neither store what they lack,
-// nor hand over their definitions in a reversal.
-var baselines = []string{"df48c05c", "2a235658"}
-
 // TestPrerequisites builds the baselines. It is not parallel, so no compiler runs beside the other tests.
-func TestPrerequisites(t *testing.T) { harness.FromEach(t, baselines, func(*testing.T, string) {}) }
+func TestPrerequisites(t *testing.T) {
+	harness.FromEach(t, harness.StoreBaselines, func(*testing.T, string) {})
+}
 
 // With each mix of versions, the standby copies the records of a running producer, and a group's offsets.
 func TestRollingUpgradeOfAStandby(t *testing.T) {
 	t.Parallel()
-	harness.FromEach(t, baselines, testRollingUpgradeOfAStandby)
+	harness.FromEach(t, harness.StoreBaselines, testRollingUpgradeOfAStandby)
 }
 
 func testRollingUpgradeOfAStandby(t *testing.T, binary string) {

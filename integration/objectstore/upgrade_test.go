@@ -10,17 +10,15 @@ import (
 	"github.com/balsa-broker/balsa/integration/harness"
 )
 
-// baselines are the commits from which clusters are upgraded. The restored clusters of the first one leave no claims in
-// the store.
-var baselines = []string{"df48c05c", "2a235658"}
-
 // TestPrerequisites builds the baselines. It is not parallel, so no compiler runs beside the other tests.
-func TestPrerequisites(t *testing.T) { harness.FromEach(t, baselines, func(*testing.T, string) {}) }
+func TestPrerequisites(t *testing.T) {
+	harness.FromEach(t, harness.StoreBaselines, func(*testing.T, string) {})
+}
 
 // With each mix of versions, the brokers upload, evict, continue the previous backup, verify it and restore it.
 func TestRollingUpgradeWithAStore(t *testing.T) {
 	t.Parallel()
-	harness.FromEach(t, baselines, testRollingUpgradeWithAStore)
+	harness.FromEach(t, harness.StoreBaselines, testRollingUpgradeWithAStore)
 }
 
 func testRollingUpgradeWithAStore(t *testing.T, binary string) {

@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -38,7 +39,8 @@ func TestStoredBackups(t *testing.T) {
 		t.Fatalf("no archives: %v", err)
 	}
 	for _, archive := range archives {
-		t.Run(strings.TrimSuffix(filepath.Base(archive), ".tar.zst"), func(t *testing.T) {
+		release := strings.TrimSuffix(filepath.Base(archive), ".tar.zst")
+		t.Run(release, func(t *testing.T) {
 			t.Parallel()
 			ctx, cancel := context.WithTimeout(t.Context(), testkit.Timeout)
 			defer cancel()
@@ -59,6 +61,11 @@ func TestStoredBackups(t *testing.T) {
 			brokers := []string{broker}
 			testkit.Must(t, errors.Join(verify(ctx, brokers), verifyQueues(ctx, broker),
 				verifyPayments(ctx, brokers, tieredPayments)))
+
+			// A restore does not copy ZeroMQ endpoints.
+			if !slices.Contains(beforeAMQP10, release) {
+				verifyAnnotations(t, broker)
+			}
 		})
 	}
 }
@@ -93,6 +100,7 @@ func TestMakeBackup(t *testing.T) {
 	}))
 	testkit.Must(t, errors.Join(fillQueues(ctx, brokers[0], c.Nodes[0].HTTPAddr), fill(ctx, brokers),
 		pay(ctx, brokers, tieredPayments, "tiered-"+txID)))
+	fillAnnotations(t, brokers[0])
 	cl, err := c.Client()
 	testkit.Must(t, err)
 	defer cl.Close()

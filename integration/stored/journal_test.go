@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/balsa-broker/balsa/integration/harness"
 	"github.com/balsa-broker/balsa/internal/binfields"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/internal/vfs"
@@ -17,7 +18,7 @@ import (
 // that only a complete replay of the baseline's journal restores the segments.
 func TestStoredJournalIsReplayedWhole(t *testing.T) {
 	t.Parallel()
-	for _, release := range []string{"df48c05c", "2a235658"} {
+	for _, release := range harness.StoreBaselines {
 		t.Run(release, func(t *testing.T) { replayStoredJournal(t, release) })
 	}
 }

@@ -25,6 +25,9 @@ const nodes = 3
 // beforeQueues are the baselines that had neither queues nor users.
 var beforeQueues = []string{"2ca8832", "319b9a6", "49aa284"}
 
+// beforeAMQP10 are the later baselines that had neither AMQP 1.0 nor ZeroMQ.
+var beforeAMQP10 = []string{"1993ab0", "f1ea8f36", "df48c05c", "2a235658"}
+
 var (
 	binary  = flag.String("binary", "", "the binary of a baseline: TestMake stores its data folders in testdata")
 	release = flag.String("release", "", "the name of that baseline")
@@ -49,15 +52,23 @@ func TestStoredFolders(t *testing.T) {
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 			defer cancel()
-			first, brokers := open(t, dir)
+			first, brokers, zeroMQAddress := open(t, dir)
 			if err := verify(ctx, brokers); err != nil {
 				t.Error(err)
 			}
-			if release, _, _ := strings.Cut(filepath.Base(archive), "-"); !slices.Contains(beforeQueues, release) {
-				if err := verifyQueues(ctx, brokers[0]); err != nil {
-					t.Error(err)
-				}
-				verifyWithAMQP10(t, first)
+
+			release, _, _ := strings.Cut(filepath.Base(archive), "-")
+			if slices.Contains(beforeQueues, release) {
+				return
+			}
+			if err := verifyQueues(ctx, brokers[0]); err != nil {
+				t.Error(err)
+			}
+			verifyWithAMQP10(t, first)
+
+			if !slices.Contains(beforeAMQP10, release) {
+				verifyAnnotations(t, first.Address)
+				verifyZeroMQ(t, first, zeroMQAddress)
 			}
 		})
 	}
@@ -90,19 +101,24 @@ func verifyWithAMQP10(t *testing.T, b *servertest.Broker) {
 	}
 }
 
-// open starts a broker of this version on each data directory, and returns the first one and all addresses.
-func open(t *testing.T, dir string) (first *servertest.Broker, addresses []string) {
+// open starts a broker of this version on each data directory, and returns the first one, all addresses, and the
+// address at which the first one serves the stored ZeroMQ port.
+func open(t *testing.T, dir string) (first *servertest.Broker, addresses []string, zeroMQAddress string) {
 	t.Helper()
 	brokers := servertest.StartCluster(t, nodes, func(id int) map[string]string {
-		return map[string]string{
+		settings := map[string]string{
 			"log.dirs": filepath.Join(dir, fmt.Sprint("broker-", id)), "balsa.bootstrap.expect": "0",
 			"balsa.log.level": "warn", "offsets.retention.minutes": "2147483647",
 		}
+		if id == 1 {
+			zeroMQAddress = allowTasksPort(t, settings)
+		}
+		return settings
 	})
 	for _, b := range brokers {
 		addresses = append(addresses, b.Address)
 	}
-	return brokers[0], addresses
+	return brokers[0], addresses, zeroMQAddress
 }
 
 // TestMake stores the data folders of a baseline: once after a clean stop, once after a kill.
@@ -121,6 +137,7 @@ func TestMake(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		c.AllowZeroMQ()
 		if err := c.Start(t.Context()); err != nil {
 			t.Fatal(err)
 		}
@@ -131,6 +148,8 @@ func TestMake(t *testing.T) {
 		if err := errors.Join(fillQueues(t.Context(), brokers[0], c.Nodes[0].HTTPAddr), fill(t.Context(), brokers)); err != nil {
 			t.Fatal(err)
 		}
+		fillAnnotations(t, brokers[0])
+		fillZeroMQ(t, c)
 		for _, n := range c.Nodes {
 			if err := errors.Join(stop.f(n), os.Remove(n.Log)); err != nil {
 				t.Fatal(err)

@@ -11,12 +11,10 @@ import (
 	"github.com/balsa-broker/balsa/integration/walk"
 )
 
-// baselines are the commits from which clusters are upgraded. The mirrors of the first one neither store what they
-// lack, nor hand over their definitions in a reversal, and its restored clusters leave no claims in the store.
-var baselines = []string{"df48c05c", "2a235658"}
-
 // TestPrerequisites builds the baselines. It is not parallel, so no compiler runs beside the other tests.
-func TestPrerequisites(t *testing.T) { harness.FromEach(t, baselines, func(*testing.T, string) {}) }
+func TestPrerequisites(t *testing.T) {
+	harness.FromEach(t, harness.StoreBaselines, func(*testing.T, string) {})
+}
 
 func (c *cluster) upgrade() {
 	c.w.Step("%s is upgraded", c.name)
@@ -65,7 +63,7 @@ func (m *model) mustReverse() {
 // Each version copies from the other one, and drives a reversal with it.
 func TestUpgradeOfOneSideOfAMirror(t *testing.T) {
 	t.Parallel()
-	harness.FromEach(t, baselines, testUpgradeOfOneSideOfAMirror)
+	harness.FromEach(t, harness.StoreBaselines, testUpgradeOfOneSideOfAMirror)
 }
 
 func testUpgradeOfOneSideOfAMirror(t *testing.T, binary string) {
@@ -86,7 +84,7 @@ func testUpgradeOfOneSideOfAMirror(t *testing.T, binary string) {
 // during the upgrade, which the first baseline misses, and after each further switch.
 func TestUpgradeOfAReversedMirror(t *testing.T) {
 	t.Parallel()
-	harness.FromEach(t, baselines, testUpgradeOfAReversedMirror)
+	harness.FromEach(t, harness.StoreBaselines, testUpgradeOfAReversedMirror)
 }
 
 func testUpgradeOfAReversedMirror(t *testing.T, binary string) {
@@ -118,7 +116,7 @@ func testUpgradeOfAReversedMirror(t *testing.T, binary string) {
 // model's actions check all records and backups.
 func TestUpgradeOfClustersThatShareAStore(t *testing.T) {
 	t.Parallel()
-	harness.FromEach(t, baselines, testUpgradeOfClustersThatShareAStore)
+	harness.FromEach(t, harness.StoreBaselines, testUpgradeOfClustersThatShareAStore)
 }
 
 func testUpgradeOfClustersThatShareAStore(t *testing.T, binary string) {
