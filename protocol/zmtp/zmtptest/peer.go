@@ -119,16 +119,25 @@ func (p *Peer) SendCommand(name, data string) {
 }
 
 // Receive returns the frames of the next input, which must be a message.
-func (p *Peer) Receive() (frames []string) {
+func (p *Peer) Receive() []string {
 	p.t.Helper()
+	frames, err := p.TryReceive()
+	testkit.Must(p.t, err)
+	return frames
+}
+
+// TryReceive is like Receive, but does not fail the test, so any goroutine may call it.
+func (p *Peer) TryReceive() (frames []string, err error) {
 	m, err := p.reader.ReadMessage(math.MaxInt32, func(c zmtp.Command) error {
 		return errors.New("received " + c.Name + " instead of a message")
 	})
-	testkit.Must(p.t, err)
+	if err != nil {
+		return nil, err
+	}
 	for _, size := range m.Sizes {
 		frames, m.Data = append(frames, string(m.Data[:size])), m.Data[size:]
 	}
-	return frames
+	return frames, nil
 }
 
 // Expect receives a message that must have the given frames.
