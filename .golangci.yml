@@ -58,7 +58,7 @@ linters:
       - path: ^(internal/(vfs|testkit/conda|testkit/install)|service/auth/clientconf|balsatest|server/servertest|cli|integration)/|^server/[^/]*$|_test\.go$
         linters: [forbidigo]
       # The runners of the tests, and the generator of NOTICES.
-      - path: ^internal/tools/(check|mutate|notices)/
+      - path: ^internal/tools/(check|mutate|notices|style)/
         linters: [forbidigo]
       - path: _test\.go$
         linters: [errcheck]
