@@ -15,10 +15,12 @@ BUILD   := CGO_ENABLED=0 GOGC=400 $(GO) build -trimpath -buildvcs=false -ldflags
 # time.
 TOOL    := $(GO) run -modfile=internal/tools/go.mod
 LINTER  := $(abspath $(BIN))/check/golangci-lint
+STYLE   := $(GO) -C internal/tools build -o $(abspath $(BIN))/check/style ./style && $(BIN)/check/style
 # internal/tools/check compiles, schedules and reports suites of tests. SEED replaces the seed that it derives from the
-# commit. With STRICT=1, an unexpected skip is a failure.
+# commit. With STRICT=1, an unexpected skip is a failure. BASE, PART, TIME_LEFT and HISTORY apply to .ci/run.
 CHECK   := $(GO) -C internal/tools build -o $(abspath $(BIN))/check/check ./check && \
-  $(BIN)/check/check -bin $(BIN) $(SEED:%=-seed %) $(STRICT:%=-strict=%)
+  $(BIN)/check/check -bin $(BIN) $(SEED:%=-seed %) $(STRICT:%=-strict=%) \
+  $(BASE:%=-base '%') $(PART:%=-part '%') $(HISTORY:%=-history '%') $(TIME_LEFT:%=-within '%')
 COMPOSE := $(shell docker compose version >/dev/null 2>&1 && echo docker compose || echo docker-compose)
 # How long `make fuzz` runs each fuzz test.
 FUZZTIME ?= 60s
@@ -64,7 +66,7 @@ help: ## print this list
 	  /^[a-z0-9-]+:.*## / { printf "  make %-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 ##@ Before a commit
-.PHONY: test-all fmt lint lint-fast vet cross race vulncheck ci
+.PHONY: test-all fmt lint lint-fast vet cross race vulncheck ci selection
 
 test-all: ## run all tests that need only Go, at their full sizes (about five minutes)
 	$(CHECK) $@
@@ -73,12 +75,14 @@ fmt: ## format the sources
 	$(TOOL) mvdan.cc/gofumpt -w $$(git ls-files '*.go')
 
 # golangci-lint runs gofumpt, go vet and staticcheck too, and loads the sources once for all of them.
-lint: ## run golangci-lint, which includes gofumpt, go vet and staticcheck
+lint: ## run golangci-lint, which includes gofumpt, go vet and staticcheck, and the style checks of new lines
+	$(STYLE)
 	$(GO) -C internal/tools build -ldflags="-s -w" -o $(LINTER) github.com/golangci/golangci-lint/v2/cmd/golangci-lint
 	GOGC=400 $(LINTER) run --allow-parallel-runners --build-tags integration,benchmarks,robustness ./...
-	cd internal/tools && $(LINTER) run --allow-parallel-runners ./check ./notices ./mutate
+	cd internal/tools && $(LINTER) run --allow-parallel-runners ./check ./notices ./mutate ./style
 
-lint-fast: ## run only gofumpt and go vet
+lint-fast: ## run only the style checks, gofumpt and go vet
+	$(STYLE)
 	@unformatted=$$($(TOOL) mvdan.cc/gofumpt -l $$(git ls-files '*.go')); \
 	  if [ -n "$$unformatted" ]; then echo "not formatted (make fmt):"; echo "$$unformatted"; exit 1; fi
 	$(GO) vet -tags integration,benchmarks,robustness ./...
@@ -106,8 +110,11 @@ race: ## run the short tests under the race detector (needs a C compiler)
 vulncheck: ## look for known vulnerabilities in the code that the binary can reach (needs the Go vulnerability database)
 	$(GO) run golang.org/x/vuln/cmd/govulncheck@v1.10.0 .
 
-ci: ## run everything that CI runs (as root, this installs Debian packages)
-	.ci/run
+ci: ## run everything that CI can run (as root, this installs Debian packages)
+	.ci/run all
+
+selection: ## print the tests that .ci/run selects for the current change (BASE=origin/main)
+	$(CHECK) -list change
 
 ##@ Tests with real processes
 .PHONY: integration browser mirrors alerts

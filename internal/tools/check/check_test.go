@@ -40,12 +40,14 @@ func TestReportOfRealPackages(t *testing.T) {
 	t.Chdir(root)
 	p := planner{bin: filepath.Join(root, "bin"), seed: 77}
 	all := []suite{{name: "x", packages: "./a/... ./b/... ./exits", load: core}, {name: "y", packages: "./broken"}}
-	if err := p.plan(t.Context(), all, []string{"z"}); err == nil {
+	if _, err := listJobs(t.Context(), all, []string{"z"}); err == nil {
 		t.Error("an unknown suite is accepted")
 	}
-	if err := p.plan(t.Context(), all, []string{"x", "y"}); err != nil {
+	jobs, err := listJobs(t.Context(), all, []string{"x", "y"})
+	if err != nil {
 		t.Fatal(err)
 	}
+	p.plan(jobs)
 	for _, s := range p.steps {
 		s.lane = timed // At a low priority, the compiler would wait for the other tests of this repository.
 	}
@@ -170,7 +172,9 @@ func TestQuickTierHasEveryArea(t *testing.T) {
 func TestSuiteReplacesItsPart(t *testing.T) {
 	var p planner
 	all := []suite{{name: "part", partOf: "whole", command: "true"}, {name: "whole", command: "true"}}
-	if err := p.plan(t.Context(), all, []string{"part", "whole"}); err != nil || fmt.Sprint(p.steps) != "[whole]" {
+	jobs, err := listJobs(t.Context(), all, []string{"part", "whole"})
+	p.plan(jobs)
+	if err != nil || fmt.Sprint(p.steps) != "[whole]" {
 		t.Errorf("planned %v: %v", p.steps, err)
 	}
 }

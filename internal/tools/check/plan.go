@@ -2,10 +2,7 @@ package main
 
 import (
 	"cmp"
-	"context"
 	"fmt"
-	"os"
-	"os/exec"
 	"path"
 	"path/filepath"
 	"regexp"
@@ -13,7 +10,7 @@ import (
 	"strings"
 )
 
-// A planner turns suites into steps.
+// A planner turns jobs into steps.
 type planner struct {
 	bin     string // absolute
 	seed    uint64
@@ -22,24 +19,24 @@ type planner struct {
 	steps   []*step
 }
 
-// plan adds the steps of the named suites, in the order of all.
-func (p *planner) plan(ctx context.Context, all []suite, names []string) error {
-	for _, name := range names {
-		if !slices.ContainsFunc(all, func(s suite) bool { return s.name == name }) {
-			return fmt.Errorf("there is no suite %q", name)
+// plan adds the steps of jobs. The suites keep the order of their first jobs.
+func (p *planner) plan(jobs []job) {
+	var order []*suite
+	packages := map[*suite][]goPackage{}
+	for _, j := range withoutParts(jobs) {
+		if packages[j.suite] == nil {
+			order = append(order, j.suite)
 		}
+		packages[j.suite] = append(packages[j.suite], j.pkg)
 	}
-	for _, s := range all {
-		if !slices.Contains(names, s.name) || slices.Contains(names, s.partOf) {
-			continue
-		}
+
+	for _, s := range order {
 		if s.command != "" {
-			p.addCommand(s)
-		} else if err := p.addTests(ctx, s); err != nil {
-			return fmt.Errorf("%s: %w", s.name, err)
+			p.addCommand(*s)
+		} else {
+			p.addTests(*s, packages[s])
 		}
 	}
-	return nil
 }
 
 // add adds a step that compiles in the suite's module. The caller may change it into another kind of step.
@@ -58,23 +55,21 @@ func (p *planner) addCommand(s suite) {
 		prepared = p.add(s, "compile", nil, strings.Fields(s.prepare)...)
 	}
 	run := p.add(s, "", prepared, append(strings.Fields(s.command), p.flags...)...)
+	run.last = true
 	run.lane, run.load = s.lane, s.load
 	if s.lane == timed {
 		run.scratch = p.scratch
 	}
 }
 
-// addTests adds steps that compile the suite's test binaries, and one step for each binary.
-func (p *planner) addTests(ctx context.Context, s suite) error {
-	packages, err := s.list(ctx)
-	if err != nil {
-		return err
-	}
+// addTests adds steps that compile the test binaries of packages, and one step for each binary.
+func (p *planner) addTests(s suite, packages []goPackage) {
 	binaries := map[string]string{}
 	compiled := map[string]*step{}
-	for i, batch := range batches(packages) {
-		name := strings.TrimSpace(fmt.Sprint(s.module, " compile ", i+1))
-		dir := filepath.Join(p.bin, "check", s.name, s.module, fmt.Sprint(i+1)) + string(filepath.Separator)
+	for _, batch := range batches(packages) {
+		number := p.nextBatch(s)
+		name := strings.TrimSpace(s.module + " compile " + number)
+		dir := filepath.Join(p.bin, "check", s.name, s.module, number) + string(filepath.Separator)
 		args := append([]string{"go", "test", "-c", "-vet=off", "-ldflags=-s -w", "-o", dir}, strings.Fields(s.build)...)
 		compile := p.add(s, name, nil, args...)
 		for _, pkg := range batch {
@@ -85,7 +80,17 @@ func (p *planner) addTests(ctx context.Context, s suite) error {
 	for _, pkg := range packages {
 		p.addPackage(s, pkg.dir, binaries[pkg.dir], compiled[pkg.dir])
 	}
-	return nil
+}
+
+// nextBatch numbers the batches of a suite, so that those of a later plan overwrite no binary and no log.
+func (p *planner) nextBatch(s suite) string {
+	number := 1
+	for _, earlier := range p.steps {
+		if earlier.suite == s.name && strings.HasPrefix(earlier.name, strings.TrimSpace(s.module+" compile ")) {
+			number++
+		}
+	}
+	return fmt.Sprint(number)
 }
 
 func (p *planner) addPackage(s suite, dir, binary string, after *step) {
@@ -99,6 +104,7 @@ func (p *planner) addPackage(s suite, dir, binary string, after *step) {
 	}
 	flags = append(flags, p.flags...)
 	run := p.add(s, dir, after, slices.Concat([]string{binary}, binaryFlags(flags), []string{"-test.v=test2json"})...)
+	run.last = true
 	run.dir, run.env = dir, append(slices.Clip(s.env), fmt.Sprint("RAPID_SEED=", p.seed))
 	run.lane, run.load = timed, cmp.Or(s.loads[dir], s.load)
 	if slices.Contains(untimed, dir) {
@@ -114,44 +120,6 @@ func (p *planner) addPackage(s suite, dir, binary string, after *step) {
 		}
 		return run.shell(args)
 	}
-}
-
-// goPackage is a package that has tests.
-type goPackage struct {
-	importPath string
-	dir        string // relative to the repository, with slashes
-}
-
-// list returns the packages of the suite, the slow ones first.
-func (s suite) list(ctx context.Context) (packages []goPackage, err error) {
-	const format = "{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}} {{.Dir}}{{end}}"
-	args := slices.Concat([]string{"list", "-find", "-f", format}, strings.Fields(s.build), strings.Fields(s.packages))
-	cmd := exec.CommandContext(ctx, "go", args...)
-	cmd.Dir, cmd.Stderr = s.module, os.Stderr
-	cmd.Env = append(cmd.Environ(), s.env...)
-	out, err := cmd.Output()
-	if err != nil {
-		return nil, fmt.Errorf("go list: %w", err)
-	}
-	root, err := os.Getwd()
-	if err != nil {
-		return nil, err
-	}
-	for line := range strings.Lines(string(out)) {
-		importPath, dir, _ := strings.Cut(strings.TrimSpace(line), " ")
-		if dir, err = filepath.Rel(root, dir); err != nil {
-			return nil, err
-		}
-		if dir = filepath.ToSlash(dir); s.only == nil || s.only(dir) {
-			packages = append(packages, goPackage{importPath, dir})
-		}
-	}
-	if len(packages) == 0 {
-		return nil, fmt.Errorf("no package in %s has tests", s.packages)
-	}
-	rank := func(p goPackage) uint { return uint(slices.Index(slow, p.dir)) } // -1 becomes the highest rank
-	slices.SortStableFunc(packages, func(a, b goPackage) int { return cmp.Compare(rank(a), rank(b)) })
-	return packages, nil
 }
 
 // batches groups packages for `go test -c`, which names each binary after the last element of its import path, and

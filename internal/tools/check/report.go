@@ -15,7 +15,7 @@ const slowestTests = 20
 
 // printStep prints the result of a step that has just ended.
 func printStep(w io.Writer, s *step, since time.Duration, verbose bool) {
-	if errors.Is(s.err, errNotRun) {
+	if errors.Is(s.err, errNotRun) || errors.Is(s.err, errDeferred) {
 		return
 	}
 	verdict := "ok"
@@ -23,7 +23,7 @@ func printStep(w io.Writer, s *step, since time.Duration, verbose bool) {
 		verdict = failed
 	}
 	fmt.Fprintf(w, "%5.0fs  %-4s  %-50s %6.1fs %6.1fs CPU\n",
-		since.Seconds(), verdict, s, s.ended.Sub(s.began).Seconds(), s.cpu.Seconds())
+		since.Seconds(), verdict, s, s.elapsed().Seconds(), s.cpu.Seconds())
 	switch {
 	case verbose:
 		text, _ := os.ReadFile(s.log)
@@ -69,6 +69,7 @@ func report(w io.Writer, steps []*step, elapsed time.Duration, strict bool) bool
 			}
 		}
 		switch {
+		case errors.Is(s.err, errDeferred):
 		case errors.Is(s.err, errNotRun):
 			notRun++
 		case s.err != nil:

@@ -48,10 +48,13 @@ func schedule(steps []*step, capacity [lanes]int, run, ended func(*step)) {
 			}
 			load[s.lane] += s.load
 			go func() {
-				if s.after != nil && s.after.err != nil {
-					s.err = errNotRun
-				} else {
+				switch {
+				case s.after == nil || s.after.err == nil:
 					run(s)
+				case errors.Is(s.after.err, errDeferred):
+					s.err = errDeferred
+				default:
+					s.err = errNotRun
 				}
 				results <- s
 			}()

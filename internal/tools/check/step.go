@@ -26,6 +26,7 @@ type step struct {
 	env, args   []string
 	scratch     string // replaces TMPDIR, unless it is empty
 	after       *step  // must pass first; may be nil
+	last        bool   // it completes a job, whereas other steps prepare one
 	lane        lane
 	load        int // the expected CPU use, in percent of one core
 	// again returns a shell command that repeats a test of the step, or the whole step if test is empty.
@@ -39,6 +40,8 @@ type step struct {
 }
 
 func (s *step) String() string { return strings.TrimSpace(s.suite + " " + s.name) }
+
+func (s *step) elapsed() time.Duration { return s.ended.Sub(s.began) }
 
 func (s *step) run(ctx context.Context, logs string) {
 	if ctx.Err() != nil {

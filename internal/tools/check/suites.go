@@ -15,6 +15,11 @@ type suite struct {
 	env    []string
 	load   int // the average CPU use of each package or of the command, in percent of one core
 
+	always    bool // CI runs it for every change
+	onRequest bool // CI never runs it
+	binary    bool // it runs the binary, so its subjects (inputs.go) are among its inputs
+	repeats   bool // it repeats the tests of another suite, so CI selects only the packages that have changed
+
 	packages string                // patterns for the go command
 	only     func(dir string) bool // selects among the packages; nil selects all
 	build    string                // build flags
@@ -23,6 +28,7 @@ type suite struct {
 	loads    map[string]int        // replaces load for some packages
 
 	command string
+	program string // the directory of the package that command runs
 	prepare string // a command that compiles what command needs
 	lane    lane
 }
@@ -45,7 +51,7 @@ var (
 	// prerequisites lists the packages that build or download programs in TestPrerequisites or in TestMain.
 	prerequisites = []string{
 		"integration", "integration/objectstore", "integration/mirrors", "integration/world", "integration/overload",
-		"integration/clients/rocketmq", "integration/clients/runtimes", "deploy/kubernetes",
+		"integration/smoke", "integration/clients/rocketmq", "integration/clients/runtimes", "deploy/kubernetes",
 	}
 )
 
@@ -57,8 +63,8 @@ func concurrent(dir string) bool {
 	return dir == "integration/simulation" || !sequential.MatchString(dir)
 }
 
-// notIntegration matches the packages below integration that belong to the suites test-all and mirrors.
-var notIntegration = regexp.MustCompile(`/(simulation|stored|drill|mirrors)$`)
+// notIntegration matches the packages below integration that belong to the suites test-all, smoke and mirrors.
+var notIntegration = regexp.MustCompile(`/(simulation|stored|drill|smoke|mirrors)$`)
 
 // suites returns all suites, in the order in which they are compiled and started.
 func suites(bin string, seed uint64) []suite {
@@ -70,26 +76,36 @@ func suites(bin string, seed uint64) []suite {
 	// library runs the test suite of a client library.
 	library := func(name, arguments string, load int) suite {
 		return suite{
-			name: name, module: clients, env: broker, load: load,
+			name: name, module: clients, env: broker, load: load, binary: true, program: clients + "/suite",
 			prepare: "go run ./suite " + arguments + " -compile", command: "go run ./suite " + arguments,
 		}
 	}
 	race := func(name string, only func(string) bool) suite {
 		return suite{
 			name: name, packages: "./...", only: only, build: "-race", env: []string{cgo},
-			flags: flags("-short -parallel=4"), load: 65,
+			flags: flags("-short -parallel=4"), load: 65, repeats: true,
 		}
 	}
+	raceSequential := race("race-sequential", func(dir string) bool { return !concurrent(dir) })
+	raceSequential.onRequest = true
 	return []suite{
 		{
 			name: "test", partOf: "test-all", packages: "./...", only: quick, tests: quickTests,
-			flags: flags("-short -parallel=8"), load: 50,
+			flags: flags("-short -parallel=8"), load: 50, always: true,
 		},
 		{name: "test-all", packages: "./...", flags: flags("-parallel=8 -timeout=15m"), load: 50},
-		{name: "test-all", module: "internal/tools", packages: "./check ./notices ./mutate", load: 50},
+		{
+			// These tests check that the tools' tables match the rest of the repository.
+			name: "test-all", module: "internal/tools", packages: "./check ./notices ./mutate ./style", load: 50,
+			always: true,
+		},
 		{name: "test-all", module: "examples/gotest", packages: ".", flags: flags("-parallel=20"), load: 100},
 		{
-			name: "integration", packages: "./integration/...", build: "-tags=integration,robustness",
+			name: "smoke", packages: "./integration/smoke", build: "-tags=integration", env: broker, load: 100,
+			always: true,
+		},
+		{
+			name: "integration", packages: "./integration/...", build: "-tags=integration,robustness", binary: true,
 			only: func(dir string) bool { return !notIntegration.MatchString(dir) },
 			env:  []string{binary, fmt.Sprint("BALSA_SEED=", seed)}, flags: flags("-parallel=4"),
 			load: 50, loads: map[string]int{
@@ -98,7 +114,7 @@ func suites(bin string, seed uint64) []suite {
 		},
 		{
 			name: "mirrors", packages: "./integration/mirrors", build: "-tags=integration", env: broker,
-			flags: flags("-parallel=3 -short"), load: 100,
+			flags: flags("-parallel=3 -short"), load: 100, binary: true,
 		},
 		race("race", concurrent),
 		library("amqp091", "amqp091", 25),
@@ -106,12 +122,18 @@ func suites(bin string, seed uint64) []suite {
 		library("rabbitmq-amqp-sasl", "rabbitmq-amqp-sasl -timeout=3m", 25),
 		{
 			name: "clients", module: clients, packages: ". ./queues ./logins", env: []string{binary, "CGO_ENABLED="},
-			flags: flags("-parallel=4"), load: 50,
+			flags: flags("-parallel=4"), load: 50, binary: true,
 		},
-		{name: "runtimes", module: clients, packages: "./runtimes", env: []string{binary, "CGO_ENABLED="}, load: 100},
-		{name: "rocketmq", module: clients + "/rocketmq", packages: ".", env: broker, flags: flags("-parallel=4"), load: 150},
 		{
-			name: "browser", module: "integration/browser", packages: ".", env: broker,
+			name: "runtimes", module: clients, packages: "./runtimes", env: []string{binary, "CGO_ENABLED="},
+			load: 100, binary: true,
+		},
+		{
+			name: "rocketmq", module: clients + "/rocketmq", packages: ".", env: broker, flags: flags("-parallel=4"),
+			load: 150, binary: true,
+		},
+		{
+			name: "browser", module: "integration/browser", packages: ".", env: broker, binary: true,
 			flags: []string{"-parallel=3", "-pictures=" + filepath.Join(bin, "pictures")}, load: 100,
 		},
 		library("kgo", "kgo", 100),
@@ -119,21 +141,22 @@ func suites(bin string, seed uint64) []suite {
 		library("watermill", "watermill -short", 50),
 		library("watermill-amqp", "watermill-amqp -short", 50),
 		library("rabbit-hole", "rabbit-hole", 25),
-		race("race-sequential", func(dir string) bool { return !concurrent(dir) }),
+		raceSequential,
 		{
 			// The other suites include the test suites of docs/design/robustness.md. Share groups are left out, because
 			// waiting for their record locks would take most of so short a run. The suite integration has their faults.
 			// The liveness faults have time limits, which a saturated machine would miss. The simulation has them too.
-			name: "faults", prepare: robustness + "-compile", load: 200,
+			name: "faults", prepare: robustness + "-compile", load: 200, binary: true,
+			program: "integration/robustness",
 			command: fmt.Sprint(robustness,
 				"-suites=false -shares=false -skip=liveness -clusters=8 -duration=1m -seed=", seed),
 		},
-		{name: "dist-check", module: "internal/tools/dist", packages: ".", load: 100},
-		{name: "deploy-check", module: "deploy/kubernetes", packages: ".", env: broker, load: 50},
-		{name: "deploy-check", module: "deploy/compose", packages: ".", env: broker, load: 50},
-		{name: "deploy-check", module: clients + "/rocketmq", packages: "./image", env: broker, load: 50},
-		{name: "lint", command: "make lint", lane: compiling, load: core},
-		{name: "vet", command: "make vet", lane: compiling, load: core},
-		{name: "cross", command: "make cross", lane: compiling, load: core},
+		{name: "dist-check", module: "internal/tools/dist", packages: ".", load: 100, binary: true},
+		{name: "deploy-check", module: "deploy/kubernetes", packages: ".", env: broker, load: 50, binary: true},
+		{name: "deploy-check", module: "deploy/compose", packages: ".", env: broker, load: 50, binary: true},
+		{name: "deploy-check", module: clients + "/rocketmq", packages: "./image", env: broker, load: 50, binary: true},
+		{name: "lint", command: "make lint", lane: compiling, load: core, always: true},
+		{name: "vet", command: "make vet", lane: compiling, load: core, always: true},
+		{name: "cross", command: "make cross", lane: compiling, load: core, always: true},
 	}
 }

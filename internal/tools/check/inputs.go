@@ -1,0 +1,92 @@
+package main
+
+// This file declares the inputs of tests that their imports do not show. Paths are separated by white space, and a
+// directory includes everything below it.
+
+// assembly lists the packages that start a broker. They are inputs of every test that runs the binary. Their imports
+// are not, because those include every front end.
+var assembly = []string{".", "cli", "cli/serve", "server"}
+
+// The front ends of a protocol. The tests of the AMQP clients also use RabbitMQ's management API.
+const (
+	kafka  = "server/kafka "
+	amqp   = "server/amqp server/admin/management "
+	amqp10 = "server/amqp10 "
+)
+
+// subjects lists the packages that a test exercises through the binary, by the test's package or by the name of a
+// command's suite. They are inputs with all their imports. The default is the whole binary. A front end is not a
+// subject if the test only uses it to prepare its cluster.
+var subjects = map[string]string{
+	"kgo":                kafka,
+	"kgo-share":          kafka,
+	"watermill":          kafka,
+	"amqp091":            amqp,
+	"watermill-amqp":     amqp,
+	"rabbit-hole":        amqp,
+	"rabbitmq-amqp":      amqp + amqp10,
+	"rabbitmq-amqp-sasl": amqp + amqp10,
+
+	"integration/clients":          kafka,
+	"integration/clients/queues":   amqp + "cli/queue",
+	"integration/clients/logins":   kafka + amqp + "cli/access",
+	"integration/clients/runtimes": kafka + amqp + amqp10 + "server/zeromq service/schema",
+	"integration/clients/rocketmq": "server/rocketmq",
+
+	"integration/browser":     "server/console",
+	"integration/mirrors":     "service/mirror cli/mirror",
+	"integration/objectstore": "service/backup service/storemaint cli/backup",
+	"integration/world":       "service/mirror service/backup service/storemaint cli/mirror cli/backup",
+	"integration/overload":    kafka + amqp + amqp10 + "server/rocketmq",
+
+	// These tests check how the binary is packaged, configured and started.
+	"internal/tools/dist":                "config",
+	"deploy/compose":                     "config cli/container",
+	"deploy/kubernetes":                  "config cli/container",
+	"integration/clients/rocketmq/image": "config cli/container",
+}
+
+// manual has the pages that the binary embeds. They cannot change how the packages above them behave, so they are
+// inputs only of their readers.
+const manual = "docs"
+
+// reads lists the files outside a package that its tests read, and the programs that they build.
+var reads = map[string]string{
+	"docs":             "examples",
+	"docs/commandtest": "docs README.md deploy/package",
+	"config":           "docs/configuration.md docs/mirrors.md",
+	"server/admin":     "docs README.md CONTRIBUTING.md SECURITY.md CHANGELOG.md deploy/prometheus",
+	"server/console":   "docs",
+	"server/kafka":     "docs/access.md",
+	"cli/clitest": `docs/metrics.md deploy/prometheus deploy/grafana deploy/systemd service/auth/testdata
+		service/schema/testdata`,
+
+	"service/schema/format/avro":       formatTestdata,
+	"service/schema/format/jsonschema": formatTestdata,
+	"service/schema/format/protobuf":   formatTestdata,
+
+	"integration":                   "examples integration/harness/oldfranz " + containerFiles,
+	"integration/benchmarks/report": "README.md docs/benchmarks.md docs/benchmarks",
+	"integration/mirrors":           "service/schema/testdata",
+	"integration/robustness":        "docs/operations.md",
+	"integration/workflows":         ".github",
+	"integration/clients/suite":     "integration/clients/suite/pinned",
+	"integration/clients/runtimes":  "examples docs/ecosystem.md",
+	"integration/clients/rocketmq":  "examples/java/rocketmq integration/clients/rocketmq/tagged",
+
+	"integration/clients/rocketmq/image": "Dockerfile .dockerignore LICENSE NOTICES deploy/image",
+	"internal/tools/dist":                "deploy/package deploy/systemd LICENSE NOTICES",
+	"deploy/compose":                     "docs README.md .ci/publish " + containerFiles,
+	"deploy/kubernetes":                  "deploy/helm deploy/kubernetes-secure deploy/image deploy/prometheus",
+}
+
+const (
+	formatTestdata = "service/schema/testdata service/schema/format/testdata"
+	containerFiles = "docker-compose.yml Dockerfile deploy/compose deploy/image deploy/prometheus deploy/grafana"
+)
+
+// onlyLinted lists the paths that no suite of CI runs. The linters and the type checks cover them for every change.
+const onlyLinted = `.golangci.yml integration/alerts integration/benchmarks integration/demo internal/tools/cross`
+
+// runner lists the paths that decide how all tests run.
+const runner = "internal/tools/check"
