@@ -63,11 +63,29 @@ func TestEndpointsNeedTheBrokersConfiguration(t *testing.T) {
 	}
 }
 
+// awaitSettledLeader waits until every broker names the preferred leader of a topic, with all replicas in sync. In a
+// cluster that has just started, the stand-in of a new partition can still change, which replaces the connection.
+func awaitSettledLeader(t *testing.T, brokers []*servertest.Broker, name string) {
+	for _, b := range brokers {
+		node := b.Services().Node
+		testkit.Until(t, "the broker names the preferred leader", func() bool {
+			topic := node.Image().Topic(name)
+			if topic == nil {
+				return false
+			}
+			partition := &topic.Partitions[0]
+			leader, inSync := node.Leadership(topic, partition)
+			return leader.Node == partition.Replicas[0].Node && len(inSync) == len(brokers)
+		})
+	}
+}
+
 func TestOneBrokerDialsAndAnotherTakesOver(t *testing.T) {
 	t.Parallel()
 	brokers := servertest.StartCluster(t, 3, func(int) map[string]string { return staticSettings(t) })
 	b, source := wrap(t, brokers[0]), listen(t)
 	b.run("topic create readings -p 1 -r 3")
+	awaitSettledLeader(t, brokers, "readings")
 	b.run("zeromq connect tcp://" + source.Addr().String() + " --stream readings --confirm")
 	store := func() *zmtptest.Peer {
 		conn, err := source.Accept()
