@@ -20,7 +20,7 @@ STYLE   := $(GO) -C internal/tools build -o $(abspath $(BIN))/check/style ./styl
 # commit. With STRICT=1, an unexpected skip is a failure. BASE, PART, TIME_LEFT and HISTORY apply to .ci/run.
 CHECK   := $(GO) -C internal/tools build -o $(abspath $(BIN))/check/check ./check && \
   $(BIN)/check/check -bin $(BIN) $(SEED:%=-seed %) $(STRICT:%=-strict=%) \
-  $(BASE:%=-base '%') $(PART:%=-part '%') $(HISTORY:%=-history '%') $(TIME_LEFT:%=-within '%')
+  $(if $(BASE),-base '$(BASE)') $(if $(HISTORY),-history '$(HISTORY)') $(PART:%=-part %) $(TIME_LEFT:%=-within %)
 COMPOSE := $(shell docker compose version >/dev/null 2>&1 && echo docker compose || echo docker-compose)
 # How long `make fuzz` runs each fuzz test.
 FUZZTIME ?= 60s

@@ -41,7 +41,7 @@ jobs:
           init-shell: none
       - name: Free disk space for the build cache
         run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet
-      - name: Keep the order and the durations for the rotation
+      - name: Keep the commits that have passed, and the order of the rotation
         if: matrix.run == 'change'
         uses: actions/cache@v5
         with:
@@ -52,7 +52,8 @@ jobs:
       - name: Run the checks
         env:
           RUN: ${{ matrix.run }}
-          BASE: ${{ github.event.pull_request.base.sha || github.event.before }}
+          # After a push, the history supplies the base, because the previous commit may not have passed.
+          BASE: ${{ github.event.pull_request.base.sha }}
         run: |
           read -ra arguments <<<"$RUN"
           sudo env "PATH=$PATH" "GOCACHE=$(go env GOCACHE)" "GOMODCACHE=$(go env GOMODCACHE)" \

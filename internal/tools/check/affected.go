@@ -38,10 +38,12 @@ func inputsOf(graph importGraph, j job) func(file string) bool {
 		return func(string) bool { return false }
 	}
 
+	key := cmp.Or(j.pkg.dir, j.suite.name)
+
 	// Collect the packages whose code the job runs: those that it imports, and those that it tests in the binary.
 	packages := graph.reachable(append([]string{dir}, graph[dir].tests...))
 	if j.suite.binary {
-		tested := cmp.Or(subjects[j.suite.name], subjects[dir], ".")
+		tested := cmp.Or(subjects[key], ".")
 		for subject := range graph.reachable(strings.Fields(tested)) {
 			packages[subject] = true
 		}
@@ -55,11 +57,13 @@ func inputsOf(graph importGraph, j job) func(file string) bool {
 		switch {
 		case j.suite.repeats:
 			return owner == dir && path.Ext(file) == ".go"
-		case within(file, reads[dir]) || owner == dir:
+		case owner == dir || within(file, reads[key]) || within(file, j.suite.program):
 			return true
 		case path.Base(file) == "go.mod" || path.Base(file) == "go.sum":
 			return owner != "" && within(dir, path.Dir(file))
-		case strings.HasSuffix(file, "_test.go") || isTestdata(file):
+		case strings.HasSuffix(file, "_test.go"):
+			return within(key, namesTests)
+		case isTestdata(file):
 			return false
 		case within(file, manual) && path.Ext(file) != ".go":
 			return false

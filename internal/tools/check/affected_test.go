@@ -72,7 +72,11 @@ func (c checkout) testExamples(t *testing.T) {
 			"test-all server/amqp,race server/amqp,test-all cli/clitest,amqp091,clients integration/clients/queues",
 			"test-all partition,race cluster,kgo,rocketmq integration/clients/rocketmq",
 		},
-		"server/amqp/new_test.go": {"test-all server/amqp,race server/amqp", "test-all server,amqp091"},
+		"server/amqp/new_test.go": {
+			"test-all server/amqp,race server/amqp,integration integration/robustness",
+			"test-all server,amqp091,faults",
+		},
+		"cli/cluster/health.go": {"deploy-check deploy/compose", "kgo"},
 		"server/console/templates/new.html": {
 			"test-all server/console,browser integration/browser",
 			"race server/console,kgo",
@@ -118,7 +122,7 @@ func (c checkout) testDeclaredPathsExist(t *testing.T) {
 	for _, table := range []map[string]string{reads, subjects} {
 		for key, value := range table {
 			isJob := slices.ContainsFunc(c.jobs, func(j job) bool {
-				return key == j.suite.name || key == j.pkg.dir || key == j.suite.program
+				return key == j.suite.name || key == j.pkg.dir
 			})
 			if !isJob {
 				t.Errorf("inputs.go names %s, which is neither a suite nor a package with tests", key)
@@ -193,6 +197,8 @@ func TestPartsHaveEveryJobOnce(t *testing.T) {
 	for _, s := range suites("bin", 1) {
 		all = append(all, job{suite: &s})
 	}
+	all = withoutParts(all)
+
 	var joined []job
 	for _, part := range []string{"1/3", "2/3", "3/3"} {
 		jobs, err := partOfAll(all, part)
@@ -203,7 +209,7 @@ func TestPartsHaveEveryJobOnce(t *testing.T) {
 		t.Errorf("the parts have %d of %d jobs, and lack %v", len(joined), len(all), missing)
 	}
 
-	for _, part := range []string{"0/3", "4/3", "1", "1/0", "1/2x"} {
+	for _, part := range []string{"0/3", "4/3", "1", "1/0", "1/2x", "90/99"} {
 		if _, err := partOfAll(all, part); err == nil {
 			t.Errorf("the part %q is accepted", part)
 		}

@@ -42,7 +42,7 @@ func (e *execution) runCI(ctx context.Context, kind string, o ciOptions) (ok boo
 	if kind == change {
 		required, err = e.selectForChange(ctx, all, o.base, past.Passed)
 	} else {
-		required, err = partOfAll(withoutParts(all), o.part)
+		required, err = partOfAll(all, o.part)
 	}
 	if err != nil {
 		return false, err
@@ -68,8 +68,12 @@ func (e *execution) runCI(ctx context.Context, kind string, o ciOptions) (ok boo
 	// changed meanwhile. Another run may have written the history since it was read.
 	latest := readHistory(o.historyFile)
 	latest.addSteps(e.steps)
-	complete := len(withoutParts(required)) == len(withoutParts(all)) || (kind == change && o.base == "")
-	if ok && complete && commit != "" && commit == cleanCommit(ctx) {
+	complete := len(required) == len(all) || (kind == change && o.base == "")
+	switch {
+	case commit == "" || ctx.Err() != nil || commit != cleanCommit(ctx):
+	case !ok:
+		latest.removeCommit(commit)
+	case complete:
 		latest.addCommit(commit)
 	}
 	if err := latest.write(o.historyFile); err != nil {
@@ -122,12 +126,14 @@ func partOfAll(all []job, part string) ([]job, error) {
 	if part == "" {
 		return all, nil
 	}
+	all = withoutParts(all)
+	names := suiteNames(all)
+
 	var i, n int
-	if _, err := fmt.Sscanf(part+"\n", "%d/%d\n", &i, &n); err != nil || i < 1 || i > n {
+	if _, err := fmt.Sscanf(part+"\n", "%d/%d\n", &i, &n); err != nil || i < 1 || i > n || n > len(names) {
 		return nil, fmt.Errorf("the part %q is invalid; write 2/4 for the second of four parts", part)
 	}
-	names := suiteNames(all)
-	return slices.DeleteFunc(slices.Clone(all), func(j job) bool {
+	return slices.DeleteFunc(all, func(j job) bool {
 		return slices.Index(names, j.suite.name)%n != i-1
 	}), nil
 }

@@ -93,6 +93,17 @@ func TestBasePrecedesAllUncheckedWork(t *testing.T) {
 	s.expect(change, selectedOnly, false, "a", "b")
 }
 
+func TestFailureRevokesABase(t *testing.T) {
+	s := newSandbox(t)
+	s.commit(".gitignore", "fault")
+	s.expect(everything, ciOptions{}, true, "a", "b")
+	s.write("b/fault", "")
+	s.expect(everything, ciOptions{}, false, "a", "b")
+
+	s.commit("a/data", "1")
+	s.expect(change, ciOptions{}, false, "a", "b")
+}
+
 func TestUncommittedAndMovedFilesAreInTheChange(t *testing.T) {
 	s := newSandbox(t)
 	s.commit("a/data", "1")

@@ -73,15 +73,19 @@ func (h *history) write(file string) error {
 	return os.Rename(temporary, file)
 }
 
-func (h *history) addCommit(commit string) {
+func (h *history) removeCommit(commit string) {
 	h.Passed = slices.DeleteFunc(h.Passed, func(other string) bool { return other == commit })
+}
+
+func (h *history) addCommit(commit string) {
+	h.removeCommit(commit)
 	h.Passed = append(h.Passed, commit)
 	if excess := len(h.Passed) - keptCommits; excess > 0 {
 		h.Passed = h.Passed[excess:]
 	}
 }
 
-// addSteps records the jobs that have passed. A job that has failed keeps its place in the rotation.
+// addSteps records the jobs that have passed. A job that has failed becomes the first in the rotation.
 func (h *history) addSteps(steps []*step) {
 	dependents := map[*step]int{}
 	for _, s := range steps {
@@ -91,9 +95,17 @@ func (h *history) addSteps(steps []*step) {
 	}
 
 	for _, s := range steps {
-		if !s.last || s.err != nil {
+		if !s.last || s.began.IsZero() {
 			continue
 		}
+		if s.err != nil {
+			if r, ok := h.Jobs[s.String()]; ok {
+				r.Ended = time.Time{}
+				h.Jobs[s.String()] = r
+			}
+			continue
+		}
+
 		// A step occupies its declared load while it runs, even if it mostly waits.
 		r := jobRecord{Ended: s.ended, Elapsed: s.elapsed()}
 		r.Cost = max(s.cpu, r.Elapsed*time.Duration(s.load)/core)

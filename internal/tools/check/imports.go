@@ -6,11 +6,15 @@ import (
 	"go/token"
 	"io/fs"
 	"path"
+	"regexp"
 	"strconv"
 	"strings"
 )
 
 const modulePath = "github.com/balsa-broker/balsa"
+
+// ignoredByGo matches the paths that the go command leaves out, such as the lock files of editors.
+var ignoredByGo = regexp.MustCompile(`(^|/)[._]`)
 
 // An importGraph has the Go packages of all modules in the repository, by their directories. It ignores build
 // constraints, so it has the imports of every system and of every tag.
@@ -23,7 +27,7 @@ type imports struct{ code, tests []string }
 func readImports(repository fs.FS, files []string) (importGraph, error) {
 	graph := importGraph{}
 	for _, name := range files {
-		if path.Ext(name) != ".go" || isTestdata(name) {
+		if path.Ext(name) != ".go" || isTestdata(name) || ignoredByGo.MatchString(name) {
 			continue
 		}
 		source, err := fs.ReadFile(repository, name)

@@ -14,6 +14,9 @@ const (
 	amqp10 = "server/amqp10 "
 )
 
+// deployment has the settings and the commands that the deployments and their scripts use.
+const deployment = "config cli/container cli/cluster cli/access "
+
 // subjects lists the packages that a test exercises through the binary, by the test's package or by the name of a
 // command's suite. They are inputs with all their imports. The default is the whole binary. A front end is not a
 // subject if the test only uses it to prepare its cluster.
@@ -30,10 +33,10 @@ var subjects = map[string]string{
 	"integration/clients":          kafka,
 	"integration/clients/queues":   amqp + "cli/queue",
 	"integration/clients/logins":   kafka + amqp + "cli/access",
-	"integration/clients/runtimes": kafka + amqp + amqp10 + "server/zeromq service/schema",
+	"integration/clients/runtimes": kafka + amqp + amqp10 + "server/zeromq service/schema cli/schema cli/records",
 	"integration/clients/rocketmq": "server/rocketmq",
 
-	"integration/browser":     "server/console",
+	"integration/browser":     "server/console server/amqpconn",
 	"integration/mirrors":     "service/mirror cli/mirror",
 	"integration/objectstore": "service/backup service/storemaint cli/backup",
 	"integration/world":       "service/mirror service/backup service/storemaint cli/mirror cli/backup",
@@ -41,16 +44,17 @@ var subjects = map[string]string{
 
 	// These tests check how the binary is packaged, configured and started.
 	"internal/tools/dist":                "config",
-	"deploy/compose":                     "config cli/container",
-	"deploy/kubernetes":                  "config cli/container",
-	"integration/clients/rocketmq/image": "config cli/container",
+	"deploy/compose":                     deployment,
+	"deploy/kubernetes":                  deployment,
+	"integration/clients/rocketmq/image": deployment + "cli/topic cli/queue cli/bench",
 }
 
 // manual has the pages that the binary embeds. They cannot change how the packages above them behave, so they are
 // inputs only of their readers.
 const manual = "docs"
 
-// reads lists the files outside a package that its tests read, and the programs that they build.
+// reads lists the files outside a package that its tests read, and the programs that they build. Its keys are
+// like those of subjects.
 var reads = map[string]string{
 	"docs":             "examples",
 	"docs/commandtest": "docs README.md deploy/package",
@@ -70,12 +74,12 @@ var reads = map[string]string{
 	"integration/mirrors":           "service/schema/testdata",
 	"integration/robustness":        "docs/operations.md",
 	"integration/workflows":         ".github",
-	"integration/clients/suite":     "integration/clients/suite/pinned",
+	"faults":                        "integration/harness/oldfranz",
 	"integration/clients/runtimes":  "examples docs/ecosystem.md",
 	"integration/clients/rocketmq":  "examples/java/rocketmq integration/clients/rocketmq/tagged",
 
 	"integration/clients/rocketmq/image": "Dockerfile .dockerignore LICENSE NOTICES deploy/image",
-	"internal/tools/dist":                "deploy/package deploy/systemd LICENSE NOTICES",
+	"internal/tools/dist":                "deploy/package deploy/systemd LICENSE NOTICES README.md CHANGELOG.md",
 	"deploy/compose":                     "docs README.md .ci/publish " + containerFiles,
 	"deploy/kubernetes":                  "deploy/helm deploy/kubernetes-secure deploy/image deploy/prometheus",
 }
@@ -84,6 +88,9 @@ const (
 	formatTestdata = "service/schema/testdata service/schema/format/testdata"
 	containerFiles = "docker-compose.yml Dockerfile deploy/compose deploy/image deploy/prometheus deploy/grafana"
 )
+
+// namesTests lists the packages that name tests of other packages, and check that those exist.
+const namesTests = "integration/robustness"
 
 // onlyLinted lists the paths that no suite of CI runs. The linters and the type checks cover them for every change.
 const onlyLinted = `.golangci.yml integration/alerts integration/benchmarks integration/demo internal/tools/cross`

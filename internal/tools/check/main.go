@@ -96,8 +96,8 @@ func (e *execution) check(ctx context.Context, args []string, ci ciOptions) (ok 
 
 	// Both runs of CI include the quick tier, which `make test` names first.
 	if kind := names[len(names)-1]; kind == everything || kind == change {
-		if len(e.flags) > 0 {
-			return false, fmt.Errorf("%s accepts no test flags", kind)
+		if len(e.flags) > 0 || slices.ContainsFunc(names, func(n string) bool { return n != kind && n != "test" }) {
+			return false, fmt.Errorf("%s accepts neither other suites nor test flags", kind)
 		}
 		return e.runCI(ctx, kind, ci)
 	}

@@ -23,7 +23,8 @@ var hunkHeader = regexp.MustCompile(`^@@ -\S+ \+(\d+)(?:,(\d+))? @@`)
 func changedLines(ctx context.Context, since string) (map[string][]lines, error) {
 	// The options override the user's configuration. With the indicator, no added line looks like a file's header.
 	diff, err := git(ctx, "-c", "core.quotePath=false", "diff", "--no-color", "--no-ext-diff", "--no-prefix",
-		"--find-renames", "--unified=0", "--inter-hunk-context=0", "--output-indicator-new=>", since, "--")
+		"--find-renames", "--ignore-cr-at-eol", "--unified=0", "--inter-hunk-context=0", "--output-indicator-new=>",
+		since, "--")
 	if err != nil {
 		return nil, err
 	}
@@ -33,6 +34,9 @@ func changedLines(ctx context.Context, since string) (map[string][]lines, error)
 	for line := range strings.Lines(diff) {
 		if name, ok := strings.CutPrefix(line, "+++ "); ok {
 			file = strings.TrimRight(name, "\t\n")
+			if unquoted, err := strconv.Unquote(file); err == nil {
+				file = unquoted
+			}
 		} else if m := hunkHeader.FindStringSubmatch(line); m != nil && m[2] != "0" {
 			first, _ := strconv.Atoi(m[1])
 			count, _ := strconv.Atoi(cmp.Or(m[2], "1"))
@@ -54,6 +58,7 @@ func changedLines(ctx context.Context, since string) (map[string][]lines, error)
 func git(ctx context.Context, args ...string) (string, error) {
 	var stderr strings.Builder
 	cmd := exec.CommandContext(ctx, "git", args...)
+	cmd.Env = append(cmd.Environ(), "GIT_DIFF_OPTS=") // It would override --unified.
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()
 	if err != nil {

@@ -26,13 +26,16 @@ type finding struct {
 var sourceExtensions = []string{".go", ".c", ".java", ".js", ".mjs", ".pl", ".py", ".rb", ".sh", ".ts"}
 
 func isSource(name string) bool {
+	if strings.HasPrefix(path.Base(name), ".") { // Editors name their lock files like this.
+		return false
+	}
 	return slices.Contains(sourceExtensions, path.Ext(name)) || path.Dir(name) == ".ci"
 }
 
 // checkFile returns the findings in all lines of a source file.
 func checkFile(name, source string) ([]finding, error) {
 	findings := longLines(source)
-	if path.Ext(name) != ".go" {
+	if path.Ext(name) != ".go" || strings.Contains("/"+name, "/testdata/") {
 		return findings, nil
 	}
 
@@ -48,7 +51,8 @@ func checkFile(name, source string) ([]finding, error) {
 
 	const hidden = "the condition does not use this assignment; write the assignment on its own line"
 	const onlyValues = "this failure prints only values; say what was done, what came back and what was expected"
-	isTest := strings.HasSuffix(name, "_test.go") || strings.Contains(source, "\t\"testing\"\n")
+	isTest := strings.HasSuffix(name, "_test.go") ||
+		slices.ContainsFunc(file.Imports, func(spec *ast.ImportSpec) bool { return spec.Path.Value == `"testing"` })
 	for node := range ast.Preorder(file) {
 		switch n := node.(type) {
 		case *ast.IfStmt:
@@ -120,20 +124,21 @@ func hidesAssignment(init ast.Stmt, conditions ...ast.Expr) bool {
 
 var (
 	failureMethod = regexp.MustCompile(`^(Error|Fatal)f?$`)
+	notATest      = regexp.MustCompile(`^(fmt|http)$|(?i)log(ger)?$`)
 	formatVerb    = regexp.MustCompile(`%[^a-zA-Z%]*[a-zA-Z%]`)
 	word          = regexp.MustCompile(`\pL\pL`)
 	// errorName recognizes an error without type information, by the name of its variable, field or function.
-	errorName = regexp.MustCompile(`^(errors\.|context\.Cause\(|err([A-Z0-9s]|$))|(\.err|Err|Error)(\(.*\))?$`)
+	errorName = regexp.MustCompile(`^(errors\.|context\.Cause\(|(<-)?err([A-Z0-9s]|$))|(\.err|Err|Error)(\(.*\))?$`)
 )
 
 // failsWithOnlyValues reports whether a call fails a test without any words. An error counts as words if it stands
-// alone, or behind a label as in "%s: %v". Beside other values, it may be nil.
+// alone, behind a label as in "%s: %v", or above some output as in "%v\n%s". Beside other values, it may be nil.
 func failsWithOnlyValues(call *ast.CallExpr) bool {
 	method, ok := call.Fun.(*ast.SelectorExpr)
 	if !ok || !failureMethod.MatchString(method.Sel.Name) || len(call.Args) == 0 || call.Ellipsis.IsValid() {
 		return false
 	}
-	if receiver := types.ExprString(method.X); receiver == "fmt" || receiver == "http" {
+	if notATest.MatchString(types.ExprString(method.X)) {
 		return false
 	}
 
@@ -160,15 +165,20 @@ func failsWithOnlyValues(call *ast.CallExpr) bool {
 	if word.MatchString(formatVerb.ReplaceAllString(text, " ")) {
 		return false
 	}
-	return errs == 0 || (values > 0 && !strings.Contains(text, ": "))
+	errorSpeaks := values == 0 || strings.Contains(text, ": ") || strings.HasPrefix(text, "%v\n")
+	return errs == 0 || !errorSpeaks
 }
 
-// stringLiterals returns the literal parts of a string or of a concatenation of strings.
+// stringLiterals returns the literal parts of a string, of a concatenation, or of a call of package fmt.
 func stringLiterals(e ast.Expr) string {
 	switch e := e.(type) {
 	case *ast.BasicLit:
 		text, _ := strconv.Unquote(e.Value)
 		return text
+	case *ast.CallExpr:
+		if strings.HasPrefix(types.ExprString(e.Fun), "fmt.") && len(e.Args) > 0 {
+			return stringLiterals(e.Args[0])
+		}
 	case *ast.BinaryExpr:
 		if e.Op == token.ADD {
 			return stringLiterals(e.X) + stringLiterals(e.Y)

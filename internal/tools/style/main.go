@@ -22,7 +22,7 @@ func main() {
 	flag.Parse()
 
 	ctx := context.Background()
-	if _, err := git(ctx, "cat-file", "-e", *since+"^{commit}"); err != nil {
+	if _, err := git(ctx, "cat-file", "-e", *since+"^{commit}"); err != nil && *since == introduced {
 		fmt.Printf("SKIP: the style checks need commit %s (git fetch --unshallow)\n", *since)
 		return
 	}
