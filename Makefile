@@ -105,7 +105,7 @@ cross: ## type-check and vet the sources for Linux, macOS and Windows
 	$(GO) -C internal/tools run ./cross -dir $(CURDIR)
 
 race: ## run the short tests under the race detector (needs a C compiler)
-	$(CHECK) race race-sequential
+	$(CHECK) race-all
 
 vulncheck: ## look for known vulnerabilities in the code that the binary can reach (needs the Go vulnerability database)
 	$(GO) run golang.org/x/vuln/cmd/govulncheck@v1.10.0 .

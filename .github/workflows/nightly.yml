@@ -16,7 +16,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [fuzz, mutation-tests, crash, robustness, vulncheck]
+        target: [fuzz, mutation-tests, crash, race, robustness, vulncheck]
     runs-on: ubuntu-24.04
     timeout-minutes: 240
     env:

@@ -144,7 +144,12 @@ func testFiles(dirs string) []string {
 }
 
 func TestSelectedTestsExist(t *testing.T) {
-	for dir, s := range quickTests {
+	testsExist(t, quickTests)
+	testsExist(t, raceTests)
+}
+
+func testsExist(t *testing.T, selections map[string]selection) {
+	for dir, s := range selections {
 		var source strings.Builder
 		for _, file := range testFiles(dir) {
 			text, _ := fs.ReadFile(repository, file)

@@ -10,7 +10,7 @@ import (
 // expectedSkip matches the skips that happen even on a machine with every tool, in the form "SUITE PACKAGE TEST: REASON".
 var expectedSkip = regexp.MustCompile(strings.Join([]string{
 	// These suites use -short. The suite test-all has the same tests, and reveals what the machine lacks.
-	`^(test|race|race-sequential) `,
+	`^(test|race|race-all) `,
 	// The suites of client libraries leave out tests for reasons of their own, and fail if they cannot start.
 	`^(amqp091|kgo|kgo-share|rabbit-hole|rabbitmq-amqp|watermill|watermill-amqp) `,
 	// These tests run only on request.

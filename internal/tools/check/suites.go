@@ -55,14 +55,6 @@ var (
 	}
 )
 
-// sequential matches the packages that have little or no concurrency of their own, and are slow under the race detector.
-var sequential = regexp.MustCompile(
-	`^((docs|integration|protocol|service/schema/format)(/.*)?|config|cluster/(meta|plan)|service/queue/(ledger|message|router))$`)
-
-func concurrent(dir string) bool {
-	return dir == "integration/simulation" || !sequential.MatchString(dir)
-}
-
 // notIntegration matches the packages below integration that belong to the suites test-all, smoke and mirrors.
 var notIntegration = regexp.MustCompile(`/(simulation|stored|drill|smoke|mirrors)$`)
 
@@ -80,14 +72,8 @@ func suites(bin string, seed uint64) []suite {
 			prepare: "go run ./suite " + arguments + " -compile", command: "go run ./suite " + arguments,
 		}
 	}
-	race := func(name string, only func(string) bool) suite {
-		return suite{
-			name: name, packages: "./...", only: only, build: "-race", env: []string{cgo},
-			flags: flags("-short -parallel=4"), load: 65, repeats: true,
-		}
-	}
-	raceSequential := race("race-sequential", func(dir string) bool { return !concurrent(dir) })
-	raceSequential.onRequest = true
+	// By default, the detector delays each exit by a second. That includes every process that a test starts.
+	raceEnv := []string{cgo, "GORACE=atexit_sleep_ms=0"}
 	return []suite{
 		{
 			name: "test", partOf: "test-all", packages: "./...", only: quick, tests: quickTests,
@@ -116,7 +102,10 @@ func suites(bin string, seed uint64) []suite {
 			name: "mirrors", packages: "./integration/mirrors", build: "-tags=integration", env: broker,
 			flags: flags("-parallel=3 -short"), load: 100, binary: true,
 		},
-		race("race", concurrent),
+		{
+			name: "race", partOf: "race-all", packages: "./...", only: concurrent, tests: raceTests, build: "-race",
+			env: raceEnv, flags: flags("-short -parallel=4"), load: 65, repeats: true,
+		},
 		library("amqp091", "amqp091", 25),
 		library("rabbitmq-amqp", "rabbitmq-amqp -timeout=6m", 25),
 		library("rabbitmq-amqp-sasl", "rabbitmq-amqp-sasl -timeout=3m", 25),
@@ -141,7 +130,10 @@ func suites(bin string, seed uint64) []suite {
 		library("watermill", "watermill -short", 50),
 		library("watermill-amqp", "watermill-amqp -short", 50),
 		library("rabbit-hole", "rabbit-hole", 25),
-		raceSequential,
+		{
+			name: "race-all", packages: "./...", build: "-race", env: raceEnv, flags: flags("-short -parallel=4"),
+			load: 65, onRequest: true,
+		},
 		{
 			// The other suites include the test suites of docs/design/robustness.md. Share groups are left out, because
 			// waiting for their record locks would take most of so short a run. The suite integration has their faults.
