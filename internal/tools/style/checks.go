@@ -143,7 +143,7 @@ func failsWithOnlyValues(call *ast.CallExpr) bool {
 	}
 
 	// Separate the text from the values. A format that is not a literal cannot be judged.
-	var text string
+	var texts []string
 	var values, errs int
 	for i, arg := range call.Args {
 		literals := stringLiterals(arg)
@@ -152,16 +152,17 @@ func failsWithOnlyValues(call *ast.CallExpr) bool {
 		case isFormat && literals == "":
 			return false
 		case isFormat:
-			text += literals
+			texts = append(texts, literals)
 		case errorName.MatchString(types.ExprString(arg)):
 			errs++
 		case literals != "":
-			text += " " + literals
+			texts = append(texts, literals)
 		default:
 			values++
 		}
 	}
 
+	text := strings.Join(texts, " ")
 	if word.MatchString(formatVerb.ReplaceAllString(text, " ")) {
 		return false
 	}
