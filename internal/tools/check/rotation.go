@@ -12,6 +12,9 @@ import (
 // unmeasured stands for a job that has never passed on this machine. Few jobs take longer.
 var unmeasured = jobRecord{Elapsed: 6 * time.Minute, Cost: 6 * time.Minute}
 
+// compileTime is the time that must be left for a step that prepares a job. Its duration depends on the build cache.
+const compileTime = time.Minute
+
 // errDeferred is the result of a step that would have ended after the deadline.
 var errDeferred = errors.New("deferred")
 
@@ -42,6 +45,10 @@ func (r rotation) run(jobs []job, execute func([]job) (ok bool)) (left []job) {
 // nextRound chooses the jobs that have waited longest and together fit into the remaining time. It returns the longest
 // job first, so that none is left to run alone at the end.
 func (r rotation) nextRound(jobs []job) (round []job) {
+	if !r.fits(compileTime) {
+		return nil
+	}
+
 	shuffled := func(j job) uint32 { return crc32.ChecksumIEEE(fmt.Append(nil, j, r.seed)) }
 	queue := slices.SortedFunc(slices.Values(jobs), func(a, b job) int {
 		byAge := r.record(a.String()).Ended.Compare(r.record(b.String()).Ended)
@@ -66,7 +73,7 @@ func (r rotation) nextRound(jobs []job) (round []job) {
 // mayStart reports whether a step of a round still fits. The steps before it may have taken longer than expected.
 func (r rotation) mayStart(s *step) bool {
 	if !s.last {
-		return r.fits(time.Minute)
+		return r.fits(compileTime)
 	}
 	return r.fits(r.record(s.String()).Elapsed)
 }

@@ -69,6 +69,14 @@ func TestRotationKeepsItsDeadlineAndReachesEveryJob(t *testing.T) {
 	})
 }
 
+func TestRotationAnnouncesNoRoundThatCannotCompile(t *testing.T) {
+	r := rotation{deadline: time.Now().Add(time.Minute), cores: 2}
+	r.history.Jobs = map[string]jobRecord{"quick": {Elapsed: time.Second, Cost: time.Second}}
+	if round := r.nextRound([]job{{suite: &suite{name: "quick"}}}); len(round) > 0 {
+		t.Errorf("the round in the last minute is %v, want none", round)
+	}
+}
+
 func TestRotationStartsNothingThatNoLongerFits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		// Each job now takes seven times as long as it did, so the third pair would start after 28 minutes.
