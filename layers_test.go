@@ -20,10 +20,10 @@ var layers = map[string]string{
 		"recordio profile > base > container",
 	"server":          "servertest > . > console > kafka amqp amqp10 rocketmq zeromq admin > amqpconn > listener",
 	"server/rocketmq": ". > reader search > records members offsets traffic rocketmqtest",
-	"service":         "schema > mirror backup storemaint > coordinator auth > queue",
+	"service":         "gateway > schema > mirror backup storemaint > coordinator auth quota > queue",
 	// The producer, the consumer and the leader communicate only through rpc and small interfaces.
 	"service/queue": "share queuetest > . > inspect > producer consumer leader > topology > options > rpc > " +
-		"deadletter host keyindex router > ledger message refusal",
+		"rules > deadletter host keyindex router > ledger message refusal",
 	"service/schema": ". > rest > registry > topiclog > validate > store serde > parser > format frame",
 	"cluster": "clustertest > testbed > . operations > moves repair > replica > failover > leaders > gossip > " +
 		"calls datadir health timing > controller > api > meta plan transport votes wire",

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
-	"github.com/balsa-broker/balsa/server/listener/quota"
+	"github.com/balsa-broker/balsa/service/quota"
 )
 
 // AMQP cannot tell a client to slow down, so the byte-rate quotas work by pausing: the broker stops reading from a publisher, and stops delivering

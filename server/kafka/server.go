@@ -26,11 +26,11 @@ import (
 	"github.com/balsa-broker/balsa/internal/tally"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/server/listener"
-	"github.com/balsa-broker/balsa/server/listener/quota"
 	"github.com/balsa-broker/balsa/service/auth"
 	"github.com/balsa-broker/balsa/service/coordinator/group"
 	"github.com/balsa-broker/balsa/service/coordinator/txn"
 	"github.com/balsa-broker/balsa/service/queue/share"
+	"github.com/balsa-broker/balsa/service/quota"
 	"github.com/balsa-broker/balsa/service/schema/validate"
 )
 

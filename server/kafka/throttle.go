@@ -7,7 +7,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/protocol"
-	"github.com/balsa-broker/balsa/server/listener/quota"
+	"github.com/balsa-broker/balsa/service/quota"
 )
 
 // blockingAPIs lists the APIs whose handlers wait for replicas, the controller or group members. request_percentage is

@@ -15,8 +15,8 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/memory"
-	"github.com/balsa-broker/balsa/server/listener/quota"
 	"github.com/balsa-broker/balsa/service/auth"
+	"github.com/balsa-broker/balsa/service/quota"
 )
 
 // Local is the name of the listener whose clients have every permission and are exempt from connection limits. The file

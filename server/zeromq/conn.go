@@ -16,7 +16,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/protocol/zmtp"
 	"github.com/balsa-broker/balsa/server/listener"
-	"github.com/balsa-broker/balsa/server/listener/quota"
+	"github.com/balsa-broker/balsa/service/quota"
 )
 
 // drainTime is how long a connection may take to end in an orderly way.
