@@ -24,7 +24,8 @@ var layers = map[string]string{
 	// The producer, the consumer and the leader communicate only through rpc and small interfaces.
 	"service/queue": "share queuetest > . > inspect > producer consumer leader > topology > options > rpc > " +
 		"rules > deadletter host keyindex router > ledger message refusal",
-	"service/schema": ". > rest > registry > topiclog > validate > store serde > parser > format frame",
+	"service/gateway": "gatewaytest > .",
+	"service/schema":  ". > rest > registry > topiclog > validate > store serde > parser > format frame",
 	"cluster": "clustertest > testbed > . operations > moves repair > replica > failover > leaders > gossip > " +
 		"calls datadir health timing > controller > api > meta plan transport votes wire",
 	"segment": ". tiered > remote",

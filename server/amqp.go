@@ -48,9 +48,9 @@ func (s *Server) listenAMQP() (sockets []namedSocket, err error) {
 // serveAMQP creates the AMQP server and opens the AMQP-only ports. The caller holds mu.
 func (s *Server) serveAMQP(node *cluster.Node) (err error) {
 	s.amqp, err = amqpconn.New(amqpconn.Options{
-		Queues: s.queues, Cluster: s.queues, Guard: s.guard, Logger: s.o.Logger, Registry: s.registry, Version: s.o.Version,
-		Versions:    []amqpconn.Version{amqp.Accept, amqp10.Version(s.queues)},
-		Listener:    s.listener,
+		Gateway: s.gateway, Queues: s.queues, Cluster: s.queues,
+		Logger: s.o.Logger, Registry: s.registry, Version: s.o.Version,
+		Versions:    []amqpconn.Version{amqp.Accept, amqp10.Version(s.queues, node)},
 		Image:       node.Image,
 		ClusterName: func() string { return node.Image().ClusterName() },
 	})

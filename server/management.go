@@ -15,9 +15,9 @@ import (
 )
 
 // serveManagement enables the management API. The queue service must have started.
-func (s *Server) serveManagement(node *cluster.Node) {
-	h := management.New(management.Options{
-		Node: node, Queues: s.queues, Version: s.o.Version, Guard: s.guard, Logger: s.o.Logger,
+func (s *Server) serveManagement(node *cluster.Node) error {
+	h, err := management.New(management.Options{
+		Node: node, Queues: s.queues, Version: s.o.Version, Gateway: s.gateway, Logger: s.o.Logger,
 		Connections: s.amqpConnections, Listeners: s.otherListeners,
 		Close: func(name, reason string) bool {
 			clients := s.amqpClients()
@@ -30,6 +30,7 @@ func (s *Server) serveManagement(node *cluster.Node) {
 		},
 	})
 	s.management.Store(h)
+	return err
 }
 
 // otherListeners lists the AMQP-only ports and the HTTP port for the management API.

@@ -37,6 +37,7 @@ import (
 	"github.com/balsa-broker/balsa/service/coordinator/group"
 	"github.com/balsa-broker/balsa/service/coordinator/lock"
 	"github.com/balsa-broker/balsa/service/coordinator/txn"
+	"github.com/balsa-broker/balsa/service/gateway"
 	"github.com/balsa-broker/balsa/service/mirror"
 	"github.com/balsa-broker/balsa/service/queue"
 	"github.com/balsa-broker/balsa/service/queue/share"
@@ -93,6 +94,7 @@ type Server struct {
 	schemas          atomic.Pointer[schema.Service]     // nil until the node has started
 	zeroMQ           atomic.Pointer[zeromq.Server]      // nil until clients are served
 	guard            *auth.Guard
+	gateway          *gateway.Gateway // set while the node starts
 	listener         *listener.Server
 	management       atomic.Pointer[management.API] // nil until the queues have started
 	http             *admin.Server
@@ -276,7 +278,12 @@ func (s *Server) startNode(ctx context.Context, advertised []meta.Listener) erro
 	s.registry.MustRegister(s.shares.Collector())
 	s.registry.MustRegister(s.queues.Collector())
 	s.startRemote(node)
-	s.serveManagement(node)
+	if err := s.openGateway(node); err != nil {
+		return err
+	}
+	if err := s.serveManagement(node); err != nil {
+		return err
+	}
 	s.startMirrors(node)
 	s.registry.MustRegister(admin.Collector(node, admin.MinISR(node.Config)), canStopMetric(node))
 	return nil

@@ -8,7 +8,8 @@ import (
 
 func (s *Server) serveZeroMQ() {
 	s.zeroMQ.Store(zeromq.Start(zeromq.Options{
-		Queues: s.queues, Guard: s.guard, Listener: s.listener, Listen: s.env.listenTCP, Dial: s.env.dialTCP,
+		Gateway: s.gateway, Node: s.node.Load(), Queues: s.queues,
+		Listener: s.listener, Listen: s.env.listenTCP, Dial: s.env.dialTCP,
 		Logger: loglevel.For(s.o.Logger, loglevel.Broker), Registry: s.registry,
 	}))
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/balsa-broker/balsa/service/auth/authtest"
 	"github.com/balsa-broker/balsa/service/queue"
 	"github.com/balsa-broker/balsa/service/queue/message"
+	"github.com/balsa-broker/balsa/service/queue/router"
 )
 
 // endless takes every message and stores none, and has messages without end.
@@ -20,7 +21,9 @@ type endless struct {
 	batch []uint64
 }
 
-func (e *endless) Publish(_ string, _ *message.Message, c queue.Confirmer, tag uint64) (bool, error) {
+func (e *endless) Dispatch(
+	_ string, _ []router.Target, _ *message.Message, c queue.Confirmer, tag uint64,
+) (bool, error) {
 	if e.batch = append(e.batch, tag); len(e.batch) == 32 {
 		c.Confirmed(e.batch, nil)
 		e.batch = e.batch[:0]

@@ -11,13 +11,25 @@ import (
 
 	client "github.com/rabbitmq/amqp091-go"
 
+	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/testkit/loopback"
 	"github.com/balsa-broker/balsa/server/amqpconn"
 	"github.com/balsa-broker/balsa/server/listener"
 	"github.com/balsa-broker/balsa/service/auth"
+	"github.com/balsa-broker/balsa/service/gateway"
+	"github.com/balsa-broker/balsa/service/gateway/gatewaytest"
 )
 
-type Options = amqpconn.Options
+// Options has the parts from which a test's server and its gateway are built. Only Queues is required.
+type Options struct {
+	Queues interface {
+		amqpconn.Queues
+		gateway.Queues
+	}
+	Guard    *auth.Guard
+	Listener *listener.Server
+	Image    func() *meta.Image
+}
 
 // Server is a server for AMQP 0-9-1 that shows its connections to tests.
 type Server struct {
@@ -33,7 +45,7 @@ func New(o Options) (s *Server, err error) {
 		o.Listener = listener.New(listener.Options{Guard: cmp.Or(o.Guard, auth.Open())})
 	}
 	s = &Server{o: o, conns: map[*conn]bool{}}
-	o.Versions = append(o.Versions, func(c *amqpconn.Conn, header string) amqpconn.FrontEnd {
+	accept := func(c *amqpconn.Conn, header string) amqpconn.FrontEnd {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		front := Accept(c, header)
@@ -41,8 +53,13 @@ func New(o Options) (s *Server, err error) {
 			s.conns[front.(*conn)] = true
 		}
 		return front
+	}
+	s.Server, err = amqpconn.New(amqpconn.Options{
+		Versions: []amqpconn.Version{accept}, Queues: o.Queues, Image: o.Image, Version: "test",
+		Gateway: gatewaytest.New(gateway.Options{
+			Guard: o.Guard, Queues: o.Queues, Quotas: o.Listener.Quotas(), Memory: o.Listener.Memory(),
+		}),
 	})
-	s.Server, err = amqpconn.New(o)
 	return s, err
 }
 
@@ -58,7 +75,7 @@ func startWith(t testing.TB, guard *auth.Guard) (s *Server, m *memoryQueues, add
 
 func startServer(t testing.TB, o Options) (s *Server, m *memoryQueues, address string) {
 	m = newMemory()
-	o.Queues, o.Version = m, "test"
+	o.Queues = m
 	s, err := New(o)
 	if err != nil {
 		t.Fatal(err)

@@ -2,11 +2,11 @@ package amqp
 
 import (
 	"cmp"
-	"errors"
 	"slices"
 
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/server/amqpconn"
+	"github.com/balsa-broker/balsa/service/queue/refusal"
 	"github.com/balsa-broker/balsa/service/queue/rpc"
 )
 
@@ -25,10 +25,9 @@ type confirms struct {
 	failed  bool     // a message was refused
 }
 
-// published is an entry of confirms.window. Its size counts against the connection's limit of unconfirmed bytes.
+// published is an entry of confirms.window.
 type published struct {
 	tag   uint64
-	size  uint32
 	state publishedState
 }
 
@@ -50,18 +49,14 @@ func (c *confirms) Confirmed(tags []uint64, err error) {
 	conn.Mu.Lock()
 	defer conn.Mu.Unlock()
 	// AMQP has no confirm for an unknown outcome. The connection closes instead (safety rule 27).
-	unknown := c.on && errors.Is(err, rpc.ErrUnknownOutcome)
-	if unknown {
+	// The messages keep waiting, so that no later ack covers them.
+	if c.on && refusal.KindOf(err) == refusal.Uncertain {
 		go conn.Stop(amqpconn.Forced(rpc.ErrUnknownOutcome.Text)) // it takes the lock
+		return
 	}
+
 	for _, tag := range tags {
-		var size int
-		if list := c.window.List(); unknown {
-			size = int(list[find(list, tag)].size) // the message keeps waiting, so no later ack covers it
-		} else {
-			size = c.answered(tag, err == nil)
-		}
-		conn.Unconfirmed -= size
+		c.answered(tag, err == nil)
 	}
 	c.failed = c.failed || err != nil
 	conn.Changed.Broadcast()
@@ -77,15 +72,29 @@ func (c *confirms) Confirmed(tags []uint64, err error) {
 	}
 }
 
+// expect is add for a caller without the lock.
+func (c *confirms) expect() uint64 {
+	c.ch.c.Mu.Lock()
+	defer c.ch.c.Mu.Unlock()
+	return c.add()
+}
+
+// withdraw undoes the last call of expect, for a message that gets no confirm.
+func (c *confirms) withdraw() {
+	c.ch.c.Mu.Lock()
+	defer c.ch.c.Mu.Unlock()
+	c.window.Cut(1)
+}
+
 // add assigns the next tag to a message.
-func (c *confirms) add(size int) uint64 {
+func (c *confirms) add() uint64 {
 	c.last++
-	c.window.Push(published{tag: c.last, size: uint32(size)})
+	c.window.Push(published{tag: c.last})
 	return c.last
 }
 
-// answered records the outcome of a message, and returns its size.
-func (c *confirms) answered(tag uint64, ok bool) int {
+// answered records the outcome of a message.
+func (c *confirms) answered(tag uint64, ok bool) {
 	list := c.window.List()
 	i := find(list, tag)
 	list[i].state = nacked
@@ -94,12 +103,11 @@ func (c *confirms) answered(tag uint64, ok bool) int {
 	}
 	if i != c.done {
 		c.early = append(c.early, tag)
-		return int(list[i].size)
+		return
 	}
 	for c.done++; c.done < len(list) && list[c.done].state != waiting; {
 		c.done++
 	}
-	return int(list[i].size)
 }
 
 // find returns the index of a tag in list. Tags are consecutive unless compact has removed entries, so a search is

@@ -1,4 +1,4 @@
-// Package amqp serves AMQP 0-9-1 clients as RabbitMQ does. It translates between their frames and package queue, and
+// Package amqp serves AMQP 0-9-1 clients as RabbitMQ does. It translates between their frames and the gateway, and
 // stores nothing. Package amqpconn has what it shares with AMQP 1.0.
 package amqp
 
@@ -9,6 +9,7 @@ import (
 
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/server/amqpconn"
+	"github.com/balsa-broker/balsa/service/gateway"
 	"github.com/balsa-broker/balsa/service/queue/message"
 )
 
@@ -81,9 +82,6 @@ func (c *conn) read() (err error) {
 	for {
 		f, err := c.next()
 		if err == nil {
-			if f.Kind == wire.FrameHeader || f.Kind == wire.FrameBody {
-				c.Unmetered += len(f.Payload)
-			}
 			c.InBody = false
 			err = c.handle(f)
 		}
@@ -92,6 +90,9 @@ func (c *conn) read() (err error) {
 		}
 	}
 }
+
+// Name implements amqpconn.FrontEnd.
+func (c *conn) Name() gateway.FrontEnd { return gateway.AMQP }
 
 // FrameSize implements amqpconn.FrontEnd.
 func (c *conn) FrameSize(b []byte) int { return wire.FrameSize(b) }

@@ -1,6 +1,7 @@
 package amqp
 
 import (
+	"cmp"
 	"slices"
 	"sync"
 	"time"
@@ -106,7 +107,7 @@ func (ch *channel) qos(m *wire.BasicQos) error {
 }
 
 func (ch *channel) consume(id wire.MethodID, m *wire.BasicConsume) error {
-	name, err := ch.readableQueue(id, m.Queue)
+	name, err := ch.queueName(m.Queue)
 	if err != nil {
 		return err
 	}
@@ -129,18 +130,17 @@ func (ch *channel) consume(id wire.MethodID, m *wire.BasicConsume) error {
 		return preconditionFailed("reply consumer already set")
 	}
 	ch.runAsync(id, func() error {
-		k.queue, err = c.Queues.Consume(c.ClientContext(c.Ctx), queue.Consume{
-			VHost: c.VHost, Queue: name, Tag: k.tag, Owner: c.Owner, Prefetch: k.limit, NoAck: k.noAck, Exclusive: m.Exclusive,
+		opened, err := c.Session.Consume(c.Ctx, id.String(), queue.Consume{
+			VHost: c.VHost, Queue: name, Tag: k.tag, Prefetch: k.limit, NoAck: k.noAck, Exclusive: m.Exclusive,
 			Arguments: m.Arguments, Wake: k.wake, Cancelled: k.cancelled,
 		})
 		if err != nil {
 			return err
 		}
+		k.queue = opened
 		k.addsDeliveryCount, k.ownTimeout = c.countsFailures(name), options.TimeoutOf(m.Arguments[meta.ConsumerTimeout])
 		k.refreshTimeout()
-		if m, ok := k.queue.(*queue.Mailbox); ok {
-			ch.mailbox = m.Name()
-		}
+		ch.mailbox = cmp.Or(opened.Mailbox(), ch.mailbox)
 		ch.reply(m.NoWait, &wire.BasicConsumeOk{ConsumerTag: k.tag})
 		c.Mu.Lock()
 		ch.consumers[k.tag], ch.open[k] = k, struct{}{}
@@ -151,9 +151,6 @@ func (ch *channel) consume(id wire.MethodID, m *wire.BasicConsume) error {
 			k.wakeNow()
 		}
 		c.Mu.Unlock()
-		if c.allowedRead(id, name) != nil { // the permission was revoked before RecheckPermissions could see the consumer
-			k.revoke()
-		}
 		return nil
 	})
 	return nil
@@ -186,7 +183,8 @@ func (ch *channel) limitConsumers() {
 	}
 }
 
-// cancelled is the callback queue.Consume.Cancelled. It runs if the queue was deleted or has refused the consumer.
+// cancelled is the callback queue.Consume.Cancelled. It runs if the queue was deleted or has refused the consumer, and
+// if the client has lost its permission.
 func (k *consumer) cancelled(error) {
 	k.ch.c.Mu.Lock()
 	defer k.ch.c.Mu.Unlock()
@@ -344,13 +342,4 @@ func (ch *channel) queueName(name string) (string, error) {
 		return ch.lastQueue, nil
 	}
 	return ch.c.cleanName(name), nil
-}
-
-// readableQueue is queueName for a method that takes messages out of the queue. It also checks the permission.
-func (ch *channel) readableQueue(id wire.MethodID, name string) (string, error) {
-	name, err := ch.queueName(name)
-	if err != nil {
-		return "", err
-	}
-	return name, ch.c.allowedRead(id, name)
 }

@@ -17,7 +17,6 @@ const (
 	idChannelOpen       wire.MethodID = 20<<16 | 10
 	idChannelClose      wire.MethodID = 20<<16 | 40
 	idChannelCloseOk    wire.MethodID = 20<<16 | 41
-	idConsume           wire.MethodID = 60<<16 | 20
 	idReject            wire.MethodID = 60<<16 | 90
 )
 

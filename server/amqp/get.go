@@ -47,7 +47,7 @@ func (ch *channel) takeOne(name string) (d *queue.Delivery, from queue.Consumer,
 	c := ch.c
 	var until time.Time
 	for first := true; ; first = false {
-		if d, from, ready, err = c.Queues.Get(c.ClientContext(c.Ctx), c.VHost, name, c.Owner); d != nil || err != nil {
+		if d, from, ready, err = c.Session.Get(c.Ctx, "basic.get", c.VHost, name); d != nil || err != nil {
 			ch.polling.expects = false
 			return d, from, ready, err
 		}
@@ -65,13 +65,12 @@ func (ch *channel) takeOne(name string) (d *queue.Delivery, from queue.Consumer,
 
 // get handles basic.get.
 func (ch *channel) get(id wire.MethodID, m *wire.BasicGet) error {
-	name, err := ch.readableQueue(id, m.Queue)
+	name, err := ch.queueName(m.Queue)
 	if err != nil {
 		return err
 	}
 	ch.runAsync(id, func() error {
 		c := ch.c
-		c.AwaitDeliveryQuota()
 		d, from, ready, err := ch.takeOne(name)
 		if err != nil {
 			return err

@@ -11,12 +11,16 @@ import (
 	"time"
 
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/service/gateway"
 	"github.com/balsa-broker/balsa/service/queue"
 	"github.com/balsa-broker/balsa/service/queue/message"
+	"github.com/balsa-broker/balsa/service/queue/router"
 )
 
 // memoryQueues has queues in memory, for tests of the protocol. It knows the default exchange only. Tests can hold up its answers.
 type memoryQueues struct {
+	gateway.Queues // nil; stands for the methods that AMQP 0-9-1 does not use
+
 	mu           sync.Mutex
 	queues       map[string]*memoryQueue
 	named        int
@@ -74,7 +78,9 @@ func (m *memoryQueues) find(name, owner string) (*memoryQueue, error) {
 	return q, nil
 }
 
-func (m *memoryQueues) Publish(_ string, msg *message.Message, c queue.Confirmer, tag uint64) (bool, error) {
+func (m *memoryQueues) Dispatch(
+	_ string, _ []router.Target, msg *message.Message, c queue.Confirmer, tag uint64,
+) (bool, error) {
 	if msg.Exchange != "" {
 		return false, wire.Errorf(wire.NotFound, "no exchange '%s' in vhost '/'", msg.Exchange)
 	}
@@ -359,4 +365,6 @@ func (m *memoryQueues) ConnectionClosed(owner string) {
 
 func messageOf(body []byte) message.Message { return message.Message{Body: body} }
 
-func (*memoryQueues) CheckPublish(string, *message.Message) error { return nil }
+func (*memoryQueues) Targets(string, *message.Message, []router.Target) ([]router.Target, error) {
+	return nil, nil
+}

@@ -46,12 +46,12 @@ func (c *conn) sendLast(m any) {
 }
 
 // Pending implements amqpconn.FrontEnd.
-func (c *conn) Pending(deliver bool) bool {
-	return len(c.answers) > 0 || len(c.gets) > 0 || (deliver && len(c.awake) > 0)
+func (c *conn) Pending() bool {
+	return len(c.answers) > 0 || len(c.gets) > 0 || len(c.awake) > 0
 }
 
 // Collect implements amqpconn.FrontEnd.
-func (c *conn) Collect(b []byte, deliver bool) []byte {
+func (c *conn) Collect(b []byte) []byte {
 	for _, ch := range c.answers {
 		ch.answering = false
 		if !c.Final {
@@ -62,10 +62,7 @@ func (c *conn) Collect(b []byte, deliver bool) []byte {
 	c.answers, c.Unread = c.answers[:0], 0
 	r := &c.round
 	r.gets, c.gets = c.gets, r.gets[:0]
-	r.awake = r.awake[:0]
-	if deliver {
-		r.awake, c.awake = c.awake, r.awake
-	}
+	r.awake, c.awake = c.awake, r.awake[:0]
 	if c.Final {
 		r.gets, r.awake = r.gets[:0], r.awake[:0]
 	}

@@ -21,7 +21,7 @@ const (
 func (ch *channel) enqueue(f wire.Frame) bool {
 	c := ch.c
 	size := len(f.Payload) + amqpconn.MessageCost
-	if c.pending+size > min(maxPending, c.UnconfirmedLimit()) {
+	if c.pending+size > min(maxPending, int(c.Session.Window())) {
 		return false
 	}
 	c.Mu.Lock() // so that the asynchronous method sees this frame when it finishes

@@ -6,6 +6,7 @@ import (
 
 	"github.com/balsa-broker/balsa/internal/memory"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/service/gateway"
 	"github.com/balsa-broker/balsa/service/queue"
 	"github.com/balsa-broker/balsa/service/queue/message"
 )
@@ -19,6 +20,8 @@ const (
 	// behind that message.
 	returnTime = 3 * time.Second
 )
+
+var publishName = wire.IDPublish.String()
 
 type contentState uint8
 
@@ -80,7 +83,7 @@ func (ch *channel) handleContent(f wire.Frame) error {
 			return err
 		}
 		if size > memory.Small && ch.tx == nil {
-			if err := ch.c.AwaitTurn(int(size)); err != nil {
+			if err := ch.c.AwaitTurn(ch.writer, int(size)); err != nil {
 				return err
 			}
 		}
@@ -117,14 +120,12 @@ func (ch *channel) publish(body []byte) error {
 	m := &ch.content
 	m.state = noContent
 	ch.polling.expect()
-	if err := ch.allowedPublish(); err != nil {
-		return err
-	}
+
 	p, err := wire.ScanProperties(m.properties)
 	if err != nil {
 		return &methodError{wire.IDPublish, err}
 	}
-	if err := message.CheckPublished(&p, ch.c.User, ch.mailbox != ""); err != nil {
+	if err := message.CheckPublished(&p, ch.mailbox != ""); err != nil {
 		return err
 	}
 	if string(p[wire.ReplyTo]) == queue.ReplyTo {
@@ -132,12 +133,18 @@ func (ch *channel) publish(body []byte) error {
 			return err
 		}
 	}
+
 	out := &ch.c.message
 	*out = message.Message{Exchange: m.exchange, RoutingKey: m.key, Properties: m.properties, Body: body}
-	if ch.tx != nil {
-		return ch.tx.publish(ch.c, out, m.mandatory)
+	if ch.tx == nil {
+		return ch.route(ch.writer, out, m.mandatory)
 	}
-	return ch.route(out, m.mandatory)
+
+	// As in RabbitMQ, a client learns of a missing permission before it commits.
+	if err := ch.writer.CheckSender(ch.c.VHost, out); err != nil {
+		return err
+	}
+	return ch.tx.publish(ch.c, out, m.mandatory)
 }
 
 // setReplyTo replaces the reply-to property of a request by the name of the channel's mailbox.
@@ -151,26 +158,24 @@ func (ch *channel) setReplyTo(m *content) error {
 	return nil
 }
 
-// route passes a message to the queue engine. It waits while the connection or the broker has too many.
-func (ch *channel) route(m *message.Message, mandatory bool) error {
-	c, confirms, tag := ch.c, ch.confirms, uint64(0)
-	routed, err := c.Publish(m, ch.tx == nil, confirms, func(size int) uint64 {
-		tag = confirms.add(size)
-		return tag
-	})
-	if tag == 0 || (err == nil && routed) {
+// route passes a message to the gateway, and answers it at once unless a queue will.
+func (ch *channel) route(w *gateway.Writer, m *message.Message, mandatory bool) error {
+	confirms := ch.confirms
+	tag := confirms.expect()
+
+	routed, err := ch.c.Publish(w, m, confirms, tag)
+	if err != nil {
+		confirms.withdraw() // The error closes the channel or the connection.
 		return err
 	}
-	if err == nil && mandatory {
-		c.returnMessage(ch.id, m)
+
+	if !routed {
+		if mandatory {
+			ch.c.returnMessage(ch.id, m)
+		}
+		confirms.Confirmed([]uint64{tag}, nil)
 	}
-	if err != nil {
-		c.Mu.Lock()
-		confirms.on = false // the error closes the channel
-		c.Mu.Unlock()
-	}
-	confirms.Confirmed([]uint64{tag}, nil)
-	return err
+	return nil
 }
 
 // returnMessage returns an unroutable mandatory message to its publisher.

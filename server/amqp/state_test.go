@@ -20,15 +20,13 @@ func TestConfirmsProperty(t *testing.T) {
 		for range 300 {
 			switch n := r.IntN(10); {
 			case n < 5:
-				waiting = append(waiting, c.add(int(c.last+1)))
+				waiting = append(waiting, c.add())
 			case n < 8 && len(waiting) > 0:
 				i := r.IntN(len(waiting))
 				tag := waiting[i]
 				waiting = slices.Delete(waiting, i, i+1)
 				refused[tag] = r.IntN(4) == 0
-				if size := c.answered(tag, !refused[tag]); size != int(tag) {
-					t.Fatalf("seed %d: message %d has %d bytes", seed, tag, size)
-				}
+				c.answered(tag, !refused[tag])
 			default:
 				read(t, c.appendTo(nil, 1), heard)
 				if r.IntN(2) == 0 {
@@ -52,9 +50,9 @@ func TestConfirmsProperty(t *testing.T) {
 func TestConfirmsStaySmall(t *testing.T) {
 	for _, on := range []bool{true, false} {
 		c := newConfirms(nil, on)
-		c.add(1)
+		c.add()
 		for range 1_000_000 {
-			tag := c.add(1)
+			tag := c.add()
 			c.answered(tag, tag%3 > 0)
 			c.appendTo(nil, 1)
 		}

@@ -95,9 +95,9 @@ func (ch *channel) change(method any, name string) error {
 	}
 	switch m := method.(type) {
 	case *wire.QueueDeclare:
-		info, err := c.DeclareQueue(ctx, queue.Declare{
+		info, err := c.Session.DeclareQueue(ctx, queue.Declare{
 			Name: name, Passive: m.Passive, Durable: m.Durable, Exclusive: m.Exclusive, AutoDelete: m.AutoDelete,
-			Arguments: m.Arguments,
+			VHost: c.VHost, Arguments: m.Arguments,
 		})
 		if err != nil {
 			return err
@@ -108,33 +108,40 @@ func (ch *channel) change(method any, name string) error {
 			Queue: cmp.Or(m.Queue, info.Name), MessageCount: count(info.Messages), ConsumerCount: count(info.Consumers),
 		})
 	case *wire.QueueDelete:
-		n, err := c.DeleteQueue(ctx, name, m.IfUnused, m.IfEmpty)
+		n, err := c.Session.DeleteQueue(ctx, c.VHost, name, m.IfUnused, m.IfEmpty)
 		return answer(err, m.NoWait, &wire.QueueDeleteOk{MessageCount: count(n)})
 	case *wire.QueuePurge:
-		n, err := c.PurgeQueue(ctx, name)
+		n, err := c.Session.PurgeQueue(ctx, c.VHost, name)
 		return answer(err, m.NoWait, &wire.QueuePurgeOk{MessageCount: count(n)})
 	case *wire.QueueBind:
-		b := queue.Binding{Source: m.Exchange, Target: name, Key: m.RoutingKey, Arguments: m.Arguments}
-		return answer(c.Bind(ctx, b), m.NoWait, &wire.QueueBindOk{})
+		b := c.binding(m.Exchange, name, m.RoutingKey, m.Arguments)
+		return answer(c.Session.Bind(ctx, b), m.NoWait, &wire.QueueBindOk{})
 	case *wire.QueueUnbind:
-		b := queue.Binding{Source: m.Exchange, Target: name, Key: m.RoutingKey, Arguments: m.Arguments}
-		return answer(c.Unbind(ctx, b), false, &wire.QueueUnbindOk{})
+		b := c.binding(m.Exchange, name, m.RoutingKey, m.Arguments)
+		return answer(c.Session.Unbind(ctx, b), false, &wire.QueueUnbindOk{})
 	case *wire.ExchangeDeclare:
-		err := c.DeclareExchange(ctx, queue.Exchange{
+		err := c.Session.DeclareExchange(ctx, queue.Exchange{
 			Name: m.Exchange, Type: m.Type, Passive: m.Passive, Durable: m.Durable, AutoDelete: m.AutoDelete, Internal: m.Internal,
-			Arguments: m.Arguments,
+			VHost: c.VHost, Arguments: m.Arguments,
 		})
 		return answer(err, m.NoWait, &wire.ExchangeDeclareOk{})
 	case *wire.ExchangeDelete:
-		return answer(c.DeleteExchange(ctx, m.Exchange, m.IfUnused), m.NoWait, &wire.ExchangeDeleteOk{})
+		err := c.Session.DeleteExchange(ctx, c.VHost, m.Exchange, m.IfUnused)
+		return answer(err, m.NoWait, &wire.ExchangeDeleteOk{})
 	case *wire.ExchangeBind:
-		b := queue.Binding{Source: m.Source, Target: m.Destination, ToExchange: true, Key: m.RoutingKey, Arguments: m.Arguments}
-		return answer(c.Bind(ctx, b), m.NoWait, &wire.ExchangeBindOk{})
+		b := c.binding(m.Source, m.Destination, m.RoutingKey, m.Arguments)
+		b.ToExchange = true
+		return answer(c.Session.Bind(ctx, b), m.NoWait, &wire.ExchangeBindOk{})
 	case *wire.ExchangeUnbind:
-		b := queue.Binding{Source: m.Source, Target: m.Destination, ToExchange: true, Key: m.RoutingKey, Arguments: m.Arguments}
-		return answer(c.Unbind(ctx, b), m.NoWait, &wire.ExchangeUnbindOk{})
+		b := c.binding(m.Source, m.Destination, m.RoutingKey, m.Arguments)
+		b.ToExchange = true
+		return answer(c.Session.Unbind(ctx, b), m.NoWait, &wire.ExchangeUnbindOk{})
 	}
 	return nil
+}
+
+func (c *conn) binding(source, target, key string, arguments wire.Table) queue.Binding {
+	return queue.Binding{VHost: c.VHost, Source: source, Target: target, Key: key, Arguments: arguments}
 }
 
 // count clamps a number to the protocol's 32 bits.

@@ -73,20 +73,20 @@ func (ch *channel) commit(id wire.MethodID) error {
 	ch.runAsync(id, func() error {
 		c := ch.c
 		defer tx.release(c)
-		if err := ch.allowedCommit(tx); err != nil {
-			return err
-		}
-		// No message may be stored if a later one lacks its schema. Publishing checks the first one in time.
+
+		// No message may be stored if a rule refuses a later one. Publishing checks the first one in time.
+		writer := c.Session.BackgroundWriter(publishName)
 		for i := 1; i < len(tx.messages); i++ {
-			if err := c.Queues.CheckPublish(c.VHost, &tx.messages[i].message); err != nil {
+			if err := writer.Check(c.Ctx, c.VHost, &tx.messages[i].message); err != nil {
 				return err
 			}
 		}
+
 		c.Mu.Lock()
 		ch.confirms = newConfirms(ch, false)
 		c.Mu.Unlock()
 		for i := range tx.messages {
-			if err := ch.route(&tx.messages[i].message, tx.messages[i].mandatory); err != nil {
+			if err := ch.route(writer, &tx.messages[i].message, tx.messages[i].mandatory); err != nil {
 				return err
 			}
 			c.Net.Memory.Received(tx.messages[i].message.Size()) // a commit that advances has not stalled

@@ -1,4 +1,4 @@
-// Package amqp10 serves AMQP 1.0 clients as RabbitMQ 4 does. It translates between their links and package queue, and
+// Package amqp10 serves AMQP 1.0 clients as RabbitMQ 4 does. It translates between their links and the gateway, and
 // stores nothing. Package amqpconn has what it shares with AMQP 0-9-1.
 //
 // The reader goroutine handles frames and publishes messages, and the writer goroutine fetches deliveries. Whatever
@@ -13,8 +13,12 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/meta"
 	wire "github.com/balsa-broker/balsa/protocol/amqp10"
+	"github.com/balsa-broker/balsa/protocol/fieldtable"
 	"github.com/balsa-broker/balsa/server/amqpconn"
+	"github.com/balsa-broker/balsa/service/gateway"
 	"github.com/balsa-broker/balsa/service/queue"
 	"github.com/balsa-broker/balsa/service/queue/message"
 )
@@ -34,7 +38,8 @@ const (
 // conn is an AMQP 1.0 connection.
 type conn struct {
 	*amqpconn.Conn
-	engine     *queue.Service
+	engine     Engine
+	node       Node
 	tasks      sync.WaitGroup
 	replyBytes atomic.Int64 // the management replies that wait for credit
 	abandoned  atomic.Bool  // the connection is closing, and no client waits for its outcomes to be stored
@@ -62,16 +67,30 @@ type conn struct {
 	sessions           map[uint16]*session
 	links, attachBytes int
 	awake              []*outgoing // links that may have something to send
-	replying           []*outgoing // the same for management links
+}
+
+// Engine is what AMQP 1.0 asks the queue engine, in addition to amqpconn.Queues.
+type Engine interface {
+	CheckLinkLevel() error
+	BindingArguments(queue.Binding) []fieldtable.Table
+}
+
+// Node is what it needs of the cluster.
+type Node interface {
+	Self() int32
+	Image() *meta.Image
+	Leader(meta.TopicID, int32) (cluster.Leader, bool)
 }
 
 // Version returns the amqpconn.Version for AMQP 1.0.
-func Version(engine *queue.Service) amqpconn.Version {
+func Version(engine Engine, node Node) amqpconn.Version {
 	return func(c *amqpconn.Conn, header string) amqpconn.FrontEnd {
 		if header != wire.SASLHeader && header != wire.Header {
 			return nil
 		}
-		return &conn{Conn: c, engine: engine, sasl: header == wire.SASLHeader, sessions: map[uint16]*session{}}
+		return &conn{
+			Conn: c, engine: engine, node: node, sasl: header == wire.SASLHeader, sessions: map[uint16]*session{},
+		}
 	}
 }
 
@@ -188,18 +207,13 @@ func (s *session) eachOutgoingLocked(f func(*outgoing)) {
 // The remaining methods implement amqpconn.FrontEnd. Publishers are blocked by getting no more credit, and the other
 // empty methods are for mechanisms that only AMQP 0-9-1 needs.
 
+func (c *conn) Name() gateway.FrontEnd          { return gateway.AMQP10 }
 func (c *conn) FrameSize(b []byte) int          { return wire.FrameSize(b) }
 func (c *conn) AppendHeartbeat(b []byte) []byte { return wire.AppendEmptyFrame(b) }
 func (c *conn) ChannelCount() int               { return len(c.sessions) }
 func (c *conn) Resume() (bool, error)           { return false, nil }
 func (c *conn) Blocked(*string)                 {}
 func (c *conn) Tick()                           {}
-
-func (c *conn) RecheckPermissions() {
-	for _, s := range c.sessions {
-		s.eachOutgoingLocked((*outgoing).recheckLocked)
-	}
-}
 
 func (c *conn) Describe(i *amqpconn.ConnectionInfo) {
 	i.Protocol, i.ContainerID = "AMQP 1-0", c.containerID

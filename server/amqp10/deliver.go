@@ -12,26 +12,21 @@ import (
 
 // This file runs on the writer goroutine.
 
-// Pending implements amqpconn.FrontEnd. A quota does not hold back management replies.
-func (c *conn) Pending(deliver bool) bool {
-	return len(c.replying) > 0 || (deliver && len(c.awake) > 0)
-}
+// Pending implements amqpconn.FrontEnd.
+func (c *conn) Pending() bool { return len(c.awake) > 0 }
 
 // Collect implements amqpconn.FrontEnd.
-func (c *conn) Collect(b []byte, deliver bool) []byte {
-	c.round, c.replying = append(c.round, c.replying...), nil
-	if deliver {
-		c.round = append(c.round, c.awake...)
-		clear(c.awake)
-		c.awake = c.awake[:0]
-	}
+func (c *conn) Collect(b []byte) []byte {
+	c.round = append(c.round, c.awake...)
+	clear(c.awake)
+	c.awake = c.awake[:0]
 	return b
 }
 
 // AppendDeliveries implements amqpconn.FrontEnd.
 func (c *conn) AppendDeliveries(b []byte) []byte {
 	for i, o := range c.round {
-		if i > 0 && len(b) >= amqpconn.WriteAt && o.queue != "" {
+		if i > 0 && len(b) >= amqpconn.WriteAt {
 			c.locked(func() { c.awake = slices.Insert(c.awake, 0, c.round[i:]...) })
 			break
 		}

@@ -52,8 +52,6 @@ func (c *conn) errorOf(err error) *wire.Error {
 		condition = own.Condition
 	case errors.Is(err, rpc.ErrDeleted):
 		condition = wire.ResourceDeleted
-	case errors.Is(err, rpc.ErrQueueFull):
-		condition = wire.ResourceLimitExceeded
 	case code == amqp091.ConnectionForced:
 		text = "Connection forced: " + text // RabbitMQ's clients look for these words
 	case code == 0:

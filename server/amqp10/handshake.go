@@ -70,7 +70,7 @@ func (c *conn) login() error {
 // open answers the client's open frame. AMQP requires an answer even if the connection is then closed with an error.
 func (c *conn) open() error {
 	idle, err := c.negotiate()
-	node := nodeName(c.engine.Self)
+	node := nodeName(c.node.Self())
 	properties := c.ServerProperties(rabbitMQVersion)
 	properties["node"] = node
 	if err != nil {

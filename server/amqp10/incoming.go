@@ -6,6 +6,7 @@ import (
 	wire "github.com/balsa-broker/balsa/protocol/amqp10"
 	"github.com/balsa-broker/balsa/server/amqpconn"
 	"github.com/balsa-broker/balsa/service/auth"
+	"github.com/balsa-broker/balsa/service/gateway"
 	"github.com/balsa-broker/balsa/service/queue"
 	"github.com/balsa-broker/balsa/service/queue/message"
 	"github.com/balsa-broker/balsa/service/queue/refusal"
@@ -27,11 +28,11 @@ type incoming struct {
 	maxSize    int
 
 	// These fields belong to the reader goroutine.
-	address   string // on an anonymous link, the address that in.to was parsed from
-	to        destination
-	permitted auth.Publisher
-	current   wire.Transfer // the first frame of the message that is arriving
-	parts     []byte
+	address string // on an anonymous link, the address that in.to was parsed from
+	to      destination
+	writer  *gateway.Writer
+	current wire.Transfer // the first frame of the message that is arriving
+	parts   []byte
 
 	// The connection's lock guards the fields below.
 	receiving bool   // more frames of in.current follow
@@ -67,15 +68,15 @@ func (in *incoming) open(request, reply *wire.Attach) error {
 func (in *incoming) checkTarget() error {
 	c := in.c
 	if name := in.to.exchange; name != "" {
-		if err := c.Allowed("attach", auth.OnExchange(kmsg.ACLOperationWrite, c.VHost, name)); err != nil {
+		if err := c.Session.Authorize("attach", auth.OnExchange(kmsg.ACLOperationWrite, c.VHost, name)); err != nil {
 			return err
 		}
-		if c.engine.Node.Image().Exchange(c.VHost, name) == nil {
+		if c.node.Image().Exchange(c.VHost, name) == nil {
 			return refusal.NoExchange(c.VHost, name)
 		}
 		return nil
 	}
-	if err := c.AllowedMessage("attach", &in.permitted, &message.Message{RoutingKey: in.to.key}); err != nil {
+	if err := c.Session.Writer("attach").CheckSender(c.VHost, &message.Message{RoutingKey: in.to.key}); err != nil {
 		return err
 	}
 	if _, exists := c.Queues.Queue(c.VHost, in.to.key); !exists && !rpc.IsMailbox(in.to.key) {
@@ -107,7 +108,6 @@ func (s *session) transfer(f *wire.Frame) error {
 	if err != nil {
 		return err
 	}
-	s.c.Unmetered += len(f.Payload)
 	s.c.InBody = t.More
 	in := s.countTransfer(&t)
 	if in == nil {
@@ -170,7 +170,7 @@ func (in *incoming) receive(t *wire.Transfer, payload []byte) (err error) {
 		in.finish(nil)
 		return nil
 	case t.More && in.parts == nil:
-		if err := in.c.AwaitTurn(len(payload)); err != nil {
+		if err := in.c.AwaitTurn(in.writer, len(payload)); err != nil {
 			return err
 		}
 	}

@@ -84,7 +84,7 @@ func (s *session) addLinkLocked(a *wire.Attach, size int) {
 	if a.Receiver {
 		l.role = &outgoing{link: l}
 	} else {
-		l.role, l.count = &incoming{link: l}, a.DeliveryCount
+		l.role, l.count = &incoming{link: l, writer: c.Session.Writer("transfer")}, a.DeliveryCount
 	}
 	s.links[l.handle] = l
 	c.links++
@@ -130,7 +130,7 @@ func (l *link) answer(a *wire.Attach) {
 
 // declareTemporary creates the queue for a dynamic source or target.
 func (l *link) declareTemporary() error {
-	info, err := l.c.DeclareQueue(l.c.Ctx, queue.Declare{Exclusive: true})
+	info, err := l.c.Session.DeclareQueue(l.c.Ctx, queue.Declare{VHost: l.c.VHost, Exclusive: true})
 	l.temporary = info.Name
 	return err
 }
@@ -194,10 +194,9 @@ func (l *link) closeLocked(err error) {
 	})
 }
 
-// deleteTemporary ignores errors, because the queue is exclusive and ends with the connection at the latest.
 func (l *link) deleteTemporary() {
 	if c := l.c; l.temporary != "" && c.Ctx.Err() == nil {
-		_, _ = c.Queues.DeleteQueue(c.Ctx, c.VHost, l.temporary, c.Owner, false, false)
+		c.Session.DropExclusive(c.Ctx, c.VHost, l.temporary)
 	}
 }
 

@@ -3,13 +3,11 @@ package amqp10
 import (
 	"cmp"
 	"context"
-	"errors"
 	"net/http"
 	"slices"
 	"strconv"
 	"strings"
 
-	amqp091 "github.com/balsa-broker/balsa/protocol/amqp"
 	wire "github.com/balsa-broker/balsa/protocol/amqp10"
 	"github.com/balsa-broker/balsa/protocol/fieldtable"
 	"github.com/balsa-broker/balsa/service/queue"
@@ -34,7 +32,7 @@ func (c *conn) serveRequest(ctx context.Context, encoded []byte) ([]byte, error)
 		return nil, err
 	}
 	status, body, err := c.route(ctx, m.Properties[wire.Subject].Text(), m.Properties[wire.To].Text(), m.Value())
-	if denied, ok := errors.AsType[*amqp091.Error](err); ok && denied.Code == amqp091.AccessRefused {
+	if refusal.KindOf(err) == refusal.Denied {
 		return nil, err
 	}
 	if err != nil {
@@ -70,17 +68,17 @@ func (c *conn) route(ctx context.Context, method, target string, body wire.Value
 	}
 	switch method + " " + strings.Join(path, "/") {
 	case "GET queues/*":
-		return c.declareQueue(ctx, queue.Declare{Name: name, Passive: true})
+		return c.declareQueue(ctx, queue.Declare{VHost: c.VHost, Name: name, Passive: true})
 	case "PUT queues/*":
 		return c.putQueue(ctx, name, body)
 	case "DELETE queues/*":
-		return countReply(c.DeleteQueue(ctx, name, false, false))
+		return countReply(c.Session.DeleteQueue(ctx, c.VHost, name, false, false))
 	case "DELETE queues/*/messages":
-		return countReply(c.PurgeQueue(ctx, name))
+		return countReply(c.Session.PurgeQueue(ctx, c.VHost, name))
 	case "PUT exchanges/*":
 		err = c.putExchange(ctx, name, body)
 	case "DELETE exchanges/*":
-		err = c.DeleteExchange(ctx, name, false)
+		err = c.Session.DeleteExchange(ctx, c.VHost, name, false)
 	case "POST bindings":
 		err = c.postBinding(ctx, body)
 	case "GET bindings":
@@ -133,7 +131,7 @@ func readBody(body wire.Value, into map[string]any) (err error) {
 }
 
 func (c *conn) putQueue(ctx context.Context, name string, body wire.Value) (int, any, error) {
-	d := queue.Declare{Name: name, Durable: true}
+	d := queue.Declare{VHost: c.VHost, Name: name, Durable: true}
 	err := readBody(body, map[string]any{
 		"durable": &d.Durable, "exclusive": &d.Exclusive, "auto_delete": &d.AutoDelete, "arguments": &d.Arguments,
 	})
@@ -157,7 +155,7 @@ func (c *conn) declareQueue(ctx context.Context, d queue.Declare) (status int, r
 	if _, existed := c.Queues.Queue(c.VHost, d.Name); !existed && !d.Passive {
 		status = http.StatusCreated
 	}
-	info, err := c.DeclareQueue(ctx, d)
+	info, err := c.Session.DeclareQueue(ctx, d)
 	if err != nil {
 		return 0, nil, err
 	}
@@ -171,7 +169,7 @@ func (c *conn) declareQueue(ctx context.Context, d queue.Declare) (status int, r
 	case !exists:
 		return 0, nil, refusal.NoQueue(c.VHost, d.Name)
 	default:
-		l, known := c.engine.Node.Leader(q.Topic.ID, 0)
+		l, known := c.node.Leader(q.Topic.ID, 0)
 		leader, hasLeader = l.Node, known
 		for _, r := range q.Topic.Partitions[0].Replicas {
 			replicas = append(replicas, nodeName(r.Node))
@@ -189,7 +187,7 @@ func (c *conn) declareQueue(ctx context.Context, d queue.Declare) (status int, r
 }
 
 func (c *conn) putExchange(ctx context.Context, name string, body wire.Value) error {
-	e := queue.Exchange{Name: name, Type: "direct", Durable: true}
+	e := queue.Exchange{VHost: c.VHost, Name: name, Type: "direct", Durable: true}
 	err := readBody(body, map[string]any{
 		"type": &e.Type, "durable": &e.Durable, "auto_delete": &e.AutoDelete, "internal": &e.Internal,
 		"arguments": &e.Arguments,
@@ -197,5 +195,5 @@ func (c *conn) putExchange(ctx context.Context, name string, body wire.Value) er
 	if err != nil {
 		return err
 	}
-	return c.DeclareExchange(ctx, e)
+	return c.Session.DeclareExchange(ctx, e)
 }

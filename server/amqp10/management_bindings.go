@@ -20,7 +20,7 @@ import (
 const bindingsPath = "/bindings/"
 
 func (c *conn) postBinding(ctx context.Context, body wire.Value) error {
-	var b queue.Binding
+	b := queue.Binding{VHost: c.VHost}
 	var toQueue, toExchange string
 	err := readBody(body, map[string]any{
 		"source": &b.Source, "destination_queue": &toQueue, "destination_exchange": &toExchange,
@@ -29,7 +29,7 @@ func (c *conn) postBinding(ctx context.Context, body wire.Value) error {
 	if err = cmp.Or(err, setTarget(&b, toQueue, toExchange)); err != nil {
 		return err
 	}
-	return c.Bind(ctx, b)
+	return c.Session.Bind(ctx, b)
 }
 
 func setTarget(b *queue.Binding, toQueue, toExchange string) error {
@@ -41,11 +41,12 @@ func setTarget(b *queue.Binding, toQueue, toExchange string) error {
 }
 
 // parseBinding reads a query with the fields of a location.
-func parseBinding(query string) (b queue.Binding, hash string, err error) {
+func (c *conn) parseBinding(query string) (b queue.Binding, hash string, err error) {
 	fields, err := url.ParseQuery(query)
 	if err != nil {
 		return b, "", wire.Errorf(wire.InvalidField, "invalid binding: %v", err)
 	}
+	b.VHost = c.VHost
 	b.Source, b.Key = fields.Get("src"), fields.Get("key")
 	err = setTarget(&b, fields.Get("dstq"), fields.Get("dste"))
 	return b, fields.Get("args"), cmp.Or(err, checkLength(b.Source, b.Target, b.Key))
@@ -61,19 +62,18 @@ func hashOf(arguments fieldtable.Table) string {
 }
 
 func (c *conn) listBindings(query string) (list []any, err error) {
-	b, _, err := parseBinding(query)
+	b, _, err := c.parseBinding(query)
 	if err != nil {
 		return nil, err
 	}
 	// Clients list bindings in order to remove one.
-	if err := c.Allowed("bindings", auth.ToUnbind(c.VHost, b.Source, b.Target, b.ToExchange)...); err != nil {
+	if err := c.Session.Authorize("bindings", auth.ToUnbind(c.VHost, b.Source, b.Target, b.ToExchange)...); err != nil {
 		return nil, err
 	}
 	long, short := "destination_queue", "dstq"
 	if b.ToExchange {
 		long, short = "destination_exchange", "dste"
 	}
-	b.VHost = c.VHost
 	for _, arguments := range c.engine.BindingArguments(b) {
 		converted := map[string]any{}
 		for name, v := range arguments {
@@ -92,18 +92,17 @@ var locationToQuery = strings.NewReplacer(";", "&", "&", "%26", "+", "%2B")
 
 // deleteBinding succeeds if the binding does not exist.
 func (c *conn) deleteBinding(ctx context.Context, location string) error {
-	b, hash, err := parseBinding(locationToQuery.Replace(location))
+	b, hash, err := c.parseBinding(locationToQuery.Replace(location))
 	if err != nil {
 		return err
 	}
 	if hash == "" {
-		return c.Unbind(ctx, b)
+		return c.Session.Unbind(ctx, b)
 	}
-	b.VHost = c.VHost
 	for _, b.Arguments = range c.engine.BindingArguments(b) {
 		if hashOf(b.Arguments) == hash {
-			return c.Unbind(ctx, b)
+			return c.Session.Unbind(ctx, b)
 		}
 	}
-	return c.Allowed("bindings", auth.ToUnbind(c.VHost, b.Source, b.Target, b.ToExchange)...)
+	return c.Session.Authorize("bindings", auth.ToUnbind(c.VHost, b.Source, b.Target, b.ToExchange)...)
 }

@@ -37,7 +37,7 @@ func (in *incoming) enqueueRequest(payload []byte) error {
 		return err
 	}
 	in.c.locked(func() {
-		in.requests.Push(request{encoded, in.tagOf(0)})
+		in.requests.Push(request{encoded, in.currentTag()})
 		if in.requests.Len() == 1 {
 			in.c.spawn(in.serveRequests)
 		}

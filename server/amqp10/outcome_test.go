@@ -13,16 +13,21 @@ import (
 	"github.com/balsa-broker/balsa/server/amqpconn"
 	"github.com/balsa-broker/balsa/server/listener"
 	"github.com/balsa-broker/balsa/service/auth"
+	"github.com/balsa-broker/balsa/service/gateway"
+	"github.com/balsa-broker/balsa/service/gateway/gatewaytest"
 	"github.com/balsa-broker/balsa/service/queue"
 	"github.com/balsa-broker/balsa/service/queue/message"
 	"github.com/balsa-broker/balsa/service/queue/queuetest"
+	"github.com/balsa-broker/balsa/service/queue/router"
 	"github.com/balsa-broker/balsa/service/queue/rpc"
 )
 
 // scriptedWrites is a queue engine in which the routing key selects the outcome of a write.
 type scriptedWrites struct{ *queue.Service }
 
-func (scriptedWrites) Publish(_ string, m *message.Message, c queue.Confirmer, tag uint64) (bool, error) {
+func (scriptedWrites) Dispatch(
+	_ string, _ []router.Target, m *message.Message, c queue.Confirmer, tag uint64,
+) (bool, error) {
 	outcomes := map[string]error{"refused": rpc.ErrQueueFull, "unknown": rpc.ErrUnknownOutcome}
 	go c.Confirmed([]uint64{tag}, outcomes[m.RoutingKey])
 	return true, nil
@@ -32,7 +37,8 @@ func TestRule27UnknownOutcomeGetsNoDisposition(t *testing.T) {
 	t.Parallel()
 	engine, ports := queuetest.OneBroker(t, meta.BalsaLevel), listener.New(listener.Options{Guard: auth.Open()})
 	server, err := amqpconn.New(amqpconn.Options{
-		Versions: []amqpconn.Version{Version(engine)}, Queues: scriptedWrites{engine}, Listener: ports,
+		Versions: []amqpconn.Version{Version(engine, engine.Node)}, Queues: engine,
+		Gateway: gatewaytest.New(gateway.Options{Queues: scriptedWrites{engine}}),
 	})
 	testkit.Must(t, err)
 	defer server.Close(t.Context())

@@ -9,13 +9,14 @@ import (
 	wire "github.com/balsa-broker/balsa/protocol/amqp10"
 	"github.com/balsa-broker/balsa/protocol/fieldtable"
 	"github.com/balsa-broker/balsa/service/auth"
+	"github.com/balsa-broker/balsa/service/gateway"
 	"github.com/balsa-broker/balsa/service/queue"
 )
 
 // volatileQueue is the capability with which a dynamic source asks for direct replies.
 const volatileQueue = "rabbitmq:volatile-queue"
 
-// source supplies the messages of an outgoing link: a queue.Link, or the replies to management requests.
+// source supplies the messages of an outgoing link: a gateway.Link, or the replies to management requests.
 type source interface {
 	Grant(credit int, drain bool)
 	Take(limit int) []queue.Delivery
@@ -29,10 +30,9 @@ type outgoing struct {
 
 	// These fields are written while the link opens.
 	source   source
-	consumer queue.Link // the source, if its deliveries must be settled
-	queue    string     // empty for management replies
-	settled  bool       // deliveries are settled when they are sent
-	direct   bool       // the source is a mailbox, which needs no permission
+	consumer *gateway.Link // the source, if its deliveries must be settled
+	queue    string        // empty for management replies
+	settled  bool          // deliveries are settled when they are sent
 	maxSize  uint64
 
 	// The writer goroutine changes these fields, and holds the lock to do so.
@@ -75,7 +75,7 @@ func (o *outgoing) open(request, reply *wire.Attach) error {
 func (o *outgoing) resolve(from *wire.Terminus) error {
 	switch {
 	case from.Dynamic && from.Capabilities.Has(volatileQueue):
-		o.queue, o.direct = queue.ReplyTo, true
+		o.queue = queue.ReplyTo
 		if !o.settled {
 			return wire.Errorf(wire.InvalidField, "a volatile queue needs the sender settle mode 'settled'")
 		}
@@ -96,16 +96,20 @@ func (o *outgoing) resolve(from *wire.Terminus) error {
 }
 
 func (o *outgoing) consume(from *wire.Terminus, properties wire.Value) error {
-	if err := o.authorize(); err != nil {
-		return err
-	}
 	c := o.c
 	k := queue.Consume{
-		VHost: c.VHost, Queue: o.queue, Tag: label(o.name), Owner: c.Owner, NoAck: o.settled,
+		VHost: c.VHost, Queue: o.queue, Tag: label(o.name), NoAck: o.settled,
 		Arguments: fieldtable.Table{}, Wake: o.wake, Cancelled: o.fail,
 	}
 	if priority, ok := properties.Get("rabbitmq:priority").Int(); ok {
 		k.Arguments["x-priority"] = priority
+	}
+
+	// The following errors reveal the type of the queue, so they are only for a client that may read it.
+	if o.queue != queue.ReplyTo {
+		if err := c.Session.Authorize("attach", auth.OnQueue(kmsg.ACLOperationRead, c.VHost, o.queue)); err != nil {
+			return err
+		}
 	}
 	q, exists := c.Queues.Queue(c.VHost, o.queue)
 	stream := exists && !q.Topic.HasLedger()
@@ -115,7 +119,7 @@ func (o *outgoing) consume(from *wire.Terminus, properties wire.Value) error {
 	if err := applyFilters(&k, from.Filters, exists && !stream); err != nil {
 		return err
 	}
-	opened, err := c.engine.OpenLink(c.ClientContext(o.ctx), k)
+	opened, err := c.Session.OpenLink(o.ctx, "attach", k)
 	if err != nil {
 		return err
 	}
@@ -123,30 +127,13 @@ func (o *outgoing) consume(from *wire.Terminus, properties wire.Value) error {
 	if opened.Settles() {
 		o.consumer = opened
 	}
-	if mailbox, ok := opened.(*queue.Mailbox); ok {
-		from.Address = wire.QueueAddress(mailbox.Name())
+	if mailbox := opened.Mailbox(); mailbox != "" {
+		from.Address = wire.QueueAddress(mailbox)
 	}
 	return nil
 }
 
-func (o *outgoing) authorize() error {
-	if o.direct || o.queue == "" {
-		return nil
-	}
-	return o.c.Allowed("attach", auth.OnQueue(kmsg.ACLOperationRead, o.c.VHost, o.queue))
-}
-
-// recheckLocked closes the link if the client has lost its permission.
-func (o *outgoing) recheckLocked() {
-	if err := o.authorize(); err != nil {
-		o.closeLocked(err)
-	}
-}
-
-func (o *outgoing) startLocked() {
-	o.recheckLocked() // RecheckPermissions could not see the link so far
-	o.wakeLocked()
-}
+func (o *outgoing) startLocked() { o.wakeLocked() }
 
 func (o *outgoing) flowLocked(w *wire.Flow) {
 	credit := o.credit
@@ -164,11 +151,7 @@ func (o *outgoing) wake() { o.c.locked(o.wakeLocked) }
 func (o *outgoing) wakeLocked() {
 	if o.activeLocked() && !o.awake {
 		o.awake = true
-		if o.queue == "" {
-			o.c.replying = append(o.c.replying, o)
-		} else {
-			o.c.awake = append(o.c.awake, o)
-		}
+		o.c.awake = append(o.c.awake, o)
 		o.c.StartWriter()
 	}
 }

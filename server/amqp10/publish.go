@@ -12,20 +12,19 @@ import (
 	"github.com/balsa-broker/balsa/service/queue/rpc"
 )
 
-// tag identifies a published message to the queue engine. It holds all that the outcome needs, so a link keeps no list.
+// tag identifies a published message to the gateway. It holds all that the outcome needs, so a link keeps no list.
 //
-//	settled by the client (1 bit), size in Conn.Unconfirmed (31 bits), delivery ID (32 bits)
+//	settled by the client (1 bit), delivery ID (32 bits)
 type tag uint64
 
-const settledTag tag = 1 << 63
+const settledTag tag = 1 << 32
 
 func (t tag) id() uint32    { return uint32(t) }
-func (t tag) size() int     { return int(t &^ settledTag >> 32) }
 func (t tag) settled() bool { return t&settledTag != 0 }
 
-// tagOf returns the tag of the current message.
-func (in *incoming) tagOf(size int) uint64 {
-	t := tag(size)<<32 | tag(in.current.ID)
+// currentTag returns the tag of the current message.
+func (in *incoming) currentTag() uint64 {
+	t := tag(in.current.ID)
 	if in.current.Settled {
 		t |= settledTag
 	}
@@ -36,23 +35,20 @@ func (in *incoming) tagOf(size int) uint64 {
 func (in *incoming) publish(payload []byte) error {
 	c := in.c
 	defer c.releaseScratch()
-	t, routed := in.tagOf(0), false
+
+	t, routed := in.currentTag(), false
 	err := in.convert(payload)
 	if err == nil {
-		routed, err = c.Publish(&c.message, true, in, func(size int) uint64 {
-			t = in.tagOf(size)
-			return t
-		})
-		if routed && err == nil {
-			return nil
-		}
-		if tag(t).size() == 0 { // the wait for memory was interrupted
-			return err
-		}
+		routed, err = c.Publish(in.writer, &c.message, in, t)
 	}
+	if routed {
+		return nil
+	}
+
+	// No queue will answer. If the connection is ending, the message gets no outcome, and the client sends it again.
 	c.Mu.Lock()
 	defer c.Mu.Unlock()
-	if errors.Is(err, refusal.ErrIsolated) {
+	if errors.Is(err, refusal.ErrIsolated) || (err != nil && c.WaitCtx.Err() != nil) {
 		in.finishLocked([]uint64{t}, nil)
 		return err
 	}
@@ -104,14 +100,11 @@ func (in *incoming) convert(payload []byte) (err error) {
 		Exchange: in.to.exchange, RoutingKey: in.to.key,
 		Properties: c.stored.Properties, Body: c.stored.Body, Sections: c.stored.Sections,
 	}
-	if err := c.AllowedMessage("transfer", &in.permitted, &c.message); err != nil {
-		return err
-	}
 	properties, err := amqp091.ScanProperties(c.message.Properties)
 	if err != nil {
 		return err
 	}
-	return message.CheckPublished(&properties, c.User, false)
+	return message.CheckPublished(&properties, false)
 }
 
 // releaseScratch keeps an idle connection from holding on to its last message.
@@ -148,17 +141,16 @@ func (in *incoming) rejectLocked(tags []uint64, err error) {
 
 // finish is finishLocked for the current message, which was not published.
 func (in *incoming) finish(outcome wire.Value) {
-	in.c.locked(func() { in.finishLocked([]uint64{in.tagOf(0)}, outcome) })
+	in.c.locked(func() { in.finishLocked([]uint64{in.currentTag()}, outcome) })
 }
 
-// finishLocked returns the memory and the credit of messages, and sends their outcome unless it is nil. Consecutive
+// finishLocked returns the credit of messages, and sends their outcome unless it is nil. Consecutive
 // deliveries share a frame.
 func (in *incoming) finishLocked(tags []uint64, outcome wire.Value) {
 	d := wire.Disposition{Receiver: true, Settled: true, State: outcome}
 	inRange := false
 	for _, number := range tags {
 		t := tag(number)
-		in.c.Unconfirmed -= t.size()
 		if t.settled() || outcome == nil || in.detachSent {
 			continue
 		}

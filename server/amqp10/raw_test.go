@@ -18,6 +18,8 @@ import (
 	"github.com/balsa-broker/balsa/server/amqpconn"
 	"github.com/balsa-broker/balsa/server/listener"
 	"github.com/balsa-broker/balsa/service/auth"
+	"github.com/balsa-broker/balsa/service/gateway"
+	"github.com/balsa-broker/balsa/service/gateway/gatewaytest"
 	"github.com/balsa-broker/balsa/service/queue"
 	"github.com/balsa-broker/balsa/service/queue/queuetest"
 )
@@ -43,7 +45,8 @@ func serve(t *testing.T, engine *queue.Service) *broker {
 	socket, err := net.Listen("tcp", loopback.Any(t))
 	testkit.Must(t, err)
 	b.server, err = amqpconn.New(amqpconn.Options{
-		Versions: []amqpconn.Version{Version(engine)}, Queues: engine, Cluster: engine, Listener: b.listener,
+		Versions: []amqpconn.Version{Version(engine, engine.Node)}, Queues: engine, Cluster: engine,
+		Gateway: gatewaytest.New(gateway.Options{Queues: engine, Memory: b.listener.Memory()}),
 	})
 	testkit.Must(t, err)
 	b.address = socket.Addr().String()

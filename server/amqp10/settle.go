@@ -84,7 +84,7 @@ func (s *session) disposition(fields wire.Value) error {
 // settle passes an outcome to the queue. If the broker has just closed the link, the messages are redelivered.
 func (o *outgoing) settle(result outcome, numbers []uint64) {
 	if result.annotations != nil {
-		result.refused = o.c.AllowedAnnotation(o.queue)
+		result.refused = o.consumer.CheckAnnotation()
 	}
 	if result.refused != nil {
 		result.annotations = nil

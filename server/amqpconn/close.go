@@ -35,7 +35,7 @@ func (c *Conn) Kill() {
 	_ = c.Net.Close()
 	c.Mu.Lock()
 	c.Ended = true
-	for _, timer := range []*time.Timer{c.tick, c.reauth, c.throttle} {
+	for _, timer := range []*time.Timer{c.tick, c.reauth} {
 		if timer != nil {
 			timer.Stop()
 		}
@@ -68,9 +68,11 @@ func (c *Conn) Await(done <-chan struct{}) error {
 func (c *Conn) BeginClose(reason error) {
 	switch code, _ := Classify(reason); {
 	case code == wire.ConnectionForced:
-		c.AwaitChange(shutdownTime, func() bool { return c.Unconfirmed == 0 && !c.writing })
+		began := time.Now()
+		c.awaitStored(shutdownTime)
+		c.AwaitChange(shutdownTime-time.Since(began), func() bool { return !c.writing })
 	case errors.Is(reason, ErrClosedByClient): // the client may next try to read its messages through another broker
-		c.AwaitChange(FlushTime, func() bool { return c.Unconfirmed == 0 })
+		c.awaitStored(FlushTime)
 	case code == 0:
 		c.Kill() // the socket has failed
 	}
@@ -79,6 +81,16 @@ func (c *Conn) BeginClose(reason error) {
 	c.Mu.Lock()
 	c.Changed.Broadcast()
 	c.Mu.Unlock()
+}
+
+// awaitStored waits for the outcomes of the published messages, for a limited time.
+func (c *Conn) awaitStored(limit time.Duration) {
+	if c.Session == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(c.Ctx, limit)
+	defer cancel()
+	_ = c.Session.AwaitStored(ctx)
 }
 
 // FlushContext returns the context for queue.Consumer.Flush. It outlasts Ctx.

@@ -6,17 +6,17 @@ import (
 	"log/slog"
 	"runtime/debug"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/google/uuid"
 
-	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/protocol"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/server/listener"
 	"github.com/balsa-broker/balsa/service/auth"
-	"github.com/balsa-broker/balsa/service/queue"
+	"github.com/balsa-broker/balsa/service/gateway"
 )
 
 const (
@@ -49,41 +49,39 @@ type Conn struct {
 	cancelWaits context.CancelFunc
 
 	// These fields are written only during the handshake.
-	front       FrontEnd
-	Identity    auth.Identity
-	User, VHost string
-	Properties  wire.Table
-	ChannelMax  uint16
-	FrameMax    int
-	Heartbeat   time.Duration // as it is shown to operators
-	unwatchUser func()        // if not nil, unregisters the callback for the deletion of the user
+	front      FrontEnd
+	identity   auth.Identity
+	Session    *gateway.Session // nil until the client has logged in
+	VHost      string
+	Properties wire.Table
+	ChannelMax uint16
+	FrameMax   int
+	Heartbeat  time.Duration // as it is shown to operators
 
 	input
 
-	admitted bool // counted in the connection limits of its user and vhost; guarded by Server.mu
+	published atomic.Bool // the client has published, so it can be blocked
+	admitted  bool        // counted in the connection limits of its user and vhost; guarded by Server.mu
 
 	stopped  chan struct{} // closed by Stop
 	stopOnce sync.Once
 	reason   error // why Stop was called; written before stopped is closed
 
 	Mu sync.Mutex // guards the fields below, and the state that the front end shares between goroutines
-	// Changed is signalled when c.Unconfirmed or the pending output shrinks, and when the connection ends.
+	// Changed is signalled when messages are confirmed or the pending output shrinks, and when the connection ends.
 	Changed sync.Cond
 	output
 	credentials
-	Unconfirmed int  // bytes of published messages that await their outcome
-	opened      bool // the handshake is complete
-	blocked     bool
-	published   bool // the client has published, so it can be blocked
-	Ended       bool // nothing more is written
-	tick        *time.Timer
-	ticks       heartbeatState
-	throttle    *time.Timer // set while deliveries are paused by a quota
+	opened  bool // the handshake is complete
+	blocked bool
+	Ended   bool // nothing more is written
+	tick    *time.Timer
+	ticks   heartbeatState
 }
 
 func newConn(s *Server, nc *listener.Conn) *Conn {
 	c := &Conn{
-		s: s, Net: nc, Queues: s.o.Queues, Metrics: s.m, Budget: s.memory, Identity: nc.Identity,
+		s: s, Net: nc, Queues: s.o.Queues, Metrics: s.m, Budget: s.memory, identity: nc.Identity,
 		Log: s.log.With("remote", nc.RemoteAddr().String()), Owner: uuid.NewString(), Started: time.Now(),
 		stopped: make(chan struct{}),
 	}
@@ -119,7 +117,7 @@ func (c *Conn) chooseFrontEnd() bool {
 		return false
 	}
 	if protocol.StartsTLS([]byte(header)) {
-		c.s.o.Guard.Refused(c.Net.RemoteAddr(), c.Net.Listener, protocol.ErrSpeaksTLS)
+		c.s.guard.Refused(c.Net.RemoteAddr(), c.Net.Listener, protocol.ErrSpeaksTLS)
 		return false
 	}
 	for _, accept := range c.s.o.Versions {
@@ -156,19 +154,12 @@ func (c *Conn) Open(h Heartbeats) error {
 	if c.stopping() {
 		return c.reason
 	}
-	c.meterDeliveries(0) // other connections may have used up the quota
-	c.Log.Debug("AMQP client connected", "user", c.User, "vhost", c.VHost)
+	c.Log.Debug("AMQP client connected", "user", c.user(), "vhost", c.VHost)
 	return nil
 }
 
 // Opened reports whether Open was called. Only the reader goroutine may call it.
 func (c *Conn) Opened() bool { return c.opened }
-
-// ClientContext adds the client's identity, which message traces show.
-func (c *Conn) ClientContext(ctx context.Context) context.Context {
-	label, _ := c.Properties["connection_name"].(string)
-	return queue.WithClient(ctx, api.ConsumerInfo{Connection: c.name(), Label: label, User: c.User})
-}
 
 // Go runs f on a pooled goroutine. The front end must wait for it before Serve returns.
 func (c *Conn) Go(f func()) { c.s.tasks.Go(f) }

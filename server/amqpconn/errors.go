@@ -3,18 +3,20 @@ package amqpconn
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"os"
 
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/service/gateway"
 	"github.com/balsa-broker/balsa/service/queue/refusal"
 )
 
 // ErrClosedByClient ends the reader after the client has asked to close the connection.
 var ErrClosedByClient = errors.New("the client closed the connection")
 
-// replyCodes maps the queue engine's kinds of errors to AMQP reply codes.
+// replyCodes maps the kinds of refusals to AMQP reply codes.
 var replyCodes = map[refusal.Kind]uint16{
 	refusal.Isolated:    wire.ConnectionForced,
 	refusal.Forbidden:   wire.AccessRefused,
@@ -24,6 +26,13 @@ var replyCodes = map[refusal.Kind]uint16{
 	refusal.NoVHost:     wire.NotAllowed,
 	refusal.Unsupported: wire.NotImplemented,
 	refusal.Unavailable: wire.InternalError,
+	refusal.Denied:      wire.AccessRefused,
+	refusal.ReadOnly:    wire.AccessRefused,
+	refusal.BrokersOnly: wire.AccessRefused,
+	refusal.TooLarge:    wire.PreconditionFailed,
+	refusal.Full:        wire.ResourceError,
+	refusal.Throttled:   wire.ResourceError,
+	refusal.Uncertain:   wire.ConnectionForced,
 }
 
 // Classify returns the AMQP reply code and text for an error.
@@ -36,7 +45,7 @@ func Classify(err error) (code uint16, text string) {
 	case isProtocol:
 		code, text = protocolErr.Code, protocolErr.Text
 	case isRefused:
-		code, text = cmp.Or(replyCodes[refused.Kind], wire.InternalError), refused.Text
+		code, text = cmp.Or(replyCodes[refused.Kind], wire.InternalError), textOf(refused)
 	case errors.Is(err, ErrClosedByClient), errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF),
 		errors.Is(err, io.ErrClosedPipe), errors.Is(err, net.ErrClosed), errors.Is(err, os.ErrDeadlineExceeded), isNet:
 		return 0, ""
@@ -44,6 +53,20 @@ func Classify(err error) (code uint16, text string) {
 		code, text = wire.InternalError, err.Error()
 	}
 	return code, text
+}
+
+// textOf returns the text of a refusal. For a missing permission, that is RabbitMQ's text.
+func textOf(refused *refusal.Error) string {
+	denial, ok := errors.AsType[*gateway.Denial](refused)
+	if !ok {
+		return refused.Text
+	}
+
+	r, what := denial.Missing, "queue"
+	if r.IsExchange() {
+		what = "exchange"
+	}
+	return fmt.Sprintf("access to %s '%s' in vhost '%s' refused for user '%s'", what, r.Name, r.VHost(), denial.User)
 }
 
 // Forced returns the error for a connection that the broker closes although the client did nothing wrong. Clients

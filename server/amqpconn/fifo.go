@@ -29,8 +29,8 @@ func (q *FIFO[T]) Drop(n int) {
 	}
 }
 
-// cut removes the last n elements.
-func (q *FIFO[T]) cut(n int) {
+// Cut removes the last n elements.
+func (q *FIFO[T]) Cut(n int) {
 	clear(q.buf[len(q.buf)-n:])
 	q.buf = q.buf[:len(q.buf)-n]
 }

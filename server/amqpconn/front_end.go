@@ -1,10 +1,15 @@
 package amqpconn
 
+import "github.com/balsa-broker/balsa/service/gateway"
+
 // Version returns the front end for a new connection, or nil if the protocol header belongs to another version of AMQP.
 type Version func(c *Conn, header string) FrontEnd
 
 // FrontEnd is the part of a connection that depends on the version of AMQP.
 type FrontEnd interface {
+	// Name returns the name under which the gateway knows this version.
+	Name() gateway.FrontEnd
+
 	// The reader goroutine calls these methods.
 
 	// Serve runs the connection, from after the protocol header until only the socket is left to close.
@@ -14,13 +19,12 @@ type FrontEnd interface {
 	// Resume is called when a read is interrupted. It reports whether it has handled any frames that were put aside.
 	Resume() (bool, error)
 
-	// The writer goroutine calls these methods in this order, and holds Conn.Mu for the first two. The argument
-	// `deliver` is false while a quota pauses deliveries.
+	// The writer goroutine calls these methods in this order, and holds Conn.Mu for the first two.
 
 	// Pending reports whether there may be more to write than Conn.Out.
-	Pending(deliver bool) bool
+	Pending() bool
 	// Collect appends the confirms that are due, and selects the consumers for AppendDeliveries.
-	Collect(b []byte, deliver bool) []byte
+	Collect(b []byte) []byte
 	// AppendDeliveries appends messages until b has about WriteAt bytes.
 	AppendDeliveries(b []byte) []byte
 	// Written is called after a successful write.
@@ -33,8 +37,6 @@ type FrontEnd interface {
 	Tick()
 	// Blocked reports that the broker has stopped storing the client's messages, or with nil that it has resumed.
 	Blocked(reason *string)
-	// RecheckPermissions cancels the consumers that may no longer read their queues.
-	RecheckPermissions()
 	// ChannelCount returns the number of channels or sessions.
 	ChannelCount() int
 	// Describe fills in the protocol and the channels.

@@ -88,9 +88,9 @@ func (c *Conn) info() (i ConnectionInfo, open bool) {
 		return i, false
 	}
 	i = ConnectionInfo{
-		Name: c.name(), User: c.User, VHost: c.VHost, ClientProperties: c.Properties, Connected: c.Started,
+		Name: c.name(), User: c.user(), VHost: c.VHost, ClientProperties: c.Properties, Connected: c.Started,
 		ChannelMax: c.ChannelMax, FrameMax: c.FrameMax, Heartbeat: c.Heartbeat,
-		Received: c.bytesRead.Load(), Sent: c.written, Unconfirmed: c.Unconfirmed, Blocked: c.blocked,
+		Received: c.bytesRead.Load(), Sent: c.written, Unconfirmed: int(c.Session.Unstored()), Blocked: c.blocked,
 	}
 	c.front.Describe(&i)
 	for _, info := range i.Channels {

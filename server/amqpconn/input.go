@@ -22,7 +22,6 @@ type input struct {
 	filled     bool // the last read filled the buffer
 	inCharged  int  // bytes of c.in that are charged to the listener's memory budget
 	InBody     bool // the last frame was a part of a message, and more parts follow
-	Unmetered  int  // bytes of published messages that quotas have not counted yet
 
 	reads, bytesRead atomic.Uint64
 	// reading is set while the reader goroutine is blocked in Read. midFrame is set while it has an incomplete frame.
@@ -50,9 +49,7 @@ func (c *Conn) ReadHeader() (string, error) {
 
 // Fill reads more bytes from the socket.
 func (c *Conn) Fill() error {
-	if err := c.throttlePublisher(); err != nil {
-		return err
-	}
+	c.awaitConfirmsRead()
 	if err := c.resizeInput(c.inputSize()); err != nil {
 		return err
 	}
@@ -66,7 +63,7 @@ func (c *Conn) Fill() error {
 			c.bytesRead.Add(uint64(n))
 			c.end += n
 			c.filled = c.end == len(c.in)
-			return c.awaitLease()
+			return c.received()
 		}
 		if errors.Is(err, os.ErrDeadlineExceeded) && c.opened {
 			_ = c.Net.SetReadDeadline(time.Time{})
@@ -87,6 +84,15 @@ func (c *Conn) Fill() error {
 			}
 		}
 	}
+}
+
+// received lets the gateway hold back the frames that were just read. They are then handled with bindings, users and
+// permissions that are at least as new as when the client sent them.
+func (c *Conn) received() error {
+	if c.Session == nil {
+		return c.Explain(c.s.o.Gateway.AwaitLease(c.WaitCtx))
+	}
+	return c.Explain(c.Session.Received(c.WaitCtx))
 }
 
 // moveTo moves the unhandled bytes to the start of a buffer of this size.

@@ -1,27 +1,12 @@
 package amqpconn
 
-import "context"
-
 // Cluster tells the server when its broker may serve clients. A *queue.Service implements it.
 type Cluster interface {
-	// AwaitLease waits until the broker's metadata is current. Its error ends the connection.
-	AwaitLease(ctx context.Context) error
 	// Isolated returns why the broker cannot serve clients, or nil. The channel is closed when the answer may have changed.
 	Isolated() (changed <-chan struct{}, reason error)
 	// OnOwnerLost sets a callback for when another broker deletes an exclusive queue. Its argument identifies the
 	// connection that owned the queue.
 	OnOwnerLost(func(owner string))
-}
-
-// awaitLease waits until the broker's metadata is current. It is called after each read from the socket, so that frames
-// are handled with bindings, users and permissions that are at least as new as when the client sent the frames.
-func (c *Conn) awaitLease() error {
-	if c.s.o.Cluster == nil {
-		return nil
-	}
-	c.Net.Memory.Pause(true)
-	defer c.Net.Memory.Pause(false)
-	return c.s.o.Cluster.AwaitLease(c.Ctx)
 }
 
 // watchIsolation closes all connections when the broker is cut off from the cluster. Otherwise, clients that only wait

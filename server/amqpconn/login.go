@@ -2,6 +2,7 @@ package amqpconn
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"io"
 	"slices"
@@ -10,6 +11,7 @@ import (
 
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/service/auth"
+	"github.com/balsa-broker/balsa/service/gateway"
 )
 
 // SASL mechanisms.
@@ -50,11 +52,11 @@ type credentials struct {
 // Mechanisms returns the mechanisms offered to this client. A SASL listener without TLS accepts clear-text passwords
 // only if it has PLAIN enabled.
 func (c *Conn) Mechanisms() (list []string) {
-	encrypted, sasl := c.s.o.Guard.Protocol(c.Net.Listener)
-	if encrypted || !sasl || slices.Contains(c.s.o.Guard.Mechanisms(c.Net.Listener), Plain) {
+	encrypted, sasl := c.s.guard.Protocol(c.Net.Listener)
+	if encrypted || !sasl || slices.Contains(c.s.guard.Mechanisms(c.Net.Listener), Plain) {
 		list = append(list, amqPlain, Plain)
 	}
-	if p := c.Identity.Principal; p != "" && p != auth.Anonymous {
+	if p := c.identity.Principal; p != "" && p != auth.Anonymous {
 		list = append(list, External)
 	}
 	if !sasl {
@@ -70,25 +72,28 @@ func (c *Conn) Login(mechanism string, response []byte) error {
 	case !slices.Contains(c.Mechanisms(), mechanism):
 		return wire.Errorf(wire.CommandInvalid, "unknown authentication mechanism '%.255s'", mechanism)
 	case mechanism == Anonymous:
-		c.User = anonymousUser
+		c.openSession("", nil)
 		return nil
 	case mechanism == External:
-		c.User = userOf(c.Identity)
+		c.openSession("", nil)
 		return c.Net.EndLogin()
 	}
+
 	user, secret, ok := parsers[mechanism](response)
 	if !ok {
 		return wire.Errorf(wire.AccessRefused, "the response for the authentication mechanism %s is malformed", mechanism)
 	}
-	c.User = user
-	if _, sasl := c.s.o.Guard.Protocol(c.Net.Listener); !sasl {
+
+	var err error
+	switch _, sasl := c.s.guard.Protocol(c.Net.Listener); {
+	case !sasl:
+		c.openSession(user, nil)
 		return nil
+	case c.isToken(secret):
+		err = c.loginWithToken(secret)
+	default:
+		err = c.loginWithPassword(user, secret)
 	}
-	check := c.loginWithPassword
-	if c.isToken(secret) {
-		check = c.loginWithToken
-	}
-	err := check(secret)
 	if errors.Is(err, auth.ErrLogin) {
 		return err
 	}
@@ -98,27 +103,35 @@ func (c *Conn) Login(mechanism string, response []byte) error {
 	return nil
 }
 
-func userOf(id auth.Identity) string { return strings.TrimPrefix(id.Principal, "User:") }
+// openSession ends the authentication. The login name applies only to a client that has no verified name.
+func (c *Conn) openSession(login string, userDeleted func()) {
+	c.Session = c.s.o.Gateway.Open(gateway.Client{
+		FrontEnd: c.front.Name(), Identity: c.identity, Login: cmp.Or(login, anonymousUser), UserDeleted: userDeleted,
+		Connection: c.name(), Owner: c.Owner, Input: readerAccount{c.Net.Memory, &c.awaitsMemory},
+	})
+}
+
+func (c *Conn) user() string { return c.Session.User() }
 
 // isToken reports whether a password is to be checked as an OAuth token, which is how RabbitMQ's clients send one.
 func (c *Conn) isToken(secret string) bool {
 	return strings.HasPrefix(secret, "eyJ") && strings.Count(secret, ".") == 2 &&
-		slices.Contains(c.s.o.Guard.Mechanisms(c.Net.Listener), "OAUTHBEARER")
+		slices.Contains(c.s.guard.Mechanisms(c.Net.Listener), "OAUTHBEARER")
 }
 
 // loginWithPassword also enforces connections.max.reauth.ms. An AMQP client cannot reauthenticate, so after each period
 // the broker checks that the password is still valid.
-func (c *Conn) loginWithPassword(password string) error {
-	g := c.s.o.Guard
-	session, err := g.PasswordSession(c.Ctx, c.Net.RemoteAddr().String(), c.User, password)
+func (c *Conn) loginWithPassword(user, password string) error {
+	g := c.s.guard
+	session, err := g.PasswordSession(c.Ctx, c.Net.RemoteAddr().String(), user, password)
 	if err != nil {
 		return err
 	}
-	c.Identity = session.Identity
-	c.unwatchUser = g.EndWithUser(c.User, func() { c.evict(Forced("user '" + c.User + "' was deleted")) })
+	c.identity = session.Identity
+	c.openSession(user, func() { c.evict(Forced("user '" + user + "' was deleted")) })
 	if period := g.MaxReauth(c.Net.Listener); period > 0 {
 		c.session = session
-		c.watchLogin("the session has expired, and the password of user '"+c.User+"' has changed", func() time.Duration {
+		c.watchLogin("the session has expired, and the password of user '"+user+"' has changed", func() time.Duration {
 			if c.session.Valid() {
 				return period
 			}
@@ -133,13 +146,15 @@ func (c *Conn) loginWithToken(token string) error {
 	if err != nil {
 		return err
 	}
-	c.Identity, c.User, c.expires = id, userOf(id), expires
+	c.identity = id
+	c.expires = expires
+	c.openSession("", nil)
 	c.watchLogin("credential expired", func() time.Duration { return time.Until(c.expires) })
 	return nil
 }
 
 func (c *Conn) checkToken(token string) (auth.Identity, time.Time, error) {
-	return c.s.o.Guard.Token(auth.WithIdentity(c.Ctx, c.Identity), c.Net.Listener, token)
+	return c.s.guard.Token(auth.WithIdentity(c.Ctx, c.identity), c.Net.Listener, token)
 }
 
 // watchLogin closes the connection when its login ends. It calls validFor with the lock.
@@ -163,14 +178,14 @@ var errSecret = wire.Errorf(wire.NotAllowed, "New secret was refused. For detail
 // login is never checked again, the secret is ignored.
 func (c *Conn) UpdateSecret(secret string) (err error) {
 	c.Mu.Lock()
-	next, id := c.credentials, c.Identity
+	next, id := c.credentials, c.identity
 	c.Mu.Unlock()
 	if next.session != nil {
-		next.session, err = c.s.o.Guard.PasswordSession(c.Ctx, c.Net.RemoteAddr().String(), c.User, secret)
+		next.session, err = c.s.guard.PasswordSession(c.Ctx, c.Net.RemoteAddr().String(), c.user(), secret)
 	} else if !next.expires.IsZero() {
 		id, next.expires, err = c.checkToken(secret)
 	}
-	if err != nil || id.Principal != c.Identity.Principal {
+	if err != nil || id.Principal != c.identity.Principal {
 		return errSecret
 	}
 	c.Mu.Lock()

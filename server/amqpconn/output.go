@@ -78,8 +78,8 @@ func (c *Conn) write() {
 	})
 	for {
 		c.Mu.Lock()
-		c.Changed.Broadcast() // the output or the unconfirmed bytes may have shrunk
-		if c.Ended || (len(c.Out) == 0 && !c.front.Pending(c.throttle == nil)) {
+		c.Changed.Broadcast() // the output or the unread confirms may have shrunk
+		if c.Ended || (len(c.Out) == 0 && !c.front.Pending()) {
 			c.writing = false
 			if c.Ended || len(c.Out) == 0 {
 				putBuffer(c.Out)
@@ -91,14 +91,10 @@ func (c *Conn) write() {
 		}
 		b := c.Buffer()
 		c.Out = free
-		b = c.front.Collect(b, c.throttle == nil)
+		b = c.front.Collect(b)
 		c.Mu.Unlock()
 
-		answers := len(b)
 		b = c.front.AppendDeliveries(b)
-		if len(b) > answers {
-			c.meterDeliveries(len(b) - answers)
-		}
 		if len(b) > 0 {
 			written := c.Net.Delivering(len(b))
 			n, err := c.Net.Write(b)

@@ -20,6 +20,14 @@ func (c *Conn) Reserve(bytes int) error {
 	return c.interrupted(err)
 }
 
+// Explain replaces the error of a call that WaitCtx has interrupted by the reason why the connection ends.
+func (c *Conn) Explain(err error) error {
+	if err != nil && c.WaitCtx.Err() != nil {
+		return c.interrupted(err)
+	}
+	return err
+}
+
 // interrupted converts the result of a wait with c.WaitCtx.
 func (c *Conn) interrupted(err error) error {
 	switch {

@@ -1,5 +1,5 @@
 // Package amqpconn has what the front ends for AMQP 0-9-1 and AMQP 1.0 share: the list of connections, their buffers,
-// heartbeats, logins, permissions, quotas, memory limits and metrics. Its errors carry the reply codes of AMQP 0-9-1.
+// heartbeats, logins and metrics. Its errors carry the reply codes of AMQP 0-9-1.
 //
 // A connection has a reader goroutine, which handles the client's frames, and a writer goroutine, which runs only while
 // there is something to write. One lock guards what they share.
@@ -22,21 +22,18 @@ import (
 	"github.com/balsa-broker/balsa/internal/tasks"
 	"github.com/balsa-broker/balsa/server/listener"
 	"github.com/balsa-broker/balsa/service/auth"
+	"github.com/balsa-broker/balsa/service/gateway"
 	"github.com/balsa-broker/balsa/service/queue"
-	"github.com/balsa-broker/balsa/service/queue/message"
 )
 
 // Options configures a Server.
 type Options struct {
 	Versions []Version
-	Queues   Queues
+	// Gateway and Queues are required.
+	Gateway *gateway.Gateway
+	Queues  Queues
 	// Cluster says when the broker may serve clients. If it is nil, clients are always served.
-	Cluster Cluster
-	// Guard authenticates and authorizes clients. If it is nil, everything is allowed.
-	Guard *auth.Guard
-	// Listener has the quotas and the memory budget that all protocols share. If it is nil, the server creates a
-	// listener.Server with default settings.
-	Listener    *listener.Server
+	Cluster     Cluster
 	Logger      *slog.Logger          // nil: nothing is logged
 	Registry    prometheus.Registerer // for the metrics; may be nil
 	Version     string                // this broker's version, which clients are shown
@@ -49,6 +46,7 @@ type Options struct {
 type Server struct {
 	o      Options
 	q      Queues
+	guard  *auth.Guard
 	log    *slog.Logger
 	m      *Metrics
 	memory *memory.Budget
@@ -69,8 +67,8 @@ type Server struct {
 
 // New returns a server. It gets its clients from the listeners that use its Protocol.
 func New(o Options) (*Server, error) {
-	if o.Queues == nil {
-		return nil, errors.New("amqp: Options.Queues is missing")
+	if o.Gateway == nil || o.Queues == nil {
+		return nil, errors.New("amqp: Options.Gateway or Options.Queues is missing")
 	}
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
@@ -79,14 +77,9 @@ func New(o Options) (*Server, error) {
 		empty := meta.NewImage()
 		o.Image = func() *meta.Image { return empty }
 	}
-	if o.Guard == nil {
-		o.Guard = auth.Open()
-	}
-	if o.Listener == nil {
-		o.Listener = listener.New(listener.Options{Guard: o.Guard, Logger: o.Logger})
-	}
 	s := &Server{
-		o: o, q: o.Queues, log: loglevel.For(o.Logger, loglevel.AMQP), m: newMetrics(), memory: o.Listener.Memory(),
+		o: o, q: o.Queues, log: loglevel.For(o.Logger, loglevel.AMQP), m: newMetrics(), memory: o.Gateway.Memory(),
+		guard: o.Gateway.Guard(),
 		conns: map[*Conn]struct{}{}, owners: map[string]*Conn{},
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
@@ -96,7 +89,6 @@ func New(o Options) (*Server, error) {
 		}
 	}
 	s.watching.Go(s.watchBlocked)
-	s.watching.Go(s.watchPermissions)
 	if o.Cluster != nil {
 		o.Cluster.OnOwnerLost(s.closeOwner)
 		s.watching.Go(s.watchIsolation)
@@ -126,8 +118,8 @@ func (s *Server) ServeConn(link *listener.Conn) {
 
 	defer s.serving.Done()
 	c.serve()
-	if c.unwatchUser != nil {
-		c.unwatchUser()
+	if c.Session != nil {
+		c.Session.Close()
 	}
 	s.open.Add(-1)
 	s.mu.Lock()
@@ -178,13 +170,8 @@ func (s *Server) Close(ctx context.Context) error {
 	return err
 }
 
-// Queues is the queue engine: a *queue.Service, or an in-memory fake in tests. Get, and the methods that count
-// messages, wait for the earlier publishes of this broker's clients.
+// Queues is what the server asks the queue engine directly. It reaches messages only through the gateway.
 type Queues interface {
-	Publish(vhost string, m *message.Message, c queue.Confirmer, tag uint64) (routed bool, err error)
-	CheckPublish(vhost string, m *message.Message) error
-	Consume(ctx context.Context, c queue.Consume) (queue.Consumer, error)
-	Get(ctx context.Context, vhost, name, owner string) (d *queue.Delivery, c queue.Consumer, ready int64, err error)
 	MaxMessageBytes() int
 	ConsumerTimeout(vhost, name string) time.Duration
 	Blocked() (reason string, blocked bool)
@@ -192,15 +179,6 @@ type Queues interface {
 
 	CleanName(vhost, name string) string
 	Queue(vhost, name string) (queue.Declared, bool)
-	DeclareQueue(ctx context.Context, d queue.Declare) (queue.Info, error)
-	DeleteQueue(ctx context.Context, vhost, name, owner string, ifUnused, ifEmpty bool) (messages int64, err error)
-	PurgeQueue(ctx context.Context, vhost, name, owner string) (messages int64, err error)
-	DeclareExchange(ctx context.Context, e queue.Exchange) error
-	DeleteExchange(ctx context.Context, vhost, name string, ifUnused bool) error
-	Bind(ctx context.Context, b queue.Binding, owner string) error
-	Unbind(ctx context.Context, b queue.Binding, owner string) error
 	CheckVHost(name string) error
 	ConnectionClosed(owner string)
 }
-
-var _ Queues = (*queue.Service)(nil)

@@ -14,19 +14,23 @@ func (c *Conn) Enter(vhost string) error {
 		return err
 	}
 	c.VHost = vhost
+	name, _ := c.Properties["connection_name"].(string)
+	c.Session.SetClientID(name)
+
 	s, img := c.s, c.s.o.Image()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if limit, ok := img.VHostLimit(c.VHost, meta.MaxConnectionsLimit); ok {
 		if open, _ := s.count(func(o *Conn) bool { return o.VHost == c.VHost }); open >= limit {
 			return wire.Errorf(wire.NotAllowed,
-				"access to vhost '%s' refused for user '%s': connection limit (%d) is reached", c.VHost, c.User, limit)
+				"access to vhost '%s' refused for user '%s': connection limit (%d) is reached",
+				c.VHost, c.user(), limit)
 		}
 	}
-	if limit, ok := img.UserLimit(c.User, meta.MaxConnectionsLimit); ok {
-		if open, _ := s.count(func(o *Conn) bool { return o.User == c.User }); open >= limit {
+	if limit, ok := img.UserLimit(c.user(), meta.MaxConnectionsLimit); ok {
+		if open, _ := s.count(func(o *Conn) bool { return o.user() == c.user() }); open >= limit {
 			return wire.Errorf(wire.NotAllowed,
-				"connection refused for user '%s': user connection limit (%d) is reached", c.User, limit)
+				"connection refused for user '%s': user connection limit (%d) is reached", c.user(), limit)
 		}
 	}
 	c.admitted = true
@@ -35,12 +39,13 @@ func (c *Conn) Enter(vhost string) error {
 
 // AddChannel calls add with the lock, unless the user has reached the channel limit.
 func (c *Conn) AddChannel(add func()) error {
-	if limit, ok := c.s.o.Image().UserLimit(c.User, meta.MaxChannelsLimit); ok {
+	if limit, ok := c.s.o.Image().UserLimit(c.user(), meta.MaxChannelsLimit); ok {
 		c.s.mu.Lock()
 		defer c.s.mu.Unlock()
-		if _, channels := c.s.count(func(o *Conn) bool { return o.User == c.User }); channels >= limit {
+		if _, channels := c.s.count(func(o *Conn) bool { return o.user() == c.user() }); channels >= limit {
 			return wire.Errorf(wire.NotAllowed,
-				"number of channels opened for user '%s' has reached the maximum allowed user limit of (%d)", c.User, limit)
+				"number of channels opened for user '%s' has reached the maximum allowed user limit of (%d)",
+				c.user(), limit)
 		}
 	}
 	c.Mu.Lock()

@@ -91,7 +91,7 @@ func (u *Unacked[C]) trim() {
 		last--
 	}
 	u.dead -= first + len(list) - last
-	u.cut(len(list) - last)
+	u.Cut(len(list) - last)
 	u.Drop(first)
 	if u.dead > 16 && u.dead > u.Len()/2 {
 		u.compact()

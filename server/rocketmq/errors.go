@@ -59,9 +59,9 @@ func codeOf(err error, sending bool) wire.Code {
 		switch e.Kind {
 		case refusal.NotFound:
 			return wire.TopicNotExist
-		case refusal.Forbidden:
+		case refusal.Forbidden, refusal.ReadOnly, refusal.BrokersOnly:
 			return wire.NoPermission
-		case refusal.Invalid, refusal.Unsupported:
+		case refusal.Invalid, refusal.Unsupported, refusal.TooLarge:
 			return invalid
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"sync"
+	"sync/atomic"
 
 	"github.com/balsa-broker/balsa/protocol/zmtp"
 	"github.com/balsa-broker/balsa/service/queue/rpc"
@@ -13,7 +14,9 @@ import (
 // in the order of the messages.
 type confirmer struct {
 	passive
-	c *conn
+	c      *conn
+	bytes  atomic.Int64 // the memory of the pending answers
+	shrunk chan struct{}
 
 	mu      sync.Mutex // guards pending, and the text of each answer
 	pending []*answer
@@ -25,13 +28,26 @@ type answer struct {
 	text     string // empty until the outcome is known
 }
 
-func (a *answer) cost() int64 { return int64(len(a.envelope) + messageCost) }
+// answerCost is the memory of an answer, apart from its envelope.
+const answerCost = 128
+
+func (a *answer) cost() int64 { return int64(len(a.envelope) + answerCost) }
 
 func (r *confirmer) message(m zmtp.Message, tooLarge error) error {
 	envelope, body, err := splitRequest(m)
 	if err != nil {
 		return err
 	}
+
+	// A peer that does not read its answers must not fill the broker's memory with them.
+	for r.bytes.Load() > r.c.session.Window() {
+		select {
+		case <-r.shrunk:
+		case <-r.c.ctx.Done():
+			return r.c.ctx.Err()
+		}
+	}
+
 	a := &answer{owner: r, envelope: envelope}
 	if !r.expect(a) {
 		return nil
@@ -51,7 +67,7 @@ func (r *confirmer) expect(a *answer) bool {
 	if r.c.draining.Load() {
 		return false
 	}
-	r.c.unconfirmed.bytes.Add(a.cost())
+	r.bytes.Add(a.cost())
 	r.pending = append(r.pending, a)
 	return true
 }
@@ -63,9 +79,9 @@ func (r *confirmer) busy() bool {
 }
 
 // Confirmed implements queue.Confirmer.
-func (a *answer) Confirmed(sizes []uint64, err error) {
+func (a *answer) Confirmed(tags []uint64, err error) {
 	r, text := a.owner, "stored"
-	r.c.Confirmed(sizes, err)
+	r.c.Confirmed(tags, err)
 	// Neither answer is true of an unknown outcome. The engine also confirms what it discards with a deleted queue.
 	if _, deleted := r.c.e.topic(); deleted != nil || errors.Is(err, rpc.ErrUnknownOutcome) {
 		r.c.end(cmp.Or(deleted, err))
@@ -87,7 +103,8 @@ func (r *confirmer) appendOutput(b []byte) ([]byte, int, error) {
 		a := r.pending[0]
 		r.pending[0], r.pending = nil, r.pending[1:]
 		b = zmtp.AppendFrame(append(b, a.envelope...), []byte(a.text), false)
-		r.c.unconfirmed.release(a.cost())
+		r.bytes.Add(-a.cost())
+		signal(r.shrunk)
 	}
 	return b, 0, nil
 }

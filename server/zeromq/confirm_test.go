@@ -22,7 +22,7 @@ func TestRule27UnknownOutcomeGetsNoAnswer(t *testing.T) {
 	engine := queuetest.OneBroker(t, meta.BalsaLevel)
 	_, err := engine.DeclareQueue(t.Context(), queue.Declare{VHost: "/", Name: "q", Durable: true})
 	testkit.Must(t, err)
-	s := &Server{Options: Options{Queues: engine, Logger: engine.Log}, metrics: newMetrics(prometheus.NewRegistry())}
+	s := serverOver(engine)
 	e := newEndpoint(s, engine.Node.Image().Queue("/", "q"), config.Endpoint{Port: 1, Confirm: true})
 	check := func(outcome error, want string) {
 		t.Helper()
@@ -46,14 +46,27 @@ func TestRule27UnknownOutcomeGetsNoAnswer(t *testing.T) {
 func TestUnavailableRegistryDelaysAMessage(t *testing.T) {
 	t.Parallel()
 	engine := queuetest.OneBroker(t, meta.BalsaLevel)
-	s := &Server{Options: Options{Queues: engine, Logger: engine.Log}, metrics: newMetrics(prometheus.NewRegistry())}
+	s := serverOver(engine)
 	c := &conn{s: s, e: &endpoint{s: s}, ctx: t.Context()}
 	outcomes := []error{refusal.Errorf(refusal.Unavailable, "the registry has no leader"), nil}
-	testkit.Must(t, c.publish(1, c, func(uint64) (err error) {
+	testkit.Must(t, c.publish(func() (err error) {
 		err, outcomes = outcomes[0], outcomes[1:]
 		return err
 	}))
 	if dropped := c.e.status().Dropped; len(outcomes) > 0 || dropped.Count > 0 {
 		t.Errorf("the message was not repeated: %+v", dropped)
+	}
+}
+
+func serverOver(engine *queue.Service) *Server {
+	o := Options{Node: engine.Node, Queues: engine, Logger: engine.Log}
+	return &Server{Options: o, metrics: newMetrics(prometheus.NewRegistry())}
+}
+
+func TestEveryRefusalHasAReaction(t *testing.T) {
+	for _, kind := range refusal.Kinds() {
+		if _, listed := reactions[kind]; !listed {
+			t.Errorf("the table reactions has no entry for the kind %d", kind)
+		}
 	}
 }

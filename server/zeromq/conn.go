@@ -13,10 +13,8 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/api"
-	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/protocol/zmtp"
 	"github.com/balsa-broker/balsa/server/listener"
-	"github.com/balsa-broker/balsa/service/quota"
 )
 
 // drainTime is how long a connection may take to end in an orderly way.
@@ -46,7 +44,6 @@ type conn struct {
 	input
 	pong           atomic.Pointer[[]byte] // a PONG for the writer
 	recentWrite    int                    // the size of the writer's largest recent output
-	unconfirmed    unconfirmed
 	received, sent atomic.Int64
 }
 
@@ -54,7 +51,7 @@ type conn struct {
 func serve(ctx context.Context, e *endpoint, link *listener.Conn) error {
 	c := &conn{
 		s: e.s, e: e, link: link, peer: link.RemoteAddr().String(), started: time.Now(),
-		wakeups: make(chan struct{}, 1), unconfirmed: unconfirmed{shrunk: make(chan struct{}, 1)},
+		wakeups: make(chan struct{}, 1),
 	}
 	c.reader = zmtp.NewReader(c, c)
 	c.ctx, c.end = context.WithCancelCause(context.Background())
@@ -64,7 +61,7 @@ func serve(ctx context.Context, e *endpoint, link *listener.Conn) error {
 	defer c.s.remove(c)
 	defer context.AfterFunc(ctx, c.drain)()
 	context.AfterFunc(c.ctx, func() { _ = link.Close() })
-	link.Memory.Feeds(&c.s.Queues.Memory.Publishes)
+	link.Memory.Feeds(&c.s.Gateway.Memory().Publishes)
 	link.Memory.OnEvict(func() { c.end(listener.ErrEvicted) })
 
 	c.run()
@@ -73,7 +70,7 @@ func serve(ctx context.Context, e *endpoint, link *listener.Conn) error {
 		return nil
 	}
 	e.noteRefused(c.peer, err)
-	c.s.Guard.Refused(link.RemoteAddr(), link.Listener, err)
+	c.s.Gateway.Guard().Refused(link.RemoteAddr(), link.Listener, err)
 	return err
 }
 
@@ -91,8 +88,8 @@ func (c *conn) run() {
 		writer.Go(c.write)
 		err = c.read()
 	}
-	if c.draining.Load() { // The broker may be about to stop.
-		_ = c.unconfirmed.await(c.ctx, 0)
+	if c.draining.Load() && c.session != nil { // The broker may be about to stop.
+		_ = c.session.AwaitStored(c.ctx)
 	}
 	c.end(err)
 	writer.Wait()
@@ -114,32 +111,13 @@ func (c *conn) check() {
 	if !c.ready.Load() {
 		return
 	}
-	if err := c.recheckAccess(); err != nil {
+	if err := c.recheckPassword(); err != nil {
 		c.end(err)
 	}
 	if _, isolated := c.s.Queues.Isolated(); isolated != nil && !c.socketType.stays {
 		c.end(isolated)
 	}
 	c.role.tick()
-}
-
-// awaitLease waits until the broker's metadata, and with it the permissions, are current.
-func (c *conn) awaitLease() error {
-	for {
-		err := c.s.Queues.AwaitLease(c.ctx)
-		if err == nil || !c.ready.Load() || retry.Sleep(c.ctx, checkInterval) != nil {
-			return err
-		}
-	}
-}
-
-// throttle counts bytes against a quota, and returns how long the peer must pause.
-func (c *conn) throttle(name string, bytes int) time.Duration {
-	quotas := c.s.Listener.Quotas()
-	if quotas.None() {
-		return 0
-	}
-	return quotas.Record(name, quota.Client{Principal: c.identity.Principal}, float64(bytes))
 }
 
 func (c *conn) recoverPanic() {
@@ -158,7 +136,7 @@ func (c *conn) name() string { return c.peer + " -> " + c.link.LocalAddr().Strin
 
 func (c *conn) describe() api.Connection {
 	return api.Connection{
-		Name: c.name(), Broker: c.s.Queues.Self, Protocol: api.ProtocolZeroMQ, Peer: c.peer, User: c.user(),
+		Name: c.name(), Broker: c.s.Node.Self(), Protocol: api.ProtocolZeroMQ, Peer: c.peer, User: c.session.User(),
 		Client: c.socketName + " " + c.e.queue.Name, Software: fmt.Sprintf("ZMTP 3.%d", c.greeting.Minor),
 		Connected: c.started, Received: c.received.Load(), Sent: c.sent.Load(),
 	}

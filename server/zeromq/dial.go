@@ -18,15 +18,15 @@ var errPeerClosed = errors.New("the peer has closed the connection")
 // leads reports whether this broker is the one that dials. Two diallers would each get all messages of a PUB socket.
 // During an election the old dialler continues, because its messages wait for the new leader.
 func (e *endpoint) leads() bool {
-	q := e.s.Queues
-	if _, isolated := q.Isolated(); isolated != nil {
+	node := e.s.Node
+	if _, isolated := e.s.Queues.Isolated(); isolated != nil {
 		return false
 	}
-	leader, known := q.Node.Leader(e.topicID, 0)
+	leader, known := node.Leader(e.topicID, 0)
 	if !known {
 		return e.stop != nil
 	}
-	return leader.Node == q.Self
+	return leader.Node == node.Self()
 }
 
 func (e *endpoint) startDialling() {

@@ -42,9 +42,9 @@ func newEndpoint(s *Server, t *meta.Topic, setting config.Endpoint) *endpoint {
 	if t.Queue != nil {
 		e.queue = t.Queue.Key()
 	}
-	e.address, e.denied = s.Queues.Node.Config().ZeroMQAddress(setting)
+	e.address, e.denied = s.Node.Config().ZeroMQAddress(setting)
 	e.state = api.Endpoint{
-		Endpoint: e.Name(), Topic: t.Name, Confirm: e.Confirm, User: e.User, Broker: s.Queues.Self, Address: e.address,
+		Endpoint: e.Name(), Topic: t.Name, Confirm: e.Confirm, User: e.User, Broker: s.Node.Self(), Address: e.address,
 	}
 	return e
 }
@@ -52,7 +52,7 @@ func newEndpoint(s *Server, t *meta.Topic, setting config.Endpoint) *endpoint {
 // topic returns the newest metadata of the destination. Permissions and consumers use its name, so the name must still
 // refer to the topic that has the endpoint.
 func (e *endpoint) topic() (*meta.Topic, error) {
-	t := e.s.Queues.Node.Image().Queue(e.queue.VHost, e.queue.Name)
+	t := e.s.Node.Image().Queue(e.queue.VHost, e.queue.Name)
 	if t == nil || t.ID != e.topicID || t.Temporary() || strings.HasPrefix(e.queue.Name, queue.ReplyTo) {
 		return nil, errNoTopic
 	}

@@ -29,6 +29,9 @@ func (c *conn) handshake() (err error) {
 	if err != nil {
 		return err
 	}
+	if c.session == nil {
+		c.openSession(nil)
+	}
 	if err := c.link.EndLogin(); err != nil {
 		return err
 	}
@@ -54,7 +57,7 @@ func (c *conn) authenticate() (metadata zmtp.Command, err error) {
 	if c.e.User != "" {
 		c.identity.Principal = "User:" + c.e.User
 	}
-	secured, plain := c.s.Queues.Node.Config().Secured(), c.greeting.Mechanism == zmtp.Plain
+	secured, plain := c.s.Node.Config().Secured(), c.greeting.Mechanism == zmtp.Plain
 	switch {
 	case !plain && c.greeting.Mechanism != zmtp.Null:
 		return metadata, fmt.Errorf("the security mechanism %q is not supported", c.greeting.Mechanism)
@@ -92,7 +95,7 @@ func (c *conn) openRole() error {
 	if err != nil {
 		return err
 	}
-	if err := c.recheckAccess(); err != nil {
+	if err := c.admit(); err != nil {
 		return err
 	}
 	r, err := c.socketType.open(c, t)

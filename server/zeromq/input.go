@@ -2,7 +2,6 @@ package zeromq
 
 import (
 	"errors"
-	"net"
 	"os"
 	"time"
 
@@ -10,7 +9,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/protocol/zmtp"
-	"github.com/balsa-broker/balsa/service/auth"
+	"github.com/balsa-broker/balsa/service/gateway"
 	"github.com/balsa-broker/balsa/service/queue"
 	"github.com/balsa-broker/balsa/service/queue/message"
 )
@@ -25,19 +24,15 @@ type input struct {
 	owedPong  []byte
 	backlogAt time.Time // when a read last filled its buffer
 
-	publisher   auth.Publisher
+	writer      *gateway.Writer
 	outgoing    message.Message // reused, so that publishing does not allocate
 	destination *meta.Topic
 	sizeLimit   int
-	window      int64 // the limit of unconfirmed bytes
 }
 
 // read is the reader goroutine.
 func (c *conn) read() error {
 	for {
-		if err := c.unconfirmed.await(c.ctx, c.window); err != nil {
-			return err
-		}
 		limit := zmtp.MaxCommand
 		if c.socketType.sends {
 			limit = c.sizeLimit
@@ -62,8 +57,7 @@ func (c *conn) command(command zmtp.Command) error {
 	return c.role.command(command)
 }
 
-// Read supplies the zmtp.Reader. It applies the producer's quota, and returns when the broker's metadata is at least as
-// new as the input.
+// Read supplies the zmtp.Reader. It returns when the gateway lets the peer continue.
 func (c *conn) Read(b []byte) (int, error) {
 	n, err := c.readSocket(b)
 	if n == 0 {
@@ -71,22 +65,33 @@ func (c *conn) Read(b []byte) (int, error) {
 	}
 	c.received.Add(int64(n))
 	c.link.Memory.Received(n)
-	if c.socketType.sends {
-		if pause := c.throttle(meta.QuotaProducerRate, n); pause > 0 && retry.Sleep(c.ctx, pause) != nil {
-			return 0, net.ErrClosed
-		}
-	}
-	c.link.Memory.Pause(true)
-	err = c.awaitLease()
-	c.link.Memory.Pause(false)
+
+	err = c.awaitTurn()
 	if err == nil {
 		c.destination, err = c.e.topic()
 	}
 	if err != nil {
 		return 0, err
 	}
-	c.sizeLimit, c.window = c.s.Queues.MaxMessageBytes()-queue.MessageReserve, c.s.publishWindow()
+	c.sizeLimit = c.s.Queues.MaxMessageBytes() - queue.MessageReserve
 	return n, nil
+}
+
+// awaitTurn outlasts an isolation of the broker once the handshake is complete. conn.check disconnects the peers that
+// should look for another broker.
+func (c *conn) awaitTurn() error {
+	if !c.ready.Load() {
+		return c.s.Gateway.AwaitLease(c.ctx)
+	}
+	for c.session.Received(c.ctx) != nil {
+		c.link.Memory.Pause(true)
+		err := retry.Sleep(c.ctx, checkInterval)
+		c.link.Memory.Pause(false)
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // readSocket reads from the socket, and releases an owed PONG once the peer has no backlog.

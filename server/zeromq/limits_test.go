@@ -132,8 +132,13 @@ func TestProducerQuota(t *testing.T) {
 	b := start(t)
 	b.run("quota set producer_byte_rate=1 --user alice")
 	limited, free := b.bind("--queue tasks --as alice"), b.bind("--queue tasks --as bob")
-	limited.dial("PUSH").Send(strings.Repeat("x", 64<<10))
-	sender, worker := free.dial("PUSH"), free.dialWith(oldPuller)
+	slow, sender, worker := limited.dial("PUSH"), free.dial("PUSH"), free.dialWith(oldPuller)
+	large := strings.Repeat("x", 64<<10)
+	slow.Send(large)
+	worker.Expect(large)
+
+	slow.Send("paused")
+	limited.dial("PUSH").Send("paused on a new connection too")
 	for range 3 {
 		sender.Ping()
 		sender.Send("free")

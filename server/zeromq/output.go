@@ -3,7 +3,6 @@ package zeromq
 import (
 	"time"
 
-	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/buffers"
 	"github.com/balsa-broker/balsa/service/queue"
 )
@@ -41,25 +40,15 @@ func (c *conn) write() {
 }
 
 func (c *conn) writeUntilDrained() (err error) {
-	var resume <-chan time.Time // set while the consumer's quota is exceeded
 	var giveUp <-chan time.Time // set while draining
-	var pause time.Duration
-	if c.socketType.reads {
-		pause = c.throttle(meta.QuotaConsumerRate, 0) // Other connections may have used up the quota.
-	}
 	for c.wake(); err == nil; {
 		if draining := c.draining.Load(); draining && !c.role.busy() {
 			return nil
 		} else if draining && giveUp == nil {
 			giveUp = time.After(drainTime / 2)
 		}
-		if pause > 0 {
-			resume, pause = time.After(pause), 0
-		}
 		select {
 		case <-c.wakeups:
-		case <-resume:
-			resume = nil
 		case <-giveUp:
 			return nil
 		case <-c.ctx.Done():
@@ -68,34 +57,30 @@ func (c *conn) writeUntilDrained() (err error) {
 		if pong := c.pong.Swap(nil); pong != nil {
 			err = c.send(*pong)
 		}
-		if err == nil && resume == nil {
-			pause, err = c.writeOutput()
+		if err == nil {
+			err = c.writeOutput()
 		}
 	}
 	return err
 }
 
-// writeOutput writes what the role has, and returns how long deliveries must then pause.
-func (c *conn) writeOutput() (pause time.Duration, err error) {
-	if err := c.awaitLease(); err != nil {
-		return 0, err
-	}
+// writeOutput writes what the role has.
+func (c *conn) writeOutput() error {
 	buffer := buffers.Get(min(max(2*c.recentWrite, minWrite), maxWrite))
 	defer buffers.Put(buffer)
 	b, deliveries, err := c.role.appendOutput((*buffer)[:0])
 	if err != nil || len(b) == 0 {
-		return 0, err
+		return err
 	}
 	c.recentWrite = max(len(b), c.recentWrite*3/4)
 	if deliveries > 0 {
 		c.s.metrics.delivered.Add(float64(deliveries))
-		pause = c.throttle(meta.QuotaConsumerRate, len(b))
 	}
 	if err := c.send(b); err != nil {
-		return 0, err
+		return err
 	}
 	c.role.written()
-	return pause, nil
+	return nil
 }
 
 // take returns the next deliveries for the writer, and makes it come back for more.

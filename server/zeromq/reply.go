@@ -78,16 +78,18 @@ func (r *replier) reply(to *request, body zmtp.Message) error {
 	m.RoutingKey = to.replyTo
 	properties := wire.Properties{CorrelationID: to.correlation}
 	encode(m, body, properties.Append(nil), false)
-	if err := c.mayPublish(&c.publisher, m); err != nil {
-		return c.drop(err)
-	}
-	return c.publish(m.Size(), c, func(tag uint64) error {
-		routed, err := c.s.Queues.Route(c.e.queue.VHost, m, nil, c, tag)
+
+	refused := c.publish(func() error {
+		routed, err := c.writer.Publish(c.ctx, c.e.queue.VHost, m, c, 0)
 		if err == nil && !routed {
 			return fmt.Errorf("the reply queue %q does not exist", to.replyTo)
 		}
 		return err
 	})
+	if refused == nil || c.ctx.Err() != nil {
+		return refused
+	}
+	return c.drop(refused)
 }
 
 // close counts a failed delivery if the peer has disconnected, so that a request cannot crash workers forever.

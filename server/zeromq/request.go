@@ -11,6 +11,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/protocol/zmtp"
+	"github.com/balsa-broker/balsa/service/gateway"
 	"github.com/balsa-broker/balsa/service/queue"
 	"github.com/balsa-broker/balsa/service/queue/message"
 )
@@ -38,23 +39,24 @@ func splitRequest(m zmtp.Message) (envelope []byte, body zmtp.Message, err error
 type requester struct {
 	passive
 	c        *conn
-	mailbox  *queue.Mailbox
+	mailbox  *gateway.Consumer
 	requests atomic.Uint64
 	answered uint64 // the number of the last request that the writer has answered
 }
 
 func openRequester(c *conn, t *meta.Topic) (role, error) {
 	if c.e.Confirm {
-		return &confirmer{c: c}, nil
+		return &confirmer{c: c, shrunk: make(chan struct{}, 1)}, nil
 	}
 	if !t.HasLedger() {
 		return nil, fmt.Errorf("without --confirm, %w", errNeedsQueue)
 	}
-	mailbox, err := c.s.Queues.Consume(c.ctx, queue.Consume{Queue: queue.ReplyTo, NoAck: true, Wake: c.wake})
+	replies := queue.Consume{Queue: queue.ReplyTo, NoAck: true, Wake: c.wake}
+	mailbox, err := c.session.Consume(c.ctx, requestName, replies)
 	if err != nil {
 		return nil, err
 	}
-	return &requester{c: c, mailbox: mailbox.(*queue.Mailbox)}, nil
+	return &requester{c: c, mailbox: mailbox}, nil
 }
 
 func (r *requester) message(m zmtp.Message, tooLarge error) error {
@@ -64,7 +66,7 @@ func (r *requester) message(m zmtp.Message, tooLarge error) error {
 		return r.c.drop(err)
 	}
 	correlation := base64.RawURLEncoding.EncodeToString(append(id, envelope...))
-	properties := wire.Properties{ReplyTo: r.mailbox.Name(), CorrelationID: correlation}
+	properties := wire.Properties{ReplyTo: r.mailbox.Mailbox(), CorrelationID: correlation}
 	return r.c.store(body, properties.Append(nil), r.c)
 }
 

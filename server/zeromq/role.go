@@ -3,7 +3,6 @@ package zeromq
 import (
 	"errors"
 
-	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/protocol/zmtp"
 	"github.com/balsa-broker/balsa/service/queue"
@@ -15,7 +14,7 @@ type role interface {
 	message(m zmtp.Message, tooLarge error) error
 	command(zmtp.Command) error
 
-	// The writer goroutine calls these methods. Only deliveries count against the consumer's quota.
+	// The writer goroutine calls these methods.
 	appendOutput(b []byte) (_ []byte, deliveries int, err error)
 	written()
 	busy() bool // an answer or a receipt is outstanding
@@ -65,8 +64,7 @@ var (
 
 // consume adds a consumer to the destination.
 func (c *conn) consume(prefetch int) (queue.Consumer, error) {
-	ctx := queue.WithClient(c.ctx, api.ConsumerInfo{Connection: c.name(), User: c.user()})
-	consumer, err := c.s.Queues.Consume(ctx, queue.Consume{
+	consumer, err := c.session.Consume(c.ctx, requestName, queue.Consume{
 		VHost: c.e.queue.VHost, Queue: c.e.queue.Name, Tag: "zeromq-" + c.peer, Prefetch: prefetch,
 		Wake: c.wake, Cancelled: c.end,
 	})

@@ -1,5 +1,5 @@
 // Package zeromq is the front end for ZeroMQ sockets. It opens the ports and dials the peers that the topics' settings
-// list, and translates each type of socket into a publisher or consumer of the queue engine.
+// list, and translates each type of socket into a publisher or consumer at the gateway.
 //
 // docs/design/zeromq.md explains the design.
 package zeromq
@@ -17,27 +17,35 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/server/listener"
-	"github.com/balsa-broker/balsa/service/auth"
-	"github.com/balsa-broker/balsa/service/queue"
+	"github.com/balsa-broker/balsa/service/gateway"
 )
 
-// checkInterval is how often ports are retried, and leaders, permissions and timeouts are checked.
+// checkInterval is how often ports are retried, and leaders, passwords and timeouts are checked.
 const checkInterval = 250 * time.Millisecond
 
 // Options configures a Server. All fields are required.
 type Options struct {
-	Queues   *queue.Service // already started
-	Guard    *auth.Guard
+	Gateway  *gateway.Gateway
+	Node     *cluster.Node
+	Queues   Queues
 	Listener *listener.Server
 	Listen   func(address string) (net.Listener, error)
 	Dial     func(ctx context.Context, address string) (net.Conn, error)
 	Logger   *slog.Logger
 	Registry prometheus.Registerer
+}
+
+// Queues is what the server asks the queue engine directly. It reaches messages only through the gateway.
+type Queues interface {
+	MaxMessageBytes() int
+	ConsumerTimeout(vhost, name string) time.Duration
+	Isolated() (changed <-chan struct{}, reason error)
 }
 
 // Server serves the ZeroMQ endpoints of one broker. All methods are safe for concurrent use.
@@ -70,7 +78,7 @@ func Start(o Options) *Server {
 
 func (s *Server) watch() {
 	for retry.Sleep(s.ctx, checkInterval) == nil {
-		changed := s.Queues.Node.Changed()
+		changed := s.Node.Changed()
 		endpoints := s.reconcile()
 		for _, c := range s.connections() {
 			c.check()
@@ -91,7 +99,7 @@ func (s *Server) reconcile() (all []*endpoint) {
 	if s.ctx.Err() != nil {
 		return nil
 	}
-	img := s.Queues.Node.Image()
+	img := s.Node.Image()
 	for _, change := range img.TopicChanges(s.seen) {
 		s.applyLocked(change)
 	}

@@ -71,7 +71,7 @@ func (s *subscriber) change(prefix []byte, subscribe bool) error {
 		s.charge(-cost)
 	case tree.Len() == maxSubscriptions || len(prefix) > maxKey:
 		return errSubscriptions
-	case s.bytes > memory.Small && s.c.s.subscriptionBytes.Load() > s.c.s.Queues.Memory.Deliveries.Limit()/4:
+	case s.bytes > memory.Small && s.c.s.subscriptionBytes.Load() > s.c.s.Gateway.Memory().Deliveries.Limit()/4:
 		return errors.New("the broker has no memory for more subscriptions")
 	default:
 		s.charge(cost)
@@ -86,7 +86,7 @@ func (s *subscriber) change(prefix []byte, subscribe bool) error {
 func (s *subscriber) charge(bytes int64) {
 	s.bytes += bytes
 	s.c.s.subscriptionBytes.Add(bytes)
-	s.c.s.Queues.Memory.Deliveries.Release(-bytes)
+	s.c.s.Gateway.Memory().Deliveries.Release(-bytes)
 }
 
 func (s *subscriber) appendOutput(b []byte) (_ []byte, deliveries int, _ error) {

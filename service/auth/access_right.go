@@ -69,6 +69,9 @@ func OnExchange(op kmsg.ACLOperation, vhost, name string) Right {
 // IsExchange reports whether the permission is about an exchange.
 func (r Right) IsExchange() bool { return r.kind == exchangeName }
 
+// VHost returns the virtual host of a queue or exchange.
+func (r Right) VHost() string { return r.vhost }
+
 // resourceName is the name of the resource as ACLs spell it.
 func (r Right) resourceName() string {
 	if r.kind == kafkaName {

@@ -29,7 +29,7 @@ func BenchmarkPublish(b *testing.B) {
 	m := message.Message{RoutingKey: "orders", Body: bytes.Repeat([]byte("x"), 100)}
 	for b.Loop() {
 		w <- struct{}{}
-		if routed, err := brokers[0].Publish("/", &m, w, 0); err != nil || !routed {
+		if routed, err := brokers[0].Route("/", &m, nil, w, 0); err != nil || !routed {
 			b.Fatal(routed, err)
 		}
 	}

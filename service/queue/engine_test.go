@@ -40,7 +40,7 @@ func testEngineWithoutAMQP(t *testing.T) {
 	Succeeds(t, err)
 	confirmed := make(ConfirmChan, 1)
 	for _, want := range []error{nil, rpc.ErrQueueFull} {
-		_, err := s.Publish("/", &message.Message{RoutingKey: "jobs", Body: []byte("job")}, confirmed, 0)
+		_, err := s.Route("/", &message.Message{RoutingKey: "jobs", Body: []byte("job")}, nil, confirmed, 0)
 		Succeeds(t, err)
 		if err := <-confirmed; !errors.Is(err, want) {
 			t.Fatalf("the publish ended with %v, want %v", err, want)
@@ -55,7 +55,7 @@ func testEngineWithoutAMQP(t *testing.T) {
 
 	_, err = s.Consume(ctx, Consume{VHost: "/", Queue: "jobs"})
 	WantRefusal(t, err, refusal.Forbidden, "exclusive consumer")
-	_, err = s.Publish("/", &message.Message{Exchange: "none"}, confirmed, 0)
+	_, err = s.Route("/", &message.Message{Exchange: "none"}, nil, confirmed, 0)
 	WantRefusal(t, err, refusal.NotFound, "no exchange 'none'")
 	d.Durable = false
 	_, err = s.DeclareQueue(ctx, d)

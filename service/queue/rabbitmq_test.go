@@ -47,7 +47,7 @@ func TestExpirationMayBeTenYears(t *testing.T) {
 		p := wire.Properties{Expiration: expiration}
 		scanned, err := wire.ScanProperties(p.Append(nil))
 		Succeeds(t, err)
-		if err := message.CheckPublished(&scanned, "guest", false); (err == nil) != valid {
+		if err := message.CheckPublished(&scanned, false); (err == nil) != valid {
 			t.Errorf("expiration %s: %v", expiration, err)
 		}
 	}

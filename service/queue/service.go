@@ -118,11 +118,13 @@ type (
 	OffsetDelivery = consumer.OffsetDelivery
 
 	Report  = leader.Report
+	Peeked  = leader.Peeked
 	Traffic = leader.Traffic
 
 	Search    = inspect.Search
 	Selection = inspect.Selection
 	Found     = inspect.Found
+	Searched  = inspect.Searched
 	Redrive   = inspect.Redrive
 )
 

@@ -101,7 +101,8 @@ func testLargeMessages(t *testing.T) {
 			t.Errorf("message %d: %v", tag, err)
 		}
 	}
-	if _, err := brokers[0].Publish("/", &message.Message{RoutingKey: "films", Body: make([]byte, rpc.MaxMessage)}, &heard, 0); err == nil {
+	m := &message.Message{RoutingKey: "films", Body: make([]byte, rpc.MaxMessage)}
+	if _, err := brokers[0].Route("/", m, nil, &heard, 0); err == nil {
 		t.Error("a message over the limit is taken")
 	}
 }
@@ -115,7 +116,8 @@ func testGetAfterPublish(t *testing.T) {
 	var heard Confirms
 	for i := range 20 {
 		body := fmt.Sprint(i)
-		if routed, err := s.Publish("/", &message.Message{RoutingKey: "q", Body: []byte(body)}, &heard, uint64(i)); !routed || err != nil {
+		m := &message.Message{RoutingKey: "q", Body: []byte(body)}
+		if routed, err := s.Route("/", m, nil, &heard, uint64(i)); !routed || err != nil {
 			t.Fatal(routed, err)
 		}
 		d, c, _, err := s.Get(t.Context(), "/", "q", "")

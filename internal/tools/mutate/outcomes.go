@@ -34,7 +34,7 @@ var ofOutcomes = []removal{
 	},
 	{
 		27, "an unknown outcome is not nacked", "server/amqp",
-		"unknown := c.on && errors.Is(", "unknown := false && errors.Is(",
+		"if c.on && refusal.KindOf(", "if false && refusal.KindOf(",
 		"server/amqp", "TestRule27UnknownOutcomeIsNotNacked",
 	},
 	{

@@ -84,7 +84,7 @@ var ofQueues = []removal{
 	},
 	{
 		q + 8, "the refusal of one target fails the publish", "service/queue/producer",
-		"s.err.Store(&err)", "",
+		"s.err.CompareAndSwap(nil, new(err))", "",
 		"service/queue/producer", "TestRuleQ8OneRefusalFailsThePublish",
 	},
 	{

@@ -1,17 +1,13 @@
 package management
 
 import (
-	"fmt"
 	"net/http"
 	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/service/auth"
-	"github.com/balsa-broker/balsa/service/queue/message"
-	"github.com/balsa-broker/balsa/service/queue/options"
 )
 
 // This file maps the routes of the API to permissions, which package auth checks.
@@ -59,7 +55,7 @@ func both(a, b permissionFunc) permissionFunc {
 }
 
 // toPublish returns the permissions for publishing to the exchange in the path. The default exchange needs none here,
-// because the routing key selects the queue; authorizePublish checks the permission for that queue.
+// because the routing key selects the queue; the gateway checks the permission for that queue.
 func toPublish(r *http.Request) []auth.Right {
 	if exchangeName(r, "name") == "" {
 		return nil
@@ -81,7 +77,7 @@ var routePermissions = func() map[string]permissionFunc {
 		"GET /api/queues/{vhost}/{name}/peek": on(consume, "name"), "POST /api/queues/{vhost}/{name}/get": on(consume, "name"),
 		"DELETE /api/queues/{vhost}/{name}/contents": on(consume, "name"), "DELETE /api/queues/{vhost}/{name}/delayed": on(consume, "name"),
 
-		// The redrive handler also checks Write on each target queue.
+		// The gateway also checks Write on each target queue.
 		"POST /api/queues/{vhost}/{name}/redrive": on(consume, "name"),
 		"GET /api/queues/{vhost}/{name}/find":     on(consume, "name"), "GET /api/queues/{vhost}/{name}/trace": on(consume, "name"),
 
@@ -161,28 +157,7 @@ func readsMessages(r auth.Right) bool {
 
 // authorize returns an error unless the client has all of these permissions.
 func (a *handlers) authorize(r *http.Request, rights ...auth.Right) error {
-	if _, ok := a.Guard.Authorize(auth.IdentityOfRequest(r), r.Method+" "+r.URL.Path, rights...); !ok {
-		return accessRefused(r)
-	}
-	return nil
-}
-
-func accessRefused(r *http.Request) error {
-	return &httpError{http.StatusForbidden, "access refused for user '" + strings.TrimPrefix(auth.IdentityOfRequest(r).Principal, "User:") + "'"}
-}
-
-// authorizePublish checks that the client may publish to the message's destination and use its user_id property.
-func (a *handlers) authorizePublish(r *http.Request, vhost string, m *message.Message) error {
-	id := auth.IdentityOfRequest(r)
-	if _, ok := new(auth.Publisher).Check(a.Guard, id, r.Method+" "+r.URL.Path, vhost, m); !ok {
-		return accessRefused(r)
-	}
-	properties, _ := wire.ScanProperties(m.Properties) // malformed properties are refused by the caller
-	if claimed := properties[wire.UserID]; len(claimed) > 0 && !a.Guard.MayClaim(id, string(claimed)) {
-		user := strings.TrimPrefix(id.Principal, "User:")
-		return badRequest(fmt.Sprintf("user_id property set to '%s' but authenticated user was '%s'", claimed, user))
-	}
-	return nil
+	return sessionOf(r.Context()).Authorize(requestName(r), rights...)
 }
 
 // visibility returns a function that reports whether the client may see a queue or an exchange. Its first argument is
@@ -218,16 +193,6 @@ func (a *handlers) filterVisible(r *http.Request, list []object) []object {
 		}
 		return false
 	})
-}
-
-// authorizeDeclare checks that the client may set up the forwarding, such as dead-lettering, that the arguments of a
-// declaration ask for.
-func (a *handlers) authorizeDeclare(r *http.Request, d *declaration) error {
-	rights := auth.ToDeclareQueue
-	if strings.HasPrefix(r.URL.Path, "/api/exchanges/") {
-		rights = auth.ToDeclareExchange
-	}
-	return a.authorize(r, rights(pathValue(r, "vhost"), pathValue(r, "name"), options.PlainTable(table(d.Arguments)))...)
 }
 
 // userOf returns the name of the authenticated user, or "" for an anonymous client.

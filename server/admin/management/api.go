@@ -24,6 +24,7 @@ import (
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/server/listener"
 	"github.com/balsa-broker/balsa/service/auth"
+	"github.com/balsa-broker/balsa/service/gateway"
 	"github.com/balsa-broker/balsa/service/queue"
 	"github.com/balsa-broker/balsa/service/queue/refusal"
 )
@@ -34,10 +35,11 @@ const (
 	timeout     = 60 * time.Second // per request; a change waits for all live brokers
 )
 
-// Options configure the API. Listeners, Guard and Logger are optional.
+// Options configure the API. Listeners and Logger are optional.
 type Options struct {
-	Node   *cluster.Node
-	Queues *queue.Service
+	Node    *cluster.Node
+	Gateway *gateway.Gateway
+	Queues  Queues
 	// Connections lists the AMQP connections of this broker. Close closes one of them, and reports whether it existed.
 	Connections func() []Connection
 	Close       func(name, reason string) bool
@@ -46,13 +48,28 @@ type Options struct {
 	// Peer returns a client for the HTTP API of another broker.
 	Peer    func(node int32) api.Client
 	Version string
-	Guard   *auth.Guard  // checks permissions; nil allows everything
 	Logger  *slog.Logger // nil discards the log
+}
+
+// Queues is what the API asks the queue engine directly. It reaches messages only through the gateway.
+type Queues interface {
+	Reports() []queue.Report
+	UsedReports() []queue.Report
+	TopicReports(*meta.Topic) []queue.Report
+	StreamLength(context.Context, *meta.Topic) int64
+
+	VHosts() []string
+	CreateVHost(ctx context.Context, name string) error
+	Policies(vhost string) []queue.Policy
+	SetPolicy(context.Context, queue.Policy) error
+	DeletePolicy(ctx context.Context, vhost, name string) error
+	DeleteOperatorPolicy(ctx context.Context, vhost, name string) error
 }
 
 // handlers holds the state that the handlers of all routes share.
 type handlers struct {
 	Options
+	Guard *auth.Guard
 	slots chan struct{}
 	// changingACLs serializes changes of users and ACLs on this broker. A handler holds it from the time it reads their
 	// current state until it has stored its change.
@@ -69,17 +86,17 @@ type API struct {
 }
 
 // New returns the API of a broker whose queue service has started.
-func New(o Options) *API {
+func New(o Options) (*API, error) {
+	if o.Gateway == nil {
+		return nil, errors.New("management: Options.Gateway is missing")
+	}
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
-	}
-	if o.Guard == nil {
-		o.Guard = auth.Open()
 	}
 	if o.Listeners == nil {
 		o.Listeners = func() []Listener { return nil }
 	}
-	a := &handlers{Options: o, slots: make(chan struct{}, maxRequests)}
+	a := &handlers{Options: o, Guard: o.Gateway.Guard(), slots: make(chan struct{}, maxRequests)}
 	mux := http.NewServeMux()
 	a.routes(func(pattern string, f func(*http.Request) (any, error)) {
 		mux.Handle(pattern, a.handler(a.authorized(pattern, f)))
@@ -88,7 +105,7 @@ func New(o Options) *API {
 		return nil, &httpError{http.StatusNotFound, "Balsa does not have " + r.Method + " " + r.URL.Path}
 	}))
 	// A page on another site can make a browser send requests here. Reject cross-origin requests that change something.
-	return &API{http.NewCrossOriginProtection().Handler(a.limited(keepEscapes(mux))), a}
+	return &API{http.NewCrossOriginProtection().Handler(a.limited(keepEscapes(mux))), a}, nil
 }
 
 // limited bounds the number of concurrent requests below /api/. Requests between brokers are exempt, because two
@@ -182,7 +199,8 @@ func (a *handlers) handler(f func(*http.Request) (any, error)) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithTimeout(r.Context(), timeout)
 		defer cancel()
-		r = r.WithContext(ctx)
+		r, session := a.openSession(r.WithContext(ctx))
+		defer session.Close()
 		r.Body = http.MaxBytesReader(w, r.Body, maxBody)
 		result, err := f(r)
 		if list, ok := result.([]object); ok && err == nil {
@@ -219,14 +237,7 @@ func (a *handlers) writeError(w http.ResponseWriter, r *http.Request, err error)
 	} else if _, ok := errors.AsType[*wire.Error](err); ok { // the request has a value that is invalid in AMQP
 		code = http.StatusBadRequest
 	} else if q, ok := errors.AsType[*refusal.Error](err); ok {
-		switch q.Kind {
-		case refusal.NotFound:
-			code = http.StatusNotFound
-		case refusal.Unavailable:
-			code = http.StatusServiceUnavailable
-		default:
-			code = http.StatusBadRequest
-		}
+		code, reason = describeRefusal(w, q, reason)
 	}
 	names := map[int]string{http.StatusNotFound: "Object Not Found", http.StatusBadRequest: "bad_request"}
 	answer := object{"error": names[code], "reason": reason}

@@ -19,6 +19,8 @@ import (
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/service/auth"
+	"github.com/balsa-broker/balsa/service/gateway"
+	"github.com/balsa-broker/balsa/service/gateway/gatewaytest"
 	"github.com/balsa-broker/balsa/service/queue"
 )
 
@@ -60,8 +62,9 @@ func startQueues(t *testing.T, queues *queue.Service, guard *auth.Guard, level i
 		Name: "127.0.0.1:4000 -> 127.0.0.1:5672", Node: "balsa@1", VHost: "/", User: "guest", ClientProperties: map[string]any{"connection_name": "mine"},
 		Channels: 1, ChannelDetails: []Channel{{Number: 1, Consumers: 2, Consuming: []Consumer{{Tag: "a", Queue: "q", Prefetch: 5}, {Tag: "b", Queue: "orders"}}}},
 	}}
-	server := httptest.NewServer(New(Options{
-		Node: n, Queues: queues, Version: "test", Guard: guard,
+	handler, err := New(Options{
+		Node: n, Queues: queues, Version: "test",
+		Gateway:     gatewaytest.New(gateway.Options{Guard: guard, Queues: queues}),
 		Listeners:   func() []Listener { return []Listener{{"amqp", "127.0.0.1", 5672}} },
 		Connections: func() []Connection { return clients },
 		Close: func(name, _ string) bool {
@@ -73,7 +76,9 @@ func startQueues(t *testing.T, queues *queue.Service, guard *auth.Guard, level i
 			t.Error("there is no other broker to ask")
 			return api.Client{}
 		},
-	}))
+	})
+	testkit.Must(t, err)
+	server := httptest.NewServer(handler)
 	t.Cleanup(server.Close)
 	return server, n
 }

@@ -254,9 +254,9 @@ func (a *handlers) addBinding(ctx context.Context, b *binding) error {
 	if err := wire.CheckShort("the routing key", b.Key); err != nil {
 		return err
 	}
-	return a.Queues.Bind(ctx, queue.Binding{
+	return sessionOf(ctx).Bind(ctx, queue.Binding{
 		VHost: b.VHost, Source: b.Source, Target: b.Target, ToExchange: b.TargetType == "exchange", Key: b.Key, Arguments: table(b.Arguments),
-	}, "")
+	})
 }
 
 func (a *handlers) unbind(r *http.Request) (any, error) {
@@ -267,8 +267,8 @@ func (a *handlers) unbind(r *http.Request) (any, error) {
 	if b.stored == nil {
 		return nil, badRequest("queues cannot be unbound from the default exchange")
 	}
-	return noBody, a.Queues.Unbind(r.Context(), queue.Binding{
+	return noBody, sessionOf(r.Context()).Unbind(r.Context(), queue.Binding{
 		VHost: b.VHost, Source: b.Source, Target: b.Target, ToExchange: b.TargetType == "exchange", Key: b.Key,
 		Arguments: storedArguments(b.stored.Arguments),
-	}, "")
+	})
 }

@@ -67,9 +67,6 @@ func (a *handlers) putExchange(r *http.Request) (any, error) {
 	if err := decodeBody(r, &d); err != nil {
 		return nil, err
 	}
-	if err := a.authorizeDeclare(r, &d); err != nil {
-		return nil, err
-	}
 	var missing error
 	d.VHost, d.Name, _, missing = a.exchangeOf(r)
 	if err := a.declareExchange(r.Context(), &d); err != nil {
@@ -80,7 +77,7 @@ func (a *handlers) putExchange(r *http.Request) (any, error) {
 
 func (a *handlers) declareExchange(ctx context.Context, d *declaration) error {
 	auditSettings(ctx, object{"type": d.Type, "arguments": d.Arguments})
-	return a.Queues.DeclareExchange(ctx, queue.Exchange{
+	return sessionOf(ctx).DeclareExchange(ctx, queue.Exchange{
 		VHost: d.VHost, Name: d.Name, Type: d.Type, Durable: d.isDurable(), AutoDelete: bool(d.AutoDelete), Internal: bool(d.Internal), Arguments: table(d.Arguments),
 	})
 }
@@ -88,7 +85,7 @@ func (a *handlers) declareExchange(ctx context.Context, d *declaration) error {
 func (a *handlers) deleteExchange(r *http.Request) (any, error) {
 	vhost, name, _, err := a.exchangeOf(r)
 	if err == nil {
-		err = a.Queues.DeleteExchange(r.Context(), vhost, name, r.URL.Query().Get("if-unused") == "true")
+		err = sessionOf(r.Context()).DeleteExchange(r.Context(), vhost, name, r.URL.Query().Get("if-unused") == "true")
 	}
 	return noBody, err
 }

@@ -32,7 +32,7 @@ func (a *handlers) search(r *http.Request, trace bool, limit int64) (any, error)
 		return nil, err
 	}
 	o.VHost, o.Queue, o.Trace = pathValue(r, "vhost"), pathValue(r, "name"), trace
-	found, err := a.Queues.Find(r.Context(), o)
+	found, err := sessionOf(r.Context()).Find(r.Context(), requestName(r), o)
 	if err != nil {
 		return nil, err
 	}

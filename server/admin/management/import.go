@@ -100,6 +100,7 @@ type importer struct {
 
 // run imports all parts, and fills in the report.
 func (i *importer) run() error {
+	sessionOf(i.r.Context()).Administer()
 	if err := i.ownVHost(); err != nil {
 		return err
 	}

@@ -46,6 +46,9 @@ func (a *API) Load(ctx context.Context, d Definitions) (*ImportReport, error) {
 	if err != nil {
 		return nil, err
 	}
+	r, session := a.handlers.openSession(r)
+	defer session.Close()
+
 	i := &importer{a: a.handlers, r: r, parts: maps.Clone(d), atStartup: true}
 	maps.DeleteFunc(i.parts, func(name string, _ json.RawMessage) bool { return d.IsComment(name) })
 	if err := i.run(); err != nil {

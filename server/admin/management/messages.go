@@ -16,6 +16,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/service/auth"
 	"github.com/balsa-broker/balsa/service/queue"
 	"github.com/balsa-broker/balsa/service/queue/message"
 )
@@ -43,8 +44,8 @@ func (p *properties) UnmarshalJSON(b []byte) error {
 	return decodeObject(b, (*plain)(p))
 }
 
-// encode returns the AMQP property list of a message that user publishes. It applies the same checks as basic.publish.
-func (p *properties) encode(user string) ([]byte, error) {
+// encode returns the AMQP property list of a message. It applies the same checks as basic.publish.
+func (p *properties) encode() ([]byte, error) {
 	w := wire.Properties{
 		ContentType: p.ContentType, ContentEncoding: p.ContentEncoding, Headers: table(p.Headers), DeliveryMode: p.DeliveryMode, Priority: p.Priority,
 		CorrelationID: p.CorrelationID, ReplyTo: p.ReplyTo, Expiration: p.Expiration, MessageID: p.MessageID, Type: p.Type, UserID: p.UserID, AppID: p.AppID,
@@ -60,7 +61,7 @@ func (p *properties) encode(user string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return encoded, message.CheckPublished(&scanned, user, false)
+	return encoded, message.CheckPublished(&scanned, false)
 }
 
 func describeProperties(b []byte) (*properties, error) {
@@ -76,13 +77,6 @@ func describeProperties(b []byte) (*properties, error) {
 		p.Timestamp = w.Timestamp.Unix()
 	}
 	return p, nil
-}
-
-// claimedUser returns the name that the client may put in the user_id property of a message. Without authentication
-// this is whatever name the client sends, as on an AMQP listener without SASL.
-func claimedUser(r *http.Request) string {
-	name, _, _ := r.BasicAuth()
-	return cmp.Or(userOf(r), name, "guest")
 }
 
 // confirm receives the publisher confirm for one message.
@@ -107,10 +101,7 @@ func (a *handlers) publish(r *http.Request) (any, error) {
 	if err := wire.CheckShort("the routing key", body.Key); err != nil {
 		return nil, err
 	}
-	properties, err := body.Properties.encode(claimedUser(r))
-	if err == nil {
-		err = a.authorizePublish(r, vhost, &message.Message{Exchange: exchange, RoutingKey: body.Key, Properties: properties})
-	}
+	properties, err := body.Properties.encode()
 	if err != nil {
 		return nil, err
 	}
@@ -125,11 +116,13 @@ func (a *handlers) publish(r *http.Request) (any, error) {
 	} else if body.Encoding != "string" && body.Encoding != "" {
 		return nil, badRequest("payload_encoding must be string or base64")
 	}
-	if a.Queues.Memory.Publishes.Await(r.Context()) != nil {
+
+	m := &message.Message{Exchange: exchange, RoutingKey: body.Key, Properties: properties, Body: payload}
+	stored := make(confirm, 1)
+	routed, err := sessionOf(r.Context()).Writer(requestName(r)).Publish(r.Context(), vhost, m, stored, 1)
+	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
 		return nil, unavailable("the message was not stored: the broker's memory is full of earlier messages")
 	}
-	stored := make(confirm, 1)
-	routed, err := a.Queues.Publish(vhost, &message.Message{Exchange: exchange, RoutingKey: body.Key, Properties: properties, Body: payload}, stored, 1)
 	if err == nil && routed {
 		select {
 		case err = <-stored:
@@ -157,7 +150,7 @@ const (
 // returns false if it gives up.
 func (a *handlers) reserveResponse(r *http.Request) bool {
 	const size = 4 * maxGetBytes // the bodies, their base64 and the JSON
-	pool := &a.Queues.Memory.Responses
+	pool := &a.Gateway.Memory().Responses
 	ctx, cancel := context.WithTimeout(r.Context(), responseWait)
 	defer cancel()
 	if pool.Acquire(ctx, size) != nil {
@@ -187,14 +180,17 @@ func (a *handlers) getMessages(r *http.Request) (any, error) {
 	if err != nil || count < 0 || count > maxGet || !known || !slices.Contains([]string{"auto", "base64"}, body.Encoding) {
 		return nil, badRequest("count must be a number up to 10000, ackmode a mode such as ack_requeue_true, and encoding auto or base64")
 	}
-	ctx := queue.WithClient(r.Context(), api.ConsumerInfo{Connection: r.RemoteAddr, Label: "management API", User: userOf(r)})
+
+	session := sessionOf(r.Context())
 	list, taken := []object{}, 0
 	for range count {
-		if taken >= maxGetBytes {
+		if taken >= maxGetBytes || (len(list) > 0 && session.ReadPause() > 0) {
 			break
 		}
-		d, consumer, left, err := a.Queues.Get(ctx, pathValue(r, "vhost"), pathValue(r, "name"), "")
-		if err != nil {
+
+		// After a later error, the client must still get the messages that this request removes.
+		d, consumer, left, err := session.Get(r.Context(), requestName(r), pathValue(r, "vhost"), pathValue(r, "name"))
+		if err != nil && len(list) == 0 {
 			return nil, err
 		}
 		if d == nil {
@@ -267,14 +263,11 @@ func (a *handlers) peek(r *http.Request) (any, error) {
 		if !ok {
 			return nil, unavailable("the queue has no leader at the moment")
 		}
-		piece := []api.Peeked{}
+		var piece []api.Peeked
 		if l.Node == a.Node.Self() {
-			piece, err = a.peekHere(t, int32(i), left)
+			piece, err = peekHere(r, t, int32(i), left)
 		} else {
-			err = a.Peer(l.Node).Get(r.Context(), fmt.Sprintf("%s/%s/%d?count=%d", LocalQueues, t.Name, i, left), &piece)
-			if _, refused := errors.AsType[*api.Error](err); refused {
-				err = unavailable("the queue has another leader now; try again")
-			}
+			piece, err = a.peekAt(r, l.Node, fmt.Sprintf("%s/%s/%d?count=%d", LocalQueues, t.Name, i, left))
 		}
 		if err != nil {
 			return nil, err
@@ -284,6 +277,22 @@ func (a *handlers) peek(r *http.Request) (any, error) {
 		}
 	}
 	return list, nil
+}
+
+// peekAt reads a path of peekOwn at another broker, which does not know the client.
+func (a *handlers) peekAt(r *http.Request, broker int32, path string) (list []api.Peeked, err error) {
+	right := auth.OnQueue(consume, pathValue(r, "vhost"), pathValue(r, "name"))
+	err = sessionOf(r.Context()).Read(r.Context(), requestName(r), right, func() (bytes int, err error) {
+		err = a.Peer(broker).Get(r.Context(), path, &list)
+		for _, m := range list {
+			bytes += len(m.Properties) + len(m.Body)
+		}
+		return bytes, err
+	})
+	if _, refused := errors.AsType[*api.Error](err); refused {
+		err = unavailable("the queue has another leader now; try again")
+	}
+	return list, err
 }
 
 // peekOwn serves another broker's peek at a partition that this broker leads.
@@ -297,11 +306,11 @@ func (a *handlers) peekOwn(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return a.peekHere(t, int32(partition), n)
+	return peekHere(r, t, int32(partition), n)
 }
 
-func (a *handlers) peekHere(t *meta.Topic, partition int32, limit int) ([]api.Peeked, error) {
-	found, led, err := a.Queues.Peek(meta.PartitionKey{Topic: t.ID, Partition: partition}, limit)
+func peekHere(r *http.Request, t *meta.Topic, partition int32, limit int) ([]api.Peeked, error) {
+	found, led, err := sessionOf(r.Context()).Peek(r.Context(), requestName(r), t, partition, limit)
 	if err == nil && !led {
 		err = unavailable("the queue has another leader now; try again")
 	}

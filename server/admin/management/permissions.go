@@ -173,7 +173,7 @@ func (a *handlers) deleteVHostWithPermissions(r *http.Request, vhost string) err
 		c.setFences(vhost, p.Name, nil)
 	}
 	clear(c.records) // the records are deleted together with the virtual host
-	if err := a.Queues.DeleteVHost(r.Context(), vhost); err != nil {
+	if err := sessionOf(r.Context()).DeleteVHost(r.Context(), vhost); err != nil {
 		return err
 	}
 	if err := a.commit(r, c); err != nil {

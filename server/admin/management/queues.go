@@ -105,9 +105,6 @@ func (a *handlers) putQueue(r *http.Request) (any, error) {
 	if err := decodeBody(r, &d); err != nil {
 		return nil, err
 	}
-	if err := a.authorizeDeclare(r, &d); err != nil {
-		return nil, err
-	}
 	if _, err := a.vhostOf(r); err != nil {
 		return nil, err
 	}
@@ -122,7 +119,7 @@ func (a *handlers) putQueue(r *http.Request) (any, error) {
 func (a *handlers) declareQueue(ctx context.Context, d *declaration) error {
 	d.Arguments.normalizeNumbers()
 	auditSettings(ctx, d.Arguments)
-	_, err := a.Queues.DeclareQueue(ctx, queue.Declare{
+	_, err := sessionOf(ctx).DeclareQueue(ctx, queue.Declare{
 		VHost: d.VHost, Name: d.Name, Durable: d.isDurable(), AutoDelete: bool(d.AutoDelete), Arguments: table(d.Arguments),
 	})
 	return err
@@ -134,7 +131,8 @@ func (a *handlers) deleteQueue(r *http.Request) (any, error) {
 		return nil, err
 	}
 	query := r.URL.Query()
-	messages, err := a.Queues.DeleteQueue(r.Context(), pathValue(r, "vhost"), pathValue(r, "name"), "", query.Get("if-unused") == "true", query.Get("if-empty") == "true")
+	messages, err := sessionOf(r.Context()).DeleteQueue(r.Context(), pathValue(r, "vhost"), pathValue(r, "name"),
+		query.Get("if-unused") == "true", query.Get("if-empty") == "true")
 	if !t.HasLedger() { // deleting a stream does not count its records
 		return noBody, err
 	}
@@ -159,19 +157,13 @@ func (a *handlers) cancelDelayed(r *http.Request) (any, error) {
 	if _, err := a.vhostOf(r); err != nil {
 		return nil, err
 	}
-	// The Read permission is enough for a queue, because consumers of a queue can remove messages anyway. A stream also
-	// needs the Delete permission.
-	if q, ok := a.Queues.Queue(pathValue(r, "vhost"), pathValue(r, "name")); ok && !q.Topic.HasLedger() {
-		if err := a.authorize(r, on(remove, "name")(r)...); err != nil {
-			return nil, err
-		}
-	}
-	removed, err := a.Queues.CancelDelayed(r.Context(), pathValue(r, "vhost"), pathValue(r, "name"), int32(partition), offset, id)
+	ctx, vhost, name := r.Context(), pathValue(r, "vhost"), pathValue(r, "name")
+	removed, err := sessionOf(ctx).CancelDelayed(ctx, vhost, name, int32(partition), offset, id)
 	return object{"cancelled": removed}, err
 }
 
 func (a *handlers) purgeQueue(r *http.Request) (any, error) {
-	messages, err := a.Queues.PurgeQueue(r.Context(), pathValue(r, "vhost"), pathValue(r, "name"), "")
+	messages, err := sessionOf(r.Context()).PurgeQueue(r.Context(), pathValue(r, "vhost"), pathValue(r, "name"))
 	return removed(r, messages), err
 }
 

@@ -8,7 +8,6 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/server/rocketmq/records"
-	"github.com/balsa-broker/balsa/service/auth"
 	"github.com/balsa-broker/balsa/service/queue"
 )
 
@@ -31,19 +30,13 @@ func (a *handlers) redrive(r *http.Request) (any, error) {
 		Selection: queue.Selection{MessageIDs: body.MessageIDs, Condition: body.Where},
 		RocketMQ:  records.WithoutRetries,
 	}
-	o.MayWrite = func(name string) bool { return a.authorize(r, auth.OnQueue(write, o.VHost, name)) == nil }
 	if body.Count != nil {
 		o.Count = *body.Count
-	}
-	if o.To != "" {
-		if err := a.authorize(r, auth.OnQueue(write, o.VHost, o.To)); err != nil {
-			return nil, err
-		}
 	}
 	if _, err := a.queueOf(r); err != nil {
 		return nil, err
 	}
-	done, err := a.Queues.Redrive(r.Context(), o)
+	done, err := sessionOf(r.Context()).Redrive(r.Context(), requestName(r), o)
 	if err == nil && !o.DryRun && done.Moved > 0 {
 		a.Logger.Info("Redrove dead-lettered messages", "vhost", o.VHost, "queue", o.Queue, "messages", done.Moved, "user", userOf(r))
 	}

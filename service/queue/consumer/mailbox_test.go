@@ -28,7 +28,8 @@ func testDirectReply(t *testing.T) {
 	}
 	box := consumer.(*Mailbox)
 	answer := func(from *Broker, to string, heard *Confirms, i int) bool {
-		routed, err := from.Publish("/", &message.Message{RoutingKey: to, Body: fmt.Append(nil, i)}, heard, uint64(i))
+		m := &message.Message{RoutingKey: to, Body: fmt.Append(nil, i)}
+		routed, err := from.Route("/", m, nil, heard, uint64(i))
 		if err != nil {
 			t.Fatal(err)
 		}

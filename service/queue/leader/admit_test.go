@@ -26,7 +26,7 @@ func prioritized(t *testing.T, s *Service, queue string, priorities ...uint8) {
 	for i, p := range priorities {
 		properties := wire.Properties{Priority: p}
 		m := message.Message{RoutingKey: queue, Properties: properties.Append(nil), Body: fmt.Appendf(nil, "%d.%d", p, i)}
-		if routed, err := s.Publish("/", &m, &heard, uint64(i)); !routed || err != nil {
+		if routed, err := s.Route("/", &m, nil, &heard, uint64(i)); !routed || err != nil {
 			t.Fatal(routed, err)
 		}
 	}

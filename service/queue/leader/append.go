@@ -14,6 +14,7 @@ import (
 	"github.com/balsa-broker/balsa/service/queue/ledger"
 	"github.com/balsa-broker/balsa/service/queue/options"
 	"github.com/balsa-broker/balsa/service/queue/rpc"
+	"github.com/balsa-broker/balsa/service/queue/rules"
 )
 
 // serveAppend answers a producer's request, which package rpc describes. A large request that finds no room is refused
@@ -120,12 +121,21 @@ func (s *Leaders) appendBatch(
 	ctx context.Context, key meta.PartitionKey, batch record.Batch,
 ) (rpc.AppendOutcome, int64) {
 	part, ok := s.Node.Partition(key.Topic, key.Partition)
-	if !ok || s.Node.Image().TopicByID(key.Topic).HoldsRegistry() { // the sender's metadata has the reason
+	topic := s.Node.Image().TopicByID(key.Topic)
+	if !ok || topic.HoldsRegistry() { // the sender's metadata has the reason
 		return rpc.AppendNotStored, -1
 	}
+
+	// Give the batch the form in which the topic stores it. The publishers did not choose the batch's size, so it stays
+	// uncompressed if the codec would expand it beyond the limit.
 	settings := part.Config()
 	if !s.acceptsSize(key.Topic, len(batch), settings.MaxMessageBytes) {
 		return rpc.AppendTooLarge, -1
+	}
+	if !topic.InMemory() {
+		if compressed, err := rules.Compress(batch, &settings); err == nil {
+			batch = compressed
+		}
 	}
 	if settings.LogAppendTime {
 		now, err := s.StartTime(ctx) // messages expire by the cluster's clock
@@ -134,6 +144,8 @@ func (s *Leaders) appendBatch(
 		}
 		batch.SetLogAppendTime(now.UnixMilli())
 	}
+
+	// Append it, and tell the producer whether it may, or must, try again.
 	timeout := rpc.AttemptTimeout
 	if d, ok := ctx.Deadline(); ok {
 		timeout = max(time.Until(d), time.Millisecond)

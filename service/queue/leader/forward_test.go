@@ -67,7 +67,8 @@ func testFullHalfQueueTakesDecisions(t *testing.T) {
 	sendHalf(t, s, "a", "first")
 	LeadershipNamed(t, s, "tx").AwaitAdmitted(t.Context())
 	heard, p := make(ConfirmChan, 1), wire.Properties{Headers: fieldtable.Table{message.HeaderHalfID: "b"}}
-	if _, err := s.Publish("/", &message.Message{RoutingKey: "tx", Properties: p.Append(nil)}, heard, 0); err != nil {
+	m := &message.Message{RoutingKey: "tx", Properties: p.Append(nil)}
+	if _, err := s.Route("/", m, nil, heard, 0); err != nil {
 		t.Fatal(err)
 	}
 	if <-heard == nil {

@@ -200,7 +200,8 @@ func TestRuleQ20StoredDecisionCounts(t *testing.T) {
 	var heard Confirms
 	other := wire.Properties{Headers: fieldtable.Table{message.HeaderHalfID: "other", message.HeaderHalfDecision: message.Commit}}
 	for range leader.ExamineAtOnce {
-		if _, err := s.Publish("/", &message.Message{RoutingKey: "tx", Properties: other.Append(nil)}, &heard, 0); err != nil {
+		m := &message.Message{RoutingKey: "tx", Properties: other.Append(nil)}
+		if _, err := s.Route("/", m, nil, &heard, 0); err != nil {
 			t.Fatal(err)
 		}
 	}

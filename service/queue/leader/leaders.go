@@ -19,6 +19,7 @@ import (
 	"github.com/balsa-broker/balsa/service/queue/host"
 	"github.com/balsa-broker/balsa/service/queue/message"
 	"github.com/balsa-broker/balsa/service/queue/router"
+	"github.com/balsa-broker/balsa/service/queue/rules"
 	"github.com/balsa-broker/balsa/service/queue/topology"
 )
 
@@ -28,8 +29,8 @@ type Publisher interface {
 	Route(vhost string, m *message.Message, without func(queue string) bool, c message.Confirmer, tag uint64) (bool,
 		error)
 	Send(to []router.Target, m *message.Message, c message.Confirmer, tag uint64)
-	Enqueue(key meta.PartitionKey, recordKey []byte, m *message.Message, c message.Confirmer, tag uint64)
-	CheckSchemas(ctx context.Context, to []router.Target, m *message.Message) error
+	SendToPartition(t *meta.Topic, partition int32, key []byte, m *message.Message, c message.Confirmer)
+	Check(ctx context.Context, to *router.Target, m *message.Message, exempt rules.Exemptions) error
 }
 
 // Counters are the metrics of the queues that this broker has led since it started.

@@ -209,7 +209,8 @@ func testRejectPublish(t *testing.T) {
 		DeclareWithDLQ(t, s, name, fieldtable.Table{limit: int32(2), "x-overflow": "reject-publish-dlx"})
 		publish := func(body string) error {
 			var heard Confirms
-			if _, err := s.Publish("/", &message.Message{RoutingKey: name, Body: []byte(body)}, &heard, 0); err != nil {
+			m := &message.Message{RoutingKey: name, Body: []byte(body)}
+			if _, err := s.Route("/", m, nil, &heard, 0); err != nil {
 				t.Fatal(err)
 			}
 			testkit.Until(t, "an answer", func() bool { return heard.Count() == 1 })
@@ -278,7 +279,7 @@ func testDeadLettersSurviveLeaders(t *testing.T) {
 	for i := range count {
 		m := message.Message{RoutingKey: "work", Body: fmt.Appendf(nil, "%d", i)}
 		var heard Confirms
-		if _, err := brokers[1].Publish("/", &m, &heard, 0); err != nil {
+		if _, err := brokers[1].Route("/", &m, nil, &heard, 0); err != nil {
 			t.Fatal(err)
 		}
 		if i == count/2 {

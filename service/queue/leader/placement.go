@@ -27,7 +27,7 @@ func (s *Leaders) sendForwarded(to []router.Target, key []byte, m *message.Messa
 		return
 	}
 	if partition, ok := m.TargetPartition(); ok && int(partition) < len(t.Partitions) {
-		s.publisher.Enqueue(meta.PartitionKey{Topic: t.ID, Partition: partition}, key, m.Placed(), c, 0)
+		s.publisher.SendToPartition(t, partition, key, m.Placed(), c)
 		return
 	}
 	s.publisher.Send(to, m.Placed(), c, 0)

@@ -67,7 +67,7 @@ func TestRuleR10OnlyBrokersChooseTheTopic(t *testing.T) {
 			RoutingKey: queue, Properties: properties.Append(nil), Body: []byte(body),
 			FromBroker: fromBroker,
 		}
-		_, err := s.Publish("/", m, heard, 0)
+		_, err := s.Route("/", m, nil, heard, 0)
 		testkit.Must(t, err)
 		return <-heard
 	}

@@ -140,7 +140,8 @@ func testMaxDelayed(t *testing.T) {
 	late := wire.Properties{Headers: fieldtable.Table{message.HeaderDelay: Never}}
 	outcomes := make(chan error, 1)
 	for _, want := range []error{nil, nil, rpc.ErrQueueFull} {
-		if _, err := s.Publish("/", &message.Message{RoutingKey: "jobs", Properties: late.Append(nil)}, ConfirmChan(outcomes), 0); err != nil {
+		m := &message.Message{RoutingKey: "jobs", Properties: late.Append(nil)}
+		if _, err := s.Route("/", m, nil, ConfirmChan(outcomes), 0); err != nil {
 			t.Fatal(err)
 		}
 		if err := <-outcomes; err != want { //nolint:errorlint // nil is wanted, too

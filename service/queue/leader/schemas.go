@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/service/queue/message"
-	"github.com/balsa-broker/balsa/service/queue/refusal"
 	"github.com/balsa-broker/balsa/service/queue/router"
+	"github.com/balsa-broker/balsa/service/schema/validate"
 )
 
 // A queue waits for the schema registry, so that its messages keep their order. If the registry does not respond within
@@ -31,17 +31,25 @@ func (l *Leadership) checkForwarded(to []router.Target, m *message.Message) erro
 	if paused {
 		cancel()
 	}
-	err := l.s.publisher.CheckSchemas(ctx, to, m)
-	if e, ok := errors.AsType[*refusal.Error](err); ok && e.Kind != refusal.Unavailable {
-		if !l.republisher.warnedOfSchema.Swap(true) {
-			l.s.Log.Warn("A message is dead-lettered instead of forwarded", "queue", l.name().Name, "err", err)
+
+	// A target that refuses the message for another reason has not validated it, and waits for the next attempt.
+	for i := range to {
+		err := l.s.publisher.Check(ctx, &to[i], m, 0)
+		if _, rejected := errors.AsType[*validate.Rejection](err); rejected {
+			if !l.republisher.warnedOfSchema.Swap(true) {
+				l.s.Log.Warn("A message is dead-lettered instead of forwarded", "queue", l.name().Name, "err", err)
+			}
+			return errors.Join(errNoTarget, err)
 		}
-		return errors.Join(errNoTarget, err)
+		if errors.Is(err, validate.ErrUnavailable) {
+			if !paused {
+				l.republisher.registryFailed.Store(new(time.Now()))
+			}
+			return err
+		}
+		to[i].Refused = err
 	}
-	if err != nil && !paused {
-		l.republisher.registryFailed.Store(new(time.Now()))
-	}
-	return err
+	return nil
 }
 
 func holdsRegistry(t router.Target) bool { return t.Topic.HoldsRegistry() }

@@ -14,6 +14,7 @@ const (
 	flagHeaders    = 0x8000 >> wire.Headers
 	flagPriority   = 0x8000 >> wire.Priority
 	flagExpiration = 0x8000 >> wire.Expiration
+	flagUserID     = 0x8000 >> wire.UserID
 	flagTimestamp  = 0x8000 >> wire.Timestamp
 )
 

@@ -98,6 +98,14 @@ func (m *Message) Priority() uint8 {
 	return p[wire.Priority][0]
 }
 
+// UserID returns the property user_id, or nil if the message has none.
+func (m *Message) UserID() []byte {
+	if len(m.Properties) < 2 || binary.BigEndian.Uint16(m.Properties)&flagUserID == 0 {
+		return nil
+	}
+	return Property(m.Properties, "user_id")
+}
+
 // Names of record headers.
 const (
 	headerAMQP       = "amqp"
@@ -116,13 +124,9 @@ const maxName = 255
 // ReplyTo is the pseudo-queue from which a client consumes direct replies.
 const ReplyTo = "amq.rabbitmq.reply-to"
 
-// CheckPublished checks the properties of a message that a client publishes, over AMQP or over HTTP. The argument
-// `user` is the client's login name, and hasMailbox says whether the client consumes direct replies. CheckPublished
-// does not allocate.
-func CheckPublished(p *wire.Scanned, user string, hasMailbox bool) error {
-	if claimed := p[wire.UserID]; claimed != nil && string(claimed) != user {
-		return wire.Errorf(wire.PreconditionFailed, "user_id property set to '%s' but authenticated user was '%s'", claimed, user)
-	}
+// CheckPublished checks the syntax of the properties that a client has sent over AMQP or HTTP. The argument hasMailbox
+// says whether the client consumes direct replies. CheckPublished does not allocate.
+func CheckPublished(p *wire.Scanned, hasMailbox bool) error {
 	if e := p[wire.Expiration]; e != nil && !ValidExpiration(e) {
 		return wire.Errorf(wire.PreconditionFailed, "invalid expiration '%s': it must be a number of milliseconds, up to ten years", e)
 	}
@@ -136,7 +140,7 @@ func CheckPublished(p *wire.Scanned, user string, hasMailbox bool) error {
 // goroutine, even before Publish returns.
 type Confirmer interface {
 	// Confirmed reports each message once, by the tag that was passed to Publish. err is nil if every target has
-	// committed the message. tags is valid only during the call.
+	// committed the message. tags is valid only during the call, which may overwrite it.
 	Confirmed(tags []uint64, err error)
 }
 

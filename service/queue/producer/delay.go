@@ -34,7 +34,7 @@ func (s *Producers) applyDelays(vhost string, m *message.Message, to []router.Ta
 			}
 			versions[x] = version
 		}
-		if version == nil {
+		if version == nil || to[i].Refused != nil {
 			continue
 		}
 		if err := s.Node.Image().NeedsLevel(meta.PrioritiesLevel, "delayed messages"); err != nil {
@@ -63,7 +63,7 @@ func (s *Producers) delayDeadLetter(vhost string, m *message.Message, to []route
 	}
 	version := m.Delay(now + delay)
 	for i := range to {
-		if !to[i].Delays {
+		if !to[i].Delays || to[i].Refused != nil {
 			continue
 		}
 		held := []router.Target{to[i]}

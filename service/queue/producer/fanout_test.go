@@ -44,7 +44,7 @@ func TestRuleQ7SharedAndSingleMessagesKeepTheirOrder(t *testing.T) {
 				targets = names[i%5 : i%5+1]
 				m.Exchange, m.RoutingKey = "", targets[0]
 			}
-			_, err := s.Publish("/", m, &heard, uint64(i))
+			_, err := s.Route("/", m, nil, &heard, uint64(i))
 			testkit.Must(t, err)
 			for _, name := range targets {
 				want[name] = append(want[name], string(m.Body))
@@ -97,7 +97,7 @@ func TestFullQueuesRefuseTheirCopyOfASharedMessage(t *testing.T) {
 	const count = 10
 	var heard Confirms
 	for i := range uint64(count) {
-		_, err := s.Publish("/", &message.Message{Exchange: "amq.fanout", Body: []byte("m")}, &heard, i)
+		_, err := s.Route("/", &message.Message{Exchange: "amq.fanout", Body: []byte("m")}, nil, &heard, i)
 		testkit.Must(t, err)
 	}
 	testkit.Until(t, "all are answered", func() bool { return heard.Count() == count })

@@ -53,6 +53,7 @@ func (s *Producers) Maintain() {
 	}
 }
 
+// Enqueue copies a message that has passed the topic's rules into the next batch of a partition.
 func (s *Producers) Enqueue(
 	key meta.PartitionKey, recordKey []byte, m *message.Message, c message.Confirmer, tag uint64,
 ) {
@@ -152,9 +153,12 @@ func (s *Producers) Unconfirmed() (messages int64, longest time.Duration) {
 // Store appends a batch that has no producer ID to a partition, whose leader may be any broker. It returns when the
 // batch is committed. After an error, the batch may still have been stored.
 func (s *Producers) Store(ctx context.Context, key meta.PartitionKey, batch record.Batch) error {
-	if t := s.Node.Image().TopicByID(key.Topic); t != nil && t.Queue.RefusesClients() {
-		return refusal.BrokerOnly(t.Queue.Name)
+	if t := s.Node.Image().TopicByID(key.Topic); t != nil {
+		if err := s.checkBatch(t, batch); err != nil {
+			return err
+		}
 	}
+
 	for pause := host.Backoff(); ctx.Err() == nil; {
 		// Raft may keep the bytes of a request, so each attempt builds a new request.
 		answer, err := s.rpc.Ask(ctx, clusterwire.KindAppend, append(rpc.Request(key, 0), batch...), rpc.Retry)

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"slices"
-	"sync"
 	"sync/atomic"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
@@ -13,95 +12,68 @@ import (
 	"github.com/balsa-broker/balsa/service/queue/refusal"
 	"github.com/balsa-broker/balsa/service/queue/router"
 	"github.com/balsa-broker/balsa/service/queue/rpc"
+	"github.com/balsa-broker/balsa/service/queue/rules"
 )
 
-// Publish routes a message to queues and streams, and later reports the outcome to c. If the message is unroutable or
-// there is an error, c is not called. The message is copied. Messages from one goroutine keep their order in each
-// partition. Publish waits while the broker has no metadata lease.
-func (s *Producers) Publish(
-	vhost string, m *message.Message, c message.Confirmer, tag uint64,
-) (routed bool, err error) {
-	if err := s.AwaitLease(s.Ctx); err != nil {
-		return false, err
+// Targets routes a message, and appends its queues and streams to an empty list. A direct reply has none.
+func (s *Producers) Targets(vhost string, m *message.Message, to []router.Target) ([]router.Target, error) {
+	if _, isReply := replyBroker(m); isReply {
+		return to, nil
 	}
-	return s.Route(vhost, m, nil, c, tag)
-}
 
-// Route is like Publish, but does not wait for the metadata lease. If the function `without` is not nil, Route skips
-// the queues for which it returns true.
-func (s *Producers) Route(
-	vhost string, m *message.Message, without func(queue string) bool, c message.Confirmer, tag uint64,
-) (routed bool, err error) {
-	if err := s.checkSize(m); err != nil {
-		return false, err
-	}
-	if id, ok := rpc.MailboxBroker(m.RoutingKey); ok && m.Exchange == "" {
-		known := s.Node.Image().Brokers[id] != nil
-		if known {
-			s.sendReply(id, m, c, tag)
-		}
-		return known, nil
-	}
-	list := targets.Get().(*[]router.Target)
-	to, err := (*list)[:0], error(nil)
-	defer func() {
-		clear(to) // a pooled list must not keep old metadata alive
-		*list = to
-		targets.Put(list)
-	}()
+	route := router.Route
 	if m.Letter {
-		to, err = router.RouteLetter(s.Node.Image(), vhost, m, to)
-	} else {
-		to, err = router.Route(s.Node.Image(), vhost, m, to)
+		route = router.RouteLetter
 	}
+	to, err := route(s.Node.Image(), vhost, m, to)
 	if err != nil {
-		return false, routingError(err, vhost, m.Exchange)
+		return to, routingError(err, vhost, m.Exchange)
 	}
-	to = slices.DeleteFunc(to, func(t router.Target) bool {
-		return s.OwnerStopped(t.Topic) || (m.Letter && t.Topic.HoldsRegistry()) ||
-			(without != nil && t.Topic.Queue != nil && without(t.Topic.Queue.Name))
-	})
-	if m, err = s.prepare(vhost, m, to); err != nil {
+	return slices.DeleteFunc(to, func(t router.Target) bool { return s.OwnerStopped(t.Topic) }), nil
+}
+
+// replyBroker returns the broker that has the mailbox for a direct reply, or false for any other message.
+func replyBroker(m *message.Message) (int32, bool) {
+	if m.Exchange != "" {
+		return 0, false
+	}
+	return rpc.MailboxBroker(m.RoutingKey)
+}
+
+// Dispatch stores a message that has passed the rules of its targets, and later reports the outcome to c. If the
+// message is unroutable or there is an error, c is not called. The message is copied. Messages from one goroutine keep
+// their order in each partition.
+func (s *Producers) Dispatch(
+	vhost string, to []router.Target, m *message.Message, c message.Confirmer, tag uint64,
+) (routed bool, err error) {
+	if err := s.checkSize(m); err != nil {
 		return false, err
 	}
-	s.Send(to, m, c, tag)
-	return len(to) > 0, nil
-}
 
-// PublishTo is like Route for a message with one known target. A nil key means that the record has none.
-func (s *Producers) PublishTo(t *meta.Topic, key []byte, m *message.Message, c message.Confirmer, tag uint64) error {
-	if err := s.checkSize(m); err != nil {
-		return err
-	}
-	vhost := meta.DefaultVHost
-	if t.Queue != nil {
-		vhost = t.Queue.VHost
-	}
-	to := []router.Target{{Topic: t, Key: string(key), Keyed: key != nil}}
-	m, err := s.prepare(vhost, m, to)
-	if err == nil {
-		s.Send(to, m, c, tag)
-	}
-	return err
-}
-
-// prepare checks a message against the rules of its targets, applies its delay headers to them, and validates
-// the message for half queues.
-func (s *Producers) prepare(vhost string, m *message.Message, to []router.Target) (*message.Message, error) {
-	if !m.Letter {
-		if err := s.checkTargets(to, m); err != nil {
-			return nil, err
+	// A direct reply is passed on without being stored.
+	if len(to) == 0 {
+		id, isReply := replyBroker(m)
+		if !isReply || s.Node.Image().Brokers[id] == nil {
+			return false, nil
 		}
+		s.sendReply(id, m, c, tag)
+		return true, nil
 	}
-	if len(to) > 0 && message.MayDelay(m.Properties) {
+
+	// Targets that hold the message back need their own version of it.
+	if message.MayDelay(m.Properties) {
 		if err := s.applyDelays(vhost, m, to); err != nil {
-			return nil, err
+			return false, err
 		}
 	}
 	if !m.Letter && slices.ContainsFunc(to, func(t router.Target) bool { return t.Topic.Queue.Half() }) {
-		return CheckHalf(m)
+		if m, err = CheckHalf(m); err != nil {
+			return false, err
+		}
 	}
-	return m, nil
+
+	s.distribute(to, m, c, tag)
+	return true, nil
 }
 
 // CheckHalf validates a message for a half queue. It returns a copy in which Undecided is set, unless the message is a
@@ -116,9 +88,9 @@ func CheckHalf(m *message.Message) (*message.Message, error) {
 	return &counted, nil
 }
 
-// Send chooses a partition in each target and hands the message to its producer. c is called once, when all targets
-// have answered (rule Q8).
-func (s *Producers) Send(to []router.Target, m *message.Message, c message.Confirmer, tag uint64) {
+// distribute chooses a partition in each target and hands the message to its producer. c is called once, when all
+// targets have answered (rule Q8).
+func (s *Producers) distribute(to []router.Target, m *message.Message, c message.Confirmer, tag uint64) {
 	var retried message.RetryConfirmer
 	many := len(to) >= fanoutTargets && s.Node.Image().Feature(meta.FeatureBalsa) >= meta.LightLevel
 	if len(to) > 1 {
@@ -142,6 +114,11 @@ func (s *Producers) Send(to []router.Target, m *message.Message, c message.Confi
 			}
 			c = wrapped
 		}
+		if t.Refused != nil {
+			c.Confirmed([]uint64{tag}, t.Refused)
+			continue
+		}
+
 		key := meta.PartitionKey{Topic: t.Topic.ID}
 		var recordKey []byte
 		if t.Keyed {
@@ -173,9 +150,6 @@ func forTarget(t *meta.Topic, m *message.Message) *message.Message {
 	waiting.Delayed = true
 	return &waiting
 }
-
-// targets pools the router's result lists, so that routing does not allocate.
-var targets = sync.Pool{New: func() any { return new([]router.Target) }}
 
 // StickyMessages is how many consecutive messages without a key go to the same partition, which keeps batches large.
 const StickyMessages = 64
@@ -214,8 +188,11 @@ type fanoutConfirmer struct {
 
 // Confirmed is called by the producer of each target.
 func (s *fanoutConfirmer) Confirmed(tags []uint64, err error) {
-	if err != nil {
-		s.err.Store(&err)
+	// Of several errors, keep one after which the message must not be dropped or reported as refused.
+	if errors.Is(err, rpc.ErrUnknownOutcome) || errors.Is(err, rules.ErrNoKey) {
+		s.err.Store(new(err))
+	} else if err != nil {
+		s.err.CompareAndSwap(nil, new(err))
 	}
 	if s.left.Add(-int32(len(tags))) > 0 {
 		return

@@ -60,7 +60,8 @@ func (c ConfirmChan) Confirmed(_ []uint64, err error) { c <- err }
 func SendOne(t *testing.T, s *queue.Service, exchange, key, body string, p wire.Properties) error {
 	t.Helper()
 	var heard Confirms
-	routed, err := s.Publish("/", &message.Message{Exchange: exchange, RoutingKey: key, Properties: p.Append(nil), Body: []byte(body)}, &heard, 0)
+	m := &message.Message{Exchange: exchange, RoutingKey: key, Properties: p.Append(nil), Body: []byte(body)}
+	routed, err := s.Route("/", m, nil, &heard, 0)
 	if err != nil {
 		return err
 	}
@@ -78,7 +79,7 @@ func PublishBodies(t *testing.T, s *queue.Service, name, expiration string, bodi
 	properties := wire.Properties{Expiration: expiration}
 	for i, body := range bodies {
 		m := message.Message{RoutingKey: name, Properties: properties.Append(nil), Body: []byte(body)}
-		if routed, err := s.Publish("/", &m, &heard, uint64(i)); !routed || err != nil {
+		if routed, err := s.Route("/", &m, nil, &heard, uint64(i)); !routed || err != nil {
 			t.Fatal(routed, err)
 		}
 	}
@@ -92,7 +93,8 @@ func PublishNumbered(t *testing.T, s *queue.Service, name string, first, last in
 	var heard Confirms
 	for i := first; i <= last; i++ {
 		p := wire.Properties{MessageID: strconv.Itoa(i), Headers: fieldtable.Table{"n": int64(i)}, Expiration: expiration}
-		if routed, err := s.Publish("/", &message.Message{RoutingKey: name, Properties: p.Append(nil), Body: []byte(p.MessageID)}, &heard, uint64(i)); !routed || err != nil {
+		m := &message.Message{RoutingKey: name, Properties: p.Append(nil), Body: []byte(p.MessageID)}
+		if routed, err := s.Route("/", m, nil, &heard, uint64(i)); !routed || err != nil {
 			t.Fatal(routed, err)
 		}
 	}

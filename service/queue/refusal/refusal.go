@@ -1,5 +1,5 @@
-// Package refusal defines the errors with which the queue engine refuses a request. Each front end maps their kinds to
-// the codes of its own protocol.
+// Package refusal defines the errors with which the gateway and the queue engine refuse a request. Their kinds are a
+// closed list, which each front end maps to the codes of its own protocol.
 package refusal
 
 import (
@@ -25,14 +25,50 @@ const (
 	Unavailable Kind = 541 // a leader or the controller does not answer, or storage has failed
 )
 
+// These kinds arise on the client's own broker. They are never sent to another one, which may not know them.
+const (
+	Denied      Kind = 1001 + iota // the client lacks a permission
+	ReadOnly                       // a mirror writes the topic
+	BrokersOnly                    // only brokers write the topic
+	TooLarge                       // the message exceeds the topic's size limit
+	Full                           // the queue is at one of its limits
+	Throttled                      // the client is over a quota, and its protocol cannot wait for long enough
+	Uncertain                      // the message may have been stored; see safety rule 27
+)
+
+// Kinds lists all kinds. Each front end has a test that its table covers them.
+func Kinds() []Kind {
+	return []Kind{
+		Isolated, Forbidden, NotFound, Locked, Invalid, NoVHost, Unsupported, Unavailable,
+		Denied, ReadOnly, BrokersOnly, TooLarge, Full, Throttled, Uncertain,
+	}
+}
+
+// KindOf returns the kind of a refusal. It returns 0 for nil and for other errors, such as that of an interrupted wait.
+func KindOf(err error) Kind {
+	if e, ok := errors.AsType[*Error](err); ok {
+		return e.Kind
+	}
+	return 0
+}
+
 // Error is the reason why a request was refused. Text is shown to clients. Many texts are the same as RabbitMQ's,
 // because clients parse them.
 type Error struct {
 	Kind Kind `json:"Code"`
 	Text string
+	// Cause may have details for protocols that can express them, such as the missing permission.
+	Cause error `json:"-"`
 }
 
 func (e *Error) Error() string { return e.Text }
+
+func (e *Error) Unwrap() error { return e.Cause }
+
+// Wrap returns an Error with the text of its cause.
+func Wrap(kind Kind, cause error) *Error {
+	return &Error{Kind: kind, Text: cause.Error(), Cause: cause}
+}
 
 // Errorf returns an Error with a formatted text.
 func Errorf(kind Kind, format string, args ...any) *Error {
@@ -69,7 +105,7 @@ func Of(err error) error {
 
 // BrokerOnly refuses a client's message for a queue to which only brokers may write.
 func BrokerOnly(queue string) error {
-	return Errorf(Forbidden, "only brokers may write to queue '%s'", queue)
+	return Errorf(BrokersOnly, "only brokers may write to queue '%s'", queue)
 }
 
 // IfReadOnly refuses a message for a topic that a mirror or the schema registry writes. It returns nil for any other
@@ -81,5 +117,5 @@ func IfReadOnly(t *meta.Topic) error {
 	if t == nil || !t.Mirrored() || t.Mirror.Phase == meta.MirrorPromoting {
 		return nil
 	}
-	return Errorf(Forbidden, "topic '%s' is read-only, %s", t.Name, partition.MirrorAdvice(t.Mirror.Name))
+	return Errorf(ReadOnly, "topic '%s' is read-only, %s", t.Name, partition.MirrorAdvice(t.Mirror.Name))
 }

@@ -32,6 +32,8 @@ type Target struct {
 	Delays bool
 	// Message lets the caller give this target its own version of the message. The router leaves it nil.
 	Message *message.Message
+	// Refused is set by the caller if only this target refuses the message. The others still get their copies.
+	Refused error
 
 	// The field `by` is the binding that determined Key. If several bindings match, it is the first in an order that is
 	// the same on all brokers.

@@ -2,7 +2,6 @@ package rpc
 
 import (
 	"encoding/binary"
-	"errors"
 
 	"github.com/balsa-broker/balsa/service/queue/refusal"
 )
@@ -56,8 +55,8 @@ func SplitAnswer(count int32) []byte {
 }
 
 var (
-	ErrQueueFull = errors.New("queue: the queue is full, and refuses new messages")
-	ErrTooLarge  = refusal.Errorf(refusal.Invalid, "message is larger than the topic's max.message.bytes")
+	ErrQueueFull = refusal.Errorf(refusal.Full, "queue: the queue is full, and refuses new messages")
+	ErrTooLarge  = refusal.Errorf(refusal.TooLarge, "message is larger than the topic's max.message.bytes")
 	// ErrUnknownOutcome means that a producer has given up on a message after an attempt that may have stored it.
-	ErrUnknownOutcome = refusal.Errorf(refusal.Unavailable, "the message may or may not have been stored")
+	ErrUnknownOutcome = refusal.Errorf(refusal.Uncertain, "the message may or may not have been stored")
 )

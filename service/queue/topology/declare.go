@@ -149,6 +149,21 @@ func (d *Declare) queue() (*meta.Queue, error) {
 	return q, refusal.Of(q.Check())
 }
 
+// NewPartitions returns how many partitions an active declaration would create. An invalid one counts as one.
+func (d *Declare) NewPartitions(img *meta.Image) int {
+	if strings.HasPrefix(d.Name, reserved) || img.Queue(d.VHost, d.Name) != nil {
+		return 0
+	}
+
+	named := *d
+	named.Name = cmp.Or(d.Name, reserved)
+	q, err := named.queue()
+	if err != nil {
+		return 1
+	}
+	return int(q.Partitions())
+}
+
 // create creates the topic of a queue.
 func (s *Topology) create(ctx context.Context, q *meta.Queue) error {
 	img := s.Node.Image()

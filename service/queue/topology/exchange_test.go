@@ -159,7 +159,8 @@ func TestPublishThroughExchanges(t *testing.T) {
 	}
 	var heard Confirms
 	for tag := range uint64(100) {
-		if routed, err := s.Publish("/", &message.Message{Exchange: "amq.topic", RoutingKey: "k.x", Body: []byte("m")}, &heard, tag); err != nil || !routed {
+		m := &message.Message{Exchange: "amq.topic", RoutingKey: "k.x", Body: []byte("m")}
+		if routed, err := s.Route("/", m, nil, &heard, tag); err != nil || !routed {
 			t.Fatal(routed, err)
 		}
 	}
@@ -173,9 +174,10 @@ func TestPublishThroughExchanges(t *testing.T) {
 			return info.Messages == want
 		})
 	}
-	_, err := s.Publish("/", &message.Message{Exchange: "none"}, &heard, 1000)
+	_, err := s.Route("/", &message.Message{Exchange: "none"}, nil, &heard, 1000)
 	WantRefusal(t, err, refusal.NotFound, "no exchange 'none' in vhost '/'")
-	if routed, err := s.Publish("/", &message.Message{Exchange: "amq.direct", RoutingKey: "k"}, &heard, 1000); err != nil || routed {
+	m := &message.Message{Exchange: "amq.direct", RoutingKey: "k"}
+	if routed, err := s.Route("/", m, nil, &heard, 1000); err != nil || routed {
 		t.Error(routed, err)
 	}
 }

@@ -1,0 +1,39 @@
+package gateway
+
+import (
+	"github.com/balsa-broker/balsa/service/auth"
+	"github.com/balsa-broker/balsa/service/queue/refusal"
+)
+
+// claim is the last user_id that a writer was allowed to use, with the versions on which that decision depends.
+type claim struct {
+	user     string
+	rules    auth.Rules
+	metadata uint64
+}
+
+// check refuses a user_id that the client may not use.
+func (c *claim) check(s *Session, user []byte) error {
+	guard, id := s.g.o.Guard, s.client.Identity
+	now := claim{user: c.user, rules: guard.Rules(), metadata: guard.Metadata().Version}
+	if *c == now && c.user == string(user) {
+		return nil
+	}
+	now.user = string(user)
+
+	hasLogin := s.client.Login != ""
+	switch {
+	case hasLogin && now.user != s.User():
+		return wrongUser(now.user, s.User())
+	case !hasLogin && (now.user == "" || guard.MayCopy(id)): // A tool that mirrors topics keeps the users' names.
+	case !guard.MayClaim(id, now.user):
+		return wrongUser(now.user, s.principalName())
+	}
+	*c = now
+	return nil
+}
+
+// wrongUser has RabbitMQ's text.
+func wrongUser(claimed, user string) error {
+	return refusal.Errorf(refusal.Invalid, "user_id property set to '%s' but authenticated user was '%s'", claimed, user)
+}

@@ -1,0 +1,119 @@
+package gateway
+
+import (
+	"context"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/service/auth"
+	"github.com/balsa-broker/balsa/service/queue"
+	"github.com/balsa-broker/balsa/service/queue/refusal"
+)
+
+// Consumer is a queue.Consumer whose deliveries pass the rules for reads.
+type Consumer struct {
+	engineConsumer
+	subscription *subscription
+}
+
+// Link is the same for a queue.Link.
+type Link struct {
+	engineLink
+	subscription *subscription
+	queue        meta.QueueName
+}
+
+// These names keep a front end from reaching the embedded values.
+type (
+	engineConsumer = queue.Consumer
+	engineLink     = queue.Link
+)
+
+// Consume adds a consumer. If the client loses its permission, the consumer is cancelled, and o.Cancelled receives the
+// refusal. The client can still settle what it has received.
+func (s *Session) Consume(ctx context.Context, request string, o queue.Consume) (*Consumer, error) {
+	if err := s.permit(ctx, request, toConsume(&o)...); err != nil {
+		return nil, err
+	}
+	o.Owner = s.client.Owner
+	c, err := s.g.o.Queues.Consume(s.traced(ctx), o)
+	if err != nil {
+		return nil, err
+	}
+
+	return &Consumer{c, s.subscribe(request, &o, func(refused error) {
+		_ = c.Cancel(expired) // The engine retries until the cancellation is stored.
+		o.Cancelled(refused)
+	})}, nil
+}
+
+// OpenLink is like Consume for a link, which o.Cancelled must close.
+func (s *Session) OpenLink(ctx context.Context, request string, o queue.Consume) (*Link, error) {
+	if err := s.permit(ctx, request, toConsume(&o)...); err != nil {
+		return nil, err
+	}
+	o.Owner = s.client.Owner
+	l, err := s.g.o.Queues.OpenLink(s.traced(ctx), o)
+	if err != nil {
+		return nil, err
+	}
+	return &Link{l, s.subscribe(request, &o, o.Cancelled), meta.QueueName{VHost: o.VHost, Name: o.Queue}}, nil
+}
+
+// toConsume returns the permissions of a consumer. A mailbox for direct replies needs none.
+func toConsume(o *queue.Consume) []auth.Right {
+	if o.Queue == queue.ReplyTo {
+		return nil
+	}
+	return []auth.Right{toRead(o.VHost, o.Queue)}
+}
+
+func (s *Session) subscribe(request string, o *queue.Consume, revoked func(error)) *subscription {
+	rights := toConsume(o)
+	watch := s.Watch(func() error { return s.Authorize(request, rights...) }, revoked)
+	return &subscription{s: s, watch: watch, wake: o.Wake}
+}
+
+// Take implements queue.Consumer.
+func (c *Consumer) Take(limit int) []queue.Delivery {
+	return c.subscription.take(c.engineConsumer.Take, limit)
+}
+
+// Close implements queue.Consumer.
+func (c *Consumer) Close() {
+	c.subscription.watch.Stop()
+	c.engineConsumer.Close()
+}
+
+// Mailbox returns the address of a consumer of direct replies, and "" for any other.
+func (c *Consumer) Mailbox() string { return mailboxName(c.engineConsumer) }
+
+// Take implements queue.Link.
+func (l *Link) Take(limit int) []queue.Delivery { return l.subscription.take(l.engineLink.Take, limit) }
+
+// Close implements queue.Link.
+func (l *Link) Close() {
+	l.subscription.watch.Stop()
+	l.engineLink.Close()
+}
+
+// Mailbox is like Consumer.Mailbox.
+func (l *Link) Mailbox() string { return mailboxName(l.engineLink) }
+
+// CheckAnnotation returns an error unless the client may annotate the link's messages. Headers can steer a
+// dead-lettered message, so no deny rule may apply to any queue that it can reach.
+func (l *Link) CheckAnnotation() error {
+	s := l.subscription.s
+	if s.g.o.Guard.MayAnnotate(s.client.Identity, l.queue.VHost, l.queue.Name) {
+		return nil
+	}
+	return refusal.Errorf(refusal.Denied,
+		"user '%s' may not annotate messages of queue '%s', because they can be dead-lettered to a denied queue",
+		s.User(), l.queue.Name)
+}
+
+func mailboxName(consumer any) string {
+	if m, ok := consumer.(*queue.Mailbox); ok {
+		return m.Name()
+	}
+	return ""
+}

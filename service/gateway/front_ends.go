@@ -1,0 +1,50 @@
+package gateway
+
+import (
+	"maps"
+	"slices"
+	"time"
+)
+
+// FrontEnd names a protocol through which clients reach messages.
+type FrontEnd string
+
+// The front ends.
+const (
+	Kafka    FrontEnd = "kafka"
+	AMQP     FrontEnd = "amqp"
+	AMQP10   FrontEnd = "amqp10"
+	RocketMQ FrontEnd = "rocketmq"
+	ZeroMQ   FrontEnd = "zeromq"
+	HTTP     FrontEnd = "http"
+)
+
+// traits are all the ways in which the gateway treats one protocol differently. The zero value is the strictest.
+type traits struct {
+	// namesPartitions is set if requests name their partitions, so that old metadata cannot misroute a message. Only
+	// clients whose access depends on stored users or ACLs then need the metadata lease.
+	namesPartitions bool
+	// window bounds the bytes of a session's unstored messages, if the protocol does not bound its open requests.
+	window int64
+	// patience, if set, is the longest pause for a quota. A request that would have to wait longer is refused.
+	patience time.Duration
+	// auditsRequests is set if the front end writes its own audit line for each request that makes a change.
+	auditsRequests bool
+}
+
+var frontEnds = map[FrontEnd]traits{
+	Kafka: {namesPartitions: true},
+
+	AMQP:   {window: maxWindow},
+	AMQP10: {window: maxWindow},
+
+	RocketMQ: {namesPartitions: true},
+
+	// A PUSH socket gets no confirms, so its window is what a crash can lose.
+	ZeroMQ: {window: 4 << 20},
+	// A waiting request occupies one of a few slots that all users share.
+	HTTP: {patience: time.Second, auditsRequests: true},
+}
+
+// FrontEnds lists the front ends that can open a session. They are the columns of the table in integration/rules.
+func FrontEnds() []FrontEnd { return slices.Sorted(maps.Keys(frontEnds)) }

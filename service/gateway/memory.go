@@ -1,0 +1,90 @@
+package gateway
+
+import (
+	"context"
+	"math"
+
+	"github.com/balsa-broker/balsa/internal/memory"
+)
+
+// This file bounds the memory for messages that are accepted but not yet stored: for each session by its window, and
+// for the broker by the pool Publishes.
+
+// The bounds of a window.
+const minWindow, maxWindow = 16 << 10, 16 << 20
+
+// Input is a connection's account for what its client has partly sent. While the gateway makes the reader wait, the
+// client must not be taken for one that stalls. A *listener.Account implements it.
+type Input interface {
+	Pause(paused bool)
+	Acquire(ctx context.Context, pool *memory.Pool, bytes int64) error
+}
+
+// Window returns the limit of the session's unstored bytes. The sessions of all protocols get equal shares of half the
+// pool, so that the publishers of an unavailable queue leave room for the others.
+func (s *Session) Window() int64 {
+	if s.traits.window == 0 {
+		return math.MaxInt64
+	}
+	share := s.g.o.Memory.Publishes.Limit() / 2 / max(1, s.g.windows.Load())
+	return min(max(share, minWindow), s.traits.window)
+}
+
+// Unstored returns about how much memory the session's messages need while they await their outcomes.
+func (s *Session) Unstored() int64 { return s.unstored.bytes.Load() }
+
+// AwaitStored waits until the confirmers have received the outcomes of all the session's messages.
+func (s *Session) AwaitStored(ctx context.Context) error { return s.unstored.await(ctx, 0) }
+
+// AwaitRoom waits until a message of this size would fit, so that a front end can leave a large body in the socket. It
+// keeps no reservation, because the client decides how long the body takes.
+func (w *Writer) AwaitRoom(ctx context.Context, size int) error {
+	reserved, err := w.reserve(ctx, size)
+	w.release(reserved)
+	return err
+}
+
+// reserve waits until the session and the broker have room for a message. The caller passes the result to release.
+func (w *Writer) reserve(ctx context.Context, size int) (reserved int64, err error) {
+	if err := w.awaitWindow(ctx); err != nil {
+		return 0, err
+	}
+
+	pool, bytes := &w.s.g.o.Memory.Publishes, int64(size)
+	small := size <= memory.Small
+	switch {
+	case small && !pool.Full(): // Most messages need not touch the shared counter.
+		return 0, nil
+	case pool.TryAcquire(bytes):
+	case small && w.s.Unstored() == 0 && pool.Used() < 2*pool.Limit():
+		// A client that waits for each confirm is not held up by a flood, or by a queue without a leader.
+		pool.Add(bytes)
+	case w.input != nil:
+		err = w.input.Acquire(ctx, pool, bytes)
+	default:
+		err = pool.Acquire(ctx, bytes)
+	}
+	if err != nil {
+		return 0, err
+	}
+	return bytes, nil
+}
+
+func (w *Writer) release(reserved int64) {
+	if reserved > 0 {
+		w.s.g.o.Memory.Publishes.Release(reserved)
+	}
+}
+
+func (w *Writer) awaitWindow(ctx context.Context) error {
+	window := w.s.Window()
+	if w.s.Unstored() <= window {
+		return nil
+	}
+
+	if w.input != nil {
+		w.input.Pause(true)
+		defer w.input.Pause(false)
+	}
+	return w.s.unstored.await(ctx, window)
+}

@@ -1,0 +1,145 @@
+package gateway
+
+import (
+	"cmp"
+	"context"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/service/auth"
+	"github.com/balsa-broker/balsa/service/queue"
+)
+
+// This file has the rules for every read: the consumer quota, the metadata lease and the permission. A request passes
+// them once, in Session.Read. A consumer passes them before each delivery, in subscription.take.
+
+func toRead(vhost, name string) auth.Right { return auth.OnQueue(kmsg.ACLOperationRead, vhost, name) }
+
+// Read applies the rules to one request. The function `read` fetches the messages, and returns their size.
+func (s *Session) Read(ctx context.Context, request string, right auth.Right, read func() (int, error)) error {
+	if err := s.awaitQuota(ctx, meta.QuotaConsumerRate, s.consumed.Pause); err != nil {
+		return err
+	}
+	if err := s.permit(ctx, request, right); err != nil {
+		return err
+	}
+
+	bytes, err := read()
+	s.consumed.Charge(bytes)
+	return err
+}
+
+// permit checks permissions against current metadata. A read that has waited must call it again.
+func (s *Session) permit(ctx context.Context, request string, rights ...auth.Right) error {
+	if err := s.awaitPermissions(ctx); err != nil {
+		return err
+	}
+	return s.Authorize(request, rights...)
+}
+
+// ReadPause returns how long the consumer quota will delay the next read.
+func (s *Session) ReadPause() time.Duration { return s.consumed.Pause() }
+
+// traced adds the client's description, which message traces show.
+func (s *Session) traced(ctx context.Context) context.Context {
+	info := api.ConsumerInfo{Connection: s.client.Connection, Label: cmp.Or(s.client.Label, s.clientID), User: s.User()}
+	return queue.WithClient(ctx, info)
+}
+
+// Get takes one message from a queue, or returns a nil delivery. The consumer only serves to settle that message.
+func (s *Session) Get(
+	ctx context.Context, request, vhost, name string,
+) (d *queue.Delivery, c queue.Consumer, ready int64, err error) {
+	err = s.Read(ctx, request, toRead(vhost, name), func() (int, error) {
+		d, c, ready, err = s.g.o.Queues.Get(s.traced(ctx), vhost, name, s.client.Owner)
+		if d == nil {
+			return 0, err
+		}
+		return d.Message.Size() + recordOverhead, err
+	})
+	return d, c, ready, err
+}
+
+// Peek returns the next messages of a partition without removing them, or false if this broker does not lead it.
+func (s *Session) Peek(
+	ctx context.Context, request string, t *meta.Topic, partition int32, limit int,
+) (list []queue.Peeked, led bool, err error) {
+	name := nameOf(t)
+	err = s.Read(ctx, request, toRead(name.VHost, name.Name), func() (bytes int, err error) {
+		list, led, err = s.g.o.Queues.Peek(meta.PartitionKey{Topic: t.ID, Partition: partition}, limit)
+		for i := range list {
+			bytes += list[i].Message.Size()
+		}
+		return bytes, err
+	})
+	return list, led, err
+}
+
+// Find searches a queue or stream.
+func (s *Session) Find(ctx context.Context, request string, o queue.Search) (result queue.Searched, err error) {
+	err = s.Read(ctx, request, toRead(o.VHost, o.Queue), func() (bytes int, err error) {
+		result, err = s.g.o.Queues.Find(ctx, o)
+		for i := range result.Found {
+			bytes += len(result.Found[i].Properties) + len(result.Found[i].Body)
+		}
+		return bytes, err
+	})
+	return result, err
+}
+
+// leasePoll is how often a consumer tries again while the broker has no metadata lease.
+const leasePoll = 20 * time.Millisecond
+
+// expired makes a call return instead of waiting.
+var expired = func() context.Context {
+	ctx, cancel := context.WithCancel(context.Background())
+	cancel()
+	return ctx
+}()
+
+// subscription applies the rules to the deliveries of one consumer.
+type subscription struct {
+	s      *Session
+	watch  *Watch
+	wake   func()
+	waking atomic.Bool // a timer will call wake
+}
+
+// take never waits. If a rule holds the deliveries back, it returns none, and wakes the consumer later.
+func (b *subscription) take(from func(limit int) []queue.Delivery, limit int) []queue.Delivery {
+	s := b.s
+	if pause := s.consumed.Pause(); pause > 0 {
+		b.wakeAfter(min(pause, recheckPause))
+		return nil
+	}
+	if s.awaitPermissions(expired) != nil {
+		b.wakeAfter(leasePoll)
+		return nil
+	}
+	if !b.watch.permitted() {
+		return nil
+	}
+
+	list := from(limit)
+	bytes := 0
+	for i := range list {
+		bytes += list[i].Message.Size() + recordOverhead
+	}
+	if bytes > 0 {
+		s.consumed.Charge(bytes)
+	}
+	return list
+}
+
+func (b *subscription) wakeAfter(d time.Duration) {
+	if !b.waking.Swap(true) {
+		time.AfterFunc(d, func() {
+			b.waking.Store(false)
+			b.wake()
+		})
+	}
+}

@@ -1,0 +1,141 @@
+package gateway
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+	"sync/atomic"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/service/auth"
+	"github.com/balsa-broker/balsa/service/queue/refusal"
+	"github.com/balsa-broker/balsa/service/quota"
+)
+
+// Client describes a client whose authentication has ended.
+type Client struct {
+	FrontEnd FrontEnd
+	Identity auth.Identity
+	// Login is the user name that the client has sent, in protocols that always have one. It may be unverified.
+	Login string
+	// Connection and Label describe the client in message traces. The default label is its client ID.
+	Connection, Label string
+	// Owner identifies the connection as the owner of exclusive queues.
+	Owner string
+	// Input is the memory account of the goroutine that reads the client's socket. It may be nil.
+	Input Input
+	// UserDeleted must be set if the client has authenticated as a stored user, and must end the connection. It must
+	// not block, and may be called more than once.
+	UserDeleted func()
+}
+
+// Session is one client's access to messages. Its methods may be called concurrently, unless they say otherwise.
+type Session struct {
+	g      *Gateway
+	client Client
+	traits traits
+
+	clientID           string
+	produced, consumed *quota.Account
+	administers        bool // see Administer
+
+	paced    atomic.Bool // the front end calls Received
+	writes   atomic.Bool // the client has tried to write
+	unstored unstored
+	forget   func() // ends the watch for the user's deletion, or is nil
+}
+
+// Open returns the session of a client. The caller must close it.
+func (g *Gateway) Open(c Client) *Session {
+	traits, known := frontEnds[c.FrontEnd]
+	if !known {
+		panic(fmt.Sprintf("gateway: the front end %q is not listed", c.FrontEnd))
+	}
+
+	s := &Session{g: g, client: c, traits: traits}
+	s.SetClientID("")
+	if traits.window > 0 {
+		g.windows.Add(1)
+	}
+	if c.UserDeleted != nil {
+		s.forget = g.o.Guard.EndWithUser(s.principalName(), c.UserDeleted)
+	}
+	return s
+}
+
+// Close ends the session, and must be called only once. Messages that it has accepted are still stored and confirmed.
+func (s *Session) Close() {
+	if s.traits.window > 0 {
+		s.g.windows.Add(-1)
+	}
+	if s.forget != nil {
+		s.forget()
+	}
+}
+
+// SetClientID sets the name that the client has given itself, which selects its quotas and appears in message traces.
+// It must not overlap with other calls.
+func (s *Session) SetClientID(id string) {
+	s.clientID = id
+	s.produced = s.g.o.Quotas.Account(meta.QuotaProducerRate, s.quotaClient())
+	s.consumed = s.g.o.Quotas.Account(meta.QuotaConsumerRate, s.quotaClient())
+}
+
+func (s *Session) quotaClient() quota.Client {
+	return quota.Client{Principal: s.client.Identity.Principal, ID: s.clientID}
+}
+
+// User returns the name under which the client is listed and limited. An authenticated client, such as one with a
+// certificate, has its verified name, whatever its login says.
+func (s *Session) User() string {
+	if id := s.client.Identity; id.Principal == auth.Anonymous || id.Operator {
+		return cmp.Or(s.client.Login, s.principalName())
+	}
+	return s.principalName()
+}
+
+func (s *Session) principalName() string {
+	return strings.TrimPrefix(s.client.Identity.Principal, "User:")
+}
+
+// AwaitLease waits until the broker's metadata is as current as this client's requests need (rule Q9). It fails with
+// refusal.ErrIsolated if the broker is cut off from the cluster.
+func (s *Session) AwaitLease(ctx context.Context) error {
+	if s.traits.namesPartitions {
+		return s.awaitPermissions(ctx)
+	}
+	return s.g.o.Lease(ctx)
+}
+
+// awaitPermissions is AwaitLease for a request that routes nothing. Super users are exempt, so that an operator can
+// examine a broker that is cut off.
+func (s *Session) awaitPermissions(ctx context.Context) error {
+	if !s.g.o.Guard.NeedsLease(s.client.Identity) {
+		return nil
+	}
+	return s.g.o.Lease(ctx)
+}
+
+// Authorize refuses a request unless the client has all the permissions. The request's name is for the log of denials.
+// The methods that reach messages call it themselves.
+func (s *Session) Authorize(request string, rights ...auth.Right) error {
+	if missing, ok := s.g.o.Guard.Authorize(s.client.Identity, request, rights...); !ok {
+		return s.denied(missing)
+	}
+	return nil
+}
+
+// Denial is the cause of a refusal for a missing permission.
+type Denial struct {
+	User    string
+	Missing auth.Right
+}
+
+func (d *Denial) Error() string {
+	return fmt.Sprintf("user %q lacks the permission %s (see balsa acl explain)", d.User, d.Missing.Describe())
+}
+
+func (s *Session) denied(missing auth.Right) error {
+	return refusal.Wrap(refusal.Denied, &Denial{User: s.principalName(), Missing: missing})
+}

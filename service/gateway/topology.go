@@ -1,0 +1,227 @@
+package gateway
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/service/auth"
+	"github.com/balsa-broker/balsa/service/queue"
+	"github.com/balsa-broker/balsa/service/queue/options"
+)
+
+// This file has the changes of queues, exchanges and bindings. The log names each request by its AMQP 0-9-1 method.
+// RabbitMQ's permissions correspond to these operations:
+//
+//	configure   Create to declare, Delete to delete
+//	write       Write: to publish, to bind a queue, to name a destination for dead-lettering or forwarding
+//	read        Read: to consume, get and purge, and on the source exchange of a binding
+//	            Describe: to declare passively
+
+// serverNamedQueue is the prefix of generated queue names. A client that declares a queue without a name needs Create
+// on this prefix.
+const serverNamedQueue = "amq.gen-"
+
+// change is a change of the topology.
+type change struct {
+	request      string
+	rights       []auth.Right
+	partitions   int    // how many it creates or deletes
+	vhost, queue string // queue is empty if none is concerned
+	audit        string // the text of the audit line, or empty if nothing changes
+	// watched returns the part of the metadata that the change replaces. Clients repeat their declarations at every
+	// start, so only real changes are logged. If it is nil, the change is always logged.
+	watched func(*meta.Image) any
+}
+
+// Administer lets the session make all changes of the topology with the permission Alter on the cluster, as an import
+// of definitions does. Such a session waits for its quota however long that takes, so that the import is complete.
+// Administer must not overlap with other calls.
+func (s *Session) Administer() {
+	s.administers = true
+	s.traits.patience = 0
+}
+
+// apply applies the rules to a change, and makes it with the function run.
+func (s *Session) apply(ctx context.Context, x *change, run func() error) error {
+	if s.administers {
+		x.rights = []auth.Right{auth.OnCluster(kmsg.ACLOperationAlter)}
+	}
+	if err := s.permit(ctx, x.request, x.rights...); err != nil {
+		return err
+	}
+
+	// The pause can be long, so check the permissions again after it.
+	if x.partitions > 0 {
+		if err := s.awaitChangeQuota(ctx, x.partitions); err != nil {
+			return err
+		}
+		if err := s.permit(ctx, x.request, x.rights...); err != nil {
+			return err
+		}
+	}
+
+	before := s.g.o.Image()
+	if err := run(); err != nil {
+		return err
+	}
+	s.audit(x, before, s.g.o.Image())
+	return nil
+}
+
+// audit logs a change, unless it concerns an exclusive queue, which no other client can use.
+func (s *Session) audit(x *change, before, after *meta.Image) {
+	t := cmp.Or(before.Queue(x.vhost, x.queue), after.Queue(x.vhost, x.queue))
+	private := t != nil && t.Queue != nil && t.Queue.Exclusive
+	changed := x.audit != "" && (x.watched == nil || x.watched(before) != x.watched(after))
+	if changed && !private && !s.traits.auditsRequests {
+		s.g.o.Guard.Changed(s.client.Identity, x.request, x.audit+" in vhost "+x.vhost)
+	}
+}
+
+func queueChange(request string, op kmsg.ACLOperation, vhost, name string) *change {
+	x := &change{request: request, rights: []auth.Right{auth.OnQueue(op, vhost, name)}, vhost: vhost, queue: name}
+	x.watched = func(img *meta.Image) any {
+		if t := img.Queue(vhost, x.queue); t != nil {
+			return t.ID
+		}
+		return nil
+	}
+	return x
+}
+
+// exchangeChange watches a pointer, because an exchange and its bindings are immutable.
+func exchangeChange(request, vhost, name string, rights ...auth.Right) *change {
+	watched := func(img *meta.Image) any { return img.Exchange(vhost, name) }
+	return &change{request: request, rights: rights, vhost: vhost, watched: watched}
+}
+
+// DeclareQueue declares a queue or stream.
+func (s *Session) DeclareQueue(ctx context.Context, d queue.Declare) (info queue.Info, err error) {
+	d.Owner = s.client.Owner
+	x := queueChange("queue.declare", kmsg.ACLOperationDescribe, d.VHost, d.Name)
+	if !d.Passive {
+		x.rights = auth.ToDeclareQueue(d.VHost, cmp.Or(d.Name, serverNamedQueue), options.PlainTable(d.Arguments))
+		x.partitions = d.NewPartitions(s.g.o.Image())
+	}
+
+	err = s.apply(ctx, x, func() error {
+		info, err = s.g.o.Queues.DeclareQueue(ctx, d)
+		if !d.Passive {
+			x.queue = info.Name // The broker may have chosen it.
+			x.audit = "declared queue " + info.Name
+		}
+		return err
+	})
+	return info, err
+}
+
+// DeleteQueue deletes a queue or stream, and returns how many messages it had.
+func (s *Session) DeleteQueue(ctx context.Context, vhost, name string, ifUnused, ifEmpty bool) (n int64, err error) {
+	x := queueChange("queue.delete", kmsg.ACLOperationDelete, vhost, name)
+	x.audit = "deleted queue " + name
+	if t := s.g.o.Image().Queue(vhost, name); t != nil && t.Queue != nil {
+		x.partitions = len(t.Partitions)
+	}
+
+	err = s.apply(ctx, x, func() error {
+		n, err = s.g.o.Queues.DeleteQueue(ctx, vhost, name, s.client.Owner, ifUnused, ifEmpty)
+		return err
+	})
+	return n, err
+}
+
+// DeleteVHost deletes a virtual host with all its queues, each of which counts as one partition.
+func (s *Session) DeleteVHost(ctx context.Context, name string) error {
+	x := &change{
+		request: "vhost.delete", rights: []auth.Right{auth.OnCluster(kmsg.ACLOperationAlter)},
+		vhost: name, partitions: s.g.o.Image().QueueCountIn(name), audit: "deleted everything",
+	}
+	return s.apply(ctx, x, func() error { return s.g.o.Queues.DeleteVHost(ctx, name) })
+}
+
+// DropExclusive deletes one of the session's exclusive queues. It needs no permission and reports no error, because the
+// queue would end with the connection anyway.
+func (s *Session) DropExclusive(ctx context.Context, vhost, name string) {
+	if t := s.g.o.Image().Queue(vhost, name); t != nil && t.Queue != nil && t.Queue.Exclusive {
+		_, _ = s.g.o.Queues.DeleteQueue(ctx, vhost, name, s.client.Owner, false, false) // It checks the owner.
+	}
+}
+
+// PurgeQueue removes the ready messages of a queue.
+func (s *Session) PurgeQueue(ctx context.Context, vhost, name string) (messages int64, err error) {
+	x := queueChange("queue.purge", kmsg.ACLOperationRead, vhost, name)
+	x.audit = "purged queue " + name
+	x.watched = nil
+
+	err = s.apply(ctx, x, func() error {
+		messages, err = s.g.o.Queues.PurgeQueue(ctx, vhost, name, s.client.Owner)
+		return err
+	})
+	return messages, err
+}
+
+// CancelDelayed removes the delayed message at an offset or, if that is negative, all those with a message ID.
+func (s *Session) CancelDelayed(
+	ctx context.Context, vhost, name string, partition int32, offset int64, id string,
+) (removed int64, err error) {
+	x := queueChange("cancel delayed", kmsg.ACLOperationRead, vhost, name)
+	x.audit = "cancelled delayed messages of " + name
+	x.watched = nil
+
+	// The consumers of a queue can remove its messages anyway, but those of a stream cannot.
+	if t := s.g.o.Image().Queue(vhost, name); t != nil && !t.HasLedger() {
+		x.rights = append(x.rights, auth.OnQueue(kmsg.ACLOperationDelete, vhost, name))
+	}
+
+	err = s.apply(ctx, x, func() error {
+		removed, err = s.g.o.Queues.CancelDelayed(ctx, vhost, name, partition, offset, id)
+		return err
+	})
+	return removed, err
+}
+
+// DeclareExchange declares an exchange.
+func (s *Session) DeclareExchange(ctx context.Context, e queue.Exchange) error {
+	describe := auth.OnExchange(kmsg.ACLOperationDescribe, e.VHost, e.Name)
+	x := exchangeChange("exchange.declare", e.VHost, e.Name, describe)
+	x.watched = func(img *meta.Image) any { return img.Exchange(e.VHost, e.Name) != nil }
+	if !e.Passive {
+		x.rights = auth.ToDeclareExchange(e.VHost, e.Name, options.PlainTable(e.Arguments))
+		x.audit = "declared exchange " + e.Name
+	}
+	return s.apply(ctx, x, func() error { return s.g.o.Queues.DeclareExchange(ctx, e) })
+}
+
+// DeleteExchange deletes an exchange.
+func (s *Session) DeleteExchange(ctx context.Context, vhost, name string, ifUnused bool) error {
+	x := exchangeChange("exchange.delete", vhost, name, auth.OnExchange(kmsg.ACLOperationDelete, vhost, name))
+	x.audit = "deleted exchange " + name
+	return s.apply(ctx, x, func() error { return s.g.o.Queues.DeleteExchange(ctx, vhost, name, ifUnused) })
+}
+
+// Bind creates a binding.
+func (s *Session) Bind(ctx context.Context, b queue.Binding) error {
+	x, kind := bindingChange("bind", &b, auth.ToBind(b.VHost, b.Source, b.Target, b.ToExchange))
+	x.audit = fmt.Sprintf("bound %s %s to exchange %s with key %s", kind, b.Target, b.Source, b.Key)
+	return s.apply(ctx, x, func() error { return s.g.o.Queues.Bind(ctx, b, s.client.Owner) })
+}
+
+// Unbind removes a binding.
+func (s *Session) Unbind(ctx context.Context, b queue.Binding) error {
+	x, kind := bindingChange("unbind", &b, auth.ToUnbind(b.VHost, b.Source, b.Target, b.ToExchange))
+	x.audit = fmt.Sprintf("unbound %s %s from exchange %s with key %s", kind, b.Target, b.Source, b.Key)
+	return s.apply(ctx, x, func() error { return s.g.o.Queues.Unbind(ctx, b, s.client.Owner) })
+}
+
+func bindingChange(verb string, b *queue.Binding, rights []auth.Right) (x *change, kind string) {
+	if b.ToExchange {
+		return exchangeChange("exchange."+verb, b.VHost, b.Source, rights...), "exchange"
+	}
+	x = exchangeChange("queue."+verb, b.VHost, b.Source, rights...)
+	x.queue = b.Target
+	return x, "queue"
+}
