@@ -3,13 +3,10 @@ package partition
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"slices"
 	"sync/atomic"
 	"time"
 
-	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/protocol/record"
 )
 
@@ -146,6 +143,7 @@ const maxEntry = 100 << 20
 
 // appendBatch appends the batch in o.data. The caller must also have set o.acks, o.inEpoch and o.guard.
 func (p *Partition) appendBatch(o *proposal, timeout time.Duration) *Pending {
+	// Reject what the log cannot store or replicate. The caller has validated the records.
 	b := record.Batch(o.data)
 	if len(b) > maxEntry {
 		return failedPending(record.ErrTooLarge)
@@ -154,11 +152,18 @@ func (p *Partition) appendBatch(o *proposal, timeout time.Duration) *Pending {
 		(b.Transactional() && b.ProducerID() < 0) {
 		return failedPending(fmt.Errorf("%w: not a whole record batch of a client", ErrCorrupt))
 	}
-	o.producerID, o.producerEpoch, o.txn = b.ProducerID(), b.ProducerEpoch(), b.Transactional()
+
+	// Copy the fields that checkProducer needs from the batch's header.
 	o.ticket.kind = kindBatch
+	o.producerID = b.ProducerID()
+	o.producerEpoch = b.ProducerEpoch()
+	o.txn = b.Transactional()
 	if o.producerID >= 0 {
 		_, _, o.seq = headerOf(b)
 	}
+
+	// A new batch needs disk space and enough in-sync replicas. A retry still gets the outcome of its original, which
+	// may be stored (safety rule 27).
 	if err := cmp.Or(p.requireSpace(o), p.requireInSync(o)); err != nil {
 		p.sleep.wakeForLaggards()
 		if w := p.joinOriginal(o, timeout); w != nil {
@@ -166,6 +171,7 @@ func (p *Partition) appendBatch(o *proposal, timeout time.Duration) *Pending {
 		}
 		return failedPending(err)
 	}
+
 	return p.submit(o, timeoutOrDefault(timeout), nil)
 }
 
@@ -189,9 +195,12 @@ func (p *Partition) requireInSync(o *proposal) error {
 	if least <= 1 {
 		return nil
 	}
+
+	// A commit proves that a majority has the batch. Only a higher minimum needs a further wait.
 	if least > int(p.quorum.Load()) {
 		o.minReplicas = least
 	}
+
 	if p.followers.inSyncCount() < least {
 		return ErrNotEnoughReplicas
 	}
@@ -243,186 +252,5 @@ func (p *Partition) propose(ctx context.Context, data []byte) (any, error) {
 		return r.Response, r.Err
 	case <-ctx.Done():
 		return nil, ctx.Err()
-	}
-}
-
-// submit waits for capacity, assigns the proposal a ticket (its sequence number), and submits it to Raft. It gives up
-// when the channel stop is closed.
-func (p *Partition) submit(o *proposal, timeout time.Duration, stop <-chan struct{}) *Pending {
-	p.traffic.Written.Add(int64(len(o.data)))
-	return p.engine.submit(o, timeout, stop)
-}
-
-// isFinal reports whether a client treats err as the final verdict on its producer. A stale leader must not return such
-// an error: a client that is wrongly told of a sequence gap starts a new epoch and resends batches that are already in
-// the log.
-func isFinal(err error) bool {
-	if errors.Is(err, ErrUnknownProducer) {
-		return false
-	}
-	return errors.Is(err, ErrOutOfOrderSequence) || errors.Is(err, ErrDuplicateSequence) || errors.Is(err, ErrProducerFenced) ||
-		errors.Is(err, ErrInvalidTxnState) || errors.Is(err, ErrCoordinatorFenced) || errors.Is(err, ErrUnknownCoordinator)
-}
-
-// completeAfterVerify completes w with err after a majority has confirmed that this replica still leads. err is a final
-// error (see isFinal), or nil for a redundant transaction marker. A stale leader does not know what its successor has
-// stored or fenced (safety rule 16).
-func (p *Partition) completeAfterVerify(w *Pending, err error, deadline time.Time) {
-	ctx, cancel := context.WithDeadline(context.Background(), deadline)
-	defer cancel()
-	if stale := p.VerifyLeader(ctx); stale != nil {
-		err = stale
-	}
-	w.complete(p.noAppend(rejected(err)))
-}
-
-// trySubmit submits o if there is capacity. Otherwise it returns a channel that is closed when the caller should retry.
-func (p *Partition) trySubmit(o *proposal, w *Pending) (room <-chan struct{}, err error) {
-	p.appendMu.Lock()
-	defer p.appendMu.Unlock()
-	p.mu.Lock()
-	if err := p.servingLocked(); err != nil {
-		p.mu.Unlock()
-		return nil, err
-	}
-	if p.o.Overruled.Load() {
-		p.mu.Unlock()
-		return nil, ErrLeaderNotReady
-	}
-	if p.leader.broken ||
-		(o.inEpoch >= 0 && !p.continues(uint64(o.inEpoch), p.leader.term)) ||
-		(o.guard.term != 0 && !p.continues(o.guard.term, p.leader.term)) {
-		p.mu.Unlock()
-		return nil, ErrNotLeader
-	}
-	if v := p.mirror.checkWriter(o); v.err != nil || v.done {
-		defer p.mu.Unlock()
-		p.answerDuplicate(v, o, w)
-		return nil, v.err
-	}
-	st, v := p.checkProducer(o)
-	if !v.isNew() {
-		defer p.mu.Unlock()
-		p.answerDuplicate(v, o, w)
-		if errors.Is(v.err, ErrOverloaded) {
-			p.wakeup.signal() // the loop expires producers
-		}
-		return nil, v.err
-	}
-	if p.leader.paused || !p.fits(o) {
-		room = p.leader.capacityChanged()
-		p.mu.Unlock()
-		return room, nil
-	}
-	o.ticket.term, o.ticket.epoch, o.ticket.n = p.leader.term, p.leader.epoch, p.leader.nextTicket
-	p.leader.nextTicket++
-	p.leader.inflight = append(p.leader.inflight, o)
-	p.leader.inflightBytes += int64(len(o.data))
-	p.o.Memory.Appends.Add(int64(len(o.data)))
-	if o.mirror != nil && o.mirror.role.changesWriter() {
-		p.mirror.writerChange = o
-	}
-	if o.producerID >= 0 {
-		st = p.admitProducer(o, st)
-		st.inflight = append(st.inflight, o)
-	}
-	p.await(o, w)
-	if p.sleep.standsIn() { // see resume
-		p.mu.Unlock()
-		p.sleep.requestWake()
-		return nil, nil
-	}
-	round := p.dueRound()
-	p.mu.Unlock()
-	p.submitRound(round)
-	return nil, nil
-}
-
-// checkProducer checks a batch or marker against the state of its producer, which it also returns. The state is nil if
-// the producer is unknown, or if o has no producer. These checks make appends idempotent, both in replicated and in
-// in-memory partitions. A valid marker invalidates the producer's guards. mu must be held.
-func (p *Partition) checkProducer(o *proposal) (st *producer, v checkResult) {
-	if o.producerID < 0 {
-		return nil, v
-	}
-	st = p.state.producers[o.producerID]
-	if o.marker != nil {
-		v = st.checkMarker(o.marker)
-	} else {
-		v = st.check(o, p.guarded(o.guard, st, o))
-		o.retry = v.dup != nil || v.applied != nil
-		if errors.Is(v.err, ErrDuplicateSequence) {
-			o.retry, o.remembered = true, slices.Clone(st.batches[:st.n])
-		}
-	}
-	if o.marker != nil && v.err == nil && st != nil {
-		p.leader.voidGuards(st)
-	}
-	if v.isNew() && st == nil && len(p.state.producers) >= 2*p.o.MaxProducers {
-		v.err = ErrOverloaded
-	}
-	return st, v
-}
-
-// admitProducer records that the producer of o is in use, and returns its state, which it creates if st is nil. mu must
-// have been held since checkProducer returned st.
-func (p *Partition) admitProducer(o *proposal, st *producer) *producer {
-	if st == nil {
-		st = newProducer()
-		p.state.producers[o.producerID] = st
-		if o.marker != nil {
-			p.leader.voidGuards(st)
-		}
-	}
-	st.used = p.o.Now().UnixMilli()
-	return st
-}
-
-// fits reports whether the in-flight limits leave room for o. mu must be held.
-func (p *Partition) fits(o *proposal) bool {
-	if o.ticket.kind == kindCommand && o.inEpoch >= 0 {
-		return len(p.leader.inflight) < maxInflight+commandSlots
-	}
-	limit := p.o.MaxInflightBytes
-	if p.o.Memory.Appends.Full() { // a partition waits only for its own entries, so a slow one cannot stop the others
-		limit = min(limit, memory.Small)
-	}
-	return len(p.leader.inflight) < maxInflight &&
-		(len(p.leader.inflight) == 0 || p.leader.inflightBytes+int64(len(o.data)) <= limit)
-}
-
-// await adds a waiter with its own timeout. mu must be held.
-func (p *Partition) await(o *proposal, w *Pending) {
-	w.timer = time.AfterFunc(time.Until(o.deadline), func() {
-		err := ErrTimedOut
-		if o.committed.Load() {
-			err = ErrNotEnoughAfterAppend
-		}
-		w.expire(p.noAppend(err))
-	})
-	o.waiters = append(o.waiters, w)
-}
-
-// answerDuplicate answers a duplicate batch. If the original batch is in flight, the duplicate shares its outcome. If
-// the original is applied, the duplicate gets the original's offset. mu must be held.
-func (p *Partition) answerDuplicate(v checkResult, o *proposal, w *Pending) {
-	switch {
-	case v.dup != nil:
-		v.dup.waiters = append(v.dup.waiters, w)
-		w.timer = time.AfterFunc(time.Until(o.deadline), func() { w.expire(p.noAppend(ErrTimedOut)) })
-	case v.done:
-		go p.completeAfterVerify(w, nil, o.deadline)
-	case v.applied != nil:
-		o.result = v.applied.result(p.LogStart())
-		// While the group sleeps, every replica that counts as in sync has the whole log.
-		if o.minReplicas == 0 || p.sleep.standsIn() {
-			w.complete(o.result)
-			return
-		}
-		o.index = p.applied.Load()
-		o.committed.Store(true)
-		p.await(o, w)
-		p.leader.awaitingISR = append(p.leader.awaitingISR, o)
-		p.wakeup.signal()
 	}
 }

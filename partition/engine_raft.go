@@ -9,46 +9,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// raftEngine is the engine of a partition that Raft replicates.
+// raftEngine is the engine of a partition that Raft replicates. It has no state of its own: it keeps the operations
+// that need Raft or files out of the reach of in-memory partitions. Its method submit is in submit.go.
 type raftEngine struct{ p *Partition }
-
-func (e raftEngine) submit(o *proposal, timeout time.Duration, stop <-chan struct{}) *Pending {
-	p := e.p
-	o.since = time.Now()
-	o.deadline = o.since.Add(timeout)
-	w := &Pending{done: make(chan struct{})}
-	var timer *time.Timer
-	for {
-		select {
-		case <-stop:
-			return failedPending(ErrOverloaded)
-		default:
-		}
-		room, err := p.trySubmit(o, w)
-		if isFinal(err) {
-			go p.completeAfterVerify(w, err, o.deadline)
-			return w
-		}
-		if err != nil {
-			return failedPending(err)
-		}
-		if room == nil {
-			return w
-		}
-		if timer == nil {
-			timer = time.NewTimer(time.Until(o.deadline))
-			defer timer.Stop()
-		}
-		select {
-		case <-room:
-		case <-timer.C:
-			return failedPending(ErrOverloaded)
-		case <-stop:
-		case <-p.life.closing:
-			return failedPending(ErrClosed)
-		}
-	}
-}
 
 func (e raftEngine) verifyLeader(ctx context.Context) error {
 	p := e.p

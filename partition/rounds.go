@@ -46,9 +46,13 @@ func isFull(round []*proposal) bool {
 // partition's turn. appendMu and mu must be held.
 func (p *Partition) dueRound() []*proposal {
 	l := &p.leader
+
+	// A full round gains nothing by waiting, and needs no slot.
 	if _, waiting := l.split(); p.o.Scheduler == nil || isFull(waiting) {
 		return l.takeWaiting(time.Now())
 	}
+
+	// Ask for a slot, once for all waiting proposals. If none is free, the Scheduler calls takeTurn later.
 	if l.awaitsTurn {
 		return nil
 	}

@@ -94,18 +94,25 @@ func (s *Sender) answered(k producerKey, first int32, err error) {
 // number: its batch first fails with ErrUnknownProducer, and is accepted when the client resends it. Arrived must have
 // been called for the batch.
 func (p *Partition) AppendFrom(s *Sender, b record.Batch, acks int16, guard TxnGuard, timeout time.Duration) *Pending {
+	// A batch without sequence numbers cannot be recognized as a retry.
 	o := &proposal{data: b, acks: acks, inEpoch: -1, guard: guard}
 	if len(b) < record.HeaderSize || b.ProducerID() < 0 || b.BaseSequence() < 0 {
 		return p.appendBatch(o, timeout)
 	}
-	k, first := producerKey{p.o.TopicID, p.o.ID, b.ProducerID(), b.ProducerEpoch()}, b.BaseSequence()
+
+	// Read the header first, because the partition owns the bytes during the append.
+	k := producerKey{p.o.TopicID, p.o.ID, b.ProducerID(), b.ProducerEpoch()}
+	first := b.BaseSequence()
 	o.resent = s.repeats(k, first)
 	w := p.appendBatch(o, timeout)
+
+	// The Sender remembers only ErrUnknownProducer, which is always reported immediately.
 	select {
 	case <-w.Done():
 		s.answered(k, first, w.Result().Err)
 	default:
 		s.answered(k, first, nil)
 	}
+
 	return p.verifyRetry(o, w)
 }

@@ -1,0 +1,302 @@
+package partition
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/balsa-broker/balsa/internal/memory"
+)
+
+// This file decides whether the leader accepts a proposal. rounds.go passes the accepted ones to Raft.
+
+// submit waits for capacity, assigns the proposal a ticket (its sequence number), and submits it to Raft. It gives up
+// when the channel stop is closed.
+func (p *Partition) submit(o *proposal, timeout time.Duration, stop <-chan struct{}) *Pending {
+	p.traffic.Written.Add(int64(len(o.data)))
+	return p.engine.submit(o, timeout, stop)
+}
+
+// submit repeats trySubmit until the proposal is accepted, is answered, or has waited too long for capacity.
+func (e raftEngine) submit(o *proposal, timeout time.Duration, stop <-chan struct{}) *Pending {
+	p := e.p
+	o.since = time.Now()
+	o.deadline = o.since.Add(timeout)
+	w := &Pending{done: make(chan struct{})}
+
+	var timer *time.Timer // created at the first wait, which most proposals never reach
+	for {
+		select {
+		case <-stop:
+			return failedPending(ErrOverloaded)
+		default:
+		}
+
+		// After an error, Raft has not received the proposal. Only a confirmed leader may report a final error.
+		room, err := p.trySubmit(o, w)
+		if isFinal(err) {
+			go p.completeAfterVerify(w, err, o.deadline)
+			return w
+		}
+		if err != nil {
+			return failedPending(err)
+		}
+		if room == nil {
+			return w
+		}
+
+		// Wait for capacity. The next attempt repeats all checks, because the leadership or the producer may change.
+		if timer == nil {
+			timer = time.NewTimer(time.Until(o.deadline))
+			defer timer.Stop()
+		}
+		select {
+		case <-room:
+		case <-timer.C:
+			return failedPending(ErrOverloaded)
+		case <-stop:
+		case <-p.life.closing:
+			return failedPending(ErrClosed)
+		}
+	}
+}
+
+// trySubmit makes one attempt to submit o. If there is no capacity, it returns a channel that is closed when the caller
+// should try again. If both results are nil, w will be completed, with the outcome of o or of the entry that o repeats.
+func (p *Partition) trySubmit(o *proposal, w *Pending) (room <-chan struct{}, err error) {
+	// appendMu is held until Raft has the round, so that proposals reach Raft in the order of their tickets.
+	p.appendMu.Lock()
+	defer p.appendMu.Unlock()
+
+	// Check the proposal and put it in flight under one lock, so that the checks still hold when it gets its ticket.
+	p.mu.Lock()
+	accepted, room, err := p.tryAccept(o, w)
+	if !accepted {
+		p.mu.Unlock()
+		return room, err
+	}
+
+	// A sleeping group has no Raft leader. The proposal stays in flight, and resume submits it after the election.
+	if p.sleep.standsIn() {
+		p.mu.Unlock()
+		p.sleep.requestWake()
+		return nil, nil
+	}
+
+	// Submit the waiting proposals, unless the Scheduler defers them to takeTurn. Raft may block, and its goroutines
+	// need mu to make progress, so mu is released first.
+	round := p.dueRound()
+	p.mu.Unlock()
+	p.submitRound(round)
+	return nil, nil
+}
+
+// tryAccept puts o in flight if it is valid, is new and fits. Otherwise its other results are those of trySubmit.
+// appendMu and mu must be held.
+func (p *Partition) tryAccept(o *proposal, w *Pending) (accepted bool, room <-chan struct{}, err error) {
+	if err := p.checkLeadership(o); err != nil {
+		return false, nil, err
+	}
+
+	// Only its mirror writes to a mirrored partition. A coordinator's marker is redundant there, and is only answered.
+	if v := p.mirror.checkWriter(o); v.err != nil || v.done {
+		p.answerDuplicate(v, o, w)
+		return false, nil, v.err
+	}
+
+	// Check the producer before the capacity, because a duplicate or a rejected batch needs none.
+	st, v := p.checkProducer(o)
+	if !v.isNew() {
+		p.answerDuplicate(v, o, w)
+		if errors.Is(v.err, ErrOverloaded) {
+			p.wakeup.signal() // the loop expires producers
+		}
+		return false, nil, v.err
+	}
+
+	// The caller waits during a leadership transfer, and while too much is in flight.
+	if p.leader.paused || !p.fits(o) {
+		return false, p.leader.capacityChanged(), nil
+	}
+
+	// From here on, only the functions in inflight.go end the proposal. A timeout ends only the caller's wait.
+	p.track(o, st)
+	p.await(o, w)
+	return true, nil, nil
+}
+
+// checkLeadership returns an error unless this replica may log o as the leader. mu must be held.
+func (p *Partition) checkLeadership(o *proposal) error {
+	if err := p.servingLocked(); err != nil {
+		return err
+	}
+
+	// A recovery continues the partition from another replica's log, so the entry would be lost (safety rule 13).
+	if p.o.Overruled.Load() {
+		return ErrLeaderNotReady
+	}
+
+	// The log has rejected an earlier proposal, and rejects the rest of its ticket epoch (safety rule 15).
+	if p.leader.broken {
+		return ErrNotLeader
+	}
+
+	// A proposal or a transaction guard that was made under one leadership is not valid under the next.
+	if (o.inEpoch >= 0 && !p.continues(uint64(o.inEpoch), p.leader.term)) ||
+		(o.guard.term != 0 && !p.continues(o.guard.term, p.leader.term)) {
+		return ErrNotLeader
+	}
+	return nil
+}
+
+// track puts o in flight. mu must have been held since checkProducer returned st.
+func (p *Partition) track(o *proposal, st *producer) {
+	// The ticket fixes the proposal's place in the order of the log.
+	o.ticket.term = p.leader.term
+	o.ticket.epoch = p.leader.epoch
+	o.ticket.n = p.leader.nextTicket
+	p.leader.nextTicket++
+
+	// The proposal uses the partition's and the broker's capacity until untrack releases it.
+	p.leader.inflight = append(p.leader.inflight, o)
+	p.leader.inflightBytes += int64(len(o.data))
+	p.o.Memory.Appends.Add(int64(len(o.data)))
+
+	// The checks of later proposals must take this one into account before it is applied.
+	if o.mirror != nil && o.mirror.role.changesWriter() {
+		p.mirror.writerChange = o
+	}
+	if o.producerID >= 0 {
+		st = p.admitProducer(o, st)
+		st.inflight = append(st.inflight, o)
+	}
+}
+
+// checkProducer checks a batch or marker against the state of its producer, which it also returns. The state is nil if
+// the producer is unknown, or if o has no producer. These checks make appends idempotent, both in replicated and in
+// in-memory partitions. A valid marker invalidates the producer's guards. mu must be held.
+func (p *Partition) checkProducer(o *proposal) (st *producer, v checkResult) {
+	if o.producerID < 0 {
+		return nil, v
+	}
+
+	// Check the epoch and the sequence numbers. For a retry, note what verifyRetry must compare with the log.
+	st = p.state.producers[o.producerID]
+	if o.marker != nil {
+		v = st.checkMarker(o.marker)
+	} else {
+		v = st.check(o, p.guarded(o.guard, st, o))
+		o.retry = v.dup != nil || v.applied != nil
+		if errors.Is(v.err, ErrDuplicateSequence) {
+			o.retry = true
+			o.remembered = slices.Clone(st.batches[:st.n])
+		}
+	}
+
+	// A batch that was verified before this marker must not reopen the transaction.
+	if o.marker != nil && v.err == nil && st != nil {
+		p.leader.voidGuards(st)
+	}
+
+	// Expiry keeps the producers near MaxProducers. If it falls far behind, new producers must try again later.
+	if v.isNew() && st == nil && len(p.state.producers) >= 2*p.o.MaxProducers {
+		v.err = ErrOverloaded
+	}
+	return st, v
+}
+
+// admitProducer records that the producer of o is in use, and returns its state, which it creates if st is nil. mu must
+// have been held since checkProducer returned st.
+func (p *Partition) admitProducer(o *proposal, st *producer) *producer {
+	if st == nil {
+		st = newProducer()
+		p.state.producers[o.producerID] = st
+		if o.marker != nil {
+			p.leader.voidGuards(st)
+		}
+	}
+	st.used = p.o.Now().UnixMilli()
+	return st
+}
+
+// fits reports whether the in-flight limits leave room for o. mu must be held.
+func (p *Partition) fits(o *proposal) bool {
+	// The commands of ProposeIn have slots of their own, so that batches cannot keep them out.
+	if o.ticket.kind == kindCommand && o.inEpoch >= 0 {
+		return len(p.leader.inflight) < maxInflight+commandSlots
+	}
+
+	limit := p.o.MaxInflightBytes
+	if p.o.Memory.Appends.Full() { // a partition waits only for its own entries, so a slow one cannot stop the others
+		limit = min(limit, memory.Small)
+	}
+
+	// An entry that exceeds the byte limit by itself is accepted when nothing else is in flight.
+	return len(p.leader.inflight) < maxInflight &&
+		(len(p.leader.inflight) == 0 || p.leader.inflightBytes+int64(len(o.data)) <= limit)
+}
+
+// await adds a waiter with its own timeout. mu must be held.
+func (p *Partition) await(o *proposal, w *Pending) {
+	w.timer = time.AfterFunc(time.Until(o.deadline), func() {
+		err := ErrTimedOut
+		if o.committed.Load() {
+			err = ErrNotEnoughAfterAppend
+		}
+		w.expire(p.noAppend(err))
+	})
+	o.waiters = append(o.waiters, w)
+}
+
+// answerDuplicate answers a duplicate batch. If the original batch is in flight, the duplicate shares its outcome. If
+// the original is applied, the duplicate gets the original's offset. mu must be held.
+func (p *Partition) answerDuplicate(v checkResult, o *proposal, w *Pending) {
+	switch {
+	case v.dup != nil: // the duplicate keeps its own timeout
+		v.dup.waiters = append(v.dup.waiters, w)
+		w.timer = time.AfterFunc(time.Until(o.deadline), func() { w.expire(p.noAppend(ErrTimedOut)) })
+
+	case v.done: // a redundant marker
+		go p.completeAfterVerify(w, nil, o.deadline)
+
+	case v.applied != nil:
+		o.result = v.applied.result(p.LogStart())
+		// While the group sleeps, every replica that counts as in sync has the whole log.
+		if o.minReplicas == 0 || p.sleep.standsIn() {
+			w.complete(o.result)
+			return
+		}
+
+		// Wait for min.insync.replicas. The original's index is not remembered, but is at most the applied index.
+		o.index = p.applied.Load()
+		o.committed.Store(true)
+		p.await(o, w)
+		p.leader.awaitingISR = append(p.leader.awaitingISR, o)
+		p.wakeup.signal()
+	}
+}
+
+// isFinal reports whether a client treats err as the final verdict on its producer. A stale leader must not return such
+// an error: a client that is wrongly told of a sequence gap starts a new epoch and resends batches that are already in
+// the log.
+func isFinal(err error) bool {
+	if errors.Is(err, ErrUnknownProducer) {
+		return false
+	}
+	return errors.Is(err, ErrOutOfOrderSequence) || errors.Is(err, ErrDuplicateSequence) ||
+		errors.Is(err, ErrProducerFenced) || errors.Is(err, ErrInvalidTxnState) ||
+		errors.Is(err, ErrCoordinatorFenced) || errors.Is(err, ErrUnknownCoordinator)
+}
+
+// completeAfterVerify completes w with err after a majority has confirmed that this replica still leads. err is a final
+// error (see isFinal), or nil for a redundant transaction marker. A stale leader does not know what its successor has
+// stored or fenced (safety rule 16).
+func (p *Partition) completeAfterVerify(w *Pending, err error, deadline time.Time) {
+	ctx, cancel := context.WithDeadline(context.Background(), deadline)
+	defer cancel()
+	if stale := p.VerifyLeader(ctx); stale != nil {
+		err = stale
+	}
+	w.complete(p.noAppend(rejected(err)))
+}
