@@ -127,6 +127,13 @@ func (p *producer) state() producerState {
 	return s
 }
 
+// hasUsed reports whether epoch is the producer's current epoch, and its applied or in-flight batches have reached the
+// sequence number seq. check never finds a batch new that begins at such a number. p may be nil.
+func (p *producer) hasUsed(epoch int16, seq int32) bool {
+	s := p.state()
+	return s.epoch == epoch && s.end >= 0 && (seq == s.end || seqBefore(seq, s.end))
+}
+
 // checkResult is the outcome of checking a batch or marker. The zero value means that it may be appended. For a
 // duplicate, the field dup points to the original if that is in flight, and the field applied if it is in the log.
 type checkResult struct {

@@ -2,6 +2,7 @@ package partition
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"hash/maphash"
@@ -16,14 +17,52 @@ import (
 // errSequenceReused makes a client start a new producer epoch, and send the batch again.
 var errSequenceReused = fmt.Errorf("%w: other records are stored under these sequence numbers", ErrOutOfOrderSequence)
 
-// AnswerRetry is for a client's batch that the caller would reject. If the batch repeats one that this leader has stored
-// or has in flight, AnswerRetry answers as AppendFrom does. Otherwise it returns nil. It never appends. The batch must
-// have passed record.Check.
+// AnswerRetry is for a client's batch that the caller would reject. If the batch begins at a sequence number that its
+// producer has already used in its current epoch, AnswerRetry answers as AppendFrom does without a TxnGuard. Otherwise
+// it returns nil, and the rejection stands. It never appends.
+//
+// Only the serving leader knows which numbers are used. Any other replica answers every batch that has sequence numbers
+// with ErrNotLeader, so that the client asks the leader.
+//
+// The batch must have passed record.Check, and must not change until the Pending completes. The client must be allowed
+// to write to the partition, because the answer reveals whether the records equal the stored ones.
 func (p *Partition) AnswerRetry(b record.Batch, acks int16, timeout time.Duration) *Pending {
-	o := &proposal{data: b, acks: acks, inEpoch: -1}
+	if b.ProducerID() < 0 || b.BaseSequence() < 0 {
+		return nil
+	}
+
+	// Prepare the proposal as an append does. requireInSync also sets the replicas that the answer waits for.
+	o := &proposal{data: b, acks: acks, inEpoch: -1, txn: b.Transactional()}
+	o.ticket.kind = kindBatch
 	o.producerID, o.producerEpoch, o.seq = headerOf(b)
-	_ = p.requireInSync(o) // the answer waits for o.minReplicas
-	return p.verifyRetry(o, p.joinOriginal(o, timeout))
+	o.deadline = time.Now().Add(timeoutOrDefault(timeout))
+	unwritable := cmp.Or(p.requireSpace(o), p.requireInSync(o))
+
+	// Decide whether the batch can be a retry. The leadership may have ended while the caller validated it.
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.servingLocked() != nil || p.o.Overruled.Load() {
+		return failedPending(ErrNotLeader)
+	}
+	if !p.state.producers[o.producerID].hasUsed(o.producerEpoch, o.seq.first) {
+		return nil
+	}
+
+	// The batch is not new, so it passes the check only if its original is remembered or in flight.
+	w := &Pending{done: make(chan struct{})}
+	_, v := p.checkProducer(o)
+	if v.err == nil {
+		p.answerDuplicate(v, o, w)
+		return p.verifyRetry(o, w)
+	}
+
+	// Any other batch gets the first error that an append would meet. Only a confirmed leader may report a final one.
+	err := cmp.Or(unwritable, p.mirror.checkWriter(o).err, v.err)
+	if !isFinal(err) {
+		return failedPending(err)
+	}
+	go p.completeAfterVerify(w, err, o.deadline)
+	return p.verifyRetry(o, w)
 }
 
 // joinOriginal returns the outcome of the batch that o repeats, or nil if there is none. It also returns nil unless this
