@@ -1,5 +1,3 @@
-// Package partition implements one replica of a partition: a Raft group over a segment.Log, with appends, reads, the
-// high watermark, producer state, and an optional state machine. Begin with the type Partition, which lists its parts.
 package partition
 
 import (
