@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 
@@ -44,7 +45,7 @@ Examples:
 func queueContents(c *cli.Context, name string) (base.Contents, error) {
 	q, err := readQueue(c, name)
 	if err != nil || q.Ready == nil { // a stream reports only its total number of messages
-		return base.Contents{Messages: q.Total}, err
+		return base.Contents{Messages: q.Total}, cmp.Or(err, checkStream(c, &q))
 	}
 	n := base.Contents{Messages: new(q.Waiting() + base.OrZero(q.Held)), Consumers: q.Consumers}
 	switch {
@@ -54,6 +55,20 @@ func queueContents(c *cli.Context, name string) (base.Contents, error) {
 		err = fmt.Errorf("queue %s would not be deleted, because it has %s", name, humanize.Plural(int(*q.Consumers), "consumer"))
 	}
 	return n, err
+}
+
+// checkStream predicts why the broker will not delete a stream or topic.
+func checkStream(c *cli.Context, q *api.Queue) error {
+	switch {
+	case q.Declared != nil && !*q.Declared:
+		return fmt.Errorf("%s is a Kafka topic, not a declared queue or stream: use `balsa topic delete`", q.Topic)
+	case c.Bool("if-unused"):
+		return fmt.Errorf("stream %s would not be deleted, because --if-unused cannot be checked for it", q.Name)
+	case c.Bool("if-empty") && base.OrZero(q.Total) > 0:
+		messages := humanize.Plural(int(*q.Total), "message")
+		return fmt.Errorf("stream %s would not be deleted, because it has %s", q.Name, messages)
+	}
+	return nil
 }
 
 func queuePurgeCommand() *cli.Command {
@@ -159,8 +174,12 @@ func (r removal) confirm(c *cli.Context, names []string) (bool, error) {
 		case base.ExitNotFound:
 			continue
 		}
-		// After any other error the removal may still succeed, so the question names the object without its contents.
-		lines = append(lines, fmt.Sprintf("%s %s would be %s%s", r.noun, name, r.done, n.Text()))
+		// After any other error the removal may still succeed, so the question names the object too.
+		line := fmt.Sprintf("%s %s would be %s%s", r.noun, name, r.done, n.Text())
+		if err != nil {
+			line += " (this will probably fail: " + base.OneLine(err.Error()) + ")"
+		}
+		lines = append(lines, line)
 	}
 	// A script must pass --yes even if none of the objects exists.
 	if len(lines) == 0 && r.alwaysConfirm && !base.IsTerminal(c.App.Reader) {

@@ -31,6 +31,11 @@ type Queue struct {
 	Consumers  *int64         `json:"consumers,omitempty"`
 	Oldest     *int64         `json:"head_message_timestamp,omitempty"` // Unix time in seconds
 	Clients    []Consumer     `json:"consumer_details,omitempty"`       // not set in a list of queues
+
+	// Declared is false for a plain topic. It is not set in a list of queues, or by older brokers.
+	Declared *bool `json:"declared,omitempty"`
+	// Stalled is why a message that is being dead-lettered or forwarded has to wait.
+	Stalled string `json:"stalled,omitempty"`
 }
 
 // Waiting returns the number of ready and delayed messages.

@@ -106,7 +106,9 @@ func (s *Topology) DeclareQueue(ctx context.Context, d Declare) (Info, error) {
 		if info, exists, err := s.declareExisting(ctx, d); exists {
 			return info, err
 		}
-		if topic := s.Node.Image().Queue(d.VHost, d.Name); topic != nil {
+
+		// Only an abandoned queue is replaced. Any other topic has reached this broker's metadata just now.
+		if topic := s.Node.Image().Queue(d.VHost, d.Name); topic != nil && s.abandoned(topic) {
 			if err := s.Node.Admin.DeleteTopics(ctx, []meta.TopicID{topic.ID})[0]; err == nil {
 				continue
 			}
@@ -222,7 +224,7 @@ func (s *Topology) declareExisting(ctx context.Context, d Declare) (info Info, e
 	for {
 		changed := s.Node.Changed()
 		topic := s.Node.Image().Queue(d.VHost, d.Name)
-		if topic == nil || s.orphaned(s.Node.Image(), topic) || s.OwnerStopped(topic) {
+		if topic == nil || s.abandoned(topic) {
 			return Info{}, false, nil
 		}
 		info, err = s.redeclareQueue(ctx, topic, d)
@@ -244,6 +246,11 @@ func (s *Topology) declareExisting(ctx context.Context, d Declare) (info Info, e
 			return Info{}, true, refusal.Of(ctx.Err())
 		}
 	}
+}
+
+// abandoned reports whether a topic is a temporary queue that has lost its owner, and counts as deleted.
+func (s *Topology) abandoned(t *meta.Topic) bool {
+	return s.orphaned(s.Node.Image(), t) || s.OwnerStopped(t)
 }
 
 // deletingRetry is how often a declaration checks a queue that is being deleted.
@@ -292,9 +299,16 @@ const (
 // StreamLength returns the number of messages that a stream retains. It counts offsets, so transaction markers and records that
 // compaction has removed are included. It leaves out partitions whose leaders do not answer.
 func (s *Topology) StreamLength(ctx context.Context, t *meta.Topic) int64 {
-	if s.Node.Image().Feature(meta.FeatureBalsa) < meta.TrustLevel {
-		return 0
+	length, _ := s.streamLength(ctx, t) // after an error, the sum over the other partitions is the best estimate
+	return length
+}
+
+// streamLength is like StreamLength, but also returns an error if the result is incomplete.
+func (s *Topology) streamLength(ctx context.Context, t *meta.Topic) (int64, error) {
+	if err := s.Node.Image().NeedsLevel(meta.TrustLevel, "the lengths of streams"); err != nil {
+		return 0, err
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, lengthTimeout)
 	defer cancel()
 	var total atomic.Int64
@@ -311,6 +325,6 @@ func (s *Topology) StreamLength(ctx context.Context, t *meta.Topic) int64 {
 			return err
 		})
 	}
-	_ = group.Wait() // after an error, the sum over the other partitions is the best estimate
-	return total.Load()
+	err := group.Wait()
+	return total.Load(), err
 }

@@ -18,13 +18,18 @@ import (
 const DeletionTimeout = 10 * time.Second
 
 // DeleteQueue deletes a queue and returns how many messages it had. It succeeds if the queue does not exist. A stream
-// or a Kafka topic is deleted with all its records.
+// is deleted with all its records. A topic that was not declared as a queue or stream is refused, because clean-up
+// scripts for RabbitMQ find it in the list of queues.
 func (s *Topology) DeleteQueue(
 	ctx context.Context, vhost, name, owner string, ifUnused, ifEmpty bool,
 ) (messages int64, err error) {
 	topic := s.Node.Image().Queue(vhost, name)
 	if topic == nil {
 		return 0, nil
+	}
+	if topic.Queue == nil {
+		return 0, refusal.Errorf(refusal.Invalid,
+			"'%s' is a Kafka topic, not a declared queue or stream: use `balsa topic delete`", topic.Name)
 	}
 	if err := CheckOwner(topic, owner); err != nil {
 		return 0, err
@@ -38,6 +43,13 @@ func (s *Topology) DeleteQueue(
 func (s *Topology) DeleteTopic(
 	ctx context.Context, topic *meta.Topic, ifUnused, ifEmpty bool,
 ) (messages int64, err error) {
+	if !topic.HasLedger() {
+		if err := s.checkStream(ctx, topic, ifUnused, ifEmpty); err != nil {
+			return 0, err
+		}
+	}
+
+	// Close the queue, which checks the conditions, or only count its messages.
 	closes := topic.HasLedger() && (ifUnused || ifEmpty || !s.asleep(topic))
 	if topic.HasLedger() {
 		if closes {
@@ -52,6 +64,8 @@ func (s *Topology) DeleteTopic(
 			return 0, refusal.Of(err)
 		}
 	}
+
+	// Delete the topic, and undo the steps above if that fails.
 	limited, cancel := context.WithTimeout(ctx, DeletionTimeout)
 	defer cancel()
 	s.untrack(topic)
@@ -72,6 +86,25 @@ func (s *Topology) DeleteTopic(
 		err = s.Node.Lease.Everywhere(ctx)
 	}
 	return messages, refusal.Of(err)
+}
+
+// checkStream checks the conditions for the deletion of a stream. It refuses a condition that it cannot check.
+func (s *Topology) checkStream(ctx context.Context, t *meta.Topic, ifUnused, ifEmpty bool) error {
+	if ifUnused {
+		return refusal.Errorf(refusal.Invalid,
+			"if-unused cannot be checked for stream '%s', because its readers are not registered", Name(t))
+	}
+	if !ifEmpty {
+		return nil
+	}
+
+	switch length, err := s.streamLength(ctx, t); {
+	case length > 0:
+		return refusal.Errorf(refusal.Invalid, "stream '%s' not empty", Name(t))
+	case err != nil:
+		return refusal.Errorf(refusal.Invalid, "if-empty cannot be checked for stream '%s' now: %v", Name(t), err)
+	}
+	return nil
 }
 
 // asleep reports whether all partitions of a topic sleep.
