@@ -118,6 +118,9 @@ func printQueue(w io.Writer, q *api.Queue, bindings []api.Binding) error {
 	if q.Ready != nil {
 		fmt.Fprintf(w, "messages: %s ready, %s delayed, %s held; consumers: %s; oldest message: %s\n", base.OptionalNumber(q.Ready), base.OptionalNumber(q.Delayed), base.OptionalNumber(q.Held), base.OptionalNumber(q.Consumers), base.AgeText(q.Oldest))
 	}
+	if q.Stalled != "" {
+		fmt.Fprintf(w, "dead-lettering or forwarding waits: %s\n", base.OneLine(q.Stalled))
+	}
 	if len(q.Arguments) > 0 {
 		fmt.Fprintf(w, "arguments: %s\n", base.OneLine(argumentsText(q.Arguments)))
 	}

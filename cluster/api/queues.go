@@ -48,6 +48,7 @@ const (
 	LeftNoQueue   = "no_queue"       // the target does not exist
 	LeftNoTopic   = "no_topic"       // the topic of a RocketMQ half message was deleted
 	LeftForbidden = "access_refused" // the client may not write to the target
+	LeftNoKey     = "no_key"         // the target is compacted, and the message has no key
 	LeftRefused   = "refused"        // the target is full, the message is too large, or the target accepts only half messages
 )
 

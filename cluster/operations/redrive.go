@@ -44,6 +44,7 @@ var leftReasons = map[string]string{
 	api.LeftNoQueue:   "the queue does not exist; --to names another one",
 	api.LeftNoTopic:   "the half message's topic was deleted; --to TOPIC delivers it without asking its producer",
 	api.LeftForbidden: "you may not write to the queue",
+	api.LeftNoKey:     "the target is compacted, and the message has no key",
 	api.LeftRefused:   "the queue is full, or rejects the message",
 }
 

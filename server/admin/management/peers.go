@@ -1,6 +1,7 @@
 package management
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"net/url"
@@ -147,7 +148,7 @@ func (a *handlers) listOwnQueues(r *http.Request) (any, error) {
 		}
 		list = append(list, compactReport{
 			Topic: r.Topic, Ready: r.Ready, Held: r.Held, Delayed: r.Delayed, Behind: r.Behind, Dead: r.Dead,
-			Consumers: r.Consumers, Oldest: r.Oldest, Total: r.Total, PerSecond: r.PerSecond,
+			Consumers: r.Consumers, Oldest: r.Oldest, Total: r.Total, PerSecond: r.PerSecond, Stalled: r.Stalled,
 		})
 	}
 	return list, nil
@@ -162,6 +163,7 @@ type compactReport struct {
 	Behind    int64         `json:"behind,omitzero"`
 	Dead      int64         `json:"dead,omitzero"`
 	Consumers int           `json:"consumers,omitzero"`
+	Stalled   string        `json:"stalled,omitzero"`
 	Oldest    time.Time     `json:"oldest,omitzero"`
 	Total     queue.Traffic `json:"total,omitzero"`
 	PerSecond queue.Traffic `json:"per_second,omitzero"`
@@ -173,6 +175,7 @@ type queueTotals struct {
 	delayed        int64 // messages that are not due yet or wait for an older message with the same key
 	consumers      int
 	oldest         time.Time
+	stalled        string
 
 	total, perSecond queue.Traffic
 }
@@ -182,6 +185,7 @@ func (r reportsByTopic) of(t *meta.Topic) (s queueTotals) {
 	for _, p := range r[t.Name] {
 		s.ready, s.unacked, s.consumers = s.ready+p.Ready, s.unacked+p.Held+p.Dead, max(s.consumers, p.Consumers)
 		s.delayed += p.Delayed + p.Behind
+		s.stalled = cmp.Or(s.stalled, p.Stalled)
 		if s.oldest.IsZero() || !p.Oldest.IsZero() && p.Oldest.Before(s.oldest) {
 			s.oldest = p.Oldest
 		}

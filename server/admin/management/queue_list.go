@@ -223,6 +223,7 @@ func (l *queueList) stateColumns() []column[queueRow] {
 	}
 	columns := slices.Concat(lengths, []column[queueRow]{
 		ofQueue("messages_delayed", func(s queueTotals) any { return s.delayed }),
+		ofQueue("stalled", func(s queueTotals) any { return valueIf(s.stalled != "", s.stalled) }),
 		ofQueue("consumers", func(s queueTotals) any { return s.consumers }),
 		ofQueue("message_stats", func(s queueTotals) any { return messageStats(s.total, s.perSecond) }),
 		ofQueue("head_message_timestamp", func(s queueTotals) any {

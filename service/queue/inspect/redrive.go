@@ -2,6 +2,7 @@ package inspect
 
 import (
 	"context"
+	"errors"
 	"math"
 	"math/rand/v2"
 	"strings"
@@ -20,6 +21,7 @@ import (
 	"github.com/balsa-broker/balsa/service/queue/refusal"
 	"github.com/balsa-broker/balsa/service/queue/router"
 	"github.com/balsa-broker/balsa/service/queue/rpc"
+	"github.com/balsa-broker/balsa/service/queue/rules"
 	"github.com/balsa-broker/balsa/service/queue/topology"
 )
 
@@ -257,6 +259,15 @@ func (m *mover) resolveTarget(f *Found, mayWrite func(string) bool) (letter movi
 	letter.key = f.Key
 	if origin != "" {
 		letter.key = formerKey(img, m.o.VHost, origin, &revived)
+	}
+
+	// Sending applies the target's rules too. Here they let a dry run predict the result.
+	target := router.Target{Topic: letter.topic, Keyed: letter.key != nil}
+	switch err := m.s.producers.Check(m.s.Ctx, &target, &letter.message, rules.SkipSchemas); {
+	case errors.Is(err, rules.ErrNoKey):
+		return letter, api.LeftNoKey
+	case err != nil:
+		return letter, api.LeftRefused
 	}
 	return letter, ""
 }

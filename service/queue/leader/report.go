@@ -25,6 +25,8 @@ type Report struct {
 	Dead      int64  `json:"dead,omitempty"`    // messages that are being dead-lettered
 	Consumers int    `json:"consumers"`         // consumers that are not cancelled
 	Memory    int64  `json:"-"`                 // the size of the ledger in bytes
+	// Stalled is why a message that is being dead-lettered or forwarded has to wait, or empty.
+	Stalled string `json:"stalled,omitempty"`
 	// Oldest is when the oldest message was stored, or zero if there is none. If the queue has delayed messages, it is
 	// when the next message to be delivered became ready.
 	Oldest time.Time `json:"oldest,omitzero"`
@@ -106,6 +108,9 @@ func (l *Leadership) Report() Report {
 			first = state.OldestReady(1, end)
 		}
 	})
+	if s := l.republisher.stall.Load(); s != nil {
+		r.Stalled = s.reason
+	}
 	switch {
 	case len(first) > 0:
 		r.Oldest = l.readySince(int64(first[0].First), end)

@@ -16,6 +16,7 @@ import (
 	"github.com/balsa-broker/balsa/service/queue/options"
 	"github.com/balsa-broker/balsa/service/queue/router"
 	"github.com/balsa-broker/balsa/service/queue/rpc"
+	"github.com/balsa-broker/balsa/service/queue/rules"
 )
 
 const (
@@ -32,9 +33,10 @@ const (
 // built-in consumer ledger.Republisher. A message is settled when all its targets have confirmed it. If the leader
 // fails before that, the next leader publishes the message again.
 type republisher struct {
-	inFlight atomic.Int64 // messages taken from the ledger and not yet settled
-	bytes    atomic.Int64 // the size of the messages that are published and not yet confirmed
-	warned   atomic.Bool  // the warning about an oversized message was already logged
+	inFlight      atomic.Int64          // messages taken from the ledger and not yet settled
+	bytes         atomic.Int64          // the size of the messages that are published and not yet confirmed
+	stall         atomic.Pointer[stall] // a message that its target keeps refusing, or nil
+	warnedOfStall atomic.Pointer[time.Time]
 	// warnedOfTopic is set once the warning about a half message without a topic was logged.
 	warnedOfTopic  atomic.Bool
 	warnedOfSchema atomic.Bool               // a message that schema validation rejects has been logged
@@ -271,8 +273,9 @@ func (c *republication) ForTarget(target [16]byte, all message.Confirmer) messag
 	return targetConfirmer{all, &c.storedIn, target}
 }
 
-// Confirmed settles the message or schedules a retry. Dead-lettering is retried only with the at-least-once strategy.
-// Forwarding is always retried, and falls back to dead-lettering if it can never succeed.
+// Confirmed settles the message or schedules a retry. Dead-lettering is retried with the at-least-once strategy, and for
+// a compacted target that needs a key. Forwarding is always retried, and falls back to dead-lettering if it can never
+// succeed.
 func (c *republication) Confirmed(_ []uint64, err error) {
 	c.l.republisher.bytes.Add(-c.size)
 	switch {
@@ -282,16 +285,15 @@ func (c *republication) Confirmed(_ []uint64, err error) {
 		if errors.Is(err, errNoTarget) || errors.Is(err, rpc.ErrTooLarge) {
 			c.destination = toExchange
 			c.storedIn.Clear() // no target has the dead-lettered form of the message yet
+		} else {
+			c.noteStall(err)
 		}
 		c.retry()
 		return
 	case err == nil:
 		c.l.s.Counters.DeadLettersStored.Add(1)
-	case c.limits.AtLeastOnce:
-		if errors.Is(err, rpc.ErrTooLarge) && !c.l.republisher.warned.Swap(true) {
-			c.l.s.Log.Warn("A dead-lettered message waits because it is too large: raise max.message.bytes of the dead-letter queue's topic",
-				"queue", c.l.queue, "offset", c.delivery.Offset, "bytes", c.size)
-		}
+	case c.limits.AtLeastOnce || errors.Is(err, rules.ErrNoKey):
+		c.noteStall(err)
 		c.retry()
 		return
 	default:
@@ -311,6 +313,7 @@ func (c *republication) retry() {
 }
 
 func (c *republication) settle() {
+	c.endStall()
 	b, n := &c.l.republisher, c.delivery.Number
 	b.mu.Lock()
 	defer b.mu.Unlock()
