@@ -42,6 +42,9 @@ var subjects = map[string]string{
 	"integration/world":       "service/mirror service/backup service/storemaint cli/mirror cli/backup",
 	"integration/overload":    kafka + amqp + amqp10 + "server/rocketmq",
 
+	"integration/rules": kafka + amqp + amqp10 +
+		"server/rocketmq server/zeromq server/admin service/gateway cli/zeromq",
+
 	// These tests check how the binary is packaged, configured and started.
 	"internal/tools/dist":                "config",
 	"deploy/compose":                     deployment,

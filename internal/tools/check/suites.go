@@ -52,6 +52,7 @@ var (
 	prerequisites = []string{
 		"integration", "integration/objectstore", "integration/mirrors", "integration/world", "integration/overload",
 		"integration/smoke", "integration/clients/rocketmq", "integration/clients/runtimes", "deploy/kubernetes",
+		"integration/rules",
 	}
 )
 
@@ -96,6 +97,7 @@ func suites(bin string, seed uint64) []suite {
 			env:  []string{binary, fmt.Sprint("BALSA_SEED=", seed)}, flags: flags("-parallel=4"),
 			load: 50, loads: map[string]int{
 				"integration": 100, "integration/objectstore": 100, "integration/world": 100, "integration/overload": 150,
+				"integration/rules": 150,
 			},
 		},
 		{
