@@ -73,6 +73,7 @@ func startZeroMQFaults(t *testing.T) *zeroMQFaults {
 	z.cluster = harness.StartForTest(t, harness.Options{Nodes: 3}, (*harness.Cluster).AllowZeroMQ)
 	z.balsa("queue declare calls --argument x-consumer-timeout=1000")
 	z.bind("--queue", "calls")
+	z.balsa("queue declare orders") // without retries, which so many faults could use up
 	z.bind("--queue", "orders", "--confirm")
 	z.bind("--stream", "events", "--confirm")
 	z.balsa("config set --topic calls retention.ms=3600000")

@@ -108,8 +108,7 @@ func destination(ctx context.Context, c *cli.Context, adm operations.Client, e c
 	return q.Topic, nil
 }
 
-// create creates a destination, unless the endpoint is going to be refused. A stream is created as a plain topic,
-// because a declared stream would keep its messages forever.
+// create creates a destination, unless the endpoint is going to be refused.
 func create(ctx context.Context, c *cli.Context, adm operations.Client, name meta.QueueName, e config.Endpoint) error {
 	all, err := adm.API().ZeroMQ(ctx)
 	if api.HasStatus(err, http.StatusNotFound) {
@@ -124,13 +123,44 @@ func create(ctx context.Context, c *cli.Context, adm operations.Client, name met
 	}
 	switch {
 	case err != nil:
+		return err
 	case c.String("queue") != "":
-		_, err = adm.API().DeclareQueue(ctx, name.VHost, api.Declaration{Name: name.Name, Durable: true})
-	default:
-		_, err = adm.CreateTopic(ctx, 1, -1, nil, name.Resource())
+		return createQueue(ctx, c, adm, name)
 	}
-	if err == nil {
-		base.Notef(c, "created %q with the default settings", name.Name)
+	return createStream(ctx, c, adm, name)
+}
+
+const (
+	// retries is low, because a ZeroMQ worker cannot reject a message: each failed delivery costs a worker.
+	retries = 2
+	// retryDelayMillis keeps workers that exit together from using up the retries of a message that none has read.
+	retryDelayMillis = 1000
+)
+
+// createQueue uses x-retries instead of a delivery limit, because that also provides a dead-letter queue.
+func createQueue(ctx context.Context, c *cli.Context, adm operations.Client, name meta.QueueName) error {
+	declaration := api.Declaration{
+		Name: name.Name, Durable: true,
+		Arguments: map[string]any{"x-retries": retries, "x-delayed-retry-min": retryDelayMillis},
 	}
-	return err
+	if _, err := adm.API().DeclareQueue(ctx, name.VHost, declaration); err != nil {
+		return err
+	}
+
+	base.Notef(c, "created %q; a message is dead-lettered after %d failed deliveries", name.Name, retries+1)
+	return nil
+}
+
+// createStream creates a plain topic, because a declared stream would keep its messages forever. The topic has the size
+// limit of a declared stream.
+func createStream(ctx context.Context, c *cli.Context, adm operations.Client, name meta.QueueName) error {
+	const sizeLimit = "max.message.bytes"
+	declared := meta.Queue{Stream: true}
+	configs := map[string]*string{sizeLimit: new(declared.TopicConfigs()[sizeLimit])}
+	if _, err := adm.CreateTopic(ctx, 1, -1, configs, name.Resource()); err != nil {
+		return err
+	}
+
+	base.Notef(c, "created %q with the default retention", name.Name)
+	return nil
 }

@@ -54,7 +54,8 @@ func (s *annotationSet) setHeaders(table []byte, wanted func(name []byte) bool) 
 // setByBroker reports whether the broker adds or changes a header after the message was converted.
 func setByBroker(name []byte) bool {
 	switch string(name) {
-	case "x-death", "x-stream-offset", "x-delay", "balsa-deliver-at", "balsa-half-question", "balsa-redriven":
+	case "x-death", "x-stream-offset", "x-kafka-partition", "x-delay",
+		"balsa-deliver-at", "balsa-half-question", "balsa-redriven":
 		return true
 	}
 	return bytes.HasPrefix(name, []byte("x-first-death-")) || bytes.HasPrefix(name, []byte("x-last-death-"))

@@ -98,6 +98,10 @@ func (o *outgoing) deliver(b []byte) []byte {
 			break
 		}
 		encoded := o.encode(&taken[0])
+		if o.maxSize > 0 && uint64(len(encoded)) > o.maxSize {
+			o.refuseOversized(taken[0].Number, len(encoded))
+			break
+		}
 		c.locked(func() {
 			o.beginMessageLocked(taken[0].Number, encoded, now)
 			b, room = o.appendRestLocked(b)
@@ -110,6 +114,17 @@ func (o *outgoing) deliver(b []byte) []byte {
 		c.locked(o.answerDrainLocked)
 	}
 	return b
+}
+
+// refuseOversized closes a link that cannot receive its next message. The link is busy, so the queue gets this outcome
+// before the link's other messages are requeued.
+func (o *outgoing) refuseOversized(number uint64, size int) {
+	o.fail(wire.Errorf(wire.MessageSizeExceeded,
+		"a message of %d bytes is larger than the link's max-message-size of %d", size, o.maxSize))
+
+	if o.consumer != nil {
+		o.consumer.Settle(queue.Interrupted, number)
+	}
 }
 
 func (o *outgoing) encode(d *queue.Delivery) []byte {
@@ -131,10 +146,6 @@ func appendMessage(dst []byte, d *queue.Delivery) []byte {
 
 // beginMessageLocked makes a message the current one. If the link is closing, its source requeues the message.
 func (o *outgoing) beginMessageLocked(number uint64, encoded []byte, now time.Duration) {
-	if o.maxSize > 0 && uint64(len(encoded)) > o.maxSize {
-		o.closeLocked(wire.Errorf(wire.MessageSizeExceeded,
-			"a message of %d bytes is larger than the link's max-message-size of %d", len(encoded), o.maxSize))
-	}
 	if o.closing {
 		return
 	}

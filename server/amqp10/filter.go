@@ -21,6 +21,9 @@ const (
 	unfilteredFilter = "rabbitmq:stream-match-unfiltered"
 )
 
+// partitionFilter is the descriptor of the filter that selects one partition of a stream.
+const partitionFilter = "balsa:stream-partition"
+
 // maxConditions bounds the filters of a link, and the entries of one property filter.
 const maxConditions = 16
 
@@ -40,7 +43,9 @@ func applyFilters(k *queue.Consume, filters wire.Value, isQueue bool) error {
 			return wire.Errorf(wire.NotImplemented,
 				"'%s' is a queue, and only streams support filters and selectors", k.Queue)
 		case name == offsetFilter:
-			k.Arguments["x-stream-offset"] = offsetOf(v)
+			k.Arguments["x-stream-offset"] = argumentOf(v)
+		case name == partitionFilter:
+			k.Arguments["x-partition"] = argumentOf(v)
 		case name == valueFilter && values == nil:
 			values = map[string]bool{}
 			for value := range v.Elements() {
@@ -80,8 +85,8 @@ func allOf(conditions []condition) condition {
 	}
 }
 
-// offsetOf converts an offset specification to a value of x-stream-offset.
-func offsetOf(v wire.Value) any {
+// argumentOf converts the value of a filter to a consumer argument, which the queue engine validates.
+func argumentOf(v wire.Value) any {
 	n, isNumber := v.Int()
 	switch {
 	case v.Type() == wire.TypeTimestamp:

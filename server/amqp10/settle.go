@@ -24,6 +24,8 @@ type outcome struct {
 
 // outcomeOf returns false for a state that does not end a delivery.
 func outcomeOf(d *wire.Disposition) (o outcome, terminal bool) {
+	o.kind = queue.Nacked // unless the state says more
+
 	switch kind, fields := d.State.Descriptor(); kind {
 	case wire.DescribesAccepted:
 		o.kind = queue.Acked

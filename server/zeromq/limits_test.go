@@ -8,6 +8,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/protocol/zmtp"
 	"github.com/balsa-broker/balsa/protocol/zmtp/zmtptest"
+	"github.com/balsa-broker/balsa/service/queue"
 )
 
 func TestConnectionContinuesAfterAnOversizedMessage(t *testing.T) {
@@ -20,6 +21,7 @@ func TestConnectionContinuesAfterAnOversizedMessage(t *testing.T) {
 	worker.Expect(make([]string, zmtp.MaxFrames)...)
 	e.awaitDropped(2, "too large")
 
+	e.run("topic create events")
 	client := e.bind("--stream events --confirm").dial("DEALER")
 	client.Send("1", "", large)
 	client.Send("2", "", large[:2<<20]) // above the topic's limit only
@@ -27,6 +29,17 @@ func TestConnectionContinuesAfterAnOversizedMessage(t *testing.T) {
 	expectRefusal(t, client, "1", "too large")
 	expectRefusal(t, client, "2", "")
 	client.Expect("3", "", "stored")
+}
+
+func TestCreatedDestinationsAcceptTheLargestMessage(t *testing.T) {
+	b := start(t)
+	b.declare("declared", map[string]any{"x-queue-type": "stream"})
+	largest := strings.Repeat("x", 16<<20-queue.MessageReserve)
+	for _, destination := range []string{"--queue tasks", "--stream events", "--stream declared"} {
+		client := b.bind(destination + " --confirm").dial("REQ")
+		client.Send("", largest)
+		client.Expect("", "stored")
+	}
 }
 
 func TestOversizedReplySettlesItsRequest(t *testing.T) {

@@ -104,3 +104,25 @@ func TestCompactedTopicNeedsKeys(t *testing.T) {
 	testkit.Must(t, err)
 	expect(t, confirm.Wait(), false)
 }
+
+func TestSubscriberGetsTheRecordKeyOfAnAMQPMessage(t *testing.T) {
+	e := start(t).bind("--stream weather")
+	subscriber, channel := e.subscribe(), e.channel()
+	for _, c := range []struct {
+		routingKey, source string
+		headers            amqp.Table
+		frames             []string
+	}{
+		{"rain", "routing-key", nil, []string{"rain", "body"}},
+		{"snow", "header:city", amqp.Table{"city": "Oslo"}, []string{"Oslo", "body"}},
+		{"hail", "routing-key", amqp.Table{"x-kafka-key": "own"}, []string{"own", "body"}},
+		{"wind", "none", nil, []string{"body"}},
+		{"", "routing-key", nil, []string{"body"}},
+	} {
+		binding := amqp.Table{"x-record-key": c.source}
+		testkit.Must(t, channel.QueueBind("weather", c.routingKey, "amq.direct", false, binding))
+		m := amqp.Publishing{Headers: c.headers, Body: []byte("body")}
+		testkit.Must(t, channel.Publish("amq.direct", c.routingKey, false, false, m))
+		subscriber.Expect(c.frames...)
+	}
+}

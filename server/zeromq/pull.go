@@ -100,6 +100,3 @@ func (p *puller) adaptLocked() {
 		p.consumer.Limit(prefetch)
 	}
 }
-
-// close does not count failed deliveries, because messages without a receipt have usually not reached the application.
-func (p *puller) close() { p.closeWith(queue.Released) }

@@ -1,7 +1,6 @@
 package zeromq
 
 import (
-	"context"
 	"crypto/rand"
 	"fmt"
 
@@ -90,13 +89,4 @@ func (r *replier) reply(to *request, body zmtp.Message) error {
 		return refused
 	}
 	return c.drop(refused)
-}
-
-// close counts a failed delivery if the peer has disconnected, so that a request cannot crash workers forever.
-func (r *replier) close() {
-	if r.c.draining.Load() || !isDisconnect(context.Cause(r.c.ctx)) {
-		r.closeWith(queue.Released)
-	} else {
-		r.closeWith(queue.Modified)
-	}
 }

@@ -109,14 +109,21 @@ func (w *worker) detachLocked(o queue.Outcome) {
 	w.consumer = nil
 }
 
-// closeWith ends the consumer, and gives its acknowledgements time to be stored before the broker stops.
-func (w *worker) closeWith(o queue.Outcome) {
+// close ends the consumer, and gives its acknowledgements time to be stored before the broker stops.
+func (w *worker) close() {
+	// A peer that has crashed looks the same as one that has exited normally.
+	o := queue.Released
+	if !w.c.draining.Load() && isDisconnect(context.Cause(w.c.ctx)) {
+		o = queue.Interrupted
+	}
+
 	w.mu.Lock()
 	consumer := w.consumer
 	if consumer != nil {
 		w.detachLocked(o)
 	}
 	w.mu.Unlock()
+
 	if consumer != nil && w.c.s.ctx.Err() != nil {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()

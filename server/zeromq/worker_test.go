@@ -13,10 +13,10 @@ var oldPuller = zmtptest.Options{Type: "PULL", Version30: true}
 
 func TestPullKeepsAMessageUntilItsReceipt(t *testing.T) {
 	b := start(t)
-	b.declare("tasks", map[string]any{"x-delivery-limit": 1})
+	b.declare("tasks", map[string]any{"x-delivery-limit": 3})
 	e := b.bind("--queue tasks")
 	e.dial("PUSH").Send("task")
-	for range 3 { // These deliveries do not count against the limit.
+	for range 3 {
 		worker := e.dial("PULL")
 		worker.Expect("task")
 		for _, context := range []string{"", "12345678", string(make([]byte, 8))} {
@@ -94,4 +94,36 @@ func TestWorkerPausesAfterTheConsumerTimeoutUntilItResponds(t *testing.T) {
 	puller.Expect("task")
 	replier.Send(id, "", "late")
 	takeRequest(t, replier, "task")
+}
+
+func TestPullWorkerThatDisconnectsFailsOnlyItsOldestMessage(t *testing.T) {
+	b := start(t)
+	b.declare("tasks", map[string]any{"x-retries": 0})
+	e := b.bind("--queue tasks")
+	sender, worker := e.dial("PUSH"), e.dial("PULL")
+	for range 2 { // Two receipts raise the prefetch to 2.
+		sender.Send("small")
+		worker.Expect("small")
+		worker.AnswerPing()
+	}
+
+	sender.Send("large")
+	sender.Send("next")
+	worker.Expect("large")
+	worker.Close()
+
+	b.awaitQueue("%DLQ%tasks", 1, 0)
+	e.dial("PULL").Expect("next")
+}
+
+func TestCreatedQueueSetsAsideARequestThatCrashesWorkers(t *testing.T) {
+	e := start(t).bind("--queue rpc")
+	e.dial("PUSH").Send("crash")
+	for range 3 {
+		worker := e.dial("REP")
+		takeRequest(t, worker, "crash")
+		worker.Close()
+	}
+	e.awaitQueue("%DLQ%rpc", 1, 0)
+	e.awaitQueue("rpc", 0, 0)
 }

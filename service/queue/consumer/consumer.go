@@ -59,18 +59,6 @@ type Consumer interface {
 	Reclaimed(numbers ...uint64) bool
 }
 
-// Outcome is how a consumer settles a delivery. The zero value requeues the message, so an outcome that was never set
-// loses nothing.
-type Outcome uint8
-
-const (
-	Released Outcome = iota // requeued at its original position, without counting as a failed delivery
-	Acked                   // acknowledged, and never delivered again
-	Modified                // requeued, and counted against the delivery limit
-	Rejected                // dead-lettered, or dropped if the queue has no dead-letter exchange
-	Nacked                  // like Modified in a queue with x-retries, and otherwise like Released
-)
-
 // Consume adds a consumer to a queue, and returns when the queue has accepted it.
 func (s *Consumers) Consume(ctx context.Context, o Consume) (Consumer, error) {
 	if o.Queue == message.ReplyTo {
@@ -90,7 +78,7 @@ func (s *Consumers) Consume(ctx context.Context, o Consume) (Consumer, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &queueConsumer{o: o, priority: parsed.Priority, nacked: nackedIn(t), autoDelete: t.Queue.AutoDelete}
+	c := &queueConsumer{o: o, priority: parsed.Priority, retries: hasRetries(t), autoDelete: t.Queue.AutoDelete}
 	c.grows = !o.NoAck && (o.link || t.Queue.Type() == "classic")
 	if o.Exclusive && options.FlagsOf(t.Queue.Arguments).SingleActive {
 		return nil, refusal.Errorf(refusal.Forbidden,
@@ -159,10 +147,5 @@ func (s *Consumers) attach(ctx context.Context, c *queueConsumer, keys []meta.Pa
 	return err
 }
 
-// nackedIn returns the outcome that Nacked stands for in a queue.
-func nackedIn(t *meta.Topic) Outcome {
-	if options.FlagsOf(t.Queue.Arguments).Retries {
-		return Modified
-	}
-	return Released
-}
+// hasRetries reports whether a queue was declared with x-retries.
+func hasRetries(t *meta.Topic) bool { return options.FlagsOf(t.Queue.Arguments).Retries }

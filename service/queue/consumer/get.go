@@ -56,7 +56,7 @@ func (s *Consumers) Get(
 		if err != nil {
 			return nil, nil, 0, rpc.Explain(err, queue)
 		}
-		c.nacked = nackedIn(t)
+		c.retries = hasRetries(t)
 		x := c.parts[0].session
 		x.mu.Lock()
 		defer x.mu.Unlock()

@@ -58,8 +58,10 @@ func (s *Consumers) AttachAtLeader(
 	t := &OffsetConsumer{l: l}
 	t.ctx, t.end = context.WithCancel(l.Context())
 	t.c = &queueConsumer{
-		nacked: nackedIn(topic),
-		o:      Consume{Queue: topic.Queue.Name, Tag: tag, Prefetch: 1, Wake: wake, Cancelled: func(error) { t.end() }},
+		retries: hasRetries(topic),
+		o: Consume{
+			Queue: topic.Queue.Name, Tag: tag, Prefetch: 1, Wake: wake, Cancelled: func(error) { t.end() },
+		},
 	}
 	if err := s.attach(ctx, t.c, []meta.PartitionKey{key}, false); err != nil {
 		t.end()

@@ -136,13 +136,7 @@ func (p *partitionConsumer) dropLocked(n int) {
 	p.buffer = p.buffer[n:]
 }
 
-// storedOutcomes maps outcomes to the ledger's values. queueConsumer.Settle has already resolved Nacked.
-var storedOutcomes = [...]ledger.Outcome{
-	Released: ledger.Released, Acked: ledger.Acked, Modified: ledger.Modified,
-	Rejected: ledger.Rejected,
-}
-
-func (p *partitionConsumer) settle(o Outcome, a ledger.Annotations, numbers []uint64) {
+func (p *partitionConsumer) settle(stored ledger.Outcome, a ledger.Annotations, numbers []uint64) {
 	x := p.session
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -153,7 +147,6 @@ func (p *partitionConsumer) settle(o Outcome, a ledger.Annotations, numbers []ui
 	if p.once {
 		urgent, x.gotSettled = !p.looping, time.Now()
 	}
-	stored := storedOutcomes[o]
 	if a != nil {
 		p.takeSettledLocked() // earlier outcomes must not get the annotations
 	}
@@ -177,7 +170,7 @@ func (p *partitionConsumer) settle(o Outcome, a ledger.Annotations, numbers []ui
 	}
 	p.listLocked()
 	p.forgetLocked()
-	x.sendLocked(urgent || o != Acked || x.lazy && !p.lazy())
+	x.sendLocked(urgent || stored != ledger.Acked || (x.lazy && !p.lazy()))
 }
 
 // listLocked makes the session call takeSettledLocked before its next request.

@@ -18,7 +18,7 @@ type queueConsumer struct {
 	o          Consume
 	priority   int32
 	autoDelete bool                 // the queue is deleted with its last consumer
-	nacked     Outcome              // what Nacked means in this queue
+	retries    bool                 // the queue has x-retries
 	prefetch   atomic.Int64         // as requested by the client
 	grows      bool                 // a prefetch of 0 is truly unlimited, as in RabbitMQ's classic queues
 	extra      atomic.Int64         // if c.grows is set, the ledger's prefetch is `unlimited` plus this value
@@ -88,10 +88,8 @@ func (c *queueConsumer) growPrefetchLocked() {
 
 func (c *queueConsumer) Settle(o Outcome, numbers ...uint64) { c.settle(o, nil, numbers) }
 
-func (c *queueConsumer) settle(o Outcome, a ledger.Annotations, numbers []uint64) {
-	if o == Nacked {
-		o = c.nacked
-	}
+// store passes an outcome to the partitions from which the deliveries came.
+func (c *queueConsumer) store(o ledger.Outcome, a ledger.Annotations, numbers []uint64) {
 	for i := 0; i < len(numbers); {
 		index := numbers[i] >> numberBits
 		n := i + 1
@@ -103,7 +101,6 @@ func (c *queueConsumer) settle(o Outcome, a ledger.Annotations, numbers []uint64
 		}
 		i = n
 	}
-	c.released(len(numbers))
 }
 
 // released records that the client has settled n deliveries, and wakes the consumer if its prefetch was exhausted.

@@ -27,7 +27,7 @@ func TestAckBeforeOldNews(t *testing.T) {
 	x.addLocked(p.attachCommand())
 	x.receiveLocked(1, rpc.Delivery{Number: 1, Count: 1})
 	p.buffer = nil
-	p.settle(Acked, nil, []uint64{1})
+	p.settle(ledger.Acked, nil, []uint64{1})
 	x.receiveLocked(1, rpc.Delivery{Number: 1, Count: 1}) // from the next leader
 	x.takeSettledLocked()
 	for _, c := range x.commands[2:] {
@@ -53,7 +53,7 @@ func TestGatheredAcksDoNotFillThePrefetch(t *testing.T) {
 	x.parts[1] = p
 	for n := uint64(1); n <= 10; n++ {
 		x.receiveLocked(1, rpc.Delivery{Number: n, Count: 1})
-		p.settle(Acked, nil, []uint64{n})
+		p.settle(ledger.Acked, nil, []uint64{n})
 		if urgent := len(x.urgent) > 0; urgent != (n%5 == 0) {
 			t.Fatalf("after acknowledgement %d, urgent is %v", n, urgent)
 		} else if urgent {
@@ -73,7 +73,7 @@ func TestAckOfAClientEndsTheWaitOfLazyAcks(t *testing.T) {
 		p.consumer.o.NoAck = noAck
 		x.parts[id] = p
 		x.receiveLocked(id, rpc.Delivery{Number: 1, Count: 1})
-		p.settle(Acked, nil, []uint64{1})
+		p.settle(ledger.Acked, nil, []uint64{1})
 	}
 	ack(1, true)
 	if gather := x.beginGatherLocked(); gather != gatherLazyAcks {

@@ -55,6 +55,8 @@ func (s *Leaders) serveStream(ctx context.Context, _ int32, request []byte) ([]b
 	reader := streamReader{
 		batches: partition.BatchIterator{Log: p, ReadCommitted: true, NoWait: true},
 		parser:  message.Parser{Queue: t.Name, Partition: key.Partition}, next: offset, sections: s.sendsSections(),
+
+		partitioned: len(t.Partitions) > 1,
 	}
 	if len(r.Rest) > 0 {
 		arguments, _, err := fieldtable.Read(r.Rest)
@@ -142,6 +144,8 @@ type streamReader struct {
 	partial  record.Batch // a batch that was already read and contains the offset r.next, or nil
 	sections bool         // see sendsSections
 
+	partitioned bool // the stream has several partitions
+
 	filter  *router.Filter // nil if all messages pass
 	due     time.Time      // when filtering stops, so that the answer arrives before the gateway times out
 	skipped int            // the bytes that the filter has examined
@@ -187,7 +191,7 @@ func (r *streamReader) read(ctx context.Context) error {
 				if !r.sections {
 					m.Sections = nil
 				}
-				m.Properties = message.AddInt64(m.Properties, "x-stream-offset", rec.Offset)
+				r.parser.AddStreamHeaders(&m, rec, r.partitioned)
 				r.out = rpc.AppendDelivery(r.out, 0, &ledger.Delivery{Number: uint64(rec.Offset), Count: 1}, &m)
 				return len(r.out) < answerBytes
 			})

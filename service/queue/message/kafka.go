@@ -91,6 +91,32 @@ func kafkaProperties(r *record.Record, partition int32) []byte {
 	return out
 }
 
+// maxAddedKey bounds the key that AddStreamHeaders adds, because the properties must still fit into one frame.
+const maxAddedKey = 1024
+
+// AddStreamHeaders adds the offset, key and partition of a record to the message that Parse has returned for it. The
+// partition is added only if the stream has several.
+func (p *Parser) AddStreamHeaders(m *Message, r *record.Record, partitioned bool) {
+	m.Properties = AddInt64(m.Properties, "x-stream-offset", r.Offset)
+
+	// The message of a Kafka client already has the other headers.
+	if amqpHeader(r) == nil {
+		return
+	}
+
+	if partitioned {
+		value := binary.BigEndian.AppendUint32([]byte{'I'}, uint32(p.Partition))
+		m.Properties = AddHeader(m.Properties, headerPartition, value)
+	}
+
+	// An empty key comes from a publisher without a routing key. A publisher's own header takes precedence.
+	if len(r.Key) > 0 && len(r.Key) <= maxAddedKey {
+		if _, own := HeaderText(m.Properties, HeaderKey); !own {
+			m.Properties = AddText(m.Properties, HeaderKey, r.Key)
+		}
+	}
+}
+
 func appendName(dst []byte, name string) []byte {
 	return append(append(dst, byte(len(name))), name...)
 }

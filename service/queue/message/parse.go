@@ -35,13 +35,7 @@ func (p *Parser) Parse(r *record.Record) Message {
 // published decodes a record that AppendRecord wrote. Kafka clients can also write a header "amqp", so that header is
 // fully validated. If it is malformed, it is treated as an ordinary header.
 func (p *Parser) published(r *record.Record) (Message, bool) {
-	var b []byte
-	r.Headers(func(h record.Header) bool {
-		if string(h.Key) == headerAMQP {
-			b = h.Value
-		}
-		return false
-	})
+	b := amqpHeader(r)
 	if len(b) < 5 || b[0] != version && b[0] != versionHidden {
 		return Message{}, false
 	}
@@ -83,6 +77,17 @@ func (p *Parser) published(r *record.Record) (Message, bool) {
 	}
 	m.Exchange, m.RoutingKey, m.Properties = p.exchange, p.routingKey, b
 	return m, true
+}
+
+// amqpHeader returns the value of the header "amqp", or nil if that is not the record's first header.
+func amqpHeader(r *record.Record) (value []byte) {
+	r.Headers(func(h record.Header) bool {
+		if HoldsProperties(h) {
+			value = h.Value
+		}
+		return false
+	})
+	return value
 }
 
 func cutName(b []byte) (name, rest []byte, ok bool) {

@@ -48,6 +48,14 @@ func ForStreamConsumer(img *meta.Image, t *meta.Topic, arguments fieldtable.Tabl
 	if c.Partition, err = streamPartition(arguments, len(t.Partitions)); err != nil {
 		return c, err
 	}
+
+	// Each partition has its own offsets, so one number for all of them would skip messages. Only 0 skips nothing.
+	if c.From == rpc.FromOffset && c.At > 0 && c.Partition < 0 && len(t.Partitions) > 1 {
+		return c, refusal.Errorf(refusal.Invalid,
+			"offset %d is ambiguous, because the stream has %d partitions: start at a timestamp, or select a "+
+				"partition with x-partition (AMQP 1.0: the filter balsa:stream-partition)", c.At, len(t.Partitions))
+	}
+
 	c.Filter, err = filterOf(img, arguments)
 	return c, err
 }
