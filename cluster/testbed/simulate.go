@@ -80,3 +80,13 @@ func NewHost(t testing.TB) Host {
 	t.Cleanup(func() { host.Kill(false) })
 	return h
 }
+
+// Network returns the network of a test within Simulate, so that the test can cut or delay its links.
+func Network(t testing.TB) *simnet.Network {
+	t.Helper()
+	found, ok := networks.Load(t)
+	if !ok {
+		t.Fatal("the test has no simulated network, because it does not run within Simulate")
+	}
+	return found.(*network).Network
+}

@@ -207,4 +207,9 @@ var ofQueues = []removal{
 		"used > last && !t.isPending[c.ID] {", "used > last && false {",
 		"service/queue/leader", "TestRuleQ23UnseenDeliveriesUseNoCredit",
 	},
+	{
+		q + 24, "the reported epoch rises after another broker's election", "service/queue/leader",
+		"!e.known || epoch > e.last+1", "!e.known",
+		"service/queue/leader", "TestRuleQ24GatewayReturnsFromARivalLeader",
+	},
 }

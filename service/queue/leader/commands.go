@@ -71,7 +71,8 @@ func (s *Leaders) serveLedger(ctx context.Context, from int32, payload []byte) (
 	case rpc.OpCancelDelayed:
 		st.Removed, err = l.cancelDelayed(r.Varint(), string(r.Rest))
 	case rpc.OpGrantCredit:
-		if int32(r.Uvarint()) != l.elected.Load()-1 {
+		// The gateway may not know yet that electedEpoch has risen, so its earlier results are valid too.
+		if !l.elected.spans(int32(r.Uvarint())) {
 			return nil, rpc.ErrNotLeader
 		}
 		s.grantCredit(from, credit{l: l, session: r.Uvarint(), consumer: r.Uvarint(), received: r.Uvarint()})

@@ -174,9 +174,9 @@ func (w *deliveryFeed) collect(b []byte, window int) []byte {
 			break
 		}
 		if !l.Active() {
-			if w.queues[l] != nil {
+			if t := w.queues[l]; t != nil {
 				delete(w.queues, l)
-				b = appendLeaderItem(b, rpc.ItemNotLeader, l)
+				b = appendLeaderItem(b, rpc.ItemNotLeader, l, t.epoch)
 			}
 			continue
 		}
@@ -203,9 +203,9 @@ func (w *deliveryFeed) collect(b []byte, window int) []byte {
 	return b
 }
 
-func appendLeaderItem(b []byte, item byte, l *Leadership) []byte {
+func appendLeaderItem(b []byte, item byte, l *Leadership, epoch int32) []byte {
 	b = rpc.AppendKey(append(b, item), l.key)
-	return binary.AppendUvarint(b, uint64(l.electedEpoch()))
+	return binary.AppendUvarint(b, uint64(epoch))
 }
 
 func appendSkipped(b []byte, a *assigned) []byte {
@@ -220,7 +220,16 @@ func (s *Leaders) sendsSections() bool {
 // deliver appends the unsent deliveries of one partition. The result `more` reports whether some deliveries did not
 // fit.
 func (w *deliveryFeed) deliver(b []byte, l *Leadership, window int) (_ []byte, more bool) {
+	epoch, leads := l.electedEpoch()
+	if !leads {
+		return b, true // the next turn reports that the leadership has ended
+	}
+
 	t := w.queues[l]
+	if t != nil && t.epoch != epoch {
+		t.renewWindows()
+	}
+
 	var full []uint64
 	list := w.scratch[:0]
 	var session uint64
@@ -258,7 +267,7 @@ func (w *deliveryFeed) deliver(b []byte, l *Leadership, window int) (_ []byte, m
 	}
 	l.touch() // Maintain tells the gateway if the leader's disk hangs
 	header := len(b)
-	b = appendLeaderItem(b, rpc.ItemLeader, l)
+	b = appendLeaderItem(b, rpc.ItemLeader, l, epoch)
 	b = binary.AppendUvarint(b, session)
 	if open {
 		b = append(b, 1)
@@ -326,10 +335,11 @@ func (w *deliveryFeed) deliver(b []byte, l *Leadership, window int) (_ []byte, m
 	known := w.queues[l]
 	w.queues[l] = t
 	more = (more || len(t.pending) > 0) && !unreadable
-	if len(b) == start && known == t && t.open == open && !t.asleep {
+	if len(b) == start && known == t && t.open == open && !t.asleep && t.epoch == epoch {
 		return b[:header], more // nothing has changed, so omit the partition
 	}
 	t.open, t.asleep = open, false
+	t.epoch = epoch
 	return b, more
 }
 

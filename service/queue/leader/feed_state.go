@@ -11,6 +11,7 @@ import (
 type feedState struct {
 	session   uint64
 	open      bool
+	epoch     int32                // see Leadership.electedEpoch
 	asleep    bool                 // the gateway was told not to deliver, because the partition sleeps
 	sent      map[uint64]sentState // by consumer
 	pending   []uint64             // consumers with unsent deliveries, without duplicates
@@ -39,6 +40,15 @@ func (t *feedState) appendFull(b []byte, consumer uint64, window int) []byte {
 	was.full = true
 	t.sent[consumer] = was
 	return binary.AppendUvarint(append(b, rpc.ItemWindowFull), consumer)
+}
+
+// renewWindows gives every consumer a new window. A gateway restarts its count of received bytes when the epoch rises,
+// so it would never grant credit for the earlier bytes.
+func (t *feedState) renewWindows() {
+	for consumer, sent := range t.sent {
+		t.sent[consumer] = sentState{number: sent.number}
+		t.add(consumer)
+	}
 }
 
 // pruneSent is how many entries feedState.sent may gain between two calls of prune. The map keeps growing because every

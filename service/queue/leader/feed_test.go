@@ -25,3 +25,19 @@ func TestCreditIsAppliedBeforeItsPartitionHasItsTurn(t *testing.T) {
 		t.Errorf("the consumer still waits: %+v", state)
 	}
 }
+
+func TestElectedEpochRisesOnlyAfterAGap(t *testing.T) {
+	var elected electedEpochs
+	for _, step := range []struct{ won, want int32 }{{1, 1}, {2, 1}, {2, 1}, {3, 1}, {5, 5}, {3, 5}, {6, 5}} {
+		if got := elected.add(step.won); got != step.want {
+			t.Errorf("after the election in epoch %d, gateways get epoch %d, want %d", step.won, got, step.want)
+		}
+	}
+
+	// A stand-in that accepted the credit for another leader would leave that leader waiting.
+	for epoch, want := range map[int32]bool{0: false, 1: true, 5: true, 7: false} {
+		if got := elected.spans(epoch); got != want {
+			t.Errorf("a credit for epoch %d is accepted: %t, want %t", epoch, got, want)
+		}
+	}
+}

@@ -41,8 +41,7 @@ type Leadership struct {
 
 	detaching atomic.Bool // the commands of detachSilent are in flight
 	waking    atomic.Bool // the goroutine of wakeToDeliver is running
-	// elected is 1 plus the result of electedEpoch, or 0 while the partition has slept since the beginning.
-	elected atomic.Int32
+	elected   electedEpochs
 	// quietVisits counts the visits of Maintain since the last call of l.touch. It is unvisited while l is idle.
 	quietVisits atomic.Int32
 
@@ -62,9 +61,6 @@ func newLeadership(m *Replica, p *partition.Partition, epoch int32) *Leadership 
 	l := &Leadership{Replica: m, log: p, epoch: epoch, began: time.Now()}
 	l.verified = l.began
 	l.quietVisits.Store(unvisited)
-	if !p.Sleep().Asleep() {
-		l.elected.Store(epoch + 1)
-	}
 	l.messages.parser = l.parser()
 	l.messages.idle.Store(-1)
 	l.ctx, l.end = context.WithCancel(m.s.Ctx)

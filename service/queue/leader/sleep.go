@@ -2,6 +2,7 @@ package leader
 
 import (
 	"encoding/binary"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -84,16 +85,50 @@ func (l *Leadership) prepareCommands() bool {
 	return l.maintenance.logged.Load() != nil
 }
 
-// electedEpoch returns the epoch by which gateways know this leadership: the first in which this broker was elected.
-// Two brokers may lead a sleeping partition in the same epoch, so l.epoch would not order them. It may be called only
-// after the partition was found awake.
-func (l *Leadership) electedEpoch() int32 {
-	if l.elected.Load() == 0 {
-		if epoch, _ := l.log.Leading(); l.Active() {
-			l.elected.CompareAndSwap(0, epoch+1)
-		}
+// electedEpochs tracks the epochs in which a leadership is known to have won the election. It is safe for concurrent
+// use.
+type electedEpochs struct {
+	mu          sync.Mutex // guards the fields below
+	known       bool       // false until the first call of add
+	first, last int32
+	unbroken    int32 // this leadership has won every epoch from this one to last
+}
+
+// add records an election, and returns the epoch since which no other broker can have been elected.
+func (e *electedEpochs) add(epoch int32) int32 {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+
+	if !e.known || epoch > e.last+1 {
+		e.unbroken = epoch
 	}
-	return max(l.elected.Load()-1, 0)
+	if !e.known {
+		e.known = true
+		e.first = epoch
+	}
+	e.last = max(e.last, epoch)
+	return e.unbroken
+}
+
+// spans reports whether an epoch is in the range of the results of add.
+func (e *electedEpochs) spans(epoch int32) bool {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.known && e.first <= epoch && epoch <= e.unbroken
+}
+
+// electedEpoch returns the epoch by which gateways know this leadership, or false if the leadership has ended. It may
+// be called only after the partition was found awake.
+//
+// Gateways follow the highest epoch. l.epoch would not do, because two brokers may lead a sleeping partition in the
+// same epoch. The current epoch would renew every consumer's window at each wake. The result therefore rises only after
+// a gap, in which another broker may have been elected without ending this leadership (rule Q24).
+func (l *Leadership) electedEpoch() (int32, bool) {
+	epoch, leads := l.log.Leading()
+	if !leads || !l.Active() {
+		return 0, false
+	}
+	return l.elected.add(epoch), true
 }
 
 // wakeToDeliver wakes the partition in the background, and then makes the feeds check it.
@@ -117,7 +152,7 @@ func (w *deliveryFeed) reportAsleep(b []byte, l *Leadership) []byte {
 	t := w.queues[l]
 	if t != nil && !t.asleep {
 		t.asleep = true
-		b = appendLeaderItem(b, rpc.ItemNotLeader, l)
+		b = appendLeaderItem(b, rpc.ItemNotLeader, l, t.epoch)
 	}
 	var session uint64
 	var ended, unacked, unsent bool
