@@ -44,7 +44,7 @@ type removal struct {
 
 // rule is the number of a rule. The rules of queues are offset by q, those of share groups by sh, those of
 // sleeping partitions by sl, those of RocketMQ by rq, those of mirrors by mi, those of object storage by ti, those
-// of leader epochs by ep, and those of the schema registry by sg.
+// of leader epochs by ep, those of the schema registry by sg, and those of the gateway by ac.
 type rule int
 
 const (
@@ -56,10 +56,11 @@ const (
 	ti rule = 600
 	ep rule = 700
 	sg rule = 800
+	ac rule = 900
 )
 
 // prefixes has the letter of each hundred of rules.
-var prefixes = []string{"", "Q", "S", "L", "R", "M", "T", "E", "G"}
+var prefixes = []string{"", "Q", "S", "L", "R", "M", "T", "E", "G", "A"}
 
 func (r rule) String() string { return prefixes[r/q] + strconv.Itoa(int(r%q)) }
 
@@ -69,7 +70,7 @@ func (r *rule) Set(s string) error {
 	hundred := slices.Index(prefixes, strings.TrimSuffix(s, digits))
 	n, err := strconv.ParseUint(digits, 10, 8)
 	if err != nil || hundred < 0 || n == 0 || rule(n) >= q {
-		return errors.New("want a number such as 15, Q1, S1, L1, R1, M1, T1, E1 or G1")
+		return errors.New("want a number such as 15, Q1, S1, L1, R1, M1, T1, E1, G1 or A1")
 	}
 	*r = rule(hundred)*q + rule(n)
 	return nil
