@@ -15,7 +15,9 @@ import (
 // callTrees lists the files whose package comment has a call tree, each with patterns for the directories that declare
 // its names. Only names with a dot are checked, so write Type.Method, package.Function or package.Type.Method.
 var callTrees = map[string][]string{
-	"partition/doc.go":     {"partition", "segment", "cluster/transport", "service/queue/leader"},
+	"partition/doc.go": {
+		"partition", "segment", "cluster/transport", "service/queue/leader", "service/gateway", "server/kafka",
+	},
 	"service/queue/doc.go": {"service/queue/*"},
 }
 

@@ -10,8 +10,14 @@
 //
 // Accept, on the caller's goroutine (sender.go, append.go, submit.go, rounds.go). There are two ways in:
 //
-//	leader       Partition.AppendFrom                        a Kafka client's batch
-//	                 Partition.appendBatch
+//	leader       kafka.conn.startProduce                     a Kafka client's batch, on the connection's reader
+//	                 gateway.Writer.AppendBatch
+//	                     gateway.Writer.write                applies the rules of all protocols
+//	                         gateway.AdmittedBatch.Append    unless the batch is transactional
+//	                             Partition.AppendFrom
+//	                                 Partition.appendBatch
+//	                 kafka.Server.startTxn                   ==> the coordinator verifies the transaction
+//	                     gateway.AdmittedBatch.Append        continues as above
 //	leader       leader.Leaders.appendBatch                  a batch from the queue engine
 //	                 Partition.Append
 //	                     Partition.appendBatch
@@ -59,7 +65,7 @@
 //	leader           proposal.complete                       unless more than a majority must have the batch
 //	         --> Partition.step                              otherwise, on the partition's loop
 //	                 Partition.completeAwaitingISR           completes it when enough replicas have it
-//	         --> Pending.Result                              returns to the caller
+//	         --> Pending.Result                              returns to the caller, such as kafka.conn.awaitAppend
 //
 // If the log rejects a proposal or the leadership ends, Partition.failInflight answers instead. NotStored tells
 // whether the batch is certain to be absent. An in-memory partition has no Raft: memoryEngine.submit checks, stores and
@@ -82,25 +88,28 @@
 // for the original of a batch that will not be submitted:
 //
 //	leader       Partition.joinOriginal                      the disk is full, or too few replicas are in sync
-//	             Partition.AnswerRetry                       the caller's own rules reject the batch
+//	             Partition.AnswerRetry                       gateway.Writer.AppendBatch refuses the records
 //
 // # A read
 //
 // A read runs on the caller's goroutine, and returns only committed batches (read.go, follower.go, watch.go):
 //
-//	leader       Watcher.Watch                               comes first, so that no change is missed
-//	             Partition.Read
-//	                 Partition.CheckEpoch
-//	                 Partition.VerifyLeader                  ==> only above the high watermark, or on divergence
-//	                 Partition.readConsistent
-//	                     Partition.readRanges
-//	                         segment.Log.ReadRecords         pins ranges of files, which the caller sends
-//	                         Partition.readEvicted           for offsets that only the object store has
-//	                         Partition.AbortedTxns           for a reader of committed transactions
+//	leader       kafka.fetchCall.readOne                     on the connection's writer
+//	                 gateway.Session.OpenLog                 checks the lease and the permission
+//	                 Watcher.Watch                           precedes the read, so that no change is missed
+//	                 gateway.BatchLog.Read, Partition.Read
+//	                     Partition.CheckEpoch
+//	                     Partition.VerifyLeader              ==> only above the high watermark, or on divergence
+//	                     Partition.readConsistent
+//	                         Partition.readRanges
+//	                             segment.Log.ReadRecords     pins ranges of files, which the caller sends
+//	                             Partition.readEvicted       for offsets that only the object store has
+//	                             Partition.AbortedTxns       for a reader of committed transactions
 //	             ReadResult.Release                          unpins the ranges
 //	             Watcher.Signal                              is woken by Partition.raiseApplied
-//	follower     Partition.ReadFollower                      reads below the follower's own high watermark
-//	                 Partition.readConsistent
+//	follower     gateway.BatchLog.ReadFollower
+//	                 Partition.ReadFollower                  reads below the follower's own high watermark
+//	                     Partition.readConsistent
 //	replicas     Partition.ReadBatch, Partition.ReadBatches  copy batches into memory, for example for a queue
 //	                 segment.Log.ReadOffsets
 package partition

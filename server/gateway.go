@@ -1,14 +1,27 @@
 package server
 
 import (
+	"time"
+
 	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/internal/loglevel"
 	"github.com/balsa-broker/balsa/service/gateway"
 )
 
 // openGateway creates the gateway, through which all front ends reach messages. The services must have started.
 func (s *Server) openGateway(node *cluster.Node) (err error) {
+	now := s.env.Now
+	if now == nil {
+		now = time.Now
+	}
+
 	s.gateway, err = gateway.New(gateway.Options{
 		Guard: s.guard, Quotas: s.listener.Quotas(), Memory: s.memory, Schemas: s.queues.Schemas,
+		Batches: gateway.BatchOptions{
+			Replica: node.Partition, Shares: s.shares, Now: now, QueueTime: node.MedianTime,
+			PrepareQueue: s.queues.PrepareAppend, ExpectTransaction: s.queues.ExpectTransaction,
+			Logger: loglevel.For(s.o.Logger, loglevel.Broker),
+		},
 		Image: node.Image, Config: node.Config, Lease: s.queues.AwaitLease,
 		Queues: s.queues,
 	})

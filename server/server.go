@@ -353,10 +353,8 @@ func (s *Server) serveClients(objects startupObjects) (err error) {
 	}
 	s.kafka, err = kafka.New(kafka.Options{
 		Node: node.WithAdmin(), Listener: s.listener, Config: node.Config, Logger: s.o.Logger, Registry: s.registry,
-		Groups: s.groups, Shares: s.shares, Txn: s.txn,
-		Operator: s.http.Handler(), Guard: s.guard, ExpectTransaction: s.queues.ExpectTransaction, QueueTime: node.MedianTime,
-		PrepareQueue: s.queues.PrepareAppend, OtherMembers: s.rocketMQMembers, Now: s.env.Now,
-		Schemas: s.queues.Schemas,
+		Gateway: s.gateway, Groups: s.groups, Txn: s.txn,
+		Operator: s.http.Handler(), OtherMembers: s.rocketMQMembers, Now: s.env.Now,
 	})
 	if err != nil {
 		return err

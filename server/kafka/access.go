@@ -4,8 +4,8 @@ package kafka
 //
 // Every API has a row in accessOf (access_table.go) with the rules that a request must pass before its handler runs. A
 // rule either rejects the whole request, or removes the unauthorized entries and adds their errors to the response
-// afterwards. Most handlers therefore contain no authorization code. The exceptions are Produce, Fetch, ShareFetch,
-// ShareAcknowledge and paginated topic listings.
+// afterwards. Most handlers therefore contain no authorization code. The exceptions are paginated topic listings. The
+// gateway authorizes Produce, Fetch, ShareFetch and ShareAcknowledge.
 //
 // Nothing is checked for other brokers, for super users, or if no authorizer is configured.
 

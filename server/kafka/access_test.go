@@ -18,8 +18,8 @@ import (
 )
 
 // withRights makes a server enforce the test's ACLs.
-func withRights(t *testing.T, r *authtest.Rights) func(*Options) {
-	return func(o *Options) { o.Guard = r.Guard(t) }
+func withRights(t *testing.T, r *authtest.Rights) func(*testOptions) {
+	return func(o *testOptions) { o.Guard = r.Guard(t) }
 }
 
 // secret appears in every name that an unauthorized client must not learn.

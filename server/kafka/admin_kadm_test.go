@@ -37,7 +37,7 @@ func metaClient(t *testing.T) (*kgo.Client, *metaNode) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s, err := New(Options{Node: n, Config: func() *config.Broker { return b }})
+	s, err := newServer(Options{Node: n, Config: func() *config.Broker { return b }})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -28,7 +28,7 @@ func realBroker(t *testing.T) *kgo.Client {
 		DataDir: dir, Config: b, Logger: log, Features: Features(),
 		Listeners: advertised,
 	})
-	s, err := New(Options{Node: node.WithAdmin(), Config: node.Config, Logger: log})
+	s, err := newServer(Options{Node: node.WithAdmin(), Config: node.Config, Logger: log})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -293,7 +293,7 @@ func adminServer(t *testing.T, n *metaNode, static map[string]string) *Server {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s, err := New(Options{Node: n, Config: func() *config.Broker {
+	s, err := newServer(Options{Node: n, Config: func() *config.Broker {
 		img := n.Image()
 		dyn, err := b.With(img.ClusterConfig, img.BrokerConfig[1])
 		if err != nil {
@@ -321,7 +321,7 @@ func call[R kmsg.Response](t *testing.T, s *Server, req kmsg.Request, version in
 	if err := got.(interface{ UnsafeReadFrom([]byte) error }).UnsafeReadFrom(frame); err != nil {
 		t.Fatal(err)
 	}
-	resp, err := h.handle(s, &requestContext{ctx: t.Context(), listener: "OUT"}, got)
+	resp, err := h.handle(s, &requestContext{ctx: t.Context(), listener: "OUT", client: detached(t, s).client}, got)
 	if err != nil {
 		t.Fatal(err)
 	}

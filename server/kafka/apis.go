@@ -11,6 +11,7 @@ import (
 	"github.com/balsa-broker/balsa/protocol"
 	"github.com/balsa-broker/balsa/server/listener"
 	"github.com/balsa-broker/balsa/service/auth"
+	"github.com/balsa-broker/balsa/service/gateway"
 )
 
 // requestContext is what a handler knows about a request beside its body.
@@ -23,6 +24,7 @@ type requestContext struct {
 	listener  string // the listener that the client connected to
 	view      *listener.View
 	identity  auth.Identity
+	client    *gateway.Session
 	forwarded bool // sent by another broker
 	// release returns the request's frame and memory budget before a long wait. The handler must not keep anything that
 	// aliases the frame. It is nil if the request holds no memory.

@@ -24,6 +24,7 @@ import (
 	"github.com/balsa-broker/balsa/protocol"
 	"github.com/balsa-broker/balsa/server/listener"
 	"github.com/balsa-broker/balsa/service/auth"
+	"github.com/balsa-broker/balsa/service/gateway"
 )
 
 const (
@@ -47,6 +48,7 @@ type conn struct {
 	listener string
 	identity auth.Identity // constant once requests are being read
 	session  session
+	client   *gateway.Session // nil until the client has authenticated
 	activity activity
 	log      *slog.Logger
 
@@ -57,6 +59,7 @@ type conn struct {
 
 	br         *bufio.Reader    // allocated by setUp, so that a rejected connection needs none
 	sender     partition.Sender // used only by the reader
+	batches    *gateway.Writer  // used only by the reader
 	queue      chan *request
 	inFlight   atomic.Int32
 	nonProduce atomic.Int32  // requests in flight other than Produce
@@ -87,12 +90,11 @@ type request struct {
 	frame     *protocol.Frame
 	charged   int64 // bytes charged to budget
 	budget    *memory.Pool
-	firstByte time.Time         // when its first bytes arrived
-	start     time.Time         // when it was fully read
-	produce   *produceCall      // set for Produce
-	sender    *partition.Sender // identifies the connection to partitions
-	barrier   chan struct{}     // if set, this is no real request; the writer closes the channel after all earlier responses
-	work      time.Duration     // the reader's time spent on a Produce; measured only with quotas
+	firstByte time.Time     // when its first bytes arrived
+	start     time.Time     // when it was fully read
+	produce   *produceCall  // set for Produce
+	barrier   chan struct{} // if set, this is no real request; the writer closes it after all earlier responses
+	work      time.Duration // the reader's time spent on a Produce; measured only with quotas
 	// unsupported marks an ApiVersions request of an unknown version.
 	unsupported bool
 }
@@ -109,12 +111,18 @@ func newConn(s *Server, c *listener.Conn) *conn {
 	return k
 }
 
+// openGateway opens the gateway's session, once k.identity is final. For the argument, see gateway.Client.
+func (k *conn) openGateway(userDeleted func()) {
+	k.client = k.s.gateway.Open(gateway.Client{FrontEnd: gateway.Kafka, Identity: k.identity, UserDeleted: userDeleted})
+	k.batches = k.client.Writer("Produce")
+}
+
 // serve runs the connection. When it returns, both goroutines have ended and the socket is closed.
 func (k *conn) serve() {
 	defer func() {
 		k.cancel()
-		if k.session.forget != nil {
-			k.session.forget()
+		if k.client != nil {
+			k.client.Close()
 		}
 	}()
 	if err := k.setUp(); err != nil {
@@ -175,6 +183,7 @@ func (k *conn) setUp() (err error) {
 	}()
 	k.link.Memory.OnEvict(k.kill)
 	if _, sasl := k.s.config().Protocol(k.listener); !sasl {
+		k.openGateway(nil)
 		k.br = bufio.NewReaderSize(progressReader{k.link}, readBuffer)
 		return nil
 	}
@@ -331,7 +340,7 @@ func (k *conn) readRequest() (*request, error) {
 	}()
 	r.start = time.Now()
 	r.frame = frame
-	if err := k.s.guard.AwaitLeaseFor(k.ctx, k.identity); err != nil || k.shouldAskElsewhere(kmsg.Key(hd.Key)) {
+	if err := k.client.Received(k.ctx); err != nil || k.shouldAskElsewhere(kmsg.Key(hd.Key)) {
 		k.finish(r, true)
 		return nil, net.ErrClosed // the node has logged the reason; the client tries another broker
 	}
@@ -351,14 +360,14 @@ func (k *conn) readRequest() (*request, error) {
 	}
 	r.ctx, r.waitCtx, r.clientID, r.listener = k.ctx, k.waitCtx, r.header.ClientID, k.listener
 	r.identity, r.view = k.identity, k.link.View
+	r.client = k.client
 	k.activity.request(r, size)
 	if hd.Key == protocol.Produce {
-		r.sender = &k.sender
-		if r.produce, err = k.s.startProduce(r); err != nil {
+		if r.produce, err = k.startProduce(r); err != nil {
 			k.finish(r, true)
 			return nil, err
 		}
-		if !k.s.quotas.None() {
+		if k.client.Metered() {
 			r.work = time.Since(r.start)
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/protocol"
 )
@@ -15,7 +16,13 @@ import (
 
 // onlyCompacted reports whether cleanup.policy is only compact, which forbids DeleteRecords. An empty policy allows it
 // (KIP-1161).
-func onlyCompacted(c *config.Topic) bool { return c.CleanupCompact && !c.CleanupDelete }
+func (s *Server) onlyCompacted(t *meta.Topic) bool {
+	if !config.Compacts(t.Configs, s.config()) {
+		return false
+	}
+	settings, _ := config.ResolveTopic(t.Configs, s.config()) // Unknown settings do not affect the others.
+	return !settings.CleanupDelete
+}
 
 func handleDeleteRecords(s *Server, r *requestContext, req *kmsg.DeleteRecordsRequest, resp *kmsg.DeleteRecordsResponse) {
 	ctx, cancel := r.adminTimeout(req.TimeoutMillis)
@@ -37,7 +44,7 @@ func handleDeleteRecords(s *Server, r *requestContext, req *kmsg.DeleteRecordsRe
 				op.ErrorCode = protocol.UnknownTopicOrPartition
 			case t.Internal:
 				op.ErrorCode = protocol.InvalidTopicException
-			case onlyCompacted(s.topicConfig(img, t)):
+			case s.onlyCompacted(t):
 				op.ErrorCode = protocol.PolicyViolation
 			case rp.Offset < -1:
 				op.ErrorCode = protocol.OffsetOutOfRange

@@ -46,7 +46,7 @@ func TestElectionWaitsForALeader(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		s, err := New(Options{Node: n, Config: func() *config.Broker { return b }})
+		s, err := newServer(Options{Node: n, Config: func() *config.Broker { return b }})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
@@ -9,6 +10,7 @@ import (
 	"github.com/balsa-broker/balsa/protocol/record"
 	"github.com/balsa-broker/balsa/segment"
 	"github.com/balsa-broker/balsa/service/queue"
+	"github.com/balsa-broker/balsa/service/queue/refusal"
 	"github.com/balsa-broker/balsa/service/queue/share"
 )
 
@@ -17,7 +19,6 @@ var errorCodes = []struct {
 	err  error
 	code int16
 }{
-	{errDeniedTarget, protocol.TopicAuthorizationFailed},
 	{partition.ErrNotLeader, protocol.NotLeaderOrFollower},
 	{partition.ErrLeaderNotReady, protocol.NotLeaderOrFollower},
 	{partition.ErrClosed, protocol.NotLeaderOrFollower},
@@ -82,6 +83,35 @@ func codeOf(err error) int16 {
 		}
 	}
 	return protocol.UnknownServerError
+}
+
+// refusalCodes maps the gateway's refusals to the codes for a partition.
+var refusalCodes = map[refusal.Kind]int16{
+	refusal.Denied:      protocol.TopicAuthorizationFailed,
+	refusal.NotFound:    protocol.UnknownTopicOrPartition,
+	refusal.BrokersOnly: protocol.InvalidTopicException,
+	refusal.Forbidden:   protocol.PolicyViolation,
+	refusal.ReadOnly:    protocol.PolicyViolation,
+	refusal.Invalid:     protocol.InvalidRecord,
+	refusal.TooLarge:    protocol.MessageTooLarge,
+	refusal.Unsupported: protocol.UnsupportedVersion,
+	refusal.Isolated:    protocol.NotLeaderOrFollower,
+	refusal.Unavailable: protocol.NotEnoughReplicas, // Clients retry it, and know that the batch was not stored.
+
+	// No rule refuses a Kafka request with these kinds.
+	refusal.NoVHost:   protocol.UnknownTopicOrPartition,
+	refusal.Locked:    protocol.PolicyViolation,
+	refusal.Full:      protocol.NotEnoughReplicas,
+	refusal.Throttled: protocol.ThrottlingQuotaExceeded,
+	refusal.Uncertain: protocol.RequestTimedOut,
+}
+
+// gatewayCode is codeOf for an error of the gateway. The cause of a refusal comes first, because it is more specific.
+func gatewayCode(err error) int16 {
+	if code := codeOf(err); code != protocol.UnknownServerError {
+		return code
+	}
+	return cmp.Or(refusalCodes[refusal.KindOf(err)], protocol.UnknownServerError)
 }
 
 // appendCode returns the code of a Produce response for the error of an append. Clients conclude from most codes that

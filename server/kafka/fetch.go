@@ -14,6 +14,7 @@ import (
 	"github.com/balsa-broker/balsa/protocol"
 	"github.com/balsa-broker/balsa/protocol/record"
 	"github.com/balsa-broker/balsa/segment"
+	"github.com/balsa-broker/balsa/service/gateway"
 )
 
 // Fetch (key 1, versions 4 to 18)
@@ -63,7 +64,6 @@ type fetchCall struct {
 	session  *fetchSession
 	full     bool // respond for every partition, even if unchanged
 	racks    bool // the client may read from followers
-	checked  bool // the client's ACLs must be checked
 	code     int16
 	waited   time.Duration
 	throttle time.Duration
@@ -104,10 +104,10 @@ func (k *conn) serveFetch(r *request) error {
 
 // limit bounds the fetch by the client's quota.
 func (c *fetchCall) limit(r *requestContext) {
-	if c.s.quotas.None() {
+	if !c.k.client.Metered() {
 		return
 	}
-	c.maxBytes = c.s.quotas.FetchBytes(r.quotaClient(), c.maxBytes)
+	c.maxBytes = c.k.client.FetchBytesFor(r.clientID, c.maxBytes)
 	c.req.minBytes = min(c.req.minBytes, int32(c.maxBytes))
 }
 
@@ -115,7 +115,7 @@ func (c *fetchCall) limit(r *requestContext) {
 // response with a throttle time. If the request created a fetch session, the session is dropped, because clients ignore
 // the session id in an empty response and request a new session.
 func (c *fetchCall) charge(r *request, took time.Duration) {
-	if c.s.quotas.None() {
+	if !c.k.client.Metered() {
 		return
 	}
 	bytes := 0
@@ -123,7 +123,7 @@ func (c *fetchCall) charge(r *request, took time.Duration) {
 		bytes += c.results[i].read.Bytes
 	}
 	var send bool
-	if send, r.throttle = c.s.quotas.RecordFetch(r.quotaClient(), bytes); !send {
+	if send, r.throttle = c.k.client.ChargeFetchFor(r.clientID, bytes); !send {
 		c.releaseRanges()
 		c.results = nil
 		if c.full && c.session != nil {
@@ -220,11 +220,10 @@ func (c *fetchCall) releaseRanges() {
 	}
 }
 
-// scope returns the current fetchScope, and updates c.checked.
+// scope returns the current fetchScope.
 func (c *fetchCall) scope() fetchScope {
 	scope := fetchScope{image: c.s.image(), readCommitted: c.req.readCommitted}
-	c.checked = c.s.guard.Checks(c.k.identity)
-	if c.checked {
+	if c.s.guard.Checks(c.k.identity) {
 		scope.rules = c.s.guard.Rules()
 	}
 	if c.racks {
@@ -266,46 +265,49 @@ func (c *fetchCall) readChanged() (bytes int, answer bool) {
 	return bytes, answer || (more && bytes > 0) || !c.watching
 }
 
-func (c *fetchCall) readOne(img *meta.Image, r *fetchResult, used int) {
-	p := r.part
-	var t *meta.Topic
-	missing := protocol.UnknownTopicOrPartition
-	if c.version >= 13 {
-		t, missing = img.TopicByID(p.id), protocol.UnknownTopicID
-	} else {
+// openLog opens a partition in the gateway, or returns an error code.
+func (c *fetchCall) openLog(img *meta.Image, p *fetchPart) (t *meta.Topic, log gateway.BatchLog, code int16) {
+	if c.version < 13 {
 		t = img.Topic(p.name)
+	} else if t = img.TopicByID(p.id); t == nil {
+		return nil, log, protocol.UnknownTopicID
 	}
-	if c.checked && (t != nil || c.version < 13) && !c.s.guard.Check(c.k.identity, "Fetch", opRead, aTopic, nameOf(t, p.name)) {
-		r.code, r.missing = protocol.TopicAuthorizationFailed, true
-		r.watched.keepOnly(nil)
-		return
-	}
-	switch {
-	case t == nil:
-		r.code, r.missing = missing, true
-		r.watched.keepOnly(nil)
-		return
-	case p.partition < 0 || int(p.partition) >= len(t.Partitions):
-		r.code, r.missing = protocol.UnknownTopicOrPartition, true
-		r.watched.keepOnly(nil)
-		return
-	}
-	local, ok := c.s.node.Partition(t.ID, p.partition)
+
+	log, err := c.k.client.OpenLog(c.k.waitCtx, "Fetch", t, p.name, p.partition)
+	return t, log, gatewayCode(err)
+}
+
+// readOne reads one partition. The response already has `used` bytes of records.
+func (c *fetchCall) readOne(img *meta.Image, r *fetchResult, used int) {
+	// Open the log on every pass, because the permission or the replica can change during a wait.
+	p := r.part
+	t, log, code := c.openLog(img, p)
+	local := log.Replica()
 	r.watched.keepOnly(local)
-	if c.racks && c.routeByRack(img, t, r, local, used) {
+	if code != 0 {
+		r.code = code
+		r.missing = code != protocol.NotLeaderOrFollower
 		return
 	}
-	if !ok {
+
+	// The client may have to ask another broker.
+	if c.racks && c.routeByRack(img, t, r, &log, used) {
+		return
+	}
+	if local == nil {
 		r.code = protocol.NotLeaderOrFollower
 		r.leader, r.hasHint = c.hints.add(t.ID, p.partition)
 		return
 	}
+
+	// Defer a read that must ask other brokers. A mirror waits for the offset instead (rule M10).
 	c.watch(r, local)
-	if p.offset > local.HighWatermark() && local.Sleep().Asleep() && !local.Mirror().Mirrored() { // a mirror waits (rule M10)
-		c.beyond = append(c.beyond, beyondEnd{topic: t, result: r, local: local})
+	if p.offset > local.HighWatermark() && local.Sleep().Asleep() && !local.Mirror().Mirrored() {
+		c.beyond = append(c.beyond, beyondEnd{topic: t, result: r, log: log})
 		return
 	}
-	read, err := local.Read(c.readRequest(p, used))
+
+	read, err := log.Read(c.readRequest(p, used))
 	c.setResult(t, r, local, read, err)
 	if !c.racks || !c.mayRedirect(img, t, p) { // no event announces that a follower has become suitable
 		c.k.watch.remember(r)
@@ -323,7 +325,7 @@ func (c *fetchCall) watch(r *fetchResult, local *partition.Partition) {
 type beyondEnd struct {
 	topic  *meta.Topic
 	result *fetchResult
-	local  *partition.Partition
+	log    gateway.BatchLog
 	read   partition.ReadResult
 	err    error
 }
@@ -341,14 +343,14 @@ func (c *fetchCall) readBeyondEnd() bool {
 		request := c.readRequest(b.result.part, 0)
 		request.MaxBytes, request.MinOne = 0, false
 		g.Go(func() error {
-			b.read, b.err = b.local.Read(request)
+			b.read, b.err = b.log.Read(request)
 			return nil
 		})
 	}
 	_ = g.Wait()
 	for i := range c.beyond {
 		b := &c.beyond[i]
-		c.setResult(b.topic, b.result, b.local, b.read, b.err)
+		c.setResult(b.topic, b.result, b.log.Replica(), b.read, b.err)
 	}
 	c.beyond = nil
 	return true
@@ -378,7 +380,7 @@ func (c *fetchCall) setResult(t *meta.Topic, r *fetchResult, local *partition.Pa
 	}
 	r.read.Release()
 	r.read = partition.ReadResult{}
-	if r.code = codeOf(err); r.code == protocol.RequestTimedOut {
+	if r.code = gatewayCode(err); r.code == protocol.RequestTimedOut {
 		// A majority did not confirm the leader in time. Report NOT_LEADER_OR_FOLLOWER, because Java's consumer throws
 		// an exception on a timeout.
 		r.code = protocol.NotLeaderOrFollower

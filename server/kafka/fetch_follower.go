@@ -8,6 +8,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/protocol"
+	"github.com/balsa-broker/balsa/service/gateway"
 )
 
 // Fetching from followers (KIP-392)
@@ -30,10 +31,11 @@ const (
 
 // routeByRack handles a partition for a client that names its rack. A leader may redirect the client to a follower. A
 // follower serves the read or redirects the client to the leader. It returns false if the partition should be read
-// normally. The argument local is this broker's replica, or nil.
+// normally.
 func (c *fetchCall) routeByRack(
-	img *meta.Image, t *meta.Topic, r *fetchResult, local *partition.Partition, used int,
+	img *meta.Image, t *meta.Topic, r *fetchResult, log *gateway.BatchLog, used int,
 ) bool {
+	local := log.Replica()
 	p := r.part
 	if local != nil {
 		if _, leads := local.Leading(); leads {
@@ -58,7 +60,7 @@ func (c *fetchCall) routeByRack(
 	}
 	if local != nil && slices.Contains(c.s.node.InSync(t.ID, p.partition), c.s.node.Self()) {
 		c.watch(r, local)
-		read, err := local.ReadFollower(c.readRequest(p, used))
+		read, err := log.ReadFollower(c.readRequest(p, used))
 		if !errors.Is(err, partition.ErrNotServing) {
 			c.setResult(t, r, local, read, err)
 			c.s.m.followerReads.Inc()

@@ -45,7 +45,7 @@ func realBrokers(t *testing.T, racks []string, settings map[string]string) ([]*c
 			},
 		})
 		seeds, nodes = append(seeds, l.Addr().String()), append(nodes, node)
-		s, err := New(Options{Node: node.WithAdmin(), Config: node.Config, Logger: log})
+		s, err := newServer(Options{Node: node.WithAdmin(), Config: node.Config, Logger: log})
 		if err != nil {
 			t.Fatal(err)
 		}

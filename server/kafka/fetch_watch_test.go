@@ -287,7 +287,8 @@ func BenchmarkFetchNothingNew(b *testing.B) {
 	}
 	for name, epoch := range map[string]int32{"session": initialEpoch, "sessionless": finalEpoch} {
 		b.Run(name, func(b *testing.B) {
-			k := &conn{s: s, broken: true, watch: newFetchWatch()}
+			k := detached(b, s)
+			k.watch = newFetchWatch()
 			defer k.watch.close()
 			req := fetchOf("t", topic.ID, 0, all...)
 			req.Version, req.SessionEpoch = 13, epoch

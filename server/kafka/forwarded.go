@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/service/auth"
+	"github.com/balsa-broker/balsa/service/gateway"
 )
 
 // ServeForwarded serves a request from another broker (cluster.Node.OnForwarded) with the same handlers as for clients.
@@ -33,6 +34,9 @@ func (s *Server) ServeForwarded(ctx context.Context, from int32, req kmsg.Reques
 	}
 	r := &requestContext{ctx: ctx, waitCtx: ctx, clientID: fmt.Sprintf("broker-%d", from), identity: auth.Identity{Operator: true}, forwarded: true}
 	r.header.Key, r.header.Version = req.Key(), req.GetVersion()
+	r.client = s.gateway.Open(gateway.Client{FrontEnd: gateway.Kafka, Identity: r.identity})
+	defer r.client.Close()
+
 	resp, err = h.handle(s, r, req)
 	if err == nil && resp == nil {
 		err = fmt.Errorf("kafka: forwarded %s has no answer", kmsg.NameForKey(req.Key()))

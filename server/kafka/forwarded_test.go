@@ -15,7 +15,7 @@ import (
 // Forwarded requests use the same handler table as client requests. An unsupported API or version yields an error, not
 // an empty response.
 func TestServeForwarded(t *testing.T) {
-	s, err := New(Options{Node: newSolo(t)})
+	s, err := newServer(Options{Node: newSolo(t)})
 	if err != nil {
 		t.Fatal(err)
 	}

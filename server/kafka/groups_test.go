@@ -37,7 +37,7 @@ func groupBroker(t *testing.T, settings map[string]string) string {
 	return addr
 }
 
-func groupServer(t *testing.T, settings map[string]string, with ...func(*Options)) (*Server, string) {
+func groupServer(t *testing.T, settings map[string]string, with ...func(*testOptions)) (*Server, string) {
 	t.Helper()
 	l, advertised := clustertest.Listen(t, "P")
 	dir := filepath.Join(t.TempDir(), "data")
@@ -60,13 +60,10 @@ func groupServer(t *testing.T, settings map[string]string, with ...func(*Options
 	queues.Start(node)
 	shares.Start(node, groups)
 	o := Options{
-		Node: node.WithAdmin(), Config: node.Config, Logger: log, Groups: groups, Shares: shares, Txn: txns,
+		Node: node.WithAdmin(), Config: node.Config, Logger: log, Groups: groups, Txn: txns,
 		ShareTimeout: time.Minute, // the machine may be busy
 	}
-	for _, f := range with {
-		f(&o)
-	}
-	s, err := New(o)
+	s, err := newServer(o, append(with, func(o *testOptions) { o.Batches.Shares = shares })...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -422,7 +419,7 @@ func TestFindCoordinator(t *testing.T) {
 // While a group has no coordinator, FindCoordinator waits for one for a limited time.
 func TestFindCoordinatorWaits(t *testing.T) {
 	groups := group.New(group.Options{})
-	node, _, addr := startSolo(t, nil, func(o *Options) { o.Groups = groups })
+	node, _, addr := startSolo(t, nil, func(o *testOptions) { o.Groups = groups })
 	node.topic(group.Topic, 1, nil)
 	groups.Attach(node)
 	c := dialRaw(t, addr)

@@ -14,7 +14,7 @@ import (
 func TestLoggers(t *testing.T) {
 	const kind = kmsg.ConfigResourceTypeBrokerLogger
 	logger := slog.New(loglevel.New(slog.LevelInfo).Handler(slog.DiscardHandler))
-	s, err := New(Options{Node: newMetaNode(1, 2), Logger: logger})
+	s, err := newServer(Options{Node: newMetaNode(1, 2), Logger: logger})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -32,7 +32,6 @@ import (
 type session struct {
 	mechanism string
 	until     time.Time   // expiry time, or zero
-	forget    func()      // stops watching for the user's deletion; may be nil
 	deleted   atomic.Bool // the user was deleted, which ends the session
 	unleased  bool        // during this authentication, the broker could not confirm that its metadata was current
 }
@@ -268,11 +267,17 @@ func (k *conn) loggedIn(login *auth.Login, id auth.Identity, until time.Time) er
 	if k.session.mechanism == "" {
 		k.identity = id
 		k.session.mechanism = login.Mechanism()
-		k.session.forget = login.EndWithUser(func() {
-			k.session.deleted.Store(true)
-			k.kill()
-		})
+
+		var userDeleted func()
+		if login.StoredUser() {
+			userDeleted = func() {
+				k.session.deleted.Store(true)
+				k.kill()
+			}
+		}
+		k.openGateway(userDeleted)
 	}
+
 	k.session.until = until
 	return k.ctx.Err() // the user may have been deleted meanwhile
 }
@@ -320,11 +325,12 @@ func (k *conn) answerStep(ctx context.Context, l *loginRequest, login *auth.Logi
 // super users. It closes other connections without a response. Clients then try another broker, whereas they would
 // treat an authentication error as fatal.
 func (k *conn) stepLogin(ctx context.Context, login *auth.Login, message []byte) ([]byte, error) {
-	if k.s.guard.AwaitLease(ctx) != nil {
+	if k.s.gateway.AwaitLease(ctx) != nil {
 		k.session.unleased = true
 	}
 	answer, err := login.Step(ctx, message)
-	if id, _, done := login.Identity(); k.session.unleased && (err != nil || (done && k.s.guard.NeedsLease(id))) {
+	id, _, done := login.Identity()
+	if k.session.unleased && (err != nil || (done && !k.s.gateway.AdmitsWithoutLease(id))) {
 		return nil, net.ErrClosed
 	}
 	if err != nil {

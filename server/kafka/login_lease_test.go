@@ -18,7 +18,7 @@ func TestLoginAtAnIsolatedBroker(t *testing.T) {
 		"listener.security.protocol.map": "IN:SASL_PLAINTEXT", "sasl.enabled.mechanisms": "SCRAM-SHA-256,SCRAM-SHA-512,PLAIN",
 		"connection.failed.authentication.delay.ms": "1", "super.users": "User:bob",
 	}
-	_, addr := startServer(t, n, settings, func(o *Options) {
+	_, addr := startServer(t, n, settings, func(o *testOptions) {
 		o.Guard = auth.New(auth.Options{Config: o.Config, Image: n.image, Logger: o.Logger, AwaitLease: func(context.Context) error {
 			if refusals.Add(-1) >= 0 {
 				return cluster.ErrIsolated

@@ -59,7 +59,7 @@ func startWithLogin(t testing.TB, n *loginNode, settings map[string]string) (*Se
 		"connection.failed.authentication.delay.ms": "1",
 	}
 	maps.Copy(all, settings)
-	return startServer(t, n, all, func(o *Options) {
+	return startServer(t, n, all, func(o *testOptions) {
 		o.Guard = auth.New(auth.Options{Config: o.Config, Image: n.image, Logger: o.Logger})
 	})
 }
@@ -368,7 +368,8 @@ func mistakes(t testing.TB, s *Server) float64 {
 func TestPanicWithinALogin(t *testing.T) {
 	var broken atomic.Bool
 	n := newLoginNode(t)
-	s, addr := startServer(t, n, map[string]string{"listener.security.protocol.map": "IN:SASL_PLAINTEXT"}, func(o *Options) {
+	settings := map[string]string{"listener.security.protocol.map": "IN:SASL_PLAINTEXT"}
+	s, addr := startServer(t, n, settings, func(o *testOptions) {
 		o.Guard = auth.New(auth.Options{Config: o.Config, Image: func() *meta.Image {
 			if broken.Load() {
 				panic("a fault")
@@ -432,7 +433,10 @@ func TestLookingAtThePortIsNoMistake(t *testing.T) {
 func TestRequestOfADeletedUser(t *testing.T) {
 	n := newLoginNode(t)
 	held := make(chan struct{}, 1)
-	s, addr := startServer(t, n, map[string]string{"listener.security.protocol.map": "IN:SASL_PLAINTEXT", "sasl.enabled.mechanisms": "PLAIN"}, func(o *Options) {
+	settings := map[string]string{
+		"listener.security.protocol.map": "IN:SASL_PLAINTEXT", "sasl.enabled.mechanisms": "PLAIN",
+	}
+	s, addr := startServer(t, n, settings, func(o *testOptions) {
 		o.Guard = auth.New(auth.Options{Config: o.Config, Image: n.image})
 		o.After = func(time.Duration) <-chan time.Time { held <- struct{}{}; return nil }
 	})

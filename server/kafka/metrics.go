@@ -76,7 +76,7 @@ func (m *metrics) register(r prometheus.Registerer, s *Server) error {
 		gauge("max_connections", "The value of max.connections.", func() int { return s.config().MaxConnections() }),
 		gauge("fetch_sessions", "Incremental fetch sessions.", s.sessions.len),
 		gauge("share_sessions", "Share sessions. Each share consumer that reads from this broker has one.", s.shareSessions.count),
-		gauge("quota_meters", "Clients whose usage is tracked for quotas.", s.quotas.Len),
+		gauge("quota_meters", "Clients whose usage is tracked for quotas.", s.listener.Quotas().Len),
 	} {
 		if err := r.Register(c); err != nil {
 			return err

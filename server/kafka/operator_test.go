@@ -32,8 +32,8 @@ func (n *pairNode) Forward(ctx context.Context, node int32, req kmsg.Request) (k
 
 // An operator request is served only by the broker that its host names.
 func TestOperatorRequests(t *testing.T) {
-	serving := func(name string) func(*Options) {
-		return func(o *Options) {
+	serving := func(name string) func(*testOptions) {
+		return func(o *testOptions) {
 			o.Operator = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				switch r.URL.Path {
 				case "/large":
@@ -107,7 +107,7 @@ func operatorCall(t *testing.T, s *Server, message []byte) (status int, body str
 // The handler receives the client's identity, even through a forwarding broker. An identity that a client claims itself
 // is ignored.
 func TestOperatorRequestsHaveAClient(t *testing.T) {
-	serving := func(o *Options) {
+	serving := func(o *testOptions) {
 		o.Operator = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, auth.IdentityOf(r.Context()).Principal) })
 	}
 	second, _ := startServer(t, newMetaNode(1, 2), nil, serving)

@@ -1,26 +1,24 @@
 package kafka
 
 import (
-	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
-	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/protocol"
 	"github.com/balsa-broker/balsa/protocol/record"
-	"github.com/balsa-broker/balsa/service/auth"
-	"github.com/balsa-broker/balsa/service/queue/producer"
+	"github.com/balsa-broker/balsa/service/gateway"
 	"github.com/balsa-broker/balsa/service/schema/validate"
 )
 
 // Produce (key 0, versions 3 to 13; versions 0 to 2 are only advertised, see protocol.Range)
 //
-// The reader goroutine decodes the request, validates the batches and appends them, so a connection's batches enter a
+// The reader goroutine decodes the request and passes its batches to the gateway, so a connection's batches enter a
 // partition in the order sent. The writer waits for the results. The records stay in the request's frame, which is
 // reused only if every append is known to have succeeded. For transactional batches, see produce_txn.go.
 //
@@ -35,337 +33,219 @@ const (
 	minTimeoutAcksOne = 5 * time.Second  // the minimum timeout with acks=1
 )
 
+// The first versions of Produce with zstd, and with topic IDs instead of names.
+const firstProduceZstd, firstProduceByID = 7, 13
+
 // produceCall is the state of one Produce request.
 type produceCall struct {
-	acks     int16
-	sender   *partition.Sender
-	deadline time.Time
-	topics   []producedTopic
-	parts    []producedPart // of all topics, in order
+	gateway.BatchRequest
+	topics []producedTopic
+	parts  []producedPart // of all topics, in order
 	// reuse is true if no append can still reference the request's frame.
 	reuse bool
-	// registryDown is set once a batch has waited for the schema registry in vain. The other batches then do not wait.
-	registryDown bool
 }
 
 type producedTopic struct {
 	name  string
 	id    meta.TopicID
 	parts int // the number of this topic's entries in produceCall.parts
+
+	found  *meta.Topic // nil if it does not exist
+	opened gateway.BatchTopic
 }
 
 type producedPart struct {
 	partition int32
-	topic     *meta.Topic
-	pending   *partition.Pending   // nil if the append was not started; the field code then has the error
-	leader    *partition.Partition // set if pending is
-	prepared  <-chan bool          // see Options.PrepareQueue
-	size      int
-	records   int32
 	code      int16
-	message   string
-	faults    []record.Fault
+	topic     *producedTopic
+	data      []byte // aliases the frame
+	target    gateway.BatchTarget
+
+	pending *partition.Pending   // nil if the append was not started; the field code then has the error
+	leader  *partition.Partition // set if pending is
+	size    int
+	records int
+	message string
+	faults  []record.Fault
 }
 
-// startProduce decodes r and starts its appends. An error means that the request is malformed; nothing was appended then.
-func (s *Server) startProduce(r *request) (*produceCall, error) {
-	flex := flexibleRequest(protocol.Produce, r.header.Version)
-	b := protocol.Reader{B: r.body}
-	txn := b.String(flex)
-	c := &produceCall{acks: b.Int16(), sender: r.sender, reuse: true}
-	timeout := time.Duration(b.Int32()) * time.Millisecond
-	switch {
-	case timeout <= 0 || c.acks == 0:
-		timeout = produceTime
-	case c.acks == 1:
-		timeout = max(timeout, minTimeoutAcksOne)
+// startProduce decodes r and starts its appends. An error means that the request is malformed.
+func (k *conn) startProduce(r *request) (*produceCall, error) {
+	// Decode everything first, so that a malformed request appends nothing.
+	c, txnID, err := decodeProduce(r, k.s.image())
+	if err != nil {
+		return nil, err
 	}
-	c.deadline = r.start.Add(timeout)
-	img := s.image()
-	checked := s.guard.Checks(r.identity)
+	c.Sender = &k.sender
 
-	var batches [8][]byte
-	all := batches[:0]
-	topics := b.Array(flex, 5)
-	c.topics = make([]producedTopic, 0, min(topics, 64))
-	for range topics {
-		var t producedTopic
-		var topic *meta.Topic
-		missing := protocol.UnknownTopicOrPartition
-		if r.header.Version >= 13 {
-			t.id = b.UUID()
-			topic, missing = img.TopicByID(t.id), protocol.UnknownTopicID
-		} else {
-			name := b.String(flex)
-			if topic = img.Topic(string(name)); topic != nil {
-				t.name = topic.Name
-			} else {
-				t.name = string(name)
-			}
-		}
-		denied := checked && (topic != nil || r.header.Version < 13) && !s.guard.Check(r.identity, "Produce", opWrite, aTopic, nameOf(topic, t.name))
-		t.parts = b.Array(flex, 5)
-		if len(c.parts)+t.parts > maxProduceParts {
-			return nil, fmt.Errorf("%w: a produce to more than %d partitions", protocol.ErrMalformed, maxProduceParts)
-		}
-		if c.parts == nil {
-			c.parts = make([]producedPart, 0, t.parts)
-		}
-		for range t.parts {
-			p := producedPart{partition: b.Int32(), topic: topic}
-			records := b.Bytes(flex)
-			if flex {
-				b.Tags()
-			}
-			switch {
-			case denied:
-				p.code = protocol.TopicAuthorizationFailed
-			case topic == nil:
-				p.code = missing
-			case !knownPartition(topic, p.partition):
-				p.code = protocol.UnknownTopicOrPartition
-			}
-			all = append(all, records)
-			c.parts = append(c.parts, p)
-		}
-		if flex {
-			b.Tags()
-		}
-		c.topics = append(c.topics, t)
-		if b.Bad {
-			break
+	// Check the topics, and then the request as a whole, whose error replaces theirs.
+	k.openTopics(c, r.header.Version)
+	code, message := k.checkTransactional(txnID, c.parts)
+	if c.Acks < -1 || c.Acks > 1 {
+		code = protocol.InvalidRequiredAcks
+		message = ""
+	}
+
+	// Prepare all partitions before the first append, so that sleeping queues wake at the same time.
+	for i := range c.parts {
+		switch p := &c.parts[i]; {
+		case code != 0:
+			p.code = code
+			p.message = message
+		case p.code == 0:
+			p.target = p.topic.opened.Prepare(p.partition)
 		}
 	}
-	if flex {
-		b.Tags()
-	}
-	if b.Bad {
-		return nil, fmt.Errorf("%w: produce", protocol.ErrMalformed)
-	}
-	// Append only now that the whole request has been decoded.
-	code, message := s.checkTransactional(r, txn, all)
-	if code == 0 {
-		s.prepareQueues(c.parts)
-	}
-	t := txnProduce{id: string(txn), version: r.header.Version}
+
+	// Append in order. The Sender must also learn of the batches that are refused.
+	txn := txnProduce{id: string(txnID), version: r.header.Version}
 	for i := range c.parts {
 		p := &c.parts[i]
-		if p.topic != nil {
-			c.sender.Arrived(p.topic.ID, p.partition, all[i])
+		if t := p.topic.found; t != nil {
+			c.Sender.Arrived(t.ID, p.partition, p.data)
 		}
-		switch {
-		case c.acks < -1 || c.acks > 1:
-			p.code = protocol.InvalidRequiredAcks
-		case code != 0:
-			p.code, p.message = code, message
-		case p.code != 0:
-		case p.topic.Internal || p.topic.Queue.RefusesClients(): // only brokers may write to these topics
-			p.code = protocol.InvalidTopicException
-		case p.topic.HoldsRegistry():
-			p.code, p.message = protocol.PolicyViolation, p.topic.RegistryRefusal()
-		case p.prepared != nil && !awaitPrepared(r.ctx, p.prepared, c.deadline):
-			p.code = protocol.NotLeaderOrFollower
-		default:
-			s.startAppend(r, c, p, img, all[i], &t)
-			if p.code != 0 {
-				s.answerRetry(c, p, all[i])
-			}
+		if p.code == 0 {
+			k.startAppend(c, p, &txn)
 		}
 	}
-	if len(t.parts) > 0 {
-		s.startTxn(r.ctx, c, &t)
+
+	// The transactional batches share one call to their coordinator.
+	if len(txn.parts) > 0 {
+		k.s.startTxn(k.ctx, c, &txn)
 	}
 	return c, nil
 }
 
-// prepareQueues starts to prepare all queues of a request, so that those that sleep wake at the same time.
-func (s *Server) prepareQueues(parts []producedPart) {
-	for i := range parts {
-		if p := &parts[i]; s.prepareQueue != nil && p.code == 0 && p.topic.HasLedger() {
-			p.prepared = s.prepareQueue(meta.PartitionKey{Topic: p.topic.ID, Partition: p.partition})
+// decodeProduce decodes a request, and looks up its topics. The transactional ID is nil if there is none.
+//
+//	transactional id, acks int16, timeout ms int32, topics: name or id
+//	  partitions: index int32, records
+func decodeProduce(r *request, img *meta.Image) (c *produceCall, txnID []byte, err error) {
+	version := r.header.Version
+	flex := flexibleRequest(protocol.Produce, version)
+	b := protocol.Reader{B: r.body}
+	skipTags := func() {
+		if flex {
+			b.Tags()
 		}
 	}
+
+	txnID = b.String(flex)
+	c = &produceCall{reuse: true}
+	c.NoZstd = version < firstProduceZstd
+	c.Acks = b.Int16()
+	c.Deadline = r.start.Add(produceTimeout(c.Acks, b.Int32()))
+
+	topics := b.Array(flex, 5)
+	c.topics = make([]producedTopic, 0, min(topics, 64))
+	for i := 0; i < topics && !b.Bad; i++ {
+		var t producedTopic
+		if version >= firstProduceByID {
+			t.id = b.UUID()
+			t.found = img.TopicByID(t.id)
+		} else {
+			t.found, t.name = topicNamed(img, b.String(flex))
+		}
+
+		// Check the count before it is used for an allocation.
+		t.parts = b.Array(flex, 5)
+		if len(c.parts)+t.parts > maxProduceParts {
+			err = fmt.Errorf("%w: a produce to more than %d partitions", protocol.ErrMalformed, maxProduceParts)
+			return nil, nil, err
+		}
+		c.parts = slices.Grow(c.parts, t.parts)
+		for range t.parts {
+			c.parts = append(c.parts, producedPart{partition: b.Int32(), data: b.Bytes(flex)})
+			skipTags()
+		}
+
+		skipTags()
+		c.topics = append(c.topics, t)
+	}
+
+	skipTags()
+	if b.Bad {
+		return nil, nil, fmt.Errorf("%w: produce", protocol.ErrMalformed)
+	}
+	return c, txnID, nil
 }
 
-// awaitPrepared reports whether a queue becomes ready for an append before the deadline.
-func awaitPrepared(ctx context.Context, prepared <-chan bool, deadline time.Time) bool {
-	select {
-	case ok := <-prepared:
-		return ok
-	default:
+// topicNamed returns a topic or nil, and the name as a string, which is allocated only for an unknown topic.
+func topicNamed(img *meta.Image, name []byte) (*meta.Topic, string) {
+	if t := img.Topic(string(name)); t != nil {
+		return t, t.Name
 	}
-	ctx, cancel := context.WithDeadline(ctx, deadline)
-	defer cancel()
-	select {
-	case ok := <-prepared:
-		return ok
-	case <-ctx.Done():
-		return false
-	}
+	return nil, string(name)
 }
 
-// nameOf returns the topic's name, or the requested name if the topic was not found.
-func nameOf(found *meta.Topic, asked string) string {
-	if found != nil {
-		return found.Name
+func produceTimeout(acks int16, askedMillis int32) time.Duration {
+	asked := time.Duration(askedMillis) * time.Millisecond
+	switch {
+	case asked <= 0 || acks == 0:
+		return produceTime
+	case acks == 1:
+		return max(asked, minTimeoutAcksOne)
 	}
 	return asked
 }
 
-// startAppend validates one partition's records and starts their append. A transactional batch is not appended yet, but
-// added to t.parts.
-func (s *Server) startAppend(
-	r *request, c *produceCall, p *producedPart, img *meta.Image, records []byte, t *txnProduce,
-) {
-	part, ok := s.node.Partition(p.topic.ID, p.partition)
-	if !ok {
-		p.code = protocol.NotLeaderOrFollower
-		return
-	}
-	if _, leading := part.Leading(); !leading {
-		p.code = protocol.NotLeaderOrFollower
-		return
-	}
-	// The partition checks this too, but only after a transactional batch has added it to the transaction.
-	if p.topic.Mirror != nil {
-		if err := part.Mirror().ReadOnly(); err != nil {
-			p.code, p.message = codeOf(err), err.Error()
-			return
-		}
-	}
-	var schemas *validate.Check
-	var visit func(*record.Record)
-	if validate.Applies(img, p.topic) {
-		schemas = new(s.schemas.Begin(img, p.topic))
-		visit = schemas.Visit
-	}
-	batch, err := s.checkBatch(r.identity, p.topic, s.topicConfig(img, p.topic), records, t.version, visit)
-	if err != nil {
-		p.code, p.message = codeOf(err), err.Error()
-		if inv, ok := errors.AsType[*record.InvalidError](err); ok {
-			p.faults, p.message = inv.Faults, "one or more records have been rejected"
-		}
-		return
-	}
-	if schemas != nil && !schemas.Passed() {
-		c.awaitSchemas(r.ctx, p, schemas, part, batch)
-		if p.code != 0 {
-			return
-		}
-	}
-	p.size, p.records = len(batch), batch.LastOffsetDelta()+1
-	if batch.Transactional() {
-		if p.topic.HasLedger() && s.expectTxn != nil && !s.expectTxn(meta.PartitionKey{Topic: p.topic.ID, Partition: p.partition}) {
-			p.code = protocol.NotLeaderOrFollower
-			return
-		}
-		t.parts = append(t.parts, txnPart{p: p, part: part, batch: batch})
-		return
-	}
-	// Back-pressure may block here. All partitions of the request share its deadline.
-	p.leader = part
-	p.pending = part.AppendFrom(c.sender, batch, c.acks, partition.TxnGuard{}, max(time.Until(c.deadline), time.Millisecond))
-}
+// openTopics opens each topic once, and gives its partitions the result.
+func (k *conn) openTopics(c *produceCall, version int16) {
+	parts := c.parts
+	for i := range c.topics {
+		t := &c.topics[i]
 
-// answerRetry withdraws the rejection of a batch if the partition has accepted an earlier attempt, for example before a
-// setting of the topic changed. The client would otherwise report stored records as failed.
-func (s *Server) answerRetry(c *produceCall, p *producedPart, records []byte) {
-	part, ok := s.node.Partition(p.topic.ID, p.partition)
-	if !ok {
-		return
-	}
-	batch, err := record.Check(records)
-	if err != nil || len(batch) != len(records) {
-		return
-	}
-	if pending := part.AnswerRetry(batch, c.acks, max(time.Until(c.deadline), time.Millisecond)); pending != nil {
-		*p = producedPart{partition: p.partition, topic: p.topic, leader: part, pending: pending}
+		// An unknown ID has no name for which a permission could be checked.
+		code := protocol.UnknownTopicID
+		if t.found != nil || version < firstProduceByID {
+			var err error
+			t.opened, err = k.batches.OpenTopic(t.found, t.name)
+			code = gatewayCode(err)
+		}
+
+		for j := range t.parts {
+			parts[j].topic = t
+			parts[j].code = code
+		}
+		parts = parts[t.parts:]
 	}
 }
 
-// checkBatch validates a batch and returns the bytes to append. They are the client's bytes, unless the topic uses
-// LogAppendTime or another compression type. The function visit, if not nil, receives each record.
-func (s *Server) checkBatch(
-	id auth.Identity, topic *meta.Topic, tc *config.Topic, records []byte, version int16, visit func(*record.Record),
-) (record.Batch, error) {
-	batch, err := record.Check(records)
+// startAppend passes one partition's batch to the gateway. A transactional batch is not appended yet, but added to txn.
+func (k *conn) startAppend(c *produceCall, p *producedPart, txn *txnProduce) {
+	result, err := k.batches.AppendBatch(k.ctx, &c.BatchRequest, p.target, p.data)
 	if err != nil {
-		return nil, err
+		p.refuse(err)
+		return
 	}
-	if len(batch) != len(records) {
-		return nil, fmt.Errorf("%w: more than one batch", record.ErrInvalid)
-	}
-	if at := batch.BaseOffset(); at != 0 { // the broker assigns offsets
-		return nil, fmt.Errorf("%w: the base offset of the record batch should be 0, but it is %d", record.ErrInvalid, at)
-	}
-	var limits record.Limits
-	if topic.HasLedger() {
-		limits.MaxDecompressedBytes = min(meta.MaxQueueBatch, s.listener.Memory().LargestBatch())
-	}
-	info, err := record.Validate(batch, &record.ValidateOptions{
-		Now:           s.now().UnixMilli(),
-		LogAppendTime: tc.LogAppendTime,
-		BeforeMax:     tc.TimestampBeforeMax,
-		AfterMax:      tc.TimestampAfterMax,
-		Compacted:     tc.CleanupCompact,
-		MaxBytes:      tc.MaxMessageBytes,
-		NoZstd:        version < 7,
 
-		MaxRecordBytes: tc.MaxRecordBytes,
-		Limits:         limits,
-		FirstHeader:    amqpHeader,
-		Visit:          visit,
-		VisitHeaders:   validate.Headers,
-	})
-	if err != nil {
-		return nil, err
+	p.leader = result.Leader
+	p.pending = result.Pending
+	p.size = result.Bytes
+	p.records = result.Records
+	if p.pending == nil {
+		txn.parts = append(txn.parts, txnPart{p: p, batch: result.Admitted})
 	}
-	if err := s.checkMessages(id, topic, tc, batch, info.HasFirstHeader); err != nil {
-		return nil, err
-	}
-	if err := producer.CheckDelays(topic, batch); err != nil {
-		return nil, err
-	}
-	if codec, given := codecOf(tc.CompressionType); given && codec != batch.Codec() {
-		batch, err = record.Rewrite(batch, codec, tc.CompressionLevel, record.Limits{MaxRecordBytes: tc.MaxMessageBytes})
-		if err != nil {
-			return nil, err
-		}
-		if len(batch) > tc.MaxMessageBytes {
-			return nil, fmt.Errorf("%w: %d bytes as %s, the topic's limit is %d", record.ErrTooLarge, len(batch), tc.CompressionType, tc.MaxMessageBytes)
-		}
-	}
-	if tc.LogAppendTime {
-		now := s.now()
-		if topic.HasLedger() && s.queueTime != nil {
-			median := s.queueTime()
-			if !median.Known {
-				return nil, partition.ErrNotLeader // the producer tries again
-			}
-			now = median.Latest
-		}
-		batch.SetLogAppendTime(now.UnixMilli())
-	} else {
-		batch.SetMaxTimestamp(info.MaxTimestamp)
-	}
-	return batch, nil
 }
 
-// codecOf returns the codec for a topic's compression.type, or false for "producer".
-func codecOf(name string) (codec int8, given bool) {
-	switch name {
-	case "uncompressed":
-		return record.CodecNone, true
-	case "gzip":
-		return record.CodecGzip, true
-	case "snappy":
-		return record.CodecSnappy, true
-	case "lz4":
-		return record.CodecLZ4, true
-	case "zstd":
-		return record.CodecZstd, true
+// refuse translates the gateway's refusal of a batch.
+func (p *producedPart) refuse(err error) {
+	p.code = gatewayCode(err)
+	switch p.code {
+	case protocol.NotLeaderOrFollower, protocol.UnknownTopicOrPartition, protocol.InvalidTopicException:
+		return // Clients have their own texts for these codes.
 	}
-	return 0, false
+	p.message = err.Error()
+
+	// Name the records that are at fault (KIP-467).
+	if invalid, ok := errors.AsType[*record.InvalidError](err); ok {
+		p.message = "one or more records have been rejected"
+		p.faults = invalid.Faults
+	}
+	if rejection, ok := errors.AsType[*validate.Rejection](err); ok {
+		p.message = rejection.Reason
+		p.faults = []record.Fault{{Index: rejection.Index, Message: rejection.Reason}}
+	}
 }
 
 // serveProduce waits for the appends and buffers the response in k.out. It reports whether the frame may be reused.
@@ -375,6 +255,7 @@ func (k *conn) serveProduce(r *request) (reuse bool, err error) {
 	hints := hintSet{s: k.s, listener: r.listener, view: r.view, on: r.header.Version >= 10}
 	partitions := make([]kmsg.ProduceResponseTopicPartition, len(c.parts))
 	failed := int16(0)
+
 	// Appends tend to commit in the order in which they began. Waiting for the last one first saves a wake-up for each.
 	for i := len(c.parts) - 1; i >= 0; i-- {
 		p, out := &c.parts[i], &partitions[i]
@@ -397,17 +278,21 @@ func (k *conn) serveProduce(r *request) (reuse bool, err error) {
 				RelativeOffset: p.faults[j].Index, ErrorMessage: &p.faults[j].Message,
 			})
 		}
-		if p.code == protocol.NotLeaderOrFollower && p.topic != nil {
-			if l, ok := hints.add(p.topic.ID, p.partition); ok {
+		if p.code == protocol.NotLeaderOrFollower && p.topic.found != nil {
+			if l, ok := hints.add(p.topic.found.ID, p.partition); ok {
 				out.CurrentLeader.LeaderID, out.CurrentLeader.LeaderEpoch = l.Node, l.Epoch
 			}
 		}
 	}
-	r.throttle = k.s.quotas.Record(meta.QuotaProducerRate, r.quotaClient(), float64(len(r.frame.B)))
+
+	// As in Kafka, the whole frame counts against the quota, and the pause begins with the response.
+	r.throttle = k.client.ChargeProducedFor(r.clientID, len(r.frame.B))
 	k.s.m.throttled(throttleProduce, r.throttle)
 	throttle := k.throttled(r, r.work)
 	k.mute(throttle)
-	if c.acks == 0 {
+
+	// Without a response, only a closed connection can tell the client of an error.
+	if c.Acks == 0 {
 		if failed != 0 {
 			return c.reuse, fmt.Errorf("a produce with acks=0 failed: %s", protocol.ErrorName(failed))
 		}
@@ -416,6 +301,7 @@ func (k *conn) serveProduce(r *request) (reuse bool, err error) {
 	if k.broken {
 		return c.reuse, nil
 	}
+
 	resp.ThrottleMillis = throttleMillis(throttle)
 	for i := range c.topics {
 		t := &c.topics[i]
@@ -435,7 +321,7 @@ func (k *conn) awaitAppend(c *produceCall, p *producedPart, out *kmsg.ProduceRes
 	case <-p.pending.Done():
 	default:
 		k.flush() // send earlier responses first, so that they do not wait for this append
-		if !k.awaitPending(p, c.deadline) {
+		if !k.awaitPending(p, c.Deadline) {
 			p.code, c.reuse = protocol.RequestTimedOut, false
 			return
 		}
@@ -450,7 +336,7 @@ func (k *conn) awaitAppend(c *produceCall, p *producedPart, out *kmsg.ProduceRes
 	out.BaseOffset, out.LogStartOffset, out.LogAppendTime = res.BaseOffset, res.LogStartOffset, res.LogAppendTime
 	k.s.m.producedBytes.Add(float64(p.size))
 	k.s.m.producedBatches.Inc()
-	k.s.traffic.In(p.topic.ID, int(p.records), p.size)
+	k.s.traffic.In(p.topic.found.ID, p.records, p.size)
 }
 
 // awaitPending reports whether the append has a result. It does not wait for a leader whose disk hangs. That leader

@@ -310,8 +310,8 @@ func TestProduceIsPipelined(t *testing.T) {
 func TestQueueRecordsGetTheClustersTime(t *testing.T) {
 	var known atomic.Bool
 	median := time.Now().Add(time.Hour)
-	node, _, addr := startSolo(t, nil, func(o *Options) {
-		o.QueueTime = func() cluster.TimeRange { return cluster.TimeRange{Latest: median, Known: known.Load()} }
+	node, _, addr := startSolo(t, nil, func(o *testOptions) {
+		o.Batches.QueueTime = func() cluster.TimeRange { return cluster.TimeRange{Latest: median, Known: known.Load()} }
 	})
 	topic := node.topic("jobs", 1, map[string]string{"balsa.queue": "{}", "message.timestamp.type": "LogAppendTime"})
 	c := dialRaw(t, addr)
@@ -395,7 +395,7 @@ func TestBytesAreKept(t *testing.T) {
 
 // FuzzProduceRequest: any body either is malformed, as kmsg says too, or is answered for exactly its partitions.
 func FuzzProduceRequest(f *testing.F) {
-	s, err := New(Options{Node: newMetaNode(1)})
+	s, err := newServer(Options{Node: newMetaNode(1)})
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -408,7 +408,7 @@ func FuzzProduceRequest(f *testing.F) {
 		v = 3 + int16(uint16(v)%11)
 		r := &request{body: b, start: time.Now()}
 		r.header.Version = v
-		c, err := s.startProduce(r)
+		c, err := detached(t, s).startProduce(r)
 		if err != nil {
 			return // stricter than kmsg about array lengths and numbers of tagged fields (kmsg counts to any number)
 		}
@@ -425,7 +425,7 @@ func FuzzProduceRequest(f *testing.F) {
 			}
 			parts += len(rt.Partitions)
 		}
-		if parts != len(c.parts) || c.acks != req.Acks {
+		if parts != len(c.parts) || c.Acks != req.Acks {
 			t.Fatalf("%d partitions, kmsg has %d", len(c.parts), parts)
 		}
 		for _, p := range c.parts {

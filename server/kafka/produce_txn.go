@@ -8,6 +8,8 @@ import (
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/protocol"
 	"github.com/balsa-broker/balsa/protocol/record"
+	"github.com/balsa-broker/balsa/service/auth"
+	"github.com/balsa-broker/balsa/service/gateway"
 )
 
 // Produce with transactional batches (KIP-98, KIP-890)
@@ -40,18 +42,17 @@ type txnProduce struct {
 
 type txnPart struct {
 	p     *producedPart
-	part  *partition.Partition
-	batch record.Batch
+	batch gateway.AdmittedBatch
 	guard partition.TxnGuard
 	asked bool
 }
 
 // checkTransactional performs Kafka's request-level checks on transactional batches. The batches have not been
 // validated yet.
-func (s *Server) checkTransactional(r *request, id []byte, all [][]byte) (code int16, message string) {
+func (k *conn) checkTransactional(id []byte, parts []producedPart) (code int16, message string) {
 	var first record.Batch
-	for _, b := range all {
-		b := record.Batch(b)
+	for i := range parts {
+		b := record.Batch(parts[i].data)
 		if len(b) < record.HeaderSize || b.Magic() != 2 || !b.Transactional() || b.Control() {
 			continue
 		}
@@ -62,14 +63,15 @@ func (s *Server) checkTransactional(r *request, id []byte, all [][]byte) (code i
 			return protocol.InvalidProducerIDMapping, "transactional batches of more than one producer"
 		}
 	}
+
 	switch {
 	case first == nil:
 		return 0, ""
 	case id == nil:
 		return protocol.TransactionalIDAuthorizationFailed, "transactional batches without a transactional id"
-	case s.guard.Checks(r.identity) && !s.guard.Check(r.identity, "Produce", opWrite, aTxn, string(id)):
+	case k.client.Authorize("Produce", auth.Right{Operation: opWrite, Type: aTxn, Name: string(id)}) != nil:
 		return protocol.TransactionalIDAuthorizationFailed, ""
-	case s.transactions == nil:
+	case k.s.transactions == nil:
 		return protocol.InvalidTxnState, "transactions are not served"
 	}
 	return 0, ""
@@ -101,49 +103,55 @@ func (s *Server) startTxn(ctx context.Context, c *produceCall, t *txnProduce) {
 // busy means that the previous transaction is still completing. That case is retried only if the argument patient is
 // set.
 func (s *Server) tryTxn(ctx context.Context, c *produceCall, t *txnProduce, last, patient bool) (again []txnPart, busy bool) {
+	// Find the partitions that the transaction has not written yet.
 	verifyOnly := t.version < firstImplicit
 	ask := map[string][]int32{}
-	producer, epoch := t.parts[0].batch.ProducerID(), t.parts[0].batch.ProducerEpoch()
+	producer, epoch := t.parts[0].batch.Producer()
 	for i := range t.parts {
 		w := &t.parts[i]
-		w.asked, w.guard = false, w.part.BeginTxnVerification(producer, epoch)
-		if w.part.TxnOngoing(producer, epoch) {
+		w.asked = false
+		w.guard = w.p.leader.BeginTxnVerification(producer, epoch)
+		if w.p.leader.TxnOngoing(producer, epoch) {
 			continue
 		}
 		if verifyOnly && !s.config().VerifyTransactions() {
 			continue
 		}
 		w.asked = true
-		ask[w.p.topic.Name] = append(ask[w.p.topic.Name], w.p.partition)
+		ask[w.p.topic.found.Name] = append(ask[w.p.topic.found.Name], w.p.partition)
 	}
+
+	// Ask the coordinator about all of them at once.
 	var codes map[string]map[int32]int16
 	if len(ask) > 0 {
-		ctx, cancel := context.WithDeadline(ctx, c.deadline)
+		ctx, cancel := context.WithDeadline(ctx, c.Deadline)
 		codes = s.transactions.AddPartitions(ctx, t.id, producer, epoch, verifyOnly, ask)
 		cancel()
 	}
+
+	// Append each batch that is verified or needs no verification.
 	for i := range t.parts {
 		w := &t.parts[i]
 		if w.asked {
-			code, answered := codes[w.p.topic.Name][w.p.partition]
+			code, answered := codes[w.p.topic.found.Name][w.p.partition]
 			if !answered {
 				code = protocol.CoordinatorNotAvailable
 			}
 			if code == protocol.ConcurrentTransactions && !verifyOnly && !last && patient {
-				again, busy = append(again, *w), true
+				again = append(again, *w)
+				busy = true
 				continue
 			}
 			if code != 0 {
 				w.p.code, w.p.message = txnCode(code, t.version)
 				continue
 			}
-			if !verifyOnly && !last && w.part.Voided(w.guard) {
+			if !verifyOnly && !last && w.p.leader.Voided(w.guard) {
 				again = append(again, *w)
 				continue
 			}
 		}
-		w.p.leader = w.part
-		w.p.pending = w.part.AppendFrom(c.sender, w.batch, c.acks, w.guard, max(time.Until(c.deadline), time.Millisecond))
+		w.p.pending = w.batch.Append(w.guard)
 	}
 	return again, busy
 }

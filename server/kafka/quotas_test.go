@@ -85,7 +85,8 @@ func quotaServer(t *testing.T, set map[meta.QuotaEntity]map[string]float64) (*so
 	clock := newHandClock()
 	n := newSolo(t)
 	n.change(func(img *meta.Image) { img.ClientQuotas = &meta.Quotas{Values: set} })
-	s, addr := startServer(t, n, map[string]string{"log.message.timestamp.after.max.ms": "9223372036854775807"}, func(o *Options) {
+	settings := map[string]string{"log.message.timestamp.after.max.ms": "9223372036854775807"}
+	s, addr := startServer(t, n, settings, func(o *testOptions) {
 		o.Now, o.After = clock.Now, clock.After
 	})
 	n.register(addr)

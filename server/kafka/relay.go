@@ -105,6 +105,8 @@ func (s *Server) serveRelayed(ctx context.Context, from Relayed, frame []byte) (
 
 	nc := &memoryConn{remote: &net.TCPAddr{IP: net.ParseIP(from.Client.Host)}}
 	k := newConn(s, s.listener.Adopt(nc, from.Listener, from.Client))
+	k.openGateway(nil) // The console ends its own sessions with their users.
+	defer k.client.Close()
 	defer k.cancel()
 	defer context.AfterFunc(ctx, k.cancel)()
 	k.br = bufio.NewReaderSize(bytes.NewReader(frame), readBuffer)

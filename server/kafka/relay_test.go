@@ -26,8 +26,8 @@ func (n *relayNode) Forward(ctx context.Context, _ int32, req kmsg.Request) (kms
 // The named broker executes a relayed request with the original client's identity. The same fields from a client are
 // not trusted.
 func TestRelayKeepsTheIdentity(t *testing.T) {
-	whoami := func(name string) func(*Options) {
-		return func(o *Options) {
+	whoami := func(name string) func(*testOptions) {
+		return func(o *testOptions) {
 			o.Operator = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, name, auth.IdentityOfRequest(r)) })
 		}
 	}

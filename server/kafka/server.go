@@ -9,7 +9,6 @@ import (
 	"log/slog"
 	"net/http"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -29,9 +28,7 @@ import (
 	"github.com/balsa-broker/balsa/service/auth"
 	"github.com/balsa-broker/balsa/service/coordinator/group"
 	"github.com/balsa-broker/balsa/service/coordinator/txn"
-	"github.com/balsa-broker/balsa/service/queue/share"
-	"github.com/balsa-broker/balsa/service/quota"
-	"github.com/balsa-broker/balsa/service/schema/validate"
+	"github.com/balsa-broker/balsa/service/gateway"
 )
 
 // Node is what the server needs of the cluster. Tests use simpler implementations than cluster.NodeWithAdmin.
@@ -75,10 +72,12 @@ var _ Node = cluster.NodeWithAdmin{}
 // LocalListener is the name of the listener for the local socket. Its clients must use that socket for every address in the metadata.
 const LocalListener = listener.Local
 
-// Options of a Server.
+// Options of a Server. Node, Gateway and Listener are required.
 type Options struct {
 	Node Node
-	// Listener has the quotas and the memory budget that all protocols share. If it is nil, the server creates its own.
+	// Gateway is the path to the records. Its guard also authenticates clients and authorizes their other requests.
+	Gateway *gateway.Gateway
+	// Listener has the limits on connections that all protocols share.
 	Listener *listener.Server
 	// Config returns the broker's current configuration. If it is nil, the defaults apply.
 	Config func() *config.Broker
@@ -93,27 +92,13 @@ type Options struct {
 	Groups *group.Coordinator
 	// OtherMembers counts, by group, the members that use another protocol. It may be nil.
 	OtherMembers func(context.Context) map[string]int
-	// Shares delivers records to share groups. If it is nil, ShareFetch and ShareAcknowledge are rejected.
-	Shares *share.Service
 	// ShareTimeout overrides the timeouts of share requests for opening partitions (3 s) and committing (10 s).
 	ShareTimeout time.Duration
-	// ExpectTransaction is called before transactional records are appended to a queue's partition. It returns false if
-	// this broker does not lead the queue. It may be nil if no queue has consumers.
-	ExpectTransaction func(meta.PartitionKey) bool
-	// PrepareQueue is called before records are appended to a queue's partition. If it returns a channel, the append
-	// waits for its value, and is refused if that is false. It may be nil.
-	PrepareQueue func(meta.PartitionKey) <-chan bool
-	// Schemas validates the records of topics that require registered schemas.
-	Schemas *validate.Validator
-	// QueueTime is the clock for the timestamps and expiry of queue messages. The default is this broker's clock.
-	QueueTime func() cluster.TimeRange
 	// Transactions verifies a transaction's first batch in each partition. The default is Txn. If both are nil,
 	// transactional batches are rejected.
 	Transactions Transactions
 	// Operator serves HTTP requests that are tunneled through the Kafka port (operator.go). If it is nil, they get 404.
 	Operator http.Handler
-	// Guard authenticates and authorizes clients. If it is nil, everything is allowed.
-	Guard *auth.Guard
 }
 
 // Server serves Kafka clients. mu guards conns and closing.
@@ -132,6 +117,7 @@ type Server struct {
 
 	transactions Transactions
 	operator     http.Handler
+	gateway      *gateway.Gateway
 	guard        *auth.Guard
 
 	listener *listener.Server
@@ -139,19 +125,12 @@ type Server struct {
 	// replication does not block other requests.
 	produceBudget, otherBudget *memory.Pool
 	sessions                   *sessionCache
-	topics                     atomic.Pointer[topicConfigs]
 	groups                     *group.Coordinator
 	otherMembers               func(context.Context) map[string]int
-	shares                     *share.Service
 	shareTimeout               time.Duration
-	expectTxn                  func(meta.PartitionKey) bool
-	schemas                    *validate.Validator
-	prepareQueue               func(meta.PartitionKey) <-chan bool
-	queueTime                  func() cluster.TimeRange
 	shareSessions              shareSessions
 	txn                        *txn.Coordinator
 	ids                        *txn.IDs
-	quotas                     *quota.Quotas
 	leaderless                 leaderless
 	after                      func(time.Duration) <-chan time.Time
 
@@ -166,9 +145,15 @@ type Server struct {
 
 // New returns a server. Listeners pass connections to it through Protocol.
 func New(o Options) (*Server, error) {
-	if o.Node == nil {
+	switch {
+	case o.Node == nil:
 		return nil, errors.New("kafka: Options.Node is missing")
+	case o.Gateway == nil:
+		return nil, errors.New("kafka: Options.Gateway is missing")
+	case o.Listener == nil:
+		return nil, errors.New("kafka: Options.Listener is missing")
 	}
+
 	if o.Config == nil {
 		d := config.Default()
 		o.Config = func() *config.Broker { return d }
@@ -185,27 +170,24 @@ func New(o Options) (*Server, error) {
 	if o.After == nil {
 		o.After = time.After
 	}
-	if o.Guard == nil {
-		o.Guard = auth.Open()
-	}
 	if o.Groups == nil {
 		o.Groups = group.New(group.Options{})
 	}
-	if o.Listener == nil {
-		o.Listener = listener.New(listener.Options{Config: o.Config, Image: o.Node.Image, Guard: o.Guard, Logger: o.Logger, Now: o.Now, After: o.After})
-	}
+
 	c := o.Config()
 	s := &Server{
-		node: o.Node, config: o.Config, log: loglevel.For(o.Logger, loglevel.Broker), levels: loglevel.Of(o.Logger), now: o.Now, began: o.Now(), listener: o.Listener,
-		groups: o.Groups, shares: o.Shares, expectTxn: o.ExpectTransaction, queueTime: o.QueueTime,
-		prepareQueue: o.PrepareQueue, otherMembers: o.OtherMembers, schemas: o.Schemas,
-		transactions: o.Transactions, operator: o.Operator, guard: o.Guard, txn: o.Txn, ids: txn.NewIDs(o.Node.ProducerIDs),
-		m:        newMetrics(),
-		sessions: newSessionCache(c.FetchSessionSlots()),
-		conns:    map[*conn]struct{}{},
-		quotas:   o.Listener.Quotas(), after: o.After, shareTimeout: o.ShareTimeout,
+		node: o.Node, config: o.Config, listener: o.Listener, operator: o.Operator,
+		gateway: o.Gateway, guard: o.Gateway.Guard(),
+		log: loglevel.For(o.Logger, loglevel.Broker), levels: loglevel.Of(o.Logger), m: newMetrics(),
+		now: o.Now, began: o.Now(), after: o.After,
+		groups: o.Groups, otherMembers: o.OtherMembers, shareTimeout: o.ShareTimeout,
+		transactions: o.Transactions, txn: o.Txn, ids: txn.NewIDs(o.Node.ProducerIDs),
+
+		sessions:      newSessionCache(c.FetchSessionSlots()),
+		conns:         map[*conn]struct{}{},
+		produceBudget: &o.Gateway.Memory().Produce,
+		otherBudget:   &o.Gateway.Memory().Requests,
 	}
-	s.produceBudget, s.otherBudget = &o.Listener.Memory().Produce, &o.Listener.Memory().Requests
 	s.produceBudget.SetCeiling(c.QueuedMaxBytes())
 	s.otherBudget.SetCeiling(c.QueuedMaxBytes())
 	s.ctx, s.cancel = context.WithCancel(context.Background())
@@ -287,30 +269,4 @@ func (s *Server) Connections() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return len(s.conns)
-}
-
-// topicConfigs are the resolved configurations of one image's topics.
-type topicConfigs struct {
-	image  *meta.Image
-	broker *config.Broker
-	m      sync.Map // meta.TopicID -> *config.Topic
-}
-
-// topicConfig resolves a topic's configuration, once per version of the metadata.
-func (s *Server) topicConfig(img *meta.Image, t *meta.Topic) *config.Topic {
-	b := s.config()
-	c := s.topics.Load()
-	if c == nil || c.image != img || c.broker != b {
-		c = &topicConfigs{image: img, broker: b}
-		s.topics.Store(c)
-	}
-	if v, ok := c.m.Load(t.ID); ok {
-		return v.(*config.Topic)
-	}
-	tc, err := config.ResolveTopic(t.Configs, b)
-	if err != nil {
-		s.log.Warn("topic has settings that this version does not know", "topic", t.Name, "err", err)
-	}
-	c.m.Store(t.ID, &tc)
-	return &tc
 }

@@ -18,7 +18,10 @@ import (
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/testkit/loopback"
 	"github.com/balsa-broker/balsa/protocol"
+	"github.com/balsa-broker/balsa/server/listener"
 	"github.com/balsa-broker/balsa/service/auth"
+	"github.com/balsa-broker/balsa/service/gateway"
+	"github.com/balsa-broker/balsa/service/gateway/gatewaytest"
 )
 
 func TestMain(m *testing.M) {
@@ -29,8 +32,42 @@ func TestMain(m *testing.M) {
 		goleak.IgnoreAnyFunction("github.com/hashicorp/memberlist.(*Memberlist).probeNode"))
 }
 
+// testOptions configure a server and its gateway.
+type testOptions struct {
+	Options
+	Guard   *auth.Guard
+	Batches gateway.BatchOptions
+}
+
+// newServer returns a server with a listener and a gateway of its own. By default, everything is allowed.
+func newServer(base Options, with ...func(*testOptions)) (*Server, error) {
+	o := testOptions{Options: base, Guard: auth.Open()}
+	for _, f := range with {
+		f(&o)
+	}
+
+	o.Listener = listener.New(listener.Options{
+		Config: o.Config, Image: o.Node.Image, Guard: o.Guard, Logger: o.Logger, Now: o.Now, After: o.After,
+	})
+	o.Batches.Replica = o.Node.Partition
+	o.Batches.Now = o.Now
+	o.Gateway = gatewaytest.New(gateway.Options{
+		Guard: o.Guard, Quotas: o.Listener.Quotas(), Memory: o.Listener.Memory(),
+		Image: o.Node.Image, Config: o.Config, Batches: o.Batches,
+	})
+	return New(o.Options)
+}
+
+// detached returns a connection without a socket, whose responses are dropped.
+func detached(t testing.TB, s *Server) *conn {
+	k := &conn{s: s, ctx: t.Context(), waitCtx: t.Context(), broken: true}
+	k.openGateway(nil)
+	t.Cleanup(k.client.Close)
+	return k
+}
+
 // startServer serves node on a loopback port under the listener name "IN".
-func startServer(t testing.TB, node Node, settings map[string]string, with ...func(*Options)) (*Server, string) {
+func startServer(t testing.TB, node Node, settings map[string]string, with ...func(*testOptions)) (*Server, string) {
 	t.Helper()
 	conf, err := config.NewBroker(settings)
 	if err != nil {
@@ -44,10 +81,7 @@ func startServer(t testing.TB, node Node, settings map[string]string, with ...fu
 		Node: node, Config: func() *config.Broker { return conf },
 		Logger: testbed.Logger(t, 1), Registry: prometheus.NewRegistry(),
 	}
-	for _, f := range with {
-		f(&o)
-	}
-	s, err := New(o)
+	s, err := newServer(o, with...)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -17,7 +17,8 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/protocol"
-	"github.com/balsa-broker/balsa/service/queue"
+	"github.com/balsa-broker/balsa/service/gateway"
+	"github.com/balsa-broker/balsa/service/queue/refusal"
 	"github.com/balsa-broker/balsa/service/queue/share"
 )
 
@@ -31,6 +32,7 @@ type ackBatch = kmsg.ShareAcknowledgeRequestTopicPartitionAcknowledgementBatch
 type shareCall struct {
 	s       *Server
 	r       *requestContext
+	group   gateway.ShareGroup // set by admit
 	session *shareSession
 	renews  bool // the request has IsRenewAck set
 	final   bool // the request closes the session
@@ -42,7 +44,8 @@ type shareCall struct {
 // sharePart is the outcome for one partition.
 type sharePart struct {
 	key     meta.PartitionKey
-	include bool // the response includes the partition even without records or an error
+	log     gateway.SharedLog // set by openLog
+	include bool              // the response includes the partition even without records or an error
 
 	acks    []ackBatch
 	ackWait share.Wait
@@ -58,28 +61,24 @@ func newShareCall(s *Server, r *requestContext, renews bool) shareCall {
 }
 
 // admit validates and authorizes the group and member ids.
-func (c *shareCall) admit(group, member *string) (shareMember, error) {
+func (c *shareCall) admit(group, member *string) (key shareMember, err error) {
 	if group == nil || *group == "" {
 		return shareMember{}, apiError(protocol.InvalidRequest, "The group id is empty.")
 	}
-	if !c.may(aGroup, *group) {
+	key.group = strings.Clone(*group) // The session outlives the frame.
+	if c.group, err = c.r.client.OpenShareGroup(kmsg.NameForKey(c.r.header.Key), key.group); err != nil {
 		return shareMember{}, apiError(protocol.GroupAuthorizationFailed, "Group authorization failed.")
 	}
+
 	if member == nil || *member == "" {
 		return shareMember{}, apiError(protocol.InvalidRequest, "The member id is empty.")
 	}
-	if c.s.shares == nil {
-		return shareMember{}, apiError(protocol.UnsupportedVersion, "This broker serves no share groups.")
-	}
-	if err := share.Enabled(c.s.image()); err != nil {
-		return shareMember{}, apiError(protocol.UnsupportedVersion, err.Error())
-	}
-	return shareMember{strings.Clone(*group), strings.Clone(*member)}, nil
-}
+	key.member = strings.Clone(*member)
 
-// may reports whether the client may read a group or a topic.
-func (c *shareCall) may(t kmsg.ACLResourceType, name string) bool {
-	return !c.s.guard.Checks(c.r.identity) || c.s.guard.Check(c.r.identity, kmsg.NameForKey(c.r.header.Key), opRead, t, name)
+	if err := c.group.Enabled(); err != nil {
+		return shareMember{}, apiError(gatewayCode(err), err.Error())
+	}
+	return key, nil
 }
 
 func (c *shareCall) part(key meta.PartitionKey) *sharePart {
@@ -91,21 +90,21 @@ func (c *shareCall) part(key meta.PartitionKey) *sharePart {
 	return p
 }
 
-// check returns an error if the client cannot use a partition.
-func (c *shareCall) check(img *meta.Image, key meta.PartitionKey) error {
-	t := img.TopicByID(key.Topic)
-	switch {
-	case t == nil:
+// openLog sets p.log, or returns an error if the client cannot use the partition.
+func (c *shareCall) openLog(img *meta.Image, p *sharePart) (err error) {
+	t := img.TopicByID(p.key.Topic)
+	if t == nil {
 		return apiError(protocol.UnknownTopicID, "There is no topic with this ID.")
-	case !c.may(aTopic, t.Name):
-		return apiError(protocol.TopicAuthorizationFailed, "Topic authorization failed.")
-	case key.Partition < 0 || int(key.Partition) >= len(t.Partitions):
-		return apiError(protocol.UnknownTopicOrPartition, "The topic has no such partition.")
 	}
-	if err := share.Readable(img, c.session.key.group, t); err != nil {
-		return apiError(protocol.InvalidRequest, err.Error())
+
+	p.log, err = c.group.OpenLog(c.r.waitCtx, c.session.ShareMember, t, p.key.Partition)
+	switch code := gatewayCode(err); code {
+	case protocol.UnknownTopicOrPartition:
+		return apiError(code, "The topic has no such partition.")
+	case protocol.NotLeaderOrFollower:
+		return share.ErrNotLeader
 	}
-	return nil
+	return err
 }
 
 // acknowledge starts applying the acknowledgements of all partitions. finish waits until they are committed.
@@ -116,11 +115,11 @@ func (c *shareCall) acknowledge() {
 			continue
 		}
 		var acks []share.Ack
-		if p.ackErr = c.check(img, p.key); p.ackErr == nil {
+		if p.ackErr = c.openLog(img, p); p.ackErr == nil {
 			acks, p.ackErr = readAcks(p.acks, c.renews)
 		}
 		if p.ackErr == nil {
-			p.ackWait, p.ackErr = c.session.Acknowledge(p.key, acks)
+			p.ackWait, p.ackErr = p.log.Acknowledge(acks)
 		}
 		p.acks = nil
 	}
@@ -175,10 +174,10 @@ func shareCode(err error) int16 {
 	if refused, ok := errors.AsType[*meta.Error](err); ok {
 		return refused.Code
 	}
-	if _, ok := errors.AsType[*queue.Error](err); ok { // a queue refuses the consumer
+	if kind := refusal.KindOf(err); kind != 0 && kind != refusal.Denied { // the topic or queue refuses the consumer
 		return protocol.InvalidRequest
 	}
-	return codeOf(err)
+	return gatewayCode(err)
 }
 
 // explain counts an error and returns its code and message for the response.
@@ -189,6 +188,9 @@ func (c *shareCall) explain(err error) (code int16, message *string) {
 	code, message = shareCode(err), new(err.Error())
 	if refused, ok := errors.AsType[*meta.Error](err); ok {
 		message = &refused.Message
+	}
+	if refusal.KindOf(err) == refusal.Denied { // Its text has the name of a topic that the client knows only by ID.
+		message = new("Topic authorization failed.")
 	}
 	c.s.m.failed(code)
 	return code, message
@@ -206,7 +208,7 @@ func (c *shareCall) leader(key meta.PartitionKey, code, other int16) (node, epoc
 }
 
 func (c *shareCall) lockMillis() int32 {
-	return int32(c.s.shares.LockDuration(c.session.key.group).Milliseconds())
+	return int32(c.group.LockDuration().Milliseconds())
 }
 
 func handleShareAcknowledge(s *Server, r *requestContext, req *kmsg.ShareAcknowledgeRequest, resp *kmsg.ShareAcknowledgeResponse) {

@@ -29,7 +29,7 @@ type shareStage struct {
 	id   [16]byte
 }
 
-func newShareStage(t *testing.T, settings map[string]string, with ...func(*Options)) *shareStage {
+func newShareStage(t *testing.T, settings map[string]string, with ...func(*testOptions)) *shareStage {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	t.Cleanup(cancel)

@@ -108,7 +108,7 @@ func (c *shareFetchCall) begin(req *kmsg.ShareFetchRequest, start time.Time) err
 	case acks:
 		err = apiError(protocol.InvalidRequest, "A request that opens a share session must not contain acknowledgements.")
 	default:
-		c.session, err = c.s.shareSessions.open(c.k, key)
+		c.session, err = c.s.shareSessions.open(c.k, &c.group, key)
 	}
 	if err != nil {
 		return err
@@ -133,9 +133,7 @@ func (c *shareFetchCall) begin(req *kmsg.ShareFetchRequest, start time.Time) err
 	if c.limits.Records <= 0 || c.limits.Bytes <= 0 {
 		return nil
 	}
-	if !c.s.quotas.None() {
-		c.limits.Bytes = c.s.quotas.FetchBytes(c.r.quotaClient(), c.limits.Bytes)
-	}
+	c.limits.Bytes = c.r.client.FetchBytesFor(c.r.clientID, c.limits.Bytes)
 	c.deadline = start.Add(min(time.Duration(max(req.MaxWaitMillis, 0))*time.Millisecond, maxFetchWait))
 	for _, key := range keys {
 		c.wanted = append(c.wanted, c.part(key))
@@ -201,7 +199,7 @@ func (c *shareFetchCall) open() {
 	var closed []*sharePart
 	for _, p := range c.wanted {
 		if p.err == nil {
-			p.err = c.check(img, p.key)
+			p.err = c.openLog(img, p)
 		}
 		if p.err == nil && !c.session.Opened(p.key) {
 			closed = append(closed, p)
@@ -216,7 +214,7 @@ func (c *shareFetchCall) open() {
 	g.SetLimit(opensAtOnce)
 	for _, p := range closed {
 		g.Go(func() error {
-			p.err = c.session.Open(ctx, p.key)
+			p.err = p.log.Prepare(ctx)
 			return nil
 		})
 	}
@@ -249,13 +247,13 @@ func (c *shareFetchCall) acquire(w *waiter) (answer bool) {
 
 // acquireFrom acquires records from one partition. It reopens the partition if the group's state there was just closed.
 func (c *shareFetchCall) acquireFrom(p *sharePart, limits share.Limits) {
-	if p.delivery, p.err = c.session.Acquire(p.key, limits); !errors.Is(p.err, share.ErrNotOpen) {
+	if p.delivery, p.err = p.log.Acquire(limits); !errors.Is(p.err, share.ErrNotOpen) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(c.r.waitCtx, cmp.Or(c.s.shareTimeout, openTime))
 	defer cancel()
-	if p.err = c.session.Open(ctx, p.key); p.err == nil {
-		p.delivery, p.err = c.session.Acquire(p.key, limits)
+	if p.err = p.log.Prepare(ctx); p.err == nil {
+		p.delivery, p.err = p.log.Acquire(limits)
 	}
 }
 
@@ -298,7 +296,7 @@ func (c *shareFetchCall) send(r *request, refused error, work time.Duration) {
 	for _, p := range included {
 		bytes += p.delivery.Bytes
 	}
-	r.throttle = c.s.quotas.Record(meta.QuotaConsumerRate, c.r.quotaClient(), float64(bytes))
+	r.throttle = r.client.ChargeAcquiredFor(r.clientID, bytes)
 	c.s.m.throttled(throttleFetch, r.throttle)
 	throttle := k.throttled(r, work)
 	k.mute(throttle)

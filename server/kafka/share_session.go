@@ -7,7 +7,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/protocol"
-	"github.com/balsa-broker/balsa/service/queue/share"
+	"github.com/balsa-broker/balsa/service/gateway"
 )
 
 // A share session is a broker's state for one member of a share group: its partitions and the epoch of its next
@@ -18,8 +18,7 @@ import (
 const maxSharePartitions = 10_000
 
 type shareSession struct {
-	*share.Session
-	key   shareMember
+	*gateway.ShareMember
 	owner *conn
 
 	// Guarded by shareSessions.mu.
@@ -43,7 +42,7 @@ func (t *shareSessions) count() int {
 }
 
 // open begins a session, and ends the member's previous session.
-func (t *shareSessions) open(k *conn, key shareMember) (*shareSession, error) {
+func (t *shareSessions) open(k *conn, group *gateway.ShareGroup, key shareMember) (*shareSession, error) {
 	t.mu.Lock()
 	old := t.all[key]
 	if old == nil && len(t.all) >= k.s.config().ShareSessions() {
@@ -53,7 +52,7 @@ func (t *shareSessions) open(k *conn, key shareMember) (*shareSession, error) {
 	if t.all == nil {
 		t.all = map[shareMember]*shareSession{}
 	}
-	session := &shareSession{Session: k.s.shares.NewSession(key.group), key: key, owner: k, epoch: 1}
+	session := &shareSession{ShareMember: group.NewMember(), owner: k, epoch: 1}
 	t.all[key] = session
 	t.mu.Unlock()
 	k.sharing = true

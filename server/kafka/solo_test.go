@@ -60,7 +60,7 @@ func newSolo(t testing.TB) *soloNode {
 }
 
 // startSolo serves a soloNode.
-func startSolo(t testing.TB, settings map[string]string, with ...func(*Options)) (*soloNode, *Server, string) {
+func startSolo(t testing.TB, settings map[string]string, with ...func(*testOptions)) (*soloNode, *Server, string) {
 	t.Helper()
 	n := newSolo(t)
 	s, addr := startServer(t, n, settings, with...)

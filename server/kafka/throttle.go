@@ -5,7 +5,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/protocol"
 	"github.com/balsa-broker/balsa/service/quota"
 )
@@ -27,15 +26,13 @@ const maxBlockingCharge = time.Millisecond
 // throttled charges a request's processing time to the request_percentage quota. It returns the longer of that quota's
 // throttle time and the throttle time that the handler set.
 func (k *conn) throttled(r *request, work time.Duration) time.Duration {
-	q := k.s.quotas
-	if q.None() {
+	if !k.client.Metered() {
 		return 0
 	}
 	if blockingAPIs[kmsg.Key(r.header.Key)] {
 		work = min(work, maxBlockingCharge)
 	}
-	_, size := k.s.config().QuotaWindows()
-	byWork := min(q.Record(meta.QuotaRequestPercent, r.quotaClient(), work.Seconds()*100), size) // as in Kafka, throttle for at most the length of one quota sample
+	byWork := k.client.ChargeWorkFor(r.clientID, work)
 	k.s.m.throttled(throttleRequest, byWork)
 	// Several requests may have been read already, so add up their throttle times.
 	if byWork > 0 && r.produce == nil {
@@ -84,18 +81,13 @@ func throttleMillis(d time.Duration) int32 {
 	return int32((d + time.Millisecond - 1) / time.Millisecond)
 }
 
-// quotaClient identifies the request's client for quotas.
-func (r *requestContext) quotaClient() quota.Client {
-	return quota.Client{Principal: r.identity.Principal, ID: r.clientID}
-}
-
 // mutations returns the controller_mutation_rate quota for a request that creates or deletes partitions. A forwarded
 // request is exempt, because the broker that forwarded it has already counted it.
 func (s *Server) mutations(r *requestContext, strict bool) *quota.Mutations {
 	if r.forwarded {
 		return new(quota.Mutations)
 	}
-	return s.quotas.Mutations(r.quotaClient(), strict)
+	return r.client.ChangesFor(r.clientID, strict)
 }
 
 // mutationRefused is the error for an operation that exceeds controller_mutation_rate.

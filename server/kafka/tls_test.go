@@ -22,7 +22,9 @@ import (
 )
 
 // encryptedSolo is startSolo with TLS on its listener. The client's configuration knows the server.
-func encryptedSolo(t testing.TB, settings map[string]string, with ...func(*Options)) (*soloNode, string, *tls.Config) {
+func encryptedSolo(
+	t testing.TB, settings map[string]string, with ...func(*testOptions),
+) (*soloNode, string, *tls.Config) {
 	t.Helper()
 	ca, err := certs.NewAuthority("CA", time.Now().Add(-time.Hour), time.Now().Add(2*time.Hour))
 	if err != nil {
@@ -45,7 +47,7 @@ func encryptedSolo(t testing.TB, settings map[string]string, with ...func(*Optio
 }
 
 // guarded gives a server a guard with its own configuration and log.
-func guarded(o *Options) {
+func guarded(o *testOptions) {
 	img := meta.NewImage()
 	o.Guard = auth.New(auth.Options{Config: o.Config, Image: func() *meta.Image { return img }, Logger: o.Logger})
 }
@@ -74,7 +76,7 @@ func TestEncryptedClient(t *testing.T) {
 // A client that speaks TLS to a listener without it is closed at once, and so is one that speaks plain text to one with it.
 func TestWrongSecurityProtocol(t *testing.T) {
 	log := &testkit.Buffer{}
-	logged := func(o *Options) { o.Logger = slog.New(slog.NewTextHandler(log, nil)) }
+	logged := func(o *testOptions) { o.Logger = slog.New(slog.NewTextHandler(log, nil)) }
 	_, encrypted, client := encryptedSolo(t, nil, logged)
 	_, _, plain := startSolo(t, nil, logged, guarded)
 	if _, err := tls.Dial("tcp", plain, client); err == nil {

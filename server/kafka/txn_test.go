@@ -84,7 +84,7 @@ func (x *scriptedTxns) take() []string {
 
 func startTxns(t testing.TB, settings map[string]string) (*soloNode, *scriptedTxns, string) {
 	x := &scriptedTxns{}
-	n, _, addr := startSolo(t, settings, func(o *Options) { o.Transactions = x })
+	n, _, addr := startSolo(t, settings, func(o *testOptions) { o.Transactions = x })
 	return n, x, addr
 }
 
@@ -577,7 +577,7 @@ func TestWriteTxnMarkersAndDescribeProducers(t *testing.T) {
 // Any client can send markers, as an administrator does for a hanging transaction. Their epochs must not fence the real
 // coordinator or the producer, which would block read_committed consumers forever.
 func TestMarkersOfClientsRaiseNoEpoch(t *testing.T) {
-	node, s, addr := startSolo(t, nil, func(o *Options) { o.Transactions = &scriptedTxns{} })
+	node, s, addr := startSolo(t, nil, func(o *testOptions) { o.Transactions = &scriptedTxns{} })
 	topic := node.topic("t", 1, nil)
 	part, _ := node.Partition(topic.ID, 0)
 	c := dialRaw(t, addr)

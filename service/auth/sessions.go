@@ -3,7 +3,6 @@ package auth
 import (
 	"context"
 	"maps"
-	"strings"
 	"sync"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
@@ -94,11 +93,6 @@ func (s *sessions) endDeleted(image func() *meta.Image) {
 	}
 }
 
-// EndWithUser calls Guard.EndWithUser for the authenticated user. OAuth users are not stored in the cluster, so their
-// sessions end only with their token.
-func (l *Login) EndWithUser(end func()) (forget func()) {
-	if l.mechanism == oauthBearer {
-		return nil
-	}
-	return l.g.EndWithUser(strings.TrimPrefix(l.id.Principal, userPrefix), end)
-}
+// StoredUser reports whether the session must end when its user is deleted. OAuth users are not stored in the cluster,
+// so their sessions end only with their token.
+func (l *Login) StoredUser() bool { return l.mechanism != oauthBearer }

@@ -1,6 +1,8 @@
 package gateway
 
 import (
+	"errors"
+
 	"github.com/balsa-broker/balsa/service/auth"
 	"github.com/balsa-broker/balsa/service/queue/refusal"
 )
@@ -33,7 +35,13 @@ func (c *claim) check(s *Session, user []byte) error {
 	return nil
 }
 
+// errWrongUser is the cause of every refusal of a user_id.
+var errWrongUser = errors.New("user_id names another user")
+
 // wrongUser has RabbitMQ's text.
 func wrongUser(claimed, user string) error {
-	return refusal.Errorf(refusal.Invalid, "user_id property set to '%s' but authenticated user was '%s'", claimed, user)
+	err := refusal.Errorf(refusal.Invalid,
+		"user_id property set to '%s' but authenticated user was '%s'", claimed, user)
+	err.Cause = errWrongUser
+	return err
 }

@@ -24,6 +24,11 @@ type traits struct {
 	// namesPartitions is set if requests name their partitions, so that old metadata cannot misroute a message. Only
 	// clients whose access depends on stored users or ACLs then need the metadata lease.
 	namesPartitions bool
+	// sendsThrottleTimes is set if responses tell the client to pause (KIP-219). A write then neither waits for the
+	// quota nor charges it; see throttle_times.go.
+	sendsThrottleTimes bool
+	// storesFromFrames is set if messages stay in their request's frame, which the pool Produce already counts.
+	storesFromFrames bool
 	// window bounds the bytes of a session's unstored messages, if the protocol does not bound its open requests.
 	window int64
 	// patience, if set, is the longest pause for a quota. A request that would have to wait longer is refused.
@@ -33,7 +38,7 @@ type traits struct {
 }
 
 var frontEnds = map[FrontEnd]traits{
-	Kafka: {namesPartitions: true},
+	Kafka: {namesPartitions: true, sendsThrottleTimes: true, storesFromFrames: true},
 
 	AMQP:   {window: maxWindow},
 	AMQP10: {window: maxWindow},

@@ -31,6 +31,8 @@ type Options struct {
 	Config func() *config.Broker
 	// Lease waits until Image includes every completed change. If it need not wait, it ignores the context.
 	Lease func(context.Context) error
+	// Batches has the parts for whole batches.
+	Batches BatchOptions
 	// Schemas may be nil. Topics that validate their records then refuse all of them.
 	Schemas *validate.Validator
 
@@ -43,6 +45,7 @@ type Gateway struct {
 
 	windows  atomic.Int64 // the number of open sessions that have a window
 	watching watchList
+	resolved atomic.Pointer[resolvedTopics]
 }
 
 // New returns a gateway, or an error if a part is missing.
@@ -50,6 +53,7 @@ func New(o Options) (*Gateway, error) {
 	for name, missing := range map[string]bool{
 		"Guard": o.Guard == nil, "Quotas": o.Quotas == nil, "Memory": o.Memory == nil,
 		"Image": o.Image == nil, "Config": o.Config == nil, "Lease": o.Lease == nil,
+		"Batches": !o.Batches.complete(),
 	} {
 		if missing {
 			return nil, fmt.Errorf("gateway: Options.%s is missing", name)
@@ -67,6 +71,9 @@ func (g *Gateway) Memory() *memory.Budget { return g.o.Memory }
 // AwaitLease waits until the broker's metadata is current. It is for a client that has no session yet, whose
 // credentials must be checked against current users.
 func (g *Gateway) AwaitLease(ctx context.Context) error { return g.o.Lease(ctx) }
+
+// AdmitsWithoutLease reports whether a client may complete its authentication although AwaitLease has failed.
+func (g *Gateway) AdmitsWithoutLease(id auth.Identity) bool { return !g.o.Guard.NeedsLease(id) }
 
 // Queues is what sessions need of the queue engine: a *queue.Service, or a fake in the tests of a front end.
 type Queues interface {

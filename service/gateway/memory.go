@@ -46,6 +46,9 @@ func (w *Writer) AwaitRoom(ctx context.Context, size int) error {
 
 // reserve waits until the session and the broker have room for a message. The caller passes the result to release.
 func (w *Writer) reserve(ctx context.Context, size int) (reserved int64, err error) {
+	if w.s.traits.storesFromFrames {
+		return 0, nil
+	}
 	if err := w.awaitWindow(ctx); err != nil {
 		return 0, err
 	}

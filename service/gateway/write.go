@@ -34,7 +34,8 @@ type payload interface {
 	showRecords(*router.Target, *rules.Records) error
 	// showSender passes each message that can name a user, or can be routed onward, to Writer.checkSender.
 	showSender() error
-	// refusedBy returns the error for the whole write if the policy of a target refuses it.
+	// refusedBy returns the error for the whole write if the policy of a target refuses it. If it returns nil, the
+	// other rules still apply to the target, unless it has set Target.Refused.
 	refusedBy(*router.Target, error) error
 	// store hands it to its partitions, and does not wait for their commits.
 	store([]router.Target) error
@@ -49,6 +50,8 @@ type Writer struct {
 
 	records rules.Records
 	claim   claim
+
+	wholeBatch wholeBatch // reused, like published
 
 	published published // reused, so that a write allocates nothing
 }
@@ -87,7 +90,7 @@ func (w *Writer) write(ctx context.Context, p payload) error {
 	}
 
 	// 4. Charge the quota, which delays the next write. Refused bytes count too, unless the broker is at fault.
-	if refusal.KindOf(err) != refusal.Unavailable {
+	if !w.s.traits.sendsThrottleTimes && refusal.KindOf(err) != refusal.Unavailable {
 		w.s.produced.Charge(size)
 	}
 	return err
@@ -115,7 +118,9 @@ func (w *Writer) admit(ctx context.Context, p payload) ([]router.Target, error) 
 			if err := p.refusedBy(target, err); err != nil {
 				return nil, err
 			}
-			continue
+			if target.Refused != nil {
+				continue
+			}
 		}
 
 		// The topic's rules for records: a key if it is compacted, and registered schemas if it requires them.
@@ -169,7 +174,7 @@ func (s *Session) Received(ctx context.Context) error {
 func (s *Session) awaitTurn(ctx context.Context, input Input) error {
 	// A connection that only consumes must not wait for its user's publishers. The input is not paused yet, because a
 	// throttled client could then keep an incomplete message in memory forever.
-	if s.writes.Load() {
+	if s.writes.Load() && !s.traits.sendsThrottleTimes {
 		if err := s.awaitQuota(ctx, meta.QuotaProducerRate, s.produced.Pause); err != nil {
 			return err
 		}

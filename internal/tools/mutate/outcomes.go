@@ -18,8 +18,8 @@ var ofOutcomes = []removal{
 		"partition", "TestRule27FullDiskRejectsNoRetry",
 	},
 	{
-		27, "validation rejects no retry", "server/kafka",
-		"s.answerRetry(c, p, all[i])", "",
+		27, "validation rejects no retry", "service/gateway",
+		"p.answerRetry(); original != nil", "p.answerRetry(); false",
 		"server/kafka", "TestRule27RetryOfAStoredBatchIsNotRejected",
 	},
 	{

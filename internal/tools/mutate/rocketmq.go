@@ -138,8 +138,8 @@ var ofRocketMQ = []removal{
 		"service/queue/leader", "TestRuleR10OnlyBrokersChooseTheTopic",
 	},
 	{
-		rq + 10, "a Kafka client does not write to a queue of the brokers", "server/kafka",
-		"|| p.topic.Queue.RefusesClients():", ":",
+		rq + 10, "a Kafka client does not write to a queue of the brokers", "service/gateway",
+		"if refusal.KindOf(err) == refusal.ReadOnly {", "if refusal.KindOf(err) != refusal.Forbidden {",
 		"server/rocketmq", "TestRuleR10ClientsCannotReachAnotherTopicThroughAHalfQueue",
 	},
 	{

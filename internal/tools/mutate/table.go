@@ -659,7 +659,7 @@ var ofLogs = []removal{
 	},
 	{
 		15, "batches that are refused before they reach the partition count as sent", "server/kafka",
-		"c.sender.Arrived(p.topic.ID, p.partition, all[i])", "",
+		"c.Sender.Arrived(t.ID, p.partition, p.data)", "",
 		"server/kafka", "TestProduceOfAnUnknownProducer",
 	},
 	{

@@ -39,6 +39,7 @@ func New(o gateway.Options) *gateway.Gateway {
 	}
 	o.Memory = cmp.Or(o.Memory, defaults.Memory)
 	o.Quotas = cmp.Or(o.Quotas, quota.New(o.Image, o.Config, time.Now, nil))
+	completeBatches(&o.Batches)
 
 	g, err := gateway.New(o)
 	if err != nil {

@@ -18,6 +18,8 @@ import (
 	"github.com/balsa-broker/balsa/server/kafka"
 	"github.com/balsa-broker/balsa/server/listener"
 	"github.com/balsa-broker/balsa/service/auth"
+	"github.com/balsa-broker/balsa/service/gateway"
+	"github.com/balsa-broker/balsa/service/gateway/gatewaytest"
 )
 
 // startBalsa starts a cluster of one broker whose partitions sleep after 100 ms, and creates the topic there. It
@@ -33,7 +35,12 @@ func startBalsa(t *testing.T, partitions int32) (*cluster.Node, *meta.Topic, str
 		Listeners: advertised,
 	})
 	clients := listener.New(listener.Options{Config: node.Config, Image: node.Image, Guard: auth.Open(), Logger: log})
-	s, err := kafka.New(kafka.Options{Node: node.WithAdmin(), Config: node.Config, Logger: log, Listener: clients})
+	gate := gatewaytest.New(gateway.Options{
+		Image: node.Image, Config: node.Config, Batches: gateway.BatchOptions{Replica: node.Partition},
+	})
+	s, err := kafka.New(kafka.Options{
+		Node: node.WithAdmin(), Config: node.Config, Logger: log, Listener: clients, Gateway: gate,
+	})
 	testkit.Must(t, err)
 	port := clients.Listen(socket, "P", s.Protocol())
 	t.Cleanup(func() {

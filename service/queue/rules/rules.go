@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
@@ -60,6 +61,7 @@ type Records struct {
 	validates bool
 	schemas   *validate.Check // large, so allocated on first use
 	keyless   bool
+	deadline  time.Time // zero if there is none
 }
 
 // Begin starts a check for a topic.
@@ -70,6 +72,7 @@ func (r *Records) Begin(in Scope, t *meta.Topic) {
 		r.compacted = !t.HasLedger() && config.Compacts(t.Configs, in.Config)
 	}
 	r.keyless = false
+	r.deadline = time.Time{}
 
 	r.validates = in.Exempt&SkipSchemas == 0 && validate.Applies(in.Image, t)
 	if !r.validates {
@@ -114,6 +117,11 @@ func (r *Records) Wait(ctx context.Context) error {
 		return nil
 	}
 
+	if !r.deadline.IsZero() && !r.schemas.Passed() {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithDeadline(ctx, r.deadline)
+		defer cancel()
+	}
 	switch err := r.schemas.Wait(ctx); {
 	case err == nil:
 		return nil
