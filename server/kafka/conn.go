@@ -438,17 +438,7 @@ func flexibleRequest(key, version int16) bool { return version >= flexible[key] 
 
 // write serves the queued requests in order until the reader closes the queue.
 func (k *conn) write() {
-	defer func() {
-		if k.timer != nil {
-			k.timer.Stop()
-		}
-		if k.watch != nil {
-			k.watch.close()
-		}
-		if k.sharing {
-			k.s.shareSessions.closeOf(k)
-		}
-	}()
+	defer k.endHandling()
 	for r := range k.queue {
 		if r.barrier != nil {
 			k.flush()
@@ -470,6 +460,19 @@ func (k *conn) write() {
 		}
 	}
 	k.flush()
+}
+
+// endHandling releases what the handlers keep between requests. Call it after the connection's last request.
+func (k *conn) endHandling() {
+	if k.timer != nil {
+		k.timer.Stop()
+	}
+	if k.watch != nil {
+		k.watch.close()
+	}
+	if k.sharing {
+		k.s.shareSessions.closeOf(k)
+	}
 }
 
 // startTimer starts the writer's timer. The caller must stop it.

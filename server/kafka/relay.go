@@ -114,6 +114,8 @@ func (s *Server) serveRelayed(ctx context.Context, from Relayed, frame []byte) (
 	if err != nil {
 		return nil, err
 	}
+
+	defer k.endHandling()
 	k.handle(r)
 	k.flush()
 	switch {

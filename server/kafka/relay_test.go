@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/service/auth"
 )
 
@@ -55,5 +56,16 @@ func TestRelayKeepsTheIdentity(t *testing.T) {
 	resp, err := handleDescribeCluster(first, &requestContext{ctx: t.Context()}, claim)
 	if err != nil || resp.(*kmsg.DescribeClusterResponse).UnknownTags.Len() > 0 {
 		t.Errorf("%+v, %v", resp, err)
+	}
+}
+
+func TestRelayedFetchLeavesNoWatches(t *testing.T) {
+	node, s, _ := startSolo(t, nil)
+	topic := node.topic("t", 1, nil)
+	_, err := s.Relay(t.Context(), 1, Relayed{Listener: "IN"}, frameOf(fetchOf("t", topic.ID, 0, 0), 11, 1))
+	testkit.Must(t, err)
+
+	if local, _ := node.Partition(topic.ID, 0); local.Watches() != 0 {
+		t.Errorf("the partition has %d watches after a relayed fetch, want 0", local.Watches())
 	}
 }
