@@ -19,13 +19,14 @@ var layers = map[string]string{
 	"cli": "clitest > . > topic records queue cluster access bench serve backup mirror schema zeromq > sender > " +
 		"recordio profile > base > container",
 	"server":          "servertest > . > console > kafka amqp amqp10 rocketmq zeromq admin > amqpconn > listener",
-	"server/rocketmq": ". > reader search > records members offsets traffic rocketmqtest",
-	"service":         "gateway > schema > mirror backup storemaint > coordinator auth quota > queue",
+	"server/rocketmq": ". > members offsets traffic rocketmqtest",
+	"service":         "gateway > rocketmq > schema > mirror backup storemaint > coordinator auth quota > queue",
 	// The producer, the consumer and the leader communicate only through rpc and small interfaces.
 	"service/queue": "share queuetest > . > inspect > producer consumer leader > topology > options > rpc > " +
 		"rules > deadletter host keyindex router > ledger message refusal",
-	"service/gateway": "gatewaytest > .",
-	"service/schema":  ". > rest > registry > topiclog > validate > store serde > parser > format frame",
+	"service/gateway":  "gatewaytest > .",
+	"service/rocketmq": "search > reader > records",
+	"service/schema":   ". > rest > registry > topiclog > validate > store serde > parser > format frame",
 	"cluster": "clustertest > testbed > . operations > moves repair > replica > failover > leaders > gossip > " +
 		"calls datadir health timing > controller > api > meta plan transport votes wire",
 	"segment": ". tiered > remote",
@@ -33,7 +34,6 @@ var layers = map[string]string{
 
 // exceptions maps a directory to one package that it may import despite the inner order.
 var exceptions = map[string]string{
-	"server/admin":  "server/rocketmq/records", // resets the retries of a redriven message
 	"service/queue": "service/schema/validate", // checks published messages
 }
 

@@ -9,7 +9,7 @@ import (
 	clusterwire "github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/internal/fanout"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
-	"github.com/balsa-broker/balsa/server/rocketmq/search"
+	"github.com/balsa-broker/balsa/service/rocketmq/search"
 )
 
 // The calls with which brokers ask each other about their clients.

@@ -5,8 +5,8 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
-	"github.com/balsa-broker/balsa/server/rocketmq/reader"
 	"github.com/balsa-broker/balsa/service/auth"
+	"github.com/balsa-broker/balsa/service/rocketmq/reader"
 )
 
 // youngBytes is the size below which a new group starts at the beginning of a partition that has deleted nothing.

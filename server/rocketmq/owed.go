@@ -6,7 +6,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
-	"github.com/balsa-broker/balsa/server/rocketmq/reader"
+	"github.com/balsa-broker/balsa/service/rocketmq/reader"
 )
 
 // The C++ client before 1.2.5 drops a message and commits its offset even if the send-back has failed or timed out. The

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
-	"github.com/balsa-broker/balsa/server/rocketmq/reader"
+	"github.com/balsa-broker/balsa/service/rocketmq/reader"
 )
 
 func TestOffsetPassesAnOwedMessageAfterItsDelivery(t *testing.T) {

@@ -5,9 +5,9 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
-	"github.com/balsa-broker/balsa/server/rocketmq/reader"
 	"github.com/balsa-broker/balsa/service/auth"
 	"github.com/balsa-broker/balsa/service/queue/topology"
+	"github.com/balsa-broker/balsa/service/rocketmq/reader"
 )
 
 // A position holds only a part of its topic's ID, so several topics can have a message at the same position.

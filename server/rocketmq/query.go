@@ -19,9 +19,9 @@ import (
 	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/internal/retry"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
-	"github.com/balsa-broker/balsa/server/rocketmq/reader"
-	"github.com/balsa-broker/balsa/server/rocketmq/search"
 	"github.com/balsa-broker/balsa/service/auth"
+	"github.com/balsa-broker/balsa/service/rocketmq/reader"
+	"github.com/balsa-broker/balsa/service/rocketmq/search"
 )
 
 const (

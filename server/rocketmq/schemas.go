@@ -5,7 +5,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
-	"github.com/balsa-broker/balsa/server/rocketmq/records"
+	"github.com/balsa-broker/balsa/service/rocketmq/records"
 	"github.com/balsa-broker/balsa/service/schema/validate"
 )
 

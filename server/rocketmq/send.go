@@ -11,13 +11,13 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
-	"github.com/balsa-broker/balsa/server/rocketmq/records"
 	"github.com/balsa-broker/balsa/server/rocketmq/traffic"
 	"github.com/balsa-broker/balsa/service/auth"
 	"github.com/balsa-broker/balsa/service/queue/options"
 	"github.com/balsa-broker/balsa/service/queue/refusal"
 	"github.com/balsa-broker/balsa/service/queue/topology"
 	"github.com/balsa-broker/balsa/service/quota"
+	"github.com/balsa-broker/balsa/service/rocketmq/records"
 )
 
 // send is a decoded request to send messages. It is valid only while the request starts.

@@ -9,9 +9,9 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
-	"github.com/balsa-broker/balsa/server/rocketmq/reader"
 	"github.com/balsa-broker/balsa/service/auth"
 	"github.com/balsa-broker/balsa/service/queue/topology"
+	"github.com/balsa-broker/balsa/service/rocketmq/reader"
 )
 
 // sendBack serves ConsumerSendBack: it copies a message that a consumer could not process to the group's retry topic or

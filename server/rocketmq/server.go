@@ -28,10 +28,10 @@ import (
 	"github.com/balsa-broker/balsa/server/listener"
 	"github.com/balsa-broker/balsa/server/rocketmq/members"
 	"github.com/balsa-broker/balsa/server/rocketmq/offsets"
-	"github.com/balsa-broker/balsa/server/rocketmq/reader"
 	"github.com/balsa-broker/balsa/server/rocketmq/traffic"
 	"github.com/balsa-broker/balsa/service/auth"
 	"github.com/balsa-broker/balsa/service/queue"
+	"github.com/balsa-broker/balsa/service/rocketmq/reader"
 )
 
 // Options configure a Server. Only Gateways, Logger and Registry are optional.

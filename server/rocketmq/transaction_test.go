@@ -11,9 +11,9 @@ import (
 
 	"github.com/balsa-broker/balsa/internal/testkit"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
-	"github.com/balsa-broker/balsa/server/rocketmq/records"
 	"github.com/balsa-broker/balsa/server/rocketmq/rocketmqtest"
 	"github.com/balsa-broker/balsa/service/queue"
+	"github.com/balsa-broker/balsa/service/rocketmq/records"
 )
 
 // decideAt sends a decision that names a half message, as released clients do.

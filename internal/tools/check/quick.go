@@ -14,7 +14,7 @@ var notQuick = []string{
 	"cli/access", "cli/base", "cli/cluster", "cli/recordio", "cli/records", "cli/sender", "cli/serve", "cli/topic",
 	"cluster/operations", "docs/commandtest",
 	"integration/benchmarks/report", "integration/drill", "integration/harness", "integration/peers",
-	"integration/stored", "server", "server/rocketmq/reader",
+	"integration/stored", "server", "service/rocketmq/reader",
 	"service/coordinator", "service/coordinator/lock", "service/mirror", "service/mirror/verify",
 	"service/queue/consumer", "service/queue/inspect", "service/queue/keyindex", "service/queue/leader",
 	"service/queue/options", "service/queue/producer", "service/queue/rpc", "service/queue/topology",

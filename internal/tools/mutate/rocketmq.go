@@ -28,29 +28,29 @@ var ofRocketMQ = []removal{
 		"server/rocketmq/offsets", "TestRuleR3FetchOutlastsAMovingCoordinator",
 	},
 	{
-		rq + 4, "a query of the last offset verifies the leader", "server/rocketmq/reader",
+		rq + 4, "a query of the last offset verifies the leader", "service/rocketmq/reader",
 		"p.VerifyLeader(ctx); err != nil", "ctx.Err(); err != nil",
-		"server/rocketmq/reader", "TestRuleR4OnlyAVerifiedLeaderTellsTheEnd",
+		"service/rocketmq/reader", "TestRuleR4OnlyAVerifiedLeaderTellsTheEnd",
 	},
 	{
-		rq + 4, "an offset below the start is out of range only after verification", "server/rocketmq/reader",
+		rq + 4, "an offset below the start is out of range only after verification", "service/rocketmq/reader",
 		"}, p.VerifyLeader(ctx)", "}, ctx.Err()",
-		"server/rocketmq/reader", "TestRuleR4OnlyAVerifiedLeaderTellsTheEnd",
+		"service/rocketmq/reader", "TestRuleR4OnlyAVerifiedLeaderTellsTheEnd",
 	},
 	{
-		rq + 4, "an offset above the end is out of range only after verification", "server/rocketmq/reader",
+		rq + 4, "an offset above the end is out of range only after verification", "service/rocketmq/reader",
 		"if !errors.Is(err, partition.ErrOffsetOutOfRange) {", "if err == nil {",
-		"server/rocketmq/reader", "TestRuleR4OnlyAVerifiedLeaderTellsTheEnd",
+		"service/rocketmq/reader", "TestRuleR4OnlyAVerifiedLeaderTellsTheEnd",
 	},
 	{
-		rq + 5, "headers with separators are left out", "server/rocketmq/records",
+		rq + 5, "headers with separators are left out", "service/rocketmq/records",
 		"|| !wire.Encodable(name) || !wire.Encodable(value) {", "{",
-		"server/rocketmq/records", "TestRuleR5OnlyDecodableProperties",
+		"service/rocketmq/records", "TestRuleR5OnlyDecodableProperties",
 	},
 	{
-		rq + 5, "headers above the limit are left out", "server/rocketmq/records",
+		rq + 5, "headers above the limit are left out", "service/rocketmq/records",
 		"+2 > room {", "+2 > 2*room {",
-		"server/rocketmq/records", "TestRuleR5OnlyDecodableProperties",
+		"service/rocketmq/records", "TestRuleR5OnlyDecodableProperties",
 	},
 	{
 		rq + 5, "a long topic name fails the pull", "server/rocketmq",
@@ -58,7 +58,7 @@ var ofRocketMQ = []removal{
 		"server/rocketmq", "TestRuleR5PullFailsAtWhatClientsCannotDecode",
 	},
 	{
-		rq + 5, "a record that fits in no frame fails the pull", "server/rocketmq/reader",
+		rq + 5, "a record that fits in no frame fails the pull", "service/rocketmq/reader",
 		"tooLarge := len(m.Body) > wire.MaxBody", "tooLarge := len(m.Body) > 2*wire.MaxBody",
 		"server/rocketmq", "TestRuleR5PullFailsAtWhatClientsCannotDecode",
 	},
@@ -118,14 +118,14 @@ var ofRocketMQ = []removal{
 		"server/rocketmq/offsets", "TestRuleR9UnchangedOffsetIsCommittedEveryHour",
 	},
 	{
-		rq + 10, "clients cannot set the headers of brokers", "server/rocketmq/records",
+		rq + 10, "clients cannot set the headers of brokers", "service/rocketmq/records",
 		"case !hidden(name):", "default:",
-		"server/rocketmq/records", "TestRuleR10BrokerHeadersPassInNeitherDirection",
+		"service/rocketmq/records", "TestRuleR10BrokerHeadersPassInNeitherDirection",
 	},
 	{
-		rq + 10, "clients do not see the headers of brokers", "server/rocketmq/records",
+		rq + 10, "clients do not see the headers of brokers", "service/rocketmq/records",
 		"case !hidden(h.Key):", "default:",
-		"server/rocketmq/records", "TestRuleR10BrokerHeadersPassInNeitherDirection",
+		"service/rocketmq/records", "TestRuleR10BrokerHeadersPassInNeitherDirection",
 	},
 	{
 		rq + 10, "only a queue of the brokers lets a message name its topic", "service/queue/leader",

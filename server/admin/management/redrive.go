@@ -7,8 +7,8 @@ import (
 	"net/http"
 
 	"github.com/balsa-broker/balsa/cluster/api"
-	"github.com/balsa-broker/balsa/server/rocketmq/records"
 	"github.com/balsa-broker/balsa/service/queue"
+	"github.com/balsa-broker/balsa/service/rocketmq/records"
 )
 
 // redrive moves dead-lettered messages back to their original queues. RabbitMQ has no such request.

@@ -7,7 +7,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/protocol/record"
-	"github.com/balsa-broker/balsa/server/rocketmq/records"
+	"github.com/balsa-broker/balsa/service/rocketmq/records"
 )
 
 const (

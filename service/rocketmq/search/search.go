@@ -15,8 +15,8 @@ import (
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/protocol/record"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
-	"github.com/balsa-broker/balsa/server/rocketmq/records"
 	"github.com/balsa-broker/balsa/service/queue/keyindex"
+	"github.com/balsa-broker/balsa/service/rocketmq/records"
 )
 
 // A log can only be read forwards, so a range is read in windows, from the last to the first. Each window has twice the
