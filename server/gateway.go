@@ -6,6 +6,8 @@ import (
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/internal/loglevel"
 	"github.com/balsa-broker/balsa/service/gateway"
+	"github.com/balsa-broker/balsa/service/rocketmq/reader"
+	"github.com/balsa-broker/balsa/service/rocketmq/search"
 )
 
 // openGateway creates the gateway, through which all front ends reach messages. The services must have started.
@@ -15,6 +17,9 @@ func (s *Server) openGateway(node *cluster.Node) (err error) {
 		now = time.Now
 	}
 
+	s.rocketMQServices = &gateway.RocketMQServices{
+		Queues: s.queues, Reader: reader.New(node), Search: search.New(node, s.queues.Keys, s.memory),
+	}
 	s.gateway, err = gateway.New(gateway.Options{
 		Guard: s.guard, Quotas: s.listener.Quotas(), Memory: s.memory, Schemas: s.queues.Schemas,
 		Batches: gateway.BatchOptions{
@@ -23,7 +28,7 @@ func (s *Server) openGateway(node *cluster.Node) (err error) {
 			Logger: loglevel.For(s.o.Logger, loglevel.Broker),
 		},
 		Image: node.Image, Config: node.Config, Lease: s.queues.AwaitLease,
-		Queues: s.queues,
+		Queues: s.queues, RocketMQ: s.rocketMQServices,
 	})
 	return err
 }

@@ -110,7 +110,8 @@ func (s *Server) serveRocketMQ(node *cluster.Node) error {
 		return err
 	}
 	s.rocketMQ, err = rocketmq.New(rocketmq.Options{
-		Node: node, Queues: s.queues, FindCoordinator: s.groups.Find, Guard: s.guard, Listener: s.listener,
+		Node: node, Queues: s.queues, FindCoordinator: s.groups.Find, Gateway: s.gateway,
+		Logs: s.rocketMQServices.Reader, Searches: s.rocketMQServices.Search.Handler(),
 		Gateways: ports.gateways, Logger: s.o.Logger, Registry: s.registry,
 		FeatureOptions: rocketmq.FeatureOptions{Locks: s.locks, Committed: s.groups.Committed},
 	})

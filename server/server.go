@@ -94,7 +94,8 @@ type Server struct {
 	schemas          atomic.Pointer[schema.Service]     // nil until the node has started
 	zeroMQ           atomic.Pointer[zeromq.Server]      // nil until clients are served
 	guard            *auth.Guard
-	gateway          *gateway.Gateway // set while the node starts
+	gateway          *gateway.Gateway          // set while the node starts
+	rocketMQServices *gateway.RocketMQServices // set with gateway
 	listener         *listener.Server
 	management       atomic.Pointer[management.API] // nil until the queues have started
 	http             *admin.Server
@@ -492,6 +493,9 @@ func (s *Server) stop(ctx context.Context) error {
 		drain, cancel := context.WithTimeout(ctx, drainTimeout)
 		closeClients(drain, kafka, amqp, rocketMQ, s.zeroMQ.Load())
 		cancel()
+	}
+	if s.rocketMQServices != nil {
+		s.rocketMQServices.Reader.Close()
 	}
 	if m := s.mirrors.Load(); m != nil {
 		m.Close()

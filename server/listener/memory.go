@@ -1,7 +1,6 @@
 package listener
 
 import (
-	"context"
 	"errors"
 	"sync/atomic"
 	"time"
@@ -18,28 +17,6 @@ var errUnread = errors.New("the client does not read its messages, and other con
 
 // Memory returns the broker's memory budget.
 func (s *Server) Memory() *memory.Budget { return s.o.Memory }
-
-// TryAdmit reserves room for a message in the pool Publishes, unless the caller must wait with Admit. The caller
-// releases the bytes when it has passed the message to the queues, which count it from then on.
-//
-// A small message of an idle connection, which has no unstored messages, passes a full pool. Clients that wait for each
-// confirm are therefore not held up by a flood, or by a queue without a leader.
-func (c *Conn) TryAdmit(size int, idle bool) bool {
-	pool := &c.s.o.Memory.Publishes
-	if pool.TryAcquire(int64(size)) {
-		return true
-	}
-	if !idle || size > memory.Small || pool.Used() >= 2*pool.Limit() {
-		return false
-	}
-	pool.Add(int64(size))
-	return true
-}
-
-// Admit is like TryAdmit, but waits for room.
-func (c *Conn) Admit(ctx context.Context, size int) error {
-	return c.Memory.Acquire(ctx, &c.s.o.Memory.Publishes, int64(size))
-}
 
 // Delivering counts messages in the pool Deliveries until the caller has written them and calls done. The client
 // decides how long that takes, so its socket is closed if the pool gets stuck meanwhile. More such clients are probably

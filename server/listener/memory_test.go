@@ -42,19 +42,6 @@ func TestInputThatWaitsForTheBrokerIsEvictedOnlyWhenStuck(t *testing.T) {
 	}
 }
 
-func TestOnlySmallMessagesOfIdleConnectionsPassAFullPool(t *testing.T) {
-	s := New(Options{})
-	c, pool := s.Adopt(nil, "AMQP", auth.Identity{}), &s.Memory().Publishes
-	pool.Add(pool.Limit())
-	if c.TryAdmit(100, false) || c.TryAdmit(mib, true) || !c.TryAdmit(100, true) {
-		t.Error("the wrong message has passed")
-	}
-	pool.Add(pool.Limit())
-	if c.TryAdmit(100, true) {
-		t.Error("clients that reconnect can take unlimited memory")
-	}
-}
-
 func TestClientThatDoesNotReadIsClosedOnlyForOtherConsumers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := New(Options{})

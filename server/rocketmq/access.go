@@ -1,8 +1,6 @@
 package rocketmq
 
 import (
-	"strings"
-
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/config"
@@ -25,11 +23,6 @@ func onGroup(op kmsg.ACLOperation, group string) auth.Right {
 	return auth.Right{Operation: op, Type: kmsg.ACLResourceTypeGroup, Name: group}
 }
 
-// onProducerGroup is the permission to take part in the transactions of a producer group.
-func onProducerGroup(group string) auth.Right {
-	return auth.Right{Operation: opWrite, Type: kmsg.ACLResourceTypeTransactionalId, Name: group}
-}
-
 func checkGroup(name string) error {
 	if name == "" || len(name) > maxGroup {
 		return refuse(wire.SystemError, "the name of a group must have 1 to %d bytes", maxGroup)
@@ -45,6 +38,7 @@ func checkGroup(name string) error {
 func (r *request) authenticate() error {
 	c := r.conn
 	r.identity = c.identity
+	r.session = c.session
 	if !c.signed {
 		return nil
 	}
@@ -66,7 +60,7 @@ func asksNameServer(code wire.Code) bool {
 }
 
 // awaitsLogin reports whether the client must authenticate and has not done so. Only the reader goroutine may call it.
-func (c *conn) awaitsLogin() bool { return c.signed && c.unwatchUser == nil }
+func (c *conn) awaitsLogin() bool { return c.signed && !c.loggedIn }
 
 func (r *request) checkSignature(user string) error {
 	c := r.conn
@@ -79,18 +73,19 @@ func (r *request) checkSignature(user string) error {
 		return refuse(wire.NoPermission, "this listener requires an AccessKey and a signature")
 	case err != nil:
 		return refuse(wire.NoPermission, "the AccessKey or the signature is wrong")
-	case c.unwatchUser != nil && id != c.identity:
+	case c.loggedIn && id != c.identity:
 		return refuse(wire.NoPermission, "the connection belongs to another AccessKey")
-	case c.unwatchUser != nil:
+	case c.loggedIn:
 		return nil
 	}
 	if err := c.nc.EndLogin(); err != nil {
 		return err
 	}
-	c.mu.Lock()
-	c.identity = id
-	c.mu.Unlock()
-	c.unwatchUser = c.s.guard.EndWithUser(user, c.kill)
+
+	c.session.Close()
+	c.openSession(id, c.kill)
+	c.loggedIn = true
+	r.session = c.session
 	r.identity = id
 	return nil
 }
@@ -100,10 +95,32 @@ func (r *request) authorize(rights ...auth.Right) error {
 	if r.public {
 		return nil
 	}
-	missing, ok := r.conn.s.guard.Authorize(r.identity, r.handler.name, rights...)
-	if ok {
+	return r.session.Authorize(r.handler.name, rights...)
+}
+
+// awaitLease waits until the broker's metadata is as current as a request needs. An error ends the connection.
+func (c *conn) awaitLease(code wire.Code) error {
+	lease := c.s.node.Lease
+	if lease.Leased() {
 		return nil
 	}
-	return refuse(wire.NoPermission, "the user %s lacks the permission %s",
-		strings.TrimPrefix(r.identity.Principal, "User:"), missing.Describe())
+	isolated, _ := lease.Isolated()
+	return c.awaitEndedLease(code, isolated)
+}
+
+// awaitEndedLease leaves the decision to the session if a request names its partition. But a first signature needs
+// current users, and the clients of an isolated broker must move to another one.
+func (c *conn) awaitEndedLease(code wire.Code, isolated bool) error {
+	if !namesPartition(code) || c.awaitsLogin() || isolated {
+		return c.s.o.Gateway.AwaitLease(c.ctx)
+	}
+	return c.session.AwaitLease(c.ctx)
+}
+
+func namesPartition(code wire.Code) bool {
+	switch code {
+	case wire.SendMessage, wire.SendMessageV2, wire.SendBatchMessage, wire.PullMessage, wire.LitePullMessage:
+		return true
+	}
+	return false
 }

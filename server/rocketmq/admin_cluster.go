@@ -7,7 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/config"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
 	"github.com/balsa-broker/balsa/service/auth"
 	"github.com/balsa-broker/balsa/service/queue/message"
@@ -38,13 +38,14 @@ func (s *Server) brokerConfig(r *request) (reply, error) {
 	settings := map[string]any{"listenPort": addressOf(r.conn.nc.LocalAddr()).Port(), "orderMessageEnable": false}
 	if r.Code == wire.GetBrokerConfig {
 		broker := s.node.Config()
+		defaults, _ := config.ResolveTopic(nil, broker) // the result is usable even after an error
 		settings = map[string]any{
 			"brokerClusterName": wire.Cluster, "brokerName": s.ownName(r), "brokerId": 0,
 			"brokerIP1": r.conn.gateway.Addr(), "listenPort": r.conn.gateway.Port(),
 			"brokerPermission": wire.PermRead | wire.PermWrite, "aclEnable": r.conn.signed,
 			"autoCreateTopicEnable": broker.AutoCreateTopics(), "autoCreateSubscriptionGroup": true,
 			"defaultTopicQueueNums": defaultQueues, "enablePropertyFilter": true,
-			"maxMessageSize":    resolveSettings(&meta.Topic{}, broker).maxBytes,
+			"maxMessageSize":    defaults.MaxMessageBytes,
 			"messageDelayLevel": s.settings.DelayLevelsText, "timerMaxDelaySec": int(message.MaxDelay.Seconds()),
 			"maxTransferCountOnMessageInMemory": s.settings.MaxPullMessages,
 			"maxTransferBytesOnMessageInMemory": maxPullBytes, "msgTraceTopicName": wire.TraceTopic,

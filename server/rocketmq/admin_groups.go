@@ -109,8 +109,7 @@ func (s *Server) updateGroup(r *request) (reply, error) {
 	if !valid || !s.guard.Permits(r.identity, retries) {
 		return reply{}, nil // the group can still consume
 	}
-	_, err := s.retryTopic(r.ctx, r, c.Name)
-	return reply{}, err
+	return reply{}, r.session.ForGroup(c.Name).EnsureRetryTopic(r.ctx, r.handler.name, c.Name)
 }
 
 // askGroup sends a request to the coordinator of a group until the function code finds no retriable error in the

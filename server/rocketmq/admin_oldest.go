@@ -53,13 +53,3 @@ func (s *Server) userPartitions() (keys []meta.PartitionKey) {
 	}
 	return keys
 }
-
-// firstTime returns the time of a partition's first batch on this broker's disk, or 0.
-func (s *Server) firstTime(key meta.PartitionKey) int64 {
-	if p, ok := s.node.Partition(key.Topic, key.Partition); ok {
-		if b, err := p.ReadBatch(p.LocalStart(), p.HighWatermark(), nil); err == nil {
-			return b.MaxTimestamp()
-		}
-	}
-	return 0
-}

@@ -3,7 +3,6 @@ package rocketmq
 import (
 	"cmp"
 	"context"
-	"errors"
 	"maps"
 	"slices"
 	"strings"
@@ -12,7 +11,6 @@ import (
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
 	"github.com/balsa-broker/balsa/server/rocketmq/traffic"
 	"github.com/balsa-broker/balsa/service/auth"
-	"github.com/balsa-broker/balsa/service/rocketmq/reader"
 )
 
 // progress is what a group has consumed.
@@ -82,7 +80,7 @@ func (s *Server) progressOf(r *request, group string, names []string) (p progres
 		}
 		rows, err := queueTable(r.ctx, name, len(t.Partitions),
 			func(ctx context.Context, partition int32) (any, error) {
-				return s.queueProgress(ctx, r.conn, t, partition, committed[name][partition])
+				return s.queueProgress(ctx, t, partition, committed[name][partition])
 			})
 		if err != nil {
 			return p, err
@@ -98,17 +96,13 @@ func (s *Server) progressOf(r *request, group string, names []string) (p progres
 }
 
 // queueProgress describes a group's offset in one queue, with the store time of the last message that it has consumed.
-func (s *Server) queueProgress(
-	ctx context.Context, c *conn, t *meta.Topic, partition int32, offset int64,
-) (any, error) {
-	log, err := s.reader.Range(ctx, meta.PartitionKey{Topic: t.ID, Partition: partition})
-	var last wire.Message
+func (s *Server) queueProgress(ctx context.Context, t *meta.Topic, partition int32, offset int64) (any, error) {
+	log, err := s.logs.Range(ctx, meta.PartitionKey{Topic: t.ID, Partition: partition})
+	var last int64
 	if err == nil && log.Start < offset && offset <= log.End {
-		if last, err = s.reader.Message(ctx, t, partition, offset-1, c.gateway); errors.Is(err, reader.ErrNoMessage) {
-			err = nil
-		}
+		last, err = s.logs.StoreTime(ctx, t, partition, offset-1)
 	}
 	return map[string]int64{
-		"brokerOffset": log.End, "consumerOffset": offset, "pullOffset": offset, "lastTimestamp": last.StoreTime,
+		"brokerOffset": log.End, "consumerOffset": offset, "pullOffset": offset, "lastTimestamp": last,
 	}, err
 }

@@ -92,14 +92,14 @@ type queueOffset struct {
 // offsetAtTime returns the offset of the first message at or after a time. A negative time means the end.
 func (s *Server) offsetAtTime(ctx context.Context, key meta.PartitionKey, millis int64) (int64, error) {
 	if millis >= 0 {
-		return s.reader.OffsetAt(ctx, key, millis)
+		return s.logs.OffsetAt(ctx, key, millis)
 	}
-	log, err := s.reader.Range(ctx, key)
+	log, err := s.logs.Range(ctx, key)
 	return log.End, err
 }
 
 func (s *Server) checkOffset(ctx context.Context, key meta.PartitionKey, offset int64) error {
-	log, err := s.reader.Range(ctx, key)
+	log, err := s.logs.Range(ctx, key)
 	if err == nil && (offset < log.Start || offset > log.End) {
 		return refuse(wire.SystemError, "the offset %d is not between %d and %d", offset, log.Start, log.End)
 	}

@@ -81,7 +81,7 @@ func (s *Server) runtimeInfo(r *request) (reply, error) {
 		"commitLogDirCapacity": fmt.Sprintf("Total : %.1f GiB, Free : %.1f GiB.", float64(total)/(1<<30),
 			float64(free)/(1<<30)),
 		"remainHowManyDataToFlush": fmt.Sprint(s.backlog.size(), " B"),
-		"earliestMessageTimeStamp": strconv.FormatInt(s.features.oldest.time(s.userPartitions, s.firstTime), 10),
+		"earliestMessageTimeStamp": strconv.FormatInt(s.features.oldest.time(s.userPartitions, s.logs.FirstTime), 10),
 	}
 	for _, name := range absentParts {
 		table[name] = "0"

@@ -3,7 +3,6 @@ package rocketmq
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
 	"strings"
 
@@ -13,7 +12,6 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
 	"github.com/balsa-broker/balsa/service/auth"
-	"github.com/balsa-broker/balsa/service/queue/options"
 	"github.com/balsa-broker/balsa/service/queue/topology"
 )
 
@@ -72,59 +70,20 @@ func (s *Server) updateTopic(r *request) (reply, error) {
 		int(queues) == len(t.Partitions):
 		return reply{}, nil
 	case t == nil:
-		if err := cmp.Or(checkNewTopic(name), s.chargeMutations(r, "", int(queues))); err != nil {
+		if err := checkNewTopic(name); err != nil {
 			return reply{}, err
 		}
-		if _, err := s.createTopic(r.ctx, name, int32(queues)); err != nil {
-			return reply{}, err
-		}
-		s.guard.Changed(r.identity, r.handler.name, "created topic "+name)
-		return reply{}, nil
+		return reply{}, r.session.CreateRocketMQTopic(r.ctx, r.handler.name, name, int32(queues))
 	case int(queues) < len(t.Partitions):
 		return reply{}, refuse(wire.SystemError, "the topic %q has %d queues, and their number cannot be reduced",
 			name, len(t.Partitions))
 	}
-	if err := s.chargeMutations(r, "", int(queues)-len(t.Partitions)); err != nil {
-		return reply{}, err
-	}
-	if err := s.node.Admin.CreatePartitions(r.ctx, t.Name, int32(queues), nil, false); err != nil {
-		return reply{}, err
-	}
-	s.guard.Changed(r.identity, r.handler.name, fmt.Sprintf("grew topic %s to %d partitions", name, queues))
-	return reply{}, s.node.Lease.Everywhere(r.ctx) // the client repeats the request on the next broker
+	return reply{}, r.session.GrowRocketMQTopic(r.ctx, r.handler.name, name, t, int32(queues))
 }
 
-// deleteTopic serves DeleteTopicInBroker. It also deletes the topic's delayed messages. A missing topic is no error.
+// deleteTopic serves DeleteTopicInBroker.
 func (s *Server) deleteTopic(r *request) (reply, error) {
-	name := r.Text("topic")
-	if err := r.authorize(auth.OnRocketMQTopic(opDelete, name)); err != nil {
-		return reply{}, err
-	}
-	t := s.topic(name)
-	if t == nil {
-		return reply{}, nil
-	}
-	if !s.node.Config().DeleteTopics() {
-		return reply{}, refuse(wire.NoPermission, "topics cannot be deleted, because delete.topic.enable is false")
-	}
-	if err := t.CheckDeletion(); err != nil {
-		return reply{}, refuse(wire.NoPermission, "%v", err)
-	}
-	if err := s.chargeMutations(r, "", len(t.Partitions)); err != nil {
-		return reply{}, err
-	}
-	names := []string{name}
-	delayed := options.DerivedName(options.DelayPrefix, name)
-	if d := s.topic(delayed); d != nil && d.Queue.Forwards() && d.Queue.Arguments[meta.ForwardKey] == name {
-		names = []string{delayed, name}
-	}
-	for _, name := range names {
-		if _, err := s.queues.DeleteQueue(r.ctx, meta.DefaultVHost, name, "", false, false); err != nil {
-			return reply{}, err
-		}
-		s.guard.Changed(r.identity, r.handler.name, "deleted topic "+name)
-	}
-	return reply{}, nil
+	return reply{}, r.session.DeleteRocketMQTopic(r.ctx, r.handler.name, r.Text("topic"))
 }
 
 // deleteRoute serves DeleteTopicInNameServer. It does nothing, because a route ends with its topic.
@@ -244,7 +203,7 @@ func (s *Server) topicStats(r *request) (reply, error) {
 		if t == nil {
 			return map[string]int64{"minOffset": 0, "maxOffset": 0, "lastUpdateTimestamp": 0}, nil
 		}
-		log, err := s.reader.Bounds(ctx, meta.PartitionKey{Topic: t.ID, Partition: partition})
+		log, err := s.logs.Bounds(ctx, meta.PartitionKey{Topic: t.ID, Partition: partition})
 		return map[string]int64{
 			"minOffset": log.Start, "maxOffset": log.End,
 			"lastUpdateTimestamp": max(log.LastTime, 0),

@@ -9,7 +9,6 @@ import (
 	clusterwire "github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/internal/fanout"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
-	"github.com/balsa-broker/balsa/service/rocketmq/search"
 )
 
 // The calls with which brokers ask each other about their clients.
@@ -18,7 +17,6 @@ var (
 	methodConsumers   = method[string, []consumerInfo]("consumers")
 	methodClientIDs   = method[string, []string]("client-ids")
 	methodClientOwner = method[string, string]("client-owner")
-	methodSearch      = method[searchCall, search.Result]("search")
 	methodHasClient   = method[clientRequest, bool]("has-client")
 	methodAskClient   = method[clientRequest, clientResponse]("ask-client")
 	methodProducers   = method[string, []connection]("producers")
@@ -45,7 +43,7 @@ func (s *Server) serveCalls() {
 		methodConsumers.Handler(s.ownConsumers),
 		methodClientIDs.Handler(s.ownClientIDs),
 		methodClientOwner.Handler(s.clientOwner),
-		methodSearch.Handler(s.serveSearch),
+		s.o.Searches,
 		methodHasClient.Handler(s.hasClient),
 		methodAskClient.Handler(s.askOwnClient),
 		methodProducers.Handler(s.ownProducers),

@@ -19,6 +19,7 @@ import (
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
 	"github.com/balsa-broker/balsa/server/listener"
 	"github.com/balsa-broker/balsa/service/auth"
+	"github.com/balsa-broker/balsa/service/gateway"
 )
 
 const (
@@ -51,23 +52,22 @@ type conn struct {
 	// Only the reader goroutine uses these fields.
 	in            *bufio.Reader
 	fields        []wire.Field // reused by each request
-	unwatchUser   func()       // set once the client has authenticated
+	loggedIn      bool         // set once the client has authenticated
 	askedUnsigned bool         // the client has used the name server without a signature, so no login is expected
 	sender        sender
-	gaveUp        time.Time     // when a wait for memory last timed out
-	readPause     time.Duration // see throttleReader
+	writer        *gateway.Writer
+	hasLargeFrame bool // the current request is charged to the listener's budget
 
 	received, sent atomic.Int64 // bytes
-	unstored       atomic.Int32 // requests whose messages are not stored yet
 	pullSlots      chan struct{}
 	replyTo        atomic.Pointer[string] // the client ID in the last message that has asked for a reply
-	throttledUntil atomic.Int64           // when pulls may continue, as a duration since started
 	writeMu        sync.Mutex             // held while a goroutine writes to the socket
 
-	mu sync.Mutex // guards the fields below; the reader goroutine may read identity and client without it
+	mu sync.Mutex // guards the fields below; the reader goroutine may read identity, session and client without it
 	// changed is signalled when pending requests or output shrink, and when the connection stops.
 	changed         sync.Cond
 	identity        auth.Identity
+	session         *gateway.Session // replaced when the client authenticates
 	client          client
 	pendingRequests int
 	pendingBytes    int
@@ -91,10 +91,29 @@ func newConn(s *Server, nc *listener.Conn) *conn {
 	_, c.signed = s.guard.Protocol(nc.Listener)
 	c.changed.L = &c.mu
 	c.ctx, c.cancel = context.WithCancel(s.ctx)
-	nc.Memory.Feeds(&s.o.Listener.Memory().Publishes)
+	nc.Memory.Feeds(&s.o.Gateway.Memory().Publishes)
 	nc.Memory.OnEvict(c.kill)
 	return c
 }
+
+// openSession sets who the client is. Only the reader goroutine may call it.
+func (c *conn) openSession(id auth.Identity, userDeleted func()) {
+	session := c.s.o.Gateway.Open(gateway.Client{
+		FrontEnd: gateway.RocketMQ, Identity: id, Input: wholeFrames{c.nc.Memory}, UserDeleted: userDeleted,
+	})
+	c.writer = session.Writer("")
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.identity = id
+	c.session = session
+}
+
+// wholeFrames is the gateway.Input of a connection.
+type wholeFrames struct{ *listener.Account }
+
+// Pause does nothing, because readLargeFrame pauses the account for as long as it handles a frame.
+func (wholeFrames) Pause(bool) {}
 
 func addressOf(a net.Addr) netip.AddrPort {
 	parsed, _ := netip.ParseAddrPort(a.String()) // the zero value for a connection without IP addresses
@@ -103,12 +122,11 @@ func addressOf(a net.Addr) netip.AddrPort {
 
 // serve runs the connection until it ends.
 func (c *conn) serve() {
+	c.openSession(c.identity, nil)
 	err := c.read()
+	defer c.session.Close()
 	c.cancel()
 	c.s.members.Remove(c)
-	if c.unwatchUser != nil {
-		c.unwatchUser()
-	}
 	if reason := c.nc.EndLogin(); reason != nil && !c.askedUnsigned {
 		err = reason
 	}
@@ -220,8 +238,8 @@ func (c *conn) readLargeFrame(size int) error {
 		memory.Release(taken)
 		buffers.Put(buf)
 	}()
-	if size >= firstBuffer && c.admitMessages(size) { // leave the frame in the socket until there is room
-		c.s.o.Listener.Memory().Publishes.Release(int64(size))
+	if size >= firstBuffer { // leave the frame in the socket until there is room
+		_ = c.writer.AwaitRoom(c.ctx, size) // a send is refused when it is decoded
 	}
 	if err := c.extendDeadline(); err != nil {
 		return err
@@ -244,6 +262,8 @@ func (c *conn) readLargeFrame(size int) error {
 	}
 	memory.Pause(true) // the broker may make a send wait, for its topic or for a quota
 	defer memory.Pause(false)
+	c.hasLargeFrame = true
+	defer func() { c.hasLargeFrame = false }()
 	return c.handle(*buf)
 }
 

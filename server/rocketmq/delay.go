@@ -11,11 +11,9 @@ import (
 	"github.com/balsa-broker/balsa/protocol/record"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
 	"github.com/balsa-broker/balsa/service/auth"
+	"github.com/balsa-broker/balsa/service/gateway"
 	"github.com/balsa-broker/balsa/service/queue/message"
-	"github.com/balsa-broker/balsa/service/queue/options"
-	"github.com/balsa-broker/balsa/service/queue/router"
 	"github.com/balsa-broker/balsa/service/queue/topology"
-	"github.com/balsa-broker/balsa/service/rocketmq/records"
 )
 
 // maxQueuedProperties limits the number of properties of a message that waits in a queue. The queue engine reads only
@@ -119,54 +117,20 @@ func partitionFor(m *send, t *meta.Topic) (int32, error) {
 	return m.partition, nil
 }
 
-// checkForwarded refuses a message that the topic would refuse when a queue forwards it there with the extra headers.
-// By then the producer has its acknowledgement.
-func (x topicSettings) checkForwarded(m *wire.Message, extra []record.Header) error {
-	e := encoders.Get().(*records.Encoder)
-	defer releaseEncoder(e)
-	e.ForQueue = true
-	if e.Add(m, extra...); record.HeaderSize+len(e.Data) > x.maxBytes {
-		return tooLargeFor(topology.Name(x.topic))
+// placeUntil places a message that becomes visible in a partition at the time due, or immediately if due is 0.
+func placeUntil(
+	t *meta.Topic, partition int32, m *wire.Message, due int64, receipt gateway.Receipt,
+) (gateway.Placement, error) {
+	at := gateway.Placement{Partition: partition, Delayed: due != 0, Receipt: receipt}
+	if !at.Delayed {
+		return at, nil
 	}
-	return x.checkKey(m)
-}
 
-// delayQueue returns the %DELAY% queue of a topic or stream, and declares it if necessary.
-func (s *Server) delayQueue(r *request, group string, t *meta.Topic) (*meta.Topic, error) {
-	if err := s.chargeCreation(r, group, options.DerivedName(options.DelayPrefix, topology.Name(t)), 1); err != nil {
-		return nil, err
+	at.Headers = append(at.Headers, numberHeader(message.HeaderDeliverAt, due))
+	if !t.HasLedger() { // the message waits in the topic's %DELAY% queue
+		at.Headers = append(at.Headers, numberHeader(message.HeaderPartition, int64(partition)))
 	}
-	waits := []router.Target{{Topic: t}}
-	err := s.queues.RedirectDelayed(meta.DefaultVHost, waits)
-	return waits[0].Topic, err
-}
-
-// storeUntil stores a message that becomes visible in a partition at the time due, or immediately if due is 0. A
-// delayed message for a topic waits in the topic's %DELAY% queue. It calls done like Server.store, with the place at
-// which the message is stored for now.
-func (s *Server) storeUntil(
-	r *request, group string, target topicSettings, partition int32, m *wire.Message, due int64,
-	done func(at wire.Position, offset int64, err error),
-) {
-	t := target.topic
-	var extra []record.Header
-	if due != 0 {
-		extra = append(extra, numberHeader(message.HeaderDeliverAt, due))
-		err := checkQueuedProperties(m)
-		if err == nil && !t.HasLedger() {
-			extra, partition = append(extra, numberHeader(message.HeaderPartition, int64(partition))), 0
-			if err = target.checkForwarded(m, extra); err == nil {
-				t, err = s.delayQueue(r, group, t)
-			}
-		}
-		if err != nil {
-			done(0, 0, err)
-			return
-		}
-	}
-	s.store(r, t, partition, []wire.Message{*m}, due != 0, extra, func(offset int64, err error) {
-		done(positionIn(t, partition, offset), offset, err)
-	})
+	return at, checkQueuedProperties(m)
 }
 
 func isRetryTopic(t *meta.Topic) bool { return strings.HasPrefix(topology.Name(t), wire.RetryPrefix) }
@@ -175,21 +139,21 @@ func positionIn(t *meta.Topic, partition int32, offset int64) wire.Position {
 	return wire.NewPosition(isRetryTopic(t), t.ID, partition, offset)
 }
 
-// sendDelayed serves a send of one message with delay properties.
-func (s *Server) sendDelayed(r *request, m *send, t *meta.Topic, delay *delayProperties) error {
+// placeDelayed places one message with delay properties.
+func (s *Server) placeDelayed(r *request, m *send, t *meta.Topic, delay *delayProperties) (gateway.Placement, error) {
 	partition, err := partitionFor(m, t)
 	if err != nil {
-		return err
+		return gateway.Placement{}, err
 	}
 	due, timer, err := s.dueTime(r.conn.ctx, delay)
 	if err != nil {
-		return err
+		return gateway.Placement{}, err
 	}
+
 	handle := wire.RecallHandle{
 		Topic: m.topic, Broker: brokerName, Due: due, ID: m.messages[0].Properties.Text(wire.PropertyID),
 	}
-	target := r.conn.sender.settingsOf(t, s.node.Config())
-	s.storeUntil(r, m.group, target, partition, &m.messages[0], due, func(at wire.Position, offset int64, err error) {
+	receipt := r.receipt(func(at wire.Position, offset int64, err error) {
 		switch {
 		case err != nil:
 			r.answer(reply{}, err)
@@ -200,7 +164,7 @@ func (s *Server) sendDelayed(r *request, m *send, t *meta.Topic, delay *delayPro
 			r.answerSent(at, partition, offset, 1)
 		}
 	})
-	return nil
+	return placeUntil(t, partition, &m.messages[0], due, receipt)
 }
 
 // recall serves RecallMessage. The handle's offset only speeds up the search: the message must have the handle's ID,
@@ -222,7 +186,7 @@ func (s *Server) recall(r *request) (reply, error) {
 	case t.HasLedger() && len(t.Partitions) > 1:
 		h.Offset = -1 // the handle does not name the partition, so all of them are searched
 	}
-	removed, err := s.queues.CancelDelayed(r.ctx, meta.DefaultVHost, name, 0, h.Offset, h.ID)
+	removed, err := r.session.Recall(r.ctx, r.handler.name, name, h.Offset, h.ID)
 	if err != nil {
 		return reply{}, err
 	}

@@ -13,6 +13,7 @@ import (
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
 	"github.com/balsa-broker/balsa/server/rocketmq/traffic"
 	"github.com/balsa-broker/balsa/service/auth"
+	"github.com/balsa-broker/balsa/service/gateway"
 )
 
 const (
@@ -59,6 +60,7 @@ type request struct {
 	wire.Command
 	conn     *conn
 	identity auth.Identity
+	session  *gateway.Session // the connection's, or its view for the request's group
 	handler  *countedHandler
 	public   bool         // the request needs neither a signature nor permissions; see request.authenticate
 	send     traffic.Send // set if the request stores messages
@@ -67,7 +69,6 @@ type request struct {
 	ctx context.Context
 
 	charged  int // the bytes that count towards conn.pendingBytes; guarded by conn.mu
-	reserved int // its bytes in the pool Publishes; used only by the goroutine that stores its messages
 	answered atomic.Bool
 }
 
@@ -97,8 +98,7 @@ func (c *conn) handle(frame []byte) error {
 		c.receiveResponse(&r.Command)
 		return nil
 	}
-	// The request must see the topics, users and permissions that existed when the client sent it.
-	if err := s.node.Lease.AwaitLease(c.ctx); err != nil {
+	if err := c.awaitLease(r.Code); err != nil {
 		return err
 	}
 	r.handler = s.handlers[r.Code]
@@ -107,11 +107,10 @@ func (c *conn) handle(frame []byte) error {
 	}
 	r.handler.requests.Inc()
 	c.admit(r, len(frame))
-	err := s.start(r)
-	c.awaitReadPause()
-	if err != nil {
+	if err := s.start(r); err != nil {
 		r.answer(reply{}, err)
 	}
+	c.pauseReading(c.writer.TakePause())
 	return nil
 }
 
@@ -126,8 +125,6 @@ func (s *Server) start(r *request) error {
 	switch {
 	case len(r.Body) > maxPlainBody && !carriesMessages(r.Code):
 		return refuse(wire.SystemError, "the body has %d bytes, and the limit is %d", len(r.Body), maxPlainBody)
-	case h.start != nil && carriesMessages(r.Code):
-		return s.startWithRoom(r)
 	case h.start != nil:
 		return h.start(s, r)
 	case h.serve == nil:

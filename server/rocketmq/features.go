@@ -1,7 +1,6 @@
 package rocketmq
 
 import (
-	"strings"
 	"sync"
 
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
@@ -24,10 +23,8 @@ type features struct {
 	checkers checkers
 	// indexing holds the IDs of the topics whose key index this broker is enabling.
 	indexing sync.Map
-	// scanSlots limits the logs that queries read at the same time.
-	scanSlots chan struct{}
-	resets    recentResets
-	oldest    oldestMessage
+	resets   recentResets
+	oldest   oldestMessage
 }
 
 // How many requests of one connection may be in progress, for requests that read messages or ask many brokers.
@@ -101,42 +98,6 @@ func limited(atOnce int, serve func(*Server, *request) (reply, error)) func(*Ser
 
 // startFeatures runs in New, before the server receives requests.
 func (s *Server) startFeatures() {
-	s.features.scanSlots = make(chan struct{}, scansAtOnce)
 	s.features.checkers.wake = make(chan struct{}, 1)
 	s.spawn(s.runCheckers)
-}
-
-// divert takes over a send that is not simply appended to its topic. The send is authorized, and its body is not
-// compressed. Its topic may not exist. If handled is true, divert is responsible for the answer.
-func (s *Server) divert(r *request, m *send) (handled bool, err error) {
-	if strings.HasPrefix(m.topic, wire.RetryPrefix) {
-		return true, s.sendToRetryTopic(r, m)
-	}
-	t, err := s.createForSend(r, m)
-	if err != nil {
-		return false, err
-	}
-	s.indexIfKeyed(t, m.messages)
-
-	half := m.sysFlag&wire.SysTransaction == wire.SysHalf
-	if m.batch { // as in RocketMQ, the messages of a batch are never delayed
-		if half {
-			return false, refuse(wire.MessageIllegal, "a batch cannot be part of a transaction")
-		}
-		return false, nil
-	}
-	var delay delayProperties
-	for name, value := range m.messages[0].Properties.All() {
-		if string(name) == wire.PropertyHalf {
-			half = half || string(value) == "true"
-		}
-		delay.note(name, value)
-	}
-	switch {
-	case half:
-		return true, s.sendHalf(r, m, t, &delay)
-	case delay.given():
-		return true, s.sendDelayed(r, m, t, &delay)
-	}
-	return false, nil
 }

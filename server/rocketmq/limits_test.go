@@ -182,3 +182,38 @@ func TestThrottledSenderReservesNoMemory(t *testing.T) {
 	b.awaitMetric("balsa_rocketmq_throttled_seconds_total", 600)
 	b.awaitMetric(`balsa_memory_used_bytes{pool="publishes"}`, 0)
 }
+
+func TestCreatedTopicsAcceptLargeMessages(t *testing.T) {
+	t.Parallel()
+	c := start(t, 1)[0].dial()
+	body := strings.Repeat("x", 5<<20)
+	expectArrival := func(topic string) wire.Position {
+		t.Helper()
+		m := c.Pull("reader", topic, 0, 0)[0]
+		if len(m.Body) != len(body) {
+			t.Errorf("pulled %d bytes from %s, want %d", len(m.Body), topic, len(body))
+		}
+		return m.Position
+	}
+
+	// The name decides between a topic, a stream and a queue.
+	for _, prefix := range []string{"plain-", "ns%", wire.DLQPrefix} {
+		c.Must(wire.UpdateAndCreateTopic, nil, wire.Text("topic", prefix+"admin"), wire.Int("readQueueNums", 1),
+			wire.Int("writeQueueNums", 1))
+		for _, topic := range []string{prefix + "admin", prefix + "send"} {
+			c.Send(topic, 0, body)
+			expectArrival(topic)
+		}
+	}
+
+	// These messages pass through queues that the broker declares.
+	c.Send("half", 0, body, "TRAN_MSG", "true", "UNIQ_KEY", "A")
+	expectCode(t, decide(c, "A", wire.SysCommit), wire.Success, "")
+	expectArrival("half")
+	c.Send("delayed", 0, body, "TIMER_DELAY_MS", "1")
+	at := expectArrival("delayed")
+	expectCode(t, sendBack(c, "g", "delayed", at, 1, 16), wire.Success, "")
+	expectArrival("%RETRY%g")
+	expectCode(t, sendBack(c, "g", "delayed", at, -1, 16), wire.Success, "")
+	expectArrival("%DLQ%g")
+}

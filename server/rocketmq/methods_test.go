@@ -13,7 +13,6 @@ func TestMethodsKeepTheirRoutes(t *testing.T) {
 		{calls.Route(methodConsumers), {Kind: 96, Name: "consumers", Envelope: calls.Prefixed}},
 		{calls.Route(methodClientIDs), {Kind: 96, Name: "client-ids", Envelope: calls.Prefixed}},
 		{calls.Route(methodClientOwner), {Kind: 96, Name: "client-owner", Envelope: calls.Prefixed}},
-		{calls.Route(methodSearch), {Kind: 96, Name: "search", Envelope: calls.Prefixed}},
 		{calls.Route(methodHasClient), {Kind: 96, Name: "has-client", Envelope: calls.Prefixed}},
 		{calls.Route(methodAskClient), {Kind: 96, Name: "ask-client", Envelope: calls.Prefixed}},
 		{calls.Route(methodProducers), {Kind: 96, Name: "producers", Envelope: calls.Prefixed}},

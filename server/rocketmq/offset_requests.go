@@ -39,7 +39,7 @@ func (s *Server) committedOffset(r *request) (reply, error) {
 	if r.Text("setZeroIfNotFound") == "false" {
 		return notFound, nil
 	}
-	log, err := s.reader.Range(r.ctx, meta.PartitionKey{Topic: t.ID, Partition: int32(number)})
+	log, err := s.logs.Range(r.ctx, meta.PartitionKey{Topic: t.ID, Partition: int32(number)})
 	if log.Start == 0 && log.Bytes < youngBytes {
 		return offsetReply(0), err
 	}
@@ -94,7 +94,7 @@ func (s *Server) rangeOf(r *request) (reader.Range, error) {
 	if empty || err != nil {
 		return reader.Range{}, err
 	}
-	return s.reader.Range(r.ctx, key)
+	return s.logs.Range(r.ctx, key)
 }
 
 // startOffset serves GetMinOffset.
@@ -118,14 +118,14 @@ func (s *Server) offsetByTime(r *request) (reply, error) {
 		return offsetReply(0), err
 	}
 	if !upper {
-		offset, err := s.reader.OffsetAt(r.ctx, key, millis)
+		offset, err := s.logs.OffsetAt(r.ctx, key, millis)
 		return offsetReply(offset), err
 	}
-	log, err := s.reader.Range(r.ctx, key)
+	log, err := s.logs.Range(r.ctx, key)
 	if err != nil {
 		return reply{}, err
 	}
-	after, err := s.reader.OffsetAt(r.ctx, key, max(millis, millis+1))
+	after, err := s.logs.OffsetAt(r.ctx, key, max(millis, millis+1))
 	return offsetReply(max(after-1, log.Start)), err
 }
 
@@ -134,7 +134,7 @@ func (s *Server) earliestTime(r *request) (reply, error) {
 	bounds := reader.Bounds{FirstTime: -1}
 	key, empty, err := s.describedQueue(r)
 	if !empty && err == nil {
-		bounds, err = s.reader.Bounds(r.ctx, key)
+		bounds, err = s.logs.Bounds(r.ctx, key)
 	}
 	return reply{fields: []wire.Field{wire.Int("timestamp", bounds.FirstTime)}}, err
 }

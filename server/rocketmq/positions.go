@@ -1,11 +1,13 @@
 package rocketmq
 
 import (
+	"context"
 	"errors"
+	"net/netip"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
-	"github.com/balsa-broker/balsa/service/auth"
+	"github.com/balsa-broker/balsa/service/queue/refusal"
 	"github.com/balsa-broker/balsa/service/queue/topology"
 	"github.com/balsa-broker/balsa/service/rocketmq/reader"
 )
@@ -22,22 +24,22 @@ func (s *Server) topicsAt(p wire.Position) (topics []*meta.Topic) {
 	return topics
 }
 
+// viewer is gateway.Session.View or ViewToCopy.
+type viewer func(context.Context, string, *meta.Topic, wire.Position, netip.AddrPort) (wire.Message, error)
+
 // messageIn returns the message at a position in those of the topics that the client may read (rule R11). If there are
 // several, the message must have the given ID. If there is none, the error is a refusal or reader.ErrNoMessage.
-func (s *Server) messageIn(r *request, topics []*meta.Topic, p wire.Position, id string) (wire.Message, error) {
+func (r *request) messageIn(view viewer, topics []*meta.Topic, p wire.Position, id string) (wire.Message, error) {
 	var found []wire.Message
 	missing := reader.ErrNoMessage
 	for _, t := range topics {
-		source := topology.Name(t)
-		if err := r.authorize(auth.OnRocketMQTopic(opRead, source)); err != nil {
+		m, err := view(r.ctx, r.handler.name, t, p, r.conn.gateway)
+		switch {
+		case refusal.KindOf(err) == refusal.Denied:
 			missing = refuse(wire.NoPermission, "the user may not read the topic of this message")
-			if source == r.Text("originTopic") { // the error reveals no name
+			if topology.Name(t) == r.Text("originTopic") { // the error reveals no name
 				missing = err
 			}
-			continue
-		}
-		m, err := s.messageAt(r, t, p)
-		switch {
 		case errors.Is(err, reader.ErrNoMessage):
 		case err != nil || m.Properties.Text(wire.PropertyID) == id:
 			return m, err
@@ -53,24 +55,6 @@ func (s *Server) messageIn(r *request, topics []*meta.Topic, p wire.Position, id
 	}
 	return wire.Message{}, refuse(wire.SystemError, "the ID fits messages in the topics %q and %q: "+
 		"look the message up by its topic and its unique key", found[0].Topic, found[1].Topic)
-}
-
-// messageAt returns the message at a position in a topic that can hold it, or reader.ErrNoMessage.
-func (s *Server) messageAt(r *request, t *meta.Topic, p wire.Position) (wire.Message, error) {
-	log, err := s.reader.Range(r.ctx, meta.PartitionKey{Topic: t.ID, Partition: p.Partition()})
-	if err != nil {
-		return wire.Message{}, err
-	}
-	offset := p.Offset(log.End)
-	if offset < log.Start {
-		return wire.Message{}, reader.ErrNoMessage
-	}
-	release, err := s.reserveRead(r.ctx)
-	if err != nil {
-		return wire.Message{}, err
-	}
-	defer release()
-	return s.reader.Message(r.ctx, t, p.Partition(), offset, r.conn.gateway)
 }
 
 // canHold reports whether a position can refer to a record of a topic.

@@ -7,11 +7,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/retry"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
-	"github.com/balsa-broker/balsa/service/auth"
-	"github.com/balsa-broker/balsa/service/queue/host"
+	"github.com/balsa-broker/balsa/service/queue/refusal"
 	"github.com/balsa-broker/balsa/service/rocketmq/reader"
 )
 
@@ -68,7 +66,11 @@ func (s *Server) startPull(r *request) error {
 		p.until = p.until.Add(time.Duration(millis) * time.Millisecond)
 	}
 	committed := r.IntOr("commitOffset", -1)
-	if err := cmp.Or(r.Err(), checkGroup(p.group), p.authorize()); err != nil {
+	if err := cmp.Or(r.Err(), checkGroup(p.group), p.permit(r.conn.ctx)); err != nil {
+		return err
+	}
+	r.session = r.session.ForGroup(p.group)
+	if _, err := s.currentTopic(r.conn.ctx, p.read.Topic, p.partition); err != nil {
 		return err
 	}
 	if flags&wire.PullHasClassFilter != 0 {
@@ -84,8 +86,8 @@ func (s *Server) startPull(r *request) error {
 	return nil
 }
 
-func (p *pull) authorize() error {
-	return p.request.authorize(onGroup(opRead, p.group), auth.OnRocketMQTopic(opRead, p.read.Topic))
+func (p *pull) permit(ctx context.Context) error {
+	return p.session.PermitPull(ctx, p.handler.name, p.group, p.read.Topic)
 }
 
 // run reads until there is something to tell the client, or the wait is over.
@@ -103,8 +105,9 @@ func (p *pull) run() {
 
 func (p *pull) serve(ctx context.Context) error {
 	quotaDeadline := time.Now().Add(max(time.Until(p.until), minThrottleWait))
-	for backoff := host.Backoff(); ; {
-		if pause := p.quotaPause(); pause > 0 {
+	backoff := retry.Backoff{Min: 2 * time.Millisecond, Max: 200 * time.Millisecond}
+	for {
+		if pause := p.session.PullPause(); pause > 0 {
 			left := max(time.Until(quotaDeadline), 0)
 			if retry.Sleep(ctx, min(pause, left)) != nil || pause > left {
 				p.send(&reader.Result{Status: reader.NoNews, Next: p.read.Offset, End: p.read.Offset})
@@ -112,11 +115,11 @@ func (p *pull) serve(ctx context.Context) error {
 			}
 		} else {
 			res, sent, err := p.attempt(ctx)
-			_, final := errors.AsType[*codedError](err)
+			_, final := errors.AsType[*codedError](translate(err))
 			switch {
+			case refusal.KindOf(err) == refusal.Throttled: // the next round waits
 			case sent || final:
 				return err
-			case errors.Is(err, errOverQuota): // the next round waits
 			case err != nil: // the partition may be changing its leader
 				if backoff.Wait(ctx) != nil {
 					return err
@@ -127,10 +130,7 @@ func (p *pull) serve(ctx context.Context) error {
 			}
 		}
 		// The client may have lost a permission during the wait.
-		if err := p.s.guard.AwaitLeaseFor(ctx, p.identity); err != nil {
-			return err
-		}
-		if err := p.authorize(); err != nil {
+		if err := p.permit(ctx); err != nil {
 			return err
 		}
 	}
@@ -162,7 +162,7 @@ func (p *pull) attempt(ctx context.Context) (res reader.Result, sent bool, err e
 	case <-ctx.Done():
 		return res, false, ctx.Err()
 	}
-	release, err := p.s.reserveRead(ctx)
+	release, err := p.s.o.Gateway.ReservePull(ctx)
 	if err != nil {
 		return res, false, err
 	}
@@ -188,8 +188,6 @@ func (p *pull) attempt(ctx context.Context) (res reader.Result, sent bool, err e
 	case res.Status == reader.NoNews && p.read.Wait > 0:
 		res.Body = nil
 		return res, false, nil
-	case res.Count > 0 && !p.meter(len(res.Body)):
-		return reader.Result{}, false, errOverQuota
 	}
 	if p.repaid != nil {
 		p.repaid()
@@ -225,7 +223,13 @@ func (p *pull) readOnce(ctx context.Context, buf []byte) (res reader.Result, err
 	if q.Filter, err = p.filter(); err != nil {
 		return res, err
 	}
-	read := func(q *reader.Request) (reader.Result, error) { return s.reader.TryRead(ctx, q, buf) }
+	read := func(q *reader.Request) (reader.Result, error) {
+		res, pause, err := p.session.Pull(ctx, p.handler.name, p.group, q, buf)
+		if pause > 0 {
+			s.m.throttled.Add(pause.Seconds())
+		}
+		return res, err
+	}
 	if res, p.repaid, err = s.owed.read(owedIn(p.group, t, key.Partition), q, read); err != nil || res.Count > 0 {
 		return res, err
 	}
@@ -254,7 +258,7 @@ func (s *Server) filterOf(sub *wire.Subscription) (reader.Filter, error) {
 	if !f.SQL && sub.Type != "" && sub.Type != wire.ExpressionTag {
 		return f, refuse(wire.SubscriptionParseFailed, "the type of a filter is TAG or SQL92, not %.40q", sub.Type)
 	}
-	if err := s.reader.CheckFilter(f); err != nil {
+	if err := s.logs.CheckFilter(f); err != nil {
 		return f, refuse(wire.SubscriptionParseFailed, "the filter is invalid: %v", err)
 	}
 	return f, nil
@@ -283,35 +287,4 @@ func (p *pull) send(res *reader.Result) {
 		p.conn.write(w.End(len(res.Body)), res.Body)
 	}
 	p.respond(nil)
-}
-
-// errOverQuota means that other pulls have used up the quota while a pull was reading.
-var errOverQuota = errors.New("the client is over its quota")
-
-// meter counts pulled bytes against consumer_byte_rate, and delays the next pulls if they exceed it. It returns false,
-// and counts nothing, if the client is already over the quota.
-func (p *pull) meter(bytes int) bool {
-	if p.s.o.Listener.Quotas().None() {
-		return true
-	}
-	p.s.metering.Lock()
-	defer p.s.metering.Unlock()
-	if p.quotaPause() > 0 {
-		return false
-	}
-	if pause := p.s.countBytes(p.request, meta.QuotaConsumerRate, p.group, bytes); pause > 0 {
-		p.s.m.throttled.Add(pause.Seconds())
-		p.conn.throttledUntil.Store(int64(time.Since(p.conn.started) + pause))
-	}
-	return true
-}
-
-// quotaPause returns how long the pull must wait for consumer_byte_rate. The quota's meter covers all connections of
-// the client, but forgets bytes after its window, so the connection remembers a longer pause itself.
-func (p *pull) quotaPause() time.Duration {
-	if p.s.o.Listener.Quotas().None() {
-		return 0
-	}
-	own := time.Duration(p.conn.throttledUntil.Load()) - time.Since(p.conn.started)
-	return max(own, p.s.countBytes(p.request, meta.QuotaConsumerRate, p.group, 0))
 }

@@ -8,16 +8,12 @@ import (
 	"math"
 	"net/netip"
 	"slices"
-	"sync"
 	"time"
-
-	"golang.org/x/sync/errgroup"
 
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/memory"
-	"github.com/balsa-broker/balsa/internal/retry"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
 	"github.com/balsa-broker/balsa/service/auth"
 	"github.com/balsa-broker/balsa/service/rocketmq/reader"
@@ -29,9 +25,6 @@ const (
 	queryTime = 15 * time.Second
 	// maxQueried limits the messages in the response to a query.
 	maxQueried = 1000
-	// scansAtOnce limits the logs that a broker reads for queries at the same time, and the partitions that one query
-	// searches at the same time.
-	scansAtOnce = 4
 )
 
 // indexIfKeyed enables the key index of a topic when it receives a message with keys, unless the topic has the setting
@@ -60,86 +53,6 @@ func (s *Server) indexIfKeyed(t *meta.Topic, messages []wire.Message) {
 		}
 		<-ctx.Done() // until then, further sends do not repeat the change
 	})
-}
-
-// searchCall asks the leader of a partition for its part of a query.
-type searchCall struct {
-	Topic     meta.TopicID `json:"topic_id"`
-	Partition int32        `json:"partition"`
-	// Millis is how long the search may run.
-	Millis int64 `json:"millis"`
-	search.Query
-}
-
-// serveSearch runs a search for another broker.
-func (s *Server) serveSearch(ctx context.Context, q searchCall) (search.Result, error) {
-	mem := queryMemory{budget: s.o.Listener.Memory()}
-	defer mem.release()
-	reserve, done := mem.forSearch()
-	defer done()
-	return s.searchLocally(ctx, q, search.Room{Free: freeResults, Reserve: reserve})
-}
-
-func (s *Server) searchLocally(ctx context.Context, q searchCall, room search.Room) (search.Result, error) {
-	t := s.node.Image().TopicByID(q.Topic)
-	log, ok := s.node.Partition(q.Topic, q.Partition)
-	if t == nil || !ok {
-		return search.Result{}, reader.ErrNoPartition
-	}
-	return search.Partition{Topic: t, Number: q.Partition, Log: log, Index: s.queues.Keys, Slots: s.features.scanSlots}.
-		Search(ctx, q.Query, room, time.Now().Add(time.Duration(q.Millis)*time.Millisecond))
-}
-
-// searchPartition runs a search on the leader of a partition. It follows the leader until the deadline.
-func (s *Server) searchPartition(ctx context.Context, q searchCall, room search.Room, deadline time.Time) search.Result {
-	ctx, cancel := context.WithDeadline(ctx, deadline.Add(time.Second))
-	defer cancel()
-	for pause := (retry.Backoff{Min: 5 * time.Millisecond, Max: 200 * time.Millisecond}); time.Now().Before(deadline); {
-		if leader, ok := s.node.Leader(q.Topic, q.Partition); ok {
-			q.Millis = time.Until(deadline).Milliseconds()
-			var found search.Result
-			var err error
-			if leader.Node == s.node.Self() {
-				found, err = s.searchLocally(ctx, q, room)
-			} else {
-				found, err = methodSearch.Call(ctx, s.node, leader.Node, q)
-			}
-			if err == nil {
-				return found
-			}
-		}
-		if pause.Wait(ctx) != nil {
-			break
-		}
-	}
-	return search.Result{Incomplete: true}
-}
-
-// searchAll searches several partitions, and merges their results.
-func (s *Server) searchAll(
-	ctx context.Context, t *meta.Topic, partitions []int32, q search.Query, mem *queryMemory, deadline time.Time,
-) (all search.Result) {
-	var mu sync.Mutex // guards all
-	var searches errgroup.Group
-	searches.SetLimit(scansAtOnce)
-	for _, partition := range partitions {
-		searches.Go(func() error {
-			reserve, done := mem.forSearch()
-			defer done()
-			mu.Lock()
-			room := search.Room{Free: freeResults - all.Size(), Reserve: reserve}
-			mu.Unlock()
-			found := s.searchPartition(ctx, searchCall{Topic: t.ID, Partition: partition, Query: q}, room, deadline)
-			mu.Lock()
-			defer mu.Unlock()
-			all.Messages, all.Incomplete = append(all.Messages, found.Messages...), all.Incomplete || found.Incomplete
-			slices.SortStableFunc(all.Messages, func(a, b search.Message) int { return cmp.Compare(b.Time, a.Time) })
-			all.Truncate(q.Limit)
-			return nil
-		})
-	}
-	_ = searches.Wait() // the searches report failures as incomplete results
-	return all
 }
 
 // ownPartitions returns the partitions of a topic that this broker searches for a client. The client asks every broker
@@ -196,15 +109,20 @@ func (s *Server) query(r *request) (reply, error) {
 	case t == nil:
 		return reply{}, noTopic(name)
 	}
-	if err := s.awaitRate(r, meta.QuotaConsumerRate, ""); err != nil {
-		return reply{}, err
-	}
+
 	route := s.brokersFor(r.ctx, r.conn)
 	q.Host = readingHost(r.conn, route)
-	mem := queryMemory{budget: s.o.Listener.Memory()}
-	defer mem.release()
-	all := s.searchAll(r.ctx, t, s.ownPartitions(r.ctx, r.conn, t, route), q, &mem, deadline)
+	partitions := s.ownPartitions(r.ctx, r.conn, t, route)
 
+	var re reply
+	s.countWait(r.session.ReadPause())
+	err := r.session.Query(r.ctx, r.handler.name, t, partitions, q, deadline,
+		func(all *search.Result) { re = s.queryReply(r, name, all) })
+	return re, err
+}
+
+// queryReply encodes the result of a query of the named topic.
+func (s *Server) queryReply(r *request, name string, all *search.Result) reply {
 	memory.MakeRoom(all.Size())
 	re := reply{body: make([]byte, 0, all.Size()), fields: []wire.Field{
 		wire.Int("indexLastUpdateTimestamp", time.Now().UnixMilli()), wire.Int("indexLastUpdatePhyoffset", 0),
@@ -212,7 +130,7 @@ func (s *Server) query(r *request) (reply, error) {
 	for _, m := range all.Messages {
 		re.body = append(re.body, m.Encoded...)
 	}
-	s.countBytes(r, meta.QuotaConsumerRate, "", len(re.body))
+
 	if all.Incomplete {
 		// Clients show neither this remark nor an error, so the broker logs it.
 		re.remark = fmt.Sprintf("the result is incomplete: the query has reached its limit of %v or of one frame, "+
@@ -227,7 +145,7 @@ func (s *Server) query(r *request) (reply, error) {
 	default:
 		re.code, re.remark = wire.QueryNotFound, "no message in this broker's queues has the key"
 	}
-	return re, nil
+	return re
 }
 
 // view serves ViewMessageByID. The request has only a position, or from version 5 on also a topic.
@@ -242,14 +160,12 @@ func (s *Server) view(r *request) (reply, error) {
 
 // viewAt returns the encoded message at a position.
 func (s *Server) viewAt(r *request, position wire.Position) ([]byte, error) {
-	if err := s.awaitRate(r, meta.QuotaConsumerRate, ""); err != nil {
-		return nil, err
-	}
+	s.countWait(r.session.ReadPause())
 	topics := []*meta.Topic{s.topic(r.Text("topic"))}
 	if topics[0] == nil || !canHold(topics[0], position) { // the ID from a delayed send belongs to another topic
 		topics = s.topicsAt(position)
 	}
-	m, err := s.messageIn(r, topics, position, "")
+	m, err := r.messageIn(r.session.View, topics, position, "")
 	if errors.Is(err, reader.ErrNoMessage) {
 		return nil, refuse(wire.SystemError, "there is no message at the position %d", position)
 	}
@@ -257,7 +173,5 @@ func (s *Server) viewAt(r *request, position wire.Position) ([]byte, error) {
 		return nil, err
 	}
 	m.StoreHost = readingHost(r.conn, s.brokersFor(r.ctx, r.conn))
-	body := m.Append(nil)
-	s.countBytes(r, meta.QuotaConsumerRate, "", len(body))
-	return body, nil
+	return m.Append(nil), nil
 }

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
-	"github.com/balsa-broker/balsa/service/auth"
 )
 
 // askTime is how long a broker waits for a client's response, as in RocketMQ.
@@ -20,15 +19,16 @@ func (s *Server) startReply(r *request) error {
 		return err
 	}
 	defer m.release()
-	if err := r.authorize(auth.OnRocketMQTopic(opWrite, wire.ReplyTopic)); err != nil {
-		return err
-	}
+	return r.writerFor(m.group).PassReply(r.conn.ctx, m.messages, func() error { return s.passReply(r, m) })
+}
+
+func (s *Server) passReply(r *request, m *send) error {
 	first, now := &m.messages[0], time.Now().UnixMilli()
 	to := first.Properties.Text(wire.PropertyReplyTo)
 	if to == "" || m.batch {
 		return refuse(wire.MessageIllegal, "a reply is a single message with the property %s", wire.PropertyReplyTo)
 	}
-	defer s.throttleSender(r, m)
+
 	push := clientRequest{
 		ClientID: to, Code: wire.PushReplyMessage, Body: bytes.Clone(first.Body),
 		Fields: []wire.Field{

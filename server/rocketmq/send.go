@@ -3,31 +3,27 @@ package rocketmq
 import (
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
-	"github.com/balsa-broker/balsa/config"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
 	"github.com/balsa-broker/balsa/server/rocketmq/traffic"
-	"github.com/balsa-broker/balsa/service/auth"
-	"github.com/balsa-broker/balsa/service/queue/options"
-	"github.com/balsa-broker/balsa/service/queue/refusal"
-	"github.com/balsa-broker/balsa/service/queue/topology"
-	"github.com/balsa-broker/balsa/service/quota"
+	"github.com/balsa-broker/balsa/service/gateway"
 	"github.com/balsa-broker/balsa/service/rocketmq/records"
 )
 
 // send is a decoded request to send messages. It is valid only while the request starts.
 type send struct {
+	r             *request
 	group, topic  string
 	partition     int32 // negative if the broker may choose
 	newPartitions int32 // for a topic that does not exist
 	sysFlag       int32
 	maxRetries    int32 // -1 if the request has none
 	batch         bool
+	half          bool           // set by placeHalf
 	messages      []wire.Message // at least one
 }
 
@@ -47,35 +43,6 @@ var (
 // sender is what a connection remembers between sends, so that they allocate little.
 type sender struct {
 	group, topic string
-	settings     map[meta.TopicID]topicSettings
-}
-
-// topicSettings caches the settings of a topic that sends depend on, with the values from which they were resolved.
-type topicSettings struct {
-	topic     *meta.Topic
-	broker    *config.Broker
-	maxBytes  int
-	compacted bool
-}
-
-func resolveSettings(t *meta.Topic, b *config.Broker) topicSettings {
-	resolved, _ := config.ResolveTopic(t.Configs, b) // the result is usable even after an error
-	return topicSettings{t, b, resolved.MaxMessageBytes, resolved.CleanupCompact}
-}
-
-// maxCachedSettings limits sender.settings.
-const maxCachedSettings = 256
-
-func (x *sender) settingsOf(t *meta.Topic, b *config.Broker) topicSettings {
-	cached := x.settings[t.ID]
-	if cached.topic != t || cached.broker != b {
-		if x.settings == nil || len(x.settings) >= maxCachedSettings {
-			x.settings = map[meta.TopicID]topicSettings{}
-		}
-		cached = resolveSettings(t, b)
-		x.settings[t.ID] = cached
-	}
-	return cached
 }
 
 // reuse returns text as a string, and allocates only if it differs from the last one.
@@ -94,18 +61,25 @@ const maxPooledMessages = 4096
 func (m *send) release() {
 	if cap(m.messages) <= maxPooledMessages {
 		clear(m.messages)
+		m.r = nil
 		sends.Put(m)
 	}
 }
 
 // parseSend decodes a send or a reply, on the reader goroutine. The bodies may still be compressed.
 func (s *Server) parseSend(r *request) (*send, error) {
+	// A decoded batch can be much larger than its frame, so it should not have to wait for memory.
+	if err := r.conn.writer.AwaitRoom(r.conn.ctx, len(r.Body)); err != nil {
+		return nil, err
+	}
+
 	names, c := &shortSendFields, r.conn
 	if !r.Has(names.topic) { // some clients send batches with the long names
 		names = &longSendFields
 	}
 	m := sends.Get().(*send)
 	*m = send{
+		r:             r,
 		group:         reuse(&c.sender.group, r.Bytes(names.group)),
 		topic:         reuse(&c.sender.topic, r.Bytes(names.topic)),
 		partition:     int32(min(max(r.Int(names.partition), -1), wire.MaxQueues)),
@@ -158,112 +132,109 @@ func (s *Server) startSend(r *request) error {
 		return err
 	}
 	defer m.release()
-	if err := r.authorize(auth.OnRocketMQTopic(opWrite, m.topic)); err != nil {
+	w := r.writerFor(m.group)
+	defer w.Unload()
+	t, err := s.currentTopic(r.conn.ctx, m.topic, int64(m.partition))
+	if err != nil {
 		return err
 	}
-	if strings.HasPrefix(m.topic, options.DelayPrefix+wire.RetryPrefix) { // the message would reach the group
-		if err := r.authorize(auth.OnRocketMQTopic(opWrite, m.topic[len(options.DelayPrefix):])); err != nil {
+
+	// Some sends need work before their write, which only a client that may write to the topic can cause.
+	retried := strings.HasPrefix(m.topic, wire.RetryPrefix)
+	if t == nil || retried || m.compressed() {
+		maxBytes, err := w.CheckSend(r.conn.ctx, m.topic)
+		if err != nil {
 			return err
 		}
-	}
-	t := s.topic(m.topic)
-	if err := s.checkSend(r, m, t); err != nil {
-		return err
-	}
-	// A dead-letter queue gets one partition, but a producer assumes several until it has the route.
-	if strings.HasPrefix(m.topic, wire.DLQPrefix) && (t == nil || len(t.Partitions) == 1) {
-		m.partition, m.newPartitions = 0, 1
+		if err := m.inflate(w, maxBytes); err != nil {
+			return err
+		}
 	}
 	r.send = traffic.Send{Topic: m.topic, Messages: len(m.messages), Bytes: m.size(), Began: time.Now()}
-	defer s.throttleSender(r, m)
-	r.conn.expectReply(&m.messages[0])
-	if handled, err := s.divert(r, m); handled || err != nil {
-		return err
+	r.Body = nil // the request must not keep a large frame alive while it waits
+	if retried {
+		return sendToRetryTopic(r, w, m)
+	}
+
+	// A dead-letter queue gets one partition, but a producer assumes several until it has the route.
+	if strings.HasPrefix(m.topic, wire.DLQPrefix) && (t == nil || len(t.Partitions) == 1) {
+		m.partition = 0
+		m.newPartitions = 1
 	}
 	if t == nil {
-		if t, err = s.createForSend(r, m); err != nil {
+		if err := s.createForSend(r, m); err != nil {
 			return err
 		}
 	}
-	partition, count := m.partition, len(m.messages)
-	if partition < 0 {
-		partition = rand.Int32N(int32(len(t.Partitions)))
+
+	err = w.AppendRecords(r.conn.ctx, gateway.Records{Topic: m.topic, Messages: m.messages, Placer: m})
+	if err == nil && m.half {
+		s.members.AddProducer(r.conn, m.group) // its first heartbeat may come later than the first check
 	}
-	r.Body = nil // the request must not keep a large frame alive while it waits
-	s.store(r, t, partition, m.messages, false, nil, func(first int64, err error) {
+	return refusedByTopic(m.topic, err)
+}
+
+// Place implements gateway.Placer.
+func (m *send) Place(t *meta.Topic) (gateway.Placement, error) {
+	r, s := m.r, m.r.conn.s
+	r.conn.expectReply(&m.messages[0])
+	s.indexIfKeyed(t, m.messages)
+
+	// As in RocketMQ, the messages of a batch are never delayed.
+	half := m.sysFlag&wire.SysTransaction == wire.SysHalf
+	var delay delayProperties
+	if !m.batch {
+		for name, value := range m.messages[0].Properties.All() {
+			half = half || (string(name) == wire.PropertyHalf && string(value) == "true")
+			delay.note(name, value)
+		}
+	}
+	switch {
+	case half && m.batch:
+		return gateway.Placement{}, refuse(wire.MessageIllegal, "a batch cannot be part of a transaction")
+	case half:
+		return s.placeHalf(r, m, t, &delay)
+	case delay.given():
+		return s.placeDelayed(r, m, t, &delay)
+	}
+
+	partition, err := partitionFor(m, t)
+	count := len(m.messages)
+	receipt := r.receipt(func(at wire.Position, first int64, err error) {
 		if err != nil {
 			r.answer(reply{}, err)
 			return
 		}
-		r.answerSent(wire.NewPosition(false, t.ID, partition, first), partition, first, count)
+		r.answerSent(at, partition, first, count)
 	})
-	return nil
+	return gateway.Placement{Partition: partition, Receipt: receipt}, err
 }
 
-// checkSend decompresses the body of a send, so that clients of all protocols can read it. It then checks the messages
-// against their topic, which is nil if it does not exist.
-func (s *Server) checkSend(r *request, m *send, t *meta.Topic) error {
-	settings := topicSettings{maxBytes: wire.MaxBody}
-	if t != nil {
-		if t.Queue.RefusesClients() {
-			return refusal.BrokerOnly(m.topic)
-		}
-		if err := refusal.IfReadOnly(t); err != nil { // now, because a delayed message is first stored elsewhere
-			return err
-		}
-		settings = r.conn.sender.settingsOf(t, s.node.Config())
-	}
-	if m.sysFlag&wire.SysCompressed != 0 {
-		if m.batch {
-			return refuse(wire.MessageIllegal, "a batch cannot be compressed")
-		}
-		first := &m.messages[0]
-		body, err := r.inflate(first.Body, m.sysFlag, min(settings.maxBytes, wire.MaxBody))
-		if errors.Is(err, wire.ErrTooLarge) && settings.maxBytes < wire.MaxBody {
-			return fmt.Errorf("%w (the body decompresses to more than %d bytes)", tooLargeFor(m.topic),
-				settings.maxBytes)
-		}
-		if err != nil {
-			return err
-		}
-		first.Body = body
-		first.SysFlag &^= wire.SysCompressed | wire.SysCompression
-	}
-	routed := t != nil && s.guard.ChecksRecords(r.identity, t)
-	for i := range m.messages {
-		message := &m.messages[i]
-		if len(message.Body) > settings.maxBytes {
-			return tooLargeFor(m.topic)
-		}
-		if err := settings.checkKey(message); err != nil {
-			return err
-		}
-		if !routed {
-			continue
-		}
-		if err := s.checkRoutes(r, t, *message); err != nil {
-			return err
-		}
-	}
-	return s.checkSchemas(r, m, t)
-}
+func (m *send) compressed() bool { return m.sysFlag&wire.SysCompressed != 0 }
 
-// checkKey refuses a message without a key for a compacted topic.
-func (x topicSettings) checkKey(m *wire.Message) error {
-	if x.compacted && len(m.Properties.Get(wire.PropertyKeys)) == 0 {
-		return refuse(wire.MessageIllegal, "the topic %q is compacted, so each message needs a key",
-			topology.Name(x.topic))
+// inflate decompresses the body of a send, so that clients of all protocols can read it.
+func (m *send) inflate(w *gateway.Writer, maxBytes int) error {
+	switch {
+	case !m.compressed():
+		return nil
+	case m.batch:
+		return refuse(wire.MessageIllegal, "a batch cannot be compressed")
 	}
-	return nil
-}
 
-// checkRoutes applies the deny rules of every queue to which a queue can pass a message on. It may be called only if
-// Guard.ChecksRecords is true.
-func (s *Server) checkRoutes(r *request, t *meta.Topic, m wire.Message) error {
-	m.Topic = topology.Name(t) // the routing key
-	if _, queued := records.Queued(&m); !s.guard.CheckRecord(r.identity, r.handler.name, t, queued) {
-		return refuse(wire.NoPermission, "the queue can pass the message on to a topic that the user is denied")
+	first := &m.messages[0]
+	body, err := gateway.Load(m.r.conn.ctx, w, func() ([]byte, int, error) {
+		body, err := wire.Inflate(first.Body, m.sysFlag, maxBytes)
+		return body, cap(body), err
+	})
+	if errors.Is(err, wire.ErrTooLarge) && maxBytes < wire.MaxBody {
+		return fmt.Errorf("%w (the body decompresses to more than %d bytes)", tooLargeFor(m.topic), maxBytes)
 	}
+	if err != nil {
+		return err
+	}
+
+	first.Body = body
+	first.SysFlag &^= wire.SysCompressed | wire.SysCompression
 	return nil
 }
 
@@ -273,42 +244,18 @@ func tooLargeFor(topic string) error {
 }
 
 // createForSend creates the topic of a send. The connection's later requests wait, so that its sends keep their order.
-func (s *Server) createForSend(r *request, m *send) (*meta.Topic, error) {
-	if t := s.topic(m.topic); t != nil {
-		return t, nil
+func (s *Server) createForSend(r *request, m *send) error {
+	if s.topic(m.topic) != nil {
+		return nil
 	}
 	if !s.node.Config().AutoCreateTopics() {
-		return nil, refuse(wire.TopicNotExist,
+		return refuse(wire.TopicNotExist,
 			"the topic %.200q does not exist, and auto.create.topics.enable is false", m.topic)
 	}
 	if err := checkNewTopic(m.topic); err != nil {
-		return nil, err
+		return err
 	}
-	if err := r.authorize(auth.OnRocketMQTopic(opCreate, m.topic)); err != nil {
-		return nil, err
-	}
-	if !s.o.Listener.Quotas().Mutations(r.quotaClient(m.group), true).Take(int(m.newPartitions)) {
-		return nil, refuse(wire.ServiceNotAvailable, "the client is over its quota %s", meta.QuotaMutationRate)
-	}
-	t, err := s.createTopic(r.conn.ctx, m.topic, m.newPartitions)
-	if err == nil {
-		s.guard.Changed(r.identity, r.handler.name, "created topic "+m.topic)
-	}
-	return t, err
-}
-
-// quotaClient identifies a client to the quotas. The group stands for the client ID, because RocketMQ's client IDs
-// change with every start.
-func (r *request) quotaClient(group string) quota.Client {
-	return quota.Client{Principal: r.identity.Principal, ID: group}
-}
-
-// throttleSender is throttleReader for a send.
-func (s *Server) throttleSender(r *request, m *send) {
-	if s.o.Listener.Quotas().None() {
-		return
-	}
-	s.throttleReader(r, m.group, m.size())
+	return r.session.CreateRocketMQTopic(r.conn.ctx, r.handler.name, m.topic, m.newPartitions)
 }
 
 func (m *send) size() (bytes int) {

@@ -10,6 +10,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
 	"github.com/balsa-broker/balsa/service/auth"
+	"github.com/balsa-broker/balsa/service/gateway"
 	"github.com/balsa-broker/balsa/service/queue/topology"
 	"github.com/balsa-broker/balsa/service/rocketmq/reader"
 )
@@ -38,16 +39,19 @@ func (s *Server) sendBack(r *request) (reply, error) {
 
 // copyFailed stores the retry or the dead letter of a send-back.
 func (s *Server) copyFailed(r *request, group string, position wire.Position, level, limit int64) error {
-	if err := s.awaitRate(r, meta.QuotaProducerRate, group); err != nil {
-		return err
-	}
-	defer r.releaseReserved()
-	m, err := r.readToCopy(func() (wire.Message, error) {
-		return s.messageIn(r, s.sourcesOf(r, group, position), position, r.Text("originMsgId"))
+	r.session = r.session.ForGroup(group)
+	s.countWait(r.session.SendPause())
+	w := r.session.BackgroundWriter(r.handler.name)
+	defer w.Unload()
+	m, err := gateway.Load(r.ctx, w, func() (wire.Message, int, error) {
+		m, err := r.messageIn(r.session.ViewToCopy, s.sourcesOf(r, group, position), position, r.Text("originMsgId"))
+		return m, len(m.Body) + len(m.Properties), err
 	})
 	if err != nil {
 		return err
 	}
+
+	// The copy counts one more retry, and remembers where the message came from.
 	dead := level < 0 || int64(m.Retries) >= limit
 	if level == 0 {
 		level = firstRetryLevel + int64(max(m.Retries, 0))
@@ -62,14 +66,13 @@ func (s *Server) copyFailed(r *request, group string, position wire.Position, le
 	}
 	m.Retries++
 	first, size := m.Properties.Text(wire.PropertyRetryTopic), len(m.Body)+len(m.Properties)
-	s.countBytes(r, meta.QuotaProducerRate, group, size)
 
 	stored := make(chan error, 1)
-	if err := s.storeRetry(r.ctx, r, group, m, dead,
-		func(_ wire.Position, _ int64, err error) { stored <- err }); err != nil {
+	failed := &failedMessage{ctx: r.ctx, r: r, group: group, message: m, dead: dead}
+	failed.done = func(_ wire.Position, _ int64, err error) { stored <- err }
+	if err := failed.store(w); err != nil {
 		return err
 	}
-	r.releaseReserved() // the queues count the copy
 	select {
 	case err := <-stored:
 		if err == nil && s.topic(first) != nil {

@@ -17,9 +17,10 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/twmb/franz-go/pkg/kmsg"
-	"golang.org/x/sync/singleflight"
 
 	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/calls"
+	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/loglevel"
 	"github.com/balsa-broker/balsa/internal/refusals"
@@ -30,19 +31,21 @@ import (
 	"github.com/balsa-broker/balsa/server/rocketmq/offsets"
 	"github.com/balsa-broker/balsa/server/rocketmq/traffic"
 	"github.com/balsa-broker/balsa/service/auth"
-	"github.com/balsa-broker/balsa/service/queue"
+	"github.com/balsa-broker/balsa/service/gateway"
 	"github.com/balsa-broker/balsa/service/rocketmq/reader"
 )
 
 // Options configure a Server. Only Gateways, Logger and Registry are optional.
 type Options struct {
-	Node   *cluster.Node
-	Queues *queue.Service
+	Node *cluster.Node
+	// Gateway is the only way to the messages.
+	Gateway *gateway.Gateway
+	Queues  Queues
+	Logs    Logs
+	// Searches serves the searches of other brokers, which share their kind of call with the server's own.
+	Searches calls.Handler
 	// FindCoordinator returns the broker that coordinates a group.
 	FindCoordinator func(ctx context.Context, group string) (int32, error)
-	Guard           *auth.Guard
-	// Listener has the quotas that all protocols share.
-	Listener *listener.Server
 	// Gateways are the addresses that routes give for this broker. A broker without any still serves other gateways.
 	Gateways []Gateway
 	Logger   *slog.Logger
@@ -51,11 +54,28 @@ type Options struct {
 	FeatureOptions
 }
 
+// Queues is the part of the queue engine that the server uses directly. It moves no messages.
+type Queues interface {
+	StartTime(context.Context) (time.Time, error)
+	Clock() (millis int64, trusted bool)
+	CountDelivered(key meta.PartitionKey, bytes int)
+}
+
+// Logs is the part of a *reader.Reader that returns no messages.
+type Logs interface {
+	Range(context.Context, meta.PartitionKey) (reader.Range, error)
+	Bounds(context.Context, meta.PartitionKey) (reader.Bounds, error)
+	OffsetAt(ctx context.Context, key meta.PartitionKey, millis int64) (int64, error)
+	StoreTime(ctx context.Context, t *meta.Topic, partition int32, offset int64) (int64, error)
+	FirstTime(meta.PartitionKey) int64
+	CheckFilter(reader.Filter) error
+}
+
 // Server serves RocketMQ clients. All methods are safe for concurrent use.
 type Server struct {
 	o        Options
 	node     *cluster.Node
-	queues   *queue.Service
+	queues   Queues
 	guard    *auth.Guard
 	log      *slog.Logger
 	m        *metrics
@@ -63,16 +83,14 @@ type Server struct {
 	settings config.RocketMQClients
 	traffic  *traffic.Meter
 
-	reader    *reader.Reader
+	logs      Logs
 	offsets   *offsets.Store
 	members   *members.Registry[*conn]
 	directory directory
 	backlog   backlog
 	owed      owedMessages
-	creating  singleflight.Group // by the name of the topic
-	unheard   refusals.List      // limits the logging of refusals that no client receives
+	unheard   refusals.List // limits the logging of refusals that no client receives
 	features  features
-	metering  sync.Mutex // makes the check of a pull's quota and the counting of its bytes one step
 
 	ctx     context.Context // ends when Close stops waiting for clients
 	cancel  context.CancelFunc
@@ -87,15 +105,16 @@ type Server struct {
 
 // New returns a server, which serves other brokers at once. It gets its clients from the ports that use its Protocol.
 func New(o Options) (*Server, error) {
-	if o.Node == nil || o.Queues == nil || o.FindCoordinator == nil || o.Guard == nil || o.Listener == nil {
+	if o.Node == nil || o.Queues == nil || o.FindCoordinator == nil || o.Gateway == nil || o.Logs == nil {
 		return nil, errors.New("rocketmq: a required option is missing")
 	}
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
 	s := &Server{
-		o: o, node: o.Node, queues: o.Queues, guard: o.Guard, log: loglevel.For(o.Logger, loglevel.RocketMQ),
-		m: newMetrics(), conns: map[*conn]struct{}{}, directory: directory{lock: make(chan struct{}, 1)},
+		o: o, node: o.Node, queues: o.Queues, logs: o.Logs, guard: o.Gateway.Guard(),
+		log: loglevel.For(o.Logger, loglevel.RocketMQ),
+		m:   newMetrics(), conns: map[*conn]struct{}{}, directory: directory{lock: make(chan struct{}, 1)},
 		settings: o.Node.Config().RocketMQClients(), traffic: traffic.New(),
 	}
 	if o.Registry != nil {
@@ -105,7 +124,6 @@ func New(o Options) (*Server, error) {
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.handlers = s.m.count(coreHandlers, featureHandlers, monitoringHandlers)
-	s.reader = reader.New(s.node)
 	s.offsets = offsets.New(s.askCoordinator, s.log)
 	s.members = members.New[*conn](s.membersChanged)
 	s.startFeatures()
@@ -210,5 +228,4 @@ func (s *Server) Close(ctx context.Context) {
 	s.mu.Unlock()
 	s.tasks.Wait()
 	s.workers.Close()
-	s.reader.Close()
 }

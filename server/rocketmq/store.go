@@ -6,84 +6,33 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
-	"github.com/balsa-broker/balsa/protocol/record"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
 	"github.com/balsa-broker/balsa/service/queue/rpc"
 	"github.com/balsa-broker/balsa/service/queue/topology"
-	"github.com/balsa-broker/balsa/service/rocketmq/records"
 )
 
-const (
-	// storeTime is how long a request waits for its messages to be stored. They may still be stored later. A partition
-	// that has stored nothing for this long gets no more messages.
-	storeTime = 20 * time.Second
-	// maxPooledRecords is the largest buffer that an unused encoder keeps.
-	maxPooledRecords = 2 << 20
-)
+// storeTime is how long a request waits for its messages to be stored. They may still be stored later. A partition that
+// has stored nothing for this long gets no more messages.
+const storeTime = 20 * time.Second
 
 var (
 	errStalled = errors.New("the queue has stored nothing for " + storeTime.String() +
 		": it has no leader, or a disk is full")
-	errBacklog  = errors.New("the broker's memory is full of messages that are not stored yet")
 	errTimedOut = errors.New("the message was not stored within " + storeTime.String() + ", but may be stored later")
 )
 
-var encoders = sync.Pool{New: func() any { return new(records.Encoder) }}
+// whenStored receives the outcome of a write, with the place at which its first message is stored for now. It must not
+// block. The error is nil only after a majority has committed the messages (rule R1).
+type whenStored func(at wire.Position, offset int64, err error)
 
-func releaseEncoder(e *records.Encoder) {
-	if e.Reset(); cap(e.Data) <= maxPooledRecords {
-		encoders.Put(e)
-	}
+// receipt returns a receipt that calls done once, unless its write returns an error.
+func (r *request) receipt(done whenStored) *pendingStore {
+	return &pendingStore{r: r, first: -1, done: done}
 }
 
-// store appends messages at consecutive offsets of a partition, with the extra headers. The messages are copied. It
-// calls done once, possibly before it returns, and done must not block. The error is nil only after a majority has
-// committed the messages (rule R1).
-func (s *Server) store(
-	r *request, t *meta.Topic, partition int32, messages []wire.Message, delayed bool, extra []record.Header,
-	done func(first int64, err error),
-) {
-	if partition < 0 || int(partition) >= len(t.Partitions) {
-		done(0, refuse(wire.SystemError, "the topic %.200q has no queue %d", topology.Name(t), partition))
-		return
-	}
-	e := encoders.Get().(*records.Encoder)
-	defer releaseEncoder(e)
-	e.ForQueue = t.HasLedger()
-	for i := range messages {
-		e.Add(&messages[i], extra...)
-	}
-	e.Delayed = delayed
-	if p := s.beginStore(r, t, partition, len(e.Data), e.Count, done); p != nil {
-		s.queues.EnqueueRecords(p.key, e.Records, p, 0)
-	}
-}
-
-// beginStore returns the confirmer for messages that are about to be enqueued. If their partition has stalled, it
-// calls done and returns nil.
-func (s *Server) beginStore(
-	r *request, t *meta.Topic, partition int32, bytes, count int, done func(first int64, err error),
-) *pendingStore {
-	p := &pendingStore{
-		s: s, topic: t, key: meta.PartitionKey{Topic: t.ID, Partition: partition}, bytes: bytes, count: count,
-		first: -1, done: done, conn: r.conn,
-	}
-	if err := s.backlog.add(p.key, p.bytes); err != nil {
-		done(0, err)
-		return nil
-	}
-	r.charge(p.bytes)
-	r.conn.unstored.Add(1)
-	p.mu.Lock()
-	p.timer = time.AfterFunc(storeTime, p.giveUp)
-	p.mu.Unlock()
-	return p
-}
-
-// pendingStore is the message.OffsetConfirmer of one call of store.
+// pendingStore is the gateway.Receipt of one write.
 type pendingStore struct {
-	s            *Server
-	conn         *conn
+	r            *request
 	topic        *meta.Topic
 	key          meta.PartitionKey
 	bytes, count int
@@ -93,7 +42,24 @@ type pendingStore struct {
 	stored, confirmed int
 	first             int64
 	err               error
-	done              func(first int64, err error) // nil once it was called
+	done              whenStored // nil once it was called
+}
+
+// Begin implements gateway.Receipt. It refuses messages for a partition that has stalled.
+func (p *pendingStore) Begin(t *meta.Topic, partition int32, bytes, count int) error {
+	p.topic = t
+	p.key = meta.PartitionKey{Topic: t.ID, Partition: partition}
+	p.bytes = bytes
+	p.count = count
+	if err := p.r.conn.s.backlog.add(p.key, bytes); err != nil {
+		return err
+	}
+	p.r.charge(bytes)
+
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.timer = time.AfterFunc(storeTime, p.giveUp)
+	return nil
 }
 
 // Stored implements message.OffsetConfirmer.
@@ -122,13 +88,12 @@ func (p *pendingStore) Confirmed(tags []uint64, err error) {
 	p.done = nil
 	p.mu.Unlock()
 
-	p.conn.unstored.Add(-1)
-	p.s.backlog.remove(p.key, p.bytes)
+	p.r.conn.s.backlog.remove(p.key, p.bytes)
 	if err == nil {
-		p.s.m.sent.Add(float64(p.count))
+		p.r.conn.s.m.sent.Add(float64(p.count))
 	}
 	if done != nil {
-		done(first, err)
+		done(positionIn(p.topic, p.key.Partition, first), first, err)
 	}
 }
 
@@ -148,7 +113,7 @@ func (p *pendingStore) giveUp() {
 	p.done = nil
 	p.mu.Unlock()
 	if done != nil {
-		done(0, errTimedOut)
+		done(0, 0, errTimedOut)
 	}
 }
 

@@ -7,7 +7,6 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
 	"github.com/balsa-broker/balsa/service/queue/options"
-	"github.com/balsa-broker/balsa/service/queue/topology"
 )
 
 // topic returns the topic, stream or queue that clients know by a name, or nil. The names are those of the default
@@ -57,30 +56,12 @@ func checkNewTopic(name string) error {
 	return nil
 }
 
-// createTopic creates a topic unless it exists, and returns it. It checks neither permissions nor reserved names.
-// Concurrent calls share one creation, which continues if ctx ends.
-func (s *Server) createTopic(ctx context.Context, name string, partitions int32) (*meta.Topic, error) {
-	if t := s.topic(name); t != nil {
+// currentTopic is like topic for a send or a pull, which may run without the metadata lease. It waits for the lease if
+// the partition is unknown, because a client that is told so resets its offset or creates the topic.
+func (s *Server) currentTopic(ctx context.Context, name string, partition int64) (*meta.Topic, error) {
+	if t := s.topic(name); t != nil && partition < int64(len(t.Partitions)) {
 		return t, nil
 	}
-	created := s.creating.DoChan(name, func() (any, error) {
-		if strings.HasPrefix(name, wire.DLQPrefix) { // as for its first dead letter
-			return s.queues.Ensure(meta.DefaultVHost, name, nil)
-		}
-		ctx, cancel := context.WithTimeout(s.ctx, requestTime)
-		defer cancel()
-		return nil, topology.EnsureTopic(ctx, s.node, name, partitions)
-	})
-	select {
-	case <-ctx.Done():
-		return nil, ctx.Err()
-	case result := <-created:
-		if t := s.topic(name); t != nil {
-			return t, nil
-		}
-		if result.Err == nil {
-			return nil, noTopic(name) // it was deleted at once
-		}
-		return nil, result.Err
-	}
+	err := s.o.Gateway.AwaitLease(ctx)
+	return s.topic(name), err
 }

@@ -33,6 +33,10 @@ type traits struct {
 	window int64
 	// patience, if set, is the longest pause for a quota. A request that would have to wait longer is refused.
 	patience time.Duration
+	// refusesChanges is set if a change that is over its quota is refused without any pause.
+	refusesChanges bool
+	// memoryPatience, if set, is how long the reader of a socket waits for memory. Its other requests wait meanwhile.
+	memoryPatience time.Duration
 	// auditsRequests is set if the front end writes its own audit line for each request that makes a change.
 	auditsRequests bool
 }
@@ -43,7 +47,8 @@ var frontEnds = map[FrontEnd]traits{
 	AMQP:   {window: maxWindow},
 	AMQP10: {window: maxWindow},
 
-	RocketMQ: {namesPartitions: true},
+	// Clients give up on a request after a few seconds.
+	RocketMQ: {namesPartitions: true, patience: time.Second, refusesChanges: true, memoryPatience: 20 * time.Second},
 
 	// A PUSH socket gets no confirms, so its window is what a crash can lose.
 	ZeroMQ: {window: 4 << 20},

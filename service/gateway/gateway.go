@@ -37,6 +37,8 @@ type Options struct {
 	Schemas *validate.Validator
 
 	Queues Queues
+	// RocketMQ is needed only by the sessions of that front end.
+	RocketMQ *RocketMQServices
 }
 
 // Gateway is the gateway of one broker. Its methods may be called concurrently.

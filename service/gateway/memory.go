@@ -3,8 +3,11 @@ package gateway
 import (
 	"context"
 	"math"
+	"time"
 
+	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/memory"
+	"github.com/balsa-broker/balsa/service/queue/refusal"
 )
 
 // This file bounds the memory for messages that are accepted but not yet stored: for each session by its window, and
@@ -49,6 +52,11 @@ func (w *Writer) reserve(ctx context.Context, size int) (reserved int64, err err
 	if w.s.traits.storesFromFrames {
 		return 0, nil
 	}
+	if w.loaded > 0 {
+		reserved = w.loaded
+		w.loaded = 0
+		return reserved, nil
+	}
 	if err := w.awaitWindow(ctx); err != nil {
 		return 0, err
 	}
@@ -62,6 +70,8 @@ func (w *Writer) reserve(ctx context.Context, size int) (reserved int64, err err
 	case small && w.s.Unstored() == 0 && pool.Used() < 2*pool.Limit():
 		// A client that waits for each confirm is not held up by a flood, or by a queue without a leader.
 		pool.Add(bytes)
+	case w.input != nil && w.s.traits.memoryPatience > 0:
+		err = w.acquireOrGiveUp(ctx, pool, bytes)
 	case w.input != nil:
 		err = w.input.Acquire(ctx, pool, bytes)
 	default:
@@ -90,4 +100,55 @@ func (w *Writer) awaitWindow(ctx context.Context) error {
 		defer w.input.Pause(false)
 	}
 	return w.s.unstored.await(ctx, window)
+}
+
+var errPublishesFull = refusal.Errorf(refusal.Unavailable,
+	"the broker's memory is full of messages that are not stored yet")
+
+// acquireOrGiveUp waits for memory for a limited time. After it has given up, it refuses at once for as long again, so
+// that the requests behind the waiting messages are served.
+func (w *Writer) acquireOrGiveUp(ctx context.Context, pool *memory.Pool, bytes int64) error {
+	patience := w.s.traits.memoryPatience
+	if ctx.Err() != nil || time.Since(w.gaveUp) <= patience {
+		return errPublishesFull
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	if w.input.Acquire(ctx, pool, bytes) != nil {
+		w.gaveUp = time.Now()
+		return errPublishesFull
+	}
+	return nil
+}
+
+// Load gets a message for the writer's next write, such as a compressed one, whose size is known only when it is in
+// memory. If there is no room for it then, Load drops it, waits, and loads it again. The caller must call Unload.
+func Load[M any](ctx context.Context, w *Writer, load func() (m M, size int, err error)) (M, error) {
+	var none M
+
+	// A throttled client must not keep memory that others need.
+	if err := w.s.awaitQuota(ctx, meta.QuotaProducerRate, w.s.produced.Pause); err != nil {
+		return none, err
+	}
+
+	m, size, err := load()
+	if err != nil {
+		return none, err
+	}
+	if w.loaded, err = w.reserve(expired, size); err == nil {
+		return m, nil
+	}
+
+	if w.loaded, err = w.reserve(ctx, size); err != nil {
+		return none, err
+	}
+	m, _, err = load()
+	return m, err
+}
+
+// Unload ends the reservation of Load, unless a write has done so.
+func (w *Writer) Unload() {
+	w.release(w.loaded)
+	w.loaded = 0
 }

@@ -116,7 +116,7 @@ func (p *published) end() {
 
 func (p *published) confirmTo(c queue.Confirmer, tag uint64) {
 	if p.confirmer == nil || p.confirmer.next != c {
-		p.confirmer = &counting{unstored: &p.w.s.unstored, next: c}
+		p.confirmer = &counting{unstored: p.w.s.unstored, next: c}
 	}
 	p.tag = tag
 }

@@ -27,7 +27,8 @@ func (e *OverQuota) Error() string {
 func (s *Session) awaitQuota(ctx context.Context, name string, remaining func() time.Duration) error {
 	var waited time.Duration
 	for pause := remaining(); pause > 0; pause = remaining() {
-		if s.traits.patience > 0 && waited+pause > s.traits.patience {
+		tooLong := s.traits.patience > 0 && waited+pause > s.traits.patience
+		if tooLong || (s.traits.refusesChanges && name == meta.QuotaMutationRate) {
 			return refusal.Wrap(refusal.Throttled, &OverQuota{Quota: name, Pause: pause})
 		}
 

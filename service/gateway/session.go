@@ -42,7 +42,8 @@ type Session struct {
 
 	paced    atomic.Bool // the front end calls Received
 	writes   atomic.Bool // the client has tried to write
-	unstored unstored
+	unstored *unstored   // shared with the results of ForGroup
+	groups   groupSessions
 	forget   func() // ends the watch for the user's deletion, or is nil
 }
 
@@ -53,7 +54,7 @@ func (g *Gateway) Open(c Client) *Session {
 		panic(fmt.Sprintf("gateway: the front end %q is not listed", c.FrontEnd))
 	}
 
-	s := &Session{g: g, client: c, traits: traits}
+	s := &Session{g: g, client: c, traits: traits, unstored: new(unstored)}
 	s.SetClientID("")
 	if traits.window > 0 {
 		g.windows.Add(1)

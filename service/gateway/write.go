@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"context"
+	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/service/queue/message"
@@ -41,12 +42,20 @@ type payload interface {
 	store([]router.Target) error
 }
 
+// exempted is a payload that the broker may write on a client's behalf, such as a retry.
+type exempted interface{ exemptions() rules.Exemptions }
+
 // Writer writes the messages of one session. It is used by one goroutine at a time, whose messages keep their order. It
 // remembers what the rules have decided for its last destination, so a run of similar messages is checked cheaply.
 type Writer struct {
 	s       *Session
 	request string // the request's name in the log of denials
 	input   Input  // nil unless the goroutine reads the client's socket
+
+	loaded int64         // the memory that Load has reserved for the next write
+	gaveUp time.Time     // when a wait for memory last timed out
+	caused time.Duration // see TakePause
+	sent   sentRecords   // reused like published
 
 	records rules.Records
 	claim   claim
@@ -91,7 +100,7 @@ func (w *Writer) write(ctx context.Context, p payload) error {
 
 	// 4. Charge the quota, which delays the next write. Refused bytes count too, unless the broker is at fault.
 	if !w.s.traits.sendsThrottleTimes && refusal.KindOf(err) != refusal.Unavailable {
-		w.s.produced.Charge(size)
+		w.caused = w.s.produced.Charge(size)
 	}
 	return err
 }
@@ -110,6 +119,9 @@ func (w *Writer) admit(ctx context.Context, p payload) ([]router.Target, error) 
 
 	o := &w.s.g.o
 	scope := rules.Scope{Image: o.Image(), Config: o.Config(), Schemas: o.Schemas}
+	if p, ok := p.(exempted); ok {
+		scope.Exempt = p.exemptions()
+	}
 	for i := range to {
 		target := &to[i]
 

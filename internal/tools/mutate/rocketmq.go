@@ -4,7 +4,7 @@ package main
 var ofRocketMQ = []removal{
 	{
 		rq + 1, "a send is answered after its commit", "server/rocketmq",
-		"s.queues.EnqueueRecords(p.key, e.Records, p, 0)", "s.queues.EnqueueRecords(p.key, e.Records, p, 0)\ndone(0, nil)",
+		"p.r.charge(bytes)", "p.done(0, 0, nil)",
 		"server/rocketmq", "TestRuleR1SendIsAnsweredAfterItsCommit",
 	},
 	{
@@ -143,13 +143,13 @@ var ofRocketMQ = []removal{
 		"server/rocketmq", "TestRuleR10ClientsCannotReachAnotherTopicThroughAHalfQueue",
 	},
 	{
-		rq + 10, "a check goes only to a client with the permission", "server/rocketmq",
-		"return !s.guard.Permits(id, onProducerGroup(group))", "return id.Principal == \"\"",
+		rq + 10, "a check goes only to a client with the permission", "service/gateway",
+		"return s.g.o.Guard.Permits(s.client.Identity, OnProducerGroup(group))", "return true",
 		"server/rocketmq", "TestRuleR10ClientsCannotReachAnotherTopicThroughAHalfQueue",
 	},
 	{
-		rq + 11, "a send-back needs the permission to read its topic", "server/rocketmq",
-		"r.authorize(auth.OnRocketMQTopic(opRead, source))", "r.authorize(auth.OnRocketMQTopic(opRead, \"public\"))",
+		rq + 11, "a send-back needs the permission to read its topic", "service/gateway",
+		"toPull(topology.Name(source))", "toPull(\"public\")",
 		"server/rocketmq", "TestRuleR11SendBackCopiesOnlyWhatTheClientMayRead",
 	},
 	{
@@ -168,13 +168,13 @@ var ofRocketMQ = []removal{
 		"server/rocketmq", "TestRuleR13DenyRulesCoverTheQueuesOfAGroup",
 	},
 	{
-		rq + 13, "a check goes to no client that is denied its topic", "server/rocketmq",
-		"return !s.guard.Everything(id) &&", "return s.guard.Everything(id) &&",
+		rq + 13, "a check goes to no client that is denied its topic", "service/gateway",
+		"return !g.o.Guard.Everything(id) &&", "return g.o.Guard.Everything(id) &&",
 		"server/rocketmq", "TestRuleR13DeniedTopicCoversChecksAndDecisions",
 	},
 	{
-		rq + 13, "a client that is denied a topic decides nothing for it", "server/rocketmq",
-		"if !s.guard.HasWriteDenials(r.identity) {", "if id != \"\" {",
+		rq + 13, "a client that is denied a topic decides nothing for it", "service/gateway",
+		"if !s.DecidesSlowly() {", "if p.ID != \"\" {",
 		"server/rocketmq", "TestRuleR13DeniedTopicCoversChecksAndDecisions",
 	},
 	{

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"net/netip"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	clusterwire "github.com/balsa-broker/balsa/cluster/wire"
@@ -113,4 +114,23 @@ func lastTime(p *partition.Partition, end int64) (int64, error) {
 		return -1, err
 	}
 	return b.MaxTimestamp(), nil
+}
+
+// FirstTime returns the time of a partition's first batch on this broker's disk, or 0.
+func (r *Reader) FirstTime(key meta.PartitionKey) int64 {
+	if p, ok := r.node.Partition(key.Topic, key.Partition); ok {
+		if b, err := p.ReadBatch(p.LocalStart(), p.HighWatermark(), nil); err == nil {
+			return b.MaxTimestamp()
+		}
+	}
+	return 0
+}
+
+// StoreTime returns the store time of the message at an offset, or 0 if there is none.
+func (r *Reader) StoreTime(ctx context.Context, t *meta.Topic, part int32, offset int64) (int64, error) {
+	m, err := r.Message(ctx, t, part, offset, netip.AddrPortFrom(netip.IPv4Unspecified(), 0))
+	if errors.Is(err, ErrNoMessage) {
+		return 0, nil
+	}
+	return m.StoreTime, err
 }

@@ -156,3 +156,15 @@ func FuzzDecode(f *testing.F) {
 		}
 	})
 }
+
+// The gateway relies on this, and does not check the user_id of RocketMQ messages.
+func TestPropertiesCannotNameAnAMQPUser(t *testing.T) {
+	// The version, an empty exchange and routing key, and properties with only user_id.
+	const claim = "\x01\x00\x00\x00\x10\x05admin"
+	m := wire.Message{Topic: "jobs", Properties: wire.Properties("amqp\x01" + claim + "\x02user_id\x01admin\x02")}
+
+	_, queued := Queued(&m)
+	if user := queued.UserID(); user != nil {
+		t.Errorf("the properties amqp and user_id gave the user_id %q, want none", user)
+	}
+}

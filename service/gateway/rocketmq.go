@@ -1,0 +1,88 @@
+package gateway
+
+import (
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"golang.org/x/sync/singleflight"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/service/auth"
+	"github.com/balsa-broker/balsa/service/queue"
+	"github.com/balsa-broker/balsa/service/queue/refusal"
+	"github.com/balsa-broker/balsa/service/rocketmq/reader"
+	"github.com/balsa-broker/balsa/service/rocketmq/search"
+)
+
+// RocketMQServices are what the sessions of RocketMQ clients need. All exported fields are required.
+type RocketMQServices struct {
+	Queues *queue.Service
+	Reader *reader.Reader
+	Search *search.Service
+
+	creating singleflight.Group // by the name of the topic
+	metering sync.Mutex         // makes the check of a pull's quota and the counting of its bytes one step
+}
+
+// rocketMQTime limits the work that no request's context limits.
+const rocketMQTime = 30 * time.Second
+
+// rocketMQTopic returns the topic, stream or queue that RocketMQ clients know by a name, or nil.
+func (g *Gateway) rocketMQTopic(name string) *meta.Topic {
+	return g.o.Image().Queue(meta.DefaultVHost, name)
+}
+
+func noRocketMQTopic(name string) error {
+	return refusal.Errorf(refusal.NotFound, "the topic %.200q does not exist", name)
+}
+
+func toSend(topic string) auth.Right { return auth.OnRocketMQTopic(kmsg.ACLOperationWrite, topic) }
+func toPull(topic string) auth.Right { return auth.OnRocketMQTopic(kmsg.ACLOperationRead, topic) }
+
+// These limit what a session remembers of its groups.
+const maxGroupSessions, maxGroupBytes = 256, 255
+
+// groupSessions has the results of Session.ForGroup.
+type groupSessions struct {
+	mu     sync.Mutex // guards byName
+	byName map[string]*Session
+}
+
+// ForGroup returns a view of the session whose quotas have a producer or consumer group as their client ID. RocketMQ's
+// own client IDs change with every start, and one connection serves many groups at once. The view must not be closed.
+func (s *Session) ForGroup(group string) *Session {
+	s.groups.mu.Lock()
+	defer s.groups.mu.Unlock()
+	if view := s.groups.byName[group]; view != nil {
+		return view
+	}
+
+	view := &Session{g: s.g, client: s.client, traits: s.traits, unstored: s.unstored}
+	view.SetClientID(group)
+
+	// A view that is forgotten loses little, because its successor begins with the pause that the quota asks for.
+	if s.groups.byName == nil || len(s.groups.byName) >= maxGroupSessions {
+		s.groups.byName = map[string]*Session{}
+	}
+	if len(group) <= maxGroupBytes {
+		s.groups.byName[group] = view
+	}
+	return view
+}
+
+// Switch makes the writer serve another request, for a view of its session.
+func (w *Writer) Switch(view *Session, request string) {
+	w.s = view
+	w.request = request
+}
+
+// SendPause returns how long the producer quota will delay the next write.
+func (s *Session) SendPause() time.Duration { return s.produced.Pause() }
+
+// TakePause returns the pause that the last write has caused, and then 0 until the next write.
+func (w *Writer) TakePause() time.Duration {
+	pause := w.caused
+	w.caused = 0
+	return pause
+}

@@ -1,0 +1,132 @@
+package gateway
+
+import (
+	"context"
+	"errors"
+	"net/netip"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/memory"
+	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
+	"github.com/balsa-broker/balsa/service/auth"
+	"github.com/balsa-broker/balsa/service/queue/refusal"
+	"github.com/balsa-broker/balsa/service/queue/topology"
+	"github.com/balsa-broker/balsa/service/rocketmq/reader"
+	"github.com/balsa-broker/balsa/service/rocketmq/search"
+)
+
+// This file has the pulls, queries and views of RocketMQ clients.
+
+// PermitPull checks the permissions of a pull without reading, before it commits an offset or continues to wait.
+func (s *Session) PermitPull(ctx context.Context, request, group, topic string) error {
+	onGroup := auth.Right{Operation: kmsg.ACLOperationRead, Type: kmsg.ACLResourceTypeGroup, Name: group}
+	return s.permit(ctx, request, onGroup, toPull(topic))
+}
+
+// Pull makes one attempt to read a partition, and returns the pause that its messages have caused. It does not wait for
+// the consumer quota, but fails with the kind refusal.Throttled. The caller waits for PullPause first.
+func (s *Session) Pull(
+	ctx context.Context, request, group string, q *reader.Request, buf []byte,
+) (res reader.Result, pause time.Duration, err error) {
+	if err := s.PermitPull(ctx, request, group, q.Topic); err != nil {
+		return res, 0, err
+	}
+	services := s.g.o.RocketMQ
+	res, err = services.Reader.TryRead(ctx, q, buf)
+	if err != nil || res.Count == 0 || s.g.o.Quotas.None() {
+		return res, 0, err
+	}
+
+	// Many pulls wake at once, so others may have used up the quota during the read.
+	services.metering.Lock()
+	defer services.metering.Unlock()
+	if left := s.PullPause(); left > 0 {
+		over := &OverQuota{Quota: meta.QuotaConsumerRate, Pause: left}
+		return reader.Result{}, 0, refusal.Wrap(refusal.Throttled, over)
+	}
+	return res, s.consumed.Charge(len(res.Body)), nil
+}
+
+// PullPause is like ReadPause, but also sees what the client's other connections have read since this one's last read.
+func (s *Session) PullPause() time.Duration {
+	return max(s.consumed.Pause(), s.g.o.Quotas.Record(meta.QuotaConsumerRate, s.quotaClient(), 0))
+}
+
+// Query searches partitions of the topic t, which q names. The result is valid during the call of use.
+func (s *Session) Query(
+	ctx context.Context, request string, t *meta.Topic, partitions []int32, q search.Query, deadline time.Time,
+	use func(*search.Result),
+) error {
+	return s.Read(ctx, request, toPull(q.Name), func() (int, error) {
+		found, release := s.g.o.RocketMQ.Search.Search(ctx, t, partitions, q, deadline)
+		defer release()
+		use(&found)
+		return found.Size(), nil
+	})
+}
+
+// View returns the message at a position in a topic that can hold it, or reader.ErrNoMessage.
+func (s *Session) View(
+	ctx context.Context, request string, t *meta.Topic, p wire.Position, host netip.AddrPort,
+) (m wire.Message, err error) {
+	err = s.Read(ctx, request, toPull(topology.Name(t)), func() (int, error) {
+		if m, err = s.g.messageAt(ctx, t, p, host); err != nil {
+			return 0, err
+		}
+		return len(m.Body) + len(m.Properties) + recordOverhead, nil
+	})
+	return m, err
+}
+
+// ViewToCopy is View for a send-back (rule R11). The client does not receive the message, so only the write of the copy
+// counts against a quota.
+func (s *Session) ViewToCopy(
+	ctx context.Context, request string, source *meta.Topic, p wire.Position, host netip.AddrPort,
+) (wire.Message, error) {
+	if err := s.permit(ctx, request, toPull(topology.Name(source))); err != nil {
+		return wire.Message{}, err
+	}
+	return s.g.messageAt(ctx, source, p, host)
+}
+
+func (g *Gateway) messageAt(
+	ctx context.Context, t *meta.Topic, p wire.Position, host netip.AddrPort,
+) (wire.Message, error) {
+	// A position has only the lowest bits of its offset.
+	log, err := g.o.RocketMQ.Reader.Range(ctx, meta.PartitionKey{Topic: t.ID, Partition: p.Partition()})
+	if err != nil {
+		return wire.Message{}, err
+	}
+	offset := p.Offset(log.End)
+	if offset < log.Start {
+		return wire.Message{}, reader.ErrNoMessage
+	}
+
+	release, err := g.ReservePull(ctx)
+	if err != nil {
+		return wire.Message{}, err
+	}
+	defer release()
+	return g.o.RocketMQ.Reader.Message(ctx, t, p.Partition(), offset, host)
+}
+
+// pullReservation limits how long a read keeps memory reserved, so that a slow leader does not stop all consumers.
+const pullReservation = 500 * time.Millisecond
+
+// ErrDeliveriesFull is the error of ReservePull.
+var ErrDeliveriesFull = errors.New("the broker's memory is full of messages that clients have not read")
+
+// ReservePull waits for the memory of one read of a log.
+func (g *Gateway) ReservePull(ctx context.Context) (release func(), err error) {
+	pool := &g.o.Memory.Deliveries
+	if pool.Acquire(ctx, memory.ReadEstimate) != nil {
+		return nil, ErrDeliveriesFull
+	}
+	once := sync.OnceFunc(func() { pool.Release(memory.ReadEstimate) })
+	timer := time.AfterFunc(pullReservation, once)
+	return func() { timer.Stop(); once() }, nil
+}

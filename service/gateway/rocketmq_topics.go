@@ -1,0 +1,192 @@
+package gateway
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
+	"github.com/balsa-broker/balsa/service/auth"
+	"github.com/balsa-broker/balsa/service/queue/options"
+	"github.com/balsa-broker/balsa/service/queue/refusal"
+	"github.com/balsa-broker/balsa/service/queue/router"
+	"github.com/balsa-broker/balsa/service/queue/topology"
+)
+
+// This file has the topics and queues that RocketMQ clients create, change and delete, by request or implicitly.
+
+// CreateRocketMQTopic creates a topic that accepts the largest messages of RocketMQ clients, unless it exists.
+func (s *Session) CreateRocketMQTopic(ctx context.Context, request, name string, partitions int32) error {
+	return s.apply(ctx, rocketMQChange(request, kmsg.ACLOperationCreate, name, int(partitions)), func() error {
+		if err := s.g.ensureRocketMQTopic(ctx, name, partitions); err != nil {
+			return err
+		}
+		s.g.o.Guard.Changed(s.client.Identity, request, "created topic "+name)
+		return nil
+	})
+}
+
+func rocketMQChange(request string, op kmsg.ACLOperation, name string, partitions int) *change {
+	return &change{request: request, rights: []auth.Right{auth.OnRocketMQTopic(op, name)}, partitions: partitions}
+}
+
+// GrowRocketMQTopic adds partitions to the topic t, which the client knows by the given name.
+func (s *Session) GrowRocketMQTopic(ctx context.Context, request, name string, t *meta.Topic, total int32) error {
+	node := s.g.o.RocketMQ.Queues.Node
+	x := rocketMQChange(request, kmsg.ACLOperationAlter, name, int(total)-len(t.Partitions))
+	return s.apply(ctx, x, func() error {
+		if err := node.Admin.CreatePartitions(ctx, t.Name, total, nil, false); err != nil {
+			return err
+		}
+		s.g.o.Guard.Changed(s.client.Identity, request, fmt.Sprintf("grew topic %s to %d partitions", name, total))
+		return node.Lease.Everywhere(ctx) // The client repeats the request on the next broker.
+	})
+}
+
+// DeleteRocketMQTopic deletes a topic, stream or queue with its delayed messages. A missing topic is no error.
+func (s *Session) DeleteRocketMQTopic(ctx context.Context, request, name string) error {
+	// A deletion that is refused does not count against the quota.
+	x := rocketMQChange(request, kmsg.ACLOperationDelete, name, 0)
+	t := s.g.rocketMQTopic(name)
+	if err := s.permit(ctx, request, x.rights...); err != nil || t == nil {
+		return err
+	}
+	if !s.g.o.Config().DeleteTopics() {
+		return refusal.Errorf(refusal.Forbidden, "topics cannot be deleted, because delete.topic.enable is false")
+	}
+	if err := t.CheckDeletion(); err != nil {
+		return refusal.Wrap(refusal.Forbidden, err)
+	}
+	x.partitions = len(t.Partitions)
+
+	doomed := []*meta.Topic{t}
+	delayed := s.g.rocketMQTopic(options.DerivedName(options.DelayPrefix, name))
+	if delayed != nil && delayed.Queue.Forwards() && delayed.Queue.Arguments[meta.ForwardKey] == name {
+		doomed = []*meta.Topic{delayed, t}
+	}
+
+	return s.apply(ctx, x, func() error {
+		for _, t := range doomed {
+			if err := topology.CheckOwner(t, s.client.Owner); err != nil {
+				return err
+			}
+			if _, err := s.g.o.RocketMQ.Queues.DeleteTopic(ctx, t, false, false); err != nil {
+				return err
+			}
+			s.g.o.Guard.Changed(s.client.Identity, request, "deleted topic "+topology.Name(t))
+		}
+		return nil
+	})
+}
+
+// Recall is CancelDelayed for a producer, which proves with the ID that the message is its own.
+func (s *Session) Recall(ctx context.Context, request, name string, offset int64, id string) (n int64, err error) {
+	err = s.apply(ctx, rocketMQChange(request, kmsg.ACLOperationWrite, name, 0), func() error {
+		n, err = s.g.o.Queues.CancelDelayed(ctx, meta.DefaultVHost, name, 0, offset, id)
+		return err
+	})
+	return n, err
+}
+
+// EnsureRetryTopic creates the retry topic of a consumer group if necessary.
+func (s *Session) EnsureRetryTopic(ctx context.Context, request, group string) error {
+	name := wire.RetryPrefix + group
+	if err := s.checkNotDenied(request, toSend(name)); err != nil {
+		return err
+	}
+	if err := s.chargeIfMissing(ctx, name, 1); err != nil {
+		return err
+	}
+	return s.g.ensureRocketMQTopic(ctx, name, 1)
+}
+
+// EnsureDeadLetterQueue declares the dead-letter queue of a consumer group if necessary.
+func (s *Session) EnsureDeadLetterQueue(ctx context.Context, request, group string) error {
+	name := options.DerivedName(wire.DLQPrefix, group)
+	if err := s.authorizeDeadLetters(request, group); err != nil {
+		return err
+	}
+	if err := s.chargeIfMissing(ctx, name, 1); err != nil {
+		return err
+	}
+
+	// Package auth tells the dead letters of a group from those of a queue by the group's retry topic.
+	if retries := wire.RetryPrefix + group; len(retries) <= wire.MaxTopic {
+		if err := s.g.ensureRocketMQTopic(ctx, retries, 1); err != nil {
+			return err
+		}
+	}
+	return s.g.ensureRocketMQTopic(ctx, name, 1)
+}
+
+func (s *Session) authorizeDeadLetters(request, group string) error {
+	if err := s.checkNotDenied(request, auth.OnRocketMQDeadLetters(group)); err != nil {
+		return err
+	}
+
+	// A queue with the group's name has the same dead-letter queue, which the permission for the group does not cover.
+	if other := s.g.rocketMQTopic(group); other != nil && other.HasLedger() {
+		return s.Authorize(request, toSend(options.DerivedName(wire.DLQPrefix, group)))
+	}
+	return nil
+}
+
+// checkNotDenied authorizes a write to the retry topic or the dead-letter queue of a group. The client may read the
+// group, so only a deny rule can refuse the write.
+func (s *Session) checkNotDenied(request string, write auth.Right) error {
+	if s.Authorize(request, write) != nil {
+		return refusal.Errorf(refusal.Denied, "a rule denies the user write on topic %q, or on one that it leads to",
+			write.Name)
+	}
+	return nil
+}
+
+// delayQueue returns the %DELAY% queue of a topic or stream, and declares it if necessary.
+func (s *Session) delayQueue(ctx context.Context, t *meta.Topic) (*meta.Topic, error) {
+	if err := s.chargeIfMissing(ctx, options.DerivedName(options.DelayPrefix, topology.Name(t)), 1); err != nil {
+		return nil, err
+	}
+	waits := []router.Target{{Topic: t}}
+	err := s.g.o.RocketMQ.Queues.RedirectDelayed(meta.DefaultVHost, waits)
+	return waits[0].Topic, err
+}
+
+// chargeIfMissing counts a topic or queue that a write is about to create against the client's quota.
+func (s *Session) chargeIfMissing(ctx context.Context, name string, partitions int) error {
+	if s.g.rocketMQTopic(name) != nil {
+		return nil
+	}
+	return s.awaitChangeQuota(ctx, partitions)
+}
+
+// ensureRocketMQTopic creates a topic unless it exists. Concurrent calls share one creation, which continues if ctx
+// ends.
+func (g *Gateway) ensureRocketMQTopic(ctx context.Context, name string, partitions int32) error {
+	if g.rocketMQTopic(name) != nil {
+		return nil
+	}
+
+	queues := g.o.RocketMQ.Queues
+	created := g.o.RocketMQ.creating.DoChan(name, func() (any, error) {
+		if strings.HasPrefix(name, wire.DLQPrefix) {
+			return queues.Ensure(meta.DefaultVHost, name, nil)
+		}
+		ctx, cancel := context.WithTimeout(queues.Ctx, rocketMQTime)
+		defer cancel()
+		return nil, topology.EnsureTopic(ctx, queues.Node, name, partitions)
+	})
+
+	select {
+	case <-ctx.Done():
+		return ctx.Err()
+	case result := <-created:
+		if g.rocketMQTopic(name) != nil {
+			return nil
+		}
+		return cmp.Or(result.Err, noRocketMQTopic(name)) // It may have been deleted at once.
+	}
+}
