@@ -21,31 +21,33 @@ import (
 func TestClusterDrain(t *testing.T) {
 	var asked []string
 	left, leaving := 0, false
-	s := httptest.NewServer(admin.New(admin.Options{Broker: func(_ context.Context, node int32, do api.BrokerAction) (any, error) {
-		asked = append(asked, fmt.Sprint(node, " ", do))
-		b := &api.BrokerState{Broker: node, Alive: true, Replicas: 7, State: api.StateDraining, Leads: left}
-		leaving = do == api.Decommission || do == api.Inspect && leaving
-		switch {
-		case node == 9:
-			return nil, errors.New("broker 9 is not registered")
-		case do == api.Decommission:
-			b.State, b.Voter, b.Moving = api.StateDecommissioning, true, 2
-		case do == api.CancelDecommission || do == api.Undrain:
-			b.State = api.StateActive
-		case node == 7:
-			b.State = api.StateActive // another operator has ended it
-		case left == 0 && leaving:
-			b.State = api.StateDecommissioned
-		case left == 0:
-			b.State, b.Safety = api.StateDrained, &api.BrokerSafety{CanStop: true}
-		default:
-			b.Waiting, b.Waits = 1, []meta.Waiting{{Topic: "t", Partition: 3, Reason: "nobody is in sync"}}
-		}
-		if node != 8 {
-			left--
-		}
-		return b, nil
-	}}).Handler())
+	s := httptest.NewServer(openAdmin(admin.Options{
+		Broker: func(_ context.Context, node int32, do api.BrokerAction) (any, error) {
+			asked = append(asked, fmt.Sprint(node, " ", do))
+			b := &api.BrokerState{Broker: node, Alive: true, Replicas: 7, State: api.StateDraining, Leads: left}
+			leaving = do == api.Decommission || do == api.Inspect && leaving
+			switch {
+			case node == 9:
+				return nil, errors.New("broker 9 is not registered")
+			case do == api.Decommission:
+				b.State, b.Voter, b.Moving = api.StateDecommissioning, true, 2
+			case do == api.CancelDecommission || do == api.Undrain:
+				b.State = api.StateActive
+			case node == 7:
+				b.State = api.StateActive // another operator has ended it
+			case left == 0 && leaving:
+				b.State = api.StateDecommissioned
+			case left == 0:
+				b.State, b.Safety = api.StateDrained, &api.BrokerSafety{CanStop: true}
+			default:
+				b.Waiting, b.Waits = 1, []meta.Waiting{{Topic: "t", Partition: 3, Reason: "nobody is in sync"}}
+			}
+			if node != 8 {
+				left--
+			}
+			return b, nil
+		},
+	}).Handler())
 	defer s.Close()
 	for _, c := range []struct {
 		line           string

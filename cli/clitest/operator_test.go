@@ -1,6 +1,7 @@
 package clitest
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/server/admin"
+	"github.com/balsa-broker/balsa/service/auth"
 )
 
 // Operators need one address: the commands work through the Kafka port of a broker without an HTTP server.
@@ -69,7 +71,15 @@ func TestStatusOfBrokerWithoutController(t *testing.T) {
 
 // The error of balsa health says "not ready" only once.
 func TestHealthSaysWhyOnce(t *testing.T) {
-	s := httptest.NewServer(admin.New(admin.Options{Ready: func() error { return errors.New("no controller is known") }}).Handler())
+	s := httptest.NewServer(openAdmin(admin.Options{
+		Ready: func() error { return errors.New("no controller is known") },
+	}).Handler())
 	defer s.Close()
 	commands{t, ""}.fails("health --http "+strings.TrimPrefix(s.URL, "http://"), base.ExitUnhealthy, "balsa: not ready: no controller is known")
+}
+
+// openAdmin is like admin.New, with a guard that allows everything unless the options have one.
+func openAdmin(o admin.Options) *admin.Server {
+	o.Guard = cmp.Or(o.Guard, auth.Open())
+	return admin.New(o)
 }

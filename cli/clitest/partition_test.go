@@ -20,19 +20,21 @@ import (
 // code and one line.
 func TestPartitionRebuild(t *testing.T) {
 	asked := ""
-	s := httptest.NewServer(admin.New(admin.Options{Rebuild: func(_ context.Context, topic string, part, node int32, do bool) (any, error) {
-		asked = fmt.Sprint(topic, " ", part, " ", node, " ", do)
-		b := &api.Rebuild{Topic: topic, Partition: part, Node: node, Replica: 7, Others: []int32{3, 1}, HandsOver: !do}
-		switch {
-		case part == 9:
-			return nil, errors.New("unknown topic or partition")
-		case part == 8:
-			b.Refused = "no majority"
-		case do:
-			b.Successor = 12
-		}
-		return b, nil
-	}}).Handler())
+	s := httptest.NewServer(openAdmin(admin.Options{
+		Rebuild: func(_ context.Context, topic string, part, node int32, do bool) (any, error) {
+			asked = fmt.Sprint(topic, " ", part, " ", node, " ", do)
+			b := &api.Rebuild{Topic: topic, Partition: part, Node: node, Replica: 7, Others: []int32{3, 1}, HandsOver: !do}
+			switch {
+			case part == 9:
+				return nil, errors.New("unknown topic or partition")
+			case part == 8:
+				b.Refused = "no majority"
+			case do:
+				b.Successor = 12
+			}
+			return b, nil
+		},
+	}).Handler())
 	defer s.Close()
 	for _, c := range []struct {
 		line           string
@@ -61,10 +63,12 @@ func TestPartitionRebuild(t *testing.T) {
 // A topic name such as "." would change the URL path to that of all partitions, and discard their data.
 func TestPartitionRecoverNamesATopic(t *testing.T) {
 	var asked []string
-	s := httptest.NewServer(admin.New(admin.Options{Recovery: func(_ context.Context, topic string, part, _ int32, accept bool) (any, error) {
-		asked = append(asked, fmt.Sprintf("%q %d %v", topic, part, accept))
-		return nil, nil
-	}}).Handler())
+	s := httptest.NewServer(openAdmin(admin.Options{
+		Recovery: func(_ context.Context, topic string, part, _ int32, accept bool) (any, error) {
+			asked = append(asked, fmt.Sprintf("%q %d %v", topic, part, accept))
+			return nil, nil
+		},
+	}).Handler())
 	defer s.Close()
 	c := commands{t, ""}
 	flags := " --http " + strings.TrimPrefix(s.URL, "http://")
@@ -84,7 +88,9 @@ func TestPartitionRecoverCountsWhatItRefuses(t *testing.T) {
 		"balsa: 1 partition cannot be recovered now\n":       {{Topic: "orders", Refused: no}},
 		"balsa: 2 of 3 partitions cannot be recovered now\n": {{Topic: "orders", Refused: no}, {Topic: "a", Refused: no}, {Topic: "b", Loss: loss}},
 	} {
-		s := httptest.NewServer(admin.New(admin.Options{Recovery: func(context.Context, string, int32, int32, bool) (any, error) { return plans, nil }}).Handler())
+		s := httptest.NewServer(openAdmin(admin.Options{
+			Recovery: func(context.Context, string, int32, int32, bool) (any, error) { return plans, nil },
+		}).Handler())
 		commands{t, ""}.fails("partition recover --all --http "+strings.TrimPrefix(s.URL, "http://"), base.ExitFailed, want)
 		s.Close()
 	}

@@ -67,7 +67,7 @@ var routePermissions = map[string]kmsg.ACLOperation{
 // authorizingMux is an http.ServeMux that checks routePermissions.
 type authorizingMux struct {
 	mux      *http.ServeMux
-	guard    *auth.Guard // nil disables the check
+	guard    *auth.Guard
 	patterns []string
 }
 
@@ -76,7 +76,7 @@ func (m *authorizingMux) HandleFunc(pattern string, h http.HandlerFunc) { m.Hand
 func (m *authorizingMux) Handle(pattern string, h http.Handler) {
 	m.patterns = append(m.patterns, pattern)
 	op, known := routePermissions[pattern]
-	if m.guard == nil || known && op == 0 {
+	if known && op == 0 {
 		m.mux.Handle(pattern, h)
 		return
 	}

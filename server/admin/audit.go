@@ -10,9 +10,7 @@ import (
 
 // audit logs a change that a request has made.
 func (s *Server) audit(r *http.Request, what string) {
-	if s.o.Guard != nil {
-		s.o.Guard.Changed(auth.IdentityOfRequest(r), r.Pattern, what)
-	}
+	s.o.Guard.Changed(auth.IdentityOfRequest(r), r.Pattern, what)
 }
 
 // auditURL logs a change whose URL says everything about it, unless it was rejected.

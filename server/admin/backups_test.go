@@ -64,7 +64,7 @@ func TestRestoresAreAudited(t *testing.T) {
 // A change needs its header. A restore also needs a body that is understood completely.
 func TestBackupRoutesRefuseUnclearRequests(t *testing.T) {
 	backups := &recordedBackups{}
-	s := New(Options{Backups: func() Backups { return backups }})
+	s := open(Options{Backups: func() Backups { return backups }})
 	for _, c := range []struct {
 		method, path, header, body string
 		status                     int

@@ -14,7 +14,7 @@ import (
 // A GET changes nothing, and neither does a request without the confirmation header.
 func TestBroker(t *testing.T) {
 	asked := ""
-	s := New(Options{Broker: func(_ context.Context, node int32, do api.BrokerAction) (any, error) {
+	s := open(Options{Broker: func(_ context.Context, node int32, do api.BrokerAction) (any, error) {
 		asked = fmt.Sprint(node, " ", do)
 		if node == 9 {
 			return nil, errors.New("broker 9 is not registered")

@@ -35,7 +35,7 @@ func (v kafkaView) Offsets(_ context.Context, parts []meta.PartitionKey) map[met
 
 func scrapeKafka(t *testing.T, v kafkaView, groups []group.Committed, query string) (int, []string) {
 	t.Helper()
-	s := New(Options{Kafka: func() (KafkaNode, Committed, bool) {
+	s := open(Options{Kafka: func() (KafkaNode, Committed, bool) {
 		return v, func(wanted func(string) bool) []group.Committed {
 			return slices.DeleteFunc(slices.Clone(groups), func(g group.Committed) bool { return !wanted(g.Group) })
 		}, true
@@ -131,7 +131,7 @@ func TestKafkaMetricsLimits(t *testing.T) {
 	if code, _ := scrapeKafka(t, v, many, "?group=g1"); code != 200 {
 		t.Errorf("filtered: %d", code)
 	}
-	s := New(Options{Kafka: func() (KafkaNode, Committed, bool) { return nil, nil, false }})
+	s := open(Options{Kafka: func() (KafkaNode, Committed, bool) { return nil, nil, false }})
 	w := httptest.NewRecorder()
 	s.Handler().ServeHTTP(w, httptest.NewRequest("GET", "/metrics/kafka", nil))
 	if w.Code != 503 {

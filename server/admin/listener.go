@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net"
@@ -17,7 +18,7 @@ func (s *Server) Serve(socket net.Listener) error {
 func (s *Server) serve(socket net.Listener, front listener.HTTP) error {
 	l := s.o.Listener
 	if l == nil {
-		l = listener.New(listener.Options{Guard: s.o.Security.Guard})
+		l = listener.New(listener.Options{Guard: cmp.Or(s.o.Security.Guard, s.o.Guard)})
 	}
 	front.TLS = s.o.Security.TLS
 	err := l.RunHTTP(socket, front)

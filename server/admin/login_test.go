@@ -63,7 +63,7 @@ func newSecuredPort(t *testing.T, set map[string]string) *securedPort {
 	}
 	p.guard = auth.New(auth.Options{Config: func() *config.Broker { return c }, Image: func() *meta.Image { return img }})
 	encrypted, login := c.HTTPSecurity()
-	s := New(Options{
+	s := open(Options{
 		InSync:   func(context.Context) error { return nil },
 		Status:   func(StatusQuery) any { return map[string]int{"controller": 2} },
 		Security: Security{Guard: p.guard, TLS: encrypted, Login: login},
@@ -247,7 +247,9 @@ func TestIdentity(t *testing.T) {
 	p := newSecuredPort(t, map[string]string{"balsa.http.security": "login"})
 	security := Security{Guard: p.guard, TLS: true, Login: true}
 	var got auth.Identity
-	h := security.authenticate(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { got = auth.IdentityOf(r.Context()) }), New(Options{}).o.Logger)
+	h := security.authenticate(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		got = auth.IdentityOf(r.Context())
+	}), open(Options{}).o.Logger)
 	r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "/v1/cluster", nil)
 	if err != nil {
 		t.Fatal(err)

@@ -33,7 +33,7 @@ func get(s *Server, path, accept string) *httptest.ResponseRecorder {
 
 // Every page is served, and every link and anchor in it resolves to a page of the manual or points to another site.
 func TestManual(t *testing.T) {
-	s := New(Options{Version: "v1"})
+	s := open(Options{Version: "v1"})
 	pages := map[string]string{manualRoot: ""} // path -> HTML
 	err := fs.WalkDir(docs.Pages, ".", func(file string, d fs.DirEntry, err error) error {
 		if err == nil && !d.IsDir() {
@@ -152,7 +152,7 @@ func TestRunbooksOfAlerts(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	page := get(New(Options{}), manualRoot+"/alerts", "text/html").Body.String()
+	page := get(open(Options{}), manualRoot+"/alerts", "text/html").Body.String()
 	links := regexp.MustCompile(`runbook_url: .*/docs/alerts#(\w+)`).FindAllStringSubmatch(string(rules), -1)
 	if n := strings.Count(string(rules), "- alert: "); len(links) != n {
 		t.Errorf("%d alerts, %d links to the manual", n, len(links))

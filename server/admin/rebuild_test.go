@@ -15,7 +15,7 @@ import (
 // GET plans a rebuild. POST executes it, but only with the confirmation header.
 func TestRebuild(t *testing.T) {
 	asked := ""
-	s := New(Options{Rebuild: func(_ context.Context, topic string, part, node int32, do bool) (any, error) {
+	s := open(Options{Rebuild: func(_ context.Context, topic string, part, node int32, do bool) (any, error) {
 		asked = fmt.Sprint(topic, " ", part, " ", node, " ", do)
 		if topic == "none" {
 			return nil, errors.New("unknown topic")

@@ -15,7 +15,7 @@ import (
 // GET plans a recovery. POST executes it, but only with the confirmation header.
 func TestRecovery(t *testing.T) {
 	asked := ""
-	s := New(Options{Recovery: func(_ context.Context, topic string, part, node int32, accept bool) (any, error) {
+	s := open(Options{Recovery: func(_ context.Context, topic string, part, node int32, accept bool) (any, error) {
 		asked = fmt.Sprint(topic, " ", part, " ", node, " ", accept)
 		if topic == "none" {
 			return nil, errors.New("unknown topic")

@@ -22,11 +22,10 @@ type RocketMQ interface {
 // rocketMQGroups lists the groups that the client may describe, as Kafka's ListGroups does.
 func (s *Server) rocketMQGroups(w http.ResponseWriter, r *http.Request) {
 	groups := s.o.RocketMQ.Groups(r.Context())
-	if g, id := s.o.Guard, auth.IdentityOfRequest(r); g != nil {
-		groups = slices.DeleteFunc(groups, func(group api.RocketMQGroup) bool {
-			return !g.Allows(id, kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeGroup, group.Group)
-		})
-	}
+	g, id := s.o.Guard, auth.IdentityOfRequest(r)
+	groups = slices.DeleteFunc(groups, func(group api.RocketMQGroup) bool {
+		return !g.Allows(id, kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeGroup, group.Group)
+	})
 	writeCompact(w, groups)
 }
 

@@ -95,7 +95,7 @@ type Options struct {
 	Management func() http.Handler
 	// Schemas returns the handler of the schema registry, or nil while the broker is starting.
 	Schemas func() http.Handler
-	// Guard checks permissions and provides /v1/access. If it is nil, every request is allowed.
+	// Guard checks permissions and provides /v1/access. It is required.
 	Guard *auth.Guard
 	// Pprof serves Go's profiles under /debug/pprof/.
 	Pprof bool
@@ -123,6 +123,9 @@ type Server struct {
 
 // New returns a server that does not listen yet.
 func New(o Options) *Server {
+	if o.Guard == nil {
+		panic("admin: Options.Guard is missing") // A default would allow every request.
+	}
 	if o.Logger == nil {
 		o.Logger = slog.Default()
 	}
@@ -223,9 +226,7 @@ func (s *Server) routes() http.Handler {
 	if s.o.MirrorChecks != nil {
 		s.mirrorCheckRoutes(mux)
 	}
-	if s.o.Guard != nil {
-		mux.HandleFunc("GET /v1/access", s.access)
-	}
+	mux.HandleFunc("GET /v1/access", s.access)
 	if s.o.Log != nil {
 		mux.HandleFunc("GET /v1/log", s.log)
 	}

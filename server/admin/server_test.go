@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -13,6 +14,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/goleak"
+
+	"github.com/balsa-broker/balsa/service/auth"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -24,7 +27,7 @@ func TestPaths(t *testing.T) {
 	g.Set(7)
 	var notReady atomic.Value
 	notReady.Store("no controller")
-	full := New(Options{
+	full := open(Options{
 		Ready: func() error {
 			if s := notReady.Load().(string); s != "" {
 				return errors.New(s)
@@ -36,7 +39,7 @@ func TestPaths(t *testing.T) {
 		Config:   func() any { return make(chan int) }, // cannot be encoded
 		Pprof:    true,
 	})
-	bare := New(Options{})
+	bare := open(Options{})
 	for _, c := range []struct {
 		s            *Server
 		method, path string
@@ -79,7 +82,7 @@ func TestPaths(t *testing.T) {
 
 func TestStatusLimit(t *testing.T) {
 	entered, leave := make(chan struct{}), make(chan struct{})
-	s := New(Options{Status: func(StatusQuery) any { entered <- struct{}{}; <-leave; return 1 }})
+	s := open(Options{Status: func(StatusQuery) any { entered <- struct{}{}; <-leave; return 1 }})
 	done := make(chan int, maxStatusRequests)
 	for range maxStatusRequests {
 		go func() {
@@ -107,7 +110,7 @@ func TestServeAndShutdown(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := New(Options{})
+	s := open(Options{})
 	served := make(chan error, 1)
 	go func() { served <- s.Serve(l) }()
 	resp, err := http.Get("http://" + l.Addr().String() + "/healthz")
@@ -130,7 +133,7 @@ func TestServeAndShutdown(t *testing.T) {
 
 func TestDefaultExchangeMayHaveItsEmptyName(t *testing.T) {
 	echo := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { w.Write([]byte(r.URL.EscapedPath())) })
-	s := New(Options{Management: func() http.Handler { return echo }})
+	s := open(Options{Management: func() http.Handler { return echo }})
 	for _, path := range []string{
 		"/api/exchanges/%2F//publish", "/api/exchanges/a%2Fb//bindings/source", "/api/bindings/%2F/e//q/a%2F%2Fb",
 		"/api/exchanges/%2F/",
@@ -141,4 +144,10 @@ func TestDefaultExchangeMayHaveItsEmptyName(t *testing.T) {
 			t.Errorf("%s: %d %s", path, w.Code, w.Body)
 		}
 	}
+}
+
+// open is like New, with a guard that allows everything unless the options have one.
+func open(o Options) *Server {
+	o.Guard = cmp.Or(o.Guard, auth.Open())
+	return New(o)
 }

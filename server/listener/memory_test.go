@@ -44,7 +44,7 @@ func TestInputThatWaitsForTheBrokerIsEvictedOnlyWhenStuck(t *testing.T) {
 
 func TestClientThatDoesNotReadIsClosedOnlyForOtherConsumers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := New(Options{})
+		s := New(Options{Guard: auth.Open()})
 		pool := &s.Memory().Deliveries
 		pool.SetCeiling(mib)
 		nc, _ := net.Pipe()
@@ -62,7 +62,7 @@ func TestClientThatDoesNotReadIsClosedOnlyForOtherConsumers(t *testing.T) {
 }
 
 func TestConnectionsFitTheMemoryLimit(t *testing.T) {
-	s := New(Options{Memory: memory.NewBudget(32 * mib)})
+	s := New(Options{Guard: auth.Open(), Memory: memory.NewBudget(32 * mib)})
 	for s.clients.add("", &s.o) == "" {
 	}
 	if n := s.Connections(); n != s.Memory().Connections() {

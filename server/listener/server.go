@@ -23,7 +23,7 @@ import (
 // mode of its socket decides who may connect. The colon keeps the name from colliding with a configured listener.
 const Local = ":local"
 
-// Options of a Server. The zero value applies the default limits, without quotas, encryption or authentication.
+// Options of a Server. Guard is required. The other zero values apply the default limits, without quotas.
 type Options struct {
 	Config func() *config.Broker // the configuration in force
 	Image  func() *meta.Image    // the newest metadata, which holds the quotas
@@ -59,7 +59,7 @@ func New(o Options) *Server {
 		o.Image = func() *meta.Image { return empty }
 	}
 	if o.Guard == nil {
-		o.Guard = auth.Open()
+		panic("listener: Options.Guard is missing") // A default would turn TLS and authentication off.
 	}
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)

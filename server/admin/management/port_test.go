@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/server/listener"
+	"github.com/balsa-broker/balsa/service/auth"
 )
 
 // More writes arrive than the HTTP port and the API handle at once. Those that wait for the API must not keep the port's handler slots, which
@@ -39,7 +40,8 @@ func TestParallelWritesDoNotBlockTheHTTPPort(t *testing.T) {
 	defer serving.Wait()
 	defer server.Close()
 	serving.Go(func() {
-		_ = listener.New(listener.Options{}).RunHTTP(socket, listener.HTTP{Server: server, Probe: func(*http.Request) bool { return false }})
+		ports := listener.New(listener.Options{Guard: auth.Open()})
+		_ = ports.RunHTTP(socket, listener.HTTP{Server: server, Probe: func(*http.Request) bool { return false }})
 	})
 
 	client := &http.Client{Transport: &http.Transport{}, Timeout: 30 * time.Second}
