@@ -55,7 +55,8 @@ func handleCreateTopics(s *Server, r *requestContext, req *kmsg.CreateTopicsRequ
 			if err == nil {
 				err = checkShadowing(s.image(), &spec)
 			}
-			if err == nil && !req.ValidateOnly && !quota.Take(int(requestedPartitions(t, s.config()))) {
+			creates := !req.ValidateOnly && s.image().Topic(name) == nil // As in Kafka, a repetition is free.
+			if err == nil && creates && !quota.Take(int(requestedPartitions(t, s.config()))) {
 				err = mutationRefused()
 			}
 		}

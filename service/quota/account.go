@@ -15,50 +15,80 @@ type Account struct {
 	client Client
 
 	exempt atomic.Pointer[meta.Quotas] // the version of the quotas that has none for the client
-	clear  atomic.Bool                 // the last charge has asked for no pause
-	until  atomic.Pointer[time.Time]   // when the last pause ends
+	pause  atomic.Pointer[pause]       // the result of the last charge, or nil before the first
 }
+
+// pause is a time for which a client must wait. It applies only while its quota has the same limit.
+type pause struct {
+	until time.Time
+	limit float64
+}
+
+var noPause = &pause{}
 
 // Account returns a new account for the quota with the given name.
 func (q *Quotas) Account(name string, client Client) *Account {
 	return &Account{quotas: q, name: name, client: client}
 }
 
-func (a *Account) applies() bool {
+// limit returns the client's quota, or false if it has none.
+func (a *Account) limit() (limit float64, key meterKey, ok bool) {
 	set := a.quotas.image().ClientQuotas
 	if set == nil || set == a.exempt.Load() || a.client.Principal == "" { // The broker itself has no principal.
-		return false
+		return 0, key, false
 	}
-	_, _, applies := a.quotas.limit(a.name, quotaUser(a.client.Principal), a.client.ID)
-	if !applies {
+	limit, key, ok = a.quotas.limit(a.name, quotaUser(a.client.Principal), a.client.ID)
+	if !ok {
 		a.exempt.Store(set)
 	}
-	return applies
+	return limit, key, ok
 }
 
 // Charge counts bytes, and returns how long the client must now pause.
 func (a *Account) Charge(bytes int) time.Duration {
-	if !a.applies() {
+	limit, key, ok := a.limit()
+	if !ok {
 		return 0
 	}
 
-	pause := a.quotas.Record(a.name, a.client, float64(bytes))
-	if pause > 0 {
-		a.until.Store(new(a.quotas.now().Add(pause)))
+	num, size := a.quotas.config().QuotaWindows()
+	now := a.quotas.now()
+	m := a.quotas.meter(key, now, num, size)
+	wait := m.record(now, float64(bytes), limit, num, size)
+
+	// The meter forgets bytes after a few seconds, so a new account also takes over what is left of a longer pause.
+	var left time.Duration
+	if longest := m.pause.Load(); longest != nil && longest.limit == limit {
+		left = longest.until.Sub(now)
 	}
-	a.clear.Store(pause == 0)
-	return pause
+	if a.pause.Load() == nil {
+		wait = max(wait, left)
+	}
+
+	next := noPause
+	if wait > 0 {
+		next = &pause{until: now.Add(wait), limit: limit}
+	}
+	if bytes > 0 && wait > max(left, 0) {
+		m.pause.Store(next)
+	}
+	a.pause.Store(next)
+	return wait
 }
 
 // Pause returns what is left of the client's pause. A new account begins with the pause that other connections have
 // caused, so that a client gains nothing by reconnecting.
 func (a *Account) Pause() time.Duration {
-	if a.clear.Load() || !a.applies() {
+	last := a.pause.Load()
+	if last == noPause {
 		return 0
 	}
-	until := a.until.Load()
-	if until == nil {
+
+	switch limit, _, ok := a.limit(); {
+	case !ok:
+		return 0
+	case last == nil || last.limit != limit:
 		return a.Charge(0)
 	}
-	return max(until.Sub(a.quotas.now()), 0)
+	return max(last.until.Sub(a.quotas.now()), 0)
 }

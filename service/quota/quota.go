@@ -6,6 +6,7 @@ import (
 	"math"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
@@ -228,6 +229,8 @@ func (q *Quotas) Len() int {
 // meter measures a rate as Kafka does, over a fixed number of time windows (samples), of which the newest is still
 // open. For controller_mutation_rate it is a token bucket instead.
 type meter struct {
+	pause atomic.Pointer[pause] // the pause of an Account that ends last, or nil
+
 	mu      sync.Mutex
 	samples []sample // oldest first
 
