@@ -8,6 +8,8 @@ import (
 	"testing"
 )
 
+const module = "github.com/balsa-broker/balsa"
+
 // chain orders the top-level directories. A package may import only what stands to the right of it. Directories
 // that share a position do not import each other. "." is the package in the directory itself, here main.
 const chain = "integration examples deploy > . > cli balsatest > server > service > cluster > partition > segment > " +
@@ -51,7 +53,6 @@ var forClients = []string{"cluster/api", "cluster/meta", "cluster/plan", "config
 var storeAMQP = []string{"service/queue/message", "service/queue/deadletter", "service/queue/queuetest"}
 
 func TestLayers(t *testing.T) {
-	const module = "github.com/balsa-broker/balsa"
 	const format = `{{.ImportPath}} {{join .Imports " "}};{{join .TestImports " "}} {{join .XTestImports " "}}`
 	out, err := exec.CommandContext(t.Context(), "go", "list", "-f", format, "./...").Output()
 	if err != nil {
@@ -79,6 +80,8 @@ func TestLayers(t *testing.T) {
 func mayImport(from, to string) bool {
 	switch {
 	case within(from, "cluster/api", "cluster/operations") && !within(to, forClients...):
+		return false
+	case isFrontEnd(from) && within(to, engineParts...):
 		return false
 	case within(from, "service/queue") && to == "protocol/amqp":
 		return within(from, storeAMQP...)
@@ -122,6 +125,7 @@ func TestLayersRefuse(t *testing.T) {
 		{"service/schema", "server/listener"},
 		{"server/kafka", "server/admin"},
 		{"server/admin/management", "server/kafka"},
+		{"server/kafka", "service/queue/producer"},
 		{"cli/topic", "cli/queue"},
 		{"cluster/operations", "cluster"},
 		{"cluster/api", "partition"},
