@@ -18,7 +18,7 @@ var callTrees = map[string][]string{
 	"partition/doc.go": {
 		"partition", "segment", "cluster/transport", "service/queue/leader", "service/gateway", "server/kafka",
 	},
-	"service/queue/doc.go": {"service/queue/*"},
+	"service/queue/doc.go": {"service/queue/*", "service/gateway"},
 }
 
 var dottedName = regexp.MustCompile(`\b[A-Za-z]\w*(\.[A-Za-z]\w*)+`)

@@ -16,11 +16,3 @@ func (g *Guard) AwaitLease(ctx context.Context) error {
 func (g *Guard) NeedsLease(id Identity) bool {
 	return !g.super(id) && (id.Principal != Anonymous || !g.Everything(id))
 }
-
-// AwaitLeaseFor calls AwaitLease if NeedsLease is true for the client. It is called before each request.
-func (g *Guard) AwaitLeaseFor(ctx context.Context, id Identity) error {
-	if !g.NeedsLease(id) {
-		return nil
-	}
-	return g.AwaitLease(ctx)
-}

@@ -7,7 +7,6 @@ import (
 	"sync/atomic"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
-	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/protocol/record"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
 	"github.com/balsa-broker/balsa/service/queue/message"
@@ -82,22 +81,21 @@ func (w *Writer) CheckSend(ctx context.Context, topic string) (maxBytes int, err
 // sentRecords is the payload for Records.
 type sentRecords struct {
 	Records
-	w      *Writer
-	ctx    context.Context
-	to     [1]router.Target
-	limits map[meta.TopicID]sendLimit
+	w   *Writer
+	ctx context.Context
+	to  [1]router.Target
 }
 
 func (w *Writer) beginRecords(ctx context.Context, r Records) *sentRecords {
 	if r.DeadLettersOf != "" {
 		r.Topic = options.DerivedName(wire.DLQPrefix, r.DeadLettersOf)
 	}
-	w.sent = sentRecords{Records: r, w: w, ctx: ctx, limits: w.sent.limits}
+	w.sent = sentRecords{Records: r, w: w, ctx: ctx}
 	return &w.sent
 }
 
 // end keeps an idle writer from holding on to its messages.
-func (p *sentRecords) end() { *p = sentRecords{limits: p.limits} }
+func (p *sentRecords) end() { *p = sentRecords{} }
 
 func (p *sentRecords) size() (bytes int) {
 	for i := range p.Messages {
@@ -246,29 +244,7 @@ func releaseEncoder(e *records.Encoder) {
 	}
 }
 
-// sendLimit caches max.message.bytes of a topic, with the values from which it was resolved.
-type sendLimit struct {
-	topic  *meta.Topic
-	broker *config.Broker
-	bytes  int
-}
-
-// maxSendLimits bounds sentRecords.limits.
-const maxSendLimits = 256
-
-func (p *sentRecords) maxBytes(t *meta.Topic) int {
-	broker := p.w.s.g.o.Config()
-	if cached := p.limits[t.ID]; cached.topic == t && cached.broker == broker {
-		return cached.bytes
-	}
-
-	if p.limits == nil || len(p.limits) >= maxSendLimits {
-		p.limits = map[meta.TopicID]sendLimit{}
-	}
-	resolved, _ := config.ResolveTopic(t.Configs, broker) // The result is usable even after an error.
-	p.limits[t.ID] = sendLimit{t, broker, resolved.MaxMessageBytes}
-	return resolved.MaxMessageBytes
-}
+func (p *sentRecords) maxBytes(t *meta.Topic) int { return p.w.s.g.resolveTopic(t).MaxMessageBytes }
 
 // countedReceipt counts the records of one write as unstored until all of them have their outcomes.
 type countedReceipt struct {

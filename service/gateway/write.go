@@ -14,6 +14,12 @@ import (
 // This file has the path of every write from a client to its partitions. A front end decodes a request, and passes it
 // to a Writer in one of the forms that implement the interface payload. Writer.write does the rest.
 //
+//	Writer.Publish         one message, routed to any queues    publish.go         AMQP, ZeroMQ, HTTP
+//	Writer.AppendRecords   messages for one partition           rocketmq_send.go   RocketMQ
+//	Writer.AppendBatch     an encoded batch, at its leader      batch.go           Kafka
+//
+// The first two continue in the call tree of package queue, and the third in that of package partition.
+//
 // A write has one of four results:
 //
 //	stored       a majority of the replicas of every target has the message on disk
@@ -52,17 +58,17 @@ type Writer struct {
 	request string // the request's name in the log of denials
 	input   Input  // nil unless the goroutine reads the client's socket
 
-	loaded int64         // the memory that Load has reserved for the next write
-	gaveUp time.Time     // when a wait for memory last timed out
-	caused time.Duration // see TakePause
-	sent   sentRecords   // reused like published
-
 	records rules.Records
 	claim   claim
 
-	wholeBatch wholeBatch // reused, like published
+	loaded int64         // the memory that Load has reserved for the next write
+	gaveUp time.Time     // when a wait for memory last timed out
+	caused time.Duration // see TakePause
 
-	published published // reused, so that a write allocates nothing
+	// The payloads are reused, so that a write allocates nothing.
+	published  published
+	sent       sentRecords
+	wholeBatch wholeBatch
 }
 
 // Writer returns a writer for the goroutine that reads the client's socket.

@@ -18,9 +18,9 @@
 //
 // Publish:
 //
-//	gateway    producer.Producers.Publish
-//	               Producers.Route, router.Route       choose the target queues
-//	               Producers.Send, producer.add        copy the message into the partition's next batch
+//	gateway    gateway.Writer.Publish                  applies the rules
+//	               Producers.Targets, router.Route     choose the target queues
+//	               Producers.Dispatch, producer.add    copy the message into the partition's next batch
 //	           --> producer.run, producer.send         one batch is in flight for each partition
 //	               rpc.Client.Ask                      ==> KindAppend
 //	leader     leader.Leaders.serveAppend              enforces the limits of the queue
@@ -42,7 +42,8 @@
 //	gateway    consumer.deliveryPoller.receive
 //	               session.receiveLocked               buffers the delivery
 //	               Consume.Wake
-//	           --> queueConsumer.Take                  the front end writes it to the client
+//	           --> gateway.Consumer.Take               applies the rules
+//	               queueConsumer.Take                  the front end writes it to the client
 //
 // Acknowledge:
 //

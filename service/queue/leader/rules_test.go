@@ -32,8 +32,10 @@ func wantCount(t *testing.T, s *queue.Service, name string, want int) {
 
 func TestKeylessMessageWaitsForACompactedTarget(t *testing.T) {
 	for name, arguments := range map[string]fieldtable.Table{
-		"dead-lettered": {"x-message-ttl": int32(1), "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "table"},
-		"forwarded":     {meta.ForwardExchange: "", meta.ForwardKey: "table"},
+		"dead-lettered": {
+			"x-message-ttl": int32(1), "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "table",
+		},
+		"forwarded": {meta.ForwardExchange: "", meta.ForwardKey: "table"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			testbed.Simulate(t, func(t *testing.T) {
@@ -43,7 +45,8 @@ func TestKeylessMessageWaitsForACompactedTarget(t *testing.T) {
 
 				time.Sleep(10 * time.Minute) // simulated, and long enough for an idle queue to sleep
 				wantCount(t, s, "table", 0)
-				if r := LeadershipNamed(t, s, "source").Report(); r.Dead != 1 || !strings.Contains(r.Stalled, "compacted") {
+				r := LeadershipNamed(t, s, "source").Report()
+				if r.Dead != 1 || !strings.Contains(r.Stalled, "compacted") {
 					t.Fatalf("the source reports %+v, want one waiting message and its reason", r)
 				}
 
