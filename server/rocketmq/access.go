@@ -1,6 +1,8 @@
 package rocketmq
 
 import (
+	"errors"
+
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/config"
@@ -99,20 +101,22 @@ func (r *request) authorize(rights ...auth.Right) error {
 }
 
 // awaitLease waits until the broker's metadata is as current as a request needs. An error ends the connection.
-func (c *conn) awaitLease(code wire.Code) error {
-	lease := c.s.node.Lease
-	if lease.Leased() {
-		return nil
-	}
-	isolated, _ := lease.Isolated()
-	return c.awaitEndedLease(code, isolated)
-}
-
-// awaitEndedLease leaves the decision to the session if a request names its partition. But a first signature needs
-// current users, and the clients of an isolated broker must move to another one.
-func (c *conn) awaitEndedLease(code wire.Code, isolated bool) error {
-	if !namesPartition(code) || c.awaitsLogin() || isolated {
+func (r *request) awaitLease() error {
+	c := r.conn
+	if !namesPartition(r.Code) {
 		return c.s.o.Gateway.AwaitLease(c.ctx)
+	}
+
+	// An isolated broker may have outdated secrets, so it admits only super users, as for Kafka's login. Others get no
+	// response, and try another broker.
+	if c.awaitsLogin() {
+		err := c.s.o.Gateway.AwaitLease(c.ctx)
+		if err == nil {
+			return nil
+		}
+		if refused := r.authenticate(); refused != nil {
+			return errors.Join(err, refused)
+		}
 	}
 	return c.session.AwaitLease(c.ctx)
 }

@@ -98,7 +98,7 @@ func (c *conn) handle(frame []byte) error {
 		c.receiveResponse(&r.Command)
 		return nil
 	}
-	if err := c.awaitLease(r.Code); err != nil {
+	if err := r.awaitLease(); err != nil {
 		return err
 	}
 	r.handler = s.handlers[r.Code]
