@@ -23,7 +23,9 @@ func TestPartitionRebuild(t *testing.T) {
 	s := httptest.NewServer(openAdmin(admin.Options{
 		Rebuild: func(_ context.Context, topic string, part, node int32, do bool) (any, error) {
 			asked = fmt.Sprint(topic, " ", part, " ", node, " ", do)
-			b := &api.Rebuild{Topic: topic, Partition: part, Node: node, Replica: 7, Others: []int32{3, 1}, HandsOver: !do}
+			b := &api.Rebuild{
+				Topic: topic, Partition: part, Node: node, Replica: 7, Others: []int32{3, 1}, HandsOver: !do,
+			}
 			switch {
 			case part == 9:
 				return nil, errors.New("unknown topic or partition")

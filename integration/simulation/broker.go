@@ -14,8 +14,11 @@ import (
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/internal/vfs/crashfs"
 	"github.com/balsa-broker/balsa/server"
+	"github.com/balsa-broker/balsa/service/auth"
 	"github.com/balsa-broker/balsa/service/coordinator/group"
+	"github.com/balsa-broker/balsa/service/gateway"
 	"github.com/balsa-broker/balsa/service/queue"
+	"github.com/balsa-broker/balsa/service/queue/message"
 )
 
 // Broker is one simulated machine with its disk. The broker process on it can be started and stopped many times.
@@ -62,10 +65,24 @@ func (b *Broker) Groups() (g *group.Coordinator, down <-chan struct{}) {
 	return nil, nil
 }
 
+// Queues is the queue service of one process, with the gateway through which clients publish.
+type Queues struct {
+	*queue.Service
+	gateway *gateway.Gateway
+}
+
+// Publish publishes one message as an anonymous AMQP client.
+func (q *Queues) Publish(vhost string, m *message.Message, c queue.Confirmer, tag uint64) (routed bool, err error) {
+	anonymous := auth.Identity{Principal: auth.Anonymous}
+	session := q.gateway.Open(gateway.Client{FrontEnd: gateway.AMQP, Identity: anonymous})
+	defer session.Close()
+	return session.Writer("simulation").Publish(q.Ctx, vhost, m, c, tag)
+}
+
 // Queues returns the running process's queue service, or nil.
-func (b *Broker) Queues() (s *queue.Service, down <-chan struct{}) {
+func (b *Broker) Queues() (s *Queues, down <-chan struct{}) {
 	if p := b.Process(); p != nil {
-		return p.Queues, p.down
+		return &Queues{p.Queues, p.Gateway}, p.down
 	}
 	return nil, nil
 }

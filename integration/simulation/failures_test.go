@@ -68,7 +68,7 @@ func TestFailuresOfMessages(t *testing.T) {
 func publish(ctx context.Context, t *testing.T, b *Broker, name string) {
 	t.Helper()
 	s, _ := b.Queues()
-	testkit.Must(t, session{Service: s}.publish(ctx, name))
+	testkit.Must(t, session{Queues: s}.publish(ctx, name))
 }
 
 // deliver waits for a message at a broker. Its consumer keeps it.

@@ -41,7 +41,7 @@ func (s scene) must(err error) {
 	}
 }
 
-func queuesOf(b *Broker) *queue.Service {
+func queuesOf(b *Broker) *Queues {
 	q, _ := b.Queues()
 	return q
 }

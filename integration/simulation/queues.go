@@ -95,7 +95,7 @@ func (c *Cluster) StartQueueLoad(ctx context.Context, name string, style deliver
 
 // session is one client's connection to one broker process.
 type session struct {
-	*queue.Service
+	*Queues
 	broker *Broker
 	down   <-chan struct{}
 }

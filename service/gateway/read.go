@@ -116,7 +116,7 @@ func (b *subscription) take(from func(limit int) []queue.Delivery, limit int) []
 		b.wakeAfter(min(pause, recheckPause))
 		return nil
 	}
-	if s.awaitPermissions(expired) != nil {
+	if s.AwaitLease(expired) != nil {
 		b.wakeAfter(leasePoll)
 		return nil
 	}

@@ -130,11 +130,12 @@ type (
 
 // The outcomes of a delivery. See consumer.Outcome.
 const (
-	Acked    = consumer.Acked
-	Released = consumer.Released
-	Modified = consumer.Modified
-	Rejected = consumer.Rejected
-	Nacked   = consumer.Nacked
+	Acked       = consumer.Acked
+	Released    = consumer.Released
+	Modified    = consumer.Modified
+	Rejected    = consumer.Rejected
+	Nacked      = consumer.Nacked
+	Interrupted = consumer.Interrupted
 )
 
 // ReplyTo is the pseudo-queue from which a client consumes direct replies.

@@ -14,7 +14,7 @@ var ofGateway = []removal{
 	},
 	{
 		ac + 1, "a delivery waits for the lease", "service/gateway",
-		"if s.awaitPermissions(expired) != nil {", "if false {",
+		"if s.AwaitLease(expired) != nil {", "if false {",
 		"service/gateway", "TestRuleA1NothingPassesWithoutTheLease",
 	},
 	{

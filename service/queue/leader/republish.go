@@ -274,8 +274,8 @@ func (c *republication) ForTarget(target [16]byte, all message.Confirmer) messag
 }
 
 // Confirmed settles the message or schedules a retry. Dead-lettering is retried with the at-least-once strategy, and
-// for a compacted target that needs a key. Forwarding is always retried, and falls back to dead-lettering if it can never
-// succeed.
+// for a compacted target that needs a key. Forwarding is always retried, and falls back to dead-lettering if it can
+// never succeed.
 func (c *republication) Confirmed(_ []uint64, err error) {
 	c.l.republisher.bytes.Add(-c.size)
 	switch {
