@@ -365,6 +365,6 @@ func (m *memoryQueues) ConnectionClosed(owner string) {
 
 func messageOf(body []byte) message.Message { return message.Message{Body: body} }
 
-func (*memoryQueues) Targets(string, *message.Message, []router.Target) ([]router.Target, error) {
+func (*memoryQueues) Targets(string, *message.Message, *router.Memo, []router.Target) ([]router.Target, error) {
 	return nil, nil
 }

@@ -79,7 +79,7 @@ func (g *Gateway) AdmitsWithoutLease(id auth.Identity) bool { return !g.o.Guard.
 
 // Queues is what sessions need of the queue engine: a *queue.Service, or a fake in the tests of a front end.
 type Queues interface {
-	Targets(vhost string, m *message.Message, to []router.Target) ([]router.Target, error)
+	Targets(vhost string, m *message.Message, memo *router.Memo, to []router.Target) ([]router.Target, error)
 	Dispatch(vhost string, to []router.Target, m *message.Message, c queue.Confirmer, tag uint64) (bool, error)
 	Redrive(context.Context, queue.Redrive) (api.RedriveResult, error)
 

@@ -84,6 +84,7 @@ func Writable(t *meta.Topic) error { return rules.Writable(t, 0) }
 type published struct {
 	w         *Writer
 	permitted auth.Publisher
+	routes    router.Memo
 	confirmer *counting // kept for the next message, because a batch confirms a run with the same confirmer at once
 
 	vhost  string
@@ -133,7 +134,7 @@ func (p *published) authorize() error {
 
 func (p *published) targets() (_ []router.Target, err error) {
 	if !p.direct {
-		p.to, err = p.w.s.g.o.Queues.Targets(p.vhost, p.m, p.to)
+		p.to, err = p.w.s.g.o.Queues.Targets(p.vhost, p.m, &p.routes, p.to)
 	}
 	return p.to, err
 }

@@ -221,7 +221,7 @@ type heldQueues struct {
 	confirms []func()
 }
 
-func (*heldQueues) Targets(string, *message.Message, []router.Target) ([]router.Target, error) {
+func (*heldQueues) Targets(string, *message.Message, *router.Memo, []router.Target) ([]router.Target, error) {
 	return nil, nil
 }
 

@@ -19,7 +19,7 @@
 // Publish:
 //
 //	gateway    gateway.Writer.Publish                  applies the rules
-//	               Producers.Targets, router.Route     choose the target queues
+//	               Producers.Targets, Memo.Route       choose the target queues
 //	               Producers.Dispatch, producer.add    copy the message into the partition's next batch
 //	           --> producer.run, producer.send         one batch is in flight for each partition
 //	               rpc.Client.Ask                      ==> KindAppend

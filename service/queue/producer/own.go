@@ -21,7 +21,7 @@ import (
 func (s *Producers) Route(
 	vhost string, m *message.Message, without func(queue string) bool, c message.Confirmer, tag uint64,
 ) (routed bool, err error) {
-	to, err := s.Targets(vhost, m, nil)
+	to, err := s.Targets(vhost, m, nil, nil)
 	if err != nil {
 		return false, err
 	}

@@ -15,17 +15,20 @@ import (
 	"github.com/balsa-broker/balsa/service/queue/rules"
 )
 
-// Targets routes a message, and appends its queues and streams to an empty list. A direct reply has none.
-func (s *Producers) Targets(vhost string, m *message.Message, to []router.Target) ([]router.Target, error) {
+// Targets routes a message, and appends its queues and streams to an empty list. A direct reply has none. The memo
+// may be nil.
+func (s *Producers) Targets(
+	vhost string, m *message.Message, memo *router.Memo, to []router.Target,
+) (_ []router.Target, err error) {
 	if _, isReply := replyBroker(m); isReply {
 		return to, nil
 	}
 
-	route := router.Route
 	if m.Letter {
-		route = router.RouteLetter
+		to, err = router.RouteLetter(s.Node.Image(), vhost, m, to)
+	} else {
+		to, err = memo.Route(s.Node.Image(), vhost, m, to)
 	}
-	to, err := route(s.Node.Image(), vhost, m, to)
 	if err != nil {
 		return to, routingError(err, vhost, m.Exchange)
 	}

@@ -197,6 +197,7 @@ func (c *exchange) match(r *run) {
 func (b *binding) recordKey(r *run, key string) (text string, keyed bool) {
 	switch b.source {
 	case fromHeader:
+		r.varies = true
 		return message.HeaderText(r.m.Properties, b.header)
 	case noKey:
 		return "", false

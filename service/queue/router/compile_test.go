@@ -43,7 +43,7 @@ func TestOlderTablesAreNotChanged(t *testing.T) {
 		step := func(c meta.Command) {
 			w.apply(c)
 			if random.IntN(3) == 0 {
-				history = append(history, *w)
+				history = append(history, world{t: t, img: w.img})
 				check(w)
 				check(&history[random.IntN(len(history))])
 			}

@@ -95,6 +95,7 @@ func valueOf(fields *message.Fields) func(string) filter.Value {
 func (r *run) passes(f *filter.Filter) bool {
 	if r.get == nil {
 		fields := &message.Fields{}
+		r.varies = true
 		fields.Read(r.m)
 		r.get = valueOf(fields)
 	}

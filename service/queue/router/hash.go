@@ -77,6 +77,7 @@ func (t *hashTable) add(to binding) {
 
 // match follows the binding with the best score.
 func (t *hashTable) match(r *run) {
+	r.varies = true
 	value := t.source.hash(r.m)
 	var winner []binding
 	best := math.Inf(-1)
@@ -94,6 +95,7 @@ func (t *hashTable) match(r *run) {
 func (t *hashTable) pick(r *run) {
 	entries := t.entries
 	if len(entries) > 1 && !r.everyChoice {
+		r.varies = true
 		entries = entries[rand.IntN(len(entries)):][:1]
 	}
 	for i := range entries {

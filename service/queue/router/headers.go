@@ -59,6 +59,7 @@ func (m *matcher) fits(headers map[string]any) bool {
 // readHeaders returns the headers of the message, as comparable values.
 func (r *run) readHeaders() map[string]any {
 	if r.headers == nil {
+		r.varies = true
 		headers, _ := message.Headers(r.m.Properties) // front ends refuse malformed properties
 		r.headers = make(map[string]any, len(headers))
 		for name, value := range headers {

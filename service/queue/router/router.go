@@ -47,19 +47,7 @@ var (
 
 // Route appends the targets of m to the given slice, which must be empty.
 func Route(img *meta.Image, vhost string, m *message.Message, to []Target) ([]Target, error) {
-	x := img.Exchange(vhost, m.Exchange)
-	if x == nil {
-		return to, ErrNoExchange
-	}
-	if x.Internal {
-		return to, ErrInternal
-	}
-	more, err := MoreKeys(m.Properties)
-	if err != nil {
-		return to, err
-	}
-	r := run{img: img, vhost: vhost, m: m, more: more, targets: to}
-	return r.from(x), nil
+	return (*Memo)(nil).Route(img, vhost, m, to)
 }
 
 // RouteLetter is like Route, but for messages that the broker itself publishes, such as dead-lettered messages. They
@@ -133,6 +121,9 @@ type run struct {
 	// keys.
 	taken map[listID]bool
 	fits  bool // a binding of the current exchange has matched
+
+	// varies must be set by every step that reads the properties, or chooses at random. See Memo.
+	varies bool
 
 	everyChoice bool // see Possible
 }

@@ -17,21 +17,22 @@ import (
 
 // world is the metadata of a test. Queues are there when they are first bound.
 type world struct {
-	t   testing.TB
-	img *meta.Image
+	t    testing.TB
+	img  *meta.Image
+	memo Memo // used by route, so that every test also checks what it remembers
 }
 
 func newWorld(t testing.TB) *world {
 	img := meta.NewImage()
 	img.Features = meta.Features{Epoch: 1, Levels: map[string]int16{meta.FeatureBalsa: meta.QueuesLevel}}
-	w := &world{t, img}
+	w := &world{t: t, img: img}
 	w.apply(meta.RegisterBroker{Broker: meta.Broker{ID: 1, Incarnation: 1, Features: map[string]meta.FeatureRange{meta.FeatureBalsa: {Max: meta.QueuesLevel}}}})
 	return w
 }
 
 func (w *world) apply(cs ...meta.Command) {
 	w.t.Helper()
-	w.img = meta.Batch(w.img, make([]uint64, len(cs)), cs, func(i int, _ any, err error) {
+	w.img = meta.Batch(w.img, slices.Repeat([]uint64{w.img.Version + 1}, len(cs)), cs, func(i int, _ any, err error) {
 		if err != nil {
 			w.t.Fatalf("%+v: %v", cs[i], err)
 		}
@@ -78,7 +79,8 @@ func properties(headers fieldtable.Table) []byte {
 // route returns the names of the queues that get a message, sorted, each as often as it gets one.
 func (w *world) route(exchange, key string, headers fieldtable.Table) string {
 	w.t.Helper()
-	to, err := Route(w.img, "/", &message.Message{Exchange: exchange, RoutingKey: key, Properties: properties(headers)}, nil)
+	m := &message.Message{Exchange: exchange, RoutingKey: key, Properties: properties(headers)}
+	to, err := w.memo.Route(w.img, "/", m, nil)
 	if err != nil {
 		return err.Error()
 	}
