@@ -310,3 +310,20 @@ func TestNamesWithLineBreaks(t *testing.T) {
 		}
 	}
 }
+
+func TestRedeclarationMayOmitTheRetries(t *testing.T) {
+	testbed.Simulate(t, func(t *testing.T) {
+		s := OneBroker(t, meta.BalsaLevel)
+		DeclareDurable(t, s, "tasks", fieldtable.Table{"x-retries": int32(2), "x-delayed-retry-min": int32(1000)})
+		DeclareDurable(t, s, "tasks", nil)
+		if kept := s.Node.Image().Queue("/", "tasks").Queue.Arguments; len(kept) != 2 {
+			t.Errorf("the queue has the arguments %v, want both of the first declaration", kept)
+		}
+
+		for _, name := range []string{"x-retries", "x-delayed-retry-min"} {
+			other := Declare{VHost: "/", Name: "tasks", Durable: true, Arguments: fieldtable.Table{name: int32(3)}}
+			_, err := s.DeclareQueue(t.Context(), other)
+			WantRefusal(t, err, refusal.Invalid, "inequivalent arg")
+		}
+	})
+}

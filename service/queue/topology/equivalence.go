@@ -5,6 +5,7 @@ import (
 	"maps"
 	"reflect"
 	"slices"
+	"strings"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
@@ -46,11 +47,23 @@ func (s *Topology) checkEquivalent(topic *meta.Topic, d Declare) error {
 	names := slices.AppendSeq(slices.Collect(maps.Keys(received)), maps.Keys(q.Arguments))
 	slices.Sort(names)
 	for _, name := range slices.Compact(names) {
+		if omitsRetries(received, q.Arguments, name) {
+			continue
+		}
 		if meta.ArgumentStays(name) && !reflect.DeepEqual(received[name], q.Arguments[name]) {
 			return differs(name, described(received[name]), described(q.Arguments[name]))
 		}
 	}
 	return nil
+}
+
+// omitsRetries reports whether an argument belongs to a queue's retries, and the declaration does not ask for any.
+// Programs for RabbitMQ do not know x-retries, and must be able to declare a queue that `zeromq bind` has created.
+func omitsRetries(received, current map[string]any, name string) bool {
+	if current["x-retries"] == nil || received["x-retries"] != nil || received[name] != nil {
+		return false
+	}
+	return name == "x-retries" || strings.HasPrefix(name, "x-delayed-retry-")
 }
 
 // checkPlainTopic refuses to declare a Kafka topic as a stream with arguments that contradict the topic's settings.
