@@ -219,6 +219,10 @@ func deleteQueue(v *visit, in url.Values) (*Change, error) {
 	if err != nil {
 		return nil, err
 	}
+	if q.Declared != nil && !*q.Declared {
+		return nil, operations.Invalid("%s is a Kafka topic, not a declared queue; delete it on its own page", q.Topic)
+	}
+
 	what := humanize.Name(name) + inVHost(vhost)
 	return &Change{
 		Says:    fmt.Sprintf("Delete the queue %s with %s.%s This cannot be undone.", what, q.lossText(), q.consumersText()),

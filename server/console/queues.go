@@ -51,6 +51,7 @@ type QueueRow struct {
 	Durable    bool           `json:"durable"`
 	Exclusive  bool           `json:"exclusive"`
 	AutoDelete bool           `json:"auto_delete"`
+	Declared   *bool          `json:"declared,omitempty"` // false for a plain topic; nil in a list
 	Stats      struct {
 		Published perSecond `json:"publish_details"`
 		Delivered perSecond `json:"deliver_get_details"`
