@@ -30,7 +30,7 @@ func (r rocketMQClient) call(code rocket.Code, body string, fields ...rocket.Fie
 		switch {
 		case response.Code == rocket.Success, response.Code == rocket.PullNotFound:
 			return response.Body, nil
-		case strings.Contains(string(response.Remark), "over its quota"):
+		case strings.Contains(response.Remark, "over its quota"):
 			return nil, errOverQuota
 		}
 		return nil, fmt.Errorf("code %d: %s", response.Code, response.Remark)

@@ -23,8 +23,8 @@ type channel struct {
 	tx        *transaction // nil unless the channel is transactional
 	mailbox   string       // the name of the channel's mailbox for direct replies, if it has one
 	content   content
-	writer    *gateway.Writer
-	returned  []*consumer // consumers that have requeued or rejected messages since the last flush
+	writer    *gateway.Writer // see publisher
+	returned  []*consumer     // consumers that have requeued or rejected messages since the last flush
 	// lastGet is the last basic.get that found a message. Its acknowledgement may be waiting for the next get.
 	lastGet *consumer
 	polling polling
@@ -131,7 +131,6 @@ func (c *conn) openChannel(f wire.Frame) error {
 		return &methodError{id, notAllowed("channel %d is above the negotiated channel_max (%d)", f.Channel, c.ChannelMax)}
 	}
 	ch := &channel{c: c, id: f.Channel, consumers: map[string]*consumer{}, open: map[*consumer]struct{}{}}
-	ch.writer = c.Session.Writer(publishName)
 	ch.confirms = newConfirms(ch, false)
 	if err := c.AddChannel(func() { c.channels[ch.id] = ch }); err != nil {
 		return &methodError{id, err}

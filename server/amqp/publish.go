@@ -83,7 +83,7 @@ func (ch *channel) handleContent(f wire.Frame) error {
 			return err
 		}
 		if size > memory.Small && ch.tx == nil {
-			if err := ch.c.AwaitTurn(ch.writer, int(size)); err != nil {
+			if err := ch.c.AwaitTurn(ch.publisher(), int(size)); err != nil {
 				return err
 			}
 		}
@@ -137,14 +137,22 @@ func (ch *channel) publish(body []byte) error {
 	out := &ch.c.message
 	*out = message.Message{Exchange: m.exchange, RoutingKey: m.key, Properties: m.properties, Body: body}
 	if ch.tx == nil {
-		return ch.route(ch.writer, out, m.mandatory)
+		return ch.route(ch.publisher(), out, m.mandatory)
 	}
 
 	// As in RabbitMQ, a client learns of a missing permission before it commits.
-	if err := ch.writer.CheckSender(ch.c.VHost, out); err != nil {
+	if err := ch.publisher().CheckSender(ch.c.VHost, out); err != nil {
 		return err
 	}
 	return ch.tx.publish(ch.c, out, m.mandatory)
+}
+
+// publisher returns the channel's writer, which a channel that only consumes does not need.
+func (ch *channel) publisher() *gateway.Writer {
+	if ch.writer == nil {
+		ch.writer = ch.c.Session.Writer(publishName)
+	}
+	return ch.writer
 }
 
 // setReplyTo replaces the reply-to property of a request by the name of the channel's mailbox.

@@ -123,6 +123,7 @@ func (ch *channel) rollback() error {
 		ch.checkOverdueBy(time.Since(ch.c.Started) + overduePause)
 	}
 	ch.c.Mu.Unlock()
+	ch.c.Session.Discarded(ch.tx.size)
 	ch.tx.release(ch.c)
 	ch.tx = &transaction{}
 	ch.c.send(ch.id, &wire.TxRollbackOk{})

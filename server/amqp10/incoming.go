@@ -162,10 +162,12 @@ var errTransactions = wire.Errorf(wire.NotImplemented, "transactions are not sup
 func (in *incoming) receive(t *wire.Transfer, payload []byte) (err error) {
 	switch {
 	case t.Aborted:
+		in.c.Session.Discarded(len(in.parts) + len(payload))
 		in.dropParts()
 		in.finish(nil)
 		return nil
 	case len(in.parts)+len(payload) > in.maxSize:
+		in.c.Session.Discarded(len(in.parts) + len(payload))
 		in.fail(wire.Errorf(wire.MessageSizeExceeded, "a message is larger than the max-message-size of %d", in.maxSize))
 		in.finish(nil)
 		return nil

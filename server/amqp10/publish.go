@@ -40,6 +40,8 @@ func (in *incoming) publish(payload []byte) error {
 	err := in.convert(payload)
 	if err == nil {
 		routed, err = c.Publish(in.writer, &c.message, in, t)
+	} else {
+		c.Session.Discarded(len(payload))
 	}
 	if routed {
 		return nil

@@ -45,7 +45,8 @@ func (m *Metrics) register(r prometheus.Registerer, s *Server) error {
 		m.Published, m.Returned, m.Delivered, m.refused, m.silent, m.Overdue, m.Errors,
 		gauge("connections", "Open client connections.", func(ConnectionInfo) int { return 1 }),
 		gauge("channels", "Open channels.", func(c ConnectionInfo) int { return len(c.Channels) }),
-		gauge("unconfirmed_bytes", "Bytes of messages that clients have published and queues have not confirmed.", func(c ConnectionInfo) int { return c.Unconfirmed }),
+		gauge("unconfirmed_bytes", "Approximate bytes of published messages that queues have not confirmed.",
+			func(c ConnectionInfo) int { return c.Unconfirmed }),
 	} {
 		if err := r.Register(c); err != nil {
 			return err

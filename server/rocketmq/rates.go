@@ -9,9 +9,6 @@ import (
 
 // The protocol has no throttle time. The broker stops reading from a producer instead, and delays other requests.
 
-// maxRateWait is how long the gateway lets a send-back, a query or a view wait for its quota.
-const maxRateWait = time.Second
-
 // writerFor returns the reader goroutine's writer for a request of a producer group, when the group's quota allows it.
 func (r *request) writerFor(group string) *gateway.Writer {
 	c := r.conn
@@ -36,7 +33,7 @@ func (c *conn) pauseReading(pause time.Duration) {
 
 // countWait counts the pause that the gateway is about to impose on a request, unless it will refuse the request.
 func (s *Server) countWait(pause time.Duration) {
-	if pause <= maxRateWait {
+	if pause <= gateway.Patience {
 		s.m.throttled.Add(pause.Seconds())
 	}
 }

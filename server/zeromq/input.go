@@ -35,9 +35,18 @@ func (c *conn) read() error {
 	for {
 		limit := zmtp.MaxCommand
 		if c.socketType.sends {
+			// Wait before the next message is in memory, where it would use the budget of all clients' input.
+			if err := c.writer.AwaitWindow(c.ctx); err != nil {
+				return err
+			}
 			limit = c.sizeLimit
 		}
+
+		before := c.received.Load()
 		m, err := c.reader.ReadMessage(limit, c.command)
+		if errors.Is(err, zmtp.ErrTooLarge) {
+			c.session.Discarded(int(c.received.Load() - before))
+		}
 		if err == nil || errors.Is(err, zmtp.ErrTooLarge) {
 			err = c.role.message(m, err)
 		}

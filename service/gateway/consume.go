@@ -15,11 +15,14 @@ type Consumer struct {
 	subscription *subscription
 }
 
-// Link is the same for a queue.Link.
+// Link is the same for a queue.Link. Calls of Grant, Take and Drained must not overlap.
 type Link struct {
 	engineLink
 	subscription *subscription
 	queue        meta.QueueName
+
+	withheld int  // credit that the queue does not know yet
+	drain    bool // that credit is a drain
 }
 
 // These names keep a front end from reaching the embedded values.
@@ -56,7 +59,9 @@ func (s *Session) OpenLink(ctx context.Context, request string, o queue.Consume)
 	if err != nil {
 		return nil, err
 	}
-	return &Link{l, s.subscribe(request, &o, o.Cancelled), meta.QueueName{VHost: o.VHost, Name: o.Queue}}, nil
+
+	name := meta.QueueName{VHost: o.VHost, Name: o.Queue}
+	return &Link{engineLink: l, subscription: s.subscribe(request, &o, o.Cancelled), queue: name}, nil
 }
 
 // toConsume returns the permissions of a consumer. A mailbox for direct replies needs none.
@@ -87,8 +92,30 @@ func (c *Consumer) Close() {
 // Mailbox returns the address of a consumer of direct replies, and "" for any other.
 func (c *Consumer) Mailbox() string { return mailboxName(c.engineConsumer) }
 
+// Grant implements queue.Link. The credit of a throttled client waits for the end of its pause, because the queue would
+// meanwhile reserve messages that other consumers can take.
+func (l *Link) Grant(credit int, drain bool) {
+	if credit > 0 && l.subscription.throttled() {
+		l.withheld = credit
+		l.drain = drain
+		return
+	}
+	l.withheld = 0
+	l.engineLink.Grant(credit, drain)
+}
+
 // Take implements queue.Link.
-func (l *Link) Take(limit int) []queue.Delivery { return l.subscription.take(l.engineLink.Take, limit) }
+func (l *Link) Take(limit int) []queue.Delivery {
+	if l.withheld > 0 {
+		if l.Grant(l.withheld, l.drain); l.withheld > 0 {
+			return nil
+		}
+	}
+	return l.subscription.take(l.engineLink.Take, limit)
+}
+
+// Drained implements queue.Link.
+func (l *Link) Drained() bool { return l.withheld == 0 && l.engineLink.Drained() }
 
 // Close implements queue.Link.
 func (l *Link) Close() {

@@ -41,6 +41,9 @@ type traits struct {
 	auditsRequests bool
 }
 
+// Patience is how long a request of RocketMQ or HTTP may wait for its quota.
+const Patience = time.Second
+
 var frontEnds = map[FrontEnd]traits{
 	Kafka: {namesPartitions: true, sendsThrottleTimes: true, storesFromFrames: true},
 
@@ -48,12 +51,12 @@ var frontEnds = map[FrontEnd]traits{
 	AMQP10: {window: maxWindow},
 
 	// Clients give up on a request after a few seconds.
-	RocketMQ: {namesPartitions: true, patience: time.Second, refusesChanges: true, memoryPatience: 20 * time.Second},
+	RocketMQ: {namesPartitions: true, patience: Patience, refusesChanges: true, memoryPatience: 20 * time.Second},
 
 	// A PUSH socket gets no confirms, so its window is what a crash can lose.
 	ZeroMQ: {window: 4 << 20},
 	// A waiting request occupies one of a few slots that all users share.
-	HTTP: {patience: time.Second, auditsRequests: true},
+	HTTP: {patience: Patience, auditsRequests: true},
 }
 
 // FrontEnds lists the front ends that can open a session. They are the columns of the table in integration/rules.

@@ -13,8 +13,8 @@ import (
 // This file bounds the memory for messages that are accepted but not yet stored: for each session by its window, and
 // for the broker by the pool Publishes.
 
-// The bounds of a window.
-const minWindow, maxWindow = 16 << 10, 16 << 20
+// The bounds of a window. The upper one is about 16 MiB, and below the largest size that a tag can carry.
+const minWindow, maxWindow = 16 << 10, (maxUnits - 1) * sizeUnit
 
 // Input is a connection's account for what its client has partly sent. While the gateway makes the reader wait, the
 // client must not be taken for one that stalls. A *listener.Account implements it.
@@ -57,7 +57,7 @@ func (w *Writer) reserve(ctx context.Context, size int) (reserved int64, err err
 		w.loaded = 0
 		return reserved, nil
 	}
-	if err := w.awaitWindow(ctx); err != nil {
+	if err := w.AwaitWindow(ctx); err != nil {
 		return 0, err
 	}
 
@@ -89,7 +89,8 @@ func (w *Writer) release(reserved int64) {
 	}
 }
 
-func (w *Writer) awaitWindow(ctx context.Context) error {
+// AwaitWindow is AwaitRoom for a front end that does not know the size of the next message.
+func (w *Writer) AwaitWindow(ctx context.Context) error {
 	window := w.s.Window()
 	if w.s.Unstored() <= window {
 		return nil

@@ -18,6 +18,17 @@ import (
 // recordOverhead is about what a record adds to a message, so that empty messages also count against a quota.
 const recordOverhead = 16
 
+// sizeOf returns the bytes with which a message counts against quotas and windows.
+func sizeOf(m *message.Message) int {
+	size := m.Size() + recordOverhead
+	if m.Kafka != nil {
+		for _, h := range m.Kafka.Headers {
+			size += len(h.Key) + len(h.Value)
+		}
+	}
+	return size
+}
+
 // Publish routes a message through its exchange, and later reports the outcome to c. If the message is unroutable or
 // there is an error, c is not called. The message is copied. The tag must be below TagLimit.
 func (w *Writer) Publish(
@@ -44,6 +55,7 @@ func (w *Writer) PublishTo(
 	defer p.end()
 
 	p.direct = true
+	p.bytes += len(key)
 	p.to = append(p.to, router.Target{Topic: t, Key: string(key), Keyed: key != nil})
 	p.confirmTo(c, tag)
 	return w.write(ctx, p)
@@ -62,6 +74,9 @@ func (w *Writer) Check(ctx context.Context, vhost string, m *message.Message) er
 	p := w.beginMessage(vhost, m)
 	defer p.end()
 
+	if err := w.begin(ctx); err != nil {
+		return err
+	}
 	_, err := w.admit(ctx, p)
 	return err
 }
@@ -91,6 +106,7 @@ type published struct {
 	m      *message.Message
 	to     []router.Target
 	tag    uint64
+	bytes  int
 	direct bool // see PublishTo
 	routed bool
 }
@@ -103,6 +119,7 @@ func (w *Writer) beginMessage(vhost string, m *message.Message) *published {
 	}
 	p.w = w
 	p.m = m
+	p.bytes = sizeOf(m)
 	p.direct = false
 	p.routed = false
 	return p
@@ -122,7 +139,7 @@ func (p *published) confirmTo(c queue.Confirmer, tag uint64) {
 	p.tag = tag
 }
 
-func (p *published) size() int { return p.m.Size() + recordOverhead }
+func (p *published) size() int { return p.bytes }
 
 func (p *published) authorize() error {
 	s := p.w.s

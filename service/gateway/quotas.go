@@ -41,6 +41,14 @@ func (s *Session) awaitQuota(ctx context.Context, name string, remaining func() 
 	return nil
 }
 
+// Discarded charges the producer quota for messages that the client has sent, but that will never reach a Writer.
+func (s *Session) Discarded(bytes int) {
+	if bytes > 0 {
+		s.writes.Store(true)
+		s.produced.Charge(bytes)
+	}
+}
+
 // awaitChangeQuota counts partitions that the client is about to create or delete, once controller_mutation_rate allows
 // it. As in Kafka, one change may overdraw the quota, and the next one pays for it.
 func (s *Session) awaitChangeQuota(ctx context.Context, partitions int) error {
@@ -48,7 +56,7 @@ func (s *Session) awaitChangeQuota(ctx context.Context, partitions int) error {
 		return nil
 	}
 	return s.awaitQuota(ctx, meta.QuotaMutationRate, func() time.Duration {
-		mutations := s.g.o.Quotas.Mutations(s.quotaClient(), true)
+		mutations := s.g.o.Quotas.Mutations(s.quotaClient(), !s.administers)
 		if mutations.Take(partitions) {
 			return 0
 		}

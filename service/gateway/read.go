@@ -59,7 +59,7 @@ func (s *Session) Get(
 		if d == nil {
 			return 0, err
 		}
-		return d.Message.Size() + recordOverhead, err
+		return sizeOf(&d.Message), err
 	})
 	return d, c, ready, err
 }
@@ -91,8 +91,8 @@ func (s *Session) Find(ctx context.Context, request string, o queue.Search) (res
 	return result, err
 }
 
-// leasePoll is how often a consumer tries again while the broker has no metadata lease.
-const leasePoll = 20 * time.Millisecond
+// While the broker has no metadata lease, a consumer tries again at intervals that double between these bounds.
+const minLeasePoll, maxLeasePoll = 20 * time.Millisecond, 250 * time.Millisecond
 
 // expired makes a call return instead of waiting.
 var expired = func() context.Context {
@@ -107,19 +107,22 @@ type subscription struct {
 	watch  *Watch
 	wake   func()
 	waking atomic.Bool // a timer will call wake
+
+	leasePoll time.Duration // used only by take
 }
 
 // take never waits. If a rule holds the deliveries back, it returns none, and wakes the consumer later.
 func (b *subscription) take(from func(limit int) []queue.Delivery, limit int) []queue.Delivery {
 	s := b.s
-	if pause := s.consumed.Pause(); pause > 0 {
-		b.wakeAfter(min(pause, recheckPause))
+	if b.throttled() {
 		return nil
 	}
 	if s.AwaitLease(expired) != nil {
-		b.wakeAfter(leasePoll)
+		b.leasePoll = min(max(2*b.leasePoll, minLeasePoll), maxLeasePoll)
+		b.wakeAfter(b.leasePoll)
 		return nil
 	}
+	b.leasePoll = 0
 	if !b.watch.permitted() {
 		return nil
 	}
@@ -127,12 +130,21 @@ func (b *subscription) take(from func(limit int) []queue.Delivery, limit int) []
 	list := from(limit)
 	bytes := 0
 	for i := range list {
-		bytes += list[i].Message.Size() + recordOverhead
+		bytes += sizeOf(&list[i].Message)
 	}
 	if bytes > 0 {
 		s.consumed.Charge(bytes)
 	}
 	return list
+}
+
+// throttled reports whether the consumer quota asks for a pause. If so, the consumer is woken later.
+func (b *subscription) throttled() bool {
+	pause := b.s.consumed.Pause()
+	if pause > 0 {
+		b.wakeAfter(min(pause, recheckPause))
+	}
+	return pause > 0
 }
 
 func (b *subscription) wakeAfter(d time.Duration) {

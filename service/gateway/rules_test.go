@@ -215,6 +215,90 @@ func TestRuleA6QuotaOfChanges(t *testing.T) {
 	})
 }
 
+func TestRuleA6KeyIsCharged(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.limit(meta.QuotaProducerRate, 10)
+		writer, topic := w.open(gateway.HTTP).Writer("test"), w.engine.Node.Image().Topic("q")
+		m := &message.Message{RoutingKey: "q"}
+		w.want("a large key", writer.PublishTo(w.Context(), topic, make([]byte, 1000), m, new(queuetest.Confirms), 0), 0)
+		w.want("the next publish", w.publish(writer, 1, plain), refusal.Throttled)
+	})
+}
+
+func TestRuleA6DiscardedInputIsCharged(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.limit(meta.QuotaProducerRate, 10)
+		s := w.open(gateway.AMQP)
+		s.Discarded(10_000)
+		w.wantPaused("the next read from the socket", func() error { return s.Received(w.Context()) })
+	})
+}
+
+// A transaction is checked as a whole, so no pause may come between its check and its first message.
+func TestCheckWaitsForTheQuota(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.limit(meta.QuotaProducerRate, 10)
+		w.want("a publish", w.publish(w.open(gateway.AMQP).Writer("test"), 10_000, plain), 0)
+		writer := w.open(gateway.AMQP).Writer("test")
+		w.wantPaused("a check", func() error { return writer.Check(w.Context(), "/", &message.Message{RoutingKey: "q"}) })
+	})
+}
+
+func TestThrottledLinkLeavesMessagesToOthers(t *testing.T) {
+	inWorld(t, func(w *world) {
+		queuetest.PublishBodies(w.T, w.engine, "q", "", strings.Repeat("x", 10_000), "next")
+		w.limit(meta.QuotaConsumerRate, 10)
+		woken := make(chan struct{}, 1000)
+		l, err := w.open(gateway.AMQP10).OpenLink(w.Context(), "test", queue.Consume{
+			VHost: "/", Queue: "q", Tag: "test", Wake: func() { woken <- struct{}{} }, Cancelled: func(error) {},
+		})
+		w.want("OpenLink", err, 0)
+		defer l.Close()
+		l.Grant(1, false)
+		queuetest.TakeOne(w.T, l, woken)
+
+		l.Grant(10, true)
+		time.Sleep(5 * time.Second)
+		if ready, err := queuetest.CountReady(w.T, w.engine, "q"); ready != 1 || l.Drained() {
+			w.Errorf("during the pause, %d messages are ready (%v) and drained is %t, want 1 and false", ready, err, l.Drained())
+		}
+		w.quotas.Store(meta.NewImage())
+		queuetest.TakeOne(w.T, l, woken)
+	})
+}
+
+func TestConsumerWithoutTheLeaseIsRarelyWoken(t *testing.T) {
+	inWorld(t, func(w *world) {
+		c, woken, _ := w.consume()
+		w.isolated.Store(true)
+		wakes := 0
+		for start := time.Now(); time.Since(start) < 10*time.Second; wakes++ {
+			c.Take(1)
+			<-woken
+		}
+		if wakes > 50 {
+			w.Errorf("the consumer was woken %d times in 10 s, want at most 50", wakes)
+		}
+	})
+}
+
+func TestImportOverdrawsTheQuotaOfChanges(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.limit(meta.QuotaMutationRate, 0.01)
+		ctx, cancel := context.WithTimeout(w.Context(), time.Minute)
+		defer cancel()
+		s := w.open(gateway.HTTP)
+		s.Administer()
+		for _, name := range []string{"a", "b", "c"} {
+			_, err := s.DeclareQueue(ctx, queue.Declare{VHost: "/", Name: name, Durable: true})
+			w.want("the import of "+name, err, 0)
+		}
+
+		_, err := w.open(gateway.HTTP).DeleteQueue(w.Context(), "/", "a", false, false)
+		w.want("a change after the import", err, refusal.Throttled)
+	})
+}
+
 // heldQueues stores nothing, and keeps the confirms for the test to send.
 type heldQueues struct {
 	gateway.Queues
@@ -260,5 +344,14 @@ func TestRuleA7UnstoredMessagesAreBounded(t *testing.T) {
 	}
 	if !slices.Equal(confirmed, sent) || s.Unstored() != 0 {
 		t.Errorf("the tags %v were confirmed and %d bytes remain, want %v and none", confirmed, s.Unstored(), sent)
+	}
+}
+
+func TestRuleA7OneLargeMessageFillsTheWindow(t *testing.T) {
+	s := gatewaytest.New(gateway.Options{Queues: &heldQueues{}}).Open(gateway.Client{FrontEnd: gateway.AMQP})
+	defer s.Close()
+	_, err := s.Writer("test").Publish(t.Context(), "/", &message.Message{Body: make([]byte, 20<<20)}, new(tagList), 0)
+	if err != nil || s.Unstored() <= s.Window() {
+		t.Errorf("20 MiB count as %d bytes (%v), want more than the window of %d", s.Unstored(), err, s.Window())
 	}
 }

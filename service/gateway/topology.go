@@ -38,12 +38,9 @@ type change struct {
 }
 
 // Administer lets the session make all changes of the topology with the permission Alter on the cluster, as an import
-// of definitions does. Such a session waits for its quota however long that takes, so that the import is complete.
-// Administer must not overlap with other calls.
-func (s *Session) Administer() {
-	s.administers = true
-	s.traits.patience = 0
-}
+// of definitions does. They may overdraw the quota together, so that the import is complete. Administer must not
+// overlap with other calls.
+func (s *Session) Administer() { s.administers = true }
 
 // apply applies the rules to a change, and makes it with the function run.
 func (s *Session) apply(ctx context.Context, x *change, run func() error) error {

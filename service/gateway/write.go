@@ -81,12 +81,9 @@ func (s *Session) BackgroundWriter(request string) *Writer { return &Writer{s: s
 
 // write applies all rules to a payload, and stores it. The waits come first, so that the rules see the newest metadata.
 func (w *Writer) write(ctx context.Context, p payload) error {
-	// 1. Wait for the client's quota and for the metadata lease, unless Session.Received has done that.
-	if !w.s.paced.Load() || !w.s.writes.Load() {
-		w.s.writes.Store(true)
-		if err := w.s.awaitTurn(ctx, w.input); err != nil {
-			return err
-		}
+	// 1. Wait for the client's quota and for the metadata lease.
+	if err := w.begin(ctx); err != nil {
+		return err
 	}
 
 	// 2. Wait for memory. The queue engine counts its own copy, so the reservation ends with this call.
@@ -179,6 +176,15 @@ func (w *Writer) routesOnward(t *meta.Topic) *meta.Topic {
 		return nil
 	}
 	return t
+}
+
+// begin takes the first step of a write, unless Session.Received has done that.
+func (w *Writer) begin(ctx context.Context) error {
+	if w.s.paced.Load() && w.s.writes.Load() {
+		return nil
+	}
+	w.s.writes.Store(true)
+	return w.s.awaitTurn(ctx, w.input)
 }
 
 // Received takes the first step of a write once for all requests that were just read from the client's socket, which is

@@ -17,7 +17,7 @@ type destination struct {
 	vhost, exchange, key string
 }
 
-// Route is like the function Route. A nil Memo remembers nothing.
+// Route appends the targets of m to the given slice, which must be empty. A nil Memo remembers nothing.
 func (memo *Memo) Route(img *meta.Image, vhost string, m *message.Message, to []Target) ([]Target, error) {
 	more, malformed := MoreKeys(m.Properties)
 	usable := memo != nil && len(more) == 0 && malformed == nil

@@ -45,12 +45,7 @@ var (
 	ErrInternal   = errors.New("the exchange is internal")
 )
 
-// Route appends the targets of m to the given slice, which must be empty.
-func Route(img *meta.Image, vhost string, m *message.Message, to []Target) ([]Target, error) {
-	return (*Memo)(nil).Route(img, vhost, m, to)
-}
-
-// RouteLetter is like Route, but for messages that the broker itself publishes, such as dead-lettered messages. They
+// RouteLetter is like Memo.Route, but for messages that the broker itself publishes, such as dead-lettered messages. They
 // may go to internal exchanges, and a missing exchange yields no targets. Invalid keys in the headers CC and BCC are
 // ignored: there is no publisher to correct them, and a Kafka client may use these header names for something else.
 func RouteLetter(img *meta.Image, vhost string, m *message.Message, to []Target) ([]Target, error) {

@@ -15,6 +15,9 @@ import (
 	"github.com/balsa-broker/balsa/service/queue/message"
 )
 
+// Route routes without a memo.
+var Route = (*Memo)(nil).Route
+
 // world is the metadata of a test. Queues are there when they are first bound.
 type world struct {
 	t    testing.TB
