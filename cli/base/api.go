@@ -116,7 +116,7 @@ func ReplaceNotFound(err error, message string) error {
 // Tunnel returns a client for the HTTP API that sends its requests through a Kafka client.
 func Tunnel(cl *kgo.Client) api.Client {
 	client := operations.Client{Kafka: cl}.API()
-	client.Transport = apiTransport{next: client.Transport}
+	client.Transport = apiTransport{next: patientTransport{client.Transport}}
 	return client
 }
 
@@ -172,7 +172,7 @@ func (a *Connector) HTTPClient(address string) (api.Client, error) {
 			return api.Client{}, Usagef("%v", err)
 		}
 	}
-	return api.Client{Root: scheme + "://" + host, Transport: apiTransport{t, a}}, nil
+	return api.Client{Root: scheme + "://" + host, Transport: apiTransport{patientTransport{t}, a}}, nil
 }
 
 // httpTLS returns the TLS configuration for HTTPS, even if the Kafka ports are not encrypted.

@@ -50,6 +50,25 @@ func TestRequestCommand(t *testing.T) {
 	}
 }
 
+func TestQueueCommandWaitsForItsQuota(t *testing.T) {
+	t.Parallel()
+	address, _ := runBroker(t, nil)
+	c := commands{t, address}
+
+	// The quota allows a burst of 11 partitions, so the second declaration must wait for longer than the broker does.
+	c.must("quota set controller_mutation_rate=1 --user-defaults")
+	c.must("queue declare wide --argument x-partitions=14")
+	c.must("queue declare next --argument x-max-length=7", "next: declared")
+	c.must("queue describe next", "x-max-length=7")
+
+	// A pause that outlasts the timeout is reported at once.
+	address, _ = runBroker(t, nil)
+	c = commands{t, address}
+	c.must("quota set controller_mutation_rate=0.0001 --user-defaults")
+	c.must("queue declare first")
+	c.fails("queue declare second", base.ExitFailed, "over its quota")
+}
+
 // A person tries queues and exchanges without a client.
 func TestQueueCommands(t *testing.T) {
 	t.Parallel()
