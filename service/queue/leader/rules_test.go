@@ -11,8 +11,10 @@ import (
 	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/partition"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/protocol/fieldtable"
 	"github.com/balsa-broker/balsa/service/queue"
+	"github.com/balsa-broker/balsa/service/queue/message"
 	. "github.com/balsa-broker/balsa/service/queue/queuetest"
 )
 
@@ -57,6 +59,20 @@ func TestKeylessMessageWaitsForACompactedTarget(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestKeyedRecordIsDeadLetteredToACompactedTarget(t *testing.T) {
+	testbed.Simulate(t, func(t *testing.T) {
+		s := compactedStream(t)
+		DeclareDurable(t, s, "source", fieldtable.Table{
+			"x-message-ttl": int32(1), "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "table",
+		})
+		keyed := wire.Properties{Headers: fieldtable.Table{message.HeaderKey: "k"}}
+		testkit.Must(t, SendOne(t, s, "", "source", "value", keyed))
+
+		time.Sleep(time.Minute) // simulated
+		wantCount(t, s, "table", 1)
+	})
 }
 
 func TestKeylessMessageIsNotRedrivenToACompactedTarget(t *testing.T) {

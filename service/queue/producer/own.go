@@ -2,6 +2,7 @@ package producer
 
 import (
 	"context"
+	"errors"
 	"slices"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
@@ -30,7 +31,20 @@ func (s *Producers) Route(
 	})
 
 	s.markRefusals(to, m)
+	s.restoreKeys(to, m)
 	return s.Dispatch(vhost, to, m, c, tag)
+}
+
+// restoreKeys gives a record its own key back where a target needs one, because the default exchange sets none.
+func (s *Producers) restoreKeys(to []router.Target, m *message.Message) {
+	for i := range to {
+		if m.Exchange != "" || !errors.Is(to[i].Refused, rules.ErrNoKey) {
+			continue
+		}
+		if to[i].Key, to[i].Keyed = message.HeaderText(m.Properties, message.HeaderKey); to[i].Keyed {
+			to[i].Refused = s.Check(s.Ctx, &to[i], m, rules.SkipSchemas)
+		}
+	}
 }
 
 // Send stores one of the broker's own messages in the given targets, and calls c once.
