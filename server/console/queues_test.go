@@ -102,7 +102,7 @@ func TestTopicOfAQueueIsMarkedAndNamesItsMessages(t *testing.T) {
 		t.Fatalf("%+v", list.Topics)
 	}
 	b.expect("the list", b.send("GET", "/console/topics", ""), http.StatusOK, "queue <bdi>%DLQ%mails</bdi>")
-	b.expect("a plain topic", b.try("delete-queue?preview=true", "queue", "orders"), http.StatusBadRequest, "Kafka topic")
+	b.expect("a topic", b.try("delete-queue?preview=true", "queue", "orders"), http.StatusBadRequest, "Kafka topic")
 	for _, action := range []string{"delete-topic", "empty-topic"} {
 		b.act(action+"?preview=true", `the queue \"%DLQ%mails\", which loses 1 message.`, "topic", queue.Topic)
 	}

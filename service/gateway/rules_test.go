@@ -220,7 +220,8 @@ func TestRuleA6KeyIsCharged(t *testing.T) {
 		w.limit(meta.QuotaProducerRate, 10)
 		writer, topic := w.open(gateway.HTTP).Writer("test"), w.engine.Node.Image().Topic("q")
 		m := &message.Message{RoutingKey: "q"}
-		w.want("a large key", writer.PublishTo(w.Context(), topic, make([]byte, 1000), m, new(queuetest.Confirms), 0), 0)
+		err := writer.PublishTo(w.Context(), topic, make([]byte, 1000), m, new(queuetest.Confirms), 0)
+		w.want("a large key", err, 0)
 		w.want("the next publish", w.publish(writer, 1, plain), refusal.Throttled)
 	})
 }
@@ -240,7 +241,8 @@ func TestCheckWaitsForTheQuota(t *testing.T) {
 		w.limit(meta.QuotaProducerRate, 10)
 		w.want("a publish", w.publish(w.open(gateway.AMQP).Writer("test"), 10_000, plain), 0)
 		writer := w.open(gateway.AMQP).Writer("test")
-		w.wantPaused("a check", func() error { return writer.Check(w.Context(), "/", &message.Message{RoutingKey: "q"}) })
+		m := &message.Message{RoutingKey: "q"}
+		w.wantPaused("a check", func() error { return writer.Check(w.Context(), "/", m) })
 	})
 }
 
@@ -260,7 +262,7 @@ func TestThrottledLinkLeavesMessagesToOthers(t *testing.T) {
 		l.Grant(10, true)
 		time.Sleep(5 * time.Second)
 		if ready, err := queuetest.CountReady(w.T, w.engine, "q"); ready != 1 || l.Drained() {
-			w.Errorf("during the pause, %d messages are ready (%v) and drained is %t, want 1 and false", ready, err, l.Drained())
+			w.Errorf("%d messages are ready (%v) and drained is %t, want 1 and false", ready, err, l.Drained())
 		}
 		w.quotas.Store(meta.NewImage())
 		queuetest.TakeOne(w.T, l, woken)

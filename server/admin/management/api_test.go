@@ -190,6 +190,8 @@ func TestAPI(t *testing.T) {
 		{`GET /api/parameters`, 200, `[]`},
 		{`GET /api/nothing`, 404, `{"error": "Object Not Found"}`},
 
+		{`DELETE /api/exchanges/%2F/sales?if-unused=maybe`, 400, `{"reason": "if-unused must be true or false"}`},
+		{`DELETE /api/queues/%2F/orders?if-empty=yes`, 400, `{"reason": "if-empty must be true or false"}`},
 		{`DELETE /api/exchanges/%2F/sales`, 204, ``},
 		{`DELETE /api/queues/%2F/orders?if-empty=true`, 204, ``},
 		{`DELETE /api/queues/%2F/orders`, 404, `{"error": "Object Not Found"}`},

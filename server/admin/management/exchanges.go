@@ -84,8 +84,12 @@ func (a *handlers) declareExchange(ctx context.Context, d *declaration) error {
 
 func (a *handlers) deleteExchange(r *http.Request) (any, error) {
 	vhost, name, _, err := a.exchangeOf(r)
-	if err == nil {
-		err = sessionOf(r.Context()).DeleteExchange(r.Context(), vhost, name, r.URL.Query().Get("if-unused") == "true")
+	if err != nil {
+		return nil, err
 	}
-	return noBody, err
+	ifUnused, err := condition(r, "if-unused")
+	if err != nil {
+		return nil, err
+	}
+	return noBody, sessionOf(r.Context()).DeleteExchange(r.Context(), vhost, name, ifUnused)
 }

@@ -121,7 +121,7 @@ func (a *handlers) publish(r *http.Request) (any, error) {
 	stored := make(confirm, 1)
 	routed, err := sessionOf(r.Context()).Writer(requestName(r)).Publish(r.Context(), vhost, m, stored, 1)
 	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
-		return nil, unavailable("the message was not stored: the broker's memory is full, or its metadata is not current")
+		return nil, unavailable("the message was not stored: the broker's memory is full, or its metadata is outdated")
 	}
 	if err == nil && routed {
 		select {

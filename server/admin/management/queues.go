@@ -1,6 +1,7 @@
 package management
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"slices"
@@ -126,14 +127,28 @@ func (a *handlers) declareQueue(ctx context.Context, d *declaration) error {
 	return err
 }
 
+// condition reads a condition of a deletion. An unknown value is refused, because ignoring it could delete messages.
+func condition(r *http.Request, name string) (bool, error) {
+	set, err := strconv.ParseBool(cmp.Or(r.URL.Query().Get(name), "false"))
+	if err != nil {
+		return false, badRequest(name + " must be true or false")
+	}
+	return set, nil
+}
+
 func (a *handlers) deleteQueue(r *http.Request) (any, error) {
 	t, err := a.queueOf(r)
 	if err != nil {
 		return nil, err
 	}
-	query := r.URL.Query()
-	messages, err := sessionOf(r.Context()).DeleteQueue(r.Context(), pathValue(r, "vhost"), pathValue(r, "name"),
-		query.Get("if-unused") == "true", query.Get("if-empty") == "true")
+	ifUnused, badUnused := condition(r, "if-unused")
+	ifEmpty, badEmpty := condition(r, "if-empty")
+	if err := cmp.Or(badUnused, badEmpty); err != nil {
+		return nil, err
+	}
+
+	vhost, name := pathValue(r, "vhost"), pathValue(r, "name")
+	messages, err := sessionOf(r.Context()).DeleteQueue(r.Context(), vhost, name, ifUnused, ifEmpty)
 	if !t.HasLedger() { // deleting a stream does not count its records
 		return noBody, err
 	}

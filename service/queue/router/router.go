@@ -45,7 +45,7 @@ var (
 	ErrInternal   = errors.New("the exchange is internal")
 )
 
-// RouteLetter is like Memo.Route, but for messages that the broker itself publishes, such as dead-lettered messages. They
+// RouteLetter is like Memo.Route, but for the broker's own messages, such as dead-lettered messages. These messages
 // may go to internal exchanges, and a missing exchange yields no targets. Invalid keys in the headers CC and BCC are
 // ignored: there is no publisher to correct them, and a Kafka client may use these header names for something else.
 func RouteLetter(img *meta.Image, vhost string, m *message.Message, to []Target) ([]Target, error) {

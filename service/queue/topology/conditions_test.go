@@ -2,10 +2,14 @@ package topology_test
 
 import (
 	"testing"
+	"time"
 
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/testbed"
+	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/protocol/fieldtable"
+	"github.com/balsa-broker/balsa/service/queue/message"
 	. "github.com/balsa-broker/balsa/service/queue/queuetest"
 	"github.com/balsa-broker/balsa/service/queue/refusal"
 )
@@ -44,5 +48,22 @@ func TestConditionsOfAStreamsDeletionAreCheckedOrRefused(t *testing.T) {
 		WantRefusal(t, remove("full", false, true), refusal.Invalid, "not empty")
 		WantRefusal(t, remove("empty", true, false), refusal.Invalid, "if-unused")
 		Succeeds(t, remove("empty", false, true), remove("full", false, false))
+	})
+}
+
+func TestStreamWithADelayedMessageIsNotEmpty(t *testing.T) {
+	testbed.Simulate(t, func(t *testing.T) {
+		s := OneBroker(t, meta.BalsaLevel)
+		DeclareDurable(t, s, "later", StreamType)
+		delay := fieldtable.Table{message.HeaderDeliverAt: time.Now().Add(time.Hour).UnixMilli()}
+		Succeeds(t, SendOne(t, s, "", "later", "kept", wire.Properties{MessageID: "m", Headers: delay}))
+
+		_, err := s.DeleteQueue(t.Context(), "/", "later", "", false, true)
+		WantRefusal(t, err, refusal.Invalid, "not empty")
+
+		_, err = s.CancelDelayed(t.Context(), "/", "later", 0, -1, "m")
+		Succeeds(t, err)
+		_, err = s.DeleteQueue(t.Context(), "/", "later", "", false, true)
+		Succeeds(t, err)
 	})
 }

@@ -98,6 +98,17 @@ func (s *Topology) checkStream(ctx context.Context, t *meta.Topic, ifUnused, ifE
 		return nil
 	}
 
+	// Delayed messages move from their queue to the stream, so look there first. Only closing it counts them.
+	delayed := s.Node.Image().Queue(t.Queue.VHost, options.DerivedName(options.DelayPrefix, Name(t)))
+	if delayed != nil && delayed.HasLedger() {
+		if _, err := s.closeQueue(ctx, delayed, false, true); err != nil {
+			return refusal.Of(err)
+		}
+		if err := s.reopen(ctx, delayed); err != nil {
+			return refusal.Of(err)
+		}
+	}
+
 	switch length, err := s.streamLength(ctx, t); {
 	case length > 0:
 		return refusal.Errorf(refusal.Invalid, "stream '%s' not empty", Name(t))
