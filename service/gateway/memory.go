@@ -13,8 +13,11 @@ import (
 // This file bounds the memory for messages that are accepted but not yet stored: for each session by its window, and
 // for the broker by the pool Publishes.
 
-// The bounds of a window. The upper one is about 16 MiB, and below the largest size that a tag can carry.
-const minWindow, maxWindow = 16 << 10, (maxUnits - 1) * sizeUnit
+// The bounds of a window.
+const (
+	minWindow = 16 << 10
+	maxWindow = 16<<20 - 2*sizeUnit // just below the largest size that a tag can carry
+)
 
 // Input is a connection's account for what its client has partly sent. While the gateway makes the reader wait, the
 // client must not be taken for one that stalls. A *listener.Account implements it.
