@@ -27,6 +27,9 @@ func (s *Topology) DeleteQueue(
 	if topic == nil {
 		return 0, nil
 	}
+	if topic.HoldsRegistry() {
+		return 0, refusal.Errorf(refusal.Invalid, "'%s' holds the schema registry, and is not a queue", topic.Name)
+	}
 	if topic.Queue == nil {
 		return 0, refusal.Errorf(refusal.Invalid,
 			"'%s' is a Kafka topic, not a declared queue or stream: use `balsa topic delete`", topic.Name)
