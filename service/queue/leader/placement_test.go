@@ -73,9 +73,9 @@ func TestRuleR10OnlyBrokersChooseTheTopic(t *testing.T) {
 	}
 
 	testkit.Must(t, publish("ordinary", "ignored", false))
-	WantRefusal(t, publish("special", "published", false), refusal.Forbidden, "only brokers")
+	WantRefusal(t, publish("special", "published", false), refusal.BrokersOnly, "only brokers")
 	WantRefusal(t, s.Store(t.Context(), KeyOf(s, "special"), KafkaBatch("stored", message.HeaderTopicID, id)),
-		refusal.Forbidden, "only brokers")
+		refusal.BrokersOnly, "only brokers")
 	testkit.Must(t, publish("special", "trusted", true))
 	AwaitDrained(t, s, "ordinary")
 	AwaitDrained(t, s, "special")
