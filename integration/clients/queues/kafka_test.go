@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/balsa-broker/balsa/internal/testkit"
@@ -101,6 +102,15 @@ func TestAMQPReadsRecords(t *testing.T) {
 	}
 }
 
+func deleteTopicAtEnd(t *testing.T, cl *kgo.Client, topic string) {
+	t.Cleanup(func() {
+		ctx, cancel := context.WithTimeout(context.Background(), patience)
+		defer cancel()
+		_, err := kadm.NewClient(cl).DeleteTopic(ctx, topic)
+		testkit.Must(t, err)
+	})
+}
+
 // TestSamePartition: an exchange and a Kafka producer send a key to the same partition of a topic.
 func TestSamePartition(t *testing.T) {
 	t.Parallel()
@@ -110,7 +120,7 @@ func TestSamePartition(t *testing.T) {
 	defer cancel()
 	testkit.Must(t, shared.cluster.CreateTopic(ctx, topic, 7, 3, nil))
 	c := connect(t)
-	c.atEnd(func(ch *amqp.Channel) error { _, err := ch.QueueDelete(topic, false, false, false); return err })
+	deleteTopicAtEnd(t, cl, topic)
 	byKey, byHeader := c.exchange("fanout", nil), c.exchange("fanout", nil)
 	c.bind(topic, "", byKey, nil)
 	c.bind(topic, "", byHeader, amqp.Table{"x-record-key": "header:customer"})
@@ -147,7 +157,7 @@ func TestTopicIsStream(t *testing.T) {
 	c := connect(t)
 	_, err := c.QueueDeclare(topic, true, false, false, false, amqp.Table{"x-queue-type": "stream"})
 	testkit.Must(t, err)
-	c.atEnd(func(ch *amqp.Channel) error { _, err := ch.QueueDelete(topic, false, false, false); return err })
+	deleteTopicAtEnd(t, cl, topic)
 	got, err := c.readFrom(topic, "first")
 	testkit.Must(t, err)
 	c.sibling().publish("", topic, bodies("new")...)

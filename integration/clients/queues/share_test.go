@@ -176,7 +176,7 @@ func TestShareFetchDoesNotWaitWhileAQueueHasMessages(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	testkit.Must(t, shared.cluster.CreateTopic(ctx, idle, 3, 3, nil))
-	c.atEnd(func(ch *amqp.Channel) error { _, err := ch.QueueDelete(idle, false, false, false); return err })
+	deleteTopicAtEnd(t, cl, idle)
 	joined, err := (&kmsg.ShareGroupHeartbeatRequest{GroupID: q, MemberID: "m", SubscribedTopicNames: []string{q, idle}}).RequestWith(ctx, cl)
 	testkit.Must(t, err)
 	testkit.Must(t, kerr.ErrorForCode(joined.ErrorCode))
