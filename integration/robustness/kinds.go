@@ -132,6 +132,11 @@ func restart(_ *environment, _ step, n *harness.Node) (func() error, string, err
 	if !n.Running() {
 		return noUndo, "", errNothing
 	}
+
+	// An overlapping fault may have frozen the broker, which would then never handle the signal.
+	if err := n.Resume(); err != nil {
+		return noUndo, "", err
+	}
 	return startAgain(n), fmt.Sprintf("stopped %d", n.ID), n.Stop()
 }
 
