@@ -35,7 +35,7 @@ var ofGateway = []removal{
 	{
 		ac + 2, "deny rules apply on onward routes", "service/gateway:checkSender",
 		"if through != nil &&", "if false &&",
-		"cli/clitest", "TestBrokerAndExplainAgreeAndDenyWins",
+		"cli/clitest", "TestNoRouteLeadsToADeniedTopic",
 	},
 	{
 		ac + 3, "a delivery needs the current permission", "service/gateway",

@@ -76,6 +76,12 @@ func TestRuleR10OnlyBrokersChooseTheTopic(t *testing.T) {
 	WantRefusal(t, publish("special", "published", false), refusal.BrokersOnly, "only brokers")
 	WantRefusal(t, s.Store(t.Context(), KeyOf(s, "special"), KafkaBatch("stored", message.HeaderTopicID, id)),
 		refusal.BrokersOnly, "only brokers")
+
+	// The last step refuses it too, because a delay can redirect a message after the rules have seen its target.
+	redirected := make(ConfirmChan, 1)
+	s.Enqueue(KeyOf(s, "special"), nil, &message.Message{Properties: properties.Append(nil)}, redirected, 0)
+	WantRefusal(t, <-redirected, refusal.BrokersOnly, "only brokers")
+
 	testkit.Must(t, publish("special", "trusted", true))
 	AwaitDrained(t, s, "ordinary")
 	AwaitDrained(t, s, "special")
