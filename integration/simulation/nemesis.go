@@ -430,13 +430,27 @@ func (n *Nemesis) operate(f Fault, do func(context.Context, *cluster.Node) error
 // disk.
 func (n *Nemesis) leave(b *Broker, f Fault, rng *rand.Rand, count func()) {
 	id := b.ID
-	if !n.operate(f, func(ctx context.Context, at *cluster.Node) error { return at.Admin.Decommission(ctx, id, false) }) {
+	cancel := func(ctx context.Context, at *cluster.Node) error { return at.Admin.Decommission(ctx, id, true) }
+
+	// An attempt that has timed out can still take effect, even if its repetition is refused.
+	attempts := 0
+	accepted := n.operate(f, func(ctx context.Context, at *cluster.Node) error {
+		attempts++
+		return at.Admin.Decommission(ctx, id, false)
+	})
+	switch {
+	case accepted:
+		count()
+		n.note(f, "broker %d is to leave", id)
+	case attempts <= 1:
 		return
+	default:
+		n.note(f, "broker %d may leave after an earlier attempt", id)
+		time.Sleep(time.Minute) // so that the cancellation does not overtake that attempt
 	}
-	count()
-	n.note(f, "broker %d is to leave", id)
+
 	time.Sleep(2 * f.For)
-	if rng.IntN(2) == 0 && n.operate(f, func(ctx context.Context, at *cluster.Node) error { return at.Admin.Decommission(ctx, id, true) }) {
+	if (!accepted || rng.IntN(2) == 0) && n.operate(f, cancel) {
 		n.note(f, "broker %d stays", id)
 		return
 	}
@@ -454,7 +468,7 @@ func (n *Nemesis) leave(b *Broker, f Fault, rng *rand.Rand, count func()) {
 	if err := n.c.wait(2*recoveryLimit, gone); err != nil {
 		// Other faults can delay the decommission beyond this limit. In that case it must be possible to cancel it.
 		n.note(f, "broker %d has not left: %v", id, err)
-		if n.operate(f, func(ctx context.Context, at *cluster.Node) error { return at.Admin.Decommission(ctx, id, true) }) {
+		if n.operate(f, cancel) {
 			return
 		}
 	}
