@@ -102,8 +102,7 @@ func (s *Topology) checkStream(ctx context.Context, t *meta.Topic, ifUnused, ifE
 	}
 
 	// Delayed messages move from their queue to the stream, so look there first. Only closing it counts them.
-	delayed := s.Node.Image().Queue(t.Queue.VHost, options.DerivedName(options.DelayPrefix, Name(t)))
-	if delayed != nil && delayed.HasLedger() {
+	if delayed := delayQueueOf(s.Node.Image(), t.Queue.VHost, Name(t)); delayed != nil {
 		if _, err := s.closeQueue(ctx, delayed, false, true); err != nil {
 			return refusal.Of(err)
 		}
@@ -119,6 +118,15 @@ func (s *Topology) checkStream(ctx context.Context, t *meta.Topic, ifUnused, ifE
 		return refusal.Errorf(refusal.Invalid, "if-empty cannot be checked for stream '%s' now: %v", Name(t), err)
 	}
 	return nil
+}
+
+// delayQueueOf returns the queue that holds the delayed messages of a stream, or nil.
+func delayQueueOf(img *meta.Image, vhost, stream string) *meta.Topic {
+	t := img.Queue(vhost, options.DerivedName(options.DelayPrefix, stream))
+	if t == nil || !t.HasLedger() {
+		return nil
+	}
+	return t
 }
 
 // asleep reports whether all partitions of a topic sleep.
@@ -196,7 +204,7 @@ func (s *Topology) CancelDelayed(
 		return 0, refusal.Of(err)
 	}
 	if !t.HasLedger() {
-		if t = img.Queue(vhost, options.DerivedName(options.DelayPrefix, queue)); t == nil || !t.HasLedger() {
+		if t = delayQueueOf(img, vhost, queue); t == nil {
 			return 0, nil // the stream never had a delayed message
 		}
 	}
