@@ -35,11 +35,16 @@ const (
 	//	13 see SchemaLevel
 	//	14 see LinkLevel
 	//	15 see ZeroMQLevel
+	//	16 see IsolationLevel
 	FeatureBalsa = "balsa.version"
 )
 
 // BalsaLevel is the balsa.version of this version of Balsa.
-const BalsaLevel = 15
+const BalsaLevel = 16
+
+// IsolationLevel is the balsa.version that adds the requests with which waiting and slow consumers need no memory.
+// Older brokers would refuse them. It changes nothing that is stored.
+const IsolationLevel = 16
 
 // LinkLevel is the balsa.version that adds AMQP 1.0 and random exchanges. Older brokers would stop at ledger commands
 // with credit or annotations.

@@ -7,6 +7,8 @@ package memory
 import (
 	"iter"
 	"sync/atomic"
+
+	"github.com/balsa-broker/balsa/internal/holdup"
 )
 
 const (
@@ -49,6 +51,9 @@ type Budget struct {
 	Caches    Pool // batches that consumers are likely to read next
 	Temporary Pool // the logs of temporary queues
 	Copies    Pool // what mirrors and restores have downloaded
+
+	// Holdups has the queues and clients that are held back, for memory or for another reason.
+	Holdups holdup.Board
 
 	heap, buffers atomic.Int64
 }

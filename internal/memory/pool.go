@@ -12,21 +12,27 @@ import (
 // StuckAfter is how long callers must have waited in vain before a pool is considered stuck rather than slow.
 const StuckAfter = 30 * time.Second
 
-// Pool counts the bytes in one kind of buffer. It admits a request of any size while it is below its limit, so it can
-// exceed the limit by one request, and no request is too large for it. Waiting callers are served in order. All methods
-// are safe for concurrent use.
+// Pool counts the bytes in one kind of buffer. All methods are safe for concurrent use.
+//
+// Memory that waits for a partition, a peer or a client is taken through an Owner, which limits its share. The pool's
+// own methods are for memory that the broker frees without anyone's help. They admit a request of any size while the
+// pool is below its limit, in the order of arrival, so no request is too large.
 type Pool struct {
 	used    atomic.Int64
+	excess  atomic.Int64 // the sum of Owner.excess
 	limit   atomic.Int64 // the lesser of share and ceiling
-	waiting atomic.Int64 // the length of waiters
+	waiting atomic.Int64 // the waiting requests of all owners
 	waits   atomic.Int64
 
-	mu             sync.Mutex // guards the fields below
+	mu             sync.Mutex // guards the fields below, and the waiting requests of all owners
 	share, ceiling int64
-	waiters        list.List // of *waiter
+	broker         Owner     // has the waiting requests of the pool's own methods, and never holds anything
+	turns          list.List // the *Owners with waiting requests that any release may admit, the next one first
+	parked         list.List // the stuck *Owners with waiting requests
 	moved          time.Time // when the first waiter arrived, or the last one was admitted
 }
 
+// waiter is a request that has found no room.
 type waiter struct {
 	bytes    int64
 	admitted chan struct{}
@@ -56,32 +62,32 @@ func (p *Pool) Limit() int64 { return p.limit.Load() }
 // Used returns the bytes that are counted.
 func (p *Pool) Used() int64 { return p.used.Load() }
 
+// Free returns the bytes that are left, which may be negative. No owner counts with more than half of the pool, so that
+// one very large message leaves room for other owners.
+func (p *Pool) Free() int64 { return p.limit.Load() - p.used.Load() + p.excess.Load() }
+
 // Waits returns how many calls have had to wait.
 func (p *Pool) Waits() int64 { return p.waits.Load() }
 
+// Crowded reports whether half of the pool is used. Until then, every request is admitted.
+func (p *Pool) Crowded() bool { return 2*p.used.Load() >= p.limit.Load() }
+
 // Full reports whether a call of Acquire would wait.
-func (p *Pool) Full() bool { return p.used.Load() >= p.limit.Load() || p.waiting.Load() > 0 }
+func (p *Pool) Full() bool { return p.used.Load() >= p.limit.Load() || p.broker.waiting.Load() > 0 }
 
 // Stuck reports whether callers are waiting, and none has been admitted for StuckAfter.
 func (p *Pool) Stuck() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.waiters.Len() > 0 && time.Since(p.moved) >= StuckAfter
+	return p.waiting.Load() > 0 && time.Since(p.moved) >= StuckAfter
 }
 
 // Add counts bytes even if the pool is full. It is for memory that already exists, and for work that must not wait.
 func (p *Pool) Add(bytes int64) { p.used.Add(bytes) }
 
 // TryAcquire counts bytes unless the pool is full.
-func (p *Pool) TryAcquire(bytes int64) bool { return p.waiting.Load() == 0 && p.take(bytes) }
-
-func (p *Pool) take(bytes int64) bool {
-	for used := p.used.Load(); used < p.limit.Load(); used = p.used.Load() {
-		if p.used.CompareAndSwap(used, used+bytes) {
-			return true
-		}
-	}
-	return false
+func (p *Pool) TryAcquire(bytes int64) bool {
+	return p.broker.waiting.Load() == 0 && p.take(&p.broker, bytes)
 }
 
 // Acquire waits for room, and counts bytes. If it returns the error of ctx, nothing is counted. The caller must not
@@ -90,30 +96,7 @@ func (p *Pool) Acquire(ctx context.Context, bytes int64) error {
 	if p.TryAcquire(bytes) {
 		return nil
 	}
-	p.waits.Add(1)
-	w := &waiter{bytes: bytes, admitted: make(chan struct{})}
-	p.mu.Lock()
-	place := p.waiters.PushBack(w)
-	if p.waiting.Add(1) == 1 {
-		p.moved = time.Now()
-	}
-	p.admitLocked() // a concurrent Release may not have seen this waiter
-	p.mu.Unlock()
-	select {
-	case <-w.admitted:
-		return nil
-	case <-ctx.Done():
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	select {
-	case <-w.admitted:
-		return nil
-	default:
-		p.waiters.Remove(place)
-		p.waiting.Add(-1)
-		return ctx.Err()
-	}
+	return p.wait(ctx, &p.broker, bytes)
 }
 
 // Await waits for room, and counts nothing.
@@ -121,22 +104,130 @@ func (p *Pool) Await(ctx context.Context) error { return p.Acquire(ctx, 0) }
 
 // Release subtracts bytes that were counted.
 func (p *Pool) Release(bytes int64) {
-	if p.used.Add(-bytes) < p.limit.Load() && p.waiting.Load() > 0 {
+	p.used.Add(-bytes)
+	if p.waiting.Load() > 0 {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		p.admitLocked()
 	}
 }
 
-func (p *Pool) admitLocked() {
-	for first := p.waiters.Front(); first != nil; first = p.waiters.Front() {
-		w := first.Value.(*waiter)
-		if !p.take(w.bytes) {
-			return
+// take counts a request if its owner may have it.
+func (p *Pool) take(o *Owner, bytes int64) bool {
+	for used := p.used.Load(); p.admits(o, used, bytes); used = p.used.Load() {
+		if !p.used.CompareAndSwap(used, used+bytes) {
+			continue
 		}
-		p.waiters.Remove(first)
-		p.waiting.Add(-1)
-		p.moved = time.Now()
-		close(w.admitted)
+		if o != &p.broker {
+			o.Refer(bytes)
+		}
+		return true
 	}
+	return false
+}
+
+// admits decides whether an owner may take more bytes. docs/design/memory.md explains the rule.
+func (p *Pool) admits(o *Owner, used, bytes int64) bool {
+	limit := p.limit.Load()
+	free := limit - used + p.excess.Load()
+	switch held := o.held.Load(); {
+	case 2*used < limit:
+		return true
+
+	// The other half is for owners that make progress, so all stuck owners together get what one would get.
+	case o.Stuck():
+		return false
+
+	// A request that is large for the pool needs real room. At most one of them therefore exceeds the limit.
+	case o == &p.broker || bytes > max(limit/8, Small):
+		return used < limit && held < free
+
+	// An owner's only request passes a full pool if it is small.
+	case held == 0 && bytes <= Small:
+		return free > -limit
+
+	default:
+		return held < free
+	}
+}
+
+// wait queues a request behind the earlier ones of its owner, and returns when it is counted or ctx has ended.
+func (p *Pool) wait(ctx context.Context, o *Owner, bytes int64) error {
+	p.waits.Add(1)
+	w := &waiter{bytes: bytes, admitted: make(chan struct{})}
+
+	p.mu.Lock()
+	place := o.waiters.PushBack(w)
+	if p.waiting.Add(1) == 1 {
+		p.moved = time.Now()
+	}
+	if o.waiting.Add(1) == 1 {
+		o.moveLocked(&p.turns)
+	}
+	p.admitLocked() // a concurrent release may not have seen this waiter
+	p.mu.Unlock()
+
+	select {
+	case <-w.admitted:
+		return nil
+	case <-ctx.Done():
+	}
+
+	// Give up, unless the request was admitted meanwhile. The owner's next request may be smaller.
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	select {
+	case <-w.admitted:
+		return nil
+	default:
+		p.removeLocked(o, place)
+		p.admitLocked()
+		return ctx.Err()
+	}
+}
+
+func (p *Pool) removeLocked(o *Owner, place *list.Element) {
+	o.waiters.Remove(place)
+	p.waiting.Add(-1)
+	if o.waiting.Add(-1) == 0 {
+		o.moveLocked(nil)
+	}
+}
+
+// admitLocked admits the waiting requests for which there is room. Owners take turns, one request at a time.
+func (p *Pool) admitLocked() {
+	// An owner that is refused keeps its place, and one that is admitted goes to the end.
+	for place := p.turns.Front(); place != nil && p.Free() > -p.Limit(); {
+		o, before := place.Value.(*Owner), place.Prev()
+		switch {
+		case p.admitFirstLocked(o):
+		case o.Stuck():
+			o.moveLocked(&p.parked) // Thousands of stuck owners must not slow each release.
+		default:
+			before = place
+		}
+
+		place = p.turns.Front()
+		if before != nil {
+			place = before.Next()
+		}
+	}
+
+	for p.parked.Len() > 0 && p.admitFirstLocked(p.parked.Front().Value.(*Owner)) {
+	}
+}
+
+// admitFirstLocked admits the oldest request of an owner if there is room for it.
+func (p *Pool) admitFirstLocked(o *Owner) bool {
+	first := o.waiters.Front()
+	w := first.Value.(*waiter)
+	if !p.take(o, w.bytes) {
+		return false
+	}
+
+	o.line.MoveToBack(o.place)
+	p.removeLocked(o, first)
+	p.moved = time.Now()
+	close(w.admitted)
+	return true
 }
