@@ -168,6 +168,13 @@ func (n *Node) Call(ctx context.Context, node int32, k wire.Kind, payload []byte
 	return n.peers.Call(ctx, node, k, payload)
 }
 
+// CallWith is like Call for a large request, which is built only when it can be sent. See transport.Mux.CallWith.
+func (n *Node) CallWith(
+	ctx context.Context, node int32, k wire.Kind, size int, build func(dst []byte) ([]byte, error),
+) ([]byte, error) {
+	return n.peers.mux.CallWith(ctx, node, k, size, build)
+}
+
 // The following methods are documented on Lease.
 
 func (n *Node) Outdated() bool { return n.Lease.Outdated() }

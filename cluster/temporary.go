@@ -65,6 +65,7 @@ func (tt *temporaryTable) init() error {
 	if err := tt.opt.FS.RemoveAll(dir); err != nil {
 		return fmt.Errorf("cluster: removing the files of temporary queues: %w", err)
 	}
+	tt.opt.Memory.Spill.Use(tt.opt.FS, filepath.Join(dir, "waiting"))
 	tt.process = uint64(time.Now().UnixNano())
 	tt.pool = partition.NewMemoryPool(partition.MemoryOptions{
 		FS: tt.opt.FS, Dir: dir, Memory: &tt.opt.Memory.Temporary, Logger: tt.log,

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/protocol/record"
 )
 
@@ -25,6 +26,40 @@ type Pending struct {
 	state atomic.Bool
 	timer *time.Timer
 	res   AppendResult
+
+	afterCommit atomic.Pointer[func(bool)] // the argument of AfterCommit, or one of the marks below
+}
+
+// These marks replace Pending.afterCommit once it is due.
+var markCommitted, markFailed = new(func(bool)), new(func(bool))
+
+// AfterCommit calls f once, when the batch is committed or the append has failed. A batch that waits for
+// min.insync.replicas is committed long before it has a result, and needs no memory meanwhile. If the argument of f is
+// true, the caller may reuse the batch's bytes. f must not block or use the partition. Call AfterCommit at most once.
+func (p *Pending) AfterCommit(f func(committed bool)) {
+	if !p.afterCommit.CompareAndSwap(nil, &f) {
+		f(p.Committed())
+	}
+}
+
+// Committed reports whether a majority is known to have the batch.
+func (p *Pending) Committed() bool { return p.afterCommit.Load() == markCommitted }
+
+// noteCommit calls the function of AfterCommit. Only its first call has an effect.
+func (p *Pending) noteCommit(mark *func(bool)) {
+	for {
+		f := p.afterCommit.Load()
+		if f == markCommitted || f == markFailed {
+			return
+		}
+		if !p.afterCommit.CompareAndSwap(f, mark) {
+			continue
+		}
+		if f != nil {
+			(*f)(mark == markCommitted)
+		}
+		return
+	}
 }
 
 // Done returns a channel that is closed when the result is available.
@@ -47,6 +82,12 @@ func (p *Pending) expire(r AppendResult) bool {
 	if p.state.Swap(true) {
 		return false
 	}
+	if r.Err == nil {
+		p.noteCommit(markCommitted)
+	} else {
+		p.noteCommit(markFailed)
+	}
+
 	p.res = r
 	close(p.done)
 	return true
@@ -76,7 +117,8 @@ type proposal struct {
 	minReplicas int   // min.insync.replicas if that exceeds a majority, otherwise 0
 	index       uint64
 	deadline    time.Time
-	slot        *slot // set on the last proposal of a round that the Scheduler counts
+	owner       *memory.Owner // the topic's account in the pool Appends
+	slot        *slot         // set on the last proposal of a round that the Scheduler counts
 
 	committed atomic.Bool // the entry is committed, but fewer than minReplicas replicas have it
 

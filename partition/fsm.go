@@ -64,6 +64,10 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	for _, o := range done {
 		if o.minReplicas == 0 {
 			o.complete()
+			continue
+		}
+		for _, w := range o.waiters {
+			w.noteCommit(markCommitted)
 		}
 	}
 	if kick {

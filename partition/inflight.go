@@ -55,7 +55,8 @@ func (p *Partition) finishProposal(t ticket, e segment.Entry, resp any) (*propos
 // held.
 func (p *Partition) untrack(o *proposal) {
 	p.leader.inflightBytes -= int64(len(o.data))
-	p.o.Memory.Appends.Release(int64(len(o.data)))
+	p.leader.moved = time.Now()
+	o.owner.Release(int64(len(o.data)))
 	if o.slot != nil {
 		p.leader.slots--
 	}

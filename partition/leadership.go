@@ -21,6 +21,7 @@ type leaderState struct {
 
 	inflight      []*proposal
 	inflightBytes int64
+	moved         time.Time     // when a proposal last left the list, or was added to the empty list
 	awaitingISR   []*proposal   // committed, and waiting for min.insync.replicas
 	capacity      chan struct{} // closed when a blocked proposal should retry; nil if none is waiting
 

@@ -240,6 +240,36 @@ func TestMinInsyncReplicas(t *testing.T) {
 	})
 }
 
+// A batch that waits for a third replica is in the log, so its caller can free it. The same holds for its retry.
+func TestCommittedBatchIsFreedBeforeItsResult(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTestCluster(t, 3)
+		c.topic.MinInsyncReplicas = 3
+		c.startAll()
+		defer c.stopAll()
+		l := c.leader()
+		c.until("all in sync", func() bool { return len(l.p.Status().InSync) == 3 })
+		c.net.setCut(l.r, c.members[(slices.Index(c.members, l)+1)%3].r, true)
+
+		var appends []*Pending
+		for _, attempt := range []string{"original", "retry"} {
+			w, committed := l.p.Append(batch(1, 7, 0, 0, "a"), -1, time.Hour), make(chan bool, 2)
+			w.AfterCommit(func(ok bool) { committed <- ok })
+			if ok := <-committed; !ok || w.state.Load() {
+				t.Errorf("the %s was freed with committed = %v and a result = %v, want true and false",
+					attempt, ok, w.state.Load())
+			}
+			appends = append(appends, w)
+		}
+
+		for _, w := range appends {
+			if err := w.Result().Err; !errors.Is(err, ErrNotEnoughAfterAppend) {
+				t.Errorf("without the third replica, the result is %v, want %v", err, ErrNotEnoughAfterAppend)
+			}
+		}
+	})
+}
+
 // A coordinator's committed write succeeds even if fewer than min.insync.replicas are in sync by then, because an error
 // would mean that nothing was logged.
 func TestDecisionStands(t *testing.T) {

@@ -47,19 +47,40 @@ func (e raftEngine) submit(o *proposal, timeout time.Duration, stop <-chan struc
 		}
 
 		// Wait for capacity. The next attempt repeats all checks, because the leadership or the producer may change.
+		left := time.Until(o.deadline)
+		if left <= 0 || p.crowdsOthersOut(o) {
+			return failedPending(ErrOverloaded)
+		}
 		if timer == nil {
-			timer = time.NewTimer(time.Until(o.deadline))
+			timer = time.NewTimer(left)
 			defer timer.Stop()
 		}
+		timer.Reset(min(left, stallTime/4))
 		select {
 		case <-room:
 		case <-timer.C:
-			return failedPending(ErrOverloaded)
 		case <-stop:
 		case <-p.life.closing:
 			return failedPending(ErrClosed)
 		}
 	}
+}
+
+// stallTime is how long a partition may commit nothing before it counts as stalled.
+const stallTime = 2 * time.Second
+
+// crowdsOthersOut reports whether a client's batch would wait for a stalled partition in memory that others need.
+func (p *Partition) crowdsOthersOut(o *proposal) bool {
+	if o.ticket.kind != kindBatch || o.inEpoch >= 0 || o.mirror != nil {
+		return false
+	}
+	if !p.o.Memory.Produce.Crowded() && !p.o.Memory.Forwarded.Crowded() {
+		return false
+	}
+
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return len(p.leader.inflight) > 0 && time.Since(p.leader.moved) >= stallTime
 }
 
 // trySubmit makes one attempt to submit o. If there is no capacity, it returns a channel that is closed when the caller
@@ -159,9 +180,13 @@ func (p *Partition) track(o *proposal, st *producer) {
 	p.leader.nextTicket++
 
 	// The proposal uses the partition's and the broker's capacity until untrack releases it.
+	if len(p.leader.inflight) == 0 {
+		p.leader.moved = time.Now()
+	}
 	p.leader.inflight = append(p.leader.inflight, o)
 	p.leader.inflightBytes += int64(len(o.data))
-	p.o.Memory.Appends.Add(int64(len(o.data)))
+	o.owner = p.o.Memory.Appends.OwnerOf(p.o.TopicID)
+	o.owner.Add(int64(len(o.data)))
 
 	// The checks of later proposals must take this one into account before it is applied.
 	if o.mirror != nil && o.mirror.role.changesWriter() {
@@ -227,8 +252,9 @@ func (p *Partition) fits(o *proposal) bool {
 		return len(p.leader.inflight) < maxInflight+commandSlots
 	}
 
+	// Beyond its topic's share, a partition waits only for its own entries, so a slow one cannot stop the others.
 	limit := p.o.MaxInflightBytes
-	if p.o.Memory.Appends.Full() { // a partition waits only for its own entries, so a slow one cannot stop the others
+	if pool := &p.o.Memory.Appends; pool.Crowded() && !pool.OwnerOf(p.o.TopicID).Admits(int64(len(o.data))) {
 		limit = min(limit, memory.Small)
 	}
 
@@ -269,10 +295,15 @@ func (p *Partition) answerDuplicate(v checkResult, o *proposal, w *Pending) {
 		}
 
 		// Wait for min.insync.replicas. The original's index is not remembered, but is at most the applied index.
-		o.index = p.applied.Load()
-		o.committed.Store(true)
-		p.await(o, w)
-		p.leader.awaitingISR = append(p.leader.awaitingISR, o)
+		// The wait has a proposal of its own, which does not keep the batch in memory.
+		late := &proposal{
+			inEpoch: o.inEpoch, minReplicas: o.minReplicas, index: p.applied.Load(), deadline: o.deadline,
+			result: o.result,
+		}
+		late.committed.Store(true)
+		w.noteCommit(markCommitted)
+		p.await(late, w)
+		p.leader.awaitingISR = append(p.leader.awaitingISR, late)
 		p.wakeup.signal()
 	}
 }

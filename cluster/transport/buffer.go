@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"context"
 	"math/bits"
 	"sync"
 
@@ -11,8 +12,11 @@ import (
 // referenced.
 type buffer struct {
 	b       []byte
-	counted *memory.Pool // if it is set, it counts the capacity of b until free is called
+	counted releaser // if it is set, it counts the capacity of b until free is called
 }
+
+// releaser is a *memory.Pool or a *memory.Owner.
+type releaser interface{ Release(bytes int64) }
 
 // countIn counts the buffer in a pool, which may be nil, until it is freed. It returns b.
 func (b *buffer) countIn(pool *memory.Pool) *buffer {
@@ -59,4 +63,19 @@ func (b *buffer) free() {
 		return
 	}
 	bufferPools[class].Put(b)
+}
+
+// awaitBuffer is like newBuffer, but waits until an owner may have the memory. A small buffer is not counted.
+func awaitBuffer(ctx context.Context, owner *memory.Owner, n int) (*buffer, error) {
+	if n <= memory.Small {
+		return newBuffer(n), nil
+	}
+	if err := owner.Acquire(ctx, int64(n)); err != nil {
+		return nil, err
+	}
+
+	b := newBuffer(n)
+	b.counted = owner
+	owner.Add(int64(cap(b.b) - n))
+	return b, nil
 }

@@ -1,12 +1,14 @@
 package transport
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"fmt"
 	"slices"
 	"time"
 
+	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/internal/retry"
 )
 
@@ -27,15 +29,67 @@ const maxQueuedNotifies = 1024
 // connection, Call waits for one attempt to connect. The payload may be reused when Call returns, unless it exceeds
 // memory.Large.
 func (m *Mux) Call(ctx context.Context, node int32, kind uint8, payload []byte) ([]byte, error) {
-	if len(payload) > m.o.MaxCallBytes {
-		return nil, fmt.Errorf("%w: call of %d bytes, the limit is %d", ErrTooLarge, len(payload), m.o.MaxCallBytes)
+	if node == m.o.Node {
+		return m.CallWith(ctx, node, kind, len(payload), func(dst []byte) ([]byte, error) {
+			return append(dst, payload...), nil
+		})
 	}
+	return m.call(ctx, node, kind, len(payload), func(_ *peer, c *conn, h header, prefix []byte) error {
+		return c.sendPayload(h, prefix, payload, nil)
+	})
+}
+
+// CallWith is like Call for a request that the function build appends to a buffer, and whose size is at most the given
+// one. The request takes memory only from then until it is sent, within the peer's share of the pool Forwarding. After
+// an error of build, or if there was no memory in time, the error is ErrUnreachable, because nothing was sent.
+func (m *Mux) CallWith(
+	ctx context.Context, node int32, kind uint8, size int, build func(dst []byte) ([]byte, error),
+) ([]byte, error) {
+	notSent := func(err error) error { return fmt.Errorf("%w: the request was not built: %w", ErrUnreachable, err) }
+
+	// This broker's handler takes over the buffer.
 	if node == m.o.Node {
 		f, err := m.handler(kind)
-		if err != nil {
+		if err := cmp.Or(m.checkCallSize(size), err); err != nil {
 			return nil, err
 		}
-		return f(ctx, node, append([]byte(nil), payload...))
+		memory.MakeRoom(size)
+		payload, err := build(make([]byte, 0, size))
+		if err != nil {
+			return nil, notSent(err)
+		}
+		return f(ctx, node, payload)
+	}
+
+	// For another broker, build the request in its frame.
+	return m.call(ctx, node, kind, size, func(p *peer, c *conn, h header, prefix []byte) error {
+		frame, err := awaitBuffer(ctx, p.forwarding, headerSize+len(prefix)+size)
+		if err != nil {
+			return notSent(err)
+		}
+		built, err := build(append(appendHeader(frame.b, h), prefix...))
+		if err != nil {
+			frame.free()
+			return notSent(err)
+		}
+		frame.b = built
+		return c.sendBuffer(frame)
+	})
+}
+
+func (m *Mux) checkCallSize(size int) error {
+	if size > m.o.MaxCallBytes {
+		return fmt.Errorf("%w: call of %d bytes, the limit is %d", ErrTooLarge, size, m.o.MaxCallBytes)
+	}
+	return nil
+}
+
+// call calls another broker. The function send queues a frame whose body is the prefix and the request.
+func (m *Mux) call(
+	ctx context.Context, node int32, kind uint8, size int, send func(p *peer, c *conn, h header, prefix []byte) error,
+) ([]byte, error) {
+	if err := m.checkCallSize(size); err != nil {
+		return nil, err
 	}
 	p, err := m.peer(node)
 	if err != nil {
@@ -47,7 +101,7 @@ func (m *Mux) Call(ctx context.Context, node int32, kind uint8, payload []byte) 
 	}
 	c, flags := l.control, uint8(flagViaData)
 	switch {
-	case len(payload) > bigCall:
+	case size > bigCall:
 		c, flags = l.data, 0
 	case l.election != nil && slices.Contains(m.o.ElectionKinds, kind):
 		c, flags = l.election, 0
@@ -65,7 +119,7 @@ func (m *Mux) Call(ctx context.Context, node int32, kind uint8, payload []byte) 
 		return nil, err
 	}
 	h := header{typ: frameCall, flags: flags, kind: kind, id: id}
-	if err := c.sendPayload(h, binary.BigEndian.AppendUint32(nil, millis), payload, nil); err != nil {
+	if err := send(p, c, h, binary.BigEndian.AppendUint32(nil, millis)); err != nil {
 		c.forget(id)
 		return nil, err
 	}
@@ -154,7 +208,9 @@ func (m *Mux) serveCall(c *conn, h header, body []byte) error {
 			ctx, cancel = context.WithTimeout(ctx, time.Duration(millis)*time.Millisecond)
 			defer cancel()
 		}
-		out, err := f(ctx, c.peer.node, payload)
+		request := payload
+		payload = nil // The handler may free the request long before it answers.
+		out, err := f(ctx, c.peer.node, request)
 		if err == nil && len(out) > m.o.MaxCallBytes {
 			err = fmt.Errorf("%w: answer of %d bytes, the limit is %d", ErrTooLarge, len(out), m.o.MaxCallBytes)
 		}

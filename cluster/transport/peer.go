@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/internal/retry"
 )
 
@@ -21,7 +22,8 @@ type peer struct {
 	node int32
 	kick chan struct{} // capacity 1; see dialSoon
 
-	link atomic.Pointer[link]
+	link       atomic.Pointer[link]
+	forwarding *memory.Owner // counts the requests of CallWith until they are sent
 
 	mu       sync.Mutex    // guards the fields below
 	changed  chan struct{} // closed and replaced when link, failures or lastErr change
@@ -55,6 +57,7 @@ func (m *Mux) peer(node int32) (*peer, error) {
 		return p, nil
 	}
 	p = &peer{m: m, node: node, kick: make(chan struct{}, 1), changed: make(chan struct{})}
+	p.forwarding = m.o.Memory.Forwarding.NewOwner()
 	m.peers[node] = p
 	m.wg.Go(p.run)
 	return p, nil

@@ -48,3 +48,10 @@ func Put(buf *[]byte) {
 		pools[class].Put(buf)
 	}
 }
+
+// PutBytes is like Put for the slice itself. It ignores one that append has replaced with a buffer of another size.
+func PutBytes(b []byte) {
+	if bits.OnesCount(uint(cap(b))) == 1 {
+		Put(&b)
+	}
+}

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"github.com/balsa-broker/balsa/internal/holdup"
+	"github.com/balsa-broker/balsa/internal/spill"
 )
 
 const (
@@ -35,7 +36,7 @@ type Budget struct {
 	Input      Pool // what clients have partly sent
 	Produce    Pool // complete Kafka Produce requests
 	Publishes  Pool // messages of all other protocols, in the batches of their gateway
-	Forwarding Pool // the requests that carry those batches to their leaders
+	Forwarding Pool // the requests that carry those batches to their leaders, until they are sent
 	Forwarded  Pool // such requests on the leader
 	Appends    Pool // uncommitted entries
 	Sending    Pool // entries that are encoded for followers
@@ -54,6 +55,8 @@ type Budget struct {
 
 	// Holdups has the queues and clients that are held back, for memory or for another reason.
 	Holdups holdup.Board
+	// Spill has the files for what waits too long in a crowded pool.
+	Spill spill.Dir
 
 	heap, buffers atomic.Int64
 }
@@ -70,8 +73,8 @@ func (b *Budget) shares() []share {
 		{"input", &b.Input, 8, Unlimited},      // balsa.partial.input.max.bytes
 		{"produce", &b.Produce, 11, Unlimited}, // queued.max.request.bytes
 		{"publishes", &b.Publishes, 8, 512 << 20},
-		{"forwarding", &b.Forwarding, 6, Unlimited},
-		{"forwarded", &b.Forwarded, 5, Unlimited},
+		{"forwarding", &b.Forwarding, 3, Unlimited},
+		{"forwarded", &b.Forwarded, 8, Unlimited},
 		// An entry is part of its request, which is counted above. It takes extra memory only after a timeout.
 		{"appends", &b.Appends, 16, Unlimited},
 		{"sending", &b.Sending, 5, Unlimited},

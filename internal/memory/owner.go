@@ -3,22 +3,26 @@ package memory
 import (
 	"container/list"
 	"context"
+	"maps"
+	"sync"
 	"sync/atomic"
 	"time"
 )
 
-// Patience is how long after its last release an owner still counts as making progress.
-const Patience = time.Second
+const (
+	// Patience is how long after its last release an owner still counts as making progress.
+	Patience = time.Second
+	// Untouched is how long a client may leave its deliveries in a crowded pool before their memory is taken back.
+	Untouched = 200 * time.Millisecond
+)
 
 // Owner is the account in a pool of whatever the memory waits for, such as a queue, a peer or a client. An owner may
 // take more only while it holds less than what is still free, which is the dynamic threshold of Choudhury and Hahne. An
 // owner that holds nothing costs nothing, and needs no closing. All methods are safe for concurrent use.
 type Owner struct {
-	pool     *Pool
-	held     atomic.Int64
-	excess   atomic.Int64 // what it holds beyond half of the pool
-	released atomic.Int64 // the time of the last Release in Unix nanoseconds
-	waiting  atomic.Int64 // the length of waiters
+	pool *Pool
+	Progress
+	waiting atomic.Int64 // the length of waiters
 
 	// The pool's lock guards the fields below.
 	waiters list.List     // of *waiter
@@ -29,24 +33,11 @@ type Owner struct {
 // NewOwner returns an account that holds nothing.
 func (p *Pool) NewOwner() *Owner { return &Owner{pool: p} }
 
-// Held returns the bytes that the owner holds.
-func (o *Owner) Held() int64 { return o.held.Load() }
-
-// Stuck reports whether the owner holds memory, and has released none for Patience. That includes an owner whose first
-// request is still under way, so an owner must have made progress before it gets much of a crowded pool.
-func (o *Owner) Stuck() bool {
-	if o.held.Load() == 0 {
-		return false
-	}
-	// A step of the clock misjudges an owner only until its next release.
-	return time.Duration(time.Now().UnixNano()-o.released.Load()).Abs() > Patience
-}
-
 // Room returns about how many more bytes the owner would get now.
 func (o *Owner) Room() int64 {
 	p := o.pool
 	if o.Stuck() {
-		return max(p.Limit()/2-p.Used(), 0)
+		return max(p.Limit()/2-p.Used()-p.aside.Load(), 0)
 	}
 	return max(p.Free()-o.Held(), 0) / 2 // each byte is added to one side, and taken from the other
 }
@@ -71,19 +62,19 @@ func (o *Owner) Acquire(ctx context.Context, bytes int64) error {
 // Add counts bytes whatever the owner holds. It is for memory that already exists.
 func (o *Owner) Add(bytes int64) {
 	o.pool.Add(bytes)
-	o.Refer(bytes)
+	o.Hold(bytes)
 }
 
 // Release subtracts bytes whose work is done, which is progress.
 func (o *Owner) Release(bytes int64) {
-	o.released.Store(time.Now().UnixNano())
+	o.Done(0)
 	o.Withdraw(bytes)
 }
 
 // Withdraw subtracts bytes without progress, such as a reservation or a request that has failed.
 func (o *Owner) Withdraw(bytes int64) {
 	p := o.pool
-	o.Refer(-bytes)
+	o.Hold(-bytes)
 	p.used.Add(-bytes)
 	if p.waiting.Load() == 0 {
 		return
@@ -97,21 +88,17 @@ func (o *Owner) Withdraw(bytes int64) {
 	p.admitLocked()
 }
 
-// Refer changes only what the owner holds. It is for memory that several owners share, which the pool counts once.
-// After a decrease, the caller must call Release or Withdraw, so that waiting requests see it.
-func (o *Owner) Refer(bytes int64) {
-	p := o.pool
-	held := o.held.Add(bytes)
+// SetAside reports that bytes which the owner holds have moved to a file. They are free for the owners that make
+// progress, but still count against the half of the pool that stuck owners may have.
+func (o *Owner) SetAside(bytes int64) {
+	o.pool.aside.Add(bytes)
+	o.pool.Release(bytes)
+}
 
-	// Repeat until no concurrent change is missed, so that the pool's sum returns to zero.
-	for {
-		excess := max(held-p.Limit()/2, 0)
-		if excess == o.excess.Load() {
-			return
-		}
-		p.excess.Add(excess - o.excess.Swap(excess))
-		held = o.held.Load()
-	}
+// TakeBack undoes SetAside. The caller can then release the bytes as usual.
+func (o *Owner) TakeBack(bytes int64) {
+	o.pool.Add(bytes)
+	o.pool.aside.Add(-bytes)
 }
 
 // moveLocked puts the owner at the end of a list of its pool, or with nil into none.
@@ -123,5 +110,46 @@ func (o *Owner) moveLocked(line *list.List) {
 	o.place = nil
 	if line != nil {
 		o.place = line.PushBack(o)
+	}
+}
+
+// topicOwners has the accounts of a pool for the topics that are in use.
+type topicOwners struct {
+	mu     sync.RWMutex
+	owners map[[16]byte]*Owner
+}
+
+// OwnerOf returns the account of a topic. It is forgotten soon after it is idle, so the caller may keep it only while
+// it holds bytes.
+func (p *Pool) OwnerOf(topic [16]byte) *Owner {
+	t := &p.topics
+	t.mu.RLock()
+	o := t.owners[topic]
+	t.mu.RUnlock()
+	if o != nil {
+		return o
+	}
+
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.owners == nil {
+		t.owners = map[[16]byte]*Owner{}
+	}
+	if t.owners[topic] == nil {
+		t.owners[topic] = p.NewOwner()
+		t.owners[topic].began.Store(now()) // so that it is not forgotten before its first use
+	}
+	return t.owners[topic]
+}
+
+// forgetIdle removes the accounts that a new one would equal.
+func (t *topicOwners) forgetIdle() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	maps.DeleteFunc(t.owners, func(_ [16]byte, o *Owner) bool {
+		return o.Held() == 0 && o.waiting.Load() == 0 && o.unchangedFor() > Patience
+	})
+	if len(t.owners) == 0 {
+		t.owners = nil
 	}
 }

@@ -62,21 +62,38 @@ func TestStuckOwnersTogetherGetWhatOneWould(t *testing.T) {
 	})
 }
 
-func TestHugeStuckRequestLeavesRoomForOrdinaryOnes(t *testing.T) {
+func TestBytesInFilesAreFreeOnlyForOwnersThatMakeProgress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := NewPool(testLimit)
-		stuck := p.NewOwner()
-		if !stuck.TryAcquire(2 * testLimit) {
-			t.Fatal("an empty pool has refused a request, although none is too large")
-		}
-		if p.NewOwner().TryAcquire(testLimit / 4) {
-			t.Error("a second large request has passed a pool that is over its limit")
+		stuck, other := p.NewOwner(), p.NewOwner()
+		if !stuck.TryAcquire(2*testLimit) || other.TryAcquire(megabyte) {
+			t.Fatalf("%d bytes are used, want one request of twice the limit", p.Used())
 		}
 
-		bystander := moving(p)
-		fill(bystander, megabyte)
-		if bystander.Held() != testLimit/4 {
-			t.Errorf("another owner got %d bytes, want %d", bystander.Held(), testLimit/4)
+		stuck.SetAside(2 * testLimit)
+		fill(other, megabyte)
+		if other.Held() != megabyte || stuck.TryAcquire(1) {
+			t.Errorf("an owner without progress got %d bytes, want one request", other.Held())
+		}
+		other.Release(megabyte)
+		fill(other, megabyte)
+		if other.Held() != testLimit/2 {
+			t.Errorf("after its progress, it got %d bytes, want %d", other.Held(), testLimit/2)
+		}
+	})
+}
+
+func TestIdleTopicsAreForgotten(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := NewPool(testLimit)
+		idle, busy := [16]byte{1}, [16]byte{2}
+		p.OwnerOf(idle).Release(0)
+		p.OwnerOf(busy).Add(1)
+
+		time.Sleep(2 * Patience)
+		p.SetCeiling(testLimit)
+		if n, held := len(p.topics.owners), p.OwnerOf(busy).Held(); n != 1 || held != 1 {
+			t.Errorf("the pool knows %d topics, and the busy one holds %d bytes, want 1 and 1", n, held)
 		}
 	})
 }

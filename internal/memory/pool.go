@@ -19,10 +19,11 @@ const StuckAfter = 30 * time.Second
 // pool is below its limit, in the order of arrival, so no request is too large.
 type Pool struct {
 	used    atomic.Int64
-	excess  atomic.Int64 // the sum of Owner.excess
+	aside   atomic.Int64 // see Owner.SetAside
 	limit   atomic.Int64 // the lesser of share and ceiling
 	waiting atomic.Int64 // the waiting requests of all owners
 	waits   atomic.Int64
+	topics  topicOwners
 
 	mu             sync.Mutex // guards the fields below, and the waiting requests of all owners
 	share, ceiling int64
@@ -49,6 +50,8 @@ func NewPool(limit int64) *Pool {
 func (p *Pool) SetCeiling(bytes int64) { p.setBound(&p.ceiling, bytes) }
 
 func (p *Pool) setBound(bound *int64, bytes int64) {
+	p.topics.forgetIdle() // A broker resizes its pools several times a second.
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	*bound = bytes
@@ -62,24 +65,32 @@ func (p *Pool) Limit() int64 { return p.limit.Load() }
 // Used returns the bytes that are counted.
 func (p *Pool) Used() int64 { return p.used.Load() }
 
-// Free returns the bytes that are left, which may be negative. No owner counts with more than half of the pool, so that
-// one very large message leaves room for other owners.
-func (p *Pool) Free() int64 { return p.limit.Load() - p.used.Load() + p.excess.Load() }
+// Free returns the bytes that are left, which may be negative.
+func (p *Pool) Free() int64 { return p.limit.Load() - p.used.Load() }
+
+// ShareOf returns how many bytes an account may hold that is not an Owner of the pool, because other owners already
+// count its memory.
+func (p *Pool) ShareOf(account *Progress) int64 {
+	if p.Crowded() && account.Stuck() {
+		return 0
+	}
+	return max(p.Free(), 0)
+}
 
 // Waits returns how many calls have had to wait.
 func (p *Pool) Waits() int64 { return p.waits.Load() }
 
-// Crowded reports whether half of the pool is used. Until then, every request is admitted.
-func (p *Pool) Crowded() bool { return 2*p.used.Load() >= p.limit.Load() }
+// Crowded reports whether half of the pool is used or set aside. Until then, every request is admitted.
+func (p *Pool) Crowded() bool { return 2*(p.used.Load()+p.aside.Load()) >= p.limit.Load() }
 
 // Full reports whether a call of Acquire would wait.
 func (p *Pool) Full() bool { return p.used.Load() >= p.limit.Load() || p.broker.waiting.Load() > 0 }
 
-// Stuck reports whether callers are waiting, and none has been admitted for StuckAfter.
+// Stuck reports whether the pool is full, and has admitted no waiting request for StuckAfter.
 func (p *Pool) Stuck() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.waiting.Load() > 0 && time.Since(p.moved) >= StuckAfter
+	return p.waiting.Load() > 0 && p.Free() <= 0 && time.Since(p.moved) >= StuckAfter
 }
 
 // Add counts bytes even if the pool is full. It is for memory that already exists, and for work that must not wait.
@@ -119,7 +130,7 @@ func (p *Pool) take(o *Owner, bytes int64) bool {
 			continue
 		}
 		if o != &p.broker {
-			o.Refer(bytes)
+			o.Hold(bytes)
 		}
 		return true
 	}
@@ -129,25 +140,21 @@ func (p *Pool) take(o *Owner, bytes int64) bool {
 // admits decides whether an owner may take more bytes. docs/design/memory.md explains the rule.
 func (p *Pool) admits(o *Owner, used, bytes int64) bool {
 	limit := p.limit.Load()
-	free := limit - used + p.excess.Load()
-	switch held := o.held.Load(); {
-	case 2*used < limit:
+	switch held := o.Held(); {
+	case 2*(used+p.aside.Load()) < limit:
 		return true
 
 	// The other half is for owners that make progress, so all stuck owners together get what one would get.
 	case o.Stuck():
 		return false
 
-	// A request that is large for the pool needs real room. At most one of them therefore exceeds the limit.
-	case o == &p.broker || bytes > max(limit/8, Small):
-		return used < limit && held < free
-
 	// An owner's only request passes a full pool if it is small.
-	case held == 0 && bytes <= Small:
-		return free > -limit
+	case held == 0 && bytes <= Small && o != &p.broker:
+		return used < 2*limit
 
+	// The size does not matter, so that no request is too large. The pool can exceed its limit by one request.
 	default:
-		return held < free
+		return held < limit-used
 	}
 }
 

@@ -5,6 +5,7 @@
 package rocketmq
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -77,6 +78,19 @@ func (c *Command) Decode(frame []byte) error {
 		return c.decodeBinary(frame[PrefixSize:end:end])
 	}
 	return c.decodeJSON(frame[PrefixSize:end:end])
+}
+
+// HeadSize returns the size of a frame without its body. FrameSize must have accepted the prefix.
+func HeadSize(prefix []byte) int { return PrefixSize + headerSize(prefix) }
+
+// DecodeHead is like Decode for a frame whose body has not arrived yet. It leaves the bytes unchanged.
+func (c *Command) DecodeHead(head []byte) error {
+	if len(head) < PrefixSize {
+		return malformed("a frame of %d bytes", len(head))
+	}
+	frame := bytes.Clone(head)
+	binary.BigEndian.PutUint32(frame, uint32(len(frame)-4))
+	return c.Decode(frame)
 }
 
 // Append appends the command as a frame.

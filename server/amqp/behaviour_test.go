@@ -260,15 +260,25 @@ func TestConnections(t *testing.T) {
 	until(t, func() bool { return len(m.closed) == 1 }, m)
 }
 
-// Publishers are told when the broker takes no messages.
+// Publishers are told when their messages wait for a full disk. Those whose messages are stored are not.
 func TestBlocked(t *testing.T) {
 	_, m, address := start(t)
-	conn := dial(t, address)
-	ch := open(t, conn)
-	declare(t, ch, "q")
-	blocked := conn.NotifyBlocked(make(chan client.Blocking, 1))
-	publish(t, ch, "q", "0")
-	declare(t, ch, "q") // so that the message is there
+	publisher := func(body string) chan client.Blocking {
+		conn := dial(t, address)
+		ch := open(t, conn)
+		declare(t, ch, "q")
+		blocked := conn.NotifyBlocked(make(chan client.Blocking, 10))
+		publish(t, ch, "q", body)
+		declare(t, ch, "q") // so that the message is there
+		return blocked
+	}
+	bystander := publisher("stored")
+
+	m.mu.Lock()
+	m.hold = true
+	m.mu.Unlock()
+	defer m.release()
+	blocked := publisher("0")
 	m.block("the disk is full")
 	if b := receive(t, blocked); !b.Active || b.Reason != "the disk is full" {
 		t.Errorf("%+v", b)
@@ -281,11 +291,12 @@ func TestBlocked(t *testing.T) {
 	if b := receive(t, blocked); !b.Active {
 		t.Errorf("%+v", b)
 	}
-	later := dial(t, address)
-	blocked = later.NotifyBlocked(make(chan client.Blocking, 1))
-	publish(t, open(t, later), "q", "1")
-	if b := receive(t, blocked); !b.Active {
+	if b := receive(t, publisher("1")); !b.Active {
 		t.Errorf("%+v", b)
+	}
+
+	if len(bystander) > 0 {
+		t.Errorf("a publisher whose message was stored has received %+v, want nothing", <-bystander)
 	}
 }
 

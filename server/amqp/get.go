@@ -70,7 +70,14 @@ func (ch *channel) get(id wire.MethodID, m *wire.BasicGet) error {
 		return err
 	}
 	ch.runAsync(id, func() error {
+		// A client that does not read must not collect messages in the broker's memory.
 		c := ch.c
+		c.Mu.Lock()
+		for len(c.gets) > 0 && !c.Gone() && c.WaitCtx.Err() == nil {
+			c.Changed.Wait()
+		}
+		c.Mu.Unlock()
+
 		d, from, ready, err := ch.takeOne(name)
 		if err != nil {
 			return err

@@ -10,7 +10,7 @@ import (
 
 const (
 	// maxPending bounds the bytes of frames that a connection queues for its busy channels. If its session's window
-	// is lower, as it is with many connections, that limit applies instead.
+	// is lower, as it is while memory is short, that limit applies instead.
 	maxPending = 1 << 20
 	// finishTime is how long asynchronous methods may still wait after the client has left.
 	finishTime = 2 * time.Second

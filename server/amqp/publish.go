@@ -83,7 +83,8 @@ func (ch *channel) handleContent(f wire.Frame) error {
 			return err
 		}
 		if size > memory.Small && ch.tx == nil {
-			if err := ch.c.AwaitTurn(ch.publisher(), int(size)); err != nil {
+			head := message.Message{Exchange: m.exchange, RoutingKey: m.key, Properties: m.properties}
+			if err := ch.c.AwaitTurn(ch.publisher(), &head, int(size)); err != nil {
 				return err
 			}
 		}

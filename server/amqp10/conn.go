@@ -65,6 +65,7 @@ type conn struct {
 
 	// Conn.Mu guards the fields below, and the state of sessions and links.
 	sessions           map[uint16]*session
+	narrowed           map[*session]struct{} // the sessions whose incoming window is closed
 	links, attachBytes int
 	awake              []*outgoing // links that may have something to send
 }
@@ -90,6 +91,7 @@ func Version(engine Engine, node Node) amqpconn.Version {
 		}
 		return &conn{
 			Conn: c, engine: engine, node: node, sasl: header == wire.SASLHeader, sessions: map[uint16]*session{},
+			narrowed: map[*session]struct{}{},
 		}
 	}
 }
@@ -204,7 +206,7 @@ func (s *session) eachOutgoingLocked(f func(*outgoing)) {
 	}
 }
 
-// The remaining methods implement amqpconn.FrontEnd. Publishers are blocked by getting no more credit, and the other
+// The remaining methods implement amqpconn.FrontEnd. Publishers are blocked as flow.go describes, and the other
 // empty methods are for mechanisms that only AMQP 0-9-1 needs.
 
 func (c *conn) Name() gateway.FrontEnd          { return gateway.AMQP10 }

@@ -1,6 +1,7 @@
 package amqp10
 
 import (
+	"bytes"
 	"math"
 	"slices"
 	"time"
@@ -85,6 +86,11 @@ func (o *outgoing) deliver(b []byte) []byte {
 	if t.regrant {
 		o.source.Grant(t.credit, t.drain)
 	}
+	if err := o.loadRest(); err != nil {
+		o.fail(err)
+		return b
+	}
+
 	var room bool
 	c.locked(func() { b, room = o.appendRestLocked(b) })
 	now, sent := time.Since(c.Started), 0
@@ -110,10 +116,33 @@ func (o *outgoing) deliver(b []byte) []byte {
 	if o.queue != "" {
 		c.Metrics.Delivered.Add(float64(sent))
 	}
-	if t.drain && o.rest == nil && (sent == t.credit || o.source.Drained()) {
+	if t.drain && o.later == nil && (sent == t.credit || o.source.Drained()) {
 		c.locked(o.answerDrainLocked)
 	}
 	return b
+}
+
+// loadRest gets the next frames of a message that has waited for the window. They may be in a file, so no lock is held.
+func (o *outgoing) loadRest() error {
+	if o.later == nil {
+		return nil
+	}
+
+	// The window cannot shrink before these frames are appended, because the caller holds conn.delivering.
+	c := o.c
+	perFrame := c.FrameMax - wire.TransferOverhead
+	frames := amqpconn.WriteAt/perFrame + 1
+	c.locked(func() { frames = int(min(uint32(frames), o.s.window)) })
+	if frames == 0 {
+		return nil
+	}
+
+	rest := make([]byte, min(frames*perFrame, o.later.Len()))
+	if err := o.later.Next(rest); err != nil {
+		return err
+	}
+	c.locked(func() { o.rest = rest })
+	return nil
 }
 
 // refuseOversized closes a link that cannot receive its next message. The link is busy, so the queue gets this outcome
@@ -177,19 +206,30 @@ func (o *outgoing) appendRestLocked(b []byte) (_ []byte, room bool) {
 	}
 	for o.rest != nil && s.window > 0 {
 		n := min(len(o.rest), perFrame)
-		o.current.More = n < len(o.rest)
+		o.current.More = n < len(o.rest) || o.later.Len() > 0
 		b = wire.AppendTransfer(b, s.channel, &o.current, o.rest[:n])
 		o.rest = o.rest[n:]
 		s.nextOutgoing++
 		s.window--
 		if !o.current.More {
 			o.endMessageLocked()
+		} else if len(o.rest) == 0 {
+			o.rest = nil
 		}
 	}
-	if o.rest != nil && s.holder == nil {
-		s.holder, o.uncharge = o, c.Net.Delivering(len(o.rest))
-		c.encoded = nil // the link keeps the buffer
+
+	// What the window has no room for waits outside the connection, which can move it to a file.
+	if o.rest != nil {
+		s.holder = o
+		o.later = c.Net.Hold(bytes.Clone(o.rest), nil)
+		o.rest = nil
 	}
+	if s.window == 0 && s.windowOpened == nil {
+		s.windowOpened = c.Net.WindowClosed()
+	} else if s.window > 0 && s.holder == o {
+		o.wakeLocked()
+	}
+
 	open := s.window > 0 && s.holder == nil
 	s.stalled = s.stalled || !open
 	return b, open && o.credit > 0
@@ -209,7 +249,8 @@ func (o *outgoing) endMessageLocked() {
 func (o *outgoing) dropRestLocked() {
 	o.rest = nil
 	if s := o.s; s.holder == o {
-		o.uncharge()
+		o.later.Close()
+		o.later = nil
 		s.holder = nil
 		s.resumeLocked()
 	}

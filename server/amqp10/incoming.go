@@ -13,10 +13,6 @@ import (
 	"github.com/balsa-broker/balsa/service/queue/rpc"
 )
 
-// publishCredit bounds a publisher's credit and its messages without an outcome together. A queue that stores nothing
-// therefore stops only its own links, unless their messages are large.
-const publishCredit = 4096
-
 // incoming is a link on which a client sends messages.
 type incoming struct {
 	*link
@@ -28,21 +24,25 @@ type incoming struct {
 	maxSize    int
 
 	// These fields belong to the reader goroutine.
-	address string // on an anonymous link, the address that in.to was parsed from
-	to      destination
-	writer  *gateway.Writer
-	current wire.Transfer // the first frame of the message that is arriving
-	parts   []byte
+	address  string // on an anonymous link, the address that in.to was parsed from
+	to       destination
+	writer   *gateway.Writer
+	current  wire.Transfer // the first frame of the message that is arriving
+	parts    []byte
+	lastSize int // of the last message with several frames
 
 	// The connection's lock guards the fields below.
-	receiving bool   // more frames of in.current follow
-	pending   uint32 // messages without an outcome
+	receiving bool       // more frames of in.current follow
+	pending   uint32     // messages without an outcome
+	granted   uint32     // the credit when it was last renewed
+	sizes     recentSize // of the messages
 	requests  amqpconn.FIFO[request]
 }
 
 func (in *incoming) open(request, reply *wire.Attach) error {
 	target, err := wire.ReadTerminus(request.Target)
 	in.window, in.maxSize = publishCredit, in.c.Queues.MaxMessageBytes()-queue.MessageReserve
+	in.sizes = assumedSize
 	switch {
 	case err != nil:
 	case target.Dynamic:
@@ -89,14 +89,6 @@ func (in *incoming) startLocked() { in.grantLocked() }
 
 func (in *incoming) flowLocked(*wire.Flow) {} // only a receiver changes the credit
 
-// grantLocked renews the credit once that at least doubles it.
-func (in *incoming) grantLocked() {
-	if room := in.window - in.pending; room > 0 && room >= 2*in.credit && !in.closing {
-		in.credit = room
-		in.sendFlowLocked()
-	}
-}
-
 // close gives earlier messages time to get their outcomes.
 func (in *incoming) close(queue.Outcome) {
 	in.dropParts()
@@ -109,7 +101,7 @@ func (s *session) transfer(f *wire.Frame) error {
 		return err
 	}
 	s.c.InBody = t.More
-	in := s.countTransfer(&t)
+	in := s.countTransfer(&t, len(f.Payload))
 	if in == nil {
 		return nil
 	}
@@ -118,10 +110,10 @@ func (s *session) transfer(f *wire.Frame) error {
 }
 
 // countTransfer returns the link of a frame and marks it as busy. It returns nil if the frame is to be ignored.
-func (s *session) countTransfer(t *wire.Transfer) *incoming {
+func (s *session) countTransfer(t *wire.Transfer, payload int) *incoming {
 	s.c.Mu.Lock()
 	defer s.c.Mu.Unlock()
-	s.nextIncoming++
+	s.countFrameLocked(payload)
 	var in *incoming
 	if l := s.links[t.Handle]; l != nil {
 		in, _ = l.role.(*incoming)
@@ -152,6 +144,9 @@ func (s *session) countTransfer(t *wire.Transfer) *incoming {
 		return nil
 	}
 	in.receiving = t.More && !t.Aborted
+	if !in.receiving {
+		in.sizes.note(len(in.parts) + payload)
+	}
 	in.busy.Add(1)
 	return in
 }
@@ -171,8 +166,10 @@ func (in *incoming) receive(t *wire.Transfer, payload []byte) (err error) {
 		in.fail(wire.Errorf(wire.MessageSizeExceeded, "a message is larger than the max-message-size of %d", in.maxSize))
 		in.finish(nil)
 		return nil
-	case t.More && in.parts == nil:
-		if err := in.c.AwaitTurn(in.writer, len(payload)); err != nil {
+	case t.More && in.parts == nil && !in.management:
+		// The size is not announced, and the route of an anonymous link is not known yet. Assume the last ones.
+		head := message.Message{Exchange: in.to.exchange, RoutingKey: in.to.key}
+		if err := in.c.AwaitTurn(in.writer, &head, max(in.lastSize+messageOverhead, len(payload))); err != nil {
 			return err
 		}
 	}
@@ -185,6 +182,7 @@ func (in *incoming) receive(t *wire.Transfer, payload []byte) (err error) {
 			return err
 		}
 		payload = in.parts
+		in.lastSize = len(payload)
 		defer in.dropParts()
 	}
 	if in.management {

@@ -8,6 +8,7 @@ import (
 
 	wire "github.com/balsa-broker/balsa/protocol/amqp10"
 	"github.com/balsa-broker/balsa/protocol/fieldtable"
+	"github.com/balsa-broker/balsa/server/listener"
 	"github.com/balsa-broker/balsa/service/auth"
 	"github.com/balsa-broker/balsa/service/gateway"
 	"github.com/balsa-broker/balsa/service/queue"
@@ -37,10 +38,10 @@ type outgoing struct {
 
 	// The writer goroutine changes these fields, and holds the lock to do so.
 	current    wire.Transfer
-	number     uint64   // the queue's number of the current message
-	rest       []byte   // its unsent part, or nil
-	uncharge   func()   // returns o.rest to the memory budget, while the link is session.holder
-	presettled []uint64 // deliveries to acknowledge after the write
+	number     uint64           // the queue's number of the current message
+	rest       []byte           // the part of it that is sent next, or nil
+	later      *listener.Unsent // what follows o.rest, while the link is session.holder
+	presettled []uint64         // deliveries to acknowledge after the write
 
 	// The connection's lock guards the fields below.
 	awake   bool // the link waits for its turn

@@ -170,5 +170,6 @@ func (in *incoming) finishLocked(tags []uint64, outcome wire.Value) {
 	}
 	in.pending -= uint32(len(tags))
 	in.grantLocked()
+	in.c.renewWindowsLocked()
 	in.c.Changed.Broadcast()
 }

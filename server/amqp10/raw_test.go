@@ -41,7 +41,7 @@ func start(t *testing.T, queues ...string) *broker {
 }
 
 func serve(t *testing.T, engine *queue.Service) *broker {
-	b := &broker{Service: engine, t: t, listener: listener.New(listener.Options{Guard: auth.Open()})}
+	b := &broker{Service: engine, t: t, listener: listener.New(listener.Options{Guard: auth.Open(), Memory: engine.Memory})}
 	socket, err := net.Listen("tcp", loopback.Any(t))
 	testkit.Must(t, err)
 	b.server, err = amqpconn.New(amqpconn.Options{
@@ -202,7 +202,12 @@ func (r *raw) publish(encoded []byte) wire.Descriptor {
 	r.t.Helper()
 	r.write(wire.AppendTransfer(nil, r.channel, &wire.Transfer{ID: r.nextID}, encoded))
 	r.nextID++
-	d, _ := wire.ReadDisposition(r.expect(wire.DescribesDisposition).Fields)
+	f := r.next()
+	for f.Performative == wire.DescribesFlow { // more credit, or a new window
+		f = r.next()
+	}
+	equal(r.t, f.Performative, wire.DescribesDisposition)
+	d, _ := wire.ReadDisposition(f.Fields)
 	kind, _ := d.State.Descriptor()
 	return kind
 }

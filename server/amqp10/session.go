@@ -2,17 +2,12 @@ package amqp10
 
 import (
 	"maps"
-	"math"
 	"slices"
 	"time"
 
 	wire "github.com/balsa-broker/balsa/protocol/amqp10"
 	"github.com/balsa-broker/balsa/server/amqpconn"
 )
-
-// sessionWindow is the window that the broker announces in both directions. Link credit and TCP limit publishers
-// instead.
-const sessionWindow = math.MaxInt32
 
 // session is one session of a connection. The broker uses the client's channel and handle numbers as its own. Counters
 // of 32 bits wrap around.
@@ -26,10 +21,14 @@ type session struct {
 	ending               bool // either side has ended the session, so frames are ignored
 	endSent, endReceived bool
 
-	nextIncoming, nextOutgoing uint32    // these count transfer frames
-	window                     uint32    // how many more transfer frames the client accepts
-	holder                     *outgoing // the link whose current message did not fit into the window
-	stalled                    bool      // a link waits for the window, or for the holder
+	nextIncoming, nextOutgoing uint32     // these count transfer frames
+	window                     uint32     // how many more transfer frames the client accepts
+	incomingWindow             uint32     // how many more the broker accepts
+	grantedWindow              uint32     // its value when it was last renewed
+	frameSizes                 recentSize // of the client's transfer frames
+	holder                     *outgoing  // the link whose current message did not fit into the window
+	stalled                    bool       // a link waits for the window, or for the holder
+	windowOpened               func()     // set while deliveries wait for the window
 
 	nextDelivery uint64 // its low 32 bits are the next delivery ID
 	unsettled    amqpconn.Unacked[outgoing]
@@ -57,13 +56,17 @@ func (c *conn) begin(f *wire.Frame) error {
 		}
 	}
 	return c.AddChannel(func() {
-		c.sessions[f.Channel] = &session{
+		s := &session{
 			c: c, channel: f.Channel, done: make(chan struct{}), links: map[uint32]*link{},
-			nextIncoming: b.NextOutgoingID, window: b.IncomingWindow,
+			nextIncoming: b.NextOutgoingID, window: b.IncomingWindow, frameSizes: frameMax,
 		}
+		s.incomingWindow = max(s.windowLocked(), 1)
+		s.grantedWindow = s.incomingWindow
+		c.sessions[f.Channel] = s
+
 		reply := wire.Begin{
-			RemoteChannel: wire.Append(nil, f.Channel), IncomingWindow: sessionWindow, OutgoingWindow: sessionWindow,
-			HandleMax: min(b.HandleMax, handleMax),
+			RemoteChannel: wire.Append(nil, f.Channel), HandleMax: min(b.HandleMax, handleMax),
+			IncomingWindow: s.incomingWindow, OutgoingWindow: outgoingWindow,
 		}
 		c.sendLocked(f.Channel, reply.Encode())
 	})
@@ -103,6 +106,9 @@ func (s *session) flowLocked(fields wire.Value) error {
 		return err
 	}
 	s.window = remaining(w.IncomingWindow, s.nextOutgoing-w.NextIncomingID)
+	if s.window > 0 {
+		s.noteWindowOpenedLocked()
+	}
 	s.resumeLocked()
 	if l := s.links[w.Handle]; w.HasLink && l != nil && !l.closing {
 		l.role.flowLocked(&w)
@@ -112,6 +118,13 @@ func (s *session) flowLocked(fields wire.Value) error {
 		s.sendFlowLocked(wire.Flow{})
 	}
 	return nil
+}
+
+func (s *session) noteWindowOpenedLocked() {
+	if s.windowOpened != nil {
+		s.windowOpened()
+		s.windowOpened = nil
+	}
 }
 
 // remaining subtracts from a window or credit what the client had not received when it sent its flow frame.
@@ -140,7 +153,8 @@ func (s *session) resumeLocked() {
 
 func (s *session) sendFlowLocked(w wire.Flow) {
 	w.NextIncomingID, w.NextOutgoingID = s.nextIncoming, s.nextOutgoing
-	w.IncomingWindow, w.OutgoingWindow = sessionWindow, sessionWindow
+	w.IncomingWindow = s.incomingWindow
+	w.OutgoingWindow = outgoingWindow
 	s.c.sendLocked(s.channel, w.Encode())
 }
 
@@ -157,6 +171,8 @@ func (s *session) endLocked(err error) {
 		return
 	}
 	s.ending = true
+	delete(s.c.narrowed, s)
+	s.noteWindowOpenedLocked()
 	reason, links := s.c.report("session", err), slices.Collect(maps.Values(s.links))
 	for _, l := range links {
 		l.closeLocked(nil)

@@ -6,7 +6,6 @@ import (
 	"log/slog"
 	"runtime/debug"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/google/uuid"
@@ -60,8 +59,7 @@ type Conn struct {
 
 	input
 
-	published atomic.Bool // the client has published, so it can be blocked
-	admitted  bool        // counted in the connection limits of its user and vhost; guarded by Server.mu
+	admitted bool // counted in the connection limits of its user and vhost; guarded by Server.mu
 
 	stopped  chan struct{} // closed by Stop
 	stopOnce sync.Once
@@ -103,6 +101,7 @@ func (c *Conn) serve() {
 	}
 	c.Kill()
 	c.Net.Memory.Close()
+	c.holdAhead(0)
 	c.Mu.Lock()
 	for c.writing {
 		c.Changed.Wait()

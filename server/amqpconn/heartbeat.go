@@ -44,7 +44,7 @@ func (c *Conn) onTick() {
 	}
 	mustSend := !c.ticks.Optional || c.midFrame.Load()
 	// While the broker does not read, only a write can show that the client has left.
-	beats := c.ticks.Send || (c.awaitsMemory.Load() && c.Budget.Publishes.Stuck())
+	beats := c.ticks.Send || (!c.reading.Load() && c.Net.Memory.Stuck())
 	reason := ""
 	switch {
 	case mustSend && time.Duration(c.ticks.silent)*c.ticks.Interval >= c.ticks.Patience:

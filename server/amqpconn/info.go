@@ -75,7 +75,7 @@ func (s *Server) CloseConnection(name, reason string) bool {
 }
 
 func (c *Conn) name() string {
-	return c.Net.RemoteAddr().String() + " -> " + c.Net.LocalAddr().String()
+	return c.Net.Name()
 }
 
 func (c *Conn) info() (i ConnectionInfo, open bool) {

@@ -21,12 +21,12 @@ type input struct {
 	start, end int
 	filled     bool // the last read filled the buffer
 	inCharged  int  // bytes of c.in that are charged to the listener's memory budget
+	ahead      int  // bytes of c.in that count in Server.readingAhead
 	InBody     bool // the last frame was a part of a message, and more parts follow
 
 	reads, bytesRead atomic.Uint64
 	// reading is set while the reader goroutine is blocked in Read. midFrame is set while it has an incomplete frame.
 	reading, midFrame atomic.Bool
-	awaitsMemory      atomic.Bool // the reader goroutine waits for the pool Publishes
 }
 
 // Input returns the bytes that are read and not yet handled. They are valid until the next Fill.
@@ -105,19 +105,29 @@ func (c *Conn) moveTo(size int) {
 	c.in, c.start = to, 0
 }
 
-// readAhead is one connection's share of the memory for reading ahead.
-func (s *Server) readAhead() int {
+// readAhead returns the connection's share of the memory for reading ahead. It is an eighth of what the others leave
+// free, so idle connections do not lower it, and many blocked ones leave some.
+func (c *Conn) readAhead() int {
+	free := c.Budget.ReadAhead() - c.s.readingAhead.Load() + int64(c.ahead)
 	size := readBuffer
-	for size > idleBuffer && int64(size)*s.open.Load() > s.memory.ReadAhead() {
+	for size > idleBuffer && int64(size) > free/8 {
 		size /= 2
 	}
 	return size
 }
 
+// holdAhead sets how much of the memory for reading ahead the connection uses.
+func (c *Conn) holdAhead(bytes int) {
+	if bytes != c.ahead {
+		c.s.readingAhead.Add(int64(bytes - c.ahead))
+		c.ahead = bytes
+	}
+}
+
 // inputSize returns the size of the buffer for the next read. The buffer grows while the client keeps filling it. It
 // exceeds the connection's share only for a frame that would not fit otherwise.
 func (c *Conn) inputSize() int {
-	size, share, unhandled := len(c.in), c.s.readAhead(), c.end-c.start
+	size, share, unhandled := len(c.in), c.readAhead(), c.end-c.start
 	switch {
 	case unhandled == size:
 		return 2 * size
@@ -135,14 +145,16 @@ func (c *Conn) readLimit() int {
 	if c.inCharged == 0 {
 		return len(c.in)
 	}
-	return min(len(c.in), max(c.s.readAhead(), c.front.FrameSize(c.in[:c.end])))
+	return min(len(c.in), max(c.readAhead(), c.front.FrameSize(c.in[:c.end])))
 }
 
 // resizeInput moves the unhandled bytes to the start of a buffer of this size.
 func (c *Conn) resizeInput(size int) error {
-	if err := c.Recharge(&c.inCharged, max(0, size-c.s.readAhead())); err != nil {
+	shared := min(size, c.readAhead())
+	if err := c.Recharge(&c.inCharged, size-shared); err != nil {
 		return err
 	}
+	c.holdAhead(max(shared-idleBuffer, 0))
 	c.moveTo(size)
 	return nil
 }
@@ -156,4 +168,5 @@ func (c *Conn) DropInput() {
 func (c *Conn) keepTail() {
 	c.start = max(c.start, c.end-tailBytes)
 	c.moveTo(idleBuffer)
+	c.holdAhead(0)
 }

@@ -68,7 +68,6 @@ func (c *Conn) StartWriter() {
 
 // write is the writer goroutine. It writes all pending output with as few system calls as possible, and then exits.
 func (c *Conn) write() {
-	var free []byte // the buffer of the previous iteration
 	defer c.Recover(func(error) {
 		c.Kill()
 		c.Mu.Lock()
@@ -78,7 +77,7 @@ func (c *Conn) write() {
 	})
 	for {
 		c.Mu.Lock()
-		c.Changed.Broadcast() // the output or the unread confirms may have shrunk
+		c.Changed.Broadcast() // the output, the unread confirms and the answers to gets shrink before the lock is free
 		if c.Ended || (len(c.Out) == 0 && !c.front.Pending()) {
 			c.writing = false
 			if c.Ended || len(c.Out) == 0 {
@@ -86,31 +85,27 @@ func (c *Conn) write() {
 				c.Out = nil
 			}
 			c.Mu.Unlock()
-			putBuffer(free)
 			return
 		}
 		b := c.Buffer()
-		c.Out = free
+		c.Out = nil
 		b = c.front.Collect(b)
 		c.Mu.Unlock()
 
 		b = c.front.AppendDeliveries(b)
-		if len(b) > 0 {
-			written := c.Net.Delivering(len(b))
-			n, err := c.Net.Write(b)
-			written()
-			c.Mu.Lock()
-			c.written += uint64(n)
-			c.Mu.Unlock()
-			if err != nil {
-				c.Kill()
-			} else {
-				c.front.Written()
-			}
+		if len(b) == 0 {
+			putBuffer(b)
+			continue
 		}
-		if cap(b) > keepOut {
-			b = nil
+
+		n, err := c.Net.Deliver(nil, b, putBuffer)
+		c.Mu.Lock()
+		c.written += uint64(n)
+		c.Mu.Unlock()
+		if err != nil {
+			c.Kill()
+		} else {
+			c.front.Written()
 		}
-		free = b[:0]
 	}
 }

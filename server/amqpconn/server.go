@@ -51,13 +51,13 @@ type Server struct {
 	m      *Metrics
 	memory *memory.Budget
 
-	ctx      context.Context // ends when Close gives up waiting
-	cancel   context.CancelFunc
-	serving  sync.WaitGroup
-	watching sync.WaitGroup
-	tasks    tasks.Pool             // runs the writers and the asynchronous methods of all connections
-	open     atomic.Int64           // the number of connections
-	blocked  atomic.Pointer[string] // why publishers are blocked, or nil
+	ctx          context.Context // ends when Close gives up waiting
+	cancel       context.CancelFunc
+	serving      sync.WaitGroup
+	watching     sync.WaitGroup
+	tasks        tasks.Pool   // runs the writers and the asynchronous methods of all connections
+	readingAhead atomic.Int64 // the read buffers of all connections, beyond those of idle ones
+	open         atomic.Int64 // the number of connections
 
 	mu      sync.Mutex // guards the fields below
 	conns   map[*Conn]struct{}

@@ -36,27 +36,27 @@ func (k *conn) receive(r *request, size int, cost int64, afterClose bool) (*prot
 	if size <= readBuffer {
 		// Read the requests in completeAfterClose without waiting for earlier requests, so that they are handled even
 		// if the client disconnects meanwhile.
-		readAhead := afterClose && size <= smallRequestCost/32 && r.budget.TryAcquire(cost)
+		readAhead := afterClose && size <= smallRequestCost/32 && r.owner.TryAcquire(cost)
 		if !readAhead {
-			if err := k.charge(r.budget, cost); err != nil {
+			if err := k.charge(r.owner, cost); err != nil {
 				return nil, err
 			}
 		}
 		frame, err := protocol.ReadFrame(k.br, size)
 		if err != nil {
-			r.budget.Release(cost)
+			r.owner.Withdraw(cost)
 		}
 		return frame, err
 	}
 	// Leave the request in the socket until the budget has room for it.
-	if err := k.charge(r.budget, cost); err != nil {
+	if err := k.charge(r.owner, cost); err != nil {
 		return nil, err
 	}
-	r.budget.Release(cost)
+	r.owner.Withdraw(cost)
 	frame, taken, err := k.readLarge(size, r.budget)
 	defer k.link.Memory.Release(taken)
 	if err == nil {
-		err = k.link.Memory.Acquire(k.ctx, r.budget, cost) // meanwhile, the frame still counts as partial input
+		err = k.link.Memory.Acquire(k.ctx, r.owner, cost) // meanwhile, the frame still counts as partial input
 	}
 	return frame, err
 }
@@ -83,7 +83,10 @@ func (k *conn) readLarge(size int, budget *memory.Pool) (frame *protocol.Frame, 
 		}
 		taken = capacity
 		if int64(capacity) > budget.Limit() { // wait before allocating, so that only one such frame is in memory
-			if err := account.Acquire(k.waitCtx, budget, 0); err != nil {
+			account.Pause(true)
+			err := budget.Await(k.waitCtx)
+			account.Pause(false)
+			if err != nil {
 				return err
 			}
 		}

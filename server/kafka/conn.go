@@ -19,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/holdup"
 	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/protocol"
@@ -68,6 +69,8 @@ type conn struct {
 	stop       chan struct{} // closed by stopReading
 	stopOnce   sync.Once
 
+	producing, requesting *memory.Owner // the connection's accounts in the pools Produce and Requests
+
 	outdatedSince time.Time // used only by the reader; see shouldAskElsewhere
 
 	// Used only by the writer.
@@ -88,8 +91,9 @@ type request struct {
 	h         *apiHandler
 	body      []byte // aliases frame
 	frame     *protocol.Frame
-	charged   int64 // bytes charged to budget
+	charged   int64 // bytes charged to owner
 	budget    *memory.Pool
+	owner     *memory.Owner // the connection's account in budget
 	firstByte time.Time     // when its first bytes arrived
 	start     time.Time     // when it was fully read
 	produce   *produceCall  // set for Produce
@@ -105,6 +109,7 @@ func newConn(s *Server, c *listener.Conn) *conn {
 		log:   s.log.With("remote", c.RemoteAddr().String(), "listener", c.Listener),
 		queue: make(chan *request, max(1, s.config().ConnectionInflightRequests())),
 		stop:  make(chan struct{}), answered: make(chan struct{}, 1),
+		producing: s.produceBudget.NewOwner(), requesting: s.otherBudget.NewOwner(),
 	}
 	k.ctx, k.cancel = context.WithCancel(s.ctx)
 	k.waitCtx, k.cancelWaits = context.WithCancel(k.ctx)
@@ -308,10 +313,11 @@ func (k *conn) readRequest() (*request, error) {
 	if size > h.maxBytes {
 		return nil, fmt.Errorf("%w: a %s request of %d bytes (limit %d)", protocol.ErrMalformed, kmsg.NameForKey(hd.Key), size, h.maxBytes)
 	}
-	r := &request{h: h, budget: k.s.otherBudget, firstByte: time.Now()}
+	r := &request{h: h, budget: k.s.otherBudget, owner: k.requesting, firstByte: time.Now()}
 	cost := int64(size)
 	if hd.Key == protocol.Produce {
 		r.budget = k.s.produceBudget
+		r.owner = k.producing
 		if size > readBuffer {
 			cost = int64(protocol.FrameCapacity(size))
 		}
@@ -367,6 +373,7 @@ func (k *conn) readRequest() (*request, error) {
 			k.finish(r, true)
 			return nil, err
 		}
+		r.produce.takeFrame(r)
 		if k.client.Metered() {
 			r.work = time.Since(r.start)
 		}
@@ -374,11 +381,11 @@ func (k *conn) readRequest() (*request, error) {
 	return r, nil
 }
 
-// charge takes n bytes from one of the server's budgets. While it waits for room, nothing is read from this client. A
-// large request first waits until the connection's earlier requests, except Produce, are answered. Otherwise it could
-// wait behind a long Fetch while holding memory that all clients need.
-func (k *conn) charge(budget *memory.Pool, n int64) error {
-	if (n <= smallRequestCost || k.nonProduce.Load() == 0) && budget.TryAcquire(n) {
+// charge takes n bytes from the connection's share of a pool. While it waits for room, nothing is read from this
+// client. A large request first waits until the connection's earlier requests, except Produce, are answered. Otherwise
+// it could wait behind a long Fetch while holding memory that all clients need.
+func (k *conn) charge(owner *memory.Owner, n int64) error {
+	if (n <= smallRequestCost || k.nonProduce.Load() == 0) && owner.TryAcquire(n) {
 		return nil
 	}
 	for k.nonProduce.Load() > 0 {
@@ -388,17 +395,21 @@ func (k *conn) charge(budget *memory.Pool, n int64) error {
 			return context.Canceled
 		}
 	}
+
 	// Each connection may have one small request beyond the budget, so that heartbeats and commits always pass.
-	if n <= smallRequestCost && (budget == k.s.otherBudget || k.inFlight.Load() == 0) {
-		budget.Add(n)
+	if n <= smallRequestCost && owner == k.requesting {
+		owner.Add(n)
 		return nil
 	}
-	if err := budget.Acquire(k.s.ctx, n); err != nil {
+
+	defer k.s.gateway.Memory().Holdups.Begin(holdup.Holdup{Client: k.link.Name(), Reason: holdup.Memory})()
+	if err := owner.Acquire(k.s.ctx, n); err != nil {
 		return context.Canceled
 	}
+
 	// Restart the read timeout, because the wait for memory is not the client's fault.
 	if k.allowTimeFor(int(n)) != nil {
-		budget.Release(n)
+		owner.Withdraw(n)
 		return context.Canceled
 	}
 	return nil
@@ -412,7 +423,7 @@ func (k *conn) finish(r *request, reuse bool) {
 	}
 	r.frame, r.body = nil, nil
 	if r.charged > 0 {
-		r.budget.Release(r.charged)
+		r.owner.Release(r.charged)
 		r.charged = 0
 	}
 }
@@ -514,7 +525,7 @@ func (k *conn) handle(r *request) {
 	age, last := completeAfterClose[kmsg.Key(r.header.Key)]
 	switch {
 	case r.produce != nil:
-		reuse, err = k.serveProduce(r)
+		err = k.serveProduce(r)
 	case (k.broken || k.ctx.Err() != nil) && (!last || time.Since(r.firstByte) > age):
 		return
 	case r.unsupported:

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/holdup"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/protocol"
 	"github.com/balsa-broker/balsa/protocol/record"
@@ -19,8 +20,8 @@ import (
 // Produce (key 0, versions 3 to 13; versions 0 to 2 are only advertised, see protocol.Range)
 //
 // The reader goroutine decodes the request and passes its batches to the gateway, so a connection's batches enter a
-// partition in the order sent. The writer waits for the results. The records stay in the request's frame, which is
-// reused only if every append is known to have succeeded. For transactional batches, see produce_txn.go.
+// partition in the order sent. The writer waits for the results. The records stay in the request's frame
+// (produce_frame.go). For transactional batches, see produce_txn.go.
 //
 // Deviation from Kafka: acks=1 waits for a majority, like acks=all.
 
@@ -41,8 +42,8 @@ type produceCall struct {
 	gateway.BatchRequest
 	topics []producedTopic
 	parts  []producedPart // of all topics, in order
-	// reuse is true if no append can still reference the request's frame.
-	reuse bool
+	frame  producedFrame
+	bytes  int // the size of the request
 }
 
 type producedTopic struct {
@@ -131,7 +132,7 @@ func decodeProduce(r *request, img *meta.Image) (c *produceCall, txnID []byte, e
 	}
 
 	txnID = b.String(flex)
-	c = &produceCall{reuse: true}
+	c = &produceCall{}
 	c.NoZstd = version < firstProduceZstd
 	c.Acks = b.Int16()
 	c.Deadline = r.start.Add(produceTimeout(c.Acks, b.Int32()))
@@ -248,9 +249,11 @@ func (p *producedPart) refuse(err error) {
 	}
 }
 
-// serveProduce waits for the appends and buffers the response in k.out. It reports whether the frame may be reused.
-func (k *conn) serveProduce(r *request) (reuse bool, err error) {
+// serveProduce waits for the appends and buffers the response in k.out.
+func (k *conn) serveProduce(r *request) error {
 	c := r.produce
+	defer c.frame.free(false) // for an append that was not awaited to its end
+
 	resp := kmsg.ProduceResponse{Topics: make([]kmsg.ProduceResponseTopic, len(c.topics))}
 	hints := hintSet{s: k.s, listener: r.listener, view: r.view, on: r.header.Version >= 10}
 	partitions := make([]kmsg.ProduceResponseTopicPartition, len(c.parts))
@@ -286,7 +289,7 @@ func (k *conn) serveProduce(r *request) (reuse bool, err error) {
 	}
 
 	// As in Kafka, the whole frame counts against the quota, and the pause begins with the response.
-	r.throttle = k.client.ChargeProducedFor(r.clientID, len(r.frame.B))
+	r.throttle = k.client.ChargeProducedFor(r.clientID, c.bytes)
 	k.s.m.throttled(throttleProduce, r.throttle)
 	throttle := k.throttled(r, r.work)
 	k.mute(throttle)
@@ -294,12 +297,12 @@ func (k *conn) serveProduce(r *request) (reuse bool, err error) {
 	// Without a response, only a closed connection can tell the client of an error.
 	if c.Acks == 0 {
 		if failed != 0 {
-			return c.reuse, fmt.Errorf("a produce with acks=0 failed: %s", protocol.ErrorName(failed))
+			return fmt.Errorf("a produce with acks=0 failed: %s", protocol.ErrorName(failed))
 		}
-		return c.reuse, nil
+		return nil
 	}
 	if k.broken {
-		return c.reuse, nil
+		return nil
 	}
 
 	resp.ThrottleMillis = throttleMillis(throttle)
@@ -312,7 +315,7 @@ func (k *conn) serveProduce(r *request) (reuse bool, err error) {
 		resp.Brokers = append(resp.Brokers, kmsg.ProduceResponseBroker{NodeID: b.id, Host: b.host, Port: b.port, Rack: b.rack})
 	}
 	k.append(r, &resp, r.header.Version)
-	return c.reuse, nil
+	return nil
 }
 
 // awaitAppend waits for one append until the request's deadline.
@@ -322,14 +325,13 @@ func (k *conn) awaitAppend(c *produceCall, p *producedPart, out *kmsg.ProduceRes
 	default:
 		k.flush() // send earlier responses first, so that they do not wait for this append
 		if !k.awaitPending(p, c.Deadline) {
-			p.code, c.reuse = protocol.RequestTimedOut, false
+			p.code = protocol.RequestTimedOut
 			return
 		}
 	}
 	res := p.pending.Result()
 	if res.Err != nil {
-		// After some errors, replication may still be reading the batch from the request's frame.
-		c.reuse = false
+		k.noteHoldup(p, res.Err)
 		p.code, p.message = appendCode(res.Err), res.Err.Error()
 		return
 	}
@@ -350,8 +352,30 @@ func (k *conn) awaitPending(p *producedPart, deadline time.Time) bool {
 		if left <= partition.DeposedPoll || k.ctx.Err() != nil {
 			return false
 		}
+
+		if p.pending.Committed() {
+			k.noteHoldup(p, partition.ErrNotEnoughAfterAppend)
+		} else {
+			k.noteHoldup(p, partition.ErrTimedOut)
+		}
 	}
 	return false
+}
+
+// noteHoldup shows the operator a topic whose appends wait or fail for a reason that lasts.
+func (k *conn) noteHoldup(p *producedPart, err error) {
+	var reason holdup.Reason
+	switch {
+	case errors.Is(err, partition.ErrNotEnoughReplicas), errors.Is(err, partition.ErrNotEnoughAfterAppend):
+		reason = holdup.NotInSync
+	case errors.Is(err, partition.ErrDiskFull):
+		reason = holdup.DiskFull
+	case errors.Is(err, partition.ErrTimedOut), errors.Is(err, partition.ErrOverloaded):
+		reason = holdup.NotStored
+	default:
+		return
+	}
+	k.s.gateway.Memory().Holdups.Note(p.topic.found.Holdup(reason))
 }
 
 // wait waits for the channel done to close, for at most the duration d. It returns false on a timeout or if the client

@@ -90,9 +90,10 @@ type Account struct {
 	progressed atomic.Int64 // when the input last made progress
 	pausedAt   atomic.Int64 // when the broker paused this input; 0 if it is not paused
 
-	feeds    atomic.Pointer[memory.Pool] // see Feeds
-	expected atomic.Int64                // see Expect
-	proven   atomic.Bool                 // the connection has completed an input that was larger than the allowance
+	feeds    atomic.Pointer[memory.Pool]     // see Feeds
+	waitsFor atomic.Pointer[memory.Progress] // see WaitsFor
+	expected atomic.Int64                    // see Expect
+	proven   atomic.Bool                     // the connection has completed an input that was larger than the allowance
 
 	// b.mu guards the following fields.
 	charged int64

@@ -25,9 +25,10 @@ type Conn struct {
 	// View translates advertised addresses for this client. It is usually nil.
 	View *View
 
-	s     *Server
-	ahead []byte        // read from Conn, and not yet returned by Read
-	login *pendingLogin // set until the client has authenticated
+	s      *Server
+	writes writes
+	ahead  []byte        // read from Conn, and not yet returned by Read
+	login  *pendingLogin // set until the client has authenticated
 }
 
 // Adopt returns a Conn for a connection that did not come through a port. Connection limits do not apply to it, but the memory budget does.
@@ -50,6 +51,9 @@ func (c *Conn) Read(b []byte) (int, error) {
 	}
 	return n, nil
 }
+
+// Name returns the name under which operators see the connection.
+func (c *Conn) Name() string { return c.RemoteAddr().String() + " -> " + c.LocalAddr().String() }
 
 // EndLogin reports that authentication has ended, so that the limits on unauthenticated connections no longer apply. If one of those limits has
 // already closed the connection, it returns the reason. It must not be called concurrently.

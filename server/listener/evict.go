@@ -107,11 +107,11 @@ func (b *budget) arbitrate() {
 }
 
 // evictDuringCongestion applies while the budget is full because the broker is slow. Evictions would not make it
-// faster, so clients wait. The exception is input for a stuck pool, which must not block the input for other pools.
+// faster, so clients wait. The exception is input for a stuck destination, which must not block other input.
 func (b *budget) evictDuringCongestion(candidates []*Account) {
-	couldContinue := func(w *waiter) bool { return !w.account.stuck() }
+	couldContinue := func(w *waiter) bool { return !w.account.Stuck() }
 	for _, a := range candidates {
-		if !a.stuck() && !a.stalled(congestedTimeout) {
+		if !a.Stuck() && !a.stalled(congestedTimeout) {
 			continue
 		}
 		if !slices.ContainsFunc(b.waiters, couldContinue) {

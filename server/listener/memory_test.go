@@ -2,7 +2,6 @@ package listener
 
 import (
 	"context"
-	"net"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -23,7 +22,7 @@ func TestInputThatWaitsForTheBrokerIsEvictedOnlyWhenStuck(t *testing.T) {
 			for range 2 {
 				h := hold(t, b, 16*mib)
 				h.Feeds(full)
-				go func() { _ = h.Acquire(t.Context(), full, 16*mib) }()
+				go func() { _ = h.Acquire(t.Context(), full.NewOwner(), 16*mib) }()
 			}
 			other, served := hold(t, b, 0), make(chan error, 1)
 			if samePool {
@@ -42,22 +41,24 @@ func TestInputThatWaitsForTheBrokerIsEvictedOnlyWhenStuck(t *testing.T) {
 	}
 }
 
-func TestClientThatDoesNotReadIsClosedOnlyForOtherConsumers(t *testing.T) {
+// The input of a stalled queue's publishers fills the budget, although their pool has room for other queues.
+func TestInputForAStalledOwnerGivesWayToOtherInput(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := New(Options{Guard: auth.Open()})
-		pool := &s.Memory().Deliveries
-		pool.SetCeiling(mib)
-		nc, _ := net.Pipe()
-		go func() {
-			c := s.Adopt(nc, "AMQP", auth.Identity{})
-			defer c.Delivering(mib)()
-			_, _ = c.Write(make([]byte, mib))
-		}()
-		time.Sleep(time.Hour)
-		if !pool.Full() {
-			t.Fatal("the client was closed although nobody waits")
+		b, publishes := budgetOf(16*mib), memory.NewPool(64*mib)
+		stalled := publishes.NewOwner()
+		stalled.Add(32 * mib)
+		for range 2 {
+			h := hold(t, b, 16*mib)
+			h.Feeds(publishes)
+			go func() { _ = h.Acquire(t.Context(), stalled, 16*mib) }()
 		}
-		testkit.Must(t, pool.Await(t.Context()))
+
+		other, began := hold(t, b, 0), time.Now()
+		other.Feeds(publishes)
+		testkit.Must(t, other.Take(t.Context(), mib))
+		if waited := time.Since(began); waited.Truncate(time.Second) != congestedTimeout || b.evictions.Load() != 1 {
+			t.Errorf("served after %v and %d evictions, want %v and 1", waited, b.evictions.Load(), congestedTimeout)
+		}
 	})
 }
 
@@ -113,7 +114,7 @@ func TestInputDoesNotWaitForAnotherProtocolsPool(t *testing.T) {
 			publisher.Feeds(publishes)
 			go func() {
 				if publisher.Take(t.Context(), mib) == nil {
-					_ = publisher.Acquire(t.Context(), publishes, mib)
+					_ = publisher.Acquire(t.Context(), publishes.NewOwner(), mib)
 				}
 			}()
 			synctest.Wait()

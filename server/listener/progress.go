@@ -21,30 +21,47 @@ func (a *Account) Expect(size int) { a.expected.Store(int64(size)) }
 // Feeds names the pool into which the input moves when it is complete.
 func (a *Account) Feeds(pool *memory.Pool) { a.feeds.Store(pool) }
 
+// WaitsFor names the owner for whose memory the input waits, or nil after the wait.
+func (a *Account) WaitsFor(owner *memory.Progress) { a.waitsFor.Store(owner) }
+
+// StalledFor returns how long the owner for which the input waits has made no progress.
+func (a *Account) StalledFor() time.Duration {
+	if owner := a.waitsFor.Load(); owner != nil {
+		return owner.StalledFor()
+	}
+	return 0
+}
+
 // Acquire takes bytes from a later pool. The account is paused while it waits.
-func (a *Account) Acquire(ctx context.Context, pool *memory.Pool, bytes int64) error {
-	if pool.TryAcquire(bytes) {
+func (a *Account) Acquire(ctx context.Context, owner *memory.Owner, bytes int64) error {
+	if owner.TryAcquire(bytes) {
 		return nil
 	}
 	if !a.paused() {
 		a.Pause(true)
 		defer a.Pause(false)
 	}
-	return pool.Acquire(ctx, bytes)
+
+	a.WaitsFor(&owner.Progress)
+	defer a.WaitsFor(nil)
+	return owner.Acquire(ctx, bytes)
 }
 
 // heldUp reports whether the input is complete, and waits for room in the next pool.
-func (a *Account) heldUp() bool { return a.paused() && a.feedsFullPool() }
+func (a *Account) heldUp() bool {
+	pool := a.feeds.Load()
+	return a.paused() && pool != nil && pool.Crowded()
+}
 
 func (a *Account) feedsFullPool() bool {
 	pool := a.feeds.Load()
 	return pool != nil && pool.Full()
 }
 
-// stuck reports whether the next pool accepts nothing, for example because it is full of messages for a full disk.
-func (a *Account) stuck() bool {
+// Stuck reports whether waiting is unlikely to help the input, because its destination or the next pool accepts nothing.
+func (a *Account) Stuck() bool {
 	pool := a.feeds.Load()
-	return pool != nil && pool.Stuck()
+	return a.StalledFor() >= congestedTimeout || (pool != nil && pool.Stuck())
 }
 
 // Received reports that n more bytes have arrived in memory that was taken before. It counts as progress.

@@ -41,8 +41,6 @@ type Server struct {
 	quotas *quota.Quotas
 	budget *budget
 
-	closedUnread atomic.Int64 // when a client that did not read was last closed, by budget.clock
-
 	clients connectionCount // open connections of all ports except HTTP
 	logins  loginLimiter    // connections that have not authenticated yet
 	held    atomic.Int32    // connections that are kept waiting because their address is over its connection rate

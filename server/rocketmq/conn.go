@@ -61,7 +61,6 @@ type conn struct {
 	received, sent atomic.Int64 // bytes
 	pullSlots      chan struct{}
 	replyTo        atomic.Pointer[string] // the client ID in the last message that has asked for a reply
-	writeMu        sync.Mutex             // held while a goroutine writes to the socket
 
 	mu sync.Mutex // guards the fields below; the reader goroutine may read identity, session and client without it
 	// changed is signalled when pending requests or output shrink, and when the connection stops.
@@ -100,6 +99,7 @@ func newConn(s *Server, nc *listener.Conn) *conn {
 func (c *conn) openSession(id auth.Identity, userDeleted func()) {
 	session := c.s.o.Gateway.Open(gateway.Client{
 		FrontEnd: gateway.RocketMQ, Identity: id, Input: wholeFrames{c.nc.Memory}, UserDeleted: userDeleted,
+		Connection: c.name(),
 	})
 	c.writer = session.Writer("")
 
@@ -239,7 +239,8 @@ func (c *conn) readLargeFrame(size int) error {
 		buffers.Put(buf)
 	}()
 	if size >= firstBuffer { // leave the frame in the socket until there is room
-		_ = c.writer.AwaitRoom(c.ctx, size) // a send is refused when it is decoded
+		c.awaitRoomFor(size)
+		defer c.writer.Unload()
 	}
 	if err := c.extendDeadline(); err != nil {
 		return err
@@ -265,6 +266,19 @@ func (c *conn) readLargeFrame(size int) error {
 	c.hasLargeFrame = true
 	defer func() { c.hasLargeFrame = false }()
 	return c.handle(*buf)
+}
+
+// awaitRoomFor waits until the topic of the next frame has room for it, if the frame is a send. It reports no error,
+// because the request is refused when it is decoded.
+func (c *conn) awaitRoomFor(size int) {
+	prefix, _ := c.in.Peek(wire.PrefixSize) // It is buffered.
+	head, err := c.peek(min(wire.HeadSize(prefix), readBuffer))
+	var send wire.Command
+	if err != nil || send.DecodeHead(head) != nil || !carriesMessages(send.Code) || c.awaitsLogin() {
+		return
+	}
+
+	_ = c.writer.AwaitRoomIn(c.ctx, c.s.topic(send.Text(sendFieldsOf(&send).topic)), size)
 }
 
 // stop makes the connection read no more requests. It is closed when those in progress are answered.

@@ -176,7 +176,7 @@ func (r *request) run(finish func() (reply, error)) {
 		defer cancel()
 		r.ctx = ctx
 		if re, err := finish(); err == nil && memory.Small < len(re.body) && len(re.body) <= wire.MaxBody && !r.IsOneWay() {
-			r.writeLarge(re)
+			r.writeLarge(&re)
 		} else {
 			r.answer(re, err)
 		}
@@ -184,14 +184,15 @@ func (r *request) run(finish func() (reply, error)) {
 }
 
 // writeLarge is like answer, but waits until the client has accepted the body, and counts it as a delivery meanwhile.
-func (r *request) writeLarge(re reply) {
-	written := r.conn.nc.Delivering(cap(re.body))
-	defer written()
-	r.charge(len(re.body))
+func (r *request) writeLarge(re *reply) {
+	body := re.body
+	re.body = nil // Only the write may refer to it.
+	r.charge(len(body))
+
 	response := r.Response(re.code)
 	response.Remark, response.Fields = re.remark, re.fields
 	w := response.Begin(nil)
-	r.conn.write(w.End(len(re.body)), re.body)
+	r.conn.write(w.End(len(body)), body, nil)
 	r.respond(nil)
 }
 

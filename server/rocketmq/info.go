@@ -57,7 +57,7 @@ func (s *Server) CloseConnection(name string) bool {
 	return false
 }
 
-func (c *conn) name() string { return c.nc.RemoteAddr().String() + " -> " + c.nc.LocalAddr().String() }
+func (c *conn) name() string { return c.nc.Name() }
 
 // GroupInfo describes a consumer group that has members.
 type GroupInfo struct {

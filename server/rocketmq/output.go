@@ -3,9 +3,10 @@ package rocketmq
 import (
 	"context"
 	"errors"
-	"net"
 	"time"
 
+	"github.com/balsa-broker/balsa/internal/buffers"
+	"github.com/balsa-broker/balsa/internal/memory"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
 )
 
@@ -13,7 +14,7 @@ const (
 	// writeTime is how long a client may take to read one write.
 	writeTime = 2 * time.Minute
 	// keptOutput is the largest output buffer that an idle connection keeps.
-	keptOutput = 16 << 10
+	keptOutput = memory.Small
 	// maxUnwrittenRequests is the amount of unwritten output above which the broker sends the client no requests.
 	maxUnwrittenRequests = 8 << 20
 )
@@ -51,12 +52,14 @@ func (c *conn) writeOutput() {
 		c.out, c.spare = c.spare, nil
 		c.changed.Broadcast()
 		c.mu.Unlock()
-		c.write(frames, nil)
+		if cap(frames) > keptOutput {
+			c.write(nil, frames, buffers.PutBytes)
+			frames = nil
+		} else {
+			c.write(nil, frames, nil) // A buffer this small is never taken over.
+		}
 		c.mu.Lock()
 		c.spare = frames[:0]
-	}
-	if cap(c.spare) > keptOutput {
-		c.spare = nil
 	}
 	if cap(c.out) > keptOutput {
 		c.out = nil
@@ -65,22 +68,15 @@ func (c *conn) writeOutput() {
 	c.changed.Broadcast()
 }
 
-// write writes head and body, which together are whole frames, to the socket. A failure ends the connection.
-func (c *conn) write(head, body []byte) {
-	c.writeMu.Lock()
-	defer c.writeMu.Unlock()
+// write writes head and body, which together are whole frames, and takes over the body as listener.Conn.Deliver does. A
+// failure ends the connection.
+func (c *conn) write(head, body []byte, recycle func([]byte)) {
 	_ = c.nc.SetWriteDeadline(time.Now().Add(writeTime))
-	var err error
-	if len(body) == 0 {
-		_, err = c.nc.Write(head)
-	} else {
-		_, err = (&net.Buffers{head, body}).WriteTo(c.nc.Conn)
-	}
+	n, err := c.nc.Deliver(head, body, recycle)
+	c.sent.Add(int64(n))
 	if err != nil {
 		c.kill()
-		return
 	}
-	c.sent.Add(int64(len(head) + len(body)))
 }
 
 // notify sends the client a request that gets no response. It never blocks, and returns false if the request was

@@ -154,6 +154,12 @@ func (p *pull) wait(ctx context.Context, changed <-chan struct{}) bool {
 // pullBuffers pools the bodies of responses.
 var pullBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
+func putPullBuffer(b []byte) {
+	if cap(b) > 0 && cap(b) <= 2*maxPullBytes {
+		pullBuffers.Put(&b)
+	}
+}
+
 // attempt reads once, and sends the response unless the pull should wait for news.
 func (p *pull) attempt(ctx context.Context) (res reader.Result, sent bool, err error) {
 	select {
@@ -162,19 +168,24 @@ func (p *pull) attempt(ctx context.Context) (res reader.Result, sent bool, err e
 	case <-ctx.Done():
 		return res, false, ctx.Err()
 	}
-	release, err := p.s.o.Gateway.ReservePull(ctx)
+	release, err := p.s.o.Gateway.ReservePull(ctx, p.s.topic(p.read.Topic))
 	if err != nil {
 		return res, false, err
 	}
-	buf := pullBuffers.Get().(*[]byte)
-	defer pullBuffers.Put(buf)
+
+	buf := *pullBuffers.Get().(*[]byte)
 	p.read.Wait = max(time.Until(p.until), 0)
 	began := time.Now()
-	res, err = p.readOnce(ctx, *buf)
+	res, err = p.readOnce(ctx, buf)
 	p.readTime = time.Since(began)
-	written := p.conn.nc.Delivering(max(cap(*buf), cap(res.Body)))
-	defer written()
 	release()
+
+	// A body is in the buffer, or replaces it.
+	if len(res.Body) == 0 {
+		res.Body = nil
+		putPullBuffer(buf)
+	}
+
 	switch {
 	case err != nil:
 		return res, false, err
@@ -186,16 +197,12 @@ func (p *pull) attempt(ctx context.Context) (res reader.Result, sent bool, err e
 		return res, false, refuse(wire.SystemError, "the message at offset %d is delayed, and RocketMQ clients read "+
 			"the queue %q in order; use a topic, where later messages do not wait", res.Next, p.read.Topic)
 	case res.Status == reader.NoNews && p.read.Wait > 0:
-		res.Body = nil
 		return res, false, nil
 	}
 	if p.repaid != nil {
 		p.repaid()
 	}
 	p.send(&res)
-	if size := cap(res.Body); size > cap(*buf) && size <= 2*maxPullBytes {
-		*buf = res.Body
-	}
 	return res, true, nil
 }
 
@@ -284,7 +291,10 @@ func (p *pull) send(res *reader.Result) {
 		w.Int("minOffset", res.Start)
 		w.Int("maxOffset", res.End)
 		w.Int("suggestWhichBrokerId", 0)
-		p.conn.write(w.End(len(res.Body)), res.Body)
+
+		body := res.Body
+		res.Body = nil // Only the write may refer to it.
+		p.conn.write(w.End(len(body)), body, putPullBuffer)
 	}
 	p.respond(nil)
 }

@@ -40,6 +40,14 @@ var (
 	shortSendFields = sendFields{"a", "b", "d", "e", "f", "g", "h", "i", "j", "l", "m"}
 )
 
+// sendFieldsOf returns the names that a send uses. Some clients send batches with the long ones.
+func sendFieldsOf(c *wire.Command) *sendFields {
+	if c.Has(shortSendFields.topic) {
+		return &shortSendFields
+	}
+	return &longSendFields
+}
+
 // sender is what a connection remembers between sends, so that they allocate little.
 type sender struct {
 	group, topic string
@@ -68,15 +76,15 @@ func (m *send) release() {
 
 // parseSend decodes a send or a reply, on the reader goroutine. The bodies may still be compressed.
 func (s *Server) parseSend(r *request) (*send, error) {
+	names, c := sendFieldsOf(&r.Command), r.conn
+
 	// A decoded batch can be much larger than its frame, so it should not have to wait for memory.
-	if err := r.conn.writer.AwaitRoom(r.conn.ctx, len(r.Body)); err != nil {
-		return nil, err
+	if r.Code == wire.SendBatchMessage || r.Bool(names.batch) {
+		if err := c.writer.AwaitRoomIn(c.ctx, s.topic(r.Text(names.topic)), len(r.Body)); err != nil {
+			return nil, err
+		}
 	}
 
-	names, c := &shortSendFields, r.conn
-	if !r.Has(names.topic) { // some clients send batches with the long names
-		names = &longSendFields
-	}
 	m := sends.Get().(*send)
 	*m = send{
 		r:             r,
@@ -222,7 +230,7 @@ func (m *send) inflate(w *gateway.Writer, maxBytes int) error {
 	}
 
 	first := &m.messages[0]
-	body, err := gateway.Load(m.r.conn.ctx, w, func() ([]byte, int, error) {
+	body, err := gateway.Load(m.r.conn.ctx, w, m.r.conn.s.topic(m.topic), func() ([]byte, int, error) {
 		body, err := wire.Inflate(first.Body, m.sysFlag, maxBytes)
 		return body, cap(body), err
 	})

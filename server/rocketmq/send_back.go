@@ -43,7 +43,7 @@ func (s *Server) copyFailed(r *request, group string, position wire.Position, le
 	s.countWait(r.session.SendPause())
 	w := r.session.BackgroundWriter(r.handler.name)
 	defer w.Unload()
-	m, err := gateway.Load(r.ctx, w, func() (wire.Message, int, error) {
+	m, err := gateway.Load(r.ctx, w, s.topic(wire.RetryPrefix+group), func() (wire.Message, int, error) {
 		m, err := r.messageIn(r.session.ViewToCopy, s.sourcesOf(r, group, position), position, r.Text("originMsgId"))
 		return m, len(m.Body) + len(m.Properties), err
 	})

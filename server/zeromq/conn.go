@@ -132,7 +132,7 @@ func isDisconnect(err error) bool {
 	return network || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, net.ErrClosed)
 }
 
-func (c *conn) name() string { return c.peer + " -> " + c.link.LocalAddr().String() }
+func (c *conn) name() string { return c.link.Name() }
 
 func (c *conn) describe() api.Connection {
 	return api.Connection{

@@ -18,6 +18,9 @@ import (
 // has already closed its socket resets the connection, which destroys the messages in the sender's TCP buffer.
 const quietTime = 50 * time.Millisecond
 
+// otherFrames is the room that is reserved with a large frame, for the rest of its message.
+const otherFrames = 1 << 10
+
 // input is the state of the reader goroutine. Its cached values are renewed after each read from the socket.
 type input struct {
 	reader    *zmtp.Reader
@@ -28,6 +31,7 @@ type input struct {
 	outgoing    message.Message // reused, so that publishing does not allocate
 	destination *meta.Topic
 	sizeLimit   int
+	hasRoom     bool // the gateway has room for the message that is arriving
 }
 
 // read is the reader goroutine.
@@ -54,6 +58,7 @@ func (c *conn) read() error {
 			return err
 		}
 		c.outgoing = message.Message{}
+		c.hasRoom = false
 		c.reader.Reset()
 	}
 }
@@ -126,6 +131,14 @@ func (c *conn) readSocket(b []byte) (int, error) {
 
 // Reserve implements zmtp.Memory.
 func (c *conn) Reserve(n, announced int) error {
+	// Leave a large message in the socket until its destination has room for it.
+	if announced > memory.Small && c.ready.Load() && c.socketType.sends && !c.hasRoom {
+		if err := c.writer.AwaitRoomIn(c.ctx, c.destination, announced+otherFrames); err != nil {
+			return err
+		}
+		c.hasRoom = true
+	}
+
 	c.link.Memory.Expect(announced)
 	if err := c.link.Memory.Take(c.ctx, n); err != nil {
 		return err

@@ -67,16 +67,19 @@ func (c *conn) writeUntilDrained() (err error) {
 // writeOutput writes what the role has.
 func (c *conn) writeOutput() error {
 	buffer := buffers.Get(min(max(2*c.recentWrite, minWrite), maxWrite))
-	defer buffers.Put(buffer)
 	b, deliveries, err := c.role.appendOutput((*buffer)[:0])
+	if err != nil || len(b) == 0 || cap(b) != cap(*buffer) { // Otherwise deliver takes it over.
+		buffers.Put(buffer)
+	}
 	if err != nil || len(b) == 0 {
 		return err
 	}
+
 	c.recentWrite = max(len(b), c.recentWrite*3/4)
 	if deliveries > 0 {
 		c.s.metrics.delivered.Add(float64(deliveries))
 	}
-	if err := c.send(b); err != nil {
+	if err := c.deliver(b, buffers.PutBytes); err != nil {
 		return err
 	}
 	c.role.written()
@@ -92,9 +95,11 @@ func (c *conn) take(from queue.Consumer, limit int) []queue.Delivery {
 	return list
 }
 
-func (c *conn) send(b []byte) error {
-	defer c.link.Delivering(len(b))()
-	n, err := c.link.Write(b)
+func (c *conn) send(b []byte) error { return c.deliver(b, nil) }
+
+// deliver takes over b, as listener.Conn.Deliver does.
+func (c *conn) deliver(b []byte, recycle func([]byte)) error {
+	n, err := c.link.Deliver(nil, b, recycle)
 	c.sent.Add(int64(n))
 	return err
 }

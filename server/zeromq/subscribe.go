@@ -82,11 +82,12 @@ func (s *subscriber) change(prefix []byte, subscribe bool) error {
 }
 
 // charge counts subscriptions in the pool Deliveries. In the budget for partial input, they would look like a stalled
-// message.
+// message. The first ones are part of the cost of a connection, so that many sockets cannot fill the pool.
 func (s *subscriber) charge(bytes int64) {
+	change := max(s.bytes+bytes, memory.Small) - max(s.bytes, memory.Small)
 	s.bytes += bytes
-	s.c.s.subscriptionBytes.Add(bytes)
-	s.c.s.Gateway.Memory().Deliveries.Release(-bytes)
+	s.c.s.subscriptionBytes.Add(change)
+	s.c.s.Gateway.Memory().Deliveries.Release(-change)
 }
 
 func (s *subscriber) appendOutput(b []byte) (_ []byte, deliveries int, _ error) {

@@ -33,6 +33,16 @@ func (p *Publisher) Check(g *Guard, id Identity, api, vhost string, m *message.M
 	return refused, g.enforce(id, api, refused, v)
 }
 
+// MayPublish is like Publisher.Check, but logs and counts no denial.
+func (g *Guard) MayPublish(id Identity, vhost string, m *message.Message) bool {
+	if !g.Checks(id) {
+		return true
+	}
+	_, v := new(Publisher).decide(g, id, vhost, m)
+	_, dryRun := g.o.Config().Authorizer()
+	return v.allows() || dryRun
+}
+
 func (p *Publisher) decide(g *Guard, id Identity, vhost string, m *message.Message) (Right, verdict) {
 	settings, img := g.o.Config(), g.o.Image()
 	q := evaluator{g: g, img: img, principal: id.Principal, host: id.Host}

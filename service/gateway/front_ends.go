@@ -29,13 +29,16 @@ type traits struct {
 	sendsThrottleTimes bool
 	// storesFromFrames is set if messages stay in their request's frame, which the pool Produce already counts.
 	storesFromFrames bool
-	// window bounds the bytes of a session's unstored messages, if the protocol does not bound its open requests.
+	// window bounds the bytes of a session's unstored messages, if a session can have more than one request.
 	window int64
+	// grantsCredit is set if the front end asks Writer.Room how much a client may send. What it has granted is then
+	// accepted even for a stalled destination, so that the reader can continue with the connection's other links.
+	grantsCredit bool
 	// patience, if set, is the longest pause for a quota. A request that would have to wait longer is refused.
 	patience time.Duration
 	// refusesChanges is set if a change that is over its quota is refused without any pause.
 	refusesChanges bool
-	// memoryPatience, if set, is how long the reader of a socket waits for memory. Its other requests wait meanwhile.
+	// memoryPatience, if set, is how long a write waits for memory. It does not wait for a stalled destination.
 	memoryPatience time.Duration
 	// auditsRequests is set if the front end writes its own audit line for each request that makes a change.
 	auditsRequests bool
@@ -48,15 +51,18 @@ var frontEnds = map[FrontEnd]traits{
 	Kafka: {namesPartitions: true, sendsThrottleTimes: true, storesFromFrames: true},
 
 	AMQP:   {window: maxWindow},
-	AMQP10: {window: maxWindow},
+	AMQP10: {window: creditWindow, grantsCredit: true},
 
 	// Clients give up on a request after a few seconds.
-	RocketMQ: {namesPartitions: true, patience: Patience, refusesChanges: true, memoryPatience: 20 * time.Second},
+	RocketMQ: {
+		namesPartitions: true, window: maxWindow, patience: Patience, refusesChanges: true,
+		memoryPatience: 20 * time.Second,
+	},
 
 	// A PUSH socket gets no confirms, so its window is what a crash can lose.
 	ZeroMQ: {window: 4 << 20},
 	// A waiting request occupies one of a few slots that all users share.
-	HTTP: {patience: Patience, auditsRequests: true},
+	HTTP: {patience: Patience, memoryPatience: 20 * time.Second, auditsRequests: true},
 }
 
 // FrontEnds lists the front ends that can open a session. They are the columns of the table in integration/rules.

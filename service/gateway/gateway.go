@@ -45,7 +45,6 @@ type Options struct {
 type Gateway struct {
 	o Options
 
-	windows  atomic.Int64 // the number of open sessions that have a window
 	watching watchList
 	resolved atomic.Pointer[resolvedTopics]
 }

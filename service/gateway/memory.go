@@ -3,133 +3,220 @@ package gateway
 import (
 	"context"
 	"math"
+	"sync/atomic"
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/memory"
-	"github.com/balsa-broker/balsa/service/queue/refusal"
+	"github.com/balsa-broker/balsa/service/queue/message"
+	"github.com/balsa-broker/balsa/service/queue/router"
 )
 
-// This file bounds the memory for messages that are accepted but not yet stored: for each session by its window, and
-// for the broker by the pool Publishes.
+// This file bounds the memory for messages that are accepted but not yet stored. They have two owners in the pool
+// Publishes: the session that has sent them, and the topic that they wait for. A message needs room in both shares.
 
 // The bounds of a window.
 const (
 	minWindow = 16 << 10
 	maxWindow = 16<<20 - 2*sizeUnit // just below the largest size that a tag can carry
+	// creditWindow leaves room for several links, each of which gets credit for a quarter of it.
+	creditWindow = 64 << 20
 )
 
-// Input is a connection's account for what its client has partly sent. While the gateway makes the reader wait, the
-// client must not be taken for one that stalls. A *listener.Account implements it.
-type Input interface {
-	Pause(paused bool)
-	Acquire(ctx context.Context, pool *memory.Pool, bytes int64) error
-}
-
-// Window returns the limit of the session's unstored bytes. The sessions of all protocols get equal shares of half the
-// pool, so that the publishers of an unavailable queue leave room for the others.
+// Window returns the limit of the session's unstored bytes. It is half of an owner's share, so that one publisher
+// leaves room for the others of its queue.
 func (s *Session) Window() int64 {
 	if s.traits.window == 0 {
 		return math.MaxInt64
 	}
-	share := s.g.o.Memory.Publishes.Limit() / 2 / max(1, s.g.windows.Load())
+
+	// Credit slows down each link for itself, so that a link to a stalled queue does not use up the others' window.
+	pool := &s.g.o.Memory.Publishes
+	share := pool.Limit()
+	if !s.traits.grantsCredit {
+		share = pool.ShareOf(&s.unstored.Progress) / 2
+	}
 	return min(max(share, minWindow), s.traits.window)
 }
 
+// Room returns how many more bytes the destination of the writer's last message has room for. Unlike the writer's other
+// methods, it may be called from any goroutine.
+func (w *Writer) Room() int64 {
+	pool := &w.s.g.o.Memory.Publishes
+	room := max(pool.Free()/2, 0)
+	if t := w.last.Load(); t != nil {
+		room = pool.OwnerOf(t.ID).Room()
+	}
+	return room / 2 // the other half is for the destination's other publishers
+}
+
 // Unstored returns about how much memory the session's messages need while they await their outcomes.
-func (s *Session) Unstored() int64 { return s.unstored.bytes.Load() }
+func (s *Session) Unstored() int64 { return s.unstored.Held() }
+
+// StalledFor returns how long the session's messages have waited without any getting its outcome.
+func (s *Session) StalledFor() time.Duration { return s.unstored.StalledFor() }
 
 // AwaitStored waits until the confirmers have received the outcomes of all the session's messages.
-func (s *Session) AwaitStored(ctx context.Context) error { return s.unstored.await(ctx, 0) }
-
-// AwaitRoom waits until a message of this size would fit, so that a front end can leave a large body in the socket. It
-// keeps no reservation, because the client decides how long the body takes.
-func (w *Writer) AwaitRoom(ctx context.Context, size int) error {
-	reserved, err := w.reserve(ctx, size)
-	w.release(reserved)
-	return err
+func (s *Session) AwaitStored(ctx context.Context) error {
+	return s.unstored.await(ctx, func() bool { return s.Unstored() == 0 && s.unstored.confirming.Load() == 0 })
 }
 
-// reserve waits until the session and the broker have room for a message. The caller passes the result to release.
-func (w *Writer) reserve(ctx context.Context, size int) (reserved int64, err error) {
-	if w.s.traits.storesFromFrames {
-		return 0, nil
-	}
-	if w.loaded > 0 {
-		reserved = w.loaded
-		w.loaded = 0
-		return reserved, nil
-	}
-	if err := w.AwaitWindow(ctx); err != nil {
-		return 0, err
-	}
+func (s *Session) hasRoom() bool { return s.Unstored() <= minWindow || s.Unstored() <= s.Window() }
 
-	pool, bytes := &w.s.g.o.Memory.Publishes, int64(size)
-	small := size <= memory.Small
-	switch {
-	case small && !pool.Full(): // Most messages need not touch the shared counter.
-		return 0, nil
-	case pool.TryAcquire(bytes):
-	case small && w.s.Unstored() == 0 && pool.Used() < 2*pool.Limit():
-		// A client that waits for each confirm is not held up by a flood, or by a queue without a leader.
-		pool.Add(bytes)
-	case w.input != nil && w.s.traits.memoryPatience > 0:
-		err = w.acquireOrGiveUp(ctx, pool, bytes)
-	case w.input != nil:
-		err = w.input.Acquire(ctx, pool, bytes)
-	default:
-		err = pool.Acquire(ctx, bytes)
-	}
-	if err != nil {
-		return 0, err
-	}
-	return bytes, nil
-}
-
-func (w *Writer) release(reserved int64) {
-	if reserved > 0 {
-		w.s.g.o.Memory.Publishes.Release(reserved)
-	}
-}
-
-// AwaitWindow is AwaitRoom for a front end that does not know the size of the next message.
+// AwaitWindow waits until the session has room for another message.
 func (w *Writer) AwaitWindow(ctx context.Context) error {
-	window := w.s.Window()
-	if w.s.Unstored() <= window {
+	s := w.s
+	if s.hasRoom() {
 		return nil
 	}
-
-	if w.input != nil {
-		w.input.Pause(true)
-		defer w.input.Pause(false)
-	}
-	return w.s.unstored.await(ctx, window)
+	wait := func(ctx context.Context) error { return s.unstored.await(ctx, s.hasRoom) }
+	return w.await(ctx, w.last.Load(), &s.unstored.Progress, wait, nil)
 }
 
-var errPublishesFull = refusal.Errorf(refusal.Unavailable,
-	"the broker's memory is full of messages that are not stored yet")
+// reservation is room in a topic's share for a message that the queue engine does not count yet.
+type reservation struct {
+	owner *memory.Owner
+	bytes atomic.Int64 // 0 once it has ended
+	timer *time.Timer  // may be nil
+}
 
-// acquireOrGiveUp waits for memory for a limited time. After it has given up, it refuses at once for as long again, so
-// that the requests behind the waiting messages are served.
-func (w *Writer) acquireOrGiveUp(ctx context.Context, pool *memory.Pool, bytes int64) error {
-	patience := w.s.traits.memoryPatience
-	if ctx.Err() != nil || time.Since(w.gaveUp) <= patience {
-		return errPublishesFull
+// end may be called more than once, and on nil.
+func (r *reservation) end() {
+	if r == nil {
+		return
+	}
+	if r.timer != nil {
+		r.timer.Stop()
+	}
+	r.withdraw()
+}
+
+func (r *reservation) withdraw() {
+	if bytes := r.bytes.Swap(0); bytes > 0 {
+		r.owner.Withdraw(bytes)
+	}
+}
+
+// needsReservation is false for most messages, which then touch no shared counter.
+func (w *Writer) needsReservation(size int) bool {
+	return size > memory.Small || w.s.g.o.Memory.Publishes.Crowded()
+}
+
+// reserve waits until the session and the topics of a payload have room for it. The caller ends the result.
+func (w *Writer) reserve(ctx context.Context, p payload) (*reservation, error) {
+	if w.s.traits.storesFromFrames {
+		return nil, nil
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
-	if w.input.Acquire(ctx, pool, bytes) != nil {
-		w.gaveUp = time.Now()
-		return errPublishesFull
+	// The front end may have waited before it read the message.
+	size, ahead := p.size(), w.ahead
+	w.ahead = nil
+	if ahead != nil && ahead.bytes.Load() >= int64(size) {
+		return ahead, nil
+	}
+	ahead.end()
+
+	if err := w.AwaitWindow(ctx); err != nil || !w.needsReservation(size) {
+		return nil, err
+	}
+
+	// A message that will be refused must not wait. The targets are found again afterwards, because they can change.
+	if err := p.authorize(); err != nil {
+		return nil, err
+	}
+	to, err := p.targets()
+	if err != nil {
+		return nil, err
+	}
+	return w.reserveIn(ctx, to, size)
+}
+
+// reserveIn waits for each target in turn, and keeps the bytes only in the last one, because the targets of a large
+// fanout share one copy. A message without a target, such as a direct reply, uses the share of the topic ID 0.
+func (w *Writer) reserveIn(ctx context.Context, to []router.Target, size int) (r *reservation, _ error) {
+	pool := &w.s.g.o.Memory.Publishes
+	if len(to) == 0 {
+		to = []router.Target{{}}
+	} else if !pool.Crowded() {
+		to = to[:1]
+	}
+
+	for i := range to {
+		var id meta.TopicID
+		if t := to[i].Topic; t != nil {
+			id = t.ID
+		}
+		owner, bytes := pool.OwnerOf(id), int64(size)
+		if size <= memory.Small && owner.Admits(bytes) {
+			continue
+		}
+
+		r.end()
+		if !owner.TryAcquire(bytes) {
+			if err := w.awaitShare(ctx, to[i].Topic, owner, bytes); err != nil {
+				return nil, err
+			}
+		}
+		r = &reservation{owner: owner}
+		r.bytes.Store(bytes)
+	}
+	return r, nil
+}
+
+// AwaitRoom waits until a message of this size would fit, so that a front end can leave a large body in the socket. The
+// body of m is not needed. The room is kept for the writer's next write.
+func (w *Writer) AwaitRoom(ctx context.Context, vhost string, m *message.Message, size int) error {
+	// The write reports the errors. A client without the permission must not take a queue's share.
+	var to []router.Target
+	if o := &w.s.g.o; o.Guard.MayPublish(w.s.client.Identity, vhost, m) {
+		to, _ = o.Queues.Targets(vhost, m, nil, nil)
+	}
+	return w.reserveAhead(ctx, to, size+sizeOf(m))
+}
+
+// AwaitRoomIn is like AwaitRoom for a message to one topic, which may be nil. The size includes any overhead.
+func (w *Writer) AwaitRoomIn(ctx context.Context, t *meta.Topic, size int) error {
+	to := [1]router.Target{}
+	if t != nil {
+		name := nameOf(t)
+		if w.s.g.o.Guard.MayPublish(w.s.client.Identity, name.VHost, &message.Message{RoutingKey: name.Name}) {
+			to[0].Topic = t
+		}
+	}
+	return w.reserveAhead(ctx, to[:], size)
+}
+
+// reserveAhead sets w.ahead. The client decides how long its message takes to arrive, so the reservation expires, and
+// none is kept for a message that would take much of the pool.
+func (w *Writer) reserveAhead(ctx context.Context, to []router.Target, size int) error {
+	if err := w.reserveNext(ctx, to, size); err != nil || w.ahead == nil {
+		return err
+	}
+
+	if int64(size) > w.s.g.o.Memory.Publishes.Limit()/8 {
+		w.Unload()
+	} else {
+		w.ahead.timer = time.AfterFunc(memory.Patience, w.ahead.withdraw)
 	}
 	return nil
 }
 
-// Load gets a message for the writer's next write, such as a compressed one, whose size is known only when it is in
-// memory. If there is no room for it then, Load drops it, waits, and loads it again. The caller must call Unload.
-func Load[M any](ctx context.Context, w *Writer, load func() (m M, size int, err error)) (M, error) {
+// reserveNext replaces w.ahead.
+func (w *Writer) reserveNext(ctx context.Context, to []router.Target, size int) (err error) {
+	w.Unload()
+	if err := w.AwaitWindow(ctx); err != nil || !w.needsReservation(size) {
+		return err
+	}
+	w.ahead, err = w.reserveIn(ctx, to, size)
+	return err
+}
+
+// Load gets a message for the writer's next write to a topic, which may be nil. It is for a message whose size is known
+// only when it is in memory, such as a compressed one. If there is no room for it then, Load drops it, waits, and loads
+// it again. The caller must call Unload.
+func Load[M any](ctx context.Context, w *Writer, t *meta.Topic, load func() (m M, size int, err error)) (M, error) {
 	var none M
+	to := []router.Target{{Topic: t}}
 
 	// A throttled client must not keep memory that others need.
 	if err := w.s.awaitQuota(ctx, meta.QuotaProducerRate, w.s.produced.Pause); err != nil {
@@ -140,19 +227,19 @@ func Load[M any](ctx context.Context, w *Writer, load func() (m M, size int, err
 	if err != nil {
 		return none, err
 	}
-	if w.loaded, err = w.reserve(expired, size); err == nil {
+	if w.reserveNext(expired, to, size) == nil {
 		return m, nil
 	}
 
-	if w.loaded, err = w.reserve(ctx, size); err != nil {
+	if err := w.reserveNext(ctx, to, size); err != nil {
 		return none, err
 	}
 	m, _, err = load()
 	return m, err
 }
 
-// Unload ends the reservation of Load, unless a write has done so.
+// Unload ends the reservation of Load or AwaitRoom, unless a write has done so.
 func (w *Writer) Unload() {
-	w.release(w.loaded)
-	w.loaded = 0
+	w.ahead.end()
+	w.ahead = nil
 }

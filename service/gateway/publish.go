@@ -151,7 +151,7 @@ func (p *published) authorize() error {
 
 func (p *published) targets() (_ []router.Target, err error) {
 	if !p.direct {
-		p.to, err = p.w.s.g.o.Queues.Targets(p.vhost, p.m, &p.routes, p.to)
+		p.to, err = p.w.s.g.o.Queues.Targets(p.vhost, p.m, &p.routes, p.to[:0])
 	}
 	return p.to, err
 }
@@ -179,7 +179,7 @@ func (p *published) store(to []router.Target) (err error) {
 	tag := s.unstored.add(p.tag, p.size())
 	p.routed, err = s.g.o.Queues.Dispatch(p.vhost, to, p.m, p.confirmer, tag)
 	if !p.routed {
-		s.unstored.remove(bytesOf(tag))
+		s.unstored.Hold(-bytesOf(tag))
 	}
 	return err
 }

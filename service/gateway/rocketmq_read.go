@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"net/netip"
-	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -106,7 +105,7 @@ func (g *Gateway) messageAt(
 		return wire.Message{}, reader.ErrNoMessage
 	}
 
-	release, err := g.ReservePull(ctx)
+	release, err := g.ReservePull(ctx, t)
 	if err != nil {
 		return wire.Message{}, err
 	}
@@ -120,13 +119,23 @@ const pullReservation = 500 * time.Millisecond
 // ErrDeliveriesFull is the error of ReservePull.
 var ErrDeliveriesFull = errors.New("the broker's memory is full of messages that clients have not read")
 
-// ReservePull waits for the memory of one read of a log.
-func (g *Gateway) ReservePull(ctx context.Context) (release func(), err error) {
-	pool := &g.o.Memory.Deliveries
-	if pool.Acquire(ctx, memory.ReadEstimate) != nil {
+// ReservePull waits for the memory of one read of a topic, which may be nil. The topic owns it, so that the reads that
+// wait for a slow leader leave room for the others.
+func (g *Gateway) ReservePull(ctx context.Context, t *meta.Topic) (release func(), err error) {
+	var id meta.TopicID
+	if t != nil {
+		id = t.ID
+	}
+	r := &reservation{owner: g.o.Memory.Deliveries.OwnerOf(id)}
+	if r.owner.Acquire(ctx, memory.ReadEstimate) != nil {
 		return nil, ErrDeliveriesFull
 	}
-	once := sync.OnceFunc(func() { pool.Release(memory.ReadEstimate) })
-	timer := time.AfterFunc(pullReservation, once)
-	return func() { timer.Stop(); once() }, nil
+
+	r.bytes.Store(memory.ReadEstimate)
+	r.timer = time.AfterFunc(pullReservation, r.withdraw)
+	return func() {
+		if r.timer.Stop() {
+			r.owner.Release(r.bytes.Swap(0))
+		}
+	}, nil
 }

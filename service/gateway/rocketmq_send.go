@@ -260,7 +260,7 @@ func (s *Session) countUnstored(r Receipt, bytes, count int) *countedReceipt {
 	c := countedReceipts.Get().(*countedReceipt)
 	*c = countedReceipt{Receipt: r, unstored: s.unstored, bytes: int64(bytes)}
 	c.left.Store(int64(count))
-	s.unstored.bytes.Add(c.bytes)
+	s.unstored.Hold(c.bytes)
 	return c
 }
 

@@ -56,9 +56,6 @@ func (g *Gateway) Open(c Client) *Session {
 
 	s := &Session{g: g, client: c, traits: traits, unstored: new(unstored)}
 	s.SetClientID("")
-	if traits.window > 0 {
-		g.windows.Add(1)
-	}
 	if c.UserDeleted != nil {
 		s.forget = g.o.Guard.EndWithUser(s.principalName(), c.UserDeleted)
 	}
@@ -67,9 +64,6 @@ func (g *Gateway) Open(c Client) *Session {
 
 // Close ends the session, and must be called only once. Messages that it has accepted are still stored and confirmed.
 func (s *Session) Close() {
-	if s.traits.window > 0 {
-		s.g.windows.Add(-1)
-	}
 	if s.forget != nil {
 		s.forget()
 	}

@@ -3,7 +3,9 @@ package gateway
 import (
 	"context"
 	"sync/atomic"
+	"time"
 
+	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/service/queue"
 )
 
@@ -24,30 +26,38 @@ func bytesOf(tag uint64) int64 { return int64(tag>>tagBits) * sizeUnit }
 
 // unstored counts the bytes of a session's messages that await their outcomes.
 type unstored struct {
-	bytes  atomic.Int64
-	shrunk atomic.Pointer[chan struct{}] // closed by the next remove; nil if no goroutine waits
+	memory.Progress
+	confirming atomic.Int64                  // calls of a confirmer whose bytes no longer count
+	shrunk     atomic.Pointer[chan struct{}] // closed by the next remove; nil if no goroutine waits
 }
 
 // add counts a message, and returns its tag for the queue engine.
 func (u *unstored) add(tag uint64, size int) uint64 {
 	tag |= uint64(min(size/sizeUnit+1, maxUnits)) << tagBits
-	u.bytes.Add(bytesOf(tag))
+	u.Hold(bytesOf(tag))
 	return tag
 }
 
 func (u *unstored) remove(bytes int64) {
-	u.bytes.Add(-bytes)
+	u.Done(bytes)
+	u.signal()
+}
+
+func (u *unstored) signal() {
 	if shrunk := u.shrunk.Swap(nil); shrunk != nil {
 		close(*shrunk)
 	}
 }
 
-// await waits while the count is above a limit.
-func (u *unstored) await(ctx context.Context, limit int64) error {
+// await waits for a condition on the count. It also checks periodically, because other sessions can free memory.
+func (u *unstored) await(ctx context.Context, done func() bool) error {
+	recheck := time.NewTicker(memory.Patience)
+	defer recheck.Stop()
+
 	for {
 		// Get the channel before the count, so that no change is missed.
 		shrunk := u.shrunk.Load()
-		if u.bytes.Load() <= limit {
+		if done() {
 			return nil
 		}
 		if shrunk == nil {
@@ -57,13 +67,14 @@ func (u *unstored) await(ctx context.Context, limit int64) error {
 
 		select {
 		case <-*shrunk:
+		case <-recheck.C:
 		case <-ctx.Done():
 			return ctx.Err()
 		}
 	}
 }
 
-// counting passes outcomes on to a front end's confirmer, and then frees the messages' part of the window.
+// counting passes outcomes on to a front end's confirmer, and frees the messages' part of the window.
 type counting struct {
 	unstored *unstored
 	next     queue.Confirmer
@@ -76,6 +87,11 @@ func (c *counting) Confirmed(tags []uint64, err error) {
 		bytes += bytesOf(tag)
 		tags[i] = tag % TagLimit
 	}
+
+	// The count ends first, so that a front end that grants credit sees the room. AwaitStored is woken last.
+	c.unstored.confirming.Add(1)
+	c.unstored.Done(bytes)
 	c.next.Confirmed(tags, err)
-	c.unstored.remove(bytes)
+	c.unstored.confirming.Add(-1)
+	c.unstored.signal()
 }

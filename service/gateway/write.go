@@ -2,6 +2,8 @@ package gateway
 
 import (
 	"context"
+	"errors"
+	"sync/atomic"
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
@@ -61,9 +63,10 @@ type Writer struct {
 	records rules.Records
 	claim   claim
 
-	loaded int64         // the memory that Load has reserved for the next write
-	gaveUp time.Time     // when a wait for memory last timed out
-	caused time.Duration // see TakePause
+	ahead  *reservation               // what Load or AwaitRoom has reserved for the next write, or nil
+	last   atomic.Pointer[meta.Topic] // a target of the last write, or nil
+	gaveUp time.Time                  // when a wait for memory last timed out
+	caused time.Duration              // see TakePause
 
 	// The payloads are reused, so that a write allocates nothing.
 	published  published
@@ -87,17 +90,23 @@ func (w *Writer) write(ctx context.Context, p payload) error {
 	}
 
 	// 2. Wait for memory. The queue engine counts its own copy, so the reservation ends with this call.
-	size := p.size()
-	reserved, err := w.reserve(ctx, size)
-	if err != nil {
+	reserved, err := w.reserve(ctx, p)
+	if err != nil && (ctx.Err() != nil || errors.Is(err, errPublishesFull)) {
 		return err
 	}
-	defer w.release(reserved)
+	defer reserved.end()
 
 	// 3. Apply the rules, and store what has passed them. The partition's leader applies those that need the log or the
 	// final batch: max.message.bytes, compression.type and the limits of a queue.
-	to, err := w.admit(ctx, p)
+	size := p.size()
+	var to []router.Target
 	if err == nil {
+		to, err = w.admit(ctx, p)
+	}
+	if err == nil {
+		if len(to) > 0 && w.last.Load() != to[0].Topic {
+			w.last.Store(to[0].Topic)
+		}
 		err = p.store(to)
 	}
 

@@ -89,7 +89,7 @@ var ofGateway = []removal{
 	},
 	{
 		ac + 7, "a session has a window", "service/gateway",
-		"if w.s.Unstored() <= window {", "if true {",
+		"if s.hasRoom() {", "if true {",
 		"service/gateway", "TestRuleA7UnstoredMessagesAreBounded",
 	},
 	{

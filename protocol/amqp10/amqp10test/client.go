@@ -46,6 +46,7 @@ type Client struct {
 	last           wire.Frame // valid until the next read
 	links          []*Link    // by handle; Balsa uses the client's handles
 	sent, received uint32     // transfer frames
+	sendLimit      uint32     // the value of sent at which the broker's window is closed
 	nextID         uint32
 }
 
@@ -155,8 +156,13 @@ func (c *Client) handle(f *wire.Frame) error {
 		handle, _, err := wire.ReadDetach(f.Fields)
 		c.links[handle].err = errorOf(f.Fields.Field(2))
 		return err
+	case wire.DescribesBegin:
+		b, err := wire.ReadBegin(f.Fields)
+		c.sendLimit = b.IncomingWindow
+		return err
 	case wire.DescribesFlow:
 		w, err := wire.ReadFlow(f.Fields)
+		c.sendLimit = w.NextIncomingID + w.IncomingWindow
 		if w.HasLink {
 			c.links[w.Handle].flow(&w)
 		}

@@ -104,13 +104,22 @@ func (l *Link) transfer(t *wire.Transfer, payload []byte) error {
 	return err
 }
 
-// Post waits for credit and sends a message. Its outcome goes to Client.Outcome.
+// CanPost reports whether the link has credit, and the session's window has room for a message of this size.
+func (l *Link) CanPost(size int) bool {
+	frames := size/(frameMax-wire.TransferOverhead) + 1
+	return l.count != l.limit && int(l.c.sendLimit-l.c.sent) >= frames
+}
+
+// Post waits for credit and for the session's window, and sends a message. Its outcome goes to Client.Outcome.
 func (l *Link) Post(message []byte) error {
 	if err := l.Await(patience, func() bool { return l.count != l.limit }); err != nil {
 		return err
 	}
 	t, rest := wire.Transfer{Handle: l.handle, ID: l.c.nextID}, len(message)
 	for part := range slices.Chunk(message, frameMax-wire.TransferOverhead) {
+		if err := l.Await(patience, func() bool { return l.c.sent != l.c.sendLimit }); err != nil {
+			return err
+		}
 		rest -= len(part)
 		t.More = rest > 0
 		l.c.write(wire.AppendTransfer(nil, 0, &t, part))

@@ -21,8 +21,8 @@ import (
 )
 
 const (
-	// One consumer may buffer 1/bufferShare of Consumers.spare, or one message.
-	bufferShare = 256
+	// One consumer may buffer 1/bufferShare of what is free in the pool Deliveries, or one message.
+	bufferShare = 128
 	// creditBytes is how many bytes a consumer must receive before the gateway grants the leader new credit.
 	creditBytes = rpc.WindowBytes / 2
 	// gatherChanges is the minimum time between two checks for deleted queues.
@@ -82,7 +82,7 @@ func (s *Consumers) window() int {
 	if s.buffered.Full() {
 		return 0
 	}
-	return int(min(max(s.spare()/bufferShare, 1), rpc.WindowBytes))
+	return int(min(max(s.buffered.Free()/bufferShare, 1), rpc.WindowBytes))
 }
 
 // newNumberLocked returns a session number that is higher than all earlier ones for this partition, including those of

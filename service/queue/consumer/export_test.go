@@ -8,10 +8,7 @@ import (
 )
 
 // For the tests that need a cluster, which are in package consumer_test.
-const (
-	Unlimited    = unlimited
-	MailboxBytes = mailboxBytes
-)
+const Unlimited = unlimited
 
 var ConsumeStream = (*Consumers).consumeStream
 

@@ -17,12 +17,8 @@ import (
 	"github.com/balsa-broker/balsa/service/queue/rpc"
 )
 
-const (
-	// A mailbox can normally buffer mailboxBytes, and more while the broker has memory to spare (see fullLocked). A reply
-	// to a full mailbox waits for up to mailboxWait.
-	mailboxBytes = 4 << 20
-	mailboxWait  = time.Second
-)
+// mailboxWait is how long a client may take no reply before those that its mailbox has no room for are dropped.
+const mailboxWait = time.Second
 
 // Mailbox is a client's consumer of direct replies (amq.rabbitmq.reply-to). There is no queue. The front end writes the
 // name of the mailbox, which includes this broker's ID, into the reply-to property of the client's requests. A server
@@ -32,10 +28,10 @@ type Mailbox struct {
 	s    *Consumers
 	o    Consume
 	name string
+	room *memory.Owner // counts the waiting replies in the pool Deliveries
 
 	mu      sync.Mutex // guards the fields below
 	waiting []rpc.Delivery
-	bytes   int
 	last    uint64
 	slow    bool // the client is not reading, so replies that do not fit are dropped
 	closed  bool
@@ -53,7 +49,7 @@ func (s *Consumers) openMailbox(o Consume) (*Mailbox, error) {
 	var token [16]byte
 	_, _ = rand.Read(token[:])
 	m := &Mailbox{
-		s: s, o: o, drained: make(chan struct{}),
+		s: s, o: o, room: s.buffered.NewOwner(), drained: make(chan struct{}),
 		name: rpc.MailboxPrefix + strconv.Itoa(int(s.Self)) + "." + base64.RawURLEncoding.EncodeToString(token[:]),
 	}
 	s.mailboxes.Store(m.name, m)
@@ -63,15 +59,16 @@ func (s *Consumers) openMailbox(o Consume) (*Mailbox, error) {
 // receive buffers a reply for the client. If the mailbox is full, it waits briefly for space, and drops the reply if
 // none becomes free.
 func (m *Mailbox) receive(ctx context.Context, x message.Message) {
-	timer := time.NewTimer(mailboxWait)
+	timer := time.NewTimer(mailboxWait - m.room.StalledFor())
 	defer timer.Stop()
 	m.mu.Lock()
-	for m.fullLocked() && !m.slow && !m.closed {
-		room := m.drained
+	for m.fullLocked(x.Size()) && !m.slow && !m.closed {
+		drained := m.drained
 		m.mu.Unlock()
 		late := false
 		select {
-		case <-room:
+		case <-drained:
+		case <-time.After(memory.Untouched / 4): // Other consumers may have freed the memory.
 		case <-timer.C:
 			late = true
 		case <-ctx.Done():
@@ -83,12 +80,12 @@ func (m *Mailbox) receive(ctx context.Context, x message.Message) {
 			m.s.Log.Warn("Dropping direct replies because the client is not reading them", "mailbox", m.name)
 		}
 	}
-	keep := !m.fullLocked() && !m.closed
+	keep := !m.fullLocked(x.Size()) && !m.closed
 	if keep {
 		m.last++
 		d := rpc.Delivery{Number: m.last, Count: 1, Message: x}
 		m.waiting = append(m.waiting, d)
-		m.countLocked(d.Message.Size())
+		m.room.Add(int64(d.Message.Size()))
 	}
 	m.mu.Unlock()
 	if keep {
@@ -96,15 +93,11 @@ func (m *Mailbox) receive(ctx context.Context, x message.Message) {
 	}
 }
 
-// fullLocked reports whether the mailbox is full. Mailboxes may use up to half of the broker's delivery buffer, so that
-// a client can pause without losing replies. The other half remains for the consumers of queues.
-func (m *Mailbox) fullLocked() bool {
-	return (m.bytes > mailboxBytes && m.s.spare() <= 0) || (m.bytes > memory.Small && m.s.buffered.Full())
-}
-
-func (m *Mailbox) countLocked(bytes int) {
-	m.bytes += bytes
-	m.s.buffered.Release(-int64(bytes))
+// fullLocked reports whether the mailbox has no room for a reply. Replies are in no log and cannot be freed, so large
+// ones leave a quarter of the pool to the consumers of queues.
+func (m *Mailbox) fullLocked(size int) bool {
+	pool := m.s.buffered
+	return !m.room.Admits(int64(size)) || (size > memory.Small && pool.Free() < pool.Limit()/4)
 }
 
 // Take implements Consumer.
@@ -119,9 +112,11 @@ func (m *Mailbox) Take(limit int) []rpc.Delivery {
 	if m.waiting = m.waiting[n:]; len(m.waiting) == 0 {
 		m.waiting = nil
 	}
+	taken := 0
 	for i := range list {
-		m.countLocked(-list[i].Message.Size())
+		taken += list[i].Message.Size()
 	}
+	m.room.Release(int64(taken))
 	m.slow = false
 	m.signalDrainedLocked()
 	return list
@@ -139,7 +134,7 @@ func (m *Mailbox) Close() {
 	defer m.mu.Unlock()
 	if !m.closed {
 		m.closed, m.waiting = true, nil
-		m.countLocked(-m.bytes)
+		m.room.Withdraw(m.room.Held())
 		m.signalDrainedLocked()
 	}
 }

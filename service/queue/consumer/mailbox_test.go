@@ -9,7 +9,6 @@ import (
 	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	. "github.com/balsa-broker/balsa/service/queue"
-	"github.com/balsa-broker/balsa/service/queue/consumer"
 	"github.com/balsa-broker/balsa/service/queue/message"
 	. "github.com/balsa-broker/balsa/service/queue/queuetest"
 )
@@ -80,7 +79,7 @@ func testDirectReply(t *testing.T) {
 func TestMailboxIsBounded(t *testing.T) {
 	t.Parallel()
 	b := Cluster(t, 1, Options{})[0]
-	b.Memory.Deliveries.SetCeiling(2 * consumer.MailboxBytes)
+	b.Memory.Deliveries.SetCeiling(8 << 20)
 	box, err := b.OpenMailbox(Consume{NoAck: true, Wake: func() {}})
 	if err != nil {
 		t.Fatal(err)
@@ -89,8 +88,8 @@ func TestMailboxIsBounded(t *testing.T) {
 	for range 8 {
 		box.Receive(t.Context(), message.Message{Body: make([]byte, 1<<20)})
 	}
-	if n := len(box.Take(100)); n != 5 { // the limit, and one more
-		t.Errorf("%d answers wait", n)
+	if n := len(box.Take(100)); n != 4 { // half of the pool
+		t.Errorf("%d answers wait, want 4", n)
 	}
 	box.Receive(t.Context(), message.Message{Body: []byte("again")})
 	if list := box.Take(100); len(list) != 1 {

@@ -29,6 +29,7 @@ type partitionConsumer struct {
 	cancelled  bool                                // the consumer gets no new deliveries
 	refused    error
 	credit     partitionCredit // only for a Link
+	watch      bufferWatch
 }
 
 // attached returns a channel that receives the result once the session's pending commands are committed.
@@ -107,7 +108,12 @@ func (p *partitionConsumer) take(list []rpc.Delivery, limit int) []rpc.Delivery 
 	if len(p.buffer) == 0 || !x.freshLocked() {
 		return list
 	}
-	n := min(limit-len(list), len(p.buffer))
+	n := p.presentLocked(min(limit-len(list), len(p.buffer)))
+	if n == 0 {
+		return list
+	}
+
+	p.watch.touched = true
 	if len(list) == 0 && n == len(p.buffer) {
 		list = p.buffer
 	} else {
@@ -217,7 +223,7 @@ func (p *partitionConsumer) releaseBufferLocked() {
 	n := len(p.buffer)
 	for start, i := 0, 1; i <= n; i++ {
 		if i == n || p.buffer[i].Number != p.buffer[i-1].Number+1 {
-			p.releaseUnseenLocked(p.buffer[start].Number&lastNumber-p.base, p.buffer[i-1].Number&lastNumber-p.base)
+			p.releaseUnseenLocked(p.ledgerNumber(start), p.ledgerNumber(i-1))
 			start = i
 		}
 	}

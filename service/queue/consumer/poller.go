@@ -11,6 +11,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	clusterwire "github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/internal/binfields"
+	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/service/queue/host"
 	"github.com/balsa-broker/balsa/service/queue/ledger"
 	"github.com/balsa-broker/balsa/service/queue/rpc"
@@ -232,6 +233,7 @@ func (x *session) receiveLocked(id uint64, d rpc.Delivery) *queueConsumer {
 	d.Number |= uint64(p.index) << numberBits
 	p.buffer = append(p.buffer, d)
 	x.s.buffered.Add(int64(d.Message.Size()))
+	p.watchBufferLocked(memory.Untouched)
 	return p.consumer
 }
 

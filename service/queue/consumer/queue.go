@@ -24,6 +24,7 @@ type queueConsumer struct {
 	extra      atomic.Int64         // if c.grows is set, the ledger's prefetch is `unlimited` plus this value
 	parts      []*partitionConsumer // one for each partition; immutable
 	credit     atomic.Int64         // the remaining credit of a Link
+	rereading  atomic.Bool          // a partition is reading freed messages again
 
 	mu      sync.Mutex // guards the fields below
 	turn    int

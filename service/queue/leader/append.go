@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"sync/atomic"
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
@@ -19,22 +20,48 @@ import (
 
 // serveAppend answers a producer's request, which package rpc describes. A large request that finds no room is refused
 // at once, because it would hold its memory while it waited. The producer repeats it.
-func (s *Leaders) serveAppend(ctx context.Context, from int32, payload []byte) ([]byte, error) {
-	if size := int64(len(payload)); from != s.Self && size > memory.Small {
-		// A refused request loses its turn, so one large message must not cause the refusal of all others.
-		if pool := &s.Memory.Forwarded; pool.Used()+size <= 2*pool.Limit() {
-			pool.Add(size)
-		} else if !pool.TryAcquire(size) {
-			_, data, _ := rpc.ReadKey(payload) // the request is long enough
-			return rpc.AppendNotStored.Answer(data[0]), nil
-		}
-		defer s.Memory.Forwarded.Release(size)
+func (s *Leaders) serveAppend(ctx context.Context, _ int32, payload []byte) ([]byte, error) {
+	if len(payload) <= memory.Small {
+		return s.checkAndAppend(ctx, payload, nil)
 	}
-	return s.checkAndAppend(ctx, payload)
+
+	key, data, _ := rpc.ReadKey(payload) // the request is long enough
+	room := s.reserveAppend(key, len(payload))
+	if room == nil {
+		return rpc.AppendNotStored.Answer(data[0]), nil
+	}
+	defer room.free(false)
+	return s.checkAndAppend(ctx, payload, room)
 }
 
-// checkAndAppend checks a producer's batch against the limits of the queue, and appends it.
-func (s *Leaders) checkAndAppend(ctx context.Context, payload []byte) ([]byte, error) {
+// appendRoom is the memory of a request in its topic's share of the pool Forwarded.
+type appendRoom struct {
+	owner *memory.Owner
+	bytes atomic.Int64
+}
+
+// reserveAppend returns nil if there is no room.
+func (s *Leaders) reserveAppend(key meta.PartitionKey, size int) *appendRoom {
+	room := &appendRoom{owner: s.Memory.Forwarded.OwnerOf(key.Topic)}
+	if !room.owner.TryAcquire(int64(size)) {
+		return nil
+	}
+	room.bytes.Store(int64(size))
+	return room
+}
+
+// free returns the memory. Only the first call has an effect.
+func (r *appendRoom) free(committed bool) {
+	if bytes := r.bytes.Swap(0); committed {
+		r.owner.Release(bytes)
+	} else if bytes > 0 {
+		r.owner.Withdraw(bytes)
+	}
+}
+
+// checkAndAppend checks a producer's batch against the limits of the queue, and appends it. It frees the room, which
+// may be nil, as soon as the batch is committed.
+func (s *Leaders) checkAndAppend(ctx context.Context, payload []byte, room *appendRoom) ([]byte, error) {
 	key, data, err := rpc.ReadKey(payload)
 	if err != nil {
 		return nil, err
@@ -42,16 +69,17 @@ func (s *Leaders) checkAndAppend(ctx context.Context, payload []byte) ([]byte, e
 	if len(data) == 0 {
 		return nil, clusterwire.ErrMalformed
 	}
+	flags := data[0] // a copy, so that nothing refers to the request while the append waits
 	batch, err := record.Check(data[1:])
 	if err != nil {
 		return nil, err
 	}
 	l := s.LeadershipOf(key)
 	if (l == nil && s.isQueue(key)) || (l != nil && !l.acceptsAppends()) {
-		return rpc.AppendNotStored.Answer(data[0]), nil
+		return rpc.AppendNotStored.Answer(flags), nil
 	}
 	var refused bool
-	if limits := l.limits(); data[0]&(rpc.FlagResent|rpc.FlagSplittable) == rpc.FlagSplittable && limits.ExactLimit() {
+	if limits := l.limits(); flags&(rpc.FlagResent|rpc.FlagSplittable) == rpc.FlagSplittable && limits.ExactLimit() {
 		l.appendMu.Lock()
 		defer l.appendMu.Unlock()
 		fits, count := l.fittingPrefix(limits, batch)
@@ -60,45 +88,45 @@ func (s *Leaders) checkAndAppend(ctx context.Context, payload []byte) ([]byte, e
 		}
 		refused = !fits
 	} else {
-		refused = data[0]&rpc.FlagResent == 0 && l != nil && l.isFull()
+		refused = flags&rpc.FlagResent == 0 && l != nil && l.isFull()
 	}
 	if refused {
 		if !l.mayRefuse(ctx) {
-			return rpc.AppendNotStored.Answer(data[0]), nil
+			return rpc.AppendNotStored.Answer(flags), nil
 		}
 		l.deadLetterRefused(batch)
 		return []byte{byte(rpc.AppendRefused)}, nil
 	}
-	if data[0]&rpc.FlagHighPriority != 0 && l.limits().TwoPriorities(s.Node.Image()) && !l.RequireAdmission() {
-		return rpc.AppendNotStored.Answer(data[0]), nil
+	if flags&rpc.FlagHighPriority != 0 && l.limits().TwoPriorities(s.Node.Image()) && !l.RequireAdmission() {
+		return rpc.AppendNotStored.Answer(flags), nil
 	}
-	if data[0]&rpc.FlagDelayed != 0 {
+	if flags&rpc.FlagDelayed != 0 {
 		limits := l.limits()
 		if limits == nil || !l.RequireAdmission() {
-			return rpc.AppendNotStored.Answer(data[0]), nil
+			return rpc.AppendNotStored.Answer(flags), nil
 		}
-		if data[0]&rpc.FlagResent == 0 && l.fullOfDelayed(limits) {
+		if flags&rpc.FlagResent == 0 && l.fullOfDelayed(limits) {
 			// Dead-lettered messages are exempt from x-max-delayed, because they have no publisher that could retry
 			// after a refusal.
 			letters, count := l.deadLetterPrefix(batch)
-			if count < batch.Count() && data[0]&rpc.FlagSplittable != 0 {
+			if count < batch.Count() && flags&rpc.FlagSplittable != 0 {
 				return rpc.SplitAnswer(count), nil
 			}
 			if count < batch.Count() || !letters {
 				if !l.mayRefuse(ctx) {
-					return rpc.AppendNotStored.Answer(data[0]), nil
+					return rpc.AppendNotStored.Answer(flags), nil
 				}
 				return []byte{byte(rpc.AppendRefused)}, nil
 			}
 		}
 	}
 	messages, bytes := int(batch.Count()), len(batch)
-	outcome, offset := s.appendBatch(ctx, key, batch)
+	outcome, offset := s.appendBatch(ctx, key, batch, room)
 	if outcome == rpc.AppendStored {
 		s.volumes.stored(key.Topic, messages, bytes)
 	}
-	answer := outcome.Answer(data[0])
-	if outcome == rpc.AppendStored && data[0]&rpc.FlagWantsOffset != 0 {
+	answer := outcome.Answer(flags)
+	if outcome == rpc.AppendStored && flags&rpc.FlagWantsOffset != 0 {
 		answer = binary.AppendUvarint(answer, uint64(offset))
 	}
 	return answer, nil
@@ -118,7 +146,7 @@ func (l *Leadership) mayRefuse(ctx context.Context) bool {
 
 // appendBatch appends a batch and waits for its commit. It returns the offset of the first record.
 func (s *Leaders) appendBatch(
-	ctx context.Context, key meta.PartitionKey, batch record.Batch,
+	ctx context.Context, key meta.PartitionKey, batch record.Batch, room *appendRoom,
 ) (rpc.AppendOutcome, int64) {
 	part, ok := s.Node.Partition(key.Topic, key.Partition)
 	topic := s.Node.Image().TopicByID(key.Topic)
@@ -150,7 +178,11 @@ func (s *Leaders) appendBatch(
 	if d, ok := ctx.Deadline(); ok {
 		timeout = max(time.Until(d), time.Millisecond)
 	}
-	result := part.Append(batch, -1, timeout).Result()
+	pending := part.Append(batch, -1, timeout)
+	if room != nil {
+		pending.AfterCommit(room.free)
+	}
+	result := pending.Result()
 	switch err := result.Err; {
 	case err == nil:
 		return rpc.AppendStored, result.BaseOffset

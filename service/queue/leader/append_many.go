@@ -19,9 +19,9 @@ func (s *Leaders) serveAppendMany(ctx context.Context, _ int32, payload []byte) 
 	ctx, cancel := context.WithTimeout(ctx, rpc.ManyTime)
 	defer cancel()
 	answers := make([][]byte, len(batches))
-	serve := func(i int, request []byte) {
+	serve := func(i int, request []byte, room *appendRoom) {
 		var err error
-		if answers[i], err = s.checkAndAppend(ctx, request); err != nil {
+		if answers[i], err = s.checkAndAppend(ctx, request, room); err != nil {
 			answers[i] = rpc.AppendRetry.Answer(batches[i].Flags)
 		}
 	}
@@ -33,18 +33,22 @@ func (s *Leaders) serveAppendMany(ctx context.Context, _ int32, payload []byte) 
 		switch t := img.TopicByID(b.Key.Topic); {
 		case t.InMemory(): // the append does not wait, and copies what it stores
 			buffer = b.AppendRequest(buffer[:0], now)
-			if serve(i, buffer); rpc.AppendOutcome(answers[i][0]) != rpc.AppendStored {
+			serve(i, buffer, nil)
+			if rpc.AppendOutcome(answers[i][0]) != rpc.AppendStored {
 				buffer = nil // the refused messages may be in use as dead letters
 			}
 		case s.hasExactLimit(b.Key):
 			// The limit is exact only if the leader waits for each batch, however long that takes.
 			answers[i] = rpc.AppendNotStored.Answer(b.Flags)
-		case !s.Memory.Forwarded.TryAcquire(int64(b.MaxSize())):
-			answers[i] = rpc.AppendNotStored.Answer(b.Flags)
 		default:
+			room := s.reserveAppend(b.Key, b.MaxSize())
+			if room == nil {
+				answers[i] = rpc.AppendNotStored.Answer(b.Flags)
+				continue
+			}
 			appends.Go(func() {
-				defer s.Memory.Forwarded.Release(int64(b.MaxSize()))
-				serve(i, b.AppendRequest(make([]byte, 0, 21+b.MaxSize()), now))
+				defer room.free(false)
+				serve(i, b.AppendRequest(make([]byte, 0, 21+b.MaxSize()), now), room)
 			})
 		}
 	}

@@ -70,6 +70,8 @@ func (s *Leaders) serveLedger(ctx context.Context, from int32, payload []byte) (
 		l.schedule(0) // see reopenAbandoned
 	case rpc.OpCancelDelayed:
 		st.Removed, err = l.cancelDelayed(r.Varint(), string(r.Rest))
+	case rpc.OpReread:
+		return l.serveReread(ctx, from, &r)
 	case rpc.OpGrantCredit:
 		// The gateway may not know yet that electedEpoch has risen, so its earlier results are valid too.
 		if !l.elected.spans(int32(r.Uvarint())) {

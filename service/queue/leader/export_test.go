@@ -2,10 +2,10 @@ package leader
 
 import (
 	"context"
-	"sync/atomic"
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/protocol/record"
 	"github.com/balsa-broker/balsa/service/queue/ledger"
@@ -72,8 +72,9 @@ func (l *Leadership) IsFull() bool                                 { return l.is
 func (l *Leadership) DetachSilent(now time.Time)                   { l.detachSilent(now, true) }
 func (l *Leadership) Detaching() bool                              { return l.detaching.Load() }
 func (l *Leadership) InFlight() int64                              { return l.republisher.inFlight.Load() }
-func (l *Leadership) InFlightBytes() *atomic.Int64                 { return &l.republisher.bytes }
-func (l *Leadership) CacheMessages(offsets []int64, end int64)     { l.cacheMessages(offsets, end) }
+
+func (l *Leadership) InFlightBytes() *memory.Progress          { return &l.republisher.bytes }
+func (l *Leadership) CacheMessages(offsets []int64, end int64) { l.cacheMessages(offsets, end) }
 
 func (l *Leadership) Propose(commands []ledger.Command) error {
 	return l.propose(&proposal{commands: commands})

@@ -320,17 +320,17 @@ func TestLettersWaitForRoom(t *testing.T) {
 	s := OneBroker(t, meta.BalsaLevel)
 	DeclareWithDLQ(t, s, "work", fieldtable.Table{})
 	l := s.LeadershipOf(meta.PartitionKey{Topic: s.Node.Image().Queue("/", "work").ID})
-	l.InFlightBytes().Store(leader.MaxInFlightBytes)
+	l.InFlightBytes().Hold(leader.MaxInFlightBytes)
 	PublishBodies(t, s, "work", "", "1", "2")
 	GetOne(t, s, "work", Rejected)
 	GetOne(t, s, "work", Rejected)
 	testkit.Until(t, "the letters wait", func() bool { return l.Report().Dead == 2 })
 	WantEmpty(t, s, "dead")
-	l.InFlightBytes().Store(0)
+	l.InFlightBytes().Done(leader.MaxInFlightBytes)
 	for _, body := range []string{"1", "2"} {
 		WantDeadLetter(t, GetOne(t, s, "dead", Acked), body, "work", "rejected")
 	}
-	testkit.Until(t, "no letter counts any more", func() bool { return l.InFlightBytes().Load() == 0 && l.InFlight() == 0 })
+	testkit.Until(t, "no letter counts any more", func() bool { return l.InFlightBytes().Held() == 0 && l.InFlight() == 0 })
 }
 
 // A recovered log ends all sessions. A queue with auto-delete waits for its consumers to come back.

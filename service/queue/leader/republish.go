@@ -34,7 +34,7 @@ const (
 // fails before that, the next leader publishes the message again.
 type republisher struct {
 	inFlight      atomic.Int64          // messages taken from the ledger and not yet settled
-	bytes         atomic.Int64          // the size of the messages that are published and not yet confirmed
+	bytes         memory.Progress       // the size of the messages that are published and not yet confirmed
 	stall         atomic.Pointer[stall] // a message that its target keeps refusing, or nil
 	warnedOfStall atomic.Pointer[time.Time]
 	// warnedOfTopic is set once the warning about a half message without a topic was logged.
@@ -96,11 +96,12 @@ func (l *Leadership) publishDeadLetters(limits *options.Queue) {
 	}
 }
 
-// republisherFull reports whether republishing must wait for earlier messages. While the broker's memory for messages
-// is full, each partition republishes only a little, and nothing once the pool holds twice its limit.
+// republisherFull reports whether republishing must wait for earlier messages. A partition has the share of the pool
+// Publishes that a client's session has. It may always republish a little, until the pool holds twice its limit.
 func (l *Leadership) republisherFull() bool {
-	bytes, pool := l.republisher.bytes.Load(), &l.s.Memory.Publishes
-	return bytes >= maxInFlightBytes || (bytes > memory.Small && pool.Full()) || pool.Used() >= 2*pool.Limit()
+	account, pool := &l.republisher.bytes, &l.s.Memory.Publishes
+	window := min(max(pool.ShareOf(account)/2, memory.Small), maxInFlightBytes)
+	return account.Held() >= window || pool.Used() >= 2*pool.Limit()
 }
 
 // republish makes one attempt to forward or dead-letter a message, and reports the outcome to the given republication.
@@ -140,7 +141,7 @@ func (l *Leadership) republish(limits *options.Queue, confirm *republication) {
 	pool.Add(size)
 	defer pool.Release(size) // the producer counts its copy from then on
 	confirm.size = inFlightSize(&m.message)
-	l.republisher.bytes.Add(confirm.size)
+	l.republisher.bytes.Hold(confirm.size)
 	if confirm.destination == toTarget {
 		if err := l.forward(limits.Forwarding, &m, confirm); err != nil {
 			confirm.Confirmed(nil, err)
@@ -185,12 +186,12 @@ func (l *Leadership) deadLetterRefused(b record.Batch) {
 	parser := l.parser()
 	_ = record.ForEach(b, record.Limits{}, func(r *record.Record) bool { // already validated
 		m := parser.Parse(r)
-		if l.republisher.bytes.Load() >= maxInFlightBytes {
+		if l.republisher.bytes.Held() >= maxInFlightBytes {
 			return false
 		}
 		if letter, err := l.deadLetter(&m, ledger.ReasonMaxLength, limits); err == nil {
 			size := refusedConfirmer{&l.republisher, inFlightSize(&m)}
-			l.republisher.bytes.Add(size.bytes)
+			l.republisher.bytes.Hold(size.bytes)
 			if routed, _ := l.s.publisher.Route(l.name().VHost, &letter.Message, letter.Cycles, size, 0); !routed {
 				size.Confirmed(nil, nil)
 			}
@@ -208,7 +209,7 @@ type refusedConfirmer struct {
 	bytes       int64
 }
 
-func (r refusedConfirmer) Confirmed([]uint64, error) { r.republisher.bytes.Add(-r.bytes) }
+func (r refusedConfirmer) Confirmed([]uint64, error) { r.republisher.bytes.Done(r.bytes) }
 
 // name returns the virtual host and the name of the queue.
 func (l *Leadership) name() meta.QueueName {
@@ -277,7 +278,7 @@ func (c *republication) ForTarget(target [16]byte, all message.Confirmer) messag
 // for a compacted target that needs a key. Forwarding is always retried, and falls back to dead-lettering if it can
 // never succeed.
 func (c *republication) Confirmed(_ []uint64, err error) {
-	c.l.republisher.bytes.Add(-c.size)
+	c.l.republisher.bytes.Done(c.size)
 	switch {
 	case c.destination == toTarget && err == nil:
 		c.l.s.Counters.Forwarded.Add(1)

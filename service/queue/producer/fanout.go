@@ -89,7 +89,12 @@ func (p *producer) addShared(r *rpc.SharedRecord, flags byte, c message.Confirme
 }
 
 // size bounds the size of the encoded batch.
-func (o *batch) size() int { return max(len(o.data), record.HeaderSize+o.sharedBytes) }
+func (o *batch) size() int {
+	if o.file != nil {
+		return o.file.Size()
+	}
+	return max(len(o.data), record.HeaderSize+o.sharedBytes)
+}
 
 // unshare copies the shared records into the batch, if it has any.
 func (o *batch) unshare() {

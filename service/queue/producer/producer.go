@@ -13,6 +13,7 @@ import (
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/buffers"
 	"github.com/balsa-broker/balsa/internal/memory"
+	"github.com/balsa-broker/balsa/internal/spill"
 	"github.com/balsa-broker/balsa/protocol/record"
 	"github.com/balsa-broker/balsa/service/queue/host"
 	"github.com/balsa-broker/balsa/service/queue/message"
@@ -85,8 +86,14 @@ type batch struct {
 
 	uncertain bool // an attempt of the current send may have stored the batch
 
-	counted int64   // the bytes that are counted in the pool Publishes
-	pooled  *[]byte // the buffer that batch.reserve has taken for data, or nil
+	owner    *memory.Owner // the topic's account in the pool Publishes
+	counted  int64         // the bytes that the owner counts in the pool
+	referred int64         // the bytes of shared records, which the owner holds and a fanoutConfirmer counts
+	pooled   *[]byte       // the buffer that batch.reserve has taken for data, or nil
+
+	// file replaces data while the partition stores nothing: see stall.go.
+	file *spill.File
+	lent bool // data may still be read for that file, so its buffer must not be reused
 }
 
 // confirmRun is a series of consecutive messages in a batch that have the same confirmer.
@@ -96,6 +103,10 @@ type confirmRun struct {
 }
 
 func (o *batch) reset() {
+	if o.lent {
+		*o = batch{}
+		return
+	}
 	if o.pooled != nil {
 		buffers.Put(o.pooled)
 		o.pooled, o.data = nil, nil
@@ -105,7 +116,8 @@ func (o *batch) reset() {
 	}
 	clear(o.runs)
 	o.data, o.count, o.tags, o.runs, o.waiters = o.data[:0], 0, o.tags[:0], o.runs[:0], nil
-	o.shared, o.sharedBytes, o.flags, o.counted = nil, 0, 0, 0
+	o.shared, o.sharedBytes, o.flags = nil, 0, 0
+	o.owner, o.counted, o.referred = nil, 0, 0
 }
 
 // add appends a message, or returns false if the batch would exceed the given limit in bytes. An empty batch accepts
@@ -179,14 +191,22 @@ func (p *producer) add(key []byte, m *message.Message, c message.Confirmer, tag 
 	return true
 }
 
-// countLocked counts the growth of the open batch in the memory budget. It never waits: the front ends do that before
-// they publish. A shared record is counted by its fanoutConfirmer instead.
+// countLocked counts the growth of the open batch in the topic's share of the memory budget. It never waits: the
+// gateway does that before it publishes.
 func (p *producer) countLocked() {
-	size := int64(len(p.next.data)) + int64(p.next.count)*confirmBytes
-	if size > p.next.counted {
+	o := &p.next
+	if o.owner == nil {
+		o.owner = p.s.Memory.Publishes.OwnerOf(p.key.Topic)
+	}
+
+	if size := int64(len(o.data)) + int64(o.count)*confirmBytes; size > o.counted {
 		size += min(size/8, memory.Small) // so that most small messages do not touch the shared counter
-		p.s.Memory.Publishes.Add(size - p.next.counted)
-		p.next.counted = size
+		o.owner.Add(size - o.counted)
+		o.counted = size
+	}
+	if shared := int64(o.sharedBytes); shared > o.referred {
+		o.owner.Hold(shared - o.referred)
+		o.referred = shared
 	}
 }
 
@@ -267,15 +287,18 @@ func (p *producer) take() (out batch, ok bool) {
 
 // release ends the flight of a batch whose outcome has been reported.
 func (p *producer) release(out *batch) {
-	p.s.Memory.Publishes.Release(out.counted)
+	out.dropFile()
+	out.owner.Hold(-out.referred)
+	out.owner.Release(out.counted)
 	out.reset()
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, done := range p.waiters {
 		close(done)
 	}
 	p.sending, p.waiters = 0, nil
-	if pool := &p.s.Memory.Publishes; len(p.free) < 2 && pool.Used() < pool.Limit()/2 {
+	if len(p.free) < 2 && !p.s.Memory.Publishes.Crowded() {
 		p.free = append(p.free, *out)
 	}
 }
@@ -317,10 +340,14 @@ func (p *producer) send(out *batch) error {
 
 // sendAttempts repeats a batch until the answer is final. Its error describes only the last attempt.
 func (p *producer) sendAttempts(out *batch) error {
-	if out.size() > meta.MaxQueueBatch {
+	size := out.size()
+	if size > meta.MaxQueueBatch {
 		return rpc.ErrTooLarge // no request can carry this batch, and retrying would block all later messages
 	}
 	defer p.s.diskFull.set(p, false)
+	watch := p.watchStall(out)
+	defer watch.stop()
+
 	flags := out.flags | rpc.FlagSplittable
 	pause := host.Backoff()
 	for {
@@ -331,13 +358,13 @@ func (p *producer) sendAttempts(out *batch) error {
 			_ = p.s.Sleep(pause.Next())
 			continue
 		}
-		answer, err := p.attempt(out, flags)
+		answer, err := p.attempt(watch, size, flags)
 		out.uncertain = out.uncertain || isUncertain(answer, err)
 		notYet := err == nil && len(answer) > 0 && rpc.AppendOutcome(answer[0]) == rpc.AppendNotStored
 		if !notYet && !errors.Is(err, rpc.ErrNoLeader) {
 			flags |= rpc.FlagResent
 		}
-		if errors.Is(err, rpc.ErrDeleted) {
+		if errors.Is(err, rpc.ErrDeleted) || errors.Is(err, errUnreadable) {
 			return err
 		}
 		if err == nil && len(answer) > 0 {
@@ -372,23 +399,23 @@ func (p *producer) sendAttempts(out *batch) error {
 	}
 }
 
-// attempt sends a batch to its leader once. The request exists only meanwhile, so a batch that waits for a leader takes
-// no more memory than its records.
-func (p *producer) attempt(out *batch, flags byte) ([]byte, error) {
-	if size := int64(out.size()); size > memory.Small {
-		pool := &p.s.Memory.Forwarding
-		if err := pool.Acquire(p.s.Ctx, 2*size); err != nil { // the transport copies the request
+// requestHead is the size of an append request without its batch.
+const requestHead = 21
+
+// attempt sends the watched batch to its leader once. The request exists only until it is sent, so a batch that waits
+// takes no more memory than its records.
+func (p *producer) attempt(watch *stallWatch, size int, flags byte) ([]byte, error) {
+	return p.s.rpc.AskWith(p.key, clusterwire.KindAppend, requestHead+size, func(dst []byte) ([]byte, error) {
+		head := append(rpc.AppendKey(dst, p.key), flags)
+		request, err := watch.appendTo(head)
+		if err != nil {
 			return nil, err
 		}
-		defer pool.Release(2 * size)
-	}
-	buffer := buffers.Get(21 + out.size())
-	defer buffers.Put(buffer)
-	head := append(rpc.AppendKey((*buffer)[:0], p.key), flags)
-	request := out.appendTo(head)
-	now := time.Now().UnixMilli()
-	record.Batch(request[len(head):]).Seal(0, out.count, now, now, p.producerID, 0, p.sequence)
-	return p.s.rpc.Ask(p.s.Ctx, clusterwire.KindAppend, request, rpc.Once)
+
+		now := time.Now().UnixMilli()
+		record.Batch(request[len(head):]).Seal(0, watch.out.count, now, now, p.producerID, 0, p.sequence)
+		return request, nil
+	})
 }
 
 // isUncertain reports whether an attempt has an unknown outcome.

@@ -45,7 +45,7 @@ func TestPipeMarksOnlyABatchThatMayBeStored(t *testing.T) {
 
 // Each message that waits to be stored counts once, in whichever batch it is.
 func TestWaiting(t *testing.T) {
-	s := New(&rpc.Client{}, nil)
+	s := New(&rpc.Client{Host: host.New(nil, nil)}, nil)
 	s.producers[meta.PartitionKey{}] = &producer{running: true, sending: 1, full: []batch{{count: 10}, {count: 20}}, next: batch{count: 300}}
 	if n, _ := s.Unconfirmed(); n != 331 {
 		t.Errorf("%d messages wait, want 331", n)

@@ -39,10 +39,12 @@ type Producers struct {
 
 // New returns the producers of a broker.
 func New(c *rpc.Client, t *topology.Topology) *Producers {
-	return &Producers{
+	s := &Producers{
 		Host: c.Host, rpc: c, topology: t, producers: map[meta.PartitionKey]*producer{},
 		lanes: lanes{waiting: map[laneKey][]flight{}, calls: map[laneKey]int{}},
 	}
+	s.Memory.Holdups.AddSource(s.holdups)
+	return s
 }
 
 // Maintain drops idle producers and requests producer IDs before they run out. It is called periodically.
@@ -107,15 +109,12 @@ func (s *Producers) dropIdle() {
 }
 
 // AwaitPublishes waits until the messages that this broker's clients have published to a partition are stored, so that
-// a client can read what it has just published. It waits for at most a second, and not at all while a disk is full.
+// a client can read what it has just published. It waits for at most a second, and not at all while its disk is full.
 func (s *Producers) AwaitPublishes(ctx context.Context, key meta.PartitionKey) {
 	s.mu.RLock()
 	p := s.producers[key]
 	s.mu.RUnlock()
-	if p == nil {
-		return
-	}
-	if _, blocked := s.Blocked(); blocked {
+	if p == nil || s.diskFull.has(p) {
 		return
 	}
 	patience := time.NewTimer(time.Second)
@@ -194,6 +193,12 @@ type diskFull struct {
 	mu        sync.Mutex
 	producers map[*producer]bool
 	changed   chan struct{} // closed when the set becomes empty or non-empty
+}
+
+func (b *diskFull) has(p *producer) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.producers[p]
 }
 
 func (b *diskFull) set(p *producer, wait bool) {

@@ -4,7 +4,9 @@ import (
 	"context"
 	"sync"
 
+	"github.com/balsa-broker/balsa/cluster/meta"
 	clusterwire "github.com/balsa-broker/balsa/cluster/wire"
+	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/service/queue/ledger"
 	"github.com/balsa-broker/balsa/service/queue/message"
 	"github.com/balsa-broker/balsa/service/queue/rpc"
@@ -28,6 +30,7 @@ type replySender struct {
 type replyBatch struct {
 	payload  []byte
 	confirms []confirmation
+	owner    *memory.Owner // counts the payload, in the share of the messages that have no topic
 }
 
 type confirmation struct {
@@ -45,10 +48,15 @@ func (s *Producers) sendReply(to int32, m *message.Message, c message.Confirmer,
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if n := len(r.waiting); n == 0 || len(r.waiting[n-1].payload) > repliesBytes {
-		r.waiting = append(r.waiting, replyBatch{payload: []byte{rpc.OpReply}})
+		owner := s.Memory.Publishes.OwnerOf(meta.TopicID{})
+		owner.Add(1)
+		r.waiting = append(r.waiting, replyBatch{payload: []byte{rpc.OpReply}, owner: owner})
 	}
+
 	last := &r.waiting[len(r.waiting)-1]
+	before := len(last.payload)
 	last.payload = rpc.AppendDelivery(last.payload, 0, &ledger.Delivery{Count: 1}, m)
+	last.owner.Add(int64(len(last.payload) - before))
 	last.confirms = append(last.confirms, confirmation{c, tag})
 	if !r.sending {
 		r.sending = true
@@ -65,6 +73,7 @@ func (r *replySender) send() {
 			return
 		}
 		next := r.waiting[0]
+		r.waiting[0] = replyBatch{}
 		r.waiting = r.waiting[1:]
 		r.mu.Unlock()
 		ctx, cancel := context.WithTimeout(r.s.Ctx, rpc.AttemptTimeout)
@@ -72,6 +81,7 @@ func (r *replySender) send() {
 			r.s.Log.Debug("Direct replies were lost", "peer", r.to, "messages", len(next.confirms), "err", err)
 		}
 		cancel()
+		next.owner.Release(int64(len(next.payload)))
 		for _, h := range next.confirms {
 			h.c.Confirmed([]uint64{h.tag}, nil)
 		}

@@ -36,7 +36,10 @@ func (p *producer) sendInParts(out *batch) {
 		p.finish(out, err)
 		return
 	}
-	out.unshare()
+	if err := out.load(); err != nil {
+		out.confirm(err)
+		return
+	}
 	for rest, size := *out, split.count; rest.count > 0; {
 		part, behind := rest.cut(min(size, rest.count))
 		err := p.send(&part)
@@ -120,7 +123,10 @@ func (p *producer) reroute(out *batch) {
 		out.confirm(nil)
 		return
 	}
-	out.unshare()
+	if err := out.load(); err != nil {
+		out.confirm(err)
+		return
+	}
 	now := time.Now().UnixMilli()
 	record.Batch(out.data).Seal(0, out.count, now, now, p.producerID, 0, p.sequence)
 	var confirmers []message.Confirmer

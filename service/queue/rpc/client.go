@@ -45,8 +45,8 @@ const (
 //	topic (16), partition (4), body
 func Request(key meta.PartitionKey, body ...byte) []byte { return append(AppendKey(nil, key), body...) }
 
-// Ask sends a request to the leader of the partition that the request names. It is the only way to reach a leader. If
-// this broker is the leader, the request is a function call. ctx is checked only between attempts.
+// Ask sends a request to the leader of the partition that the request names. If this broker is the leader, the
+// request is a function call. ctx is checked only between attempts.
 func (s *Client) Ask(ctx context.Context, kind clusterwire.Kind, request []byte, mode Mode) ([]byte, error) {
 	key, _, err := ReadKey(request)
 	if err != nil {
@@ -57,7 +57,9 @@ func (s *Client) Ask(ctx context.Context, kind clusterwire.Kind, request []byte,
 		timeout += PollTime
 	}
 	for pause := host.Backoff(); ; {
-		answer, err := s.attempt(key, kind, request, timeout)
+		answer, err := s.attempt(key, timeout, func(ctx context.Context, leader int32) ([]byte, error) {
+			return s.Node.Call(ctx, leader, kind, request)
+		})
 		if mode != Retry || err == nil || errors.Is(err, ErrDeleted) {
 			return answer, err
 		}
@@ -70,8 +72,18 @@ func (s *Client) Ask(ctx context.Context, kind clusterwire.Kind, request []byte,
 	}
 }
 
+// AskWith is like Ask with the mode Once, for a large request. The function build appends the request, of at most the
+// given size, when it can be sent. It takes no memory while the answer is awaited.
+func (s *Client) AskWith(
+	key meta.PartitionKey, kind clusterwire.Kind, size int, build func(dst []byte) ([]byte, error),
+) ([]byte, error) {
+	return s.attempt(key, AttemptTimeout, func(ctx context.Context, leader int32) ([]byte, error) {
+		return s.Node.CallWith(ctx, leader, kind, size, build)
+	})
+}
+
 func (s *Client) attempt(
-	key meta.PartitionKey, kind clusterwire.Kind, request []byte, timeout time.Duration,
+	key meta.PartitionKey, timeout time.Duration, call func(ctx context.Context, leader int32) ([]byte, error),
 ) ([]byte, error) {
 	l, ok := s.Node.Leader(key.Topic, key.Partition)
 	if !ok {
@@ -82,7 +94,7 @@ func (s *Client) attempt(
 	}
 	ctx, cancel := context.WithTimeout(s.Ctx, timeout)
 	defer cancel()
-	answer, err := s.Node.Call(ctx, l.Node, kind, request)
+	answer, err := call(ctx, l.Node)
 	if err != nil && s.Node.Image().TopicByID(key.Topic) == nil {
 		return nil, ErrDeleted
 	}

@@ -28,6 +28,8 @@ const (
 	// OpGrantCredit takes the epoch, session, consumer and delivery number (varints). The leader resumes sending after
 	// that delivery.
 	OpGrantCredit = 6
+	// OpReread has an answer of its own: see Reread.
+	OpReread = 8
 )
 
 // Status is the state of a partition's ledger, as its leader reports it.

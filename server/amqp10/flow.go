@@ -1,0 +1,100 @@
+package amqp10
+
+import (
+	"math"
+
+	wire "github.com/balsa-broker/balsa/protocol/amqp10"
+)
+
+// This file slows publishers down without stopping the reader, so that their connections continue to receive. A link
+// gets credit for as many messages as its destination has room for. The sizes of future messages are only estimated,
+// so the session's window, which counts frames of a bounded size, limits what a wrong estimate can cost.
+//
+// Neither is ever taken back, because clients have already queued what they were granted.
+
+const (
+	// publishCredit bounds a publisher's credit and its messages without an outcome together.
+	publishCredit = 4096
+	// linkBytes bounds their estimated size.
+	linkBytes = 16 << 20
+	// assumedSize is the estimate for the messages of a new link, and the lowest one for the frames of a session.
+	assumedSize = 16 << 10
+	// messageOverhead is about what a message needs in addition to its payload while it awaits its outcome.
+	messageOverhead = 256
+	// outgoingWindow is what the broker announces for its own transfers. The client's window limits them.
+	outgoingWindow = math.MaxInt32
+)
+
+// recentSize estimates the next size in a series. It rises at once and falls slowly.
+type recentSize int64
+
+func (r *recentSize) note(size int) { *r = max(recentSize(size), *r-*r/8) }
+
+// grantLocked renews the link's credit once half of it is used, if that at least doubles it.
+func (in *incoming) grantLocked() {
+	if in.credit > in.granted/2 || in.closing {
+		return
+	}
+
+	room := in.window - in.pending
+	if !in.management {
+		size := int64(in.sizes) + messageOverhead
+		fitting := min(in.writer.Room()/size, max(linkBytes/size-int64(in.pending), 0))
+		if in.pending == 0 { // No outcome would renew the credit later.
+			fitting = max(fitting, 1)
+		}
+		room = uint32(min(int64(room), fitting))
+	}
+
+	if room > 0 && room >= 2*in.credit {
+		in.credit = room
+		in.granted = room
+		in.sendFlowLocked()
+	}
+}
+
+// windowLocked returns how many transfer frames the connection's unstored messages leave room for.
+func (s *session) windowLocked() uint32 {
+	// The last quarter is for the frames that are larger than expected.
+	room := s.c.Session.Window()*3/4 - s.c.Session.Unstored()
+	if room <= 0 {
+		return 0
+	}
+	return uint32(room/max(int64(s.frameSizes), assumedSize) + 1)
+}
+
+// countFrameLocked takes a transfer frame from the session's incoming window.
+func (s *session) countFrameLocked(payload int) {
+	s.nextIncoming++
+	s.incomingWindow -= min(s.incomingWindow, 1) // A client that exceeds it is slowed by TCP.
+	s.frameSizes.note(payload)
+	s.renewWindowLocked()
+}
+
+// renewWindowLocked renews the incoming window as grantLocked does the credit. A window that has no room is renewed by a
+// later outcome of any session.
+func (s *session) renewWindowLocked() {
+	if s.incomingWindow > s.grantedWindow/2 || s.ending {
+		return
+	}
+
+	window := s.windowLocked()
+	if window > 0 && window >= 2*s.incomingWindow {
+		s.incomingWindow = window
+		s.grantedWindow = window
+		s.sendFlowLocked(wire.Flow{})
+	}
+
+	if s.incomingWindow > 0 {
+		delete(s.c.narrowed, s)
+		return
+	}
+	s.c.narrowed[s] = struct{}{}
+}
+
+// renewWindowsLocked is called when messages have got their outcomes.
+func (c *conn) renewWindowsLocked() {
+	for s := range c.narrowed {
+		s.renewWindowLocked()
+	}
+}
