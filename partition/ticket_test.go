@@ -259,6 +259,8 @@ func TestRule15FenceFindsDroppedAppends(t *testing.T) {
 		p.leader.nextTicket++
 		p.leader.inflight = append(p.leader.inflight, o)
 		p.leader.inflightBytes += int64(len(o.data))
+		o.owner = p.o.Memory.Appends.OwnerOf(p.o.TopicID)
+		o.owner.Add(int64(len(o.data)))
 		p.state.producers[1].inflight = append(p.state.producers[1].inflight, o)
 		p.await(o, w)
 		p.leader.takeWaiting(o.since)
