@@ -88,19 +88,6 @@ func (o *Owner) Withdraw(bytes int64) {
 	p.admitLocked()
 }
 
-// SetAside reports that bytes which the owner holds have moved to a file. They are free for the owners that make
-// progress, but still count against the half of the pool that stuck owners may have.
-func (o *Owner) SetAside(bytes int64) {
-	o.pool.aside.Add(bytes)
-	o.pool.Release(bytes)
-}
-
-// TakeBack undoes SetAside. The caller can then release the bytes as usual.
-func (o *Owner) TakeBack(bytes int64) {
-	o.pool.Add(bytes)
-	o.pool.aside.Add(-bytes)
-}
-
 // moveLocked puts the owner at the end of a list of its pool, or with nil into none.
 func (o *Owner) moveLocked(line *list.List) {
 	if o.line != nil {

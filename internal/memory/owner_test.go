@@ -70,7 +70,7 @@ func TestBytesInFilesAreFreeOnlyForOwnersThatMakeProgress(t *testing.T) {
 			t.Fatalf("%d bytes are used, want one request of twice the limit", p.Used())
 		}
 
-		stuck.SetAside(2 * testLimit)
+		p.SetAside(2 * testLimit)
 		fill(other, megabyte)
 		if other.Held() != megabyte || stuck.TryAcquire(1) {
 			t.Errorf("an owner without progress got %d bytes, want one request", other.Held())

@@ -19,7 +19,7 @@ const StuckAfter = 30 * time.Second
 // pool is below its limit, in the order of arrival, so no request is too large.
 type Pool struct {
 	used    atomic.Int64
-	aside   atomic.Int64 // see Owner.SetAside
+	aside   atomic.Int64 // see SetAside
 	limit   atomic.Int64 // the lesser of share and ceiling
 	waiting atomic.Int64 // the waiting requests of all owners
 	waits   atomic.Int64
@@ -121,6 +121,19 @@ func (p *Pool) Release(bytes int64) {
 		defer p.mu.Unlock()
 		p.admitLocked()
 	}
+}
+
+// SetAside reports that bytes of a stuck owner no longer take the pool's memory, usually because they have moved to a
+// file. They are free for the owners that make progress, but still count against the half that stuck owners may have.
+func (p *Pool) SetAside(bytes int64) {
+	p.aside.Add(bytes)
+	p.Release(bytes)
+}
+
+// TakeBack undoes SetAside. The caller can then release the bytes as usual.
+func (p *Pool) TakeBack(bytes int64) {
+	p.Add(bytes)
+	p.aside.Add(-bytes)
 }
 
 // take counts a request if its owner may have it.

@@ -65,7 +65,6 @@ type conn struct {
 
 	// Conn.Mu guards the fields below, and the state of sessions and links.
 	sessions           map[uint16]*session
-	narrowed           map[*session]struct{} // the sessions whose incoming window is closed
 	links, attachBytes int
 	awake              []*outgoing // links that may have something to send
 }
@@ -91,7 +90,6 @@ func Version(engine Engine, node Node) amqpconn.Version {
 		}
 		return &conn{
 			Conn: c, engine: engine, node: node, sasl: header == wire.SASLHeader, sessions: map[uint16]*session{},
-			narrowed: map[*session]struct{}{},
 		}
 	}
 }

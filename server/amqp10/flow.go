@@ -53,10 +53,22 @@ func (in *incoming) grantLocked() {
 	}
 }
 
-// windowLocked returns how many transfer frames the connection's unstored messages leave room for.
+// countSizeLocked is called for each frame, with the size of the current message so far.
+func (in *incoming) countSizeLocked(size int) {
+	in.sizeTag = 0
+	if in.receiving {
+		return
+	}
+
+	in.sizes.note(size)
+	in.sizeTag = tag(min(size>>10+1, maxKiB)) << sizeShift
+	in.s.unstored += in.sizeTag.size()
+}
+
+// windowLocked returns how many transfer frames the session's unstored messages leave room for. A session gets a fifth
+// of the connection's bytes, so that a few stalled ones do not stop the reader.
 func (s *session) windowLocked() uint32 {
-	// The last quarter is for the frames that are larger than expected.
-	room := s.c.Session.Window()*3/4 - s.c.Session.Unstored()
+	room := s.c.Session.Window()/5 - s.unstored
 	if room <= 0 {
 		return 0
 	}
@@ -71,30 +83,16 @@ func (s *session) countFrameLocked(payload int) {
 	s.renewWindowLocked()
 }
 
-// renewWindowLocked renews the incoming window as grantLocked does the credit. A window that has no room is renewed by a
-// later outcome of any session.
+// renewWindowLocked renews the incoming window as grantLocked does the credit. If there is no room, a later outcome
+// does so.
 func (s *session) renewWindowLocked() {
 	if s.incomingWindow > s.grantedWindow/2 || s.ending {
 		return
 	}
 
-	window := s.windowLocked()
-	if window > 0 && window >= 2*s.incomingWindow {
+	if window := s.windowLocked(); window > 0 && window >= 2*s.incomingWindow {
 		s.incomingWindow = window
 		s.grantedWindow = window
 		s.sendFlowLocked(wire.Flow{})
-	}
-
-	if s.incomingWindow > 0 {
-		delete(s.c.narrowed, s)
-		return
-	}
-	s.c.narrowed[s] = struct{}{}
-}
-
-// renewWindowsLocked is called when messages have got their outcomes.
-func (c *conn) renewWindowsLocked() {
-	for s := range c.narrowed {
-		s.renewWindowLocked()
 	}
 }

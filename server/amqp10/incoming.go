@@ -28,6 +28,7 @@ type incoming struct {
 	to       destination
 	writer   *gateway.Writer
 	current  wire.Transfer // the first frame of the message that is arriving
+	sizeTag  tag           // the size of the current message, once it is complete
 	parts    []byte
 	lastSize int // of the last message with several frames
 
@@ -144,9 +145,7 @@ func (s *session) countTransfer(t *wire.Transfer, payload int) *incoming {
 		return nil
 	}
 	in.receiving = t.More && !t.Aborted
-	if !in.receiving {
-		in.sizes.note(len(in.parts) + payload)
-	}
+	in.countSizeLocked(len(in.parts) + payload)
 	in.busy.Add(1)
 	return in
 }

@@ -14,17 +14,23 @@ import (
 
 // tag identifies a published message to the gateway. It holds all that the outcome needs, so a link keeps no list.
 //
-//	settled by the client (1 bit), delivery ID (32 bits)
+//	size in KiB, rounded up (15 bits), settled by the client (1 bit), delivery ID (32 bits)
 type tag uint64
 
-const settledTag tag = 1 << 32
+const (
+	settledTag tag = 1 << 32
+
+	sizeShift = 33
+	maxKiB    = 1<<15 - 1
+)
 
 func (t tag) id() uint32    { return uint32(t) }
 func (t tag) settled() bool { return t&settledTag != 0 }
+func (t tag) size() int64   { return int64(t>>sizeShift) << 10 }
 
 // currentTag returns the tag of the current message.
 func (in *incoming) currentTag() uint64 {
-	t := tag(in.current.ID)
+	t := tag(in.current.ID) | in.sizeTag
 	if in.current.Settled {
 		t |= settledTag
 	}
@@ -153,6 +159,7 @@ func (in *incoming) finishLocked(tags []uint64, outcome wire.Value) {
 	inRange := false
 	for _, number := range tags {
 		t := tag(number)
+		in.s.unstored -= t.size()
 		if t.settled() || outcome == nil || in.detachSent {
 			continue
 		}
@@ -170,6 +177,6 @@ func (in *incoming) finishLocked(tags []uint64, outcome wire.Value) {
 	}
 	in.pending -= uint32(len(tags))
 	in.grantLocked()
-	in.c.renewWindowsLocked()
+	in.s.renewWindowLocked()
 	in.c.Changed.Broadcast()
 }

@@ -25,6 +25,7 @@ type session struct {
 	window                     uint32     // how many more transfer frames the client accepts
 	incomingWindow             uint32     // how many more the broker accepts
 	grantedWindow              uint32     // its value when it was last renewed
+	unstored                   int64      // the sizes in the tags of the messages that have no outcome yet
 	frameSizes                 recentSize // of the client's transfer frames
 	holder                     *outgoing  // the link whose current message did not fit into the window
 	stalled                    bool       // a link waits for the window, or for the holder
@@ -60,7 +61,7 @@ func (c *conn) begin(f *wire.Frame) error {
 			c: c, channel: f.Channel, done: make(chan struct{}), links: map[uint32]*link{},
 			nextIncoming: b.NextOutgoingID, window: b.IncomingWindow, frameSizes: frameMax,
 		}
-		s.incomingWindow = max(s.windowLocked(), 1)
+		s.incomingWindow = s.windowLocked()
 		s.grantedWindow = s.incomingWindow
 		c.sessions[f.Channel] = s
 
@@ -171,7 +172,6 @@ func (s *session) endLocked(err error) {
 		return
 	}
 	s.ending = true
-	delete(s.c.narrowed, s)
 	s.noteWindowOpenedLocked()
 	reason, links := s.c.report("session", err), slices.Collect(maps.Values(s.links))
 	for _, l := range links {

@@ -34,6 +34,9 @@ const (
 // closes the connection.
 func (k *conn) sendPieces(b []byte, pieces []piece) {
 	defer k.keep(b)
+	k.link.BeginWrite()
+	defer k.link.EndWrite()
+
 	if len(pieces) == 0 {
 		k.writeAll(b)
 		return

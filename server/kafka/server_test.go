@@ -61,6 +61,8 @@ func newServer(base Options, with ...func(*testOptions)) (*Server, error) {
 // detached returns a connection without a socket, whose responses are dropped.
 func detached(t testing.TB, s *Server) *conn {
 	k := &conn{s: s, ctx: t.Context(), waitCtx: t.Context(), broken: true}
+	unused, _ := net.Pipe()
+	k.link = s.listener.Adopt(unused, "IN", auth.Identity{})
 	k.openGateway(nil)
 	t.Cleanup(k.client.Close)
 	return k

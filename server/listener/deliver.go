@@ -42,8 +42,8 @@ func (c *Conn) Deliver(head, body []byte, recycle func([]byte)) (written int, er
 }
 
 func (c *Conn) writeWhole(head, body []byte) (int, error) {
-	c.beginWrite()
-	defer c.endWrite()
+	c.BeginWrite()
+	defer c.EndWrite()
 
 	if len(head) == 0 {
 		return c.Conn.Write(body)
@@ -53,8 +53,8 @@ func (c *Conn) writeWhole(head, body []byte) (int, error) {
 }
 
 func (c *Conn) writeInPieces(head []byte, rest *Unsent) (written int, err error) {
-	c.beginWrite()
-	defer c.endWrite()
+	c.BeginWrite()
+	defer c.EndWrite()
 
 	piece := pieces.Get().(*[memory.Small]byte)
 	defer pieces.Put(piece)
@@ -82,7 +82,8 @@ type writes struct {
 	watched atomic.Bool   // a timer will call Conn.watchWrite
 }
 
-func (c *Conn) beginWrite() {
+// BeginWrite and EndWrite enclose a write that does not use Deliver, so that a client that does not read is listed.
+func (c *Conn) BeginWrite() {
 	c.writes.mu.Lock()
 	count := c.writes.count.Add(1)
 	if !c.writes.watched.Swap(true) {
@@ -90,7 +91,7 @@ func (c *Conn) beginWrite() {
 	}
 }
 
-func (c *Conn) endWrite() {
+func (c *Conn) EndWrite() {
 	c.writes.count.Add(1)
 	c.writes.mu.Unlock()
 }

@@ -19,8 +19,8 @@ import (
 const (
 	minWindow = 16 << 10
 	maxWindow = 16<<20 - 2*sizeUnit // just below the largest size that a tag can carry
-	// creditWindow leaves room for several links, each of which gets credit for a quarter of it.
-	creditWindow = 64 << 20
+	// creditWindow leaves room for several sessions of AMQP 1.0, each with several links.
+	creditWindow = 256 << 20
 )
 
 // Window returns the limit of the session's unstored bytes. It is half of an owner's share, so that one publisher
@@ -32,7 +32,7 @@ func (s *Session) Window() int64 {
 
 	// Credit slows down each link for itself, so that a link to a stalled queue does not use up the others' window.
 	pool := &s.g.o.Memory.Publishes
-	share := pool.Limit()
+	share := 4 * pool.Limit()
 	if !s.traits.grantsCredit {
 		share = pool.ShareOf(&s.unstored.Progress) / 2
 	}

@@ -287,7 +287,7 @@ func (p *producer) take() (out batch, ok bool) {
 
 // release ends the flight of a batch whose outcome has been reported.
 func (p *producer) release(out *batch) {
-	out.dropFile()
+	out.dropFile(&p.s.Memory.Publishes)
 	out.owner.Hold(-out.referred)
 	out.owner.Release(out.counted)
 	out.reset()

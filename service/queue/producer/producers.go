@@ -25,11 +25,12 @@ type Producers struct {
 	rpc      *rpc.Client
 	topology *topology.Topology
 
-	ids      producerIDs
-	diskFull diskFull
-	lanes    lanes
-	replies  sync.Map      // maps a broker ID to its *replySender
-	keyless  atomic.Uint64 // counts the messages without a key, to spread them over partitions
+	ids         producerIDs
+	diskFull    diskFull
+	lanes       lanes
+	replies     sync.Map      // maps a broker ID to its *replySender
+	keyless     atomic.Uint64 // counts the messages without a key, to spread them over partitions
+	sharedAside atomic.Int64  // see sharedMemory
 
 	mu        sync.RWMutex // guards the fields below
 	producers map[meta.PartitionKey]*producer

@@ -7,7 +7,6 @@ import (
 	"sync/atomic"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
-	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/service/queue/message"
 	"github.com/balsa-broker/balsa/service/queue/refusal"
 	"github.com/balsa-broker/balsa/service/queue/router"
@@ -98,10 +97,10 @@ func (s *Producers) distribute(to []router.Target, m *message.Message, c message
 	many := len(to) >= fanoutTargets && s.Node.Image().Feature(meta.FeatureBalsa) >= meta.LightLevel
 	if len(to) > 1 {
 		retried, _ = c.(message.RetryConfirmer)
-		all := &fanoutConfirmer{c: c, tag: [1]uint64{tag}, memory: &s.Memory.Publishes}
+		all := &fanoutConfirmer{c: c, tag: [1]uint64{tag}, memory: sharedMemory{s: s}}
 		if many {
-			all.sharedBytes = int64(m.Size())
-			all.memory.Add(all.sharedBytes)
+			all.memory.bytes = int64(m.Size())
+			s.Memory.Publishes.Add(all.memory.bytes)
 		}
 		all.left.Store(int32(len(to)))
 		c = all
@@ -185,8 +184,7 @@ type fanoutConfirmer struct {
 	left atomic.Int32
 	err  atomic.Pointer[error]
 
-	memory      *memory.Pool
-	sharedBytes int64 // the size of the record that the targets share, or 0
+	memory sharedMemory
 }
 
 // Confirmed is called by the producer of each target.
@@ -200,9 +198,7 @@ func (s *fanoutConfirmer) Confirmed(tags []uint64, err error) {
 	if s.left.Add(-int32(len(tags))) > 0 {
 		return
 	}
-	if s.sharedBytes > 0 {
-		s.memory.Release(s.sharedBytes)
-	}
+	s.memory.release()
 	if failed := s.err.Load(); failed != nil {
 		err = *failed
 	}

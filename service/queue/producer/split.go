@@ -36,7 +36,7 @@ func (p *producer) sendInParts(out *batch) {
 		p.finish(out, err)
 		return
 	}
-	if err := out.load(); err != nil {
+	if err := out.load(&p.s.Memory.Publishes); err != nil {
 		out.confirm(err)
 		return
 	}
@@ -123,7 +123,7 @@ func (p *producer) reroute(out *batch) {
 		out.confirm(nil)
 		return
 	}
-	if err := out.load(); err != nil {
+	if err := out.load(&p.s.Memory.Publishes); err != nil {
 		out.confirm(err)
 		return
 	}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/balsa-broker/balsa/config"
@@ -89,7 +90,7 @@ func (w *stallWatch) locked(f func()) (called bool) {
 // batchLocked returns the batch with this place in the order of sending, or nil. It closes the open batch if necessary.
 func (w *stallWatch) batchLocked(i int) *batch {
 	p := w.p
-	if i == len(p.full)+1 && len(p.next.data) > memory.Small {
+	if i == len(p.full)+1 && p.next.size() > memory.Small {
 		p.full = append(p.full, p.next)
 		p.next = batch{}
 	}
@@ -103,13 +104,18 @@ func (w *stallWatch) batchLocked(i int) *batch {
 	return nil
 }
 
-// spill moves one batch to a file, unless it is small or shared. It reports whether to continue with the next.
+// spill moves one batch to a file, unless it is small. It reports whether to continue with the next.
 func (w *stallWatch) spill(i int) (more bool) {
 	var data []byte
 	w.locked(func() {
 		o := w.batchLocked(i)
 		more = o != nil
-		if more && len(o.data) > memory.Small && o.counted > 0 {
+		if !more {
+			return
+		}
+
+		o.setSharedAside()
+		if len(o.data) > memory.Small && o.counted > 0 {
 			data = o.data
 			o.lent = true
 		}
@@ -130,7 +136,7 @@ func (w *stallWatch) spill(i int) (more bool) {
 		o.file = file
 		o.data = nil
 		o.pooled = nil
-		o.owner.SetAside(int64(file.Size()))
+		w.p.s.Memory.Publishes.SetAside(int64(file.Size()))
 	})
 	if !more {
 		file.Remove()
@@ -138,8 +144,47 @@ func (w *stallWatch) spill(i int) (more bool) {
 	return more
 }
 
+// setSharedAside handles the records that a batch shares with other queues. A file for each of those queues would
+// multiply them, so they stay in memory, in a second allowance of the pool's size.
+func (o *batch) setSharedAside() {
+	for _, r := range o.runs {
+		if all, ok := r.c.(*fanoutConfirmer); ok {
+			all.memory.setAside()
+		}
+	}
+}
+
+// sharedMemory counts a record that the batches of many queues share.
+type sharedMemory struct {
+	s     *Producers
+	bytes int64 // 0 if the record is not shared
+	aside atomic.Bool
+}
+
+// setAside must not overlap with release.
+func (m *sharedMemory) setAside() {
+	pool, total := &m.s.Memory.Publishes, &m.s.sharedAside
+	if total.Load() < pool.Limit() && !m.aside.Swap(true) {
+		total.Add(m.bytes)
+		pool.SetAside(m.bytes)
+	}
+}
+
+func (m *sharedMemory) release() {
+	if m.bytes == 0 {
+		return
+	}
+
+	pool := &m.s.Memory.Publishes
+	if m.aside.Load() {
+		pool.TakeBack(m.bytes)
+		m.s.sharedAside.Add(-m.bytes)
+	}
+	pool.Release(m.bytes)
+}
+
 // load makes data hold the records of a batch that no stallWatch watches.
-func (o *batch) load() error {
+func (o *batch) load(pool *memory.Pool) error {
 	o.unshare()
 	if o.file == nil {
 		if o.lent { // The caller may change the data.
@@ -153,14 +198,14 @@ func (o *batch) load() error {
 		return errors.Join(errUnreadable, err)
 	}
 	o.data = data
-	o.dropFile()
+	o.dropFile(pool)
 	return nil
 }
 
 // dropFile removes the file of a batch, whose bytes count as memory again.
-func (o *batch) dropFile() {
+func (o *batch) dropFile(pool *memory.Pool) {
 	if o.file != nil {
-		o.owner.TakeBack(int64(o.file.Size()))
+		pool.TakeBack(int64(o.file.Size()))
 		o.file.Remove()
 		o.file = nil
 	}

@@ -33,8 +33,7 @@ func stallQueue(t *testing.T, arguments fieldtable.Table) *stalledQueue {
 	q.Memory.Publishes.SetCeiling(1 << 20)
 	q.Memory.Spill.Use(vfs.OS(), q.dir)
 	DeclareDurable(t, q.Service, "q", arguments)
-	SetForCluster(t, q.Service, "balsa.disk.min.free.bytes", "1000000000000000")
-	testkit.Until(t, "the disk counts as full", func() bool { return q.Node.DiskFull(q.Self) })
+	q.fillDisk(t)
 
 	for i := range 30 {
 		q.bodies = append(q.bodies, bytes.Repeat(fmt.Appendf(nil, "%4d", i), 25_000))
@@ -50,6 +49,11 @@ func stallQueue(t *testing.T, arguments fieldtable.Table) *stalledQueue {
 			used, q.heard.Count())
 	}
 	return q
+}
+
+func (q *stalledQueue) fillDisk(t *testing.T) {
+	SetForCluster(t, q.Service, "balsa.disk.min.free.bytes", "1000000000000000")
+	testkit.Until(t, "the disk counts as full", func() bool { return q.Node.DiskFull(q.Self) })
 }
 
 // resume waits for all outcomes, after which nothing may be left.
@@ -110,5 +114,33 @@ func TestMessagesWhoseFileIsLostAreNotConfirmed(t *testing.T) {
 			t.Error("all messages are confirmed, want refusals for the lost ones")
 		}
 		WantStored(t, q.Service, KeyOf(q.Service, "q"), int64(stored))
+	})
+}
+
+func TestStalledFanoutLeavesRoomInThePool(t *testing.T) {
+	testbed.Simulate(t, func(t *testing.T) {
+		q := &stalledQueue{Service: OneBroker(t, meta.BalsaLevel), bodies: make([][]byte, 10)}
+		pool, queues := &q.Memory.Publishes, []string{"a", "b", "c", "d", "e"}
+		pool.SetCeiling(1 << 20)
+		q.Memory.Spill.Use(vfs.OS(), t.TempDir())
+		DeclareQueues(t, q.Service, queues...)
+		BindAll(t, q.Service, "amq.fanout", queues...)
+		q.fillDisk(t)
+
+		for i := range q.bodies {
+			m := &message.Message{Exchange: "amq.fanout", Body: make([]byte, 120_000)}
+			_, err := q.Route("/", m, nil, &q.heard, uint64(i))
+			testkit.Must(t, err)
+		}
+		time.Sleep(2 * time.Second)
+		if pool.Used() > 1<<19 || !pool.Crowded() || q.Memory.Spill.Bytes() > 0 {
+			t.Errorf("the pool counts %d bytes, and files %d, want a crowded pool that is half free, and no files",
+				pool.Used(), q.Memory.Spill.Bytes())
+		}
+
+		q.resume(t)
+		for _, name := range queues {
+			WantStored(t, q.Service, KeyOf(q.Service, name), int64(len(q.bodies)))
+		}
 	})
 }
