@@ -22,7 +22,7 @@
 //	               Producers.Targets, Memo.Route       choose the target queues
 //	               Producers.Dispatch, producer.add    copy the message into the partition's next batch
 //	           --> producer.run, producer.send         one batch is in flight for each partition
-//	               rpc.Client.Ask                      ==> KindAppend
+//	               rpc.Client.AskWith                  ==> KindAppend
 //	leader     leader.Leaders.serveAppend              enforces the limits of the queue
 //	               Leaders.appendBatch                 waits until Raft has committed the batch
 //	replicas   leader.Replica.Apply
