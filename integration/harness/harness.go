@@ -75,6 +75,8 @@ type Node struct {
 	mu   sync.Mutex
 	cmd  *exec.Cmd
 	done chan struct{}
+
+	controlGroup string // the directory that Confine has created
 }
 
 // New prepares a cluster without starting it.
@@ -308,12 +310,15 @@ func (c *Cluster) Node(id int32) *Node {
 	return nil
 }
 
-// Close kills all running brokers.
+// Close kills all running brokers, and removes their control groups.
 func (c *Cluster) Close() {
 	for _, n := range c.Nodes {
 		if n.Running() {
 			_ = n.Resume()
 			_ = n.Kill()
+		}
+		if n.controlGroup != "" {
+			_ = os.Remove(n.controlGroup)
 		}
 	}
 }

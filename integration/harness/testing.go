@@ -97,3 +97,25 @@ func (n *Node) UpgradeForTest(t testing.TB) {
 	defer cancel()
 	testkit.Must(t, n.WaitReady(ctx))
 }
+
+// ConfineForTest limits the broker's memory with a control group if useGroup is set and the test may create one, and
+// otherwise with --memory-limit.
+func (n *Node) ConfineForTest(t testing.TB, limitBytes int, useGroup bool) {
+	t.Helper()
+	if !useGroup {
+		n.LimitMemory(limitBytes)
+	} else if !n.Confine(limitBytes) {
+		t.Logf("broker %d has no control group, and runs with --memory-limit", n.ID)
+	}
+}
+
+// CheckPeakForTest fails the test if the broker has ended, or if its resident memory has ever exceeded the limit.
+func (n *Node) CheckPeakForTest(t testing.TB, limitBytes int) {
+	t.Helper()
+	peak, err := n.PeakResidentBytes()
+	testkit.Must(t, err)
+	t.Logf("broker %d: at most %d MiB were resident", n.ID, peak>>20)
+	if peak > limitBytes {
+		t.Errorf("broker %d has exceeded its limit of %d MiB", n.ID, limitBytes>>20)
+	}
+}
