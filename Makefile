@@ -174,7 +174,7 @@ rabbitmq-amqp: build ## run rabbitmq-amqp-go-client's own test suite, for AMQP 1
 	$(CHECK) $@ $@-sasl -- $(RABBITMQ_AMQP)
 
 ##@ Long safety tests
-.PHONY: mutation-tests crash corruption-tests ledger-tests deletions restart-tests restore-tests model-tests overload robustness robustness-ci fuzz
+.PHONY: mutation-tests crash corruption-tests ledger-tests deletions restart-tests restore-tests model-tests overload bystanders robustness robustness-ci fuzz
 
 mutation-tests: ## remove each safety rule from the code and check that a test fails (half an hour; RULE=15 or Q1: one rule; PACKAGES=queue: by package; LIST=1: list the tests)
 	$(GO) -C internal/tools run ./mutate $(if $(RULE),-rule $(RULE)) $(if $(PACKAGES),-packages '$(value PACKAGES)') $(if $(LIST),-list)
@@ -211,6 +211,10 @@ model-tests: build ## run the model tests of mirrors, backups and record copies 
 
 overload: ## flood three brokers that have slow disks and little memory (minutes; OVERLOAD="-limits 192 -sync 1s")
 	$(GO) test -tags integration -count=1 -v -timeout 0 -run Fit ./integration/overload -phase 20s $(OVERLOAD)
+
+bystanders: build ## check that troubles do not stop other clients, with TIMES (12) seeds from SEED (0) on, at LIMITS (256,1024) MiB (minutes; BYSTANDERS="-troubles peek")
+	BALSA_BIN=$(or $(BALSA_BIN),$(CURDIR)/$(BALSA)) $(GO) test -tags integration -count=1 -timeout 0 -v -run '^TestBystanders' \
+	  ./integration/bystander -seed $(or $(SEED),0) -seeds $(or $(TIMES),12) -limits $(or $(LIMITS),256,1024) $(BYSTANDERS)
 
 robustness: ## inject faults into real clusters for an hour, and run the safety suites (docs/design/robustness.md)
 	$(GO) run -tags robustness ./integration/robustness $(ROBUSTNESS)

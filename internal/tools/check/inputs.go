@@ -44,6 +44,7 @@ var subjects = map[string]string{
 
 	"integration/rules": kafka + amqp + amqp10 +
 		"server/rocketmq server/zeromq server/admin service/gateway cli/zeromq",
+	"integration/bystander": kafka + amqp + amqp10 + "server/rocketmq server/zeromq server/admin",
 
 	// These tests check how the binary is packaged, configured and started.
 	"internal/tools/dist":                "config",

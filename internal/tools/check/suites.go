@@ -46,13 +46,14 @@ var (
 	}
 	// onDisk lists the packages whose temporary files stay on a real file system, because they test how it is used.
 	onDisk = []string{
-		"internal/vfs", "segment", "cluster/votes", "cluster/datadir", "integration", "integration/overload", "internal/tools/dist",
+		"internal/vfs", "segment", "cluster/votes", "cluster/datadir", "integration", "integration/overload",
+		"integration/bystander", "internal/tools/dist",
 	}
 	// prerequisites lists the packages that build or download programs in TestPrerequisites or in TestMain.
 	prerequisites = []string{
 		"integration", "integration/objectstore", "integration/mirrors", "integration/world", "integration/overload",
 		"integration/smoke", "integration/clients/rocketmq", "integration/clients/runtimes", "deploy/kubernetes",
-		"integration/rules",
+		"integration/rules", "integration/bystander",
 	}
 )
 
@@ -97,7 +98,7 @@ func suites(bin string, seed uint64) []suite {
 			env:  []string{binary, fmt.Sprint("BALSA_SEED=", seed)}, flags: flags("-parallel=4"),
 			load: 50, loads: map[string]int{
 				"integration": 100, "integration/objectstore": 100, "integration/world": 100, "integration/overload": 150,
-				"integration/rules": 150,
+				"integration/rules": 150, "integration/bystander": 200,
 			},
 		},
 		{
