@@ -17,31 +17,66 @@ import (
 
 const rabbitMQVersion = "4.2.5"
 
-// StartRabbitMQ starts RabbitMQ with its files in dir, and returns when all nodes have joined. The user is guest, with
-// the password guest. If management is true, the nodes also run the management plugin.
+// RabbitMQOptions configure a cluster of RabbitMQ.
+type RabbitMQOptions struct {
+	Dir        string   // the parent of the data directories and logs
+	Management bool     // the nodes also run the management plugin
+	Settings   []string // further lines for each node's configuration file
+}
+
+// RabbitMQ is a running cluster of RabbitMQ. The user is guest, with the password guest.
+type RabbitMQ struct {
+	*Cluster
+
+	o       RabbitMQOptions
+	scripts string   // the directory of RabbitMQ's commands
+	env     []string // of all processes
+}
+
+// StartRabbitMQ is like NewRabbitMQ with the default settings.
 func StartRabbitMQ(ctx context.Context, dir string, management bool) (*Cluster, error) {
+	r, err := NewRabbitMQ(ctx, RabbitMQOptions{Dir: dir, Management: management})
+	if err != nil {
+		return nil, err
+	}
+	return r.Cluster, nil
+}
+
+// NewRabbitMQ starts three nodes of RabbitMQ, and returns when all have joined.
+func NewRabbitMQ(ctx context.Context, o RabbitMQOptions) (*RabbitMQ, error) {
 	prefix, err := conda.Install(ctx, "rabbitmq-server=="+rabbitMQVersion)
 	if err != nil {
 		return nil, err
 	}
-	if dir, err = filepath.Abs(dir); err != nil {
+	if o.Dir, err = filepath.Abs(o.Dir); err != nil {
 		return nil, err
 	}
-	c := &Cluster{Version: "RabbitMQ " + rabbitMQVersion + " on Erlang " + conda.Version(prefix, "erlang")}
-	if err := c.startRabbitMQ(ctx, dir, prefix, management); err != nil {
-		c.Close()
+
+	// Avoid the wrapper scripts in bin. They change to the installation directory, where a killed node would leave its
+	// dump file.
+	r := &RabbitMQ{
+		Cluster: &Cluster{Version: "RabbitMQ " + rabbitMQVersion + " on Erlang " + conda.Version(prefix, "erlang")},
+		o:       o, scripts: filepath.Join(prefix, "lib", "rabbitmq", "sbin"),
+	}
+	if err = r.prepare(ctx, filepath.Join(prefix, "bin")); err == nil {
+		err = r.AddNodes(ctx, nodes)
+	}
+	if err != nil {
+		r.Close()
 		return nil, fmt.Errorf("start RabbitMQ: %w", err)
 	}
-	return c, nil
+	return r, nil
 }
 
-func (c *Cluster) startRabbitMQ(ctx context.Context, dir, prefix string, management bool) error {
-	ports, err := harness.FreePorts(1 + 3*nodes)
+// prepare provides what all nodes share. The argument bin is the directory of Erlang's commands.
+func (r *RabbitMQ) prepare(ctx context.Context, bin string) error {
+	dir := r.o.Dir
+	ports, err := harness.FreePorts(1)
 	if err != nil {
 		return err
 	}
 	plugins := "[].\n"
-	if management {
+	if r.o.Management {
 		plugins = "[rabbitmq_management].\n"
 	}
 	for name, text := range map[string]string{"plugins": plugins, ".erlang.cookie": rand.Text()} {
@@ -49,61 +84,77 @@ func (c *Cluster) startRabbitMQ(ctx context.Context, dir, prefix string, managem
 			return err
 		}
 	}
-	// Avoid the wrapper scripts in bin. They change to the installation directory, where a killed node would leave its
-	// dump file.
-	bin, scripts := filepath.Join(prefix, "bin"), filepath.Join(prefix, "lib", "rabbitmq", "sbin")
-	env := append(os.Environ(), "HOME="+dir, "PATH="+bin+string(os.PathListSeparator)+os.Getenv("PATH"),
+	r.env = append(os.Environ(), "HOME="+dir, "PATH="+bin+string(os.PathListSeparator)+os.Getenv("PATH"),
 		"ERL_EPMD_ADDRESS=127.0.0.1", "ERL_EPMD_PORT="+strconv.Itoa(ports[0]),
 		"RABBITMQ_CONF_ENV_FILE="+os.DevNull, "RABBITMQ_LOG_BASE="+dir,
 		"RABBITMQ_ENABLED_PLUGINS_FILE="+filepath.Join(dir, "plugins"),
 		"RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS=-kernel inet_dist_use_interface {127,0,0,1}",
 		// This variable makes the start script exec the Erlang VM, so that our child process is the node itself.
 		"RUNNING_UNDER_SYSTEMD=true")
-	in := func(cmd *exec.Cmd, more ...string) *exec.Cmd {
-		cmd.Dir, cmd.Env = dir, slices.Concat(env, more)
-		return cmd
-	}
 
 	// Start Erlang's port mapper (epmd) here. Otherwise the first node would start it as a daemon that outlives the
 	// cluster.
-	epmd, err := c.start(in(exec.Command(filepath.Join(bin, "epmd"))), filepath.Join(dir, "epmd.log"))
+	epmd, err := r.start(r.in(exec.Command(filepath.Join(bin, "epmd"))), filepath.Join(dir, "epmd.log"))
 	if err != nil {
 		return err
 	}
-	if err := epmd.waitListening(ctx, loopback(ports[0])); err != nil {
-		return err
-	}
-	for i := range nodes {
-		name := fmt.Sprint("rabbit", i+1)
-		amqpPort, clusterPort, httpPort := ports[1+3*i], ports[2+3*i], ports[3+3*i]
-		n := &Node{Addr: loopback(amqpPort)}
-		config := "listeners.tcp.1 = " + n.Addr + "\nlog.file.level = warning\n"
-		if i > 0 { // The nodes start one at a time, and each joins the first.
-			config += "cluster_formation.classic_config.nodes.1 = rabbit1@localhost\n" +
-				"cluster_formation.classic_config.nodes.2 = " + name + "@localhost\n"
-		}
-		if management {
-			n.HTTPAddr = loopback(httpPort)
-			config += fmt.Sprintf("management.tcp.ip = 127.0.0.1\nmanagement.tcp.port = %d\n", httpPort)
-		}
-		home := filepath.Join(dir, name)
-		if err := os.WriteFile(home+".conf", []byte(config), 0o644); err != nil {
-			return err
-		}
-		server := in(exec.Command(filepath.Join(scripts, "rabbitmq-server")), "RABBITMQ_NODENAME="+name+"@localhost",
-			"RABBITMQ_DIST_PORT="+strconv.Itoa(clusterPort), "RABBITMQ_MNESIA_BASE="+home, "RABBITMQ_CONFIG_FILE="+home+".conf")
-		if n.Process, err = c.start(server, home+".log"); err != nil {
-			return err
-		}
-		c.Nodes = append(c.Nodes, n)
-		if err := n.waitListening(ctx, n.Addr); err != nil {
+	return epmd.waitListening(ctx, loopback(ports[0]))
+}
+
+// in gives a command the cluster's directory and environment, and further variables.
+func (r *RabbitMQ) in(cmd *exec.Cmd, more ...string) *exec.Cmd {
+	cmd.Dir, cmd.Env = r.o.Dir, slices.Concat(r.env, more)
+	return cmd
+}
+
+// AddNodes starts further nodes, and returns when they have joined. All earlier nodes must be running.
+func (r *RabbitMQ) AddNodes(ctx context.Context, count int) error {
+	for range count {
+		if err := r.addNode(ctx); err != nil {
 			return err
 		}
 	}
-	out, err := output(in(exec.CommandContext(ctx, filepath.Join(scripts, "rabbitmqctl"),
+
+	out, err := output(r.in(exec.CommandContext(ctx, filepath.Join(r.scripts, "rabbitmqctl"),
 		"--node", "rabbit1@localhost", "--quiet", "eval", "length(rabbit_nodes:list_running()).")))
-	if err == nil && !slices.Contains(strings.Split(string(out), "\n"), strconv.Itoa(nodes)) {
-		err = fmt.Errorf("expected %d running nodes, but rabbitmqctl reports: %s", nodes, out)
+	if err == nil && !slices.Contains(strings.Split(string(out), "\n"), strconv.Itoa(len(r.Nodes))) {
+		err = fmt.Errorf("expected %d running nodes, but rabbitmqctl reports: %s", len(r.Nodes), out)
 	}
 	return err
+}
+
+func (r *RabbitMQ) addNode(ctx context.Context) error {
+	ports, err := harness.FreePorts(3)
+	if err != nil {
+		return err
+	}
+	amqpPort, clusterPort, httpPort := ports[0], ports[1], ports[2]
+	name := fmt.Sprint("rabbit", len(r.Nodes)+1)
+	n := &Node{Addr: loopback(amqpPort)}
+
+	config := "listeners.tcp.1 = " + n.Addr + "\nlog.file.level = warning\n"
+	if len(r.Nodes) > 0 { // The nodes start one at a time, and each joins the first.
+		config += "cluster_formation.classic_config.nodes.1 = rabbit1@localhost\n" +
+			"cluster_formation.classic_config.nodes.2 = " + name + "@localhost\n"
+	}
+	if r.o.Management {
+		n.HTTPAddr = loopback(httpPort)
+		config += fmt.Sprintf("management.tcp.ip = 127.0.0.1\nmanagement.tcp.port = %d\n", httpPort)
+	}
+	for _, line := range r.o.Settings {
+		config += line + "\n"
+	}
+	home := filepath.Join(r.o.Dir, name)
+	if err := os.WriteFile(home+".conf", []byte(config), 0o644); err != nil {
+		return err
+	}
+
+	server := r.in(exec.Command(filepath.Join(r.scripts, "rabbitmq-server")), "RABBITMQ_NODENAME="+name+"@localhost",
+		"RABBITMQ_DIST_PORT="+strconv.Itoa(clusterPort), "RABBITMQ_MNESIA_BASE="+home,
+		"RABBITMQ_CONFIG_FILE="+home+".conf")
+	if n.Process, err = r.start(server, home+".log"); err != nil {
+		return err
+	}
+	r.Nodes = append(r.Nodes, n)
+	return n.waitListening(ctx, n.Addr)
 }
