@@ -229,7 +229,7 @@ fuzz: ## fuzz every decoder for FUZZTIME (60s) each
 	  done; done
 
 ##@ Benchmarks
-.PHONY: bench benchmarks benchmarks-all console-bench
+.PHONY: bench benchmarks benchmarks-all bystander-benchmarks console-bench
 
 bench: ## run the Go benchmarks of all packages (`balsa bench` measures a running cluster)
 	$(GO) test -run '^$$' -bench . -benchmem ./...
@@ -240,6 +240,10 @@ benchmarks: build ## compare Balsa with Kafka, RabbitMQ and RocketMQ in at most 
 # Both need Linux. Kafka and RocketMQ need java and mvn, and RabbitMQ needs micromamba; a product that cannot be installed is skipped.
 benchmarks-all: build ## measure the figures, and check all performance targets; writes docs/benchmarks* (hours; BENCHMARKS=-list)
 	BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) run -tags benchmarks ./integration/benchmarks $(or $(BENCHMARKS),-out docs)
+
+bystander-benchmarks: build ## measure how troubles slow down other clients, also on Kafka and RabbitMQ, and write docs/benchmarks/isolation.md (an hour)
+	BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) run -tags benchmarks ./integration/benchmarks -page docs/benchmarks/isolation.md \
+	  -only bystanders,bystanders-kafka,bystanders-rabbitmq $(BENCHMARKS)
 
 console-bench: build ## measure the console's load times and CPU cost on a large cluster (ten minutes; BENCH=Beside: compare with RabbitMQ's UI)
 	cd integration/browser && BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) test -run '^$$' -bench '$(or $(BENCH),Console)' -benchtime 1x -timeout 40m . -replicas $(or $(REPLICAS),3)

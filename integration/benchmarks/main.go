@@ -75,6 +75,9 @@ var sections = slices.Concat(figureSections, []section{
 	check("amqp10", "One queue with AMQP 1.0, compared with RabbitMQ and with AMQP 0-9-1", 400, compareAMQP10),
 	check("zeromq", "ZeroMQ sockets, compared with zmq.proxy", 240, compareZeroMQ),
 	check("rocketmq-sync", "Compared with RocketMQ with SYNC_FLUSH", 340, rocketMQ("rocketmq-sync", true)).withJVM(5),
+	check("bystanders", "Clients of all protocols beside troubled ones", 1000, bystandersOfBalsa),
+	check("bystanders-kafka", "Clients beside troubled ones, compared with Kafka", 650, bystandersOfKafka).withJVM(1),
+	check("bystanders-rabbitmq", "Clients beside troubled ones, compared with RabbitMQ", 1200, bystandersOfRabbitMQ),
 	check("create", "Creation of topics, compared with Apache Kafka", 30, compareCreation),
 	check("mirror", "A move from Apache Kafka, compared with MirrorMaker 2", 300, compareMirrors),
 	check("standby", "A standby cluster: distance, idle cost and failover", 110, standby),
@@ -114,6 +117,7 @@ type options struct {
 	out, only, dir string
 	resultFile     string
 	baseline       string
+	troubles, page string // for the sections of bystanders
 	figures        bool
 	within         time.Duration
 	short          bool
@@ -136,7 +140,11 @@ func main() {
 	flag.BoolVar(&o.short, "short", false, "a trial run with fewer rounds and less data")
 	flag.IntVar(&o.size, "size", 0,
 		"number of queues, partitions or clients for the sections sizing, shapes, create, sleeping, overload, "+
-			"fleet, standby, moves, rebuild, backup and restore, or of messages for the section zeromq")
+			"fleet, standby, moves, rebuild, backup and restore, of messages for the section zeromq, "+
+			"or of MiB of memory for the sections of bystanders")
+	flag.StringVar(&o.troubles, "troubles", "",
+		"comma-separated troubles for the sections of bystanders; a+b runs two at once (default: all)")
+	flag.StringVar(&o.page, "page", "", "the Markdown file for the tables of the sections of bystanders")
 	flag.IntVar(&o.records, "records", 0, "number of records for the sections pipeline and compaction")
 	flag.IntVar(&o.movedMiB, "move-mib", 0, "MiB to reassign in the section move")
 	flag.IntVar(&o.historyMiB, "tiered-mib", 0, "MiB to write in the sections tiered-upload, tiered-read and tiered-move")
@@ -145,10 +153,10 @@ func main() {
 	flag.Parse()
 	if *list {
 		for _, s := range sections {
-			fmt.Printf("%-13s %4d s  %s\n", s.Name, s.seconds, s.Title)
+			fmt.Printf("%-19s %4d s  %s\n", s.Name, s.seconds, s.Title)
 		}
 		for _, s := range shapes {
-			fmt.Printf("%-20s  Part of shapes: %s\n", s.name, s.title)
+			fmt.Printf("%-26s  Part of shapes: %s\n", s.name, s.title)
 		}
 		return
 	}
@@ -215,6 +223,7 @@ func verify(o options) error {
 		layout = append(layout, s.Name)
 	}
 	var problems []error
+	ofBystanders := map[string]*report.Result{}
 	var kafka sharedKafka
 	defer kafka.close()
 	for i, s := range selected {
@@ -237,6 +246,10 @@ func verify(o options) error {
 		}
 		if s.published {
 			results.Sections[s.Name] = result
+		}
+		if o.page != "" && strings.HasPrefix(s.Name, "bystanders") {
+			ofBystanders[s.Name] = result
+			problems = append(problems, results.WriteBystanders(o.page, ofBystanders))
 		}
 		if o.out != "" && results.Cores > 0 { // Without a description of the machine, nothing was measured.
 			problems = append(problems, results.Write(o.out, layout))

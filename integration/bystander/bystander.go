@@ -109,9 +109,9 @@ func (b *bystander) produce(send sendFunc, outcomes chan<- func() error) error {
 	}
 }
 
-// rest waits between two bursts of messages, unless the producer is behind its goal.
+// rest waits between two bursts of messages, unless the producer is behind its goal or runs at full speed.
 func (b *bystander) rest() {
-	for began := time.Now(); time.Since(began) < b.scenario.options.Rest; {
+	for began := time.Now(); time.Since(began) < time.Second && !b.scenario.hurried.Load(); {
 		b.mu.Lock()
 		behind := b.sent < b.goal
 		b.mu.Unlock()

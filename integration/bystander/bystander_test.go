@@ -187,7 +187,7 @@ func (r run) prepare(t *testing.T) (*harness.Cluster, *Scenario) {
 		spare.ConfineForTest(t, r.limitBytes, *useGroups)
 	})
 
-	o := Options{Rest: time.Second, Rand: rng, Logf: t.Logf, OnFailure: func() { logMemory(t, brokers) }}
+	o := Options{Rand: rng, Logf: t.Logf, OnFailure: func() { logMemory(t, brokers) }}
 	for _, mix := range r.mixes {
 		o.Troubles = append(o.Troubles, mix.Troubles...)
 	}

@@ -7,15 +7,13 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
-	"time"
+	"sync/atomic"
 )
 
-// Options configure a Scenario. The zero value has no troubles, and runs the bystanders at full speed.
+// Options configure a Scenario. The zero value has no troubles.
 type Options struct {
 	// Troubles lists all that the rounds will use. Each must apply to the product.
 	Troubles []*Trouble
-	// Rest is the time for which a bystander waits after each window of messages, except during AwaitProgress.
-	Rest time.Duration
 	// Rand varies the sizes of messages and the kinds of destinations. If it is nil, they are always the same.
 	Rand *rand.Rand
 	// Logf, if set, receives remarks about the troubles. It may be called concurrently.
@@ -32,6 +30,7 @@ type Scenario struct {
 	ctx     context.Context // its cause is the first failure
 	cancel  context.CancelCauseFunc
 	failing sync.Once
+	hurried atomic.Bool // the bystanders do not rest
 
 	destinations []*destination
 	bystanders   []*bystander
@@ -127,6 +126,10 @@ func (s *Scenario) Start(ctx context.Context) error {
 		return admin.moveQueues(queues)
 	})
 }
+
+// SetFullSpeed says whether the bystanders send as fast as they can. By default, they rest after each window of
+// messages, except during AwaitProgress.
+func (s *Scenario) SetFullSpeed(on bool) { s.hurried.Store(on) }
 
 func (s *Scenario) filter(wanted func(*destination) bool) []*destination {
 	return slices.DeleteFunc(slices.Clone(s.destinations), func(d *destination) bool { return !wanted(d) })

@@ -15,7 +15,8 @@ type Trouble struct {
 	Busy bool
 
 	protocols []Protocol // its clients use those that the product has
-	onlyBalsa bool
+	onlyBalsa bool       // other products have no such request
+	wide      bool       // it needs topics with several partitions, which RabbitMQ lacks
 	plan      planner
 }
 
@@ -66,7 +67,7 @@ var Troubles = []*Trouble{
 	{Name: "idle-connections", protocols: Protocols, plan: idleConnections},
 	{Name: "idle-consumers", protocols: queueClients, plan: idleReaders(queue)},
 	{Name: "idle-stream-readers", protocols: Protocols, plan: idleReaders(topic)},
-	{Name: "idle-wide-readers", protocols: []Protocol{Kafka, AMQP, AMQP10}, plan: idleWideReaders},
+	{Name: "idle-wide-readers", protocols: []Protocol{Kafka, AMQP, AMQP10}, wide: true, plan: idleWideReaders},
 	{Name: "idle-subscriptions", protocols: []Protocol{ZeroMQ}, plan: idleSubscriptions},
 
 	{Name: "flood-small", Busy: true, protocols: Protocols, plan: flood(100)},
@@ -97,5 +98,8 @@ func (t *Trouble) protocolsOf(product *Product) []Protocol {
 
 // AppliesToPeer reports whether the trouble can run on another product than Balsa that has the given protocols.
 func (t *Trouble) AppliesToPeer(protocols []Protocol) bool {
-	return !t.onlyBalsa && len(t.protocolsOf(&Product{Protocols: protocols})) > 0
+	if t.onlyBalsa || (t.wide && !slices.Contains(protocols, Kafka)) {
+		return false
+	}
+	return len(t.protocolsOf(&Product{Protocols: protocols})) > 0
 }

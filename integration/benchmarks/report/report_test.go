@@ -112,3 +112,22 @@ func TestTicksEncloseTheValues(t *testing.T) {
 		}
 	}
 }
+
+func TestPageOfBystandersShowsMissedTargetsAndFailures(t *testing.T) {
+	const trouble = "dead-queue (spare broker: frozen)"
+	figures := []Figure{
+		{Name: trouble + Failure, Product: "Kafka", Note: "no success"},
+		{Name: trouble + LongestWait, Product: Balsa, Unit: "s", Value: 3, AtMost: new(2.0), Samples: Runs},
+		{Name: trouble + MedianRate, Product: Balsa, Unit: "%", Value: 95, Samples: Runs},
+		{Name: trouble + SlowestRate, Product: Balsa, Unit: "%", Value: 85, AtLeast: new(80.0), Samples: Runs},
+	}
+	path := filepath.Join(t.TempDir(), "page.md")
+	testkit.Must(t, (&Results{}).WriteBystanders(path, map[string]*Result{
+		"bystanders-kafka": {Figures: figures}, "bystanders-rabbitmq": {Problem: NotInstalled},
+	}))
+
+	page, err := os.ReadFile(path)
+	testkit.Must(t, err)
+	wantRows(t, string(page), "| "+trouble+" | **3 s** | 95 % | 85 % | **failed:** no success |  |  |",
+		"No figures: not measured.", "No figures: not installed.")
+}
