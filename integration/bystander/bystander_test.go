@@ -137,7 +137,7 @@ func (r run) test(t *testing.T) {
 		ctx, cancel := context.WithTimeoutCause(t.Context(), *patience, fmt.Errorf("no success within %v", *patience))
 		defer cancel()
 		if err := f(ctx); err != nil {
-			t.Fatalf("%s:\n%v", what, err)
+			t.Fatalf("failed to %s:\n%v", what, err)
 		}
 		t.Logf("%4.1f s: %s", time.Since(began).Seconds(), what)
 	}

@@ -96,7 +96,7 @@ func settle(ctx context.Context, activity *atomic.Int64) error {
 // that are in their handshake.
 func each(count int, f func(i int) error) error {
 	var calls errgroup.Group
-	calls.SetLimit(12)
+	calls.SetLimit(24)
 	for i := range count {
 		calls.Go(func() error { return f(i) })
 	}

@@ -58,10 +58,20 @@ func (s *Scenario) Begin(ctx context.Context, mix Mix) (*Round, error) {
 				return fmt.Errorf("begin the outage: %w", err)
 			}
 		}
-		return r.eachTrouble("begin", func(i int) (err error) {
-			r.endings[i], err = s.plans[mix.Troubles[i]].begin(r.clients[i])
-			return err
-		})
+
+		// The busy troubles begin last, because thousands of clients would take long to connect beside them.
+		for _, busy := range []bool{false, true} {
+			err := r.eachTrouble("begin", func(i int) (err error) {
+				if t := mix.Troubles[i]; t.Busy == busy {
+					r.endings[i], err = s.plans[t].begin(r.clients[i])
+				}
+				return err
+			})
+			if err != nil {
+				return err
+			}
+		}
+		return nil
 	})
 }
 
@@ -125,5 +135,8 @@ func (r *Round) eachTrouble(verb string, step func(i int) error) error {
 			problems = append(problems, err)
 		}
 	}
-	return errors.Join(problems...)
+	if err := errors.Join(problems...); err != nil {
+		return err
+	}
+	return r.scenario.ctx.Err()
 }

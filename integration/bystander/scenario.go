@@ -162,7 +162,10 @@ func (s *Scenario) within(ctx context.Context, step func() error) error {
 		return context.Cause(s.ctx)
 	}
 
-	// After another failure, the step's error still says what the step was waiting for.
+	// After another failure, the step's error may still say what the step was waiting for.
+	if err == context.Canceled { //nolint:errorlint // A wrapped error says more, and is kept.
+		err = nil
+	}
 	return errors.Join(context.Cause(s.ctx), err)
 }
 
