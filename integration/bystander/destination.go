@@ -128,7 +128,7 @@ func (c *clients) declareWithAMQP(d *destination) error {
 	if err != nil {
 		return err
 	}
-	defer conn.Close()
+	defer func() { _ = conn.Close() }()
 	ch, err := conn.Channel()
 	if err != nil {
 		return err

@@ -141,9 +141,7 @@ func (r *RabbitMQ) addNode(ctx context.Context) error {
 		n.HTTPAddr = loopback(httpPort)
 		config += fmt.Sprintf("management.tcp.ip = 127.0.0.1\nmanagement.tcp.port = %d\n", httpPort)
 	}
-	for _, line := range r.o.Settings {
-		config += line + "\n"
-	}
+	config += strings.Join(r.o.Settings, "\n") + "\n"
 	home := filepath.Join(r.o.Dir, name)
 	if err := os.WriteFile(home+".conf", []byte(config), 0o644); err != nil {
 		return err
