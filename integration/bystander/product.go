@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/integration/harness"
+	"github.com/balsa-broker/balsa/internal/retry"
 )
 
 // An Outage is what happens to the spare broker.
@@ -123,11 +124,17 @@ func setDiskFull(ctx context.Context, c *harness.Cluster, full bool) error {
 		return fmt.Errorf("set %s: %w: %s", setting, err, out)
 	}
 
-	return harness.Until(ctx, 100*time.Millisecond, "wait until the spare broker checks its disk", func() error {
+	err := harness.Until(ctx, 100*time.Millisecond, "wait until the spare broker checks its disk", func() error {
 		metrics, err := c.Node(spareID).Metrics(ctx)
 		if value := metrics["balsa_disk_full"]; err == nil && (value == 1) != full {
 			return fmt.Errorf("balsa_disk_full is %v after setting %s", value, setting)
 		}
 		return err
 	})
+	if err != nil || !full {
+		return err
+	}
+
+	// A follower stores records for another second, and has no metric for the end of that time.
+	return retry.Sleep(ctx, 1200*time.Millisecond)
 }

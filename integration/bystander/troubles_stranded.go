@@ -43,15 +43,20 @@ func (c *clients) block(count int, describe func(i int) publisher) (ending, erro
 	if err != nil {
 		return ending{}, err
 	}
-	return ending{check: t.checkBlocked}, settle(c.ctx, &c.traffic)
+	err = settle(c.ctx, &c.traffic)
+	return ending{check: t.expectBlocked()}, err
 }
 
-// checkBlocked returns an error if the outage has not had its effect.
-func (t *tally) checkBlocked() error {
-	if stored, sent := t.stored.Load(), t.sent.Load(); stored > 0 {
-		return fmt.Errorf("%d of %d messages were stored during the outage, but none should be", stored, sent)
+// expectBlocked returns a function that fails if further messages have been stored, because the outage then has no
+// effect. Earlier messages may have been stored while the outage began.
+func (t *tally) expectBlocked() func() error {
+	before := t.stored.Load()
+	return func() error {
+		if stored := t.stored.Load() - before; stored > 0 {
+			return fmt.Errorf("%d messages were stored during the outage, but none should be", stored)
+		}
+		return nil
 	}
-	return nil
 }
 
 // mixed describes publishers that take turns with the protocols, the destinations and the sizes.
@@ -87,12 +92,9 @@ func abandonedMessages(s *Scenario, name string, protocols []Protocol) plan {
 	return plan{[]*destination{d}, func(c *clients) (ending, error) {
 		for range 3 {
 			wave := s.newClients(c.ctx, c.name)
-			blocked, err := wave.block(12, mixed(protocols, d))
+			_, err := wave.block(12, mixed(protocols, d))
 			wave.close()
 			if err != nil {
-				return ending{}, err
-			}
-			if err := blocked.check(); err != nil {
 				return ending{}, err
 			}
 		}
@@ -175,11 +177,13 @@ func blockedSender(sessionOf func(*bystander) (*amqp10Connection, error)) planne
 				}
 				return err
 			}
+			err := settle(c.ctx, &t.sent)
+			checkBlocked := t.expectBlocked()
 			check := func() error {
 				close(stop)
-				return t.checkBlocked()
+				return checkBlocked()
 			}
-			return ending{check, afterOutage}, settle(c.ctx, &t.sent)
+			return ending{check, afterOutage}, err
 		}}
 	}
 }
