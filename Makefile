@@ -25,6 +25,8 @@ COMPOSE := $(shell docker compose version >/dev/null 2>&1 && echo docker compose
 # How long `make fuzz` runs each fuzz test.
 FUZZTIME ?= 60s
 PROMTOOL ?= promtool
+# The memory limits of `make bystanders`, in MiB.
+LIMITS   ?= 256,1024
 
 # The product needs no cgo. Tests and linters use the same build flags, so that a fresh machine compiles their common
 # dependencies only once. The targets race and clients need a C compiler.
@@ -214,7 +216,7 @@ overload: ## flood three brokers that have slow disks and little memory (minutes
 
 bystanders: build ## check that troubles do not stop other clients, with TIMES (12) seeds from SEED (0) on, at LIMITS (256,1024) MiB (minutes; BYSTANDERS="-troubles peek")
 	BALSA_BIN=$(or $(BALSA_BIN),$(CURDIR)/$(BALSA)) $(GO) test -tags integration -count=1 -timeout 0 -v -run '^TestBystanders' \
-	  ./integration/bystander -seed $(or $(SEED),0) -seeds $(or $(TIMES),12) -limits $(or $(LIMITS),256,1024) $(BYSTANDERS)
+	  ./integration/bystander -seed $(or $(SEED),0) -seeds $(or $(TIMES),12) -limits $(LIMITS) $(BYSTANDERS)
 
 robustness: ## inject faults into real clusters for an hour, and run the safety suites (docs/design/robustness.md)
 	$(GO) run -tags robustness ./integration/robustness $(ROBUSTNESS)
