@@ -24,7 +24,7 @@ var layers = map[string]string{
 	"server/rocketmq": ". > members offsets traffic rocketmqtest",
 	"service":         "gateway > rocketmq > schema > mirror backup storemaint > coordinator auth quota > queue",
 	// The producer, the consumer and the leader communicate only through rpc and small interfaces.
-	"service/queue": "share queuetest > . > inspect > producer consumer leader > topology > options > rpc > " +
+	"service/queue": "share queuetest > . > inspect > producer consumer leader > topology > options wake > rpc > " +
 		"rules > deadletter host keyindex router > ledger message refusal",
 	"service/gateway":  "gatewaytest > .",
 	"service/rocketmq": "search > reader > records",

@@ -18,7 +18,7 @@ func (s *Server) openGateway(node *cluster.Node) (err error) {
 	}
 
 	s.rocketMQServices = &gateway.RocketMQServices{
-		Queues: s.queues, Reader: reader.New(node), Search: search.New(node, s.queues.Keys, s.memory),
+		Queues: s.queues, Reader: reader.New(node, s.queues.Waker), Search: search.New(node, s.queues.Keys, s.memory),
 	}
 	s.gateway, err = gateway.New(gateway.Options{
 		Guard: s.guard, Quotas: s.listener.Quotas(), Memory: s.memory, Schemas: s.queues.Schemas,

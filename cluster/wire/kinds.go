@@ -42,8 +42,10 @@ const (
 const (
 	KindRocketMQ     Kind = 96 // ask the receiver about its gateways and its clients
 	KindRocketMQRead Kind = 97 // read messages or offsets of a partition
-	KindRocketMQWake Kind = 98 // partitions have changed for which the receiver's pulls are waiting
 )
+
+// KindWake names partitions that have changed, and for which the receiver's pulls or stream consumers are waiting.
+const KindWake Kind = 98
 
 // KindStopping announces that the sender stops on purpose. It affects only the log, and older brokers ignore it.
 const KindStopping Kind = 79

@@ -19,6 +19,7 @@ import (
 	"github.com/balsa-broker/balsa/service/queue/refusal"
 	"github.com/balsa-broker/balsa/service/queue/rpc"
 	"github.com/balsa-broker/balsa/service/queue/topology"
+	"github.com/balsa-broker/balsa/service/queue/wake"
 )
 
 // maintainEvery is how often the Maintain methods of the engine's parts are called.
@@ -45,7 +46,8 @@ type Service struct {
 	*leader.Leaders
 	*inspect.Inspector
 
-	RPC *rpc.Client
+	RPC   *rpc.Client
+	Waker *wake.Waker
 }
 
 // New returns a Service. Only Machine may be called before Start.
@@ -55,6 +57,7 @@ func New(o Options) *Service {
 		s.AwaitPublishes(ctx, key)
 		return s.FlushAcks(ctx, key)
 	}}
+	s.Waker = wake.New(s.Host)
 	s.Topology = topology.New(s.RPC)
 	s.Producers = producer.New(s.RPC, s.Topology)
 	s.Consumers = consumer.New(s.RPC, s.Producers.AwaitPublishes)
@@ -66,6 +69,7 @@ func New(o Options) *Service {
 // Start makes the service serve clients and other brokers.
 func (s *Service) Start(n *cluster.Node) {
 	s.Attach(n)
+	s.Waker.Start()
 	s.Leaders.Start()
 	s.Consumers.Start()
 	s.Inspector.Start()

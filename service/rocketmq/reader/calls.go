@@ -126,7 +126,7 @@ func (r *Reader) serve(ctx context.Context, from int32, payload []byte) ([]byte,
 		return nil, err
 	}
 	if res.Status == NoNews && q.Wait > 0 {
-		r.want(key, from, res.Changed, q.Wait)
+		r.waker.Want(key, from, res.Changed, q.Wait)
 	}
 	answer := res.encode()
 	if cap(answer) > 2*pooledBytes {

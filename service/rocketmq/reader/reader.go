@@ -8,7 +8,6 @@ import (
 	"context"
 	"errors"
 	"net/netip"
-	"sync"
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster"
@@ -18,6 +17,7 @@ import (
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
 	"github.com/balsa-broker/balsa/service/queue/host"
 	"github.com/balsa-broker/balsa/service/queue/topology"
+	"github.com/balsa-broker/balsa/service/queue/wake"
 )
 
 // attemptTime limits one request to a leader. The next attempt may go to another leader.
@@ -37,40 +37,18 @@ type Reader struct {
 	node    *cluster.Node
 	cursors cursors
 	filters filters
-	watches watches
-	wants   wants
-
-	ctx    context.Context // ends with Close
-	cancel context.CancelFunc
-	mu     sync.Mutex // prevents a task from starting while Close waits for the tasks
-	tasks  sync.WaitGroup
+	waker   *wake.Waker
 }
 
 // New returns a Reader, and makes the node serve the Readers of other brokers.
-func New(node *cluster.Node) *Reader {
-	r := &Reader{node: node, cursors: cursors{memory: &node.Memory().Caches}}
-	r.ctx, r.cancel = context.WithCancel(context.Background())
+func New(node *cluster.Node, waker *wake.Waker) *Reader {
+	r := &Reader{node: node, cursors: cursors{memory: &node.Memory().Caches}, waker: waker}
 	node.OnCall(clusterwire.KindRocketMQRead, r.serve)
-	node.OnCall(clusterwire.KindRocketMQWake, r.serveWake)
 	return r
 }
 
-// Close stops the Reader's goroutines and waits for them.
-func (r *Reader) Close() {
-	r.mu.Lock()
-	r.cancel()
-	r.mu.Unlock()
-	r.tasks.Wait()
-	r.cursors.close()
-}
-
-func (r *Reader) spawn(task func()) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.ctx.Err() == nil {
-		r.tasks.Go(task)
-	}
-}
+// Close frees the Reader's cache.
+func (r *Reader) Close() { r.cursors.close() }
 
 // Request asks for the messages of a partition from an offset on.
 type Request struct {
@@ -137,7 +115,7 @@ func (r *Reader) TryRead(ctx context.Context, q *Request, buf []byte) (Result, e
 	}
 	var changed <-chan struct{}
 	if q.Wait > 0 {
-		changed = r.watch(q.Key, leader, q.Wait) // before the request, because the wake-up can overtake the response
+		changed = r.waker.Watch(q.Key, leader, q.Wait).Done()
 	}
 	answer, err := r.call(ctx, leader.Node, q.encode())
 	if err != nil {

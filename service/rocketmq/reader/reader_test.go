@@ -27,7 +27,7 @@ type stage struct {
 func newStage(t *testing.T, brokers int, replicas ...int32) *stage {
 	s := &stage{T: t, brokers: queuetest.Cluster(t, brokers)}
 	for _, b := range s.brokers {
-		r := New(b.Node)
+		r := New(b.Node, b.Waker)
 		t.Cleanup(r.Close)
 		s.readers = append(s.readers, r)
 	}
