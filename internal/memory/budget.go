@@ -157,6 +157,9 @@ func (b *Budget) BatchPart() int64 { return max(b.LargestBatch()/16, ReadEstimat
 // ReadAhead returns the size of the read buffers of all AMQP connections.
 func (b *Budget) ReadAhead() int64 { return min(b.percent(2), 32<<20) }
 
+// StreamCursors returns the size of the state of all stream consumers, without their messages.
+func (b *Budget) StreamCursors() int64 { return b.total() / 8 }
+
 // KeyMaps returns the size of compaction's key maps.
 func (b *Budget) KeyMaps() int64 { return max(b.percent(3), 1<<20) }
 

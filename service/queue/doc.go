@@ -56,6 +56,6 @@
 //	replicas   leader.Replica.Apply
 //	               ledger.Ledger.Apply                 settles the message and assigns the next one
 //
-// A stream has no ledger. Its consumer's gateway runs consumer.streamConsumer.read, which asks
-// leader.Leaders.serveStream for the messages from an offset on.
+// A stream has no ledger. Its consumer's gateway runs consumer.streamReads.run, which asks
+// leader.Leaders.serveStream for the messages from an offset on, and passes them to consumer.streamCursor.receive.
 package queue

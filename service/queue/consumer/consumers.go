@@ -18,6 +18,7 @@ import (
 	"github.com/balsa-broker/balsa/service/queue/host"
 	"github.com/balsa-broker/balsa/service/queue/options"
 	"github.com/balsa-broker/balsa/service/queue/rpc"
+	"github.com/balsa-broker/balsa/service/queue/wake"
 )
 
 const (
@@ -38,6 +39,7 @@ type Consumers struct {
 	buffered  *memory.Pool // counts the deliveries that clients have not read yet
 	mailboxes sync.Map     // *Mailbox by name
 	names     clientNames
+	streams   *streams
 
 	mu       sync.Mutex // guards the four fields below
 	sessions map[meta.PartitionKey]*session
@@ -51,12 +53,16 @@ type Consumers struct {
 }
 
 // New returns the consumers of a broker. awaitPublishes waits until this broker's pending publishes to a partition are
-// stored.
-func New(c *rpc.Client, awaitPublishes func(context.Context, meta.PartitionKey)) *Consumers {
+// stored. countDelivered adds bytes to the traffic of a partition.
+func New(
+	c *rpc.Client, waker *wake.Waker, awaitPublishes func(context.Context, meta.PartitionKey),
+	countDelivered func(meta.PartitionKey, int),
+) *Consumers {
 	return &Consumers{
 		Host: c.Host, rpc: c, awaitPublishes: awaitPublishes, buffered: &c.Memory.Deliveries,
 		sessions: map[meta.PartitionKey]*session{}, pollers: map[int32]*deliveryPoller{},
 		lastPolls: map[int32]lastPoll{}, stale: map[*session]int32{},
+		streams: newStreams(c, waker, countDelivered),
 	}
 }
 

@@ -253,7 +253,7 @@ func TestRuleQ3CutOffGatewayStopsDelivering(t *testing.T) {
 }
 
 // detached returns consumers without a cluster.
-func detached() *Consumers { return New(&rpc.Client{Host: host.New(nil, nil)}, nil) }
+func detached() *Consumers { return New(&rpc.Client{Host: host.New(nil, nil)}, nil, nil, nil) }
 
 // openSession returns the item with which a leader in epoch 3 confirms a session.
 func openSession(x *session) []byte {

@@ -1,11 +1,10 @@
 package consumer
 
 import (
-	"maps"
+	"slices"
 
-	"github.com/balsa-broker/balsa/cluster/meta"
-	"github.com/balsa-broker/balsa/service/queue/host"
 	"github.com/balsa-broker/balsa/service/queue/ledger"
+	"github.com/balsa-broker/balsa/service/queue/rpc"
 )
 
 // This file implements Link for a stream. Reading ahead withholds nothing from other consumers, so the credit only
@@ -13,17 +12,28 @@ import (
 
 // streamDrain is the state of a drain. The consumer's lock guards it.
 type streamDrain struct {
-	wanted bool // a drain was granted after the last lookup began
-	asking bool // findEnds is running
-	ends   map[meta.PartitionKey]int64
+	wanted bool    // a drain was granted after the last lookup began
+	asking bool    // findEnds is running
+	ends   []int64 // the offsets that the cursors must reach, in their order
+}
+
+// awaits reports whether a cursor has not reached the end of the drain.
+func (d *streamDrain) awaits(c *streamCursor) bool {
+	i := int(c.partition - c.f.cursors[0].partition)
+	if i >= len(d.ends) {
+		return false
+	}
+	return d.ends[i] > 0 && (c.where != rpc.FromOffset || c.at < d.ends[i])
 }
 
 // Grant implements Link.
 func (f *streamConsumer) Grant(credit int, drain bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.o.Prefetch, f.taken = credit, 0
-	f.drained.Broadcast()
+	f.o.Prefetch = credit
+	f.taken = 0
+	f.readLocked()
+
 	f.drain.wanted = drain
 	if drain && !f.drain.asking {
 		f.drain.asking = true
@@ -36,45 +46,26 @@ func (f *streamConsumer) findEnds() {
 	f.mu.Lock()
 	for f.drain.wanted {
 		f.drain.wanted = false
-		ends := maps.Clone(f.positions)
+		first, count := f.cursors[0].partition, len(f.cursors)
 		f.mu.Unlock()
-		for key := range ends {
-			for pause := host.Backoff(); f.ctx.Err() == nil; _ = f.s.Sleep(pause.Next()) {
-				if end, err := f.s.streamEnd(f.ctx, key); err == nil {
-					ends[key] = end
-					break
-				}
-			}
-		}
+
+		// The lookup fails only if the consumer is ending, or its stream is deleted.
+		ends, _ := f.s.streams.reads.ends(f.ctx, f.topic, first, count)
+
 		f.mu.Lock()
 		f.drain.ends = ends
 	}
 	f.drain.asking = false
 	f.mu.Unlock()
-	f.o.Wake()
-}
 
-// advance records that a partition was read up to an offset.
-func (f *streamConsumer) advance(key meta.PartitionKey, next int64) {
-	f.mu.Lock()
-	awaited := f.positions[key] < f.drain.ends[key]
-	f.positions[key] = next
-	f.mu.Unlock()
-	if awaited {
-		f.o.Wake()
-	}
+	f.o.Wake()
 }
 
 // Drained implements Link.
 func (f *streamConsumer) Drained() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	for key, end := range f.drain.ends {
-		if f.positions[key] < end {
-			return false
-		}
-	}
-	return !f.drain.asking && len(f.buffer) == 0
+	return !f.drain.asking && f.buffer.len() == 0 && !slices.ContainsFunc(f.cursors, f.drain.awaits)
 }
 
 // Annotate implements Link: no outcome changes a stream.

@@ -82,7 +82,7 @@ func TestRuleQ3PausedLeaderDistrustsItsWatches(t *testing.T) {
 }
 
 func TestAnEntryWakesOnlyTheFeedsOfGatewaysWithASession(t *testing.T) {
-	s := New(host.New(nil, nil), nil, nil, 0)
+	s := New(host.New(nil, nil), nil, nil, nil, 0)
 	with, without := s.feedOf(7, 1, 1, 1), s.feedOf(8, 1, 1, 1)
 	m := NewReplica(s, &meta.Topic{Queue: &meta.Queue{Durable: true}}, 0)
 	m.leadership.Store(&Leadership{Replica: m})

@@ -21,6 +21,7 @@ import (
 	"github.com/balsa-broker/balsa/service/queue/router"
 	"github.com/balsa-broker/balsa/service/queue/rules"
 	"github.com/balsa-broker/balsa/service/queue/topology"
+	"github.com/balsa-broker/balsa/service/queue/wake"
 )
 
 // Publisher publishes the messages that a leader creates: dead-lettered and forwarded messages, and the check requests
@@ -48,6 +49,7 @@ type Leaders struct {
 
 	publisher     Publisher
 	topology      *topology.Topology
+	waker         *wake.Waker
 	closedTimeout time.Duration
 
 	pauses          pauseDetector
@@ -69,9 +71,9 @@ type Leaders struct {
 
 // New returns the Leaders of a broker. Its method Machine may be called before Start. The argument reopenAfter is how
 // long a queue stays closed if its deletion is never finished; 0 selects the default.
-func New(h *host.Host, p Publisher, t *topology.Topology, reopenAfter time.Duration) *Leaders {
+func New(h *host.Host, p Publisher, t *topology.Topology, w *wake.Waker, reopenAfter time.Duration) *Leaders {
 	s := &Leaders{
-		Host: h, publisher: p, topology: t, closedTimeout: cmp.Or(reopenAfter, closedTimeout),
+		Host: h, publisher: p, topology: t, waker: w, closedTimeout: cmp.Or(reopenAfter, closedTimeout),
 		leaderships: map[meta.PartitionKey]*Leadership{}, feeds: map[int32]*deliveryFeed{}, contacts: map[int32]contact{},
 	}
 	s.caches = messageCaches{memory: &h.Memory.Caches, filled: map[*messageCache]struct{}{}}

@@ -20,8 +20,9 @@ import (
 	"github.com/balsa-broker/balsa/service/queue/rpc"
 )
 
-// serveStream returns the next messages of a stream. If there are none, it waits for up to rpc.PollTime.
-func (s *Leaders) serveStream(ctx context.Context, _ int32, request []byte) ([]byte, error) {
+// serveStream returns the next messages of a stream. If there are none, it waits for up to rpc.PollTime, or with
+// rpc.NoWait promises the gateway a wake-up.
+func (s *Leaders) serveStream(ctx context.Context, gateway int32, request []byte) ([]byte, error) {
 	key, rest, err := rpc.ReadKey(request)
 	if err != nil {
 		return nil, err
@@ -31,6 +32,9 @@ func (s *Leaders) serveStream(ctx context.Context, _ int32, request []byte) ([]b
 	if r.Bad {
 		return nil, clusterwire.ErrMalformed
 	}
+	waits := where&rpc.NoWait == 0
+	where &^= rpc.NoWait
+
 	p, ok := s.Node.Partition(key.Topic, key.Partition)
 	if !ok {
 		return nil, rpc.ErrNotLeader
@@ -88,6 +92,10 @@ func (s *Leaders) serveStream(ctx context.Context, _ int32, request []byte) ([]b
 			return nil, err
 		}
 		if len(reader.out) > 0 || reader.skipped >= skippedBytes || reader.filteredEnough(ctx) {
+			break
+		}
+		if !waits {
+			s.waker.Want(key, gateway, changed, rpc.WatchTime)
 			break
 		}
 		select {

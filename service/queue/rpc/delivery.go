@@ -111,7 +111,15 @@ const (
 	FromNext   = 3 // from the end; the answer is immediate and contains only the offset
 	FromTime   = 4 // from the first record at or after this time in Unix ms
 	OnlyLength = 5 // the answer is only the number of retained offsets; needs meta.TrustLevel
+
+	// NoWait may be added to a constant that reads messages. If there are none, the leader does not wait for PollTime.
+	// It answers at once, and wakes the gateway if the partition changes within WatchTime. It needs
+	// meta.IsolationLevel.
+	NoWait = 0x80
 )
+
+// WatchTime is how long a gateway waits for a wake-up before it reads a stream again.
+const WatchTime = 15 * time.Second
 
 // ReadDeliveries reads Message items until the input ends. The messages share memory with the input.
 func ReadDeliveries(r *binfields.Reader) (list []Delivery, err error) {

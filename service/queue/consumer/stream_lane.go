@@ -1,0 +1,95 @@
+package consumer
+
+import (
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/service/queue/rpc"
+)
+
+const (
+	// streamCalls is how many long polls all gateways together may have at one leader. They may have as many other
+	// reads, which leaves three quarters of the transport's calls to everything else.
+	streamCalls = 128
+	// minStreamCalls is the share of one gateway in a large cluster.
+	minStreamCalls = 8
+)
+
+// streamLane limits a gateway's requests to one leader. The lock of streamReads guards it.
+//
+// A long poll delivers a message one round trip sooner than a wake-up, but takes a call while it waits. A read is
+// therefore a long poll while there are few of them. Quiet partitions get only half, so that busy ones find room.
+type streamLane struct {
+	polls, reads int // in flight
+
+	// Streams take turns, so that thousands of reads of one stream do not delay those of another.
+	waiting map[meta.TopicID][]*streamRead
+	turns   []meta.TopicID
+}
+
+// queueLocked starts a read when its leader's lane has room.
+func (x *streamReads) queueLocked(r *streamRead) {
+	// Partitions without a leader share one lane, in which each read fails at once.
+	leader, _ := x.Node.Leader(r.key.Topic, r.key.Partition)
+	l := x.lanes[leader.Node]
+	if l == nil {
+		l = &streamLane{waiting: map[meta.TopicID][]*streamRead{}}
+		x.lanes[leader.Node] = l
+	}
+
+	if len(l.waiting[r.key.Topic]) == 0 {
+		l.turns = append(l.turns, r.key.Topic)
+	}
+	l.waiting[r.key.Topic] = append(l.waiting[r.key.Topic], r)
+	x.startLocked(l)
+}
+
+// startLocked starts the waiting reads for which a lane has room.
+func (x *streamReads) startLocked(l *streamLane) {
+	img := x.Node.Image()
+	share := max(streamCalls/max(len(img.Brokers)-1, 1), minStreamCalls)
+	for len(l.turns) > 0 && l.reads < share {
+		r := l.pop()
+
+		// The end of a partition moves, so an answer about it is too old for a member that comes after the request.
+		if len(r.members) == 0 || r.where == rpc.FromNext || r.where == rpc.FromLast {
+			x.closeLocked(r)
+		}
+		if len(r.members) == 0 {
+			continue
+		}
+
+		// Older leaders know only long polls.
+		hasRoom := l.polls < share/2 || (l.polls < share && !r.quiet)
+		polls := r.where != rpc.FromNext && (hasRoom || img.Feature(meta.FeatureBalsa) < meta.IsolationLevel)
+		count := &l.reads
+		if polls {
+			count = &l.polls
+		}
+
+		*count++
+		x.Go(func() {
+			x.run(r, polls)
+
+			x.mu.Lock()
+			defer x.mu.Unlock()
+			*count--
+			x.startLocked(l)
+		})
+	}
+}
+
+// pop removes the oldest read of the stream whose turn it is.
+func (l *streamLane) pop() *streamRead {
+	topic := l.turns[0]
+	l.turns = l.turns[1:]
+
+	reads := l.waiting[topic]
+	r := reads[0]
+	reads[0] = nil
+	if len(reads) == 1 {
+		delete(l.waiting, topic)
+		return r
+	}
+	l.waiting[topic] = reads[1:]
+	l.turns = append(l.turns, topic)
+	return r
+}
