@@ -159,6 +159,7 @@ func (l *Lease) leaseLoop(ctx context.Context) {
 		if l.metadata.registered.Load() && usesLeases(l.metadata.Image()) {
 			// Each attempt has its own goroutine, so that a dead connection does not delay the next attempt.
 			l.tasks.Go(func() { l.renewLease(ctx) })
+			l.followCompletion(ctx)
 		}
 		if retry.Sleep(ctx, step) != nil {
 			return

@@ -59,8 +59,31 @@ func (l *Lease) Everywhere(ctx context.Context) error {
 	if err := l.awaitLeaseExpiry(ctx, img); err != nil {
 		return fmt.Errorf("the change is stored, but may not be in effect on all brokers yet: %w", err)
 	}
-	l.holders.complete(img.Version)
+	l.holders.complete(img)
 	return nil
+}
+
+// EverywhereUnless is Everywhere for a request that may have changed nothing. It returns at once if unchanged reports
+// that the request's object has been the same since an image that is in effect on every broker.
+func (l *Lease) EverywhereUnless(ctx context.Context, unchanged func(old, now *meta.Image) bool) error {
+	if old := l.holders.lastComplete(); old != nil && unchanged(old, l.metadata.Image()) {
+		return nil
+	}
+	return l.Everywhere(ctx)
+}
+
+// followCompletion finds out when the newest metadata is in effect on every broker, unless that is known or being
+// checked. EverywhereUnless then has a recent image, even if other brokers have made all changes.
+func (l *Lease) followCompletion(ctx context.Context) {
+	version := l.metadata.Image().Version
+	if !l.valid() || l.holders.isComplete(version) || l.holders.completing(version) != nil {
+		return
+	}
+	l.tasks.Go(func() {
+		ctx, cancel := context.WithTimeout(ctx, 2*l.timing.MetadataLease)
+		defer cancel()
+		_ = l.Everywhere(ctx) // The next renewal tries again.
+	})
 }
 
 // notifyLiveBrokers implements Everywhere for a cluster without leases. It cannot know whether a broker that does not

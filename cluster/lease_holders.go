@@ -14,7 +14,7 @@ type leaseHolders struct {
 	mu        sync.Mutex // guards all fields
 	version   uint64     // version of the newest image that a majority is known to have
 	brokers   map[int32]leaseHolder
-	completed uint64 // the newest version for which Everywhere has returned
+	completed *meta.Image // the newest image for which Everywhere has returned, or nil
 	// running is the call of Everywhere with the newest version among those in progress, or nil.
 	running *completion
 }
@@ -114,20 +114,33 @@ func (h *leaseHolders) beginCompleting(version uint64) (end func()) {
 func (h *leaseHolders) completing(version uint64) <-chan struct{} {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.running == nil || h.running.version < version || version <= h.completed {
+	if h.running == nil || h.running.version < version || h.isCompleteLocked(version) {
 		return nil
 	}
 	return h.running.done
 }
 
-func (h *leaseHolders) complete(version uint64) {
+func (h *leaseHolders) complete(img *meta.Image) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.completed = max(h.completed, version)
+	if !h.isCompleteLocked(img.Version) {
+		h.completed = img
+	}
+}
+
+// lastComplete returns the newest image that is known to be in effect on every broker, or nil.
+func (h *leaseHolders) lastComplete() *meta.Image {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.completed
 }
 
 func (h *leaseHolders) isComplete(version uint64) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return version <= h.completed
+	return h.isCompleteLocked(version)
+}
+
+func (h *leaseHolders) isCompleteLocked(version uint64) bool {
+	return h.completed != nil && version <= h.completed.Version
 }

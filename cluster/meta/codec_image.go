@@ -121,6 +121,7 @@ func DecodeImage(b []byte) (*Image, error) {
 	r := newReader(body[len(imageMagic)+1:])
 	img := NewImage()
 	img.Version = r.uvarint()
+	img.removed = img.Version
 	img.ClusterID = r.string()
 	img.NextReplicaID = r.uvarint()
 	img.NextProducerID = r.varint()

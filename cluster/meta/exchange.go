@@ -25,6 +25,7 @@ type Exchange struct {
 	Bindings                      Bindings
 
 	compiled *compiled
+	created  uint64 // the version that created or decoded the exchange; see Image.Unchanged
 }
 
 // compiled caches the routing table of one version of an exchange.
@@ -154,6 +155,7 @@ func (c SetExchange) apply(e *edit) (any, error) {
 	}
 	x := c.Exchange
 	x.Bindings = Bindings{}
+	x.compiled = nil // The command may be a copy of another image's exchange.
 	e.putExchange(c.Name, &x)
 	return nil, nil
 }
@@ -206,6 +208,9 @@ func (c Bind) apply(e *edit) (any, error) {
 }
 
 func (c Unbind) apply(e *edit) (any, error) {
+	if e.img.storedBinding(c.Source, &c.Binding) != nil {
+		e.img.removed = e.img.Version
+	}
 	e.unbind(c.Source, &c.Binding, func(b *Binding) bool { return *b == c.Binding })
 	return nil, nil
 }
@@ -250,6 +255,7 @@ func (e *edit) putExchange(name QueueName, x *Exchange) {
 		x.compiled = x.compiled.next()
 	} else {
 		x.compiled = &compiled{}
+		x.created = e.img.Version
 	}
 	e.img.exchanges.Set(name, x)
 }
@@ -277,6 +283,7 @@ func (e *edit) unbind(source QueueName, from *Binding, remove func(*Binding) boo
 // dropExchange removes an exchange and the bindings from and to it.
 func (e *edit) dropExchange(name QueueName) {
 	x := e.img.exchanges.Get(name)
+	e.img.removed = e.img.Version
 	e.img.BindingCount -= x.Bindings.Len()
 	e.putExchange(name, nil)
 	for b := range x.Bindings.All() {

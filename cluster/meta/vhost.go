@@ -77,6 +77,7 @@ func (c SetVHost) apply(e *edit) (any, error) {
 		img.VHosts = next
 		return nil, nil
 	}
+	img.removed = img.Version
 	e.emptyVHost(c.Name)
 	img.Parameters = img.Parameters.without(func(key ParameterKey) bool { return key.VHost == c.Name })
 	delete(next, c.Name)

@@ -89,8 +89,13 @@ var ofQueues = []removal{
 	},
 	{
 		q + 9, "a binding is confirmed when it is in effect on all brokers", "service/queue/topology",
-		"return s.Node.Lease.Everywhere(ctx)", "return nil",
+		"return s.awaitEffect(ctx, c)", "return nil",
 		"service/queue/topology", "TestRuleQ9BindIsKnownEverywhere",
+	},
+	{
+		q + 9, "a binding that was removed and added again counts as changed", "cluster/meta",
+		"return stored == old.storedBinding(source, b)", "return old.storedBinding(source, b) != nil",
+		"service/queue/topology", "TestRuleQ9RepeatWaitsForTheChangeOfItsObject",
 	},
 	{
 		q + 9, "a broker routes only under a lease", "cluster",

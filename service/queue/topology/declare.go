@@ -232,8 +232,8 @@ func (s *Topology) declareExisting(ctx context.Context, d Declare) (info Info, e
 			continue // deleted meanwhile, and perhaps created again
 		}
 		switch {
-		case err == nil: // wait for all brokers, because another client's declaration may be in progress
-			return info, true, refusal.Of(s.Node.Lease.Everywhere(ctx))
+		case err == nil:
+			return info, true, s.awaitQueue(ctx, topic.ID)
 		case !errors.Is(err, errDeleting):
 			return info, true, err
 		case d.Passive:

@@ -25,7 +25,7 @@ func (s *Topology) DeleteQueue(
 ) (messages int64, err error) {
 	topic := s.Node.Image().Queue(vhost, name)
 	if topic == nil {
-		return 0, nil
+		return 0, s.awaitNoQueue(ctx, vhost, name)
 	}
 	if topic.HoldsRegistry() {
 		return 0, refusal.Errorf(refusal.Invalid, "'%s' holds the schema registry, and is not a queue", topic.Name)
@@ -61,7 +61,7 @@ func (s *Topology) DeleteTopic(
 			err = s.rpc.EachLedger(ctx, topic, func(st rpc.Status) { messages += st.Ready }, rpc.OpStatus)
 		}
 		if err != nil && s.Node.Image().TopicByID(topic.ID) == nil {
-			return 0, nil // another client or auto-delete has deleted it first
+			return 0, refusal.Of(s.Node.Lease.Everywhere(ctx)) // another client or auto-delete has deleted it first
 		}
 		if err != nil {
 			return 0, refusal.Of(err)
@@ -74,7 +74,7 @@ func (s *Topology) DeleteTopic(
 	s.untrack(topic)
 	err = s.Node.Admin.DeleteTopics(limited, []meta.TopicID{topic.ID})[0]
 	if errors.Is(err, meta.ErrUnknownTopicID) {
-		return 0, nil // another client has deleted it first
+		return 0, refusal.Of(s.Node.Lease.Everywhere(ctx)) // another client has deleted it first
 	}
 	if err != nil {
 		s.track(topic)

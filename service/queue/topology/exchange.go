@@ -77,13 +77,12 @@ func (s *Topology) DeclareExchange(ctx context.Context, x Exchange) error {
 	return refusal.Of(err)
 }
 
-// redeclareExchange answers the declaration of an existing exchange. It waits for all brokers, because the declaration
-// that created the exchange may still be in progress.
+// redeclareExchange answers the declaration of an existing exchange.
 func (s *Topology) redeclareExchange(ctx context.Context, old *meta.Exchange, x *Exchange) error {
 	if err := sameExchange(old, x); err != nil {
 		return err
 	}
-	return refusal.Of(s.Node.Lease.Everywhere(ctx))
+	return refusal.Of(s.awaitEffect(ctx, meta.SetExchange{Name: meta.QueueName{VHost: x.VHost, Name: x.Name}}))
 }
 
 // checkType refuses an exchange type that the cluster does not support, and arguments that are invalid for the type.
@@ -202,8 +201,9 @@ func (s *Topology) Bind(ctx context.Context, b Binding, owner string) error {
 	// Applications repeat their bindings at every start. An existing binding is not validated again, because the rules
 	// may have become stricter.
 	binding, targetErr := s.binding(b, owner)
+	command := meta.Bind{Source: meta.QueueName{VHost: b.VHost, Name: b.Source}, Binding: binding}
 	if targetErr == nil && x.Bindings.Has(&binding) {
-		return refusal.Of(s.Node.Lease.Everywhere(ctx))
+		return refusal.Of(s.awaitEffect(ctx, command))
 	}
 	if err := cmp.Or(router.CheckKey(router.Kind(x), b.Key), router.CheckBinding(router.Kind(x), b.Arguments)); err != nil {
 		return refusal.Errorf(refusal.Invalid, "%v", err)
@@ -219,7 +219,7 @@ func (s *Topology) Bind(ctx context.Context, b Binding, owner string) error {
 	if t := img.TopicByID(binding.Topic); t.HoldsRegistry() {
 		return refusal.IfReadOnly(t)
 	}
-	return s.change(ctx, meta.Bind{Source: meta.QueueName{VHost: b.VHost, Name: b.Source}, Binding: binding})
+	return s.change(ctx, command)
 }
 
 // Unbind removes a binding. It succeeds if the binding does not exist.
@@ -228,7 +228,7 @@ func (s *Topology) Unbind(ctx context.Context, b Binding, owner string) error {
 		return errDefaultExchange
 	}
 	if !b.ToExchange && s.Node.Image().Queue(b.VHost, b.Target) == nil {
-		return nil
+		return s.awaitNoQueue(ctx, b.VHost, b.Target)
 	}
 	binding, err := s.binding(b, owner)
 	if err != nil {

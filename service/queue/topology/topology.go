@@ -82,7 +82,29 @@ func (s *Topology) propose(ctx context.Context, c meta.Command) error {
 	if err := s.Node.Metadata.Change(ctx, c)[0]; err != nil {
 		return err
 	}
-	return s.Node.Lease.Everywhere(ctx)
+	return s.awaitEffect(ctx, c)
+}
+
+// awaitEffect waits until a command that this broker's metadata reflects is in effect on every broker. It does not wait
+// if the command's object has not changed recently. A repeated command must wait otherwise, because the request that
+// has made the change may still be in progress.
+func (s *Topology) awaitEffect(ctx context.Context, c meta.Command) error {
+	return s.Node.Lease.EverywhereUnless(ctx, func(old, now *meta.Image) bool { return now.Unchanged(old, c) })
+}
+
+// awaitQueue is like awaitEffect for a queue that exists.
+func (s *Topology) awaitQueue(ctx context.Context, id meta.TopicID) error {
+	return refusal.Of(s.Node.Lease.EverywhereUnless(ctx, func(old, _ *meta.Image) bool {
+		return old.TopicByID(id) != nil
+	}))
+}
+
+// awaitNoQueue is like awaitEffect for a queue that does not exist. It misses a queue that was both declared and
+// deleted since the last complete image. A message for such a queue counts as preceding the deletion.
+func (s *Topology) awaitNoQueue(ctx context.Context, vhost, name string) error {
+	return refusal.Of(s.Node.Lease.EverywhereUnless(ctx, func(old, _ *meta.Image) bool {
+		return old.Queue(vhost, name) == nil
+	}))
 }
 
 // Declared is a queue or stream as it was declared.
