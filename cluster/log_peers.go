@@ -13,24 +13,14 @@ import (
 type peerLog struct {
 	log     *slog.Logger
 	members func() map[int32]gossip.Member
+	stops   *plannedStops
 
-	announced sync.Map // the IDs of the brokers that have announced a stop since they were last connected
-	faulty    sync.Map // the IDs of the brokers that were logged as sick
+	faulty sync.Map // the IDs of the brokers that were logged as sick
 }
-
-// receiveStop handles wire.KindStopping.
-func (l *peerLog) receiveStop(from int32, _ []byte) ([]byte, error) {
-	l.announced.Store(from, true)
-	return nil, nil
-}
-
-// connected forgets an announcement, which must not hide a crash of the broker's next process.
-func (l *peerLog) connected(id int32) { l.announced.Delete(id) }
 
 // stopping reports whether a broker stops, or has stopped, on purpose. An older broker only leaves gossip.
 func (l *peerLog) stopping(id int32) bool {
-	_, announced := l.announced.Load(id)
-	return announced || l.members()[id].Left
+	return l.stops.lasts(id) || l.members()[id].Left
 }
 
 func (l *peerLog) up(id int32) { l.log.Info("Broker is up", "peer", id) }

@@ -160,6 +160,7 @@ func (op *opener) partitionOptions(
 			}
 			return time.Since(last), match, true
 		},
+		StopEnd:  op.peers.stops.end,
 		DiskHung: &op.peers.diskProbe.Hung, Timing: op.timing.Raft(), Logger: op.log, Now: op.opt.Now,
 		ReplicaLagMax: c.ReplicaLagTimeMax(), BootID: op.opt.BootID,
 		ProducerExpiry: func() time.Duration { return op.metadata.Config().ProducerIDExpiration() },

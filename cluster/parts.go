@@ -43,7 +43,7 @@ func (n *Node) assembleBase() {
 		}),
 	}
 	n.peers.alive = gossip.NewLiveness(n.self, n.timing.Silence, n.peers.knownMembers, n.onAlive)
-	n.peers.peerLog = &peerLog{log: n.log, members: n.peers.knownMembers}
+	n.peers.peerLog = &peerLog{log: n.log, members: n.peers.knownMembers, stops: &n.peers.stops}
 	n.clock = &clusterClock{
 		local: n.local, metadata: n.Metadata, peers: n.peers, origin: time.Now(), measured: map[int32]clockRange{},
 		limit: func() time.Duration { return n.Config().ClockMaxOffset() }, alive: n.peers.alive.Peers,

@@ -30,6 +30,7 @@ type peerView struct {
 	alive     *gossip.Liveness
 	health    *health.Monitor
 	peerLog   *peerLog
+	stops     plannedStops
 	diskProbe health.DiskProbe
 	offer     atomic.Uint32 // this broker's offer to stand in, which its pings carry
 

@@ -97,7 +97,7 @@ func (n *Node) onPeer(e transport.PeerEvent) {
 	n.peers.recordLink(e)
 	switch {
 	case e.Up:
-		n.peers.peerLog.connected(e.Node)
+		n.peers.stops.connected(e.Node)
 		n.peers.alive.SetRefused(e.Node, false)
 		n.failover.NodeUp(e.Node)
 		n.announce.Pull(e.Node)
@@ -174,7 +174,7 @@ func (n *Node) registerHandlers() {
 	handle(wire.KindPull, func(_ int32, b []byte) ([]byte, error) { return n.announce.AnswerPull(b) })
 	handle(wire.KindChanges, func(_ int32, b []byte) ([]byte, error) { return n.announce.AnswerChanges(b) })
 	handle(wire.KindTerms, func(_ int32, b []byte) ([]byte, error) { return n.sleep.terms.answer(b) })
-	handle(wire.KindStopping, n.peers.peerLog.receiveStop)
+	handle(wire.KindStopping, n.peers.stops.receive)
 	handle(wire.KindDigest, n.announce.AnswerDigest)
 	handle(wire.KindBootstrap, func(int32, []byte) ([]byte, error) {
 		return json.Marshal(n.bootstrapper.bootstrapView())

@@ -43,13 +43,44 @@ type inSyncCache struct {
 
 const inSyncFor = 50 * time.Millisecond
 
-// InSync returns the leader and the voters whose lag is within replica.lag.time.max.ms. Call it only on the leader.
+// InSync returns the leader and the voters whose lag is within replica.lag.time.max.ms. A voter whose broker has
+// announced its stop is left out until it has caught up again. Call it only on the leader.
 func (fs *Followers) InSync() []Replica {
 	voters, _ := fs.replica.members()
 	return fs.inSyncVoters(voters)
 }
 
 func (fs *Followers) inSyncVoters(voters []Replica) []Replica {
+	return slices.DeleteFunc(fs.recentVoters(voters), fs.stopped)
+}
+
+// stopped reports whether a follower has not caught up since the end of its broker's last announced stop.
+func (fs *Followers) stopped(v Replica) bool {
+	if v == fs.o.Self || fs.o.StopEnd == nil || fs.o.ReplicaLag == nil {
+		return false
+	}
+	end := fs.o.StopEnd(v.Node)
+	if end.IsZero() {
+		return false
+	}
+	back := time.Since(end)
+	if back < 0 {
+		return true
+	}
+
+	// A follower that has missed nothing need not answer first. An idle leader would not ask it for some seconds.
+	lag, match, _ := fs.lag(v)
+	return lag > back && match < fs.replica.Applied()
+}
+
+// recentCount returns how many voters are in sync, or would be without an announced stop.
+func (fs *Followers) recentCount() int {
+	voters, _ := fs.replica.members()
+	return len(fs.recentVoters(voters))
+}
+
+// recentVoters returns this replica and the voters whose lag is within replica.lag.time.max.ms.
+func (fs *Followers) recentVoters(voters []Replica) []Replica {
 	var in []Replica
 	for _, v := range voters {
 		if v == fs.o.Self || fs.o.ReplicaLag == nil {

@@ -71,8 +71,11 @@ type Options struct {
 	OnSettled func()
 	// ReplicaLag returns how long ago a follower last acknowledged the end of the leader's log, and its match index.
 	ReplicaLag func(r Replica) (lag time.Duration, matchIndex uint64, ok bool)
-	Machine    StateMachine // may be nil
-	Shares     Shares       // may be nil
+	// StopEnd returns when a broker came back from its last announced stop, a time in the future while the stop lasts,
+	// and the zero time if there was none. It may be nil.
+	StopEnd func(node int32) time.Time
+	Machine StateMachine // may be nil
+	Shares  Shares       // may be nil
 	// BeforeShares is called before the replica first stores share group state. If it fails, nothing is stored (rule
 	// S1).
 	BeforeShares func() error

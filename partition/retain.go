@@ -93,7 +93,7 @@ func (rt *retention) retain(ctx context.Context) (more bool, err error) {
 		tooOld := byTime && newestIn(&s) < oldest
 		tooMuch := c.RetentionBytes >= 0 && size-s.Size >= c.RetentionBytes
 		if s.Active || s.NextOffset > end || !(waits || tooOld || tooMuch) ||
-			(rt.ledger != nil && rt.followers.replicasWith(s.LastIndex) < rt.followers.inSyncCount()) {
+			(rt.ledger != nil && rt.followers.replicasWith(s.LastIndex) < rt.followers.recentCount()) {
 			break
 		}
 		if more = steps == retainStep; more {

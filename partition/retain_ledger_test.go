@@ -95,7 +95,7 @@ func TestRetentionCountsSettledBytes(t *testing.T) {
 }
 
 // With retention.ms=0, a segment is deleted soon after its last record is settled, even with an untrusted clock. It
-// waits for in-sync followers that do not have it yet.
+// waits for in-sync followers that do not have it yet, even if their brokers have announced a stop.
 func TestSettledSegmentsGoAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3)
@@ -109,6 +109,12 @@ func TestSettledSegmentsGoAtOnce(t *testing.T) {
 				case asked <- c.leading():
 				default:
 				}
+			}
+			o.StopEnd = func(node int32) time.Time {
+				if node == behind.Node {
+					return time.Now().Add(time.Hour)
+				}
+				return time.Time{}
 			}
 			lag := o.ReplicaLag
 			o.ReplicaLag = func(r Replica) (time.Duration, uint64, bool) {

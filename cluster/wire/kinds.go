@@ -47,7 +47,8 @@ const (
 // KindWake names partitions that have changed, and for which the receiver's pulls or stream consumers are waiting.
 const KindWake Kind = 98
 
-// KindStopping announces that the sender stops on purpose. It affects only the log, and older brokers ignore it.
+// KindStopping announces that the sender stops on purpose. Its replicas then leave the in-sync sets, and its loss is no
+// warning. Older brokers only log it, or ignore it.
 const KindStopping Kind = 79
 
 // KindReserve reports followers with a full disk to their leaders.
