@@ -40,6 +40,7 @@ func (s *Server) startHTTP() error {
 		},
 		Guard:    s.guard,
 		Clients:  clients{s},
+		Holdups:  &s.memory.Holdups,
 		RocketMQ: rocketMQGroups{s},
 		ZeroMQ:   s.zeroMQEndpoints,
 		Mirrors:  s.mirrorService,

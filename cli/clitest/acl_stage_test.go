@@ -34,12 +34,14 @@ import (
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
 	"github.com/balsa-broker/balsa/server/console"
 	"github.com/balsa-broker/balsa/server/rocketmq/rocketmqtest"
+	"github.com/balsa-broker/balsa/server/servertest"
 )
 
 // aclStage is a broker that enforces ACLs, with the users alice and bob and the super user root. They can use Kafka, AMQP, RocketMQ,
 // ZeroMQ, /api and the console. Commands run as a super user, on a listener of their own.
 type aclStage struct {
 	commands
+	broker  *servertest.Broker
 	clients string // the address of the listener with SASL
 	web     string // the root of the HTTP port
 	http    *http.Client
@@ -75,6 +77,7 @@ func newACLStage(t *testing.T) *aclStage {
 		"sasl.enabled.mechanisms": "PLAIN,SCRAM-SHA-256", "auto.create.topics.enable": "false", "balsa.log.level": "info",
 		"balsa.zeromq.listen": strings.TrimSuffix(loopback.Any(t), "0") + "1024-65535",
 	})
+	s.broker = broker
 	s.zeroMQAddresses = map[string]string{}
 	roots := x509.NewCertPool()
 	certificate, _ := ca.PEM()

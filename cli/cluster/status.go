@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"strconv"
 	"time"
 
@@ -158,14 +159,7 @@ func printStatus(c *cli.Context, r *operations.Status) error {
 		return base.PrintJSON(c.App.Writer, r)
 	}
 	w := c.App.Writer
-	for _, f := range r.Diagnosis {
-		fmt.Fprintln(w, base.WrapText(f.Says, base.PageWidth, ""))
-		label := "  next: "
-		for _, step := range f.Next {
-			fmt.Fprintln(w, label+step)
-			label = "        "
-		}
-	}
+	printFindings(w, r.Diagnosis)
 	fmt.Fprintf(w, "\ncluster %s  controller %s  %s  %s\n\n", cmp.Or(r.Cluster, "-"), nodeText(r.Controller), humanize.Plural(r.Topics, "topic"), humanize.Plural(r.Partitions, "partition"))
 	var rows [][]string
 	for _, b := range r.Brokers {
@@ -202,6 +196,17 @@ func printStatus(c *cli.Context, r *operations.Status) error {
 		return printDamaged(c, r.Damaged)
 	}
 	return nil
+}
+
+func printFindings(w io.Writer, findings []operations.Finding) {
+	for _, f := range findings {
+		fmt.Fprintln(w, base.WrapText(f.Says, base.PageWidth, ""))
+		label := "  next: "
+		for _, step := range f.Next {
+			fmt.Fprintln(w, label+step)
+			label = "        "
+		}
+	}
 }
 
 func printUnhealthy(c *cli.Context, r *operations.Status) error {

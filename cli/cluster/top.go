@@ -32,7 +32,8 @@ func TopCommand() *cli.Command {
 	return &cli.Command{
 		Name: "top", Usage: "show live traffic of brokers, topics, groups and queues",
 		Description: `Shows the records and bytes per second that clients write and read, the offsets per second that
-groups commit, consumer lag, and free disk space. Replication traffic is not counted.
+groups commit, consumer lag, and free disk space. Replication traffic is not counted. Queues and clients that a broker
+holds back are named above the tables, with the reason.
 
 On a terminal, the display refreshes until you press q. The keys i, o, r and n sort by bytes in, bytes out, records and
 name. Without a terminal, the command measures once.
@@ -53,7 +54,7 @@ Examples:
 				return base.Usagef("--interval must be at least 100ms, not %v", d)
 			}
 			return base.WithAdmin(c, func(_ context.Context, adm operations.Client) error {
-				m := &loadMeter{adm: adm, interval: c.Duration("interval")}
+				m := &loadMeter{adm: adm, interval: c.Duration("interval"), command: base.CommandFormatter(c)}
 				if !base.JSONOutput(c) && base.IsTerminal(c.App.Writer) && base.IsTerminal(c.App.Reader) {
 					return liveTop(c, m)
 				}
@@ -72,6 +73,7 @@ Examples:
 type loadMeter struct {
 	adm      operations.Client
 	interval time.Duration
+	command  func(string) string // formats a suggested command
 	last     trafficSample
 	queues   map[string]*operations.TopicQueue // by topic, as of the last sample
 }
@@ -102,10 +104,12 @@ func (m *loadMeter) sample(ctx context.Context) (*ClusterLoad, error) {
 	var mu sync.Mutex // guards sample and failure
 	var failure error
 	var wg sync.WaitGroup
+	var up []int32
 	for _, b := range r.Brokers {
 		if !b.Up {
 			continue
 		}
+		up = append(up, b.ID)
 		wg.Go(func() {
 			ctx, cancel := context.WithTimeout(ctx, operations.ControllerWait)
 			defer cancel()
@@ -120,12 +124,15 @@ func (m *loadMeter) sample(ctx context.Context) (*ClusterLoad, error) {
 			sample[b.ID] = t
 		})
 	}
+	holdups := operations.ReadHoldups(ctx, m.adm, up, "")
 	wg.Wait()
 	if len(sample) == 0 && failure != nil {
 		return nil, failure
 	}
 	l := loadBetween(m.last, sample)
 	m.last = sample
+	l.Holdups = holdups
+	l.findings = operations.HoldupFindings(holdups, m.command)
 	m.nameQueues(ctx, l.Queues)
 	for _, b := range r.Brokers {
 		i := slices.IndexFunc(l.Brokers, func(o brokerLoad) bool { return o.ID == b.ID })
@@ -167,9 +174,30 @@ func (q *queueLoad) label() string {
 	return cmp.Or(q.Name, q.Queue)
 }
 
-// printLoad prints tables of brokers, topics and groups, and a table of queues if there are any. Together the tables
-// use at most `height` lines; 0 means no limit.
+// printHoldups prints what the brokers hold back, followed by a blank line, and returns the number of lines. It uses at
+// most half of the height; 0 means no limit.
+func printHoldups(w io.Writer, l *ClusterLoad, height int) int {
+	var text strings.Builder
+	printFindings(&text, l.findings)
+	lines := slices.Collect(strings.Lines(text.String()))
+	if room := max(height/2-1, 0); height > 0 && len(lines) > room {
+		lines = lines[:room]
+		if room > 0 {
+			lines[room-1] = "... cluster status shows all that is held back\n"
+		}
+	}
+	if len(lines) == 0 {
+		return 0
+	}
+	fmt.Fprintln(w, strings.Join(lines, ""))
+	return len(lines) + 1
+}
+
+// printLoad prints the holdups, tables of brokers, topics and groups, and a table of queues if there are any. Together
+// they use at most `height` lines; 0 means no limit.
 func printLoad(w io.Writer, l *ClusterLoad, height int) error {
+	used := printHoldups(w, l, height)
+
 	type table struct {
 		header []string
 		rows   [][]string
@@ -214,7 +242,7 @@ func printLoad(w io.Writer, l *ClusterLoad, height int) error {
 	for i := range tables {
 		need[i] = len(tables[i].rows)
 	}
-	rows := allocateLines(height-2*len(tables)+1, need...) // Each table has a header, with blank lines between tables.
+	rows := allocateLines(height-used-2*len(tables)+1, need...) // Tables have headers, and blank lines between them.
 	for i, t := range tables {
 		if i > 0 {
 			fmt.Fprintln(w)

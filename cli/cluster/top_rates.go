@@ -18,6 +18,9 @@ type ClusterLoad struct {
 	Topics  []topicLoad  `json:"topics"`
 	Groups  []groupLoad  `json:"groups"`
 	Queues  []queueLoad  `json:"queues"`
+
+	Holdups  []api.Holdups        `json:"holdups,omitempty"` // the queues and clients that brokers hold back
+	findings []operations.Finding // explain Holdups
 }
 
 type rates struct {

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"unicode/utf8"
 
+	"github.com/balsa-broker/balsa/cluster/operations"
 	"github.com/balsa-broker/balsa/server"
 )
 
@@ -66,6 +67,19 @@ func TestTopPageFits(t *testing.T) {
 		}
 		if size[1] >= 12 && !strings.Contains(strings.Join(lines, "\n"), "topic-49") {
 			t.Errorf("%v: the busiest topic is missing:\n%s", size, strings.Join(lines, "\n"))
+		}
+	}
+}
+
+func TestHoldupsLeaveHalfOfTheTopPageToTheTables(t *testing.T) {
+	l := &ClusterLoad{Topics: []topicLoad{{Topic: "orders"}}}
+	for range 8 {
+		l.findings = append(l.findings, operations.Finding{Says: "A client is held back.", Next: []string{"find it"}})
+	}
+	page := (&topPage{measurement{load: l}, byIn}).draw(80, 24)
+	for _, want := range []string{"A client is held back.", "cluster status shows all", "orders", "GROUP"} {
+		if !strings.Contains(page, want) {
+			t.Errorf("a page of 24 lines with 8 findings is:\n%s\nwant it to contain %q", page, want)
 		}
 	}
 }

@@ -51,7 +51,8 @@ func statusCommand() *cli.Command {
 	return &cli.Command{
 		Name: "status", Aliases: []string{"list", "ls"},
 		Usage: "show the endpoints and their problems on each live broker",
-		Description: `REFUSED counts connections, and DROPPED counts messages. The last reasons follow the table.
+		Description: `REFUSED counts connections, and DROPPED counts messages. The last reasons follow the table, and so do
+subscribers that lag because they do not read.
 
 Examples:
   balsa zeromq status
@@ -83,6 +84,9 @@ func show(c *cli.Context, all []api.Endpoint) error {
 		})
 		for _, sentence := range operations.EndpointProblems(&e, time.Now()) {
 			fmt.Fprintln(&problems, base.OneLine(sentence))
+		}
+		if lag := operations.EndpointLag(&e); lag != "" {
+			fmt.Fprintln(&problems, base.OneLine(lag))
 		}
 	}
 	return base.ShowText(c, all, func(w io.Writer) error {

@@ -36,6 +36,16 @@ type Endpoint struct {
 
 	Refused Incidents `json:"refused_peers"`
 	Dropped Incidents `json:"dropped_messages"`
+	// Lagging is nil unless the broker is holding back messages for subscribers.
+	Lagging *Lagging `json:"lagging_subscribers,omitempty"`
+}
+
+// Lagging counts the subscribers whose messages wait, and describes the one that has waited longest.
+type Lagging struct {
+	Count   int    `json:"count"`
+	Peer    string `json:"longest_peer"`
+	Seconds int64  `json:"longest_seconds"`
+	Reason  string `json:"longest_reason"` // not_reading or memory, as in Holdups
 }
 
 // Incidents counts events of one kind, and describes the last one.

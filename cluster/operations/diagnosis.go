@@ -59,6 +59,7 @@ func (r *Status) Diagnose(now time.Time, program string, command func(string) st
 	d.unauthenticated()
 	d.objectStore()
 	d.mirrors(true)
+	d.found = append(d.found, HoldupFindings(r.Holdups, command)...)
 	d.stuck()
 	d.endpoints()
 	r.Healthy = !slices.ContainsFunc(d.found, func(f Finding) bool { return f.Trouble })

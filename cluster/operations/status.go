@@ -93,7 +93,8 @@ type Status struct {
 
 	Stuck       []StuckGroup     `json:"stuck_groups,omitempty"`
 	StuckQueues []api.StuckQueue `json:"stuck_queues,omitempty"`
-	Pulses      []*api.Pulse     `json:"-"` // from the brokers that responded
+	Holdups     []api.Holdups    `json:"holdups,omitempty"` // the queues and clients that brokers hold back
+	Pulses      []*api.Pulse     `json:"-"`                 // from the brokers that responded
 
 	hasNodes bool   // Brokers includes those that are down
 	unproven string // what a broker has failed to show when it was probed, as a sentence
@@ -240,6 +241,7 @@ func ReadHealth(ctx context.Context, adm Client) (*Status, error) {
 	wg.Go(func() { r.addRemote(ctx, adm) })
 	wg.Go(func() { r.Mirrors = readMirrors(ctx, adm) })
 	wg.Go(func() { r.AddDisks(ctx, adm) })
+	wg.Go(func() { r.Holdups = ReadHoldups(ctx, adm, up, "") })
 	r.Pulses = Pulses(ctx, adm, up, "curves=true")
 	wg.Wait()
 	for _, p := range r.Pulses {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/holdup"
 	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
@@ -85,6 +86,20 @@ func EndpointProblems(e *api.Endpoint, now time.Time) (sentences []string) {
 	describe(e.Refused, "refused", "connection")
 	describe(e.Dropped, "dropped", "message")
 	return sentences
+}
+
+// EndpointLag describes the lagging subscribers of an endpoint on one broker, or returns "".
+func EndpointLag(e *api.Endpoint) string {
+	l := e.Lagging
+	if l == nil {
+		return ""
+	}
+	what := "has not been reading"
+	if l.Reason != string(holdup.NotReading) {
+		what = "has been waiting for the broker's memory"
+	}
+	return fmt.Sprintf("The ZeroMQ endpoint %s on broker %d has %s: %s %s for %s. Its messages wait in the stream.",
+		e.Endpoint, e.Broker, humanize.Plural(l.Count, "lagging subscriber"), l.Peer, what, seconds(l.Seconds))
 }
 
 // endpoints reports the first problems of ZeroMQ endpoints. These are warnings: it is still safe to restart brokers.

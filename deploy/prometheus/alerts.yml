@@ -312,6 +312,15 @@ groups:
           summary: "Messages have been waiting for {{ $value }} s to be stored in a queue"
           description: "Their publishers receive no confirms. The queue has no leader, or a disk is full."
           runbook_url: '{{ with query "up{job=\"balsa\"} == 1" }}http://{{ . | first | label "instance" }}/docs/alerts#balsapublisherswait{{ end }}'
+      - alert: BalsaHeldBack
+        expr: balsa_holdup_seconds >= 10
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'Broker {{ $labels.instance }} holds back {{ if $labels.queue }}the queue or topic {{ printf "%q" $labels.queue }}{{ else if $labels.client }}the client {{ printf "%q" $labels.client }}{{ else }}a queue or topic that Prometheus may not describe{{ end }}'
+          description: "The reason is {{ $labels.reason }}. `balsa cluster status` explains it, and lists what else is held back."
+          runbook_url: '{{ with query "up{job=\"balsa\"} == 1" }}http://{{ . | first | label "instance" }}/docs/alerts#balsaheldback{{ end }}'
       - alert: BalsaObjectStoreFails
         expr: balsa_remote_failing == 1
         for: 5m

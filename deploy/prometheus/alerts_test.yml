@@ -591,6 +591,34 @@ tests:
               summary: 'Messages have been waiting for 40 s to be stored in a queue'
               description: 'Their publishers receive no confirms. The queue has no leader, or a disk is full.'
               runbook_url: 'http://up:9644/docs/alerts#balsapublisherswait'
+  - name: BalsaHeldBack fires for long waits, and names their owners
+    interval: 1m
+    input_series:
+      - {series: 'up{job="balsa",instance="up:9644"}', values: '1x1000'}
+      - {series: 'balsa_holdup_seconds{instance="a:9644",reason="no_leader",vhost="/",queue="jobs"}', values: '_x4 30+60x20'}
+      - {series: 'balsa_holdup_seconds{instance="a:9644",reason="not_reading",client="b:1 -> a:5672"}', values: '_x4 30+60x20'}
+      - {series: 'balsa_holdup_seconds{instance="a:9644",reason="disk_full"}', values: '0x3 30+60x20'}
+      - {series: 'balsa_holdup_seconds{instance="a:9644",reason="memory"}', values: '3x30'}
+    alert_rule_test:
+      - {eval_time: 8m, alertname: BalsaHeldBack, exp_alerts: []}
+      - eval_time: 12m
+        alertname: BalsaHeldBack
+        exp_alerts:
+          - exp_labels: {severity: 'warning', instance: 'a:9644', reason: 'no_leader', vhost: '/', queue: 'jobs'}
+            exp_annotations:
+              summary: 'Broker a:9644 holds back the queue or topic "jobs"'
+              description: 'The reason is no_leader. `balsa cluster status` explains it, and lists what else is held back.'
+              runbook_url: 'http://up:9644/docs/alerts#balsaheldback'
+          - exp_labels: {severity: 'warning', instance: 'a:9644', reason: 'not_reading', client: 'b:1 -> a:5672'}
+            exp_annotations:
+              summary: 'Broker a:9644 holds back the client "b:1 -> a:5672"'
+              description: 'The reason is not_reading. `balsa cluster status` explains it, and lists what else is held back.'
+              runbook_url: 'http://up:9644/docs/alerts#balsaheldback'
+          - exp_labels: {severity: 'warning', instance: 'a:9644', reason: 'disk_full'}
+            exp_annotations:
+              summary: 'Broker a:9644 holds back a queue or topic that Prometheus may not describe'
+              description: 'The reason is disk_full. `balsa cluster status` explains it, and lists what else is held back.'
+              runbook_url: 'http://up:9644/docs/alerts#balsaheldback'
   - name: BalsaObjectStoreFails fires
     interval: 1m
     input_series:

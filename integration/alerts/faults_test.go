@@ -448,6 +448,7 @@ func TestQueues(t *testing.T) {
 			}
 		}
 	}, "BalsaDeadLettersWait", "BalsaDeadLettersDropped")
+	w.expect(func() { time.Sleep(100 * time.Millisecond) }, "BalsaHeldBack")
 
 	published := func() float64 { // at the broker that stays
 		w.tick()

@@ -31,7 +31,14 @@ const (
 	Memory     Reason = "memory"      // the owner has used its share of the broker's memory
 	NotReading Reason = "not_reading" // the client does not read its socket, or keeps its window closed
 	Refused    Reason = "refused"     // the broker has no memory for more connections, consumers or stored state
+
+	NotForwarded Reason = "not_forwarded" // a dead-lettered or forwarded message waits for its target
 )
+
+// Reasons lists all reasons.
+func Reasons() []Reason {
+	return []Reason{NoLeader, NotInSync, DiskFull, NotStored, NotForwarded, Memory, NotReading, Refused}
+}
 
 // Holdup names what is held back. At least one of Queue and Client is set.
 type Holdup struct {

@@ -48,6 +48,7 @@ var routePermissions = map[string]kmsg.ACLOperation{
 	"DELETE /v1/backups/{backup}": kmsg.ACLOperationAlter,
 
 	"GET /v1/rocketmq/groups": 0, "GET /v1/zeromq": kmsg.ACLOperationDescribe,
+	"GET /v1/holdups": kmsg.ACLOperationDescribe,
 
 	"GET /v1/mirrors": kmsg.ACLOperationDescribe, "GET /v1/mirrors/{name}": kmsg.ACLOperationDescribe,
 	"POST /v1/mirrors": kmsg.ACLOperationAlter, "DELETE /v1/mirrors/{name}": kmsg.ACLOperationAlter,

@@ -18,9 +18,9 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/internal/holdup"
 	"github.com/balsa-broker/balsa/server/admin/management"
 	"github.com/balsa-broker/balsa/server/listener"
 	"github.com/balsa-broker/balsa/service/auth"
@@ -77,6 +77,8 @@ type Options struct {
 	Traffic func() any
 	// ZeroMQ provides /v1/zeromq. It returns nil while the broker starts.
 	ZeroMQ func() []api.Endpoint
+	// Holdups provides /v1/holdups, and its series in /metrics.
+	Holdups *holdup.Board
 	// Clients provides /v1/clients.
 	Clients Clients
 	// RocketMQ provides /v1/rocketmq/groups, and the series of these groups in /metrics/kafka.
@@ -186,12 +188,7 @@ func (s *Server) routes() http.Handler {
 		mux.HandleFunc("GET /v1/safety", s.safety)
 	}
 	if s.o.Registry != nil {
-		mux.Handle("GET /metrics", promhttp.HandlerFor(s.o.Registry, promhttp.HandlerOpts{
-			MaxRequestsInFlight: maxScrapes,
-			Timeout:             scrapeTimeout,
-			ErrorHandling:       promhttp.ContinueOnError,
-			ErrorLog:            scrapeLog{s.o.Logger},
-		}))
+		mux.Handle("GET /metrics", s.metrics())
 	}
 	if s.o.Kafka != nil {
 		mux.Handle("GET /metrics/kafka", newKafkaMetrics(s.o.Kafka, s.o.RocketMQ))
@@ -213,6 +210,9 @@ func (s *Server) routes() http.Handler {
 	if s.o.Clients != nil {
 		mux.HandleFunc("GET /v1/clients", s.listClients)
 		mux.HandleFunc("DELETE /v1/clients/{name}", s.closeClient)
+	}
+	if s.o.Holdups != nil {
+		mux.HandleFunc("GET /v1/holdups", s.listHoldups)
 	}
 	if s.o.ZeroMQ != nil {
 		mux.HandleFunc("GET /v1/zeromq", s.listEndpoints)

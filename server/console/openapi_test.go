@@ -66,6 +66,10 @@ func brokerOperations() []operation {
 			pattern: "GET /v1/access", about: "Whether ACLs are enforced. With a user: whether that user is allowed an operation, and why.",
 			answers: append(answer[api.AccessStatus](), answer[api.Explanation]()...), query: query("user", "operation", "resource", "name", "host", "vhost", "key"),
 		},
+		{
+			pattern: "GET /v1/holdups", about: "The queues and clients that this broker is holding back, by reason.",
+			answers: answer[[]api.Holdups](), query: query("topic"),
+		},
 		{pattern: "GET /v1/zeromq", about: "The ZeroMQ endpoints on this broker.", answers: answer[[]api.Endpoint]()},
 		{pattern: "GET /v1/clients", about: "The connections of clients to this broker.", answers: answer[[]api.Connection]()},
 		{

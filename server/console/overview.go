@@ -35,6 +35,7 @@ type Overview struct {
 	Troubled []operations.Partition      `json:"troubled,omitempty"`
 	Damaged  []operations.DamagedReplica `json:"damaged,omitempty"`
 	Stuck    []operations.StuckGroup     `json:"stuck_groups,omitempty"`
+	Holdups  []api.Holdups               `json:"holdups,omitempty"`
 }
 
 // BrokerLoad is a broker with its load.
@@ -62,6 +63,7 @@ func readOverview(v *visit) (*Overview, error) {
 		Level: "well", Diagnosis: s.Diagnosis, Cluster: s.Cluster, Controller: s.Controller, Topics: s.Topics, Partitions: s.Partitions,
 		Leaderless: len(s.Leaderless), UnderReplicated: len(s.UnderReplicated), Reassigning: len(s.Reassigning),
 		Damaged: s.Damaged[:min(len(s.Damaged), maxTroubled)], Stuck: s.Stuck[:min(len(s.Stuck), maxTroubled)],
+		Holdups: s.Holdups,
 	}
 	for i, f := range o.Diagnosis {
 		if f.Start { // `balsa cluster status` omits this hint, because it prints the brokers itself
@@ -144,6 +146,19 @@ func (v *visit) status() (*operations.Status, error) {
 	s := operations.StatusOf(&known)
 	s.Safety = &api.Safety{Unknown: "this broker does not serve clients"}
 	return s, nil
+}
+
+// HeldQueues returns the queues and topics that Holdups names, each once.
+func (o *Overview) HeldQueues() (list []api.Held) {
+	for _, g := range o.Holdups {
+		for _, q := range g.Queues {
+			q.Seconds = 0
+			if len(list) < maxTroubled && !slices.Contains(list, q) {
+				list = append(list, q)
+			}
+		}
+	}
+	return list
 }
 
 // DiskFull reports whether the disk of any live broker is full.

@@ -200,6 +200,8 @@ type Queue struct {
 	OperatorPolicy string `json:"operator_policy,omitempty"`
 	// NoEffect names the arguments and the keys of the policy that Balsa stores but does not act on.
 	NoEffect []string `json:"no_effect,omitempty"`
+	// HeldBack says which brokers are holding back the queue or its clients, and why.
+	HeldBack []operations.Finding `json:"held_back,omitempty"`
 }
 
 func readQueue(v *visit) (*Queue, error) {
@@ -218,6 +220,7 @@ func readQueue(v *visit) (*Queue, error) {
 	if out.Ready != nil {
 		out.note(v.addQueueHistory(out))
 	}
+	out.note(v.addHoldups(out))
 	return out, nil
 }
 
@@ -253,6 +256,29 @@ func (v *visit) addQueueHistory(q *Queue) error {
 			Published: addSeries(sum.Published, c.Published), Delivered: addSeries(sum.Delivered, c.Delivered),
 		}
 	}
+	return nil
+}
+
+// addHoldups asks all brokers, because those of the publishers hold a queue back too. Like addQueueHistory, it uses the
+// broker's own identity.
+func (v *visit) addHoldups(q *Queue) error {
+	if q.Topic == "" {
+		return nil
+	}
+	adm, err := v.client(v.ctx, auth.Identity{Operator: true})
+	if err != nil {
+		return err
+	}
+	defer adm.Close()
+	holdups := operations.ReadHoldups(v.ctx, adm, v.c.o.Node().LiveBrokers(), q.Topic)
+
+	// The addresses of clients need the same permission as the list of connections.
+	if len(holdups) > 0 && v.mayDescribe() != nil {
+		for i := range holdups {
+			holdups[i].Clients = nil
+		}
+	}
+	q.HeldBack = operations.HoldupFindings(holdups, v.complete)
 	return nil
 }
 

@@ -148,8 +148,11 @@ func (s *Server) applyLocked(change meta.TopicChange) {
 // Endpoints returns the states of all endpoints, including those that were added just now.
 func (s *Server) Endpoints() []api.Endpoint {
 	list := []api.Endpoint{}
+	lagging := s.laggingSubscribers()
 	for _, e := range s.reconcile() {
-		list = append(list, e.status())
+		state := e.status()
+		state.Lagging = lagging[e]
+		list = append(list, state)
 	}
 	slices.SortFunc(list, func(a, b api.Endpoint) int { return cmp.Compare(a.Endpoint, b.Endpoint) })
 	return list

@@ -29,6 +29,40 @@ func (e *endpoint) status() api.Endpoint {
 	return state
 }
 
+// laggingSubscribers returns, for each endpoint, the subscribers that are on the broker's board of holdups.
+func (s *Server) laggingSubscribers() map[*endpoint]*api.Lagging {
+	subscribers := map[string]*conn{}
+	s.mu.Lock()
+	for c := range s.conns {
+		if !c.ready.Load() {
+			continue
+		}
+		if _, subscribes := c.role.(*subscriber); subscribes {
+			subscribers[c.name()] = c
+		}
+	}
+	s.mu.Unlock()
+	if len(subscribers) == 0 {
+		return nil
+	}
+
+	// The board lists the oldest first, and may have a subscriber for several reasons.
+	lagging := map[*endpoint]*api.Lagging{}
+	for _, h := range s.Gateway.Memory().Holdups.List() {
+		c := subscribers[h.Client]
+		if c == nil {
+			continue
+		}
+		delete(subscribers, h.Client)
+		if lagging[c.e] == nil {
+			seconds := int64(time.Since(h.Since).Seconds())
+			lagging[c.e] = &api.Lagging{Peer: c.peer, Seconds: seconds, Reason: string(h.Reason)}
+		}
+		lagging[c.e].Count++
+	}
+	return lagging
+}
+
 func (e *endpoint) setState(state string, problem error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()

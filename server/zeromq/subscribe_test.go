@@ -4,7 +4,9 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/balsa-broker/balsa/internal/holdup"
 	"github.com/balsa-broker/balsa/protocol/zmtp"
 	"github.com/balsa-broker/balsa/protocol/zmtp/zmtptest"
 )
@@ -36,6 +38,31 @@ func TestSubscriptionsAreASetOfPrefixes(t *testing.T) {
 	}
 	subscriber.Expect("abc")
 	subscriber.Expect("d1", "value")
+}
+
+func TestStatusNamesALaggingSubscriber(t *testing.T) {
+	e := start(t).bind("--stream events")
+	stuck, publisher := e.subscribe(), e.dial("PUSH")
+	e.subscribe()
+	if out := e.run("zeromq status"); strings.Contains(out, "lagging") {
+		t.Errorf("without a holdup, the status is %q, want no lagging subscriber", out)
+	}
+
+	// The subscriber is on the board twice, and the publisher does not count.
+	board := &e.Services().Node.Memory().Holdups
+	for _, peer := range []*zmtptest.Peer{stuck, publisher} {
+		name := peer.LocalAddr().String() + " -> " + peer.RemoteAddr().String()
+		board.AddSource(func() []holdup.Entry {
+			return []holdup.Entry{
+				{Holdup: holdup.Holdup{Client: name, Reason: holdup.NotReading}, Since: time.Now().Add(-time.Minute)},
+				{Holdup: holdup.Holdup{Client: name, Reason: holdup.Memory}, Since: time.Now().Add(-time.Second)},
+			}
+		})
+	}
+	want := "has 1 lagging subscriber: " + stuck.LocalAddr().String() + " has not been reading for 1m"
+	if out := e.run("zeromq status"); !strings.Contains(out, want) {
+		t.Errorf("the status is %q, want it to contain %q", out, want)
+	}
 }
 
 func TestSlowSubscriberLagsWithoutGaps(t *testing.T) {

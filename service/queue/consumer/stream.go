@@ -57,11 +57,9 @@ func (s *Consumers) consumeStream(ctx context.Context, o Consume, t *meta.Topic)
 	client, _ := ctx.Value(clientKey{}).(api.ConsumerInfo)
 	f := &streamConsumer{
 		s: s, o: o, topic: t.ID, filter: string(parsed.Filter), all: parsed.Partition < 0, owner: s.buffered.NewOwner(),
-		holdup: holdup.Holdup{Queue: o.Queue, Client: client.Connection},
+		holdup: t.Holdup(""),
 	}
-	if t.Queue != nil {
-		f.holdup.VHost = o.VHost
-	}
+	f.holdup.Client = client.Connection
 	for i := range t.Partitions {
 		if f.all || i == parsed.Partition {
 			f.addCursorLocked(i, parsed.From, parsed.At)

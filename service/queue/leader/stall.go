@@ -4,6 +4,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/balsa-broker/balsa/internal/holdup"
 	"github.com/balsa-broker/balsa/service/queue/rpc"
 	"github.com/balsa-broker/balsa/service/queue/rules"
 )
@@ -22,6 +23,9 @@ type stall struct {
 func (c *republication) noteStall(err error) {
 	b := &c.l.republisher
 	b.stall.Store(&stall{c, err.Error()})
+	if t := c.l.s.Node.Image().TopicByID(c.l.key.Topic); t != nil {
+		c.l.s.Memory.Holdups.Note(t.Holdup(holdup.NotForwarded))
+	}
 
 	// Only these errors certainly need an operator. A full target, for example, is ordinary back-pressure.
 	if !errors.Is(err, rpc.ErrTooLarge) && !errors.Is(err, rules.ErrNoKey) {

@@ -9,6 +9,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/testbed"
+	"github.com/balsa-broker/balsa/internal/holdup"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/partition"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
@@ -51,11 +52,16 @@ func TestKeylessMessageWaitsForACompactedTarget(t *testing.T) {
 				if r.Dead != 1 || !strings.Contains(r.Stalled, "compacted") {
 					t.Fatalf("the source reports %+v, want one waiting message and its reason", r)
 				}
+				want := holdup.Holdup{VHost: "/", Queue: "source", Reason: holdup.NotForwarded}
+				if list := s.Memory.Holdups.List(); len(list) != 1 || list[0].Holdup != want {
+					t.Errorf("while a message waits, the board has %v, want %v", list, want)
+				}
 
 				Configure(t, s, "table", "cleanup.policy", "delete")
 				AwaitDrained(t, s, "source")
 				wantCount(t, s, "table", 1)
 				WantText(t, LeadershipNamed(t, s, "source").Report().Stalled, "")
+				testkit.Until(t, "the board is empty", func() bool { return len(s.Memory.Holdups.List()) == 0 })
 			})
 		})
 	}

@@ -1,0 +1,71 @@
+package admin
+
+import (
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/internal/holdup"
+	"github.com/balsa-broker/balsa/service/auth"
+)
+
+// listHoldups serves /v1/holdups.
+func (s *Server) listHoldups(w http.ResponseWriter, r *http.Request) {
+	entries, visible := s.o.Holdups.List(), s.mayDescribe(r)
+	if name := r.URL.Query().Get("topic"); name != "" {
+		wanted := s.o.Guard.Metadata().Topic(name).Holdup("")
+		entries = slices.DeleteFunc(entries, func(e holdup.Entry) bool {
+			// Even a count would show that a hidden queue of this name exists.
+			return e.Queue == "" || e.Queue != wanted.Queue || e.VHost != wanted.VHost || !visible(e.Holdup)
+		})
+	}
+	writeCompact(w, summarize(entries, visible))
+}
+
+// mayDescribe returns the test for the queues whose names the sender of a request may learn.
+func (s *Server) mayDescribe(r *http.Request) func(holdup.Holdup) bool {
+	id := auth.IdentityOfRequest(r)
+	return func(h holdup.Holdup) bool {
+		if h.VHost == "" {
+			return s.o.Guard.Allows(id, kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTopic, h.Queue)
+		}
+		return s.o.Guard.Permits(id, auth.OnQueue(kmsg.ACLOperationDescribe, h.VHost, h.Queue))
+	}
+}
+
+// summarize groups the entries of a board by reason. It counts each queue and each client once, and names the oldest.
+func summarize(oldestFirst []holdup.Entry, visible func(holdup.Holdup) bool) []api.Holdups {
+	all, counted := []api.Holdups{}, map[holdup.Holdup]bool{}
+	isNew := func(h holdup.Holdup) bool {
+		known := counted[h]
+		counted[h] = true
+		return !known
+	}
+
+	for _, e := range oldestFirst {
+		seconds := int64(time.Since(e.Since).Seconds())
+		i := slices.IndexFunc(all, func(g api.Holdups) bool { return g.Reason == string(e.Reason) })
+		if i < 0 {
+			i = len(all)
+			all = append(all, api.Holdups{Reason: string(e.Reason), Seconds: seconds})
+		}
+		g := &all[i]
+
+		if e.Queue != "" && isNew(holdup.Holdup{VHost: e.VHost, Queue: e.Queue, Reason: e.Reason}) {
+			g.QueueCount++
+			if len(g.Queues) < api.MaxHeld && visible(e.Holdup) {
+				g.Queues = append(g.Queues, api.Held{VHost: e.VHost, Name: e.Queue, Seconds: seconds})
+			}
+		}
+		if e.Client != "" && isNew(holdup.Holdup{Client: e.Client, Reason: e.Reason}) {
+			g.ClientCount++
+			if len(g.Clients) < api.MaxHeld {
+				g.Clients = append(g.Clients, api.Held{Name: e.Client, Seconds: seconds})
+			}
+		}
+	}
+	return all
+}
