@@ -50,8 +50,8 @@ func TestStatusAndTopGroupWhatAllBrokersHoldBack(t *testing.T) {
 		out := c.must(line)
 		text := strings.Join(strings.Fields(out), " ")
 		for _, want := range []string{
-			"4000 clients are held back on brokers 1 and 2, for 1h", `"10.0.0.9:10000 -> 10.0.0.1:5672"`, "and 3997 more.",
-			"does not read its socket", "connection list",
+			"4000 clients are held back on brokers 1 and 2, for 1h", `"10.0.0.9:10000 -> 10.0.0.1:5672"`,
+			"and 3997 more.", "does not read its socket", "connection list",
 			"1 queue or topic is held back on brokers 1 and 2", `"jobs\x1b[2J\nAll is well`, "(shop).",
 		} {
 			if !strings.Contains(text, want) {

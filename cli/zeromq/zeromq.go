@@ -51,8 +51,8 @@ func statusCommand() *cli.Command {
 	return &cli.Command{
 		Name: "status", Aliases: []string{"list", "ls"},
 		Usage: "show the endpoints and their problems on each live broker",
-		Description: `REFUSED counts connections, and DROPPED counts messages. The last reasons follow the table, and so do
-subscribers that lag because they do not read.
+		Description: `REFUSED counts connections, and DROPPED counts messages. The last reasons follow the table,
+and so do subscribers that lag because they do not read.
 
 Examples:
   balsa zeromq status

@@ -29,7 +29,8 @@ func TestNothingCountsAsUnchangedAcrossASnapshot(t *testing.T) {
 	testkit.Must(t, err)
 	for _, c := range commands {
 		if fromLog, fromSnapshot := applied.Unchanged(old, c), decoded.Unchanged(old, c); !fromLog || fromSnapshot {
-			t.Errorf("%T is unchanged: %v after a command, %v after a snapshot; want true, false", c, fromLog, fromSnapshot)
+			t.Errorf("%T is unchanged: %v after a command, %v after a snapshot; want true, false",
+				c, fromLog, fromSnapshot)
 		}
 	}
 }

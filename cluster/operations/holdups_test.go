@@ -27,8 +27,8 @@ func TestUnknownReasonOfANewerBrokerIsShown(t *testing.T) {
 
 func TestQueueThatSeveralBrokersHoldBackCountsOnce(t *testing.T) {
 	all := mergeHoldups([]api.Holdups{
-		{Reason: "memory", Brokers: []int32{2}, QueueCount: 2, Queues: []api.Held{{Name: "a", Seconds: 5}, {Name: "b"}}},
-		{Reason: "memory", Brokers: []int32{1}, QueueCount: 2, Queues: []api.Held{{Name: "c", Seconds: 9}, {Name: "a"}}},
+		{Reason: "memory", QueueCount: 2, Queues: []api.Held{{Name: "a", Seconds: 5}, {Name: "b"}}},
+		{Reason: "memory", QueueCount: 2, Queues: []api.Held{{Name: "c", Seconds: 9}, {Name: "a"}}},
 	})
 	if len(all) != 1 || all[0].QueueCount != 3 || len(all[0].Queues) != 3 || all[0].Queues[1].Seconds != 5 {
 		t.Errorf("merging two boards gave %+v, want the queues c, a and b with their longest waits", all)

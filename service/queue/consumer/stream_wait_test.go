@@ -110,7 +110,8 @@ func TestQuietStreamDeliversWithoutAFurtherRoundTrip(t *testing.T) {
 		time.Sleep(rpc.PollTime * 7 / 2)
 
 		began := time.Now()
-		_, err := s.gateway.RPC.Ask(t.Context(), clusterwire.KindStream, rpc.Request(s.key(0), rpc.OnlyLength, 0), rpc.Once)
+		request := rpc.Request(s.key(0), rpc.OnlyLength, 0)
+		_, err := s.gateway.RPC.Ask(t.Context(), clusterwire.KindStream, request, rpc.Once)
 		testkit.Must(t, err)
 		roundTrip := time.Since(began)
 

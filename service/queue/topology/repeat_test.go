@@ -57,7 +57,8 @@ func unbind(key string) request {
 
 func setPolicy(length int) request {
 	return func(ctx context.Context, s *Service) error {
-		return s.SetPolicy(ctx, Policy{VHost: "/", Name: "p", Pattern: "^p", Definition: map[string]any{"max-length": length}})
+		definition := map[string]any{"max-length": length}
+		return s.SetPolicy(ctx, Policy{VHost: "/", Name: "p", Pattern: "^p", Definition: definition})
 	}
 }
 
@@ -75,7 +76,8 @@ type silentCluster struct {
 
 func newSilentCluster(t *testing.T) *silentCluster {
 	brokers := Cluster(t, 3)
-	for _, r := range []request{declareQueue("q", false), declareExchange("x"), bind("k"), setPolicy(1), createVHost("v")} {
+	objects := []request{declareQueue("q", false), declareExchange("x"), bind("k"), setPolicy(1), createVHost("v")}
+	for _, r := range objects {
 		testkit.Must(t, r(t.Context(), brokers[0].Service))
 	}
 	time.Sleep(time.Second)
@@ -95,7 +97,9 @@ func newSilentCluster(t *testing.T) *silentCluster {
 		testbed.Network(t).Cut(ip(other), ip(silent))
 	}
 
-	c := &silentCluster{T: t, first: brokers[(silent+1)%3].Service, second: brokers[(silent+2)%3].Service, since: time.Now()}
+	c := &silentCluster{
+		T: t, first: brokers[(silent+1)%3].Service, second: brokers[(silent+2)%3].Service, since: time.Now(),
+	}
 	t.Cleanup(c.pending.Wait)
 	return c
 }
@@ -154,7 +158,8 @@ func TestRuleQ9RepeatWaitsForTheChangeOfItsObject(t *testing.T) {
 
 			testkit.Must(t, requests[last](t.Context(), c.second))
 			if took := time.Since(c.since); took < leaseTime {
-				t.Errorf("the repeat returned %v after a broker fell silent, want a wait for its lease of %v", took, leaseTime)
+				t.Errorf("the repeat returned %v after a broker fell silent, want a wait for its lease of %v",
+					took, leaseTime)
 			}
 		})
 	}
