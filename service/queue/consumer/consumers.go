@@ -79,9 +79,6 @@ func (s *Consumers) Maintain() {
 	s.updatePollersLocked()
 }
 
-// spare returns the memory that is left for buffering more than one message for each consumer. It may be negative.
-func (s *Consumers) spare() int64 { return s.buffered.Limit()/2 - s.buffered.Used() }
-
 // window returns how many bytes may be buffered for one consumer. It shrinks as the broker's buffer fills. With 1, a
 // client that reads gets one message at a time. With 0, all consumers wait for room.
 func (s *Consumers) window() int {

@@ -15,13 +15,9 @@ import (
 // Either then pauses until its client calls Take, so clients that do not read never compete for memory with those that
 // do. The next read reserves room for at least one message.
 
-const (
-	// streamPatience is how long a client may take nothing before its consumer drops the buffer, if memory is short.
-	streamPatience = 200 * time.Millisecond
-	// The patience doubles with each drop in a row, up to maxDoublings times. A client that calls Take less often, as
-	// behind other writes to a slow socket, would otherwise always find its messages dropped again.
-	maxDoublings = 8
-)
+// maxDoublings limits how often memory.Untouched doubles for a consumer. It doubles with each drop in a row, because a
+// client that calls Take less often, as behind other writes to a slow socket, would always find its messages dropped.
+const maxDoublings = 8
 
 // The state of a consumer without its messages, rounded up.
 const (
@@ -136,7 +132,7 @@ func (f *streamConsumer) bufferLocked(c *streamCursor, list []rpc.Delivery) int 
 func (f *streamConsumer) dropIfStuck(now time.Time) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.buffer.len() > 0 && now.Sub(f.moved) >= streamPatience<<min(f.drops, maxDoublings) {
+	if f.buffer.len() > 0 && now.Sub(f.moved) >= memory.Untouched<<min(f.drops, maxDoublings) {
 		f.drops++
 		f.dropLocked()
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/service/queue/host"
 	"github.com/balsa-broker/balsa/service/queue/rpc"
 	"github.com/balsa-broker/balsa/service/queue/wake"
@@ -79,7 +80,7 @@ func (x *streams) remove(f *streamConsumer) {
 // visit follows the deletions and the new partitions of streams, and takes memory back from stuck clients. It runs
 // while there are consumers.
 func (x *streams) visit() {
-	for more := true; more && x.Sleep(streamPatience/2) == nil; {
+	for more := true; more && x.Sleep(memory.Untouched/2) == nil; {
 		var due []*streamConsumer
 		due, more = x.due()
 
