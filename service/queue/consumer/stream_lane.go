@@ -25,8 +25,26 @@ type streamLane struct {
 	turns   []meta.TopicID
 }
 
+// streamCall is a read that has its place in a lane.
+type streamCall struct {
+	*streamRead
+	lane  *streamLane
+	polls bool // it is a long poll
+}
+
+// count returns the lane's counter for calls like this one.
+func (c streamCall) count() *int {
+	if c.polls {
+		return &c.lane.polls
+	}
+	return &c.lane.reads
+}
+
 // queueLocked starts a read when its leader's lane has room.
-func (x *streamReads) queueLocked(r *streamRead) {
+func (x *streamReads) queueLocked(r *streamRead) { x.startLocked(x.pushLocked(r)) }
+
+// pushLocked adds a read to the lane of its leader, and returns that lane.
+func (x *streamReads) pushLocked(r *streamRead) *streamLane {
 	// Partitions without a leader share one lane, in which each read fails at once.
 	leader, _ := x.Node.Leader(r.key.Topic, r.key.Partition)
 	l := x.lanes[leader.Node]
@@ -39,11 +57,36 @@ func (x *streamReads) queueLocked(r *streamRead) {
 		l.turns = append(l.turns, r.key.Topic)
 	}
 	l.waiting[r.key.Topic] = append(l.waiting[r.key.Topic], r)
-	x.startLocked(l)
+	return l
 }
 
 // startLocked starts the waiting reads for which a lane has room.
 func (x *streamReads) startLocked(l *streamLane) {
+	for c, ok := x.admitLocked(l); ok; c, ok = x.admitLocked(l) {
+		x.Go(func() { x.work(c) })
+	}
+}
+
+// work runs a call, and then the next one that may start. A busy consumer thus stays on one goroutine.
+func (x *streamReads) work(c streamCall) {
+	for more := true; more && x.Ctx.Err() == nil; {
+		next := x.run(c.streamRead, c.polls)
+
+		x.mu.Lock()
+		*c.count()--
+		freed, queued := c.lane, c.lane
+		if next != nil {
+			queued = x.pushLocked(next)
+		}
+		c, more = x.admitLocked(queued)
+		x.startLocked(queued)
+		x.startLocked(freed)
+		x.mu.Unlock()
+	}
+}
+
+// admitLocked returns the next read of a lane, if there is room for it.
+func (x *streamReads) admitLocked(l *streamLane) (_ streamCall, ok bool) {
 	img := x.Node.Image()
 	share := max(streamCalls/max(len(img.Brokers)-1, 1), minStreamCalls)
 	for len(l.turns) > 0 && l.reads < share {
@@ -60,21 +103,11 @@ func (x *streamReads) startLocked(l *streamLane) {
 		// Older leaders know only long polls.
 		hasRoom := l.polls < share/2 || (l.polls < share && !r.quiet)
 		polls := r.where != rpc.FromNext && (hasRoom || img.Feature(meta.FeatureBalsa) < meta.IsolationLevel)
-		count := &l.reads
-		if polls {
-			count = &l.polls
-		}
-
-		*count++
-		x.Go(func() {
-			x.run(r, polls)
-
-			x.mu.Lock()
-			defer x.mu.Unlock()
-			*count--
-			x.startLocked(l)
-		})
+		c := streamCall{r, l, polls}
+		*c.count()++
+		return c, true
 	}
+	return streamCall{}, false
 }
 
 // pop removes the oldest read of the stream whose turn it is.

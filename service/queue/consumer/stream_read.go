@@ -100,8 +100,9 @@ func (x *streamReads) closeLocked(r *streamRead) {
 	}
 }
 
-// run sends the request of a read, passes the answer to the members, and schedules the read that follows.
-func (x *streamReads) run(r *streamRead, polls bool) {
+// run sends the request of a read, and passes the answer to the members. It returns the read that follows, if the caller
+// must queue it now.
+func (x *streamReads) run(r *streamRead, polls bool) *streamRead {
 	a, changed := x.ask(r, polls)
 	following := r.streamPosition
 	if a.err == nil {
@@ -126,7 +127,7 @@ func (x *streamReads) run(r *streamRead, polls bool) {
 		x.countDelivered(r.key, (kept-len(a.list))*a.bytes/len(a.list))
 	}
 	if !isNew {
-		return
+		return nil
 	}
 
 	x.mu.Lock()
@@ -141,8 +142,9 @@ func (x *streamReads) run(r *streamRead, polls bool) {
 	case next.quiet && changed != nil:
 		x.waitLocked(changed, next, rpc.WatchTime)
 	default:
-		x.queueLocked(next)
+		return next
 	}
+	return nil
 }
 
 // ask sends a request. Unless it is a long poll, the context ends when a read without news should be repeated.
