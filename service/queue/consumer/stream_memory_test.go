@@ -48,7 +48,7 @@ func TestStuckStreamConsumerDropsItsBufferOnlyWhileMemoryIsShort(t *testing.T) {
 func TestStreamConsumerThatCannotDeliverDoesNotRead(t *testing.T) {
 	for name, stall := range map[string]func(*streamClient){
 		"no call of Take": func(*streamClient) {},
-		"full prefetch":   func(c *streamClient) {
+		"full prefetch": func(c *streamClient) {
 			for range 5 {
 				c.take(10)
 				time.Sleep(50 * time.Millisecond)
