@@ -100,8 +100,8 @@ func (x *streamReads) closeLocked(r *streamRead) {
 	}
 }
 
-// run sends the request of a read, and passes the answer to the members. It returns the read that follows, if the caller
-// must queue it now.
+// run sends the request of a read, and passes the answer to the members. It returns the read that follows, if the
+// caller must queue it now.
 func (x *streamReads) run(r *streamRead, polls bool) *streamRead {
 	a, changed := x.ask(r, polls)
 	following := r.streamPosition
