@@ -64,7 +64,7 @@ func TestNumbersAreThoseOfTheCode(t *testing.T) {
 		{"queues.md", "cost is above 500", "MaxCost = 500"},
 		{"limits.md", "and 32,768 words in total", "maxKeyWords = 32_768"},
 		{"limits.md", "| Channels per connection | 2,047 |", "channelMax = 2047"},
-		{"limits.md", "Unstored messages per connection | 16 MiB |", "maxWindow = 16<<20 -"},
+		{"limits.md", "Unstored messages per connection | 16 MiB,", "maxWindow = 16<<20 -"},
 		{"limits.md", "| AMQP transaction | 64 MiB |", "maxTransaction = 4 * maxMessage"},
 		{"delays.md", "default 1,000,000, maximum 10,000,000", "defaultMaxDelayed = 1_000_000"},
 		{"delays.md", "default 1,000,000, maximum 10,000,000", "maxDelayed = 10_000_000"},

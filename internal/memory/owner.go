@@ -39,7 +39,9 @@ func (o *Owner) Room() int64 {
 	if o.Stuck() {
 		return max(p.Limit()/2-p.Used()-p.aside.Load(), 0)
 	}
-	return max(p.Free()-o.Held(), 0) / 2 // each byte is added to one side, and taken from the other
+
+	// Each byte is added to what the owner holds, and taken from what is free.
+	return max((p.Free()-o.Held())/2, p.smallShare(p.Used())-o.Held(), 0)
 }
 
 // Admits reports whether a call of Acquire would return at once.

@@ -98,19 +98,50 @@ func TestIdleTopicsAreForgotten(t *testing.T) {
 	})
 }
 
-func TestOnlySmallRequestPassesAFullPoolUpToTwiceItsLimit(t *testing.T) {
-	p := NewPool(testLimit)
-	p.Add(testLimit)
-	o := moving(p)
-	if o.TryAcquire(Small+1) || !o.TryAcquire(Small) || o.TryAcquire(1) {
-		t.Errorf("the owner holds %d bytes of a full pool, want one request of %d", o.Held(), Small)
-	}
-	for p.NewOwner().TryAcquire(Small) {
-		continue
-	}
-	if p.Used() != 2*testLimit {
-		t.Errorf("small requests have taken the pool to %d bytes, want %d", p.Used(), 2*testLimit)
-	}
+func TestOnlySmallRequestsPassAFullPoolUpToTwiceItsLimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := NewPool(testLimit)
+		p.Add(testLimit)
+		o := moving(p)
+		fill(o, Small+1)
+		fill(o, 1024)
+		if held := o.Held(); held < testLimit/40 || held > testLimit/32 {
+			t.Errorf("the owner holds %d bytes of a full pool, want about %d", held, testLimit/32)
+		}
+
+		for p.NewOwner().TryAcquire(1024) {
+			continue
+		}
+		if p.Used() != 2*testLimit {
+			t.Errorf("small requests have taken the pool to %d bytes, want %d", p.Used(), 2*testLimit)
+		}
+	})
+}
+
+// The floods together would hold more than the limit.
+func TestFloodsOfSmallRequestsDoNotStarveALargeOne(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := NewPool(testLimit)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		for range 100 {
+			o := moving(p)
+			go func() {
+				for ; ctx.Err() == nil; time.Sleep(10 * time.Millisecond) {
+					o.Release(o.Held() / 4)
+					fill(o, Small)
+				}
+			}()
+		}
+		time.Sleep(Patience)
+
+		began := time.Now()
+		if err := p.NewOwner().Acquire(ctx, megabyte); err != nil || time.Since(began) > Patience {
+			t.Errorf("a large request gave %v after %v, want room within %v", err, time.Since(began), Patience)
+		}
+		cancel()
+		time.Sleep(Patience)
+	})
 }
 
 func TestWaitingOwnerHoldsUpNoOther(t *testing.T) {

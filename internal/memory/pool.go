@@ -23,6 +23,7 @@ type Pool struct {
 	limit   atomic.Int64 // the lesser of share and ceiling
 	waiting atomic.Int64 // the waiting requests of all owners
 	waits   atomic.Int64
+	starved atomic.Int64 // since when owners that hold nothing have waited without any being admitted, or 0
 	topics  topicOwners
 
 	mu             sync.Mutex // guards the fields below, and the waiting requests of all owners
@@ -74,7 +75,17 @@ func (p *Pool) ShareOf(account *Progress) int64 {
 	if p.Crowded() && account.Stuck() {
 		return 0
 	}
-	return max(p.Free(), 0)
+	return max(p.Free(), p.smallShare(p.Used()))
+}
+
+// smallShare returns what an owner may hold in small requests even if the pool is full. Large requests can keep a pool
+// full, and a client that pipelines small ones would then get one through for each commit.
+func (p *Pool) smallShare(used int64) int64 {
+	// Many such owners must not keep the pool full in turn.
+	if starved := p.starved.Load(); starved != 0 && since(starved) > Patience/2 {
+		return 0
+	}
+	return max(2*p.Limit()-used, 0) / 32
 }
 
 // Waits returns how many calls have had to wait.
@@ -161,9 +172,9 @@ func (p *Pool) admits(o *Owner, used, bytes int64) bool {
 	case o.Stuck():
 		return false
 
-	// An owner's only request passes a full pool if it is small.
-	case held == 0 && bytes <= Small && o != &p.broker:
-		return used < 2*limit
+	// Small requests pass a full pool, up to twice its size.
+	case bytes <= Small && o != &p.broker:
+		return (held == 0 && used < 2*limit) || held < max(limit-used, p.smallShare(used))
 
 	// The size does not matter, so that no request is too large. The pool can exceed its limit by one request.
 	default:
@@ -217,20 +228,29 @@ func (p *Pool) removeLocked(o *Owner, place *list.Element) {
 // admitLocked admits the waiting requests for which there is room. Owners take turns, one request at a time.
 func (p *Pool) admitLocked() {
 	// An owner that is refused keeps its place, and one that is admitted goes to the end.
-	for place := p.turns.Front(); place != nil && p.Free() > -p.Limit(); {
+	served, starving := false, false
+	for place := p.turns.Front(); place != nil; {
 		o, before := place.Value.(*Owner), place.Prev()
-		switch {
+		switch empty := o.Held() == 0; {
 		case p.admitFirstLocked(o):
+			served = served || empty
 		case o.Stuck():
 			o.moveLocked(&p.parked) // Thousands of stuck owners must not slow each release.
 		default:
 			before = place
+			starving = starving || empty
 		}
 
 		place = p.turns.Front()
 		if before != nil {
 			place = before.Next()
 		}
+	}
+
+	if !starving {
+		p.starved.Store(0)
+	} else if served || p.starved.Load() == 0 {
+		p.starved.Store(now())
 	}
 
 	for p.parked.Len() > 0 && p.admitFirstLocked(p.parked.Front().Value.(*Owner)) {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/memory"
+	"github.com/balsa-broker/balsa/service/queue"
 	"github.com/balsa-broker/balsa/service/queue/message"
 	"github.com/balsa-broker/balsa/service/queue/router"
 )
@@ -134,7 +135,7 @@ func (w *Writer) reserve(ctx context.Context, p payload) (*reservation, error) {
 // reserveIn waits for each target in turn, and keeps the bytes only in the last one, because the targets of a large
 // fanout share one copy. A message without a target, such as a direct reply, uses the share of the topic ID 0.
 func (w *Writer) reserveIn(ctx context.Context, to []router.Target, size int) (r *reservation, _ error) {
-	pool := &w.s.g.o.Memory.Publishes
+	pool, shared := &w.s.g.o.Memory.Publishes, len(to) >= queue.FanoutTargets
 	if len(to) == 0 {
 		to = []router.Target{{}}
 	} else if !pool.Crowded() {
@@ -153,7 +154,7 @@ func (w *Writer) reserveIn(ctx context.Context, to []router.Target, size int) (r
 
 		r.end()
 		if !owner.TryAcquire(bytes) {
-			if err := w.awaitShare(ctx, to[i].Topic, owner, bytes); err != nil {
+			if err := w.awaitShare(ctx, to[i].Topic, owner, bytes, shared); err != nil {
 				return nil, err
 			}
 		}

@@ -18,8 +18,8 @@ const (
 	// waitCheck is the interval at which a wait is examined. Most waits end before the first time.
 	waitCheck = 250 * time.Millisecond
 	// giveUpAfter is how long an owner must have made no progress before its requests are refused instead of waiting,
-	// in the protocols that can refuse one request and continue with the next.
-	giveUpAfter = 2 * time.Second
+	// in the protocols that can refuse one request and continue with the next. RocketMQ's clients have timed out by then.
+	giveUpAfter = 3 * time.Second
 )
 
 // Input is a connection's account for what its client has partly sent. A *listener.Account implements it.
@@ -36,15 +36,16 @@ var errPublishesFull = refusal.Errorf(refusal.Unavailable,
 // errExcused ends a wait after which the caller continues without room.
 var errExcused = errors.New("gateway: the wait is excused")
 
-// awaitShare takes bytes from the owner of t, which may be nil.
-func (w *Writer) awaitShare(ctx context.Context, t *meta.Topic, owner *memory.Owner, bytes int64) error {
-	// Messages that have credit pass, because they soon move to files. A quarter of the pool stays for the others.
+// awaitShare takes bytes from the owner of t, which may be nil. The message is shared if it has many targets.
+func (w *Writer) awaitShare(ctx context.Context, t *meta.Topic, owner *memory.Owner, bytes int64, shared bool) error {
+	// Messages that have credit pass if they soon move to files. A quarter of the pool stays for the others.
 	pool := &w.s.g.o.Memory.Publishes
 	excused := func() bool {
-		return w.s.traits.grantsCredit && owner.StalledFor() >= waitCheck && pool.Free() > pool.Limit()/4
+		return w.s.traits.grantsCredit && !shared && owner.StalledFor() >= waitCheck && pool.Free() > pool.Limit()/4
 	}
 
-	err := w.await(ctx, t, &owner.Progress, func(ctx context.Context) error { return owner.Acquire(ctx, bytes) }, excused)
+	acquire := func(ctx context.Context) error { return owner.Acquire(ctx, bytes) }
+	err := w.await(ctx, t, &owner.Progress, acquire, excused)
 	if errors.Is(err, errExcused) {
 		owner.Add(bytes)
 		return nil

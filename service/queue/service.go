@@ -148,6 +148,9 @@ const ReplyTo = message.ReplyTo
 // MessageReserve is producer.MessageReserve.
 const MessageReserve = producer.MessageReserve
 
+// FanoutTargets is producer.FanoutTargets.
+const FanoutTargets = producer.FanoutTargets
+
 // ErrConsumerEnded is consumer.ErrConsumerEnded.
 var ErrConsumerEnded = consumer.ErrConsumerEnded
 

@@ -20,8 +20,8 @@ import (
 // messages keep their order (rule Q7).
 
 const (
-	// fanoutTargets is the number of targets from which a message is shared.
-	fanoutTargets = 4
+	// FanoutTargets is the number of targets from which a message is shared.
+	FanoutTargets = 4
 	// laneCalls bounds the requests that are in flight in one lane. Batches that arrive meanwhile share the next one.
 	laneCalls = 4
 )

@@ -94,7 +94,7 @@ func CheckHalf(m *message.Message) (*message.Message, error) {
 // targets have answered (rule Q8).
 func (s *Producers) distribute(to []router.Target, m *message.Message, c message.Confirmer, tag uint64) {
 	var retried message.RetryConfirmer
-	many := len(to) >= fanoutTargets && s.Node.Image().Feature(meta.FeatureBalsa) >= meta.LightLevel
+	many := len(to) >= FanoutTargets && s.Node.Image().Feature(meta.FeatureBalsa) >= meta.LightLevel
 	if len(to) > 1 {
 		retried, _ = c.(message.RetryConfirmer)
 		all := &fanoutConfirmer{c: c, tag: [1]uint64{tag}, memory: sharedMemory{s: s}}
