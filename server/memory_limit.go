@@ -12,6 +12,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/humanize"
 	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/internal/retry"
+	"github.com/balsa-broker/balsa/protocol/record"
 )
 
 const (
@@ -113,6 +114,7 @@ func (m *ProcessMemory) follow(ctx context.Context, logger *slog.Logger) {
 		resized := m.heap.Load() != before
 		if resized {
 			m.report(logger)
+			record.FitEncoders(m.heap.Load())
 		}
 		// Each change briefly stops the world, so small ones are skipped.
 		if next := m.limitFor(readMemoryUse()); resized || next > limit+limit/16 || next < limit-limit/8 {

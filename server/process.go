@@ -7,6 +7,7 @@ import (
 	"runtime/debug"
 
 	"github.com/balsa-broker/balsa/internal/timerslack"
+	"github.com/balsa-broker/balsa/protocol/record"
 )
 
 const (
@@ -34,6 +35,7 @@ func PrepareProcess(ctx context.Context, logger *slog.Logger, memoryLimit int64,
 	}
 	m := newProcessMemory(memoryLimit, availableMemory(), brokers)
 	m.report(logger)
+	record.FitEncoders(m.heap.Load())
 	debug.SetMemoryLimit(m.limitFor(memoryUse{}))
 	go m.follow(ctx, logger)
 	return m, nil

@@ -67,11 +67,12 @@ func (b *Builder) Build() Batch {
 	if codec == CodecNone {
 		out.Write(b.recs)
 	} else {
-		enc, err := newEncoder(codec, b.Level, out)
+		enc, err := openEncoder(codec, b.Level, out)
 		if err == nil {
 			if _, err = enc.Write(b.recs); err == nil {
 				err = enc.Close()
 			}
+			enc.release()
 		}
 		if err != nil {
 			panic("record: Builder with a codec or level that does not exist: " + err.Error())

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"runtime"
-	"sync"
 
 	"github.com/klauspost/compress/gzip"
 	"github.com/klauspost/compress/snappy"
@@ -41,8 +40,14 @@ type decoder struct {
 	snappy snappyReader
 }
 
+// maxCoders bounds the decoders, and the encoders of each lane.
+const maxCoders = 16
+
+// usefulCoders returns how many decoders or encoders can work at once.
+func usefulCoders() int { return min(max(2, runtime.GOMAXPROCS(0)), maxCoders) }
+
 var decoders = func() chan *decoder {
-	n := min(max(2, runtime.GOMAXPROCS(0)), 16)
+	n := usefulCoders()
 	c := make(chan *decoder, n)
 	for range n {
 		c <- new(decoder)
@@ -52,13 +57,10 @@ var decoders = func() chan *decoder {
 
 // openDecoder waits for a free decoder and starts it on src. The caller must call release.
 func openDecoder(codec int8, src []byte) (*decoder, error) {
-	if codec < CodecGzip || codec > CodecZstd {
-		return nil, fmt.Errorf("%w: %d", ErrCodec, codec)
-	}
 	d := <-decoders
 	if err := d.open(codec, src); err != nil {
 		d.release()
-		return nil, decodeError(err)
+		return nil, err
 	}
 	return d, nil
 }
@@ -84,11 +86,22 @@ func (d *decoder) open(codec int8, src []byte) (err error) {
 	case CodecZstd:
 		err = d.zstd.reset(src)
 		d.stream = &d.zstd
+	default:
+		return fmt.Errorf("%w: %d", ErrCodec, codec)
 	}
-	return err
+	if err != nil {
+		return decodeError(err)
+	}
+	return nil
 }
 
 func (d *decoder) release() {
+	d.clear()
+	decoders <- d
+}
+
+// clear drops the source, and the buffers that only an unusual batch needs.
+func (d *decoder) clear() {
 	d.src.Reset(nil)
 	d.stream = nil
 	d.zstd.release()
@@ -97,7 +110,6 @@ func (d *decoder) release() {
 	if cap(d.snappy.block) > keepSnappy {
 		d.snappy.block = nil
 	}
-	decoders <- d
 }
 
 // decodeError converts a decompressor's error to one of this package.
@@ -217,83 +229,18 @@ func (s *snappyReader) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// encoders pools idle encoders by codec and level, because a new one allocates a megabyte or more.
-var encoders sync.Map // maps an encoderKind to a *sync.Pool of resettable encoders
-
-type encoderKind struct {
-	codec int8
-	level int
-}
-
-type resettable interface {
-	io.WriteCloser
-	Reset(io.Writer)
-}
-
-// pooled is an encoder that returns to its pool on Close, which must be called only once.
-type pooled struct {
-	resettable
-	idle *sync.Pool
-}
-
-func (p pooled) Close() error {
-	err := p.resettable.Close()
-	p.Reset(io.Discard) // drops the reference to the destination
-	p.idle.Put(p.resettable)
-	return err
-}
-
-// newEncoder returns a writer that compresses into dst. Close it exactly once. Level 0 is the codec's default.
-func newEncoder(codec int8, level int, dst io.Writer) (io.WriteCloser, error) {
-	if codec == CodecSnappy {
-		return &xerialWriter{dst: dst}, nil
-	}
-	pool, _ := encoders.LoadOrStore(encoderKind{codec, level}, new(sync.Pool))
-	idle := pool.(*sync.Pool)
-	if w, ok := idle.Get().(resettable); ok {
-		w.Reset(dst)
-		return pooled{w, idle}, nil
-	}
-	w, err := makeEncoder(codec, level, dst)
-	if err != nil {
-		return nil, err
-	}
-	return pooled{w, idle}, nil
-}
-
-func makeEncoder(codec int8, level int, dst io.Writer) (resettable, error) {
-	switch codec {
-	case CodecGzip:
-		if level == 0 {
-			level = gzip.DefaultCompression
-		}
-		return gzip.NewWriterLevel(dst, level)
-	case CodecLZ4:
-		w := lz4.NewWriter(dst)
-		// Kafka uses the reference encoder's levels: up to 2 is fast, and from 3 on is high compression (at most 9
-		// here).
-		l := lz4.Fast
-		if level >= 3 {
-			l = lz4.CompressionLevel(1 << (8 + min(level, 9)))
-		}
-		return w, w.Apply(lz4.BlockSizeOption(lz4.Block64Kb), lz4.CompressionLevelOption(l))
-	case CodecZstd:
-		l := zstd.SpeedDefault
-		if level != 0 {
-			l = zstd.EncoderLevelFromZstd(level)
-		}
-		return zstd.NewWriter(dst, zstd.WithEncoderConcurrency(1), zstd.WithEncoderLevel(l), zstd.WithLowerEncoderMem(true))
-	default:
-		return nil, fmt.Errorf("%w: %d", ErrCodec, codec)
-	}
-}
-
 // xerialWriter frames snappy as the Java clients and brokers do; every client reads it.
 type xerialWriter struct {
 	dst     io.Writer
 	started bool
 	buf     []byte // not compressed yet
 	out     []byte
+}
+
+func (w *xerialWriter) Reset(dst io.Writer) {
+	w.dst = dst
+	w.started = false
+	w.buf = w.buf[:0]
 }
 
 func (w *xerialWriter) Write(p []byte) (int, error) {

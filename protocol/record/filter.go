@@ -2,7 +2,6 @@ package record
 
 import (
 	"bytes"
-	"io"
 	"math"
 )
 
@@ -33,20 +32,17 @@ func Filter(b Batch, limits Limits, keep func(*Record) bool) (out Batch, kept in
 	}
 	buf := bytes.NewBuffer(make([]byte, 0, len(b)))
 	buf.Write(b[:HeaderSize])
-	var dst io.Writer = buf
-	var enc io.WriteCloser
-	if b.Codec() != CodecNone {
-		if enc, err = newEncoder(b.Codec(), 0, buf); err != nil {
-			return nil, 0, err
-		}
-		dst = enc
+	enc, err := openEncoder(b.Codec(), 0, buf)
+	if err != nil {
+		return nil, 0, err
 	}
+	defer enc.release()
 	w := walker{batch: b, limits: limits.orDefault(), whole: true, varint: anyVarint}
 	i := 0
 	werr := error(nil)
 	err = w.run(func(*Record) bool {
 		if stay[i] {
-			_, werr = dst.Write(w.raw)
+			_, werr = enc.Write(w.raw)
 		}
 		i++
 		return werr == nil
@@ -54,7 +50,7 @@ func Filter(b Batch, limits Limits, keep func(*Record) bool) (out Batch, kept in
 	if err == nil {
 		err = werr
 	}
-	if err == nil && enc != nil {
+	if err == nil {
 		err = enc.Close()
 	}
 	if err != nil {

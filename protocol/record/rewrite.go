@@ -12,44 +12,38 @@ import (
 // the other header fields are unchanged. b must have passed Validate. If the recompressed records exceed
 // limits.MaxRecordBytes, Rewrite stops there and returns ErrTooLarge.
 func Rewrite(b Batch, codec int8, level int, limits Limits) (Batch, error) {
+	if codec == b.Codec() {
+		return bytes.Clone(b), nil
+	}
 	limits = limits.orDefault()
+
+	// Wait for the encoder first, so that a waiting caller holds neither a decoder nor a buffer.
+	bounded := &boundedWriter{max: HeaderSize + limits.MaxRecordBytes}
+	enc, err := openEncoder(codec, level, bounded)
+	if err != nil {
+		return nil, err
+	}
+	defer enc.release()
+	src, err := enc.decompress(b)
+	if err != nil {
+		return nil, err
+	}
+
+	// Stream the records from one codec into the other.
 	out := bytes.NewBuffer(make([]byte, 0, len(b)))
 	out.Write(b[:HeaderSize])
-	if codec == b.Codec() {
-		out.Write(b.Records())
-		return Batch(out.Bytes()), nil
-	}
-	var src io.Reader = bytes.NewReader(b.Records())
-	if b.Codec() != CodecNone {
-		d, err := openDecoder(b.Codec(), b.Records())
-		if err != nil {
-			return nil, err
-		}
-		defer d.release()
-		src = d.stream
-	}
-	bounded := &boundedWriter{out: out, max: HeaderSize + limits.MaxRecordBytes}
-	var dst io.Writer = bounded
-	var enc io.WriteCloser
-	if codec != CodecNone {
-		var err error
-		if enc, err = newEncoder(codec, level, bounded); err != nil {
-			return nil, err
-		}
-		dst = enc
-	}
-	n, err := io.Copy(dst, io.LimitReader(src, limits.MaxDecompressedBytes+1))
+	bounded.out = out
+	n, err := io.Copy(enc, io.LimitReader(src, limits.MaxDecompressedBytes+1))
 	if err != nil {
 		return nil, decodeError(err)
 	}
 	if n > limits.MaxDecompressedBytes {
 		return nil, fmt.Errorf("%w: decompresses to more than %d bytes", ErrTooLarge, limits.MaxDecompressedBytes)
 	}
-	if enc != nil {
-		if err := enc.Close(); err != nil {
-			return nil, decodeError(err)
-		}
+	if err := enc.Close(); err != nil {
+		return nil, decodeError(err)
 	}
+
 	if out.Len() > math.MaxInt32 {
 		return nil, ErrTooLarge
 	}
