@@ -133,7 +133,7 @@ func queuePeekCommand() *cli.Command {
 	return &cli.Command{
 		Name: "peek", Usage: "print waiting messages without removing them", ArgsUsage: "QUEUE",
 		Description: `Prints the messages that will be delivered or forwarded next. This does not affect the queue or
-its consumers. It prints at most about 8 MiB of each partition.
+its consumers. It prints at most about 8 MiB.
 
 Examples:
   balsa queue peek orders

@@ -17,6 +17,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/operations"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/docs"
+	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/server/admin"
 	"github.com/balsa-broker/balsa/server/kafka"
 )
@@ -54,12 +55,13 @@ type Console struct {
 	schemas  schemaGate
 	visits   chan struct{} // a semaphore for running views and actions
 	streams  chan struct{} // a semaphore for open event streams
+	reads    *memory.Pool  // the pages that read messages
 }
 
 // New makes a console. It starts no goroutine.
 func New(o Options) *Console {
 	return &Console{
-		o: o, key: []byte(rand.Text()), schemas: newSchemaGate(),
+		o: o, key: []byte(rand.Text()), schemas: newSchemaGate(), reads: memory.NewPool(readBytes),
 		visits: make(chan struct{}, maxVisits), streams: make(chan struct{}, maxStreams),
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"math"
 	"slices"
 	"sync"
@@ -13,6 +14,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/balsa-broker/balsa/protocol/record"
 )
 
 // fetcher fetches records of one topic from the leaders of its partitions, up to a limit on the total bytes read.
@@ -22,6 +25,8 @@ type fetcher struct {
 	id        kadm.TopicID
 	committed bool         // use read_committed isolation
 	budget    atomic.Int64 // bytes that may still be read
+
+	largestBatch int // uncompressed
 }
 
 var errBudget = errors.New("the page has read enough")
@@ -110,15 +115,33 @@ func (f *fetcher) fetchFrom(ctx context.Context, leader int32, indexes map[int32
 	}
 }
 
-var decompressor = sync.OnceValue(func() kgo.Decompressor { return kgo.DefaultDecompressor() })
-
 // Decompress implements kgo.Decompressor. A small response can expand to gigabytes, so it fails once the budget is
-// spent.
+// spent, and for a batch that is too large for the broker's memory.
 func (f *fetcher) Decompress(src []byte, codec kgo.CompressionCodecType) ([]byte, error) {
 	if f.budget.Load() <= 0 {
 		return nil, errBudget
 	}
-	plain, err := decompressor().Decompress(src, codec)
+	plain, err := record.Decompress(int8(codec), src, f.largestBatch)
+	if errors.Is(err, record.ErrTooLarge) {
+		f.budget.Add(-int64(f.largestBatch))
+		return nil, fmt.Errorf("a batch is too large for the console, but balsa consume can read it: %w", err)
+	}
 	f.budget.Add(-int64(len(plain)))
 	return plain, err
+}
+
+// largestBatch returns the uncompressed size of the largest batch that a page reads.
+func (v *visit) largestBatch() int {
+	return int(min(v.c.o.Node().Memory().LargestBatch(), math.MaxInt32))
+}
+
+// reserveRead waits until the broker has the memory for one more page with messages. A small broker reads one such page
+// at a time. The pool Responses would not do, because a page's own requests to the management API wait for it.
+func (v *visit) reserveRead() (release func(), err error) {
+	pool := v.c.reads
+	pool.SetCeiling(v.c.o.Node().Memory().Heap() / 4)
+	if pool.Acquire(v.ctx, readBytes) != nil {
+		return nil, errBusy
+	}
+	return func() { pool.Release(readBytes) }, nil
 }

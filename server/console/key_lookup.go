@@ -58,7 +58,7 @@ func (m *merger) hasEncodedKeys(ctx context.Context) bool {
 			requests = append(requests, fetchRequest{s.partition, s.leader, minPartitionBytes, from, from})
 		}
 	}
-	f := &fetcher{kafka: m.kafka, topic: m.topic, id: m.id}
+	f := &fetcher{kafka: m.kafka, topic: m.topic, id: m.id, largestBatch: m.largestBatch}
 	f.budget.Store(tailBytes)
 	return slices.ContainsFunc(f.fetch(ctx, requests), func(got fetched) bool {
 		return slices.ContainsFunc(got.records, func(r *kgo.Record) bool { return m.decoder.applies(keyPayload(r)) })

@@ -133,6 +133,7 @@ func readMessages(v *visit) (*Messages, error) {
 	}
 	m := &merger{limit: messagesPerPage, backwards: out.Tail || out.From == "newest"}
 	m.kafka, m.topic, m.id, m.committed = v.adm.Kafka, topic.Topic, topic.ID, v.query.Get("committed") == "true"
+	m.largestBatch = v.largestBatch()
 	m.decoder, m.indent = v.decoder(topic.Topic), v.query.Get("indent") == "true"
 	if m.match, err = recordFilter(v.query, m.decoder); err != nil {
 		return nil, err
@@ -340,7 +341,7 @@ func (v *visit) recordsFrom(t kadm.TopicDetail, partition int32, offset int64, m
 	if leader < 0 {
 		return nil, operations.BrokerError(where, kerr.LeaderNotAvailable, "")
 	}
-	f := &fetcher{kafka: v.adm.Kafka, topic: t.Topic, id: t.ID}
+	f := &fetcher{kafka: v.adm.Kafka, topic: t.Topic, id: t.ID, largestBatch: v.largestBatch()}
 	f.budget.Store(readBytes)
 	request := fetchRequest{partition: partition, leader: leader, maxBytes: maxBytes, offset: offset, keepFrom: offset}
 	got := f.fetch(v.ctx, []fetchRequest{request})[0]

@@ -172,6 +172,13 @@ func (w *view) load(v *visit) (data any, err error) {
 		if !w.always && !v.serves() {
 			return errStarting
 		}
+		if w.records {
+			release, err := v.reserveRead()
+			if err != nil {
+				return err
+			}
+			defer release()
+		}
 		data, err = w.read(v)
 		return err
 	})

@@ -58,6 +58,8 @@ func forbidden(format string, a ...any) error {
 
 var errStarting = &statusError{http.StatusServiceUnavailable, "this broker serves no clients yet; the overview says what it waits for"}
 
+var errBusy = &statusError{http.StatusServiceUnavailable, "the console is busy with other requests"}
+
 // statusOf returns the HTTP status of an error.
 func statusOf(err error) int {
 	if e, ok := errors.AsType[*statusError](err); ok {
@@ -127,7 +129,7 @@ func (v *visit) run(limit time.Duration, f func() error) error {
 	defer cancel()
 	defer context.AfterFunc(v.c.o.Stopping, cancel)()
 	if listener.Acquire(ctx, v.c.visits) != nil {
-		return &statusError{http.StatusServiceUnavailable, "the console is busy with other requests"}
+		return errBusy
 	}
 	defer func() { <-v.c.visits }()
 	defer v.leavePlace()

@@ -85,7 +85,7 @@ type Queues interface {
 	Consume(context.Context, queue.Consume) (queue.Consumer, error)
 	OpenLink(context.Context, queue.Consume) (queue.Link, error)
 	Get(ctx context.Context, vhost, name, owner string) (d *queue.Delivery, c queue.Consumer, ready int64, err error)
-	Peek(key meta.PartitionKey, limit int) (list []queue.Peeked, led bool, err error)
+	Peek(key meta.PartitionKey, limit queue.PeekLimit) (list []queue.Peeked, led bool, err error)
 	Find(context.Context, queue.Search) (queue.Searched, error)
 
 	DeclareQueue(context.Context, queue.Declare) (queue.Info, error)

@@ -66,7 +66,7 @@ func (s *Session) Get(
 
 // Peek returns the next messages of a partition without removing them, or false if this broker does not lead it.
 func (s *Session) Peek(
-	ctx context.Context, request string, t *meta.Topic, partition int32, limit int,
+	ctx context.Context, request string, t *meta.Topic, partition int32, limit queue.PeekLimit,
 ) (list []queue.Peeked, led bool, err error) {
 	name := nameOf(t)
 	err = s.Read(ctx, request, toRead(name.VHost, name.Name), func() (bytes int, err error) {

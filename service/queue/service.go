@@ -121,9 +121,10 @@ type (
 	OffsetConsumer = consumer.OffsetConsumer
 	OffsetDelivery = consumer.OffsetDelivery
 
-	Report  = leader.Report
-	Peeked  = leader.Peeked
-	Traffic = leader.Traffic
+	Report    = leader.Report
+	Peeked    = leader.Peeked
+	PeekLimit = leader.PeekLimit
+	Traffic   = leader.Traffic
 
 	Search    = inspect.Search
 	Selection = inspect.Selection

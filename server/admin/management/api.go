@@ -203,6 +203,10 @@ func (a *handlers) handler(f func(*http.Request) (any, error)) http.Handler {
 		defer session.Close()
 		r.Body = http.MaxBytesReader(w, r.Body, maxBody)
 		result, err := f(r)
+		stream, inPieces := result.(streamed)
+		if inPieces {
+			result = stream.result
+		}
 		if list, ok := result.([]object); ok && err == nil {
 			result, err = paginate(ctx, list, r.URL.Query())
 		} else if list, ok := result.(pageable); ok && err == nil {
@@ -218,6 +222,11 @@ func (a *handlers) handler(f func(*http.Request) (any, error)) http.Handler {
 		}
 		if s, ok := result.(status); ok {
 			w.WriteHeader(int(s))
+			return
+		}
+		if inPieces {
+			w.Header().Set("Content-Type", "application/json")
+			_ = streamJSON(w, result) // fails only if the client has disconnected
 			return
 		}
 		a.writeJSON(w, http.StatusOK, result)

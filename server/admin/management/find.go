@@ -32,6 +32,8 @@ func (a *handlers) search(r *http.Request, trace bool, limit int64) (any, error)
 		return nil, err
 	}
 	o.VHost, o.Queue, o.Trace = pathValue(r, "vhost"), pathValue(r, "name"), trace
+	o.FreeBytes = smallResponse
+	o.Reserve = func() error { return a.reserveResponse(r) }
 	found, err := sessionOf(r.Context()).Find(r.Context(), requestName(r), o)
 	if err != nil {
 		return nil, err
@@ -48,7 +50,7 @@ func (a *handlers) search(r *http.Request, trace bool, limit int64) (any, error)
 	if found.Cursor != "" {
 		answer["cursor"] = found.Cursor
 	}
-	return answer, nil
+	return streamed{answer}, nil
 }
 
 var searchParameters = []string{
@@ -91,7 +93,7 @@ func readSearch(query url.Values, limit int64) (o queue.Search, err error) {
 
 // describeFound converts a search result to JSON. It uses the same field names as getMessages where they overlap.
 func describeFound(f *queue.Found) (object, error) {
-	p, err := describeProperties(f.Properties)
+	p, err := checkProperties(f.Properties)
 	if err != nil {
 		return nil, err
 	}

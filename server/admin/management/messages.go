@@ -1,7 +1,6 @@
 package management
 
 import (
-	"cmp"
 	"context"
 	"encoding/base64"
 	"encoding/json"
@@ -9,14 +8,10 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
-	"strconv"
 	"time"
 	"unicode/utf8"
 
-	"github.com/balsa-broker/balsa/cluster/api"
-	"github.com/balsa-broker/balsa/cluster/meta"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
-	"github.com/balsa-broker/balsa/service/auth"
 	"github.com/balsa-broker/balsa/service/queue"
 	"github.com/balsa-broker/balsa/service/queue/message"
 )
@@ -136,29 +131,11 @@ func (a *handlers) publish(r *http.Request) (any, error) {
 	return object{"routed": routed}, nil
 }
 
-// The limits of one get request. A request stops fetching messages once their bodies add up to maxGetBytes.
+// The limits of one get request. A request stops fetching messages once their sizes add up to maxGetBytes.
 const (
 	maxGet      = 10_000
 	maxGetBytes = 16 << 20
-	// smallResponse is the size of the bodies up to which a response needs no reservation.
-	smallResponse = 128 << 10
-	// responseWait limits the wait for a reservation, during which the request keeps one of the API's slots.
-	responseWait = 10 * time.Second
 )
-
-// reserveResponse waits for the memory of the largest response with messages, and keeps it until the request ends. It
-// returns false if it gives up.
-func (a *handlers) reserveResponse(r *http.Request) bool {
-	const size = 4 * maxGetBytes // the bodies, their base64 and the JSON
-	pool := &a.Gateway.Memory().Responses
-	ctx, cancel := context.WithTimeout(r.Context(), responseWait)
-	defer cancel()
-	if pool.Acquire(ctx, size) != nil {
-		return false
-	}
-	context.AfterFunc(r.Context(), func() { pool.Release(size) })
-	return true
-}
 
 // ackModes maps each ackmode of a get request to the way its messages are settled.
 var ackModes = map[string]queue.Outcome{
@@ -202,17 +179,19 @@ func (a *handlers) getMessages(r *http.Request) (any, error) {
 		}
 		// Settle at the end, because a message that is requeued earlier would be fetched again.
 		defer func() { consumer.Settle(outcome, d.Number); consumer.Close() }()
-		p, err := describeProperties(d.Message.Properties)
+		p, err := checkProperties(d.Message.Properties)
 		if err != nil {
 			return nil, err
 		}
 		payload := d.Message.Body
 		size := len(payload)
-		if taken <= smallResponse && taken+size > smallResponse && !a.reserveResponse(r) {
-			outcome = queue.Released
-			return nil, unavailable("the broker's memory is full of other responses; no message was removed")
+		if taken <= smallResponse && taken+d.Message.Size() > smallResponse {
+			if err := a.reserveResponse(r); err != nil {
+				outcome = queue.Released
+				return nil, err
+			}
 		}
-		taken += size
+		taken += d.Message.Size()
 		if body.Truncate > 0 && size > body.Truncate {
 			payload = payload[:body.Truncate]
 		}
@@ -222,7 +201,7 @@ func (a *handlers) getMessages(r *http.Request) (any, error) {
 			"payload": text, "payload_encoding": encoding, "payload_bytes": size,
 		})
 	}
-	return list, nil
+	return streamed{list}, nil
 }
 
 // encodeBytes returns bytes as text for JSON, and the name of the encoding.
@@ -231,95 +210,4 @@ func encodeBytes(b []byte, alwaysBase64 bool) (text, encoding string) {
 		return base64.StdEncoding.EncodeToString(b), "base64"
 	}
 	return string(b), "string"
-}
-
-// maxPeek limits the number of messages that one peek request returns.
-const maxPeek = 1000
-
-func peekCount(r *http.Request) (int, error) {
-	n, err := strconv.Atoi(cmp.Or(r.URL.Query().Get("count"), "1"))
-	if err != nil || n < 1 || n > maxPeek {
-		return 0, badRequest("count must be a number from 1 to 1000")
-	}
-	return n, nil
-}
-
-// peek returns the messages that a queue delivers next. RabbitMQ has no such request.
-func (a *handlers) peek(r *http.Request) (any, error) {
-	t, err := a.queueOf(r)
-	if err != nil {
-		return nil, err
-	}
-	if !t.HasLedger() {
-		return nil, badRequest("a stream keeps its messages: balsa consume " + t.Name + " prints them")
-	}
-	left, err := peekCount(r)
-	if err != nil {
-		return nil, err
-	}
-	list := []api.Peeked{}
-	for i := range t.Partitions {
-		l, ok := a.Node.Leader(t.ID, int32(i))
-		if !ok {
-			return nil, unavailable("the queue has no leader at the moment")
-		}
-		var piece []api.Peeked
-		if l.Node == a.Node.Self() {
-			piece, err = peekHere(r, t, int32(i), left)
-		} else {
-			piece, err = a.peekAt(r, l.Node, fmt.Sprintf("%s/%s/%d?count=%d", LocalQueues, t.Name, i, left))
-		}
-		if err != nil {
-			return nil, err
-		}
-		if list, left = append(list, piece...), left-len(piece); left <= 0 {
-			break
-		}
-	}
-	return list, nil
-}
-
-// peekAt reads a path of peekOwn at another broker, which does not know the client.
-func (a *handlers) peekAt(r *http.Request, broker int32, path string) (list []api.Peeked, err error) {
-	right := auth.OnQueue(consume, pathValue(r, "vhost"), pathValue(r, "name"))
-	err = sessionOf(r.Context()).Read(r.Context(), requestName(r), right, func() (bytes int, err error) {
-		err = a.Peer(broker).Get(r.Context(), path, &list)
-		for _, m := range list {
-			bytes += len(m.Properties) + len(m.Body)
-		}
-		return bytes, err
-	})
-	if _, refused := errors.AsType[*api.Error](err); refused {
-		err = unavailable("the queue has another leader now; try again")
-	}
-	return list, err
-}
-
-// peekOwn serves another broker's peek at a partition that this broker leads.
-func (a *handlers) peekOwn(r *http.Request) (any, error) {
-	t := a.Node.Image().Topic(pathValue(r, "topic"))
-	partition, err := strconv.ParseInt(pathValue(r, "partition"), 10, 32)
-	if t == nil || err != nil {
-		return nil, errNotFound
-	}
-	n, err := peekCount(r)
-	if err != nil {
-		return nil, err
-	}
-	return peekHere(r, t, int32(partition), n)
-}
-
-func peekHere(r *http.Request, t *meta.Topic, partition int32, limit int) ([]api.Peeked, error) {
-	found, led, err := sessionOf(r.Context()).Peek(r.Context(), requestName(r), t, partition, limit)
-	if err == nil && !led {
-		err = unavailable("the queue has another leader now; try again")
-	}
-	list := []api.Peeked{}
-	for _, m := range found {
-		list = append(list, api.Peeked{
-			Offset: m.Offset, Exchange: m.Message.Exchange, RoutingKey: m.Message.RoutingKey,
-			Properties: m.Message.Properties, Body: m.Message.Body,
-		})
-	}
-	return list, err
 }

@@ -29,6 +29,9 @@ type Search struct {
 	Cursor       string // from the previous result
 	// Uncommitted includes the records of open and aborted Kafka transactions.
 	Uncommitted bool
+	// Reserve is optional, and is called once before the messages exceed FreeBytes. Its error ends the search.
+	Reserve   func() error
+	FreeBytes int
 }
 
 // Searched is the result of a Search, ordered by partition and offset.
@@ -93,13 +96,24 @@ func (s *Inspector) find(ctx context.Context, t *meta.Topic, o *Search) (found S
 			if err != nil {
 				return found, err
 			}
+
+			// Hold no messages while waiting for their memory, and repeat the step instead.
+			if reserve := o.Reserve; reserve != nil && size+sizeOf(a.Scan.Found...) > o.FreeBytes {
+				o.Reserve = nil
+				if err := reserve(); err != nil {
+					return found, err
+				}
+				continue
+			}
+
 			for _, f := range a.Scan.Found {
 				if o.Trace {
 					if f.History, err = s.history(ctx, key, f.Offset); err != nil {
 						return found, err
 					}
 				}
-				found.Found, size = append(found.Found, f), size+len(f.Key)+len(f.Properties)+len(f.Sections)+len(f.Body)
+				found.Found = append(found.Found, f)
+				size += sizeOf(f)
 			}
 			c[i].from, found.Read = a.Scan.Next, found.Read+a.Scan.Read
 			if len(found.Found) >= o.Limit || size >= findBytes || time.Since(began) >= s.time {
@@ -109,6 +123,13 @@ func (s *Inspector) find(ctx context.Context, t *meta.Topic, o *Search) (found S
 		}
 	}
 	return found, nil
+}
+
+func sizeOf(messages ...Found) (size int) {
+	for _, f := range messages {
+		size += len(f.Key) + len(f.Properties) + len(f.Sections) + len(f.Body)
+	}
+	return size
 }
 
 // narrow restricts a cursor to the requested partition and offset.

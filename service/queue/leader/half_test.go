@@ -70,7 +70,7 @@ func testHalfMessages(t *testing.T) {
 		t.Error(list)
 	}
 	WantEmpty(t, s, "orders")
-	waiting, _, err := s.Peek(LeadershipNamed(t, s, "tx").Key(), 10)
+	waiting, _, err := s.Peek(LeadershipNamed(t, s, "tx").Key(), leader.PeekLimit{Messages: 10, Bytes: 1 << 20})
 	if err != nil || len(waiting) != 2 || string(waiting[0].Message.Body) != "c1" || string(waiting[1].Message.Body) != "d1" {
 		t.Errorf("%+v, %v", waiting, err)
 	}

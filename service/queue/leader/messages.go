@@ -254,13 +254,13 @@ type Peeked struct {
 	Message message.Message
 }
 
-// peekBytes is the total size of messages at which Peek stops.
-const peekBytes = 8 << 20
+// PeekLimit is the number of messages, and the total size of their properties and bodies, at which Peek stops.
+type PeekLimit struct{ Messages, Bytes int }
 
-// Peek returns up to `limit` messages of a partition that are not assigned to a consumer, in the order in which they
-// will be delivered or forwarded. It returns fewer messages if they are large, and does not affect the queue. The
-// result `led` is false if this broker does not lead the partition.
-func (s *Leaders) Peek(key meta.PartitionKey, limit int) (list []Peeked, led bool, err error) {
+// Peek returns messages of a partition that are not assigned to a consumer, in the order in which they will be
+// delivered or forwarded. They have only their exchange, routing key, properties and body. Peek does not affect the
+// queue. The result `led` is false if this broker does not lead the partition.
+func (s *Leaders) Peek(key meta.PartitionKey, limit PeekLimit) (list []Peeked, led bool, err error) {
 	l := s.LeadershipOf(key)
 	if l == nil || !l.Active() {
 		return nil, false, nil
@@ -270,17 +270,17 @@ func (s *Leaders) Peek(key meta.PartitionKey, limit int) (list []Peeked, led boo
 	l.AwaitAdmitted(l.ctx)
 	l.View(func(state *ledger.Ledger) {
 		if end = state.End(); !l.forwards {
-			ranges = state.OldestReady(int64(limit), knownBelow(state))
+			ranges = state.OldestReady(int64(limit.Messages), knownBelow(state))
 			return
 		}
 		state.EachDelayed(func(offset, _ int64) bool {
 			ranges = append(ranges, ledger.Range{First: uint64(offset), Last: uint64(offset)})
-			return len(ranges) < limit
+			return len(ranges) < limit.Messages
 		})
 	})
 	size := 0
 	for _, r := range ranges {
-		for offset := int64(r.First); offset <= int64(r.Last) && size < peekBytes; offset++ {
+		for offset := int64(r.First); offset <= int64(r.Last) && size < limit.Bytes; offset++ {
 			m, err := l.messages.read(l, offset, end)
 			if errors.Is(err, rpc.ErrNoMessage) { // a transaction marker, or deleted meanwhile
 				continue
@@ -288,8 +288,14 @@ func (s *Leaders) Peek(key meta.PartitionKey, limit int) (list []Peeked, led boo
 			if err != nil {
 				return nil, true, err
 			}
-			size += m.message.Size()
-			list = append(list, Peeked{offset, m.message})
+
+			// Copy the message, because a small one would keep its whole batch in memory.
+			own := message.Message{
+				Exchange: m.message.Exchange, RoutingKey: m.message.RoutingKey,
+				Properties: slices.Clone(m.message.Properties), Body: slices.Clone(m.message.Body),
+			}
+			size += own.Size()
+			list = append(list, Peeked{offset, own})
 		}
 	}
 	return list, true, nil

@@ -53,7 +53,7 @@ func testReports(t *testing.T) {
 	if r.Ready != 2 || r.Consumers != 1 || r.Oldest.Before(before) || r.Oldest.After(time.Now()) {
 		t.Errorf("%+v", r)
 	}
-	peeked, led, err := b.Peek(key, 5)
+	peeked, led, err := b.Peek(key, leader.PeekLimit{Messages: 5, Bytes: 1 << 20})
 	if err != nil || !led || len(peeked) != 2 || peeked[0].Offset != 1 || string(peeked[1].Message.Body) != "x" || b.Reports()[0].Ready != 2 {
 		t.Errorf("peeked %+v, %v, %v", peeked, led, err)
 	}

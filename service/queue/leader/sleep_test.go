@@ -126,7 +126,7 @@ func testReadingWakesNoQueue(t *testing.T) {
 				if err != nil || info.Messages != want {
 					t.Errorf("%s has %d messages, want %d: %v", name, info.Messages, want, err)
 				}
-				_, _, err = b.Peek(KeyOf(s, name), 10)
+				_, _, err = b.Peek(KeyOf(s, name), leader.PeekLimit{Messages: 10, Bytes: 1 << 20})
 				testkit.Must(t, err)
 			}
 			for _, name := range []string{"unwritten", "drained", "delayed"} {

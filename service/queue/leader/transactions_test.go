@@ -56,7 +56,7 @@ func TestRuleQ21OnlyCommittedRecordsAreDelivered(t *testing.T) {
 	WantEmpty(t, s, "jobs")
 	second(true)
 	WantEmpty(t, s, "jobs") // the order of the log holds
-	if list, _, err := s.Peek(l.Key(), 10); len(list) > 0 || err != nil {
+	if list, _, err := s.Peek(l.Key(), leader.PeekLimit{Messages: 10, Bytes: 1 << 20}); len(list) > 0 || err != nil {
 		t.Errorf("peek shows %d messages, %v", len(list), err)
 	}
 	first(false)

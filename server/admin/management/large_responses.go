@@ -1,0 +1,130 @@
+package management
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"io"
+	"maps"
+	"net/http"
+	"slices"
+	"time"
+	"unicode/utf8"
+)
+
+// This file bounds the memory of responses with messages.
+
+const (
+	// smallResponse is the size of the messages up to which a response needs no reservation.
+	smallResponse = 128 << 10
+	// responseWait limits the wait for a reservation, during which the request keeps one of the API's slots.
+	responseWait = 10 * time.Second
+	// stringPiece is how much of a long string is escaped at a time.
+	stringPiece = 16 << 10
+)
+
+var errResponsesFull = unavailable("the broker's memory is full of other responses; no message was removed")
+
+// reserveResponse waits for the memory of the largest response with messages, and keeps it until the request ends. A
+// request calls it at most once.
+func (a *handlers) reserveResponse(r *http.Request) error {
+	const size = 4 * maxGetBytes // the bodies, their base64 and the JSON
+	pool := &a.Gateway.Memory().Responses
+	ctx, cancel := context.WithTimeout(r.Context(), responseWait)
+	defer cancel()
+	if pool.Acquire(ctx, size) != nil {
+		return errResponsesFull
+	}
+	context.AfterFunc(r.Context(), func() { pool.Release(size) })
+	return nil
+}
+
+// encodedProperties are valid AMQP properties, which are decoded only while their message is written. Decoded headers
+// can take thirty times as much memory.
+type encodedProperties []byte
+
+func checkProperties(b []byte) (encodedProperties, error) {
+	_, err := describeProperties(b)
+	return b, err
+}
+
+// MarshalJSON implements json.Marshaler.
+func (b encodedProperties) MarshalJSON() ([]byte, error) {
+	p, err := describeProperties(b)
+	if err != nil {
+		return nil, err
+	}
+	return json.Marshal(p)
+}
+
+// streamed is a result that is written in pieces, because escaping can make it six times as large.
+type streamed struct{ result any }
+
+// streamJSON writes what json.Marshal returns for v.
+func streamJSON(to io.Writer, v any) error {
+	w := bufio.NewWriter(to)
+	if err := streamValue(w, v); err != nil {
+		return err
+	}
+	return w.Flush()
+}
+
+// streamValue may ignore the errors of single bytes, because w repeats the first error in each later call.
+func streamValue(w *bufio.Writer, v any) error {
+	if o, ok := v.(object); ok && len(o) > 0 {
+		return streamObject(w, o)
+	}
+	if s, ok := v.(string); ok && len(s) > stringPiece {
+		return streamString(w, s)
+	}
+	if list, ok := v.([]object); ok && len(list) > 0 {
+		separator := byte('[')
+		for _, o := range list {
+			_ = w.WriteByte(separator)
+			if err := streamValue(w, o); err != nil {
+				return err
+			}
+			separator = ','
+		}
+		return w.WriteByte(']')
+	}
+
+	b, err := json.Marshal(v)
+	if err != nil {
+		return err
+	}
+	_, err = w.Write(b)
+	return err
+}
+
+func streamObject(w *bufio.Writer, o object) error {
+	separator := byte('{')
+	for _, name := range slices.Sorted(maps.Keys(o)) {
+		_ = w.WriteByte(separator)
+		_ = streamValue(w, name)
+		_ = w.WriteByte(':')
+		if err := streamValue(w, o[name]); err != nil {
+			return err
+		}
+		separator = ','
+	}
+	return w.WriteByte('}')
+}
+
+func streamString(w *bufio.Writer, s string) error {
+	_ = w.WriteByte('"')
+	for s != "" {
+		// Extend the piece to the end of its last character.
+		n := min(len(s), stringPiece)
+		for n < min(len(s), stringPiece+utf8.UTFMax) && !utf8.RuneStart(s[n]) {
+			n++
+		}
+
+		quoted, _ := json.Marshal(s[:n]) // cannot fail for a string
+		if _, err := w.Write(quoted[1 : len(quoted)-1]); err != nil {
+			return err
+		}
+		s = s[n:]
+	}
+	return w.WriteByte('"')
+}
