@@ -24,6 +24,13 @@ func availableMemory() int64 {
 	return int64(available)
 }
 
+// isConfined reports whether the available memory is the limit of a control group. Without such a limit, the other
+// members of the group, such as a user's whole session, do not concern the broker.
+func isConfined(available int64) bool {
+	machine, err := memlimit.FromSystem()
+	return err == nil && uint64(available) < machine
+}
+
 // throttlingLimit returns the lowest memory.high of the process's control group and its ancestors. Above that limit,
 // the kernel nearly stops the process. Package memlimit reads only memory.max.
 func throttlingLimit(root fs.FS) uint64 {

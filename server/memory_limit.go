@@ -5,9 +5,11 @@ import (
 	"context"
 	"log/slog"
 	"os"
+	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
 	"sync/atomic"
+	"time"
 
 	"github.com/balsa-broker/balsa/internal/humanize"
 	"github.com/balsa-broker/balsa/internal/memory"
@@ -23,8 +25,10 @@ const (
 	// smallHeap is the runtime's soft limit for a broker that has more memory than it needs. Such a broker then stays
 	// below 512 MiB of resident memory.
 	smallHeap = 384 << 20
-	// rereadSteps is the number of gcStep intervals after which the limit of the container is read again.
-	rereadSteps = 5
+	// memoryStep is how often the memory is measured.
+	memoryStep = gcStep / 4
+	// rereadSteps is the number of memoryStep intervals after which the limit of the container is read again.
+	rereadSteps = 20
 )
 
 // ProcessMemory is the memory that the brokers of one process share. It is not public API.
@@ -32,6 +36,10 @@ type ProcessMemory struct {
 	brokers int64
 	fixed   int64        // the runtime's limit that follows from --memory-limit or GOMEMLIMIT; 0 without them
 	heap    atomic.Int64 // the most that the runtime may use
+	spare   atomic.Int64 // what the machine or container has beyond the heap and the reserve of heapWithin
+	outside atomic.Int64 // the part of the heap that others in the container have taken
+	// strained is set by a broker that waits for the next collection, and cleared by collectWhileStrained.
+	strained atomic.Bool
 }
 
 // newProcessMemory applies a memory limit, or else GOMEMLIMIT if limit is 0. Neither can exceed the available memory.
@@ -54,6 +62,19 @@ func heapWithin(limit int64) int64 { return max(limit-limit/16-outsideHeap, limi
 // sockets.
 func (m *ProcessMemory) fit(available int64) {
 	m.heap.Store(min(cmp.Or(m.fixed, available/4*3), heapWithin(available)))
+	m.spare.Store(heapWithin(available) - m.heap.Load())
+}
+
+// noteOthers records what the container is charged for beyond the runtime's memory: sockets, other processes, and files
+// in memory.
+func (m *ProcessMemory) noteOthers(bytes int64) { m.outside.Store(max(bytes-m.spare.Load(), 0)) }
+
+// measure returns one broker's part of the process's memory.
+func (m *ProcessMemory) measure() memory.Measurement {
+	use := readMemoryUse()
+	return memory.Measurement{
+		Cycle: use.cycle, Live: (use.live + use.overhead) / m.brokers, Outside: m.outside.Load() / m.brokers,
+	}
 }
 
 // brokerHeap returns one broker's part of the heap. The receiver may be nil.
@@ -79,6 +100,9 @@ func (m *ProcessMemory) report(logger *slog.Logger) {
 type memoryUse struct {
 	live     int64 // the heap that the last collection has marked
 	overhead int64 // stacks, the runtime's own data, and the unused parts of the heap's spans
+
+	mapped int64  // all memory that the runtime has not returned to the system
+	cycle  uint64 // the number of completed collections
 }
 
 func readMemoryUse() memoryUse {
@@ -88,38 +112,62 @@ func readMemoryUse() memoryUse {
 		{Name: "/memory/classes/heap/objects:bytes"},
 		{Name: "/memory/classes/heap/free:bytes"},
 		{Name: "/memory/classes/heap/released:bytes"},
+		{Name: "/gc/cycles/total:gc-cycles"},
 	}
 	metrics.Read(samples)
-	use := memoryUse{live: int64(samples[0].Value.Uint64()), overhead: int64(samples[1].Value.Uint64())}
-	for _, s := range samples[2:] {
-		use.overhead -= int64(s.Value.Uint64())
-	}
-	return use
+	value := func(i int) int64 { return int64(samples[i].Value.Uint64()) }
+	mapped := value(1) - value(4)
+	return memoryUse{live: value(0), overhead: mapped - value(2) - value(3), mapped: mapped, cycle: uint64(value(5))}
 }
 
 // limitFor returns the runtime's soft limit. Unless it is fixed, it is the lowest that leaves as much room for garbage
 // as the live heap takes. With less room, the runtime collects more and more often, until that takes half of the CPU
 // time.
 func (m *ProcessMemory) limitFor(use memoryUse) int64 {
-	return min(m.heap.Load(), max(m.fixed, smallHeap*m.brokers, use.overhead+2*use.live))
+	heap := m.heap.Load()
+	return min(max(heap-m.outside.Load(), heap/4), max(m.fixed, smallHeap*m.brokers, use.overhead+2*use.live))
 }
 
 // follow adjusts the runtime's limit to the memory in use, and to a resized container, until ctx ends.
 func (m *ProcessMemory) follow(ctx context.Context, logger *slog.Logger) {
-	for limit, step := m.limitFor(memoryUse{}), 1; retry.Sleep(ctx, gcStep) == nil; step++ {
+	confined := isConfined(availableMemory())
+	for limit, step := m.limitFor(memoryUse{}), 1; retry.Sleep(ctx, memoryStep) == nil; step++ {
 		before := m.heap.Load()
 		if step%rereadSteps == 0 {
-			m.fit(availableMemory())
+			available := availableMemory()
+			confined = isConfined(available)
+			m.fit(available)
 		}
 		resized := m.heap.Load() != before
 		if resized {
 			m.report(logger)
 			record.FitEncoders(m.heap.Load())
 		}
+
+		// The runtime may grow or shrink while the control group is read, which must not count as others' memory.
+		use, others := readMemoryUse(), int64(0)
+		if confined {
+			others = chargedMemory(os.DirFS("/")) - max(use.mapped, readMemoryUse().mapped)
+		}
+		m.noteOthers(others)
+
 		// Each change briefly stops the world, so small ones are skipped.
-		if next := m.limitFor(readMemoryUse()); resized || next > limit+limit/16 || next < limit-limit/8 {
+		if next := m.limitFor(use); resized || next > limit+limit/16 || next < limit-limit/32 {
 			debug.SetMemoryLimit(next)
 			limit = next
+		}
+	}
+}
+
+// collectWhileStrained collects the garbage while a broker is held back by its memory, until ctx ends. Such a broker
+// allocates little, and would otherwise not learn for minutes that the memory is free again.
+func (m *ProcessMemory) collectWhileStrained(ctx context.Context) {
+	for pause, cycle := gcStep, uint64(0); retry.Sleep(ctx, pause) == nil; cycle = readMemoryUse().cycle {
+		pause = gcStep
+		if m.strained.Swap(false) && readMemoryUse().cycle == cycle {
+			began := time.Now()
+			runtime.GC()
+			pause += 20 * time.Since(began) // a large heap takes seconds
 		}
 	}
 }

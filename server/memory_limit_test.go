@@ -22,7 +22,7 @@ func TestSoftLimitFitsTheContainerAndLeavesRoomForGarbage(t *testing.T) {
 		{"a fixed limit above the container's", 2048, 256, 10, 10, 192},
 	} {
 		m := newProcessMemory(c.limit<<20, c.available<<20, 1)
-		if got := m.limitFor(memoryUse{c.live << 20, c.overhead << 20}) >> 20; got != c.want {
+		if got := m.limitFor(memoryUse{live: c.live << 20, overhead: c.overhead << 20}) >> 20; got != c.want {
 			t.Errorf("%s: got %d, want %d", c.name, got, c.want)
 		}
 	}

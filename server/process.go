@@ -38,6 +38,7 @@ func PrepareProcess(ctx context.Context, logger *slog.Logger, memoryLimit int64,
 	record.FitEncoders(m.heap.Load())
 	debug.SetMemoryLimit(m.limitFor(memoryUse{}))
 	go m.follow(ctx, logger)
+	go m.collectWhileStrained(ctx)
 	return m, nil
 }
 

@@ -58,7 +58,9 @@ type Budget struct {
 	// Spill has the files for what waits too long in a crowded pool.
 	Spill spill.Dir
 
-	heap, buffers atomic.Int64
+	heap, buffers    atomic.Int64
+	stored, promised atomic.Int64
+	admission        admission
 }
 
 // share is a pool's part of the memory for buffers. The ceiling is the size above which the pool gains nothing.
@@ -104,12 +106,16 @@ func NewBudget(heap int64) *Budget {
 type State struct{ AwakeReplicas, SleepingReplicas, Connections int }
 
 // Resize divides the memory that the state leaves among the pools. A quarter always remains for them, so that a broker
-// with too many replicas still works.
+// with too many replicas still works. Measured memory that nothing explains can reduce that to an eighth.
 func (b *Budget) Resize(heap int64, s State) {
 	b.heap.Store(heap)
 	state := int64(s.AwakeReplicas)*awakeReplicaBytes + int64(s.SleepingReplicas)*sleepingReplicaBytes +
-		int64(s.Connections)*connectionBytes
-	b.buffers.Store(max(b.total()-state, b.total()/4))
+		int64(s.Connections)*connectionBytes + b.stored.Load()
+	a := &b.admission
+	a.unexplained.Store(max(a.unpooled.Load()-emptyBrokerBytes-state, 0) + a.outside.Load())
+
+	estimated := max(b.total()-state, b.total()/4)
+	b.buffers.Store(max(estimated-b.Unexplained(), b.total()/8))
 	for _, s := range b.shares() {
 		s.pool.setBound(&s.pool.share, b.percent(s.percent))
 	}
@@ -117,6 +123,9 @@ func (b *Budget) Resize(heap int64, s State) {
 
 // total returns the memory for state and buffers together.
 func (b *Budget) total() int64 { return max(b.Heap()-emptyBrokerBytes, b.Heap()/4) }
+
+// Buffers returns the memory that the pools share.
+func (b *Budget) Buffers() int64 { return b.buffers.Load() }
 
 func (b *Budget) percent(n int64) int64 { return b.buffers.Load() * n / 100 }
 
@@ -159,6 +168,12 @@ func (b *Budget) ReadAhead() int64 { return min(b.percent(2), 32<<20) }
 
 // StreamCursors returns the size of the state of all stream consumers, without their messages.
 func (b *Budget) StreamCursors() int64 { return b.total() / 8 }
+
+// SocketBuffer returns the size of the kernel's receive buffer for a near client.
+func (b *Budget) SocketBuffer() int64 { return b.Heap() / 512 }
+
+// ReceiveBuffers returns the total size at which the kernel's receive buffers for other clients stop growing.
+func (b *Budget) ReceiveBuffers() int64 { return b.Heap() / 16 }
 
 // KeyMaps returns the size of compaction's key maps.
 func (b *Budget) KeyMaps() int64 { return max(b.percent(3), 1<<20) }
