@@ -28,6 +28,18 @@ func (n *Node) Process() uint64 { return n.temporary.process }
 // Memory returns the broker's memory budget.
 func (n *Node) Memory() *memory.Budget { return n.opt.Memory }
 
+// StoredLevel returns how much room a broker has for stored state. A broker that is down holds nobody back.
+func (n *Node) StoredLevel(node int32) memory.StoredLevel {
+	switch {
+	case node == n.self:
+		return n.opt.Memory.StoredLevel()
+	case n.Alive(node):
+		return n.peers.health.Stored(node)
+	default:
+		return memory.StoredFits
+	}
+}
+
 // Remote returns the broker's object store, or nil if it has none.
 func (n *Node) Remote() *remote.Client { return n.opt.Remote }
 

@@ -25,7 +25,8 @@ func (s *Server) openGateway(node *cluster.Node) (err error) {
 		Batches: gateway.BatchOptions{
 			Replica: node.Partition, Shares: s.shares, Now: now, QueueTime: node.MedianTime,
 			PrepareQueue: s.queues.PrepareAppend, ExpectTransaction: s.queues.ExpectTransaction,
-			Logger: loglevel.For(s.o.Logger, loglevel.Broker),
+			CheckLedgerRoom: s.queues.CheckLedgerRoom,
+			Logger:          loglevel.For(s.o.Logger, loglevel.Broker),
 		},
 		Image: node.Image, Config: node.Config, Lease: s.queues.AwaitLease,
 		Queues: s.queues, RocketMQ: s.rocketMQServices,

@@ -6,6 +6,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/balsa-broker/balsa/internal/memory"
 )
 
 // State is what this broker knows about the health of a broker.
@@ -77,6 +79,16 @@ func (m *Monitor) Stalled(node int32) bool {
 	defer m.mu.Unlock()
 	e := m.brokers[node]
 	return e != nil && e.report != nil && e.report.Stalled
+}
+
+// Stored returns how much room for stored state a broker has had at its last report.
+func (m *Monitor) Stored(node int32) memory.StoredLevel {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if e := m.brokers[node]; e != nil && e.report != nil {
+		return e.report.Stored
+	}
+	return memory.StoredFits
 }
 
 // Pinged records a broker's ping. The report is nil if the ping has none.

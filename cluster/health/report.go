@@ -1,13 +1,18 @@
 package health
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+
+	"github.com/balsa-broker/balsa/internal/memory"
+)
 
 // Report is what a broker says about itself in each ping.
 //
-//	flags 1 (bit 0: the disk hangs, bit 1: it is stalled) | metadata version 8, big endian
+//	flags 1 (bit 0: the disk hangs, bit 1: it is stalled, bits 2 and 3: Stored) | metadata version 8, big endian
 type Report struct {
 	Hung    bool
 	Stalled bool
+	Stored  memory.StoredLevel
 	Version uint64
 }
 
@@ -22,6 +27,7 @@ func (r Report) Append(b []byte) []byte {
 	if r.Stalled {
 		flags |= 2
 	}
+	flags |= byte(r.Stored) << 2
 	return binary.BigEndian.AppendUint64(append(b, flags), r.Version)
 }
 
@@ -30,5 +36,8 @@ func ParseReport(b []byte) *Report {
 	if len(b) < reportSize {
 		return nil
 	}
-	return &Report{Hung: b[0]&1 != 0, Stalled: b[0]&2 != 0, Version: binary.BigEndian.Uint64(b[1:])}
+	return &Report{
+		Hung: b[0]&1 != 0, Stalled: b[0]&2 != 0, Stored: memory.StoredLevel(b[0] >> 2 & 3),
+		Version: binary.BigEndian.Uint64(b[1:]),
+	}
 }

@@ -97,11 +97,11 @@ var refusalCodes = map[refusal.Kind]int16{
 	refusal.Unsupported: protocol.UnsupportedVersion,
 	refusal.Isolated:    protocol.NotLeaderOrFollower,
 	refusal.Unavailable: protocol.NotEnoughReplicas, // Clients retry it, and know that the batch was not stored.
+	refusal.Full:        protocol.NotEnoughReplicas,
 
 	// No rule refuses a Kafka request with these kinds.
 	refusal.NoVHost:   protocol.UnknownTopicOrPartition,
 	refusal.Locked:    protocol.PolicyViolation,
-	refusal.Full:      protocol.NotEnoughReplicas,
 	refusal.Throttled: protocol.ThrottlingQuotaExceeded,
 	refusal.Uncertain: protocol.RequestTimedOut,
 }

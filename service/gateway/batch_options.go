@@ -9,6 +9,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/partition"
+	"github.com/balsa-broker/balsa/protocol/record"
 	"github.com/balsa-broker/balsa/service/queue/share"
 )
 
@@ -25,7 +26,9 @@ type BatchOptions struct {
 	// ExpectTransaction is called before a transactional append to a queue. It returns false if this broker does not
 	// lead the queue.
 	ExpectTransaction func(meta.PartitionKey) bool
-	Logger            *slog.Logger
+	// CheckLedgerRoom is optional, and can refuse a batch for a queue.
+	CheckLedgerRoom func(meta.PartitionKey, record.Batch) error
+	Logger          *slog.Logger
 
 	// Shares may be nil. Share groups are then refused.
 	Shares *share.Service

@@ -191,6 +191,11 @@ func (p *wholeBatch) store([]router.Target) error {
 	if err := producer.CheckDelays(p.topic(), p.batch); err != nil {
 		return refuseBatch(err)
 	}
+	if check := p.w.s.g.o.Batches.CheckLedgerRoom; check != nil && p.topic().HasLedger() {
+		if err := check(p.to.key(), p.batch); err != nil {
+			return err
+		}
+	}
 	batch, err := rules.Compress(p.batch, p.settings)
 	if err != nil {
 		return refuseBatch(err)

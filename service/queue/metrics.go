@@ -40,6 +40,8 @@ var (
 	descFiltered  = desc("filtered_messages_total", "Messages dropped by filters, in the queues that this broker leads.")
 	descHalves    = desc("half_messages_total", "Half messages of the queues that this broker leads, by result: committed, rolled_back or unanswered.", "result")
 	descQuestions = desc("half_questions_total", "Status checks sent for undecided half messages, in the queues that this broker leads.")
+	descNoMemory  = desc("memory_refusals_total",
+		"Batches of delayed or prioritized messages that this broker has refused because the ledgers are full.")
 	descTemporary = desc("temporary_bytes", "Bytes of the temporary queues on this broker, by place: memory or files.", "place")
 	descLongest   = desc("publish_wait_seconds", "How long the oldest unconfirmed batch has been waiting to be stored.")
 )
@@ -87,5 +89,6 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	count(descHalves, &c.s.Counters.Committed, "committed")
 	count(descHalves, &c.s.Counters.RolledBack, "rolled_back")
 	count(descHalves, &c.s.Counters.Unanswered, "unanswered")
+	count(descNoMemory, &c.s.Counters.MemoryRefusals)
 	count(descQuestions, &c.s.Counters.Checks)
 }

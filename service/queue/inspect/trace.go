@@ -51,6 +51,9 @@ type tracer struct {
 }
 
 func (at *localPartition) trace(ctx context.Context, offset int64) (*History, error) {
+	if err := at.checkTraceFits(); err != nil {
+		return nil, err
+	}
 	if err := at.s.acquireSlot(ctx); err != nil {
 		return nil, err
 	}
@@ -62,6 +65,21 @@ func (at *localPartition) trace(ctx context.Context, offset int64) (*History, er
 		return &t.History, nil // retention has deleted the message meanwhile
 	}
 	return &t.History, err
+}
+
+// checkTraceFits refuses a trace whose copies of the ledger do not fit into the broker's memory. A trace holds two, and
+// two traces can run at once.
+func (at *localPartition) checkTraceFits() error {
+	var size int64
+	if at.leadership != nil {
+		at.leadership.View(func(state *ledger.Ledger) { size = state.Memory() })
+	}
+	if 4*size > at.s.Memory.Buffers() {
+		return refusal.Errorf(refusal.Unavailable,
+			"'%s' has too many delayed, prioritized or unacknowledged messages for a trace within the broker's memory",
+			topology.Name(at.topic))
+	}
+	return nil
 }
 
 func (t *tracer) run(ctx context.Context) error {
@@ -97,7 +115,7 @@ func (t *tracer) exhausted() bool { return len(t.Events) >= maxEvents || time.No
 // only grows.
 func (t *tracer) skip(checkpoints []uint64) int {
 	return sort.Search(len(checkpoints), func(i int) bool {
-		replica := leader.NewReplica(t.at.s.leaders, t.at.topic, t.at.key.Partition)
+		replica := leader.NewReplay(t.at.s.leaders, t.at.topic, t.at.key.Partition)
 		state, err := t.at.log.LedgerAt(checkpoints[i])
 		if err != nil || replica.Restore(state) != nil {
 			return true // the checkpoint is deleted or damaged, so replay the log instead

@@ -59,7 +59,10 @@ func (l *Leadership) admitIfNeeded() {
 	}
 }
 
-// admitAll admits messages until none is left or the ledger has reached its pending limit.
+// errNoRoom means that the next message must stay in the log, because a broker has no memory for a larger ledger.
+var errNoRoom = errors.New("queue: the ledger cannot grow")
+
+// admitAll admits messages until none is left, or the ledger has reached its pending limit or cannot grow.
 func (l *Leadership) admitAll() {
 	x := &l.admitter
 	for {
@@ -75,9 +78,12 @@ func (l *Leadership) admitAll() {
 		}
 		var unread int64
 		l.View(func(state *ledger.Ledger) { unread = state.Unadmitted() })
-		if unread == 0 || !l.Active() {
-			x.running = false // the next message starts admitAll again
+		if noRoom := errors.Is(err, errNoRoom); unread == 0 || noRoom || !l.Active() {
+			x.running = false // the next change of the ledger starts admitAll again
 			x.mu.Unlock()
+			if noRoom {
+				l.schedule(readRetry) // other queues can make room too
+			}
 			return
 		}
 		x.mu.Unlock()
@@ -135,6 +141,7 @@ func (x *admitCommands) add(offset, n int64, a ledger.Admission) {
 func (l *Leadership) admit(x *admitCommands, limits *options.Queue, next, end int64) error {
 	absent := ledger.Admission{Discard: true}
 	match := router.Matcher(limits.Filter)
+	room := l.admissionRoom()
 	for read := 0; next < end && x.size < admitSize && read < admitBytes && l.ctx.Err() == nil; {
 		b, err := l.messages.batch(l, next, end)
 		if errors.Is(err, rpc.ErrNoMessage) {
@@ -171,7 +178,11 @@ func (l *Leadership) admit(x *admitCommands, limits *options.Queue, next, end in
 			case m.origin != nil:
 				x.add(m.offset, 1, absent)
 			case match == nil || match.Match(&m.message):
-				x.add(m.offset, 1, m.admission(limits, l.s.Node.Image()))
+				a := m.admission(limits, l.s.Node.Image())
+				if !room.take(a) {
+					return errNoRoom // admitStep drops this error if the step has commands
+				}
+				x.add(m.offset, 1, a)
 			default:
 				x.add(m.offset, 1, absent)
 				l.s.Counters.Filtered.Add(1)
@@ -247,7 +258,8 @@ func (l *Leadership) RequireAdmission() bool {
 }
 
 // AwaitAdmitted waits until the messages stored so far are admitted, so that a client can read what it has just
-// published. It returns early if the ledger has reached its pending limit or a transaction is open.
+// published. It returns early if the ledger has reached its pending limit or cannot grow, or if a
+// transaction is open.
 func (l *Leadership) AwaitAdmitted(ctx context.Context) {
 	x := &l.admitter
 	l.admitIfNeeded()

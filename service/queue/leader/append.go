@@ -97,6 +97,11 @@ func (s *Leaders) checkAndAppend(ctx context.Context, payload []byte, room *appe
 		l.deadLetterRefused(batch)
 		return []byte{byte(rpc.AppendRefused)}, nil
 	}
+	if l != nil {
+		if answer := l.checkLedgerRoom(ctx, batch, flags); answer != nil {
+			return answer, nil
+		}
+	}
 	if flags&rpc.FlagHighPriority != 0 && l.limits().TwoPriorities(s.Node.Image()) && !l.RequireAdmission() {
 		return rpc.AppendNotStored.Answer(flags), nil
 	}

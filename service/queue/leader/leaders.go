@@ -39,6 +39,7 @@ type Counters struct {
 	DeadLettersStored, DeadLettersDropped     atomic.Int64
 	Forwarded, Relocated, Filtered            atomic.Int64
 	Committed, RolledBack, Unanswered, Checks atomic.Int64 // metrics of half queues
+	MemoryRefusals                            atomic.Int64
 }
 
 // Leaders manages the queue partitions that this broker leads, and serves the requests of gateways. Its methods may be

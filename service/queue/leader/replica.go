@@ -28,9 +28,13 @@ type Replica struct {
 	brokerOnly bool
 	temporary  bool // the queue has a single replica, and ends with this process
 
-	mu     sync.Mutex // guards ledger
-	ledger *ledger.Ledger
-	start  atomic.Int64 // a copy of ledger.Start, for readers without the lock
+	replays bool // the replica only replays the log for a trace
+
+	mu      sync.Mutex // guards ledger and counted
+	ledger  *ledger.Ledger
+	counted *countedBytes // nil until the ledger has been large
+	large   atomic.Bool   // the ledger has reached smallLedger, or will with the messages that await admission
+	start   atomic.Int64  // a copy of ledger.Start, for readers without the lock
 
 	recovered  atomic.Int64               // when the Recovered command was last applied, in Unix ns
 	leadership atomic.Pointer[Leadership] // nil on a follower
@@ -48,6 +52,13 @@ func NewReplica(s *Leaders, t *meta.Topic, p int32) *Replica {
 		forwards: t.Queue.Forwards(), half: t.Queue.Half(), temporary: t.Temporary(),
 		brokerOnly: t.Queue.RefusesClients(),
 	}
+}
+
+// NewReplay returns a replica that belongs to no partition, and whose ledger does not count as stored state.
+func NewReplay(s *Leaders, t *meta.Topic, p int32) *Replica {
+	m := NewReplica(s, t, p)
+	m.replays = true
+	return m
 }
 
 // Apply applies a batch of new records, or a frame of commands, to the ledger. For a frame it returns the number of
@@ -70,6 +81,7 @@ func (m *Replica) Apply(e segment.Entry, frame []byte) any {
 		}
 	}
 	m.start.Store(m.ledger.Start())
+	m.countLocked()
 	seen := summarize(m.ledger)
 	m.mu.Unlock()
 	if l := m.leadership.Load(); l != nil {
@@ -120,6 +132,7 @@ func (m *Replica) Restore(state []byte) error {
 	}
 	m.ledger = l
 	m.start.Store(l.Start())
+	m.countLocked()
 	return nil
 }
 

@@ -12,6 +12,7 @@ import (
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/protocol/fieldtable"
 	. "github.com/balsa-broker/balsa/service/queue"
+	"github.com/balsa-broker/balsa/service/queue/leader"
 	"github.com/balsa-broker/balsa/service/queue/message"
 	. "github.com/balsa-broker/balsa/service/queue/queuetest"
 )

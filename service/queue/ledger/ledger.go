@@ -133,11 +133,19 @@ func (l *Ledger) Traffic() (delivered, done uint64) { return l.traffic.delivered
 // store it.
 func (l *Ledger) ClosedBy() int64 { return l.closedBy }
 
+// recordBytes is the memory of one record, including the spare capacity of lists.
+const recordBytes = 32
+
 // Memory estimates the ledger's size in bytes. Records at or above l.next need no memory.
 func (l *Ledger) Memory() int64 {
-	const perRecord, perKey, perConsumer = 32, 200, 300 // including the spare capacity of lists
-	return perRecord*int64(l.unacked+l.pending()) + perKey*int64(len(l.keys.heads)) + perConsumer*int64(l.known) +
+	const perKey, perConsumer = 200, 300
+	return recordBytes*int64(l.unacked+l.pending()) + perKey*int64(len(l.keys.heads)) + perConsumer*int64(l.known) +
 		int64(l.annotated.size) + perKey*int64(len(l.annotated.byOffset))
+}
+
+// PromisedMemory estimates by how much Memory grows when the waiting records are admitted.
+func (l *Ledger) PromisedMemory() int64 {
+	return recordBytes * max(min(l.Unadmitted(), int64(l.pendingLimit-l.pending())), 0)
 }
 
 // Unadmitted returns how many records are waiting for an Admit. It is 0 while the pending limit is reached.

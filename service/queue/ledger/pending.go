@@ -35,6 +35,21 @@ func (l *pendingList) insert(r pendingRecord) {
 	l.n++
 }
 
+// restore is insert for the sorted records of a snapshot, of which `left` remain, including r. Buffering them would
+// take several times their memory.
+func (l *pendingList) restore(r pendingRecord, left int) {
+	l.n++
+	last := len(l.chunks) - 1
+	switch {
+	case last >= 0 && !l.chunks[last][len(l.chunks[last])-1].before(r.due, r.offset):
+		l.place(r)
+	case last >= 0 && len(l.chunks[last]) < chunkSize:
+		l.chunks[last] = append(l.chunks[last], r)
+	default:
+		l.chunks = append(l.chunks, append(make([]pendingRecord, 0, min(left, chunkSize)), r))
+	}
+}
+
 // sort moves the records from l.late into the chunks. Every method that reads the list calls it first.
 func (l *pendingList) sort() {
 	if len(l.late) == 0 {

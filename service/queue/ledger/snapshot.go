@@ -284,7 +284,7 @@ func (r *reader) all() {
 	r.lists()
 
 	before := pendingRecord{due: -1 << 10}
-	for range r.Count(r.Uvarint(), 2) {
+	for left := r.expect(2); left > 0; left-- {
 		offset := int64(r.number(maxNumber))
 		if !r.extended {
 			offset += before.offset
@@ -293,13 +293,13 @@ func (r *reader) all() {
 		next := pendingRecord{-int64(x.priority), x}
 		r.must(before.before(next.due, offset))
 		before = next
-		l.ready.insert(next)
+		l.ready.restore(next, left)
 	}
 	due := int64(0)
-	for range r.Count(r.Uvarint(), 3) {
+	for left := r.expect(3); left > 0; left-- {
 		due += int64(r.number(maxNumber))
 		r.must(due > l.time && due <= maxNumber)
-		l.delayed.insert(pendingRecord{due, r.record(int64(r.number(maxNumber)))})
+		l.delayed.restore(pendingRecord{due, r.record(int64(r.number(maxNumber)))}, left)
 	}
 	if r.extended {
 		r.keys()
@@ -315,6 +315,13 @@ func (r *reader) all() {
 	if l.linked {
 		r.annotations()
 	}
+}
+
+// expect reads the number of the records that follow, each of which has at least the given size.
+func (r *reader) expect(leastBytes int) int {
+	n := r.Count(r.Uvarint(), leastBytes)
+	r.offsets = slices.Grow(r.offsets, n)
+	return n
 }
 
 func (r *reader) keys() {

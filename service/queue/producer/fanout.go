@@ -227,7 +227,7 @@ func (s *Producers) sendTogether(leader int32, flights []flight) (next []flight)
 			f.p.stored(&f.out, answers[i][1:])
 			f.p.finish(&f.out, nil)
 		case rpc.AppendRefused:
-			f.p.finish(&f.out, rpc.ErrQueueFull)
+			f.p.finish(&f.out, rpc.RefusalOf(answers[i]))
 		case rpc.AppendRetry:
 			f.out.flags |= rpc.FlagResent
 			fallthrough

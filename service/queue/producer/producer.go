@@ -385,7 +385,7 @@ func (p *producer) sendAttempts(out *batch) error {
 				}
 				p.s.diskFull.set(p, true)
 			case rpc.AppendRefused:
-				return rpc.ErrQueueFull
+				return rpc.RefusalOf(answer)
 			case rpc.AppendTooLarge:
 				return rpc.ErrTooLarge
 			case rpc.AppendRetry, rpc.AppendNotStored:

@@ -42,6 +42,7 @@ func (b *Broker) Boot(t testing.TB, expect int) {
 	n := clustertest.Start(t, cluster.Options{
 		NodeID: b.ID, DataDir: b.dir, Join: b.Join, BootstrapExpect: expect,
 		Listeners: []meta.Listener{{Name: "PLAINTEXT", Host: "127.0.0.1", Port: 9000 + b.ID}}, Now: b.now,
+		Memory:  s.Memory,
 		Machine: func(t *meta.Topic, p int32) partition.StateMachine { return s.Machine(t, p) },
 	})
 	s.Start(n)
@@ -91,6 +92,7 @@ func OneBroker(t testing.TB, level int16, options ...queue.Options) *queue.Servi
 	o.Logger = testbed.Logger(t, 1)
 	s := queue.New(o)
 	n := clustertest.Start(t, cluster.Options{
+		Memory:   s.Memory,
 		Features: map[string]meta.FeatureRange{meta.FeatureBalsa: {Max: level}},
 		Machine: func(t *meta.Topic, p int32) partition.StateMachine {
 			if t.HasLedger() {

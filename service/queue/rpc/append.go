@@ -28,7 +28,7 @@ const (
 	AppendUnknownProducer               // the partition has forgotten the producer ID; resend with a new ID
 	AppendTooLarge                      // the batch can never be stored
 	AppendDiskFull                      // resend when the leader's disk has room
-	AppendRefused                       // the queue is full (reject-publish or x-max-delayed)
+	AppendRefused                       // the queue is full (reject-publish or x-max-delayed), or see NoMemoryAnswer
 	AppendSplit                         // nothing was stored; the answer says where to split the batch
 	AppendNotStored                     // this attempt stored nothing; resend without adding FlagResent
 )
@@ -52,6 +52,23 @@ func (o AppendOutcome) Answer(flags byte) []byte {
 
 func SplitAnswer(count int32) []byte {
 	return binary.AppendUvarint([]byte{byte(AppendSplit)}, uint64(count))
+}
+
+// NoMemoryAnswer returns AppendRefused with a second byte, which older senders ignore.
+func NoMemoryAnswer() []byte { return []byte{byte(AppendRefused), 1} }
+
+// RefusalOf returns the error for an answer with the outcome AppendRefused.
+func RefusalOf(answer []byte) error {
+	if len(answer) > 1 {
+		return ErrLedgersFull
+	}
+	return ErrQueueFull
+}
+
+// ErrLedgersFull is a case of ErrQueueFull.
+var ErrLedgersFull = &refusal.Error{
+	Kind: refusal.Full, Cause: ErrQueueFull,
+	Text: "queue: the brokers have no memory for more delayed or prioritized messages",
 }
 
 var (
