@@ -13,8 +13,8 @@ import (
 	"time"
 )
 
-// Faults are the faults that a broker built by BuildFaulty injects into its own syncs and clock readings. The broker
-// rereads them every 5 ms.
+// Faults are the faults that a broker built by BuildFaulty injects into its syncs, clock readings and memory. The
+// broker rereads them every 5 ms.
 type Faults struct {
 	// SyncDelay is added to every fdatasync, fsync and syncfs, for segments, votes, metadata and directories.
 	SyncDelay time.Duration
@@ -24,6 +24,9 @@ type Faults struct {
 	SyncFails string
 	// ClockOffset is added to the wall clock that retention, producer expiry, groups and transactions use.
 	ClockOffset time.Duration
+	// HiddenBytes is the size up to which clients' writes fill a buffer that the memory budget does not know, by at
+	// most 32 MiB a second. With 0, the buffer is freed.
+	HiddenBytes int
 }
 
 // faultyEnv is the environment variable with the path from which a broker built by BuildFaulty reads its faults.
@@ -47,10 +50,11 @@ func (n *Node) SetFaults(f Faults) error {
 
 // faultySource is the source of a package that BuildFaulty adds to the build. The package cannot be internal, because
 // the patched bbolt imports it too.
-const faultySource = `// Package faulty disturbs syncs and the clock.
+const faultySource = `// Package faulty disturbs syncs and the clock, and hides memory.
 package faulty
 
 import (
+	"bytes"
 	"encoding/json"
 	"os"
 	"strings"
@@ -64,6 +68,7 @@ type faults struct {
 	SyncHangs   bool
 	SyncFails   string
 	ClockOffset time.Duration
+	HiddenBytes int
 
 	read time.Time
 }
@@ -95,6 +100,28 @@ func Sync(name string) error {
 	return nil
 }
 
+var written atomic.Int64
+
+// Write comes before each write of a client.
+func Write(size int) { written.Add(int64(size)) }
+
+func init() { go hideMemory() }
+
+func hideMemory() {
+	const piece = 1 << 20
+	var hidden [][]byte
+	for range time.Tick(time.Second / 32) {
+		f := readFaults()
+		if len(hidden)*piece > f.HiddenBytes {
+			hidden = nil
+		}
+		if n := written.Load(); n >= piece && (len(hidden)+1)*piece <= f.HiddenBytes {
+			written.Store(min(n-piece, piece))
+			hidden = append(hidden, bytes.Repeat([]byte{1}, piece))
+		}
+	}
+}
+
 // Now is a wall clock that is off.
 func Now() time.Time {
 	if off := readFaults().ClockOffset; off != 0 {
@@ -124,13 +151,13 @@ var faultyPatches = slices.Concat(
 	disturbed("server/kafka/server.go", "o.Now = time.Now\n", "o.Now = faulty.Now\n"),
 	disturbed("service/coordinator/group/coordinator.go", "o.Now = time.Now\n", "o.Now = faulty.Now\n"),
 	disturbed("service/coordinator/txn/coordinator.go", "o.Now = time.Now\n", "o.Now = faulty.Now\n"),
+	disturbed("service/gateway/admission.go", "size int) error {\n", "size int) error {\n\tfaulty.Write(size)\n"),
 	// bbolt stores the votes and the metadata log.
 	disturbed("bbolt/bolt_linux.go", `return syscall.Fdatasync(int(db.file.Fd()))`,
 		"if err := faulty.Sync(db.path); err != nil {\n\t\treturn err\n\t}\n\treturn syscall.Fdatasync(int(db.file.Fd()))"),
 )
 
-// BuildFaulty builds a balsa binary in dir into which SetFaults can inject sync and clock faults. The rest of the code
-// is unchanged.
+// BuildFaulty builds a balsa binary in dir into which SetFaults can inject Faults. The rest of the code is unchanged.
 func BuildFaulty(dir string) (string, error) {
 	return buildPatched(dir, "balsa-faulty", faultyPatches, map[string]string{"faulty/faulty.go": faultySource})
 }

@@ -135,6 +135,9 @@ func (c *conn) openChannel(f wire.Frame) error {
 	if err := c.AddChannel(func() { c.channels[ch.id] = ch }); err != nil {
 		return &methodError{id, err}
 	}
+	if err := c.Session.AdmitState(); err != nil {
+		return ch.fail(id, err)
+	}
 	c.send(f.Channel, &wire.ChannelOpenOk{})
 	return nil
 }

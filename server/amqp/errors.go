@@ -1,9 +1,11 @@
 package amqp
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 
+	"github.com/balsa-broker/balsa/internal/memory"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/server/amqpconn"
 )
@@ -48,6 +50,10 @@ func unexpectedFrame(format string, args ...any) error {
 // replyOf is like amqpconn.Classify. As in RabbitMQ, the text begins with the name of the code.
 func replyOf(err error) (code uint16, text string) {
 	code, text = amqpconn.Classify(err)
+	if errors.Is(err, memory.ErrExhausted) {
+		// RESOURCE_ERROR would close the connection, and with it the consumers that can free memory.
+		code = wire.PreconditionFailed
+	}
 	if name := wire.ReplyName(code); code != 0 && !strings.HasPrefix(text, name) {
 		text = name + " - " + text
 	}

@@ -101,8 +101,9 @@ func (l *link) answer(a *wire.Attach) {
 	reply := wire.Attach{
 		Name: a.Name, Handle: a.Handle, Receiver: !a.Receiver, SendMode: a.SendMode, Source: a.Source, Target: a.Target,
 	}
-	var err error
+	err := l.c.Session.AdmitState()
 	switch {
+	case err != nil:
 	case a.Resumes:
 		err = wire.Errorf(wire.NotImplemented, "links cannot be resumed")
 	case a.ReceiveMode != wire.ReceiveFirst:

@@ -70,6 +70,9 @@ func (c *conn) begin(f *wire.Frame) error {
 			IncomingWindow: s.incomingWindow, OutgoingWindow: outgoingWindow,
 		}
 		c.sendLocked(f.Channel, reply.Encode())
+		if err := c.Session.AdmitState(); err != nil {
+			c.sessions[f.Channel].endLocked(err)
+		}
 	})
 }
 

@@ -99,7 +99,9 @@ func New(o Options) (*Server, error) {
 // Protocol returns the hook with which a listener hands AMQP clients to the server. AMQP and Kafka can share a port,
 // because no Kafka request starts with the bytes "AMQP": they would be a request length of more than 1 GB.
 func (s *Server) Protocol() listener.Protocol {
-	return listener.Protocol{Magic: "AMQP", Serve: s.ServeConn, Refused: func(time.Duration) { s.m.refused.Inc() }}
+	return listener.Protocol{
+		Magic: "AMQP", Serve: s.ServeConn, ChecksAdmission: true, Refused: func(time.Duration) { s.m.refused.Inc() },
+	}
 }
 
 // ServeConn serves one client, and closes its connection before it returns.

@@ -13,6 +13,10 @@ func (c *Conn) Enter(vhost string) error {
 	if err := c.Queues.CheckVHost(vhost); err != nil {
 		return err
 	}
+	if err := c.Net.CheckAdmission(false); err != nil {
+		c.s.m.refused.Inc()
+		return wire.Errorf(wire.NotAllowed, "%v", err)
+	}
 	c.VHost = vhost
 	name, _ := c.Properties["connection_name"].(string)
 	c.Session.SetClientID(name)

@@ -61,6 +61,7 @@ type conn struct {
 	br         *bufio.Reader    // allocated by setUp, so that a rejected connection needs none
 	sender     partition.Sender // used only by the reader
 	batches    *gateway.Writer  // used only by the reader
+	trickle    memory.Trickle   // used only by the reader
 	queue      chan *request
 	inFlight   atomic.Int32
 	nonProduce atomic.Int32  // requests in flight other than Produce
@@ -316,6 +317,9 @@ func (k *conn) readRequest() (*request, error) {
 	r := &request{h: h, budget: k.s.otherBudget, owner: k.requesting, firstByte: time.Now()}
 	cost := int64(size)
 	if hd.Key == protocol.Produce {
+		if err := k.pace(size); err != nil {
+			return nil, err
+		}
 		r.budget = k.s.produceBudget
 		r.owner = k.producing
 		if size > readBuffer {
@@ -359,6 +363,9 @@ func (k *conn) readRequest() (*request, error) {
 	r.header, r.body, err = hd, nil, nil
 	if !r.unsupported {
 		r.header, r.body, err = protocol.ParseHeader(frame.B, flexibleRequest(hd.Key, hd.Version))
+	}
+	if err == nil {
+		err = k.checkAdmission(r.header.ClientID)
 	}
 	if err != nil {
 		k.finish(r, true)

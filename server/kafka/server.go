@@ -124,6 +124,7 @@ type Server struct {
 	// The budgets for requests that are read but not yet answered. Produce has its own, so that a long wait for
 	// replication does not block other requests.
 	produceBudget, otherBudget *memory.Pool
+	memory                     *memory.Budget
 	sessions                   *sessionCache
 	groups                     *group.Coordinator
 	otherMembers               func(context.Context) map[string]int
@@ -185,6 +186,7 @@ func New(o Options) (*Server, error) {
 
 		sessions:      newSessionCache(c.FetchSessionSlots()),
 		conns:         map[*conn]struct{}{},
+		memory:        o.Gateway.Memory(),
 		produceBudget: &o.Gateway.Memory().Produce,
 		otherBudget:   &o.Gateway.Memory().Requests,
 	}
@@ -205,7 +207,7 @@ func (s *Server) uptime() int64 { return int64(s.now().Sub(s.began)) }
 // Protocol returns the callbacks through which a listener passes Kafka connections to the server.
 func (s *Server) Protocol() listener.Protocol {
 	return listener.Protocol{
-		Serve: s.serveConn,
+		Serve: s.serveConn, ChecksAdmission: true,
 		Refused: func(throttle time.Duration) {
 			s.m.refused.Inc()
 			s.m.throttled(throttleConnection, throttle)

@@ -29,6 +29,8 @@ type Conn struct {
 	writes writes
 	ahead  []byte        // read from Conn, and not yet returned by Read
 	login  *pendingLogin // set until the client has authenticated
+
+	probation *probation // nil unless the connection arrived while admission was closed
 }
 
 // Adopt returns a Conn for a connection that did not come through a port. Connection limits do not apply to it, but the memory budget does.

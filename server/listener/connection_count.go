@@ -2,6 +2,9 @@ package listener
 
 import "sync"
 
+// memoryLimit is the name of the one limit that is not a setting.
+const memoryLimit = "the memory limit"
+
 // connectionCount counts open connections, in total and by client address. The zero value is empty.
 type connectionCount struct {
 	mu     sync.Mutex // guards all below
@@ -18,7 +21,7 @@ func (t *connectionCount) add(host string, o *Options) (exceeded string) {
 	case t.total >= c.MaxConnections():
 		return "max.connections"
 	case t.total >= o.Memory.Connections():
-		return "the memory limit"
+		return memoryLimit
 	case t.byHost[host] >= c.MaxConnectionsFrom(host):
 		return "max.connections.per.ip"
 	}

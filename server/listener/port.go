@@ -30,6 +30,9 @@ type Protocol struct {
 	// Login makes the limits on unauthenticated connections apply even without SASL. Only the first protocol
 	// of a port can set it.
 	Login bool
+	// ChecksAdmission is set if Serve calls Conn.CheckAdmission, so that it can refuse a client in its own terms. The
+	// value of a port's first protocol applies to all.
+	ChecksAdmission bool
 	// Refused is called when a limit refuses a connection. Its argument is positive if the limit is the connection
 	// rate. Failed is called when a connection fails before its protocol is known. Both functions feed metrics, are
 	// optional, and are called only for the first protocol of a port.
@@ -92,8 +95,7 @@ func (p *Port) admit(nc net.Conn) {
 	id.Operator = p.name == Local
 	if !id.Operator {
 		if limit := s.clients.add(id.Host, &s.o); limit != "" {
-			s.o.Logger.Warn("connection refused", "remote", nc.RemoteAddr(), "listener", p.name, "limit", limit)
-			p.refuse(nc, 0)
+			p.refuseAt(limit, nc)
 			return
 		}
 		if throttle := s.quotas.Connection(id.Host); throttle > 0 {
@@ -102,13 +104,39 @@ func (p *Port) admit(nc net.Conn) {
 			return
 		}
 	}
+
+	// While admission is closed, a few connections are served until their front end knows who they are.
+	var trial *probation
+	if !id.Operator && s.o.Memory.Closed() {
+		if p.protocols[0].ChecksAdmission {
+			trial = s.beginProbation(nc)
+		}
+		if trial == nil {
+			s.clients.remove(id.Host)
+			p.refuseAt(memoryLimit, nc)
+			return
+		}
+	}
+
 	p.busy.Add(1)
 	go func() {
 		if !id.Operator {
 			defer s.clients.remove(id.Host)
 		}
-		p.serve(s.Adopt(nc, p.name, id))
+		defer trial.end()
+		c := s.Adopt(nc, p.name, id)
+		c.probation = trial
+		p.serve(c)
 	}()
+}
+
+// refuseAt logs which limit a connection exceeds, and closes it.
+func (p *Port) refuseAt(limit string, nc net.Conn) {
+	p.s.o.Logger.Warn("connection refused", "remote", nc.RemoteAddr(), "listener", p.name, "limit", limit)
+	if limit == memoryLimit {
+		p.s.o.Memory.NoteRefusal(auth.IdentityFrom(nc.RemoteAddr()).Host)
+	}
+	p.refuse(nc, 0)
 }
 
 // refuse closes a connection. It first keeps it open for the throttle time, so that the client does not reconnect at once.

@@ -44,6 +44,8 @@ type Server struct {
 	clients connectionCount // open connections of all ports except HTTP
 	logins  loginLimiter    // connections that have not authenticated yet
 	held    atomic.Int32    // connections that are kept waiting because their address is over its connection rate
+
+	onProbation atomic.Int32 // see probation
 }
 
 // New returns a Server without ports. Listen and RunHTTP add them.

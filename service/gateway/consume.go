@@ -37,6 +37,9 @@ func (s *Session) Consume(ctx context.Context, request string, o queue.Consume) 
 	if err := s.permit(ctx, request, toConsume(&o)...); err != nil {
 		return nil, err
 	}
+	if err := s.AdmitState(); err != nil {
+		return nil, err
+	}
 	o.Owner = s.client.Owner
 	c, err := s.g.o.Queues.Consume(s.traced(ctx), o)
 	if err != nil {
@@ -52,6 +55,9 @@ func (s *Session) Consume(ctx context.Context, request string, o queue.Consume) 
 // OpenLink is like Consume for a link, which o.Cancelled must close.
 func (s *Session) OpenLink(ctx context.Context, request string, o queue.Consume) (*Link, error) {
 	if err := s.permit(ctx, request, toConsume(&o)...); err != nil {
+		return nil, err
+	}
+	if err := s.AdmitState(); err != nil {
 		return nil, err
 	}
 	o.Owner = s.client.Owner

@@ -106,6 +106,11 @@ func (s *Session) DeclareQueue(ctx context.Context, d queue.Declare) (info queue
 	}
 
 	err = s.apply(ctx, x, func() error {
+		if x.partitions > 0 && (d.Exclusive || !d.Durable) { // a new temporary queue
+			if err := s.AdmitState(); err != nil {
+				return err
+			}
+		}
 		info, err = s.g.o.Queues.DeclareQueue(ctx, d)
 		if !d.Passive {
 			x.queue = info.Name // The broker may have chosen it.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/service/queue/message"
 	"github.com/balsa-broker/balsa/service/queue/refusal"
 	"github.com/balsa-broker/balsa/service/queue/router"
@@ -62,6 +63,7 @@ type Writer struct {
 
 	records rules.Records
 	claim   claim
+	trickle memory.Trickle
 
 	ahead  *reservation               // what Load or AwaitRoom has reserved for the next write, or nil
 	last   atomic.Pointer[meta.Topic] // a target of the last write, or nil
@@ -84,7 +86,10 @@ func (s *Session) BackgroundWriter(request string) *Writer { return &Writer{s: s
 
 // write applies all rules to a payload, and stores it. The waits come first, so that the rules see the newest metadata.
 func (w *Writer) write(ctx context.Context, p payload) error {
-	// 1. Wait for the client's quota and for the metadata lease.
+	// 1. Wait while the broker is nearly out of memory, for the client's quota, and for the metadata lease.
+	if err := w.pace(ctx, p.size()); err != nil {
+		return err
+	}
 	if err := w.begin(ctx); err != nil {
 		return err
 	}
