@@ -31,6 +31,7 @@ type Conn struct {
 	login  *pendingLogin // set until the client has authenticated
 
 	probation *probation // nil unless the connection arrived while admission was closed
+	received  receiveBuffer
 }
 
 // Adopt returns a Conn for a connection that did not come through a port. Connection limits do not apply to it, but the memory budget does.
@@ -45,7 +46,9 @@ func (s *Server) Adopt(nc net.Conn, listener string, id auth.Identity) *Conn {
 
 func (c *Conn) Read(b []byte) (int, error) {
 	if len(c.ahead) == 0 {
-		return c.Conn.Read(b)
+		n, err := c.Conn.Read(b)
+		c.noteRead(n)
+		return n, err
 	}
 	n := copy(b, c.ahead)
 	if c.ahead = c.ahead[n:]; len(c.ahead) == 0 {

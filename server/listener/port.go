@@ -165,6 +165,7 @@ func (p *Port) refuse(nc net.Conn, throttle time.Duration) {
 // serve prepares a connection and runs its front end.
 func (p *Port) serve(c *Conn) {
 	defer c.Memory.Close()
+	defer c.watchBuffers()()
 	defer func() { _ = c.EndLogin() }()
 	keepOpen := context.AfterFunc(p.ctx, func() { _ = c.Socket.Close() })
 	protocol, err := p.prepare(c)

@@ -45,7 +45,8 @@ type Server struct {
 	logins  loginLimiter    // connections that have not authenticated yet
 	held    atomic.Int32    // connections that are kept waiting because their address is over its connection rate
 
-	onProbation atomic.Int32 // see probation
+	onProbation    atomic.Int32 // see probation
+	receiveBuffers receiveBuffers
 }
 
 // New returns a Server without ports. Listen and RunHTTP add them.
