@@ -233,6 +233,23 @@ groups:
           summary: "Broker {{ $labels.instance }} is refusing client connections"
           description: "It has reached max.connections or max.connections.per.ip."
           runbook_url: "http://{{ $labels.instance }}/docs/alerts#balsaconnectionsrefused"
+      - alert: BalsaMemoryExhausted
+        expr: max_over_time(balsa_memory_admission_closed[5m]) == 1
+        labels:
+          severity: critical
+        annotations:
+          summary: "Broker {{ $labels.instance }} is nearly out of memory"
+          description: "It slows all writes, and refuses new connections and consumers. Deliveries still work."
+          runbook_url: "http://{{ $labels.instance }}/docs/alerts#balsamemoryexhausted"
+      - alert: BalsaLedgersNearlyFull
+        expr: balsa_memory_stored_bytes / balsa_memory_stored_limit_bytes > 0.75
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The queues' ledgers on {{ $labels.instance }} have used over 75% of their memory"
+          description: "At 100%, delayed and prioritized messages are refused."
+          runbook_url: "http://{{ $labels.instance }}/docs/alerts#balsaledgersnearlyfull"
       - alert: BalsaFewFiles
         expr: process_open_fds{job="balsa"} / process_max_fds{job="balsa"} > 0.8
         for: 10m

@@ -436,6 +436,36 @@ tests:
               summary: 'Broker a:9644 is refusing client connections'
               description: 'It has reached max.connections or max.connections.per.ip.'
               runbook_url: 'http://a:9644/docs/alerts#balsaconnectionsrefused'
+  - name: BalsaMemoryExhausted fires
+    interval: 1m
+    input_series:
+      - {series: 'balsa_memory_admission_closed{instance="a:9644"}', values: '0x4 1 0x20'}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: BalsaMemoryExhausted, exp_alerts: []}
+      - eval_time: 8m
+        alertname: BalsaMemoryExhausted
+        exp_alerts:
+          - exp_labels: {severity: 'critical', instance: 'a:9644'}
+            exp_annotations:
+              summary: 'Broker a:9644 is nearly out of memory'
+              description: 'It slows all writes, and refuses new connections and consumers. Deliveries still work.'
+              runbook_url: 'http://a:9644/docs/alerts#balsamemoryexhausted'
+      - {eval_time: 11m, alertname: BalsaMemoryExhausted, exp_alerts: []}
+  - name: BalsaLedgersNearlyFull fires
+    interval: 1m
+    input_series:
+      - {series: 'balsa_memory_stored_bytes{instance="a:9644"}', values: '75x4 76x20'}
+      - {series: 'balsa_memory_stored_limit_bytes{instance="a:9644"}', values: '100x30'}
+    alert_rule_test:
+      - {eval_time: 5m, alertname: BalsaLedgersNearlyFull, exp_alerts: []}
+      - eval_time: 6m
+        alertname: BalsaLedgersNearlyFull
+        exp_alerts:
+          - exp_labels: {severity: 'warning', instance: 'a:9644'}
+            exp_annotations:
+              summary: "The queues' ledgers on a:9644 have used over 75% of their memory"
+              description: 'At 100%, delayed and prioritized messages are refused.'
+              runbook_url: 'http://a:9644/docs/alerts#balsaledgersnearlyfull'
   - name: BalsaFewFiles fires
     interval: 1m
     input_series:
