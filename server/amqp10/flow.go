@@ -17,18 +17,20 @@ const (
 	publishCredit = 4096
 	// linkBytes bounds their estimated size.
 	linkBytes = 16 << 20
-	// assumedSize is the estimate for the messages of a new link, and the lowest one for the frames of a session.
-	assumedSize = 16 << 10
+	// assumedSize is the estimate for the messages of a new link. With ample memory, the link gets a credit of 128.
+	assumedSize = 1 << 20
+	// leastFrame is the lowest estimate for the frames of a session.
+	leastFrame = 16 << 10
 	// messageOverhead is about what a message needs in addition to its payload while it awaits its outcome.
 	messageOverhead = 256
 	// outgoingWindow is what the broker announces for its own transfers. The client's window limits them.
 	outgoingWindow = math.MaxInt32
 )
 
-// recentSize estimates the next size in a series. It rises at once and falls slowly.
+// recentSize estimates the next size in a series. It rises at once and falls slowly. It is 0 before the first.
 type recentSize int64
 
-func (r *recentSize) note(size int) { *r = max(recentSize(size), *r-*r/8) }
+func (r *recentSize) note(size int) { *r = max(recentSize(size), *r-*r/8, 1) }
 
 // grantLocked renews the link's credit once half of it is used, if that at least doubles it.
 func (in *incoming) grantLocked() {
@@ -36,21 +38,44 @@ func (in *incoming) grantLocked() {
 		return
 	}
 
-	room := in.window - in.pending
-	if !in.management {
-		size := int64(in.sizes) + messageOverhead
-		fitting := min(in.writer.Room()/size, max(linkBytes/size-int64(in.pending), 0))
-		if in.pending == 0 { // No outcome would renew the credit later.
-			fitting = max(fitting, 1)
-		}
-		room = uint32(min(int64(room), fitting))
+	room, size := int64(in.window-in.pending), int64(in.sizes)+messageOverhead
+	switch {
+	case in.management:
+	case in.sizes == 0:
+		size = assumedSize
+		room = min(room, in.writer.Room()/size)
+	default:
+		room = min(room, in.writer.Room()/size, linkBytes/size-int64(in.pending))
 	}
 
-	if room > 0 && room >= 2*in.credit {
-		in.credit = room
-		in.granted = room
-		in.sendFlowLocked()
+	switch {
+	case room > 0 && room >= 2*int64(in.credit):
+		in.setCreditLocked(uint32(room))
+
+	// No outcome would renew the credit later, so the link waits in line with the destination's other publishers.
+	case in.credit == 0 && in.pending == 0 && !in.inLine:
+		in.inLine = true
+		in.c.spawn(func() { in.awaitCredit(size) })
 	}
+}
+
+func (in *incoming) awaitCredit(size int64) {
+	if in.writer.AwaitTurn(in.ctx, size) != nil {
+		return // The link is closing.
+	}
+
+	in.c.Mu.Lock()
+	defer in.c.Mu.Unlock()
+	in.inLine = false
+	if in.credit == 0 && !in.closing {
+		in.setCreditLocked(1)
+	}
+}
+
+func (in *incoming) setCreditLocked(credit uint32) {
+	in.credit = credit
+	in.granted = credit
+	in.sendFlowLocked()
 }
 
 // countSizeLocked is called for each frame, with the size of the current message so far.
@@ -63,6 +88,7 @@ func (in *incoming) countSizeLocked(size int) {
 	in.sizes.note(size)
 	in.sizeTag = tag(min(size>>10+1, maxKiB)) << sizeShift
 	in.s.unstored += in.sizeTag.size()
+	in.grantLocked()
 }
 
 // windowLocked returns how many transfer frames the session's unstored messages leave room for. A session gets a fifth
@@ -72,15 +98,21 @@ func (s *session) windowLocked() uint32 {
 	if room <= 0 {
 		return 0
 	}
-	return uint32(room/max(int64(s.frameSizes), assumedSize) + 1)
+	return uint32(room/max(int64(s.frameSizes), leastFrame) + 1)
 }
 
 // countFrameLocked takes a transfer frame from the session's incoming window.
-func (s *session) countFrameLocked(payload int) {
+func (s *session) countFrameLocked(payload int, more bool) {
 	s.nextIncoming++
 	s.incomingWindow -= min(s.incomingWindow, 1) // A client that exceeds it is slowed by TCP.
 	s.frameSizes.note(payload)
 	s.renewWindowLocked()
+
+	// The window closes only between messages. Half a message would be in the way of other clients' input.
+	if s.incomingWindow == 0 && more && !s.ending {
+		s.incomingWindow = 1
+		s.sendFlowLocked(wire.Flow{})
+	}
 }
 
 // renewWindowLocked renews the incoming window as grantLocked does the credit. If there is no room, a later outcome

@@ -36,6 +36,7 @@ type incoming struct {
 	receiving bool       // more frames of in.current follow
 	pending   uint32     // messages without an outcome
 	granted   uint32     // the credit when it was last renewed
+	inLine    bool       // the task awaitCredit is running
 	sizes     recentSize // of the messages
 	requests  amqpconn.FIFO[request]
 }
@@ -43,7 +44,6 @@ type incoming struct {
 func (in *incoming) open(request, reply *wire.Attach) error {
 	target, err := wire.ReadTerminus(request.Target)
 	in.window, in.maxSize = publishCredit, in.c.Queues.MaxMessageBytes()-queue.MessageReserve
-	in.sizes = assumedSize
 	switch {
 	case err != nil:
 	case target.Dynamic:
@@ -114,7 +114,7 @@ func (s *session) transfer(f *wire.Frame) error {
 func (s *session) countTransfer(t *wire.Transfer, payload int) *incoming {
 	s.c.Mu.Lock()
 	defer s.c.Mu.Unlock()
-	s.countFrameLocked(payload)
+	s.countFrameLocked(payload, t.More)
 	var in *incoming
 	if l := s.links[t.Handle]; l != nil {
 		in, _ = l.role.(*incoming)

@@ -56,8 +56,8 @@ func TestInputForAStalledOwnerGivesWayToOtherInput(t *testing.T) {
 		other, began := hold(t, b, 0), time.Now()
 		other.Feeds(publishes)
 		testkit.Must(t, other.Take(t.Context(), mib))
-		if waited := time.Since(began); waited.Truncate(time.Second) != congestedTimeout || b.evictions.Load() != 1 {
-			t.Errorf("served after %v and %d evictions, want %v and 1", waited, b.evictions.Load(), congestedTimeout)
+		if waited := time.Since(began); waited.Truncate(time.Second) != memory.StuckAfter || b.evictions.Load() != 1 {
+			t.Errorf("served after %v and %d evictions, want %v and 1", waited, b.evictions.Load(), memory.StuckAfter)
 		}
 	})
 }

@@ -61,7 +61,7 @@ func (a *Account) feedsFullPool() bool {
 // Stuck reports whether waiting is unlikely to help the input, because its destination or the next pool accepts nothing.
 func (a *Account) Stuck() bool {
 	pool := a.feeds.Load()
-	return a.StalledFor() >= congestedTimeout || (pool != nil && pool.Stuck())
+	return a.StalledFor() >= memory.StuckAfter || (pool != nil && pool.Stuck())
 }
 
 // Received reports that n more bytes have arrived in memory that was taken before. It counts as progress.

@@ -51,6 +51,31 @@ func (w *Writer) Room() int64 {
 	return room / 2 // the other half is for the destination's other publishers
 }
 
+// AwaitTurn waits until the destination of the writer's last message would admit one of this size, and reserves
+// nothing. Like Room, it may be called from any goroutine.
+func (w *Writer) AwaitTurn(ctx context.Context, size int64) error {
+	t, budget := w.last.Load(), w.s.g.o.Memory
+	owner := budget.Publishes.OwnerOf(idOf(t))
+	if owner.Admits(size) {
+		return nil
+	}
+
+	defer budget.Holdups.Begin(w.holdup(t))()
+	if err := owner.Acquire(ctx, size); err != nil {
+		return err
+	}
+	owner.Withdraw(size)
+	return nil
+}
+
+// idOf returns the ID 0 for nil, whose share is that of all messages without a topic, such as direct replies.
+func idOf(t *meta.Topic) meta.TopicID {
+	if t == nil {
+		return meta.TopicID{}
+	}
+	return t.ID
+}
+
 // Unstored returns about how much memory the session's messages need while they await their outcomes.
 func (s *Session) Unstored() int64 { return s.unstored.Held() }
 
@@ -129,13 +154,19 @@ func (w *Writer) reserve(ctx context.Context, p payload) (*reservation, error) {
 	if err != nil {
 		return nil, err
 	}
-	return w.reserveIn(ctx, to, size)
+
+	// A large message that the front end has read is in the way of other input, so it is better kept in a file.
+	traits := &w.s.traits
+	return w.reserveIn(ctx, to, size, traits.grantsCredit || (size > memory.Small && traits.memoryPatience == 0))
 }
 
 // reserveIn waits for each target in turn, and keeps the bytes only in the last one, because the targets of a large
-// fanout share one copy. A message without a target, such as a direct reply, uses the share of the topic ID 0.
-func (w *Writer) reserveIn(ctx context.Context, to []router.Target, size int) (r *reservation, _ error) {
-	pool, shared := &w.s.g.o.Memory.Publishes, len(to) >= queue.FanoutTargets
+// fanout share one copy.
+//
+// A message that is due passes even if its topic has stalled. It then moves to a file, unless it is shared.
+func (w *Writer) reserveIn(ctx context.Context, to []router.Target, size int, due bool) (r *reservation, _ error) {
+	pool := &w.s.g.o.Memory.Publishes
+	due = due && len(to) < queue.FanoutTargets
 	if len(to) == 0 {
 		to = []router.Target{{}}
 	} else if !pool.Crowded() {
@@ -143,18 +174,14 @@ func (w *Writer) reserveIn(ctx context.Context, to []router.Target, size int) (r
 	}
 
 	for i := range to {
-		var id meta.TopicID
-		if t := to[i].Topic; t != nil {
-			id = t.ID
-		}
-		owner, bytes := pool.OwnerOf(id), int64(size)
+		owner, bytes := pool.OwnerOf(idOf(to[i].Topic)), int64(size)
 		if size <= memory.Small && owner.Admits(bytes) {
 			continue
 		}
 
 		r.end()
 		if !owner.TryAcquire(bytes) {
-			if err := w.awaitShare(ctx, to[i].Topic, owner, bytes, shared); err != nil {
+			if err := w.awaitShare(ctx, to[i].Topic, owner, bytes, due); err != nil {
 				return nil, err
 			}
 		}
@@ -208,7 +235,7 @@ func (w *Writer) reserveNext(ctx context.Context, to []router.Target, size int) 
 	if err := w.AwaitWindow(ctx); err != nil || !w.needsReservation(size) {
 		return err
 	}
-	w.ahead, err = w.reserveIn(ctx, to, size)
+	w.ahead, err = w.reserveIn(ctx, to, size, w.s.traits.grantsCredit)
 	return err
 }
 

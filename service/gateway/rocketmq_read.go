@@ -122,11 +122,7 @@ var ErrDeliveriesFull = errors.New("the broker's memory is full of messages that
 // ReservePull waits for the memory of one read of a topic, which may be nil. The topic owns it, so that the reads that
 // wait for a slow leader leave room for the others.
 func (g *Gateway) ReservePull(ctx context.Context, t *meta.Topic) (release func(), err error) {
-	var id meta.TopicID
-	if t != nil {
-		id = t.ID
-	}
-	r := &reservation{owner: g.o.Memory.Deliveries.OwnerOf(id)}
+	r := &reservation{owner: g.o.Memory.Deliveries.OwnerOf(idOf(t))}
 	if r.owner.Acquire(ctx, memory.ReadEstimate) != nil {
 		return nil, ErrDeliveriesFull
 	}

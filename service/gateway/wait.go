@@ -36,12 +36,12 @@ var errPublishesFull = refusal.Errorf(refusal.Unavailable,
 // errExcused ends a wait after which the caller continues without room.
 var errExcused = errors.New("gateway: the wait is excused")
 
-// awaitShare takes bytes from the owner of t, which may be nil. The message is shared if it has many targets.
-func (w *Writer) awaitShare(ctx context.Context, t *meta.Topic, owner *memory.Owner, bytes int64, shared bool) error {
-	// Messages that have credit pass if they soon move to files. A quarter of the pool stays for the others.
+// awaitShare takes bytes from the owner of t, which may be nil. For due, see reserveIn.
+func (w *Writer) awaitShare(ctx context.Context, t *meta.Topic, owner *memory.Owner, bytes int64, due bool) error {
+	// Until such messages are in files, a quarter of the pool stays for the others.
 	pool := &w.s.g.o.Memory.Publishes
 	excused := func() bool {
-		return w.s.traits.grantsCredit && !shared && owner.StalledFor() >= waitCheck && pool.Free() > pool.Limit()/4
+		return due && owner.StalledFor() >= waitCheck && pool.Free() > pool.Limit()/4
 	}
 
 	acquire := func(ctx context.Context) error { return owner.Acquire(ctx, bytes) }
@@ -86,8 +86,7 @@ func (w *Writer) await(
 		}
 	}
 
-	held := t.Holdup(holdup.Memory)
-	held.Client = w.s.client.Connection
+	held := w.holdup(t)
 	check()
 	if ctx.Err() == nil {
 		defer w.watch(held, check)()
@@ -107,6 +106,13 @@ func (w *Writer) await(
 		return cause
 	}
 	return ctx.Err()
+}
+
+// holdup describes a wait for room in t, which may be nil.
+func (w *Writer) holdup(t *meta.Topic) holdup.Holdup {
+	held := t.Holdup(holdup.Memory)
+	held.Client = w.s.client.Connection
+	return held
 }
 
 // watch calls check every waitCheck until the caller calls stop. From the first time on, the operator sees the wait.

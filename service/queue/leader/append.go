@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
-	"sync/atomic"
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
@@ -18,45 +17,28 @@ import (
 	"github.com/balsa-broker/balsa/service/queue/rules"
 )
 
-// serveAppend answers a producer's request, which package rpc describes. A large request that finds no room is refused
-// at once, because it would hold its memory while it waited. The producer repeats it.
-func (s *Leaders) serveAppend(ctx context.Context, _ int32, payload []byte) ([]byte, error) {
-	if len(payload) <= memory.Small {
+// serveAppend answers a producer's request, which package rpc describes.
+func (s *Leaders) serveAppend(ctx context.Context, broker int32, payload []byte) ([]byte, error) {
+	size := len(payload)
+	if size <= memory.Small {
 		return s.checkAndAppend(ctx, payload, nil)
 	}
 
 	key, data, _ := rpc.ReadKey(payload) // the request is long enough
-	room := s.reserveAppend(key, len(payload))
+	from := appendSource{broker, key}
+	room := s.rooms.take(from, size)
 	if room == nil {
-		return rpc.AppendNotStored.Answer(data[0]), nil
+		again := rpc.AppendNotStored.Answer(data[0])
+
+		// The answer must arrive in time, so that the producer knows that nothing was stored.
+		ctx, cancel := context.WithTimeout(ctx, rpc.AttemptTimeout*3/4)
+		defer cancel()
+		s.rooms.reserve(ctx, from, size)
+		return again, nil
 	}
+
 	defer room.free(false)
 	return s.checkAndAppend(ctx, payload, room)
-}
-
-// appendRoom is the memory of a request in its topic's share of the pool Forwarded.
-type appendRoom struct {
-	owner *memory.Owner
-	bytes atomic.Int64
-}
-
-// reserveAppend returns nil if there is no room.
-func (s *Leaders) reserveAppend(key meta.PartitionKey, size int) *appendRoom {
-	room := &appendRoom{owner: s.Memory.Forwarded.OwnerOf(key.Topic)}
-	if !room.owner.TryAcquire(int64(size)) {
-		return nil
-	}
-	room.bytes.Store(int64(size))
-	return room
-}
-
-// free returns the memory. Only the first call has an effect.
-func (r *appendRoom) free(committed bool) {
-	if bytes := r.bytes.Swap(0); committed {
-		r.owner.Release(bytes)
-	} else if bytes > 0 {
-		r.owner.Withdraw(bytes)
-	}
 }
 
 // checkAndAppend checks a producer's batch against the limits of the queue, and appends it. It frees the room, which

@@ -11,7 +11,7 @@ import (
 
 // serveAppendMany appends the batches of many partitions. Each is treated like a single append, and they wait for their
 // commits concurrently, so that they share replication requests and syncs.
-func (s *Leaders) serveAppendMany(ctx context.Context, _ int32, payload []byte) ([]byte, error) {
+func (s *Leaders) serveAppendMany(ctx context.Context, broker int32, payload []byte) ([]byte, error) {
 	now, batches, err := rpc.ReadManyRequest(payload)
 	if err != nil {
 		return nil, err
@@ -41,7 +41,7 @@ func (s *Leaders) serveAppendMany(ctx context.Context, _ int32, payload []byte) 
 			// The limit is exact only if the leader waits for each batch, however long that takes.
 			answers[i] = rpc.AppendNotStored.Answer(b.Flags)
 		default:
-			room := s.reserveAppend(b.Key, b.MaxSize())
+			room := s.rooms.take(appendSource{broker, b.Key}, b.MaxSize())
 			if room == nil {
 				answers[i] = rpc.AppendNotStored.Answer(b.Flags)
 				continue

@@ -56,6 +56,7 @@ type Leaders struct {
 	pauses          pauseDetector
 	policiesApplied atomic.Pointer[meta.Policies] // see applyPolicies
 	caches          messageCaches
+	rooms           appendRooms
 	partialBatches  partialBatches
 	volumes         volumes
 
@@ -77,6 +78,7 @@ func New(h *host.Host, p Publisher, t *topology.Topology, w *wake.Waker, reopenA
 		Host: h, publisher: p, topology: t, waker: w, closedTimeout: cmp.Or(reopenAfter, closedTimeout),
 		leaderships: map[meta.PartitionKey]*Leadership{}, feeds: map[int32]*deliveryFeed{}, contacts: map[int32]contact{},
 	}
+	s.rooms.pool = &h.Memory.Forwarded
 	s.caches = messageCaches{memory: &h.Memory.Caches, filled: map[*messageCache]struct{}{}}
 	s.partialBatches.memory = &h.Memory.Caches
 	s.feedList.Store(new([]*deliveryFeed))
