@@ -249,7 +249,10 @@ func TestCommittedBatchIsFreedBeforeItsResult(t *testing.T) {
 		defer c.stopAll()
 		l := c.leader()
 		c.until("all in sync", func() bool { return len(l.p.Status().InSync) == 3 })
-		c.net.setCut(l.r, c.members[(slices.Index(c.members, l)+1)%3].r, true)
+
+		// A follower that has failed stays in sync for a while.
+		failed := c.members[(slices.Index(c.members, l)+1)%3]
+		c.stop(failed)
 
 		var appends []*Pending
 		for _, attempt := range []string{"original", "retry"} {
@@ -262,6 +265,8 @@ func TestCommittedBatchIsFreedBeforeItsResult(t *testing.T) {
 			appends = append(appends, w)
 		}
 
+		// The cut takes it out of the in-sync set.
+		c.net.setCut(l.r, failed.r, true)
 		for _, w := range appends {
 			if err := w.Result().Err; !errors.Is(err, ErrNotEnoughAfterAppend) {
 				t.Errorf("without the third replica, the result is %v, want %v", err, ErrNotEnoughAfterAppend)
