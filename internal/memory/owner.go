@@ -123,6 +123,7 @@ func (p *Pool) OwnerOf(topic [16]byte) *Owner {
 	defer t.mu.Unlock()
 	if t.owners == nil {
 		t.owners = map[[16]byte]*Owner{}
+		time.AfterFunc(Patience, t.forgetIdle)
 	}
 	if t.owners[topic] == nil {
 		t.owners[topic] = p.NewOwner()
@@ -131,7 +132,7 @@ func (p *Pool) OwnerOf(topic [16]byte) *Owner {
 	return t.owners[topic]
 }
 
-// forgetIdle removes the accounts that a new one would equal.
+// forgetIdle removes the accounts that a new one would equal, and repeats until none is left.
 func (t *topicOwners) forgetIdle() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -140,5 +141,7 @@ func (t *topicOwners) forgetIdle() {
 	})
 	if len(t.owners) == 0 {
 		t.owners = nil
+		return
 	}
+	time.AfterFunc(Patience, t.forgetIdle)
 }

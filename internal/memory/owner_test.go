@@ -90,8 +90,8 @@ func TestIdleTopicsAreForgotten(t *testing.T) {
 		p.OwnerOf(idle).Release(0)
 		p.OwnerOf(busy).Add(1)
 
-		time.Sleep(2 * Patience)
-		p.SetCeiling(testLimit)
+		time.Sleep(3 * Patience)
+		synctest.Wait()
 		if n, held := len(p.topics.owners), p.OwnerOf(busy).Held(); n != 1 || held != 1 {
 			t.Errorf("the pool knows %d topics, and the busy one holds %d bytes, want 1 and 1", n, held)
 		}

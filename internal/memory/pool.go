@@ -51,8 +51,6 @@ func NewPool(limit int64) *Pool {
 func (p *Pool) SetCeiling(bytes int64) { p.setBound(&p.ceiling, bytes) }
 
 func (p *Pool) setBound(bound *int64, bytes int64) {
-	p.topics.forgetIdle() // A broker resizes its pools several times a second.
-
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	*bound = bytes
@@ -163,8 +161,8 @@ func (p *Pool) take(o *Owner, bytes int64) bool {
 
 // admits decides whether an owner may take more bytes. docs/design/memory.md explains the rule.
 func (p *Pool) admits(o *Owner, used, bytes int64) bool {
-	limit := p.limit.Load()
-	switch held := o.Held(); {
+	limit, held := p.limit.Load(), o.Held()
+	switch {
 	case 2*(used+p.aside.Load()) < limit:
 		return true
 
@@ -231,7 +229,8 @@ func (p *Pool) admitLocked() {
 	served, starving := false, false
 	for place := p.turns.Front(); place != nil; {
 		o, before := place.Value.(*Owner), place.Prev()
-		switch empty := o.Held() == 0; {
+		empty := o.Held() == 0
+		switch {
 		case p.admitFirstLocked(o):
 			served = served || empty
 		case o.Stuck():
