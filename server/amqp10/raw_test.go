@@ -41,7 +41,8 @@ func start(t *testing.T, queues ...string) *broker {
 }
 
 func serve(t *testing.T, engine *queue.Service) *broker {
-	b := &broker{Service: engine, t: t, listener: listener.New(listener.Options{Guard: auth.Open(), Memory: engine.Memory})}
+	b := &broker{Service: engine, t: t}
+	b.listener = listener.New(listener.Options{Guard: auth.Open(), Memory: engine.Memory})
 	socket, err := net.Listen("tcp", loopback.Any(t))
 	testkit.Must(t, err)
 	b.server, err = amqpconn.New(amqpconn.Options{

@@ -40,7 +40,8 @@ func TestSmallRangesShareWrites(t *testing.T) {
 		pieces = append(pieces, piece{upTo: len(headers), ranges: []segment.Range{{File: zeroFile{}, Len: 1000}}})
 		want = append(append(want, "header"...), make([]byte, 1000)...)
 	}
-	(&conn{nc: out, link: listener.New(listener.Options{Guard: auth.Open()}).Adopt(out, "IN", auth.Identity{})}).sendPieces(headers, pieces)
+	link := listener.New(listener.Options{Guard: auth.Open()}).Adopt(out, "IN", auth.Identity{})
+	(&conn{nc: out, link: link}).sendPieces(headers, pieces)
 	if got := bytes.Join(out.writes, nil); len(out.writes) > 2 || !bytes.Equal(got, want) {
 		t.Errorf("%d writes with %d of %d bytes", len(out.writes), len(got), len(want))
 	}

@@ -79,7 +79,8 @@ func TestAnyNumberOfClientsMayPause(t *testing.T) {
 			}
 		}
 		if pool.Crowded() || int64(kept)*mib != pool.Used() {
-			t.Errorf("the pool counts %d bytes, and %d buffers are kept, want less than 4 MiB in both", pool.Used(), kept)
+			t.Errorf("the pool counts %d bytes, and %d buffers are kept, want less than 4 MiB in both",
+				pool.Used(), kept)
 		}
 		if list := budget.Holdups.List(); len(list) != 1 || list[0].Reason != holdup.NotReading {
 			t.Errorf("the board has %v, want the clients, which have the same name, as not reading", list)
@@ -126,7 +127,8 @@ func TestBufferIsRecycledOnce(t *testing.T) {
 
 		var recycled atomic.Int32
 		size := 3*memory.Small + 1
-		n, err := s.Adopt(ours, "AMQP", auth.Identity{}).Deliver(nil, make([]byte, size), func([]byte) { recycled.Add(1) })
+		link := s.Adopt(ours, "AMQP", auth.Identity{})
+		n, err := link.Deliver(nil, make([]byte, size), func([]byte) { recycled.Add(1) })
 		ours.Close()
 		if n != size || err != nil || recycled.Load() != 1 {
 			t.Errorf("with %d bytes used: wrote %d bytes (%v) and recycled %d times, want %d bytes and once",

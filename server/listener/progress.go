@@ -58,7 +58,7 @@ func (a *Account) feedsFullPool() bool {
 	return pool != nil && pool.Full()
 }
 
-// Stuck reports whether waiting is unlikely to help the input, because its destination or the next pool accepts nothing.
+// Stuck reports whether waiting is unlikely to help, because the input's destination or next pool accepts nothing.
 func (a *Account) Stuck() bool {
 	pool := a.feeds.Load()
 	return a.StalledFor() >= memory.StuckAfter || (pool != nil && pool.Stuck())

@@ -88,7 +88,8 @@ func TestStalledTopicHoldsUpOnlyItsOwnMessages(t *testing.T) {
 			w, began := writerOf(g, front), time.Now()
 			err := w.AwaitRoomIn(t.Context(), deadTopic, 1<<20)
 			if waited := time.Since(began); !errors.Is(err, want.err) || waited != want.after {
-				t.Errorf("%s: a stalled topic gave %v after %v, want %v after %v", front, err, waited, want.err, want.after)
+				t.Errorf("%s: a stalled topic gave %v after %v, want %v after %v",
+					front, err, waited, want.err, want.after)
 			}
 			if err := w.AwaitRoomIn(expired, healthyTopic, 1<<20); err != nil {
 				t.Errorf("%s: a healthy topic gave %v, want room at once", front, err)

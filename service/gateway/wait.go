@@ -18,7 +18,7 @@ const (
 	// waitCheck is the interval at which a wait is examined. Most waits end before the first time.
 	waitCheck = 250 * time.Millisecond
 	// giveUpAfter is how long an owner must have made no progress before its requests are refused instead of waiting,
-	// in the protocols that can refuse one request and continue with the next. RocketMQ's clients have timed out by then.
+	// in the protocols that can refuse one request and continue with the next. It is RocketMQ's send timeout.
 	giveUpAfter = 3 * time.Second
 )
 

@@ -28,7 +28,8 @@ func newAppendRoom(owner *memory.Owner, size int) *appendRoom {
 
 // free returns the memory. Only the first call has an effect.
 func (r *appendRoom) free(committed bool) {
-	if bytes := r.bytes.Swap(0); committed {
+	bytes := r.bytes.Swap(0)
+	if committed {
 		r.owner.Release(bytes)
 	} else if bytes > 0 {
 		r.owner.Withdraw(bytes)

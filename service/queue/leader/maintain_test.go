@@ -330,7 +330,9 @@ func TestLettersWaitForRoom(t *testing.T) {
 	for _, body := range []string{"1", "2"} {
 		WantDeadLetter(t, GetOne(t, s, "dead", Acked), body, "work", "rejected")
 	}
-	testkit.Until(t, "no letter counts any more", func() bool { return l.InFlightBytes().Held() == 0 && l.InFlight() == 0 })
+	testkit.Until(t, "no letter counts any more", func() bool {
+		return l.InFlightBytes().Held() == 0 && l.InFlight() == 0
+	})
 }
 
 // A recovered log ends all sessions. A queue with auto-delete waits for its consumers to come back.

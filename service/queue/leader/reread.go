@@ -28,7 +28,8 @@ func (l *Leadership) serveReread(ctx context.Context, from int32, r *binfields.R
 	last := min(request.Last, request.First+deliverAtOnce-1)
 	l.View(func(state *ledger.Ledger) {
 		end = state.End()
-		consumer := ledger.Consumer{Session: ledger.Session{Broker: from, Number: request.Session}, ID: request.Consumer}
+		session := ledger.Session{Broker: from, Number: request.Session}
+		consumer := ledger.Consumer{Session: session, ID: request.Consumer}
 		state.EachUnacked(consumer, request.First-1, func(d ledger.Delivery) bool {
 			if d.Number <= last {
 				list = append(list, assigned{Delivery: d, annotations: state.Annotations(d.Offset)})

@@ -20,7 +20,7 @@ import (
 const stallCheck = 500 * time.Millisecond
 
 // errUnreadable refuses the messages of a batch whose file is damaged, because they would block all later ones.
-var errUnreadable = refusal.Errorf(refusal.Unavailable, "the broker cannot read the file in which the message has waited")
+var errUnreadable = refusal.Errorf(refusal.Unavailable, "the broker cannot read the file of a waiting message")
 
 // stallWatch watches one send. Meanwhile no batch leaves producer.full, and the data of closed batches does not change.
 type stallWatch struct {

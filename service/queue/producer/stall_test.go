@@ -68,8 +68,9 @@ func (q *stalledQueue) resume(t *testing.T) {
 func (q *stalledQueue) wantStored(t *testing.T, count int) {
 	t.Helper()
 	for i, body := range q.bodies[:count] {
-		if got := GetOne(t, q.Service, "q", Acked).Message.Body; !bytes.Equal(got, body) || q.heard.Errs[uint64(i)] != nil {
-			t.Fatalf("message %d is %.4q with the outcome %v, want %.4q confirmed", i, got, q.heard.Errs[uint64(i)], body)
+		got, outcome := GetOne(t, q.Service, "q", Acked).Message.Body, q.heard.Errs[uint64(i)]
+		if !bytes.Equal(got, body) || outcome != nil {
+			t.Fatalf("message %d is %.4q with the outcome %v, want %.4q confirmed", i, got, outcome, body)
 		}
 	}
 	WantEmpty(t, q.Service, "q")
@@ -79,7 +80,8 @@ func TestMessagesForAStalledQueueWaitInFiles(t *testing.T) {
 	testbed.Simulate(t, func(t *testing.T) {
 		q := stallQueue(t, nil)
 		want := holdup.Holdup{VHost: "/", Queue: "q", Reason: holdup.DiskFull}
-		if list := q.Memory.Holdups.List(); !slices.ContainsFunc(list, func(e holdup.Entry) bool { return e.Holdup == want }) {
+		list := q.Memory.Holdups.List()
+		if !slices.ContainsFunc(list, func(e holdup.Entry) bool { return e.Holdup == want }) {
 			t.Errorf("the board has %v, want %v", list, want)
 		}
 
