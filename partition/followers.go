@@ -20,6 +20,7 @@ type Followers struct {
 
 	cache    inSyncCache
 	presumed atomic.Pointer[presumption] // nil unless the current leadership includes a sleep
+	rejoined sync.Map                    // by Replica, the end of the last stop after which it has caught up
 }
 
 // presumption is what a leader assumes about followers that have not answered since the group slept.
@@ -67,10 +68,17 @@ func (fs *Followers) stopped(v Replica) bool {
 	if back < 0 {
 		return true
 	}
+	if seen, ok := fs.rejoined.Load(v); ok && seen == end {
+		return false
+	}
 
 	// A follower that has missed nothing need not answer first. An idle leader would not ask it for some seconds.
-	lag, match, _ := fs.lag(v)
-	return lag > back && match < fs.replica.Applied()
+	// That is remembered, because the next write is committed before the follower answers.
+	if lag, match, _ := fs.lag(v); lag > back && match < fs.replica.Applied() {
+		return true
+	}
+	fs.rejoined.Store(v, end)
+	return false
 }
 
 // recentCount returns how many voters are in sync, or would be without an announced stop.

@@ -1,12 +1,14 @@
 package partition
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -271,6 +273,37 @@ func TestCommittedBatchIsFreedBeforeItsResult(t *testing.T) {
 			if err := w.Result().Err; !errors.Is(err, ErrNotEnoughAfterAppend) {
 				t.Errorf("without the third replica, the result is %v, want %v", err, ErrNotEnoughAfterAppend)
 			}
+		}
+	})
+}
+
+// A follower that has missed nothing during its stop is in sync at once. A write that it has not answered yet must not
+// undo that.
+func TestReturnedFollowerStaysInSyncDuringAWrite(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTestCluster(t, 3)
+		var returned atomic.Pointer[time.Time]
+		c.mod = func(o *Options) {
+			lag := o.ReplicaLag
+			o.ReplicaLagMax = time.Minute
+			o.ReplicaLag = func(r Replica) (time.Duration, uint64, bool) {
+				_, match, ok := lag(r)
+				return 10 * time.Second, match, ok
+			}
+			o.StopEnd = func(int32) time.Time { return *cmp.Or(returned.Load(), &time.Time{}) }
+		}
+		c.startAll()
+		defer c.stopAll()
+		l := c.leader()
+		c.append(l, batch(1, -1, 0, 0, "a"))
+		c.converge()
+
+		returned.Store(new(time.Now()))
+		c.until("all in sync", func() bool { return len(l.p.Followers().InSync()) == 3 })
+		c.stop(c.members[(slices.Index(c.members, l)+1)%3])
+		c.append(l, batch(1, -1, 0, 0, "b"))
+		if inSync := l.p.Followers().InSync(); len(inSync) != 3 {
+			t.Errorf("%v are in sync, want all three", inSync)
 		}
 	})
 }
