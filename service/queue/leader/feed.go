@@ -51,6 +51,8 @@ type deliveryFeed struct {
 	// Only the goroutine that answers a poll uses the fields below.
 	queues  map[*Leadership]*feedState
 	scratch []assigned // reused by deliver
+	// knowsFull is set if the gateway's version answers rpc.ItemWindowFull with credit.
+	knowsFull bool
 }
 
 // credit is a gateway's permission to send more deliveries to a consumer, starting after the last delivery that the
@@ -105,7 +107,8 @@ func (s *Leaders) serveDeliver(ctx context.Context, from int32, request []byte) 
 	run, id := binary.BigEndian.Uint64(request), binary.BigEndian.Uint64(request[8:])
 	r := binfields.Reader{Rest: request[16:]}
 	number, window := r.Uvarint(), rpc.WindowBytes
-	if len(r.Rest) > 0 {
+	knowsFull := len(r.Rest) > 0
+	if knowsFull {
 		window = int(min(r.Uvarint(), rpc.WindowBytes))
 	}
 	if r.Bad {
@@ -120,6 +123,7 @@ func (s *Leaders) serveDeliver(ctx context.Context, from int32, request []byte) 
 	if w == nil {
 		return again, nil
 	}
+	w.knowsFull = knowsFull
 	timer := time.NewTimer(rpc.PollTime)
 	defer timer.Stop()
 	for {
@@ -157,7 +161,7 @@ func (s *Leaders) grantCredit(broker int32, r credit) {
 func (w *deliveryFeed) applyCreditsLocked() {
 	for _, r := range w.credits {
 		if t := w.queues[r.l]; t != nil && t.session == r.session {
-			t.sent[r.consumer] = sentState{number: max(t.sent[r.consumer].number, r.received)}
+			t.sent[r.consumer] = sentState{number: max(t.sent[r.consumer].number, r.received), credited: true}
 			t.add(r.consumer)
 		}
 	}
@@ -293,11 +297,17 @@ func (w *deliveryFeed) deliver(b []byte, l *Leadership, window int) (_ []byte, m
 		}
 		if a.ended {
 			b = appendSkipped(b, &a)
-			t.sent[a.consumer] = sentState{number: a.Number, bytes: t.sent[a.consumer].bytes}
+			t.noteSent(&a, 0)
 			continue
 		}
 		m, err := l.messages.read(l, a.Offset, end)
-		if expired := err == nil && l.expired(&a.Delivery, &m); expired || errors.Is(err, rpc.ErrNoMessage) {
+		expired := err == nil && l.expired(&a.Delivery, &m)
+		if expired && w.knowsFull && !t.sent[a.consumer].credited {
+			// An earlier feed may have delivered the message in time. The gateway's credit tells what it has received.
+			b = t.askForCredit(b, a.consumer)
+			continue
+		}
+		if expired || errors.Is(err, rpc.ErrNoMessage) {
 			outcome := ledger.Acked
 			if expired {
 				outcome = ledger.Expired
@@ -323,8 +333,7 @@ func (w *deliveryFeed) deliver(b []byte, l *Leadership, window int) (_ []byte, m
 			b = rpc.AppendDelivery(b, a.consumer, &a.Delivery, &m.message)
 			delivered += m.message.Size()
 		}
-		was := t.sent[a.consumer]
-		t.sent[a.consumer] = sentState{number: a.Number, bytes: was.bytes + m.message.Size()}
+		t.noteSent(&a, m.message.Size())
 	}
 	l.s.volumes.delivered(l.key.Topic, delivered)
 	l.log.Traffic().Read.Add(int64(delivered))

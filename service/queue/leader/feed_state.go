@@ -24,10 +24,24 @@ type sentState struct {
 	number uint64
 	bytes  int
 	full   bool // ItemWindowFull was sent
+	// credited is set once the gateway has granted credit. Until then, it may have deliveries beyond number.
+	credited bool
 }
 
 func newFeedState(session uint64) *feedState {
 	return &feedState{session: session, sent: map[uint64]sentState{}, isPending: map[uint64]bool{}, pruneAt: pruneSent}
+}
+
+// noteSent records a delivery with a message of this size.
+func (t *feedState) noteSent(a *assigned, bytes int) {
+	was := t.sent[a.consumer]
+	t.sent[a.consumer] = sentState{number: a.Number, bytes: was.bytes + bytes, credited: was.credited}
+}
+
+// askForCredit closes a consumer's window, and tells the gateway.
+func (t *feedState) askForCredit(b []byte, consumer uint64) []byte {
+	t.sent[consumer] = sentState{number: t.sent[consumer].number, bytes: rpc.WindowBytes, full: true}
+	return binary.AppendUvarint(append(b, rpc.ItemWindowFull), consumer)
 }
 
 // appendFull tells the gateway that a consumer has used up its byte limit (window), unless the gateway was already

@@ -21,7 +21,7 @@ func TestCreditIsAppliedBeforeItsPartitionHasItsTurn(t *testing.T) {
 	if first != busy || w.next() != waiting {
 		t.Fatal("the partitions have their turns in the wrong order")
 	}
-	if state.sent[consumer] != (sentState{number: 9}) || !slices.Contains(state.pending, consumer) {
+	if state.sent[consumer] != (sentState{number: 9, credited: true}) || !slices.Contains(state.pending, consumer) {
 		t.Errorf("the consumer still waits: %+v", state)
 	}
 }

@@ -116,6 +116,31 @@ func testExpiry(t *testing.T) {
 	}
 }
 
+// A client may work on a message beyond its TTL. A new leader does not know whether it was delivered.
+func TestNewLeaderExpiresNoUnacknowledgedMessage(t *testing.T) {
+	testbed.Simulate(t, func(t *testing.T) {
+		brokers := Cluster(t, 3)
+		DeclareWithDLQ(t, brokers[0].Service, "work", fieldtable.Table{})
+		key := KeyOf(brokers[0].Service, "work")
+		PublishBodies(t, brokers[0].Service, "work", "60000", "slow")
+		PublishBodies(t, brokers[0].Service, "work", "", "next")
+		old := LeaderOf(t, brokers, key)
+		gateway := brokers[old.ID%3]
+		c, wake := Subscribe(t, gateway, key, 3)
+		WantText(t, string(TakeOne(t, c, wake).Message.Body), "slow")
+		WantText(t, string(TakeOne(t, c, wake).Message.Body), "next")
+
+		time.Sleep(2 * time.Minute)
+		old.Kill()
+		PublishBodies(t, gateway.Service, "work", "", "last")
+		WantText(t, string(TakeOne(t, c, wake).Message.Body), "last")
+
+		time.Sleep(time.Minute)
+		WantStored(t, gateway.Service, key, 3)
+		WantEmpty(t, gateway.Service, "dead")
+	})
+}
+
 // Two brokers whose clocks are an hour apart: nobody knows which one is right. If messages expired by either, a wrong clock could take a
 // whole queue.
 func TestRuleQ16NothingExpiresByADoubtfulClock(t *testing.T) {

@@ -40,8 +40,8 @@ const (
 //	Restart:     4, incarnation (8). The feed is unknown, and the gateway must open a new one. The incarnation is
 //	             the gateway's latest that the sender knows.
 //	Skipped:     5, consumer, number (varints). The delivery has no message, for example because it expired.
-//	WindowFull:  6, consumer (varint). The leader has more for the consumer and waits for credit. It is not sent
-//	             if the window is WindowBytes, because the gateway then grants credit by itself.
+//	WindowFull:  6, consumer (varint). The leader has more for the consumer and waits for credit. A gateway
+//	             that has used up a window of WindowBytes grants credit without this item.
 //	Sections:    7, Message.Sections (with a varint length). It belongs to the Message before it, and needs
 //	             meta.LinkLevel.
 const (
