@@ -21,7 +21,7 @@ func TestPublisherThatLeavesWhileItWaitsIsNoticed(t *testing.T) {
 			l.t.Fatal("the publisher does not wait")
 		}
 		_ = r.conn.Close()
-		time.Sleep(4 * memory.StuckAfter)
+		time.Sleep(10 * time.Second)
 		if l.s.ConnectionCount() != 0 {
 			l.t.Error("the connection is still open")
 		}

@@ -140,6 +140,28 @@ func TestWaitingForQueuesIsNoStall(t *testing.T) {
 	})
 }
 
+// The transaction is larger than the session's window. If it stayed partial input, it would cause evictions.
+func TestCommitThatWaitsForItsQueueHoldsNoInput(t *testing.T) {
+	withLimits(t, nil, func(l *limited) {
+		const messages = 20
+		r := l.connect()
+		r.method(1, &wire.TxSelect{})
+		expectRaw[wire.TxSelectOk](r)
+		l.m.hold = true
+		_, _ = r.conn.Write(slices.Repeat(messageFrames(1, 1<<20), messages))
+		r.method(1, &wire.TxCommit{})
+
+		if n, held := l.published(), l.s.o.Listener.PartialInputBytes(); n != messages || held >= 1<<20 {
+			l.t.Errorf("the queue has %d messages, and %d bytes are input, want %d and no message", n, held, messages)
+		}
+		l.m.mu.Lock()
+		l.m.hold = false
+		l.m.mu.Unlock()
+		l.m.release()
+		expectRaw[wire.TxCommitOk](r)
+	})
+}
+
 func TestRefusedCommitFreesItsMemory(t *testing.T) {
 	var rights authtest.Rights
 	s, _, address := startWith(t, rights.Guard(t))

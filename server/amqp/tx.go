@@ -16,6 +16,7 @@ import (
 type transaction struct {
 	messages []txMessage
 	size     int // bytes of the messages, which are charged to the budget for partial input
+	released int // the part of size that is not charged any more
 	settled  []txOutcome
 }
 
@@ -45,9 +46,18 @@ func (tx *transaction) publish(c *conn, m *message.Message, mandatory bool) erro
 	return nil
 }
 
-// release returns the memory of the messages to the budget for partial input.
+// drop frees a message that the gateway has taken.
+func (tx *transaction) drop(c *conn, i int) {
+	size := tx.messages[i].message.Size()
+	tx.messages[i] = txMessage{}
+	tx.released += size
+	c.Net.Memory.Received(size) // a commit that advances has not stalled
+	c.Net.Memory.Release(size)
+}
+
+// release returns the memory of the remaining messages to the budget for partial input.
 func (tx *transaction) release(c *conn) {
-	c.Net.Memory.Release(tx.size)
+	c.Net.Memory.Release(tx.size - tx.released)
 	c.Net.Memory.Consumed(tx.size)
 }
 
@@ -75,7 +85,7 @@ func (ch *channel) commit(id wire.MethodID) error {
 		defer tx.release(c)
 
 		// No message may be stored if a rule refuses a later one. Publishing checks the first one in time.
-		writer := c.Session.BackgroundWriter(publishName)
+		writer := c.Session.CommitWriter(publishName)
 		for i := 1; i < len(tx.messages); i++ {
 			if err := writer.Check(c.Ctx, c.VHost, &tx.messages[i].message); err != nil {
 				return err
@@ -89,7 +99,7 @@ func (ch *channel) commit(id wire.MethodID) error {
 			if err := ch.route(writer, &tx.messages[i].message, tx.messages[i].mandatory); err != nil {
 				return err
 			}
-			c.Net.Memory.Received(tx.messages[i].message.Size()) // a commit that advances has not stalled
+			tx.drop(c, i)
 		}
 		c.Mu.Lock()
 		for ch.confirms.unanswered() && !c.Gone() {

@@ -51,14 +51,30 @@ func (c *Conn) onTick() {
 		reason = "the client sent nothing for two heartbeats"
 	case time.Duration(c.ticks.stalled)*c.ticks.Interval > StallTime:
 		reason = "the client read nothing for too long"
-	case !moved && !c.writing && beats && !c.Final:
-		c.Out = c.front.AppendHeartbeat(c.Buffer())
-		c.ticks.written += uint64(len(c.Out)) // so that the next tick does not count this heartbeat as other traffic
-		c.StartWriter()
+	case !moved && beats:
+		c.beatLocked()
 	}
 	if reason != "" {
 		c.Log.Warn("closing an AMQP connection", "reason", reason)
 		c.s.m.silent.Inc()
 		go c.Kill()
 	}
+}
+
+// probe sends a heartbeat while the reader waits. The write fails if the client has left, which ends the connection and
+// so frees its messages and exclusive queues.
+func (c *Conn) probe() {
+	c.Mu.Lock()
+	defer c.Mu.Unlock()
+	c.beatLocked()
+}
+
+// beatLocked sends a heartbeat, unless other output is under way.
+func (c *Conn) beatLocked() {
+	if c.writing || c.Final || c.Ended {
+		return
+	}
+	c.Out = c.front.AppendHeartbeat(c.Buffer())
+	c.ticks.written += uint64(len(c.Out)) // so that the next tick does not count this heartbeat as other traffic
+	c.StartWriter()
 }

@@ -107,7 +107,7 @@ func (c *Conn) Login(mechanism string, response []byte) error {
 func (c *Conn) openSession(login string, userDeleted func()) {
 	c.Session = c.s.o.Gateway.Open(gateway.Client{
 		FrontEnd: c.front.Name(), Identity: c.identity, Login: cmp.Or(login, anonymousUser), UserDeleted: userDeleted,
-		Connection: c.name(), Owner: c.Owner, Input: c.Net.Memory,
+		Connection: c.name(), Owner: c.Owner, Input: c.Net.Memory, Probe: c.probe,
 	})
 }
 

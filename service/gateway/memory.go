@@ -92,7 +92,7 @@ func (s *Session) hasRoom() bool { return s.Unstored() <= minWindow || s.Unstore
 // AwaitWindow waits until the session has room for another message.
 func (w *Writer) AwaitWindow(ctx context.Context) error {
 	s := w.s
-	if s.hasRoom() {
+	if w.commits || s.hasRoom() {
 		return nil
 	}
 	wait := func(ctx context.Context) error { return s.unstored.await(ctx, s.hasRoom) }
@@ -157,7 +157,8 @@ func (w *Writer) reserve(ctx context.Context, p payload) (*reservation, error) {
 
 	// A large message that the front end has read is in the way of other input, so it is better kept in a file.
 	traits := &w.s.traits
-	return w.reserveIn(ctx, to, size, traits.grantsCredit || (size > memory.Small && traits.memoryPatience == 0))
+	due := w.commits || traits.grantsCredit || (size > memory.Small && traits.memoryPatience == 0)
+	return w.reserveIn(ctx, to, size, due)
 }
 
 // reserveIn waits for each target in turn, and keeps the bytes only in the last one, because the targets of a large

@@ -25,6 +25,9 @@ type Client struct {
 	Owner string
 	// Input is the memory account of the goroutine that reads the client's socket. It may be nil.
 	Input Input
+	// Probe, if set, is called every few seconds while that goroutine waits for memory. It must not block, and should
+	// end the connection if the client has left.
+	Probe func()
 	// UserDeleted must be set if the client has authenticated as a stored user, and must end the connection. It must
 	// not block, and may be called more than once.
 	UserDeleted func()

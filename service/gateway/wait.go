@@ -20,6 +20,8 @@ const (
 	// giveUpAfter is how long an owner must have made no progress before its requests are refused instead of waiting,
 	// in the protocols that can refuse one request and continue with the next. It is RocketMQ's send timeout.
 	giveUpAfter = 3 * time.Second
+	// probeAfter is the interval at which a client whose socket is not read is checked for having left.
+	probeAfter = 3 * time.Second
 )
 
 // Input is a connection's account for what its client has partly sent. A *listener.Account implements it.
@@ -76,7 +78,12 @@ func (w *Writer) await(
 	if began.Sub(w.gaveUp) <= patience { // The requests behind the one that has timed out must be served too.
 		deadline = began
 	}
+	probed := began
 	check := func() {
+		if probe := w.s.client.Probe; probe != nil && w.input != nil && time.Since(probed) >= probeAfter {
+			probed = time.Now()
+			probe()
+		}
 		switch {
 		case excused != nil && excused():
 			cancel(errExcused)

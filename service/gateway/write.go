@@ -60,6 +60,7 @@ type Writer struct {
 	s       *Session
 	request string // the request's name in the log of denials
 	input   Input  // nil unless the goroutine reads the client's socket
+	commits bool   // see CommitWriter
 
 	records rules.Records
 	claim   claim
@@ -83,6 +84,12 @@ func (s *Session) Writer(request string) *Writer {
 
 // BackgroundWriter returns a writer for any other goroutine.
 func (s *Session) BackgroundWriter(request string) *Writer { return &Writer{s: s, request: request} }
+
+// CommitWriter is like BackgroundWriter for the messages of a transaction. They are already in memory, so making them
+// wait would save none. They ignore the session's window, and move to files if their topic has stalled.
+func (s *Session) CommitWriter(request string) *Writer {
+	return &Writer{s: s, request: request, commits: true}
+}
 
 // write applies all rules to a payload, and stores it. The waits come first, so that the rules see the newest metadata.
 func (w *Writer) write(ctx context.Context, p payload) error {
