@@ -17,6 +17,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"strconv"
 	"strings"
@@ -24,6 +25,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/service/auth"
 )
 
@@ -75,7 +77,7 @@ func (s *Server) operate(r *requestContext, client auth.Identity, message []byte
 	if a.tooLarge {
 		return refuseOperator(http.StatusInsufficientStorage, fmt.Sprintf("the answer has more than %d bytes: ask the broker's HTTP port", maxOperatorAnswer))
 	}
-	return encodeAnswer(a.status, a.header, a.body.Bytes())
+	return encodeAnswer(a.status, a.header, a.pieces...)
 }
 
 // forwardOperator forwards a tunneled request to another broker.
@@ -105,12 +107,22 @@ func refuseOperator(status int, message string) []byte {
 	return encodeAnswer(status, http.Header{"Content-Type": {"text/plain; charset=utf-8"}}, []byte(message+"\n"))
 }
 
-func encodeAnswer(status int, header http.Header, body []byte) []byte {
-	var b bytes.Buffer
-	answer := http.Response{
-		StatusCode: status, ProtoMajor: 1, ProtoMinor: 1, Header: header, ContentLength: int64(len(body)), Body: io.NopCloser(bytes.NewReader(body)),
+// encodeAnswer allocates its result once, because growing a buffer would take four times the size of the body.
+func encodeAnswer(status int, header http.Header, pieces ...[]byte) []byte {
+	const headerBytes = 1 << 10
+	size := 0
+	for _, piece := range pieces {
+		size += len(piece)
 	}
-	_ = answer.Write(&b) // reading from and writing to memory cannot fail
+	memory.MakeRoom(size)
+	b := bytes.NewBuffer(make([]byte, 0, headerBytes+size+bytes.MinRead))
+
+	body := net.Buffers(pieces)
+	answer := http.Response{
+		StatusCode: status, ProtoMajor: 1, ProtoMinor: 1, Header: header,
+		ContentLength: int64(size), Body: io.NopCloser(&body),
+	}
+	_ = answer.Write(b) // reading from and writing to memory cannot fail
 	return b.Bytes()
 }
 
@@ -120,7 +132,8 @@ type operatorAnswer struct {
 	status   int
 	wrote    bool // the status is final
 	tooLarge bool
-	body     bytes.Buffer
+	pieces   [][]byte // of the body
+	size     int
 }
 
 var errAnswerTooLarge = errors.New("kafka: the answer is too large")
@@ -135,9 +148,11 @@ func (a *operatorAnswer) WriteHeader(status int) {
 
 func (a *operatorAnswer) Write(b []byte) (int, error) {
 	a.wrote = true
-	if a.body.Len()+len(b) > maxOperatorAnswer {
+	if a.size+len(b) > maxOperatorAnswer {
 		a.tooLarge = true
 		return 0, errAnswerTooLarge
 	}
-	return a.body.Write(b)
+	a.pieces = append(a.pieces, bytes.Clone(b))
+	a.size += len(b)
+	return len(b), nil
 }

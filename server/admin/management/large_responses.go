@@ -3,6 +3,7 @@ package management
 import (
 	"bufio"
 	"context"
+	"encoding/base64"
 	"encoding/json"
 	"io"
 	"maps"
@@ -10,6 +11,8 @@ import (
 	"slices"
 	"time"
 	"unicode/utf8"
+
+	"github.com/balsa-broker/balsa/cluster/api"
 )
 
 // This file bounds the memory of responses with messages.
@@ -77,6 +80,12 @@ func streamValue(w *bufio.Writer, v any) error {
 	if s, ok := v.(string); ok && len(s) > stringPiece {
 		return streamString(w, s)
 	}
+	if b, ok := v.([]byte); ok && len(b) > stringPiece {
+		return streamBytes(w, b)
+	}
+	if list, ok := v.([]api.Peeked); ok {
+		v = describePeeked(list)
+	}
 	if list, ok := v.([]object); ok && len(list) > 0 {
 		separator := byte('[')
 		for _, o := range list {
@@ -109,6 +118,14 @@ func streamObject(w *bufio.Writer, o object) error {
 		separator = ','
 	}
 	return w.WriteByte('}')
+}
+
+func streamBytes(w *bufio.Writer, b []byte) error {
+	_ = w.WriteByte('"')
+	encoder := base64.NewEncoder(base64.StdEncoding, w)
+	_, _ = encoder.Write(b)
+	_ = encoder.Close()
+	return w.WriteByte('"')
 }
 
 func streamString(w *bufio.Writer, s string) error {

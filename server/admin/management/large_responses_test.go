@@ -7,9 +7,11 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"reflect"
 	"strings"
 	"testing"
 
+	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/service/queue"
@@ -39,6 +41,27 @@ func TestLimitOfAPeekCoversAllPartitions(t *testing.T) {
 	fill(t, server, `{"x-partitions": 4}`, 16, `{}`, strings.Repeat("x", 1<<20))
 	if got := countMessages(t, server, "GET /api/queues/%2F/q/peek?count=100"); got != 8 {
 		t.Errorf("a peek at 16 messages of 1 MiB in 4 partitions returned %d, want 8", got)
+	}
+}
+
+// Any number of peeks can make this request at once, because they have no reservation yet.
+func TestProbeOfAPeekCopiesNoLargeMessage(t *testing.T) {
+	queues := queue.New(queue.Options{})
+	server, _ := startQueues(t, queues, nil, meta.BalsaLevel)
+	fill(t, server, `{}`, 1, `{}`, strings.Repeat("x", 1<<20))
+
+	key := meta.PartitionKey{Topic: queues.Node.Image().Queue("/", "q").ID}
+	list, _, err := queues.Peek(key, queue.PeekLimit{Messages: 1, Bytes: smallResponse, Cut: true})
+	testkit.Must(t, err)
+	if size := list[0].Message.Size(); size != smallResponse {
+		t.Errorf("the probe has %d bytes, want %d", size, smallResponse)
+	}
+
+	request := httptest.NewRequestWithContext(t.Context(), http.MethodGet, server.URL+"/api/queues/%2F/q/peek", nil)
+	answer := httptest.NewRecorder()
+	server.Config.Handler.ServeHTTP(answer, request)
+	if answer.Body.Len() < 1<<20 {
+		t.Errorf("the peek returned %d bytes, want the whole message", answer.Body.Len())
 	}
 }
 
@@ -107,6 +130,21 @@ func TestEscapedPayloadIsWrittenInPieces(t *testing.T) {
 			t.Errorf("%s wrote %d bytes, %d of them at once; want over 6 MiB in small pieces",
 				r.URL, w.Body.Len(), w.size)
 		}
+	}
+}
+
+func TestPeekedMessagesAreStreamed(t *testing.T) {
+	want := []api.Peeked{
+		{Offset: 7, Exchange: "e", RoutingKey: "k", Properties: []byte{1}, Body: bytes.Repeat([]byte{0xfe}, 100_001)},
+		{},
+	}
+	var text bytes.Buffer
+	testkit.Must(t, streamJSON(&text, want))
+
+	var got []api.Peeked
+	testkit.Must(t, json.Unmarshal(text.Bytes(), &got))
+	if !reflect.DeepEqual(got, want) {
+		t.Errorf("the streamed messages differ: %.200v", got)
 	}
 }
 

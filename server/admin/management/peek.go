@@ -42,7 +42,7 @@ func (a *handlers) peek(r *http.Request) (any, error) {
 	}
 
 	// Most peeks are small, and need no reservation. A larger one starts again, to hold nothing while it waits.
-	list, size, err := a.peekPartitions(r, t, queue.PeekLimit{Messages: count, Bytes: smallResponse})
+	list, size, err := a.peekPartitions(r, t, queue.PeekLimit{Messages: count, Bytes: smallResponse, Cut: true})
 	if err != nil || size < smallResponse {
 		return list, err
 	}
@@ -50,7 +50,19 @@ func (a *handlers) peek(r *http.Request) (any, error) {
 		return nil, err
 	}
 	list, _, err = a.peekPartitions(r, t, queue.PeekLimit{Messages: count, Bytes: maxPeekBytes})
-	return list, err
+	return streamed{list}, err
+}
+
+// describePeeked returns objects that have the same JSON as the messages.
+func describePeeked(list []api.Peeked) []object {
+	objects := make([]object, len(list))
+	for i, m := range list {
+		objects[i] = object{
+			"offset": m.Offset, "exchange": m.Exchange, "routing_key": m.RoutingKey,
+			"properties": m.Properties, "body": m.Body,
+		}
+	}
+	return objects
 }
 
 // peekPartitions reads one partition after the other until it reaches the limit. It also returns the messages' size.
@@ -58,7 +70,7 @@ func (a *handlers) peekPartitions(r *http.Request, t *meta.Topic, limit queue.Pe
 	list, size := []api.Peeked{}, 0
 	for i := 0; i < len(t.Partitions) && len(list) < limit.Messages && size < limit.Bytes; i++ {
 		piece, err := a.peekPartition(r, t, int32(i), queue.PeekLimit{
-			Messages: limit.Messages - len(list), Bytes: limit.Bytes - size,
+			Messages: limit.Messages - len(list), Bytes: limit.Bytes - size, Cut: limit.Cut,
 		})
 		if err != nil {
 			return nil, 0, err
@@ -77,8 +89,9 @@ func (a *handlers) peekPartition(r *http.Request, t *meta.Topic, i int32, limit 
 	if l.Node == a.Node.Self() {
 		return peekHere(r, t, i, limit)
 	}
-	// An older broker ignores the parameter bytes, and stops at maxPeekBytes.
-	path := fmt.Sprintf("%s/%s/%d?count=%d&bytes=%d", LocalQueues, t.Name, i, limit.Messages, limit.Bytes)
+	// An older broker ignores the parameters bytes and cut, and stops at maxPeekBytes.
+	path := fmt.Sprintf("%s/%s/%d?count=%d&bytes=%d&cut=%t",
+		LocalQueues, t.Name, i, limit.Messages, limit.Bytes, limit.Cut)
 	return a.peekAt(r, l.Node, path)
 }
 
@@ -118,7 +131,9 @@ func (a *handlers) peekOwn(r *http.Request) (any, error) {
 	if err != nil { // the request of an older broker
 		bytes = maxPeekBytes
 	}
-	return peekHere(r, t, int32(partition), queue.PeekLimit{Messages: n, Bytes: min(bytes, maxPeekBytes)})
+	limit := queue.PeekLimit{Messages: n, Bytes: min(bytes, maxPeekBytes), Cut: r.URL.Query().Get("cut") == "true"}
+	list, err := peekHere(r, t, int32(partition), limit)
+	return streamed{list}, err
 }
 
 func peekHere(r *http.Request, t *meta.Topic, partition int32, limit queue.PeekLimit) ([]api.Peeked, error) {

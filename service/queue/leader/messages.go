@@ -255,7 +255,11 @@ type Peeked struct {
 }
 
 // PeekLimit is the number of messages, and the total size of their properties and bodies, at which Peek stops.
-type PeekLimit struct{ Messages, Bytes int }
+type PeekLimit struct {
+	Messages, Bytes int
+	// Cut shortens the body of the last message to fit. It is for a caller that discards a result of this size.
+	Cut bool
+}
 
 // Peek returns messages of a partition that are not assigned to a consumer, in the order in which they will be
 // delivered or forwarded. They have only their exchange, routing key, properties and body. Peek does not affect the
@@ -289,10 +293,15 @@ func (s *Leaders) Peek(key meta.PartitionKey, limit PeekLimit) (list []Peeked, l
 				return nil, true, err
 			}
 
+			body := m.message.Body
+			if room := max(limit.Bytes-size-len(m.message.Properties), 0); limit.Cut && len(body) > room {
+				body = body[:room]
+			}
+
 			// Copy the message, because a small one would keep its whole batch in memory.
 			own := message.Message{
 				Exchange: m.message.Exchange, RoutingKey: m.message.RoutingKey,
-				Properties: slices.Clone(m.message.Properties), Body: slices.Clone(m.message.Body),
+				Properties: slices.Clone(m.message.Properties), Body: slices.Clone(body),
 			}
 			size += own.Size()
 			list = append(list, Peeked{offset, own})
