@@ -310,9 +310,9 @@ func isBusy(mix bystander.Mix) bool {
 }
 
 func mixName(mix bystander.Mix) string {
-	name := cmp.Or(strings.ReplaceAll(mix.String(), ",", ", "), "no trouble")
+	name := cmp.Or(strings.ReplaceAll(mix.String(), ",", ", "), report.NoTrouble)
 	if isBusy(mix) {
-		return name + " (busy)"
+		return name + report.Busy
 	}
 	return name
 }

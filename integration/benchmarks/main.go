@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"path/filepath"
 	"runtime/debug"
 	"slices"
 	"strings"
@@ -199,6 +200,19 @@ func progress(format string, args ...any) {
 	fmt.Printf("%2d:%02d  %s\n", seconds/60, seconds%60, fmt.Sprintf(format, args...))
 }
 
+// summarize updates the main page from its stored results, if page is the page of bystanders in a docs directory.
+func summarize(page string, layout []string) error {
+	docs, inDocs := strings.CutSuffix(filepath.ToSlash(page), "/benchmarks/isolation.md")
+	if !inDocs {
+		return nil
+	}
+	stored, err := report.Load(docs)
+	if err != nil {
+		return err
+	}
+	return stored.Write(docs, layout)
+}
+
 // verify runs the selected sections. It writes the pages after each one, so that a failure loses no earlier figure.
 func verify(o options) error {
 	selected, err := o.selected()
@@ -223,7 +237,6 @@ func verify(o options) error {
 		layout = append(layout, s.Name)
 	}
 	var problems []error
-	ofBystanders := map[string]*report.Result{}
 	var kafka sharedKafka
 	defer kafka.close()
 	for i, s := range selected {
@@ -248,8 +261,7 @@ func verify(o options) error {
 			results.Sections[s.Name] = result
 		}
 		if o.page != "" && strings.HasPrefix(s.Name, "bystanders") {
-			ofBystanders[s.Name] = result
-			problems = append(problems, results.WriteBystanders(o.page, ofBystanders))
+			problems = append(problems, results.WriteBystanders(o.page, s.Name, result), summarize(o.page, layout))
 		}
 		if o.out != "" && results.Cores > 0 { // Without a description of the machine, nothing was measured.
 			problems = append(problems, results.Write(o.out, layout))

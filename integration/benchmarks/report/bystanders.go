@@ -5,6 +5,7 @@ import (
 	"maps"
 	"os"
 	"slices"
+	"strconv"
 	"strings"
 	"text/template"
 )
@@ -18,16 +19,38 @@ const (
 	Failure = ": failed"
 )
 
+const (
+	// NoTrouble is the name of the measurement that shows the noise.
+	NoTrouble = "no trouble"
+	// Busy ends the name of a trouble that takes CPU time or disk bandwidth.
+	Busy = " (busy)"
+
+	bystandersFile = "benchmarks/isolation.json"
+)
+
 var bystanderColumns = []string{LongestWait, MedianRate, SlowestRate}
 
-// WriteBystanders generates the page of the sections of bystanders. Their figures are not among the stored results,
-// which contribute only the description of the machine.
-func (r *Results) WriteBystanders(path string, sections map[string]*Result) error {
+// WriteBystanders stores one section of bystanders, and generates their page. The other sections of the same Setup are
+// kept. They have their own file beside the page, because they are measured apart from the main results.
+func (r *Results) WriteBystanders(path, section string, result *Result) error {
+	file := strings.TrimSuffix(path, ".md") + ".json"
+	earlier, err := loadFile(file)
+	if err != nil {
+		return err
+	}
 	page := *r
-	page.Sections = sections
+	page.Sections = map[string]*Result{}
+	if earlier.Setup == r.Setup {
+		page.Sections = earlier.Sections
+	}
+	page.Sections[section] = result
+	if err := page.store(file); err != nil {
+		return err
+	}
+
 	t, err := template.New("bystanders.tmpl").Funcs(template.FuncMap{
 		"table": func(name string) string { return bystanderTable(page.section(name)) },
-		"setup": func() string { return page.setup(slices.Sorted(maps.Keys(sections))) },
+		"setup": func() string { return page.setup(slices.Sorted(maps.Keys(page.Sections))) },
 	}).ParseFS(templates, "bystanders.tmpl")
 	if err != nil {
 		return err
@@ -82,4 +105,54 @@ func bystanderCells(figures []Figure, trouble, product string) (cells []string) 
 		}
 	}
 	return cells
+}
+
+// bystanderSummary has a row with the worst figures of each product in each section.
+func (r *Results) bystanderSummary() string {
+	var rows []string
+	for _, s := range []struct{ name, clients string }{
+		{"bystanders", "All five protocols, 256 MiB"},
+		{"bystanders-kafka", "Kafka's protocol"},
+		{"bystanders-rabbitmq", "AMQP 0-9-1 and 1.0"},
+	} {
+		figures := r.section(s.name).Figures
+		for _, product := range products(figures) {
+			rows = append(rows, row(append([]string{s.clients, product}, worstOf(figures, product)...)...))
+		}
+	}
+	if len(rows) == 0 {
+		return table(nil, notMeasured)
+	}
+	titles := header("Clients", "Product", "Troubles", "Failed", "Longest wait", "Lowest rate beside waiting clients")
+	return titles + strings.Join(rows, "")
+}
+
+// worstOf returns the cells of a product in bystanderSummary.
+func worstOf(figures []Figure, product string) []string {
+	measured, failed := 0, 0
+	var longest, lowest *Figure
+	for _, f := range figures {
+		switch {
+		case f.Product != product || strings.HasPrefix(f.Name, NoTrouble):
+		case strings.HasSuffix(f.Name, Failure):
+			failed++
+		case strings.HasSuffix(f.Name, LongestWait):
+			measured++
+			if longest == nil || f.Value > longest.Value {
+				longest = &f
+			}
+		case strings.HasSuffix(f.Name, SlowestRate) && !strings.HasSuffix(f.Name, Busy+SlowestRate):
+			if lowest == nil || f.Value < lowest.Value {
+				lowest = &f
+			}
+		}
+	}
+
+	text := func(f *Figure) string {
+		if f == nil {
+			return notMeasured
+		}
+		return f.Text()
+	}
+	return []string{strconv.Itoa(measured + failed), strconv.Itoa(failed), text(longest), text(lowest)}
 }

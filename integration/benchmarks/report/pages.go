@@ -3,7 +3,6 @@ package report
 import (
 	"cmp"
 	"embed"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -23,12 +22,12 @@ var templates embed.FS
 // directory has a README.md, Write also replaces its section "Performance".
 func (r *Results) Write(docs string, sections []string) error {
 	write := func(file, text string) error { return os.WriteFile(filepath.Join(docs, file), []byte(text), 0o644) }
-	stored, err := json.MarshalIndent(r, "", " ")
-	if err := errors.Join(err, os.MkdirAll(filepath.Join(docs, "benchmarks"), 0o755)); err != nil {
+	// Store the results first, so that they are not lost if a page cannot be updated.
+	err := r.store(filepath.Join(docs, resultsFile))
+	if err != nil {
 		return err
 	}
-	// Store the results first, so that they are not lost if a page cannot be updated.
-	if err := write(resultsFile, string(stored)+"\n"); err != nil {
+	if r.bystanders, err = loadFile(filepath.Join(docs, bystandersFile)); err != nil {
 		return err
 	}
 	page, err := r.render("benchmarks.tmpl", sections)
@@ -75,11 +74,12 @@ func (r *Results) Published(sections []string) (figures []Figure) {
 
 func (r *Results) render(name string, sections []string) (string, error) {
 	t, err := template.New(name).Funcs(template.FuncMap{
-		"table":  r.sectionTable,
-		"chart":  r.chartLink,
-		"setup":  func() string { return r.setup(sections) },
-		"losses": func() string { return r.lossTable(sections) },
-		"noise":  func() string { return noise(r.Published(sections)) },
+		"table":      r.sectionTable,
+		"chart":      r.chartLink,
+		"setup":      func() string { return r.setup(sections) },
+		"losses":     func() string { return r.lossTable(sections) },
+		"noise":      func() string { return noise(r.Published(sections)) },
+		"bystanders": r.bystanders.bystanderSummary,
 		"headlines": func() string {
 			figures := slices.DeleteFunc(r.Published(sections), func(f Figure) bool { return !f.Headline })
 			return table(figures, notMeasured)

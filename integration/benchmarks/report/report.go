@@ -103,19 +103,24 @@ type Results struct {
 	Hardware      string             `json:"hardware"` // the measured speed of a sync and of loopback
 	Software      string             `json:"software"` // the versions of Go and of the clients
 	Sections      map[string]*Result `json:"sections"`
+
+	bystanders *Results // set by Write
 }
 
 const resultsFile = "benchmarks/results.json"
 
 // Load returns the results stored in the docs directory. They are empty if there are none, or if docs is "".
 func Load(docs string) (*Results, error) {
-	empty := &Results{Sections: map[string]*Result{}}
 	if docs == "" {
-		return empty, nil
+		return &Results{Sections: map[string]*Result{}}, nil
 	}
-	text, err := os.ReadFile(filepath.Join(docs, resultsFile))
+	return loadFile(filepath.Join(docs, resultsFile))
+}
+
+func loadFile(path string) (*Results, error) {
+	text, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return empty, nil
+		return Load("")
 	}
 	if err != nil {
 		return nil, err
@@ -125,6 +130,14 @@ func Load(docs string) (*Results, error) {
 		return nil, err
 	}
 	return &stored, nil
+}
+
+func (r *Results) store(path string) error {
+	text, err := json.MarshalIndent(r, "", " ")
+	if err := errors.Join(err, os.MkdirAll(filepath.Dir(path), 0o755)); err != nil {
+		return err
+	}
+	return os.WriteFile(path, append(text, '\n'), 0o644)
 }
 
 // Begin prepares the results for a run. A run adds to the figures of the same setup. Only a complete run may replace

@@ -121,13 +121,19 @@ func TestPageOfBystandersShowsMissedTargetsAndFailures(t *testing.T) {
 		{Name: trouble + MedianRate, Product: Balsa, Unit: "%", Value: 95, Samples: Runs},
 		{Name: trouble + SlowestRate, Product: Balsa, Unit: "%", Value: 85, AtLeast: new(80.0), Samples: Runs},
 	}
-	path := filepath.Join(t.TempDir(), "page.md")
-	testkit.Must(t, (&Results{}).WriteBystanders(path, map[string]*Result{
-		"bystanders-kafka": {Figures: figures}, "bystanders-rabbitmq": {Problem: NotInstalled},
-	}))
+	docs := filepath.Join(t.TempDir(), "docs")
+	path := filepath.Join(docs, "benchmarks", "isolation.md")
+	testkit.Must(t, (&Results{}).WriteBystanders(path, "bystanders-kafka", &Result{Figures: figures}))
+	testkit.Must(t, (&Results{}).WriteBystanders(path, "bystanders-rabbitmq", &Result{Problem: NotInstalled}))
 
 	page, err := os.ReadFile(path)
 	testkit.Must(t, err)
 	wantRows(t, string(page), "| "+trouble+" | **3 s** | 95 % | 85 % | **failed:** no success |  |  |",
 		"No figures: not measured.", "No figures: not installed.")
+
+	testkit.Must(t, (&Results{}).Write(docs, nil))
+	page, err = os.ReadFile(filepath.Join(docs, "benchmarks.md"))
+	testkit.Must(t, err)
+	wantRows(t, string(page), "| Kafka's protocol | Balsa | 1 | 0 | 3 s | 85 % |",
+		"| Kafka's protocol | Kafka | 1 | 1 | not measured | not measured |")
 }
