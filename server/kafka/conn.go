@@ -58,6 +58,8 @@ type conn struct {
 	waitCtx     context.Context // like ctx, but also ends at stopReading
 	cancelWaits context.CancelFunc
 
+	sendsRecords bool // the writer is sending a response from the log's files
+
 	br         *bufio.Reader    // allocated by setUp, so that a rejected connection needs none
 	sender     partition.Sender // used only by the reader
 	batches    *gateway.Writer  // used only by the reader
@@ -632,11 +634,20 @@ func (k *conn) flush() {
 	k.out = k.out[:0]
 }
 
-// writeAll writes b, allowing the client writeTime to read each MiB.
+// extendWriteDeadline gives the client time to read the next chunk of a response.
+func (k *conn) extendWriteDeadline() {
+	patience := writeTime
+	if k.sendsRecords {
+		patience = recordsWriteTime
+	}
+	_ = k.nc.SetWriteDeadline(time.Now().Add(patience))
+}
+
+// writeAll writes b in chunks of one MiB.
 func (k *conn) writeAll(b []byte) {
 	for len(b) > 0 && !k.broken {
 		n := min(len(b), 1<<20)
-		_ = k.nc.SetWriteDeadline(time.Now().Add(writeTime))
+		k.extendWriteDeadline()
 		if _, err := k.nc.Write(b[:n]); err != nil {
 			k.abort()
 			return

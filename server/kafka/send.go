@@ -26,8 +26,11 @@ const (
 	gatherBelow = 32 << 10
 	// gatherBytes is the largest write of copied ranges.
 	gatherBytes = 256 << 10
-	// sendChunk is the number of bytes that a client must read within writeTime.
+	// sendChunk is the number of bytes that a client must read within recordsWriteTime.
 	sendChunk = 1 << 20
+	// recordsWriteTime replaces writeTime for a response that is sent from files, and so holds little memory. A
+	// consumer may stop reading while it works. This is the default of max.poll.interval.ms.
+	recordsWriteTime = 5 * time.Minute
 )
 
 // sendPieces sends b with the pieces inserted. The response's length is already fixed, so a range that cannot be read
@@ -41,6 +44,9 @@ func (k *conn) sendPieces(b []byte, pieces []piece) {
 		k.writeAll(b)
 		return
 	}
+	k.sendsRecords = true
+	defer func() { k.sendsRecords = false }()
+
 	bp := buffers.Get(min(len(b)+gathered(pieces), gatherBytes))
 	defer buffers.Put(bp)
 	buf := (*bp)[:0]
@@ -142,7 +148,7 @@ func (k *conn) sendfile(tc *net.TCPConn, f *os.File, pos int64, n int) (sent int
 		return 0, err
 	}
 	for sent < n {
-		_ = k.nc.SetWriteDeadline(time.Now().Add(writeTime))
+		k.extendWriteDeadline()
 		some, err := sendfile(raw, f, pos+int64(sent), min(n-sent, sendChunk))
 		if err != nil {
 			return sent, err

@@ -2,8 +2,12 @@ package kafka
 
 import (
 	"bytes"
+	"io"
 	"net"
+	"slices"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/balsa-broker/balsa/internal/vfs"
 	"github.com/balsa-broker/balsa/segment"
@@ -45,4 +49,28 @@ func TestSmallRangesShareWrites(t *testing.T) {
 	if got := bytes.Join(out.writes, nil); len(out.writes) > 2 || !bytes.Equal(got, want) {
 		t.Errorf("%d writes with %d of %d bytes", len(out.writes), len(got), len(want))
 	}
+}
+
+// A consumer may stop reading while it works. Only a Fetch response is bounded in memory, so others get less time.
+func TestPausedConsumerKeepsItsConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const size = 1 << 20
+		ours, theirs := net.Pipe()
+		link := listener.New(listener.Options{Guard: auth.Open()}).Adopt(ours, "IN", auth.Identity{})
+		k := &conn{nc: ours, socket: ours, link: link, cancel: func() {}}
+		go func() {
+			defer ours.Close()
+			k.sendPieces(nil, []piece{{ranges: slices.Repeat([]segment.Range{{File: zeroFile{}, Len: 1024}}, 1024)}})
+			k.sendPieces(make([]byte, size), nil)
+		}()
+
+		time.Sleep(4 * time.Minute)
+		if _, err := io.ReadFull(theirs, make([]byte, size)); err != nil {
+			t.Errorf("after a pause, reading the records gave %v", err)
+		}
+		time.Sleep(time.Minute)
+		if n, err := theirs.Read(make([]byte, 1)); err == nil {
+			t.Errorf("after a pause, another response still gave %d bytes, want a closed connection", n)
+		}
+	})
 }
