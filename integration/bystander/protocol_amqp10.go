@@ -52,7 +52,7 @@ func (a *amqp10Connection) sendOn(link *goamqp.Sender) sendFunc {
 	return func(body []byte) (func() error, error) {
 		message := goamqp.NewMessage(body)
 		message.Header = &goamqp.MessageHeader{Durable: true}
-		receipt, err := link.SendWithReceipt(a.c.ctx, message, nil)
+		receipt, err := a.sendOrGiveUp(link, message)
 		return func() error {
 			outcome, err := receipt.Wait(a.c.ctx)
 			if _, accepted := outcome.(*goamqp.StateAccepted); err == nil && !accepted {
@@ -60,6 +60,25 @@ func (a *amqp10Connection) sendOn(link *goamqp.Sender) sendFunc {
 			}
 			return err
 		}, err
+	}
+}
+
+// sendOrGiveUp returns when the clients are closed. If its connection ends while a frame is queued, go-amqp can wait
+// for that frame forever, whatever its context says.
+func (a *amqp10Connection) sendOrGiveUp(link *goamqp.Sender, message *goamqp.Message) (goamqp.SendReceipt, error) {
+	var receipt goamqp.SendReceipt
+	sent := make(chan error, 1)
+	go func() {
+		var err error
+		receipt, err = link.SendWithReceipt(a.c.ctx, message, nil)
+		sent <- err
+	}()
+
+	select {
+	case err := <-sent:
+		return receipt, err
+	case <-a.c.ctx.Done():
+		return goamqp.SendReceipt{}, a.c.ctx.Err()
 	}
 }
 
