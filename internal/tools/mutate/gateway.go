@@ -89,7 +89,7 @@ var ofGateway = []removal{
 	},
 	{
 		ac + 7, "a session has a window", "service/gateway",
-		"if s.hasRoom() {", "if true {",
+		"if w.commits || s.hasRoom() {", "if true {",
 		"service/gateway", "TestRuleA7UnstoredMessagesAreBounded",
 	},
 	{
