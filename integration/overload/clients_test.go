@@ -48,10 +48,19 @@ func (c *clients) stop() {
 	c.wg.Wait()
 }
 
+// notableWait is the time until a writer's first acknowledgement above which the test logs it.
+const notableWait = 20 * time.Second
+
 // newWriter returns the function with which a writer reports an acknowledgement.
 func (c *clients) newWriter(m *messages, name string) (acknowledged func(id uint64)) {
 	c.starved.Store(&name, nil)
-	served := sync.OnceFunc(func() { c.starved.Delete(&name) })
+	began := time.Now()
+	served := sync.OnceFunc(func() {
+		c.starved.Delete(&name)
+		if waited := time.Since(began); waited > notableWait {
+			c.t.Logf("%s: the first acknowledgement took %v", name, waited.Round(time.Second))
+		}
+	})
 	return func(id uint64) {
 		m.acknowledged(id)
 		served()
@@ -131,7 +140,7 @@ func (c *clients) amqp(session func(*rabbit.Channel, *rand.Rand)) {
 }
 
 func (c *clients) amqpPublisher(exchange, key string, m *messages, size int) {
-	acknowledged := c.newWriter(m, fmt.Sprint("amqpPublisher of ", size))
+	acknowledged := c.newWriter(m, fmt.Sprint("amqpPublisher of ", size, " to ", exchange, key))
 	c.amqp(func(ch *rabbit.Channel, rng *rand.Rand) {
 		slots := make(chan struct{}, window(size))
 		for err := ch.Confirm(false); err == nil; {
@@ -178,7 +187,7 @@ func (q queuedWrites) Write(b []byte) (int, error) {
 
 // amqp10Publisher does not use go-amqp, which reports no outcomes while a write blocks, and so would seem to starve.
 func (c *clients) amqp10Publisher(exchange, key string, m *messages, size int) {
-	acknowledged := c.newWriter(m, fmt.Sprint("amqp10Publisher of ", size))
+	acknowledged := c.newWriter(m, fmt.Sprint("amqp10Publisher of ", size, " to ", exchange, key))
 	address := "/queues/" + key
 	if exchange != "" {
 		address = "/exchanges/" + exchange + "/" + key

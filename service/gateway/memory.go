@@ -123,6 +123,12 @@ func (r *reservation) withdraw() {
 	}
 }
 
+// spare returns how much of the pool is left for messages that exceed their share. A quarter stays for the others.
+func (w *Writer) spare() int64 {
+	pool := &w.s.g.o.Memory.Publishes
+	return pool.Free() - pool.Limit()/4
+}
+
 // needsReservation is false for most messages, which then touch no shared counter.
 func (w *Writer) needsReservation(size int) bool {
 	return size > memory.Small || w.s.g.o.Memory.Publishes.Crowded()
@@ -140,7 +146,14 @@ func (w *Writer) reserve(ctx context.Context, p payload) (*reservation, error) {
 	if ahead != nil && ahead.bytes.Load() >= int64(size) {
 		return ahead, nil
 	}
+
+	// If that reservation has expired, the message has had its turn. A second wait would hold up other input, whose
+	// reservations would expire too.
+	late := ahead != nil && ahead.bytes.Load() == 0
 	ahead.end()
+	if late && w.spare() >= int64(size) {
+		return nil, nil
+	}
 
 	if err := w.AwaitWindow(ctx); err != nil || !w.needsReservation(size) {
 		return nil, err

@@ -10,7 +10,9 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/holdup"
 	"github.com/balsa-broker/balsa/internal/memory"
+	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/service/auth"
+	"github.com/balsa-broker/balsa/service/queue/router"
 )
 
 var (
@@ -148,4 +150,38 @@ func TestAnnouncedMessageKeepsItsRoomOnlyBriefly(t *testing.T) {
 			t.Errorf("%d bytes stay reserved for a body that never comes, want none", pool.Used())
 		}
 	})
+}
+
+// sized is a payload of which only the size and the target are used.
+type sized struct {
+	payload
+	bytes int
+}
+
+func (s sized) size() int                       { return s.bytes }
+func (sized) authorize() error                  { return nil }
+func (sized) targets() ([]router.Target, error) { return []router.Target{{Topic: healthyTopic}}, nil }
+
+// A complete message that waited for a second turn would hold up the input of all other clients. Their messages would
+// then arrive late too, and the pool Input would never drain.
+func TestLateMessageDoesNotWaitForASecondTurn(t *testing.T) {
+	const size = 1 << 20
+	for percentUsed, passes := range map[int64]bool{55: true, 80: false} {
+		synctest.Test(t, func(t *testing.T) {
+			g, pool := smallGateway()
+			w := writerOf(g, AMQP)
+			testkit.Must(t, w.AwaitRoomIn(t.Context(), healthyTopic, size))
+
+			// While the body arrives, the reservation expires, and other publishers take the topic's share.
+			time.Sleep(2 * memory.Patience)
+			pool.OwnerOf(healthyTopic.ID).Add(pool.Limit() * percentUsed / 100)
+
+			if _, err := w.reserve(expired, sized{bytes: size}); (err == nil) != passes {
+				t.Errorf("with %d %% of the pool in use, the late message gave %v", percentUsed, err)
+			}
+			if _, err := w.reserve(expired, sized{bytes: size}); err == nil {
+				t.Errorf("with %d %% of the pool in use, the next message has passed without a turn", percentUsed)
+			}
+		})
+	}
 }

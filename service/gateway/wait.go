@@ -40,12 +40,7 @@ var errExcused = errors.New("gateway: the wait is excused")
 
 // awaitShare takes bytes from the owner of t, which may be nil. For due, see reserveIn.
 func (w *Writer) awaitShare(ctx context.Context, t *meta.Topic, owner *memory.Owner, bytes int64, due bool) error {
-	// Until such messages are in files, a quarter of the pool stays for the others.
-	pool := &w.s.g.o.Memory.Publishes
-	excused := func() bool {
-		return due && owner.StalledFor() >= waitCheck && pool.Free() > pool.Limit()/4
-	}
-
+	excused := func() bool { return due && owner.StalledFor() >= waitCheck && w.spare() > 0 }
 	acquire := func(ctx context.Context) error { return owner.Acquire(ctx, bytes) }
 	err := w.await(ctx, t, &owner.Progress, acquire, excused)
 	if errors.Is(err, errExcused) {
