@@ -94,6 +94,9 @@ func follow(level *atomic.Int64, value int64) int64 {
 func (b *Budget) pooled() (sum int64) {
 	for _, p := range b.Pools() {
 		sum += p.Used()
+		if p.writes {
+			sum += p.aside.Load()
+		}
 	}
 	return sum - b.Appends.Used() // An entry is part of its request.
 }

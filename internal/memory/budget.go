@@ -77,7 +77,7 @@ func (b *Budget) shares() []share {
 		{"publishes", &b.Publishes, 8, 512 << 20},
 		{"forwarding", &b.Forwarding, 3, Unlimited},
 		{"forwarded", &b.Forwarded, 8, Unlimited},
-		// An entry is part of its request, which is counted above. It takes extra memory only after a timeout.
+		// An entry is part of its request, which is counted above. It takes extra memory only after a stall.
 		{"appends", &b.Appends, 16, Unlimited},
 		{"sending", &b.Sending, 5, Unlimited},
 		{"receiving", &b.Receiving, 11, 256 << 20},
@@ -94,7 +94,7 @@ func (b *Budget) shares() []share {
 
 // NewBudget returns the budget of a broker for which the Go runtime may use heap bytes.
 func NewBudget(heap int64) *Budget {
-	b := &Budget{}
+	b := &Budget{Produce: Pool{writes: true}, Forwarded: Pool{writes: true}}
 	for _, s := range b.shares() {
 		s.pool.SetCeiling(s.ceiling)
 	}

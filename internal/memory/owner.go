@@ -23,6 +23,7 @@ type Owner struct {
 	pool *Pool
 	Progress
 	waiting atomic.Int64 // the length of waiters
+	stall   stall
 
 	// The pool's lock guards the fields below.
 	waiters list.List     // of *waiter
@@ -78,12 +79,13 @@ func (o *Owner) Withdraw(bytes int64) {
 	p := o.pool
 	o.Hold(-bytes)
 	p.used.Add(-bytes)
-	if p.waiting.Load() == 0 {
+	if p.waiting.Load() == 0 && o.stall.aside.Load() == 0 {
 		return
 	}
 
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	o.setAsideLocked(o.stall.aside.Load())
 	if o.line == &p.parked {
 		o.moveLocked(&p.turns)
 	}

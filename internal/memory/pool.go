@@ -25,6 +25,7 @@ type Pool struct {
 	waits   atomic.Int64
 	starved atomic.Int64 // since when owners that hold nothing have waited without any being admitted, or 0
 	topics  topicOwners
+	writes  bool // the bytes of stalled owners are set aside (stall.go); constant
 
 	mu             sync.Mutex // guards the fields below, and the waiting requests of all owners
 	share, ceiling int64
@@ -153,6 +154,9 @@ func (p *Pool) take(o *Owner, bytes int64) bool {
 		}
 		if o != &p.broker {
 			o.Hold(bytes)
+			if p.writes && p.Crowded() {
+				o.watchStall()
+			}
 		}
 		return true
 	}
