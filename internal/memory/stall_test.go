@@ -39,7 +39,8 @@ func TestStalledWritesLeaveThePoolToOthers(t *testing.T) {
 
 func TestStalledWritesAreBounded(t *testing.T) {
 	const share = (192 - 32) * megabyte * 11 / 100
-	for ceiling, most := range map[int64]int64{Unlimited: 2 * share, share * 3 / 2: share * 3 / 2, share / 2: share / 2} {
+	for _, ceiling := range []int64{Unlimited, share * 3 / 2, share / 2} {
+		most := min(ceiling, 2*share)
 		synctest.Test(t, func(t *testing.T) {
 			p := &NewBudget(192 * megabyte).Produce
 			p.SetCeiling(ceiling)

@@ -155,8 +155,14 @@ func (w *Writer) reserve(ctx context.Context, p payload) (*reservation, error) {
 		return nil, nil
 	}
 
-	if err := w.AwaitWindow(ctx); err != nil || !w.needsReservation(size) {
-		return nil, err
+	// A message passes the window only once, because that can stay closed while a slow queue stores its backlog.
+	if ahead == nil {
+		if err := w.AwaitWindow(ctx); err != nil {
+			return nil, err
+		}
+	}
+	if !w.needsReservation(size) {
+		return nil, nil
 	}
 
 	// A message that will be refused must not wait. The targets are found again afterwards, because they can change.
@@ -236,7 +242,7 @@ func (w *Writer) reserveAhead(ctx context.Context, to []router.Target, size int)
 	}
 
 	if int64(size) > w.s.g.o.Memory.Publishes.Limit()/8 {
-		w.Unload()
+		w.ahead.withdraw()
 	} else {
 		w.ahead.timer = time.AfterFunc(memory.Patience, w.ahead.withdraw)
 	}

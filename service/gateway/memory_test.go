@@ -185,3 +185,27 @@ func TestLateMessageDoesNotWaitForASecondTurn(t *testing.T) {
 		})
 	}
 }
+
+// The session's earlier messages may be far back in a slow queue. The listener would take a complete message that waits
+// for them for one whose destination is stuck, and evict its client.
+func TestMessageWaitsForItsWindowOnlyBeforeItIsRead(t *testing.T) {
+	for _, size := range []int{1 << 20, 8 << 20} {
+		synctest.Test(t, func(t *testing.T) {
+			g, pool := smallGateway()
+			w := writerOf(g, AMQP)
+			w.s.unstored.Hold(1 << 20)
+			testkit.Must(t, w.AwaitRoomIn(t.Context(), healthyTopic, size))
+
+			// While the body arrives, the pool becomes crowded, which closes the window.
+			time.Sleep(2 * memory.Patience)
+			pool.OwnerOf(deadTopic.ID).Add(pool.Limit() * 8 / 10)
+
+			if _, err := w.reserve(expired, sized{bytes: size}); err != nil {
+				t.Errorf("the complete message of %d bytes gave %v, want room at once", size, err)
+			}
+			if err := w.AwaitRoomIn(expired, nil, size); err == nil {
+				t.Errorf("the next message of %d bytes has passed a closed window", size)
+			}
+		})
+	}
+}
