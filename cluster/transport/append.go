@@ -112,11 +112,22 @@ func (e *Endpoint) estimate(n int) int {
 	return min(e.entrySize*n*9/8, e.m.o.MaxPartBytes) + headerSize + appendPartSize + 64
 }
 
+// peakDecay is the divisor by which the peak size of parts decays. A peak of 1 MiB is halved after 177 smaller parts.
+const peakDecay = 256
+
+// room returns the capacity of the buffer into which n entries are read. The average alone would be too small for each
+// large entry of a log that also has small ones, such as a queue's messages and acknowledgements.
+func (e *Endpoint) room(n int) int {
+	e.mu.Lock()
+	peak := e.peakPart
+	e.mu.Unlock()
+	return max(e.estimate(n), peak*9/8)
+}
+
 // encodePart encodes up to maxBytes of entries, and at least one.
 func (e *Endpoint) encodePart(h header, part appendPart, entries []*raft.Log, maxBytes int) (*buffer, int, error) {
-	size := min(e.estimate(len(entries)), maxBytes+headerSize+appendPartSize+64)
-	buf := newBuffer(size)
 	const head = headerSize + appendPartSize
+	buf := newBuffer(min(e.room(len(entries)), maxBytes+head+64))
 	out, n, err := e.group.EncodeEntries(buf.b[:head], entries, maxBytes)
 	if err == nil && (n < 1 || n > len(entries) || len(out) <= head) {
 		err = fmt.Errorf("%d of %d entries in %d bytes", n, len(entries), len(out)-head)
@@ -137,8 +148,9 @@ func (e *Endpoint) encodePart(h header, part appendPart, entries []*raft.Log, ma
 	_ = appendAppendPart(appendHeader(buf.b[:0], h), part)
 	e.mu.Lock()
 	e.entrySize = (7*e.entrySize + (len(out)-head)/n) / 8
+	e.peakPart = max(len(out), e.peakPart-e.peakPart/peakDecay)
 	e.mu.Unlock()
-	return buf, n, nil
+	return buf.fit(), n, nil
 }
 
 // sendPart queues one part of an AppendEntries, which has its space in the windows. It returns errRefused if an earlier

@@ -38,8 +38,7 @@ var bufferPools [maxBufferBits + 1]sync.Pool
 func newBuffer(n int) *buffer {
 	class := max(bits.Len(uint(max(n, 1)-1)), minBufferBits)
 	if class > maxBufferBits {
-		memory.MakeRoom(n)
-		return &buffer{b: make([]byte, 0, n)}
+		return newExactBuffer(n)
 	}
 	if v := bufferPools[class].Get(); v != nil {
 		buf := v.(*buffer)
@@ -63,6 +62,24 @@ func (b *buffer) free() {
 		return
 	}
 	bufferPools[class].Put(b)
+}
+
+// fit moves the content of a mostly empty buffer, which must not be counted, to a smaller one. It returns the buffer
+// that has the content.
+func (b *buffer) fit() *buffer {
+	if cap(b.b) <= memory.Small || len(b.b) > cap(b.b)/4 {
+		return b
+	}
+	smaller := newBuffer(len(b.b))
+	smaller.b = append(smaller.b, b.b...)
+	b.free()
+	return smaller
+}
+
+// newExactBuffer allocates an empty buffer with the capacity n.
+func newExactBuffer(n int) *buffer {
+	memory.MakeRoom(n)
+	return &buffer{b: make([]byte, 0, n)}
 }
 
 // awaitBuffer is like newBuffer, but waits until an owner may have the memory. A small buffer is not counted.

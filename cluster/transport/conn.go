@@ -344,7 +344,7 @@ func (c *conn) read() error {
 			}
 			continue
 		}
-		buf, err := c.readBody(n)
+		buf, err := c.readBody(h)
 		if err != nil {
 			return err
 		}
@@ -355,8 +355,15 @@ func (c *conn) read() error {
 }
 
 // readBody reads a large body. The buffer grows with the bytes received, not with the length that the header claims.
-func (c *conn) readBody(n int) (*buffer, error) {
-	buf := newBuffer(min(n, 1<<maxBufferBits))
+func (c *conn) readBody(h header) (*buffer, error) {
+	// A caller keeps its answer, which would drain the pools and waste up to half of each buffer.
+	allocate := newBuffer
+	if h.typ == frameCallAnswer {
+		allocate = newExactBuffer
+	}
+
+	n := int(h.length)
+	buf := allocate(min(n, 1<<maxBufferBits))
 	for len(buf.b) < n {
 		if len(buf.b) == cap(buf.b) {
 			bigger := newBuffer(min(n, 10*cap(buf.b)))

@@ -58,6 +58,7 @@ type Endpoint struct {
 	mu        sync.Mutex // guards the fields below
 	followers map[uint64]*follower
 	entrySize int // moving average, used to size the next buffer
+	peakPart  int // the size of the largest recent part, which decays with each part
 }
 
 var (
