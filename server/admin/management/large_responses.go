@@ -24,6 +24,8 @@ const (
 	responseWait = 10 * time.Second
 	// stringPiece is how much of a long string is escaped at a time.
 	stringPiece = 16 << 10
+	// writePiece is how much of a response is written at a time. Each write is an HTTP chunk, and costs system calls.
+	writePiece = 64 << 10
 )
 
 var errResponsesFull = unavailable("the broker's memory is full of other responses; no message was removed")
@@ -65,7 +67,7 @@ type streamed struct{ result any }
 
 // streamJSON writes what json.Marshal returns for v.
 func streamJSON(to io.Writer, v any) error {
-	w := bufio.NewWriter(to)
+	w := bufio.NewWriterSize(to, writePiece)
 	if err := streamValue(w, v); err != nil {
 		return err
 	}
