@@ -50,6 +50,9 @@ func (s *Scenario) Begin(ctx context.Context, mix Mix) (*Round, error) {
 	s.round = r
 
 	return r, s.within(ctx, func() (err error) {
+		if err := r.eachTrouble("prepare", r.prepare); err != nil {
+			return err
+		}
 		if mix.NeedsOutage() {
 			if err := r.wakeStranded(); err != nil {
 				return err
@@ -73,6 +76,14 @@ func (s *Scenario) Begin(ctx context.Context, mix Mix) (*Round, error) {
 		}
 		return nil
 	})
+}
+
+// prepare runs the preparation of the trouble with the index i, if it has one.
+func (r *Round) prepare(i int) error {
+	if prepare := r.scenario.plans[r.mix.Troubles[i]].prepare; prepare != nil {
+		return prepare(r.clients[i])
+	}
+	return nil
 }
 
 // wakeStranded writes to the destinations that the outage will strand, so that it finds them with working leaders.

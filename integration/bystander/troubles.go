@@ -29,6 +29,8 @@ type (
 		stranded []*destination // the queues and topics that the outage affects
 		// begin returns when the trouble is in effect. The trouble lasts until its clients are closed.
 		begin func(*clients) (ending, error)
+		// prepare stores the messages that the trouble needs, before any trouble of the round begins. It may be nil.
+		prepare func(*clients) error
 	}
 
 	// An ending has the optional steps that precede the closing of a trouble's clients.

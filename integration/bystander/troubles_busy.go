@@ -91,11 +91,9 @@ func largePeeks(s *Scenario, name string, _ []Protocol) plan {
 	d := s.plan(destination{name: name, partitions: 32, replicas: []broker{gateway}})
 	url := fmt.Sprintf("http://%s/api/queues/%%2F/%s/peek?count=%d", s.product.gateway().HTTPAddr, name, messages)
 
-	return plan{begin: func(c *clients) (ending, error) {
-		if err := c.fill(d, messages-int(d.written), sizeBytes); err != nil {
-			return ending{}, err
-		}
+	fill := func(c *clients) error { return c.fill(d, messages-int(d.written), sizeBytes) }
 
+	return plan{prepare: fill, begin: func(c *clients) (ending, error) {
 		var answered atomic.Int64
 		operators := s.scaled(2)
 		for range operators {

@@ -70,26 +70,32 @@ func mixed(protocols []Protocol, to ...*destination) func(int) publisher {
 // deadQueue has publishers that wait for one queue without a leader.
 func deadQueue(s *Scenario, name string, protocols []Protocol) plan {
 	d := s.strandedQueue(name, protocols)
-	return plan{[]*destination{d}, func(c *clients) (ending, error) { return c.block(48, mixed(protocols, d)) }}
+	return plan{stranded: []*destination{d}, begin: func(c *clients) (ending, error) {
+		return c.block(48, mixed(protocols, d))
+	}}
 }
 
 // deadQueues has a publisher for each of many such queues.
 func deadQueues(s *Scenario, name string, protocols []Protocol) plan {
 	queues := s.strandedQueues(name)
-	return plan{queues, func(c *clients) (ending, error) { return c.block(len(queues), mixed(protocols, queues...)) }}
+	return plan{stranded: queues, begin: func(c *clients) (ending, error) {
+		return c.block(len(queues), mixed(protocols, queues...))
+	}}
 }
 
 // deadFanout has publishers whose every message is routed to many such queues.
 func deadFanout(s *Scenario, name string, protocols []Protocol) plan {
 	queues := s.strandedQueues(name)
 	exchange := s.plan(destination{name: name, kind: fanout, bound: queues})
-	return plan{queues, func(c *clients) (ending, error) { return c.block(32, mixed(protocols, exchange)) }}
+	return plan{stranded: queues, begin: func(c *clients) (ending, error) {
+		return c.block(32, mixed(protocols, exchange))
+	}}
 }
 
 // abandonedMessages has waves of publishers that give up on a queue without a leader, and disconnect.
 func abandonedMessages(s *Scenario, name string, protocols []Protocol) plan {
 	d := s.strandedQueue(name, protocols)
-	return plan{[]*destination{d}, func(c *clients) (ending, error) {
+	return plan{stranded: []*destination{d}, begin: func(c *clients) (ending, error) {
 		for range 3 {
 			wave := s.newClients(c.ctx, c.name)
 			_, err := wave.block(12, mixed(protocols, d))
@@ -107,7 +113,9 @@ func noMajority(s *Scenario, name string, protocols []Protocol) plan {
 	d := s.plan(destination{
 		name: name, kind: topic, replicas: []broker{gateway, spare}, hasPort: slices.Contains(protocols, ZeroMQ),
 	})
-	return plan{[]*destination{d}, func(c *clients) (ending, error) { return c.block(40, mixed(protocols, d)) }}
+	return plan{stranded: []*destination{d}, begin: func(c *clients) (ending, error) {
+		return c.block(40, mixed(protocols, d))
+	}}
 }
 
 // strictTopic has producers of a topic that commits their records, but falls below min.insync.replicas.
@@ -119,7 +127,7 @@ func strictTopic(s *Scenario, name string, _ []Protocol) plan {
 	})
 
 	// A client sends only one request of 4 MB until it gets a response.
-	return plan{[]*destination{d}, func(c *clients) (ending, error) {
+	return plan{stranded: []*destination{d}, begin: func(c *clients) (ending, error) {
 		return c.block(s.scaled(12), func(int) publisher { return publisher{Kafka, d, noise()} })
 	}}
 }
@@ -145,7 +153,7 @@ func blockedSender(sessionOf func(*bystander) (*amqp10Connection, error)) planne
 		d := s.strandedQueue(name, nil)
 		body := noise()[:[]int{12_000, 900_000}[s.choose(2)]]
 
-		return plan{[]*destination{d}, func(c *clients) (ending, error) {
+		return plan{stranded: []*destination{d}, begin: func(c *clients) (ending, error) {
 			var t tally
 			stop := make(chan struct{})
 			var results []chan error
