@@ -19,6 +19,10 @@ const (
 // reserve is the end of the time limit, in which no step should run any more.
 const reserve = time.Minute
 
+// repeatLimit is the time after which a run for a change starts no job that only repeats other tests. Only a run of
+// nearly everything with cold caches reaches it.
+const repeatLimit = time.Hour
+
 // ciOptions has the flags that apply only to the runs of CI.
 type ciOptions struct {
 	base        string        // a commit that is known to pass; empty for the latest one in the history
@@ -37,7 +41,7 @@ func (e *execution) runCI(ctx context.Context, kind string, o ciOptions) (ok boo
 	commit := cleanCommit(ctx)
 	past := readHistory(o.historyFile)
 
-	// Choose the jobs that must run, however long they take.
+	// Choose the jobs that must run.
 	var required []job
 	if kind == change {
 		required, err = e.selectForChange(ctx, all, o.base, past.Passed)
@@ -51,7 +55,10 @@ func (e *execution) runCI(ctx context.Context, kind string, o ciOptions) (ok boo
 	if o.list {
 		return true, nil
 	}
-	passed := e.execute(ctx, required, nil)
+	passed := e.execute(ctx, required, func(s *step) bool {
+		return kind == everything || !s.repeats || time.Since(e.began) < repeatLimit
+	})
+	late := e.deferred(required)
 
 	// Spend the remaining time on the other jobs. After a failure, the result matters more.
 	if kind == change {
@@ -60,6 +67,7 @@ func (e *execution) runCI(ctx context.Context, kind string, o ciOptions) (ok boo
 			deadline := e.began.Add(o.within - reserve)
 			deferred = e.rotate(ctx, deferred, rotation{past, deadline, runtime.GOMAXPROCS(0), e.seed})
 		}
+		deferred = append(deferred, late...)
 		fmt.Fprintf(e.out, "\nDeferred to later runs and to `.ci/run all`:\n%s", describe(deferred, all))
 	}
 	ok = e.report()
@@ -68,7 +76,7 @@ func (e *execution) runCI(ctx context.Context, kind string, o ciOptions) (ok boo
 	// changed meanwhile. Another run may have written the history since it was read.
 	latest := readHistory(o.historyFile)
 	latest.addSteps(e.steps)
-	complete := len(required) == len(all) || (kind == change && o.base == "")
+	complete := len(late) == 0 && (len(required) == len(all) || (kind == change && o.base == ""))
 	switch {
 	case commit == "" || ctx.Err() != nil || commit != cleanCommit(ctx):
 	case !ok:
@@ -145,11 +153,17 @@ func (e *execution) rotate(ctx context.Context, jobs []job, r rotation) (deferre
 		return e.execute(ctx, round, r.mayStart)
 	})
 
+	late := e.deferred(jobs)
+	return slices.DeleteFunc(slices.Clone(jobs), func(j job) bool {
+		return !slices.Contains(left, j) && !slices.Contains(late, j)
+	})
+}
+
+// deferred returns those of the jobs that were planned, but did not start for lack of time.
+func (e *execution) deferred(jobs []job) []job {
 	late := map[string]bool{}
 	for _, s := range e.steps {
 		late[s.String()] = errors.Is(s.err, errDeferred)
 	}
-	return slices.DeleteFunc(slices.Clone(jobs), func(j job) bool {
-		return !slices.Contains(left, j) && !late[j.String()]
-	})
+	return slices.DeleteFunc(slices.Clone(jobs), func(j job) bool { return !late[j.String()] })
 }

@@ -14,10 +14,12 @@ import (
 type sandbox struct {
 	*testing.T
 	outside string
+	repeats string        // the suite that counts as a repetition of other tests, if any
+	elapsed time.Duration // the time that each run has already taken when it begins
 }
 
 func newSandbox(t *testing.T) sandbox {
-	s := sandbox{t, t.TempDir()}
+	s := sandbox{T: t, outside: t.TempDir()}
 	t.Chdir(t.TempDir())
 	s.git("init")
 	s.write("a/a.go", "package a\n")
@@ -50,11 +52,14 @@ func (s sandbox) expect(kind string, o ciOptions, wantOK bool, wantSuites ...str
 	s.write(ran, "")
 	var all []suite
 	for _, name := range []string{"a", "b"} {
-		all = append(all, suite{name: name, program: name, command: "sh suite.sh " + name, env: []string{"RAN=" + ran}})
+		all = append(all, suite{
+			name: name, program: name, command: "sh suite.sh " + name, env: []string{"RAN=" + ran},
+			repeats: name == s.repeats,
+		})
 	}
 
 	var output strings.Builder
-	e := &execution{planner: planner{bin: s.outside}, suites: all, began: time.Now(), out: &output}
+	e := &execution{planner: planner{bin: s.outside}, suites: all, began: time.Now().Add(-s.elapsed), out: &output}
 	o.historyFile = filepath.Join(s.outside, "history.json")
 	ok, err := e.check(s.Context(), []string{kind}, o)
 	must(s.T, err)
@@ -137,4 +142,19 @@ func TestRotationFollowsOnlyASuccessAndCanFailTheRun(t *testing.T) {
 	s.expect(change, o, false, "a", "b")
 	s.write("a/fault", "")
 	s.expect(change, o, false, "a")
+}
+
+func TestLongRunDefersRepeatedTestsAndBecomesNoBase(t *testing.T) {
+	s := newSandbox(t)
+	s.repeats, s.elapsed = "b", repeatLimit
+	s.expect(change, ciOptions{}, true, "a")
+
+	// The next run that has the time makes up for it.
+	s.commit("a/data", "1")
+	s.elapsed = 0
+	s.expect(change, ciOptions{}, true, "a", "b")
+
+	// A run of everything defers nothing.
+	s.elapsed = repeatLimit
+	s.expect(everything, ciOptions{}, true, "a", "b")
 }

@@ -7,7 +7,7 @@ import "regexp"
 
 // sequential matches the packages that have little or no concurrency of their own, and are slow under the detector.
 var sequential = regexp.MustCompile(`^((docs|integration|protocol|service/schema/format)(/.*)?|` +
-	`config|cluster/(meta|plan)|service/queue/(ledger|message|router))$`)
+	`\.|config|cluster/(meta|plan)|service/queue/(ledger|message|router))$`)
 
 func concurrent(dir string) bool {
 	return dir == "integration/simulation" || !sequential.MatchString(dir)

@@ -105,10 +105,6 @@ func suites(bin string, seed uint64) []suite {
 			name: "mirrors", packages: "./integration/mirrors", build: "-tags=integration", env: broker,
 			flags: flags("-parallel=3 -short"), load: 100, binary: true,
 		},
-		{
-			name: "race", partOf: "race-all", packages: "./...", only: concurrent, tests: raceTests, build: "-race",
-			env: raceEnv, flags: flags("-short -parallel=4"), load: 65, repeats: true,
-		},
 		library("amqp091", "amqp091", 25),
 		library("rabbitmq-amqp", "rabbitmq-amqp -timeout=6m", 25),
 		library("rabbitmq-amqp-sasl", "rabbitmq-amqp-sasl -timeout=3m", 25),
@@ -153,5 +149,10 @@ func suites(bin string, seed uint64) []suite {
 		{name: "lint", command: "make lint", lane: compiling, load: core, always: true},
 		{name: "vet", command: "make vet", lane: compiling, load: core, always: true},
 		{name: "cross", command: "make cross", lane: compiling, load: core, always: true},
+		{
+			// It comes last, because a run that takes too long defers it.
+			name: "race", partOf: "race-all", packages: "./...", only: concurrent, tests: raceTests, build: "-race",
+			env: raceEnv, flags: flags("-short -parallel=4"), load: 65, repeats: true,
+		},
 	}
 }
