@@ -13,9 +13,12 @@ import (
 
 const (
 	// A PULL socket's prefetch follows the number of messages that it takes in prefetchPeriod. A fast worker is then
-	// not limited by round trips, and a slow worker withholds little from the others.
+	// not limited by round trips, and a slow worker withholds little from the others. Only the time in which the
+	// worker holds messages counts, so that a slow broker does not make it look slow.
 	prefetchPeriod = time.Second
-	maxPrefetch    = 8192
+	// longestPeriod ends the period of a worker that mostly waits, so that an idle one loses its prefetch.
+	longestPeriod = 8 * time.Second
+	maxPrefetch   = 8192
 	// receiptsPerPrefetch limits the messages that are delivered again when a worker leaves between two receipts.
 	receiptsPerPrefetch = 32
 	// blindBuffer is the TCP send buffer for a peer without receipts, whose contents are lost with the peer.
@@ -29,8 +32,9 @@ type puller struct {
 	worker
 	receipts bool
 
-	taken  int // messages settled since period
-	period time.Time
+	period time.Time     // when the current period began
+	taken  int           // messages settled in the period
+	worked time.Duration // how long the peer has held messages in the period, up to its last receipt
 }
 
 func openPuller(c *conn, t *meta.Topic) (role, error) {
@@ -75,7 +79,10 @@ func (p *puller) command(c zmtp.Command) error {
 func (p *puller) acknowledge(upTo uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.taken += p.settleLocked(upTo, queue.Acked)
+	worked := p.workedLocked()
+	if settled := p.settleLocked(upTo, queue.Acked); settled > 0 {
+		p.taken, p.worked = p.taken+settled, worked
+	}
 	if p.taken >= 2*p.prefetch {
 		p.adaptLocked()
 	}
@@ -83,15 +90,28 @@ func (p *puller) acknowledge(upTo uint64) {
 
 func (p *puller) tick() {
 	p.worker.tick()
+	p.checkPeriod()
+}
+
+// checkPeriod ends the period if it is over, and lowers a prefetch that the peer has not needed in it.
+func (p *puller) checkPeriod() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if time.Since(p.period) < prefetchPeriod {
+	if p.workedLocked() < prefetchPeriod && time.Since(p.period) < longestPeriod {
 		return
 	}
 	if p.taken <= p.prefetch/2 {
 		p.adaptLocked()
 	}
-	p.taken, p.period = 0, time.Now()
+	p.period, p.taken, p.worked = time.Now(), 0, 0
+}
+
+// workedLocked returns how long the peer has held messages in the period.
+func (p *puller) workedLocked() time.Duration {
+	if len(p.held) == 0 {
+		return p.worked
+	}
+	return p.worked + min(time.Since(p.since), time.Since(p.period))
 }
 
 func (p *puller) adaptLocked() {
