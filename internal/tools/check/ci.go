@@ -20,7 +20,7 @@ const (
 const reserve = time.Minute
 
 // repeatLimit is the time after which a run for a change starts no job that only repeats other tests. Only a run of
-// nearly everything with cold caches reaches it.
+// nearly everything reaches it. The next run makes up for these jobs.
 const repeatLimit = time.Hour
 
 // ciOptions has the flags that apply only to the runs of CI.
@@ -45,6 +45,7 @@ func (e *execution) runCI(ctx context.Context, kind string, o ciOptions) (ok boo
 	var required []job
 	if kind == change {
 		required, err = e.selectForChange(ctx, all, o.base, past.Passed)
+		required = past.withOwed(required, all)
 	} else {
 		required, err = partOfAll(all, o.part)
 	}
@@ -76,7 +77,8 @@ func (e *execution) runCI(ctx context.Context, kind string, o ciOptions) (ok boo
 	// changed meanwhile. Another run may have written the history since it was read.
 	latest := readHistory(o.historyFile)
 	latest.addSteps(e.steps)
-	complete := len(late) == 0 && (len(required) == len(all) || (kind == change && o.base == ""))
+	latest.owe(late)
+	complete := len(required) == len(all) || (kind == change && o.base == "")
 	switch {
 	case commit == "" || ctx.Err() != nil || commit != cleanCommit(ctx):
 	case !ok:

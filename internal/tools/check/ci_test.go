@@ -144,15 +144,20 @@ func TestRotationFollowsOnlyASuccessAndCanFailTheRun(t *testing.T) {
 	s.expect(change, o, false, "a")
 }
 
-func TestLongRunDefersRepeatedTestsAndBecomesNoBase(t *testing.T) {
+func TestNextRunMakesUpForDeferredRepetitions(t *testing.T) {
 	s := newSandbox(t)
 	s.repeats, s.elapsed = "b", repeatLimit
 	s.expect(change, ciOptions{}, true, "a")
 
-	// The next run that has the time makes up for it.
-	s.commit("a/data", "1")
+	// The job is selected until it has passed, although no change affects it.
 	s.elapsed = 0
+	s.write(".git/info/exclude", "fault")
+	s.write("b/fault", "")
+	s.commit("a/data", "1")
+	s.expect(change, ciOptions{}, false, "a", "b")
+	must(t, os.Remove("b/fault"))
 	s.expect(change, ciOptions{}, true, "a", "b")
+	s.expect(change, ciOptions{}, true, "a")
 
 	// A run of everything defers nothing.
 	s.elapsed = repeatLimit

@@ -19,6 +19,8 @@ const keptCommits = 1000
 type history struct {
 	// Passed lists the commits that have passed with all work before them, the latest one last.
 	Passed []string `json:"passed"`
+	// Owed lists the jobs that a change has needed, but that did not start in time. Each run for a change selects them.
+	Owed []string `json:"owed,omitempty"`
 	// Jobs has the last successful run of each job.
 	Jobs map[string]jobRecord `json:"jobs"`
 }
@@ -114,5 +116,22 @@ func (h *history) addSteps(steps []*step) {
 			r.Cost += before.cpu / time.Duration(dependents[before])
 		}
 		h.Jobs[s.String()] = r
+		h.Owed = slices.DeleteFunc(h.Owed, func(name string) bool { return name == s.String() })
 	}
+}
+
+// owe records jobs that a later run must make up for.
+func (h *history) owe(jobs []job) {
+	for _, j := range jobs {
+		if !slices.Contains(h.Owed, j.String()) {
+			h.Owed = append(h.Owed, j.String())
+		}
+	}
+}
+
+// withOwed returns the selected jobs and the owed ones, in the order of all.
+func (h *history) withOwed(selected, all []job) []job {
+	return slices.DeleteFunc(slices.Clone(all), func(j job) bool {
+		return !slices.Contains(selected, j) && !slices.Contains(h.Owed, j.String())
+	})
 }
