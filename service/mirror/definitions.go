@@ -159,7 +159,11 @@ func (w *worker) copyMetadata(ctx context.Context, r *round, m *meta.Mirror) err
 	unknown := w.findEchoes(ctx, r)
 	ok, err := w.readDefinitions(ctx, r)
 	err = cmp.Or(err, w.readACLs(ctx, r))
-	if unknown = cmp.Or(unknown, w.findEchoes(ctx, r)); unknown != nil {
+	unknown = cmp.Or(unknown, w.findEchoes(ctx, r))
+	if altered := w.checkUnaltered(); altered != nil {
+		return altered
+	}
+	if unknown != nil {
 		return cmp.Or(unknown, w.createTopics(ctx, r))
 	}
 	if err = cmp.Or(err, w.settleOwnership(ctx, r, m)); !ok {

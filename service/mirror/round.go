@@ -109,7 +109,11 @@ func (w *worker) read(ctx context.Context, m *meta.Mirror, settings *config.Mirr
 	if m.Phase.Copies() {
 		errs = append(errs, w.copyMetadata(changes, r, m), w.compareQueues(changes, r), w.findHiddenTopics(ctx, r, m))
 	}
-	errs = append(errs, w.followTopics(changes, r), w.undoAbandonedReversal(changes, r))
+	errs = append(errs, w.followTopics(changes, r))
+	if errors.Is(errors.Join(errs...), errAltered) {
+		return nil, errAltered
+	}
+	errs = append(errs, w.undoAbandonedReversal(changes, r))
 	if m.Reverse != "" {
 		errs = append(errs, w.continueReversal(changes, r))
 	}

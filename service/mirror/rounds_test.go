@@ -288,3 +288,45 @@ func TestMirrorContinuesAfterRestart(t *testing.T) {
 	b.awaitCommitted("app", "orders", 2)
 	b.reads("orders", "0:a", "1:b")
 }
+
+// holdNext makes the source hold back its next answer to a request, and returns when that request has arrived.
+func (f fake) holdNext(key kmsg.Key) (release func()) {
+	arrived, released := make(chan struct{}), make(chan struct{})
+	f.ControlKey(key.Int16(), func(kmsg.Request) (kmsg.Response, error, bool) {
+		f.DropControl()
+		close(arrived)
+		f.SleepControl(func() { <-released })
+		return nil, nil, false
+	})
+	<-arrived
+	return func() { close(released) }
+}
+
+func TestRunningRoundDoesNotCopyNewlyExcludedSetting(t *testing.T) {
+	t.Parallel()
+	src, b := startFake(t, nil, kfake.SeedTopics(1, "orders")), startBroker(t)
+	b.create(src.address, 1)
+
+	release := src.holdNext(kmsg.DescribeConfigs)
+	b.alterMirror(config.MirrorPropertiesExclude, "retention.*")
+	b.set("orders", "retention.ms", new("-1"))
+	src.set("orders", "retention.ms", new("1"))
+	release()
+
+	b.awaitRound()
+	testkit.Must(t, equal(b.node.Image().Topic("orders").Configs["retention.ms"], "-1"))
+}
+
+func TestRunningRoundDoesNotRecreateNewlyExcludedTopic(t *testing.T) {
+	t.Parallel()
+	src, b := startFake(t, nil, kfake.SeedTopics(1, "orders", "private")), startBroker(t)
+	b.create(src.address, 2)
+
+	release := src.holdNext(kmsg.DescribeACLs)
+	b.alterMirror(config.MirrorTopicsExclude, "private")
+	b.deleteTopic("private")
+	release()
+
+	b.awaitRound()
+	testkit.Must(t, equal(b.node.Image().Topic("private"), nil))
+}

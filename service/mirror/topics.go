@@ -88,7 +88,7 @@ func (w *worker) createTopics(ctx context.Context, r *round) error {
 
 func (w *worker) create(ctx context.Context, r *round, names []string) error {
 	settings, refused, err := w.source.settings(ctx, names)
-	if err != nil {
+	if err := cmp.Or(err, w.checkUnaltered()); err != nil {
 		return err
 	}
 	var specs []cluster.TopicSpec
@@ -256,6 +256,9 @@ func (w *worker) followSettings(ctx context.Context, r *round, topics []*meta.To
 		return err
 	}
 	for _, t := range due {
+		if err := w.checkUnaltered(); err != nil {
+			return err
+		}
 		memory := w.topics[t.ID]
 		failed := cmp.Or(refused[t.Name], errors.New("the source sent no settings"))
 		if mirror := valueOf(settings[t.Name], config.MirrorName); mirror != "" {

@@ -26,8 +26,12 @@ const (
 	refreshWait = 8 * time.Second
 )
 
-// errReplaced means that the mirror of a worker was deleted.
-var errReplaced = errors.New("the mirror was deleted")
+var (
+	// errReplaced means that the mirror of a worker was deleted.
+	errReplaced = errors.New("the mirror was deleted")
+	// errAltered ends a round, so that the next one begins with the new settings.
+	errAltered = errors.New("the settings of the mirror have changed during the round")
+)
 
 // worker runs the rounds of one mirror on the controller's leader. Everything that must outlast it is in the metadata.
 type worker struct {
@@ -85,6 +89,15 @@ func (s *Service) startWorker(ctx context.Context, m *meta.Mirror) *worker {
 func (w *worker) mirror(img *meta.Image) *meta.Mirror {
 	if m := img.Mirror(w.name); m != nil && m.CreatedAt == w.created {
 		return m
+	}
+	return nil
+}
+
+// checkUnaltered returns errAltered if the running round has outdated settings. A round calls it between reading the
+// source and changing this cluster, because it would otherwise overwrite what has been excluded meanwhile.
+func (w *worker) checkUnaltered() error {
+	if m := w.mirror(w.node.Image()); m != nil && !maps.Equal(m.Settings, w.source.openedWith) {
+		return errAltered
 	}
 	return nil
 }
@@ -170,6 +183,9 @@ func (w *worker) runRounds(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
+		if errors.Is(err, errAltered) {
+			continue
+		}
 		w.report(err)
 		select {
 		case <-ctx.Done():
@@ -221,6 +237,9 @@ func (w *worker) runRound(
 ) (pause time.Duration, err error) {
 	began := time.Now()
 	r, err := w.read(ctx, m, settings)
+	if errors.Is(err, errAltered) {
+		return 0, err
+	}
 	if err != nil {
 		defer w.disconnect() // the next round reads the credentials again
 	}
