@@ -159,6 +159,7 @@ func (z *zeroMQFaults) killWorker() {
 func (z *zeroMQFaults) freezeWorker() {
 	holder, id := z.hold("calls")
 	testkit.Must(z.t, holder.process.Signal(syscall.SIGSTOP))
+	testkit.Must(z.t, harness.AwaitStop(holder.process.Pid))
 	z.awaitWorkers(id)
 	testkit.Must(z.t, holder.process.Signal(syscall.SIGCONT))
 	z.release(holder)

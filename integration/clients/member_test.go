@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/balsa-broker/balsa/integration/harness"
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
@@ -215,6 +216,7 @@ func (m *member) crash(t *testing.T) {
 func (m *member) freeze(t *testing.T) {
 	t.Helper()
 	testkit.Must(t, m.cmd.Process.Signal(syscall.SIGSTOP))
+	testkit.Must(t, harness.AwaitStop(m.cmd.Process.Pid))
 }
 
 func (m *member) thaw(t *testing.T) {

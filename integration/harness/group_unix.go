@@ -11,6 +11,13 @@ import (
 // brokers.
 func ownGroup(cmd *exec.Cmd) { cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} }
 
-// Pause freezes the process with SIGSTOP, and Resume continues it.
-func (n *Node) Pause() error  { return n.signal(syscall.SIGSTOP) }
+// Pause freezes the process, and returns when it has stopped.
+func (n *Node) Pause() error {
+	if err := n.signal(syscall.SIGSTOP); err != nil || n.c.o.Containers != nil {
+		return err
+	}
+	return AwaitStop(n.Pid())
+}
+
+// Resume continues a frozen process.
 func (n *Node) Resume() error { return n.signal(syscall.SIGCONT) }

@@ -130,7 +130,10 @@ func unstoredMessageUses(pool string) check {
 		defer follower.Resume()
 		result := make(chan error, 1)
 		go func() { result <- send(large) }()
-		c.until("the pool "+pool+" counts the unstored message", counted)
+		c.until("the pool "+pool+" counts the unstored message", func() bool { return counted() || len(result) > 0 })
+		if len(result) > 0 {
+			c.Fatalf("sending has ended with the error %v, want it to wait for the follower", <-result)
+		}
 
 		c.must(follower.Resume())
 		c.succeeds("sending", func() error { return <-result })
