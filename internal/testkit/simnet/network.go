@@ -98,6 +98,9 @@ func (h *Host) Kill(power bool) {
 		case c.local == h:
 			c.failLocked(net.ErrClosed)
 		case c.remote != h:
+		case power && n.blocked(h.ip, c.local.ip): // Nobody is left to repeat what the cut holds up.
+			c.orphan = true
+			c.in.chunks, c.in.bytes = nil, 0
 		case power || n.blocked(h.ip, c.local.ip):
 			c.orphan = true
 		default:

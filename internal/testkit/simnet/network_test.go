@@ -157,3 +157,21 @@ func TestConnectionEnds(t *testing.T) {
 		}
 	})
 }
+
+// Only the sender's kernel could repeat what a cut has held up.
+func TestPowerLossDestroysDataBehindACut(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, a, _, ab, ba := pair(t)
+		if _, err := ab.Write([]byte("in transit")); err != nil {
+			t.Fatal(err)
+		}
+		n.Cut("a", "b")
+		a.Kill(true)
+		n.Heal("a", "b")
+
+		_ = ba.SetReadDeadline(time.Now().Add(time.Hour))
+		if got, err := ba.Read(make([]byte, 1)); !errors.Is(err, os.ErrDeadlineExceeded) {
+			t.Fatalf("got %d bytes and the error %v, want a timeout", got, err)
+		}
+	})
+}
