@@ -144,7 +144,8 @@ func TestProduceEndsWhenTheBrokerIsGone(t *testing.T) {
 	var said testkit.Buffer
 	ended := make(chan int, 1)
 	go func() {
-		ended <- cli.Run(t.Context(), []string{"balsa", "produce", "t", "--timeout", "2s", "--brokers", c.addr}, in, io.Discard, &said)
+		args := []string{"balsa", "produce", "t", "--timeout", shortTimeout, "--brokers", c.addr}
+		ended <- cli.Run(t.Context(), args, in, io.Discard, &said)
 	}()
 	if _, err := io.WriteString(lines, "one\n"); err != nil {
 		t.Fatal(err)
@@ -183,7 +184,7 @@ func TestUnreachableAdvertisedAddressIsNamed(t *testing.T) {
 	for _, command := range []string{"produce t", "consume t", "consume t --group g", "topic create u", "group list"} {
 		t.Run(command, func(t *testing.T) {
 			t.Parallel()
-			code, _, stderr := commands{t, address}.runWith("one\n", command+" --timeout 5s")
+			code, _, stderr := commands{t, address}.runWith("one\n", command+" --timeout "+shortTimeout)
 			if code == base.ExitOK || !strings.Contains(stderr, "advertises the address "+advertised) ||
 				!strings.Contains(stderr, "advertised.listeners") {
 				t.Errorf("exit code %d: %s", code, stderr)

@@ -18,6 +18,10 @@ import (
 	"github.com/balsa-broker/balsa/server/servertest"
 )
 
+// shortTimeout is the --timeout of a command that must reach the broker, and then time out. The flag also limits the
+// first connection, so a lower value would leave less time for that than all other commands have.
+const shortTimeout = "6s"
+
 // TestMain keeps the commands away from the clusters and profiles of the person who runs the tests.
 func TestMain(m *testing.M) {
 	dir, err := os.MkdirTemp("", "balsa-config")

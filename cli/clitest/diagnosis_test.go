@@ -52,7 +52,7 @@ func TestOnlyTheReplicationFactorCapsMinInSyncReplicas(t *testing.T) {
 	awaitLogLines(t, brokers[2], `is starting" broker=3 version=test`, brokers[2].Address, `"The broker has stopped"`)
 	c.awaitDiagnosis(base.ExitUnhealthy, `acks=all are rejected, in "strict".`, "a replacement with --node-id 3")
 	testkit.Until(t, "the stopped replica leaves the in-sync set", func() bool {
-		code, said := c.send("strict --timeout 1s", "a\n")
+		code, said := c.send("strict --timeout "+shortTimeout, "a\n")
 		if code != base.ExitUnreachable {
 			t.Fatalf("exit code %d: %s", code, said)
 		}

@@ -131,7 +131,7 @@ func TestRefusalsOfACopyNameItsMirror(t *testing.T) {
 		_, _, said := c.run("topic empty orders --yes")
 		return strings.Contains(said, "mirror old is promoting")
 	})
-	refused("mirror old is promoting", "produce orders --timeout 2s")
+	refused("mirror old is promoting", "produce orders --timeout "+shortTimeout)
 }
 
 func TestMirrorWaitFailsIfATopicIsLeftOut(t *testing.T) {

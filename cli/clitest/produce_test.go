@@ -118,7 +118,8 @@ func TestProduceSaysWhyNothingIsAcknowledged(t *testing.T) {
 		code, _, said := c.run("cluster status --check")
 		return code == base.ExitUnhealthy && strings.Contains(said, "disk of broker 1 is full")
 	})
-	if code, said := c.send("u --timeout 1s", "a\n"); code != base.ExitUnreachable || !strings.Contains(said, "its disk may be full, see balsa cluster status") {
+	code, said := c.send("u --timeout "+shortTimeout, "a\n")
+	if code != base.ExitUnreachable || !strings.Contains(said, "its disk may be full, see balsa cluster status") {
 		t.Errorf("a full disk: exit code %d: %s", code, said)
 	}
 }

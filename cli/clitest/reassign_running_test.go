@@ -32,8 +32,8 @@ func (s moveStage) secondPlan() {
 	s.warns("partition reassign --remove-throttle --dry-run", "sets its throttle again")
 	s.says("", "partition reassign t:0 --to 2 --max-moves 1", 0, "including t:0 from another command")
 
-	code, screen := s.atTerminal("", strings.Fields("partition reassign t:0 --to 2 --wait --timeout 3s")...)
-	if code != base.ExitFailed || !strings.Contains(screen, "t:0  [---") || !strings.Contains(screen, "after 3s") {
+	code, screen := s.atTerminal("", strings.Fields("partition reassign t:0 --to 2 --wait --timeout "+shortTimeout)...)
+	if code != base.ExitFailed || !strings.Contains(screen, "t:0  [---") || !strings.Contains(screen, "after "+shortTimeout) {
 		s.t.Errorf("exit code %d\n%s", code, screen)
 	}
 	s.warns("partition reassign --cancel --wait", "The throttle stays set")
