@@ -33,7 +33,8 @@ func (s moveStage) secondPlan() {
 	s.says("", "partition reassign t:0 --to 2 --max-moves 1", 0, "including t:0 from another command")
 
 	code, screen := s.atTerminal("", strings.Fields("partition reassign t:0 --to 2 --wait --timeout "+shortTimeout)...)
-	if code != base.ExitFailed || !strings.Contains(screen, "t:0  [---") || !strings.Contains(screen, "after "+shortTimeout) {
+	timedOut := code == base.ExitFailed && strings.Contains(screen, "after "+shortTimeout)
+	if !timedOut || !strings.Contains(screen, "t:0  [---") {
 		s.t.Errorf("exit code %d\n%s", code, screen)
 	}
 	s.warns("partition reassign --cancel --wait", "The throttle stays set")
