@@ -127,15 +127,10 @@ func (e *Endpoint) admitHeartbeats(it *inbound, first *raft.AppendEntriesRequest
 	if len(first.Entries) == 0 || term <= e.term.Load() || e.election.raft.Load() == nil {
 		return
 	}
-	a := &pendingAnswer{it: it, resp: make(chan raft.RPCResponse, 1), after: func(r raft.RPCResponse) {
+	a := &pendingAnswer{it: it, after: func(r raft.RPCResponse) {
 		if resp, ok := r.Response.(*raft.AppendEntriesResponse); ok && resp.Success {
 			e.term.Store(term)
 		}
 	}}
-	empty := &raft.AppendEntriesRequest{RPCHeader: first.RPCHeader, Term: term}
-	select {
-	case e.consumer <- raft.RPC{Command: empty, RespChan: a.resp}:
-		e.answers.push(a)
-	case <-e.ctx.Done():
-	}
+	e.submit(a, &raft.AppendEntriesRequest{RPCHeader: first.RPCHeader, Term: term})
 }

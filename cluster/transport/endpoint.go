@@ -45,6 +45,7 @@ type Endpoint struct {
 	beating   sync.Mutex    // held while the heartbeat handler runs
 	saved     atomic.Uint64 // highest term that Raft has stored or is storing; raised with e.beating held
 	requests  serialQueue[*inbound]
+	merger    appendMerger
 	answers   serialQueue[*pendingAnswer]
 	received  atomic.Int64 // bytes of entries that wait for Raft
 	election  electionTimer

@@ -38,7 +38,12 @@ func inboxOn(t *testing.T, n *network, change func(*Options)) *inboxTest {
 	var err error
 	it.leader, err = n.mux(1, change).Register(1, 1, it.leaderLog)
 	testkit.Must(t, err)
-	it.follower, err = n.mux(2, change).Register(2, 2, it.log)
+	it.follower, err = n.mux(2, func(o *Options) {
+		o.MaxMergedBytes = 1 // so that Raft sees the requests as they were sent
+		if change != nil {
+			change(o)
+		}
+	}).Register(2, 2, it.log)
 	testkit.Must(t, err)
 	stop := make(chan struct{})
 	done := make(chan struct{})

@@ -36,6 +36,7 @@ type appendCall struct {
 // in which Raft responds.
 type pendingAnswer struct {
 	it     *inbound
+	merged []*inbound // replaces it for an AppendEntries with entries: see merge.go
 	resp   chan raft.RPCResponse
 	result raft.RPCResponse
 	after  func(raft.RPCResponse) // if set, the response goes to this function and not to the peer
@@ -172,19 +173,17 @@ func (m *Mux) serveAppend(c *conn, it *inbound) error {
 // block.
 func (e *Endpoint) process(it *inbound) {
 	if e.ctx.Err() != nil {
+		e.deliverWaiting()
 		e.finish(it, raft.RPCResponse{Error: ErrClosed})
 		return
 	}
+	if it.h.typ == frameAppend || it.h.typ == frameHeartbeat {
+		e.processAppend(it)
+		return
+	}
+
+	e.deliverWaiting()
 	switch it.h.typ {
-	case frameAppend, frameHeartbeat:
-		q, err := e.decodeAppend(it)
-		if err != nil {
-			e.m.log.Error("AppendEntries refused", "replica", e.addr, "from", it.from(), "error", err)
-			e.finish(it, raft.RPCResponse{Error: err})
-			return
-		}
-		e.admitHeartbeats(it, q)
-		e.deliver(it, q)
 	case frameVote, framePreVote:
 		// Safety rule 1: an empty replica would grant any vote.
 		if !e.group.HasConfiguration() {
@@ -224,6 +223,17 @@ func (e *Endpoint) process(it *inbound) {
 	}
 }
 
+func (e *Endpoint) processAppend(it *inbound) {
+	q, err := e.decodeAppend(it)
+	if err != nil {
+		e.m.log.Error("AppendEntries refused", "replica", e.addr, "from", it.from(), "error", err)
+		e.deliverWaiting()
+		e.finish(it, raft.RPCResponse{Error: err})
+		return
+	}
+	e.deliverAppend(it, q)
+}
+
 func (it *inbound) from() string { return string(it.src) }
 
 // rpcHeader identifies the source by the node ID from the handshake, which a frame cannot override.
@@ -232,14 +242,18 @@ func (it *inbound) rpcHeader() raft.RPCHeader {
 }
 
 // deliver puts a request into Raft's channel.
-func (e *Endpoint) deliver(it *inbound, cmd any) {
-	a := &pendingAnswer{it: it, resp: make(chan raft.RPCResponse, 1)}
+func (e *Endpoint) deliver(it *inbound, cmd any) { e.submit(&pendingAnswer{it: it}, cmd) }
+
+// submit puts a command into Raft's channel, and queues its answer.
+func (e *Endpoint) submit(a *pendingAnswer, cmd any) {
+	resp := make(chan raft.RPCResponse, 1)
 	select {
-	case e.consumer <- raft.RPC{Command: cmd, RespChan: a.resp}:
-		e.answers.push(a)
+	case e.consumer <- raft.RPC{Command: cmd, RespChan: resp}:
+		a.resp = resp
 	case <-e.ctx.Done():
-		e.finish(it, raft.RPCResponse{Error: ErrClosed})
+		a.result.Error = ErrClosed
 	}
+	e.answers.push(a)
 }
 
 // probe sends Raft an empty AppendEntries in the sender's term and waits for the response, which follows the responses
@@ -288,11 +302,22 @@ func (e *Endpoint) answer(a *pendingAnswer) {
 			}
 		}
 	}
-	if a.after != nil {
+
+	switch {
+	case a.after != nil:
 		a.after(r)
-		return
+	case a.merged != nil:
+		e.stored()
+		for _, it := range a.merged {
+			e.answerRequest(it, r, answered)
+		}
+	default:
+		e.answerRequest(a.it, r, answered)
 	}
-	it := a.it
+}
+
+// answerRequest frees the memory of a request, and responds to it.
+func (e *Endpoint) answerRequest(it *inbound, r raft.RPCResponse, answered bool) {
 	if it.buf != nil {
 		e.releaseReceived(it.c, int64(len(it.entries)))
 		if answered { // otherwise Raft may still hold the entries

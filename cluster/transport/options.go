@@ -91,6 +91,9 @@ type Options struct {
 	// MaxFollowerBytes limits the unacknowledged entry bytes per follower. A follower buffers at most twice as much.
 	// The default is half of MaxInFlightBytes, and at most 16 MiB.
 	MaxFollowerBytes int64
+	// MaxMergedBytes limits the entries of several requests that a follower stores together. The default is half of
+	// MaxFollowerBytes, which leaves the other half for the entries that arrive during the sync.
+	MaxMergedBytes int64
 	// MaxCallBytes limits a call's request or response. The default is 127 MiB, because a call may carry a whole
 	// message of a queue.
 	MaxCallBytes      int
@@ -144,6 +147,7 @@ func (o *Options) setDefaults() error {
 	}
 	def(&o.MaxInFlightBytes, o.Memory.Receiving.Limit()/4)
 	def(&o.MaxFollowerBytes, min(o.MaxInFlightBytes/2, largestFollowerWindow))
+	def(&o.MaxMergedBytes, o.MaxFollowerBytes/2)
 	def(&o.MaxCallBytes, 127<<20)
 	def(&o.MaxConcurrentCall, 1024)
 	def(&o.MaxConns, 1536)
