@@ -31,7 +31,7 @@ func SlowLinksUnavailable() error {
 // Delay, it needs no netem: the broker's packets are routed to a TUN device, from which this process forwards them.
 func (n *Network) SlowLinks(a int, delay time.Duration) (undo func() error, err error) {
 	name := fmt.Sprintf("blst%d-%d", n.id, a)
-	tun, err := openTUN(name)
+	tun, err := OpenTUN(name)
 	if err != nil {
 		return nil, err
 	}
@@ -70,7 +70,8 @@ func (n *Network) SlowLinks(a int, delay time.Duration) (undo func() error, err 
 	return undo, nil
 }
 
-func openTUN(name string) (*os.File, error) {
+// OpenTUN creates a TUN device, which exists until the file is closed.
+func OpenTUN(name string) (*os.File, error) {
 	request, err := unix.NewIfreq(name)
 	if err != nil {
 		return nil, err

@@ -1,0 +1,134 @@
+package emulate
+
+import (
+	"errors"
+	"fmt"
+	"runtime"
+	"sync/atomic"
+	"time"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
+)
+
+// maxWaitingSyncs exceeds the threads of any broker.
+const maxWaitingSyncs = 1 << 14
+
+// Disk adds a delay to each fsync, fdatasync and syncfs of the processes that are started through it. A seccomp filter
+// hands these calls to this process, which lets them continue later. Concurrent syncs wait concurrently, as on a
+// network disk. The zero value adds no delay. Its methods may be called concurrently.
+type Disk struct{ delay atomic.Int64 }
+
+// SetSyncDelay applies to the syncs that begin afterwards.
+func (d *Disk) SetSyncDelay(delay time.Duration) { d.delay.Store(int64(delay)) }
+
+// Start calls a function that starts processes. They and their descendants use this disk.
+func (d *Disk) Start(start func() error) error {
+	result := make(chan error)
+	go func() {
+		// A filter belongs to one thread and is inherited by its children. This thread ends with the goroutine.
+		runtime.LockOSThread()
+		listener, err := trapSyncs()
+		if err != nil {
+			result <- fmt.Errorf("%w: seccomp: %w", ErrUnavailable, err)
+			return
+		}
+		go d.serve(listener)
+		result <- start()
+	}()
+	return <-result
+}
+
+// trapSyncs installs the filter on the calling thread, and returns the descriptor that reports the calls.
+func trapSyncs() (listener int, err error) {
+	const (
+		load   = unix.BPF_LD | unix.BPF_W | unix.BPF_ABS
+		equals = unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K
+		decide = unix.BPF_RET | unix.BPF_K
+	)
+	code := []unix.SockFilter{
+		{Code: load}, // the number of the call
+		{Code: equals, K: unix.SYS_FSYNC, Jt: 3},
+		{Code: equals, K: unix.SYS_FDATASYNC, Jt: 2},
+		{Code: equals, K: unix.SYS_SYNCFS, Jt: 1},
+		{Code: decide, K: unix.SECCOMP_RET_ALLOW},
+		{Code: decide, K: unix.SECCOMP_RET_USER_NOTIF},
+	}
+	if err := unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0); err != nil {
+		return -1, err
+	}
+
+	// Without the second flag, each signal of a process's runtime would begin the delay again.
+	const flags = unix.SECCOMP_FILTER_FLAG_NEW_LISTENER | unix.SECCOMP_FILTER_FLAG_WAIT_KILLABLE_RECV
+	program := unix.SockFprog{Len: uint16(len(code)), Filter: &code[0]}
+	fd, _, errno := unix.Syscall(unix.SYS_SECCOMP, unix.SECCOMP_SET_MODE_FILTER, flags,
+		uintptr(unsafe.Pointer(&program)))
+	if errno != 0 {
+		return -1, errno
+	}
+	return int(fd), nil
+}
+
+// trappedCall is the kernel's struct seccomp_notif.
+type trappedCall struct {
+	id uint64
+	_  [72]byte
+}
+
+// verdict is the kernel's struct seccomp_notif_resp.
+type verdict struct {
+	id    uint64
+	_     [12]byte
+	flags uint32
+}
+
+type waitingSync struct {
+	id  uint64
+	due time.Time
+}
+
+// serve queues the trapped calls until no process uses the filter any more.
+func (d *Disk) serve(listener int) {
+	line := make(chan waitingSync, maxWaitingSyncs)
+	defer close(line)
+	go continueSyncs(listener, line)
+
+	usePreciseThread()
+	for {
+		ready := []unix.PollFd{{Fd: int32(listener), Events: unix.POLLIN}}
+		_, err := unix.Poll(ready, -1)
+		if errors.Is(err, unix.EINTR) {
+			continue
+		}
+		if ready[0].Revents&unix.POLLIN == 0 {
+			return
+		}
+
+		// The call is gone if its process was interrupted meanwhile.
+		var call trappedCall
+		if ioctl(listener, unix.SECCOMP_IOCTL_NOTIF_RECV, unsafe.Pointer(&call)) {
+			line <- waitingSync{call.id, time.Now().Add(time.Duration(d.delay.Load()))}
+		}
+	}
+}
+
+// continueSyncs lets each call continue when it is due. It finally closes the listener.
+func continueSyncs(listener int, line <-chan waitingSync) {
+	usePreciseThread()
+	for s := range line {
+		sleepUntil(s.due)
+		v := verdict{id: s.id, flags: unix.SECCOMP_USER_NOTIF_FLAG_CONTINUE}
+		ioctl(listener, unix.SECCOMP_IOCTL_NOTIF_SEND, unsafe.Pointer(&v)) // fails if the process was killed
+	}
+	_ = unix.Close(listener)
+}
+
+// ioctl reports whether the request has succeeded.
+func ioctl(fd int, request uintptr, argument unsafe.Pointer) bool {
+	for {
+		_, _, errno := unix.Syscall(unix.SYS_IOCTL, uintptr(fd), request, uintptr(argument))
+		if errno != unix.EINTR {
+			return errno == 0
+		}
+	}
+}

@@ -1,0 +1,143 @@
+package emulate
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"os"
+	"os/exec"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/balsa-broker/balsa/integration/harness"
+)
+
+const (
+	device      = "far0"
+	packetBytes = 65000
+	// maxPackets bounds the packets on their way. The kernel queues as many more, and drops the rest.
+	maxPackets = 10_000
+	// ethernetBytes is the size of the packets to which the loss refers.
+	ethernetBytes = 1500
+)
+
+// Distance delays the TCP packets from and to chosen ports on loopback. They are routed to a TUN device, into which
+// this process writes them back later. Unlike a proxy, this leaves TCP's own windows in play, and unlike netem it needs
+// no kernel module. Its methods may be called concurrently.
+type Distance struct {
+	tun     *os.File
+	link    atomic.Pointer[link]
+	buffers sync.Pool
+	ended   sync.WaitGroup
+}
+
+type link struct {
+	oneWay time.Duration
+	loss   float64
+}
+
+type packet struct {
+	buffer *[packetBytes]byte
+	size   int
+	due    time.Time
+}
+
+// NewDistance changes the routes of loopback, so it works only in a process from harness.Isolate. That process can have
+// one Distance at a time.
+func NewDistance() (*Distance, error) {
+	if !harness.Isolated() {
+		return nil, fmt.Errorf("%w: the process has no network namespace of its own", ErrUnavailable)
+	}
+	tun, err := harness.OpenTUN(device)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrUnavailable, err)
+	}
+	d := &Distance{tun: tun, buffers: sync.Pool{New: func() any { return new([packetBytes]byte) }}}
+	d.Set(0, 0)
+
+	// Let the device carry loopback's addresses, and make room for rules before that of the local addresses.
+	err = run(
+		fmt.Sprintf("ip link set %s mtu %d txqueuelen %d up", device, packetBytes, maxPackets),
+		"sysctl -q net.ipv4.conf.all.rp_filter=0 net.ipv4.conf."+device+".rp_filter=0",
+		"sysctl -q net.ipv4.conf."+device+".route_localnet=1 net.ipv4.conf."+device+".accept_local=1",
+		"ip route add 127.0.0.0/8 dev "+device+" src 127.0.0.1 table 100",
+		"ip rule add pref 200 lookup local",
+		"ip rule del pref 0",
+	)
+	if err != nil {
+		return nil, errors.Join(ErrUnavailable, err, tun.Close())
+	}
+
+	line := make(chan packet, maxPackets)
+	d.ended.Go(func() { d.receive(line) })
+	d.ended.Go(func() { d.send(line) })
+	return d, nil
+}
+
+// Add puts listeners at the distance. It applies to the connections that are opened afterwards.
+func (d *Distance) Add(addresses ...string) error {
+	for _, address := range addresses {
+		_, port, err := net.SplitHostPort(address)
+		if err != nil {
+			return err
+		}
+		const rule = "ip rule add pref 100 iif lo ipproto tcp %s %s lookup 100"
+		if err := run(fmt.Sprintf(rule, "dport", port), fmt.Sprintf(rule, "sport", port)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Set sets the added round trip, and the fraction of Ethernet frames that are lost. A larger packet is lost as a whole,
+// with the probability that any of its frames would be.
+func (d *Distance) Set(roundTrip time.Duration, loss float64) {
+	d.link.Store(&link{roundTrip / 2, loss})
+}
+
+// Close removes the device, and restores the routes.
+func (d *Distance) Close() error {
+	err := d.tun.Close()
+	d.ended.Wait()
+	return errors.Join(err, run("ip rule add pref 0 lookup local", "ip rule flush table 100", "ip rule del pref 200"))
+}
+
+func (d *Distance) receive(line chan<- packet) {
+	defer close(line)
+	random := rand.New(rand.NewPCG(1, 1))
+	for {
+		p := packet{buffer: d.buffers.Get().(*[packetBytes]byte)}
+		var err error
+		if p.size, err = d.tun.Read(p.buffer[:]); err != nil {
+			return
+		}
+
+		l, frames := d.link.Load(), p.size/ethernetBytes+1
+		if random.Float64() >= l.loss*float64(frames) {
+			p.due = time.Now().Add(l.oneWay)
+			line <- p
+		}
+	}
+}
+
+func (d *Distance) send(line <-chan packet) {
+	usePreciseThread()
+	for p := range line {
+		sleepUntil(p.due)
+		_, _ = d.tun.Write(p.buffer[:p.size]) // networks may lose packets
+		d.buffers.Put(p.buffer)
+	}
+}
+
+func run(commands ...string) error {
+	for _, command := range commands {
+		words := strings.Fields(command)
+		if out, err := exec.Command(words[0], words[1:]...).CombinedOutput(); err != nil {
+			return fmt.Errorf("%s: %w: %s", command, err, out)
+		}
+	}
+	return nil
+}
