@@ -187,6 +187,9 @@ func (n *Node) CallWith(
 	return n.peers.mux.CallWith(ctx, node, k, size, build)
 }
 
+// RoundTrip returns the network's round trip to a broker, or 0 if it is unknown or the broker is this one.
+func (n *Node) RoundTrip(node int32) time.Duration { return n.peers.mux.RoundTrip(node) }
+
 // The following methods are documented on Lease.
 
 func (n *Node) Outdated() bool { return n.Lease.Outdated() }

@@ -49,6 +49,8 @@ type conn struct {
 	window   int64        // the size of inFlight
 	received atomic.Int64 // bytes of entries from this connection that wait for Raft
 
+	roundTrips roundTrips
+
 	mu        sync.Mutex // guards the fields below
 	queue     []*buffer
 	queued    int
@@ -398,6 +400,7 @@ func (c *conn) dispatch(h header, body []byte, buf *buffer) error {
 		_ = c.send(header{typ: framePong, id: h.id}, nil)
 		return nil
 	case framePong:
+		c.notePong(h.id)
 		return nil
 	case frameBye:
 		return &byeError{text: string(body)}

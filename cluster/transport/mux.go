@@ -101,11 +101,17 @@ func (m *Mux) Close() error {
 }
 
 // Connected reports whether there is a live connection to the broker.
-func (m *Mux) Connected(node int32) bool {
+func (m *Mux) Connected(node int32) bool { return m.linkTo(node) != nil }
+
+// linkTo returns the live link to a broker, or nil.
+func (m *Mux) linkTo(node int32) *link {
 	m.mu.RLock()
 	p := m.peers[node]
 	m.mu.RUnlock()
-	return p != nil && p.connected() != nil
+	if p == nil {
+		return nil
+	}
+	return p.connected()
 }
 
 // Connect starts maintaining a connection to a broker, so that its loss is detected. Any request does the same.
@@ -410,7 +416,7 @@ func (m *Mux) tick() {
 					break
 				}
 				if ping {
-					_ = c.send(header{typ: framePing}, []byte(m.o.ClusterID()))
+					c.ping()
 				}
 				c.expire(now)
 			}
