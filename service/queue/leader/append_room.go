@@ -36,7 +36,7 @@ func (r *appendRoom) free(committed bool) {
 	}
 }
 
-// appendSource identifies a producer, which has one request in flight.
+// appendSource identifies a producer. Room is kept for one of its requests.
 type appendSource struct {
 	broker int32
 	key    meta.PartitionKey

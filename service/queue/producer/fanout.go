@@ -16,7 +16,7 @@ import (
 
 // A message for many queues is encoded once, and the batches of those queues refer to that record. Such shared batches
 // travel together, in one request for each leader. This is only the first attempt: a batch that the leader has not
-// stored or refused is sent again on its own, like any other batch. Each producer still has one batch in flight, so its
+// stored or refused is sent again on its own, like any other batch. A shared batch is never sent ahead, so the
 // messages keep their order (rule Q7).
 
 const (

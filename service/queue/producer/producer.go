@@ -29,9 +29,10 @@ const idleTimeout = time.Hour
 // confirmBytes is the memory that a message needs until it is confirmed, in addition to its record.
 const confirmBytes = 64
 
-// producer appends the messages of all this broker's publishers to one partition. It is an idempotent producer with one
-// batch in flight, and messages that arrive meanwhile form the next batch. Messages therefore keep their order, a retry
-// after a failover stores nothing twice (rule Q7), and many small messages share one log entry.
+// producer appends the messages of all this broker's publishers to one partition. It is an idempotent producer that
+// finishes one batch at a time, and messages that arrive meanwhile form the next batch. Messages therefore keep their
+// order, a retry after a failover stores nothing twice (rule Q7), and many small messages share one log entry. Only
+// full batches are sent ahead of their turn: see ahead.go.
 type producer struct {
 	s         *Producers
 	key       meta.PartitionKey
@@ -84,7 +85,9 @@ type batch struct {
 	flags  byte  // rpc.FlagDelayed and others
 	offset int64 // of the first record once it is stored, or -1 if the leader did not report it
 
-	uncertain bool // an attempt of the current send may have stored the batch
+	uncertain bool          // an attempt of the current send may have stored the batch
+	ahead     *aheadAttempt // nil unless the batch was sent ahead of its turn
+	leads     bool          // the next attempt sends the batches of producer.full behind it
 
 	owner    *memory.Owner // the topic's account in the pool Publishes
 	counted  int64         // the bytes that the owner counts in the pool
@@ -117,6 +120,7 @@ func (o *batch) reset() {
 	clear(o.runs)
 	o.data, o.count, o.tags, o.runs, o.waiters = o.data[:0], 0, o.tags[:0], o.runs[:0], nil
 	o.shared, o.sharedBytes, o.flags = nil, 0, 0
+	o.ahead = nil
 	o.owner, o.counted, o.referred = nil, 0, 0
 }
 
@@ -321,8 +325,11 @@ func (p *producer) stored(out *batch, answer []byte) {
 	if offset, n := binary.Uvarint(answer); n > 0 {
 		out.offset = int64(offset)
 	}
-	p.sequence = int32((int64(p.sequence) + int64(out.count)) & 0x7fffffff)
+	p.sequence = nextSequence(p.sequence, out.count)
 }
+
+// nextSequence returns the sequence number that follows a batch.
+func nextSequence(first, count int32) int32 { return int32((int64(first) + int64(count)) & 0x7fffffff) }
 
 // send sends a batch, and returns when the batch is committed or permanently refused. If there is no leader, it retries
 // for as long as the queue exists. Every error except rpc.ErrUnknownOutcome means that the queue does not have the
@@ -375,7 +382,7 @@ func (p *producer) sendAttempts(out *batch) error {
 				p.stored(out, answer[1:])
 				return nil
 			case rpc.AppendUnknownProducer:
-				p.producerID = -1 // safe, because this batch is not in the log and no other is in flight
+				p.producerID = -1 // safe, because neither this batch nor a later one is in the log
 				continue
 			case rpc.AppendDiskFull:
 				// A temporary queue has no other replica. Waiting for it would block the publishers of all queues that
@@ -402,18 +409,45 @@ func (p *producer) sendAttempts(out *batch) error {
 // requestHead is the size of an append request without its batch.
 const requestHead = 21
 
-// attempt sends the watched batch to its leader once. The request exists only until it is sent, so a batch that waits
-// takes no more memory than its records.
+// requestHeader is what a request says about its records.
+type requestHeader struct {
+	flags    byte
+	count    int32
+	id       int64
+	sequence int32
+}
+
+// attempt sends the watched batch to its leader once.
 func (p *producer) attempt(watch *stallWatch, size int, flags byte) ([]byte, error) {
+	out := watch.out
+	head := requestHeader{flags: flags, count: out.count, id: p.producerID, sequence: p.sequence}
+	return p.ask(head, size, watch.appendTo, func() {
+		if out.leads {
+			out.leads = false
+			p.sendAhead(out, true)
+		}
+	})
+}
+
+// ask sends a request with the batch that the function records appends. The request exists only until it is sent, so a
+// batch that waits takes no more memory than its records. ask calls built once, on the caller's goroutine: when the
+// request is complete, or else before it returns.
+func (p *producer) ask(
+	head requestHeader, size int, records func(dst []byte) ([]byte, error), built func(),
+) ([]byte, error) {
+	built = sync.OnceFunc(built)
+	defer built()
+
 	return p.s.rpc.AskWith(p.key, clusterwire.KindAppend, requestHead+size, func(dst []byte) ([]byte, error) {
-		head := append(rpc.AppendKey(dst, p.key), flags)
-		request, err := watch.appendTo(head)
+		prefix := append(rpc.AppendKey(dst, p.key), head.flags)
+		request, err := records(prefix)
 		if err != nil {
 			return nil, err
 		}
 
 		now := time.Now().UnixMilli()
-		record.Batch(request[len(head):]).Seal(0, watch.out.count, now, now, p.producerID, 0, p.sequence)
+		record.Batch(request[len(prefix):]).Seal(0, head.count, now, now, head.id, 0, head.sequence)
+		built()
 		return request, nil
 	})
 }

@@ -30,7 +30,7 @@ func readSplit(answer []byte) error {
 
 // sendInParts sends a batch, split into parts if the leader asks for that, and reports the outcomes to the publishers.
 func (p *producer) sendInParts(out *batch) {
-	err := p.send(out)
+	err := p.sendInTurn(out)
 	split, ok := errors.AsType[splitError](err)
 	if !ok {
 		p.finish(out, err)

@@ -1,0 +1,182 @@
+package producer
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/balsa-broker/balsa/service/queue/options"
+	"github.com/balsa-broker/balsa/service/queue/rpc"
+)
+
+// One batch for each round trip would limit a distant publisher. While a batch is in flight, the closed batches behind
+// it therefore get their first attempt ahead of their turn. Outcomes are still handled one batch at a time, in order.
+//
+// A partition stores a batch only if its sequence numbers follow the previous ones, so an attempt that overtakes its
+// predecessor, or whose predecessor fails, stores nothing. The batch is then sent again in its turn (rule Q7).
+
+// maxAhead bounds the batches that are sent ahead. A partition recognizes the last five batches of a producer.
+const maxAhead = 4
+
+// aheadAttempt is an attempt that began before its batch's turn.
+type aheadAttempt struct {
+	producerID int64
+	sequence   int32
+
+	done   chan struct{} // closed when the fields below are set
+	answer []byte
+	err    error
+}
+
+// finalAnswer returns the outcome of an ended attempt if the batch is not to be sent again.
+func (a *aheadAttempt) finalAnswer() (outcome rpc.AppendOutcome, final bool) {
+	if a.err != nil || len(a.answer) == 0 {
+		return 0, false
+	}
+	outcome = rpc.AppendOutcome(a.answer[0])
+	return outcome, outcome == rpc.AppendStored || outcome == rpc.AppendRefused
+}
+
+// failed reports whether the attempt is known to have had no effect. It does not wait.
+func (a *aheadAttempt) failed() bool {
+	select {
+	case <-a.done:
+		_, final := a.finalAnswer()
+		return !final && !isUncertain(a.answer, a.err)
+	default:
+		return false
+	}
+}
+
+// sendInTurn is send for a batch that producer.take has returned.
+func (p *producer) sendInTurn(out *batch) error {
+	final, err := p.awaitAhead(out)
+	if !final {
+		out.leads = true
+		err = p.send(out)
+		out.leads = false
+	}
+	if err != nil {
+		p.settleAhead(out)
+	}
+	return err
+}
+
+// awaitAhead waits for the attempt that a batch has had ahead of its turn, if any. Unless the result is final, the
+// batch must be sent.
+func (p *producer) awaitAhead(out *batch) (final bool, err error) {
+	a := out.ahead
+	if a == nil {
+		return false, nil
+	}
+	follows := a.producerID == p.producerID && a.sequence == p.sequence
+	if follows && !a.failed() {
+		p.sendAhead(out, false)
+	}
+	p.awaitAttempt(out, a)
+
+	switch outcome, final := a.finalAnswer(); {
+	case final && outcome == rpc.AppendStored:
+		p.stored(out, a.answer[1:])
+		return true, nil
+	case final:
+		return true, rpc.RefusalOf(a.answer)
+	case a.failed(), errors.Is(a.err, rpc.ErrDeleted):
+		return false, nil
+	case follows:
+		out.flags |= rpc.FlagResent
+		return false, nil
+	default: // The partition would not recognize the batch under other numbers.
+		return true, fmt.Errorf("%w: an earlier batch has failed", rpc.ErrUnknownOutcome)
+	}
+}
+
+// awaitAttempt waits for the end of an attempt, while out is the batch whose turn it is.
+func (p *producer) awaitAttempt(out *batch, a *aheadAttempt) {
+	watch := p.watchStall(out)
+	defer watch.stop()
+	<-a.done
+}
+
+// settleAhead waits for the attempts behind a batch that was not stored. If one of them may still arrive, the producer
+// gives up its ID, because other batches would otherwise supply the sequence numbers that precede that attempt.
+func (p *producer) settleAhead(out *batch) {
+	var attempts []*aheadAttempt
+	p.mu.Lock()
+	for i := range min(len(p.full), maxAhead) {
+		if a := p.full[i].ahead; a != nil {
+			attempts = append(attempts, a)
+		}
+	}
+	p.mu.Unlock()
+
+	for _, a := range attempts {
+		p.awaitAttempt(out, a)
+		if a.producerID == p.producerID && isUncertain(a.answer, a.err) {
+			p.producerID = -1
+		}
+	}
+}
+
+// sendAhead begins the attempts of the closed batches behind the one in flight. The argument justSent says that the
+// latter is being sent now, so that attempts which began earlier have overtaken it.
+func (p *producer) sendAhead(inFlight *batch, justSent bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if len(p.full) == 0 || !p.maySendAhead() {
+		return
+	}
+
+	var previous <-chan struct{}
+	sequence := nextSequence(p.sequence, inFlight.count)
+	for i := range min(len(p.full), maxAhead) {
+		o := &p.full[i]
+		switch {
+		case o.ahead != nil && !o.ahead.failed():
+			if justSent {
+				return
+			}
+		case len(o.data) == 0 || len(o.data) > rpc.BatchBytes*2 || o.flags&rpc.FlagDelayed != 0:
+			return // The batch is shared, is in a file, is one large message, or counts towards x-max-delayed.
+		default:
+			previous = p.beginAheadLocked(o, sequence, previous)
+			justSent = true
+		}
+		sequence = nextSequence(sequence, o.count)
+	}
+}
+
+// maySendAhead reports whether several batches may be in flight. A leader compares a queue's length with its limit
+// before it stores a batch, so each further batch in flight could exceed that limit.
+func (p *producer) maySendAhead() bool {
+	if p.temporary || p.s.Memory.Publishes.Crowded() {
+		return false
+	}
+	if p.queue == nil {
+		return true
+	}
+	limits := options.ForQueue(p.s.Node.Image(), p.key.Topic)
+	return limits != nil && !limits.RejectPublish
+}
+
+// beginAheadLocked begins an attempt once the channel previous is closed, if it is not nil. The result is closed when
+// the request is built, so that the requests usually arrive in order.
+func (p *producer) beginAheadLocked(o *batch, sequence int32, previous <-chan struct{}) <-chan struct{} {
+	a := &aheadAttempt{producerID: p.producerID, sequence: sequence, done: make(chan struct{})}
+	o.ahead = a
+	head := requestHeader{flags: o.flags | rpc.FlagSplittable, count: o.count, id: a.producerID, sequence: sequence}
+
+	// The data of a closed batch does not change, and its buffer is not reused before the attempt has ended.
+	data, built := o.data, make(chan struct{})
+	go func() {
+		defer close(a.done)
+		if previous != nil {
+			<-previous
+		}
+		a.answer, a.err = p.ask(head, len(data), func(dst []byte) ([]byte, error) {
+			dst = append(dst, data...)
+			data = nil
+			return dst, nil
+		}, func() { close(built) })
+	}()
+	return built
+}
