@@ -36,11 +36,16 @@ const (
 	//	14 see LinkLevel
 	//	15 see ZeroMQLevel
 	//	16 see IsolationLevel
+	//	17 see DistanceLevel
 	FeatureBalsa = "balsa.version"
 )
 
 // BalsaLevel is the balsa.version of this version of Balsa.
-const BalsaLevel = 16
+const BalsaLevel = 17
+
+// DistanceLevel is the balsa.version from which the read of a stream may name the size of its answer. Older brokers
+// would refuse such a read. It changes nothing that is stored.
+const DistanceLevel = 17
 
 // IsolationLevel is the balsa.version that adds the requests with which waiting and slow consumers need no memory.
 // Older brokers would refuse them. It changes nothing that is stored.

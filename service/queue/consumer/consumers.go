@@ -81,11 +81,14 @@ func (s *Consumers) Maintain() {
 
 // window returns how many bytes may be buffered for one consumer. It shrinks as the broker's buffer fills. With 1, a
 // client that reads gets one message at a time. With 0, all consumers wait for room.
-func (s *Consumers) window() int {
-	if s.buffered.Full() {
+func (s *Consumers) window() int { return windowIn(s.buffered, rpc.WindowBytes) }
+
+// windowIn returns one consumer's share of the pool Deliveries, up to a limit.
+func windowIn(buffered *memory.Pool, limit int) int {
+	if buffered.Full() {
 		return 0
 	}
-	return int(min(max(s.buffered.Free()/bufferShare, 1), rpc.WindowBytes))
+	return int(min(max(buffered.Free()/bufferShare, 1), int64(limit)))
 }
 
 // newNumberLocked returns a session number that is higher than all earlier ones for this partition, including those of

@@ -31,6 +31,7 @@ type deliveryPoller struct {
 	sent        time.Time         // when the last poll was sent
 	series      []rpc.Delivery    // see readSeries
 	names       map[string]string // interned exchange names and routing keys
+	answerBytes int               // the size of the answer that is being received
 }
 
 // run polls until ctx ends.
@@ -48,7 +49,8 @@ func (k *deliveryPoller) run(ctx context.Context) {
 		request := binary.BigEndian.AppendUint64(nil, k.incarnation)
 		request = binary.BigEndian.AppendUint64(request, k.feed)
 		request = binary.AppendUvarint(request, k.poll)
-		request = binary.AppendUvarint(request, uint64(k.s.window()))
+		window := windowIn(k.s.buffered, rpc.WindowFor(k.s.Node.RoundTrip(k.node)))
+		request = binary.AppendUvarint(request, uint64(window))
 		call, done := context.WithTimeout(ctx, rpc.PollTime+rpc.FreshFor)
 		answer, err := k.s.Node.Call(call, k.node, clusterwire.KindDeliver, request)
 		done()
@@ -72,8 +74,9 @@ func (k *deliveryPoller) run(ctx context.Context) {
 	}
 }
 
-// receive processes the answer to a poll. The buffered messages alias the answer.
+// receive processes the answer to a poll. The buffered messages may alias the answer.
 func (k *deliveryPoller) receive(answer []byte) error {
+	k.answerBytes = len(answer)
 	r := binfields.Reader{Rest: answer}
 	for len(r.Rest) > 0 {
 		item := r.Byte()
@@ -168,6 +171,11 @@ func (k *deliveryPoller) receiveFor(x *session, epoch int32, number uint64, open
 func (k *deliveryPoller) readSeries(r *binfields.Reader) (consumer uint64) {
 	for k.series = k.series[:0]; ; r.Byte() {
 		consumer, d := rpc.ReadDelivery(r, k.intern)
+
+		// The pool counts only the message, so it must not keep a much larger answer in memory.
+		if k.answerBytes > 2*max(rpc.MinAnswerBytes, d.Message.Size()) {
+			d.Message = d.Message.Clone()
+		}
 		k.series = append(k.series, d)
 		if next := *r; next.Byte() != rpc.ItemMessage || next.Uvarint() != consumer {
 			return consumer

@@ -3,6 +3,7 @@ package consumer
 import (
 	"context"
 	"encoding/binary"
+	"slices"
 	"sync"
 	"time"
 
@@ -41,9 +42,10 @@ type streamPosition struct {
 type streamRead struct {
 	streamPosition
 	members map[streamMember]struct{}
-	quiet   bool          // the previous read at this position found nothing, and no wake-up has come since
-	pause   retry.Backoff // after errors
-	stop    func()        // ends the wait before the lane; nil if there is none
+	quiet   bool           // the previous read at this position found nothing, and no wake-up has come since
+	pause   retry.Backoff  // after errors
+	size    rpc.AnswerSize // inherited from the previous read
+	stop    func()         // ends the wait before the lane; nil if there is none
 }
 
 // streamMember waits for a read.
@@ -132,6 +134,7 @@ func (x *streamReads) run(r *streamRead, polls bool) *streamRead {
 
 	x.mu.Lock()
 	defer x.mu.Unlock()
+	next.size = r.size
 	next.quiet = following == r.streamPosition
 	switch {
 	case len(next.members) == 0:
@@ -150,16 +153,28 @@ func (x *streamReads) run(r *streamRead, polls bool) *streamRead {
 // ask sends a request. Unless it is a long poll, the context ends when a read without news should be repeated.
 func (x *streamReads) ask(r *streamRead, polls bool) (a streamAnswer, changed context.Context) {
 	where := r.where
+	leader, _ := x.Node.Leader(r.key.Topic, r.key.Partition)
 	if !polls && where != rpc.FromNext {
 		where |= rpc.NoWait
-		leader, _ := x.Node.Leader(r.key.Topic, r.key.Partition)
 		changed = x.waker.Watch(r.key, leader, rpc.WatchTime)
 	}
-	request := append(binary.AppendVarint(rpc.Request(r.key, where), r.at), r.filter...)
+
+	// Ask a distant leader for a larger answer, if there is room for it.
+	var size []byte
+	bytes := r.size.Bytes(windowIn(&x.Memory.Deliveries, rpc.MaxWindowBytes) / 2)
+	if bytes > rpc.MinAnswerBytes && x.Node.Image().Feature(meta.FeatureBalsa) >= meta.DistanceLevel {
+		where |= rpc.Sized
+		size = binary.AppendUvarint(nil, uint64(bytes))
+	}
+	request := slices.Concat(binary.AppendVarint(rpc.Request(r.key, where), r.at), size, []byte(r.filter))
+
+	sent := time.Now()
 	response, err := x.Ask(x.Ctx, clusterwire.KindStream, request, rpc.LongPoll)
 	if err != nil {
+		r.size = rpc.AnswerSize{} // The answer may have been too large to arrive in time.
 		return streamAnswer{err: err}, nil
 	}
+	r.size.Observe(len(response), time.Since(sent), x.Node.RoundTrip(leader.Node))
 
 	in := binfields.Reader{Rest: response}
 	a.next = int64(in.Uvarint())

@@ -20,10 +20,12 @@ import (
 )
 
 const (
-	// answerBytes is the size at which no more deliveries are added to the answer to a poll.
-	answerBytes = 64 << 10
+	// One answer may take 1/answerShare of what is free in the pool Answers.
+	answerShare = 16
 	// deliverAtOnce bounds the deliveries that an answer takes from one queue before it turns to the next.
 	deliverAtOnce = 1000
+	// busyTurnBytes is below the size of deliverAtOnce empty messages. Turns that add less have sent all there is.
+	busyTurnBytes = 4 << 10
 	// deliveryOverhead estimates the bytes that an answer needs for each message, apart from its content.
 	deliveryOverhead = 16
 )
@@ -53,6 +55,11 @@ type deliveryFeed struct {
 	scratch []assigned // reused by deliver
 	// knowsFull is set if the gateway's version answers rpc.ItemWindowFull with credit.
 	knowsFull bool
+
+	size      rpc.AnswerSize
+	limit     int       // the size at which no more deliveries are added to the current answer
+	lastBytes int       // of the previous answer
+	collected time.Time // when the previous answer was begun
 }
 
 // credit is a gateway's permission to send more deliveries to a consumer, starting after the last delivery that the
@@ -109,7 +116,7 @@ func (s *Leaders) serveDeliver(ctx context.Context, from int32, request []byte) 
 	number, window := r.Uvarint(), rpc.WindowBytes
 	knowsFull := len(r.Rest) > 0
 	if knowsFull {
-		window = int(min(r.Uvarint(), rpc.WindowBytes))
+		window = int(min(r.Uvarint(), rpc.MaxWindowBytes))
 	}
 	if r.Bad {
 		return nil, clusterwire.ErrMalformed
@@ -124,10 +131,17 @@ func (s *Leaders) serveDeliver(ctx context.Context, from int32, request []byte) 
 		return again, nil
 	}
 	w.knowsFull = knowsFull
+
+	// The gateway's window reflects its free memory. Half of it leaves room for an answer while credit is on its way.
+	w.size.Observe(w.lastBytes, time.Since(w.collected), s.Node.RoundTrip(from))
+	w.limit = w.size.Bytes(min(window/2, s.answerRoom()))
+
 	timer := time.NewTimer(rpc.PollTime)
 	defer timer.Stop()
 	for {
-		answer := w.collect(nil, window)
+		w.collected = time.Now()
+		answer := w.collect(window)
+		w.lastBytes = len(answer)
 		if s.predatesPause(w) {
 			return again, nil
 		}
@@ -144,6 +158,11 @@ func (s *Leaders) serveDeliver(ctx context.Context, from int32, request []byte) 
 			return nil, host.ErrStopping
 		}
 	}
+}
+
+// answerRoom returns the size that this broker's memory allows for an answer with messages.
+func (s *Leaders) answerRoom() int {
+	return int(min(s.Memory.Answers.Free()/answerShare, rpc.MaxAnswerBytes))
 }
 
 // grantCredit passes a credit to the gateway's feed.
@@ -168,11 +187,22 @@ func (w *deliveryFeed) applyCreditsLocked() {
 	w.credits = nil
 }
 
-// collect appends the unsent deliveries of all partitions in w.dirty to an answer. The argument `window` limits the
-// bytes for each consumer.
-func (w *deliveryFeed) collect(b []byte, window int) []byte {
+// collect returns an answer with the unsent deliveries of the partitions in w.dirty. The argument `window` limits the
+// bytes for each consumer. The partitions get further turns while their turns add much and the answer has room.
+func (w *deliveryFeed) collect(window int) (answer []byte) {
+	for {
+		before := len(answer)
+		answer = w.appendTurns(answer, window)
+		if len(answer) >= w.limit || len(answer)-before < busyTurnBytes {
+			return answer
+		}
+	}
+}
+
+// appendTurns gives each partition in w.dirty one turn, until the answer is full.
+func (w *deliveryFeed) appendTurns(b []byte, window int) []byte {
 	var again []*Leadership
-	for len(b) < answerBytes {
+	for len(b) < w.limit {
 		l := w.next()
 		if l == nil {
 			break
@@ -290,7 +320,7 @@ func (w *deliveryFeed) deliver(b []byte, l *Leadership, window int) (_ []byte, m
 			b = t.appendFull(b, a.consumer, window)
 			continue
 		}
-		if len(b) >= answerBytes {
+		if len(b) >= w.limit {
 			t.resume(list[i:])
 			more = true
 			break
@@ -329,7 +359,7 @@ func (w *deliveryFeed) deliver(b []byte, l *Leadership, window int) (_ []byte, m
 			if !sections {
 				m.message.Sections = nil
 			}
-			b = reserve(b, &m.message, len(list)-i, window)
+			b = reserve(b, &m.message, len(list)-i, min(w.limit-len(b), window))
 			b = rpc.AppendDelivery(b, a.consumer, &a.Delivery, &m.message)
 			delivered += m.message.Size()
 		}
@@ -352,14 +382,14 @@ func (w *deliveryFeed) deliver(b []byte, l *Leadership, window int) (_ []byte, m
 	return b, more
 }
 
-// reserve makes room in a full answer for n more messages, on the assumption that they all have the size of m. Growing
-// the answer with append alone would allocate four times its final size.
-func reserve(b []byte, m *message.Message, n, window int) []byte {
+// reserve makes room in a full answer for n more messages, on the assumption that they all have the size of m, but only
+// for one beyond the given room. Growing the answer with append alone would allocate four times its final size.
+func reserve(b []byte, m *message.Message, n, room int) []byte {
 	size := m.Size() + len(m.Exchange) + len(m.RoutingKey) + deliveryOverhead
 	if cap(b)-len(b) >= size {
 		return b
 	}
-	return slices.Grow(b, min(n*size, min(answerBytes-len(b), window)+size))
+	return slices.Grow(b, min(max(n*size, 3*len(b)), room+size))
 }
 
 // notifyFeeds tells the feeds of all gateways to check the partition, for example after a change of leader.

@@ -40,7 +40,7 @@ func (t *feedState) noteSent(a *assigned, bytes int) {
 
 // askForCredit closes a consumer's window, and tells the gateway.
 func (t *feedState) askForCredit(b []byte, consumer uint64) []byte {
-	t.sent[consumer] = sentState{number: t.sent[consumer].number, bytes: rpc.WindowBytes, full: true}
+	t.sent[consumer] = sentState{number: t.sent[consumer].number, bytes: rpc.MaxWindowBytes, full: true}
 	return binary.AppendUvarint(append(b, rpc.ItemWindowFull), consumer)
 }
 

@@ -29,11 +29,15 @@ func (s *Leaders) serveStream(ctx context.Context, gateway int32, request []byte
 	}
 	r := binfields.Reader{Rest: rest}
 	where, at := r.Byte(), r.Varint()
+	limit := rpc.MinAnswerBytes
+	if where&rpc.Sized != 0 {
+		limit = max(limit, int(min(r.Uvarint(), uint64(max(s.answerRoom(), 0)))))
+	}
 	if r.Bad {
 		return nil, clusterwire.ErrMalformed
 	}
 	waits := where&rpc.NoWait == 0
-	where &^= rpc.NoWait
+	where &^= rpc.NoWait | rpc.Sized
 
 	p, ok := s.Node.Partition(key.Topic, key.Partition)
 	if !ok {
@@ -60,7 +64,7 @@ func (s *Leaders) serveStream(ctx context.Context, gateway int32, request []byte
 		batches: partition.BatchIterator{Log: p, ReadCommitted: true, NoWait: true},
 		parser:  message.Parser{Queue: t.Name, Partition: key.Partition}, next: offset, sections: s.sendsSections(),
 
-		partitioned: len(t.Partitions) > 1,
+		partitioned: len(t.Partitions) > 1, limit: limit,
 	}
 	if len(r.Rest) > 0 {
 		arguments, _, err := fieldtable.Read(r.Rest)
@@ -77,17 +81,18 @@ func (s *Leaders) serveStream(ctx context.Context, gateway int32, request []byte
 	reader.partial = s.partialBatches.take(streamPosition{key, epoch, offset})
 	timer := time.NewTimer(rpc.PollTime)
 	defer timer.Stop()
+	reserved := memory.ReadEstimate + int64(limit-rpc.MinAnswerBytes)
 	for {
 		changed := p.Changed()
 		if _, leads := p.Leading(); !leads {
 			return nil, rpc.ErrNotLeader
 		}
-		if err := s.Memory.Answers.Acquire(ctx, memory.ReadEstimate); err != nil {
+		if err := s.Memory.Answers.Acquire(ctx, reserved); err != nil {
 			return nil, err
 		}
 		reader.due = time.Now().Add(rpc.PollTime)
 		err := reader.read(ctx)
-		s.Memory.Answers.Release(memory.ReadEstimate)
+		s.Memory.Answers.Release(reserved)
 		if err != nil {
 			return nil, err
 		}
@@ -149,6 +154,7 @@ type streamReader struct {
 	parser   message.Parser
 	next     int64
 	out      []byte
+	limit    int          // the size at which no more messages are added to r.out
 	partial  record.Batch // a batch that was already read and contains the offset r.next, or nil
 	sections bool         // see sendsSections
 
@@ -169,7 +175,7 @@ func (r *streamReader) read(ctx context.Context) error {
 		it.Resume(r.partial)
 		r.partial = nil
 	}
-	for r.next < it.End && len(r.out) < answerBytes && r.skipped < skippedBytes {
+	for r.next < it.End && len(r.out) < r.limit && r.skipped < skippedBytes {
 		b, err := it.Seek(ctx, r.next)
 		switch {
 		case errors.Is(err, partition.ErrOffsetOutOfRange):
@@ -200,13 +206,14 @@ func (r *streamReader) read(ctx context.Context) error {
 					m.Sections = nil
 				}
 				r.parser.AddStreamHeaders(&m, rec, r.partitioned)
+				r.out = reserve(r.out, &m, int(min(it.End-rec.Offset, deliverAtOnce)), r.limit-len(r.out))
 				r.out = rpc.AppendDelivery(r.out, 0, &ledger.Delivery{Number: uint64(rec.Offset), Count: 1}, &m)
-				return len(r.out) < answerBytes
+				return len(r.out) < r.limit
 			})
 			if err != nil {
 				return err
 			}
-			if len(r.out) >= answerBytes || r.filteredEnough(ctx) {
+			if len(r.out) >= r.limit || r.filteredEnough(ctx) {
 				if r.next <= b.Last {
 					r.partial = b.Data
 				}

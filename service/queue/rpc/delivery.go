@@ -16,9 +16,10 @@ const (
 	// After a leader has answered a poll, the gateway may deliver messages until FreshFor after the poll was sent (rule
 	// Q3).
 	FreshFor = 3 * time.Second
-	// WindowBytes is the maximum number of bytes that a leader sends for one consumer before it waits for the gateway
-	// to grant more credit.
-	WindowBytes = 1 << 20
+	// WindowBytes is the maximum number of bytes that a leader sends for one consumer of a nearby gateway before it
+	// waits for more credit. Older leaders also apply it to distant gateways, which may ask for MaxWindowBytes.
+	WindowBytes    = 1 << 20
+	MaxWindowBytes = 8 << 20
 	// SessionBits is the number of low bits in a session number that count the sessions of a process. The high bits are
 	// the process's incarnation (see host.Host.Incarnation).
 	SessionBits = 20
@@ -41,7 +42,7 @@ const (
 //	             the gateway's latest that the sender knows.
 //	Skipped:     5, consumer, number (varints). The delivery has no message, for example because it expired.
 //	WindowFull:  6, consumer (varint). The leader has more for the consumer and waits for credit. A gateway
-//	             that has used up a window of WindowBytes grants credit without this item.
+//	             that has used up a window of at least WindowBytes grants credit without this item.
 //	Sections:    7, Message.Sections (with a varint length). It belongs to the Message before it, and needs
 //	             meta.LinkLevel.
 const (
@@ -101,8 +102,8 @@ func ReadDelivery(r *binfields.Reader, name func([]byte) string) (consumer uint6
 // A gateway reads a stream from the leader of each partition. The request has all that is needed, so the leader keeps
 // no state for readers other than a cache.
 //
-//	request: topic (16), partition (4), one of these constants (1), offset or time (signed varint), and
-//	         optionally a table with the filter arguments
+//	request: topic (16), partition (4), one of these constants (1), offset or time (signed varint),
+//	         with Sized the size of the answer (varint), and optionally a table with the filter arguments
 //	answer:  the next offset (varint), then Message items whose delivery number is the offset
 const (
 	FromOffset = 0 // from this offset, or from the log start if that is higher
@@ -116,6 +117,8 @@ const (
 	// It answers at once, and wakes the gateway if the partition changes within WatchTime. It needs
 	// meta.IsolationLevel.
 	NoWait = 0x80
+	// Sized may be added too, for an answer of more than MinAnswerBytes. It needs meta.DistanceLevel.
+	Sized = 0x40
 )
 
 // WatchTime is how long a gateway waits for a wake-up before it reads a stream again.

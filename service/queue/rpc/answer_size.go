@@ -1,0 +1,44 @@
+package rpc
+
+import "time"
+
+const (
+	// MinAnswerBytes is the size at which a nearby gateway's answer gets no more messages. A small answer soon makes
+	// way for the messages of other queues.
+	MinAnswerBytes = 64 << 10
+	// MaxAnswerBytes is the largest such size, for a distant gateway.
+	MaxAnswerBytes = 4 << 20
+
+	// answerRoundTrips is how many round trips of the network an answer may take, from its first message to the next
+	// request. The distance then costs at most a small part of the rate.
+	answerRoundTrips = 8
+	// longestAnswer keeps the answers on a slow link far below FreshFor.
+	longestAnswer = 500 * time.Millisecond
+)
+
+// AnswerSize adapts the size of consecutive answers to the distance between two brokers. One answer is in flight at a
+// time, so a fixed size would limit the rate to that size for each round trip. Answers also shrink if the link or the
+// leader's disk is slow. The zero value begins with MinAnswerBytes.
+type AnswerSize struct{ doublings int }
+
+// Bytes returns the size of the next answer. It exceeds the argument room only up to MinAnswerBytes.
+func (s AnswerSize) Bytes(room int) int {
+	return max(MinAnswerBytes, min(MinAnswerBytes<<s.doublings, room))
+}
+
+// Observe records an answer's size and duration, and the current round trip of the network.
+func (s *AnswerSize) Observe(bytes int, took, roundTrip time.Duration) {
+	size, allowed := MinAnswerBytes<<s.doublings, min(answerRoundTrips*roundTrip, longestAnswer)
+	switch {
+	case took >= allowed && bytes >= MinAnswerBytes:
+		s.doublings = max(s.doublings-1, 0)
+	case 2*took < allowed && bytes >= size && size < MaxAnswerBytes:
+		s.doublings++
+	}
+}
+
+// WindowFor returns the bytes that a consumer needs in flight to read a gigabyte a second over this distance, within
+// WindowBytes and MaxWindowBytes.
+func WindowFor(roundTrip time.Duration) int {
+	return int(min(max(roundTrip.Nanoseconds(), WindowBytes), MaxWindowBytes))
+}
