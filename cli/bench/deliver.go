@@ -58,13 +58,18 @@ type deliverClient struct {
 
 // deliverTotal holds the counters that all clients share.
 type deliverTotal struct {
-	messages atomic.Int64
+	received atomic.Int64 // includes the messages beyond the limit
+	messages atomic.Int64 // acknowledged
 	bytes    atomic.Int64
 	limit    int64
 	done     chan struct{} // signaled when the limit is reached
 }
 
+// delivered counts a message. Those beyond the limit are not acknowledged, so they return to their queue.
 func (t *deliverClient) delivered(d *client.Delivery) {
+	if t.total.received.Add(1) > t.total.limit {
+		return
+	}
 	t.last = d.Tag
 	t.n++
 	t.bytes += int64(len(d.Body))

@@ -52,6 +52,15 @@ func TestRefusedBenchmarkDeletesNothing(t *testing.T) {
 	c.must("bench deliver", "3 messages")
 }
 
+func TestBenchDeliverRemovesOnlyTheRequestedMessages(t *testing.T) {
+	t.Parallel()
+	c := commands{t, testBroker(t, nil)}
+	c.must("bench publish --messages 3000")
+	c.must("bench deliver --messages 7", "7 messages, 700 B")
+	c.must("bench deliver --messages 993 --clients 3", "993 messages, 97.0 KiB")
+	c.must("bench deliver --messages 2000", "2000 messages")
+}
+
 func TestBenchmarkNamesTheFlagsThatAnExistingTopicIgnores(t *testing.T) {
 	t.Parallel()
 	c := commands{t, testBroker(t, nil)}
