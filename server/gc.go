@@ -19,8 +19,13 @@ const (
 	quietAllocation = 8 << 20
 	// quietPercent is the GC percentage of an idle broker.
 	quietPercent = 20
-	// busyGarbage is how many bytes of garbage a high allocation rate may allow.
-	busyGarbage = 32 << 20
+	// garbageSteps is for how many gcStep intervals a busy broker may keep its garbage.
+	garbageSteps = 30
+	// leastGarbage is how many bytes of garbage any busy broker may keep.
+	leastGarbage = 32 << 20
+	// A broker may keep more garbage if its collections are long: garbagePerScan times the bytes that a collection
+	// scans, but at most 1/garbageShare of its heap.
+	garbagePerScan, garbageShare = 6, 16
 	// maxPercent is the highest GC percentage.
 	maxPercent = 400
 )
@@ -34,21 +39,28 @@ func gcPercent(quietFor int) int {
 	return 100
 }
 
-// busyPercent returns the percentage at which a small heap is collected twice per gcStep, given the bytes allocated in
-// the last one. A broker with one busy queue has a live heap of 6 MiB, and would otherwise collect 15 times a second. The
-// result is 0 for a quiet interval.
-func busyPercent(allocated, liveBytes uint64) int {
-	if allocated <= quietAllocation {
-		return 0
-	}
-	return int(min(100*min(allocated/2, busyGarbage)/max(liveBytes, 1), maxPercent))
+// collection describes the last garbage collection, in bytes.
+type collection struct {
+	live    uint64 // the heap and the stacks that were in use
+	scanned uint64 // the part with pointers, which determines the duration
 }
 
-// liveBytes returns the size of the heap and the stacks that the last collection has scanned.
-func liveBytes() uint64 {
-	samples := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/stack:bytes"}}
+func lastCollection() collection {
+	samples := []metrics.Sample{
+		{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/stack:bytes"}, {Name: "/gc/scan/total:bytes"},
+	}
 	metrics.Read(samples)
-	return samples[0].Value.Uint64() + samples[1].Value.Uint64()
+	live := samples[0].Value.Uint64() + samples[1].Value.Uint64()
+	return collection{live: live, scanned: min(samples[2].Value.Uint64(), live)}
+}
+
+// busyPercent returns the percentage for a broker that has allocated so many bytes in the last gcStep, and may use a
+// heap of the given size. With the runtime's default, a broker with one busy queue would collect 15 times a second, and
+// the collections of one with 1,000 busy partitions would determine its 99th percentile.
+func busyPercent(allocated uint64, last collection, heap uint64) int {
+	room := max(leastGarbage, min(garbagePerScan*last.scanned, heap/garbageShare))
+	garbage := min(garbageSteps*allocated, room)
+	return int(min(100*garbage/max(last.live, 1), maxPercent))
 }
 
 // idleWatch counts the consecutive quiet intervals of a broker.
@@ -73,7 +85,7 @@ func allocatedBytes() uint64 {
 }
 
 // paceGC adjusts the GC percentage until ctx ends. It does nothing if GOGC is set.
-func paceGC(ctx context.Context) {
+func (m *ProcessMemory) paceGC(ctx context.Context) {
 	if os.Getenv("GOGC") != "" {
 		return
 	}
@@ -81,9 +93,12 @@ func paceGC(ctx context.Context) {
 	defer tick.Stop()
 	var idle idleWatch
 	for now := 100; ; {
-		before, live := idle.allocated, liveBytes()
+		before := idle.allocated
 		idle.step(!timerslack.Quiet(), allocatedBytes())
-		p := max(gcPercent(idle.quietFor), busyPercent(idle.allocated-before, live))
+		p := gcPercent(idle.quietFor)
+		if idle.quietFor == 0 {
+			p = max(p, busyPercent(idle.allocated-before, lastCollection(), uint64(m.heap.Load())))
+		}
 		if p > now*5/4 || p < now*4/5 { // each change briefly stops the world
 			debug.SetGCPercent(p)
 			now = p

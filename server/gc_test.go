@@ -26,11 +26,21 @@ func TestBrokerThatAllocatesMuchIsNotIdle(t *testing.T) {
 }
 
 func TestBusyPercent(t *testing.T) {
-	for _, c := range []struct{ allocatedMiB, liveMiB, want int }{
-		{8, 2, 0}, {24, 6, 200}, {100, 6, maxPercent}, {1000, 16, 200}, {1000, 320, 10},
+	for name, c := range map[string]struct {
+		allocated, live, scanned, heap uint64 // in MiB
+		want                           int
+	}{
+		"no allocation":                   {0, 6, 4, 18000, 0},
+		"a small heap":                    {100, 6, 4, 18000, maxPercent},
+		"mostly buffers":                  {1000, 320, 4, 18000, 10},
+		"many partitions":                 {15, 100, 50, 18000, 300},
+		"many partitions with light load": {2, 100, 50, 18000, 60},
+		"many partitions in a container":  {15, 100, 50, 768, 48},
+		"the least memory":                {15, 16, 10, 192, 200},
 	} {
-		if got := busyPercent(uint64(c.allocatedMiB)<<20, uint64(c.liveMiB)<<20); got != c.want {
-			t.Errorf("%d MiB allocated with a live heap of %d MiB: %d, want %d", c.allocatedMiB, c.liveMiB, got, c.want)
+		got := busyPercent(c.allocated<<20, collection{live: c.live << 20, scanned: c.scanned << 20}, c.heap<<20)
+		if got != c.want {
+			t.Errorf("%s: %d, want %d", name, got, c.want)
 		}
 	}
 }

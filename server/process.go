@@ -23,7 +23,6 @@ const (
 func PrepareProcess(ctx context.Context, logger *slog.Logger, memoryLimit int64, brokers int) (*ProcessMemory, error) {
 	timerslack.RelaxMonitor()
 	go timerslack.Gather(ctx)
-	go paceGC(ctx)
 	files, err := raiseFileLimit()
 	switch {
 	case err != nil:
@@ -37,6 +36,7 @@ func PrepareProcess(ctx context.Context, logger *slog.Logger, memoryLimit int64,
 	m.report(logger)
 	record.FitEncoders(m.heap.Load())
 	debug.SetMemoryLimit(m.limitFor(memoryUse{}))
+	go m.paceGC(ctx)
 	go m.follow(ctx, logger)
 	go m.collectWhileStrained(ctx)
 	return m, nil
