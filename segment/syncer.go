@@ -33,6 +33,8 @@ type Syncer struct {
 	tiny    *rate.Limiter // runs out during a steady load of tiny appends
 	waiting atomic.Int32  // number of appends that are waiting to become durable
 
+	pressure *syncPressure
+
 	mu    sync.Mutex
 	files map[vfs.File]*fileSync
 	dirty map[*Log]bool // waiting for the background flush
@@ -70,9 +72,6 @@ const (
 	// The journal is also created for a steady load of more than tinyRate appends per second, of up to tinyBytes each.
 	// Even a single such append is durable sooner there, because the journal's blocks need no allocation.
 	tinyRate, tinyBytes = 200, 4 << 10
-	// maxJournaled is the size of the largest journaled append. For a larger append, writing the data twice costs more
-	// than syncing its own file.
-	maxJournaled = 32 << 10
 )
 
 // UseJournal makes the Syncer use j for small appends. The second argument is how many appends must be waiting at once
@@ -95,7 +94,8 @@ func (s *Syncer) syncAppend(l *Log, pos int64, data [][]byte, size int, whole bo
 	}
 	waiting := s.waiting.Add(1)
 	defer s.waiting.Add(-1)
-	if whole && size <= maxJournaled && (waiting >= s.journalFrom || s.journal.inUse() || s.steady(l, size)) {
+	cheaper := whole && s.pressure.prefersJournal(size)
+	if cheaper && (waiting >= s.journalFrom || s.journal.inUse() || s.steady(l, size)) {
 		g := l.active()
 		err := s.journal.append(&journalAppend{
 			name: l.name, base: g.baseOffset, id: g.id, pos: pos, data: data, size: size, log: l,
@@ -131,6 +131,8 @@ func NewSyncer(parallel int) *Syncer {
 		slots: make(chan struct{}, parallel),
 		files: make(map[vfs.File]*fileSync),
 		dirty: make(map[*Log]bool),
+
+		pressure: newSyncPressure(),
 	}
 }
 
@@ -221,6 +223,7 @@ func (s *Syncer) sync(f vfs.File) error {
 	err := f.Sync()
 	took := time.Since(begin)
 	s.nanos.Add(uint64(took))
+	s.pressure.observe(took)
 	if s.OnSync != nil {
 		s.OnSync(took)
 	}
