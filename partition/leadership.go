@@ -24,6 +24,7 @@ type leaderState struct {
 	moved         time.Time     // when a proposal last left the list, or was added to the empty list
 	awaitingISR   []*proposal   // committed, and waiting for min.insync.replicas
 	capacity      chan struct{} // closed when a blocked proposal should retry; nil if none is waiting
+	accepted      chan struct{} // closed when a producer's batch is accepted; nil unless AwaitPredecessor waits
 
 	markers       uint64 // counts submitted transaction markers; never reset in this process
 	droppedMarker uint64 // the highest value of producer.marked among the removed producers

@@ -195,6 +195,7 @@ func (p *Partition) track(o *proposal, st *producer) {
 	if o.producerID >= 0 {
 		st = p.admitProducer(o, st)
 		st.inflight = append(st.inflight, o)
+		p.leader.signalAccepted()
 	}
 }
 

@@ -131,6 +131,9 @@ func (l *Leadership) mayRefuse(ctx context.Context) bool {
 	return !l.log.Sleep().Asleep() || l.verify(ctx) == nil
 }
 
+// predecessorWait bounds how long a batch waits for the previous one of its producer, which may never be stored.
+const predecessorWait = 100 * time.Millisecond
+
 // appendBatch appends a batch and waits for its commit. It returns the offset of the first record.
 func (s *Leaders) appendBatch(
 	ctx context.Context, key meta.PartitionKey, batch record.Batch, room *appendRoom,
@@ -158,6 +161,12 @@ func (s *Leaders) appendBatch(
 			return rpc.AppendNotStored, -1
 		}
 		batch.SetLogAppendTime(now.UnixMilli())
+	}
+
+	// A producer's requests are served concurrently. One that has overtaken another would be rejected and sent again.
+	// The producers of a temporary queue have one request in flight, and its appends must not wait.
+	if !topic.Temporary() {
+		part.AwaitPredecessor(batch, predecessorWait)
 	}
 
 	// Append it, and tell the producer whether it may, or must, try again.

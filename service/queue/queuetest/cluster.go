@@ -4,6 +4,7 @@ package queuetest
 import (
 	"context"
 	"errors"
+	"net"
 	"testing"
 	"time"
 
@@ -22,6 +23,7 @@ import (
 type Broker struct {
 	*queue.Service
 	ID   int32
+	IP   string // in testbed.Simulate, each start has a new address
 	dir  string
 	Join []string
 	now  func() time.Time // default: time.Now
@@ -39,7 +41,9 @@ func (b *Broker) Boot(t testing.TB, expect int) {
 	b.options.Logger = testbed.Logger(t, b.ID)
 	s := queue.New(b.options)
 	s.Incarnation.Store(s.Incarnation.Load() - b.SetBack)
-	n := clustertest.Start(t, cluster.Options{
+	host := testbed.NewHost(t)
+	b.IP, _, _ = net.SplitHostPort(host.ClusterListen)
+	n := clustertest.StartOn(t, host, cluster.Options{
 		NodeID: b.ID, DataDir: b.dir, Join: b.Join, BootstrapExpect: expect,
 		Listeners: []meta.Listener{{Name: "PLAINTEXT", Host: "127.0.0.1", Port: 9000 + b.ID}}, Now: b.now,
 		Memory:  s.Memory,
