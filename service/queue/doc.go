@@ -21,7 +21,7 @@
 //	gateway    gateway.Writer.Publish                  applies the rules
 //	               Producers.Targets, Memo.Route       choose the target queues
 //	               Producers.Dispatch, producer.add    copy the message into the partition's next batch
-//	           --> producer.run, producer.send         one batch is in flight for each partition
+//	           --> producer.run, producer.send         finish one batch at a time, and send full ones ahead
 //	               rpc.Client.AskWith                  ==> KindAppend
 //	leader     leader.Leaders.serveAppend              enforces the limits of the queue
 //	               Leaders.appendBatch                 waits until Raft has committed the batch

@@ -30,6 +30,12 @@ func (s *Leaders) serveAppend(ctx context.Context, broker int32, payload []byte)
 	if room == nil {
 		again := rpc.AppendNotStored.Answer(data[0])
 
+		// The producer sends nothing again before the batch's turn. Room that was kept until then would be missing for
+		// the earlier batches.
+		if data[0]&rpc.FlagAhead != 0 {
+			return again, nil
+		}
+
 		// The answer must arrive in time, so that the producer knows that nothing was stored.
 		ctx, cancel := context.WithTimeout(ctx, rpc.AttemptTimeout*3/4)
 		defer cancel()
@@ -108,7 +114,7 @@ func (s *Leaders) checkAndAppend(ctx context.Context, payload []byte, room *appe
 		}
 	}
 	messages, bytes := int(batch.Count()), len(batch)
-	outcome, offset := s.appendBatch(ctx, key, batch, room)
+	outcome, offset := s.appendBatch(ctx, key, batch, flags, room)
 	if outcome == rpc.AppendStored {
 		s.volumes.stored(key.Topic, messages, bytes)
 	}
@@ -136,7 +142,7 @@ const predecessorWait = 100 * time.Millisecond
 
 // appendBatch appends a batch and waits for its commit. It returns the offset of the first record.
 func (s *Leaders) appendBatch(
-	ctx context.Context, key meta.PartitionKey, batch record.Batch, room *appendRoom,
+	ctx context.Context, key meta.PartitionKey, batch record.Batch, flags byte, room *appendRoom,
 ) (rpc.AppendOutcome, int64) {
 	part, ok := s.Node.Partition(key.Topic, key.Partition)
 	topic := s.Node.Image().TopicByID(key.Topic)
@@ -164,8 +170,7 @@ func (s *Leaders) appendBatch(
 	}
 
 	// A producer's requests are served concurrently. One that has overtaken another would be rejected and sent again.
-	// The producers of a temporary queue have one request in flight, and its appends must not wait.
-	if !topic.Temporary() {
+	if flags&rpc.FlagAhead != 0 {
 		part.AwaitPredecessor(batch, predecessorWait)
 	}
 

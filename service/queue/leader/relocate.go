@@ -146,7 +146,7 @@ func (l *Leadership) relocate() {
 		count := int64(batch.Len())
 		done := count == 0
 		if !done && l.Active() {
-			outcome, _ := l.s.appendBatch(l.ctx, l.key, batch.Build(), nil)
+			outcome, _ := l.s.appendBatch(l.ctx, l.key, batch.Build(), 0, nil)
 			done = outcome == rpc.AppendStored
 		}
 		if done {

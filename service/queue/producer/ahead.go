@@ -3,6 +3,7 @@ package producer
 import (
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/balsa-broker/balsa/service/queue/options"
 	"github.com/balsa-broker/balsa/service/queue/rpc"
@@ -11,11 +12,16 @@ import (
 // One batch for each round trip would limit a distant publisher. While a batch is in flight, the closed batches behind
 // it therefore get their first attempt ahead of their turn. Outcomes are still handled one batch at a time, in order.
 //
-// A partition stores a batch only if its sequence numbers follow the previous ones, so an attempt that overtakes its
-// predecessor, or whose predecessor fails, stores nothing. The batch is then sent again in its turn (rule Q7).
+// A partition stores a batch only if its sequence numbers follow the previous ones, so an attempt whose predecessor
+// fails, or arrives much later, stores nothing. The batch is then sent again in its turn (rule Q7).
 
-// maxAhead bounds the batches that are sent ahead. A partition recognizes the last five batches of a producer.
-const maxAhead = 4
+const (
+	// maxAhead bounds the batches that are sent ahead. A partition recognizes the last five batches of a producer.
+	maxAhead = 4
+	// aheadPause is how long nothing is sent ahead after such an attempt has failed. The cause, such as a leader that is
+	// short of memory, often lasts, and each failure wastes all attempts behind it.
+	aheadPause = time.Second
+)
 
 // aheadAttempt is an attempt that began before its batch's turn.
 type aheadAttempt struct {
@@ -27,24 +33,9 @@ type aheadAttempt struct {
 	err    error
 }
 
-// finalAnswer returns the outcome of an ended attempt if the batch is not to be sent again.
-func (a *aheadAttempt) finalAnswer() (outcome rpc.AppendOutcome, final bool) {
-	if a.err != nil || len(a.answer) == 0 {
-		return 0, false
-	}
-	outcome = rpc.AppendOutcome(a.answer[0])
-	return outcome, outcome == rpc.AppendStored || outcome == rpc.AppendRefused
-}
-
-// failed reports whether the attempt is known to have had no effect. It does not wait.
-func (a *aheadAttempt) failed() bool {
-	select {
-	case <-a.done:
-		_, final := a.finalAnswer()
-		return !final && !isUncertain(a.answer, a.err)
-	default:
-		return false
-	}
+// answered reports whether the attempt, which must have ended, got the given answer.
+func (a *aheadAttempt) answered(outcome rpc.AppendOutcome) bool {
+	return a.err == nil && len(a.answer) > 0 && rpc.AppendOutcome(a.answer[0]) == outcome
 }
 
 // sendInTurn is send for a batch that producer.take has returned.
@@ -68,19 +59,23 @@ func (p *producer) awaitAhead(out *batch) (final bool, err error) {
 	if a == nil {
 		return false, nil
 	}
+
+	// The attempt has the batch's final numbers if all earlier batches were stored under the same ID.
 	follows := a.producerID == p.producerID && a.sequence == p.sequence
-	if follows && !a.failed() {
-		p.sendAhead(out, false)
+	if follows {
+		p.sendAhead(out)
 	}
 	p.awaitAttempt(out, a)
-
-	switch outcome, final := a.finalAnswer(); {
-	case final && outcome == rpc.AppendStored:
+	if a.answered(rpc.AppendStored) {
 		p.stored(out, a.answer[1:])
 		return true, nil
-	case final:
+	}
+
+	p.aheadFrom = time.Now().Add(aheadPause)
+	switch {
+	case a.answered(rpc.AppendRefused):
 		return true, rpc.RefusalOf(a.answer)
-	case a.failed(), errors.Is(a.err, rpc.ErrDeleted):
+	case !isUncertain(a.answer, a.err), errors.Is(a.err, rpc.ErrDeleted):
 		return false, nil
 	case follows:
 		out.flags |= rpc.FlagResent
@@ -117,9 +112,8 @@ func (p *producer) settleAhead(out *batch) {
 	}
 }
 
-// sendAhead begins the attempts of the closed batches behind the one in flight. The argument justSent says that the
-// latter is being sent now, so that attempts which began earlier have overtaken it.
-func (p *producer) sendAhead(inFlight *batch, justSent bool) {
+// sendAhead begins the attempts of the closed batches behind the one in flight. A batch gets only one such attempt.
+func (p *producer) sendAhead(inFlight *batch) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if len(p.full) == 0 || !p.maySendAhead() {
@@ -130,16 +124,11 @@ func (p *producer) sendAhead(inFlight *batch, justSent bool) {
 	sequence := nextSequence(p.sequence, inFlight.count)
 	for i := range min(len(p.full), maxAhead) {
 		o := &p.full[i]
-		switch {
-		case o.ahead != nil && !o.ahead.failed():
-			if justSent {
-				return
+		if o.ahead == nil {
+			if len(o.data) == 0 || len(o.data) > rpc.BatchBytes*2 || o.flags&rpc.FlagDelayed != 0 {
+				return // The batch is shared, is in a file, is one large message, or counts towards x-max-delayed.
 			}
-		case len(o.data) == 0 || len(o.data) > rpc.BatchBytes*2 || o.flags&rpc.FlagDelayed != 0:
-			return // The batch is shared, is in a file, is one large message, or counts towards x-max-delayed.
-		default:
 			previous = p.beginAheadLocked(o, sequence, previous)
-			justSent = true
 		}
 		sequence = nextSequence(sequence, o.count)
 	}
@@ -148,7 +137,7 @@ func (p *producer) sendAhead(inFlight *batch, justSent bool) {
 // maySendAhead reports whether several batches may be in flight. A leader compares a queue's length with its limit
 // before it stores a batch, so each further batch in flight could exceed that limit.
 func (p *producer) maySendAhead() bool {
-	if p.temporary || p.s.Memory.Publishes.Crowded() {
+	if p.temporary || p.s.Memory.Publishes.Crowded() || time.Now().Before(p.aheadFrom) {
 		return false
 	}
 	if p.queue == nil {
@@ -163,7 +152,8 @@ func (p *producer) maySendAhead() bool {
 func (p *producer) beginAheadLocked(o *batch, sequence int32, previous <-chan struct{}) <-chan struct{} {
 	a := &aheadAttempt{producerID: p.producerID, sequence: sequence, done: make(chan struct{})}
 	o.ahead = a
-	head := requestHeader{flags: o.flags | rpc.FlagSplittable, count: o.count, id: a.producerID, sequence: sequence}
+	flags := o.flags | rpc.FlagSplittable | rpc.FlagAhead
+	head := requestHeader{flags: flags, count: o.count, id: a.producerID, sequence: sequence}
 
 	// The data of a closed batch does not change, and its buffer is not reused before the attempt has ended.
 	data, built := o.data, make(chan struct{})

@@ -253,6 +253,25 @@ func TestRefusedBatchDoesNotAffectThoseBehindIt(t *testing.T) {
 	})
 }
 
+// The leader drops the requests for which it has no memory, and all batches behind them must be sent again.
+func TestSendingAheadDoesNotSlowALeaderWithLittleMemory(t *testing.T) {
+	for _, room := range []int64{1, 2, 3} {
+		testbed.SimulateCase(t, fmt.Sprint("room for ", room), func(t *testing.T) {
+			const batches = 40
+			q := newDistantQueue(t, nil)
+			q.brokers[1].Memory.Forwarded.SetCeiling(room * batchLimit)
+			began := time.Now()
+			q.publishBacklog(fullBatches(batches)...)
+			q.awaitOutcomes()
+
+			if trips := int(time.Since(began) / roundTrip); trips > batches*3/2 {
+				t.Errorf("%d batches took %d round trips, want about one for each", batches, trips)
+			}
+			q.check(nil)
+		})
+	}
+}
+
 func TestLengthLimitHoldsForADistantPublisher(t *testing.T) {
 	// A quorum queue accepts the whole batch that reaches its limit.
 	const limit = 6

@@ -54,6 +54,7 @@ type producer struct {
 	// Only the goroutine that has the batch in flight uses the fields below.
 	producerID int64 // -1 until an ID is assigned
 	sequence   int32
+	aheadFrom  time.Time // no batch is sent ahead before this time
 }
 
 // batchLimit caches max.message.bytes of a topic, with the settings from which it was resolved.
@@ -424,7 +425,7 @@ func (p *producer) attempt(watch *stallWatch, size int, flags byte) ([]byte, err
 	return p.ask(head, size, watch.appendTo, func() {
 		if out.leads {
 			out.leads = false
-			p.sendAhead(out, true)
+			p.sendAhead(out)
 		}
 	})
 }

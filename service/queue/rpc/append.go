@@ -40,6 +40,7 @@ const (
 	FlagHighPriority = 4  // the batch has messages above the normal priority
 	FlagSplittable   = 8  // the sender understands AppendSplit and AppendNotStored
 	FlagWantsOffset  = 16 // the sender wants the offset of the first record
+	FlagAhead        = 32 // the producer's previous batch may still be on its way
 )
 
 // Answer encodes an outcome in a form that a sender with these flags understands.
