@@ -38,6 +38,7 @@ type Broker struct {
 	latest        *cluster.Node // the process that was started last, even if it has ended
 	sleeps, wakes uint64        // of the replicas of all earlier processes
 
+	ownSync  atomic.Int64 // the duration that varyDisks adds to a sync, including those of bbolt, in nanoseconds
 	slow     atomic.Int64 // the maximum extra duration of a sync, in nanoseconds
 	delay    atomic.Int64 // the fixed extra duration of a sync, including those of bbolt, in nanoseconds
 	hung     gate         // closed while syncs do not return

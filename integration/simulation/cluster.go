@@ -28,9 +28,13 @@ type Options struct {
 	// SyncTime is the maximum duration of a sync. Syncs must take time, because a crash can occur between two steps
 	// only if simulated time passes between them.
 	SyncTime time.Duration
-	Policy   string // flush.policy of the topics
-	Timing   timing.Settings
-	Logger   *slog.Logger // the default discards the log
+	// UnequalSyncs, if positive, gives each broker's syncs a further duration of up to this value. The durations change
+	// from time to time: see varyDisks.
+	UnequalSyncs time.Duration
+
+	Policy string // flush.policy of the topics
+	Timing timing.Settings
+	Logger *slog.Logger // the default discards the log
 	// Disk, if set, wraps the file system of each broker.
 	Disk func(vfs.FS) vfs.FS
 	// ControllerTime is the duration of a write to the controller's log.

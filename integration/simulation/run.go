@@ -111,6 +111,7 @@ func (r *Report) run(c *Cluster, p Plan) error {
 	var churn sync.WaitGroup
 	stop := make(chan struct{})
 	churn.Go(func() { c.churn(stop) })
+	churn.Go(func() { c.varyDisks(stop) })
 	schedule := p.Schedule
 	if schedule == nil {
 		schedule = Schedule(p.Seed, p.Brokers, p.Policy, p.Length, p.MeanGap, cmp.Or(p.MeanFor, 8*time.Second))

@@ -84,5 +84,5 @@ func (c *Cluster) slowLinks(by time.Duration, brokers ...*Broker) (undo func()) 
 // awaitSyncs takes as long as some syncs of a slow or hung disk.
 func (b *Broker) awaitSyncs(count int64) {
 	b.hung.wait()
-	time.Sleep(time.Duration(count * b.delay.Load()))
+	time.Sleep(time.Duration(count * (b.ownSync.Load() + b.delay.Load())))
 }

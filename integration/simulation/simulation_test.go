@@ -260,6 +260,9 @@ func planOf(seed uint64, length time.Duration) Plan {
 	if rng.IntN(2) == 0 { // Without a pause between their steps, moves and repairs rarely last until the next fault.
 		p.Timing.MemberPause = p.Timing.WithDefaults().Members
 	}
+	if rng.IntN(4) > 0 {
+		p.UnequalSyncs = []time.Duration{4, 20, 80}[rng.IntN(3)] * time.Millisecond
+	}
 	// Snapshots of the metadata are taken and sent within the hour.
 	p.Timing.Controller.SnapshotThreshold, p.Timing.Controller.TrailingLogs = 64, 32
 	return p
