@@ -28,7 +28,8 @@ type Broker struct {
 	Join []string
 	now  func() time.Time // default: time.Now
 
-	options queue.Options
+	options  queue.Options
+	features map[string]meta.FeatureRange // default: those of this version
 
 	SetBack uint64 // simulates a clock that was set back by this many ms before the start
 }
@@ -46,7 +47,7 @@ func (b *Broker) Boot(t testing.TB, expect int) {
 	n := clustertest.StartOn(t, host, cluster.Options{
 		NodeID: b.ID, DataDir: b.dir, Join: b.Join, BootstrapExpect: expect,
 		Listeners: []meta.Listener{{Name: "PLAINTEXT", Host: "127.0.0.1", Port: 9000 + b.ID}}, Now: b.now,
-		Memory:  s.Memory,
+		Memory: s.Memory, Features: b.features,
 		Machine: func(t *meta.Topic, p int32) partition.StateMachine { return s.Machine(t, p) },
 	})
 	s.Start(n)
@@ -69,16 +70,31 @@ func Cluster(t testing.TB, size int, options ...queue.Options) []*Broker {
 // ClusterWith starts a cluster whose last broker uses the given clock.
 func ClusterWith(t testing.TB, size int, now func() time.Time, options ...queue.Options) []*Broker {
 	t.Helper()
+	return startCluster(t, size, func(b *Broker) {
+		if len(options) > 0 {
+			b.options = options[0]
+		}
+		if int(b.ID) == size {
+			b.now = now
+		}
+	})
+}
+
+// ClusterAt starts a cluster at the given feature level.
+func ClusterAt(t testing.TB, size int, level int16) []*Broker {
+	t.Helper()
+	return startCluster(t, size, func(b *Broker) {
+		b.features = map[string]meta.FeatureRange{meta.FeatureBalsa: {Max: level}}
+	})
+}
+
+func startCluster(t testing.TB, size int, configure func(*Broker)) []*Broker {
+	t.Helper()
 	var brokers []*Broker
 	var nodes []*cluster.Node
 	for i := range size {
 		b := &Broker{ID: int32(i + 1), dir: t.TempDir(), Join: clustertest.Join(nodes...)}
-		if len(options) > 0 {
-			b.options = options[0]
-		}
-		if i == size-1 {
-			b.now = now
-		}
+		configure(b)
 		b.Boot(t, size)
 		brokers, nodes = append(brokers, b), append(nodes, b.Node)
 	}

@@ -1,0 +1,98 @@
+package consumer_test
+
+import (
+	"encoding/binary"
+	"testing"
+	"time"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/testbed"
+	"github.com/balsa-broker/balsa/internal/testkit"
+	. "github.com/balsa-broker/balsa/service/queue"
+	. "github.com/balsa-broker/balsa/service/queue/queuetest"
+	"github.com/balsa-broker/balsa/service/queue/rpc"
+)
+
+// The backlog that a distant consumer reads.
+const (
+	distantMessages     = 2000
+	distantMessageBytes = 8 << 10
+	distantRoundTrip    = 40 * time.Millisecond
+)
+
+// moveAway separates the gateway from the other brokers, and waits until both sides have measured the distance.
+func moveAway(t *testing.T, gateway, leader *Broker, brokers []*Broker) {
+	Separate(t, gateway, brokers, distantRoundTrip)
+	testkit.Until(t, "the brokers have measured the round trip", func() bool {
+		return min(gateway.Node.RoundTrip(leader.ID), leader.Node.RoundTrip(gateway.ID)) >= distantRoundTrip
+	})
+}
+
+// bytesPerRoundTrip reads the backlog with a new consumer, checks its order, and closes the consumer.
+func bytesPerRoundTrip(t *testing.T, subscribe func() *streamClient) int {
+	began := time.Now()
+	c := subscribe()
+	defer c.Close()
+	c.read(distantMessages)
+
+	trips := int(time.Since(began) / distantRoundTrip)
+	t.Logf("the backlog took %d round trips", trips)
+	return distantMessages * distantMessageBytes / trips
+}
+
+func TestDistantConsumerOfAQueueGetsLargeAnswers(t *testing.T) {
+	testbed.Simulate(t, func(t *testing.T) {
+		brokers := Cluster(t, 3)
+		gateway, leader := brokers[0], brokers[1]
+		key := NewQueue(t, gateway, "work")
+		bodies := make([][]byte, distantMessages)
+		for i := range bodies {
+			bodies[i] = make([]byte, distantMessageBytes)
+			binary.BigEndian.PutUint64(bodies[i], uint64(i)) // see placeOf
+		}
+		PublishAll(t, gateway, key, bodies...)
+		MoveLeader(t, brokers, key, leader)
+		moveAway(t, gateway, leader, brokers)
+
+		got := bytesPerRoundTrip(t, func() *streamClient {
+			c, wake := Subscribe(t, gateway, key, distantMessages)
+			return &streamClient{Consumer: c, tb: t, wake: wake, step: 1, next: map[int]int{}}
+		})
+		if want := 5 * rpc.MinAnswerBytes; got < want {
+			t.Errorf("the consumer got %d bytes in each round trip, want at least %d", got, want)
+		}
+		AwaitFreePools(t, brokers)
+	})
+}
+
+// readDistantStream returns the bytes that the consumer of a stream gets in each round trip at a feature level.
+func readDistantStream(t *testing.T, level int16) int {
+	brokers := ClusterAt(t, 2, level)
+	leader, gateway := brokers[0], brokers[1]
+	s := newStream(t, leader.Service, gateway.Service, "events", 1)
+	for range distantMessages / 50 {
+		s.store(0, 50, distantMessageBytes)
+	}
+	moveAway(t, gateway, leader, brokers)
+
+	got := bytesPerRoundTrip(t, func() *streamClient { return s.subscribe(Consume{Prefetch: distantMessages}) })
+	AwaitFreePools(t, brokers)
+	return got
+}
+
+func TestDistantConsumerOfAStreamGetsLargeAnswers(t *testing.T) {
+	testbed.Simulate(t, func(t *testing.T) {
+		if got, want := readDistantStream(t, meta.DistanceLevel), 5*rpc.MinAnswerBytes; got < want {
+			t.Errorf("the consumer got %d bytes in each round trip, want at least %d", got, want)
+		}
+	})
+}
+
+// An older leader would refuse a read that names the size of its answer.
+func TestStreamAsksForNoLargeAnswersBelowDistanceLevel(t *testing.T) {
+	testbed.Simulate(t, func(t *testing.T) {
+		if got, most := readDistantStream(t, meta.DistanceLevel-1), rpc.MinAnswerBytes+distantMessageBytes; got > most {
+			t.Errorf("the consumer got %d bytes in each round trip, want at most %d", got, most)
+		}
+	})
+}
