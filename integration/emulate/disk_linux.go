@@ -14,9 +14,9 @@ import (
 // maxWaitingSyncs exceeds the threads of any broker.
 const maxWaitingSyncs = 1 << 14
 
-// Disk adds a delay to each fsync, fdatasync and syncfs of the processes that are started through it. A seccomp filter
-// hands these calls to this process, which lets them continue later. Concurrent syncs wait concurrently, as on a
-// network disk. The zero value adds no delay. Its methods may be called concurrently.
+// Disk adds a delay to each fsync, fdatasync, syncfs and msync of the processes that are started through it. A seccomp
+// filter hands these calls to this process, which lets them continue later. Concurrent syncs wait concurrently, as on
+// a network disk. The zero value adds no delay. Its methods may be called concurrently.
 type Disk struct{ delay atomic.Int64 }
 
 // SetSyncDelay applies to the syncs that begin afterwards.
@@ -48,9 +48,10 @@ func trapSyncs() (listener int, err error) {
 	)
 	code := []unix.SockFilter{
 		{Code: load}, // the number of the call
-		{Code: equals, K: unix.SYS_FSYNC, Jt: 3},
-		{Code: equals, K: unix.SYS_FDATASYNC, Jt: 2},
-		{Code: equals, K: unix.SYS_SYNCFS, Jt: 1},
+		{Code: equals, K: unix.SYS_FSYNC, Jt: 4},
+		{Code: equals, K: unix.SYS_FDATASYNC, Jt: 3},
+		{Code: equals, K: unix.SYS_SYNCFS, Jt: 2},
+		{Code: equals, K: unix.SYS_MSYNC, Jt: 1},
 		{Code: decide, K: unix.SECCOMP_RET_ALLOW},
 		{Code: decide, K: unix.SECCOMP_RET_USER_NOTIF},
 	}

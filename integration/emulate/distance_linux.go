@@ -24,14 +24,17 @@ const (
 	ethernetBytes = 1500
 )
 
-// Distance delays the TCP packets from and to chosen ports on loopback. They are routed to a TUN device, into which
-// this process writes them back later. Unlike a proxy, this leaves TCP's own windows in play, and unlike netem it needs
-// no kernel module. Its methods may be called concurrently.
+// Distance delays the TCP and UDP packets from and to chosen ports on loopback. They are routed to a TUN device, into
+// which this process writes them back later. Unlike a proxy, this leaves TCP's own windows in play, and unlike netem it
+// needs no kernel module. Its methods may be called concurrently.
 type Distance struct {
 	tun     *os.File
 	link    atomic.Pointer[link]
 	buffers sync.Pool
 	ended   sync.WaitGroup
+
+	mu    sync.Mutex      // guards ports
+	ports map[string]bool // the ports that have rules
 }
 
 type link struct {
@@ -55,7 +58,8 @@ func NewDistance() (*Distance, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrUnavailable, err)
 	}
-	d := &Distance{tun: tun, buffers: sync.Pool{New: func() any { return new([packetBytes]byte) }}}
+	d := &Distance{tun: tun, ports: map[string]bool{}}
+	d.buffers.New = func() any { return new([packetBytes]byte) }
 	d.Set(0, 0)
 
 	// Let the device carry loopback's addresses, and make room for rules before that of the local addresses.
@@ -77,17 +81,26 @@ func NewDistance() (*Distance, error) {
 	return d, nil
 }
 
-// Add puts listeners at the distance. It applies to the connections that are opened afterwards.
+// Add puts listeners at the distance. It applies to the connections that are opened afterwards. Adding an address again
+// has no effect.
 func (d *Distance) Add(addresses ...string) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
 	for _, address := range addresses {
 		_, port, err := net.SplitHostPort(address)
 		if err != nil {
 			return err
 		}
-		const rule = "ip rule add pref 100 iif lo ipproto tcp %s %s lookup 100"
+		if d.ports[port] {
+			continue
+		}
+
+		// Only packets from local sockets match, so those that return from the device are delivered.
+		const rule = "ip rule add pref 100 iif lo %s %s lookup 100"
 		if err := run(fmt.Sprintf(rule, "dport", port), fmt.Sprintf(rule, "sport", port)); err != nil {
 			return err
 		}
+		d.ports[port] = true
 	}
 	return nil
 }

@@ -39,6 +39,8 @@ type Options struct {
 	Listeners []string
 	// RocketMQ gives each broker its own ports for RocketMQ clients. Without it, brokers compete for the default ports.
 	RocketMQ bool
+	// Launcher, if set, starts each broker's process, also after a restart.
+	Launcher Launcher
 
 	secured bool // set by Secure
 }

@@ -56,7 +56,7 @@ func (n *Node) Start() error {
 	cmd.Env = append(append(brokerEnv(), faultyEnv+"="+n.faultsFile()), n.c.o.Env...)
 	cmd.Stdout, cmd.Stderr = log, log
 	ownGroup(cmd)
-	if err := cmd.Start(); err != nil {
+	if err := n.c.o.Launcher.Start(cmd, n.ID, n.ClusterAddr, n.GossipAddr); err != nil {
 		return err
 	}
 	n.cmd, n.done = cmd, make(chan struct{})
