@@ -7,8 +7,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// usePreciseThread gives the calling goroutine a thread of its own for sleepUntil, which ends with the goroutine. With
-// privileges, that thread runs ahead of the brokers, as a network or a disk would.
+// usePreciseThread gives the calling goroutine a thread with exact timers, which ends with the goroutine. With
+// privileges, that thread and its children run ahead of the brokers, as a network or a disk would.
 func usePreciseThread() {
 	runtime.LockOSThread()
 	_ = unix.Prctl(unix.PR_SET_TIMERSLACK, 1, 0, 0, 0)

@@ -3,8 +3,9 @@ package emulate
 import (
 	"errors"
 	"fmt"
+	"os"
 	"runtime"
-	"sync/atomic"
+	"sync"
 	"time"
 	"unsafe"
 
@@ -15,15 +16,32 @@ import (
 const maxWaitingSyncs = 1 << 14
 
 // Disk adds a delay to each fsync, fdatasync, syncfs and msync of the processes that are started through it. A seccomp
-// filter hands these calls to this process, which lets them continue later. Concurrent syncs wait concurrently, as on
-// a network disk. The zero value adds no delay. Its methods may be called concurrently.
-type Disk struct{ delay atomic.Int64 }
+// filter hands these calls to a relay, which lets them continue later. Concurrent syncs wait concurrently, as on a
+// network disk. The zero value adds no delay. Its methods may be called concurrently.
+type Disk struct {
+	once     sync.Once // guards the initialization of settings and err
+	settings settings
+	err      error
+}
+
+func (d *Disk) prepare() error {
+	d.once.Do(func() { d.settings, d.err = newSettings() })
+	return d.err
+}
 
 // SetSyncDelay applies to the syncs that begin afterwards.
-func (d *Disk) SetSyncDelay(delay time.Duration) { d.delay.Store(int64(delay)) }
+func (d *Disk) SetSyncDelay(delay time.Duration) {
+	if d.prepare() == nil { // Start reports the error.
+		d.settings.delayNanos.Store(int64(delay))
+	}
+}
 
 // Start calls a function that starts processes. They and their descendants use this disk.
 func (d *Disk) Start(start func() error) error {
+	if err := d.prepare(); err != nil {
+		return err
+	}
+
 	result := make(chan error)
 	go func() {
 		// A filter belongs to one thread and is inherited by its children. This thread ends with the goroutine.
@@ -33,7 +51,14 @@ func (d *Disk) Start(start func() error) error {
 			result <- fmt.Errorf("%w: seccomp: %w", ErrUnavailable, err)
 			return
 		}
-		go d.serve(listener)
+
+		// The relay is started from another thread, so it has no filter. It ends with the last user of the filter.
+		relay, err := startRelay(diskRelay, os.NewFile(uintptr(listener), "seccomp"), d.settings)
+		if err != nil {
+			result <- err
+			return
+		}
+		go func() { _ = relay.Wait() }()
 		result <- start()
 	}()
 	return <-result
@@ -88,13 +113,12 @@ type waitingSync struct {
 	due time.Time
 }
 
-// serve queues the trapped calls until no process uses the filter any more.
-func (d *Disk) serve(listener int) {
+// relaySyncs queues the trapped calls until no process uses the filter any more.
+func relaySyncs(listener int, s settings) {
 	line := make(chan waitingSync, maxWaitingSyncs)
 	defer close(line)
 	go continueSyncs(listener, line)
 
-	usePreciseThread()
 	for {
 		ready := []unix.PollFd{{Fd: int32(listener), Events: unix.POLLIN}}
 		_, err := unix.Poll(ready, -1)
@@ -108,20 +132,18 @@ func (d *Disk) serve(listener int) {
 		// The call is gone if its process was interrupted meanwhile.
 		var call trappedCall
 		if ioctl(listener, unix.SECCOMP_IOCTL_NOTIF_RECV, unsafe.Pointer(&call)) {
-			line <- waitingSync{call.id, time.Now().Add(time.Duration(d.delay.Load()))}
+			line <- waitingSync{call.id, time.Now().Add(time.Duration(s.delayNanos.Load()))}
 		}
 	}
 }
 
-// continueSyncs lets each call continue when it is due. It finally closes the listener.
+// continueSyncs lets each call continue when it is due.
 func continueSyncs(listener int, line <-chan waitingSync) {
-	usePreciseThread()
 	for s := range line {
 		sleepUntil(s.due)
 		v := verdict{id: s.id, flags: unix.SECCOMP_USER_NOTIF_FLAG_CONTINUE}
 		ioctl(listener, unix.SECCOMP_IOCTL_NOTIF_SEND, unsafe.Pointer(&v)) // fails if the process was killed
 	}
-	_ = unix.Close(listener)
 }
 
 // ioctl reports whether the request has succeeded.

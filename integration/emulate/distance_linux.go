@@ -3,14 +3,15 @@ package emulate
 import (
 	"errors"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"net"
-	"os"
 	"os/exec"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/balsa-broker/balsa/integration/harness"
 )
@@ -25,21 +26,14 @@ const (
 )
 
 // Distance delays the TCP and UDP packets from and to chosen ports on loopback. They are routed to a TUN device, into
-// which this process writes them back later. Unlike a proxy, this leaves TCP's own windows in play, and unlike netem it
+// which a relay writes them back later. Unlike a proxy, this leaves TCP's own windows in play, and unlike netem it
 // needs no kernel module. Its methods may be called concurrently.
 type Distance struct {
-	tun     *os.File
-	link    atomic.Pointer[link]
-	buffers sync.Pool
-	ended   sync.WaitGroup
+	relay    *exec.Cmd
+	settings settings
 
 	mu    sync.Mutex      // guards ports
 	ports map[string]bool // the ports that have rules
-}
-
-type link struct {
-	oneWay time.Duration
-	loss   float64
 }
 
 type packet struct {
@@ -54,13 +48,21 @@ func NewDistance() (*Distance, error) {
 	if !harness.Isolated() {
 		return nil, fmt.Errorf("%w: the process has no network namespace of its own", ErrUnavailable)
 	}
+	s, err := newSettings()
+	if err != nil {
+		return nil, err
+	}
+
+	// The device exists as long as its relay.
 	tun, err := harness.OpenTUN(device)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrUnavailable, err)
 	}
-	d := &Distance{tun: tun, ports: map[string]bool{}}
-	d.buffers.New = func() any { return new([packetBytes]byte) }
-	d.Set(0, 0)
+	relay, err := startRelay(distanceRelay, tun, s)
+	if err != nil {
+		return nil, err
+	}
+	d := &Distance{relay: relay, settings: s, ports: map[string]bool{}}
 
 	// Let the device carry loopback's addresses, and make room for rules before that of the local addresses.
 	err = run(
@@ -72,12 +74,9 @@ func NewDistance() (*Distance, error) {
 		"ip rule del pref 0",
 	)
 	if err != nil {
-		return nil, errors.Join(ErrUnavailable, err, tun.Close())
+		d.stopRelay()
+		return nil, errors.Join(ErrUnavailable, err)
 	}
-
-	line := make(chan packet, maxPackets)
-	d.ended.Go(func() { d.receive(line) })
-	d.ended.Go(func() { d.send(line) })
 	return d, nil
 }
 
@@ -108,40 +107,51 @@ func (d *Distance) Add(addresses ...string) error {
 // Set sets the added round trip, and the fraction of Ethernet frames that are lost. A larger packet is lost as a whole,
 // with the probability that any of its frames would be.
 func (d *Distance) Set(roundTrip time.Duration, loss float64) {
-	d.link.Store(&link{roundTrip / 2, loss})
+	d.settings.delayNanos.Store(int64(roundTrip / 2))
+	d.settings.lossBits.Store(math.Float64bits(loss))
 }
 
 // Close removes the device, and restores the routes.
 func (d *Distance) Close() error {
-	err := d.tun.Close()
-	d.ended.Wait()
-	return errors.Join(err, run("ip rule add pref 0 lookup local", "ip rule flush table 100", "ip rule del pref 200"))
+	d.stopRelay()
+	return run("ip rule add pref 0 lookup local", "ip rule flush table 100", "ip rule del pref 200")
 }
 
-func (d *Distance) receive(line chan<- packet) {
+func (d *Distance) stopRelay() {
+	_ = d.relay.Process.Kill()
+	_ = d.relay.Wait()
+}
+
+// relayPackets writes each packet back to the device when it is due, unless the packet is lost.
+func relayPackets(tun int, s settings) {
+	buffers := sync.Pool{New: func() any { return new([packetBytes]byte) }}
+	line := make(chan packet, maxPackets)
 	defer close(line)
+	go func() {
+		for p := range line {
+			sleepUntil(p.due)
+			_, _ = unix.Write(tun, p.buffer[:p.size]) // networks may lose packets
+			buffers.Put(p.buffer)
+		}
+	}()
+
+	// A blocking read returns sooner than one through Go's poller.
+	_ = unix.SetNonblock(tun, false)
 	random := rand.New(rand.NewPCG(1, 1))
 	for {
-		p := packet{buffer: d.buffers.Get().(*[packetBytes]byte)}
-		var err error
-		if p.size, err = d.tun.Read(p.buffer[:]); err != nil {
+		buffer := buffers.Get().(*[packetBytes]byte)
+		size, err := unix.Read(tun, buffer[:])
+		if errors.Is(err, unix.EINTR) {
+			continue
+		}
+		if err != nil {
 			return
 		}
 
-		l, frames := d.link.Load(), p.size/ethernetBytes+1
-		if random.Float64() >= l.loss*float64(frames) {
-			p.due = time.Now().Add(l.oneWay)
-			line <- p
+		frames := size/ethernetBytes + 1
+		if random.Float64() >= math.Float64frombits(s.lossBits.Load())*float64(frames) {
+			line <- packet{buffer, size, time.Now().Add(time.Duration(s.delayNanos.Load()))}
 		}
-	}
-}
-
-func (d *Distance) send(line <-chan packet) {
-	usePreciseThread()
-	for p := range line {
-		sleepUntil(p.due)
-		_, _ = d.tun.Write(p.buffer[:p.size]) // networks may lose packets
-		d.buffers.Put(p.buffer)
 	}
 }
 
