@@ -47,6 +47,8 @@ type KafkaOptions struct {
 	// Certificate, if set, is a PEM file with a certificate and its key. Each broker then has a second listener, which
 	// requires SCRAM-SHA-512 over TLS.
 	Certificate string
+	// Launcher, if set, starts each node. The brokers then replicate through a listener that clients do not use.
+	Launcher harness.Launcher
 }
 
 // Kafka is a running cluster of Apache Kafka. Node i has the ID i+1.
@@ -55,9 +57,10 @@ type Kafka struct {
 	// SecureAddrs has each node's address for SCRAM over TLS, if KafkaOptions.Certificate is set.
 	SecureAddrs []string
 
-	o           KafkaOptions
-	classPath   string
-	controllers []string // the addresses of the initial nodes' controller listeners
+	o            KafkaOptions
+	classPath    string
+	controllers  []string   // the addresses of the initial nodes' controller listeners
+	clusterAddrs [][]string // for each node, the listeners to which only nodes connect
 }
 
 // StartKafka starts three nodes of Apache Kafka with their files in dir. Apart from min.insync.replicas=2, the brokers
@@ -71,18 +74,25 @@ func StartKafka(ctx context.Context, dir string, settings ...string) (*Cluster, 
 	return k.Cluster, nil
 }
 
+// InstallKafka installs a version of Apache Kafka, and returns its class path.
+func InstallKafka(ctx context.Context, version string) (string, error) {
+	if err := install.RequireTool("java", "Debian: apt-get install default-jre-headless"); err != nil {
+		return "", err
+	}
+	return InstallJars(ctx, "kafka-"+version, "org.apache.kafka:kafka_2.13:"+version,
+		"org.apache.kafka:kafka-tools:"+version, "org.slf4j:slf4j-simple:1.7.36")
+}
+
 // NewKafka starts Apache Kafka, and returns when all brokers have joined.
 func NewKafka(ctx context.Context, o KafkaOptions) (*Kafka, error) {
 	o.Version, o.JVM = cmp.Or(o.Version, KafkaVersion), cmp.Or(o.JVM, kafkaJVM)
-	if err := install.RequireTool("java", "Debian: apt-get install default-jre-headless"); err != nil {
-		return nil, err
-	}
-	classPath, err := InstallJars(ctx, "kafka-"+o.Version, "org.apache.kafka:kafka_2.13:"+o.Version,
-		"org.apache.kafka:kafka-tools:"+o.Version, "org.slf4j:slf4j-simple:1.7.36")
+	classPath, err := InstallKafka(ctx, o.Version)
 	if err != nil {
 		return nil, err
 	}
-	k := &Kafka{Cluster: &Cluster{Version: "Apache Kafka " + o.Version}, o: o, classPath: classPath}
+	k := &Kafka{
+		Cluster: &Cluster{Version: "Apache Kafka " + o.Version, launcher: o.Launcher}, o: o, classPath: classPath,
+	}
 	out, _ := output(exec.CommandContext(ctx, "java", "-version"))
 	if found := javaVersion.FindSubmatch(out); found != nil {
 		k.Version += " on Java " + string(found[1])
@@ -153,13 +163,13 @@ func (k *Kafka) DataDir(id int) string { return filepath.Join(k.o.Dir, fmt.Sprin
 
 // format adds a node, writes its configuration, and formats its data directory.
 func (k *Kafka) format(ctx context.Context, id int) error {
-	ports, err := harness.FreePorts(2)
+	ports, err := harness.FreePorts(3)
 	if err != nil {
 		return err
 	}
 	k.Nodes = append(k.Nodes, &Node{Addr: loopback(ports[0])})
 	roles, listeners := "broker", "PLAINTEXT://"+loopback(ports[0])
-	var voters, secure []string
+	var voters, secure, replication, clusterAddrs []string
 	for i, addr := range k.controllers {
 		voters = append(voters, fmt.Sprintf("%d@%s", i+1, addr))
 	}
@@ -167,27 +177,36 @@ func (k *Kafka) format(ctx context.Context, id int) error {
 		k.SecureAddrs = append(k.SecureAddrs, loopback(ports[1]))
 		listeners += ",SASL_SSL://" + loopback(ports[1])
 		secure = []string{
-			"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SASL_SSL:SASL_SSL",
 			"ssl.keystore.type=PEM", "ssl.keystore.location=" + k.o.Certificate,
 			"sasl.enabled.mechanisms=SCRAM-SHA-512",
 			"listener.name.sasl_ssl.scram-sha-512.sasl.jaas.config=" +
 				"org.apache.kafka.common.security.scram.ScramLoginModule required;",
 		}
 	}
+	if k.o.Launcher != nil {
+		listeners += ",REPLICATION://" + loopback(ports[2])
+		replication = []string{"inter.broker.listener.name=REPLICATION"}
+		clusterAddrs = append(clusterAddrs, loopback(ports[2]))
+	}
 	advertised := listeners
 	if id <= len(k.controllers) {
 		roles += ",controller"
 		listeners += ",CONTROLLER://" + k.controllers[id-1]
+		clusterAddrs = append(clusterAddrs, k.controllers[id-1])
 	}
+	k.clusterAddrs = append(k.clusterAddrs, clusterAddrs)
+
 	lines := slices.Concat([]string{
 		"process.roles=" + roles,
 		fmt.Sprint("node.id=", id),
 		"controller.quorum.voters=" + strings.Join(voters, ","),
 		"controller.listener.names=CONTROLLER",
+		"listener.security.protocol.map=" +
+			"PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,REPLICATION:PLAINTEXT,SASL_SSL:SASL_SSL",
 		"listeners=" + listeners,
 		"advertised.listeners=" + advertised,
 		"log.dirs=" + k.DataDir(id),
-	}, secure, k.o.Settings)
+	}, secure, replication, k.o.Settings)
 	config := k.DataDir(id) + ".properties"
 	if err := os.WriteFile(config, []byte(strings.Join(lines, "\n")+"\n"), 0o644); err != nil {
 		return err
@@ -200,6 +219,7 @@ func (k *Kafka) format(ctx context.Context, id int) error {
 // Launch starts the process of a node that is not running, and returns at once.
 func (k *Kafka) Launch(id int) (err error) {
 	args := append(strings.Fields(k.o.JVM), "-cp", k.classPath, "kafka.Kafka", k.DataDir(id)+".properties")
-	k.Nodes[id-1].Process, err = k.start(exec.Command("java", args...), k.DataDir(id)+".log")
+	cmd := exec.Command("java", args...)
+	k.Nodes[id-1].Process, err = k.startNode(cmd, k.DataDir(id)+".log", id, k.clusterAddrs[id-1]...)
 	return err
 }

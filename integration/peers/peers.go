@@ -32,6 +32,7 @@ type Cluster struct {
 	// NameServer is the address of RocketMQ's name server. It is empty for the other peers.
 	NameServer string
 
+	launcher  harness.Launcher
 	processes []*Process // the nodes and their helpers
 }
 
@@ -67,13 +68,22 @@ type Process struct {
 
 // start starts cmd as a process that Close kills.
 func (c *Cluster) start(cmd *exec.Cmd, log string) (*Process, error) {
+	return c.startWith(cmd, log, cmd.Start)
+}
+
+// startNode is like start, but uses the cluster's launcher. The first node has the ID 1.
+func (c *Cluster) startNode(cmd *exec.Cmd, log string, id int, clusterAddrs ...string) (*Process, error) {
+	return c.startWith(cmd, log, func() error { return c.launcher.Start(cmd, id, clusterAddrs...) })
+}
+
+func (c *Cluster) startWith(cmd *exec.Cmd, log string, start func() error) (*Process, error) {
 	f, err := os.Create(log)
 	if err != nil {
 		return nil, err
 	}
 	defer f.Close()
 	cmd.Stdout, cmd.Stderr = f, f
-	if err := cmd.Start(); err != nil {
+	if err := start(); err != nil {
 		return nil, err
 	}
 	p := &Process{cmd: cmd, log: log, exited: make(chan struct{})}

@@ -22,6 +22,8 @@ type RabbitMQOptions struct {
 	Dir        string   // the parent of the data directories and logs
 	Management bool     // the nodes also run the management plugin
 	Settings   []string // further lines for each node's configuration file
+	// Launcher, if set, starts each node. Its cluster address is the port of Erlang's distribution.
+	Launcher harness.Launcher
 }
 
 // RabbitMQ is a running cluster of RabbitMQ. The user is guest, with the password guest.
@@ -42,9 +44,14 @@ func StartRabbitMQ(ctx context.Context, dir string, management bool) (*Cluster, 
 	return r.Cluster, nil
 }
 
+// InstallRabbitMQ installs RabbitMQ and Erlang, and returns their directory.
+func InstallRabbitMQ(ctx context.Context) (string, error) {
+	return conda.Install(ctx, "rabbitmq-server=="+rabbitMQVersion)
+}
+
 // NewRabbitMQ starts three nodes of RabbitMQ, and returns when all have joined.
 func NewRabbitMQ(ctx context.Context, o RabbitMQOptions) (*RabbitMQ, error) {
-	prefix, err := conda.Install(ctx, "rabbitmq-server=="+rabbitMQVersion)
+	prefix, err := InstallRabbitMQ(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -58,6 +65,7 @@ func NewRabbitMQ(ctx context.Context, o RabbitMQOptions) (*RabbitMQ, error) {
 		Cluster: &Cluster{Version: "RabbitMQ " + rabbitMQVersion + " on Erlang " + conda.Version(prefix, "erlang")},
 		o:       o, scripts: filepath.Join(prefix, "lib", "rabbitmq", "sbin"),
 	}
+	r.launcher = o.Launcher
 	if err = r.prepare(ctx, filepath.Join(prefix, "bin")); err == nil {
 		err = r.AddNodes(ctx, nodes)
 	}
@@ -150,7 +158,7 @@ func (r *RabbitMQ) addNode(ctx context.Context) error {
 	server := r.in(exec.Command(filepath.Join(r.scripts, "rabbitmq-server")), "RABBITMQ_NODENAME="+name+"@localhost",
 		"RABBITMQ_DIST_PORT="+strconv.Itoa(clusterPort), "RABBITMQ_MNESIA_BASE="+home,
 		"RABBITMQ_CONFIG_FILE="+home+".conf")
-	if n.Process, err = r.start(server, home+".log"); err != nil {
+	if n.Process, err = r.startNode(server, home+".log", len(r.Nodes)+1, loopback(clusterPort)); err != nil {
 		return err
 	}
 	r.Nodes = append(r.Nodes, n)

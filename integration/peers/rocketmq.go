@@ -27,6 +27,8 @@ type RocketMQOptions struct {
 	SyncFlush bool
 	// JVM has additional flags for java, and Settings has additional broker settings of the form KEY=VALUE.
 	JVM, Settings []string
+	// Launcher, if set, starts each broker. The master has the ID 1, and the cluster address is the replication port.
+	Launcher harness.Launcher
 }
 
 // InstallRocketMQ installs RocketMQ's server and tools, and returns their class path.
@@ -72,6 +74,7 @@ func StartRocketMQ(ctx context.Context, dir string, o RocketMQOptions) (*Cluster
 		o.Nodes = nodes
 	}
 	r := rocketMQ{Cluster: &Cluster{Version: "Apache RocketMQ " + RocketMQVersion}, o: o, dir: dir, classPath: classPath}
+	r.launcher = o.Launcher
 	if err := r.startAll(ctx); err != nil {
 		r.Close()
 		return nil, fmt.Errorf("start RocketMQ: %w", err)
@@ -92,8 +95,12 @@ func (r rocketMQ) startAll(ctx context.Context) error {
 		return err
 	}
 	r.NameServer = loopback(ports[0])
-	names, err := r.java("names", "org.apache.rocketmq.namesrv.NamesrvStartup", "-Xmx256m",
+	cmd, log, err := r.java("names", "org.apache.rocketmq.namesrv.NamesrvStartup", "-Xmx256m",
 		fmt.Sprint("listenPort=", ports[0]), "bindAddress=127.0.0.1")
+	if err != nil {
+		return err
+	}
+	names, err := r.start(cmd, log)
 	if err != nil {
 		return err
 	}
@@ -129,7 +136,12 @@ func (r rocketMQ) startBroker(ctx context.Context, id int) error {
 		"storePathRootDir=" + filepath.Join(r.dir, name), "enablePropertyFilter=true",
 		fmt.Sprint("totalReplicas=", r.o.Nodes), fmt.Sprint("inSyncReplicas=", majority), fmt.Sprint("minInSyncReplicas=", majority),
 	}, r.o.Settings...)
-	p, err := r.java(name, "org.apache.rocketmq.broker.BrokerStartup", "-Xms2g -Xmx2g -XX:MaxDirectMemorySize=4g", settings...)
+	const memory = "-Xms2g -Xmx2g -XX:MaxDirectMemorySize=4g"
+	cmd, log, err := r.java(name, "org.apache.rocketmq.broker.BrokerStartup", memory, settings...)
+	if err != nil {
+		return err
+	}
+	p, err := r.startNode(cmd, log, id+1, loopback(replication))
 	if err != nil {
 		return err
 	}
@@ -146,14 +158,15 @@ func (r rocketMQ) startBroker(ctx context.Context, id int) error {
 	})
 }
 
-// java starts a main class of RocketMQ with a configuration file that contains the settings.
-func (r rocketMQ) java(name, class, memory string, settings ...string) (*Process, error) {
+// java writes the settings to a configuration file, and returns the command for a main class of RocketMQ with the path
+// for its log.
+func (r rocketMQ) java(name, class, memory string, settings ...string) (*exec.Cmd, string, error) {
 	home := filepath.Join(r.dir, name)
 	if err := os.WriteFile(home+".conf", []byte(strings.Join(settings, "\n")+"\n"), 0o644); err != nil {
-		return nil, err
+		return nil, "", err
 	}
 	program := []string{"-Duser.home=" + home + "-home", "-cp", r.classPath, class, "-c", home + ".conf"}
 	cmd := exec.Command("java", slices.Concat(strings.Fields(memory), r.o.JVM, program)...)
 	cmd.Env = append(os.Environ(), "ROCKETMQ_HOME="+r.dir)
-	return r.start(cmd, home+".log")
+	return cmd, home + ".log", nil
 }
