@@ -38,9 +38,13 @@ func (r *Results) WriteBystanders(path, section string, result *Result) error {
 	if err != nil {
 		return err
 	}
+
+	// Bystanders are always measured on plain loopback.
 	page := *r
+	page.Profile = ""
+	page.Emulation = nil
 	page.Sections = map[string]*Result{}
-	if earlier.Setup == r.Setup {
+	if earlier.Setup == page.Setup {
 		page.Sections = earlier.Sections
 	}
 	page.Sections[section] = result

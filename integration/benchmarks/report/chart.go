@@ -98,6 +98,11 @@ func (c *canvas) marker(x, y float64, product int, hollow bool) {
 	c.add(`<rect x="%.1f" y="%.1f" width="8" height="8" rx="%d" %s/>`, x-4, y-4, 4*(1-product%2), fill)
 }
 
+// whisker draws the range of a point's runs.
+func (c *canvas) whisker(x, from, to float64) {
+	c.add(`<path fill="none" stroke-width="1" d="M%.1f %.1fh14m-7 0V%.1fm-7 0h14"/>`, x-7, from, to)
+}
+
 // svg draws a line for each product. Without points the chart is empty, because the package docs must embed a file.
 func (ch chart) svg(points []Figure) string {
 	if len(points) == 0 {
@@ -105,7 +110,7 @@ func (ch chart) svg(points []Figure) string {
 	}
 	var xs, ys []float64
 	for _, f := range points {
-		xs, ys = append(xs, f.X), append(ys, f.Value)
+		xs, ys = append(xs, f.X), append(ys, f.Value, f.Max)
 	}
 	slices.Sort(xs)
 	x := axis{slices.Compact(xs), true, plotLeft + 24, plotRight - 24}
@@ -131,6 +136,9 @@ func (ch chart) svg(points []Figure) string {
 		c.add(`<g class="p%d" stroke="currentColor" stroke-width="2">`, product)
 		c.add(`<path fill="none" d="M%.1f 54h32M%s"/>`, legend, strings.Join(path, "L"))
 		for _, f := range line {
+			if f.Samples > 1 {
+				c.whisker(x.pixel(f.X), y.pixel(f.Min), y.pixel(f.Max))
+			}
 			c.marker(x.pixel(f.X), y.pixel(f.Value), product, f.hollow())
 		}
 		c.marker(legend+16, 54, product, false)
@@ -138,6 +146,7 @@ func (ch chart) svg(points []Figure) string {
 		c.add(`</g>`)
 		legend += 54 + 6.8*float64(len(line[0].Product))
 	}
+	c.text(plotRight, 58, "end", "Vertical bars: the range from the worst to the best run")
 	if slices.ContainsFunc(points, Figure.hollow) {
 		c.text(20, 408, "start", "Hollow points: the JVM was not warm, or the product did not keep up with the load.")
 	}

@@ -24,11 +24,6 @@ func (f Figure) IsRate() bool { return strings.HasSuffix(f.Unit, "/s") || f.Unit
 
 func (f Figure) cold() bool { return f.JIT != nil && *f.JIT >= WarmPercent }
 
-// beats reports whether f is better than other, in the digits that the page shows.
-func (f Figure) beats(other Figure) bool {
-	return Quantity(f.Value, "") != Quantity(other.Value, "") && (f.Value > other.Value) == f.IsRate()
-}
-
 // Label returns the name, with the product if there is one.
 func (f Figure) Label() string { return strings.TrimSuffix(f.Name+": "+f.Product, ": ") }
 
@@ -116,14 +111,21 @@ func products(figures []Figure) []string {
 	return names
 }
 
-// table has a column for each product and a row for each name. The argument missing fills the gaps.
+// table has a column for each product and a row for each name. The argument missing fills the gaps. If there are
+// several products, the last column has the outcome for Balsa.
 func table(figures []Figure, missing string) string {
 	if len(figures) == 0 {
 		return "No figures: " + missing + ".\n"
 	}
 	columns := products(figures)
+	titles := append([]string{"Measurement"}, columns...)
+	compared := len(columns) > 1
+	if compared {
+		titles = append(titles, "Result for Balsa")
+	}
+
 	var b strings.Builder
-	b.WriteString(header(append([]string{"Measurement"}, columns...)...))
+	b.WriteString(header(titles...))
 	for _, group := range groupBy(figures, byName) {
 		cells := []string{group[0].Name}
 		for _, product := range columns {
@@ -133,24 +135,10 @@ func table(figures []Figure, missing string) string {
 			}
 			cells = append(cells, cell)
 		}
+		if compared {
+			cells = append(cells, outcomes(group))
+		}
 		b.WriteString(row(cells...))
 	}
 	return b.String()
-}
-
-// losses returns a table row for each figure of one section in which another product beats Balsa.
-func losses(figures []Figure) (rows []string) {
-	for _, group := range groupBy(figures, byName) {
-		ours, measured := Find(group, group[0].Name, Balsa)
-		best := ours
-		for _, f := range group {
-			if f.beats(best) {
-				best = f
-			}
-		}
-		if measured && best.product() != Balsa {
-			rows = append(rows, row(ours.Name, ours.Text(), best.Product+": "+best.Text()))
-		}
-	}
-	return rows
 }

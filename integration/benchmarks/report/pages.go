@@ -23,7 +23,7 @@ var templates embed.FS
 func (r *Results) Write(docs string, sections []string) error {
 	write := func(file, text string) error { return os.WriteFile(filepath.Join(docs, file), []byte(text), 0o644) }
 	// Store the results first, so that they are not lost if a page cannot be updated.
-	err := r.store(filepath.Join(docs, resultsFile))
+	err := r.Store(docs)
 	if err != nil {
 		return err
 	}
@@ -79,6 +79,7 @@ func (r *Results) render(name string, sections []string) (string, error) {
 		"setup":      func() string { return r.setup(sections) },
 		"losses":     func() string { return r.lossTable(sections) },
 		"noise":      func() string { return noise(r.Published(sections)) },
+		"tiePercent": func() int { return TiePercent },
 		"bystanders": r.bystanders.bystanderSummary,
 		"headlines": func() string {
 			figures := slices.DeleteFunc(r.Published(sections), func(f Figure) bool { return !f.Headline })
@@ -114,9 +115,9 @@ func (r *Results) lossTable(sections []string) string {
 		rows = append(rows, losses(r.section(s).Figures)...)
 	}
 	if len(rows) == 0 {
-		return "No other product has a better figure in the tables above.\n"
+		return "Balsa loses no row of the tables above.\n"
 	}
-	return "These are all the rows above in which another product has a better figure.\n\n" +
+	return "These are all the rows above in which another product is better by more than the noise.\n\n" +
 		header("Measurement", Balsa, "Best product") + strings.Join(rows, "")
 }
 
@@ -133,8 +134,7 @@ func noise(figures []Figure) string {
 	}
 	slices.Sort(spreads)
 	return fmt.Sprintf("The best and the worst run of a figure typically differ by %.0f %%, "+
-		"and for a tenth of the figures by %.0f %% or more.\nSmaller differences between products can be noise. "+
-		"`docs/%s` has the range of each figure.\n",
+		"and for a tenth of the figures by %.0f %% or more.\n`docs/%s` has the range of each figure.\n",
 		spreads[len(spreads)/2], spreads[len(spreads)*9/10], resultsFile)
 }
 

@@ -85,11 +85,13 @@ const (
 	NotInstalled Problem = "not installed"
 )
 
-// Setup identifies the code and the machine that were measured. Figures from different setups are never shown together.
+// Setup identifies the code, the machine and the conditions that were measured. Figures from different setups are never
+// shown together.
 type Setup struct {
 	Commit  string `json:"commit"`
 	Machine string `json:"machine"`
 	Short   bool   `json:"short,omitempty"`
+	Profile string `json:"profile,omitempty"` // the emulated conditions; empty for plain loopback
 }
 
 // Results holds the figures of one Setup.
@@ -103,6 +105,9 @@ type Results struct {
 	Hardware      string             `json:"hardware"` // the measured speed of a sync and of loopback
 	Software      string             `json:"software"` // the versions of Go and of the clients
 	Sections      map[string]*Result `json:"sections"`
+
+	// Emulation is nil if the comparisons were run on plain loopback.
+	Emulation *Emulation `json:"emulation,omitempty"`
 
 	bystanders *Results // set by Write
 }
@@ -131,6 +136,9 @@ func loadFile(path string) (*Results, error) {
 	}
 	return &stored, nil
 }
+
+// Store saves the results where Load finds them, without generating pages.
+func (r *Results) Store(docs string) error { return r.store(filepath.Join(docs, resultsFile)) }
 
 func (r *Results) store(path string) error {
 	text, err := json.MarshalIndent(r, "", " ")

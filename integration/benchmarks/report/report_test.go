@@ -25,12 +25,17 @@ var testSections = []string{"partitions"}
 // write generates the pages beside a copy of the real README, and returns the text of the named file.
 func write(t *testing.T, sections map[string]*Result, file string) string {
 	t.Helper()
+	return writeResults(t, &Results{Sections: sections}, file)
+}
+
+func writeResults(t *testing.T, r *Results, file string) string {
+	t.Helper()
 	root := t.TempDir()
 	readme, err := os.ReadFile("../../../README.md")
 	testkit.Must(t, err)
 	testkit.Must(t, os.WriteFile(filepath.Join(root, "README.md"), readme, 0o644))
 	docs := filepath.Join(root, "docs")
-	testkit.Must(t, (&Results{Sections: sections}).Write(docs, testSections))
+	testkit.Must(t, r.Write(docs, testSections))
 	stored, err := Load(docs)
 	testkit.Must(t, err)
 	testkit.Must(t, stored.Write(docs, testSections))
@@ -52,7 +57,7 @@ func TestPagesShowMediansLossesAndCaveats(t *testing.T) {
 	var samples []Figure
 	for _, v := range []float64{9, 1, 5} {
 		samples = append(samples,
-			Figure{Name: "Rate", Product: "Kafka", Unit: "records/s", Value: 2 * v, JIT: &v, X: 16, Headline: true},
+			Figure{Name: "Rate", Product: "Kafka", Unit: "records/s", Value: 10 * v, JIT: &v, X: 16, Headline: true},
 			Figure{Name: "Rate", Product: Balsa, Unit: "records/s", Value: v, X: 16, Headline: true},
 			Figure{Name: "Pause", Product: "Kafka", Unit: "ms", Value: 2 * v, JIT: new(v - 0.01)},
 			Figure{Name: "Pause", Product: Balsa, Unit: "ms", Value: v})
@@ -61,11 +66,12 @@ func TestPagesShowMediansLossesAndCaveats(t *testing.T) {
 	sections := map[string]*Result{
 		"partitions": {Figures: Medians(samples), Problem: Failed},
 	}
-	const cold = "10 records/s (JIT 5.0 %, **not warm**) |"
-	wantRows(t, write(t, sections, "docs/benchmarks.md"), "| Rate | 5 records/s | "+cold,
-		"| Pause | 5 ms | 10 ms (JIT 4.9 %) |", "| Memory | 7 (1 of 3 runs) | failed |", "No figures: not measured.",
+	const cold = "50 records/s (JIT 5.0 %, **not warm**) |"
+	wantRows(t, write(t, sections, "docs/benchmarks.md"), "| Rate | 5 records/s | "+cold+" loss |",
+		"| Pause | 5 ms | 10 ms (JIT 4.9 %) | tie |", "| Memory | 7 (1 of 3 runs) | failed | not compared |",
+		"No figures: not measured.",
 		"|---|---|---|\n| Rate | 5 records/s | Kafka: "+cold+"\n")
-	wantRows(t, write(t, sections, "README.md"), "| Rate | 5 records/s | "+cold+"\n", "## Documentation",
+	wantRows(t, write(t, sections, "README.md"), "| Rate | 5 records/s | "+cold+" loss |\n", "## Documentation",
 		"!["+charts["partitions"].title+"](docs/benchmarks/partitions.svg)")
 	svg := write(t, sections, "docs/benchmarks/partitions.svg")
 	testkit.Must(t, xml.Unmarshal([]byte(svg), new(struct{})))
