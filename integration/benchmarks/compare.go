@@ -97,6 +97,7 @@ func (c *comparison) addFigure(f report.Figure) {
 // balsaProduct starts a new cluster for each trial.
 func (r *Run) balsaProduct(name string, o harness.Options) product {
 	o.Nodes, o.Dir = max(o.Nodes, replicaCount), filepath.Join(r.dir, "cluster")
+	o.Launcher = r.launcher
 	return product{name, func(t trial) error {
 		defer removeData(o.Dir)
 		cluster, err := r.start(o)

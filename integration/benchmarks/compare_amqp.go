@@ -39,8 +39,14 @@ func (r *Run) balsaAndRabbitMQ() []product {
 			return err
 		}
 		defer removeData(dir)
-		start := func() (*peers.Cluster, error) { return peers.StartRabbitMQ(r.timeout(10*time.Minute), dir, false) }
-		return r.comparePeer(start, t)
+		return r.comparePeer(func() (*peers.Cluster, error) {
+			o := peers.RabbitMQOptions{Dir: dir, Launcher: r.launcher}
+			rabbitMQ, err := peers.NewRabbitMQ(r.timeout(10*time.Minute), o)
+			if err != nil {
+				return nil, err
+			}
+			return rabbitMQ.Cluster, nil
+		}, t)
 	}}}
 }
 
@@ -69,11 +75,13 @@ func oneQueue(turn *comparison) error {
 		})
 		return latencies, err
 	}
+	publisher, _ := c.clientNodes(leader)
+
 	// The first message creates the queue's files, and waits for the disk to free those of the previous run.
-	if _, err := lightLoad(leader, latencyRate, c.rounds(2, 1)); err != nil {
+	if _, err := lightLoad(publisher, latencyRate, c.rounds(2, 1)); err != nil {
 		return err
 	}
-	latencies, err := lightLoad(leader, latencyRate, c.rounds(latencySeconds, 1))
+	latencies, err := lightLoad(publisher, latencyRate, c.rounds(latencySeconds, 1))
 	if err != nil {
 		return err
 	}
@@ -107,14 +115,41 @@ func declareQueue(ch *rabbit.Channel, name string) error {
 
 // newQueue declares a queue, and returns its name and the index of the node that leads it.
 func (c *queueComparison) newQueue() (string, int, error) {
+	if !c.emulated() {
+		return c.declareAt(0)
+	}
+
+	// Balsa chooses the leader by itself. The queues with another leader stay empty, so they cause no work.
+	const wanted, attempts = emulatedLeader - 1, 50
+	for range attempts {
+		queue, leader, err := c.declareAt(wanted)
+		if err != nil || leader == wanted {
+			return queue, leader, err
+		}
+	}
+	return "", 0, fmt.Errorf("broker %d leads none of %d new queues", emulatedLeader, attempts)
+}
+
+// declareAt is like newQueue, but uses the given node and accepts any leader.
+func (c *queueComparison) declareAt(node int) (string, int, error) {
 	c.created++
 	queue := fmt.Sprint("compare-", c.created)
-	err := withChannel(c.ctx, c.brokers.Bootstrap()[0], func(ch *rabbit.Channel) error { return declareQueue(ch, queue) })
+	addr := c.brokers.Bootstrap()[node]
+	err := withChannel(c.ctx, addr, func(ch *rabbit.Channel) error { return declareQueue(ch, queue) })
 	if err != nil || !c.isBalsa {
-		return queue, 0, err // RabbitMQ places the leader on the node at which the queue is declared.
+		return queue, node, err // RabbitMQ places the leader on the node at which the queue is declared.
 	}
 	id, err := c.brokers.Leader(c.ctx, queue, 0)
 	return queue, int(id) - 1, err
+}
+
+// clientNodes returns the indexes of the nodes to which a queue's clients connect. Under the cloud profile, these are
+// the two followers, because most clients behind a load balancer do not reach the leader.
+func (c *queueComparison) clientNodes(leader int) (publisher, consumer int) {
+	if !c.emulated() {
+		return leader, leader
+	}
+	return (leader + 1) % len(c.nodes), (leader + 2) % len(c.nodes)
 }
 
 func (c *queueComparison) publishAndConsume(w workload) error {
@@ -122,23 +157,34 @@ func (c *queueComparison) publishAndConsume(w workload) error {
 	if err != nil {
 		return err
 	}
-	return withChannel(c.ctx, c.brokers.Bootstrap()[leader], func(ch *rabbit.Channel) error {
-		var count int
-		err := c.runPass(w, func() (transfer, error) {
-			start := time.Now()
-			confirmed, err := publish(c.ctx, ch, queue, w.size, c.roomFor(2*w.size), math.Inf(1),
-				c.length(report.RunSeconds))
-			count = len(confirmed)
-			return transfer{count: float64(count), seconds: time.Since(start).Seconds()}, err
-		}, func() (transfer, error) {
-			start := time.Now()
-			err := consume(ch, queue, count, ackEvery)
-			return transfer{count: float64(count), seconds: time.Since(start).Seconds()}, err
-		})
-		if err == nil {
-			_, err = ch.QueueDelete(queue, false, false, false)
-		}
+	publisher, consumer := c.clientNodes(leader)
+	addrs := c.brokers.Bootstrap()
+
+	// Each direction has its own connection, which is opened before the time begins.
+	var written, read transfer
+	write := func(ch *rabbit.Channel) error {
+		start := time.Now()
+		confirmed, err := publish(c.ctx, ch, queue, w.size, c.roomFor(2*w.size), math.Inf(1),
+			c.length(report.RunSeconds))
+		written = transfer{count: float64(len(confirmed)), seconds: time.Since(start).Seconds()}
 		return err
+	}
+	readAndDelete := func(ch *rabbit.Channel) error {
+		start := time.Now()
+		if err := consume(ch, queue, int(written.count), ackEvery); err != nil {
+			return err
+		}
+		read = transfer{count: written.count, seconds: time.Since(start).Seconds()}
+		_, err := ch.QueueDelete(queue, false, false, false)
+		return err
+	}
+
+	return c.runPass(w, func() (transfer, error) {
+		err := withChannel(c.ctx, addrs[publisher], write)
+		return written, err
+	}, func() (transfer, error) {
+		err := withChannel(c.ctx, addrs[consumer], readAndDelete)
+		return read, err
 	})
 }
 

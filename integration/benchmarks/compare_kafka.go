@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/integration/benchmarks/report"
 	"github.com/balsa-broker/balsa/integration/harness"
@@ -103,6 +104,53 @@ func (c *topicComparison) newTopic(partitions int32) (string, error) {
 	return topic, c.client.ProduceSync(c.ctx, records...).FirstErr()
 }
 
+// newPartition creates a topic with one partition, and writes one record to it. Under the cloud profile, its leader is
+// emulatedLeader.
+func (c *topicComparison) newPartition() (string, error) {
+	if !c.emulated() {
+		return c.newTopic(1)
+	}
+
+	// The first replica becomes the leader.
+	topic := newTopicName()
+	t := kmsg.CreateTopicsRequestTopic{Topic: topic, NumPartitions: -1, ReplicationFactor: -1}
+	t.ReplicaAssignment = []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: []int32{emulatedLeader, 3, 1}}}
+	for name, value := range c.topicConfig {
+		t.Configs = append(t.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: name, Value: value})
+	}
+
+	// As in createTopic, an attempt that has timed out may have created the topic.
+	err := harness.Until(c.ctx, time.Second, "create "+topic, func() error {
+		if err := requestTopic(c.ctx, c.client, t); !errors.Is(err, kerr.TopicAlreadyExists) {
+			return err
+		}
+		return nil
+	})
+	if err != nil {
+		return "", err
+	}
+	if err := c.client.ProduceSync(c.ctx, &kgo.Record{Topic: topic}).FirstErr(); err != nil {
+		return "", err
+	}
+
+	leader, err := c.brokers.Leader(c.ctx, topic, 0)
+	if err == nil && leader != emulatedLeader {
+		err = fmt.Errorf("broker %d leads %s instead of broker %d", leader, topic, emulatedLeader)
+	}
+	return topic, err
+}
+
+// requestTopic sends one request to create a topic.
+func requestTopic(ctx context.Context, client *kgo.Client, t kmsg.CreateTopicsRequestTopic) error {
+	req := kmsg.NewPtrCreateTopicsRequest()
+	req.Topics = append(req.Topics, t)
+	resp, err := req.RequestWith(ctx, client)
+	if err != nil {
+		return err
+	}
+	return kerr.ErrorForCode(resp.Topics[0].ErrorCode)
+}
+
 // deleteTopics must be given all topics of the cluster. It waits until the brokers have removed the replicas.
 func (c *topicComparison) deleteTopics(topics ...string) error {
 	c.client.PurgeTopicsFromClient(topics...)
@@ -115,7 +163,7 @@ func (c *topicComparison) deleteTopics(topics ...string) error {
 
 // oneAtATime sends each record when the previous one is acknowledged.
 func oneAtATime(c *topicComparison) error {
-	topic, err := c.newTopic(1)
+	topic, err := c.newPartition()
 	if err != nil {
 		return err
 	}
@@ -143,7 +191,7 @@ func oneAtATime(c *topicComparison) error {
 }
 
 func killLeader(c *topicComparison) error {
-	topic, err := c.newTopic(1)
+	topic, err := c.newPartition()
 	if err != nil {
 		return err
 	}

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -82,13 +81,7 @@ func (r *Run) createMoved(cl *kgo.Client, topic string, s moveShape) error {
 		t.ReplicaAssignment = append(t.ReplicaAssignment,
 			kmsg.CreateTopicsRequestTopicReplicaAssignment{Partition: int32(p), Replicas: movedReplicas(p, 1)})
 	}
-	req := kmsg.NewPtrCreateTopicsRequest()
-	req.Topics = append(req.Topics, t)
-	resp, err := req.RequestWith(r.ctx, cl)
-	if err == nil {
-		err = kerr.ErrorForCode(resp.Topics[0].ErrorCode)
-	}
-	if err != nil {
+	if err := requestTopic(r.ctx, cl, t); err != nil {
 		return fmt.Errorf("create %s: %w", topic, err)
 	}
 	value := make([]byte, s.size)

@@ -54,13 +54,19 @@ func rocketMQ(section string, syncFlush bool) func(*Run) error {
 	}
 }
 
+// installRocketMQ installs RocketMQ and its client.
+func installRocketMQ(ctx context.Context) error {
+	if _, err := peers.InstallRocketMQ(ctx); err != nil {
+		return err
+	}
+	_, err := peers.InstallRocketMQClient(ctx, peers.RocketMQVersion)
+	return err
+}
+
 // isolateRocketMQ installs RocketMQ and its client, and runs the section again in a namespace, because they must not
 // see the network.
 func (r *Run) isolateRocketMQ(section string) error {
-	if _, err := peers.InstallRocketMQ(r.ctx); err != nil {
-		return err
-	}
-	if _, err := peers.InstallRocketMQClient(r.ctx, peers.RocketMQVersion); err != nil {
+	if err := installRocketMQ(r.ctx); err != nil {
 		return err
 	}
 	bin, err := harness.Build()
@@ -91,6 +97,7 @@ func (r *Run) compareRocketMQ(syncFlush bool) error {
 	progress("   starting RocketMQ")
 	o := peers.RocketMQOptions{
 		SyncFlush: syncFlush, JVM: []string{peers.KeepCompilerThreads}, Settings: rocketMQSettings,
+		Launcher: r.launcher,
 	}
 	if r.short { // Small files let a trial run reach trimRocketMQ.
 		o.Settings = append(o.Settings, "mappedFileSizeCommitLog=524288", "deleteCommitLogFilesInterval=0")

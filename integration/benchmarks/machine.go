@@ -37,6 +37,9 @@ func openResults(o options) (*report.Results, error) {
 		return strings.TrimSpace(string(out))
 	}
 	setup := report.Setup{Commit: cmp.Or(git("log", "-1", "--format=%h"), "unknown"), Short: o.short}
+	if o.profile != loopbackProfile {
+		setup.Profile = o.profile
+	}
 	if git("status", "--porcelain") != "" {
 		setup.Commit += " with uncommitted changes"
 	}

@@ -118,6 +118,8 @@ type options struct {
 	out, only, dir string
 	resultFile     string
 	baseline       string
+	profile        string
+	emulating      bool   // this process is the child of runUnderCloudProfile
 	troubles, page string // for the sections of bystanders
 	figures        bool
 	within         time.Duration
@@ -138,6 +140,9 @@ func main() {
 	flag.BoolVar(&o.figures, "figures", false, "without -only, run only the sections of make benchmarks")
 	flag.StringVar(&o.baseline, "baseline", "",
 		"the older binary for the section baseline (default: build "+baselineCommit+")")
+	flag.StringVar(&o.profile, "profile", cloudProfile,
+		"the conditions for the comparisons of make benchmarks: "+cloudProfile+" or "+loopbackProfile)
+	flag.BoolVar(&o.emulating, "emulating", false, "for internal use: emulate the profile in this namespace")
 	flag.BoolVar(&o.short, "short", false, "a trial run with fewer rounds and less data")
 	flag.IntVar(&o.size, "size", 0,
 		"number of queues, partitions or clients for the sections sizing, shapes, create, sleeping, overload, "+
@@ -213,17 +218,26 @@ func summarize(page string, layout []string) error {
 	return stored.Write(docs, layout)
 }
 
-// verify runs the selected sections. It writes the pages after each one, so that a failure loses no earlier figure.
+// verify runs the selected sections, each under its conditions.
 func verify(o options) error {
+	if o.profile != cloudProfile && o.profile != loopbackProfile {
+		return fmt.Errorf("there is no profile %q; use %s or %s", o.profile, cloudProfile, loopbackProfile)
+	}
 	selected, err := o.selected()
 	if err != nil {
 		return err
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
+
+	// A child process does only the part that needs its namespace.
 	if o.resultFile != "" {
 		return runForParent(ctx, selected[0], o)
 	}
+	if o.emulating {
+		return emulateCloud(ctx, o, selected)
+	}
+
 	if _, err := harness.Build(); err != nil {
 		return err
 	}
@@ -232,6 +246,24 @@ func verify(o options) error {
 	if err != nil {
 		return err
 	}
+	if o.profile == loopbackProfile || !slices.ContainsFunc(selected, isPublished) {
+		return runSections(ctx, o, selected, results, nil)
+	}
+
+	// The other sections follow on plain loopback. Some of them download programs, or judge the published figures.
+	results, failure := runUnderCloudProfile(ctx, o, selected, results)
+	if results == nil || ctx.Err() != nil {
+		return failure
+	}
+	others := slices.DeleteFunc(slices.Clone(selected), isPublished)
+	return errors.Join(failure, runSections(ctx, o, others, results, nil))
+}
+
+// runSections writes the pages after each section, so that a failure loses no earlier figure. The launcher, which may
+// be nil, starts the brokers of the comparisons.
+func runSections(
+	ctx context.Context, o options, selected []section, results *report.Results, launcher harness.Launcher,
+) error {
 	var layout []string
 	for _, s := range figureSections {
 		layout = append(layout, s.Name)
@@ -244,6 +276,7 @@ func verify(o options) error {
 			kafka.close()
 		}
 		r := &Run{ctx: ctx, options: o, kafka: &kafka, stored: results, published: results.Published(layout)}
+		r.launcher = launcher
 		left := o.within - time.Since(started)
 		r.warmUp = warmUpTime(selected[i:], left)
 		if o.figures && s.published {

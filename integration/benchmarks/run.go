@@ -25,6 +25,7 @@ type Run struct {
 	dir    string
 	result report.Result
 
+	launcher  harness.Launcher // starts the brokers of a comparison under the cloud profile; nil for plain loopback
 	kafka     *sharedKafka
 	warmUp    time.Duration // the time that is left for warming up JVMs
 	stored    *report.Results

@@ -37,7 +37,12 @@ func (k *sharedKafka) start(r *Run) (err error) {
 		// On a busy machine, a broker would otherwise exit before the controllers have started.
 		"initial.broker.registration.timeout.ms=600000",
 	}
-	o := peers.KafkaOptions{Dir: k.dir, Nodes: replicaCount, Settings: settings}
+	if r.emulated() {
+		// Over a distance, the fixed default sizes of the socket buffers would limit replication.
+		settings = append(settings,
+			"socket.send.buffer.bytes=-1", "socket.receive.buffer.bytes=-1", "replica.socket.receive.buffer.bytes=-1")
+	}
+	o := peers.KafkaOptions{Dir: k.dir, Nodes: replicaCount, Settings: settings, Launcher: r.launcher}
 	k.cluster, err = peers.NewKafka(r.timeout(10*time.Minute), o)
 	return err
 }
