@@ -33,6 +33,11 @@ func compareMoves(r *Run) error {
 		r.kafka.close()
 		r.kafka.spares = 0
 	}()
+	products := []product{r.balsaProduct(report.Balsa, harness.Options{Nodes: 4}), r.kafkaProduct(kafkaName, nil)}
+	return r.alternate(products, r.moveTrials()...)
+}
+
+func (r *Run) moveTrials() []trial {
 	many, bytes := r.sized(1000), r.rounds(1<<30, 1<<26)
 	small := moveShape{
 		title: "Move " + report.Quantity(float64(many), "partitions of 1 kB"), partitions: many, records: 10, size: 100,
@@ -41,8 +46,7 @@ func compareMoves(r *Run) error {
 		title: fmt.Sprint("Move ", bytes>>20, " MiB in 12 partitions"), partitions: 12,
 		records: bytes / 12 >> 14, size: 1 << 14, withSync: true,
 	}
-	products := []product{r.balsaProduct(report.Balsa, harness.Options{Nodes: 4}), r.kafkaProduct(kafkaName, nil)}
-	return r.alternate(products, withTopics(small.measure), withTopics(large.measure))
+	return []trial{withTopics(small.measure), withTopics(large.measure)}
 }
 
 func (s moveShape) measure(c *topicComparison) error {

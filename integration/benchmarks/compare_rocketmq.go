@@ -75,7 +75,7 @@ func (r *Run) isolateRocketMQ(section string) error {
 	}
 	file := filepath.Join(r.dir, "result.json")
 	cmd, err := harness.Isolate(r.ctx, "-only", section, "-dir", r.dir, "-short="+strconv.FormatBool(r.short),
-		"-within", r.warmUp.String(), "-result", file)
+		"-within", r.warmUp.String(), "-baseline", r.baseline, "-result", file)
 	if err != nil {
 		return fmt.Errorf("%w: %w", peers.ErrUnavailable, err)
 	}
@@ -122,24 +122,34 @@ func (r *Run) compareRocketMQ(syncFlush bool) error {
 		syscall.Sync()
 		return errors.Join(errs...)
 	}}
-	ours := r.balsaProduct(report.Balsa, harness.Options{RocketMQ: true, Set: []string{"default.replication.factor=3"}})
 	// RocketMQ is first, so that its brokers and the client warm up at the same time.
-	return r.alternate([]product{peer, ours}, func(c *comparison) error {
-		c.jvms = append(c.jvms, &jvmGroup{processes: []process{client}})
-		nameServers := cluster.NameServer
+	return r.alternate([]product{peer, r.balsaForRocketMQ(report.Balsa, "")}, func(c *comparison) error {
 		if c.isBalsa {
-			nameServers = c.brokers.NameServers()
+			return c.driveRocketMQ(client, c.brokers.NameServers())
 		}
-		if _, err := client.call(c.ctx, "connect", nameServers); err != nil {
-			return err
-		}
-		defer func() { _, _ = client.call(c.ctx, "disconnect") }()
-		// The first topic waits until the replicas have connected, which must not count as warm-up time.
-		if _, err := client.call(c.ctx, "create", newTopicName()); err != nil {
-			return err
-		}
-		return c.whenWarm(func() error { return c.sendAndReceive(client, rocketMQMessages) })
+		return c.driveRocketMQ(client, cluster.NameServer)
 	})
+}
+
+// balsaForRocketMQ is Balsa with ports for RocketMQ's clients. An empty binary selects the current build.
+func (r *Run) balsaForRocketMQ(name, binary string) product {
+	o := harness.Options{Binary: binary, RocketMQ: true, Set: []string{"default.replication.factor=3"}}
+	return r.balsaProduct(name, o)
+}
+
+// driveRocketMQ measures one turn with RocketMQ's client.
+func (c *comparison) driveRocketMQ(client *rocketMQClient, nameServers string) error {
+	c.jvms = append(c.jvms, &jvmGroup{processes: []process{client}})
+	if _, err := client.call(c.ctx, "connect", nameServers); err != nil {
+		return err
+	}
+	defer func() { _, _ = client.call(c.ctx, "disconnect") }()
+
+	// The first topic waits until the replicas have connected, which must not count as warm-up time.
+	if _, err := client.call(c.ctx, "create", newTopicName()); err != nil {
+		return err
+	}
+	return c.whenWarm(func() error { return c.sendAndReceive(client, rocketMQMessages) })
 }
 
 // sendAndReceive measures one pass through a new topic, and then frees its disk space.

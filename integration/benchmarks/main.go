@@ -68,7 +68,8 @@ var figureSections = []section{
 
 var sections = slices.Concat(figureSections, []section{
 	check("targets", "The targets for the figures of the sections above", 0, checkTargets),
-	check("baseline", "The targets relative to an older build", 1500, compareBaseline),
+	check("baseline", "The targets relative to an older build", 2700, compareBaseline),
+	check("baseline-rocketmq", "The same for RocketMQ's client", 300, compareRocketMQBaseline).withJVM(1),
 	check("ready", "Startup of a single broker", 2, ready),
 	check("stop", "Graceful shutdown of all brokers in turn", 4, stopAll),
 	check("bytes", "Write amplification", 8, diskBytes),

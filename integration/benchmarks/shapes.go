@@ -118,9 +118,9 @@ func compareShapes(r *Run) error {
 }
 
 // compareDeclarations runs only the shape many-queues.
-func compareDeclarations(r *Run) error {
-	return r.alternate(r.balsaAndRabbitMQ(), func(c *comparison) error { return c.runShapes(shapes[:1]) })
-}
+func compareDeclarations(r *Run) error { return r.alternate(r.balsaAndRabbitMQ(), declareMany) }
+
+func declareMany(c *comparison) error { return c.runShapes(shapes[:1]) }
 
 // runShapes runs each shape with the queue types of its targets.
 func (c *comparison) runShapes(selected []shape) (err error) {

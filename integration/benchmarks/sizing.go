@@ -49,12 +49,27 @@ func (r *Run) memoryOf(c *harness.Cluster) (use memoryUse, err error) {
 
 // sizing measures what one replica of each kind costs, in one cluster that grows step by step.
 func sizing(r *Run) error {
-	count := r.sized(1000)
 	c, err := r.cluster(3, "cluster", profiling)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
+	return r.measureSizes(c)
+}
+
+// sizingTrial makes the figures of sizing the samples of a comparison. The cluster needs the setting profiling.
+func sizingTrial(c *comparison) error {
+	turn := &Run{options: c.options, ctx: c.ctx}
+	err := turn.measureSizes(c.brokers)
+	for _, f := range turn.result.Figures {
+		f.Product = c.product
+		c.samples = append(c.samples, f)
+	}
+	return err
+}
+
+func (r *Run) measureSizes(c *harness.Cluster) (err error) {
+	count := r.sized(1000)
 	s := &sizer{Run: r, c: c, count: count}
 	if s.last, err = r.memoryOf(c); err != nil {
 		return err

@@ -9,20 +9,12 @@ import (
 	"strings"
 
 	"github.com/balsa-broker/balsa/integration/benchmarks/report"
-	"github.com/balsa-broker/balsa/integration/harness"
-	"github.com/balsa-broker/balsa/internal/keyedload"
 )
 
 const (
-	// baselineCommit is the release to which the targets of the section baseline refer.
-	baselineCommit = "2a235658"
-	baselineName   = "Baseline"
-
 	// These take the place of a product in a target.
 	diskName  = "the disk's limit"
 	aloneName = "that without the reader"
-
-	overloadRate = "Acknowledged share of the highest rate when three times that rate is offered"
 )
 
 // target is a limit for one of Balsa's figures: a minimum for rates, and a maximum for all others. If other names a
@@ -62,6 +54,36 @@ func (r *Run) judge(figures []report.Figure, targets ...target) error {
 
 // checkTargets judges the figures of the main page, from this run or from -out. It measures nothing.
 func checkTargets(r *Run) error {
+	if r.stored.Emulation != nil {
+		return checkCloudTargets(r)
+	}
+	return checkLoopbackTargets(r)
+}
+
+func checkCloudTargets(r *Run) error {
+	overKafka := []target{{highestRateName(100), kafkaName, 1}, {highestRateName(1000), kafkaName, 3}}
+	overRabbitMQ := []target{{queueMessages.write, rabbitMQName, 3}, {queueMessages.read, rabbitMQName, 3}}
+	targets := slices.Concat(overKafka, overRabbitMQ)
+	problems := []error{r.judge(r.published, targets...)}
+
+	// A ratio proves nothing if it is within the noise, or if a JVM was still compiling.
+	for _, t := range targets {
+		ours, measured := report.Find(r.published, t.figure, report.Balsa)
+		theirs, compared := report.Find(r.published, t.figure, t.other)
+		if !measured || !compared {
+			continue // judge has reported it
+		}
+		if outcome := ours.Against(theirs); outcome != report.Win {
+			problems = append(problems, fmt.Errorf("%s: no win against %s (%s)", t.figure, t.other, outcome))
+		}
+		if theirs.JIT != nil && *theirs.JIT >= report.WarmPercent {
+			problems = append(problems, fmt.Errorf("%s: %s was not warm", t.figure, t.other))
+		}
+	}
+	return errors.Join(problems...)
+}
+
+func checkLoopbackTargets(r *Run) error {
 	figures := slices.Clone(r.published)
 	refer := func(name, other string, value float64) {
 		figures = append(figures, report.Figure{Name: name, Product: other, Value: value})
@@ -93,46 +115,4 @@ func checkTargets(r *Run) error {
 		{sleepingMemory + "queue", "", 4},
 	}, rocketMQTargets(1)...)
 	return r.judge(figures, targets...)
-}
-
-// compareBaseline measures this build and an older one in alternating runs.
-func compareBaseline(r *Run) (err error) {
-	binary := r.baseline
-	if binary == "" {
-		if binary, err = harness.BuildCommit(r.ctx, baselineCommit); err != nil {
-			return err
-		}
-	}
-	err = r.alternate([]product{r.currentBalsa(), r.balsaProduct(baselineName, harness.Options{Binary: binary})},
-		keyed(1000, atLightRate, highestRate, overloaded),
-		withTopics(coldBacklog), withTopics(largeBatches), withTopics(oneAtATime, killLeader))
-	if f, measured := report.Find(r.result.Figures, overloadRate, report.Balsa); measured {
-		r.atLeast(overloadRate, f.Unit, f.Value, 90, nil)
-	}
-	return errors.Join(err, r.judge(r.result.Figures, []target{
-		{lightRateName(writerPartitions, usedCores), baselineName, 0.55},
-		{lightRateName(1000, usedCores), baselineName, 0.55},
-		{smallRecords.write, baselineName, 1.5},
-		{singleLatency, baselineName, 0.85},
-		// These must be no worse than before. The limits allow for noise, so that two equal builds usually pass.
-		{backlogBesideWriters, baselineName, 0.9},
-		{loadedMemory, baselineName, 1.1},
-		{bytesWritten, baselineName, 1.01},
-		{writePause, baselineName, 1.25},
-	}...))
-}
-
-// overloaded offers three times the highest rate. The step highestRate also overloads the brokers, so it would hide a
-// collapse. A slightly higher fixed rate therefore first shows whether they reach more with a shorter backlog.
-func overloaded(c *keyedComparison) error {
-	if c.product != report.Balsa {
-		return nil
-	}
-	err := c.measure(1.25*c.highest, func(r *keyedload.Result, _ float64) { c.highest = max(c.highest, r.Rate()) })
-	if err != nil {
-		return err
-	}
-	return c.measure(3*c.highest, func(r *keyedload.Result, _ float64) {
-		c.add(overloadRate, "%", 100*r.Rate()/c.highest)
-	})
 }
