@@ -3,6 +3,7 @@ package emulate
 import (
 	"runtime"
 	"time"
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 )
@@ -15,10 +16,22 @@ func usePreciseThread() {
 	_ = unix.Setpriority(unix.PRIO_PROCESS, unix.Gettid(), -15)
 }
 
-// sleepUntil avoids Go's timers, which round up to a millisecond in an idle process.
-func sleepUntil(due time.Time) {
-	for left := time.Until(due); left > 0; left = time.Until(due) {
-		pause := unix.NsecToTimespec(left.Nanoseconds())
-		_ = unix.Nanosleep(&pause, nil) // the loop continues after an interruption
+// await waits until the descriptor has an event, until a signal arrives, or until the due time if that is not zero. It
+// returns the events. Go's timers would round the time up to a millisecond.
+func await(fd int, due time.Time) (events int16) {
+	// The runtime keeps interrupting a long raw call in order to preempt it, so an idle relay uses an ordinary call.
+	const idleAfter = 10 * time.Millisecond
+	limit := idleAfter
+	if !due.IsZero() {
+		limit = max(time.Until(due), 0)
 	}
+
+	ready := []unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}
+	timeout := unix.NsecToTimespec(limit.Nanoseconds())
+	count, _, _ := unix.RawSyscall6(unix.SYS_PPOLL, uintptr(unsafe.Pointer(&ready[0])), 1,
+		uintptr(unsafe.Pointer(&timeout)), 0, 0, 0)
+	if count == 0 && due.IsZero() {
+		_, _ = unix.Poll(ready, -1)
+	}
+	return ready[0].Revents
 }

@@ -1,7 +1,6 @@
 package emulate
 
 import (
-	"errors"
 	"fmt"
 	"os"
 	"runtime"
@@ -11,9 +10,6 @@ import (
 
 	"golang.org/x/sys/unix"
 )
-
-// maxWaitingSyncs exceeds the threads of any broker.
-const maxWaitingSyncs = 1 << 14
 
 // Disk adds a delay to each fsync, fdatasync, syncfs and msync of the processes that are started through it. A seccomp
 // filter hands these calls to a relay, which lets them continue later. Concurrent syncs wait concurrently, as on a
@@ -113,43 +109,38 @@ type waitingSync struct {
 	due time.Time
 }
 
-// relaySyncs queues the trapped calls until no process uses the filter any more.
+// relaySyncs lets each trapped call continue when it is due. It returns when no process uses the filter any more.
 func relaySyncs(listener int, s settings) {
-	line := make(chan waitingSync, maxWaitingSyncs)
-	defer close(line)
-	go continueSyncs(listener, line)
-
+	var line []waitingSync // in the order of arrival
 	for {
-		ready := []unix.PollFd{{Fd: int32(listener), Events: unix.POLLIN}}
-		_, err := unix.Poll(ready, -1)
-		if errors.Is(err, unix.EINTR) {
-			continue
+		// The answer fails if the process was killed.
+		for len(line) > 0 && time.Until(line[0].due) <= 0 {
+			v := verdict{id: line[0].id, flags: unix.SECCOMP_USER_NOTIF_FLAG_CONTINUE}
+			ioctl(listener, unix.SECCOMP_IOCTL_NOTIF_SEND, unsafe.Pointer(&v))
+			line = line[1:]
 		}
-		if ready[0].Revents&unix.POLLIN == 0 {
+
+		var due time.Time
+		if len(line) > 0 {
+			due = line[0].due
+		}
+		events := await(listener, due)
+		if events&(unix.POLLHUP|unix.POLLNVAL) != 0 {
 			return
 		}
 
 		// The call is gone if its process was interrupted meanwhile.
 		var call trappedCall
-		if ioctl(listener, unix.SECCOMP_IOCTL_NOTIF_RECV, unsafe.Pointer(&call)) {
-			line <- waitingSync{call.id, time.Now().Add(time.Duration(s.delayNanos.Load()))}
+		if events&unix.POLLIN != 0 && ioctl(listener, unix.SECCOMP_IOCTL_NOTIF_RECV, unsafe.Pointer(&call)) {
+			line = append(line, waitingSync{call.id, time.Now().Add(time.Duration(s.delayNanos.Load()))})
 		}
-	}
-}
-
-// continueSyncs lets each call continue when it is due.
-func continueSyncs(listener int, line <-chan waitingSync) {
-	for s := range line {
-		sleepUntil(s.due)
-		v := verdict{id: s.id, flags: unix.SECCOMP_USER_NOTIF_FLAG_CONTINUE}
-		ioctl(listener, unix.SECCOMP_IOCTL_NOTIF_SEND, unsafe.Pointer(&v)) // fails if the process was killed
 	}
 }
 
 // ioctl reports whether the request has succeeded.
 func ioctl(fd int, request uintptr, argument unsafe.Pointer) bool {
 	for {
-		_, _, errno := unix.Syscall(unix.SYS_IOCTL, uintptr(fd), request, uintptr(argument))
+		_, _, errno := unix.RawSyscall(unix.SYS_IOCTL, uintptr(fd), request, uintptr(argument))
 		if errno != unix.EINTR {
 			return errno == 0
 		}

@@ -4,14 +4,11 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"math/rand/v2"
 	"net"
 	"os/exec"
 	"strings"
 	"sync"
 	"time"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/balsa-broker/balsa/integration/harness"
 )
@@ -19,7 +16,7 @@ import (
 const (
 	device      = "far0"
 	packetBytes = 65000
-	// maxPackets bounds the packets on their way. The kernel queues as many more, and drops the rest.
+	// maxPackets bounds the packets on their way, and those that wait in the kernel. Further packets are lost.
 	maxPackets = 10_000
 	// ethernetBytes is the size of the packets to which the loss refers.
 	ethernetBytes = 1500
@@ -34,12 +31,6 @@ type Distance struct {
 
 	mu    sync.Mutex      // guards ports
 	ports map[string]bool // the ports that have rules
-}
-
-type packet struct {
-	buffer *[packetBytes]byte
-	size   int
-	due    time.Time
 }
 
 // NewDistance changes the routes of loopback, so it works only in a process from harness.Isolate. That process can have
@@ -120,39 +111,6 @@ func (d *Distance) Close() error {
 func (d *Distance) stopRelay() {
 	_ = d.relay.Process.Kill()
 	_ = d.relay.Wait()
-}
-
-// relayPackets writes each packet back to the device when it is due, unless the packet is lost.
-func relayPackets(tun int, s settings) {
-	buffers := sync.Pool{New: func() any { return new([packetBytes]byte) }}
-	line := make(chan packet, maxPackets)
-	defer close(line)
-	go func() {
-		for p := range line {
-			sleepUntil(p.due)
-			_, _ = unix.Write(tun, p.buffer[:p.size]) // networks may lose packets
-			buffers.Put(p.buffer)
-		}
-	}()
-
-	// A blocking read returns sooner than one through Go's poller.
-	_ = unix.SetNonblock(tun, false)
-	random := rand.New(rand.NewPCG(1, 1))
-	for {
-		buffer := buffers.Get().(*[packetBytes]byte)
-		size, err := unix.Read(tun, buffer[:])
-		if errors.Is(err, unix.EINTR) {
-			continue
-		}
-		if err != nil {
-			return
-		}
-
-		frames := size/ethernetBytes + 1
-		if random.Float64() >= math.Float64frombits(s.lossBits.Load())*float64(frames) {
-			line <- packet{buffer, size, time.Now().Add(time.Duration(s.delayNanos.Load()))}
-		}
-	}
 }
 
 func run(commands ...string) error {

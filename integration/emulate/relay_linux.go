@@ -14,6 +14,9 @@ import (
 
 // A relay is a child process that holds packets or syncs until they are due. In the calling process, this work would
 // wait in Go's scheduler behind the clients that generate the load, and the delays would grow with that load.
+//
+// A relay takes its CPU time from the brokers. It therefore works in one thread with raw system calls, because ordinary
+// blocking calls keep the runtime's monitor thread busy, which costs several times as much as the work itself.
 const (
 	relayEnv      = "EMULATE_RELAY" // selects the role of a relay
 	diskRelay     = "disk"
