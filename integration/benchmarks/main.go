@@ -61,9 +61,9 @@ var figureSections = []section{
 	table("disk", "Sustained writes and a cold backlog, compared with Apache Kafka", 580, compareDisk).withKafka(3),
 	table("batches", "Large batches, compared with Apache Kafka", 150, compareBatches).withKafka(1),
 	table("single", "Single records, compared with Apache Kafka", 110, compareSingle).withKafka(1),
-	table("moves", "Reassignment, compared with Apache Kafka", 190, compareMoves).withKafka(3),
+	table("moves", "Reassignment, compared with Apache Kafka", 220, compareMoves).withKafka(3),
 	table("pause", "Failover, compared with Apache Kafka", 100, comparePause).withKafka(0),
-	table("declare", "Many queues, compared with RabbitMQ", 130, compareDeclarations),
+	table("declare", "Many queues, compared with RabbitMQ", 170, compareDeclarations),
 }
 
 var sections = slices.Concat(figureSections, []section{
