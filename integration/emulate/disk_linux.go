@@ -1,29 +1,43 @@
 package emulate
 
 import (
-	"errors"
 	"fmt"
+	"os"
 	"runtime"
-	"sync/atomic"
+	"sync"
 	"time"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
 )
 
-// maxWaitingSyncs exceeds the threads of any broker.
-const maxWaitingSyncs = 1 << 14
-
-// Disk adds a delay to each fsync, fdatasync and syncfs of the processes that are started through it. A seccomp filter
-// hands these calls to this process, which lets them continue later. Concurrent syncs wait concurrently, as on a
+// Disk adds a delay to each fsync, fdatasync, syncfs and msync of the processes that are started through it. A seccomp
+// filter hands these calls to a relay, which lets them continue later. Concurrent syncs wait concurrently, as on a
 // network disk. The zero value adds no delay. Its methods may be called concurrently.
-type Disk struct{ delay atomic.Int64 }
+type Disk struct {
+	once     sync.Once // guards the initialization of settings and err
+	settings settings
+	err      error
+}
+
+func (d *Disk) prepare() error {
+	d.once.Do(func() { d.settings, d.err = newSettings() })
+	return d.err
+}
 
 // SetSyncDelay applies to the syncs that begin afterwards.
-func (d *Disk) SetSyncDelay(delay time.Duration) { d.delay.Store(int64(delay)) }
+func (d *Disk) SetSyncDelay(delay time.Duration) {
+	if d.prepare() == nil { // Start reports the error.
+		d.settings.delayNanos.Store(int64(delay))
+	}
+}
 
 // Start calls a function that starts processes. They and their descendants use this disk.
 func (d *Disk) Start(start func() error) error {
+	if err := d.prepare(); err != nil {
+		return err
+	}
+
 	result := make(chan error)
 	go func() {
 		// A filter belongs to one thread and is inherited by its children. This thread ends with the goroutine.
@@ -33,7 +47,14 @@ func (d *Disk) Start(start func() error) error {
 			result <- fmt.Errorf("%w: seccomp: %w", ErrUnavailable, err)
 			return
 		}
-		go d.serve(listener)
+
+		// The relay is started from another thread, so it has no filter. It ends with the last user of the filter.
+		relay, err := startRelay(diskRelay, os.NewFile(uintptr(listener), "seccomp"), d.settings)
+		if err != nil {
+			result <- err
+			return
+		}
+		go func() { _ = relay.Wait() }()
 		result <- start()
 	}()
 	return <-result
@@ -48,9 +69,10 @@ func trapSyncs() (listener int, err error) {
 	)
 	code := []unix.SockFilter{
 		{Code: load}, // the number of the call
-		{Code: equals, K: unix.SYS_FSYNC, Jt: 3},
-		{Code: equals, K: unix.SYS_FDATASYNC, Jt: 2},
-		{Code: equals, K: unix.SYS_SYNCFS, Jt: 1},
+		{Code: equals, K: unix.SYS_FSYNC, Jt: 4},
+		{Code: equals, K: unix.SYS_FDATASYNC, Jt: 3},
+		{Code: equals, K: unix.SYS_SYNCFS, Jt: 2},
+		{Code: equals, K: unix.SYS_MSYNC, Jt: 1},
 		{Code: decide, K: unix.SECCOMP_RET_ALLOW},
 		{Code: decide, K: unix.SECCOMP_RET_USER_NOTIF},
 	}
@@ -87,46 +109,38 @@ type waitingSync struct {
 	due time.Time
 }
 
-// serve queues the trapped calls until no process uses the filter any more.
-func (d *Disk) serve(listener int) {
-	line := make(chan waitingSync, maxWaitingSyncs)
-	defer close(line)
-	go continueSyncs(listener, line)
-
-	usePreciseThread()
+// relaySyncs lets each trapped call continue when it is due. It returns when no process uses the filter any more.
+func relaySyncs(listener int, s settings) {
+	var line []waitingSync // in the order of arrival
 	for {
-		ready := []unix.PollFd{{Fd: int32(listener), Events: unix.POLLIN}}
-		_, err := unix.Poll(ready, -1)
-		if errors.Is(err, unix.EINTR) {
-			continue
+		// The answer fails if the process was killed.
+		for len(line) > 0 && time.Until(line[0].due) <= 0 {
+			v := verdict{id: line[0].id, flags: unix.SECCOMP_USER_NOTIF_FLAG_CONTINUE}
+			ioctl(listener, unix.SECCOMP_IOCTL_NOTIF_SEND, unsafe.Pointer(&v))
+			line = line[1:]
 		}
-		if ready[0].Revents&unix.POLLIN == 0 {
+
+		var due time.Time
+		if len(line) > 0 {
+			due = line[0].due
+		}
+		events := await(listener, due)
+		if events&(unix.POLLHUP|unix.POLLNVAL) != 0 {
 			return
 		}
 
 		// The call is gone if its process was interrupted meanwhile.
 		var call trappedCall
-		if ioctl(listener, unix.SECCOMP_IOCTL_NOTIF_RECV, unsafe.Pointer(&call)) {
-			line <- waitingSync{call.id, time.Now().Add(time.Duration(d.delay.Load()))}
+		if events&unix.POLLIN != 0 && ioctl(listener, unix.SECCOMP_IOCTL_NOTIF_RECV, unsafe.Pointer(&call)) {
+			line = append(line, waitingSync{call.id, time.Now().Add(time.Duration(s.delayNanos.Load()))})
 		}
 	}
-}
-
-// continueSyncs lets each call continue when it is due. It finally closes the listener.
-func continueSyncs(listener int, line <-chan waitingSync) {
-	usePreciseThread()
-	for s := range line {
-		sleepUntil(s.due)
-		v := verdict{id: s.id, flags: unix.SECCOMP_USER_NOTIF_FLAG_CONTINUE}
-		ioctl(listener, unix.SECCOMP_IOCTL_NOTIF_SEND, unsafe.Pointer(&v)) // fails if the process was killed
-	}
-	_ = unix.Close(listener)
 }
 
 // ioctl reports whether the request has succeeded.
 func ioctl(fd int, request uintptr, argument unsafe.Pointer) bool {
 	for {
-		_, _, errno := unix.Syscall(unix.SYS_IOCTL, uintptr(fd), request, uintptr(argument))
+		_, _, errno := unix.RawSyscall(unix.SYS_IOCTL, uintptr(fd), request, uintptr(argument))
 		if errno != unix.EINTR {
 			return errno == 0
 		}
