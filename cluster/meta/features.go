@@ -43,8 +43,8 @@ const (
 // BalsaLevel is the balsa.version of this version of Balsa.
 const BalsaLevel = 17
 
-// DistanceLevel is the balsa.version from which the read of a stream may name the size of its answer. Older brokers
-// would refuse such a read. It changes nothing that is stored.
+// DistanceLevel is the balsa.version from which several polls for deliveries may be in flight, and the read of a stream
+// may name the size of its answer. Older brokers would refuse these requests. It changes nothing that is stored.
 const DistanceLevel = 17
 
 // IsolationLevel is the balsa.version that adds the requests with which waiting and slow consumers need no memory.

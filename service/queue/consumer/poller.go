@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/binary"
-	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -28,50 +27,11 @@ type deliveryPoller struct {
 	incarnation uint64 // this process's incarnation when the current feed was opened
 	feed        uint64
 	poll        uint64
-	sent        time.Time         // when the last poll was sent
+	sent        time.Time // when the last poll was sent
+	size        rpc.AnswerSize
 	series      []rpc.Delivery    // see readSeries
 	names       map[string]string // interned exchange names and routing keys
 	answerBytes int               // the size of the answer that is being received
-}
-
-// run polls until ctx ends.
-func (k *deliveryPoller) run(ctx context.Context) {
-	pause := host.Backoff()
-	for ctx.Err() == nil {
-		sent := time.Now()
-		// After a long gap between polls, the leader may have requeued this broker's messages. Start a new feed, so
-		// that the leader sends the state of every queue again.
-		if run := k.s.Incarnation.Load(); k.poll == 0 || run != k.incarnation || sent.Sub(k.sent) >= rpc.FreshFor {
-			k.incarnation, k.feed, k.poll = run, rand.Uint64(), 0
-		}
-		k.sent = sent
-		k.poll++
-		request := binary.BigEndian.AppendUint64(nil, k.incarnation)
-		request = binary.BigEndian.AppendUint64(request, k.feed)
-		request = binary.AppendUvarint(request, k.poll)
-		window := windowIn(k.s.buffered, rpc.WindowFor(k.s.Node.RoundTrip(k.node)))
-		request = binary.AppendUvarint(request, uint64(window))
-		call, done := context.WithTimeout(ctx, rpc.PollTime+rpc.FreshFor)
-		answer, err := k.s.Node.Call(call, k.node, clusterwire.KindDeliver, request)
-		done()
-		if err == nil && len(answer) == 9 && answer[0] == rpc.ItemRestart {
-			k.s.raiseIncarnation(binary.BigEndian.Uint64(answer[1:]) << rpc.SessionBits)
-			k.poll = 0
-			continue
-		}
-		if err == nil {
-			err = k.receive(answer)
-		}
-		if err != nil {
-			k.poll = 0
-			if k.s.Sleep(pause.Next()) != nil {
-				return
-			}
-			continue
-		}
-		pause.Reset()
-		k.s.pollAnswered(k.node, k.feed, sent)
-	}
 }
 
 // receive processes the answer to a poll. The buffered messages may alias the answer.

@@ -1,27 +1,20 @@
 package leader
 
 import (
-	"context"
 	"encoding/binary"
 	"errors"
-	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
-	clusterwire "github.com/balsa-broker/balsa/cluster/wire"
-	"github.com/balsa-broker/balsa/internal/binfields"
-	"github.com/balsa-broker/balsa/service/queue/host"
 	"github.com/balsa-broker/balsa/service/queue/ledger"
 	"github.com/balsa-broker/balsa/service/queue/message"
 	"github.com/balsa-broker/balsa/service/queue/rpc"
 )
 
 const (
-	// One answer may take 1/answerShare of what is free in the pool Answers.
-	answerShare = 16
 	// deliverAtOnce bounds the deliveries that an answer takes from one queue before it turns to the next.
 	deliverAtOnce = 1000
 	// busyTurnBytes is below the size of deliverAtOnce empty messages. Turns that add less have sent all there is.
@@ -30,15 +23,16 @@ const (
 	deliveryOverhead = 16
 )
 
-// deliveryFeed tracks what this broker has sent to one gateway in answer to its polls, which arrive one at a time.
-// Package rpc describes the protocol.
+// deliveryFeed tracks what this broker has sent to one gateway in answer to its polls, which take turns. Package
+// rpc describes the protocol.
 type deliveryFeed struct {
 	broker      int32
 	id          uint64
 	incarnation uint64
 	began       time.Time
 
-	poll uint64 // the number of the last poll; guarded by Leaders.mu
+	poll  uint64                      // the number of the last poll that has got its turn; guarded by Leaders.mu
+	turns [rpc.MaxPolls]chan struct{} // see turnOf
 
 	// replaced is set when the gateway has opened a newer feed. This feed must then stop calling Ledger.DrainAssigned,
 	// which reports each new assignment only once.
@@ -50,16 +44,12 @@ type deliveryFeed struct {
 	wake    chan struct{}
 	credits []credit // granted by the gateway and not yet applied
 
-	// Only the goroutine that answers a poll uses the fields below.
+	// Only the poll whose turn it is uses the fields below.
 	queues  map[*Leadership]*feedState
 	scratch []assigned // reused by deliver
 	// knowsFull is set if the gateway's version answers rpc.ItemWindowFull with credit.
 	knowsFull bool
-
-	size      rpc.AnswerSize
-	limit     int       // the size at which no more deliveries are added to the current answer
-	lastBytes int       // of the previous answer
-	collected time.Time // when the previous answer was begun
+	limit     int // the size at which no more deliveries are added to the current answer
 }
 
 // credit is a gateway's permission to send more deliveries to a consumer, starting after the last delivery that the
@@ -70,10 +60,15 @@ type credit struct {
 }
 
 func newFeed(broker int32, run, id uint64) *deliveryFeed {
-	return &deliveryFeed{
-		broker: broker, incarnation: run, id: id, poll: 1, began: time.Now(),
+	w := &deliveryFeed{
+		broker: broker, incarnation: run, id: id, began: time.Now(),
 		queued: map[*Leadership]bool{}, wake: make(chan struct{}, 1), queues: map[*Leadership]*feedState{},
 	}
+	for i := range w.turns {
+		w.turns[i] = make(chan struct{}, 1)
+	}
+	w.turnOf(1) <- struct{}{}
+	return w
 }
 
 // markDirty makes the feed check l for something to send.
@@ -104,65 +99,6 @@ func (w *deliveryFeed) next() *Leadership {
 	w.dirty = w.dirty[1:]
 	delete(w.queued, l)
 	return l
-}
-
-// serveDeliver answers a gateway's poll.
-func (s *Leaders) serveDeliver(ctx context.Context, from int32, request []byte) ([]byte, error) {
-	if len(request) < 16 {
-		return nil, clusterwire.ErrMalformed
-	}
-	run, id := binary.BigEndian.Uint64(request), binary.BigEndian.Uint64(request[8:])
-	r := binfields.Reader{Rest: request[16:]}
-	number, window := r.Uvarint(), rpc.WindowBytes
-	knowsFull := len(r.Rest) > 0
-	if knowsFull {
-		window = int(min(r.Uvarint(), rpc.MaxWindowBytes))
-	}
-	if r.Bad {
-		return nil, clusterwire.ErrMalformed
-	}
-	latest := s.noteContact(from, run)
-	again := binary.BigEndian.AppendUint64([]byte{rpc.ItemRestart}, latest)
-	if run < latest {
-		return again, nil
-	}
-	w := s.feedOf(from, run, id, number)
-	if w == nil {
-		return again, nil
-	}
-	w.knowsFull = knowsFull
-
-	// The gateway's window reflects its free memory. Half of it leaves room for an answer while credit is on its way.
-	w.size.Observe(w.lastBytes, time.Since(w.collected), s.Node.RoundTrip(from))
-	w.limit = w.size.Bytes(min(window/2, s.answerRoom()))
-
-	timer := time.NewTimer(rpc.PollTime)
-	defer timer.Stop()
-	for {
-		w.collected = time.Now()
-		answer := w.collect(window)
-		w.lastBytes = len(answer)
-		if s.predatesPause(w) {
-			return again, nil
-		}
-		if len(answer) > 0 {
-			return answer, nil
-		}
-		select {
-		case <-w.wake:
-		case <-timer.C:
-			return nil, nil
-		case <-ctx.Done():
-			return nil, ctx.Err()
-		case <-s.Ctx.Done():
-			return nil, host.ErrStopping
-		}
-	}
-}
-
-// answerRoom returns the size that this broker's memory allows for an answer with messages.
-func (s *Leaders) answerRoom() int {
-	return int(min(s.Memory.Answers.Free()/answerShare, rpc.MaxAnswerBytes))
 }
 
 // grantCredit passes a credit to the gateway's feed.
@@ -409,30 +345,6 @@ func (l *Leadership) notifySessions() {
 			w.markDirty(l)
 		}
 	}
-}
-
-// feedOf returns the feed to which a poll belongs, or nil if the gateway must open a new one.
-func (s *Leaders) feedOf(broker int32, run, id, request uint64) *deliveryFeed {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	w := s.feeds[broker]
-	switch {
-	case w != nil && w.id == id && w.poll+1 == request:
-		w.poll = request
-		return w
-	case request != 1:
-		return nil
-	}
-	if w != nil {
-		w.replaced.Store(true)
-	}
-	w = newFeed(broker, run, id)
-	s.feeds[broker] = w
-	s.feedList.Store(new(slices.Collect(maps.Values(s.feeds))))
-	for _, l := range s.leaderships {
-		w.markDirty(l)
-	}
-	return w
 }
 
 func (s *Leaders) allFeeds() []*deliveryFeed { return *s.feedList.Load() }

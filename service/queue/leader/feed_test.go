@@ -1,8 +1,14 @@
 package leader
 
 import (
+	"context"
 	"slices"
 	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/balsa-broker/balsa/service/queue/host"
+	"github.com/balsa-broker/balsa/service/queue/rpc"
 )
 
 // A credit can arrive while an answer is collected from other partitions. Its partition gets only one turn, so a credit
@@ -40,4 +46,40 @@ func TestElectedEpochRisesOnlyAfterAGap(t *testing.T) {
 			t.Errorf("a credit for epoch %d is accepted: %t, want %t", epoch, got, want)
 		}
 	}
+}
+
+func TestPollsTakeTurnsInTheOrderOfTheirNumbers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := New(host.New(nil, nil), nil, nil, nil, 0)
+		w := s.feedOf(7, 1, 1, 1)
+		if s.feedOf(7, 1, 1, rpc.MaxPolls+1) != nil || s.feedOf(7, 1, 2, 2) != nil {
+			t.Fatal("a poll beyond those in flight, or of an unknown feed, is accepted")
+		}
+
+		// The polls arrive in reverse.
+		var served []uint64
+		for poll := uint64(rpc.MaxPolls); poll > 0; poll-- {
+			go func() {
+				if s.feedOf(7, 1, 1, poll) != w || s.awaitTurn(t.Context(), w, poll) != nil {
+					t.Errorf("poll %d is refused", poll)
+				}
+				served = append(served, poll)
+				w.turnOf(poll + 1) <- struct{}{}
+			}()
+			synctest.Wait()
+		}
+		if len(served) != rpc.MaxPolls || !slices.IsSorted(served) {
+			t.Fatalf("the polls were served in the order %v", served)
+		}
+
+		// A poll is served only once, and never after a lost one.
+		if s.feedOf(7, 1, 1, rpc.MaxPolls) != nil {
+			t.Error("a repeated poll is accepted")
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		if s.awaitTurn(ctx, w, rpc.MaxPolls+2) == nil {
+			t.Error("a poll is served although its predecessor is missing")
+		}
+	})
 }

@@ -31,7 +31,7 @@ func (s *Leaders) serveStream(ctx context.Context, gateway int32, request []byte
 	where, at := r.Byte(), r.Varint()
 	limit := rpc.MinAnswerBytes
 	if where&rpc.Sized != 0 {
-		limit = max(limit, int(min(r.Uvarint(), uint64(max(s.answerRoom(), 0)))))
+		limit = s.answerLimit(int(min(r.Uvarint(), rpc.MaxAnswerBytes)))
 	}
 	if r.Bad {
 		return nil, clusterwire.ErrMalformed

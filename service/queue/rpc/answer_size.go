@@ -9,16 +9,16 @@ const (
 	// MaxAnswerBytes is the largest such size, for a distant gateway.
 	MaxAnswerBytes = 4 << 20
 
-	// answerRoundTrips is how many round trips of the network an answer may take, from its first message to the next
-	// request. The distance then costs at most a small part of the rate.
+	// answerRoundTrips is how many round trips of the network an answer may take, from its request to its arrival.
+	// The distance then costs at most a small part of the rate.
 	answerRoundTrips = 8
 	// longestAnswer keeps the answers on a slow link far below FreshFor.
 	longestAnswer = 500 * time.Millisecond
 )
 
-// AnswerSize adapts the size of consecutive answers to the distance between two brokers. One answer is in flight at a
-// time, so a fixed size would limit the rate to that size for each round trip. Answers also shrink if the link or the
-// leader's disk is slow. The zero value begins with MinAnswerBytes.
+// AnswerSize adapts the size of consecutive answers to the distance between two brokers. Few answers are in flight at a
+// time, so a fixed size would limit the bytes for each round trip. Answers also shrink if the link or the leader's disk
+// is slow. The zero value begins with MinAnswerBytes.
 type AnswerSize struct{ doublings int }
 
 // Bytes returns the size of the next answer. It exceeds the argument room only up to MinAnswerBytes.

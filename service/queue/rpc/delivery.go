@@ -25,12 +25,11 @@ const (
 	SessionBits = 20
 )
 
-// A gateway always has one poll in flight to each broker. The broker answers as soon as it has deliveries for the
-// gateway's consumers, or after PollTime. Consecutive polls form a feed, and are numbered from 1. If an answer is lost,
-// the gateway opens a new feed, which repeats all unacknowledged deliveries.
+// A gateway always has a Poll in flight to each broker, and up to MaxPolls while the answers are full. The broker
+// answers them in order: as soon as it has deliveries for the gateway's consumers, or PollTime after their arrival.
+// Consecutive polls form a feed, and are numbered from 1. If an answer is lost, the gateway opens a new feed, which
+// repeats all unacknowledged deliveries.
 //
-//	poll:        incarnation (8), feed (8), poll number (varint), window (varint): the bytes that may be
-//	             buffered for one consumer. Older versions omit the window, which then is WindowBytes.
 //	answer:      a sequence of the items below
 //	Leader:      1, topic (16), partition (4), epoch (varint), session (varint), open (1). The sender leads this
 //	             partition, in which the gateway has a session. The following items belong to it.

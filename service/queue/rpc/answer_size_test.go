@@ -1,0 +1,34 @@
+package rpc
+
+import (
+	"testing"
+	"time"
+)
+
+func TestAnswerSizeFollowsTheLink(t *testing.T) {
+	for name, c := range map[string]struct {
+		roundTrip      time.Duration
+		bytesPerSecond int
+		want           int
+	}{
+		"the same broker":       {0, 1e9, MinAnswerBytes},
+		"a nearby broker":       {200 * time.Microsecond, 1e9, 1 << 20},
+		"a distant broker":      {10 * time.Millisecond, 1e9, MaxAnswerBytes},
+		"a distant, slow link":  {100 * time.Millisecond, 1e6, 256 << 10},
+		"a link that is choked": {time.Second, 1e5, MinAnswerBytes},
+	} {
+		// Begin at both ends of the range.
+		for _, s := range []AnswerSize{{}, {doublings: 6}} {
+			for range 20 {
+				bytes := s.Bytes(MaxAnswerBytes)
+				s.Observe(bytes, c.roundTrip+time.Duration(bytes)*time.Second/time.Duration(c.bytesPerSecond), c.roundTrip)
+			}
+			if got := s.Bytes(MaxAnswerBytes); got != c.want {
+				t.Errorf("%s: answers of %d bytes, want %d", name, got, c.want)
+			}
+			if got := s.Bytes(0); got != MinAnswerBytes {
+				t.Errorf("%s: answers of %d bytes without room", name, got)
+			}
+		}
+	}
+}
