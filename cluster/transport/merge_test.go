@@ -5,6 +5,7 @@ import (
 	"slices"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -31,11 +32,6 @@ func newBusyRaft(t *testing.T, accepts func(*raft.AppendEntriesRequest) bool) *b
 		return &raft.RequestVoteResponse{Granted: true}, nil
 	}
 
-	// The first requests of a term use another connection.
-	for range openingRequests {
-		f := b.leader.follower(2)
-		f.sent(1, 0, f.markTime)
-	}
 	b.send(appendReq(1, 1, "first"))
 	return b
 }
@@ -43,6 +39,11 @@ func newBusyRaft(t *testing.T, accepts func(*raft.AppendEntriesRequest) bool) *b
 func acceptAll(*raft.AppendEntriesRequest) bool { return true }
 
 func (b *busyRaft) send(q *raft.AppendEntriesRequest) {
+	// The first requests of a term would use another connection, which alone prevents merging.
+	for f := b.leader.follower(2); f.sentIn(q.Term) < openingRequests; {
+		f.sent(q.Term, 0, time.Now())
+	}
+
 	success := new(bool)
 	b.results = append(b.results, success)
 	go func() {
@@ -95,6 +96,10 @@ func TestWaitingRequestsShareASync(t *testing.T) {
 		"gap": {
 			[]*raft.AppendEntriesRequest{appendReq(4, 1, "c"), appendReq(5, 1, "d")},
 			[]string{"3..3 commit 0", "5..6 commit 0"},
+		},
+		"empty request that does not continue": {
+			[]*raft.AppendEntriesRequest{appendReq(2, 1)},
+			[]string{"3..3 commit 0", "3..2 commit 0"},
 		},
 		"too large": {
 			[]*raft.AppendEntriesRequest{appendReq(3, 1, string(make([]byte, 1000)))},

@@ -46,11 +46,11 @@ func (l *unreliableLeader) intN(n int) int {
 
 func (l *unreliableLeader) serve(_ context.Context, _ int32, request []byte) ([]byte, error) {
 	flags, batch := request[requestHead-1], record.Batch(request[requestHead:])
-	time.Sleep(time.Duration(l.intN(1000)) * time.Microsecond)
+	l.travel(batch)
 
 	// A leader applies its limits only to a batch that cannot be stored already.
 	mayRefuse := flags&rpc.FlagResent == 0
-	switch fate := l.intN(30); {
+	switch fate := l.intN(20); {
 	case fate == 0 && mayRefuse:
 		return rpc.AppendRefused.Answer(flags), nil
 	case fate == 1 && mayRefuse && batch.Count() > 1:
@@ -59,7 +59,7 @@ func (l *unreliableLeader) serve(_ context.Context, _ int32, request []byte) ([]
 		return rpc.AppendTooLarge.Answer(flags), nil // the limit was lowered for a moment
 	case fate == 3:
 		return rpc.AppendNotStored.Answer(flags), nil
-	case fate == 4:
+	case fate <= 5:
 		l.store(batch)
 		return nil, errors.New("the answer was lost")
 	case fate <= 7:
@@ -71,6 +71,14 @@ func (l *unreliableLeader) serve(_ context.Context, _ int32, request []byte) ([]
 		return rpc.AppendRetry.Answer(flags), nil
 	}
 	return l.store(batch).Answer(flags), nil
+}
+
+// travel delays a request. Most requests of a producer arrive in the order of their sequence numbers.
+func (l *unreliableLeader) travel(batch record.Batch) {
+	time.Sleep(time.Millisecond + time.Duration(batch.BaseSequence()))
+	if l.intN(10) == 0 {
+		time.Sleep(time.Duration(l.intN(1000)) * time.Microsecond)
+	}
 }
 
 // store appends a batch that follows its producer's last one, and recognizes a repetition of the last five.
@@ -112,9 +120,9 @@ func (l *unreliableLeader) Confirmed(tags []uint64, err error) {
 //   - the confirmed messages are stored, in the order of publishing (rule Q7);
 //   - no refused message is ever stored (safety rule 27).
 func TestRule27OutcomesOfBatchesAheadAgreeWithTheLog(t *testing.T) {
-	for seed := range uint64(4) {
+	for seed := range uint64(2) {
 		testbed.SimulateCase(t, fmt.Sprint("seed ", seed), func(t *testing.T) {
-			const messages = 5000
+			const messages = 12_000
 			l := &unreliableLeader{
 				random: rand.New(rand.NewPCG(seed, 0)), batches: map[int64][]sequences{}, outcomes: map[uint64]error{},
 			}
@@ -122,14 +130,17 @@ func TestRule27OutcomesOfBatchesAheadAgreeWithTheLog(t *testing.T) {
 			for number := range uint64(messages) {
 				body := binary.BigEndian.AppendUint64(nil, number)
 				s.Enqueue(key, nil, &message.Message{Body: append(body, make([]byte, 300)...)}, l, number)
-			}
-			if done := s.producerOf(key).flushed(); done != nil {
-				select {
-				case <-done:
-				case <-time.After(10 * time.Minute):
-					t.Fatal("the producer does not finish")
+
+				// Each backlog of about six batches begins when the pause after a failed attempt is over. In every
+				// second one, the first batch is sent before the others exist.
+				if number%12 == 11 {
+					time.Sleep(2 * aheadPause)
+				} else if number%24 == 1 {
+					time.Sleep(time.Microsecond)
 				}
 			}
+
+			testkit.Until(t, "the producer is idle", func() bool { return s.Idle(key) })
 			l.late.Wait()
 			l.check(t, messages)
 		})
