@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"fmt"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -37,12 +38,14 @@ func TestRoundTripIsTheShortestOfTheLastPings(t *testing.T) {
 		time.Sleep(ping + ping/2)
 		want("after the first ping", 2, near)
 		want("with a connection", 1, 0)
+		time.Sleep(remeasureAfter)
 
 		// A longer round trip counts only once it has lasted, but a shorter one counts at once.
 		links.Delay(there, here, far-near)
-		time.Sleep(2 * ping)
-		want("after two slow pings", 2, near)
-		time.Sleep(ping)
+		for slow := range 3 {
+			want(fmt.Sprintf("after %d slow pings", slow), 2, near) // sends the next ping
+			time.Sleep(far + remeasureAfter)
+		}
 		want("after three slow pings", 2, far)
 		links.Delay(there, here, 0)
 		time.Sleep(ping)
