@@ -46,8 +46,8 @@ type conn struct {
 	opened   time.Time
 	lastRecv atomic.Int64 // a time.Duration since opened
 	inFlight *semaphore.Weighted
-	window   int64        // the size of inFlight
-	received atomic.Int64 // bytes of entries from this connection that wait for Raft
+	window   int64         // the size of inFlight
+	received *atomic.Int64 // bytes of entries from this connection and the other lanes that wait for Raft
 
 	roundTrips roundTrips
 
@@ -74,7 +74,7 @@ func (m *Mux) newConn(nc net.Conn, class connClass, outbound bool, peer hello) *
 		m: m, nc: nc, class: class, outbound: outbound, peer: peer,
 		br: bufio.NewReaderSize(nc, readBufferBytes), wake: make(chan struct{}, 1), done: make(chan struct{}),
 		inFlight: semaphore.NewWeighted(window), window: window, pending: map[uint64]*request{},
-		parts: map[uint64]*appendCall{}, notifies: map[uint8]*serialQueue[[]byte]{},
+		parts: map[uint64]*appendCall{}, notifies: map[uint8]*serialQueue[[]byte]{}, received: new(atomic.Int64),
 	}
 	c.ctx, c.cancel = context.WithCancel(m.ctx)
 	c.opened = time.Now()

@@ -25,6 +25,7 @@ import (
 //	36    cluster ID, software version and reason for a refusal, each as 2 bytes of length and the text
 //	    4 only for class relay: node ID of the broker to relay the connection to
 //	    4 the unacknowledged entry bytes that the sender accepts; older versions omit this field
+//	    1 only for further data connections: their lane, from 1 on
 //	      (later versions may append fields; unknown fields are skipped)
 type hello struct {
 	low, high          uint8
@@ -37,10 +38,15 @@ type hello struct {
 	cluster, ver, text string
 	relayTo            int32
 	window             uint32 // 0 if it is not known
+	lane               uint8
 }
 
-// featureElectionConn means that a broker accepts connections of classElection.
-const featureElectionConn = 1
+const (
+	// featureElectionConn means that a broker accepts connections of classElection.
+	featureElectionConn = 1
+	// featureLanes means that it accepts several connections of classData.
+	featureLanes = 2
+)
 
 type connClass uint8
 
@@ -97,6 +103,9 @@ func appendHello(b []byte, h hello) []byte {
 	if h.window > 0 {
 		b = binary.BigEndian.AppendUint32(b, h.window)
 	}
+	if h.lane > 0 {
+		b = append(b, h.lane)
+	}
 	binary.BigEndian.PutUint32(b[start:], uint32(len(b)-start-4))
 	return b
 }
@@ -125,6 +134,9 @@ func parseHello(b []byte) (h hello, err error) {
 	if len(b) >= 4 {
 		h.window = binary.BigEndian.Uint32(b)
 	}
+	if len(b) >= 5 && h.window > 0 && h.class == classData {
+		h.lane = b[4]
+	}
 	return h, nil
 }
 
@@ -147,8 +159,8 @@ func readHello(r io.Reader) (hello, error) {
 func (m *Mux) hello(class connClass, want int32) hello {
 	return hello{
 		low: protocolLow, high: protocolHigh, class: class, node: m.o.Node, incarnation: m.o.Incarnation,
-		session: m.session, want: want, cluster: m.o.ClusterID(), ver: m.o.Version, features: featureElectionConn,
-		window: uint32(m.o.MaxInFlightBytes),
+		session: m.session, want: want, cluster: m.o.ClusterID(), ver: m.o.Version,
+		features: featureElectionConn | featureLanes, window: uint32(m.o.MaxInFlightBytes),
 	}
 }
 

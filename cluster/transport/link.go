@@ -1,17 +1,18 @@
 package transport
 
 import (
-	"cmp"
 	"errors"
 	"slices"
 	"sync"
 
+	"golang.org/x/sync/errgroup"
 	"golang.org/x/sync/semaphore"
 )
 
 // link holds the connections that this broker has dialed to another. If one fails, all are closed.
 type link struct {
 	control, data *conn
+	lanes         []*conn             // the data connections, of which data is the first
 	election      *conn               // nil if the other broker is too old for it
 	conns         []*conn             // those of the above that exist
 	openingBytes  *semaphore.Weighted // entries in flight on the election connection
@@ -40,23 +41,53 @@ func (l *link) alive() bool {
 	}
 }
 
+// maxLanes is the highest default of Options.Lanes.
+const maxLanes = 4
+
+// lanesTo returns the number of data connections for a link. Networks limit each TCP flow, and each connection has only
+// one goroutine that reads.
+func (m *Mux) lanesTo(control *conn, via int32) int {
+	if via != direct || control.peer.features&featureLanes == 0 {
+		return 1
+	}
+	return m.o.Lanes
+}
+
+// laneOf returns the data connection of a replica, whose requests must stay in order. Replica IDs are assigned in
+// regular steps, so they are hashed.
+func (l *link) laneOf(replica uint64) *conn {
+	const goldenRatio = 0x9e3779b97f4a7c15
+	return l.lanes[(replica*goldenRatio>>32)*uint64(len(l.lanes))>>32]
+}
+
 // dialLink makes the connections and starts their goroutines.
 func (p *peer) dialLink(via int32) (*link, error) {
-	control, err := p.m.dialConn(p.m.ctx, via, p.node, classControl)
+	control, err := p.m.dialConn(p.m.ctx, via, p.m.hello(classControl, p.node))
 	if err != nil {
 		return nil, err
 	}
-	l := &link{control: control, via: via, down: make(chan struct{})}
+
+	// The answer tells which further connections the other broker accepts.
+	l := &link{control: control, via: via, down: make(chan struct{}), lanes: make([]*conn, p.m.lanesTo(control, via))}
 	l.openingBytes = semaphore.NewWeighted(maxOpeningBytesInFlight)
-	var dialing sync.WaitGroup
-	var errElection error
+	var dialing errgroup.Group
 	if control.peer.features&featureElectionConn != 0 {
-		dialing.Go(func() { l.election, errElection = p.m.dialConn(p.m.ctx, via, p.node, classElection) })
+		dialing.Go(func() (err error) {
+			l.election, err = p.m.dialConn(p.m.ctx, via, p.m.hello(classElection, p.node))
+			return err
+		})
 	}
-	l.data, err = p.m.dialConn(p.m.ctx, via, p.node, classData)
-	dialing.Wait()
-	l.conns = slices.DeleteFunc([]*conn{control, l.data, l.election}, func(c *conn) bool { return c == nil })
-	err = cmp.Or(err, errElection)
+	for lane := range l.lanes {
+		dialing.Go(func() (err error) {
+			own := p.m.hello(classData, p.node)
+			own.lane = uint8(lane)
+			l.lanes[lane], err = p.m.dialConn(p.m.ctx, via, own)
+			return err
+		})
+	}
+	err = dialing.Wait()
+	l.data = l.lanes[0]
+	l.conns = slices.DeleteFunc(append([]*conn{control, l.election}, l.lanes...), func(c *conn) bool { return c == nil })
 	if err == nil && slices.ContainsFunc(l.conns, func(c *conn) bool { return c.peer.session != control.peer.session }) {
 		err = errRestarted
 	}
@@ -64,7 +95,12 @@ func (p *peer) dialLink(via int32) (*link, error) {
 		l.fail(err)
 		return nil, err
 	}
+
+	// The lanes share one window.
 	l.data.control = control
+	for _, c := range l.lanes {
+		c.inFlight = l.data.inFlight
+	}
 	for _, c := range l.conns {
 		p.m.wg.Go(func() {
 			c.write()

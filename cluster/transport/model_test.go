@@ -357,7 +357,7 @@ func (n *network) mux(node int32, change func(*Options)) *Mux {
 	l := n.listen()
 	o := Options{
 		Node: node, Incarnation: uint64(node) + 0x1000, ClusterID: func() string { return "c1" }, Version: "test",
-		Listener: l, Resolve: n.resolve, Logger: testLog(n.t),
+		Listener: l, Resolve: n.resolve, Logger: testLog(n.t), Lanes: 3,
 		DialTimeout: time.Minute, HandshakeTimeout: time.Minute, SilenceTimeout: time.Minute, RPCTimeout: time.Minute,
 	}
 	if n.pipes != nil {

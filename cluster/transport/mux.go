@@ -303,8 +303,8 @@ func (m *Mux) Insecure() map[string]string {
 	return out
 }
 
-// enter registers an inbound connection. It closes any older connection of the same broker and class, which the peer
-// has evidently abandoned.
+// enter registers an inbound connection. It closes any older connection of the same broker, class and lane, which
+// the peer has evidently abandoned.
 func (m *Mux) enter(c *conn) bool {
 	m.mu.Lock()
 	if m.closed {
@@ -313,8 +313,12 @@ func (m *Mux) enter(c *conn) bool {
 	}
 	var old []*conn
 	for o := range m.inbound {
-		if o.peer.node == c.peer.node && o.class == c.class && c.class != classSnapshot {
+		switch {
+		case o.peer.node != c.peer.node || o.class != c.class || c.class == classSnapshot:
+		case o.peer.lane == c.peer.lane:
 			old = append(old, o)
+		case o.peer.session == c.peer.session:
+			c.received = o.received
 		}
 	}
 	m.inbound[c] = struct{}{}
@@ -330,7 +334,7 @@ func (m *Mux) dataConnOf(c *conn) *conn {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	for o := range m.inbound {
-		if o.class == classData && o.peer.node == c.peer.node && o.peer.session == c.peer.session {
+		if o.class == classData && o.peer.lane == 0 && o.peer.node == c.peer.node && o.peer.session == c.peer.session {
 			return o
 		}
 	}

@@ -102,7 +102,7 @@ func TestLargeAnswerWaitsUntilTheDataConnectionIsRegistered(t *testing.T) {
 		b.mu.RLock()
 		defer b.mu.RUnlock()
 		for c := range b.inbound {
-			if c.class == classData {
+			if c.class == classData && c.peer.lane == 0 {
 				data = c
 			}
 		}

@@ -18,12 +18,12 @@ const (
 // has ended.
 func (e *Endpoint) appendConn(l *link, f *follower, q *raft.AppendEntriesRequest) (c *conn, done func()) {
 	if l.election == nil || f.sentIn(q.Term) >= openingRequests {
-		return l.data, func() {}
+		return l.laneOf(e.replica), func() {}
 	}
 	if size, fits := e.openingSize(q.Entries); fits && l.openingBytes.TryAcquire(size) {
 		return l.election, func() { l.openingBytes.Release(size) }
 	}
-	return l.data, func() {}
+	return l.laneOf(e.replica), func() {}
 }
 
 // openingSize has to encode the entries, because they may only refer to their data.

@@ -98,7 +98,7 @@ func TestElectionPassesTheBacklogOfALink(t *testing.T) {
 
 func TestOpeningsOfManyGroupsShareALimit(t *testing.T) {
 	it := newInboxTest(t, nil)
-	l := &link{data: &conn{}, election: &conn{}, openingBytes: semaphore.NewWeighted(maxOpeningBytesInFlight)}
+	l := &link{lanes: []*conn{{}}, election: &conn{}, openingBytes: semaphore.NewWeighted(maxOpeningBytesInFlight)}
 	q := appendReq(1, 1, strings.Repeat("x", maxOpeningBytes*9/10))
 	for range 2 {
 		var ends []func()

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"log/slog"
 	"net"
+	"runtime"
 	"slices"
 	"time"
 
@@ -94,6 +95,9 @@ type Options struct {
 	// MaxMergedBytes limits the entries of several requests that a follower stores together. The default is half of
 	// MaxFollowerBytes, which leaves the other half for the entries that arrive during the sync.
 	MaxMergedBytes int64
+	// Lanes is the number of data connections to each broker. The default is one for every two processors, and at most
+	// four. With fewer processors, the system calls for further connections would cost more than they gain.
+	Lanes int
 	// MaxCallBytes limits a call's request or response. The default is 127 MiB, because a call may carry a whole
 	// message of a queue.
 	MaxCallBytes      int
@@ -148,6 +152,7 @@ func (o *Options) setDefaults() error {
 	def(&o.MaxInFlightBytes, o.Memory.Receiving.Limit()/4)
 	def(&o.MaxFollowerBytes, min(o.MaxInFlightBytes/2, largestFollowerWindow))
 	def(&o.MaxMergedBytes, o.MaxFollowerBytes/2)
+	def(&o.Lanes, min(max(runtime.GOMAXPROCS(0)/2, 1), maxLanes))
 	def(&o.MaxCallBytes, 127<<20)
 	def(&o.MaxConcurrentCall, 1024)
 	def(&o.MaxConns, 1536)

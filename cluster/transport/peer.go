@@ -264,12 +264,12 @@ func cause(c *conn, err error) error {
 }
 
 // dialConn makes one connection of a link or a snapshot.
-func (m *Mux) dialConn(ctx context.Context, via, node int32, class connClass) (*conn, error) {
-	nc, h, err := m.connect(ctx, via, m.hello(class, node))
+func (m *Mux) dialConn(ctx context.Context, via int32, own hello) (*conn, error) {
+	nc, h, err := m.connect(ctx, via, own)
 	if err != nil {
 		return nil, err
 	}
-	return m.newConn(nc, class, true, h), nil
+	return m.newConn(nc, own.class, true, h), nil
 }
 
 // connect dials the broker with the ID own.want and performs the handshake. The argument via is the broker that relays

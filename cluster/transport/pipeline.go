@@ -66,8 +66,8 @@ func (e *Endpoint) AppendEntriesPipeline(_ raft.ServerID, a raft.ServerAddress) 
 		return nil, raft.ErrPipelineReplicationNotSupported // Raft asks again after the next request
 	}
 	p := &pipeline{
-		e: e, c: l.data, t: t, slots: make(chan struct{}, e.m.o.Window), closed: make(chan struct{}),
-		out: make(chan raft.AppendFuture, 2*e.m.o.Window),
+		e: e, c: l.laneOf(e.replica), t: t, slots: make(chan struct{}, e.m.o.Window),
+		closed: make(chan struct{}), out: make(chan raft.AppendFuture, 2*e.m.o.Window),
 	}
 	e.pipelines.add(p)
 	return p, nil

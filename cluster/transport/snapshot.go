@@ -43,7 +43,7 @@ func (e *Endpoint) sendSnapshot(
 	if err != nil {
 		return err
 	}
-	c, err := e.m.dialConn(e.ctx, l.via, t.peer.node, classSnapshot)
+	c, err := e.m.dialConn(e.ctx, l.via, e.m.hello(classSnapshot, t.peer.node))
 	if err != nil {
 		return fmt.Errorf("install snapshot: %w", err)
 	}
