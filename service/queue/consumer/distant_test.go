@@ -2,6 +2,9 @@ package consumer_test
 
 import (
 	"encoding/binary"
+	"fmt"
+	"math/rand/v2"
+	"sync"
 	"testing"
 	"time"
 
@@ -40,19 +43,82 @@ func bytesPerRoundTrip(t *testing.T, subscribe func() *streamClient) int {
 	return distantMessages * distantMessageBytes / trips
 }
 
+// distantBacklog fills a queue that the second broker leads, and moves the first broker away.
+func distantBacklog(t *testing.T) (brokers []*Broker, key meta.PartitionKey) {
+	brokers = Cluster(t, 3)
+	gateway, leader := brokers[0], brokers[1]
+	key = NewQueue(t, gateway, "work")
+	bodies := make([][]byte, distantMessages)
+	for i := range bodies {
+		bodies[i] = make([]byte, distantMessageBytes)
+		binary.BigEndian.PutUint64(bodies[i], uint64(i)) // see placeOf
+	}
+	PublishAll(t, gateway, key, bodies...)
+	MoveLeader(t, brokers, key, leader)
+	moveAway(t, gateway, leader, brokers)
+	return brokers, key
+}
+
+// Faults strike while several polls are in flight. No message is skipped, and none is repeated as a first delivery.
+func TestDistantConsumerGetsEveryMessageUnderFaults(t *testing.T) {
+	for seed := range uint64(6) {
+		testbed.SimulateCase(t, fmt.Sprint("seed ", seed), func(t *testing.T) {
+			brokers, key := distantBacklog(t)
+			random := rand.New(rand.NewPCG(seed, 0))
+			c, wake := Subscribe(t, brokers[0], key, 500)
+			var faults sync.WaitGroup
+			defer faults.Wait()
+
+			for next := uint64(0); next < distantMessages; {
+				d := TakeOne(t, c, wake)
+				switch number := binary.BigEndian.Uint64(d.Message.Body); {
+				case number > next || number < next && d.Count == 1:
+					t.Fatalf("delivery %d of message %d arrives where %d is next", d.Count, number, next)
+				case number == next:
+					if next++; next%150 == 0 {
+						faults.Wait()
+						faults.Go(drawFault(t, random, brokers, key))
+					}
+				}
+				c.Settle(Acked, d.Number)
+			}
+
+			faults.Wait()
+			c.Close()
+			AwaitFreePools(t, brokers)
+		})
+	}
+}
+
+// drawFault returns a function that disturbs the polls of the first broker, and returns when the fault has ended.
+func drawFault(t *testing.T, random *rand.Rand, brokers []*Broker, key meta.PartitionKey) func() {
+	network, gateway, other := testbed.Network(t), brokers[0], brokers[1+random.IntN(2)]
+	cut := func(from, to *Broker) func() {
+		length := time.Duration(random.Int64N(int64(2 * rpc.FreshFor)))
+		return func() {
+			network.Cut(from.IP, to.IP)
+			time.Sleep(length)
+			network.Heal(from.IP, to.IP)
+		}
+	}
+
+	switch random.IntN(4) {
+	case 0:
+		return func() { network.Reset(gateway.IP, other.IP) }
+	case 1:
+		return cut(gateway, other)
+	case 2:
+		return cut(other, gateway)
+	default:
+		leader := LeaderOf(t, brokers, key)
+		return func() { _ = Transfer(t, leader, other, key) } // an earlier fault may make it fail
+	}
+}
+
 func TestDistantConsumerOfAQueueGetsLargeAnswers(t *testing.T) {
 	testbed.Simulate(t, func(t *testing.T) {
-		brokers := Cluster(t, 3)
-		gateway, leader := brokers[0], brokers[1]
-		key := NewQueue(t, gateway, "work")
-		bodies := make([][]byte, distantMessages)
-		for i := range bodies {
-			bodies[i] = make([]byte, distantMessageBytes)
-			binary.BigEndian.PutUint64(bodies[i], uint64(i)) // see placeOf
-		}
-		PublishAll(t, gateway, key, bodies...)
-		MoveLeader(t, brokers, key, leader)
-		moveAway(t, gateway, leader, brokers)
+		brokers, key := distantBacklog(t)
+		gateway := brokers[0]
 
 		got := bytesPerRoundTrip(t, func() *streamClient {
 			c, wake := Subscribe(t, gateway, key, distantMessages)
