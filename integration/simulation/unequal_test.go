@@ -52,7 +52,7 @@ func TestSlowFollowersKeepUpWithTheirLeader(t *testing.T) {
 				equal := medianLatency(t, commit)
 				slowDisks(fastSync, leader)
 				if unequal := medianLatency(t, commit); unequal > equal*12/10 {
-					t.Errorf("a commit takes %v if the leader's disk is faster, and %v with equal disks", unequal, equal)
+					t.Errorf("a commit takes %v with a faster leader, and %v with equal disks", unequal, equal)
 				}
 			})
 		})

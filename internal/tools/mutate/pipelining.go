@@ -63,7 +63,7 @@ var ofSendingAhead = []removal{
 		"service/queue/producer", "TestRule27OutcomesOfBatchesAheadAgreeWithTheLog",
 	},
 	{
-		27, "a queue's producer remembers an uncertain attempt that was sent ahead", "service/queue/producer:awaitAhead",
+		27, "a queue's producer remembers an uncertain attempt ahead", "service/queue/producer:awaitAhead",
 		"out.flags |= rpc.FlagResent", "",
 		"service/queue/producer", "TestRule27OutcomesOfBatchesAheadAgreeWithTheLog",
 	},

@@ -18,8 +18,8 @@ import (
 const (
 	// maxAhead bounds the batches that are sent ahead. A partition recognizes the last five batches of a producer.
 	maxAhead = 4
-	// aheadPause is how long nothing is sent ahead after such an attempt has failed. The cause, such as a leader that is
-	// short of memory, often lasts, and each failure wastes all attempts behind it.
+	// aheadPause is how long nothing is sent ahead after such an attempt has failed. The cause, such as a leader that
+	// is short of memory, often lasts, and each failure wastes all attempts behind it.
 	aheadPause = time.Second
 )
 
