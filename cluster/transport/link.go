@@ -87,7 +87,8 @@ func (p *peer) dialLink(via int32) (*link, error) {
 	}
 	err = dialing.Wait()
 	l.data = l.lanes[0]
-	l.conns = slices.DeleteFunc(append([]*conn{control, l.election}, l.lanes...), func(c *conn) bool { return c == nil })
+	l.conns = append([]*conn{control, l.election}, l.lanes...)
+	l.conns = slices.DeleteFunc(l.conns, func(c *conn) bool { return c == nil })
 	if err == nil && slices.ContainsFunc(l.conns, func(c *conn) bool { return c.peer.session != control.peer.session }) {
 		err = errRestarted
 	}

@@ -109,8 +109,10 @@ func TestWaitingRequestsShareASync(t *testing.T) {
 			[]*raft.AppendEntriesRequest{appendReq(2, 1, "a")},
 			[]string{"3..3 commit 0", "3..3 commit 0"},
 		},
-		"other previous term": {[]*raft.AppendEntriesRequest{otherPrevTerm}, []string{"3..3 commit 0", "4..4 commit 0"}},
-		"later term":          {[]*raft.AppendEntriesRequest{laterTerm}, []string{"3..3 commit 0", "4..4 commit 0"}},
+		"other previous term": {
+			[]*raft.AppendEntriesRequest{otherPrevTerm}, []string{"3..3 commit 0", "4..4 commit 0"},
+		},
+		"later term": {[]*raft.AppendEntriesRequest{laterTerm}, []string{"3..3 commit 0", "4..4 commit 0"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -230,7 +230,7 @@ func (r *streamReader) filteredEnough(ctx context.Context) bool {
 	return r.filter != nil && (ctx.Err() != nil || (!r.due.IsZero() && time.Now().After(r.due)))
 }
 
-// partialBatches caches stream batches that did not fit completely into an answer. One batch can fill sixteen answers,
+// partialBatches caches stream batches that did not fit completely into an answer. One batch can fill many answers,
 // and each request would otherwise read the whole batch again. Its methods may be called concurrently.
 type partialBatches struct {
 	memory *memory.Pool // a batch that does not fit is read again by the next request

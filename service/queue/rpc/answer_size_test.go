@@ -21,7 +21,8 @@ func TestAnswerSizeFollowsTheLink(t *testing.T) {
 		for _, s := range []AnswerSize{{}, {doublings: 6}} {
 			for range 20 {
 				bytes := s.Bytes(MaxAnswerBytes)
-				s.Observe(bytes, c.roundTrip+time.Duration(bytes)*time.Second/time.Duration(c.bytesPerSecond), c.roundTrip)
+				transfer := time.Duration(bytes) * time.Second / time.Duration(c.bytesPerSecond)
+				s.Observe(bytes, c.roundTrip+transfer, c.roundTrip)
 			}
 			if got := s.Bytes(MaxAnswerBytes); got != c.want {
 				t.Errorf("%s: answers of %d bytes, want %d", name, got, c.want)

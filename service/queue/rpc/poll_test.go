@@ -24,6 +24,6 @@ func TestPollsOfAllVersionsAreRead(t *testing.T) {
 func TestPollCannotAskForMoreThanTheLimits(t *testing.T) {
 	got, err := ReadPoll(Poll{Window: 1 << 30, AnswerBytes: 1 << 30}.Encode())
 	if err != nil || got.Window != MaxWindowBytes || got.AnswerBytes != MaxAnswerBytes {
-		t.Errorf("%+v, %v", got, err)
+		t.Errorf("a poll for 1 GiB is read as %+v with the error %v, want the limits", got, err)
 	}
 }
