@@ -247,6 +247,10 @@ bystander-benchmarks: build ## measure how troubles slow down other clients, als
 	BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) run -tags benchmarks ./integration/benchmarks -page docs/benchmarks/isolation.md \
 	  -only bystanders,bystanders-kafka,bystanders-rabbitmq $(BENCHMARKS)
 
+.PHONY: sweep
+sweep: build ## search for disks, networks and clients with which a load collapses (25 minutes; SWEEP="-seed 2")
+	BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) run -tags benchmarks ./integration/benchmarks -only sweep $(SWEEP)
+
 console-bench: build ## measure the console's load times and CPU cost on a large cluster (ten minutes; BENCH=Beside: compare with RabbitMQ's UI)
 	cd integration/browser && BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) test -run '^$$' -bench '$(or $(BENCH),Console)' -benchtime 1x -timeout 40m . -replicas $(or $(REPLICAS),3)
 

@@ -83,6 +83,7 @@ var sections = slices.Concat(figureSections, []section{
 	check("create", "Creation of topics, compared with Apache Kafka", 30, compareCreation),
 	check("mirror", "A move from Apache Kafka, compared with MirrorMaker 2", 300, compareMirrors),
 	check("standby", "A standby cluster: distance, idle cost and failover", 110, standby),
+	check("sweep", "Search for conditions under which a load collapses", 1500, sweepConditions),
 	check("sleeping", "A cluster with 100,000 sleeping partitions", 40, sleepingPartitions),
 	check("overload", "One record each to 20,000 sleeping partitions at once", 60, overload),
 	check("fleet", "100,000 queues, 2,000 of them busy, while a broker is killed, drained and replaced", 2700, fleet),
@@ -129,6 +130,7 @@ type options struct {
 	records        int // for the sections pipeline and compaction; 0 selects their defaults
 	historyMiB     int // for the sections of tiered topics; 0 selects their defaults
 	movedMiB       int // for the section move; 0 selects its default
+	sweep          sweepOptions
 }
 
 func main() {
@@ -156,6 +158,7 @@ func main() {
 	flag.IntVar(&o.movedMiB, "move-mib", 0, "MiB to reassign in the section move")
 	flag.IntVar(&o.historyMiB, "tiered-mib", 0, "MiB to write in the sections tiered-upload, tiered-read and tiered-move")
 	flag.StringVar(&o.resultFile, "result", "", "for internal use: the file for the figures of a section that runs in a namespace")
+	o.sweep.defineFlags()
 	list := flag.Bool("list", false, "list the sections")
 	flag.Parse()
 	if *list {
