@@ -84,6 +84,8 @@ var sections = slices.Concat(figureSections, []section{
 	check("mirror", "A move from Apache Kafka, compared with MirrorMaker 2", 300, compareMirrors),
 	check("standby", "A standby cluster: distance, idle cost and failover", 110, standby),
 	check("sweep", "Search for conditions under which a load collapses", 1500, sweepConditions),
+	check("unequal-disks", "One busy partition on disks of unequal speed", 260, unequalDisks),
+	check("other-broker", "A queue's clients at another broker than its leader", 100, otherBroker),
 	check("sleeping", "A cluster with 100,000 sleeping partitions", 40, sleepingPartitions),
 	check("overload", "One record each to 20,000 sleeping partitions at once", 60, overload),
 	check("fleet", "100,000 queues, 2,000 of them busy, while a broker is killed, drained and replaced", 2700, fleet),
