@@ -1,9 +1,9 @@
 package transport
 
 import (
-	"sync"
-
 	"github.com/hashicorp/raft"
+
+	"github.com/balsa-broker/balsa/internal/iolock"
 )
 
 // Raft syncs once for each AppendEntries. A leader with a faster disk sends them faster than that, so its follower
@@ -24,7 +24,7 @@ type mergedAppend struct {
 type appendMerger struct {
 	// mu guards the fields below. It is held while a merged request enters Raft's channel, so that nothing overtakes
 	// that request.
-	mu      sync.Mutex
+	mu      iolock.Mutex
 	storing int           // merged requests that were passed to Raft and are not answered
 	waiting *mergedAppend // nil unless storing is positive
 }

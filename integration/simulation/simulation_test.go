@@ -261,7 +261,7 @@ func planOf(seed uint64, length time.Duration) Plan {
 		p.Timing.MemberPause = p.Timing.WithDefaults().Members
 	}
 	if rng.IntN(4) > 0 {
-		p.UnequalSyncs = []time.Duration{4, 20, 80}[rng.IntN(3)] * time.Millisecond
+		p.UnequalSyncs = time.Duration([]int{4, 20, 80}[rng.IntN(3)]) * time.Millisecond
 	}
 	// Snapshots of the metadata are taken and sent within the hour.
 	p.Timing.Controller.SnapshotThreshold, p.Timing.Controller.TrailingLogs = 64, 32

@@ -148,7 +148,7 @@ func readDistantStream(t *testing.T, level int16) int {
 
 func TestDistantConsumerOfAStreamGetsLargeAnswers(t *testing.T) {
 	testbed.Simulate(t, func(t *testing.T) {
-		if got, want := readDistantStream(t, meta.DistanceLevel), 5*rpc.MinAnswerBytes; got < want {
+		if got, want := readDistantStream(t, meta.DistanceLevel), 10*rpc.MinAnswerBytes; got < want {
 			t.Errorf("the consumer got %d bytes in each round trip, want at least %d", got, want)
 		}
 	})

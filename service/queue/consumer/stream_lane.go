@@ -1,6 +1,8 @@
 package consumer
 
 import (
+	"time"
+
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/service/queue/rpc"
 )
@@ -19,6 +21,7 @@ const (
 // therefore a long poll while there are few of them. Quiet partitions get only half, so that busy ones find room.
 type streamLane struct {
 	polls, reads int // in flight
+	size         rpc.AnswerSize
 
 	// Streams take turns, so that thousands of reads of one stream do not delay those of another.
 	waiting map[meta.TopicID][]*streamRead
@@ -29,7 +32,8 @@ type streamLane struct {
 type streamCall struct {
 	*streamRead
 	lane  *streamLane
-	polls bool // it is a long poll
+	polls bool           // it is a long poll
+	size  rpc.AnswerSize // the lane's when the call began
 }
 
 // count returns the lane's counter for calls like this one.
@@ -70,7 +74,7 @@ func (x *streamReads) startLocked(l *streamLane) {
 // work runs a call, and then the next one that may start. A busy consumer thus stays on one goroutine.
 func (x *streamReads) work(c streamCall) {
 	for more := true; more && x.Ctx.Err() == nil; {
-		next := x.run(c.streamRead, c.polls)
+		next := x.run(c)
 
 		x.mu.Lock()
 		*c.count()--
@@ -83,6 +87,17 @@ func (x *streamReads) work(c streamCall) {
 		x.startLocked(freed)
 		x.mu.Unlock()
 	}
+}
+
+// observe adapts the size of a lane's answers to a call that has ended.
+func (x *streamReads) observe(l *streamLane, bytes int, err error, took, roundTrip time.Duration) {
+	if err != nil {
+		bytes = rpc.MinAnswerBytes // A slow failure counts, because the answer may have been too large.
+	}
+
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	l.size.Observe(bytes, took, roundTrip)
 }
 
 // admitLocked returns the next read of a lane, if there is room for it.
@@ -103,7 +118,7 @@ func (x *streamReads) admitLocked(l *streamLane) (_ streamCall, ok bool) {
 		// Older leaders know only long polls.
 		hasRoom := l.polls < share/2 || (l.polls < share && !r.quiet)
 		polls := r.where != rpc.FromNext && (hasRoom || img.Feature(meta.FeatureBalsa) < meta.IsolationLevel)
-		c := streamCall{r, l, polls}
+		c := streamCall{r, l, polls, l.size}
 		*c.count()++
 		return c, true
 	}

@@ -42,10 +42,9 @@ type streamPosition struct {
 type streamRead struct {
 	streamPosition
 	members map[streamMember]struct{}
-	quiet   bool           // the previous read at this position found nothing, and no wake-up has come since
-	pause   retry.Backoff  // after errors
-	size    rpc.AnswerSize // inherited from the previous read
-	stop    func()         // ends the wait before the lane; nil if there is none
+	quiet   bool          // the previous read at this position found nothing, and no wake-up has come since
+	pause   retry.Backoff // after errors
+	stop    func()        // ends the wait before the lane; nil if there is none
 }
 
 // streamMember waits for a read.
@@ -104,8 +103,9 @@ func (x *streamReads) closeLocked(r *streamRead) {
 
 // run sends the request of a read, and passes the answer to the members. It returns the read that follows, if the
 // caller must queue it now.
-func (x *streamReads) run(r *streamRead, polls bool) *streamRead {
-	a, changed := x.ask(r, polls)
+func (x *streamReads) run(c streamCall) *streamRead {
+	r := c.streamRead
+	a, changed := x.ask(c)
 	following := r.streamPosition
 	if a.err == nil {
 		following.where = rpc.FromOffset
@@ -134,7 +134,6 @@ func (x *streamReads) run(r *streamRead, polls bool) *streamRead {
 
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	next.size = r.size
 	next.quiet = following == r.streamPosition
 	switch {
 	case len(next.members) == 0:
@@ -151,17 +150,17 @@ func (x *streamReads) run(r *streamRead, polls bool) *streamRead {
 }
 
 // ask sends a request. Unless it is a long poll, the context ends when a read without news should be repeated.
-func (x *streamReads) ask(r *streamRead, polls bool) (a streamAnswer, changed context.Context) {
-	where := r.where
+func (x *streamReads) ask(c streamCall) (a streamAnswer, changed context.Context) {
+	r, where := c.streamRead, c.where
 	leader, _ := x.Node.Leader(r.key.Topic, r.key.Partition)
-	if !polls && where != rpc.FromNext {
+	if !c.polls && where != rpc.FromNext {
 		where |= rpc.NoWait
 		changed = x.waker.Watch(r.key, leader, rpc.WatchTime)
 	}
 
 	// Ask a distant leader for a larger answer, if there is room for it.
 	var size []byte
-	bytes := r.size.Bytes(windowIn(&x.Memory.Deliveries, rpc.MaxWindowBytes) / 2)
+	bytes := c.size.Bytes(windowIn(&x.Memory.Deliveries, rpc.MaxWindowBytes) / 2)
 	if bytes > rpc.MinAnswerBytes && x.Node.Image().Feature(meta.FeatureBalsa) >= meta.DistanceLevel {
 		where |= rpc.Sized
 		size = binary.AppendUvarint(nil, uint64(bytes))
@@ -170,11 +169,10 @@ func (x *streamReads) ask(r *streamRead, polls bool) (a streamAnswer, changed co
 
 	sent := time.Now()
 	response, err := x.Ask(x.Ctx, clusterwire.KindStream, request, rpc.LongPoll)
+	x.observe(c.lane, len(response), err, time.Since(sent), x.Node.RoundTrip(leader.Node))
 	if err != nil {
-		r.size = rpc.AnswerSize{} // The answer may have been too large to arrive in time.
 		return streamAnswer{err: err}, nil
 	}
-	r.size.Observe(len(response), time.Since(sent), x.Node.RoundTrip(leader.Node))
 
 	in := binfields.Reader{Rest: response}
 	a.next = int64(in.Uvarint())

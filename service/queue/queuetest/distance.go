@@ -45,7 +45,7 @@ func Transfer(t testing.TB, from, to *Broker, key meta.PartitionKey) error {
 		return partition.ErrNotLeader
 	}
 	replica, _ := placement.OnNode(to.ID)
-	return p.TransferLeadership(t.Context(), partition.Replica{Node: to.ID, ID: uint64(replica.ID)})
+	return p.TransferLeadership(t.Context(), partition.Replica{Node: to.ID, ID: replica.ID})
 }
 
 // AwaitFreePools waits until no broker counts any memory for messages on their way. Caches may stay filled.
