@@ -60,7 +60,8 @@ func NewDistance() (*Distance, error) {
 		fmt.Sprintf("ip link set %s mtu %d txqueuelen %d up", device, packetBytes, maxPackets),
 		"sysctl -q net.ipv4.conf.all.rp_filter=0 net.ipv4.conf."+device+".rp_filter=0",
 		"sysctl -q net.ipv4.conf."+device+".route_localnet=1 net.ipv4.conf."+device+".accept_local=1",
-		"ip route add 127.0.0.0/8 dev "+device+" src 127.0.0.1 table 100",
+		// CUBIC is the default of Linux. BBR would keep the window of an earlier distance for ten seconds.
+		"ip route add 127.0.0.0/8 dev "+device+" src 127.0.0.1 table 100 congctl cubic",
 		"ip rule add pref 200 lookup local",
 		"ip rule del pref 0",
 	)
