@@ -19,16 +19,14 @@ import (
 // messageCache reads a partition's messages from the log. It caches the most recently used batches, because consecutive
 // messages of one batch often go to different consumers.
 type messageCache struct {
-	mu      iolock.Mutex   // guards batches, parser and all; held during disk reads
+	mu      iolock.Mutex   // guards batches, span, parser and all; held during disk reads
 	batches []*cachedBatch // the most recently used is last
+	span    cacheSpan
 	parser  message.Parser
 	all     *messageCaches // set by the first read
 	ahead   readAheadCache
 	idle    atomic.Int32 // calls of evictIdle since the last use; -1 if the cache is empty
 }
-
-// keptBatches bounds the cached batches. A batch is at most 1 MiB, unless a single message is larger.
-const keptBatches = 4
 
 // cachedBatch is a batch of the log, or a part of a large one, with its parsed messages. It is immutable.
 type cachedBatch struct {
@@ -78,7 +76,7 @@ func (m *messageCache) batch(l *Leadership, offset, end int64) (*cachedBatch, er
 
 func (m *messageCache) find(l *Leadership, offset, end int64) (*cachedBatch, error) {
 	m.idle.Store(0)
-	for i, b := range m.batches {
+	for i, b := range slices.Backward(m.batches) {
 		if b.base <= offset && offset < b.next {
 			if last := len(m.batches) - 1; i < last {
 				copy(m.batches[i:], m.batches[i+1:])
@@ -126,9 +124,8 @@ func (m *messageCache) keep(l *Leadership, b *cachedBatch) {
 		m.all = &l.s.caches
 		context.AfterFunc(l.ctx, m.evict)
 	}
-	if len(m.batches) == keptBatches {
-		m.dropLocked(1)
-	}
+	room := m.span.afterMiss(b.next, m.all.memory.Crowded())
+	m.dropLocked(max(len(m.batches)+1-room, 0))
 	m.all.shrink()
 	if l.ctx.Err() == nil {
 		m.batches = append(m.batches, b)
