@@ -427,7 +427,7 @@ var ofLogs = []removal{
 	},
 	{
 		10, "a part of an append, which may be taken back, is not journaled", "segment",
-		"if whole && size", "if size",
+		"cheaper := whole && s.pressure", "cheaper := s.pressure",
 		"segment", "TestRule9AppendUndone",
 	},
 	{
