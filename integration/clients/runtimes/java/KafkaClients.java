@@ -5,6 +5,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Set;
 import org.apache.kafka.clients.consumer.AcknowledgeType;
+import org.apache.kafka.clients.consumer.ConsumerRecords;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.consumer.KafkaShareConsumer;
 import org.apache.kafka.clients.producer.KafkaProducer;
@@ -12,7 +13,7 @@ import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 
-/** Apache Kafka's producer, consumer and share consumer. They recover by themselves, so every exception is a failure. */
+/** Apache Kafka's producer, consumer and share consumer. They recover by themselves, so an exception is a failure. */
 final class KafkaClients {
     private static final int PARTITIONS = 3;
     private static final Duration POLL = Duration.ofMillis(200);
@@ -27,12 +28,37 @@ final class KafkaClients {
         settings.put("auto.offset.reset", "earliest");
         try (var consumer = new KafkaConsumer<>(settings, new StringDeserializer(), new StringDeserializer())) {
             consumer.subscribe(List.of(workload.name));
+            Map<Integer, Long> next = new HashMap<>();
             while (!workload.isClosed()) {
-                consumer.poll(POLL).forEach(record -> workload.process(record.value()));
+                for (var record : poll(consumer, next, workload)) {
+                    workload.process(record.value());
+                    next.put(record.partition(), record.offset() + 1);
+                }
             }
             consumer.commitSync();
         }
         producer.join();
+    }
+
+    /**
+     * With group.protocol=consumer, the client's own threads race after a change of leader: one starts to validate a
+     * position that the other has just found valid. That poll loses the records that it has already collected, so the
+     * consumer returns to the offsets after those that were processed.
+     */
+    private static ConsumerRecords<String, String> poll(
+            KafkaConsumer<String, String> consumer, Map<Integer, Long> next, Workload workload) {
+        try {
+            return consumer.poll(POLL);
+        } catch (IllegalStateException error) {
+            if (!"Cannot set a new position without a valid current position".equals(error.getMessage())) {
+                throw error;
+            }
+            workload.tolerate(error);
+            for (var partition : consumer.assignment()) {
+                consumer.seek(partition, next.getOrDefault(partition.partition(), 0L));
+            }
+            return ConsumerRecords.empty();
+        }
     }
 
     /** Also checks that a record is never delivered again after the broker has confirmed its acceptance. */
