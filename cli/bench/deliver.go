@@ -26,6 +26,8 @@ func benchDeliverCommand() *cli.Command {
 publish. With --duration, it keeps consuming for that long while other clients publish. With --rate, it also publishes,
 and measures the latency from each message's scheduled send time to its delivery.
 
+Prefetched messages beyond --messages return to their queue. That counts towards the queue's delivery limit.
+
 Examples:
   balsa bench deliver
   balsa bench deliver --queue orders --messages 100000 --prefetch 100
