@@ -82,9 +82,9 @@ func (k *deliveryPoller) follow(ctx context.Context, pause *retry.Backoff) error
 }
 
 // pollsAfter returns how many polls should be in flight. With several, the leader reads further messages while earlier
-// ones travel. They are worth their cost only for full answers, and with memory to spare.
+// ones travel. They are worth their cost only for full answers that arrive quickly, and with memory to spare.
 func (k *deliveryPoller) pollsAfter(answer []byte) int {
-	if len(answer) < rpc.MinAnswerBytes || k.s.window() < rpc.WindowBytes ||
+	if len(answer) < rpc.MinAnswerBytes || k.size.Slow() || k.s.window() < rpc.WindowBytes ||
 		k.s.Node.Image().Feature(meta.FeatureBalsa) < meta.DistanceLevel {
 		return 1
 	}

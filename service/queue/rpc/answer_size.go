@@ -19,7 +19,13 @@ const (
 // AnswerSize adapts the size of consecutive answers to the distance between two brokers. Few answers are in flight at a
 // time, so a fixed size would limit the bytes for each round trip. Answers also shrink if the link or the leader's disk
 // is slow. The zero value begins with MinAnswerBytes.
-type AnswerSize struct{ doublings int }
+type AnswerSize struct {
+	doublings int
+	slow      bool
+}
+
+// Slow reports whether the last full answer took so long that several in a row could miss their deadlines.
+func (s AnswerSize) Slow() bool { return s.slow }
 
 // Bytes returns the size of the next answer. It exceeds the argument room only up to MinAnswerBytes.
 func (s AnswerSize) Bytes(room int) int {
@@ -28,9 +34,16 @@ func (s AnswerSize) Bytes(room int) int {
 
 // Observe records an answer's size and duration, and the current round trip of the network.
 func (s *AnswerSize) Observe(bytes int, took, roundTrip time.Duration) {
+	if bytes < MinAnswerBytes {
+		return // The request has waited for news.
+	}
+
 	size, allowed := MinAnswerBytes<<s.doublings, min(answerRoundTrips*roundTrip, longestAnswer)
+	s.slow = took >= longestAnswer
 	switch {
-	case took >= allowed && bytes >= MinAnswerBytes:
+	case s.slow:
+		s.doublings = 0
+	case took >= allowed:
 		s.doublings = max(s.doublings-1, 0)
 	case 2*took < allowed && bytes >= size && size < MaxAnswerBytes:
 		s.doublings++

@@ -33,3 +33,18 @@ func TestAnswerSizeFollowsTheLink(t *testing.T) {
 		}
 	}
 }
+
+// Further large answers would miss their deadlines, and occupy the link for nothing.
+func TestAnswersAreSmallAndSingleAsSoonAsOneIsSlow(t *testing.T) {
+	const roundTrip = 10 * time.Millisecond
+	s := AnswerSize{doublings: 6}
+	s.Observe(MinAnswerBytes, longestAnswer, roundTrip)
+	if got := s.Bytes(MaxAnswerBytes); got != MinAnswerBytes || !s.Slow() {
+		t.Errorf("after a slow answer, the next has %d bytes, and the link counts as slow: %t", got, s.Slow())
+	}
+
+	s.Observe(MinAnswerBytes, 2*roundTrip, roundTrip)
+	if s.Slow() {
+		t.Error("the link counts as slow after a quick answer")
+	}
+}
