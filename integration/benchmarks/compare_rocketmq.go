@@ -4,10 +4,8 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"strconv"
 	"syscall"
@@ -69,23 +67,8 @@ func (r *Run) isolateRocketMQ(section string) error {
 	if err := installRocketMQ(r.ctx); err != nil {
 		return err
 	}
-	bin, err := harness.Build()
-	if err != nil {
-		return err
-	}
-	file := filepath.Join(r.dir, "result.json")
-	cmd, err := harness.Isolate(r.ctx, "-only", section, "-dir", r.dir, "-short="+strconv.FormatBool(r.short),
-		"-within", r.warmUp.String(), "-baseline", r.baseline, "-result", file)
-	if err != nil {
-		return fmt.Errorf("%w: %w", peers.ErrUnavailable, err)
-	}
-	cmd.Env = append(cmd.Env, "BALSA_BIN="+bin)
-	failure := cmd.Run()
-	result, err := os.ReadFile(file)
-	if err == nil {
-		err = json.Unmarshal(result, &r.result)
-	}
-	return errors.Join(failure, err)
+	args := []string{"-short=" + strconv.FormatBool(r.short), "-within", r.warmUp.String(), "-baseline", r.baseline}
+	return r.runIsolated(section, args, peers.ErrUnavailable)
 }
 
 func (r *Run) compareRocketMQ(syncFlush bool) error {
@@ -206,16 +189,4 @@ func (c *comparison) trimRocketMQ(client *rocketMQClient) error {
 	// The request applies to the next 20 clean-ups, which must not delete unread messages of the next pass.
 	defer syscall.Sync()
 	return retry.Sleep(c.ctx, 2*time.Second)
-}
-
-// runForParent runs the one selected section in a process from harness.Isolate, and saves its figures in o.resultFile.
-// The parent process judges them, and passes the time for the warm-up as -within.
-func runForParent(ctx context.Context, s section, o options) error {
-	r := &Run{ctx: ctx, dir: o.dir, options: o, warmUp: o.within}
-	failure := s.measure(r)
-	result, err := json.Marshal(r.result)
-	if err != nil {
-		return err
-	}
-	return errors.Join(failure, os.WriteFile(o.resultFile, result, 0o644))
 }

@@ -4,12 +4,9 @@ package main
 
 import (
 	"context"
-	"encoding/json"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -67,27 +64,7 @@ func (r *Run) onTestbed(section string, measure func(*testbed) error) error {
 
 // repeatInNamespace runs a section in a child process with the same flags, and adopts its figures.
 func (r *Run) repeatInNamespace(section string) error {
-	bin, err := harness.Build()
-	if err != nil {
-		return err
-	}
-
-	// The last value of a flag applies.
-	file := filepath.Join(r.dir, "result.json")
-	args := slices.Concat(os.Args[1:], []string{"-only", section, "-dir", r.dir, "-result", file})
-	cmd, err := harness.Isolate(r.ctx, args...)
-	if err != nil {
-		return fmt.Errorf("%w: %w", emulate.ErrUnavailable, err)
-	}
-	cmd.Env = append(cmd.Env, "BALSA_BIN="+bin)
-	failure := cmd.Run()
-
-	// A section that has failed may still have figures.
-	result, err := os.ReadFile(file)
-	if err == nil {
-		err = json.Unmarshal(result, &r.result)
-	}
-	return errors.Join(failure, err)
+	return r.runIsolated(section, os.Args[1:], emulate.ErrUnavailable)
 }
 
 // measure runs one probe. The probe prepares its data without any delays, and then calls probe.impose.
