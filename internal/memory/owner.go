@@ -56,10 +56,27 @@ func (o *Owner) TryAcquire(bytes int64) bool { return o.waiting.Load() == 0 && o
 // Acquire waits until the owner may have the bytes, and counts them. If it returns the error of ctx, nothing is
 // counted. The requests of one owner are served in order.
 func (o *Owner) Acquire(ctx context.Context, bytes int64) error {
+	return o.AcquireAgain(ctx, bytes, time.Time{})
+}
+
+// AcquireAgain is like Acquire for a caller that has already waited in vain. It is served before the owner's requests
+// that began to wait after firstAttempt. Otherwise a caller whose patience is shorter than the line would never get its
+// turn. The zero time means that there was no earlier attempt.
+func (o *Owner) AcquireAgain(ctx context.Context, bytes int64, firstAttempt time.Time) error {
 	if o.TryAcquire(bytes) {
 		return nil
 	}
-	return o.pool.wait(ctx, o, bytes)
+	return o.pool.wait(ctx, o, bytes, firstAttempt)
+}
+
+// enqueueLocked inserts a request into the owner's line, which is ordered by the time of the first attempt.
+func (o *Owner) enqueueLocked(w *waiter) *list.Element {
+	for place := o.waiters.Back(); place != nil; place = place.Prev() {
+		if !place.Value.(*waiter).since.After(w.since) {
+			return o.waiters.InsertAfter(w, place)
+		}
+	}
+	return o.waiters.PushFront(w)
 }
 
 // Add counts bytes whatever the owner holds. It is for memory that already exists.

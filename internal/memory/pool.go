@@ -38,6 +38,7 @@ type Pool struct {
 // waiter is a request that has found no room.
 type waiter struct {
 	bytes    int64
+	since    time.Time // when its caller first began to wait
 	admitted chan struct{}
 }
 
@@ -117,7 +118,7 @@ func (p *Pool) Acquire(ctx context.Context, bytes int64) error {
 	if p.TryAcquire(bytes) {
 		return nil
 	}
-	return p.wait(ctx, &p.broker, bytes)
+	return p.wait(ctx, &p.broker, bytes, time.Time{})
 }
 
 // Await waits for room, and counts nothing.
@@ -185,12 +186,15 @@ func (p *Pool) admits(o *Owner, used, bytes int64) bool {
 }
 
 // wait queues a request behind the earlier ones of its owner, and returns when it is counted or ctx has ended.
-func (p *Pool) wait(ctx context.Context, o *Owner, bytes int64) error {
+func (p *Pool) wait(ctx context.Context, o *Owner, bytes int64, firstAttempt time.Time) error {
 	p.waits.Add(1)
-	w := &waiter{bytes: bytes, admitted: make(chan struct{})}
+	w := &waiter{bytes: bytes, since: firstAttempt, admitted: make(chan struct{})}
 
 	p.mu.Lock()
-	place := o.waiters.PushBack(w)
+	if firstAttempt.IsZero() {
+		w.since = time.Now()
+	}
+	place := o.enqueueLocked(w)
 	if p.waiting.Add(1) == 1 {
 		p.moved = time.Now()
 	}

@@ -68,6 +68,37 @@ func TestRocketMQReaderGivesUpOnMemory(t *testing.T) {
 	})
 }
 
+// The line of a busy topic can be longer than a send may wait. A client that always started at its end would starve.
+func TestRefusedWriterKeepsItsPlaceInTheLine(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const size = 1 << 20
+		g, pool := smallGateway()
+		pool.Add(pool.Limit())
+		refused := writerOf(g, RocketMQ)
+		if err := refused.AwaitRoomIn(t.Context(), healthyTopic, size); !errors.Is(err, errPublishesFull) {
+			t.Fatalf("a send to a full pool gave %v, want a refusal", err)
+		}
+
+		// When the refused writer may wait again, a newcomer is already waiting.
+		time.Sleep(frontEnds[RocketMQ].memoryPatience + time.Second)
+		served := make(chan string, 2)
+		send := func(name string, w *Writer) {
+			if w.AwaitRoomIn(t.Context(), healthyTopic, size) == nil {
+				served <- name
+			}
+		}
+		go send("the newcomer", writerOf(g, RocketMQ))
+		time.Sleep(time.Second)
+		go send("the refused writer", refused)
+		synctest.Wait()
+
+		pool.Release(1) // This is room for one message.
+		if first := <-served; first != "the refused writer" {
+			t.Errorf("%s was served first, want the refused writer", first)
+		}
+	})
+}
+
 // Each protocol slows down its smallest unit: a request, a link or a connection.
 func TestStalledTopicHoldsUpOnlyItsOwnMessages(t *testing.T) {
 	const never = time.Hour

@@ -41,11 +41,20 @@ var errExcused = errors.New("gateway: the wait is excused")
 // awaitShare takes bytes from the owner of t, which may be nil. For due, see reserveIn.
 func (w *Writer) awaitShare(ctx context.Context, t *meta.Topic, owner *memory.Owner, bytes int64, due bool) error {
 	excused := func() bool { return due && owner.StalledFor() >= waitCheck && w.spare() > 0 }
-	acquire := func(ctx context.Context) error { return owner.Acquire(ctx, bytes) }
+	acquire := func(ctx context.Context) error { return owner.AcquireAgain(ctx, bytes, w.refusedSince) }
+	began := time.Now()
 	err := w.await(ctx, t, &owner.Progress, acquire, excused)
 	if errors.Is(err, errExcused) {
 		owner.Add(bytes)
-		return nil
+		err = nil
+	}
+
+	// A writer that is refused keeps its place in the line for its next message.
+	switch {
+	case err == nil:
+		w.refusedSince = time.Time{}
+	case errors.Is(err, errPublishesFull) && w.refusedSince.IsZero():
+		w.refusedSince = began
 	}
 	return err
 }

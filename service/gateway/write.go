@@ -71,6 +71,8 @@ type Writer struct {
 	gaveUp time.Time                  // when a wait for memory last timed out
 	caused time.Duration              // see TakePause
 
+	refusedSince time.Time // since when all waits for a share have been refused, or zero
+
 	// The payloads are reused, so that a write allocates nothing.
 	published  published
 	sent       sentRecords
