@@ -24,7 +24,8 @@ import (
 )
 
 // The commands are stopped by rejected records, signals, and killed or frozen brokers, and are continued as their
-// messages advise. Every record must arrive, and may arrive twice only where a message has said so.
+// messages advise. Every record must arrive, and may arrive twice only where a message has said so. Every key must end
+// with its last value or tombstone.
 func TestInterruptedCommandsContinue(t *testing.T) {
 	t.Parallel()
 	c := harness.StartForTest(t, harness.Options{Nodes: 3, Set: []string{
@@ -38,12 +39,13 @@ func TestInterruptedCommandsContinue(t *testing.T) {
 		testkit.Must(t, c.CreateTopic(deadline(t, time.Minute), topic, 3, 3,
 			map[string]*string{"max.message.bytes": new("20000")}))
 		// A classic member that could not leave blocks its group for 45 s, so only longer runs use that protocol.
-		consume := "consume " + topic + " --from end --format %p/%o=%k\\n --group " + topic + " --group-protocol " +
-			[]string{"consumer", "classic"}[round%2]
+		consume := "consume " + topic + " --from end --format %p/%o=%h{%v}\\n --group " + topic +
+			" --group-protocol " + []string{"consumer", "classic"}[round%2]
 		if _, said, ok := s.run(consume, "", nil); !ok {
 			t.Fatal(said)
 		}
-		most := s.produce(topic)
+		most, last := s.produce(topic)
+		s.compareLastValues(topic, last)
 		copies := s.consume(consume)
 		for line := 1; line <= scriptLines; line++ {
 			if copies[line] > most[line] || copies[line] < min(most[line], 1) {
@@ -135,18 +137,32 @@ func numberIn(text string) int {
 	return n
 }
 
-// produce sends an input whose keys are the line numbers. It returns how often each line may be stored.
-func (s *script) produce(topic string) (most map[int]int) {
+// produce sends an input whose records have their line numbers in a header. It returns how often each line may be
+// stored, and the last value of each key, which is empty for a tombstone.
+func (s *script) produce(topic string) (most map[int]int, last map[string]string) {
 	var input strings.Builder
 	most = map[int]int{}
+	last = map[string]string{}
 	invalid := []string{`"value":"` + strings.Repeat("x", 20000) + `"}`, `"value":1,"ts":9000000000000}`, `"val`}
 	for line := 1; line <= scriptLines; line++ {
-		rest := invalid[s.rng.IntN(len(invalid))]
-		if s.rng.IntN(2000) > 0 {
-			rest, most[line] = `"value":"`+strings.Repeat("v", 200)+`"}`, 1
+		// Each key has only two lines, ten apart, because a later line would hide a wrong order of the earlier ones.
+		key := strconv.Itoa(line/20*10 + line%10)
+		var rest string
+		switch draw := s.rng.IntN(2000); {
+		case draw == 0:
+			rest = invalid[s.rng.IntN(len(invalid))]
+		case draw < 400:
+			most[line] = 1
+			last[key] = ""
+			rest = `"value":null}`
+		default:
+			most[line] = 1
+			last[key] = strconv.Itoa(line) + strings.Repeat("v", 200)
+			rest = `"value":"` + last[key] + `"}`
 		}
-		fmt.Fprintf(&input, "{\"key\":%d,%s\n", line, rest)
+		fmt.Fprintf(&input, `{"key":%s,"headers":{"n":%d},%s`+"\n", key, line, rest)
 	}
+
 	file, rejects, resume := filepath.Join(s.t.TempDir(), "rejects"), "", ""
 	run := func(d disturbance) bool {
 		_, said, ok := s.run("produce -i json --print-offsets "+topic+rejects+resume, input.String(), d)
@@ -170,10 +186,28 @@ func (s *script) produce(topic string) (most map[int]int) {
 			s.t.Errorf("line %d is not among the rejects exactly once", line)
 		}
 	}
-	return most
+	return most, last
 }
 
-// consume returns at how many offsets each key was printed.
+// compareLastValues reads a topic, and compares what compaction would leave of it with the wanted values.
+func (s *script) compareLastValues(topic string, want map[string]string) {
+	out, said, ok := s.run("consume "+topic+" --key-separator :", "", nil)
+	if !ok {
+		s.t.Fatalf("reading topic %s has failed: %s", topic, said)
+	}
+	last := map[string]string{}
+	for record := range strings.FieldsSeq(out) {
+		key, value, _ := strings.Cut(record, ":")
+		last[key] = value
+	}
+	for key, value := range want {
+		if got, stored := last[key]; !stored || got != value {
+			s.t.Fatalf("key %s ends with %.10q (stored: %v), want %.10q", key, got, stored, value)
+		}
+	}
+}
+
+// consume returns at how many offsets each line of the input was printed.
 func (s *script) consume(line string) (copies map[int]int) {
 	copies = map[int]int{}
 	printed, announced := map[string]int{}, map[string]int{}
@@ -185,9 +219,9 @@ func (s *script) consume(line string) (copies map[int]int) {
 			}
 		}
 		for record := range strings.FieldsSeq(out) {
-			place, key, _ := strings.Cut(record, "=")
+			place, number, _ := strings.Cut(record, "=")
 			if printed[place] == 0 {
-				copies[numberIn(key)]++
+				copies[numberIn(number)]++
 			} else if printed[place] > announced[place] {
 				s.t.Fatalf("%s was printed again without a warning", place)
 			}

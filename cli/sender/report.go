@@ -80,7 +80,7 @@ func (s *Sender) advice() string {
 	}
 	if at.unknown > 0 {
 		twice := s.name(at.uncertain.first)
-		if at.unknown > 1 {
+		if at.uncertain.first != at.uncertain.last {
 			twice += " to " + s.name(at.uncertain.last)
 		}
 		fmt.Fprintf(&b, "; %s may or may not be stored, so %s can arrive twice",

@@ -15,6 +15,9 @@ import (
 type span struct{ first, last recordio.Place }
 
 // selection is a value of --resume: some spans in ascending order, and everything from a later place on.
+//
+// A selection that balsa produce advises has, with each record, all later records of the same key. Sending it therefore
+// leaves each key with its last value.
 type selection struct {
 	spans []span
 	rest  recordio.Place
@@ -97,17 +100,21 @@ type standing struct {
 	beyond    int            // the number of stored records after the first gap that are not in left
 	rejected  int            // the number of rejected records in left
 	unknown   int            // the number of records with an unknown outcome
-	uncertain span           // from the first of them to the last
+	uncertain span           // the places whose records can arrive twice
 }
 
-// uncertainRange returns the smallest range [from, to) that contains all unknown outcomes. The whole range is sent
-// again, because the records of one silent partition can alternate with thousands of stored ones.
+// uncertainRange returns the range [from, to) that begins at the first unknown outcome, and contains all others. The
+// whole range is sent again, because the records of one silent partition can alternate with thousands of stored ones.
+//
+// The range also contains every later stored record that has a key. Such a record would otherwise be overwritten by the
+// repetition of an older one.
 func uncertainRange(window []entry) (from, to int) {
-	for i := range window {
-		if window[i].Outcome == Unknown {
-			if to == 0 {
-				from = i
-			}
+	from = slices.IndexFunc(window, func(e entry) bool { return e.Outcome == Unknown })
+	if from < 0 {
+		return 0, 0
+	}
+	for i := from; i < len(window); i++ {
+		if e := &window[i]; e.Outcome == Unknown || (e.Outcome == Stored && e.hasKey()) {
 			to = i + 1
 		}
 	}

@@ -3,6 +3,7 @@
 package sender
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -64,6 +65,12 @@ type entry struct {
 	afterGap bool // --resume leaves out the preceding item
 }
 
+func (e *entry) hasKey() bool { return e.Record != nil && e.Record.Key != nil }
+
+func (e *entry) sharesKeyWith(other *entry) bool {
+	return e.hasKey() && other.hasKey() && bytes.Equal(e.Record.Key, other.Record.Key)
+}
+
 // New checks the flags.
 func New(c *cli.Context, o Options) (*Sender, error) {
 	s := &Sender{Options: o, c: c, timeout: c.Duration("timeout"), wanted: everything}
@@ -79,7 +86,7 @@ func New(c *cli.Context, o Options) (*Sender, error) {
 }
 
 // Stored returns the number of stored records, and the size of their keys and values.
-func (s *Sender) Stored() (records, bytes int64) { return s.records.Load(), s.bytes.Load() }
+func (s *Sender) Stored() (records, size int64) { return s.records.Load(), s.bytes.Load() }
 
 // Run sends the input, and returns the reason why it stopped before the end. Stopped adds the advice.
 func (s *Sender) Run(source recordio.Source, sink Sink) (err error) {
@@ -134,6 +141,7 @@ func (s *Sender) sendWindow(ctx context.Context, sink Sink, window []entry) (sto
 	}
 	var lastStored recordio.Place
 	for limit := len(todo); len(todo) > 0; {
+		// A command that is about to stop only fills gaps.
 		stop = cmp.Or(stop, context.Cause(s.c.Context))
 		for stop != nil && len(todo) > 0 && lastStored.Before(todo[len(todo)-1].At) {
 			todo = todo[:len(todo)-1]
@@ -141,8 +149,10 @@ func (s *Sender) sendWindow(ctx context.Context, sink Sink, window []entry) (sto
 		if len(todo) == 0 || ctx.Err() != nil {
 			return cmp.Or(stop, context.Cause(ctx))
 		}
+
+		// Send a round, and sort its entries by their outcomes.
 		round := s.sendRound(ctx, sink, todo[:min(limit, len(todo))])
-		var again []*entry
+		var again, rejected []*entry
 		var failure error
 		for _, e := range round {
 			switch {
@@ -150,21 +160,31 @@ func (s *Sender) sendWindow(ctx context.Context, sink Sink, window []entry) (sto
 				lastStored = e.At
 			case e.Outcome == BatchRejected:
 				again = append(again, e)
-			case e.Outcome == Rejected && s.rejects == nil && stop == nil:
-				stop = fmt.Errorf("%s: %w", s.name(e.At), e.Err)
+			case e.Outcome == Rejected && s.rejects == nil:
+				rejected = append(rejected, e)
 			case e.Outcome == NotStored, e.Outcome == Unknown:
 				failure = cmp.Or(failure, e.Err)
 			}
 		}
+		if stop == nil && len(rejected) > 0 {
+			stop = fmt.Errorf("%s: %w", s.name(rejected[0].At), rejected[0].Err)
+		}
 		if failure != nil {
 			return cmp.Or(stop, failure)
 		}
+
+		// The next round begins with the rejected batches.
 		limit = min(2*limit, len(window))
 		if len(again) > 0 {
 			limit = max(1, len(again)/4)
 		}
 		todo = todo[len(round)-len(again):]
 		copy(todo, again)
+
+		// The user may fix a rejected record and resume. The later records of its key must not be stored before it.
+		for _, e := range rejected {
+			todo = slices.DeleteFunc(todo, e.sharesKeyWith)
+		}
 	}
 	return stop
 }
@@ -199,13 +219,13 @@ func (s *Sender) sendRound(ctx context.Context, sink Sink, entries []*entry) []*
 func (s *Sender) account(window []entry) (err error) {
 	var stored []recordio.Item
 	var rejected []entry
-	var records, bytes int
+	var records, size int
 	from, to := uncertainRange(window)
 	for i, e := range window {
 		switch {
 		case e.Outcome == Stored:
 			records++
-			bytes += len(e.Record.Key) + len(e.Record.Value)
+			size += len(e.Record.Key) + len(e.Record.Value)
 			if s.OnStored != nil {
 				stored = append(stored, e.Item)
 			}
@@ -214,7 +234,7 @@ func (s *Sender) account(window []entry) (err error) {
 		}
 	}
 	s.records.Add(int64(records))
-	s.bytes.Add(int64(bytes))
+	s.bytes.Add(int64(size))
 	saved := s.rejects != nil
 	if saved && len(rejected) > 0 {
 		err = s.rejects.write(rejected)

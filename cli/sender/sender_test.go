@@ -92,9 +92,16 @@ func sendJSON(ctx context.Context, t *testing.T, sink Sink, input string, args .
 	return s, s.Run(source, sink)
 }
 
-// After any sequence of stops and resumptions:
+// The number n belongs to the series n%modelSeries, which stays in one partition. The first modelKeys series have keys.
+const (
+	modelSeries = 12
+	modelKeys   = 9
+)
+
+// After any sequence of stops, repairs of rejected records, and resumptions:
 //   - every good record is stored, and twice only within a range that was reported as uncertain;
-//   - the first copies are in the order of the input;
+//   - the first copies of each series are in the order of the input, except for repaired records;
+//   - each key ends with its last good record;
 //   - every bad record is in the file of rejects once.
 func TestResumingCompletesTheInput(t *testing.T) {
 	for seed := range uint64(300) {
@@ -107,13 +114,19 @@ func resumeUntilDone(t *testing.T, seed uint64) {
 	sink := &modelSink{rng: rng, bad: map[int]bool{}, faults: 6}
 	var input strings.Builder
 	var places []recordio.Place
+	repairable := map[int]bool{}
 	at := recordio.Place{Line: 1}
 	for n := range rng.IntN(80) {
 		field, breaks := "value", rng.IntN(3)
 		if rng.IntN(10) == 0 {
 			sink.bad[n], field = true, []string{"value", "value", "vlaue"}[rng.IntN(3)]
+			repairable[n] = field == "value"
 		}
-		fmt.Fprintf(&input, `{%q:%d}%s`, field, n, strings.Repeat("\n", breaks))
+		key := "null"
+		if n%modelSeries < modelKeys {
+			key = strconv.Itoa(n % modelSeries)
+		}
+		fmt.Fprintf(&input, `{"key":%s,%q:%d}%s`, key, field, n, strings.Repeat("\n", breaks))
 		places = append(places, at)
 		at.Index++
 		if breaks > 0 {
@@ -138,14 +151,36 @@ func resumeUntilDone(t *testing.T, seed uint64) {
 			if !s.standing.upTo.Before(p) && !sink.bad[n] && !slices.Contains(sink.logs[n%3], n) {
 				t.Fatalf("seed %d: line %s is missing after: %v", seed, p, s.Stopped(err))
 			}
+			if repairable[n] && s.standing.left.has(p) && rng.IntN(4) == 0 {
+				sink.bad[n] = false
+			}
 		}
 	}
-	copies := map[int]int{}
-	for _, log := range sink.logs {
-		if !slices.IsSorted(slices.DeleteFunc(log, func(n int) bool { copies[n]++; return copies[n] > 1 })) {
-			t.Errorf("seed %d: the order is %v", seed, log)
+
+	// Compare the order and the last record of each series with those of the input.
+	copies, last, wantLast := map[int]int{}, map[int]int{}, map[int]int{}
+	var firstCopies [modelSeries][]int
+	for _, n := range slices.Concat(sink.logs[:]...) {
+		copies[n]++
+		last[n%modelSeries] = n
+		if copies[n] == 1 && !repairable[n] {
+			firstCopies[n%modelSeries] = append(firstCopies[n%modelSeries], n)
 		}
 	}
+	for n := range places {
+		if !sink.bad[n] {
+			wantLast[n%modelSeries] = n
+		}
+	}
+	for series, order := range firstCopies {
+		if !slices.IsSorted(order) {
+			t.Errorf("seed %d: series %d is stored in the order %v, want ascending", seed, series, order)
+		}
+		if series < modelKeys && last[series] != wantLast[series] {
+			t.Errorf("seed %d: key %d ends with record %d, want %d", seed, series, last[series], wantLast[series])
+		}
+	}
+
 	saved, _ := os.ReadFile(rejects)
 	for n := range places {
 		rejected := strings.Count(string(saved), fmt.Sprintf(`\":%d}`, n))
