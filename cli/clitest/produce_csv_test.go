@@ -12,7 +12,8 @@ func TestProduceCSVAsSpreadsheetsSaveIt(t *testing.T) {
 	const clean = "id,name\n007,\"Zoë <\"\"Z\"\">\nLee\"\n8,\n"
 	change := func(pairs ...string) string { return strings.NewReplacer(pairs...).Replace(clean) }
 	for i, input := range []string{
-		clean, "\xEF\xBB\xBF" + change("\n", "\r\n"), change("\n", "\r"), change(",", "\t"), "sep=;\n" + change(",", ";"),
+		clean, "\xEF\xBB\xBF" + change(">\n", ">\n", "\n", "\r\n"), change(">\n", ">\n", "\n", "\r"),
+		change(",", "\t"), "sep=;\n" + change(",", ";"),
 		"\n,\n" + clean + ",\n \n", change("name", " name ,,", "8,\n", "8,,,"), change(",", ", "),
 	} {
 		c.feed(fmt.Sprint("produce -i csv --key-column ID t", i), input)
@@ -31,6 +32,17 @@ func TestProduceCSVAsSpreadsheetsSaveIt(t *testing.T) {
 		clean + "9,\"" + strings.Repeat("x\n", 9000): "line 5: longer than --max-line-bytes",
 	} {
 		c.stops("produce bad -i csv --key-column id --max-line-bytes 9000", input, says)
+	}
+}
+
+func TestQuotedCellsKeepTheirLineEnds(t *testing.T) {
+	t.Parallel()
+	c := commands{t, testBroker(t, nil)}
+	const key, value = "\r\na\n", "b\r\nc\nd\re\r\r\n\r\n"
+	for i, end := range []string{"\n", "\r\n", "\r"} {
+		row := `"` + key + `","` + value + `"` + end
+		c.feed(fmt.Sprint("produce -i csv --key-column k --value-column v t", i), "k,v"+end+row+row)
+		c.printsExactly(fmt.Sprint("consume -K = -D ; t", i), strings.Repeat(key+"="+value+";", 2), "")
 	}
 }
 

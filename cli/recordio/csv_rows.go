@@ -20,7 +20,7 @@ type csvRows struct {
 	sepLine string // the line that names the separator, if there is one
 	guessed bool   // the first row has other possible separators
 	onlyCR  bool   // lines end with a carriage return alone
-	text    []byte // what the reader has received after the last row
+	text    []byte // the input that has been read after the last row
 	line    int    // the line on which text begins
 }
 
@@ -89,10 +89,10 @@ func (r *csvRows) Read(p []byte) (int, error) {
 		return 0, fmt.Errorf("%w; a quote may be unclosed", errTooLong(r.limit))
 	}
 	n, err := r.in.Read(p)
+	r.text = append(r.text, p[:n]...)
 	if r.onlyCR {
 		copy(p, bytes.ReplaceAll(p[:n], []byte("\r"), []byte("\n")))
 	}
-	r.text = append(r.text, p[:n]...)
 	return n, err
 }
 
@@ -114,17 +114,61 @@ func (r *csvRows) next() (Item, []string, error) {
 			item.Invalid = errors.New("the row is not UTF-8; " + encodingAdvice)
 		case !slices.ContainsFunc(cells, hasText):
 			continue
+		default:
+			r.restoreLineEnds(cells, item.Text)
 		}
 		return item, cells, nil
 	}
 }
 
+// restoreLineEnds gives quoted cells the line ends that they have in the text of their row. The csv.Reader returns a
+// line feed for each of them.
+func (r *csvRows) restoreLineEnds(cells []string, text []byte) {
+	if bytes.IndexByte(text, '\r') < 0 {
+		return
+	}
+
+	// Every line end within the row belongs to a cell.
+	var ends []string
+	for i, c := range text {
+		switch {
+		case c == '\n' && !r.onlyCR && i > 0 && text[i-1] == '\r':
+			ends = append(ends, "\r\n")
+		case c == '\n':
+			ends = append(ends, "\n")
+		case c == '\r' && r.onlyCR:
+			ends = append(ends, "\r")
+		}
+	}
+
+	for i, cell := range cells {
+		var restored strings.Builder
+		for line := range strings.Lines(cell) {
+			content, ended := strings.CutSuffix(line, "\n")
+			restored.WriteString(content)
+			if ended {
+				restored.WriteString(ends[0])
+				ends = ends[1:]
+			}
+		}
+		cells[i] = restored.String()
+	}
+}
+
+func (r *csvRows) countLineEnds(text []byte) int {
+	n := bytes.Count(text, []byte("\n"))
+	if r.onlyCR {
+		n += bytes.Count(text, []byte("\r"))
+	}
+	return n
+}
+
 // take consumes the text of a row, including the empty lines before it.
 func (r *csvRows) take(size int) Item {
 	row := bytes.TrimLeft(r.text[:size], "\r\n")
-	first := r.line + bytes.Count(r.text[:size-len(row)], []byte("\n"))
+	first := r.line + r.countLineEnds(r.text[:size-len(row)])
 	item := itemOnLine(first, bytes.TrimRight(row, "\r\n"))
-	item.After.Line += bytes.Count(item.Text, []byte("\n"))
+	item.After.Line += r.countLineEnds(item.Text)
 	r.text, r.line = r.text[size:], item.After.Line
 	return item
 }
