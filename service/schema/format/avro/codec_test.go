@@ -83,15 +83,25 @@ func TestTopLevelBytesHaveNoLength(t *testing.T) {
 		if payload, _, err := s.Encode([]byte(json), ""); err != nil || string(payload) != c[2] {
 			t.Errorf("%s gives %q, %v", json, payload, err)
 		}
-		for warning, payload := range map[string][]byte{
-			"": bare, "their own length": append([]byte{byte(2 * len(bare))}, bare...),
-		} {
-			got, err := s.Decode(payload, nil)
-			if err != nil || string(got.JSON) != json {
-				t.Errorf("%q gives %s, %v", payload, got.JSON, err)
-			}
-			formattest.WantReason(t, got.Warnings, warning)
+		got, err := s.Decode(bare, nil)
+		if err != nil || string(got.JSON) != json {
+			t.Errorf("%q gives %s, %v", bare, got.JSON, err)
 		}
+		formattest.WantReason(t, got.Warnings, "")
+	}
+}
+
+func TestBytesThatMayBeALengthAreKept(t *testing.T) {
+	for _, c := range []struct{ schema, payload, json, warning string }{
+		{`"bytes"`, "\x06abc", `"\u0006abc"`, "decoded as part of the value"},
+		{money, "\x02\x10", "5.28", "decoded as part of the value"},
+		{money, "\x04\x00\x80", "1.28", "not shown"}, // 2622.72 would exceed the precision.
+	} {
+		got, err := mustParse(t, c.schema).Decode([]byte(c.payload), nil)
+		if err != nil || string(got.JSON) != c.json {
+			t.Errorf("%q gives %s and %v, want %s", c.payload, got.JSON, err, c.json)
+		}
+		formattest.WantReason(t, got.Warnings, c.warning)
 	}
 }
 

@@ -31,16 +31,10 @@ type decoder struct {
 	trial   encoder // finds out whether a union needs a tag
 }
 
-// Decode accepts a top-level bytes value with or without its length. Confluent's serializers for Java, Python and
-// JavaScript omit the length, while that for Go and earlier versions of Balsa write it.
 func (s *schema) Decode(payload []byte, _ []int) (v format.Value, err error) {
 	n := s.root
-	switch {
-	case n.kind == kindBytes && beginsWithLength(payload):
-		v.Warnings = []string{"the bytes begin with their own length, which is not shown; " +
-			"it is part of the value if the producer writes no length"}
-	case n.kind == kindBytes:
-		payload = append(binary.AppendVarint(nil, int64(len(payload))), payload...)
+	if n.kind == kindBytes {
+		return s.decodeBytes(payload)
 	}
 	if v.JSON, err = s.decode(payload); err != nil {
 		return format.Value{}, err
@@ -52,6 +46,31 @@ func (s *schema) Decode(payload []byte, _ []int) (v format.Value, err error) {
 	if n.named() {
 		v.Message = n.name.String()
 	}
+	return v, nil
+}
+
+// decodeBytes decodes a top-level bytes value. Confluent's serializers for Java, Python and JavaScript omit its length,
+// while that for Go and earlier versions of Balsa write it. A payload does not show which is the case, so the whole
+// payload is preferred, because that reading loses nothing.
+func (s *schema) decodeBytes(payload []byte) (v format.Value, err error) {
+	v.JSON, err = s.decode(append(binary.AppendVarint(nil, int64(len(payload))), payload...))
+	if !beginsWithLength(payload) {
+		return v, err
+	}
+	if err == nil && s.root.logical != nil {
+		_, err = s.encode(v.JSON) // Only encoding checks the precision of a decimal.
+	}
+	if err == nil {
+		v.Warnings = []string{"the bytes may begin with their own length, which is decoded as part of the value; " +
+			"it is not part of it if the producer writes a length"}
+		return v, nil
+	}
+
+	// With its first bytes, the value exceeds a limit, such as the precision of a decimal.
+	if v.JSON, err = s.decode(payload); err != nil {
+		return format.Value{}, err
+	}
+	v.Warnings = []string{"the bytes are assumed to begin with their own length, which is not shown"}
 	return v, nil
 }
 

@@ -37,7 +37,7 @@ type encoder struct {
 	strict, refusedWhole bool
 }
 
-// Encode writes a top-level bytes value without its length; see Decode.
+// Encode writes a top-level bytes value without its length; see decodeBytes.
 func (s *schema) Encode(json []byte, _ string) ([]byte, []int, error) {
 	payload, err := s.encode(json)
 	if err == nil && s.root.kind == kindBytes {
