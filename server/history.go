@@ -130,7 +130,8 @@ func queueCounters(img *meta.Image, reports []queue.Report, idle bool) []admin.Q
 
 // groupSamples computes the lag of the groups that this broker coordinates.
 func (s *Server) groupSamples(n *cluster.Node) []admin.GroupSample {
-	groups, logOf := s.groupLogs(n)
+	groups := s.committedGroups(nil)
+	logOf := s.groupLogs(n, groups)
 	samples := make([]admin.GroupSample, 0, len(groups))
 	shares := s.shareSamples()
 	for _, g := range groups {

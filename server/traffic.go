@@ -31,7 +31,9 @@ type GroupTraffic struct {
 	Group     string `json:"group"`
 	Members   int    `json:"members"`
 	Committed int64  `json:"committed_offsets"` // sum of the committed offsets
-	Lag       int64  `json:"lag"`               // counts only the partitions whose leaders responded
+	Lag       int64  `json:"lag"`               // sum of the known lags
+	// Unknown counts the partitions of the group's topics whose lag is unknown, as in balsa group lag.
+	Unknown int `json:"unknown_partitions,omitempty"`
 }
 
 // trafficTime bounds the wait for the leaders of the groups' partitions.
@@ -44,23 +46,58 @@ func (s *Server) traffic(n *cluster.Node) *Traffic {
 		t.Queues = busiest(s.queues.Reports())
 		t.Backlogs = rocketMQGroups{s}.Backlogs()
 	}
-	groups, logOf := s.groupLogs(n)
+	groups := s.committedGroups(nil)
 	for _, g := range groups {
-		row := GroupTraffic{Group: g.Group, Members: g.Members}
-		for p, offset := range g.Offsets {
-			end, exists := logOf(p)
-			if !exists {
-				continue
-			}
-			row.Committed += offset
-			if end != nil {
-				row.Lag += max(0, end.HighWatermark-offset)
-			}
-		}
-		t.Groups = append(t.Groups, row)
+		addUncommitted(n.Image(), g.Offsets)
+	}
+	logOf := s.groupLogs(n, groups)
+	for _, g := range groups {
+		t.Groups = append(t.Groups, groupTraffic(g, logOf))
 	}
 	slices.SortFunc(t.Groups, func(a, b GroupTraffic) int { return cmp.Compare(a.Group, b.Group) })
 	return t
+}
+
+// uncommitted stands for the offset of a partition in which a group has not committed.
+const uncommitted = -1
+
+// addUncommitted adds the other partitions of the topics in which a group has committed.
+func addUncommitted(img *meta.Image, offsets map[group.Partition]int64) {
+	topics := map[string]*meta.Topic{}
+	for p := range offsets {
+		if t := img.Topic(p.Topic); t != nil {
+			topics[p.Topic] = t
+		}
+	}
+	for name, t := range topics {
+		for id := range int32(len(t.Partitions)) {
+			p := group.Partition{Topic: name, ID: id}
+			if _, committed := offsets[p]; !committed {
+				offsets[p] = uncommitted
+			}
+		}
+	}
+}
+
+// groupTraffic sums up a group's partitions by the rules of balsa group lag.
+func groupTraffic(g group.Committed, logOf logLookup) GroupTraffic {
+	row := GroupTraffic{Group: g.Group, Members: g.Members}
+	for p, offset := range g.Offsets {
+		log, exists := logOf(p)
+		if !exists {
+			continue
+		}
+		row.Committed += max(0, offset)
+		switch {
+		case log == nil, offset > log.HighWatermark:
+			row.Unknown++
+		case offset == uncommitted && log.Start < log.HighWatermark: // The consumers decide where they start.
+			row.Unknown++
+		default:
+			row.Lag += max(0, log.HighWatermark-max(offset, log.Start))
+		}
+	}
+	return row
 }
 
 // tallies returns the traffic counters of all protocols.
@@ -107,11 +144,11 @@ func busiest(reports []queue.Report) []queue.Report {
 	return reports[:maxTrafficQueues]
 }
 
-// groupLogs returns the groups that this broker coordinates, and queries the leaders of their partitions for the log
-// offsets. The returned function logOf looks up a partition's offsets. It returns nil if the leader did not respond,
-// and false if the partition does not exist.
-func (s *Server) groupLogs(n *cluster.Node) (_ []group.Committed, logOf func(group.Partition) (*cluster.Offsets, bool)) {
-	groups := s.committedGroups(nil)
+// logLookup returns the log offsets of a partition. They are nil if the leader did not respond.
+type logLookup func(group.Partition) (log *cluster.Offsets, exists bool)
+
+// groupLogs queries the leaders of the groups' partitions for the log offsets.
+func (s *Server) groupLogs(n *cluster.Node, groups []group.Committed) logLookup {
 	ctx, cancel := context.WithTimeout(s.ctx, trafficTime)
 	defer cancel()
 	img := n.Image()
@@ -133,7 +170,7 @@ func (s *Server) groupLogs(n *cluster.Node) (_ []group.Committed, logOf func(gro
 		}
 	}
 	ends := n.Offsets(ctx, parts)
-	return groups, func(p group.Partition) (*cluster.Offsets, bool) {
+	return func(p group.Partition) (*cluster.Offsets, bool) {
 		at, exists := place(p)
 		if log, ok := ends[at]; ok {
 			return &log, exists

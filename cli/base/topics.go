@@ -36,7 +36,11 @@ func PrintTopicGroups(w io.Writer, topic string, groups []operations.TopicGroup)
 	}
 	var rows [][]string
 	for _, g := range groups {
-		rows = append(rows, []string{g.Group, g.Type, g.State, strconv.Itoa(g.Members), OptionalNumber(g.Lag)})
+		lag := "-"
+		if g.Lag != nil {
+			lag = operations.TotalLagText(*g.Lag, g.Unknown)
+		}
+		rows = append(rows, []string{g.Group, g.Type, g.State, strconv.Itoa(g.Members), lag})
 	}
 	return PrintTable(w, []string{"GROUP", "TYPE", "STATE", "MEMBERS", "LAG"}, rows)
 }

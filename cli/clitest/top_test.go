@@ -31,3 +31,17 @@ func TestTopCommand(t *testing.T) {
 		t.Errorf("%+v", o)
 	}
 }
+
+// A total that leaves out unread records says so. An empty partition without a commit has no lag.
+func TestPartlyUnknownLagIsMarked(t *testing.T) {
+	t.Parallel()
+	c := commands{t, testBroker(t, nil)}
+	c.must("topic create orders -p 3 -r 1")
+	c.produce("orders", 0, 5)
+	c.produce("orders", 1, 7)
+	c.must("group reset-offsets readers --topic orders:0 --to-start --execute")
+	for _, line := range []string{"group lag readers", "top --interval 100ms", "topic describe orders --groups"} {
+		c.must(line, "5, and unknown in 1 partition")
+	}
+	c.must("top --interval 100ms -o json", `"lag": 5, "unknown_partitions": 1`)
+}

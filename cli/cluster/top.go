@@ -224,7 +224,8 @@ func printLoad(w io.Writer, l *ClusterLoad, height int) error {
 		tables[2].header = append(tables[2].header, "RETRYING", "DEAD")
 	}
 	for _, g := range l.Groups {
-		row := []string{g.Group, strconv.Itoa(g.Members), countText(g.Committed), strconv.FormatInt(g.Lag, 10)}
+		lag := operations.TotalLagText(g.Lag, g.Unknown)
+		row := []string{g.Group, strconv.Itoa(g.Members), countText(g.Committed), lag}
 		if g.GroupBacklog != nil {
 			row = append(row, strconv.FormatInt(g.Retrying, 10), strconv.FormatInt(g.DeadLetters, 10))
 		} else if backlogs {

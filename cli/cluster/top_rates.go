@@ -54,6 +54,7 @@ type groupLoad struct {
 	Members           int     `json:"members"`
 	Committed         float64 `json:"committed_offsets_per_second"`
 	Lag               int64   `json:"lag"`
+	Unknown           int     `json:"unknown_partitions,omitempty"` // the partitions that Lag leaves out
 	*api.GroupBacklog         // set for a RocketMQ group that has retried or dead-lettered a message
 }
 
@@ -118,7 +119,10 @@ func loadBetween(before, after trafficSample) *ClusterLoad {
 		}
 		l.Brokers = append(l.Brokers, whole)
 		for _, g := range a.Groups {
-			row := groupLoad{Group: g.Group, Members: g.Members, Lag: g.Lag, GroupBacklog: after.backlog(g.Group)}
+			row := groupLoad{
+				Group: g.Group, Members: g.Members, Lag: g.Lag, Unknown: g.Unknown,
+				GroupBacklog: after.backlog(g.Group),
+			}
 			if old, ok := committed[g.Group]; ok {
 				row.Committed = max(0, float64(g.Committed-old)) / seconds
 			}

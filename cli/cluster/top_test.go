@@ -35,7 +35,7 @@ func TestLoadBetween(t *testing.T) {
 	if want := (topicLoad{"orders", rates{125, 1250, 2500}}); len(l.Topics) != 1 || l.Topics[0] != want {
 		t.Errorf("topics %+v", l.Topics)
 	}
-	if want := (groupLoad{"g", 2, 10, 7, nil}); len(l.Groups) != 1 || l.Groups[0] != want {
+	if want := (groupLoad{"g", 2, 10, 7, 0, nil}); len(l.Groups) != 1 || l.Groups[0] != want {
 		t.Errorf("groups %+v", l.Groups)
 	}
 	var measured []bool

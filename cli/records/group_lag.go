@@ -31,10 +31,7 @@ func printLag(w io.Writer, l *operations.GroupLag) error {
 	}
 	total := "unknown"
 	if l.Total != nil {
-		total = strconv.FormatInt(*l.Total, 10)
-		if l.Unknown > 0 {
-			total += ", and unknown in " + humanize.Plural(l.Unknown, "partition")
-		}
+		total = operations.TotalLagText(*l.Total, l.Unknown)
 	}
 	_, err := fmt.Fprintf(w, "total lag: %s\n", total)
 	return err

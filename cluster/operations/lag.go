@@ -9,6 +9,8 @@ import (
 	"strconv"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+
+	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
 // GroupLag is how far a group is behind, partition by partition.
@@ -18,6 +20,17 @@ type GroupLag struct {
 	Total      *int64         `json:"total_lag"`
 	Unknown    int            `json:"unknown_partitions"` // the number of partitions with unknown lag
 	Partitions []PartitionLag `json:"partitions"`
+}
+
+// TotalLagText describes the sum of the known lags, together with the number of partitions that it leaves out.
+func TotalLagText(known int64, unknownPartitions int) string {
+	switch {
+	case unknownPartitions == 0:
+		return strconv.FormatInt(known, 10)
+	case known == 0:
+		return "unknown"
+	}
+	return fmt.Sprintf("%d, and unknown in %s", known, humanize.Plural(unknownPartitions, "partition"))
 }
 
 // PartitionLag is how far a group is behind in one partition.

@@ -14,6 +14,8 @@ type TopicGroup struct {
 	State   string `json:"state"`
 	Members int    `json:"members"` // the number of members that are assigned a partition of the topic
 	Lag     *int64 `json:"lag"`     // the lag in this topic; nil if it is unknown for every partition
+	// Unknown counts the partitions of the topic that Lag leaves out, because their lag is unknown.
+	Unknown int `json:"unknown_partitions,omitempty"`
 }
 
 // GroupsOfTopic returns the groups that read a topic, sorted by name. With an error it still returns the groups that
@@ -82,6 +84,7 @@ func topicsOfGroup(s *GroupState) map[string]*TopicGroup {
 		g := of(p.Topic)
 		switch {
 		case p.Lag == nil:
+			g.Unknown++
 		case g.Lag == nil:
 			g.Lag = new(*p.Lag)
 		default:

@@ -31,6 +31,8 @@ type GroupRow struct {
 	Members int      `json:"members"`
 	Topics  []string `json:"topics,omitempty"` // the first three topics that the group reads
 	Lag     *int64   `json:"lag"`              // nil if unknown
+	// Unknown counts the partitions that Lag leaves out, because their lag is unknown.
+	Unknown int `json:"unknown_partitions,omitempty"`
 }
 
 var groupSorting = sorting[GroupRow]{
@@ -105,6 +107,7 @@ func (v *visit) describeRows(rows []GroupRow, problems *Partial) {
 			continue
 		}
 		row.Lag = s.Lag.Total
+		row.Unknown = s.Lag.Unknown
 		for _, p := range s.Lag.Partitions {
 			if len(row.Topics) < 3 && !slices.Contains(row.Topics, p.Topic) {
 				row.Topics = append(row.Topics, p.Topic)
@@ -128,6 +131,8 @@ type Group struct {
 	Curve       api.Series               `json:"curve"`   // the total lag in the last hour, if sampled
 	Partitions  []GroupPartition         `json:"partitions"`
 	Backlog     *api.GroupBacklog        `json:"backlog,omitempty"` // set for a RocketMQ group
+	// Unknown counts the partitions that Lag leaves out, because their lag is unknown.
+	Unknown int `json:"unknown_partitions,omitempty"`
 }
 
 // GroupPartition is the lag of a group in one partition, now and in the last hour.
@@ -150,6 +155,7 @@ func readGroup(v *visit) (*Group, error) {
 	lag, err := operations.LagOf(v.ctx, v.adm, s)
 	out.note(err)
 	out.Lag = orZero(lag).Total
+	out.Unknown = orZero(lag).Unknown
 	var all []GroupPartition
 	committed := 0
 	for _, p := range orZero(lag).Partitions {
