@@ -46,6 +46,17 @@ func TestQuotedCellsKeepTheirLineEnds(t *testing.T) {
 	}
 }
 
+func TestNoInnerLineOfACellBecomesARow(t *testing.T) {
+	t.Parallel()
+	c := commands{t, testBroker(t, nil)}
+	line := "produce t -i csv --value-column a --rejects " + writeFile(t, "")
+	for _, row := range []string{`5" disk,"first`, `x,"say "hi", first`} {
+		c.stops(line, "a,b\nok,1\n"+row+"\ninner,line\nlast\"\n", "line 3: the row has a stray quote", "--resume 3")
+	}
+	c.feed(line, "a,b\n5\" disk,\"one, line\"\n\"5\" disk\",1\nnext,2\n")
+	c.printsExactly("consume t", "ok\nok\nnext\n", "")
+}
+
 func TestRejectedRowsKeepTheirHeader(t *testing.T) {
 	t.Parallel()
 	c, rejects := commands{t, testBroker(t, nil)}, writeFile(t, "")

@@ -90,6 +90,7 @@ func (s *csvSource) Open(in io.Reader) error {
 	}
 	header, names, err := s.rows.next()
 	s.header = string(header.Text)
+	s.rows.width = len(names)
 	if bytes.IndexByte(header.Text, 0) >= 0 {
 		return errors.New("the input is binary; save a workbook as CSV first")
 	}

@@ -17,6 +17,7 @@ type csvRows struct {
 	reader  *csv.Reader
 	in      io.Reader
 	limit   int
+	width   int    // the number of cells in the header, once it is known
 	sepLine string // the line that names the separator, if there is one
 	guessed bool   // the first row has other possible separators
 	onlyCR  bool   // lines end with a carriage return alone
@@ -106,6 +107,9 @@ func (r *csvRows) next() (Item, []string, error) {
 		case malformed && syntax.Line > syntax.StartLine:
 			// The quote has swallowed other lines, so it is unknown where the next row begins.
 			return item, nil, fmt.Errorf("a quoted cell that reaches line %d is not closed properly", syntax.Line)
+		case malformed && r.mayEndInQuotes(string(item.Text)):
+			// The reader would take the other lines of that cell for rows.
+			return item, nil, errors.New("the row has a stray quote, and a quoted cell that may have more lines")
 		case malformed:
 			item.Invalid = fmt.Errorf("this is not CSV: %w at position %d", syntax.Err, syntax.Column)
 		case err != nil:
@@ -119,6 +123,25 @@ func (r *csvRows) next() (Item, []string, error) {
 		}
 		return item, cells, nil
 	}
+}
+
+// mayEndInQuotes reports whether a line that is not valid CSV may leave a quoted cell open. Such a cell begins with a
+// quote, and seems to end with a quote before a separator or the end of the line. That quote may be a stray one too, so
+// it is trusted only if the row then has the right number of cells.
+func (r *csvRows) mayEndInQuotes(line string) bool {
+	var open, anyQuoted bool
+	cells := 0
+	for part := range strings.SplitSeq(line, string(r.reader.Comma)) {
+		if !open {
+			cells++
+			part, open = strings.CutPrefix(strings.TrimLeft(part, " "), `"`)
+			anyQuoted = anyQuoted || open
+		}
+		if closing := len(part) - len(strings.TrimRight(part, `"`)); closing%2 == 1 { // A pair stands for a quote.
+			open = false
+		}
+	}
+	return open || (anyQuoted && cells != r.width)
 }
 
 // restoreLineEnds gives quoted cells the line ends that they have in the text of their row. The csv.Reader returns a
