@@ -57,6 +57,23 @@ func TestNoInnerLineOfACellBecomesARow(t *testing.T) {
 	c.printsExactly("consume t", "ok\nok\nnext\n", "")
 }
 
+func TestJoinedCSVFilesHaveOneHeader(t *testing.T) {
+	t.Parallel()
+	c := commands{t, testBroker(t, nil)}
+	const marked, separated = "\uFEFF\"a\",b\n1,2\n", "sep=;\na;b\n1;2\n"
+	for i, input := range []string{"a,b\n1,2\n\"a\", b\n1,2\n", marked + marked, separated + separated} {
+		code, said := c.send(fmt.Sprint("-i csv t", i), input)
+		if code != 0 || !strings.Contains(said, "were skipped") {
+			t.Errorf("%q gives exit code %d and %q, want a warning", input, code, said)
+		}
+		c.printsExactly(fmt.Sprint("consume t", i), strings.Repeat(`{"a":"1","b":"2"}`+"\n", 2), "")
+	}
+	c.stops("produce other -i csv", "a,b\n1,2\nb,a\n2,1\n", "line 3: the row names the columns in another order")
+
+	c.feed("produce words -i csv --value-column word", "word\nword\n")
+	c.printsExactly("consume words", "word\n", "")
+}
+
 func TestRejectedRowsKeepTheirHeader(t *testing.T) {
 	t.Parallel()
 	c, rejects := commands{t, testBroker(t, nil)}, writeFile(t, "")

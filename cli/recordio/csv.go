@@ -44,6 +44,7 @@ type csvSource struct {
 	names   []string       // "" for a column without a name, which must stay empty
 	fields  []format.Field // of each column
 	columns map[string]int // indexes by name
+	repeat  int            // the line of the first row that repeats the header, or 0
 }
 
 const headerAdvice = "the first row must name the columns, without a title above it"
@@ -71,11 +72,21 @@ func newCSVSource(c *cli.Context, template kgo.Record, encoders Encoders) (Sourc
 func (s *csvSource) Header() string { return s.rows.sepLine + s.header }
 
 func (s *csvSource) Warning() string {
-	if s.rows == nil || !s.rows.guessed {
+	var warnings []string
+	if s.rows != nil && s.rows.guessed {
+		warnings = append(warnings, fmt.Sprintf("the first row has several kinds of separator, and %q was assumed; "+
+			"a first line such as sep=; names it", s.rows.reader.Comma))
+	}
+	switch {
+	case s.repeat > 0 && len(s.names) > 1:
+		warnings = append(warnings, fmt.Sprintf("line %d repeats the header; such lines were skipped", s.repeat))
+	case s.repeat > 0:
+		warnings = append(warnings, fmt.Sprintf("line %d equals the header, and was read as data", s.repeat))
+	}
+	if len(warnings) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("warning: the first row has several kinds of separator, and %q was assumed; a first line such "+
-		"as sep=; names it", s.rows.reader.Comma)
+	return "warning: " + strings.Join(warnings, "; ")
 }
 
 func (s *csvSource) Open(in io.Reader) error {
@@ -125,11 +136,56 @@ func (s *csvSource) nameColumns(names []string) error {
 }
 
 func (s *csvSource) Next() (Item, error) {
-	item, cells, err := s.rows.next()
-	if err == nil && item.Invalid == nil {
-		item.Record, item.Invalid = s.record(cells)
+	for {
+		item, cells, err := s.rows.next()
+		if err != nil {
+			return item, err
+		}
+
+		// Files that were joined repeat their header. In a single column, it cannot be told from a value.
+		repeated, reordered := s.matchHeader(item.Text, cells)
+		if reordered {
+			return item, errors.New("the row names the columns in another order; send each file separately")
+		}
+		if repeated {
+			s.repeat = cmp.Or(s.repeat, item.At.Line)
+		}
+		if repeated && len(s.names) > 1 {
+			continue
+		}
+
+		if item.Invalid == nil {
+			item.Record, item.Invalid = s.record(cells)
+		}
+		return item, nil
 	}
-	return item, err
+}
+
+// matchHeader reports whether a row repeats the header or the line that names the separator, or else whether it has the
+// header's names in another order.
+func (s *csvSource) matchHeader(text []byte, cells []string) (repeated, reordered bool) {
+	const byteOrderMark = "\uFEFF"
+	text = bytes.TrimPrefix(text, []byte(byteOrderMark))
+	if string(text) == s.header || (s.rows.sepLine != "" && string(bytes.Trim(text, `"`))+"\n" == s.rows.sepLine) {
+		return true, false
+	}
+
+	// The same names can have other quotes and spaces.
+	var names []string
+	for _, cell := range cells {
+		name := strings.TrimSpace(strings.TrimPrefix(cell, byteOrderMark))
+		if name != "" && !slices.Contains(s.names, name) {
+			return false, false
+		}
+		names = append(names, name)
+	}
+	if len(names) != len(s.names) {
+		return false, false
+	}
+	if slices.Equal(names, s.names) {
+		return true, false
+	}
+	return false, slices.Equal(slices.Sorted(slices.Values(names)), slices.Sorted(slices.Values(s.names)))
 }
 
 func (s *csvSource) record(cells []string) (*kgo.Record, error) {
