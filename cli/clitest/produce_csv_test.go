@@ -110,7 +110,7 @@ func TestCSVCellsGetTheTypesOfASchema(t *testing.T) {
 	} {
 		c.feed("schema register --type "+format+" "+format+"-value", schema)
 		c.stops("produce -i csv --key-column zip --key-schema id --value-schema latest "+format,
-			"zip;n;ok\n10115;7;TRUE\n01067;;true\n1;1,5;true\n", "line 4: the value does not match")
+			"ZIP;n;Ok\n10115;7;TRUE\n01067;;true\n1;1,5;true\n", "line 4: the value does not match")
 		got := strings.ReplaceAll(c.must("consume --decode -K = -D ; "+format), `"n":null,`, "")
 		if got != `"10115"={"zip":"10115","n":7,"ok":true};"01067"={"zip":"01067","ok":true};` {
 			t.Errorf("%s: got %s", format, got)

@@ -42,6 +42,7 @@ type csvSource struct {
 	rows    *csvRows
 	header  string
 	names   []string       // "" for a column without a name, which must stay empty
+	members []string       // the name of each column in JSON
 	fields  []format.Field // of each column
 	columns map[string]int // indexes by name
 	repeat  int            // the line of the first row that repeats the header, or 0
@@ -114,13 +115,18 @@ func (s *csvSource) Open(in io.Reader) error {
 func (s *csvSource) nameColumns(names []string) error {
 	for i := range names {
 		names[i] = strings.TrimSpace(names[i])
-		s.fields = append(s.fields, s.encoders.value.field(names[i]))
 		if _, twice := s.columns[names[i]]; twice {
 			return fmt.Errorf("two columns have the name %q; %s", base.Truncate(names[i]), headerAdvice)
 		}
 		if names[i] != "" {
 			s.columns[names[i]], s.names = i, names[:i+1]
 		}
+	}
+
+	// The fields of a schema and the flags may name a column in another case.
+	s.members = s.encoders.value.fieldNames(s.names)
+	for _, name := range s.members {
+		s.fields = append(s.fields, s.encoders.value.field(name))
 	}
 	for _, name := range append([]string{s.key, s.value}, s.headers...) {
 		if _, ok := s.columns[name]; ok || name == "" {
@@ -219,7 +225,7 @@ func (s *csvSource) record(cells []string) (*kgo.Record, error) {
 // object returns a row as JSON, in the order of the columns.
 func (s *csvSource) object(cells []string) []byte {
 	b := []byte{'{'}
-	for i, name := range s.names {
+	for i, name := range s.members {
 		if f := s.fields[i]; name == "" || (cells[i] == "" && !f.Text && !f.Nullable) {
 			continue // The field gets its default, if it has one.
 		}

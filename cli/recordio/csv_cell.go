@@ -3,6 +3,7 @@ package recordio
 import (
 	"bytes"
 	"encoding/json"
+	"slices"
 	"strings"
 
 	"github.com/balsa-broker/balsa/service/schema/format"
@@ -14,6 +15,22 @@ func (e *partEncoder) field(name string) format.Field {
 		return format.Field{Text: true}
 	}
 	return e.selected.Field(name)
+}
+
+// fieldNames returns the name of the schema's field for each column. A column without a field of exactly its name gets
+// one that differs only in case, unless another column has that field.
+func (e *partEncoder) fieldNames(columns []string) []string {
+	if e == nil {
+		return columns
+	}
+	declared, names := e.selected.FieldNames(), slices.Clone(columns)
+	for i, column := range columns {
+		similar := slices.IndexFunc(declared, func(field string) bool { return strings.EqualFold(field, column) })
+		if similar >= 0 && !slices.Contains(declared, column) && !slices.Contains(names, declared[similar]) {
+			names[i] = declared[similar]
+		}
+	}
+	return names
 }
 
 // whole converts a cell that is a whole key or value to the input of encode.

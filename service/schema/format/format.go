@@ -69,6 +69,8 @@ type Schema interface {
 	Encode(json []byte, message string) (payload []byte, indexes []int, err error)
 	// Field describes a top-level field of a message as in Encode, or the whole value if the name is empty.
 	Field(message, name string) Field
+	// FieldNames lists the names of the top-level fields that the schema declares. A name may occur twice.
+	FieldNames(message string) []string
 }
 
 // Field says how text without a type, such as a cell of a table, becomes JSON for Encode.

@@ -129,6 +129,9 @@ func (e *Encoder) Encode(json []byte) ([]byte, error) {
 // Field describes a top-level field of the input of Encode, or the whole input if the name is empty.
 func (e *Encoder) Field(name string) format.Field { return e.schema.Field(e.Message, name) }
 
+// FieldNames lists the top-level fields of the input of Encode.
+func (e *Encoder) FieldNames() []string { return e.schema.FieldNames(e.Message) }
+
 // prefix returns the bytes that name the schema and the message.
 func (e *Encoder) prefix(indexes []int) []byte {
 	const idBytes = 5

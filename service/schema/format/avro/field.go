@@ -20,3 +20,12 @@ func (s *schema) Field(_, name string) (f format.Field) {
 	}
 	return f
 }
+
+func (s *schema) FieldNames(string) (names []string) {
+	for _, n := range branchesOf(s.root) {
+		for _, f := range n.fields {
+			names = append(names, f.name)
+		}
+	}
+	return names
+}

@@ -37,3 +37,23 @@ func possibleTypes(n *node, property string, steps *int) types {
 	}
 	return t
 }
+
+func (s *schema) FieldNames(string) (names []string) {
+	seen := map[*node]bool{}
+	for todo := []*node{s.root}; len(todo) > 0; todo = todo[1:] {
+		n := todo[0]
+		if n == nil || seen[n] {
+			continue
+		}
+		seen[n] = true
+		for _, k := range n.keywords {
+			switch k.name {
+			case "properties":
+				names = append(names, k.names...)
+			case "$ref", "allOf", "anyOf", "oneOf":
+				todo = append(todo, k.subs...)
+			}
+		}
+	}
+	return names
+}

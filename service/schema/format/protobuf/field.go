@@ -21,3 +21,15 @@ func (s *schema) Field(message, name string) format.Field {
 		(f.Message() != nil && f.Message().FullName() == "google.protobuf.StringValue")
 	return format.Field{Text: text, Nullable: true} // null leaves a field unset.
 }
+
+func (s *schema) FieldNames(message string) (names []string) {
+	desc, err := s.messageNamed(message)
+	if err != nil {
+		return nil
+	}
+	for i := range desc.Fields().Len() {
+		f := desc.Fields().Get(i)
+		names = append(names, f.TextName(), f.JSONName())
+	}
+	return names
+}
