@@ -2,6 +2,7 @@ package clitest
 
 import (
 	"regexp"
+	"strings"
 	"testing"
 	"time"
 
@@ -44,5 +45,29 @@ func TestRecordsGoOutAndIn(t *testing.T) {
 	}
 	if code, said := c.send("to --input json", "[]"); code == 0 {
 		t.Errorf("a list is taken for a record: %s", said)
+	}
+}
+
+func TestLoneSurrogatesAreNotReplaced(t *testing.T) {
+	t.Parallel()
+	c := commands{t, testBroker(t, nil)}
+	for _, fields := range []string{
+		`"value":"a\ud83d"`, `"value":1,"key":"\ude00"`, `"value":1,"headers":{"\ud83d":1}`,
+	} {
+		c.stops("produce t -i json", "{"+fields+"}", "line 1: in the ", "half of a surrogate pair")
+	}
+
+	// An object is stored as its JSON text, which keeps the escape.
+	c.feed("produce t -i json", `{"value":"\ud83d\ude00"} {"value":["\ud83d"]}`)
+	c.printsExactly("consume t", "\U0001F600\n"+`["\ud83d"]`+"\n", "")
+}
+
+func TestRejectedLinesGetNoWarningAboutTheirEncoding(t *testing.T) {
+	t.Parallel()
+	c := commands{t, testBroker(t, nil)}
+	valid := strings.Repeat("k:"+strings.Repeat("v", 1000)+"\n", 100) // more than the detection of the encoding reads
+	_, said := c.send("t -K : --rejects "+writeFile(t, ""), valid+"no key \xE9\nk:\xE9\n")
+	if !strings.Contains(said, "line 102 is not UTF-8") {
+		t.Errorf("the command says %q, want a warning about the line that it has sent", said)
 	}
 }

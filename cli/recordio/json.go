@@ -125,6 +125,9 @@ func (s *jsonSource) record(in *recordInput) (*kgo.Record, error) {
 	if s.null && len(r.Value) == 0 {
 		r.Value = nil
 	}
+	if err := textfile.CheckSurrogates(in.Headers); err != nil {
+		return nil, fmt.Errorf("in the headers, %w", err)
+	}
 	headers, ok := headersOf(in.Headers)
 	if !ok {
 		return nil, fmt.Errorf(`"headers" must look like {"a":"1"}, ["a","1"] or [{"key":"a","value":"1"}], not %s`,
@@ -221,6 +224,9 @@ func bytesOf(what string, raw json.RawMessage, base64 []byte) ([]byte, error) {
 		var compact bytes.Buffer
 		err := json.Compact(&compact, raw)
 		return compact.Bytes(), err
+	}
+	if err := textfile.CheckSurrogates(raw); err != nil {
+		return nil, fmt.Errorf("in the %s, %w", what, err)
 	}
 	var s string
 	err := json.Unmarshal(raw, &s)

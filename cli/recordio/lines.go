@@ -106,8 +106,10 @@ func (s *lineSource) Next() (Item, error) {
 		if blank && (len(s.separator) > 0 || (s.encoders.value != nil && !s.null)) {
 			continue // a blank line has neither key nor value
 		}
-		s.inspect(line, blank)
 		item.Record, item.Invalid = s.record(line)
+		if item.Invalid == nil {
+			s.inspect(line, blank)
+		}
 		return item, nil
 	}
 }
@@ -136,10 +138,10 @@ func (s *lineSource) Warning() string {
 	case s.blank > 0:
 		return fmt.Sprintf("the input ends in blank lines: line %d and what follows became empty records", s.blank)
 	case s.notUTF8 != nil && s.number > 1 && s.template.Topic != "": // Only produce has a topic, and takes files.
-		return s.notUTF8.Error() + ", and was sent unchanged; use --encoding to convert it, or name a binary file " +
+		return s.notUTF8.Error() + ", and was not converted; use --encoding to convert it, or name a binary file " +
 			"as an argument to send it as one record"
 	case s.notUTF8 != nil:
-		return s.notUTF8.Error() + ", and was sent unchanged; use --encoding to convert it"
+		return s.notUTF8.Error() + ", and was not converted; use --encoding to convert it"
 	}
 	return ""
 }

@@ -146,6 +146,7 @@ func TestEncodeNamesTheInvalidField(t *testing.T) {
 		{millis, `"2020-01-01T00:00:00.0001Z"`, "precision"},
 		{`{"type":"long","logicalType":"timestamp-nanos"}`, `"9000-01-01T00:00:00Z"`, "range"},
 		{`"bytes"`, `"€"`, "U+20AC"},
+		{`"string"`, `"\ud83d"`, "half of a surrogate pair"},
 		{letters, `"C"`, "not a symbol"},
 	} {
 		_, _, err := mustParse(t, c[0]).Encode([]byte(c[1]), "")

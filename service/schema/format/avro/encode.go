@@ -7,6 +7,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"github.com/balsa-broker/balsa/internal/textfile"
 	"github.com/balsa-broker/balsa/service/schema/format"
 	"github.com/balsa-broker/balsa/service/schema/format/internal/explain"
 	"github.com/balsa-broker/balsa/service/schema/format/internal/jsontree"
@@ -54,6 +55,9 @@ func (s *schema) Encode(json []byte, _ string) ([]byte, []int, error) {
 func (s *schema) encode(json []byte) ([]byte, error) {
 	v, err := jsontree.ParseValue(json)
 	if err != nil {
+		return nil, err
+	}
+	if err := textfile.CheckSurrogates(json); err != nil {
 		return nil, err
 	}
 	e := encoder{out: make([]byte, 0, len(json)+headroomBytes)}
