@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"io"
+	"math"
 	"strings"
 	"testing"
 
@@ -47,6 +48,28 @@ func TestGetFollows(t *testing.T) {
 	c.fails("get jobs --follow", base.ExitUsage, "add --ack")
 	c.fails("get jobs --prefetch 5", base.ExitUsage, "need --follow")
 	c.fails("get nope --follow --ack", base.ExitNotFound, "no queue")
+}
+
+// A write for each message would limit the rate. Messages whose write fails stay in the queue.
+func TestGetFollowWritesMessagesTogether(t *testing.T) {
+	t.Parallel()
+	const messages = 2000
+	c := commands{t, testBroker(t, nil)}
+	c.must("queue declare jobs")
+	c.feed("publish --queue jobs", strings.Repeat("job\n", messages))
+	args := strings.Fields("balsa get jobs --follow --ack --count 2000 --brokers " + c.addr)
+
+	if code := cli.Run(t.Context(), args, nil, &failingWriter{}, io.Discard); code != base.ExitFailed {
+		t.Errorf("with a failing output, the exit code is %d, want %d", code, base.ExitFailed)
+	}
+	c.awaits("queue list", "jobs classic 2000 0 0 0")
+
+	out := &failingWriter{left: math.MaxInt}
+	code := cli.Run(t.Context(), args, nil, out, io.Discard)
+	if writes := math.MaxInt - out.left; code != base.ExitOK || writes >= messages {
+		t.Errorf("printing %d messages ends with exit code %d after %d writes, want fewer", messages, code, writes)
+	}
+	c.awaits("queue list", "jobs classic 0 0 0 0")
 }
 
 // One command declares each kind of exchange and queue. Messages go in with and without confirms, and come out by push and by pull.

@@ -11,7 +11,6 @@ import (
 	"math"
 	"slices"
 	"sync"
-	"sync/atomic"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/urfave/cli/v2"
@@ -68,7 +67,7 @@ func get(c *cli.Context) error {
 	if c.Int("count") < 1 {
 		return base.Usagef("--count must be at least 1")
 	}
-	out := bufio.NewWriter(recordio.RecordWriter(c))
+	out := bufio.NewWriterSize(recordio.RecordWriter(c), 64<<10)
 	decoder := recordio.NewDecoder(c)
 	defer decoder.Close()
 	show, err := messagePrinter(c, out, decoder)
@@ -76,21 +75,15 @@ func get(c *cli.Context) error {
 		return err
 	}
 	defer base.HandleClosedOutput(c)()
-	var printed atomic.Int64
-	flushed := func(m *client.Delivery) error {
-		err := cmp.Or(show(m), out.Flush())
-		if err == nil {
-			printed.Add(1)
-		}
-		return err
-	}
+	output := &messageOutput{show: show, out: out}
 	read := pollQueue
 	if c.Bool("follow") {
 		read = followQueue
 	}
-	closed, err := read(c, args[0], flushed)
-	switch count := humanize.Plural(int(printed.Load()), "message"); {
-	case err == nil || printed.Load() == 0 || !c.Bool("ack"):
+	closed, err := read(c, args[0], output)
+	count := humanize.Plural(output.printed, "message")
+	switch {
+	case err == nil || output.printed == 0 || !c.Bool("ack"):
 	case closed:
 		err = fmt.Errorf("%w (%s printed and acknowledged)", base.AMQPError(err), count)
 	default:
@@ -100,9 +93,34 @@ func get(c *cli.Context) error {
 	return base.QuietPipe(base.AMQPError(err))
 }
 
+// messageOutput buffers messages, and counts those that have been written. It is not safe for concurrent use.
+type messageOutput struct {
+	show              func(*client.Delivery) error // writes to out
+	out               *bufio.Writer
+	buffered, printed int
+}
+
+func (o *messageOutput) add(m *client.Delivery) error {
+	err := o.show(m)
+	if err == nil {
+		o.buffered++
+	}
+	return err
+}
+
+// flush writes the buffered messages. They may be acknowledged only if it succeeds.
+func (o *messageOutput) flush() error {
+	err := o.out.Flush()
+	if err == nil {
+		o.printed += o.buffered
+	}
+	o.buffered = 0
+	return err
+}
+
 // pollQueue prints the messages that are ready. It reports whether the broker has confirmed the end of the connection,
 // and thereby the acknowledgements.
-func pollQueue(c *cli.Context, queue string, show func(*client.Delivery) error) (closed bool, err error) {
+func pollQueue(c *cli.Context, queue string, output *messageOutput) (closed bool, err error) {
 	if c.IsSet("prefetch") || c.IsSet("argument") {
 		return false, base.Usagef("--prefetch and --argument need --follow")
 	}
@@ -110,7 +128,7 @@ func pollQueue(c *cli.Context, queue string, show func(*client.Delivery) error) 
 	if err != nil {
 		return false, err
 	}
-	n, err := getMessages(c, cl, queue, show)
+	n, err := getMessages(c, cl, queue, output)
 	if n == 0 && err == nil {
 		base.Notef(c, "queue %s has no message that is ready", queue)
 	}
@@ -119,7 +137,7 @@ func pollQueue(c *cli.Context, queue string, show func(*client.Delivery) error) 
 }
 
 // getMessages fetches and prints messages, and then acknowledges or requeues them.
-func getMessages(c *cli.Context, cl *client.Client, queue string, show func(*client.Delivery) error) (n int, err error) {
+func getMessages(c *cli.Context, cl *client.Client, queue string, output *messageOutput) (n int, err error) {
 	var last uint64
 	for ; c.Bool("all") || n < c.Int("count"); n++ {
 		if err = context.Cause(c.Context); err != nil {
@@ -136,7 +154,7 @@ func getMessages(c *cli.Context, cl *client.Client, queue string, show func(*cli
 		if !ok {
 			break // the queue is empty
 		}
-		if err := show(&m.Delivery); err != nil {
+		if err := cmp.Or(output.add(&m.Delivery), output.flush()); err != nil {
 			cl.Nack(m.Tag, true)
 			return n, err
 		}
@@ -221,15 +239,17 @@ func jsonMessage(d *client.Delivery, decode func([]byte, wire.Table) serde.Decod
 	return m, nil
 }
 
-// queueFollower prints what the broker pushes to a consumer.
+// queueFollower prints what the broker pushes to a consumer. It writes and acknowledges the messages that arrive
+// together at once, because a write for each of them would limit the rate.
 type queueFollower struct {
-	show func(*client.Delivery) error
 	ack  bool
-	done chan struct{} // closed after the last message or a print error
+	done chan struct{} // closed when left reaches 0
 
-	mu      sync.Mutex // guards client, left, unacked and err
+	mu      sync.Mutex // guards the fields below; after finish, no callback changes output
+	output  *messageOutput
 	client  *client.Client
 	left    int    // messages still to print
+	added   uint64 // tag of the last message in the output
 	unacked uint64 // tag of the last delivery; 0 if it was acknowledged
 	err     error
 }
@@ -241,27 +261,74 @@ func (f *queueFollower) delivered(m *client.Delivery) {
 	if f.left == 0 {
 		return
 	}
-	f.left--
-	if f.err = f.show(m); f.err != nil {
-		f.left = 0
-	} else if f.ack {
-		f.client.Ack(m.Tag, false)
-		f.unacked = 0
+	if err := f.output.add(m); err != nil {
+		f.stopLocked(err)
+		return
 	}
-	if f.left == 0 {
+	f.added = m.Tag
+	if f.left == 1 {
+		f.stopLocked(nil)
+	} else {
+		f.left--
+	}
+}
+
+// stopLocked ends the printing, and keeps the first error.
+func (f *queueFollower) stopLocked(err error) {
+	if f.err == nil && err != nil {
+		f.err = err
+	}
+	if f.left > 0 {
+		f.left = 0
 		close(f.done)
 	}
 }
 
+// flush writes the buffered messages, and then acknowledges them if the command does that.
+func (f *queueFollower) flush() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.flushLocked()
+}
+
+func (f *queueFollower) flushLocked() {
+	if f.output.buffered == 0 {
+		return
+	}
+	if err := f.output.flush(); err != nil {
+		f.stopLocked(err)
+		return
+	}
+	if f.ack {
+		f.client.Ack(f.added, true)
+	}
+	if f.ack && f.unacked == f.added {
+		f.unacked = 0
+	}
+}
+
+// finish writes the rest of the output, and requeues the messages that are not acknowledged. It returns the
+// first error of the output.
+func (f *queueFollower) finish() error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.stopLocked(nil)
+	f.flushLocked()
+	if f.unacked > 0 {
+		f.client.Nack(f.unacked, true)
+	}
+	return f.err
+}
+
 // followQueue consumes until it has printed --count messages or is interrupted. Unacknowledged messages return to the
 // queue. The results are those of pollQueue.
-func followQueue(c *cli.Context, queue string, show func(*client.Delivery) error) (closed bool, err error) {
+func followQueue(c *cli.Context, queue string, output *messageOutput) (closed bool, err error) {
 	arguments, err := consumerArguments(c)
 	if err != nil {
 		return false, err
 	}
 	_, stream := arguments["x-stream-offset"] // Always acknowledge on a stream, because an ack removes nothing there.
-	f := &queueFollower{show: show, ack: c.Bool("ack") || stream, done: make(chan struct{}), left: math.MaxInt}
+	f := &queueFollower{output: output, ack: c.Bool("ack") || stream, done: make(chan struct{}), left: math.MaxInt}
 	if c.IsSet("count") {
 		f.left = c.Int("count")
 	}
@@ -277,7 +344,7 @@ func followQueue(c *cli.Context, queue string, show func(*client.Delivery) error
 	case !f.ack:
 		prefetch = f.left
 	}
-	cl, err := base.ConnectAMQP(c, client.Options{Delivered: f.delivered})
+	cl, err := base.ConnectAMQP(c, client.Options{Delivered: f.delivered, Read: f.flush})
 	if err != nil {
 		return false, err
 	}
@@ -285,6 +352,7 @@ func followQueue(c *cli.Context, queue string, show func(*client.Delivery) error
 	f.client = cl
 	f.mu.Unlock()
 	err = f.run(c, cl, prefetch, &wire.BasicConsume{Queue: queue, ConsumerTag: "balsa-get", Arguments: arguments})
+	err = errors.Join(f.finish(), err)
 	closing := base.CloseAMQP(cl)
 	return closing == nil, cmp.Or(err, closing)
 }
@@ -304,17 +372,13 @@ func (f *queueFollower) run(c *cli.Context, cl *client.Client, prefetch int, con
 	case <-cl.Ended():
 		return cl.Err()
 	}
+
 	// Unacknowledged messages count as failed deliveries when a connection closes. To avoid that, cancel the consumer
-	// and requeue them.
+	// before finish requeues them.
 	ctx, cancel = context.WithTimeout(context.WithoutCancel(c.Context), c.Duration("timeout"))
 	defer cancel()
 	_, err := client.Call[*wire.BasicCancelOk](ctx, cl, &wire.BasicCancel{ConsumerTag: consume.ConsumerTag})
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.left = 0; f.unacked > 0 {
-		cl.Nack(f.unacked, true)
-	}
-	return errors.Join(f.err, err)
+	return err
 }
 
 // consumerArguments returns the values of --argument as an AMQP table.
