@@ -20,6 +20,7 @@ import (
 	"github.com/balsa-broker/balsa/segment/remote/remotetest"
 	"github.com/balsa-broker/balsa/service/queue"
 	"github.com/balsa-broker/balsa/service/queue/queuetest"
+	"github.com/balsa-broker/balsa/service/queue/refusal"
 )
 
 func (c *testCluster) wantRefusal(r api.RestoreRequest, text string) {
@@ -291,6 +292,33 @@ func testRestoreOfATopicIsCancelled(t *testing.T) {
 	store.Flip(damaged.Object, damaged.Offset)
 	c.restore(request)
 	c.wantValues("copy", 0, "a")
+}
+
+func TestQueueIsDeletedDuringItsRestore(t *testing.T) {
+	testbed.Simulate(t, testQueueIsDeletedDuringItsRestore)
+}
+
+func testQueueIsDeletedDuringItsRestore(t *testing.T) {
+	store := &remotetest.Memory{}
+	c := startCluster(t, store, 1)
+	q := c.first().queues
+	queuetest.DeclareQueues(t, q, "jobs")
+	queuetest.PublishBodies(t, q, "jobs", "", "a")
+	damaged := c.table(c.backUp())["jobs-0"].Pieces[0]
+	store.Flip(damaged.Object, damaged.Offset)
+	_, err := c.first().Restore(t.Context(), api.RestoreRequest{Queue: "jobs", As: "copy"})
+	testkit.Must(t, err)
+	c.awaitProblem(damaged.Object)
+
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute) // simulated
+	defer cancel()
+	_, err = q.DeleteQueue(ctx, "/", "copy", "", false, true)
+	queuetest.WantRefusal(t, err, refusal.Invalid, "while it is being restored")
+	_, err = q.DeleteQueue(ctx, "/", "copy", "", false, false)
+	if err != nil || c.image().Topic("copy") != nil {
+		t.Fatalf("deleting the queue returns %v, and leaves %v; want neither", err, c.image().Topic("copy"))
+	}
+	testkit.Until(t, "the restore ends", func() bool { return !c.image().Restore.Running() })
 }
 
 func TestTieredRecordsAreNotCopied(t *testing.T) {

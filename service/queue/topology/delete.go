@@ -42,7 +42,7 @@ func (s *Topology) DeleteQueue(
 
 // DeleteTopic deletes the topic of a queue or stream. A queue is first closed to new consumers, so that none can attach
 // between the check of ifUnused and ifEmpty and the deletion (rule Q11). Without these conditions, a sleeping queue is
-// not closed, because that would wake it.
+// not closed, because that would wake it. A queue that awaits its restore is neither closed nor counted.
 func (s *Topology) DeleteTopic(
 	ctx context.Context, topic *meta.Topic, ifUnused, ifEmpty bool,
 ) (messages int64, err error) {
@@ -52,9 +52,16 @@ func (s *Topology) DeleteTopic(
 		}
 	}
 
+	// Only a leader can close or count a queue, and a restore can take hours to provide one.
+	asks := topic.HasLedger() && !s.awaitsRestore(topic)
+	if topic.HasLedger() && !asks && (ifUnused || ifEmpty) {
+		return 0, refusal.Errorf(refusal.Invalid,
+			"if-empty and if-unused cannot be checked for queue '%s' while it is being restored", Name(topic))
+	}
+
 	// Close the queue, which checks the conditions, or only count its messages.
-	closes := topic.HasLedger() && (ifUnused || ifEmpty || !s.asleep(topic))
-	if topic.HasLedger() {
+	closes := asks && (ifUnused || ifEmpty || !s.asleep(topic))
+	if asks {
 		if closes {
 			messages, err = s.closeQueue(ctx, topic, ifUnused, ifEmpty)
 		} else {
@@ -137,6 +144,19 @@ func (s *Topology) asleep(t *meta.Topic) bool {
 		}
 	}
 	return true
+}
+
+// awaitsRestore reports whether a running restore has created a topic, and some partition of it has no leader yet.
+func (s *Topology) awaitsRestore(t *meta.Topic) bool {
+	if restore := s.Node.Image().Restore; !restore.Running() || !restore.Created(t.ID) {
+		return false
+	}
+	for p := range int32(len(t.Partitions)) {
+		if _, led := s.Node.Leader(t.ID, p); !led {
+			return true
+		}
+	}
+	return false
 }
 
 // PurgeQueue removes the messages of a queue that are not assigned to a consumer, and returns how many it removed.
