@@ -175,6 +175,23 @@ func addDelay(c *cli.Context, p *wire.Properties) error {
 	return nil
 }
 
+// suggestQueue replaces the error about a missing exchange if a queue has that name.
+func suggestQueue(c *cli.Context, exchange string, err error) error {
+	if exchange == "" || base.ExitCode(err) != base.ExitNotFound {
+		return err
+	}
+	q, lookup := readQueue(c, exchange)
+	if lookup != nil {
+		return err
+	}
+	kind := "queue"
+	if q.Type == "stream" {
+		kind = "stream or topic"
+	}
+	return base.Errorf(base.ExitNotFound, "there is no exchange %q, but a %s has that name; use --queue %s",
+		exchange, kind, humanize.Shell(exchange))
+}
+
 func publish(c *cli.Context) error {
 	exchange, key, err := publishTarget(c)
 	if err != nil {
@@ -204,7 +221,7 @@ func publish(c *cli.Context) error {
 		return base.AMQPError(err)
 	}
 	if err := s.Run(lines, p); err != nil {
-		return s.Stopped(err)
+		return s.Stopped(suggestQueue(c, exchange, err))
 	}
 	stored, _ := s.Stored()
 	return s.Completed(map[string]any{"exchange": exchange, "messages": stored},
