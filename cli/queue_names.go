@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"flag"
+	"fmt"
 	"math"
 	"net/http"
 	"regexp"
@@ -91,9 +92,40 @@ func acceptQueueNames(commands []*cli.Command) {
 			if err != nil {
 				return err
 			}
-			return action(renamed)
+			err = action(renamed)
+			if path == "produce" { // Its errors end with the advice on how to continue.
+				return err
+			}
+			return suggestTopic(renamed, in, err)
 		}
 	}
+}
+
+// suggestTopic adds the name of a similar topic to the error about an argument that names no topic.
+func suggestTopic(c *cli.Context, in topicInput, err error) error {
+	if !errors.Is(err, kerr.UnknownTopicOrPartition) || in.args == 0 {
+		return err
+	}
+
+	// The suggestion is optional, so it must not delay the error for long.
+	var known []string
+	_ = base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
+		ctx, cancel := context.WithTimeout(ctx, operations.ControllerWait)
+		defer cancel()
+		topics, err := adm.ListTopics(ctx)
+		known = topics.Names()
+		return err
+	})
+
+	args := c.Args().Slice()
+	for _, arg := range args[:min(len(args), in.args)] {
+		name := partitionSuffix.ReplaceAllString(arg, "")
+		if hint := base.DidYouMean(name, known); hint != "" && !slices.Contains(known, name) &&
+			strings.Contains(err.Error(), name+":") {
+			return fmt.Errorf("%w%s", err, hint)
+		}
+	}
+	return err
 }
 
 // withTopicNames returns a child context of c in which the arguments and the flag hold topic names instead of

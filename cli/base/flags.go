@@ -1,6 +1,7 @@
 package base
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -130,20 +131,25 @@ func relativeTime(at, now time.Time) string {
 
 // Suggest returns a hint that names the known word closest to word. If none is close, the hint points to --help.
 func Suggest(word string, known []string) string {
-	best, bestDistance := "", 3
+	return cmp.Or(DidYouMean(word, known), "; see --help")
+}
+
+// DidYouMean is like Suggest, but returns "" if no known word is close.
+func DidYouMean(word string, known []string) string {
+	// A word that was cut short is less likely than one typing error, and more likely than two.
+	const errorCost, prefixCost, tooHigh = 2, 3, 5
+	hint, lowest := "", tooHigh
 	for _, k := range known {
-		d := editdist.Distance(word, k)
+		cost := errorCost * editdist.Distance(word, k)
 		if strings.HasPrefix(k, word) && len(word) > 1 {
-			d = 1
+			cost = min(cost, prefixCost)
 		}
-		if d < bestDistance {
-			best, bestDistance = k, d
+		if cost < lowest {
+			hint = fmt.Sprintf("; did you mean %s?", k)
+			lowest = cost
 		}
 	}
-	if best != "" {
-		return fmt.Sprintf("; did you mean %s?", best)
-	}
-	return "; see --help"
+	return hint
 }
 
 // WithTimeLimit returns a context that ends after the duration in a flag. Zero or less means no limit.

@@ -19,6 +19,9 @@ func TestWrongCommandLines(t *testing.T) {
 	}{
 		{"balsa nonsense", `unknown command "nonsense"`},
 		{"balsa topic craete orders", "did you mean create?"},
+		{"balsa consume t --form 0", "did you mean --from?"},
+		{"balsa consume t --forma x", "did you mean --format?"},
+		{"balsa status", "did you mean balsa cluster status?"},
 		{"balsa topic", "topic needs a command: create"},
 		{"balsa topic list --brokres x", "did you mean --brokers?"},
 		{"balsa topic create orders --partitions", "needs a value"},

@@ -140,7 +140,7 @@ func noSetting(s operations.Described, name string) error {
 	for _, c := range s.Configs {
 		known = append(known, c.Name)
 	}
-	return base.Errorf(base.ExitNotFound, "%s has no setting %s%s", s, name, strings.TrimSuffix(base.Suggest(name, known), "; see --help"))
+	return base.Errorf(base.ExitNotFound, "%s has no setting %s%s", s, name, base.DidYouMean(name, known))
 }
 
 // ClusterSetting is a setting of a running cluster as JSON.

@@ -63,7 +63,7 @@ func TestParseRefuses(t *testing.T) {
 		"spring.kafka.security.protocol=SSL":                         "write the setting as security.protocol",
 		"sasl.mechanism=SCRAM\nssl.ca.locaton=x":                     "\nssl.ca.locaton: there is no such setting",
 		"ssl.truststore.locaton=x":                                   "did you mean ssl.truststore.location?",
-		"sasl.mechanims=PLAIN":                                       "did you mean sasl.mechanisms?",
+		"sasl.mechanims=PLAIN":                                       "did you mean sasl.mechanism?",
 		"security.protocoll=SSL":                                     "did you mean security.protocol?",
 		"ssl.whatever.this.may.be=1":                                 "there is no such setting",
 		"security.protocol=TLS":                                      `"TLS" must be one of PLAINTEXT, SSL, SASL_PLAINTEXT, SASL_SSL`,
