@@ -3,6 +3,7 @@ package queue
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -27,6 +28,16 @@ func argumentFlag(usage string) cli.Flag {
 func amqpArguments(c *cli.Context) (map[string]any, error) {
 	pairs, err := base.KeyValues("argument", c.StringSlice("argument"))
 	return operations.Arguments(pairs), err
+}
+
+// warnOfUnknown warns about each argument that is not known. The broker stores it without an error, as RabbitMQ does.
+func warnOfUnknown(c *cli.Context, arguments map[string]any, known []string) {
+	for _, name := range base.SortedKeys(arguments) {
+		if !slices.Contains(known, name) {
+			base.Notef(c, "warning: the argument %q is not known, and has no effect%s", name,
+				base.DidYouMean(name, known))
+		}
+	}
 }
 
 // withNoEffect appends a note to text that lists the named arguments as having no effect.

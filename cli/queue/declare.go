@@ -16,6 +16,7 @@ import (
 	"github.com/balsa-broker/balsa/cli/recordio"
 	"github.com/balsa-broker/balsa/cli/sender"
 	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/humanize"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/protocol/rocketmq"
@@ -85,6 +86,7 @@ Examples:
 			if err != nil {
 				return err
 			}
+			warnOfUnknown(c, arguments, meta.QueueArgumentNames())
 			return eachNamed(c, func(name string) (string, error) {
 				return declareStatus(base.InVHost(c, api.Client.DeclareQueue, api.Declaration{
 					Name: name, Durable: !c.Bool("transient"), AutoDelete: c.Bool("auto-delete"), Arguments: arguments,

@@ -84,6 +84,7 @@ Examples:
 			if err != nil {
 				return err
 			}
+			warnOfUnknown(c, arguments, meta.ExchangeArgumentNames())
 			return eachNamed(c, func(name string) (string, error) {
 				return declareStatus(base.InVHost(c, api.Client.DeclareExchange, api.Declaration{
 					Name: name, Type: c.String("type"), Durable: true, AutoDelete: c.Bool("auto-delete"),

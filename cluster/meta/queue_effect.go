@@ -27,6 +27,14 @@ var ignoredPolicyKeys = []string{
 	"target-group-size", "initial-cluster-size", "stream-filter-size-bytes",
 }
 
+// QueueArgumentNames returns the sorted names of all known arguments of queues and streams.
+func QueueArgumentNames() []string { return slices.Sorted(maps.Keys(arguments)) }
+
+// ExchangeArgumentNames returns the sorted names of all known arguments of exchanges.
+func ExchangeArgumentNames() []string {
+	return []string{AlternateArgument, HashHeaderArgument, HashPropertyArgument, DelayedTypeArgument}
+}
+
 // NoEffect lists the settings that have no effect on a queue or stream: first its arguments, then the keys of its
 // policy.
 func (i *Image) NoEffect(t *Topic) []string {
