@@ -3,10 +3,13 @@ package base
 import (
 	"cmp"
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
 	"net"
+	"regexp"
+	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -30,6 +33,9 @@ func (a *Connector) connectError(ctx context.Context, err error) error {
 	if text := a.explainSecurityError(ctx, err); text != "" {
 		return Errorf(ExitRefused, "%s: %s", at, text)
 	}
+	if protocol := answeringProtocol(err); protocol != "" {
+		return Errorf(ExitUnreachable, "%s answers with %s, but --brokers needs the Kafka port", at, protocol)
+	}
 	_, port, _ := net.SplitHostPort(a.seeds[0])
 	if use := otherDefaultPorts[port]; use != "" {
 		return Errorf(ExitUnreachable, "no broker answers at %s (%.60v); port %s is normally for %s, but --brokers "+
@@ -41,6 +47,25 @@ func (a *Connector) connectError(ctx context.Context, err error) error {
 	}
 	return Errorf(ExitUnreachable, "no broker answers at %s (%w); check that it is running, or use --brokers",
 		at, neterr.Cause(err))
+}
+
+// invalidSize matches the Kafka client's error for a response whose first four bytes are no possible size.
+var invalidSize = regexp.MustCompile(`invalid (?:large|negative) response size (-?\d+)`)
+
+// answeringProtocol names the protocol whose greeting the Kafka client has read as a size, or returns "".
+func answeringProtocol(err error) string {
+	found := invalidSize.FindStringSubmatch(err.Error())
+	if found == nil {
+		return ""
+	}
+	size, _ := strconv.ParseInt(found[1], 10, 32)
+	switch greeting := binary.BigEndian.AppendUint32(nil, uint32(size)); {
+	case string(greeting) == "AMQP", string(greeting) == "HTTP":
+		return string(greeting)
+	case greeting[0] == 0xFF: // the signature of ZMTP
+		return "ZeroMQ"
+	}
+	return ""
 }
 
 // explainSecurityError describes a TLS or authentication failure and how to fix it. It returns "" for other errors.
