@@ -126,7 +126,7 @@ func splitArgs(warnings io.Writer, command *cli.Command, path, words []string) (
 		if word == "--" {
 			return flags, append(args, words[i+1:]...), nil
 		}
-		if len(word) < 2 || word[0] != '-' {
+		if isArgument(word) {
 			args = append(args, word)
 			continue
 		}

@@ -88,6 +88,18 @@ func TestFlagsAnywhere(t *testing.T) {
 	})
 }
 
+func TestTopicsOfDerivedQueuesAreNoFlags(t *testing.T) {
+	for line, want := range map[string]string{
+		"balsa topic describe -DLQ-mails-1a2b -o json": "balsa topic describe -o json -- -DLQ-mails-1a2b",
+		"balsa consume -DELAY-events-1a2b -D-":         "balsa consume -D=- -- -DELAY-events-1a2b",
+		"balsa partition describe -RETRY-g-1a2b:0":     "balsa partition describe -- -RETRY-g-1a2b:0",
+	} {
+		if got, err := normalizeArgs(testApp(), strings.Fields(line)); err != nil || strings.Join(got, " ") != want {
+			t.Errorf("%s\n got %q, %v\nwant %s", line, strings.Join(got, " "), err, want)
+		}
+	}
+}
+
 func TestEveryCommandRefusesWhatItDoesNotKnow(t *testing.T) {
 	t.Parallel()
 	sampleLeaves(testApp().Commands, func(path []string, command *cli.Command) {

@@ -54,6 +54,14 @@ func warnOfLoneSeparator(w io.Writer, command *cli.Command, words []string) {
 	}
 }
 
+// derivedTopic matches the topics of the queues that the broker names, such as -DLQ-mails-1a2b for %DLQ%mails.
+var derivedTopic = regexp.MustCompile(`^-(DLQ|DELAY|RETRY|HALF|CHECK)-`)
+
+// isArgument reports whether a word is not a flag.
+func isArgument(word string) bool {
+	return len(word) < 2 || word[0] != '-' || derivedTopic.MatchString(word)
+}
+
 func cutFlag(word string) (name, value string, hasValue bool) {
 	return strings.Cut(strings.TrimLeft(word, "-"), "=")
 }
@@ -92,7 +100,7 @@ func (t *translator) spellingsOf(name string) (found []spelling) {
 
 // take translates the first word, and returns the number of words that it used.
 func (t *translator) take(words []string) (int, error) {
-	if len(words[0]) < 2 || words[0][0] != '-' {
+	if isArgument(words[0]) {
 		t.words = append(t.words, words[0])
 		return 1, nil
 	}
@@ -145,7 +153,7 @@ func (t *translator) apply(s spelling, pattern *regexp.Regexp, value string) {
 // splitShort separates short flags from each other and from their value: -fn1 becomes -f -n=1. It returns nil for any
 // other word.
 func (t *translator) splitShort(word string) (separate []string) {
-	if len(word) < 3 || word[0] != '-' || word[1] == '-' {
+	if len(word) < 3 || isArgument(word) || word[1] == '-' {
 		return nil
 	}
 	// The sign is the separator where an empty one would be useless. For input, -K=$EMPTY means that there are no keys.
