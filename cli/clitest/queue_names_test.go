@@ -105,8 +105,8 @@ func TestDelayedMessagesAreNotReady(t *testing.T) {
 			t.Fatal(c.must("queue list"))
 		}
 	}
-	c.must("queue describe jobs", "messages: 1 ready, 2 delayed, 0 held")
-	c.must("cluster status", "queues 1 ready messages 1 delayed 2 held 0")
+	c.must("queue describe jobs", "messages: 1 ready, 2 delayed, 0 unacknowledged")
+	c.must("cluster status", "queues 1 ready messages 1 delayed 2 unacknowledged 0")
 	c.must("vhost list", "/ 1 0")
 	c.must("queue purge jobs --dry-run", "would be purged (3 messages)")
 	c.must("queue purge jobs", "jobs: purged (3 messages)")

@@ -178,7 +178,8 @@ func printStatus(c *cli.Context, r *operations.Status) error {
 		fmt.Fprintf(w, "sleeping replicas %d (idle and healthy)\n", n)
 	}
 	if q := r.Queues; q != nil {
-		fmt.Fprintf(w, "queues %d  ready messages %d  delayed %d  held %d  consumers %d\n", q.Queues, q.Ready, q.Delayed, q.Held, q.Consumers)
+		fmt.Fprintf(w, "queues %d  ready messages %d  delayed %d  unacknowledged %d  consumers %d\n",
+			q.Queues, q.Ready, q.Delayed, q.Held, q.Consumers)
 	}
 	if r.Remote != nil {
 		fmt.Fprintln(w, operations.BackupSummary(r.Remote, r.Backups, time.Now()))

@@ -206,7 +206,7 @@ func printLoad(w io.Writer, l *ClusterLoad, height int) error {
 		{header: []string{"BROKER", "STATE", "RECORDS/S", "IN/S", "OUT/S", "FREE"}},
 		{header: []string{"TOPIC", "RECORDS/S", "IN/S", "OUT/S"}},
 		{header: []string{"GROUP", "MEMBERS", "COMMITTED/S", "LAG"}},
-		{header: []string{"QUEUE", "PUBLISHED/S", "SETTLED/S", "READY", "HELD", "CONSUMERS"}},
+		{header: []string{"QUEUE", "PUBLISHED/S", "SETTLED/S", "READY", "UNACKNOWLEDGED", "CONSUMERS"}},
 	}
 	add := func(i int, row ...string) { tables[i].rows = append(tables[i].rows, row) }
 	for _, b := range l.Brokers {

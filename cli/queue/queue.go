@@ -30,7 +30,7 @@ func queueListCommand() *cli.Command {
 	return &cli.Command{
 		Name: "list", Aliases: []string{"ls"}, Usage: "list queues with their messages and consumers",
 		Description: `READY messages can be delivered now. DELAYED messages wait for their delivery time, or for an
-earlier message with the same key. HELD messages have been delivered but not acknowledged. OLDEST is the age of the
+earlier message with the same key. UNACKNOWLEDGED messages have been delivered to a consumer. OLDEST is the age of the
 oldest message.
 
 --streams also lists topics, which AMQP clients can read as queues of type stream.
@@ -61,7 +61,8 @@ Examples:
 				queues = append(queues, q)
 				rows = append(rows, []string{q.Name, q.Type, base.OptionalNumber(q.Ready), base.OptionalNumber(q.Delayed), base.OptionalNumber(q.Held), base.OptionalNumber(q.Consumers), base.AgeText(q.Oldest), q.State})
 			}
-			return base.Show(c, queues, []string{"QUEUE", "TYPE", "READY", "DELAYED", "HELD", "CONSUMERS", "OLDEST", "STATE"}, rows)
+			header := []string{"QUEUE", "TYPE", "READY", "DELAYED", "UNACKNOWLEDGED", "CONSUMERS", "OLDEST", "STATE"}
+			return base.Show(c, queues, header, rows)
 		},
 	}
 }
@@ -116,7 +117,9 @@ func printQueue(w io.Writer, q *api.Queue, bindings []api.Binding) error {
 		}
 	}
 	if q.Ready != nil {
-		fmt.Fprintf(w, "messages: %s ready, %s delayed, %s held; consumers: %s; oldest message: %s\n", base.OptionalNumber(q.Ready), base.OptionalNumber(q.Delayed), base.OptionalNumber(q.Held), base.OptionalNumber(q.Consumers), base.AgeText(q.Oldest))
+		fmt.Fprintf(w, "messages: %s ready, %s delayed, %s unacknowledged; consumers: %s; oldest message: %s\n",
+			base.OptionalNumber(q.Ready), base.OptionalNumber(q.Delayed), base.OptionalNumber(q.Held),
+			base.OptionalNumber(q.Consumers), base.AgeText(q.Oldest))
 	}
 	if q.Stalled != "" {
 		fmt.Fprintf(w, "dead-lettering or forwarding waits: %s\n", base.OneLine(q.Stalled))
@@ -150,5 +153,5 @@ func printQueue(w io.Writer, q *api.Queue, bindings []api.Binding) error {
 		return nil
 	}
 	fmt.Fprintln(w)
-	return base.PrintTable(w, []string{"CONSUMER", "CONNECTION", "PREFETCH", "HELD"}, rows)
+	return base.PrintTable(w, []string{"CONSUMER", "CONNECTION", "PREFETCH", "UNACKNOWLEDGED"}, rows)
 }

@@ -34,7 +34,7 @@ func vhostListCommand() *cli.Command {
 			for _, v := range all {
 				rows = append(rows, []string{v.Name, strconv.FormatInt(v.Ready, 10), strconv.FormatInt(v.Held, 10)})
 			}
-			return base.Show(c, all, []string{"VHOST", "READY", "HELD"}, rows)
+			return base.Show(c, all, []string{"VHOST", "READY", "UNACKNOWLEDGED"}, rows)
 		},
 	}
 }
