@@ -97,3 +97,24 @@ func (s moveStage) declaredShape() {
 	s.says(grown, "topic apply - --reassign --throttle 1MB", 0, "--throttle has no effect")
 	s.says("topics: [{name: t, replication_factor: 1}]", "topic apply - --reassign", base.ExitUsage, "deletes replicas")
 }
+
+// The first run leaves a throttled move behind, as an interrupted one does. The later runs have nothing to start.
+func (s moveStage) repeatedRebalance() {
+	const rebalance = "cluster rebalance --topic t --yes --measure 0 --throttle "
+	s.fillForMove("t")
+	s.must(rebalance + "1KiB")
+	s.awaits("partition reassignments", "1.0 KiB/s copying")
+
+	s.warns(rebalance+"2KiB", "from 1.0 KiB/s to 2.0 KiB/s")
+	s.awaits("partition reassignments", "2.0 KiB/s copying")
+
+	s.must(rebalance+"1GB --wait", "every preferred replica leads")
+	s.awaitsThrottleSettings(0)
+	s.must("cluster plan --topic t --measure 0", "the cluster is balanced")
+
+	// A rate that belongs to no running move is not the command's to remove, but it is named.
+	s.must("config set leader.replication.throttled.rate=77000 --broker 3")
+	s.awaitsThrottleSettings(1)
+	s.warns(rebalance+"1GB --wait", "The throttle stays set on brokers 3 ")
+	s.removeThrottle()
+}

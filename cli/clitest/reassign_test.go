@@ -54,6 +54,7 @@ func TestMovePlans(t *testing.T) {
 		{"a factor does not change unannounced", moveStage.outdatedFactor},
 		{"a removed rate is set again", moveStage.sharedThrottle},
 		{"a cancellation stops a rebalance", moveStage.cancelledRebalance},
+		{"a repeated rebalance applies its rate and leaves none", moveStage.repeatedRebalance},
 		{"a decommission keeps its throttle", moveStage.queuedEvacuation},
 		{"a decommission asks and is throttled", moveStage.decommission},
 	} {

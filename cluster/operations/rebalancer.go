@@ -39,6 +39,7 @@ type Rebalancer struct {
 	Timeout   time.Duration // limits one step, and also how long Run continues without progress
 
 	resizes        bool            // the moves may change replication factors
+	limitsRunning  bool            // the throttle applies to the moves that were running before
 	skipped        []string        // the partitions that others have moved or deleted since they were planned
 	started        map[string]bool // the partitions whose moves were accepted
 	unconfirmed    []Move          // the accepted copies whose end has not been checked
@@ -73,9 +74,6 @@ func (r *Rebalancer) RunBatches(ctx context.Context, p *MovePlan) error {
 				plan.Move{Topic: m.Topic, Partition: m.Partition, From: m.state.target(), To: m.To, Added: m.Added})
 			r.resizes = r.resizes || (!p.keepFactor && (m.FromFactor != m.ToFactor || m.InProgress()))
 		}
-	}
-	if _, err := r.Throttler.limit(ctx, r.Adm, nil); err != nil { // A repeated plan may have only running moves.
-		return err
 	}
 	r.Follow(plan.Plan{Moves: moves})
 	if err := r.Run(ctx); err != nil || len(r.skipped) == 0 {
@@ -159,6 +157,15 @@ func (r *Rebalancer) awaitsMoves() bool {
 func (r *Rebalancer) step(ctx context.Context) (done bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, r.Timeout)
 	defer cancel()
+
+	// A repeated command may find only running moves, or no room to start another. Its rate applies to them too.
+	if !r.limitsRunning {
+		if _, err := r.Throttler.limit(ctx, r.Adm, nil); err != nil {
+			return false, err
+		}
+		r.limitsRunning = true
+	}
+
 	moving, err := Reassigning(ctx, r.Adm)
 	if err != nil {
 		return false, err

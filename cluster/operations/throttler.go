@@ -26,6 +26,7 @@ type Throttler struct {
 	pending []int32                 // the brokers that have not confirmed the new rate
 	undo    map[string]listChange   // by topic: the change that restores its lists
 	removes []int32                 // the brokers that this operation decommissions
+	adopted []int32                 // the brokers whose earlier rates belong to running moves; see adoptedBrokers
 }
 
 var rateSettings = []string{config.LeaderThrottledRate, config.FollowerThrottledRate}
@@ -54,6 +55,8 @@ func (t *Throttler) Set(ctx context.Context, adm Client, th Throttle) error {
 	}
 	if t.earlier == nil {
 		t.earlier, t.undo = map[int32]namedSettings{}, map[string]listChange{}
+		t.adopted = adoptedBrokers(ctx, adm, th.running)
+		th.Brokers = slices.Concat(th.Brokers, except(t.adopted, th.Brokers))
 	}
 	for _, back := range undo {
 		if _, saved := t.undo[back.topic]; !saved {
@@ -102,7 +105,7 @@ func (t *Throttler) rateChanges() []SettingChange {
 // End restores the earlier rates after the moves have ended. It keeps the throttle while other reassignments or
 // decommissions are in progress, because it applies to them too, but does not leave their limit raised.
 func (t *Throttler) End(ctx context.Context, adm Client, notes io.Writer) error {
-	if len(t.earlier) == 0 {
+	if t.earlier == nil {
 		return nil
 	}
 	running, err := requireReassignments(ctx, adm)
@@ -115,24 +118,38 @@ func (t *Throttler) End(ctx context.Context, adm Client, notes io.Writer) error 
 	}
 	leaves := func(n Node) bool { return n.Leaving && !slices.Contains(t.removes, n.ID) }
 	if len(running) > 0 || slices.ContainsFunc(v.Nodes, leaves) {
-		fmt.Fprintln(notes, "Other reassignments are under way.")
+		if len(t.earlier) > 0 {
+			fmt.Fprintln(notes, "Other reassignments are under way.")
+		}
 		return t.restoreLower(ctx, adm, notes)
+	}
+
+	// The moves for which the adopted rates were set have ended too, so these rates are not restored.
+	for _, id := range t.adopted {
+		if _, replaced := t.earlier[id]; replaced {
+			t.earlier[id] = namedSettings{}
+		}
 	}
 	for _, id := range t.unreported() {
 		fmt.Fprintf(notes, "Broker %d did not report its earlier throttle rate, so none is restored.\n", id)
 	}
-	// The earlier settings may be those of an interrupted run of the same command.
+
+	// The other earlier settings may still be those of an interrupted run, whose moves had ended before this one.
 	kept := t.earlierRates(func(id int32, _ string) bool { return !slices.Contains(t.removes, id) })
 	for _, topic := range sortedKeys(t.undo) {
 		if t.undo[topic].keepsAll {
 			kept = append(kept, "all replicas of "+topic)
 		}
 	}
+	untouched := except(throttledBrokers(ctx, adm, v), slices.Concat(sortedKeys(t.earlier), t.removes))
 	if err := t.restore(ctx, adm); err != nil {
 		return err
 	}
 	if len(kept) > 0 {
 		fmt.Fprintf(notes, "The earlier throttle (%s) applies %s\n", humanize.List(kept, 20), untilRemoved)
+	}
+	if len(untouched) > 0 {
+		fmt.Fprintln(notes, throttleStays(untouched))
 	}
 	return nil
 }
@@ -212,6 +229,14 @@ func RemainingThrottle(ctx context.Context, adm Client) string {
 	if err != nil {
 		return "" // The note is optional.
 	}
+	if brokers := throttledBrokers(ctx, adm, v); len(brokers) > 0 {
+		return throttleStays(brokers)
+	}
+	return ""
+}
+
+// throttledBrokers returns the live brokers that report a throttle rate of their own.
+func throttledBrokers(ctx context.Context, adm Client, v *View) []int32 {
 	var brokers []int32
 	for _, n := range v.Nodes {
 		if n.Up && n.mayThrottle() {
@@ -223,10 +248,7 @@ func RemainingThrottle(ctx context.Context, adm Client) string {
 		return !slices.ContainsFunc(rateSettings,
 			func(name string) bool { return r[name].Source == kmsg.ConfigSourceDynamicBrokerConfig })
 	})
-	if len(rates) == 0 {
-		return ""
-	}
-	return throttleStays(sortedKeys(rates))
+	return sortedKeys(rates)
 }
 
 func hasOwnRate(rates namedSettings) bool {
