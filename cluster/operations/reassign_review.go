@@ -42,22 +42,32 @@ func (p *MovePlan) review(ctx context.Context, adm Client, v *View) error {
 // check describes each move, and rejects the plan if the cluster would reject any of them (see meta.ValidateReassign).
 func (p *MovePlan) check(v *View) error {
 	states := v.byName()
-	var failures []error
+	var reasons []string
+	rejected := map[string][]string{} // the names of partitions, by reason
 	for i := range p.Moves {
 		m := &p.Moves[i]
 		m.describe(v, states[m.Name()])
 		if err := p.checkMove(v, m); err != nil {
 			m.Error = err.Error()
-			failures = append(failures, fmt.Errorf("%s: %w", m.Name(), err))
+			if rejected[m.Error] == nil {
+				reasons = append(reasons, m.Error)
+			}
+			rejected[m.Error] = append(rejected[m.Error], m.Name())
 		}
 	}
-	if len(failures) > 0 {
-		for i := range p.Moves {
-			p.Moves[i].Error = cmp.Or(p.Moves[i].Error, "not started, because another move of the plan is invalid")
-		}
-		return fmt.Errorf("%w; nothing was changed", joinFirst(failures))
+	if len(reasons) == 0 {
+		return nil
 	}
-	return nil
+
+	// One mistake, such as an unknown broker, often applies to every partition. Each reason is reported once.
+	failures := make([]error, len(reasons))
+	for i, reason := range reasons {
+		failures[i] = fmt.Errorf("%s: %s", humanize.List(rejected[reason], 3), reason)
+	}
+	for i := range p.Moves {
+		p.Moves[i].Error = cmp.Or(p.Moves[i].Error, "not started, because another move of the plan is invalid")
+	}
+	return fmt.Errorf("%w; nothing was changed", joinFirst(failures))
 }
 
 func (m *Move) describe(v *View, s *PartitionState) {

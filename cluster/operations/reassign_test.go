@@ -149,3 +149,15 @@ func TestProgressWithoutALeaderIsUnknown(t *testing.T) {
 		t.Errorf("%s, %s left", p.BarText(), p.LeftText())
 	}
 }
+
+func TestOneMistakeIsReportedOnce(t *testing.T) {
+	v, p := &View{Nodes: []Node{{ID: 1, Up: true}}}, &MovePlan{}
+	for id := range int32(12) {
+		v.Partitions = append(v.Partitions, PartitionState{Topic: "t", Partition: id, Replicas: []int32{1}})
+		p.Moves = append(p.Moves, Move{Topic: "t", Partition: id, To: []int32{1, 7}})
+	}
+	const want = "t:0, t:1, t:2 and 9 more: there is no broker 7; nothing was changed"
+	if err := p.check(v); err == nil || err.Error() != want {
+		t.Errorf("checking 12 moves to an unknown broker returned %v, want %q", err, want)
+	}
+}
