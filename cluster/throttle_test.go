@@ -128,3 +128,30 @@ func testThrottledReassignment(t *testing.T) {
 	})
 	sameFrames(t, nodes[:3], topic, 0)
 }
+
+// The records that existed when a move began are deleted during the move. The later ones are still throttled.
+func TestThrottleOutlastsRetention(t *testing.T) { testbed.Simulate(t, testThrottleOutlastsRetention) }
+
+func testThrottleOutlastsRetention(t *testing.T) {
+	nodes := startAll(t, []string{t.TempDir(), t.TempDir()}, 2)
+	topic := placed(t, nodes[0], "t", 1)
+	setConfigs(t, nodes[0], "t", config.LeaderThrottledReplicas, "*", "segment.bytes", "1048576")
+	rates(t, nodes, 0, math.MaxInt64)
+	produce(t, nodes, topic, 0, 8)
+	reassign(t, nodes[0], Reassignment{Topic: "t", Nodes: []int32{2}}, false)
+	testkit.Until(t, "the learner is added", func() bool {
+		_, p := leaderOf(t, nodes, topic, 0)
+		return len(p.Configuration().Servers) == 2
+	})
+	time.Sleep(time.Second) // simulated: the leader's first request waits for the throttle
+
+	produce(t, nodes, topic, 0, 40)
+	deleteRecords(t, nodes, topic, 16)
+	const remaining = 32 * 250_000
+	rates(t, nodes, 1_000_000, math.MaxInt64)
+	reassigned(t, nodes, topic, 0, 2)
+
+	if granted, _ := nodes[0].throttler.Granted(); granted < remaining-moves.CatchUpBytes {
+		t.Errorf("the throttle granted %d bytes for a log of %d, want nearly all of it", granted, remaining)
+	}
+}

@@ -166,25 +166,34 @@ const (
 	exemptBytes   = 64 << 20
 )
 
+// isLearner reports whether the follower has no vote yet.
+func (t *throttle) isLearner(p *partition.Partition) bool {
+	return !slices.Contains(p.Group().Voters(), partition.Replica{Node: t.c.Node, ID: t.c.Replica})
+}
+
 // behind reports whether the follower may be throttled: it is out of sync, and commits do not depend on it.
 func (t *throttle) behind() bool {
-	p, to := t.r.Partition(), partition.Replica{Node: t.c.Node, ID: t.c.Replica}
+	p := t.r.Partition()
 	if p == nil {
 		return false
 	}
-	if _, last, ok := t.r.Progress(to.ID); ok && !last.IsZero() &&
+
+	// The time since a learner has caught up says nothing about what it lacks. It catches up with the start of its
+	// move when it has copied the log of that time, or when retention has deleted that log.
+	if t.isLearner(p) {
+		return true
+	}
+
+	if _, last, ok := t.r.Progress(t.c.Replica); ok && !last.IsZero() &&
 		time.Since(last) <= t.Metadata.Config().ReplicaLagTimeMax() {
 		return false
-	}
-	s := p.Status()
-	if !slices.Contains(s.Voters, to) {
-		return true
 	}
 	if t.c.Lacks <= exemptEntries {
 		if bytes, err := p.SizeFrom(t.c.Next); err != nil || bytes <= exemptBytes {
 			return false
 		}
 	}
+	s := p.Status()
 	return len(s.InSync) > len(s.Voters)/2
 }
 
