@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -116,9 +117,13 @@ func presentRebalance(c *cli.Context, made plan.Plan, p *operations.MovePlan, li
 }
 
 func printBalance(w io.Writer, p plan.Plan) error {
-	if len(p.Moves) == 0 && len(p.Busy) > 0 {
+	switch {
+	case len(p.Moves) > 0:
+	case slices.ContainsFunc(p.Before, func(l plan.Load) bool { return l.Down }):
+		fmt.Fprintln(w, "nothing needs to move between the brokers that are up")
+	case len(p.Busy) > 0:
 		fmt.Fprintln(w, "the cluster is balanced, except for its traffic: nothing needs to move")
-	} else if len(p.Moves) == 0 {
+	default:
 		fmt.Fprintln(w, "the cluster is balanced: nothing needs to move")
 	}
 	fmt.Fprintln(w)
@@ -132,10 +137,11 @@ func balanceRows(before, after []plan.Load) (rows [][]string) {
 		if l.Traffic != nil {
 			clients, writes = humanize.Bytes(l.Traffic.Clients)+"/s", humanize.Bytes(l.Traffic.Writes)+"/s"
 		}
-		return []string{
-			fmt.Sprint(l.Broker), fmt.Sprint(l.Replicas), fmt.Sprint(l.Leaders), humanize.Bytes(l.Bytes),
-			clients, writes,
+		broker := fmt.Sprint(l.Broker)
+		if l.Down {
+			broker += " (down)"
 		}
+		return []string{broker, fmt.Sprint(l.Replicas), fmt.Sprint(l.Leaders), humanize.Bytes(l.Bytes), clients, writes}
 	}
 	for i := range before {
 		row := cells(before[i])

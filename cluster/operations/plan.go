@@ -79,7 +79,20 @@ func (o *PlanOptions) planExisting(v *View) plan.Plan {
 	made := plan.Make(brokers, parts, o.Options)
 	addLoads(made.Before, others)
 	addLoads(made.After, others)
+	markDown(made.Before, v)
+	markDown(made.After, v)
 	return made
+}
+
+// markDown marks the brokers that are down. They have no traffic, because others lead their partitions.
+func markDown(loads []plan.Load, v *View) {
+	for i := range loads {
+		l := &loads[i]
+		l.Down = v.isDown(l.Broker)
+		if l.Down && l.Traffic != nil {
+			l.Traffic = &plan.Rates{}
+		}
+	}
 }
 
 func addLoads(loads []plan.Load, parts []plan.Partition) {

@@ -53,6 +53,10 @@ func (o *PlanOptions) Review(ctx context.Context, adm Client, rate int64) (plan.
 		return made, nil, err
 	}
 	p.Moves = movesOf(made.Moves)
+	if down := except(v.down(), o.Exclude); len(down) > 0 {
+		p.Warnings = append(p.Warnings, BrokersText(down)+agree(len(down), " is", " are")+" down, so the plan "+
+			"balances only the other brokers; rebalance again when all are up")
+	}
 	if len(made.Busy) > 0 {
 		p.Warnings = append(p.Warnings, "the traffic of "+BrokersText(made.Busy)+" stays above the tolerance: "+
 			"no further move was found that clearly lowers it and keeps the racks, replicas and bytes balanced")

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -21,12 +22,57 @@ const leaderWait = 10 * time.Second
 // maxPlans limits how many plans one rebalance makes while the cluster keeps changing.
 const maxPlans = 10
 
+// whyNotLeader returns why a rebalance gives a broker no leaderships, or "" if it does.
+func (o *PlanOptions) whyNotLeader(v *View, id int32) string {
+	switch n := v.node(id); {
+	case n == nil || !n.Up: // Apache Kafka 3 does not list brokers that are down.
+		return "is down"
+	case n.Leaving:
+		return "is being decommissioned"
+	case n.Drained:
+		return "is drained"
+	case slices.Contains(o.Exclude, id):
+		return "is excluded"
+	case n.DiskFull:
+		return "has a full disk"
+	}
+	return ""
+}
+
+// outcome returns the last line of a rebalance that has no election left to request.
+func (o *PlanOptions) outcome(v *View) string {
+	leaderless, selected := 0, o.selection()
+	ledByOthers := map[int32]int{} // by preferred broker
+	for i := range v.Partitions {
+		switch p := &v.Partitions[i]; {
+		case p.Leader == p.Replicas[0] || !selected(p.Topic):
+		case p.Leader < 0:
+			leaderless++
+		default:
+			ledByOthers[p.Replicas[0]]++
+		}
+	}
+
+	var exceptions []string
+	if leaderless > 0 {
+		exceptions = append(exceptions, humanize.Plural(leaderless, "partition")+" without a leader")
+	}
+	for _, id := range sortedKeys(ledByOthers) {
+		exceptions = append(exceptions, fmt.Sprintf("broker %d %s, so others lead %s for it",
+			id, o.whyNotLeader(v, id), humanize.Plural(ledByOthers[id], "partition")))
+	}
+	if len(exceptions) == 0 {
+		return "done: every preferred replica leads"
+	}
+	return "done, but " + strings.Join(exceptions, "; ")
+}
+
 // unpreferred finds the partitions whose preferred replica is available but is not the leader. It returns up to
 // maxOrders of those that have another leader, and the number of those that have no leader.
 func (o *PlanOptions) unpreferred(v *View) (set kadm.TopicsSet, leaderless int) {
 	up := map[int32]bool{}
 	for _, n := range v.Nodes {
-		up[n.ID] = n.Up && !n.Drained && !n.Leaving && !slices.Contains(o.Exclude, n.ID)
+		up[n.ID] = o.whyNotLeader(v, n.ID) == ""
 	}
 	n, selected := 0, o.selection()
 	for i := range v.Partitions {
@@ -50,7 +96,8 @@ func (o *PlanOptions) unpreferred(v *View) (set kadm.TopicsSet, leaderless int) 
 // leaderWait for brokers that are down and for leaderless partitions, because a plan leaves these out. Then it makes a
 // new plan, because brokers may have returned and partitions or their sizes may have changed.
 func (r *Rebalancer) replan(v *View) (again bool, err error) {
-	if _, leaderless := r.Options.unpreferred(v); leaderless+v.down() > 0 && time.Since(r.progress) < leaderWait {
+	_, leaderless := r.Options.unpreferred(v)
+	if leaderless+len(v.down()) > 0 && time.Since(r.progress) < leaderWait {
 		return true, nil
 	}
 	p := r.Options.planExisting(v)
@@ -85,13 +132,9 @@ func (r *Rebalancer) elect(ctx context.Context) (done bool, err error) {
 			return true, fmt.Errorf("the rebalance is incomplete, because %s %s", p.Name(), p.Step())
 		}
 	}
-	set, leaderless := r.Options.unpreferred(v)
+	set, _ := r.Options.unpreferred(v)
 	if len(set) == 0 {
-		if leaderless > 0 {
-			fmt.Fprintf(r.Out, "done, but %s without a leader\n", humanize.Plural(leaderless, "partition"))
-			return true, nil
-		}
-		fmt.Fprintln(r.Out, "done: every preferred replica leads")
+		fmt.Fprintln(r.Out, r.Options.outcome(v))
 		return true, nil
 	}
 	results, err := r.Adm.ElectLeaders(ctx, kadm.ElectPreferredReplica, set)

@@ -4,6 +4,8 @@ import (
 	"io"
 	"testing"
 	"time"
+
+	"github.com/balsa-broker/balsa/cluster/api"
 )
 
 // A leaderless partition may elect a leader that is not the preferred one, so a rebalance waits until it has a leader.
@@ -107,5 +109,35 @@ func TestRebalanceOutlivesItsTopicsAndExcludedBrokers(t *testing.T) {
 	r := &Rebalancer{Options: &PlanOptions{Topics: []string{"deleted"}, Exclude: []int32{9}}}
 	if again, err := r.replan(&View{Nodes: []Node{{ID: 1, Up: true}}}); again || err != nil {
 		t.Errorf("again %t, %v", again, err)
+	}
+}
+
+func TestRebalanceNamesThePreferredLeadersThatItLeavesOut(t *testing.T) {
+	for want, second := range map[string]Node{
+		"is down":         {ID: 2},
+		"is drained":      {ID: 2, Up: true, NodeInfo: api.NodeInfo{Drained: true}},
+		"has a full disk": {ID: 2, Up: true, NodeInfo: api.NodeInfo{DiskFull: true}},
+	} {
+		v := &View{
+			Nodes:      []Node{{ID: 1, Up: true}, second},
+			Partitions: []PartitionState{{Topic: "t", Leader: 1, Replicas: []int32{2, 1}}},
+		}
+		o := new(PlanOptions)
+		want = "done, but broker 2 " + want + ", so others lead 1 partition for it"
+		if set, _ := o.unpreferred(v); len(set) > 0 || o.outcome(v) != want {
+			t.Errorf("the rebalance elects %v and ends with %q, want no election and %q", set, o.outcome(v), want)
+		}
+	}
+}
+
+func TestBrokerThatIsDownHasNoTraffic(t *testing.T) {
+	v := &View{
+		Nodes:      []Node{{ID: 1, Up: true}, {ID: 2}},
+		Partitions: []PartitionState{{Topic: "t", Leader: 1, Replicas: []int32{2, 1}}},
+	}
+	o := &PlanOptions{rates: traffic{"t:0": {Written: 1000}}}
+	o.Measured = true
+	if l := o.planExisting(v).After[1]; !l.Down || l.Traffic.Clients+l.Traffic.Writes > 0 {
+		t.Errorf("the plan shows %+v with %+v for a dead broker, want it down and without traffic", l, l.Traffic)
 	}
 }

@@ -127,14 +127,14 @@ func (v *View) findTemporary(ctx context.Context, adm Client) error {
 	return err
 }
 
-// down counts the brokers that are not up and not being decommissioned.
-func (v *View) down() (count int) {
+// down returns the brokers that are not up and not being decommissioned.
+func (v *View) down() (brokers []int32) {
 	for _, n := range v.Nodes {
 		if !n.Up && !n.Leaving {
-			count++
+			brokers = append(brokers, n.ID)
 		}
 	}
-	return count
+	return brokers
 }
 
 // count adds up, for each broker, its replicas, the partitions that it leads, and its bytes.

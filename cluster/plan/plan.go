@@ -71,6 +71,8 @@ type Load struct {
 	Leaders  int    `json:"leaders"`
 	Bytes    int64  `json:"bytes"`
 	Traffic  *Rates `json:"traffic"` // nil if it is unknown
+	// Down is for the caller to set. Make does not distinguish a broker that is down from one that is drained.
+	Down bool `json:"down,omitempty"`
 }
 
 // Rates is the traffic of a broker in bytes per second, once the preferred replicas lead.
