@@ -33,6 +33,7 @@ type diskGuard struct {
 
 	others     sync.Map     // set of the other brokers that report a full disk
 	othersFull atomic.Int32 // size of others
+	sizes      sync.Map     // broker ID -> the capacity.Disk in its last ping
 
 	mu sync.Mutex // serializes checks
 }
@@ -140,8 +141,9 @@ func (d *diskGuard) ping() []byte {
 	return nil
 }
 
-// recordPing records whether another broker's ping reports a full disk.
+// recordPing records what another broker's ping reports about its disk.
 func (d *diskGuard) recordPing(node int32, ping []byte) {
+	d.recordSizes(node, ping)
 	if len(ping) > 0 && ping[0] == 1 {
 		if _, known := d.others.LoadOrStore(node, true); !known {
 			d.othersFull.Add(1)
@@ -200,12 +202,14 @@ func (n *Node) forgetRemoved() {
 	if n.replicas.Current.Load() { // older metadata may lack brokers that have joined since
 		n.peers.gossip.Forget(func(node int32) bool { return brokers[node] == nil })
 	}
-	n.disk.others.Range(func(node, _ any) bool {
+	forget := func(node, _ any) bool {
 		if id := node.(int32); brokers[id] == nil {
 			n.disk.recordPing(id, nil)
 		}
 		return true
-	})
+	}
+	n.disk.others.Range(forget)
+	n.disk.sizes.Range(forget)
 }
 
 // diskLoop periodically checks the free space. It also stops the broker if the data directory no longer exists.

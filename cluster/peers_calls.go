@@ -91,12 +91,12 @@ func (pv *peerView) pingAll() {
 	}
 }
 
-// ping returns the payload of a ping: 1 if the disk is full, the offer to stand in, and a health.Report. Older
-// brokers send and read at most the first two bytes.
+// ping returns the payload of a ping: 1 if the disk is full, the offer to stand in, a health.Report, and the sizes of
+// the disk. Older brokers send and read only a prefix.
 func (pv *peerView) ping() []byte {
 	ping := []byte{0, byte(pv.offer.Load())}
 	copy(ping, pv.disk.ping())
-	return pv.healthReport().Append(ping)
+	return pv.disk.appendSizes(pv.healthReport().Append(ping))
 }
 
 func (pv *peerView) healthReport() health.Report {

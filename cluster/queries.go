@@ -12,6 +12,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/capacity"
 	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/segment/remote"
@@ -175,6 +176,8 @@ func (n *Node) Alive(id int32) bool            { return n.peers.Alive(id) }
 func (n *Node) Broker(id int32) health.Broker  { return n.peers.Broker(id) }
 func (n *Node) LiveBrokers() []int32           { return n.peers.LiveBrokers() }
 func (n *Node) DiskFull(node int32) bool       { return n.peers.DiskFull(node) }
+func (n *Node) Disk(node int32) capacity.Disk  { return n.peers.Disk(node) }
+func (n *Node) Disks() capacity.Disks          { return n.peers.Disks() }
 func (n *Node) Security(id int32) api.Security { return n.peers.Security(id) }
 func (n *Node) Call(ctx context.Context, node int32, k wire.Kind, payload []byte) ([]byte, error) {
 	return n.peers.Call(ctx, node, k, payload)

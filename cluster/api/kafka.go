@@ -96,6 +96,10 @@ type NodeInfo struct {
 	Leaving  bool   `json:"decommissioning,omitempty"`
 	Voter    bool   `json:"controller_voter,omitempty"` // a voting member of the controller quorum
 	DiskFull bool   `json:"disk_full,omitempty"`        // the broker rejects records for lack of disk space
+	// MinFreeBytes is the free space below which the broker rejects records. RoomBytes is how much moves may still copy
+	// to it, and may be negative. Both are nil for an older broker.
+	MinFreeBytes *int64 `json:"min_free_bytes,omitempty"`
+	RoomBytes    *int64 `json:"room_bytes,omitempty"`
 	// Throttled says whether a replication throttle rate is set. It is nil if an older broker responds.
 	Throttled *bool `json:"throttled,omitempty"`
 	// Down is the time when the responding broker lost contact with the described broker. It is zero if the described

@@ -16,7 +16,8 @@ type Report struct {
 	Version uint64
 }
 
-const reportSize = 9
+// ReportSize is the length of an encoded Report.
+const ReportSize = 9
 
 // Append appends the encoded report to b.
 func (r Report) Append(b []byte) []byte {
@@ -33,7 +34,7 @@ func (r Report) Append(b []byte) []byte {
 
 // ParseReport returns the report at the start of b, or nil if b is too short.
 func ParseReport(b []byte) *Report {
-	if len(b) < reportSize {
+	if len(b) < ReportSize {
 		return nil
 	}
 	return &Report{

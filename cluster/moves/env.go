@@ -16,6 +16,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/cluster/timing"
 	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/capacity"
 )
 
 // Env is what the types of this package use of their broker.
@@ -46,5 +47,7 @@ type Peers interface {
 	Broker(id int32) health.Broker
 	Placeable(img *meta.Image) func(id int32) bool
 	DiskFull(id int32) bool
+	Disk(id int32) capacity.Disk
+	Disks() capacity.Disks
 	MajorityHasSpace(r *replica.Local) (full []int32, enough bool)
 }

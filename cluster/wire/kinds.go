@@ -54,6 +54,9 @@ const KindStopping Kind = 79
 // KindReserve reports followers with a full disk to their leaders.
 const KindReserve Kind = 77
 
+// KindSpace gets the receiver's free space, and the sizes of partitions that it leads.
+const KindSpace Kind = 78
+
 // KindMirror calls a method of the receiver's mirror service. It needs balsa.version 11.
 const KindMirror Kind = 110
 

@@ -20,6 +20,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/health"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/capacity"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/protocol"
 )
@@ -71,6 +72,7 @@ func (n *metaNode) Broker(id int32) (b health.Broker) {
 }
 
 func (n *metaNode) Security(int32) api.Security { return api.Security{} }
+func (n *metaNode) Disk(int32) capacity.Disk    { return capacity.Disk{} }
 func (n *metaNode) DiskFull(id int32) bool      { return id == 3 }
 func (n *metaNode) Voters() []int32             { return []int32{1, 2} }
 

@@ -36,6 +36,10 @@ func (s *Server) nodeInfo(b *meta.Broker) []byte {
 		Voter: slices.Contains(s.node.Voters(), b.ID), Security: s.node.Security(b.ID),
 		Throttled: new(hasThrottleRate(s.node.Image(), b.ID)),
 	}
+	if disk := s.node.Disk(b.ID); disk.Known() {
+		info.MinFreeBytes = &disk.MarkBytes
+		info.RoomBytes = new(disk.RoomBytes())
+	}
 	if at := s.node.Broker(b.ID).DownSince; !at.IsZero() {
 		info.Down = at.UTC().Truncate(time.Millisecond)
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/health"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/capacity"
 	"github.com/balsa-broker/balsa/internal/iolock"
 	"github.com/balsa-broker/balsa/internal/loglevel"
 	"github.com/balsa-broker/balsa/internal/memory"
@@ -40,6 +41,7 @@ type Node interface {
 	Outdated() bool
 	Fault() error
 	DiskFull(id int32) bool
+	Disk(id int32) capacity.Disk
 	Security(id int32) api.Security
 	Voters() []int32
 	Partition(t meta.TopicID, p int32) (*partition.Partition, bool)

@@ -24,6 +24,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/health"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/capacity"
 	"github.com/balsa-broker/balsa/internal/vfs"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/segment"
@@ -112,6 +113,7 @@ func (n *soloNode) Broker(int32) health.Broker {
 }
 
 func (n *soloNode) Security(int32) api.Security { return api.Security{} }
+func (n *soloNode) Disk(int32) capacity.Disk    { return capacity.Disk{} }
 func (n *soloNode) DiskFull(int32) bool         { return false }
 func (n *soloNode) Voters() []int32             { return []int32{1} }
 
