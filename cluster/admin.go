@@ -26,6 +26,7 @@ type Admin struct {
 	lease      *Lease
 	leaderView *leaderView
 	ctl        *controller.Controller
+	planner    *moves.Planner
 }
 
 // TopicSpec describes a topic to create. A Partitions or ReplicationFactor of -1 selects the default. Assignment, if
@@ -171,6 +172,7 @@ func (ad *Admin) policy(img *meta.Image) meta.Policy {
 	p := meta.Policy{
 		DefaultPartitions: c.NumPartitions(), DefaultReplicationFactor: c.DefaultReplicationFactor(),
 		MaxTopics: c.MaxTopics(), MaxPartitions: c.MaxPartitions(), MaxPartitionsPerTopic: c.MaxPartitionsPerTopic(),
+		Disks: ad.peers.Disks(),
 	}
 	if p.DefaultReplicationFactor <= 0 {
 		expect := ad.opt.BootstrapExpect

@@ -120,6 +120,9 @@ func (ad *Admin) BrokerState(node int32) (*api.BrokerState, error) {
 	case b.Leaving:
 		s.State = api.StateDecommissioning
 		ad.whyNotEmpty(img, ev, wait)
+		for _, w := range ad.planner.WaitsForRoom(ad.ctx, img, ev) {
+			wait(w)
+		}
 		if s.Replicas == 0 && s.Voter {
 			wait(meta.Waiting{Reason: "it is still a controller voter: a majority of the other voters is down, or " +
 				"they have not taken over yet"})

@@ -51,6 +51,7 @@ func (n *Node) assembleBase() {
 	n.temporary = &temporaryTable{local: n.local, metadata: n.Metadata, peers: n.peers, clock: n.clock, disk: n.disk}
 	// Handlers and other parts refer to these before assembleReplicas fills them in.
 	n.sleep, n.opener, n.fullFollowers, n.Repair = new(sleeper), new(opener), new(fullFollowers), repair.NewRepairer()
+	n.planner = new(moves.Planner)
 }
 
 // assembleCluster creates the parts that deal with the cluster as a whole.
@@ -70,7 +71,8 @@ func (n *Node) assembleCluster() {
 		local: l, metadata: md, peers: peers, ctl: n.ctl, replicas: n.replicas,
 		identity: n.identity, registration: n.registration,
 	}
-	n.planner = &moves.Planner{Env: n.envOfMoves(), Leader: n.leaderView.leaderNode, DeleteTopics: n.Admin.DeleteTopics}
+	*n.planner = moves.Planner{Env: n.envOfMoves(), Leader: n.leaderView.leaderNode, DeleteTopics: n.Admin.DeleteTopics}
+	n.Admin.planner = n.planner
 	n.duties = &controllerDuties{local: l, metadata: md, peers: peers, bootstrapper: b, ctl: n.ctl, planner: n.planner}
 	n.Surveys = &Surveyor{
 		local: l, metadata: md, peers: peers, lease: n.Lease, leaderView: n.leaderView, sleep: n.sleep, ctl: n.ctl,

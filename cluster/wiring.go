@@ -186,6 +186,7 @@ func (n *Node) registerHandlers() {
 	handle(wire.KindOffsets, func(_ int32, b []byte) ([]byte, error) { return n.answerOffsets(b) })
 	calls.Serve(n, methodLag.Handler(n.fullFollowers.answerLags))
 	n.Repair.Serve(n.ctx, n)
+	n.planner.Serve(n, n.disk.measure)
 	n.mux.Handle(wire.KindKafka, n.answerForwarded)
 	n.mux.Handle(wire.KindVersion, func(ctx context.Context, _ int32, b []byte) ([]byte, error) {
 		if !n.awaitStart() {

@@ -40,11 +40,11 @@ func TestDrainedBrokerGetsNoReplicas(t *testing.T) {
 			t.Errorf("%T: %s", c, e)
 		}
 	}
-	parts, err := Place(w.img, 20, 3, func(int32) bool { return true })
+	parts, err := Place(w.img, 20, 3, func(int32) bool { return true }, nil)
 	if err != nil || slices.Contains(slices.Concat(parts...), 3) {
 		t.Errorf("%v, %v", parts, err)
 	}
-	_, err = Place(w.img, 1, 4, func(int32) bool { return true })
+	_, err = Place(w.img, 1, 4, func(int32) bool { return true }, nil)
 	if !errors.Is(err, ErrInvalidFactor) || !strings.Contains(err.Error(), "1 are drained") {
 		t.Error(err)
 	}
@@ -251,7 +251,7 @@ func TestEvacuateProperties(t *testing.T) {
 		}
 		node := rapid.Int32Range(1, int32(n)).Draw(rt, "leaves")
 		factor := rapid.IntRange(1, n-1).Draw(rt, "factor")
-		parts, err := Place(img, rapid.IntRange(1, 30).Draw(rt, "partitions"), factor, img.Unfenced)
+		parts, err := Place(img, rapid.IntRange(1, 30).Draw(rt, "partitions"), factor, img.Unfenced, nil)
 		if err != nil {
 			rt.Fatal(err)
 		}

@@ -26,13 +26,15 @@ type Waiting struct {
 // Evacuate chooses a new broker for each replica on the given broker. The target is alive, is not drained and has no
 // replica of the partition. Evacuate prefers the rack with the fewest of the partition's other replicas, then the
 // broker with the fewest replicas (counting earlier choices), then the lowest ID. The replication factor and the
-// replica's position in the preferred order are kept.
+// replica's position in the preferred order are kept. Evacuate knows no sizes, so a Replacer makes the final choice for
+// the few moves that are about to start.
 //
 // A replica that is still being added to the given broker gets a new target immediately. So does a move whose target
 // broker is reported by the function lost. The result is deterministic, and takes O(replicas x brokers) time.
 func Evacuate(img *Image, node int32, alive, lost func(int32) bool) Evacuation {
 	var out Evacuation
 	loads, _ := img.loads(alive)
+	addDisks(loads, nil)
 	for t := range img.Topics() {
 		if t.Temporary() { // a temporary queue is deleted when the broker is retired
 			continue
@@ -52,7 +54,7 @@ func Evacuate(img *Image, node int32, alive, lost func(int32) bool) Evacuation {
 					if p.Recovery != nil || p.Reassign == nil || !slices.Contains(p.Reassign.Adding, r.ID) || !lost(r.Node) {
 						continue
 					}
-					if to := img.pickTarget(loads, p, r.Node); to != nil {
+					if to := img.pickTarget(loads, p, r.Node, 0); to != nil {
 						out.Again = append(out.Again, p.replaced(t, k, to))
 						break // redirect one replica of the partition at a time
 					}
@@ -62,7 +64,7 @@ func Evacuate(img *Image, node int32, alive, lost func(int32) bool) Evacuation {
 			case p.Reassign != nil && !slices.Contains(p.Reassign.Adding, p.Replicas[at].ID):
 				stuck("another reassignment of it is under way")
 			default:
-				to := img.pickTarget(loads, p, node)
+				to := img.pickTarget(loads, p, node, 0)
 				if to == nil {
 					stuck("every broker that is alive and not drained has a replica of it already")
 					out.Nowhere = append(out.Nowhere, out.Stuck[len(out.Stuck)-1])
@@ -84,8 +86,9 @@ func (p *Partition) replaced(t *Topic, at int, to *load) SetReplicas {
 }
 
 // pickTarget chooses the broker that takes over the partition's replica on node, or returns nil. Among equally good
-// racks, it prefers brokers from which no replica of the partition is being removed.
-func (i *Image) pickTarget(loads []load, p *Partition, node int32) *load {
+// racks, it prefers brokers from which no replica of the partition is being removed. The disk must have room for
+// the given bytes.
+func (i *Image) pickTarget(loads []load, p *Partition, node int32, bytes int64) *load {
 	racks := map[string]int{}
 	for _, r := range p.Replicas {
 		if b := i.Brokers[r.Node]; b != nil && r.Node != node {
@@ -102,11 +105,11 @@ func (i *Image) pickTarget(loads []load, p *Partition, node int32) *load {
 	var best *load
 	for k := range loads {
 		l := &loads[k]
-		if _, has := p.OnNode(l.id); has || !l.alive {
+		if _, has := p.OnNode(l.id); has || !l.alive || !l.disk.Fits(bytes) {
 			continue
 		}
-		if best == nil ||
-			cmp.Or(racks[l.rack]-racks[best.rack], removing(l)-removing(best), l.replicas-best.replicas) < 0 {
+		if best == nil || cmp.Or(racks[l.rack]-racks[best.rack], removing(l)-removing(best),
+			l.share.Cost(l.replicas)-best.share.Cost(best.replicas)) < 0 {
 			best = l
 		}
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/balsa-broker/balsa/internal/capacity"
 	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
@@ -17,6 +18,8 @@ type Policy struct {
 	MaxTopics                int   // default 110,000
 	MaxPartitionsPerTopic    int   // default 10,000
 	MaxPartitions            int   // in the whole cluster; default 110,000
+
+	Disks capacity.Disks // default: equal disks with room
 }
 
 func (p Policy) withDefaults() Policy {
@@ -76,7 +79,7 @@ func ValidateCreate(img *Image, spec TopicSpec, alive func(int32) bool, policy P
 		return nil, err
 	}
 	if len(spec.Assignment) == 0 {
-		return Place(img, count, factor, alive)
+		return Place(img, count, factor, alive, policy.Disks)
 	}
 	parts := make([][]int32, count)
 	for i := range parts {
@@ -172,7 +175,7 @@ func ValidateGrow(img *Image, topic string, count int32, assignment [][]int32, a
 	}
 	factor := len(t.Partitions[0].Replicas)
 	if assignment == nil {
-		return place(img, t.Partitions, more, factor, alive)
+		return place(img, t.Partitions, more, factor, alive, policy.Disks)
 	}
 	if len(assignment) != more {
 		return nil, refuse(kerr.InvalidReplicaAssignment, "Attempted to add %d additional partition(s), but only %d assignment(s) were specified.", more, len(assignment))
@@ -220,6 +223,29 @@ type load struct {
 	leaders  int
 
 	topicReplicas, topicLeaders int // the same, for the topic that is being placed
+	topicTotal                  int // the replicas that this topic will have on all brokers
+
+	disk    capacity.Disk // less the replicas that were chosen for it
+	share   capacity.Share
+	cramped bool // the disk has no room for the replica that is being placed
+}
+
+// addDisks gives the loads their disks and shares, and reports whether the shares are equal.
+func addDisks(loads []load, disks capacity.Disks) (equal bool) {
+	var living []int32
+	for n := range loads {
+		if loads[n].alive {
+			living = append(living, loads[n].id)
+		}
+	}
+	shares := capacity.NewShares(disks, living)
+	for n := range loads {
+		l := &loads[n]
+		l.disk = disks[l.id]
+		l.share = shares.Of(l.id)
+		l.cramped = !l.disk.Fits(0)
+	}
+	return shares.Equal()
 }
 
 // cost orders the brokers for one replica. The lowest is the best, and earlier elements take precedence.
@@ -227,19 +253,28 @@ type cost [5]int
 
 func (c cost) less(other cost) bool { return slices.Compare(c[:], other[:]) < 0 }
 
-// costOf returns the cost of a leader or a follower on this broker. racks counts the partition's other replicas.
-func (l *load) costOf(leader bool, racks map[string]int) cost {
-	state := 0
+// handicap ranks the reasons to avoid a broker. It is 0 if there is none.
+func (l *load) handicap() int {
 	switch {
 	case !l.alive:
-		state = 2
+		return 4
 	case l.drained:
-		state = 1
+		return 3
+	case l.disk.Full:
+		return 2
+	case l.cramped:
+		return 1
 	}
+	return 0
+}
+
+// costOf returns the cost of a leader or a follower on this broker. racks counts the partition's other replicas.
+func (l *load) costOf(leader bool, racks map[string]int) cost {
+	ofTopic, ofAll := l.share.TopicCost(l.topicReplicas, l.topicTotal), l.share.Cost(l.replicas)
 	if leader {
-		return cost{state, l.topicLeaders, l.leaders, l.topicReplicas, l.replicas}
+		return cost{l.handicap(), l.topicLeaders, l.leaders, ofTopic, ofAll}
 	}
-	return cost{state, racks[l.rack], l.topicReplicas, l.replicas, l.leaders}
+	return cost{l.handicap(), racks[l.rack], ofTopic, ofAll, l.leaders}
 }
 
 func (l *load) addReplicas(n int) {
@@ -260,10 +295,11 @@ func loadOf(loads []load, id int32) *load {
 	return nil
 }
 
-// countTopic begins the placement of a topic that already has the given partitions.
-func countTopic(loads []load, existing []Partition) {
+// countTopic begins the placement of a topic that already has the given partitions, and will have total replicas.
+func countTopic(loads []load, existing []Partition, total int) {
 	for n := range loads {
 		loads[n].topicReplicas, loads[n].topicLeaders = 0, 0
+		loads[n].topicTotal = total
 	}
 	for i := range existing {
 		for k, r := range existing[i].Replicas {
@@ -281,12 +317,17 @@ func countTopic(loads []load, existing []Partition) {
 // as possible. Subject to that, the topic's preferred leaders and replicas are spread evenly, and the brokers' totals
 // break ties. Dead brokers are used only if there are no others, and never for a majority of a partition's replicas.
 // Drained brokers are used only if there are too few others. Leaving brokers are never used.
-func Place(img *Image, count, factor int, alive func(int32) bool) ([][]int32, error) {
-	return place(img, nil, count, factor, alive)
+//
+// Brokers whose disks have no room are also used only if there are too few others. Disks of different sizes get
+// replicas in proportion to their sizes.
+func Place(img *Image, count, factor int, alive func(int32) bool, disks capacity.Disks) ([][]int32, error) {
+	return place(img, nil, count, factor, alive, disks)
 }
 
 // place is Place for a topic that already has some partitions.
-func place(img *Image, existing []Partition, count, factor int, alive func(int32) bool) ([][]int32, error) {
+func place(
+	img *Image, existing []Partition, count, factor int, alive func(int32) bool, disks capacity.Disks,
+) ([][]int32, error) {
 	if factor <= 0 || factor > HardMaxReplicas {
 		return nil, refuse(kerr.InvalidReplicationFactor, "Replication factor must be between 1 and %d.", HardMaxReplicas)
 	}
@@ -302,11 +343,22 @@ func place(img *Image, existing []Partition, count, factor int, alive func(int32
 		return nil, refuse(kerr.InvalidReplicationFactor,
 			"The target replication factor of %d cannot be reached because only %d broker(s) are registered, and %d of them are alive.", factor, len(loads), living)
 	}
-	countTopic(loads, existing)
+
+	// With equal disks, the leader is chosen first. That would give a small disk too many replicas, so with unequal
+	// disks the leader is chosen among the replicas.
+	leaderFirst := addDisks(loads, disks)
+	countTopic(loads, existing, (len(existing)+count)*factor)
 	parts := make([][]int32, count)
 	for i := range parts {
-		parts[i] = placeOne(loads, nil, map[string]int{}, factor)
+		nodes := placeOne(loads, nil, map[string]int{}, factor, leaderFirst)
+		if !leaderFirst {
+			slices.Sort(nodes)
+			k := chooseLeader(loads, nodes, loadOf(loads, nodes[0]))
+			nodes = slices.Concat(nodes[k:], nodes[:k])
+		}
+		parts[i] = nodes
 	}
+
 	for range reviewPasses {
 		for _, nodes := range parts {
 			reviewFollowers(loads, nodes)
@@ -338,8 +390,9 @@ func (i *Image) loadsOf(alive func(int32) bool, usable func(*Broker) bool) (load
 
 // placeOne adds brokers to nodes until the partition has factor replicas. It updates loads, and the partition's replica
 // count per rack in racks. Each replica goes to the broker with the lowest cost. Ties are broken round-robin from the
-// previous choice, so that the same brokers do not always share partitions.
-func placeOne(loads []load, nodes []int32, racks map[string]int, factor int) []int32 {
+// previous choice, so that the same brokers do not always share partitions. With leaderFirst, the first broker of a
+// new partition is chosen and counted as its leader.
+func placeOne(loads []load, nodes []int32, racks map[string]int, factor int, leaderFirst bool) []int32 {
 	taken := make([]bool, len(loads))
 	last := len(loads) - 1
 	for n := range loads {
@@ -348,18 +401,19 @@ func placeOne(loads []load, nodes []int32, racks map[string]int, factor int) []i
 		}
 	}
 	for len(nodes) < factor {
+		leads := leaderFirst && len(nodes) == 0
 		best, bestCost := -1, cost{}
 		for k := range loads {
 			n := (last + 1 + k) % len(loads)
 			if taken[n] {
 				continue
 			}
-			if c := loads[n].costOf(len(nodes) == 0, racks); best < 0 || c.less(bestCost) {
+			if c := loads[n].costOf(leads, racks); best < 0 || c.less(bestCost) {
 				best, bestCost = n, c
 			}
 		}
 		l := &loads[best]
-		if len(nodes) == 0 {
+		if leads {
 			l.addLeaders(1)
 		}
 		l.addReplicas(1)
@@ -369,6 +423,20 @@ func placeOne(loads []load, nodes []int32, racks map[string]int, factor int) []i
 		nodes = append(nodes, l.id)
 	}
 	return nodes
+}
+
+// chooseLeader counts the replica that balances leadership best as the leader, and returns its position in nodes. The
+// broker best wins ties.
+func chooseLeader(loads []load, nodes []int32, best *load) int {
+	for n := range loads {
+		l := &loads[n]
+		order := cmp.Or(l.handicap()-best.handicap(), l.topicLeaders-best.topicLeaders, l.leaders-best.leaders)
+		if order < 0 && slices.Contains(nodes, l.id) {
+			best = l
+		}
+	}
+	best.addLeaders(1)
+	return slices.Index(nodes, best.id)
 }
 
 // reviewPasses is constant, so that the cost of a placement stays linear in the number of partitions.

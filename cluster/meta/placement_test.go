@@ -49,7 +49,7 @@ func TestPlaceSpreadsEachTopic(t *testing.T) {
 			return parts
 		}
 		count := rapid.IntRange(1, 30).Draw(t, "partitions")
-		apply(CreateTopic{ID: TopicID{2}, Name: "t", Partitions: check(Place(img, count, factor, img.Unfenced))})
+		apply(CreateTopic{ID: TopicID{2}, Name: "t", Partitions: check(Place(img, count, factor, img.Unfenced, nil))})
 		check(ValidateGrow(img, "t", int32(count+rapid.IntRange(1, 30).Draw(t, "added")), nil, nil, Policy{}))
 	})
 }

@@ -357,7 +357,7 @@ func TestPlaceProperties(t *testing.T) {
 		leaders, replicas := map[int32]int{}, map[int32]int{}
 		for k := range rapid.IntRange(1, 4).Draw(t, "topics") {
 			count := rapid.IntRange(1, 20).Draw(t, "partitions")
-			parts, err := Place(img, count, factor, alive)
+			parts, err := Place(img, count, factor, alive, nil)
 			if n-len(dead) <= factor/2 {
 				if !errors.Is(err, ErrInvalidFactor) {
 					t.Fatalf("no majority is alive: %v", err)
@@ -367,7 +367,7 @@ func TestPlaceProperties(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			again, _ := Place(img, count, factor, alive)
+			again, _ := Place(img, count, factor, alive, nil)
 			if fmt.Sprint(parts) != fmt.Sprint(again) {
 				t.Fatal("not deterministic")
 			}

@@ -1,9 +1,6 @@
 package meta
 
-import (
-	"cmp"
-	"slices"
-)
+import "slices"
 
 // Raise deterministically plans additional replicas for topics with DefaultFactor, up to the given replication factor.
 // It uses only live brokers that are not drained. If they are too few to reach that factor, it stops at an odd number
@@ -11,8 +8,10 @@ import (
 //
 // Raise handles internal topics first and then the other topics by name, until the number of partitions being copied
 // reaches the argument limit. Partitions without a leader are skipped. Replicas are placed by the rules of Place, and
-// the preferred leader changes if that balances leadership.
-func Raise(img *Image, factor, limit int, alive func(int32) bool, led func(TopicID, int32) bool) []RaiseFactor {
+// the preferred leader changes if that balances leadership. A broker without room for a partition is not used for it.
+func Raise(
+	img *Image, factor, limit int, alive func(int32) bool, led func(TopicID, int32) bool, space Space,
+) []RaiseFactor {
 	factor = min(factor, HardMaxReplicas)
 	if !img.mayRaise(factor) {
 		return nil
@@ -49,12 +48,13 @@ func Raise(img *Image, factor, limit int, alive func(int32) bool, led func(Topic
 			if loads == nil {
 				all, _ := img.loads(alive)
 				loads = slices.DeleteFunc(all, func(l load) bool { return !l.alive })
+				addDisks(loads, space.Disks)
 			}
 			if !counted {
-				countTopic(loads, t.Partitions)
+				countTopic(loads, t.Partitions, len(t.Partitions)*factor)
 				counted = true
 			}
-			nodes := p.raised(img, loads, factor)
+			nodes := p.raised(img, loads, factor, space.Sizes[PartitionKey{t.ID, p.ID}])
 			if len(nodes) == len(p.Replicas) {
 				continue
 			}
@@ -83,35 +83,40 @@ func reachable(factor, brokers int) int {
 }
 
 // raised returns the partition's brokers, followed by additional brokers chosen from loads. It updates loads.
-func (p *Partition) raised(img *Image, loads []load, factor int) []int32 {
+func (p *Partition) raised(img *Image, loads []load, factor int, bytes int64) []int32 {
 	nodes := make([]int32, 0, factor)
 	racks := map[string]int{}
-	room := len(loads)
 	for _, r := range p.Replicas {
 		nodes = append(nodes, r.Node)
 		racks[img.Brokers[r.Node].Rack]++
-		if slices.ContainsFunc(loads, func(l load) bool { return l.id == r.Node }) {
-			room--
+	}
+
+	// The factor may grow only as far as there are brokers with room for a copy.
+	candidates := 0
+	for n := range loads {
+		l := &loads[n]
+		has := slices.Contains(nodes, l.id)
+		l.cramped = !has && !l.disk.Fits(bytes)
+		if !has && !l.cramped {
+			candidates++
 		}
 	}
-	reach := reachable(factor, len(nodes)+room)
+	reach := reachable(factor, len(nodes)+candidates)
 	if reach <= len(nodes) {
 		return nodes
 	}
-	nodes = placeOne(loads, nodes, racks, reach)
+	nodes = placeOne(loads, nodes, racks, reach, false)
+	for _, id := range nodes[len(p.Replicas):] {
+		l := loadOf(loads, id)
+		l.disk = l.disk.After(bytes)
+	}
+
 	best := loadOf(loads, nodes[0])
 	if best == nil {
 		return nodes
 	}
 	best.addLeaders(-1)
-	for n := range loads {
-		l := &loads[n]
-		if slices.Contains(nodes, l.id) && cmp.Or(l.topicLeaders-best.topicLeaders, l.leaders-best.leaders) < 0 {
-			best = l
-		}
-	}
-	best.addLeaders(1)
-	k := slices.Index(nodes, best.id)
+	k := chooseLeader(loads, nodes, best)
 	nodes[0], nodes[k] = nodes[k], nodes[0]
 	return nodes
 }

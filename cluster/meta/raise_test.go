@@ -32,14 +32,14 @@ func (w *world) join(id int32, rack string) {
 func TestRaise(t *testing.T) {
 	w := defaults(t)
 	led := func(TopicID, int32) bool { return true }
-	if got := Raise(w.img, 3, 8, w.img.Unfenced, led); len(got) > 0 {
+	if got := Raise(w.img, 3, 8, w.img.Unfenced, led, Space{}); len(got) > 0 {
 		t.Fatalf("one broker: %+v", got)
 	}
 	w.join(2, "")
-	if got := Raise(w.img, 3, 8, w.img.Unfenced, led); len(got) > 0 {
+	if got := Raise(w.img, 3, 8, w.img.Unfenced, led, Space{}); len(got) > 0 {
 		t.Fatalf("two replicas survive no more than one: %+v", got)
 	}
-	if got := Raise(w.img, 2, 8, w.img.Unfenced, led); len(got) != 6 || len(got[0].Nodes) != 2 {
+	if got := Raise(w.img, 2, 8, w.img.Unfenced, led, Space{}); len(got) != 6 || len(got[0].Nodes) != 2 {
 		t.Fatalf("two are asked for: %+v", got)
 	}
 	w.join(3, "")
@@ -47,7 +47,7 @@ func TestRaise(t *testing.T) {
 	w.must(DrainBroker{ID: 4, Drained: true})
 	steps := 0
 	for {
-		next := Raise(w.img, 3, 2, w.img.Unfenced, led)
+		next := Raise(w.img, 3, 2, w.img.Unfenced, led, Space{})
 		if len(next) == 0 {
 			break
 		}
@@ -58,7 +58,7 @@ func TestRaise(t *testing.T) {
 		for _, c := range next {
 			w.must(c)
 		}
-		if more := Raise(w.img, 3, 2, w.img.Unfenced, led); len(more) > 0 {
+		if more := Raise(w.img, 3, 2, w.img.Unfenced, led, Space{}); len(more) > 0 {
 			t.Fatalf("%d are under way: %+v", len(next), more)
 		}
 		for _, c := range next {
@@ -87,13 +87,13 @@ func TestRaise(t *testing.T) {
 
 	// A partition without a leader waits, and one that cannot be copied does not block the others.
 	w.must(CreateTopic{ID: TopicID{4}, Name: "late", Partitions: [][]int32{{1}, {1}}, DefaultFactor: true})
-	if got := Raise(w.img, 3, 1, w.img.Unfenced, func(_ TopicID, p int32) bool { return p == 1 }); len(got) != 1 || got[0].Partition != 1 {
+	if got := Raise(w.img, 3, 1, w.img.Unfenced, func(_ TopicID, p int32) bool { return p == 1 }, Space{}); len(got) != 1 || got[0].Partition != 1 {
 		t.Errorf("%+v", got)
 	}
 	w.must(RaiseFactor{Topic: TopicID{4}, Partition: 0, Epoch: -1, Nodes: []int32{1, 2, 3}})
 	w.must(FenceBroker{ID: 3, Incarnation: 1})
 	w.must(DrainBroker{ID: 4})
-	if got := Raise(w.img, 3, 1, w.img.Unfenced, led); len(got) != 1 || got[0].Partition != 1 || len(got[0].Nodes) != 3 || slices.Contains(got[0].Nodes, 3) {
+	if got := Raise(w.img, 3, 1, w.img.Unfenced, led, Space{}); len(got) != 1 || got[0].Partition != 1 || len(got[0].Nodes) != 3 || slices.Contains(got[0].Nodes, 3) {
 		t.Errorf("%+v", got)
 	}
 	w.must(DrainBroker{ID: 4, Drained: true})
@@ -102,7 +102,7 @@ func TestRaise(t *testing.T) {
 
 	// By hand, once and for all.
 	w.must(SetReplicas{Topic: TopicID{1}, Partition: 0, Epoch: -1, Nodes: []int32{2}})
-	if got := Raise(w.img, 3, 8, w.img.Unfenced, led); len(got) > 0 || w.img.Topic("auto").DefaultFactor || !w.img.Topic("__own").DefaultFactor {
+	if got := Raise(w.img, 3, 8, w.img.Unfenced, led, Space{}); len(got) > 0 || w.img.Topic("auto").DefaultFactor || !w.img.Topic("__own").DefaultFactor {
 		t.Errorf("%+v", got)
 	}
 	w.refused(UpdateFeatures{Updates: []FeatureUpdate{{FeatureBalsa, 0, UnsafeDowngrade}}}, ErrInvalidUpdate)
@@ -149,7 +149,7 @@ func TestRaiseProperties(t *testing.T) {
 			}
 			return n > len(p.Replicas)/2
 		}
-		for _, c := range Raise(img, factor, 100, alive, led) {
+		for _, c := range Raise(img, factor, 100, alive, led, Space{}) {
 			raised[c.Partition] = c.Nodes
 			do(c)
 		}

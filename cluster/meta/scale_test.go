@@ -92,7 +92,7 @@ func changesOf(t testing.TB, img *Image) map[string]func() {
 				t.Fatal(err)
 			}
 		},
-		"raise": func() { Raise(img, 3, 4, img.Unfenced, func(TopicID, int32) bool { return true }) },
+		"raise": func() { Raise(img, 3, 4, img.Unfenced, func(TopicID, int32) bool { return true }, Space{}) },
 	}
 }
 

@@ -12,12 +12,14 @@ import (
 // The controller moves the replicas off brokers that are being decommissioned (docs/design/operate.md).
 
 // Planner runs on the controller and decides which replicas to move or add. It empties brokers that are leaving, fills
-// new brokers, and raises replication factors. It has no state of its own, so a new controller continues where the old
-// one stopped.
+// new brokers, and raises replication factors. Its decisions need no state of its own, so a new controller continues
+// where the old one stopped.
 type Planner struct {
 	Env
 	Leader       func(t meta.TopicID, p int32) (node int32, ok bool)
 	DeleteTopics func(context.Context, []meta.TopicID) []error
+
+	raiseWarned time.Time // when RaiseFactors last logged a lack of room
 }
 
 // Evacuate takes the next steps for each broker that is leaving. It starts a limited number of moves, redirects moves
@@ -47,6 +49,7 @@ func (pl *Planner) Evacuate(ctx context.Context, img *meta.Image, lost func(int3
 				begin = append(begin, c)
 			}
 		}
+		begin, _ = pl.withinRoom(ctx, img, ev, begin) // WaitsForRoom tells the operator
 		pl.BeginMoves(ctx, b.ID, begin)
 	}
 }

@@ -119,12 +119,13 @@ func (im *metadataImport) topicCommands(restore string) (commands []meta.Restore
 	placed := im.target.WithTopics() // a private copy
 	placed.Restore = nil
 	draft := meta.NewDraft(placed)
+	disks := im.node.Disks()
 	for t := range im.backup.Topics() {
 		if !included(t) || (im.target.Restore.Running() && im.target.Restore.Created(t.ID)) {
 			continue
 		}
 		factor, configs := im.adapt(t)
-		nodes, err := meta.Place(draft.Image(), len(t.Partitions), int(factor), im.usable)
+		nodes, err := meta.Place(draft.Image(), len(t.Partitions), int(factor), im.usable, disks)
 		if err == nil {
 			_, err = draft.Apply(meta.CreateTopic{ID: t.ID, Name: t.ID.String(), Partitions: nodes})
 		}
