@@ -140,17 +140,41 @@ type throttle struct {
 	// The fields own and theirs count the bytes of the current chunk that the leader's bucket and the follower's bucket
 	// have granted so far.
 	own, theirs int
+	// awaitsRoom is true until the follower's disk has had room for the rest of its copy.
+	awaitsRoom bool
 }
 
 var errDeposed = errors.New("cluster: the sending replica is no longer the leader")
 
-// ThrottleOf returns the throttle for a follower, or nil if it is not throttled.
+// ThrottleOf returns the throttle for a follower, or nil if it is neither throttled nor short of disk space.
 func (th *Throttler) ThrottleOf(r *replica.Local, cfg func() config.Topic, c transport.Copying) transport.Throttle {
 	t := &throttle{Throttler: th, r: r, cfg: cfg, c: c}
-	if byLeader, byFollower := t.sides(); !byLeader && !byFollower || !t.behind() {
-		return nil
+	t.awaitsRoom = t.lacksRoom()
+	byLeader, byFollower := t.sides()
+	if t.awaitsRoom || ((byLeader || byFollower) && t.behind()) {
+		return t
 	}
-	return t
+	return nil
+}
+
+// lacksRoom reports whether the follower is the target of a move whose remaining bytes do not fit on its disk. Copying
+// them would make that broker reject the records of all its partitions. A replica that is rebuilt in place is exempt.
+func (t *throttle) lacksRoom() bool {
+	_, mp, ok := t.Metadata.Image().Lookup(t.r.Key.Topic, t.r.Key.Partition)
+	if !ok || mp.Reassign == nil {
+		return false
+	}
+	if !slices.Contains(mp.Reassign.Adding, t.c.Replica) || slices.Contains(mp.Reassign.Before, t.c.Node) {
+		return false
+	}
+
+	// The exact backlog needs a read of the index, so first try the size of the whole log.
+	p, disk := t.r.Partition(), t.Peers.Disk(t.c.Node)
+	if p == nil || disk.Fits(p.Summary().Size) || !t.isLearner(p) {
+		return false
+	}
+	lacks, err := p.SizeFrom(t.c.Next)
+	return err == nil && !disk.Fits(lacks)
 }
 
 // sides reports which of the two buckets apply.
@@ -205,6 +229,13 @@ func (t *throttle) Take(ctx context.Context, n int) (wait time.Duration, ok bool
 	if ra := t.r.Raft(); ra == nil || ra.State() != raft.Leader || ra.CurrentTerm() != t.c.Term {
 		return 0, false, errDeposed
 	}
+
+	// The room is checked only before the first chunk, because t.c.Next does not advance within a request.
+	t.awaitsRoom = t.awaitsRoom && t.lacksRoom()
+	if t.awaitsRoom {
+		return throttlePause, false, nil
+	}
+
 	byLeader, byFollower := t.sides()
 	if !t.behind() {
 		byLeader, byFollower = false, false

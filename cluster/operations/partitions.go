@@ -35,6 +35,8 @@ type PartitionState struct {
 	Health    string          `json:"health"`
 
 	Damaged []DamagedReplica `json:"damaged,omitempty"`
+
+	noRoom []string // why new replicas wait for disk space; see findCramped
 }
 
 // Name returns TOPIC:PARTITION.

@@ -103,7 +103,7 @@ func (s *PartitionState) waits() (why []string) {
 			why = append(why, fmt.Sprintf("broker %d is down", node))
 		}
 	}
-	return why
+	return append(why, s.noRoom...)
 }
 
 // StepCopying is the step in which the new replicas catch up.
@@ -132,8 +132,15 @@ func Reassigning(ctx context.Context, adm Client) ([]PartitionState, error) {
 		topic, _, _ := strings.Cut(name, ":")
 		topics[topic] = true
 	}
+
+	// The disks are read first. Read after the backlogs, they would count the bytes in between twice.
+	v, nodesErr := ViewNodes(ctx, adm)
 	states, err := PartitionStates(ctx, adm, sortedKeys(topics))
-	return slices.DeleteFunc(states, func(s PartitionState) bool { return len(s.Adding)+len(s.Removing) == 0 }), err
+	states = slices.DeleteFunc(states, func(s PartitionState) bool { return len(s.Adding)+len(s.Removing) == 0 })
+	if nodesErr == nil { // The progress is useful without the disks.
+		v.findCramped(states)
+	}
+	return states, err
 }
 
 // ProgressBar returns a bar such as [####------]  40%.

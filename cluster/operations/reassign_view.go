@@ -153,6 +153,7 @@ func viewForMoves(ctx context.Context, adm Client, topics []string) (*View, erro
 	}
 	wg.Wait()
 	v.count(logs)
+	v.findCramped(v.Partitions)
 	return v, v.findTemporary(ctx, adm)
 }
 

@@ -139,8 +139,8 @@ func (r *Rebalancer) awaitRoom(ctx context.Context) {
 	}
 }
 
-// observe records the reassignments in progress. A reassignment that is blocked by a missing broker or leader does not
-// count against r.Limit, and Run waits for it no longer than leaderWait.
+// observe records the reassignments in progress. A reassignment that is blocked by a broker, a leader or a disk does
+// not count against r.Limit, and Run waits for it no longer than leaderWait.
 func (r *Rebalancer) observe(moving []PartitionState) {
 	r.stalled = slices.DeleteFunc(slices.Clone(moving), func(s PartitionState) bool { return len(s.waits()) == 0 })
 	if n := len(moving) - len(r.stalled); n > 0 || n != r.underway {
