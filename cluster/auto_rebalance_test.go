@@ -32,7 +32,7 @@ func testEvenLoop(t *testing.T) {
 	}
 	testkit.Until(t, "both know all leaders", func() bool { return led(topic, nodes...) })
 	for _, x := range nodes {
-		next, left := x.planner.RebalanceMoves(x.Image())
+		next, left := x.planner.RebalanceMoves(ctxFor(t), x.Image())
 		if uneven := x.planner.Uneven(x.Image()); left != 4 || !uneven || len(next) != 4 {
 			t.Errorf("%+v, %d, %v", next, left, uneven)
 		}
@@ -51,7 +51,7 @@ func testEvenLoop(t *testing.T) {
 	testkit.Until(t, "nothing is under way", func() bool {
 		return !slices.ContainsFunc(n.Image().TopicByID(topic.ID).Partitions, func(p meta.Partition) bool { return p.Reassign != nil })
 	})
-	if _, left := n.planner.RebalanceMoves(n.Image()); left > 0 || n.planner.Uneven(n.Image()) {
+	if _, left := n.planner.RebalanceMoves(ctxFor(t), n.Image()); left > 0 || n.planner.Uneven(n.Image()) {
 		t.Errorf("%d moves are left", left)
 	}
 	holds(t, nodes, topic, 0, want)

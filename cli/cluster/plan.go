@@ -40,6 +40,7 @@ func clusterPlanCommand() *cli.Command {
 		Description: `Computes moves that balance replicas, leaders, bytes and traffic across the brokers, and that
 keep the replicas of a partition in different racks where possible. Each topic is spread evenly first, and then the
 totals are balanced. With --topic, only that topic is balanced. Brokers that are down or drained are left alone.
+Disks of different sizes are filled in proportion to their sizes, and no disk gets more than it has room for.
 
 CLIENTS is what clients write to and read from the partitions that a broker leads, and WRITES is what all its replicas
 store. Measure for longer if the load comes in bursts. Differences below 1 GiB and 32 KiB/s are always tolerated.
@@ -121,6 +122,8 @@ func printBalance(w io.Writer, p plan.Plan) error {
 	case len(p.Moves) > 0:
 	case slices.ContainsFunc(p.Before, func(l plan.Load) bool { return l.Down }):
 		fmt.Fprintln(w, "nothing needs to move between the brokers that are up")
+	case len(p.Cramped) > 0:
+		fmt.Fprintln(w, "the cluster is balanced as far as its disks have room: nothing can move")
 	case len(p.Busy) > 0:
 		fmt.Fprintln(w, "the cluster is balanced, except for its traffic: nothing needs to move")
 	default:

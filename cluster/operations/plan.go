@@ -55,10 +55,12 @@ func (o *PlanOptions) selection() func(topic string) bool {
 // planExisting is Plan, but ignores the named topics and brokers that no longer exist.
 func (o *PlanOptions) planExisting(v *View) plan.Plan {
 	var brokers []plan.Broker
+	disks := v.plannedDisks()
 	for _, n := range v.Nodes {
 		excluded := slices.Contains(o.Exclude, n.ID)
 		brokers = append(brokers, plan.Broker{
 			ID: n.ID, Rack: n.Rack, Alive: n.Up && !n.Drained && !excluded, Leaving: n.Leaving && !excluded,
+			Disk: disks[n.ID],
 		})
 	}
 	var parts, others []plan.Partition

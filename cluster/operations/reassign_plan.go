@@ -57,6 +57,10 @@ func (o *PlanOptions) Review(ctx context.Context, adm Client, rate int64) (plan.
 		p.Warnings = append(p.Warnings, BrokersText(down)+agree(len(down), " is", " are")+" down, so the plan "+
 			"balances only the other brokers; rebalance again when all are up")
 	}
+	if len(made.Cramped) > 0 {
+		p.Warnings = append(p.Warnings, "the replicas stay unbalanced, because there is no room for more on "+
+			BrokersText(made.Cramped))
+	}
 	if len(made.Busy) > 0 {
 		p.Warnings = append(p.Warnings, "the traffic of "+BrokersText(made.Busy)+" stays above the tolerance: "+
 			"no further move was found that clearly lowers it and keeps the racks, replicas and bytes balanced")

@@ -36,6 +36,14 @@ func (r *MoveRequest) Plan(ctx context.Context, adm Client) (*MovePlan, error) {
 	}
 	if r.Factor > 0 {
 		topics = nil // The choice of brokers depends on their total load.
+	} else if r.Spread != nil {
+		running, err := requireReassignments(ctx, adm) // Their copies need room too.
+		if err != nil {
+			return nil, err
+		}
+		topics = append(topics, topicsOfMoves(running.cancellations())...)
+		slices.Sort(topics)
+		topics = slices.Compact(topics)
 	}
 	v, err := viewForMoves(ctx, adm, topics)
 	if err != nil {
@@ -236,7 +244,7 @@ func (r *MoveRequest) place(v *View, moves []Move) error {
 		selected[i], index[m.Name()] = p, m
 	}
 	if r.Spread != nil {
-		for _, m := range movesOf(plan.Make(brokers, selected, plan.Options{}).Moves) {
+		for _, m := range movesOf(plan.Make(placer.Brokers(), selected, plan.Options{}).Moves) {
 			index[m.Name()].To = m.To
 		}
 	}
@@ -245,11 +253,12 @@ func (r *MoveRequest) place(v *View, moves []Move) error {
 
 // forPlanner converts the view for package plan. The function leaving selects further brokers to empty.
 func (v *View) forPlanner(leaving func(int32) bool) (brokers []plan.Broker, partitions []plan.Partition) {
-	known := map[int32]bool{}
+	known, disks := map[int32]bool{}, v.plannedDisks()
 	for _, n := range v.Nodes {
 		known[n.ID] = true
-		brokers = append(brokers,
-			plan.Broker{ID: n.ID, Rack: n.Rack, Alive: n.Up && !n.Drained, Leaving: n.Leaving || leaving(n.ID)})
+		brokers = append(brokers, plan.Broker{
+			ID: n.ID, Rack: n.Rack, Alive: n.Up && !n.Drained, Leaving: n.Leaving || leaving(n.ID), Disk: disks[n.ID],
+		})
 	}
 	for i := range v.Partitions {
 		partitions = append(partitions, v.Partitions[i].forPlanner())

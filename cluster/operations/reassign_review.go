@@ -230,30 +230,3 @@ func (m *Move) sharesRack() bool {
 	}
 	return false
 }
-
-// warnOfDisks compares the bytes that each broker receives with its free space. Replicas that leave the broker are not
-// subtracted, because they may be deleted last. The map has the bytes that are on their way already.
-func (p *MovePlan) warnOfDisks(v *View, underway map[int32]int64) {
-	incoming := map[int32]int64{}
-	for _, m := range p.Moves {
-		for _, id := range m.Added {
-			incoming[id] += max(0, m.state.Size()-m.state.Sizes[id])
-		}
-	}
-	for _, n := range v.Nodes {
-		switch size, receives := incoming[n.ID]; {
-		case receives && n.DiskFull:
-			p.Warnings = append(p.Warnings, fmt.Sprintf("the disk of broker %d is full", n.ID))
-		case size > 0 && n.FreeBytes == nil:
-			p.Warnings = append(p.Warnings, fmt.Sprintf("broker %d did not report its free space", n.ID))
-		case size > 0 && size > *n.FreeBytes:
-			p.Warnings = append(p.Warnings,
-				fmt.Sprintf("broker %d receives %s, but has only %s free", n.ID, humanize.Bytes(size), n.FreeText()))
-		case size > 0 && size+underway[n.ID] > *n.FreeBytes:
-			p.Warnings = append(p.Warnings, fmt.Sprintf("broker %d receives %s, and %s from running moves, but has "+
-				"only %s free", n.ID, humanize.Bytes(size), humanize.Bytes(underway[n.ID]), n.FreeText()))
-		}
-	}
-	p.warn("no broker reported the size of %s, so the total may be too low",
-		p.where(func(m *Move) bool { return m.SizeUnknown }))
-}

@@ -76,15 +76,10 @@ func (n Node) mayThrottle() bool { return n.Throttled == nil || *n.Throttled }
 
 // stillToReceive returns the bytes that each broker will receive from the running moves that the plan leaves alone.
 func (p *MovePlan) stillToReceive(copying []PartitionState) map[int32]int64 {
-	others := (&View{Partitions: copying}).byName()
+	planned := map[string]bool{}
 	for i := range p.Moves {
-		delete(others, p.Moves[i].Name())
+		planned[p.Moves[i].Name()] = true
 	}
-	incoming := map[int32]int64{}
-	for _, s := range others {
-		for _, id := range s.Adding {
-			incoming[id] += max(0, s.Size()-s.Sizes[id])
-		}
-	}
-	return incoming
+	others := slices.DeleteFunc(slices.Clone(copying), func(s PartitionState) bool { return planned[s.Name()] })
+	return stillToCopy(others)
 }

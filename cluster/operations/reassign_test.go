@@ -8,11 +8,13 @@ import (
 	"github.com/balsa-broker/balsa/cluster/api"
 )
 
+func diskWith(free int64) DiskSpace { return DiskSpace{FreeBytes: &free, DiskBytes: new(int64(400))} }
+
 func TestPlanIsCheckedAgainstBrokersAndDisks(t *testing.T) {
 	v := &View{
 		Nodes: []Node{
 			{ID: 1, NodeInfo: api.NodeInfo{Version: "1"}},
-			{ID: 2, Up: true, DiskSpace: DiskSpace{FreeBytes: new(int64(150))}},
+			{ID: 2, Up: true, DiskSpace: diskWith(150)},
 			{ID: 3, Up: true, NodeInfo: api.NodeInfo{Drained: true}},
 			{ID: 4},
 			{ID: 5, Up: true},
@@ -128,7 +130,7 @@ func TestThrottleOutlastsTheFirstOfTwoEvacuations(t *testing.T) {
 }
 
 func TestRunningMovesNeedDiskSpaceToo(t *testing.T) {
-	v := &View{Nodes: []Node{{ID: 2, Up: true, DiskSpace: DiskSpace{FreeBytes: new(int64(150))}}}}
+	v := &View{Nodes: []Node{{ID: 2, Up: true, DiskSpace: diskWith(150)}}}
 	for _, topic := range []string{"planned", "other"} {
 		v.Partitions = append(v.Partitions, PartitionState{
 			Topic: topic, Replicas: []int32{1, 2}, Adding: []int32{2}, Sizes: map[int32]int64{1: 100, 2: 10},

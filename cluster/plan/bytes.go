@@ -17,36 +17,44 @@ func (s *state) evenBytes() {
 }
 
 func (s *state) bytesStep(useless map[[2]int][2]int) bool {
-	mean, slack := s.mean()
+	total := s.openBytes()
+	surplus, slack := make([]int64, len(s.brokers)), make([]int64, len(s.brokers))
+	for _, b := range s.open {
+		surplus[b], slack[b] = s.surplus(b, total)
+	}
 	order := slices.SortedFunc(slices.Values(s.open), func(a, b int) int {
-		return cmp.Or(cmp.Compare(s.brokers[b].bytes, s.brokers[a].bytes), cmp.Compare(a, b))
+		return cmp.Or(cmp.Compare(surplus[b], surplus[a]), cmp.Compare(a, b))
 	})
+
+	// Relieve a broker that has too much.
 	for _, from := range order {
-		over := s.brokers[from].bytes - mean
-		if over <= slack {
-			break
+		over := surplus[from]
+		if over <= slack[from] {
+			continue
 		}
 		for _, to := range slices.Backward(order) {
-			under := mean - s.brokers[to].bytes
+			under := -surplus[to]
 			if under <= 0 {
 				break
 			}
-			if s.trySwap(useless, from, to, min(over, under+slack), over+under, slack) {
+			if s.trySwap(useless, from, to, min(over, under+slack[to]), over+under, min(slack[from], slack[to])) {
 				return true
 			}
 		}
 	}
+
+	// Fill a broker that has too little.
 	for _, to := range slices.Backward(order) {
-		under := mean - s.brokers[to].bytes
-		if under <= slack {
-			break
+		under := -surplus[to]
+		if under <= slack[to] {
+			continue
 		}
 		for _, from := range order {
-			over := s.brokers[from].bytes - mean
+			over := surplus[from]
 			if over <= 0 {
 				break
 			}
-			if s.trySwap(useless, from, to, min(under, over+slack), over+under, slack) {
+			if s.trySwap(useless, from, to, min(under, over+slack[from]), over+under, min(slack[from], slack[to])) {
 				return true
 			}
 		}
@@ -68,13 +76,13 @@ func (s *state) trySwap(useless map[[2]int][2]int, from, to int, want, gap, slac
 }
 
 // swap moves roughly the number of bytes in the argument want from one broker to another. The argument gap is the
-// difference between the two brokers' bytes. swap moves a single replica if the replica counts allow it, and otherwise
-// exchanges a replica for a smaller replica. It returns false if no move helps.
+// difference between the two brokers' surpluses. swap moves a single replica if the replica counts allow it, and
+// otherwise exchanges a replica for a smaller replica. It returns false if no move helps.
 func (s *state) swap(from, to int, want, gap, slack int64) bool {
 	least := max(1, slack/4)
 	helps := func(moved int64) bool { return moved >= least && gap-moved >= least }
 	giver, taker := &s.brokers[from], &s.brokers[to]
-	if giver.load > taker.load {
+	if s.totalRise(from, to) <= 0 {
 		one := s.nearest(giver.held, want, math.MaxInt64, func(i int) bool {
 			return helps(s.parts[i].Bytes) && s.fair(i, to) && s.mayShift(i, from, to)
 		})
@@ -84,12 +92,13 @@ func (s *state) swap(from, to int, want, gap, slack int64) bool {
 		}
 	}
 	give, take, off := -1, -1, int64(math.MaxInt64)
+	returnable := s.fitting(taker.held, from)
 	for _, i := range giver.held {
 		size := s.parts[i].Bytes
 		if !s.may(i, from, to) {
 			continue
 		}
-		j := s.nearest(taker.held, size-want, off, func(j int) bool {
+		j := s.nearest(returnable, size-want, off, func(j int) bool {
 			return helps(size-s.parts[j].Bytes) && s.may(j, to, from) && s.keepsTopics(i, j, from, to) && (s.parts[j].sole == s.parts[i].sole || s.fair(i, to) && s.fair(j, from))
 		})
 		if j >= 0 {

@@ -50,12 +50,12 @@ func (s *state) updateMovable(known *pairs, i, from int) {
 	}
 }
 
-// nearestMovable is like nearest for a list of a movable. It drops the partitions that would unbalance their topic,
-// because other partitions of that topic have moved since the list was made.
+// nearestMovable is like nearest for a list of a movable. It drops the partitions that would unbalance their topic
+// or no longer fit, because other partitions have moved since the list was made.
 func (s *state) nearestMovable(list *[]int, from, to int, size int64, ok func(i int) bool) int {
 	for {
 		i := s.nearest(*list, size, math.MaxInt64, ok)
-		if i < 0 || s.unevenness(i, from, to) <= 0 {
+		if i < 0 || (s.unevenness(i, from, to) <= 0 && s.fits(&s.parts[i], to)) {
 			return i
 		}
 		*list = s.without(*list, i)

@@ -2,16 +2,22 @@ package plan
 
 import (
 	"cmp"
+	"maps"
 	"slices"
+
+	"github.com/balsa-broker/balsa/internal/capacity"
 )
 
 // A Placer changes the replicas of one partition at a time. Unlike Make, it never moves a replica only for balance. It
-// counts its own choices, so that they are spread over the brokers.
+// counts its own choices, so that they are spread over the brokers. It chooses a disk without room only if there is no
+// other.
 type Placer struct {
 	brokers map[int32]Broker
 	open    []int32 // the brokers that accept new replicas, sorted
 	total   map[int32]int
 	ofTopic map[topicOnBroker]int
+	inTopic map[string]int // the replicas of each topic on all brokers
+	shares  capacity.Shares
 }
 
 type topicOnBroker struct {
@@ -21,14 +27,19 @@ type topicOnBroker struct {
 
 // NewPlacer returns a Placer for a cluster with the given partitions.
 func NewPlacer(brokers []Broker, partitions []Partition) *Placer {
-	pl := &Placer{brokers: map[int32]Broker{}, total: map[int32]int{}, ofTopic: map[topicOnBroker]int{}}
+	pl := &Placer{
+		brokers: map[int32]Broker{}, total: map[int32]int{}, ofTopic: map[topicOnBroker]int{}, inTopic: map[string]int{},
+	}
+	disks := capacity.Disks{}
 	for _, b := range brokers {
 		pl.brokers[b.ID] = b
+		disks[b.ID] = b.Disk
 		if b.Alive && !b.Leaving {
 			pl.open = append(pl.open, b.ID)
 		}
 	}
 	slices.Sort(pl.open)
+	pl.shares = capacity.NewShares(disks, pl.open)
 	for _, p := range partitions {
 		for _, id := range p.Replicas {
 			pl.count(p.Topic, id, 1)
@@ -37,17 +48,21 @@ func NewPlacer(brokers []Broker, partitions []Partition) *Placer {
 	return pl
 }
 
+// Brokers returns the brokers with their disks as they will be after the choices so far, in any order.
+func (pl *Placer) Brokers() []Broker { return slices.Collect(maps.Values(pl.brokers)) }
+
 // Resize returns the partition's replicas at another replication factor, or false if there are too few brokers.
 //
 // New replicas go to the racks that have the fewest. Replicas are removed in this order: those on leaving brokers,
 // those that are out of sync, those that share a rack, and the preferred leader last.
 func (pl *Placer) Resize(p Partition, inSync []int32, factor int) ([]int32, bool) {
 	replicas := slices.Clone(p.Replicas)
-	byLoad := func(a, b int32) int {
-		return cmp.Or(pl.ofTopic[topicOnBroker{p.Topic, a}]-pl.ofTopic[topicOnBroker{p.Topic, b}], pl.byTotal(a, b))
+	topicCost := func(id int32) int {
+		return pl.shares.Of(id).TopicCost(pl.ofTopic[topicOnBroker{p.Topic, id}], pl.inTopic[p.Topic])
 	}
+	byLoad := func(a, b int32) int { return cmp.Or(topicCost(a)-topicCost(b), pl.byTotal(a, b)) }
 	for len(replicas) < factor {
-		id, ok := pl.pick(replicas, byLoad)
+		id, ok := pl.pick(replicas, p.Bytes, byLoad)
 		if !ok {
 			return nil, false
 		}
@@ -71,9 +86,9 @@ func (pl *Placer) Resize(p Partition, inSync []int32, factor int) ([]int32, bool
 }
 
 // Replace returns the partition's replicas with another broker in place of a leaving one, or false if there is none.
-// It follows the rule of meta.Evacuate, so that it predicts the moves of a decommission.
+// It follows the rule of meta.Replacer, so that it predicts the moves of a decommission.
 func (pl *Placer) Replace(p Partition, leaving int32) ([]int32, bool) {
-	id, ok := pl.pick(p.Replicas, pl.byTotal)
+	id, ok := pl.pick(p.Replicas, p.Bytes, pl.byTotal)
 	if !ok {
 		return nil, false
 	}
@@ -83,15 +98,23 @@ func (pl *Placer) Replace(p Partition, leaving int32) ([]int32, bool) {
 	return replicas, true
 }
 
-// pick chooses the broker for one more replica: by rack, then by load, then by ID.
-func (pl *Placer) pick(replicas []int32, byLoad func(a, b int32) int) (best int32, found bool) {
+// pick chooses the broker for one more replica: by room, then by rack, then by load, then by ID. It takes the bytes
+// from that broker's room.
+func (pl *Placer) pick(replicas []int32, bytes int64, byLoad func(a, b int32) int) (best int32, found bool) {
+	cramped := func(id int32) bool { return !pl.brokers[id].Disk.Fits(bytes) }
 	for _, id := range pl.open {
 		if slices.Contains(replicas, id) {
 			continue
 		}
-		if !found || cmp.Or(pl.inRackOf(id, replicas)-pl.inRackOf(best, replicas), byLoad(id, best)) < 0 {
+		byRack := pl.inRackOf(id, replicas) - pl.inRackOf(best, replicas)
+		if !found || cmp.Or(compareBools(cramped(id), cramped(best)), byRack, byLoad(id, best)) < 0 {
 			best, found = id, true
 		}
+	}
+	if found {
+		chosen := pl.brokers[best]
+		chosen.Disk = chosen.Disk.After(bytes)
+		pl.brokers[best] = chosen
 	}
 	return best, found
 }
@@ -107,10 +130,13 @@ func (pl *Placer) inRackOf(broker int32, replicas []int32) (n int) {
 	return n
 }
 
-func (pl *Placer) byTotal(a, b int32) int { return pl.total[a] - pl.total[b] }
+func (pl *Placer) byTotal(a, b int32) int {
+	return pl.shares.Of(a).Cost(pl.total[a]) - pl.shares.Of(b).Cost(pl.total[b])
+}
 
 func (pl *Placer) count(topic string, broker int32, change int) {
 	pl.total[broker] += change
+	pl.inTopic[topic] += change
 	pl.ofTopic[topicOnBroker{topic, broker}] += change
 }
 

@@ -5,6 +5,8 @@ package plan
 import (
 	"cmp"
 	"slices"
+
+	"github.com/balsa-broker/balsa/internal/capacity"
 )
 
 // Broker is a registered broker. Alive is false if the broker is down or drained. Nothing is moved to or from such a
@@ -15,6 +17,7 @@ type Broker struct {
 	Rack    string // the empty name counts as a rack too
 	Alive   bool
 	Leaving bool
+	Disk    capacity.Disk // as it will be after the moves in progress
 }
 
 // Partition lists the distinct brokers of a partition's replicas, preferred leader first, as they will be after any
@@ -103,6 +106,8 @@ type Plan struct {
 	Before []Load  `json:"before"`
 	After  []Load  `json:"after"`
 	Busy   []int32 `json:"-"` // the brokers whose traffic still exceeds the tolerance after the moves
+	// Cramped lists the brokers that would get more replicas if their disks had room.
+	Cramped []int32 `json:"-"`
 }
 
 // Make computes a plan in seven steps, each of which preserves the results of the earlier steps.
@@ -115,7 +120,11 @@ type Plan struct {
 //  6. Balance the preferred leaders of each topic and then their totals, by reordering replicas, which copies nothing.
 //  7. Bring the traffic within the tolerance, by letting busy partitions trade places with quiet ones.
 //
-// Replication factors never change. Planning again on the result gives no moves.
+// Disks of different sizes get replicas and bytes in proportion to their sizes. No move exceeds the room on a disk,
+// unless it empties a leaving broker and no broker has room. Replicas that leave a disk make no room in the same plan,
+// because they may be deleted last.
+//
+// Replication factors never change. Planning again on the result gives no moves, except into room that was freed.
 func Make(brokers []Broker, partitions []Partition, o Options) Plan {
 	o.Tolerance = cmp.Or(o.Tolerance, 0.2)
 	o.SlackBytes = cmp.Or(o.SlackBytes, 1<<30)
@@ -125,7 +134,7 @@ func Make(brokers []Broker, partitions []Partition, o Options) Plan {
 	s.place()
 	s.countSole()
 	s.evenCounts()
-	p.Moves, p.After = s.moves(), s.loads()
+	p.Moves, p.After, p.Cramped = s.moves(), s.loads(), s.cramped()
 	if !o.Measured {
 		return p
 	}

@@ -55,34 +55,50 @@ func (s *state) free(i, from int, why Reason) {
 }
 
 // place assigns the released replicas, largest first, to the broker with the fewest replicas of the topic, then the
-// fewest replicas in all, and then the fewest bytes.
-// The partition's limit per rack (part.cap) is chosen so that some broker is always eligible.
+// fewest replicas in all, and then the fewest bytes. Counts are relative to the brokers' shares.
 func (s *state) place() {
 	slices.SortStableFunc(s.pending, func(a, b int) int { return cmp.Compare(s.parts[b].Bytes, s.parts[a].Bytes) })
 	for _, i := range s.pending {
-		best := -1
+		p := &s.parts[i]
+		best, bestCost := -1, [4]int64{}
 		for _, b := range s.open {
-			if !s.may(i, -1, b) {
+			if slices.Contains(p.now, b) {
 				continue
 			}
-			x, y := &s.brokers[b], &s.brokers[max(best, 0)]
-			ofTopic := 0
-			if t := s.parts[i].spread; t != nil {
-				ofTopic = t.replicas[b] - t.replicas[max(best, 0)]
+			cost := [4]int64{s.compromise(p, b), 0, int64(s.ofAll(b, 0)), s.brokers[b].bytes}
+			if p.spread != nil {
+				cost[1] = int64(s.ofTopic(p.spread)(b, 0))
 			}
-			if best < 0 || cmp.Or(ofTopic, x.load-y.load, cmp.Compare(x.bytes, y.bytes)) < 0 {
-				best = b
+			if best < 0 || slices.Compare(cost[:], bestCost[:]) < 0 {
+				best, bestCost = b, cost
 			}
 		}
-		why := s.parts[i].why
-		s.move(i, -1, best, why[len(why)-1])
+		s.move(i, -1, best, p.why[len(p.why)-1])
 	}
 	s.pending = nil
 }
 
+// compromise ranks what is given up if a broker takes a released replica. The partition's limit per rack (part.cap) is
+// chosen so that some broker keeps it, but that broker may have no room.
+func (s *state) compromise(p *part, b int) int64 {
+	keepsRacks, fits := s.inRack(p, s.brokers[b].rack) < p.cap, s.fits(p, b)
+	switch {
+	case keepsRacks && fits:
+		return 0
+	case slices.Contains(p.origin, b): // The replica stays in its crowded rack.
+		return 1
+	case fits:
+		return 2
+	case keepsRacks:
+		return 3
+	}
+	return 4
+}
+
 // evenReplicas balances the replica counts. It stops when no broker can pass a replica, directly or through a chain of
 // brokers, to a broker that has at least two replicas fewer. That minimizes the sum of the squared counts. Chains are
-// needed only with racks. No move unbalances a topic.
+// needed only with racks. No move unbalances a topic. With disks of different sizes, the costs of capacity.Share take
+// the place of the counts.
 func (s *state) evenReplicas() {
 	known := s.newPairs()
 	for s.evenStep(known) || s.evenChain(known) {
@@ -91,10 +107,10 @@ func (s *state) evenReplicas() {
 
 // evenStep makes one move, and returns false if no move is possible.
 func (s *state) evenStep(known *pairs) bool {
-	order := s.byLoad()
-	for _, from := range order {
-		for _, to := range slices.Backward(order) {
-			if s.brokers[from].load-s.brokers[to].load < 2 {
+	givers, takers := s.byLoad()
+	for _, from := range givers {
+		for _, to := range slices.Backward(takers) {
+			if s.totalRise(from, to) >= 0 {
 				break
 			}
 			if known.stuck[[2]int{from, to}] {
@@ -131,15 +147,18 @@ func (s *state) shift(i, from, to int, known *pairs) {
 // then partitions that help to balance leaders. Among equals, it picks the size that just brings both brokers' bytes
 // within the tolerance, so that as little as possible is copied.
 func (s *state) choose(from, to int, known *pairs) int {
-	mean, slack := s.mean()
-	replicas := 0
+	var replicas int64
 	for _, b := range s.open {
-		replicas += s.brokers[b].load
+		replicas += int64(s.brokers[b].load)
 	}
 	giver, taker := &s.brokers[from], &s.brokers[to]
-	lacks := max(1, replicas/len(s.open)-taker.load)
-	surplus := max(1, giver.load-(replicas+len(s.open)-1)/len(s.open))
-	size := max(0, (mean-slack/2-taker.bytes)/int64(lacks), (giver.bytes-mean-slack/2)/int64(surplus))
+	lacks := max(1, taker.share.Part(replicas)-int64(taker.load))
+	spares := max(1, int64(giver.load)-giver.share.Part(replicas-1)-1) // beyond its share, rounded up
+	total := s.openBytes()
+	giverOver, giverSlack := s.surplus(from, total)
+	takerOver, takerSlack := s.surplus(to, total)
+	size := max(0, (-takerOver-takerSlack/2)/lacks, (giverOver-giverSlack/2)/spares)
+
 	preferences := []func(i int) bool{
 		func(i int) bool { return s.parts[i].sole },
 		func(i int) bool { return s.fair(i, to) },
@@ -164,9 +183,9 @@ func (s *state) choose(from, to int, known *pairs) int {
 // nothing. The moves of a cheapest chain cannot conflict, because a chain with a conflict could be shortened.
 func (s *state) evenChain(known *pairs) bool {
 	type step struct{ from, part, cost int }
-	order := s.byLoad()
-	for _, start := range order {
-		if s.brokers[start].load-s.brokers[order[len(order)-1]].load < 2 {
+	givers, takers := s.byLoad()
+	for _, start := range givers {
+		if s.totalRise(start, takers[len(takers)-1]) >= 0 {
 			return false
 		}
 		reached := make([]step, len(s.brokers))
@@ -177,7 +196,7 @@ func (s *state) evenChain(known *pairs) bool {
 		for queue := []int{start}; len(queue) > 0; {
 			at := queue[0]
 			queue = queue[1:]
-			if s.brokers[start].load-s.brokers[at].load >= 2 {
+			if s.totalRise(start, at) < 0 {
 				for at != start {
 					st := reached[at]
 					s.shift(st.part, st.from, at, known)

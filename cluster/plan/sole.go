@@ -46,11 +46,11 @@ func (s *state) swapSole(from, to int) bool {
 		if !s.parts[i].sole || !s.may(i, from, to) {
 			continue
 		}
-		if giver.load > taker.load && s.mayShift(i, from, to) {
+		if s.totalRise(from, to) <= 0 && s.mayShift(i, from, to) {
 			s.move(i, from, to, Leaders)
 			return true
 		}
-		j := s.nearest(taker.held, s.parts[i].Bytes, math.MaxInt64, func(j int) bool {
+		j := s.nearest(s.fitting(taker.held, from), s.parts[i].Bytes, math.MaxInt64, func(j int) bool {
 			return !s.parts[j].sole && s.may(j, to, from) && s.keepsTopics(i, j, from, to)
 		})
 		if j >= 0 {

@@ -5,6 +5,8 @@ import (
 	"math"
 	"slices"
 	"strings"
+
+	"github.com/balsa-broker/balsa/internal/capacity"
 )
 
 // state is a plan under construction. Brokers and partitions are identified by their index in the sorted lists.
@@ -18,6 +20,8 @@ type state struct {
 	share   int   // the number of partitions that each available broker should lead, rounded up
 	topics  []*spread
 	changes int // number of moves so far
+
+	lackedRoom bool // a move was considered, but did not fit on its target's disk
 }
 
 type broker struct {
@@ -32,6 +36,11 @@ type broker struct {
 	// moved lists the partitions that this plan has moved to the broker. Moving them again costs nothing.
 	moved   []int
 	changes int // number of moves so far of partitions that the broker has or had
+
+	share    capacity.Share
+	incoming int64 // the bytes that the plan copies to the broker
+	// rateScale lowers the traffic of a broker with more than the mean share to what is compared with the mean.
+	rateScale float64
 }
 
 type part struct {
@@ -90,6 +99,7 @@ func newState(brokers []Broker, partitions []Partition, o Options) *state {
 	for i := range s.brokers {
 		slices.SortFunc(s.brokers[i].held, s.byBytes)
 	}
+	s.findShares()
 	s.findTopics()
 	return s
 }
@@ -153,7 +163,8 @@ func (s *state) may(i, from, to int) bool {
 		return false
 	}
 	rack := s.brokers[to].rack
-	return from >= 0 && s.brokers[from].rack == rack || s.inRack(p, rack) < p.cap
+	keepsRacks := (from >= 0 && s.brokers[from].rack == rack) || s.inRack(p, rack) < p.cap
+	return keepsRacks && s.fits(p, to)
 }
 
 // move moves a partition's replica between brokers. A broker index of -1 stands for a replica that is not placed.
@@ -174,6 +185,9 @@ func (s *state) move(i, from, to int, why Reason) {
 		b.changes++
 		b.load--
 		b.bytes -= p.Bytes
+		if !slices.Contains(p.origin, from) {
+			b.incoming -= p.Bytes
+		}
 		b.held, b.moved = s.without(b.held, i), s.without(b.moved, i)
 		if p.sole {
 			b.sole--
@@ -186,6 +200,9 @@ func (s *state) move(i, from, to int, why Reason) {
 		b := &s.brokers[to]
 		b.load++
 		b.bytes += p.Bytes
+		if !slices.Contains(p.origin, to) {
+			b.incoming += p.Bytes
+		}
 		b.held = s.with(b.held, i)
 		if !slices.Contains(p.home, to) {
 			b.moved = s.with(b.moved, i)
@@ -248,18 +265,27 @@ func (s *state) nearest(list []int, size, within int64, ok func(i int) bool) int
 	return -1
 }
 
-// byLoad returns the available brokers, sorted by descending replica count.
-func (s *state) byLoad() []int {
-	return slices.SortedFunc(slices.Values(s.open), func(a, b int) int {
-		return cmp.Or(cmp.Compare(s.brokers[b].load, s.brokers[a].load), cmp.Compare(a, b))
-	})
+// byLoad returns the available brokers twice: by the descending cost of their last replica, and of one more replica.
+// The best giver is thus the first of its list, and the best taker is the last of its list.
+func (s *state) byLoad() (givers, takers []int) {
+	sorted := func(extra int) []int {
+		return slices.SortedFunc(slices.Values(s.open), func(a, b int) int {
+			return cmp.Or(cmp.Compare(s.ofAll(b, extra), s.ofAll(a, extra)), cmp.Compare(a, b))
+		})
+	}
+	return sorted(-1), sorted(0)
 }
 
-// mean returns the mean bytes of the available brokers, and the allowed deviation from that mean.
-func (s *state) mean() (mean, slack int64) {
+// openBytes returns the bytes on all available brokers.
+func (s *state) openBytes() (total int64) {
 	for _, b := range s.open {
-		mean += s.brokers[b].bytes
+		total += s.brokers[b].bytes
 	}
-	mean /= int64(max(1, len(s.open)))
-	return mean, max(int64(s.Tolerance*float64(mean)), s.SlackBytes)
+	return total
+}
+
+// surplus returns by how many bytes a broker exceeds its share of the total, and the allowed deviation from that share.
+func (s *state) surplus(b int, total int64) (over, slack int64) {
+	fair := s.brokers[b].share.Part(total)
+	return s.brokers[b].bytes - fair, max(int64(s.Tolerance*float64(fair)), s.SlackBytes)
 }

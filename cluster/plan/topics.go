@@ -9,6 +9,7 @@ import (
 type spread struct {
 	parts           []int
 	replicas, leads []int // by broker
+	total           int   // the number of replicas on all brokers
 	handovers       handovers
 }
 
@@ -27,20 +28,20 @@ func (s *state) findTopics() {
 			t.parts = append(t.parts, i)
 			for _, b := range s.parts[i].now {
 				t.replicas[b]++
+				t.total++
 			}
 		}
 		s.topics = append(s.topics, t)
 	}
 }
 
-// unevenness returns half the change in the sum of a topic's squared replica counts if one replica moves between two
-// brokers.
+// unevenness returns by how much a topic's costs rise if one of its replicas moves between two brokers.
 func (s *state) unevenness(i, from, to int) int {
 	t := s.parts[i].spread
 	if t == nil {
 		return 0
 	}
-	return t.replicas[to] - t.replicas[from] + 1
+	return s.ofTopic(t).rise(from, to)
 }
 
 // mayShift reports whether a replica may go from one broker to another without unbalancing its topic.
@@ -66,12 +67,16 @@ func (s *state) evenTopics() {
 // topic, it chooses those that also balance the totals. For each pair of brokers, tried counts the partitions that were
 // already examined, which keeps the cost linear.
 func (s *state) topicStep(t *spread, tried map[[2]int]int) bool {
-	order := slices.SortedFunc(slices.Values(s.open), func(a, b int) int {
-		return cmp.Or(t.replicas[b]-t.replicas[a], s.brokers[b].load-s.brokers[a].load, a-b)
-	})
-	for _, from := range order {
-		for _, to := range slices.Backward(order) {
-			if t.replicas[from]-t.replicas[to] < 2 {
+	cost := s.ofTopic(t)
+	sorted := func(extra int) []int {
+		return slices.SortedFunc(slices.Values(s.open), func(a, b int) int {
+			return cmp.Or(cost(b, extra)-cost(a, extra), s.ofAll(b, extra)-s.ofAll(a, extra), a-b)
+		})
+	}
+	givers, takers := sorted(-1), sorted(0)
+	for _, from := range givers {
+		for _, to := range slices.Backward(takers) {
+			if cost.rise(from, to) >= 0 {
 				break
 			}
 			pair := [2]int{from, to}
@@ -85,7 +90,7 @@ func (s *state) topicStep(t *spread, tried map[[2]int]int) bool {
 			}
 			tried[pair] += k + 1
 			why := Topics
-			if s.brokers[from].load-s.brokers[to].load >= 2 {
+			if s.totalRise(from, to) < 0 {
 				why = Replicas
 			}
 			s.move(rest[k], from, to, why)

@@ -38,7 +38,7 @@ func (r *rates) add(o rates, sign float64) {
 // trafficState is the state of a search for changes that balance the traffic.
 type trafficState struct {
 	*state
-	rates       []rates // by broker
+	rates       []rates // by broker, multiplied by its rateScale
 	leads       []int   // by broker
 	meanRate    rates
 	allowed     rates // by how much a broker may exceed meanRate
@@ -58,7 +58,7 @@ func (s *state) newTrafficState() *trafficState {
 	for i := range s.parts {
 		p := &s.parts[i]
 		for position, b := range p.now {
-			t.rates[b].add(p.ratesAt(position), 1)
+			t.rates[b].add(p.ratesAt(position), s.brokers[b].rateScale)
 			if position == 0 {
 				t.leads[b]++
 			}
@@ -72,7 +72,7 @@ func (s *state) newTrafficState() *trafficState {
 	slices.SortStableFunc(t.busy, func(i, j int) int { return cmp.Compare(t.traffic(j), t.traffic(i)) })
 	t.busy = t.busy[:min(len(t.busy), maxBusy)]
 	for _, b := range s.open {
-		t.meanRate.add(t.rates[b], 1/float64(len(s.open)))
+		t.meanRate.add(t.rates[b], 1/(s.brokers[b].rateScale*float64(len(s.open))))
 	}
 	for kind, mean := range t.meanRate {
 		t.allowed[kind] = max(s.Tolerance*mean, slackRate)

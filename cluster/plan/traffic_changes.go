@@ -110,7 +110,8 @@ func (t *trafficState) swapped(i, a, b int) assignment {
 // effect is what a change adds to one broker.
 type effect struct {
 	broker, replicas, leads int
-	bytes                   int64
+	bytes, copied           int64 // copied is what arrives from other brokers
+	receives                bool  // a replica arrives, which may be empty
 	rates                   rates
 	turnover                rates // what arrives plus what leaves
 }
@@ -151,11 +152,15 @@ func (t *trafficState) addEffect(p *part, b, from, to int) {
 		if position >= 0 {
 			e.replicas += sign
 			e.bytes += int64(sign) * p.Bytes
-			difference.add(p.ratesAt(position), float64(sign))
+			difference.add(p.ratesAt(position), float64(sign)*t.brokers[b].rateScale)
 		}
 	}
 	count(from, -1)
 	count(to, 1)
+	if from < 0 && !slices.Contains(p.origin, b) {
+		e.copied += p.Bytes
+		e.receives = true
+	}
 	for kind, rate := range difference {
 		e.rates[kind] += rate
 		e.turnover[kind] += math.Abs(rate)
@@ -164,14 +169,17 @@ func (t *trafficState) addEffect(p *part, b, from, to int) {
 
 // keepsBalance reports whether a change preserves the results of the other steps of Make.
 func (t *trafficState) keepsBalance(c change) bool {
-	mean, slack := t.mean()
+	total := t.openBytes()
 	for _, e := range t.effectsOf(c) {
-		was := t.brokers[e.broker].bytes - mean
+		if b := &t.brokers[e.broker]; e.receives && !b.Disk.After(b.incoming).Fits(e.copied) {
+			return false
+		}
+		was, slack := t.surplus(e.broker, total)
 		if is := was + e.bytes; max(is, -is) > max(was, -was, slack) {
 			return false
 		}
 	}
-	if !t.keepsCounts(c, func(b int) int { return t.brokers[b].load }, t.leads) {
+	if !t.keepsCounts(c, t.ofAll, t.leads) {
 		return false
 	}
 	for _, a := range c {
@@ -183,18 +191,23 @@ func (t *trafficState) keepsBalance(c change) bool {
 			continue
 		}
 		own := slices.DeleteFunc(slices.Clone(c), func(o assignment) bool { return t.parts[o.part].spread != p.spread })
-		if !t.keepsCounts(own, func(b int) int { return p.spread.replicas[b] }, p.spread.leads) {
+		if !t.keepsCounts(own, t.ofTopic(p.spread), p.spread.leads) {
 			return false
 		}
 	}
 	return true
 }
 
-// keepsCounts reports whether a change raises neither the sum of the squared replica counts, nor that of the leaders.
-func (t *trafficState) keepsCounts(c change, replicas func(b int) int, leads []int) bool {
+// keepsCounts reports whether a change raises neither the costs of the replicas, nor the sum of the squared leaders.
+func (t *trafficState) keepsCounts(c change, cost price, leads []int) bool {
 	ofReplicas, ofLeads := 0, 0
 	for _, e := range t.effectsOf(c) {
-		ofReplicas += e.replicas * (2*replicas(e.broker) + e.replicas)
+		for added := range e.replicas {
+			ofReplicas += cost(e.broker, added)
+		}
+		for removed := range -e.replicas {
+			ofReplicas -= cost(e.broker, -1-removed)
+		}
 		ofLeads += e.leads * (2*leads[e.broker] + e.leads)
 	}
 	return ofReplicas <= 0 && ofLeads <= 0
