@@ -98,7 +98,8 @@ func testRaiseFactors(t *testing.T) {
 	if nodes[0].Image().TopicByID(auto.ID).DefaultFactor {
 		t.Error("a factor that was set by hand is still a default")
 	}
-	if img := nodes[0].Image(); len(meta.Raise(img, 3, 10, img.Unfenced, func(meta.TopicID, int32) bool { return true }, meta.Space{})) > 0 {
+	always := func(meta.TopicID, int32) bool { return true }
+	if img := nodes[0].Image(); len(meta.Raise(img, 3, 10, img.Unfenced, always, meta.Space{})) > 0 {
 		t.Error("a factor that was set by hand would be raised")
 	}
 	holds(t, nodes, auto, 0, want)

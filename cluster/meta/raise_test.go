@@ -87,13 +87,15 @@ func TestRaise(t *testing.T) {
 
 	// A partition without a leader waits, and one that cannot be copied does not block the others.
 	w.must(CreateTopic{ID: TopicID{4}, Name: "late", Partitions: [][]int32{{1}, {1}}, DefaultFactor: true})
-	if got := Raise(w.img, 3, 1, w.img.Unfenced, func(_ TopicID, p int32) bool { return p == 1 }, Space{}); len(got) != 1 || got[0].Partition != 1 {
+	second := func(_ TopicID, p int32) bool { return p == 1 }
+	if got := Raise(w.img, 3, 1, w.img.Unfenced, second, Space{}); len(got) != 1 || got[0].Partition != 1 {
 		t.Errorf("%+v", got)
 	}
 	w.must(RaiseFactor{Topic: TopicID{4}, Partition: 0, Epoch: -1, Nodes: []int32{1, 2, 3}})
 	w.must(FenceBroker{ID: 3, Incarnation: 1})
 	w.must(DrainBroker{ID: 4})
-	if got := Raise(w.img, 3, 1, w.img.Unfenced, led, Space{}); len(got) != 1 || got[0].Partition != 1 || len(got[0].Nodes) != 3 || slices.Contains(got[0].Nodes, 3) {
+	got := Raise(w.img, 3, 1, w.img.Unfenced, led, Space{})
+	if len(got) != 1 || got[0].Partition != 1 || len(got[0].Nodes) != 3 || slices.Contains(got[0].Nodes, 3) {
 		t.Errorf("%+v", got)
 	}
 	w.must(DrainBroker{ID: 4, Drained: true})
@@ -102,7 +104,8 @@ func TestRaise(t *testing.T) {
 
 	// By hand, once and for all.
 	w.must(SetReplicas{Topic: TopicID{1}, Partition: 0, Epoch: -1, Nodes: []int32{2}})
-	if got := Raise(w.img, 3, 8, w.img.Unfenced, led, Space{}); len(got) > 0 || w.img.Topic("auto").DefaultFactor || !w.img.Topic("__own").DefaultFactor {
+	got = Raise(w.img, 3, 8, w.img.Unfenced, led, Space{})
+	if len(got) > 0 || w.img.Topic("auto").DefaultFactor || !w.img.Topic("__own").DefaultFactor {
 		t.Errorf("%+v", got)
 	}
 	w.refused(UpdateFeatures{Updates: []FeatureUpdate{{FeatureBalsa, 0, UnsafeDowngrade}}}, ErrInvalidUpdate)

@@ -29,8 +29,8 @@ type spaceReport struct {
 
 type logReport struct {
 	Bytes int64 `json:"bytes"`
-	// Lacks has the bytes that remain to be copied to each other member of the group, by replica ID. It is
-	// promoted for a voter.
+	// Lacks has the bytes that remain to be copied to each other member of the group, by replica ID. A voter has
+	// the value promoted.
 	Lacks map[uint64]int64 `json:"lacks,omitempty"`
 }
 

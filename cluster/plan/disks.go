@@ -56,7 +56,9 @@ func (s *state) fits(p *part, to int) bool {
 // fitting returns the partitions for which a broker has room. The list must be sorted by bytes.
 func (s *state) fitting(list []int, to int) []int {
 	disk := s.brokers[to].Disk.After(s.brokers[to].incoming)
-	return list[:sort.Search(len(list), func(k int) bool { return !disk.Fits(s.parts[list[k]].Bytes) })]
+	count := sort.Search(len(list), func(k int) bool { return !disk.Fits(s.parts[list[k]].Bytes) })
+	s.lackedRoom = s.lackedRoom || count < len(list)
+	return list[:count]
 }
 
 // cramped returns the brokers that have no room for what a further plan with unlimited room would give them.
