@@ -18,7 +18,8 @@ import (
 
 const maxWaits = 100
 
-// ErrNoMajority means that at least half of the controller's voters are down, so the metadata cannot change.
+// ErrNoMajority means that at least half of the controller's voters are down or have empty disks, so the metadata
+// cannot change.
 var ErrNoMajority = errors.New("the controller has no majority")
 
 // graceWithoutMajority is how long an operator's command waits for voters that may be about to return.

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/controller"
@@ -37,6 +38,8 @@ type bootstrapView struct {
 	// Members lists the initial members in order. If HasState is true, the broker has written this list to its Raft
 	// log. Otherwise the list is only proposed.
 	Members []controller.Member `json:"founders"`
+	// NeedsRecovery is set if too many voters have empty disks for a controller to be elected.
+	NeedsRecovery *Voting `json:"needs_recovery,omitempty"`
 }
 
 // bootstrapper forms a new cluster, and finalizes its first feature levels.
@@ -49,6 +52,7 @@ type bootstrapper struct {
 	member   controller.Member
 	expect   int
 	proposal string
+	reported atomic.Pointer[Voting] // set while the members of an existing cluster report that it needs a recovery
 
 	mu    sync.Mutex          // guards the fields below
 	met   map[int32]bool      // whether each broker belonged to a cluster when last seen
@@ -218,6 +222,9 @@ func (f *bootstrapper) bootstrapView() bootstrapView {
 		HasState: f.ctl.HasState(), ClusterID: f.metadata.ClusterID(), Proposal: f.proposal,
 		Expect: f.expect, Features: f.opt.Features,
 	}
+	if voting := f.peers.voting(); voting.needsRecovery() {
+		v.NeedsRecovery = &voting
+	}
 	if v.HasState {
 		for _, m := range f.ctl.Members() {
 			v.Members = append(v.Members, m.Member)
@@ -345,7 +352,7 @@ func (f *bootstrapper) ask(
 // bootstrapProgress returns how many initial members are alive, including this broker, and how many are required. The
 // second result is 0 if a cluster exists or this broker does not bootstrap one.
 func (f *bootstrapper) bootstrapProgress() (here, of int) {
-	if f.metadata.ClusterID() != "" || f.ctl.HasState() {
+	if f.metadata.ClusterID() != "" || f.ctl.HasState() || len(f.clusterMembers()) > 0 {
 		return 0, 0
 	}
 	here = 1

@@ -158,6 +158,7 @@ func (n *Node) startLoops() {
 	}
 	for _, loop := range []func(context.Context){
 		n.bootstrapper.bootstrapLoop, n.imageLoop, n.registrar.registerLoop, n.duties.controllerLoop, n.peers.pingLoop,
+		n.bootstrapper.recoveryCheckLoop,
 		n.publisher.leadersLoop, n.reassigner.Run, n.leaderView.appointer.run, availability.run,
 		n.balancer.RebalanceLoop, n.planner.AutoRebalanceLoop, n.balancer.DrainLoop, n.retention.run, n.diskLoop,
 		n.Recovery.OverruleLoop, n.Repair.Run, n.scrubber.run, n.cleaner.run, n.Recovery.Run, n.clock.clockLoop,

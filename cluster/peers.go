@@ -117,12 +117,22 @@ func (pv *peerView) Controller() int32 {
 	return -1
 }
 
-// majorityLost returns ErrNoMajority with the voters that are down, or nil while enough of them are alive.
+// majorityLost returns ErrNoMajority with the voters that are down or have empty disks, or nil while enough others are
+// left.
 func (pv *peerView) majorityLost() error {
-	voters := pv.metadata.Voters()
+	v := pv.voting()
+	if err := v.recoveryError(); err != nil {
+		return err
+	}
+
+	voters, empty := v.Voters, v.emptyVoters()
 	down := slices.DeleteFunc(slices.Clone(voters), func(id int32) bool { return id == pv.self || pv.Alive(id) })
-	if len(voters) == 0 || len(voters)-len(down) > len(voters)/2 {
+	switch {
+	case len(voters) == 0 || len(voters)-len(down)-len(empty) > len(voters)/2:
 		return nil
+	case len(empty) > 0:
+		return fmt.Errorf("%w: brokers %v vote, %v are down, and %v have empty disks",
+			ErrNoMajority, voters, down, empty)
 	}
 	return fmt.Errorf("%w: brokers %v vote, and %v are down", ErrNoMajority, voters, down)
 }

@@ -53,27 +53,7 @@ func (n *Node) Joined() error {
 		return fmt.Errorf("this broker's member of the controller group has stopped, start the broker again: %w", err)
 	}
 	if n.Controller() < 0 || n.ClusterID() == "" || !n.replicas.Reconciled.Load() {
-		if err := n.peers.gossip.RefusedLately(); err != nil {
-			return err
-		}
-		if _, ok := errors.AsType[*meta.Error](refused); ok { // a rejected broker never learns of a controller
-			return fmt.Errorf("not registered: %w", refused)
-		}
-		if here, of := n.bootstrapper.bootstrapProgress(); of > 1 {
-			return fmt.Errorf("no controller is known: %d of %d brokers needed to bootstrap the cluster are up; "+
-				"looking for %s", here, of, strings.Join(n.peers.gossip.Targets(), ", "))
-		}
-		select {
-		case <-n.peers.gossip.Asked:
-			isolated, _ := n.Lease.Isolated()
-			if n.Metadata.registered.Load() && !isolated && n.peers.majorityLost() == nil {
-				return ErrControllerElection
-			}
-			return errors.New("no controller is known")
-		default:
-			return errors.New("no controller is known, and no address in --join has answered: the broker does not " +
-				"bootstrap a cluster until one does")
-		}
+		return n.whyNoController(refused)
 	}
 	b := n.Image().Brokers[n.self]
 	if b == nil || b.Incarnation != n.incarnation || b.Fenced || !n.Metadata.registered.Load() {
@@ -83,4 +63,50 @@ func (n *Node) Joined() error {
 		return errors.New("not registered with the controller")
 	}
 	return nil
+}
+
+// whyNoController explains why the broker knows no controller. The argument is the result of its last registration.
+func (n *Node) whyNoController(refused error) error {
+	// These causes need an operator.
+	voting := n.Voting()
+	if err := voting.recoveryError(); err != nil {
+		return err
+	}
+	if err := n.peers.gossip.RefusedLately(); err != nil {
+		return err
+	}
+	if _, ok := errors.AsType[*meta.Error](refused); ok { // a rejected broker never learns of a controller
+		return fmt.Errorf("not registered: %w", refused)
+	}
+
+	// A broker with an empty disk either joins a cluster or bootstraps one.
+	if n.ClusterID() == "" && !n.ctl.HasState() && len(n.bootstrapper.clusterMembers()) > 0 {
+		return errors.New("no controller is known: this broker has an empty disk, and waits to join the existing " +
+			"cluster; run `balsa cluster status` against another broker")
+	}
+	if here, of := n.bootstrapper.bootstrapProgress(); of > 1 {
+		lookingFor := ""
+		if targets := n.peers.gossip.Targets(); len(targets) > 0 {
+			lookingFor = "; looking for " + strings.Join(targets, ", ")
+		}
+		return fmt.Errorf("no controller is known: %d of %d brokers needed to bootstrap the cluster are up%s",
+			here, of, lookingFor)
+	}
+	select {
+	case <-n.peers.gossip.Asked:
+	default:
+		return errors.New("no controller is known, and no address in --join has answered: the broker does not " +
+			"bootstrap a cluster until one does")
+	}
+
+	// A member of a cluster waits for an election, or for more voters.
+	lost := n.peers.majorityLost()
+	isolated, _ := n.Lease.Isolated()
+	switch {
+	case lost == nil && n.Metadata.registered.Load() && !isolated:
+		return ErrControllerElection
+	case lost != nil && len(voting.EmptyDisks) > 0:
+		return lost
+	}
+	return errors.New("no controller is known")
 }

@@ -72,6 +72,8 @@ type BrokerStatus struct {
 	Kafka    []meta.Listener `json:"listeners"`
 	Replicas int             `json:"replicas"`
 	Leads    int             `json:"leads"`
+	// EmptyDisk is true if the broker has restarted on an empty disk, and has not joined the cluster with it.
+	EmptyDisk bool `json:"empty_disk,omitempty"`
 	// Damaged lists up to 1,000 failed replicas that the broker reported. The report may be a few seconds old.
 	Damaged []ReplicaFailure `json:"damaged,omitempty"`
 	Security

@@ -33,6 +33,7 @@ type Finding struct {
 func (r *Status) Diagnose(now time.Time, program string, command func(string) string) {
 	slices.SortFunc(r.Brokers, func(a, b Broker) int { return cmp.Compare(a.ID, b.ID) })
 	r.applySafety()
+	r.applyEmptyDisks()
 	if r.Outdated != "" {
 		r.Healthy, r.Diagnosis = false, []Finding{{
 			Says:    "The state of the cluster is not known, because " + r.Outdated + ". Its view may be out of date.",
@@ -106,41 +107,15 @@ func (d *diagnosis) note(says string, next ...string) {
 	d.found = append(d.found, Finding{Says: says, Next: next})
 }
 
-func (d *diagnosis) controller() {
-	var voters, down []int32
-	for _, b := range d.r.Brokers {
-		if b.Voter {
-			voters = append(voters, b.ID)
-			if !b.Up {
-				down = append(down, b.ID)
-			}
-		}
-	}
-	d.noQuorum = len(voters) > 0 && len(voters)-len(down) <= len(voters)/2
-	switch {
-	case d.noQuorum:
-		start := "start " + BrokersText(down)
-		if missing := len(voters)/2 + 1 - (len(voters) - len(down)); missing < len(down) {
-			start = fmt.Sprintf("start %d of %s", missing, BrokersText(down))
-		}
-		d.trouble(fmt.Sprintf("The controller has no majority: %s vote, and %s down. Partitions that have a leader keep working. Nothing can be created, moved or recovered.",
-			BrokersText(voters), isAre(down)), start,
-			"only if too many of their disks are lost for good: "+d.program+" cluster recover --help")
-		d.found[len(d.found)-1].Start = true
-	case d.r.Controller < 0 && d.r.Cluster == "" && len(voters) == 0: // waiting for a majority, or to bootstrap a cluster
-		d.trouble("This broker has started and knows no cluster yet: it looks for the others.", d.command("cluster status --watch"))
-	case d.r.Controller < 0 && len(voters) == 0: // older brokers do not report the voters
-		d.trouble("No controller is known. Nothing can be created, moved or recovered.", d.command("cluster status --watch"))
-	case d.r.Controller < 0:
-		d.trouble("No controller is known. A majority of its voters is up, so one is being elected.", d.command("cluster status --watch"))
-	}
-}
-
 func (d *diagnosis) brokersDown() {
 	// A user who sees no voters may not see all topics either, so any broker may be needed.
 	partial := d.r.WeakEvidence != "" && !slices.ContainsFunc(d.r.Brokers, func(b Broker) bool { return b.Voter })
 	for _, b := range d.r.Brokers {
 		if b.Up || b.Leaving {
+			continue
+		}
+		if b.EmptyDisk {
+			d.emptyDisk(b.ID)
 			continue
 		}
 		f := Finding{Says: fmt.Sprintf("Broker %d is down.", b.ID), Trouble: b.Voter || b.Replicas > 0 || partial}
@@ -190,18 +165,21 @@ func (d *diagnosis) leaderless() {
 		}
 		offline = append(offline, p)
 		for _, id := range down {
-			missing[id] = true
+			if !slices.Contains(d.r.emptyDisks, id) { // such a broker runs already
+				missing[id] = true
+			}
 		}
 	}
 	if len(offline) > 0 {
 		var next []string
 		if !d.noQuorum {
-			next = []string{
-				"start " + BrokersText(sortedKeys(missing)),
-				"if the disks are lost for good: " + d.command("partition recover --all"),
+			if len(missing) > 0 {
+				next = append(next, "start "+BrokersText(sortedKeys(missing)))
 			}
+			next = append(next, "if the disks are lost for good: "+d.command("partition recover --all"))
 		}
-		d.trouble(fmt.Sprintf("%s no leader, because half of their replicas or more are down: %s.", hasText(len(offline), "partition"), fewNames(offline)), next...)
+		d.trouble(fmt.Sprintf("%s no leader, because half of their replicas or more are %s: %s.",
+			hasText(len(offline), "partition"), d.downText(), fewNames(offline)), next...)
 	}
 	others = d.leaderlessInRestore(others)
 	if len(others) > 0 {
@@ -246,8 +224,16 @@ func (d *diagnosis) underReplicated() {
 			d.command("cluster status --check --wait"))
 	}
 	if short > 0 {
-		d.trouble(areText(short, "partition") + " under-replicated because brokers are down.")
+		d.trouble(areText(short, "partition") + " under-replicated because brokers are " + d.downText() + ".")
 	}
+}
+
+// downText describes the brokers that are not up.
+func (d *diagnosis) downText() string {
+	if len(d.r.emptyDisks) > 0 {
+		return "down or on empty disks"
+	}
+	return "down"
 }
 
 // inProgress reports the drains, decommissions and reassignments in progress.

@@ -23,7 +23,12 @@ func ReadAccess(ctx context.Context, adm Client) *api.AccessStatus {
 }
 
 // State returns a text such as "up" or "down, drained".
-func (b *Broker) State() string { return stateText(b.Up, b.Leaving, b.Drained, b.DiskFull) }
+func (b *Broker) State() string {
+	if b.EmptyDisk {
+		return "empty disk"
+	}
+	return stateText(b.Up, b.Leaving, b.Drained, b.DiskFull)
+}
 
 // stateText returns "up" or "down", followed by the conditions that matter to an operator.
 func stateText(up, leaving, drained, full bool) string {
@@ -98,6 +103,8 @@ type Status struct {
 
 	hasNodes bool   // Brokers includes those that are down
 	unproven string // what a broker has failed to show when it was probed, as a sentence
+
+	emptyDisks []int32 // the brokers for which Diagnose sets EmptyDisk
 }
 
 // SleepingReplicas returns the number of sleeping replicas on the brokers that reported it.
@@ -166,6 +173,8 @@ type Broker struct {
 	Down time.Time `json:"down_since,omitzero"`
 	// NotWorking is true if the broker is not up although its process runs.
 	NotWorking bool `json:"not_working,omitempty"`
+	// EmptyDisk is true if the broker has restarted on an empty disk, and has not joined the cluster with it.
+	EmptyDisk bool `json:"empty_disk,omitempty"`
 	// CanStop is nil if no broker reports it. Status.Safety has the details.
 	CanStop *bool `json:"can_stop,omitempty"`
 	// Drained and Leaving are set by an operator.
@@ -291,6 +300,7 @@ func StatusOf(s *api.ClusterStatus) *Status {
 	}
 	r.UnderReplicated, r.Leaderless = named(s.UnderReplicated.Named), named(s.Leaderless.Named)
 	r.takeUnderMinISR(s)
+	r.takeBrokerFacts(s)
 	return r
 }
 

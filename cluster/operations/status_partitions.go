@@ -22,6 +22,7 @@ func readPartitionHealth(ctx context.Context, adm Client, brokers *kmsg.Metadata
 		}
 	}
 	if counts != nil && r.takeCounts(counts) {
+		r.takeBrokerFacts(known)
 		return r, nil
 	}
 	m, err := ReadMetadata(ctx, adm)
@@ -32,11 +33,21 @@ func readPartitionHealth(ctx context.Context, adm Client, brokers *kmsg.Metadata
 	r = statusFromMetadata(m, moves)
 	if known != nil {
 		r.Damaged = DamagedReplicas(known)
+		r.takeBrokerFacts(known)
 	}
 	if counts != nil && len(r.UnderReplicated) > 0 { // Otherwise the replicas have caught up since the count.
 		r.takeUnderMinISR(counts)
 	}
 	return r, nil
+}
+
+// takeBrokerFacts keeps what only a broker's own view says about the brokers.
+func (r *Status) takeBrokerFacts(s *api.ClusterStatus) {
+	for _, b := range s.Brokers {
+		if b.EmptyDisk {
+			r.emptyDisks = append(r.emptyDisks, b.ID)
+		}
+	}
 }
 
 // takeUnderMinISR sets r.UnderMinISR. The broker's count includes the partitions without a leader.

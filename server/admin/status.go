@@ -28,7 +28,7 @@ type Node interface {
 	ReplicaError(t meta.TopicID, p int32) error // why the replica is not open
 	DiskFull(id int32) bool
 	Security(id int32) api.Security
-	Voters() []int32 // the voting members of the controller quorum
+	Voting() cluster.Voting
 	Leadership(t *meta.Topic, p *meta.Partition) (leader cluster.Leader, inSync []int32)
 	Damaged(node int32) []api.ReplicaFailure // the failed replicas that a broker reported
 	Clock() (offset time.Duration, distrust error)
@@ -166,7 +166,8 @@ func brokerStatus(n Node, img *meta.Image) *api.ClusterStatus {
 	if distrust != nil {
 		s.Clock.Suspended = distrust.Error()
 	}
-	voters := n.Voters()
+	voting := n.Voting()
+	voters := voting.Voters
 	// If this broker has restarted and there is no controller, it knows only the voters of the controller quorum.
 	ids := slices.Concat(slices.Collect(maps.Keys(img.Brokers)), voters)
 	slices.Sort(ids)
@@ -178,6 +179,7 @@ func brokerStatus(n Node, img *meta.Image) *api.ClusterStatus {
 		s.Brokers = append(s.Brokers, api.BrokerStatus{
 			ID: id, Alive: isAlive(n, id), Fenced: b.Fenced, Drained: b.Drained, Leaving: b.Leaving, Rack: b.Rack, Version: b.Version, Address: b.ClusterAddr, Kafka: b.Listeners,
 			Damaged: n.Damaged(id), Voter: slices.Contains(voters, id), DiskFull: n.DiskFull(id), Security: n.Security(id),
+			EmptyDisk: slices.Contains(voting.EmptyDisks, id),
 		})
 	}
 	return s

@@ -26,9 +26,10 @@ func (v view) Controller() int32                                          { retu
 func (v view) Alive(id int32) bool                                        { return id != 3 }
 func (v view) Security(int32) api.Security                                { return api.Security{} }
 func (v view) DiskFull(id int32) bool                                     { return id == 2 }
-func (v view) Voters() []int32                                            { return []int32{1, 3} }
 func (v view) Partition(meta.TopicID, int32) (*partition.Partition, bool) { return nil, false }
 func (v view) Unwritten(meta.TopicID, int32) bool                         { return false }
+
+func (v view) Voting() cluster.Voting { return cluster.Voting{Voters: []int32{1, 3}} }
 
 func (v view) ReplicaError(_ meta.TopicID, p int32) error {
 	if p == 2 {
