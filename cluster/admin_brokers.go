@@ -90,7 +90,7 @@ func (ad *Admin) BrokerState(node int32) (*api.BrokerState, error) {
 	b := img.Brokers[node]
 	if b == nil {
 		if wasRetired(img, node) {
-			return &api.BrokerState{Broker: node, State: api.StateDecommissioned, Alive: ad.peers.Alive(node)}, nil
+			return ad.retiredState(img, node), nil
 		}
 		message := fmt.Sprintf("broker %d is not registered", node)
 		return nil, &meta.Error{Code: meta.ErrUnknownBroker.Code, Message: message}
@@ -134,6 +134,18 @@ func (ad *Admin) BrokerState(node int32) (*api.BrokerState, error) {
 		s.State = api.StateDrained
 	}
 	return s, nil
+}
+
+// retiredState returns the state of a broker that a decommission has removed. The decommission ends only with the
+// broker's metadata lease. If its machine were switched off earlier, changes on all other brokers would wait for that.
+func (ad *Admin) retiredState(img *meta.Image, node int32) *api.BrokerState {
+	s := &api.BrokerState{Broker: node, State: api.StateDecommissioned, Alive: ad.peers.Alive(node)}
+	if ad.lease.awaitsRemoved(img, node) {
+		s.State = api.StateDecommissioning
+		s.Waits = []meta.Waiting{{Reason: "it has been removed, and its metadata lease ends in a few seconds"}}
+		s.Waiting = len(s.Waits)
+	}
+	return s
 }
 
 // wasRetired reports whether a broker with this id was decommissioned.

@@ -90,6 +90,10 @@ func testDecommission(t *testing.T) {
 		err := old.Ready()
 		return err != nil && strings.Contains(err.Error(), "was decommissioned")
 	})
+	testkit.Until(t, "a command that asks the broker itself ends too", func() bool {
+		s, err := old.Admin.BrokerState(id)
+		return err == nil && s.State == api.StateDecommissioned
+	})
 	old.Kill()
 	time.Sleep(time.Minute) // Serf keeps a failed member for this long
 	testkit.Until(t, "nobody looks for it", func() bool {

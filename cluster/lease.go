@@ -204,7 +204,7 @@ func (l *Lease) renewLease(ctx context.Context) {
 		return
 	}
 	if voters.majority() && oldest == img.Version {
-		l.holders.majorityHas(img, l.timing.MetadataLease)
+		l.holders.majorityHas(img, l.removalWait())
 	}
 	// A fenced or removed broker must not extend its lease, because metadata changes do not wait for such a broker.
 	if b := l.metadata.Image().Brokers[l.self]; b != nil && !b.Fenced && b.Incarnation == l.incarnation {

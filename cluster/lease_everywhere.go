@@ -96,6 +96,19 @@ func (l *Lease) notifyLiveBrokers(ctx context.Context, img *meta.Image) {
 	l.peers.askEach(ctx, l.timing.MetadataLease, wire.KindVersion, questions, func(int32, []byte) {})
 }
 
+// expiryWait is how long after its renewal another broker's lease has certainly expired. The margin covers clocks that
+// run at different rates.
+func (l *Lease) expiryWait() time.Duration { return l.timing.MetadataLease * 21 / 20 }
+
+// removalWait is how long after a broker's removal any broker may still wait for its lease. Each one starts to count at
+// its own next renewal.
+func (l *Lease) removalWait() time.Duration { return l.expiryWait() + l.timing.LeaseRenewal }
+
+// awaitsRemoved reports whether changes may still wait for a broker that is no longer in img.
+func (l *Lease) awaitsRemoved(img *meta.Image, node int32) bool {
+	return usesLeases(img) && l.holders.remembers(node)
+}
+
 // awaitLeaseExpiry waits for all brokers to apply img. Once a majority of the voters has applied img, no broker can
 // renew its metadata lease without applying img too. The wait for unresponsive brokers therefore ends one lease period
 // later.
@@ -114,10 +127,9 @@ func (l *Lease) awaitLeaseExpiry(ctx context.Context, img *meta.Image) error {
 		if voters.majority() {
 			if known.IsZero() {
 				known = time.Now()
-				l.holders.majorityHas(img, l.timing.MetadataLease)
+				l.holders.majorityHas(img, l.removalWait())
 			}
-			// The margin covers clocks that run at different rates.
-			end := l.holders.lastRenewal(img, waiting, known).Add(l.timing.MetadataLease * 21 / 20)
+			end := l.holders.lastRenewal(img, waiting, known).Add(l.expiryWait())
 			expired = time.After(time.Until(end))
 		}
 		isolated, changed := l.Isolated()

@@ -32,8 +32,9 @@ type leaseHolder struct {
 	since  time.Time
 }
 
-// majorityHas records that a majority of the voters has applied an image.
-func (h *leaseHolders) majorityHas(img *meta.Image, lease time.Duration) {
+// majorityHas records that a majority of the voters has applied an image. It forgets the brokers that were removed more
+// than keep ago.
+func (h *leaseHolders) majorityHas(img *meta.Image, keep time.Duration) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if img.Version < h.version {
@@ -48,7 +49,7 @@ func (h *leaseHolders) majorityHas(img *meta.Image, lease time.Duration) {
 		switch {
 		case img.Brokers[id] != known.broker:
 			h.brokers[id] = leaseHolder{img.Brokers[id], now}
-		case known.broker == nil && now.Sub(known.since) > lease:
+		case known.broker == nil && now.Sub(known.since) > keep:
 			delete(h.brokers, id)
 		}
 	}
@@ -71,6 +72,14 @@ func (h *leaseHolders) candidates(img *meta.Image) map[int32]bool {
 		ids[id] = true
 	}
 	return ids
+}
+
+// remembers reports whether a broker is among the candidates even if it is not in the image.
+func (h *leaseHolders) remembers(id int32) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	_, ok := h.brokers[id]
+	return ok
 }
 
 // lastRenewal returns the latest time at which one of the given brokers could have started a lease renewal without

@@ -41,7 +41,7 @@ const (
 	StateDraining        = "draining" // the broker still leads partitions
 	StateDrained         = "drained"
 	StateDecommissioning = "decommissioning"
-	StateDecommissioned  = "decommissioned" // the broker is no longer registered
+	StateDecommissioned  = "decommissioned" // the broker is no longer registered, and nothing waits for it
 )
 
 // BrokerState is the progress of a drain or decommission, as the responding broker sees it.

@@ -293,6 +293,33 @@ func TestQueuesAreDeclaredWhileABrokerIsDrained(t *testing.T) {
 	})
 }
 
+// A machine is switched off as soon as any broker reports it as decommissioned. No change waits for it.
+func TestNobodyWaitsForADecommissionedBroker(t *testing.T) {
+	inScene(t, 3, func(s scene) {
+		controller, leaving, third := s.roles()
+		s.must(nodeOf(controller).Admin.Decommission(s.t.Context(), leaving.ID, false))
+		reports := func(b *Broker) bool {
+			state, err := nodeOf(b).Admin.BrokerState(leaving.ID)
+			return err == nil && state.State == api.StateDecommissioned
+		}
+		s.within(time.Minute, "the decommission", func() {
+			for end := time.Now().Add(2 * time.Minute); time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
+				if reports(controller) || reports(leaving) || reports(third) {
+					return
+				}
+			}
+		})
+		if nodeOf(leaving).Lease.Leased() {
+			s.t.Error("the broker is reported as decommissioned, and still has its lease")
+		}
+
+		s.cut(leaving, controller, third)
+		for _, b := range []*Broker{controller, third} {
+			s.within(500*time.Millisecond, "a declaration", func() { s.subscribe(b, fmt.Sprint("at ", b.ID), true) })
+		}
+	})
+}
+
 func TestDecommissionDeletesTemporaryQueuesLast(t *testing.T) {
 	inScene(t, 3, func(s scene) {
 		controller, leaving, _ := s.roles()
