@@ -123,7 +123,7 @@ func statusSays(t *testing.T, n *harness.Node, want string) {
 // nobodyRefused checks that no broker was taken for an insecure one. A handshake may fail because a broker starts slowly or stops in the middle of it.
 func nobodyRefused(t *testing.T, c *harness.Cluster) {
 	t.Helper()
-	refused := regexp.MustCompile(`Broker refused|connection from broker refused|handshake refused`)
+	refused := regexp.MustCompile(`Broker refused|(from broker|cluster port) refused|handshake refused`)
 	interrupted := regexp.MustCompile(`does not know the address|took too long|or it has just stopped|EOF|connection reset|broken pipe|i/o timeout`)
 	for _, n := range c.Nodes {
 		log, err := os.ReadFile(n.Log)

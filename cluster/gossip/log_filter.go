@@ -64,13 +64,14 @@ func sender(line string) (string, bool) {
 	return address, true
 }
 
-// recordMismatch records that gossip with an address fails, and logs it once a minute.
+// recordMismatch records that gossip with an address fails, and logs it once a minute. The peer is not called a
+// broker, because a client with the wrong port causes the same errors.
 func (g *Membership) recordMismatch(from, means string) {
-	err := fmt.Errorf("no gossip with the broker at %s: %s", from, means)
+	err := fmt.Errorf("no gossip with the process at %s: %s", from, means)
 	g.mu.Lock()
 	g.refused = refusal{err: err, at: time.Now()}
 	g.mu.Unlock()
-	if g.mismatches.Add("the broker at "+from, means) {
+	if g.mismatches.Add("the process at "+from, means) {
 		g.log.Error("Broker refused", "err", err)
 	}
 }

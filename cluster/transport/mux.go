@@ -37,6 +37,7 @@ type Mux struct {
 	handshaking map[net.Conn]time.Time // inbound connections still in the handshake, with their accept times
 
 	insecure   struct{ from, to refusals.List } // connections rejected because of TLS
+	strangers  refusals.List                    // hosts whose TLS failed before they had named a broker
 	evicted    refusals.List                    // hosts whose connections were closed by evictOldest
 	calls      chan struct{}
 	vitalCalls chan struct{} // see Options.VitalKinds
@@ -282,17 +283,21 @@ func (m *Mux) handle(nc net.Conn) {
 // refuse logs why a connection was rejected. TLS problems are logged once a minute, because the peer retries every
 // second.
 func (m *Mux) refuse(from net.Addr, h hello, err error) {
-	if e, ok := errors.AsType[*insecure](err); ok {
-		who := fmt.Sprintf("broker %d", h.node)
-		if h.node < 0 {
-			host, _, _ := net.SplitHostPort(from.String())
-			who = "the broker at " + host
+	e, isInsecure := errors.AsType[*insecure](err)
+
+	// Without a hello, the peer may be a client with the wrong port, so Insecure does not list it. If it is a broker,
+	// its own dial fails with a reason.
+	if h.node < 0 {
+		host, _, _ := net.SplitHostPort(from.String())
+		if !isInsecure || m.strangers.Add(host, e.why) {
+			m.log.Warn("connection to the cluster port refused", "from", from.String(), "error", err)
 		}
-		if !m.insecure.from.Add(who, e.why) {
-			return
-		}
+		return
 	}
-	m.log.Warn("connection from broker refused", "from", from.String(), "error", err)
+
+	if !isInsecure || m.insecure.from.Add(fmt.Sprintf("broker %d", h.node), e.why) {
+		m.log.Warn("connection from broker refused", "from", from.String(), "error", err)
+	}
 }
 
 // Insecure returns the brokers whose connections recently failed because of encryption or certificates, with the

@@ -73,7 +73,8 @@ func (m *Mux) secureFrom(nc net.Conn) (_ net.Conn, rest io.Reader, err error) {
 	case first[0] != tlsHandshake:
 		return nc, io.MultiReader(again, nc), nil
 	case m.o.ServerTLS == nil:
-		return nc, nil, &insecure{"it encrypts, and this broker takes plain text only: restart this one with balsa.cluster.security=accept first"}
+		return nc, nil, insecuref("it encrypts, and this broker takes plain text only: if it is a broker, " +
+			"restart this one with balsa.cluster.security=accept first")
 	}
 	config := m.o.ServerTLS()
 	e := newEncrypted(nc, again, config, tlsconn.Server)

@@ -168,6 +168,7 @@ func TestWrongCertificates(t *testing.T) {
 					t.Errorf("called with %v", err)
 				}
 			}
+			testkit.Until(t, "the status names the broker", func() bool { return a.Insecure()["broker 2"] != "" })
 			mu.Lock()
 			defer mu.Unlock()
 			for _, e := range events {
@@ -175,7 +176,7 @@ func TestWrongCertificates(t *testing.T) {
 					t.Errorf("taken for gone, or for right: %+v", e)
 				}
 			}
-			if len(a.Insecure()) == 0 || here.count(c.here) > 2 || there.count(c.there) > 2 {
+			if here.count(c.here) > 2 || there.count(c.there) > 2 {
 				t.Errorf("refused: %v; said:\n%s\n%s", a.Insecure(), here.b.String(), there.b.String())
 			}
 		})

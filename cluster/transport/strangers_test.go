@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"crypto/tls"
 	"net"
 	"testing"
 	"time"
@@ -21,5 +22,28 @@ func TestStrangersTakeAllConnections(t *testing.T) {
 	}
 	if _, err := n.mux(2, nil).Call(short(t), 1, 7, []byte("x")); err != nil {
 		t.Error(err)
+	}
+}
+
+// A client that tries TLS at the cluster port is logged, but is not reported as a broker with a problem.
+func TestStrangerIsNoBroker(t *testing.T) {
+	for name, ca := range map[string]*authority{"plaintext": nil, "encrypted": newAuthority(t, "ca")} {
+		t.Run(name, func(t *testing.T) {
+			n := newNetwork(t)
+			n.ca = ca
+			var log said
+			a := n.mux(1, func(o *Options) { o.Logger = log.logger() })
+
+			address, _ := n.resolve(1)
+			if nc, err := tls.Dial("tcp", address, &tls.Config{}); err == nil {
+				nc.Close()
+				t.Fatal("the TLS handshake of a stranger succeeded; want an error")
+			}
+
+			testkit.Until(t, "the refusal is logged", func() bool { return log.count("refused") > 0 })
+			if got := a.Insecure(); len(got) > 0 {
+				t.Errorf("after a stranger's connection, the refused brokers are %v; want none", got)
+			}
+		})
 	}
 }
