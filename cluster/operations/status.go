@@ -309,8 +309,11 @@ func KafkaAddress(b *api.BrokerStatus) string {
 	if len(b.Kafka) == 0 {
 		return "-"
 	}
-	return net.JoinHostPort(b.Kafka[0].Host, strconv.Itoa(int(b.Kafka[0].Port)))
+	return hostPort(b.Kafka[0].Host, b.Kafka[0].Port)
 }
+
+// hostPort returns an address that --brokers accepts, with brackets around an IPv6 address.
+func hostPort(host string, port int32) string { return net.JoinHostPort(host, strconv.Itoa(int(port))) }
 
 // DamagedReplica is a replica that is out of service, as its broker reported it.
 type DamagedReplica struct {

@@ -2,7 +2,6 @@ package operations
 
 import (
 	"context"
-	"fmt"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -95,7 +94,8 @@ func statusFromMetadata(m *kmsg.MetadataResponse, moves Reassignments) *Status {
 	}
 	for _, b := range m.Brokers {
 		s := broker(b.NodeID)
-		s.Address, s.Up = fmt.Sprintf("%s:%d", b.Host, b.Port), true
+		s.Address = hostPort(b.Host, b.Port)
+		s.Up = true
 		s.Rack = TextOf(b.Rack)
 	}
 	for _, t := range m.Topics {

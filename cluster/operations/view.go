@@ -72,7 +72,7 @@ func ViewNodes(ctx context.Context, adm Client) (*View, error) {
 	}
 	v := &View{ID: resp.ClusterID, Controller: resp.ControllerID}
 	for _, b := range resp.Brokers {
-		n := Node{ID: b.NodeID, Address: fmt.Sprintf("%s:%d", b.Host, b.Port), Rack: TextOf(b.Rack), Up: !b.IsFenced}
+		n := Node{ID: b.NodeID, Address: hostPort(b.Host, b.Port), Rack: TextOf(b.Rack), Up: !b.IsFenced}
 		// Ignore the error: Apache Kafka does not send this tag, and another Balsa version may send different content.
 		_ = json.Unmarshal(api.TagValue(&b.UnknownTags, api.NodeTag), &n.NodeInfo)
 		v.Nodes = append(v.Nodes, n)
