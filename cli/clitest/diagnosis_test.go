@@ -46,7 +46,8 @@ func TestOnlyTheReplicationFactorCapsMinInSyncReplicas(t *testing.T) {
 	c.must("topic create strict -p 1 -r 3 -c min.insync.replicas=3")
 	c.feed("produce pair", "a\n")
 	c.feed("produce strict", "a\n")
-	c.awaitDiagnosis(0, "All is well", `exceeds the replication factor of "pair".`, `is stopped, in "pair", "strict".`)
+	c.awaitDiagnosis(0, "The brokers are well", `exceeds the replication factor of "pair".`,
+		`is stopped, in "pair", "strict".`)
 
 	brokers[2].Stop()
 	awaitLogLines(t, brokers[2], `is starting" broker=3 version=test`, brokers[2].Address, `"The broker has stopped"`)

@@ -64,29 +64,46 @@ func (r *Status) Diagnose(now time.Time, program string, command func(string) st
 	d.stuck()
 	d.endpoints()
 	r.Healthy = !slices.ContainsFunc(d.found, func(f Finding) bool { return f.Trouble })
-	if r.Healthy {
-		up := 0
-		for _, b := range r.Brokers {
-			if b.Up {
-				up++
-			}
-		}
-		well := areText(up, "broker") + " up, every replica is in sync."
-		if slices.ContainsFunc(d.found, func(f Finding) bool { return f.Warning }) {
-			d.found = append(d.found, Finding{Says: "The brokers are well: " + well, Well: true})
-		} else {
-			d.found = append([]Finding{{Says: "All is well: " + well, Well: true}}, d.found...)
-		}
-	}
+	problems := len(d.found)
+
+	// These findings never make a stop unsafe. Those that only report progress need no attention.
 	if r.WeakEvidence != "" {
 		d.note(r.WeakEvidence)
 	}
 	d.inProgress()
+	before := len(d.found)
 	d.idleThrottle()
 	d.tooFewReplicas()
 	d.cappedMinISR()
+	needsAttention := problems > 0 || len(d.found) > before
 	d.mirrors(false)
+
+	if r.Healthy {
+		d.well(problems, needsAttention)
+	}
 	r.Diagnosis = d.found
+}
+
+// well inserts the finding that the brokers are healthy. It comes first, unless there is a warning: it then follows the
+// given number of findings.
+func (d *diagnosis) well(problems int, needsAttention bool) {
+	up := 0
+	for _, b := range d.r.Brokers {
+		if b.Up {
+			up++
+		}
+	}
+	says := "All is well: "
+	if needsAttention {
+		says = "The brokers are well: "
+	}
+	says += areText(up, "broker") + " up, every replica is in sync."
+
+	at := 0
+	if slices.ContainsFunc(d.found, func(f Finding) bool { return f.Warning }) {
+		at = problems
+	}
+	d.found = slices.Insert(d.found, at, Finding{Says: says, Well: true})
 }
 
 type diagnosis struct {

@@ -26,7 +26,8 @@ var securityWords = [][2]string{
 func (d *diagnosis) refusedPeers() {
 	for _, b := range d.r.Brokers {
 		for _, who := range sortedKeys(b.Refused) {
-			d.note(fmt.Sprintf("Broker %d says of %s: %s.", b.ID, who, b.Refused[who]))
+			says := fmt.Sprintf("Broker %d says of %s: %s.", b.ID, who, b.Refused[who])
+			d.found = append(d.found, Finding{Says: says, Warning: true})
 		}
 	}
 }

@@ -42,6 +42,7 @@ func TestDiagnosis(t *testing.T) {
 		})}
 	}
 	well := "All is well: 3 brokers are up, every replica is in sync."
+	brokersWell := "The brokers are well: 3 brokers are up, every replica is in sync."
 	for name, c := range map[string]struct {
 		report  Status
 		healthy bool
@@ -49,15 +50,21 @@ func TestDiagnosis(t *testing.T) {
 	}{
 		"all is well": {Status{Controller: 1, Brokers: brokers(nil)}, true, []string{"All is well: 3 brokers are up, every replica is in sync."}},
 		"two brokers accept encrypted connections": {security("accept", "accept", ""), true, []string{
-			well, "Brokers 1 and 2 accept encrypted connections, broker 3 does not yet. -> restart broker 3 with balsa.cluster.security=accept" +
+			brokersWell,
+			"Brokers 1 and 2 accept encrypted connections, broker 3 does not yet." +
+				" -> restart broker 3 with balsa.cluster.security=accept" +
 				" -> or, to go back: restart brokers 1 and 2 with balsa.cluster.security=plaintext",
 		}},
 		"one broker encrypts": {security("accept", "send", "accept"), true, []string{
-			well, "Broker 2 encrypts, brokers 1 and 3 do not yet. -> restart brokers 1 and 3 with balsa.cluster.security=send" +
+			brokersWell,
+			"Broker 2 encrypts, brokers 1 and 3 do not yet." +
+				" -> restart brokers 1 and 3 with balsa.cluster.security=send" +
 				" -> or, to go back: restart broker 2 with balsa.cluster.security=accept",
 		}},
 		"all encrypt": {security("send", "send", "send"), true, []string{
-			well, "All brokers encrypt, but encryption is not required yet. -> one after the other: restart brokers 1, 2 and 3 with balsa.cluster.security=require",
+			brokersWell,
+			"All brokers encrypt, but encryption is not required yet." +
+				" -> one after the other: restart brokers 1, 2 and 3 with balsa.cluster.security=require",
 		}},
 		"encryption is required":   {security("require", "require", "require"), true, []string{well}},
 		"gossip of one is unheard": {security("require", "require", "unknown"), true, []string{well}},
@@ -67,7 +74,17 @@ func TestDiagnosis(t *testing.T) {
 		"a broker is refused": {
 			Status{Controller: 1, Brokers: brokers(func(b []Broker) { b[0].Refused = map[string]string{"broker 4": "its certificate is old"} })},
 			true,
-			[]string{well, "Broker 1 says of broker 4: its certificate is old."},
+			[]string{"Broker 1 says of broker 4: its certificate is old.", brokersWell},
+		},
+		"an idle throttle": {
+			Status{Controller: 1, Brokers: brokers(func(b []Broker) { b[0].Throttled = true })},
+			true,
+			[]string{
+				brokersWell,
+				"A replication throttle is set on broker 1, although nothing is being moved. It can slow down later " +
+					"moves, and replicas that are catching up. -> see its settings: balsa config list" +
+					" -> if moves have left it behind: balsa partition reassign --remove-throttle",
+			},
 		},
 		"one broker is gone": {
 			Status{Controller: 1, Brokers: down(2), UnderReplicated: part("orders", 1, 1, 3)},

@@ -39,7 +39,7 @@ func BenchmarkConsole(b *testing.B) {
 		name, path, shows string
 		live              bool
 	}{
-		{"overview", "overview", "All is well", true},
+		{"overview", "overview", " well: ", true},
 		{"topics", "topics", "3,000", true},
 		{"partitions", "topic?topic=wide", "3,000 in total", true},
 		{"messages", "messages?topic=wide", "Older", false},
