@@ -96,7 +96,13 @@ func (s *Server) whenStarted(ask func(*cluster.Node) any) func() any {
 
 // status provides /v1/cluster. It returns nil before the cluster node has started.
 func (s *Server) status(q admin.StatusQuery) any {
-	return s.whenStarted(func(n *cluster.Node) any { return admin.Status(n, admin.MinISR(n.Config), q) })()
+	return s.whenStarted(func(n *cluster.Node) any {
+		status := admin.Status(n, admin.MinISR(n.Config), q)
+		if s.o.Dev {
+			status.Dev = &api.DevCluster{DataDir: s.o.DevDir}
+		}
+		return status
+	})()
 }
 
 // recover handles the route that recovers partitions which have lost a majority of their replicas. A negative partition

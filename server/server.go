@@ -72,6 +72,10 @@ type Options struct {
 	Memory *ProcessMemory
 	// Account is created at each start, before the broker is ready.
 	Account Account
+	// Dev marks a broker of balsa dev, so that the status can advise its commands. DevDir is their --data-dir, if they
+	// need one.
+	Dev    bool
+	DevDir string
 }
 
 // Server is a started broker. All methods may be called concurrently.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -15,6 +16,7 @@ import (
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cluster/datadir"
 	"github.com/balsa-broker/balsa/internal/humanize"
+	"github.com/balsa-broker/balsa/server"
 )
 
 // devActionFlags maps the flags that belong to one action to that action. All others, except --data-dir, belong to the
@@ -36,6 +38,9 @@ func devAction(c *cli.Context) error {
 	}
 	switch strings.Join(c.Args().Slice(), " ") {
 	case "":
+		if err := refuseSecondDev(c); err != nil {
+			return err
+		}
 		if c.Bool("detach") {
 			return detachDev(c)
 		}
@@ -52,6 +57,27 @@ func devAction(c *cli.Context) error {
 		return err
 	}
 	return actOnDevBroker(c)
+}
+
+// refuseSecondDev returns an error if a cluster already runs in the directory. It only connects, because a suspended
+// process would not answer.
+func refuseSecondDev(c *cli.Context) error {
+	dir := devDir(c)
+	conn, err := server.DialLocal(c.Context, devSocket(dir))
+	if errors.Is(err, fs.ErrPermission) {
+		return base.Errorf(base.ExitFailed, "%s: permission denied; another user's balsa dev has this directory", dir)
+	}
+	if err == nil {
+		_ = conn.Close()
+		in := ""
+		if c.IsSet("data-dir") {
+			in = " --data-dir " + humanize.Shell(dir)
+		}
+		return base.Errorf(base.ExitFailed, "another balsa dev is already running in %s; see `%s dev status%s`, or "+
+			"end it with `%[2]s dev stop all%[3]s`. A second cluster needs its own --data-dir and --port-offset",
+			dir, base.ProgramName(), in)
+	}
+	return nil
 }
 
 // actOnDevBroker implements balsa dev ACTION BROKER.

@@ -25,9 +25,6 @@ func detachDev(c *cli.Context) error {
 		return base.Usagef("dev: the container would end with this command; use docker run --detach instead")
 	}
 	dir := devDir(c)
-	if _, err := askDev(c.Context, dir, devRequest{Action: "status"}); base.ExitCode(err) != base.ExitUnreachable {
-		return base.Errorf(base.ExitFailed, "another balsa dev uses %s; see balsa dev status", dir)
-	}
 	cmd, err := spawnDev(c, dir)
 	if err != nil {
 		return err

@@ -48,6 +48,7 @@ func TestDevRunsInTheBackgroundUntilPurged(t *testing.T) {
 	run(start, "--dry-run", base.ExitUsage, "only to dev purge")
 	run(start, "", base.ExitOK, "is ready")
 	run(start, "", base.ExitFailed, "another balsa dev")
+	run(devTestFlags(t, dir), "", base.ExitFailed, "is already running")
 	run(in, "purge 1", base.ExitUsage, "take no broker")
 	run(in, "--dry-run purge", base.ExitOK, "broker-1")
 	run(in, "-o json status", base.ExitOK, `"state": "ready"`)

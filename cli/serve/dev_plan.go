@@ -27,6 +27,7 @@ import (
 // devPlan derives the settings of each broker of balsa dev from the user's settings and the data directory.
 type devPlan struct {
 	dir      string
+	namedDir string            // dir as an absolute path if --data-dir gave it; otherwise empty
 	secured  string            // the directory with the certificates; empty without --secure
 	size     int               // the highest broker ID
 	offset   int               // added to every default port
@@ -45,6 +46,13 @@ func newDevPlan(c *cli.Context) (*devPlan, error) {
 	}
 	if p.offset < 0 || p.offset > math.MaxUint16 {
 		return nil, base.Usagef("--port-offset must be 0 to %d, not %d", math.MaxUint16, p.offset)
+	}
+	if c.IsSet("data-dir") {
+		absolute, err := filepath.Abs(p.dir)
+		if err != nil {
+			return nil, err
+		}
+		p.namedDir = absolute
 	}
 	switch stored := p.storedSize(); {
 	case !c.IsSet("nodes"):
@@ -195,6 +203,8 @@ func (p *devPlan) options(id int) (server.Options, error) {
 	}
 	o := serverOptions(b)
 	o.Memory, o.Account = p.memory, account
+	o.Dev = true
+	o.DevDir = p.namedDir
 	o.Logger, o.Tail = server.NewLogger(b, p.log)
 	return o, nil
 }

@@ -37,6 +37,13 @@ type ClusterStatus struct {
 	Local           []ReplicaStatus    `json:"local_replicas"`
 	// MoreLocal is the number of local replicas that follow those in Local. The parameter offset selects them.
 	MoreLocal int `json:"more_local_replicas,omitempty"`
+	// Dev is set if the broker runs in balsa dev.
+	Dev *DevCluster `json:"dev,omitempty"`
+}
+
+// DevCluster describes a cluster of balsa dev.
+type DevCluster struct {
+	DataDir string `json:"data_dir,omitempty"` // empty if it is the default
 }
 
 // ClockStatus compares this broker's wall clock with those of the other brokers.

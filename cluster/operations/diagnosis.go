@@ -145,6 +145,8 @@ func (d *diagnosis) brokersDown() {
 			if s := d.r.Safety; s != nil && s.Of(b.ID).Fault != "" {
 				f.Says = fmt.Sprintf("Broker %d runs, but does not work: %s.", b.ID, s.Of(b.ID).Fault)
 			}
+		} else if !d.noQuorum && d.r.dev != nil {
+			f.Next = []string{d.startStep("start it", b.ID)}
 		} else if !d.noQuorum {
 			f.Start = true
 			f.Next = []string{
@@ -155,6 +157,18 @@ func (d *diagnosis) brokersDown() {
 		}
 		d.found = append(d.found, f)
 	}
+}
+
+// startStep returns a step that starts brokers. In balsa dev, it ends with the command for the given one.
+func (d *diagnosis) startStep(text string, id int32) string {
+	if d.r.dev == nil {
+		return text
+	}
+	text += fmt.Sprintf(": %s dev start %d", d.program, id)
+	if dir := d.r.dev.DataDir; dir != "" {
+		text += " --data-dir " + humanize.Shell(dir)
+	}
+	return text
 }
 
 func (d *diagnosis) fullDisks() {

@@ -74,7 +74,7 @@ func (d *diagnosis) majorityDown(voters, down, empty []int32, missing int) {
 
 	d.trouble(fmt.Sprintf("The controller has no majority: %s vote, and %s. Partitions that have a leader keep "+
 		"working. Nothing can be created, moved or recovered.", BrokersText(voters), absent),
-		start,
+		d.startStep(start, down[0]),
 		"only if too many of their disks are lost for good: "+d.program+" cluster recover --help")
 	d.found[len(d.found)-1].Start = true
 }

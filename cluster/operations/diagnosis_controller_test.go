@@ -69,3 +69,16 @@ func TestAdviceForEmptyDisks(t *testing.T) {
 		}
 	}
 }
+
+func TestAdviceInDevNamesItsCommand(t *testing.T) {
+	for _, c := range []struct{ states, dir, want string }{
+		{"udu", "", "Broker 2 is down. -> start it: balsa dev start 2"},
+		{"udd", "/a b", "start 1 of brokers 2 and 3: balsa dev start 2 --data-dir '/a b' ->"},
+	} {
+		view := viewOf(c.states)
+		view.Dev = &api.DevCluster{DataDir: c.dir}
+		if got := adviceFor(view); !strings.Contains(got, c.want) || strings.Contains(got, "--node-id") {
+			t.Errorf("brokers %s in balsa dev: the diagnosis is\n%s\nwant %q and no replacement", c.states, got, c.want)
+		}
+	}
+}

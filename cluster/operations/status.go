@@ -104,7 +104,8 @@ type Status struct {
 	hasNodes bool   // Brokers includes those that are down
 	unproven string // what a broker has failed to show when it was probed, as a sentence
 
-	emptyDisks []int32 // the brokers for which Diagnose sets EmptyDisk
+	emptyDisks []int32         // the brokers for which Diagnose sets EmptyDisk
+	dev        *api.DevCluster // nil unless the brokers run in balsa dev
 }
 
 // SleepingReplicas returns the number of sleeping replicas on the brokers that reported it.
