@@ -90,6 +90,9 @@ func (h *leaseHolders) lastRenewal(img *meta.Image, ids map[int32]bool, known ti
 	for id := range ids {
 		b := img.Brokers[id]
 		holder, ok := h.brokers[id]
+		if !ok && b == nil {
+			continue // It was a candidate, and has been forgotten because its last lease has expired.
+		}
 		if !ok || holder.broker != b || (b != nil && !b.Fenced) {
 			return known
 		}

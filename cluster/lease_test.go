@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"testing"
+	"time"
 
 	"github.com/balsa-broker/balsa/cluster/gossip"
 	"github.com/balsa-broker/balsa/cluster/health"
@@ -46,5 +47,25 @@ func TestChangesShareOnlyARoundThatCoversThem(t *testing.T) {
 	<-running
 	if h.isComplete(5) || h.completing(5) != nil {
 		t.Error("a round that failed counts as complete or as running")
+	}
+}
+
+// A removed broker can be forgotten while a change waits for it. Its lease has expired by then, so the wait must not
+// begin again.
+func TestForgottenBrokerDelaysNoChange(t *testing.T) {
+	before, after := meta.NewImage(), meta.NewImage()
+	before.Brokers = map[int32]*meta.Broker{4: {ID: 4}}
+	after.Version = before.Version + 1
+	var h leaseHolders
+	h.majorityHas(before, time.Hour)
+	h.majorityHas(after, time.Hour)
+	waiting := h.candidates(after)
+	if last := h.lastRenewal(after, waiting, time.Now()); !waiting[4] || last.IsZero() {
+		t.Fatalf("just after the removal, a change waits for %v from %v; want broker 4 and a time", waiting, last)
+	}
+
+	h.majorityHas(after, -time.Hour)
+	if last := h.lastRenewal(after, waiting, time.Now()); !last.IsZero() {
+		t.Errorf("the forgotten broker may have renewed its lease at %v; want the zero time", last)
 	}
 }
