@@ -194,8 +194,9 @@ func (lv *leaderView) awaitLeaders(ctx context.Context, topics []*meta.Topic) []
 	ctx, cancel := context.WithTimeout(ctx, confirmGrace)
 	defer cancel()
 	var wg sync.WaitGroup
+	brokers := lv.metadata.Image().Brokers // A decommissioned broker may seem alive, but serves no clients.
 	for _, node := range lv.peers.alive.Peers() {
-		if lv.peers.Broker(node).Sick() {
+		if brokers[node] == nil || lv.peers.Broker(node).Sick() {
 			continue
 		}
 		wg.Go(func() {

@@ -297,7 +297,10 @@ func TestQueuesAreDeclaredWhileABrokerIsDrained(t *testing.T) {
 func TestNobodyWaitsForADecommissionedBroker(t *testing.T) {
 	inScene(t, 3, func(s scene) {
 		controller, leaving, third := s.roles()
-		s.must(nodeOf(controller).Admin.Decommission(s.t.Context(), leaving.ID, false))
+		admin := nodeOf(controller).Admin
+		awake := map[string]*string{"balsa.replica.sleep.ms": new("0")} // so that new topics need elections
+		s.must(admin.AlterConfigs(s.t.Context(), cluster.ResourceBroker, "", awake, false))
+		s.must(admin.Decommission(s.t.Context(), leaving.ID, false))
 		reports := func(b *Broker) bool {
 			state, err := nodeOf(b).Admin.BrokerState(leaving.ID)
 			return err == nil && state.State == api.StateDecommissioned
@@ -316,6 +319,11 @@ func TestNobodyWaitsForADecommissionedBroker(t *testing.T) {
 		s.cut(leaving, controller, third)
 		for _, b := range []*Broker{controller, third} {
 			s.within(500*time.Millisecond, "a declaration", func() { s.subscribe(b, fmt.Sprint("at ", b.ID), true) })
+			s.within(500*time.Millisecond, "a new topic", func() {
+				spec := cluster.TopicSpec{Name: fmt.Sprint("t", b.ID), Partitions: 2, ReplicationFactor: 2}
+				_, errs := nodeOf(b).Admin.CreateTopics(s.t.Context(), []cluster.TopicSpec{spec}, false)
+				s.must(errs[0])
+			})
 		}
 	})
 }
