@@ -94,8 +94,8 @@ func (pl *Planner) RebalanceMoves(ctx context.Context, img *meta.Image) (next []
 		}
 	}
 
-	// Measuring every partition would load all that sleep, so only the next moves are measured. If one does not fit, its
-	// target counts as full in another plan. Skipping only that move could leave half of an exchange to be undone.
+	// Measuring every partition would load all that sleep, so only the next moves are measured. If one does not fit,
+	// its target counts as full in another plan. Skipping only that move could leave half of an exchange to be undone.
 	disks := pl.Peers.Disks()
 	for {
 		moves := pl.planBalance(img, disks, parts)

@@ -26,7 +26,8 @@ func (pl *Planner) withinRoom(
 			begin = append(begin, c)
 			return
 		}
-		reason := fmt.Sprintf("%s has room for its %s above balsa.disk.min.free.bytes: free some space, or add a broker",
+		reason := fmt.Sprintf(
+			"%s has room for its %s above balsa.disk.min.free.bytes: free some space, or add a broker",
 			obstacle, humanize.Bytes(s.Sizes[key]))
 		waits = append(waits, meta.Waiting{Topic: t.Name, Partition: p.ID, Reason: reason})
 	}

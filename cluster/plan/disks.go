@@ -70,7 +70,8 @@ func (s *state) cramped() (ids []int32) {
 	// Plan again from the result, with disks of the same sizes that never fill up.
 	var brokers []Broker
 	for i := range s.brokers {
-		if b := s.brokers[i].Broker; s.brokers[i].registered {
+		if s.brokers[i].registered {
+			b := s.brokers[i].Broker
 			b.Disk = capacity.Disk{SizeBytes: b.Disk.SizeBytes, FreeBytes: 1 << 62}
 			brokers = append(brokers, b)
 		}

@@ -28,7 +28,8 @@ type topicOnBroker struct {
 // NewPlacer returns a Placer for a cluster with the given partitions.
 func NewPlacer(brokers []Broker, partitions []Partition) *Placer {
 	pl := &Placer{
-		brokers: map[int32]Broker{}, total: map[int32]int{}, ofTopic: map[topicOnBroker]int{}, inTopic: map[string]int{},
+		brokers: map[int32]Broker{}, total: map[int32]int{},
+		ofTopic: map[topicOnBroker]int{}, inTopic: map[string]int{},
 	}
 	disks := capacity.Disks{}
 	for _, b := range brokers {
