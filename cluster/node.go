@@ -71,6 +71,7 @@ type Node struct {
 	balancer      *moves.Balancer
 	planner       *moves.Planner
 	reassigner    *moves.Reassigner
+	sleepMover    *moves.SleepMover
 	throttler     *moves.Throttler
 	retention     *retention
 	scrubber      *scrubber
@@ -163,7 +164,7 @@ func (n *Node) startLoops() {
 		n.balancer.RebalanceLoop, n.planner.AutoRebalanceLoop, n.balancer.DrainLoop, n.retention.run, n.diskLoop,
 		n.Recovery.OverruleLoop, n.Repair.Run, n.scrubber.run, n.cleaner.run, n.Recovery.Run, n.clock.clockLoop,
 		n.Lease.leaseLoop, n.failover.Run, n.temporary.temporaryLoop, n.sleep.run, n.sleep.start, n.sleep.watch,
-		n.Tiers.run, n.peers.probeDisk, n.Surveys.run,
+		n.Tiers.run, n.peers.probeDisk, n.Surveys.run, n.sleepMover.Run,
 	} {
 		n.tasks.Go(func() { loop(n.ctx) })
 	}

@@ -63,17 +63,11 @@ func (op *opener) OpenPartition(
 		}
 		fsys = made
 	}
-	o := op.partitionOptions(r, t, fsys, cfg)
+	o, err := op.openOptions(r, t, fsys, made, cfg)
+	if err != nil {
+		return nil, err
+	}
 	o.Bootstrap, o.OldMetadata, o.Asleep = bootstrap, state.Old, rest == replica.RestStored
-	if maySleep(t) {
-		o.Host = &sleepHost{s: op.sleep, r: r, staged: made}
-		o.AppointedEpoch = func() int32 { return op.metadata.Image().Appointment(r.Key).Epoch }
-	}
-	if _, ok := o.Machine.(partition.Ledger); ok {
-		if err := op.store.folder.MarkQueues(op.opt.FS); err != nil {
-			return nil, err
-		}
-	}
 	if rest == replica.RestUnwritten {
 		return partition.OpenUnwritten(o), nil
 	}
@@ -94,6 +88,22 @@ func (op *opener) OpenPartition(
 		err = errors.Join(err, made.Discard())
 	}
 	return p, err
+}
+
+// openOptions returns the options of a replica that will serve, and prepares the data directory for it. staged is the
+// directory of a new replica, or nil.
+func (op *opener) openOptions(
+	r *replica.Local, t *meta.Topic, fsys vfs.FS, staged *staging.Dir, cfg func() config.Topic,
+) (partition.Options, error) {
+	o := op.partitionOptions(r, t, fsys, cfg)
+	if maySleep(t) {
+		o.Host = &sleepHost{s: op.sleep, r: r, staged: staged}
+		o.AppointedEpoch = func() int32 { return op.metadata.Image().Appointment(r.Key).Epoch }
+	}
+	if _, ok := o.Machine.(partition.Ledger); ok {
+		return o, op.store.folder.MarkQueues(op.opt.FS)
+	}
+	return o, nil
 }
 
 // RecoverPartition makes a closed replica the only voter of its group.

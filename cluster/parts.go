@@ -51,7 +51,7 @@ func (n *Node) assembleBase() {
 	n.temporary = &temporaryTable{local: n.local, metadata: n.Metadata, peers: n.peers, clock: n.clock, disk: n.disk}
 	// Handlers and other parts refer to these before assembleReplicas fills them in.
 	n.sleep, n.opener, n.fullFollowers, n.Repair = new(sleeper), new(opener), new(fullFollowers), repair.NewRepairer()
-	n.planner = new(moves.Planner)
+	n.planner, n.sleepMover = new(moves.Planner), &moves.SleepMover{Queue: replica.NewQueue()}
 }
 
 // assembleCluster creates the parts that deal with the cluster as a whole.
@@ -98,8 +98,11 @@ func (n *Node) assembleReplicas() {
 	*n.sleep = sleeper{
 		local: l, metadata: md, peers: peers, leaderView: n.leaderView, publisher: n.publisher, disk: n.disk,
 		store: n.store, replicas: replicas, leaders: n.leaders, announce: n.announce, failover: n.failover,
+		mover: n.sleepMover.Queue,
 	}
 	n.sleep.init()
+	n.sleepMover.Env, n.sleepMover.Throttler = n.envOfMoves(), n.throttler
+	n.sleepMover.Sleeper = moverHost{sleeper: n.sleep, opener: n.opener}
 	n.reassigner = moves.NewReassigner(n.ctx, n.envOfMoves(), n.tasks,
 		n.publisher.announceChanges, n.sleep.starts.review)
 	n.Repair.Env = repair.Env{

@@ -12,6 +12,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/failover"
 	"github.com/balsa-broker/balsa/cluster/leaders"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/moves"
 	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/internal/work"
@@ -33,6 +34,7 @@ type sleeper struct {
 	leaders    *leaders.Table
 	announce   *leaders.Announcer
 	failover   *failover.Driver
+	mover      *replica.Queue // see moves.SleepMover
 
 	brokers standInBrokers
 	starts  starter
@@ -307,10 +309,16 @@ func (s *sleeper) settleAsleep(
 			s.announce.Announce(sleepEntry(r.Key, at, 0))
 		}
 	}
+	held, p := r.Held(mp), r.Partition()
 	switch {
 	case entry.Asleep == nil: // there is a newer leader, or an election
 		s.starts.request(r, startForPeer)
 		return false
+	case held && (entry.Asleep.Term != at.Term || !canFollow(r, entry)): // the replicas finish a change one by one
+		return r.Stands.Load() && canFollow(r, entry)
+	case !held && p != nil && p.Sleep().Changing(): // the change was abandoned
+		s.starts.request(r, startForClient)
+		return r.Stands.Load()
 	case entry.Asleep.Term == at.Term && !at.IsInSync(r.Self) && s.disk.full.Load() && s.sleepAfter() > 0:
 		return false // it could not store the records that it lacks
 	case entry.Asleep.Term != at.Term || !canFollow(r, entry): // rule L6
@@ -318,8 +326,12 @@ func (s *sleeper) settleAsleep(
 		return false
 	}
 	stands := s.isStandIn(r, mp, entry)
-	if s.sleepAfter() <= 0 || (stands && (entry.Failed != 0 || membersChanging(mp, at.Voters))) {
+	switch {
+	case s.sleepAfter() <= 0 || (stands && entry.Failed != 0):
 		s.starts.request(r, startInBackground)
+	case stands && !held && moves.MembersChanging(mp, at.Voters):
+		r.Stands.Store(true) // the mover may come before the caller
+		s.mover.Add(r)
 	}
 	return stands
 }
@@ -347,15 +359,6 @@ func (s *sleeper) SetLeftBehind(r *replica.Local, behind bool) {
 		r.LeftBehind = behind
 		s.leftBehind.Add(2*replica.CountOf(behind) - 1)
 	}
-}
-
-// membersChanging reports whether the leader of a group with these voters must still change its configuration.
-func membersChanging(mp *meta.Partition, voters []partition.Replica) bool {
-	if mp.Reassign != nil || mp.Recovery != nil || len(mp.Removing) > 0 || len(mp.Replicas) != len(voters) {
-		return true
-	}
-	isNew := func(r meta.Replica) bool { return !slices.Contains(voters, replica.InRaft(r)) }
-	return slices.ContainsFunc(mp.Replicas, isNew)
 }
 
 // settleAwake lets a follower follow its leader to sleep. p is nil while the replica is being opened.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/failover"
+	"github.com/balsa-broker/balsa/cluster/moves"
 	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/partition"
 )
@@ -289,7 +290,7 @@ func (st *starter) review(r *replica.Local) {
 func (st *starter) isComplete(r *replica.Local, p *partition.Partition) bool {
 	_, mp, ok := st.s.metadata.Image().Lookup(r.Key.Topic, r.Key.Partition)
 	status := p.Status()
-	return ok && !status.Asleep && !membersChanging(mp, status.Voters) && len(status.InSync) == len(status.Voters)
+	return ok && !status.Asleep && !moves.MembersChanging(mp, status.Voters) && len(status.InSync) == len(status.Voters)
 }
 
 // stalled reports whether a start has taken so long that its files are considered hung, although the disk probe may

@@ -93,6 +93,8 @@ func (tc *termChecker) confirm(r *replica.Local, at *partition.SleepPoint) <-cha
 	tc.mu.Lock()
 	defer tc.mu.Unlock()
 	switch {
+	case tc.store.votes.Term(r.Self.ID) > at.Term: // it has voted for a change of the voters
+		c.result <- errLaterTerm
 	case r.Overruled.Load() || tc.stopped || c.open < c.needed:
 		c.result <- errNotConfirmed
 	case c.needed == 0:

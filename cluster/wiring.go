@@ -187,6 +187,7 @@ func (n *Node) registerHandlers() {
 	calls.Serve(n, methodLag.Handler(n.fullFollowers.answerLags))
 	n.Repair.Serve(n.ctx, n)
 	n.planner.Serve(n, n.disk.measure)
+	n.sleepMover.Serve(n)
 	n.mux.Handle(wire.KindKafka, n.answerForwarded)
 	n.mux.Handle(wire.KindVersion, func(ctx context.Context, _ int32, b []byte) ([]byte, error) {
 		if !n.awaitStart() {

@@ -45,7 +45,7 @@ func (p *Partition) Discard() {
 }
 
 func (p *Partition) closeLog() error {
-	if p.sleep.Point() != nil {
+	if p.sleep.Point() != nil && !p.sleep.Changing() {
 		p.log.Abandon()
 		return nil
 	}

@@ -4,11 +4,10 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/hashicorp/raft"
 
 	"github.com/balsa-broker/balsa/internal/vfs"
 	"github.com/balsa-broker/balsa/segment"
@@ -32,12 +31,17 @@ type Integrity struct {
 	identity identity
 }
 
-// createFiles writes the first files of an unwritten replica.
-func (in *Integrity) createFiles() error {
+// createDirectory creates the directory of a new replica, with its identity file.
+func (in *Integrity) createDirectory() error {
 	if err := vfs.MakeDir(in.o.FS, in.o.Dir); err != nil {
 		return err
 	}
-	if err := writeIdentity(in.o.FS, in.o.Dir, in.identity); err != nil {
+	return writeIdentity(in.o.FS, in.o.Dir, in.identity)
+}
+
+// createFiles writes the first files of an unwritten replica.
+func (in *Integrity) createFiles() error {
+	if err := in.createDirectory(); err != nil {
 		return err
 	}
 	if err := in.bootstrap(); err != nil {
@@ -166,21 +170,13 @@ func (in *Integrity) checkLoss(voted, termOne bool) error {
 // bootstrap stores the initial configuration as entry 1 of term 1, identically on every voter. A crash between saving
 // the term and storing the entry is harmless: a replica with term 1 and no log has not taken part in an election.
 func (in *Integrity) bootstrap() error {
-	var conf raft.Configuration
-	self := false
-	for _, r := range in.o.Bootstrap {
-		conf.Servers = append(conf.Servers, raft.Server{
-			Suffrage: raft.Voter, ID: r.ServerID(), Address: raft.ServerAddress(r.String()),
-		})
-		self = self || r == in.o.Self
-	}
-	if !self {
+	if !slices.Contains(in.o.Bootstrap, in.o.Self) {
 		return fmt.Errorf("bootstrap: %s is not among the voters", in.o.Self)
 	}
 	if err := in.o.Votes.SetUint64([]byte(keyCurrentTerm), 1); err != nil {
 		return fmt.Errorf("bootstrap: %w", err)
 	}
-	entry := segment.NewEntry{Index: 1, Term: 1, Type: segment.Configuration, Data: raft.EncodeConfiguration(conf)}
+	entry := segment.NewEntry{Index: 1, Term: 1, Type: segment.Configuration, Data: encodeVoters(in.o.Bootstrap)}
 	if err := in.log.Append([]segment.NewEntry{entry}); err != nil {
 		return fmt.Errorf("bootstrap: %w", err)
 	}

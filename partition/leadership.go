@@ -179,6 +179,19 @@ func (p *Partition) leadAsStandIn(term uint64) {
 	p.setLeaderTerm(term)
 }
 
+// standInAt continues a stand-in's leadership at a later point, before which only configurations were logged.
+func (p *Partition) standInAt(at *SleepPoint) {
+	p.appendMu.Lock()
+	defer p.appendMu.Unlock()
+	p.followers.presumed.Store(&presumption{at: at})
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.life.failed() == nil {
+		p.leader.term, p.loop.announcedEpoch = at.Term, int32(at.Term)
+		p.leading.Store(int32(at.Term))
+	}
+}
+
 // resume continues a stand-in's leadership in a new term, and submits the held proposals in order. It needs no barrier
 // (safety rule 16), because all entries of earlier terms are applied.
 func (p *Partition) resume(at *SleepPoint, term uint64) {

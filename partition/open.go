@@ -113,6 +113,7 @@ func (p *Partition) open() error {
 const (
 	keyCurrentTerm  = "CurrentTerm"
 	keyLastVoteTerm = "LastVoteTerm"
+	keyLastVoteCand = "LastVoteCand"
 )
 
 // participation reports whether the replica has ever voted or followed a leader, and whether it has reached term 1. The
@@ -231,15 +232,21 @@ func (p *Partition) replay(to uint64) error {
 // directory when it first wakes. o.Host must be set, and o.Bootstrap must be a list for which UnwrittenPoint is not
 // nil. The caller must know that the replica has never had a directory or votes (rule L4).
 func OpenUnwritten(o Options) *Partition {
+	p := openAsleep(o, UnwrittenPoint(o.Bootstrap))
+	p.integrity.unwritten.Store(true)
+	return p
+}
+
+// openAsleep returns a replica that sleeps at a point, and has no files yet.
+func openAsleep(o Options, at *SleepPoint) *Partition {
 	p := newPartition(o)
 	p.integrity.identity = identity{topicID: o.TopicID, partition: o.ID, self: o.Self}
 	p.marks.file = &hwFile{fsys: o.FS, dir: o.Dir}
 	p.log = segment.New(p.integrity.segmentOptions(nil))
 	p.records = p.log
 	p.log.OnRoll(p.checkpoints.rolled)
-	p.quorum.Store(int32(len(o.Bootstrap)/2 + 1))
-	p.sleep.point.Store(UnwrittenPoint(o.Bootstrap))
-	p.integrity.unwritten.Store(true)
+	p.quorum.Store(int32(len(at.Voters)/2 + 1))
+	p.sleep.point.Store(at)
 	p.sleep.beginAsleep()
 	return p
 }

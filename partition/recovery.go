@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/balsa-broker/balsa/internal/raftconf"
 	"github.com/balsa-broker/balsa/internal/vfs"
 	"github.com/balsa-broker/balsa/segment"
@@ -123,9 +121,7 @@ func (in *Integrity) recoverAlone(term, wantTerm, wantIndex uint64) error {
 	}
 	last := in.log.LastIndex()
 	lastTerm, _ := in.log.Term(last)
-	alone := raft.EncodeConfiguration(raft.Configuration{Servers: []raft.Server{{
-		Suffrage: raft.Voter, ID: in.o.Self.ServerID(), Address: raft.ServerAddress(in.o.Self.String()),
-	}}})
+	alone := encodeVoters([]Replica{in.o.Self})
 	command, told, err := in.recoveryCommand(last)
 	if err != nil {
 		return err

@@ -30,6 +30,17 @@ func (p *Partition) whileIdle(term uint64, leads bool, stop func() bool) bool {
 	return true
 }
 
+// appendDurably appends an entry while Raft is stopped, and syncs it under every flush.policy.
+func (p *Partition) appendDurably(e segment.NewEntry) error {
+	p.store.mu.Lock()
+	defer p.store.mu.Unlock()
+	err := p.log.Append([]segment.NewEntry{e})
+	if err == nil {
+		err = p.log.Sync()
+	}
+	return p.life.checkWriteError(err)
+}
+
 // rest applies the whole log, makes it durable, and then saves the point (rule L3). Raft must be stopped. A follower
 // that lacks entries neither applies nor saves anything, because the end of its log may not be committed.
 func (p *Partition) rest(at *SleepPoint) error {

@@ -236,7 +236,7 @@ func (w *restorer) rewind(command []byte) []byte {
 func (w *restorer) addEnding(at *SleepPoint) {
 	p := w.p
 	add := func(t segment.Type, data []byte) { w.add(at.Term, t, data) }
-	add(segment.Configuration, raft.EncodeConfiguration(at.configuration()))
+	add(segment.Configuration, encodeVoters(at.Voters))
 	if p.ledger != nil {
 		add(segment.Command, append([]byte{cmdMachine}, p.ledger.Recovered()...))
 	}

@@ -44,8 +44,13 @@ func UnwrittenPoint(voters []Replica) *SleepPoint {
 // IsInSync reports whether r is a voter that has the whole log.
 func (s *SleepPoint) IsInSync(r Replica) bool { return s.InSync.Has(slices.Index(s.Voters, r)) }
 
-func (s *SleepPoint) configuration() (c raft.Configuration) {
-	for _, r := range s.Voters {
+func (s *SleepPoint) configuration() raft.Configuration { return configurationOf(s.Voters) }
+
+// encodeVoters returns the log entry of a configuration without learners.
+func encodeVoters(voters []Replica) []byte { return raft.EncodeConfiguration(configurationOf(voters)) }
+
+func configurationOf(voters []Replica) (c raft.Configuration) {
+	for _, r := range voters {
 		c.Servers = append(c.Servers, raft.Server{
 			Suffrage: raft.Voter, ID: r.ServerID(), Address: raft.ServerAddress(r.String()),
 		})

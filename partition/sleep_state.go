@@ -9,6 +9,7 @@ import (
 
 	"github.com/balsa-broker/balsa/internal/iolock"
 	"github.com/balsa-broker/balsa/internal/stopwatch"
+	"github.com/balsa-broker/balsa/segment"
 )
 
 // The phases of a replica.
@@ -38,6 +39,8 @@ type Sleep struct {
 		startRaft() error
 		run()
 		leadAsStandIn(term uint64)
+		standInAt(at *SleepPoint)
+		appendDurably(e segment.NewEntry) error
 		resume(at *SleepPoint, term uint64)
 		setLeaderTerm(term uint64)
 		notifyChanged()
@@ -53,6 +56,7 @@ type Sleep struct {
 	held       atomic.Bool // see standsIn; it changes along with the leadership, under Partition.mu
 
 	point     atomic.Pointer[SleepPoint] // where the replica last slept, or nil
+	ballot    atomic.Pointer[ballot]     // the vote for a change of voters that is not complete, or nil
 	creating  stopwatch.Watch            // times the creation of the directory
 	early     atomic.Bool                // see Early
 	idleSince atomic.Int64               // when the loop first saw the log end at idleIndex, in Unix ns

@@ -58,7 +58,10 @@ func (s *Sleep) confirmed(at *SleepPoint, result error) (again bool, err error) 
 	switch {
 	case result == nil:
 		return false, nil
-	case s.Point() != at: // this replica's own election may have raised the terms
+	case !s.awaitChange(): // only an election can end a change of the voters that does not proceed
+		s.requestWake()
+		return false, fmt.Errorf("%w: %w", ErrNotLeader, result)
+	case s.Point() != at: // this replica's own election, or a change of the voters, may have raised the terms
 		return true, nil
 	}
 	return false, fmt.Errorf("%w: %w", ErrNotLeader, result)

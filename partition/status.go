@@ -52,6 +52,9 @@ func (p *Partition) currentTerm() uint64 {
 	if r := p.group.Raft(); r != nil {
 		return r.CurrentTerm()
 	}
+	if b := p.sleep.ballot.Load(); b != nil {
+		return b.Term
+	}
 	return p.sleep.point.Load().Term
 }
 
@@ -91,6 +94,9 @@ func (p *Partition) LogPosition() LogPosition {
 		s.LastTerm, s.LastIndex = UnwrittenEpoch, 1 // the initial configuration
 	}
 	s.Voters, _ = p.members()
+	if b := p.sleep.ballot.Load(); b != nil && s.LastIndex > b.From.Index {
+		s.Voters = p.lastVoters()
+	}
 	return s
 }
 

@@ -10,8 +10,14 @@ import (
 // Unwritten reports whether the replica has no directory yet.
 func (s *Sleep) Unwritten() bool { return s.integrity.unwritten.Load() }
 
-// create writes the directory of an unwritten replica, with the initial configuration.
-func (s *Sleep) create() error {
+// ensureFiles must succeed before a sleeping replica votes. It writes the directory of an unwritten replica, with the
+// initial configuration. transition must be held.
+func (s *Sleep) ensureFiles() error {
+	if !s.Unwritten() {
+		return s.log.CheckSizes() // a replica that has lost entries must not vote (safety rule 12)
+	}
+	s.creating.Begin()
+	defer s.creating.End()
 	err := s.o.Host.Create(s.integrity.createFiles)
 	if err == nil {
 		s.group.hasConf.Store(true)
@@ -23,20 +29,17 @@ func (s *Sleep) create() error {
 // Start starts Raft on a sleeping replica, and reports whether it did. The replica begins as a follower without a
 // leader. A failure stops the replica (see Err).
 func (s *Sleep) Start() bool {
+	if s.standsIn() {
+		s.awaitChange()
+	}
 	s.transition.Lock()
 	defer s.transition.Unlock()
 	if s.Point() == nil || s.life.isClosing() || s.life.failed() != nil {
 		return false
 	}
 	s.enter(phaseStarting)
-	var err error
-	if s.Unwritten() {
-		s.creating.Begin()
-		err = s.create()
-		s.creating.End()
-	} else {
-		err = s.log.CheckSizes() // a replica that has lost entries must not vote (safety rule 12)
-	}
+	s.endBallot()
+	err := s.ensureFiles()
 	if err == nil {
 		err = s.replica.startRaft()
 	}

@@ -33,6 +33,8 @@ type Env struct {
 type Metadata interface {
 	Image() *meta.Image
 	CurrentImage() (*meta.Image, error)
+	LatestImage(ctx context.Context) (*meta.Image, error)
+	AwaitVersion(ctx context.Context, version uint64) error
 	Config() *config.Broker
 	Voters() []int32
 	IsController() bool

@@ -122,3 +122,12 @@ func countVoters(servers []raft.Server) (n int) {
 	}
 	return n
 }
+
+// MembersChanging reports whether the leader of a group with these voters must still change its configuration.
+func MembersChanging(mp *meta.Partition, voters []partition.Replica) bool {
+	if mp.Reassign != nil || mp.Recovery != nil || len(mp.Removing) > 0 || len(mp.Replicas) != len(voters) {
+		return true
+	}
+	isNew := func(r meta.Replica) bool { return !slices.Contains(voters, replica.InRaft(r)) }
+	return slices.ContainsFunc(mp.Replicas, isNew)
+}

@@ -17,6 +17,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/transport"
 	"github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/partition"
 )
 
@@ -87,6 +88,15 @@ func (b *bucket) take(n int) (given int, wait time.Duration) {
 	}
 	b.given.Add(uint64(n))
 	return n, wait
+}
+
+// admit returns true when n bytes may be sent. It returns false at once unless they are granted in one step.
+func (b *bucket) admit(ctx context.Context, n int) bool {
+	if n > stepOf(b.rate()) {
+		return false
+	}
+	given, wait := b.take(n)
+	return given == n && retry.Sleep(ctx, wait) == nil
 }
 
 // reserve reserves n bytes if they are available within throttleAhead. Reservations are serialized, because a cancelled

@@ -34,6 +34,9 @@ type Local struct {
 
 	Elected atomic.Pointer[Election] // the last one, or nil
 
+	Hold       atomic.Pointer[Hold] // see moves.SleepMover; may be nil
+	MoveFailed atomic.Uint64        // the term of the sleep point from which a move without waking has failed
+
 	Stands atomic.Bool // the replica is the stand-in of its sleeping partition
 	// NextYield is the earliest Unix time, in ns, at which starter.yieldToBacklog may put the replica to sleep again.
 	NextYield atomic.Int64
@@ -66,6 +69,22 @@ type Local struct {
 type Election struct {
 	Epoch int32
 	At    time.Time
+}
+
+// Hold keeps a replica asleep while another broker, or this one, changes the members of its group.
+type Hold struct {
+	Epoch int32 // of the partition in the metadata that the change follows
+	Until time.Time
+}
+
+// Held reports whether a sleeping replica waits for the next step of a change of its members, or for the report of it.
+func (r *Local) Held(mp *meta.Partition) bool {
+	h := r.Hold.Load()
+	if h == nil || time.Now().After(h.Until) {
+		return false
+	}
+	p := r.Partition()
+	return mp.Epoch <= h.Epoch || (p != nil && p.Sleep().Changing())
 }
 
 // StopTimer cancels the timer of a sleeping replica. r.Settling must be held.

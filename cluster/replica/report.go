@@ -68,7 +68,7 @@ func (rs *Table) AnswerReports(payload []byte) ([]byte, error) {
 func (rs *Table) report(id uint64) Report {
 	if r, ok := rs.Get(id); ok {
 		rs.Load(r)
-		rs.loadJoining(r) // a recovery waits for the reports of all replicas on live brokers
+		rs.LoadJoining(r, rs.host.OpenPartition) // a recovery waits for the reports of all replicas on live brokers
 	}
 	rs.mu.RLock()
 	r := rs.byID[id]

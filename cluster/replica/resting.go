@@ -132,30 +132,31 @@ func (rs *Table) Load(r *Local) *partition.Partition {
 }
 
 // LoadSettling is Load for a caller that holds r.Settling.
-func (rs *Table) LoadSettling(r *Local) { rs.openResting(r, RestKind.Sleeps) }
+func (rs *Table) LoadSettling(r *Local) { rs.openResting(r, RestKind.Sleeps, rs.host.OpenPartition) }
 
-// loadJoining opens a replica that waits to be added to a sleeping group, and returns when it is open.
-func (rs *Table) loadJoining(r *Local) {
+// LoadJoining opens a replica that waits to be added to a sleeping group, and returns when it is open. It does nothing
+// with any other replica.
+func (rs *Table) LoadJoining(r *Local, open OpenFunc) {
 	if rs.StateOf(r).Rest == RestJoining {
 		r.Settling.Lock()
 		defer r.Settling.Unlock()
-		rs.openResting(r, func(k RestKind) bool { return k == RestJoining })
+		rs.openResting(r, func(k RestKind) bool { return k == RestJoining }, open)
 	}
 }
 
 // openResting opens a replica if it rests for one of the accepted reasons. r.Settling must be held.
-func (rs *Table) openResting(r *Local, accepts func(RestKind) bool) {
+func (rs *Table) openResting(r *Local, accepts func(RestKind) bool, open OpenFunc) {
 	rs.mu.Lock()
 	t, p, ok := rs.seen.Lookup(r.Key.Topic, r.Key.Partition)
 	if !ok || !accepts(r.rest) || r.busy || r.unwanted || rs.closed {
 		rs.mu.Unlock()
 		return
 	}
-	open := rs.beginOpenLocked(r, t, p)
+	run := rs.beginOpenLocked(r, t, p, open)
 	rs.wg.Add(1)
 	rs.mu.Unlock()
 	defer rs.wg.Done()
-	open()
+	run()
 }
 
 // OpenJoining ends the rest of a replica that is being added to its group.

@@ -72,6 +72,11 @@ type Table struct {
 	Current atomic.Bool
 }
 
+// OpenFunc opens or creates a replica, like Host.OpenPartition.
+type OpenFunc func(
+	r *Local, t *meta.Topic, bootstrap []partition.Replica, cfg func() config.Topic,
+) (*partition.Partition, error)
+
 // Host connects replicas to the rest of the broker.
 type Host interface {
 	OpenPartition(
@@ -378,18 +383,22 @@ func (rs *Table) tryOpenLocked(r *Local, now time.Time) {
 		rs.Sleep.Changed(r)
 		return
 	}
-	rs.startLocked(rs.beginOpenLocked(r, t, p))
+	rs.startLocked(rs.beginOpenLocked(r, t, p, rs.host.OpenPartition))
 }
 
 // beginOpenLocked marks a replica as busy, and returns the function that opens it.
-func (rs *Table) beginOpenLocked(r *Local, t *meta.Topic, p *meta.Partition) func() {
+func (rs *Table) beginOpenLocked(r *Local, t *meta.Topic, p *meta.Partition, open OpenFunc) func() {
 	r.busy, r.old = true, !rs.seenCurrent
 	var bootstrap []partition.Replica
 	if p.InitialReplica(r.Self.ID) {
 		bootstrap = InitialVoters(p)
 	}
 	cfg := rs.configLocked(t)
-	return func() { rs.openOne(r, t, bootstrap, func() config.Topic { return *cfg.Load() }) }
+	return func() {
+		rs.openOne(r, func() (*partition.Partition, error) {
+			return open(r, t, bootstrap, func() config.Topic { return *cfg.Load() })
+		})
+	}
 }
 
 // startLocked runs f in the background, as soon as there is a slot.
@@ -401,7 +410,7 @@ func (rs *Table) startLocked(f func()) {
 	})
 }
 
-func (rs *Table) openOne(r *Local, t *meta.Topic, bootstrap []partition.Replica, cfg func() config.Topic) {
+func (rs *Table) openOne(r *Local, open func() (*partition.Partition, error)) {
 	err := func() error {
 		rs.mu.Lock()
 		if rs.closed {
@@ -410,7 +419,7 @@ func (rs *Table) openOne(r *Local, t *meta.Topic, bootstrap []partition.Replica,
 		}
 		r.Opened = time.Now()
 		rs.mu.Unlock()
-		p, err := rs.host.OpenPartition(r, t, bootstrap, cfg)
+		p, err := open()
 		if err != nil {
 			return err
 		}

@@ -57,6 +57,9 @@ const KindReserve Kind = 77
 // KindSpace gets the receiver's free space, and the sizes of partitions that it leads.
 const KindSpace Kind = 78
 
+// KindMoveAsleep takes one step in changing the members of sleeping partitions.
+const KindMoveAsleep Kind = 76
+
 // KindMirror calls a method of the receiver's mirror service. It needs balsa.version 11.
 const KindMirror Kind = 110
 
