@@ -71,7 +71,10 @@ func (n *Node) assembleCluster() {
 		local: l, metadata: md, peers: peers, ctl: n.ctl, replicas: n.replicas,
 		identity: n.identity, registration: n.registration,
 	}
-	*n.planner = moves.Planner{Env: n.envOfMoves(), Leader: n.leaderView.leaderNode, DeleteTopics: n.Admin.DeleteTopics}
+	*n.planner = moves.Planner{
+		Env: n.envOfMoves(), Leader: n.leaderView.leaderNode, Asleep: n.leaderView.Asleep,
+		DeleteTopics: n.Admin.DeleteTopics,
+	}
 	n.Admin.planner = n.planner
 	n.duties = &controllerDuties{local: l, metadata: md, peers: peers, bootstrapper: b, ctl: n.ctl, planner: n.planner}
 	n.Surveys = &Surveyor{

@@ -22,7 +22,8 @@ type Status struct {
 	// changes between the two states since the start.
 	Awake, Sleeping int
 	Sleeps, Wakes   uint64
-	Leaderless      int // local replicas without a leader
+	MovedAsleep     uint64 // partitions whose members this broker has changed without waking them
+	Leaderless      int    // local replicas without a leader
 	LogBytes        int64
 	// Uncommitted entries of the partitions that this broker leads: the sum and the maximum.
 	Uncommitted, MaxUncommitted uint64
@@ -48,7 +49,7 @@ func (n *Node) Status() Status {
 		Failed: n.replicas.Failures(), Damaged: damaged, Rebuilt: n.Repair.Rebuilt.Load(),
 		FoundDamage: n.replicas.FoundDamaged.Load(),
 		Awake:       n.replicas.Awake(), Sleeping: n.replicas.Sleeping(),
-		Sleeps: n.sleep.sleeps.Load(), Wakes: n.Wakes(),
+		Sleeps: n.sleep.sleeps.Load(), Wakes: n.Wakes(), MovedAsleep: n.sleepMover.Moved.Load(),
 	}
 	s.ClockOffset, s.ClockErr = n.Clock()
 	n.temporary.addTo(&s)

@@ -21,6 +21,7 @@ type Integrity struct {
 	replica interface {
 		Applied() uint64
 		forgetApplied()
+		idle() bool
 	}
 	checkpoints *checkpointSet
 	marks       *markWriter
@@ -124,7 +125,7 @@ func (in *Integrity) segmentOptions(asleep *SleepPoint) segment.Options {
 			return segment.Config{
 				SegmentBytes: c.SegmentBytes, SegmentAge: segmentAge(c) - time.Duration(jitter*float64(min(c.SegmentJitter, segmentAge(c)))),
 				IndexIntervalBytes: c.IndexIntervalBytes, Fsync: c.Fsync, FileDeleteDelay: c.FileDeleteDelay,
-				DiskTight: in.o.DiskTight(),
+				DiskTight: in.o.DiskTight(), Idle: in.replica.idle(),
 			}
 		},
 	}

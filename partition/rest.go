@@ -30,6 +30,9 @@ func (p *Partition) whileIdle(term uint64, leads bool, stop func() bool) bool {
 	return true
 }
 
+// idle reports whether the replica sleeps, and is not being woken.
+func (p *Partition) idle() bool { return p.sleep.phase.Load() == phaseAsleep }
+
 // appendDurably appends an entry while Raft is stopped, and syncs it under every flush.policy.
 func (p *Partition) appendDurably(e segment.NewEntry) error {
 	p.store.mu.Lock()
@@ -53,7 +56,9 @@ func (p *Partition) rest(at *SleepPoint) error {
 	if err := p.releaseFiles(); err != nil {
 		return err
 	}
-	p.marks.save(false)
+	if !p.sleep.Changing() { // no record was committed, and the point itself says how far the log is durable
+		p.marks.save(false)
+	}
 	p.marks.syncing = false
 	if complete {
 		if err := p.o.Votes.Set([]byte(keyAsleep), at.Append([]byte{asleepVersion})); err != nil {

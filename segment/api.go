@@ -97,6 +97,8 @@ type Config struct {
 	FileDeleteDelay time.Duration
 	// DiskTight means that the disk is nearly full, so space is preallocated in the smallest chunks.
 	DiskTight bool
+	// Idle means that the log is about to be suspended, so no space is preallocated.
+	Idle bool
 }
 
 // Range is a sequence of whole frames in one file. The file stays open until Release, even if the segment is deleted or

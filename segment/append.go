@@ -334,6 +334,9 @@ func (l *Log) reserve(cfg Config, at, n int64) error {
 	if cfg.DiskTight {
 		chunk = minChunk
 	}
+	if cfg.Idle {
+		chunk = 0
+	}
 	to := max(min(l.allocated+chunk, cfg.SegmentBytes), need)
 	err := l.file.Allocate(l.allocated, to-l.allocated)
 	if err != nil && to > need { // a nearly full disk may still have room for the append alone

@@ -61,30 +61,39 @@ var (
 
 // Serve makes the broker answer the SleepMovers of all brokers.
 func (m *SleepMover) Serve(r calls.Receiver) {
-	each := func(method sleepCall, f func(*partition.Sleep, sleepOrder) error) calls.Handler {
+	handler := func(method sleepCall, f func(*replica.Local, *partition.Sleep, sleepOrder) error) calls.Handler {
 		return method.Handler(func(_ context.Context, req sleepRequest) ([]string, error) {
 			return m.answer(req, func(r *replica.Local, o sleepOrder) error {
 				p := r.Partition()
 				if p == nil {
 					return errNoReplica
 				}
-				defer m.Sleeper.Changed(r)
-				return f(p.Sleep(), o)
+				return f(r, p.Sleep(), o)
 			}), nil
 		})
 	}
-	calls.Serve(r,
-		methodPrepare.Handler(m.answerPrepare),
-		each(methodVote, vote),
-		each(methodStore, func(s *partition.Sleep, o sleepOrder) error { return s.StoreStep(o.Term, o.Step) }),
-		each(methodFinish, func(s *partition.Sleep, o sleepOrder) error { return s.FinishChange(o.Term) }))
+	calls.Serve(r, methodPrepare.Handler(m.answerPrepare),
+		handler(methodVote, m.vote), handler(methodStore, store), handler(methodFinish, m.finish))
 }
 
-func vote(s *partition.Sleep, o sleepOrder) error {
+func (m *SleepMover) vote(r *replica.Local, s *partition.Sleep, o sleepOrder) error {
 	if err := o.Change.Check(); err != nil {
 		return err
 	}
-	return s.Vote(o.Change)
+	err := s.Vote(o.Change)
+	if r.Hold.Load() == nil { // the vote is so late that the change has been given up
+		m.Sleeper.Changed(r)
+	}
+	return err
+}
+
+func store(_ *replica.Local, s *partition.Sleep, o sleepOrder) error {
+	return s.StoreStep(o.Term, o.Step)
+}
+
+func (m *SleepMover) finish(r *replica.Local, s *partition.Sleep, o sleepOrder) error {
+	defer m.Sleeper.Changed(r) // announces the new point
+	return s.FinishChange(o.Term)
 }
 
 // answer carries out all orders of a request concurrently.

@@ -17,6 +17,7 @@ import (
 type Planner struct {
 	Env
 	Leader       func(t meta.TopicID, p int32) (node int32, ok bool)
+	Asleep       func(t meta.TopicID, p int32) bool
 	DeleteTopics func(context.Context, []meta.TopicID) []error
 
 	raiseWarned time.Time // when RaiseFactors last logged a lack of room
@@ -49,9 +50,43 @@ func (pl *Planner) Evacuate(ctx context.Context, img *meta.Image, lost func(int3
 				begin = append(begin, c)
 			}
 		}
+		begin = append(begin, pl.smallMoves(ctx, ev, begin)...)
 		begin, _ = pl.withinRoom(ctx, img, ev, begin) // WaitsForRoom tells the operator
 		pl.BeginMoves(ctx, b.ID, begin)
 	}
+}
+
+// smallPerMove is how many small, sleeping partitions may move at a time for each of balsa.decommission.moves. The
+// SleepMover copies them in batches of a limited size.
+const smallPerMove = 128
+
+// smallMoves returns the next moves of an evacuation that need no wake, apart from those that are already chosen.
+func (pl *Planner) smallMoves(ctx context.Context, ev meta.Evacuation, chosen []meta.SetReplicas) []meta.SetReplicas {
+	// Wait until a whole batch is free, because each call asks the leaders for sizes.
+	limit := smallPerMove * pl.Metadata.Config().DecommissionMoves()
+	free := limit - len(ev.Moving) - len(chosen)
+	if free < limit/2 {
+		return nil
+	}
+
+	var moves []meta.SetReplicas
+	taken := keysOf(chosen)
+	for _, c := range ev.Next {
+		key := meta.PartitionKey{Topic: c.Topic, Partition: c.Partition}
+		if len(moves) < free && pl.Asleep(c.Topic, c.Partition) && !slices.Contains(taken, key) {
+			moves = append(moves, c)
+		}
+	}
+	if len(moves) == 0 {
+		return nil
+	}
+
+	// A partition whose leader has not answered may be large.
+	sizes := pl.measure(ctx, keysOf(moves)).Sizes
+	return slices.DeleteFunc(moves, func(c meta.SetReplicas) bool {
+		size, known := sizes[meta.PartitionKey{Topic: c.Topic, Partition: c.Partition}]
+		return !known || size > MaxSleepingLog
+	})
 }
 
 func (pl *Planner) BeginMoves(ctx context.Context, leaving int32, moves []meta.SetReplicas) {

@@ -23,6 +23,7 @@ type moveShape struct {
 	title         string
 	partitions    int
 	records, size int  // per partition
+	idle          bool // Balsa's partitions sleep when the move begins
 	withSync      bool // the time until the copies are on disk is reported too
 }
 
@@ -42,17 +43,24 @@ func (r *Run) moveTrials() []trial {
 	small := moveShape{
 		title: "Move " + report.Quantity(float64(many), "partitions of 1 kB"), partitions: many, records: 10, size: 100,
 	}
+	idle := small
+	idle.title, idle.idle = small.title+" that are idle", true
 	large := moveShape{
 		title: fmt.Sprint("Move ", bytes>>20, " MiB in 12 partitions"), partitions: 12,
 		records: bytes / 12 >> 14, size: 1 << 14, withSync: true,
 	}
-	return []trial{withTopics(small.measure), withTopics(large.measure)}
+	return []trial{withTopics(small.measure), withTopics(idle.measure), withTopics(large.measure)}
 }
 
 func (s moveShape) measure(c *topicComparison) error {
 	topic, from, to := newTopicName(), int32(1), int32(4)
 	if err := c.createMoved(c.client, topic, s); err != nil {
 		return err
+	}
+	if s.idle && c.isBalsa { // A shorter sleep time only shortens the wait. Kafka has no such state.
+		if err := cmp.Or(c.brokers.SetSleepTime(c.ctx, 5*time.Second), awaitSleep(c.ctx, c.brokers)); err != nil {
+			return err
+		}
 	}
 	return c.whenWarm(func() error {
 		c.settle(c.length(4)) // The brokers delete the replicas of the previous move.
