@@ -213,6 +213,9 @@ func testRuleL2VotersCompareTheirTerms(t *testing.T) {
 	if err := <-confirmed; err == nil {
 		t.Error("a majority confirmed a term that it has left")
 	}
+	if answer := n.sleep.terms.answerFor(r.Self.ID, old.Term); answer != termLater {
+		t.Errorf("a replica in a later term answered %d", answer)
+	}
 	if answer := n.sleep.terms.answerFor(n.Image().NextReplicaID+100, old.Term); answer != termUnknown {
 		t.Errorf("a replica that is not here answered %d", answer)
 	}

@@ -122,10 +122,12 @@ func (in *Integrity) segmentOptions(asleep *SleepPoint) segment.Options {
 			if c.Tier.Enabled {
 				c.FileDeleteDelay = min(c.FileDeleteDelay, time.Millisecond)
 			}
+			// A sleeping replica survives a power loss under every flush.policy (rule L3).
+			idle := in.replica.idle()
 			return segment.Config{
 				SegmentBytes: c.SegmentBytes, SegmentAge: segmentAge(c) - time.Duration(jitter*float64(min(c.SegmentJitter, segmentAge(c)))),
-				IndexIntervalBytes: c.IndexIntervalBytes, Fsync: c.Fsync, FileDeleteDelay: c.FileDeleteDelay,
-				DiskTight: in.o.DiskTight(), Idle: in.replica.idle(),
+				IndexIntervalBytes: c.IndexIntervalBytes, Fsync: c.Fsync || idle, FileDeleteDelay: c.FileDeleteDelay,
+				DiskTight: in.o.DiskTight(), Idle: idle,
 			}
 		},
 	}

@@ -33,15 +33,11 @@ func (p *Partition) whileIdle(term uint64, leads bool, stop func() bool) bool {
 // idle reports whether the replica sleeps, and is not being woken.
 func (p *Partition) idle() bool { return p.sleep.phase.Load() == phaseAsleep }
 
-// appendDurably appends an entry while Raft is stopped, and syncs it under every flush.policy.
+// appendDurably appends an entry to the log of a sleeping replica, which syncs every append.
 func (p *Partition) appendDurably(e segment.NewEntry) error {
 	p.store.mu.Lock()
 	defer p.store.mu.Unlock()
-	err := p.log.Append([]segment.NewEntry{e})
-	if err == nil {
-		err = p.log.Sync()
-	}
-	return p.life.checkWriteError(err)
+	return p.life.checkWriteError(p.log.Append([]segment.NewEntry{e}))
 }
 
 // rest applies the whole log, makes it durable, and then saves the point (rule L3). Raft must be stopped. A follower

@@ -23,6 +23,11 @@ var ofSleep = []removal{
 		"cluster", "TestRuleL2VotersCompareTheirTerms",
 	},
 	{
+		sl + 2, "a stand-in that has voted for a change of the voters confirms nothing", "cluster",
+		"tc.store.votes.Term(r.Self.ID) > at.Term:", "false:",
+		"cluster", "TestRuleL2StandInCountsItsOwnTerm",
+	},
+	{
 		sl + 2, "ListOffsets waits for the confirmation", "server/kafka",
 		"range partition.VerifyLeaders(ctx, e.partitions) {", "range make([]error, len(e.partitions)) {",
 		"server/kafka", "TestRuleL2SleepingLeaderConfirmsTheLatestOffset",
@@ -36,6 +41,11 @@ var ofSleep = []removal{
 		sl + 3, "a log that was written without fsync is sealed before it sleeps", "segment",
 		"case l.persisted.unsynced:", "case false:",
 		"partition", "TestRuleL3SleepersSurviveAPowerLoss",
+	},
+	{
+		sl + 3, "a sleeping replica syncs its appends under every policy", "partition",
+		"Fsync: c.Fsync || idle,", "Fsync: c.Fsync,",
+		"partition", "TestRuleL9StepsSurviveAPowerLoss",
 	},
 	{
 		sl + 4, "a replica that may have voted is not unwritten", "cluster",
@@ -96,5 +106,35 @@ var ofSleep = []removal{
 		sl + 7, "nothing sleeps below the feature level", "cluster",
 		">= meta.LightLevel }", ">= 0 }",
 		"cluster", "TestRuleL7NothingSleepsBeforeTheUpgrade",
+	},
+	{
+		sl + 8, "a replica votes for one change at a time", "partition",
+		"|| s.Changing() || s.o.Overruled.Load():", "|| s.o.Overruled.Load():",
+		"partition", "TestRuleL8OneVoteForEachPoint",
+	},
+	{
+		sl + 8, "the vote for a change excludes an election in its term", "partition",
+		"votes.SetUint64([]byte(keyLastVoteTerm), c.Term)", "error(nil)",
+		"partition", "TestRuleL8NoElectionInTheTermOfAChange",
+	},
+	{
+		sl + 8, "a change needs a majority of the voters", "cluster/moves",
+		"if len(present) <= len(at.Voters)/2 {", "if len(present) == 0 {",
+		"cluster/moves", "TestRulesL8AndL9PlansKeepMajorities",
+	},
+	{
+		sl + 9, "a step changes one voter", "partition",
+		"missing(voters, before) > 1 {", "missing(voters, before) > 2 {",
+		"partition", "TestRuleL9ChangesAreChecked",
+	},
+	{
+		sl + 9, "a move ends when a replica does not store a step", "cluster/moves",
+		"mv.err = fmt.Errorf(\"%s at broker %d: %w\", method.Name, o.Node, err)", "_ = fmt.Sprint(mv)",
+		"cluster", "TestRuleL9SleepingMoveNeedsEveryReplica",
+	},
+	{
+		sl + 10, "a change stops if its target has changed before the votes", "cluster/moves",
+		"!ok || mp.Epoch != mv.metadata.Epoch {", "!ok || mp == nil {",
+		"cluster", "TestRuleL10SleepingMoveFollowsACancellation",
 	},
 }
