@@ -200,6 +200,7 @@ func testDecommissionGoesOnWithoutTheLost(t *testing.T) {
 		return !slices.ContainsFunc(nodes, func(n *Node) bool { return n.Config().DecommissionMoves() != 1 })
 	})
 	topics := []*meta.Topic{placed(t, nodes[0], "a", 4), placed(t, nodes[0], "b", 4, 1, 2)}
+	whileAwake.enter(t, nodes, topics...) // sleeping partitions would move together
 	moves := func(topic *meta.Topic) bool {
 		_, p, ok := nodes[0].Image().Lookup(topic.ID, 0)
 		return ok && slices.Contains(p.RemovingNodes(), 4)

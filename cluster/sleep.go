@@ -369,6 +369,8 @@ func (s *sleeper) settleAwake(r *replica.Local, p *partition.Partition, entry *l
 		s.announceWritten(r)
 	case entry != nil && entry.Asleep != nil && p != nil && canFollow(r, entry):
 		p.Sleep().Follow(entry.Asleep)
+	case entry != nil && entry.Asleep != nil && p != nil && !slices.Contains(p.Group().Voters(), r.Self):
+		s.announceFailed(r, entry) // a replica that has missed its promotion polls nobody (rule L6)
 	}
 }
 
@@ -396,9 +398,13 @@ func (s *sleeper) settleFailed(r *replica.Local, mp *meta.Partition, entry *lead
 		}
 		entry = sleepEntry(r.Key, at, 0)
 	}
-	if entry.Asleep == nil {
-		return
+	if entry.Asleep != nil {
+		s.announceFailed(r, entry)
 	}
+}
+
+// announceFailed makes a sleeping group wake for one of its voters.
+func (s *sleeper) announceFailed(r *replica.Local, entry *leaders.Leadership) {
 	if i := slices.Index(entry.Asleep.Voters, r.Self); i >= 0 {
 		s.announce.Announce(sleepEntry(r.Key, entry.Asleep, 1<<i))
 	}

@@ -191,19 +191,23 @@ func TestRuleL2StandInCountsItsOwnTerm(t *testing.T) {
 	})
 }
 
-// If the new broker dies after its vote, the old replica must stay.
+// The new broker dies after its vote, so an elected leader must finish the move. The new replica returns when the group
+// sleeps again. It must catch up, although its own log does not name it as a voter yet (rule L6).
 func TestRuleL9SleepingMoveNeedsEveryReplica(t *testing.T) {
 	testbed.Simulate(t, func(t *testing.T) {
 		c := newSleepyCluster(t, 4, withRoundPause)
 		topic, joiner := c.beginMove()
 		testkit.Until(t, "the new replica has voted", joiner.Sleep().Changing)
+		time.Sleep(roundPause / 2)
 		c.kill(3)
 		time.Sleep(10 * roundPause)
 		if moved := c.nodes[0].Status().MovedAsleep; moved != 0 {
 			t.Fatal("the move was completed without its new replica")
 		}
 		produceOne(t, c.live(), topic, 0, "second")
+		c.untilAsleep(topic)
 		c.start(3)
+		testkit.Until(t, "the new replica is in sync", func() bool { return len(c.nodes[0].InSync(topic.ID, 0)) == 3 })
 		reassigned(t, c.nodes, topic, 0, 1, 2, 4)
 		holds(t, c.nodes, topic, 0, []string{"first", "second"})
 	})

@@ -113,7 +113,7 @@ func (s *sleepingMoves) awaitRest() {
 		for _, b := range c.Brokers {
 			for i := range int32(len(s.writers)) {
 				if p, ok := nodeOf(b).Partition(s.topic.ID, i); !nodeOf(b).Asleep(s.topic.ID, i) || ok && p.Sleep().Point() == nil {
-					return fmt.Errorf("partition %d does not sleep at broker %d", i, b.ID)
+					return fmt.Errorf("partition %d does not sleep at broker %d: %s", i, b.ID, s.describe(i))
 				}
 			}
 		}
@@ -122,6 +122,16 @@ func (s *sleepingMoves) awaitRest() {
 	if err != nil {
 		s.t.Fatalf("seed %d: %v: %v", c.o.Seed, c.Now(), err)
 	}
+}
+
+// describe returns the states of a partition's replicas.
+func (s *sleepingMoves) describe(part int32) (text string) {
+	for _, b := range s.c.Brokers {
+		if p, err := s.c.replica(b.ID, s.topic.ID, part); err == nil {
+			text += fmt.Sprintf("\nbroker %d: %+v", b.ID, p.Status())
+		}
+	}
+	return text
 }
 
 // begin moves one replica of each partition to the spare broker. It returns the two brokers for partition 0.

@@ -98,6 +98,11 @@ var ofSleep = []removal{
 		"cluster", "TestRuleL6SleepingReplicasAreRepaired",
 	},
 	{
+		sl + 6, "a replica that has missed its promotion wakes its group", "cluster",
+		"!slices.Contains(p.Group().Voters(), r.Self):", "false:",
+		"cluster", "TestRuleL9SleepingMoveNeedsEveryReplica",
+	},
+	{
 		sl + 6, "the scrubber checks sleeping replicas", "cluster",
 		"all := s.replicas.All()", "all := s.replicas.Open()",
 		"cluster", "TestRuleL6SleepingReplicasAreRepaired",
