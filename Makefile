@@ -176,7 +176,7 @@ rabbitmq-amqp: build ## run rabbitmq-amqp-go-client's own test suite, for AMQP 1
 	$(CHECK) $@ $@-sasl -- $(RABBITMQ_AMQP)
 
 ##@ Long safety tests
-.PHONY: mutation-tests crash corruption-tests ledger-tests deletions restart-tests restore-tests model-tests overload bystanders robustness robustness-ci fuzz
+.PHONY: mutation-tests crash corruption-tests ledger-tests deletions move-tests restart-tests restore-tests model-tests overload bystanders robustness robustness-ci fuzz
 
 mutation-tests: ## remove each safety rule from the code and check that a test fails (half an hour; RULE=15 or Q1: one rule; PACKAGES=queue: by package; LIST=1: list the tests)
 	$(GO) -C internal/tools run ./mutate $(if $(RULE),-rule $(RULE)) $(if $(PACKAGES),-packages '$(value PACKAGES)') $(if $(LIST),-list)
@@ -196,6 +196,9 @@ ledger-tests: ## run random faults and commands against the queue ledger, TIMES 
 
 deletions: ## in the simulation, create and delete each kind of object TIMES (2000) times, and check for leaks (minutes)
 	$(GO) test -count=1 -timeout 0 -v -run '^TestDeletedObjectsCostNothing$$' ./integration/simulation -deletions $(or $(TIMES),2000)
+
+move-tests: ## in the simulation, disturb the moves of sleeping partitions at every step, with TIMES (200) seeds (minutes)
+	$(GO) test -count=1 -timeout 0 -run 'SleepingMove' ./integration/simulation -sleeping-moves $(or $(TIMES),200)
 
 restart-tests: ## in the simulation, stop or wipe a broker as soon as a safety signal allows it, with TIMES (1000) seeds (minutes)
 	$(GO) test -count=1 -timeout 0 -run '^TestImpatientOperator$$' ./integration/simulation -operators $(or $(TIMES),1000)

@@ -19,10 +19,10 @@ func clusterDecommissionCommand() *cli.Command {
 		Name: "decommission", Usage: "move all replicas off brokers and remove them from the cluster",
 		ArgsUsage: "BROKER...",
 		Description: `Shows the plan, and asks for confirmation at a terminal. The controller then drains the broker
-and moves its replicas, balsa.decommission.moves partitions at a time. Each replica moves to a broker that has room for
-it: in the rack with the fewest replicas of its partition, and there to the broker with the fewest replicas for the size
-of its disk. The targets can differ from the plan if the cluster changes. When the broker has no replicas and no vote in
-the controller quorum, it is unregistered and you can stop it.
+and moves its replicas, balsa.decommission.moves partitions at a time, or more if they are small and sleep. Each replica
+moves to a broker that has room for it: in the rack with the fewest replicas of its partition, and there to the broker
+with the fewest replicas for the size of its disk. The targets can differ from the plan if the cluster changes. When the
+broker has no replicas and no vote in the controller quorum, it is unregistered and you can stop it.
 
 The operation survives crashes of any broker, and also works for a broker that is permanently down. The broker cannot
 rejoin with its old data directory, but its ID can be reused with an empty one.
