@@ -148,8 +148,8 @@ var ofQueues = []removal{
 		"partition", "TestRuleQ13UnsettledRecordsStay",
 	},
 	{
-		q + 14, "a data folder is marked before it stores a ledger", "cluster:OpenPartition",
-		"if err := op.store.folder.MarkQueues(op.opt.FS); err != nil {", "if err := error(nil); err != nil {",
+		q + 14, "a data folder is marked before it stores a ledger", "cluster:openOptions",
+		"return o, op.store.folder.MarkQueues(op.opt.FS)", "return o, nil",
 		"cluster", "TestRuleQ14FolderIsMarkedFirst",
 	},
 	{
