@@ -73,7 +73,7 @@ func (s *sleeper) init() {
 	s.brokers.init()
 	s.starts.init(s)
 	s.terms = termChecker{
-		local: s.local, metadata: s.metadata, peers: s.peers, store: s.store, replicas: s.replicas,
+		local: s.local, metadata: s.metadata, peers: s.peers, store: s.store, replicas: s.replicas, starts: &s.starts,
 		waiting: map[int32][]termQuestion{}, sending: map[int32]bool{},
 	}
 }

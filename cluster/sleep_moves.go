@@ -14,7 +14,13 @@ type moverHost struct {
 }
 
 func (h moverHost) WakeInTurn(r *replica.Local) { h.starts.request(r, startInBackground) }
-func (h moverHost) WakeNow(r *replica.Local)    { h.starts.request(r, startForClient) }
+
+func (h moverHost) WakeNow(r *replica.Local) {
+	if p := r.Partition(); p != nil {
+		p.Sleep().AbandonChange()
+	}
+	h.starts.request(r, startForClient)
+}
 
 func (h moverHost) KeepAsleep(r *replica.Local) {
 	h.starts.mu.Lock()

@@ -7,9 +7,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/moves"
+	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/cluster/testbed"
+	"github.com/balsa-broker/balsa/internal/iolock"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/partition"
 )
@@ -168,8 +172,12 @@ func TestSleepingMovesAreThrottled(t *testing.T) {
 // beginMove starts moving a sleeping partition from broker 3 to broker 4, and returns when the copy exists.
 func (c *sleepyCluster) beginMove() (topic *meta.Topic, joiner *partition.Partition) {
 	c.t.Helper()
-	topic = c.written("t")
-	reassign(c.t, c.nodes[0], Reassignment{Topic: "t", Nodes: []int32{1, 2, 4}}, false)
+	return c.beginMoveOf(c.written("t"), 1, 2, 4)
+}
+
+func (c *sleepyCluster) beginMoveOf(topic *meta.Topic, to ...int32) (_ *meta.Topic, joiner *partition.Partition) {
+	c.t.Helper()
+	reassign(c.t, c.nodes[0], Reassignment{Topic: topic.Name, Nodes: to}, false)
 	testkit.Until(c.t, "the log is copied", func() (ok bool) {
 		joiner, ok = c.nodes[3].Partition(topic.ID, 0)
 		return ok
@@ -191,13 +199,27 @@ func TestRuleL2StandInCountsItsOwnTerm(t *testing.T) {
 	})
 }
 
-// The new broker dies after its vote, so an elected leader must finish the move. The new replica returns when the group
-// sleeps again. It must catch up, although its own log does not name it as a voter yet (rule L6).
+// A partition's only replica keeps working if the new broker dies after its vote.
+func TestSleepingMoveOutlivesItsTarget(t *testing.T) {
+	testbed.Simulate(t, func(t *testing.T) {
+		c := newSleepyCluster(t, 4, withRoundPause)
+		topic, joiner := c.beginMoveOf(placed(t, c.nodes[0], "t", 1), 4)
+		testkit.Until(t, "the new replica has voted", joiner.Sleep().Changing)
+		time.Sleep(roundPause / 2)
+		c.kill(3)
+		time.Sleep(10 * roundPause)
+		produceOne(t, c.live(), topic, 0, "first")
+	})
+}
+
+// The new broker dies after the first step, so an elected leader must finish the move. The new replica returns when
+// the group sleeps again.
 func TestRuleL9SleepingMoveNeedsEveryReplica(t *testing.T) {
 	testbed.Simulate(t, func(t *testing.T) {
 		c := newSleepyCluster(t, 4, withRoundPause)
 		topic, joiner := c.beginMove()
-		testkit.Until(t, "the new replica has voted", joiner.Sleep().Changing)
+		copied := joiner.Group().LastIndex()
+		testkit.Until(t, "the first step is stored", func() bool { return joiner.Group().LastIndex() > copied })
 		time.Sleep(roundPause / 2)
 		c.kill(3)
 		time.Sleep(10 * roundPause)
@@ -210,6 +232,25 @@ func TestRuleL9SleepingMoveNeedsEveryReplica(t *testing.T) {
 		testkit.Until(t, "the new replica is in sync", func() bool { return len(c.nodes[0].InSync(topic.ID, 0)) == 3 })
 		reassigned(t, c.nodes, topic, 0, 1, 2, 4)
 		holds(t, c.nodes, topic, 0, []string{"first", "second"})
+	})
+}
+
+// The new broker dies with its copy, and is promoted by an elected leader that has not noticed. When it returns to the
+// sleeping group, its own log does not name it as a voter.
+func TestRuleL6ReplicaThatMissedItsPromotion(t *testing.T) {
+	testbed.Simulate(t, func(t *testing.T) {
+		c := newSleepyCluster(t, 4, withRoundPause)
+		topic, _ := c.beginMove()
+		c.kill(3)
+		r, _ := c.nodes[0].Image().TopicByID(topic.ID).Partitions[0].OnNode(4)
+		wake(t, c.live(), topic)
+		_, leader := leaderOf(t, c.live(), topic, 0)
+		id := replica.InRaft(r).ServerID()
+		testkit.Must(t, leader.Group().Raft().AddVoter(id, raft.ServerAddress(id), 0, 0).Error())
+		reassigned(t, c.live(), topic, 0, 1, 2, 4)
+		c.untilAsleep(topic)
+		c.start(3)
+		testkit.Until(t, "the new replica is in sync", func() bool { return len(c.nodes[0].InSync(topic.ID, 0)) == 3 })
 	})
 }
 
@@ -252,5 +293,32 @@ func TestAbandonedSleepingMoveContinues(t *testing.T) {
 		c.kill(0)
 		reassigned(t, c.live(), topic, 0, 1, 2, 4)
 		holds(t, c.live(), topic, 0, []string{"first"})
+	})
+}
+
+// A broker that answers too late ends only its own moves. The others in the batch wake nothing.
+func TestSlowBrokerEndsOnlyItsOwnSleepingMoves(t *testing.T) {
+	testbed.Simulate(t, func(t *testing.T) {
+		var hung iolock.Mutex
+		c := newSleepyCluster(t, 5, func(o *Options) {
+			withRoundPause(o)
+			if o.NodeID == 5 {
+				o.VoteStore = func() {
+					hung.Lock()
+					defer hung.Unlock()
+				}
+			}
+		})
+		slow, healthy, n := c.written("slow"), c.written("healthy"), c.nodes[0]
+		c.beginMove() // the next two moves wait for this one, and so share a batch
+		hung.Lock()
+		reassign(t, n, Reassignment{Topic: "slow", Nodes: []int32{1, 2, 5}}, false)
+		reassign(t, n, Reassignment{Topic: "healthy", Nodes: []int32{1, 2, 4}}, false)
+		reassigned(t, c.nodes[:4], healthy, 0, 1, 2, 4)
+		hung.Unlock()
+		reassigned(t, c.nodes, slow, 0, 1, 2, 5)
+		if moved := n.Status().MovedAsleep; moved != 2 {
+			t.Errorf("%d partitions have moved asleep", moved)
+		}
 	})
 }

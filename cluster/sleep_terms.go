@@ -49,6 +49,7 @@ type termChecker struct {
 	peers    *peerView
 	store    *storage
 	replicas *replica.Table
+	starts   *starter
 
 	calls atomic.Uint64
 	wg    sync.WaitGroup
@@ -61,6 +62,7 @@ type termChecker struct {
 
 // termCheck counts the answers to one check of one group.
 type termCheck struct {
+	asker    *replica.Local
 	term     uint64
 	deadline time.Time
 	needed   int // further confirmations
@@ -83,7 +85,7 @@ func (tc *termChecker) stop() {
 // confirm implements partition.SleepHost.Confirm for a local replica that sleeps at a point.
 func (tc *termChecker) confirm(r *replica.Local, at *partition.SleepPoint) <-chan error {
 	c := &termCheck{
-		term: at.Term, deadline: time.Now().Add(tc.timing.Lease), needed: len(at.Voters) / 2,
+		asker: r, term: at.Term, deadline: time.Now().Add(tc.timing.Lease), needed: len(at.Voters) / 2,
 		result: make(chan error, 1),
 	}
 	others := slices.DeleteFunc(slices.Clone(at.Voters), func(v partition.Replica) bool {
@@ -187,6 +189,9 @@ func (tc *termChecker) record(node int32, questions []termQuestion, answers []te
 			q.check.count(nil)
 		case answers[i] == termLater:
 			q.check.count(errLaterTerm)
+			if r := q.check.asker; r.Hold.Load() != nil { // the others may wait for a change that was abandoned
+				tc.starts.request(r, startForClient)
+			}
 		case now.After(q.check.deadline) || !tc.peers.Alive(node):
 			q.check.count(errNotConfirmed)
 		case !q.check.decided():

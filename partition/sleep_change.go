@@ -1,11 +1,11 @@
 package partition
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"math"
 	"slices"
-	"time"
 
 	"github.com/balsa-broker/balsa/segment"
 )
@@ -58,8 +58,8 @@ func missing(a, b []Replica) (n int) {
 // ballot is a replica's vote for a VoterChange.
 type ballot struct {
 	*VoterChange
-	ended        chan struct{} // closed when the change is complete, or the replica wakes
-	patientUntil time.Time     // see awaitChange
+	patience context.Context // see awaitChange
+	giveUp   context.CancelFunc
 }
 
 // ErrLeftPoint means that a replica cannot take part in a VoterChange, because it does not sleep where it should.
@@ -92,14 +92,15 @@ func (s *Sleep) Vote(c *VoterChange) error {
 	if err := s.CanVote(c); err != nil {
 		return err
 	}
+	b := &ballot{VoterChange: c}
+	b.patience, b.giveUp = context.WithTimeout(context.Background(), s.o.Timing.Lease/2)
+	s.ballot.Store(b)
 	if err := s.ensureFiles(); err != nil {
 		return s.failChange(err)
 	}
 
 	// From here on the saved sleep point is obsolete. No replica has the candidate's name, so Raft grants no further
 	// vote in this term.
-	patientUntil := time.Now().Add(s.o.Timing.Lease / 2)
-	s.ballot.Store(&ballot{VoterChange: c, ended: make(chan struct{}), patientUntil: patientUntil})
 	votes := s.o.Votes
 	if err := votes.SetUint64([]byte(keyCurrentTerm), c.Term); err != nil {
 		return s.failChange(err)
@@ -147,6 +148,13 @@ func (s *Sleep) FinishChange(term uint64) error {
 	return nil
 }
 
+// AbandonChange tells a stand-in not to wait for the end of its change. It does not block.
+func (s *Sleep) AbandonChange() {
+	if b := s.ballot.Load(); b != nil {
+		b.giveUp()
+	}
+}
+
 // ballotIn returns the replica's vote in a term, if it still follows that change. transition must be held.
 func (s *Sleep) ballotIn(term uint64) *ballot {
 	b := s.ballot.Load()
@@ -159,7 +167,7 @@ func (s *Sleep) ballotIn(term uint64) *ballot {
 // endBallot ends the replica's part in a change. transition must be held.
 func (s *Sleep) endBallot() {
 	if b := s.ballot.Swap(nil); b != nil {
-		close(b.ended)
+		b.giveUp()
 	}
 }
 
@@ -171,18 +179,16 @@ func (s *Sleep) failChange(err error) error {
 	return err
 }
 
-// awaitChange waits a moment for the end of a change, and reports whether there is none afterwards. A stand-in that woke
-// during a change would lose its leadership, because its log has grown.
+// awaitChange waits a moment for the end of a change, and reports whether there is none afterwards. A stand-in that
+// woke during a change would lose its leadership, because its log has grown.
 func (s *Sleep) awaitChange() bool {
 	b := s.ballot.Load()
 	if b == nil {
 		return true
 	}
 	select {
-	case <-b.ended:
-		return true
+	case <-b.patience.Done():
 	case <-s.life.closing:
-	case <-time.After(time.Until(b.patientUntil)):
 	}
-	return false
+	return s.ballot.Load() != b
 }

@@ -11,12 +11,16 @@ import (
 // by then, its leadership continues in the new epoch, and the state machine notices nothing.
 
 // Stand makes a sleeping replica begin or cease to serve as the stand-in. It has no effect while Raft runs or is
-// being started.
+// being started, or while the replica writes a step of a VoterChange.
 func (s *Sleep) Stand(on bool) {
 	if s.phase.Load() != phaseAsleep || s.standsIn() == on {
 		return
 	}
-	s.transition.Lock()
+	if !s.Changing() {
+		s.transition.Lock()
+	} else if !s.transition.TryLock() {
+		return
+	}
 	defer s.transition.Unlock()
 	at := s.Point()
 	if at == nil || s.life.isClosing() || s.standsIn() == on {

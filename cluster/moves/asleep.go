@@ -9,6 +9,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/replica"
@@ -25,6 +26,8 @@ const (
 	// A batch is complete when it has reached one of these limits.
 	maxSleepBatch      = 256
 	maxSleepBatchBytes = 4 << 20
+	// roundTimeout is how long a broker that does not answer holds up the other moves of a batch.
+	roundTimeout = 4 * time.Second
 )
 
 // SleepMover changes the members of the sleeping partitions for which this broker stands in, many at a time and without
@@ -157,9 +160,6 @@ func (m *SleepMover) works(img *meta.Image, x meta.Replica) bool {
 
 // moveAll takes a batch through all rounds. A move drops out when any of its replicas refuses or does not answer.
 func (m *SleepMover) moveAll(ctx context.Context, batch []*sleepMove) {
-	ctx, cancel := context.WithTimeout(ctx, timing.ChangeTimeout)
-	defer cancel()
-
 	// Until the vote, a failure has left no trace in a group, which can therefore wait for its turn to wake.
 	version := m.checkTargets(ctx, batch)
 	m.admitCopies(ctx, batch)
@@ -171,13 +171,18 @@ func (m *SleepMover) moveAll(ctx context.Context, batch []*sleepMove) {
 		return sleepOrder{Change: mv.change}
 	})
 	m.checkTargets(ctx, batch)
+	batch = m.dropFailed(batch, m.Sleeper.WakeNow)
 
-	// A step is committed when its round has succeeded (rule L9).
+	// A step is committed when all have stored it (rule L9). The new replicas come first, so that no quorum begins to
+	// depend on one that has just failed.
 	for step := 0; slices.ContainsFunc(batch, func(mv *sleepMove) bool { return step < len(mv.steps) }); step++ {
-		storing := func(mv *sleepMove) []partition.Replica { return mv.storing(step) }
-		m.round(ctx, methodStore, 0, batch, storing, func(mv *sleepMove, _ partition.Replica) sleepOrder {
-			return sleepOrder{Term: mv.change.Term, Step: step}
-		})
+		for _, joining := range []bool{true, false} {
+			storing := func(mv *sleepMove) []partition.Replica { return mv.storing(step, joining) }
+			m.round(ctx, methodStore, 0, batch, storing, func(mv *sleepMove, _ partition.Replica) sleepOrder {
+				return sleepOrder{Term: mv.change.Term, Step: step}
+			})
+		}
+		batch = m.dropFailed(batch, m.Sleeper.WakeNow)
 	}
 	m.round(ctx, methodFinish, 0, batch, (*sleepMove).wanted, func(mv *sleepMove, _ partition.Replica) sleepOrder {
 		return sleepOrder{Term: mv.change.Term}
@@ -190,6 +195,8 @@ func (m *SleepMover) checkTargets(ctx context.Context, batch []*sleepMove) (vers
 	if len(batch) == 0 {
 		return 0
 	}
+	ctx, cancel := context.WithTimeout(ctx, roundTimeout)
+	defer cancel()
 	img, err := m.Metadata.LatestImage(ctx)
 	if err != nil {
 		for _, mv := range batch {
@@ -246,8 +253,13 @@ func (m *SleepMover) round(
 			orders[x.Node], moves[x.Node] = append(orders[x.Node], o), append(moves[x.Node], mv)
 		}
 	}
+	if len(orders) == 0 {
+		return
+	}
 
 	outcomes := fanout.CallAll(slices.Collect(maps.Keys(orders)), func(node int32) ([]string, error) {
+		ctx, cancel := context.WithTimeout(ctx, roundTimeout)
+		defer cancel()
 		return method.Call(ctx, m.Peers, node, sleepRequest{Version: version, Orders: orders[node]})
 	})
 	for _, o := range outcomes {
@@ -307,6 +319,8 @@ func (m *SleepMover) report(ctx context.Context, batch []*sleepMove) {
 		commands = append(commands, report)
 	}
 
+	ctx, cancel := context.WithTimeout(ctx, timing.ChangeTimeout)
+	defer cancel()
 	m.Moved.Add(uint64(len(batch)))
 	m.Log.Info("Changed the replicas of sleeping partitions", "partitions", len(batch))
 	if err := cmp.Or(m.Metadata.Change(ctx, commands...)...); err != nil {

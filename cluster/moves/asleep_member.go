@@ -9,7 +9,6 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/calls"
 	"github.com/balsa-broker/balsa/cluster/replica"
-	"github.com/balsa-broker/balsa/cluster/timing"
 	"github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/partition"
@@ -52,7 +51,7 @@ type sleepOrder struct {
 }
 
 // holdTime is how long a replica waits for a change and its report. It then wakes, unless the change is complete.
-const holdTime = timing.ChangeTimeout + 2*time.Second
+const holdTime = 12 * time.Second
 
 var (
 	errNoReplica = errors.New("the replica is not open")
@@ -61,39 +60,30 @@ var (
 
 // Serve makes the broker answer the SleepMovers of all brokers.
 func (m *SleepMover) Serve(r calls.Receiver) {
-	handler := func(method sleepCall, f func(*replica.Local, *partition.Sleep, sleepOrder) error) calls.Handler {
+	handler := func(method sleepCall, f func(*partition.Sleep, sleepOrder) error) calls.Handler {
 		return method.Handler(func(_ context.Context, req sleepRequest) ([]string, error) {
 			return m.answer(req, func(r *replica.Local, o sleepOrder) error {
 				p := r.Partition()
 				if p == nil {
 					return errNoReplica
 				}
-				return f(r, p.Sleep(), o)
+				defer m.Sleeper.Changed(r) // the sleeper announces a new point, and could not change the role meanwhile
+				return f(p.Sleep(), o)
 			}), nil
 		})
 	}
-	calls.Serve(r, methodPrepare.Handler(m.answerPrepare),
-		handler(methodVote, m.vote), handler(methodStore, store), handler(methodFinish, m.finish))
+	calls.Serve(r,
+		methodPrepare.Handler(m.answerPrepare),
+		handler(methodVote, vote),
+		handler(methodStore, func(s *partition.Sleep, o sleepOrder) error { return s.StoreStep(o.Term, o.Step) }),
+		handler(methodFinish, func(s *partition.Sleep, o sleepOrder) error { return s.FinishChange(o.Term) }))
 }
 
-func (m *SleepMover) vote(r *replica.Local, s *partition.Sleep, o sleepOrder) error {
+func vote(s *partition.Sleep, o sleepOrder) error {
 	if err := o.Change.Check(); err != nil {
 		return err
 	}
-	err := s.Vote(o.Change)
-	if r.Hold.Load() == nil { // the vote is so late that the change has been given up
-		m.Sleeper.Changed(r)
-	}
-	return err
-}
-
-func store(_ *replica.Local, s *partition.Sleep, o sleepOrder) error {
-	return s.StoreStep(o.Term, o.Step)
-}
-
-func (m *SleepMover) finish(r *replica.Local, s *partition.Sleep, o sleepOrder) error {
-	defer m.Sleeper.Changed(r) // announces the new point
-	return s.FinishChange(o.Term)
+	return s.Vote(o.Change)
 }
 
 // answer carries out all orders of a request concurrently.
@@ -119,7 +109,7 @@ func (m *SleepMover) answer(req sleepRequest, f func(*replica.Local, sleepOrder)
 
 func (m *SleepMover) answerPrepare(ctx context.Context, req sleepRequest) ([]string, error) {
 	// A broker with a new disk is asked as soon as it has registered, before it has listed its replicas.
-	ctx, cancel := context.WithTimeout(ctx, timing.ChangeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, roundTimeout)
 	defer cancel()
 	if err := m.Metadata.AwaitVersion(ctx, req.Version); err != nil {
 		return nil, err

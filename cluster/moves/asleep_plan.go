@@ -83,13 +83,16 @@ func (p *sleepPlan) wanted() []partition.Replica { return slices.Concat(p.stayin
 // all returns the replicas that take part.
 func (p *sleepPlan) all() []partition.Replica { return slices.Concat(p.staying, p.joining, p.leaving) }
 
-// storing returns the replicas that must store a step before the next one begins. They include a majority of that
-// step's voters (rule L9). The result is empty after the last step.
-func (p *sleepPlan) storing(step int) []partition.Replica {
-	if step >= len(p.steps) {
+// storing returns the new replicas, or the others, that must store a step before the next one begins. Together they
+// include a majority of that step's voters (rule L9). The result is empty after the last step.
+func (p *sleepPlan) storing(step int, joining bool) []partition.Replica {
+	switch {
+	case step >= len(p.steps):
 		return nil
+	case joining:
+		return p.joining
 	}
-	replicas := p.wanted()
+	replicas := slices.Clone(p.staying)
 	for _, x := range p.leaving {
 		if slices.Contains(p.steps[step], x) {
 			replicas = append(replicas, x)

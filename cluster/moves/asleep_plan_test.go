@@ -61,8 +61,9 @@ func TestRulesL8AndL9PlansKeepMajorities(t *testing.T) {
 			}
 		}
 		for i, voters := range plan.steps {
-			if countIn(plan.storing(i), voters) <= len(voters)/2 {
-				t.Fatalf("seed %d: %v store the configuration %v", seed, plan.storing(i), voters)
+			storing := slices.Concat(plan.storing(i, true), plan.storing(i, false))
+			if countIn(storing, voters) <= len(voters)/2 {
+				t.Fatalf("seed %d: %v store the configuration %v", seed, storing, voters)
 			}
 			if countIn(plan.leaving, voters) < len(plan.leaving) && countIn(plan.joining, voters) < len(plan.joining) {
 				t.Fatalf("seed %d: a working voter leaves too early in %v", seed, plan.steps)

@@ -23,8 +23,9 @@ import (
 
 var sleepingMoveSeeds = flag.Uint64("sleeping-moves", 1, "number of seeds for the tests of moves that wake nothing")
 
-// A move of a sleeping partition has these rounds: the copy, the vote, two steps, and the end. The report follows.
-const sleepingRounds = 5
+// A move of a sleeping partition has these rounds: the copy, the vote, two steps for the new replica and for the others
+// in turn, and the end. The report follows.
+const sleepingRounds = 7
 
 // The disturbances of a sleeping move. A fault strikes the broker with one of the first four roles.
 const (
@@ -174,7 +175,7 @@ func (s *sleepingMoves) poll(what string, done func() bool) {
 	}
 }
 
-// awaitRound returns when the new replica of partition 0 has taken part in a number of rounds, without waking.
+// awaitRound returns when the move of partition 0 has completed a number of rounds, without waking.
 func (s *sleepingMoves) awaitRound(to int32, round int) {
 	s.t.Helper()
 	var copied *partition.SleepPoint
@@ -190,10 +191,13 @@ func (s *sleepingMoves) awaitRound(to int32, round int) {
 		case p.Sleep().Point() != copied:
 			return round == sleepingRounds
 		case p.Sleep().Changing():
-			return round == 2+int(p.Group().LastIndex()-copied.Index)
+			return (round+1)/2 == 1+int(p.Group().LastIndex()-copied.Index) && round < sleepingRounds
 		}
 		return round == 1
 	})
+	if round == 4 || round == 6 { // the new replica has no part in these rounds
+		time.Sleep(stepPause * 3 / 2)
+	}
 }
 
 // disturb causes one disturbance. For some seconds, clients may write to every broker that claims to lead.

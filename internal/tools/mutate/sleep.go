@@ -100,7 +100,7 @@ var ofSleep = []removal{
 	{
 		sl + 6, "a replica that has missed its promotion wakes its group", "cluster",
 		"!slices.Contains(p.Group().Voters(), r.Self):", "false:",
-		"cluster", "TestRuleL9SleepingMoveNeedsEveryReplica",
+		"cluster", "TestRuleL6ReplicaThatMissedItsPromotion",
 	},
 	{
 		sl + 6, "the scrubber checks sleeping replicas", "cluster",
@@ -136,6 +136,11 @@ var ofSleep = []removal{
 		sl + 9, "a move ends when a replica does not store a step", "cluster/moves",
 		"mv.err = fmt.Errorf(\"%s at broker %d: %w\", method.Name, o.Node, err)", "_ = fmt.Sprint(mv)",
 		"cluster", "TestRuleL9SleepingMoveNeedsEveryReplica",
+	},
+	{
+		sl + 9, "a new replica stores a step before a quorum depends on it", "cluster/moves",
+		"range []bool{true, false} {", "range []bool{false, true} {",
+		"cluster", "TestSleepingMoveOutlivesItsTarget",
 	},
 	{
 		sl + 10, "a change stops if its target has changed before the votes", "cluster/moves",
