@@ -105,7 +105,7 @@ func TestReplacedDiskWakesNothing(t *testing.T) {
 	})
 }
 
-// Small, sleeping partitions move together, whatever balsa.decommission.moves says of those that must be copied by Raft.
+// Small, sleeping partitions move together, whatever balsa.decommission.moves says of the others.
 func TestDecommissionMovesSleepingPartitionsTogether(t *testing.T) {
 	for _, dead := range []bool{false, true} {
 		testbed.SimulateCase(t, fmt.Sprint("dead=", dead), func(t *testing.T) {
@@ -117,7 +117,9 @@ func TestDecommissionMovesSleepingPartitionsTogether(t *testing.T) {
 			}
 			c.withoutWakes(func() {
 				accepted(t, func() error { return n.Admin.Decommission(ctxFor(t), 4, false) })
-				testkit.Until(t, "all partitions move at once", func() bool { return n.Image().ReplicaCounts(4).Removing == 30 })
+				testkit.Until(t, "all partitions move at once", func() bool {
+					return n.Image().ReplicaCounts(4).Removing == 30
+				})
 				testkit.Until(t, "the broker is retired", func() bool { return n.Image().Brokers[4] == nil })
 			})
 			c.nodes = c.nodes[:3]
@@ -191,7 +193,8 @@ func TestRuleL2StandInCountsItsOwnTerm(t *testing.T) {
 		c := newSleepyCluster(t, 3, nil)
 		p := c.untilLedBy(c.written("t"), 1)
 		at := p.Sleep().Point()
-		change := &partition.VoterChange{From: at, Term: at.Term + 1, Leader: 2, Steps: [][]partition.Replica{at.Voters}}
+		steps := [][]partition.Replica{at.Voters}
+		change := &partition.VoterChange{From: at, Term: at.Term + 1, Leader: 2, Steps: steps}
 		testkit.Must(t, p.Sleep().Vote(change))
 		if err := p.VerifyLeader(ctxFor(t)); err == nil && p.Sleep().Point() == at {
 			t.Error("the stand-in has confirmed a term that it has left")

@@ -236,7 +236,9 @@ var brokerSettings = []*Setting{
 	brokerRow("balsa.mirror.dir", String, ReadOnly, "/etc/balsa/mirrors",
 		"The directory with the credentials of mirrors. The file NAME.properties holds the client properties with which "+
 			"the mirror NAME connects to its source, and the bootstrap.servers to which they may be sent.").any(),
-	brokerRow("balsa.decommission.moves", Int, ClusterWide, "8", "How many partitions move concurrently off a broker that is being decommissioned. For sleeping partitions of up to 1 MiB, the limit is 128 times as high.").with(between(1, 1000)),
+	brokerRow("balsa.decommission.moves", Int, ClusterWide, "8",
+		"How many partitions move concurrently off a broker that is being decommissioned. "+
+			"For sleeping partitions of up to 1 MiB, the limit is 128 times as high.").with(between(1, 1000)),
 
 	// Raft timing of partitions; see docs/design/liveness.md.
 	brokerRow("balsa.raft.heartbeat.timeout.ms", Long, ReadOnly, "10000", "How long a follower waits without contact from its leader before it starts an election. A dead broker is detected much sooner, through gossip and closed connections.").with(between(100, 600_000)),

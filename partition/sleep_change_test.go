@@ -130,7 +130,8 @@ func TestRuleL9StepsSurviveAPowerLoss(t *testing.T) {
 			c.finish(change, c.members[1])
 			for i, m := range c.members[:2] {
 				p := c.losePower(m)
-				if finished := i == 1; !slices.Equal(p.Group().Voters(), change.Steps[0]) || p.Sleep().Asleep() != finished {
+				finished := i == 1
+				if !slices.Equal(p.Group().Voters(), change.Steps[0]) || p.Sleep().Asleep() != finished {
 					t.Errorf("fsync %v: %s opened as %+v", fsync, m.r, p.Status())
 				}
 			}
@@ -167,8 +168,8 @@ func TestLeadershipOutlastsAChangeOfVoters(t *testing.T) {
 	})
 }
 
-// A copy has the records and the applied state of its source, also if the start of the log was deleted. It votes after a
-// change, and survives a power loss.
+// A copy has the records and the applied state of its source, also if the start of the log was deleted. It votes after
+// a change, and survives a power loss.
 func TestCopyJoinsASleepingGroup(t *testing.T) {
 	for _, trimmed := range []int64{0, 20} {
 		synctest.Test(t, func(t *testing.T) {
@@ -201,7 +202,8 @@ func TestCopyJoinsASleepingGroup(t *testing.T) {
 
 			c.losePower(joiner).Sleep().Stand(true)
 			source.p.Sleep().Stand(false)
-			if records, _ := joiner.mach.values(); records != 30 || !slices.Equal(values(t, joiner.p), values(t, source.p)) {
+			records, _ := joiner.mach.values()
+			if records != 30 || !slices.Equal(values(t, joiner.p), values(t, source.p)) {
 				t.Errorf("the copy has applied %d records, and holds %d", records, len(values(t, joiner.p)))
 			}
 			if offset := c.append(joiner, batch(1, 7, 0, 29, "a duplicate")); offset != 29 {

@@ -33,7 +33,8 @@ func drawSleepingGroup(rng *rand.Rand) (mp *meta.Partition, at *partition.SleepP
 }
 
 func countIn(replicas, set []partition.Replica) int {
-	return len(slices.DeleteFunc(slices.Clone(replicas), func(r partition.Replica) bool { return !slices.Contains(set, r) }))
+	outside := func(r partition.Replica) bool { return !slices.Contains(set, r) }
+	return len(slices.DeleteFunc(slices.Clone(replicas), outside))
 }
 
 // A majority of the voters grants the term, a majority of each configuration stores it, and no working voter leaves

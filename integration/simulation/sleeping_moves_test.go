@@ -64,7 +64,9 @@ func eachSleepingSeed(t *testing.T, partitions int32, pause time.Duration, test 
 			c := startCluster(t, o)
 			topic, err := c.CreateTopic(t.Context(), "orders", partitions)
 			testkit.Must(t, err)
-			s := &sleepingMoves{t: t, c: c, topic: topic, writers: make([]writer, partitions), leaders: map[[2]uint64]int32{}}
+			s := &sleepingMoves{
+				t: t, c: c, topic: topic, writers: make([]writer, partitions), leaders: map[[2]uint64]int32{},
+			}
 			test(s)
 			s.awaitRest()
 			s.checkRecords()
@@ -113,7 +115,8 @@ func (s *sleepingMoves) awaitRest() {
 		}
 		for _, b := range c.Brokers {
 			for i := range int32(len(s.writers)) {
-				if p, ok := nodeOf(b).Partition(s.topic.ID, i); !nodeOf(b).Asleep(s.topic.ID, i) || ok && p.Sleep().Point() == nil {
+				p, ok := nodeOf(b).Partition(s.topic.ID, i)
+				if !nodeOf(b).Asleep(s.topic.ID, i) || ok && p.Sleep().Point() == nil {
 					return fmt.Errorf("partition %d does not sleep at broker %d: %s", i, b.ID, s.describe(i))
 				}
 			}
@@ -290,7 +293,8 @@ func (s *sleepingMoves) watchLeaders(ctx context.Context) {
 				}
 				key := [2]uint64{uint64(part), uint64(epoch)}
 				if other, seen := s.leaders[key]; seen && other != b.ID {
-					s.t.Errorf("seed %d: the brokers %d and %d lead partition %d in term %d", s.c.o.Seed, other, b.ID, part, epoch)
+					s.t.Errorf("seed %d: the brokers %d and %d lead partition %d in term %d",
+						s.c.o.Seed, other, b.ID, part, epoch)
 				}
 				s.leaders[key] = b.ID
 			}
