@@ -4,6 +4,7 @@ import (
 	"math"
 	"slices"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -153,5 +154,27 @@ func testThrottleOutlastsRetention(t *testing.T) {
 
 	if granted, _ := nodes[0].throttler.Granted(); granted < remaining-moves.CatchUpBytes {
 		t.Errorf("the throttle granted %d bytes for a log of %d, want nearly all of it", granted, remaining)
+	}
+}
+
+// A log that is short enough to count as caught up is throttled too. Otherwise many small moves would have no limit.
+func TestShortLogsAreThrottled(t *testing.T) {
+	for _, list := range []string{config.LeaderThrottledReplicas, config.FollowerThrottledReplicas} {
+		testbed.SimulateCase(t, list, func(t *testing.T) {
+			nodes := startAll(t, []string{t.TempDir(), t.TempDir()}, 2)
+			topic := placed(t, nodes[0], "t", 1)
+			setConfigs(t, nodes[0], "t", list, "*")
+			rates(t, nodes, 50_000, 50_000)
+			for range 3 {
+				produceOne(t, nodes, topic, 0, strings.Repeat("v", 250_000))
+			}
+			reassign(t, nodes[0], Reassignment{Topic: "t", Nodes: []int32{2}}, false)
+			reassigned(t, nodes, topic, 0, 2)
+
+			sent, _ := nodes[0].throttler.Granted()
+			if _, received := nodes[1].throttler.Granted(); sent+received < 750_000 {
+				t.Errorf("the throttle granted %d bytes for a log of 750000", sent+received)
+			}
+		})
 	}
 }

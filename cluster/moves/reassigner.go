@@ -178,8 +178,7 @@ func CaughtUp(r *replica.Local, p *partition.Partition, learner partition.Replic
 // nearlyCaughtUp applies the catch-up limits to a follower's match index. The argument last is the leader's last index.
 // The argument whole is the time at which the follower was last fully caught up.
 func nearlyCaughtUp(match, last uint64, whole time.Time, sizeFrom func(index uint64) (int64, error)) bool {
-	if !whole.IsZero() && time.Since(whole) <= catchUpTime {
-		// On a busy partition the newest entries are always in flight.
+	if isRecent(whole) {
 		return true
 	}
 	if match+catchUpLag < last {
@@ -187,6 +186,21 @@ func nearlyCaughtUp(match, last uint64, whole time.Time, sizeFrom func(index uin
 	}
 	lacks, err := sizeFrom(match + 1)
 	return err == nil && lacks <= CatchUpBytes
+}
+
+// isRecent reports whether a follower that was fully caught up at a time still counts as such. On a busy partition the
+// newest entries are always in flight.
+func isRecent(whole time.Time) bool { return !whole.IsZero() && time.Since(whole) <= catchUpTime }
+
+// mayVote reports whether a learner has enough of the log to be promoted. A throttled one needs all of it, because the
+// throttle exempts a voter that lacks little, and many such remainders would add up to any rate.
+func (m *Reassigner) mayVote(r *replica.Local, p *partition.Partition, learner partition.Replica) bool {
+	c, part := p.Config(), r.Key.Partition
+	if !c.LeaderThrottled.Has(part, m.Self) && !c.FollowerThrottled.Has(part, learner.Node) {
+		return CaughtUp(r, p, learner)
+	}
+	match, whole, ok := r.Progress(learner.ID)
+	return ok && (isRecent(whole) || match >= p.Group().LastIndex())
 }
 
 func (m *Reassigner) takeStep(
@@ -206,7 +220,7 @@ func (m *Reassigner) takeStep(
 			return ra.AddNonvoter(id, addr, index, timing.ChangeTimeout)
 		})
 	case memberPromote:
-		ready := func(l partition.Replica) bool { return CaughtUp(r, p, l) && runs(l) }
+		ready := func(l partition.Replica) bool { return m.mayVote(r, p, l) && runs(l) }
 		// Promote any learner that is ready, because the broker of the first learner may be down.
 		i := slices.IndexFunc(s.learners, ready)
 		if i < 0 {
