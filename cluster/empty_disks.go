@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/controller"
+	"github.com/balsa-broker/balsa/cluster/gossip"
 	"github.com/balsa-broker/balsa/internal/retry"
 )
 
@@ -40,6 +41,9 @@ func (v Voting) recoveryError() error {
 		"with their old disks, or see `balsa cluster recover --help`", ErrNoMajority, v.Voters, v.emptyVoters())
 }
 
+// runsOnEmptyDisk reports whether a member is alive, and has never joined a cluster with its disk.
+func runsOnEmptyDisk(m gossip.Member) bool { return m.Alive && m.ClusterID == "" && !m.HasState }
+
 // voting returns what this broker's own data and gossip show. A broker that belongs to no cluster finds no empty disks.
 func (pv *peerView) voting() Voting {
 	v := Voting{Voters: pv.metadata.Voters()}
@@ -51,7 +55,7 @@ func (pv *peerView) voting() Voting {
 	img, members := pv.metadata.Image(), pv.ctl.Members()
 	for id, m := range pv.knownMembers() {
 		// A different disk alone proves nothing: it may have joined while this broker was down.
-		if !m.Alive || !pv.Alive(id) || m.ClusterID != "" || m.HasState {
+		if !runsOnEmptyDisk(m) || !pv.Alive(id) {
 			continue
 		}
 

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/internal/testkit"
@@ -78,5 +79,26 @@ func TestEmptyDiskBesideAStoppedVoterNeedsNoRecovery(t *testing.T) {
 		testkit.Until(t, "the empty broker waits to join", func() bool {
 			return strings.Contains(fmt.Sprint(empty.Ready()), "waits to join")
 		})
+	})
+}
+
+// Brokers on empty disks are alive, but cannot elect the stand-in of a sleeping partition.
+func TestEmptyDisksSupportNoStandIn(t *testing.T) {
+	testbed.Simulate(t, func(t *testing.T) {
+		c := newSleepyCluster(t, 3, nil)
+		topic, survivor := c.written("t"), c.nodes[0]
+		c.kill(1)
+		c.kill(2)
+		testkit.Until(t, "the others are down", func() bool { return !survivor.Alive(2) && !survivor.Alive(3) })
+		for i := 1; i < 3; i++ {
+			c.dirs[i] = t.TempDir()
+			c.start(i)
+		}
+		testkit.Until(t, "the disks are known to be empty", func() bool { return len(survivor.Voting().EmptyDisks) == 2 })
+
+		time.Sleep(10 * time.Second) // simulated
+		if leader, ok := survivor.Leader(topic.ID, 0); ok {
+			t.Errorf("broker %d is named as the leader", leader.Node)
+		}
 	})
 }

@@ -145,11 +145,14 @@ func (s *sleeper) refresh() {
 	img, enabled := s.metadata.Image(), s.sleepAfter() > 0
 	own := s.ownOffer(enabled)
 	b.offers[s.self] = own
-	next := brokerView{}
+	next, members := brokerView{}, s.peers.knownMembers()
 	for _, id := range s.peers.alive.List() {
 		broker := img.Brokers[id]
 		if broker == nil {
 			continue
+		}
+		if m := members[id]; runsOnEmptyDisk(m) && m.Incarnation != broker.Incarnation {
+			continue // the registered disk is gone, although the metadata cannot say so without a controller
 		}
 		state := brokerState{incarnation: broker.Incarnation, offer: b.offers[id], draining: img.Draining(id)}
 		state.sick, state.unreachable = s.peers.Broker(id).Sick(), s.peers.Broker(id).State == health.Unreachable

@@ -175,7 +175,7 @@ func printStatus(c *cli.Context, r *operations.Status) error {
 	fmt.Fprintf(w, "\nunder-replicated %d  leaderless %d  reassigning %d%s\n", len(r.UnderReplicated), len(r.Leaderless), len(r.Reassigning),
 		operations.RaisedText(r.Reassigning))
 	if n := r.SleepingReplicas(); n > 0 {
-		fmt.Fprintf(w, "sleeping replicas %d (idle and healthy)\n", n)
+		fmt.Fprintf(w, "sleeping replicas %d (idle)\n", n)
 	}
 	if q := r.Queues; q != nil {
 		fmt.Fprintf(w, "queues %d  ready messages %d  delayed %d  unacknowledged %d  consumers %d\n",
