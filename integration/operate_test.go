@@ -185,6 +185,42 @@ func TestBrokerOnAnEmptyDisk(t *testing.T) {
 	verifyHistory(t, c, load)
 }
 
+// Two of a partition's three disks are replaced, while the controller keeps its majority. The status names the cause,
+// and its advice restores the partition.
+func TestStatusLeadsToTheRecoveryOfAPartition(t *testing.T) {
+	t.Parallel()
+	c := harness.StartForTest(t, harness.Options{Nodes: 3})
+	for id := 4; id <= 5; id++ {
+		n, err := c.Add(id)
+		testkit.Must(t, err)
+		testkit.Must(t, n.Start())
+	}
+	ctx := deadline(t, 3*time.Minute)
+	testkit.Must(t, c.WaitReady(ctx))
+	testkit.Must(t, says(ctx, c, "created", "topic", "create", "lost", "--replica-assignment", "3:4:5"))
+	load, err := c.StartLoad("lost", 1, harness.LoadOptions{Pace: time.Millisecond})
+	testkit.Must(t, err)
+	testkit.Must(t, load.WaitAcks(ctx))
+	testkit.Must(t, load.Stop(time.Minute))
+	testkit.Must(t, says(ctx, c, "every replica is in sync", "cluster", "status", "--check", "--wait"))
+
+	for _, step := range []func(*harness.Node) error{(*harness.Node).Kill, (*harness.Node).Wipe, (*harness.Node).Start} {
+		testkit.Must(t, step(c.Node(4)))
+		testkit.Must(t, step(c.Node(5)))
+	}
+	testkit.Must(t, c.WaitReady(ctx))
+	until(t, "the status names the empty disks", func(ctx context.Context) error {
+		return says(ctx, c, "on empty disks: lost:0", "cluster", "status", "-o", "json")
+	})
+	testkit.Must(t, says(ctx, c, "partition recover --all", "cluster", "status"))
+
+	_, err = operate(ctx, c.Nodes[0], "partition", "recover", "--all", "--accept-data-loss")
+	testkit.Must(t, err)
+	testkit.Must(t, says(ctx, c, "every replica is in sync", "cluster", "status", "--check", "--wait"))
+	_, err = load.Finish(ctx)
+	testkit.Must(t, err)
+}
+
 // voterNames are the voters of each partition of which a broker has a replica.
 func voterNames(t *testing.T, n *harness.Node) map[string][]string {
 	t.Helper()

@@ -276,6 +276,13 @@ func (i *Image) Draining(id int32) bool {
 	return b != nil && b.draining()
 }
 
+// LostWithDisk reports whether a partition still lists a replica on a disk that its broker has replaced.
+func (i *Image) LostWithDisk(p *Partition, node int32) bool {
+	b := i.Brokers[node]
+	isLost := func(r Replica) bool { return r.Node == node && r.Incarnation != 0 && r.Incarnation != b.Incarnation }
+	return b != nil && (slices.ContainsFunc(p.Replicas, isLost) || slices.ContainsFunc(p.Removing, isLost))
+}
+
 func (b *Broker) draining() bool { return b.Drained || b.Leaving }
 
 // NewImage is the metadata before the first command.

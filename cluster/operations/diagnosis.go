@@ -72,6 +72,7 @@ func (r *Status) Diagnose(now time.Time, program string, command func(string) st
 	}
 	d.inProgress()
 	before := len(d.found)
+	d.blockedDecommissions()
 	d.idleThrottle()
 	d.tooFewReplicas()
 	d.cappedMinISR()
@@ -187,16 +188,19 @@ func (d *diagnosis) fullDisks() {
 
 func (d *diagnosis) leaderless() {
 	var offline, others []Partition
-	missing := map[int32]bool{}
+	missing, state := map[int32]bool{}, d.downText()
 	for _, p := range d.r.Leaderless {
-		down := slices.DeleteFunc(slices.Clone(p.Replicas), func(id int32) bool { return d.up[id] })
+		available := func(id int32) bool { return d.up[id] && !slices.Contains(p.offline, id) }
+		down := slices.DeleteFunc(slices.Clone(p.Replicas), available)
 		if 2*len(down) < len(p.Replicas) {
 			others = append(others, p)
 			continue
 		}
 		offline = append(offline, p)
 		for _, id := range down {
-			if !slices.Contains(d.r.emptyDisks, id) { // such a broker runs already
+			if d.up[id] || slices.Contains(d.r.emptyDisks, id) { // such a broker runs already
+				state = downOrEmpty
+			} else {
 				missing[id] = true
 			}
 		}
@@ -210,7 +214,7 @@ func (d *diagnosis) leaderless() {
 			next = append(next, "if the disks are lost for good: "+d.command("partition recover --all"))
 		}
 		d.trouble(fmt.Sprintf("%s no leader, because half of their replicas or more are %s: %s.",
-			hasText(len(offline), "partition"), d.downText(), fewNames(offline)), next...)
+			hasText(len(offline), "partition"), state, fewNames(offline)), next...)
 	}
 	others = d.leaderlessInRestore(others)
 	if len(others) > 0 {
@@ -259,10 +263,12 @@ func (d *diagnosis) underReplicated() {
 	}
 }
 
+const downOrEmpty = "down or on empty disks"
+
 // downText describes the brokers that are not up.
 func (d *diagnosis) downText() string {
 	if len(d.r.emptyDisks) > 0 {
-		return "down or on empty disks"
+		return downOrEmpty
 	}
 	return "down"
 }
@@ -271,6 +277,7 @@ func (d *diagnosis) downText() string {
 func (d *diagnosis) inProgress() {
 	for _, b := range d.r.Brokers {
 		switch {
+		case b.blocked != "": // see blockedDecommissions
 		case b.Leaving:
 			d.note(fmt.Sprintf("Broker %d is being decommissioned.", b.ID), d.command(fmt.Sprintf("cluster decommission %d --wait", b.ID)))
 		case b.Drained:
@@ -279,6 +286,16 @@ func (d *diagnosis) inProgress() {
 	}
 	if n := len(d.r.Reassigning); n > 0 {
 		d.note(areText(n, "partition")+" being moved"+RaisedText(d.r.Reassigning)+".", d.command("partition reassignments --watch"))
+	}
+}
+
+// blockedDecommissions reports the first reason for which each decommission waits.
+func (d *diagnosis) blockedDecommissions() {
+	for _, b := range d.r.Brokers {
+		if b.blocked != "" {
+			d.note(fmt.Sprintf("Broker %d is being decommissioned, and waits: %s.", b.ID, b.blocked),
+				d.command(fmt.Sprintf("cluster decommission %d --wait", b.ID)))
+		}
 	}
 }
 

@@ -49,6 +49,13 @@ func TestDiagnosis(t *testing.T) {
 		says    []string
 	}{
 		"all is well": {Status{Controller: 1, Brokers: brokers(nil)}, true, []string{"All is well: 3 brokers are up, every replica is in sync."}},
+		"a decommission waits": {
+			Status{Controller: 1, Brokers: brokers(func(b []Broker) { b[2].Leaving, b[2].blocked = true, "no room" })},
+			true,
+			[]string{
+				brokersWell, "Broker 3 is being decommissioned, and waits: no room. -> balsa cluster decommission 3 --wait",
+			},
+		},
 		"two brokers accept encrypted connections": {security("accept", "accept", ""), true, []string{
 			brokersWell,
 			"Brokers 1 and 2 accept encrypted connections, broker 3 does not yet." +

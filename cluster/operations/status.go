@@ -188,6 +188,8 @@ type Broker struct {
 	Throttled bool `json:"throttled,omitempty"`
 	api.Security
 	DiskSpace
+
+	blocked string // why its decommission does not proceed, or ""
 }
 
 // Partition is a partition that a Status lists.
@@ -200,6 +202,8 @@ type Partition struct {
 	InSync    []int32 `json:"in_sync"`
 	Adding    []int32 `json:"adding,omitempty"` // the new replicas, which are copying the log or have just finished
 	Removing  []int32 `json:"removing,omitempty"`
+
+	offline []int32 // the replicas that are unavailable, even if their brokers are up
 }
 
 // StatusTimeout bounds one query of the cluster's state.
@@ -260,7 +264,22 @@ func ReadHealth(ctx context.Context, adm Client) (*Status, error) {
 		}
 	}
 	r.addStuck(ctx, adm)
+	r.addBlocked(ctx, adm)
 	return r, nil
+}
+
+// addBlocked asks what the decommissions wait for.
+func (r *Status) addBlocked(ctx context.Context, adm Client) {
+	ctx, cancel := context.WithTimeout(ctx, adm.optionalTimeout())
+	defer cancel()
+	for i, b := range r.Brokers {
+		if !b.Leaving {
+			continue
+		}
+		if s, err := adm.API().Broker(ctx, b.ID, api.Inspect); err == nil && len(s.Waits) > 0 {
+			r.Brokers[i].blocked = WaitLine(s, 0)
+		}
+	}
 }
 
 // AddNodes adds what Kafka's metadata lacks: brokers that are down and have no replicas, and states such as drained.

@@ -108,7 +108,7 @@ func statusFromMetadata(m *kmsg.MetadataResponse, moves Reassignments) *Status {
 			}
 			status := Partition{
 				Topic: TextOf(t.Topic), Internal: t.IsInternal, Partition: p.Partition, Leader: p.Leader,
-				Replicas: p.Replicas, InSync: p.ISR,
+				Replicas: p.Replicas, InSync: p.ISR, offline: p.OfflineReplicas,
 			}
 			if move, moving := moves.of(status.Topic, p.Partition); moving {
 				status.Adding, status.Removing = move.AddingReplicas, move.RemovingReplicas

@@ -270,6 +270,8 @@ func (x *leaderships) of(t *meta.Topic, p *meta.Partition) leadership {
 		switch {
 		case !x.alive[node]:
 			l.offline = append(l.offline, node)
+		case l.leader < 0 && p.Recovery == nil && x.img.LostWithDisk(p, node): // only a leader can rebuild it
+			l.offline = append(l.offline, node)
 		case slices.Contains(inSync, node) || node == l.leader:
 			l.isr = append(l.isr, node)
 		}
