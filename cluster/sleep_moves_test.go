@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -268,6 +269,35 @@ func TestRuleL10SleepingMoveFollowsACancellation(t *testing.T) {
 			t.Error("the replica was added after the cancellation")
 		}
 		holds(t, c.nodes, topic, 0, []string{"first"})
+	})
+}
+
+// changedDuringVote is metadata in which a move has been cancelled, which only a reading after the vote reveals.
+type changedDuringVote struct {
+	moves.Metadata
+	voter     *partition.Partition
+	cancelled *meta.Image
+}
+
+func (m changedDuringVote) LatestImage(ctx context.Context) (*meta.Image, error) {
+	if m.voter.Sleep().Changing() {
+		return m.cancelled, nil
+	}
+	return m.Metadata.LatestImage(ctx)
+}
+
+// No replica has heard of the cancellation, so all of them would store the steps.
+func TestRuleL10SleepingMoveReadsMetadataAfterTheVotes(t *testing.T) {
+	testbed.Simulate(t, func(t *testing.T) {
+		c := newSleepyCluster(t, 4, nil)
+		topic, n := c.written("t"), c.nodes[0]
+		n.sleepMover.Metadata = changedDuringVote{n.sleepMover.Metadata, c.untilLedBy(topic, 1), n.Image()}
+
+		reassign(t, n, Reassignment{Topic: "t", Nodes: []int32{1, 2, 4}}, false)
+		reassigned(t, c.nodes, topic, 0, 1, 2, 4)
+		if n.Status().MovedAsleep != 0 {
+			t.Error("the steps were taken although the latest metadata had another target")
+		}
 	})
 }
 

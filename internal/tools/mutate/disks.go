@@ -24,7 +24,7 @@ var ofDisks = []removal{
 	},
 	{
 		sl + 6, "a replica checks the sizes of its files when it wakes", "partition",
-		"err = s.log.CheckSizes()", "err = nil",
+		"return s.log.CheckSizes()", "return nil",
 		"cluster", "TestRuleL6WakeFindsTruncatedSegments",
 	},
 	{

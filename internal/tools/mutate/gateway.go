@@ -74,7 +74,7 @@ var ofGateway = []removal{
 	},
 	{
 		ac + 6, "a write is charged", "service/gateway:write",
-		"w.s.produced.Charge(size)", "0",
+		"w.s.produced.Charge(size)", "w.s.produced.Charge(0 * size)",
 		"service/gateway", "TestRuleA6ProducerQuota",
 	},
 	{

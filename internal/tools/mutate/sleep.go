@@ -145,6 +145,6 @@ var ofSleep = []removal{
 	{
 		sl + 10, "a change stops if its target has changed before the votes", "cluster/moves",
 		"!ok || mp.Epoch != mv.metadata.Epoch {", "!ok || mp == nil {",
-		"cluster", "TestRuleL10SleepingMoveFollowsACancellation",
+		"cluster", "TestRuleL10SleepingMoveReadsMetadataAfterTheVotes",
 	},
 }
