@@ -330,6 +330,8 @@ func (s *sleeper) settleAsleep(
 	case s.sleepAfter() <= 0 || (stands && entry.Failed != 0):
 		s.starts.request(r, startInBackground)
 	case stands && !held && moves.MembersChanging(mp, at.Voters):
+		// The mover may have declined before, for example while the new broker was starting. It now decides again.
+		s.starts.withdraw(r, startInBackground)
 		r.Stands.Store(true) // the mover may come before the caller
 		s.mover.Add(r)
 	}

@@ -22,12 +22,6 @@ func (h moverHost) WakeNow(r *replica.Local) {
 	h.starts.request(r, startForClient)
 }
 
-func (h moverHost) KeepAsleep(r *replica.Local) {
-	h.starts.mu.Lock()
-	defer h.starts.mu.Unlock()
-	r.Wanted &^= 1 << startInBackground
-}
-
 func (h moverHost) CopyOpener(at *partition.SleepPoint, log *partition.LogCopy) replica.OpenFunc {
 	return func(
 		r *replica.Local, t *meta.Topic, _ []partition.Replica, cfg func() config.Topic,

@@ -104,6 +104,13 @@ func (st *starter) requestLocked(r *replica.Local, why startReason) {
 	}
 }
 
+// withdraw cancels a queued start.
+func (st *starter) withdraw(r *replica.Local, why startReason) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	r.Wanted &^= 1 << why
+}
+
 // dispatchLocked begins as many of the queued starts as the limits allow.
 func (st *starter) dispatchLocked() {
 	for why := range startReasons {

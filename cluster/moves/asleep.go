@@ -24,8 +24,10 @@ const (
 	// costs more than the wake.
 	MaxSleepingLog = CatchUpBytes
 	// A batch is complete when it has reached one of these limits.
-	maxSleepBatch      = 256
+	maxSleepBatch      = 128
 	maxSleepBatchBytes = 4 << 20
+	// parallelSleepBatches lets the brokers work on one batch while another waits for a disk or an answer.
+	parallelSleepBatches = 3
 	// roundTimeout is how long a broker that does not answer holds up the other moves of a batch.
 	roundTimeout = 4 * time.Second
 )
@@ -43,12 +45,11 @@ type SleepMover struct {
 
 // Sleeper is what the SleepMover needs from the broker's rules of sleep.
 type Sleeper interface {
-	// Changed compares a replica with the metadata again. It does not block, nor do the next three methods.
+	// Changed compares a replica with the metadata again. It does not block, nor do the next two methods.
 	Changed(r *replica.Local)
-	// WakeInTurn and WakeNow wake a replica's group. KeepAsleep withdraws WakeInTurn.
+	// WakeInTurn and WakeNow wake a replica's group.
 	WakeInTurn(r *replica.Local)
 	WakeNow(r *replica.Local)
-	KeepAsleep(r *replica.Local)
 	// CopyOpener returns the function that creates a new replica from a copy of its group's log.
 	CopyOpener(at *partition.SleepPoint, log *partition.LogCopy) replica.OpenFunc
 }
@@ -73,12 +74,27 @@ func (m *SleepMover) Run(ctx context.Context) {
 			return
 		case <-m.Queue.Pending:
 		}
-		for waiting := m.Queue.Take(); len(waiting) > 0 && ctx.Err() == nil; {
-			var batch []*sleepMove
-			if batch, waiting = m.nextBatch(waiting); len(batch) > 0 {
-				m.moveAll(ctx, batch)
-			}
-		}
+		m.moveInBatches(ctx, m.Queue.Take())
+	}
+}
+
+// moveInBatches moves the partitions of some stand-ins, of which none may be listed twice.
+func (m *SleepMover) moveInBatches(ctx context.Context, waiting []*replica.Local) {
+	// Replicas with adjacent IDs share a topic and the pages of the vote file, so a batch rewrites few of either.
+	slices.SortFunc(waiting, func(a, b *replica.Local) int { return cmp.Compare(a.Self.ID, b.Self.ID) })
+
+	// A batch is planned only when it can begin, so that it follows the current metadata.
+	var running sync.WaitGroup
+	defer running.Wait()
+	slots := make(chan struct{}, parallelSleepBatches)
+	for len(waiting) > 0 && ctx.Err() == nil {
+		slots <- struct{}{}
+		batch, rest := m.nextBatch(waiting)
+		waiting = rest
+		running.Go(func() {
+			defer func() { <-slots }()
+			m.moveAll(ctx, batch)
+		})
 	}
 }
 
@@ -105,7 +121,6 @@ func (m *SleepMover) nextBatch(waiting []*replica.Local) (batch []*sleepMove, re
 			m.Sleeper.WakeInTurn(r)
 			continue
 		}
-		m.Sleeper.KeepAsleep(r)
 		batch = append(batch, mv)
 		bytes += int64(len(mv.joining) * mv.logSize())
 	}
