@@ -94,7 +94,7 @@ func TestEmptyDisksSupportNoStandIn(t *testing.T) {
 			c.dirs[i] = t.TempDir()
 			c.start(i)
 		}
-		testkit.Until(t, "the disks are known to be empty", func() bool { return len(survivor.Voting().EmptyDisks) == 2 })
+		testkit.Until(t, "the disks are reported", func() bool { return len(survivor.Voting().EmptyDisks) == 2 })
 
 		time.Sleep(10 * time.Second) // simulated
 		if leader, ok := survivor.Leader(topic.ID, 0); ok {

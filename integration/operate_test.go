@@ -204,7 +204,8 @@ func TestStatusLeadsToTheRecoveryOfAPartition(t *testing.T) {
 	testkit.Must(t, load.Stop(time.Minute))
 	testkit.Must(t, says(ctx, c, "every replica is in sync", "cluster", "status", "--check", "--wait"))
 
-	for _, step := range []func(*harness.Node) error{(*harness.Node).Kill, (*harness.Node).Wipe, (*harness.Node).Start} {
+	replace := []func(*harness.Node) error{(*harness.Node).Kill, (*harness.Node).Wipe, (*harness.Node).Start}
+	for _, step := range replace {
 		testkit.Must(t, step(c.Node(4)))
 		testkit.Must(t, step(c.Node(5)))
 	}

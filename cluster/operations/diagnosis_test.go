@@ -53,7 +53,8 @@ func TestDiagnosis(t *testing.T) {
 			Status{Controller: 1, Brokers: brokers(func(b []Broker) { b[2].Leaving, b[2].blocked = true, "no room" })},
 			true,
 			[]string{
-				brokersWell, "Broker 3 is being decommissioned, and waits: no room. -> balsa cluster decommission 3 --wait",
+				brokersWell,
+				"Broker 3 is being decommissioned, and waits: no room. -> balsa cluster decommission 3 --wait",
 			},
 		},
 		"two brokers accept encrypted connections": {security("accept", "accept", ""), true, []string{
