@@ -276,11 +276,16 @@ func (i *Image) Draining(id int32) bool {
 	return b != nil && b.draining()
 }
 
+// OnReplacedDisk reports whether a replica is on a disk other than its broker's current one.
+func (i *Image) OnReplacedDisk(r Replica) bool {
+	b := i.Brokers[r.Node]
+	return b != nil && r.Incarnation != b.Incarnation
+}
+
 // LostWithDisk reports whether a partition still lists a replica on a disk that its broker has replaced.
 func (i *Image) LostWithDisk(p *Partition, node int32) bool {
-	b := i.Brokers[node]
-	isLost := func(r Replica) bool { return r.Node == node && r.Incarnation != 0 && r.Incarnation != b.Incarnation }
-	return b != nil && (slices.ContainsFunc(p.Replicas, isLost) || slices.ContainsFunc(p.Removing, isLost))
+	isLost := func(r Replica) bool { return r.Node == node && r.Incarnation != 0 && i.OnReplacedDisk(r) }
+	return slices.ContainsFunc(p.Replicas, isLost) || slices.ContainsFunc(p.Removing, isLost)
 }
 
 func (b *Broker) draining() bool { return b.Drained || b.Leaving }

@@ -195,8 +195,8 @@ func isRecent(whole time.Time) bool { return !whole.IsZero() && time.Since(whole
 // mayVote reports whether a learner has enough of the log to be promoted. A throttled one needs all of it, because the
 // throttle exempts a voter that lacks little, and many such remainders would add up to any rate.
 func (m *Reassigner) mayVote(r *replica.Local, p *partition.Partition, learner partition.Replica) bool {
-	c, part := p.Config(), r.Key.Partition
-	if !c.LeaderThrottled.Has(part, m.Self) && !c.FollowerThrottled.Has(part, learner.Node) {
+	byLeader, byFollower := m.throttledSides(p.Config(), r.Key.Partition, learner.Node)
+	if !byLeader && !byFollower {
 		return CaughtUp(r, p, learner)
 	}
 	match, whole, ok := r.Progress(learner.ID)

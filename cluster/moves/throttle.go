@@ -189,8 +189,12 @@ func (t *throttle) lacksRoom() bool {
 
 // sides reports which of the two buckets apply.
 func (t *throttle) sides() (byLeader, byFollower bool) {
-	c := t.cfg()
-	return c.LeaderThrottled.Has(t.r.Key.Partition, t.Self), c.FollowerThrottled.Has(t.r.Key.Partition, t.c.Node)
+	return t.throttledSides(t.cfg(), t.r.Key.Partition, t.c.Node)
+}
+
+// throttledSides reports which of a topic's lists throttle a copy of a partition from this broker to a follower.
+func (e *Env) throttledSides(c config.Topic, part, follower int32) (byLeader, byFollower bool) {
+	return c.LeaderThrottled.Has(part, e.Self), c.FollowerThrottled.Has(part, follower)
 }
 
 // A voter within these limits is not throttled. A busy leader can have this much data in flight, and right after an

@@ -177,7 +177,7 @@ func waitReason(img *meta.Image, j recoveryDecision) string {
 	names := make([]string, len(j.missing))
 	for i, r := range j.missing {
 		names[i] = fmt.Sprint(r.Node)
-		if onReplacedDisk(img, r) {
+		if img.OnReplacedDisk(r) {
 			names[i] += " (on its previous disk: if that disk is lost, `balsa partition recover` recovers without it)"
 		}
 	}

@@ -104,7 +104,7 @@ func (rc *Recoverer) replicaState(r meta.Replica, s replica.Report) string {
 	if s.State != replica.ReportNone || !rc.Peers.Alive(r.Node) {
 		return s.State.String()
 	}
-	if onReplacedDisk(rc.Metadata.Image(), r) {
+	if rc.Metadata.Image().OnReplacedDisk(r) {
 		return api.DiskReplaced
 	}
 	if slices.ContainsFunc(rc.failures(r.Node), func(f api.ReplicaFailure) bool { return f.Replica == r.ID && f.Damaged }) {
@@ -176,7 +176,7 @@ func (rc *Recoverer) chooseEmpty(
 		return r, "no broker reported a log of the partition"
 	}
 	r, img := q.p.Replicas[i], rc.Metadata.Image()
-	i = slices.IndexFunc(missing, func(m meta.Replica) bool { return !onReplacedDisk(img, m) })
+	i = slices.IndexFunc(missing, func(m meta.Replica) bool { return !img.OnReplacedDisk(m) })
 	if i >= 0 && node < 0 {
 		return meta.Replica{}, fmt.Sprintf("no broker reported a log of the partition, and broker %d may have one: "+
 			"bring it back, or name broker %d to restart the partition empty there",

@@ -40,12 +40,6 @@ func present(img *meta.Image, p *meta.Partition) []meta.Replica {
 	})
 }
 
-// onReplacedDisk reports whether a replica is on a disk other than its broker's current one.
-func onReplacedDisk(img *meta.Image, r meta.Replica) bool {
-	b := img.Brokers[r.Node]
-	return b != nil && r.Incarnation != b.Incarnation
-}
-
 // decideRecovery decides how to recover a partition. The argument present lists the replicas that may still respond,
 // and heard holds their reports by replica ID.
 func decideRecovery(present []meta.Replica, heard map[uint64]replica.Report) recoveryDecision {

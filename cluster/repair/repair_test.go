@@ -116,7 +116,8 @@ func TestRule13FormerDiskIsPresent(t *testing.T) {
 	for _, r := range present(img, p) {
 		ids = append(ids, r.ID)
 	}
-	if !slices.Equal(ids, []uint64{11, 14, 12}) || !onReplacedDisk(img, p.Removing[0]) || onReplacedDisk(img, p.Replicas[1]) {
+	if !slices.Equal(ids, []uint64{11, 14, 12}) ||
+		!img.OnReplacedDisk(p.Removing[0]) || img.OnReplacedDisk(p.Replicas[1]) {
 		t.Errorf("present: %v", ids)
 	}
 }
