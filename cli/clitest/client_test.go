@@ -49,7 +49,11 @@ func TestTransferLeader(t *testing.T) {
 	}
 	for i := range 6 {
 		to := i%2 + 1
-		c.must(fmt.Sprintf("partition transfer-leader two:0 --to %d", to))
+		transfer := fmt.Sprintf("partition transfer-leader two:0 --to %d", to)
+		if said := c.must(transfer); i > 0 && !strings.Contains(said, "elected") {
+			t.Errorf("%s has moved the leader and printed %q, want \"elected\"", transfer, said)
+		}
+		c.must(transfer, "leads already")
 		c.must("partition describe two:0", fmt.Sprintf("leader %d", to))
 	}
 	c.fails("partition reassign two --cancel", base.ExitFailed, "none of these partitions is being reassigned")

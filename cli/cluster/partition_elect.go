@@ -58,13 +58,17 @@ Examples:
 						set.Add(topic, p)
 					}
 				}
-				return electLeaders(ctx, c, adm, set)
+				return electLeaders(ctx, c, adm, set, "leads already")
 			})
 		},
 	}
 }
 
-func electLeaders(ctx context.Context, c *cli.Context, adm operations.Client, set kadm.TopicsSet) error {
+// electLeaders elects the preferred replicas, and prints the results. A partition that needs no election gets the
+// status ifLeading.
+func electLeaders(
+	ctx context.Context, c *cli.Context, adm operations.Client, set kadm.TopicsSet, ifLeading string,
+) error {
 	results, err := adm.ElectLeaders(ctx, kadm.ElectPreferredReplica, set)
 	if err != nil {
 		return err
@@ -80,7 +84,7 @@ func electLeaders(ctx context.Context, c *cli.Context, adm operations.Client, se
 			out := result{topic, p, "elected"}
 			switch {
 			case errors.Is(r.Err, kerr.ElectionNotNeeded):
-				out.Status = "leads already"
+				out.Status = ifLeading
 			case r.Err != nil:
 				out.Status = "failed"
 				failures = append(failures, operations.BrokerError(fmt.Sprintf("%s:%d", topic, p), r.Err, r.ErrMessage))
@@ -166,6 +170,17 @@ Examples:
 					return fmt.Errorf("%s is being reassigned; transfer its leadership after the reassignment "+
 						"completes or is cancelled", m.Name())
 				}
+
+				// The last election only confirms a move, so the status depends on who leads beforehand.
+				details, err := adm.ListTopicsWithInternal(ctx, topic)
+				if err != nil {
+					return err
+				}
+				status := "elected"
+				if details[topic].Partitions[part].Leader == to {
+					status = "leads already"
+				}
+
 				var set kadm.TopicsSet
 				set.Add(topic, part)
 				if i > 0 {
@@ -179,7 +194,7 @@ Examples:
 						return err
 					}
 				}
-				return electLeaders(ctx, c, adm, set)
+				return electLeaders(ctx, c, adm, set, status)
 			})
 		},
 	}
