@@ -52,7 +52,7 @@ func (s *Server) openStore() (remote.Store, error) {
 func (s *Server) startRemote(node *cluster.Node) {
 	logger := loglevel.For(s.o.Logger, loglevel.Cluster)
 	backups := backup.Start(node, backup.Options{
-		Transactions: s.txn, Groups: s.groups, Queues: s.queues.Leaders,
+		Transactions: s.txn, Groups: s.groups, Queues: s.queues.Leaders, Schemas: s.schemas.Load(),
 		Version: s.o.Version, Now: s.env.Now, Logger: logger,
 	})
 	s.backups.Store(backups)

@@ -99,6 +99,36 @@ func TestBackupCommands(t *testing.T) {
 	c.fails("backup restore --cancel --dry-run", base.ExitFailed, "no restore is running")
 }
 
+func TestRestoreNamesDeletedSchemas(t *testing.T) {
+	t.Parallel()
+	c := withDirectory(t, t.TempDir())
+	c.awaitStore()
+	c.must("topic create pay")
+	c.feed("schema register pay-value", `"long"`)
+	c.feed("schema register other-value", `"string"`)
+	c.must("backup create --wait")
+	const restore = "backup restore --topic pay --as copy --dry-run"
+
+	// Neither a soft deletion nor the schema of another topic keeps the records from being decoded.
+	c.must("schema delete pay-value --yes")
+	c.must("schema delete other-value --yes")
+	c.must("schema delete other-value --permanent --yes")
+	if plan := c.must(restore); strings.Contains(plan, "schema") {
+		t.Errorf("the topic's schema is still known, but the plan mentions schemas:\n%s", plan)
+	}
+
+	c.must("schema delete pay-value --permanent --yes")
+	c.must(restore, "no longer has these schemas of the backup: ID 1 (pay-value, version 1).")
+
+	// The plan's advice leads to the definition.
+	c.must("backup restore --topic _schemas --as schemas-old --wait")
+	c.must("consume schemas-old", "pay-value", "long")
+
+	// The same text under a new ID does not help.
+	c.feed("schema register pay-value", `"long"`)
+	c.must(restore, "ID 1 (pay-value, version 1)")
+}
+
 func TestRemoteCommands(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "store")

@@ -62,7 +62,7 @@ func (p *restorePlan) planACLs(img *meta.Image, now *brokerSettings, old, restor
 	open := now.OpenWithoutACL
 	wanted := ruleSet(auth.RulesOn(img, old, open))
 	if img.TopicByID(old.ID) == nil { // its rules may have been deleted with it, or be in another cluster
-		p.addBackupRules(wanted, auth.RulesOn(p.image, old, open), open || p.manifest.Cluster != img.ClusterID)
+		p.addBackupRules(wanted, auth.RulesOn(p.image, old, open), open)
 	}
 	present := auth.RulesOn(img, restored, open)
 	var readers []string
@@ -87,9 +87,10 @@ func (p *restorePlan) planACLs(img *meta.Image, now *brokerSettings, old, restor
 	p.warnOfAccess("the ACLs for the new name allow "+someDistinct(readers), "choose another name")
 }
 
-// addBackupRules adds the deny rules from a backup, and the allow rules if mayAllow is set and wanted is empty.
-func (p *restorePlan) addBackupRules(wanted, backup ruleSet, mayAllow bool) {
-	mayAllow = mayAllow && len(wanted) == 0
+// addBackupRules adds the deny rules from a backup. It adds the allow rules only where they restrict access: if wanted
+// is empty, and the cluster is open to all users where it has no rules.
+func (p *restorePlan) addBackupRules(wanted, backup ruleSet, open bool) {
+	mayAllow := open && len(wanted) == 0
 	var omitted []string
 	for rule := range backup {
 		if mayAllow || !rule.Allow {

@@ -18,7 +18,7 @@ import (
 
 // This file searches the backups for one topic or queue, and for alternatives to the backup of a plan.
 
-// historyTimeout limits the search for an earlier topic of the same name.
+// historyTimeout limits each search whose result is only advice, such as that for an earlier topic of the same name.
 const historyTimeout = 5 * time.Second
 
 // findTopic returns the newest backup that has the requested topic or queue with all its partitions.
@@ -57,11 +57,14 @@ func (pl *planner) findTopic(ctx context.Context, r api.RestoreRequest) (*restor
 		if p.table, err = m.readTable(ctx, pl.env.store); err != nil {
 			return nil, nil, err
 		}
-		if whole := p.restrictTo(t); whole || r.AllowPartial || byID(r) {
+		registry := p.registryTopic(pl.env.node.Config().SchemaTopic())
+		if whole := p.restrictTo(t, registry); whole || r.AllowPartial || byID(r) {
 			if excluded != "" {
 				p.note("An older backup is used, because %s.", excluded)
 			}
-			pl.notePredecessor(ctx, p, t, objects)
+			older := objects[1+slices.IndexFunc(objects, func(o remote.Object) bool { return o.Name == m.name() }):]
+			pl.noteRecords(ctx, p, t, older)
+			pl.notePredecessor(ctx, p, t, older)
 			return p, t, nil
 		}
 	}
@@ -75,7 +78,8 @@ func (pl *planner) findTopic(ctx context.Context, r api.RestoreRequest) (*restor
 }
 
 // restrictTo removes the other topics from the plan's table, and reports whether the backup has all partitions of t.
-func (p *restorePlan) restrictTo(t *meta.Topic) (whole bool) {
+// The argument registry is the topic of the backup's schemas, or nil.
+func (p *restorePlan) restrictTo(t, registry *meta.Topic) (whole bool) {
 	whole = true
 	transactions, unpaused := p.image.Topic(txn.Topic), false
 	maps.DeleteFunc(p.table, func(key meta.PartitionKey, e *entry) bool {
@@ -83,6 +87,9 @@ func (p *restorePlan) restrictTo(t *meta.Topic) (whole bool) {
 		unpaused = unpaused || (transactions != nil && key.Topic == transactions.ID)
 		if log := p.image.Topic(group.Topic); log != nil && key.Topic == log.ID {
 			p.groupLogs[key] = e
+		}
+		if registry != nil && key.Topic == registry.ID {
+			p.schemaLog = e
 		}
 		return key.Topic != t.ID
 	})
@@ -101,12 +108,11 @@ func findNamed(img *meta.Image, topic, vhost, queue string) *meta.Topic {
 }
 
 // notePredecessor mentions a deleted topic with the name of t. A producer may have created t automatically, and the
-// operator then wants the other. The argument objects has the manifests from which the plan's was chosen.
-func (pl *planner) notePredecessor(ctx context.Context, p *restorePlan, t *meta.Topic, objects []remote.Object) {
+// operator then wants the other. The argument older has the manifests before the plan's, newest first.
+func (pl *planner) notePredecessor(ctx context.Context, p *restorePlan, t *meta.Topic, older []remote.Object) {
 	ctx, cancel := context.WithTimeout(ctx, historyTimeout)
 	defer cancel()
 	r := p.request
-	older := objects[1+slices.IndexFunc(objects, func(o remote.Object) bool { return o.Name == p.manifest.name() }):]
 	known := map[string]*meta.Topic{p.manifest.Image.SHA256: t}
 	complete := true
 	topicIn := func(m *manifest, err error) *meta.Topic {

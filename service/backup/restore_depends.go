@@ -46,15 +46,22 @@ func (p *restorePlan) noteMirrors(only *meta.Topic) {
 	}
 }
 
-// checkSchemas warns if the records of a single topic were written with another schema registry than the one that
-// this cluster serves from the named topic.
-func (p *restorePlan) checkSchemas(img *meta.Image, served string, old *meta.Topic) {
+// registryTopic returns the topic of the backup's schemas, or nil. This cluster serves its own from the named topic.
+func (p *restorePlan) registryTopic(served string) *meta.Topic {
 	theirs := cmp.Or(p.image.Topic(served), p.image.Topic(config.Default().SchemaTopic()))
 	for t := range p.image.Topics() {
 		if t.HoldsRegistry() && !theirs.HoldsRegistry() {
 			theirs = t
 		}
 	}
+	return theirs
+}
+
+// checkSchemas warns if the records of a single topic were written with another schema registry than the one that
+// this cluster serves from the named topic. If it is the same registry, the result is its topic in the backup.
+func (p *restorePlan) checkSchemas(img *meta.Image, served string, old *meta.Topic) (shared *meta.Topic) {
+	theirs := p.registryTopic(served)
+
 	// Two copies of a registry differ once both accept schemas, as they do after a promotion or a restore.
 	made, r := p.manifest.Time.UnixMilli(), img.Restore
 	mirrors := func(a, b *meta.Topic) bool {
@@ -73,7 +80,10 @@ func (p *restorePlan) checkSchemas(img *meta.Image, served string, old *meta.Top
 		p.note("Warning: this cluster's topic %s is not the schema registry of the backup. Unless it was restored or "+
 			"imported from that registry since, any schema IDs in the records may be unknown here or name other "+
 			"schemas, so consumers can read wrong values.", served)
+	default:
+		return theirs
 	}
+	return nil
 }
 
 // noteHalfMessages warns that RocketMQ's half messages name their topic by its ID, which this restore changes.

@@ -18,9 +18,10 @@ import (
 
 // planner turns the request for a restore into a checked restorePlan, on the controller.
 type planner struct {
-	env    *env
-	damage *damageTracker
-	claims *Claims
+	env      *env
+	damage   *damageTracker
+	claims   *Claims
+	registry Registry // may be nil
 }
 
 // A restored log names replicas and producers of the original cluster, which may have allocated more IDs since the
@@ -38,7 +39,8 @@ type restorePlan struct {
 	acls      []meta.ACL // for a single topic, as are bindings and offsets
 	bindings  []meta.Command
 	offsets   bool
-	groupLogs table // from which the offsets of a single topic are read
+	groupLogs table  // from which the offsets of a single topic are read
+	schemaLog *entry // of the registry in the backup of a single topic, or nil
 	begin     meta.BeginRestore
 	record    restoreRecord
 
@@ -186,6 +188,9 @@ func (pl *planner) planTopic(ctx context.Context, r api.RestoreRequest) (*restor
 	p.notes = append(p.notes, im.notes()...)
 	p.topics = []meta.RestoreTopic{*p.begin.Only}
 	p.planSurroundings(img, im.config, old, restored)
+	if shared := p.checkSchemas(img, im.config.SchemaTopic(), old); shared != nil {
+		pl.noteDeletedSchemas(ctx, p, shared, old)
+	}
 	return p, nil
 }
 
@@ -210,7 +215,6 @@ func (p *restorePlan) planSurroundings(img *meta.Image, settings *config.Broker,
 		p.checkAuthorizer(settings)
 	}
 	p.planACLs(img, settingsOf(settings), old, restored)
-	p.checkSchemas(img, settings.SchemaTopic(), old)
 	p.noteMirrors(old)
 	p.noteHold(restored)
 }

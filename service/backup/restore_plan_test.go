@@ -112,6 +112,29 @@ func testRestoreWidensNoAccess(t *testing.T) {
 	}
 }
 
+func TestBackupOfAnotherClusterReturnsNoRevokedPermission(t *testing.T) {
+	testbed.Simulate(t, testBackupOfAnotherClusterReturnsNoRevokedPermission)
+}
+
+func testBackupOfAnotherClusterReturnsNoRevokedPermission(t *testing.T) {
+	enforced := []string{"authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"}
+	lost := startCluster(t, &remotetest.Memory{}, 1, enforced...)
+	lost.createTopic("pay", 1)
+	allowed, denied := readRule("pay", "leaver", true), readRule("pay", "guest", false)
+	lost.change(meta.SetACLs{Add: []meta.ACL{allowed, denied}})
+	backup := lost.backUp()
+
+	// The successor has no rule for the topic, as after a failover and the revocation of the last one.
+	successor := startCluster(t, lost.store, 1, enforced...)
+	successor.createTopic("pay", 1)
+	plan := successor.restore(api.RestoreRequest{Cluster: backup.Cluster, Topic: "pay", As: "copy"})
+	wantNote(t, plan, "User:leaver")
+	got := successor.image().ACLs.ByResource[readRule("copy", "", true).ACLResource]
+	if want := []meta.ACLRule{denied.ACLRule}; !slices.Equal(got, want) {
+		t.Errorf("the restored copy has the rules %v, want %v", got, want)
+	}
+}
+
 func TestDeletedTopicComesBackWithItsOffsets(t *testing.T) {
 	testbed.Simulate(t, testDeletedTopicComesBackWithItsOffsets)
 }
@@ -179,7 +202,7 @@ func testDownloadWaitsForTheStoreAndForRoom(t *testing.T) {
 	c.diskFull.Store(false)
 	c.awaitRestore()
 	c.wantValues("copy", 0, "a", "b")
-	if n := firstReads.Load(); n != 1 {
-		t.Errorf("the first piece was downloaded %d times", n)
+	if n := firstReads.Load(); n != 2 {
+		t.Errorf("the first piece was read %d times, want once for the plan's count and once for the download", n)
 	}
 }

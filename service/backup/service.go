@@ -40,6 +40,7 @@ type Options struct {
 	Transactions *txn.Coordinator
 	Groups       *group.Coordinator // commits the offsets for a restored topic
 	Queues       *leader.Leaders    // counts the messages in queues on hold
+	Schemas      Registry           // names the deleted schemas of a restored topic
 	Version      string             // of Balsa, for the manifests
 	Now          func() time.Time   // default: time.Now
 	Logger       *slog.Logger       // default: none
@@ -98,7 +99,7 @@ func Start(node *cluster.Node, o Options) *Service {
 	s.verifier = &verifier{env: e, damage: s.damage, jobs: &s.jobs, sweeps: sweeps}
 	s.restorer = &restorer{
 		env: e, damage: s.damage, sweeps: sweeps, groups: o.Groups,
-		planner: &planner{env: e, damage: s.damage, claims: s.claims},
+		planner: &planner{env: e, damage: s.damage, claims: s.claims, registry: o.Schemas},
 	}
 	s.creator = &creator{
 		env: e, damage: s.damage, writer: s.writer, drafts: s.drafts, sweeps: sweeps,

@@ -3,6 +3,7 @@ package topiclog
 import (
 	"bytes"
 	"fmt"
+	"iter"
 	"math"
 
 	"github.com/balsa-broker/balsa/protocol/record"
@@ -60,6 +61,24 @@ func (r *replay) apply(p page) error {
 		r.next = p.next
 	}
 	return err
+}
+
+// ReadCopy returns the state of a copy of the log, such as a backup.
+func ReadCopy(batches iter.Seq2[record.Batch, error]) (*store.State, error) {
+	r := newReplay(lineage{})
+	for batch, err := range batches {
+		if err == nil {
+			err = r.readBatches(batch)
+		}
+		if err != nil {
+			return nil, err
+		}
+		if r.tooLarge() {
+			return nil, errTooLarge
+		}
+	}
+	r.flush()
+	return r.state, nil
 }
 
 func (r *replay) tooLarge() bool { return r.state.Bytes > maxReplayBytes }
