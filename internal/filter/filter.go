@@ -67,8 +67,9 @@ func Tags(expression string) (*Filter, error) {
 // SQL compiles a condition.
 func SQL(expression string) (*Filter, error) { return compile(expression, false) }
 
-// AMQPSQL compiles a condition in the dialect of AMQP 1.0 filter expressions. There, double quotes enclose text,
-// brackets enclose a name, and the division of integers truncates. It adds %, UTC() and binary constants such as 0xff.
+// AMQPSQL compiles a condition in the dialect of AMQP 1.0 filter expressions, as RabbitMQ evaluates them. There, double
+// quotes enclose text, and values keep their types; see typed.go. Brackets enclose the name of an application property,
+// which gets the prefix "a.". The dialect adds %, UTC() and binary constants such as 0xff.
 func AMQPSQL(expression string) (*Filter, error) { return compile(expression, true) }
 
 func compile(expression string, amqp bool) (*Filter, error) {

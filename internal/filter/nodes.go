@@ -81,6 +81,7 @@ const (
 	less    = 1
 	equal   = 2
 	greater = 4
+	unequal = less | greater
 )
 
 func (n comparison) eval(get func(string) Value) Value {
@@ -93,8 +94,11 @@ func ordered(a, b Value, accept uint8) logic {
 	if !ok {
 		return unknown
 	}
-	return boolean(accept&(1<<(1+sign(c))) != 0).truth()
+	return boolean(accept&outcomeOf(c) != 0).truth()
 }
+
+// outcomeOf converts the result of a function such as cmp.Compare.
+func outcomeOf(c int) uint8 { return 1 << (1 + sign(c)) }
 
 func sign(c int) int { return min(max(c, -1), 1) }
 
@@ -176,8 +180,8 @@ type arithmetic struct {
 	a, b node
 }
 
-// truncatingDivision is the operator of a division that drops the remainder of two integers.
-const truncatingDivision = '\\'
+// floatDivision is the operator of a division whose result is never an integer.
+const floatDivision = '\\'
 
 func (n arithmetic) eval(get func(string) Value) Value {
 	a, first := n.a.eval(get).number()
@@ -185,7 +189,7 @@ func (n arithmetic) eval(get func(string) Value) Value {
 	if !first || !second {
 		return Value{}
 	}
-	if a.kind == integer && b.kind == integer {
+	if a.kind == integer && b.kind == integer && n.op != floatDivision {
 		if v, ok := integers(n.op, a.i, b.i); ok {
 			return v
 		}

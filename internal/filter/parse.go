@@ -227,6 +227,9 @@ func (p *parser) predicate(depth int) node {
 	x := p.sum(depth)
 	if accept := comparisons[p.now.s]; accept != 0 && p.now.kind == symbol {
 		p.advance()
+		if p.amqp {
+			return typedComparison{x, p.sum(depth), accept}
+		}
 		return comparison{x, p.sum(depth), accept}
 	}
 	if p.keyword("IS") {
@@ -240,6 +243,10 @@ func (p *parser) predicate(depth int) node {
 		low := p.sum(depth)
 		p.must(p.keyword("AND"), "AND")
 		return negate(negated, between{x, low, p.sum(depth)})
+	case p.amqp && p.keyword("IN"):
+		return negate(negated, p.expressions(x, depth))
+	case p.amqp && p.keyword("LIKE"):
+		return negate(negated, p.like(stringOnly{x}))
 	case p.keyword("IN"):
 		return negate(negated, p.list(x))
 	case p.keyword("LIKE"):
@@ -291,6 +298,24 @@ func (p *parser) list(x node) node {
 			break
 		}
 	}
+	return n
+}
+
+// expressions is like list for the dialect of AMQP 1.0, which allows any sum as an element.
+func (p *parser) expressions(x node, depth int) node {
+	n := typedIn{x: x, texts: map[string]bool{}}
+	p.must(p.sign("("), "(")
+
+	for more := true; more; more = p.sign(",") {
+		element := p.sum(depth + 1)
+		if literal, ok := element.(constant); ok && literal.v.kind == text {
+			n.texts[literal.v.s] = true
+		} else {
+			n.others = append(n.others, element)
+		}
+	}
+
+	p.must(p.sign(")"), ", or )")
 	return n
 }
 
@@ -362,15 +387,24 @@ func (p *parser) chain(depth int, operand func(int) node, a, b string) node {
 	x := operand(depth)
 	for op := p.now.s; p.sign(a) || p.sign(b) || (p.amqp && b == "/" && p.sign("%")); op = p.now.s {
 		if p.amqp && op == "/" {
-			op = string(truncatingDivision)
+			op = string(floatDivision)
 		}
 		x = arithmetic{op[0], x, operand(depth)}
 	}
 	return x
 }
 
-// reserved lists the keywords. They can be used as property names only in double quotes.
-var reserved = []string{"AND", "OR", "NOT", "IS", "NULL", "BETWEEN", "IN", "LIKE", "ESCAPE", "CONTAINS", "STARTSWITH", "ENDSWITH"}
+// reserved lists the keywords, which can be used as property names only in quotes. The dialect of AMQP 1.0 does not
+// reserve those of its extensions.
+var (
+	reserved   = []string{"AND", "OR", "NOT", "IS", "NULL", "IN", "LIKE", "ESCAPE"}
+	extensions = []string{"BETWEEN", "CONTAINS", "STARTSWITH", "ENDSWITH"}
+)
+
+func (p *parser) isReserved(name string) bool {
+	matches := func(keyword string) bool { return strings.EqualFold(keyword, name) }
+	return slices.ContainsFunc(reserved, matches) || (!p.amqp && slices.ContainsFunc(extensions, matches))
+}
 
 func (p *parser) factor(depth int) node {
 	t := p.now
@@ -390,6 +424,9 @@ func (p *parser) factor(depth int) node {
 	case t.kind == quotedText:
 		p.advance()
 		return constant{Value{kind: text, s: t.s}}
+	case t.kind == quotedName && p.amqp:
+		p.advance()
+		return property("a." + t.s)
 	case t.kind == quotedName:
 		p.advance()
 		return property(t.s)
@@ -400,7 +437,7 @@ func (p *parser) factor(depth int) node {
 		return constant{boolean(true)}
 	case p.keyword("FALSE"):
 		return constant{boolean(false)}
-	case t.kind == word && !slices.ContainsFunc(reserved, func(w string) bool { return strings.EqualFold(w, t.s) }):
+	case t.kind == word && !p.isReserved(t.s):
 		p.advance()
 		return property(t.s)
 	default:

@@ -13,7 +13,7 @@ type destination struct{ exchange, key string }
 
 // parseAddress parses /queues/QUEUE, /exchanges/EXCHANGE, /exchanges/EXCHANGE/KEY, or the bare name of a queue.
 func parseAddress(address string) (destination, error) {
-	if address != "" && address[0] != '/' {
+	if isBare(address) {
 		return destination{key: address}, checkLength(address)
 	}
 	path, err := splitPath(address)
@@ -32,6 +32,24 @@ func parseAddress(address string) (destination, error) {
 	return destination{}, wire.Errorf(wire.InvalidField,
 		"invalid address %.100q: use /queues/QUEUE or /exchanges/EXCHANGE/KEY, with percent-encoded names", address)
 }
+
+var errTopic = wire.Errorf(wire.NotImplemented, "JMS topics are not supported: bind a queue to an exchange instead")
+
+// isTopic reports whether a JMS client expects a bare name or a dynamic node to be a topic. A queue would not copy its
+// messages.
+func isTopic(t *wire.Terminus) bool {
+	wanted := t.Capabilities.Has("topic") || t.Capabilities.Has("temporary-topic")
+	return wanted && (t.Dynamic || isBare(t.Address))
+}
+
+// isForTopic is like isTopic for a message on a link without a target address.
+func isForTopic(m *wire.Message, address string) bool {
+	const topic, temporaryTopic = 1, 3 // as the JMS mapping of AMQP numbers them
+	kind, _ := m.Annotations.Get("x-opt-jms-dest").Int()
+	return (kind == topic || kind == temporaryTopic) && isBare(address)
+}
+
+func isBare(address string) bool { return address != "" && address[0] != '/' }
 
 // splitPath returns the decoded segments of a path.
 func splitPath(path string) (segments []string, err error) {

@@ -21,6 +21,7 @@ import (
 	"github.com/balsa-broker/balsa/service/gateway"
 	"github.com/balsa-broker/balsa/service/queue"
 	"github.com/balsa-broker/balsa/service/queue/message"
+	"github.com/balsa-broker/balsa/service/queue/refusal"
 )
 
 // Limits of one connection.
@@ -42,7 +43,7 @@ type conn struct {
 	node       Node
 	tasks      sync.WaitGroup
 	replyBytes atomic.Int64 // the management replies that wait for credit
-	abandoned  atomic.Bool  // the connection is closing, and no client waits for its outcomes to be stored
+	abandoned  atomic.Bool  // the connection is closing, and does not wait for its outcomes to be stored
 
 	// These fields are written only during the handshake.
 	sasl        bool
@@ -66,6 +67,7 @@ type conn struct {
 	// Conn.Mu guards the fields below, and the state of sessions and links.
 	sessions           map[uint16]*session
 	links, attachBytes int
+	forced             bool        // the broker closes the connection, although the client did nothing wrong
 	awake              []*outgoing // links that may have something to send
 }
 
@@ -102,9 +104,15 @@ func (c *conn) Serve() {
 		return
 	}
 	err := c.read()
-	c.abandoned.Store(!errors.Is(err, amqpconn.ErrClosedByClient))
+	reason := c.errorOf(err)
+	forced := reason != nil && reason.Condition == wire.ConnectionForced
+
+	// A broker that is stopping must store the client's outcomes now, unless it cannot reach the others.
+	orderly := errors.Is(err, amqpconn.ErrClosedByClient) || (forced && !errors.Is(err, refusal.ErrIsolated))
+	c.abandoned.Store(!orderly)
 	c.BeginClose(err)
 	c.locked(func() {
+		c.forced = forced
 		for _, s := range c.sessions {
 			s.endLocked(nil)
 		}
@@ -113,7 +121,6 @@ func (c *conn) Serve() {
 	c.DropInput()
 	c.Queues.ConnectionClosed(c.Owner)
 
-	reason := c.errorOf(err)
 	if reason != nil {
 		c.NoteClose(codeOf(reason), err)
 	}

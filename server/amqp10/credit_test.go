@@ -194,16 +194,6 @@ func TestCreditAndAnnotationsSurviveTheLeader(t *testing.T) {
 	equal(t, header+string(d.Message.Body), "2a")
 }
 
-func TestConsumerTimeoutDetachesTheLink(t *testing.T) {
-	b := start(t)
-	queuetest.DeclareDurable(t, b.Service, "q", fieldtable.Table{"x-consumer-timeout": int64(1000)})
-	b.fill("q", "a")
-	r := b.raw().receiver(0, "q")
-	r.drain(0, 0, 1)
-	r.expectError(wire.DescribesDetach, "consumer timeout")
-	equal(t, b.ready("q"), 1)
-}
-
 func TestDrainGoesBeyondThePrefetch(t *testing.T) {
 	b := start(t, "q")
 	queuetest.PublishNumbered(t, b.Service, "q", 1, 5000, "")

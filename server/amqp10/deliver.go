@@ -66,7 +66,7 @@ func (o *outgoing) beginTurn() (t turn, ok bool) {
 	if o.closing {
 		return t, false
 	}
-	t = turn{int(min(o.credit, math.MaxInt32)), o.regrant, o.drain}
+	t = turn{int(min(o.usableCreditLocked(), math.MaxInt32)), o.regrant, o.drain}
 	o.awake, o.regrant = false, false // cleared before Take, so that a later delivery wakes the link again
 	o.busy.Add(1)
 	return t, true
@@ -232,7 +232,7 @@ func (o *outgoing) appendRestLocked(b []byte) (_ []byte, room bool) {
 
 	open := s.window > 0 && s.holder == nil
 	s.stalled = s.stalled || !open
-	return b, open && o.credit > 0
+	return b, open && o.usableCreditLocked() > 0
 }
 
 func (o *outgoing) endMessageLocked() {

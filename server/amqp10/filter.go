@@ -21,6 +21,12 @@ const (
 	unfilteredFilter = "rabbitmq:stream-match-unfiltered"
 )
 
+// The descriptors of a JMS selector.
+const (
+	selectorName = "apache.org:selector-filter:string"
+	selectorCode = 0x468c00000004
+)
+
 // partitionFilter is the descriptor of the filter that selects one partition of a stream.
 const partitionFilter = "balsa:stream-partition"
 
@@ -37,8 +43,13 @@ func applyFilters(k *queue.Consume, filters wire.Value, isQueue bool) error {
 	unfiltered := false
 	for key, entry := range filters.Entries() {
 		descriptor, v := entry.Described()
-		switch name := descriptor.Text(); {
-		case entry.IsNull():
+		name := descriptor.Text()
+		if descriptor == nil {
+			name = key.Text()
+		}
+
+		switch {
+		case entry.IsNull() || isEmptySelector(entry):
 		case isQueue:
 			return wire.Errorf(wire.NotImplemented,
 				"'%s' is a queue, and only streams support filters and selectors", k.Queue)
@@ -79,6 +90,15 @@ func applyFilters(k *queue.Consume, filters wire.Value, isQueue bool) error {
 	return nil
 }
 
+// isEmptySelector reports whether a filter is a JMS selector or an SQL filter without a condition.
+func isEmptySelector(entry wire.Value) bool {
+	descriptor, v := entry.Described()
+	code, _ := descriptor.Uint()
+	kind, _ := entry.Descriptor()
+	isSelector := code == selectorCode || descriptor.Text() == selectorName || kind == wire.DescribesSQLFilter
+	return isSelector && v.Type() == wire.TypeString && len(bytes.TrimSpace(v.Bytes())) == 0
+}
+
 func allOf(conditions []condition) condition {
 	return func(m *wire.Message) bool {
 		return !slices.ContainsFunc(conditions, func(c condition) bool { return !c(m) })
@@ -117,12 +137,19 @@ func conditionOf(name string, entry wire.Value) (c condition, err error) {
 // field reads one value of a message.
 type field func(*wire.Message) wire.Value
 
+var null wire.Value = wire.Append(nil, nil)
+
 func propertyOf(name string) (field, error) {
 	i := slices.Index(wire.PropertyNames[:], strings.ReplaceAll(name, "_", "-"))
 	if i < 0 {
 		return nil, fmt.Errorf("there is no property %.100q", name)
 	}
-	return func(m *wire.Message) wire.Value { return m.Properties[i] }, nil
+	return func(m *wire.Message) wire.Value {
+		if m.Properties[i] == nil {
+			return null // Unlike an application property, it is never missing.
+		}
+		return m.Properties[i]
+	}, nil
 }
 
 func applicationPropertyOf(name string) (field, error) {
@@ -144,12 +171,17 @@ func propertyCondition(wanted wire.Value, fieldOf func(string) (field, error)) (
 	return allOf(conditions), nil
 }
 
-// matches compares a value with that of a property filter. Null matches everything. A string that starts with &p: is a
-// prefix, one with &s: is a suffix, and && stands for &.
+// matches compares a value with that of a property filter. Null matches every value that is not missing. A string that
+// starts with &p: is a prefix, one with &s: is a suffix, and && stands for &.
 func matches(want, got wire.Value) bool {
-	if want.Type() != wire.TypeString || got.Bytes() == nil {
-		return want.IsNull() || bytes.Equal(want, got) || (valueOf(want) != filter.Value{} && valueOf(want) == valueOf(got))
+	if want.IsNull() {
+		return got != nil
 	}
+	if want.Type() != wire.TypeString || got.Bytes() == nil {
+		a, b := valueOf(want), valueOf(got)
+		return bytes.Equal(want, got) || filter.SameNumber(a, b) || (a != filter.Value{} && a == b)
+	}
+
 	switch text := want.Bytes(); {
 	case bytes.HasPrefix(text, []byte("&p:")):
 		return bytes.HasPrefix(got.Bytes(), text[3:])

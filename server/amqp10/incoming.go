@@ -27,10 +27,12 @@ type incoming struct {
 	address  string // on an anonymous link, the address that in.to was parsed from
 	to       destination
 	writer   *gateway.Writer
-	current  wire.Transfer // the first frame of the message that is arriving
-	sizeTag  tag           // the size of the current message, once it is complete
 	parts    []byte
 	lastSize int // of the last message with several frames
+
+	// The reader goroutine changes these fields, and holds the lock to do so.
+	current wire.Transfer // the first frame of the message that is arriving
+	sizeTag tag           // the size of the current message, once it is complete
 
 	// The connection's lock guards the fields below.
 	receiving bool       // more frames of in.current follow
@@ -39,6 +41,9 @@ type incoming struct {
 	inLine    bool       // the task awaitCredit is running
 	sizes     recentSize // of the messages
 	requests  amqpconn.FIFO[request]
+
+	late            int  // messages that arrived after the link began to close
+	deletedByClient bool // see detachSenders
 }
 
 func (in *incoming) open(request, reply *wire.Attach) error {
@@ -46,6 +51,8 @@ func (in *incoming) open(request, reply *wire.Attach) error {
 	in.window, in.maxSize = publishCredit, in.c.Queues.MaxMessageBytes()-queue.MessageReserve
 	switch {
 	case err != nil:
+	case isTopic(&target):
+		err = errTopic
 	case target.Dynamic:
 		err = in.declareTemporary()
 		in.to.key, target.Address = in.temporary, wire.QueueAddress(in.temporary)
@@ -54,8 +61,6 @@ func (in *incoming) open(request, reply *wire.Attach) error {
 		reply.Properties = paired
 	case target.Address == "":
 		in.anonymous = true
-	case isTopic(&target):
-		err = errTopic
 	default:
 		if in.to, err = parseAddress(target.Address); err == nil {
 			err = in.checkTarget()
@@ -90,12 +95,6 @@ func (in *incoming) startLocked() { in.grantLocked() }
 
 func (in *incoming) flowLocked(*wire.Flow) {} // only a receiver changes the credit
 
-// close gives earlier messages time to get their outcomes.
-func (in *incoming) close(queue.Outcome) {
-	in.dropParts()
-	in.c.AwaitChange(amqpconn.FlushTime, func() bool { return in.pending == 0 || (in.pending == 1 && in.receiving) })
-}
-
 func (s *session) transfer(f *wire.Frame) error {
 	t, err := wire.ReadTransfer(f.Fields)
 	if err != nil {
@@ -119,11 +118,13 @@ func (s *session) countTransfer(t *wire.Transfer, payload int) *incoming {
 	if l := s.links[t.Handle]; l != nil {
 		in, _ = l.role.(*incoming)
 	}
-	switch {
+	switch state, _ := t.State.Descriptor(); {
 	case in == nil:
 		s.endLocked(wire.Errorf(wire.UnattachedHandle, "handle %d is not that of a sending link", t.Handle))
 		return nil
 	case in.closing:
+	case state == wire.DescribesTransactionalState:
+		in.closeLocked(errTransactions)
 	case in.receiving && (!t.HasID || t.ID == in.current.ID):
 		in.current.Settled = in.current.Settled || t.Settled
 	case in.receiving || !t.HasID:
@@ -133,15 +134,13 @@ func (s *session) countTransfer(t *wire.Transfer, payload int) *incoming {
 	case t.Format != 0:
 		in.closeLocked(wire.Errorf(wire.NotImplemented, "the message format %#x is not supported", t.Format))
 	default:
-		in.current = wire.Transfer{ID: t.ID, Settled: t.Settled}
+		in.current = wire.Transfer{ID: t.ID, HasID: true, Settled: t.Settled}
 		in.count++
 		in.credit--
 		in.pending++
 	}
-	if kind, _ := t.State.Descriptor(); kind == wire.DescribesTransactionalState {
-		in.closeLocked(errTransactions)
-	}
 	if in.closing {
+		in.refuseLateLocked(t)
 		return nil
 	}
 	in.receiving = t.More && !t.Aborted
@@ -162,8 +161,7 @@ func (in *incoming) receive(t *wire.Transfer, payload []byte) (err error) {
 		return nil
 	case len(in.parts)+len(payload) > in.maxSize:
 		in.c.Session.Discarded(len(in.parts) + len(payload))
-		in.fail(wire.Errorf(wire.MessageSizeExceeded, "a message is larger than the max-message-size of %d", in.maxSize))
-		in.finish(nil)
+		in.refuseOversized()
 		return nil
 	case t.More && in.parts == nil && !in.management:
 		// The size is not announced, and the route of an anonymous link is not known yet. Assume the last ones.
@@ -188,6 +186,17 @@ func (in *incoming) receive(t *wire.Transfer, payload []byte) (err error) {
 		return in.enqueueRequest(payload)
 	}
 	return in.publish(payload)
+}
+
+// refuseOversized rejects the current message, of which more frames may follow, and closes the link.
+func (in *incoming) refuseOversized() {
+	err := wire.Errorf(wire.MessageSizeExceeded, "a message is larger than the max-message-size of %d", in.maxSize)
+
+	in.c.Mu.Lock()
+	defer in.c.Mu.Unlock()
+	in.closeLocked(err)
+	in.receiving = false
+	in.finishLocked([]uint64{in.currentTag()}, in.rejection(err))
 }
 
 func (in *incoming) dropParts() {

@@ -28,6 +28,7 @@ type link struct {
 
 	// The connection's lock guards the fields below.
 	attached, closing          bool
+	reason                     error // why the broker closes the link, or nil
 	detachSent, detachReceived bool
 	suspended                  bool   // the client has detached the link without closing it
 	count, credit              uint32 // delivery-count and link-credit
@@ -155,6 +156,7 @@ func (s *session) detachLocked(fields wire.Value) error {
 	if l := s.links[handle]; err == nil && l != nil && !s.ending {
 		l.detachReceived, l.suspended = true, !closed
 		l.closeLocked(nil)
+		s.c.Changed.Broadcast() // The link may already be closing, and waiting for the client.
 		if l.detachSent {
 			l.forgetLocked()
 		}
@@ -171,10 +173,11 @@ func (l *link) closeLocked(err error) {
 		return
 	}
 	l.closing = true
+	l.reason = err
 	l.cancel()
 	c, reason, withSession := l.c, l.c.report("link", err), l.s.ending
 	outcome := queue.Released
-	if withSession {
+	if withSession && !c.forced {
 		outcome = queue.Modified
 	}
 	c.spawn(func() {

@@ -21,6 +21,7 @@ func TestRefusedLinkLeavesTheSessionOpen(t *testing.T) {
 	second := receiving(0, wire.Terminus{Address: "q"})
 	second.ReceiveMode = wire.ReceiveSecond
 	selector := wire.Append(nil, wire.Map{wire.Symbol("jms-selector"), wire.Described{Descriptor: 0x468c00000004, Value: "a"}})
+	temporaryTopic := wire.Append(nil, wire.Symbol("temporary-topic"))
 	for a, condition := range map[*wire.Attach]wire.Symbol{
 		sending(0, "missing"):                                               wire.NotFound,
 		sending(0, "/exchanges/missing/k"):                                  wire.NotFound,
@@ -33,6 +34,9 @@ func TestRefusedLinkLeavesTheSessionOpen(t *testing.T) {
 		receiving(0, wire.Terminus{Address: "q", Filters: selector}):        wire.NotImplemented,
 		{Target: section(wire.DescribesCoordinator, []any{})}:               wire.NotImplemented,
 		second: wire.NotImplemented,
+
+		{Target: (&wire.Terminus{Dynamic: true, Capabilities: temporaryTopic}).Target()}: wire.NotImplemented,
+		receiving(0, wire.Terminus{Address: "q", Capabilities: temporaryTopic}):          wire.NotImplemented,
 	} {
 		r.send(a.Encode())
 		reply, _ := wire.ReadAttach(r.expect(wire.DescribesAttach).Fields)
@@ -50,10 +54,12 @@ func TestOnlyUnroutableMessagesAreReleased(t *testing.T) {
 	to := func(address string, user []byte) []byte {
 		return append(section(wire.DescribesProperties, []any{nil, user, address}), data("a")...)
 	}
+	jmsTopic := wire.Map{wire.Symbol("x-opt-jms-dest"), int8(1)}
 	equal(t, r.publish(to("/exchanges/amq.direct/k", nil)), wire.DescribesReleased)
 	for _, refused := range [][]byte{
 		data("no address"), to("full", nil), to("/exchanges/missing", nil), to("q", []byte("other")),
 		to("q", make([]byte, 300)), append(data("a"), to("q", nil)...), []byte("garbage"),
+		append(section(wire.DescribesMessageAnnotations, jmsTopic), to("q", nil)...),
 	} {
 		equal(t, r.publish(refused), wire.DescribesRejected)
 	}
@@ -174,6 +180,24 @@ func TestIdleClientGetsEmptyFrames(t *testing.T) {
 	r.expect(0)
 }
 
+func TestPropertyFiltersMatchAsInRabbitMQ(t *testing.T) {
+	m := parse(t, section(wire.DescribesApplicationProperties, wire.Map{"f", 3.0, "text", "7", "null", nil}))
+	for _, c := range []struct {
+		name  string
+		value any
+		want  bool
+	}{
+		{"f", int64(3), true}, {"f", nil, true}, {"null", nil, true},
+		{"missing", nil, false}, {"text", int64(7), false},
+	} {
+		matches, err := propertyCondition(wire.Append(nil, wire.Map{c.name, c.value}), applicationPropertyOf)
+		testkit.Must(t, err)
+		if got := matches(m); got != c.want {
+			t.Errorf("the filter %s=%v matches: %v, want %v", c.name, c.value, got, c.want)
+		}
+	}
+}
+
 func TestStreamFilters(t *testing.T) {
 	b := start(t)
 	queuetest.DeclareDurable(t, b.Service, "s", queuetest.StreamType)
@@ -189,7 +213,7 @@ func TestStreamFilters(t *testing.T) {
 		testkit.Must(t, sender.Send(ctx, &client.Message{
 			Value: fmt.Sprint(i), Properties: &client.MessageProperties{Subject: &color},
 			Annotations:           client.Annotations{"x-stream-filter-value": color},
-			ApplicationProperties: map[string]any{"n": i, "a b": i == 2},
+			ApplicationProperties: map[string]any{"n": i, "a b": i == 2, "p.subject": i % 3},
 		}, nil))
 	}
 	named := func(name string, v any) wire.Value { return wire.Append(wire.Append([]byte{0}, wire.Symbol(name)), v) }
@@ -202,9 +226,12 @@ func TestStreamFilters(t *testing.T) {
 		"13": sql(`a.n % 2 = 1 AND h.priority = 4 AND UTC() > 0`),
 		"2":  sql(`[a b] AND properties.subject LIKE "g%"`),
 		"1":  sql(`m.x-stream-filter-value = 'green'`),
-		"01": sql(`n / 2 = 0`),
+		"01": sql(`n / 2 < 0.6`),
 		"0":  sql(`p.subject = 0x726564`),
 		"":   sql(`missing > 1`),
+
+		"03":   sql(`[p.subject] = 0`),
+		"0123": sql(" "),
 	} {
 		r := b.raw()
 		filters := wire.Map{wire.Symbol("from"), named(offsetFilter, wire.Symbol("first")), wire.Symbol("f"), f}

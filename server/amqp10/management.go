@@ -72,7 +72,7 @@ func (c *conn) route(ctx context.Context, method, target string, body wire.Value
 	case "PUT queues/*":
 		return c.putQueue(ctx, name, body)
 	case "DELETE queues/*":
-		return countReply(c.Session.DeleteQueue(ctx, c.VHost, name, false, false))
+		return countReply(c.deleteQueue(ctx, name))
 	case "DELETE queues/*/messages":
 		return countReply(c.Session.PurgeQueue(ctx, c.VHost, name))
 	case "PUT exchanges/*":
@@ -94,6 +94,14 @@ func (c *conn) route(ctx context.Context, method, target string, body wire.Value
 		err = wire.Errorf(wire.InvalidField, "unknown management request %.20q %.100q", method, target)
 	}
 	return http.StatusNoContent, nil, err
+}
+
+func (c *conn) deleteQueue(ctx context.Context, name string) (messages int64, err error) {
+	messages, err = c.Session.DeleteQueue(ctx, c.VHost, name, false, false)
+	if err == nil {
+		c.detachSenders(name)
+	}
+	return messages, err
 }
 
 func countReply(messages int64, err error) (int, any, error) {

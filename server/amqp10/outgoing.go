@@ -2,7 +2,6 @@ package amqp10
 
 import (
 	"math"
-	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -44,16 +43,11 @@ type outgoing struct {
 	presettled []uint64         // deliveries to acknowledge after the write
 
 	// The connection's lock guards the fields below.
-	awake   bool // the link waits for its turn
-	regrant bool // the source does not know the credit yet
-	held    int  // unsettled deliveries
-}
-
-var errTopic = wire.Errorf(wire.NotImplemented, "JMS topics are not supported: bind a queue to an exchange instead")
-
-// isTopic reports whether a JMS client expects a bare name to be a topic. A queue would not copy its messages.
-func isTopic(t *wire.Terminus) bool {
-	return t.Capabilities.Has("topic") && !strings.HasPrefix(t.Address, "/")
+	awake    bool // the link waits for its turn
+	regrant  bool // the source does not know the credit yet
+	held     int  // unsettled deliveries
+	pauses   int  // consumer timeouts whose overduePause has not passed
+	progress progress
 }
 
 func (o *outgoing) open(request, reply *wire.Attach) error {
@@ -75,6 +69,8 @@ func (o *outgoing) open(request, reply *wire.Attach) error {
 // resolve sets o.queue.
 func (o *outgoing) resolve(from *wire.Terminus) error {
 	switch {
+	case isTopic(from):
+		return errTopic
 	case from.Dynamic && from.Capabilities.Has(volatileQueue):
 		o.queue = queue.ReplyTo
 		if !o.settled {
@@ -85,8 +81,6 @@ func (o *outgoing) resolve(from *wire.Terminus) error {
 		err := o.declareTemporary()
 		o.queue, from.Address = o.temporary, wire.QueueAddress(o.temporary)
 		return err
-	case isTopic(from):
-		return errTopic
 	}
 	d, err := parseAddress(from.Address)
 	if err == nil && (d.exchange != "" || d.key == queue.ReplyTo) {

@@ -28,6 +28,8 @@ func (t tag) id() uint32    { return uint32(t) }
 func (t tag) settled() bool { return t&settledTag != 0 }
 func (t tag) size() int64   { return int64(t>>sizeShift) << 10 }
 
+func awaitsOutcome(t uint64) bool { return !tag(t).settled() }
+
 // currentTag returns the tag of the current message.
 func (in *incoming) currentTag() uint64 {
 	t := tag(in.current.ID) | in.sizeTag
@@ -73,14 +75,19 @@ func (in *incoming) refuseLocked(t uint64, err error) {
 		in.c.Metrics.Returned.Inc()
 		in.finishLocked(tags, wire.Released)
 	case err == nil:
-		in.closeLocked(wire.Errorf(wire.ResourceDeleted, "%v", refusal.NoQueue(in.c.VHost, in.to.key)))
-		in.finishLocked(tags, nil)
+		in.closeLocked(in.errDeleted())
+		in.rejectLocked(tags, in.errDeleted())
 	case !in.anonymous && in.c.failure(err).Condition == wire.NotFound:
 		in.closeLocked(err)
-		in.finishLocked(tags, nil)
+		in.rejectLocked(tags, err)
 	default:
 		in.rejectLocked(tags, err)
 	}
+}
+
+// errDeleted returns the error for a link whose queue no longer exists.
+func (in *incoming) errDeleted() error {
+	return wire.Errorf(wire.ResourceDeleted, "%v", refusal.NoQueue(in.c.VHost, in.to.key))
 }
 
 // convert checks a message, and leaves its stored form in conn.message.
@@ -100,6 +107,9 @@ func (in *incoming) convert(payload []byte) (err error) {
 			return err
 		}
 		in.address, in.to = string(to), parsed
+	}
+	if in.anonymous && isForTopic(&m, in.address) {
+		return errTopic
 	}
 	if err := c.stored.Store(&m); err != nil {
 		return err
@@ -132,19 +142,32 @@ func (in *incoming) Confirmed(tags []uint64, err error) {
 		in.finishLocked(tags, wire.Accepted)
 	case errors.Is(err, rpc.ErrUnknownOutcome): // AMQP has no such outcome, so the connection closes (safety rule 27)
 		in.finishLocked(tags, nil)
-		go in.c.Stop(amqpconn.Forced(rpc.ErrUnknownOutcome.Text)) // it takes the lock
+		if slices.ContainsFunc(tags, awaitsOutcome) {
+			go in.c.Stop(amqpconn.Forced(rpc.ErrUnknownOutcome.Text)) // it takes the lock
+		}
 	default:
 		in.rejectLocked(tags, err)
 	}
 }
 
-// rejectLocked rejects messages. A client that has settled a message learns of the error by losing its link. A full
-// queue just drops such a message, as it does without confirms in AMQP 0-9-1.
+// rejectLocked rejects messages. A client that has settled a message learns of the error by losing its link. If the
+// cause is temporary, such a message is just dropped, as it is without confirms in AMQP 0-9-1.
 func (in *incoming) rejectLocked(tags []uint64, err error) {
-	in.finishLocked(tags, wire.Append(nil, wire.Composite(wire.DescribesRejected, in.c.failure(err))))
-	if !errors.Is(err, rpc.ErrQueueFull) && slices.ContainsFunc(tags, func(t uint64) bool { return tag(t).settled() }) {
+	in.finishLocked(tags, in.rejection(err))
+
+	temporary := errors.Is(err, rpc.ErrQueueFull) || refusal.KindOf(err) == refusal.Unavailable
+	if !temporary && slices.ContainsFunc(tags, func(t uint64) bool { return tag(t).settled() }) {
 		in.closeLocked(err)
 	}
+}
+
+// rejection returns the outcome for a refused message. Without an error, the link is closing for the client's own
+// reasons, and there is none.
+func (in *incoming) rejection(err error) wire.Value {
+	if err == nil {
+		return nil
+	}
+	return wire.Append(nil, wire.Composite(wire.DescribesRejected, in.c.failure(err)))
 }
 
 // finish is finishLocked for the current message, which was not published.

@@ -41,12 +41,16 @@ func start(t *testing.T, queues ...string) *broker {
 }
 
 func serve(t *testing.T, engine *queue.Service) *broker {
+	return serveWith(t, engine, Version(engine, engine.Node))
+}
+
+func serveWith(t *testing.T, engine *queue.Service, version amqpconn.Version) *broker {
 	b := &broker{Service: engine, t: t}
 	b.listener = listener.New(listener.Options{Guard: auth.Open(), Memory: engine.Memory})
 	socket, err := net.Listen("tcp", loopback.Any(t))
 	testkit.Must(t, err)
 	b.server, err = amqpconn.New(amqpconn.Options{
-		Versions: []amqpconn.Version{Version(engine, engine.Node)}, Queues: engine, Cluster: engine,
+		Versions: []amqpconn.Version{version}, Queues: engine, Cluster: engine,
 		Gateway: gatewaytest.New(gateway.Options{Queues: engine, Memory: b.listener.Memory()}),
 	})
 	testkit.Must(t, err)

@@ -175,6 +175,7 @@ func (s *session) endLocked(err error) {
 		return
 	}
 	s.ending = true
+	s.c.Changed.Broadcast()
 	s.noteWindowOpenedLocked()
 	reason, links := s.c.report("session", err), slices.Collect(maps.Values(s.links))
 	for _, l := range links {

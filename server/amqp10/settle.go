@@ -1,19 +1,13 @@
 package amqp10
 
 import (
-	"time"
-
 	wire "github.com/balsa-broker/balsa/protocol/amqp10"
 	"github.com/balsa-broker/balsa/server/amqpconn"
 	"github.com/balsa-broker/balsa/service/queue"
 	"github.com/balsa-broker/balsa/service/queue/ledger"
-	"github.com/balsa-broker/balsa/service/queue/options"
 )
 
 type delivery = amqpconn.Delivery[outgoing]
-
-// overdueInterval is how often a session with unsettled deliveries checks their consumer timeouts.
-const overdueInterval = time.Second
 
 // outcome is what a disposition asks for.
 type outcome struct {
@@ -112,37 +106,4 @@ func (s *session) takeSettled(d *wire.Disposition) []delivery {
 		list[i].Consumer.held--
 	}
 	return list
-}
-
-func (s *session) watchOverdueLocked() {
-	if s.overdue == nil {
-		s.overdue = time.AfterFunc(overdueInterval, func() { s.c.locked(s.closeOverdueLocked) })
-	}
-}
-
-// closeOverdueLocked closes the links that have exceeded their consumer timeouts, which requeues their messages.
-func (s *session) closeOverdueLocked() {
-	s.overdue = nil
-	if s.ending || s.unsettled.Count() == 0 {
-		return
-	}
-	s.watchOverdueLocked()
-	c, timeouts, shortest := s.c, map[*outgoing]time.Duration{}, options.NoTimeout
-	s.eachOutgoingLocked(func(o *outgoing) {
-		if o.held > 0 {
-			timeouts[o] = c.Queues.ConsumerTimeout(c.VHost, o.queue)
-			shortest = min(shortest, timeouts[o])
-		}
-	})
-	now := time.Since(c.Started)
-	for _, d := range s.unsettled.List() {
-		if now-d.At < shortest {
-			break
-		}
-		if o := d.Consumer; o != nil && !o.closing && now-d.At >= timeouts[o] {
-			c.Metrics.Overdue.Add(float64(o.held))
-			o.closeLocked(wire.Errorf(wire.PreconditionFailed,
-				"a delivery was not settled within the consumer timeout of %d ms", timeouts[o].Milliseconds()))
-		}
-	}
 }

@@ -1,0 +1,100 @@
+package amqp10
+
+import (
+	"bytes"
+	"slices"
+	"testing"
+
+	client "github.com/Azure/go-amqp"
+
+	"github.com/balsa-broker/balsa/internal/testkit"
+	wire "github.com/balsa-broker/balsa/protocol/amqp10"
+	"github.com/balsa-broker/balsa/service/queue"
+)
+
+// rejectedBeforeDetach returns how many messages are rejected up to a detach frame with the given condition.
+func (r *raw) rejectedBeforeDetach(condition wire.Symbol) (rejected int) {
+	r.t.Helper()
+	f := r.next()
+	for ; f.Performative != wire.DescribesDetach; f = r.next() {
+		d, _ := wire.ReadDisposition(f.Fields)
+		kind, _ := d.State.Descriptor()
+		if f.Performative == wire.DescribesDisposition && kind == wire.DescribesRejected {
+			rejected += int(d.Last-d.First) + 1
+		}
+	}
+
+	if !bytes.Contains(f.Fields, []byte(condition)) {
+		r.t.Fatalf("the link was detached with %q, want %s", f.Fields, condition)
+	}
+	return rejected
+}
+
+// burst returns the frames of three messages on handle 0. The second message has two frames.
+func burst(body []byte) []byte {
+	b := wire.AppendTransfer(nil, 0, &wire.Transfer{ID: 0}, body)
+	b = wire.AppendTransfer(b, 0, &wire.Transfer{ID: 1, More: true}, body[:1])
+	b = wire.AppendTransfer(b, 0, &wire.Transfer{ID: 1}, body[1:])
+	return wire.AppendTransfer(b, 0, &wire.Transfer{ID: 2}, body)
+}
+
+func TestEveryMessageForADeletedDestinationIsRejectedBeforeTheDetach(t *testing.T) {
+	b := start(t, "q")
+	testkit.Must(t, b.DeclareExchange(t.Context(), queue.Exchange{VHost: "/", Name: "e", Type: "fanout"}))
+	senders := map[wire.Symbol]*raw{
+		wire.ResourceDeleted: b.raw().sender(0, "q"), wire.NotFound: b.raw().sender(0, "/exchanges/e"),
+	}
+	ask := b.manager()
+	ask("200", "DELETE", "/queues/q", nil)
+	ask("204", "DELETE", "/exchanges/e", nil)
+
+	for condition, r := range senders {
+		r.write(burst(data("a")))
+		equal(t, r.rejectedBeforeDetach(condition), 3)
+	}
+}
+
+func TestOversizedMessageIsRejectedBeforeTheDetach(t *testing.T) {
+	r := start(t, "q").raw().sender(0, "q")
+	frame := wire.AppendTransfer(nil, 0, &wire.Transfer{More: true}, make([]byte, 100<<10))
+	r.write(bytes.Repeat(frame, 200))
+	equal(t, r.rejectedBeforeDetach(wire.MessageSizeExceeded), 1)
+}
+
+func TestDeletingAQueueDetachesTheClientsOwnSenderBeforeTheReply(t *testing.T) {
+	r := start(t, "q").raw().sender(0, "q")
+	r.publish(data("a"))
+	replies := receiving(2, wire.Terminus{Address: managementAddress})
+	replies.Name = "1"
+	r.send(replies.Encode())
+	for r.next().Performative != wire.DescribesAttach {
+		continue // more credit for the sender
+	}
+	r.sender(1, managementAddress)
+
+	request := slices.Concat(
+		section(wire.DescribesProperties, []any{"id", nil, "/queues/q", "DELETE"}),
+		section(wire.DescribesAMQPValue, nil),
+	)
+	r.write(wire.AppendTransfer(nil, 0, &wire.Transfer{Handle: 1, ID: 1}, request))
+	equal(t, bytes.Contains(r.expect(wire.DescribesDetach).Fields, []byte(wire.ResourceDeleted)), true)
+}
+
+func TestShutdownStoresOutcomesAndCountsNoFailure(t *testing.T) {
+	b := start(t, "q")
+	b.fill("q", "a", "b")
+	r := b.raw().receiver(0, "q")
+	r.drain(0, 0, 2)
+	r.settle(0, 0, wire.Accepted)
+	r.sync()
+
+	testkit.Must(t, b.server.Close(t.Context()))
+	r.expectError(wire.DescribesClose, wire.ConnectionForced)
+
+	next := serve(t, b.Service).raw().receiver(0, "q")
+	next.flow(wire.Flow{HasLink: true, Credit: 1})
+	var m client.Message
+	testkit.Must(t, m.UnmarshalBinary(next.expect(wire.DescribesTransfer).Payload))
+	equal(t, string(m.GetData()), "b")
+	equal(t, m.Header.DeliveryCount, 0)
+}
