@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -76,4 +77,18 @@ func EndpointsOf(overrides map[string]string) (list []Endpoint) {
 		}
 	}
 	return list
+}
+
+// WithoutEndpoints removes from a list the endpoints that a second list names, whatever their options are.
+func WithoutEndpoints(list, others string) string {
+	named := map[string]bool{}
+	for _, e := range EndpointsOf(map[string]string{ZeroMQEndpoints: others}) {
+		named[e.Name()] = true
+	}
+
+	kept := slices.DeleteFunc(SplitList(list), func(text string) bool {
+		e, _ := ParseEndpoint(text)
+		return named[e.Name()]
+	})
+	return strings.Join(kept, ",")
 }

@@ -80,18 +80,22 @@ func (c clients) Close(name, reason string) bool {
 	return kafka != nil && kafka.CloseClient(name)
 }
 
-// closeClients closes the connections of all clients. Requests in progress may finish until ctx ends.
+// closeClients closes the connections of all clients. Requests in progress have drainTimeout to finish.
 func closeClients(
 	ctx context.Context, kafka *kafka.Server, amqp *amqpconn.Server, rocketMQ *rocketmq.Server, zeroMQ *zeromq.Server,
 ) {
+	// ZeroMQ senders repeat nothing, so that server has a longer limit of its own.
 	var all sync.WaitGroup
 	if zeroMQ != nil {
 		all.Go(func() { zeroMQ.Close(ctx) })
 	}
+
+	drain, cancel := context.WithTimeout(ctx, drainTimeout)
+	defer cancel()
 	if rocketMQ != nil {
-		all.Go(func() { rocketMQ.Close(ctx) })
+		all.Go(func() { rocketMQ.Close(drain) })
 	}
-	all.Go(func() { _ = kafka.Close(ctx) }) // clients retry interrupted requests on another broker
-	all.Go(func() { _ = amqp.Close(ctx) })
+	all.Go(func() { _ = kafka.Close(drain) }) // clients retry interrupted requests on another broker
+	all.Go(func() { _ = amqp.Close(drain) })
 	all.Wait()
 }

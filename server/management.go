@@ -23,14 +23,17 @@ func (s *Server) serveManagement(node *cluster.Node) error {
 			clients := s.amqpClients()
 			return clients != nil && clients.CloseConnection(name, reason)
 		},
-		Peer: func(id int32) api.Client {
-			return api.Tunnel(func(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
-				return node.Forward(ctx, id, req)
-			}).Client().At(id)
-		},
+		Peer: s.peer,
 	})
 	s.management.Store(h)
 	return err
+}
+
+// peer returns a client for the API of another broker, with the cluster's permissions. The node must have started.
+func (s *Server) peer(id int32) api.Client {
+	return api.Tunnel(func(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
+		return s.node.Load().Forward(ctx, id, req)
+	}).Client().At(id)
 }
 
 // otherListeners lists the AMQP-only ports and the HTTP port for the management API.

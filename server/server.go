@@ -494,9 +494,7 @@ func (s *Server) stop(ctx context.Context) error {
 		p.Close()
 	}
 	if kafka != nil {
-		drain, cancel := context.WithTimeout(ctx, drainTimeout)
-		closeClients(drain, kafka, amqp, rocketMQ, s.zeroMQ.Load())
-		cancel()
+		closeClients(ctx, kafka, amqp, rocketMQ, s.zeroMQ.Load())
 	}
 	if s.rocketMQServices != nil {
 		s.rocketMQServices.Reader.Close()

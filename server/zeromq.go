@@ -9,7 +9,7 @@ import (
 func (s *Server) serveZeroMQ() {
 	s.zeroMQ.Store(zeromq.Start(zeromq.Options{
 		Gateway: s.gateway, Node: s.node.Load(), Queues: s.queues,
-		Listener: s.listener, Listen: s.env.listenTCP, Dial: s.env.dialTCP,
+		Listener: s.listener, Listen: s.env.listenTCP, Dial: s.env.dialTCP, Peer: s.peer,
 		Logger: loglevel.For(s.o.Logger, loglevel.Broker), Registry: s.registry,
 	}))
 }

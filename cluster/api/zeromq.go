@@ -21,7 +21,7 @@ const (
 )
 
 // Endpoint is the state of a ZeroMQ endpoint on one broker. The counts restart with the broker, and when the endpoint
-// is changed.
+// is added.
 type Endpoint struct {
 	Endpoint string `json:"endpoint"` // a port, or tcp://HOST:PORT
 	Topic    string `json:"topic"`

@@ -3,6 +3,7 @@ package zmtp
 import (
 	"encoding/binary"
 	"strings"
+	"time"
 
 	"github.com/balsa-broker/balsa/internal/binfields"
 )
@@ -57,6 +58,14 @@ func NewPing(context []byte) Command { return Command{Ping, append([]byte{0, 0},
 func (c Command) Pong() Command {
 	context := c.Data[min(len(c.Data), 2):]
 	return Command{Pong, context[:min(len(context), maxPingContext)]}
+}
+
+// TTL returns the silence after which the sender of a PING is to be considered dead, or 0.
+func (c Command) TTL() time.Duration {
+	if len(c.Data) < 2 {
+		return 0
+	}
+	return time.Duration(binary.BigEndian.Uint16(c.Data)) * time.Second / 10
 }
 
 // Credentials decodes a HELLO.

@@ -98,6 +98,9 @@ func (r *Reader) Reset() {
 	m.Data, m.Sizes = m.Data[:0], m.Sizes[:0]
 }
 
+// Pending reports whether the Reader has input that it has not returned, or a message that Reset has not ended.
+func (r *Reader) Pending() bool { return r.in.Buffered() > 0 || len(r.message.Sizes) > 0 }
+
 // nextFrame returns the header of the next frame that is not a command.
 func (r *Reader) nextFrame(onCommand func(Command) error) (flags byte, size int, err error) {
 	for {

@@ -230,7 +230,11 @@ func (t target) incremental(ops []kmsg.IncrementalAlterConfigsRequestResourceCon
 			if !ok && st != nil {
 				old = t.inherited(name)
 			}
-			value = edited(old, value, op.Op == kmsg.IncrementalAlterConfigOpAppend)
+			adds := op.Op == kmsg.IncrementalAlterConfigOpAppend
+			if adds && name == config.ZeroMQEndpoints { // New options replace the old ones, so the port stays open.
+				old = config.WithoutEndpoints(old, value)
+			}
+			value = edited(old, value, adds)
 		default:
 			return nil, apiError(protocol.InvalidRequest, fmt.Sprintf("Unknown operation type %d", op.Op))
 		}

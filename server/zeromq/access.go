@@ -48,7 +48,7 @@ func (c *conn) login(hello zmtp.Command) error {
 func (c *conn) openSession(userDeleted func()) {
 	c.session = c.s.Gateway.Open(gateway.Client{
 		FrontEnd: gateway.ZeroMQ, Identity: c.identity, UserDeleted: userDeleted,
-		Connection: c.name(), Input: c.link.Memory,
+		Connection: c.name(), Input: c.link.Memory, Draining: c.drainBegun,
 	})
 	c.writer = c.session.Writer(requestName)
 	context.AfterFunc(c.ctx, c.session.Close)

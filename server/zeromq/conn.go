@@ -17,9 +17,6 @@ import (
 	"github.com/balsa-broker/balsa/server/listener"
 )
 
-// drainTime is how long a connection may take to end in an orderly way.
-const drainTime = 2 * time.Second
-
 // conn is the connection of one peer. It has a reader goroutine and a writer goroutine, which call its role.
 type conn struct {
 	s       *Server
@@ -28,12 +25,14 @@ type conn struct {
 	peer    string
 	started time.Time
 
-	ctx      context.Context
-	end      context.CancelCauseFunc // closes the connection at once
-	draining atomic.Bool
-	wakeups  chan struct{} // tells the writer that there may be output
+	ctx        context.Context
+	end        context.CancelCauseFunc // closes the connection at once
+	draining   atomic.Bool
+	drainBegun chan struct{} // closed when draining is set
+	wakeups    chan struct{} // tells the writer that there may be output
 
 	// The handshake writes these fields, and then sets ready.
+	options    *options // those of the endpoint when the peer connected
 	greeting   zmtp.Greeting
 	socketName string
 	socketType socketType
@@ -51,7 +50,7 @@ type conn struct {
 func serve(ctx context.Context, e *endpoint, link *listener.Conn) error {
 	c := &conn{
 		s: e.s, e: e, link: link, peer: link.RemoteAddr().String(), started: time.Now(),
-		wakeups: make(chan struct{}, 1),
+		drainBegun: make(chan struct{}), wakeups: make(chan struct{}, 1), options: e.options.Load(),
 	}
 	c.reader = zmtp.NewReader(c, c)
 	c.ctx, c.end = context.WithCancelCause(context.Background())
@@ -87,24 +86,11 @@ func (c *conn) run() {
 		defer c.e.countPeer(-1)
 		writer.Go(c.write)
 		err = c.read()
-	}
-	if c.draining.Load() && c.session != nil { // The broker may be about to stop.
-		_ = c.session.AwaitStored(c.ctx)
+		c.finishInput(err)
 	}
 	c.end(err)
 	writer.Wait()
 }
-
-// drain makes the writer finish the open exchanges, and then close only the broker's side of the connection. The peer
-// disconnects in turn, and the reader still gets the messages that were in transit.
-func (c *conn) drain() {
-	if !c.draining.Swap(true) {
-		c.endSoon()
-		c.wake()
-	}
-}
-
-func (c *conn) endSoon() { time.AfterFunc(drainTime, func() { c.end(net.ErrClosed) }) }
 
 // check is called every checkInterval, always by the same goroutine.
 func (c *conn) check() {
@@ -117,6 +103,7 @@ func (c *conn) check() {
 	if _, isolated := c.s.Queues.Isolated(); isolated != nil && !c.socketType.stays {
 		c.end(isolated)
 	}
+	c.drainIfOutdated()
 	c.role.tick()
 }
 

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/api"
@@ -17,17 +18,28 @@ import (
 
 // endpoint is a port or a dialled peer of a queue or stream, on this broker.
 type endpoint struct {
-	config.Endpoint
+	config.Endpoint // without its options
+
 	s       *Server
 	topicID meta.TopicID
 	queue   meta.QueueName // the topic's name in the queue engine
-	address string
-	denied  error // why the broker's configuration does not allow the endpoint
 
-	stop func() // nil unless the broker listens or dials; guarded by Server.mu
+	options         atomic.Pointer[options]
+	drainingSenders atomic.Int64
+
+	// Server.mu guards these fields.
+	address string
+	denied  error  // why the broker's configuration does not allow the endpoint
+	stop    func() // nil unless the broker listens or dials
 
 	mu    sync.Mutex // guards state
 	state api.Endpoint
+}
+
+// options are the parts of an endpoint that can change while it stays open.
+type options struct {
+	confirm bool
+	user    string
 }
 
 var (
@@ -37,16 +49,28 @@ var (
 )
 
 func newEndpoint(s *Server, t *meta.Topic, setting config.Endpoint) *endpoint {
-	e := &endpoint{Endpoint: setting, s: s, topicID: t.ID}
+	e := &endpoint{Endpoint: config.Endpoint{Host: setting.Host, Port: setting.Port}, s: s, topicID: t.ID}
 	e.queue = meta.QueueName{VHost: meta.DefaultVHost, Name: t.Name}
 	if t.Queue != nil {
 		e.queue = t.Queue.Key()
 	}
-	e.address, e.denied = s.Node.Config().ZeroMQAddress(setting)
-	e.state = api.Endpoint{
-		Endpoint: e.Name(), Topic: t.Name, Confirm: e.Confirm, User: e.User, Broker: s.Node.Self(), Address: e.address,
-	}
+	e.state = api.Endpoint{Endpoint: e.Name(), Topic: t.Name, Broker: s.Node.Self()}
+	e.configure(setting)
 	return e
+}
+
+// configure applies the options of a setting, and reports whether they have changed. The caller holds Server.mu.
+func (e *endpoint) configure(setting config.Endpoint) (changed bool) {
+	next := options{confirm: setting.Confirm, user: setting.User}
+	previous := e.options.Swap(&next)
+	e.address, e.denied = e.s.Node.Config().ZeroMQAddress(setting)
+
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.state.Confirm = setting.Confirm
+	e.state.User = setting.User
+	e.state.Address = e.address
+	return previous != nil && *previous != next
 }
 
 // topic returns the newest metadata of the destination. Permissions and consumers use its name, so the name must still
@@ -70,7 +94,7 @@ func (e *endpoint) maintain(contested bool) {
 	case err != nil:
 		e.close()
 		e.setState(api.EndpointFailed, err)
-	case e.Dials() && !e.leads():
+	case e.Dials() && !e.mayDial():
 		e.close()
 		e.setState(api.EndpointStandby, nil)
 	case e.stop != nil:

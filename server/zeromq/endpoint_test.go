@@ -63,8 +63,7 @@ func TestEndpointsNeedTheBrokersConfiguration(t *testing.T) {
 	}
 }
 
-// awaitSettledLeader waits until every broker names the preferred leader of a topic, with all replicas in sync. In a
-// cluster that has just started, the stand-in of a new partition can still change, which replaces the connection.
+// awaitSettledLeader waits until every broker names the preferred leader of a topic, with all replicas in sync.
 func awaitSettledLeader(t *testing.T, brokers []*servertest.Broker, name string) {
 	for _, b := range brokers {
 		node := b.Services().Node
@@ -107,6 +106,46 @@ func TestOneBrokerDialsAndAnotherTakesOver(t *testing.T) {
 	go brokers[states[0].Broker-1].Stop() // The test's cleanup waits for it.
 	peer.AwaitEnd()
 	store()
+}
+
+func TestDialledConnectionOutlastsItsBrokersLeadership(t *testing.T) {
+	t.Parallel()
+	brokers := servertest.StartCluster(t, 3, func(int) map[string]string { return staticSettings(t) })
+	b, source := wrap(t, brokers[0]), listen(t)
+	b.run("topic create readings -p 1 -r 3")
+	awaitSettledLeader(t, brokers, "readings")
+	name := "tcp://" + source.Addr().String()
+	b.run("zeromq connect " + name + " --stream readings --confirm")
+	accept := func() *zmtptest.Peer {
+		conn, err := source.Accept()
+		testkit.Must(t, err)
+		peer, err := zmtptest.Handshake(t, conn, zmtptest.Options{Type: "REQ"})
+		testkit.Must(t, err)
+		peer.Ping()
+		return peer
+	}
+	on := func(id int32) endpoint { return endpoint{broker: wrap(t, brokers[id-1]), name: name} }
+	connected := func(s api.Endpoint) bool { return s.State == api.EndpointConnected }
+	peer := accept()
+
+	// Move the leadership, and wait until the dialler knows of it.
+	first := b.Services().Node.Image().Topic("readings").Partitions[0].Replicas[0].Node
+	next := first%3 + 1
+	b.run("partition transfer-leader readings:0 --to " + strconv.Itoa(int(next)))
+	node := brokers[first-1].Services().Node
+	testkit.Until(t, "the dialler knows the new leader", func() bool {
+		leader, _ := node.Leader(node.Image().Topic("readings").ID, 0)
+		return leader.Node == next
+	})
+
+	on(first).await("the old leader stays connected", connected)
+	on(next).await("the new leader waits", func(s api.Endpoint) bool { return s.State == api.EndpointStandby })
+	peer.Send("", "reading")
+	peer.Expect("", "stored")
+
+	peer.Close()
+	accept()
+	on(next).await("the new leader connects", connected)
 }
 
 func TestSocketTypesFitTheirDestination(t *testing.T) {

@@ -41,6 +41,9 @@ func (c *conn) handshake() (err error) {
 	if err := c.openRole(); err != nil {
 		return fmt.Errorf("%.20q socket: %w", c.socketName, err)
 	}
+	if err := c.awaitDrainedSenders(); err != nil {
+		return err
+	}
 	if c.draining.Load() {
 		return net.ErrClosed
 	}
@@ -54,8 +57,8 @@ func (c *conn) handshake() (err error) {
 // authenticate runs the peer's mechanism, and returns the command that has its socket type.
 func (c *conn) authenticate() (metadata zmtp.Command, err error) {
 	c.identity = c.link.Identity
-	if c.e.User != "" {
-		c.identity.Principal = "User:" + c.e.User
+	if c.options.user != "" {
+		c.identity.Principal = "User:" + c.options.user
 	}
 	secured, plain := c.s.Node.Config().Secured(), c.greeting.Mechanism == zmtp.Plain
 	switch {
@@ -63,7 +66,7 @@ func (c *conn) authenticate() (metadata zmtp.Command, err error) {
 		return metadata, fmt.Errorf("the security mechanism %q is not supported", c.greeting.Mechanism)
 	case plain && c.e.Dials():
 		return metadata, errors.New("the peer uses PLAIN, but the broker has no password with which to log in")
-	case !plain && secured && c.e.User == "":
+	case !plain && secured && c.options.user == "":
 		return metadata, errors.New("the peer must log in with PLAIN, because the endpoint names no user (--as)")
 	}
 	own := zmtp.Greeting{Minor: 1, Mechanism: c.greeting.Mechanism, Server: plain}

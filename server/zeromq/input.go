@@ -2,8 +2,7 @@ package zeromq
 
 import (
 	"errors"
-	"os"
-	"time"
+	"sync/atomic"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/memory"
@@ -14,18 +13,14 @@ import (
 	"github.com/balsa-broker/balsa/service/queue/message"
 )
 
-// quietTime is how long the reader must have kept up with a peer before it answers a PING. Any write to a sender that
-// has already closed its socket resets the connection, which destroys the messages in the sender's TCP buffer.
-const quietTime = 50 * time.Millisecond
-
 // otherFrames is the room that is reserved with a large frame, for the rest of its message.
 const otherFrames = 1 << 10
 
 // input is the state of the reader goroutine. Its cached values are renewed after each read from the socket.
 type input struct {
-	reader    *zmtp.Reader
-	owedPong  []byte
-	backlogAt time.Time // when a read last filled its buffer
+	reader *zmtp.Reader
+	idle   atomic.Bool // the reader is waiting for the socket, or has ended there
+	heartbeat
 
 	writer      *gateway.Writer
 	outgoing    message.Message // reused, so that publishing does not allocate
@@ -65,7 +60,7 @@ func (c *conn) read() error {
 
 func (c *conn) command(command zmtp.Command) error {
 	if command.Name == zmtp.Ping {
-		c.owedPong = command.Pong().Append(nil)
+		c.pinged(command)
 		return nil
 	}
 	return c.role.command(command)
@@ -73,10 +68,12 @@ func (c *conn) command(command zmtp.Command) error {
 
 // Read supplies the zmtp.Reader. It returns when the gateway lets the peer continue.
 func (c *conn) Read(b []byte) (int, error) {
+	c.idle.Store(true)
 	n, err := c.readSocket(b)
 	if n == 0 {
 		return 0, err
 	}
+	c.idle.Store(false)
 	c.received.Add(int64(n))
 	c.link.Memory.Received(n)
 
@@ -106,27 +103,6 @@ func (c *conn) awaitTurn() error {
 		}
 	}
 	return nil
-}
-
-// readSocket reads from the socket, and releases an owed PONG once the peer has no backlog.
-func (c *conn) readSocket(b []byte) (int, error) {
-	if c.owedPong != nil {
-		_ = c.link.SetReadDeadline(time.Now().Add(quietTime))
-	}
-	n, err := c.link.Read(b)
-	if n == len(b) {
-		c.backlogAt = time.Now()
-	}
-	if c.owedPong != nil && time.Since(c.backlogAt) >= quietTime {
-		_ = c.link.SetReadDeadline(time.Time{})
-		c.pong.Store(new(c.owedPong))
-		c.owedPong = nil
-		c.wake()
-	}
-	if errors.Is(err, os.ErrDeadlineExceeded) {
-		return c.readSocket(b)
-	}
-	return n, err
 }
 
 // Reserve implements zmtp.Memory.

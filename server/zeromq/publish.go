@@ -21,9 +21,8 @@ func (c *conn) store(body zmtp.Message, properties []byte, to queue.Confirmer) e
 		return nil
 	}
 
-	_, unanswered := c.role.(sender)
 	reaction := reactions[refusal.KindOf(refused)]
-	if c.ctx.Err() != nil || reaction == disconnect || (reaction == disconnectSender && unanswered) {
+	if c.ctx.Err() != nil || reaction == disconnect || (reaction == disconnectSender && c.socketType.unanswered) {
 		return refused
 	}
 	to.Confirmed([]uint64{0}, refused)

@@ -3,7 +3,6 @@ package zeromq
 import (
 	"encoding/binary"
 	"net"
-	"slices"
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
@@ -19,8 +18,12 @@ const (
 	// longestPeriod ends the period of a worker that mostly waits, so that an idle one loses its prefetch.
 	longestPeriod = 8 * time.Second
 	maxPrefetch   = 8192
-	// receiptsPerPrefetch limits the messages that are delivered again when a worker leaves between two receipts.
-	receiptsPerPrefetch = 32
+	// A slow worker looks fast while its socket's buffer fills. Above freePrefetch, the prefetch therefore rises by only
+	// one for every receiptsPerStep messages, so that little is reserved when the buffer turns out to be full.
+	freePrefetch    = 32
+	receiptsPerStep = 16
+	// maxBatch limits the messages that are delivered again when a worker leaves between two receipts.
+	maxBatch = 1024
 	// blindBuffer is the TCP send buffer for a peer without receipts, whose contents are lost with the peer.
 	blindBuffer = 32 << 10
 )
@@ -28,6 +31,9 @@ const (
 // puller is the role for PULL sockets. It follows its messages with a PING. The PONG is their receipt, because libzmq
 // sends it only when the earlier messages are in the socket's queue. Peers with ZMTP 3.0 may not know PING, so their
 // messages are settled when they are written.
+//
+// Nothing follows a PING until its PONG has arrived. A PONG to a broker that has gone causes a reset, and libzmq aborts
+// its process if it then finds another PING in its buffer.
 type puller struct {
 	worker
 	receipts bool
@@ -35,6 +41,7 @@ type puller struct {
 	period time.Time     // when the current period began
 	taken  int           // messages settled in the period
 	worked time.Duration // how long the peer has held messages in the period, up to its last receipt
+	earned int           // the settled messages that count towards a prefetch above freePrefetch
 }
 
 func openPuller(c *conn, t *meta.Topic) (role, error) {
@@ -48,17 +55,14 @@ func openPuller(c *conn, t *meta.Topic) (role, error) {
 func (p *puller) appendOutput(b []byte) ([]byte, int, error) {
 	err := p.attach()
 	p.mu.Lock()
-	list := p.takeLocked()
-	sent, interval := p.sent-uint64(len(list)), max(p.prefetch/receiptsPerPrefetch, 1)
+	list := p.takeLocked(maxBatch)
 	p.mu.Unlock()
-	for some := range slices.Chunk(list, interval) {
-		for i := range some {
-			b = decode(&some[i].Message).append(b)
-		}
-		sent += uint64(len(some))
-		if p.receipts {
-			b = zmtp.NewPing(binary.BigEndian.AppendUint64(nil, sent)).Append(b)
-		}
+
+	for i := range list {
+		b = decode(&list[i].Message).append(b)
+	}
+	if p.receipts && len(list) > 0 {
+		b = zmtp.NewPing(binary.BigEndian.AppendUint64(nil, p.sent)).Append(b) // Only the writer changes p.sent.
 	}
 	return b, len(list), err
 }
@@ -81,7 +85,9 @@ func (p *puller) acknowledge(upTo uint64) {
 	defer p.mu.Unlock()
 	worked := p.workedLocked()
 	if settled := p.settleLocked(upTo, queue.Acked); settled > 0 {
-		p.taken, p.worked = p.taken+settled, worked
+		p.taken += settled
+		p.earned = min(p.earned+settled, maxPrefetch*receiptsPerStep)
+		p.worked = worked
 	}
 	if p.taken >= 2*p.prefetch {
 		p.adaptLocked()
@@ -102,6 +108,7 @@ func (p *puller) checkPeriod() {
 	}
 	if p.taken <= p.prefetch/2 {
 		p.adaptLocked()
+		p.earned = min(p.earned, p.prefetch*receiptsPerStep)
 	}
 	p.period, p.taken, p.worked = time.Now(), 0, 0
 }
@@ -115,7 +122,8 @@ func (p *puller) workedLocked() time.Duration {
 }
 
 func (p *puller) adaptLocked() {
-	if prefetch := min(max(p.taken, 1), maxPrefetch); prefetch != p.prefetch && p.consumer != nil {
+	prefetch := min(max(p.taken, 1), freePrefetch+p.earned/receiptsPerStep, maxPrefetch)
+	if prefetch != p.prefetch && p.consumer != nil {
 		p.prefetch = prefetch
 		p.consumer.Limit(prefetch)
 	}

@@ -84,3 +84,19 @@ func TestIdleWorkerStartsAgainWithOneMessage(t *testing.T) {
 		}
 	})
 }
+
+func TestFillingABufferReservesLittleBeyondIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newPullTest()
+		for _, room := range []int{1000, 500, 500} { // libzmq continues when half of its buffer is free.
+			for room > 0 {
+				room -= p.exchange(time.Millisecond, 0)
+			}
+			if p.prefetch > 100 {
+				t.Errorf("a worker that has only filled its buffer has a prefetch of %d, want at most 100", p.prefetch)
+			}
+			p.held = make([]uint64, 1)
+			p.wait(3 * time.Second)
+		}
+	})
+}

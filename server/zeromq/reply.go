@@ -33,11 +33,11 @@ func (r *replier) appendOutput(b []byte) ([]byte, int, error) {
 	err := r.attach()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	list := r.takeLocked()
+	list := r.takeLocked(1)
 	if len(list) == 0 {
 		return b, 0, err
 	}
-	m := &list[0].Message // The prefetch is 1.
+	m := &list[0].Message
 	r.request = &request{
 		id:          rand.Text(),
 		replyTo:     string(message.Property(m.Properties, "reply_to")),

@@ -45,7 +45,7 @@ type requester struct {
 }
 
 func openRequester(c *conn, t *meta.Topic) (role, error) {
-	if c.e.Confirm {
+	if c.options.confirm {
 		return &confirmer{c: c, shrunk: make(chan struct{}, 1)}, nil
 	}
 	if !t.HasLedger() {

@@ -40,17 +40,20 @@ type socketType struct {
 	open    func(*conn, *meta.Topic) (role, error)
 	reads   bool // it needs Read on the destination instead of Write
 	sends   bool // its messages are published
+	// unanswered is set if the peer never learns what has become of its messages.
+	unanswered bool
+	requests   bool // its messages have an envelope, and get an answer
 	// stays keeps the connection while the broker is cut off from the cluster, because closing it would lose messages.
 	// Other peers are disconnected, so that they can find another broker.
 	stays bool
 }
 
 var socketTypes = map[string]socketType{
-	"PUSH":   {partner: "PULL", open: openSender, sends: true, stays: true},
-	"PUB":    {partner: "SUB", open: openSender, sends: true, stays: true},
-	"XPUB":   {partner: "SUB", open: openSender, sends: true, stays: true},
-	"REQ":    {partner: "ROUTER", open: openRequester, sends: true},
-	"DEALER": {partner: "ROUTER", open: openRequester, sends: true},
+	"PUSH":   {partner: "PULL", open: openSender, sends: true, unanswered: true, stays: true},
+	"PUB":    {partner: "SUB", open: openSender, sends: true, unanswered: true, stays: true},
+	"XPUB":   {partner: "SUB", open: openSender, sends: true, unanswered: true, stays: true},
+	"REQ":    {partner: "ROUTER", open: openRequester, sends: true, requests: true},
+	"DEALER": {partner: "ROUTER", open: openRequester, sends: true, requests: true},
 	"REP":    {partner: "DEALER", open: openReplier, reads: true, sends: true},
 	"PULL":   {partner: "PUSH", open: openPuller, reads: true},
 	"SUB":    {partner: "PUB", open: openSubscriber, reads: true, stays: true},

@@ -37,6 +37,7 @@ type Options struct {
 	Listener *listener.Server
 	Listen   func(address string) (net.Listener, error)
 	Dial     func(ctx context.Context, address string) (net.Conn, error)
+	Peer     func(broker int32) api.Client // reaches the API of another broker
 	Logger   *slog.Logger
 	Registry prometheus.Registerer
 }
@@ -53,6 +54,7 @@ type Server struct {
 	Options
 	metrics           *metrics
 	subscriptionBytes atomic.Int64 // of all subscribers
+	survey            survey
 
 	ctx     context.Context // ends when Close is called
 	cancel  context.CancelFunc
@@ -122,20 +124,30 @@ func (s *Server) reconcile() (all []*endpoint) {
 	return all
 }
 
-// applyLocked updates the endpoints of a topic. Those that have not changed keep their connections.
+// applyLocked updates the endpoints of a topic. A peer keeps its connection unless the change concerns it.
 func (s *Server) applyLocked(change meta.TopicChange) {
 	var added []config.Endpoint
 	if change.New != nil {
 		added = config.EndpointsOf(change.New.Configs)
 	}
+
+	// Close the endpoints that were removed, and give the others their new options.
 	var list []*endpoint
 	for _, e := range s.endpoints[change.ID()] {
-		if i := slices.Index(added, e.Endpoint); i >= 0 {
-			list, added = append(list, e), slices.Delete(added, i, i+1)
-		} else {
+		i := slices.IndexFunc(added, func(setting config.Endpoint) bool { return setting.Name() == e.Name() })
+		if i < 0 {
 			e.close()
+			continue
 		}
+		if e.configure(added[i]) {
+			for c := range s.conns {
+				c.drainIfOutdated()
+			}
+		}
+		list = append(list, e)
+		added = slices.Delete(added, i, i+1)
 	}
+
 	for _, setting := range added {
 		list = append(list, newEndpoint(s, change.New, setting))
 	}

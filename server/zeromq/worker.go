@@ -48,14 +48,13 @@ func (w *worker) attach() error {
 	return err
 }
 
-func (w *worker) takeLocked() []queue.Delivery {
-	if w.consumer == nil || w.c.draining.Load() {
+// takeLocked returns the next deliveries, unless the peer still holds earlier ones.
+func (w *worker) takeLocked(limit int) []queue.Delivery {
+	if w.consumer == nil || len(w.held) > 0 || w.c.draining.Load() {
 		return nil
 	}
-	if len(w.held) == 0 {
-		w.since = time.Now()
-	}
-	list := w.c.take(w.consumer, takeAtOnce)
+	w.since = time.Now()
+	list := w.consumer.Take(limit)
 	for i := range list {
 		w.held = append(w.held, list[i].Number)
 	}
@@ -72,9 +71,7 @@ func (w *worker) settleLocked(upTo uint64, o queue.Outcome) int {
 	if w.consumer != nil {
 		w.consumer.Settle(o, w.held[:n]...)
 	}
-	if w.consumer == nil || w.c.draining.Load() { // The writer waits until the peer holds nothing.
-		w.c.wake()
-	}
+	w.c.wake() // The writer waits until the peer holds nothing.
 	w.held, w.since = w.held[n:], time.Now()
 	return n
 }

@@ -32,6 +32,27 @@ func TestPullKeepsAMessageUntilItsReceipt(t *testing.T) {
 	b.awaitQueue("tasks", 0, 0)
 }
 
+// libzmq aborts its process if it finds a second PING after its answer to the first has caused a reset.
+func TestPullWorkerGetsNothingBehindAnUnansweredPing(t *testing.T) {
+	e := start(t).bind("--queue tasks")
+	sender, worker := e.dial("PUSH"), e.dial("PULL")
+	for range 2 { // Two receipts raise the prefetch to 2.
+		sender.Send("early")
+		worker.Expect("early")
+		worker.AnswerPing()
+	}
+
+	sender.Send("first")
+	worker.Expect("first")
+	receipt := worker.ReceivePing().Pong().Append(nil)
+	sender.Send("second")
+	sender.Ping()
+	worker.Ping() // The PONG arrives instead of the message.
+
+	worker.SendBytes(receipt)
+	worker.Expect("second")
+}
+
 func TestVersion30PullsInOrderWithoutPings(t *testing.T) {
 	e := start(t).bind("--queue tasks")
 	sender := e.dial("PUSH")
@@ -126,4 +147,15 @@ func TestCreatedQueueSetsAsideARequestThatCrashesWorkers(t *testing.T) {
 	}
 	e.awaitQueue("%DLQ%rpc", 1, 0)
 	e.awaitQueue("rpc", 0, 0)
+}
+
+func TestWorkerThatOutlivesItsHeartbeatLosesItsRequest(t *testing.T) {
+	e := start(t).bind("--queue rpc")
+	frozen := e.dial("REP")
+	e.dial("PUSH").Send("request")
+	takeRequest(t, frozen, "request")
+	frozen.SendCommand(zmtp.Ping, "\x00\x01") // a tenth of a second
+
+	takeRequest(t, e.dial("REP"), "request")
+	e.awaitRefused("HEARTBEAT_TTL of 100ms")
 }

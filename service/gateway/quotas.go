@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
-	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/service/queue/refusal"
 )
 
@@ -33,10 +32,14 @@ func (s *Session) awaitQuota(ctx context.Context, name string, remaining func() 
 		}
 
 		step := min(pause, recheckPause)
-		if err := retry.Sleep(ctx, step); err != nil {
-			return err
+		select {
+		case <-time.After(step):
+			waited += step
+		case <-s.client.Draining:
+			return nil
+		case <-ctx.Done():
+			return ctx.Err()
 		}
-		waited += step
 	}
 	return nil
 }

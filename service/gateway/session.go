@@ -31,6 +31,9 @@ type Client struct {
 	// UserDeleted must be set if the client has authenticated as a stored user, and must end the connection. It must
 	// not block, and may be called more than once.
 	UserDeleted func()
+	// Draining, if set, is closed when the broker begins to close a connection whose client cannot send its messages
+	// again. Quotas are then still charged, but pause nothing. The front end must limit how long that lasts.
+	Draining <-chan struct{}
 }
 
 // Session is one client's access to messages. Its methods may be called concurrently, unless they say otherwise.

@@ -151,9 +151,15 @@ func (p *Peer) Expect(frames ...string) {
 // AnswerPing answers the next input, which must be a PING.
 func (p *Peer) AnswerPing() {
 	p.t.Helper()
+	p.SendBytes(p.ReceivePing().Pong().Append(nil))
+}
+
+// ReceivePing returns the next input, which must be a PING. It is valid until the next input is read.
+func (p *Peer) ReceivePing() zmtp.Command {
+	p.t.Helper()
 	ping, err := p.reader.ReadCommand(zmtp.Ping)
 	testkit.Must(p.t, err)
-	p.SendBytes(ping.Pong().Append(nil))
+	return ping
 }
 
 // Ping sends a PING, whose PONG must be the next input. The other side has then read everything that was sent before.
