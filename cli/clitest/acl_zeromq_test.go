@@ -82,7 +82,7 @@ func TestZeroMQEndpointsNeedAlterOnTheCluster(t *testing.T) {
 		all := []kadm.AlterConfig{{Name: name, Value: value}}
 		return outcome(user.AlterTopicConfigsState(t.Context(), all, "events"))
 	}
-	s.want("creating", create(alice), kerr.TopicAuthorizationFailed)
+	s.want("creating", create(alice), kerr.ClusterAuthorizationFailed)
 	s.check(create(bob))
 	for what, err := range map[string]error{
 		"setting":              alter(alice, kadm.SetConfig, asRoot),

@@ -68,6 +68,9 @@ func add(c *cli.Context) error {
 	e.Confirm = e.Confirm || c.Bool("confirm")
 	e.User = cmp.Or(strings.TrimPrefix(c.String("as"), "User:"), e.User)
 	return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
+		if err := checkPorts(ctx, adm, e); err != nil {
+			return err
+		}
 		topic, err := destination(ctx, c, adm, e)
 		if err != nil {
 			return err

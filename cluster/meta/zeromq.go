@@ -1,6 +1,10 @@
 package meta
 
 import (
+	"net"
+	"slices"
+	"strconv"
+
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/balsa-broker/balsa/config"
@@ -39,6 +43,24 @@ func (i *Image) CheckEndpoints(topic string, configs map[string]string) error {
 		return refuse(kerr.InvalidConfig, "A cluster can have at most %d ZeroMQ endpoints.", maxEndpoints)
 	}
 	return nil
+}
+
+// NeighbourAt returns another broker on the same machine as self that has registered this port.
+func (i *Image) NeighbourAt(self int32, port string) (id int32, found bool) {
+	own := i.Brokers[self]
+	if own == nil {
+		return 0, false
+	}
+
+	machine, _, _ := net.SplitHostPort(own.ClusterAddr)
+	advertised := func(l Listener) bool { return strconv.Itoa(int(l.Port)) == port }
+	for _, b := range i.Brokers {
+		host, clusterPort, _ := net.SplitHostPort(b.ClusterAddr)
+		if b.ID != self && host == machine && (clusterPort == port || slices.ContainsFunc(b.Listeners, advertised)) {
+			return b.ID, true
+		}
+	}
+	return 0, false
 }
 
 // keepEndpoints adds a topic's endpoints to its next settings, unless the command names them. A client may replace all

@@ -63,16 +63,13 @@ func (q *accessCheck) mayCreate(topic string) bool { return q.may(opCreate, aTop
 
 // mayDeclare checks a new topic that is a queue or a stream, which requires the same permissions as an AMQP
 // declaration. ACLs on the topic's name will apply to the queue, so the client must not gain a permission by choosing
-// that name. For ZeroMQ endpoints, see checkPrivilegeSettings.
+// that name.
 func (q *accessCheck) mayDeclare(t kmsg.CreateTopicsRequestTopic) bool {
 	configs := map[string]string{}
 	for _, c := range t.Configs {
 		if c.Value != nil {
 			configs[c.Name] = *c.Value
 		}
-	}
-	if configs[config.ZeroMQEndpoints] != "" && !q.may(opAlter, aCluster, auth.ClusterName) {
-		return false
 	}
 	queue, err := meta.ParseQueue(t.Topic, configs)
 	if err != nil || queue == nil {
@@ -170,10 +167,19 @@ func (s *Server) hasPrivilegeSettings(broker string) bool {
 
 func checkCreateTopics(q *accessCheck) {
 	q.filterList("Topics", "Topics", func(t reflect.Value) int16 {
-		if q.mayCreate(t.FieldByName("Topic").String()) && q.mayDeclare(t.Interface().(kmsg.CreateTopicsRequestTopic)) {
-			return 0
+		topic := t.Interface().(kmsg.CreateTopicsRequestTopic)
+		if !q.mayCreate(topic.Topic) || !q.mayDeclare(topic) {
+			return protocol.TopicAuthorizationFailed
 		}
-		return protocol.TopicAuthorizationFailed
+
+		// ZeroMQ endpoints can act as any user; see checkPrivilegeSettings.
+		hasEndpoints := slices.ContainsFunc(topic.Configs, func(c kmsg.CreateTopicsRequestTopicConfig) bool {
+			return c.Name == config.ZeroMQEndpoints && c.Value != nil && *c.Value != ""
+		})
+		if hasEndpoints && !q.may(opAlter, aCluster, auth.ClusterName) {
+			return protocol.ClusterAuthorizationFailed
+		}
+		return 0
 	})
 	editResponse(q, func(resp *kmsg.CreateTopicsResponse) {
 		for i := range resp.Topics {

@@ -32,7 +32,7 @@ type conn struct {
 	wakeups    chan struct{} // tells the writer that there may be output
 
 	// The handshake writes these fields, and then sets ready.
-	options    *options // those of the endpoint when the peer connected
+	options    *settings // those of the endpoint when the peer connected
 	greeting   zmtp.Greeting
 	socketName string
 	socketType socketType

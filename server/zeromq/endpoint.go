@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
+	"net"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -24,7 +26,7 @@ type endpoint struct {
 	topicID meta.TopicID
 	queue   meta.QueueName // the topic's name in the queue engine
 
-	options         atomic.Pointer[options]
+	options         atomic.Pointer[settings]
 	drainingSenders atomic.Int64
 
 	// Server.mu guards these fields.
@@ -36,8 +38,8 @@ type endpoint struct {
 	state api.Endpoint
 }
 
-// options are the parts of an endpoint that can change while it stays open.
-type options struct {
+// settings are the options of an endpoint that can change while it stays open.
+type settings struct {
 	confirm bool
 	user    string
 }
@@ -61,7 +63,7 @@ func newEndpoint(s *Server, t *meta.Topic, setting config.Endpoint) *endpoint {
 
 // configure applies the options of a setting, and reports whether they have changed. The caller holds Server.mu.
 func (e *endpoint) configure(setting config.Endpoint) (changed bool) {
-	next := options{confirm: setting.Confirm, user: setting.User}
+	next := settings{confirm: setting.Confirm, user: setting.User}
 	previous := e.options.Swap(&next)
 	e.address, e.denied = e.s.Node.Config().ZeroMQAddress(setting)
 
@@ -90,7 +92,7 @@ func (e *endpoint) maintain(contested bool) {
 	if contested {
 		err = errContested
 	}
-	switch err = cmp.Or(e.denied, err); {
+	switch err = cmp.Or(e.denied, err, e.checkNeighbours()); {
 	case err != nil:
 		e.close()
 		e.setState(api.EndpointFailed, err)
@@ -103,6 +105,19 @@ func (e *endpoint) maintain(contested bool) {
 	default:
 		e.listen()
 	}
+}
+
+// checkNeighbours refuses a port that another broker on this machine has registered. While that broker is down, the
+// port is free, and taking it would keep the broker from starting. The caller holds Server.mu.
+func (e *endpoint) checkNeighbours() error {
+	if e.Dials() || e.stop != nil {
+		return nil
+	}
+	_, port, _ := net.SplitHostPort(e.address)
+	if id, taken := e.s.Node.Image().NeighbourAt(e.s.Node.Self(), port); taken {
+		return fmt.Errorf("the port %s belongs to broker %d", port, id)
+	}
+	return nil
 }
 
 // close closes the port, and begins to drain the connections. The caller holds Server.mu.
@@ -121,7 +136,7 @@ func (e *endpoint) listen() {
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	port := e.s.Listener.Listen(socket, e.listenerName(), listener.Protocol{
-		Login:   true,
+		Login:   e.s.Node.Config().Secured(),
 		Serve:   func(link *listener.Conn) { _ = serve(ctx, e, link) },
 		Refused: func(time.Duration) { e.noteRefused("", errConnections) },
 		Failed:  func(err error) { e.noteRefused("", err) },

@@ -242,3 +242,28 @@ func TestStreamIsCreatedInAVirtualHost(t *testing.T) {
 	e := b.bind("--stream events --vhost shop")
 	e.await("the topic", func(s api.Endpoint) bool { return s.Topic == "shop.events" })
 }
+
+func TestEndpointLeavesAStoppedBrokerItsPort(t *testing.T) {
+	t.Parallel()
+	brokers := servertest.StartCluster(t, 3, func(int) map[string]string { return staticSettings(t) })
+	b := wrap(t, brokers[0])
+	b.run("topic create events -p 1 -r 3")
+	_, port, _ := net.SplitHostPort(brokers[2].Address)
+	brokers[2].Stop()
+
+	testkit.UntilOK(t, "the endpoint is stored", func() error {
+		return operations.SetEndpoint(t.Context(), b.admin, "events", port, port)
+	})
+	e := endpoint{broker: b, name: port}
+	e.await("the problem", func(s api.Endpoint) bool { return strings.Contains(s.Problem, "belongs to broker 3") })
+}
+
+func TestStatusSaysThatBrokersCannotConnectToEachOther(t *testing.T) {
+	if testing.Short() {
+		t.Skip("waits for the time limit of a handshake")
+	}
+	b := start(t)
+	e := endpoint{broker: b, name: "tcp://" + b.bind("--stream source").address}
+	b.run("zeromq connect " + e.name + " --stream copy")
+	e.await("the problem", func(s api.Endpoint) bool { return strings.Contains(s.Problem, "port of a Balsa broker") })
+}

@@ -14,15 +14,30 @@ const handshakeTime = 10 * time.Second
 var errSlowHandshake = errors.New("the handshake took longer than " + handshakeTime.String() +
 	": the peer is silent, or the destination has no leader")
 
+var errOtherBroker = errors.New("the peer waits for the broker's socket type, as a port of a Balsa broker does; " +
+	"brokers cannot connect to each other, so use a mirror or a ZeroMQ proxy")
+
+// slowHandshake returns why the handshake has not ended.
+func (c *conn) slowHandshake() error {
+	if c.received.Load() == int64(len(zmtp.Opening)) { // A socket would have answered the opening with more.
+		return errOtherBroker
+	}
+	return errSlowHandshake
+}
+
 // handshake lets the peer speak first, and answers with the same mechanism and the matching socket type.
 //
 // Everything that can refuse the peer precedes READY. A refused socket therefore keeps its messages and reconnects.
 func (c *conn) handshake() (err error) {
-	defer time.AfterFunc(handshakeTime, func() { c.end(errSlowHandshake) }).Stop()
+	defer time.AfterFunc(handshakeTime, func() { c.end(c.slowHandshake()) }).Stop()
 	if err := c.send([]byte(zmtp.Opening)); err != nil {
 		return err
 	}
-	if c.greeting, err = c.reader.ReadGreeting(); err != nil {
+	c.greeting, err = c.reader.ReadGreeting()
+	if isDisconnect(err) && c.e.Dials() && time.Since(c.started) > handshakeTime/2 {
+		return c.slowHandshake() // The other side's time limit has ended first.
+	}
+	if err != nil {
 		return err
 	}
 	metadata, err := c.authenticate()

@@ -31,7 +31,7 @@ type input struct {
 
 // read is the reader goroutine.
 func (c *conn) read() error {
-	for {
+	for first := true; ; first = false {
 		limit := zmtp.MaxCommand
 		if c.socketType.sends {
 			// Wait before the next message is in memory, where it would use the budget of all clients' input.
@@ -46,7 +46,10 @@ func (c *conn) read() error {
 		if errors.Is(err, zmtp.ErrTooLarge) {
 			c.session.Discarded(int(c.received.Load() - before))
 		}
-		if err == nil || errors.Is(err, zmtp.ErrTooLarge) {
+
+		// With PROBE_ROUTER, a socket begins with an empty frame, which is no request.
+		probe := first && c.socketType.requests && err == nil && len(m.Sizes) == 1 && len(m.Data) == 0
+		if !probe && (err == nil || errors.Is(err, zmtp.ErrTooLarge)) {
 			err = c.role.message(m, err)
 		}
 		if err != nil {
@@ -68,6 +71,12 @@ func (c *conn) command(command zmtp.Command) error {
 
 // Read supplies the zmtp.Reader. It returns when the gateway lets the peer continue.
 func (c *conn) Read(b []byte) (int, error) {
+	if c.ready.Load() {
+		if err := c.role.beforeRead(); err != nil {
+			return 0, err
+		}
+	}
+
 	c.idle.Store(true)
 	n, err := c.readSocket(b)
 	if n == 0 {

@@ -1,10 +1,12 @@
 package zeromq_test
 
 import (
+	"net"
 	"strconv"
 	"strings"
 	"testing"
 
+	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/protocol/zmtp"
 	"github.com/balsa-broker/balsa/protocol/zmtp/zmtptest"
@@ -173,4 +175,62 @@ func TestConsumerQuota(t *testing.T) {
 	fast.Expect("next")
 	slow.Ping() // The PONG arrives instead of the message.
 	reconnected.Ping()
+}
+
+func TestFullQueueBlocksAPushSocket(t *testing.T) {
+	b := start(t)
+	b.declare("tasks", map[string]any{"x-max-length": 5, "x-overflow": "reject-publish"})
+	e := b.bind("--queue tasks")
+	sender, large := e.dial("PUSH"), strings.Repeat("x", 2*zmtp.MaxCommand)
+	missing := map[string]bool{large: true}
+	var batch []byte
+	for i := range 30 {
+		missing[strconv.Itoa(i)] = true
+		batch = append(batch, zmtptest.Encode(strconv.Itoa(i))...)
+	}
+	sender.SendBytes(append(batch, zmtptest.Encode(large)...))
+	e.awaitQueue("tasks", 5, 0)
+
+	e.dial("PUB").Send("never blocks")
+	e.awaitDropped(1, "full")
+
+	for worker := e.dialWith(oldPuller); len(missing) > 0; {
+		body := worker.Receive()[0]
+		if !missing[body] {
+			t.Fatalf("the worker received %.20q, want one of the %d missing messages", body, len(missing))
+		}
+		delete(missing, body)
+	}
+	sender.Ping()
+	e.awaitQueue("tasks", 0, 0)
+	e.awaitDropped(1, "full")
+}
+
+func TestStatusCountsRepliesThatAClientDoesNotRead(t *testing.T) {
+	e := start(t).bind("--queue rpc")
+	e.Services().Queues.Memory.Deliveries.SetCeiling(2 << 20)
+	client, worker := e.dial("DEALER"), e.dial("REP")
+	reply := strings.Repeat("x", 256<<10)
+	for range 100 { // The replies exceed the TCP buffers too.
+		client.Send("request")
+		worker.Send(takeRequest(t, worker, "request"), "", reply)
+	}
+	e.await("dropped replies", func(s api.Endpoint) bool { return strings.Contains(s.Dropped.Reason, "not reading") })
+}
+
+func TestManyPeersCanConnectAtOnceWithoutSecurity(t *testing.T) {
+	e := start(t).bind("--queue tasks")
+	var conns []net.Conn
+	for range 150 { // An address can have 100 pending logins.
+		conn, err := net.Dial("tcp", e.address)
+		testkit.Must(t, err)
+		defer conn.Close()
+		conns = append(conns, conn)
+	}
+	e.dial("PUSH") // The broker has accepted the others before.
+
+	for _, conn := range conns {
+		_, err := zmtptest.Handshake(t, conn, zmtptest.Options{Type: "PUSH"})
+		testkit.Must(t, err)
+	}
 }

@@ -1,10 +1,8 @@
 package zeromq
 
 import (
-	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/protocol/zmtp"
-	"github.com/balsa-broker/balsa/service/gateway"
 	"github.com/balsa-broker/balsa/service/queue"
 	"github.com/balsa-broker/balsa/service/queue/refusal"
 )
@@ -72,19 +70,4 @@ func (c *conn) Confirmed(tags []uint64, err error) {
 func (c *conn) drop(reason error) error {
 	c.e.noteDropped(1, c.peer, reason)
 	return nil
-}
-
-// sender is the role for PUSH and PUB sockets.
-type sender struct {
-	passive
-	c *conn
-}
-
-func openSender(c *conn, t *meta.Topic) (role, error) { return sender{c: c}, gateway.Writable(t) }
-
-func (s sender) message(m zmtp.Message, tooLarge error) error {
-	if tooLarge != nil {
-		return s.c.drop(tooLarge)
-	}
-	return s.c.store(m, nil, s.c)
 }

@@ -18,10 +18,11 @@ const (
 	// longestPeriod ends the period of a worker that mostly waits, so that an idle one loses its prefetch.
 	longestPeriod = 8 * time.Second
 	maxPrefetch   = 8192
-	// A slow worker looks fast while its socket's buffer fills. Above freePrefetch, the prefetch therefore rises by only
-	// one for every receiptsPerStep messages, so that little is reserved when the buffer turns out to be full.
+	// A slow worker looks fast while its socket's buffer fills. Until it has taken twice the default buffer, the
+	// prefetch therefore exceeds freePrefetch by only one for every receiptsPerStep messages.
 	freePrefetch    = 32
 	receiptsPerStep = 16
+	provenReceipts  = 2000
 	// maxBatch limits the messages that are delivered again when a worker leaves between two receipts.
 	maxBatch = 1024
 	// blindBuffer is the TCP send buffer for a peer without receipts, whose contents are lost with the peer.
@@ -86,7 +87,7 @@ func (p *puller) acknowledge(upTo uint64) {
 	worked := p.workedLocked()
 	if settled := p.settleLocked(upTo, queue.Acked); settled > 0 {
 		p.taken += settled
-		p.earned = min(p.earned+settled, maxPrefetch*receiptsPerStep)
+		p.earned = min(p.earned+settled, provenReceipts)
 		p.worked = worked
 	}
 	if p.taken >= 2*p.prefetch {
@@ -122,7 +123,10 @@ func (p *puller) workedLocked() time.Duration {
 }
 
 func (p *puller) adaptLocked() {
-	prefetch := min(max(p.taken, 1), freePrefetch+p.earned/receiptsPerStep, maxPrefetch)
+	prefetch := min(max(p.taken, 1), maxPrefetch)
+	if p.earned < provenReceipts {
+		prefetch = min(prefetch, freePrefetch+p.earned/receiptsPerStep)
+	}
 	if prefetch != p.prefetch && p.consumer != nil {
 		p.prefetch = prefetch
 		p.consumer.Limit(prefetch)

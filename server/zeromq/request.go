@@ -22,6 +22,7 @@ const maxEnvelope = 180
 
 var (
 	errEnvelope = fmt.Errorf("the frames before the first empty frame of a request exceed %d bytes", maxEnvelope)
+	errUnread   = errors.New("the client is not reading its replies, and the broker has no memory for more")
 	errReplyID  = errors.New("a worker's reply does not have the correlation_id of its request")
 )
 
@@ -51,7 +52,7 @@ func openRequester(c *conn, t *meta.Topic) (role, error) {
 	if !t.HasLedger() {
 		return nil, fmt.Errorf("without --confirm, %w", errNeedsQueue)
 	}
-	replies := queue.Consume{Queue: queue.ReplyTo, NoAck: true, Wake: c.wake}
+	replies := queue.Consume{Queue: queue.ReplyTo, NoAck: true, Wake: c.wake, Dropped: func() { _ = c.drop(errUnread) }}
 	mailbox, err := c.session.Consume(c.ctx, requestName, replies)
 	if err != nil {
 		return nil, err

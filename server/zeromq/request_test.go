@@ -100,3 +100,14 @@ func TestAnswersKeepTheOrderOfTheMessages(t *testing.T) {
 	}
 	expect(t, b.run("consume events"), strings.Repeat("value\n", messages-1))
 }
+
+func TestProbeOfARouterIsNoRequest(t *testing.T) {
+	b := start(t)
+	for _, socketType := range []string{"DEALER", "REQ"} {
+		client := b.bind("--confirm --queue " + socketType).dial(socketType)
+		client.Send("")
+		client.Send("", "request")
+		client.Expect("", "stored")
+		b.awaitQueue(socketType, 1, 0)
+	}
+}

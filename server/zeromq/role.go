@@ -13,6 +13,7 @@ type role interface {
 	// The reader goroutine calls these methods. If tooLarge is not nil, m has only the first frames.
 	message(m zmtp.Message, tooLarge error) error
 	command(zmtp.Command) error
+	beforeRead() error // precedes each read from the socket
 
 	// The writer goroutine calls these methods.
 	appendOutput(b []byte) (_ []byte, deliveries int, err error)
@@ -28,6 +29,7 @@ type passive struct{}
 
 func (passive) message(zmtp.Message, error) error          { return nil }
 func (passive) command(zmtp.Command) error                 { return nil }
+func (passive) beforeRead() error                          { return nil }
 func (passive) appendOutput(b []byte) ([]byte, int, error) { return b, 0, nil }
 func (passive) written()                                   {}
 func (passive) busy() bool                                 { return false }

@@ -26,6 +26,8 @@ type Consume struct {
 	Arguments fieldtable.Table
 	Wake      func()      // called when Take may have deliveries; must not block
 	Cancelled func(error) // called once if the queue is deleted or the broker cancels the consumer
+	// Dropped, if set, is called for each direct reply that a full mailbox discards. It must not block.
+	Dropped func()
 	// Filter, if set, selects the messages of a stream on this broker. It may be called concurrently.
 	Filter func(*message.Message) bool
 

@@ -80,7 +80,8 @@ func (m *Mailbox) receive(ctx context.Context, x message.Message) {
 			m.s.Log.Warn("Dropping direct replies because the client is not reading them", "mailbox", m.name)
 		}
 	}
-	keep := !m.fullLocked(x.Size()) && !m.closed
+	open := !m.closed
+	keep := open && !m.fullLocked(x.Size())
 	if keep {
 		m.last++
 		d := rpc.Delivery{Number: m.last, Count: 1, Message: x}
@@ -90,6 +91,8 @@ func (m *Mailbox) receive(ctx context.Context, x message.Message) {
 	m.mu.Unlock()
 	if keep {
 		m.o.Wake()
+	} else if open && m.o.Dropped != nil {
+		m.o.Dropped()
 	}
 }
 
