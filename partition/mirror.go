@@ -229,14 +229,15 @@ func (m *Mirror) emptiedBySource(c *config.Topic) bool {
 
 // Adopt closes the partition for clients and keeps its records, so that a mirror can continue at its end. It fails with
 // ErrWritesPending until all transactions have ended. It does nothing if the log has that generation or a later one.
-func (m *Mirror) Adopt(ctx context.Context, generation uint64) error {
+// The log is known to have had all records of its source at the time complete (rule M6).
+func (m *Mirror) Adopt(ctx context.Context, generation uint64, complete time.Time) error {
 	if m.current().generation >= generation {
 		return nil
 	}
 	if err := m.Promote(ctx, generation-1); err != nil { // an earlier promotion may be unfinished
 		return err
 	}
-	return m.changeWriter(ctx, generation, roleAdopt, encodeMirrored(generation, m.o.Now()))
+	return m.changeWriter(ctx, generation, roleAdopt, encodeMirrored(generation, complete))
 }
 
 // Promote ends the copy of a mirror with at most the given generation, and opens the partition for clients. It aborts

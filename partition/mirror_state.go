@@ -11,7 +11,7 @@ import (
 
 // The commands of a mirrored partition:
 //
-//	mirrored:   6, the generation of the link (8), the time in ms (8). Closes the partition for clients
+//	mirrored:   6, the generation of the link (8), the time of completeness in ms (8). Closes the partition for clients
 //	note:       7, what is noted (1), the next offset (8), a value (8), a text. Ignored at any other offset
 //	copy ended: 8. Nothing more is copied, and markers that abort the open transactions follow
 //	promoted:   9. Opens the partition for clients
@@ -85,7 +85,7 @@ type MirrorStatus struct {
 	Start, End int64  // the log start, and the offset after the committed records
 	// SourceEpoch is the leader epoch that the last batch had at the source, or -1 if that is not known.
 	SourceEpoch int32
-	// Complete is the time at which the copy began, or a later time at which it had all records of the source.
+	// Complete is the time at which an empty copy began, or a time at which the log had all records of the source.
 	Complete time.Time
 	// IncompleteFrom is the offset from which tombstones may have been missed (rule M6), or -1.
 	IncompleteFrom int64
@@ -141,8 +141,8 @@ func listTxns(open []openTxn) (out []MirrorTxn) {
 	return out
 }
 
-func encodeMirrored(generation uint64, now time.Time) []byte {
-	return appendInt64s([]byte{cmdMirrored}, int64(generation), now.UnixMilli())
+func encodeMirrored(generation uint64, complete time.Time) []byte {
+	return appendInt64s([]byte{cmdMirrored}, int64(generation), complete.UnixMilli())
 }
 
 // apply applies one of the commands of this file, whose arguments are in d. The leader has checked that

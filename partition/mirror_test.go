@@ -299,7 +299,7 @@ func TestRuleM2TheLogSaysWhoWrites(t *testing.T) {
 		wantError(t, "the mirror after the promotion", w.Wait(ctx), ErrNotMirrored)
 		_, _, err = l.p.Mirror().NewCopier(testGeneration)
 		wantError(t, "a new copier after the promotion", err, ErrNotMirrored)
-		testkit.Must(t, l.p.Mirror().Adopt(ctx, testGeneration))
+		testkit.Must(t, l.p.Mirror().Adopt(ctx, testGeneration, time.Now()))
 		if r := produce(l.p); r.Err != nil || r.BaseOffset != 2 {
 			t.Errorf("a client after the promotion: %+v", r)
 		}
@@ -341,7 +341,7 @@ func TestRuleM2NoClientsBatchFollowsTheClosing(t *testing.T) {
 		testkit.Must(t, produce(l.p).Err)
 		c.cutOff(l, true)
 		adopted := make(chan error)
-		go func() { adopted <- l.p.Mirror().Adopt(t.Context(), testGeneration) }()
+		go func() { adopted <- l.p.Mirror().Adopt(t.Context(), testGeneration, time.Now()) }()
 		synctest.Wait()
 		late := l.p.Append(batch(1, -1, 0, 0, "late"), 1, time.Minute)
 		c.cutOff(l, false)
@@ -361,11 +361,11 @@ func TestAdoptedPartitionContinuesAtItsEnd(t *testing.T) {
 		c.appendTxn(l, txnBatch(2, 5, 0, 0, "own"))
 		c.link(testGeneration, config.MirrorClosed)
 		wantError(t, "a client", produce(l.p).Err, ErrMirrored)
-		wantError(t, "closing with an open transaction", l.p.Mirror().Adopt(ctx, testGeneration), ErrWritesPending)
+		wantError(t, "closing with an open transaction", l.p.Mirror().Adopt(ctx, testGeneration, time.Now()), ErrWritesPending)
 		if at := c.mark(l, Marker{ProducerID: 5, Commit: true}); at != 2 {
 			t.Fatalf("the marker is at offset %d", at)
 		}
-		testkit.Must(t, l.p.Mirror().Adopt(ctx, testGeneration))
+		testkit.Must(t, l.p.Mirror().Adopt(ctx, testGeneration, time.Now()))
 		if at := c.mark(l, Marker{ProducerID: 6}); at != -1 {
 			t.Errorf("a marker was stored at offset %d of the closed log", at)
 		}

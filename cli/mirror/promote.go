@@ -56,11 +56,8 @@ func switchOver(
 		}
 		named := topicsText(result.Topics)
 		planned, started, done := named+" would be promoted", "promoting "+named, "promoted "+named
-		var next []string
 		if action == api.MirrorReverse {
 			planned, started = named+" would be closed at the source and promoted here", "reversing "+named
-			done = "reversed; this cluster is writable, and its former source copies from it"
-			next = []string{"  next: run balsa mirror list against the former source, and check that no partition has stopped"}
 		}
 		switch {
 		case with.DryRun:
@@ -73,8 +70,28 @@ func switchOver(
 			return err
 		}
 		result.Mirror = *last
+		var next []string
+		if action == api.MirrorReverse {
+			done, next = reversalOutcome(last)
+		}
 		return showResult(c, result, done, gapLines(result, next...)...)
 	})
+}
+
+// reversalOutcome says which topics the former source copies after a reversal, and what to do next.
+func reversalOutcome(m *api.Mirror) (outcome string, next []string) {
+	var stopped []string
+	for _, t := range m.Topics {
+		if t.NotReversed {
+			stopped = append(stopped, t.Name)
+		}
+	}
+	outcome = "reversed; this cluster is writable, and its former source copies from it"
+	if len(stopped) > 0 {
+		return outcome + ", except for " + topicsText(stopped),
+			[]string{"  next: run balsa mirror status against the former source, which may have records that are not here"}
+	}
+	return outcome, []string{"  next: run balsa mirror list against the former source, and check that no partition has stopped"}
 }
 
 // promoted returns a function for await that is satisfied when the topics that match a list of patterns are writable.

@@ -180,7 +180,7 @@ func printTopics(w io.Writer, m *api.Mirror, partitions bool) error {
 			for _, p := range t.Details {
 				rows = append(rows, []string{
 					t.Name, strconv.Itoa(int(p.Partition)), p.State, offsetText(p.Start), offsetText(p.End),
-					offsetText(p.SourceEnd), offsetText(p.Lag), offsetText(p.PromotedOffset),
+					offsetText(p.SourceEnd), lagText(m, p.Lag), offsetText(p.PromotedOffset),
 				})
 			}
 		}
@@ -231,9 +231,9 @@ func printSettings(w io.Writer, m *api.Mirror) error {
 	return printRows(w, []string{"SETTING", "VALUE"}, rows)
 }
 
-// lagText returns a dash while the source's offsets are unknown.
+// lagText returns a dash while the lag is not being measured.
 func lagText(m *api.Mirror, lag int64) string {
-	if m.Observed.IsZero() {
+	if !m.LagKnown() {
 		return "-"
 	}
 	return offsetText(lag)

@@ -114,7 +114,7 @@ func await(c *cli.Context, client api.Client, finished func(*api.Mirror) (bool, 
 }
 
 func progressText(m *api.Mirror) string {
-	if m.Observed.IsZero() {
+	if !m.LagKnown() {
 		return operations.MirrorProgress(m)
 	}
 	bar, _, _ := strings.Cut(operations.ProgressBar(max(0, m.Total-m.Lag), m.Total), " ")

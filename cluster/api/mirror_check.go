@@ -128,3 +128,8 @@ func (c Client) verification(ctx context.Context, method string, v *Verification
 func (m *Mirror) AllPromoted() bool {
 	return m.State == MirrorPromoted || (m.Partitions > 0 && m.Promoted == m.Partitions)
 }
+
+// LagKnown reports whether the mirror is measuring its lag. Otherwise Lag and Total are those of an earlier time.
+func (m *Mirror) LagKnown() bool {
+	return !m.Observed.IsZero() && m.State != MirrorPaused && m.Error == ""
+}

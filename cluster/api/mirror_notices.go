@@ -16,7 +16,7 @@ const (
 	NoticeTopic        = "topic"         // a topic cannot be created or read
 	NoticeNewTopic     = "new-topic"     // a topic has appeared in the source since the promotion
 	NoticeHiddenTopic  = "hidden-topic"  // the source would not show selected topics with this name or prefix
-	NoticeRecords      = "records"       // a topic has stopped, or has skipped records
+	NoticeRecords      = "records"       // a topic has stopped, has skipped records, or keeps deleted ones
 	NoticeOlderRecords = "older-records" // the log of a copy starts later than the source's
 	NoticeMessages     = "messages"      // a queue of the source is not empty
 	NoticeLateMessages = "late-messages" // a queue of the source has received messages since a planned reversal
@@ -31,7 +31,7 @@ const (
 	NoticeSetting      = "setting"
 	NoticeACL          = "acl"
 	NoticeACLConflict  = "acl-conflict"  // a changed ACL covers both a copy and a promoted topic
-	NoticeRevoked      = "revoked"       // the source may have revoked a user or an ACL that this cluster keeps
+	NoticeRevoked      = "revoked"       // this cluster has a user, a secret or an ACL that the source lacks
 	NoticeQueue        = "queue"         // a queue has other arguments in the source
 	NoticeDeletedQueue = "deleted-queue" // only this cluster still has a copied queue
 )

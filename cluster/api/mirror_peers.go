@@ -34,6 +34,10 @@ type MirrorDefinitions struct {
 	Definitions []MirrorDefinition `json:"definitions"`
 	// SigningUsers lists the users that have a secret for RocketMQ clients. The secrets never leave the cluster.
 	SigningUsers []string `json:"signing_users,omitempty"`
+	// SigningDigests has a digest of each of these secrets, and EndpointTopics lists the topics and queues that have
+	// ZeroMQ endpoints. Older versions omit both.
+	SigningDigests map[string]string `json:"signing_digests,omitempty"`
+	EndpointTopics []string          `json:"endpoint_topics,omitempty"`
 	// For Client.MirrorCopied: Copied has the keys of the promoted mirrors, or is nil if there is none. Following has
 	// the keys of the mirrors that still copy. Older versions omit Following, or both.
 	Copied    *MirrorCopied `json:"copied,omitempty"`
@@ -67,6 +71,8 @@ type MirrorReversal struct {
 	Topics   []ReversedTopic    `json:"topics"`
 	// Accepted is the sender's mirror.accepted. It is not among Defaults, because an older receiver would refuse it.
 	Accepted string `json:"accepted,omitempty"`
+	// Tiering is the sender's mirror.tiered.storage.enable, which is a field for the same reason.
+	Tiering bool `json:"tiering,omitempty"`
 	// TakesOver is set by the versions whose mirrors own the ACLs and definitions after a reversal.
 	TakesOver bool `json:"takes_over,omitempty"`
 }
@@ -90,6 +96,9 @@ type ReversedTopic struct {
 	ID       []byte  `json:"id"`             // in the receiver
 	SourceID []byte  `json:"source_id"`      // in the sender
 	Ends     []int64 `json:"ends,omitempty"` // for ReversalFollow: where the sender's copy of each partition ended
+	// OpenedAt is the time in Unix milliseconds since which the sender's topic has accepted writes, or 0 if it is still a
+	// copy. Older versions omit it.
+	OpenedAt int64 `json:"opened_at,omitempty"`
 }
 
 // MirrorReversalResult is the response to a MirrorReversal.

@@ -207,6 +207,8 @@ type MirrorTopic struct {
 	MirrorCounts
 	PromotedAt time.Time `json:"promoted_at,omitzero"`
 	FailedOver bool      `json:"failed_over,omitempty"`
+	// NotReversed is set for a promoted topic unless a reversal has made the source copy it.
+	NotReversed bool `json:"not_reversed,omitempty"`
 	// Details has all partitions if they were requested. Otherwise it has those that need attention: the partitions
 	// with a reason, an error, a loss, a mark or stray records.
 	Details []MirrorPartition `json:"partitions,omitempty"`

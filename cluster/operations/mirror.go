@@ -1,6 +1,7 @@
 package operations
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"regexp"
@@ -13,8 +14,11 @@ import (
 	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
-// mirrorBehind is the age of a mirror's last complete copy from which the diagnosis warns.
-const mirrorBehind = 5 * time.Minute
+// The ages of a mirror's last complete copy from which the diagnosis warns. A paused mirror does not catch up by itself.
+const (
+	mirrorBehind = 5 * time.Minute
+	pausedBehind = time.Minute
+)
 
 // readMirrors returns nil if no broker reports mirrors in time, as Apache Kafka and older brokers do not.
 func readMirrors(ctx context.Context, adm Client) []api.Mirror {
@@ -75,7 +79,7 @@ func DiagnoseMirror(m *api.Mirror, now time.Time, command func(string) string) (
 	}
 	if m.Stopped > 0 {
 		warn(fmt.Sprintf("%s has stopped copying %s.", name, humanize.Plural(m.Stopped, "partition")),
-			"delete the copy of a topic and start again: "+suggest("reset", "--topics", "TOPIC"),
+			"see what a new copy of a topic would delete: "+suggest("reset", "--topics", "TOPIC", "--dry-run"),
 			"or keep the copy and make it writable: "+suggest("failover", "--topics", "TOPIC"))
 	}
 	if m.Stray > 0 {
@@ -89,6 +93,8 @@ func DiagnoseMirror(m *api.Mirror, now time.Time, command func(string) string) (
 			"to open the source again: "+suggest("cancel"))
 	case m.Reversing:
 		note(name + " is being reversed.")
+	case m.State == api.MirrorPaused && !m.AllPromoted() && now.Sub(cmp.Or(m.CompleteUpTo, m.Created)) > pausedBehind:
+		warn(name+" is paused, and its lag is unknown. "+FailoverLoss(m, now), suggest("resume"))
 	case m.State == api.MirrorPaused:
 		note(name+" is paused.", suggest("resume"))
 	case m.State == api.MirrorPromoting:
@@ -113,6 +119,9 @@ func LacksTopic(m *api.Mirror) bool {
 func MirrorProgress(m *api.Mirror) string {
 	if m.Observed.IsZero() {
 		return "the source has not reported its offsets yet"
+	}
+	if !m.LagKnown() {
+		return "the progress is unknown"
 	}
 	text := fmt.Sprintf("%d %% of %s", int(100*MirrorShare(m.MirrorCounts)), humanize.Plural(m.Total, "offset"))
 	if m.Lag > 0 && m.Rate > 0 {

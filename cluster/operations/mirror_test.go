@@ -30,8 +30,10 @@ func TestDiagnosisOfMirrors(t *testing.T) {
 				m.CompleteUpTo, m.LeftOut = now.Add(-time.Hour), []api.MirrorNotice{{Kind: api.NoticeTopic, Name: "orders"}}
 			}, "does not copy topic orders", true,
 		},
-		"paused": {
-			func(m *api.Mirror) { m.State, m.CompleteUpTo = api.MirrorPaused, now.Add(-time.Hour) }, "is paused", false,
+		"just paused": {func(m *api.Mirror) { m.State = api.MirrorPaused }, "is paused", false},
+		"paused and forgotten": {
+			func(m *api.Mirror) { m.State, m.CompleteUpTo = api.MirrorPaused, now.Add(-75*time.Second) },
+			"is paused, and its lag is unknown", true,
 		},
 		"promoted long ago, source gone": {change: func(m *api.Mirror) {
 			m.State, m.Promoted = api.MirrorPromoted, 2

@@ -219,9 +219,14 @@ func planACLs(img *meta.Image, m *meta.Mirror, r *round) (p aclPlan) {
 		switch _, stays := source[key]; {
 		case stays:
 		case !owns(m, key): // rule M13
-			if !scope.isLocal(a) && r.config.CopiesACL(a.Name, a.Principal) {
-				kept[seenInSource+key] = true
-				r.leftOut = append(r.leftOut, r.homes.onlyHere(m, key, api.NoticeACL, a.String())...)
+			if scope.isLocal(a) || !r.config.CopiesACL(a.Name, a.Principal) {
+				continue
+			}
+			kept[seenInSource+key] = true
+			if owns(m, seenInSource+key) || (r.balsa && a.Allow) {
+				r.leftOut = append(r.leftOut, revoked(a.String(), onlyHere))
+			} else if r.balsa {
+				r.leaveOut(api.NoticeACL, a.String(), "only this cluster has it, and a switch would copy it")
 			}
 		case scope.isLocal(a):
 			kept[key] = true

@@ -281,7 +281,8 @@ func (c *checker) checkAccess(ctx context.Context) error {
 	if c.source.balsa && c.config.Definitions {
 		definitions, err := c.source.api().MirrorDefinitions(ctx, 0)
 		if err == nil {
-			c.reportGaps(secretGaps(c.img, definitions))
+			c.reportGaps(uncopied(c.img, definitions, c.config))
+			c.checkPermissions(acls, definitions)
 			return nil // The mirror copies the users with their credentials.
 		}
 		c.warn("Allow the source's user ALTER on the cluster, or set mirror.definitions.enable=false.",

@@ -100,3 +100,15 @@ func (c *checker) checkReach(acls aclSet) {
 	warn("topics that this cluster already has", onTopics)
 	warn("this cluster itself", onCluster)
 }
+
+// checkPermissions warns of what this cluster permits, and a Balsa source does not.
+func (c *checker) checkPermissions(acls aclSet, read *api.MirrorDefinitions) {
+	source := ruleSet{acls: acls, secrets: read.SigningDigests}
+	source.definitions, _ = decodeDefinitions(c.img, read.Definitions)
+	names := namesOf(ruleSetOf(c.img).beyond(source, c.config), func(permission) bool { return true })
+	if len(names) > 0 {
+		c.warn("Delete them here once the mirror runs, or accept them with --accept 'revoked:PATTERN'.",
+			"The source lacks these users and ACLs, or has other credentials for them, which blocks a switch: %s.",
+			humanize.List(names, 10))
+	}
+}

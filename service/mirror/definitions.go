@@ -13,6 +13,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/config"
 )
 
 // The stages in which definitions are created. A definition depends only on those of earlier stages.
@@ -138,7 +139,8 @@ func (s *Service) Definitions(since uint64, asker string) *api.MirrorDefinitions
 	if img.Version <= since {
 		return out
 	}
-	out.SigningUsers = signingUsers(img)
+	out.SigningDigests, out.EndpointTopics = secretsOf(img), topicsWithEndpoints(img)
+	out.SigningUsers = sortedKeys(out.SigningDigests)
 	all := definitionsOf(img)
 	for _, key := range sortedKeys(all) {
 		out.Definitions = append(out.Definitions,
@@ -171,7 +173,7 @@ func (w *worker) copyMetadata(ctx context.Context, r *round, m *meta.Mirror) err
 	}
 	// A queue needs its virtual host, and a binding needs its queue. This round may be the last before a promotion.
 	err = cmp.Or(err, w.copyDefinitions(ctx, r), w.copyACLs(ctx, r), w.createTopics(ctx, r), w.copyDefinitions(ctx, r))
-	r.leftOut = slices.Concat(r.leftOut, w.definitions.leftOut, secretGaps(w.node.Image(), &w.definitions.source))
+	r.leftOut = append(r.leftOut, w.definitions.leftOut...)
 	return err
 }
 
@@ -252,15 +254,12 @@ func (d definition) equal(other definition) bool {
 
 func (d definition) isUser() bool { return d.key == userKey(d.owner()) }
 
-func (d definition) contentKey() string {
-	return ownedKey(userAtFailover, string(meta.EncodeCommand(d.create)))
-}
-
 func userKey(name string) string { return ownedKey(ownedDefinition, "user", name) }
 
-func planDefinitions(img *meta.Image, m *meta.Mirror, h *homes, source []api.MirrorDefinition) (p definitionPlan) {
-	wanted, unknown := decodeDefinitions(img, source)
+func planDefinitions(img *meta.Image, m *meta.Mirror, h *homes, source *api.MirrorDefinitions) (p definitionPlan) {
+	wanted, unknown := decodeDefinitions(img, source.Definitions)
 	have := definitionsOf(img)
+	p.leftOut = slices.Concat(uncopied(img, source, config.ResolveMirror(m.Settings)), secretGaps(img, source))
 	foreign := func(key string) bool {
 		_, exists := have[key]
 		return exists && !owns(m, key)
@@ -275,9 +274,12 @@ func planDefinitions(img *meta.Image, m *meta.Mirror, h *homes, source []api.Mir
 			}
 		case h.isEcho(m, key) && !exists, h.echoes[key] && !owns(m, key):
 			p.claimed = h.claim(p.claimed, m, key)
+		case d.isUser() && foreign(key) && !h.echoes[key]:
+			p.leftOut = append(p.leftOut, revoked("User:"+d.owner(), "its password here may differ from the source's. "+
+				"Delete the user here, so that the mirror copies it, or accept this entry"))
 		case h.echoes[key], foreign(key) && owns(m, seenInSource+key) && d.owner() != "":
-			const reason = "it was equal in both clusters, but one has changed it. Delete it here, and set it in the source"
-			p.leftOut = append(p.leftOut, api.MirrorNotice{Kind: api.NoticeRevoked, Name: d.name, Reason: reason})
+			p.leftOut = append(p.leftOut,
+				revoked(d.name, "it was equal in both clusters, but one has changed it. Delete it here, and set it in the source"))
 		case foreign(key):
 			p.leaveOut(d.name, "this cluster has a different one that the mirror did not create")
 		case d.user != "" && foreign(userKey(d.user)):
@@ -296,7 +298,7 @@ func planDefinitions(img *meta.Image, m *meta.Mirror, h *homes, source []api.Mir
 	for key, d := range have {
 		if d.isUser() && foreign(key) && wanted[key].create == nil {
 			kept[seenInSource+key] = true
-			p.leftOut = append(p.leftOut, h.onlyHere(m, key, "definition", "User:"+d.owner())...)
+			p.leftOut = append(p.leftOut, revoked("User:"+d.owner(), onlyHere))
 		}
 	}
 	p.gone = slices.DeleteFunc(unwanted(m, ownedDefinition, wanted), func(key string) bool { return kept[key] })
@@ -313,7 +315,7 @@ func (w *worker) applyDefinitions(ctx context.Context, img *meta.Image, r *round
 	if m == nil || m.Paused || !m.Phase.Copies() {
 		return nil, nil
 	}
-	p := planDefinitions(img, m, &r.homes, w.definitions.source.Definitions)
+	p := planDefinitions(img, m, &r.homes, &w.definitions.source)
 	p.keepMovedUsers(img, m, r)
 	if err := w.setOwned(ctx, p.claimed, true); err != nil {
 		return nil, err

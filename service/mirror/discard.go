@@ -50,7 +50,8 @@ func (s *Service) reset(ctx context.Context, a *action) error {
 				"back a promotion that is waiting", t.Name, m.Name)
 		case linked && !r.selects(t.Name):
 			return fmt.Errorf("topic %s would not be copied again, because the source lacks it or the mirror excludes "+
-				"it. Keep it with `balsa mirror failover %s --topics %[1]s`, or run `balsa topic delete %[1]s`", t.Name, m.Name)
+				"it. Keep it with `balsa mirror failover %s --topics %s`, or run `balsa topic delete %[1]s`",
+				t.Name, m.Name, only(t.Name))
 		case !linked && t.Mirrored():
 			return fmt.Errorf("topic %s is a copy in mirror %s; exclude it from one of the mirrors", t.Name, t.Mirror.Name)
 		case !linked && t.HoldsRegistry():
@@ -72,7 +73,17 @@ func (s *Service) reset(ctx context.Context, a *action) error {
 	if a.result.Topics = slices.Compact(a.result.Topics); len(a.result.Topics) == 0 {
 		return a.noMatch()
 	}
-	if err := s.discard(ctx, a, topics); err != nil || len(left) == 0 {
+
+	// The plan compares the ends of both sides. The topics' own settings are stored before the deletion.
+	var sources []*sourceTopic
+	for _, t := range topics {
+		sources = append(sources, r.source[t.Name])
+	}
+	ends, _ := src.offsets(ctx, sources, logEnd) // An unknown end is -1.
+	if err := s.keep(ctx, a, topics); err != nil {
+		return err
+	}
+	if err := s.discard(ctx, a, topics, ends); err != nil || len(left) == 0 {
 		return err
 	}
 	return s.apply(ctx, a, func(_ *meta.Image, _ *meta.Mirror, c *meta.UpdateMirror) error {
@@ -102,7 +113,7 @@ func (s *Service) delete(ctx context.Context, a *action) error {
 	if err != nil {
 		return err
 	}
-	if err := s.discard(ctx, a, copies); err != nil || a.DryRun {
+	if err := s.discard(ctx, a, copies, nil); err != nil || a.DryRun {
 		return err
 	}
 	if err := s.saveKeys(ctx, a.Name); err != nil {
@@ -118,8 +129,9 @@ func (s *Service) localReaders(_ context.Context, topics []string) (map[string][
 	return s.o.Groups.OwnTopics(topics)
 }
 
-// discard deletes the topics of an action. The result names what the source cannot bring back.
-func (s *Service) discard(ctx context.Context, a *action, topics []*meta.Topic) error {
+// discard deletes the topics of an action. The result names what the source cannot bring back. The argument ends has
+// the ends of the source's topics of the same names, or is nil.
+func (s *Service) discard(ctx context.Context, a *action, topics []*meta.Topic, ends map[string][]int64) error {
 	if len(topics) == 0 {
 		return nil
 	}
@@ -132,6 +144,10 @@ func (s *Service) discard(ctx context.Context, a *action, topics []*meta.Topic) 
 		ids = append(ids, t.ID)
 		if t.Mirrored() && progress.whyStopped(t) != "" {
 			destroys("all records of topic %s, which has stopped: %s", t.Name, progress.whyStopped(t))
+			if ranges := progress.beyond(t, ends[t.Name]); len(ranges) > 0 && len(ends[t.Name]) > 0 {
+				destroys("records of topic %s beyond the end of the source's topic, in %s", t.Name,
+					someNames("partition", ranges))
+			}
 		} else if !t.Mirrored() || v.err != nil || v.latest == nil || v.latest.copies[t.ID] == nil {
 			destroys("records of topic %s that the source may lack", t.Name)
 		} else if earlier, _ := progress.compareStarts(t, v.latest.copies[t.ID].starts); earlier {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/service/coordinator/group"
 )
 
@@ -35,9 +36,10 @@ func (s *Service) failover(ctx context.Context, a *action) error {
 		s.commitSafeOffsets(ctx, a, &last, topics, progress)
 		if a.whole() && m.Phase.Copies() {
 			c.State.Phase, c.Disown = meta.MirrorPromoted, unwanted[bool](m, userAtFailover, nil)
-			for key, d := range definitionsOf(img) {
-				if d.isUser() && owns(m, key) && len(m.Owned)+len(c.Own) < meta.MaxMirrorOwned {
-					c.Own = append(c.Own, d.contentKey())
+			nobody := ruleSet{definitions: map[string]definition{}}
+			for _, login := range ruleSetOf(img).beyond(nobody, config.ResolveMirror(m.Settings)) {
+				if len(m.Owned)+len(c.Own) < meta.MaxMirrorOwned {
+					c.Own = append(c.Own, login.content)
 				}
 			}
 		}

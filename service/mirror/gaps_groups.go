@@ -37,8 +37,8 @@ func (r *round) surveyGroups(ctx context.Context, src *source) (groups map[strin
 		case g.share:
 			if len(g.topics) == 0 || slices.ContainsFunc(g.topics, r.selects) {
 				r.leaveOut(api.NoticeShareGroup, name, "its offsets and settings are not copied, so by default it skips "+
-					"its backlog. Let it finish in the source, or set its share.auto.offset.reset in this cluster. "+
-					"Then accept this entry")
+					"its backlog. If it has run here before, it receives again what it has processed in the source. Let it "+
+					"finish there, and set its offsets or its share.auto.offset.reset here. Then accept this entry")
 			}
 		case g.err == nil, errors.Is(g.err, kerr.GroupIDNotFound):
 		case errors.Is(g.err, kerr.GroupAuthorizationFailed):

@@ -38,7 +38,7 @@ func (r *round) skipTopic(t *meta.Topic, mirror string, cause error) error {
 	switch {
 	case errors.Is(cause, errTopicDenied), r.givesUp(api.NoticeTopic, t.Name):
 		r.leaveOut(api.NoticeTopic, t.Name, fmt.Sprintf("%v. If the topic is no longer needed, exclude it and delete "+
-			"the copy, or keep the copy with `balsa mirror failover %s --topics %s`", cause, mirror, t.Name))
+			"the copy, or keep the copy with `balsa mirror failover %s --topics %s`", cause, mirror, only(t.Name)))
 	case t.Mirror.Synced > 0:
 		return cause
 	default: // no round waits for a topic in its first copy

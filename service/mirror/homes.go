@@ -17,8 +17,6 @@ import (
 // homes is what a round knows about the cluster in which each ACL and definition is maintained (rule M15).
 type homes struct {
 	reversed bool // the mirror has replaced one in the other direction
-	unsure   bool // that one has not handed over its keys, because it is older, deleted or refuses the request
-	standby  bool // the mirror owns whatever both clusters have
 
 	opposite     []api.Mirror    // the source's mirrors of this cluster
 	echoes       map[string]bool // the keys that those mirrors own
@@ -42,17 +40,14 @@ func (h *homes) claim(keys []string, m *meta.Mirror, key string) []string {
 	return append(keys, mark)
 }
 
-// onlyHere returns the entry, if any, for a user or an ACL that the source lacks and the mirror does not own.
-func (h *homes) onlyHere(m *meta.Mirror, key, kind, name string) []api.MirrorNotice {
-	switch {
-	case h.unsure, owns(m, seenInSource+key):
-		const reason = "the source may have revoked it. Delete it here, or create it in the source"
-		return []api.MirrorNotice{{Kind: api.NoticeRevoked, Name: name, Reason: reason}}
-	case h.standby:
-		return []api.MirrorNotice{{Kind: kind, Name: name, Reason: "only this cluster has it, and a switch would copy it"}}
-	}
-	return nil
+// revoked returns the entry for something that this cluster permits, and the source does not.
+func revoked(name, reason string) api.MirrorNotice {
+	return api.MirrorNotice{Kind: api.NoticeRevoked, Name: name, Reason: reason}
 }
+
+// onlyHere is the reason for a user or an ACL that the source lacks, and that the mirror does not own.
+const onlyHere = "only this cluster has it, so the source may have revoked it, and a reversal would copy it there. " +
+	"Delete it here, create it in the source, or accept this entry"
 
 // isRefusal reports whether a source is too old for a request, or lacks the permission.
 func isRefusal(err error) bool {
@@ -97,12 +92,14 @@ func (w *worker) settleOwnership(ctx context.Context, r *round, m *meta.Mirror) 
 	if err := cmp.Or(w.inheritKeys(ctx, r, m), w.takeOver(ctx, r, m)); err != nil {
 		return err
 	}
+
+	// In a standby, the mirror owns whatever is equal in both clusters.
 	img, h := w.node.Image(), &r.homes
-	h.standby = h.reversed || (r.balsa && len(slices.Collect(img.MirrorTopics(w.name))) > 0)
+	standby := h.reversed || (r.balsa && len(slices.Collect(img.MirrorTopics(w.name))) > 0)
 	for t := range img.Topics() {
-		h.standby = h.standby && (h.reversed || t.Internal || t.Mirrored() || (t.HasLedger() && r.selects(t.Name)))
+		standby = standby && (h.reversed || t.Internal || t.Mirrored() || (t.HasLedger() && r.selects(t.Name)))
 	}
-	if m = w.mirror(img); m == nil || !h.standby {
+	if m = w.mirror(img); m == nil || !standby {
 		return nil
 	}
 	var seen [][]byte
@@ -156,7 +153,7 @@ func (w *worker) takeOver(ctx context.Context, r *round, m *meta.Mirror) error {
 	if err != nil && !isRefusal(err) {
 		return fmt.Errorf("asking which ACLs and definitions the source has copied: %w", err)
 	}
-	if r.homes.unsure = err != nil || read.Copied == nil; r.homes.unsure {
+	if err != nil || read.Copied == nil { // The source is older, has deleted its mirror, or refuses the request.
 		return nil
 	}
 	if err := w.adopt(ctx, r, read.Copied.Keys); err != nil {

@@ -136,7 +136,7 @@ func TestStandbyOwnsWhatBothClustersHad(t *testing.T) {
 	src.allow("both")
 	b.awaitRound()
 	src.revoke("both")
-	if m := b.awaitRound(); b.allowed() != "ours" || !leavesOut(m, "acl", "User:ours") {
+	if m := b.awaitRound(); b.allowed() != "ours" || !leavesOut(m, "revoked", "User:ours") {
 		t.Errorf("the standby allows %s, and lists %+v", b.allowed(), m.LeftOut)
 	}
 	b.manage(http.MethodPut, object{"durable": true}, "queues", "/", "own") // It is no mere standby now.

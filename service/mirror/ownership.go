@@ -20,7 +20,8 @@ const (
 	copiedQueue     = "q" // never changed or removed
 	copiedTopic     = "t" // precedes the name of a copy
 	promotedTopic   = "p" // a topic of the source that has left the mirror
-	userAtFailover  = "u" // the credentials that a user had at the last failover
+	userAtFailover  = "u" // a password or a secret that a user had at the last failover
+	resetTopic      = "k" // precedes what the next copy of a topic keeps; see keptTopic
 	// seenInSource precedes the key of something that the source has, but that the mirror did not create here. A standby
 	// owns it from the next round on. Any other cluster reports it when the source revokes it.
 	seenInSource = "s"
@@ -49,6 +50,9 @@ func owns(m *meta.Mirror, key string) bool {
 	_, owned := m.Owned[key]
 	return owned
 }
+
+// hasCopied reports whether the source has had an ACL or a definition, as far as the mirror remembers.
+func hasCopied(m *meta.Mirror, key string) bool { return owns(m, key) || owns(m, seenInSource+key) }
 
 // isDefinition reports whether a key stands for an ACL or a definition that the mirror owns.
 func isDefinition(key string) bool {

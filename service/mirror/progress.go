@@ -79,6 +79,24 @@ func (m progressMap) compareStarts(t *meta.Topic, starts []int64) (earlier, late
 	return earlier, later
 }
 
+// beyond describes the offsets of each partition of a topic that lie beyond the given ends. An end of -1 is unknown, and
+// a missing one is 0.
+func (m progressMap) beyond(t *meta.Topic, ends []int64) (ranges []string) {
+	for p := range int32(len(t.Partitions)) {
+		if at, end := m.of(t, p), endOf(ends, p); at != nil && end >= 0 && at.End > end {
+			ranges = append(ranges, fmt.Sprintf("%d (offsets %d to %d)", p, end, at.End-1))
+		}
+	}
+	return ranges
+}
+
+func endOf(ends []int64, partition int32) int64 {
+	if int(partition) < len(ends) {
+		return ends[partition]
+	}
+	return 0
+}
+
 // methodProgress returns the progress of the named mirror's partitions that the receiver leads.
 var methodProgress = method[string, []progress]("progress")
 

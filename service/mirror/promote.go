@@ -158,12 +158,12 @@ func unpromotable(mirror string, topics []*meta.Topic, progress progressMap, for
 			if reason != "" {
 				return fmt.Errorf("partition %s is stopped: %s. Keep it as it is with `balsa mirror failover %s --topics %s`. "+
 					"If the source has the topic, `balsa mirror reset %[3]s --topics %[4]s` copies it again",
-					partitionName(t.Name, p), reason, mirror, t.Name)
+					partitionName(t.Name, p), reason, mirror, only(t.Name))
 			}
 			if at != nil && at.MissedTombstones && !force && !t.Mirror.Forced { // rule M6
 				return fmt.Errorf("partition %s may have keys that the source has deleted, because its copy fell behind "+
 					"by more than delete.retention.ms. Copy it again with `balsa mirror reset %s --topics %s`, or add --force",
-					partitionName(t.Name, p), mirror, t.Name)
+					partitionName(t.Name, p), mirror, only(t.Name))
 			}
 		}
 	}

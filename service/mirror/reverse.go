@@ -34,12 +34,17 @@ var inheritedSettings = []string{
 func reversalOf(img *meta.Image, m *meta.Mirror) api.MirrorReversal {
 	r := api.MirrorReversal{ClusterID: m.SourceClusterID, SourceClusterID: img.ClusterID, Name: m.Reverse}
 	r.TakesOver, r.Accepted = true, m.Settings[config.MirrorAccepted]
+	r.Tiering = config.ResolveMirror(m.Settings).Tiering
 	promoted := m.Phase == meta.MirrorPromoted
 	for t := range img.MirrorTopics(m.Name) {
 		if t.Mirror.Reversed {
 			continue
 		}
-		r.Topics = append(r.Topics, api.ReversedTopic{ID: t.Mirror.SourceID[:], SourceID: t.ID[:], Ends: t.Mirror.Ends})
+		topic := api.ReversedTopic{ID: t.Mirror.SourceID[:], SourceID: t.ID[:], Ends: t.Mirror.Ends}
+		if !t.Mirrored() { // While some partitions have not opened, only an earlier time is known.
+			topic.OpenedAt = cmp.Or(t.Mirror.PromotedAt, max(m.CompleteAt, t.Mirror.Since))
+		}
+		r.Topics = append(r.Topics, topic)
 		promoted = promoted && t.Mirror.Phase == meta.MirrorPromoted
 	}
 	r.Step = api.ReversalClose

@@ -18,13 +18,17 @@ import (
 // This file refuses the reversals that would bring back a revoked permission (rule M15), or delete records or messages
 // that the source keeps (rule M17).
 
-// ruleSet holds the ACLs and definitions of a cluster, by their keys. A map is nil if it is unknown.
+// ruleSet holds the ACLs and definitions of a cluster by their keys, and its secrets' digests by user. The ACLs and the
+// definitions are nil if they are unknown.
 type ruleSet struct {
 	acls        aclSet
 	definitions map[string]definition
+	secrets     map[string]string
 }
 
-func ruleSetOf(img *meta.Image) ruleSet { return ruleSet{aclsOf(img), definitionsOf(img)} }
+func ruleSetOf(img *meta.Image) ruleSet {
+	return ruleSet{aclsOf(img), definitionsOf(img), secretsOf(img)}
+}
 
 func (s *source) ruleSet(ctx context.Context, img *meta.Image) (p ruleSet, err error) {
 	if p.acls, _, err = s.acls(ctx, config.ResolveMirror(nil)); err != nil && !errors.Is(err, errNoACLs) {
@@ -33,30 +37,66 @@ func (s *source) ruleSet(ctx context.Context, img *meta.Image) (p ruleSet, err e
 	switch read, err := s.api().MirrorDefinitions(ctx, 0); {
 	case err == nil:
 		p.definitions, _ = decodeDefinitions(img, read.Definitions)
+		p.secrets = read.SigningDigests
 	case !isRefusal(err):
 		return p, s.explain(err)
 	}
 	return p, nil
 }
 
-// revokedIn names the users and ACLs that a mirror has copied, and that p has but other lacks. It includes the
-// users that differ, if changed is true or p has not changed them since a failover.
-func (p ruleSet) revokedIn(other ruleSet, m *meta.Mirror, changed bool) (names []string) {
-	copied := func(key string) bool { return owns(m, key) || owns(m, seenInSource+key) }
+// permission is a password, a secret or an ACL that allows something.
+type permission struct {
+	name    string // as in the list of what a mirror lacks
+	key     string // of the user or the ACL; empty for a secret
+	content string // the key of a password or a secret in the class userAtFailover
+	changed bool   // the other cluster has the user, with another password
+}
+
+// beyond returns the permissions that p has and other lacks, as far as a mirror selects them and other is known.
+func (p ruleSet) beyond(other ruleSet, selected *config.Mirror) (found []permission) {
 	for key, a := range p.acls {
-		if _, exists := other.acls[key]; !exists && other.acls != nil && a.Allow && copied(key) {
-			names = append(names, humanize.Name(a.String()))
+		_, exists := other.acls[key]
+		if !exists && other.acls != nil && a.Allow && selected.CopiesACL(a.Name, a.Principal) {
+			found = append(found, permission{name: a.String(), key: key})
 		}
 	}
+	if other.definitions == nil || !selected.Definitions {
+		return found
+	}
+
 	for key, d := range p.definitions {
-		theirs, exists := other.definitions[key]
-		outdated := !exists || ((changed || owns(m, d.contentKey())) && !d.equal(theirs))
-		if d.isUser() && other.definitions != nil && copied(key) && outdated {
-			names = append(names, d.name)
+		if theirs, exists := other.definitions[key]; d.isUser() && !d.equal(theirs) {
+			content := ownedKey(userAtFailover, string(meta.EncodeCommand(d.create)))
+			found = append(found, permission{name: "User:" + d.owner(), key: key, content: content, changed: exists})
+		}
+	}
+	for user, digest := range p.secrets {
+		if digest != other.secrets[user] {
+			found = append(found, permission{name: "secret of User:" + user, content: ownedKey(userAtFailover, digest)})
+		}
+	}
+	return found
+}
+
+// namesOf returns the sorted names of the permissions that count.
+func namesOf(permissions []permission, counts func(permission) bool) (names []string) {
+	for _, p := range permissions {
+		if counts(p) {
+			names = append(names, humanize.Name(p.name))
 		}
 	}
 	slices.Sort(names)
 	return names
+}
+
+// revokedIn names the permissions of this cluster that its source lacks, unless the operator has accepted them.
+func (p ruleSet) revokedIn(source ruleSet, m *meta.Mirror) []string {
+	selected := config.ResolveMirror(m.Settings)
+	return namesOf(p.beyond(source, selected), func(here permission) bool {
+		// After a promotion, this cluster is the primary. What it has granted since then is no revocation.
+		older := m.Phase.Copies() || owns(m, here.content) || (hasCopied(m, here.key) && !here.changed)
+		return older && !selected.Accepts(revoked(here.name, "").ID())
+	})
 }
 
 // limitingKey matches a policy's definition that can delete messages.
@@ -86,7 +126,7 @@ func keepsMore(value, other string) bool {
 func (s *source) differences(ctx context.Context, img *meta.Image, m *meta.Mirror, b *config.Broker) ([]string, error) {
 	ours, selected := ruleSetOf(img), config.ResolveMirror(m.Settings)
 	theirs, err := s.ruleSet(ctx, img)
-	found := slices.Concat(ours.revokedIn(theirs, m, false), ours.limitsNotIn(theirs), theirs.limitsNotIn(ours))
+	found := slices.Concat(ours.revokedIn(theirs, m), ours.limitsNotIn(theirs), theirs.limitsNotIn(ours))
 	for key, a := range theirs.acls {
 		if _, exists := ours.acls[key]; !exists && !a.Allow && !owns(m, key) && selected.CopiesACL(a.Name, a.Principal) {
 			found = append(found, humanize.Name(a.String()))
@@ -141,9 +181,10 @@ func (s *Service) checkNoneReturns(ctx context.Context, name string, req api.Mir
 	}
 	defer src.Close()
 	theirs, err := src.ruleSet(ctx, img)
-	if revoked := theirs.revokedIn(ruleSetOf(img), m, true); len(revoked) > 0 {
+	copied := func(p permission) bool { return hasCopied(m, p.key) }
+	if kept := namesOf(theirs.beyond(ruleSetOf(img), config.ResolveMirror(nil)), copied); len(kept) > 0 {
 		return fmt.Errorf("the standby runs an older version, and has kept what was deleted or changed in the primary: "+
-			"%s. Delete these in the standby, or upgrade it", humanize.List(revoked, 10))
+			"%s. Delete these in the standby, or upgrade it", humanize.List(kept, 10))
 	}
 	return err
 }

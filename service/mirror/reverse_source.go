@@ -107,6 +107,9 @@ func (s *Service) mirrorForReversal(ctx context.Context, req api.MirrorReversal)
 		change := api.MirrorChange{Settings: changes, DryRun: req.DryRun}
 		return name, s.alter(ctx, &action{changeRequest: changeRequest{Name: name, MirrorChange: change}})
 	}
+	if _, set := changes[config.MirrorTiering]; !set && req.Tiering && s.node.Config().RemoteURL() != "" {
+		changes[config.MirrorTiering] = new("true")
+	}
 	defaults := maps.Clone(req.Defaults)
 	if _, err := readConnection(s.node.Config().MirrorDir(), name, nil); err == nil {
 		delete(defaults, config.MirrorBootstrap) // the file has the addresses
@@ -148,8 +151,15 @@ func (s *Service) closeTopics(ctx context.Context, name string, req api.MirrorRe
 			if t == nil || (t.Mirrored() && t.Mirror.Name == name && t.Mirror.SourceID == sourceID) {
 				continue
 			}
+
+			// After a failover, the topic has missed what was written since then, including tombstones (rule M6). An older
+			// sender gives only the ends, so the time is the earliest possible.
+			since := time.Now().UnixMilli()
+			if topic.OpenedAt != 0 || len(topic.Ends) > 0 {
+				since = min(since, topic.OpenedAt)
+			}
 			c.Links = append(c.Links, meta.MirrorLink{Topic: t.ID, Link: meta.TopicMirror{
-				Name: name, SourceID: sourceID, Since: time.Now().UnixMilli(), Phase: meta.MirrorClosed, Adopted: true,
+				Name: name, SourceID: sourceID, Since: since, Phase: meta.MirrorClosed, Adopted: true,
 			}})
 		}
 		c.State.Phase, c.State.Paused, c.State.CompleteAt = meta.MirrorCopying, false, 0
@@ -225,19 +235,12 @@ func divergence(t *meta.Topic, copied []int64, progress progressMap) string {
 	if len(copied) == 0 {
 		return "the other cluster has no copy of it"
 	}
-	var ranges []string
 	for p := range int32(len(t.Partitions)) {
-		at, end := progress.of(t, p), int64(0)
-		if int(p) < len(copied) {
-			end = copied[p]
-		}
-		switch {
-		case at == nil || at.End < end:
+		if at := progress.of(t, p); at == nil || at.End < endOf(copied, p) {
 			return fmt.Sprintf("partition %d has lost records that the other cluster had copied", p)
-		case at.End > end:
-			ranges = append(ranges, fmt.Sprintf("%d (offsets %d to %d)", p, end, at.End-1))
 		}
 	}
+	ranges := progress.beyond(t, copied)
 	if len(ranges) == 0 {
 		return ""
 	}

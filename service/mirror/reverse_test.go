@@ -24,9 +24,11 @@ func TestWhatOnlyTheFormerPrimaryHasStaysListed(t *testing.T) {
 	if m := second.awaitRound(); severity(m.LeftOut, "new-topic:only") != api.SeverityMissing {
 		t.Errorf("the primary lists %+v", m.LeftOut)
 	}
-	if m := first.awaitRound(); !leavesOut(m, "acl", "User:fresh") || !leavesOut(m, "definition", "User:fresh") {
-		t.Errorf("the standby lists %+v", m.LeftOut)
+	m := first.awaitRound()
+	if !leavesOut(m, "revoked", "for User:fresh") || severity(m.LeftOut, "revoked:User:fresh") == "" {
+		t.Errorf("the standby lists %+v, want the user fresh and its ACL", m.LeftOut)
 	}
+	first.revoke("fresh")
 	_, err := first.admin.DeleteTopic(t.Context(), "only")
 	testkit.Must(t, err)
 	second.awaitGap("new-topic:only", "")

@@ -171,15 +171,27 @@ func (w *worker) readEnds(ctx context.Context, r *round) error {
 			memory.ends, memory.still = c.ends, now
 		}
 		c.still = memory.still
-		if _, later := here.compareStarts(t, c.starts); later { // rule M17
-			r.leaveOut(api.NoticeOlderRecords, t.Name, "this cluster has deleted records that the source still has. "+
-				"To get them, raise the retention here, and reset the topic")
-		}
+		r.compareStarts(t, c.starts, here)
 	}
 	if !needed { // a topic that is only watched does not hold up the round
 		return nil
 	}
 	return fmt.Errorf("reading the ends of the source's partitions: %w", err)
+}
+
+// compareStarts lists a copy that does not start where its source does, and will not by itself (rule M17).
+func (r *round) compareStarts(t *meta.Topic, starts []int64, here progressMap) {
+	if _, later := here.compareStarts(t, starts); later {
+		r.leaveOut(api.NoticeOlderRecords, t.Name, "this cluster has deleted records that the source still has. If that "+
+			"was intended, delete them there with `balsa topic trim`. Otherwise raise the retention here, and reset the topic")
+	}
+	for p, start := range starts {
+		if at := here.of(t, int32(p)); at != nil && at.Start < min(start, at.End) && t.KeepsBelow(int32(p), start) {
+			r.leaveOut(api.NoticeRecords, t.Name, "this cluster keeps older records that the source has deleted, and "+
+				"serves them after a switch. If they were erased on purpose, reset the topic")
+			return
+		}
+	}
 }
 
 // settle finishes the rounds whose records have arrived, and then decides about promotions. latest is the round that

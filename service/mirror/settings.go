@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -13,9 +14,8 @@ import (
 	"github.com/balsa-broker/balsa/config"
 )
 
-// pinnedSettings decide which records a topic keeps and accepts. They become overrides even where both clusters have
-// the same default, because the default here may change, or may differ from broker to broker.
-var pinnedSettings = []string{
+// vitalSettings decide which records a topic keeps and accepts, so a source that hides them is reported.
+var vitalSettings = []string{
 	"cleanup.policy", "delete.retention.ms", "max.message.bytes", "message.timestamp.type", "min.compaction.lag.ms",
 	"retention.bytes", "retention.ms",
 }
@@ -37,6 +37,8 @@ func copySettings(
 		}
 		leftOut = append(leftOut, api.MirrorNotice{Kind: "setting", Name: name, Reason: reason})
 	}
+	// A tiered topic has other defaults, which need no overrides either.
+	tiering := map[string]string{config.RemoteStorageEnable: strconv.FormatBool(isTiered(source))}
 	for _, from := range withTimestampLimits(source) {
 		if from.Value == nil || from.Name == config.MirrorName {
 			continue
@@ -61,8 +63,8 @@ func copySettings(
 		case s.NoEffect():
 		case s.Check(value) != nil:
 			reason = s.Check(value).Error()
-		case from.Source == kmsg.ConfigSourceDynamicTopicConfig, slices.Contains(pinnedSettings, name),
-			value != config.InheritedByTopic(name, b):
+		case from.Source == kmsg.ConfigSourceDynamicTopicConfig,
+			value != config.InheritedByTopic(name, b) && value != config.InheritedWith(name, tiering, b):
 			overrides[name] = value
 		}
 		if reason != "" {
@@ -93,10 +95,10 @@ func isTiered(source []sourceSetting) bool {
 	return valueOf(source, config.RemoteStorageEnable) == "true"
 }
 
-// hiddenSettings returns the pinned settings that affect a topic, but that the source omits or shows as null.
+// hiddenSettings returns the vital settings that affect a topic, but that the source omits or shows as null.
 func hiddenSettings(source []sourceSetting, m *config.Mirror) []string {
 	uncompacted := shows(source, "cleanup.policy") && !strings.Contains(valueOf(source, "cleanup.policy"), "compact")
-	return slices.DeleteFunc(slices.Clone(pinnedSettings), func(name string) bool {
+	return slices.DeleteFunc(slices.Clone(vitalSettings), func(name string) bool {
 		ofCompaction := name == "delete.retention.ms" || name == "min.compaction.lag.ms"
 		return shows(source, name) || !m.CopiesProperty(name) || (ofCompaction && uncompacted)
 	})

@@ -29,7 +29,7 @@ func TestSettingsThatCannotBeCopiedAreReported(t *testing.T) {
 	for _, notice := range leftOut {
 		names = append(names, notice.Name)
 	}
-	const want = "map[cleanup.policy:delete retention.bytes:-1 retention.ms:-1] " +
+	const want = "map[retention.ms:-1] " +
 		"[max.message.bytes message.timestamp.type retention.ms delete.retention.ms segment.bytes vendor.chosen]"
 	if got := fmt.Sprint(overrides, names); got != want {
 		t.Errorf("got %s, want %s", got, want)

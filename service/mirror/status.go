@@ -176,7 +176,7 @@ func (v *view) describeTopic(img *meta.Image, m *meta.Mirror, t *meta.Topic, all
 	link := t.Mirror
 	out := api.MirrorTopic{
 		Name: t.Name, State: stateOf(m, link), Reason: link.Stopped, PromotedAt: timeOf(link.PromotedAt),
-		FailedOver: link.FailedOver,
+		FailedOver: link.FailedOver, NotReversed: !t.Mirrored() && !link.Reversed,
 	}
 	var read *copyRead
 	if v.latest != nil {
@@ -299,7 +299,7 @@ func (w *worker) sample() {
 // forecast returns the recent rate in offsets per second, and the milliseconds until the lag is 0, or -1.
 func (v *view) forecast(m *api.Mirror) (rate float64, leftMillis int64) {
 	leftMillis = -1
-	if m.Lag == 0 && m.Unheard == 0 && !m.Observed.IsZero() {
+	if m.Lag == 0 && m.Unheard == 0 && m.LagKnown() {
 		leftMillis = 0
 	}
 	if len(v.samples) < 2 {

@@ -83,8 +83,10 @@ func TestRuleM17FormerPrimaryFollowsOnlyLaterDeletions(t *testing.T) {
 	second.reverse()
 	first.awaitCopied(1)
 	first.reads("orders", "0:a", "1:b", "2:c", "3:d")
+	first.awaitGap("records:orders", api.SeverityNote) // They may have been erased on purpose.
 	second.trim("orders", 2)
 	first.awaitStart("orders", 2)
+	first.awaitGap("records:orders", "")
 }
 
 func TestRuleM17HoldProtectsBothClusters(t *testing.T) {

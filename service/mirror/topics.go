@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -63,13 +64,13 @@ func (w *worker) createTopics(ctx context.Context, r *round) error {
 		case !r.selects(name), r.isLinked(t, w.name):
 		case t == nil && r.hasLeft(w.mirror(img), name):
 			r.leaveOut("topic", name, fmt.Sprintf("it was promoted, and then deleted in this cluster. Exclude it from the "+
-				"mirror, or copy it again with `balsa mirror reset %s --topics %s`", w.name, name))
+				"mirror, or copy it again with `balsa mirror reset %s --topics %s`", w.name, only(name)))
 		case t != nil && t.HasLedger() && w.source.balsa:
 		case t.HoldsRegistry() && !t.Mirrored():
 			r.leaveOut("topic", name, "it holds the schema registry of this cluster. "+ownRegistryAdvice(name))
 		case t != nil: // rule M13
 			r.leaveOut("topic", name, fmt.Sprintf("this cluster already has a topic of that name. Save its records if "+
-				"they are needed, and replace it with `balsa mirror reset %s --topics %s --force`", w.name, name))
+				"they are needed, and replace it with `balsa mirror reset %s --topics %s --force`", w.name, only(name)))
 		case len(from.leaders) == 0:
 			r.leaveOut("topic", name, fmt.Sprintf("the source does not list its partitions: %v", from.err))
 		case len(names) >= room:
@@ -92,6 +93,7 @@ func (w *worker) create(ctx context.Context, r *round, names []string) error {
 		return err
 	}
 	var specs []cluster.TopicSpec
+	kept := keptTopics(w.mirror(w.node.Image()))
 	for _, name := range names {
 		if errors.Is(refused[name], kerr.UnknownTopicOrPartition) { // it has just been deleted
 			continue
@@ -111,6 +113,7 @@ func (w *worker) create(ctx context.Context, r *round, names []string) error {
 			continue
 		case queue == nil || queue.Stream:
 			spec.Origin = &meta.MirrorOrigin{Mirror: w.name, SourceID: r.source[name].id, At: time.Now().UnixMilli()}
+			kept[name].applyTo(&spec, w.node.Image())
 		}
 		specs = append(specs, spec)
 	}
@@ -118,7 +121,7 @@ func (w *worker) create(ctx context.Context, r *round, names []string) error {
 	created := 0
 	for i, failed := range errs {
 		if _, rejected := errors.AsType[*meta.Error](failed); rejected {
-			r.leaveOut("topic", specs[i].Name, failed.Error())
+			r.leaveOut("topic", specs[i].Name, failed.Error()+kept[specs[i].Name].advice())
 			continue
 		}
 		err, created = cmp.Or(err, failed), created+1
@@ -152,13 +155,13 @@ func (w *worker) followTopics(ctx context.Context, r *round) error {
 			if same && (watched(t) || !link.FailedOver) { // its groups may move as long as there are rounds
 				r.copies[t.ID] = &copyRead{}
 			}
-		case link.Stopped != "":
-			if same && link.SourceID != (meta.TopicID{}) && strings.HasPrefix(link.Stopped, sourceChanged) &&
-				len(from.leaders) >= len(t.Partitions) {
-				stops[t.ID] = ""
-			}
+		case link.Stopped != "" && !strings.HasPrefix(link.Stopped, sourceChanged):
 		case from != nil && !same && from.id != (meta.TopicID{}): // rule M3
 			stops[t.ID] = sourceChanged + "was deleted and created again"
+		case link.Stopped != "":
+			if same && link.SourceID != (meta.TopicID{}) && len(from.leaders) >= len(t.Partitions) {
+				stops[t.ID] = ""
+			}
 		case !same || len(from.leaders) < len(t.Partitions):
 			missing = append(missing, t)
 		default:
@@ -323,3 +326,6 @@ func someNames(noun string, names []string) string {
 	}
 	return noun + " " + humanize.List(names, 3)
 }
+
+// only returns the argument of --topics that selects just one topic. A dot in a name would match any character.
+func only(topic string) string { return humanize.Shell(regexp.QuoteMeta(topic)) }

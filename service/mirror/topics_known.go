@@ -58,6 +58,11 @@ func (w *worker) rememberTopics(ctx context.Context, r *round) error {
 		}
 	}
 	gone := append(unwanted(m, copiedTopic, valid), unwanted(m, promotedTopic, valid)...)
+	for name, kept := range keptTopics(m) {
+		if t := img.Topic(name); !r.selects(name) || (t != nil && t.ID != kept.ID) {
+			gone = append(gone, kept.key)
+		}
+	}
 	return cmp.Or(w.setOwned(ctx, keys, true), w.setOwned(ctx, gone, false))
 }
 

@@ -1,6 +1,10 @@
 package mirror
 
 import (
+	"crypto/hmac"
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -49,23 +53,25 @@ func (d definition) owner() string {
 	return d.user
 }
 
-// signingUsers returns the users that have a secret for RocketMQ clients.
-func signingUsers(img *meta.Image) (names []string) {
-	if img.Users == nil {
-		return nil
+// secretsOf returns the digests of the secrets for RocketMQ clients, by user. Like the signature of a client's
+// request, a digest is an HMAC of a known text.
+func secretsOf(img *meta.Image) map[string]string {
+	digests := map[string]string{}
+	for _, p := range img.Parameters.Of(meta.SigningParameter("", nil).Component) {
+		mac := hmac.New(sha256.New, img.SigningSecret(p.User))
+		fmt.Fprint(mac, "balsa mirror ", p.User)
+		digests[p.User] = hex.EncodeToString(mac.Sum(nil)[:16])
 	}
-	return slices.DeleteFunc(sortedKeys(img.Users.ByName), func(u string) bool { return len(img.SigningSecret(u)) == 0 })
+	return digests
 }
 
-// secretGaps returns a notice for each user that has such a secret only in the source.
-func secretGaps(img *meta.Image, source *api.MirrorDefinitions) (notices []api.MirrorNotice) {
-	for _, user := range source.SigningUsers {
-		if len(img.SigningSecret(user)) == 0 {
-			notices = append(notices, api.MirrorNotice{
-				Kind: api.NoticeSecret, Name: user,
-				Reason: "the user's RocketMQ clients cannot connect until you set the same secret with `balsa user secret`",
-			})
+// secretGaps returns an entry for each secret with which a RocketMQ client can log in here, but not in the source.
+func secretGaps(img *meta.Image, source *api.MirrorDefinitions) (gaps []api.MirrorNotice) {
+	for user, digest := range secretsOf(img) {
+		if digest != source.SigningDigests[user] {
+			gaps = append(gaps, revoked("secret of User:"+user, "the source has no such RocketMQ secret, or is too "+
+				"old to compare it. Change or remove it here with `balsa user secret`"))
 		}
 	}
-	return notices
+	return gaps
 }

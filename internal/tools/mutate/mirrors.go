@@ -73,6 +73,11 @@ var ofMirrors = []removal{
 		"service/mirror", "TestRuleM6MarkedPartitionNeedsForce",
 	},
 	{
+		mi + 6, "a former primary counts from the failover", "service/mirror",
+		"since = min(since, topic.OpenedAt)", "",
+		"service/mirror", "TestRuleM6FormerPrimaryCountsFromTheFailover",
+	},
+	{
 		mi + 7, "offsets wait for the records", "service/mirror",
 		"case !at.Current:\nreturn fmt.Sprintf(\"%s can be fetched from the source\", partitionName(topic, partition))\ncase at.End < end:",
 		"case false:",
@@ -189,6 +194,21 @@ var ofMirrors = []removal{
 		mi + 15, "a reversal checks for missed revocations", "service/mirror",
 		"err != nil && src.balsa", "err != nil && false",
 		"service/mirror", "TestRuleM15ReversalDoesNotUndoAMissedRevocation",
+	},
+	{
+		mi + 15, "a user that only the standby has blocks a switch", "service/mirror",
+		"p.leftOut = append(p.leftOut, revoked(\"User:\"+d.owner(), onlyHere))", "",
+		"service/mirror", "TestRuleM15WhatOnlyTheStandbyPermitsBlocksASwitch",
+	},
+	{
+		mi + 15, "a reversal compares the users that a failover has found", "service/mirror",
+		"|| owns(m, here.content)", "",
+		"service/mirror", "TestRuleM15FailoverDoesNotReturnAUserMadeInBothClusters",
+	},
+	{
+		mi + 15, "secrets are compared", "service/mirror",
+		"if digest != source.SigningDigests[user] {", "if digest == user {",
+		"service/mirror", "TestRuleM15SecretsAreCompared",
 	},
 	{
 		mi + 16, "a deleted copy is listed", "service/mirror",

@@ -196,7 +196,9 @@ func (f *Fetcher) settle(t *meta.Topic, key meta.PartitionKey) {
 	// An empty partition may have been closed by an earlier link.
 	case t.Mirror.Phase == meta.MirrorClosed, s.Closed && s.End == 0 && s.Generation < generation:
 		if s.Generation < generation {
-			f.change(f.partFor(t, key, local), local.Mirror().Adopt)
+			f.change(f.partFor(t, key, local), func(ctx context.Context, generation uint64) error {
+				return local.Mirror().Adopt(ctx, generation, time.UnixMilli(t.Mirror.Since))
+			})
 		}
 	default:
 		pt := f.partFor(t, key, local)
