@@ -274,6 +274,9 @@ func planDefinitions(img *meta.Image, m *meta.Mirror, h *homes, source *api.Mirr
 			}
 		case h.isEcho(m, key) && !exists, h.echoes[key] && !owns(m, key):
 			p.claimed = h.claim(p.claimed, m, key)
+			if !h.echoes[key] && !h.echoesHidden { // No mirror of the source will delete it.
+				p.leaveOut(d.name, deletedAtHome)
+			}
 		case d.isUser() && foreign(key) && !h.echoes[key]:
 			p.leftOut = append(p.leftOut, revoked("User:"+d.owner(), "its password here may differ from the source's. "+
 				"Delete the user here, so that the mirror copies it, or accept this entry"))

@@ -49,6 +49,9 @@ func revoked(name, reason string) api.MirrorNotice {
 const onlyHere = "only this cluster has it, so the source may have revoked it, and a reversal would copy it there. " +
 	"Delete it here, create it in the source, or accept this entry"
 
+// deletedAtHome is the reason for something that the source keeps, although it was deleted in its home.
+const deletedAtHome = "the source had copied it from this cluster, which has deleted it. Delete it there, or create it here"
+
 // isRefusal reports whether a source is too old for a request, or lacks the permission.
 func isRefusal(err error) bool {
 	return api.HasStatus(err, http.StatusForbidden) || api.HasStatus(err, http.StatusNotFound) ||
@@ -93,22 +96,28 @@ func (w *worker) settleOwnership(ctx context.Context, r *round, m *meta.Mirror) 
 		return err
 	}
 
-	// In a standby, the mirror owns whatever is equal in both clusters.
+	// A cluster whose topics are all copies is the home of nothing.
 	img, h := w.node.Image(), &r.homes
-	standby := h.reversed || (r.balsa && len(slices.Collect(img.MirrorTopics(w.name))) > 0)
+	onlyCopies := r.balsa && len(slices.Collect(img.MirrorTopics(w.name))) > 0
 	for t := range img.Topics() {
-		standby = standby && (h.reversed || t.Internal || t.Mirrored() || (t.HasLedger() && r.selects(t.Name)))
+		onlyCopies = onlyCopies && (t.Internal || t.Mirrored() || (t.HasLedger() && r.selects(t.Name)))
 	}
-	if m = w.mirror(img); m == nil || !standby {
+	if m = w.mirror(img); m == nil || !(onlyCopies || h.reversed) {
 		return nil
 	}
+
+	// In a standby, the mirror owns whatever is equal in both clusters.
 	var seen [][]byte
+	var homeless []string
 	for mark := range m.Owned {
-		if key, ok := strings.CutPrefix(mark, seenInSource); ok && !owns(m, key) && !h.isEcho(m, key) {
+		switch key := thingOf(mark); {
+		case mark == seenInSource+key && !owns(m, key) && !h.isEcho(m, key):
 			seen = append(seen, []byte(key))
+		case mark == homeIsHere+key && onlyCopies && len(h.opposite) == 0:
+			homeless = append(homeless, mark)
 		}
 	}
-	return w.adopt(ctx, r, seen)
+	return cmp.Or(w.adopt(ctx, r, seen), w.setOwned(ctx, homeless, false))
 }
 
 // adopt adds keys to the mirror, except those of echoes and of the ACLs that it does not select.

@@ -146,3 +146,25 @@ func TestCheckNamesWhatWouldBlockASwitch(t *testing.T) {
 		t.Errorf("the check has found %s, want a warning about User:twin", said)
 	}
 }
+
+func TestFormerHomeNamesOrCopiesWhatItLacks(t *testing.T) {
+	t.Parallel()
+	east, west := startBroker(t), startBroker(t)
+	east.createTopic("orders", 1, nil)
+	west.createTopic("returns", 1, nil)
+	east.hire("a")
+	west.create(east.address, 1, config.MirrorTopicsInclude, "orders")
+	east.create(west.address, 1, config.MirrorTopicsInclude, "returns")
+	east.awaitRound()
+	west.do(api.MirrorDelete, withTopics)
+	east.revoke("a")
+	if m := east.awaitRound(); !leavesOut(m, "acl", "User:a") || !leavesOut(m, "definition", `"a"`) {
+		t.Errorf("the user's home lists %+v, want the user and the ACL that only its source has", m.LeftOut)
+	}
+
+	// A cluster without topics of its own is a standby, and the home of nothing.
+	east.deleteTopic("orders")
+	east.awaitRound()
+	east.awaitRound()
+	east.employs("a")
+}
