@@ -25,9 +25,20 @@ var fixtures = map[string]fixture{
 		"balsa queue declare mails", "echo tea | balsa publish --queue mails",
 	}},
 	"commands.md": {brokers: 3, setup: []string{"balsa topic create test-1"}},
-	"disaster-recovery.md": {brokers: 3, setup: []string{
-		"balsa topic create orders --partitions 4 --replication-factor 3",
-	}},
+	"disaster-recovery.md": {
+		brokers: 3,
+		other:   "west-1:9092",
+		setup: []string{
+			"balsa topic create orders --partitions 4 --replication-factor 3",
+			"echo tea | balsa produce orders",
+			"balsa mirror create primary --from 127.0.0.1:9092 --wait --brokers west-1:9092",
+		},
+		before: map[string]string{
+			"mirror failover": "balsa topic delete orders --yes",
+			"mirror reset":    `test "$(balsa consume orders)" = tea`,
+		},
+		after: []string{"balsa mirror status primary --wait --check --brokers west-1:9092"},
+	},
 	"migrating.md": {
 		other: "old-1:9092",
 		setup: []string{
@@ -51,16 +62,21 @@ var fixtures = map[string]fixture{
 		setup: []string{
 			"balsa topic create orders --brokers east-1:9092",
 			"echo 1 | balsa produce orders --brokers east-1:9092",
+			`echo '"long"' | balsa schema register counts-value --brokers east-1:9092`,
 		},
 		before: map[string]string{
 			"reverse primary --wait --brokers": "echo 2 | balsa produce orders",
 			"failover primary --dry-run": "echo 3 | balsa produce orders --brokers east-1:9092 && " +
 				"balsa mirror status primary --wait",
+			// The clients move back, and a trial failover follows.
+			"mirror delete primary": "echo 4 | balsa produce orders && " +
+				"balsa mirror reverse primary --wait --brokers east-1:9092 && " +
+				"balsa mirror failover primary --yes && echo trial | balsa produce orders",
 		},
 		after: []string{
-			"echo 4 | balsa produce orders",
-			"balsa mirror status primary --wait --check --brokers east-1:9092",
-			`test "$(balsa consume orders --format '%o=%v ' --brokers east-1:9092)" = '0=1 1=2 2=3 3=4 '`,
+			"echo 5 | balsa produce orders --brokers east-1:9092",
+			"balsa mirror status primary --wait --check",
+			`test "$(balsa consume orders --format '%o=%v ')" = '0=1 1=2 2=3 3=4 4=5 '`,
 		},
 	},
 	"operations.md": {brokers: 3, setup: []string{
