@@ -5,6 +5,8 @@ package world
 import (
 	"maps"
 	"slices"
+
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // This file has the checks that hold after every action. Their expectations come from what the test has written,
@@ -79,7 +81,7 @@ func (m *model) giveUpAllCopies() {
 	m.release(func(e entry) bool { return !m.primary.topics.has(e) })
 }
 
-// permission is a password or an ACL.
+// permission is a password, a secret or an ACL.
 type permission struct {
 	fact
 	value string
@@ -88,6 +90,7 @@ type permission struct {
 func (c *cluster) permissions() view {
 	v := view{}
 	c.administer(v.addAccess)
+	testkit.Must(c.w.T, v.addSecrets(deadline(c.w.T), c))
 	return v
 }
 

@@ -106,6 +106,9 @@ func (m *model) restoreAll(c *cluster, b *backup) (output string, ok bool) {
 	if output, ok = m.restore(c, b, b.topics); !ok {
 		return output, false
 	}
+	for _, user := range b.facts.names(kindUser) {
+		c.secrets[user] = b.facts[fact{name: user, aspect: aspectSecret}]
+	}
 	got := m.check(c).facts
 	for _, f := range b.facts.differences(got) {
 		m.Errorf("the restore has changed %v from %q to %q", f, b.facts[f], got[f])

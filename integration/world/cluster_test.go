@@ -37,6 +37,7 @@ type cluster struct {
 
 	topics  topics            // for the standby, what it had when it was last checked
 	lost    map[position]bool // the records whose only copy the test has destroyed
+	secrets map[string]string // the last secret that each user has received here
 	origins []*cluster        // the clusters from which it has restored something, directly or not
 	fenced  bool              // another cluster has taken over its objects
 	gone    bool
@@ -45,13 +46,14 @@ type cluster struct {
 
 func (m *model) startCluster(name string, s store) *cluster {
 	c := &cluster{w: m.Walk, name: name, topics: topics{}, lost: map[position]bool{}, older: m.binary != ""}
+	c.secrets = map[string]string{}
 	c.Cluster = harness.StartForTest(m.T, harness.Options{
 		Nodes: 1, Binary: m.binary, Listeners: []string{"PLAINTEXT", "SASL_PLAINTEXT"},
 		Set: []string{
 			s.setting(), "balsa.backup.interval.ms=-1", "balsa.remote.sweep.interval.ms=-1",
 			"balsa.backup.retention.ms=1", // Backups expire as soon as their files are old.
 			"log.retention.check.interval.ms=200", "balsa.journal.bytes=1048576", "balsa.log.level=warn",
-			"offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1",
+			"log.cleaner.backoff.ms=200", "offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1",
 			"balsa.amqp.listen=", "balsa.rocketmq.listen=",
 			"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
 			"allow.everyone.if.no.acl.found=true", "super.users=User:" + observer, "sasl.enabled.mechanisms=PLAIN",

@@ -36,6 +36,8 @@ var (
 	warning = regexp.MustCompile(`(?m)^(?:Not copied: )?([a-z-]+) (.+?)(?:: |  )`)
 	// incomplete matches the topics that a failover does not vouch for.
 	incomplete = regexp.MustCompile(`Older records may also be missing in .*`)
+	// olderRecords matches the note about a copy that starts earlier. It excuses no other difference in the topic.
+	olderRecords = regexp.MustCompile(`.*keeps older records.*`)
 )
 
 // names reports whether the command has warned of a fact.
@@ -45,9 +47,14 @@ func (c claim) names(f fact) bool {
 		if f.isACL() {
 			return name && about
 		}
+		if strings.HasPrefix(subject, "secret of") || strings.HasPrefix(subject, `"secret of`) {
+			return name && f.aspect == aspectSecret
+		}
 		switch kind {
 		case "acl":
 			return false
+		case "secret":
+			return name && f.aspect == aspectSecret
 		case "messages":
 			return name && f.aspect == aspectMessages
 		case "topic", "new-topic", "records": // These include the offsets in the topic.
@@ -56,7 +63,7 @@ func (c claim) names(f fact) bool {
 		return name
 	}
 	return warnsOf("records", incomplete.FindString(c.output)) ||
-		slices.ContainsFunc(warning.FindAllStringSubmatch(c.output, -1), func(match []string) bool {
+		slices.ContainsFunc(warning.FindAllStringSubmatch(olderRecords.ReplaceAllString(c.output, ""), -1), func(match []string) bool {
 			return warnsOf(match[1], match[2])
 		})
 }
@@ -69,7 +76,10 @@ func (m *model) judge(c claim, want state) {
 	for _, f := range want.facts.differences(got.facts) {
 		known, settled := m.settled[f]
 		switch {
-		case c.covers != nil && !c.covers(f), settled && known == want.facts[f], m.isIntended(c, f, want, got):
+		case c.covers != nil && !c.covers(f):
+		case f.permits() && got.facts[f] != "" && c.isPlanned() && !c.isForced():
+			m.Fatalf("%s has made a primary of a cluster that permits more: %v is %q", c.command, f, got.facts[f])
+		case settled && known == want.facts[f], m.isIntended(c, f, want, got):
 		case m.revoked[permission{f, got.facts[f]}] && c.isPlanned() && !c.isForced():
 			m.Fatalf("%s has brought back a revoked permission: %v", c.command, f)
 		case f.isRecord() && got.facts[f] == "" && c.isPlanned() && !c.isForced():

@@ -161,6 +161,7 @@ func (m *model) repair(thorough bool) {
 				m.primary.run("queue", "purge", f.name, "--yes")
 			}
 		}
+		m.deleteRevoked()
 		m.primary.deleteGroups(m.names[kindShare]...)
 		delete(m.names, kindShare)
 		m.standby.deleteGroups(m.drilled...)

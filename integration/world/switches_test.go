@@ -287,7 +287,7 @@ func (m *model) deletePromoted(name string) {
 // failOver kills the primary, sometimes directly after further changes or a reset.
 func (m *model) failOver() {
 	m.prepareSwitch()
-	m.awaitRounds(time.Now().Add(time.Second).Truncate(time.Second)) // The command prints whole seconds.
+	m.awaitWholeSecond()
 	m.change(m.IntN(3))
 	if m.OneIn(4) {
 		name := m.anyTopic()
@@ -296,6 +296,19 @@ func (m *model) failOver() {
 		}
 		m.reset(name)
 	}
+	want := m.losePrimary()
+	returns := !m.OneIn(3)
+	if returns {
+		m.primary.restart()
+	}
+	m.regainStandby(want, returns)
+}
+
+// awaitWholeSecond waits until the time that a failover prints, which has whole seconds, covers all changes so far.
+func (m *model) awaitWholeSecond() { m.awaitRounds(time.Now().Add(time.Second).Truncate(time.Second)) }
+
+// losePrimary kills the primary, and fails over. It returns what the standby should have.
+func (m *model) losePrimary() state {
 	want := m.expected()
 	m.Step("%s is killed", m.primary.name)
 	m.primary.Close()
@@ -304,9 +317,5 @@ func (m *model) failOver() {
 	}
 	out := m.standby.run("mirror", "failover", mirrorName, "--yes")
 	m.judge(claim{command: "failover", output: out, covers: m.coveredByFailover(out)}, want)
-	returns := !m.OneIn(3)
-	if returns {
-		m.primary.restart()
-	}
-	m.regainStandby(want, returns)
+	return want
 }

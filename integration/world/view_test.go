@@ -27,7 +27,8 @@ const (
 	kindUser     = "user"
 	kindQueue    = "queue"
 	kindExchange = "exchange"
-	kindOpposite = "west" // a topic whose home is the standby
+	kindOpposite = "west"  // a topic whose home is the standby
+	kindTable    = "table" // a compacted topic, which exists during one action and is no part of a view
 )
 
 const schemaTopic = "_schemas"
@@ -48,10 +49,16 @@ const (
 	aspectArguments  = "arguments"
 	aspectACL        = "ACL"
 	aspectPassword   = "password"
+	aspectSecret     = "secret"
 )
 
 func (f fact) isACL() bool    { return strings.HasPrefix(f.aspect, aspectACL) }
 func (f fact) isRecord() bool { return strings.HasPrefix(f.aspect, aspectRecords) }
+
+// permits reports whether the fact lets a client do something.
+func (f fact) permits() bool {
+	return f.aspect == aspectPassword || f.aspect == aspectSecret || strings.HasPrefix(f.aspect, aspectACL+" ALLOW")
+}
 
 // concerns reports whether the fact mentions a name.
 func (f fact) concerns(name string) bool { return f.name == name || f.about == name }
@@ -100,14 +107,17 @@ func (c *cluster) look() (s state) {
 		defer client.Close()
 		admin, v := kadm.NewClient(client), view{}
 		listed, err := admin.ListTopics(ctx) // A queue in this list is also in the definitions, which are read later.
-		err = errors.Join(err, v.addGroups(ctx, admin), v.addAccess(ctx, admin), v.addDefinitions(ctx, c))
+		err = errors.Join(err, v.addGroups(ctx, admin), v.addAccess(ctx, admin), v.addSecrets(ctx, c),
+			v.addDefinitions(ctx, c))
 		if err == nil && listed.Has(schemaTopic) {
 			err = v.addSchemas(ctx, c)
 		}
 		if err != nil {
 			return err
 		}
-		all, err := describe(ctx, admin, slices.DeleteFunc(without(listed.Names(), schemaTopic), v.isQueue)...)
+		all, err := describe(ctx, admin, those(listed.Names(), func(name string) bool {
+			return name != schemaTopic && !v.isQueue(name) && !strings.HasPrefix(name, kindTable)
+		})...)
 		if err != nil {
 			return err
 		}
@@ -190,6 +200,19 @@ func (v view) addAccess(ctx context.Context, admin *kadm.Client) error {
 		}
 	}
 	return cmp.Or(userErr, users.Error(), err)
+}
+
+// addSecrets adds the secrets of RocketMQ clients. A cluster says only who has one, so the values are those that the
+// test has set there.
+func (v view) addSecrets(ctx context.Context, c *cluster) error {
+	read, err := c.api().MirrorDefinitions(ctx, 0)
+	if err != nil {
+		return err
+	}
+	for _, user := range read.SigningUsers {
+		v[fact{name: user, aspect: aspectSecret}] = cmp.Or(c.secrets[user], "one that the test has not set")
+	}
+	return nil
 }
 
 // addDefinitions adds the queues with their lengths, the exchanges and the bindings.

@@ -42,6 +42,10 @@ const (
 	sawShortCopy      = "a switch is tried while a copy starts later than its source"
 	sawHold           = "a switch is tried while only a hold keeps records"
 	sawBothWays       = "a permission is revoked between mirrors in both directions"
+	sawTwin           = "a switch is tried after a user made in both clusters is revoked"
+	sawSecret         = "a switch is tried after a secret of both clusters is revoked"
+	sawRebuilt        = "a switch is tried to a primary that is rebuilt from a backup"
+	sawTombstone      = "a former primary returns after a tombstone has expired"
 )
 
 // required maps the events that a test needs to the actions that may bring them about.
@@ -65,6 +69,10 @@ var required = map[string]string{
 	sawShortCopy:      "shorten retention in the standby",
 	sawHold:           "hold overdue records",
 	sawBothWays:       "mirror in both directions",
+	sawTwin:           "revoke a user made in both clusters",
+	sawSecret:         "revoke a secret of both clusters",
+	sawRebuilt:        "return to a rebuilt primary",
+	sawTombstone:      "return after a tombstone has expired",
 
 	success("create"):           "recreate the mirror",
 	success("status"):           "check the status",
@@ -80,7 +88,9 @@ var required = map[string]string{
 //
 //   - The primary or the standby has each record that they have acknowledged, unless a user has asked to delete it.
 //   - A cluster serves each of its records, whatever the others do, unless the test has destroyed the only copy.
-//   - A revoked password or ACL returns only with a failover or a forced switch that has warned of it.
+//   - A revoked password, secret or ACL returns only with a failover or a forced switch that has warned of it. After any
+//     other switch, the new primary permits nothing that the old one did not.
+//   - A deleted key does not return with a switch.
 //   - A command of a mirror that succeeds has named every difference that clients can see between the two clusters.
 //   - A switch may refuse, and then leaves the primary open. It must succeed after repairs and with --force.
 //   - A reversal changes neither the settings nor the queues of the former primary.
@@ -141,6 +151,10 @@ func (m *model) mirrorActions() []walk.Action {
 		{Name: "shorten retention in the standby", Weight: 1, Do: beforeSwitch(m.shortenCopy)},
 		{Name: "hold overdue records", Weight: 1, Do: beforeSwitch(m.holdOverdue)},
 		{Name: "run a group in the standby", Weight: 1, Do: beforeSwitch(m.drill)},
+		{Name: "revoke a user made in both clusters", Weight: 1, Do: beforeSwitch(m.revokeTwin)},
+		{Name: "revoke a secret of both clusters", Weight: 1, Do: beforeSwitch(m.revokeSecret)},
+		{Name: "return to a rebuilt primary", Weight: 1, Do: m.returnToRebuiltPrimary},
+		{Name: "return after a tombstone has expired", Weight: 1, Do: m.returnAfterTombstone},
 		{Name: "keep the copy of a recreated topic", Weight: 1, Do: m.keepCopy},
 		{Name: "reset a copy", Weight: 1, Do: m.resetCopy},
 		{Name: "recreate the mirror", Weight: 1, Do: afterChanges(m.recreateMirror)},
