@@ -45,7 +45,7 @@ var sectionTypes = [...]Type{TypeList, TypeMap, TypeMap, TypeList, TypeMap, Type
 func (m *Message) Read(b []byte) error {
 	*m = Message{}
 	for previous := Descriptor(0); len(b) > 0; {
-		section, rest, err := ReadValue(b)
+		section, rest, err := readContent(b)
 		if err != nil {
 			return err
 		}

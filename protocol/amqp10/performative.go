@@ -228,6 +228,7 @@ type Flow struct {
 
 	HasLink, HasCount, HasCredit  bool
 	Handle, DeliveryCount, Credit uint32
+	Available                     Value // a uint, if the sender knows how many messages it has
 	Drain, Echo                   bool
 }
 
@@ -238,7 +239,7 @@ func ReadFlow(list Value) (w Flow, err error) {
 	w.Handle, w.HasLink = f.optional()
 	w.DeliveryCount, w.HasCount = f.optional()
 	w.Credit, w.HasCredit = f.optional()
-	f.skip(1) // available
+	w.Available = f.next()
 	w.Drain, w.Echo = f.flag(), f.flag()
 	return w, f.err("flow")
 }
@@ -247,7 +248,7 @@ func ReadFlow(list Value) (w Flow, err error) {
 func (w *Flow) Encode() Described {
 	list := []any{w.NextIncomingID, w.IncomingWindow, w.NextOutgoingID, w.OutgoingWindow}
 	if w.HasLink {
-		list = append(list, w.Handle, w.DeliveryCount, w.Credit, nil, w.Drain, w.Echo)
+		list = append(list, w.Handle, w.DeliveryCount, w.Credit, w.Available, w.Drain, w.Echo)
 	}
 	return Composite(DescribesFlow, list...)
 }

@@ -76,7 +76,7 @@ func (s *Stored) split() (annotations Value, original []byte) {
 		return nil, nil
 	}
 	r := binfields.Reader{Rest: s.Sections}
-	if v, _, err := ReadValue(readPiece(&r)); err == nil && CheckAnnotations(v) == nil {
+	if v, _, err := readContent(readPiece(&r)); err == nil && CheckAnnotations(v) == nil {
 		annotations = v
 	}
 	return annotations, r.Rest

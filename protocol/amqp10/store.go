@@ -35,6 +35,8 @@ const (
 
 	// encodedType is the property `type` of a message whose body consists of AMQP 1.0 sections.
 	encodedType = "amqp-1.0"
+	// deliverAt is the header with which queues delay a message until a time in Unix ms.
+	deliverAt = "balsa-deliver-at"
 	// queuePrefix begins the address of a queue.
 	queuePrefix = "/queues/"
 )
@@ -67,7 +69,7 @@ func (s *Stored) storeBody(m *Message) error {
 		s.Sections = binary.AppendUvarint(appendPiece(s.Sections, before, framing), uint64(len(content)))
 		before = nil
 		if len(s.Sections) > MaxMetadata {
-			return errMetadata
+			return s.storeJoined(m)
 		}
 		if s.Body == nil {
 			s.Body = slices.Clip(content)
@@ -76,6 +78,24 @@ func (s *Stored) storeBody(m *Message) error {
 		}
 	}
 	s.Sections = appendPiece(s.Sections, before, m.footer)
+	return nil
+}
+
+// storeJoined stores a body as one data section, because the framing of its many sections would exceed MaxMetadata.
+func (s *Stored) storeJoined(m *Message) error {
+	s.Body = nil
+	for _, content := range m.bodyParts {
+		s.Body = append(s.Body, content...)
+	}
+
+	framing := appendSize(appendDescriptor(nil, DescribesData), codeBinary, len(s.Body))
+	s.Sections = appendPiece(s.Sections[:0], m.Annotations, nil)
+	s.Sections = binary.AppendUvarint(appendPiece(s.Sections, m.beforeBody, framing), uint64(len(s.Body)))
+	if len(s.Sections) > MaxMetadata {
+		return errMetadata
+	}
+
+	s.Sections = appendPiece(s.Sections, nil, m.footer)
 	return nil
 }
 
@@ -133,20 +153,32 @@ func (s *Stored) storeProperties(m *Message) error {
 }
 
 func appendHeaders(table []byte, m *Message) []byte {
+	ownDelay, ownTime := false, false // the application properties have x-delay, and a delivery time
 	for key, v := range m.ApplicationProperties.Entries() {
-		switch name := key.Bytes(); {
+		name := key.Bytes()
+		ownDelay = ownDelay || string(name) == "x-delay"
+		ownTime = ownTime || string(name) == deliverAt
+
+		switch {
 		case string(name) == "CC" || string(name) == "BCC": // these would route the message
-		case string(name) == "balsa-deliver-at" && v.Type() == TypeTimestamp: // queues expect milliseconds
+		case string(name) == deliverAt && v.Type() == TypeTimestamp: // queues expect milliseconds
 			ms, _ := v.Int()
 			table = fieldtable.AppendValue(fieldtable.AppendShort(table, name), ms)
 		default:
 			table = appendField(table, name, v)
 		}
 	}
+
 	for key, v := range m.Annotations.Entries() {
+		n, isNumber := v.Int()
 		switch name := key.Bytes(); {
 		case string(name) == "x-cc":
 			table = appendField(table, []byte("CC"), v)
+		case string(name) == "x-delay" && n < 0 && ownDelay:
+			// The broker has negated this delay in an earlier delivery. It must not cancel the sender's own.
+		case string(name) == "x-opt-delivery-time" && isNumber && !ownTime:
+			table = appendField(table, name, v)
+			table = fieldtable.AppendValue(fieldtable.AppendShort(table, []byte(deliverAt)), n)
 		case !bytes.HasPrefix(name, []byte("x-basic-")):
 			table = appendField(table, name, v)
 		}

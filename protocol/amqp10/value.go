@@ -112,24 +112,36 @@ type Value []byte
 var errTruncated = Errorf(DecodeError, "a value is truncated, or its size is wrong")
 
 // ReadValue validates the value at the start of b. The results share memory with b.
-func ReadValue(b []byte) (v Value, rest []byte, err error) {
-	if rest, err = check(b, 0); err != nil {
+func ReadValue(b []byte) (v Value, rest []byte, err error) { return checker{}.read(b) }
+
+// readContent is like ReadValue for a part of a message. As in RabbitMQ, its strings may have any bytes.
+func readContent(b []byte) (v Value, rest []byte, err error) {
+	return checker{anyStrings: true}.read(b)
+}
+
+// checker validates values.
+type checker struct {
+	anyStrings bool // only symbols must be UTF-8
+}
+
+func (k checker) read(b []byte) (v Value, rest []byte, err error) {
+	if rest, err = k.check(b, 0); err != nil {
 		return nil, nil, err
 	}
 	n := len(b) - len(rest)
 	return b[:n:n], rest, nil
 }
 
-func check(b []byte, depth int) (rest []byte, err error) {
-	code, b, depth, err := checkConstructor(b, depth)
+func (k checker) check(b []byte, depth int) (rest []byte, err error) {
+	code, b, depth, err := k.checkConstructor(b, depth)
 	if err != nil {
 		return nil, err
 	}
-	return checkContent(code, b, depth)
+	return k.checkContent(code, b, depth)
 }
 
 // checkConstructor reads any descriptors, each of which counts as a level of nesting, and the format code.
-func checkConstructor(b []byte, depth int) (code byte, rest []byte, nested int, err error) {
+func (k checker) checkConstructor(b []byte, depth int) (code byte, rest []byte, nested int, err error) {
 	for ; depth <= MaxDepth; depth++ {
 		switch {
 		case len(b) == 0:
@@ -139,27 +151,27 @@ func checkConstructor(b []byte, depth int) (code byte, rest []byte, nested int, 
 		case b[0] != codeDescribed:
 			return b[0], b[1:], depth, nil
 		}
-		if b, err = check(b[1:], depth+1); err != nil {
+		if b, err = k.check(b[1:], depth+1); err != nil {
 			return 0, nil, 0, err
 		}
 	}
 	return 0, nil, 0, Errorf(DecodeError, "values are nested more than %d levels deep", MaxDepth)
 }
 
-func checkContent(code byte, b []byte, depth int) (rest []byte, err error) {
+func (k checker) checkContent(code byte, b []byte, depth int) (rest []byte, err error) {
 	content, rest, ok := cutContent(code, b)
 	switch t := types[code]; {
 	case !ok:
 		return nil, errTruncated
-	case (t == TypeString || t == TypeSymbol) && !utf8.Valid(content):
+	case (t == TypeSymbol || (t == TypeString && !k.anyStrings)) && !utf8.Valid(content):
 		return nil, Errorf(DecodeError, "a string or symbol is not valid UTF-8")
 	case code >= codeList:
-		return rest, checkElements(code, content, depth+1)
+		return rest, k.checkElements(code, content, depth+1)
 	}
 	return rest, nil
 }
 
-func checkElements(code byte, b []byte, depth int) (err error) {
+func (k checker) checkElements(code byte, b []byte, depth int) (err error) {
 	width := widths[code>>4]
 	if len(b) < width {
 		return errTruncated
@@ -170,10 +182,10 @@ func checkElements(code byte, b []byte, depth int) (err error) {
 		return Errorf(DecodeError, "a map has a key without a value")
 	case types[code] != TypeArray:
 		for ; count > 0 && err == nil; count-- {
-			b, err = check(b, depth)
+			b, err = k.check(b, depth)
 		}
 	case count > 0 || len(b) > 0: // some clients omit the constructor of an empty array
-		code, b, depth, err = checkConstructor(b, depth)
+		code, b, depth, err = k.checkConstructor(b, depth)
 		if err == nil && widths[code>>4] == 0 {
 			if count > maxEmptyElements {
 				return Errorf(DecodeError, "an array has more than %d empty elements", maxEmptyElements)
@@ -181,7 +193,7 @@ func checkElements(code byte, b []byte, depth int) (err error) {
 			count = 0
 		}
 		for ; count > 0 && err == nil; count-- {
-			b, err = checkContent(code, b, depth)
+			b, err = k.checkContent(code, b, depth)
 		}
 	}
 	if err == nil && len(b) > 0 {

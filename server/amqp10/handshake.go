@@ -78,7 +78,7 @@ func (c *conn) open() error {
 	}
 	reply := wire.Open{
 		ContainerID: node, MaxFrameSize: frameMax, ChannelMax: channelMax, IdleMillis: uint32(idleTimeout.Milliseconds()),
-		Offered:    wire.Append(nil, wire.Symbols{"LINK_PAIR_V1_0", "ANONYMOUS-RELAY"}),
+		Offered:    wire.Append(nil, wire.Symbols{"LINK_PAIR_V1_0", "ANONYMOUS-RELAY", "DELAYED_DELIVERY"}),
 		Properties: wire.Append(nil, wire.FromField(properties)),
 	}
 	if err == nil {

@@ -4,8 +4,10 @@ import (
 	"bytes"
 	"context"
 	"sync"
+	"time"
 
 	wire "github.com/balsa-broker/balsa/protocol/amqp10"
+	"github.com/balsa-broker/balsa/server/amqpconn"
 	"github.com/balsa-broker/balsa/service/queue"
 )
 
@@ -88,13 +90,48 @@ func (s *session) addLinkLocked(a *wire.Attach, size int) {
 		l.role, l.count = &incoming{link: l, writer: c.Session.Writer("transfer")}, a.DeliveryCount
 	}
 	s.links[l.handle] = l
+	s.everAttached.SetBit(&s.everAttached, int(l.handle), 1)
 	c.links++
 	c.attachBytes += size
+
+	stream := a.Receiver && c.isStream(a.Source)
+	if stream {
+		s.openingStreams++
+		s.streamsDeadline = time.Now().Add(amqpconn.FlushTime)
+	}
+
 	l.busy.Add(1)
 	c.spawn(func() {
 		defer l.busy.Done()
 		l.answer(a)
+		if stream {
+			c.locked(s.streamOpenedLocked)
+		}
 	})
+}
+
+// isStream reports whether the source of an attach frame is a stream. Errors are left to the link's task.
+func (c *conn) isStream(source wire.Value) bool {
+	from, _ := wire.ReadTerminus(source)
+	d, _ := parseAddress(from.Address)
+	q, exists := c.Queues.Queue(c.VHost, d.key)
+	return exists && !q.Topic.HasLedger()
+}
+
+func (s *session) streamOpenedLocked() {
+	s.openingStreams--
+	s.c.Changed.Broadcast()
+}
+
+// awaitStreams keeps a message from overtaking the session's earlier attach of a stream receiver, which would start
+// behind it. The wait holds up the whole connection, so it is short.
+func (s *session) awaitStreams() {
+	if s.streamsDeadline.IsZero() {
+		return
+	}
+
+	s.c.AwaitChange(time.Until(s.streamsDeadline), func() bool { return s.openingStreams == 0 })
+	s.streamsDeadline = time.Time{}
 }
 
 // answer opens the link, or refuses it with an attach frame that has neither source nor target.
@@ -102,12 +139,16 @@ func (l *link) answer(a *wire.Attach) {
 	reply := wire.Attach{
 		Name: a.Name, Handle: a.Handle, Receiver: !a.Receiver, SendMode: a.SendMode, Source: a.Source, Target: a.Target,
 	}
+	if a.Receiver && a.SendMode == wire.SendSettled {
+		reply.ReceiveMode = a.ReceiveMode // It has no effect on such a link.
+	}
+
 	err := l.c.Session.AdmitState()
 	switch {
 	case err != nil:
 	case a.Resumes:
 		err = wire.Errorf(wire.NotImplemented, "links cannot be resumed")
-	case a.ReceiveMode != wire.ReceiveFirst:
+	case a.ReceiveMode != wire.ReceiveFirst && a.SendMode != wire.SendSettled:
 		err = wire.Errorf(wire.NotImplemented, "the receiver settle mode 'second' is not supported")
 	default:
 		err = l.role.open(a, &reply)
@@ -141,14 +182,22 @@ func (l *link) activeLocked() bool { return l.attached && !l.closing }
 
 // echoLocked answers a request for the link's state, which may arrive before the link is attached.
 func (l *link) echoLocked() {
-	if l.echo && l.attached {
-		l.echo = false
-		l.sendFlowLocked()
+	if !l.echo || !l.attached {
+		return
 	}
+
+	if o, ok := l.role.(*outgoing); ok && o.consumer != nil {
+		o.countAvailableLocked()
+		return
+	}
+	l.echo = false
+	l.sendFlowLocked()
 }
 
-func (l *link) sendFlowLocked() {
-	l.s.sendFlowLocked(wire.Flow{HasLink: true, Handle: l.handle, DeliveryCount: l.count, Credit: l.credit, Drain: l.drain})
+func (l *link) sendFlowLocked() { l.s.sendFlowLocked(l.stateLocked()) }
+
+func (l *link) stateLocked() wire.Flow {
+	return wire.Flow{HasLink: true, Handle: l.handle, DeliveryCount: l.count, Credit: l.credit, Drain: l.drain}
 }
 
 func (s *session) detachLocked(fields wire.Value) error {

@@ -1,12 +1,14 @@
 package amqp10
 
 import (
+	"context"
 	"math"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	wire "github.com/balsa-broker/balsa/protocol/amqp10"
 	"github.com/balsa-broker/balsa/protocol/fieldtable"
+	"github.com/balsa-broker/balsa/server/amqpconn"
 	"github.com/balsa-broker/balsa/server/listener"
 	"github.com/balsa-broker/balsa/service/auth"
 	"github.com/balsa-broker/balsa/service/gateway"
@@ -45,6 +47,7 @@ type outgoing struct {
 	// The connection's lock guards the fields below.
 	awake    bool // the link waits for its turn
 	regrant  bool // the source does not know the credit yet
+	counting bool // the answer to an echo waits for the queue
 	held     int  // unsettled deliveries
 	pauses   int  // consumer timeouts whose overduePause has not passed
 	progress progress
@@ -139,6 +142,35 @@ func (o *outgoing) flowLocked(w *wire.Flow) {
 		o.credit, o.drain, o.regrant = credit, w.Drain, true
 		o.wakeLocked()
 	}
+}
+
+// countAvailableLocked answers an echo with the number of messages in the queue, or without it if a leader is slow.
+func (o *outgoing) countAvailableLocked() {
+	if o.counting {
+		return
+	}
+	o.counting = true
+	o.echo = false
+
+	o.c.spawn(func() {
+		ctx, cancel := context.WithTimeout(o.ctx, amqpconn.FlushTime)
+		defer cancel()
+		available, known := o.consumer.Available(ctx)
+
+		o.c.Mu.Lock()
+		defer o.c.Mu.Unlock()
+		o.counting = false
+		if o.closing {
+			return
+		}
+
+		state := o.stateLocked()
+		if known {
+			state.Available = wire.Append(nil, uint32(min(available, math.MaxUint32)))
+		}
+		o.s.sendFlowLocked(state)
+		o.echoLocked() // The client may have asked again meanwhile.
+	})
 }
 
 func (o *outgoing) wake() { o.c.locked(o.wakeLocked) }

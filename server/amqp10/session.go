@@ -2,6 +2,7 @@ package amqp10
 
 import (
 	"maps"
+	"math/big"
 	"slices"
 	"time"
 
@@ -16,9 +17,14 @@ type session struct {
 	channel uint16
 	done    chan struct{} // closed when the broker has sent its end frame
 
+	// streamsDeadline belongs to the reader goroutine. See awaitStreams.
+	streamsDeadline time.Time
+
 	// The connection's lock guards the fields below.
 	links                map[uint32]*link
-	ending               bool // either side has ended the session, so frames are ignored
+	everAttached         big.Int // a bit for each handle that has had a link
+	openingStreams       int     // receivers of streams whose attach is not answered yet
+	ending               bool    // either side has ended the session, so frames are ignored
 	endSent, endReceived bool
 
 	nextIncoming, nextOutgoing uint32     // these count transfer frames
@@ -79,6 +85,7 @@ func (c *conn) begin(f *wire.Frame) error {
 func (s *session) handle(f *wire.Frame) error {
 	switch f.Performative {
 	case wire.DescribesTransfer:
+		s.awaitStreams()
 		return s.transfer(f)
 	case wire.DescribesDisposition:
 		return s.disposition(f.Fields)
@@ -109,6 +116,13 @@ func (s *session) flowLocked(fields wire.Value) error {
 	if err != nil || s.ending {
 		return err
 	}
+
+	// A flow frame for a link that has just ended is harmless, and is ignored below.
+	if w.HasLink && (w.Handle > handleMax || s.everAttached.Bit(int(w.Handle)) == 0) {
+		s.endLocked(wire.Errorf(wire.UnattachedHandle, "handle %d has no link", w.Handle))
+		return nil
+	}
+
 	s.window = remaining(w.IncomingWindow, s.nextOutgoing-w.NextIncomingID)
 	if s.window > 0 {
 		s.noteWindowOpenedLocked()

@@ -47,7 +47,11 @@ func TestAMQP10(t *testing.T) {
 		})
 	}
 	t.Run("rabbitmq-go", func(t *testing.T) { testGoScenarios(t, urls[0], urls[len(urls)-1]) })
-	if *otherServer != "" {
+	if *otherServer == "" { // RabbitMQ 4.2 has no delivery delay
+		t.Run("qpid-jms-delay", func(t *testing.T) {
+			runScenarios(t, javaScenarios("JmsScenarios", qpidJMS)(t), urls[0], urls[len(urls)-1], []string{"delay"})
+		})
+	} else {
 		t.Run("workloads/java", func(t *testing.T) { runWorkloads(t, urls, installJava, "amqp10-rabbitmq", "amqp10-jms") })
 		t.Run("workloads/node", func(t *testing.T) { runWorkloads(t, urls, installNode, "amqp10-rhea") })
 	}

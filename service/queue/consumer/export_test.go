@@ -39,3 +39,9 @@ func RestartSession(c Consumer) (hasBuffered func() bool) {
 	x.sendLocked(true)
 	return p.hasBuffered
 }
+
+// CommandsOf returns how many commands the sessions of a consumer have queued for the log.
+func CommandsOf(c Consumer) (n uint64) {
+	c.(*queueConsumer).eachAttached(func(p *partitionConsumer) { n += p.session.last })
+	return n
+}

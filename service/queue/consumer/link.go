@@ -21,6 +21,8 @@ type Link interface {
 	// Drained reports whether Take has returned all messages that were ready at the last Grant, which must have been a
 	// drain. Consume.Wake is called when the answer may have changed.
 	Drained() bool
+	// Available asks the leaders how many messages the link could take. Only a queue knows that.
+	Available(ctx context.Context) (messages int64, known bool)
 	// Settles reports whether deliveries must be settled. Those of streams and mailboxes need not be.
 	Settles() bool
 	// Annotate is like Settle, but also adds annotations to the messages.
@@ -50,3 +52,6 @@ var _ = []Link{(*queueConsumer)(nil), (*streamConsumer)(nil), (*Mailbox)(nil)}
 func (*queueConsumer) Settles() bool  { return true }
 func (*streamConsumer) Settles() bool { return false }
 func (*Mailbox) Settles() bool        { return false }
+
+func (*streamConsumer) Available(context.Context) (int64, bool) { return 0, false }
+func (*Mailbox) Available(context.Context) (int64, bool)        { return 0, false }

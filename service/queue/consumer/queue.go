@@ -33,6 +33,7 @@ type queueConsumer struct {
 	closed  bool
 	surplus *time.Timer // see watchSurplusLocked
 	lowered bool        // credit was taken back, so ledgers may have assigned more than their last limit
+	probe   drainProbe
 }
 
 const (
@@ -66,8 +67,8 @@ func (c *queueConsumer) Take(limit int) (list []rpc.Delivery) {
 	}
 	c.taken += len(list)
 	if c.o.link && len(list) > 0 {
-		c.watchSurplusLocked()
-	} else if c.o.link && len(c.parts) > 1 {
+		c.watchSurplusLocked(surplusWait)
+	} else if c.o.link && len(c.parts) > 1 && !c.probe.active {
 		c.reshareLocked()
 	}
 	c.growPrefetchLocked()

@@ -36,14 +36,41 @@ func (c *queueConsumer) Grant(credit int, drain bool) {
 	if before := c.credit.Swap(int64(credit)); int64(credit) < before || len(c.parts) > 1 {
 		c.lowered = true
 	}
+
+	afterEmpty := c.probe.empty
+	c.probe = drainProbe{asking: c.probe.asking}
+	switch {
+	case drain && credit > 0 && c.seemsIdleLocked():
+		c.startProbeLocked()
+	case credit == 0 && afterEmpty:
+		c.watchSurplusLocked(regrantWait)
+	default:
+		c.shareLocked(int64(credit), drain)
+		c.watchSurplusLocked(surplusWait)
+	}
+}
+
+// shareLocked divides the credit among the partitions, and tells the ledgers for which that is a change.
+func (c *queueConsumer) shareLocked(credit int64, drain bool) {
 	c.eachAttached(func(p *partitionConsumer) {
-		if credit > 0 || !p.credit.drain { // after a drain, the ledger has no credit to withdraw
-			p.credit.share = shareOf(int64(credit), len(c.parts))
-			p.credit.drain, p.credit.recall = drain || credit == 0, false
+		k := &p.credit
+		if credit == 0 && k.drain { // after a drain, the ledger has no credit to withdraw
+			return
+		}
+
+		wasDrain := k.drain
+		k.share = shareOf(credit, len(c.parts))
+		k.drain = drain || credit == 0
+		k.recall = false
+		if k.drain || wasDrain || k.limit != p.limitLocked() {
 			p.updateCreditLocked()
 		}
 	})
-	c.watchSurplusLocked()
+}
+
+// limitLocked returns the highest delivery number that the partition's share allows.
+func (p *partitionConsumer) limitLocked() uint64 {
+	return p.received - uint64(len(p.buffer)) + uint64(min(p.credit.share, p.consumer.credit.Load()))
 }
 
 // shareOf rounds up, because any partition may be the only one with a message.
@@ -95,7 +122,7 @@ func (p *partitionConsumer) updateCreditLocked() {
 // addCreditLocked queues an Attach command with the current credit.
 func (p *partitionConsumer) addCreditLocked(c ledger.Command) {
 	k := &p.credit
-	k.limit = p.received - uint64(len(p.buffer)) + uint64(min(k.share, p.consumer.credit.Load()))
+	k.limit = p.limitLocked()
 	k.granted = k.limit
 	k.prefetched = p.received + uint64(c.Prefetch) - uint64(p.unsettled+p.gathered)
 	c.Credited, c.Limit, c.Drain = true, k.limit, k.drain
@@ -125,6 +152,12 @@ func (p *partitionConsumer) drainedLocked() bool {
 
 // Drained implements Link.
 func (c *queueConsumer) Drained() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.probe.active {
+		return c.probe.empty
+	}
+
 	drained := true
 	c.eachAttached(func(p *partitionConsumer) {
 		complete := p.drainedLocked() && len(p.buffer) == 0 && !p.exhaustedLocked()
@@ -137,14 +170,14 @@ func (c *queueConsumer) Drained() bool {
 	return drained
 }
 
-// watchSurplusLocked starts the wait for surplusWait if the link has no credit.
-func (c *queueConsumer) watchSurplusLocked() {
+// watchSurplusLocked schedules recallSurplus if the link has no credit.
+func (c *queueConsumer) watchSurplusLocked(wait time.Duration) {
 	switch {
 	case c.credit.Load() > 0:
 	case c.surplus == nil:
-		c.surplus = time.AfterFunc(surplusWait, c.recallSurplus)
+		c.surplus = time.AfterFunc(wait, c.recallSurplus)
 	default:
-		c.surplus.Reset(surplusWait)
+		c.surplus.Reset(wait)
 	}
 }
 

@@ -33,7 +33,7 @@ final class JmsScenarios {
             var client = new JmsScenarios(publishing, scenarios.consumeFrom);
             scenarios.run(Map.of(
                 "types", client::types, "large", client::large, "outcomes", client::outcomes, "drain", client::drain,
-                "request", client::request, "missing", client::missing));
+                "request", client::request, "missing", client::missing, "delay", client::delay));
         }
     }
 
@@ -119,6 +119,17 @@ final class JmsScenarios {
             fails(InvalidDestinationException.class, () -> context.createConsumer(queue(name + "-none")));
             context.createProducer().send(queue(name), "tea");
             expect(context.createConsumer(queue(name)), "tea");
+        }
+    }
+
+    /** A delayed message does not arrive before its time. */
+    private void delay(String name) throws JMSException {
+        publishing.createProducer().setDeliveryDelay(3_600_000).send(queue(name), "in an hour");
+        publishing.createProducer().setDeliveryDelay(1000).send(queue(name), "soon");
+        try (JMSContext context = connect(consumeFrom, 100)) {
+            JMSConsumer consumer = context.createConsumer(queue(name));
+            equal(expect(consumer, "soon").getJMSDeliveryTime() <= System.currentTimeMillis(), true);
+            equal(consumer.receiveNoWait(), null);
         }
     }
 
