@@ -13,12 +13,9 @@ import (
 // therefore waits for all outcomes, and for a moment at which no message is likely to be on its way.
 
 const (
-	// quietTime is how long a sender with credit must have been silent before the broker detaches its link.
-	quietTime = 500 * time.Millisecond
-	// A sender that is never silent for so long is detached directly after a message, once lingerTime has passed and if
-	// its messages are slowGap apart on average. A faster one soon uses up its credit.
-	lingerTime = 2 * time.Second
-	slowGap    = 50 * time.Millisecond
+	// quietTime is how long a sender with credit must have been silent before the broker detaches its link. A sender with
+	// just this interval would cross the detach, so it is not a round number.
+	quietTime = 700 * time.Millisecond
 
 	// detachWait bounds how long a client's own detach waits for outcomes. It outlasts the election of a leader.
 	detachWait = 5 * time.Second
@@ -35,7 +32,7 @@ func (in *incoming) close(queue.Outcome) {
 			c.Changed.Wait()
 		}
 	})
-	in.awaitSilence()
+	in.awaitSilence(func() bool { return in.credit == 0 || in.current.Settled || in.silent })
 
 	// Otherwise, the queue may be unavailable for longer than the client would wait.
 	c.AwaitChange(amqpconn.FlushTime, in.answeredLocked)
@@ -50,27 +47,43 @@ func (in *incoming) answeredLocked() bool {
 // abandonedLocked reports whether the client has detached the link, or its session is ending.
 func (in *incoming) abandonedLocked() bool { return in.detachReceived || in.s.ending || in.c.Gone() }
 
-// awaitSilence returns when the client is unlikely to be sending a message that needs an outcome.
-func (in *incoming) awaitSilence() {
-	began := time.Now()
-	for done := false; !done; {
-		var before int
-		in.c.locked(func() { before = in.late })
+// awaitSilence returns when no message has arrived for quietTime, or when the function overLocked says so.
+func (in *incoming) awaitSilence(overLocked func() bool) {
+	for arrived := true; arrived; {
+		var seen int
+		in.c.locked(func() { seen = in.refused })
 
-		done = true
 		in.c.AwaitChange(quietTime, func() bool {
-			if in.credit == 0 || in.current.Settled || in.deletedByClient || in.abandonedLocked() {
-				return true
-			}
-			if in.late == before {
-				return false
-			}
-
-			elapsed := time.Since(began)
-			done = elapsed >= max(lingerTime, time.Duration(in.late)*slowGap)
-			return true
+			over := overLocked() || in.abandonedLocked()
+			arrived = !over && in.refused != seen
+			return over || arrived
 		})
 	}
+}
+
+// rejectMissingLocked rejects a message because the link's destination was deleted. Until the sender pauses, the link
+// stays open and gets credit, because a client may have queued more messages than its credit allows. The link also
+// recovers if the destination is declared again.
+func (in *incoming) rejectMissingLocked(t uint64, err error) {
+	in.missing = err
+	in.refused++
+	in.rejectLocked([]uint64{t}, err)
+	if in.lingering {
+		return
+	}
+
+	in.lingering = true
+	in.c.spawn(func() {
+		in.awaitSilence(func() bool { return in.missing == nil || in.closing })
+
+		in.c.Mu.Lock()
+		defer in.c.Mu.Unlock()
+		in.lingering = false
+		if in.missing != nil && !in.closing && !in.abandonedLocked() {
+			in.silent = true
+			in.closeLocked(in.missing)
+		}
+	})
 }
 
 // refuseLateLocked handles a transfer frame on a closing link. It rejects the message at its first frame.
@@ -88,7 +101,7 @@ func (in *incoming) refuseLateLocked(t *wire.Transfer) {
 	in.sizeTag = 0
 	in.credit -= min(in.credit, 1)
 	in.pending++
-	in.late++
+	in.refused++
 	in.finishLocked([]uint64{in.currentTag()}, in.rejection(in.reason))
 }
 
@@ -100,7 +113,7 @@ func (c *conn) detachSenders(name string) {
 		for _, s := range c.sessions {
 			for _, l := range s.links {
 				if in, ok := l.role.(*incoming); ok && l.activeLocked() && in.idleSenderLocked(name) {
-					in.deletedByClient = true
+					in.silent = true
 					l.closeLocked(in.errDeleted())
 					closing = append(closing, l)
 				}

@@ -54,6 +54,29 @@ func TestEveryMessageForADeletedDestinationIsRejectedBeforeTheDetach(t *testing.
 	}
 }
 
+func TestSenderToADeletedQueueGetsCreditUntilItPauses(t *testing.T) {
+	b := start(t, "q")
+	r := b.raw().sender(0, "q")
+	b.manager()("200", "DELETE", "/queues/q", nil)
+
+	// A client that has queued more messages than its credit allows must be able to send them all.
+	const first = 128 // the credit of a new link
+	var frames []byte
+	for id := range uint32(first) {
+		frames = wire.AppendTransfer(frames, 0, &wire.Transfer{ID: id}, data("a"))
+	}
+	r.write(frames)
+
+	for granted := false; !granted; {
+		f := r.next()
+		if f.Performative == wire.DescribesDetach {
+			t.Fatalf("the link was detached with %q, want more credit first", f.Fields)
+		}
+		w, _ := wire.ReadFlow(f.Fields)
+		granted = f.Performative == wire.DescribesFlow && w.HasLink && w.DeliveryCount+w.Credit > first
+	}
+}
+
 func TestOversizedMessageIsRejectedBeforeTheDetach(t *testing.T) {
 	r := start(t, "q").raw().sender(0, "q")
 	frame := wire.AppendTransfer(nil, 0, &wire.Transfer{More: true}, make([]byte, 100<<10))

@@ -51,6 +51,9 @@ func (in *incoming) publish(payload []byte) error {
 	} else {
 		c.Session.Discarded(len(payload))
 	}
+	if in.missing != nil && routed {
+		c.locked(func() { in.missing = nil })
+	}
 	if routed {
 		return nil
 	}
@@ -72,14 +75,13 @@ func (in *incoming) refuseLocked(t uint64, err error) {
 	tags := []uint64{t}
 	switch {
 	case err == nil && (in.anonymous || in.to.exchange != "" || rpc.IsMailbox(in.to.key)):
+		in.missing = nil
 		in.c.Metrics.Returned.Inc()
 		in.finishLocked(tags, wire.Released)
 	case err == nil:
-		in.closeLocked(in.errDeleted())
-		in.rejectLocked(tags, in.errDeleted())
+		in.rejectMissingLocked(t, in.errDeleted())
 	case !in.anonymous && in.c.failure(err).Condition == wire.NotFound:
-		in.closeLocked(err)
-		in.rejectLocked(tags, err)
+		in.rejectMissingLocked(t, err)
 	default:
 		in.rejectLocked(tags, err)
 	}
