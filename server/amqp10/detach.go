@@ -13,8 +13,8 @@ import (
 // therefore waits for all outcomes, and for a moment at which no message is likely to be on its way.
 
 const (
-	// quietTime is how long a sender with credit must have been silent before the broker detaches its link. A sender with
-	// just this interval would cross the detach, so it is not a round number.
+	// quietTime is how long a sender with credit must have been silent before the broker detaches its link. A sender
+	// with just this interval would cross the detach, so it is not a round number.
 	quietTime = 700 * time.Millisecond
 
 	// detachWait bounds how long a client's own detach waits for outcomes. It outlasts the election of a leader.

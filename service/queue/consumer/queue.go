@@ -34,6 +34,7 @@ type queueConsumer struct {
 	surplus *time.Timer // see watchSurplusLocked
 	lowered bool        // credit was taken back, so ledgers may have assigned more than their last limit
 	probe   drainProbe
+	habit   drainHabit
 }
 
 const (

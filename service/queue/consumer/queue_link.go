@@ -37,10 +37,11 @@ func (c *queueConsumer) Grant(credit int, drain bool) {
 		c.lowered = true
 	}
 
+	c.habit.note(credit, drain)
 	afterEmpty := c.probe.empty
 	c.probe = drainProbe{asking: c.probe.asking}
 	switch {
-	case drain && credit > 0 && c.seemsIdleLocked():
+	case drain && credit > 0 && c.mayProbeLocked():
 		c.startProbeLocked()
 	case credit == 0 && afterEmpty:
 		c.watchSurplusLocked(regrantWait)
@@ -198,6 +199,7 @@ func (c *queueConsumer) recallSurplus() {
 		p.recallLocked()
 	})
 	c.lowered = false
+	c.habit = drainHabit{}
 }
 
 // recallLocked requeues the surplus once a drain has shown where it ends. Deliveries that are still on their way then

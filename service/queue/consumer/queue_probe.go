@@ -7,6 +7,7 @@ import (
 
 // This file answers the drain of an empty queue from the leaders' status, which writes nothing to the log. An idle JMS
 // consumer drains its link every second, and then grants the same credit again. The ledgers keep that credit meanwhile.
+// Other clients drain in order to stop, so the credit is kept only for one that has restored it before.
 
 const (
 	// probeWait bounds a probe. The drain is then committed instead, which waits for a leader.
@@ -23,12 +24,31 @@ type drainProbe struct {
 	asking bool // runProbe is running
 }
 
-// seemsIdleLocked reports whether no partition is known to have a message, or has a command on its way.
-func (c *queueConsumer) seemsIdleLocked() bool {
+// drainHabit is what a link has done after its last drain. The consumer's lock guards it. It is reset when the link
+// stays without credit.
+type drainHabit struct {
+	drained  bool // the last credit was a drain
+	restores bool // a drain was followed by a prefetch
+}
+
+func (h *drainHabit) note(credit int, drain bool) {
+	if credit == 0 {
+		return
+	}
+	if h.drained && !drain {
+		h.restores = credit > 1 // A credit of 1 asks for a single message.
+	}
+	h.drained = drain
+}
+
+// mayProbeLocked reports whether no partition is known to have a message, has a command on its way, or has credit that
+// must be withdrawn.
+func (c *queueConsumer) mayProbeLocked() bool {
 	idle := true
 	c.eachAttached(func(p *partitionConsumer) {
 		x := p.session
-		idle = idle && x.ready == 0 && p.unsettled == 0 && len(x.commands) == 0 && len(x.settling) == 0
+		idle = idle && x.ready == 0 && p.unsettled == 0 && len(x.commands) == 0 && len(x.settling) == 0 &&
+			(c.habit.restores || p.credit.limit <= p.received)
 	})
 	return idle
 }

@@ -37,17 +37,22 @@ func drain(t *testing.T, l queue.Link, credit int) (taken int) {
 	return taken
 }
 
+// poll drains the link and restores its prefetch, as an idle JMS consumer does.
+func poll(t *testing.T, l queue.Link, prefetch int) {
+	drain(t, l, max(prefetch, 10))
+	l.Grant(prefetch, false)
+	time.Sleep(2 * time.Second)
+}
+
 func TestDrainOfAnEmptyQueueLogsNothing(t *testing.T) {
-	// A JMS consumer restores its prefetch after each drain. Without a prefetch, it only drains.
 	for name, prefetch := range map[string]int{"with a prefetch": 1000, "without": 0} {
 		t.Run(name, func(t *testing.T) {
 			testbed.Simulate(t, func(t *testing.T) {
 				s, l := idleLink(t, prefetch)
+				poll(t, l, prefetch)
 				before := consumer.CommandsOf(l)
 				for range 5 {
-					drain(t, l, max(prefetch, 10))
-					l.Grant(prefetch, false)
-					time.Sleep(2 * time.Second)
+					poll(t, l, prefetch)
 				}
 				if n := consumer.CommandsOf(l) - before; n != 0 {
 					t.Errorf("five drains of an empty queue logged %d commands, want none", n)
@@ -63,14 +68,24 @@ func TestDrainOfAnEmptyQueueLogsNothing(t *testing.T) {
 }
 
 func TestCreditEndsAfterTheDrainOfAnEmptyQueue(t *testing.T) {
-	testbed.Simulate(t, func(t *testing.T) {
-		s, l := idleLink(t, 10)
-		drain(t, l, 10)
-		time.Sleep(time.Second)
+	for name, stop := range map[string]func(*testing.T, queue.Link){
+		"at once after a single drain": func(t *testing.T, l queue.Link) { drain(t, l, 10) },
+		"soon after the last poll": func(t *testing.T, l queue.Link) {
+			poll(t, l, 10)
+			drain(t, l, 10)
+			time.Sleep(time.Second)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			testbed.Simulate(t, func(t *testing.T) {
+				s, l := idleLink(t, 10)
+				stop(t, l)
 
-		PublishBodies(t, s, "work", "", "a")
-		if d := GetOne(t, s, "work", queue.Acked); d.Count != 1 {
-			t.Errorf("a message after the drain has had %d deliveries, want 1", d.Count)
-		}
-	})
+				PublishBodies(t, s, "work", "", "a")
+				if d := GetOne(t, s, "work", queue.Acked); d.Count != 1 {
+					t.Errorf("a message after the drain has had %d deliveries, want 1", d.Count)
+				}
+			})
+		})
+	}
 }
