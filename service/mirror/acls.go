@@ -226,10 +226,8 @@ func planACLs(img *meta.Image, m *meta.Mirror, r *round) (p aclPlan) {
 				continue
 			}
 			kept[seenInSource+key] = true
-			if owns(m, seenInSource+key) || (r.balsa && a.Allow) {
+			if r.balsa || owns(m, seenInSource+key) {
 				r.leftOut = append(r.leftOut, revoked(a.String(), onlyHere))
-			} else if r.balsa {
-				r.leaveOut(api.NoticeACL, a.String(), "only this cluster has it, and a switch would copy it")
 			}
 		case scope.isLocal(a):
 			kept[key] = true

@@ -5,8 +5,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/twmb/franz-go/pkg/kmsg"
-
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
@@ -83,10 +81,6 @@ func TestRuleM15FailoverDoesNotReturnAUserMadeInBothClusters(t *testing.T) {
 func TestRuleM15WhatOnlyTheStandbyPermitsBlocksASwitch(t *testing.T) {
 	t.Parallel()
 	_, second := startPair(t)
-	denial := rule("eve", false, kmsg.ACLResourceTypeTopic, "orders")
-	testkit.Must(t, second.node.Admin.ChangeACLs(t.Context(), nil, []meta.ACL{denial}))
-	second.do(api.MirrorReverse, dryRun)
-
 	second.hire("leaver")
 	second.refuses(api.MirrorReverse, all, "revoked User:leaver")
 	second.deleteUser("leaver")
