@@ -99,7 +99,8 @@ vet: ## run go vet on the test modules, which lint does not cover, and pyflakes 
 	  else echo "SKIP: pyflakes3 is not installed"; fi
 	@if /usr/bin/python3 -c 'import mypy, zmq' 2>/dev/null; then \
 	  /usr/bin/python3 -m mypy --strict --cache-dir=/dev/null examples/zeromq integration/clients/runtimes/zeromq \
-	    integration/benchmarks/zeromq_load.py integration/testdata/zeromq_peer.py; \
+	    integration/benchmarks/zeromq_load.py integration/testdata/zeromq_peer.py \
+	    integration/planned/testdata/zeromq_client.py; \
 	  else echo "SKIP: mypy or python3-zmq is not installed"; fi
 
 cross: ## type-check and vet the sources for Linux, macOS and Windows
@@ -176,7 +177,7 @@ rabbitmq-amqp: build ## run rabbitmq-amqp-go-client's own test suite, for AMQP 1
 	$(CHECK) $@ $@-sasl -- $(RABBITMQ_AMQP)
 
 ##@ Long safety tests
-.PHONY: mutation-tests crash corruption-tests ledger-tests deletions move-tests restart-tests restore-tests model-tests overload bystanders robustness robustness-ci fuzz
+.PHONY: mutation-tests crash corruption-tests ledger-tests deletions move-tests restart-tests restore-tests model-tests planned-work overload bystanders robustness robustness-ci fuzz
 
 mutation-tests: ## remove each safety rule from the code and check that a test fails (half an hour; RULE=15 or Q1: one rule; PACKAGES=queue: by package; LIST=1: list the tests)
 	$(GO) -C internal/tools run ./mutate $(if $(RULE),-rule $(RULE)) $(if $(PACKAGES),-packages '$(value PACKAGES)') $(if $(LIST),-list)
@@ -213,6 +214,10 @@ model-tests: build ## run the model tests of mirrors, backups and record copies 
 	$(GO) test -count=1 -timeout 0 -run '^TestRandomRecordsSurvive' ./cli/clitest -copy.seed $(or $(SEED),1) -copy.count $(or $(TIMES),100)
 	BALSA_ROUNDS=10 $(GO) test -tags integration -count=1 -timeout 0 -run '^TestInterruptedCommands' ./integration
 	$(GO) test -count=1 -run Traffic ./cluster/plan -traffic-seeds 1500
+
+planned-work: build ## run AMQP 1.0 and ZeroMQ clients through restarts, moves, binds and deletions, with TIMES (10) seeds from SEED (1) on (half an hour; PLANNED="-rounds 1")
+	BALSA_BIN=$(or $(BALSA_BIN),$(CURDIR)/$(BALSA)) $(GO) test -tags integration -count=1 -timeout 0 -v -run '^TestPlannedWork' \
+	  ./integration/planned -walk.seed $(or $(SEED),1) -walk.count $(or $(TIMES),10) -rounds 3 $(PLANNED)
 
 overload: ## flood three brokers that have slow disks and little memory (minutes; OVERLOAD="-limits 192 -sync 1s")
 	$(GO) test -tags integration -count=1 -v -timeout 0 -run Fit ./integration/overload -phase 20s $(OVERLOAD)

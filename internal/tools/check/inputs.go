@@ -45,6 +45,7 @@ var subjects = map[string]string{
 	"integration/rules": kafka + amqp + amqp10 +
 		"server/rocketmq server/zeromq server/admin service/gateway cli/zeromq",
 	"integration/bystander": kafka + amqp + amqp10 + "server/rocketmq server/zeromq server/admin",
+	"integration/planned":   amqp10 + "server/zeromq cli/zeromq cli/cluster cli/queue",
 
 	// These tests check how the binary is packaged, configured and started.
 	"internal/tools/dist":                "config",
@@ -76,6 +77,7 @@ var reads = map[string]string{
 	"integration":                   "examples integration/harness/oldfranz " + containerFiles,
 	"integration/benchmarks/report": "README.md docs/benchmarks.md docs/benchmarks",
 	"integration/mirrors":           "service/schema/testdata",
+	"integration/planned":           "integration/clients/runtimes/node",
 	"integration/robustness":        "docs/operations.md",
 	"integration/workflows":         ".github",
 	"faults":                        "integration/harness/oldfranz",

@@ -53,7 +53,7 @@ var (
 	prerequisites = []string{
 		"integration", "integration/objectstore", "integration/mirrors", "integration/world", "integration/overload",
 		"integration/smoke", "integration/clients/rocketmq", "integration/clients/runtimes", "deploy/kubernetes",
-		"integration/rules", "integration/bystander",
+		"integration/rules", "integration/bystander", "integration/planned",
 	}
 )
 
@@ -98,7 +98,7 @@ func suites(bin string, seed uint64) []suite {
 			env:  []string{binary, fmt.Sprint("BALSA_SEED=", seed)}, flags: flags("-parallel=4"),
 			load: 50, loads: map[string]int{
 				"integration": 100, "integration/objectstore": 100, "integration/world": 100, "integration/overload": 150,
-				"integration/rules": 150, "integration/bystander": 200,
+				"integration/rules": 150, "integration/bystander": 200, "integration/planned": 150,
 			},
 		},
 		{
