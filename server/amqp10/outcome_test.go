@@ -18,6 +18,7 @@ import (
 	"github.com/balsa-broker/balsa/service/queue"
 	"github.com/balsa-broker/balsa/service/queue/message"
 	"github.com/balsa-broker/balsa/service/queue/queuetest"
+	"github.com/balsa-broker/balsa/service/queue/refusal"
 	"github.com/balsa-broker/balsa/service/queue/router"
 	"github.com/balsa-broker/balsa/service/queue/rpc"
 )
@@ -28,12 +29,16 @@ type scriptedWrites struct{ *queue.Service }
 func (scriptedWrites) Dispatch(
 	_ string, _ []router.Target, m *message.Message, c queue.Confirmer, tag uint64,
 ) (bool, error) {
-	outcomes := map[string]error{"refused": rpc.ErrQueueFull, "unknown": rpc.ErrUnknownOutcome}
-	go c.Confirmed([]uint64{tag}, outcomes[m.RoutingKey])
+	outcomes := map[string]error{
+		"refused": rpc.ErrQueueFull, "unknown": rpc.ErrUnknownOutcome,
+		"unavailable": refusal.Errorf(refusal.Unavailable, "the queue has no leader"),
+	}
+	c.Confirmed([]uint64{tag}, outcomes[m.RoutingKey])
 	return true, nil
 }
 
-func TestRule27UnknownOutcomeGetsNoDisposition(t *testing.T) {
+// startScripted starts a broker with scriptedWrites.
+func startScripted(t *testing.T) *broker {
 	t.Parallel()
 	engine, ports := queuetest.OneBroker(t, meta.BalsaLevel), listener.New(listener.Options{Guard: auth.Open()})
 	server, err := amqpconn.New(amqpconn.Options{
@@ -41,11 +46,30 @@ func TestRule27UnknownOutcomeGetsNoDisposition(t *testing.T) {
 		Gateway: gatewaytest.New(gateway.Options{Queues: scriptedWrites{engine}}),
 	})
 	testkit.Must(t, err)
-	defer server.Close(t.Context())
+	t.Cleanup(func() { server.Close(t.Context()) })
 	socket, err := net.Listen("tcp", loopback.Any(t))
 	testkit.Must(t, err)
-	defer ports.Listen(socket, "AMQP", server.Protocol()).Close()
-	c, err := amqp10test.Dial(socket.Addr().String(), amqp10test.Options{})
+	t.Cleanup(ports.Listen(socket, "AMQP", server.Protocol()).Close)
+	return &broker{t: t, address: socket.Addr().String()}
+}
+
+func TestSettledMessageLosesNoLinkForATemporaryCause(t *testing.T) {
+	r := startScripted(t).raw().sender(0, "/exchanges/amq.direct/stored")
+	for i, outcome := range []string{"refused", "unavailable", "unknown"} {
+		handle := uint32(i + 1)
+		r.sender(handle, "/exchanges/amq.direct/"+outcome)
+		r.write(wire.AppendTransfer(nil, 0, &wire.Transfer{Handle: handle, ID: r.nextID, Settled: true}, data("a")))
+		r.nextID++
+		equal(t, r.publish(data("b")), wire.DescribesAccepted)
+
+		// The link answers an echo, which a closing one does not.
+		r.flow(wire.Flow{HasLink: true, Handle: handle, DeliveryCount: 1, Echo: true})
+		r.expect(wire.DescribesFlow)
+	}
+}
+
+func TestRule27UnknownOutcomeGetsNoDisposition(t *testing.T) {
+	c, err := amqp10test.Dial(startScripted(t).address, amqp10test.Options{})
 	testkit.Must(t, err)
 	defer c.Close()
 

@@ -3,12 +3,14 @@ package amqp10
 import (
 	"time"
 
+	wire "github.com/balsa-broker/balsa/protocol/amqp10"
 	"github.com/balsa-broker/balsa/service/queue"
+	"github.com/balsa-broker/balsa/service/queue/options"
 )
 
 // This file applies the consumer timeout. Clients buffer up to a thousand deliveries, and do not attach a lost link
 // again. The timeout therefore runs only while a client settles none of the earlier deliveries of its session, and it
-// leaves the link attached.
+// leaves the link attached, unless that would keep the messages from all other consumers.
 
 const (
 	// overdueInterval is how often a session with unsettled deliveries checks their consumer timeouts.
@@ -54,10 +56,23 @@ func (s *session) requeueOverdueLocked(now time.Duration) {
 			o.progress = progress{place: at, since: now}
 		}
 
-		if timeout := c.Queues.ConsumerTimeout(c.VHost, o.queue); now-o.progress.since >= timeout {
+		switch timeout := c.Queues.ConsumerTimeout(c.VHost, o.queue); {
+		case now-o.progress.since < timeout:
+		case o.excludesOthers():
+			c.Metrics.Overdue.Add(float64(o.held))
+			o.closeLocked(wire.Errorf(wire.PreconditionFailed,
+				"the single active consumer has settled nothing within the consumer timeout of %d ms", timeout.Milliseconds()))
+		default:
 			o.requeueLocked(now - timeout)
 		}
 	}
+}
+
+// excludesOthers reports whether the link's queue has a single active consumer. No other consumer gets its messages
+// for as long as the link is attached.
+func (o *outgoing) excludesOthers() bool {
+	q, exists := o.c.Queues.Queue(o.c.VHost, o.queue)
+	return exists && q.Topic.Queue != nil && options.FlagsOf(q.Topic.Queue.Arguments).SingleActive
 }
 
 // placesLocked returns the place of each active link that has unsettled deliveries.

@@ -34,6 +34,21 @@ func TestConsumerTimeoutRequeuesAndKeepsTheLink(t *testing.T) {
 	equal(t, b.ready("q"), 1)
 }
 
+func TestConsumerTimeoutReplacesASingleActiveConsumer(t *testing.T) {
+	b := start(t)
+	queuetest.DeclareDurable(t, b.Service, "q",
+		fieldtable.Table{"x-consumer-timeout": int64(1000), "x-single-active-consumer": true})
+	b.fill("q", "a")
+	hung := b.raw().receiver(0, "q")
+	hung.flow(wire.Flow{HasLink: true, Credit: 2})
+	hung.expect(wire.DescribesTransfer)
+
+	next := b.raw().receiver(0, "q")
+	next.flow(wire.Flow{HasLink: true, Credit: 1})
+	hung.expectError(wire.DescribesDetach, wire.PreconditionFailed)
+	equal(t, parse(t, next.expect(wire.DescribesTransfer).Payload).Value().Text(), "a")
+}
+
 func TestConsumerTimeoutSparesTheBufferOfAWorkingClient(t *testing.T) {
 	t.Parallel()
 	engine := queuetest.OneBroker(t, meta.BalsaLevel)
