@@ -187,7 +187,7 @@ func (ch *channel) close() []*consumer {
 	ch.c.Mu.Lock()
 	ch.closed = true
 	for ch.unwritten > 0 && !ch.c.Ended { // no-ack deliveries that are being written must not be requeued
-		ch.c.Changed.Wait()
+		ch.c.AwaitClient()
 	}
 	ch.confirms.on = false
 	ch.overdue.stop()

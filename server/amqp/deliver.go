@@ -1,8 +1,6 @@
 package amqp
 
 import (
-	"time"
-
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/server/amqpconn"
 	"github.com/balsa-broker/balsa/service/queue"
@@ -97,7 +95,7 @@ func (r *writerRound) assignTags(k *consumer, ds []queue.Delivery) (first uint64
 		return 0
 	}
 	first = ch.lastTag + 1
-	now := time.Since(ch.c.Started)
+	now := ch.c.ConsumerTime()
 	for i := range ds {
 		ch.lastTag++
 		if k.noAck {

@@ -21,7 +21,7 @@ const (
 // it.
 type overdueTimer struct {
 	timer *time.Timer
-	at    time.Duration // when the timer fires, measured from the start of the connection; 0 if it is not running
+	at    time.Duration // the ConsumerTime that the timer was set for; 0 if it is not running
 }
 
 func (o *overdueTimer) stop() {
@@ -40,7 +40,7 @@ func (ch *channel) checkOverdueBy(at time.Duration) {
 	}
 	o.stop()
 	o.at = at
-	o.timer = time.AfterFunc(at-time.Since(ch.c.Started), func() {
+	o.timer = time.AfterFunc(at-ch.c.ConsumerTime(), func() {
 		ch.c.Mu.Lock()
 		defer ch.c.Mu.Unlock()
 		if !ch.closed && !ch.c.Ended {
@@ -78,7 +78,7 @@ func (c *conn) Tick() {
 // The client may still settle these deliveries, which then has no effect. The caller holds the lock.
 func (ch *channel) requeueOverdue() {
 	ch.overdue.stop()
-	now, next := time.Since(ch.c.Started), options.NoTimeout
+	now, next := ch.c.ConsumerTime(), options.NoTimeout
 	overdue := map[*consumer][]uint64{}
 	list := ch.unacked.List()
 	for i := range list {

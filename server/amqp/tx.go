@@ -3,7 +3,6 @@ package amqp
 import (
 	"bytes"
 	"slices"
-	"time"
 
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/server/amqpconn"
@@ -130,7 +129,7 @@ func (ch *channel) rollback() error {
 		ch.unacked.PutBack(s.deliveries)
 	}
 	if len(ch.tx.settled) > 0 { // the consumer timeouts of these deliveries apply again
-		ch.checkOverdueBy(time.Since(ch.c.Started) + overduePause)
+		ch.checkOverdueBy(ch.c.ConsumerTime() + overduePause)
 	}
 	ch.c.Mu.Unlock()
 	ch.c.Session.Discarded(ch.tx.size)

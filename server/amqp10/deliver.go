@@ -93,7 +93,7 @@ func (o *outgoing) deliver(b []byte) []byte {
 
 	var room bool
 	c.locked(func() { b, room = o.appendRestLocked(b) })
-	now, sent := time.Since(c.Started), 0
+	now, sent := c.ConsumerTime(), 0
 	for ; room; sent++ {
 		if sent > 0 && len(b) >= amqpconn.WriteAt {
 			o.wake()

@@ -50,6 +50,7 @@ type outgoing struct {
 	counting bool // the answer to an echo waits for the queue
 	held     int  // unsettled deliveries
 	pauses   int  // consumer timeouts whose overduePause has not passed
+	parked   bool // the link gets nothing until the client responds
 	progress progress
 }
 
@@ -137,6 +138,11 @@ func (o *outgoing) flowLocked(w *wire.Flow) {
 	credit := o.credit
 	if w.HasCredit {
 		credit = remaining(w.Credit, o.count-w.DeliveryCount)
+	}
+
+	// A client that asks for more messages is not hung.
+	if credit > o.credit || w.Drain {
+		o.parked = false
 	}
 	if credit != o.credit || w.Drain || o.drain {
 		o.credit, o.drain, o.regrant = credit, w.Drain, true

@@ -1,6 +1,7 @@
 package amqp10
 
 import (
+	"math"
 	"time"
 
 	wire "github.com/balsa-broker/balsa/protocol/amqp10"
@@ -15,21 +16,41 @@ import (
 const (
 	// overdueInterval is how often a session with unsettled deliveries checks their consumer timeouts.
 	overdueInterval = time.Second
-	// overduePause is how long a link gets no deliveries after a timeout, so that others can take its messages.
+	// overduePause is the minimum time without deliveries after a timeout, so that others can take the messages.
 	overduePause = 3 * time.Second
 )
 
-// place is the position of a link's oldest unsettled delivery in its session. It changes when the client makes
-// progress.
-type place struct {
-	tag   uint64
-	ahead int // the session's unsettled deliveries before this one
-}
-
 // progress is what the checks for timeouts know of a link.
 type progress struct {
-	place place
-	since time.Duration // when a check first found this place, measured from the start of the connection; 0 before
+	oldest uint64        // the tag of its oldest unsettled delivery
+	since  time.Duration // the ConsumerTime of the last check that found progress; 0 before the first
+}
+
+// responses sums up the outcomes that a session has received. It includes those for requeued deliveries, because the
+// client must work these off before it reaches any later ones.
+type responses struct {
+	earliest uint64 // the lowest tag with an outcome since the last check
+	end      uint64 // one more than the highest tag with an outcome
+	awaited  bool   // a link may be parked
+}
+
+// noteOutcomeLocked records an outcome for an inclusive range of tags, and resumes the session's parked links.
+func (s *session) noteOutcomeLocked(first, last uint64) {
+	r := &s.responses
+	r.earliest = min(r.earliest, first)
+	r.end = max(r.end, min(last+1, s.nextDelivery))
+	if !r.awaited {
+		return
+	}
+
+	r.awaited = false
+	s.eachOutgoingLocked(func(o *outgoing) {
+		if o.parked {
+			o.parked = false
+			o.regrant = true
+			o.wakeLocked()
+		}
+	})
 }
 
 func (s *session) watchOverdueLocked() {
@@ -45,15 +66,18 @@ func (s *session) checkOverdueLocked() {
 	}
 
 	s.watchOverdueLocked()
-	s.requeueOverdueLocked(time.Since(s.c.Started))
+	s.requeueOverdueLocked(s.c.ConsumerTime())
 }
 
 // requeueOverdueLocked takes the overdue deliveries from the links that have made no progress for their timeouts.
 func (s *session) requeueOverdueLocked(now time.Duration) {
 	c := s.c
-	for o, at := range s.placesLocked() {
-		if o.progress.since == 0 || o.progress.place != at {
-			o.progress = progress{place: at, since: now}
+	earliest := s.responses.earliest
+	s.responses.earliest = math.MaxUint64
+
+	for o, oldest := range s.oldestLocked() {
+		if o.progress.since == 0 || o.progress.oldest != oldest || earliest < oldest {
+			o.progress = progress{oldest: oldest, since: now}
 		}
 
 		switch timeout := c.Queues.ConsumerTimeout(c.VHost, o.queue); {
@@ -63,6 +87,11 @@ func (s *session) requeueOverdueLocked(now time.Duration) {
 			o.closeLocked(wire.Errorf(wire.PreconditionFailed,
 				"the single active consumer has settled nothing within the consumer timeout of %d ms", timeout.Milliseconds()))
 		default:
+			// A client that has settled a later delivery has only skipped this one. Any other client may be hung.
+			if s.responses.end <= oldest {
+				o.parked = true
+				s.responses.awaited = true
+			}
 			o.requeueLocked(now - timeout)
 		}
 	}
@@ -75,8 +104,8 @@ func (o *outgoing) excludesOthers() bool {
 	return exists && q.Topic.Queue != nil && options.FlagsOf(q.Topic.Queue.Arguments).SingleActive
 }
 
-// placesLocked returns the place of each active link that has unsettled deliveries.
-func (s *session) placesLocked() map[*outgoing]place {
+// oldestLocked returns the tag of the oldest unsettled delivery of each active link that has one.
+func (s *session) oldestLocked() map[*outgoing]uint64 {
 	holders := 0
 	s.eachOutgoingLocked(func(o *outgoing) {
 		if o.held > 0 {
@@ -84,24 +113,20 @@ func (s *session) placesLocked() map[*outgoing]place {
 		}
 	})
 
-	places, ahead := map[*outgoing]place{}, 0
+	oldest := map[*outgoing]uint64{}
 	for _, d := range s.unsettled.List() {
-		if len(places) == holders {
+		if len(oldest) == holders {
 			break
 		}
-		if d.Consumer == nil {
-			continue
+		if _, found := oldest[d.Consumer]; !found && d.Consumer != nil && !d.Consumer.closing {
+			oldest[d.Consumer] = d.Tag
 		}
-		if _, found := places[d.Consumer]; !found && !d.Consumer.closing {
-			places[d.Consumer] = place{d.Tag, ahead}
-		}
-		ahead++
 	}
-	return places
+	return oldest
 }
 
 // requeueLocked requeues the link's deliveries that were sent up to the given time. The client is not notified, and its
-// later outcomes for them are ignored.
+// later outcomes for them do not reach the queue.
 func (o *outgoing) requeueLocked(sentBy time.Duration) {
 	c, s := o.c, o.s
 	var last uint64
@@ -117,7 +142,8 @@ func (o *outgoing) requeueLocked(sentBy time.Duration) {
 	}
 	o.held -= len(numbers)
 	c.Metrics.Overdue.Add(float64(len(numbers)))
-	c.Log.Warn("an AMQP link has exceeded the consumer timeout", "queue", o.queue, "requeued", len(numbers))
+	c.Log.Warn("an AMQP link has exceeded the consumer timeout",
+		"queue", o.queue, "requeued", len(numbers), "parked", o.parked)
 
 	// The queue must learn of the pause first, or it could assign the messages to this link again.
 	o.pauses++
@@ -141,7 +167,7 @@ func (o *outgoing) endPauseLocked() {
 
 // usableCreditLocked returns the credit that the broker may use now.
 func (o *outgoing) usableCreditLocked() uint32 {
-	if o.pauses > 0 {
+	if o.pauses > 0 || o.parked {
 		return 0
 	}
 	return o.credit

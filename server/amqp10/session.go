@@ -40,6 +40,7 @@ type session struct {
 	nextDelivery uint64 // its low 32 bits are the next delivery ID
 	unsettled    amqpconn.Unacked[outgoing]
 	overdue      *time.Timer // set while there may be unsettled deliveries
+	responses    responses
 }
 
 func (c *conn) begin(f *wire.Frame) error {

@@ -101,7 +101,10 @@ func (s *session) takeSettled(d *wire.Disposition) []delivery {
 	if last < 0 {
 		return nil
 	}
-	list := s.unsettled.TakeRange(s.c.settling, uint64(max(first, 0)), uint64(last), nil)
+	from, to := uint64(max(first, 0)), uint64(last)
+	s.noteOutcomeLocked(from, to)
+
+	list := s.unsettled.TakeRange(s.c.settling, from, to, nil)
 	for i := range list {
 		list[i].Consumer.held--
 	}

@@ -58,6 +58,7 @@ type Conn struct {
 	Heartbeat  time.Duration // as it is shown to operators
 
 	input
+	clock consumerClock
 
 	admitted bool // counted in the connection limits of its user and vhost; guarded by Server.mu
 

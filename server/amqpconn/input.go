@@ -56,7 +56,9 @@ func (c *Conn) Fill() error {
 	c.midFrame.Store(c.end > 0)
 	for {
 		c.reading.Store(true)
+		c.beginClientWait()
 		n, err := c.Net.Read(c.in[c.end:c.readLimit()])
+		c.endClientWait()
 		c.reading.Store(false)
 		if n > 0 {
 			c.reads.Add(1)

@@ -37,7 +37,7 @@ func putBuffer(b []byte) {
 // AwaitRoom waits while too much output is pending. The caller holds Mu.
 func (c *Conn) AwaitRoom() {
 	for len(c.Out) > MaxOut && !c.Gone() && !c.stopping() {
-		c.Changed.Wait()
+		c.AwaitClient()
 	}
 }
 

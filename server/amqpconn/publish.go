@@ -31,6 +31,6 @@ func (c *Conn) awaitConfirmsRead() {
 	c.Mu.Lock()
 	defer c.Mu.Unlock()
 	for c.Unread > MaxUnread && !c.Gone() && !c.stopping() {
-		c.Changed.Wait()
+		c.AwaitClient()
 	}
 }

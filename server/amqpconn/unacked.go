@@ -11,7 +11,7 @@ type Delivery[C any] struct {
 	Tag      uint64
 	Number   uint64        // identifies the delivery to the queue
 	Consumer *C            // nil once the delivery is settled
-	At       time.Duration // when it was sent, measured from the start of the connection
+	At       time.Duration // when it was sent, by Conn.ConsumerTime
 }
 
 // Unacked holds the unsettled deliveries of a channel or session, in tag order. The connection's lock guards it.
