@@ -185,7 +185,8 @@ func printStatus(c *cli.Context, r *operations.Status) error {
 		fmt.Fprintln(w, operations.BackupSummary(r.Remote, r.Backups, time.Now()))
 	}
 	for _, m := range r.Mirrors {
-		fmt.Fprintf(w, "mirror %s  %s  %s  lag %d\n", m.Name, m.State, humanize.Plural(m.TopicCount, "topic"), m.Lag)
+		fmt.Fprintf(w, "mirror %s  %s  %s  lag %s\n", m.Name, m.State, humanize.Plural(m.TopicCount, "topic"),
+			operations.MirrorLag(&m, m.MirrorCounts))
 	}
 	if a := r.Access; a != nil && (a.Authorizer != api.AuthorizerOff || a.Users > 0 || a.ACLs > 0) {
 		fmt.Fprintf(w, "users %d  ACLs %d  authorizer %s\n", a.Users, a.ACLs, a.Authorizer)

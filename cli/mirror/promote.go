@@ -88,7 +88,7 @@ func reversalOutcome(m *api.Mirror) (outcome string, next []string) {
 	}
 	outcome = "reversed; this cluster is writable, and its former source copies from it"
 	if len(stopped) > 0 {
-		return outcome + ", except for " + topicsText(stopped),
+		return outcome + ", but does not continue its own " + topicsText(stopped),
 			[]string{"  next: run balsa mirror status against the former source, which may have records that are not here"}
 	}
 	return outcome, []string{"  next: run balsa mirror list against the former source, and check that no partition has stopped"}
@@ -199,7 +199,7 @@ Examples:
   balsa mirror reverse primary --name west --from west-1:9092 --wait`,
 		Flags: settingFlags(append(waitFlags("the roles are swapped"),
 			&cli.StringFlag{
-				Name: "name", DefaultText: "the same name",
+				Name: "name", DefaultText: "the source's mirror of this cluster, or else the same name",
 				Usage: "name of the new `MIRROR` at the source",
 			},
 			forceFlag(), base.DryRunFlag(),

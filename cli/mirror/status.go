@@ -34,8 +34,8 @@ func listCommand() *cli.Command {
 			var rows [][]string
 			for _, m := range all {
 				rows = append(rows, []string{
-					m.Name, m.State, m.Source, strconv.Itoa(m.TopicCount), strconv.Itoa(m.Stopped), lagText(&m, m.Lag),
-					timeText(m.CompleteUpTo),
+					m.Name, m.State, m.Source, strconv.Itoa(m.TopicCount), strconv.Itoa(m.Stopped),
+					operations.MirrorLag(&m, m.MirrorCounts), timeText(m.CompleteUpTo),
 				})
 			}
 			header := []string{"MIRROR", "STATE", "SOURCE", "TOPICS", "STOPPED", "LAG", "COMPLETE-UP-TO"}
@@ -125,8 +125,8 @@ func showStatus(c *cli.Context, m *api.Mirror) error {
 	return base.ShowText(c, m, func(w io.Writer) error {
 		fmt.Fprintf(w, "mirror %s  %s  source %s\n", m.Name, m.State, m.Source)
 		if m.State != api.MirrorPromoted {
-			fmt.Fprintf(w, "%s\nlag %s  complete up to %s\n", progressText(m), lagText(m, m.Lag),
-				timeText(m.CompleteUpTo))
+			fmt.Fprintf(w, "%s\nlag %s  complete up to %s\n", progressText(m),
+				operations.MirrorLag(m, m.MirrorCounts), timeText(m.CompleteUpTo))
 		}
 		switch {
 		case !m.LeftOutKnown:
@@ -178,9 +178,13 @@ func printTopics(w io.Writer, m *api.Mirror, partitions bool) error {
 	if partitions {
 		for _, t := range m.Topics {
 			for _, p := range t.Details {
+				lag := "-"
+				if m.LagKnown() && p.State != api.MirrorStopped {
+					lag = offsetText(p.Lag)
+				}
 				rows = append(rows, []string{
 					t.Name, strconv.Itoa(int(p.Partition)), p.State, offsetText(p.Start), offsetText(p.End),
-					offsetText(p.SourceEnd), lagText(m, p.Lag), offsetText(p.PromotedOffset),
+					offsetText(p.SourceEnd), lag, offsetText(p.PromotedOffset),
 				})
 			}
 		}
@@ -193,7 +197,8 @@ func printTopics(w io.Writer, m *api.Mirror, partitions bool) error {
 		return cmp.Or(cmp.Compare(b.Stopped+b.Stray, a.Stopped+a.Stray), cmp.Compare(b.Lag, a.Lag))
 	})
 	for _, t := range topics {
-		rows = append(rows, []string{t.Name, t.State, strconv.Itoa(t.Partitions), lagText(m, t.Lag), t.Reason})
+		lag := operations.MirrorLag(m, t.MirrorCounts)
+		rows = append(rows, []string{t.Name, t.State, strconv.Itoa(t.Partitions), lag, t.Reason})
 	}
 	return printRows(w, []string{"TOPIC", "STATE", "PARTITIONS", "LAG", ""}, rows)
 }
@@ -229,14 +234,6 @@ func printSettings(w io.Writer, m *api.Mirror) error {
 		rows = append(rows, []string{name, value})
 	}
 	return printRows(w, []string{"SETTING", "VALUE"}, rows)
-}
-
-// lagText returns a dash while the lag is not being measured.
-func lagText(m *api.Mirror, lag int64) string {
-	if !m.LagKnown() {
-		return "-"
-	}
-	return offsetText(lag)
 }
 
 func offsetText(n int64) string {

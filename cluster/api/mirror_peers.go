@@ -38,6 +38,9 @@ type MirrorDefinitions struct {
 	// ZeroMQ endpoints. Older versions omit both.
 	SigningDigests map[string]string `json:"signing_digests,omitempty"`
 	EndpointTopics []string          `json:"endpoint_topics,omitempty"`
+	// Exemptions names the settings and super users with which the broker admits requests that no ACL allows. It is nil
+	// for older versions.
+	Exemptions []string `json:"exemptions,omitzero"`
 	// For Client.MirrorCopied: Copied has the keys of the promoted mirrors, or is nil if there is none. Following has
 	// the keys of the mirrors that still copy. Older versions omit Following, or both.
 	Copied    *MirrorCopied `json:"copied,omitempty"`
@@ -96,9 +99,8 @@ type ReversedTopic struct {
 	ID       []byte  `json:"id"`             // in the receiver
 	SourceID []byte  `json:"source_id"`      // in the sender
 	Ends     []int64 `json:"ends,omitempty"` // for ReversalFollow: where the sender's copy of each partition ended
-	// OpenedAt is the time in Unix milliseconds since which the sender's topic has accepted writes, or 0 if it is still a
-	// copy. Older versions omit it.
-	OpenedAt int64 `json:"opened_at,omitempty"`
+	// Opened is set if the sender's topic has accepted writes. Older versions show that only by Ends.
+	Opened bool `json:"opened,omitempty"`
 }
 
 // MirrorReversalResult is the response to a MirrorReversal.

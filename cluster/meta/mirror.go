@@ -61,7 +61,7 @@ type TopicMirror struct {
 	// Generation is the image version at which the link was made. A reversal links a topic again, so partitions log the
 	// generation when they are closed and opened. A broker with an older link must not act on it (rule M2).
 	Generation uint64
-	Since      int64 // when the link was made, or else the earlier time up to which an adopted topic is complete
+	Since      int64 // when the link was made; 0 for an adopted topic that may have missed records (rule M6)
 	Phase      MirrorPhase
 	// Synced is the number of partitions, counted from the first, that have taken part in a finished round. The others
 	// are in their first copy.

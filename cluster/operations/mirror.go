@@ -223,3 +223,11 @@ func patternOf(n api.MirrorNotice) string {
 	escape := strings.NewReplacer(",", `\x2c`, `\[`, `\x5b`, `\]`, `\x5d`, `\{`, `\x7b`, `\}`, `\x7d`)
 	return escape.Replace(regexp.QuoteMeta(n.ID()))
 }
+
+// MirrorLag returns the lag of a mirror or of one of its topics, or a dash unless all partitions are being measured.
+func MirrorLag(m *api.Mirror, of api.MirrorCounts) string {
+	if !m.LagKnown() || of.Stopped > 0 {
+		return "-"
+	}
+	return fmt.Sprint(of.Lag)
+}

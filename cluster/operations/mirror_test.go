@@ -62,3 +62,22 @@ func TestDiagnosisOfMirrors(t *testing.T) {
 		}
 	}
 }
+
+func TestLagThatIsNotMeasuredIsUnknown(t *testing.T) {
+	now := time.Now()
+	for want, mirrors := range map[string][]api.Mirror{
+		"0": {{Observed: now}},
+		"-": {
+			{},
+			{Observed: now, State: api.MirrorPaused},
+			{Observed: now, Error: "no broker answers"},
+			{Observed: now, MirrorCounts: api.MirrorCounts{Stopped: 1}},
+		},
+	} {
+		for _, m := range mirrors {
+			if got := MirrorLag(&m, m.MirrorCounts); got != want {
+				t.Errorf("the lag of %+v is shown as %q, want %q", m, got, want)
+			}
+		}
+	}
+}

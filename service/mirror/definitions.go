@@ -140,7 +140,7 @@ func (s *Service) Definitions(since uint64, asker string) *api.MirrorDefinitions
 		return out
 	}
 	out.SigningDigests, out.EndpointTopics = secretsOf(img), topicsWithEndpoints(img)
-	out.SigningUsers = sortedKeys(out.SigningDigests)
+	out.SigningUsers, out.Exemptions = sortedKeys(out.SigningDigests), exemptionsOf(s.node.Config())
 	all := definitionsOf(img)
 	for _, key := range sortedKeys(all) {
 		out.Definitions = append(out.Definitions,
@@ -169,11 +169,14 @@ func (w *worker) copyMetadata(ctx context.Context, r *round, m *meta.Mirror) err
 		return cmp.Or(unknown, w.createTopics(ctx, r))
 	}
 	if err = cmp.Or(err, w.settleOwnership(ctx, r, m)); !ok {
+		if users := w.node.Image().Users; r.balsa && r.config.Definitions && users != nil && len(users.ByName) > 0 {
+			r.leftOut = append(r.leftOut, revoked(api.NoticeAll, "this cluster's users cannot be compared with the source's"))
+		}
 		return cmp.Or(err, w.copyACLs(ctx, r), w.createTopics(ctx, r))
 	}
 	// A queue needs its virtual host, and a binding needs its queue. This round may be the last before a promotion.
 	err = cmp.Or(err, w.copyDefinitions(ctx, r), w.copyACLs(ctx, r), w.createTopics(ctx, r), w.copyDefinitions(ctx, r))
-	r.leftOut = append(r.leftOut, w.definitions.leftOut...)
+	r.leftOut = slices.Concat(r.leftOut, w.definitions.leftOut, exemptionGaps(w.node.Config(), &w.definitions.source))
 	return err
 }
 
@@ -279,7 +282,8 @@ func planDefinitions(img *meta.Image, m *meta.Mirror, h *homes, source *api.Mirr
 			}
 		case d.isUser() && foreign(key) && !h.echoes[key]:
 			p.leftOut = append(p.leftOut, revoked("User:"+d.owner(), "its password here may differ from the source's. "+
-				"Delete the user here, so that the mirror copies it, or accept this entry"))
+				"Accept this entry, or have the user copied by deleting it here. Do that only while the mirror is copying, "+
+				"or you may lose your access"))
 		case h.echoes[key], foreign(key) && owns(m, seenInSource+key) && d.owner() != "":
 			p.leftOut = append(p.leftOut,
 				revoked(d.name, "it was equal in both clusters, but one has changed it. Delete it here, and set it in the source"))

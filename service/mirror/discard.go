@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/humanize"
@@ -74,6 +75,10 @@ func (s *Service) reset(ctx context.Context, a *action) error {
 		return a.noMatch()
 	}
 
+	if err := src.checkNotCopiedFrom(ctx, s.node.ClusterID(), topics); err != nil {
+		return err
+	}
+
 	// The plan compares the ends of both sides. The topics' own settings are stored before the deletion.
 	var sources []*sourceTopic
 	for _, t := range topics {
@@ -90,6 +95,34 @@ func (s *Service) reset(ctx context.Context, a *action) error {
 		c.Disown = left
 		return nil
 	})
+}
+
+// checkNotCopiedFrom returns an error if the source has copied one of the topics from the given cluster. A reset would
+// replace the original by a copy of its own copy, and neither cluster would accept writes.
+func (s *source) checkNotCopiedFrom(ctx context.Context, clusterID string, topics []*meta.Topic) error {
+	var originals []string
+	for _, t := range topics {
+		if s.balsa && !t.Mirrored() {
+			originals = append(originals, t.Name)
+		}
+	}
+	if len(originals) == 0 {
+		return nil
+	}
+
+	settings, _, err := s.settings(ctx, originals)
+	mirrors, unlisted := s.api().Mirrors(ctx)
+	if err != nil || (unlisted != nil && !isRefusal(unlisted)) {
+		return s.explain(cmp.Or(err, unlisted))
+	}
+	for _, name := range originals {
+		copiedBy := valueOf(settings[name], config.MirrorName)
+		fromHere := func(m api.Mirror) bool { return m.Name == copiedBy && m.SourceClusterID == clusterID }
+		if slices.ContainsFunc(mirrors, fromHere) {
+			return fmt.Errorf("the source's topic %s is a copy of this cluster's, so exclude it from the mirror", name)
+		}
+	}
+	return nil
 }
 
 // delete deletes a mirror. Its ACLs and definitions stay, and so does the record of where they have come from.

@@ -180,23 +180,31 @@ func (v *view) rechecked(n api.MirrorNotice) bool {
 	return !r.watches || n.Kind == api.NoticeNewTopic || n.Kind == api.NoticeMessages || n.Kind == api.NoticeLateMessages
 }
 
-// partitionGaps returns a notice for each topic that is known to lack records.
+// partitionGaps returns a notice for each reason why a topic is known to lack records.
 func (v *view) partitionGaps(img *meta.Image, m *meta.Mirror) (notices []api.MirrorNotice) {
 	for t := range img.MirrorTopics(m.Name) {
-		reason := v.progress.whyStopped(t)
-		for p := int32(0); reason == "" && int(p) < len(t.Partitions); p++ {
-			switch at := v.progress.of(t, p); {
-			case m.Phase.Copies() && v.latest.copies[t.ID].stray(img, t, p) != nil:
-				reason = "the source has records that were not copied before the topic's promotion"
-			case at == nil:
-			case at.Lost != nil:
-				reason = "the source deleted records before they were copied"
-			case at.MissedTombstones:
-				reason = "the copy may have missed tombstones"
+		add := func(reason string) {
+			notices = append(notices, api.MirrorNotice{Kind: api.NoticeRecords, Name: t.Name, Reason: reason})
+		}
+		stray, lost, missed := false, false, false
+		for p := range int32(len(t.Partitions)) {
+			at := v.progress.of(t, p)
+			stray = stray || (m.Phase.Copies() && v.latest.copies[t.ID].stray(img, t, p) != nil)
+			lost = lost || (at != nil && at.Lost != nil)
+			missed = missed || (at != nil && at.MissedTombstones)
+		}
+
+		for reason, applies := range map[string]bool{
+			"the source has records that were not copied before the topic's promotion": stray,
+			"the source deleted records before they were copied":                       lost,
+			"the copy may have missed tombstones":                                      missed,
+		} {
+			if applies {
+				add(reason)
 			}
 		}
-		if reason != "" {
-			notices = append(notices, api.MirrorNotice{Kind: api.NoticeRecords, Name: t.Name, Reason: reason})
+		if reason := v.progress.whyStopped(t); reason != "" {
+			add(reason)
 		}
 	}
 	return notices

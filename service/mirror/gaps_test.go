@@ -231,9 +231,8 @@ func TestRepeatedCreationIsNoConflict(t *testing.T) {
 func TestTopicsThatTheUserCannotSeeAreNoted(t *testing.T) {
 	t.Parallel()
 	const topic = kmsg.ACLResourceTypeTopic
-	src := startBroker(t, "authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-		"allow.everyone.if.no.acl.found", "true")
-	b := startBroker(t)
+	secured := []string{"authorizer.class.name", authorizer, "allow.everyone.if.no.acl.found", "true"}
+	src, b := startBroker(t, secured...), startBroker(t, secured...)
 	src.createTopic("orders", 1, nil)
 	src.createTopic("secret", 1, nil)
 	acls := []meta.ACL{

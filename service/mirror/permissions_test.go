@@ -2,14 +2,19 @@ package mirror_test
 
 import (
 	"fmt"
+	"net/http"
 	"strings"
 	"testing"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
+
+const authorizer = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
 
 var dryRun = api.MirrorChange{DryRun: true}
 
@@ -161,4 +166,45 @@ func TestFormerHomeNamesOrCopiesWhatItLacks(t *testing.T) {
 	east.awaitRound()
 	east.awaitRound()
 	east.employs("a")
+}
+
+func TestRuleM15StandbyThatEnforcesLessBlocksASwitch(t *testing.T) {
+	t.Parallel()
+	secured := []string{"authorizer.class.name", authorizer, "super.users", "User:ANONYMOUS"}
+	first := startBroker(t, secured...)
+	first.createTopic("orders", 1, nil)
+	for want, settings := range map[string][]string{
+		"":                               secured,
+		"authorizer.class.name":          nil,
+		"balsa.authorizer.dry.run":       append(secured, "balsa.authorizer.dry.run", "true"),
+		"allow.everyone.if.no.acl.found": append(secured, "allow.everyone.if.no.acl.found", "true"),
+		"super user User:eve":            append(secured, "super.users", "User:ANONYMOUS;User:eve"),
+	} {
+		second := startBroker(t, settings...)
+		second.create(first.address, 1)
+		if want == "" {
+			second.do(api.MirrorReverse, dryRun)
+		} else {
+			second.refuses(api.MirrorReverse, all, want)
+		}
+		second.stop()
+	}
+}
+
+func TestRuleM15UsersThatCannotBeComparedBlockASwitch(t *testing.T) {
+	t.Parallel()
+	first, second := startBroker(t, "authorizer.class.name", authorizer, "super.users", ""), startBroker(t)
+	everything := rule("ANONYMOUS", true, kmsg.ACLResourceTypeCluster, "kafka-cluster")
+	granted := []meta.ACL{everything, rule("ANONYMOUS", true, kmsg.ACLResourceTypeTopic, "*")}
+	testkit.Must(t, first.node.Admin.ChangeACLs(t.Context(), nil, granted))
+	first.createTopic("orders", 1, nil)
+	second.create(first.address, 1)
+
+	onlyDescribe := everything
+	onlyDescribe.Operation = kmsg.ACLOperationDescribe
+	second.manage(http.MethodPut, object{"password": "a password", "tags": ""}, "users", "leaver")
+	second.alterMirror(config.MirrorACLInclude, "")
+	testkit.Must(t, first.node.Admin.ChangeACLs(t.Context(), granted[:1], []meta.ACL{onlyDescribe}))
+	second.awaitGap("definition", api.SeverityNote)
+	second.refuses(api.MirrorPromote, all, "cannot be compared")
 }

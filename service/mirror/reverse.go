@@ -40,11 +40,9 @@ func reversalOf(img *meta.Image, m *meta.Mirror) api.MirrorReversal {
 		if t.Mirror.Reversed {
 			continue
 		}
-		topic := api.ReversedTopic{ID: t.Mirror.SourceID[:], SourceID: t.ID[:], Ends: t.Mirror.Ends}
-		if !t.Mirrored() { // While some partitions have not opened, only an earlier time is known.
-			topic.OpenedAt = cmp.Or(t.Mirror.PromotedAt, max(m.CompleteAt, t.Mirror.Since))
-		}
-		r.Topics = append(r.Topics, topic)
+		r.Topics = append(r.Topics, api.ReversedTopic{
+			ID: t.Mirror.SourceID[:], SourceID: t.ID[:], Ends: t.Mirror.Ends, Opened: !t.Mirrored(),
+		})
 		promoted = promoted && t.Mirror.Phase == meta.MirrorPromoted
 	}
 	r.Step = api.ReversalClose

@@ -152,11 +152,11 @@ func (s *Service) closeTopics(ctx context.Context, name string, req api.MirrorRe
 				continue
 			}
 
-			// After a failover, the topic has missed what was written since then, including tombstones (rule M6). An older
-			// sender gives only the ends, so the time is the earliest possible.
+			// After a failover, nobody knows for how long the other cluster has kept its tombstones. The topic therefore
+			// counts as never complete, and any compaction of what it has missed marks it (rule M6).
 			since := time.Now().UnixMilli()
-			if topic.OpenedAt != 0 || len(topic.Ends) > 0 {
-				since = min(since, topic.OpenedAt)
+			if topic.Opened || len(topic.Ends) > 0 {
+				since = 0
 			}
 			c.Links = append(c.Links, meta.MirrorLink{Topic: t.ID, Link: meta.TopicMirror{
 				Name: name, SourceID: sourceID, Since: since, Phase: meta.MirrorClosed, Adopted: true,

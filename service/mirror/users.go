@@ -11,6 +11,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/config"
 )
 
 // keepMovedUsers takes the users of moved applications out of the deletions, with their quotas and parameters (rule
@@ -71,6 +72,42 @@ func secretGaps(img *meta.Image, source *api.MirrorDefinitions) (gaps []api.Mirr
 		if digest != source.SigningDigests[user] {
 			gaps = append(gaps, revoked("secret of User:"+user, "the source has no such RocketMQ secret, or is too "+
 				"old to compare it. Change or remove it here with `balsa user secret`"))
+		}
+	}
+	return gaps
+}
+
+// unenforced are the exemptions that admit every request.
+var unenforced = []string{"authorizer.class.name", "balsa.authorizer.dry.run"}
+
+// exemptionsOf returns api.MirrorDefinitions.Exemptions, which is not nil.
+func exemptionsOf(b *config.Broker) []string {
+	switch on, dryRun := b.Authorizer(); {
+	case !on:
+		return unenforced[:1]
+	case dryRun:
+		return unenforced[1:]
+	}
+
+	names := []string{}
+	if b.AllowWithoutACL() {
+		names = append(names, "allow.everyone.if.no.acl.found")
+	}
+	for _, user := range b.SuperUsers() {
+		names = append(names, "super user "+user)
+	}
+	return names
+}
+
+// exemptionGaps returns an entry for each setting with which this broker admits more than the source does.
+func exemptionGaps(b *config.Broker, source *api.MirrorDefinitions) (gaps []api.MirrorNotice) {
+	if source.Exemptions == nil || (len(source.Exemptions) == 1 && slices.Contains(unenforced, source.Exemptions[0])) {
+		return nil
+	}
+	for _, name := range exemptionsOf(b) {
+		if !slices.Contains(source.Exemptions, name) {
+			gaps = append(gaps, revoked(name, "this cluster's configuration admits requests that the source's refuses. "+
+				"Configure both alike, or accept this entry"))
 		}
 	}
 	return gaps

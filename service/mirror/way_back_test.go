@@ -44,11 +44,11 @@ func (b *broker) setDefault(setting, value string) {
 	testkit.Must(b.t, b.node.Admin.AlterConfigs(b.t.Context(), cluster.ResourceBroker, "", set, false))
 }
 
-func TestRuleM6FormerPrimaryCountsFromTheFailover(t *testing.T) {
+func TestRuleM6FormerPrimaryTrustsNoCompactionInItsAbsence(t *testing.T) {
 	t.Parallel()
 	first, second := startPair(t, "log.cleaner.backoff.ms", "100")
 	first.createTopic("people", 1, map[string]*string{
-		"cleanup.policy": new("compact"), "delete.retention.ms": new("3000"), "segment.ms": new("100"),
+		"cleanup.policy": new("compact"), "segment.ms": new("100"),
 		"min.cleanable.dirty.ratio": new("0.01"), "max.compaction.lag.ms": new("100"),
 	})
 	first.put("people", "erased", []byte("1"))
@@ -56,15 +56,27 @@ func TestRuleM6FormerPrimaryCountsFromTheFailover(t *testing.T) {
 	second.awaitRound()
 	second.do(api.MirrorFailover, all)
 
+	// The former primary never learns that tombstones were kept only briefly.
+	second.set("people", "delete.retention.ms", new("100"))
 	second.put("people", "erased", nil)
 	testkit.UntilOK(t, "the expiry of the tombstone", func() error {
 		time.Sleep(100 * time.Millisecond) // Only a record in a later segment lets the cleaner continue.
 		second.put("people", "tick", []byte("1"))
 		return equal(second.firstKey("people"), "tick")
 	})
+	second.set("people", "delete.retention.ms", nil)
 	second.reverse()
 	first.awaitGap("records:people", api.SeverityNote)
 	first.refuses(api.MirrorReverse, all, "keys that the source has deleted")
+
+	// A further reason does not hide this one.
+	second.deleteTopic("people")
+	first.await("the stop", func(m *api.Mirror) bool { return m.Stopped == 1 })
+	first.awaitRound()
+	named := fmt.Sprint(first.do(api.MirrorFailover, api.MirrorChange{Topics: "people", DryRun: true}).LeftOut)
+	if !strings.Contains(named, "was deleted") || !strings.Contains(named, "tombstones") {
+		t.Errorf("the failover names %s, want both the deletion and the tombstones", named)
+	}
 }
 
 func TestResetKeepsTheSettingsThatAreNotCopied(t *testing.T) {
@@ -154,4 +166,12 @@ func TestZeroMQEndpointsAreNamed(t *testing.T) {
 	b.await("only the queue to be named", names("topic jobs"))
 	b.bind("jobs", 6001)
 	b.awaitGap(id, "")
+}
+
+func TestResetSparesTheOriginalOfTheSourcesCopy(t *testing.T) {
+	t.Parallel()
+	east, west := startPair(t)
+	east.create(west.address, 0)
+	east.refuses(api.MirrorReset, api.MirrorChange{Topics: ".*", Force: true}, "is a copy of this cluster's")
+	east.produce("orders", "d")
 }

@@ -73,9 +73,9 @@ var ofMirrors = []removal{
 		"service/mirror", "TestRuleM6MarkedPartitionNeedsForce",
 	},
 	{
-		mi + 6, "a former primary counts from the failover", "service/mirror",
-		"since = min(since, topic.OpenedAt)", "",
-		"service/mirror", "TestRuleM6FormerPrimaryCountsFromTheFailover",
+		mi + 6, "a former primary trusts no compaction in its absence", "service/mirror",
+		"if topic.Opened || len(topic.Ends) > 0 {", "if false {",
+		"service/mirror", "TestRuleM6FormerPrimaryTrustsNoCompactionInItsAbsence",
 	},
 	{
 		mi + 7, "offsets wait for the records", "service/mirror",
