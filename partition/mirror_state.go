@@ -11,7 +11,7 @@ import (
 
 // The commands of a mirrored partition:
 //
-//	mirrored:   6, the generation of the link (8), the time of completeness in ms (8). Closes the partition for clients
+//	mirrored:   6, the generation of the link (8), the time of completeness in ms (8). Closes the partition
 //	note:       7, what is noted (1), the next offset (8), a value (8), a text. Ignored at any other offset
 //	copy ended: 8. Nothing more is copied, and markers that abort the open transactions follow
 //	promoted:   9. Opens the partition for clients

@@ -361,7 +361,8 @@ func TestAdoptedPartitionContinuesAtItsEnd(t *testing.T) {
 		c.appendTxn(l, txnBatch(2, 5, 0, 0, "own"))
 		c.link(testGeneration, config.MirrorClosed)
 		wantError(t, "a client", produce(l.p).Err, ErrMirrored)
-		wantError(t, "closing with an open transaction", l.p.Mirror().Adopt(ctx, testGeneration, time.Now()), ErrWritesPending)
+		refused := l.p.Mirror().Adopt(ctx, testGeneration, time.Now())
+		wantError(t, "closing with an open transaction", refused, ErrWritesPending)
 		if at := c.mark(l, Marker{ProducerID: 5, Commit: true}); at != 2 {
 			t.Fatalf("the marker is at offset %d", at)
 		}

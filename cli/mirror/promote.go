@@ -87,11 +87,12 @@ func reversalOutcome(m *api.Mirror) (outcome string, next []string) {
 		}
 	}
 	outcome = "reversed; this cluster is writable, and its former source copies from it"
+	step := "run balsa mirror list against the former source, and check that no partition has stopped"
 	if len(stopped) > 0 {
-		return outcome + ", but does not continue its own " + topicsText(stopped),
-			[]string{"  next: run balsa mirror status against the former source, which may have records that are not here"}
+		outcome += ", but does not continue its own " + topicsText(stopped)
+		step = "run balsa mirror status against the former source, which may have records that are not here"
 	}
-	return outcome, []string{"  next: run balsa mirror list against the former source, and check that no partition has stopped"}
+	return outcome, []string{"  next: " + step}
 }
 
 // promoted returns a function for await that is satisfied when the topics that match a list of patterns are writable.

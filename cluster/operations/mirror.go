@@ -14,7 +14,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
-// The ages of a mirror's last complete copy from which the diagnosis warns. A paused mirror does not catch up by itself.
+// The ages of a mirror's last complete copy from which the diagnosis warns. A paused mirror does not catch up.
 const (
 	mirrorBehind = 5 * time.Minute
 	pausedBehind = time.Minute

@@ -34,7 +34,7 @@ func (s *scene) await(condition func() error) {
 		})
 		switch {
 		case fault != nil:
-			s.Fatal(fault)
+			s.Fatalf("a client has noticed the planned work: %v", fault)
 		case pending == nil:
 			return
 		case time.Since(began) > *patience:

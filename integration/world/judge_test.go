@@ -62,8 +62,9 @@ func (c claim) names(f fact) bool {
 		}
 		return name
 	}
+	output := olderRecords.ReplaceAllString(c.output, "")
 	return warnsOf("records", incomplete.FindString(c.output)) ||
-		slices.ContainsFunc(warning.FindAllStringSubmatch(olderRecords.ReplaceAllString(c.output, ""), -1), func(match []string) bool {
+		slices.ContainsFunc(warning.FindAllStringSubmatch(output, -1), func(match []string) bool {
 			return warnsOf(match[1], match[2])
 		})
 }

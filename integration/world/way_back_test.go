@@ -93,7 +93,9 @@ func (m *model) returnAfterTombstone() bool {
 		"min.cleanable.dirty.ratio": new("0.01"), "max.compaction.lag.ms": new("100"),
 	}))
 	m.primary.put(table, erasedKey, []byte("a value"))
-	m.standby.await("copies "+table, func(ctx context.Context) error { return m.standby.beginsWith(ctx, table, erasedKey) })
+	m.standby.await("copies "+table, func(ctx context.Context) error {
+		return m.standby.beginsWith(ctx, table, erasedKey)
+	})
 
 	m.awaitWholeSecond()
 	old := m.losePrimary()

@@ -88,8 +88,8 @@ var required = map[string]string{
 //
 //   - The primary or the standby has each record that they have acknowledged, unless a user has asked to delete it.
 //   - A cluster serves each of its records, whatever the others do, unless the test has destroyed the only copy.
-//   - A revoked password, secret or ACL returns only with a failover or a forced switch that has warned of it. After any
-//     other switch, the new primary permits nothing that the old one did not.
+//   - A revoked password, secret or ACL returns only with a failover or a forced switch that has warned of it. After
+//     any other switch, the new primary permits nothing that the old one did not.
 //   - A deleted key does not return with a switch.
 //   - A command of a mirror that succeeds has named every difference that clients can see between the two clusters.
 //   - A switch may refuse, and then leaves the primary open. It must succeed after repairs and with --force.

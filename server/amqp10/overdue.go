@@ -85,7 +85,8 @@ func (s *session) requeueOverdueLocked(now time.Duration) {
 		case o.excludesOthers():
 			c.Metrics.Overdue.Add(float64(o.held))
 			o.closeLocked(wire.Errorf(wire.PreconditionFailed,
-				"the single active consumer has settled nothing within the consumer timeout of %d ms", timeout.Milliseconds()))
+				"the single active consumer has settled nothing within the consumer timeout of %d ms",
+				timeout.Milliseconds()))
 		default:
 			// A client that has settled a later delivery has only skipped this one. Any other client may be hung.
 			if s.responses.end <= oldest {

@@ -170,7 +170,7 @@ func (w *worker) copyMetadata(ctx context.Context, r *round, m *meta.Mirror) err
 	}
 	if err = cmp.Or(err, w.settleOwnership(ctx, r, m)); !ok {
 		if users := w.node.Image().Users; r.balsa && r.config.Definitions && users != nil && len(users.ByName) > 0 {
-			r.leftOut = append(r.leftOut, revoked(api.NoticeAll, "this cluster's users cannot be compared with the source's"))
+			r.leaveOut(api.NoticeRevoked, api.NoticeAll, "this cluster's users cannot be compared with the source's")
 		}
 		return cmp.Or(err, w.copyACLs(ctx, r), w.createTopics(ctx, r))
 	}
@@ -281,12 +281,9 @@ func planDefinitions(img *meta.Image, m *meta.Mirror, h *homes, source *api.Mirr
 				p.leaveOut(d.name, deletedAtHome)
 			}
 		case d.isUser() && foreign(key) && !h.echoes[key]:
-			p.leftOut = append(p.leftOut, revoked("User:"+d.owner(), "its password here may differ from the source's. "+
-				"Accept this entry, or have the user copied by deleting it here. Do that only while the mirror is copying, "+
-				"or you may lose your access"))
+			p.leftOut = append(p.leftOut, revoked("User:"+d.owner(), otherPassword))
 		case h.echoes[key], foreign(key) && owns(m, seenInSource+key) && d.owner() != "":
-			p.leftOut = append(p.leftOut,
-				revoked(d.name, "it was equal in both clusters, but one has changed it. Delete it here, and set it in the source"))
+			p.leftOut = append(p.leftOut, revoked(d.name, changedInOne))
 		case foreign(key):
 			p.leaveOut(d.name, "this cluster has a different one that the mirror did not create")
 		case d.user != "" && foreign(userKey(d.user)):

@@ -14,6 +14,11 @@ import (
 	"github.com/balsa-broker/balsa/service/coordinator/group"
 )
 
+// uncopiedShareGroup is the reason for a share group of the source.
+const uncopiedShareGroup = "its offsets and settings are not copied, so by default it skips its backlog. If it has " +
+	"run here before, it receives again what it has processed in the source. Let it finish there, and set its " +
+	"offsets or its share.auto.offset.reset here. Then accept this entry"
+
 // surveyGroups reads the source's groups, and lists those whose offsets cannot be copied. It returns all groups.
 func (r *round) surveyGroups(ctx context.Context, src *source) (groups map[string]*sourceGroup, err error) {
 	groups, err = src.groups(ctx, r.config.CopiesGroup)
@@ -36,9 +41,7 @@ func (r *round) surveyGroups(ctx context.Context, src *source) (groups map[strin
 		switch {
 		case g.share:
 			if len(g.topics) == 0 || slices.ContainsFunc(g.topics, r.selects) {
-				r.leaveOut(api.NoticeShareGroup, name, "its offsets and settings are not copied, so by default it skips "+
-					"its backlog. If it has run here before, it receives again what it has processed in the source. Let it "+
-					"finish there, and set its offsets or its share.auto.offset.reset here. Then accept this entry")
+				r.leaveOut(api.NoticeShareGroup, name, uncopiedShareGroup)
 			}
 		case g.err == nil, errors.Is(g.err, kerr.GroupIDNotFound):
 		case errors.Is(g.err, kerr.GroupAuthorizationFailed):

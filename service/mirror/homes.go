@@ -45,12 +45,16 @@ func revoked(name, reason string) api.MirrorNotice {
 	return api.MirrorNotice{Kind: api.NoticeRevoked, Name: name, Reason: reason}
 }
 
-// onlyHere is the reason for a user or an ACL that the source lacks, and that the mirror does not own.
-const onlyHere = "only this cluster has it, so the source may have revoked it, and a reversal would copy it there. " +
-	"Delete it here, create it in the source, or accept this entry"
-
-// deletedAtHome is the reason for something that the source keeps, although it was deleted in its home.
-const deletedAtHome = "the source had copied it from this cluster, which has deleted it. Delete it there, or create it here"
+// The reasons for the ACLs and definitions that differ between the clusters, and that the mirror does not own.
+const (
+	onlyHere = "only this cluster has it, so the source may have revoked it, and a reversal would copy it there. " +
+		"Delete it here, create it in the source, or accept this entry"
+	otherPassword = "its password here may differ from the source's. Accept this entry, or have the user copied by " +
+		"deleting it here. Do that only while the mirror is copying, or you may lose your access"
+	changedInOne  = "it was equal in both clusters, but one has changed it. Delete it here, and set it in the source"
+	deletedAtHome = "the source had copied it from this cluster, which has deleted it. Delete it there, or create " +
+		"it here"
+)
 
 // isRefusal reports whether a source is too old for a request, or lacks the permission.
 func isRefusal(err error) bool {

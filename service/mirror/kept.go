@@ -71,6 +71,6 @@ func (k keptTopic) advice() string {
 	if k.Name == "" {
 		return ""
 	}
-	return " (The copy keeps the replication factor and the local settings of the topic that was reset. To change them, " +
-		"create the topic here, and reset it with --force.)"
+	return " (The copy keeps the replication factor and the local settings of the topic that was reset. " +
+		"To change them, create the topic here, and reset it with --force.)"
 }

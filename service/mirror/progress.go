@@ -79,8 +79,8 @@ func (m progressMap) compareStarts(t *meta.Topic, starts []int64) (earlier, late
 	return earlier, later
 }
 
-// beyond describes the offsets of each partition of a topic that lie beyond the given ends. An end of -1 is unknown, and
-// a missing one is 0.
+// beyond describes the offsets of each partition of a topic that lie beyond the given ends. An end of -1 is unknown,
+// and a missing one is 0.
 func (m progressMap) beyond(t *meta.Topic, ends []int64) (ranges []string) {
 	for p := range int32(len(t.Partitions)) {
 		if at, end := m.of(t, p), endOf(ends, p); at != nil && end >= 0 && at.End > end {

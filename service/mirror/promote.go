@@ -161,9 +161,9 @@ func unpromotable(mirror string, topics []*meta.Topic, progress progressMap, for
 					partitionName(t.Name, p), reason, mirror, only(t.Name))
 			}
 			if at != nil && at.MissedTombstones && !force && !t.Mirror.Forced { // rule M6
-				return fmt.Errorf("partition %s may have keys that the source has deleted, because its copy may have been "+
-					"behind by more than delete.retention.ms. Copy it again with `balsa mirror reset %s --topics %s`, or add "+
-					"--force",
+				return fmt.Errorf("partition %s may have keys that the source has deleted, because its copy may have "+
+					"been behind by more than delete.retention.ms. Copy it again with "+
+					"`balsa mirror reset %s --topics %s`, or add --force",
 					partitionName(t.Name, p), mirror, only(t.Name))
 			}
 		}

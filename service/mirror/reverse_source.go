@@ -152,8 +152,8 @@ func (s *Service) closeTopics(ctx context.Context, name string, req api.MirrorRe
 				continue
 			}
 
-			// After a failover, nobody knows for how long the other cluster has kept its tombstones. The topic therefore
-			// counts as never complete, and any compaction of what it has missed marks it (rule M6).
+			// After a failover, nobody knows for how long the other cluster has kept its tombstones. The topic
+			// therefore counts as never complete, and any compaction of what it has missed marks it (rule M6).
 			since := time.Now().UnixMilli()
 			if topic.Opened || len(topic.Ends) > 0 {
 				since = 0

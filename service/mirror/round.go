@@ -182,8 +182,9 @@ func (w *worker) readEnds(ctx context.Context, r *round) error {
 // compareStarts lists a copy that does not start where its source does, and will not by itself (rule M17).
 func (r *round) compareStarts(t *meta.Topic, starts []int64, here progressMap) {
 	if _, later := here.compareStarts(t, starts); later {
-		r.leaveOut(api.NoticeOlderRecords, t.Name, "this cluster has deleted records that the source still has. If that "+
-			"was intended, delete them there with `balsa topic trim`. Otherwise raise the retention here, and reset the topic")
+		r.leaveOut(api.NoticeOlderRecords, t.Name, "this cluster has deleted records that the source still has. "+
+			"If that was intended, delete them there with `balsa topic trim`. Otherwise raise the retention here, "+
+			"and reset the topic")
 	}
 	for p, start := range starts {
 		if at := here.of(t, int32(p)); at != nil && at.Start < min(start, at.End) && t.KeepsBelow(int32(p), start) {

@@ -25,7 +25,8 @@ func uncopied(img *meta.Image, source *api.MirrorDefinitions, m *config.Mirror) 
 		if len(img.SigningSecret(user)) == 0 {
 			notices = append(notices, api.MirrorNotice{
 				Kind: api.NoticeSecret, Name: user,
-				Reason: "the user's RocketMQ clients cannot connect until you set the same secret with `balsa user secret`",
+				Reason: "the user's RocketMQ clients cannot connect until you set the same secret with " +
+					"`balsa user secret`",
 			})
 		}
 	}

@@ -106,8 +106,8 @@ func exemptionGaps(b *config.Broker, source *api.MirrorDefinitions) (gaps []api.
 	}
 	for _, name := range exemptionsOf(b) {
 		if !slices.Contains(source.Exemptions, name) {
-			gaps = append(gaps, revoked(name, "this cluster's configuration admits requests that the source's refuses. "+
-				"Configure both alike, or accept this entry"))
+			gaps = append(gaps, revoked(name, "this cluster's configuration admits requests that the source's "+
+				"refuses. Configure both alike, or accept this entry"))
 		}
 	}
 	return gaps

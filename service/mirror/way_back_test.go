@@ -137,7 +137,9 @@ func TestStoppedCopyNamesWhatTheSuccessorLacks(t *testing.T) {
 	b.await("the stop", func(m *api.Mirror) bool { return m.Stopped == 1 })
 	src.createTopic("a.b", 1, nil)
 	src.produce("a.b", "a")
-	b.await("the new reason", func(m *api.Mirror) bool { return strings.HasSuffix(m.Topics[0].Reason, "created again") })
+	b.await("the new reason", func(m *api.Mirror) bool {
+		return strings.HasSuffix(m.Topics[0].Reason, "created again")
+	})
 
 	plan := fmt.Sprint(b.do(api.MirrorReset, api.MirrorChange{Topics: `a\.b`, DryRun: true}).Destroys)
 	if !strings.Contains(plan, "offsets 1 to 2") {
