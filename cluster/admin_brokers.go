@@ -128,6 +128,9 @@ func (ad *Admin) BrokerState(node int32) (*api.BrokerState, error) {
 			wait(meta.Waiting{Reason: "it is still a controller voter: a majority of the other voters is down, or " +
 				"they have not taken over yet"})
 		}
+		if s.Replicas == 0 && !s.Voter && s.Alive {
+			wait(meta.Waiting{Reason: "it is closing the connections of its AMQP and ZeroMQ clients"})
+		}
 	case b.Drained && s.Leads > 0:
 		s.State = api.StateDraining
 	case b.Drained:

@@ -82,6 +82,7 @@ func (cd *controllerDuties) controllerLoop(ctx context.Context) {
 	for cd.awaitDuties(ctx, evacuate) == nil {
 		if !cd.ctl.IsLeader() {
 			fences.reset()
+			cd.planner.Reset()
 			// The delay lets a broker whose own fault has just ended reconnect to all others first.
 			id := cd.peers.Controller()
 			if id < 0 || cd.peers.replicates(id) {

@@ -53,6 +53,7 @@ type Node struct {
 	bootstrapper *bootstrapper
 	registrar    *registrar
 	duties       *controllerDuties
+	departure    *departure
 
 	// The leaders of partitions.
 	leaders    *leaders.Table
@@ -164,7 +165,7 @@ func (n *Node) startLoops() {
 		n.balancer.RebalanceLoop, n.planner.AutoRebalanceLoop, n.balancer.DrainLoop, n.retention.run, n.diskLoop,
 		n.Recovery.OverruleLoop, n.Repair.Run, n.scrubber.run, n.cleaner.run, n.Recovery.Run, n.clock.clockLoop,
 		n.Lease.leaseLoop, n.failover.Run, n.temporary.temporaryLoop, n.sleep.run, n.sleep.start, n.sleep.watch,
-		n.Tiers.run, n.peers.probeDisk, n.Surveys.run, n.sleepMover.Run,
+		n.Tiers.run, n.peers.probeDisk, n.Surveys.run, n.sleepMover.Run, n.departure.run,
 	} {
 		n.tasks.Go(func() { loop(n.ctx) })
 	}

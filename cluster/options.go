@@ -69,6 +69,9 @@ type Options struct {
 	// OnFailure is called in its own goroutine when terms, votes or metadata can no longer be written. The broker must
 	// then be closed and restarted. By default nothing happens, and the local replicas stop one by one.
 	OnFailure func(error)
+	// DismissClients begins to close the connections of clients that do not follow the metadata to another broker, and
+	// returns how many are still open. It is called repeatedly while Departing is true. By default there are none.
+	DismissClients func() (remaining int)
 
 	// MaxOpenFiles is the process's limit on open files, or 0 if it is not known. It limits how many idle replicas stay
 	// awake. MaxAwake replaces the other limit, which follows from the number of cores.
@@ -127,6 +130,9 @@ func (o Options) withDefaults() (Options, error) {
 	}
 	if o.OnFailure == nil {
 		o.OnFailure = func(error) {}
+	}
+	if o.DismissClients == nil {
+		o.DismissClients = func() int { return 0 }
 	}
 	if o.Logger == nil {
 		o.Logger = slog.Default()

@@ -76,6 +76,7 @@ func (n *Node) assembleCluster() {
 		DeleteTopics: n.Admin.DeleteTopics,
 	}
 	n.Admin.planner = n.planner
+	n.departure = &departure{local: l, metadata: md, planner: n.planner}
 	n.duties = &controllerDuties{local: l, metadata: md, peers: peers, bootstrapper: b, ctl: n.ctl, planner: n.planner}
 	n.Surveys = &Surveyor{
 		local: l, metadata: md, peers: peers, lease: n.Lease, leaderView: n.leaderView, sleep: n.sleep, ctl: n.ctl,

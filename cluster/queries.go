@@ -26,6 +26,10 @@ func (n *Node) Self() int32 { return n.self }
 // Process identifies this process among the runs of this broker. It is the Run of the temporary queues declared here.
 func (n *Node) Process() uint64 { return n.temporary.process }
 
+// Departing reports whether this broker is about to be removed from the cluster, or has been removed. It must then
+// refuse the clients that Options.DismissClients closes. A cancelled decommission makes it false again.
+func (n *Node) Departing() bool { return n.departure.begun.Load() }
+
 // Memory returns the broker's memory budget.
 func (n *Node) Memory() *memory.Budget { return n.opt.Memory }
 

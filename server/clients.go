@@ -80,6 +80,18 @@ func (c clients) Close(name, reason string) bool {
 	return kafka != nil && kafka.CloseClient(name)
 }
 
+// dismissClients implements cluster.Options.DismissClients. Kafka and RocketMQ clients find the other brokers
+// themselves.
+func (s *Server) dismissClients() (remaining int) {
+	if amqp := s.amqpClients(); amqp != nil {
+		remaining += amqp.Dismiss()
+	}
+	if zeroMQ := s.zeroMQ.Load(); zeroMQ != nil {
+		remaining += zeroMQ.Dismiss()
+	}
+	return remaining
+}
+
 // closeClients closes the connections of all clients. Requests in progress have drainTimeout to finish.
 func closeClients(
 	ctx context.Context, kafka *kafka.Server, amqp *amqpconn.Server, rocketMQ *rocketmq.Server, zeroMQ *zeromq.Server,

@@ -252,6 +252,7 @@ func (s *Server) startNode(ctx context.Context, advertised []meta.Listener) erro
 		ServerTLS: func() *tls.Config { return s.guard.ServerTLS(config.ClusterName) },
 		ClientTLS: func() *tls.Config { return s.guard.ClientTLS(config.ClusterName) },
 		Config:    b, Logger: loglevel.For(s.o.Logger, loglevel.Cluster), Registerer: s.registry, OnFailure: s.fail,
+		DismissClients: s.dismissClients,
 		Machine: func(t *meta.Topic, p int32) partition.StateMachine {
 			if t.HasLedger() {
 				return s.queues.Machine(t, p)

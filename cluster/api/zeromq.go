@@ -16,7 +16,7 @@ const (
 	EndpointListening  = "listening"
 	EndpointConnected  = "connected"
 	EndpointConnecting = "connecting"
-	EndpointStandby    = "standby" // another broker is responsible for connecting
+	EndpointStandby    = "standby" // another broker connects, or this one is leaving the cluster
 	EndpointFailed     = "failed"
 )
 

@@ -12,27 +12,44 @@ import (
 // The controller moves the replicas off brokers that are being decommissioned (docs/design/operate.md).
 
 // Planner runs on the controller and decides which replicas to move or add. It empties brokers that are leaving, fills
-// new brokers, and raises replication factors. Its decisions need no state of its own, so a new controller continues
-// where the old one stopped.
+// new brokers, and raises replication factors. Its decisions need no stored state, so a new controller continues where
+// the old one stopped.
 type Planner struct {
 	Env
 	Leader       func(t meta.TopicID, p int32) (node int32, ok bool)
 	Asleep       func(t meta.TopicID, p int32) bool
 	DeleteTopics func(context.Context, []meta.TopicID) []error
 
-	raiseWarned time.Time // when RaiseFactors last logged a lack of room
+	raiseWarned    time.Time           // when RaiseFactors last logged a lack of room
+	removableSince map[int32]time.Time // the leaving brokers that the last call of Evacuate found removable
 }
 
+// DepartureTime is how long the controller lets a live broker close its clients' connections and retire itself. It
+// exceeds the time limits of those connections. An older broker does neither, so it is retired after this time.
+const DepartureTime = 15 * time.Second
+
 // Evacuate takes the next steps for each broker that is leaving. It starts a limited number of moves, redirects moves
-// whose target broker is lost, and retires a broker that has no replicas left.
+// whose target broker is lost, and retires a removable broker that is down or has not retired itself in time.
 func (pl *Planner) Evacuate(ctx context.Context, img *meta.Image, lost func(int32) bool) {
+	before := pl.removableSince
+	pl.removableSince = map[int32]time.Time{}
 	for _, b := range img.Brokers {
 		if !b.Leaving || ctx.Err() != nil {
 			continue
 		}
+
+		// A live broker retires itself, after it has closed its clients' connections.
 		ev := meta.Evacuate(img, b.ID, pl.Peers.Placeable(img), lost)
+		if pl.removable(b, ev) {
+			since := cmp.Or(before[b.ID], time.Now())
+			pl.removableSince[b.ID] = since
+			if !pl.Peers.Alive(b.ID) || time.Since(since) >= DepartureTime {
+				pl.Retire(ctx, b)
+			}
+			continue
+		}
+
 		if ev.Replicas == 0 {
-			pl.retire(ctx, b)
 			continue
 		}
 		begin, copied := ev.Again, 0
@@ -55,6 +72,9 @@ func (pl *Planner) Evacuate(ctx context.Context, img *meta.Image, lost func(int3
 		pl.BeginMoves(ctx, b.ID, begin)
 	}
 }
+
+// Reset is called while this broker is not the controller, so that it waits anew if it becomes the controller again.
+func (pl *Planner) Reset() { pl.removableSince = nil }
 
 // smallPerMove is how many small, sleeping partitions may move at a time for each of balsa.decommission.moves. The
 // SleepMover copies them in batches of a limited size.
@@ -135,11 +155,18 @@ func (pl *Planner) copying(t *meta.Topic, p *meta.Partition) bool {
 	return led && slices.ContainsFunc(p.AddingNodes(), pl.Peers.Alive)
 }
 
-// retire removes a broker without replicas from the cluster, once it is no longer a controller voter.
-func (pl *Planner) retire(ctx context.Context, b *meta.Broker) {
-	if slices.Contains(pl.Metadata.Voters(), b.ID) {
-		return
-	}
+// Removable reports whether a broker is leaving, is no controller voter, and holds nothing but temporary queues.
+func (pl *Planner) Removable(img *meta.Image, b *meta.Broker) bool {
+	noneLost := func(int32) bool { return false }
+	return b.Leaving && pl.removable(b, meta.Evacuate(img, b.ID, pl.Peers.Placeable(img), noneLost))
+}
+
+func (pl *Planner) removable(b *meta.Broker, ev meta.Evacuation) bool {
+	return ev.Replicas == 0 && !slices.Contains(pl.Metadata.Voters(), b.ID)
+}
+
+// Retire removes a removable broker from the cluster. Any broker may call it, concurrently with the other methods.
+func (pl *Planner) Retire(ctx context.Context, b *meta.Broker) {
 	deleting, cancel := context.WithTimeout(ctx, 2*time.Second)
 	// If a temporary queue cannot be deleted, the controller rejects RetireBroker, and a later call tries again.
 	pl.DeleteTopics(deleting, pl.Metadata.Image().TemporaryOn(b.ID))

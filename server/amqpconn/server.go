@@ -40,6 +40,8 @@ type Options struct {
 	ClusterName func() string         // for the handshake; may be nil
 	// Image returns the metadata, which has the limits of users and virtual hosts. If it is nil, there are no limits.
 	Image func() *meta.Image
+	// Departing reports whether the broker is leaving the cluster, and so refuses new clients. It may be nil.
+	Departing func() bool
 }
 
 // Server serves AMQP clients. All methods are safe for concurrent use.
@@ -77,6 +79,9 @@ func New(o Options) (*Server, error) {
 		empty := meta.NewImage()
 		o.Image = func() *meta.Image { return empty }
 	}
+	if o.Departing == nil {
+		o.Departing = func() bool { return false }
+	}
 	s := &Server{
 		o: o, q: o.Queues, log: loglevel.For(o.Logger, loglevel.AMQP), m: newMetrics(), memory: o.Gateway.Memory(),
 		guard: o.Gateway.Guard(),
@@ -107,7 +112,7 @@ func (s *Server) Protocol() listener.Protocol {
 // ServeConn serves one client, and closes its connection before it returns.
 func (s *Server) ServeConn(link *listener.Conn) {
 	s.mu.Lock()
-	if s.closing {
+	if s.closing || s.o.Departing() {
 		s.mu.Unlock()
 		_ = link.Close()
 		return
@@ -141,6 +146,20 @@ func (s *Server) eachOpen(f func(*Conn)) {
 		}
 		c.Mu.Unlock()
 	}
+}
+
+// Dismiss begins to close all connections as Close does, and returns how many are still open. It is called once
+// Options.Departing is true, so no connection is added afterwards.
+func (s *Server) Dismiss() (remaining int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for c := range s.conns {
+		// A second Stop would interrupt the wait for the client's confirmation.
+		if !c.stopping() {
+			c.Stop(Forced("this broker is leaving the cluster"))
+		}
+	}
+	return len(s.conns)
 }
 
 // Close confirms the pending publishes of all clients and then asks them to connect to another broker. It kills the

@@ -93,6 +93,9 @@ func (e *endpoint) maintain(contested bool) {
 		err = errContested
 	}
 	switch err = cmp.Or(e.denied, err, e.checkNeighbours()); {
+	case e.s.Node.Departing():
+		e.close()
+		e.setState(api.EndpointStandby, nil)
 	case err != nil:
 		e.close()
 		e.setState(api.EndpointFailed, err)

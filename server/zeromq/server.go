@@ -216,6 +216,13 @@ func (s *Server) CloseConnection(name string) bool {
 	return false
 }
 
+// Dismiss closes the endpoints of a departing broker, which drains their connections. It returns how many are still
+// open. The endpoints open again if the broker stays.
+func (s *Server) Dismiss() (remaining int) {
+	s.reconcile()
+	return len(s.connections())
+}
+
 // Close closes the ports, and drains the connections until ctx ends. All goroutines have ended when it returns.
 func (s *Server) Close(ctx context.Context) {
 	s.mu.Lock()
