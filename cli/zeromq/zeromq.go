@@ -52,7 +52,7 @@ func statusCommand() *cli.Command {
 		Name: "status", Aliases: []string{"list", "ls"},
 		Usage: "show the endpoints and their problems on each live broker",
 		Description: `REFUSED counts connections, and DROPPED counts messages. The last reasons follow the table,
-and so do subscribers that lag because they do not read.
+and so do subscribers that lag because they do not read, and senders that a full queue blocks.
 
 Examples:
   balsa zeromq status
@@ -87,6 +87,9 @@ func show(c *cli.Context, all []api.Endpoint) error {
 		}
 		if lag := operations.EndpointLag(&e); lag != "" {
 			fmt.Fprintln(&problems, base.OneLine(lag))
+		}
+		if blocked := operations.EndpointBlocked(&e); blocked != "" {
+			fmt.Fprintln(&problems, base.OneLine(blocked))
 		}
 	}
 	return base.ShowText(c, all, func(w io.Writer) error {

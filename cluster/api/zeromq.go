@@ -38,6 +38,8 @@ type Endpoint struct {
 	Dropped Incidents `json:"dropped_messages"`
 	// Lagging is nil unless the broker is holding back messages for subscribers.
 	Lagging *Lagging `json:"lagging_subscribers,omitempty"`
+	// Blocked counts the PUSH sockets that wait for room in a full queue.
+	Blocked int `json:"blocked_senders,omitempty"`
 }
 
 // Lagging counts the subscribers whose messages wait, and describes the one that has waited longest.

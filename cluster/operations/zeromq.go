@@ -113,6 +113,15 @@ func EndpointLag(e *api.Endpoint) string {
 		e.Endpoint, e.Broker, humanize.Plural(l.Count, "lagging subscriber"), l.Peer, what, seconds(l.Seconds))
 }
 
+// EndpointBlocked describes the senders that a full queue blocks at an endpoint on one broker, or returns "".
+func EndpointBlocked(e *api.Endpoint) string {
+	if e.Blocked == 0 {
+		return ""
+	}
+	return fmt.Sprintf("The ZeroMQ endpoint %s on broker %d blocks %s, because the queue %s is full.",
+		e.Endpoint, e.Broker, humanize.Plural(e.Blocked, "PUSH socket"), e.Topic)
+}
+
 // endpoints reports the first problems of ZeroMQ endpoints. These are warnings: it is still safe to restart brokers.
 func (d *diagnosis) endpoints() {
 	var problems []string

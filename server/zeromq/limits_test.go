@@ -191,6 +191,10 @@ func TestFullQueueBlocksAPushSocket(t *testing.T) {
 	sender.SendBytes(append(batch, zmtptest.Encode(large)...))
 	e.awaitQueue("tasks", 5, 0)
 
+	testkit.Until(t, "the status names the blocked sender", func() bool {
+		return strings.Contains(e.run("zeromq status"), "blocks 1 PUSH socket, because the queue tasks is full")
+	})
+
 	e.dial("PUB").Send("never blocks")
 	e.awaitDropped(1, "full")
 
@@ -204,6 +208,7 @@ func TestFullQueueBlocksAPushSocket(t *testing.T) {
 	sender.Ping()
 	e.awaitQueue("tasks", 0, 0)
 	e.awaitDropped(1, "full")
+	e.await("no sender is blocked", func(s api.Endpoint) bool { return s.Blocked == 0 })
 }
 
 func TestStatusCountsRepliesThatAClientDoesNotRead(t *testing.T) {

@@ -106,7 +106,13 @@ func (s *sender) beforeRead() error {
 
 // repeat publishes a message again for as long as the queue is full.
 func (s *sender) repeat(a *attempt) error {
+	if !a.full.Load() {
+		return nil
+	}
 	c := s.c
+	c.e.countBlocked(1)
+	defer c.e.countBlocked(-1)
+
 	pause := retry.Backoff{Min: 5 * time.Millisecond, Max: time.Second}
 	for a.full.Swap(false) {
 		if !s.waitsForRoom() {

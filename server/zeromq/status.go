@@ -78,6 +78,12 @@ func (e *endpoint) countPeer(change int) {
 	e.state.Peers += change
 }
 
+func (e *endpoint) countBlocked(change int) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.state.Blocked += change
+}
+
 func (e *endpoint) noteRefused(peer string, reason error) {
 	e.s.metrics.refused.Inc()
 	e.note(&e.state.Refused, 1, peer, reason)
