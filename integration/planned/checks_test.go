@@ -156,8 +156,7 @@ func (s *scene) answeredBeyond(l *link, m mark) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("%s has sent %d messages since the step, and none has succeeded; detaches have crossed %q",
-		l, l.sent-m.sent, l.client.crossed)
+	return fmt.Errorf("%s has sent %d messages since the step, and none has succeeded", l, l.sent-m.sent)
 }
 
 // pushedBeyond requires that a message after the mark is stored.

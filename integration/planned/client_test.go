@@ -29,8 +29,6 @@ type client struct {
 	// closing means that the manual lets the current step close the client's connection, and closed that it has.
 	closing, closed bool
 	disconnects     int
-	// crossed has the messages that got no outcome because of a detach. rhea later stops its session for them.
-	crossed []string
 }
 
 // link is a socket, or a link of an AMQP 1.0 session.
@@ -121,10 +119,9 @@ func (s *scene) record(c *client, line string) error {
 		return fmt.Errorf("%s has printed %q, which is about none of its links", c.name, line)
 	case event == "detached":
 		l.refusals++
-		if l.destination != s.deleted {
-			return fmt.Errorf("%s was detached, although %s exists: %s", l, l.destination, detail)
+		if l.destination != s.deleted || l.kind != consumes {
+			return fmt.Errorf("%s was detached, although it is no receiver of a deleted queue: %s", l, detail)
 		}
-		l.excuseCrossed()
 	case event == "got":
 		l.received = append(l.received, detail)
 		s.delivered[detail] = true
@@ -158,22 +155,6 @@ func (s *scene) recordOutcome(l *link, text string) error {
 		return fmt.Errorf("%s has the outcome %q, although %s exists", l.id(number), outcome, l.destination)
 	}
 	return nil
-}
-
-// excuseCrossed gives up the last messages of a link that has been detached, because those that cross the detach on the
-// network get no outcome. The broker must have refused the message before them: that one has caused the detach.
-func (l *link) excuseCrossed() {
-	first := l.sent
-	for first > 0 && l.outcomes[first-1] == "" {
-		first--
-	}
-	if !refused(l.outcomes[first-1]) {
-		return
-	}
-	for number := first; number < l.sent; number++ {
-		l.outcomes[number] = "crossed"
-		l.client.crossed = append(l.client.crossed, l.id(number))
-	}
 }
 
 func refused(outcome string) bool {

@@ -38,8 +38,8 @@ var deviations = map[string]string{
 }
 
 var deviations10 = map[string]*client.Message{
-	"id that is not UTF-8": {Properties: &client.MessageProperties{CorrelationID: []byte{0xff, 0, 1}}},
-	"decimal header":       {ApplicationProperties: map[string]any{"price": "19.99", "other": "kept"}},
+	"id that is not UTF-8":                          {Properties: &client.MessageProperties{CorrelationID: []byte{0xff, 0, 1}}},
+	"decimal header":                                {ApplicationProperties: map[string]any{"price": "19.99", "other": "kept"}},
 	"type amqp-1.0 with a body that is not encoded": {Annotations: client.Annotations{"x-basic-type": "amqp-1.0"}},
 }
 

@@ -32,7 +32,7 @@ func (in *incoming) close(queue.Outcome) {
 			c.Changed.Wait()
 		}
 	})
-	in.awaitSilence(func() bool { return in.credit == 0 || in.current.Settled || in.silent })
+	in.awaitSilence()
 
 	// Otherwise, the queue may be unavailable for longer than the client would wait.
 	c.AwaitChange(amqpconn.FlushTime, in.answeredLocked)
@@ -47,43 +47,18 @@ func (in *incoming) answeredLocked() bool {
 // abandonedLocked reports whether the client has detached the link, or its session is ending.
 func (in *incoming) abandonedLocked() bool { return in.detachReceived || in.s.ending || in.c.Gone() }
 
-// awaitSilence returns when no message has arrived for quietTime, or when the function overLocked says so.
-func (in *incoming) awaitSilence(overLocked func() bool) {
+// awaitSilence returns when no message has arrived for quietTime, or when none is expected.
+func (in *incoming) awaitSilence() {
 	for arrived := true; arrived; {
 		var seen int
 		in.c.locked(func() { seen = in.refused })
 
 		in.c.AwaitChange(quietTime, func() bool {
-			over := overLocked() || in.abandonedLocked()
+			over := in.credit == 0 || in.current.Settled || in.silent || in.abandonedLocked()
 			arrived = !over && in.refused != seen
 			return over || arrived
 		})
 	}
-}
-
-// rejectMissingLocked rejects a message because the link's destination was deleted. Until the sender pauses, the link
-// stays open and gets credit, because a client may have queued more messages than its credit allows. The link also
-// recovers if the destination is declared again.
-func (in *incoming) rejectMissingLocked(t uint64, err error) {
-	in.missing = err
-	in.refused++
-	in.rejectLocked([]uint64{t}, err)
-	if in.lingering {
-		return
-	}
-
-	in.lingering = true
-	in.c.spawn(func() {
-		in.awaitSilence(func() bool { return in.missing == nil || in.closing })
-
-		in.c.Mu.Lock()
-		defer in.c.Mu.Unlock()
-		in.lingering = false
-		if in.missing != nil && !in.closing && !in.abandonedLocked() {
-			in.silent = true
-			in.closeLocked(in.missing)
-		}
-	})
 }
 
 // refuseLateLocked handles a transfer frame on a closing link. It rejects the message at its first frame.

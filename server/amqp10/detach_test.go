@@ -4,12 +4,14 @@ import (
 	"bytes"
 	"slices"
 	"testing"
+	"time"
 
 	client "github.com/Azure/go-amqp"
 
 	"github.com/balsa-broker/balsa/internal/testkit"
 	wire "github.com/balsa-broker/balsa/protocol/amqp10"
 	"github.com/balsa-broker/balsa/service/queue"
+	"github.com/balsa-broker/balsa/service/queue/queuetest"
 )
 
 // rejectedBeforeDetach returns how many messages are rejected up to a detach frame with the given condition.
@@ -30,31 +32,25 @@ func (r *raw) rejectedBeforeDetach(condition wire.Symbol) (rejected int) {
 	return rejected
 }
 
-// burst returns the frames of three messages on handle 0. The second message has two frames.
-func burst(body []byte) []byte {
-	b := wire.AppendTransfer(nil, 0, &wire.Transfer{ID: 0}, body)
-	b = wire.AppendTransfer(b, 0, &wire.Transfer{ID: 1, More: true}, body[:1])
-	b = wire.AppendTransfer(b, 0, &wire.Transfer{ID: 1}, body[1:])
-	return wire.AppendTransfer(b, 0, &wire.Transfer{ID: 2}, body)
-}
-
-func TestEveryMessageForADeletedDestinationIsRejectedBeforeTheDetach(t *testing.T) {
+func TestSenderOutlastsTheDeletionOfItsDestination(t *testing.T) {
 	b := start(t, "q")
 	testkit.Must(t, b.DeclareExchange(t.Context(), queue.Exchange{VHost: "/", Name: "e", Type: "fanout"}))
-	senders := map[wire.Symbol]*raw{
-		wire.ResourceDeleted: b.raw().sender(0, "q"), wire.NotFound: b.raw().sender(0, "/exchanges/e"),
-	}
+	senders := []*raw{b.raw().sender(0, "q"), b.raw().sender(0, "/exchanges/e")}
 	ask := b.manager()
 	ask("200", "DELETE", "/queues/q", nil)
 	ask("204", "DELETE", "/exchanges/e", nil)
 
-	for condition, r := range senders {
-		r.write(burst(data("a")))
-		equal(t, r.rejectedBeforeDetach(condition), 3)
+	// A message could cross a detach on the network, and would then get no outcome. So none follows, even after a pause.
+	for _, r := range senders {
+		equal(t, r.publish(data("a")), wire.DescribesRejected)
 	}
+	time.Sleep(2 * quietTime)
+	queuetest.DeclareQueues(t, b.Service, "q")
+	equal(t, senders[0].publish(data("b")), wire.DescribesAccepted)
+	equal(t, senders[1].publish(data("b")), wire.DescribesRejected)
 }
 
-func TestSenderToADeletedQueueGetsCreditUntilItPauses(t *testing.T) {
+func TestSenderToADeletedQueueGetsCredit(t *testing.T) {
 	b := start(t, "q")
 	r := b.raw().sender(0, "q")
 	b.manager()("200", "DELETE", "/queues/q", nil)

@@ -33,7 +33,6 @@ type incoming struct {
 	// The reader goroutine changes these fields, and holds the lock to do so.
 	current wire.Transfer // the first frame of the message that is arriving
 	sizeTag tag           // the size of the current message, once it is complete
-	missing error         // set if the last message found that the destination was deleted
 
 	// The connection's lock guards the fields below.
 	receiving bool       // more frames of in.current follow
@@ -43,9 +42,8 @@ type incoming struct {
 	sizes     recentSize // of the messages
 	requests  amqpconn.FIFO[request]
 
-	refused   int  // messages that arrived while the destination was missing, or the link was closing
-	lingering bool // the task of rejectMissingLocked is running
-	silent    bool // no message is expected, so the detach need not wait for a pause
+	refused int  // messages that arrived while the link was closing
+	silent  bool // no message is expected, so the detach need not wait for a pause
 }
 
 func (in *incoming) open(request, reply *wire.Attach) error {

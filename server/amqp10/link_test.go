@@ -108,8 +108,7 @@ func TestDynamicQueueEndsWithItsLink(t *testing.T) {
 	other.publish(data("a"))
 	equal(t, bodies(t, r.drain(0, 0, 2)), "a")
 	r.detach(0)
-	other.write(wire.AppendTransfer(nil, 0, &wire.Transfer{ID: 1}, data("b")))
-	other.expectError(wire.DescribesDetach, wire.ResourceDeleted)
+	equal(t, other.publish(data("b")), wire.DescribesRejected)
 }
 
 func TestLimitsAffectOnlyTheirClient(t *testing.T) {
@@ -187,8 +186,11 @@ func TestPropertyFiltersMatchAsInRabbitMQ(t *testing.T) {
 		value any
 		want  bool
 	}{
-		{"f", int64(3), true}, {"f", nil, true}, {"null", nil, true},
-		{"missing", nil, false}, {"text", int64(7), false},
+		{"f", int64(3), true},
+		{"f", nil, true},
+		{"null", nil, true},
+		{"missing", nil, false},
+		{"text", int64(7), false},
 	} {
 		matches, err := propertyCondition(wire.Append(nil, wire.Map{c.name, c.value}), applicationPropertyOf)
 		testkit.Must(t, err)

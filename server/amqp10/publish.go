@@ -51,9 +51,6 @@ func (in *incoming) publish(payload []byte) error {
 	} else {
 		c.Session.Discarded(len(payload))
 	}
-	if in.missing != nil && routed {
-		c.locked(func() { in.missing = nil })
-	}
 	if routed {
 		return nil
 	}
@@ -75,13 +72,10 @@ func (in *incoming) refuseLocked(t uint64, err error) {
 	tags := []uint64{t}
 	switch {
 	case err == nil && (in.anonymous || in.to.exchange != "" || rpc.IsMailbox(in.to.key)):
-		in.missing = nil
 		in.c.Metrics.Returned.Inc()
 		in.finishLocked(tags, wire.Released)
-	case err == nil:
-		in.rejectMissingLocked(t, in.errDeleted())
-	case !in.anonymous && in.c.failure(err).Condition == wire.NotFound:
-		in.rejectMissingLocked(t, err)
+	case err == nil: // The link stays attached, because a message that crossed the detach would get no outcome.
+		in.rejectLocked(tags, in.errDeleted())
 	default:
 		in.rejectLocked(tags, err)
 	}

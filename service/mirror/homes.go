@@ -163,11 +163,11 @@ func (w *worker) takeOver(ctx context.Context, r *round, m *meta.Mirror) error {
 		return nil
 	}
 	read, err := w.source.api().MirrorCopied(ctx, w.node.ClusterID())
-	if err != nil && !isRefusal(err) {
-		return fmt.Errorf("asking which ACLs and definitions the source has copied: %w", err)
-	}
-	if err != nil || read.Copied == nil { // The source is older, has deleted its mirror, or refuses the request.
+	if isRefusal(err) || (err == nil && read.Copied == nil) { // The source may be older, or has deleted its mirror.
 		return nil
+	}
+	if err != nil {
+		return fmt.Errorf("asking which ACLs and definitions the source has copied: %w", err)
 	}
 	if err := w.adopt(ctx, r, read.Copied.Keys); err != nil {
 		return err
