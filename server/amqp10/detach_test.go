@@ -40,7 +40,7 @@ func TestSenderOutlastsTheDeletionOfItsDestination(t *testing.T) {
 	ask("200", "DELETE", "/queues/q", nil)
 	ask("204", "DELETE", "/exchanges/e", nil)
 
-	// A message could cross a detach on the network, and would then get no outcome. So none follows, even after a pause.
+	// A message that crossed a detach on the network would get no outcome. So none follows, even after a pause.
 	for _, r := range senders {
 		equal(t, r.publish(data("a")), wire.DescribesRejected)
 	}
