@@ -86,8 +86,36 @@ func (m *model) takeOver(c *cluster) bool {
 		other.stop()
 		m.passDays()
 	}
+	m.takeOverFrom(c, other)
+	return true
+}
+
+// succeedCluster replaces a new cluster by its restore, exactly as the manual says. Among clusters with a longer
+// history, a take-over seldom meets all its conditions.
+func (m *model) succeedCluster() bool {
+	if others := m.unpaired(); len(others) == maxUnpaired {
+		others[m.IntN(len(others))].destroy()
+	}
+	old := m.addIndependent()
+	m.createTopic(old, m.unique(kindTopic), true)
+
+	if b := m.makeBackup(old); b != nil {
+		successor := m.addCluster()
+		m.restoreAll(successor, b)
+		old.stop()
+		m.passDays()
+		m.takeOverFrom(successor, old)
+	}
+	if !old.gone {
+		old.destroy()
+	}
+	return true
+}
+
+// takeOverFrom lets c try to take over the objects of another cluster.
+func (m *model) takeOverFrom(c, other *cluster) {
 	if _, ok := c.try("remote", "take-over", "--yes", "--", other.id); !ok {
-		return true
+		return
 	}
 	if other.running() {
 		m.Fatalf("%s has taken over from %s, which is running", c.name, other.name)
@@ -98,7 +126,6 @@ func (m *model) takeOver(c *cluster) bool {
 		m.Saw(sawTakeOver)
 		other.destroy()
 	}
-	return true
 }
 
 func (m *model) sweep(c *cluster) bool {
