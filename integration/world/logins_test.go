@@ -20,6 +20,15 @@ import (
 
 // createTwin creates a user with one password in both clusters, as a provisioning script does.
 func (m *model) createTwin(user string) {
+	// A mirror in the other direction would otherwise copy the user between the two steps.
+	if m.opposite != "" {
+		m.primary.run("mirror", "pause", oppositeName)
+		defer func() {
+			m.primary.run("mirror", "resume", oppositeName)
+			m.primary.awaitRounds(oppositeName, time.Now())
+		}()
+	}
+
 	version := m.next()
 	for _, c := range []*cluster{m.standby, m.primary} {
 		c.administer(func(ctx context.Context, admin *kadm.Client) error {

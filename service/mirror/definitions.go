@@ -281,6 +281,9 @@ func planDefinitions(img *meta.Image, m *meta.Mirror, h *homes, source *api.Mirr
 				p.leaveOut(d.name, deletedAtHome)
 			}
 		case d.isUser() && foreign(key) && !h.echoes[key]:
+			if h.bothWays() { // A deletion here is then a revocation, and no request for a copy.
+				p.claimed = h.claim(p.claimed, m, key)
+			}
 			p.leftOut = append(p.leftOut, revoked("User:"+d.owner(), otherPassword))
 		case h.echoes[key], foreign(key) && owns(m, seenInSource+key) && d.owner() != "":
 			p.leftOut = append(p.leftOut, revoked(d.name, changedInOne))

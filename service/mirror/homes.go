@@ -28,10 +28,17 @@ func (h *homes) isEcho(m *meta.Mirror, key string) bool {
 	return h.echoes[key] || (!owns(m, key) && (h.echoesHidden || owns(m, homeIsHere+key)))
 }
 
+// bothWays reports whether the source copies from this cluster too. What both have created then has two homes.
+func (h *homes) bothWays() bool { return slices.ContainsFunc(h.opposite, stillCopies) }
+
+func stillCopies(m api.Mirror) bool {
+	return m.State != api.MirrorPromoted && m.State != api.MirrorClosed
+}
+
 // claim appends the key that a mirror must record, if any, for something in the source that it does not create.
 func (h *homes) claim(keys []string, m *meta.Mirror, key string) []string {
 	mark := seenInSource + key
-	if h.isEcho(m, key) {
+	if h.isEcho(m, key) || h.bothWays() {
 		mark = homeIsHere + key
 	}
 	if h.echoesHidden || owns(m, key) || owns(m, mark) {
@@ -52,8 +59,8 @@ const (
 	otherPassword = "its password here may differ from the source's. Accept this entry, or have the user copied by " +
 		"deleting it here. Do that only while the mirror is copying, or you may lose your access"
 	changedInOne  = "it was equal in both clusters, but one has changed it. Delete it here, and set it in the source"
-	deletedAtHome = "the source had copied it from this cluster, which has deleted it. Delete it there, or create " +
-		"it here"
+	deletedAtHome = "it was created and deleted in this cluster, but the source keeps it. Delete it there, or " +
+		"create it here"
 )
 
 // isRefusal reports whether a source is too old for a request, or lacks the permission.
@@ -75,7 +82,7 @@ func (w *worker) findEchoes(ctx context.Context, r *round) error {
 	}
 	h.opposite = slices.DeleteFunc(mirrors, func(m api.Mirror) bool { return m.SourceClusterID != self })
 	if !(r.config.CopiesACLs() || r.config.Definitions) || !slices.ContainsFunc(h.opposite, func(m api.Mirror) bool {
-		return m.Definitions > 0 && m.State != api.MirrorPromoted && m.State != api.MirrorClosed
+		return m.Definitions > 0 && stillCopies(m)
 	}) {
 		return nil
 	}
@@ -117,7 +124,7 @@ func (w *worker) settleOwnership(ctx context.Context, r *round, m *meta.Mirror) 
 		switch key := thingOf(mark); {
 		case mark == seenInSource+key && !owns(m, key) && !h.isEcho(m, key):
 			seen = append(seen, []byte(key))
-		case mark == homeIsHere+key && onlyCopies && len(h.opposite) == 0:
+		case mark == homeIsHere+key && onlyCopies && !h.bothWays():
 			homeless = append(homeless, mark)
 		}
 	}

@@ -208,3 +208,20 @@ func TestRuleM15UsersThatCannotBeComparedBlockASwitch(t *testing.T) {
 	second.awaitGap("definition", api.SeverityNote)
 	second.refuses(api.MirrorPromote, all, "cannot be compared")
 }
+
+func TestRuleM15WhatBothClustersHaveCreatedIsNotCopiedBack(t *testing.T) {
+	t.Parallel()
+	east, west := startBroker(t), startBroker(t)
+	east.createTopic("orders", 1, nil)
+	west.createTopic("returns", 1, nil)
+	east.hire("stayer", "twin")
+	west.hire("twin")
+	west.create(east.address, 1, config.MirrorTopicsInclude, "orders")
+	east.create(west.address, 1, config.MirrorTopicsInclude, "returns")
+	east.awaitRound()
+
+	east.revoke("twin")
+	east.awaitRound()
+	east.employs("stayer")
+	west.awaitGap("revoked:User:twin", api.SeverityBlocking)
+}
