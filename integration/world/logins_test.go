@@ -5,6 +5,7 @@ package world
 import (
 	"context"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -114,6 +115,7 @@ func (m *model) deleteRevoked() {
 		if user := userName.FindString(n.Name); n.Kind == api.NoticeRevoked && user != "" {
 			m.standby.try("user", "delete", user, "--yes") // Only its ACLs may be left.
 			m.standby.removeACLs(aclsOf(user))
+			maps.DeleteFunc(m.moved, func(f fact, _ string) bool { return f.about == user }) // These are not copied.
 			m.didIn(m.standby, user, "is deleted, to be copied again")
 		}
 	}
