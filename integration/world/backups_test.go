@@ -132,20 +132,23 @@ const maxUnpaired = 2
 
 func (m *model) restoreCluster() bool {
 	b, ok := walk.Pick(m.Walk, m.knownBackups())
-	if !ok {
-		return false
+	if ok {
+		m.restoreClusterFrom(b)
 	}
+	return ok
+}
+
+func (m *model) restoreClusterFrom(b *backup) {
 	others := m.unpaired()
 	c := m.addCluster()
 	if _, ok := m.restoreAll(c, b); !ok {
 		c.destroy()
-		return true
+		return
 	}
 	m.Saw(sawRestore)
 	if len(others) == maxUnpaired {
 		others[m.IntN(len(others))].destroy()
 	}
-	return true
 }
 
 func (m *model) restoreTopic(c *cluster) bool {

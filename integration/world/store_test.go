@@ -206,7 +206,17 @@ func (m *model) shared(c *cluster) []string {
 // cleanUpShared cleans up a cluster that has records in common with another one.
 func (m *model) cleanUpShared() bool {
 	c, ok := walk.Pick(m.Walk, those(m.writable(), func(c *cluster) bool { return len(m.shared(c)) > 0 }))
-	return ok && m.cleanUp(c)
+	if ok {
+		return m.cleanUp(c)
+	}
+
+	// The clusters that shared records may all be gone.
+	m.createTopic(m.primary, m.unique(kindTopic), true)
+	if b := m.makeBackup(m.primary); b != nil {
+		m.restoreClusterFrom(b)
+		m.cleanUp(m.primary)
+	}
+	return true
 }
 
 // passDays makes all objects older, except the markers that running clusters would have renewed.
