@@ -207,7 +207,7 @@ func planACLs(img *meta.Image, m *meta.Mirror, r *round) (p aclPlan) {
 		switch _, exists := here[key]; {
 		case exists, r.homes.isEcho(m, key):
 			p.own = r.homes.claim(p.own, m, key)
-			if !exists && !r.homes.echoes[key] && !r.homes.echoesHidden { // No mirror of the source will delete it.
+			if !exists && r.homes.staysInSource(key) {
 				r.leaveOut(api.NoticeACL, a.String(), deletedAtHome)
 			}
 		case scope.isLocal(a):

@@ -277,7 +277,7 @@ func planDefinitions(img *meta.Image, m *meta.Mirror, h *homes, source *api.Mirr
 			}
 		case h.isEcho(m, key) && !exists, h.echoes[key] && !owns(m, key):
 			p.claimed = h.claim(p.claimed, m, key)
-			if !h.echoes[key] && !h.echoesHidden { // No mirror of the source will delete it.
+			if h.staysInSource(key) {
 				p.leaveOut(d.name, deletedAtHome)
 			}
 		case d.isUser() && foreign(key) && !h.echoes[key]:

@@ -194,14 +194,14 @@ func (v *view) partitionGaps(img *meta.Image, m *meta.Mirror) (notices []api.Mir
 			missed = missed || (at != nil && at.MissedTombstones)
 		}
 
-		for reason, applies := range map[string]bool{
-			"the source has records that were not copied before the topic's promotion": stray,
-			"the source deleted records before they were copied":                       lost,
-			"the copy may have missed tombstones":                                      missed,
-		} {
-			if applies {
-				add(reason)
-			}
+		if stray {
+			add("the source has records that were not copied before the topic's promotion")
+		}
+		if lost {
+			add("the source deleted records before they were copied")
+		}
+		if missed {
+			add("the copy may have missed tombstones")
 		}
 		if reason := v.progress.whyStopped(t); reason != "" {
 			add(reason)

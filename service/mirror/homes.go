@@ -28,6 +28,9 @@ func (h *homes) isEcho(m *meta.Mirror, key string) bool {
 	return h.echoes[key] || (!owns(m, key) && (h.echoesHidden || owns(m, homeIsHere+key)))
 }
 
+// staysInSource reports whether it is known that no mirror of the source owns a thing, so none will delete it there.
+func (h *homes) staysInSource(key string) bool { return !h.echoes[key] && !h.echoesHidden }
+
 // bothWays reports whether the source copies from this cluster too. What both have created then has two homes.
 func (h *homes) bothWays() bool { return slices.ContainsFunc(h.opposite, stillCopies) }
 

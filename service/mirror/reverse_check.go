@@ -72,7 +72,7 @@ func (p ruleSet) beyond(other ruleSet, selected *config.Mirror) (found []permiss
 	}
 	for user, digest := range p.secrets {
 		if digest != other.secrets[user] {
-			found = append(found, permission{name: "secret of User:" + user, content: ownedKey(userAtFailover, digest)})
+			found = append(found, permission{name: secretName(user), content: ownedKey(userAtFailover, digest)})
 		}
 	}
 	return found

@@ -66,11 +66,14 @@ func secretsOf(img *meta.Image) map[string]string {
 	return digests
 }
 
+// secretName names a user's secret. One accepted pattern must match it both in the list and in a reversal's check.
+func secretName(user string) string { return "secret of User:" + user }
+
 // secretGaps returns an entry for each secret with which a RocketMQ client can log in here, but not in the source.
 func secretGaps(img *meta.Image, source *api.MirrorDefinitions) (gaps []api.MirrorNotice) {
 	for user, digest := range secretsOf(img) {
 		if digest != source.SigningDigests[user] {
-			gaps = append(gaps, revoked("secret of User:"+user, "the source has no such RocketMQ secret, or is too "+
+			gaps = append(gaps, revoked(secretName(user), "the source has no such RocketMQ secret, or is too "+
 				"old to compare it. Change or remove it here with `balsa user secret`"))
 		}
 	}
