@@ -30,6 +30,18 @@ func TestDocumentation(t *testing.T) {
 	}
 }
 
+// The page omits rows that would repeat others, but a search for any setting must still find it.
+func TestPageNamesEverySetting(t *testing.T) {
+	text := string(Markdown())
+	for _, scope := range []Scope{ScopeTopic, ScopeBroker, ScopeGroup, ScopeClientMetrics} {
+		for _, s := range Settings(scope) {
+			if !strings.Contains(text, code(s.Name)) {
+				t.Errorf("docs/configuration.md does not name the setting %s", s.Name)
+			}
+		}
+	}
+}
+
 // Every row is documented, and its default passes its own check and is canonical.
 func TestTable(t *testing.T) {
 	for _, scope := range []Scope{ScopeTopic, ScopeBroker, ScopeGroup, ScopeClientMetrics} {

@@ -11,120 +11,136 @@ import (
 
 // Markdown renders the table for docs/configuration.md.
 func Markdown() []byte {
-	var b bytes.Buffer
-	p := func(format string, a ...any) { fmt.Fprintf(&b, format+"\n", a...) }
-	p("<!-- Made from the table in config/ by `go generate ./config`. Do not edit. -->")
-	p("# Configuration\n")
-	p("This page lists every topic, group and broker setting. Names, types and defaults are those of Apache Kafka,")
-	p("except for the deviations below. Only `flush.policy` and `balsa.*` are specific to Balsa.\n")
-	p("A broker reads its settings from these sources. A later source overrides an earlier one:\n")
-	p("1. `--config-file balsa.yaml`, with lines like `log.retention.ms: 86400000`, or a properties file like Kafka's `server.properties`")
-	p("2. the environment: `BALSA_LOG_RETENTION_MS=86400000`")
-	p("3. `--set log.retention.ms=86400000`, and flags like `--node-id`")
-	p("4. dynamic changes at run time: `balsa config set log.retention.ms=86400000`\n")
-	p("A broker setting's *update mode* says how it can be changed. A `read-only` setting needs a restart. `per-broker`")
-	p("and `cluster-wide` settings can be changed at run time, for one broker or for all. A `cluster-wide` setting")
-	p("should have the same value on all brokers. TLS settings are changed [for one broker](security.md#listeners).\n")
-	p("Unknown names are rejected, but [Kafka settings without effect](#kafkas-settings-without-effect) are accepted.\n")
-	p("`balsa config check` validates a file, and `balsa config show` prints the effective values.\n")
-	p("## Where Balsa deviates from Kafka\n")
-	p("| setting | Kafka | Balsa | why |")
-	p("|---|---|---|---|")
-	for _, scope := range []Scope{ScopeTopic, ScopeBroker} {
-		for _, s := range Settings(scope) {
-			switch {
-			case s.Why == "" || s.unused || scope == ScopeBroker && s.inert && s.derived():
-			case scope == ScopeBroker && s.fixed && Known(ScopeTopic, s.Name) == nil: // listed as a topic setting
-			case s.Kafka != "":
-				p("| `%s` | default %s | default %s | %s |", s.Name, code(s.Kafka), s.shown(), s.Why)
-			case s.fixed:
-				p("| `%s` | configurable | only %s | %s |", s.Name, code(s.Default), s.Why)
-			default:
-				p("| `%s` | takes effect | accepted but ignored | %s |", s.Name, s.Why)
-			}
+	var d page
+	d.introduction()
+	d.deviations()
+	d.overridable("Topic", ScopeTopic,
+		"Set them with `balsa topic create -c name=value`, `balsa config set name=value --topic TOPIC` or any Kafka tool.\n"+
+			"The default comes from the first broker setting in the last column that is set.")
+	d.overridable("Group", ScopeGroup,
+		"Set them with `balsa config set name=value --group GROUP` or any Kafka tool.")
+	d.broker()
+	d.withoutEffect()
+	return d.Bytes()
+}
+
+// page collects the Markdown of the page, one section per method.
+type page struct{ bytes.Buffer }
+
+func (d *page) line(format string, a ...any) { fmt.Fprintf(d, format+"\n", a...) }
+
+func (d *page) introduction() {
+	d.line("<!-- Made from the table in config/ by `go generate ./config`. Do not edit. -->")
+	d.line("# Configuration\n")
+	d.line("Names, types and defaults are those of Apache Kafka, except for the deviations below. Only `flush.policy`")
+	d.line("and `balsa.*` are specific to Balsa.\n")
+	d.line("A broker reads its settings from these sources. A later source overrides an earlier one:\n")
+	d.line("1. `--config-file balsa.yaml`, with lines like `log.retention.ms: 86400000`, or Kafka's `server.properties`")
+	d.line("2. the environment: `BALSA_LOG_RETENTION_MS=86400000`")
+	d.line("3. `--set log.retention.ms=86400000`, and flags like `--node-id`")
+	d.line("4. dynamic changes at run time: `balsa config set log.retention.ms=86400000`\n")
+	d.line("Unknown names are rejected, but [Kafka settings without effect](#kafkas-settings-without-effect) are")
+	d.line("accepted. `balsa config check` validates a file, and `balsa config show` prints the effective values.")
+}
+
+// deviations lists the defaults that differ from Kafka's. Settings that differ in the same way share a row.
+func (d *page) deviations() {
+	d.line("\n## Where Balsa deviates from Kafka\n")
+	d.line("| setting | Kafka's default | Balsa's default | why |")
+	d.line("|---|---|---|---|")
+	rows := grouped(slices.Concat(Settings(ScopeTopic), Settings(ScopeBroker)), func(s *Setting) string {
+		switch {
+		case s.Why == "" || s.NoEffect():
+			return ""
+		case s.Kafka != "":
+			return fmt.Sprintf("%s | %s | %s", code(s.Kafka), s.shown(), s.Why)
+		case s.Scope == ScopeBroker && Known(ScopeTopic, s.Name) == nil: // listed as a topic setting
+			return ""
 		}
+		return fmt.Sprintf("configurable | only %s | %s", code(s.Default), s.Why)
+	})
+	for _, row := range rows {
+		d.line("| %s | %s |", strings.Join(row.names, ", "), row.text)
 	}
-	p("")
-	p("Every write waits for a majority of the replicas. `min.insync.replicas` can raise that number, but not lower it.\n")
-	p("## Topic settings\n")
-	p("Set them with `balsa topic create -c name=value`, `balsa config set name=value --topic TOPIC` or any Kafka tool. The default comes from the")
-	p("broker setting in the last column. If there are several, the first one that is set applies.\n")
-	p("| setting | type | default | valid | description | default from |")
-	p("|---|---|---|---|---|---|")
-	for _, s := range Settings(ScopeTopic) {
+}
+
+// overridable lists the settings of topics or groups, with the broker settings that supply their defaults.
+func (d *page) overridable(title string, scope Scope, how string) {
+	d.line("\n## %s settings\n\n%s\n", title, how)
+	d.line("| setting | type | default | valid | description | default from |")
+	d.line("|---|---|---|---|---|---|")
+	for _, s := range Settings(scope) {
+		if s.inert {
+			continue
+		}
 		var from []string
 		for _, y := range s.synonyms {
 			from = append(from, code(y.name))
 		}
-		p("| `%s` | %s | %s | %s | %s | %s |", s.Name, lower(s.Type), s.shown(), s.valid, s.Doc, strings.Join(from, ", "))
+		d.line("| `%s` | %s | %s | %s | %s | %s |", s.Name, lower(s.Type), s.shown(), s.valid, s.Doc,
+			strings.Join(from, ", "))
 	}
-	p("\n## Group settings\n")
-	p("Set them with `balsa config set name=value --group GROUP` or any Kafka tool. The default comes from the broker setting in the last column.\n")
-	p("| setting | type | default | valid | description | default from |")
-	p("|---|---|---|---|---|---|")
-	for _, s := range Settings(ScopeGroup) {
-		if s.inert {
-			continue
-		}
-		from := ""
-		if len(s.synonyms) > 0 {
-			from = code(s.synonyms[0].name)
-		}
-		p("| `%s` | %s | %s | %s | %s | %s |", s.Name, lower(s.Type), s.shown(), s.valid, s.Doc, from)
-	}
-	p("\nThese group settings are accepted but have no effect:\n")
-	for _, why := range reasons(groupSettings) {
-		p("- %s %s", why.text, strings.Join(why.names, ", "))
-	}
-	p("\n## Client metrics\n")
-	p("Client metrics subscriptions (KIP-714) are set with `kafka-client-metrics.sh`. %s\n", noTelemetry)
-	p("| setting | type | default | valid | description |")
-	p("|---|---|---|---|---|")
-	for _, s := range Settings(ScopeClientMetrics) {
-		p("| `%s` | %s | %s | %s | %s |", s.Name, lower(s.Type), s.shown(), s.valid, s.Doc)
-	}
-	p("\n## Broker settings\n")
-	p("| setting | type | default | valid | update mode | description |")
-	p("|---|---|---|---|---|---|")
-	for _, s := range Settings(ScopeBroker) {
-		if s.unused {
-			continue
-		}
-		p("| `%s` | %s | %s | %s | %s | %s |", s.Name, lower(s.Type), s.shown(), s.valid, s.Mode, s.Doc)
-	}
-	p("\n## Kafka's settings without effect\n")
-	p("The broker accepts these settings, and DescribeConfigs marks them as having no effect. Settings with an asterisk")
-	p("accept only their default, because any other value would require a feature that Balsa lacks.\n")
-	for _, why := range reasons(brokerSettings) {
-		p("- %s %s", why.text, strings.Join(why.names, ", "))
-	}
-	return b.Bytes()
 }
 
-// reason groups the settings that have no effect for the same reason.
-type reason struct {
+func (d *page) broker() {
+	d.line("\n## Broker settings\n")
+	d.line("A `read-only` setting needs a restart. `per-broker` and `cluster-wide` settings can be changed at run time,")
+	d.line("for one broker or for all. A `cluster-wide` setting should have the same value on all brokers. TLS settings")
+	d.line("are changed [for one broker](security.md#listeners).\n")
+	d.line("A setting from a column \"default from\" above is listed here only if its type, default or valid values")
+	d.line("differ. The others are `cluster-wide` for topics, and `read-only` for groups.\n")
+	d.line("| setting | type | default | valid | update mode | description |")
+	d.line("|---|---|---|---|---|---|")
+	for _, s := range Settings(ScopeBroker) {
+		if !s.NoEffect() && !s.repeatsARow() {
+			d.line("| `%s` | %s | %s | %s | %s | %s |", s.Name, lower(s.Type), s.shown(), s.valid, s.Mode, s.Doc)
+		}
+	}
+}
+
+// withoutEffect lists the settings that are only accepted, grouped by the reason.
+func (d *page) withoutEffect() {
+	d.line("\n## Kafka's settings without effect\n")
+	d.line("Balsa accepts these broker, topic and group settings, and DescribeConfigs marks them as having no effect.")
+	d.line("Those with an asterisk accept only their default, because Balsa lacks the feature.\n")
+	all := slices.Concat(Settings(ScopeTopic), Settings(ScopeGroup), brokerSettings, Settings(ScopeClientMetrics))
+	reasons := grouped(all, func(s *Setting) string {
+		switch {
+		case s.Scope == ScopeClientMetrics:
+			return "Subscriptions to client metrics (KIP-714). " + noTelemetry
+		case s.unused:
+			return s.Doc
+		case s.inert:
+			return s.Why
+		}
+		return ""
+	})
+	for _, why := range reasons {
+		d.line("- %s %s", why.text, strings.Join(why.names, ", "))
+	}
+}
+
+// sharedText is a text that applies to several settings.
+type sharedText struct {
 	text  string
 	names []string // formatted as Markdown
 }
 
-// reasons groups the settings that have no effect by their explanation. The page shows them as a list instead of a
-// table.
-func reasons(table []*Setting) []reason {
-	var out []reason
+// grouped groups settings by their text, in the order of their first appearance. It omits those whose text is empty.
+func grouped(table []*Setting, textOf func(*Setting) string) []sharedText {
+	var out []sharedText
 	for _, s := range table {
-		text := s.Why
-		switch {
-		case s.unused:
-			text = s.Doc
-		case !s.inert || s.Scope != ScopeGroup:
+		text := textOf(s)
+		if text == "" {
 			continue
 		}
-		i := slices.IndexFunc(out, func(r reason) bool { return r.text == text })
+		i := slices.IndexFunc(out, func(g sharedText) bool { return g.text == text })
 		if i < 0 {
-			i, out = len(out), append(out, reason{text: text})
+			i = len(out)
+			out = append(out, sharedText{text: text})
 		}
 		name := code(s.Name)
-		if s.fixed {
+		if s.fixed && s.unused {
 			name += "\\*"
 		}
 		out[i].names = append(out[i].names, name)
@@ -132,9 +148,20 @@ func reasons(table []*Setting) []reason {
 	return out
 }
 
-// derived reports whether the setting only supplies a topic default. The page then lists the deviation under the topic
-// setting.
-func (s *Setting) derived() bool { return strings.HasPrefix(s.Doc, "Default for the topic setting") }
+// repeatsARow reports whether a broker setting only supplies the default of a topic or group setting, whose row already
+// says everything about it.
+func (s *Setting) repeatsARow() bool {
+	for _, row := range slices.Concat(topicSettings, groupSettings) {
+		mode := ClusterWide
+		if row.Scope == ScopeGroup {
+			mode = ReadOnly
+		}
+		if slices.Contains(row.synonyms, synonym{name: s.Name}) {
+			return s.Mode == mode && s.Type == row.Type && s.shown() == row.shown() && s.valid == row.valid
+		}
+	}
+	return false
+}
 
 func (s *Setting) shown() string {
 	switch {

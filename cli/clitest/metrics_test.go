@@ -23,16 +23,33 @@ var updatePage = flag.Bool("update", false, "write docs/metrics.md anew")
 // metricFamily is one metric as /metrics shows it.
 type metricFamily struct{ name, kind, help, labels string }
 
+// Help texts must stand alone, so they repeat which broker and which partitions they cover. The page says that once.
+var (
+	ofLeader     = regexp.MustCompile(`,? (in|of) the (queues|partitions) that this broker leads`)
+	ofController = regexp.MustCompile(` Only the controller reports it\.`)
+)
+
 // row omits the types that the name already shows; see checkName.
 func (f metricFamily) row() string {
-	name, kind := f.name, ""
+	name, marks := f.name, ""
 	if f.labels != "" {
 		name += "{" + f.labels + "}"
 	}
 	if f.kind != "counter" && f.kind != "gauge" {
-		kind = " (" + f.kind + ")"
+		marks = " (" + f.kind + ")"
 	}
-	return fmt.Sprintf("| `%s`%s | %s |\n", name, kind, f.help)
+
+	// Replace the repeated clauses with the marks that the page explains.
+	help := strings.ReplaceAll(f.help, " on this broker", "")
+	switch {
+	case ofLeader.MatchString(help):
+		marks += " (leader)"
+		help = ofLeader.ReplaceAllString(help, "")
+	case ofController.MatchString(help):
+		marks += " (controller)"
+		help = ofController.ReplaceAllString(help, "")
+	}
+	return fmt.Sprintf("| `%s`%s | %s |\n", name, marks, help)
 }
 
 var (
@@ -114,10 +131,11 @@ func TestMetricsPage(t *testing.T) {
 	t.Parallel()
 	http := exercised(t)
 	var page strings.Builder
-	table := func(title, prefix string, from []metricFamily) (rest []metricFamily) {
+	table := func(title, prefixes string, from []metricFamily) (rest []metricFamily) {
+		belongs := regexp.MustCompile("^" + prefixes)
 		fmt.Fprintf(&page, "\n### %s\n\n| Metric | Meaning |\n|---|---|\n", title)
 		for _, f := range from {
-			if !strings.HasPrefix(f.name, prefix) {
+			if !belongs.MatchString(f.name) {
 				rest = append(rest, f)
 				continue
 			}
@@ -130,32 +148,21 @@ func TestMetricsPage(t *testing.T) {
 		return strings.HasPrefix(f.name, "go_") || strings.HasPrefix(f.name, "process_")
 	})
 	fmt.Fprint(&page, "\n## /metrics\n")
-	for _, s := range []struct{ title, prefix string }{
-		{"The cluster, as this broker sees it", "balsa_cluster_"},
-		{"The controller", "balsa_controller_"},
-		{"This broker and its replicas", "balsa_broker_"},
-		{"Raft", "balsa_raft_"},
-		{"The disk", "balsa_disk_"},
-		{"The journal of small appends", "balsa_journal_"},
-		{"The scrubber", "balsa_scrub_"},
-		{"Compaction", "balsa_compaction_"},
-		{"The object store", "balsa_remote_"},
-		{"Backups", "balsa_backup_"},
-		{"Tiered topics", "balsa_tiered_"},
+	for _, s := range []struct{ title, prefixes string }{
+		{"The cluster and the controller", "balsa_(cluster|controller)_"},
+		{"This broker and its replicas", "balsa_(broker|raft)_"},
+		{"Storage", "balsa_(disk|journal|scrub|compaction)_"},
+		{"Backups and tiered topics", "balsa_(remote|backup|tiered)_"},
 		{"Traffic between brokers", "balsa_transport_"},
 		{"Mirrors", "balsa_mirror_"},
 		{"Schemas", "balsa_schema_"},
-		{"Clients", "balsa_kafka_"},
-		{"Consumer groups", "balsa_group_"},
-		{"Share groups", "balsa_share_"},
-		{"Transactions", "balsa_txn_"},
+		{"Kafka clients", "balsa_kafka_"},
+		{"Groups and transactions", "balsa_(group|share|txn)_"},
 		{"Queues", "balsa_queue_"},
-		{"AMQP clients", "balsa_amqp_"},
-		{"RocketMQ clients", "balsa_rocketmq_"},
-		{"ZeroMQ peers", "balsa_zeromq_"},
+		{"AMQP, RocketMQ and ZeroMQ clients", "balsa_(amqp|rocketmq|zeromq)_"},
 		{"Other metrics", "balsa_"},
 	} {
-		all = table(s.title, s.prefix, all)
+		all = table(s.title, s.prefixes, all)
 	}
 	fmt.Fprint(&page, "\n## /metrics/kafka\n")
 	all = append(all, table("Under kafka_exporter's names", "kafka_", scrape(t, http+"/metrics/kafka"))...)

@@ -302,30 +302,32 @@ func openAPI(t *testing.T) string {
 ` + lines(s) + "\n}}}\n"
 }
 
-// table lists views or actions for the manual. The name of an action says what it does, so it needs no description.
-func table(header string, all []operation) string {
-	lines := []string{header, strings.Repeat("|---", strings.Count(header, "|")-1) + "|"}
-	for _, o := range all {
-		fields := o.query
-		_, action, isAction := strings.Cut(o.pattern, "/do/")
-		if isAction {
-			fields = o.body
-		}
+// viewTable lists the views for the manual, with the required parameters in bold.
+func viewTable() string {
+	lines := []string{"| View | Parameters | Response |", "|---|---|---|"}
+	for _, o := range viewOperations() {
 		var names []string
-		for _, f := range fields {
+		for _, f := range o.query {
 			if f.Required {
 				names = append(names, "**"+f.Name+"**")
 			} else {
 				names = append(names, f.Name)
 			}
 		}
-		if isAction {
-			lines = append(lines, fmt.Sprintf("| `%s` | %s |", action, strings.Join(names, ", ")))
-		} else {
-			lines = append(lines, fmt.Sprintf("| `%s` | %s | %s |", o.pattern, strings.Join(names, ", "), o.about))
-		}
+		view := strings.TrimPrefix(o.pattern, "GET /v1/console/")
+		lines = append(lines, fmt.Sprintf("| `%s` | %s | %s |", view, strings.Join(names, ", "), o.about))
 	}
 	return strings.Join(lines, "\n") + "\n"
+}
+
+// actionList names the actions for the manual. The OpenAPI description explains their fields.
+func actionList() string {
+	var names []string
+	for _, o := range actionOperations() {
+		_, action, _ := strings.Cut(o.pattern, "/do/")
+		names = append(names, "`"+action+"`")
+	}
+	return "The actions are " + strings.Join(names, ", ") + ".\n"
 }
 
 // The OpenAPI description and the tables of the manual are generated from the tables and types of the code.
@@ -333,14 +335,15 @@ func TestOpenAPIIsThatOfTheCode(t *testing.T) {
 	page, err := docs.Pages.ReadFile("http.md")
 	testkit.Must(t, err)
 	wantPage := string(page)
-	for header, all := range map[string][]operation{
-		"| View | Parameters | Response |": viewOperations(), "| Action | Fields |": actionOperations(),
+	for pattern, want := range map[string]string{
+		`\| View \| Parameters .*\n(\|.*\n)*`: viewTable(),
+		`The actions are .*\n`:                actionList(),
 	} {
-		old := regexp.MustCompile(regexp.QuoteMeta(header) + `\n(\|.*\n)*`)
+		old := regexp.MustCompile(pattern)
 		if !old.MatchString(wantPage) {
-			t.Errorf("docs/http.md has no table %s", header)
+			t.Errorf("docs/http.md has nothing that matches %s", pattern)
 		}
-		wantPage = old.ReplaceAllLiteralString(wantPage, table(header, all))
+		wantPage = old.ReplaceAllLiteralString(wantPage, want)
 	}
 	if *update {
 		testkit.Must(t, os.WriteFile("../../docs/openapi.json", []byte(openAPI(t)), 0o644))
