@@ -186,7 +186,7 @@ func printStatus(c *cli.Context, r *operations.Status) error {
 	}
 	for _, m := range r.Mirrors {
 		fmt.Fprintf(w, "mirror %s  %s  %s  lag %s\n", m.Name, m.State, humanize.Plural(m.TopicCount, "topic"),
-			operations.MirrorLag(&m, m.MirrorCounts))
+			operations.MirrorLag(&m))
 	}
 	if a := r.Access; a != nil && (a.Authorizer != api.AuthorizerOff || a.Users > 0 || a.ACLs > 0) {
 		fmt.Fprintf(w, "users %d  ACLs %d  authorizer %s\n", a.Users, a.ACLs, a.Authorizer)

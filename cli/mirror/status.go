@@ -35,7 +35,7 @@ func listCommand() *cli.Command {
 			for _, m := range all {
 				rows = append(rows, []string{
 					m.Name, m.State, m.Source, strconv.Itoa(m.TopicCount), strconv.Itoa(m.Stopped),
-					operations.MirrorLag(&m, m.MirrorCounts), timeText(m.CompleteUpTo),
+					operations.MirrorLag(&m), timeText(m.CompleteUpTo),
 				})
 			}
 			header := []string{"MIRROR", "STATE", "SOURCE", "TOPICS", "STOPPED", "LAG", "COMPLETE-UP-TO"}
@@ -126,7 +126,7 @@ func showStatus(c *cli.Context, m *api.Mirror) error {
 		fmt.Fprintf(w, "mirror %s  %s  source %s\n", m.Name, m.State, m.Source)
 		if m.State != api.MirrorPromoted {
 			fmt.Fprintf(w, "%s\nlag %s  complete up to %s\n", progressText(m),
-				operations.MirrorLag(m, m.MirrorCounts), timeText(m.CompleteUpTo))
+				operations.MirrorLag(m), timeText(m.CompleteUpTo))
 		}
 		switch {
 		case !m.LeftOutKnown:
@@ -179,7 +179,7 @@ func printTopics(w io.Writer, m *api.Mirror, partitions bool) error {
 		for _, t := range m.Topics {
 			for _, p := range t.Details {
 				lag := "-"
-				if m.LagKnown() && p.State != api.MirrorStopped {
+				if m.Measuring() && p.State != api.MirrorStopped && !p.Unmeasured() {
 					lag = offsetText(p.Lag)
 				}
 				rows = append(rows, []string{
@@ -197,7 +197,7 @@ func printTopics(w io.Writer, m *api.Mirror, partitions bool) error {
 		return cmp.Or(cmp.Compare(b.Stopped+b.Stray, a.Stopped+a.Stray), cmp.Compare(b.Lag, a.Lag))
 	})
 	for _, t := range topics {
-		lag := operations.MirrorLag(m, t.MirrorCounts)
+		lag := operations.MirrorTopicLag(m, t)
 		rows = append(rows, []string{t.Name, t.State, strconv.Itoa(t.Partitions), lag, t.Reason})
 	}
 	return printRows(w, []string{"TOPIC", "STATE", "PARTITIONS", "LAG", ""}, rows)

@@ -129,7 +129,31 @@ func (m *Mirror) AllPromoted() bool {
 	return m.State == MirrorPromoted || (m.Partitions > 0 && m.Promoted == m.Partitions)
 }
 
-// LagKnown reports whether the mirror is measuring its lag. Otherwise Lag and Total are those of an earlier time.
-func (m *Mirror) LagKnown() bool {
+// Measuring reports whether the mirror is reading the source's offsets. Otherwise all lags and totals are those of an
+// earlier time.
+func (m *Mirror) Measuring() bool {
 	return !m.Observed.IsZero() && m.State != MirrorPaused && m.Error == ""
+}
+
+// LagKnown reports whether Lag and Total describe the progress of the whole mirror.
+func (m *Mirror) LagKnown() bool {
+	if !m.Measuring() || m.Unmeasured > 0 {
+		return false
+	}
+	if m.Lag > 0 {
+		return true
+	}
+
+	// A lag of 0 claims that everything is here. A total of 0 may only mean that no topic could be read, unless a
+	// complete round has shown that the source is empty.
+	return m.Stopped == 0 && (m.Total > 0 || !m.CompleteUpTo.IsZero())
+}
+
+// Unmeasured reports whether a partition is being copied, but the source or its leader here has not reported its end.
+// In a first copy, a partition without a leader counts as empty.
+func (p *MirrorPartition) Unmeasured() bool {
+	if p.State == MirrorStopped || p.State == MirrorPromoted {
+		return false
+	}
+	return p.SourceEnd < 0 || (p.End < 0 && !p.FirstCopy)
 }

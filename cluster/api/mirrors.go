@@ -192,6 +192,8 @@ type MirrorCounts struct {
 	Stopped    int `json:"stopped"`
 	Promoted   int `json:"promoted"`
 	Unheard    int `json:"unheard"` // partitions whose leader in this cluster has not responded
+	// Unmeasured counts the partitions whose lag is unknown, and is therefore missing from Lag.
+	Unmeasured int `json:"unmeasured,omitempty"`
 	// Stray counts the promoted partitions for which the source has records that this cluster lacks.
 	Stray int `json:"stray"`
 	// Lag is the number of offsets that remain to be copied, out of the Total between the source's starts and ends.

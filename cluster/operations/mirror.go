@@ -224,10 +224,18 @@ func patternOf(n api.MirrorNotice) string {
 	return escape.Replace(regexp.QuoteMeta(n.ID()))
 }
 
-// MirrorLag returns the lag of a mirror or of one of its topics, or a dash unless all partitions are being measured.
-func MirrorLag(m *api.Mirror, of api.MirrorCounts) string {
-	if !m.LagKnown() || of.Stopped > 0 {
+// MirrorLag returns the lag of a mirror, or a dash unless all partitions are being measured.
+func MirrorLag(m *api.Mirror) string {
+	if !m.LagKnown() || m.Stopped > 0 {
 		return "-"
 	}
-	return fmt.Sprint(of.Lag)
+	return fmt.Sprint(m.Lag)
+}
+
+// MirrorTopicLag is like MirrorLag for one topic. It does not depend on the mirror's other topics.
+func MirrorTopicLag(m *api.Mirror, t api.MirrorTopic) string {
+	if !m.Measuring() || t.Stopped > 0 || t.Unmeasured > 0 {
+		return "-"
+	}
+	return fmt.Sprint(t.Lag)
 }

@@ -66,17 +66,23 @@ func TestDiagnosisOfMirrors(t *testing.T) {
 func TestLagThatIsNotMeasuredIsUnknown(t *testing.T) {
 	now := time.Now()
 	for want, mirrors := range map[string][]api.Mirror{
-		"0": {{Observed: now}},
+		"0": {{Observed: now, CompleteUpTo: now}, {Observed: now, MirrorCounts: api.MirrorCounts{Total: 3}}},
 		"-": {
 			{},
+			{Observed: now}, // No topic has been read.
+			{Observed: now, MirrorCounts: api.MirrorCounts{Unmeasured: 1, Total: 3}},
+			{Observed: now, MirrorCounts: api.MirrorCounts{Stopped: 1, Total: 3}},
 			{Observed: now, State: api.MirrorPaused},
 			{Observed: now, Error: "no broker answers"},
 			{Observed: now, MirrorCounts: api.MirrorCounts{Stopped: 1}},
 		},
 	} {
 		for _, m := range mirrors {
-			if got := MirrorLag(&m, m.MirrorCounts); got != want {
+			if got := MirrorLag(&m); got != want {
 				t.Errorf("the lag of %+v is shown as %q, want %q", m, got, want)
+			}
+			if got := MirrorProgress(&m); strings.HasPrefix(got, "100 %") != (want == "0") {
+				t.Errorf("the progress of %+v is shown as %q, but its lag as %q", m, got, want)
 			}
 		}
 	}

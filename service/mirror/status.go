@@ -167,6 +167,7 @@ func add(sum *api.MirrorCounts, c api.MirrorCounts) {
 	sum.Stopped += c.Stopped
 	sum.Promoted += c.Promoted
 	sum.Unheard += c.Unheard
+	sum.Unmeasured += c.Unmeasured
 	sum.Stray += c.Stray
 	sum.Lag += c.Lag
 	sum.Total += c.Total
@@ -196,6 +197,7 @@ func (v *view) describeTopic(img *meta.Image, m *meta.Mirror, t *meta.Topic, all
 		count(&out.Stopped, p.State == api.MirrorStopped)
 		count(&out.Promoted, p.State == api.MirrorPromoted)
 		count(&out.Unheard, at == nil && link.Phase != meta.MirrorPromoted)
+		count(&out.Unmeasured, p.Unmeasured())
 		count(&out.Stray, p.Stray != nil)
 		if t.Mirrored() && p.SourceEnd >= 0 {
 			out.Lag += p.Lag
