@@ -108,6 +108,25 @@ func TestPortsOpenOnlyIfNothingIsConfigured(t *testing.T) {
 	}
 }
 
+func TestZeroMQOpensOnlyBesideAnOpenKafkaPort(t *testing.T) {
+	const none, own = " balsa.zeromq.listen= ", " balsa.zeromq.listen=0.0.0.0:6000 "
+	for name, s := range map[string]scenario{
+		"nothing":           {want: allOpen + "balsa.zeromq.listen=0.0.0.0:5550-5599", says: "5550-5599"},
+		"host network":      {hostNetwork: true, want: allClosed + none},
+		"login":             {env: "RABBITMQ_DEFAULT_PASS=p", want: allOpen + none},
+		"own listeners":     {env: forceOpen, own: "listeners=PLAINTEXT://127.0.0.1:9092", want: none},
+		"Kafka's listeners": {env: forceOpen + "KAFKA_LISTENERS=PLAINTEXT://localhost:9092", want: none},
+		"turned off":        {env: forceOpen, own: none, want: allOpen + none},
+		"own range, forced": {env: forceOpen, own: own, want: allOpen + own},
+
+		// These brokers must stay closed. A container without a named volume has new data after an upgrade.
+		"own range, new data": {own: own, want: allClosed + own, says: "=open opens them"},
+		"own range, old data": {own: own, files: oldData, want: allClosed + own},
+	} {
+		t.Run(name, s.run)
+	}
+}
+
 func TestSingleKafkaBrokers(t *testing.T) {
 	for name, s := range map[string]scenario{
 		"no listeners": {

@@ -18,6 +18,14 @@ const (
 	anonymousAccess     = "balsa.console.anonymous.access"
 )
 
+// zeroMQPorts is the range that a single broker allows. It has none of the broker's own ports.
+const zeroMQPorts = "0.0.0.0:5550-5599"
+
+// ZeroMQAdvice says how to allow ZeroMQ ports where the defaults do not.
+const ZeroMQAdvice = "to publish ZeroMQ ports of this container, set BALSA_ZEROMQ_LISTEN=" + zeroMQPorts +
+	"; the default ports of the other protocols then open only with " + modeVariable + "=" + modeOpen +
+	", which turns off a login that only a definitions file requires"
+
 var (
 	addressName = regexp.MustCompile(`^((advertised\.)?listeners|balsa\.(join|.*\.(listen|advertise|gateway\.port)))$`)
 	// securityName also matches names that only Kafka's images have, such as ssl.keystore.filename and client.users.
@@ -105,6 +113,7 @@ func (c *Container) MayOpen(static map[string]string, wasSecured bool) bool {
 
 // openDefaults opens the default ports that have no setting.
 func (c *Container) openDefaults(static map[string]string, free func(address string) bool) {
+	withZeroMQ := c.mayOpenZeroMQ(static)
 	var opened []string
 	for _, port := range []struct {
 		setting, value string
@@ -127,17 +136,34 @@ func (c *Container) openDefaults(static map[string]string, free func(address str
 			setDefault(static, "balsa.rocketmq.advertise", "127.0.0.1")
 		}
 	}
+	if withZeroMQ {
+		static[config.ZeroMQListen] = zeroMQPorts
+		opened = append(opened, config.ZeroMQListen+"="+zeroMQPorts)
+	}
 	if len(opened) > 0 {
 		c.notef(slog.LevelInfo, "opened %s: %s", c.Authentication(), strings.Join(opened, " "))
 	}
 	c.admitOthers(static)
 }
 
+// mayOpenZeroMQ reports whether the open defaults include ZeroMQ, given the user's settings. They do only if they also
+// open Kafka's port without a login, so that an endpoint permits nothing new. A stored endpoint with --as would
+// otherwise begin to admit peers without a password after an upgrade.
+func (c *Container) mayOpenZeroMQ(given map[string]string) bool {
+	_, ownKafka := given[listeners]
+	_, ownZeroMQ := given[config.ZeroMQListen]
+	return !c.login && !ownKafka && !ownZeroMQ
+}
+
 // OpenDev moves the client ports of a broker of balsa dev from 127.0.0.1 to all addresses, unless the user gave them.
 // It returns the settings that it opened.
 func (c *Container) OpenDev(static, given map[string]string) (opened []string) {
 	setDefault(static, advertisedListeners, static[listeners])
-	for _, name := range []string{listeners, "balsa.amqp.listen", "balsa.rocketmq.listen", "balsa.http.listen"} {
+	names := []string{listeners, "balsa.amqp.listen", "balsa.rocketmq.listen", "balsa.http.listen"}
+	if c.mayOpenZeroMQ(given) {
+		names = append(names, config.ZeroMQListen)
+	}
+	for _, name := range names {
 		if _, own := given[name]; !own {
 			setDefault(static, name, config.Lookup(config.ScopeBroker, name).Default)
 			static[name] = strings.Replace(static[name], "127.0.0.1", "0.0.0.0", 1)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"strconv"
+	"strings"
 
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/operations"
@@ -61,4 +62,14 @@ func findCollision(e config.Endpoint, all []api.Endpoint, hosts map[int32]string
 		}
 	}
 	return nil
+}
+
+// cannotBePublished reports whether the broker's settings keep a port from peers outside its container, because they
+// allow it only on a loopback address, or not at all.
+func cannotBePublished(e api.Endpoint) bool {
+	if e.State != api.EndpointListening {
+		return strings.Contains(e.Problem, config.ZeroMQListen)
+	}
+	host, _, _ := net.SplitHostPort(e.Address)
+	return host == "localhost" || net.ParseIP(host).IsLoopback()
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/cli/container"
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/operations"
 	"github.com/balsa-broker/balsa/config"
@@ -91,6 +92,9 @@ func show(c *cli.Context, all []api.Endpoint) error {
 		if blocked := operations.EndpointBlocked(&e); blocked != "" {
 			fmt.Fprintln(&problems, base.OneLine(blocked))
 		}
+	}
+	if container.Inside() && slices.ContainsFunc(all, cannotBePublished) {
+		defer base.Notef(c, "%s", container.ZeroMQAdvice)
 	}
 	return base.ShowText(c, all, func(w io.Writer) error {
 		err := base.PrintTable(w, header, rows)

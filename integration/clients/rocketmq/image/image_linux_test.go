@@ -15,7 +15,8 @@ var checks = map[string]func(*testing.T, engine){
 	"defaults": checkDefaults, "random ports": checkRandomPorts, "dev": checkDev, "Kafka service": checkKafkaService,
 	"volume": checkVolume, "users": checkUsers, "configured": checkConfigured, "secured": checkSecured,
 	"secured dev": checkSecuredDev, "RabbitMQ service": checkRabbitMQService, "Bitnami service": checkBitnamiService,
-	"tmpfs": checkTmpfs,
+	"tmpfs": checkTmpfs, "ZeroMQ": checkZeroMQ, "ZeroMQ dev": checkZeroMQDev, "ZeroMQ range": checkZeroMQRange,
+	"ZeroMQ closed": checkZeroMQClosed,
 }
 
 func TestWithoutEngine(t *testing.T) {
