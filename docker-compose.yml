@@ -20,6 +20,8 @@
 # A second cluster on the same host needs another project name, and other names and ports from these variables:
 # CLUSTER_NAME, CLUSTER_IMAGE, CLUSTER_KAFKA_1 to _4, CLUSTER_ROCKETMQ_1 to _4, CLUSTER_GATEWAY_1 to _4,
 # CLUSTER_HTTP_1 to _4, CLUSTER_PROMETHEUS and CLUSTER_GRAFANA.
+# Two such clusters cannot mirror each other: their networks are separate, and both call their brokers broker-1 to
+# broker-3. docs/local.md shows how to add a standby instead.
 
 x-broker: &broker
   # Not balsa:latest, which may be left from a version that ignores CLUSTER_PREVIOUS_SECURITY.

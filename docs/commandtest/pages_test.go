@@ -39,6 +39,7 @@ var fixtures = map[string]fixture{
 		},
 		after: []string{"balsa mirror status primary --wait --check --brokers west-1:9092"},
 	},
+	"local.md": {other: "127.0.0.1:10092"},
 	"migrating.md": {
 		other: "old-1:9092",
 		setup: []string{

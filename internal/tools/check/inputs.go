@@ -51,9 +51,9 @@ var subjects = map[string]string{
 
 	// These tests check how the binary is packaged, configured and started.
 	"internal/tools/dist":                "config",
-	"deploy/compose":                     deployment,
+	"deploy/compose":                     deployment + "cli/mirror",
 	"deploy/kubernetes":                  deployment,
-	"integration/clients/rocketmq/image": deployment + "cli/topic cli/queue cli/bench",
+	"integration/clients/rocketmq/image": deployment + "cli/topic cli/queue cli/bench cli/mirror cli/zeromq",
 }
 
 // manual has the pages that the binary embeds. They cannot change how the packages above them behave, so they are
@@ -76,7 +76,7 @@ var reads = map[string]string{
 	"service/schema/format/jsonschema": formatTestdata,
 	"service/schema/format/protobuf":   formatTestdata,
 
-	"integration":                   "examples integration/harness/oldfranz " + containerFiles,
+	"integration":                   "examples docs/local.md integration/harness/oldfranz " + containerFiles,
 	"integration/benchmarks/report": "README.md docs/benchmarks.md docs/benchmarks",
 	"integration/mirrors":           "service/schema/testdata",
 	"integration/planned":           "integration/clients/runtimes/node",
@@ -87,7 +87,7 @@ var reads = map[string]string{
 	"integration/clients/streams":   "docs/ecosystem.md",
 	"integration/clients/rocketmq":  "examples/java/rocketmq integration/clients/rocketmq/tagged",
 
-	"integration/clients/rocketmq/image": "Dockerfile .dockerignore LICENSE NOTICES deploy/image",
+	"integration/clients/rocketmq/image": imageFiles,
 	"internal/tools/dist":                "deploy/package deploy/systemd LICENSE NOTICES README.md CHANGELOG.md",
 	"deploy/compose":                     "docs README.md .ci/publish " + containerFiles,
 	"deploy/kubernetes":                  "deploy/helm deploy/kubernetes-secure deploy/image deploy/prometheus",
@@ -95,6 +95,8 @@ var reads = map[string]string{
 
 const (
 	formatTestdata = "service/schema/testdata service/schema/format/testdata"
+	imageFiles     = `Dockerfile .dockerignore LICENSE NOTICES deploy/image docker-compose.yml README.md docs/local.md
+		docs/zeromq.md`
 	containerFiles = "docker-compose.yml Dockerfile deploy/compose deploy/image deploy/prometheus deploy/grafana"
 )
 
