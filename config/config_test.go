@@ -35,7 +35,7 @@ func TestPageNamesEverySetting(t *testing.T) {
 	text := string(Markdown())
 	for _, scope := range []Scope{ScopeTopic, ScopeBroker, ScopeGroup, ScopeClientMetrics} {
 		for _, s := range Settings(scope) {
-			if !strings.Contains(text, code(s.Name)) {
+			if !strings.Contains(text, code(s.Name)) && !strings.Contains(text, code(s.Name+"="+s.Default)) {
 				t.Errorf("docs/configuration.md does not name the setting %s", s.Name)
 			}
 		}

@@ -3,6 +3,7 @@ package config
 import (
 	"bytes"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -15,10 +16,11 @@ func Markdown() []byte {
 	d.introduction()
 	d.deviations()
 	d.overridable("Topic", ScopeTopic,
-		"Set them with `balsa topic create -c name=value`, `balsa config set name=value --topic TOPIC` or any Kafka tool.\n"+
-			"The default comes from the first broker setting in the last column that is set.")
+		"Set them with `balsa topic create -c name=value`, `balsa config set name=value --topic TOPIC` or any\n"+
+			"Kafka tool. The default comes from the first broker setting in the last column that is set.")
 	d.overridable("Group", ScopeGroup,
 		"Set them with `balsa config set name=value --group GROUP` or any Kafka tool.")
+	d.bounds()
 	d.broker()
 	d.withoutEffect()
 	return d.Bytes()
@@ -35,7 +37,7 @@ func (d *page) introduction() {
 	d.line("Names, types and defaults are those of Apache Kafka, except for the deviations below. Only `flush.policy`")
 	d.line("and `balsa.*` are specific to Balsa.\n")
 	d.line("A broker reads its settings from these sources. A later source overrides an earlier one:\n")
-	d.line("1. `--config-file balsa.yaml`, with lines like `log.retention.ms: 86400000`, or Kafka's `server.properties`")
+	d.line("1. `--config-file balsa.yaml`, with lines like `log.retention.ms: 86400000`, or a properties file")
 	d.line("2. the environment: `BALSA_LOG_RETENTION_MS=86400000`")
 	d.line("3. `--set log.retention.ms=86400000`, and flags like `--node-id`")
 	d.line("4. dynamic changes at run time: `balsa config set log.retention.ms=86400000`\n")
@@ -84,16 +86,41 @@ func (d *page) overridable(title string, scope Scope, how string) {
 
 func (d *page) broker() {
 	d.line("\n## Broker settings\n")
-	d.line("A `read-only` setting needs a restart. `per-broker` and `cluster-wide` settings can be changed at run time,")
-	d.line("for one broker or for all. A `cluster-wide` setting should have the same value on all brokers. TLS settings")
-	d.line("are changed [for one broker](security.md#listeners).\n")
+	d.line("A `read-only` setting needs a restart. `per-broker` and `cluster-wide` settings can be changed at run")
+	d.line("time, for one broker or for all. A `cluster-wide` setting should have the same value on all brokers.")
+	d.line("TLS settings are changed [for one broker](security.md#listeners).\n")
 	d.line("A setting from a column \"default from\" above is listed here only if its type, default or valid values")
 	d.line("differ. The others are `cluster-wide` for topics, and `read-only` for groups.\n")
 	d.line("| setting | type | default | valid | update mode | description |")
 	d.line("|---|---|---|---|---|---|")
 	for _, s := range Settings(ScopeBroker) {
-		if !s.NoEffect() && !s.repeatsARow() {
+		if !s.NoEffect() && !s.repeatsARow() && !boundDoc.MatchString(s.Doc) {
 			d.line("| `%s` | %s | %s | %s | %s | %s |", s.Name, lower(s.Type), s.shown(), s.valid, s.Mode, s.Doc)
+		}
+	}
+}
+
+// boundDoc matches the description of a broker setting that limits a group setting, and captures the latter's name.
+var boundDoc = regexp.MustCompile(`^The (?:largest|smallest) (\S+) that a group may set\.$`)
+
+// bounds lists the broker settings that limit a group setting, with one row for each group setting.
+func (d *page) bounds() {
+	d.line("\n### Bounds of group settings\n")
+	d.line("These `read-only` broker settings of type int limit the values that a group may set.\n")
+	d.line("| group setting | bounds, with their defaults | valid bounds |")
+	d.line("|---|---|---|")
+	for _, limited := range Settings(ScopeGroup) {
+		// Settings are sorted by name, so the reverse order puts "min" before "max".
+		var bounds []string
+		valid := ""
+		for _, s := range slices.Backward(Settings(ScopeBroker)) {
+			if m := boundDoc.FindStringSubmatch(s.Doc); m != nil && m[1] == limited.Name {
+				bounds = append(bounds, code(s.Name+"="+s.Default))
+				valid = s.valid
+			}
+		}
+		if bounds != nil {
+			d.line("| `%s` | %s | %s |", limited.Name, strings.Join(bounds, ", "), valid)
 		}
 	}
 }
