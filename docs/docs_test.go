@@ -162,6 +162,59 @@ func TestNamedTestsExist(t *testing.T) {
 	}
 }
 
+var (
+	// A hash must also match mixedHex, which rules out numbers and words.
+	commitHash = regexp.MustCompile(`\b[0-9a-f]{7,40}\b`)
+	mixedHex   = regexp.MustCompile(`[0-9][a-f]|[a-f][0-9]`)
+	pastTense  = regexp.MustCompile(`(?i)\b((earlier|previous|development) builds?|(earlier|previous|past) runs?|` +
+		`ran once|(before|since) commit|found (a )?(defect|bug)s?|(was|were) fixed|previously|used to be)\b`)
+	// measuredCommit matches the row in which a benchmark names the commit that it measured.
+	measuredCommit = regexp.MustCompile(`^\| Balsa \| commit `)
+)
+
+// history returns the commit hash or the wording with which a line of a page tells of the past, or "".
+func history(line string) string {
+	if strings.HasPrefix(line, "    ") || measuredCommit.MatchString(line) {
+		return ""
+	}
+	for _, word := range commitHash.FindAllString(line, -1) {
+		if mixedHex.MatchString(word) {
+			return word
+		}
+	}
+	return pastTense.FindString(line)
+}
+
+// The manual describes the current product. Only the pages on upgrades may name commits and compare versions.
+func TestPagesTellNoHistory(t *testing.T) {
+	for line, want := range map[string]string{
+		"It was slower in 0c13b2f7.":            "0c13b2f7",
+		"Each program ran once.":                "ran once",
+		"| Balsa | commit 86c49a07, measured |": "",
+		"The default is 86400000.":              "",
+	} {
+		if got := history(line); got != want {
+			t.Errorf("history(%q) = %q, want %q", line, got, want)
+		}
+	}
+
+	err := fs.WalkDir(Pages, ".", func(page string, d fs.DirEntry, err error) error {
+		if err != nil || d.IsDir() || strings.HasPrefix(page, "upgrade") {
+			return err
+		}
+		text, err := Pages.ReadFile(page)
+		for line := range strings.Lines(string(text)) {
+			if found := history(line); found != "" {
+				t.Errorf("docs/%s says %q, but history belongs in commit messages or in upgrade-steps.md", page, found)
+			}
+		}
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
 // sources concatenates all test files (suffix "_test.go") or all other Go files (".go"), with white space collapsed.
 func sources(t *testing.T, suffix string) string {
 	var all strings.Builder
