@@ -217,9 +217,8 @@ var brokerSettings = []*Setting{
 		"The time from the start of one scrubber pass over all logs to the start of the next.").with(atLeast(1000)),
 	brokerRow("balsa.journal.bytes", Long, ReadOnly, "33554432",
 		"The size of each of the two journal files, which are created on first use. The journal makes small "+
-			"appends to many partitions durable with one fsync. With 0, every partition syncs its own file. "+
-			"If this setting is not set, each file grows to at most four times the default while many "+
-			"partitions are busy and the disk has room.").
+			"appends to many partitions durable with one fsync. With 0, every partition syncs its own file. If it "+
+			"is not set, each file grows up to fourfold while many partitions are busy and the disk has room.").
 		with(between(0, 1<<30)),
 	brokerRow("balsa.clock.max.offset.ms", Long, ClusterWide, "300000",
 		"A broker suspends time-based retention while its clock differs by more than this from the clocks of a majority of live brokers. 0 disables the check.").with(atLeast(0)),
@@ -235,8 +234,8 @@ var brokerSettings = []*Setting{
 	brokerRow("balsa.controller.voters", Int, ClusterWide, "3", "The number of voters in the controller quorum, once the cluster has enough brokers. Voters are placed on different racks if possible.").with(oneOf("1", "3", "5")),
 	brokerRow("balsa.controller.voter.timeout.ms", Long, ClusterWide, "60000", "How long a controller voter may be down before another broker replaces it.").with(between(1000, 86_400_000)),
 	brokerRow("balsa.mirror.dir", String, ReadOnly, "/etc/balsa/mirrors",
-		"The directory with the credentials of mirrors. The file NAME.properties holds the client properties with which "+
-			"the mirror NAME connects to its source, and the bootstrap.servers to which they may be sent.").any(),
+		"The directory with the credentials of each mirror, in NAME.properties. They are sent only to that "+
+			"file's bootstrap.servers.").any(),
 	brokerRow("balsa.decommission.moves", Int, ClusterWide, "8",
 		"How many partitions move concurrently off a broker that is being decommissioned. "+
 			"For sleeping partitions of up to 1 MiB, the limit is 128 times as high.").with(between(1, 1000)),

@@ -88,7 +88,8 @@ var coordinatorSettings = []*Setting{
 	brokerRow("offsets.topic.segment.bytes", Int, ReadOnly, "524288", "The segment size of `__consumer_offsets`.").
 		differs("104857600", "The active segment is never compacted. Small segments keep 50 partitions at about 30 MiB instead of 5 GiB.").with(atLeast(minSegment)),
 	brokerRow("offsets.retention.minutes", Int, ReadOnly, "10080",
-		"How long a group's committed offsets are kept after its last member leaves. If the group never had members, the period starts when the offset is committed.").with(atLeast(1)),
+		"How long a group's offsets are kept after its last member leaves, or after the commit if it never had "+
+			"members.").with(atLeast(1)),
 	brokerRow("offsets.retention.check.interval.ms", Long, ReadOnly, "600000", "How often the coordinator checks for expired offsets.").with(atLeast(1)),
 	brokerRow("offset.metadata.max.bytes", Int, ReadOnly, "4096", "The maximum size of the metadata string of a committed offset.").with(atLeast(0)),
 	brokerRow("offsets.commit.timeout.ms", Int, ReadOnly, "5000", "How long an offset commit waits for replication.").with(atLeast(1)),
@@ -109,6 +110,7 @@ var coordinatorSettings = []*Setting{
 	brokerRow("transaction.partition.verification.enable", Boolean, ClusterWide, "true",
 		"Whether a leader verifies with the coordinator that a partition belongs to a transaction before it appends the transaction's first record (KIP-890).").any(),
 	brokerRow("add.partitions.to.txn.retry.backoff.ms", Int, ReadOnly, "20",
-		"How long the broker waits before it retries adding a partition to a transaction, while the previous transaction is still completing.").with(atLeast(1)),
+		"The pause between attempts to add a partition to a transaction while "+
+			"the previous one completes.").with(atLeast(1)),
 	brokerRow("add.partitions.to.txn.retry.backoff.max.ms", Int, ReadOnly, "100", "How long the broker retries adding a partition to a transaction before it returns CONCURRENT_TRANSACTIONS to the producer.").with(atLeast(0)),
 }

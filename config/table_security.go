@@ -9,7 +9,7 @@ var olderAuthorizers = []string{"kafka.security.authorizer.AclAuthorizer", "kafk
 // passwordRow defines a setting for the password of a key or store. Secrets are never stored in the metadata, so only
 // the static value applies.
 func passwordRow(name, doc string) *Setting {
-	s := nullRow(name, Password, PerBroker, doc+" Only the value from the configuration file, the environment or the command line applies.")
+	s := nullRow(name, Password, PerBroker, doc+" A dynamic value is ignored.")
 	s.Sensitive = true
 	return s.any().perListener()
 }
@@ -33,7 +33,9 @@ var securitySettings = []*Setting{
 	nullRow("ssl.keystore.location", String, PerBroker, "A PEM or PKCS#12 file with a private key and its certificate chain.").any().perListener(),
 	nullRow("balsa.ssl.certificate.location", String, PerBroker, "A file with the certificate chain, as certificate managers write it. Use it with balsa.ssl.key.location instead of a key store.").any().perListener(),
 	nullRow("balsa.ssl.key.location", String, PerBroker, "A file with the private key for balsa.ssl.certificate.location.").any().perListener(),
-	brokerRow("ssl.keystore.type", String, PerBroker, "PEM", "The broker detects the format from the file, so the values PEM, PKCS12 and JKS have the same effect. The file must be PEM or PKCS#12; JKS files are not supported.").differs("JKS", "Balsa does not read Java's JKS format.").any().perListener(),
+	brokerRow("ssl.keystore.type", String, PerBroker, "PEM",
+		"Whatever the value, the broker detects PEM or PKCS#12 from the file. JKS "+
+			"files are not supported.").differs("JKS", "Balsa does not read Java's JKS format.").any().perListener(),
 	nullRow("ssl.truststore.location", String, PerBroker, "A PEM, DER or PKCS#12 file with the CA certificates that sign the certificates of clients and of other brokers.").any().perListener(),
 	brokerRow("ssl.truststore.type", String, PerBroker, "PEM", "Like ssl.keystore.type, but for the trust store.").differs("JKS", "Balsa does not read Java's JKS format.").any().perListener(),
 	pemRow("ssl.keystore.key",

@@ -138,7 +138,8 @@ var topicSettings = []*Setting{
 	topicRow("min.compaction.lag.ms", Long, "0", "The minimum time that a record in a compacted topic stays uncompacted.",
 		from("log.cleaner.min.compaction.lag.ms")).with(atLeast(0)),
 	topicRow("min.insync.replicas", Int, "1",
-		"The number of in-sync replicas that a write with acks=all requires. A write always waits for a majority of the replicas. It waits for more replicas only if this value is larger than a majority.",
+		"The number of in-sync replicas that a write with acks=all requires. A write always waits for a "+
+			"majority, so only a larger value makes it wait for more.",
 		from("min.insync.replicas")).with(atLeast(1)),
 	topicRow("preallocate", Boolean, "false", "In Kafka, whether a new segment's full size is reserved on disk.",
 		from("log.preallocate")).ignored("Balsa reserves disk space for a segment in steps as the segment grows.").any(),
