@@ -81,10 +81,7 @@ func (r *Results) render(name string, sections []string) (string, error) {
 		"noise":      func() string { return noise(r.Published(sections)) },
 		"tiePercent": func() int { return TiePercent },
 		"bystanders": r.bystanders.bystanderSummary,
-		"headlines": func() string {
-			figures := slices.DeleteFunc(r.Published(sections), func(f Figure) bool { return !f.Headline })
-			return table(figures, notMeasured)
-		},
+		"headlines":  func() string { return table(headlines(r.Published(sections)), notMeasured) },
 	}).ParseFS(templates, name)
 	if err != nil {
 		return "", err
@@ -92,6 +89,20 @@ func (r *Results) render(name string, sections []string) (string, error) {
 	var b strings.Builder
 	err = t.Execute(&b, r)
 	return b.String(), err
+}
+
+// headlines returns the figures for the README. The share of the JIT compiler belongs to the method, so it stays only
+// where it marks a figure as not warm.
+func headlines(figures []Figure) (shown []Figure) {
+	for _, f := range figures {
+		if !f.cold() {
+			f.JIT = nil
+		}
+		if f.Headline {
+			shown = append(shown, f)
+		}
+	}
+	return shown
 }
 
 // sectionTable returns the table of a section, in the order of its chart.

@@ -80,6 +80,16 @@ func TestPagesShowMediansLossesAndCaveats(t *testing.T) {
 	}
 }
 
+func TestReadmeOmitsTheJITShareOfAWarmJVM(t *testing.T) {
+	kafka := measured("Rate", "Kafka", "records/s", 9, 10, 11)
+	kafka.JIT = new(1.5)
+	sections := map[string]*Result{"partitions": {Figures: []Figure{
+		measured("Rate", Balsa, "records/s", 19, 20, 21), kafka,
+	}}}
+	wantRows(t, write(t, sections, "README.md"), "| Rate | 20 records/s | 10 records/s | win |")
+	wantRows(t, write(t, sections, "docs/benchmarks.md"), "| Rate | 20 records/s | 10 records/s (JIT 1.5 %) | win |")
+}
+
 func TestMedianOfTwoRunsFavoursNeitherAndKeepsTheirNote(t *testing.T) {
 	got := Medians([]Figure{{Value: 2, Note: "3 records failed"}, {Value: 4}})[0].Text()
 	if want := "3 (3 records failed in another run)"; got != want {
