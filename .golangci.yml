@@ -55,6 +55,9 @@ linters:
       # The seam itself; what reads flags and files; tests and their harness.
       - path: ^(internal/(vfs|testkit/conda|testkit/install)|service/auth/clientconf|balsatest|server/servertest|cli|integration)/|^server/[^/]*$|_test\.go$
         linters: [forbidigo]
+      # The manual prints these programs.
+      - path: ^examples/
+        linters: [forbidigo]
       # The runners of the tests, and the generator of NOTICES.
       - path: ^internal/tools/(check|mutate|notices|style)/
         linters: [forbidigo]

@@ -102,6 +102,10 @@ vet: ## run go vet on the test modules, which lint does not cover, and pyflakes 
 	    integration/benchmarks/zeromq_load.py integration/testdata/zeromq_peer.py \
 	    integration/planned/testdata/zeromq_client.py; \
 	  else echo "SKIP: mypy or python3-zmq is not installed"; fi
+	@if /usr/bin/python3 -c 'import mypy' 2>/dev/null; then \
+	  /usr/bin/python3 -m mypy --strict --ignore-missing-imports --cache-dir=/dev/null \
+	    $(addprefix examples/python/,produce.py consume.py publish.py work.py); \
+	  else echo "SKIP: mypy is not installed"; fi
 
 cross: ## type-check and vet the sources for Linux, macOS and Windows
 	$(GO) -C internal/tools test ./cross
@@ -120,7 +124,10 @@ selection: ## print the tests that .ci/run selects for the current change (BASE=
 	$(CHECK) -list change
 
 ##@ Tests with real processes
-.PHONY: integration browser mirrors alerts
+.PHONY: manual integration browser mirrors alerts
+
+manual: build ## run the README, the tutorial and the user pages on one cluster, with the programs as printed
+	$(CHECK) $@
 
 integration: build ## test real processes with real clients and faults (kcat, iproute2 and root add tests)
 	$(CHECK) $@ -- $(INTEGRATION)

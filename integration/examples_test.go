@@ -14,13 +14,12 @@ import (
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
-// The examples of docs/clients.md and docs/queues.md write three records and read them, each on a cluster of its own as a user would start it. Those
-// of docs/patterns.md check their results themselves.
+// Each example runs on a cluster of its own. Those of docs/patterns.md check their results themselves. The programs
+// that the manual prints run in docs/commandtest.
 func TestExamples(t *testing.T) {
 	t.Parallel()
 	examples, err := filepath.Abs(filepath.Join("..", "examples"))
 	testkit.Must(t, err)
-	kafka := []string{"wrote hello to partition 0 at offset 0\n", "read hello\n", "read bonjour\n", "read hallo\n"}
 	queues := []string{"published tea\n", "took tea\n", "took milk\n", "took bread\n"}
 	for _, c := range []struct {
 		name   string
@@ -28,10 +27,6 @@ func TestExamples(t *testing.T) {
 		scheme string
 		want   []string
 	}{
-		{"go", func(*testing.T) []string { return []string{"go", "run", filepath.Join(examples, "go")} }, "", kafka},
-		{"python", func(t *testing.T) []string {
-			return []string{pythonWith(t, "confluent_kafka"), filepath.Join(examples, "python", "example.py")}
-		}, "", kafka},
 		{"share group in go", func(*testing.T) []string {
 			return []string{"go", "run", filepath.Join(examples, "go", "share")}
 		}, "", []string{"did wash in delivery 1\n", "did fold in delivery 1\n", "did dry in delivery 2\n"}},
@@ -43,9 +38,6 @@ func TestExamples(t *testing.T) {
 		}, "amqp://", []string{
 			"request-reply: ok\n", "publish-subscribe: ok\n", "pipeline: ok\n", "router-dealer: ok\n", "work-queue: ok\n", "retry: ok\n", "outbox: ok\n",
 		}},
-		{"queues in python", func(t *testing.T) []string {
-			return []string{pythonWith(t, "pika"), filepath.Join(examples, "python", "queues.py")}
-		}, "amqp://", queues},
 		{"queues in c", func(t *testing.T) []string {
 			probe := exec.CommandContext(t.Context(), "cc", "-E", "-")
 			probe.Stdin = strings.NewReader("#include <amqp.h>\n")

@@ -29,7 +29,7 @@ func TestMain(m *testing.M) {
 
 // TestPrerequisites builds the programs that other tests run. It is not parallel, so no compiler runs beside them.
 func TestPrerequisites(t *testing.T) {
-	for _, example := range []string{".", "share", "queues", "patterns"} {
+	for _, example := range []string{"share", "queues", "patterns"} {
 		dir := filepath.Join("..", "examples", "go", example)
 		if out, err := exec.CommandContext(t.Context(), "go", "-C", dir, "list", "-export").CombinedOutput(); err != nil {
 			t.Errorf("%s: %v\n%s", dir, err, out)

@@ -12,15 +12,22 @@ import (
 	"github.com/yuin/goldmark/text"
 )
 
-// A command is a shell command line from a page that calls balsa or kcat.
+// A command is a shell command line from a page.
 type command struct {
 	line   string
 	inline bool   // It is part of a sentence or a table, not of a code block.
 	output string // The lines that follow a "$ " prompt. If there are none, the output is not compared.
 }
 
-// extract returns the commands of a Markdown page in order.
+// extract returns the commands of a Markdown page that call balsa or kcat, in order.
 func extract(page []byte) []command {
+	other := func(c command) bool { return len(c.balsaCalls()) == 0 && !c.usesKcat() }
+	return slices.DeleteFunc(extractAll(page), other)
+}
+
+// extractAll returns every line of code on a page, except for its files, as if it were a command.
+func extractAll(page []byte) []command {
+	page = fileBlock.ReplaceAll(page, nil)
 	var all []command
 	root := goldmark.New(goldmark.WithExtensions(extension.Table)).Parser().Parse(text.NewReader(page))
 	_ = ast.Walk(root, func(n ast.Node, entering bool) (ast.WalkStatus, error) {
@@ -39,7 +46,7 @@ func extract(page []byte) []command {
 		}
 		return ast.WalkContinue, nil
 	})
-	return slices.DeleteFunc(all, func(c command) bool { return len(c.balsaCalls()) == 0 && !c.usesKcat() })
+	return all
 }
 
 // blockCommands treats every line of a code block as a command, except for output that follows a "$ " prompt.

@@ -85,10 +85,6 @@ var fixtures = map[string]fixture{
 		"echo tea | balsa produce orders",
 		"balsa consume orders --group billing",
 	}},
-	"queue-messages.md": {setup: []string{
-		"balsa queue declare failed jobs",
-		"echo tea | balsa publish --queue jobs --message-id order-7 --header region=eu",
-	}},
 	"records.md": {after: []string{`test "$(BALSA_BROKERS= balsa consume copy --key bob)" = milk`}},
 	"streams-groups.md": {
 		setup: []string{
@@ -114,7 +110,7 @@ var fixtures = map[string]fixture{
 			`echo 'syntax = "proto3"; message Money { int32 cents = 1; }' > money.proto`,
 			`echo 'syntax = "proto3"; import "money.proto"; message Cart { Money total = 1; }' > cart.proto`,
 		},
-		after: []string{"! echo tea | balsa produce orders"},
+		after: []string{"! echo tea | balsa produce purchases"},
 	},
 	"tiered.md": {store: true},
 	"zeromq.md": {python: "zmq"},
@@ -136,6 +132,7 @@ var notRun = map[string]string{
 // pagesNotRun lists the pages whose commands cannot run in the test, with the reason.
 var pagesNotRun = map[string]string{
 	"benchmarks.md":    "loads the machine for minutes",
+	"tutorial.md":      "runs on `balsa dev` in TestManualOnOneCluster",
 	"configuration.md": "shows only the form of a command",
 }
 

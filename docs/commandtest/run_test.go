@@ -4,6 +4,9 @@
 // If the page shows it after a "$ " prompt, it must also print the lines that follow. A command that cannot run here
 // (see whyNotRun) must at least use commands and flags that exist. In a page, write an address other than
 // 127.0.0.1:9092 or tcp://127.0.0.1:PORT as a placeholder, such as HOST:PORT, so that the test does not connect to it.
+//
+// TestManualOnOneCluster (`make manual`) also runs the README, the tutorial and the user pages in order on one cluster,
+// with their programs. These pages must therefore not use one name for different things.
 package commandtest
 
 import (
@@ -102,9 +105,7 @@ func runPage(t *testing.T, page string, source []byte, commands []command) {
 		began := time.Now()
 		got := s.run(c.line)
 		t.Logf("ran in %.1f s: %s", time.Since(began).Seconds(), c.line)
-		if c.output != "" && strings.TrimSpace(got) != strings.TrimSpace(c.output) {
-			t.Errorf("$ %s\nprints\n%s\nbut the page shows\n%s", c.line, got, c.output)
-		}
+		s.compare(c, got)
 	}
 	for _, line := range f.after {
 		s.run(line)
@@ -154,7 +155,24 @@ func newShell(t *testing.T, f fixture) *shell {
 // run returns what a command line prints. It fails the test unless the command succeeds.
 func (s *shell) run(line string) string {
 	s.t.Helper()
-	follows := slices.Contains(words(line), "--follow")
+	out, err := s.try(line)
+	if err != nil {
+		s.t.Errorf("$ %s\n%sfailed: %v", line, out, err)
+	}
+	return out
+}
+
+// compare fails the test if the page shows other output for a command.
+func (s *shell) compare(c command, got string) {
+	s.t.Helper()
+	if c.output != "" && !matches(c.output, got) {
+		s.t.Errorf("$ %s\nprints\n%s\nbut the page shows\n%s", c.line, got, c.output)
+	}
+}
+
+// try returns what a command line prints, and whether it has failed.
+func (s *shell) try(line string) (string, error) {
+	follows := slices.Contains(words(line), "--follow") && !slices.Contains(words(line), "--count")
 	timeout := testkit.Timeout
 	if follows {
 		timeout = followTime
@@ -165,10 +183,10 @@ func (s *shell) run(line string) string {
 	cmd := exec.CommandContext(ctx, "bash", "-o", "pipefail", "-c", adapted)
 	cmd.Dir, cmd.Env, cmd.WaitDelay = s.dir, s.env, 10*time.Second
 	out, err := cmd.CombinedOutput()
-	if stopped := follows && ctx.Err() != nil; err != nil && !stopped {
-		s.t.Errorf("$ %s\n%s%v", line, out, err)
+	if follows && ctx.Err() != nil {
+		err = nil
 	}
-	return string(out)
+	return string(out), err
 }
 
 // zeroMQHost returns the test's own loopback address, on which a page can use the ports that it shows.

@@ -27,7 +27,7 @@ func main() {
 		log.Fatal(err)
 	}
 
-	consumer, err := kgo.NewClient(kgo.SeedBrokers(brokers), kgo.ShareGroup("workers"), kgo.ConsumeTopics("jobs"))
+	consumer, err := kgo.NewClient(kgo.SeedBrokers(brokers), kgo.ShareGroup("washers"), kgo.ConsumeTopics("laundry"))
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -61,13 +61,14 @@ func work(r *kgo.Record) error {
 
 // prepare writes the jobs. It makes the group start at the first record, instead of at the end of the log.
 func prepare(ctx context.Context, brokers string) error {
-	producer, err := kgo.NewClient(kgo.SeedBrokers(brokers), kgo.AllowAutoTopicCreation(), kgo.DefaultProduceTopic("jobs"))
+	producer, err := kgo.NewClient(
+		kgo.SeedBrokers(brokers), kgo.AllowAutoTopicCreation(), kgo.DefaultProduceTopic("laundry"))
 	if err != nil {
 		return err
 	}
 	defer producer.Close()
 	settings := kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
-		ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: "workers",
+		ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: "washers",
 		Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: "share.auto.offset.reset", Value: new("earliest")}},
 	}}}
 	altered, err := settings.RequestWith(ctx, producer)

@@ -36,10 +36,11 @@ func RequireTool(tool, hint string) error {
 	return nil
 }
 
-// unreachable matches what Maven, pip and micromamba print when they cannot connect to their registry.
+// unreachable matches what Go, Maven, npm, pip and micromamba print when they cannot connect to their registry.
 var unreachable = regexp.MustCompile(`(?i)unknown host|resolve (host|proxy)|name resolution|` +
 	`name or service not known|network is unreachable|no route to host|connection refused|` +
-	`(n't|not|failed to) connect|timed out`)
+	`(n't|not|failed to) connect|timed out|no such host|` +
+	`\b(ENOTFOUND|EAI_AGAIN|ECONNREFUSED|ENETUNREACH|EHOSTUNREACH|ETIMEDOUT)\b`)
 
 // Download runs a package manager in dir. An unreachable registry results in ErrUnavailable. Any other failure, such as
 // a version that does not exist, is an ordinary error.

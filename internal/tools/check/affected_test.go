@@ -83,7 +83,7 @@ func (c checkout) testExamples(t *testing.T) {
 		},
 		"main.go": {"kgo,dist-check internal/tools/dist", "test-all cluster"},
 		"docs/queues.md": {
-			"test-all docs,test-all docs/commandtest,test-all server/admin",
+			"test-all docs,test-all docs/commandtest,manual docs/commandtest,test-all server/admin",
 			"test-all cli/clitest,integration integration",
 		},
 		"deploy/helm/balsa/templates/statefulset.yaml": {"deploy-check deploy/kubernetes", "integration integration"},

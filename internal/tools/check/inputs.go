@@ -63,8 +63,7 @@ const manual = "docs"
 // reads lists the files outside a package that its tests read, and the programs that they build. Its keys are
 // like those of subjects.
 var reads = map[string]string{
-	"docs":             "examples",
-	"docs/commandtest": "docs README.md deploy/package",
+	"docs/commandtest": "docs README.md deploy/package examples",
 	"config":           "docs/configuration.md docs/mirrors.md",
 	"server/admin":     "docs README.md CONTRIBUTING.md SECURITY.md CHANGELOG.md deploy/prometheus",
 	"server/console":   "docs",

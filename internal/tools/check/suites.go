@@ -104,6 +104,10 @@ func suites(bin string, seed uint64) []suite {
 			},
 		},
 		{
+			name: "manual", packages: "./docs/commandtest", build: "-tags=integration", env: broker,
+			flags: flags("-run=^TestManualOnOneCluster$"), load: 100, binary: true,
+		},
+		{
 			name: "mirrors", packages: "./integration/mirrors", build: "-tags=integration", env: broker,
 			flags: flags("-parallel=3 -short"), load: 100, binary: true,
 		},
