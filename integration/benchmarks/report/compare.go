@@ -30,11 +30,8 @@ func (f Figure) Label() string { return strings.TrimSuffix(f.Name+": "+f.Product
 // Text returns the value, followed by everything that limits its meaning.
 func (f Figure) Text() string {
 	var remarks []string
-	if f.JIT != nil {
-		remarks = append(remarks, fmt.Sprintf("JIT %.1f %%", math.Floor(*f.JIT*10)/10))
-	}
 	if f.cold() {
-		remarks = append(remarks, "**not warm**")
+		remarks = append(remarks, fmt.Sprintf("JIT %.1f %%", math.Floor(*f.JIT*10)/10), "**not warm**")
 	}
 	if f.Note != "" {
 		remarks = append(remarks, f.Note)

@@ -91,18 +91,9 @@ func (r *Results) render(name string, sections []string) (string, error) {
 	return b.String(), err
 }
 
-// headlines returns the figures for the README. The share of the JIT compiler belongs to the method, so it stays only
-// where it marks a figure as not warm.
-func headlines(figures []Figure) (shown []Figure) {
-	for _, f := range figures {
-		if !f.cold() {
-			f.JIT = nil
-		}
-		if f.Headline {
-			shown = append(shown, f)
-		}
-	}
-	return shown
+// headlines returns the figures for the README.
+func headlines(figures []Figure) []Figure {
+	return slices.DeleteFunc(figures, func(f Figure) bool { return !f.Headline })
 }
 
 // sectionTable returns the table of a section, in the order of its chart.

@@ -68,7 +68,7 @@ func TestPagesShowMediansLossesAndCaveats(t *testing.T) {
 	}
 	const cold = "50 records/s (JIT 5.0 %, **not warm**) |"
 	wantRows(t, write(t, sections, "docs/benchmarks.md"), "| Rate | 5 records/s | "+cold+" loss |",
-		"| Pause | 5 ms | 10 ms (JIT 4.9 %) | tie |", "| Memory | 7 (1 of 3 runs) | failed | not compared |",
+		"| Pause | 5 ms | 10 ms | tie |", "| Memory | 7 (1 of 3 runs) | failed | not compared |",
 		"No figures: not measured.",
 		"|---|---|---|\n| Rate | 5 records/s | Kafka: "+cold+"\n")
 	wantRows(t, write(t, sections, "README.md"), "| Rate | 5 records/s | "+cold+" loss |\n", "## Documentation",
@@ -80,14 +80,14 @@ func TestPagesShowMediansLossesAndCaveats(t *testing.T) {
 	}
 }
 
-func TestReadmeOmitsTheJITShareOfAWarmJVM(t *testing.T) {
+func TestPagesOmitTheJITShareOfAWarmJVM(t *testing.T) {
 	kafka := measured("Rate", "Kafka", "records/s", 9, 10, 11)
 	kafka.JIT = new(1.5)
 	sections := map[string]*Result{"partitions": {Figures: []Figure{
 		measured("Rate", Balsa, "records/s", 19, 20, 21), kafka,
 	}}}
 	wantRows(t, write(t, sections, "README.md"), "| Rate | 20 records/s | 10 records/s | win |")
-	wantRows(t, write(t, sections, "docs/benchmarks.md"), "| Rate | 20 records/s | 10 records/s (JIT 1.5 %) | win |")
+	wantRows(t, write(t, sections, "docs/benchmarks.md"), "| Rate | 20 records/s | 10 records/s | win |")
 }
 
 func TestMedianOfTwoRunsFavoursNeitherAndKeepsTheirNote(t *testing.T) {
