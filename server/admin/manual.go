@@ -132,11 +132,16 @@ func pageTitle(source []byte) string {
 
 // renderPage converts a page to HTML. The page's links are relative to its file in docs/.
 func renderPage(file string, source []byte) ([]byte, error) {
+	var b bytes.Buffer
+	err := pages.Convert(source, &b, pageContext(file))
+	return b.Bytes(), err
+}
+
+// pageContext returns the state for parsing one file once.
+func pageContext(file string) parser.ParseOption {
 	ctx := parser.NewContext(parser.WithIDs(anchors{}))
 	ctx.Set(fileKey, file)
-	var b bytes.Buffer
-	err := pages.Convert(source, &b, parser.WithContext(ctx))
-	return b.Bytes(), err
+	return parser.WithContext(ctx)
 }
 
 // anchors gives headings the same IDs as on GitHub, so that a link works in both places.

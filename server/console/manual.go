@@ -10,15 +10,22 @@ import (
 )
 
 // manualPage is a page of the manual. The body comes from the binary, not from users.
-type manualPage struct{ Body template.HTML }
+type manualPage struct {
+	Body     template.HTML
+	Link     string // the address of this page
+	Contents []admin.ManualPart
+	Headings []admin.ManualEntry
+}
 
 func (c *Console) manual(w http.ResponseWriter, v *visit) error {
-	title, body, err := admin.ManualPage(strings.Trim(v.r.PathValue("page"), "/"))
+	name := strings.Trim(v.r.PathValue("page"), "/")
+	title, body, err := admin.ManualPage(name)
 	if err != nil {
 		return operations.Missing("the manual has no such page")
 	}
 	w.Header().Set("Vary", "Accept")
-	v.render(w, http.StatusOK, &page{Template: "manual", Title: title, Section: "manual", D: manualPage{body}})
+	data := manualPage{body, "/docs/" + name, admin.ManualContents(), admin.ManualHeadings(name)}
+	v.render(w, http.StatusOK, &page{Template: "manual", Title: title, Section: "manual", D: data})
 	return nil
 }
 

@@ -22,6 +22,10 @@ document.addEventListener("change", ({ target }) => {
   if (at && ["newest", "oldest"].includes(target.value)) at.value = "";
 });
 
+// The list of the manual's pages is taller than the window, so it scrolls to the current page.
+const currentPage = document.querySelector(".beside [aria-current]");
+if (currentPage) currentPage.closest("nav").scrollTop = currentPage.offsetTop - innerHeight / 2;
+
 // patch makes the children of a node equal to those of another.
 // Reused nodes keep their focus, selection and scroll position.
 function patch(node, wanted) {
