@@ -10,6 +10,8 @@ import (
 func (v *tour) moves() {
 	v.c.run(`balsa topic create bulk --partitions 3 --replication-factor 1; balsa partition reassign bulk --to 1 --wait
 		for p in 0 1 2; do head -c 9000000 /dev/zero | tr '\0' x | fold -w 1000 | balsa produce bulk -p $p; done`)
+	v.section("Operations")
+	v.shows(".head:has(h2)", `^Reassignments\s+Move partitions\s+Rebalance$`) // there is no throttle to remove
 	v.section("Topics", "bulk", "Partitions", "Move")
 	v.act("to", "2", "throttle", "50KB")
 	v.c.shows("balsa partition reassignments", `bulk +0 +2 +1 `)
@@ -33,6 +35,7 @@ func (v *tour) moves() {
 	v.shows("#rebalance", "has ended")
 	v.click("Remove the throttle")
 	v.act()
+	v.shows(".head:has(h2)", `^Reassignments\s+Move partitions\s+Rebalance$`)
 	v.c.shows("balsa partition reassignments; balsa cluster plan --topic bulk --measure 0",
 		`(?s)no reassignment.*1 replica of 1 partition to copy`)
 	v.click("Rebalance")

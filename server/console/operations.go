@@ -8,8 +8,10 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/operations"
 	"github.com/balsa-broker/balsa/cluster/plan"
+	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/retry"
 )
 
@@ -25,6 +27,8 @@ type Operations struct {
 	Reassignments []operations.Progress `json:"reassignments"`
 	// Rebalance is the latest rebalance that this broker's console has run, or nil.
 	Rebalance *Rebalance `json:"rebalance"`
+	// Throttled is true if the action remove-throttle would remove a setting.
+	Throttled bool `json:"throttled"`
 }
 
 // BrokerChange is a broker with the progress of its drain or decommission.
@@ -51,7 +55,7 @@ func readOperations(v *visit) (*Operations, error) {
 	if err != nil {
 		return nil, err
 	}
-	out := &Operations{Rebalance: v.c.moves.rebalance()}
+	out := &Operations{Rebalance: v.c.moves.rebalance(), Throttled: hasThrottle(v.c.o.Node().Image())}
 	for _, n := range view.Nodes {
 		b := BrokerChange{Address: n.Address, Drained: n.Drained, Leaving: n.Leaving}
 		b.Broker = n.ID
@@ -69,6 +73,22 @@ func readOperations(v *visit) (*Operations, error) {
 	out.Reassignments, out.Paging, err = pageOf(v, all, rowsPerPage)
 	operations.AddThrottles(v.ctx, v.adm, out.Reassignments)
 	return out, err
+}
+
+// hasThrottle reports whether a broker has a throttle rate of its own, or a topic has throttled replicas.
+func hasThrottle(img *meta.Image) bool {
+	for id := range img.Brokers {
+		own := img.BrokerConfig[id]
+		if own[config.LeaderThrottledRate] != "" || own[config.FollowerThrottledRate] != "" {
+			return true
+		}
+	}
+	for t := range img.Topics() {
+		if t.Configs[config.LeaderThrottledReplicas] != "" || t.Configs[config.FollowerThrottledReplicas] != "" {
+			return true
+		}
+	}
+	return false
 }
 
 func (v *visit) progress() ([]operations.Progress, error) {
