@@ -248,7 +248,7 @@ func (v *tour) queues() {
 	v.page("queues")
 	v.arrived(v.press("#queues", "failed"))
 	v.click("Dead letters")
-	v.shows("#letters tbody", `(?s)^0\s.*expired.*\s1\s+shipping\s.*late$`)
+	v.shows(".letters tbody", `(?s)^0\s.*expired.*\s1\s+shipping\s.*late$`)
 	v.page("dead-letters")
 	v.click("Peek")
 	v.shows("article", `(?s)x-death.*late`)
@@ -256,7 +256,7 @@ func (v *tour) queues() {
 	v.click("Find", "History")
 	v.shows(".events", "stored")
 	v.page("find")
-	v.click("Move dead letters back")
+	v.click("Dead letters", "Move dead letters back")
 	v.ask()
 	v.shows("#preview tbody", `^1\s+to the queue shipping$`)
 	v.act()
@@ -309,13 +309,34 @@ func (v *tour) rights() {
 }
 
 func (v *tour) manual() {
-	v.section("Manual", "Console")
+	v.section("Manual")
+	v.contents()
 	v.page("manual")
 	v.fill("q", "stolen password")
 	v.click("Search")
 	v.page("search")
 	v.click("Security › When something was stolen")
 	v.shows(":target", "^When something was stolen$")
+}
+
+// contents goes to a page and to one of its headings through the table of contents, in a wide and a narrow window.
+func (v *tour) contents() {
+	defer v.setLook(v.look)
+	for list, l := range map[string]look{".beside": lightWide, ".folded": darkPhone} {
+		unfold := func() {
+			eval[bool](v.tab, `() => (document.querySelectorAll("summary").forEach(s => s.click()), true)`)
+		}
+		v.setLook(l)
+		v.open("/docs")
+		unfold()
+		v.inspect("manual-index")
+		v.arrived(v.press(list, "Console"))
+		unfold()
+		v.shows(list+" [aria-current]", "^Console$")
+		v.run(chromedp.Click(list+` [href="#who-may-do-what"]`, chromedp.ByQuery))
+		v.shows(":target", "^Who may do what$")
+		unfold()
+	}
 }
 
 // withoutScripts reads and produces with JavaScript switched off. It finds its way with the keyboard.

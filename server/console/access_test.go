@@ -225,10 +225,7 @@ func TestRightsAreThoseOfClients(t *testing.T) {
 		}
 	}
 	tryAll("no right")
-	allow := func(acl *kadm.ACLBuilder, op kadm.ACLOperation) {
-		_, err := kadm.NewClient(b.kafka).CreateACLs(t.Context(), acl.Allow("User:shop").AllowHosts("127.0.0.1").Operations(op).ResourcePatternType(kadm.ACLPatternLiteral))
-		testkit.Must(t, err)
-	}
+	allow := b.allow
 	allow(kadm.NewACLs().Topics("orders", "jobs").Groups("billing"), kadm.OpDescribe)
 	b.expect("the group", shop.send("GET", "/v1/console/group?group=billing", ""), http.StatusOK, `"lag":2`)
 	b.expect("the overview", shop.send("GET", "/console/overview", ""), http.StatusForbidden, "needs describe on the cluster")

@@ -202,7 +202,7 @@ func (q QueueRow) lossText() string {
 	if q.Ready == nil {
 		return "all records of its topic " + q.Topic
 	}
-	return q.messagesText(*q.Ready + orZero(q.Delayed) + orZero(q.Held))
+	return q.messagesText(q.length())
 }
 
 // consumersText warns that deleting the queue cancels its consumers. The text is empty or begins with a space.

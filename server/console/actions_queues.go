@@ -34,6 +34,7 @@ func queueActions() []*action {
 			name: "redrive", section: "queues", title: "Move dead letters back", verb: "Move back", prepare: redrive,
 			fields: []field{
 				queueParam, vhostParam,
+				{name: "from", label: "Only those of the queue", kind: fixed},
 				{name: "count", label: "At most", help: "The oldest first. Empty: all."},
 				{name: "where", label: "Only where", help: "A condition on headers and properties, such as region = 'eu'."},
 				{name: "to", label: "To the queue", help: "Empty: each message returns to its original queue."},
@@ -100,8 +101,20 @@ func redrive(v *visit, in url.Values) (*Change, error) {
 	if err != nil {
 		return nil, err
 	}
+
+	// Several queues can share a dead-letter queue, so the origin becomes part of the condition.
+	where, whose := in.Get("where"), ""
+	if from := in.Get("from"); from != "" {
+		where, whose = originCondition(from), " of "+humanize.Name(from)
+		if in.Get("where") != "" {
+			where += " AND (" + in.Get("where") + ")"
+		}
+	}
+	selection := url.Values{"count": in["count"], "where": {where}, "to": in["to"]}
+	flags := append(vhostFlags(vhost), flagsOf(selection, "count", "where", "to")...)
+
 	move := func(dryRun bool) (api.RedriveResult, error) {
-		request := api.RedriveRequest{Where: in.Get("where"), To: in.Get("to"), DryRun: dryRun}
+		request := api.RedriveRequest{Where: where, To: in.Get("to"), DryRun: dryRun}
 		all, err := operations.Redrive(v.ctx, v.adm.API(), vhost, name, count, request, func(int64) {})
 		return all, missingIn(err, vhost, "queue", name)
 	}
@@ -110,9 +123,10 @@ func redrive(v *visit, in url.Values) (*Change, error) {
 		return nil, err
 	}
 	c := &Change{
-		Says:    fmt.Sprintf("Move %s out of the queue %s.", humanize.Plural(int(would.Moved), "dead letter"), humanize.Name(name)),
-		Command: v.command("queue redrive", []string{name}, append(vhostFlags(vhost), flagsOf(in, "count", "where", "to")...)...),
-		Columns: []string{"Messages", "Moved"}, back: link("queue", "vhost", vhost, "queue", name),
+		Says: fmt.Sprintf("Move %s%s out of the queue %s.",
+			humanize.Plural(int(would.Moved), "dead letter"), whose, humanize.Name(name)),
+		Command: v.command("queue redrive", []string{name}, flags...), Columns: []string{"Messages", "Moved"},
+		back: link("queue", "vhost", vhost, "queue", cmp.Or(in.Get("from"), name)),
 	}
 	for _, target := range slices.Sorted(maps.Keys(would.Targets)) {
 		c.row(would.Targets[target], "to the queue "+humanize.Name(target))

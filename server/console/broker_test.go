@@ -177,15 +177,32 @@ func (b *testBroker) fill(topic, group, queue, text string) {
 	}
 	adm := operations.NewClient(b.kafka)
 	testkit.Must(b.t, adm.CommitAllOffsets(ctx, group, kadm.OffsetsList{{Topic: topic, At: 1, LeaderEpoch: -1}}.Offsets()))
-	call := func(method string, body object, path ...string) {
-		_, err := adm.API().Do(ctx, method, api.Path(path...), body, nil)
-		testkit.Must(b.t, err)
-	}
-	call("PUT", object{"arguments": object{"note": text}}, "queues", "/", queue)
+	call := b.call
+	b.declare(queue, object{"note": text})
 	call("PUT", object{"type": "direct"}, "exchanges", "/", queue)
 	call("PUT", object{"pattern": "^none$", "definition": object{"max-length": 9}}, "policies", "/", queue)
 	call("POST", object{"routing_key": text}, "bindings", "/", "e", queue, "q", queue)
 	call("POST", object{"routing_key": text, "payload": text, "properties": object{"type": text, "headers": object{text: text}}}, "exchanges", "/", queue, "publish")
+}
+
+// call sends a request to the management API, with all permissions.
+func (b *testBroker) call(method string, body object, path ...string) {
+	b.t.Helper()
+	_, err := operations.NewClient(b.kafka).API().Do(b.t.Context(), method, api.Path(path...), body, nil)
+	testkit.Must(b.t, err)
+}
+
+func (b *testBroker) declare(queue string, arguments object) {
+	b.t.Helper()
+	b.call("PUT", object{"arguments": arguments}, "queues", "/", queue)
+}
+
+// allow gives the user shop a permission.
+func (b *testBroker) allow(on *kadm.ACLBuilder, op kadm.ACLOperation) {
+	b.t.Helper()
+	acl := on.Allow("User:shop").AllowHosts("127.0.0.1").Operations(op).ResourcePatternType(kadm.ACLPatternLiteral)
+	_, err := kadm.NewClient(b.kafka).CreateACLs(b.t.Context(), acl)
+	testkit.Must(b.t, err)
 }
 
 // required returns a query with the required fields.

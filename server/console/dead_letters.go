@@ -3,20 +3,46 @@ package console
 import (
 	"cmp"
 	"slices"
+	"strings"
 	"time"
 
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/service/queue/options"
 )
 
-// DeadLetters lists the dead-lettered messages at the front of a queue.
+// DeadLetters lists the dead-lettered messages at the front of a queue, and those that the queue has sent elsewhere.
 type DeadLetters struct {
-	Queue    string       `json:"queue"`
-	VHost    string       `json:"vhost"`
-	Examined int          `json:"examined"` // the number of messages read; Letters holds those with an x-death header
-	Ready    *int64       `json:"ready"`    // the number of ready messages in the queue
-	Letters  []DeadLetter `json:"dead_letters"`
+	Partial
+	DeadLetterList
+	VHost string `json:"vhost"`
 	// Target is where this queue dead-letters its own messages, or nil if it drops them.
 	Target *DeadLetterTarget `json:"target"`
+	Sent   []DeadLetterQueue `json:"sent"`
+	// Skipped counts the queues that may belong in Sent, but are hidden from the visitor or exceed the limit.
+	Skipped int `json:"skipped_queues"`
+}
+
+// DeadLetterList has dead-lettered messages from the front of one queue.
+type DeadLetterList struct {
+	Queue    string `json:"queue"`
+	Examined int    `json:"examined"` // the number of messages read; Letters holds those with an x-death header
+	// Unexamined counts the other messages in the queue, including delayed and unacknowledged ones.
+	Unexamined int64        `json:"unexamined"`
+	Ready      *int64       `json:"ready"` // the number of ready messages in the queue
+	Letters    []DeadLetter `json:"dead_letters"`
+}
+
+// Receives reports whether the page treats the queue as a dead-letter queue, rather than only as a source.
+func (d *DeadLetters) Receives() bool {
+	isSource := d.Target != nil || len(d.Sent) > 0
+	return !isSource || len(d.Letters) > 0 || strings.HasPrefix(d.Queue, options.DLQPrefix)
+}
+
+// Condition returns the SQL condition that selects the dead letters of this queue.
+func (d *DeadLetters) Condition() string { return originCondition(d.Queue) }
+
+func originCondition(queue string) string {
+	return `"x-last-death-queue" = '` + strings.ReplaceAll(queue, "'", "''") + "'"
 }
 
 // DeadLetter is a message with the latest entry of its x-death header.
@@ -58,29 +84,40 @@ var deadLetterReasons = map[string]string{
 func (l DeadLetter) Explanation() string { return deadLetterReasons[l.Reason] }
 
 func readDeadLetters(v *visit) (*DeadLetters, error) {
-	out := &DeadLetters{Queue: v.query.Get("queue"), VHost: vhostOf(v.query), Letters: []DeadLetter{}}
+	out, name := &DeadLetters{VHost: vhostOf(v.query), Sent: []DeadLetterQueue{}}, v.query.Get("queue")
 	count, err := number(v.query, "count", 100, 1, 1000)
 	if err != nil {
 		return nil, err
 	}
-	found, err := v.peek(out.VHost, out.Queue, count)
+	found, err := v.peek(out.VHost, name, count)
 	if err != nil {
 		return nil, err
 	}
-	q, err := v.queue(out.VHost, out.Queue)
+	q, err := v.queue(out.VHost, name)
 	if err != nil {
 		return nil, err
 	}
-	out.Examined, out.Ready, out.Target = len(found), q.Ready, q.DeadLetterTarget()
-	d := v.queueDecoder(out.VHost, out.Queue)
+	out.DeadLetterList = v.listDeadLetters(out.VHost, q, found, "")
+	out.Target = q.DeadLetterTarget()
+	v.addDeadLetterQueues(out, q, count)
+	return out, nil
+}
+
+// listDeadLetters keeps the peeked messages that the queue origin has dead-lettered, or any queue if origin is empty.
+func (v *visit) listDeadLetters(vhost string, q QueueRow, found []peeked, origin string) DeadLetterList {
+	out := DeadLetterList{
+		Queue: q.Name, Examined: len(found), Unexamined: max(q.length()-int64(len(found)), 0), Ready: q.Ready,
+		Letters: []DeadLetter{},
+	}
+	d := v.queueDecoder(vhost, q.Name)
 	for _, m := range found {
-		if letter, ok := deadLetterOf(m); ok {
+		if letter, ok := deadLetterOf(m); ok && (origin == "" || letter.Origin == origin) {
 			d.show(&letter.Body, m.payload(), listedBytes)
 			out.Letters = append(out.Letters, letter)
 		}
 	}
 	deadLetterSorting.apply(v, out.Letters)
-	return out, nil
+	return out
 }
 
 // deadLetterOf parses the x-death header. A publisher can set that header too, so its values may have any type and
@@ -119,7 +156,7 @@ func (q QueueRow) DeadLetterTarget() *DeadLetterTarget {
 	case ok:
 		return &DeadLetterTarget{Queue: cmp.Or(key, q.Name)}
 	case slices.ContainsFunc([]string{"x-retries", "x-forward-exchange"}, has):
-		return &DeadLetterTarget{Queue: "%DLQ%" + q.Name}
+		return &DeadLetterTarget{Queue: options.DerivedName(options.DLQPrefix, q.Name)}
 	}
 	return nil
 }

@@ -70,6 +70,9 @@ func (q QueueRow) Age() string {
 	return durationText(time.Since(time.Unix(*q.Oldest, 0)))
 }
 
+// length returns the number of messages in a queue.
+func (q QueueRow) length() int64 { return orZero(q.Ready) + orZero(q.Delayed) + orZero(q.Held) }
+
 // PolicyText returns the name of the queue's policy, or "".
 func (q QueueRow) PolicyText() string { return orZero(q.PolicyName) }
 

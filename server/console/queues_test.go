@@ -124,7 +124,8 @@ func TestDeadLettersShowReasonAndOrigin(t *testing.T) {
 	if l := got.Letters[0]; l.Reason != "expired" || l.Origin != "jobs" || l.RoutingKey != "jobs" || l.Count != 1 || l.Time.IsZero() || l.Body.Text != "late" {
 		t.Errorf("%+v", l)
 	}
-	b.expect("the origin", b.send("GET", "/console/dead-letters?queue=jobs", ""), http.StatusOK, `href="/console/dead-letters?queue=failed&amp;vhost=%2F"`)
+	b.expect("the origin", b.send("GET", "/console/dead-letters?queue=jobs", ""), http.StatusOK,
+		`href="/console/do/redrive?from=jobs&amp;queue=failed&amp;vhost=%2F"`)
 }
 
 // The text lies beyond the part of a value that a list shows, and beyond the first step of a search in a queue.

@@ -106,7 +106,7 @@ func views() []*view {
 		},
 		{
 			name: "dead-letters", section: "queues", title: "Dead letters", records: true, reader: reads(readDeadLetters),
-			about:  "The dead-lettered messages that a queue delivers next, with reason and origin.",
+			about:  "The dead letters that a queue has sent or received.",
 			params: deadLetterSorting.params(queueParam, vhostParam, field{name: "count", help: "How many messages are examined, 1 to 1000. The default is 100."}),
 		},
 		{

@@ -1,0 +1,120 @@
+package console
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/operations"
+	"github.com/balsa-broker/balsa/service/queue/message"
+	"github.com/balsa-broker/balsa/service/queue/options"
+	"github.com/balsa-broker/balsa/service/queue/router"
+)
+
+// maxDeadLetterQueues limits the other queues in which one page looks for dead letters.
+const maxDeadLetterQueues = 10
+
+// DeadLetterQueue is a queue or a stream that receives the dead letters of another queue. Its list has only those.
+type DeadLetterQueue struct {
+	DeadLetterList
+	// Stream is the topic of a stream, whose messages are not examined. It is empty for a queue.
+	Stream string `json:"stream,omitempty"`
+	// Problem says why the messages could not be examined.
+	Problem string `json:"problem,omitempty"`
+}
+
+// addDeadLetterQueues looks for the dead letters of a queue in the queues to which it sends them.
+func (v *visit) addDeadLetterQueues(out *DeadLetters, source QueueRow, count int64) {
+	// The list of queues omits those that the visitor may not see.
+	expected, possible := deadLetterTopics(v.c.o.Node().Image(), out.VHost, source)
+	topics := slices.Concat(expected, possible)
+	const columns = "name,topic,messages_ready,messages_unacknowledged,messages_delayed"
+	rows, err := operations.ListQueues[QueueRow](v.ctx, v.adm, columns, topics)
+	out.note(err)
+	visible := map[string]QueueRow{}
+	for _, q := range rows {
+		visible[q.Topic] = q
+	}
+
+	// A queue that is merely possible is shown only if it has, or may have, some of the dead letters.
+	examined := 0
+	for i, topic := range topics {
+		q, ok := visible[topic]
+		isExpected := i < len(expected)
+		switch {
+		case ok && !isExpected && q.Ready != nil && q.length() == 0:
+		case !ok || examined == maxDeadLetterQueues:
+			out.Skipped++
+		default:
+			examined++
+			found := v.deadLetterQueue(out, q, count)
+			if isExpected || found.Stream != "" || len(found.Letters) > 0 || found.Unexamined > 0 {
+				out.Sent = append(out.Sent, found)
+			}
+		}
+	}
+}
+
+func (v *visit) deadLetterQueue(of *DeadLetters, q QueueRow, count int64) DeadLetterQueue {
+	out := DeadLetterQueue{DeadLetterList: DeadLetterList{Queue: q.Name, Letters: []DeadLetter{}}}
+	if q.Ready == nil {
+		out.Stream = q.Topic
+		return out
+	}
+	found, err := v.peek(of.VHost, q.Name, count)
+	if err != nil {
+		out.Problem = sentence(fmt.Sprintf("its messages cannot be read: %v", err))
+	}
+	out.DeadLetterList = v.listDeadLetters(of.VHost, q, found, of.Queue)
+	return out
+}
+
+// deadLetterTopics returns the topics of the other queues and streams that can receive the dead letters of a queue.
+// The known routing keys lead to the expected ones. Other keys, or headers, can lead to the possible ones.
+func deadLetterTopics(img *meta.Image, vhost string, source QueueRow) (expected, possible []string) {
+	seen := map[string]bool{source.Topic: true}
+	unseen := func(targets []router.Target) (topics []string) {
+		for _, t := range targets {
+			if !seen[t.Topic.Name] {
+				seen[t.Topic.Name] = true
+				topics = append(topics, t.Topic.Name)
+			}
+		}
+		slices.Sort(topics)
+		return topics
+	}
+	route := func(exchange, key string) []router.Target {
+		noProperties := []byte{0, 0}
+		m := &message.Message{Exchange: exchange, RoutingKey: key, Properties: noProperties}
+		return router.Possible(img, vhost, m, nil)
+	}
+
+	// The queue's own %DLQ% queue keeps its messages even after a policy has set a dead-letter exchange.
+	expected = unseen(route("", options.DerivedName(options.DLQPrefix, source.Name)))
+	exchange, key, ok := source.deadLetters()
+	if !ok {
+		return expected, nil
+	}
+
+	// Without a dead-letter routing key, a message keeps its own key, which is often the name of the queue.
+	routed := route(exchange, cmp.Or(key, source.Name))
+	expected = append(expected, unseen(routed)...)
+	if key != "" && len(routed) > 0 && routesByKey(img.Exchange(vhost, exchange)) {
+		return expected, nil
+	}
+	return expected, unseen(router.Reachable(img, vhost, exchange, nil))
+}
+
+// routesByKey reports whether the routing key alone determines the targets of an exchange.
+func routesByKey(x *meta.Exchange) bool {
+	if x == nil || (x.Type != "direct" && x.Type != "topic") {
+		return false
+	}
+	for b := range x.Bindings.All() {
+		if b.Exchange != "" || b.Arguments != "" {
+			return false
+		}
+	}
+	return true
+}
