@@ -46,6 +46,24 @@ func OutcomeUnknown(err error) bool {
 	return errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) || errors.Is(err, ErrNoMajority)
 }
 
+// ActOnBroker applies an action, and returns the broker's state afterwards. The state after a change needs no
+// CurrentImage, because a proposal returns only when this broker's image includes it.
+func (ad *Admin) ActOnBroker(ctx context.Context, node int32, do api.BrokerAction) (*api.BrokerState, error) {
+	var err error
+	switch do {
+	case api.Drain, api.Undrain:
+		err = ad.Drain(ctx, node, do == api.Drain)
+	case api.Decommission, api.CancelDecommission:
+		err = ad.Decommission(ctx, node, do == api.CancelDecommission)
+	case api.Inspect:
+		return ad.BrokerState(node)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return ad.stateIn(ad.metadata.Image(), node)
+}
+
 // Drain marks a broker as drained, or removes the mark if on is false.
 func (ad *Admin) Drain(ctx context.Context, node int32, on bool) error {
 	_, err := ad.operate(ctx, meta.DrainBroker{ID: node, Drained: on})
@@ -87,6 +105,11 @@ func (ad *Admin) BrokerState(node int32) (*api.BrokerState, error) {
 	if err != nil {
 		return nil, err
 	}
+	return ad.stateIn(img, node)
+}
+
+// stateIn returns the state of a broker according to an image that is known to be current.
+func (ad *Admin) stateIn(img *meta.Image, node int32) (*api.BrokerState, error) {
 	b := img.Brokers[node]
 	if b == nil {
 		if wasRetired(img, node) {

@@ -66,6 +66,29 @@ func testOldMetadataTellsNoBrokerState(t *testing.T, state sleepState) {
 	}
 }
 
+// A broker can forward a change before it has registered. The change then has its effect, so it must not be refused.
+func TestChangeBeforeTheRegistrationIsNotRefused(t *testing.T) {
+	dir := t.TempDir()
+	one := timedNode(t, 1, dir, 1, timing.Settings{})
+	_, join := one.Addresses()
+	waitReady(t, one, timedNode(t, 2, t.TempDir(), 0, timing.Settings{}, join))
+
+	// This client of the metadata never completes a registration.
+	starting := *one.Admin
+	starting.metadata = &Metadata{local: one.Metadata.local, ctl: one.ctl}
+	for _, step := range []struct {
+		do   api.BrokerAction
+		want string
+	}{{api.Drain, api.StateDrained}, {api.Undrain, api.StateActive}} {
+		if s, err := starting.ActOnBroker(ctxFor(t), 2, step.do); err != nil || s.State != step.want {
+			t.Fatalf("the action returned %+v and %v, want the state %s", s, err, step.want)
+		}
+	}
+	if s, err := starting.ActOnBroker(ctxFor(t), 2, api.Inspect); !errors.Is(err, errOldMetadata) {
+		t.Errorf("an inspection returned %+v and %v, want a refusal", s, err)
+	}
+}
+
 // A topic's retention was raised after the last snapshot of the metadata. A broker that is started by itself leads what only it has,
 // and deletes nothing by the settings that it finds on its disk.
 func TestOldMetadataDeletesNothing(t *testing.T) {

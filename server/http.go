@@ -132,18 +132,7 @@ func (s *Server) actOnBroker(ctx context.Context, id int32, do api.BrokerAction)
 	if n == nil {
 		return nil, errStarting
 	}
-	var err error
-	switch do {
-	case api.Drain, api.Undrain:
-		err = n.Admin.Drain(ctx, id, do == api.Drain)
-	case api.Decommission, api.CancelDecommission:
-		err = n.Admin.Decommission(ctx, id, do == api.CancelDecommission)
-	case api.Inspect:
-	}
-	if err != nil {
-		return nil, err
-	}
-	state, err := n.Admin.BrokerState(id)
+	state, err := n.Admin.ActOnBroker(ctx, id, do)
 	if err == nil && state.State == api.StateDrained && state.Alive {
 		state.Safety = new(n.Surveys.Safety(ctx).Of(id))
 	}

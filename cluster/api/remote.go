@@ -138,4 +138,6 @@ type RemoteOwner struct {
 	Location  string   `json:"location"`
 	Cluster   string   `json:"cluster"`
 	TakenOver []string `json:"taken_over"` // the IDs of the clusters that it has taken over
+	// Warning is set if the change was made, but the store failed afterwards. TakenOver is then unknown.
+	Warning string `json:"warning,omitempty"`
 }

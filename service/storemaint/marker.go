@@ -105,7 +105,7 @@ func (k *Service) CreateMarker(ctx context.Context) (*api.RemoteOwner, error) {
 	if err := k.forgetCopies(ctx); err != nil {
 		return nil, err
 	}
-	return k.owner(ctx)
+	return k.ownerAfterChange(ctx), nil
 }
 
 // awaitMarker gives the controller of a new cluster time to create the marker. It returns early if the store fails.

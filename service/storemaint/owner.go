@@ -22,7 +22,7 @@ func (k *Service) TakeOver(ctx context.Context, cluster string, force bool) (*ap
 		return nil, err
 	}
 	k.o.Logger.Warn("took over the objects of another cluster", "cluster", cluster)
-	return k.owner(ctx)
+	return k.ownerAfterChange(ctx), nil
 }
 
 // PlanTakeOver makes the checks of TakeOver, and describes what the sweep could then delete.
@@ -75,7 +75,7 @@ func (k *Service) UndoTakeOver(ctx context.Context, cluster string, dryRun bool)
 		return &api.RemoteOwner{Location: k.store.Location(), Cluster: k.store.ClusterID()}, nil
 	}
 	k.o.Logger.Warn("undid a take-over", "cluster", cluster)
-	return k.owner(ctx)
+	return k.ownerAfterChange(ctx), nil
 }
 
 // Claims reads from the store which clusters depend on this one's objects and the reverse, and what each occupies.
@@ -88,12 +88,22 @@ func (k *Service) Claims(ctx context.Context) (*api.RemoteClaims, error) {
 	if err := cmp.Or(listErr, err); err != nil {
 		return nil, err
 	}
-	return k.describeClaims(ctx, list, usage...)
+	owner, err := k.owner(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return describeClaims(owner, list, usage...), nil
 }
 
 // Release deletes the claims of a stopped cluster on this one's objects, and returns them.
 func (k *Service) Release(ctx context.Context, cluster string, dryRun bool) (*api.RemoteClaims, error) {
 	if err := k.ready(ctx); err != nil {
+		return nil, err
+	}
+
+	// A release does not change the owner. It is read first, so that no error can follow the change.
+	owner, err := k.owner(ctx)
+	if err != nil {
 		return nil, err
 	}
 	list, err := k.store.Release(ctx, cluster, dryRun)
@@ -103,16 +113,10 @@ func (k *Service) Release(ctx context.Context, cluster string, dryRun bool) (*ap
 	if !dryRun {
 		k.o.Logger.Warn("released the claims of another cluster", "cluster", cluster)
 	}
-	return k.describeClaims(ctx, list)
+	return describeClaims(owner, list), nil
 }
 
-func (k *Service) describeClaims(
-	ctx context.Context, list []remote.Dependency, usage ...remote.Usage,
-) (*api.RemoteClaims, error) {
-	owner, err := k.owner(ctx)
-	if err != nil {
-		return nil, err
-	}
+func describeClaims(owner *api.RemoteOwner, list []remote.Dependency, usage ...remote.Usage) *api.RemoteClaims {
 	out := &api.RemoteClaims{Cluster: owner.Cluster, TakenOver: owner.TakenOver, Claims: []api.RemoteClaim{}}
 	for _, d := range list {
 		out.Claims = append(out.Claims, api.RemoteClaim(d))
@@ -120,7 +124,19 @@ func (k *Service) describeClaims(
 	for _, u := range usage {
 		out.Usage = append(out.Usage, api.RemoteUsage(u))
 	}
-	return out, nil
+	return out
+}
+
+// ownerAfterChange is like owner, but cannot fail, because an error would say that the change was refused.
+func (k *Service) ownerAfterChange(ctx context.Context) *api.RemoteOwner {
+	owner, err := k.owner(ctx)
+	if err != nil {
+		return &api.RemoteOwner{
+			Location: k.store.Location(), Cluster: k.store.ClusterID(),
+			Warning: "the change was made, but the store could not be read afterwards: " + err.Error(),
+		}
+	}
+	return owner
 }
 
 func (k *Service) owner(ctx context.Context) (*api.RemoteOwner, error) {

@@ -90,3 +90,27 @@ func testRuleT5ClusterOwnsOnlyWhatItHasReplaced(t *testing.T) {
 		t.Errorf("got %+v: %v", got, err)
 	}
 }
+
+// A store that fails after the last write of a take-over does not turn that take-over into a refusal.
+func TestTakeOverIsReportedAlthoughTheStoreThenFails(t *testing.T) {
+	testbed.Simulate(t, func(t *testing.T) {
+		store := &remotetest.Memory{}
+		remotetest.NewClient(t, store, "other")
+		store.Age(remote.Grace)
+		faulty := remotetest.NewFaulty(store)
+		b := startIn(t, t.TempDir(), faulty)
+		testkit.Until(t, "the cluster has its marker", b.marked)
+
+		var written atomic.Bool
+		faulty.SetHook(func(op remote.Op, name string) remotetest.Fault {
+			if written.Load() {
+				return remotetest.Fault{Err: remote.ErrFull}
+			}
+			written.Store(op == remote.OpPut && strings.HasSuffix(name, "/other"))
+			return remotetest.Fault{}
+		})
+		if owner, err := b.TakeOver(t.Context(), "other", true); err != nil || owner.Warning == "" {
+			t.Errorf("the take-over returned %+v and %v, want success with a warning", owner, err)
+		}
+	})
+}
