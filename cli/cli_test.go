@@ -34,7 +34,8 @@ func TestBuildVersion(t *testing.T) {
 
 // A command that prints data prints it as JSON too.
 func TestJSONEverywhere(t *testing.T) {
-	without := []string{"serve", "completion", "config check", "cert create", "definitions export", "schema export"} // the exports print JSON only
+	// The exports print JSON only.
+	without := []string{"serve", "completion", "cert create", "definitions export", "schema export"}
 	eachLeaf(testApp().Commands, nil, func(path []string, c *cli.Command) {
 		has := slices.ContainsFunc(c.Flags, func(f cli.Flag) bool { return slices.Contains(f.Names(), "output") })
 		if name := strings.Join(path, " "); has == slices.Contains(without, name) {

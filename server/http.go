@@ -51,6 +51,7 @@ func (s *Server) startHTTP() error {
 		Backups:  s.backupRoutes,
 		Schemas:  s.schemaRoutes,
 
+		Checklist:    s.checklist,
 		MirrorChecks: &mirrorChecks{s: s, console: console},
 		Management: func() http.Handler {
 			if h := s.management.Load(); h != nil {

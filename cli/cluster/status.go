@@ -38,21 +38,31 @@ exits with 6 while it is not safe to stop another broker. That is the case while
 or a controller voter has not confirmed that it is in sync, or a disk is full. Topics that have too few replicas to
 survive any stop are named, but do not fail the check.
 
+--production tests the manual's production checklist instead, and exits with 6 if an item has failed or is unknown.
+It needs Describe and DescribeConfigs on the cluster.
+
 Examples:
   balsa cluster status
   balsa cluster status --watch
   balsa cluster status --check --wait  # until a restart is safe
   balsa cluster status --check --wait --timeout 10m
+  balsa cluster status --production --skip racks
   balsa cluster status -o json | jq -r '.diagnosis[].says'`,
 		Flags: base.ClientFlags(
 			&cli.BoolFlag{Name: "check", Usage: "exit with 6 while it is not safe to stop another broker"},
 			&cli.BoolFlag{Name: "wait", Usage: "with --check: wait until it is safe, or until --timeout if given"},
 			watchFlag(),
+			base.ProductionFlag(), base.SkipFlag(),
 			base.HTTPFlag(),
 			base.OutputFlag(),
 		),
 		Action: func(c *cli.Context) error {
+			if err := base.CheckSkipped(c); err != nil {
+				return err
+			}
 			switch {
+			case c.Bool("production"):
+				return showChecklist(c)
 			case c.Bool("watch") && c.Bool("check"):
 				return base.Usagef("--check and --watch cannot be combined")
 			case c.Bool("wait") && !c.Bool("check"):

@@ -67,15 +67,19 @@ Examples:
   balsa dev stop all
   balsa dev purge`,
 		Flags:  base.RemovalFlags(append(flags, configFlags()...)...),
-		Action: withExitLimit(devAction),
+		Action: withLoggedError(withExitLimit(devAction)),
 	}
 }
 
 func dev(c *cli.Context) error {
+	useLogFormat(c, givenLogFormat(c))
 	plan, err := newDevPlan(c)
 	if err != nil {
 		return err
 	}
+	useLogFormat(c, plan.given[logFormat])
+	plan.log = c.App.ErrWriter
+
 	first, err := plan.options(1)
 	if err != nil {
 		return err

@@ -205,7 +205,7 @@ func (p *devPlan) options(id int) (server.Options, error) {
 	o.Memory, o.Account = p.memory, account
 	o.Dev = true
 	o.DevDir = p.namedDir
-	o.Logger, o.Tail = server.NewLogger(b, p.log)
+	o.Logger, o.Tail = server.NewLogger(b, logStream(p.log))
 	return o, nil
 }
 

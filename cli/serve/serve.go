@@ -64,13 +64,9 @@ Examples:
   balsa cert create secure/ --hosts localhost && balsa serve --secure secure/`,
 		Flags: append(serveFlags(),
 			&cli.BoolFlag{Name: "pprof", Usage: "serve Go's profiles under /debug/pprof/ (balsa.http.pprof.enable)"},
-			&cli.StringFlag{
-				Name: "memory-limit", Usage: "memory limit `SIZE` of the broker, such as 1GiB",
-				DefaultText: "that of the container or machine",
-				EnvVars:     []string{"BALSA_MEMORY_LIMIT"},
-			},
+			memoryLimitFlag(),
 		),
-		Action: withExitLimit(serve),
+		Action: withLoggedError(withExitLimit(serve)),
 	}
 }
 
@@ -92,6 +88,7 @@ func serverOptions(b *config.Broker) server.Options {
 }
 
 func serve(c *cli.Context) error {
+	useLogFormat(c, givenLogFormat(c))
 	if err := checkPlatform(runtime.GOOS); err != nil {
 		return err
 	}
@@ -102,7 +99,7 @@ func serve(c *cli.Context) error {
 	o := serverOptions(s.Broker)
 	o.Account = server.Account(s.image.Account)
 	o.Pprof = o.Pprof || c.Bool("pprof")
-	o.Logger, o.Tail = server.NewLogger(o.Config, c.App.ErrWriter)
+	o.Logger, o.Tail = server.NewLogger(o.Config, logStream(c.App.ErrWriter))
 	s.image.Notes.Log(c.Context, o.Logger)
 	return s.explain(runBroker(c, o, &s.image))
 }
@@ -221,14 +218,33 @@ func localAddress(address string) string {
 }
 
 // prepareProcess applies process-wide limits for the given number of brokers.
-func prepareProcess(c *cli.Context, logger *slog.Logger, brokers int) (_ *server.ProcessMemory, err error) {
-	var limit int64
-	if given := c.String("memory-limit"); given != "" {
-		if limit, err = parseSize(given); err != nil {
-			return nil, base.Usagef("%s: %v", flagOrVariable("memory-limit", given), err)
-		}
+func prepareProcess(c *cli.Context, logger *slog.Logger, brokers int) (*server.ProcessMemory, error) {
+	limit, err := memoryLimit(c)
+	if err != nil {
+		return nil, err
 	}
 	return server.PrepareProcess(c.Context, logger, limit, brokers)
+}
+
+func memoryLimitFlag() cli.Flag {
+	return &cli.StringFlag{
+		Name: "memory-limit", Usage: "memory limit `SIZE` of the broker, such as 1GiB",
+		DefaultText: "that of the container or machine",
+		EnvVars:     []string{"BALSA_MEMORY_LIMIT"},
+	}
+}
+
+// memoryLimit returns the value of --memory-limit in bytes, or 0 if it is not set.
+func memoryLimit(c *cli.Context) (int64, error) {
+	given := c.String("memory-limit")
+	if given == "" {
+		return 0, nil
+	}
+	limit, err := parseSize(given)
+	if err != nil {
+		return 0, base.Usagef("%s: %v", flagOrVariable("memory-limit", given), err)
+	}
+	return limit, nil
 }
 
 // parseSize parses a memory limit between 64 MiB and 1 PiB, such as 512MiB, 1GiB, 400M or a number of bytes.

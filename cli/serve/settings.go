@@ -1,11 +1,8 @@
 package serve
 
 import (
-	"errors"
-	"fmt"
 	"log/slog"
 	"maps"
-	"net"
 	"os"
 	"strings"
 
@@ -15,7 +12,6 @@ import (
 	"github.com/balsa-broker/balsa/cli/container"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/textfile"
-	"github.com/balsa-broker/balsa/server"
 )
 
 // settingFlags lists the flags that are shorthands for a setting. They take precedence over --set, the environment and
@@ -61,6 +57,9 @@ func loadSettings(c *cli.Context) (settings, error) {
 	static, err := staticSettings(c)
 	if err != nil {
 		return settings{}, err
+	}
+	if c.Command.Name == "serve" {
+		useLogFormat(c, static[logFormat])
 	}
 	s := settings{spellings: spellingsOf(c, static)}
 	if container.Inside() {
@@ -167,48 +166,7 @@ func nameListeners(flag, value, name string, own []string) (string, error) {
 // ConfigCommands returns the subcommands of balsa config that read a broker's configuration without starting it.
 func ConfigCommands() []*cli.Command {
 	return []*cli.Command{
-		{
-			Name: "check", Usage: "validate a broker's configuration without starting it",
-			Description: `Checks the configuration file, environment and flags, and reads the keys, certificates and
-other files that the settings refer to. If everything is valid, it exits with 0. Otherwise it lists the errors and
-exits with 2. Success prints "valid" at a terminal, and the fixed word "sound" for scripts.
-
-Examples:
-  balsa config check --config-file balsa.yaml
-  balsa config check --set num.partitions=3 --kafka-listen 0.0.0.0:9092 --kafka-advertise broker-1:9092`,
-			Flags: serveFlags(),
-			Action: func(c *cli.Context) error {
-				s, err := loadServe(c)
-				if err != nil {
-					return err
-				}
-				mistakes, unread := server.CheckFiles(s.Broker)
-				for _, ignored := range s.Ignored() {
-					mistakes = append(mistakes, ignored)
-				}
-				if len(mistakes) > 0 {
-					return s.explain(base.Usagef("%v", errors.Join(mistakes...)))
-				}
-				for _, note := range s.image.Notes {
-					fmt.Fprintln(c.App.ErrWriter, note.Text)
-				}
-				for _, err := range unread {
-					fmt.Fprintln(c.App.ErrWriter, "not checked:", err)
-				}
-				for _, name := range s.Unused() {
-					fmt.Fprintf(c.App.ErrWriter, "%s is one of Kafka's settings that have no effect in Balsa\n", name)
-				}
-				for _, warning := range server.LoopbackNames(c.Context, s.Broker, net.DefaultResolver.LookupNetIP) {
-					fmt.Fprintln(c.App.ErrWriter, s.respell(warning))
-				}
-				verdict := "sound" // scripts check for this exact word
-				if base.IsTerminal(c.App.Writer) {
-					verdict = "valid"
-				}
-				fmt.Fprintln(c.App.Writer, verdict)
-				return nil
-			},
-		},
+		configCheckCommand(),
 		{
 			Name: "show", Usage: "print a broker's settings from its file, environment and flags",
 			Description: `With --all, it also prints the settings that have their default value.

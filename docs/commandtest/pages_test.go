@@ -113,6 +113,10 @@ var fixtures = map[string]fixture{
 		after: []string{"! echo tea | balsa produce purchases"},
 	},
 	"tiered.md": {store: true},
+	"troubleshooting.md": {setup: []string{
+		"balsa topic create orders", "echo tea | balsa produce orders", "balsa consume orders --group billing",
+		"balsa queue declare jobs",
+	}},
 	"zeromq.md": {python: "zmq"},
 	// Securing a running cluster is an alternative to securing a new one, so it starts without certificates.
 	"security.md": {before: map[string]string{"--brokers broker-1:9093": "rm -r secure"}},

@@ -33,7 +33,7 @@ var routePermissions = map[string]kmsg.ACLOperation{
 	"GET /v1/config": kmsg.ACLOperationDescribeConfigs, "GET /v1/log": kmsg.ACLOperationDescribeConfigs, "GET /v1/goroutines": kmsg.ACLOperationDescribeConfigs,
 	"GET /debug/pprof/": kmsg.ACLOperationDescribeConfigs, "GET /debug/pprof/cmdline": kmsg.ACLOperationDescribeConfigs,
 	"GET /debug/pprof/profile": kmsg.ACLOperationDescribeConfigs, "GET /debug/pprof/symbol": kmsg.ACLOperationDescribeConfigs,
-	"GET /debug/pprof/trace": kmsg.ACLOperationDescribeConfigs,
+	"GET /debug/pprof/trace": kmsg.ACLOperationDescribeConfigs, "GET /v1/checklist": kmsg.ACLOperationDescribeConfigs,
 
 	"POST /v1/recovery": kmsg.ACLOperationAlter, "POST /v1/recovery/{topic}": kmsg.ACLOperationAlter, "POST /v1/recovery/{topic}/{partition}": kmsg.ACLOperationAlter,
 	"POST /v1/rebuild/{topic}/{partition}/{node}": kmsg.ACLOperationAlter,

@@ -31,6 +31,15 @@ func (s *Server) broker(do api.BrokerAction) http.HandlerFunc {
 	}
 }
 
+// checklist responds with this broker's items of the production checklist.
+func (s *Server) checklist(w http.ResponseWriter, r *http.Request) {
+	var scraped time.Time
+	if last := s.scraped.Load(); last != nil {
+		scraped = *last
+	}
+	writeResult(w, s.o.Checklist(r.Context(), scraped), nil)
+}
+
 // safety responds with the brokers that can stop now.
 func (s *Server) safety(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), brokerTimeout)

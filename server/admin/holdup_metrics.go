@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
@@ -34,6 +35,7 @@ func (s *Server) metrics() http.HandlerFunc {
 			return
 		}
 
+		s.scraped.Store(new(time.Now()))
 		sources := prometheus.Gatherers{s.o.Registry}
 		if s.o.Holdups != nil {
 			sources = append(sources, holdupMetrics(summarize(s.o.Holdups.List(), s.mayDescribe(r))))

@@ -15,6 +15,7 @@ import (
 	"net/http"
 	"net/url"
 	"strconv"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -73,6 +74,8 @@ type Options struct {
 	// Metadata, Raft and Log provide /v1/metadata, /v1/raft and /v1/log. Log writes the last lines of the broker's log.
 	Metadata, Raft func() any
 	Log            io.WriterTo
+	// Checklist provides /v1/checklist. It receives the time of the last request for /metrics, which may be zero.
+	Checklist func(ctx context.Context, scraped time.Time) []api.Check
 	// Traffic provides /v1/traffic.
 	Traffic func() any
 	// ZeroMQ provides /v1/zeromq. It returns nil while the broker starts.
@@ -121,6 +124,8 @@ type Server struct {
 	// patterns lists the registered routes.
 	patterns []string
 	dumping  chan struct{} // a semaphore of one, held while goroutine stacks are written
+	// scraped is the time of the last request for /metrics, or nil.
+	scraped atomic.Pointer[time.Time]
 }
 
 // New returns a server that does not listen yet.
@@ -210,6 +215,9 @@ func (s *Server) routes() http.Handler {
 	if s.o.Clients != nil {
 		mux.HandleFunc("GET /v1/clients", s.listClients)
 		mux.HandleFunc("DELETE /v1/clients/{name}", s.closeClient)
+	}
+	if s.o.Checklist != nil {
+		mux.HandleFunc("GET /v1/checklist", s.checklist)
 	}
 	if s.o.Holdups != nil {
 		mux.HandleFunc("GET /v1/holdups", s.listHoldups)

@@ -70,6 +70,10 @@ func brokerOperations() []operation {
 			pattern: "GET /v1/holdups", about: "The queues and clients that this broker is holding back, by reason.",
 			answers: answer[[]api.Holdups](), query: query("topic"),
 		},
+		{
+			pattern: "GET /v1/checklist", about: "This broker's results for the production checklist.",
+			answers: answer[[]api.Check](),
+		},
 		{pattern: "GET /v1/zeromq", about: "The ZeroMQ endpoints on this broker.", answers: answer[[]api.Endpoint]()},
 		{pattern: "GET /v1/clients", about: "The connections of clients to this broker.", answers: answer[[]api.Connection]()},
 		{

@@ -1,0 +1,249 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/cluster/operations"
+	"github.com/balsa-broker/balsa/internal/humanize"
+)
+
+// leastBrokers is the smallest number of brokers, voters and replicas that tolerates a failure.
+const leastBrokers = 3
+
+// clusterChecklist tests the items of docs/production.md that concern the whole cluster.
+type clusterChecklist struct {
+	adm     operations.Client
+	status  *operations.Status // diagnosed
+	command func(string) string
+}
+
+// clusterChecks returns the results for api.ClusterChecks.
+func clusterChecks(
+	ctx context.Context, adm operations.Client, r *operations.Status, command func(string) string,
+) []api.Check {
+	l := clusterChecklist{adm: adm, status: r, command: command}
+	results := map[string]api.Check{}
+	for name, check := range map[string]func(context.Context) api.Check{
+		"brokers": l.brokers, "health": l.health, "racks": l.racks, "replicas": l.replicas,
+		"disk-space": l.diskSpace, "backup": l.backup, "feature-level": l.featureLevel,
+	} {
+		results[name] = api.Unknown("the responding broker may be out of date, because " + r.Outdated)
+		if r.Outdated == "" {
+			results[name] = check(ctx)
+		}
+	}
+	return api.OrderedChecks(api.ClusterChecks, results)
+}
+
+func (l clusterChecklist) brokers(ctx context.Context) api.Check {
+	s, err := l.adm.API().Brokers(ctx)
+	if err != nil {
+		return unknownBecause(err)
+	}
+	staying, voters := 0, 0
+	for _, b := range s.Brokers {
+		if !b.Leaving {
+			staying++
+		}
+		if b.Voter {
+			voters++
+		}
+	}
+
+	says := fmt.Sprintf("the cluster has %s and %s",
+		humanize.Plural(staying, "broker"), humanize.Plural(voters, "controller voter"))
+	switch {
+	case s.Dev != nil:
+		return api.Failed("the brokers of balsa dev share one process", "run balsa serve on three machines")
+	case staying < leastBrokers:
+		return api.Failed(says, "add brokers until there are three")
+	case voters < leastBrokers:
+		return api.Failed(says, "set balsa.controller.voters to 3 or 5, and start the brokers that are down")
+	}
+	return api.Passed(says)
+}
+
+func (l clusterChecklist) health(context.Context) api.Check {
+	for _, f := range l.status.Diagnosis {
+		if f.Trouble || f.Warning {
+			return api.Failed(f.Says, l.command("cluster status"))
+		}
+	}
+	switch down := l.down(); {
+	case len(down) > 0:
+		return api.Failed("not up: "+operations.BrokersText(down), l.command("cluster status"))
+	case l.status.WeakEvidence != "":
+		return api.Unknown(l.status.WeakEvidence)
+	}
+	return api.Passed("all brokers are up, and every replica is in sync")
+}
+
+func (l clusterChecklist) down() (ids []int32) {
+	for _, b := range l.status.Brokers {
+		if !b.Up {
+			ids = append(ids, b.ID)
+		}
+	}
+	return ids
+}
+
+// racks tests that the controller and each partition keep a majority without any one rack.
+func (l clusterChecklist) racks(ctx context.Context) api.Check {
+	// Unlike Kafka's metadata, this route also lists the topics that the user may not describe.
+	var m api.MetadataStatus
+	if err := l.adm.API().Get(ctx, "/v1/metadata", &m); err != nil {
+		return unknownBecause(err)
+	}
+
+	rackOf := map[string]string{} // by broker ID
+	var unlabelled []int32
+	var voters []string
+	for _, b := range l.status.Brokers {
+		id := strconv.Itoa(int(b.ID))
+		rackOf[id] = b.Rack
+		if b.Rack == "" {
+			unlabelled = append(unlabelled, b.ID)
+		}
+		if b.Voter {
+			voters = append(voters, id)
+		}
+	}
+	if len(unlabelled) > 0 {
+		return api.Failed("no rack is set on "+operations.BrokersText(unlabelled), "set broker.rack to the zone")
+	}
+	if len(voters) == 0 {
+		return api.Unknown("the controller's voters were not reported")
+	}
+	if needsOneRack(voters, rackOf) {
+		return api.Failed("the controller would lose its majority with one rack", "spread the brokers over three racks")
+	}
+
+	// Partitions with fewer replicas are temporary queues, or fail another item.
+	var exposed api.PartitionSet
+	for _, t := range m.Topics {
+		for _, p := range t.Partitions {
+			if len(p.Replicas) >= leastBrokers && needsOneRack(p.Replicas, rackOf) {
+				exposed.Add(t.Name)
+			}
+		}
+	}
+	if exposed.Partitions > 0 {
+		return api.Failed(fmt.Sprintf("%s would lose the majority with one rack, in %s",
+			humanize.Plural(exposed.Partitions, "partition"), exposed.Names()), l.command("cluster rebalance"))
+	}
+	return api.Passed("no rack has half of the controller's voters, or half of a replicated partition")
+}
+
+// needsOneRack reports whether one rack has at least half of the members. A member is BROKER or BROKER/REPLICA.
+func needsOneRack(members []string, rackOf map[string]string) bool {
+	counts := map[string]int{}
+	most := 0
+	for _, member := range members {
+		broker, _, _ := strings.Cut(member, "/")
+		counts[rackOf[broker]]++
+		most = max(most, counts[rackOf[broker]])
+	}
+	return 2*most >= len(members)
+}
+
+func (l clusterChecklist) replicas(context.Context) api.Check {
+	switch s := l.status.Safety; {
+	case s == nil:
+		return api.Unknown("no broker has reported it, which needs Describe on the cluster")
+	case s.Unknown != "":
+		return api.Unknown(s.Unknown)
+	case s.TooFewReplicas.Partitions > 0:
+		return api.Failed(fmt.Sprintf("one stopped broker would stop the writes to %s, in %s",
+			humanize.Plural(s.TooFewReplicas.Partitions, "partition"), s.TooFewReplicas.Names()),
+			"lower min.insync.replicas, or run "+l.command("partition reassign TOPIC --replication-factor 3"))
+	}
+	return api.Passed("every topic and durable queue accepts writes while one broker is stopped")
+}
+
+// diskSpace tests for the reserve of the sizing formula, which is a third of the data and so a quarter of the disk.
+func (l clusterChecklist) diskSpace(context.Context) api.Check {
+	var short, silent []int32
+	for _, b := range l.status.Brokers {
+		switch {
+		case b.DiskFull:
+			short = append(short, b.ID)
+		case b.FreeBytes == nil:
+			silent = append(silent, b.ID)
+		case *b.FreeBytes < *b.DiskBytes/4:
+			short = append(short, b.ID)
+		}
+	}
+	switch {
+	case len(short) > 0:
+		return api.Failed("too little of the disk is free on "+operations.BrokersText(short),
+			"enlarge the disk, shorten the retention, or add brokers")
+	case len(silent) > 0:
+		return api.Unknown("the free space was not reported by " + operations.BrokersText(silent))
+	}
+	return api.Passed("at least a quarter of each disk is free")
+}
+
+func (l clusterChecklist) backup(ctx context.Context) api.Check {
+	store, err := l.adm.API().Remote(ctx)
+	switch {
+	case err != nil:
+		return unknownBecause(err)
+	case store.Location == "":
+		return api.Failed("there is no backup without an object store", "set balsa.remote.url on every broker")
+	}
+	backups, err := l.adm.API().BackupStatus(ctx)
+	if err != nil {
+		return unknownBecause(err)
+	}
+	return checkBackups(store, backups, l.command)
+}
+
+func checkBackups(store *api.RemoteStatus, backups *api.BackupStatus, command func(string) string) api.Check {
+	if backups.LastComplete == nil {
+		return api.Failed("there is no complete backup", command("backup create --wait"))
+	}
+
+	// The diagnosis finds a store that fails, and backups that are overdue, partial or damaged.
+	findings := operations.DiagnoseRemote(store, backups, time.Now(), command)
+	if i := slices.IndexFunc(findings, func(f operations.Finding) bool { return f.Warning }); i >= 0 {
+		return api.Failed(findings[i].Says, command("backup status"))
+	}
+	if i := slices.IndexFunc(store.Brokers, func(b api.RemoteBroker) bool { return b.Warning != "" }); i >= 0 {
+		return api.Failed(store.Brokers[i].Warning, "keep the backups on other machines than the brokers")
+	}
+	return api.Passed("the last complete backup is from " + backups.LastComplete.Time.UTC().Format(time.RFC3339))
+}
+
+func (l clusterChecklist) featureLevel(ctx context.Context) api.Check {
+	features, err := clusterFeatures(ctx, l.adm)
+	if err != nil {
+		return unknownBecause(err)
+	}
+	return checkFeatures(features, l.down(), l.command)
+}
+
+// checkFeatures tests that the last upgrade is complete. The features are those of the brokers that are not down.
+func checkFeatures(features []clusterFeature, down []int32, command func(string) string) api.Check {
+	for _, f := range features {
+		switch {
+		case len(f.Older) > 0:
+			return api.Failed("an older version runs on "+operations.BrokersText(f.Older), "upgrade every broker")
+		case f.Level < f.Newest:
+			return api.Failed(fmt.Sprintf("%s has level %d, but the brokers support %d", f.Feature, f.Level, f.Newest),
+				"when you no longer need a downgrade: "+command("feature upgrade"))
+		}
+	}
+	switch {
+	case len(down) > 0:
+		return api.Unknown("the features were not reported by " + operations.BrokersText(down))
+	case len(features) == 0:
+		return api.Unknown("the brokers are too old to report their features")
+	}
+	return api.Passed("the cluster uses the newest level of every feature")
+}

@@ -1,0 +1,87 @@
+package server
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/service/auth"
+)
+
+// leastValidity is the time before the expiry of a certificate at which the alert BalsaCertificateEnds fires.
+const leastValidity = 14 * 24 * time.Hour
+
+// securityChecks tests the items of docs/production.md on security. Ports that only this machine can reach are exempt.
+func securityChecks(b *config.Broker) map[string]api.Check {
+	return map[string]api.Check{
+		"client-security":  checkClientSecurity(b),
+		"acls":             checkACLs(b),
+		"cluster-security": checkClusterSecurity(b),
+		"http-security":    checkHTTPSecurity(b),
+		"certificates":     checkCertificates(auth.FirstExpiryInFiles(b)),
+	}
+}
+
+func checkClientSecurity(b *config.Broker) api.Check {
+	var exposed []string
+	for _, l := range b.ClientListeners() {
+		encrypted, _ := b.Protocol(l.Name)
+		if (!encrypted || b.IsOpen(l)) && !auth.IsLoopback(l.Address) {
+			exposed = append(exposed, l.Address)
+		}
+	}
+	if len(exposed) > 0 {
+		return api.Failed("clients can connect without TLS or without authentication at "+strings.Join(exposed, ", "),
+			"use SASL_SSL, or SSL with ssl.client.auth=required")
+	}
+	return api.Passed("no Kafka, AMQP or RocketMQ listener serves other machines without TLS and authentication")
+}
+
+func checkACLs(b *config.Broker) api.Check {
+	switch on, dryRun := b.Authorizer(); {
+	case !on:
+		return api.Failed("every client may do everything", "set authorizer.class.name")
+	case dryRun:
+		return api.Failed("denials are only logged", "set balsa.authorizer.dry.run=false")
+	case b.AllowWithoutACL():
+		return api.Failed("everyone may use a resource that has no ACL", "remove allow.everyone.if.no.acl.found")
+	case slices.Contains(b.SuperUsers(), auth.Anonymous):
+		return api.Failed("clients that do not authenticate are super users",
+			"remove "+auth.Anonymous+" from super.users")
+	}
+	return api.Passed("ACLs are enforced")
+}
+
+func checkClusterSecurity(b *config.Broker) api.Check {
+	if step := b.ClusterSecurity(); step != api.SecurityRequire {
+		return api.Failed("anyone who reaches the cluster port can act as a broker, with balsa.cluster.security="+step,
+			"set it to require; a running cluster must first restart with accept, and then with send")
+	}
+	return api.Passed("brokers require TLS and the gossip key from each other")
+}
+
+func checkHTTPSecurity(b *config.Broker) api.Check {
+	encrypted, login := b.HTTPSecurity()
+	for _, address := range []string{b.HTTPListen(), b.SchemaListen()} {
+		if address != "" && !auth.IsLoopback(address) && (!encrypted || !login) {
+			return api.Failed("HTTP is served without TLS or without authentication at "+address,
+				"set balsa.http.security=login")
+		}
+	}
+	return api.Passed("no HTTP port serves other machines without TLS and authentication")
+}
+
+func checkCertificates(expiry time.Time, err error) api.Check {
+	says := "the first certificate expires on " + expiry.UTC().Format(time.DateOnly)
+	switch {
+	case err != nil:
+		return api.Unknown(err.Error())
+	case expiry.IsZero():
+		return api.Passed("no listener uses a certificate")
+	case time.Until(expiry) < leastValidity:
+		return api.Failed(says, "replace it; the broker needs no restart")
+	}
+	return api.Passed(says)
+}
