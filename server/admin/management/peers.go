@@ -222,6 +222,7 @@ func messageStats(total, perSecond queue.Traffic) object {
 		"publish": total.Published, "publish_details": rate(perSecond.Published),
 		"deliver_get": total.Delivered, "deliver_get_details": rate(perSecond.Delivered),
 		"ack": total.Acknowledged, "ack_details": rate(perSecond.Acknowledged),
+		"redeliver": total.Redelivered, "redeliver_details": rate(perSecond.Redelivered),
 	}
 }
 

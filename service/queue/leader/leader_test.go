@@ -51,10 +51,10 @@ func TestMeter(t *testing.T) {
 		after       time.Duration
 		total, rate Traffic
 	}{
-		{0, Traffic{100, 50, 0}, Traffic{}},
-		{rateTime / 2, Traffic{200, 60, 10}, Traffic{}},
-		{2 * rateTime, Traffic{300, 60, 20}, Traffic{20, 1, 2}},
-		{3 * rateTime, Traffic{300, 60, 20}, Traffic{}},
+		{0, Traffic{100, 50, 0, 0}, Traffic{}},
+		{rateTime / 2, Traffic{200, 60, 10, 5}, Traffic{}},
+		{2 * rateTime, Traffic{300, 60, 20, 5}, Traffic{20, 1, 2, 0.5}},
+		{3 * rateTime, Traffic{300, 60, 20, 5}, Traffic{}},
 	} {
 		m.measure(start.Add(step.after), func() Traffic { return step.total })
 		if got := m.perSecond(); got != step.rate {

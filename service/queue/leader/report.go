@@ -163,16 +163,18 @@ type Traffic struct {
 	Published    float64 `json:"published"`
 	Delivered    float64 `json:"delivered"` // includes redeliveries
 	Acknowledged float64 `json:"acknowledged"`
+	Redelivered  float64 `json:"redelivered,omitzero"` // an older broker does not count these
 }
 
 // Add adds the traffic of another queue or partition.
 func (t *Traffic) Add(o Traffic) {
 	t.Published, t.Delivered, t.Acknowledged = t.Published+o.Published, t.Delivered+o.Delivered, t.Acknowledged+o.Acknowledged
+	t.Redelivered += o.Redelivered
 }
 
 func trafficOf(state *ledger.Ledger) Traffic {
-	delivered, done := state.Traffic()
-	return Traffic{float64(state.End()), float64(delivered), float64(done)}
+	delivered, redelivered, done := state.Traffic()
+	return Traffic{float64(state.End()), float64(delivered), float64(done), float64(redelivered)}
 }
 
 // rateTime is the time over which a rate is measured.
@@ -200,6 +202,7 @@ func (m *meter) measure(now time.Time, total func() Traffic) {
 		m.rate = Traffic{
 			Published: (next.Published - m.total.Published) / s, Delivered: (next.Delivered - m.total.Delivered) / s,
 			Acknowledged: (next.Acknowledged - m.total.Acknowledged) / s,
+			Redelivered:  (next.Redelivered - m.total.Redelivered) / s,
 		}
 	}
 	m.at, m.total = now, next

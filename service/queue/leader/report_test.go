@@ -110,7 +110,7 @@ func TestTraffic(t *testing.T) {
 	if err := s.FlushAcks(t.Context(), key); err != nil {
 		t.Fatal(err)
 	}
-	if r := s.LeadershipOf(key).Report(); r.Total != (Traffic{3, 3, 1}) {
+	if r := s.LeadershipOf(key).Report(); r.Total != (Traffic{3, 3, 1, 1}) {
 		t.Errorf("%+v", r)
 	}
 }

@@ -463,6 +463,9 @@ func (l *Ledger) deliver(c *consumer, r record) {
 	c.give(r)
 	l.unacked++
 	l.traffic.delivered++
+	if r.count > 1 {
+		l.traffic.redelivered++
+	}
 	c.session.fresh.push(c)
 	if !l.wants(c) {
 		l.waiting.drop(c)

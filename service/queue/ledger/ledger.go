@@ -77,7 +77,7 @@ type Ledger struct {
 	decoder  decoder
 	frames   uint64 // number of frames that this replica has encoded
 	closedBy int64  // see ClosedBy
-	traffic  struct{ delivered, done uint64 }
+	traffic  struct{ delivered, redelivered, done uint64 }
 }
 
 // retry holds the settings RetryOn, RetryDelay, RetryDelayLimit and RetryBackoff.
@@ -126,8 +126,11 @@ func (l *Ledger) Consumers() int    { return l.consumers }                    //
 func (l *Ledger) HadConsumer() bool { return l.hadConsumer }
 func (l *Ledger) Closed() bool      { return l.closed }
 
-// Traffic returns the number of deliveries and acknowledgements since this replica was opened.
-func (l *Ledger) Traffic() (delivered, done uint64) { return l.traffic.delivered, l.traffic.done }
+// Traffic returns the number of deliveries, the redeliveries among them, and the acknowledgements since this replica
+// was opened.
+func (l *Ledger) Traffic() (delivered, redelivered, done uint64) {
+	return l.traffic.delivered, l.traffic.redelivered, l.traffic.done
+}
 
 // ClosedBy returns the process ID from the command that closed the ledger, or 0 if it is unknown. Snapshots do not
 // store it.
