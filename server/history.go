@@ -122,6 +122,7 @@ func queueCounters(img *meta.Image, reports []queue.Report, idle bool) []admin.Q
 				Topic: r.Topic, VHost: t.Queue.VHost, Name: t.Queue.Name, Partition: r.Partition, Idle: idle,
 				Ready: r.Ready, Held: r.Held, Acknowledged: r.Total.Acknowledged,
 				Published: r.PerSecond.Published, Delivered: r.PerSecond.Delivered,
+				AckRate: r.PerSecond.Acknowledged, Redelivered: r.PerSecond.Redelivered,
 			})
 		}
 	}

@@ -40,6 +40,7 @@ func (s *Server) startHTTP() error {
 		},
 		Guard:    s.guard,
 		Clients:  clients{s},
+		Memory:   s.memoryStatus,
 		Holdups:  &s.memory.Holdups,
 		RocketMQ: rocketMQGroups{s},
 		ZeroMQ:   s.zeroMQEndpoints,

@@ -4,6 +4,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/internal/humanize"
 	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/internal/retry"
@@ -46,6 +47,33 @@ func (s *Server) logAdmission(closed bool, m memory.Measurement) {
 	s.o.Logger.Error("The broker is nearly out of memory: writes are slowed, and new clients are refused",
 		"heap", humanize.Bytes(s.memory.Heap()), "live", humanize.Bytes(m.Live),
 		"taken_by_others", humanize.Bytes(m.Outside), "ledgers", humanize.Bytes(s.memory.Stored()))
+}
+
+// memoryStatus describes the memory budget for the console.
+func (s *Server) memoryStatus() *api.Memory {
+	b, brokers := s.memory, int64(1)
+	if s.o.Memory != nil {
+		brokers = s.o.Memory.brokers
+	}
+
+	// Without a limit, the budget divides a nominal size, whose parts mean nothing.
+	limit := func(bytes int64) int64 {
+		if b.Heap() >= memory.Unlimited {
+			return 0
+		}
+		return bytes
+	}
+	m := &api.Memory{
+		Brokers: int(brokers), UsedBytes: readMemoryUse().mapped / brokers, LimitBytes: limit(b.Heap()),
+		LedgerBytes: b.Stored(), LedgerLimitBytes: limit(b.StoredLimit()),
+		AdmissionClosed: b.Closed(), Refusals: b.Refusals(),
+	}
+	for name, pool := range b.Pools() {
+		m.Pools = append(m.Pools, api.MemoryPool{
+			Name: name, UsedBytes: pool.Used(), LimitBytes: limit(pool.Limit()), Waits: pool.Waits(),
+		})
+	}
+	return m
 }
 
 // memoryMetrics returns the metrics of the memory budget.

@@ -62,7 +62,9 @@ type Consumer struct {
 	Prefetch int    `json:"prefetch_count"`
 	Held     int    `json:"messages_unacknowledged"`
 	Channel  struct {
-		Connection string `json:"connection_name"`
+		Connection string `json:"connection_name"`              // both addresses
+		Name       string `json:"user_provided_name,omitempty"` // the name that the client has given its connection
+		Node       string `json:"node,omitempty"`               // balsa@ID
 	} `json:"channel_details"`
 }
 

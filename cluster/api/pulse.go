@@ -31,6 +31,31 @@ type Pulse struct {
 	Topics map[string]Rates `json:"topics,omitempty"` // the topics with traffic
 	Groups map[string]int64 `json:"groups,omitempty"` // the lag of each group that was behind at the last sample
 	Queue  *QueueHistory    `json:"queue,omitempty"`  // nil if the broker leads no partition of the queue
+	Memory *Memory          `json:"memory,omitempty"` // nil for an older broker
+}
+
+// Memory describes the memory budget of a broker. A limit of 0 means that there is none.
+type Memory struct {
+	// Brokers is the number of brokers in the process. UsedBytes and LimitBytes are equal shares of the process.
+	Brokers int `json:"brokers"`
+	// UsedBytes is what the Go runtime has not returned to the system. LimitBytes is the most that it may use.
+	UsedBytes  int64 `json:"used_bytes"`
+	LimitBytes int64 `json:"limit_bytes"`
+	// LedgerBytes is the approximate size of the large queue ledgers.
+	LedgerBytes      int64 `json:"ledger_bytes"`
+	LedgerLimitBytes int64 `json:"ledger_limit_bytes"`
+	// AdmissionClosed is true while the broker slows all writes and refuses new clients.
+	AdmissionClosed bool         `json:"admission_closed"`
+	Refusals        int64        `json:"refusals"` // since the broker started
+	Pools           []MemoryPool `json:"pools"`
+}
+
+// MemoryPool is one kind of a broker's buffers.
+type MemoryPool struct {
+	Name       string `json:"name"`
+	UsedBytes  int64  `json:"used_bytes"`
+	LimitBytes int64  `json:"limit_bytes"`
+	Waits      int64  `json:"waits"` // requests that have waited for room since the broker started
 }
 
 // Backlog counts the messages in queues.
@@ -88,6 +113,10 @@ type QueueHistory struct {
 	Unacknowledged Series `json:"unacknowledged"`
 	Published      Series `json:"published"` // per second
 	Delivered      Series `json:"delivered"` // per second
+
+	// These rates are nil for an older broker.
+	Acknowledged Series `json:"acknowledged,omitempty"`
+	Redelivered  Series `json:"redelivered,omitempty"` // included in Delivered
 }
 
 // LagHistory holds the lag of one group in the last hour, as sampled by its coordinator. It is the response of

@@ -94,7 +94,10 @@ func (v *tour) connections() {
 	v.page("connections")
 	address := regexp.MustCompile(`127\.0\.0\.1:\d+`).FindString(v.text(consumer))
 	v.c.shows("balsa connection list", address+" ")
-	v.arrived(v.press(consumer, "Close"))
+	v.arrived(v.press(consumer, v.text(consumer+" th a")))
+	v.shows("#channels", "tasks")
+	v.page("connection")
+	v.click("Close")
 	v.act("reason", "maintenance")
 	v.c.lacks("balsa connection list", address+" ")
 }

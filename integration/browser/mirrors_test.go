@@ -12,7 +12,7 @@ func TestMirrors(t *testing.T) {
 	t.Parallel()
 	source := harness.StartForTest(t, harness.Options{
 		Nodes: 1, Dir: t.TempDir(), Binary: binary,
-		Set: []string{"offsets.topic.num.partitions=1", "group.initial.rebalance.delay.ms=0"},
+		Set: []string{"offsets.topic.num.partitions=1", "group.initial.rebalance.delay.ms=0", "balsa.mirror.dir="},
 	})
 	c := start(t, false, nil, "balsa.mirror.dir=")
 	v := &tour{tab: newTab(t, c.console(1), lightWide), c: c, used: map[string]bool{}}
@@ -58,4 +58,18 @@ func TestMirrors(t *testing.T) {
 	c.run("echo 6 | balsa produce orders")
 	c.shows("balsa consume orders --group '<i>billing'", `^6\n`)
 	v.checkComplete(true)
+
+	// In the other direction, a mirror cannot read its only topic, because the broker that stores it is down.
+	testkit.Must(t, source.Nodes[0].Start())
+	c.run("balsa topic create lost --replication-factor 1; balsa partition reassign lost --to 3 --wait")
+	c.run("seq 5 | balsa produce lost")
+	testkit.Must(t, c.Node(3).Kill())
+	c.shows(`export BALSA_BROKERS="$1"; balsa mirror create back --from "$2" --topics lost || true
+		balsa mirror status back`, "progress is unknown", source.Bootstrap()[0], c.Bootstrap()[0])
+	v.tab = newTab(t, "http://"+source.Nodes[0].HTTPAddr, lightWide)
+	v.open("/console/mirrors")
+	v.shows("#mirrors tbody td:nth-child(5)", "^–$")
+	v.click("back")
+	v.shows("#mirror dt", "^State\nLast complete copy$")
+	v.page("mirror-unread")
 }

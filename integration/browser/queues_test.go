@@ -2,13 +2,17 @@ package browser
 
 import "testing"
 
-// TestQueuePages has queues with different kinds of dead-letter queues.
+// TestQueuePages follows queues to their dead letters, their clients and their brokers.
 func TestQueuePages(t *testing.T) {
 	t.Parallel()
-	c := start(t, false, nil)
+	c := start(t, false, nil, "balsa.zeromq.connect.hosts=127.0.0.1")
 	v := &tour{tab: newTab(t, c.console(1), lightWide), c: c, used: map[string]bool{}}
 	v.open("/")
 	v.deadLetters()
+	v.hiddenQueues()
+	v.endpoints()
+	v.consumers()
+	v.brokerOfConnection()
 }
 
 // openQueue goes to the page of a queue, and clicks on from there.

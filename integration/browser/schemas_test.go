@@ -7,10 +7,10 @@ import (
 	"testing"
 )
 
-// schemaPages are the views that TestSchemas uses in place of the tour.
-var schemaPages = []string{"subjects", "subject", "subject-diff", "topic-subjects"}
+// schemaPages are the views and actions that TestSchemas uses in place of the tour.
+var schemaPages = []string{"subjects", "subject", "subject-diff", "topic-subjects", "do/register-schema"}
 
-// TestSchemas registers schemas in a shell, and then reads, searches and produces their records in the console.
+// TestSchemas registers schemas, and then reads, searches and produces their records.
 func TestSchemas(t *testing.T) {
 	t.Parallel()
 	const (
@@ -19,9 +19,8 @@ func TestSchemas(t *testing.T) {
 	)
 	c := start(t, false, nil)
 	v := &tour{tab: newTab(t, c.console(2), lightWide), c: c, used: map[string]bool{}}
-	register := func(subject, file, text string, flags ...string) {
-		c.run(`printf %s "$3" >"$2"; balsa schema register "${@:4}" -- "$1" "$2"`,
-			append([]string{subject, file, text}, flags...)...)
+	register := func(subject, file, text string) {
+		c.run(`printf %s "$3" >"$2"; balsa schema register -- "$1" "$2"`, subject, file, text)
 	}
 	v.open("/")
 	v.section("Schemas")
@@ -33,15 +32,25 @@ func TestSchemas(t *testing.T) {
 	c.run(`printf %s "$1" >schema.avsc; `+v.text(".command code"), order+`{"name":"id","type":"int"}]}`)
 	c.run(`echo '{"item":"tea","id":4711}' | balsa produce orders --value-schema latest
 		printf '\0\0\0\0\143abc\n' | balsa produce orders`)
-	register("orders-value", "order.avsc",
-		order+`{"name":"id","type":"long"},{"name":"note","type":["null","string"],"default":null}]}`)
-	register("orders-key", "key.avsc", `"string"`)
+	v.click("Schemas", "orders-value", "Register a new version")
+	v.fill("schema", order+`{"name":"id","type":"boolean"}]}`)
+	if status := v.press("main", "Preview"); status != http.StatusConflict {
+		t.Errorf("an incompatible schema: status %d", status)
+	}
+	v.shows(".note.bad", `not compatible with orders-value\. .*At field "id"`)
+	v.page("register-refused")
+	delete(v.used, "do/register-schema") // it is used when it was confirmed
+	second := order + "\n" + `{"name":"id","type":"long"},{"name":"note","type":["null","string"],"default":null}]}`
+	c.shows(v.act("schema", second), "already registered as version 2")
+	v.section("Topics", "orders", "Schemas", "Register a key schema")
+	v.act("schema", `"string"`)
 	register("money", "money.proto", `syntax = "proto3"; message Money { int32 cents = 1; }`)
-	register("payments-value", "payment.proto",
-		`syntax = "proto3"; import "money.proto"; message Payment {} message Refund { Money amount = 1; }`,
-		"--reference", "money.proto=money:1")
+	v.section("Schemas", "Register a schema")
+	c.shows(v.act("subject", "payments-value", "type", "protobuf", "references", "money.proto=money", "schema",
+		`syntax = "proto3"; import "money.proto"; message Payment {} message Refund { Money amount = 1; }`),
+		"already registered as version 1")
 
-	v.click("Produce a message")
+	v.section("Topics", "orders", "Produce a message")
 	v.fill("value", `{"item":"milk","id":2,"colour":1}`, "value-schema", "latest", "key", `"ann"`, "key-schema", "latest")
 	if status := v.press("main", "Preview"); status != http.StatusBadRequest {
 		t.Errorf("an unknown field: status %d", status)
@@ -106,10 +115,12 @@ func TestSchemas(t *testing.T) {
 		}
 		v.page(name)
 	}
-	for _, version := range []string{"1", "2"} {
-		register(markup, "markup.avsc",
-			`{"type":"record","name":"M","doc":"`+markup+version+`","fields":[{"name":"s","type":"string"}]}`)
+	withMarkup := func(version string) string {
+		return `{"type":"record","name":"M","doc":"` + markup + version + `","fields":[{"name":"s","type":"string"}]}`
 	}
+	register(markup, "markup.avsc", withMarkup("1"))
+	v.section("Schemas", markup, "Register a new version")
+	c.shows(v.act("schema", withMarkup("2")), "already registered as version 2")
 	v.section("Schemas")
 	staysText("markup-subjects", 1)
 	v.click(markup)

@@ -39,7 +39,7 @@ func TestTour(t *testing.T) {
 				v.login("admin", strings.TrimSpace(c.run("cat secure/admin.password")))
 			}
 			for _, part := range []func(){
-				v.firstMessage, v.topics, v.groups, v.queues, v.settings, v.moves, v.curves,
+				v.firstMessage, v.topics, v.copies, v.groups, v.queues, v.settings, v.moves, v.curves,
 				v.declarations, v.usersAndACLs, v.topicAdministration, v.brokers, v.manual, v.withoutScripts,
 			} {
 				part()
@@ -194,6 +194,18 @@ func (v *tour) topics() {
 	v.c.shows("balsa topic describe scratch", "UNKNOWN_TOPIC")
 }
 
+// copies copies a record that no form could carry, in the console and with the command that is shown.
+func (v *tour) copies() {
+	const record = `{"key_base64":"/wA=","value_base64":"AA0K/w==",` +
+		`"headers":[{"key":"a","value_base64":"/g=="},{"key":"a","value":null}]}`
+	v.c.run(`balsa topic create binary replay --partitions 1; balsa produce binary --input json <<<"$1"`, record)
+	v.section("Topics", "binary", "0:0", "Produce a copy")
+	v.c.run(v.act("to", "replay"))
+	v.c.run(`show() { kcat -q -b $BALSA_BROKERS -C -t $1 -e -f '%T %k %h %s'; }
+		cmp <(show replay) <(show binary; show binary); test -n "$(show replay | base64)"
+		balsa topic delete binary replay --yes`)
+}
+
 func (v *tour) groups() {
 	v.c.run("balsa consume orders --group billing >/dev/null; seq 30 | balsa produce orders -p 0")
 	v.c.background("balsa consume orders --group shipping --follow")
@@ -220,13 +232,16 @@ func (v *tour) curves() {
 	v.section("Groups", "workers")
 	v.shows("#members", `balsa\s+/?127.0.0.1\s+orders:0,1,2`)
 	v.section("Queues", "invoices")
-	v.shows(".card:has(.line[d^=M]) h3", "^Length\nRates$")
+	v.shows(".card:has(.line[d^=M]) h3", "^Length\nRates\nOutcomes$")
 	v.shows("#length .plot", `^2\s+1\s+0\s+−\d+ min.*\s+−.*\s+now$`)
 	v.page("queue")
 	v.section("Overview")
 	v.shows(".card:has(.line[d^=M]) h3", "Records in")
 	v.shows(".facts", `Ready in queues\s+2$`)
 	v.page("overview")
+	v.arrived(v.press("#brokers", "2"))
+	v.shows("#memory", "^Heap in use")
+	v.page("broker")
 }
 
 func (v *tour) queues() {

@@ -41,6 +41,7 @@ type QueueCounters struct {
 	Ready, Held          int64
 	Acknowledged         float64
 	Published, Delivered float64 // per second
+	AckRate, Redelivered float64 // per second
 	// Idle is true if the queue is sleeping, and was sampled only because it has a chart.
 	Idle bool
 }

@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	// maxQueueCharts limits the number of queues for which a broker keeps a history. A history needs at most 12 KiB,
+	// maxQueueCharts limits the number of queues for which a broker keeps a history. A history needs at most 18 KiB,
 	// and far less if the queue is idle.
 	maxQueueCharts = 2000
 	// Rates are multiplied by rateScale to keep one decimal place, because a series stores integers.
@@ -17,7 +17,7 @@ const (
 )
 
 type queueHistory struct {
-	ready, unacknowledged, published, delivered series
+	ready, unacknowledged, published, delivered, acknowledged, redelivered series
 
 	active uint32 // the latest step at which the queue was not idle
 }
@@ -42,6 +42,8 @@ func (h *History) recordQueueCharts(partitions []QueueCounters) {
 		sum.Held += p.Held
 		sum.Published += p.Published
 		sum.Delivered += p.Delivered
+		sum.AckRate += p.AckRate
+		sum.Redelivered += p.Redelivered
 		sums[p.Topic] = sum
 	}
 	if h.queueCharts == nil {
@@ -67,6 +69,8 @@ func (h *History) recordQueueCharts(partitions []QueueCounters) {
 		q.unacknowledged.add(h.step, sum.Held)
 		q.published.add(h.step, int64(math.Round(sum.Published*rateScale)))
 		q.delivered.add(h.step, int64(math.Round(sum.Delivered*rateScale)))
+		q.acknowledged.add(h.step, int64(math.Round(sum.AckRate*rateScale)))
+		q.redelivered.add(h.step, int64(math.Round(sum.Redelivered*rateScale)))
 	}
 }
 
@@ -89,6 +93,7 @@ func (h *History) Queue(topic string) *api.QueueHistory {
 	}
 	return &api.QueueHistory{
 		Ready: h.expand(q.ready), Unacknowledged: h.expand(q.unacknowledged), Published: rate(q.published), Delivered: rate(q.delivered),
+		Acknowledged: rate(q.acknowledged), Redelivered: rate(q.redelivered),
 	}
 }
 
@@ -102,12 +107,15 @@ func currentQueue(now Counters, topic string) *api.QueueHistory {
 		if q == nil {
 			q = &api.QueueHistory{
 				Ready: api.Series{0}, Unacknowledged: api.Series{0}, Published: api.Series{0}, Delivered: api.Series{0},
+				Acknowledged: api.Series{0}, Redelivered: api.Series{0},
 			}
 		}
 		q.Ready[0] += float64(p.Ready)
 		q.Unacknowledged[0] += float64(p.Held)
 		q.Published[0] += p.Published
 		q.Delivered[0] += p.Delivered
+		q.Acknowledged[0] += p.AckRate
+		q.Redelivered[0] += p.Redelivered
 	}
 	return q
 }

@@ -9,11 +9,12 @@ func TestQueueHistorySumsPartitions(t *testing.T) {
 	var c clock
 	for i := range int64(3) {
 		c.step(Counters{Queues: []QueueCounters{
-			{Topic: "jobs", Ready: i, Held: 1, Published: 0.25 * float64(2*i)},
-			{Topic: "jobs", Partition: 1, Ready: 10, Delivered: 2},
+			{Topic: "jobs", Ready: i, Held: 1, Published: 0.25 * float64(2*i), AckRate: 1},
+			{Topic: "jobs", Partition: 1, Ready: 10, Delivered: 2, AckRate: 0.5, Redelivered: 0.5},
 		}})
 	}
-	if got, want := fmt.Sprint(c.Queue("jobs")), "&{[10 11 12] [1 1 1] [0 0.5 1] [2 2 2]}"; got != want {
+	const want = "&{[10 11 12] [1 1 1] [0 0.5 1] [2 2 2] [1.5 1.5 1.5] [0.5 0.5 0.5]}"
+	if got := fmt.Sprint(c.Queue("jobs")); got != want {
 		t.Errorf("%s, want %s", got, want)
 	}
 }

@@ -17,6 +17,9 @@ func (s *Server) pulse(w http.ResponseWriter, r *http.Request) {
 	if query.Get("groups") == "true" {
 		p.Groups = s.o.History.Lags()
 	}
+	if query.Get("memory") == "true" && s.o.Memory != nil {
+		p.Memory = s.o.Memory()
+	}
 	p.Endpoints = s.troubledEndpoints()
 	p.Queue = s.o.History.Queue(query.Get("queue"))
 	if p.Queue == nil { // A queue that has been sleeping for long has no history.

@@ -93,6 +93,8 @@ type Options struct {
 	// History provides /v1/pulse. Counters returns the broker's current counters, which that route also needs.
 	History  *History
 	Counters func(topic string) Counters // may omit idle queues, except the one with this topic
+	// Memory adds the memory budget to /v1/pulse.
+	Memory func() *api.Memory
 	// Console serves the web console and passes all other requests to the handler that it is given. It runs before the
 	// port's authentication, because the console has its own login. Server.Handler does not include the console.
 	Console func(others http.Handler) http.Handler

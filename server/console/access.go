@@ -37,6 +37,12 @@ func (v *visit) mayRead() error {
 	return asForbidden(v.c.o.Security.Guard.AdmitHTTP(v.r, v.id, auth.Browsers))
 }
 
+// permits reports whether the visitor has a permission, without logging a denial. It decides what a page leaves out.
+func (v *visit) permits(r auth.Right) bool {
+	guard := v.c.o.Security.Guard
+	return !guard.Checks(v.id) || guard.Permits(v.id, r)
+}
+
 func (v *visit) checkHost() error { return asForbidden(v.c.o.Security.Guard.CheckHost(v.r)) }
 
 func asForbidden(err error) error {

@@ -196,7 +196,8 @@ func TestRightsAreThoseOfClients(t *testing.T) {
 		"topic": "orders", "group": "billing", "queue": "jobs", "partition": "0", "offset": "0", "broker": "1", "partitions": "orders:0", "to": "1",
 		"name": "retention.ms", "value": "5", "quota": "producer_byte_rate", "subject": "orders-value",
 		"exchange": "jobs", "destination": "jobs", "binding": "a-secret", "policy": "jobs", "pattern": "literal", "definition": "max-length=1",
-		"backup": "latest", "mirror": "old", "user": "shop", "operations": "all", "connection": b.connect("bystander").Name,
+		"backup": "latest", "mirror": "old", "user": "shop", "operations": "all", "schema": orderV1,
+		"connection": b.connect("bystander").Name,
 	}
 	for _, w := range console.Views() {
 		query := required(w.Fields, values)

@@ -93,7 +93,7 @@ func actions() []*action {
 	return slices.Concat(
 		topicActions(), partitionActions(), groupActions(), queueActions(), declareActions(), bindingActions(), policyActions(),
 		connectionActions(), userActions(), aclActions(), clusterActions(), settingActions(),
-		backupActions(), restoreActions(), mirrorActions(),
+		backupActions(), restoreActions(), mirrorActions(), copyActions(), schemaActions(),
 	)
 }
 
@@ -118,7 +118,7 @@ func checkFields(fields []field, in url.Values) error {
 
 // auditedHere lists the actions for which the console writes the audit line. The others send requests that the brokers
 // audit under the user's name.
-var auditedHere = []string{"produce", "publish", "reset-offsets", "rebalance", "stop-rebalance"}
+var auditedHere = []string{"produce", "copy-message", "publish", "reset-offsets", "rebalance", "stop-rebalance"}
 
 // execute prepares the action, and applies it if the argument `do` is true. An applied action is logged whether it
 // succeeds or fails.

@@ -19,7 +19,7 @@ var throttleField = field{name: "throttle", label: "Throttle", help: "Bytes per 
 
 func clusterActions() []*action {
 	const section = "operations"
-	ofBroker := []field{{name: "broker", label: "Broker", required: true, kind: fixed}}
+	ofBroker := []field{brokerParam}
 	ofPartitions := field{
 		name: "partitions", label: "Partitions", required: true, kind: fixed,
 		help: "A topic, a pattern such as order*, or partitions such as orders:0,1.",

@@ -2,7 +2,6 @@ package console
 
 import (
 	"fmt"
-	"math"
 	"net/http"
 	"net/url"
 	"slices"
@@ -59,8 +58,7 @@ func connectionActions() []*action {
 		name: "close-connection", section: "clients", list: "connections", title: "Close a connection", verb: "Close", danger: true,
 		prepare: closeConnection,
 		fields: []field{
-			{name: "connection", label: "Connection", required: true, kind: fixed},
-			{name: "broker", label: "Broker", required: true, kind: fixed},
+			connectionParam, brokerParam,
 			{name: "reason", label: "Reason", help: "The broker logs it, and an AMQP client receives it."},
 		},
 	}}
@@ -68,21 +66,12 @@ func connectionActions() []*action {
 
 func closeConnection(v *visit, in url.Values) (*Change, error) {
 	name, reason := in.Get("connection"), in.Get("reason")
-	id, err := number(in, "broker", 0, 0, math.MaxInt32)
+	c, err := v.connectionOf(in)
 	if err != nil {
 		return nil, err
 	}
-	all, err := v.adm.API().At(int32(id)).Connections(v.ctx)
-	if err != nil {
-		return nil, err
-	}
-	i := slices.IndexFunc(all, func(c api.Connection) bool { return c.Name == name })
-	if i < 0 {
-		return nil, operations.Missing("broker %d has no connection %s; it may have ended", id, humanize.Name(name))
-	}
-	c := all[i]
 	var says strings.Builder
-	fmt.Fprintf(&says, "Close the connection from %s to broker %d", c.Peer, id)
+	fmt.Fprintf(&says, "Close the connection from %s to broker %d", c.Peer, c.Broker)
 	if c.Client != "" {
 		says.WriteString(", of the client " + humanize.Name(c.Client))
 	}

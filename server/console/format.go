@@ -40,6 +40,7 @@ func templateFuncs() template.FuncMap {
 		"plot":       newPlot,
 		"arguments":  listArguments,
 		"hasPrefix":  strings.HasPrefix,
+		"lower":      strings.ToLower,
 		"highlight":  highlight,
 		"jsonLine":   highlightLine,
 		"schemaType": typeName,

@@ -316,15 +316,17 @@ func readMessage(v *visit) (*OneMessage, error) {
 }
 
 // record fetches the record that the parameters name.
-func (v *visit) record() (*kgo.Record, error) {
-	name := v.query.Get("topic")
+func (v *visit) record() (*kgo.Record, error) { return v.recordOf(v.query) }
+
+func (v *visit) recordOf(in url.Values) (*kgo.Record, error) {
+	name := in.Get("topic")
 	metadata, err := v.topicOf(name)
 	if err != nil {
 		return nil, err
 	}
 	topic := metadata.Topics[name]
-	partition, err := number(v.query, "partition", 0, 0, int64(len(topic.Partitions)-1))
-	offset, other := number(v.query, "offset", 0, 0, math.MaxInt64)
+	partition, err := number(in, "partition", 0, 0, int64(len(topic.Partitions)-1))
+	offset, other := number(in, "offset", 0, 0, math.MaxInt64)
 	if err := cmp.Or(err, other); err != nil {
 		return nil, err
 	}

@@ -58,7 +58,10 @@ func brokerOperations() []operation {
 		},
 		{pattern: "GET /v1/config", about: "The effective settings, without secrets.", answers: answer[[]api.SettingStatus]()},
 		{pattern: "GET /v1/traffic", about: "Counters of records and bytes, and the lag of the groups that this broker coordinates.", answers: answer[server.Traffic]()},
-		{pattern: "GET /v1/pulse", about: "The rates and the load of this broker, and its stuck consumers.", answers: answer[api.Pulse](), query: query("curves", "topics", "groups", "queue")},
+		{
+			pattern: "GET /v1/pulse", about: "The rates and the load of this broker, and its stuck consumers.",
+			answers: answer[api.Pulse](), query: query("curves", "topics", "groups", "queue", "memory"),
+		},
 		{pattern: "GET /v1/pulse/lag", about: "The lag of a group in the last hour, if this broker coordinates it.", answers: answer[api.LagHistory](), query: query("group", "partition")},
 		{pattern: "GET /v1/metadata", about: "Brokers and topics in the metadata.", answers: answer[api.MetadataStatus]()},
 		{pattern: "GET /v1/raft", about: "The state of Raft.", answers: answer[cluster.RaftStatus]()},
@@ -404,6 +407,7 @@ func TestAnswersFitOpenAPI(t *testing.T) {
 	values := map[string]string{"topic": "orders", "group": "billing", "queue": "jobs", "exchange": "jobs", "partition": "0", "offset": "0"}
 	b.register("orders-value", object{"schema": orderV1})
 	values["mirror"], values["subject"] = "old", "orders-value"
+	values["broker"], values["connection"] = "1", b.connect("bystander").Name
 	verification := b.verifiedMirror("old")
 	for _, o := range viewOperations() {
 		path := strings.TrimPrefix(o.pattern, "GET ")
@@ -411,11 +415,13 @@ func TestAnswersFitOpenAPI(t *testing.T) {
 			check("get", path, b.send("GET", path+required(o.query, values), ""), "200")
 		}
 	}
+	const query = "?curves=true&queue=jobs&topics=true&group=billing&memory=true"
 	for _, o := range brokerOperations() {
 		needsFault := strings.Contains(o.pattern, "{partition}") || strings.Contains(o.pattern, "{cluster}") ||
 			o.pattern == "GET /v1/restore/cancel"
 		if path, isGet := strings.CutPrefix(o.pattern, "GET "); isGet && o.answers != nil && !needsFault {
-			check("get", path, b.send("GET", strings.NewReplacer("{node}", "1", "{topic}", "orders", "{name}", "old", "{id}", verification).Replace(path)+"?curves=true&queue=jobs&topics=true&group=billing", ""), "200")
+			names := strings.NewReplacer("{node}", "1", "{topic}", "orders", "{name}", "old", "{id}", verification)
+			check("get", path, b.send("GET", names.Replace(path)+query, ""), "200")
 		}
 	}
 	check("post", "/v1/console/do/reset-offsets", b.try("reset-offsets", "group", "billing"), "200")

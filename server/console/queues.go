@@ -12,8 +12,12 @@ import (
 	"strings"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/operations"
+	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/humanize"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/server/admin/management"
@@ -53,8 +57,11 @@ type QueueRow struct {
 	AutoDelete bool           `json:"auto_delete"`
 	Declared   *bool          `json:"declared,omitempty"` // false for a plain topic; nil in a list
 	Stats      struct {
-		Published perSecond `json:"publish_details"`
-		Delivered perSecond `json:"deliver_get_details"`
+		Published    perSecond `json:"publish_details"`
+		Delivered    perSecond `json:"deliver_get_details"`
+		Acknowledged perSecond `json:"ack_details"`
+		// Redelivered is nil if an older broker responds. In a Queue, it is also nil if such a broker leads it.
+		Redelivered *perSecond `json:"redeliver_details,omitempty"`
 	} `json:"message_stats"`
 }
 
@@ -205,6 +212,17 @@ type Queue struct {
 	NoEffect []string `json:"no_effect,omitempty"`
 	// HeldBack says which brokers are holding back the queue or its clients, and why.
 	HeldBack []operations.Finding `json:"held_back,omitempty"`
+	// Endpoints has the state of the queue's ZeroMQ endpoints on each broker; at most rowsPerPage.
+	Endpoints []api.Endpoint `json:"zeromq_endpoints,omitempty"`
+}
+
+// Unlisted returns how many consumers Clients lacks, such as ZeroMQ sockets.
+func (q *Queue) Unlisted() int { return max(int(orZero(q.Consumers))-len(q.Clients), 0) }
+
+// ConnectionLink returns the URL of the page of a consumer's connection.
+func (*Queue) ConnectionLink(k api.Consumer) string {
+	broker := strings.TrimPrefix(k.Channel.Node, "balsa@")
+	return link("connection", "connection", k.Channel.Connection, "broker", broker)
 }
 
 func readQueue(v *visit) (*Queue, error) {
@@ -219,12 +237,26 @@ func readQueue(v *visit) (*Queue, error) {
 	img := v.c.o.Node().Image()
 	if t := img.Queue(out.VHost, name); t != nil {
 		out.NoEffect = img.NoEffect(t)
+		out.note(v.addEndpoints(out, t))
 	}
 	if out.Ready != nil {
 		out.note(v.addQueueHistory(out))
 	}
 	out.note(v.addHoldups(out))
 	return out, nil
+}
+
+// addEndpoints asks all brokers, but only if the queue has ZeroMQ endpoints.
+func (v *visit) addEndpoints(q *Queue, t *meta.Topic) error {
+	if t.Configs[config.ZeroMQEndpoints] == "" {
+		return nil
+	}
+	if !v.permits(auth.OnCluster(kmsg.ACLOperationDescribe)) {
+		return errors.New("ZeroMQ endpoints are left out, because they need Describe on the cluster")
+	}
+	all, err := operations.ListEndpoints(v.ctx, v.adm)
+	q.Endpoints = firstPage(slices.DeleteFunc(all, func(e api.Endpoint) bool { return e.Topic != t.Name }))
+	return err
 }
 
 // queue reads the state of a queue or a stream.
@@ -252,12 +284,22 @@ func (v *visit) addQueueHistory(q *Queue) error {
 			leaders = append(leaders, p.Leader)
 		}
 	}
+	hasOlderLeader := false
 	for _, p := range operations.Pulses(v.ctx, adm, leaders, url.Values{"queue": {q.Topic}}.Encode()) {
 		sum, c := q.Curves, orZero(p.Queue)
 		q.Curves = api.QueueHistory{
 			Ready: addSeries(sum.Ready, c.Ready), Unacknowledged: addSeries(sum.Unacknowledged, c.Unacknowledged),
 			Published: addSeries(sum.Published, c.Published), Delivered: addSeries(sum.Delivered, c.Delivered),
+			Acknowledged: addSeries(sum.Acknowledged, c.Acknowledged),
+			Redelivered:  addSeries(sum.Redelivered, c.Redelivered),
 		}
+		hasOlderLeader = hasOlderLeader || len(c.Redelivered) < len(c.Delivered)
+	}
+
+	// A sum that lacks the part of one leader would look complete.
+	if hasOlderLeader {
+		q.Curves.Acknowledged, q.Curves.Redelivered = nil, nil
+		q.Stats.Redelivered = nil
 	}
 	return nil
 }

@@ -92,3 +92,21 @@ func TestPagesOfALargeRegistry(t *testing.T) {
 	b.shows("subject?subject=versioned&page=2", "Version 49980", "Page 2 of 2500")
 	b.shows("subject-diff?subject=versioned&from=1", "the same text")
 }
+
+func TestRegistrationIsPreviewedAndChecked(t *testing.T) {
+	t.Parallel()
+	b := start(t)
+	const subject = "a/b"
+	register := func(action, schema string, more ...string) reply {
+		return b.try(action, append([]string{"subject", subject, "schema", schema}, more...)...)
+	}
+	const preview, confirm = "register-schema?preview=true", "register-schema"
+	b.expect("a preview", register(preview, `"int"`), http.StatusOK, "as the next version")
+	b.expect("after it", b.send("GET", "/v1/console/subject?subject=a/b", ""), http.StatusNotFound, "")
+	b.expect("an invalid schema", register(preview, `{"type":`), http.StatusUnprocessableEntity, "")
+	b.expect("a bad reference", register(preview, `"int"`, "references", "a="), http.StatusBadRequest, "no subject")
+	b.expect("the first version", register(confirm, `"int"`), http.StatusOK, "with the ID 1")
+	b.expect("the second version", register(confirm, `"long"`), http.StatusOK, "with the ID 2")
+	b.expect("the first one again", register(confirm, `"int"`), http.StatusOK, "already has this schema as version 1")
+	b.expect("an incompatible one", register(confirm, `"boolean"`), http.StatusConflict, "not compatible")
+}

@@ -59,7 +59,11 @@ func readTopics(v *visit) (*Topics, error) {
 	if err != nil {
 		return nil, err
 	}
+	img, hidesQueues := v.c.o.Node().Image(), v.query.Get("hide-queues") == "true"
 	m.Topics = slices.DeleteFunc(m.Topics, func(t kmsg.MetadataResponseTopic) bool {
+		if known := img.Topic(operations.TextOf(t.Topic)); hidesQueues && known != nil && known.HasLedger() {
+			return true
+		}
 		return !v.matchesFilter(operations.TextOf(t.Topic)) || (t.IsInternal && v.query.Get("internal") != "true")
 	})
 	rows := v.topicRows(m)

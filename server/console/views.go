@@ -53,7 +53,10 @@ func views() []*view {
 		},
 		{
 			name: "topics", section: "topics", title: "Topics", about: "Topics with size, rates and retention.", maxPause: slow, reader: reads(readTopics),
-			params: topicSorting.params(filterParam, pageParam, field{name: "internal", help: "true: with internal topics."}),
+			params: topicSorting.params(filterParam, pageParam,
+				field{name: "internal", help: "true: with internal topics."},
+				field{name: "hide-queues", help: "true: without the topics that store queues. Streams remain."},
+			),
 		},
 		{
 			name: "topic", section: "topics", title: "Partitions", about: "The partitions of a topic, and how far their followers are behind.",
@@ -126,6 +129,10 @@ func views() []*view {
 			maxPause: slow, reader: reads(readConnections), params: connectionParams,
 		},
 		{
+			name: "connection", section: "clients", title: "Connection", about: "A connection with its channels.",
+			maxPause: slow, reader: reads(readConnection), params: []field{connectionParam, brokerParam, pageParam},
+		},
+		{
 			name: "users", section: "clients", title: "Users", about: "The users who log in with a password.", reader: reads(readUsers),
 			params: userSorting.params(filterParam, pageParam),
 		},
@@ -136,6 +143,10 @@ func views() []*view {
 		{
 			name: "operations", section: "operations", title: "Operations", about: "Reassignments with their progress, and the state of each broker.",
 			maxPause: fast, reader: reads(readOperations), params: []field{pageParam},
+		},
+		{
+			name: "broker", section: "operations", title: "Broker", about: "A broker with its load and memory.",
+			maxPause: fast, reader: reads(readBroker), params: []field{brokerParam},
 		},
 		{
 			name: "mirrors", section: "operations", title: "Mirrors", about: "The mirrors with their progress.",

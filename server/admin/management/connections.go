@@ -147,6 +147,12 @@ func (a *handlers) getChannel(r *http.Request) (any, error) {
 	return nil, cmp.Or[error](err, errNotFound)
 }
 
+// providedName returns the beginning of the name that the client has given its connection, or "".
+func (c *Connection) providedName() string {
+	name, _ := c.ClientProperties["connection_name"].(string)
+	return fmt.Sprintf("%.256s", name)
+}
+
 // consumers lists the consumers of a virtual host, or of all if vhost is empty.
 func (a *handlers) consumers(ctx context.Context, vhost string) []object {
 	list := []object{}
@@ -161,7 +167,7 @@ func (a *handlers) consumers(ctx context.Context, vhost string) []object {
 					"prefetch_count": k.Prefetch, "messages_unacknowledged": k.Held, "active": true, "activity_status": "up", "arguments": object{},
 					"channel_details": object{
 						"name": fmt.Sprintf("%s (%d)", c.Name, ch.Number), "number": ch.Number, "connection_name": c.Name, "node": c.Node, "user": c.User,
-						"peer_host": c.PeerHost, "peer_port": c.PeerPort,
+						"peer_host": c.PeerHost, "peer_port": c.PeerPort, "user_provided_name": c.providedName(),
 					},
 				})
 			}
