@@ -32,7 +32,7 @@ func TestPictureOfTheReadme(t *testing.T) {
 	c := start(t, false, nil)
 	c.run("balsa topic create orders --partitions 12; balsa topic create payments --partitions 6; balsa queue declare shipping")
 	c.background("balsa consume orders --group billing --follow")
-	b := newTab(t, c.console(1), look{"readme", 1200, 700, "light"})
+	b := newTab(t, c.console(1), look{"readme", 1280, 700, "light"})
 	c.background("balsa get shipping --follow --ack")
 	c.background(`balsa publish --queue shipping < <(while seq $((40 + RANDOM % 30)); do sleep 1; done)`)
 	producer, began := c.client(kgo.ProducerBatchCompression(kgo.NoCompression())), time.Now()
@@ -47,6 +47,9 @@ func TestPictureOfTheReadme(t *testing.T) {
 	}
 	b.open("/")
 	b.shows("h1", "^All is well")
+	if eval[bool](b, `() => [...document.querySelectorAll(".scroll")].some(e => e.scrollWidth > e.clientWidth)`) {
+		t.Error("the picture cuts off a table: widen its window")
+	}
 	var shot []byte
 	b.run(chromedp.CaptureScreenshot(&shot))
 	picture, err := png.Decode(bytes.NewReader(shot))
