@@ -54,6 +54,7 @@ type Node struct {
 	registrar    *registrar
 	duties       *controllerDuties
 	departure    *departure
+	stopGate     *stopGate
 
 	// The leaders of partitions.
 	leaders    *leaders.Table
@@ -191,7 +192,7 @@ func (n *Node) listen() error {
 	}
 	to := transport.Options{
 		Node: n.self, Incarnation: n.incarnation, ClusterID: n.ClusterID, Version: n.opt.Version, Listener: l,
-		Resolve: n.peers.resolve, Dial: n.opt.Dial, OnPeer: n.onPeer, Relay: n.peers.mayRelay,
+		Resolve: n.peers.resolve, Shortcut: n.peers.shortcut, Dial: n.opt.Dial, OnPeer: n.onPeer, Relay: n.peers.mayRelay,
 		Replicates: n.peers.replicates, Logger: n.log, Stopping: n.peers.peerLog.stopping, Memory: n.opt.Memory,
 		VitalKinds:    []wire.Kind{wire.KindVersion, wire.KindPing, wire.KindRound, wire.KindTerms},
 		ElectionKinds: []wire.Kind{wire.KindRound},
@@ -218,7 +219,7 @@ func (n *Node) join(ctx context.Context) error {
 			ClusterAddr: n.registration.ClusterAddr,
 			Rack:        n.opt.Rack, Version: n.opt.Version, ClusterID: n.ClusterID(), Expect: n.opt.BootstrapExpect,
 			HasState: n.ctl.HasState(),
-			Security: securityTag(n.opt.Config),
+			Security: securityTag(n.opt.Config), CachedName: n.opt.DNSCache > 0,
 		},
 		Listen: n.opt.GossipListen, Advertise: n.opt.GossipAdvertise, Join: n.opt.Join, Hints: gossip.LoadHints(n.opt.FS, n.opt.DataDir),
 		Timing: n.timing, Logger: loglevel.For(n.log, loglevel.Gossip), Transport: n.opt.GossipTransport, Encryption: gossipEncryption(n.opt.Config, n.log),
@@ -248,6 +249,7 @@ func (n *Node) Addresses() (clusterAddr, gossipAddr string) {
 // HandOver transfers the leadership of all partitions and of the controller group to other brokers. It is the first
 // step of a graceful shutdown. The broker keeps serving meanwhile.
 func (n *Node) HandOver(ctx context.Context) {
+	n.stopGate.set(intentClaimed)
 	n.sleep.handOver(ctx)
 	n.balancer.HandOverAll(ctx)
 	img := n.Image()

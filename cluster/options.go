@@ -35,6 +35,8 @@ type Options struct {
 	// on each dial. An advertised address defaults to the listen address, which then must not be a wildcard.
 	ClusterListen, ClusterAdvertise string
 	GossipListen, GossipAdvertise   string
+	// DNSCache is how long resolvers may keep the old address of a restarted broker. It is 0 if addresses never change.
+	DNSCache time.Duration
 
 	Join            []string // gossip addresses, retried indefinitely
 	BootstrapExpect int      // size of a new cluster; 0 if this broker never bootstraps one

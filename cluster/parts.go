@@ -38,6 +38,7 @@ func (n *Node) assembleBase() {
 	n.disk = &diskGuard{fs: n.opt.FS, dir: n.opt.DataDir, minFree: minFree}
 	n.peers = &peerView{
 		local: n.local, metadata: n.Metadata, disk: n.disk, started: n.started, linked: make(chan struct{}, 1),
+		began: time.Now(),
 		health: health.NewMonitor(health.Options{
 			Self: n.self, Unheard: n.timing.Unheard, Stall: n.timing.Stall, OnChange: n.onHealth,
 		}),
@@ -52,6 +53,7 @@ func (n *Node) assembleBase() {
 	// Handlers and other parts refer to these before assembleReplicas fills them in.
 	n.sleep, n.opener, n.fullFollowers, n.Repair = new(sleeper), new(opener), new(fullFollowers), repair.NewRepairer()
 	n.planner, n.sleepMover = new(moves.Planner), &moves.SleepMover{Queue: replica.NewQueue()}
+	n.stopGate = &stopGate{local: n.local, metadata: n.Metadata, peers: n.peers}
 }
 
 // assembleCluster creates the parts that deal with the cluster as a whole.
@@ -82,6 +84,7 @@ func (n *Node) assembleCluster() {
 		local: l, metadata: md, peers: peers, lease: n.Lease, leaderView: n.leaderView, sleep: n.sleep, ctl: n.ctl,
 		replicas: n.replicas, leaders: n.leaders, wanted: make(chan struct{}, 1),
 	}
+	n.stopGate.lease, n.stopGate.surveys = n.Lease, n.Surveys
 }
 
 // assembleReplicas creates the parts that work on the local replicas.

@@ -25,6 +25,7 @@ type peerView struct {
 	mux      *transport.Mux
 	disk     *diskGuard
 
+	began     time.Time     // the start of this process
 	started   chan struct{} // closed when Start has set all fields; callbacks do nothing before
 	gossip    *gossip.Membership
 	alive     *gossip.Liveness

@@ -25,6 +25,7 @@ const (
 	offerNone      offer = iota // the broker is starting, or its replicas do not sleep
 	offerReluctant              // it is still loading its replicas, is stopping, or is sick
 	offerReady
+	offerUnresolved // it is ready, but clients may still have its old address
 )
 
 // brokerState is what the choice of a stand-in needs to know about a live broker.
@@ -32,6 +33,7 @@ type brokerState struct {
 	incarnation    uint64
 	offer          offer
 	draining, full bool
+	unresolved     bool // it has sent offerUnresolved, which the field offer has as offerReady
 	// A sick broker stands in only where no other can. An unreachable one does not count towards a majority either.
 	sick, unreachable bool
 }
@@ -40,12 +42,14 @@ type brokerState struct {
 func (b brokerState) rank() int {
 	switch {
 	case b.sick:
-		return 4
+		return 5
 	case b.offer != offerReady:
-		return 3
+		return 4
 	case b.draining:
-		return 2
+		return 3
 	case b.full:
+		return 2
+	case b.unresolved:
 		return 1
 	}
 	return 0
@@ -133,6 +137,8 @@ func (s *sleeper) ownOffer(enabled bool) offer {
 		return offerNone
 	case !enabled || !s.loaded.Load() || s.stopping.Load() || s.starts.stalled() || s.peers.Broker(s.self).Sick():
 		return offerReluctant
+	case s.peers.avoidsOwnName():
+		return offerUnresolved
 	}
 	return offerReady
 }
@@ -154,7 +160,8 @@ func (s *sleeper) refresh() {
 		if m := members[id]; runsOnEmptyDisk(m) && m.Incarnation != broker.Incarnation {
 			continue // the registered disk is gone, although the metadata cannot say so without a controller
 		}
-		state := brokerState{incarnation: broker.Incarnation, offer: b.offers[id], draining: img.Draining(id)}
+		state := brokerState{incarnation: broker.Incarnation, draining: img.Draining(id)}
+		state.offer, state.unresolved = min(b.offers[id], offerReady), b.offers[id] == offerUnresolved
 		state.sick, state.unreachable = s.peers.Broker(id).Sick(), s.peers.Broker(id).State == health.Unreachable
 		if broker.Fenced || state.sick { // clients are not sent to it
 			state.offer = min(state.offer, offerReluctant)

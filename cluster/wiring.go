@@ -163,7 +163,7 @@ func (n *Node) registerHandlers() {
 		n.disk.recordPing(from, b)
 		if len(b) > 1 {
 			n.peers.health.Pinged(from, health.ParseReport(b[2:]))
-			n.sleep.recordOffer(from, min(offer(b[1]), offerReady))
+			n.sleep.recordOffer(from, min(offer(b[1]), offerUnresolved))
 		} else {
 			n.peers.health.Pinged(from, nil)
 		}
@@ -185,6 +185,7 @@ func (n *Node) registerHandlers() {
 	handle(wire.KindThrottle, func(_ int32, b []byte) ([]byte, error) { return n.throttler.AnswerThrottle(b) })
 	handle(wire.KindOffsets, func(_ int32, b []byte) ([]byte, error) { return n.answerOffsets(b) })
 	calls.Serve(n, methodLag.Handler(n.fullFollowers.answerLags))
+	calls.Serve(n, methodStopIntent.Handler(n.stopGate.answer))
 	n.Repair.Serve(n.ctx, n)
 	n.planner.Serve(n, n.disk.measure)
 	n.sleepMover.Serve(n)

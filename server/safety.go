@@ -19,6 +19,10 @@ func (s *Server) safety(ctx context.Context) *api.Safety {
 	return &api.Safety{Unknown: errStarting.Error()}
 }
 
+// AwaitStop returns when the broker can stop without interrupting the cluster, when further waiting is useless, or when
+// ctx ends. The broker serves its clients meanwhile. The caller must then call Stop.
+func (s *Server) AwaitStop(ctx context.Context) { s.node.Load().AwaitStop(ctx) }
+
 // inSync is the readiness check for orchestrators, which stop another broker when it succeeds.
 func (s *Server) inSync(ctx context.Context) error {
 	err := s.Ready()

@@ -70,6 +70,8 @@ type Options struct {
 	Version, Commit string
 	// Memory comes from PrepareProcess. If it is nil, the broker assumes that memory is ample.
 	Memory *ProcessMemory
+	// DNSCache is how long resolvers may keep the old address of a restarted broker. It is 0 if addresses never change.
+	DNSCache time.Duration
 	// Account is created at each start, before the broker is ready.
 	Account Account
 	// Dev marks a broker of balsa dev, so that the status can advise its commands. DevDir is their --data-dir, if they
@@ -182,6 +184,9 @@ func StartIn(ctx context.Context, o Options, env Environment) (_ *Server, err er
 		}
 	}()
 	go func() { // an unresponsive name server must not delay the start
+		if o.DNSCache > 0 {
+			return // The name may not be published yet, and the resolver would cache that for all clients.
+		}
 		for _, warning := range LoopbackNames(s.ctx, o.Config, net.DefaultResolver.LookupNetIP) {
 			o.Logger.Warn("other brokers will not reach this one", "err", warning)
 		}
@@ -246,7 +251,7 @@ func (s *Server) startNode(ctx context.Context, advertised []meta.Listener) erro
 		MaxOpenFiles: files, Memory: s.memory,
 		NodeID: b.NodeID(), DataDir: b.DataDir(),
 		ClusterListen: b.ClusterListen(), ClusterAdvertise: s.addresses.Cluster,
-		GossipListen: b.GossipListen(), GossipAdvertise: s.addresses.Gossip,
+		GossipListen: b.GossipListen(), GossipAdvertise: s.addresses.Gossip, DNSCache: s.o.DNSCache,
 		Join: b.Join(), BootstrapExpect: b.BootstrapExpect(), Rack: b.Rack(), Version: s.o.Version, Listeners: advertised,
 		Features:  kafka.Features(),
 		ServerTLS: func() *tls.Config { return s.guard.ServerTLS(config.ClusterName) },

@@ -23,6 +23,7 @@ const (
 	tagState       = "st"
 	tagGeneration  = "gen"
 	tagSecurity    = "sec"
+	tagCachedName  = "dns"
 )
 
 // Member is one process of one broker, as gossip sees it.
@@ -39,6 +40,7 @@ type Member struct {
 	HasState    bool   // has controller state, so will never bootstrap
 	Generation  uint8  // the generation of the broker's member of the controller group
 	Security    string // balsa.cluster.security; empty for plaintext and older versions
+	CachedName  bool   // the broker allows for DNS caches; false for older versions
 	Alive       bool
 	Left        bool // the process has left on purpose
 }
@@ -72,6 +74,9 @@ func (m Member) encodeTags() map[string]string {
 	if m.Security != "" {
 		t[tagSecurity] = m.Security
 	}
+	if m.CachedName {
+		t[tagCachedName] = "1"
+	}
 	return t
 }
 
@@ -90,6 +95,7 @@ func decodeMember(t map[string]string) (Member, error) {
 	return Member{
 		Node: int32(id), Incarnation: inc, Generation: uint8(generation), Run: run, ClusterAddr: t[tagCluster], GossipAddr: t[tagGossip], Rack: t[tagRack],
 		Version: t[tagVersion], ClusterID: t[tagClusterID], Expect: expect, HasState: t[tagState] != "", Security: t[tagSecurity],
+		CachedName: t[tagCachedName] != "",
 	}, nil
 }
 

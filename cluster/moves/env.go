@@ -46,6 +46,7 @@ type Metadata interface {
 type Peers interface {
 	calls.Caller
 	Alive(id int32) bool
+	NameMayBeStale(id int32) bool
 	Broker(id int32) health.Broker
 	Placeable(img *meta.Image) func(id int32) bool
 	DiskFull(id int32) bool

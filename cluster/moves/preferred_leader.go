@@ -42,6 +42,9 @@ func (b *Balancer) Rebalance(ctx context.Context, limit int, wanted func(node in
 		if to == r.Self || !wanted(to.Node) || !b.Peers.Broker(to.Node).Works() || b.Peers.DiskFull(to.Node) {
 			continue
 		}
+		if b.Peers.NameMayBeStale(to.Node) { // clients could not follow
+			continue
+		}
 		if !canTakeLeadership(p.Status(), to, func() bool { return CaughtUp(r, p, to) }) {
 			continue
 		}

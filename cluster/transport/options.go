@@ -39,6 +39,9 @@ type Options struct {
 	Dial    func(ctx context.Context, addr string) (net.Conn, error) // nil: net.Dialer
 	OnPeer  func(PeerEvent)                                          // must not block
 	Logger  *slog.Logger                                             // nil: none
+	// Shortcut, if set, may give an address that is dialed before the one from Resolve. The peer's certificate must
+	// still match the host from Resolve.
+	Shortcut func(node int32) (addr string, ok bool)
 	// Relay reports whether a broker that cannot be reached directly may be reached through another broker. If it is
 	// nil, connections are never relayed.
 	Relay func(node int32) bool

@@ -307,13 +307,27 @@ func (m *Mux) dialSocket(ctx context.Context, node int32) (nc net.Conn, addr str
 	if !ok {
 		return nil, "", fmt.Errorf("%w of broker %d is known", errNoAddress, node)
 	}
+	routes := []string{addr}
+	if m.o.Shortcut != nil {
+		if shortcut, ok := m.o.Shortcut(node); ok {
+			routes = []string{shortcut, addr}
+		}
+	}
+
+	// The first failure is reported, because a later route may be outdated.
 	ctx, cancel := context.WithTimeout(ctx, m.o.DialTimeout)
 	defer cancel()
-	if nc, err = m.o.Dial(ctx, addr); err != nil {
-		return nil, "", dialError{err}
+	var first error
+	for _, route := range routes {
+		if nc, err = m.o.Dial(ctx, route); err == nil {
+			noDelay(nc)
+			return nc, addr, nil
+		}
+		if first == nil {
+			first = err
+		}
 	}
-	noDelay(nc)
-	return nc, addr, nil
+	return nil, "", dialError{first}
 }
 
 // NotListening reports whether a request failed because the broker's host refused the connection: the broker's process is not running.

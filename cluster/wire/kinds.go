@@ -51,6 +51,9 @@ const KindWake Kind = 98
 // warning. Older brokers only log it, or ignore it.
 const KindStopping Kind = 79
 
+// KindStopIntent asks whether the receiver waits to stop, or is about to.
+const KindStopIntent Kind = 75
+
 // KindReserve reports followers with a full disk to their leaders.
 const KindReserve Kind = 77
 

@@ -28,6 +28,16 @@ var ofStopping = []removal{
 		"cli/clitest", "TestRule25DrainThroughAnOlderBroker",
 	},
 	{
+		25, "a signalled broker waits until it can stop", "cluster",
+		"own := safety.Of(g.self); !own.CanStop", "own := safety.Of(g.self); false",
+		"cluster", "TestRule25StopWaitsForAMissingBroker",
+	},
+	{
+		25, "only one waiting broker stops", "cluster",
+		"case intent == intentClaimed:", "case false:",
+		"cluster", "TestRule25BrokersStopOneAtATime",
+	},
+	{
 		25, "a stalled disk confirms nothing", "cluster",
 		"&& !pv.health.Stalled(id)", "",
 		"integration/simulation", "TestRule25StalledDiskConfirmsNothing",
