@@ -84,7 +84,7 @@ func dev(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	if plan.memory, err = prepareProcess(c, first.Logger, plan.size); err != nil {
+	if plan.memory, err = prepareProcess(c.Context, c, first.Logger, plan.size); err != nil {
 		return err
 	}
 	if plan.image != nil {

@@ -15,13 +15,13 @@ var errStopHangs = fmt.Errorf("the broker did not stop within %v, probably becau
 // withExitLimit limits how long a command that runs brokers continues after a signal, even if they are still starting.
 func withExitLimit(action cli.ActionFunc) cli.ActionFunc {
 	return func(c *cli.Context) error {
-		return awaitExit(c.Done(), func() error { return action(c) })
+		return awaitExit(c.Done(), c.Duration(stopWaitFlag)+server.ExitLimit, func() error { return action(c) })
 	}
 }
 
-// awaitExit returns the result of run, but waits at most server.ExitLimit after the channel stopping is closed. After
+// awaitExit returns the result of run, but waits at most limit after the channel stopping is closed. After
 // errStopHangs the broker still has its files open, so the process must exit.
-func awaitExit(stopping <-chan struct{}, run func() error) error {
+func awaitExit(stopping <-chan struct{}, limit time.Duration, run func() error) error {
 	done := make(chan error, 1)
 	go func() { done <- run() }()
 	select {
@@ -32,7 +32,7 @@ func awaitExit(stopping <-chan struct{}, run func() error) error {
 	select {
 	case err := <-done:
 		return err
-	case <-time.After(server.ExitLimit):
+	case <-time.After(limit):
 		return errStopHangs
 	}
 }

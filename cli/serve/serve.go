@@ -62,7 +62,7 @@ Examples:
     --join broker-1:9193,broker-3:9193 --bootstrap-expect 3
   balsa serve --config-file balsa.yaml --set num.partitions=3
   balsa cert create secure/ --hosts localhost && balsa serve --secure secure/`,
-		Flags: append(serveFlags(),
+		Flags: append(append(serveFlags(), orchestratorFlags()...),
 			&cli.BoolFlag{Name: "pprof", Usage: "serve Go's profiles under /debug/pprof/ (balsa.http.pprof.enable)"},
 			memoryLimitFlag(),
 		),
@@ -99,6 +99,7 @@ func serve(c *cli.Context) error {
 	o := serverOptions(s.Broker)
 	o.Account = server.Account(s.image.Account)
 	o.Pprof = o.Pprof || c.Bool("pprof")
+	o.DNSCache = c.Duration(dnsCacheFlag)
 	o.Logger, o.Tail = server.NewLogger(o.Config, logStream(c.App.ErrWriter))
 	s.image.Notes.Log(c.Context, o.Logger)
 	return s.explain(runBroker(c, o, &s.image))
@@ -106,7 +107,10 @@ func serve(c *cli.Context) error {
 
 // runBroker runs a broker until it fails or the process receives a signal.
 func runBroker(c *cli.Context, o server.Options, image *container.Container) (err error) {
-	if o.Memory, err = prepareProcess(c, o.Logger, 1); err != nil {
+	// The broker may run long after a signal, and needs the tuning of the process until it stops.
+	running, cancel := context.WithCancel(context.WithoutCancel(c.Context))
+	defer cancel()
+	if o.Memory, err = prepareProcess(running, c, o.Logger, 1); err != nil {
 		return err
 	}
 	// Start has the better explanation for an unusable directory.
@@ -123,16 +127,19 @@ func runBroker(c *cli.Context, o server.Options, image *container.Container) (er
 			o.Logger.Warn("the data directory stays private, so the next start treats it as secured", "err", err)
 		}
 	}
-	if err := s.WaitReady(c.Context); err != nil {
-		return orInterrupted(c.Context, awaitExit(s.Done(), s.Stop), err)
+	switch err := s.WaitReady(c.Context); {
+	case err != nil && c.Err() != nil: // Others may rely on a broker that is not ready.
+		return stopInTurn(s, c.Duration(stopWaitFlag), o.Logger)
+	case err != nil:
+		return orInterrupted(c.Context, awaitExit(s.Done(), server.ExitLimit, s.Stop), err)
 	}
 	printReady(c.App.Writer, o.Config, s.HTTPAddress(), c.String("secure"))
 	select {
 	case <-c.Context.Done():
 		o.Logger.Info("stopping; a second signal stops the broker immediately")
-		return s.Stop()
+		return stopInTurn(s, c.Duration(stopWaitFlag), o.Logger)
 	case err := <-s.Failed():
-		_ = awaitExit(s.Done(), s.Stop)
+		_ = awaitExit(s.Done(), server.ExitLimit, s.Stop)
 		return err
 	}
 }
@@ -218,12 +225,14 @@ func localAddress(address string) string {
 }
 
 // prepareProcess applies process-wide limits for the given number of brokers.
-func prepareProcess(c *cli.Context, logger *slog.Logger, brokers int) (*server.ProcessMemory, error) {
+func prepareProcess(
+	ctx context.Context, c *cli.Context, logger *slog.Logger, brokers int,
+) (*server.ProcessMemory, error) {
 	limit, err := memoryLimit(c)
 	if err != nil {
 		return nil, err
 	}
-	return server.PrepareProcess(c.Context, logger, limit, brokers)
+	return server.PrepareProcess(ctx, logger, limit, brokers)
 }
 
 func memoryLimitFlag() cli.Flag {
