@@ -281,7 +281,7 @@ console-bench: build ## measure the console's load times and CPU cost on a large
 	cd integration/browser && BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) test -run '^$$' -bench '$(or $(BENCH),Console)' -benchtime 1x -timeout 40m . -replicas $(or $(REPLICAS),3)
 
 ##@ Releases
-.PHONY: dist manifests notices dist-check deploy-check image man console-picture clean
+.PHONY: dist manifests notices dist-check deploy-check pods image man console-picture clean
 
 dist: ## build a release in dist/: make dist VERSION=v0.1.0 (archives for six targets, deb, rpm, SBOM, SHA256SUMS)
 	$(GO) -C internal/tools/dist run . -repository $(CURDIR) -out $(abspath $(DIST)) -version $(VERSION) $(if $(ONLY),-only $(ONLY))
@@ -297,6 +297,10 @@ dist-check: ## check that a release is reproducible, then install the deb and ru
 
 deploy-check: build ## validate docker-compose.yml, the Helm chart and the manifests, and run brokers with their settings (Docker and micromamba add tests)
 	$(CHECK) $@
+
+# The pauses are measured on an idle machine, with PODS="-scenario=routine -updates=5 -max-pause=2s".
+pods: build ## update, evict and kill the chart's pods on a real Kubernetes, under a checked load (needs root, micromamba and cgroup v1)
+	$(CHECK) $@ -- $(PODS)
 
 # The engine may run on another system and architecture than make does.
 image: build ## build the container image balsa:latest with the local Go, without a registry

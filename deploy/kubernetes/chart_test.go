@@ -115,3 +115,11 @@ func TestMistakesInValuesAreNamed(t *testing.T) {
 		}
 	}
 }
+
+// `helm upgrade --reuse-values` keeps the values of the installed chart, which may lack the newer ones.
+func TestMissingValuesHaveTheirDefaults(t *testing.T) {
+	const missing = "{stopWaitSeconds: null, dnsCacheSeconds: null, stableAddresses: null}"
+	if template(t, missing, anyImage) != template(t, "", anyImage) {
+		t.Error("the defaults in the templates differ from those in values.yaml")
+	}
+}

@@ -46,7 +46,7 @@ func TestClientsOutsideReachEveryBroker(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			withPods(t, func(p pods) {
 				m := render(t, mode.values, "--set=external.enabled=true,external.type="+name)
-				if name == "None" && len(m.services) != 2 {
+				if name == "None" && m.services["balsa-1-external"] != nil {
 					t.Error("there are external Services")
 				}
 				var admin login

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -25,6 +26,8 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 	utilyaml "k8s.io/apimachinery/pkg/util/yaml"
 	"sigs.k8s.io/yaml"
+
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 type manifests struct {
@@ -141,7 +144,11 @@ func (m manifests) check(t *testing.T) {
 		ports[intstr.FromString(p.Name)] = p
 	}
 	for name, service := range m.services {
-		selects("service "+name, service.Spec.Selector)
+		selector := maps.Clone(service.Spec.Selector)
+		if pod := selector[appsv1.StatefulSetPodNameLabel]; pod == name {
+			delete(selector, appsv1.StatefulSetPodNameLabel)
+		}
+		selects("service "+name, selector)
 		for _, p := range service.Spec.Ports {
 			if c, ok := ports[p.TargetPort]; !ok || c.Protocol != p.Protocol || c.ContainerPort != p.Port {
 				t.Errorf("service %s: port %s leads to %+v", name, p.Name, c)
@@ -180,15 +187,17 @@ func (m manifests) check(t *testing.T) {
 			t.Errorf("%s: %+v", what, probe)
 		}
 	}
-	// cli's stopTimeout is 30 s.
-	if grace := *pod.Spec.TerminationGracePeriodSeconds; grace < broker.Lifecycle.PreStop.Sleep.Seconds+30+10 {
-		t.Errorf("%d s until the kill are too few for preStop and a graceful stop", grace)
+	env := environment(t, m, 1, "10.0.0.1")
+	stopWait, err := time.ParseDuration(env["POD_STOP_WAIT"])
+	testkit.Must(t, err)
+	needed := broker.Lifecycle.PreStop.Sleep.Seconds + int64(stopWait.Seconds()) + 30 + 10 // the stop takes up to 30 s
+	if grace := *pod.Spec.TerminationGracePeriodSeconds; grace < needed || stopWait == 0 {
+		t.Errorf("%d s until the kill are too few for preStop, a wait of %v and a graceful stop", grace, stopWait)
 	}
 	volumes := map[string]bool{}
 	for _, v := range set.VolumeClaimTemplates {
 		volumes[v.Name] = true
 	}
-	env := environment(t, m, 1, "10.0.0.1")
 	mounted := slices.ContainsFunc(broker.VolumeMounts, func(v corev1.VolumeMount) bool {
 		return volumes[v.Name] && strings.HasPrefix(env["BALSA_LOG_DIRS"], v.MountPath+"/")
 	})
@@ -204,8 +213,9 @@ func (m manifests) check(t *testing.T) {
 		t.Errorf("%d brokers, founders %s, join %q", *set.Replicas, env["BALSA_BOOTSTRAP_EXPECT"], join)
 	}
 	for i, address := range join {
-		if want := fmt.Sprintf("%s-%d.%s:9193", m.set.Name, int(set.Ordinals.Start)+i, set.ServiceName); address != want {
-			t.Errorf("joins %s, want %s", address, want)
+		pod := fmt.Sprintf("%s-%d", m.set.Name, int(set.Ordinals.Start)+i)
+		if s := m.services[pod]; address != pod+":9193" || s == nil || !s.Spec.PublishNotReadyAddresses {
+			t.Errorf("joins %s, want a Service %s that also leads to a pod which is not ready", address, pod)
 		}
 	}
 }
@@ -351,6 +361,7 @@ func TestContainers(t *testing.T) {
 		args := []string{
 			"run", "--detach", "--name", c, "--network", name, "--ip", address(i, life), "--user", user, "--read-only",
 			"--cap-drop", "ALL", "--security-opt", "no-new-privileges", "--volume", c + ":/var/lib/balsa",
+			"--network-alias", fmt.Sprintf("%s-%d", m.set.Name, i),
 			"--network-alias", fmt.Sprintf("%s-%d.%s", m.set.Name, i, m.set.Spec.ServiceName),
 			"--network-alias", fmt.Sprintf("%s-%d.%s.default.svc", m.set.Name, i, m.set.Spec.ServiceName),
 		}
@@ -377,7 +388,7 @@ func TestContainers(t *testing.T) {
 	in(1, "bench", "produce", "--topic", "orders", "--records", "1000")
 	second := name + "-2"
 	begin := time.Now()
-	must("stop", "--time", strconv.Itoa(int(*pod.TerminationGracePeriodSeconds)), second)
+	must("stop", "--time", "180", second)
 	t.Logf("a graceful stop took %v", time.Since(begin).Round(100*time.Millisecond))
 	must("rm", second)
 	run(2, 2)

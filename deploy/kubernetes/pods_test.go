@@ -64,8 +64,11 @@ func (p pods) volume(id int) string { return fmt.Sprint(p.dir, "/data-", id) }
 func (p pods) start(m manifests, id int) (kill func()) {
 	var hosts []byte
 	for i := 1; i <= int(*m.set.Spec.Replicas); i++ {
-		name := fmt.Sprintf("%s-%d.%s", m.set.Name, i, m.set.Spec.ServiceName)
-		hosts = fmt.Appendln(hosts, podIP(i), name, name+".default.svc", m.set.Spec.ServiceName)
+		pod := fmt.Sprint(m.set.Name, "-", i)
+		hosts = fmt.Appendln(hosts, podIP(i), pod+"."+m.set.Spec.ServiceName+".default.svc", m.set.Spec.ServiceName)
+		if m.services[pod] != nil {
+			hosts = fmt.Appendln(hosts, podIP(i), pod)
+		}
 	}
 	file := p.t.TempDir() + "/hosts"
 	testkit.Must(p.t, os.WriteFile(file, hosts, 0o644))

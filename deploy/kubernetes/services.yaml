@@ -1,6 +1,6 @@
 # Generated from deploy/helm/balsa by `make manifests`.
-# Gives each broker a DNS name, such as balsa-1.balsa-brokers. The names exist before the brokers are ready, because the
-# brokers must find each other to become ready.
+# Gives each broker a DNS name, such as balsa-1.balsa-brokers. The names exist before the brokers are ready, because a
+# broker can lead some partitions while its other replicas catch up.
 apiVersion: v1
 kind: Service
 metadata:
@@ -43,3 +43,78 @@ spec:
     - { name: kafka, port: 9092, targetPort: kafka }
     - { name: amqp, port: 5672, targetPort: amqp }
     - { name: rocketmq, port: 9876, targetPort: rocketmq }
+---
+# An address for one broker that outlasts its pod. The brokers find each other through these Services.
+apiVersion: v1
+kind: Service
+metadata:
+  name: balsa-1
+  labels:
+    app.kubernetes.io/component: broker
+    app.kubernetes.io/name: balsa
+spec:
+  publishNotReadyAddresses: true
+  selector:
+    app.kubernetes.io/name: balsa
+    app.kubernetes.io/component: broker
+    statefulset.kubernetes.io/pod-name: balsa-1
+  ports:
+    - { name: kafka, port: 9092, targetPort: kafka }
+    - { name: amqp, port: 5672, targetPort: amqp }
+    - { name: rocketmq, port: 9876, targetPort: rocketmq }
+    - { name: rocketmq-gw, port: 10911, targetPort: rocketmq-gw }
+    - { name: rocketmq-vip, port: 10909, targetPort: rocketmq-vip }
+    - { name: cluster, port: 9192, targetPort: cluster }
+    - { name: gossip, port: 9193, targetPort: gossip }
+    - { name: gossip-udp, port: 9193, targetPort: gossip-udp, protocol: UDP }
+    - { name: http, port: 9644, targetPort: http }
+---
+# An address for one broker that outlasts its pod. The brokers find each other through these Services.
+apiVersion: v1
+kind: Service
+metadata:
+  name: balsa-2
+  labels:
+    app.kubernetes.io/component: broker
+    app.kubernetes.io/name: balsa
+spec:
+  publishNotReadyAddresses: true
+  selector:
+    app.kubernetes.io/name: balsa
+    app.kubernetes.io/component: broker
+    statefulset.kubernetes.io/pod-name: balsa-2
+  ports:
+    - { name: kafka, port: 9092, targetPort: kafka }
+    - { name: amqp, port: 5672, targetPort: amqp }
+    - { name: rocketmq, port: 9876, targetPort: rocketmq }
+    - { name: rocketmq-gw, port: 10911, targetPort: rocketmq-gw }
+    - { name: rocketmq-vip, port: 10909, targetPort: rocketmq-vip }
+    - { name: cluster, port: 9192, targetPort: cluster }
+    - { name: gossip, port: 9193, targetPort: gossip }
+    - { name: gossip-udp, port: 9193, targetPort: gossip-udp, protocol: UDP }
+    - { name: http, port: 9644, targetPort: http }
+---
+# An address for one broker that outlasts its pod. The brokers find each other through these Services.
+apiVersion: v1
+kind: Service
+metadata:
+  name: balsa-3
+  labels:
+    app.kubernetes.io/component: broker
+    app.kubernetes.io/name: balsa
+spec:
+  publishNotReadyAddresses: true
+  selector:
+    app.kubernetes.io/name: balsa
+    app.kubernetes.io/component: broker
+    statefulset.kubernetes.io/pod-name: balsa-3
+  ports:
+    - { name: kafka, port: 9092, targetPort: kafka }
+    - { name: amqp, port: 5672, targetPort: amqp }
+    - { name: rocketmq, port: 9876, targetPort: rocketmq }
+    - { name: rocketmq-gw, port: 10911, targetPort: rocketmq-gw }
+    - { name: rocketmq-vip, port: 10909, targetPort: rocketmq-vip }
+    - { name: cluster, port: 9192, targetPort: cluster }
+    - { name: gossip, port: 9193, targetPort: gossip }
+    - { name: gossip-udp, port: 9193, targetPort: gossip-udp, protocol: UDP }
+    - { name: http, port: 9644, targetPort: http }

@@ -13,12 +13,16 @@ spec:
   # A pod's ordinal is its broker's node.id, which must be unique.
   ordinals:
     start: 1
-  # The brokers that bootstrap the cluster wait for each other, so they must start together. Updates still replace one
-  # pod at a time, after the previous one is ready.
+  # The brokers that bootstrap the cluster wait for each other, so they must start together. With this policy, an update
+  # deletes a pod even while another is not ready. Its broker then keeps running, as POD_STOP_WAIT says.
   podManagementPolicy: Parallel
   updateStrategy:
     type: RollingUpdate
-  minReadySeconds: 10
+    # With this field, a pod that is deleted during an update always returns with the new template.
+    rollingUpdate:
+      partition: 0
+  # Clients must have the new address of a pod before the next one hands its partitions over.
+  minReadySeconds: 65
   selector:
     matchLabels:
       app.kubernetes.io/name: balsa
@@ -43,8 +47,8 @@ spec:
     spec:
       enableServiceLinks: false
       automountServiceAccountToken: false
-      # A shutdown takes at most 30 s, after the 5 s of preStop.
-      terminationGracePeriodSeconds: 60
+      # A shutdown takes at most 30 s, after the 5 s of preStop and POD_STOP_WAIT.
+      terminationGracePeriodSeconds: 604860
       securityContext:
         fsGroup: 65532
         fsGroupChangePolicy: OnRootMismatch
@@ -117,13 +121,17 @@ spec:
             - name: BALSA_HTTP_LISTEN
               value: 0.0.0.0:9644
             - name: BALSA_JOIN
-              value: balsa-1.balsa-brokers:9193,balsa-2.balsa-brokers:9193,balsa-3.balsa-brokers:9193
+              value: balsa-1:9193,balsa-2:9193,balsa-3:9193
             - name: BALSA_BOOTSTRAP_EXPECT
               value: "3"
             - name: BALSA_LOG_FORMAT
               value: json
             - name: BALSA_MEMORY_LIMIT
               value: 1536MiB
+            - name: POD_STOP_WAIT
+              value: 604800s
+            - name: POD_DNS_CACHE
+              value: 60s
           ports:
             - { name: kafka, containerPort: 9092 }
             - { name: amqp, containerPort: 5672 }
@@ -141,6 +149,7 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
+            terminationGracePeriodSeconds: 60
           # Unlike /readyz, this waits until the broker's replicas have caught up. Updates and evictions rely on it.
           readinessProbe:
             httpGet: { path: /readyz/in-sync, port: http }
@@ -148,8 +157,8 @@ spec:
             timeoutSeconds: 2
             failureThreshold: 2
           lifecycle:
-            # The pause lets the Service stop routing new clients here. SIGTERM then transfers leaderships and drains
-            # connections.
+            # The pause lets the Service stop routing new clients here. After SIGTERM, the broker waits until it can
+            # stop, transfers its leaderships, and drains its connections.
             preStop:
               sleep:
                 seconds: 5

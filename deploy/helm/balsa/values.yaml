@@ -6,6 +6,7 @@ image:
   tag: latest
   # Such as sha256:4f1c..., which replaces the tag.
   digest: ""
+  # Kubernetes always pulls the tag latest. Set IfNotPresent for an image that you have loaded into the nodes.
   pullPolicy: ""
 imagePullSecrets: []
 
@@ -14,6 +15,16 @@ replicaCount: 3
 # The replicaCount at installation. If it is set, a change of replicaCount does not restart the existing brokers.
 # Lower it if replicaCount falls below it. Never raise it, because added pods could then form a second cluster.
 initialReplicaCount: 0
+
+# How long the broker of a deleted pod keeps running while the cluster needs it. The default is a week.
+stopWaitSeconds: 604800
+# How long clients may keep the old address of a pod. CoreDNS and the JVM each cache a name for 30 s. An update waits
+# this long after each pod.
+dnsCacheSeconds: 60
+# Gives clients the address of each broker's Service, such as balsa-1.NAMESPACE.svc, instead of its pod's. That address
+# survives a restart, so dnsCacheSeconds does not apply. With security, the certificate must first include these hosts.
+# Scale only with Helm, which creates the Services.
+stableAddresses: false
 
 # Broker settings from docs/configuration.md, such as `num.partitions: 6`. A change restarts one broker at a time.
 config: {}

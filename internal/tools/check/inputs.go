@@ -53,6 +53,7 @@ var subjects = map[string]string{
 	"internal/tools/dist":                "config",
 	"deploy/compose":                     deployment + "cli/mirror",
 	"deploy/kubernetes":                  deployment,
+	"deploy/kubernetes/pods":             deployment,
 	"integration/clients/rocketmq/image": deployment + "cli/topic cli/queue cli/bench cli/mirror cli/zeromq",
 }
 
@@ -90,6 +91,7 @@ var reads = map[string]string{
 	"internal/tools/dist":                "deploy/package deploy/systemd LICENSE NOTICES README.md CHANGELOG.md",
 	"deploy/compose":                     "docs README.md .ci/publish " + containerFiles,
 	"deploy/kubernetes":                  "deploy/helm deploy/kubernetes-secure deploy/image deploy/prometheus",
+	"deploy/kubernetes/pods":             "deploy/helm deploy/image Dockerfile",
 }
 
 const (

@@ -16,6 +16,8 @@ var expectedSkip = regexp.MustCompile(strings.Join([]string{
 	// These tests run only on request.
 	` Test(Make|MakeBackup|Storm|GivenBucket|PictureOfTheReadme): `,
 	`: a sample; BALSA_CRASH=1 for all$`,
+	// Current distributions have only cgroup v2.
+	`: pods need Linux with cgroup v1$`,
 	// These depend on chance.
 	` overlaps with another object$`,
 	`: another process has the port`,

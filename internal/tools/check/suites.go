@@ -47,14 +47,14 @@ var (
 	// onDisk lists the packages whose temporary files stay on a real file system, because they test how it is used.
 	onDisk = []string{
 		"internal/vfs", "segment", "cluster/votes", "cluster/datadir", "integration", "integration/overload",
-		"integration/bystander", "internal/tools/dist",
+		"integration/bystander", "internal/tools/dist", "deploy/kubernetes/pods",
 	}
 	// prerequisites lists the packages that build or download programs in TestPrerequisites or in TestMain.
 	prerequisites = []string{
 		"integration", "integration/objectstore", "integration/mirrors", "integration/world", "integration/overload",
 		"integration/smoke", "integration/clients/rocketmq", "integration/clients/runtimes", "deploy/kubernetes",
 		"integration/rules", "integration/bystander", "integration/planned", "integration/clients/streams",
-		"integration/parity",
+		"integration/parity", "deploy/kubernetes/pods",
 	}
 )
 
@@ -154,6 +154,10 @@ func suites(bin string, seed uint64) []suite {
 		},
 		{name: "dist-check", module: "internal/tools/dist", packages: ".", load: 100, binary: true},
 		{name: "deploy-check", module: "deploy/kubernetes", packages: ".", env: broker, load: 50, binary: true},
+		{
+			name: "pods", module: "deploy/kubernetes", packages: "./pods", env: broker, flags: flags("-timeout=30m"),
+			load: 150, binary: true,
+		},
 		{name: "deploy-check", module: "deploy/compose", packages: ".", env: broker, load: 50, binary: true},
 		{name: "deploy-check", module: clients + "/rocketmq", packages: "./image", env: broker, load: 50, binary: true},
 		{name: "lint", command: "make lint", lane: compiling, load: core, always: true},

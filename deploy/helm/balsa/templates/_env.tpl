@@ -6,7 +6,8 @@ manifests may address variables by index, so add new ones at the end.
 {{- $secure := .Values.security.enabled }}
 {{- $protocol := ternary "SASL_SSL://" "PLAINTEXT://" $secure }}
 {{- $prefix := ternary $protocol "" $secure }}
-{{- $host := printf "$(POD_NAME).%s-brokers.$(POD_NAMESPACE).svc" (include "balsa.name" .) }}
+{{- $subdomain := empty .Values.stableAddresses | ternary (printf ".%s-brokers" (include "balsa.name" .)) "" }}
+{{- $host := printf "$(POD_NAME)%s.$(POD_NAMESPACE).svc" $subdomain }}
 {{- $external := include "balsa.externalPorts" . | fromYaml }}
 - name: POD_NAME
   valueFrom: { fieldRef: { fieldPath: metadata.name } }
@@ -54,13 +55,35 @@ manifests may address variables by index, so add new ones at the end.
 {{- with ((.Values.resources).limits).memory | default ((.Values.resources).requests).memory }}
 - { name: BALSA_MEMORY_LIMIT, value: {{ include "balsa.memoryLimit" . }} }
 {{- end }}
+# Older images ignore these two.
+- { name: POD_STOP_WAIT, value: "{{ include "balsa.stopWait" . }}s" }
+- { name: POD_DNS_CACHE, value: "{{ include "balsa.dnsCache" . }}s" }
+{{- end -}}
+
+{{/* This and the next template repeat their defaults, because `helm upgrade --reuse-values` ignores values.yaml. */}}
+{{- define "balsa.stopWait" -}}
+{{- hasKey .Values "stopWaitSeconds" | ternary .Values.stopWaitSeconds 604800 | int -}}
+{{- end -}}
+
+{{/* The address of a Service never changes, so its name may be cached for any time. */}}
+{{- define "balsa.dnsCache" -}}
+{{- if .Values.stableAddresses -}}
+0
+{{- else -}}
+{{- hasKey .Values "dnsCacheSeconds" | ternary .Values.dnsCacheSeconds 60 | int -}}
+{{- end -}}
+{{- end -}}
+
+{{/* The number of brokers that bootstrap the cluster, and that the others join. */}}
+{{- define "balsa.initialCount" -}}
+{{- .Values.initialReplicaCount | default .Values.replicaCount | default 3 | int -}}
 {{- end -}}
 
 {{/* Added pods must never form a second cluster, even while the others are down. See docs/design/dist.md. */}}
 {{- define "balsa.bootstrapEnv" -}}
 {{- $name := include "balsa.name" . }}
 {{- $replicas := int .Values.replicaCount }}
-{{- $count := .Values.initialReplicaCount | default $replicas | default 3 | int }}
+{{- $count := include "balsa.initialCount" . | int }}
 {{- if and $replicas (gt $count $replicas) }}
   {{- fail (printf "initialReplicaCount exceeds replicaCount: lower it to %d, and never raise it" $replicas) }}
 {{- end }}
@@ -69,8 +92,9 @@ manifests may address variables by index, so add new ones at the end.
 - { name: BALSA_JOIN, value: "{{ $name }}-brokers:9193" }
 - { name: BALSA_BOOTSTRAP_EXPECT, value: "{id}" }
 {{- else }}
+# These are Services. The name of a pod would be cached with its old address, or as missing.
 - name: BALSA_JOIN
-  value: "{{ range until $count }}{{ if . }},{{ end }}{{ $name }}-{{ add1 . }}.{{ $name }}-brokers:9193{{ end }}"
+  value: "{{ range until $count }}{{ if . }},{{ end }}{{ $name }}-{{ add1 . }}:9193{{ end }}"
 - { name: BALSA_BOOTSTRAP_EXPECT, value: "{{ $count }}" }
 {{- end }}
 {{- end -}}
