@@ -62,12 +62,7 @@ spec:
     - { name: kafka, port: 9092, targetPort: kafka }
     - { name: amqp, port: 5672, targetPort: amqp }
     - { name: rocketmq, port: 9876, targetPort: rocketmq }
-    - { name: rocketmq-gw, port: 10911, targetPort: rocketmq-gw }
-    - { name: rocketmq-vip, port: 10909, targetPort: rocketmq-vip }
-    - { name: cluster, port: 9192, targetPort: cluster }
     - { name: gossip, port: 9193, targetPort: gossip }
-    - { name: gossip-udp, port: 9193, targetPort: gossip-udp, protocol: UDP }
-    - { name: http, port: 9644, targetPort: http }
 ---
 # An address for one broker that outlasts its pod. The brokers find each other through these Services.
 apiVersion: v1
@@ -87,12 +82,7 @@ spec:
     - { name: kafka, port: 9092, targetPort: kafka }
     - { name: amqp, port: 5672, targetPort: amqp }
     - { name: rocketmq, port: 9876, targetPort: rocketmq }
-    - { name: rocketmq-gw, port: 10911, targetPort: rocketmq-gw }
-    - { name: rocketmq-vip, port: 10909, targetPort: rocketmq-vip }
-    - { name: cluster, port: 9192, targetPort: cluster }
     - { name: gossip, port: 9193, targetPort: gossip }
-    - { name: gossip-udp, port: 9193, targetPort: gossip-udp, protocol: UDP }
-    - { name: http, port: 9644, targetPort: http }
 ---
 # An address for one broker that outlasts its pod. The brokers find each other through these Services.
 apiVersion: v1
@@ -112,9 +102,4 @@ spec:
     - { name: kafka, port: 9092, targetPort: kafka }
     - { name: amqp, port: 5672, targetPort: amqp }
     - { name: rocketmq, port: 9876, targetPort: rocketmq }
-    - { name: rocketmq-gw, port: 10911, targetPort: rocketmq-gw }
-    - { name: rocketmq-vip, port: 10909, targetPort: rocketmq-vip }
-    - { name: cluster, port: 9192, targetPort: cluster }
     - { name: gossip, port: 9193, targetPort: gossip }
-    - { name: gossip-udp, port: 9193, targetPort: gossip-udp, protocol: UDP }
-    - { name: http, port: 9644, targetPort: http }

@@ -51,9 +51,9 @@ func prerequisites(t *testing.T) []string {
 		skipIfUnavailable(t, install.RequireTool(tool, "node.sh uses it"))
 	}
 	probe := exec.CommandContext(t.Context(), "unshare", "--map-root-user", "--net", "--mount", "--cgroup",
-		"sh", "-c", "ip link add probe type bridge && test -e /proc/sys/net/bridge/bridge-nf-call-iptables")
+		"sh", "-ec", "ip link add probe type bridge; ls /proc/sys/net/bridge /proc/net/ip_tables_names")
 	if out, err := probe.CombinedOutput(); err != nil {
-		t.Skipf("pods need user namespaces, and bridges with netfilter: %v %s", err, out)
+		t.Skipf("pods need user namespaces, bridges with netfilter, and ip_tables: %v %s", err, out)
 	}
 
 	programs := conda.Bin(t, condaPackages...)

@@ -47,15 +47,3 @@ labels:
 {{- define "balsa.amqpPort" -}}
 {{- if .Values.security.enabled }}5671{{ else }}5672{{ end -}}
 {{- end -}}
-
-{{- define "balsa.brokerPorts" -}}
-- { name: kafka, port: 9092, targetPort: kafka }
-- { name: amqp, port: {{ include "balsa.amqpPort" . }}, targetPort: amqp }
-- { name: rocketmq, port: 9876, targetPort: rocketmq }
-- { name: rocketmq-gw, port: 10911, targetPort: rocketmq-gw }
-- { name: rocketmq-vip, port: 10909, targetPort: rocketmq-vip }
-- { name: cluster, port: 9192, targetPort: cluster }
-- { name: gossip, port: 9193, targetPort: gossip }
-- { name: gossip-udp, port: 9193, targetPort: gossip-udp, protocol: UDP }
-- { name: http, port: 9644, targetPort: http }
-{{- end -}}

@@ -11,7 +11,15 @@ spec:
   selector:
     {{- include "balsa.selector" . | nindent 4 }}
   ports:
-    {{- include "balsa.brokerPorts" . | nindent 4 }}
+    - { name: kafka, port: 9092, targetPort: kafka }
+    - { name: amqp, port: {{ include "balsa.amqpPort" . }}, targetPort: amqp }
+    - { name: rocketmq, port: 9876, targetPort: rocketmq }
+    - { name: rocketmq-gw, port: 10911, targetPort: rocketmq-gw }
+    - { name: rocketmq-vip, port: 10909, targetPort: rocketmq-vip }
+    - { name: cluster, port: 9192, targetPort: cluster }
+    - { name: gossip, port: 9193, targetPort: gossip }
+    - { name: gossip-udp, port: 9193, targetPort: gossip-udp, protocol: UDP }
+    - { name: http, port: 9644, targetPort: http }
 ---
 # The bootstrap address for clients, which leads to any ready broker. Kafka clients connect to balsa:9092 and then learn
 # the addresses of all brokers. AMQP clients stay connected to the broker that they reach through balsa:5672.
@@ -47,5 +55,14 @@ spec:
     {{- include "balsa.selector" $ | nindent 4 }}
     statefulset.kubernetes.io/pod-name: {{ $pod }}
   ports:
-    {{- include "balsa.brokerPorts" $ | nindent 4 }}
+    - { name: kafka, port: 9092, targetPort: kafka }
+    - { name: amqp, port: {{ include "balsa.amqpPort" $ }}, targetPort: amqp }
+    - { name: rocketmq, port: 9876, targetPort: rocketmq }
+    - { name: gossip, port: 9193, targetPort: gossip }
+    {{- if $.Values.stableAddresses }}
+    - { name: rocketmq-gw, port: 10911, targetPort: rocketmq-gw }
+    - { name: rocketmq-vip, port: 10909, targetPort: rocketmq-vip }
+    - { name: cluster, port: 9192, targetPort: cluster }
+    - { name: http, port: 9644, targetPort: http }
+    {{- end }}
 {{- end }}
