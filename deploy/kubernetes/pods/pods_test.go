@@ -217,7 +217,7 @@ func changeToStableAddresses(r *release) {
 
 	// Clients must now get only the names of Services.
 	status := r.must(r.password(), "kubectl", "exec", "--stdin", "balsa-2", "--", "/balsa", "cluster", "status",
-		"--user=admin", "--password-file=-", "--ca-file=/etc/balsa/secure/ca.crt")
+		"--user=admin", "--password-file=/dev/stdin", "--ca-file=/etc/balsa/secure/ca.crt")
 	for _, host := range hosts {
 		if !strings.Contains(status, host+":9092") {
 			r.Errorf("no broker advertises %s:\n%s", host, status)
