@@ -28,7 +28,7 @@ func handleDescribeTopicPartitions(s *Server, r *requestContext, req *kmsg.Descr
 		s.m.failed(protocol.InvalidRequest)
 		return
 	}
-	s.withLeaders(r.waitCtx, func() []partitionKey { return s.describeTopicPartitions(r, req, resp) })
+	s.withLeaders(r, func() []partitionKey { return s.describeTopicPartitions(r, req, resp) })
 	for i := range resp.Topics {
 		s.m.failed(resp.Topics[i].ErrorCode)
 	}

@@ -33,7 +33,7 @@ const (
 const coordinatorWait = 500 * time.Millisecond
 
 func handleFindCoordinator(s *Server, r *requestContext, req *kmsg.FindCoordinatorRequest, resp *kmsg.FindCoordinatorResponse) {
-	wait, cancel := context.WithTimeout(r.waitCtx, coordinatorWait) // for all keys together
+	wait, cancel := context.WithTimeout(r.ctx, coordinatorWait) // for all keys together, even during a stop
 	defer cancel()
 	if req.Version < 4 {
 		c := s.findCoordinator(r, wait, req.CoordinatorType, req.CoordinatorKey)

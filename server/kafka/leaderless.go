@@ -1,7 +1,6 @@
 package kafka
 
 import (
-	"context"
 	"maps"
 	"slices"
 	"sync"
@@ -73,27 +72,30 @@ func (s *Server) clientLeader(id meta.TopicID, p int32) (_ cluster.Leader, ok bo
 
 // withLeaders calls the function answer, which builds a response and returns the partitions that are electing a leader.
 // If there are any, withLeaders waits for the elections and builds the response again.
-func (s *Server) withLeaders(ctx context.Context, answer func() []partitionKey) {
+func (s *Server) withLeaders(r *requestContext, answer func() []partitionKey) {
 	led := func(p partitionKey) bool {
 		l, known := s.clientLeader(p.topic, p.partition)
 		return known && s.alive(s.image(), l.Node)
 	}
 	s.leaderless.forget(func(p partitionKey) bool { return s.image().TopicByID(p.topic) == nil || led(p) })
 	parts := s.leaderless.pending(answer())
-	if len(parts) == 0 {
-		return
-	}
 	until := time.Now().Add(leaderTime)
 	backoff := retry.Backoff{Min: 5 * time.Millisecond, Max: 50 * time.Millisecond}
 	for len(parts) > 0 {
-		if backoff.Wait(ctx) != nil {
+		// The wait continues while this broker stops, because its own transfers cause elections.
+		if backoff.Wait(r.ctx) != nil {
 			return
 		}
 		parts = slices.DeleteFunc(parts, led)
 		if time.Now().After(until) {
 			s.leaderless.gaveUp(parts)
-			break
+			answer()
+			return
+		}
+
+		// Other elections may have begun meanwhile.
+		if len(parts) == 0 {
+			parts = s.leaderless.pending(answer())
 		}
 	}
-	answer()
 }

@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"context"
 	"sync/atomic"
 	"testing"
 
@@ -73,5 +74,48 @@ func TestMetadataWaitsForAnElection(t *testing.T) {
 	n.until.Store(3)
 	if code, leader, _ := ask["Metadata"](); code != 0 || leader != 3 {
 		t.Errorf("lost again: %s, leader %d", protocol.ErrorName(code), leader)
+	}
+}
+
+// A client that gets no leader from a stopping broker asks again only after seconds.
+func TestStoppingBrokerFinishesItsWaitForAnElection(t *testing.T) {
+	t.Parallel()
+	n := &electing{metaNode: newMetaNode(1, 2, 3)}
+	replicas := []meta.Replica{{Node: 1}, {Node: 2}, {Node: 3}}
+	partitions := []meta.Partition{{Replicas: replicas}}
+	n.img = n.img.WithTopics(&meta.Topic{Name: "t", ID: meta.TopicID{1}, Partitions: partitions})
+	n.until.Store(3)
+	s, _ := startServer(t, n, nil)
+	stopping, stop := context.WithCancel(t.Context())
+	stop()
+
+	r := &requestContext{ctx: t.Context(), waitCtx: stopping}
+	known := false
+	s.withLeaders(r, func() []partitionKey {
+		if _, known = n.Leader(meta.TopicID{1}, 0); known {
+			return nil
+		}
+		return []partitionKey{{topic: meta.TopicID{1}}}
+	})
+	if !known {
+		t.Error("the response has no leader, although the election ended in time")
+	}
+}
+
+// A stopping broker transfers its partitions one after another.
+func TestResponseWaitsForElectionsThatBeginMeanwhile(t *testing.T) {
+	t.Parallel()
+	n := &electing{metaNode: newMetaNode(1, 2, 3)}
+	n.img = n.img.WithTopics(&meta.Topic{Name: "t", ID: meta.TopicID{1}, Partitions: []meta.Partition{{}, {ID: 1}}})
+	s, _ := startServer(t, n, nil)
+	answers := 0
+	s.withLeaders(&requestContext{ctx: t.Context(), waitCtx: t.Context()}, func() []partitionKey {
+		if answers++; answers > 2 {
+			return nil
+		}
+		return []partitionKey{{topic: meta.TopicID{1}, partition: int32(answers - 1)}}
+	})
+	if answers != 3 {
+		t.Errorf("the response was built %d times, want once more after each of two elections", answers)
 	}
 }

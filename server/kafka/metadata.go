@@ -80,7 +80,7 @@ func handleMetadata(s *Server, r *requestContext, req *kmsg.MetadataRequest, res
 		}
 		return topic{name: *t.Topic}
 	})
-	s.withLeaders(r.waitCtx, func() []partitionKey {
+	s.withLeaders(r, func() []partitionKey {
 		img := s.image()
 		resp.ControllerID = s.advertisedController()
 		if img.ClusterID != "" {
