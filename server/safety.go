@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/internal/retry"
 )
 
 // safety provides /v1/safety.
@@ -19,9 +21,23 @@ func (s *Server) safety(ctx context.Context) *api.Safety {
 	return &api.Safety{Unknown: errStarting.Error()}
 }
 
+// redirectTime is how long a broker keeps serving after AwaitStop has transferred its leaderships. Its responses name
+// the new leaders. A client that finds the port closed must fetch metadata instead, which some do only every 5 s.
+const redirectTime = time.Second
+
 // AwaitStop returns when the broker can stop without interrupting the cluster, when further waiting is useless, or when
 // ctx ends. The broker serves its clients meanwhile. The caller must then call Stop.
-func (s *Server) AwaitStop(ctx context.Context) { s.node.Load().AwaitStop(ctx) }
+func (s *Server) AwaitStop(ctx context.Context) {
+	node := s.node.Load()
+	node.AwaitStop(ctx)
+
+	ctx, cancel := context.WithTimeout(ctx, stopTimeout)
+	defer cancel()
+	if ctx.Err() == nil && node.Serves() == nil {
+		node.HandOver(ctx)
+		_ = retry.Sleep(ctx, redirectTime) // Stop follows in any case.
+	}
+}
 
 // inSync is the readiness check for orchestrators, which stop another broker when it succeeds.
 func (s *Server) inSync(ctx context.Context) error {

@@ -114,7 +114,7 @@ func onNode(t *testing.T) bool {
 	testkit.Must(t, err)
 
 	// The scenarios mostly wait, so they all run at once.
-	args := []string{self, "-test.v", "-test.parallel=20", "-test.run=^" + t.Name() + "$/" + *scenario}
+	args := []string{self, "-test.v", "-test.parallel=20", "-test.run=^" + t.Name() + "$/(" + *scenario + ")"}
 	for _, name := range []string{"updates", "max-pause"} {
 		args = append(args, "-"+name+"="+flag.Lookup(name).Value.String())
 	}
