@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -29,6 +30,35 @@ func TestHungBrokerExitsAfterASignal(t *testing.T) {
 				t.Errorf("a stop that takes %v ended after %v: %v", stopTime, took, err)
 			}
 			time.Sleep(stopTime) // The abandoned action ends.
+		})
+	}
+}
+
+func TestExitLimitIncludesTheWaitToStop(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		signalled, cancel := context.WithCancel(t.Context())
+		cancel()
+		app := cli.App{Flags: orchestratorFlags(), Action: withExitLimit(func(*cli.Context) error {
+			time.Sleep(time.Hour)
+			return io.EOF
+		})}
+		if err := app.RunContext(signalled, []string{"serve", "--stop-wait=1h"}); !errors.Is(err, io.EOF) {
+			t.Errorf("a broker that waits for an hour, as allowed, has ended with: %v", err)
+		}
+	})
+}
+
+func TestOrchestratorVariablesHaveLimits(t *testing.T) {
+	for variable, value := range map[string]string{"POD_STOP_WAIT": "-1s", "POD_DNS_CACHE": "2h"} {
+		t.Run(variable, func(t *testing.T) {
+			t.Setenv(variable, value)
+			app := cli.App{
+				Flags: orchestratorFlags(), Action: func(*cli.Context) error { return nil },
+				ExitErrHandler: func(*cli.Context, error) {},
+			}
+			if err := app.Run([]string{"serve"}); err == nil || !strings.Contains(err.Error(), "is not between 0 and") {
+				t.Errorf("the value %s gives %v, want a refusal that names the limits", value, err)
+			}
 		})
 	}
 }
