@@ -192,12 +192,13 @@ func (n *Node) listen() error {
 	}
 	to := transport.Options{
 		Node: n.self, Incarnation: n.incarnation, ClusterID: n.ClusterID, Version: n.opt.Version, Listener: l,
-		Resolve: n.peers.resolve, Shortcut: n.peers.shortcut, Dial: n.opt.Dial, OnPeer: n.onPeer, Relay: n.peers.mayRelay,
+		Resolve: n.peers.resolve, Dial: n.opt.Dial, OnPeer: n.onPeer, Relay: n.peers.mayRelay,
 		Replicates: n.peers.replicates, Logger: n.log, Stopping: n.peers.peerLog.stopping, Memory: n.opt.Memory,
 		VitalKinds:    []wire.Kind{wire.KindVersion, wire.KindPing, wire.KindRound, wire.KindTerms},
 		ElectionKinds: []wire.Kind{wire.KindRound},
 		Heartbeat:     n.timing.Gather, Repeat: n.timing.Repeat, PingInterval: n.timing.ConnPing, SilenceTimeout: n.timing.ConnSilence,
 	}
+	to.Shortcut = n.peers.shortcut
 	secureTransport(&to, n.opt)
 	n.mux, err = transport.New(to)
 	if err != nil {

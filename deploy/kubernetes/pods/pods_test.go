@@ -17,7 +17,7 @@ import (
 var (
 	scenario = flag.String("scenario", "", "run only the scenarios that match this pattern")
 	updates  = flag.Int("updates", 1, "the number of routine updates")
-	maxPause = flag.Duration("max-pause", 0, "fail if a routine update delays a write for this long; for an idle machine")
+	maxPause = flag.Duration("max-pause", 0, "fail if a routine update delays a write for this long")
 )
 
 var brokers = []string{"balsa-1", "balsa-2", "balsa-3"}
@@ -235,7 +235,8 @@ func upgradeFromBaseline(r *release) {
 	}
 	importImage(r.T, baseline, os.Getenv("BASELINE_BIN"))
 	dir := r.TempDir()
-	_, err := run(r.Context(), "", "sh", "-c", `git -C ../../.. archive "$0" deploy/helm/balsa | tar -xC "$1"`, baseline, dir)
+	const extract = `git -C ../../.. archive "$0" deploy/helm/balsa | tar -xC "$1"`
+	_, err := run(r.Context(), "", "sh", "-c", extract, baseline, dir)
 	testkit.Must(r, err)
 	r.helm(dir+"/deploy/helm/balsa", "--set=image.tag="+baseline)
 	r.awaitRollout()

@@ -101,8 +101,9 @@ func (r *release) balsa(command string) string {
 // helm installs or upgrades the release, and does not wait for its pods.
 func (r *release) helm(chart string, flags ...string) {
 	r.Helper()
-	args := []string{"upgrade", "--install", "balsa", chart, "--values=-"}
-	r.must(values, "helm", slices.Concat(args, []string{fmt.Sprint("--set=security.enabled=", r.secrets != "")}, flags)...)
+	security := fmt.Sprint("--set=security.enabled=", r.secrets != "")
+	args := []string{"upgrade", "--install", "balsa", chart, "--values=-", security}
+	r.must(values, "helm", append(args, flags...)...)
 }
 
 // start installs the current chart, and starts a load as soon as the rollout has finished.
@@ -169,7 +170,9 @@ func (r *release) until(what string, condition func(map[string]corev1.Pod) bool)
 func (r *release) untilReplaced(old map[string]corev1.Pod, names ...string) {
 	r.Helper()
 	r.until(fmt.Sprint(names, " are replaced"), func(pods map[string]corev1.Pod) bool {
-		return !slices.ContainsFunc(names, func(n string) bool { return pods[n].UID == old[n].UID || !isReady(pods[n]) })
+		return !slices.ContainsFunc(names, func(name string) bool {
+			return pods[name].UID == old[name].UID || !isReady(pods[name])
+		})
 	})
 }
 
