@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"os"
 	"strings"
+	"time"
 
 	"github.com/urfave/cli/v2"
 
@@ -28,7 +29,10 @@ type recordWriter struct {
 
 func (w recordWriter) Write(p []byte) (int, error) {
 	if message := strings.TrimPrefix(strings.TrimSpace(string(p)), "balsa: "); message != "" {
-		slog.New(slog.NewJSONHandler(w.stream, nil)).Log(context.Background(), w.level, message)
+		record := slog.NewRecord(time.Now(), w.level, message, 0)
+		if err := slog.NewJSONHandler(w.stream, nil).Handle(context.Background(), record); err != nil {
+			return 0, err
+		}
 	}
 	return len(p), nil
 }
@@ -69,7 +73,7 @@ func withLoggedError(action cli.ActionFunc) cli.ActionFunc {
 			return err
 		}
 		records.level = slog.LevelError
-		_, _ = io.WriteString(records, operations.ErrorText(err)) // a recordWriter returns no error
+		_, _ = io.WriteString(records, operations.ErrorText(err)) // there is no other place to report it
 
 		// An error without a message is not printed again.
 		return base.WithCode(base.ExitCode(err), errors.New(""))
