@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/calls"
 	"github.com/balsa-broker/balsa/cluster/transport"
 	"github.com/balsa-broker/balsa/cluster/wire"
@@ -132,7 +133,7 @@ func (g *stopGate) askOthers(ctx context.Context) map[int32]stopIntent {
 func (g *stopGate) obstacle(ctx context.Context, others map[int32]stopIntent) string {
 	safety := g.surveys.Safety(ctx)
 	if own := safety.Of(g.self); !own.CanStop {
-		return own.Reason
+		return g.culprit(safety) + own.Reason
 	}
 
 	// The survey counts on the brokers that are up, so they must also stay.
@@ -155,13 +156,24 @@ func (g *stopGate) obstacle(ctx context.Context, others map[int32]stopIntent) st
 	return ""
 }
 
+// culprit begins a reason with the first other broker on which the cluster cannot rely. It returns "" if there is none.
+func (g *stopGate) culprit(safety *api.Safety) string {
+	for _, b := range safety.Brokers {
+		switch {
+		case b.ID == g.self:
+		case !b.Up:
+			return fmt.Sprintf("broker %d is down or does not work, so ", b.ID)
+		case b.Unconfirmed.Partitions > 0:
+			return fmt.Sprintf("broker %d has not caught up, so ", b.ID)
+		}
+	}
+	return ""
+}
+
 // whyFutile returns why waiting is unlikely to help, or "".
 func (g *stopGate) whyFutile(others map[int32]stopIntent) string {
 	if err := g.lease.Fault(); err != nil {
 		return err.Error()
-	}
-	if isolated, _ := g.lease.Isolated(); isolated {
-		return ErrIsolated.Error()
 	}
 	if allWait(others) {
 		return "no other broker is meant to keep running"

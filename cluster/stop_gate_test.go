@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -88,6 +89,9 @@ func TestRule25StopWaitsForAMissingBroker(t *testing.T) {
 		c.nodes[1].Kill()
 		passed := c.signal(3)
 		c.holds(passed, 2*futileWait, "broker 1 is down")
+		if reason := c.nodes[3].stopGate.obstacle(ctxFor(t), nil); !strings.HasPrefix(reason, "broker 1 is down") {
+			t.Errorf("the reason for the wait is %q, want one that names the missing broker", reason)
+		}
 		produce(t, c.nodes[2:], c.topic, 0, 3)
 		c.start(1)
 		c.next(passed, soon)
@@ -105,6 +109,20 @@ func TestRule25BrokersStopOneAtATime(t *testing.T) {
 			c.holds(passed, 5*time.Second, "another is down")
 			c.start(id)
 		}
+	})
+}
+
+// Partitions keep working without a controller, so they can still need the broker.
+func TestRule25StopWaitsWithoutAController(t *testing.T) {
+	testbed.Simulate(t, func(t *testing.T) {
+		c := newGatedCluster(t, 0)
+		for id := int32(4); id <= 5; id++ {
+			_, gossip := c.nodes[3].Addresses()
+			waitReady(t, testNode(t, id, t.TempDir(), 0, gossip))
+		}
+		c.nodes[1].Kill()
+		c.nodes[2].Kill()
+		c.holds(c.signal(3), 2*futileWait, "two brokers are down and two are meant to keep running")
 	})
 }
 
