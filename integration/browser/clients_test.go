@@ -69,6 +69,7 @@ func (v *tour) brokerOfConnection() {
 	v.arrived(v.press("#brokers", "3"))
 	v.shows(".note.bad", "The broker is down")
 	v.shows("#memory", "^$")
+	v.shows("#broker", `Can stop\s+–`)
 	v.page("broker-down")
 }
 

@@ -13,6 +13,8 @@ func TestQueuePages(t *testing.T) {
 	v.endpoints()
 	v.consumers()
 	v.brokerOfConnection()
+	v.openQueue("thumbnails")
+	v.shows("#endpoints tbody", `\s3\s+down\s`)
 }
 
 // openQueue goes to the page of a queue, and clicks on from there.
@@ -31,7 +33,7 @@ func (v *tour) deadLetters() {
 		balsa queue declare jobs; balsa policy set dead --pattern '^jobs$' dead-letter-exchange=failures
 		balsa queue declare mails --retries 1`)
 	v.openQueue("mails", "Dead letters")
-	v.shows("#unsent", "%DLQ%mails, which does not exist yet")
+	v.shows("#unsent", "%DLQ%mails, which is created with the first dead letter")
 	v.c.run(`for q in jobs "<i>ann's" mails; do seq 3 | balsa publish --queue "$q" --expiration 1ms; done`)
 	v.c.shows("balsa queue list", `(?s)%DLQ%mails +\w+ +3 .*audit +\w+ +6 .*failed +\w+ +6 `)
 	v.click("Dead letters")

@@ -8,7 +8,11 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/operations"
+	"github.com/balsa-broker/balsa/internal/humanize"
 	"github.com/balsa-broker/balsa/service/auth"
 )
 
@@ -41,6 +45,23 @@ func (v *visit) mayRead() error {
 func (v *visit) permits(r auth.Right) bool {
 	guard := v.c.o.Security.Guard
 	return !guard.Checks(v.id) || guard.Permits(v.id, r)
+}
+
+// require returns an error, and logs the denial, unless the visitor has the permission that an action needs. The
+// brokers check it too, but only after the preview.
+func (v *visit) require(action string, r auth.Right) error {
+	guard := v.c.o.Security.Guard
+	if !guard.Checks(v.id) {
+		return nil
+	}
+	if _, ok := guard.Authorize(v.id, "console "+action, r); ok {
+		return nil
+	}
+	resource := "the topic " + humanize.Name(r.Name)
+	if r.Type == kmsg.ACLResourceTypeCluster {
+		resource = "the cluster"
+	}
+	return forbidden("you may not do this; it needs %s on %s", api.EnumName(r.Operation), resource)
 }
 
 func (v *visit) checkHost() error { return asForbidden(v.c.o.Security.Guard.CheckHost(v.r)) }

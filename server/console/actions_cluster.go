@@ -116,14 +116,25 @@ func rateOf(in url.Values) (int64, error) {
 }
 
 func removeThrottle(v *visit, _ url.Values) (*Change, error) {
-	return &Change{
+	if err := v.require("remove-throttle", auth.OnCluster(kmsg.ACLOperationAlterConfigs)); err != nil {
+		return nil, err
+	}
+	c := &Change{
 		Says: "Remove the throttle of all topics and brokers. Moves in progress continue at full speed.", back: link("operations"),
 		Command: v.command("partition reassign", nil, "--remove-throttle"),
-		do: func() (string, error) {
-			_, _, err := operations.RemoveThrottle(v.ctx, v.adm, false)
-			return "The throttle was removed.", err
-		},
-	}, nil
+	}
+	done := "The throttle was removed."
+	if !hasThrottle(v.c.o.Node().Image()) {
+		c.Says = "No throttle is set, so nothing changes."
+		done = "No throttle was set."
+	}
+
+	// The removal runs in either case, because this broker may not know of the latest change yet.
+	c.do = func() (string, error) {
+		_, _, err := operations.RemoveThrottle(v.ctx, v.adm, false)
+		return done, err
+	}
+	return c, nil
 }
 
 // mayMove checks in advance that the visitor may reassign partitions. The brokers check that permission for each

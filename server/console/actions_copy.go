@@ -8,9 +8,13 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/cluster/operations"
+	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/humanize"
+	"github.com/balsa-broker/balsa/server/kafka"
+	"github.com/balsa-broker/balsa/service/auth"
 )
 
 // maxCopyBytes leaves room for the framing of a record within the batch that the console produces.
@@ -69,20 +73,72 @@ func copyMessage(v *visit, in url.Values) (*Change, error) {
 	}
 
 	r := cloneRecord(original, to)
+	warnings, err := v.checkCopy(r)
+	if err != nil {
+		return nil, err
+	}
+	const advice = "a copy keeps its bytes, so the original must already be encoded with a schema of this topic"
 	c := &Change{
 		Says: fmt.Sprintf("Write a copy of the record at offset %d of %s:%d (%s) to the topic %s. "+
 			"Its key, value and headers stay exactly the same.",
 			original.Offset, from, original.Partition, humanize.Bytes(size), to),
-		Warnings: []string{"The copy keeps the timestamp " + timeOf(r.Timestamp.UnixMilli()).Format(time.DateTime) +
-			", by which retention measures its age, unless the topic sets its own timestamps."},
+		Warnings: append(warnings,
+			"The copy keeps the timestamp "+timeOf(r.Timestamp.UnixMilli()).Format(time.DateTime)+
+				", by which retention measures its age, unless the topic sets its own timestamps."),
 		Command: command, back: link("messages", "topic", to),
-		do: func() (string, error) { return v.write(r, int32(partition)) },
+		do: func() (string, error) { return v.write(r, int32(partition), advice) },
 	}
 	if original.Attrs.IsTransactional() {
 		c.Warnings = append(c.Warnings,
 			"The record belongs to a transaction. Consumers receive the copy even if that transaction is aborted.")
 	}
 	return c, nil
+}
+
+// checkCopy returns the reason why the record's topic would reject it, or else warnings about its effect.
+func (v *visit) checkCopy(r *kgo.Record) (warnings []string, err error) {
+	if err := v.require("copy-message", auth.OnRecords(kmsg.ACLOperationWrite, r.Topic)); err != nil {
+		return nil, err
+	}
+	node := v.c.o.Node()
+	t := node.Image().Topic(r.Topic)
+	if t == nil {
+		return nil, operations.Missing("there is no topic %s", humanize.Name(r.Topic))
+	}
+
+	settings, _ := config.ResolveTopic(t.Configs, node.Config()) // the result is usable even with an error
+	size := batchBytes(r)
+	switch {
+	case kafka.IsInternalTopic(t.Name):
+		return nil, operations.Invalid("the topic %s is internal, so only brokers write to it", t.Name)
+	case t.HoldsRegistry():
+		return nil, operations.Invalid("%s", t.RegistryRefusal())
+	case size > settings.MaxMessageBytes:
+		return nil, operations.Invalid("the copy needs %d bytes, and max.message.bytes of the topic %s is %d",
+			size, t.Name, settings.MaxMessageBytes)
+	case !settings.CleanupCompact:
+		return nil, nil
+	case r.Key == nil:
+		return nil, operations.Invalid("the topic %s is compacted, and the record has no key", t.Name)
+	case r.Value == nil:
+		return []string{"The topic is compacted and the value is null, so the copy deletes its key, " +
+			"even if the key has a newer value."}, nil
+	}
+	return []string{"The topic is compacted, so the copy becomes the current value of its key, " +
+		"even if the key has a newer value."}, nil
+}
+
+// batchBytes returns the size of an uncompressed batch that has only this record.
+func batchBytes(r *kgo.Record) int {
+	encoded := kmsg.Record{Key: r.Key, Value: r.Value}
+	for _, h := range r.Headers {
+		encoded.Headers = append(encoded.Headers, kmsg.Header{Key: h.Key, Value: h.Value})
+	}
+
+	// A record begins with the length of its remainder. The length 0 takes one byte.
+	encoded.Length = int32(len(encoded.AppendTo(nil)) - 1)
+	batch := kmsg.RecordBatch{Records: encoded.AppendTo(nil)}
+	return len(batch.AppendTo(nil))
 }
 
 // recordBytes returns the size of a record's key, value and headers. A header also needs two lengths.

@@ -14,6 +14,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/operations"
+	"github.com/balsa-broker/balsa/internal/filter"
 	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
@@ -106,8 +107,12 @@ func redrive(v *visit, in url.Values) (*Change, error) {
 	where, whose := in.Get("where"), ""
 	if from := in.Get("from"); from != "" {
 		where, whose = originCondition(from), " of "+humanize.Name(from)
-		if in.Get("where") != "" {
-			where += " AND (" + in.Get("where") + ")"
+		if own := in.Get("where"); own != "" {
+			// Only a condition that is complete in itself stays inside the parentheses.
+			if _, err := filter.SQL(own); err != nil {
+				return nil, operations.Invalid("the condition is not understood: %v", err)
+			}
+			where += " AND (" + own + ")"
 		}
 	}
 	selection := url.Values{"count": in["count"], "where": {where}, "to": in["to"]}
@@ -128,11 +133,15 @@ func redrive(v *visit, in url.Values) (*Change, error) {
 		Command: v.command("queue redrive", []string{name}, flags...), Columns: []string{"Messages", "Moved"},
 		back: link("queue", "vhost", vhost, "queue", cmp.Or(in.Get("from"), name)),
 	}
+	if count == 0 || would.Moved < count {
+		c.Warnings = []string{"The numbers are those of now. Matching messages that arrive before you confirm " +
+			"are moved too. The field \"At most\" limits the total."}
+	}
 	for _, target := range slices.Sorted(maps.Keys(would.Targets)) {
 		c.row(would.Targets[target], "to the queue "+humanize.Name(target))
 	}
 	for _, left := range would.Left {
-		c.row(left.Count, "nowhere: "+operations.LeftReason(left))
+		c.row(left.Count, "nowhere: "+leftReason(left))
 	}
 	c.do = func() (string, error) {
 		done, err := move(false)
@@ -141,9 +150,15 @@ func redrive(v *visit, in url.Values) (*Change, error) {
 		}
 		says := []string{"Moved back: " + humanize.Plural(int(done.Moved), "dead letter") + "."}
 		for _, left := range done.Left[:min(len(done.Left), maxProblems)] {
-			says = append(says, fmt.Sprintf("%d stayed: %s.", left.Count, operations.LeftReason(left)))
+			says = append(says, fmt.Sprintf("%d stayed: %s.", left.Count, leftReason(left)))
 		}
 		return strings.Join(says, " "), nil
 	}
 	return c, nil
+}
+
+// leftReason explains why messages were not moved. It names the form's field instead of the command's flag.
+func leftReason(l api.Left) string {
+	const field = `the field "To the queue"`
+	return strings.NewReplacer("--to TOPIC", "a topic in "+field, "--to", field).Replace(operations.LeftReason(l))
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/operations"
 	"github.com/balsa-broker/balsa/internal/humanize"
+	"github.com/balsa-broker/balsa/service/schema/registry"
 	"github.com/balsa-broker/balsa/service/schema/serde"
 )
 
@@ -53,6 +54,9 @@ func schemaOf(in url.Values) (s sr.Schema, flags []string, err error) {
 
 func registerSchema(v *visit, in url.Values) (*Change, error) {
 	subject := in.Get("subject")
+	if err := v.require("register-schema", registry.RightToRegister(subject)); err != nil {
+		return nil, err
+	}
 	s, flags, err := schemaOf(in)
 	if err != nil {
 		return nil, err

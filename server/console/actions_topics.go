@@ -184,7 +184,8 @@ func produce(v *visit, in url.Values) (*Change, error) {
 	size := int64(len(encoded.Key) + len(encoded.Value))
 	c.Says = fmt.Sprintf("Write a record of %s to the topic %s.", humanize.Bytes(size), r.Topic)
 	c.Command = v.produceCommand(r, in, append(flags, flagsOf(in, "value-schema", "message", "key-schema", "key-message")...))
-	c.do = func() (string, error) { return v.write(encoded, int32(partition)) }
+	const advice = "choose a value or key schema from its subjects"
+	c.do = func() (string, error) { return v.write(encoded, int32(partition), advice) }
 	return c, nil
 }
 
@@ -212,8 +213,9 @@ func (v *visit) produceCommand(r *kgo.Record, in url.Values, flags []string) str
 	return piped(line, v.command("produce", []string{r.Topic}, flags...))
 }
 
-// write produces a record. If partition is -1, the record's key selects the partition.
-func (v *visit) write(r *kgo.Record, partition int32) (string, error) {
+// write produces a record. If partition is -1, the record's key selects the partition. schemaAdvice ends the error
+// of a topic that requires a schema.
+func (v *visit) write(r *kgo.Record, partition int32, schemaAdvice string) (string, error) {
 	opts := []kgo.Opt{kgo.ProducerLinger(0), kgo.ProducerBatchMaxBytes(4 * maxAreaBytes), kgo.ProducerBatchCompression(kgo.NoCompression())}
 	if partition >= 0 {
 		r.Partition, opts = partition, append(opts, kgo.RecordPartitioner(kgo.ManualPartitioner()))
@@ -238,8 +240,8 @@ func (v *visit) write(r *kgo.Record, partition int32) (string, error) {
 	case errors.Is(err, context.DeadlineExceeded):
 		return "", fmt.Errorf("no leader has confirmed the record, and it may have been written all the same (%w)", err)
 	case errors.Is(err, kerr.InvalidRecord) && v.validates(r.Topic):
-		return "", operations.Invalid("the topic %s requires registered schemas, and has rejected the record; "+
-			"choose a value or key schema from its subjects (%v)", r.Topic, err)
+		return "", operations.Invalid("the topic %s requires registered schemas, and has rejected the record; %s (%v)",
+			r.Topic, schemaAdvice, err)
 	case err != nil:
 		mirror := operations.TopicSettings(ctx, v.adm, r.Topic)[config.MirrorName]
 		return "", operations.BrokerError("topic "+r.Topic, err, operations.WhyReadOnly(mirror, err))

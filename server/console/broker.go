@@ -18,6 +18,25 @@ type OneBroker struct {
 	// Curves and Memory are nil if the broker did not report them.
 	Curves *api.RateHistory `json:"curves"`
 	Memory *api.Memory      `json:"memory"`
+	// Safety says what would stop with the broker. It is nil if the broker is down, or if no broker reports it.
+	Safety *api.BrokerSafety `json:"safety,omitempty"`
+}
+
+// StopNote returns what a plain "yes" or "no" does not say about stopping the broker, or "".
+func (b *OneBroker) StopNote() string {
+	s := b.Safety
+	if s == nil || (s.CanStop && s.TooFewReplicas.Partitions == 0 && !s.StopsController) {
+		return ""
+	}
+	return sentence("the broker " + operations.StopText(s))
+}
+
+// CanStopText returns a dash for a broker that has stopped already.
+func (b BrokerLoad) CanStopText() string {
+	if b.CanStop == nil || (!b.Up && !b.NotWorking) {
+		return "–"
+	}
+	return b.Broker.CanStopText()
 }
 
 var poolContents = map[string]string{
@@ -61,6 +80,9 @@ func readBroker(v *visit) (*OneBroker, error) {
 	out.Broker = s.Brokers[i]
 	if !out.Up {
 		return out, nil
+	}
+	if s.Safety != nil {
+		out.Safety = new(s.Safety.Of(id))
 	}
 
 	// Only the broker itself knows its load and its memory.

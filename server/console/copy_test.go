@@ -70,5 +70,40 @@ func TestCopyNeedsReadOnItsSourceAndWriteOnItsTarget(t *testing.T) {
 	b.expect("without Read", copyTo("mine"), http.StatusForbidden, "")
 	b.allow(kadm.NewACLs().Topics("orders"), kadm.OpRead)
 	b.expect("without Write", copyTo("orders"), http.StatusForbidden, "")
+	b.expect("its preview", shop.try("copy-message?preview=true", "topic", "orders", "partition", "0", "offset", "0"),
+		http.StatusForbidden, "needs write on the topic orders")
+	b.expect("the preview of a schema",
+		shop.try("register-schema?preview=true", "subject", "orders-value", "schema", `"int"`),
+		http.StatusForbidden, "needs write on the topic orders")
+	b.expect("the preview of the throttle", shop.try("remove-throttle?preview=true"), http.StatusForbidden, "cluster")
 	b.expect("with both", copyTo("mine"), http.StatusOK, "was written")
+}
+
+func TestPreviewOfACopyKnowsItsTarget(t *testing.T) {
+	t.Parallel()
+	b := start(t)
+	b.fill("orders", "billing", "jobs", "text") // The group creates __consumer_offsets.
+	b.createTopic("from", 1)
+	settings := map[string]*string{"cleanup.policy": new("compact"), "max.message.bytes": new("171")}
+	_, err := kadm.NewClient(b.kafka).CreateTopic(t.Context(), 1, 1, settings, "table")
+	testkit.Must(t, err)
+	key := []byte("k")
+	for offset, c := range []struct {
+		key, value []byte
+		to         string
+		status     int
+		want       string
+	}{
+		{key, make([]byte, 100), "table", http.StatusOK, "becomes the current value"},
+		{key, make([]byte, 101), "table", http.StatusBadRequest, "needs 172 bytes, and max.message.bytes"},
+		{key, nil, "table", http.StatusOK, "deletes its key"},
+		{nil, key, "table", http.StatusBadRequest, "has no key"},
+		{key, key, "__consumer_offsets", http.StatusBadRequest, "is internal"},
+	} {
+		r := &kgo.Record{Topic: "from", Key: c.key, Value: c.value}
+		testkit.Must(t, b.kafka.ProduceSync(t.Context(), r).FirstErr())
+		fields := []string{"topic", "from", "partition", "0", "offset", fmt.Sprint(offset), "to", c.to}
+		b.expect("the preview", b.try("copy-message?preview=true", fields...), c.status, c.want)
+		b.expect("the copy", b.try("copy-message", fields...), c.status, c.want)
+	}
 }

@@ -84,26 +84,49 @@ func deadLetterTopics(img *meta.Image, vhost string, source QueueRow) (expected,
 		slices.Sort(topics)
 		return topics
 	}
-	route := func(exchange, key string) []router.Target {
-		noProperties := []byte{0, 0}
-		m := &message.Message{Exchange: exchange, RoutingKey: key, Properties: noProperties}
-		return router.Possible(img, vhost, m, nil)
-	}
 
 	// The queue's own %DLQ% queue keeps its messages even after a policy has set a dead-letter exchange.
-	expected = unseen(route("", options.DerivedName(options.DLQPrefix, source.Name)))
+	expected = unseen(route(img, vhost, "", options.DerivedName(options.DLQPrefix, source.Name)))
 	exchange, key, ok := source.deadLetters()
 	if !ok {
 		return expected, nil
 	}
 
 	// Without a dead-letter routing key, a message keeps its own key, which is often the name of the queue.
-	routed := route(exchange, cmp.Or(key, source.Name))
+	routed := route(img, vhost, exchange, cmp.Or(key, source.Name))
 	expected = append(expected, unseen(routed)...)
 	if key != "" && len(routed) > 0 && routesByKey(img.Exchange(vhost, exchange)) {
 		return expected, nil
 	}
 	return expected, unseen(router.Reachable(img, vhost, exchange, nil))
+}
+
+// route returns the possible targets of a message without headers.
+func route(img *meta.Image, vhost, exchange, key string) []router.Target {
+	noProperties := []byte{0, 0}
+	m := &message.Message{Exchange: exchange, RoutingKey: key, Properties: noProperties}
+	return router.Possible(img, vhost, m, nil)
+}
+
+// isUnroutable reports whether a queue has a dead-letter exchange that routes none of its dead letters.
+func isUnroutable(img *meta.Image, vhost string, source QueueRow) bool {
+	exchange, key, ok := source.deadLetters()
+	switch {
+	case !ok:
+		return false
+	case exchange == "":
+		return key != "" && len(route(img, vhost, "", key)) == 0
+	case len(router.Reachable(img, vhost, exchange, nil)) == 0:
+		return true
+	}
+
+	// An alternate exchange, which an argument or a policy names, may route by headers.
+	x := img.Exchange(vhost, exchange)
+	if key == "" || !routesByKey(x) {
+		return false
+	}
+	mayHaveAlternate := x.Arguments != "" || img.AlternateExchange(meta.QueueName{VHost: vhost, Name: exchange}) != ""
+	return !mayHaveAlternate && len(route(img, vhost, exchange, key)) == 0
 }
 
 // routesByKey reports whether the routing key alone determines the targets of an exchange.

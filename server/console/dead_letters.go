@@ -18,8 +18,25 @@ type DeadLetters struct {
 	// Target is where this queue dead-letters its own messages, or nil if it drops them.
 	Target *DeadLetterTarget `json:"target"`
 	Sent   []DeadLetterQueue `json:"sent"`
+	// Unroutable is true if Target is known to lead to no queue.
+	Unroutable bool `json:"unroutable,omitempty"`
 	// Skipped counts the queues that may belong in Sent, but are hidden from the visitor or exceed the limit.
 	Skipped int `json:"skipped_queues"`
+
+	source QueueRow
+}
+
+// Fate says what happens to a dead letter that reaches no queue. It is the predicate of a sentence.
+func (d *DeadLetters) Fate() string {
+	q := d.source
+	strategy := cmp.Or(q.Arguments["x-dead-letter-strategy"], q.Policy["dead-letter-strategy"])
+	switch {
+	case q.Arguments["x-forward-exchange"] != nil:
+		return "goes to the queue " + options.DerivedName(options.DLQPrefix, q.Name) + " instead"
+	case strategy == "at-least-once":
+		return "stays in this queue while the broker retries"
+	}
+	return "is dropped"
 }
 
 // DeadLetterList has dead-lettered messages from the front of one queue.
@@ -98,7 +115,9 @@ func readDeadLetters(v *visit) (*DeadLetters, error) {
 		return nil, err
 	}
 	out.DeadLetterList = v.listDeadLetters(out.VHost, q, found, "")
+	out.source = q
 	out.Target = q.DeadLetterTarget()
+	out.Unroutable = isUnroutable(v.c.o.Node().Image(), out.VHost, q)
 	v.addDeadLetterQueues(out, q, count)
 	return out, nil
 }

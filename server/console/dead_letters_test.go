@@ -70,9 +70,15 @@ func TestQueueShowsAndMovesOnlyItsOwnDeadLetters(t *testing.T) {
 	b.await("/v1/console/dead-letters?queue="+long, `"reason":"expired"`)
 	b.await("/v1/console/dead-letters?queue=ruled&count=1", `"unexamined":1`)
 
+	b.expect("two targets", b.send("GET", "/console/dead-letters?queue=ruled", ""), http.StatusOK, "has a copy in each")
+
 	// A condition with OR stays within the dead letters of the origin.
 	b.act("redrive?preview=true", `"rows":[["1","to the queue \"ann's\""]]`,
 		"queue", "shared", "from", "ann's", "where", "1 = 2 OR 1 = 1")
+	b.expect("a condition that closes the parenthesis",
+		b.try("redrive", "queue", "shared", "from", "ann's", "where", "1=1) OR (1=1"),
+		http.StatusBadRequest, "not understood")
+	b.act("redrive?preview=true", "arrive before you confirm", "queue", "shared", "from", "ann's")
 	b.act("redrive", "Moved back: 1 dead letter.", "queue", "shared", "from", "ann's")
 	b.await("/v1/console/peek?queue=shared", "balsa-redriven")
 	b.awaitSent("ruled", "audit[ruled]shared[ruled]")
@@ -95,4 +101,31 @@ func TestDeadLettersOfOtherQueuesNeedTheirPermissions(t *testing.T) {
 		`"dead_letters":[],"problem":"Its messages cannot`)
 	b.allow(kadm.NewACLs().Topics("hidden"), kadm.OpRead)
 	shop.await(path, "a-secret")
+}
+
+func TestDeadLettersWithoutATargetAreReportedAsDropped(t *testing.T) {
+	t.Parallel()
+	b := start(t)
+	b.declare("bound", object{})
+	b.act("bind", "was added", "exchange", "amq.direct", "destination", "bound", "key", "k")
+	const exchange, key = "x-dead-letter-exchange", "x-dead-letter-routing-key"
+	const dropped = "routes them to no queue. Each dead letter is dropped"
+	for queue, c := range map[string]struct {
+		arguments object
+		want      string
+	}{
+		"no-queue":    {object{exchange: "", key: "none"}, "does not exist. Each dead letter is dropped"},
+		"no-exchange": {object{exchange: "none"}, dropped},
+		"no-binding":  {object{exchange: "amq.fanout"}, dropped},
+		"no-match":    {object{exchange: "amq.direct", key: "other"}, dropped},
+		"own-key":     {object{exchange: "amq.direct"}, "that matches no binding"},
+		"reliable":    {object{exchange: "none", "x-dead-letter-strategy": "at-least-once"}, "the broker retries"},
+		"retried":     {object{"x-retries": 1}, "is created with the first dead letter"},
+	} {
+		b.declare(queue, c.arguments)
+		b.expect(queue, b.send("GET", "/console/dead-letters?queue="+queue, ""), http.StatusOK, c.want)
+	}
+
+	b.act("publish", "was published", "key", "bound", "body", "not a dead letter")
+	b.act("redrive?preview=true", `the field \"To the queue\" names`, "queue", "bound")
 }

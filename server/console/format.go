@@ -37,6 +37,7 @@ func templateFuncs() template.FuncMap {
 		"step":       splitStep,
 		"lead":       lead,
 		"chart":      newChart,
+		"peak":       peakOf,
 		"plot":       newPlot,
 		"arguments":  listArguments,
 		"hasPrefix":  strings.HasPrefix,
@@ -113,7 +114,10 @@ func durationText(d time.Duration) string {
 // sentence turns an error text into a sentence. It capitalizes the first word only if that word consists entirely of
 // lowercase letters, because any other word may be a name.
 func sentence(s string) string {
-	first, _, _ := strings.Cut(s, " ")
+	first, rest, _ := strings.Cut(s, " ")
+	if first != "you" && strings.HasPrefix(rest, "may not do this") { // A broker's refusal begins with the user's name.
+		return sentence("the user " + s)
+	}
 	if first != "" && strings.Trim(first, "abcdefghijklmnopqrstuvwxyz") == "" {
 		s = strings.ToUpper(s[:1]) + s[1:]
 	}

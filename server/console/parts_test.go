@@ -83,6 +83,9 @@ func TestPlotHasRoundAxes(t *testing.T) {
 		{"bytes", []api.Series{append(make(api.Series, 359), 3<<20)}, "[4.0 MiB/s 2.0 MiB/s 0] [−1 h −30 min now] 3.0 MiB/s"},
 	} {
 		p := newPlot(c.unit, c.curves...)
+		if p.Including(1e12).Peak == p.Peak || p.Including(new(int64(0))).Peak != p.Peak {
+			t.Errorf("the peak %s does not rise with a higher current value alone", p.Peak)
+		}
 		if got := fmt.Sprint(p.Y, " ", p.X, " ", p.Peak); got != c.want {
 			t.Errorf("%s, want %s", got, c.want)
 		}

@@ -16,6 +16,21 @@ type plot struct {
 	X     [3]string // labels of the left edge, the middle and the right edge
 	Span  string
 	Peak  string
+
+	peak float64
+	text func(float64) string
+}
+
+// Including returns the plot with a peak that is at least the current value.
+func (p plot) Including(now any) plot {
+	p.Peak = p.text(peakOf(p.peak, now))
+	return p
+}
+
+// peakOf adds the current value, which is newer than the last sample, to the peak of the samples.
+func peakOf(sampled float64, now any) float64 {
+	n, _ := valueOf(now)
+	return max(sampled, n)
 }
 
 type plotLine struct{ Line, Area string }
@@ -52,7 +67,7 @@ func newPlot(unit string, curves ...api.Series) plot {
 	span := time.Duration(steps) * api.HistoryStep
 	p := plot{
 		Y: [3]string{text(top), text(top / 2), "0"}, X: [3]string{"−" + durationText(span), fmt.Sprintf("−%g min", span.Minutes()/2), "now"},
-		Span: durationText(span), Peak: text(peak),
+		Span: durationText(span), Peak: text(peak), peak: peak, text: text,
 	}
 	for _, c := range curves {
 		line, area := svgPaths(c, steps, func(value float64) float64 { return chartHeight * (1 - value/top) })

@@ -234,6 +234,15 @@ func readQueue(v *visit) (*Queue, error) {
 	out.note(err)
 	out.Bindings = slices.DeleteFunc(bindings, func(b api.Binding) bool { return b.Source == "" })
 	out.Clients, out.Bindings = out.Clients[:min(len(out.Clients), maxMembers)], out.Bindings[:min(len(out.Bindings), maxBindings)]
+
+	// The name of a connection, and the link to its page, need the permission for that page.
+	if !v.permits(auth.OnCluster(kmsg.ACLOperationDescribe)) {
+		for i := range out.Clients {
+			out.Clients[i].Channel.Name = ""
+			out.Clients[i].Channel.Node = ""
+		}
+	}
+
 	img := v.c.o.Node().Image()
 	if t := img.Queue(out.VHost, name); t != nil {
 		out.NoEffect = img.NoEffect(t)
@@ -255,8 +264,34 @@ func (v *visit) addEndpoints(q *Queue, t *meta.Topic) error {
 		return errors.New("ZeroMQ endpoints are left out, because they need Describe on the cluster")
 	}
 	all, err := operations.ListEndpoints(v.ctx, v.adm)
-	q.Endpoints = firstPage(slices.DeleteFunc(all, func(e api.Endpoint) bool { return e.Topic != t.Name }))
+	all = slices.DeleteFunc(all, func(e api.Endpoint) bool { return e.Topic != t.Name })
+
+	// A broker that is down reports nothing, so its rows come from the topic's setting.
+	node := v.c.o.Node()
+	live := node.LiveBrokers()
+	for id := range node.Image().Brokers {
+		hasReported := slices.ContainsFunc(all, func(e api.Endpoint) bool { return e.Broker == id })
+		if !hasReported && !slices.Contains(live, id) {
+			all = append(all, downEndpoints(t, id)...)
+		}
+	}
+	slices.SortFunc(all, func(a, b api.Endpoint) int {
+		return cmp.Or(cmp.Compare(a.Endpoint, b.Endpoint), cmp.Compare(a.Broker, b.Broker))
+	})
+	q.Endpoints = firstPage(all)
 	return err
+}
+
+// downEndpoints returns the ZeroMQ endpoints of a topic on a broker that is down.
+func downEndpoints(t *meta.Topic, broker int32) (all []api.Endpoint) {
+	for _, text := range config.SplitList(t.Configs[config.ZeroMQEndpoints]) {
+		if e, err := config.ParseEndpoint(text); err == nil {
+			all = append(all, api.Endpoint{
+				Endpoint: e.Name(), Topic: t.Name, Confirm: e.Confirm, User: e.User, Broker: broker, State: "down",
+			})
+		}
+	}
+	return all
 }
 
 // queue reads the state of a queue or a stream.

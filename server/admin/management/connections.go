@@ -9,6 +9,8 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+
+	"github.com/balsa-broker/balsa/service/auth"
 )
 
 // toObject converts a struct to an object, so that paginate can filter and sort it.
@@ -154,11 +156,18 @@ func (c *Connection) providedName() string {
 }
 
 // consumers lists the consumers of a virtual host, or of all if vhost is empty.
-func (a *handlers) consumers(ctx context.Context, vhost string) []object {
+// The name that a client has given its connection needs the same permission as the list of connections.
+func (a *handlers) consumers(r *http.Request, vhost string) []object {
+	id := auth.IdentityOfRequest(r)
+	seesNames := !a.Guard.Checks(id) || a.Guard.Permits(id, auth.OnCluster(describe))
 	list := []object{}
-	for _, c := range a.connections(ctx) {
+	for _, c := range a.connections(r.Context()) {
 		if vhost != "" && c.VHost != vhost {
 			continue
+		}
+		name := ""
+		if seesNames {
+			name = c.providedName()
 		}
 		for _, ch := range c.ChannelDetails {
 			for _, k := range ch.Consuming {
@@ -167,7 +176,7 @@ func (a *handlers) consumers(ctx context.Context, vhost string) []object {
 					"prefetch_count": k.Prefetch, "messages_unacknowledged": k.Held, "active": true, "activity_status": "up", "arguments": object{},
 					"channel_details": object{
 						"name": fmt.Sprintf("%s (%d)", c.Name, ch.Number), "number": ch.Number, "connection_name": c.Name, "node": c.Node, "user": c.User,
-						"peer_host": c.PeerHost, "peer_port": c.PeerPort, "user_provided_name": c.providedName(),
+						"peer_host": c.PeerHost, "peer_port": c.PeerPort, "user_provided_name": name,
 					},
 				})
 			}
@@ -177,5 +186,5 @@ func (a *handlers) consumers(ctx context.Context, vhost string) []object {
 }
 
 func (a *handlers) listConsumers(r *http.Request, vhost string) (any, error) {
-	return a.consumers(r.Context(), vhost), nil
+	return a.consumers(r, vhost), nil
 }

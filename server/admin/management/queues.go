@@ -73,7 +73,8 @@ func (a *handlers) getQueue(r *http.Request) (any, error) {
 	l.rows = []queueRow{{t, declared(t)}}
 	o := l.object(l.rows[0])
 	o["declared"] = t.Queue != nil
-	o["consumer_details"] = slices.DeleteFunc(a.consumers(r.Context(), pathValue(r, "vhost")), func(k object) bool { return field(k, "queue.name") != o["name"] })
+	ofOtherQueue := func(k object) bool { return field(k, "queue.name") != o["name"] }
+	o["consumer_details"] = slices.DeleteFunc(a.consumers(r, pathValue(r, "vhost")), ofOtherQueue)
 	return o, nil
 }
 

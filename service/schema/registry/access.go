@@ -30,6 +30,11 @@ func on(op kmsg.ACLOperation, subject store.Subject) auth.Right {
 	return right
 }
 
+// RightToRegister returns the permission that adding a version to a subject needs.
+func RightToRegister(subject string) auth.Right {
+	return on(opRegister, store.ParseSubject(subject, ""))
+}
+
 // Require returns an error, and logs the denial, unless the client has all the permissions.
 func (s *Session) Require(rights ...auth.Right) error {
 	if s.Guard == nil {
