@@ -24,6 +24,7 @@ func TestQuotedMessagesAndThresholdsAreThoseOfTheCode(t *testing.T) {
 		"needed to bootstrap the cluster are up", "this port is encrypted", "Login was refused",
 		"The data disk is nearly full", "is already the Kafka topic", "inequivalent arg", "Starting a group rebalance",
 		"Retention deleted records", "The broker is nearly out of memory", "the broker has too little memory",
+		"no queue", "no exchange", "unknown delivery tag", "RESOURCE_LOCKED",
 	} {
 		expect("troubleshooting.md", message, message)
 	}
@@ -32,5 +33,6 @@ func TestQuotedMessagesAndThresholdsAreThoseOfTheCode(t *testing.T) {
 	expect("production.md", "within a second", "maxClockOffset = time.Second")
 	expect("production.md", "14 more days", "leastValidity = 14 * 24 * time.Hour")
 	expect("production.md", "last five minutes", "maxScrapeAge = 5 * time.Minute")
+	expect("production.md", "at most 7 days old", "MaxBackupAge = 7 * 24 * time.Hour")
 	expect("operations.md", "`max.connections` is 12,000", `"12000"`)
 }

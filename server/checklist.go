@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"net"
+	"net/netip"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -73,15 +74,54 @@ func checkAddresses(ctx context.Context, b *config.Broker) api.Check {
 	if auth.IsLoopback(cmp.Or(a.Gossip, b.GossipListen())) {
 		local = append(local, "balsa.gossip.advertise")
 	}
+	offered := clientAddresses(b, a.Kafka)
+	for _, o := range offered {
+		if auth.IsLoopback(o.address) && !slices.Contains(local, o.setting) {
+			local = append(local, o.setting)
+		}
+	}
 	if len(local) > 0 {
 		return api.Failed("a loopback address is advertised, which other machines cannot reach",
 			"listen on an address of the network, and give it in "+strings.Join(local, ", "))
 	}
 
+	// A host name can hide a loopback address.
+	const hidden = "an advertised host name resolves to a loopback address"
 	if warnings := LoopbackNames(ctx, b, net.DefaultResolver.LookupNetIP); len(warnings) > 0 {
-		return api.Failed("an advertised host name resolves to a loopback address", warnings[0])
+		return api.Failed(hidden, warnings[0])
+	}
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	defer cancel()
+	for _, o := range offered {
+		// A name that only the clients can resolve is no fault.
+		host := auth.HostName(o.address)
+		found, _ := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
+		if len(found) > 0 && !slices.ContainsFunc(found, func(ip netip.Addr) bool { return !ip.IsLoopback() }) {
+			return api.Failed(hidden, "correct "+host+" in /etc/hosts, or give an IP address in "+o.setting)
+		}
 	}
 	return api.Passed("clients and brokers are not given loopback addresses")
+}
+
+// clientAddress is an advertised address, and the setting that changes it.
+type clientAddress struct{ address, setting string }
+
+// clientAddresses returns what the Kafka and RocketMQ listeners advertise to clients on other machines.
+func clientAddresses(b *config.Broker, kafka []Listener) (all []clientAddress) {
+	add := func(listen, advertise, setting string) {
+		translated := b.AdvertiseMode() == config.AdvertisePod && auth.HostName(advertise) == "127.0.0.1"
+		if !auth.IsLoopback(listen) && !translated {
+			all = append(all, clientAddress{advertise, setting})
+		}
+	}
+	for _, l := range kafka {
+		add(l.Listen, l.Advertise, "advertised.listeners")
+	}
+	gateways, _ := b.RocketMQListeners()
+	for _, l := range gateways {
+		add(l.Address, net.JoinHostPort(l.AdvertisedHost, l.AdvertisedPort), "balsa.rocketmq.advertise")
+	}
+	return all
 }
 
 // checkFileSystem tests the file system on which the directory is, or would be created.
@@ -137,8 +177,20 @@ func checkTopicDefaults(b *config.Broker) api.Check {
 			weak = append(weak, fmt.Sprintf("%s=%d", name, factor))
 		}
 	}
-	if n := b.MinInsyncReplicas(); n >= max(int(b.DefaultReplicationFactor()), productionReplicas) {
+
+	// A topic needs one replica more than its minimum. The topics of offsets and locks inherit min.insync.replicas.
+	replicas := func(factor int16) int {
+		if factor <= 0 {
+			factor = b.DefaultReplicationFactor()
+		}
+		return max(int(factor), productionReplicas)
+	}
+	fewest := min(replicas(b.DefaultReplicationFactor()), replicas(b.OffsetsTopicReplicationFactor()))
+	if n := b.MinInsyncReplicas(); n >= fewest {
 		weak = append(weak, fmt.Sprintf("min.insync.replicas=%d", n))
+	}
+	if n := b.TransactionTopicMinInsync(); n >= replicas(b.TransactionTopicReplicationFactor()) {
+		weak = append(weak, fmt.Sprintf("transaction.state.log.min.isr=%d", n))
 	}
 	if policy, _ := b.Get("balsa.flush.policy"); policy != "fsync" {
 		weak = append(weak, "balsa.flush.policy="+policy)
@@ -158,6 +210,8 @@ func checkBackupSchedule(b *config.Broker) api.Check {
 		return api.Failed("no object store is configured", "set balsa.remote.url")
 	case b.BackupInterval() <= 0:
 		return api.Failed("scheduled backups are disabled", "remove the setting balsa.backup.interval.ms")
+	case b.BackupInterval() > api.MaxBackupAge:
+		return api.Failed("backups are scheduled more than 7 days apart", "lower balsa.backup.interval.ms")
 	}
 	return api.Passed("a backup is scheduled every " + b.BackupInterval().String())
 }

@@ -118,6 +118,15 @@ func TestChecklistOfAConfiguration(t *testing.T) {
 		good + "--set balsa.backup.interval.ms=-1":                 "backup-schedule",
 		"config check": "backup-schedule",
 	}
+	const kafka = "--set listener.security.protocol.map=A:PLAINTEXT,B:PLAINTEXT " +
+		"--kafka-listen A://192.0.2.1:9092,B://192.0.2.1:9093 --kafka-advertise B://127.0.0.1:9093"
+	const fiveReplicas = "--set default.replication.factor=5 --set min.insync.replicas=3 "
+	faults[network+kafka] = "addresses"
+	faults[good+"--rocketmq-listen 192.0.2.1:9876 --set balsa.rocketmq.advertise=127.0.0.1:10911"] = "addresses"
+	faults[good+"--set transaction.state.log.min.isr=3"] = "topic-defaults"
+	faults[good+fiveReplicas+"--set offsets.topic.replication.factor=3"] = "topic-defaults"
+	faults[good+"--set balsa.backup.interval.ms=31536000000"] = "backup-schedule"
+	c.must(good + fiveReplicas + "--set transaction.state.log.min.isr=3 --production --skip data-directory,open-files")
 	if _, err := os.Stat("/dev/shm"); err == nil && runtime.GOOS == "linux" {
 		faults[good+"--data-dir /dev/shm/not/created"] = "data-directory"
 	}
@@ -164,7 +173,13 @@ func TestChecklistOfACluster(t *testing.T) {
 	c.must("backup create --wait")
 	c.awaitItems(api.CheckFailed, "file system", "backup") // the store is on the brokers' own disk
 
+	c.must("config set balsa.backup.topics.exclude=.*")
+	c.must("backup create --wait")
+	c.awaitItems(api.CheckFailed, "no topics or queues", "backup")
+
 	// Dynamic settings count.
+	c.must("config set flush.policy=replicated --topic orders")
+	c.awaitItems(api.CheckPassed, `flush.policy=replicated is set on "orders"`, "replicas")
 	c.must("config set balsa.flush.policy=replicated")
 	c.awaitItems(api.CheckFailed, "balsa.flush.policy", "topic-defaults")
 

@@ -31,7 +31,7 @@ func showChecklist(c *cli.Context) error {
 		r.Diagnose(time.Now(), base.ProgramName(), base.CommandFormatter(c))
 
 		// Each broker tests its own items, and the others follow from the state of the cluster.
-		reports := askBrokers(ctx, adm.API(), r.Brokers)
+		reports := askBrokers(ctx, adm, r.Brokers)
 		checks = clusterChecks(ctx, adm, r, base.CommandFormatter(c))
 		for i := range api.BrokerChecks {
 			checks = append(checks, mergeResults(r.Brokers, reports, i))
@@ -45,7 +45,7 @@ func showChecklist(c *cli.Context) error {
 }
 
 // askBrokers returns the results of each broker, in the order of api.BrokerChecks.
-func askBrokers(ctx context.Context, client api.Client, brokers []operations.Broker) map[int32][]api.Check {
+func askBrokers(ctx context.Context, adm operations.Client, brokers []operations.Broker) map[int32][]api.Check {
 	ctx, cancel := context.WithTimeout(ctx, operations.ControllerWait)
 	defer cancel()
 	var up []int32
@@ -57,7 +57,7 @@ func askBrokers(ctx context.Context, client api.Client, brokers []operations.Bro
 		}
 	}
 
-	ask := func(id int32) ([]api.Check, error) { return resultsOf(client.At(id).Checklist(ctx)), nil }
+	ask := func(id int32) ([]api.Check, error) { return resultsOf(adm.APIAt(id).Checklist(ctx)), nil }
 	for i, answer := range fanout.CallAll(up, ask) {
 		reports[up[i]] = answer.Result
 	}

@@ -1,14 +1,17 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/operations"
 	"github.com/balsa-broker/balsa/internal/humanize"
 )
@@ -21,6 +24,8 @@ type clusterChecklist struct {
 	adm     operations.Client
 	status  *operations.Status // diagnosed
 	command func(string) string
+	// Unlike Kafka's metadata, this also lists the topics that the user may not describe.
+	topics func() ([]api.TopicDefinition, error)
 }
 
 // clusterChecks returns the results for api.ClusterChecks.
@@ -28,6 +33,11 @@ func clusterChecks(
 	ctx context.Context, adm operations.Client, r *operations.Status, command func(string) string,
 ) []api.Check {
 	l := clusterChecklist{adm: adm, status: r, command: command}
+	l.topics = sync.OnceValues(func() ([]api.TopicDefinition, error) {
+		var m api.MetadataStatus
+		err := adm.API().Get(ctx, "/v1/metadata", &m)
+		return slices.DeleteFunc(m.Topics, isTemporary), err
+	})
 	results := map[string]api.Check{}
 	for name, check := range map[string]func(context.Context) api.Check{
 		"brokers": l.brokers, "health": l.health, "racks": l.racks, "replicas": l.replicas,
@@ -39,6 +49,12 @@ func clusterChecks(
 		}
 	}
 	return api.OrderedChecks(api.ClusterChecks, results)
+}
+
+// isTemporary reports whether a topic is a temporary queue, which is neither replicated nor backed up.
+func isTemporary(t api.TopicDefinition) bool {
+	queue, err := meta.ParseQueue(t.Name, t.Configs)
+	return err == nil && (&meta.Topic{Queue: queue}).Temporary()
 }
 
 func (l clusterChecklist) brokers(ctx context.Context) api.Check {
@@ -94,10 +110,9 @@ func (l clusterChecklist) down() (ids []int32) {
 }
 
 // racks tests that the controller and each partition keep a majority without any one rack.
-func (l clusterChecklist) racks(ctx context.Context) api.Check {
-	// Unlike Kafka's metadata, this route also lists the topics that the user may not describe.
-	var m api.MetadataStatus
-	if err := l.adm.API().Get(ctx, "/v1/metadata", &m); err != nil {
+func (l clusterChecklist) racks(context.Context) api.Check {
+	topics, err := l.topics()
+	if err != nil {
 		return unknownBecause(err)
 	}
 
@@ -124,9 +139,9 @@ func (l clusterChecklist) racks(ctx context.Context) api.Check {
 		return api.Failed("the controller would lose its majority with one rack", "spread the brokers over three racks")
 	}
 
-	// Partitions with fewer replicas are temporary queues, or fail another item.
+	// Partitions with fewer replicas fail another item.
 	var exposed api.PartitionSet
-	for _, t := range m.Topics {
+	for _, t := range topics {
 		for _, p := range t.Partitions {
 			if len(p.Replicas) >= leastBrokers && needsOneRack(p.Replicas, rackOf) {
 				exposed.Add(t.Name)
@@ -163,7 +178,23 @@ func (l clusterChecklist) replicas(context.Context) api.Check {
 			humanize.Plural(s.TooFewReplicas.Partitions, "partition"), s.TooFewReplicas.Names()),
 			"lower min.insync.replicas, or run "+l.command("partition reassign TOPIC --replication-factor 3"))
 	}
-	return api.Passed("every topic and durable queue accepts writes while one broker is stopped")
+
+	// A topic's own flush policy is a deliberate choice, so it is named but does not fail the item.
+	topics, err := l.topics()
+	if err != nil {
+		return unknownBecause(err)
+	}
+	var unsynced api.PartitionSet
+	for _, t := range topics {
+		if strings.TrimSpace(t.Configs["flush.policy"]) == "replicated" {
+			unsynced.Add(t.Name)
+		}
+	}
+	says := "every topic and durable queue accepts writes while one broker is stopped"
+	if unsynced.Partitions > 0 {
+		says += "; flush.policy=replicated is set on " + unsynced.Names() + ", where a power failure can lose records"
+	}
+	return api.Passed(says)
 }
 
 // diskSpace tests for the reserve of the sizing formula, which is a third of the data and so a quarter of the disk.
@@ -201,23 +232,54 @@ func (l clusterChecklist) backup(ctx context.Context) api.Check {
 	if err != nil {
 		return unknownBecause(err)
 	}
-	return checkBackups(store, backups, l.command)
+	topics, err := l.topics()
+	if err != nil {
+		return unknownBecause(err)
+	}
+	isOfUsers := func(t api.TopicDefinition) bool { return !strings.HasPrefix(t.Name, "__") }
+	return checkBackups(store, backups, slices.ContainsFunc(topics, isOfUsers), l.command)
 }
 
-func checkBackups(store *api.RemoteStatus, backups *api.BackupStatus, command func(string) string) api.Check {
-	if backups.LastComplete == nil {
-		return api.Failed("there is no complete backup", command("backup create --wait"))
-	}
-
-	// The diagnosis finds a store that fails, and backups that are overdue, partial or damaged.
+// checkBackups tests the last complete backup. hasTopics says whether the cluster has more than internal topics.
+func checkBackups(
+	store *api.RemoteStatus, backups *api.BackupStatus, hasTopics bool, command func(string) string,
+) api.Check {
+	// The diagnosis finds a store that fails, and backups that are overdue, partial or damaged. It comes first, because
+	// no backup can be made until the store works.
 	findings := operations.DiagnoseRemote(store, backups, time.Now(), command)
 	if i := slices.IndexFunc(findings, func(f operations.Finding) bool { return f.Warning }); i >= 0 {
-		return api.Failed(findings[i].Says, command("backup status"))
+		return api.Failed(findings[i].Says, cmp.Or(strings.Join(findings[i].Next, "; "), command("backup status")))
+	}
+
+	last, create := backups.LastComplete, command("backup create --wait")
+	switch {
+	case last == nil:
+		return api.Failed("there is no complete backup", create)
+	case time.Since(last.Time) > api.MaxBackupAge:
+		return api.Failed("the last complete backup is more than 7 days old", create)
+	case hasTopics && last.Topics+last.Queues == 0:
+		if backups.Exclude != "" {
+			create = "correct balsa.backup.topics.exclude, and run " + create
+		}
+		return api.Failed("the last complete backup has no topics or queues"+exclusions(last, backups), create)
 	}
 	if i := slices.IndexFunc(store.Brokers, func(b api.RemoteBroker) bool { return b.Warning != "" }); i >= 0 {
 		return api.Failed(store.Brokers[i].Warning, "keep the backups on other machines than the brokers")
 	}
-	return api.Passed("the last complete backup is from " + backups.LastComplete.Time.UTC().Format(time.RFC3339))
+	return api.Passed("the last complete backup is from " + last.Time.UTC().Format(time.RFC3339) +
+		exclusions(last, backups))
+}
+
+// exclusions returns a clause about what a backup has left out, or else about what the next one will leave out.
+func exclusions(last *api.Backup, backups *api.BackupStatus) string {
+	switch {
+	case last.ExcludedCount > 0:
+		names := api.PartitionSet{Topics: last.Excluded}
+		return fmt.Sprintf("; balsa.backup.topics.exclude has left out %d: %s", last.ExcludedCount, names.Names())
+	case backups.Exclude != "":
+		return fmt.Sprintf("; balsa.backup.topics.exclude is %q", backups.Exclude)
+	}
+	return ""
 }
 
 func (l clusterChecklist) featureLevel(ctx context.Context) api.Check {

@@ -1,14 +1,20 @@
 package cluster
 
 import (
+	"fmt"
 	"net/http"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kfake"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/operations"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 func unchanged(command string) string { return command }
@@ -58,8 +64,55 @@ func TestChecklistNeedsARecentBackup(t *testing.T) {
 		backups := &api.BackupStatus{
 			IntervalMillis: time.Hour.Milliseconds(), LastComplete: &api.Backup{Time: time.Now().Add(-age)},
 		}
-		if got := checkBackups(store, backups, unchanged); got.Result != want {
+		if got := checkBackups(store, backups, false, unchanged); got.Result != want {
 			t.Errorf("an hourly backup that is %s old gives %+v, want %s", age, got, want)
+		}
+	}
+}
+
+func TestChecklistSaysWhatABackupLacks(t *testing.T) {
+	now := time.Now()
+	for _, c := range []struct {
+		cause        string
+		last         *api.Backup
+		result, text string
+	}{
+		{"", &api.Backup{Time: now.Add(-8 * 24 * time.Hour), Topics: 1}, api.CheckFailed, "7 days"},
+		{"", &api.Backup{Time: now}, api.CheckFailed, "no topics or queues"},
+		{"", &api.Backup{Time: now, Queues: 1, ExcludedCount: 1, Excluded: []string{"a"}}, api.CheckPassed, `1: "a"`},
+		{"no_marker", nil, api.CheckFailed, "remote init"},
+		{"no_marker", &api.Backup{Time: now, Topics: 1}, api.CheckFailed, "remote init"},
+	} {
+		store := &api.RemoteStatus{
+			Location: "s3://b", Brokers: []api.RemoteBroker{{Broker: 1, Location: "s3://b", Cause: c.cause}},
+		}
+		got := checkBackups(store, &api.BackupStatus{IntervalMillis: -1, LastComplete: c.last}, true, unchanged)
+		if got.Result != c.result || !strings.Contains(got.Says+got.Remedy, c.text) {
+			t.Errorf("the backup %+v gives %+v, want %s and %q", c.last, got, c.result, c.text)
+		}
+	}
+}
+
+// On a shared connection, a healthy broker's answer would wait behind that of a frozen broker.
+func TestChecklistAsksEachBrokerOnItsOwnConnection(t *testing.T) {
+	fake, err := kfake.NewCluster(kfake.NumBrokers(3))
+	testkit.Must(t, err)
+	defer fake.Close()
+	fake.ControlKey(int16(kmsg.DescribeCluster), func(req kmsg.Request) (kmsg.Response, error, bool) {
+		fake.KeepControl()
+		resp := req.ResponseKind().(*kmsg.DescribeClusterResponse)
+		const answer = "HTTP/1.1 200 OK\r\n\r\n" + `[{"name": %q, "says": "%d"}]`
+		resp.UnknownTags.Set(api.TunnelTag, fmt.Appendf(nil, answer, api.BrokerChecks[0], fake.CurrentNode()))
+		return resp, nil, true
+	})
+	client, err := kgo.NewClient(kgo.SeedBrokers(fake.ListenAddrs()[0]))
+	testkit.Must(t, err)
+	defer client.Close()
+
+	brokers := []operations.Broker{{ID: 0, Up: true}, {ID: 1, Up: true}, {ID: 2, Up: true}}
+	for id, report := range askBrokers(t.Context(), operations.NewClient(client), brokers) {
+		if report[0].Says != fmt.Sprint(id) {
+			t.Errorf("the request for broker %d went to %s", id, report[0].Says)
 		}
 	}
 }

@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 	"slices"
+	"time"
 )
 
 // The results of a Check. Only a command skips an item, at its user's request.
@@ -12,6 +13,9 @@ const (
 	CheckUnknown = "unknown"
 	CheckSkipped = "skipped"
 )
+
+// MaxBackupAge is the age up to which the checklist accepts a backup, however seldom backups are scheduled.
+const MaxBackupAge = 7 * 24 * time.Hour
 
 // The names of the items in docs/production.md that a program tests.
 var (

@@ -106,6 +106,19 @@ func (a Client) API() api.Client {
 	}).Client()
 }
 
+// APIAt is like API().At, but uses the broker's own connection if it can. A connection delivers its responses in order,
+// so on a shared one, a request for a frozen broker would hold up those for the others.
+func (a Client) APIAt(broker int32) api.Client {
+	return api.Tunnel(func(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
+		req = AnyBroker{Request: req, Within: api.Timeout}
+		resp, err := a.Kafka.Broker(int(broker)).Request(ctx, req)
+		if err != nil && ctx.Err() == nil {
+			return a.Kafka.Request(ctx, req)
+		}
+		return resp, err
+	}).Client().At(broker)
+}
+
 func (a Client) optionalTimeout() time.Duration { return cmp.Or(a.OptionalTimeout, ControllerWait) }
 
 func sortedKeys[K cmp.Ordered, V any](m map[K]V) []K { return slices.Sorted(maps.Keys(m)) }
