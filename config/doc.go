@@ -69,36 +69,50 @@ func (d *page) deviations() {
 // overridable lists the settings of topics or groups, with the broker settings that supply their defaults.
 func (d *page) overridable(title string, scope Scope, how string) {
 	d.line("\n## %s settings\n\n%s\n", title, how)
-	d.line("| setting | type | default | valid | description | default from |")
-	d.line("|---|---|---|---|---|---|")
+	d.line("| setting | values | default | description | default from |")
+	d.line("|---|---|---|---|---|")
 	for _, s := range Settings(scope) {
 		if s.inert {
 			continue
 		}
 		var from []string
 		for _, y := range s.synonyms {
-			from = append(from, code(y.name))
+			name := code(y.name)
+			if y.name == s.Name {
+				name = "same name"
+			}
+			from = append(from, name)
 		}
-		d.line("| `%s` | %s | %s | %s | %s | %s |", s.Name, lower(s.Type), s.shown(), s.valid, s.Doc,
-			strings.Join(from, ", "))
+		d.line("| `%s` | %s | %s | %s | %s |", s.Name, s.values(), s.shown(), s.Doc, strings.Join(from, ", "))
 	}
 }
 
 func (d *page) broker() {
 	d.line("\n## Broker settings\n")
-	d.line("A `read-only` setting needs a restart. `per-broker` and `cluster-wide` settings can be changed at run")
-	d.line("time, for one broker or for all. A `cluster-wide` setting should have the same value on all brokers.")
-	d.line("TLS settings are changed [for one broker](security.md#listeners).\n")
 	d.line("A setting from a column \"default from\" above is listed here only if its type, default or valid values")
-	d.line("differ. The others are `cluster-wide` for topics, and `read-only` for groups.\n")
-	d.line("| setting | type | default | valid | update mode | description |")
-	d.line("|---|---|---|---|---|---|")
+	d.line("differ. The others are `cluster-wide` for topics, and `read-only` for groups.")
+	d.brokerTable(ReadOnly, "Read-only", "A change needs a restart.")
+	d.brokerTable(ClusterWide, "Cluster-wide",
+		"These can be changed at run time, for one broker or for all, but should be the same on all brokers.")
+	d.brokerTable(PerBroker, "Per-broker", "These can be changed at run time, for one broker or for all.\n"+
+		"TLS settings are changed [for one broker](security.md#listeners).")
+}
+
+// brokerTable lists the broker settings that have one update mode.
+func (d *page) brokerTable(mode Mode, title, how string) {
+	d.line("\n### %s settings\n\n%s\n", title, how)
+	d.line("| setting | values | default | description |")
+	d.line("|---|---|---|---|")
 	for _, s := range Settings(ScopeBroker) {
-		if !s.NoEffect() && !s.repeatsARow() && !boundDoc.MatchString(s.Doc) {
-			d.line("| `%s` | %s | %s | %s | %s | %s |", s.Name, lower(s.Type), s.shown(), s.valid, s.Mode, s.Doc)
+		if s.Mode == mode && !s.NoEffect() && !s.repeatsARow() && !boundDoc.MatchString(s.Doc) {
+			doc := defaultFor.ReplaceAllString(s.Doc, "Default for ")
+			d.line("| `%s` | %s | %s | %s |", s.Name, s.values(), s.shown(), doc)
 		}
 	}
 }
+
+// defaultFor matches the start of a description that the tables of topic and group settings already explain.
+var defaultFor = regexp.MustCompile(`^Default for the (?:topic|group) setting `)
 
 // boundDoc matches the description of a broker setting that limits a group setting, and captures the latter's name.
 var boundDoc = regexp.MustCompile(`^The (?:largest|smallest) (\S+) that a group may set\.$`)
@@ -106,9 +120,10 @@ var boundDoc = regexp.MustCompile(`^The (?:largest|smallest) (\S+) that a group 
 // bounds lists the broker settings that limit a group setting, with one row for each group setting.
 func (d *page) bounds() {
 	d.line("\n### Bounds of group settings\n")
-	d.line("These `read-only` broker settings of type int limit the values that a group may set.\n")
-	d.line("| group setting | bounds, with their defaults | valid bounds |")
-	d.line("|---|---|---|")
+	d.line("These `read-only` broker settings of type int limit the values that a group may give the setting\n" +
+		"with the corresponding name.\n")
+	d.line("| bounds, with their defaults | valid bounds |")
+	d.line("|---|---|")
 	for _, limited := range Settings(ScopeGroup) {
 		// Settings are sorted by name, so the reverse order puts "min" before "max".
 		var bounds []string
@@ -116,11 +131,11 @@ func (d *page) bounds() {
 		for _, s := range slices.Backward(Settings(ScopeBroker)) {
 			if m := boundDoc.FindStringSubmatch(s.Doc); m != nil && m[1] == limited.Name {
 				bounds = append(bounds, code(s.Name+"="+s.Default))
-				valid = s.valid
+				valid = plainRanges(s.valid)
 			}
 		}
 		if bounds != nil {
-			d.line("| `%s` | %s | %s |", limited.Name, strings.Join(bounds, ", "), valid)
+			d.line("| %s | %s |", strings.Join(bounds, ", "), valid)
 		}
 	}
 }
@@ -188,6 +203,32 @@ func (s *Setting) repeatsARow() bool {
 		}
 	}
 	return false
+}
+
+// values describes the type and the valid values. A string with a format or with choices needs no type.
+func (s *Setting) values() string {
+	valid := plainRanges(s.valid)
+	switch {
+	case valid == "":
+		return lower(s.Type)
+	case s.Type == String:
+		return choices.ReplaceAllString(valid, "$1")
+	case strings.HasPrefix(valid, "≥"):
+		return lower(s.Type) + " " + valid
+	}
+	return lower(s.Type) + ", " + valid
+}
+
+// Kafka's notations for valid values.
+var (
+	openRange   = regexp.MustCompile(`\[(-?\d+),\.\.\.\]`)
+	closedRange = regexp.MustCompile(`\[(-?\d+),\.\.\.,(\d+)\]`)
+	choices     = regexp.MustCompile(`^\[([^\]]+, [^\]]+)\]`)
+)
+
+// plainRanges rewrites [1,...] as "≥ 1", and [1,...,9] as "1 to 9".
+func plainRanges(valid string) string {
+	return closedRange.ReplaceAllString(openRange.ReplaceAllString(valid, "≥ $1"), "$1 to $2")
 }
 
 func (s *Setting) shown() string {

@@ -71,8 +71,8 @@ var brokerSettings = []*Setting{
 	brokerRow("balsa.amqp.default.queue.type", String, ClusterWide, "classic",
 		"The type of a durable queue that is declared without x-queue-type, unless its virtual host has a default of its own.").with(oneOf("classic", "quorum", "stream")),
 	brokerRow(rocketMQListen, String, ReadOnly, "127.0.0.1:9876",
-		"The name server addresses for RocketMQ clients: `host:port`, or `NAME://host:port,...` to select a security "+
-			"protocol as for Kafka listeners. Empty disables them. If this setting is absent, the listener has the "+
+		"The name server addresses for RocketMQ clients, in the format of balsa.amqp.listen. "+
+			"Empty disables them. If this setting is absent, the listener has the "+
 			"name and the security of the first Kafka listener. An address without a name gets those of the first "+
 			"Kafka listener that requires authentication, or else of the first one, unless "+
 			"listener.security.protocol.map lists ROCKETMQ. If all RocketMQ settings are absent and a default port "+
@@ -185,7 +185,9 @@ var brokerSettings = []*Setting{
 	brokerRow("balsa.connection.max.inflight.requests", Int, ReadOnly, "100", "The maximum number of unanswered requests that the broker reads from one connection.").with(between(1, 10000)),
 	brokerRow("socket.request.max.bytes", Int, ReadOnly, "104857600", "The maximum size of a request.").with(atLeast(1)),
 	brokerRow("fetch.max.bytes", Int, ReadOnly, "57671680", "The maximum size of a fetch response, whatever the client requests. A single larger batch is still returned.").with(atLeast(1024)),
-	nullRow("replica.selector.class", String, ReadOnly, "Selects the replica that a consumer reads from. With `"+RackAwareSelector+"`, it reads from an in-sync replica whose broker.rack equals its client.rack. By default it reads from the leader.").
+	nullRow("replica.selector.class", String, ReadOnly,
+		"With the rack-aware selector, a consumer reads from an in-sync replica whose broker.rack equals its "+
+			"client.rack. By default it reads from the leader.").
 		with(oneOf(LeaderSelector, RackAwareSelector)),
 	brokerRow("max.incremental.fetch.session.cache.slots", Int, ReadOnly, "1000", "The maximum number of incremental fetch sessions on a broker.").with(atLeast(0)),
 	brokerRow("max.request.partition.size.limit", Int, ReadOnly, "2000", "The maximum number of partitions in one DescribeTopicPartitions response.").with(atLeast(1)),

@@ -31,7 +31,7 @@ func (s *Setting) instead(advice string) *Setting {
 // unusedSettings are the remaining broker settings of Apache Kafka 4.4. They are accepted because tools set them
 // routinely.
 var unusedSettings = []unusedSet{
-	{"Kafka's thread pool sizes. Balsa uses goroutines instead of thread pools.", []*Setting{
+	{"Balsa uses goroutines instead of thread pools.", []*Setting{
 		unusedRow("background.threads", Int, ClusterWide, "10"),
 		unusedRow("group.coordinator.background.threads", Int, ReadOnly, "2"),
 		unusedRow("group.coordinator.threads", Int, ReadOnly, "4"),
@@ -66,7 +66,7 @@ var unusedSettings = []unusedSet{
 		unusedRow("socket.receive.buffer.bytes", Int, ReadOnly, "102400"),
 		unusedRow("socket.send.buffer.bytes", Int, ReadOnly, "102400"),
 	}},
-	{"Kafka's replication protocol. Balsa replicates with Raft.", []*Setting{
+	{"Balsa replicates with Raft, not Kafka's protocol.", []*Setting{
 		unusedRow("controlled.shutdown.enable", Boolean, ReadOnly, "true"),
 		unusedRow("controller.socket.timeout.ms", Int, ReadOnly, "30000"),
 		unsetRow("inter.broker.listener.name", String, ReadOnly),
@@ -80,7 +80,7 @@ var unusedSettings = []unusedSet{
 		unusedRow("replication.quota.window.num", Int, ReadOnly, "11"),
 		unusedRow("replication.quota.window.size.seconds", Int, ReadOnly, "1"),
 	}},
-	{"Kafka's support for several data directories. A Balsa broker has one.", []*Setting{
+	{"A broker has only one data directory.", []*Setting{
 		unusedRow("alter.log.dirs.replication.quota.window.num", Int, ReadOnly, "11"),
 		unusedRow("alter.log.dirs.replication.quota.window.size.seconds", Int, ReadOnly, "1"),
 		unusedRow("cordoned.log.dirs", List, PerBroker, ""),
@@ -112,7 +112,7 @@ var unusedSettings = []unusedSet{
 		unusedRow("metadata.max.retention.ms", Long, ReadOnly, "604800000"),
 		unusedRow("process.roles", List, ReadOnly, "broker,controller"),
 	}},
-	{"Java classes that a Kafka broker loads. Balsa cannot load them.", []*Setting{
+	{"Balsa cannot load Java classes.", []*Setting{
 		unsetRow("alter.config.policy.class.name", Class, ReadOnly).defaultOnly(),
 		unsetRow("client.quota.callback.class", Class, ReadOnly).defaultOnly(),
 		unusedRow("config.providers", List, ClusterWide, ""),
@@ -128,7 +128,7 @@ var unusedSettings = []unusedSet{
 		unusedRow("metrics.sample.window.ms", Long, ReadOnly, "30000"),
 		unusedRow("telemetry.max.bytes", Int, ReadOnly, "1048576"),
 	}},
-	{"Two-phase commit with an external coordinator (KIP-939). Balsa does not support it.", []*Setting{
+	{"Balsa has no two-phase commit with an external coordinator (KIP-939).", []*Setting{
 		unusedRow("transaction.two.phase.commit.enable", Boolean, ReadOnly, "false").defaultOnly(),
 	}},
 }

@@ -2,18 +2,18 @@ package config
 
 // unusedGroups are the broker settings for group features that Balsa lacks or does not need.
 var unusedGroups = []unusedSet{
-	{"The minimum time between assignments of a consumer group. Balsa assigns as soon as a member or a topic changes.", []*Setting{
+	{"Balsa assigns as soon as a member or a topic changes.", []*Setting{
 		unusedRow("group.consumer.assignment.interval.ms", Int, ClusterWide, "1000"),
 		unusedRow("group.consumer.max.assignment.interval.ms", Int, ReadOnly, "15000"),
 		unusedRow("group.consumer.min.assignment.interval.ms", Int, ReadOnly, "0"),
 	}},
-	{"Kafka's share group assignment. Balsa gives each member all partitions of its topics, as soon as a member or a topic changes.", []*Setting{
+	{"Balsa gives each member of a share group all partitions of its topics at once.", []*Setting{
 		unusedRow("group.share.assignment.interval.ms", Int, ClusterWide, "1000"),
 		unusedRow("group.share.assignors", List, ReadOnly, "simple"),
 		unusedRow("group.share.max.assignment.interval.ms", Int, ReadOnly, "15000"),
 		unusedRow("group.share.min.assignment.interval.ms", Int, ReadOnly, "0"),
 	}},
-	{"Kafka's share coordinator. Balsa has none: each partition keeps the state of its share groups.", []*Setting{
+	{"Balsa has no share coordinator: each partition keeps the state of its share groups.", []*Setting{
 		unusedRow("share.coordinator.append.linger.ms", Int, ReadOnly, "-1"),
 		unusedRow("share.coordinator.cached.buffer.max.bytes", Int, ClusterWide, "1048588"),
 		unusedRow("share.coordinator.load.buffer.size", Int, ReadOnly, "5242880"),
@@ -38,7 +38,7 @@ var unusedGroups = []unusedSet{
 
 // unusedRemote are the broker settings of Kafka's tiered storage (KIP-405) that Balsa does not need.
 var unusedRemote = []unusedSet{
-	{"Tuning and plugins of Kafka's tiered storage (KIP-405). Balsa's tiered storage is built in.", []*Setting{
+	{"Balsa's tiered storage is built in, unlike Kafka's (KIP-405).", []*Setting{
 		unusedRow("remote.fetch.max.wait.ms", Int, ClusterWide, "500"),
 		unusedRow("remote.log.index.file.cache.total.size.bytes", Long, ClusterWide, "1073741824"),
 		unusedRow("remote.log.manager.copy.quota.window.num", Int, ReadOnly, "11"),

@@ -15,7 +15,7 @@ var unusedSecurity = []unusedSet{
 		unusedRow("sasl.mechanism.controller.protocol", String, ReadOnly, "GSSAPI"),
 		unusedRow("sasl.mechanism.inter.broker.protocol", String, PerBroker, "GSSAPI"),
 	}},
-	{"Java-specific TLS settings. Balsa uses Go's TLS implementation.", []*Setting{
+	{"Balsa uses Go's TLS implementation, not Java's.", []*Setting{
 		unusedRow("ssl.allow.dn.changes", Boolean, ReadOnly, "false"),
 		unusedRow("ssl.allow.san.changes", Boolean, ReadOnly, "false"),
 		unusedRow("ssl.cipher.suites", List, PerBroker, ""),
