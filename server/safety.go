@@ -28,13 +28,11 @@ const redirectTime = time.Second
 // AwaitStop returns when the broker can stop without interrupting the cluster, when further waiting is useless, or when
 // ctx ends. The broker serves its clients meanwhile. The caller must then call Stop.
 func (s *Server) AwaitStop(ctx context.Context) {
-	node := s.node.Load()
-	node.AwaitStop(ctx)
+	s.node.Load().AwaitStop(ctx)
 
 	ctx, cancel := context.WithTimeout(ctx, stopTimeout)
 	defer cancel()
-	if ctx.Err() == nil && node.Serves() == nil {
-		node.HandOver(ctx)
+	if s.handOver(ctx) {
 		_ = retry.Sleep(ctx, redirectTime) // Stop follows in any case.
 	}
 }

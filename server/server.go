@@ -483,6 +483,19 @@ func (s *Server) Kill() {
 	_ = s.stop(s.ctx)
 }
 
+// handOver transfers all leaderships while clients are still served. It returns false if none are, or if ctx has ended.
+func (s *Server) handOver(ctx context.Context) bool {
+	s.mu.Lock()
+	kafka := s.kafka
+	s.mu.Unlock()
+	if kafka == nil || ctx.Err() != nil {
+		return false
+	}
+	kafka.HandOver()
+	s.node.Load().HandOver(ctx)
+	return true
+}
+
 // stop closes all parts of the broker. It stops waiting for clients and other brokers when ctx ends.
 func (s *Server) stop(ctx context.Context) error {
 	s.stopping.Store(true)
@@ -493,9 +506,7 @@ func (s *Server) stop(ctx context.Context) error {
 	s.mu.Unlock()
 	node := s.node.Load()
 	var errs []error
-	if kafka != nil && ctx.Err() == nil {
-		node.HandOver(ctx)
-	}
+	s.handOver(ctx)
 	for _, p := range ports {
 		p.Close()
 	}

@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"context"
 	"maps"
 	"slices"
 	"sync"
@@ -96,6 +97,21 @@ func (s *Server) withLeaders(r *requestContext, answer func() []partitionKey) {
 		// Other elections may have begun meanwhile.
 		if len(parts) == 0 {
 			parts = s.leaderless.pending(answer())
+		}
+	}
+}
+
+// awaitSuccessor waits until another broker leads a partition that this one has given up, but not beyond a deadline. A
+// producer then learns the new leader from its response. It would otherwise fetch metadata, which franz-go does at most
+// every 5 s. Only a stopping broker waits, because the wait also delays the connection's other partitions.
+func (s *Server) awaitSuccessor(ctx context.Context, deadline time.Time, p partitionKey) {
+	backoff := retry.Backoff{Min: 2 * time.Millisecond, Max: 20 * time.Millisecond}
+	for time.Now().Before(deadline) {
+		if l, known := s.clientLeader(p.topic, p.partition); known && l.Node != s.node.Self() {
+			return
+		}
+		if backoff.Wait(ctx) != nil {
+			return
 		}
 	}
 }

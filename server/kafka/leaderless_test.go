@@ -119,3 +119,26 @@ func TestResponseWaitsForElectionsThatBeginMeanwhile(t *testing.T) {
 		t.Errorf("the response was built %d times, want once more after each of two elections", answers)
 	}
 }
+
+func TestStoppingBrokerNamesItsSuccessorToProducers(t *testing.T) {
+	t.Parallel()
+	n := &electing{metaNode: newMetaNode(1, 2, 3)}
+	partitions := []meta.Partition{{Replicas: []meta.Replica{{Node: 1}, {Node: 2}, {Node: 3}}}}
+	topic := &meta.Topic{Name: "t", ID: meta.TopicID{1}, Partitions: partitions}
+	n.img = n.img.WithTopics(topic)
+	s, addr := startServer(t, n, nil)
+	c := dialRaw(t, addr)
+	hint := func() int32 {
+		n.asked.Store(0)
+		n.until.Store(3)
+		resp := c.ask(produceRequest("t", topic.ID, -1, batchOf(0, "a")), 12).(*kmsg.ProduceResponse)
+		return resp.Topics[0].Partitions[0].CurrentLeader.LeaderID
+	}
+	if leader := hint(); leader != -1 {
+		t.Errorf("a running broker has waited for the election of broker %d", leader)
+	}
+	s.HandOver()
+	if leader := hint(); leader != 3 {
+		t.Errorf("a stopping broker names the leader %d, want 3", leader)
+	}
+}

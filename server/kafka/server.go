@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -129,6 +130,7 @@ type Server struct {
 	memory                     *memory.Budget
 	sessions                   *sessionCache
 	groups                     *group.Coordinator
+	handingOver                atomic.Bool // see HandOver
 	otherMembers               func(context.Context) map[string]int
 	shareTimeout               time.Duration
 	shareSessions              shareSessions
@@ -267,6 +269,9 @@ func (s *Server) Close(ctx context.Context) error {
 	<-done
 	return err
 }
+
+// HandOver tells the server that its broker is transferring all its partitions in order to stop.
+func (s *Server) HandOver() { s.handingOver.Store(true) }
 
 // Connections is the number of open client connections.
 func (s *Server) Connections() int {
