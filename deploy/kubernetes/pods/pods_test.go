@@ -113,7 +113,6 @@ func updateWhileAPodIsPending(r *release) {
 
 	// Once balsa-1 is back, the mistake takes out only one broker.
 	r.kubectl("delete", "pod", "blocker")
-	r.kubectl("label", "pod", "balsa-1", "retry=now") // The scheduler would try again only after five minutes.
 	r.until("balsa-3 crashes", func(pods map[string]corev1.Pod) bool {
 		statuses := pods["balsa-3"].Status.ContainerStatuses
 		return len(statuses) > 0 && statuses[0].RestartCount > 0
