@@ -83,7 +83,8 @@ func TestShellcheck(t *testing.T) {
 		t.Skip("shellcheck is not installed")
 	}
 	cmd := exec.CommandContext(t.Context(), "shellcheck",
-		"deploy/compose/up.sh", "deploy/compose/secure.sh", "deploy/image/context.sh", ".ci/run", ".ci/publish")
+		"deploy/compose/up.sh", "deploy/compose/secure.sh", "deploy/image/context.sh", ".ci/run", ".ci/publish",
+		"deploy/kubernetes/pods/node.sh")
 	cmd.Dir = "../.."
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Errorf("%v\n%s", err, out)

@@ -89,7 +89,7 @@ var reads = map[string]string{
 
 	"integration/clients/rocketmq/image": imageFiles,
 	"internal/tools/dist":                "deploy/package deploy/systemd LICENSE NOTICES README.md CHANGELOG.md",
-	"deploy/compose":                     "docs README.md .ci/publish " + containerFiles,
+	"deploy/compose":                     "docs README.md .ci/publish deploy/kubernetes/pods/node.sh " + containerFiles,
 	"deploy/kubernetes":                  "deploy/helm deploy/kubernetes-secure deploy/image deploy/prometheus",
 	"deploy/kubernetes/pods":             "deploy/helm deploy/image Dockerfile",
 }

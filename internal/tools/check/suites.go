@@ -156,7 +156,7 @@ func suites(bin string, seed uint64) []suite {
 		{name: "deploy-check", module: "deploy/kubernetes", packages: ".", env: broker, load: 50, binary: true},
 		{
 			name: "pods", module: "deploy/kubernetes", packages: "./pods", env: broker, flags: flags("-timeout=30m"),
-			load: 150, binary: true,
+			load: 200, binary: true,
 		},
 		{name: "deploy-check", module: "deploy/compose", packages: ".", env: broker, load: 50, binary: true},
 		{name: "deploy-check", module: clients + "/rocketmq", packages: "./image", env: broker, load: 50, binary: true},
