@@ -21,8 +21,8 @@ spec:
     # With this field, a pod that is deleted during an update always returns with the new template.
     rollingUpdate:
       partition: 0
-  # Clients must have the new address of a pod before the next one hands its partitions over.
-  minReadySeconds: 65
+  # Brokers wait for DNS caches themselves, but older images do not. Kubernetes may wait twice this long.
+  minReadySeconds: 30
   selector:
     matchLabels:
       app.kubernetes.io/name: balsa

@@ -20,8 +20,8 @@ spec:
     # With this field, a pod that is deleted during an update always returns with the new template.
     rollingUpdate:
       partition: 0
-  # Clients must have the new address of a pod before the next one hands its partitions over.
-  minReadySeconds: {{ max 10 (add (include "balsa.dnsCache" .) 5) }}
+  # Brokers wait for DNS caches themselves, but older images do not. Kubernetes may wait twice this long.
+  minReadySeconds: {{ max 10 (div (include "balsa.dnsCache" .) 2) }}
   selector:
     matchLabels:
       {{- include "balsa.selector" . | nindent 6 }}
