@@ -61,13 +61,13 @@ func TestPagesHaveEveryRecordInOrder(t *testing.T) {
 	}
 	from := began.Add(200 * time.Second)
 	for query, keep := range map[string]func(*kgo.Record) bool{
-		"from=newest":                                 nil,
-		"from=oldest":                                 nil,
-		"from=newest&key=3":                           func(r *kgo.Record) bool { return string(r.Key) == "3" },
-		"from=oldest&key=3":                           func(r *kgo.Record) bool { return string(r.Key) == "3" },
-		"from=newest&key=none":                        func(*kgo.Record) bool { return false },
-		"from=newest&partition=1":                     func(r *kgo.Record) bool { return r.Partition == 1 },
-		"from=offset&at=77":                           func(r *kgo.Record) bool { return r.Offset >= 77 },
+		"from=newest":             nil,
+		"from=oldest":             nil,
+		"from=newest&key=3":       func(r *kgo.Record) bool { return string(r.Key) == "3" },
+		"from=oldest&key=3":       func(r *kgo.Record) bool { return string(r.Key) == "3" },
+		"from=newest&key=none":    func(*kgo.Record) bool { return false },
+		"from=newest&partition=1": func(r *kgo.Record) bool { return r.Partition == 1 },
+		"from=offset&at=77":       func(r *kgo.Record) bool { return r.Offset >= 77 },
 		fmt.Sprint("from=time&at=", from.UnixMilli()): func(r *kgo.Record) bool { return !r.Timestamp.Before(from) },
 	} {
 		var want []string
