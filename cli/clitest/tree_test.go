@@ -32,8 +32,8 @@ var (
 	effectVerbs  = []string{"reads", "changes", "destroys", "opts-in"}
 	consentFlags = []string{"--execute", "--accept-data-loss", "--ack", "--force", "--replace"}
 	commonFlags  = base.APIFlags(base.RemovalFlags(&urfave.DurationFlag{Name: "timeout"}, base.VHostFlag())...)
-	// These commands run brokers until they are stopped. The tests of cli/serve cover them.
-	serverCommands = []string{"serve", "dev"}
+	// These commands run brokers or signal them. The tests of cli/serve and deploy/kubernetes/pods cover them.
+	serverCommands = []string{"serve", "dev", "stop"}
 )
 
 // treeStep is a line of a script.

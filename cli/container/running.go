@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/balsa-broker/balsa/cluster/datadir"
@@ -17,6 +18,8 @@ const maxDescriptors = 1024
 type Brokers struct {
 	// Dirs are their data directories.
 	Dirs []string
+	// Processes are the IDs of their processes.
+	Processes []int
 
 	open []string // the targets of their processes' descriptors
 }
@@ -36,6 +39,8 @@ func FindBrokers() (b Brokers) {
 		}
 		if len(dirs) > 0 {
 			b.Dirs, b.open = append(b.Dirs, dirs...), append(b.open, open...)
+			id, _ := strconv.Atoi(filepath.Base(filepath.Dir(process))) // /proc has only numbers there
+			b.Processes = append(b.Processes, id)
 		}
 	}
 	return b

@@ -62,3 +62,13 @@ func TestOrchestratorVariablesHaveLimits(t *testing.T) {
 		})
 	}
 }
+
+// On a host, the command would signal every broker of the user.
+func TestStopRefusesOutsideTheImage(t *testing.T) {
+	t.Setenv("BALSA_CONTAINER_DEFAULTS", "")
+	app := cli.App{Commands: []*cli.Command{StopCommand()}, ExitErrHandler: func(*cli.Context, error) {}}
+	err := app.Run([]string{"balsa", "stop"})
+	if err == nil || !strings.Contains(err.Error(), "only in the container") {
+		t.Errorf("balsa stop on a host gives %v, want a refusal", err)
+	}
+}

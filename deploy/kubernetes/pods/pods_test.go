@@ -174,6 +174,15 @@ func evictions(r *release) {
 	r.balsa("cluster undrain 1")
 	r.untilReplaced(before, "balsa-3")
 	l.longestPause("the drain")
+
+	// An operator can end the wait.
+	before = r.pods()
+	r.balsa("cluster drain 1")
+	r.kubectl("delete", "pod", "balsa-3", "--wait=false")
+	r.untilHeld(before["balsa-3"], "broker 1 is drained")
+	_, _ = r.try("", "kubectl", "exec", "balsa-3", "--", "/balsa", "stop") // it may be killed with its container
+	r.untilReplaced(before, "balsa-3")
+	r.balsa("cluster undrain 1")
 	l.check()
 
 	// The last brokers must not wait for the first one to return.
