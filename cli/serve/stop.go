@@ -21,6 +21,7 @@ the cluster needs it. The command works only in the container image.
 
 Examples:
   balsa stop`,
+		Flags:  []cli.Flag{base.OutputFlag()},
 		Action: stopBrokers,
 	}
 }
@@ -38,8 +39,12 @@ func stopBrokers(c *cli.Context) error {
 	}
 
 	// The message comes first, because this command ends with the container.
+	if !base.JSONOutput(c) {
+		fmt.Fprintln(c.App.Writer, "sending SIGTERM to the broker")
+	} else if err := base.PrintJSON(c.App.Writer, map[string][]int{"processes": processes}); err != nil {
+		return err
+	}
 	for _, id := range processes {
-		fmt.Fprintf(c.App.Writer, "sending SIGTERM to process %d\n", id)
 		process, err := os.FindProcess(id)
 		if err == nil {
 			err = process.Signal(syscall.SIGTERM)
