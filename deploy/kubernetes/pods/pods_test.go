@@ -253,13 +253,17 @@ func upgradeFromBaseline(r *release) {
 	// The chart comes first, so the old image must run with it. The reused values lack those that are new.
 	for _, tag := range []string{baseline, "current"} {
 		before := r.pods()
-		r.helm(chart, "--reuse-values", shortDNSCache, "--set=image.tag="+tag)
+		r.helm(chart, "--reuse-values", "--set=image.tag="+tag)
 		r.untilReplaced(before, brokers...)
 		l.longestPause("the upgrade with the image " + tag)
 	}
 	if grace := *r.pods()["balsa-1"].Spec.TerminationGracePeriodSeconds; grace < 24*60*60 {
 		r.Errorf("an upgraded pod can wait only %d s until it is killed", grace)
 	}
+
+	// The command asks every broker, including the one that has just started.
+	started := r.pods()["balsa-1"].Status.ContainerStatuses[0].State.Running.StartedAt
+	r.poll("the old address has expired", func() bool { return time.Since(started.Time) > dnsCache+10*time.Second })
 	r.balsa("feature upgrade")
 	l.check()
 }
