@@ -33,6 +33,7 @@ type Partition struct {
 	leading       atomic.Int32  // the leader epoch while serving, otherwise -1
 	firstTerm     atomic.Uint64 // the term in which the current leadership began; see LeadsSince
 	transferTried atomic.Bool   // see firstCheckpointLost
+	transferredAt atomic.Int64  // in Unix nanoseconds; see JustTransferred
 
 	appendMu  sync.Mutex   // makes proposals reach Raft in ticket order
 	compareMu iolock.Mutex // serializes compareWithLog, to limit its memory

@@ -656,6 +656,28 @@ func TestRule15TransferWaitsForAppends(t *testing.T) {
 	})
 }
 
+func TestTransferIsRememberedForAMoment(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTestCluster(t, 3)
+		c.startAll()
+		l := c.leader()
+		c.fill(l, 1, 0, 3)
+		c.converge()
+		to := c.others(l)[0]
+		if l.p.JustTransferred() || to.p.JustTransferred() {
+			t.Error("a replica reports a transfer before there was one")
+		}
+		if err := l.p.TransferLeadership(t.Context(), to.r); err != nil || !l.p.JustTransferred() {
+			t.Errorf("the old leader does not report its transfer, whose result was %v", err)
+		}
+		<-time.After(transferAftermath)
+		if l.p.JustTransferred() {
+			t.Error("the old leader still reports its transfer, although the election is over")
+		}
+		c.stopAll()
+	})
+}
+
 // A log start in the middle of a segment can last long. The check for deletable segments after each append must not
 // allocate.
 func TestLogStartWithinASegmentCostsNothing(t *testing.T) {

@@ -55,6 +55,15 @@ func (p *Partition) TransferLeadership(ctx context.Context, r Replica) error {
 	return err
 }
 
+// transferAftermath is how long the election that follows a transfer is expected to take at most.
+const transferAftermath = time.Second
+
+// JustTransferred reports whether this replica has given up its leadership on purpose a moment ago, so that its
+// successor is about to be known.
+func (p *Partition) JustTransferred() bool {
+	return p.leading.Load() < 0 && time.Since(time.Unix(0, p.transferredAt.Load())) < transferAftermath
+}
+
 // transferLimit limits a leadership transfer, during which appends wait, regardless of the caller's context.
 const transferLimit = 30 * time.Second
 
@@ -90,6 +99,7 @@ func (p *Partition) transfer(ctx context.Context, r Replica, term uint64) error 
 	if gone, err := p.awaitCaughtUp(ctx, target, term); err != nil || gone {
 		return err
 	}
+	p.transferredAt.Store(time.Now().UnixNano())
 	done := make(chan error, 1)
 	go func() {
 		done <- g.await(g.raft.LeadershipTransferToServer(target.ServerID(), raft.ServerAddress(target.String())))

@@ -366,6 +366,10 @@ func (s *Server) serveClients(objects startupObjects) (err error) {
 		Node: node.WithAdmin(), Listener: s.listener, Config: node.Config, Logger: s.o.Logger, Registry: s.registry,
 		Gateway: s.gateway, Groups: s.groups, Txn: s.txn,
 		Operator: s.http.Handler(), OtherMembers: s.rocketMQMembers, Now: s.env.Now,
+		JustTransferred: func(topic meta.TopicID, id int32) bool {
+			p, ok := node.Partition(topic, id)
+			return ok && p.JustTransferred()
+		},
 	})
 	if err != nil {
 		return err
@@ -491,7 +495,6 @@ func (s *Server) handOver(ctx context.Context) bool {
 	if kafka == nil || ctx.Err() != nil {
 		return false
 	}
-	kafka.HandOver()
 	s.node.Load().HandOver(ctx)
 	return true
 }

@@ -101,12 +101,12 @@ func (s *Server) withLeaders(r *requestContext, answer func() []partitionKey) {
 	}
 }
 
-// awaitSuccessor waits until another broker leads a partition that this one has given up, but not beyond a deadline. A
-// producer then learns the new leader from its response. It would otherwise fetch metadata, which franz-go does at most
-// every 5 s. Only a stopping broker waits, because the wait also delays the connection's other partitions.
-func (s *Server) awaitSuccessor(ctx context.Context, deadline time.Time, p partitionKey) {
+// awaitSuccessor waits until another broker leads a partition, if this one has just transferred it. A producer then
+// learns the new leader from its response. It would otherwise fetch metadata, which franz-go does at most every 5 s.
+// Other elections are not awaited, because they take longer, and the wait delays the connection's other partitions.
+func (s *Server) awaitSuccessor(ctx context.Context, p partitionKey) {
 	backoff := retry.Backoff{Min: 2 * time.Millisecond, Max: 20 * time.Millisecond}
-	for time.Now().Before(deadline) {
+	for s.justTransferred != nil && s.justTransferred(p.topic, p.partition) {
 		if l, known := s.clientLeader(p.topic, p.partition); known && l.Node != s.node.Self() {
 			return
 		}

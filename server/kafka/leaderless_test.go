@@ -120,13 +120,16 @@ func TestResponseWaitsForElectionsThatBeginMeanwhile(t *testing.T) {
 	}
 }
 
-func TestStoppingBrokerNamesItsSuccessorToProducers(t *testing.T) {
+func TestProducerLearnsTheLeaderAfterATransfer(t *testing.T) {
 	t.Parallel()
 	n := &electing{metaNode: newMetaNode(1, 2, 3)}
 	partitions := []meta.Partition{{Replicas: []meta.Replica{{Node: 1}, {Node: 2}, {Node: 3}}}}
 	topic := &meta.Topic{Name: "t", ID: meta.TopicID{1}, Partitions: partitions}
 	n.img = n.img.WithTopics(topic)
-	s, addr := startServer(t, n, nil)
+	var transferred atomic.Bool
+	_, addr := startServer(t, n, nil, func(o *testOptions) {
+		o.JustTransferred = func(meta.TopicID, int32) bool { return transferred.Load() }
+	})
 	c := dialRaw(t, addr)
 	hint := func() int32 {
 		n.asked.Store(0)
@@ -135,10 +138,10 @@ func TestStoppingBrokerNamesItsSuccessorToProducers(t *testing.T) {
 		return resp.Topics[0].Partitions[0].CurrentLeader.LeaderID
 	}
 	if leader := hint(); leader != -1 {
-		t.Errorf("a running broker has waited for the election of broker %d", leader)
+		t.Errorf("without a transfer, the response has waited for the election of broker %d", leader)
 	}
-	s.HandOver()
+	transferred.Store(true)
 	if leader := hint(); leader != 3 {
-		t.Errorf("a stopping broker names the leader %d, want 3", leader)
+		t.Errorf("after a transfer, the response names the leader %d, want 3", leader)
 	}
 }

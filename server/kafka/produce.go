@@ -287,8 +287,8 @@ func (k *conn) serveProduce(r *request) error {
 			})
 		}
 		if p.code == protocol.NotLeaderOrFollower && p.topic.found != nil {
-			if hints.on && k.s.handingOver.Load() {
-				k.s.awaitSuccessor(r.ctx, r.start.Add(leaderTime), partitionKey{p.topic.found.ID, p.partition})
+			if hints.on {
+				k.s.awaitSuccessor(r.ctx, partitionKey{p.topic.found.ID, p.partition})
 			}
 			if l, ok := hints.add(p.topic.found.ID, p.partition); ok {
 				out.CurrentLeader.LeaderID, out.CurrentLeader.LeaderEpoch = l.Node, l.Epoch

@@ -9,7 +9,6 @@ import (
 	"log/slog"
 	"net/http"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -95,6 +94,8 @@ type Options struct {
 	Groups *group.Coordinator
 	// OtherMembers counts, by group, the members that use another protocol. It may be nil.
 	OtherMembers func(context.Context) map[string]int
+	// JustTransferred reports whether this broker has just transferred the leadership of a partition. It may be nil.
+	JustTransferred func(meta.TopicID, int32) bool
 	// ShareTimeout overrides the timeouts of share requests for opening partitions (3 s) and committing (10 s).
 	ShareTimeout time.Duration
 	// Transactions verifies a transaction's first batch in each partition. The default is Txn. If both are nil,
@@ -130,7 +131,7 @@ type Server struct {
 	memory                     *memory.Budget
 	sessions                   *sessionCache
 	groups                     *group.Coordinator
-	handingOver                atomic.Bool // see HandOver
+	justTransferred            func(meta.TopicID, int32) bool
 	otherMembers               func(context.Context) map[string]int
 	shareTimeout               time.Duration
 	shareSessions              shareSessions
@@ -186,7 +187,8 @@ func New(o Options) (*Server, error) {
 		log: loglevel.For(o.Logger, loglevel.Broker), levels: loglevel.Of(o.Logger), m: newMetrics(),
 		now: o.Now, began: o.Now(), after: o.After,
 		groups: o.Groups, otherMembers: o.OtherMembers, shareTimeout: o.ShareTimeout,
-		transactions: o.Transactions, txn: o.Txn, ids: txn.NewIDs(o.Node.ProducerIDs),
+		justTransferred: o.JustTransferred,
+		transactions:    o.Transactions, txn: o.Txn, ids: txn.NewIDs(o.Node.ProducerIDs),
 
 		sessions:      newSessionCache(c.FetchSessionSlots()),
 		conns:         map[*conn]struct{}{},
@@ -269,9 +271,6 @@ func (s *Server) Close(ctx context.Context) error {
 	<-done
 	return err
 }
-
-// HandOver tells the server that its broker is transferring all its partitions in order to stop.
-func (s *Server) HandOver() { s.handingOver.Store(true) }
 
 // Connections is the number of open client connections.
 func (s *Server) Connections() int {
