@@ -103,6 +103,12 @@ func (b *Broker) ClientListeners() []Listener {
 	return slices.Concat(listenersOf(b.v["listeners"], ""), amqp, b.ownRocketMQListeners())
 }
 
+// RequiresLogin reports whether these settings make clients authenticate at any port. Such a broker closes its cluster.
+func (b *Broker) RequiresLogin() bool {
+	_, login := b.HTTPSecurity()
+	return login || slices.ContainsFunc(b.ClientListeners(), func(l Listener) bool { return !b.IsOpen(l) })
+}
+
 // IsOpen reports whether a listener serves clients that do not authenticate.
 func (b *Broker) IsOpen(l Listener) bool {
 	tls, sasl := b.Protocol(l.Name)

@@ -38,11 +38,16 @@ const (
 	//	16 see IsolationLevel
 	//	17 see DistanceLevel
 	//	18 see StreamsLevel
+	//	19 see ClosedLevel
 	FeatureBalsa = "balsa.version"
 )
 
 // BalsaLevel is the balsa.version of this version of Balsa.
-const BalsaLevel = 18
+const BalsaLevel = 19
+
+// ClosedLevel is the balsa.version that adds the credentials that a cluster issues to its brokers, rules that name a
+// virtual host and a kind of resource, and revocations. Older brokers would not enforce them.
+const ClosedLevel = 19
 
 // StreamsLevel is the balsa.version that adds the records of streams groups, which older brokers would ignore. Unlike
 // streams.version, it cannot be lowered again.
