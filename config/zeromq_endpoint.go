@@ -19,6 +19,8 @@ type Endpoint struct {
 	Port    int
 	Confirm bool   // requests are answered when they are stored
 	User    string // whose permissions a peer without a login has
+	// Cleartext lets peers on other machines log in with PLAIN, which does not encrypt the password.
+	Cleartext bool
 }
 
 // ParseEndpoint is the inverse of Endpoint.String. It also accepts ZeroMQ's notation tcp://*:PORT.
@@ -37,10 +39,13 @@ func ParseEndpoint(text string) (e Endpoint, err error) {
 		switch {
 		case name == "confirm" && len(values) == 1 && values[0] == "true":
 			e.Confirm = true
+		case name == "cleartext" && len(values) == 1 && values[0] == "true":
+			e.Cleartext = true
 		case name == "user" && len(values) == 1 && values[0] != "":
 			e.User = values[0]
 		default:
-			return e, fmt.Errorf("the option %.40q is invalid; the options are confirm=true and user=NAME", name)
+			return e, fmt.Errorf(
+				"the option %.40q is invalid; the options are cleartext=true, confirm=true and user=NAME", name)
 		}
 	}
 	return e, err
@@ -60,6 +65,9 @@ func (e Endpoint) Name() string {
 // String returns the name with the options, as in 5560?confirm=true&user=shop.
 func (e Endpoint) String() string {
 	options := url.Values{}
+	if e.Cleartext {
+		options.Set("cleartext", "true")
+	}
 	if e.Confirm {
 		options.Set("confirm", "true")
 	}

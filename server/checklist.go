@@ -40,6 +40,7 @@ func CheckMachine(ctx context.Context, b *config.Broker, memoryLimit int64) []ap
 func (s *Server) checklist(ctx context.Context, scraped time.Time) []api.Check {
 	results := machineChecks(ctx, s.config(), s.o.Memory)
 	results["clock"] = checkClock(s.node.Load())
+	results["client-security"] = s.withZeroMQDoors(results["client-security"])
 	results["monitoring"] = checkMonitoring(scraped)
 	return api.OrderedChecks(api.BrokerChecks, results)
 }

@@ -53,6 +53,7 @@ func (s *Server) startHTTP() error {
 		Schemas:  s.schemaRoutes,
 
 		Checklist:    s.checklist,
+		CurveKeys:    s.curveKeys,
 		MirrorChecks: &mirrorChecks{s: s, console: console},
 		Management: func() http.Handler {
 			if h := s.management.Load(); h != nil {

@@ -29,7 +29,11 @@ Examples:
   balsa zeromq bind 5557 --queue tasks
   balsa zeromq bind 5560 --queue orders --confirm
   balsa zeromq bind 5556 --stream events --as sensors`,
-		Flags: addFlags(), Action: add,
+		Flags: addFlags(&cli.BoolFlag{
+			Name:  "cleartext",
+			Usage: "let peers on other machines log in with PLAIN, which does not encrypt the password",
+		}),
+		Action: add,
 	}
 }
 
@@ -45,14 +49,13 @@ Examples:
 	}
 }
 
-func addFlags() []cli.Flag {
-	return base.ClientFlags(
+func addFlags(own ...cli.Flag) []cli.Flag {
+	return base.ClientFlags(slices.Concat([]cli.Flag{
 		&cli.StringFlag{Name: "queue", Usage: "the `NAME` of the queue"},
 		&cli.StringFlag{Name: "stream", Usage: "the `NAME` of the stream or Kafka topic"},
 		&cli.BoolFlag{Name: "confirm", Usage: "answer requests with stored or refused, instead of a worker's reply"},
 		&cli.StringFlag{Name: "as", Usage: "give peers without a login the permissions of this `USER`"},
-		base.VHostFlag(), base.OutputFlag(),
-	)
+	}, own, []cli.Flag{base.VHostFlag(), base.OutputFlag()})...)
 }
 
 func add(c *cli.Context) error {
@@ -66,6 +69,7 @@ func add(c *cli.Context) error {
 		return base.Usagef("%s: give either --queue or --stream", base.CommandPath(c))
 	}
 	e.Confirm = e.Confirm || c.Bool("confirm")
+	e.Cleartext = e.Cleartext || c.Bool("cleartext")
 	e.User = cmp.Or(strings.TrimPrefix(c.String("as"), "User:"), e.User)
 	return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
 		if err := checkPorts(ctx, adm, e); err != nil {

@@ -25,7 +25,7 @@ import (
 func Command() *cli.Command {
 	return &cli.Command{
 		Name: "zeromq", Usage: "give queues and streams endpoints for ZeroMQ sockets",
-		Subcommands: []*cli.Command{bindCommand(), connectCommand(), statusCommand(), removeCommand()},
+		Subcommands: []*cli.Command{bindCommand(), connectCommand(), statusCommand(), removeCommand(), keyCommand()},
 	}
 }
 
@@ -85,6 +85,10 @@ func show(c *cli.Context, all []api.Endpoint) error {
 		})
 		for _, sentence := range operations.EndpointProblems(&e, time.Now()) {
 			fmt.Fprintln(&problems, base.OneLine(sentence))
+		}
+		if e.Cleartext {
+			fmt.Fprintf(&problems, "The ZeroMQ endpoint %s on broker %d allows passwords in clear text.\n",
+				e.Endpoint, e.Broker)
 		}
 		if lag := operations.EndpointLag(&e); lag != "" {
 			fmt.Fprintln(&problems, base.OneLine(lag))

@@ -2,6 +2,8 @@ package api
 
 import (
 	"context"
+	"net/http"
+	"net/url"
 	"time"
 )
 
@@ -9,6 +11,47 @@ import (
 func (c Client) ZeroMQ(ctx context.Context) (all []Endpoint, err error) {
 	err = c.Get(ctx, "/v1/zeromq", &all)
 	return all, err
+}
+
+// ServerKey is the public CURVE key of a cluster, in Z85 notation.
+type ServerKey struct {
+	Key string `json:"server_key"`
+}
+
+// CurveKey is a public key, in Z85 notation, with which a ZeroMQ socket authenticates as a user.
+type CurveKey struct {
+	User string `json:"user"`
+	Key  string `json:"public_key"`
+}
+
+const curveKeysPath = "/v1/zeromq/keys"
+
+// ServerKey returns the public CURVE key of the cluster. It needs no permission.
+func (c Client) ServerKey(ctx context.Context) (key ServerKey, err error) {
+	err = c.Get(ctx, "/v1/zeromq/server-key", &key)
+	return key, err
+}
+
+// CurveKeys lists the public keys of all users.
+func (c Client) CurveKeys(ctx context.Context) (all []CurveKey, err error) {
+	err = c.Get(ctx, curveKeysPath, &all)
+	return all, err
+}
+
+// AddCurveKey gives a user a public key.
+func (c Client) AddCurveKey(ctx context.Context, k CurveKey) error {
+	return c.changeCurveKey(ctx, http.MethodPost, k)
+}
+
+// RemoveCurveKey takes a public key from a user. It also succeeds if the user does not have the key.
+func (c Client) RemoveCurveKey(ctx context.Context, k CurveKey) error {
+	return c.changeCurveKey(ctx, http.MethodDelete, k)
+}
+
+func (c Client) changeCurveKey(ctx context.Context, method string, k CurveKey) error {
+	query := url.Values{"user": {k.User}, "key": {k.Key}}
+	_, err := c.call(ctx, method, curveKeysPath+"?"+query.Encode(), BrokerHeader, nil, nil)
+	return err
 }
 
 // The values of Endpoint.State.
@@ -27,6 +70,8 @@ type Endpoint struct {
 	Topic    string `json:"topic"`
 	Confirm  bool   `json:"confirm"`
 	User     string `json:"user,omitempty"`
+	// Cleartext is set if the endpoint allows passwords in clear text.
+	Cleartext bool `json:"cleartext,omitempty"`
 
 	Broker  int32  `json:"broker"`
 	Address string `json:"address,omitempty"` // on which the broker listens, or to which it connects

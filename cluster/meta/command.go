@@ -530,6 +530,8 @@ func DecodeCommand(b []byte) (Command, error) {
 		c = r.setUsers()
 	case kindCreateMirror, kindUpdateMirror, kindDeleteMirror, kindCreateMirroredTopic:
 		c = r.mirrorCommand(k)
+	case kindInitCurveSecret:
+		c = InitCurveSecret{Secret: r.string()}
 	case kindSetMirrorGaps:
 		c = SetMirrorGaps{Name: r.string(), Revision: r.uvarint(), Gaps: r.mirrorGaps()}
 	case kindSetParameters:

@@ -21,6 +21,9 @@ func (i *Image) Definitions(target *Image, except string) (steps [][]Command) {
 	parameters := i.Parameters.list(func(key ParameterKey) bool {
 		return key.Component != except && key.Component != RestoreParameter && target.Parameters.Get(key) == ""
 	})
+	parameters = slices.DeleteFunc(parameters, func(p Parameter) bool {
+		return !target.importsCurveParameter(p.ParameterKey)
+	})
 	for _, some := range ChunksBySize(parameters, MaxCommand/8, Parameter.size) {
 		second = append(second, SetParameters{Changes: some})
 	}

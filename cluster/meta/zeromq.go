@@ -38,6 +38,11 @@ func (i *Image) CheckEndpoints(topic string, configs map[string]string) error {
 			return refuse(kerr.InvalidConfig, "The ZeroMQ endpoint %s already belongs to topic %s.", e.Name(), owner)
 		}
 		owners[e.Name()] = topic
+
+		// An older broker would not open a port with an option that it does not know.
+		if err := i.NeedsLevel(ClosedLevel, "ZeroMQ endpoints with cleartext=true"); err != nil && e.Cleartext {
+			return refuse(kerr.InvalidConfig, "%v", err)
+		}
 	}
 	if len(owners) > maxEndpoints {
 		return refuse(kerr.InvalidConfig, "A cluster can have at most %d ZeroMQ endpoints.", maxEndpoints)

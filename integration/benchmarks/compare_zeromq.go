@@ -14,6 +14,7 @@ import (
 	"github.com/balsa-broker/balsa/integration/benchmarks/report"
 	"github.com/balsa-broker/balsa/integration/harness"
 	"github.com/balsa-broker/balsa/integration/peers"
+	"github.com/balsa-broker/balsa/protocol/zmtp"
 )
 
 const (
@@ -34,17 +35,33 @@ type zeroMQPattern struct {
 	figure      string
 	destination string // the flag of `balsa zeromq bind`
 	messages    int    // in each run
+	curve       bool
 }
 
 // zeroMQRoute is the way from a sender to a receiver through one product.
 type zeroMQRoute struct {
 	product, front, back string
 	cpuSeconds           func() float64 // of the product's processes
+	serverKey            string         // for CURVE
 }
 
-// compareZeroMQ runs the same pyzmq programs through zmq.proxy and through three replicas with default settings. The
-// target applies to clients of the leader, as in the other sections about queues.
 func compareZeroMQ(r *Run) error {
+	return compareZeroMQPatterns(r,
+		zeroMQPattern{"push", pushRate, "--queue", r.sized(2_000_000), false},
+		zeroMQPattern{"publish", "Publish and subscribe, 100 B", "--stream", r.sized(2_000_000), false},
+		zeroMQPattern{"request", "Request and reply, 100 B", "--queue", r.rounds(2000, 200), false})
+}
+
+// compareCurve encrypts the connections of both clients, to the brokers and to the proxy.
+func compareCurve(r *Run) error {
+	return compareZeroMQPatterns(r,
+		zeroMQPattern{"push", pushRate + ", CURVE", "--queue", r.sized(300_000), true},
+		zeroMQPattern{"publish", "Publish and subscribe, 100 B, CURVE", "--stream", r.sized(300_000), true})
+}
+
+// compareZeroMQPatterns runs the same pyzmq programs through zmq.proxy and through three replicas with default
+// settings. The target applies to the first pattern and to clients of the leader, as in other sections about queues.
+func compareZeroMQPatterns(r *Run, patterns ...zeroMQPattern) error {
 	if err := exec.CommandContext(r.ctx, systemPython, "-c", "import zmq").Run(); err != nil {
 		return fmt.Errorf("%w: python3-zmq: %w", peers.ErrUnavailable, err)
 	}
@@ -62,11 +79,7 @@ func compareZeroMQ(r *Run) error {
 		c.nodes = append(c.nodes, n)
 	}
 	progress("   Both clients connect to the leader, except in %q.", followerName)
-	for _, p := range []zeroMQPattern{
-		{"push", pushRate, "--queue", r.sized(2_000_000)},
-		{"publish", "Publish and subscribe, 100 B", "--stream", r.sized(2_000_000)},
-		{"request", "Request and reply, 100 B", "--queue", r.rounds(2000, 200)},
-	} {
+	for _, p := range patterns {
 		if err := c.zeroMQRounds(p); err != nil {
 			return fmt.Errorf("%s: %w", p.figure, err)
 		}
@@ -75,7 +88,7 @@ func compareZeroMQ(r *Run) error {
 	for _, f := range medians {
 		r.record(f, nil)
 	}
-	return r.judge(medians, target{pushRate, proxyName, 0.5})
+	return r.judge(medians, target{patterns[0].figure, proxyName, 0.5})
 }
 
 // zeroMQRounds lets the routes take turns. The first round is a warm-up.
@@ -90,6 +103,10 @@ func (c *comparison) zeroMQRounds(p zeroMQPattern) error {
 	}
 	front, back := fmt.Sprint("tcp://127.0.0.1:", ports[0]), fmt.Sprint("tcp://127.0.0.1:", ports[1])
 	proxy := c.zeroMQProgram("proxy", p.name, front, back)
+	secret := zmtp.NewSecretKey()
+	if p.curve {
+		proxy.Env = append(os.Environ(), "CURVE_SECRETKEY="+secret.Text())
+	}
 	if err := proxy.Start(); err != nil {
 		return err
 	}
@@ -98,7 +115,7 @@ func (c *comparison) zeroMQRounds(p zeroMQPattern) error {
 		_ = proxy.Wait()
 	}()
 	proxyCPU := func() float64 { return harness.CPUSeconds(proxy.Process.Pid) }
-	routes = append(routes, zeroMQRoute{proxyName, front, back, proxyCPU})
+	routes = append(routes, zeroMQRoute{proxyName, front, back, proxyCPU, secret.Public().Text()})
 
 	round := func(title string) error {
 		for _, route := range routes {
@@ -134,9 +151,15 @@ func (c *comparison) balsaRoutes(p zeroMQPattern) ([]zeroMQRoute, error) {
 	if len(partition.Replicas) != replicaCount {
 		return nil, fmt.Errorf("the topic has %d replicas instead of %d", len(partition.Replicas), replicaCount)
 	}
+	var key string
+	if p.curve {
+		if key, err = c.brokers.ZeroMQServerKey(c.ctx); err != nil {
+			return nil, err
+		}
+	}
 	via := func(product string, broker int32) zeroMQRoute {
 		addr := c.brokers.Node(broker).ZeroMQAddr(port)
-		return zeroMQRoute{product, addr, addr, func() float64 { return cpuSeconds(c.nodes) }}
+		return zeroMQRoute{product, addr, addr, func() float64 { return cpuSeconds(c.nodes) }, key}
 	}
 	return []zeroMQRoute{via(report.Balsa, partition.Leader), via(followerName, partition.Leader%replicaCount+1)}, nil
 }
@@ -146,7 +169,11 @@ func (c *comparison) zeroMQRun(p zeroMQPattern, route zeroMQRoute) error {
 	c.product = route.product
 	c.settle(5 * time.Second)
 	before := route.cpuSeconds()
-	out, err := c.zeroMQProgram("load", p.name, route.front, route.back, strconv.Itoa(p.messages)).Output()
+	load := c.zeroMQProgram("load", p.name, route.front, route.back, strconv.Itoa(p.messages))
+	if p.curve {
+		load.Env = append(os.Environ(), "CURVE_SERVERKEY="+route.serverKey)
+	}
+	out, err := load.Output()
 	if err != nil {
 		return err
 	}

@@ -76,6 +76,7 @@ var sections = slices.Concat(figureSections, []section{
 	check("shapes", "Many queues, short-lived clients and single messages, compared with RabbitMQ", 400, compareShapes),
 	check("amqp10", "One queue with AMQP 1.0, compared with RabbitMQ and with AMQP 0-9-1", 400, compareAMQP10),
 	check("zeromq", "ZeroMQ sockets, compared with zmq.proxy", 240, compareZeroMQ),
+	check("curve", "ZeroMQ sockets with CURVE, compared with zmq.proxy with CURVE", 120, compareCurve),
 	check("rocketmq-sync", "Compared with RocketMQ with SYNC_FLUSH", 340, rocketMQ("rocketmq-sync", true)).withJVM(5),
 	check("bystanders", "Clients of all protocols beside troubled ones", 1000, bystandersOfBalsa),
 	check("bystanders-kafka", "Clients beside troubled ones, compared with Kafka", 650, bystandersOfKafka).withJVM(1),

@@ -2,6 +2,8 @@
 
     proxy PATTERN FRONT BACK         runs zmq.proxy between two addresses
     load PATTERN FRONT BACK COUNT    sends to FRONT while a second process receives from BACK, and prints JSON
+
+The proxy uses CURVE if the environment has its CURVE_SECRETKEY, and the load if it has a CURVE_SERVERKEY.
 """
 import json
 import multiprocessing
@@ -34,6 +36,12 @@ def new_socket(kind: int) -> "zmq.Socket[bytes]":
         socket.set(zmq.XPUB_NODROP, 1)  # Block instead of dropping, so that every message can be counted.
     if kind == zmq.SUB:
         socket.subscribe(b"")
+    if secret := os.environ.get("CURVE_SECRETKEY"):
+        socket.curve_secretkey = secret.encode()
+        socket.curve_server = True
+    elif server := os.environ.get("CURVE_SERVERKEY"):
+        socket.curve_publickey, socket.curve_secretkey = zmq.curve_keypair()
+        socket.curve_serverkey = server.encode()
     return socket
 
 

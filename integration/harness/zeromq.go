@@ -32,6 +32,16 @@ func (c *Cluster) BindZeroMQ(ctx context.Context, flags ...string) (int, error) 
 	return port, nil
 }
 
+// ZeroMQServerKey runs `balsa zeromq key server`.
+func (c *Cluster) ZeroMQServerKey(ctx context.Context) (string, error) {
+	args := []string{"zeromq", "key", "server", "--brokers", strings.Join(c.Bootstrap(), ",")}
+	out, err := exec.CommandContext(ctx, c.o.Binary, args...).Output()
+	if err != nil {
+		return "", fmt.Errorf("balsa zeromq key server: %w", err)
+	}
+	return strings.TrimSpace(string(out)), nil
+}
+
 // consecutivePorts returns the first of n consecutive free ports.
 func consecutivePorts(n int) (int, error) {
 	for {

@@ -12,7 +12,7 @@ import (
 const (
 	Ready     = "READY"
 	Error     = "ERROR"
-	Hello     = "HELLO" // HELLO, WELCOME and INITIATE precede READY in the mechanism PLAIN
+	Hello     = "HELLO" // HELLO, WELCOME and INITIATE precede READY in the mechanisms PLAIN and CURVE
 	Welcome   = "WELCOME"
 	Initiate  = "INITIATE"
 	Ping      = "PING"

@@ -1,4 +1,4 @@
-// Package zmtp is the codec of ZeroMQ's wire protocol, ZMTP 3.0 and 3.1, with the mechanisms NULL and PLAIN.
+// Package zmtp is the codec of ZeroMQ's wire protocol, ZMTP 3.0 and 3.1, with the mechanisms NULL, PLAIN and CURVE.
 //
 // After the greeting, a connection carries frames:
 //

@@ -25,6 +25,7 @@ const Opening = "\xff\x00\x00\x00\x00\x00\x00\x00\x01\x7f\x03"
 const (
 	Null  = "NULL"
 	Plain = "PLAIN"
+	Curve = "CURVE"
 )
 
 // ErrVersion means that a peer uses another protocol, or an older version.

@@ -40,6 +40,11 @@ type Reader struct {
 	in      *bufio.Reader
 	memory  Memory
 	message Message
+	// skipping is set once the message has exceeded a limit.
+	skipping bool
+
+	cipher *Cipher // nil unless the frames are encrypted
+	opened []byte  // the buffer for the contents of a small encrypted frame
 }
 
 // NewReader returns a Reader that is positioned before the greeting.
@@ -53,7 +58,17 @@ func (r *Reader) ReadCommand(name string) (Command, error) {
 	if err != nil {
 		return Command{}, err
 	}
-	c, err := r.command(flags, size)
+	var body []byte
+	if r.cipher == nil {
+		body, err = r.peekAndDiscard(size)
+	} else {
+		flags, body, err = r.openSmall(size)
+	}
+	if err != nil {
+		return Command{}, err
+	}
+
+	c, err := decodeCommand(flags, body)
 	if err == nil && c.Name != name {
 		err = fmt.Errorf("the peer has sent %.20q instead of %s", c.Name, name)
 	}
@@ -64,24 +79,20 @@ func (r *Reader) ReadCommand(name string) (Command, error) {
 // frames, where libzmq may put heartbeats. With ErrTooLarge, it returns the frames that fit and an empty last frame.
 func (r *Reader) ReadMessage(limit int, onCommand func(Command) error) (Message, error) {
 	r.Reset()
-	m, skipping := &r.message, false
+	m := &r.message
+	r.skipping = false
 	for more := true; more; {
-		flags, size, err := r.nextFrame(onCommand)
-		if err != nil {
-			return Message{}, err
-		}
-		more = flags&flagMore != 0
-		skipping = skipping || size > limit-len(m.Data) || len(m.Sizes) == MaxFrames
-		if skipping {
-			_, err = r.in.Discard(size)
+		var err error
+		if r.cipher == nil {
+			more, err = r.clearFrame(limit, onCommand)
 		} else {
-			err = r.body(size, more, limit)
+			more, err = r.sealedFrame(limit, onCommand)
 		}
 		if err != nil {
 			return Message{}, err
 		}
 	}
-	if skipping {
+	if r.skipping {
 		m.Sizes = append(m.Sizes, 0)
 		return *m, fmt.Errorf("%w: the limits are %d bytes and %d frames", ErrTooLarge, limit, MaxFrames)
 	}
@@ -101,20 +112,32 @@ func (r *Reader) Reset() {
 // Pending reports whether the Reader has input that it has not returned, or a message that Reset has not ended.
 func (r *Reader) Pending() bool { return r.in.Buffered() > 0 || len(r.message.Sizes) > 0 }
 
-// nextFrame returns the header of the next frame that is not a command.
-func (r *Reader) nextFrame(onCommand func(Command) error) (flags byte, size int, err error) {
-	for {
-		if flags, size, err = r.header(); err != nil || flags&flagCommand == 0 {
-			return flags, size, err
-		}
-		c, err := r.command(flags, size)
-		if err == nil {
-			err = onCommand(c)
-		}
-		if err != nil {
-			return 0, 0, err
-		}
+// clearFrame reads a command or a frame of the message, and reports whether the message continues.
+func (r *Reader) clearFrame(limit int, onCommand func(Command) error) (more bool, err error) {
+	flags, size, err := r.header()
+	if err != nil {
+		return false, err
 	}
+	if flags&flagCommand != 0 {
+		body, err := r.peekAndDiscard(size)
+		if err != nil {
+			return false, err
+		}
+		return true, handleCommand(flags, body, onCommand)
+	}
+
+	more = flags&flagMore != 0
+	if r.keeps(size, limit) {
+		return more, r.body(size, more, limit)
+	}
+	_, err = r.in.Discard(size)
+	return more, err
+}
+
+// keeps reports whether the message has room for a further frame. If not, the rest of the message is skipped.
+func (r *Reader) keeps(size, limit int) bool {
+	r.skipping = r.skipping || size > limit-len(r.message.Data) || len(r.message.Sizes) == MaxFrames
+	return !r.skipping
 }
 
 func (r *Reader) header() (flags byte, size int, err error) {
@@ -136,21 +159,34 @@ func (r *Reader) header() (flags byte, size int, err error) {
 	return flags, int(announced), err
 }
 
-func (r *Reader) command(flags byte, size int) (Command, error) {
-	if flags&^flagLong != flagCommand || size > MaxCommand {
-		return Command{}, ErrMalformed
+// peekAndDiscard returns the next bytes, which are valid until the next read.
+func (r *Reader) peekAndDiscard(size int) ([]byte, error) {
+	if size > MaxCommand {
+		return nil, ErrMalformed
 	}
 	b, err := r.in.Peek(size)
 	if err != nil {
-		return Command{}, err
-	}
-	fields := binfields.Reader{Rest: b}
-	name := readShort(&fields)
-	if fields.Bad {
-		return Command{}, ErrMalformed
+		return nil, err
 	}
 	_, err = r.in.Discard(size)
-	return Command{name, fields.Rest}, err
+	return b, err
+}
+
+func decodeCommand(flags byte, body []byte) (Command, error) {
+	fields := binfields.Reader{Rest: body}
+	name := readShort(&fields)
+	if fields.Bad || flags&^flagLong != flagCommand {
+		return Command{}, ErrMalformed
+	}
+	return Command{name, fields.Rest}, nil
+}
+
+func handleCommand(flags byte, body []byte, onCommand func(Command) error) error {
+	c, err := decodeCommand(flags, body)
+	if err != nil {
+		return err
+	}
+	return onCommand(c)
 }
 
 // body adds a frame to the message. The buffer grows with the bytes that arrive, and not by what the peer announces.
@@ -163,11 +199,9 @@ func (r *Reader) body(size int, more bool, limit int) error {
 	}
 	for len(m.Data) < end {
 		if len(m.Data) == cap(m.Data) {
-			capacity := min(max(2*cap(m.Data), keptBytes), limit)
-			if err := r.memory.Reserve(capacity-cap(m.Data), end); err != nil {
+			if err := r.grow(end, limit); err != nil {
 				return err
 			}
-			m.Data = append(make([]byte, 0, capacity), m.Data...)
 		}
 		n, err := io.ReadFull(r.in, m.Data[len(m.Data):min(end, cap(m.Data))])
 		if err != nil {
@@ -175,5 +209,16 @@ func (r *Reader) body(size int, more bool, limit int) error {
 		}
 		m.Data = m.Data[:len(m.Data)+n]
 	}
+	return nil
+}
+
+// grow doubles the buffer, up to the limit, for a message that has at least the announced size.
+func (r *Reader) grow(announced, limit int) error {
+	m := &r.message
+	capacity := min(max(2*cap(m.Data), keptBytes), limit)
+	if err := r.memory.Reserve(capacity-cap(m.Data), announced); err != nil {
+		return err
+	}
+	m.Data = append(make([]byte, 0, capacity), m.Data...)
 	return nil
 }

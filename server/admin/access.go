@@ -50,6 +50,9 @@ var routePermissions = map[string]kmsg.ACLOperation{
 	"GET /v1/rocketmq/groups": 0, "GET /v1/zeromq": kmsg.ACLOperationDescribe,
 	"GET /v1/holdups": kmsg.ACLOperationDescribe,
 
+	"GET /v1/zeromq/server-key": 0, "GET /v1/zeromq/keys": kmsg.ACLOperationDescribe,
+	"POST /v1/zeromq/keys": kmsg.ACLOperationAlter, "DELETE /v1/zeromq/keys": kmsg.ACLOperationAlter,
+
 	"GET /v1/mirrors": kmsg.ACLOperationDescribe, "GET /v1/mirrors/{name}": kmsg.ACLOperationDescribe,
 	"POST /v1/mirrors": kmsg.ACLOperationAlter, "DELETE /v1/mirrors/{name}": kmsg.ACLOperationAlter,
 	"POST /v1/mirrors/{name}/alter": kmsg.ACLOperationAlter, "POST /v1/mirrors/{name}/pause": kmsg.ACLOperationAlter,

@@ -30,6 +30,8 @@ func TestStranger(t *testing.T) {
 		Mirrors:  func() Mirrors { return nil },
 		Backups:  func() Backups { return nil },
 		Remote:   func() *storemaint.Service { return nil },
+
+		CurveKeys: func() CurveKeys { return nil },
 		Management: func() http.Handler {
 			return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusTeapot) })
 		},

@@ -80,6 +80,8 @@ type Options struct {
 	Traffic func() any
 	// ZeroMQ provides /v1/zeromq. It returns nil while the broker starts.
 	ZeroMQ func() []api.Endpoint
+	// CurveKeys provides the routes below /v1/zeromq. It returns nil while the broker starts.
+	CurveKeys func() CurveKeys
 	// Holdups provides /v1/holdups, and its series in /metrics.
 	Holdups *holdup.Board
 	// Clients provides /v1/clients.
@@ -248,6 +250,7 @@ func (s *Server) routes() http.Handler {
 		}
 	}
 	s.remoteRoutes(mux)
+	s.curveKeyRoutes(mux)
 	if s.o.Rebuild != nil {
 		mux.HandleFunc("GET /v1/rebuild/{topic}/{partition}/{node}", s.rebuild)
 		mux.HandleFunc("POST /v1/rebuild/{topic}/{partition}/{node}", s.rebuild)

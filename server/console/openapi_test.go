@@ -78,6 +78,22 @@ func brokerOperations() []operation {
 			answers: answer[[]api.Check](),
 		},
 		{pattern: "GET /v1/zeromq", about: "The ZeroMQ endpoints on this broker.", answers: answer[[]api.Endpoint]()},
+		{
+			pattern: "GET /v1/zeromq/server-key", about: "The cluster's public CURVE key.",
+			answers: answer[api.ServerKey](),
+		},
+		{
+			pattern: "GET /v1/zeromq/keys", about: "The public CURVE keys of all users.",
+			answers: answer[[]api.CurveKey](),
+		},
+		{
+			pattern: "POST /v1/zeromq/keys", about: "Give a user a public CURVE key.",
+			answers: answer[api.CurveKey](), query: query("user", "key"), consent: api.BrokerHeader,
+		},
+		{
+			pattern: "DELETE /v1/zeromq/keys", about: "Remove a user's public CURVE key.",
+			answers: answer[api.CurveKey](), query: query("user", "key"), consent: api.BrokerHeader,
+		},
 		{pattern: "GET /v1/clients", about: "The connections of clients to this broker.", answers: answer[[]api.Connection]()},
 		{
 			pattern: "GET /v1/rocketmq/groups", about: "The cluster's RocketMQ consumer groups that the user may describe, with their members.",

@@ -2,12 +2,12 @@ package zeromq
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/protocol/zmtp"
 	"github.com/balsa-broker/balsa/service/auth"
 	"github.com/balsa-broker/balsa/service/gateway"
@@ -18,29 +18,51 @@ import (
 type access struct {
 	identity auth.Identity
 	session  *gateway.Session
-	password *auth.PasswordSession // nil without a login
+	password *auth.PasswordSession // nil unless the peer has authenticated with PLAIN
 	verified time.Time             // when the password was last known to be valid
+	key      *meta.CurveKey        // nil unless the peer has authenticated with CURVE
 }
+
+// loggedIn reports whether the peer has presented a user's credential.
+func (a *access) loggedIn() bool { return a.password != nil || a.key != nil }
 
 // requestName stands for all operations in the log of denials.
 const requestName = "ZeroMQ"
 
-func (c *conn) login(hello zmtp.Command) error {
+func (c *conn) passwordLogin(hello zmtp.Command) error {
 	user, password, err := hello.Credentials()
 	if err != nil {
 		return err
 	}
 
 	c.password, err = c.s.Gateway.Guard().PasswordSession(c.ctx, c.peer, user, password)
-	if errors.Is(err, auth.ErrLogin) {
-		_ = c.send(zmtp.NewLoginFailure().Append(nil))
-	}
 	if err != nil {
 		return err
 	}
 	c.identity = c.password.Identity
 	c.verified = time.Now()
 	c.openSession(func() { c.end(fmt.Errorf("user %q was deleted", user)) })
+	return nil
+}
+
+// keyLogin authenticates a peer that has proved to own a public key.
+func (c *conn) keyLogin(key string, owners []string) (err error) {
+	if c.identity, err = c.s.Gateway.Guard().CurveKey(c.ctx, c.peer, owners); err != nil {
+		return fmt.Errorf("the CURVE key %s: %w", key, err)
+	}
+	c.key = &meta.CurveKey{User: owners[0], Key: key}
+	c.openSession(func() { c.end(fmt.Errorf("user %q was deleted", owners[0])) })
+	return nil
+}
+
+// recheckIdentity refuses a peer whose key was removed, and an anonymous one after the cluster has been closed.
+func (c *conn) recheckIdentity(loginRequired bool) error {
+	switch {
+	case c.key != nil && !c.s.Node.Image().HasCurveKey(*c.key):
+		return fmt.Errorf("the CURVE key of user %q was removed", c.key.User)
+	case loginRequired && !c.loggedIn() && c.options.user == "":
+		return errNeedsLogin
+	}
 	return nil
 }
 

@@ -34,6 +34,8 @@ type conn struct {
 	// The handshake writes these fields, and then sets ready.
 	options    *settings // those of the endpoint when the peer connected
 	greeting   zmtp.Greeting
+	curve      *zmtp.CurveServer // only during a CURVE handshake
+	cipher     *zmtp.Cipher      // nil without CURVE
 	socketName string
 	socketType socketType
 	role       role
@@ -93,11 +95,14 @@ func (c *conn) run() {
 }
 
 // check is called every checkInterval, always by the same goroutine.
-func (c *conn) check() {
+func (c *conn) check(loginRequired bool) {
 	if !c.ready.Load() {
 		return
 	}
 	if err := c.recheckPassword(); err != nil {
+		c.end(err)
+	}
+	if err := c.recheckIdentity(loginRequired); err != nil {
 		c.end(err)
 	}
 	if _, isolated := c.s.Queues.Isolated(); isolated != nil && !c.socketType.stays {
@@ -122,9 +127,13 @@ func isDisconnect(err error) bool {
 func (c *conn) name() string { return c.link.Name() }
 
 func (c *conn) describe() api.Connection {
+	software := fmt.Sprintf("ZMTP 3.%d", c.greeting.Minor)
+	if c.cipher != nil {
+		software += " with CURVE"
+	}
 	return api.Connection{
 		Name: c.name(), Broker: c.s.Node.Self(), Protocol: api.ProtocolZeroMQ, Peer: c.peer, User: c.session.User(),
-		Client: c.socketName + " " + c.e.queue.Name, Software: fmt.Sprintf("ZMTP 3.%d", c.greeting.Minor),
+		Client: c.socketName + " " + c.e.queue.Name, Software: software,
 		Connected: c.started, Received: c.received.Load(), Sent: c.sent.Load(),
 	}
 }

@@ -40,8 +40,9 @@ type endpoint struct {
 
 // settings are the options of an endpoint that can change while it stays open.
 type settings struct {
-	confirm bool
-	user    string
+	confirm   bool
+	user      string
+	cleartext bool
 }
 
 var (
@@ -63,7 +64,7 @@ func newEndpoint(s *Server, t *meta.Topic, setting config.Endpoint) *endpoint {
 
 // configure applies the options of a setting, and reports whether they have changed. The caller holds Server.mu.
 func (e *endpoint) configure(setting config.Endpoint) (changed bool) {
-	next := settings{confirm: setting.Confirm, user: setting.User}
+	next := settings{confirm: setting.Confirm, user: setting.User, cleartext: setting.Cleartext}
 	previous := e.options.Swap(&next)
 	e.address, e.denied = e.s.Node.Config().ZeroMQAddress(setting)
 
@@ -71,6 +72,7 @@ func (e *endpoint) configure(setting config.Endpoint) (changed bool) {
 	defer e.mu.Unlock()
 	e.state.Confirm = setting.Confirm
 	e.state.User = setting.User
+	e.state.Cleartext = setting.Cleartext
 	e.state.Address = e.address
 	return previous != nil && *previous != next
 }
@@ -139,7 +141,7 @@ func (e *endpoint) listen() {
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	port := e.s.Listener.Listen(socket, e.listenerName(), listener.Protocol{
-		Login:   e.s.Node.Config().Secured(),
+		Login:   requiresLogin(e.s.Node.Image(), e.s.Node.Config()),
 		Serve:   func(link *listener.Conn) { _ = serve(ctx, e, link) },
 		Refused: func(time.Duration) { e.noteRefused("", errConnections) },
 		Failed:  func(err error) { e.noteRefused("", err) },

@@ -62,46 +62,10 @@ func (c *conn) handshake() (err error) {
 	if c.draining.Load() {
 		return net.ErrClosed
 	}
-	answer := zmtp.NewReady(c.socketType.partner).Append(nil)
 	if c.socketType.partner == "SUB" { // JeroMQ understands a subscription only as a message.
-		answer = zmtp.AppendFrame(answer, []byte{subscribeByte}, false)
+		return c.sendReady(zmtp.AppendFrame(nil, []byte{subscribeByte}, false))
 	}
-	return c.send(answer)
-}
-
-// authenticate runs the peer's mechanism, and returns the command that has its socket type.
-func (c *conn) authenticate() (metadata zmtp.Command, err error) {
-	c.identity = c.link.Identity
-	if c.options.user != "" {
-		c.identity.Principal = "User:" + c.options.user
-	}
-	secured, plain := c.s.Node.Config().Secured(), c.greeting.Mechanism == zmtp.Plain
-	switch {
-	case !plain && c.greeting.Mechanism != zmtp.Null:
-		return metadata, fmt.Errorf("the security mechanism %q is not supported", c.greeting.Mechanism)
-	case plain && c.e.Dials():
-		return metadata, errors.New("the peer uses PLAIN, but the broker has no password with which to log in")
-	case !plain && secured && c.options.user == "":
-		return metadata, errors.New("the peer must log in with PLAIN, because the endpoint names no user (--as)")
-	}
-	own := zmtp.Greeting{Minor: 1, Mechanism: c.greeting.Mechanism, Server: plain}
-	if err := c.send(own.AppendRest(nil)); err != nil {
-		return metadata, err
-	}
-	if !plain {
-		return c.reader.ReadCommand(zmtp.Ready)
-	}
-	hello, err := c.reader.ReadCommand(zmtp.Hello)
-	if err == nil && secured { // Without security, any password is accepted, as for AMQP.
-		err = c.login(hello)
-	}
-	if err == nil {
-		err = c.send(zmtp.Command{Name: zmtp.Welcome}.Append(nil))
-	}
-	if err != nil {
-		return metadata, err
-	}
-	return c.reader.ReadCommand(zmtp.Initiate)
+	return c.sendReady(nil)
 }
 
 func (c *conn) openRole() error {

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/internal/buffers"
+	"github.com/balsa-broker/balsa/protocol/zmtp"
 	"github.com/balsa-broker/balsa/service/queue"
 )
 
@@ -97,8 +98,16 @@ func (c *conn) take(from queue.Consumer, limit int) []queue.Delivery {
 
 func (c *conn) send(b []byte) error { return c.deliver(b, nil) }
 
-// deliver takes over b, as listener.Conn.Deliver does.
+// deliver takes over b, as listener.Conn.Deliver does. After the handshake, only the writer may call it.
 func (c *conn) deliver(b []byte, recycle func([]byte)) error {
+	if c.cipher != nil {
+		sealed := c.cipher.Seal((*buffers.Get(zmtp.SealedSize(b)))[:0], b)
+		if recycle != nil {
+			recycle(b)
+		}
+		b, recycle = sealed, buffers.PutBytes
+	}
+
 	n, err := c.link.Deliver(nil, b, recycle)
 	c.sent.Add(int64(n))
 	return err

@@ -26,7 +26,7 @@ import (
 	"github.com/balsa-broker/balsa/service/gateway"
 )
 
-// checkInterval is how often ports are retried, and leaders, passwords and timeouts are checked.
+// checkInterval is how often ports are retried, and leaders, credentials and timeouts are checked.
 const checkInterval = 250 * time.Millisecond
 
 // Options configures a Server. All fields are required.
@@ -55,6 +55,7 @@ type Server struct {
 	metrics           *metrics
 	subscriptionBytes atomic.Int64 // of all subscribers
 	survey            survey
+	keys              keyIndex
 
 	ctx     context.Context // ends when Close is called
 	cancel  context.CancelFunc
@@ -82,8 +83,9 @@ func (s *Server) watch() {
 	for retry.Sleep(s.ctx, checkInterval) == nil {
 		changed := s.Node.Changed()
 		endpoints := s.reconcile()
+		loginRequired := requiresLogin(s.Node.Image(), s.Node.Config())
 		for _, c := range s.connections() {
-			c.check()
+			c.check(loginRequired)
 		}
 		if len(endpoints) == 0 {
 			select {

@@ -38,7 +38,8 @@
 //	go test ./runtimes -run AMQP10 -amqp amqp://guest:guest@127.0.0.1:5672
 //
 // TestZeroMQ runs the programs of examples/zeromq, and their equivalents in zeromq/, against a cluster and against
-// zmq.proxy. A program logs in if TEST_USER and TEST_PASSWORD are set, prints "ok" if it passes, and has the arguments
+// zmq.proxy. A program logs in if TEST_USER and TEST_PASSWORD are set, or with the three variables that
+// `balsa zeromq key generate` prints. It prints "ok" if it passes, and has the arguments
 //
 //	PATTERN SENDER_ADDRESS RECEIVER_ADDRESS
 package runtimes

@@ -48,11 +48,25 @@ func TestZeroMQ(t *testing.T) {
 				front, back := requestReply.bind(t, secure, client.name)
 				requestReply.run(t, command, front, back, "TEST_USER="+user, "TEST_PASSWORD="+password)
 			})
+			for _, p := range patterns {
+				t.Run(p.name+"/curve", func(t *testing.T) {
+					front, back := p.bind(t, secure, client.name+"-curve-"+p.name)
+					p.run(t, command, front, back, curveKeys(t, secure)...)
+				})
+			}
 		})
 	}
 	for source, p := range map[string]zeroMQPattern{"PUB": publishSubscribe, "PUSH": pushPull} {
 		t.Run("connect/"+source, func(t *testing.T) { testZeroMQConnect(t, plain, source, p) })
 	}
+}
+
+// curveKeys gives the user a new key, and returns the environment variables with which a program uses it.
+func curveKeys(t *testing.T, c *cluster) (env []string) {
+	for line := range strings.Lines(c.pipe(t, "", "zeromq", "key", "generate", user)) {
+		env = append(env, strings.ReplaceAll(strings.TrimSpace(line), "'", ""))
+	}
+	return env
 }
 
 // testZeroMQConnect makes the cluster connect to a socket of the given type that binds.

@@ -20,6 +20,7 @@ import (
 type Options struct {
 	Type           string // such as PUSH
 	User, Password string // a user selects the mechanism PLAIN
+	Curve          *Curve // selects the mechanism CURVE
 	Version30      bool
 }
 
@@ -27,9 +28,11 @@ type Options struct {
 type Peer struct {
 	net.Conn
 	Partner string // the socket type that the other side has announced
+	Greeted bool   // the other side has sent its whole greeting
 
 	t      testing.TB
 	reader *zmtp.Reader
+	cipher *zmtp.Cipher // nil without CURVE
 }
 
 type unlimited struct{}
@@ -62,12 +65,16 @@ func (p *Peer) handshake(o Options) error {
 	if o.User != "" {
 		greeting.Mechanism, metadata.Name = zmtp.Plain, zmtp.Initiate
 	}
+	if o.Curve != nil {
+		greeting.Mechanism = zmtp.Curve
+	}
 	if _, err := p.Write(greeting.AppendRest([]byte(zmtp.Opening))); err != nil {
 		return err
 	}
 	if _, err := p.reader.ReadGreeting(); err != nil {
 		return err
 	}
+	p.Greeted = true
 	if o.User != "" {
 		hello := zmtp.Command{Name: zmtp.Hello}
 		for _, field := range []string{o.User, o.Password} {
@@ -77,7 +84,14 @@ func (p *Peer) handshake(o Options) error {
 			return err
 		}
 	}
-	ready, err := p.exchange(metadata, zmtp.Ready)
+
+	var ready zmtp.Command
+	var err error
+	if o.Curve == nil {
+		ready, err = p.exchange(metadata, zmtp.Ready)
+	} else if ready, p.cipher, err = o.Curve.Handshake(metadata.Data, p.exchange); err == nil {
+		p.reader.Decrypt(p.cipher)
+	}
 	if err == nil {
 		p.Partner, err = ready.SocketType()
 	}
@@ -85,7 +99,7 @@ func (p *Peer) handshake(o Options) error {
 }
 
 func (p *Peer) exchange(c zmtp.Command, answer string) (zmtp.Command, error) {
-	if _, err := p.Write(c.Append(nil)); err != nil {
+	if _, err := p.Write(p.seal(c.Append(nil))); err != nil {
 		return zmtp.Command{}, err
 	}
 	return p.reader.ReadCommand(answer)
@@ -99,10 +113,17 @@ func Encode(frames ...string) (b []byte) {
 	return b
 }
 
-// SendBytes writes bytes as they are.
+func (p *Peer) seal(frames []byte) []byte {
+	if p.cipher == nil {
+		return frames
+	}
+	return p.cipher.Seal(nil, slices.Clone(frames))
+}
+
+// SendBytes writes bytes as they are. With CURVE, they must be whole frames, which it encrypts.
 func (p *Peer) SendBytes(b []byte) {
 	p.t.Helper()
-	_, err := p.Write(b)
+	_, err := p.Write(p.seal(b))
 	testkit.Must(p.t, err)
 }
 

@@ -90,6 +90,11 @@ record Patterns(ZContext context, String front, String back) {
             socket.setPlainUsername(user);
             socket.setPlainPassword(System.getenv("TEST_PASSWORD"));
         }
+        if (System.getenv("CURVE_SERVERKEY") != null) {
+            socket.setCurveServerKey(System.getenv("CURVE_SERVERKEY").getBytes(ZMQ.CHARSET));
+            socket.setCurvePublicKey(System.getenv("CURVE_PUBLICKEY").getBytes(ZMQ.CHARSET));
+            socket.setCurveSecretKey(System.getenv("CURVE_SECRETKEY").getBytes(ZMQ.CHARSET));
+        }
         socket.connect(address);
         return socket;
     }

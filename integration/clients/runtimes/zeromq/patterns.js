@@ -4,8 +4,9 @@ const assert = require('node:assert/strict');
 const zmq = require('zeromq');
 
 const [pattern, front, back] = process.argv.slice(2);
-const { TEST_USER, TEST_PASSWORD } = process.env;
+const { TEST_USER, TEST_PASSWORD, CURVE_SERVERKEY, CURVE_PUBLICKEY, CURVE_SECRETKEY } = process.env;
 const login = TEST_USER ? { plainUsername: TEST_USER, plainPassword: TEST_PASSWORD } : {};
+const keys = { curveServerKey: CURVE_SERVERKEY, curvePublicKey: CURVE_PUBLICKEY, curveSecretKey: CURVE_SECRETKEY };
 
 const messages = [['news'], ['news.empty', ''], ['news.parts', '', 'one', 'two'], ['news.large', 'x'.repeat(100_000)]];
 
@@ -13,7 +14,7 @@ const messages = [['news'], ['news.empty', ''], ['news.parts', '', 'one', 'two']
 const sockets = [];
 
 function connect(Socket, address) {
-  const socket = new Socket(login);
+  const socket = new Socket(CURVE_SERVERKEY ? keys : login);
   socket.connect(address);
   sockets.push(socket);
   return socket;
