@@ -297,6 +297,9 @@ func (ad *Admin) AlterConfigs(
 		if err := checkSchemaTopic(img, node, set); err != nil {
 			return err
 		}
+		if replaceAll && node < 0 {
+			set = keepPrivileges(img.ClusterConfig, set)
+		}
 		cmd = meta.SetBrokerConfigs{Node: node, Set: set, ReplaceAll: replaceAll}
 	case ResourceGroup, ResourceClientMetrics:
 		validate := func(c map[string]string) error { return config.ValidateGroup(c, ad.metadata.Config()) }

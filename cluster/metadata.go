@@ -173,6 +173,15 @@ func (md *Metadata) settingsDiffer(a, b *meta.Image) bool {
 		!maps.Equal(a.BrokerConfig[md.self], b.BrokerConfig[md.self])
 }
 
+// closureOf returns the state of security that applies with an image. The lock of the settings must be held.
+func (md *Metadata) closureOf(img *meta.Image) config.Closure {
+	// A starting broker replays old metadata, which must not open its ports for a moment.
+	if img.Parameters == md.settings.img.Parameters || img.Security().Epoch < max(md.opt.SecurityEpoch, 1) {
+		return md.Config().Closure()
+	}
+	return img.Closure()
+}
+
 // followSettings applies the dynamic settings of the newest image. Some settings control access, so they must be
 // applied before the metadata lease is extended or a change is confirmed.
 func (md *Metadata) followSettings() {
@@ -186,12 +195,17 @@ func (md *Metadata) followSettings() {
 	if f.img == nil {
 		f.img = meta.NewImage()
 	}
-	if md.settingsDiffer(f.img, img) {
+	closure := md.closureOf(img)
+	closureDiffers := !closure.Equal(md.Config().Closure())
+	if md.settingsDiffer(f.img, img) || closureDiffers {
 		c, err := md.opt.Config.With(img.ClusterConfig, img.BrokerConfig[md.self])
 		if err != nil {
 			md.log.Warn("Some dynamic settings are not usable", "err", err)
 		}
-		md.config.Store(c)
+		md.config.Store(c.In(closure))
+	}
+	if closureDiffers && md.opt.OnClosure != nil {
+		md.opt.OnClosure(closure)
 	}
 	f.img = img
 }

@@ -59,6 +59,11 @@ type Options struct {
 
 	// Config is the static configuration, which dynamic settings override (see Node.Config). Default: config.Default().
 	Config *config.Broker
+	// SecurityEpoch is the epoch of the meta.Security that Config reflects. Older metadata does not replace it.
+	SecurityEpoch uint64
+	// OnClosure is called when Node.Config reflects a new state of security, before the change is confirmed. It is
+	// optional, and must not block.
+	OnClosure func(config.Closure)
 
 	// ServerTLS and ClientTLS return the TLS configuration for incoming and outgoing inter-broker connections (see
 	// transport.Options). The setting balsa.cluster.security decides whether they are used.

@@ -21,6 +21,10 @@ type Broker struct {
 	perAddress            map[string]int
 	superUsers            []string
 	authorizer, dryRun    bool
+	doors                 map[string]Door
+
+	closure         Closure
+	unnamedListener bool
 }
 
 // NewBroker resolves the static configuration that Load returned. Values that only older versions accepted are dropped,
@@ -90,7 +94,8 @@ func (b *Broker) With(cluster, own map[string]string) (*Broker, error) {
 	for _, e := range left {
 		errs = append(errs, e)
 	}
-	return next, errors.Join(errs...)
+	next.unnamedListener = b.unnamedListener
+	return next.In(b.closure), errors.Join(errs...)
 }
 
 // resolve applies dynamic settings on top of the static settings. It validates each setting separately and skips the
@@ -136,8 +141,7 @@ func resolveBroker(static, cluster, own map[string]string) *Broker {
 	b.socketRequestMaxBytes = int(b.v.long("socket.request.max.bytes"))
 	b.fetchMaxBytes = int(b.v.long("fetch.max.bytes"))
 	b.perAddress, _ = perAddress(b.v["max.connections.per.ip.overrides"]) // already validated
-	b.superUsers = splitUsers(b.v["super.users"])
-	b.authorizer, b.dryRun = b.v["authorizer.class.name"] != "", b.v.bool("balsa.authorizer.dry.run")
+	b.deriveAccess()
 	return b
 }
 

@@ -24,8 +24,8 @@ func protocolMap() (func(string) error, string) {
 // Listener is a name and the address on which the broker listens.
 type Listener struct{ Name, Address string }
 
-// AMQPName is the name of an AMQP listener that is configured as a bare address. It is PLAINTEXT unless
-// listener.security.protocol.map lists it.
+// AMQPName is the name of an AMQP listener that is configured as a bare address, unless it takes the name of a Kafka
+// listener.
 const AMQPName = "AMQP"
 
 // Listener names of the inter-broker port and the HTTP port, as in listener.name.cluster.ssl.keystore.location.
@@ -47,21 +47,40 @@ func listenersOf(list, bare string) []Listener {
 	return out
 }
 
+func (b *Broker) kafkaListeners() []Listener { return listenersOf(b.v["listeners"], "") }
+
 // AMQPListeners returns the AMQP-only listeners. explicit is false if balsa.amqp.listen is not set.
 func (b *Broker) AMQPListeners() (list []Listener, explicit bool) {
-	return listenersOf(b.v["balsa.amqp.listen"], AMQPName), b.source["balsa.amqp.listen"] != SourceDefault
+	return listenersOf(b.v["balsa.amqp.listen"], b.bareAMQPName()), b.source["balsa.amqp.listen"] != SourceDefault
 }
 
-// Protocol reports whether a listener uses TLS and SASL, according to listener.security.protocol.map or else the
-// listener's name.
+// bareAMQPName returns the name of an AMQP listener that has none. Unless it has settings of its own, it has the name,
+// and therefore the security, of the first Kafka listener with a login.
+func (b *Broker) bareAMQPName() string {
+	isOwn := func(s *Setting) bool { return strings.HasPrefix(s.Name, listenerPrefix+"amqp.") }
+	if b.declaredProtocol(AMQPName) != "" || slices.ContainsFunc(b.listenerSettings(), isOwn) {
+		return AMQPName
+	}
+	return cmp.Or(b.loginListener(), AMQPName)
+}
+
+// Protocol reports whether a listener requires TLS and SASL. Door has the details.
 func (b *Broker) Protocol(listener string) (tls, sasl bool) {
-	p := b.ProtocolName(listener)
-	return strings.HasSuffix(p, "SSL"), strings.HasPrefix(p, "SASL")
+	d := b.Door(listener)
+	return d.TLS == Required, d.Login == Required
 }
 
 // ProtocolName is the security protocol of a listener: PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL.
 func (b *Broker) ProtocolName(listener string) string {
-	return cmp.Or(b.declaredProtocol(listener), securityProtocols[0])
+	name := "PLAINTEXT"
+	tls, sasl := b.Protocol(listener)
+	if tls {
+		name = "SSL"
+	}
+	if sasl {
+		name = "SASL_" + name
+	}
+	return name
 }
 
 const protocolMapName = "listener.security.protocol.map"
@@ -82,13 +101,13 @@ func (b *Broker) declaredProtocol(listener string) string {
 
 // lacksProtocol reports whether a listener falls back to PLAINTEXT although the configuration has a protocol map or a
 // key store, which is most likely a mistake. The default AMQP listener on loopback is exempt unless it has its own key
-// store.
+// store, and so is a RocketMQ listener that gets a login anyway.
 func (b *Broker) lacksProtocol(listener string) bool {
 	if b.declaredProtocol(listener) != "" {
 		return false
 	}
 	_, explicit := b.AMQPListeners()
-	implicit := listener == AMQPName && !explicit
+	implicit := (listener == AMQPName && !explicit) || (listener == RocketMQName && b.HasOwnLogin())
 	for _, setting := range []string{"ssl.keystore.location", "balsa.ssl.certificate.location", "ssl.keystore.key"} {
 		if value, own := b.of(listener, setting); value != "" && (own || !implicit) {
 			return true
@@ -100,17 +119,10 @@ func (b *Broker) lacksProtocol(listener string) bool {
 // ClientListeners are the listeners for Kafka, AMQP and RocketMQ clients.
 func (b *Broker) ClientListeners() []Listener {
 	amqp, _ := b.AMQPListeners()
-	return slices.Concat(listenersOf(b.v["listeners"], ""), amqp, b.ownRocketMQListeners())
-}
-
-// RequiresLogin reports whether these settings make clients authenticate at any port. Such a broker closes its cluster.
-func (b *Broker) RequiresLogin() bool {
-	_, login := b.HTTPSecurity()
-	return login || slices.ContainsFunc(b.ClientListeners(), func(l Listener) bool { return !b.IsOpen(l) })
+	return slices.Concat(b.kafkaListeners(), amqp, b.ownRocketMQListeners())
 }
 
 // IsOpen reports whether a listener serves clients that do not authenticate.
 func (b *Broker) IsOpen(l Listener) bool {
-	tls, sasl := b.Protocol(l.Name)
-	return !sasl && (!tls || b.TLS(l.Name).ClientAuth != "required")
+	return b.Door(l.Name).Login != Required && !b.authenticates(l.Name)
 }

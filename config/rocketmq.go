@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"slices"
 	"strconv"
 	"strings"
 )
@@ -30,8 +29,8 @@ type RocketMQListener struct {
 }
 
 // RocketMQListeners returns the listeners for RocketMQ clients. explicit is false if none of their settings is set. The
-// default listener has the name, and therefore the security, of the first Kafka listener, so that it opens no new way
-// into a secured broker.
+// default listener has the name, and therefore the security, of a Kafka listener, so that it opens no new way into a
+// secured broker.
 func (b *Broker) RocketMQListeners() (list []RocketMQListener, explicit bool) {
 	for _, setting := range []string{rocketMQListen, rocketMQGateway, rocketMQAdvertise} {
 		explicit = explicit || b.source[setting] != SourceDefault
@@ -64,19 +63,16 @@ func (b *Broker) ownRocketMQListeners() []Listener {
 }
 
 // bareRocketMQName returns the name of a RocketMQ listener that has none in balsa.rocketmq.listen. Unless the protocol
-// map has an entry for RocketMQ, it is the name of a Kafka listener. A configured address may be reachable from other
-// machines, so it prefers a listener that requires authentication.
+// map has an entry for RocketMQ, it is the name of the first Kafka listener with a login. It shares the name of an open
+// listener only in a broker that requires no login at all.
 func (b *Broker) bareRocketMQName() string {
-	kafka := listenersOf(b.v["listeners"], "")
-	if b.source[rocketMQListen] != SourceDefault {
-		if b.declaredProtocol(RocketMQName) != "" {
-			return RocketMQName
-		}
-		if i := slices.IndexFunc(kafka, func(l Listener) bool { return !b.IsOpen(l) }); i >= 0 {
-			return kafka[i].Name
-		}
+	switch {
+	case b.source[rocketMQListen] != SourceDefault && b.declaredProtocol(RocketMQName) != "":
+		return RocketMQName
+	case b.HasOwnLogin():
+		return cmp.Or(b.loginListener(), RocketMQName)
 	}
-	return cmp.Or(firstName(kafka), RocketMQName)
+	return cmp.Or(firstName(b.kafkaListeners()), RocketMQName)
 }
 
 // kafkaHost returns the host that clients are given for the Kafka listener of a name, or else for the first one.

@@ -13,17 +13,26 @@ import (
 func (b *Broker) EncryptedListeners() []string {
 	var out []string
 	for _, l := range b.ClientListeners() {
-		if tls, _ := b.Protocol(l.Name); tls && !slices.Contains(out, l.Name) {
+		if b.encrypts(l.Name) && !slices.Contains(out, l.Name) {
 			out = append(out, l.Name)
 		}
 	}
 	if b.ClusterSecurity() != "plaintext" {
 		out = append(out, ClusterName)
 	}
-	if tls, _ := b.HTTPSecurity(); tls {
+	if b.encrypts(HTTPName) {
 		out = append(out, HTTPName)
 	}
 	return out
+}
+
+// encrypts reports whether a listener requires TLS, or offers it with a certificate from its settings.
+func (b *Broker) encrypts(listener string) bool {
+	if demand := b.Door(listener).TLS; demand != Offered {
+		return demand == Required
+	}
+	t := b.TLS(listener)
+	return t.Keystore != "" || t.Certificate != "" || t.CertificateText != ""
 }
 
 // SettingFor returns the name of the setting that applies to a listener. That is listener.name.LISTENER.NAME if it is
@@ -144,8 +153,27 @@ func (b *Broker) PrincipalRules(listener string) string {
 	return v
 }
 
-// Authorizer reports whether ACLs are checked. With dryRun, denials are logged but not enforced.
+const dryRunSetting = "balsa.authorizer.dry.run"
+
+// PrivilegeSettings are the settings with which a user could grant themselves all permissions.
+func PrivilegeSettings() []string {
+	return []string{"super.users", "allow.everyone.if.no.acl.found", dryRunSetting}
+}
+
+// Authorizer reports whether every user needs an allow rule. With dryRun, denials are logged but not enforced.
 func (b *Broker) Authorizer() (on, dryRun bool) { return b.authorizer, b.dryRun }
+
+// RestrictsAnonymous reports whether clients without a login need an allow rule too. Without authorizer.class.name,
+// a listener that the operator has left open keeps serving them.
+func (b *Broker) RestrictsAnonymous() bool {
+	return b.authorizer && (b.closure.Logins == Required || b.v["authorizer.class.name"] != "")
+}
+
+// EndsDryRun reports whether the static settings ask for a dry run, and the given cluster-wide settings turn it off.
+func (b *Broker) EndsDryRun(cluster map[string]string) bool {
+	isTrue := func(value string) bool { return strings.EqualFold(strings.TrimSpace(value), "true") }
+	return isTrue(b.static[dryRunSetting]) && has(cluster, dryRunSetting) && !isTrue(cluster[dryRunSetting])
+}
 
 // SuperUsers are principals who may do everything, such as User:admin.
 func (b *Broker) SuperUsers() []string { return b.superUsers }
@@ -159,20 +187,12 @@ func (b *Broker) ClusterSecurity() string { return b.v["balsa.cluster.security"]
 // GossipKeys is the path of the file with the gossip encryption keys, or empty if gossip is not encrypted.
 func (b *Broker) GossipKeys() string { return b.v["balsa.gossip.keys.location"] }
 
-// HTTPSecurity reports whether the HTTP port uses TLS and whether it requires authentication.
-func (b *Broker) HTTPSecurity() (tls, login bool) {
-	v := b.v["balsa.http.security"]
-	return v == "tls" || v == "login", v == "login" || v == "plaintext-login"
-}
+// HTTPSecurity reports whether the HTTP port requires TLS and whether it requires authentication.
+func (b *Broker) HTTPSecurity() (tls, login bool) { return b.Protocol(HTTPName) }
 
 // Secured reports whether any encryption, authentication or authorization is configured.
 func (b *Broker) Secured() bool {
-	on, _ := b.Authorizer()
-	_, login := b.HTTPSecurity()
-	if on || login || b.FirstUsers() != "" || len(b.EncryptedListeners()) > 0 {
-		return true
-	}
-	return slices.ContainsFunc(b.ClientListeners(), func(l Listener) bool { _, sasl := b.Protocol(l.Name); return sasl })
+	return b.authorizer || b.RequiresLogin() || b.FirstUsers() != "" || len(b.EncryptedListeners()) > 0
 }
 
 // FirstUsers is the path of the file with a new cluster's initial users, or empty.
@@ -233,7 +253,7 @@ func (b *Broker) checkSecurity() *Error {
 			return bad(protocolMapName, "the listener %[1]s has no security protocol, so it would serve clients without encryption and "+
 				"authentication. Add %[1]s:SASL_SSL to this setting, or %[1]s:PLAINTEXT if that is intended", l.Name)
 		}
-		tls, sasl := b.Protocol(l.Name)
+		tls, sasl := b.ownProtocol(l.Name)
 		if tls {
 			if e := b.checkTLS(l.Name); e != nil {
 				return e
@@ -258,7 +278,7 @@ func (b *Broker) checkSecurity() *Error {
 			return bad("balsa.cluster.security", "gossip is encrypted, too, so balsa.gossip.keys.location is needed")
 		}
 	}
-	tls, login := b.HTTPSecurity()
+	tls, login := b.ownHTTPSecurity()
 	if tls {
 		if e := b.checkTLS(HTTPName); e != nil {
 			return e

@@ -66,12 +66,16 @@ var securitySettings = []*Setting{
 	brokerRow("connections.max.reauth.ms", Long, ReadOnly, "0", "How often a Kafka client must re-authenticate. At this interval, the broker also checks each AMQP connection and closes it if its user's password has changed. 0 disables both.").any().perListener(),
 	brokerRow("connection.failed.authentication.delay.ms", Int, ReadOnly, "100", "How long the broker delays its response to a failed authentication. It is capped at 10 s.").any(),
 
-	brokerRow("authorizer.class.name", String, ReadOnly, "", "Set it to enable authorization with ACLs. If it is empty, every client may do everything. "+
+	brokerRow("authorizer.class.name", String, ReadOnly, "",
+		"Set it to deny every client, even an anonymous one, what no ACL allows. "+
+		"Stored ACLs are enforced without it, and a new cluster with logins denies its users by default. "+
 		"The older `AclAuthorizer` and `SimpleAclAuthorizer` mean the same.").
 		with(authorizerClass()),
 	brokerRow("super.users", String, ClusterWide, "", "Users who bypass all ACLs, separated by semicolons: `User:admin;User:CN=ops`.").with(superUsers()),
 	brokerRow("allow.everyone.if.no.acl.found", Boolean, ClusterWide, "false", "Whether every user may access a resource that has no ACLs.").any(),
-	brokerRow("balsa.authorizer.dry.run", Boolean, ClusterWide, "false", "Whether to allow every request and only log those that the ACLs would deny.").any(),
+	brokerRow("balsa.authorizer.dry.run", Boolean, ClusterWide, "false",
+		"Whether to allow every request and only log those that the ACLs would deny. "+
+			"Once a dynamic value has ended a dry run, a static value no longer starts one.").any(),
 
 	brokerRow("balsa.cluster.security", String, ReadOnly, "plaintext",
 		"Encryption of inter-broker traffic and gossip. `plaintext` uses none. `accept` accepts both kinds of "+
@@ -80,7 +84,10 @@ var securitySettings = []*Setting{
 			"per rolling restart.").with(oneOf("plaintext", "accept", "send", "require")),
 	nullRow("balsa.gossip.keys.location", String, ReadOnly, "A file with the gossip encryption keys, in base64, one per line. The first key encrypts, and all keys decrypt.").any(),
 	brokerRow("balsa.http.security", String, ReadOnly, "plaintext",
-		"The security of the HTTP port. `plaintext` has none. `tls` encrypts. `login` encrypts and requires authentication for every path except /healthz and /readyz. "+
+		"The security of the HTTP port. If it is not set and the cluster requires a login anywhere, the port "+
+			"requires one too, and also accepts TLS. "+
+			"`plaintext` has none. `tls` encrypts. `login` encrypts and requires "+
+			"authentication for every path except /healthz and /readyz. "+
 			"`plaintext-login` requires the same without encryption, so passwords are readable on the network.").
 		with(oneOf("plaintext", "tls", "login", "plaintext-login")),
 	nullRow("balsa.first.users.location", String, ReadOnly,

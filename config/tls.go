@@ -44,7 +44,7 @@ func (b *Broker) TLS(listener string) TLS {
 		ClientAuth:      strings.ToLower(of("ssl.client.auth")),
 		Protocols:       of("ssl.enabled.protocols"),
 	}
-	if _, sasl := b.Protocol(listener); sasl { // as in Kafka, a SASL listener ignores the general ssl.client.auth
+	if _, sasl := b.ownProtocol(listener); sasl { // as in Kafka, a SASL listener ignores the general ssl.client.auth
 		if _, own := b.of(listener, "ssl.client.auth"); !own {
 			t.ClientAuth = "none"
 		}

@@ -9,7 +9,7 @@ import (
 // reserved lists the BALSA_* variables that are not broker settings.
 var reserved = []string{
 	"BALSA_BROKERS", "BALSA_CLIENT_CONFIG", "BALSA_CONFIG_FILE", "BALSA_OUTPUT", "BALSA_MEMORY_LIMIT", "BALSA_SECURE",
-	"BALSA_CONTAINER_DEFAULTS", "BALSA_PROFILE",
+	"BALSA_INSECURE", "BALSA_CONTAINER_DEFAULTS", "BALSA_PROFILE",
 	// An application's .env file often selects the image with one of these, and is also passed to the container.
 	"BALSA_VERSION", "BALSA_IMAGE", "BALSA_TAG", "BALSA_IMAGE_TAG",
 }

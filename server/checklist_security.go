@@ -42,11 +42,15 @@ func checkClientSecurity(b *config.Broker) api.Check {
 func checkACLs(b *config.Broker) api.Check {
 	switch on, dryRun := b.Authorizer(); {
 	case !on:
-		return api.Failed("every client may do everything", "set authorizer.class.name")
+		return api.Failed("a client whom no allow rule names may do everything that no rule denies",
+			"run balsa cluster close, or set authorizer.class.name")
 	case dryRun:
 		return api.Failed("denials are only logged", "set balsa.authorizer.dry.run=false")
 	case b.AllowWithoutACL():
 		return api.Failed("everyone may use a resource that has no ACL", "remove allow.everyone.if.no.acl.found")
+	case !b.RestrictsAnonymous() && slices.ContainsFunc(b.ClientListeners(), b.IsOpen):
+		return api.Failed("clients that do not authenticate need no allow rule",
+			"run balsa cluster close, or set authorizer.class.name")
 	case slices.Contains(b.SuperUsers(), auth.Anonymous):
 		return api.Failed("clients that do not authenticate are super users",
 			"remove "+auth.Anonymous+" from super.users")

@@ -37,6 +37,13 @@ type Environment struct {
 	VoteStore       func()
 }
 
+func (e *Environment) fileSystem() vfs.FS {
+	if e.FS != nil {
+		return e.FS
+	}
+	return vfs.OS()
+}
+
 func (e *Environment) listenTCP(address string) (net.Listener, error) {
 	if e.Listen != nil {
 		return e.Listen(address)

@@ -85,7 +85,7 @@ func readUsers(file string) ([]meta.UserChange, error) {
 func (s *Server) readFirstUsers(ctx context.Context, node *cluster.Node, file string) error {
 	users, err := readUsers(file)
 	if err == nil {
-		err = node.Admin.ChangeUsers(ctx, users)
+		err = node.Admin.CreateUsers(ctx, users)
 	}
 	if err != nil {
 		return firstUsersError(file, err)

@@ -18,8 +18,7 @@ var errStarting = errors.New("the broker is starting")
 // startHTTP creates the HTTP server, and listens if an address is configured. Its routes are available before the node
 // has started. Clients can also reach these routes by tunneling HTTP through a Kafka listener (server/kafka/operator.go).
 func (s *Server) startHTTP() error {
-	encrypted, login := s.o.Config.HTTPSecurity()
-	security := admin.Security{Guard: s.guard, TLS: encrypted, Login: login}
+	security := admin.Security{Guard: s.guard}
 	console := s.newConsole(security)
 	s.http = admin.New(admin.Options{
 		Security: security, Listener: s.listener, Console: console.Before, History: &s.history, Counters: s.counters,
@@ -40,6 +39,7 @@ func (s *Server) startHTTP() error {
 		},
 		Guard:    s.guard,
 		Clients:  clients{s},
+		Doors:    doors{s},
 		Memory:   s.memoryStatus,
 		Holdups:  &s.memory.Holdups,
 		RocketMQ: rocketMQGroups{s},

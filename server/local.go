@@ -96,15 +96,16 @@ func (s *Server) serveLocal() {
 	s.ports = append(s.ports, s.listener.Listen(socket, listener.Local, s.kafka.Protocol()))
 }
 
-// restrictDataDir makes the data directory private to its owner if any security is configured, because it holds the
-// users' credentials.
+// restrictDataDir closes the data directory to other accounts. If any security is configured, it also closes it to the
+// group, because it holds the users' credentials.
 func restrictDataDir(c *config.Broker) error {
-	if !c.Secured() {
-		return nil
+	forbidden := os.FileMode(0o007)
+	if c.Secured() {
+		forbidden = 0o077
 	}
 	info, err := os.Stat(c.DataDir())
-	if err != nil || info.Mode().Perm()&0o077 == 0 {
+	if err != nil || info.Mode()&forbidden == 0 {
 		return err
 	}
-	return os.Chmod(c.DataDir(), 0o700)
+	return os.Chmod(c.DataDir(), info.Mode()&^forbidden)
 }

@@ -45,7 +45,7 @@ func PrepareProcess(ctx context.Context, logger *slog.Logger, memoryLimit int64,
 // checkDataDir creates the data directory and tests that it is writable, so that a wrong --data-dir gives one clear
 // error.
 func checkDataDir(dir string) error {
-	if err := os.MkdirAll(dir, 0o755); err != nil {
+	if err := os.MkdirAll(dir, 0o750); err != nil {
 		return dataDirError(dir, err)
 	}
 	f, err := os.CreateTemp(dir, ".writable-")

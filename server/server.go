@@ -74,6 +74,8 @@ type Options struct {
 	DNSCache time.Duration
 	// Account is created at each start, before the broker is ready.
 	Account Account
+	// DropSecurity opens a closed cluster if Config requires no login. Without it, such a broker refuses to serve.
+	DropSecurity bool
 	// Dev marks a broker of balsa dev, so that the status can advise its commands. DevDir is their --data-dir, if they
 	// need one.
 	Dev    bool
@@ -109,6 +111,7 @@ type Server struct {
 	httpAt           string
 	kafkaAt          string
 	began            time.Time
+	record           *securityRecord
 	startup          *provisioner // set before kafkaStarted is closed
 
 	ctx          context.Context // ends when the broker stops
@@ -166,13 +169,18 @@ func StartIn(ctx context.Context, o Options, env Environment) (_ *Server, err er
 	if err := checkDataDir(o.Config.DataDir()); err != nil {
 		return nil, err
 	}
+	if s.record, err = readSecurityRecord(o, env.fileSystem()); err != nil {
+		return nil, err
+	}
+	s.o.Config = o.Config.In(s.record.Closure())
 	if err := restrictDataDir(o.Config); err != nil {
-		o.Logger.Warn("other accounts of this machine may read the data directory, which holds the users' credentials", "err", err)
+		o.Logger.Warn("other accounts of this machine may read the data directory", "err", err)
 	}
 	s.ctx, s.cancel = context.WithCancel(context.WithoutCancel(ctx))
 	s.guard = auth.New(auth.Options{Config: s.config, Image: s.image, AwaitLease: s.awaitLease, Logger: o.Logger})
 	if open := s.guard.OpenAddresses(); len(open) > 0 {
-		o.Logger.Warn("anybody who reaches these addresses can read, write and delete without a login; the manual's page on security says how to require one", "addresses", open)
+		o.Logger.Warn("anybody who reaches these addresses can read, write and delete without a login; "+
+			"balsa cluster close requires one", "addresses", open)
 	}
 	s.listener = listener.New(listener.Options{
 		Config: s.config, Image: s.image, Guard: s.guard, Memory: s.memory,
@@ -257,7 +265,7 @@ func (s *Server) startNode(ctx context.Context, advertised []meta.Listener) erro
 		ServerTLS: func() *tls.Config { return s.guard.ServerTLS(config.ClusterName) },
 		ClientTLS: func() *tls.Config { return s.guard.ClientTLS(config.ClusterName) },
 		Config:    b, Logger: loglevel.For(s.o.Logger, loglevel.Cluster), Registerer: s.registry, OnFailure: s.fail,
-		DismissClients: s.dismissClients,
+		DismissClients: s.dismissClients, SecurityEpoch: s.record.Epoch, OnClosure: s.closureChanged,
 		Machine: func(t *meta.Topic, p int32) partition.StateMachine {
 			if t.HasLedger() {
 				return s.queues.Machine(t, p)
@@ -342,6 +350,10 @@ func (s *Server) serveClients(objects startupObjects) (err error) {
 		case <-tick.C:
 		}
 	}
+	if err := s.settleClosure(node); err != nil {
+		return err
+	}
+	go s.followClosure(node)
 	if err := s.createFirstUsers(s.ctx, node); err != nil {
 		return err
 	}

@@ -157,10 +157,13 @@ func addRules(c *cli.Context, rules []meta.ACL) error {
 	})
 }
 
-// warnIfAuthorizerOff prints a warning if the brokers do not enforce ACLs.
+// lenientNote describes a cluster that does not deny by default.
+const lenientNote = "a client whom no allow rule names may do everything that no rule denies"
+
+// warnIfAuthorizerOff prints a warning if the brokers do not deny by default.
 func warnIfAuthorizerOff(ctx context.Context, c *cli.Context, adm operations.Client) {
 	s := operations.ReadAccess(ctx, adm)
 	if s != nil && s.Authorizer == api.AuthorizerOff {
-		fmt.Fprintln(c.App.ErrWriter, "balsa: ACLs are not enforced until authorizer.class.name is set")
+		fmt.Fprintln(c.App.ErrWriter, "balsa: until balsa cluster close, "+lenientNote)
 	}
 }

@@ -190,7 +190,7 @@ func aclExplain(c *cli.Context) error {
 	fmt.Fprintf(c.App.Writer, "%s %s %s %s: %s\n", user, may, op, what, e.Reason)
 	switch e.Authorizer {
 	case api.AuthorizerOff:
-		fmt.Fprintln(c.App.Writer, "ACLs are not enforced until authorizer.class.name is set.")
+		fmt.Fprintln(c.App.Writer, "This is the answer after balsa cluster close. Until then, "+lenientNote+".")
 	case api.AuthorizerDryRun:
 		fmt.Fprintln(c.App.Writer, "balsa.authorizer.dry.run is on: denials are logged, but not enforced.")
 	}

@@ -89,6 +89,7 @@ func TestChecklistOfAConfiguration(t *testing.T) {
 	// The command opens none of these addresses. The skipped items depend on the machine that runs the test.
 	const network = "config check --kafka-listen 192.0.2.1:9092 --cluster-listen 192.0.2.1:9192 " +
 		"--gossip-listen 192.0.2.1:9193 --http-listen 192.0.2.1:9644 --set balsa.remote.url=s3://backups/a "
+	open := network + "--insecure "
 	good := network + "--secure " + secure + " --memory-limit 256MiB "
 	c.must(good+"--production --skip data-directory,open-files", "passed acls ACLs are enforced")
 	c.must("config check", "sound")
@@ -98,7 +99,7 @@ func TestChecklistOfAConfiguration(t *testing.T) {
 	faults := map[string]string{
 		good + "--kafka-advertise 127.0.0.1:9092":                  "addresses",
 		good + "--gossip-advertise 127.0.0.1:9193":                 "addresses",
-		network + "--memory-limit 255MiB":                          "memory",
+		open + "--memory-limit 255MiB":                          "memory",
 		good + "--set default.replication.factor=2":                "topic-defaults",
 		good + "--set offsets.topic.replication.factor=1":          "topic-defaults",
 		good + "--set transaction.state.log.replication.factor=1":  "topic-defaults",
@@ -107,7 +108,7 @@ func TestChecklistOfAConfiguration(t *testing.T) {
 		good + "--amqp-listen PLAINTEXT://192.0.2.1:5672":          "client-security",
 		good + "--amqp-listen SSL://192.0.2.1:5672":                "client-security",
 		good + "--rocketmq-listen SASL_PLAINTEXT://192.0.2.1:9876": "client-security",
-		network + "--rack a":                                       "acls",
+		open + "--rack a":                                       "acls",
 		good + "--set balsa.authorizer.dry.run=true":               "acls",
 		good + "--set allow.everyone.if.no.acl.found=true":         "acls",
 		good + "--set super.users=User:ANONYMOUS":                  "acls",

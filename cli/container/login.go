@@ -65,7 +65,7 @@ func (c *Container) ReadAccount(static map[string]string, wasSecured bool) error
 	case password == "" && definitions != "" && c.mode == modeAuto && !c.ownService && c.hasPassword(definitions):
 		c.login = true
 		c.notef(slog.LevelWarn, "clients of all protocols and the console must log in, because %s has users. "+
-			"Their permissions are not enforced without BALSA_SECURE; %s=%s turns the login off",
+			"In a new broker, %s=%s turns the login off",
 			definitions, modeVariable, modeOpen)
 		return nil
 	case password == "" && user == "":

@@ -102,7 +102,7 @@ func (c *Container) MayOpen(static map[string]string, wasSecured bool) bool {
 		c.notef(level, "%s, because %s is set; %s", closed, address, advice)
 	case wasSecured && !c.login:
 		c.notef(slog.LevelWarn, "%s, because the data directory is private, as after a start with security; "+
-			"restore the security settings, or %s", closed, advice)
+			"restore the security settings, or open the cluster with CLUSTER_PREVIOUS_SECURITY=drop", closed)
 	case c.shared != nil:
 		c.notef(slog.LevelInfo, "%s, because %v; %s", closed, c.shared, advice)
 	default:

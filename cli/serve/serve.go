@@ -34,7 +34,7 @@ func serveFlags() []cli.Flag {
 		}
 		flags = append(flags, &cli.StringFlag{Name: f.flag, Usage: f.usage, DefaultText: defaultText})
 	}
-	return append(append(flags, secureFlag(), previousSecurityFlag()), configFlags()...)
+	return append(append(flags, secureFlag(), insecureFlag(), previousSecurityFlag()), configFlags()...)
 }
 
 // defaultValues maps each broker setting to its default. Every command builds the flags of serve several times.
@@ -56,7 +56,7 @@ broker gracefully, and a second signal stops it immediately.
 
 Examples:
   balsa serve
-  balsa serve --node-id 2 --data-dir /var/lib/balsa \
+  balsa serve --node-id 2 --data-dir /var/lib/balsa --secure /etc/balsa/secret \
     --kafka-listen 0.0.0.0:9092 --kafka-advertise broker-2:9092 \
     --cluster-listen broker-2:9192 --gossip-listen broker-2:9193 \
     --join broker-1:9193,broker-3:9193 --bootstrap-expect 3
@@ -76,11 +76,10 @@ func loadServe(c *cli.Context) (settings, error) {
 	if err != nil {
 		return s, err
 	}
-	if err := checkPreviousSecurity(c.String("previous-security"), s.Broker); err != nil {
-		return s, err
+	if _, err := server.AddressesOf(s.Broker); err != nil {
+		return s, s.explain(err)
 	}
-	_, err = server.AddressesOf(s.Broker)
-	return s, s.explain(err)
+	return s, s.explain(checkOpenness(c, s.Broker))
 }
 
 func serverOptions(b *config.Broker) server.Options {
@@ -99,6 +98,7 @@ func serve(c *cli.Context) error {
 	o := serverOptions(s.Broker)
 	o.Account = server.Account(s.image.Account)
 	o.Pprof = o.Pprof || c.Bool("pprof")
+	o.DropSecurity = c.String("previous-security") == "drop"
 	o.DNSCache = c.Duration(dnsCacheFlag)
 	o.Logger, o.Tail = server.NewLogger(o.Config, logStream(c.App.ErrWriter))
 	s.image.Notes.Log(c.Context, o.Logger)

@@ -84,6 +84,9 @@ func loadSettings(c *cli.Context) (settings, error) {
 		}
 		return settings{}, s.explain(base.Usagef("%v", err))
 	}
+	if c.IsSet("kafka-listen") && !strings.Contains(c.String("kafka-listen"), "://") {
+		s.Broker = s.WithUnnamedListener()
+	}
 	return s, nil
 }
 

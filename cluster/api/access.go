@@ -30,11 +30,13 @@ type AccessStatus struct {
 	ACLs       int    `json:"acls"`
 	// Open lists, separated by commas, the addresses at which other machines can use this broker without authentication.
 	Open string `json:"open,omitempty"`
+	// Doors describes what is still open at this broker, if the cluster requires a login anywhere.
+	Doors []string `json:"doors,omitempty"`
 }
 
 // The values of AccessStatus.Authorizer.
 const (
-	AuthorizerOff    = "off"
+	AuthorizerOff    = "off"     // rules are enforced, but a user whom no allow rule names needs none
 	AuthorizerDryRun = "dry-run" // denials are logged but not enforced
 	AuthorizerOn     = "on"
 )

@@ -1,10 +1,18 @@
 package meta
 
-import "encoding/json"
+import (
+	"encoding/json"
+
+	"github.com/balsa-broker/balsa/config"
+)
 
 // securityComponent is the runtime parameter that holds the cluster's Security. Older brokers store it without acting
 // on it, so it can be set during a rolling upgrade.
 const securityComponent = "security"
+
+// administratorComponent is keyed by user. It is deleted with the user, so that a later user of the same name is no
+// administrator.
+const administratorComponent = "administrator"
 
 // Logins says how a listener that has no authentication of its own treats clients.
 type Logins string
@@ -21,6 +29,8 @@ const (
 // Security is the part of a cluster's security that belongs to its data, and therefore outlasts the settings of any
 // broker. The zero value is an open cluster. See docs/design/security.md.
 type Security struct {
+	// Epoch grows with each change, so that a broker can tell whether its metadata is older than its own record.
+	Epoch uint64 `json:"epoch,omitempty"`
 	// Closed is set once the cluster requires a login anywhere. Only an operator's command clears it.
 	Closed bool `json:"closed,omitempty"`
 	// Logins is set by the command that closes a running cluster.
@@ -29,6 +39,8 @@ type Security struct {
 	DenyByDefault bool `json:"deny_by_default,omitempty"`
 	// DryRunEnded means that balsa.authorizer.dry.run no longer counts among a broker's static settings.
 	DryRunEnded bool `json:"dry_run_ended,omitempty"`
+	// Administrators are the users who were made super users by the cluster itself. See Image.Closure.
+	Administrators []string `json:"administrators,omitempty"`
 }
 
 // Security returns the cluster's state of security. It parses JSON, so clients' requests do not call it.
@@ -45,4 +57,40 @@ func (i *Image) Security() (s Security) {
 func (s Security) Parameter() Parameter {
 	value, _ := json.Marshal(s) // cannot fail for these types
 	return Parameter{ParameterKey: ParameterKey{Component: securityComponent}, Value: string(value)}
+}
+
+// Opened returns the state after the cluster is opened again. Its administrators stay, because a broker's own settings
+// may still enforce ACLs.
+func (s Security) Opened() Security {
+	return Security{Epoch: s.Epoch, DryRunEnded: s.DryRunEnded, Administrators: s.Administrators}
+}
+
+// AdministratorParameter returns the change that must accompany a new name in Security.Administrators.
+func AdministratorParameter(user string) Parameter {
+	return Parameter{ParameterKey: ParameterKey{Component: administratorComponent, User: user}, Value: "true"}
+}
+
+// Closure returns the effect of s on a broker's settings, without the administrators.
+func (s Security) Closure() config.Closure {
+	c := config.Closure{Closed: s.Closed, DenyByDefault: s.DenyByDefault, DryRunEnded: s.DryRunEnded}
+	switch s.Logins {
+	case LoginsAsConfigured:
+	case LoginsOffered:
+		c.Logins = config.Offered
+	default:
+		c.Logins = config.Required
+	}
+	return c
+}
+
+// Closure returns the effect of the cluster's state on a broker's settings. It omits administrators who were deleted.
+func (i *Image) Closure() config.Closure {
+	s := i.Security()
+	c := s.Closure()
+	for _, user := range s.Administrators {
+		if i.Parameters.Get(AdministratorParameter(user).ParameterKey) != "" {
+			c.Administrators = append(c.Administrators, "User:"+user)
+		}
+	}
+	return c
 }

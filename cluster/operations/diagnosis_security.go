@@ -34,8 +34,16 @@ func (d *diagnosis) refusedPeers() {
 
 // unauthenticated reports that the responding broker serves other machines without authentication.
 func (d *diagnosis) unauthenticated() {
-	if a := d.r.Access; a != nil && a.Open != "" {
-		d.note("Anybody who reaches " + a.Open + " can read, write and delete without a login. The manual's page on security says how to require one.")
+	a := d.r.Access
+	if a == nil {
+		return
+	}
+	if a.Open != "" {
+		d.note("Anybody who reaches "+a.Open+" can read, write and delete without a login.",
+			d.command("cluster close --dry-run"))
+	}
+	if len(a.Doors) > 0 {
+		d.note("The cluster requires logins, but "+strings.Join(a.Doors, "; ")+".", d.command("cluster close"))
 	}
 }
 

@@ -223,8 +223,11 @@ func (n *Node) addListeners() error {
 // listen returns the value for --kafka-listen.
 func (n *Node) listen() string {
 	names := n.c.o.Listeners
-	if len(names) == 0 {
+	if len(names) == 0 && slices.Contains(n.c.o.Env, "BALSA_SECURE="+n.c.o.SecureDir()) {
 		return n.KafkaAddr
+	}
+	if len(names) == 0 { // A new cluster is open to other machines only if it says so.
+		return "PLAINTEXT://" + n.KafkaAddr
 	}
 	all := []string{names[0] + "://" + n.KafkaAddr}
 	for _, name := range names[1:] {

@@ -40,6 +40,8 @@ var routePermissions = map[string]kmsg.ACLOperation{
 	"POST /v1/brokers/{node}/drain":               kmsg.ACLOperationAlter, "DELETE /v1/brokers/{node}/drain": kmsg.ACLOperationAlter,
 	"POST /v1/brokers/{node}/decommission": kmsg.ACLOperationAlter, "DELETE /v1/brokers/{node}/decommission": kmsg.ACLOperationAlter,
 
+	"GET /v1/closure": kmsg.ACLOperationAlter, "POST /v1/closure": kmsg.ACLOperationAlter,
+
 	"GET /v1/clients": kmsg.ACLOperationDescribe, "DELETE /v1/clients/{name}": kmsg.ACLOperationAlter,
 	"GET /v1/backups": kmsg.ACLOperationDescribe, "GET /v1/backups/status": kmsg.ACLOperationDescribe,
 	"POST /v1/backups": kmsg.ACLOperationAlter, "POST /v1/backups/{backup}/verify": kmsg.ACLOperationAlter,

@@ -21,7 +21,11 @@ import (
 func (s *Server) access(w http.ResponseWriter, r *http.Request) {
 	query := r.URL.Query()
 	if !query.Has("user") {
-		writeResult(w, accessStatus(s.o.Guard), nil)
+		status := accessStatus(s.o.Guard)
+		if s.o.Doors != nil && s.o.Guard.Closed() {
+			status.Doors = s.o.Doors.Open()
+		}
+		writeResult(w, status, nil)
 		return
 	}
 	op, err := api.ParseOperation(query.Get("operation"))

@@ -20,7 +20,6 @@ func (s *Server) serve(socket net.Listener, front listener.HTTP) error {
 	if l == nil {
 		l = listener.New(listener.Options{Guard: cmp.Or(s.o.Security.Guard, s.o.Guard)})
 	}
-	front.TLS = s.o.Security.TLS
 	err := l.RunHTTP(socket, front)
 	if !errors.Is(err, http.ErrServerClosed) {
 		return fmt.Errorf("http: %w", err)

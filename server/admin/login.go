@@ -13,12 +13,24 @@ import (
 	"github.com/balsa-broker/balsa/service/auth"
 )
 
-// Security configures encryption and authentication on the HTTP port. The zero value disables both.
-type Security struct {
-	Guard *auth.Guard // required if TLS or Login is set
-	TLS   bool
-	// Login requires authentication by password, OAuth token or certificate on every path except the probes.
-	Login bool
+// Security authenticates the clients of the HTTP port. The zero value admits everybody.
+type Security struct{ Guard *auth.Guard }
+
+// Login reports whether every path except the probes requires a password, an OAuth token or a certificate.
+func (s Security) Login() bool {
+	return s.Guard != nil && s.Guard.Door(config.HTTPName).Login == config.Required
+}
+
+// requireEncryption refuses requests without TLS where a password must not cross the network in clear text.
+func (s Security) requireEncryption(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if s.Guard != nil && !isProbe(r.URL.Path) && s.Guard.NeedsHTTPS(r) {
+			refuse(w, r, http.StatusForbidden, "this port requires a login, so other machines must use https. "+
+				"To permit passwords in clear text, set balsa.http.security=plaintext-login")
+			return
+		}
+		next.ServeHTTP(w, r)
+	})
 }
 
 // authenticate puts the client's identity into the context of each request, and rejects clients that fail to
@@ -34,7 +46,7 @@ func (s Security) authenticate(next http.Handler, log *slog.Logger) http.Handler
 		}
 		monitoring := r.URL.Path == "/metrics" // metrics must keep working on an isolated broker
 		var leaseErr error
-		if s.Login && !monitoring {
+		if s.Login() && !monitoring {
 			leaseErr = s.Guard.AwaitLease(r.Context()) // so that the password is checked against current metadata
 		}
 		id, err := s.Identity(r)
@@ -90,16 +102,17 @@ var (
 
 // acceptsTokens reports whether clients may authenticate with OAuth tokens.
 func (s Security) acceptsTokens() bool {
-	return s.Login && slices.Contains(s.Guard.Mechanisms(config.HTTPName), "OAUTHBEARER")
+	return s.Login() && slices.Contains(s.Guard.Mechanisms(config.HTTPName), "OAUTHBEARER")
 }
 
 // Identity authenticates the sender of a request. A password or a token takes precedence over a certificate.
 func (s Security) Identity(r *http.Request) (auth.Identity, error) {
 	id := auth.Identity{Principal: auth.Anonymous, Host: auth.HostOf(address(r.RemoteAddr))}
-	if name, password, ok := r.BasicAuth(); ok && s.Login {
+	if name, password, ok := r.BasicAuth(); ok && s.Login() {
 		return s.Guard.Password(r.Context(), r.RemoteAddr, name, password)
 	}
-	if scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " "); strings.EqualFold(scheme, "Bearer") && s.Login {
+	scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " ")
+	if strings.EqualFold(scheme, "Bearer") && s.Login() {
 		if !s.acceptsTokens() {
 			return id, errNoTokens
 		}
@@ -112,7 +125,7 @@ func (s Security) Identity(r *http.Request) (auth.Identity, error) {
 			return id, err
 		}
 	}
-	if s.Login && id.Principal == auth.Anonymous {
+	if s.Login() && id.Principal == auth.Anonymous {
 		return id, errNoLogin
 	}
 	return id, nil

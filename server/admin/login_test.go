@@ -62,11 +62,10 @@ func newSecuredPort(t *testing.T, set map[string]string) *securedPort {
 		t.Fatal(err)
 	}
 	p.guard = auth.New(auth.Options{Config: func() *config.Broker { return c }, Image: func() *meta.Image { return img }})
-	encrypted, login := c.HTTPSecurity()
 	s := open(Options{
 		InSync:   func(context.Context) error { return nil },
 		Status:   func(StatusQuery) any { return map[string]int{"controller": 2} },
-		Security: Security{Guard: p.guard, TLS: encrypted, Login: login},
+		Security: Security{Guard: p.guard},
 	})
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -245,7 +244,7 @@ func TestEncryptedWithoutLogin(t *testing.T) {
 // The handlers receive the client's identity.
 func TestIdentity(t *testing.T) {
 	p := newSecuredPort(t, map[string]string{"balsa.http.security": "login"})
-	security := Security{Guard: p.guard, TLS: true, Login: true}
+	security := Security{Guard: p.guard}
 	var got auth.Identity
 	h := security.authenticate(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		got = auth.IdentityOf(r.Context())

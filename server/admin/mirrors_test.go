@@ -40,6 +40,7 @@ func TestRuleM14MirrorsNeedAlterOnCluster(t *testing.T) {
 func TestHTTPPortWithoutLoginHidesCredentials(t *testing.T) {
 	c, err := config.NewBroker(map[string]string{
 		"listeners": "SASL_PLAINTEXT://127.0.0.1:9092", "balsa.amqp.listen": "", "balsa.rocketmq.listen": "",
+		"balsa.http.security": "plaintext",
 	})
 	testkit.Must(t, err)
 	guard := auth.New(auth.Options{Config: func() *config.Broker { return c }, Image: meta.NewImage})

@@ -86,6 +86,8 @@ type Options struct {
 	Holdups *holdup.Board
 	// Clients provides /v1/clients.
 	Clients Clients
+	// Doors provides /v1/closure, and the open doors in /v1/access.
+	Doors Doors
 	// RocketMQ provides /v1/rocketmq/groups, and the series of these groups in /metrics/kafka.
 	RocketMQ RocketMQ
 	// Mirrors provides /v1/mirrors. It returns nil while the broker is starting.
@@ -143,11 +145,11 @@ func New(o Options) *Server {
 	s := &Server{o: o, dumping: make(chan struct{}, 1)}
 	s.handler = s.routes()
 	port := o.Security.authenticate(s.handler, o.Logger)
-	s.registryHTTP = newHTTPServer(belowRegistry(port), o.Logger)
+	s.registryHTTP = newHTTPServer(belowRegistry(o.Security.requireEncryption(port)), o.Logger)
 	if o.Console != nil {
 		port = o.Console(port)
 	}
-	s.http = newHTTPServer(port, o.Logger)
+	s.http = newHTTPServer(o.Security.requireEncryption(port), o.Logger)
 	return s
 }
 
@@ -219,6 +221,10 @@ func (s *Server) routes() http.Handler {
 	if s.o.Clients != nil {
 		mux.HandleFunc("GET /v1/clients", s.listClients)
 		mux.HandleFunc("DELETE /v1/clients/{name}", s.closeClient)
+	}
+	if s.o.Doors != nil {
+		mux.HandleFunc("GET /v1/closure", s.closure)
+		mux.HandleFunc("POST /v1/closure", s.changeClosure)
 	}
 	if s.o.Checklist != nil {
 		mux.HandleFunc("GET /v1/checklist", s.checklist)

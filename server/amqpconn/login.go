@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/balsa-broker/balsa/config"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/service/auth"
 	"github.com/balsa-broker/balsa/service/gateway"
@@ -50,10 +51,10 @@ type credentials struct {
 }
 
 // Mechanisms returns the mechanisms offered to this client. A SASL listener without TLS accepts clear-text passwords
-// only if it has PLAIN enabled.
+// only if it has PLAIN enabled. The clients of a listener that the cluster has closed were already sending them.
 func (c *Conn) Mechanisms() (list []string) {
-	encrypted, sasl := c.s.guard.Protocol(c.Net.Listener)
-	if encrypted || !sasl || slices.Contains(c.s.guard.Mechanisms(c.Net.Listener), Plain) {
+	sasl, imposed := c.Net.Login == config.Required, c.s.guard.Door(c.Net.Listener).Imposed
+	if c.Net.Encrypted || !sasl || imposed || slices.Contains(c.s.guard.Mechanisms(c.Net.Listener), Plain) {
 		list = append(list, amqPlain, Plain)
 	}
 	if p := c.identity.Principal; p != "" && p != auth.Anonymous {
@@ -65,7 +66,7 @@ func (c *Conn) Mechanisms() (list []string) {
 	return list
 }
 
-// Login authenticates the client. A listener without SASL accepts any user name and password. The error is
+// Login authenticates the client. A listener that requires no login accepts any user name and password. The error is
 // auth.ErrLogin for wrong credentials.
 func (c *Conn) Login(mechanism string, response []byte) error {
 	switch {
@@ -85,8 +86,8 @@ func (c *Conn) Login(mechanism string, response []byte) error {
 	}
 
 	var err error
-	switch _, sasl := c.s.guard.Protocol(c.Net.Listener); {
-	case !sasl:
+	switch offered := c.Net.Login == config.Offered; {
+	case c.Net.Login == config.Never, offered && !c.isToken(secret) && !c.s.guard.HasUser(user):
 		c.openSession(user, nil)
 		return nil
 	case c.isToken(secret):
@@ -94,12 +95,17 @@ func (c *Conn) Login(mechanism string, response []byte) error {
 	default:
 		err = c.loginWithPassword(user, secret)
 	}
+	if errors.Is(err, auth.ErrLogin) && c.Net.Login == config.Offered { // Any password has worked here so far.
+		c.openSession(user, nil)
+		return nil
+	}
 	if errors.Is(err, auth.ErrLogin) {
 		return err
 	}
 	if err != nil || c.Net.EndLogin() != nil { // the client has disconnected, or was too slow
 		return io.ErrUnexpectedEOF
 	}
+	c.Net.LoggedIn()
 	return nil
 }
 

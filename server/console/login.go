@@ -19,10 +19,10 @@ const maxLoginForm = 16 << 10
 func (c *Console) cookieName() string { return fmt.Sprintf("balsa-session-%d", c.o.Config().NodeID()) }
 
 // setCookie sets the cookie of a session. A negative age removes it.
-func (c *Console) setCookie(w http.ResponseWriter, value string, age time.Duration) {
+func (c *Console) setCookie(w http.ResponseWriter, r *http.Request, value string, age time.Duration) {
 	http.SetCookie(w, &http.Cookie{
 		Name: c.cookieName(), Value: value, Path: "/", MaxAge: int(age.Seconds()), HttpOnly: true,
-		Secure: c.o.Security.TLS, SameSite: http.SameSiteStrictMode,
+		Secure: r.TLS != nil, SameSite: http.SameSiteStrictMode,
 	})
 }
 
@@ -51,7 +51,7 @@ type loginForm struct{ Next, User, Error string }
 
 func (c *Console) loginPage(w http.ResponseWriter, r *http.Request) {
 	v := &visit{c: c, r: r, query: r.URL.Query()}
-	if !c.o.Security.Login {
+	if !c.o.Security.Login() {
 		http.Redirect(w, r, link("overview"), http.StatusSeeOther)
 		return
 	}
@@ -68,7 +68,7 @@ func (c *Console) login(w http.ResponseWriter, r *http.Request) {
 	err := v.readForm(w, maxLoginForm)
 	switch {
 	case err != nil:
-	case !c.o.Security.Login:
+	case !c.o.Security.Login():
 		err = forbidden("this port has no login")
 	default:
 		id, err = c.o.Security.Guard.Password(r.Context(), r.RemoteAddr, r.PostForm.Get("user"), r.PostForm.Get("password"))
@@ -81,7 +81,7 @@ func (c *Console) login(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	age := c.o.Config().ConsoleSession()
-	c.setCookie(w, c.sessions.begin(id.Principal, time.Now().Add(age), c.o.Security.Guard.EndWithUser), age)
+	c.setCookie(w, r, c.sessions.begin(id.Principal, time.Now().Add(age), c.o.Security.Guard.EndWithUser), age)
 	c.o.Logger.Info("A user has logged in to the console", "user", id.Principal, "host", id.Host)
 	http.Redirect(w, r, afterLogin(r.PostForm.Get("next")), http.StatusSeeOther)
 }
@@ -91,7 +91,7 @@ func (c *Console) logout(w http.ResponseWriter, v *visit) error {
 		return err
 	}
 	c.sessions.end(v.session)
-	c.setCookie(w, "", -time.Second)
+	c.setCookie(w, v.r, "", -time.Second)
 	http.Redirect(w, v.r, link("login"), http.StatusSeeOther)
 	return nil
 }

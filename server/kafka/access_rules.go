@@ -86,7 +86,7 @@ func (q *accessCheck) mayDeclare(t kmsg.CreateTopicsRequestTopic) bool {
 }
 
 // privilegeSettings are the settings with which a user could grant themselves all permissions.
-var privilegeSettings = []string{"super.users", "allow.everyone.if.no.acl.found", "balsa.authorizer.dry.run"}
+var privilegeSettings = config.PrivilegeSettings()
 
 // checkPrivilegeSettings requires Alter on the cluster for changes to privilegeSettings, as for a change of ACLs. An
 // AlterConfigs request replaces all settings, so it also counts as a change if it omits a privilege setting that is

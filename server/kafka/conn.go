@@ -19,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/holdup"
 	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/partition"
@@ -190,7 +191,7 @@ func (k *conn) setUp() (err error) {
 		}
 	}()
 	k.link.Memory.OnEvict(k.kill)
-	if _, sasl := k.s.config().Protocol(k.listener); !sasl {
+	if k.link.Login == config.Never {
 		k.openGateway(nil)
 		k.br = bufio.NewReaderSize(progressReader{k.link}, readBuffer)
 		return nil

@@ -13,6 +13,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/protocol"
 	"github.com/balsa-broker/balsa/server/listener"
 	"github.com/balsa-broker/balsa/service/auth"
@@ -53,13 +54,21 @@ var errSessionExpired = errors.New("the login has expired, and the client did no
 func (k *conn) login() error {
 	return k.within(listener.LoginTime, func(ctx context.Context) error {
 		for {
+			if k.link.Login == config.Offered && !k.beginsLogin() {
+				k.openGateway(nil)
+				return nil
+			}
 			l, err := k.readLogin()
 			if err != nil {
 				return err
 			}
 			switch req := l.req.(type) {
 			case *kmsg.SASLHandshakeRequest:
-				return k.authenticate(ctx, l, req)
+				err := k.authenticate(ctx, l, req)
+				if err == nil {
+					k.link.LoggedIn()
+				}
+				return err
 			case *kmsg.ApiVersionsRequest:
 				err = k.replyVersions(l, req)
 			default:
@@ -70,6 +79,17 @@ func (k *conn) login() error {
 			}
 		}
 	})
+}
+
+// beginsLogin reports whether the next request can be part of a login. A client that sends another request, or none
+// in time, stays anonymous.
+func (k *conn) beginsLogin() bool {
+	head, err := k.br.Peek(protocol.FrameLenSize + 2)
+	if err != nil {
+		return false // The reader meets the error again, unless it was the timeout of the login.
+	}
+	key := int16(binary.BigEndian.Uint16(head[protocol.FrameLenSize:]))
+	return key == protocol.ApiVersions || key == protocol.SaslHandshake
 }
 
 // reauthenticate performs a re-authentication if the next request is a SaslHandshake. Otherwise it returns false, and

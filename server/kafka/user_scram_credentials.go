@@ -135,7 +135,7 @@ func (s *Server) changeUsers(r *requestContext, changes []meta.UserChange) error
 	}
 	ctx, cancel := r.adminTimeout(0)
 	defer cancel()
-	if err := s.node.ChangeUsers(ctx, changes); err != nil {
+	if err := s.node.CreateUsers(ctx, changes); err != nil {
 		return err
 	}
 	for _, c := range changes {

@@ -1,9 +1,14 @@
 package listener
 
 import (
+	"bytes"
 	"context"
+	"errors"
+	"io"
 	"net"
+	"time"
 
+	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/tlsconn"
 	"github.com/balsa-broker/balsa/service/auth"
 )
@@ -20,6 +25,10 @@ type Conn struct {
 	Listener string
 	// Identity is who the client is before it authenticates with SASL: anonymous, or the subject of its certificate.
 	Identity auth.Identity
+	// Login says whether the front end must, or may, authenticate the client.
+	Login config.Demand
+	// Encrypted is set if the connection uses TLS.
+	Encrypted bool
 	// Memory is the connection's share of the budget for partial input.
 	Memory *Account
 	// View translates advertised addresses for this client. It is usually nil.
@@ -37,6 +46,7 @@ type Conn struct {
 // Adopt returns a Conn for a connection that did not come through a port. Connection limits do not apply to it, but the memory budget does.
 func (s *Server) Adopt(nc net.Conn, listener string, id auth.Identity) *Conn {
 	c := &Conn{Conn: nc, Socket: nc, Listener: listener, Identity: id, s: s}
+	c.Login = s.o.Guard.Door(listener).Login
 	c.Memory = s.budget.open(id.Host, func() {
 		s.o.Guard.Refused(nc.RemoteAddr(), listener, ErrEvicted)
 	})
@@ -58,7 +68,9 @@ func (c *Conn) Read(b []byte) (int, error) {
 }
 
 // Name returns the name under which operators see the connection.
-func (c *Conn) Name() string { return c.RemoteAddr().String() + " -> " + c.LocalAddr().String() }
+func (c *Conn) Name() string {
+	return c.Socket.RemoteAddr().String() + " -> " + c.Socket.LocalAddr().String()
+}
 
 // EndLogin reports that authentication has ended, so that the limits on unauthenticated connections no longer apply. If one of those limits has
 // already closed the connection, it returns the reason. It must not be called concurrently.
@@ -71,14 +83,61 @@ func (c *Conn) EndLogin() error {
 	return login.leave()
 }
 
+// tlsHandshake is the first byte of a connection with TLS. No other protocol of a port begins with it.
+const tlsHandshake = 0x16
+
+// wantsTLS reports whether the connection must be encrypted. If the port only offers TLS, it waits for the client's
+// first bytes, for at most the given time.
+func (c *Conn) wantsTLS(demand config.Demand, wait time.Duration) (bool, error) {
+	if demand != config.Offered {
+		return demand == config.Required, nil
+	}
+	if wait >= 0 {
+		_ = c.SetReadDeadline(time.Now().Add(wait))
+		defer func() { _ = c.SetReadDeadline(time.Time{}) }()
+	}
+	if err := c.readAhead(); err != nil {
+		return false, err
+	}
+	return c.ahead[0] == tlsHandshake, nil
+}
+
+// readAhead reads at least one byte, which Read returns later.
+func (c *Conn) readAhead() error {
+	more := make([]byte, firstRead)
+	n, err := io.ReadAtLeast(c.Conn, more, 1)
+	if timeout, ok := errors.AsType[net.Error](err); ok && timeout.Timeout() {
+		return net.ErrClosed // being idle is not an error of the client
+	}
+	c.ahead = append(c.ahead, more[:n]...)
+	return err
+}
+
 // encrypt runs the TLS handshake. Afterwards c.Conn is the TLS connection.
 func (s *Server) encrypt(ctx context.Context, c *Conn) (*tlsconn.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, auth.HandshakeTime)
 	defer cancel()
-	tc := tlsconn.Server(c.Socket, s.o.Guard.ServerTLS(c.Listener))
+
+	// Bytes that were read ahead belong to the handshake.
+	below := c.Socket
+	if len(c.ahead) > 0 {
+		below = &replayedConn{c.Socket, io.MultiReader(bytes.NewReader(c.ahead), c.Socket)}
+		c.ahead = nil
+	}
+
+	tc := tlsconn.Server(below, s.o.Guard.ServerTLS(c.Listener))
 	if err := tc.HandshakeContext(ctx); err != nil {
 		return nil, err
 	}
 	c.Conn = tc
+	c.Encrypted = true
 	return tc, nil
 }
+
+// replayedConn is a socket whose reader starts with bytes that were already taken from it.
+type replayedConn struct {
+	net.Conn
+	reader io.Reader
+}
+
+func (c *replayedConn) Read(b []byte) (int, error) { return c.reader.Read(b) }

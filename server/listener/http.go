@@ -28,7 +28,6 @@ type HTTP struct {
 	// Server serves the connections. RunHTTP sets its ConnContext and wraps its Handler. It must have keep-alives disabled, because limits
 	// are applied to a connection's only request.
 	Server *http.Server
-	TLS    bool
 	// Probe reports whether a request is a health check. Health checks are exempt from all limits, so their handlers
 	// must be cheap.
 	Probe func(*http.Request) bool
@@ -129,7 +128,12 @@ func (p *httpPort) displace() {
 // prepare encrypts a connection if the port uses TLS, and passes it to Accept.
 func (p *httpPort) prepare(c *httpConn) {
 	var ready net.Conn = c
-	if p.front.TLS {
+	encrypted, err := c.wantsTLS(p.s.o.Guard.Door(config.HTTPName).TLS, auth.HandshakeTime)
+	if err != nil {
+		_ = c.Close()
+		return
+	}
+	if encrypted {
 		tc, err := p.s.encrypt(p.ctx, c.Conn)
 		if err != nil {
 			if plain, ok := errors.AsType[tls.RecordHeaderError](err); ok && plain.Conn != nil {

@@ -38,7 +38,8 @@ func runHTTP(t *testing.T, s *Server, encrypted bool, entered *atomic.Int32) (ad
 	socket, done := must(net.Listen("tcp", "127.0.0.1:0")), make(chan struct{})
 	go func() {
 		defer close(done)
-		_ = s.RunHTTP(socket, HTTP{Server: server, TLS: encrypted, Probe: func(r *http.Request) bool { return r.URL.Path == "/healthz" }})
+		isProbe := func(r *http.Request) bool { return r.URL.Path == "/healthz" }
+		_ = s.RunHTTP(socket, HTTP{Server: server, Probe: isProbe})
 	}()
 	t.Cleanup(func() { _ = server.Close(); <-done; conns.Wait() })
 	return socket.Addr().String()

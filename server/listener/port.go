@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/service/auth"
 )
@@ -165,6 +166,7 @@ func (p *Port) refuse(nc net.Conn, throttle time.Duration) {
 // serve prepares a connection and runs its front end.
 func (p *Port) serve(c *Conn) {
 	defer c.Memory.Close()
+	defer p.s.anonymous.remove(c)
 	defer c.watchBuffers()()
 	defer func() { _ = c.EndLogin() }()
 	keepOpen := context.AfterFunc(p.ctx, func() { _ = c.Socket.Close() })
@@ -201,12 +203,29 @@ func (p *Port) prepare(c *Conn) (_ *Protocol, err error) {
 			err = fmt.Errorf("panic: %v", v)
 		}
 	}()
-	encrypted, sasl := s.o.Guard.Protocol(p.name)
-	sasl = sasl || p.protocols[0].Login
-	if encrypted || sasl {
-		if c.login, err = s.logins.enter(c.Socket, c.Identity.Host, max(s.o.Config().MaxConnections()/10, 1)); err != nil {
+
+	// The connection is listed before its door is read, so that it cannot slip past a door that closes meanwhile.
+	if !c.Identity.Operator && !p.protocols[0].Login {
+		s.anonymous.add(c)
+	}
+	door := s.o.Guard.Door(p.name)
+	c.Login = door.Login
+	mustLogIn := door.Login == config.Required || p.protocols[0].Login
+	if mustLogIn {
+		s.anonymous.remove(c)
+	}
+
+	// Connections that have proved nothing yet are limited in number and time.
+	if door.TLS == config.Required || mustLogIn {
+		limit := max(s.o.Config().MaxConnections()/10, 1)
+		if c.login, err = s.logins.enter(c.Socket, c.Identity.Host, limit); err != nil {
 			return nil, err
 		}
+	}
+
+	encrypted, err := c.wantsTLS(door.TLS, s.o.Config().ConnectionsMaxIdle())
+	if err != nil {
+		return nil, err
 	}
 	if encrypted {
 		tc, err := s.encrypt(p.ctx, c)
@@ -214,11 +233,19 @@ func (p *Port) prepare(c *Conn) (_ *Protocol, err error) {
 			return nil, err
 		}
 		c.Identity.Principal, err = s.o.Guard.CertificatePrincipal(tc.ConnectionState(), p.name)
-		if err != nil && !sasl { // with SASL, the certificate does not have to name a user
+		if err != nil && !mustLogIn { // with SASL, the certificate does not have to name a user
 			return nil, err
 		}
+
+		// A certificate is a login, unless the listener's own protocol asks for SASL too.
+		if err == nil && c.Identity.Principal != auth.Anonymous && (door.Imposed || !mustLogIn) {
+			c.LoggedIn()
+			c.Login = config.Never
+			mustLogIn = p.protocols[0].Login
+		}
 	}
-	if !sasl {
+
+	if !mustLogIn {
 		if err := c.EndLogin(); err != nil {
 			return nil, err
 		}
@@ -246,14 +273,8 @@ func (p *Port) detect(c *Conn) (*Protocol, error) {
 		if !undecided {
 			return &p.protocols[0], nil
 		}
-		more := make([]byte, firstRead)
-		n, err := c.Conn.Read(more)
-		if timeout, ok := errors.AsType[net.Error](err); ok && timeout.Timeout() {
-			return nil, net.ErrClosed // being idle is not an error of the client
-		}
-		if n == 0 && err != nil {
+		if err := c.readAhead(); err != nil {
 			return nil, err
 		}
-		c.ahead = append(c.ahead, more[:n]...)
 	}
 }

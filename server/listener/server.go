@@ -45,6 +45,7 @@ type Server struct {
 	logins  loginLimiter    // connections that have not authenticated yet
 	held    atomic.Int32    // connections that are kept waiting because their address is over its connection rate
 
+	anonymous      anonymousConns
 	onProbation    atomic.Int32 // see probation
 	receiveBuffers receiveBuffers
 }

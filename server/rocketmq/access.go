@@ -41,10 +41,15 @@ func (r *request) authenticate() error {
 	c := r.conn
 	r.identity = c.identity
 	r.session = c.session
-	if !c.signed {
+	if c.nc.Login == config.Never {
 		return nil
 	}
+
+	// Where a login is only offered, a client stays anonymous unless it signs as a user who has a secret.
 	user := r.Text(wire.FieldAccessKey)
+	if !c.signed && !c.loggedIn && !c.s.guard.HasSigningSecret(user) {
+		return nil
+	}
 	if user == "" && asksNameServer(r.Code) && c.s.settings.UnsignedRoutes {
 		r.public, c.askedUnsigned = true, true // the limits on connections without a login still apply
 		return nil
@@ -87,6 +92,7 @@ func (r *request) checkSignature(user string) error {
 	c.session.Close()
 	c.openSession(id, c.kill)
 	c.loggedIn = true
+	c.nc.LoggedIn()
 	r.session = c.session
 	r.identity = id
 	return nil

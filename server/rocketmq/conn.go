@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/buffers"
 	"github.com/balsa-broker/balsa/protocol"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
@@ -87,7 +88,7 @@ func newConn(s *Server, nc *listener.Conn) *conn {
 		s: s, nc: nc, remote: addressOf(nc.RemoteAddr()), gateway: s.gatewayAddress(nc), started: time.Now(),
 		identity: nc.Identity, in: bufio.NewReaderSize(nc, readBuffer), pullSlots: make(chan struct{}, pullsAtOnce),
 	}
-	_, c.signed = s.guard.Protocol(nc.Listener)
+	c.signed = nc.Login == config.Required
 	c.changed.L = &c.mu
 	c.ctx, c.cancel = context.WithCancel(s.ctx)
 	nc.Memory.Feeds(&s.o.Gateway.Memory().Publishes)

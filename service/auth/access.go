@@ -1,7 +1,6 @@
 package auth
 
 import (
-	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -34,17 +33,6 @@ func implied(op kmsg.ACLOperation) Operations {
 		o |= 1 << kmsg.ACLOperationDescribeConfigs
 	}
 	return o
-}
-
-// Everything reports whether a client may do everything, because ACLs are not enforced or because the client is an
-// operator or a super user.
-func (g *Guard) Everything(id Identity) bool {
-	on, dryRun := g.o.Config().Authorizer()
-	return !on || dryRun || g.super(id)
-}
-
-func (g *Guard) super(id Identity) bool {
-	return id.Operator || slices.Contains(g.o.Config().SuperUsers(), id.Principal)
 }
 
 // State reports whether the authorizer is on and in dry-run mode, and the numbers of users and ACLs.
@@ -142,7 +130,7 @@ func (q evaluator) allowsSomeWith(op kmsg.ACLOperation, t kmsg.ACLResourceType, 
 			q.applyACLs(&v, op, s)
 		}
 	}
-	return v.allows() || (v.ground == noRules && q.open)
+	return v.allows() || (v.ground == noRules && q.open) || (q.lenient && !v.denies())
 }
 
 // granted caches an index of the ACLs by principal. The index is built on first use after the ACLs change.
@@ -156,6 +144,7 @@ type grants struct {
 	acls         *meta.ACLs
 	byPrincipal  map[string][]meta.ACLResource // the resources that have allow rules
 	writeDenials map[string][]meta.ACL         // the rules that can deny Write on topics
+	denied       map[string]bool               // the principals that have deny rules
 }
 
 var noGrants grants
@@ -178,12 +167,16 @@ func (g *granted) of(acls *meta.ACLs) *grants {
 
 func newGrants(acls *meta.ACLs) *grants {
 	g := &grants{acls: acls, byPrincipal: map[string][]meta.ACLResource{}, writeDenials: map[string][]meta.ACL{}}
+	g.denied = map[string]bool{}
 	for s, rules := range acls.ByResource {
 		last := ""
 		for _, r := range rules {
 			if r.Allow && r.Principal != last {
 				last = r.Principal
 				g.byPrincipal[last] = append(g.byPrincipal[last], s)
+			}
+			if !r.Allow {
+				g.denied[r.Principal] = true
 			}
 			if deniesWrites(s, r) {
 				g.writeDenials[r.Principal] = append(g.writeDenials[r.Principal], meta.ACL{ACLResource: s, ACLRule: r})

@@ -24,10 +24,14 @@ type evaluator struct {
 	img             *meta.Image
 	principal, host string
 	open            bool // allow.everyone.if.no.acl.found
+	lenient         bool // the client needs no allow rule, so only deny rules count
 }
 
 func (g *Guard) evaluatorFor(id Identity) evaluator {
-	return evaluator{g: g, img: g.o.Image(), principal: id.Principal, host: id.Host, open: g.o.Config().AllowWithoutACL()}
+	return evaluator{
+		g: g, img: g.o.Image(), principal: id.Principal, host: id.Host,
+		open: g.o.Config().AllowWithoutACL(), lenient: !g.needsAllowRule(id),
+	}
 }
 
 // ground is the reason for a verdict.
@@ -82,6 +86,9 @@ func (q evaluator) decide(r Right) verdict {
 		if c := q.byCluster(r); c.allows() {
 			v = c
 		}
+	}
+	if q.lenient && !v.allows() && !v.denies() {
+		v.ground = openToAll
 	}
 	// For a message that is published directly to a queue, Publisher checks the further destinations, because they
 	// depend on the message.

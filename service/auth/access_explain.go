@@ -14,12 +14,13 @@ type Decision struct {
 	Reason  string    // human-readable
 }
 
-// Explain evaluates a permission against the ACLs, even if the authorizer is off or in dry-run mode.
+// Explain evaluates a permission against the ACLs, as a cluster that denies by default would, even in a dry run.
 func (g *Guard) Explain(id Identity, r Right) Decision {
 	if g.super(id) {
 		return Decision{Allowed: true, Reason: id.Principal + " is a super user"}
 	}
 	q := g.evaluatorFor(id)
+	q.lenient = false
 	v := q.decide(r)
 	d := v.decision()
 	if r.retriesOf != "" && v.rule.Type != kmsg.ACLResourceTypeTopic {
@@ -42,7 +43,7 @@ func (g *Guard) ExplainPublish(id Identity, vhost, exchange, key string) Decisio
 	if g.super(id) {
 		return Decision{Allowed: true, Reason: id.Principal + " is a super user"}
 	}
-	_, v := new(Publisher).decide(g, id, vhost, &message.Message{Exchange: exchange, RoutingKey: key})
+	_, v := (&Publisher{strict: true}).decide(g, id, vhost, &message.Message{Exchange: exchange, RoutingKey: key})
 	return v.decision()
 }
 

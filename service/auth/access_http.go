@@ -50,9 +50,14 @@ func (g *Guard) AdmitHTTP(r *http.Request, id Identity, audience Audience) error
 	case config.ConsoleNowhere:
 		return errors.New("without a login the HTTP port shows no records and changes nothing (" + anonymousSetting + "=nowhere)")
 	case config.ConsoleLoopback:
-		if (audience == Browsers && !settings.OpenListener()) || !couldSkipLogin(settings, r) {
+		exceedsListeners := (audience == Browsers && !settings.OpenListener()) || !couldSkipLogin(settings, r)
+		if exceedsListeners && settings.RequiresLogin() {
 			return errors.New("clients of this broker log in, and its HTTP port does not ask for that: " +
 				"set balsa.http.security=login to see records and change things")
+		}
+		if exceedsListeners && audience == Tools {
+			return errors.New("this broker serves clients only on its own machine, and so does its HTTP port; " +
+				"set balsa.http.security=login, or " + anonymousSetting + "=everywhere to let everybody in")
 		}
 		if audience == Browsers && !fromThisMachine(r) && g.IsOwnHost(r) {
 			return errors.New("without a login the console shows records and changes things only on the broker's own machine; " +
@@ -67,11 +72,17 @@ func (g *Guard) AdmitHTTP(r *http.Request, id Identity, audience Audience) error
 
 // couldSkipLogin reports whether the sender of a request could also use Kafka or AMQP without a login.
 func couldSkipLogin(settings *config.Broker, r *http.Request) bool {
-	listeners := settings.ClientListeners()
-	allOpen := !slices.ContainsFunc(listeners, func(l config.Listener) bool { return !settings.IsOpen(l) })
-	return allOpen || slices.ContainsFunc(listeners, func(l config.Listener) bool {
+	return slices.ContainsFunc(settings.ClientListeners(), func(l config.Listener) bool {
 		return settings.IsOpen(l) && (!IsLoopback(l.Address) || fromThisMachine(r))
 	})
+}
+
+// NeedsHTTPS reports whether a request must be refused because it is not encrypted. A port that has only inherited its
+// login accepts both kinds of requests, but is no weaker than the client listeners.
+func (g *Guard) NeedsHTTPS(r *http.Request) bool {
+	settings := g.o.Config()
+	return r.TLS == nil && settings.Door(config.HTTPName).Imposed && !IsLoopback(r.RemoteAddr) &&
+		settings.EncryptsLogins()
 }
 
 // CheckHost returns an error unless the Host header of a request names this broker.
@@ -151,7 +162,8 @@ func IsLoopback(address string) bool {
 // being stopped by ACLs.
 func (g *Guard) OpenAddresses() (addresses []string) {
 	settings := g.o.Config()
-	if !g.Everything(Identity{Principal: Anonymous}) && !settings.AllowWithoutACL() {
+	anonymous := Identity{Principal: Anonymous}
+	if g.needsAllowRule(anonymous) && !g.Everything(anonymous) && !settings.AllowWithoutACL() {
 		return nil
 	}
 	for _, l := range settings.ClientListeners() {

@@ -21,6 +21,7 @@ type Publisher struct {
 	version       uint64 // metadata version, which determines a queue's names
 	exchange, key string
 	restricted    bool
+	strict        bool // only allow rules grant a permission, as for an explanation
 }
 
 // Check reports whether a client may publish a message, and logs a denial. After a denial, refused is the Write
@@ -46,6 +47,10 @@ func (g *Guard) MayPublish(id Identity, vhost string, m *message.Message) bool {
 func (p *Publisher) decide(g *Guard, id Identity, vhost string, m *message.Message) (Right, verdict) {
 	settings, img := g.o.Config(), g.o.Image()
 	q := evaluator{g: g, img: img, principal: id.Principal, host: id.Host}
+	decide := func(r Right) verdict { // The settings are read only if the cached decision does not apply.
+		q.open, q.lenient = settings.AllowWithoutACL(), !p.strict && !g.needsAllowRule(id)
+		return q.decide(r)
+	}
 	entrance := OnExchange(kmsg.ACLOperationWrite, vhost, m.Exchange)
 	if m.Exchange == "" {
 		if rpc.IsMailbox(m.RoutingKey) { // a reply address cannot be guessed, so any client that knows it may reply
@@ -59,8 +64,7 @@ func (p *Publisher) decide(g *Guard, id Identity, vhost string, m *message.Messa
 		now.key = m.RoutingKey
 	}
 	if *p != now {
-		q.open = settings.AllowWithoutACL()
-		if v = q.decide(entrance); !v.allows() {
+		if v = decide(entrance); !v.allows() {
 			return entrance, v
 		}
 		now.restricted = q.restricted(vhost)
@@ -69,8 +73,7 @@ func (p *Publisher) decide(g *Guard, id Identity, vhost string, m *message.Messa
 	if m.Exchange == "" {
 		more, _ := router.MoreKeys(m.Properties) // malformed headers are refused when the message is routed
 		for _, key := range more {
-			q.open = settings.AllowWithoutACL()
-			if v := q.decide(directly(vhost, key)); !v.allows() {
+			if v := decide(directly(vhost, key)); !v.allows() {
 				return directly(vhost, key), v
 			}
 		}

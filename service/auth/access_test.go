@@ -2,6 +2,7 @@ package auth
 
 import (
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -51,6 +52,8 @@ func guard(t testing.TB, settings map[string]string, rules ...meta.ACL) *Guard {
 	return New(Options{Config: func() *config.Broker { return c }, Image: func() *meta.Image { return img }})
 }
 
+var denyingByDefault = map[string]string{"authorizer.class.name": "kafka.security.authorizer.AclAuthorizer"}
+
 func TestByRules(t *testing.T) {
 	for _, c := range []struct {
 		rules    string // separated by ;
@@ -91,7 +94,7 @@ func TestByRules(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		g, alice := guard(t, nil, rules...), Identity{Principal: "User:alice", Host: "10.0.0.1"}
+		g, alice := guard(t, denyingByDefault, rules...), Identity{Principal: "User:alice", Host: "10.0.0.1"}
 		if got := g.byRules(alice, topic, c.name).Has(op); got != c.want {
 			t.Errorf("%s: %s %s is %v", c.rules, c.op, c.name, got)
 		}
@@ -102,7 +105,9 @@ func TestByRules(t *testing.T) {
 }
 
 func TestWithoutRules(t *testing.T) {
-	g := guard(t, map[string]string{"allow.everyone.if.no.acl.found": "true", "super.users": "User:root"}, rule(t, "allow bob read orders"))
+	settings := map[string]string{"allow.everyone.if.no.acl.found": "true", "super.users": "User:root"}
+	maps.Copy(settings, denyingByDefault)
+	g := guard(t, settings, rule(t, "allow bob read orders"))
 	alice := Identity{Principal: "User:alice", Host: "::1"}
 	if !g.byRules(alice, topic, "other").Has(kmsg.ACLOperationWrite) || g.byRules(alice, topic, "orders").Has(kmsg.ACLOperationRead) {
 		t.Error("allow.everyone.if.no.acl.found counts where there is no rule for anybody, and only there")
@@ -112,8 +117,8 @@ func TestWithoutRules(t *testing.T) {
 			t.Errorf("%+v: %+v", id, d)
 		}
 	}
-	if !g.Everything(alice) {
-		t.Error("without an authorizer somebody may not do everything")
+	if !guard(t, nil, rule(t, "allow bob read orders")).Everything(alice) {
+		t.Error("without an authorizer, a user whom no rule names may not do everything")
 	}
 }
 
@@ -127,7 +132,7 @@ func TestByRulesAgreesWithAWalk(t *testing.T) {
 			rules = append(rules, rule(t, fmt.Sprintf("%s %s %s %s from %s", pick("allow", "allow", "deny"), pick("a", "b", "*"), pick("read", "write", "all", "describe"),
 				pick("*", "x", "x*", "xy*", "xyz", "y*"), pick("*", "*", "1.1.1.1"))))
 		}
-		g := guard(t, nil, rules...)
+		g := guard(t, denyingByDefault, rules...)
 		for _, name := range []string{"x", "xy", "xyz", "xyzz", "y", "z"} {
 			id := Identity{Principal: "User:" + pick("a", "b"), Host: pick("1.1.1.1", "2.2.2.2")}
 			var allowed, denied Operations
@@ -171,7 +176,8 @@ func TestAllowsSome(t *testing.T) {
 		for text := range strings.SplitSeq(rules, ";") {
 			list = append(list, rule(t, text))
 		}
-		if got := guard(t, nil, list...).allowsSome(Identity{Principal: "User:alice", Host: "::1"}, kmsg.ACLOperationWrite, topic); got != want {
+		g, alice := guard(t, denyingByDefault, list...), Identity{Principal: "User:alice", Host: "::1"}
+		if got := g.allowsSome(alice, kmsg.ACLOperationWrite, topic); got != want {
 			t.Errorf("%s: %v", rules, got)
 		}
 	}

@@ -77,13 +77,6 @@ func (g *Guard) CheckAny(id Identity, api string, rights ...Right) bool {
 	return g.enforce(id, api, last, v)
 }
 
-// Checks reports whether a client's ACLs are evaluated: an authorizer is configured, possibly in dry-run mode, and the
-// client is not a super user.
-func (g *Guard) Checks(id Identity) bool {
-	on, _ := g.o.Config().Authorizer()
-	return on && !g.super(id)
-}
-
 // Rules identifies one version of the ACLs and settings. Values can be compared with ==.
 type Rules struct {
 	acls     *meta.ACLs

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/config"
 )
 
 // Names of the SASL mechanisms.
@@ -57,8 +58,8 @@ func (g *Guard) NewLogin(remote net.Addr, listener, mechanism string) (*Login, e
 // Mechanisms returns a listener's SASL mechanisms.
 func (g *Guard) Mechanisms(listener string) []string { return g.o.Config().Mechanisms(listener) }
 
-// Protocol reports whether a listener uses TLS and SASL.
-func (g *Guard) Protocol(listener string) (tls, sasl bool) { return g.o.Config().Protocol(listener) }
+// Door returns what a listener demands of its clients.
+func (g *Guard) Door(listener string) config.Door { return g.o.Config().Door(listener) }
 
 // Step processes the client's message and returns the next challenge. An error, which is ErrLogin for wrong
 // credentials, ends the exchange.

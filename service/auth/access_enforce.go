@@ -1,0 +1,69 @@
+package auth
+
+// This file decides whose requests are checked against the ACLs. See docs/design/security.md.
+
+import (
+	"slices"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+)
+
+// Checks reports whether a client's ACLs are evaluated, possibly in dry-run mode. That is so for every client that
+// needs an allow rule or has a deny rule, except for super users.
+func (g *Guard) Checks(id Identity) bool {
+	return (g.needsAllowRule(id) || g.hasDenyRules(id.Principal)) && !g.super(id)
+}
+
+// Everything reports whether a client may do everything, because no rule restricts it or because of a dry run.
+func (g *Guard) Everything(id Identity) bool {
+	_, dryRun := g.o.Config().Authorizer()
+	return dryRun || !g.Checks(id)
+}
+
+func (g *Guard) super(id Identity) bool {
+	return id.Operator || slices.Contains(g.o.Config().SuperUsers(), id.Principal)
+}
+
+// needsAllowRule reports whether a client is denied what no rule allows. Even in a cluster that does not deny by
+// default, a user who has allow rules is limited to them.
+func (g *Guard) needsAllowRule(id Identity) bool {
+	settings := g.o.Config()
+	if id.Principal == Anonymous {
+		return settings.RestrictsAnonymous()
+	}
+	denies, _ := settings.Authorizer()
+	return denies || g.hasAllowRules(g.o.Image(), id.Principal)
+}
+
+func (g *Guard) hasAllowRules(img *meta.Image, principal string) bool {
+	return len(g.granted.of(img.ACLs).byPrincipal[principal]) > 0
+}
+
+func (g *Guard) hasDenyRules(principal string) bool {
+	denied := g.granted.of(g.o.Image().ACLs).denied
+	return denied[principal] || denied[everybody]
+}
+
+// IsProvidedFor reports whether a user would keep any access if the cluster denied by default.
+func (g *Guard) IsProvidedFor(id Identity) bool {
+	img := g.o.Image()
+	return g.super(id) || g.o.Config().AllowWithoutACL() || g.hasAllowRules(img, id.Principal) ||
+		g.hasAllowRules(img, everybody)
+}
+
+// Closed reports whether the cluster or this broker requires a login anywhere.
+func (g *Guard) Closed() bool {
+	settings := g.o.Config()
+	return settings.Closure().Closed || settings.RequiresLogin()
+}
+
+// HasUser reports whether the cluster stores a user of this name.
+func (g *Guard) HasUser(name string) bool {
+	users := g.o.Image().Users
+	return users != nil && len(users.ByName[name]) > 0
+}
+
+// HasSigningSecret reports whether a user can sign RocketMQ's requests.
+func (g *Guard) HasSigningSecret(name string) bool {
+	return name != "" && len(g.o.Image().SigningSecret(name)) > 0
+}
