@@ -72,7 +72,16 @@ func (ad *Admin) UpdateFeatures(ctx context.Context, updates []meta.FeatureUpdat
 		_, _, err := meta.Apply(img, img.Version+1, cmd)
 		return err
 	}
-	return ad.lease.changeEverywhere(ctx, cmd)
+	if err := ad.lease.changeEverywhere(ctx, cmd); err != nil {
+		return err
+	}
+
+	if !img.HasScopes() && ad.metadata.Image().HasScopes() {
+		for _, line := range img.AccessMigration().Narrowed {
+			ad.log.Warn("The upgrade has narrowed an ACL", "change", line)
+		}
+	}
+	return nil
 }
 
 // checkStreamPolicies refuses to raise balsa.version to meta.TrustLevel if doing so would change the settings of a

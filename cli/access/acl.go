@@ -30,7 +30,7 @@ func resourceFlags() []cli.Flag {
 		&cli.StringSliceFlag{Name: "queue", Usage: "`QUEUE` or stream that the ACL applies to"},
 		&cli.StringSliceFlag{Name: "exchange", Usage: "`EXCHANGE` name; the default exchange is amq.default"},
 		&cli.StringFlag{
-			Name: "vhost", Usage: "`VHOST` of --queue and --exchange; without them, everything in that virtual host",
+			Name: "vhost", Usage: "`VHOST` of --queue and --exchange; without them, all its queues and exchanges (* is every virtual host)",
 			DefaultText: "/",
 		},
 		&cli.StringSliceFlag{Name: "group", Usage: "consumer `GROUP` that the ACL applies to"},
@@ -96,8 +96,8 @@ func aclAddCommand(name string, allow bool) *cli.Command {
 		cmd.Description = "The operations are those of Kafka: " + strings.Join(operations.OperationWords(), ", ") + `.
 The user * matches all users.
 
-Topics, queues and exchanges share one set of ACL names, so an ACL for the exchange orders also applies to a topic or
-queue with that name.
+An ACL for a queue or an exchange applies only to that kind of resource, in one virtual host. An ACL for a topic also
+applies to a queue of that name in the virtual host /.
 
 Examples:
   balsa acl allow shop --producer --topic orders
@@ -126,16 +126,20 @@ type aclRow struct {
 	Status string `json:"status,omitempty"`
 }
 
-func showRules(c *cli.Context, rules []meta.ACL, status string) error {
+func showRules(c *cli.Context, rules []meta.ACL, status string, permissions ...api.Permission) error {
+	var described []api.ACL
+	for _, rule := range rules {
+		described = append(described, api.DescribeACL(rule))
+	}
+
 	rows, table := []aclRow{}, [][]string(nil)
 	header := []string{"USER", "PERMISSION", "OPERATION", "RESOURCE", "NAME", "PATTERN", "HOST"}
 	if status != "" {
 		header = append(header, "STATUS")
 	}
-	for _, rule := range rules {
-		a := api.DescribeACL(rule)
+	for _, a := range append(described, permissionRows(permissions)...) {
 		rows = append(rows, aclRow{a, status})
-		line := []string{a.User, a.Permission, a.Operation, a.Resource, a.Name, a.Pattern, a.Host}
+		line := []string{a.User, a.Permission, a.Operation, a.Resource, a.FullName(), a.Pattern, a.Host}
 		if status != "" {
 			line = append(line, status)
 		}

@@ -27,6 +27,7 @@ func aclListCommand() *cli.Command {
 	return &cli.Command{
 		Name: "list", Aliases: []string{"ls", "describe"}, Usage: "list ACLs", ArgsUsage: "[USER]",
 		Description: `If you name a resource, lists every ACL that applies to it, including wildcard and prefix ACLs.
+Without one, or with only --vhost, the list also has the permissions that were imported from RabbitMQ.
 
 Examples:
   balsa acl list
@@ -47,7 +48,7 @@ Examples:
 				if err != nil {
 					return err
 				}
-				return showRules(c, rules, "")
+				return showRules(c, rules, "", selectedPermissions(ctx, adm, s)...)
 			})
 		},
 	}
@@ -58,7 +59,7 @@ func aclRemoveCommand() *cli.Command {
 		Name: "remove", Aliases: []string{"rm", "delete"}, Usage: "remove ACLs", ArgsUsage: "[USER [OPERATION...]]",
 		Description: `Removes the ACLs that match the user, the resource, or both, and prints them. Each further flag
 or operation narrows the selection. --topic NAME selects the ACLs for exactly that name; add --prefix to select the
-prefix ACLs for it instead.
+prefix ACLs for it instead. With only USER or --vhost, imported permissions are removed too.
 
 Examples:
   balsa acl remove billing --dry-run  # all ACLs of a user
@@ -81,7 +82,7 @@ func aclRemove(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	if ok, err := confirmACLRemoval(c, filters); !ok {
+	if ok, err := confirmACLRemoval(c, s, filters); !ok {
 		return err
 	}
 	return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
@@ -89,18 +90,24 @@ func aclRemove(c *cli.Context) error {
 		if c.Bool("dry-run") {
 			apply, status = operations.ListACLs, "would be removed"
 		}
+		permissions := selectedPermissions(ctx, adm, s)
 		rules, err := apply(ctx, adm, filters)
 		if err != nil {
 			return err
 		}
-		if len(rules) == 0 {
+		if !c.Bool("dry-run") {
+			if err := revokePermissions(ctx, adm, permissions); err != nil {
+				return err
+			}
+		}
+		if len(rules)+len(permissions) == 0 {
 			return base.Errorf(base.ExitNotFound, "there is no such rule; balsa acl list shows those that exist")
 		}
-		return showRules(c, rules, status)
+		return showRules(c, rules, status, permissions...)
 	})
 }
 
-func confirmACLRemoval(c *cli.Context, filters []operations.ACLFilter) (bool, error) {
+func confirmACLRemoval(c *cli.Context, s operations.ACLSelection, filters []operations.ACLFilter) (bool, error) {
 	if c.Bool("yes") || c.Bool("dry-run") {
 		return true, nil
 	}
@@ -109,6 +116,9 @@ func confirmACLRemoval(c *cli.Context, filters []operations.ACLFilter) (bool, er
 		rules, err := operations.ListACLs(ctx, adm, filters)
 		for _, rule := range rules {
 			effects = append(effects, "this removes the ACL: "+rule.String())
+		}
+		for _, p := range selectedPermissions(ctx, adm, s) {
+			effects = append(effects, fmt.Sprintf("this removes the permission of %s in vhost %s", p.User, p.VHost))
 		}
 		if err != nil && base.ShouldPrompt(c) { // A user may be allowed to remove ACLs without listing them.
 			effects = []string{"this removes all matching ACLs, which cannot be listed: " + operations.ErrorText(err)}
@@ -200,7 +210,7 @@ func aclExplain(c *cli.Context) error {
 	r := e.Rule
 	fmt.Fprintln(c.App.Writer)
 	return base.PrintTable(c.App.Writer, []string{"USER", "PERMISSION", "OPERATION", "RESOURCE", "NAME", "PATTERN", "HOST"},
-		[][]string{{r.User, r.Permission, r.Operation, r.Resource, r.Name, r.Pattern, r.Host}})
+		[][]string{{r.User, r.Permission, r.Operation, r.Resource, r.FullName(), r.Pattern, r.Host}})
 }
 
 // parseResource parses "orders", "topic:orders", "queue:mails", "group:billing" or "cluster". This is unambiguous,

@@ -84,7 +84,7 @@ func TestDeniedQueueBehindARandomExchangeAlwaysRefuses(t *testing.T) {
 		s.check(s.declare("root", "/", queue, nil))
 		s.check(s.api("root", http.MethodPost, nil, "bindings", "/", "e", "dice", "q", queue))
 	}
-	s.setRules(false, "acl allow * all --topic *", "acl deny alice write --queue secret")
+	s.setRules(false, "acl allow * all --vhost /", "acl deny alice write --queue secret")
 	for range 10 {
 		for user, want := range map[string]error{"alice": errRefused, "bob": nil} {
 			for _, x := range []string{"dice", "amq.fanout"} {
@@ -104,7 +104,7 @@ func TestAnnotationsCannotSteerAMessageToADeniedQueue(t *testing.T) {
 	s.check(s.declare("root", "/", "secret", nil))
 	match := aclJSON{"arguments": aclJSON{"x-match": "all-with-x", "x-route": "a"}}
 	s.check(s.api("root", http.MethodPost, match, "bindings", "/", "e", "amq.headers", "q", "secret"))
-	s.setRules(false, "acl allow * all --topic *", "acl deny alice write --queue secret")
+	s.setRules(false, "acl allow * all --vhost /", "acl deny alice write --queue secret")
 	s.check(s.transfer("alice", "/", "q"))
 	annotate := func(c *amqp10test.Client) error {
 		link, err := c.Receiver("q")

@@ -37,7 +37,8 @@ func TestNoRouteLeadsToADeniedTopic(t *testing.T) {
 	s.check(s.api("root", http.MethodPost, aclJSON{"routing_key": "pay"}, "bindings", "/", "e", "bank", "q", "payments"))
 	s.check(s.declare("root", "/", "work", amqp.Table{"x-dead-letter-exchange": "bank"}))
 	s.check(s.api("root", http.MethodPost, aclJSON{}, "bindings", "/", "e", "amq.fanout", "q", "work"))
-	s.setRules(false, "acl allow alice all --topic *", "acl allow alice create,delete --cluster", "acl deny alice all --topic payments")
+	s.setRules(false, "acl allow alice all --topic * --vhost *", "acl allow alice create,delete --cluster",
+		"acl deny alice all --topic payments")
 
 	for what, arguments := range map[string]amqp.Table{
 		"dead letters by name":           {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "payments"},
@@ -91,22 +92,25 @@ func TestDefaultExchangeGrantsOnlyByARule(t *testing.T) {
 	t.Parallel()
 	s := newACLStage(t)
 	s.must("topic create payments -p 1")
-	const forBob = "acl allow bob all --topic payments"
+	s.check(s.declare("root", "/", "jobs", nil))
+	const forBob = "acl allow bob all --topic payments --queue jobs"
 	for _, c := range []struct {
 		rule string
 		want error
 	}{
 		{forBob, errRefused},
-		{"acl allow alice write --topic a --prefix", errRefused},
+		{"acl allow alice write --exchange a --prefix", errRefused},
+		{"acl allow alice write --topic amq.default", errRefused},
 		{"acl allow alice write --exchange amq.default", nil},
 		{"acl allow alice write --exchange amq. --prefix", nil},
 	} {
 		s.setRules(true, forBob, c.rule)
-		s.want(c.rule, s.publish("alice", "/", "", "payments", amqp.Publishing{}), c.want)
-		s.want("AMQP 1.0 with "+c.rule, s.transfer("alice", "/", "payments"), c.want)
-		s.want("Kafka with "+c.rule, s.produce("alice", "payments", kmsg.Record{}, false), errRefused)
+		s.want(c.rule, s.publish("alice", "/", "", "jobs", amqp.Publishing{}), c.want)
+		s.want("AMQP 1.0 with "+c.rule, s.transfer("alice", "/", "jobs"), c.want)
+		s.want("Kafka with "+c.rule, s.produce("alice", "jobs", kmsg.Record{}, false), errRefused)
+		s.want("a topic with "+c.rule, s.publish("alice", "/", "", "payments", amqp.Publishing{}), errRefused)
 	}
-	s.must("acl explain alice write payments", "may not write", "AMQP clients may still publish")
+	s.must("acl explain alice write jobs", "may not write", "AMQP clients may still publish")
 	s.setRules(true, forBob, "acl deny bob write --exchange amq.default")
 	s.want("a denied default exchange", s.publish("bob", "/", "", "payments", amqp.Publishing{}), errRefused)
 
@@ -135,7 +139,8 @@ func TestNamesGiveNoPermission(t *testing.T) {
 		return kafkaError(s.ask(user, req).(*kmsg.CreateTopicsResponse).Topics[0].ErrorCode)
 	}
 	s.want("a queue that shadows a topic", create("root", "copy", "payments"), kerr.InvalidConfig)
-	s.want("the queue of others in a readable topic", create("alice", "alice.copy", "orders"), errRefused)
+	s.want("the queue of others in a topic with her prefix", create("alice", "alice.copy", "orders"), nil)
+	s.must("acl explain alice read alice.copy", "may not read")
 	s.want("a queue of her own", create("alice", "alice.topic", "alice.queue"), nil)
 
 	for _, name := range []string{"amq.rabbitmq.reply-to", "amq.rabbitmq.reply-to-log", "amq.rabbitmq.reply-to.1.x"} {
@@ -204,7 +209,7 @@ func TestCommitChecksPermissionsAgain(t *testing.T) {
 func TestChangesLeaveAuditLines(t *testing.T) {
 	t.Parallel()
 	s := newACLStage(t)
-	s.setRules(false, "acl allow alice all --topic *", "acl allow alice all --cluster")
+	s.setRules(false, "acl allow alice all --topic * --vhost *", "acl allow alice all --cluster")
 	s.must("topic create by-kafka -p 1")
 	req := kmsg.NewPtrDeleteTopicsRequest()
 	req.TimeoutMillis, req.Topics = 120_000, []kmsg.DeleteTopicsRequestTopic{{Topic: new("by-kafka")}, {Topic: new("missing")}}

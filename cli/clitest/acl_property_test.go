@@ -1,6 +1,7 @@
 package clitest
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"flag"
@@ -18,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/protocol/amqp10/amqp10test"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
 	"github.com/balsa-broker/balsa/server/rocketmq/rocketmqtest"
@@ -36,15 +38,24 @@ type aclResource struct {
 	next        []*aclResource // where its messages can go
 }
 
+// names returns the names with which a rule could be meant for the resource, or be mistaken to be.
 func (p *aclResource) names() []string {
 	name := p.name
 	if p.vhost != "/" {
 		name = p.vhost + "." + name
 	}
-	if p.topic == "" {
-		return []string{name}
+	return []string{name, cmp.Or(p.topic, name)}
+}
+
+// kind returns the flag of `balsa acl` for the resource.
+func (p *aclResource) kind() string {
+	switch {
+	case p.plain:
+		return "topic"
+	case p.topic == "":
+		return "exchange"
 	}
-	return []string{name, p.topic}
+	return "queue"
 }
 
 // build creates the resources, and returns them with the one that the test may delete as the last.
@@ -269,28 +280,42 @@ func (s *aclStage) paths() []accessPath {
 	}
 }
 
-// drawnRule is a rule of the test. An empty name stands for the cluster.
+// drawnRule is a rule of the test. Its kind is a flag of `balsa acl`: topic, queue, exchange, vhost or cluster.
 type drawnRule struct {
-	effect, user, operation, name, host string
-	prefix                              bool
+	effect, user, operation, kind, vhost, name, host string
+	prefix                                           bool
 }
 
 func (r drawnRule) command() string {
 	line := fmt.Sprintf("acl %s %s %s --host %s", r.effect, r.user, r.operation, r.host)
-	switch {
-	case r.name == "":
-		return line + " --cluster"
-	case r.prefix:
-		return line + " --prefix --topic=" + r.name
+	if r.prefix {
+		line += " --prefix"
 	}
-	return line + " --topic=" + r.name
+	switch r.kind {
+	case "cluster":
+		return line + " --cluster"
+	case "topic":
+		return line + " --topic=" + r.name
+	case "vhost":
+		return line + " --vhost=" + r.vhost
+	}
+	return fmt.Sprintf("%s --%s=%s --vhost=%s", line, r.kind, r.name, r.vhost)
 }
 
 func (r drawnRule) covers(effect, user, operation string, p *aclResource) bool {
-	return r.effect == effect && (r.user == user || r.user == "*") && (r.operation == operation || r.operation == "all") &&
-		r.host != "10.0.0.0/8" && r.name != "" && slices.ContainsFunc(p.names(), func(name string) bool {
-		return r.name == "*" || r.name == name || (r.prefix && strings.HasPrefix(name, r.name))
-	})
+	if r.effect != effect || (r.user != user && r.user != "*") || (r.operation != operation && r.operation != "all") ||
+		r.host == "10.0.0.0/8" {
+		return false
+	}
+	named := r.name == "*" || r.name == p.name || (r.prefix && strings.HasPrefix(p.name, r.name))
+	ofATopic := p.origin != nil && p.origin.plain
+	switch r.kind {
+	case "topic":
+		return (named && p.vhost == "/" && p.topic != "") || (effect == "deny" && !r.prefix && r.name == p.topic)
+	case "vhost":
+		return r.vhost == p.vhost && !p.plain && (!ofATopic || effect == "deny")
+	}
+	return r.kind == p.kind() && r.vhost == p.vhost && named
 }
 
 func isDenied(rules []drawnRule, user, operation string, p *aclResource) bool {
@@ -307,21 +332,26 @@ func drawOne[T any](random *rand.Rand, of ...T) T { return of[random.IntN(len(of
 func drawRules(random *rand.Rand, places []*aclResource) []drawnRule {
 	rules := make([]drawnRule, 2+random.IntN(7))
 	for i := range rules {
+		p := drawOne(random, places...)
 		r := drawnRule{
 			effect: drawOne(random, "allow", "deny"), user: drawOne(random, "alice", "bob", "*"),
 			operation: drawOne(random, "all", "all", "all", "write", "write", "read", "describe", "create", "delete"),
-			name:      drawOne(random, drawOne(random, places...).names()...),
-			host:      drawOne(random, "*", "*", "127.0.0.1", "127.0.0.0/8", "10.0.0.0/8"),
+			kind:      drawOne(random, p.kind(), p.kind(), p.kind(), "topic", "queue", "exchange", "vhost"),
+			vhost:     p.vhost, name: drawOne(random, append(p.names(), p.name, p.name)...),
+			host: drawOne(random, "*", "*", "127.0.0.1", "127.0.0.0/8", "10.0.0.0/8"),
 		}
-		switch kind := random.IntN(10); {
-		case i == 0 && kind < 6:
-			r.effect, r.user, r.operation, r.name = "allow", "*", "all", "*"
-		case kind < 3:
+		switch choice := random.IntN(10); {
+		case i < 2 && choice < 5:
+			r.effect, r.user, r.operation = "allow", "*", "all"
+			r.kind, r.name = []string{"topic", "vhost"}[i], "*"
+		case r.kind == "vhost":
+			r.name = "*"
+		case choice < 3:
 			r.name, r.prefix = r.name[:1+random.IntN(len(r.name))], true
-		case kind == 3:
-			r.effect, r.operation, r.name = "allow", "write", "amq.default"
-		case kind == 4:
-			r.operation, r.name = drawOne(random, "create", "delete"), ""
+		case choice == 3:
+			r.effect, r.operation, r.kind, r.name = "allow", "write", "exchange", "amq.default"
+		case choice == 4:
+			r.operation, r.kind = drawOne(random, "create", "delete"), "cluster"
 		}
 		rules[i] = r
 	}
@@ -370,8 +400,11 @@ func (s *aclStage) add(rules []drawnRule) {
 		if r.prefix {
 			c.ResourcePatternType = kmsg.ACLResourcePatternTypePrefixed
 		}
-		if r.name == "" {
+		switch r.kind {
+		case "cluster":
 			c.ResourceType, c.ResourceName = kmsg.ACLResourceTypeCluster, auth.ClusterName
+		case "queue", "exchange", "vhost":
+			c.ResourceName = meta.Scope{Kind: meta.ScopeKind(r.kind), VHost: r.vhost, Name: r.name}.Resource().Name
 		}
 		req.Creations = append(req.Creations, c)
 	}

@@ -2,6 +2,7 @@ package clitest
 
 import (
 	"encoding/json"
+	"net/http"
 	"testing"
 
 	"github.com/balsa-broker/balsa/cli/base"
@@ -68,7 +69,7 @@ func TestWrongACLs(t *testing.T) {
 		"acl explain alice read table:x":                   "is not a resource",
 		"acl explain alice read t --vhost v":               "--vhost applies to queue:NAME",
 		"acl allow alice read --topic t --vhost v":         "has no virtual host",
-		"acl allow alice read --vhost /":                   "--queue '*'",
+		"acl allow alice read --queue q --vhost *":         "names one virtual host",
 		"acl deny alice read --topic t --host localhost":   "127.0.0.1",
 		"acl deny alice read --topic t --host 10.0.0.0/33": "CIDR range",
 		"acl deny alice read --topic t --host 10.0.*.*":    "CIDR range",
@@ -85,10 +86,10 @@ func TestWrongACLs(t *testing.T) {
 func TestACLsForQueuesExchangesAndVirtualHosts(t *testing.T) {
 	t.Parallel()
 	c := commands{t, testBroker(t, nil)}
-	c.must("acl allow mailer --consumer --queue mails --vhost shop", "mailer allow read topic shop.mails literal")
-	c.must("acl allow web write --exchange orders", "web allow write topic orders literal")
-	c.must("acl allow owner all --vhost shop", "owner allow all topic shop. prefixed")
-	c.must("acl deny owner read --queue a,b --vhost shop --host 10.0.0.0/8", "owner deny read topic shop.a,b literal 10.0.0.0/8")
+	c.must("acl allow mailer --consumer --queue mails --vhost shop", "mailer allow read queue mails (vhost shop) literal")
+	c.must("acl allow web write --exchange orders", "web allow write exchange orders literal")
+	c.must("acl allow owner all --vhost shop", "owner allow all vhost shop literal")
+	c.must("acl deny owner read --queue a,b --vhost shop --host 10.0.0.0/8", "owner deny read queue a,b (vhost shop) literal 10.0.0.0/8")
 	c.must("acl allow web two-phase-commit --transactional-id t", "web allow two-phase-commit transactional-id t")
 
 	c.must("acl explain mailer read queue:mails --vhost shop", "mailer may read queue mails")
@@ -98,9 +99,27 @@ func TestACLsForQueuesExchangesAndVirtualHosts(t *testing.T) {
 	c.must("acl explain owner read queue:a,b --vhost shop --host 11.1.2.3", "owner may read")
 	c.must("acl explain web two-phase-commit transactional-id:t", "web may two-phase-commit")
 
-	c.must("acl list --vhost shop", "owner allow all topic shop. prefixed")
-	c.must("acl remove --queue mails --vhost shop", "mailer allow read topic shop.mails literal * removed")
+	c.must("acl list --vhost shop", "owner allow all vhost shop literal")
+	c.must("acl remove --queue mails --vhost shop", "mailer allow read queue mails (vhost shop) literal * removed")
 	c.must("acl remove web two-phase-commit", "web allow two-phase-commit transactional-id t literal * removed")
+}
+
+func TestACLCommandsShowAndRevokeImportedPermissions(t *testing.T) {
+	t.Parallel()
+	s := newACLStage(t)
+	s.must("vhost create shop")
+	for _, vhost := range []string{"/", "shop"} {
+		body := aclJSON{"configure": "", "write": "", "read": "^q"}
+		s.check(s.api("root", http.MethodPut, body, "permissions", vhost, "alice"))
+	}
+	s.must("acl list alice", "alice allow read permission ^q (vhost shop) regex")
+	s.must("acl explain alice read queue:q --vhost shop", "may read", "permission in the virtual host")
+
+	s.must("acl remove alice --vhost shop", "removed")
+	s.must("acl explain alice read queue:q --vhost shop", "may not read")
+	s.must("acl explain alice read queue:q", "may read")
+	s.must("acl remove alice", "removed")
+	s.must("acl explain alice read queue:q", "may not read")
 }
 
 func TestACLsAreSelectedByPermission(t *testing.T) {

@@ -82,12 +82,12 @@ var parityCases = []struct {
 		false, "acl deny ann all --topic pay --vhost app",
 		"add-acl?permission=deny&user=ann&operations=all&name=pay&vhost=app",
 	},
-	{false, "acl deny ann all --vhost *", "add-acl?permission=deny&user=ann&operations=all&resource=vhost&name=*"},
+	{true, "acl deny ann all --vhost *", "add-acl?permission=deny&user=ann&operations=all&resource=vhost&name=*"},
 	{
 		false, "acl deny ann all --queue pay --vhost *",
 		"add-acl?permission=deny&user=ann&operations=all&resource=queue&name=pay&vhost=*",
 	},
-	{false, "acl deny ann all --vhost /", "add-acl?permission=deny&user=ann&operations=all&resource=vhost&name=/"},
+	{true, "acl deny ann all --vhost /", "add-acl?permission=deny&user=ann&operations=all&resource=vhost&name=/"},
 	{
 		true, "acl remove ann read --topic pay",
 		"remove-acl?user=ann&permission=allow&operation=read&resource=topic&name=pay&pattern=literal&host=*",

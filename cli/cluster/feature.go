@@ -15,6 +15,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/operations"
 	"github.com/balsa-broker/balsa/internal/humanize"
 )
@@ -161,6 +162,7 @@ func featureUpgrade(c *cli.Context) error {
 			if err := updateFeatures(ctx, adm, updates, true); err != nil {
 				return err
 			}
+			printNarrowedACLs(ctx, c.App.ErrWriter, adm, features, updates)
 		}
 		if len(updates) > 0 && !c.Bool("dry-run") {
 			var effects []string
@@ -200,6 +202,26 @@ func featureUpgrade(c *cli.Context) error {
 		defer printOlderBrokers(c.App.ErrWriter, features)
 		return base.Show(c, rows, []string{"FEATURE", "BEFORE", "AFTER", "STATUS"}, table)
 	})
+}
+
+// printNarrowedACLs lists the ACLs that will cover less, if the updates migrate the ACLs.
+func printNarrowedACLs(
+	ctx context.Context, w io.Writer, adm operations.Client, features []clusterFeature, updates []kadm.FeatureUpdate,
+) {
+	below := func(f clusterFeature) bool { return f.Feature == meta.FeatureBalsa && f.Level < meta.ClosedLevel }
+	reaches := func(u kadm.FeatureUpdate) bool {
+		return u.Feature == meta.FeatureBalsa && u.MaxVersionLevel >= meta.ClosedLevel
+	}
+	if !slices.ContainsFunc(features, below) || !slices.ContainsFunc(updates, reaches) {
+		return
+	}
+	lines, err := adm.API().NarrowedACLs(ctx)
+	if err != nil {
+		lines = []string{"some ACLs may cover less, which the broker's log then lists: " + operations.ErrorText(err)}
+	}
+	for _, line := range lines {
+		fmt.Fprintf(w, "balsa: from level %d on, %s\n", meta.ClosedLevel, line)
+	}
 }
 
 // printNothingRaised says why an upgrade had nothing to do.

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -23,6 +24,35 @@ func (c Client) Explain(ctx context.Context, query url.Values) (*Explanation, er
 	return fetch[Explanation](ctx, c, http.MethodGet, "/v1/access?"+query.Encode(), "")
 }
 
+// NarrowedACLs describes each ACL that raising balsa.version to meta.ClosedLevel would narrow.
+func (c Client) NarrowedACLs(ctx context.Context) ([]string, error) {
+	s, err := fetch[AccessStatus](ctx, c, http.MethodGet, "/v1/access?upgrade=true", "")
+	if err != nil {
+		return nil, err
+	}
+	return s.Narrowed, nil
+}
+
+// Permission is a user's permission in a virtual host, as RabbitMQ defines it.
+type Permission struct {
+	User      string `json:"user"`
+	VHost     string `json:"vhost"`
+	Configure string `json:"configure"`
+	Write     string `json:"write"`
+	Read      string `json:"read"`
+}
+
+// Permissions lists the permissions of all users.
+func (c Client) Permissions(ctx context.Context) (list []Permission, err error) {
+	_, err = c.Do(ctx, http.MethodGet, Path("permissions"), nil, &list)
+	return list, err
+}
+
+// DeletePermission revokes a permission.
+func (c Client) DeletePermission(ctx context.Context, p Permission) error {
+	return c.delete(ctx, Path("permissions", p.VHost, p.User))
+}
+
 // AccessStatus is the state of authorization on one broker.
 type AccessStatus struct {
 	Authorizer string `json:"authorizer"`
@@ -32,6 +62,8 @@ type AccessStatus struct {
 	Open string `json:"open,omitempty"`
 	// Doors describes what is still open at this broker, if the cluster requires a login anywhere.
 	Doors []string `json:"doors,omitempty"`
+	// Narrowed is set only for NarrowedACLs.
+	Narrowed []string `json:"narrowed,omitempty"`
 }
 
 // The values of AccessStatus.Authorizer.
@@ -54,9 +86,10 @@ type ACL struct {
 	User       string `json:"user"`       // * matches every user
 	Permission string `json:"permission"` // allow or deny
 	Operation  string `json:"operation"`
-	Resource   string `json:"resource"` // topic, group, cluster, transactional-id, ...
+	Resource   string `json:"resource"` // topic, queue, exchange, vhost, group, cluster, transactional-id, ...
 	Name       string `json:"name"`
-	Pattern    string `json:"pattern"` // literal or prefixed
+	VHost      string `json:"vhost,omitempty"` // of a queue or an exchange
+	Pattern    string `json:"pattern"`         // literal or prefixed
 	Host       string `json:"host"`
 }
 
@@ -72,7 +105,26 @@ func DescribeACL(a meta.ACL) ACL {
 	if a.Prefixed {
 		out.Pattern = "prefixed"
 	}
+
+	switch s, scoped := a.Scope(); {
+	case !scoped:
+	case s.Kind == meta.ScopeVHost:
+		out.Resource = string(s.Kind)
+		out.Name = cmp.Or(s.VHost, "*")
+	default:
+		out.Resource = string(s.Kind)
+		out.Name = s.Name
+		out.VHost = s.VHost
+	}
 	return out
+}
+
+// FullName is the name of the resource, with its virtual host unless that is the default one.
+func (a ACL) FullName() string {
+	if a.VHost == "" || a.VHost == meta.DefaultVHost {
+		return a.Name
+	}
+	return a.Name + " (vhost " + a.VHost + ")"
 }
 
 // EnumName returns a Kafka enum value as the command line writes it: DESCRIBE_CONFIGS becomes describe-configs.

@@ -59,6 +59,10 @@ type ACLs struct {
 	// Prefixes lists the lengths of all prefixes in use, so that a few lookups in ByResource find every prefix that
 	// matches a name.
 	Prefixes []PrefixLength
+
+	// The resources that stand for a Scope have an index of their own, and are not counted in Prefixes.
+	scopes        map[Scope]ACLResource
+	scopePrefixes []PrefixLength
 }
 
 // PrefixLength counts the Prefixed resources of a type whose names have this length.
@@ -67,14 +71,21 @@ type PrefixLength struct {
 	Length, Count int
 }
 
-// About yields the resource patterns that can match a name: the name itself, "*", and its prefixes.
+// About yields the resource patterns that can match a name: the name itself, "*", and its prefixes. It never yields a
+// Scope, even if a client has given its queue such a name.
 func (a *ACLs) About(t kmsg.ACLResourceType, name string) iter.Seq[ACLResource] {
 	return func(yield func(ACLResource) bool) {
-		if a == nil || !yield(ACLResource{Type: t, Name: name}) || (name != "*" && !yield(ACLResource{Type: t, Name: "*"})) {
+		itself := ACLResource{Type: t, Name: name}
+		reserved := itself.looksScoped()
+		if a == nil || (!reserved && !yield(itself)) || (name != "*" && !yield(ACLResource{Type: t, Name: "*"})) {
 			return
 		}
 		for _, p := range a.Prefixes {
-			if p.Type == t && p.Length <= len(name) && !yield(ACLResource{Type: t, Name: name[:p.Length], Prefixed: true}) {
+			if p.Type != t || p.Length > len(name) {
+				continue
+			}
+			prefix := ACLResource{Type: t, Name: name[:p.Length], Prefixed: true}
+			if (!reserved || !prefix.looksScoped()) && !yield(prefix) {
 				return
 			}
 		}
@@ -146,21 +157,46 @@ func compareBool(a, b bool) int {
 	return -1
 }
 
-// note updates Prefixes after a resource was added or removed. The argument by is 1 for an addition and -1 for a
+// note updates the indexes after a resource was added or removed. The argument by is 1 for an addition and -1 for a
 // removal.
 func (a *ACLs) note(s ACLResource, by int) {
-	if !s.Prefixed {
-		return
+	scope, scoped := s.Scope()
+	switch {
+	case !scoped && s.Prefixed:
+		a.Prefixes = countPrefix(a.Prefixes, PrefixLength{s.Type, len(s.Name), by})
+	case s.Prefixed:
+		a.scopePrefixes = countPrefix(a.scopePrefixes, PrefixLength{s.Type, len(scope.Name), by})
 	}
-	i, found := slices.BinarySearchFunc(a.Prefixes, s, func(p PrefixLength, s ACLResource) int {
-		return cmp.Or(cmp.Compare(p.Type, s.Type), cmp.Compare(p.Length, len(s.Name)))
+
+	switch {
+	case !scoped:
+	case by > 0 && a.scopes == nil:
+		a.scopes = map[Scope]ACLResource{scope: s}
+	case by > 0:
+		a.scopes[scope] = s
+	case len(a.scopes) == 1:
+		a.scopes = nil
+	default:
+		delete(a.scopes, scope)
+	}
+}
+
+// countPrefix adds change.Count to the entry of a sorted list. The result is nil if it is empty.
+func countPrefix(list []PrefixLength, change PrefixLength) []PrefixLength {
+	i, found := slices.BinarySearchFunc(list, change, func(a, b PrefixLength) int {
+		return cmp.Or(cmp.Compare(a.Type, b.Type), cmp.Compare(a.Length, b.Length))
 	})
 	if !found {
-		a.Prefixes = slices.Insert(a.Prefixes, i, PrefixLength{Type: s.Type, Length: len(s.Name)})
+		return slices.Insert(list, i, change)
 	}
-	if a.Prefixes[i].Count += by; a.Prefixes[i].Count == 0 {
-		a.Prefixes = slices.Delete(a.Prefixes, i, i+1)
+	list[i].Count += change.Count
+	switch {
+	case list[i].Count > 0:
+		return list
+	case len(list) == 1:
+		return nil
 	}
+	return slices.Delete(list, i, i+1)
 }
 
 // allACLs writes the sorted resources, each with its sorted rules.
@@ -218,9 +254,20 @@ func (c SetACLs) apply(e *edit) (any, error) {
 			return nil, refuse(kerr.InvalidRequest, "Invalid operation") // the same error that older versions return
 		}
 	}
-	next := &ACLs{ByResource: map[ACLResource][]ACLRule{}}
-	if old := e.img.ACLs; old != nil {
+	next := e.img.ACLs.changed(c)
+	if next != nil && next.Count > HardMaxACLs {
+		return nil, refuse(kerr.PolicyViolation, "there would be %d ACLs, the limit is %d", next.Count, HardMaxACLs)
+	}
+	e.img.ACLs = next
+	return nil, nil
+}
+
+// changed returns the ACLs after a change, or nil if none remain.
+func (a *ACLs) changed(c SetACLs) *ACLs {
+	old, next := a, &ACLs{ByResource: map[ACLResource][]ACLRule{}}
+	if old != nil {
 		next.ByResource, next.Count, next.Prefixes = maps.Clone(old.ByResource), old.Count, slices.Clone(old.Prefixes)
+		next.scopes, next.scopePrefixes = maps.Clone(old.scopes), slices.Clone(old.scopePrefixes)
 	}
 	own := map[ACLResource]bool{} // resources whose lists have been copied
 	list := func(s ACLResource) []ACLRule {
@@ -244,7 +291,7 @@ func (c SetACLs) apply(e *edit) (any, error) {
 		}
 	}
 	for s := range own {
-		before := e.img.ACLs != nil && len(e.img.ACLs.ByResource[s]) > 0
+		before := old != nil && len(old.ByResource[s]) > 0
 		after := len(next.ByResource[s]) > 0
 		if !after {
 			delete(next.ByResource, s)
@@ -256,14 +303,10 @@ func (c SetACLs) apply(e *edit) (any, error) {
 			next.note(s, -1)
 		}
 	}
-	if next.Count > HardMaxACLs {
-		return nil, refuse(kerr.PolicyViolation, "there would be %d ACLs, the limit is %d", next.Count, HardMaxACLs)
-	}
 	if next.Count == 0 {
-		next = nil
+		return nil
 	}
-	e.img.ACLs = next
-	return nil, nil
+	return next
 }
 
 // Check refuses malformed rules. It is part of applying the metadata log, so it must never become stricter: see CheckNew.

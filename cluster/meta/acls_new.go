@@ -29,6 +29,10 @@ func (a ACL) CheckNew() error {
 	if strings.Contains(a.Principal, ",User:") || strings.Contains(a.Principal, ";User:") {
 		return refuse(kerr.InvalidRequest, "The principal `%.100s` names several users; create one rule for each", a.Principal)
 	}
+	if _, valid := a.Scope(); a.looksScoped() && !valid {
+		return refuse(kerr.InvalidRequest, "The name `%.100s` is malformed; use balsa:queue:VHOST:NAME, "+
+			"balsa:exchange:VHOST:NAME or balsa:vhost:VHOST:*", a.Name)
+	}
 	if a.Host == "*" {
 		return nil
 	}
@@ -45,6 +49,8 @@ func (a ACL) CheckNew() error {
 // NeedsLevelFor refuses a new rule that the brokers of an older version would not enforce.
 func (i *Image) NeedsLevelFor(a ACL) error {
 	switch {
+	case a.looksScoped():
+		return i.NeedsLevel(ClosedLevel, "ACLs for queues, exchanges and virtual hosts")
 	case strings.Contains(a.Host, "/"):
 		return i.NeedsLevel(TrustLevel, "address ranges in ACLs")
 	case a.Operation == ACLOperationTwoPhaseCommit:

@@ -225,6 +225,14 @@ func (c UpdateFeatures) apply(e *edit) (any, error) {
 	if len(levels) > maxFeatures {
 		return nil, refuse(kerr.FeatureUpdateFailed, "There would be %d features, the limit is %d.", len(levels), maxFeatures)
 	}
+	if !img.HasScopes() && levels[FeatureBalsa] >= ClosedLevel {
+		migrated := img.withScopes()
+		if migrated.ACLs != nil && migrated.ACLs.Count > HardMaxACLs {
+			return nil, refuse(kerr.FeatureUpdateFailed, "The migration of the ACLs would make %d of them, the limit "+
+				"is %d. Remove some first.", migrated.ACLs.Count, HardMaxACLs)
+		}
+		img.ACLs, img.Parameters = migrated.ACLs, migrated.Parameters
+	}
 	if !maps.Equal(levels, img.Features.Levels) {
 		img.Features = Features{Epoch: img.Version, Levels: levels}
 	}

@@ -77,8 +77,8 @@ func (q *Queue) Type() string {
 	return "classic"
 }
 
-// Resource returns the name of a queue or exchange in ACLs, where both have the resource type Topic. Outside the
-// default vhost, the name is prefixed with the vhost and a dot, so that a prefixed ACL can cover a whole vhost.
+// Resource returns the name that Kafka clients expect for a queue. Outside the default vhost, the name is prefixed with
+// the vhost and a dot. It does not identify the queue, because a topic or another queue may have it; see NewTopicName.
 func (q QueueName) Resource() string {
 	if q.VHost == DefaultVHost {
 		return q.Name

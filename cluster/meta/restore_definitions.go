@@ -12,6 +12,9 @@ import (
 // after those of the previous step. The target's users and runtime parameters are not replaced, and the parameters of
 // the component named by the argument except are left out.
 func (i *Image) Definitions(target *Image, except string) (steps [][]Command) {
+	if target.HasScopes() {
+		i = i.withScopes()
+	}
 	first, second := i.BasicDefinitions(target)
 	first = slices.Concat(i.userCommands(target), i.aclCommands(), first)
 	for group, configs := range i.groupConfigs.All() {

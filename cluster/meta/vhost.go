@@ -11,8 +11,8 @@ import (
 // MaxVHosts bounds the vhosts of a cluster.
 const MaxVHosts = 10_000
 
-// SetVHost creates a vhost, or deletes one with its queues, declared streams, exchanges, bindings and policies. It is
-// idempotent.
+// SetVHost creates a vhost, or deletes one with its queues, declared streams, exchanges, bindings, policies,
+// permissions and allow rules. It is idempotent.
 type SetVHost struct {
 	Name   string
 	Exists bool
@@ -80,6 +80,9 @@ func (c SetVHost) apply(e *edit) (any, error) {
 	img.removed = img.Version
 	e.emptyVHost(c.Name)
 	img.Parameters = img.Parameters.without(func(key ParameterKey) bool { return key.VHost == c.Name })
+	if rules := img.ACLs.allowedIn(c.Name); len(rules) > 0 && img.HasScopes() {
+		img.ACLs = img.ACLs.changed(SetACLs{Remove: rules}) // they must not open a later vhost of the same name
+	}
 	delete(next, c.Name)
 	img.VHosts = next
 	return nil, nil

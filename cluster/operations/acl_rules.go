@@ -54,9 +54,8 @@ func (s ACLSelection) checkNewRules(rules []meta.ACL, warn func(string)) error {
 	if err := checkRuleUser(TextOf(s.User)); err != nil {
 		return err
 	}
-	if strings.HasSuffix(TextOf(s.VHost), "*") {
-		return Invalid("name one virtual host; %s covers all virtual hosts",
-			s.wording("--queue '*' without --vhost", "the queue *"))
+	if vhost := TextOf(s.VHost); vhost != "*" && strings.HasSuffix(vhost, "*") {
+		return Invalid("name one virtual host, or * for all of them")
 	}
 	for _, named := range ACLNameKinds {
 		for _, name := range s.Names[named.Kind] {

@@ -26,7 +26,7 @@ type ACLSelection struct {
 	Form               bool     // errors refer to the fields of the console's form instead of flags
 }
 
-// ACLNameKinds lists the kinds of resources that have names. In ACLs, queues and exchanges have the type topic.
+// ACLNameKinds lists the kinds of resources that have names. Queues and exchanges are stored as a meta.Scope.
 var ACLNameKinds = []struct {
 	Kind    string
 	t       kmsg.ACLResourceType
@@ -72,11 +72,13 @@ func (s ACLSelection) resources() (out []meta.ACLResource, err error) {
 			case name != "*" && starred:
 				return nil, Invalid("to match names that begin with %s, %s", prefix, s.wording(
 					"use --"+named.Kind+" "+prefix+" --prefix", "leave out the * and choose the pattern prefixed"))
-			case named.inVHost && name == "*":
-				out = append(out, wholeVHost(vhost))
-				continue
+			case named.inVHost && vhost == "*":
+				return nil, Invalid("a rule for a %s names one virtual host; %s covers everything in all of them",
+					named.Kind, s.wording("--vhost '*' alone", "the resource type vhost with the name *"))
 			case named.inVHost:
-				name = meta.QueueName{VHost: vhost, Name: name}.Resource()
+				scope := meta.Scope{Kind: meta.ScopeKind(named.Kind), VHost: vhost, Name: name, Prefixed: s.Prefix}
+				out = append(out, scope.Resource())
+				continue
 			}
 			out = append(out, meta.ACLResource{Type: named.t, Name: name, Prefixed: s.Prefix})
 		}
@@ -85,13 +87,12 @@ func (s ACLSelection) resources() (out []meta.ACLResource, err error) {
 		switch {
 		case *s.VHost == "":
 			return nil, Invalid("%s is empty", s.wording("--vhost", "the resource name"))
-		case len(s.Names["topic"]) > 0:
+		case len(s.Names["topic"]) > 0 && vhost != "*":
 			return nil, Invalid("--vhost applies to --queue and --exchange; a --topic has no virtual host")
-		case vhost == meta.DefaultVHost:
-			return nil, Invalid("no rule covers only the virtual host /; %s covers all queues, exchanges and topics "+
-				"of all virtual hosts", s.wording("--queue '*'", "the queue *"))
+		case vhost == "*":
+			vhost = meta.EveryVHost
 		}
-		out = append(out, wholeVHost(vhost))
+		out = append(out, meta.WholeVHost(vhost).Resource())
 	}
 	if s.Cluster {
 		out = append(out, meta.ACLResource{Type: kmsg.ACLResourceTypeCluster, Name: meta.ACLClusterName})
@@ -100,16 +101,6 @@ func (s ACLSelection) resources() (out []meta.ACLResource, err error) {
 		return nil, Invalid("--prefix needs --topic, --queue, --exchange, --group or --transactional-id")
 	}
 	return out, nil
-}
-
-// wholeVHost returns the resource that covers all queues and exchanges of a virtual host. Names in the default virtual
-// host have no prefix, so for that host the resource covers all names.
-func wholeVHost(vhost string) meta.ACLResource {
-	if vhost == meta.DefaultVHost {
-		return meta.ACLResource{Type: kmsg.ACLResourceTypeTopic, Name: "*"}
-	}
-	prefix := meta.QueueName{VHost: vhost}.Resource()
-	return meta.ACLResource{Type: kmsg.ACLResourceTypeTopic, Name: prefix, Prefixed: true}
 }
 
 // ParseOperations parses arguments such as "read" or "describe,alter-configs".

@@ -114,7 +114,8 @@ func (c *cell) user(operations ...kadm.ACLOperation) login {
 	if c.frontEnd == rocketMQ {
 		c.must(c.balsa(c.Context(), "user", "secret", user.name, "--secret-file", "-"))
 	}
-	c.addACLs(kadm.NewACLs().Allow("User:" + user.name).Topics("*").Groups("*").Operations(operations...))
+	const exchanges = "balsa:exchange:/:*"
+	c.addACLs(kadm.NewACLs().Allow("User:"+user.name).Topics("*", exchanges).Groups("*").Operations(operations...))
 	return user
 }
 

@@ -80,7 +80,7 @@ func (u *tenant) policy(name string) {
 	u.call(http.MethodDelete, path, nil)
 }
 
-// user also creates ACLs, which is how permissions are stored.
+// user also creates a permission.
 func (u *tenant) user(name string) {
 	own := "^" + name + "$"
 	u.call(http.MethodPut, "/api/users/"+name, object{"password": "a long password", "tags": ""})

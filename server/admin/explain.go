@@ -25,6 +25,9 @@ func (s *Server) access(w http.ResponseWriter, r *http.Request) {
 		if s.o.Doors != nil && s.o.Guard.Closed() {
 			status.Doors = s.o.Doors.Open()
 		}
+		if query.Has("upgrade") {
+			status.Narrowed = s.o.Guard.Metadata().AccessMigration().Narrowed
+		}
 		writeResult(w, status, nil)
 		return
 	}

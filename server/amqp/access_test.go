@@ -21,54 +21,54 @@ var methodRights = map[string][]struct {
 	needs  needs
 }{
 	"queue.declare": {
-		{&wire.QueueDeclare{Queue: "secret"}, needs{"create topic secret": "queue 'secret'"}},
-		{&wire.QueueDeclare{Queue: "secret", Passive: true}, needs{"describe topic secret": "queue 'secret'"}},
-		{&wire.QueueDeclare{Exclusive: true}, needs{"create topic amq.gen-*": "queue 'amq.gen-'"}},
+		{&wire.QueueDeclare{Queue: "secret"}, needs{"create queue secret": "queue 'secret'"}},
+		{&wire.QueueDeclare{Queue: "secret", Passive: true}, needs{"describe queue secret": "queue 'secret'"}},
+		{&wire.QueueDeclare{Exclusive: true}, needs{"create queue amq.gen-*": "queue 'amq.gen-'"}},
 		{
 			&wire.QueueDeclare{Queue: "secret", Arguments: wire.Table{"x-dead-letter-exchange": "letters"}},
-			needs{"create topic secret": "queue 'secret'", "read topic secret": "queue 'secret'", "write topic letters": "exchange 'letters'"},
+			needs{"create queue secret": "queue 'secret'", "read queue secret": "queue 'secret'", "write exchange letters": "exchange 'letters'"},
 		},
 		{ // a byte array counts as a text
 			&wire.QueueDeclare{Queue: "secret", Arguments: wire.Table{"x-dead-letter-exchange": []byte("letters")}},
-			needs{"create topic secret": "queue 'secret'", "read topic secret": "queue 'secret'", "write topic letters": "exchange 'letters'"},
+			needs{"create queue secret": "queue 'secret'", "read queue secret": "queue 'secret'", "write exchange letters": "exchange 'letters'"},
 		},
 		{
 			&wire.QueueDeclare{Queue: "secret", Arguments: wire.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"}},
-			needs{"create topic secret": "queue 'secret'", "read topic secret": "queue 'secret'", "write topic dead": "queue 'dead'"},
+			needs{"create queue secret": "queue 'secret'", "read queue secret": "queue 'secret'", "write queue dead": "queue 'dead'"},
 		},
 		{
 			&wire.QueueDeclare{Queue: "secret", Arguments: wire.Table{"x-dead-letter-exchange": ""}},
-			needs{"create topic secret": "queue 'secret'", "read topic secret": "queue 'secret'", "write topic amq.default": "exchange 'amq.default'"},
+			needs{"create queue secret": "queue 'secret'", "read queue secret": "queue 'secret'", "write exchange amq.default": "exchange 'amq.default'"},
 		},
 	},
-	"queue.delete": {{&wire.QueueDelete{Queue: "secret"}, needs{"delete topic secret": "queue 'secret'"}}},
-	"queue.purge":  {{&wire.QueuePurge{Queue: "secret"}, needs{"read topic secret": "queue 'secret'"}}},
+	"queue.delete": {{&wire.QueueDelete{Queue: "secret"}, needs{"delete queue secret": "queue 'secret'"}}},
+	"queue.purge":  {{&wire.QueuePurge{Queue: "secret"}, needs{"read queue secret": "queue 'secret'"}}},
 	"queue.bind": {
-		{&wire.QueueBind{Queue: "secret", Exchange: "from"}, needs{"write topic secret": "queue 'secret'", "read topic from": "exchange 'from'"}},
+		{&wire.QueueBind{Queue: "secret", Exchange: "from"}, needs{"write queue secret": "queue 'secret'", "read exchange from": "exchange 'from'"}},
 	},
 	"queue.unbind": {
-		{&wire.QueueUnbind{Queue: "secret", Exchange: "from"}, needs{"write topic secret": "queue 'secret'", "read topic from": "exchange 'from'"}},
+		{&wire.QueueUnbind{Queue: "secret", Exchange: "from"}, needs{"write queue secret": "queue 'secret'", "read exchange from": "exchange 'from'"}},
 	},
 	"exchange.declare": {
-		{&wire.ExchangeDeclare{Exchange: "secret", Type: "fanout"}, needs{"create topic secret": "exchange 'secret'"}},
-		{&wire.ExchangeDeclare{Exchange: "secret", Passive: true}, needs{"describe topic secret": "exchange 'secret'"}},
+		{&wire.ExchangeDeclare{Exchange: "secret", Type: "fanout"}, needs{"create exchange secret": "exchange 'secret'"}},
+		{&wire.ExchangeDeclare{Exchange: "secret", Passive: true}, needs{"describe exchange secret": "exchange 'secret'"}},
 		{
 			&wire.ExchangeDeclare{Exchange: "secret", Type: "fanout", Arguments: wire.Table{"alternate-exchange": "other"}},
-			needs{"create topic secret": "exchange 'secret'", "read topic secret": "exchange 'secret'", "write topic other": "exchange 'other'"},
+			needs{"create exchange secret": "exchange 'secret'", "read exchange secret": "exchange 'secret'", "write exchange other": "exchange 'other'"},
 		},
 	},
-	"exchange.delete": {{&wire.ExchangeDelete{Exchange: "secret"}, needs{"delete topic secret": "exchange 'secret'"}}},
+	"exchange.delete": {{&wire.ExchangeDelete{Exchange: "secret"}, needs{"delete exchange secret": "exchange 'secret'"}}},
 	"exchange.bind": {
-		{&wire.ExchangeBind{Destination: "secret", Source: "from"}, needs{"write topic secret": "exchange 'secret'", "read topic from": "exchange 'from'"}},
+		{&wire.ExchangeBind{Destination: "secret", Source: "from"}, needs{"write exchange secret": "exchange 'secret'", "read exchange from": "exchange 'from'"}},
 	},
 	"exchange.unbind": {
-		{&wire.ExchangeUnbind{Destination: "secret", Source: "from"}, needs{"write topic secret": "exchange 'secret'", "read topic from": "exchange 'from'"}},
+		{&wire.ExchangeUnbind{Destination: "secret", Source: "from"}, needs{"write exchange secret": "exchange 'secret'", "read exchange from": "exchange 'from'"}},
 	},
-	"basic.consume": {{&wire.BasicConsume{Queue: "secret"}, needs{"read topic secret": "queue 'secret'"}}},
-	"basic.get":     {{&wire.BasicGet{Queue: "secret"}, needs{"read topic secret": "queue 'secret'"}}},
+	"basic.consume": {{&wire.BasicConsume{Queue: "secret"}, needs{"read queue secret": "queue 'secret'"}}},
+	"basic.get":     {{&wire.BasicGet{Queue: "secret"}, needs{"read queue secret": "queue 'secret'"}}},
 	"basic.publish": {
-		{&wire.BasicPublish{RoutingKey: "secret"}, needs{"write topic secret": "queue 'secret'"}},
-		{&wire.BasicPublish{RoutingKey: "secret", Exchange: "x"}, needs{"write topic x": "exchange 'x'"}},
+		{&wire.BasicPublish{RoutingKey: "secret"}, needs{"write queue secret": "queue 'secret'"}},
+		{&wire.BasicPublish{RoutingKey: "secret", Exchange: "x"}, needs{"write exchange x": "exchange 'x'"}},
 	},
 	// These name nothing that exists.
 	"basic.qos": nil, "basic.cancel": nil, "basic.ack": nil, "basic.nack": nil, "basic.reject": nil, "basic.recover": nil, "basic.recover-async": nil,
@@ -202,7 +202,7 @@ func TestMoreRoutingKeysNeedRights(t *testing.T) {
 		{[]string{"write topic mine"}, client.Table{"CC": []any{"secret"}}, false},
 		{[]string{"write topic mine"}, client.Table{"BCC": []any{"mine", "secret"}}, false},
 		{[]string{"write topic mine", "write topic secret"}, client.Table{"CC": []any{"secret"}}, true},
-		{[]string{"write topic amq.default"}, client.Table{"BCC": []any{"secret"}}, true},
+		{[]string{"write exchange amq.default"}, client.Table{"BCC": []any{"secret"}}, true},
 	} {
 		rights.Only(t, c.rights...)
 		ch := open(t, conn)

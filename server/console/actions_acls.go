@@ -37,6 +37,7 @@ func aclActions() []*action {
 			fields: []field{
 				stored("user", "User"), stored("permission", "Permission"), stored("operation", "Operation"), stored("resource", "Resource type"),
 				stored("name", "Resource name"), stored("pattern", "Pattern"), stored("host", "Client address"),
+				{name: "vhost", label: "Virtual host", kind: fixed},
 			},
 		},
 	}
@@ -79,6 +80,9 @@ func aclFlags(a api.ACL) []string {
 	if a.Pattern == "prefixed" {
 		flags = append(flags, "--prefix")
 	}
+	if a.VHost != "" && a.VHost != meta.DefaultVHost {
+		flags = append(flags, "--vhost", a.VHost)
+	}
 	return flags
 }
 
@@ -95,6 +99,9 @@ func aclText(a api.ACL, operationNames string) string {
 		what = "every " + a.Resource + " whose name begins with " + humanize.Name(a.Name)
 	case a.Name == "*":
 		what = "every " + a.Resource
+	}
+	if a.VHost != "" && a.VHost != meta.DefaultVHost {
+		what += " in the virtual host " + humanize.Name(a.VHost)
 	}
 	if a.Host != "*" {
 		what += " from " + humanize.Name(a.Host)
@@ -116,7 +123,7 @@ func addACLs(v *visit, in url.Values) (*Change, error) {
 	var names []string
 	for _, r := range rules {
 		a := api.DescribeACL(r)
-		c.row(a.User, a.Permission, a.Operation, a.Resource, a.Name, a.Pattern, a.Host)
+		c.row(a.User, a.Permission, a.Operation, a.Resource, a.FullName(), a.Pattern, a.Host)
 		names = append(names, a.Operation)
 	}
 	first := api.DescribeACL(rules[0])
@@ -132,6 +139,9 @@ func removeACL(v *visit, in url.Values) (*Change, error) {
 	a := api.ACL{
 		User: in.Get("user"), Permission: in.Get("permission"), Operation: in.Get("operation"), Resource: in.Get("resource"),
 		Name: in.Get("name"), Pattern: in.Get("pattern"), Host: in.Get("host"),
+	}
+	if a.Resource == "queue" || a.Resource == "exchange" {
+		a.VHost = vhostOf(in)
 	}
 	all, err := operations.AllACLs(v.ctx, v.adm)
 	if err != nil {

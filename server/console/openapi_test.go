@@ -67,7 +67,8 @@ func brokerOperations() []operation {
 		{pattern: "GET /v1/raft", about: "The state of Raft.", answers: answer[cluster.RaftStatus]()},
 		{
 			pattern: "GET /v1/access", about: "Whether ACLs are enforced. With a user: whether that user is allowed an operation, and why.",
-			answers: append(answer[api.AccessStatus](), answer[api.Explanation]()...), query: query("user", "operation", "resource", "name", "host", "vhost", "key"),
+			answers: append(answer[api.AccessStatus](), answer[api.Explanation]()...),
+			query:   query("user", "operation", "resource", "name", "host", "vhost", "key", "upgrade"),
 		},
 		{
 			pattern: "GET /v1/holdups", about: "The queues and clients that this broker is holding back, by reason.",

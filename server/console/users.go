@@ -84,7 +84,7 @@ func readACLs(v *visit) (*ACLs, error) {
 	out.Authorizer = status.Authorizer
 	user := v.query.Get("user")
 	all = slices.DeleteFunc(all, func(a api.ACL) bool {
-		return (user != "" && a.User != user) || (!v.matchesFilter(a.User) && !v.matchesFilter(a.Name))
+		return (user != "" && a.User != user) || (!v.matchesFilter(a.User) && !v.matchesFilter(a.FullName()))
 	})
 	aclSorting.apply(v, all)
 	out.ACLs, out.Paging, err = pageOf(v, all, rowsPerPage)

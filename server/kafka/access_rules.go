@@ -62,8 +62,7 @@ func checkMetadata(q *accessCheck) {
 func (q *accessCheck) mayCreate(topic string) bool { return q.may(opCreate, aTopic, topic) }
 
 // mayDeclare checks a new topic that is a queue or a stream, which requires the same permissions as an AMQP
-// declaration. ACLs on the topic's name will apply to the queue, so the client must not gain a permission by choosing
-// that name.
+// declaration.
 func (q *accessCheck) mayDeclare(t kmsg.CreateTopicsRequestTopic) bool {
 	configs := map[string]string{}
 	for _, c := range t.Configs {
@@ -76,13 +75,13 @@ func (q *accessCheck) mayDeclare(t kmsg.CreateTopicsRequestTopic) bool {
 		return true // the handler rejects a malformed declaration
 	}
 	g, id := q.s.guard, q.r.identity
-	if _, ok := g.Authorize(id, kmsg.NameForKey(q.req.Key()), auth.ToDeclareQueue(queue.VHost, queue.Name, queue.Arguments)...); !ok {
+	rights := auth.ToDeclareQueue(queue.VHost, queue.Name, queue.Arguments)
+	if _, ok := g.Authorize(id, kmsg.NameForKey(q.req.Key()), rights...); !ok {
 		return false
 	}
-	if t.Topic == queue.Key().Resource() || !g.AddsPermissions(id, t.Topic, queue.Key()) {
-		return true
-	}
-	return q.may(opAlter, aCluster, auth.ClusterName)
+
+	// Until the rules are migrated, those for the topic's name also apply to the queue.
+	return q.s.image().HasScopes() || t.Topic == queue.Key().Resource() || q.may(opAlter, aCluster, auth.ClusterName)
 }
 
 // privilegeSettings are the settings with which a user could grant themselves all permissions.

@@ -60,7 +60,7 @@ func (f aclFilter) resources(acls *meta.ACLs) []meta.ACLResource {
 		}
 		candidates := []meta.ACLResource{{Type: t, Name: *f.name}, {Type: t, Name: *f.name, Prefixed: true}}
 		if f.pattern == kmsg.ACLResourcePatternTypeMatch {
-			candidates = slices.SortedFunc(acls.About(t, *f.name), meta.CompareACLResources)
+			candidates = applyingTo(acls, candidates[0])
 		}
 		for _, r := range candidates {
 			if f.fitsPattern(r) && len(acls.ByResource[r]) > 0 {
@@ -69,6 +69,20 @@ func (f aclFilter) resources(acls *meta.ACLs) []meta.ACLResource {
 		}
 	}
 	return found
+}
+
+// applyingTo returns the resource patterns that can match a literal name, which may stand for a queue or an exchange.
+func applyingTo(acls *meta.ACLs, name meta.ACLResource) []meta.ACLResource {
+	s, scoped := name.Scope()
+	if !scoped {
+		return slices.SortedFunc(acls.About(name.Type, name.Name), meta.CompareACLResources)
+	}
+	found := slices.Collect(acls.InVHost(s.Kind, meta.QueueName{VHost: s.VHost, Name: s.Name}))
+	if s.Kind == meta.ScopeQueue && s.VHost == meta.DefaultVHost {
+		found = slices.AppendSeq(found, acls.About(name.Type, s.Name))
+	}
+	slices.SortFunc(found, meta.CompareACLResources)
+	return slices.Compact(found)
 }
 
 func (f aclFilter) fitsPattern(r meta.ACLResource) bool {

@@ -380,6 +380,15 @@ func TestShareDeadLetterTopicNeedsRights(t *testing.T) {
 	w.is(w.set(setting, ""), 0)
 	r.Only(t, own, "write topic dlq.new", "create topic dlq.new")
 	w.is(w.set(setting, "dlq.new"), 0)
+
+	// Once the group reads a topic, its rejected records would reveal that topic.
+	r.Everything()
+	m := w.join("a")
+	m.fetch(m.request())
+	r.Only(t, own, "write topic dlq.t")
+	w.is(w.set(setting, "dlq.t"), refused)
+	r.Only(t, own, "write topic dlq.t", "read topic *")
+	w.is(w.set(setting, "dlq.t"), 0)
 }
 
 // A share group removes messages from a queue, so the ACLs of the queue's name apply, even if its topic has another

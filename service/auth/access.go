@@ -86,18 +86,6 @@ func (g *Guard) Allows(id Identity, op kmsg.ACLOperation, t kmsg.ACLResourceType
 	return g.Permits(id, Right{Operation: op, Type: t, Name: name})
 }
 
-// AddsPermissions reports whether the client has a permission on the topic that it lacks on the queue. Storing the
-// queue in that topic would then give the client more access.
-func (g *Guard) AddsPermissions(id Identity, topic string, name meta.QueueName) bool {
-	q := g.evaluatorFor(id)
-	for op := kmsg.ACLOperationRead; op <= kmsg.ACLOperationAlterConfigs; op++ {
-		if q.decide(Right{Operation: op, Type: kmsg.ACLResourceTypeTopic, Name: topic}).allows() && !q.decide(OnQueue(op, name.VHost, name.Name)).allows() {
-			return true
-		}
-	}
-	return false
-}
-
 // AllowsSome reports whether a client may perform op on at least one resource of a type. It applies the ACLs even in
 // dry-run mode. If the result is false, the caller calls Check, which logs the denial.
 func (g *Guard) AllowsSome(id Identity, op kmsg.ACLOperation, t kmsg.ACLResourceType) bool {
@@ -106,14 +94,18 @@ func (g *Guard) AllowsSome(id Identity, op kmsg.ACLOperation, t kmsg.ACLResource
 
 func (g *Guard) allowsSome(id Identity, op kmsg.ACLOperation, t kmsg.ACLResourceType) bool {
 	q := g.evaluatorFor(id)
-	if q.allowsSomeWith(op, t, "") {
+	if q.allowsSomeWith(op, t, "") || (t == kmsg.ACLResourceTypeTopic && g.permitted.of(q.img).principals[id.Principal]) {
 		return true
 	}
 	index := g.granted.of(q.img.ACLs)
 	for _, principal := range []string{id.Principal, everybody} {
 		for _, s := range index.byPrincipal[principal] {
 			switch {
-			case s.Type != t:
+			case s.Type != t || s.scope.Kind == meta.ScopeExchange:
+			case s.scope.Kind != "":
+				if q.decide(OnQueue(op, s.scope.VHost, s.scope.Name)).allows() {
+					return true
+				}
 			case s.Prefixed && q.allowsSomeWith(op, t, s.Name), !s.Prefixed && q.decide(Right{Operation: op, Type: t, Name: s.Name}).allows():
 				return true
 			}
@@ -142,9 +134,16 @@ type granted struct {
 // grants is the index of one version of the ACLs. It is immutable.
 type grants struct {
 	acls         *meta.ACLs
-	byPrincipal  map[string][]meta.ACLResource // the resources that have allow rules
-	writeDenials map[string][]meta.ACL         // the rules that can deny Write on topics
-	denied       map[string]bool               // the principals that have deny rules
+	denied       map[string]bool              // the principals that have deny rules
+	byPrincipal  map[string][]grantedResource // the resources that have allow rules
+	writeDenials map[string][]meta.ACL        // the rules that can deny Write on topics and queues
+	readDenials  map[string]bool              // the principals that are denied Read on something in the default virtual host
+}
+
+// grantedResource is a resource pattern with its scope, which is empty if it has none.
+type grantedResource struct {
+	meta.ACLResource
+	scope meta.Scope
 }
 
 var noGrants grants
@@ -166,20 +165,28 @@ func (g *granted) of(acls *meta.ACLs) *grants {
 }
 
 func newGrants(acls *meta.ACLs) *grants {
-	g := &grants{acls: acls, byPrincipal: map[string][]meta.ACLResource{}, writeDenials: map[string][]meta.ACL{}}
-	g.denied = map[string]bool{}
+	g := &grants{
+		acls: acls, byPrincipal: map[string][]grantedResource{}, writeDenials: map[string][]meta.ACL{},
+		readDenials: map[string]bool{}, denied: map[string]bool{},
+	}
 	for s, rules := range acls.ByResource {
+		scope, scoped := s.Scope()
+		stores := scope.Kind != meta.ScopeExchange
+		inDefault := stores && s.Type == kmsg.ACLResourceTypeTopic && (!scoped || scope.In(meta.DefaultVHost))
 		last := ""
 		for _, r := range rules {
 			if r.Allow && r.Principal != last {
 				last = r.Principal
-				g.byPrincipal[last] = append(g.byPrincipal[last], s)
+				g.byPrincipal[last] = append(g.byPrincipal[last], grantedResource{s, scope})
 			}
 			if !r.Allow {
 				g.denied[r.Principal] = true
 			}
-			if deniesWrites(s, r) {
+			if stores && deniesWrites(s, r) {
 				g.writeDenials[r.Principal] = append(g.writeDenials[r.Principal], meta.ACL{ACLResource: s, ACLRule: r})
+			}
+			if inDefault && !r.Allow && implied(r.Operation).Has(kmsg.ACLOperationRead) {
+				g.readDenials[r.Principal] = true
 			}
 		}
 	}

@@ -38,13 +38,16 @@ func (g *Guard) evaluatorFor(id Identity) evaluator {
 type ground uint8
 
 const (
-	noRules      ground = iota // the resource has no ACLs
-	notAllowed                 // the resource has ACLs, but none allows the operation
-	deniedByRule               // verdict.rule denies the operation
+	noRules          ground = iota // the resource has no ACLs
+	notAllowed                     // the resource has ACLs, but none allows the operation
+	keyNotPermitted                // a topic permission does not match the routing key
+	targetNotAllowed               // a message could reach verdict.target by a detour, and no rule allows that
+	deniedByRule                   // verdict.rule denies the operation
 	// The following grounds allow the operation.
-	allowedByRule // verdict.rule allows the operation
-	openToAll     // the resource has no ACLs, and allow.everyone.if.no.acl.found is true
-	noResource    // the name belongs to direct reply-to, which stores nothing
+	allowedByRule       // verdict.rule allows the operation
+	allowedByPermission // an imported permission allows the operation
+	openToAll           // the resource has no ACLs, and allow.everyone.if.no.acl.found is true
+	noResource          // the name belongs to direct reply-to, which stores nothing
 )
 
 // verdict is a decision with its reason.
@@ -57,7 +60,7 @@ type verdict struct {
 }
 
 func (v verdict) allows() bool { return v.ground >= allowedByRule }
-func (v verdict) denies() bool { return v.ground == deniedByRule }
+func (v verdict) denies() bool { return v.ground == deniedByRule || v.ground == targetNotAllowed }
 
 // decide evaluates one permission. A deny rule always wins.
 func (q evaluator) decide(r Right) verdict {
@@ -74,12 +77,21 @@ func (q evaluator) decide(r Right) verdict {
 	if v.denies() {
 		return v
 	}
+	if res.kind != "" && v.ground != allowedByRule {
+		v = q.byPermission(r, res, v)
+	}
 	if r.retriesOf != "" {
 		v = q.decide(r.onOwnGroup())
 	}
 	if r.direct {
-		if x := q.onDefaultExchange(r.vhost); x.denies() || (x.allows() && !v.allows()) {
+		x := q.onDefaultExchange(r.vhost)
+		if x.denies() || (x.allows() && !v.allows() && (!q.img.HasScopes() || !res.isForeign(q.img))) {
 			v = x
+		}
+	}
+	if r.binds && r.Operation == kmsg.ACLOperationRead {
+		if p, applies := q.topicPermission(r.vhost, r.Name); applies && !p.read.matches(r.key) {
+			return verdict{ground: keyNotPermitted}
 		}
 	}
 	if !v.allows() && !v.denies() && r.retriesOf == "" {
@@ -144,10 +156,24 @@ func (q evaluator) onResource(op kmsg.ACLOperation, res resource) verdict {
 	return v
 }
 
-// onNames applies the ACLs for a resource's name and for its alias as one set of rules.
+// onNames applies the ACLs of a resource itself.
 func (q evaluator) onNames(op kmsg.ACLOperation, res resource) verdict {
+	// A RocketMQ group's queues hold copies of the messages of any topic. A client that is denied a topic therefore
+	// needs a rule that names such a queue.
+	needsOwnRule := op == kmsg.ACLOperationRead && hasOwner(q.img, res.queue) && q.hasReadDenials()
+
 	var v verdict
-	res.eachACL(q.img.ACLs, func(s meta.ACLResource) { q.applyACLs(&v, op, s) })
+	res.eachACL(q.img, func(s meta.ACLResource, onlyDeny bool) {
+		before := v
+		q.applyACLs(&v, op, s)
+		switch {
+		case v.denies():
+		case onlyDeny:
+			v = before
+		case needsOwnRule && v.allows() && !before.allows() && !namesOwner(s):
+			v = verdict{ground: notAllowed}
+		}
+	})
 	if v.ground == noRules && q.open {
 		v.ground = openToAll
 	}
@@ -157,15 +183,23 @@ func (q evaluator) onNames(op kmsg.ACLOperation, res resource) verdict {
 // onDefaultExchange evaluates Write on the default exchange, which reaches all queues of a virtual host. Only an
 // explicit ACL can grant this permission. A prefix that matches amq.default only by accident, such as "a", is ignored.
 func (q evaluator) onDefaultExchange(vhost string) verdict {
-	name := meta.QueueName{VHost: vhost, Name: DefaultExchange}.Resource()
-	start := len(name) - len(DefaultExchange)
 	v := verdict{ground: notAllowed}
-	for s := range q.img.ACLs.About(kmsg.ACLResourceTypeTopic, name) {
-		if accidental := s.Prefixed && len(s.Name) > start && len(s.Name) < start+len("amq."); !accidental {
+	res := OnExchange(kmsg.ACLOperationWrite, vhost, "").resolve(q.img)
+	res.eachACL(q.img, func(s meta.ACLResource, _ bool) {
+		if !s.Prefixed || !matchesByAccident(s, vhost) {
 			q.applyACLs(&v, kmsg.ACLOperationWrite, s)
 		}
-	}
+	})
 	return v
+}
+
+// matchesByAccident reports whether a prefix of amq.default ends within "amq.".
+func matchesByAccident(s meta.ACLResource, vhost string) bool {
+	length := len(s.Name) - len(meta.QueueName{VHost: vhost}.Resource())
+	if scope, ok := s.Scope(); ok {
+		length = len(scope.Name)
+	}
+	return length > 0 && length < len("amq.")
 }
 
 // applyACLs adds the ACLs of one name or prefix to a verdict.

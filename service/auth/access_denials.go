@@ -74,7 +74,7 @@ func newDenials(img *meta.Image, index *grants) *denials {
 // holdFor reports whether the denials are the same for another image. It visits only the topics that differ, and may
 // return false although they are the same.
 func (d *denials) holdFor(img *meta.Image) bool {
-	if img.ACLs != d.img.ACLs || !maps.Equal(img.VHosts, d.img.VHosts) {
+	if img.ACLs != d.img.ACLs || img.HasScopes() != d.img.HasScopes() || !maps.Equal(img.VHosts, d.img.VHosts) {
 		return false
 	}
 	// A request may have read its image before the image of the denials was published.
@@ -114,7 +114,7 @@ func (d *denials) match(img *meta.Image, t *meta.Topic, found func(vhosts map[st
 				found(vhosts, vhost)
 			}
 		}
-		res.eachACL(img.ACLs, visit)
+		res.eachACL(img, func(s meta.ACLResource, _ bool) { visit(s) })
 		eachOwnerACL(img, res.queue, visit)
 	}
 	res := topicResource(t)

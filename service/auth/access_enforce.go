@@ -35,13 +35,15 @@ func (g *Guard) needsAllowRule(id Identity) bool {
 	return denies || g.hasAllowRules(g.o.Image(), id.Principal)
 }
 
+// hasAllowRules reports whether any allow rule or imported permission names this very principal.
 func (g *Guard) hasAllowRules(img *meta.Image, principal string) bool {
-	return len(g.granted.of(img.ACLs).byPrincipal[principal]) > 0
+	return len(g.granted.of(img.ACLs).byPrincipal[principal]) > 0 || g.permitted.of(img).principals[principal]
 }
 
 func (g *Guard) hasDenyRules(principal string) bool {
-	denied := g.granted.of(g.o.Image().ACLs).denied
-	return denied[principal] || denied[everybody]
+	img := g.o.Image()
+	denied := g.granted.of(img.ACLs).denied
+	return denied[principal] || denied[everybody] || g.permitted.of(img).limited[principal]
 }
 
 // IsProvidedFor reports whether a user would keep any access if the cluster denied by default.

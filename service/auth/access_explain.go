@@ -61,6 +61,12 @@ func (v verdict) decision() Decision {
 		}
 	case allowedByRule:
 		d.Rule, d.Reason = &v.rule, "this rule allows it"
+	case allowedByPermission:
+		d.Reason = "the user's permission in the virtual host allows it"
+	case targetNotAllowed:
+		d.Reason = "the message can reach " + v.target + " through the default exchange, and no rule allows writing there"
+	case keyNotPermitted:
+		d.Reason = "the user's topic permission does not match the routing key"
 	case openToAll:
 		d.Reason = "there is no rule about it, and allow.everyone.if.no.acl.found is true"
 	case noResource:

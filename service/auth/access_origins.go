@@ -2,6 +2,7 @@ package auth
 
 import (
 	"iter"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -26,16 +27,66 @@ func (r resource) withOrigins(img *meta.Image) iter.Seq[resource] {
 	}
 }
 
-// eachACL calls visit with each name or prefix that has ACLs for the resource itself.
-func (r resource) eachACL(acls *meta.ACLs, visit func(meta.ACLResource)) {
-	for s := range acls.About(r.t, r.name) {
-		visit(s)
+// isForeign reports whether AMQP clients can name a resource that holds the messages of another protocol: a plain topic,
+// a queue of RocketMQ, or a queue that is derived from either. Grants for all queues do not cover it.
+func (r resource) isForeign(img *meta.Image) bool {
+	if r.topic == nil {
+		return false
 	}
-	if r.alias != "" {
-		for s := range acls.About(r.t, r.alias) {
-			visit(s)
+	for from := range r.withOrigins(img) {
+		if from.topic != nil && (from.topic.Queue == nil || hasOwner(img, from.queue) || isRocketMQTopic(from.topic)) {
+			return true
 		}
 	}
+	return false
+}
+
+// eachACL calls visit with each name or prefix that has ACLs for the resource itself. If onlyDeny is set, its allow
+// rules do not apply.
+func (r resource) eachACL(img *meta.Image, visit func(s meta.ACLResource, onlyDeny bool)) {
+	if img.ACLs == nil {
+		return
+	}
+	byName := func(name string) {
+		for s := range img.ACLs.About(r.t, name) {
+			visit(s, false)
+		}
+	}
+	if r.kind == "" {
+		byName(r.name)
+		return
+	}
+
+	// The queues of the default virtual host share their names with topics, so rules for topics cover them.
+	amongTopics := r.kind == meta.ScopeQueue && r.scoped.VHost == meta.DefaultVHost
+	if img.HasScopes() {
+		if amongTopics {
+			byName(r.scoped.Name)
+		}
+		if r.topic != nil && (!amongTopics || r.topic.Name != r.scoped.Name) {
+			visit(meta.ACLResource{Type: r.t, Name: r.topic.Name}, true)
+		}
+	} else { // the rules have not been migrated yet
+		name := r.scoped.Resource()
+		byName(name)
+		if r.topic != nil && r.topic.Name != name {
+			byName(r.topic.Name)
+		}
+	}
+
+	for s := range img.ACLs.InVHost(r.kind, r.scoped) {
+		visit(s, strings.HasSuffix(s.Name, ":*") && r.isForeign(img))
+	}
+}
+
+// RuleResource returns the resource pattern of the rules for exactly one topic or queue.
+func RuleResource(img *meta.Image, t *meta.Topic) meta.ACLResource {
+	// A scope for the name * would cover every queue.
+	q := t.Queue
+	if q == nil || !img.HasScopes() || q.Name == "*" || (q.VHost == meta.DefaultVHost && q.Name == t.Name) {
+		return meta.ACLResource{Type: kmsg.ACLResourceTypeTopic, Name: t.Name}
+	}
+	return meta.Scope{Kind: meta.ScopeQueue, VHost: t.Queue.VHost, Name: t.Queue.Name}.Resource()
 }
 
 // RulesOn returns the rules that apply to a topic or queue, including those that it inherits. As ACLs of another topic,
@@ -44,10 +95,10 @@ func RulesOn(img *meta.Image, t *meta.Topic, open bool) map[meta.ACLRule]bool {
 	rules, withAllowRules := map[meta.ACLRule]bool{}, true
 	for from := range topicResource(t).withOrigins(img) {
 		hasRules := false
-		from.eachACL(img.ACLs, func(s meta.ACLResource) {
+		from.eachACL(img, func(s meta.ACLResource, onlyDeny bool) {
 			for _, rule := range img.ACLs.ByResource[s] {
-				hasRules = true
-				if withAllowRules || !rule.Allow {
+				hasRules = hasRules || !onlyDeny
+				if (withAllowRules && !onlyDeny) || !rule.Allow {
 					rules[rule] = true
 				}
 			}

@@ -11,6 +11,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/protocol/rocketmq"
 	"github.com/balsa-broker/balsa/service/queue/options"
+	"github.com/balsa-broker/balsa/service/queue/topology"
 )
 
 // ownedQueues lists the prefixes of such queues. The rest of a queue's name is the name of its owner.
@@ -49,6 +50,43 @@ func eachOwnerACL(img *meta.Image, queue meta.QueueName, visit func(meta.ACLReso
 			}
 		}
 	}
+}
+
+// hasOwner reports whether the broker keeps a queue for a RocketMQ group.
+func hasOwner(img *meta.Image, queue meta.QueueName) bool {
+	if queue.VHost != meta.DefaultVHost || !strings.HasPrefix(queue.Name, "%") {
+		return false
+	}
+	if name, ok := strings.CutPrefix(queue.Name, rocketmq.DLQPrefix); ok {
+		retries := rocketmq.RetryPrefix + name
+		if len(retries) > rocketmq.MaxTopic { // such a group has no retry topic
+			origin, _ := topology.Origin(img, queue.VHost, queue.Name)
+			return img.DeclaredQueue(meta.QueueName{VHost: queue.VHost, Name: origin}) == nil
+		}
+		return img.Queue(queue.VHost, retries) != nil
+	}
+	for _, kind := range ownedQueues {
+		if strings.HasPrefix(queue.Name, kind.prefix) {
+			return true
+		}
+	}
+	return false
+}
+
+// isRocketMQTopic reports whether a declared stream stores a RocketMQ topic whose name Kafka does not allow. A stream
+// that an AMQP client declares always has its own retention.
+func isRocketMQTopic(t *meta.Topic) bool {
+	_, hasRetention := t.Configs["cleanup.policy"]
+	return t.Queue.Stream && t.Queue.VHost == meta.DefaultVHost && strings.ContainsAny(t.Queue.Name, "%|") && !hasRetention
+}
+
+// namesOwner reports whether a resource pattern that matches the queue of a group is specific to some groups.
+func namesOwner(s meta.ACLResource) bool {
+	name := s.Name
+	if scope, ok := s.Scope(); ok {
+		name = scope.Name
+	}
+	return strings.LastIndexByte(name, '%') > 0 && !strings.HasSuffix(name, "%")
 }
 
 // isOnlyAQueue reports whether a name is that of a queue, and not also that of a group with dead letters. %DLQ%name can

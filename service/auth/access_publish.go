@@ -21,7 +21,9 @@ type Publisher struct {
 	version       uint64 // metadata version, which determines a queue's names
 	exchange, key string
 	restricted    bool
-	strict        bool // only allow rules grant a permission, as for an explanation
+	strict        bool        // only allow rules grant a permission, as for an explanation
+	keys          namePattern // the routing keys that a topic permission allows, if limitsKeys is set
+	limitsKeys    bool
 }
 
 // Check reports whether a client may publish a message, and logs a denial. After a denial, refused is the Write
@@ -59,7 +61,10 @@ func (p *Publisher) decide(g *Guard, id Identity, vhost string, m *message.Messa
 		entrance = directly(vhost, m.RoutingKey)
 	}
 	v := verdict{ground: allowedByRule}
-	now := Publisher{known: true, rules: Rules{img.ACLs, settings}, version: img.Version, exchange: m.Exchange, restricted: p.restricted}
+	now := Publisher{
+		known: true, rules: rulesOf(img, settings), version: img.Version, exchange: m.Exchange,
+		restricted: p.restricted, keys: p.keys, limitsKeys: p.limitsKeys,
+	}
 	if m.Exchange == "" {
 		now.key = m.RoutingKey
 	}
@@ -68,7 +73,16 @@ func (p *Publisher) decide(g *Guard, id Identity, vhost string, m *message.Messa
 			return entrance, v
 		}
 		now.restricted = q.restricted(vhost)
+		topic, applies := q.topicPermission(vhost, m.Exchange)
+		now.keys = topic.write
+		now.limitsKeys = applies
 		*p = now
+	}
+	if p.limitsKeys {
+		more, _ := router.MoreKeys(m.Properties)
+		if !p.keys.matches(m.RoutingKey) || slices.ContainsFunc(more, func(k string) bool { return !p.keys.matches(k) }) {
+			return entrance, verdict{ground: keyNotPermitted}
+		}
 	}
 	if m.Exchange == "" {
 		more, _ := router.MoreKeys(m.Properties) // malformed headers are refused when the message is routed

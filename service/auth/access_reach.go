@@ -22,9 +22,18 @@ func (q evaluator) hasWriteDenials() bool {
 	return len(index.writeDenials[q.principal]) > 0 || len(index.writeDenials[everybody]) > 0
 }
 
-// restricted reports whether a rule denies the client Write on an existing queue or topic of a virtual host. The routes
-// of a message are checked only for such clients.
+// hasReadDenials reports whether any rule denies the client Read on a topic.
+func (q evaluator) hasReadDenials() bool {
+	index := q.g.granted.of(q.img.ACLs)
+	return index.readDenials[q.principal] || index.readDenials[everybody]
+}
+
+// restricted reports whether a rule denies the client Write on an existing queue or topic of a virtual host, or a detour
+// could lead to a topic for which it has no rule. The routes of a message are checked only for such clients.
 func (q evaluator) restricted(vhost string) bool {
+	if q.mayMisuseDetour(vhost) {
+		return true
+	}
 	if !q.hasWriteDenials() {
 		return false
 	}
@@ -100,10 +109,8 @@ func (w *walk) arrive(s step) {
 	}
 	res := topicResource(s.topic)
 	if v := w.q.onResource(kmsg.ACLOperationWrite, res); v.denies() {
-		w.found, w.found.target = v, res.name
-		if res.alias != "" {
-			w.found.target = res.alias
-		}
+		w.found = v
+		w.found.target = res.ruleName()
 		return
 	}
 	routes, known := w.routes[s.topic]
@@ -150,14 +157,17 @@ func (w *walk) route(next step) {
 
 func (w *walk) arriveAtTargets(next step) {
 	for _, t := range w.targets {
+		if next.exchange == "" {
+			w.checkDetour(t.Topic)
+		}
 		next.topic = t.Topic
 		w.arrive(next)
 	}
 }
 
-// anyQueue checks a route that can lead to every queue of the virtual host, including future queues. A rule whose name
-// belongs to another virtual host applies only if it also matches an existing queue or topic in this virtual host.
-// So does a rule for the owner of a queue.
+// anyQueue checks a route that can lead to every queue of the virtual host, including future queues. A rule for topics
+// whose name begins with that of another virtual host applies only if it matches an existing queue or topic in this
+// virtual host. So does a rule for the owner of a queue.
 func (w *walk) anyQueue() {
 	prefix := meta.QueueName{VHost: w.vhost}.Resource()
 	index := w.q.g.granted.of(w.q.img.ACLs)
@@ -166,6 +176,9 @@ func (w *walk) anyQueue() {
 		for _, rule := range index.writeDenials[principal] {
 			coversVHost := rule.Name == "*" || (rule.Prefixed && strings.HasPrefix(prefix, rule.Name))
 			named := coversVHost || w.q.img.OwnerOf(rule.Name).VHost == w.vhost
+			if scope, ok := rule.Scope(); ok {
+				named = scope.In(w.vhost)
+			}
 			inVHost := (named && rule.Type == kmsg.ACLResourceTypeTopic) || existing.vhosts[rule.ACLResource][w.vhost]
 			if inVHost && hostMatches(rule.Host, w.q.host) && !w.found.denies() {
 				w.found = verdict{ground: deniedByRule, rule: rule, target: rule.Name}

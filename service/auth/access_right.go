@@ -26,6 +26,11 @@ type Right struct {
 	contents bool
 	// direct is set if a message is published to the queue through the default exchange.
 	direct bool
+	// binds is set if the request creates or removes a binding. key is then its routing key.
+	binds bool
+	key   string
+	// asTopic is set if a name that does not exist would become a plain topic.
+	asTopic bool
 	// route is set if the request creates a route to the resource.
 	route *options.Route
 	// administrative is set if an allow rule for Alter on the cluster grants the permission, too.
@@ -74,10 +79,21 @@ func (r Right) VHost() string { return r.vhost }
 
 // resourceName is the name of the resource as ACLs spell it.
 func (r Right) resourceName() string {
-	if r.kind == kafkaName {
-		return r.Name
+	switch {
+	case r.kind == exchangeName:
+		return meta.Scope{Kind: meta.ScopeExchange, VHost: r.vhost, Name: r.Name}.Resource().Name
+	case r.kind == queueName:
+		return queueRuleName(meta.QueueName{VHost: r.vhost, Name: r.Name})
 	}
-	return meta.QueueName{VHost: r.vhost, Name: r.Name}.Resource()
+	return r.Name
+}
+
+// queueRuleName returns the shortest name with which a rule refers to a queue.
+func queueRuleName(q meta.QueueName) string {
+	if q.VHost == meta.DefaultVHost {
+		return q.Name
+	}
+	return meta.Scope{Kind: meta.ScopeQueue, VHost: q.VHost, Name: q.Name}.Resource().Name
 }
 
 // ToDeclareQueue lists the permissions needed to declare a queue. The arguments have the form that options.PlainTable
@@ -133,26 +149,44 @@ func ToUnbind(vhost, source, target string, toExchange bool) []Right {
 	if toExchange {
 		write = OnExchange(kmsg.ACLOperationWrite, vhost, target)
 	}
+	write.binds = true
 	return []Right{write, OnExchange(kmsg.ACLOperationRead, vhost, source)}
+}
+
+// WithBindingKey adds the routing key, which a topic permission can restrict, to the result of ToBind or ToUnbind.
+func WithBindingKey(rights []Right, key string) []Right {
+	source := &rights[len(rights)-1]
+	source.binds = true
+	source.key = key
+	return rights
 }
 
 // resource is the object in the metadata that a name resolves to, and that is actually read or written.
 type resource struct {
 	t kmsg.ACLResourceType
-	// name and alias are the names under which ACLs can refer to the resource. A queue has an alias if its name differs
-	// from its topic's name.
-	name, alias string
-	queue       meta.QueueName // set only for a queue or a stream, which need not exist yet
-	topic       *meta.Topic    // set only for an existing topic or queue
+	// A queue, a declared stream and an exchange are identified by kind and scoped. All other resources have a name.
+	name   string
+	kind   meta.ScopeKind
+	scoped meta.QueueName
+
+	queue meta.QueueName // set only for a queue or a stream, which need not exist yet
+	topic *meta.Topic    // set only for an existing topic or queue
 }
 
 // resolve finds the resource of a permission.
 func (r Right) resolve(img *meta.Image) resource {
+	local := meta.QueueName{VHost: r.vhost, Name: r.Name}
 	switch {
-	case r.Type != kmsg.ACLResourceTypeTopic || r.kind == exchangeName:
-		return resource{t: r.Type, name: r.resourceName()}
+	case r.Type != kmsg.ACLResourceTypeTopic:
+		return resource{t: r.Type, name: r.Name}
+	case r.kind == exchangeName:
+		return resource{t: r.Type, kind: meta.ScopeExchange, scoped: local}
 	case r.kind == queueName:
-		return queueResource(img, meta.QueueName{VHost: r.vhost, Name: r.Name})
+		res := queueResource(img, local)
+		if r.asTopic && res.topic == nil {
+			return resource{t: r.Type, name: r.Name, queue: local}
+		}
+		return res
 	}
 	if t := img.Topic(r.Name); t != nil {
 		return topicResource(t)
@@ -167,16 +201,21 @@ func queueResource(img *meta.Image, name meta.QueueName) resource {
 	if t := img.Queue(name.VHost, name.Name); t != nil {
 		return topicResource(t)
 	}
-	return resource{t: kmsg.ACLResourceTypeTopic, name: name.Resource(), queue: name}
+	return resource{t: kmsg.ACLResourceTypeTopic, kind: meta.ScopeQueue, scoped: name, queue: name}
 }
 
 func topicResource(t *meta.Topic) resource {
-	r := resource{t: kmsg.ACLResourceTypeTopic, name: t.Name, topic: t}
-	if t.Queue != nil {
-		r.queue = t.Queue.Key()
-		if r.queue.Resource() != t.Name {
-			r.alias = r.queue.Resource()
-		}
+	if t.Queue == nil {
+		return resource{t: kmsg.ACLResourceTypeTopic, name: t.Name, topic: t}
 	}
-	return r
+	name := t.Queue.Key()
+	return resource{t: kmsg.ACLResourceTypeTopic, kind: meta.ScopeQueue, scoped: name, queue: name, topic: t}
+}
+
+// ruleName returns the name of a topic or queue in rules and messages.
+func (r resource) ruleName() string {
+	if r.kind == "" {
+		return r.name
+	}
+	return queueRuleName(r.scoped)
 }

@@ -77,14 +77,20 @@ func (g *Guard) CheckAny(id Identity, api string, rights ...Right) bool {
 	return g.enforce(id, api, last, v)
 }
 
-// Rules identifies one version of the ACLs and settings. Values can be compared with ==.
+// Rules identifies one version of the ACLs, imported permissions and settings. Values can be compared with ==.
 type Rules struct {
-	acls     *meta.ACLs
-	settings *config.Broker
+	acls       *meta.ACLs
+	parameters *meta.Parameters
+	features   uint64 // the feature level decides what a rule covers
+	settings   *config.Broker
+}
+
+func rulesOf(img *meta.Image, settings *config.Broker) Rules {
+	return Rules{img.ACLs, img.Parameters, img.Features.Epoch, settings}
 }
 
 // Rules returns the current Rules. A caller that caches a decision must authorize again when the result changes.
-func (g *Guard) Rules() Rules { return Rules{g.o.Image().ACLs, g.o.Config()} }
+func (g *Guard) Rules() Rules { return rulesOf(g.o.Image(), g.o.Config()) }
 
 // Metadata returns the metadata that the guard uses.
 func (g *Guard) Metadata() *meta.Image { return g.o.Image() }

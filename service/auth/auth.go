@@ -61,11 +61,13 @@ type Options struct {
 
 // Guard authenticates and authorizes clients for all protocols. It is safe for concurrent use.
 type Guard struct {
-	o       Options
-	log     *slog.Logger
-	granted granted
-	denied  denialCache
-	audit   audit
+	o         Options
+	log       *slog.Logger
+	granted   granted
+	denied    denialCache
+	detours   detourCache
+	permitted permissionCache
+	audit     audit
 
 	certificates certificates
 	handshakes   logLimiter // limits the logging of failed handshakes

@@ -21,6 +21,7 @@ import (
 // the group takes the place of the usual allow rules.
 func OnRocketMQTopic(op kmsg.ACLOperation, name string) Right {
 	r := OnQueue(op, meta.DefaultVHost, name)
+	r.asTopic = true
 	switch op {
 	case kmsg.ACLOperationRead, kmsg.ACLOperationWrite, kmsg.ACLOperationCreate, kmsg.ACLOperationDescribe:
 		if group, ok := strings.CutPrefix(name, rocketmq.RetryPrefix); ok {

@@ -74,8 +74,7 @@ func (p *restorePlan) planACLs(img *meta.Image, now *brokerSettings, old, restor
 	}
 	for rule := range wanted {
 		if !present[rule] {
-			resource := meta.ACLResource{Type: kmsg.ACLResourceTypeTopic, Name: restored.Name}
-			p.acls = append(p.acls, meta.ACL{ACLResource: resource, ACLRule: rule})
+			p.acls = append(p.acls, meta.ACL{ACLResource: auth.RuleResource(img, restored), ACLRule: rule})
 		}
 	}
 	if len(p.acls) > 0 {

@@ -11,14 +11,14 @@ import (
 	"github.com/balsa-broker/balsa/service/gateway/gatewaytest"
 )
 
-func TestVirtualHostIsAPrefix(t *testing.T) {
+func TestRuleEndsAtItsVirtualHost(t *testing.T) {
 	var rights authtest.Rights
-	rights.Only(t, "read topic shop.*")
+	rights.Only(t, "read vhost shop")
 	g := gatewaytest.New(gateway.Options{Guard: rights.Guard(t)})
 	s := g.Open(gateway.Client{FrontEnd: gateway.AMQP, Identity: auth.Identity{Principal: auth.Anonymous}})
 	defer s.Close()
 
-	for vhost, allowed := range map[string]bool{"shop": true, "/": false, "other": false} {
+	for vhost, allowed := range map[string]bool{"shop": true, "/": false, "shop.eu": false} {
 		err := s.Authorize("basic.consume", auth.OnQueue(kmsg.ACLOperationRead, vhost, "orders"))
 		if (err == nil) != allowed {
 			t.Errorf("reading orders in %s: %v, want allowed = %v", vhost, err, allowed)

@@ -21,10 +21,6 @@ import (
 //	read        Read: to consume, get and purge, and on the source exchange of a binding
 //	            Describe: to declare passively
 
-// serverNamedQueue is the prefix of generated queue names. A client that declares a queue without a name needs Create
-// on this prefix.
-const serverNamedQueue = "amq.gen-"
-
 // change is a change of the topology.
 type change struct {
 	request      string
@@ -101,7 +97,7 @@ func (s *Session) DeclareQueue(ctx context.Context, d queue.Declare) (info queue
 	d.Owner = s.client.Owner
 	x := queueChange("queue.declare", kmsg.ACLOperationDescribe, d.VHost, d.Name)
 	if !d.Passive {
-		x.rights = auth.ToDeclareQueue(d.VHost, cmp.Or(d.Name, serverNamedQueue), options.PlainTable(d.Arguments))
+		x.rights = auth.ToDeclareQueue(d.VHost, cmp.Or(d.Name, auth.ServerNamedQueue), options.PlainTable(d.Arguments))
 		x.partitions = d.NewPartitions(s.g.o.Image())
 	}
 
@@ -220,6 +216,7 @@ func (s *Session) Unbind(ctx context.Context, b queue.Binding) error {
 }
 
 func bindingChange(verb string, b *queue.Binding, rights []auth.Right) (x *change, kind string) {
+	rights = auth.WithBindingKey(rights, b.Key)
 	if b.ToExchange {
 		return exchangeChange("exchange."+verb, b.VHost, b.Source, rights...), "exchange"
 	}

@@ -62,7 +62,7 @@ func (s *source) acls(ctx context.Context, m *config.Mirror) (acls aclSet, leftO
 			Type: r.ResourceType, Name: r.ResourceName, Prefixed: r.ResourcePatternType == kmsg.ACLResourcePatternTypePrefixed,
 		}
 		for _, rule := range r.ACLs {
-			if !m.CopiesACL(r.ResourceName, rule.Principal) {
+			if !m.CopiesACL(byTopicName(meta.ACL{ACLResource: resource}).Name, rule.Principal) {
 				continue
 			}
 			a := meta.ACL{ACLResource: resource, ACLRule: meta.ACLRule{
@@ -88,6 +88,9 @@ func (w *worker) readACLs(ctx context.Context, r *round) error {
 	if errors.Is(err, errNoACLs) {
 		r.leaveOut("acl", "*", err.Error())
 		return nil
+	}
+	if err == nil {
+		acls, err = w.source.migrateACLs(ctx, w.node.Image(), acls)
 	}
 	r.acls, r.leftOut = acls, append(r.leftOut, leftOut...)
 	return err
@@ -120,6 +123,7 @@ type topicNames []string
 
 // coveredBy returns the first name to which an ACL applies, or "".
 func (names topicNames) coveredBy(a meta.ACL) string {
+	a = byTopicName(a)
 	if a.Type != kmsg.ACLResourceTypeTopic || len(names) == 0 {
 		return ""
 	}
@@ -222,7 +226,7 @@ func planACLs(img *meta.Image, m *meta.Mirror, r *round) (p aclPlan) {
 		switch _, stays := source[key]; {
 		case stays:
 		case !owns(m, key): // rule M13
-			if scope.isLocal(a) || !r.config.CopiesACL(a.Name, a.Principal) {
+			if scope.isLocal(a) || !r.config.CopiesACL(byTopicName(a).Name, a.Principal) {
 				continue
 			}
 			kept[seenInSource+key] = true

@@ -76,7 +76,8 @@ func define(c meta.Command, topic string) (d definition, ok bool) {
 		}
 		p := c.Changes[0].ParameterKey
 		identify("parameter", p.Component, p.VHost, p.User, p.Name)
-		d.user, d.remove = p.User, meta.SetParameters{Changes: []meta.Parameter{{ParameterKey: p}}}
+		d.user = cmp.Or(p.User, p.PermissionOf())
+		d.remove = meta.SetParameters{Changes: []meta.Parameter{{ParameterKey: p}}}
 		// Global parameters describe one cluster, and RocketMQ's secrets never leave it.
 		return d, (p.VHost != "" || p.User != "") && p.Component != meta.SigningParameter("", nil).Component
 	case meta.Bind:

@@ -42,6 +42,7 @@ type source struct {
 	openedWith map[string]string // the settings of the mirror
 
 	listsACLs         bool // it supports DescribeAcls
+	hasScopes         bool // it is known to have reached meta.ClosedLevel
 	hidesCoordinators bool // its user may not describe __consumer_offsets
 	hidden            hiddenMemory
 

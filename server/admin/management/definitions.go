@@ -59,7 +59,9 @@ func (a *handlers) exportDefinitions(r *http.Request, only string) (any, error) 
 			delete(u, "password_hash")
 		}
 		all["rabbitmq_definition_format"], all["vhosts"], all["global_parameters"] = "cluster", vhosts, globalParameters(img)
-		all["users"], all["permissions"], all["topic_permissions"] = users, permissions(img, "", ""), []object{}
+		all["users"] = users
+		all["permissions"] = permissions(img, "", "")
+		all["topic_permissions"] = topicPermissions(img, "", "")
 		return all, nil
 	}
 	for _, o := range slices.Concat(queues, exchanges, bindings, policies, parameters) {

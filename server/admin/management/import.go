@@ -27,7 +27,7 @@ func (n *importError) Error() string {
 
 // DefinitionLists names the lists in a definitions file, in dependency order.
 var DefinitionLists = []string{
-	"vhosts", "users", "permissions", "topic_permissions", "global_parameters", "parameters", "policies", "exchanges", "queues", "bindings",
+	"vhosts", "users", "topic_permissions", "permissions", "global_parameters", "parameters", "policies", "exchanges", "queues", "bindings",
 }
 
 // originFields are the fields of a definitions file that only describe where it was exported.
@@ -111,8 +111,8 @@ func (i *importer) run() error {
 		}
 	}
 	importList(i, "users", 1, i.user)
-	importList(i, "permissions", 1, i.permission) // in file order, because two permissions can conflict
-	importList(i, "topic_permissions", 1, (*topicPermission).check)
+	importList(i, "topic_permissions", 1, i.topicPermission) // first, because they restrict the permissions
+	importList(i, "permissions", 1, i.permission)
 	importList(i, "global_parameters", importConcurrency, i.globalParameter)
 	importList(i, "parameters", importConcurrency, i.parameter)
 	importList(i, "policies", importConcurrency, func(p *policy) error {
@@ -295,12 +295,22 @@ func (u *user) isDefaultGuest() bool {
 	return err == nil && auth.PasswordIs(meta.User{meta.PlainOnly: c}, "guest")
 }
 
-func (i *importer) permission(p *permission) error {
-	if err := i.checkConfined(p.VHost); err != nil {
-		return err
-	}
-	if p.User == "guest" && credentialsOf(i.a.Node.Image(), p.User) == nil {
+// skipsPermission returns the reason for omitting a permission or a topic permission, or nil.
+func (i *importer) skipsPermission(vhost, user string) error {
+	img := i.a.Node.Image()
+	switch {
+	case user == "guest" && credentialsOf(img, user) == nil:
 		return skip("there is no user guest")
+	case !img.HasScopes():
+		return skip(fmt.Sprintf("this needs balsa.version %d; run `balsa feature upgrade` and import the file again",
+			meta.ClosedLevel))
+	}
+	return i.checkConfined(vhost)
+}
+
+func (i *importer) permission(p *permission) error {
+	if err := i.skipsPermission(p.VHost, p.User); err != nil {
+		return err
 	}
 	p.VHost = i.vhostOf(p.VHost)
 	notes, err := i.a.setPermission(i.r, p)
@@ -308,6 +318,17 @@ func (i *importer) permission(p *permission) error {
 		i.add(&i.report.Notes, fmt.Sprintf("permissions %s in vhost %s: %s", p.User, p.VHost, note))
 	}
 	return err
+}
+
+func (i *importer) topicPermission(p *topicPermission) error {
+	if err := i.skipsPermission(p.VHost, p.User); err != nil {
+		return err
+	}
+	p.VHost = i.vhostOf(p.VHost)
+	for _, note := range p.faults() {
+		i.add(&i.report.Notes, fmt.Sprintf("topic_permissions %s %s in vhost %s: %s", p.User, p.Exchange, p.VHost, note))
+	}
+	return i.a.setTopicPermission(i.r, p)
 }
 
 func (i *importer) globalParameter(p *globalParameter) error {

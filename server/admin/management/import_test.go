@@ -39,7 +39,7 @@ func TestExportOfRabbitMQ4IsImportedWithItsUsers(t *testing.T) {
 		"vhosts": [{"name": "app", "limits": [], "metadata": {"description": "billing", "tags": ["prod"], "default_queue_type": "undefined"}}],
 		"permissions": [
 			{"user": "guest", "vhost": "/", "configure": ".*", "write": ".*", "read": ".*"},
-			{"user": "shop", "vhost": "app", "configure": "^$", "write": "log.*", "read": "^$"}],
+			{"user": "shop", "vhost": "app", "configure": "^$", "write": "^$", "read": "log.*"}],
 		"topic_permissions": [{"user": "shop", "vhost": "app", "exchange": "", "write": ".*", "read": ".*"}],
 		"parameters": [{"component": "vhost-limits", "vhost": "app", "name": "limits", "value": {"max-queues": 5}}],
 		"global_parameters": [{"name": "cluster_tags", "value": []}, {"name": "cluster_name", "value": "old"}],
@@ -47,14 +47,14 @@ func TestExportOfRabbitMQ4IsImportedWithItsUsers(t *testing.T) {
 	expect(t, server, `POST /api/definitions?report=true `+file, 200, `{"not_taken": null, "skipped": [
 		"users guest: the password is guest, which RabbitMQ accepts only from localhost and Balsa would accept from anywhere",
 		"permissions guest: there is no user guest"],
-		"notes": ["permissions shop in vhost app: the write pattern 'log.*' applies as '^log.*'"]}`)
+		"notes": null}`)
 	expect(t, server, `POST /api/definitions `+file, 204, ``)
 	if !j.logsIn("shop", "test12") || !j.logsIn("admin", "mine") || j.logsIn("guest", "guest") {
 		t.Error("shop must have the imported password, admin the former one, and guest none")
 	}
-	j.permits("shop write app logs", "shop !read app logs", "admin alter", "guest !read / q")
+	j.permits("shop read app catalog", "shop !write app logs", "admin alter", "guest !read / q")
 	_, exported := expect(t, server, `GET /api/definitions`, 200, `{
-		"users": [{"name": "admin"}, {"name": "shop", "limits": {"max-channels": 9}}], "permissions": [{"write": "log.*"}],
+		"users": [{"name": "admin"}, {"name": "shop", "limits": {"max-channels": 9}}], "permissions": [{"read": "log.*"}],
 		"vhosts": [{"name": "/"}, {"metadata": {"description": "billing", "tags": ["prod"]}}], "queues": [{"type": "quorum"}],
 		"parameters": [{"value": {"max-queues": 5}}]}`)
 	if strings.Contains(exported, "password_hash\"") || strings.Contains(exported, `"old"`) {

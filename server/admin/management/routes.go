@@ -113,13 +113,20 @@ func (a *handlers) clusterRoutes() map[string]func(*http.Request) (any, error) {
 		"PUT /api/users/{user}":              a.putUser,
 		"DELETE /api/users/{user}":           a.deleteUser,
 
-		"GET /api/permissions":                      a.inVHost(a.listPermissions),
-		"GET /api/users/{user}/permissions":         a.inVHost(a.listPermissions),
-		"GET /api/vhosts/{vhost}/permissions":       a.inVHost(a.listPermissions),
-		"GET /api/permissions/{vhost}/{user}":       a.getPermission,
-		"PUT /api/permissions/{vhost}/{user}":       a.putPermission,
-		"DELETE /api/permissions/{vhost}/{user}":    a.deletePermission,
-		"PUT /api/topic-permissions/{vhost}/{user}": a.putTopicPermission,
+		"GET /api/permissions":                   a.inVHost(a.listOfUsers(permissions)),
+		"GET /api/users/{user}/permissions":      a.inVHost(a.listOfUsers(permissions)),
+		"GET /api/vhosts/{vhost}/permissions":    a.inVHost(a.listOfUsers(permissions)),
+		"GET /api/permissions/{vhost}/{user}":    a.getPermission,
+		"PUT /api/permissions/{vhost}/{user}":    a.putPermission,
+		"DELETE /api/permissions/{vhost}/{user}": a.deletePermission,
+
+		"GET /api/topic-permissions":                              a.inVHost(a.listOfUsers(topicPermissions)),
+		"GET /api/users/{user}/topic-permissions":                 a.inVHost(a.listOfUsers(topicPermissions)),
+		"GET /api/vhosts/{vhost}/topic-permissions":               a.inVHost(a.listOfUsers(topicPermissions)),
+		"GET /api/topic-permissions/{vhost}/{user}":               a.getTopicPermissions,
+		"PUT /api/topic-permissions/{vhost}/{user}":               a.putTopicPermission,
+		"DELETE /api/topic-permissions/{vhost}/{user}":            a.deleteTopicPermissions,
+		"DELETE /api/topic-permissions/{vhost}/{user}/{exchange}": a.deleteTopicPermissions,
 
 		"GET /api/vhost-limits":                   a.listLimits(vhostLimits),
 		"GET /api/vhost-limits/{vhost}":           a.listLimits(vhostLimits),
@@ -151,14 +158,11 @@ func (a *handlers) clusterRoutes() map[string]func(*http.Request) (any, error) {
 		"GET /api/health/checks/ready-to-serve-clients":                 a.checkReady,
 		"GET /api/health/checks/certificate-expiration/{within}/{unit}": a.checkCertificates,
 	}
-	for _, path := range []string{"parameters/{component}/{vhost}/{name}", "topic-permissions/{vhost}/{user}"} {
-		all["GET /api/"+path] = func(*http.Request) (any, error) { return nil, errNotFound }
-	}
+	all["GET /api/parameters/{component}/{vhost}/{name}"] = func(*http.Request) (any, error) { return nil, errNotFound }
 	// Monitoring tools request these lists. Balsa has no such objects, so the lists are empty.
 	for _, path := range []string{
 		"extensions", "parameters", "parameters/{component}", "parameters/{component}/{vhost}", "federation-links",
-		"federation-links/{vhost}", "shovels", "shovels/{vhost}", "topic-permissions", "users/{user}/topic-permissions",
-		"vhosts/{vhost}/topic-permissions",
+		"federation-links/{vhost}", "shovels", "shovels/{vhost}",
 	} {
 		all["GET /api/"+path] = func(*http.Request) (any, error) { return []object{}, nil }
 	}

@@ -94,35 +94,40 @@ func TestUsersAreThoseOfTheCluster(t *testing.T) {
 	}
 }
 
-func TestPermissionsAreACLs(t *testing.T) {
+func TestPermissionsAreStoredAsTheyAreGiven(t *testing.T) {
 	server, n := startNode(t, nil)
 	j := newJudge(t, n)
 	expect(t, server, `PUT /api/vhosts/shop`, 201, ``)
-	const given = `{"configure": "^(tmp|cache)-", "write": "^orders$", "read": ".*"}`
+	const given = `{"configure": "^(tmp|cache)-", "write": "^orders$|amq.default", "read": "-dlq$"}`
 	expect(t, server, `PUT /api/permissions/shop/ann `+given, 201, ``)
 	expect(t, server, `GET /api/permissions/shop/ann`, 200, given)
 	j.permits("ann create shop tmp-1", "ann delete shop cache-", "ann !create shop orders", "ann write shop orders",
-		"ann !write shop orders2", "ann read shop any", "ann !read / any")
+		"ann !write shop orders2", "ann read shop any-dlq", "ann !read / any-dlq")
 
-	_, answer := expect(t, server, `PUT /api/permissions/shop/ann {"configure": "", "write": "-dlq$", "read": ""}`, 400, ``)
-	if !strings.Contains(answer, "the write pattern '-dlq$'") {
+	_, answer := expect(t, server, `PUT /api/permissions/shop/ann {"configure": "", "write": "^(?!a)", "read": ""}`, 400, ``)
+	if !strings.Contains(answer, "the write pattern '^(?!a)'") {
 		t.Errorf("the refusal does not name the pattern: %s", answer)
 	}
-	expect(t, server, `PUT /api/permissions/%2F/ann {"configure": "", "write": "", "read": "^shop\\.secret$"}`, 400, ``)
-	expect(t, server, `PUT /api/permissions/%2F/ann {"configure": "", "write": "", "read": "^\\*$"}`, 400, ``)
 	expect(t, server, `PUT /api/permissions/shop/ann {"read": ".*"}`, 400, ``)
 	expect(t, server, `PUT /api/permissions/none/ann `+given, 400, ``)
-	expect(t, server, `PUT /api/topic-permissions/shop/ann {"exchange": "amq.topic", "write": "^eu", "read": ".*"}`, 400, ``)
 	expect(t, server, `GET /api/users/ann/permissions`, 200, `[`+given+`]`)
 
-	// A rule from another tool shows, and the next PUT replaces it.
-	rule := meta.ACL{ACLResource: resourceOf("shop", selector{"a.b", true}), ACLRule: ruleFor("ann", write, true)}
+	const keys = `{"exchange": "amq.topic", "write": "^eu", "read": ".*"}`
+	expect(t, server, `PUT /api/topic-permissions/shop/ann `+keys, 201, ``)
+	expect(t, server, `GET /api/topic-permissions`, 200, `[`+keys+`]`)
+	expect(t, server, `GET /api/definitions`, 200, `{"topic_permissions": [`+keys+`]}`)
+	expect(t, server, `DELETE /api/topic-permissions/shop/ann/other`, 404, ``)
+	expect(t, server, `DELETE /api/topic-permissions/shop/ann`, 204, ``)
+	expect(t, server, `GET /api/topic-permissions/shop/ann`, 404, ``)
+
+	// A rule from another tool is neither shown nor replaced.
+	resource := meta.Scope{Kind: meta.ScopeQueue, VHost: "shop", Name: "shared"}.Resource()
+	rule := meta.ACL{ACLResource: resource, ACLRule: ruleFor("ann", consume, true)}
 	if err := n.Admin.ChangeACLs(t.Context(), nil, []meta.ACL{rule}); err != nil {
 		t.Fatal(err)
 	}
-	expect(t, server, `GET /api/vhosts/shop/permissions`, 200, `[{"configure": "^(tmp|cache)-", "write": "^a\\.b.*|^orders$"}]`)
 	expect(t, server, `PUT /api/permissions/shop/ann {"configure": "", "write": "", "read": "^$"}`, 204, ``)
-	j.permits("ann !write shop a.b", "ann !read shop any")
+	j.permits("ann read shop shared", "ann !read shop any-dlq")
 	expect(t, server, `GET /api/permissions`, 200, `[{"user": "ann", "vhost": "shop", "write": "", "read": "^$"}]`)
 	expect(t, server, `DELETE /api/permissions/shop/ann`, 204, ``)
 	expect(t, server, `GET /api/permissions/shop/ann`, 404, ``)
@@ -137,32 +142,32 @@ func TestPermissionInOneVHostGrantsNothingInAnother(t *testing.T) {
 	expect(t, server, `PUT /api/permissions/shop/bob`+all, 201, ``)
 	expect(t, server, `PUT /api/vhosts/shop.eu`, 201, ``)
 	expect(t, server, `PUT /api/vhosts/later`, 201, ``)
-	j.permits("ann read / q", "ann !read shop q", "ann !describe shop q", "ann !write later q", "bob read shop q", "bob !read shop.eu q")
+	j.permits("ann read / q", "ann read / shop.q", "ann !read shop q", "ann !describe shop q", "ann !write later q",
+		"bob read shop q", "bob !read shop.eu q", "bob !read / shop.q")
 
-	expect(t, server, `PUT /api/permissions/later/ann {"configure": "", "write": "", "read": ".*"}`, 201, ``)
-	j.permits("ann read later q", "ann !write later q", "ann !create later q")
-	expect(t, server, `PUT /api/permissions/later/ann {"configure": "", "write": "^q$", "read": ".*"}`, 400, ``)
+	expect(t, server, `PUT /api/permissions/later/ann {"configure": "", "write": "", "read": "^q$"}`, 201, ``)
+	j.permits("ann read later q", "ann !read later r", "ann !write later q", "ann !create later q")
 	expect(t, server, `DELETE /api/permissions/later/ann`, 204, ``)
 	j.permits("ann !read later q", "ann read / q")
 
-	expect(t, server, `DELETE /api/vhosts/later`, 204, ``)
-	j.permits("ann read / later.q")
 	expect(t, server, `DELETE /api/permissions/%2F/ann`, 204, ``)
-	expect(t, server, `DELETE /api/vhosts/shop.eu`, 204, ``)
 	expect(t, server, `DELETE /api/vhosts/shop`, 204, ``)
 	if img := n.Image(); img.ACLs != nil || img.Parameters != nil {
 		t.Errorf("left: %v and %v", img.ACLs, img.Parameters)
 	}
 }
 
-func TestDenyRuleOfAnotherToolStays(t *testing.T) {
+func TestPatternThatCannotBeCompiledGrantsLess(t *testing.T) {
 	server, n := startNode(t, nil)
-	expect(t, server, `PUT /api/vhosts/shop`, 201, ``)
-	if err := n.Admin.ChangeACLs(t.Context(), nil, []meta.ACL{fence("shop", "ann", kmsg.ACLOperationAll)}); err != nil {
-		t.Fatal(err)
+	const file = ` {"permissions": [{"user": "ann", "vhost": "/", "configure": "^(?!a)", "write": ".*", "read": ".*"}],
+		"topic_permissions": [{"user": "ann", "vhost": "/", "exchange": "amq.topic", "write": "^(?!a)", "read": ""}]}`
+	_, report := expect(t, server, `POST /api/definitions?report=true`+file, 200, `{"not_taken": null}`)
+	if got := strings.Count(report, "matches nothing"); got != 2 {
+		t.Errorf("the report names %d patterns, want 2: %s", got, report)
 	}
-	for _, vhost := range []string{"%2F", "shop"} {
-		expect(t, server, `PUT /api/permissions/`+vhost+`/ann {"configure": ".*", "write": ".*", "read": ".*"}`, 201, ``)
+	j := newJudge(t, n)
+	j.permits("ann !create / q", "ann read / q")
+	if j.guard.ExplainPublish(auth.Identity{Principal: "User:ann"}, "/", "amq.topic", "b").Allowed {
+		t.Error("a topic permission that cannot be compiled allows a routing key")
 	}
-	newJudge(t, n).permits("ann !read shop q")
 }

@@ -154,7 +154,29 @@ func (a *handlers) deleteVHost(r *http.Request, name string) (any, error) {
 	if a.Node.Image().VHostSettings(name).Protected {
 		return nil, &httpError{http.StatusPreconditionFailed, "virtual host '" + name + "' is protected from deletion"}
 	}
-	return noBody, a.deleteVHostWithPermissions(r, name)
+	if err := checkVHostChange(a.Node.Image()); err != nil {
+		return nil, err
+	}
+	return noBody, sessionOf(r.Context()).DeleteVHost(r.Context(), name)
+}
+
+// createVHost creates a virtual host unless it exists.
+func (a *handlers) createVHost(r *http.Request, name string) error {
+	if img := a.Node.Image(); !img.HasVHost(name) {
+		if err := checkVHostChange(img); err != nil {
+			return err
+		}
+	}
+	return a.Queues.CreateVHost(r.Context(), name)
+}
+
+// checkVHostChange refuses to create or delete a virtual host while permissions are still stored as ACLs, whose
+// meaning depends on the names of all virtual hosts.
+func checkVHostChange(img *meta.Image) error {
+	if len(img.TranslatedPermissions()) == 0 {
+		return nil
+	}
+	return img.NeedsLevel(meta.ClosedLevel, "Changes of virtual hosts in a cluster with permissions")
 }
 
 // protectVHost protects a virtual host from deletion with POST, and lifts the protection with DELETE.

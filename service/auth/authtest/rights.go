@@ -53,7 +53,8 @@ func (r *Rights) Guard(t testing.TB) *auth.Guard {
 }
 
 // Only replaces the clients' ACLs. Each is an operation, a resource type and a name, as in "write topic orders". A
-// trailing * makes the name a prefix, and a leading "deny " makes it a deny rule.
+// trailing * makes the name a prefix, and a leading "deny " makes it a deny rule. The types queue and exchange refer
+// to the default virtual host, and "all vhost shop" covers another one.
 func (r *Rights) Only(t testing.TB, rights ...string) {
 	t.Helper()
 	var rules []meta.ACL
@@ -64,27 +65,38 @@ func (r *Rights) Only(t testing.TB, rights ...string) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		kind, err := kmsg.ParseACLResourceType(f[1])
-		if err != nil {
-			t.Fatal(err)
-		}
-		name, prefixed := strings.CutSuffix(f[2], "*")
-		if name == "" {
-			name, prefixed = "*", false
-		}
 		rules = append(rules, meta.ACL{
-			ACLResource: meta.ACLResource{Type: kind, Name: name, Prefixed: prefixed},
+			ACLResource: resource(t, f[1], f[2]),
 			ACLRule:     meta.ACLRule{Principal: auth.Anonymous, Host: "*", Operation: op, Allow: !denies},
 		})
 	}
 	img := meta.NewImage()
-	img.Features = meta.Features{Epoch: 1, Levels: map[string]int16{meta.FeatureBalsa: meta.SecurityLevel}}
+	img.Features = meta.Features{Epoch: 1, Levels: map[string]int16{meta.FeatureBalsa: meta.ClosedLevel}}
 	img, _, err := meta.Apply(img, 1, meta.SetACLs{Add: rules})
 	if err != nil {
 		t.Fatal(err)
 	}
 	r.image.Store(img)
 	r.checked.Store(true)
+}
+
+func resource(t testing.TB, kind, pattern string) meta.ACLResource {
+	t.Helper()
+	name, prefixed := strings.CutSuffix(pattern, "*")
+	if name == "" {
+		name, prefixed = "*", false
+	}
+	switch scope := meta.ScopeKind(kind); scope {
+	case meta.ScopeVHost:
+		return meta.WholeVHost(name).Resource()
+	case meta.ScopeQueue, meta.ScopeExchange:
+		return meta.Scope{Kind: scope, VHost: meta.DefaultVHost, Name: name, Prefixed: prefixed}.Resource()
+	}
+	resourceType, err := kmsg.ParseACLResourceType(kind)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return meta.ACLResource{Type: resourceType, Name: name, Prefixed: prefixed}
 }
 
 // Everything turns the authorizer off.

@@ -1,4 +1,4 @@
-package management
+package meta
 
 import (
 	"regexp"

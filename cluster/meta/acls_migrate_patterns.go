@@ -1,4 +1,4 @@
-package management
+package meta
 
 import (
 	"errors"
@@ -10,7 +10,8 @@ import (
 )
 
 // RabbitMQ grants a permission for the names that a regular expression matches. An ACL names one resource or a prefix.
-// This file translates between the two. A translation never grants a name that the expression does not match.
+// Clusters below ClosedLevel stored permissions in the translation that this file makes. It serves only to recognize
+// those rules during the migration, and must not change.
 
 // Limits of a permission pattern.
 const (
@@ -28,14 +29,14 @@ type selector struct {
 // expand rewrites a regular expression as a list of alternatives, called branches. A branch is a sequence of literal
 // characters and of these symbols.
 const (
-	begin   rune = -1 - iota // ^
-	end                      // $
-	anyOne                   // .
-	anyText                  // .*
+	textBegin rune = -1 - iota // ^
+	textEnd                    // $
+	anyOne                     // .
+	anyText                    // .*
 )
 
 var (
-	errNotExpressible = errors.New("ACLs select names and prefixes only, as in ^orders$, ^orders\\. or ^(orders|billing).*")
+	errNotExpressible = errors.New("ACLs select only names and prefixes")
 	errTooManyNames   = fmt.Errorf("it lists more than %d names and prefixes", maxSelectors)
 )
 
@@ -76,9 +77,9 @@ func expand(e *syntax.Regexp) ([][]rune, error) {
 	case syntax.OpEmptyMatch:
 		return [][]rune{nil}, nil
 	case syntax.OpBeginText:
-		return [][]rune{{begin}}, nil
+		return [][]rune{{textBegin}}, nil
 	case syntax.OpEndText:
-		return [][]rune{{end}}, nil
+		return [][]rune{{textEnd}}, nil
 	case syntax.OpAnyChar, syntax.OpAnyCharNotNL:
 		return [][]rune{{anyOne}}, nil
 	case syntax.OpLiteral:
@@ -149,10 +150,10 @@ func expandList(e *syntax.Regexp) ([][]rune, error) {
 // selectorOf translates one of the alternatives that expand returned to a selector.
 func selectorOf(branch []rune) (s selector, narrowed bool, err error) {
 	var anchored, closed, open bool
-	for len(branch) > 0 && branch[0] == begin {
+	for len(branch) > 0 && branch[0] == textBegin {
 		branch, anchored = branch[1:], true
 	}
-	for len(branch) > 0 && branch[len(branch)-1] == end {
+	for len(branch) > 0 && branch[len(branch)-1] == textEnd {
 		branch, closed = branch[:len(branch)-1], true
 	}
 	for len(branch) > 0 && branch[len(branch)-1] == anyText {
