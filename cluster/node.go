@@ -26,6 +26,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/cluster/timing"
 	"github.com/balsa-broker/balsa/cluster/transport"
+	"github.com/balsa-broker/balsa/cluster/trust"
 	"github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/internal/loglevel"
 	"github.com/balsa-broker/balsa/segment"
@@ -44,6 +45,8 @@ type Node struct {
 	Tiers    *Tierer
 	Repair   *repair.Repairer
 	Recovery *repair.Recoverer
+
+	Credentials *trust.Rollout
 
 	// The cluster.
 	mux          *transport.Mux
@@ -122,6 +125,14 @@ func Start(ctx context.Context, o Options) (_ *Node, err error) {
 		return nil, err
 	}
 	n.incarnation = n.identity.Incarnation
+	if o.Keeper == nil {
+		if o.Keeper, err = OpenKeeper(ctx, o); err != nil {
+			return nil, err
+		}
+	}
+	if err = o.Keeper.Save(); err != nil {
+		return nil, err
+	}
 	n.assembleBase()
 	if err = n.temporary.init(); err != nil {
 		return nil, err
@@ -161,7 +172,7 @@ func (n *Node) startLoops() {
 	}
 	for _, loop := range []func(context.Context){
 		n.bootstrapper.bootstrapLoop, n.imageLoop, n.registrar.registerLoop, n.duties.controllerLoop, n.peers.pingLoop,
-		n.bootstrapper.recoveryCheckLoop,
+		n.bootstrapper.recoveryCheckLoop, n.Credentials.Run,
 		n.publisher.leadersLoop, n.reassigner.Run, n.leaderView.appointer.run, availability.run,
 		n.balancer.RebalanceLoop, n.planner.AutoRebalanceLoop, n.balancer.DrainLoop, n.retention.run, n.diskLoop,
 		n.Recovery.OverruleLoop, n.Repair.Run, n.scrubber.run, n.cleaner.run, n.Recovery.Run, n.clock.clockLoop,
@@ -199,7 +210,7 @@ func (n *Node) listen() error {
 		Heartbeat:     n.timing.Gather, Repeat: n.timing.Repeat, PingInterval: n.timing.ConnPing, SilenceTimeout: n.timing.ConnSilence,
 	}
 	to.Shortcut = n.peers.shortcut
-	secureTransport(&to, n.opt)
+	secureTransport(&to, n.opt, n.registration.ClusterAddr)
 	n.mux, err = transport.New(to)
 	if err != nil {
 		_ = l.Close()
@@ -220,10 +231,12 @@ func (n *Node) join(ctx context.Context) error {
 			ClusterAddr: n.registration.ClusterAddr,
 			Rack:        n.opt.Rack, Version: n.opt.Version, ClusterID: n.ClusterID(), Expect: n.opt.BootstrapExpect,
 			HasState: n.ctl.HasState(),
-			Security: securityTag(n.opt.Config), CachedName: n.opt.DNSCache > 0,
+			Security: securityTag(n.opt.Keeper.Stage()), CachedName: n.opt.DNSCache > 0,
 		},
 		Listen: n.opt.GossipListen, Advertise: n.opt.GossipAdvertise, Join: n.opt.Join, Hints: gossip.LoadHints(n.opt.FS, n.opt.DataDir),
-		Timing: n.timing, Logger: loglevel.For(n.log, loglevel.Gossip), Transport: n.opt.GossipTransport, Encryption: gossipEncryption(n.opt.Config, n.log),
+		Timing: n.timing, Logger: loglevel.For(n.log, loglevel.Gossip), Transport: n.opt.GossipTransport,
+		Encryption: gossipEncryption(n.opt, n.log), OnToken: n.opt.Keeper.ServeToken,
+		Keys: func() gossip.Keys { return gossipKeys(n.opt.Keeper.GossipKeys()) },
 		OnChange: func(int32) {
 			if n.peers.isStarted() {
 				n.peers.alive.Update()

@@ -16,6 +16,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/gossip"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/timing"
+	"github.com/balsa-broker/balsa/cluster/trust"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/internal/vfs"
@@ -66,8 +67,11 @@ type Options struct {
 	OnClosure func(config.Closure)
 
 	// ServerTLS and ClientTLS return the TLS configuration for incoming and outgoing inter-broker connections (see
-	// transport.Options). The setting balsa.cluster.security decides whether they are used.
+	// transport.Options), with the operator's certificates. The setting balsa.cluster.security decides whether they are
+	// used.
 	ServerTLS, ClientTLS func() *tls.Config
+	// Keeper holds the credentials that the cluster issues to its brokers. Default: the result of OpenKeeper.
+	Keeper *trust.Keeper
 
 	Timing     timing.Settings
 	Logger     *slog.Logger          // default: slog.Default

@@ -13,6 +13,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/repair"
 	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/cluster/timing"
+	"github.com/balsa-broker/balsa/cluster/trust"
 	"github.com/balsa-broker/balsa/partition"
 )
 
@@ -43,6 +44,8 @@ func (n *Node) assembleBase() {
 			Self: n.self, Unheard: n.timing.Unheard, Stall: n.timing.Stall, OnChange: n.onHealth,
 		}),
 	}
+	n.Credentials = trust.NewRollout(n.opt.Keeper)
+	n.peers.rollout = n.Credentials
 	n.peers.alive = gossip.NewLiveness(n.self, n.timing.Silence, n.peers.knownMembers, n.onAlive)
 	n.peers.peerLog = &peerLog{log: n.log, members: n.peers.knownMembers, stops: &n.peers.stops}
 	n.clock = &clusterClock{
@@ -60,6 +63,10 @@ func (n *Node) assembleBase() {
 func (n *Node) assembleCluster() {
 	l, md, peers := n.local, n.Metadata, n.peers
 	md.ctl, peers.ctl, peers.mux = n.ctl, n.ctl, n.mux
+	n.Credentials.Env = trust.Env{
+		Self: n.self, Incarnation: n.incarnation, Metadata: md, Peers: peers,
+		Review: n.mux.Review, Announce: peers.announceSecurity,
+	}
 	n.Lease = &Lease{local: l, metadata: md, peers: peers, ctl: n.ctl}
 	n.leaderView = &leaderView{
 		metadata: md, peers: peers, temporary: n.temporary, sleep: n.sleep, leaders: n.leaders,

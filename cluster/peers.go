@@ -13,6 +13,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/health"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/transport"
+	"github.com/balsa-broker/balsa/cluster/trust"
 	"github.com/balsa-broker/balsa/internal/work"
 )
 
@@ -24,6 +25,7 @@ type peerView struct {
 	ctl      *controller.Controller
 	mux      *transport.Mux
 	disk     *diskGuard
+	rollout  *trust.Rollout
 
 	began     time.Time     // the start of this process
 	started   chan struct{} // closed when Start has set all fields; callbacks do nothing before

@@ -189,6 +189,7 @@ func (n *Node) registerHandlers() {
 	n.Repair.Serve(n.ctx, n)
 	n.planner.Serve(n, n.disk.measure)
 	n.sleepMover.Serve(n)
+	n.Credentials.Serve(n)
 	n.mux.Handle(wire.KindKafka, n.answerForwarded)
 	n.mux.Handle(wire.KindVersion, func(ctx context.Context, _ int32, b []byte) ([]byte, error) {
 		if !n.awaitStart() {

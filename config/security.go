@@ -17,7 +17,7 @@ func (b *Broker) EncryptedListeners() []string {
 			out = append(out, l.Name)
 		}
 	}
-	if b.ClusterSecurity() != "plaintext" {
+	if b.OwnBrokerCredentials() {
 		out = append(out, ClusterName)
 	}
 	if b.encrypts(HTTPName) {
@@ -181,9 +181,6 @@ func (b *Broker) SuperUsers() []string { return b.superUsers }
 // AllowWithoutACL reports whether everyone may access a resource that has no ACL.
 func (b *Broker) AllowWithoutACL() bool { return b.v.bool("allow.everyone.if.no.acl.found") }
 
-// ClusterSecurity is plaintext, accept, send or require.
-func (b *Broker) ClusterSecurity() string { return b.v["balsa.cluster.security"] }
-
 // GossipKeys is the path of the file with the gossip encryption keys, or empty if gossip is not encrypted.
 func (b *Broker) GossipKeys() string { return b.v["balsa.gossip.keys.location"] }
 
@@ -192,7 +189,8 @@ func (b *Broker) HTTPSecurity() (tls, login bool) { return b.Protocol(HTTPName) 
 
 // Secured reports whether any encryption, authentication or authorization is configured.
 func (b *Broker) Secured() bool {
-	return b.authorizer || b.RequiresLogin() || b.FirstUsers() != "" || len(b.EncryptedListeners()) > 0
+	return b.authorizer || b.RequiresLogin() || b.FirstUsers() != "" || b.ClusterSecret() != "" ||
+		len(b.EncryptedListeners()) > 0
 }
 
 // FirstUsers is the path of the file with a new cluster's initial users, or empty.
@@ -270,7 +268,7 @@ func (b *Broker) checkSecurity() *Error {
 			return bad(s.Name, "there is no listener called %s; there are %s", listener, strings.Join(known, ", "))
 		}
 	}
-	if b.ClusterSecurity() != "plaintext" {
+	if b.OwnBrokerCredentials() {
 		if e := b.checkTLS(ClusterName); e != nil {
 			return e
 		}

@@ -68,8 +68,8 @@ var securitySettings = []*Setting{
 
 	brokerRow("authorizer.class.name", String, ReadOnly, "",
 		"Set it to deny every client, even an anonymous one, what no ACL allows. "+
-		"Stored ACLs are enforced without it, and a new cluster with logins denies its users by default. "+
-		"The older `AclAuthorizer` and `SimpleAclAuthorizer` mean the same.").
+			"Stored ACLs are enforced without it, and a new cluster with logins denies its users by default. "+
+			"The older `AclAuthorizer` and `SimpleAclAuthorizer` mean the same.").
 		with(authorizerClass()),
 	brokerRow("super.users", String, ClusterWide, "", "Users who bypass all ACLs, separated by semicolons: `User:admin;User:CN=ops`.").with(superUsers()),
 	brokerRow("allow.everyone.if.no.acl.found", Boolean, ClusterWide, "false", "Whether every user may access a resource that has no ACLs.").any(),
@@ -77,11 +77,22 @@ var securitySettings = []*Setting{
 		"Whether to allow every request and only log those that the ACLs would deny. "+
 			"Once a dynamic value has ended a dry run, a static value no longer starts one.").any(),
 
-	brokerRow("balsa.cluster.security", String, ReadOnly, "plaintext",
-		"Encryption of inter-broker traffic and gossip. `plaintext` uses none. `accept` accepts both kinds of "+
+	nullRow(ClusterSecretSetting, String, ReadOnly,
+		"A file with the cluster's shared secret, of at least 32 characters, or with a join token. A broker derives "+
+			"or fetches its credentials with it when it first joins. `--secure FILE` sets it.").any(),
+	brokerRow("balsa.ssl.hosts", List, ReadOnly, "",
+		"Further host names and IP addresses for the certificate that a broker issues to itself, such as that of a "+
+			"load balancer. The advertised hosts, the machine's name and loopback are always included.").any(),
+	brokerRow("balsa.ssl.lifetime.ms", Long, ReadOnly, "7776000000",
+		"How long the certificates that a broker issues to itself are valid. The broker renews them after a third of "+
+			"this time.").with(between(1000, 315360000000)),
+	brokerRow(ClusterSecuritySetting, String, ReadOnly, "auto",
+		"Encryption of inter-broker traffic and gossip. With `auto`, the brokers create credentials and require "+
+			"them from each other as soon as the cluster has a secret or requires a login. The other values are for "+
+			"your own certificates and gossip keys. `plaintext` uses none. `accept` accepts both kinds of "+
 			"traffic and sends plaintext. `send` accepts both and sends encrypted. `require` allows only encrypted "+
 			"traffic. Brokers can communicate if their values are at most one step apart, so change it by one step "+
-			"per rolling restart.").with(oneOf("plaintext", "accept", "send", "require")),
+			"per rolling restart.").with(oneOf("auto", "plaintext", "accept", "send", "require")),
 	nullRow("balsa.gossip.keys.location", String, ReadOnly, "A file with the gossip encryption keys, in base64, one per line. The first key encrypts, and all keys decrypt.").any(),
 	brokerRow("balsa.http.security", String, ReadOnly, "plaintext",
 		"The security of the HTTP port. If it is not set and the cluster requires a login anywhere, the port "+

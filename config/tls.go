@@ -91,10 +91,11 @@ func (b *Broker) checkTLS(listener string) *Error {
 			return badSecurity(b.SettingFor(listener, name), "%s is set too; remove one of them", file)
 		}
 	}
+	issued := b.ClusterSecret() != "" && !t.HasKeyStore()
 	switch {
 	case (t.KeyText == "") != (t.CertificateText == ""):
 		return badSecurity("ssl.keystore.key", "this setting and ssl.keystore.certificate.chain must be set together")
-	case t.KeyText == "" && t.Keystore == "" && (t.Certificate == "" || t.Key == ""):
+	case !issued && t.KeyText == "" && t.Keystore == "" && (t.Certificate == "" || t.Key == ""):
 		return badSecurity("ssl.keystore.location",
 			"the listener %s is encrypted, so it needs a certificate: `balsa cert create` makes one", listener)
 	case t.ClientAuth != "none" && !t.trusts():

@@ -8,6 +8,7 @@ import (
 	"os"
 
 	"github.com/balsa-broker/balsa/cluster/gossip"
+	"github.com/balsa-broker/balsa/cluster/trust"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/service/auth"
 )
@@ -17,7 +18,12 @@ import (
 // file of initial users, which only a new cluster needs.
 func CheckFiles(b *config.Broker) (mistakes, warnings []error) {
 	problems := auth.CheckFiles(b)
-	if b.ClusterSecurity() != "plaintext" {
+	if file := b.ClusterSecret(); file != "" {
+		if err := trust.CheckFile(file); err != nil {
+			problems = append(problems, &trust.SourceError{File: file, Err: err})
+		}
+	}
+	if b.OwnBrokerCredentials() {
 		problems = append(problems, gossip.CheckKeyFile(b.GossipKeys()))
 	}
 	if file := b.FirstUsers(); file != "" {

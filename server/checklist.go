@@ -39,6 +39,7 @@ func CheckMachine(ctx context.Context, b *config.Broker, memoryLimit int64) []ap
 // checklist provides /v1/checklist. Unlike CheckMachine, it sees the dynamic settings and the broker's real limits.
 func (s *Server) checklist(ctx context.Context, scraped time.Time) []api.Check {
 	results := machineChecks(ctx, s.config(), s.o.Memory)
+	results["cluster-security"] = checkClusterSecurity(s.keeper.Stage())
 	results["clock"] = checkClock(s.node.Load())
 	results["client-security"] = s.withZeroMQDoors(results["client-security"])
 	results["monitoring"] = checkMonitoring(scraped)

@@ -18,7 +18,7 @@ func securityChecks(b *config.Broker) map[string]api.Check {
 	return map[string]api.Check{
 		"client-security":  checkClientSecurity(b),
 		"acls":             checkACLs(b),
-		"cluster-security": checkClusterSecurity(b),
+		"cluster-security": checkClusterSecurity(b.ClusterSecurity()),
 		"http-security":    checkHTTPSecurity(b),
 		"certificates":     checkCertificates(auth.FirstExpiryInFiles(b)),
 	}
@@ -58,10 +58,10 @@ func checkACLs(b *config.Broker) api.Check {
 	return api.Passed("ACLs are enforced")
 }
 
-func checkClusterSecurity(b *config.Broker) api.Check {
-	if step := b.ClusterSecurity(); step != api.SecurityRequire {
+func checkClusterSecurity(step string) api.Check {
+	if step != api.SecurityRequire {
 		return api.Failed("anyone who reaches the cluster port can act as a broker, with balsa.cluster.security="+step,
-			"set it to require; a running cluster must first restart with accept, and then with send")
+			"use --secure, or run balsa cluster close; with your own certificates, set it to accept, send and require")
 	}
 	return api.Passed("brokers require TLS and the gossip key from each other")
 }
@@ -83,7 +83,7 @@ func checkCertificates(expiry time.Time, err error) api.Check {
 	case err != nil:
 		return api.Unknown(err.Error())
 	case expiry.IsZero():
-		return api.Passed("no listener uses a certificate")
+		return api.Passed("no listener has a certificate that must be renewed by hand")
 	case time.Until(expiry) < leastValidity:
 		return api.Failed(says, "replace it; the broker needs no restart")
 	}

@@ -16,12 +16,12 @@ const (
 	firstUsersSize = 1 << 20 // limit on the file size
 )
 
-// createFirstUsers creates the users in balsa.first.users.location, if the cluster has never had a user. They can log
-// in once it returns nil. If the cluster's feature level does not support users yet, they are created in the background
-// after the upgrade.
+// createFirstUsers creates the users in balsa.first.users.location, or the administrator of a shared secret, if the
+// cluster has never had a user. They can log in once it returns nil. If the cluster's feature level does not support
+// users yet, they are created in the background after the upgrade.
 func (s *Server) createFirstUsers(ctx context.Context, node *cluster.Node) error {
 	file := s.o.Config.FirstUsers()
-	if file == "" {
+	if file == "" && !s.derivesAdministrator() {
 		return nil
 	}
 	if err := node.Image().NeedsSecurityLevel(); err != nil {
@@ -83,6 +83,9 @@ func readUsers(file string) ([]meta.UserChange, error) {
 }
 
 func (s *Server) readFirstUsers(ctx context.Context, node *cluster.Node, file string) error {
+	if file == "" {
+		return node.Admin.ChangeUsers(ctx, s.derivedAdministrator())
+	}
 	users, err := readUsers(file)
 	if err == nil {
 		err = node.Admin.CreateUsers(ctx, users)

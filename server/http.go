@@ -54,6 +54,7 @@ func (s *Server) startHTTP() error {
 
 		Checklist:    s.checklist,
 		CurveKeys:    s.curveKeys,
+		Credentials:  brokerCredentials{s},
 		MirrorChecks: &mirrorChecks{s: s, console: console},
 		Management: func() http.Handler {
 			if h := s.management.Load(); h != nil {

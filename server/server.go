@@ -18,6 +18,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/trust"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/loglevel"
 	"github.com/balsa-broker/balsa/internal/logtail"
@@ -102,6 +103,7 @@ type Server struct {
 	schemas          atomic.Pointer[schema.Service]     // nil until the node has started
 	zeroMQ           atomic.Pointer[zeromq.Server]      // nil until clients are served
 	guard            *auth.Guard
+	keeper           *trust.Keeper
 	gateway          *gateway.Gateway          // set while the node starts
 	rocketMQServices *gateway.RocketMQServices // set with gateway
 	listener         *listener.Server
@@ -176,8 +178,14 @@ func StartIn(ctx context.Context, o Options, env Environment) (_ *Server, err er
 	if err := restrictDataDir(o.Config); err != nil {
 		o.Logger.Warn("other accounts of this machine may read the data directory", "err", err)
 	}
+	if err := s.openKeeper(ctx); err != nil {
+		return nil, err
+	}
 	s.ctx, s.cancel = context.WithCancel(context.WithoutCancel(ctx))
-	s.guard = auth.New(auth.Options{Config: s.config, Image: s.image, AwaitLease: s.awaitLease, Logger: o.Logger})
+	s.guard = auth.New(auth.Options{
+		Config: s.config, Image: s.image, AwaitLease: s.awaitLease, Logger: o.Logger,
+		Issued: s.keeper.KeyPairForClients,
+	})
 	if open := s.guard.OpenAddresses(); len(open) > 0 {
 		o.Logger.Warn("anybody who reaches these addresses can read, write and delete without a login; "+
 			"balsa cluster close requires one", "addresses", open)
@@ -265,7 +273,7 @@ func (s *Server) startNode(ctx context.Context, advertised []meta.Listener) erro
 		ServerTLS: func() *tls.Config { return s.guard.ServerTLS(config.ClusterName) },
 		ClientTLS: func() *tls.Config { return s.guard.ClientTLS(config.ClusterName) },
 		Config:    b, Logger: loglevel.For(s.o.Logger, loglevel.Cluster), Registerer: s.registry, OnFailure: s.fail,
-		DismissClients: s.dismissClients, SecurityEpoch: s.record.Epoch, OnClosure: s.closureChanged,
+		DismissClients: s.dismissClients, SecurityEpoch: s.record.Epoch, OnClosure: s.closureChanged, Keeper: s.keeper,
 		Machine: func(t *meta.Topic, p int32) partition.StateMachine {
 			if t.HasLedger() {
 				return s.queues.Machine(t, p)

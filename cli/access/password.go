@@ -46,7 +46,7 @@ Examples:
 				Name:  "print",
 				Usage: "print lines for the file in balsa.first.users.location, without contacting a broker",
 			},
-			localFlag(), dataDirFlag(), base.OutputFlag())...),
+			base.LocalFlag(), base.DataDirFlag(), base.OutputFlag())...),
 		Action: userCreate,
 	}
 }
@@ -60,7 +60,7 @@ other mechanism keeps the old password.
 Examples:
   balsa user password billing
   balsa user password billing --generate -o json | jq -r '.[].password'`,
-		Flags: base.ClientFlags(append(passwordFlags(), localFlag(), dataDirFlag(), base.OutputFlag())...),
+		Flags: base.ClientFlags(append(passwordFlags(), base.LocalFlag(), base.DataDirFlag(), base.OutputFlag())...),
 		Action: func(c *cli.Context) error {
 			name, chosen, err := userArguments(c)
 			if err != nil {

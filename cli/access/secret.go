@@ -34,7 +34,7 @@ Examples:
 			&cli.StringFlag{Name: "secret-file", Usage: "`FILE` with the secret; - is standard input"},
 			&cli.BoolFlag{Name: "generate", Usage: "generate a secret and print it"},
 			&cli.BoolFlag{Name: "remove", Usage: "remove the secret"},
-			localFlag(), dataDirFlag(), base.YesFlag(), base.DryRunFlag(), base.OutputFlag()),
+			base.LocalFlag(), base.DataDirFlag(), base.YesFlag(), base.DryRunFlag(), base.OutputFlag()),
 		Action: userSecret,
 	}
 }

@@ -50,7 +50,7 @@ func userListCommand() *cli.Command {
 		Description: `Examples:
   balsa user list
   balsa user list alice -o json`,
-		Flags: base.ClientFlags(localFlag(), dataDirFlag(), base.OutputFlag()),
+		Flags: base.ClientFlags(base.LocalFlag(), base.DataDirFlag(), base.OutputFlag()),
 		Action: func(c *cli.Context) error {
 			names := c.Args().Slice()
 			return withUsers(c, func(ctx context.Context, adm operations.Client) error {
@@ -91,7 +91,7 @@ Examples:
   balsa user delete alice bob --if-exists`,
 		Flags: base.ClientFlags(base.RemovalFlags(&cli.BoolFlag{
 			Name: "if-exists", Usage: "succeed even if a user does not exist",
-		}, localFlag(), dataDirFlag())...),
+		}, base.LocalFlag(), base.DataDirFlag())...),
 		Action: func(c *cli.Context) error {
 			names := c.Args().Slice()
 			if base.ShouldPrompt(c) {
@@ -145,41 +145,14 @@ func deleteUsers(ctx context.Context, c *cli.Context, adm operations.Client, nam
 	return errors.Join(append(failures, showUsers(c, rows...))...)
 }
 
-func localFlag() cli.Flag {
-	return &cli.BoolFlag{
-		Name:  "local",
-		Usage: "connect to the broker on this machine through its data directory, without authentication",
-	}
-}
-
-func dataDirFlag() cli.Flag {
-	return &cli.StringFlag{
-		Name: "data-dir", Usage: "with --local: the broker's data directory `DIR`",
-		DefaultText: "./balsa-data, then /var/lib/balsa",
-	}
-}
-
 // withUsers is like base.WithAdmin, but connects through the broker's local socket if --local is given.
 func withUsers(c *cli.Context, f func(ctx context.Context, adm operations.Client) error) error {
-	if !c.Bool("local") {
-		if c.IsSet("data-dir") {
-			return base.Usagef("--data-dir needs --local")
-		}
+	cl, err := base.ConnectLocal(c, c.Duration("timeout"))
+	if err != nil {
+		return err
+	}
+	if cl == nil {
 		return base.WithAdmin(c, f)
-	}
-	if c.IsSet("profile") {
-		return base.Usagef("--local and --profile cannot be combined")
-	}
-	for _, name := range base.GivenConnectFlags(c) {
-		base.Notef(c, "warning: --%s has no effect with --local", name)
-	}
-	socket, err := base.FindSocket(c.String("data-dir"))
-	if err != nil {
-		return err
-	}
-	cl, err := base.DialLocal(c.Context, socket, c.Duration("timeout"))
-	if err != nil {
-		return err
 	}
 	defer cl.Close()
 	ctx, cancel := context.WithTimeout(c.Context, c.Duration("timeout"))

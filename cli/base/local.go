@@ -12,12 +12,65 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cli/container"
+	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/server"
 	"github.com/balsa-broker/balsa/service/auth"
 	"github.com/balsa-broker/balsa/service/auth/clientconf"
 )
+
+// LocalFlag returns --local.
+func LocalFlag() cli.Flag {
+	return &cli.BoolFlag{
+		Name:  "local",
+		Usage: "connect to the broker on this machine through its data directory, without authentication",
+	}
+}
+
+// DataDirFlag returns the --data-dir that belongs to --local.
+func DataDirFlag() cli.Flag {
+	return &cli.StringFlag{
+		Name: "data-dir", Usage: "with --local: the broker's data directory `DIR`",
+		DefaultText: "./balsa-data, then /var/lib/balsa",
+	}
+}
+
+// ConnectLocal connects to the broker that --local selects. The client is nil without that flag.
+func ConnectLocal(c *cli.Context, timeout time.Duration) (*kgo.Client, error) {
+	if !c.Bool("local") {
+		if c.IsSet("data-dir") {
+			return nil, Usagef("--data-dir needs --local")
+		}
+		return nil, nil
+	}
+	if c.IsSet("profile") {
+		return nil, Usagef("--local and --profile cannot be combined")
+	}
+	for _, name := range GivenConnectFlags(c) {
+		Notef(c, "warning: --%s has no effect with --local", name)
+	}
+	socket, err := FindSocket(c.String("data-dir"))
+	if err != nil {
+		return nil, err
+	}
+	return DialLocal(c.Context, socket, timeout)
+}
+
+// CallAPIOrLocal is CallAPI for a command that has LocalFlag and DataDirFlag.
+func CallAPIOrLocal[T any](c *cli.Context, call func(api.Client) (T, error)) (result T, err error) {
+	cl, err := ConnectLocal(c, api.Timeout)
+	if err != nil {
+		return result, err
+	}
+	if cl == nil {
+		return CallAPI(c, call)
+	}
+	defer cl.Close()
+	result, err = call(Tunnel(cl))
+	return result, explainRefusal(err)
+}
 
 // FindSocket returns the path of the local socket in a broker's data directory. If dir is empty, it tries the default
 // directories.

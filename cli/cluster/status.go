@@ -26,6 +26,7 @@ func Command() *cli.Command {
 		Subcommands: []*cli.Command{
 			clusterStatusCommand(), clusterNodesCommand(), clusterPlanCommand(), clusterRebalanceCommand(),
 			clusterDrainCommand(), clusterUndrainCommand(), clusterDecommissionCommand(), clusterRecoverCommand(),
+			clusterTokenCommand(), clusterRotateSecretCommand(),
 		},
 	}
 }

@@ -19,12 +19,13 @@ import (
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/certs"
+	"github.com/balsa-broker/balsa/server"
 )
 
 func CertCommand() *cli.Command {
 	return &cli.Command{
 		Name: "cert", Usage: "create and inspect TLS certificates",
-		Subcommands: []*cli.Command{certCreateCommand(), certShowCommand()},
+		Subcommands: []*cli.Command{certCreateCommand(), certShowCommand(), certCACommand()},
 	}
 }
 
@@ -33,7 +34,7 @@ const (
 	certificateDays = 365
 	// clockSkew is how far certificates are backdated, so that they are valid on a machine whose clock is behind.
 	clockSkew = time.Hour
-	firstUser = "admin"
+	firstUser = server.FirstAdministrator
 )
 
 func certCreateCommand() *cli.Command {

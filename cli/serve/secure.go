@@ -23,34 +23,50 @@ const secureAMQP = "127.0.0.1:5671"
 func secureFlag() cli.Flag {
 	return &cli.StringFlag{
 		Name: "secure", EnvVars: []string{"BALSA_SECURE"},
-		Usage: "enable TLS, authentication and ACLs for a new cluster, with the files from balsa cert create in " +
-			"`DIR`; explicit settings take precedence",
+		Usage: "enable TLS, authentication and ACLs for a new cluster; `PATH` is a file with a shared secret or a " +
+			"join token, or a directory from balsa cert create; explicit settings take precedence",
 	}
 }
 
 // ApplySecureDefaults adds the settings of a secured broker to the map `static`. Settings that are already in the map
-// take precedence.
-func ApplySecureDefaults(dir string, static map[string]string) error {
-	if info, err := os.Stat(dir); err != nil || !info.IsDir() {
-		return base.Usagef("%s: there is no such directory; create it with balsa cert create %s --hosts HOST",
-			secureSource(dir), dir)
+// take precedence. The path names a file with a shared secret or a token, or a directory with certificates.
+func ApplySecureDefaults(path string, static map[string]string) error {
+	info, err := os.Stat(path)
+	if err != nil {
+		return base.Usagef("%s: %v; write a secret there with openssl rand -base64 32, or create a directory with "+
+			"balsa cert create %s --hosts HOST", secureSource(path), errors.Unwrap(err), path)
 	}
-	in := func(name string) string { return filepath.Join(dir, name) }
-	for _, s := range [][2]string{
-		{"listeners", SecureListener + "://127.0.0.1:9092"},
-		{"balsa.amqp.listen", SecureListener + "://" + secureAMQP},
-		{"balsa.http.security", "login"},
-		{"balsa.cluster.security", "require"},
-		{"balsa.gossip.keys.location", in("gossip.keys")},
-		{"balsa.first.users.location", in("users")},
-		{"authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"},
-		{"super.users", "User:" + firstUser},
-	} {
-		if _, set := static[s[0]]; !set {
-			static[s[0]] = s[1]
+	setDefaults(static, map[string]string{
+		"listeners":             SecureListener + "://127.0.0.1:9092",
+		"balsa.amqp.listen":     SecureListener + "://" + secureAMQP,
+		"balsa.http.security":   "login",
+		"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+		"super.users":           "User:" + firstUser,
+	})
+	secureNames(static)
+	if info.IsDir() {
+		return useSecureDirectory(path, static)
+	}
+	setDefaults(static, map[string]string{config.ClusterSecretSetting: path})
+	return nil
+}
+
+func setDefaults(static, defaults map[string]string) {
+	for name, value := range defaults {
+		if _, set := static[name]; !set {
+			static[name] = value
 		}
 	}
-	secureNames(static)
+}
+
+// useSecureDirectory adds the settings that name the files of balsa cert create.
+func useSecureDirectory(dir string, static map[string]string) error {
+	in := func(name string) string { return filepath.Join(dir, name) }
+	setDefaults(static, map[string]string{
+		config.ClusterSecuritySetting: "require",
+		"balsa.gossip.keys.location":  in("gossip.keys"),
+		"balsa.first.users.location":  in("users"),
+	})
 
 	// Use the directory's certificates unless the settings name other files, or contain PEM text.
 	if _, set := static["ssl.truststore.location"]; !set && static["ssl.truststore.certificates"] == "" {

@@ -61,7 +61,7 @@ Examples:
     --cluster-listen broker-2:9192 --gossip-listen broker-2:9193 \
     --join broker-1:9193,broker-3:9193 --bootstrap-expect 3
   balsa serve --config-file balsa.yaml --set num.partitions=3
-  balsa cert create secure/ --hosts localhost && balsa serve --secure secure/`,
+  openssl rand -base64 32 > secret && balsa serve --secure secret`,
 		Flags: append(append(serveFlags(), orchestratorFlags()...),
 			&cli.BoolFlag{Name: "pprof", Usage: "serve Go's profiles under /debug/pprof/ (balsa.http.pprof.enable)"},
 			memoryLimitFlag(),
@@ -133,7 +133,14 @@ func runBroker(c *cli.Context, o server.Options, image *container.Container) (er
 	case err != nil:
 		return orInterrupted(c.Context, awaitExit(s.Done(), server.ExitLimit, s.Stop), err)
 	}
-	printReady(c.App.Writer, o.Config, s.HTTPAddress(), c.String("secure"))
+	properties, err := writeAdminFiles(s, o.Config)
+	if err != nil {
+		o.Logger.Warn("the administrator's client configuration was not written", "err", err)
+	}
+	if dir := c.String("secure"); dir != "" && o.Config.ClusterSecret() == "" {
+		properties = filepath.Join(dir, ClientProperties)
+	}
+	printReady(c.App.Writer, o.Config, s.HTTPAddress(), properties)
 	select {
 	case <-c.Context.Done():
 		o.Logger.Info("stopping; a second signal stops the broker immediately")
@@ -174,10 +181,13 @@ func clientAddress(b *config.Broker) string {
 }
 
 // printReady announces that the broker serves clients. It prints one line, and also some example commands if w is a
-// terminal. The argument `secured` is the directory given with --secure.
-func printReady(w io.Writer, b *config.Broker, httpAddress, secured string) {
+// terminal. The argument properties is the administrator's client configuration, or empty.
+func printReady(w io.Writer, b *config.Broker, httpAddress, properties string) {
 	first := clientAddress(b)
 	fmt.Fprintf(w, "%s is ready: broker %d at %s, data in %s%s\n", nameAndVersion(), b.NodeID(), first, b.DataDir(), consoleText(b, httpAddress))
+	if properties != "" && b.ClusterSecret() != "" {
+		fmt.Fprintf(w, "The client configuration of the user %s is %s\n", firstUser, properties)
+	}
 	if !base.IsTerminal(w) {
 		return
 	}
@@ -185,8 +195,8 @@ func printReady(w io.Writer, b *config.Broker, httpAddress, secured string) {
 	if !base.ReachedByDefault(first) {
 		brokers = " --brokers " + humanize.Shell(first)
 	}
-	if secured != "" {
-		brokers += " --client-config " + humanize.Shell(filepath.Join(secured, ClientProperties))
+	if properties != "" {
+		brokers += " --client-config " + humanize.Shell(properties)
 	}
 	program := base.ProgramName()
 	fmt.Fprintf(w, "\n  %s topic create greetings%s\n", program, brokers)

@@ -100,11 +100,15 @@ const (
 
 // Security describes how a broker encrypts its traffic with other brokers.
 type Security struct {
-	// Cluster is the broker's balsa.cluster.security, or SecurityUnknown. Empty means plaintext, as in older versions.
+	// Cluster is the stage at which the broker is, or SecurityUnknown. Empty means plaintext, as in older versions.
 	Cluster string `json:"cluster_security,omitempty"`
 	// Refused maps a peer to the reason why a connection or gossip with it failed. It covers only failures in the last
 	// few seconds that were caused by encryption or certificates. It is set only for the responding broker.
 	Refused map[string]string `json:"refused,omitempty"`
+	// Automatic is true if the cluster changes the stage of this broker, and Waiting says what keeps it from taking the
+	// next step. Both are set only for the responding broker.
+	Automatic bool   `json:"cluster_security_automatic,omitempty"`
+	Waiting   string `json:"cluster_security_waiting,omitempty"`
 }
 
 // ReplicaFailure describes a replica that could not be opened or has stopped.

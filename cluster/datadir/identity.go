@@ -21,6 +21,8 @@ import (
 //	<data>/balsa.lock                              held by the running broker; records how it stopped
 //	<data>/balsa.meta, balsa.meta.copy             the identity of this disk, twice
 //	<data>/peers.json                              the last addresses of the other brokers: a hint for gossip
+//	<data>/credentials.json                        the secrets with which the broker proves that it belongs
+//	<data>/admin/                                  the client configuration of the first administrator
 //	<data>/journal/                                small appends of all logs, until the segments are synced
 //	<data>/controller/                             the controller group's log, votes and checkpoints
 //	<data>/votes.db                                votes and terms of every partition replica
@@ -31,6 +33,8 @@ const (
 	MetaCopy       = "balsa.meta.copy"
 	LockFile       = "balsa.lock"
 	PeersFile      = "peers.json"
+	SecretsFile    = "credentials.json"
+	AdminDir       = "admin"
 	ControllerDir  = "controller"
 	VotesFile      = "votes.db"
 	ProbeFile      = "balsa.probe"

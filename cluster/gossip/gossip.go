@@ -52,7 +52,8 @@ type Membership struct {
 	// mismatches lists brokers whose gossip encryption is incompatible with this broker's.
 	mismatches refusals.List
 
-	leaving atomic.Bool // Leave has been called
+	tagging chan struct{} // a lock that keeps changes of tags in order, and is held while they are broadcast
+	leaving atomic.Bool   // Leave has been called
 	events  chan serf.Event
 	stop    context.CancelFunc
 	wg      sync.WaitGroup
@@ -68,6 +69,11 @@ type Options struct {
 	Timing    timing.Settings
 	Transport memberlist.Transport // nil selects TCP and UDP on the listen address
 	Encryption
+	// Keys returns the keys of the moment, if Encryption names no file. If it is nil too, gossip is plain text.
+	Keys func() Keys
+	// OnToken serves a stream from DialToken. It may be nil.
+	OnToken func(net.Conn)
+
 	broadcast time.Duration // how long to wait until changed tags are sent; default 1 s
 	keysEvery time.Duration // how often the key file is checked; defaults to the constant keysEvery
 	// OnChange is called after a member has joined, changed or left. It must not block.
@@ -90,8 +96,8 @@ func Start(ctx context.Context, opt Options) (_ *Membership, err error) {
 		}
 	}()
 	g := &Membership{
-		Asked: make(chan struct{}),
-		opt:   opt, log: opt.Logger, name: opt.Self.name(), members: make(map[string]Member), hints: make(map[int32]Hint),
+		Asked: make(chan struct{}), tagging: make(chan struct{}, 1),
+		opt: opt, log: opt.Logger, name: opt.Self.name(), members: make(map[string]Member), hints: make(map[int32]Hint),
 		warned: make(map[string]time.Time), events: make(chan serf.Event, 4096), stop: stop,
 	}
 	maps.Copy(g.hints, opt.Hints)
@@ -117,7 +123,6 @@ func Start(ctx context.Context, opt Options) (_ *Membership, err error) {
 			return nil, fmt.Errorf("cluster: advertised gossip address: %w", err)
 		}
 	}
-	ml.Transport = opt.Transport
 	t := opt.Timing
 	ml.ProbeInterval, ml.ProbeTimeout = t.GossipProbeInterval, t.GossipProbeTimeout
 	ml.SuspicionMult, ml.SuspicionMaxTimeoutMult = t.GossipSuspicionMult, t.GossipSuspicionMaxMult
@@ -126,13 +131,15 @@ func Start(ctx context.Context, opt Options) (_ *Membership, err error) {
 	ml.TCPTimeout = 2 * time.Second
 	ml.EnableCompression = false // a probe has about fifty bytes, and compressing it would dominate the CPU cost
 	ml.Merge, ml.Alive = g, g
-	ml.GossipVerifyOutgoing, ml.GossipVerifyIncoming = opt.Send, opt.Require
+	ml.UDPBufferSize -= cipherOverhead
 	var keys *keyring
 	if opt.KeyFile != "" {
-		if keys, err = openKeyring(opt.KeyFile); err != nil {
+		if keys, err = openKeyring(opt.Encryption); err != nil {
 			return nil, err
 		}
-		ml.Keyring = keys.Keyring
+		opt.Keys = keys.current
+	} else if opt.Keys == nil {
+		opt.Keys = func() Keys { return Keys{} }
 	}
 
 	cfg := serf.DefaultConfig()
@@ -163,9 +170,16 @@ func Start(ctx context.Context, opt Options) (_ *Membership, err error) {
 	if n := tagsSize(g.tags); n > memberlist.MetaMaxSize-40 {
 		return nil, fmt.Errorf("cluster: rack, version and addresses take %d bytes of gossip's %d", n, memberlist.MetaMaxSize-40)
 	}
+	if opt.Transport == nil {
+		if opt.Transport, err = listen(ml); err != nil {
+			return nil, fmt.Errorf("cluster: gossip on %s: %w", opt.Listen, err)
+		}
+	}
+	ml.Transport = newSealedTransport(opt.Transport, opt.Keys, opt.OnToken, ml.Logger)
 	g.wg.Go(func() { g.eventLoop(ctx) })
 	s, err := serf.Create(cfg)
 	if err != nil {
+		_ = ml.Transport.Shutdown()
 		stop()
 		g.wg.Wait()
 		return nil, fmt.Errorf("cluster: gossip on %s: %w", opt.Listen, err)
@@ -196,8 +210,21 @@ func (g *Membership) JoinedCluster(id string) error {
 	return g.setTags(map[string]string{tagClusterID: id, tagState: "1"})
 }
 
+// SetSecurity tells the others the new value of Member.Security.
+func (g *Membership) SetSecurity(stage string) error {
+	g.mu.Lock()
+	same := g.tags[tagSecurity] == stage
+	g.mu.Unlock()
+	if same {
+		return nil
+	}
+	return g.setTags(map[string]string{tagSecurity: stage})
+}
+
 // setTags changes some of this broker's tags; an empty value removes one.
 func (g *Membership) setTags(change map[string]string) error {
+	g.tagging <- struct{}{}
+	defer func() { <-g.tagging }()
 	g.mu.Lock()
 	next := make(map[string]string, len(g.tags)+len(change))
 	maps.Copy(next, g.tags)

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/memberlist"
@@ -16,7 +17,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/vfs"
 )
 
-// Encryption says how gossip is protected. The zero value stands for plain text.
+// Encryption says how an operator's keys protect gossip. The zero value stands for plain text.
 type Encryption struct {
 	KeyFile string // one base64 key per line; the first encrypts, all decrypt
 	Send    bool   // encrypt what this broker sends
@@ -30,22 +31,21 @@ const (
 	maxKeysBytes = 16 << 10
 )
 
-// keyring is memberlist's keyring together with its source file.
+// keyring holds the keys of an operator's file.
 type keyring struct {
-	*memberlist.Keyring
-	file string
+	Encryption
+	keys atomic.Pointer[[][]byte]
 	last []byte // the file's contents at the last check
 }
 
-func openKeyring(file string) (*keyring, error) {
-	k := &keyring{file: file}
+func openKeyring(e Encryption) (*keyring, error) {
+	k := &keyring{Encryption: e}
 	keys, err := k.read()
-	if err != nil {
-		return nil, err
-	}
-	k.Keyring, err = memberlist.NewKeyring(keys, keys[0])
+	k.keys.Store(&keys)
 	return k, err
 }
+
+func (k *keyring) current() Keys { return Keys{All: *k.keys.Load(), Send: k.Send, Require: k.Require} }
 
 // errSame means that the file has not changed.
 var errSame = errors.New("no change")
@@ -53,7 +53,7 @@ var errSame = errors.New("no change")
 // read returns the keys in the file, or errSame if the file has not changed. An invalid file is therefore reported only
 // once.
 func (k *keyring) read() ([][]byte, error) {
-	b, err := vfs.ReadFile(vfs.OS(), k.file, maxKeysBytes)
+	b, err := vfs.ReadFile(vfs.OS(), k.KeyFile, maxKeysBytes)
 	if err != nil {
 		b = []byte(err.Error())
 	}
@@ -66,7 +66,7 @@ func (k *keyring) read() ([][]byte, error) {
 	}
 	keys, err := parseKeys(b)
 	if err != nil {
-		return nil, fmt.Errorf("balsa.gossip.keys.location: %s: %w", k.file, err)
+		return nil, fmt.Errorf("balsa.gossip.keys.location: %s: %w", k.KeyFile, err)
 	}
 	return keys, nil
 }
@@ -106,33 +106,6 @@ func holds(keys [][]byte, key []byte) bool {
 	return slices.ContainsFunc(keys, func(k []byte) bool { return bytes.Equal(k, key) })
 }
 
-// replace sets the ring's keys while memberlist is using it.
-func (k *keyring) replace(keys [][]byte) error {
-	for _, key := range keys {
-		if err := k.AddKey(key); err != nil {
-			return err
-		}
-	}
-	if err := k.UseKey(keys[0]); err != nil {
-		return err
-	}
-	// RemoveKey shifts all later keys within a slice that memberlist may be reading. To avoid that, move the old keys
-	// to the end, and remove them last to first.
-	if !slices.EqualFunc(k.GetKeys()[:len(keys)], keys, bytes.Equal) {
-		for _, key := range slices.Backward(keys) {
-			if err := k.UseKey(key); err != nil {
-				return err
-			}
-		}
-	}
-	for _, old := range slices.Backward(slices.Clone(k.GetKeys()[len(keys):])) {
-		if err := k.RemoveKey(old); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 // followKeys reloads the key file until ctx ends. If the file is invalid, the current keys stay in use.
 func (g *Membership) followKeys(ctx context.Context, k *keyring, every time.Duration) {
 	tick := time.NewTicker(every)
@@ -147,19 +120,17 @@ func (g *Membership) followKeys(ctx context.Context, k *keyring, every time.Dura
 		if errors.Is(err, errSame) {
 			continue
 		}
-		if err == nil {
-			err = k.replace(keys)
-		}
 		if err != nil {
 			g.log.Error("The gossip keys were not reloaded", "err", err)
 			continue
 		}
+		k.keys.Store(&keys)
 		g.log.Info("The keys of gossip have changed", "keys", len(keys))
 	}
 }
 
 // CheckKeyFile reads a file of gossip keys, and reports whether a broker could start with it.
 func CheckKeyFile(file string) error {
-	_, err := (&keyring{file: file}).read()
+	_, err := openKeyring(Encryption{KeyFile: file})
 	return err
 }

@@ -5,10 +5,11 @@ import (
 	"context"
 	"encoding/base64"
 	"errors"
+	"io"
 	"log/slog"
+	"net"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -77,28 +78,27 @@ func TestParseKeys(t *testing.T) {
 	}
 }
 
-// Whatever the file becomes, the ring holds the same keys, and the first one encrypts.
-func TestReplaceKeys(t *testing.T) {
-	parse := func(s string) (keys [][]byte) {
-		for _, r := range s {
-			keys = append(keys, bytes.Repeat([]byte{byte(r)}, 16))
-		}
-		return keys
+// Older brokers let memberlist encrypt. Its packets and streams are those of sealedTransport.
+func TestEncryptionIsThatOfMemberlist(t *testing.T) {
+	t.Parallel()
+	g, _ := secured(t, 1, Encryption{keyFile(t, key('b', 32), key('a', 16)), true, true})
+	host, port, err := SplitHostPort(g.Addr)
+	testkit.Must(t, err)
+	config := memberlist.DefaultLANConfig()
+	config.BindAddr, config.BindPort, config.LogOutput = host, 0, io.Discard
+	config.DelegateProtocolMin, config.DelegateProtocolVersion, config.DelegateProtocolMax = 2, 4, 5 // those of Serf
+	config.ProbeTimeout = testkit.Timeout
+	config.Keyring, err = memberlist.NewKeyring([][]byte{bytes.Repeat([]byte{'b'}, 32)}, bytes.Repeat([]byte{'a'}, 16))
+	testkit.Must(t, err)
+	older, err := memberlist.Create(config)
+	testkit.Must(t, err)
+	defer func() { _ = older.Shutdown() }()
+
+	if _, err := older.Ping(g.name, &net.UDPAddr{IP: net.ParseIP(host), Port: port}); err != nil {
+		t.Errorf("a ping by memberlist: %v, want an answer", err)
 	}
-	for _, from := range []string{"a", "ab", "abc", "abcd"} {
-		for _, to := range []string{"a", "b", "ab", "ba", "ca", "bd", "dcba", "xyz", "abx"} {
-			ring, err := memberlist.NewKeyring(parse(from), parse(from)[0])
-			if err != nil {
-				t.Fatal(err)
-			}
-			if err := (&keyring{Keyring: ring}).replace(parse(to)); err != nil {
-				t.Fatalf("%s to %s: %v", from, to, err)
-			}
-			got := ring.GetKeys()
-			if !bytes.Equal(got[0], parse(to)[0]) || len(got) != len(to) || slices.ContainsFunc(parse(to), func(k []byte) bool { return !holds(got, k) }) {
-				t.Errorf("%s to %s: %s", from, to, got)
-			}
-		}
+	if _, err := older.Join([]string{g.Addr}); err != nil || older.NumMembers() != 2 {
+		t.Errorf("a join by memberlist: %v with %d members, want 2 members", err, older.NumMembers())
 	}
 }
 

@@ -21,8 +21,10 @@ var encryptionErrors = []struct{ line, means string }{
 	{"remote error: remote state is encrypted", "it does not accept encrypted gossip: restart it with " +
 		"balsa.cluster.security=accept before others send"},
 	{"remote error: encryption is configured", "it requires encrypted gossip: this broker needs balsa.cluster.security=send before others require"},
-	{"no installed keys", "its gossip is encrypted with a key that this broker does not have in balsa.gossip.keys.location"},
-	{"remote state is encrypted", "it encrypts gossip: this broker needs balsa.cluster.security=accept before others send"},
+	{"no installed keys", "its gossip is encrypted with a key that this broker does not have: the shared secret or " +
+		"balsa.gossip.keys.location differs, or the secret was rotated and a new broker needs `balsa cluster token`"},
+	{"remote state is encrypted", "it encrypts gossip: this broker needs the cluster's secret or a token from " +
+		"`balsa cluster token` (--secure FILE), or with own keys balsa.cluster.security=accept before others send"},
 	{"encryption is configured", "it does not encrypt gossip, and this broker requires that (balsa.cluster.security)"},
 	{"decrypt packet failed", "it does not encrypt gossip, and this broker requires that (balsa.cluster.security)"},
 	{"failed to decode indirect ping request", "its gossip is encrypted with a key that this broker does not have"},

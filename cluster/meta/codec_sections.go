@@ -16,6 +16,7 @@ var sections = []section{
 	{3, writeRestore, readRestore},
 	{4, writeEpochs, readEpochs},
 	{8, writeMirrorGaps, readMirrorGaps},
+	{10, writeCredentials, readCredentials},
 }
 
 // sections writes the sections that are not empty, in the order of their tags:

@@ -534,6 +534,8 @@ func DecodeCommand(b []byte) (Command, error) {
 		c = InitCurveSecret{Secret: r.string()}
 	case kindSetMirrorGaps:
 		c = SetMirrorGaps{Name: r.string(), Revision: r.uvarint(), Gaps: r.mirrorGaps()}
+	case kindAdvanceCredentials:
+		c = r.advanceCredentials()
 	case kindSetParameters:
 		c = SetParameters{Changes: r.parameters()}
 	case kindSequence:

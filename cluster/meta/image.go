@@ -251,6 +251,7 @@ type Image struct {
 	Parameters     *Parameters         // nil: none
 	Restore        *Restore            // the running restore or the last one; nil: none
 	Retired        []Retired           // the last maxRetired decommissioned disks, oldest first
+	Credentials    CredentialPlan
 
 	topics       topicTable
 	epochs       epochTable

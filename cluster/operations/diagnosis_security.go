@@ -50,6 +50,16 @@ func (d *diagnosis) unauthenticated() {
 // security reports the next safe step while a cluster enables encryption between brokers. It reports nothing while a
 // broker is down, because that broker's setting is unknown.
 func (d *diagnosis) security() {
+	// Brokers that follow their cluster need no restart.
+	for _, b := range d.r.Brokers {
+		if b.Waiting != "" {
+			d.note("The brokers cannot complete the change of their credentials yet: " + b.Waiting + ".")
+		}
+		if b.Waiting != "" || b.Automatic {
+			return
+		}
+	}
+
 	at := make([][]int32, len(securitySteps)) // the broker IDs for each entry of securitySteps
 	for _, b := range d.r.Brokers {
 		step := slices.Index(securitySteps, cmp.Or(b.Cluster, api.SecurityPlain))

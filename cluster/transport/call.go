@@ -95,10 +95,11 @@ func (m *Mux) call(
 	if err != nil {
 		return nil, err
 	}
-	l, err := p.await(ctx, nil, 0, true)
+	l, err := p.beginCall(ctx)
 	if err != nil {
 		return nil, err
 	}
+	defer l.calls.Add(-1)
 	c, flags := l.control, uint8(flagViaData)
 	switch {
 	case size > bigCall:

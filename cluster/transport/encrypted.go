@@ -3,6 +3,7 @@ package transport
 import (
 	"bufio"
 	"crypto/tls"
+	"crypto/x509"
 	"io"
 	"net"
 
@@ -16,13 +17,14 @@ const recordBytes = 16 << 10
 type encrypted struct {
 	*tlsconn.Conn
 	socket net.Conn
+	peer   *x509.Certificate // set by the handshake; nil if the peer has shown none
 }
 
 // newEncrypted wraps nc in TLS. The argument begin is tlsconn.Client or tlsconn.Server. The argument first holds bytes
 // that were already read from nc.
 func newEncrypted(nc net.Conn, first io.Reader, config *tls.Config, begin func(net.Conn, *tls.Config) *tlsconn.Conn) *encrypted {
 	read := &buffered{Conn: nc, br: bufio.NewReaderSize(io.MultiReader(first, nc), readBufferBytes)}
-	return &encrypted{begin(read, config), nc}
+	return &encrypted{Conn: begin(read, config), socket: nc}
 }
 
 // Close closes the socket directly. Closing the TLS session would send an alert first, which can block.

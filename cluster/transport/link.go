@@ -4,6 +4,7 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sync/semaphore"
@@ -20,6 +21,10 @@ type link struct {
 	down          chan struct{}       // closed when a connection is lost
 	once          sync.Once
 	err           error // may be read once the channel down is closed
+
+	presented string       // the result of Credentials.Presented before the first dial
+	retiring  atomic.Bool  // the link takes no new calls; see Mux.Review
+	calls     atomic.Int64 // calls in progress
 }
 
 func (l *link) fail(err error) {
@@ -62,6 +67,10 @@ func (l *link) laneOf(replica uint64) *conn {
 
 // dialLink makes the connections and starts their goroutines.
 func (p *peer) dialLink(via int32) (*link, error) {
+	presented := ""
+	if p.m.o.Credentials != nil {
+		presented = p.m.o.Credentials.Presented()
+	}
 	control, err := p.m.dialConn(p.m.ctx, via, p.m.hello(classControl, p.node))
 	if err != nil {
 		return nil, err
@@ -69,6 +78,7 @@ func (p *peer) dialLink(via int32) (*link, error) {
 
 	// The answer tells which further connections the other broker accepts.
 	l := &link{control: control, via: via, down: make(chan struct{}), lanes: make([]*conn, p.m.lanesTo(control, via))}
+	l.presented = presented
 	l.openingBytes = semaphore.NewWeighted(maxOpeningBytesInFlight)
 	var dialing errgroup.Group
 	if control.peer.features&featureElectionConn != 0 {

@@ -398,6 +398,7 @@ func (m *Mux) tick() {
 		ping := now.Sub(lastPing) >= m.o.PingInterval
 		if ping {
 			lastPing = now
+			m.Review()
 		}
 		var links []*link
 		var conns, snapshots []*conn

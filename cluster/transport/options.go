@@ -57,10 +57,12 @@ type Options struct {
 
 	// ServerTLS and ClientTLS return the TLS configuration for inbound and outbound connections. They are called for
 	// each connection, because certificates change. Both list the CAs that sign broker certificates, and ServerTLS
-	// requires a client certificate. If one is nil, that direction uses plaintext. RequireTLS rejects inbound
-	// plaintext.
+	// requires a client certificate. If one is nil or returns nil, that direction uses plaintext. RequireTLS rejects
+	// inbound plaintext.
 	ServerTLS, ClientTLS func() *tls.Config
 	RequireTLS           bool
+	// Credentials is set if the results of both functions may change in a way that affects open connections.
+	Credentials Credentials
 
 	// Heartbeat is the interval within which idle heartbeats and empty AppendEntries are batched into one write per
 	// connection. Default 25 ms.

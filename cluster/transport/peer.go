@@ -199,6 +199,9 @@ func (p *peer) run() {
 // lossLevel returns the level at which a failed connection to the peer is logged. A planned stop does not explain a
 // refused handshake, which comes from the next process.
 func (p *peer) lossLevel(err error) slog.Level {
+	if errors.Is(err, errNewCredentials) {
+		return slog.LevelDebug
+	}
 	if p.m.o.Stopping(p.node) && !errors.Is(err, ErrRefused) && !errors.Is(err, errMalformed) {
 		return slog.LevelDebug
 	}

@@ -35,12 +35,20 @@ func insecuref(format string, args ...any) error { return &insecure{fmt.Sprintf(
 func (e *insecure) Error() string { return ErrRefused.Error() + ": " + e.why }
 func (e *insecure) Unwrap() error { return ErrRefused }
 
+// currentTLS returns the result of Options.ServerTLS or Options.ClientTLS, or nil for plaintext.
+func currentTLS(config func() *tls.Config) *tls.Config {
+	if config == nil {
+		return nil
+	}
+	return config()
+}
+
 // secureTo starts TLS on an outbound connection if it is enabled, and verifies the certificate against the dialed host.
 func (m *Mux) secureTo(nc net.Conn, addr string) (net.Conn, error) {
-	if m.o.ClientTLS == nil {
+	config := currentTLS(m.o.ClientTLS).Clone()
+	if config == nil {
 		return nc, nil
 	}
-	config := m.o.ClientTLS().Clone()
 	config.DynamicRecordSizingDisabled = true
 	var err error
 	if config.ServerName, _, err = net.SplitHostPort(addr); err != nil {
@@ -58,6 +66,9 @@ func (m *Mux) handshakeTLS(e *encrypted, host string) error {
 	if err := e.HandshakeContext(ctx); err != nil {
 		return refusedTLS(err, host)
 	}
+	if shown := e.ConnectionState().PeerCertificates; len(shown) > 0 {
+		e.peer = shown[0]
+	}
 	return nil
 }
 
@@ -69,14 +80,14 @@ func (m *Mux) secureFrom(nc net.Conn) (_ net.Conn, rest io.Reader, err error) {
 		return nc, nil, fmt.Errorf("handshake: %w", err)
 	}
 	again := bytes.NewReader(first)
-	switch {
-	case first[0] != tlsHandshake:
+	if first[0] != tlsHandshake {
 		return nc, io.MultiReader(again, nc), nil
-	case m.o.ServerTLS == nil:
+	}
+	config := currentTLS(m.o.ServerTLS)
+	if config == nil {
 		return nc, nil, insecuref("it encrypts, and this broker takes plain text only: if it is a broker, " +
 			"restart this one with balsa.cluster.security=accept first")
 	}
-	config := m.o.ServerTLS()
 	e := newEncrypted(nc, again, config, tlsconn.Server)
 	return e, e, m.handshakeTLS(e, "")
 }
@@ -85,6 +96,10 @@ func (m *Mux) secureFrom(nc net.Conn) (_ net.Conn, rest io.Reader, err error) {
 // rejects clients' certificates from the same CA, because they name no host. authenticate waits briefly for gossip to
 // deliver the address of a broker that has just started or moved.
 func (m *Mux) authenticate(nc net.Conn, node int32) error {
+	if !m.accepts(nc) {
+		return insecuref("broker %d admits only brokers with the cluster's credentials: start broker %d with the "+
+			"shared secret, or with a token from `balsa cluster token`", m.o.Node, node)
+	}
 	e, ok := nc.(*encrypted)
 	if !ok {
 		if m.o.RequireTLS {
@@ -92,8 +107,7 @@ func (m *Mux) authenticate(nc net.Conn, node int32) error {
 		}
 		return nil
 	}
-	shown := e.ConnectionState().PeerCertificates
-	if len(shown) == 0 {
+	if e.peer == nil {
 		return insecuref("broker %d shows no certificate", node)
 	}
 	end := time.NewTimer(m.o.HandshakeTimeout / 2) // the peer is waiting for the response
@@ -101,7 +115,7 @@ func (m *Mux) authenticate(nc net.Conn, node int32) error {
 	for {
 		addr, known := m.o.Resolve(node)
 		host, _, err := net.SplitHostPort(addr)
-		if known && err == nil && shown[0].VerifyHostname(host) == nil {
+		if known && err == nil && e.peer.VerifyHostname(host) == nil {
 			return nil
 		}
 		select {
@@ -113,7 +127,7 @@ func (m *Mux) authenticate(nc net.Conn, node int32) error {
 				return insecuref("broker %d does not know the address of broker %d, with which its certificate is compared: is it in the same gossip?", m.o.Node, node)
 			}
 			return insecuref("the certificate of broker %d is for %s, and its address is %s: it needs one for the host of balsa.cluster.advertise",
-				node, hostsOf(shown[0]), addr)
+				node, hostsOf(e.peer), addr)
 		}
 	}
 }

@@ -63,6 +63,12 @@ const KindSpace Kind = 78
 // KindMoveAsleep takes one step in changing the members of sleeping partitions.
 const KindMoveAsleep Kind = 76
 
+// The kinds with which brokers introduce a generation of their credentials. They need balsa.version 19.
+const (
+	KindCredentialReport Kind = 80 // get the fingerprints of the receiver's credentials, and its step
+	KindCredentialOffer  Kind = 81 // give the receiver a new credential
+)
+
 // KindMirror calls a method of the receiver's mirror service. It needs balsa.version 11.
 const KindMirror Kind = 110
 

@@ -63,6 +63,7 @@ func startBroker(t *testing.T, nodes int) *broker {
 			"listener.name.ssl.ssl.client.auth=required",
 			"listener.name.http.ssl.client.auth=requested",
 			"balsa.http.security=login",
+			"balsa.cluster.security=plaintext",
 			"balsa.amqp.listen=",
 			"offsets.topic.num.partitions=1",
 			fmt.Sprint("quota.window.num=", quotaSeconds),

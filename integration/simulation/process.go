@@ -82,6 +82,7 @@ func (b *Broker) settings() map[string]string {
 	}
 	if o.SASL {
 		settings["listeners"] += ",SASL_PLAINTEXT://" + b.saslAddress()
+		settings["balsa.cluster.security"] = "plaintext"
 		settings["balsa.rocketmq.listen"] = "PLAINTEXT://" + b.rocketMQAddress()
 	}
 	if o.Sleep != 0 {

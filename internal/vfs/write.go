@@ -37,8 +37,17 @@ func DataEnd(f File, off, size int64) int64 {
 // WriteFile atomically and durably replaces name with data: it syncs a temporary file, renames it over name and syncs
 // dir, the file's directory.
 func WriteFile(fsys FS, dir, name string, data []byte) error {
+	return writeFile(fsys, dir, name, data, 0o644)
+}
+
+// WriteSecret is WriteFile for a file that only its owner may read.
+func WriteSecret(fsys FS, dir, name string, data []byte) error {
+	return writeFile(fsys, dir, name, data, 0o600)
+}
+
+func writeFile(fsys FS, dir, name string, data []byte, perm fs.FileMode) error {
 	tmp := name + ".tmp"
-	f, err := fsys.OpenFile(tmp, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o644)
+	f, err := fsys.OpenFile(tmp, os.O_RDWR|os.O_CREATE|os.O_TRUNC, perm)
 	if err != nil {
 		return err
 	}

@@ -19,8 +19,7 @@ func (s *Server) broker(do api.BrokerAction) http.HandlerFunc {
 			writeText(w, http.StatusBadRequest, "the broker is a number\n")
 			return
 		}
-		if do != api.Inspect && r.Header.Get(api.BrokerHeader) != "yes" {
-			writeText(w, http.StatusForbidden, "the header "+api.BrokerHeader+": yes is missing\n")
+		if do != api.Inspect && !hasBrokerHeader(w, r) {
 			return
 		}
 		ctx, cancel := context.WithTimeout(r.Context(), brokerTimeout)

@@ -82,6 +82,8 @@ type Options struct {
 	ZeroMQ func() []api.Endpoint
 	// CurveKeys provides the routes below /v1/zeromq. It returns nil while the broker starts.
 	CurveKeys func() CurveKeys
+	// Credentials provides /v1/ca, /v1/join-tokens and /v1/broker-credentials.
+	Credentials BrokerCredentials
 	// Holdups provides /v1/holdups, and its series in /metrics.
 	Holdups *holdup.Board
 	// Clients provides /v1/clients.
@@ -228,6 +230,9 @@ func (s *Server) routes() http.Handler {
 	}
 	if s.o.Checklist != nil {
 		mux.HandleFunc("GET /v1/checklist", s.checklist)
+	}
+	if s.o.Credentials != nil {
+		s.credentialRoutes(mux)
 	}
 	if s.o.Holdups != nil {
 		mux.HandleFunc("GET /v1/holdups", s.listHoldups)

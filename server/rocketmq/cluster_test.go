@@ -41,6 +41,7 @@ func start(t testing.TB, size int, settings ...string) []*broker {
 			"balsa.bootstrap.expect": strconv.Itoa(size), "balsa.http.listen": loopback.Any(t), "balsa.amqp.listen": "",
 			"balsa.rocketmq.listen": "PLAINTEXT://" + loopback.Any(t), "balsa.rocketmq.gateway.port": "0",
 			"offsets.topic.num.partitions": "1", "connection.failed.authentication.delay.ms": "0",
+			"balsa.cluster.security": "plaintext",
 		}}
 		for _, setting := range settings {
 			name, value, _ := strings.Cut(setting, "=")

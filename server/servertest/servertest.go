@@ -41,7 +41,7 @@ func Start(t testing.TB, settings map[string]string) *Broker {
 }
 
 // StartCluster is like Start for n brokers, whose IDs begin at 1. They bootstrap a cluster unless their data directories
-// already belong to one.
+// already belong to one. Brokers that require a login talk in plaintext, unless their settings give them credentials.
 func StartCluster(t testing.TB, n int, settings func(id int) map[string]string) (brokers []*Broker) {
 	t.Helper()
 	for id := 1; id <= n; id++ {
@@ -50,6 +50,9 @@ func StartCluster(t testing.TB, n int, settings func(id int) map[string]string) 
 			static["balsa.join"] = brokers[0].GossipAddress()
 		}
 		maps.Copy(static, settings(id))
+		if c, err := config.NewBroker(static); err == nil && c.RequiresLogin() && c.ClusterSecret() == "" {
+			static[config.ClusterSecuritySetting] = c.ClusterSecurity()
+		}
 		brokers = append(brokers, Launch(t, static))
 	}
 	// Brokers that stop one by one would each try to hand their partitions over.

@@ -57,6 +57,8 @@ type Options struct {
 	Logger *slog.Logger          // may be nil
 	// AwaitLease waits until Image includes every completed metadata change. It may be nil if Image is always current.
 	AwaitLease func(context.Context) error
+	// Issued returns the broker's current key and certificate from the cluster's CA as PEM text, or "". It may be nil.
+	Issued func() (string, error)
 }
 
 // Guard authenticates and authorizes clients for all protocols. It is safe for concurrent use.

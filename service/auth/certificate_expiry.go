@@ -12,6 +12,9 @@ import (
 func FirstExpiryInFiles(b *config.Broker) (time.Time, error) {
 	var ends []time.Time
 	for _, listener := range b.EncryptedListeners() {
+		if !b.TLS(listener).HasKeyStore() {
+			continue // the broker renews this certificate itself
+		}
 		c, err := readCredentials(b, listener, nil)
 		if err != nil {
 			return time.Time{}, err

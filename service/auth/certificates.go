@@ -99,10 +99,10 @@ func (g *Guard) FollowCertificates(ctx context.Context) {
 func (g *Guard) credentials(listener string) (*credentials, error) {
 	g.certificates.mu.Lock()
 	defer g.certificates.mu.Unlock()
-	if c := g.certificates.byListener[listener]; c != nil {
+	if c := g.certificates.byListener[listener]; c != nil && !g.renewed(listener, c) {
 		return c, nil
 	}
-	c, err := readCredentials(g.o.Config(), listener, nil)
+	c, err := readCredentials(g.settingsOf(listener), listener, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -123,11 +123,11 @@ func (s *certificates) use(log *slog.Logger, listener string, c *credentials) {
 // compareCertificates rereads each listener's files, and starts using the new certificates if the files have changed.
 func (g *Guard) compareCertificates() {
 	s := &g.certificates
-	for _, listener := range g.o.Config().EncryptedListeners() {
+	for _, listener := range g.listenersInUse() {
 		s.mu.Lock()
 		old := s.byListener[listener]
 		s.mu.Unlock()
-		c, err := readCredentials(g.o.Config(), listener, old)
+		c, err := readCredentials(g.settingsOf(listener), listener, old)
 		s.mu.Lock()
 		switch {
 		case err != nil && old != nil:

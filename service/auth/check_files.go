@@ -17,10 +17,9 @@ func CheckFiles(b *config.Broker) (problems []error) {
 		}
 	}
 	for _, listener := range b.EncryptedListeners() {
-		_, err := readCredentials(b, listener, nil)
-		add(err)
+		add(checkListenerFiles(b, listener))
 		// readCredentials stops at the first problem, so the trust store and the key store are also read separately.
-		_, err = readTruststore(b, listener)
+		_, err := readTruststore(b, listener)
 		add(err)
 		if certs, key, err := readKeystore(b, listener); err == nil {
 			_, err = KeyPair(certs.KeyFile, key.KeyFile)
@@ -47,7 +46,7 @@ func CheckTLSChange(current, next *config.Broker) error {
 		if err := next.CheckTLS(listener); err != nil {
 			return err
 		}
-		if _, err := readCredentials(next, listener, nil); err != nil {
+		if err := checkListenerFiles(next, listener); err != nil {
 			return err
 		}
 	}

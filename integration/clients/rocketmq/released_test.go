@@ -46,7 +46,7 @@ func TestReleasedClientsLoseNothing(t *testing.T) {
 		"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,ROCKETMQ:SASL_PLAINTEXT", "super.users=User:ANONYMOUS",
 		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
 		"balsa.rocketmq.delay.levels=1s", "balsa.rocketmq.unsigned.routes.enable=true",
-		"offsets.topic.num.partitions=1",
+		"offsets.topic.num.partitions=1", "balsa.cluster.security=plaintext",
 	}})
 	file := filepath.Join(t.TempDir(), "secret")
 	testkit.Must(t, os.WriteFile(file, []byte(secret), 0o600))
