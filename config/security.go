@@ -252,6 +252,9 @@ func (b *Broker) checkSecurity() *Error {
 				"authentication. Add %[1]s:SASL_SSL to this setting, or %[1]s:PLAINTEXT if that is intended", l.Name)
 		}
 		tls, sasl := b.ownProtocol(l.Name)
+		if e := b.checkForeignSettings(l.Name, tls, sasl); e != nil {
+			return e
+		}
 		if tls {
 			if e := b.checkTLS(l.Name); e != nil {
 				return e
@@ -277,6 +280,9 @@ func (b *Broker) checkSecurity() *Error {
 		}
 	}
 	tls, login := b.ownHTTPSecurity()
+	if e := b.checkForeignSettings(HTTPName, tls, login); e != nil {
+		return e
+	}
 	if tls {
 		if e := b.checkTLS(HTTPName); e != nil {
 			return e

@@ -52,8 +52,17 @@ func TestCheckSecurity(t *testing.T) {
 		{oauth, map[string]string{"sasl.oauthbearer.allow.unverified.audience": "TRUE", "sasl.oauthbearer.allow.unverified.issuer": "true"}, ""},
 		{oauth, map[string]string{
 			own + "sasl.oauthbearer.expected.audience": "a", own + "sasl.oauthbearer.expected.issuer": "i",
-			own + "sasl.jaas.config": "OAuthBearerLoginModule required;", own + "sasl.server.callback.handler.class": "Validator",
+			own + "sasl.jaas.config": "OAuthBearerLoginModule required;",
+			own + "sasl.server.callback.handler.class": kafkasSecurityPackage +
+				"oauthbearer.OAuthBearerValidatorCallbackHandler",
 		}, ""},
+		{oauth, map[string]string{own + "sasl.server.callback.handler.class": "Validator"}, "cannot run Validator"},
+		{oauth, map[string]string{"sasl.oauthbearer.jwt.validator.class": "Validator"}, "cannot run Validator"},
+		{sasl, map[string]string{"sasl.server.callback.handler.class": "Ldap"}, "cannot run Ldap"},
+		{sasl, map[string]string{"sasl.oauthbearer.jwt.validator.class": "Unused", "ssl.cipher.suites": "x"}, ""},
+		{tls, map[string]string{"principal.builder.class": "Builder"}, "cannot run Builder"},
+		{tls, map[string]string{"ssl.cipher.suites": "TLS_AES_256_GCM_SHA384"}, "cannot restrict"},
+		{nil, map[string]string{"ssl.cipher.suites": "x", "principal.builder.class": "Unused"}, ""},
 		{sasl, map[string]string{"listener.name.sasl_plaintext.scram-sha-256.sasl.jaas.config": `Module required user_a="b";`}, "balsa user create"},
 		{sasl, map[string]string{"listener.name.sasl_plaintext.plain.sasl.oauthbearer.expected.issuer": "i"}, "Unknown"},
 		{tls, map[string]string{"ssl.client.auth": "required"}, "truststore"},
@@ -141,5 +150,19 @@ func TestSuperUsers(t *testing.T) {
 	b, err := NewBroker(map[string]string{"super.users": " User:admin ; User:CN=ops,O=x;"})
 	if err != nil || len(b.SuperUsers()) != 2 || b.SuperUsers()[1] != "User:CN=ops,O=x" {
 		t.Error(b.SuperUsers(), err)
+	}
+}
+
+func TestGeneralTLSSettingsYieldToAPortsNeeds(t *testing.T) {
+	b := resolveBroker(map[string]string{
+		"balsa.http.security": "login", "ssl.client.auth": "required", "ssl.keystore.location": "general.pem",
+		"listener.name.ssl.balsa.ssl.certificate.location": "own.crt",
+		"listener.name.ssl.balsa.ssl.key.location":         "own.key",
+	}, nil, nil)
+	if got := b.TLS(HTTPName); got.ClientAuth != "requested" || got.Keystore != "general.pem" {
+		t.Errorf("the HTTP port has %+v, want an optional client certificate and the general key store", got)
+	}
+	if got := b.TLS("SSL"); got.ClientAuth != "required" || got.Keystore != "" || got.Certificate != "own.crt" {
+		t.Errorf("the listener has %+v, want a required client certificate and its own files", got)
 	}
 }

@@ -56,14 +56,18 @@ var securitySettings = []*Setting{
 	brokerRow("sasl.server.max.receive.size", Int, ReadOnly, "65536", "The maximum size of a request before the client has authenticated. It is capped at 1 MiB.").
 		differs("524288", "Authentication requests are small.").any().perListener(),
 	nullRow("sasl.oauthbearer.jwks.endpoint.url", String, ReadOnly, "The https or file URL of the key set (JWKS) that verifies OAuth tokens. OAUTHBEARER requires it.").any().perListener(),
-	brokerRow("sasl.oauthbearer.jwks.endpoint.refresh.ms", Long, ReadOnly, "3600000", "How often the broker reloads the key set (JWKS).").any().perListener(),
+	brokerRow("sasl.oauthbearer.jwks.endpoint.refresh.ms", Long, ReadOnly, "60000",
+		"How often the broker reloads the key set (JWKS).").
+		differs("3600000", "A withdrawn key works until the next reload.").any().perListener(),
 	brokerRow("sasl.oauthbearer.clock.skew.seconds", Int, ReadOnly, "30", "The allowed difference between the clocks of the token issuer and the broker.").any().perListener(),
 	brokerRow("sasl.oauthbearer.expected.audience", List, ReadOnly, "", "A token must name one of these audiences. OAUTHBEARER requires it.").any().perListener(),
 	nullRow("sasl.oauthbearer.expected.issuer", String, ReadOnly, "A token must come from this issuer. OAUTHBEARER requires it.").any().perListener(),
 	brokerRow("sasl.oauthbearer.allow.unverified.audience", Boolean, ReadOnly, "false", "Whether to accept tokens for any audience if sasl.oauthbearer.expected.audience is not set.").any().perListener(),
 	brokerRow("sasl.oauthbearer.allow.unverified.issuer", Boolean, ReadOnly, "false", "Whether to accept tokens from any issuer if sasl.oauthbearer.expected.issuer is not set.").any().perListener(),
 	brokerRow("sasl.oauthbearer.sub.claim.name", String, ReadOnly, "sub", "The token claim that holds the user name.").any().perListener(),
-	brokerRow("connections.max.reauth.ms", Long, ReadOnly, "0", "How often a Kafka client must re-authenticate. At this interval, the broker also checks each AMQP connection and closes it if its user's password has changed. 0 disables both.").any().perListener(),
+	brokerRow("connections.max.reauth.ms", Long, ReadOnly, "0",
+		"How often a Kafka client must re-authenticate. With 0, it must do so only before its token expires.").
+		any().perListener(),
 	brokerRow("connection.failed.authentication.delay.ms", Int, ReadOnly, "100", "How long the broker delays its response to a failed authentication. It is capped at 10 s.").any(),
 
 	brokerRow("authorizer.class.name", String, ReadOnly, "",

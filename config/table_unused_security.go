@@ -1,7 +1,7 @@
 package config
 
 // unusedSecurity are Kafka's authentication and encryption settings that have no effect. A setting that promises a
-// protection is rejected if a listener would rely on it; see checkSASL.
+// protection is rejected if a listener would rely on it; see checkSASL and checkForeignSettings.
 var unusedSecurity = []unusedSet{
 	{"Kafka's delegation tokens and principal builder class. Use OAUTHBEARER instead.", []*Setting{
 		unusedRow("delegation.token.expiry.check.interval.ms", Long, ReadOnly, "3600000"),

@@ -44,10 +44,21 @@ func (b *Broker) TLS(listener string) TLS {
 		ClientAuth:      strings.ToLower(of("ssl.client.auth")),
 		Protocols:       of("ssl.enabled.protocols"),
 	}
-	if _, sasl := b.ownProtocol(listener); sasl { // as in Kafka, a SASL listener ignores the general ssl.client.auth
-		if _, own := b.of(listener, "ssl.client.auth"); !own {
-			t.ClientAuth = "none"
-		}
+	own := func(name string) bool { _, own := b.of(listener, name); return own }
+
+	// A listener's own certificate file overrides the general key store.
+	if own("balsa.ssl.certificate.location") && t.Certificate != "" && !own("ssl.keystore.location") {
+		t.Keystore = ""
+	}
+
+	_, sasl := b.ownProtocol(listener)
+	_, httpLogin := b.HTTPSecurity()
+	switch {
+	case own("ssl.client.auth"):
+	case sasl: // as in Kafka, a SASL listener ignores the general setting
+		t.ClientAuth = "none"
+	case listener == HTTPName && httpLogin && t.ClientAuth == "required":
+		t.ClientAuth = "requested" // probes have no certificate, and all other requests need a login
 	}
 	return t
 }

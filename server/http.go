@@ -55,6 +55,7 @@ func (s *Server) startHTTP() error {
 		Checklist:    s.checklist,
 		CurveKeys:    s.curveKeys,
 		Credentials:  brokerCredentials{s},
+		Revocations:  s.revocations,
 		MirrorChecks: &mirrorChecks{s: s, console: console},
 		Management: func() http.Handler {
 			if h := s.management.Load(); h != nil {
@@ -69,6 +70,14 @@ func (s *Server) startHTTP() error {
 	}
 	_, err = s.listenHTTP("schema-listen", s.o.Config.SchemaListen(), s.http.ServeRegistry)
 	return err
+}
+
+func (s *Server) revocations() *admin.Revocations {
+	n := s.node.Load()
+	if n == nil {
+		return nil
+	}
+	return &admin.Revocations{Image: n.Image, SetParameters: n.Admin.SetParameters}
 }
 
 // listenHTTP serves the address of a flag unless it is empty, and returns the address of the socket.

@@ -211,6 +211,7 @@ func StartIn(ctx context.Context, o Options, env Environment) (_ *Server, err er
 		return nil, certificateError(err)
 	}
 	go s.guard.FollowCertificates(s.ctx)
+	s.guard.FollowKeys(s.ctx)
 	advertised, err := s.tryKafka()
 	if err != nil {
 		return nil, err

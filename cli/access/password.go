@@ -5,11 +5,13 @@ import (
 	"crypto/rand"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/operations"
 	"github.com/balsa-broker/balsa/internal/textfile"
 	"github.com/balsa-broker/balsa/service/auth"
@@ -54,17 +56,24 @@ Examples:
 func userPasswordCommand() *cli.Command {
 	return &cli.Command{
 		Name: "password", Aliases: []string{"passwd"}, Usage: "change a user's password", ArgsUsage: "USER",
-		Description: `Existing connections stay open, so you can update clients one at a time. With --mechanism, the
-other mechanism keeps the old password.
+		Description: `Closes the connections and console sessions that use the old password. With --keep-old, both
+passwords are valid for that long, so you can update clients one at a time. To end the period early, set the new
+password again without --keep-old. With --mechanism, the other mechanism keeps the old password.
 
 Examples:
   balsa user password billing
+  balsa user password billing --keep-old 1h
   balsa user password billing --generate -o json | jq -r '.[].password'`,
-		Flags: base.ClientFlags(append(passwordFlags(), base.LocalFlag(), base.DataDirFlag(), base.OutputFlag())...),
+		Flags: base.ClientFlags(append(passwordFlags(),
+			&cli.DurationFlag{Name: "keep-old", Usage: "how long the old password stays valid, at most 720h"},
+			base.LocalFlag(), base.DataDirFlag(), base.OutputFlag())...),
 		Action: func(c *cli.Context) error {
 			name, chosen, err := userArguments(c)
 			if err != nil {
 				return err
+			}
+			if keep := c.Duration("keep-old"); keep < 0 || keep > meta.MaxKeepOld {
+				return base.Usagef("--keep-old must be between 0 and 720h")
 			}
 			return withUsers(c, func(ctx context.Context, adm operations.Client) error {
 				users, err := operations.DescribeUsers(ctx, adm, name)
@@ -73,6 +82,11 @@ Examples:
 				}
 				if !c.IsSet("mechanism") {
 					chosen = users.PasswordMechanisms(name)
+				}
+				imported := slices.Contains(users[name], meta.PlainOnly)
+				if imported && len(chosen) == 1 && !c.IsSet("keep-old") {
+					return base.Usagef("user %s was imported, and has no other mechanism that could keep the old "+
+						"password; use --keep-old, or omit --mechanism", name)
 				}
 				return setPassword(ctx, c, adm, name, chosen, "changed")
 			})
@@ -139,8 +153,12 @@ func setPassword(
 		return err
 	}
 	row := userRow(name, chosen, done)
-	if err := operations.SetPassword(ctx, adm, name, password, chosen); err != nil {
+	keepOld := c.Duration("keep-old")
+	if err := operations.RotatePassword(ctx, adm, name, password, chosen, keepOld); err != nil {
 		return err
+	}
+	if keepOld > 0 {
+		base.Notef(c, "the old password stays valid for %v", keepOld)
 	}
 	if c.Bool("generate") {
 		row.Password = password

@@ -24,7 +24,7 @@ func userSecretCommand() *cli.Command {
 secret itself to verify signatures, so they store it in readable form. Do not use the user's password for it. No command
 or API shows a stored secret.
 
-A change applies to the next request, also on existing connections.
+A change closes the connections that use the old secret.
 
 Examples:
   balsa user secret billing --generate

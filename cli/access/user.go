@@ -81,8 +81,8 @@ func userRow(name string, mechanisms []int8, status string) UserRow {
 func userDeleteCommand() *cli.Command {
 	return &cli.Command{
 		Name: "delete", Aliases: []string{"rm"}, Usage: "delete users and close their connections", ArgsUsage: "USER...",
-		Description: `The users' ACLs remain, and apply to any new user with the same name. Remove them with balsa
-acl remove.
+		Description: `Also removes the users' allow rules, and their names from ZeroMQ endpoints. Deny rules
+remain. To replace a password and keep the rules, use balsa user password.
 
 ` + base.RemovalHelp + `
 
@@ -97,7 +97,7 @@ Examples:
 			if base.ShouldPrompt(c) {
 				var lines []string
 				for _, name := range names {
-					lines = append(lines, "user "+name+" would be deleted, and the user's connections closed")
+					lines = append(lines, "user "+name+" would be deleted with its allow rules, and disconnected")
 				}
 				if ok, err := base.ConfirmRemoval(c, lines); !ok {
 					return err

@@ -77,6 +77,7 @@ func TestDefinitionsImport(t *testing.T) {
 		c.must("user list", "shop PLAIN")
 		c.must("user delete shop", "deleted")
 		c.must(file, "1 users")
+		c.fails("user password shop --generate --mechanism SCRAM-SHA-512", base.ExitUsage, "use --keep-old")
 		c.must("user password shop --generate")
 		c.must("user list", "shop SCRAM-SHA-256,SCRAM-SHA-512")
 	})

@@ -22,10 +22,11 @@ import (
 	"github.com/balsa-broker/balsa/server"
 )
 
-func CertCommand() *cli.Command {
+// CertCommand returns balsa cert. The argument has its subcommands that contact a cluster.
+func CertCommand(others ...*cli.Command) *cli.Command {
 	return &cli.Command{
-		Name: "cert", Usage: "create and inspect TLS certificates",
-		Subcommands: []*cli.Command{certCreateCommand(), certShowCommand(), certCACommand()},
+		Name: "cert", Usage: "create, inspect and revoke TLS certificates",
+		Subcommands: append([]*cli.Command{certCreateCommand(), certShowCommand(), certCACommand()}, others...),
 	}
 }
 

@@ -71,7 +71,8 @@ type SetUsers struct {
 }
 
 // UserChange sets a user's credential for one mechanism. A nil Credential removes the credential. Removing a missing
-// credential succeeds, because the command may be retried. A user without credentials is deleted.
+// credential succeeds, because the command may be retried. A user without credentials is deleted, and from
+// ClosedLevel on also its allow rules.
 type UserChange struct {
 	Name       string
 	Mechanism  int8
@@ -122,13 +123,15 @@ func (w *writer) users(u *Users) {
 		u = &Users{}
 	}
 	w.string(u.Secret)
-	writeMap(w, u.ByName, func(user User) {
-		w.uvarint(uint64(len(user)))
-		for _, m := range slices.Sorted(maps.Keys(user)) {
-			w.byte(byte(m))
-			w.credential(user[m])
-		}
-	})
+	writeMap(w, u.ByName, w.user)
+}
+
+func (w *writer) user(user User) {
+	w.uvarint(uint64(len(user)))
+	for _, m := range slices.Sorted(maps.Keys(user)) {
+		w.byte(byte(m))
+		w.credential(user[m])
+	}
 }
 
 func (r *reader) users(version uint64) *Users {
@@ -192,15 +195,7 @@ func (c SetUsers) apply(e *edit) (any, error) {
 		if err := e.img.CheckUserLevel(u); err != nil {
 			return nil, err
 		}
-		user := maps.Clone(next[u.Name])
-		if u.Credential == nil {
-			delete(user, u.Mechanism)
-		} else {
-			if _, replaced := user[PlainOnly]; user == nil || replaced || u.Mechanism == PlainOnly {
-				user = User{}
-			}
-			user[u.Mechanism] = *u.Credential
-		}
+		user := next[u.Name].with(u)
 		next[u.Name] = user
 		if len(user) == 0 {
 			delete(next, u.Name)
@@ -212,7 +207,29 @@ func (c SetUsers) apply(e *edit) (any, error) {
 	e.img.Users = &Users{ByName: next, Secret: old.Secret}
 	e.img.Users.noteSince(old.since, e.img.Version)
 	e.img.Parameters = e.img.Parameters.without(func(key ParameterKey) bool { return key.User != "" && next[key.User] == nil })
-	return nil, nil
+
+	// A command that removes one credential and adds another does not delete the user.
+	deleted := map[string]bool{}
+	for _, u := range c.Changes {
+		if old.ByName[u.Name] != nil && next[u.Name] == nil {
+			deleted["User:"+u.Name] = true
+		}
+	}
+	return nil, e.endAccess(deleted)
+}
+
+// with returns the credentials after a change.
+func (u User) with(c UserChange) User {
+	next := maps.Clone(u)
+	if c.Credential == nil {
+		delete(next, c.Mechanism)
+		return next
+	}
+	if _, replaced := next[PlainOnly]; next == nil || replaced || c.Mechanism == PlainOnly {
+		next = User{}
+	}
+	next[c.Mechanism] = *c.Credential
+	return next
 }
 
 // CheckUserLevel refuses a change that an older broker would not apply.

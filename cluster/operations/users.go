@@ -70,20 +70,6 @@ func (u Users) PasswordMechanisms(name string) []int8 {
 	})
 }
 
-// SetPassword sets the password for the given mechanisms. It creates the user if necessary.
-func SetPassword(ctx context.Context, adm Client, name, password string, mechanisms []int8) error {
-	if password == "" {
-		return Invalid("the password is empty")
-	}
-	var upsertions []kadm.UpsertSCRAM
-	for _, m := range mechanisms {
-		upsertions = append(upsertions, kadm.UpsertSCRAM{
-			User: name, Mechanism: kadm.ScramMechanism(m), Iterations: meta.MinIterations, Password: password,
-		})
-	}
-	return alterUsers(ctx, adm, nil, upsertions)
-}
-
 // DeleteUsers deletes users that DescribeUsers has returned.
 func DeleteUsers(ctx context.Context, adm Client, users Users) error {
 	var deletions []kadm.DeleteSCRAM
@@ -96,14 +82,14 @@ func DeleteUsers(ctx context.Context, adm Client, users Users) error {
 			}
 		}
 	}
-	return alterUsers(ctx, adm, deletions, nil)
+	return deleteCredentials(ctx, adm, deletions)
 }
 
-func alterUsers(ctx context.Context, adm Client, deletions []kadm.DeleteSCRAM, upsertions []kadm.UpsertSCRAM) error {
-	if len(deletions)+len(upsertions) == 0 {
+func deleteCredentials(ctx context.Context, adm Client, deletions []kadm.DeleteSCRAM) error {
+	if len(deletions) == 0 {
 		return nil
 	}
-	altered, err := adm.AlterUserSCRAMs(ctx, deletions, upsertions)
+	altered, err := adm.AlterUserSCRAMs(ctx, deletions, nil)
 	if err != nil {
 		return BrokerError("users", err, "")
 	}

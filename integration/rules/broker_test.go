@@ -43,7 +43,8 @@ type broker struct {
 	client  *kgo.Client
 	admin   *kadm.Client
 
-	withoutCertificate, withCertificate *tls.Config
+	certificates       string // the directory
+	withoutCertificate *tls.Config
 }
 
 func startBroker(t *testing.T, nodes int) *broker {
@@ -102,12 +103,18 @@ func (b *broker) loadCertificates(t *testing.T, dir string) {
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM(ca)
 	b.withoutCertificate = &tls.Config{RootCAs: roots, ServerName: "127.0.0.1"}
+	b.certificates = dir
+}
 
-	file := filepath.Join(dir, "alice.pem")
-	certificate, err := tls.LoadX509KeyPair(file, file)
-	testkit.Must(t, err)
-	b.withCertificate = b.withoutCertificate.Clone()
-	b.withCertificate.Certificates = []tls.Certificate{certificate}
+// withCertificate configures a client that presents the certificate of a login.
+func (b *broker) withCertificate(user login) *tls.Config {
+	file := cmp.Or(user.certificateFile, filepath.Join(b.certificates, "alice.pem"))
+	config := b.withoutCertificate.Clone()
+	config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
+		certificate, err := tls.LoadX509KeyPair(file, file)
+		return &certificate, err
+	}
+	return config
 }
 
 // startMirror starts another cluster, and mirrors its topic "mirrored".

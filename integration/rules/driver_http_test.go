@@ -37,7 +37,7 @@ func (b *broker) request(ctx context.Context, user login, method, target string,
 	}
 	transport := &http.Transport{TLSClientConfig: b.withoutCertificate, DisableKeepAlives: true}
 	if user.certificate {
-		transport.TLSClientConfig = b.withCertificate
+		transport.TLSClientConfig = b.withCertificate(user)
 	}
 
 	response, err := transport.RoundTrip(request)

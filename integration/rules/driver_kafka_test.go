@@ -27,7 +27,8 @@ func (w loginWatch) OnBrokerConnect(_ kgo.BrokerMetadata, _ time.Duration, _ net
 // dialKafka returns a client, and a context that ends if its authentication fails.
 func dialKafka(c *cell, user login, options ...kgo.Opt) (context.Context, *kgo.Client, error) {
 	if user.certificate {
-		options = append(options, kgo.SeedBrokers(c.node.Listeners["SSL"]), kgo.DialTLSConfig(c.withCertificate))
+		options = append(options, kgo.SeedBrokers(c.node.Listeners["SSL"]),
+			kgo.DialTLSConfig(c.withCertificate(user)))
 	} else {
 		options = append(options, kgo.SeedBrokers(c.node.Listeners["SASL_PLAINTEXT"]),
 			kgo.SASL(plain.Auth{User: user.name, Pass: user.password}.AsMechanism()))

@@ -42,6 +42,8 @@ type login struct {
 	name, password string
 	certificate    bool // present the certificate of certificateUser
 	anonymous      bool // use the mechanism ANONYMOUS
+
+	certificateFile string // present this certificate instead
 }
 
 const certificateUser = "CN=alice"
@@ -132,7 +134,7 @@ func (c *cell) dialListener(user login) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return tls.Client(conn, c.withCertificate), nil
+	return tls.Client(conn, c.withCertificate(user)), nil
 }
 
 // expose does what an operator must do before the cell's front end can use a destination.

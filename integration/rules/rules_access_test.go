@@ -4,6 +4,7 @@ package rules
 
 import (
 	"net/http"
+	"path/filepath"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -33,7 +34,6 @@ func readNeedsPermission(create kind) check {
 
 func revokeRead(c *cell, user login, d *destination) { c.deny(user, kadm.OpRead, d) }
 
-// deleteUser keeps the user's ACLs.
 func deleteUser(c *cell, user login, _ *destination) {
 	c.must(c.balsa(c.Context(), "user", "delete", user.name))
 }
@@ -57,20 +57,43 @@ func readingEnds(create kind, revoke func(*cell, login, *destination)) check {
 	}
 }
 
-func deletedUserCannotWrite(c *cell) {
-	user := ordinaryUser(c)
-	d := topic(c)
-	send := c.activeSender(user, d)
+// changePassword changes what the cell's front end checks, which for RocketMQ is the secret.
+func changePassword(c *cell, user login, _ *destination) {
+	what := "password"
+	if c.frontEnd == rocketMQ {
+		what = "secret"
+	}
+	c.must(c.balsa(c.Context(), "user", what, user.name, "--generate"))
+}
 
-	// The broker may take a moment to close the user's connections.
-	deleteUser(c, user, d)
-	c.until("the sender gets an error", func() bool {
-		return c.await("sending", send.of(message{body: "meanwhile"})) != nil
-	})
+// certifiedUser has a certificate of its own, and may write to all topics.
+func certifiedUser(c *cell) login {
+	name := uniqueName("client")
+	c.must(command(c.Context(), c.cluster.Binary(), "cert", "create", c.certificates, "--clients", name))
+	c.addACLs(kadm.NewACLs().Allow("User:CN=" + name).Topics("*").Operations(kadm.OpWrite))
+	return login{certificate: true, certificateFile: filepath.Join(c.certificates, name+".pem")}
+}
 
-	c.withheld("sending on the old connection", send.of(forbidden))
-	c.refused("sending on a new connection", c.sender(user, d).of(forbidden))
-	c.expectNothingForbidden(d)
+func revokeCertificate(c *cell, user login, _ *destination) {
+	c.must(c.balsa(c.Context(), "cert", "revoke", user.certificateFile))
+}
+
+func writingEnds(newUser func(*cell) login, revoke func(*cell, login, *destination)) check {
+	return func(c *cell) {
+		user := newUser(c)
+		d := topic(c)
+		send := c.activeSender(user, d)
+
+		// The broker may take a moment to close the user's connections.
+		revoke(c, user, d)
+		c.until("the sender gets an error", func() bool {
+			return c.await("sending", send.of(message{body: "meanwhile"})) != nil
+		})
+
+		c.withheld("sending on the old connection", send.of(forbidden))
+		c.refused("sending on a new connection", c.sender(user, d).of(forbidden))
+		c.expectNothingForbidden(d)
+	}
 }
 
 func (c *cell) expectNothingForbidden(d *destination) {

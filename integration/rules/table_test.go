@@ -67,7 +67,17 @@ var table = []row{
 		drive(readingEnds(topic, deleteUser), kafka, amqp, amqp10, rocketMQ, zeroMQ, httpAPI),
 	}},
 	{rule: "deleted user who writes", cells: cells{
-		drive(deletedUserCannotWrite, kafka, amqp, amqp10, rocketMQ, zeroMQ, httpAPI),
+		drive(writingEnds(ordinaryUser, deleteUser), kafka, amqp, amqp10, rocketMQ, zeroMQ, httpAPI),
+	}},
+	{rule: "changed password of a reader", cells: cells{
+		drive(readingEnds(topic, changePassword), kafka, amqp, amqp10, rocketMQ, zeroMQ, httpAPI),
+	}},
+	{rule: "changed password of a writer", cells: cells{
+		drive(writingEnds(ordinaryUser, changePassword), kafka, amqp, amqp10, rocketMQ, zeroMQ, httpAPI),
+	}},
+	{rule: "revoked certificate", cells: cells{
+		drive(writingEnds(certifiedUser, revokeCertificate), kafka, amqp, amqp10, httpAPI),
+		exempt("the protocol's clients log in with a secret or a password", rocketMQ, zeroMQ),
 	}},
 	{rule: "deny rule on a dead-letter route", cells: cells{
 		drive(denyRuleFollows("x-dead-letter"), kafka, amqp, amqp10, rocketMQ, zeroMQ, httpAPI),

@@ -40,7 +40,7 @@ func (m *model) createTwin(user string) {
 	m.grant(user)
 }
 
-// revokeTwin changes or deletes such a user in the primary. Its ACLs stay.
+// revokeTwin changes or deletes such a user in the primary.
 func (m *model) revokeTwin() bool {
 	m.repair(true) // Another obstacle would hide whether this one blocks the switch.
 	user := m.newName(kindUser)

@@ -57,6 +57,10 @@ var routePermissions = map[string]kmsg.ACLOperation{
 	"GET /v1/ca": kmsg.ACLOperationDescribe, "POST /v1/join-tokens": kmsg.ACLOperationAlter,
 	"GET /v1/broker-credentials": kmsg.ACLOperationDescribe, "POST /v1/broker-credentials": kmsg.ACLOperationAlter,
 
+	"GET " + api.RevocationsPath:              kmsg.ACLOperationDescribe,
+	"PUT " + api.RevocationsPath + "/{id}":    kmsg.ACLOperationAlter,
+	"DELETE " + api.RevocationsPath + "/{id}": kmsg.ACLOperationAlter,
+
 	"GET /v1/mirrors": kmsg.ACLOperationDescribe, "GET /v1/mirrors/{name}": kmsg.ACLOperationDescribe,
 	"POST /v1/mirrors": kmsg.ACLOperationAlter, "DELETE /v1/mirrors/{name}": kmsg.ACLOperationAlter,
 	"POST /v1/mirrors/{name}/alter": kmsg.ACLOperationAlter, "POST /v1/mirrors/{name}/pause": kmsg.ACLOperationAlter,

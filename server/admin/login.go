@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/service/auth"
 )
@@ -50,6 +51,10 @@ func (s Security) authenticate(next http.Handler, log *slog.Logger) http.Handler
 			leaseErr = s.Guard.AwaitLease(r.Context()) // so that the password is checked against current metadata
 		}
 		id, err := s.Identity(r)
+		if errors.Is(err, auth.ErrUnavailable) {
+			refuse(w, r, http.StatusServiceUnavailable, err.Error())
+			return
+		}
 		if err != nil {
 			log.Debug("refusing a request", "remote", r.RemoteAddr, "path", r.URL.Path, "err", err)
 			s.Challenge(w)
@@ -62,7 +67,9 @@ func (s Security) authenticate(next http.Handler, log *slog.Logger) http.Handler
 				return
 			}
 		}
-		r = r.WithContext(auth.WithIdentity(auth.FromHTTPPort(r.Context()), id))
+		ctx, forget := s.Guard.WatchRequest(r, id)
+		defer forget()
+		r = r.WithContext(auth.WithIdentity(auth.FromHTTPPort(ctx), id))
 		// Requests that change something must pass AdmitHTTP here. The few GET routes that return messages or
 		// secrets call AdmitHTTP themselves.
 		if r.Method != http.MethodGet && r.Method != http.MethodHead {
@@ -73,6 +80,15 @@ func (s Security) authenticate(next http.Handler, log *slog.Logger) http.Handler
 		}
 		next.ServeHTTP(w, r)
 	})
+}
+
+// credentialPaths begin the paths at which a client may revoke its own credential.
+var credentialPaths = []string{"/api/users", "/api/definitions", "/api/all-configuration", api.RevocationsPath}
+
+// changesCredentials reports whether a request must be answered even if it ends its sender's session.
+func changesCredentials(r *http.Request) bool {
+	return r.Method != http.MethodGet && r.Method != http.MethodHead &&
+		slices.ContainsFunc(credentialPaths, func(p string) bool { return strings.HasPrefix(r.URL.Path, p) })
 }
 
 // writeForbidden rejects a request that the guard does not admit. Clients of /api expect RabbitMQ's error format.
@@ -109,7 +125,7 @@ func (s Security) acceptsTokens() bool {
 func (s Security) Identity(r *http.Request) (auth.Identity, error) {
 	id := auth.Identity{Principal: auth.Anonymous, Host: auth.HostOf(address(r.RemoteAddr))}
 	if name, password, ok := r.BasicAuth(); ok && s.Login() {
-		return s.Guard.Password(r.Context(), r.RemoteAddr, name, password)
+		return s.Guard.PasswordOn(r.Context(), config.HTTPName, r.RemoteAddr, name, password)
 	}
 	scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " ")
 	if strings.EqualFold(scheme, "Bearer") && s.Login() {
@@ -124,6 +140,7 @@ func (s Security) Identity(r *http.Request) (auth.Identity, error) {
 		if id.Principal, err = s.Guard.CertificatePrincipal(*r.TLS, config.HTTPName); err != nil {
 			return id, err
 		}
+		id = id.WithCertificate(*r.TLS)
 	}
 	if s.Login() && id.Principal == auth.Anonymous {
 		return id, errNoLogin

@@ -256,7 +256,8 @@ func TestIdentity(t *testing.T) {
 	r.RemoteAddr = "[::ffff:10.0.0.1]:5"
 	r.SetBasicAuth("alice", "secret")
 	h.ServeHTTP(discard{}, r)
-	if want := (auth.Identity{Principal: "User:alice", Host: "10.0.0.1"}); got != want {
+	if want := (auth.Identity{Principal: "User:alice", Host: "10.0.0.1"}); got.Principal != want.Principal ||
+		got.Host != want.Host || got.Operator {
 		t.Errorf("%+v, want %+v", got, want)
 	}
 }

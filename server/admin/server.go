@@ -69,6 +69,8 @@ type Options struct {
 	Backups func() Backups
 	// Remote provides /v1/remote. It returns nil while the broker is starting.
 	Remote func() *storemaint.Service
+	// Revocations provides api.RevocationsPath. It returns nil while the broker is starting.
+	Revocations func() *Revocations
 	// Kafka provides the node and the groups for /metrics/kafka. ok is false while the broker is starting.
 	Kafka func() (n KafkaNode, groups Committed, ok bool)
 	// Metadata, Raft and Log provide /v1/metadata, /v1/raft and /v1/log. Log writes the last lines of the broker's log.
@@ -262,6 +264,7 @@ func (s *Server) routes() http.Handler {
 	}
 	s.remoteRoutes(mux)
 	s.curveKeyRoutes(mux)
+	s.revocationRoutes(mux)
 	if s.o.Rebuild != nil {
 		mux.HandleFunc("GET /v1/rebuild/{topic}/{partition}/{node}", s.rebuild)
 		mux.HandleFunc("POST /v1/rebuild/{topic}/{partition}/{node}", s.rebuild)
@@ -291,6 +294,9 @@ func (s *Server) routes() http.Handler {
 		if s.o.Schemas != nil && isRegistry(r) {
 			s.registry(w, r)
 			return
+		}
+		if changesCredentials(r) {
+			defer s.o.Guard.Postpone(auth.IdentityOfRequest(r))()
 		}
 		mux.mux.ServeHTTP(w, management.NameDefaultExchange(r))
 	})

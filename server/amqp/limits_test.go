@@ -195,7 +195,9 @@ func TestConsumerQuotaSlowsDeliveries(t *testing.T) {
 }
 
 func TestSessionEndsWithAChangedPassword(t *testing.T) {
-	settings := map[string]string{"listener.security.protocol.map": "AMQP:SASL_PLAINTEXT,PLAINTEXT:PLAINTEXT", "sasl.enabled.mechanisms": "PLAIN", "connections.max.reauth.ms": "60000"}
+	settings := map[string]string{
+		"listener.security.protocol.map": "AMQP:SASL_PLAINTEXT,PLAINTEXT:PLAINTEXT", "sasl.enabled.mechanisms": "PLAIN",
+	}
 	withLimits(t, settings, func(l *limited) {
 		l.password("guest")
 		stale, updated, wrong := l.connect(), l.connect(), l.connect()
@@ -209,7 +211,9 @@ func TestSessionEndsWithAChangedPassword(t *testing.T) {
 			l.t.Errorf("a wrong secret: %d %s", m.ReplyCode, m.ReplyText)
 		}
 		changed := time.Now()
-		if m := expectRaw[wire.ConnectionClose](stale); m.ReplyCode != wire.ConnectionForced || time.Since(changed) > time.Minute {
+		go l.s.o.Guard.Follow(l.t.Context(), func() <-chan struct{} { return nil })
+		if m := expectRaw[wire.ConnectionClose](stale); m.ReplyCode != wire.ConnectionForced ||
+			time.Since(changed) > time.Second {
 			l.t.Errorf("after %v: %d %s", time.Since(changed), m.ReplyCode, m.ReplyText)
 		}
 		time.Sleep(10 * time.Minute)

@@ -35,10 +35,8 @@ func (c *Conn) Kill() {
 	_ = c.Net.Close()
 	c.Mu.Lock()
 	c.Ended = true
-	for _, timer := range []*time.Timer{c.tick, c.reauth} {
-		if timer != nil {
-			timer.Stop()
-		}
+	if c.tick != nil {
+		c.tick.Stop()
 	}
 	c.Changed.Broadcast()
 	c.Mu.Unlock()

@@ -50,6 +50,7 @@ type Conn struct {
 	// These fields are written only during the handshake.
 	front      FrontEnd
 	identity   auth.Identity
+	secretKind secretKind
 	Session    *gateway.Session // nil until the client has logged in
 	VHost      string
 	Properties wire.Table
@@ -70,7 +71,6 @@ type Conn struct {
 	// Changed is signalled when messages are confirmed or the pending output shrinks, and when the connection ends.
 	Changed sync.Cond
 	output
-	credentials
 	opened  bool // the handshake is complete
 	blocked bool
 	Ended   bool // nothing more is written

@@ -7,7 +7,6 @@ import (
 	"io"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/balsa-broker/balsa/config"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
@@ -41,13 +40,6 @@ var parsers = map[string]func(response []byte) (user, password string, ok bool){
 		password, _ := t["PASSWORD"].(string)
 		return user, password, ok && err == nil
 	},
-}
-
-// credentials is what keeps a login valid. The connection's lock guards it.
-type credentials struct {
-	session *auth.PasswordSession // set if a password must be checked again periodically
-	expires time.Time             // set if the client has logged in with a token
-	reauth  *time.Timer
 }
 
 // Mechanisms returns the mechanisms offered to this client. A SASL listener without TLS accepts clear-text passwords
@@ -85,120 +77,81 @@ func (c *Conn) Login(mechanism string, response []byte) error {
 		return wire.Errorf(wire.AccessRefused, "the response for the authentication mechanism %s is malformed", mechanism)
 	}
 
-	var err error
-	switch offered := c.Net.Login == config.Offered; {
-	case c.Net.Login == config.Never, offered && !c.isToken(secret) && !c.s.guard.HasUser(user):
+	kind, offered := c.kindOf(secret), c.Net.Login == config.Offered
+	if c.Net.Login == config.Never || (offered && kind == passwordSecret && !c.s.guard.HasUser(user)) {
 		c.openSession(user, nil)
 		return nil
-	case c.isToken(secret):
-		err = c.loginWithToken(secret)
-	default:
-		err = c.loginWithPassword(user, secret)
 	}
-	if errors.Is(err, auth.ErrLogin) && c.Net.Login == config.Offered { // Any password has worked here so far.
+
+	id, err := c.checkSecret(user, secret)
+	if errors.Is(err, auth.ErrLogin) && offered { // Any password has worked here so far.
 		c.openSession(user, nil)
 		return nil
 	}
 	if errors.Is(err, auth.ErrLogin) {
 		return err
 	}
-	if err != nil || c.Net.EndLogin() != nil { // the client has disconnected, or was too slow
+	if err != nil || c.Net.EndLogin() != nil { // the client has left or was too slow, or a token cannot be checked now
 		return io.ErrUnexpectedEOF
 	}
+	c.identity = id
+	c.secretKind = kind
 	c.Net.LoggedIn()
+	c.openSession(user, func(reason error) { c.evict(Forced(reason.Error())) })
 	return nil
 }
 
 // openSession ends the authentication. The login name applies only to a client that has no verified name.
-func (c *Conn) openSession(login string, userDeleted func()) {
+func (c *Conn) openSession(login string, revoked func(error)) {
 	c.Session = c.s.o.Gateway.Open(gateway.Client{
-		FrontEnd: c.front.Name(), Identity: c.identity, Login: cmp.Or(login, anonymousUser), UserDeleted: userDeleted,
+		FrontEnd: c.front.Name(), Identity: c.identity, Login: cmp.Or(login, anonymousUser), Revoked: revoked,
 		Connection: c.name(), Owner: c.Owner, Input: c.Net.Memory, Probe: c.probe,
 	})
 }
 
 func (c *Conn) user() string { return c.Session.User() }
 
-// isToken reports whether a password is to be checked as an OAuth token, which is how RabbitMQ's clients send one.
-func (c *Conn) isToken(secret string) bool {
-	return strings.HasPrefix(secret, "eyJ") && strings.Count(secret, ".") == 2 &&
-		slices.Contains(c.s.guard.Mechanisms(c.Net.Listener), "OAUTHBEARER")
-}
+// secretKind says what a client has sent as its password.
+type secretKind int8
 
-// loginWithPassword also enforces connections.max.reauth.ms. An AMQP client cannot reauthenticate, so after each period
-// the broker checks that the password is still valid.
-func (c *Conn) loginWithPassword(user, password string) error {
-	g := c.s.guard
-	session, err := g.PasswordSession(c.Ctx, c.Net.RemoteAddr().String(), user, password)
-	if err != nil {
-		return err
+const (
+	noSecret secretKind = iota // nothing that was checked
+	passwordSecret
+	tokenSecret // RabbitMQ's clients send an OAuth token in place of the password
+)
+
+func (c *Conn) kindOf(secret string) secretKind {
+	looksLikeToken := strings.HasPrefix(secret, "eyJ") && strings.Count(secret, ".") == 2
+	if looksLikeToken && slices.Contains(c.s.guard.Mechanisms(c.Net.Listener), "OAUTHBEARER") {
+		return tokenSecret
 	}
-	c.identity = session.Identity
-	c.openSession(user, func() { c.evict(Forced("user '" + user + "' was deleted")) })
-	if period := g.MaxReauth(c.Net.Listener); period > 0 {
-		c.session = session
-		c.watchLogin("the session has expired, and the password of user '"+user+"' has changed", func() time.Duration {
-			if c.session.Valid() {
-				return period
-			}
-			return 0
-		})
+	return passwordSecret
+}
+
+// checkSecret authenticates a password or a token. A token names its user itself.
+func (c *Conn) checkSecret(user, secret string) (auth.Identity, error) {
+	if c.kindOf(secret) == tokenSecret {
+		id, _, err := c.s.guard.Token(auth.WithIdentity(c.Ctx, c.identity), c.Net.Listener, secret)
+		return id, err
 	}
-	return nil
-}
-
-func (c *Conn) loginWithToken(token string) error {
-	id, expires, err := c.checkToken(token)
-	if err != nil {
-		return err
-	}
-	c.identity = id
-	c.expires = expires
-	c.openSession("", nil)
-	c.watchLogin("credential expired", func() time.Duration { return time.Until(c.expires) })
-	return nil
-}
-
-func (c *Conn) checkToken(token string) (auth.Identity, time.Time, error) {
-	return c.s.guard.Token(auth.WithIdentity(c.Ctx, c.identity), c.Net.Listener, token)
-}
-
-// watchLogin closes the connection when its login ends. It calls validFor with the lock.
-func (c *Conn) watchLogin(reason string, validFor func() time.Duration) {
-	c.Mu.Lock()
-	defer c.Mu.Unlock()
-	c.reauth = time.AfterFunc(validFor(), func() {
-		c.Mu.Lock()
-		defer c.Mu.Unlock()
-		if rest := validFor(); rest <= 0 {
-			go c.evict(Forced(reason))
-		} else if !c.Ended {
-			c.reauth.Reset(rest)
-		}
-	})
+	return c.s.guard.PasswordOn(c.Ctx, c.Net.Listener, c.Net.RemoteAddr().String(), user, secret)
 }
 
 var errSecret = wire.Errorf(wire.NotAllowed, "New secret was refused. For details see the broker logfile.")
 
-// UpdateSecret replaces the password or token that keeps the connection open. It must belong to the same user. If the
-// login is never checked again, the secret is ignored.
-func (c *Conn) UpdateSecret(secret string) (err error) {
-	c.Mu.Lock()
-	next, id := c.credentials, c.identity
-	c.Mu.Unlock()
-	if next.session != nil {
-		next.session, err = c.s.guard.PasswordSession(c.Ctx, c.Net.RemoteAddr().String(), c.user(), secret)
-	} else if !next.expires.IsZero() {
-		id, next.expires, err = c.checkToken(secret)
+// UpdateSecret replaces the password or token that keeps the connection open. It must be of the same kind and
+// user. If the client has logged in without one, the secret is ignored.
+func (c *Conn) UpdateSecret(secret string) error {
+	if c.secretKind == noSecret {
+		return nil
 	}
+	if c.kindOf(secret) != c.secretKind {
+		return errSecret
+	}
+	id, err := c.checkSecret(c.user(), secret)
 	if err != nil || id.Principal != c.identity.Principal {
 		return errSecret
 	}
-	c.Mu.Lock()
-	defer c.Mu.Unlock()
-	c.credentials = next
-	if !next.expires.IsZero() && !c.Ended {
-		c.reauth.Reset(time.Until(next.expires))
-	}
+	c.s.guard.Renew(c.identity, id)
 	return nil
 }

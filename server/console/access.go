@@ -25,7 +25,8 @@ const ChangeHeader = "X-Balsa-Console"
 func (v *visit) identify() (err error) {
 	if cookie, err := v.r.Cookie(v.c.cookieName()); err == nil && v.r.Header.Get("Authorization") == "" {
 		if v.session = v.c.sessions.find(cookie.Value, time.Now()); v.session != nil {
-			v.id = auth.Identity{Principal: v.session.principal, Host: auth.NormalHost(auth.HostName(v.r.RemoteAddr))}
+			v.id = v.session.identity
+			v.id.Host = auth.NormalHost(auth.HostName(v.r.RemoteAddr))
 			return nil
 		}
 	}

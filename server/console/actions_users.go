@@ -73,7 +73,7 @@ func setPassword(v *visit, in url.Values) (*Change, error) {
 		return nil, err
 	}
 	return &Change{
-		Says:    "Change the password of the user " + humanize.Name(user) + ". Open connections stay open.",
+		Says:    "Change the password of the user " + humanize.Name(user) + " and close its connections.",
 		Command: v.command("user password", []string{user}), back: link("users"),
 		do: func() (string, error) {
 			err := v.storePassword(user, users.PasswordMechanisms(user), in)
@@ -88,7 +88,7 @@ func deleteUser(v *visit, in url.Values) (*Change, error) {
 	if err != nil {
 		return nil, err
 	}
-	says := "Delete the user " + humanize.Name(user) + " and close the user's connections. The ACLs stay, and apply to a new user of this name."
+	says := "Delete the user " + humanize.Name(user) + " with its allow rules, and close the user's connections."
 	if v.id.Principal == "User:"+user {
 		says += " You are logged in as this user."
 	}

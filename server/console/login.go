@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/service/auth"
 )
 
@@ -71,7 +72,8 @@ func (c *Console) login(w http.ResponseWriter, r *http.Request) {
 	case !c.o.Security.Login():
 		err = forbidden("this port has no login")
 	default:
-		id, err = c.o.Security.Guard.Password(r.Context(), r.RemoteAddr, r.PostForm.Get("user"), r.PostForm.Get("password"))
+		user, password := r.PostForm.Get("user"), r.PostForm.Get("password")
+		id, err = c.o.Security.Guard.PasswordOn(r.Context(), config.HTTPName, r.RemoteAddr, user, password)
 	}
 	if err != nil {
 		if errors.Is(err, auth.ErrLogin) {
@@ -81,7 +83,7 @@ func (c *Console) login(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	age := c.o.Config().ConsoleSession()
-	c.setCookie(w, r, c.sessions.begin(id.Principal, time.Now().Add(age), c.o.Security.Guard.EndWithUser), age)
+	c.setCookie(w, r, c.sessions.begin(id, time.Now().Add(age), c.o.Security.Guard.Watch), age)
 	c.o.Logger.Info("A user has logged in to the console", "user", id.Principal, "host", id.Host)
 	http.Redirect(w, r, afterLogin(r.PostForm.Get("next")), http.StatusSeeOther)
 }

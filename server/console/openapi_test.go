@@ -104,6 +104,18 @@ func brokerOperations() []operation {
 			pattern: "DELETE /v1/clients/{name}", about: "Close a client's connection to this broker.", answers: answer[api.ClosedConnection](),
 			query: query("reason"), consent: api.BrokerHeader,
 		},
+		{
+			pattern: "GET " + api.RevocationsPath, about: "The revoked client certificates.",
+			answers: answer[[]api.Revocation](),
+		},
+		{
+			pattern: "PUT " + api.RevocationsPath + "/{id}", about: "Revoke a client certificate.",
+			answers: answer[api.Revocation](), query: query("subject"), consent: api.BrokerHeader,
+		},
+		{
+			pattern: "DELETE " + api.RevocationsPath + "/{id}", about: "Undo the revocation of a certificate.",
+			answers: answer[api.Revocation](), consent: api.BrokerHeader,
+		},
 		{pattern: "GET /v1/log", about: "The end of the log, as text."},
 		{pattern: "GET /v1/goroutines", about: "The stacks of all goroutines, as text."},
 		{pattern: "GET /v1/brokers/{node}", about: "The leaderships and replicas that a broker still has.", answers: answer[api.BrokerState]()},

@@ -14,6 +14,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/operations"
+	"github.com/balsa-broker/balsa/service/auth"
 )
 
 func TestKindsOfContent(t *testing.T) {
@@ -99,11 +100,12 @@ func TestPlotHasRoundAxes(t *testing.T) {
 func TestSessionsExpireAndHaveALimit(t *testing.T) {
 	var s sessions
 	now, watched := time.Now(), 0
-	watch := func(string, func()) func() { watched++; return func() { watched-- } }
-	other := s.begin("User:other", now, watch)
+	watch := func(auth.Identity, func(error)) func() { watched++; return func() { watched-- } }
+	user := func(name string) auth.Identity { return auth.Identity{Principal: "User:" + name} }
+	other := s.begin(user("other"), now, watch)
 	var secrets []string
 	for i := range maxUserSessions + 1 {
-		secrets = append(secrets, s.begin("User:shop", now.Add(time.Duration(i+1)*time.Hour), watch))
+		secrets = append(secrets, s.begin(user("shop"), now.Add(time.Duration(i+1)*time.Hour), watch))
 	}
 	if s.find(secrets[0], now) != nil || s.find(secrets[1], now) == nil || s.find(other, now.Add(-1)) == nil || watched != maxUserSessions+1 {
 		t.Errorf("the oldest session of the user has not made room; %d are watched", watched)
@@ -111,7 +113,8 @@ func TestSessionsExpireAndHaveALimit(t *testing.T) {
 	if s.find(secrets[1], now.Add(2*time.Hour)) != nil {
 		t.Error("a session lasts longer than its time")
 	}
-	if gone := s.begin("User:gone", now.Add(time.Hour), func(_ string, end func()) func() { end(); return func() {} }); s.find(gone, now) != nil {
+	revoked := func(_ auth.Identity, end func(error)) func() { end(nil); return func() {} }
+	if gone := s.begin(user("gone"), now.Add(time.Hour), revoked); s.find(gone, now) != nil {
 		t.Error("a user who was deleted during the login has a session")
 	}
 }

@@ -3,9 +3,10 @@ package console
 import (
 	"crypto/rand"
 	"crypto/sha256"
-	"strings"
 	"sync"
 	"time"
+
+	"github.com/balsa-broker/balsa/service/auth"
 )
 
 // A login that would exceed one of these limits ends the oldest session.
@@ -16,9 +17,9 @@ const (
 
 // session is one login. It is immutable.
 type session struct {
-	key       [sha256.Size]byte // the hash of the cookie's value
-	principal string
-	until     time.Time
+	key      [sha256.Size]byte // the hash of the cookie's value
+	identity auth.Identity
+	until    time.Time
 }
 
 // sessions holds the sessions of this broker. They are kept in memory, so a restart ends them.
@@ -29,28 +30,24 @@ type sessions struct {
 
 type sessionEntry struct {
 	*session
-	forget func() // stops watching for the deletion of the user
+	forget func() // stops watching the session's password
 }
 
-// begin creates a session and returns the value of its cookie. The caller passes auth.Guard.EndWithUser as endWithUser,
-// so that the session ends when its user is deleted.
-func (s *sessions) begin(principal string, until time.Time, endWithUser func(name string, end func()) (forget func())) string {
+// begin creates a session and returns the value of its cookie. The caller passes auth.Guard.Watch as watch, so that the
+// session ends when its password is no longer valid.
+func (s *sessions) begin(id auth.Identity, until time.Time, watch func(auth.Identity, func(error)) func()) string {
 	secret := rand.Text()
-	n := &session{key: sha256.Sum256([]byte(secret)), principal: principal, until: until}
+	n := &session{key: sha256.Sum256([]byte(secret)), identity: id, until: until}
 	s.mu.Lock()
 	if s.all == nil {
 		s.all = map[[sha256.Size]byte]sessionEntry{}
 	}
-	evicted := s.evictionFor(principal)
+	evicted := s.evictionFor(id.Principal)
 	s.all[n.key] = sessionEntry{n, func() {}}
 	s.mu.Unlock()
 	s.end(evicted)
 
-	forget := endWithUser(strings.TrimPrefix(principal, "User:"), func() {
-		if forget := s.remove(n); forget != nil {
-			go forget() // needs its own goroutine, because the guard holds its lock during this callback
-		}
-	})
+	forget := watch(id, func(error) { s.end(n) })
 	s.mu.Lock()
 	_, alive := s.all[n.key]
 	if alive {
@@ -71,7 +68,7 @@ func (s *sessions) evictionFor(principal string) *session {
 		if oldest == nil || k.until.Before(oldest.until) {
 			oldest = k.session
 		}
-		if k.principal != principal {
+		if k.identity.Principal != principal {
 			continue
 		}
 		own++

@@ -121,8 +121,8 @@ func newConn(s *Server, c *listener.Conn) *conn {
 }
 
 // openGateway opens the gateway's session, once k.identity is final. For the argument, see gateway.Client.
-func (k *conn) openGateway(userDeleted func()) {
-	k.client = k.s.gateway.Open(gateway.Client{FrontEnd: gateway.Kafka, Identity: k.identity, UserDeleted: userDeleted})
+func (k *conn) openGateway(revoked func(error)) {
+	k.client = k.s.gateway.Open(gateway.Client{FrontEnd: gateway.Kafka, Identity: k.identity, Revoked: revoked})
 	k.batches = k.client.Writer("Produce")
 }
 

@@ -33,14 +33,14 @@ import (
 type session struct {
 	mechanism string
 	until     time.Time   // expiry time, or zero
-	deleted   atomic.Bool // the user was deleted, which ends the session
+	revoked   atomic.Bool // the credential is no longer valid, which ends the session
 	unleased  bool        // during this authentication, the broker could not confirm that its metadata was current
 }
 
 // checkExpiry returns an error if the session has ended, after which no request may be handled.
 func (s *session) checkExpiry() error {
 	switch {
-	case s.deleted.Load():
+	case s.revoked.Load():
 		return net.ErrClosed
 	case !s.until.IsZero() && time.Now().After(s.until):
 		return errSessionExpired
@@ -287,19 +287,16 @@ func (k *conn) loggedIn(login *auth.Login, id auth.Identity, until time.Time) er
 	if k.session.mechanism == "" {
 		k.identity = id
 		k.session.mechanism = login.Mechanism()
-
-		var userDeleted func()
-		if login.StoredUser() {
-			userDeleted = func() {
-				k.session.deleted.Store(true)
-				k.kill()
-			}
-		}
-		k.openGateway(userDeleted)
+		k.openGateway(func(error) {
+			k.session.revoked.Store(true)
+			k.kill()
+		})
+	} else {
+		k.s.guard.Renew(k.identity, id)
 	}
 
 	k.session.until = until
-	return k.ctx.Err() // the user may have been deleted meanwhile
+	return k.ctx.Err() // the credential may have been revoked meanwhile
 }
 
 // step handles one SaslAuthenticate request.
@@ -343,13 +340,16 @@ func (k *conn) answerStep(ctx context.Context, l *loginRequest, login *auth.Logi
 
 // stepLogin passes one message to the SASL mechanism. An isolated broker may have outdated passwords, so it admits only
 // super users. It closes other connections without a response. Clients then try another broker, whereas they would
-// treat an authentication error as fatal.
+// treat an authentication error as fatal. The same applies to a token while its issuer's keys cannot be fetched.
 func (k *conn) stepLogin(ctx context.Context, login *auth.Login, message []byte) ([]byte, error) {
 	if k.s.gateway.AwaitLease(ctx) != nil {
 		k.session.unleased = true
 	}
 	answer, err := login.Step(ctx, message)
 	id, _, done := login.Identity()
+	if errors.Is(err, auth.ErrUnavailable) {
+		return nil, net.ErrClosed
+	}
 	if k.session.unleased && (err != nil || (done && !k.s.gateway.AdmitsWithoutLease(id))) {
 		return nil, net.ErrClosed
 	}

@@ -316,7 +316,7 @@ func TestExpiredSession(t *testing.T) {
 	}
 }
 
-// Deleting a user closes only that user's connections.
+// Deleting a user closes only that user's connections, and so does changing a password.
 func TestDeletedUser(t *testing.T) {
 	n := newLoginNode(t)
 	s, addr := startWithLogin(t, n, nil)
@@ -344,12 +344,13 @@ func TestDeletedUser(t *testing.T) {
 		changed <- make(chan struct{})
 		close(c)
 	}
-	change("bob", meta.User{meta.ScramSHA256: auth.NewCredential(meta.ScramSHA256, "new")})
 	change("alice", nil)
 	alice.closed()
 	if resp := bob.ask(kmsg.NewPtrMetadataRequest(), 9).(*kmsg.MetadataResponse); len(resp.Brokers) == 0 {
-		t.Error("a changed password ends a connection")
+		t.Error("the deletion of another user ends a connection")
 	}
+	change("bob", meta.User{meta.ScramSHA256: auth.NewCredential(meta.ScramSHA256, "new")})
+	bob.closed()
 }
 
 // mistakes counts the connections that were closed because of what their clients sent.

@@ -11,12 +11,14 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/protocol"
 	"github.com/balsa-broker/balsa/service/auth"
 )
 
 func handleDescribeUserScramCredentials(s *Server, _ *requestContext, req *kmsg.DescribeUserSCRAMCredentialsRequest, resp *kmsg.DescribeUserSCRAMCredentialsResponse) {
+	defer s.addSalts(resp)
 	users := s.node.Image().Users
 	if len(req.Users) == 0 && users != nil {
 		for _, name := range slices.Sorted(maps.Keys(users.ByName)) {
@@ -57,11 +59,12 @@ func describedUser(users *meta.Users, name string) kmsg.DescribeUserSCRAMCredent
 
 // handleAlterUserScramCredentials updates, in one step, all users whose changes are valid. The other users get errors.
 func handleAlterUserScramCredentials(s *Server, r *requestContext, req *kmsg.AlterUserSCRAMCredentialsRequest, resp *kmsg.AlterUserSCRAMCredentialsResponse) {
+	defer s.guard.Postpone(r.identity)()
 	s.alterSigningSecrets(r, req, resp)
 	changes := userChanges(req)
 	deletePlainOnly(s.node.Image().Users, changes)
 	valid, errs := s.checkUserChanges(changes)
-	err := s.changeUsers(r, valid)
+	err := s.changeUsers(r, valid, api.TagValue(&req.UnknownTags, api.KeepOldTag))
 	for _, c := range dedupe(changes, func(c meta.UserChange) string { return c.Name }) {
 		result := kmsg.NewAlterUserSCRAMCredentialsResponseResult()
 		result.User = c.Name
@@ -129,12 +132,15 @@ func (s *Server) checkUserChanges(changes []meta.UserChange) (valid []meta.UserC
 	return slices.DeleteFunc(slices.Clone(changes), func(c meta.UserChange) bool { return errs[c.Name] != nil }), errs
 }
 
-func (s *Server) changeUsers(r *requestContext, changes []meta.UserChange) error {
+func (s *Server) changeUsers(r *requestContext, changes []meta.UserChange, keepOld []byte) error {
 	if len(changes) == 0 {
 		return nil
 	}
 	ctx, cancel := r.adminTimeout(0)
 	defer cancel()
+	if err := s.setOldPasswords(ctx, r, changes, keepOld); err != nil {
+		return err
+	}
 	if err := s.node.CreateUsers(ctx, changes); err != nil {
 		return err
 	}

@@ -39,7 +39,8 @@ type Conn struct {
 	ahead  []byte        // read from Conn, and not yet returned by Read
 	login  *pendingLogin // set until the client has authenticated
 
-	probation *probation // nil unless the connection arrived while admission was closed
+	certified *auth.Identity // nil unless the client has shown a certificate
+	probation *probation     // nil unless the connection arrived while admission was closed
 	received  receiveBuffer
 }
 

@@ -177,9 +177,21 @@ func (p *Port) serve(c *Conn) {
 	}
 	p.busy.Done()
 	if err == nil {
+		defer p.watchCertificate(c)()
 		c.View = p.s.viewOf(c.Socket)
 		protocol.Serve(c)
 	}
+}
+
+// watchCertificate closes a connection when its client's certificate is revoked, whatever protocol it speaks.
+func (p *Port) watchCertificate(c *Conn) (forget func()) {
+	if c.certified == nil {
+		return func() {}
+	}
+	return p.s.o.Guard.Watch(*c.certified, func(reason error) {
+		_ = c.Socket.Close()
+		p.s.o.Guard.Refused(c.RemoteAddr(), p.name, reason)
+	})
 }
 
 // fail logs and counts why a connection did not reach a front end, and closes it.
@@ -242,6 +254,10 @@ func (p *Port) prepare(c *Conn) (_ *Protocol, err error) {
 			c.LoggedIn()
 			c.Login = config.Never
 			mustLogIn = p.protocols[0].Login
+		}
+		if state := tc.ConnectionState(); len(state.PeerCertificates) > 0 {
+			c.Identity = c.Identity.WithCertificate(state)
+			c.certified = new(c.Identity)
 		}
 	}
 

@@ -90,7 +90,7 @@ func (r *request) checkSignature(user string) error {
 	}
 
 	c.session.Close()
-	c.openSession(id, c.kill)
+	c.openSession(id, func(error) { c.kill() })
 	c.loggedIn = true
 	c.nc.LoggedIn()
 	r.session = c.session

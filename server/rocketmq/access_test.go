@@ -98,7 +98,8 @@ func TestSignatures(t *testing.T) {
 	c = b.dial() // the refusal has ended the connection
 	expectCode(t, route(c, "root", secretOf("root")), wire.Success, "")
 	testkit.Must(t, b.setSecret("root", "a new secret"))
-	expectCode(t, route(c, "root", secretOf("root")), wire.NoPermission, "wrong")
+	<-c.Closed
+	expectCode(t, route(b.dial(), "root", secretOf("root")), wire.NoPermission, "wrong")
 	c = b.dial()
 	expectCode(t, route(c, "root", "a new secret"), wire.Success, "")
 	if short, unknown := b.setSecret("root", "short"),

@@ -97,9 +97,9 @@ func newConn(s *Server, nc *listener.Conn) *conn {
 }
 
 // openSession sets who the client is. Only the reader goroutine may call it.
-func (c *conn) openSession(id auth.Identity, userDeleted func()) {
+func (c *conn) openSession(id auth.Identity, revoked func(error)) {
 	session := c.s.o.Gateway.Open(gateway.Client{
-		FrontEnd: gateway.RocketMQ, Identity: id, Input: wholeFrames{c.nc.Memory}, UserDeleted: userDeleted,
+		FrontEnd: gateway.RocketMQ, Identity: id, Input: wholeFrames{c.nc.Memory}, Revoked: revoked,
 		Connection: c.name(),
 	})
 	c.writer = session.Writer("")

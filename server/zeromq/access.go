@@ -3,7 +3,6 @@ package zeromq
 import (
 	"context"
 	"fmt"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -14,17 +13,16 @@ import (
 	"github.com/balsa-broker/balsa/service/queue/message"
 )
 
-// access is who a peer is. After the handshake, only conn.check changes it.
+// access is who a peer is. It does not change after the handshake.
 type access struct {
 	identity auth.Identity
 	session  *gateway.Session
-	password *auth.PasswordSession // nil unless the peer has authenticated with PLAIN
-	verified time.Time             // when the password was last known to be valid
-	key      *meta.CurveKey        // nil unless the peer has authenticated with CURVE
+	password bool           // the peer has authenticated with PLAIN
+	key      *meta.CurveKey // nil unless the peer has authenticated with CURVE
 }
 
 // loggedIn reports whether the peer has presented a user's credential.
-func (a *access) loggedIn() bool { return a.password != nil || a.key != nil }
+func (a *access) loggedIn() bool { return a.password || a.key != nil }
 
 // requestName stands for all operations in the log of denials.
 const requestName = "ZeroMQ"
@@ -35,13 +33,13 @@ func (c *conn) passwordLogin(hello zmtp.Command) error {
 		return err
 	}
 
-	c.password, err = c.s.Gateway.Guard().PasswordSession(c.ctx, c.peer, user, password)
+	id, err := c.s.Gateway.Guard().Password(c.ctx, c.peer, user, password)
 	if err != nil {
 		return err
 	}
-	c.identity = c.password.Identity
-	c.verified = time.Now()
-	c.openSession(func() { c.end(fmt.Errorf("user %q was deleted", user)) })
+	c.identity = id
+	c.password = true
+	c.openSession(c.end)
 	return nil
 }
 
@@ -51,7 +49,7 @@ func (c *conn) keyLogin(key string, owners []string) (err error) {
 		return fmt.Errorf("the CURVE key %s: %w", key, err)
 	}
 	c.key = &meta.CurveKey{User: owners[0], Key: key}
-	c.openSession(func() { c.end(fmt.Errorf("user %q was deleted", owners[0])) })
+	c.openSession(c.end)
 	return nil
 }
 
@@ -67,29 +65,13 @@ func (c *conn) recheckIdentity(loginRequired bool) error {
 }
 
 // openSession opens the peer's session, which ends with the connection.
-func (c *conn) openSession(userDeleted func()) {
+func (c *conn) openSession(revoked func(error)) {
 	c.session = c.s.Gateway.Open(gateway.Client{
-		FrontEnd: gateway.ZeroMQ, Identity: c.identity, UserDeleted: userDeleted,
+		FrontEnd: gateway.ZeroMQ, Identity: c.identity, Revoked: revoked,
 		Connection: c.name(), Input: c.link.Memory, Draining: c.drainBegun,
 	})
 	c.writer = c.session.Writer(requestName)
 	context.AfterFunc(c.ctx, c.session.Close)
-}
-
-// recheckPassword enforces connections.max.reauth.ms.
-func (c *conn) recheckPassword() error {
-	if c.password == nil {
-		return nil
-	}
-	if period := c.s.Gateway.Guard().MaxReauth(c.link.Listener); period <= 0 || time.Since(c.verified) <= period {
-		return nil
-	}
-
-	c.verified = time.Now()
-	if !c.password.Valid() {
-		return fmt.Errorf("the session has expired, and the password of user %q has changed", c.session.User())
-	}
-	return nil
 }
 
 // admit refuses a peer without the permission for its destination, before it learns anything about that.

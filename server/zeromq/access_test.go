@@ -63,8 +63,18 @@ func TestDeletedUserIsDisconnected(t *testing.T) {
 	}
 }
 
-func TestChangedPasswordEndsAnExpiredSession(t *testing.T) {
-	e := startSecured(t, "connections.max.reauth.ms=1").bind("--queue q")
+func TestPortStopsServingAsADeletedUser(t *testing.T) {
+	b := startSecured(t)
+	b.run("acl allow * read,write --topic *")
+	e := b.bind("--queue q --as alice")
+	sender := e.dial("PUSH")
+	e.run("user delete alice --yes")
+	sender.AwaitEnd()
+	e.refuses(zmtptest.Options{Type: "PULL"}, "must log in")
+}
+
+func TestChangedPasswordEndsASession(t *testing.T) {
+	e := startSecured(t).bind("--queue q")
 	sender := e.dialWith(asAlice("PUSH"))
 	e.run("user password alice --generate")
 	sender.AwaitEnd()

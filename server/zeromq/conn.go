@@ -99,9 +99,6 @@ func (c *conn) check(loginRequired bool) {
 	if !c.ready.Load() {
 		return
 	}
-	if err := c.recheckPassword(); err != nil {
-		c.end(err)
-	}
 	if err := c.recheckIdentity(loginRequired); err != nil {
 		c.end(err)
 	}

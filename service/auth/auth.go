@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"net"
 	"net/netip"
+	"strings"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -23,7 +24,18 @@ type Identity struct {
 	// Operator grants all permissions, regardless of Principal. It is set for brokers and for clients of the local
 	// socket.
 	Operator bool
+
+	// proof is how the client has authenticated, for Guard.Watch. It is nil if the client has not, or did so at another
+	// broker.
+	proof *proof
 }
+
+// provenIdentity returns the identity of a user who has just authenticated.
+func provenIdentity(name, host string, e evidence) Identity {
+	return Identity{Principal: userPrefix + name, Host: host, proof: &proof{evidence: e}}
+}
+
+func (id Identity) name() string { return strings.TrimPrefix(id.Principal, userPrefix) }
 
 // IdentityFrom returns the identity of an unauthenticated client.
 func IdentityFrom(remote net.Addr) Identity {

@@ -37,13 +37,23 @@ func (e expiryCollector) Collect(out chan<- prometheus.Metric) {
 	}
 }
 
-// firstExpiry returns the earliest expiry in the certificate chain. After that time, clients reject the chain.
+// firstExpiry returns the earliest expiry in the certificate chain. After that time, clients reject the chain. The
+// chain includes its root if the trust store has it.
 func (c *credentials) firstExpiry() time.Time {
-	first := c.pair.Leaf.NotAfter
-	for _, der := range c.pair.Certificate[1:] {
-		if signer, err := x509.ParseCertificate(der); err == nil && signer.NotAfter.Before(first) {
+	first, last := c.pair.Leaf.NotAfter, c.pair.Leaf
+	include := func(signer *x509.Certificate) {
+		last = signer
+		if signer.NotAfter.Before(first) {
 			first = signer.NotAfter
 		}
+	}
+	for _, der := range c.pair.Certificate[1:] {
+		if signer, err := x509.ParseCertificate(der); err == nil {
+			include(signer)
+		}
+	}
+	if root := issuerOf(last, c.authorities); root != nil {
+		include(root)
 	}
 	return first
 }

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -106,7 +107,7 @@ func (g *Guard) credentials(listener string) (*credentials, error) {
 	if err != nil {
 		return nil, err
 	}
-	g.limitSigning(listener, c)
+	g.guardHandshakes(listener, c)
 	g.certificates.use(g.log, listener, c)
 	return c, nil
 }
@@ -128,15 +129,43 @@ func (g *Guard) compareCertificates() {
 		old := s.byListener[listener]
 		s.mu.Unlock()
 		c, err := readCredentials(g.settingsOf(listener), listener, old)
+		if err != nil && old != nil {
+			if next := old.withNewTruststore(g.settingsOf(listener), listener); next != nil {
+				c, err = next, nil // the next poll reports the other problem
+			}
+		}
 		s.mu.Lock()
 		switch {
 		case err != nil && old != nil:
 			s.refuse(g.log, listener, err)
 		case err == nil && c != old:
-			g.limitSigning(listener, c)
+			g.guardHandshakes(listener, c)
 			s.use(g.log, listener, c)
 		}
 		s.mu.Unlock()
+	}
+}
+
+// withNewTruststore returns the credentials with the CAs that the trust store has now, so that an unusable key store
+// does not keep a removed CA trusted. It returns nil if the trust store is unchanged or unusable.
+func (c *credentials) withNewTruststore(b *config.Broker, listener string) *credentials {
+	authorities, err := readTruststore(b, listener)
+	if err != nil || slices.EqualFunc(authorities, c.authorities, (*x509.Certificate).Equal) {
+		return nil
+	}
+	next := *c
+	next.authorities = authorities
+	clear(next.digest[:])
+	next.configure(listener)
+	return &next
+}
+
+// guardHandshakes adds the guard's checks to new credentials. A revocation does not apply between brokers, because a
+// mistake could then not be undone.
+func (g *Guard) guardHandshakes(listener string, c *credentials) {
+	g.limitSigning(listener, c)
+	if listener != config.ClusterName {
+		c.server.VerifyConnection = g.refuseRevoked
 	}
 }
 
@@ -216,7 +245,7 @@ func readKeystore(b *config.Broker, listener string) (certs, key listenerFile, e
 func readTruststore(b *config.Broker, listener string) ([]*x509.Certificate, error) {
 	t := b.TLS(listener)
 	if t.TruststoreText != "" {
-		return listenerText(b, listener, "ssl.truststore.certificates", t.TruststoreText).Certificates()
+		return listenerText(b, listener, "ssl.truststore.certificates", t.TruststoreText).trustedCertificates()
 	}
 	if t.Truststore == "" {
 		return nil, nil
@@ -225,7 +254,7 @@ func readTruststore(b *config.Broker, listener string) ([]*x509.Certificate, err
 	if err != nil {
 		return nil, err
 	}
-	list, err := trust.Certificates()
+	list, err := trust.trustedCertificates()
 	return list, trust.blame(err)
 }
 

@@ -28,7 +28,7 @@ func CheckFiles(b *config.Broker) (problems []error) {
 	}
 	for _, listener := range b.OAuthListeners() {
 		if o := b.OAuth(listener); strings.HasPrefix(o.Keys, "file:") {
-			if _, err := newIssuerKeys(o, newFetcher()).fetch(context.Background()); err != nil {
+			if _, err := fetchKeys(context.Background(), newKeyClient(httpsOrFile{}), o.Keys); err != nil {
 				add(fmt.Errorf("sasl.oauthbearer.jwks.endpoint.url=%s: %w", o.Keys, err))
 			}
 		}

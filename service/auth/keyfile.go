@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io/fs"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/youmark/pkcs8"
@@ -83,6 +84,30 @@ func (f *KeyFile) Certificates() ([]*x509.Certificate, error) {
 	}
 	if len(list) == 0 {
 		return nil, f.problem(nil, "there is no certificate in this PEM file")
+	}
+	return list, nil
+}
+
+// trustedCertificates returns the certificates that the file vouches for as a broker's trust store.
+func (f *KeyFile) trustedCertificates() ([]*x509.Certificate, error) {
+	blocks, isPEM := f.pemBlocks()
+	if slices.ContainsFunc(blocks, func(b *pem.Block) bool { return b.Type == "X509 CRL" }) {
+		return nil, f.problem(nil, "Balsa does not read certificate revocation lists. Remove the list from this "+
+			"file, and revoke its certificates with `balsa cert revoke`")
+	}
+	if isPEM {
+		return f.Certificates()
+	}
+	key, list, err := f.decodeBinary()
+	if err != nil || key == nil || len(list) == 0 {
+		return f.Certificates()
+	}
+
+	// Like Java, trust a key's own certificate in a PKCS#12 store, but not its issuers. An issuer that was also
+	// imported as a trusted certificate is in the store twice.
+	for _, issuer := range chainOf(list[0], list)[1:] {
+		at := slices.IndexFunc(list, issuer.Equal)
+		list = slices.Delete(list, at, at+1)
 	}
 	return list, nil
 }

@@ -25,7 +25,10 @@ func (g *Guard) failed(ctx context.Context, a attempt, reason error) error {
 		return context.Cause(ctx) // the client disconnected, or the broker is stopping
 	}
 	g.logFailure(a, reason)
-	_ = retry.Sleep(ctx, g.o.Config().FailedLoginDelay()) // the result is ErrLogin either way
+	_ = retry.Sleep(ctx, g.o.Config().FailedLoginDelay()) // the result is the same either way
+	if errors.Is(reason, ErrUnavailable) {
+		return ErrUnavailable
+	}
 	return ErrLogin
 }
 

@@ -22,31 +22,72 @@ var algorithms = []string{
 	oidc.RS256, oidc.RS384, oidc.RS512, oidc.ES256, oidc.ES384, oidc.ES512, oidc.PS256, oidc.PS384, oidc.PS512, oidc.EdDSA,
 }
 
-// tokens caches an OAuth token verifier for each distinct listener configuration.
+// tokens holds the issuer's keys for each distinct listener configuration.
 type tokens struct {
-	mu        sync.Mutex // guards bySetting
-	bySetting map[config.OAuth]*oidc.IDTokenVerifier
+	mu        sync.Mutex // guards the fields below
+	bySetting map[config.OAuth]*issuerKeys
+	follow    func(*issuerKeys) // starts the periodic fetches; nil before FollowKeys
 }
 
-func (t *tokens) checker(o config.OAuth) *oidc.IDTokenVerifier {
+// FollowKeys starts to fetch the keys that sign tokens, now and periodically until ctx ends. It must be called before
+// the first login.
+func (g *Guard) FollowKeys(ctx context.Context) {
+	g.tokens.mu.Lock()
+	g.tokens.follow = func(k *issuerKeys) { go k.follow(ctx) }
+	g.tokens.mu.Unlock()
+
+	b := g.o.Config()
+	for _, listener := range b.OAuthListeners() {
+		if o := b.OAuth(listener); o.Keys != "" {
+			g.keysFor(o)
+		}
+	}
+}
+
+func (g *Guard) keysFor(o config.OAuth) *issuerKeys {
+	t := &g.tokens
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if v := t.bySetting[o]; v != nil {
-		return v
+	if k := t.bySetting[o]; k != nil {
+		return k
 	}
-	v := oidc.NewVerifier(o.Issuer, newIssuerKeys(o, newFetcher()), &oidc.Config{
-		SkipClientIDCheck: true, SkipIssuerCheck: o.Issuer == "", SupportedSigningAlgs: algorithms,
-		SkipExpiryCheck: true, // checkTimes applies the configured clock skew in both directions
-	})
+
+	k := newIssuerKeys(o, httpsOrFile{}, g.log, func() { g.reviewAll(true) })
 	if t.bySetting == nil {
-		t.bySetting = map[config.OAuth]*oidc.IDTokenVerifier{}
+		t.bySetting = map[config.OAuth]*issuerKeys{}
 	}
-	t.bySetting[o] = v
-	return v
+	t.bySetting[o] = k
+	if t.follow != nil {
+		t.follow(k)
+	}
+	return k
 }
 
+// signedToken is the evidence of a client that has sent a token. It is immutable.
+type signedToken struct {
+	keys   *issuerKeys
+	signer string // the thumbprint of the key
+	until  time.Time
+}
+
+func (t *signedToken) check(_ *meta.Image, now time.Time) (time.Time, error) {
+	switch {
+	case !now.Before(t.until):
+		return time.Time{}, errors.New("credential expired")
+	case !t.keys.publishes(t.signer):
+		return time.Time{}, errors.New("the issuer has withdrawn the key that signed the token")
+	}
+	return t.until, nil
+}
+
+// verifiedPayload is the oidc.KeySet for a token whose signature has been verified already.
+type verifiedPayload []byte
+
+func (p verifiedPayload) VerifySignature(context.Context, string) ([]byte, error) { return p, nil }
+
 // Token authenticates an OAuth token with a listener's settings, and returns the user and the token's expiry. It
-// handles a failure as Password does. The client's address comes from the identity in ctx (WithIdentity).
+// handles a failure as Password does, but may also return ErrUnavailable. The client's address comes from the identity
+// in ctx (WithIdentity).
 func (g *Guard) Token(ctx context.Context, listener, token string) (Identity, time.Time, error) {
 	return g.token(ctx, IdentityOf(ctx).Host, "", listener, token)
 }
@@ -54,7 +95,7 @@ func (g *Guard) Token(ctx context.Context, listener, token string) (Identity, ti
 // token is like Token, but takes the client's address as host. The argument as is the client's authorization id. If it
 // is not empty, it must equal the token's user.
 func (g *Guard) token(ctx context.Context, host, as, listener, token string) (Identity, time.Time, error) {
-	name, until, err := g.checkToken(ctx, g.o.Config().OAuth(listener), token)
+	name, signed, err := g.checkToken(ctx, g.o.Config().OAuth(listener), token)
 	a := attempt{name, host, oauthBearer}
 	if err == nil && as != "" && as != name {
 		err = errOtherUser
@@ -63,35 +104,45 @@ func (g *Guard) token(ctx context.Context, host, as, listener, token string) (Id
 		return Identity{}, time.Time{}, g.failed(ctx, a, err)
 	}
 	g.succeeded(a)
-	return Identity{Principal: userPrefix + name, Host: host}, until, nil
+	return provenIdentity(name, host, signed), signed.until, nil
 }
 
-func (g *Guard) checkToken(ctx context.Context, o config.OAuth, token string) (name string, until time.Time, err error) {
+func (g *Guard) checkToken(ctx context.Context, o config.OAuth, token string) (name string, _ *signedToken, _ error) {
 	if o.Keys == "" {
-		return "", until, errors.New("sasl.oauthbearer.jwks.endpoint.url is not set, so no token can be checked")
+		return "", nil, errors.New("sasl.oauthbearer.jwks.endpoint.url is not set, so no token can be checked")
 	}
 	if setting := o.Missing(); setting != "" { // possible if OAUTHBEARER was enabled at run time
-		return "", until, fmt.Errorf("%s is not set, so no token is accepted", setting)
+		return "", nil, fmt.Errorf("%s is not set, so no token is accepted", setting)
 	}
-	t, err := g.tokens.checker(o).Verify(ctx, token)
+
+	// Check the signature first, and then the claims.
+	keys := g.keysFor(o)
+	payload, signer, err := keys.verify(ctx, token)
 	if err != nil {
-		return "", until, err
+		return "", nil, err
+	}
+	t, err := oidc.NewVerifier(o.Issuer, verifiedPayload(payload), &oidc.Config{
+		SkipClientIDCheck: true, SkipIssuerCheck: o.Issuer == "", SupportedSigningAlgs: algorithms,
+		SkipExpiryCheck: true, // checkTimes applies the configured clock skew in both directions
+	}).Verify(ctx, token)
+	if err != nil {
+		return "", nil, err
 	}
 	if err := checkTimes(t, o.Skew); err != nil {
-		return "", until, err
+		return "", nil, err
 	}
 	claims := map[string]any{}
 	if err := t.Claims(&claims); err != nil {
-		return "", until, err
+		return "", nil, err
 	}
 	name, _ = claims[o.PrincipalClaim].(string)
 	if err := meta.CheckUserName(name); err != nil {
-		return "", until, fmt.Errorf("the claim %s names no user: %w", o.PrincipalClaim, err)
+		return "", nil, fmt.Errorf("the claim %s names no user: %w", o.PrincipalClaim, err)
 	}
 	if wanted := config.SplitList(o.Audience); len(wanted) > 0 && !slices.ContainsFunc(wanted, func(a string) bool { return slices.Contains(t.Audience, a) }) {
-		return name, until, fmt.Errorf("the token is for %s, not for %s", strings.Join(t.Audience, ", "), o.Audience)
+		return name, nil, fmt.Errorf("the token is for %s, not for %s", strings.Join(t.Audience, ", "), o.Audience)
 	}
-	return name, t.Expiry.Add(o.Skew), nil
+	return name, &signedToken{keys, signer, t.Expiry.Add(o.Skew)}, nil
 }
 
 // checkTimes refuses a token that has expired or is not valid yet, if the difference is more than the clock skew.

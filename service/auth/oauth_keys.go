@@ -2,11 +2,11 @@ package auth
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
+	"log/slog"
 	"net/http"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -15,87 +15,110 @@ import (
 	"golang.org/x/sync/singleflight"
 
 	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/retry"
 )
 
 const (
-	fetchPause = 10 * time.Second // minimum time between fetches, because any token with an unknown key triggers a fetch
+	// fetchPause is the least time between the fetches that tokens with unknown keys cause, and the longest pause after
+	// a failed fetch.
+	fetchPause = 10 * time.Second
+	firstRetry = 100 * time.Millisecond
 	fetchTime  = 10 * time.Second
-	fetchSize  = 1 << 20
-	// refreshWait is how long an authentication waits for a refresh if older keys are available.
-	refreshWait = time.Second
 )
 
-// issuerKeys are the public keys that sign tokens. They are fetched when they are older than the refresh interval, and when a token has an unknown
-// key. A successful fetch replaces all of them, so a key that the issuer has withdrawn stops working. After a failed fetch the old ones stay.
-type issuerKeys struct {
-	o        config.OAuth
-	client   *http.Client
-	fetching singleflight.Group
-	current  atomic.Pointer[keySnapshot] // nil until a fetch has succeeded
-}
-
-// keySnapshot is the result of one fetch.
-type keySnapshot struct {
-	keys    []jose.JSONWebKey
-	fetched time.Time
-}
-
-func newIssuerKeys(o config.OAuth, f http.RoundTripper) *issuerKeys {
-	return &issuerKeys{o: o, client: &http.Client{
-		Transport: f, Timeout: fetchTime,
-		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }, // trust only the configured URL
-	}}
-}
+// ErrUnavailable reports that a token can be neither accepted nor refused. A front end must not tell the client that
+// its credentials are wrong, because clients do not retry that.
+var ErrUnavailable = errors.New("the keys of the token's issuer cannot be fetched")
 
 var errUnknownKey = errors.New("none of the issuer's keys has signed the token")
 
-// VerifySignature returns a token's payload if its signature is valid.
-func (k *issuerKeys) VerifySignature(ctx context.Context, token string) ([]byte, error) {
+// issuerKeys are the public keys that sign tokens. They are fetched periodically, and when a token has an unknown key.
+// A successful fetch replaces all of them, so a key that the issuer has withdrawn stops working. After a failed fetch
+// the old ones stay.
+type issuerKeys struct {
+	o        config.OAuth
+	client   *http.Client
+	log      *slog.Logger
+	changed  func() // called after the keys have changed
+	fetching singleflight.Group
+	current  atomic.Pointer[publishedKeys] // never nil
+
+	mu      sync.Mutex // guards the fields below
+	asked   time.Time  // when a token last caused a fetch
+	failure error      // of the last fetch
+}
+
+func newIssuerKeys(o config.OAuth, way http.RoundTripper, log *slog.Logger, changed func()) *issuerKeys {
+	k := &issuerKeys{o: o, client: newKeyClient(way), log: log, changed: changed}
+	k.current.Store(&publishedKeys{})
+	return k
+}
+
+// follow fetches the keys now, and again after each refresh interval, until ctx ends. It retries a failure sooner.
+func (k *issuerKeys) follow(ctx context.Context) {
+	for backoff := firstRetry; ; {
+		pause := k.o.Refresh
+		if k.refresh(ctx) == nil {
+			backoff = firstRetry
+		} else {
+			pause = min(pause, backoff)
+			backoff = min(2*backoff, fetchPause)
+		}
+		if retry.Sleep(ctx, pause) != nil {
+			return
+		}
+	}
+}
+
+// verify returns a token's payload, and the thumbprint of the key that has signed it.
+func (k *issuerKeys) verify(ctx context.Context, token string) (payload []byte, signer string, err error) {
 	var allowed []jose.SignatureAlgorithm
 	for _, name := range algorithms {
 		allowed = append(allowed, jose.SignatureAlgorithm(name))
 	}
 	signed, err := jose.ParseSignedCompact(token, allowed)
 	if err != nil {
-		return nil, err
+		return nil, "", err
 	}
-	if known := k.current.Load(); known != nil && time.Since(known.fetched) > k.o.Refresh {
-		waitCtx, cancel := context.WithTimeout(ctx, refreshWait)
-		_ = k.refresh(waitCtx) // while the issuer cannot be reached, the old keys apply
-		cancel()
+	if payload, signer, err = k.current.Load().verify(signed); err == nil {
+		return payload, signer, nil
 	}
-	if content, err := k.verify(signed); err == nil {
-		return content, nil
+
+	// The issuer may have a new key. Any client can send such a token, so the rate of these fetches is limited.
+	k.mu.Lock()
+	due, failure := time.Since(k.asked) >= fetchPause, k.failure
+	if due {
+		k.asked = time.Now()
 	}
-	if err := k.refresh(ctx); err != nil {
-		return nil, fmt.Errorf("%w, and fetching the keys failed: %w", errUnknownKey, err)
+	k.mu.Unlock()
+	if due || (failure == nil && !k.current.Load().fetched) { // the first fetch may still be running
+		failure = k.refresh(ctx)
 	}
-	return k.verify(signed)
+	if failure != nil {
+		return nil, "", fmt.Errorf("%w: %w", ErrUnavailable, failure)
+	}
+	return k.current.Load().verify(signed)
 }
 
-func (k *issuerKeys) verify(signed *jose.JSONWebSignature) ([]byte, error) {
-	known := k.current.Load()
-	if known == nil {
-		return nil, errUnknownKey
-	}
-	id := signed.Signatures[0].Header.KeyID
-	for i := range known.keys {
-		if key := &known.keys[i]; id == "" || key.KeyID == id {
-			if content, err := signed.Verify(key); err == nil {
-				return content, nil
-			}
-		}
-	}
-	return nil, errUnknownKey
+// publishes reports whether the issuer still has the key with this thumbprint.
+func (k *issuerKeys) publishes(thumbprint string) bool {
+	return slices.Contains(k.current.Load().thumbprints, thumbprint)
 }
 
 // refresh fetches the keys, or joins a fetch in progress. The fetch continues if ctx ends.
 func (k *issuerKeys) refresh(ctx context.Context) error {
 	result := k.fetching.DoChan("", func() (any, error) {
-		keys, err := k.fetch(context.WithoutCancel(ctx))
+		keys, err := fetchKeys(context.WithoutCancel(ctx), k.client, k.o.Keys)
 		if err == nil {
-			k.current.Store(&keySnapshot{keys, time.Now()})
+			k.replace(keys)
 		}
+
+		k.mu.Lock()
+		defer k.mu.Unlock()
+		if err != nil && k.failure == nil {
+			k.log.Warn("cannot fetch the keys that sign tokens; retrying", "url", k.o.Keys, "err", err)
+		}
+		k.failure = err
 		return nil, err
 	})
 	select {
@@ -106,73 +129,14 @@ func (k *issuerKeys) refresh(ctx context.Context) error {
 	}
 }
 
-// fetch gets the key set. It leaves out keys of types that it does not know, as RFC 7517 asks.
-func (k *issuerKeys) fetch(ctx context.Context) ([]jose.JSONWebKey, error) {
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, k.o.Keys, nil)
-	if err != nil {
-		return nil, err
-	}
-	response, err := k.client.Do(request)
-	if err != nil {
-		return nil, err
-	}
-	defer func() { _ = response.Body.Close() }()
-	var set struct {
-		Keys []json.RawMessage `json:"keys"`
-	}
-	if err := json.NewDecoder(response.Body).Decode(&set); err != nil {
-		return nil, fmt.Errorf("this is not a JSON Web Key Set: %w", err)
-	}
-	if set.Keys == nil {
-		return nil, errors.New(`this is not a JSON Web Key Set: it has no member "keys"`)
-	}
-	var keys []jose.JSONWebKey
-	for _, encoded := range set.Keys {
-		var key jose.JSONWebKey
-		if key.UnmarshalJSON(encoded) == nil {
-			keys = append(keys, key)
+func (k *issuerKeys) replace(keys *publishedKeys) {
+	old := k.current.Swap(keys)
+	for _, problem := range keys.problems {
+		if !slices.Contains(old.problems, problem) {
+			k.log.Warn("a key that signs tokens cannot be used", "url", k.o.Keys, "err", problem)
 		}
 	}
-	return keys, nil
-}
-
-// fetcher gets keys from https and file URLs.
-type fetcher struct {
-	https, file http.RoundTripper
-
-	mu   sync.Mutex // guards last
-	last time.Time
-}
-
-func newFetcher() *fetcher {
-	return &fetcher{https: http.DefaultTransport, file: http.NewFileTransport(http.Dir("/"))}
-}
-
-func (f *fetcher) RoundTrip(r *http.Request) (*http.Response, error) {
-	f.mu.Lock()
-	early := time.Since(f.last) < fetchPause
-	if !early {
-		f.last = time.Now()
+	if !slices.Equal(old.thumbprints, keys.thumbprints) {
+		k.changed()
 	}
-	f.mu.Unlock()
-	if early {
-		return nil, errors.New("the keys were fetched a moment ago")
-	}
-	way := f.https
-	if r.URL.Scheme == "file" {
-		way = f.file
-	}
-	resp, err := way.RoundTrip(r)
-	if err != nil {
-		return nil, err
-	}
-	if resp.StatusCode != http.StatusOK {
-		_ = resp.Body.Close()
-		return nil, fmt.Errorf("the answer is %s", resp.Status)
-	}
-	resp.Body = struct {
-		io.Reader
-		io.Closer
-	}{io.LimitReader(resp.Body, fetchSize), resp.Body}
-	return resp, nil
 }

@@ -1,7 +1,6 @@
 package auth
 
 import (
-	"context"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
@@ -9,14 +8,12 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"maps"
 	"net"
 	"net/http"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -92,6 +89,7 @@ func TestToken(t *testing.T) {
 	}
 	ctx := WithIdentity(t.Context(), Identity{Host: "10.0.0.1"})
 	id, until, err := g.Token(ctx, "IN", us.sign(good))
+	id.proof = nil
 	if want := (Identity{Principal: "User:alice", Host: "10.0.0.1"}); err != nil || id != want || !until.Equal(end.Add(30*time.Second)) {
 		t.Fatalf("%+v until %v, %v", id, until, err)
 	}
@@ -146,43 +144,102 @@ func (f transport) RoundTrip(*http.Request) (*http.Response, error) {
 	return w.Result(), nil
 }
 
-// A token with an unknown key triggers a fetch. Withdrawn keys expire eventually, but not while the issuer is
-// unreachable.
+// followedIssuer returns a guard that follows the keys of an issuer with a refresh interval of an hour, and a function
+// that logs in with a token that is valid for a day.
+func followedIssuer(t *testing.T, answer transport) (*Guard, func(*issuer) (Identity, error)) {
+	g := newUsers(t).guard(nil, map[string]string{
+		"sasl.oauthbearer.jwks.endpoint.url":        "https://issuer.test/keys",
+		"sasl.oauthbearer.jwks.endpoint.refresh.ms": "3600000", "connection.failed.authentication.delay.ms": "0",
+		"sasl.oauthbearer.expected.issuer": "us", "sasl.oauthbearer.expected.audience": "balsa",
+	})
+	o := g.o.Config().OAuth("IN")
+	keys := newIssuerKeys(o, answer, g.log, func() { g.reviewAll(true) })
+	g.tokens.bySetting = map[config.OAuth]*issuerKeys{o: keys}
+	go keys.follow(t.Context())
+	synctest.Wait()
+
+	return g, func(i *issuer) (Identity, error) {
+		claims := map[string]any{"sub": "alice", "iss": "us", "aud": "balsa", "exp": time.Now().Unix() + 24*3600}
+		id, _, err := g.Token(t.Context(), "IN", i.sign(claims))
+		return id, err
+	}
+}
+
+// published is an issuer's answer, which a test may change.
+type published struct {
+	keys    atomic.Pointer[[]byte] // nil while the issuer cannot be reached
+	fetches atomic.Int32
+}
+
+func (p *published) set(issuers ...*issuer) { p.keys.Store(new(keySet(issuers...))) }
+
+func (p *published) answer() ([]byte, error) {
+	p.fetches.Add(1)
+	if keys := p.keys.Load(); keys != nil {
+		return *keys, nil
+	}
+	return nil, errors.New("no route")
+}
+
+// A token with an unknown key triggers a fetch. A withdrawn key stops working without any login, but not while the
+// issuer is unreachable.
 func TestIssuersKeysChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		first, second := newIssuer(t, "1"), newIssuer(t, "2")
-		var fetches int
-		var problem error
-		published := []*issuer{first}
-		f := &fetcher{https: transport(func() ([]byte, error) { fetches++; return keySet(published...), problem })}
-		k := newIssuerKeys(config.OAuth{Keys: "https://issuer.test/keys", Refresh: time.Hour}, f)
-		check := func(i *issuer, want bool) {
+		var p published
+		p.set(first)
+		g, login := followedIssuer(t, p.answer)
+		expect := func(i *issuer, want error) Identity {
 			t.Helper()
-			if _, err := k.VerifySignature(t.Context(), i.sign(map[string]any{})); (err == nil) != want {
-				t.Errorf("key %s: %v", i.id, err)
+			id, err := login(i)
+			if !errors.Is(err, want) {
+				t.Fatalf("a login with the key %s: %v, want %v", i.id, err, want)
 			}
-			synctest.Wait()
+			return id
 		}
-		check(first, true)
-		for range 100 { // clients cannot force repeated fetches
-			check(second, false)
-		}
-		if fetches != 1 {
-			t.Errorf("%d fetches, want 1", fetches)
-		}
-		published = slices.Concat(published, []*issuer{second})
-		time.Sleep(fetchPause)
-		check(second, true)
 
-		problem = fmt.Errorf("no route")
-		time.Sleep(2 * time.Hour)
-		check(first, true)
-		published, problem = published[1:], nil
-		time.Sleep(fetchPause)
-		for range 3 { // even while fetches are rate-limited
-			check(first, false)
+		ofFirst := watch(g, expect(first, nil))
+		for range 100 {
+			expect(second, ErrLogin)
 		}
-		check(second, true)
+		if n := p.fetches.Load(); n != 2 {
+			t.Errorf("100 tokens with an unknown key: %d fetches in all, want 2", n)
+		}
+		p.set(first, second)
+		time.Sleep(fetchPause)
+		ofSecond := watch(g, expect(second, nil))
+
+		p.keys.Store(nil)
+		time.Sleep(2 * time.Hour)
+		expect(first, nil)
+		ofFirst.expect(t, "while the issuer is unreachable", "")
+
+		p.set(second)
+		time.Sleep(2 * fetchPause)
+		ofFirst.expect(t, "after the withdrawal of its key", "withdrawn")
+		ofSecond.expect(t, "after the withdrawal of another key", "")
+		expect(first, ErrLogin)
+
+		time.Sleep(24 * time.Hour)
+		ofSecond.expect(t, "after a day", "expired")
+	})
+}
+
+func TestTokenIsNotCalledInvalidWithoutKeys(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		i := newIssuer(t, "1")
+		var p published
+		_, login := followedIssuer(t, p.answer)
+		for range 2 {
+			if _, err := login(i); !errors.Is(err, ErrUnavailable) {
+				t.Errorf("a login while the issuer fails: %v, want %v", err, ErrUnavailable)
+			}
+		}
+		p.set(i)
+		time.Sleep(2 * firstRetry)
+		if _, err := login(i); err != nil {
+			t.Errorf("a login after the first retry: %v, want success", err)
+		}
 	})
 }
 
@@ -191,26 +248,40 @@ func TestIssuerThatHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		i := newIssuer(t, "1")
 		var hangs atomic.Bool
-		f := &fetcher{https: transport(func() ([]byte, error) {
+		_, login := followedIssuer(t, func() ([]byte, error) {
 			if hangs.Load() {
-				time.Sleep(fetchTime)
-				return nil, context.DeadlineExceeded
+				<-t.Context().Done()
 			}
 			return keySet(i), nil
-		})}
-		k := newIssuerKeys(config.OAuth{Keys: "https://issuer.test/keys", Refresh: time.Hour}, f)
-		for _, now := range []bool{false, true, true, false} {
-			hangs.Store(now)
-			began := time.Now()
-			if _, err := k.VerifySignature(t.Context(), i.sign(map[string]any{})); err != nil {
-				t.Error(err)
-			}
-			if took := time.Since(began); took > refreshWait {
-				t.Errorf("a login waited for %v", took)
-			}
-			time.Sleep(2 * time.Hour)
+		})
+		hangs.Store(true)
+		time.Sleep(2 * time.Hour)
+		began := time.Now()
+		if _, err := login(i); err != nil || time.Since(began) > 0 {
+			t.Errorf("a login took %v and returned %v, want an immediate success", time.Since(began), err)
 		}
 	})
+}
+
+func TestWhichPublishedKeysAreUsed(t *testing.T) {
+	key := newIssuer(t, "1")
+	for _, c := range []struct {
+		old, new       string
+		keys, problems int
+	}{
+		{`"kid"`, `"use":"sig","kid"`, 1, 0},
+		{`"kid"`, `"use":"enc","kid"`, 0, 0},
+		{`"kid"`, `"key_ops":["encrypt"],"kid"`, 0, 0},
+		{`"kid"`, `"x5c":["AAAA"],"x5t":"AA==","kid"`, 1, 0},
+		{`","y"`, `=","y"`, 1, 0},
+		{`P-256`, `P-1`, 0, 1},
+	} {
+		answer := func() ([]byte, error) { return []byte(strings.Replace(string(keySet(key)), c.old, c.new, 1)), nil }
+		got, err := fetchKeys(t.Context(), newKeyClient(transport(answer)), "https://issuer.test/keys")
+		if err != nil || len(got.keys) != c.keys || len(got.problems) != c.problems {
+			t.Errorf("a key with %s: %+v, %v; want %d keys and %d problems", c.new, got, err, c.keys, c.problems)
+		}
+	}
 }
 
 // The clock skew applies to exp and nbf alike. Without an audience or issuer to compare, no token is accepted unless a setting allows that.

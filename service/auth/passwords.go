@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -31,6 +32,15 @@ func NewCredential(mechanism int8, password string) meta.Credential {
 	salt := make([]byte, saltBytes)
 	_, _ = rand.Read(salt) // it never fails
 	return credentialOf(mechanism, password, string(salt), iterations)
+}
+
+// NextCredential is NewCredential for a user who may exist. It keeps the user's salt, so that setting the same password
+// again changes nothing and ends no session.
+func NextCredential(user meta.User, mechanism int8, password string) meta.Credential {
+	if c, ok := user[mechanism]; ok {
+		return credentialOf(mechanism, password, c.Salt, c.Iterations)
+	}
+	return NewCredential(mechanism, password)
 }
 
 // credentialOf derives the SCRAM keys of a password, which takes about a millisecond. As in Kafka, SASLprep is not
@@ -78,56 +88,105 @@ func (g *Guard) Password(ctx context.Context, host, name, password string) (Iden
 	return g.login(ctx, attempt{name, hostOf(host), "password"}, password)
 }
 
+// PasswordOn is Password for a listener with SASL mechanisms, or for config.HTTPName. If OAUTHBEARER is the only
+// mechanism there, no password is accepted.
+func (g *Guard) PasswordOn(ctx context.Context, listener, host, name, password string) (Identity, error) {
+	if !slices.ContainsFunc(g.Mechanisms(listener), func(m string) bool { return m != oauthBearer }) {
+		return Identity{}, g.failed(ctx, attempt{name, hostOf(host), "password"}, errOnlyTokens)
+	}
+	return g.Password(ctx, host, name, password)
+}
+
 func (g *Guard) login(ctx context.Context, a attempt, password string) (Identity, error) {
-	if err := g.checkPassword(ctx, a.name, password); err != nil {
+	matched, err := g.checkPassword(ctx, a.name, password)
+	if err != nil {
 		return Identity{}, g.failed(ctx, a, err)
 	}
 	g.succeeded(a)
-	return Identity{Principal: userPrefix + a.name, Host: a.host}, nil
+	return provenIdentity(a.name, a.host, matched), nil
 }
 
-// checkPassword compares a password with the user's credentials. A failure takes equally long whether or not the user
-// exists.
-func (g *Guard) checkPassword(ctx context.Context, name, password string) error {
-	users := g.o.Image().Users
-	key := g.passwords.key(name, password)
-	if c, ok := g.passwords.recall(key); ok {
-		if users != nil && users.ByName[name][c.mechanism] == c.credential {
-			return nil
+// knownPassword is the evidence of a client that knows the password of a credential. It is immutable.
+type knownPassword struct {
+	name       string
+	mechanism  int8
+	credential meta.Credential
+}
+
+func (p *knownPassword) check(img *meta.Image, now time.Time) (time.Time, error) {
+	user := img.User(p.name)
+	if len(user) == 0 {
+		return time.Time{}, userDeleted(p.name)
+	}
+	if user[p.mechanism] == p.credential {
+		return time.Time{}, nil
+	}
+	if old, until := img.OldPassword(p.name); old[p.mechanism] == p.credential && now.Before(until) {
+		return until, nil
+	}
+	return time.Time{}, fmt.Errorf("the password of user '%s' has changed", p.name)
+}
+
+// checkPassword compares a password with the user's credentials, and during a rotation also with the previous ones.
+func (g *Guard) checkPassword(ctx context.Context, name, password string) (*knownPassword, error) {
+	img, key := g.o.Image(), g.passwords.key(name, password)
+	if r, ok := g.passwords.recall(key); ok {
+		if _, err := r.check(img, time.Now()); err == nil {
+			return r.knownPassword, nil
 		}
 	}
-	if users != nil && users.ByName[name][meta.PlainOnly] != (meta.Credential{}) {
-		return g.checkImported(ctx, users, name, password)
+
+	user := img.User(name)
+	mechanism, err := g.findMatch(ctx, img.Users, name, user, password)
+	if old, until := img.OldPassword(name); errors.Is(err, errWrongPassword) && time.Now().Before(until) {
+		user = old
+		mechanism, err = g.findMatch(ctx, img.Users, name, user, password)
 	}
+	if err != nil {
+		return nil, err
+	}
+
+	matched := &knownPassword{name, mechanism, user[mechanism]}
+	g.passwords.remember(key, remembered{matched, time.Now().Add(cacheTime)})
+	return matched, nil
+}
+
+// findMatch returns the mechanism of the credential that accepts a password. A failure takes equally long whether or
+// not the user exists.
+func (g *Guard) findMatch(
+	ctx context.Context, users *meta.Users, name string, user meta.User, password string,
+) (int8, error) {
+	if c, imported := user[meta.PlainOnly]; imported {
+		return meta.PlainOnly, g.checkImported(ctx, c, decoyCredential(users, name, meta.ScramSHA512), password)
+	}
+
 	var others []int8 // mechanisms for which the user has no credential
 	for _, m := range []int8{meta.ScramSHA256, meta.ScramSHA512} {
-		c, known := credential(users, name, m)
+		c, known := user[m]
 		if !known {
 			others = append(others, m)
 			continue
 		}
-		if fits, err := g.matches(ctx, c, m, password); err != nil {
-			return err
-		} else if fits {
-			g.passwords.remember(key, remembered{m, c, time.Now().Add(cacheTime)})
-			return nil
+		if fits, err := g.matches(ctx, c, m, password); err != nil || fits {
+			return m, err
 		}
 	}
 	for _, m := range others {
 		if _, err := g.matches(ctx, decoyCredential(users, name, m), m, password); err != nil {
-			return err
+			return 0, err
 		}
 	}
 	if len(others) == len(hashes) {
-		return errUnknownUser
+		return 0, errUnknownUser
 	}
-	return errWrongPassword
+	return 0, errWrongPassword
 }
 
 // The real reasons for failed authentications, which only the log shows.
 var (
 	errUnknownUser   = errors.New("there is no such user")
 	errWrongPassword = errors.New("wrong password")
+	errOnlyTokens    = errors.New("the listener accepts no passwords, because its only mechanism is OAUTHBEARER")
 )
 
 // matches checks a password against a credential. It waits for the semaphore that limits the CPU use of authentication.
@@ -151,11 +210,10 @@ type passwords struct {
 	swept time.Time
 }
 
-// remembered is the credential that a password matched. It is valid while the user still has that credential.
+// remembered is the credential that a password matched. It applies only while that credential is valid.
 type remembered struct {
-	mechanism  int8
-	credential meta.Credential
-	until      time.Time
+	*knownPassword
+	until time.Time
 }
 
 func newPasswords() *passwords {

@@ -11,7 +11,6 @@ import (
 	"fmt"
 	"hash"
 	"slices"
-	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
@@ -112,20 +111,15 @@ func rabbitDigest(c meta.Credential, password string) string {
 	return string(h.Sum(nil))
 }
 
-// checkImported is checkPassword for a user with a meta.PlainOnly credential. A wrong password takes as long as it does
-// for any other user.
-func (g *Guard) checkImported(ctx context.Context, users *meta.Users, name, password string) error {
-	c := users.ByName[name][meta.PlainOnly]
+// checkImported compares a password with a meta.PlainOnly credential. It also tries the SCRAM-SHA-512 decoy, so that a
+// wrong password takes as long as it does for any other user.
+func (g *Guard) checkImported(ctx context.Context, c, decoy meta.Credential, password string) error {
 	digest := rabbitDigest(c, password)
 	fits, err := g.matches(ctx, c, meta.ScramSHA256, digest)
-	if err != nil {
+	if err != nil || (fits && digest != "") {
 		return err
 	}
-	if fits && digest != "" {
-		g.passwords.remember(g.passwords.key(name, password), remembered{meta.PlainOnly, c, time.Now().Add(cacheTime)})
-		return nil
-	}
-	if _, err := g.matches(ctx, decoyCredential(users, name, meta.ScramSHA512), meta.ScramSHA512, password); err != nil {
+	if _, err := g.matches(ctx, decoy, meta.ScramSHA512, password); err != nil {
 		return err
 	}
 	return errWrongPassword

@@ -26,6 +26,10 @@ func TestImportedUserLogsInWithTheRabbitMQPassword(t *testing.T) {
 	}
 	u.img.Load().Features.Levels[meta.FeatureBalsa] = meta.TrustLevel
 	g := u.guard(slog.New(slog.DiscardHandler), nil)
+	accepts := func(password string) bool {
+		_, err := g.checkPassword(t.Context(), "shop", password)
+		return err == nil
+	}
 	sum512, sum5 := sha512.Sum512([]byte("salttest12")), md5.Sum([]byte("salttest12"))
 	encode := func(digest []byte) string {
 		return base64.StdEncoding.EncodeToString(append([]byte("salt"), digest...))
@@ -44,19 +48,19 @@ func TestImportedUserLogsInWithTheRabbitMQPassword(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, password := range []string{"test12", "test12", "test13", "", "former", c.hash} {
-			if err := g.checkPassword(t.Context(), "shop", password); (err == nil) != (password == "test12") {
-				t.Errorf("%s, password %q: %v", c.algorithm, password, err)
+			if got := accepts(password); got != (password == "test12") {
+				t.Errorf("%s, password %q: accepted is %v, want %v", c.algorithm, password, got, !got)
 			}
 		}
 	}
 	u.set("shop", meta.ScramSHA256, "new")
-	if g.checkPassword(t.Context(), "shop", "test12") == nil || g.checkPassword(t.Context(), "shop", "new") != nil {
+	if accepts("test12") || !accepts("new") {
 		t.Error("a new password must replace the imported one")
 	}
 	if err := u.setPlainOnly("shop", NoPassword()); err != nil {
 		t.Fatal(err)
 	}
-	if g.checkPassword(t.Context(), "shop", "") == nil || HasPassword(u.img.Load().Users.ByName["shop"]) {
+	if accepts("") || HasPassword(u.img.Load().Users.ByName["shop"]) {
 		t.Error("a user without a password can log in")
 	}
 }

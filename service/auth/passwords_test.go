@@ -77,6 +77,7 @@ func TestPassword(t *testing.T) {
 		}
 		id, err := g.Password(t.Context(), "[::ffff:10.0.0.1]:77", c.name, c.password)
 		if c.reason == "" {
+			id.proof = nil
 			if want := (Identity{Principal: "User:" + c.name, Host: "10.0.0.1"}); err != nil || id != want {
 				t.Errorf("%s, %s: %+v, %v", c.name, c.password, id, err)
 			}

@@ -5,6 +5,7 @@ import (
 	"crypto"
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"slices"
 )
@@ -67,16 +68,38 @@ func KeyPair(certificates, secret *KeyFile) (*tls.Certificate, error) {
 			secret.Name, NameOf(list[0]), date(list[0].NotAfter))}
 	}
 	pair := &tls.Certificate{PrivateKey: key, Leaf: list[own]}
-	for last := list[own]; last != nil; {
-		pair.Certificate = append(pair.Certificate, last.Raw)
-		list = slices.DeleteFunc(list, last.Equal)
-		issuer := slices.IndexFunc(list, func(c *x509.Certificate) bool { return bytes.Equal(c.RawSubject, last.RawIssuer) })
-		if issuer < 0 {
-			break
-		}
-		last = list[issuer]
+	for _, c := range chainOf(list[own], list) {
+		pair.Certificate = append(pair.Certificate, c.Raw)
 	}
 	return pair, nil
+}
+
+// chainOf returns a certificate and its issuers among the candidates, up to the root.
+func chainOf(own *x509.Certificate, candidates []*x509.Certificate) (chain []*x509.Certificate) {
+	candidates = slices.Clone(candidates)
+	for last := own; last != nil; last = issuerOf(last, candidates) {
+		chain = append(chain, last)
+		candidates = slices.DeleteFunc(candidates, last.Equal)
+	}
+	return chain
+}
+
+// issuerOf returns the candidate that has signed a certificate, or nil. An old and a new CA may have the same name, and
+// even the same key. Of those with the same key, it returns the one that is valid for longest.
+func issuerOf(c *x509.Certificate, candidates []*x509.Certificate) (issuer *x509.Certificate) {
+	for _, a := range candidates {
+		if !bytes.Equal(a.RawSubject, c.RawIssuer) {
+			continue
+		}
+		// Only the name is compared for an algorithm that clients may accept, but Go does not.
+		err := a.CheckSignature(c.SignatureAlgorithm, c.RawTBSCertificate, c.Signature)
+		_, insecure := errors.AsType[x509.InsecureAlgorithmError](err)
+		signed := err == nil || insecure || errors.Is(err, x509.ErrUnsupportedAlgorithm)
+		if signed && (issuer == nil || a.NotAfter.After(issuer.NotAfter)) {
+			issuer = a
+		}
+	}
+	return issuer
 }
 
 // NameOf is a short name for a certificate: its first host, or else its subject.

@@ -23,13 +23,19 @@ func (g *Guard) CertificatePrincipal(state tls.ConnectionState, listener string)
 	if len(state.PeerCertificates) == 0 {
 		return Anonymous, nil
 	}
+	if err := g.refuseRevoked(state); err != nil {
+		return Anonymous, err
+	}
 	c, err := g.credentials(listener)
 	if err != nil {
 		return Anonymous, err
 	}
 	name := DistinguishedName(state.PeerCertificates[0].RawSubject)
 	for _, r := range c.principals {
-		if user, ok := r.apply(name); ok && user != "" {
+		switch user, ok := r.apply(name); {
+		case ok && user == "":
+			return Anonymous, fmt.Errorf("ssl.principal.mapping.rules gives the certificate %s an empty name", name)
+		case ok:
 			return "User:" + user, nil
 		}
 	}
@@ -108,7 +114,7 @@ func (a *attribute) write(out *strings.Builder) {
 // principalRule maps matching distinguished names to user names.
 type principalRule struct {
 	fits        *regexp.Regexp // nil matches every name and leaves it unchanged
-	replacement string         // in Java's syntax: $1 is a group, and \ escapes the next character
+	replacement string         // in Java's syntax: $1 and ${name} are groups, and \ escapes the next character
 	change      func(string) string
 }
 
@@ -120,18 +126,36 @@ func (r principalRule) apply(name string) (user string, ok bool) {
 	if groups == nil {
 		return "", false
 	}
-	return r.change(expand(r.replacement, groups)), true
+	return r.change(expand(r.replacement, groups, r.fits.SubexpNames())), true
 }
 
-// expand replaces references such as $1 with the captured groups. As in Kafka, a reference consists of as many digits
-// as still form the number of a group. A reference to a missing group is left unchanged.
-func expand(replacement string, groups []string) string {
+// namedReference matches an escaped character, or a reference to a named group, which may lack its closing brace.
+var namedReference = regexp.MustCompile(`\\.|\$\{([^}]*)(\}?)`)
+
+// checkReferences refuses a reference to a name that no group has, which would give all certificates the same user.
+func checkReferences(replacement string, names []string) error {
+	for _, m := range namedReference.FindAllStringSubmatch(replacement, -1) {
+		if m[0][0] == '$' && (m[1] == "" || m[2] == "" || !slices.Contains(names, m[1])) {
+			return fmt.Errorf("%s names no group of the pattern", m[0])
+		}
+	}
+	return nil
+}
+
+// expand replaces references such as $1 and ${name} with the captured groups. As in Kafka, a reference consists of as
+// many digits as still form the number of a group. A reference to a missing number is left unchanged. The replacement
+// has passed checkReferences.
+func expand(replacement string, groups, names []string) string {
 	var out strings.Builder
 	for i := 0; i < len(replacement); i++ {
 		switch c := replacement[i]; {
 		case c == '\\' && i+1 < len(replacement):
 			i++
 			out.WriteByte(replacement[i])
+		case strings.HasPrefix(replacement[i:], "${"):
+			name, _, _ := strings.Cut(replacement[i+len("${"):], "}")
+			out.WriteString(groups[slices.Index(names, name)])
+			i += len("{}") + len(name)
 		case c == '$':
 			number, end := 0, i+1
 			for end < len(replacement) && replacement[end] >= '0' && replacement[end] <= '9' {
@@ -193,6 +217,9 @@ func principalRuleIn(text string) (_ *principalRule, rest string, err error) {
 	}
 	r := &principalRule{replacement: replacement, change: func(s string) string { return s }}
 	if r.fits, err = pattern.Compile(expr); err != nil {
+		return nil, "", err
+	}
+	if err := checkReferences(replacement, r.fits.SubexpNames()); err != nil {
 		return nil, "", err
 	}
 	if after, ok := strings.CutPrefix(rest, "L"); ok {

@@ -53,6 +53,8 @@ func TestPrincipalRules(t *testing.T) {
 		{"RULE:CN=(.*?),.*/$1@$4/", alice, "Alice@$4"},
 		{"RULE:CN=(.*?),.*/$12-$0x/", "CN=a,b", "a2-CN=a,bx"},
 		{`RULE:CN=a\/(.*)/\$x\/$1/`, "CN=a/b", "$x/b"},
+		{"RULE:^CN=(?<user>[^,]+),OU=(?<unit>[^,]+),.*$/${user}@${unit}./L", alice, "alice@ops."},
+		{`RULE:CN=(.*)/\${x}$1/`, "CN=a", "${x}a"},
 		{"RULE:.*/admin/", alice, "admin"},
 		{",, DEFAULT,", alice, alice},
 	} {
@@ -72,7 +74,10 @@ func TestPrincipalRules(t *testing.T) {
 			t.Errorf("%s makes %q of %s, want %q", c.rules, got, c.name, c.want)
 		}
 	}
-	for _, bad := range []string{"default", "RULE:x", "RULE:x/y", "RULE:x/y/X", "RULE:x/y/LU", "RULE:(/y/", "DEFAULT DEFAULT", "DEFAULTS"} {
+	for _, bad := range []string{
+		"default", "RULE:x", "RULE:x/y", "RULE:x/y/X", "RULE:x/y/LU", "RULE:(/y/", "DEFAULT DEFAULT", "DEFAULTS",
+		"RULE:(?<a>x)/${b}/", "RULE:(x)/${}/", "RULE:(?<a>x)/${a/",
+	} {
 		if _, err := principalRules(bad); err == nil {
 			t.Errorf("%s is a rule", bad)
 		}

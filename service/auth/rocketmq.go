@@ -1,10 +1,12 @@
 package auth
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -69,7 +71,7 @@ func (g *Guard) Signature(
 	ctx context.Context, id Identity, user string, signedWith func(secret []byte) bool,
 ) (Identity, error) {
 	a := attempt{user, id.Host, "signature"}
-	secret := g.o.Image().SigningSecret(user)
+	secret := g.signingSecret(g.o.Image(), user)
 	valid := signedWith(secret) // also without a secret, so that the time does not reveal which users have one
 	switch {
 	case user == "":
@@ -79,9 +81,26 @@ func (g *Guard) Signature(
 	case !valid:
 		return Identity{}, g.failed(ctx, a, errWrongSignature)
 	}
-	if name, ok := strings.CutPrefix(id.Principal, userPrefix); ok && name == user {
+	if id.name() == user && shows[*knownSecret](g, id) {
 		return id, nil
 	}
 	g.succeeded(a)
-	return Identity{Principal: userPrefix + user, Host: id.Host}, nil
+	return provenIdentity(user, id.Host, &knownSecret{g, user, secret}), nil
+}
+
+// signingSecret returns a user's secret. It is empty if the user has none.
+func (g *Guard) signingSecret(img *meta.Image, user string) []byte { return img.SigningSecret(user) }
+
+// knownSecret is the evidence of a client that has signed a request. It is immutable.
+type knownSecret struct {
+	g      *Guard
+	user   string
+	secret []byte
+}
+
+func (s *knownSecret) check(img *meta.Image, _ time.Time) (time.Time, error) {
+	if !bytes.Equal(s.g.signingSecret(img, s.user), s.secret) {
+		return time.Time{}, fmt.Errorf("the secret of user '%s' was changed or removed", s.user)
+	}
+	return time.Time{}, nil
 }

@@ -21,9 +21,10 @@ type scramExchange struct {
 	mechanism                int8
 	first                    *scram.ServerConversation
 	credential               meta.Credential
-	known                    bool   // the credential is real and not a decoy
-	header                   string // the GS2 header of the client's first message: "n,,"
-	clientFirst, serverFirst string // the first messages of both sides, without the header
+	old                      meta.Credential // the previous credential during a rotation
+	known                    bool            // the credential is real and not a decoy
+	header                   string          // the GS2 header of the client's first message: "n,,"
+	clientFirst, serverFirst string          // the first messages of both sides, without the header
 }
 
 func newScramExchange(mechanism int8, users *meta.Users, nonce scram.NonceGeneratorFcn) *scramExchange {
@@ -79,23 +80,32 @@ func (t *scramExchange) last(message string) (string, error) {
 		mac.Write([]byte(t.clientFirst + "," + t.serverFirst + "," + message[:at]))
 		return mac.Sum(nil)
 	}
-	key := sign(t.credential.StoredKey)
-	if len(proof) != len(key) {
+	if len(proof) != newHash().Size() {
 		return "", errMalformed
 	}
-	subtle.XORBytes(key, key, proof)
-	stored := newHash()
-	stored.Write(key)
-	if !hmac.Equal(stored.Sum(nil), []byte(t.credential.StoredKey)) {
-		return "", errWrongPassword
+
+	// No proof matches the zero value of the old credential.
+	for _, c := range []meta.Credential{t.credential, t.old} {
+		key := sign(c.StoredKey)
+		subtle.XORBytes(key, key, proof)
+		stored := newHash()
+		stored.Write(key)
+		if hmac.Equal(stored.Sum(nil), []byte(c.StoredKey)) {
+			t.credential = c
+			return "v=" + base64.StdEncoding.EncodeToString(sign(c.ServerKey)), nil
+		}
 	}
-	return "v=" + base64.StdEncoding.EncodeToString(sign(t.credential.ServerKey)), nil
+	return "", errWrongPassword
 }
 
 // scram returns the step function of SCRAM. An unknown user gets the same messages as a user with a wrong password.
 func (l *Login) scram(mechanism int8) func(context.Context, []byte) ([]byte, error) {
 	t := newScramExchange(mechanism, l.g.o.Image().Users, nil)
 	return func(ctx context.Context, response []byte) ([]byte, error) {
+		img := l.g.o.Image()
+		if old, until := img.OldPassword(t.first.Username()); time.Now().Before(until) {
+			t.old = old[mechanism]
+		}
 		answer, done, err := t.step(string(response))
 		name := t.first.Username()
 		if as := t.first.AuthzID(); err == nil && as != "" && as != name {
@@ -104,12 +114,18 @@ func (l *Login) scram(mechanism int8) func(context.Context, []byte) ([]byte, err
 		if errors.Is(err, errWrongPassword) && !t.known {
 			err = l.missing(name)
 		}
+
+		// The password may have changed since the exchange began.
+		matched := &knownPassword{name, mechanism, t.credential}
+		if done && err == nil {
+			_, err = matched.check(img, time.Now())
+		}
 		if err != nil {
 			return nil, l.g.failed(ctx, l.attempt(name), err)
 		}
 		if done {
 			l.g.succeeded(l.attempt(name))
-			l.succeed(Identity{Principal: userPrefix + name, Host: l.host}, time.Time{})
+			l.succeed(provenIdentity(name, l.host, matched), time.Time{})
 		}
 		return []byte(answer), nil
 	}

@@ -2,80 +2,110 @@ package auth
 
 import (
 	"context"
-	"maps"
+	"slices"
 	"sync"
+	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
 
-// sessions tracks the connections that must be closed when their user is deleted.
+// answerTime is how long a session outlasts its own change of credentials, so that the answer can be written.
+const answerTime = 500 * time.Millisecond
+
+// evidence is what a client has authenticated with: a password, a secret, a token or a certificate.
+type evidence interface {
+	// check returns the reason why the evidence is no longer valid. Otherwise it returns the time at which it expires,
+	// which is zero if there is none. It must not block.
+	check(img *meta.Image, now time.Time) (until time.Time, err error)
+}
+
+// proof is one authentication. All copies of an Identity share it. sessions.mu guards its fields.
+type proof struct {
+	evidence  evidence
+	ends      []*func(error) // of the sessions that rely on it
+	expiry    *time.Timer    // nil unless there are sessions and the evidence expires
+	postponed int            // the number of calls of Postpone that are in effect
+}
+
+// sessions ends the sessions whose evidence is no longer valid. Each is checked when it begins, when the users or the
+// runtime parameters change, when an issuer's keys change, and when it expires.
 type sessions struct {
-	mu     sync.Mutex // guards byUser
-	byUser map[string]*userSessions
+	mu      sync.Mutex // guards the fields below, and all proofs
+	watched map[*proof]struct{}
+	// checked is the metadata against which all proofs were checked. It is nil if they differ in that.
+	checked *revocable
 }
 
-// userSessions holds the connections of one user, and that user's state at the last check.
-type userSessions struct {
-	ends        map[*func()]struct{}
-	since       uint64
-	credentials meta.User
+// revocable is the part of the metadata on which evidence depends.
+type revocable struct {
+	users      *meta.Users
+	parameters *meta.Parameters
 }
 
-// endIfDeleted ends the sessions if the user was deleted after the last check. A broker that catches up applies many
-// commands at once, so a new user may already have the name.
-func (u *userSessions) endIfDeleted(users *meta.Users, name string) {
-	if exists(users, name) {
-		since, credentials := users.Since(name), users.ByName[name]
-		same := since == u.since || maps.Equal(credentials, u.credentials)
-		u.since, u.credentials = since, credentials
-		if same {
-			return
-		}
+// Watch calls end with the reason when the credential of a client is revoked or expires, or immediately if that has
+// happened. A client that has shown no credential is treated as in EndWithUser. end is called at most once, and must
+// not block. Call forget when the session has ended.
+func (g *Guard) Watch(id Identity, end func(reason error)) (forget func()) {
+	p := id.proof
+	if p == nil {
+		p = &proof{evidence: &storedUser{name: id.name()}}
 	}
-	for end := range u.ends {
-		(*end)()
-	}
-}
 
-// EndWithUser calls end when the user is deleted, or immediately if the user does not exist. end must not block, and
-// may be called more than once. Call forget when the connection has closed.
-func (g *Guard) EndWithUser(name string, end func()) (forget func()) {
 	s := &g.sessions
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.byUser == nil {
-		s.byUser = map[string]*userSessions{}
-	}
-	u := s.byUser[name]
-	if u == nil {
-		u = &userSessions{ends: map[*func()]struct{}{}}
-		s.byUser[name] = u
-	}
-	users := g.o.Image().Users
-	u.endIfDeleted(users, name) // The new session must not end with those of an earlier user of this name.
-	u.ends[&end] = struct{}{}
-	if !exists(users, name) { // Follow may have handled the deletion before this registration
-		end()
-	}
+	g.review(p, func() {
+		if s.watched == nil {
+			s.watched = map[*proof]struct{}{}
+		}
+		s.watched[p] = struct{}{}
+		p.ends = append(p.ends, &end)
+	})
 	return func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		delete(u.ends, &end)
-		if len(u.ends) == 0 && s.byUser[name] == u {
-			delete(s.byUser, name)
+		if p.ends = slices.DeleteFunc(p.ends, func(e *func(error)) bool { return e == &end }); len(p.ends) == 0 {
+			s.drop(p)
 		}
 	}
 }
 
-func exists(users *meta.Users, name string) bool {
-	return users != nil && len(users.ByName[name]) > 0
+// EndWithUser calls end when a user is deleted, or immediately if the user does not exist. It is Watch for a client
+// whose credential the guard does not know.
+func (g *Guard) EndWithUser(name string, end func()) (forget func()) {
+	return g.Watch(Identity{Principal: userPrefix + name}, func(error) { end() })
 }
 
-// Follow ends the connections of users who are deleted, until ctx ends. changed returns a channel that is closed when there is newer metadata.
+// Renew makes the sessions of id depend on the credential of next, with which the same client has authenticated again.
+func (g *Guard) Renew(id, next Identity) {
+	if id.proof != nil && next.proof != nil {
+		g.review(id.proof, func() { id.proof.evidence = next.proof.evidence })
+	}
+}
+
+// Postpone keeps a client's sessions open while it changes credentials, so that it receives the answer even if it
+// revokes its own. Call done when the change has returned. A credential that is already invalid gains no time.
+func (g *Guard) Postpone(id Identity) (done func()) {
+	p := id.proof
+	if p == nil {
+		return func() {}
+	}
+
+	g.sessions.mu.Lock()
+	defer g.sessions.mu.Unlock()
+	if _, err := p.evidence.check(g.o.Image(), time.Now()); err != nil {
+		return func() {}
+	}
+	p.postponed++
+	return func() {
+		time.AfterFunc(answerTime, func() { g.review(p, func() { p.postponed-- }) })
+	}
+}
+
+// Follow ends the sessions whose credentials are revoked, until ctx ends. changed returns a channel that is closed when
+// there is newer metadata.
 func (g *Guard) Follow(ctx context.Context, changed func() <-chan struct{}) {
 	for {
 		next := changed() // get the channel before reading the metadata, so that no change is missed
-		g.sessions.endDeleted(g.o.Image)
+		g.reviewAll(false)
 		select {
 		case <-next:
 		case <-ctx.Done():
@@ -84,15 +114,79 @@ func (g *Guard) Follow(ctx context.Context, changed func() <-chan struct{}) {
 	}
 }
 
-func (s *sessions) endDeleted(image func() *meta.Image) {
+// review calls change with the lock, and then checks one proof.
+func (g *Guard) review(p *proof, change func()) {
+	s := &g.sessions
 	s.mu.Lock()
-	defer s.mu.Unlock()
-	img := image() // Metadata from before the lock could lack a new user who has logged in since.
-	for name, u := range s.byUser {
-		u.endIfDeleted(img.Users, name)
+	change()
+	img := g.o.Image()
+	if s.checked != nil && *s.checked != (revocable{img.Users, img.Parameters}) {
+		s.checked = nil
+	}
+	end := g.judge(p, img, time.Now())
+	s.mu.Unlock()
+
+	if end != nil {
+		end()
 	}
 }
 
-// StoredUser reports whether the session must end when its user is deleted. OAuth users are not stored in the cluster,
-// so their sessions end only with their token.
-func (l *Login) StoredUser() bool { return l.mechanism != oauthBearer }
+// reviewAll checks all proofs. Unless always is set, it does nothing if the relevant metadata is unchanged.
+func (g *Guard) reviewAll(always bool) {
+	s := &g.sessions
+	var ends []func()
+	s.mu.Lock()
+	img := g.o.Image() // Metadata from before the lock could lack a new user who has logged in since.
+	if current := (revocable{img.Users, img.Parameters}); always || s.checked == nil || *s.checked != current {
+		s.checked = &current
+		now := time.Now()
+		for p := range s.watched {
+			if end := g.judge(p, img, now); end != nil {
+				ends = append(ends, end)
+			}
+		}
+	}
+	s.mu.Unlock()
+
+	for _, end := range ends {
+		end()
+	}
+}
+
+// judge checks a proof, and sets its timer. If its sessions must end, it returns the function that ends them, which the
+// caller runs after releasing the lock.
+func (g *Guard) judge(p *proof, img *meta.Image, now time.Time) (end func()) {
+	if len(p.ends) == 0 || p.postponed > 0 {
+		return nil
+	}
+
+	until, reason := p.evidence.check(img, now)
+	if reason == nil {
+		p.stopTimer()
+		if !until.IsZero() {
+			p.expiry = time.AfterFunc(until.Sub(now), func() { g.review(p, func() {}) })
+		}
+		return nil
+	}
+
+	ends := p.ends
+	g.sessions.drop(p)
+	return func() {
+		for _, end := range ends {
+			(*end)(reason)
+		}
+	}
+}
+
+func (s *sessions) drop(p *proof) {
+	p.ends = nil
+	p.stopTimer()
+	delete(s.watched, p)
+}
+
+func (p *proof) stopTimer() {
+	if p.expiry != nil {
+		p.expiry.Stop()
+		p.expiry = nil
+	}
+}

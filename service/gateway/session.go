@@ -28,9 +28,9 @@ type Client struct {
 	// Probe, if set, is called every few seconds while that goroutine waits for memory. It must not block, and should
 	// end the connection if the client has left.
 	Probe func()
-	// UserDeleted must be set if the client has authenticated as a stored user, and must end the connection. It must
-	// not block, and may be called more than once.
-	UserDeleted func()
+	// Revoked must be set if the client has logged in, and must end the connection. It is called when the credential
+	// of Identity is no longer valid, and must not block. The listener does the same for a client's certificate.
+	Revoked func(reason error)
 	// Draining, if set, is closed when the broker begins to close a connection whose client cannot send its messages
 	// again. Quotas are then still charged, but pause nothing. The front end must limit how long that lasts.
 	Draining <-chan struct{}
@@ -50,7 +50,7 @@ type Session struct {
 	writes   atomic.Bool // the client has tried to write
 	unstored *unstored   // shared with the results of ForGroup
 	groups   groupSessions
-	forget   func() // ends the watch for the user's deletion, or is nil
+	forget   func() // ends the watch of the client's credential, or is nil
 }
 
 // Open returns the session of a client. The caller must close it.
@@ -62,8 +62,8 @@ func (g *Gateway) Open(c Client) *Session {
 
 	s := &Session{g: g, client: c, traits: traits, unstored: new(unstored)}
 	s.SetClientID("")
-	if c.UserDeleted != nil {
-		s.forget = g.o.Guard.EndWithUser(s.principalName(), c.UserDeleted)
+	if c.Revoked != nil {
+		s.forget = g.o.Guard.Watch(c.Identity, c.Revoked)
 	}
 	return s
 }

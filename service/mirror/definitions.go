@@ -78,6 +78,9 @@ func define(c meta.Command, topic string) (d definition, ok bool) {
 		identify("parameter", p.Component, p.VHost, p.User, p.Name)
 		d.user = cmp.Or(p.User, p.PermissionOf())
 		d.remove = meta.SetParameters{Changes: []meta.Parameter{{ParameterKey: p}}}
+		if p.Component == meta.RevokedCertificate { // a failover must not readmit a certificate
+			return d, true
+		}
 		// Global parameters describe one cluster, and RocketMQ's secrets never leave it.
 		return d, (p.VHost != "" || p.User != "") && p.Component != meta.SigningParameter("", nil).Component
 	case meta.Bind:

@@ -18,7 +18,7 @@ const authorizer = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
 
 var dryRun = api.MirrorChange{DryRun: true}
 
-// deleteUser deletes a user and keeps its ACLs, as `balsa user delete` does.
+// deleteUser deletes a user with its allow rules, as `balsa user delete` does.
 func (b *broker) deleteUser(user string) {
 	b.t.Helper()
 	var change meta.SetUsers
@@ -88,7 +88,9 @@ func TestRuleM15WhatOnlyTheStandbyPermitsBlocksASwitch(t *testing.T) {
 	_, second := startPair(t)
 	second.hire("leaver")
 	second.refuses(api.MirrorReverse, all, "revoked User:leaver")
+	rules := second.node.Image().AllACLs()
 	second.deleteUser("leaver")
+	testkit.Must(t, second.node.Admin.ChangeACLs(t.Context(), nil, rules))
 	second.refuses(api.MirrorReverse, all, "for User:leaver")
 }
 

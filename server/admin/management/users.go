@@ -75,14 +75,19 @@ func (u *user) hasPasswordOf(stored meta.User) bool {
 
 // credentials returns the changes that set the password, or nil if the request has none. An empty password or hash
 // leaves the user without a password.
-func (u *user) credentials() ([]meta.UserChange, error) {
+func (u *user) credentials() ([]meta.UserChange, error) { return u.credentialsAfter(nil) }
+
+// credentialsAfter is credentials for a user who may exist. If the password is the stored one, so are the credentials,
+// and the user's sessions continue.
+func (u *user) credentialsAfter(stored meta.User) ([]meta.UserChange, error) {
 	switch {
 	case !u.setsPassword():
 		return nil, nil
 	case u.Password != nil && *u.Password != "":
 		var changes []meta.UserChange
 		for _, m := range []int8{meta.ScramSHA256, meta.ScramSHA512} {
-			changes = append(changes, meta.UserChange{Name: u.Name, Mechanism: m, Credential: new(auth.NewCredential(m, *u.Password))})
+			c := auth.NextCredential(stored, m, *u.Password)
+			changes = append(changes, meta.UserChange{Name: u.Name, Mechanism: m, Credential: &c})
 		}
 		return changes, nil
 	case u.Hash == nil || *u.Hash == "":
@@ -91,6 +96,9 @@ func (u *user) credentials() ([]meta.UserChange, error) {
 	c, err := auth.ImportedCredential(*u.Hash, u.Algorithm)
 	if err != nil {
 		return nil, badRequest(err.Error())
+	}
+	if auth.ImportedFrom(stored, *u.Hash) {
+		c = stored[meta.PlainOnly]
 	}
 	return []meta.UserChange{{Name: u.Name, Mechanism: meta.PlainOnly, Credential: &c}}, nil
 }
@@ -191,7 +199,7 @@ func (a *handlers) setUser(r *http.Request, u *user) error {
 	if err := meta.CheckUserName(u.Name); err != nil {
 		return err
 	}
-	changes, err := u.credentials()
+	changes, err := u.credentialsAfter(a.Node.Image().User(u.Name))
 	if err != nil {
 		return err
 	}
