@@ -11,6 +11,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/server/zeromq"
 	"github.com/balsa-broker/balsa/service/auth"
 )
 
@@ -33,9 +34,11 @@ func (d doors) Open() (open []string) {
 		}
 	}
 
-	node := d.s.node.Load()
-	if node != nil && node.Security(b.NodeID()).Cluster != api.SecurityRequire {
+	if node := d.s.node.Load(); node != nil && node.Security(b.NodeID()).Cluster != api.SecurityRequire {
 		open = append(open, fmt.Sprintf("the cluster port %s admits any broker", b.ClusterListen()))
+	}
+	for _, door := range zeromq.Doors(d.s.image(), b) {
+		open = append(open, door.Says+" (to close it, "+door.Remedy+")")
 	}
 	if denies, _ := b.Authorizer(); !denies {
 		open = append(open, "a user whom no allow rule names may do everything that no rule denies")

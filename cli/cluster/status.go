@@ -27,6 +27,7 @@ func Command() *cli.Command {
 			clusterStatusCommand(), clusterNodesCommand(), clusterPlanCommand(), clusterRebalanceCommand(),
 			clusterDrainCommand(), clusterUndrainCommand(), clusterDecommissionCommand(), clusterRecoverCommand(),
 			clusterTokenCommand(), clusterRotateSecretCommand(),
+			clusterCloseCommand(), clusterOpenCommand(),
 		},
 	}
 }

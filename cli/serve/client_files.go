@@ -6,6 +6,8 @@ import (
 	"strconv"
 	"strings"
 	"text/template"
+
+	"github.com/balsa-broker/balsa/cli/base"
 )
 
 // clientFiles holds the values for the sample configurations of common clients. The generated files contain the
@@ -21,13 +23,10 @@ const ClientProperties = "client.properties"
 
 // clientTemplates holds one template for each generated file.
 var clientTemplates = []struct{ name, about, text string }{
-	{ClientProperties, "for Java's clients, Kafka's own tools and balsa --client-config", `bootstrap.servers={{list .Brokers}}
-security.protocol=SASL_SSL
-sasl.mechanism=SCRAM-SHA-256
-sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username="{{.User}}" password="{{.Password}}";
-ssl.truststore.type=PEM
-ssl.truststore.location={{.CA}}
-`},
+	{
+		ClientProperties, "for Java's clients, Kafka's own tools and balsa --client-config",
+		`{{properties .Brokers .User .Password .CA}}`,
+	},
 	{"client-librdkafka.conf", "for librdkafka: kcat -F, and the clients for Python, Go, .NET and others", `bootstrap.servers={{list .Brokers}}
 security.protocol=SASL_SSL
 sasl.mechanism=SCRAM-SHA-256
@@ -103,7 +102,8 @@ func (f clientFiles) files() ([]certFile, error) {
 	f.CA = filepath.ToSlash(f.CA)
 	functions := template.FuncMap{
 		"list": func(all []string) string { return strings.Join(all, ",") }, "quote": strconv.Quote, "host": hostOf,
-		"port": func(address string) string { return address[strings.LastIndexByte(address, ':')+1:] },
+		"properties": base.ClientProperties,
+		"port":       func(address string) string { return address[strings.LastIndexByte(address, ':')+1:] },
 	}
 	var out []certFile
 	for _, t := range clientTemplates {

@@ -190,7 +190,7 @@ func (r *Rollout) due(img *meta.Image) (meta.CredentialPlan, bool) {
 func (r *Rollout) declines(img *meta.Image) bool {
 	k := r.keeper
 	namedOpen := k.o.Config.NamedClusterSecurity() == api.SecurityPlain && k.Stage() == api.SecurityPlain
-	return k.own || (namedOpen && img.Security().Logins != meta.LoginsRequired)
+	return k.own || (namedOpen && img.Security().Logins == meta.LoginsAsConfigured)
 }
 
 // report answers the driver, once this broker has the driver's metadata.

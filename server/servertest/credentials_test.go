@@ -359,7 +359,7 @@ func TestNamedPlaintextStaysUntilLoginsAreRequired(t *testing.T) {
 		return newMember(t, config.ClusterSecuritySetting, []string{"auto", "plaintext"}[id-1])
 	})
 	node := brokers[0].Services().Node
-	testkit.Must(t, node.Admin.SetParameters(t.Context(), meta.Security{Logins: meta.LoginsOffered}.Parameter()))
+	testkit.Must(t, node.Admin.SetParameters(t.Context(), meta.Security{Closed: true}.Parameter()))
 	testkit.Until(t, "the status names the setting", func() bool {
 		return strings.Contains(node.Security(1).Waiting, "broker 2 has balsa.cluster.security=plaintext")
 	})
