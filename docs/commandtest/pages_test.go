@@ -127,6 +127,7 @@ var notRun = map[string]string{
 	"balsa serve":             "starts a broker on fixed addresses",
 	"balsa dev":               "starts brokers on fixed addresses",
 	"balsa partition recover": "needs a cluster that has lost a majority",
+	"balsa cluster token":     "needs a closed cluster",
 	"sudo":                    "needs root",
 	"docker":                  "needs Docker",
 	"helm":                    "needs Kubernetes",

@@ -78,6 +78,19 @@ func brokerOperations() []operation {
 			pattern: "GET /v1/checklist", about: "This broker's results for the production checklist.",
 			answers: answer[[]api.Check](),
 		},
+		{pattern: "GET /v1/ca", about: "The CA that the cluster has made.", answers: answer[api.Authority]()},
+		{
+			pattern: "POST /v1/join-tokens", about: "Create a token with which new brokers can join.",
+			answers: answer[api.JoinToken](), query: query("expires"), consent: api.BrokerHeader,
+		},
+		{
+			pattern: "GET /v1/broker-credentials", about: "The generation of the brokers' credentials.",
+			answers: answer[api.BrokerCredentials](),
+		},
+		{
+			pattern: "POST /v1/broker-credentials", about: "Begin a new generation of the brokers' credentials.",
+			answers: answer[api.BrokerCredentials](), consent: api.BrokerHeader,
+		},
 		{pattern: "GET /v1/zeromq", about: "The ZeroMQ endpoints on this broker.", answers: answer[[]api.Endpoint]()},
 		{
 			pattern: "GET /v1/zeromq/server-key", about: "The cluster's public CURVE key.",
