@@ -21,6 +21,7 @@ func TestAdvanceCredentials(t *testing.T) {
 
 	rival := send
 	rival.To.Key = "b"
+	earlier := CredentialPlan{Generation: 1, Step: StepDistribute}
 	for name, c := range map[string]struct {
 		img     *Image
 		command AdvanceCredentials
@@ -28,7 +29,7 @@ func TestAdvanceCredentials(t *testing.T) {
 		"below the level":            {atLevel(t, ClosedLevel-1), send},
 		"a broker was not asked":     {img, AdvanceCredentials{To: send.To}},
 		"another driver came before": {sending, rival},
-		"a step back":                {sending, AdvanceCredentials{From: send.To, To: CredentialPlan{1, StepDistribute, ""}}},
+		"a step back":                {sending, AdvanceCredentials{From: send.To, To: earlier}},
 	} {
 		if _, _, err := Apply(c.img, c.img.Version+1, c.command); err == nil {
 			t.Errorf("%s: the command is applied, want a refusal", name)
