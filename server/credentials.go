@@ -92,18 +92,21 @@ func (s *Server) derivedAdministrator() (changes []meta.UserChange) {
 // FirstPassword returns the password that the cluster's secret has given FirstAdministrator, or "" if that user does
 // not have it, or no longer. It is not public API.
 func (s *Server) FirstPassword() string {
-	password, users := s.keeper.FirstPassword(), s.image().Users
-	if password == "" || users == nil {
-		return ""
-	}
-
-	// The password may have been changed for only one mechanism.
-	for mechanism, credential := range users.ByName[FirstAdministrator] {
-		if auth.PasswordIs(meta.User{mechanism: credential}, password) {
-			return password
-		}
+	if s.hasFirstPassword(s.image().User(FirstAdministrator)) {
+		return s.keeper.FirstPassword()
 	}
 	return ""
+}
+
+// hasFirstPassword checks each mechanism, because the password may have been changed for only one of them.
+func (s *Server) hasFirstPassword(user meta.User) bool {
+	password := s.keeper.FirstPassword()
+	for mechanism, credential := range user {
+		if password != "" && auth.PasswordIs(meta.User{mechanism: credential}, password) {
+			return true
+		}
+	}
+	return false
 }
 
 // Authority returns the certificate of the cluster's own CA as PEM text. It is not public API.
@@ -131,9 +134,10 @@ func (c brokerCredentials) Rotate(ctx context.Context) (api.BrokerCredentials, e
 	if n == nil {
 		return api.BrokerCredentials{}, errStarting
 	}
-	if c.s.FirstPassword() != "" {
-		return api.BrokerCredentials{}, errors.New("the user admin still has its first password, which every former " +
-			"broker knows and could get a join token with; change it first with `balsa user password admin --generate`")
+	old, until := n.Image().OldPassword(FirstAdministrator)
+	if c.s.FirstPassword() != "" || (time.Now().Before(until) && c.s.hasFirstPassword(old)) {
+		return api.BrokerCredentials{}, errors.New("the first password of the user admin is still valid, and a " +
+			"former broker could get a join token with it; run `balsa user password admin --generate` first")
 	}
 	return n.Credentials.Rotate(ctx)
 }
