@@ -3,6 +3,7 @@ package kafka
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 	"time"
 
@@ -56,7 +57,7 @@ func (s *Server) setOldPasswords(
 
 	name := changes[0].Name
 	millis, err := strconv.ParseUint(string(keepOld), 10, 32)
-	if err != nil || len(dedupe(changes, func(c meta.UserChange) string { return c.Name })) > 1 {
+	if err != nil || slices.ContainsFunc(changes, func(c meta.UserChange) bool { return c.Name != name }) {
 		return apiError(protocol.InvalidRequest, "Keeping an old password needs one user and a period in milliseconds")
 	}
 	period := time.Duration(millis) * time.Millisecond
