@@ -27,7 +27,8 @@ const (
 	definitionsSize  = 64 << 20 // limit on the file size
 )
 
-// Account is an administrator and a list of virtual hosts. Either may be empty. An existing user gets the password.
+// Account is an administrator and a list of virtual hosts. Either may be empty. The user is set only when its
+// name or password differs from that of the previous start. A new name deletes the user of the former one.
 type Account struct {
 	User, Password string
 	VHosts         []string
@@ -231,7 +232,7 @@ func (p *provisioner) importFile(ctx context.Context) error {
 		p.log.Warn("a definition is skipped", "reason", line)
 	}
 	for _, line := range report.Notes {
-		p.log.Warn("a definition has another effect than in RabbitMQ", "note", line)
+		p.log.Warn("a definition may not have the expected effect", "note", line)
 	}
 	p.log.Info("imported the definitions", "file", p.objects.file)
 	return nil

@@ -53,6 +53,23 @@ func TestDefinitionsImport(t *testing.T) {
 			t.Errorf("%d %s%s", code, out, stderr)
 		}
 	})
+	t.Run("an existing user changes only with consent", func(*testing.T) {
+		c.must("user create app --generate")
+		line := importing(`{"users": [{"name": "app", "password": "another"}], "queues": [{"name": "of-app"}]}`)
+		c.must(line+" --dry-run", "the existing user app", "nothing was changed")
+		c.fails(line, base.ExitUsage, "use --yes")
+		c.fails("queue describe of-app", base.ExitNotFound, "of-app")
+		c.must(line+" --yes", "1 users")
+	})
+	t.Run("a refused queue loses its bindings", func(t *testing.T) {
+		c.must("topic create payments")
+		code, out, stderr := c.run(importing(`{"queues": [{"name": "payments"}, {"name": "mine"}], "bindings": [
+			{"source": "amq.fanout", "destination": "mine"}, {"source": "amq.fanout", "destination": "payments"}]}`))
+		if code != base.ExitFailed || !strings.Contains(out, "1 bindings") ||
+			!strings.Contains(stderr, "the queue payments was not imported") {
+			t.Errorf("the import has exited with %d and printed %s%s, want one refused binding", code, out, stderr)
+		}
+	})
 	t.Run("the export of one virtual host goes there", func(*testing.T) {
 		c.must(importing(`{"original_vhost_name": "billing", "rabbitmq_definition_format": "single_virtual_host", "queues": [{"name": "invoices"}]}`))
 		c.must("queue list --vhost billing", "invoices")

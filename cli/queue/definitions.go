@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/server/admin/management"
 )
 
@@ -55,18 +57,21 @@ func definitionsImportCommand() *cli.Command {
 	return &cli.Command{
 		Name: "import", Usage: "create everything in a definitions file", ArgsUsage: "FILE",
 		Description: `FILE is the JSON output of rabbitmqctl export_definitions or balsa definitions export, or - for
-standard input. Existing queues, exchanges and users are left unchanged, while policies and permissions are replaced.
+standard input. Existing queues and exchanges are left unchanged, while users, policies and permissions are replaced.
 If an entry cannot be imported, the command reports it, imports the rest, and exits with 1.
 
-Users keep their RabbitMQ passwords for the PLAIN mechanism, and their permissions become ACLs.
+Users keep their RabbitMQ passwords for the PLAIN mechanism, and their permissions become ACLs. If the file would
+replace the password of an existing user, or give that user more access, the command asks before it imports anything.
+--dry-run lists these changes. It does not validate the other entries.
 
 Examples:
+  balsa definitions import definitions.json --dry-run
   balsa definitions import definitions.json
   balsa definitions import app.json --vhost app`,
 		Flags: base.APIFlags(&cli.StringFlag{
 			Name: "vhost", Aliases: []string{"V"}, Usage: "`VHOST` for entries that specify none",
 			DefaultText: "the one that the file was exported from, or /",
-		}, base.OutputFlag()),
+		}, base.YesFlag(), base.DryRunFlag(), base.OutputFlag()),
 		Action: func(c *cli.Context) error {
 			parts, err := readDefinitions(c, c.Args().First())
 			if err != nil {
@@ -101,20 +106,26 @@ type definitionsImport struct {
 	client api.Client
 	vhost  string // for entries that specify none; empty means the default
 
+	refused management.Refused
+
 	Taken map[string]int `json:"taken"` // number of imported entries, by list
 	management.ImportReport
 }
 
 func importDefinitions(c *cli.Context, parts management.Definitions) error {
 	i := &definitionsImport{
-		vhost: c.String("vhost"), Taken: map[string]int{},
+		vhost: c.String("vhost"), Taken: map[string]int{}, refused: management.Refused{},
 		ImportReport: management.ImportReport{NotTaken: []string{}, Skipped: []string{}, Notes: []string{}},
 	}
-	err := base.WithAPI(c, func(o api.Client) error {
+	proceed := false
+	err := base.WithAPI(c, func(o api.Client) (err error) {
 		i.client = o
+		if proceed, err = i.confirm(c, parts); !proceed {
+			return err
+		}
 		return i.run(c.Context, parts)
 	})
-	if err != nil {
+	if err != nil || !proceed {
 		return base.ReplaceNotFound(err,
 			fmt.Sprintf("there is no virtual host %s; balsa vhost create creates it", i.vhost))
 	}
@@ -183,23 +194,48 @@ func encodedSize(value json.RawMessage) int {
 	return len(b) + 1
 }
 
+// batchSize returns how many of the first entries fit into one request. It is 0 if the first one is too large.
+func batchSize(entries []json.RawMessage) (n int) {
+	for size := 0; n < min(len(entries), ImportBatchEntries); n++ {
+		size += encodedSize(entries[n])
+		if size > importBatchBytes {
+			break
+		}
+	}
+	return n
+}
+
+// check returns the reason why an entry is not sent to the broker, or nil.
+func (i *definitionsImport) check(list string, entry json.RawMessage) error {
+	if encodedSize(entry) > importBatchBytes {
+		return fmt.Errorf("it is larger than the limit of %d bytes", importBatchBytes)
+	}
+	return i.refused.Check(list, entry, i.vhostOf)
+}
+
+func (i *definitionsImport) vhostOf(named string) string {
+	return cmp.Or(named, i.vhost, meta.DefaultVHost)
+}
+
 func (i *definitionsImport) sendList(ctx context.Context, list string, raw json.RawMessage) error {
 	var entries []json.RawMessage
 	if raw != nil && json.Unmarshal(raw, &entries) != nil {
 		i.NotTaken = append(i.NotTaken, list+": it is not a list")
 	}
 	for total := len(entries); len(entries) > 0; {
-		first, n := total-len(entries), 0
-		for size := 0; n < min(len(entries), ImportBatchEntries); n++ {
-			size += encodedSize(entries[n])
-			if size > importBatchBytes {
-				break
-			}
-		}
-		if n == 0 {
-			i.NotTaken = append(i.NotTaken, fmt.Sprintf("%s: it is larger than the limit of %d bytes", management.EntryName(list, first, entries[0]), importBatchBytes))
+		first := total - len(entries)
+		if err := i.check(list, entries[0]); err != nil {
+			i.NotTaken = append(i.NotTaken, management.EntryName(list, first, entries[0])+": "+err.Error())
+			i.refused.Add(list, entries[0], i.vhostOf)
 			entries = entries[1:]
 			continue
+		}
+
+		// A batch ends before the next entry that is not sent.
+		n := batchSize(entries)
+		unsent := func(entry json.RawMessage) bool { return i.check(list, entry) != nil }
+		if at := slices.IndexFunc(entries[:n], unsent); at > 0 {
+			n = at
 		}
 		left, err := i.send(ctx, list, first, entries[:n])
 		if err != nil {
@@ -222,7 +258,8 @@ const ignoredByOlderBroker = -1
 // index that the part's first entry has in its list.
 func (i *definitionsImport) send(ctx context.Context, name string, first int, value any) (left int, err error) {
 	var report management.ImportReport
-	path := fmt.Sprintf("%s?report=true&keep-vhosts=true&first-index=%d", api.DefinitionsPath(i.vhost), first)
+	path := fmt.Sprintf("%s?report=true&keep-vhosts=true&change-users=true&first-index=%d",
+		api.DefinitionsPath(i.vhost), first)
 	status, err := i.client.Do(ctx, http.MethodPost, path, map[string]any{name: value}, &report)
 	// An older broker sends no report. It answers with 204, or with an error that lists the rejected entries.
 	if r, refused := errors.AsType[*api.Error](err); refused && len(r.NotTaken) > 0 {
@@ -232,6 +269,7 @@ func (i *definitionsImport) send(ctx context.Context, name string, first int, va
 		return ignoredByOlderBroker, nil
 	}
 	i.NotTaken = append(i.NotTaken, report.NotTaken...)
+	maps.Copy(i.refused, report.Refused)
 	i.Skipped = append(i.Skipped, report.Skipped...)
 	i.Notes = append(i.Notes, report.Notes...)
 	return len(report.NotTaken) + len(report.Skipped), err

@@ -176,5 +176,5 @@ func (g *Guard) MayClaim(id Identity, user string) bool {
 // MayCopy reports whether a client may write records with other users' names in user_id, as a tool that mirrors topics
 // does.
 func (g *Guard) MayCopy(id Identity) bool {
-	return g.super(id) || (id.Principal == Anonymous && g.Everything(id))
+	return g.super(id) || (id.Principal == Anonymous && g.Everything(id)) || g.HasTag(id, ImpersonatorTag)
 }

@@ -88,6 +88,7 @@ var routePermissions = func() map[string]permissionFunc {
 		"PUT /api/vhosts/{vhost}": onCluster(alter), "DELETE /api/vhosts/{vhost}": onCluster(alter),
 		"PUT /api/policies/{vhost}/{name}": onCluster(alter), "DELETE /api/policies/{vhost}/{name}": onCluster(alter),
 		"POST /api/definitions": onCluster(alter), "POST /api/definitions/{vhost}": onCluster(alter), "DELETE /api/connections/{name}": onCluster(alter),
+		"POST " + ReviewPath: onCluster(alter), "POST " + ReviewPath + "/{vhost}": onCluster(alter),
 
 		// Brokers use these routes among themselves.
 		"GET " + LocalQueues: onCluster(kmsg.ACLOperationClusterAction), "GET " + LocalQueues + "/{topic}/{partition}": onCluster(kmsg.ACLOperationClusterAction),
@@ -131,7 +132,13 @@ func (a *handlers) authorized(pattern string, f func(*http.Request) (any, error)
 		if rights == nil {
 			return nil, &httpError{http.StatusForbidden, "only super users may do this"}
 		}
-		if err := a.authorize(r, rights(r)...); err != nil {
+		needed := rights(r)
+		if a.monitors(r) {
+			needed = slices.DeleteFunc(needed, func(right auth.Right) bool {
+				return right.Operation == describe && !a.Guard.Denies(auth.IdentityOfRequest(r), right)
+			})
+		}
+		if err := a.authorize(r, needed...); err != nil {
 			return nil, err
 		}
 		result, err := f(r)
@@ -164,10 +171,20 @@ func (a *handlers) authorize(r *http.Request, rights ...auth.Right) error {
 // auth.OnQueue or auth.OnExchange. The default exchange is visible to every user.
 func (a *handlers) visibility(r *http.Request) func(on resourceRight, vhost, name string) bool {
 	id := auth.IdentityOfRequest(r)
-	checks := a.Guard.Checks(id)
+	checks, monitors := a.Guard.Checks(id), a.monitors(r)
 	return func(on resourceRight, vhost, name string) bool {
-		return !checks || name == "" || a.Guard.Permits(id, on(describe, vhost, name))
+		if !checks || name == "" {
+			return true
+		}
+		right := on(describe, vhost, name)
+		return a.Guard.Permits(id, right) || (monitors && !a.Guard.Denies(id, right))
 	}
+}
+
+// monitors reports whether the client may describe every queue and exchange for which it has no deny rule.
+func (a *handlers) monitors(r *http.Request) bool {
+	id := auth.IdentityOfRequest(r)
+	return a.Guard.HasTag(id, auth.MonitoringTag) && a.Guard.Permits(id, auth.OnCluster(describe))
 }
 
 // resourceRight is the type of auth.OnQueue and auth.OnExchange.

@@ -49,7 +49,8 @@ func (a *handlers) audit(r *http.Request, what string) {
 // as a change, and getMessages writes its own line.
 func (a *handlers) audited(pattern string, f func(*http.Request) (any, error)) func(*http.Request) (any, error) {
 	if strings.HasPrefix(pattern, "GET ") || !strings.Contains(pattern, " /api/") ||
-		strings.HasSuffix(pattern, "/publish") || strings.HasSuffix(pattern, "/get") {
+		strings.HasSuffix(pattern, "/publish") || strings.HasSuffix(pattern, "/get") ||
+		strings.Contains(pattern, ReviewPath) {
 		return f
 	}
 	imports := strings.Contains(pattern, "/definitions")

@@ -14,7 +14,6 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/humanize"
-	"github.com/balsa-broker/balsa/service/auth"
 )
 
 // importError lists the definitions that could not be imported. All others were imported.
@@ -50,10 +49,20 @@ type ImportReport struct {
 	NotTaken []string `json:"not_taken"` // one line for each entry that failed
 	Skipped  []string `json:"skipped"`   // one line for each entry that was omitted on purpose
 	Notes    []string `json:"notes"`     // remarks about entries that behave differently than in RabbitMQ
+	// Refused lets a client that splits a file into several requests omit the entries that depend on failed ones.
+	Refused Refused `json:"refused,omitempty"`
 }
 
-// importDefinitions declares everything in a definitions file. An entry that fails does not stop the others.
-func (a *handlers) importDefinitions(r *http.Request, vhost string) (any, error) {
+// ImportReview is the response to POST ReviewPath.
+type ImportReview struct {
+	Changes []string `json:"changes"` // one line for each change that needs the operator's consent
+}
+
+// ReviewPath takes the same requests as /api/definitions, and returns an ImportReview without importing anything.
+const ReviewPath = "/api/import-review"
+
+// newImporter reads the definitions file of a request.
+func (a *handlers) newImporter(r *http.Request, vhost string) (*importer, error) {
 	parts := map[string]json.RawMessage{}
 	if err := decodeBody(r, &parts); err != nil {
 		return nil, err
@@ -67,6 +76,29 @@ func (a *handlers) importDefinitions(r *http.Request, vhost string) (any, error)
 	}
 	i := &importer{a: a, r: r, vhost: vhost, parts: parts, first: int(first)}
 	i.confined = vhost != "" && r.URL.Query().Get("keep-vhosts") != "true"
+	return i, nil
+}
+
+func (a *handlers) reviewDefinitions(r *http.Request, vhost string) (any, error) {
+	i, err := a.newImporter(r, vhost)
+	if err != nil {
+		return nil, err
+	}
+	return &ImportReview{Changes: i.review()}, nil
+}
+
+// importDefinitions declares everything in a definitions file. An entry that fails does not stop the others.
+func (a *handlers) importDefinitions(r *http.Request, vhost string) (any, error) {
+	i, err := a.newImporter(r, vhost)
+	if err != nil {
+		return nil, err
+	}
+	if r.URL.Query().Get("change-users") != "true" {
+		if changes := i.review(); len(changes) > 0 {
+			return nil, &httpError{http.StatusConflict, "nothing was imported, because " + humanize.List(changes, 10) +
+				". To accept that, add ?change-users=true, or run `balsa definitions import --yes`"}
+		}
+	}
 	if err := i.run(); err != nil {
 		return nil, err
 	}
@@ -91,7 +123,7 @@ type importer struct {
 	// confined imports every entry into vhost, whichever virtual host the entry names.
 	confined bool
 	// atStartup skips the entries of existing queues and exchanges, instead of checking that they are equivalent. It
-	// also reports changed passwords, which over HTTP would let a client test guesses.
+	// also applies each user and permission only once (load_once.go).
 	atStartup bool
 
 	mu     sync.Mutex // guards report
@@ -110,9 +142,13 @@ func (i *importer) run() error {
 			importList(i, list, 1, func(*json.RawMessage) error { return needsUpgrade })
 		}
 	}
-	importList(i, "users", 1, i.user)
-	importList(i, "topic_permissions", 1, i.topicPermission) // first, because they restrict the permissions
-	importList(i, "permissions", 1, i.permission)
+	takeUser, takeTopicPermission, takePermission := i.user, i.topicPermission, i.permission
+	if i.atStartup {
+		takeUser, takeTopicPermission, takePermission = i.loadUser, i.loadTopicPermission, i.loadPermission
+	}
+	importList(i, "users", 1, takeUser)
+	importList(i, "topic_permissions", 1, takeTopicPermission) // first, because they restrict the permissions
+	importList(i, "permissions", 1, takePermission)
 	importList(i, "global_parameters", importConcurrency, i.globalParameter)
 	importList(i, "parameters", importConcurrency, i.parameter)
 	importList(i, "policies", importConcurrency, func(p *policy) error {
@@ -153,13 +189,17 @@ func (i *importer) checkConfined(named string) error {
 	return nil
 }
 
-// ownVHost chooses the default virtual host for entries that do not name one. This is the virtual host in the URL path,
-// or else the virtual host that the file was exported from. ownVHost also applies the properties that the file gives
-// for that virtual host.
-func (i *importer) ownVHost() error {
+// chooseVHost chooses the default virtual host for entries that do not name one. This is the virtual host in the URL
+// path, or else the virtual host that the file was exported from.
+func (i *importer) chooseVHost() {
 	var original string
 	_ = json.Unmarshal(i.parts["original_vhost_name"], &original) // most files lack this field
 	i.vhost = cmp.Or(i.vhost, original, meta.DefaultVHost)
+}
+
+// ownVHost creates the default virtual host, with the properties that the file gives for it.
+func (i *importer) ownVHost() error {
+	i.chooseVHost()
 	described := map[string]json.RawMessage{}
 	for _, name := range vhostFields {
 		if value, ok := i.parts[name]; ok {
@@ -206,7 +246,7 @@ func importList[T any](i *importer, list string, atOnce int, take func(*T) error
 		wg.Go(func() {
 			defer func() { <-slots }()
 			var one T
-			err := cmp.Or(i.r.Context().Err(), decodeObject(entry, &one))
+			err := cmp.Or(i.r.Context().Err(), decodeObject(entry, &one), i.checkReferences(list, entry))
 			if err == nil {
 				err = take(&one)
 			}
@@ -216,6 +256,8 @@ func importList[T any](i *importer, list string, atOnce int, take func(*T) error
 			to := &i.report.NotTaken
 			if _, skipped := errors.AsType[skip](err); skipped {
 				to = &i.report.Skipped
+			} else {
+				i.refuse(list, entry)
 			}
 			i.add(to, EntryName(list, i.first+n, entry)+": "+err.Error())
 		})
@@ -261,40 +303,6 @@ func (i *importer) virtualHost(v *virtualHost) error {
 	return nil
 }
 
-// user creates a user. An existing user keeps the password and tags, so an import cannot lock out an administrator.
-func (i *importer) user(u *user) error {
-	if stored := credentialsOf(i.a.Node.Image(), u.Name); stored != nil {
-		if i.atStartup && u.setsPassword() && !u.hasPasswordOf(stored) {
-			i.add(&i.report.Notes, "users "+u.Name+": the user exists, so the password in the file is not applied; "+
-				"`balsa user password` changes it")
-		}
-		return nil
-	}
-	if u.isDefaultGuest() {
-		return skip("the password is guest, which RabbitMQ accepts only from localhost and Balsa would accept from anywhere")
-	}
-	if err := i.a.setUser(i.r, u); err != nil {
-		return err
-	}
-	if !auth.HasPassword(credentialsOf(i.a.Node.Image(), u.Name)) {
-		i.add(&i.report.Notes, "users "+u.Name+": the file has no password for this user; `balsa user password` sets one")
-	}
-	return nil
-}
-
-func (u *user) isDefaultGuest() bool {
-	switch {
-	case u.Name != "guest":
-		return false
-	case u.Password != nil && *u.Password != "":
-		return *u.Password == "guest"
-	case u.Hash == nil:
-		return false
-	}
-	c, err := auth.ImportedCredential(*u.Hash, u.Algorithm)
-	return err == nil && auth.PasswordIs(meta.User{meta.PlainOnly: c}, "guest")
-}
-
 // skipsPermission returns the reason for omitting a permission or a topic permission, or nil.
 func (i *importer) skipsPermission(vhost, user string) error {
 	img := i.a.Node.Image()
@@ -314,6 +322,9 @@ func (i *importer) permission(p *permission) error {
 	}
 	p.VHost = i.vhostOf(p.VHost)
 	notes, err := i.a.setPermission(i.r, p)
+	if err == nil && credentialsOf(i.a.Node.Image(), p.User) == nil {
+		notes = append(notes, "there is no such user; it applies to a certificate, token or later user of that name")
+	}
 	for _, note := range notes {
 		i.add(&i.report.Notes, fmt.Sprintf("permissions %s in vhost %s: %s", p.User, p.VHost, note))
 	}

@@ -34,7 +34,7 @@ func TestExportOfRabbitMQ4IsImportedWithItsUsers(t *testing.T) {
 	const file = `{"rabbit_version": "4.2.0", "rabbitmq_definition_format": "cluster", "original_cluster_name": "old", "explanation": "",
 		"users": [
 			{"name": "guest", "password_hash": "` + hashOfGuest + `", "tags": ["administrator"], "limits": {}},
-			{"name": "admin", "password_hash": "` + hashOfTest12 + `", "tags": []},
+			{"name": "admin", "tags": ["administrator"]},
 			{"name": "shop", "password_hash": "` + hashOfTest12 + `", "hashing_algorithm": "rabbit_password_hashing_sha256", "limits": {"max-channels": 9}}],
 		"vhosts": [{"name": "app", "limits": [], "metadata": {"description": "billing", "tags": ["prod"], "default_queue_type": "undefined"}}],
 		"permissions": [
@@ -156,15 +156,12 @@ func TestLoadNamesAPasswordThatItDoesNotApply(t *testing.T) {
 		{plain, none, 1},
 		{none, plain, 1},
 	} {
-		load := func(password string) []string {
-			users := fmt.Appendf(nil, `[{"name": "u%d", %s}]`, n, password)
-			report, err := server.Config.Handler.(*API).Load(t.Context(), Definitions{"users": users})
-			testkit.Must(t, err)
-			return report.Notes
-		}
-		load(tc.first)
-		if notes := load(tc.second); len(notes) != tc.notes {
-			t.Errorf("%s, then %s: notes %q, want %d", tc.first, tc.second, notes, tc.notes)
+		expect(t, server, fmt.Sprintf(`PUT /api/users/u%d {%s}`, n, tc.first), 201, ``)
+		users := fmt.Appendf(nil, `[{"name": "u%d", %s}]`, n, tc.second)
+		report, err := server.Config.Handler.(*API).Load(t.Context(), Definitions{"users": users})
+		testkit.Must(t, err)
+		if len(report.Notes) != tc.notes {
+			t.Errorf("%s, then %s: notes %q, want %d", tc.first, tc.second, report.Notes, tc.notes)
 		}
 	}
 }

@@ -61,15 +61,14 @@ func (a *API) Load(ctx context.Context, d Definitions) (*ImportReport, error) {
 }
 
 // LoadAccount creates the virtual hosts that are missing. Unless name is empty, it also makes that user an
-// administrator with the password.
+// administrator with the password, but only if one of the two differs from the previous call in this cluster.
 func (a *API) LoadAccount(ctx context.Context, name, password string, vhosts []string) error {
 	r, err := ownRequest(ctx)
 	if err != nil {
 		return err
 	}
 	if name != "" {
-		u := &user{Name: name, Password: &password, Tags: &tags{"administrator"}}
-		if err := a.handlers.setUser(r, u); err != nil {
+		if err := a.handlers.loadAdministrator(r, name, password); err != nil {
 			return fmt.Errorf("creating the user %.100q: %w", name, err)
 		}
 	}

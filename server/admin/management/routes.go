@@ -72,6 +72,9 @@ func (a *handlers) routes(add func(pattern string, f func(*http.Request) (any, e
 		"POST /api/definitions":         a.inVHost(a.importDefinitions),
 		"POST /api/definitions/{vhost}": a.inVHost(a.importDefinitions),
 
+		"POST " + ReviewPath:              a.inVHost(a.reviewDefinitions),
+		"POST " + ReviewPath + "/{vhost}": a.inVHost(a.reviewDefinitions),
+
 		"GET /api/health/checks/alarms":                       a.checkAlarms,
 		"GET /api/health/checks/local-alarms":                 a.checkLocalAlarms,
 		"GET /api/health/checks/virtual-hosts":                a.checkReady,

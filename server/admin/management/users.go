@@ -14,14 +14,11 @@ import (
 	"github.com/balsa-broker/balsa/service/auth"
 )
 
-// userTagsComponent names the runtime parameters that store the list of tags of each user.
-const userTagsComponent = "user-tags"
-
 // hiddenHash replaces the password hash in responses. The API never reveals credentials.
 const hiddenHash = "(hidden)"
 
 // tagOperations maps a user tag to the operations that it grants on the cluster. A user counts as having the tag as
-// long as an ACL allows the first of these operations. Tags that are not listed here are stored but grant nothing.
+// long as an ACL allows the first of these operations. Package auth knows what else a tag grants.
 var tagOperations = map[string][]kmsg.ACLOperation{
 	"administrator": {kmsg.ACLOperationAlter, kmsg.ACLOperationAlterConfigs},
 	"monitoring":    {kmsg.ACLOperationDescribe},
@@ -115,10 +112,6 @@ func credentialsOf(img *meta.Image, name string) meta.User {
 	return img.Users.ByName[name]
 }
 
-func tagsKey(name string) meta.ParameterKey {
-	return meta.ParameterKey{Component: userTagsComponent, User: name}
-}
-
 func clusterRule(user string, op kmsg.ACLOperation) meta.ACL {
 	return meta.ACL{
 		ACLResource: meta.ACLResource{Type: kmsg.ACLResourceTypeCluster, Name: auth.ClusterName}, ACLRule: ruleFor(user, op, true),
@@ -128,7 +121,7 @@ func clusterRule(user string, op kmsg.ACLOperation) meta.ACL {
 // tagsOf returns the stored tags of a user. It adds or removes the tags in tagOperations so that they agree with the
 // user's ACLs.
 func (a *handlers) tagsOf(img *meta.Image, name string) []string {
-	list := append([]string{}, parameterValue[[]string](img, tagsKey(name))...)
+	list := append([]string{}, parameterValue[[]string](img, auth.TagsKey(name))...)
 	rules := newACLChange(img)
 	for _, tag := range slices.Sorted(maps.Keys(tagOperations)) {
 		granted := rules.exists(clusterRule(name, tagOperations[tag][0]))
@@ -224,7 +217,7 @@ func (a *handlers) setUser(r *http.Request, u *user) error {
 	}
 	c := newACLChange(img)
 	if u.Tags != nil {
-		parameters = append(parameters, parameter(tagsKey(u.Name), *u.Tags))
+		parameters = append(parameters, parameter(auth.TagsKey(u.Name), *u.Tags))
 		c.setTags(u.Name, *u.Tags)
 	}
 	if err := a.setParameters(r.Context(), parameters...); err != nil {

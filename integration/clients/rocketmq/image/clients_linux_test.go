@@ -42,7 +42,8 @@ func runClients(targets []string) int {
 	defer cancel()
 	clients := map[string]func(ctx context.Context, address, name string) error{
 		"kafka": useKafka, "amqp": useAMQP, "rocketmq": useRocketMQ, "console": useConsole, "closed": expectClosed,
-		"login": useLogin, "python": usePython,
+		"login":    useLogin,
+		"password": changePassword, "python": usePython,
 	}
 	for _, target := range targets {
 		protocol, address, _ := strings.Cut(target, "=")

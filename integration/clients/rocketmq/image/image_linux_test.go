@@ -16,7 +16,7 @@ var checks = map[string]func(*testing.T, engine){
 	"volume": checkVolume, "users": checkUsers, "configured": checkConfigured, "secured": checkSecured,
 	"secured dev": checkSecuredDev, "RabbitMQ service": checkRabbitMQService, "Bitnami service": checkBitnamiService,
 	"tmpfs": checkTmpfs, "ZeroMQ": checkZeroMQ, "ZeroMQ dev": checkZeroMQDev, "ZeroMQ range": checkZeroMQRange,
-	"ZeroMQ closed": checkZeroMQClosed,
+	"ZeroMQ closed": checkZeroMQClosed, "revoked account": checkRevokedAccount,
 }
 
 func TestWithoutEngine(t *testing.T) {

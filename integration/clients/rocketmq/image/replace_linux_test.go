@@ -42,6 +42,43 @@ func checkRabbitMQService(t *testing.T, e engine) {
 	}
 }
 
+// A changed password outlasts a restart, and another name in the variables deletes the former user.
+func checkRevokedAccount(t *testing.T, e engine) {
+	o := options{ports: map[int]int{5672: 0, 9644: 0}, volumes: map[string]string{"/var/lib/rabbitmq": "data"}}
+	start := func(user, password, works, refused string) container {
+		o.env = []string{"RABBITMQ_DEFAULT_USER=" + user, "RABBITMQ_DEFAULT_PASS=" + password}
+		c := startHealthy(t, e, o)
+		amqp := "@" + c.published(5672) + "/"
+		testkit.Must(t, e.onHost(t, "amqp="+works+amqp))
+		contains(t, fmt.Sprint(e.onHost(t, "amqp="+refused+amqp)), "Exception (403)")
+		return c
+	}
+	c := start("u", "leaked", "u:leaked", "u:changed")
+	testkit.Must(t, e.onHost(t, "password=u:leaked@"+c.published(9644)))
+	c.remove()
+	start("u", "leaked", "u:changed", "u:leaked").remove()
+	start("v", "other", "v:other", "u:changed").remove()
+}
+
+// changePassword gives the user of USER:PASSWORD@ADDRESS the password "changed".
+func changePassword(ctx context.Context, address, _ string) error {
+	user, _, _ := strings.Cut(address, ":")
+	request, err := http.NewRequestWithContext(ctx, http.MethodPut, "http://"+address+"/api/users/"+user,
+		strings.NewReader(`{"password": "changed"}`))
+	if err != nil {
+		return err
+	}
+	response, err := (&http.Client{Transport: new(http.Transport)}).Do(request)
+	if err != nil {
+		return err
+	}
+	response.Body.Close()
+	if response.StatusCode != http.StatusNoContent {
+		return fmt.Errorf("changing the password: %s", response.Status)
+	}
+	return nil
+}
+
 // useLogin checks that the HTTP port at USER:PASSWORD@ADDRESS needs this login, from tools and from browsers.
 func useLogin(_ context.Context, address, _ string) error {
 	credentials, host, _ := strings.Cut(address, "@")

@@ -1,0 +1,78 @@
+package queue
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/server/admin/management"
+)
+
+// confirm reports whether the import may begin. It asks if existing users would change, and ends a dry run.
+func (i *definitionsImport) confirm(c *cli.Context, parts management.Definitions) (bool, error) {
+	changes, err := i.review(c.Context, parts)
+	switch {
+	case api.HasStatus(err, http.StatusNotFound) && i.hasVHost(c.Context):
+		changes = []string{"the broker's version cannot check whether existing users get new permissions"}
+	case err != nil:
+		return false, err
+	}
+
+	if c.Bool("dry-run") {
+		result := map[string]any{"dry_run": true, "changes": append([]string{}, changes...)}
+		return false, base.ShowText(c, result, func(w io.Writer) error {
+			for _, line := range changes {
+				fmt.Fprintln(w, base.OneLine(line))
+			}
+			if len(changes) == 0 {
+				fmt.Fprintln(w, "no existing user would get another password or more access")
+			}
+			_, err := fmt.Fprintln(w, "nothing was changed")
+			return err
+		})
+	}
+	if len(changes) == 0 {
+		return true, nil
+	}
+	if c.Args().First() == "-" && !c.Bool("yes") { // standard input has been read to its end
+		return false, base.Usagef("%s; use --yes to confirm. Nothing was changed", strings.Join(changes, "; "))
+	}
+	return base.RequireConsent(c, strings.Join(changes, "; "))
+}
+
+// hasVHost distinguishes a missing virtual host from a missing route.
+func (i *definitionsImport) hasVHost(ctx context.Context) bool {
+	return i.vhost == "" || i.client.Get(ctx, "/api/vhosts/"+url.PathEscape(i.vhost), new(json.RawMessage)) == nil
+}
+
+// review returns the changes of existing users that need the operator's consent.
+func (i *definitionsImport) review(ctx context.Context, parts management.Definitions) (changes []string, err error) {
+	path := strings.TrimSuffix(management.ReviewPath+"/"+url.PathEscape(i.vhost), "/") + "?keep-vhosts=true"
+	var original string
+	_ = json.Unmarshal(parts["original_vhost_name"], &original) // Only an export of one virtual host has this field.
+	for _, list := range []string{"users", "permissions"} {
+		var entries []json.RawMessage
+		_ = json.Unmarshal(parts[list], &entries) // The import reports a malformed list, or an entry that is too large.
+		for len(entries) > 0 {
+			n := batchSize(entries)
+			if n > 0 {
+				var r management.ImportReview
+				body := map[string]any{list: entries[:n], "original_vhost_name": original}
+				if _, err := i.client.Do(ctx, http.MethodPost, path, body, &r); err != nil {
+					return nil, err
+				}
+				changes = append(changes, r.Changes...)
+			}
+			entries = entries[max(n, 1):]
+		}
+	}
+	return changes, nil
+}
