@@ -27,6 +27,9 @@ not newer than that time. A restore continues after restarts of the brokers.
 
 Topics and queues whose restored records could expire are on hold until you run balsa backup resume.
 
+A restore is refused if this cluster requires no login or enforces less than the original one. If a user exists with
+another password than in the backup, --passwords must say which one applies.
+
 With --allow-partial, the partitions that a partial backup lacks are empty, and the records in missing or damaged
 objects are given up. The restore then reads the backup once more, and names the lost offsets. Transactions that overlap
 them may be incomplete, and a queue may deliver acknowledged messages again.
@@ -45,6 +48,8 @@ Examples:
 			&cli.StringFlag{Name: "vhost", Usage: "`VHOST` of the queue; the default is /"},
 			&cli.StringFlag{Name: "as", Usage: "give the topic or queue another `NAME`"},
 			&cli.BoolFlag{Name: "allow-partial", Usage: "restore what is left of a partial or damaged backup"},
+			&cli.BoolFlag{Name: "allow-weaker-security", Usage: "restore even if more clients can read the records"},
+			&cli.StringFlag{Name: "passwords", Usage: "`WHICH` password an existing user gets: backup or cluster"},
 			&cli.BoolFlag{Name: "no-hold", Usage: "let retention, TTLs and forwarding apply at once"},
 			&cli.BoolFlag{Name: "cancel", Usage: "end the restore of a topic or queue, and delete it if it has no new records"},
 			base.YesFlag(), base.DryRunFlag(), waitFlag(), timeoutFlag(), base.OutputFlag(),
@@ -79,6 +84,7 @@ func restoreRequest(c *cli.Context) (r api.RestoreRequest, err error) {
 		Backup: c.Args().First(), Cluster: c.String("cluster"),
 		Topic: c.String("topic"), Queue: c.String("queue"), VHost: c.String("vhost"), As: c.String("as"),
 		AllowPartial: c.Bool("allow-partial"), DryRun: c.Bool("dry-run"), NoHold: c.Bool("no-hold"),
+		AllowWeakerSecurity: c.Bool("allow-weaker-security"), Passwords: c.String("passwords"),
 	}
 	switch {
 	case strings.Contains(r.Backup, "://"):
@@ -87,6 +93,8 @@ func restoreRequest(c *cli.Context) (r api.RestoreRequest, err error) {
 		return r, base.Usagef("--topic and --queue cannot be combined")
 	case r.As != "" && r.Topic == "" && r.Queue == "":
 		return r, base.Usagef("--as needs --topic or --queue")
+	case r.Passwords != "" && r.Passwords != api.PasswordsOfBackup && r.Passwords != api.PasswordsOfCluster:
+		return r, base.Usagef("--passwords is %s or %s", api.PasswordsOfBackup, api.PasswordsOfCluster)
 	case r.VHost != "" && r.Queue == "":
 		return r, base.Usagef("--vhost needs --queue")
 	case c.IsSet("at") && r.Backup != "" && r.Backup != api.LatestBackup:

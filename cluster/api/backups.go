@@ -250,9 +250,20 @@ type RestoreRequest struct {
 	AllowPartial bool `json:"allow_partial,omitempty"`
 	// NoHold lets retention, TTLs and forwarding apply at once, instead of after ResumeRestored.
 	NoHold bool `json:"no_hold,omitempty"`
+	// AllowWeakerSecurity accepts that this cluster lets more clients read the records than the backup's cluster did.
+	AllowWeakerSecurity bool `json:"allow_weaker_security,omitempty"`
+	// Passwords says which password a user keeps who has another one here than in the backup of a whole cluster. If it
+	// is empty and there is such a user, the restore is refused.
+	Passwords string `json:"passwords,omitempty"`
 	// DryRun makes all checks and returns the plan, but changes nothing.
 	DryRun bool `json:"dry_run,omitempty"`
 }
+
+// The values of RestoreRequest.Passwords.
+const (
+	PasswordsOfBackup  = "backup"
+	PasswordsOfCluster = "cluster"
+)
 
 // Restore describes a restore. Its state is in the metadata, so it continues after restarts. A restore does not fail:
 // it retries a partition that cannot be downloaded, and lists the reason in Problems until it succeeds or is cancelled.

@@ -8,9 +8,9 @@ import (
 // This file turns the image of a backup into commands that recreate it in another cluster. They can be repeated.
 
 // Definitions returns the commands that give the cluster with the image target everything that i has except its
-// brokers, topics, bindings, mirrors and broker settings. The commands of one step may be applied in any order, but
-// after those of the previous step. The target's users and runtime parameters are not replaced, and the parameters of
-// the component named by the argument except are left out.
+// brokers, topics, bindings, mirrors, broker settings and Security. The commands of one step may be applied in any
+// order, but after those of the previous step. The target's users and runtime parameters are not replaced, and the
+// parameters of the component named by the argument except are left out.
 func (i *Image) Definitions(target *Image, except string) (steps [][]Command) {
 	if target.HasScopes() {
 		i = i.withScopes()
@@ -22,7 +22,8 @@ func (i *Image) Definitions(target *Image, except string) (steps [][]Command) {
 	}
 
 	parameters := i.Parameters.list(func(key ParameterKey) bool {
-		return key.Component != except && key.Component != RestoreParameter && target.Parameters.Get(key) == ""
+		own := key.Component == except || key.Component == RestoreParameter || key.Component == securityComponent
+		return !own && target.Parameters.Get(key) == ""
 	})
 	parameters = slices.DeleteFunc(parameters, func(p Parameter) bool {
 		return !target.importsCurveParameter(p.ParameterKey)

@@ -108,6 +108,12 @@ func (m *model) restoreAll(c *cluster, b *backup) (output string, ok bool) {
 	}
 	for _, user := range b.facts.names(kindUser) {
 		c.secrets[user] = b.facts[fact{name: user, aspect: aspectSecret}]
+
+		// Only the backups of older versions have the secrets. The operator sets those that the restore names.
+		_, omitted, _ := strings.Cut(output, "`balsa user secret` for:")
+		if omitted, _, _ = strings.Cut(omitted, "\n"); c.secrets[user] != "" && strings.Contains(omitted, user) {
+			m.setSecretIn(c, user, c.secrets[user])
+		}
 	}
 	got := m.check(c).facts
 	for _, f := range b.facts.differences(got) {

@@ -128,10 +128,10 @@ func (d *Directory) checkRoot() error {
 }
 
 func (d *Directory) write(ctx context.Context, file string, body Body) (err error) {
-	if err := d.fs.MkdirAll(filepath.Dir(file), 0o750); err != nil {
+	if err := d.fs.MkdirAll(filepath.Dir(file), 0o700); err != nil {
 		return err
 	}
-	f, err := d.fs.OpenFile(file, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o640)
+	f, err := d.fs.OpenFile(file, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return err
 	}
@@ -146,7 +146,7 @@ func (d *Directory) write(ctx context.Context, file string, body Body) (err erro
 // publish durably renames a file to an object's name. It syncs every directory up to the root, because another call
 // may have created one of them without having synced it yet.
 func (d *Directory) publish(temporary, name string) error {
-	if err := d.fs.MkdirAll(d.path(path.Dir(name)), 0o750); err != nil {
+	if err := d.fs.MkdirAll(d.path(path.Dir(name)), 0o700); err != nil {
 		return err
 	}
 	if err := d.fs.Rename(temporary, d.path(name)); err != nil {

@@ -26,7 +26,10 @@ func (a *attempt) finish(ctx context.Context, began time.Time) (*manifest, error
 	}
 	a.noteMissing(m)
 	m.Settings = settingsOf(a.env.node.Config())
-	img := m.countTopics(a.image)
+	img, err := m.omitSecrets(m.countTopics(a.image))
+	if err != nil {
+		return nil, err
+	}
 	maps.DeleteFunc(a.entries, func(_ meta.PartitionKey, e *entry) bool { return e.Last == 0 && e.Missing == "" })
 	for _, e := range a.entries {
 		m.Bytes += e.size()
@@ -34,7 +37,7 @@ func (a *attempt) finish(ctx context.Context, began time.Time) (*manifest, error
 
 	k := a.writer.newPacker(ctx)
 	defer k.fail(nil) // releases its context
-	err := a.repack(ctx, k)
+	err = a.repack(ctx, k)
 	if err == nil {
 		m.Image, err = a.storeDocument(ctx, k, meta.EncodeImage(img), a.before.Image)
 	}

@@ -91,6 +91,9 @@ func (rs *restorer) importMetadata(ctx context.Context, target *meta.Image) erro
 		topics[i] = placed[i]
 	}
 	definitions := img.Definitions(im.target, storeComponent)
+	if recordOf(target, r.ID).ReplacesPasswords {
+		definitions = slices.Insert(definitions, 0, passwordCommands(img, im.target))
+	}
 	settings := []meta.Command{meta.SetBrokerConfigs{Node: -1, Set: im.settings}}
 	for _, step := range append(definitions, settings, topics) {
 		if err := cmp.Or(rs.env.node.Metadata.Change(ctx, step...)...); err != nil {
@@ -218,17 +221,6 @@ func (im *metadataImport) notes() (notes []string) {
 // clusterNotes is notes for the restore of a whole cluster.
 func (im *metadataImport) clusterNotes() []string {
 	notes := im.notes()
-	var kept []string
-	if im.backup.Users != nil && im.target.Users != nil {
-		for _, name := range slices.Sorted(maps.Keys(im.target.Users.ByName)) {
-			if im.backup.Users.ByName[name] != nil {
-				kept = append(kept, name)
-			}
-		}
-	}
-	if len(kept) > 0 {
-		notes = append(notes, fmt.Sprintf("These users exist already, and keep their passwords: %s.", some(kept)))
-	}
 	if im.config.BackupInterval() < 0 && im.node.Config().BackupInterval() >= 0 {
 		notes = append(notes, "The backup sets balsa.backup.interval.ms=-1, which ends this cluster's scheduled backups.")
 	}

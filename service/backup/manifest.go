@@ -35,6 +35,8 @@ type manifest struct {
 	Committing []int64 `json:"committing,omitempty"`
 	// Settings is nil in the backups of older versions.
 	Settings *brokerSettings `json:"settings,omitempty"`
+	// WithoutSecret lists the users whose secret for RocketMQ clients is omitted from the image.
+	WithoutSecret []string `json:"without_secret,omitempty"`
 
 	// The remaining fields only describe the backup. See api.Backup.
 	Topics       int                    `json:"topics"`

@@ -103,6 +103,9 @@ func checkRequest(r api.RestoreRequest) error {
 		return errors.New("a virtual host applies only to a queue")
 	case r.As != "" && r.Topic == "" && r.Queue == "":
 		return errors.New("only one topic or queue can be restored under another name")
+	case r.Passwords != "" && r.Passwords != api.PasswordsOfBackup && r.Passwords != api.PasswordsOfCluster:
+		return fmt.Errorf("the passwords are those of the %s or of the %s",
+			api.PasswordsOfBackup, api.PasswordsOfCluster)
 	case !r.At.IsZero() && r.Backup != "" && r.Backup != api.LatestBackup:
 		return errors.New("choose the backup either by its ID or by a time")
 	}

@@ -1,6 +1,8 @@
 package backup
 
 import (
+	"fmt"
+
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
@@ -9,16 +11,31 @@ import (
 	"github.com/balsa-broker/balsa/service/auth"
 )
 
-// This file gives restored records their former permissions, and warns if this cluster's own settings or rules let more
-// users read them.
+// This file gives restored records their former permissions, and checks whether this cluster's own settings or rules
+// let more users read them.
 
 func (p *restorePlan) warnOfAccess(reason, remedy string) {
 	p.note("Warning: more users can read the restored records than before, because %s. To prevent that, %s.",
 		reason, remedy)
 }
 
-// checkAuthorizer compares how this cluster and the one that made the backup enforce ACLs.
-func (p *restorePlan) checkAuthorizer(target *config.Broker) {
+// checkSecurity refuses a restore into a cluster that protects the records less than the one that made the backup,
+// unless the operator has accepted that.
+func (p *restorePlan) checkSecurity(img *meta.Image, target *config.Broker) error {
+	reason, remedy := p.weakerSecurity(img, target)
+	switch {
+	case reason == "":
+	case p.request.AllowWeakerSecurity:
+		p.warnOfAccess(reason, remedy)
+	default:
+		return fmt.Errorf("more users could read the restored records than before, because %s. First %s, or pass "+
+			"--allow-weaker-security", reason, remedy)
+	}
+	return nil
+}
+
+// weakerSecurity returns why this cluster admits more than the backup's cluster did, and what to do, or empty strings.
+func (p *restorePlan) weakerSecurity(img *meta.Image, target *config.Broker) (reason, remedy string) {
 	const open = "allow.everyone.if.no.acl.found"
 	was, now := p.manifest.Settings, settingsOf(target)
 	if was == nil { // assume the strictest settings that fit the metadata
@@ -26,14 +43,15 @@ func (p *restorePlan) checkAuthorizer(target *config.Broker) {
 		was = &brokerSettings{EnforcesACLs: p.image.ACLs != nil, OpenWithoutACL: dynamic.AllowWithoutACL()}
 	}
 	switch {
+	case p.image.Security().Closed && !img.Security().Closed:
+		return "the backup's cluster required a login, and this cluster does not", "start the brokers with --secure"
 	case was.EnforcesACLs && !now.EnforcesACLs:
-		p.warnOfAccess("this cluster does not enforce the ACLs of the backup",
-			"set authorizer.class.name without balsa.authorizer.dry.run")
+		return "this cluster does not enforce the ACLs of the backup",
+			"set authorizer.class.name without balsa.authorizer.dry.run"
 	case was.EnforcesACLs && !was.OpenWithoutACL && now.OpenWithoutACL:
-		p.warnOfAccess("this cluster has "+open+"=true, which the backup does not record", "set it to false")
-	case p.image.ACLs != nil && !now.EnforcesACLs:
-		p.note("The ACLs of the backup have no effect, because this cluster has no authorizer that enforces them.")
+		return "this cluster has " + open + "=true, which the backup does not record", "set it to false"
 	}
+	return "", ""
 }
 
 // ruleSet has the rules that apply to one topic or queue.

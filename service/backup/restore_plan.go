@@ -138,7 +138,9 @@ func (pl *planner) planCluster(ctx context.Context, r api.RestoreRequest) (*rest
 	}
 	p.notes = append(p.notes, im.clusterNotes()...)
 	p.noteSettings(im.config)
-	p.checkAuthorizer(im.config)
+	if err := cmp.Or(p.checkSecurity(img, im.config), p.planUsers(img)); err != nil {
+		return nil, err
+	}
 	p.planOffsets(img)
 	p.noteMirrors(nil)
 	p.noteHold(nil)
@@ -187,6 +189,11 @@ func (pl *planner) planTopic(ctx context.Context, r api.RestoreRequest) (*restor
 	p.begin.Topic, p.begin.Only = spec.Name, &meta.RestoreTopic{Topic: create, From: old.ID, Stored: im.stored(old)}
 	p.notes = append(p.notes, im.notes()...)
 	p.topics = []meta.RestoreTopic{*p.begin.Only}
+	if p.manifest.Cluster != img.ClusterID {
+		if err := p.checkSecurity(img, im.config); err != nil {
+			return nil, err
+		}
+	}
 	p.planSurroundings(img, im.config, old, restored)
 	if shared := p.checkSchemas(img, im.config.SchemaTopic(), old); shared != nil {
 		pl.noteDeletedSchemas(ctx, p, shared, old)
@@ -210,9 +217,6 @@ func (p *restorePlan) planSurroundings(img *meta.Image, settings *config.Broker,
 	if !old.HasLedger() {
 		p.noteSettings(settings)
 		p.planOffsets(img)
-	}
-	if p.manifest.Cluster != img.ClusterID {
-		p.checkAuthorizer(settings)
 	}
 	p.planACLs(img, settingsOf(settings), old, restored)
 	p.noteMirrors(old)

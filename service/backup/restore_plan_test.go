@@ -13,6 +13,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/testbed"
+	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/segment/remote"
 	"github.com/balsa-broker/balsa/segment/remote/remotetest"
@@ -98,17 +99,19 @@ func testRestoreWidensNoAccess(t *testing.T) {
 	wantRules("pay", allowed.ACLRule, denied.ACLRule)
 
 	r := startCluster(t, c.store, 1)
-	wantNote(t, r.restore(api.RestoreRequest{}), "authorizer.class.name")
-	wantNote(t, r.restore(api.RestoreRequest{Topic: "pay", As: "b", Cluster: backup.Cluster}), "authorizer.class.name")
+	for _, request := range []api.RestoreRequest{{}, {Topic: "pay", As: "b", Cluster: backup.Cluster}} {
+		r.wantRefusal(request, "--allow-weaker-security")
+		request.AllowWeakerSecurity = true
+		wantNote(t, r.restore(request), "authorizer.class.name")
+	}
 
 	older := newPlan(api.RestoreRequest{}, backupContents{manifest: &manifest{}, image: c.image()})
 	open, err := c.settings.With(map[string]string{"allow.everyone.if.no.acl.found": "true"}, nil)
 	testkit.Must(t, err)
-	older.checkAuthorizer(c.settings)
-	older.checkAuthorizer(r.settings)
-	older.checkAuthorizer(open)
-	if len(older.notes) != 2 {
-		t.Errorf("a backup of an older version gets the warnings %q", older.notes)
+	for settings, refused := range map[*config.Broker]bool{c.settings: false, r.settings: true, open: true} {
+		if err := older.checkSecurity(r.image(), settings); (err != nil) != refused {
+			t.Errorf("the check of an older version's backup returns %v, want a refusal: %v", err, refused)
+		}
 	}
 }
 

@@ -12,6 +12,8 @@ import (
 // the restore's ID as its name. A restore that an older broker has started has the zero value.
 type restoreRecord struct {
 	Hold bool `json:"hold,omitempty"`
+	// ReplacesPasswords means that existing users get the credentials of the backup.
+	ReplacesPasswords bool `json:"replaces_passwords,omitempty"`
 	// Selection has the flags that restore the same copy again. It is empty if the name is the original one.
 	Selection string `json:"selection,omitempty"`
 	// Unchecked means that the plan had no time to list the objects. The restore lists them before it ends.

@@ -85,7 +85,7 @@ func testClusterIsRestoredOnAnyNumberOfBrokers(t *testing.T) {
 		r.wantRefusal(api.RestoreRequest{}, "without topics")
 		r.deleteTopic("mine")
 		_, _ = r.first().groups.Find(t.Context(), "early") // creates the internal topic, which the restore replaces
-		started := r.restore(api.RestoreRequest{})
+		started := r.restore(api.RestoreRequest{Passwords: api.PasswordsOfCluster})
 		if notes := strings.Join(started.Notes, " "); started.Backup != backup.ID ||
 			strings.Contains(notes, "fewer replicas") != (size == 1) || !strings.Contains(notes, "passwords: admin") {
 			t.Errorf("the restore is %+v", started)
