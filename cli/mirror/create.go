@@ -19,18 +19,24 @@ func createCommand() *cli.Command {
 		Description: `The brokers copy the source's records at their original offsets, with topic settings, group
 offsets and ACLs. They also copy topics that appear later. Nothing is written to the source.
 
+If this cluster requires no login or enforces less than the source, the mirror needs --accept security. ACLs that
+apply to more than the mirror's topics are copied only if mirror.acl.include is set. --dry-run runs balsa mirror check.
+
 ` + sourceHelp + `
 
 Examples:
   balsa mirror create old --from old-1:9092 --wait
   balsa mirror create old --from old-1:9092 --topics 'orders.*' --throttle 50MB
   balsa mirror create old  # with old.properties on the brokers`,
-		Flags:  settingFlags(append(waitFlags("the first copy is complete"), acceptFlag())...),
+		Flags:  settingFlags(append(waitFlags("the first copy is complete"), acceptFlag(), base.DryRunFlag())...),
 		Action: create,
 	}
 }
 
 func create(c *cli.Context) error {
+	if c.Bool("dry-run") {
+		return check(c)
+	}
 	settings, err := settingsOf(c)
 	if err != nil {
 		return err

@@ -31,6 +31,8 @@ const (
 	NoticeSetting      = "setting"
 	NoticeACL          = "acl"
 	NoticeACLConflict  = "acl-conflict"  // a changed ACL covers both a copy and a promoted topic
+	NoticeWideACL      = "wide-acl"      // an ACL applies to more than the mirror's topics
+	NoticeSecurity     = "security"      // this cluster lets more clients read the copies than the source does
 	NoticeRevoked      = "revoked"       // this cluster has a user, a secret or an ACL that the source lacks
 	NoticeQueue        = "queue"         // a queue has other arguments in the source
 	NoticeDeletedQueue = "deleted-queue" // only this cluster still has a copied queue

@@ -41,6 +41,8 @@ type MirrorDefinitions struct {
 	// Exemptions names the settings and super users with which the broker admits requests that no ACL allows. It is nil
 	// for older versions.
 	Exemptions []string `json:"exemptions,omitzero"`
+	// Closed is set if the cluster requires a login. Older versions omit it.
+	Closed bool `json:"closed,omitempty"`
 	// For Client.MirrorCopied: Copied has the keys of the promoted mirrors, or is nil if there is none. Following has
 	// the keys of the mirrors that still copy. Older versions omit Following, or both.
 	Copied    *MirrorCopied `json:"copied,omitempty"`

@@ -120,8 +120,12 @@ func (s *site) mirror(t *testing.T, name string, flags ...string) {
 			t.Log(Command(ctx, s.Cluster, "mirror", "status", name, "--partitions"))
 		}
 	})
-	s.run(t, append([]string{"mirror", "create", name, "-c", "mirror.metadata.refresh.interval.ms=500", "--wait"},
-		flags...)...)
+
+	// The tests share a source, whose ACLs for all topics must move too.
+	s.run(t, append([]string{
+		"mirror", "create", name, "-c", "mirror.metadata.refresh.interval.ms=500", "--wait",
+		"-c", "mirror.acl.include=.*",
+	}, flags...)...)
 }
 
 // awaitStatus waits until the status of a mirror satisfies a condition, and returns that status.

@@ -23,6 +23,8 @@ const (
 	// oppositeName is the name of a mirror in the primary that copies a topic of the standby.
 	oppositeName   = "opposite"
 	frequentRounds = "mirror.metadata.refresh.interval.ms=200"
+	// allACLs also copies the rule for all topics into a cluster that has topics of its own.
+	allACLs = "mirror.acl.include=.*"
 )
 
 // replaceStandby mirrors the primary into a new cluster.
@@ -38,7 +40,7 @@ func (m *model) replaceStandby() {
 
 func (m *model) createMirror() {
 	out, ok := m.mirror("create", "--from", m.primary.Nodes[0].KafkaAddr, "--exclude-topics", kindOpposite+".*",
-		"-c", frequentRounds, "--wait")
+		"-c", frequentRounds, "-c", allACLs, "--wait")
 	if ok {
 		m.awaitOlderStandby()
 		m.judge(claim{command: "create", output: out}, m.primary.look())
@@ -271,7 +273,7 @@ func (m *model) mirrorBothWays() bool {
 	m.opposite = m.unique(kindOpposite)
 	m.createTopic(m.standby, m.opposite, false)
 	if _, ok := m.primary.try("mirror", "create", oppositeName, "--from", m.standby.Nodes[0].KafkaAddr,
-		"--topics", m.opposite, "-c", frequentRounds); !ok {
+		"--topics", m.opposite, "-c", frequentRounds, "-c", allACLs); !ok {
 		m.endBothWays()
 		return true
 	}

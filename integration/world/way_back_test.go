@@ -49,7 +49,7 @@ func (m *model) returnToRebuiltPrimary() bool {
 		return true
 	}
 	m.standby.run("mirror", "create", mirrorName, "--from", m.primary.Nodes[0].KafkaAddr,
-		"--exclude-topics", kindOpposite+".*", "-c", frequentRounds)
+		"--exclude-topics", kindOpposite+".*", "-c", frequentRounds, "-c", allACLs)
 	m.replaceRestored(b)
 	m.Saw(sawRebuilt)
 	m.reverse()

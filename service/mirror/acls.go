@@ -205,7 +205,7 @@ type aclPlan struct {
 // planACLs compares the ACLs of both clusters, and reports the differences that will remain to the round.
 func planACLs(img *meta.Image, m *meta.Mirror, r *round) (p aclPlan) {
 	here, source := aclsOf(img), r.acls
-	scope := newACLScope(img, m, r, here, source)
+	scope, reach := newACLScope(img, m, r, here, source), r.reach(img, m)
 	for _, key := range sortedKeys(source) {
 		a := source[key]
 		switch _, exists := here[key]; {
@@ -217,7 +217,7 @@ func planACLs(img *meta.Image, m *meta.Mirror, r *round) (p aclPlan) {
 		case scope.isLocal(a):
 			p.own = r.homes.claim(p.own, m, key)
 			scope.report(r, a, "only the source has it")
-		default:
+		case reach.admits(r, a):
 			p.add, p.own = append(p.add, a), append(p.own, key)
 		}
 	}

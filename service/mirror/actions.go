@@ -76,7 +76,12 @@ func (s *Service) createMirror(ctx context.Context, m api.NewMirror, clusterID s
 	if err != nil {
 		return nil, err
 	}
-	src.Close()
+	defer src.Close()
+	if clusterID == "" { // the former source of a reversal has the records already
+		if err := s.checkSecurity(ctx, src, config.ResolveMirror(m.Settings)); err != nil {
+			return nil, err
+		}
+	}
 	c.SourceClusterID = src.id
 	if _, err := meta.NewDraft(s.node.Image()).Apply(c); err != nil || dryRun {
 		return src.addresses, err

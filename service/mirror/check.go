@@ -28,7 +28,7 @@ type checker struct {
 	img     *meta.Image
 	config  *config.Mirror
 	name    string
-	include string // the patterns of the selected topics
+	given   map[string]string // the settings without defaults
 	source  *source
 	topics  []*sourceTopic // the selected topics, by name
 	all     map[string]*sourceTopic
@@ -49,7 +49,7 @@ func (s *Service) Check(ctx context.Context, r api.MirrorCheckRequest, local *kg
 	}
 	c := &checker{
 		service: s, img: s.node.Image(), config: config.ResolveMirror(r.Settings), name: r.Name,
-		include: r.Settings[config.MirrorTopicsInclude], oldest: map[int32][]probe{},
+		given: r.Settings, oldest: map[int32][]probe{},
 		report: api.MirrorCheck{Topics: []api.CheckedTopic{}, Users: []string{}, Findings: []api.CheckFinding{}},
 	}
 	c.run(ctx, r.Settings, local)
@@ -266,7 +266,11 @@ func (c *checker) checkAccess(ctx context.Context) error {
 	}
 	c.report.ACLs = len(acls)
 	c.checkReach(acls)
-	hidden, err := c.source.hiddenTopics(ctx, unlistedNames(c.config, c.include, acls, c.all))
+	if err := c.service.checkSecurity(ctx, c.source, c.config); err != nil {
+		c.problem("", "%s", sentence(err))
+	}
+	unlisted := unlistedNames(c.config, c.given[config.MirrorTopicsInclude], acls, c.all)
+	hidden, err := c.source.hiddenTopics(ctx, unlisted)
 	if err != nil {
 		return err
 	}

@@ -73,22 +73,28 @@ func (c *checker) checkQuotas(ctx context.Context) {
 
 // checkReach names the source's ACLs that would change the access to this cluster's own topics, or to the cluster.
 func (c *checker) checkReach(acls aclSet) {
-	var own topicNames
-	for t := range c.img.Topics() {
-		if !t.Internal && (t.Mirror == nil || t.Mirror.Name != c.name) {
-			own = append(own, t.Name)
-		}
-	}
-	here := aclsOf(c.img)
-	var onTopics, onCluster []string
+	here, reach := aclsOf(c.img), newACLReach(c.img, c.given, c.config, c.source.id, c.all)
+	var onTopics, onCluster, wide []string
 	for key, a := range acls {
 		switch _, exists := here[key]; {
 		case exists:
+		case reach.of(a) == outsideMirror:
+			c.report.ACLs--
+		case reach.of(a) == beyondMirror:
+			c.report.ACLs--
+			wide = append(wide, a.String())
 		case a.Type == kmsg.ACLResourceTypeCluster:
 			onCluster = append(onCluster, humanize.Name(a.String()))
-		case own.coveredBy(a) != "":
-			onTopics = append(onTopics, fmt.Sprintf("%s (covers %s)", humanize.Name(a.String()), own.coveredBy(a)))
+		case reach.own.coveredBy(a) != "":
+			covered := reach.own.coveredBy(a)
+			onTopics = append(onTopics, fmt.Sprintf("%s (covers %s)", humanize.Name(a.String()), covered))
 		}
+	}
+	if len(wide) > 0 {
+		slices.Sort(wide)
+		c.warn("Create narrower ones in this cluster, or name what to copy in "+config.MirrorACLInclude+".",
+			"These ACLs would not be copied, because they apply to more than the mirror's topics: %s.",
+			firstNames(wide))
 	}
 	warn := func(what string, rules []string) {
 		if len(rules) > 0 {

@@ -49,8 +49,14 @@ func TestCheckNamesOldFormatsAndWideACLs(t *testing.T) {
 		}
 		return resp, nil, true
 	})
-	check, err := b.api.CheckMirror(t.Context(),
-		api.MirrorCheckRequest{Settings: map[string]string{config.MirrorBootstrap: src.address}})
+	request := api.MirrorCheckRequest{Settings: map[string]string{config.MirrorBootstrap: src.address}}
+	check, err := b.api.CheckMirror(t.Context(), request)
+	testkit.Must(t, err)
+	if found := fmt.Sprint(check.Findings); !strings.Contains(found, "apply to more than the mirror's topics") {
+		t.Errorf("the check has found %s, want the ACLs that need consent", found)
+	}
+	request.Settings[config.MirrorACLInclude] = ".*"
+	check, err = b.api.CheckMirror(t.Context(), request)
 	testkit.Must(t, err)
 	found := fmt.Sprint(check.Findings)
 	for text, want := range map[string]int{

@@ -145,6 +145,7 @@ func (s *Service) Definitions(since uint64, asker string) *api.MirrorDefinitions
 	}
 	out.SigningDigests, out.EndpointTopics = secretsOf(img), topicsWithEndpoints(img)
 	out.SigningUsers, out.Exemptions = sortedKeys(out.SigningDigests), exemptionsOf(s.node.Config())
+	out.Closed = img.Security().Closed
 	all := definitionsOf(img)
 	for _, key := range sortedKeys(all) {
 		out.Definitions = append(out.Definitions,
@@ -164,7 +165,11 @@ type definitionCopy struct {
 func (w *worker) copyMetadata(ctx context.Context, r *round, m *meta.Mirror) error {
 	unknown := w.findEchoes(ctx, r)
 	ok, err := w.readDefinitions(ctx, r)
-	err = cmp.Or(err, w.readACLs(ctx, r))
+	if err != nil { // without the source's state of security, no new topic may be copied
+		return err
+	}
+	w.compareSecurity(r)
+	err = w.readACLs(ctx, r)
 	unknown = cmp.Or(unknown, w.findEchoes(ctx, r))
 	if altered := w.checkUnaltered(); altered != nil {
 		return altered

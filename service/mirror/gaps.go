@@ -43,6 +43,7 @@ func severityOf(n api.MirrorNotice, settings *config.Mirror, promoted bool) stri
 		return api.SeverityMissing
 	case n.Kind == api.NoticeShareGroup, n.Kind == api.NoticeMessages, n.Kind == api.NoticeSetting && all,
 		n.Kind == api.NoticeRevoked, n.Kind == api.NoticeOlderRecords,
+		n.Kind == api.NoticeWideACL, n.Kind == api.NoticeSecurity,
 		n.Kind == api.NoticeSetting && slices.Contains(protections, n.Name):
 		return api.SeverityBlocking
 	}

@@ -157,7 +157,7 @@ func TestRuleM15NothingIsCopiedBackToItsHome(t *testing.T) {
 	west.create(east.address, 1, config.MirrorTopicsInclude, "orders")
 	west.do(api.MirrorPause, all)
 	east.revoke("a")
-	east.create(west.address, 1, config.MirrorTopicsInclude, "returns")
+	east.create(west.address, 1, config.MirrorTopicsInclude, "returns", config.MirrorACLInclude, ".*")
 	east.employs("b east west")
 
 	west.do(api.MirrorDelete, withTopics)
@@ -165,7 +165,7 @@ func TestRuleM15NothingIsCopiedBackToItsHome(t *testing.T) {
 	east.manage(http.MethodPut, object{"password": "another secret", "tags": "monitoring"}, "users", "east")
 	east.awaitRound()
 	testkit.Must(t, equal(east.field("name", "users", "b"), "missing"))
-	west.create(east.address, 1, config.MirrorTopicsInclude, "orders")
+	west.create(east.address, 1, config.MirrorTopicsInclude, "orders", config.MirrorACLInclude, ".*")
 	west.revoke("west")
 	east.awaitRound()
 	west.awaitRound()

@@ -155,7 +155,7 @@ func TestFormerHomeNamesOrCopiesWhatItLacks(t *testing.T) {
 	west.createTopic("returns", 1, nil)
 	east.hire("a")
 	west.create(east.address, 1, config.MirrorTopicsInclude, "orders")
-	east.create(west.address, 1, config.MirrorTopicsInclude, "returns")
+	east.create(west.address, 1, config.MirrorTopicsInclude, "returns", config.MirrorACLInclude, ".*")
 	east.awaitRound()
 	west.do(api.MirrorDelete, withTopics)
 	east.revoke("a")
@@ -183,7 +183,7 @@ func TestRuleM15StandbyThatEnforcesLessBlocksASwitch(t *testing.T) {
 		"super user User:eve":            append(secured, "super.users", "User:ANONYMOUS;User:eve"),
 	} {
 		second := startBroker(t, settings...)
-		second.create(first.address, 1)
+		second.create(first.address, 1, config.MirrorAccepted, api.NoticeSecurity)
 		if want == "" {
 			second.do(api.MirrorReverse, dryRun)
 		} else {
@@ -200,7 +200,7 @@ func TestRuleM15UsersThatCannotBeComparedBlockASwitch(t *testing.T) {
 	granted := []meta.ACL{everything, rule("ANONYMOUS", true, kmsg.ACLResourceTypeTopic, "*")}
 	testkit.Must(t, first.node.Admin.ChangeACLs(t.Context(), nil, granted))
 	first.createTopic("orders", 1, nil)
-	second.create(first.address, 1)
+	second.create(first.address, 1, config.MirrorAccepted, api.NoticeSecurity)
 
 	onlyDescribe := everything
 	onlyDescribe.Operation = kmsg.ACLOperationDescribe
@@ -219,7 +219,7 @@ func TestRuleM15WhatBothClustersHaveCreatedIsNotCopiedBack(t *testing.T) {
 	east.hire("stayer", "twin")
 	west.hire("twin")
 	west.create(east.address, 1, config.MirrorTopicsInclude, "orders")
-	east.create(west.address, 1, config.MirrorTopicsInclude, "returns")
+	east.create(west.address, 1, config.MirrorTopicsInclude, "returns", config.MirrorACLInclude, ".*")
 	east.awaitRound()
 
 	east.revoke("twin")

@@ -127,8 +127,11 @@ func (s *source) differences(ctx context.Context, img *meta.Image, m *meta.Mirro
 	ours, selected := ruleSetOf(img), config.ResolveMirror(m.Settings)
 	theirs, err := s.ruleSet(ctx, img)
 	found := slices.Concat(ours.revokedIn(theirs, m), ours.limitsNotIn(theirs), theirs.limitsNotIn(ours))
+	topics, unlisted := s.topics(ctx)
+	reach := newACLReach(img, m.Settings, selected, m.SourceClusterID, topics)
 	for key, a := range theirs.acls {
-		if _, exists := ours.acls[key]; !exists && !a.Allow && !owns(m, key) && selected.CopiesACL(a.Name, a.Principal) {
+		copied := selected.CopiesACL(a.Name, a.Principal) && reach.of(a) == withinMirror
+		if _, exists := ours.acls[key]; !exists && !a.Allow && !owns(m, key) && copied {
 			found = append(found, humanize.Name(a.String()))
 		}
 	}
@@ -146,7 +149,7 @@ func (s *source) differences(ctx context.Context, img *meta.Image, m *meta.Mirro
 		}
 	}
 	slices.Sort(found)
-	return slices.Compact(found), cmp.Or(err, unread)
+	return slices.Compact(found), cmp.Or(err, unlisted, unread)
 }
 
 // checkDifferences refuses a reversal between clusters that differ. A forced reversal reports the differences instead.

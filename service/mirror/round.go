@@ -37,6 +37,7 @@ type round struct {
 	closed      bool     // for a reversal: the source has confirmed that they are closed
 	balsa       bool     // the source is a Balsa cluster
 	watches     bool     // the mirror was promoted when the round began
+	exposes     bool     // this cluster's security is weaker than the source's, without the operator's consent
 
 	acls          aclSet          // the source's, if they are copied
 	sourceMirrors map[string]bool // the source's mirrors, as far as the settings that were read name them

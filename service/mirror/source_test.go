@@ -73,7 +73,10 @@ func TestSourceWithSCRAMOverTLS(t *testing.T) {
 	failsWith(t, b.tryCreate(""), "old.properties")
 
 	b.writeFile("old.properties", javaProperties(src.address, password))
-	b.create("", 1, "security.protocol", "PLAINTEXT") // a setting cannot weaken the file
+	failsWith(t, b.tryCreate(""), "the source requires a login")
+
+	// A setting cannot weaken the file.
+	b.create("", 1, "security.protocol", "PLAINTEXT", config.MirrorAccepted, api.NoticeSecurity)
 	b.reads("orders", "0:a")
 	testkit.Must(t, equal(b.status().Source, src.address))
 	for _, path := range []string{"/v1/mirrors/old", "/v1/log", "/v1/metadata", "/v1/config"} {
@@ -96,7 +99,7 @@ func TestRuleM14CredentialsGoOnlyToAddressesOfTheirFile(t *testing.T) {
 	b.writeFile("old.properties", login+"bootstrap.servers="+src.address)
 	failsWith(t, b.tryCreate(other.address), "is not among the bootstrap.servers")
 	failsWith(t, b.tryCreate(src.address+","+other.address), "is not among the bootstrap.servers")
-	testkit.Must(t, b.tryCreate(src.address))
+	testkit.Must(t, b.tryCreate(src.address, config.MirrorAccepted, api.NoticeSecurity))
 	b.refuses(api.MirrorAlter, api.MirrorChange{Settings: map[string]*string{config.MirrorBootstrap: &other.address}},
 		"is not among the bootstrap.servers")
 	testkit.Must(t, equal(contacts.Hits(), 0))

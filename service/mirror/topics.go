@@ -73,6 +73,8 @@ func (w *worker) createTopics(ctx context.Context, r *round) error {
 				"they are needed, and replace it with `balsa mirror reset %s --topics %s --force`", w.name, only(name)))
 		case len(from.leaders) == 0:
 			r.leaveOut("topic", name, fmt.Sprintf("the source does not list its partitions: %v", from.err))
+		case r.exposes:
+			r.leaveOut("topic", name, "more clients could read it here than in the source. "+securityRemedy)
 		case len(names) >= room:
 			r.leaveOut("topic", name, fmt.Sprintf("a mirror copies at most %d topics", meta.MaxMirrorTopics))
 		default:

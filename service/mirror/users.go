@@ -83,6 +83,9 @@ func secretGaps(img *meta.Image, source *api.MirrorDefinitions) (gaps []api.Mirr
 // unenforced are the exemptions that admit every request.
 var unenforced = []string{"authorizer.class.name", "balsa.authorizer.dry.run"}
 
+// superUser precedes a principal in the name of its exemption.
+const superUser = "super user "
+
 // exemptionsOf returns api.MirrorDefinitions.Exemptions, which is not nil.
 func exemptionsOf(b *config.Broker) []string {
 	switch on, dryRun := b.Authorizer(); {
@@ -97,7 +100,7 @@ func exemptionsOf(b *config.Broker) []string {
 		names = append(names, "allow.everyone.if.no.acl.found")
 	}
 	for _, user := range b.SuperUsers() {
-		names = append(names, "super user "+user)
+		names = append(names, superUser+user)
 	}
 	return names
 }
