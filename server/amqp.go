@@ -52,6 +52,7 @@ func (s *Server) serveAMQP(node *cluster.Node) (err error) {
 		Logger: s.o.Logger, Registry: s.registry, Version: s.o.Version,
 		Versions:    []amqpconn.Version{amqp.Accept, amqp10.Version(s.queues, node)},
 		Image:       node.Image,
+		Changed:     node.Changed,
 		Departing:   node.Departing,
 		ClusterName: func() string { return node.Image().ClusterName() },
 	})

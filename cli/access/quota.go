@@ -160,6 +160,16 @@ Examples:
 	}
 }
 
+// checkQuotaUser refuses to set a quota for a name that looks like a pattern. Such a quota can still be removed.
+func checkQuotaUser(user string, ops []kadm.AlterClientQuotaOp) error {
+	sets := slices.ContainsFunc(ops, func(op kadm.AlterClientQuotaOp) bool { return !op.Remove })
+	if sets && strings.Contains(user, "*") {
+		return base.Usagef("a quota is for one user, so %q is no pattern; set one for each user, or use "+
+			"--user-defaults for all users", user)
+	}
+	return nil
+}
+
 // changeQuotas applies ops to the entity that the flags select. If ops is empty, it removes all of the entity's quotas.
 func changeQuotas(c *cli.Context, ops []kadm.AlterClientQuotaOp) error {
 	entity, err := quotaEntity(c)
@@ -168,6 +178,9 @@ func changeQuotas(c *cli.Context, ops []kadm.AlterClientQuotaOp) error {
 	}
 	if len(entity) == 0 {
 		return base.Usagef("specify --user, --client, --ip, --user-defaults, --client-defaults or --ip-defaults")
+	}
+	if err := checkQuotaUser(c.String("user"), ops); err != nil {
+		return err
 	}
 	return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
 		quotas, err := operations.DescribeQuotas(ctx, adm.Client, entity, true)

@@ -235,6 +235,9 @@ func (c UpdateFeatures) apply(e *edit) (any, error) {
 	}
 	if !maps.Equal(levels, img.Features.Levels) {
 		img.Features = Features{Epoch: img.Version, Levels: levels}
+		if img.Policies != nil { // The level decides what they apply to, and queues only compare the pointer.
+			img.Policies = &Policies{byName: img.Policies.byName}
+		}
 	}
 	return nil, nil
 }

@@ -33,12 +33,13 @@ func (i *Image) matchOf(t *Topic) match {
 	default:
 		kind = "classic_queues"
 	}
-	return i.Policies.of(subject{t.Queue.Key(), "queues", kind})
+	rocketMQ := i.Policies != nil && i.servesRocketMQ(t.Queue) && i.Feature(FeatureBalsa) >= ClosedLevel
+	return i.Policies.of(subject{t.Queue.Key(), "queues", kind, rocketMQ})
 }
 
 // AlternateExchange returns the alternate exchange that a policy sets for an exchange, or "".
 func (i *Image) AlternateExchange(x QueueName) string {
-	name, _ := i.Policies.of(subject{x, "exchanges", "exchanges"}).definition[AlternateArgument].(string)
+	name, _ := i.Policies.of(subject{x, "exchanges", "exchanges", false}).definition[AlternateArgument].(string)
 	return name
 }
 
@@ -68,6 +69,7 @@ func (i *Image) EffectiveConfigs(t *Topic) map[string]string {
 type subject struct {
 	QueueName
 	class, kind string
+	rocketMQ    bool // see servesRocketMQ
 }
 
 // match is the policy that applies to a queue or an exchange. The zero value means that no policy matches.
@@ -115,6 +117,7 @@ func (p *Policies) search(s subject, operator bool) (m match) {
 	for n, policy := range p.byName {
 		applies := policy.ApplyTo == s.class || policy.ApplyTo == s.kind || policy.ApplyTo == "all"
 		applies = applies && strings.HasPrefix(n.Name, OperatorPrefix) == operator
+		applies = applies && (!s.rocketMQ || policy.namesRocketMQ())
 		if n.VHost != s.VHost || !applies || policy.matches == nil || !policy.matches.MatchString(s.Name) {
 			continue
 		}

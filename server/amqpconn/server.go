@@ -40,6 +40,9 @@ type Options struct {
 	ClusterName func() string         // for the handshake; may be nil
 	// Image returns the metadata, which has the limits of users and virtual hosts. If it is nil, there are no limits.
 	Image func() *meta.Image
+	// Changed returns a channel that is closed when there is newer metadata. If it is nil, connections outlast their
+	// virtual host.
+	Changed func() <-chan struct{}
 	// Departing reports whether the broker is leaving the cluster, and so refuses new clients. It may be nil.
 	Departing func() bool
 }
@@ -64,6 +67,7 @@ type Server struct {
 	mu      sync.Mutex // guards the fields below
 	conns   map[*Conn]struct{}
 	owners  map[string]*Conn // the same connections, by conn.Owner
+	entered map[string]bool  // the existing virtual hosts to which clients have connected
 	closing bool
 }
 
@@ -85,7 +89,7 @@ func New(o Options) (*Server, error) {
 	s := &Server{
 		o: o, q: o.Queues, log: loglevel.For(o.Logger, loglevel.AMQP), m: newMetrics(), memory: o.Gateway.Memory(),
 		guard: o.Gateway.Guard(),
-		conns: map[*Conn]struct{}{}, owners: map[string]*Conn{},
+		conns: map[*Conn]struct{}{}, owners: map[string]*Conn{}, entered: map[string]bool{},
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	if o.Registry != nil {
@@ -94,6 +98,9 @@ func New(o Options) (*Server, error) {
 		}
 	}
 	s.watching.Go(s.watchBlocked)
+	if o.Changed != nil {
+		s.watching.Go(s.watchVHosts)
+	}
 	if o.Cluster != nil {
 		o.Cluster.OnOwnerLost(s.closeOwner)
 		s.watching.Go(s.watchIsolation)

@@ -24,6 +24,9 @@ func (c *Conn) Enter(vhost string) error {
 	s, img := c.s, c.s.o.Image()
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if err := c.Queues.CheckVHost(vhost); err != nil { // watchVHosts may have handled its deletion before the lock
+		return err
+	}
 	if limit, ok := img.VHostLimit(c.VHost, meta.MaxConnectionsLimit); ok {
 		if open, _ := s.count(func(o *Conn) bool { return o.VHost == c.VHost }); open >= limit {
 			return wire.Errorf(wire.NotAllowed,
@@ -38,6 +41,7 @@ func (c *Conn) Enter(vhost string) error {
 		}
 	}
 	c.admitted = true
+	s.entered[vhost] = true
 	return nil
 }
 

@@ -151,9 +151,11 @@ func TestLoginAndItsEnds(t *testing.T) {
 	b.expect("Basic", b.with("Authorization", "Basic c2hvcDpyaWdodA==").send("GET", "/v1"+page, ""), http.StatusOK, "")
 	b.expect("a wrong password", b.tryLogin("wrong", ""), http.StatusForbidden, "The name or the password is wrong.")
 	b.expect("no token", b.send("POST", "/console/login", "user=shop&password=right"), http.StatusForbidden, "load it again")
+	const home = "/console/queues" // The user may not see the overview.
 	for next, want := range map[string]string{
-		page + "?q=a": page + "?q=a", "//other.example/console/": "/console/overview", "https://other.example/console/": "/console/overview",
-		`/console/../\other.example`: "/console/overview", "/console/..//other.example": "/console/overview", "///other.example/../console/": "/console/overview",
+		page + "?q=a": page + "?q=a", "//other.example/console/": home, "https://other.example/console/": home,
+		`/console/../\other.example`: home, "/console/..//other.example": home, "///other.example/../console/": home,
+		"/console/overview": home,
 	} {
 		if got := b.tryLogin("right", next).header.Get("Location"); got != want {
 			t.Errorf("after the login for %s: %s", next, got)

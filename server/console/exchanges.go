@@ -58,13 +58,23 @@ func (v *visit) vhosts(problems *Partial) (names []string) {
 	return slices.Compact(names)
 }
 
+// chooseVHost returns the virtual host that a list shows, and all that the user may see. Unless the request names one,
+// a user who has nothing in the default virtual host gets the first other one.
+func (v *visit) chooseVHost(problems *Partial) (vhost string, all []string) {
+	vhost, all = vhostOf(v.query), v.vhosts(problems)
+	if v.query.Get("vhost") == "" && len(all) > 0 && !slices.Contains(all, vhost) {
+		return all[0], all
+	}
+	return vhost, all
+}
+
 func readExchanges(v *visit) (*Exchanges, error) {
-	out := &Exchanges{VHost: vhostOf(v.query)}
+	out := &Exchanges{}
+	out.VHost, out.VHosts = v.chooseVHost(&out.Partial)
 	all, err := v.exchanges(out.VHost)
 	if err != nil {
 		return nil, err
 	}
-	out.VHosts = v.vhosts(&out.Partial)
 	all = slices.DeleteFunc(all, func(x Exchange) bool { return !v.matchesFilter(x.Name) })
 	exchangeSorting.apply(v, all)
 	out.Exchanges, out.Paging, err = pageOf(v, all, rowsPerPage)

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/service/auth"
 )
@@ -85,7 +87,11 @@ func (c *Console) login(w http.ResponseWriter, r *http.Request) {
 	age := c.o.Config().ConsoleSession()
 	c.setCookie(w, r, c.sessions.begin(id, time.Now().Add(age), c.o.Security.Guard.Watch), age)
 	c.o.Logger.Info("A user has logged in to the console", "user", id.Principal, "host", id.Host)
-	http.Redirect(w, r, afterLogin(r.PostForm.Get("next")), http.StatusSeeOther)
+	next := afterLogin(r.PostForm.Get("next"))
+	if next == link("overview") && !c.o.Security.Guard.Permits(id, auth.OnCluster(kmsg.ACLOperationDescribe)) {
+		next = link("queues") // a list, which shows every user what that user may see
+	}
+	http.Redirect(w, r, next, http.StatusSeeOther)
 }
 
 func (c *Console) logout(w http.ResponseWriter, v *visit) error {

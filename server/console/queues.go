@@ -141,7 +141,8 @@ const queueColumns = "name,type,state,topic,leader,messages_ready,messages_unack
 
 // readQueues first reads only the fields that determine the order of the queues, and then all fields of one page.
 func readQueues(v *visit) (*Queues, error) {
-	out := &Queues{VHost: vhostOf(v.query)}
+	out := &Queues{}
+	out.VHost, out.VHosts = v.chooseVHost(&out.Partial)
 	// AMQP sees every topic as a stream. List only the streams that are declared or have a binding.
 	query := url.Values{
 		"columns":      {strings.TrimSuffix("name,topic,"+sortColumns[v.query.Get("sort")], ",")},
@@ -171,7 +172,6 @@ func readQueues(v *visit) (*Queues, error) {
 	out.note(err)
 	slices.SortStableFunc(exchanges, func(a, b Exchange) int { return min(b.Bindings, 1) - min(a.Bindings, 1) })
 	out.Exchanges = append([]Exchange{}, exchanges[:min(len(exchanges), rowsPerPage)]...)
-	out.VHosts = v.vhosts(&out.Partial)
 	return out, nil
 }
 

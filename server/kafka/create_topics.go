@@ -31,6 +31,7 @@ func handleCreateTopics(s *Server, r *requestContext, req *kmsg.CreateTopicsRequ
 	tooMany := totalRequestedPartitions(req, s.config()) > maxPartitionsPerRequest
 	answered := seen[string]{}
 	quota := s.mutations(r, req.Version >= 6)
+	queues := newQueues{}
 	var specs []cluster.TopicSpec
 	var at []int // index in resp.Topics of each spec
 	for i := range req.Topics {
@@ -54,6 +55,9 @@ func handleCreateTopics(s *Server, r *requestContext, req *kmsg.CreateTopicsRequ
 			spec, err = topicSpec(t, s.config())
 			if err == nil {
 				err = checkShadowing(s.image(), &spec)
+			}
+			if err == nil {
+				err = queues.admit(s.image(), &spec)
 			}
 			creates := !req.ValidateOnly && s.image().Topic(name) == nil // As in Kafka, a repetition is free.
 			if err == nil && creates && !quota.Take(int(requestedPartitions(t, s.config()))) {

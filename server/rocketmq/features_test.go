@@ -140,6 +140,11 @@ func TestRuleR11SendBackCopiesOnlyWhatTheClientMayRead(t *testing.T) {
 	b.createTopic("jobs", 1, `balsa.queue={"durable":true}`, "message.timestamp.type=LogAppendTime",
 		"cleanup.policy=delete")
 	expectCode(t, sendBack(alice, "jobs", "public", public, -1, 16), wire.NoPermission, "%DLQ%jobs")
+
+	// No permission lets a group join the dead letters of a queue that has retries.
+	b.createTopic("mails", 1, `balsa.queue={"durable":true,"arguments":{"x-retries":1}}`,
+		"message.timestamp.type=LogAppendTime", "cleanup.policy=delete")
+	expectCode(t, sendBack(root, "mails", "public", public, -1, 16), wire.NoPermission, `the queue "mails"`)
 }
 
 func lockBody(client string, queues ...int32) []byte {

@@ -129,8 +129,22 @@ func (s *Session) authorizeDeadLetters(request, group string) error {
 	}
 
 	// A queue with the group's name has the same dead-letter queue, which the permission for the group does not cover.
-	if other := s.g.rocketMQTopic(group); other != nil && other.HasLedger() {
-		return s.Authorize(request, toSend(options.DerivedName(wire.DLQPrefix, group)))
+	other := s.g.rocketMQTopic(group)
+	if other == nil || !other.HasLedger() {
+		return nil
+	}
+	name := options.DerivedName(wire.DLQPrefix, group)
+	if s.Authorize(request, toSend(name)) != nil {
+		return refusal.Errorf(refusal.Denied, "the queue %q has the name of the group, so the user needs the "+
+			"permission write on topic %q, which belongs to that queue. Rename the group", group, name)
+	}
+
+	// A dead-letter queue that both use already stays shared.
+	exists := s.g.rocketMQTopic(name) != nil
+	shared := exists && s.g.rocketMQTopic(wire.RetryPrefix+group) != nil
+	if !shared && (exists || options.WithoutHold(s.g.o.Guard.Metadata(), other).OwnDLQ) {
+		return refusal.Errorf(refusal.Denied, "the queue %q has the name of the group, and dead-letters to %q. "+
+			"Rename the group", group, name)
 	}
 	return nil
 }

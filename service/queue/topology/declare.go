@@ -81,8 +81,10 @@ func (s *Topology) DeclareQueue(ctx context.Context, d Declare) (Info, error) {
 	if err != nil {
 		return Info{}, err
 	}
-	if err := checkQueueLimit(s.Node.Image(), &d); err != nil {
-		return Info{}, err
+	if !d.byBroker { // refusing a %DLQ% or %DELAY% queue would lose messages
+		if err := CheckNewQueue(s.Node.Image(), q, 0); err != nil {
+			return Info{}, err
+		}
 	}
 	for began := time.Now(); ; {
 		changed := s.Node.Changed()
@@ -273,20 +275,6 @@ func (s *Topology) withDefaultType(d Declare) Declare {
 	arguments["x-queue-type"] = kind
 	d.Arguments = arguments
 	return d
-}
-
-// checkQueueLimit refuses a new queue in a virtual host that has reached max-queues. Concurrent declarations are not
-// counted.
-func checkQueueLimit(img *meta.Image, d *Declare) error {
-	limit, ok := img.VHostLimit(d.VHost, meta.MaxQueuesLimit)
-	if !ok || d.byBroker { // refusing a %DLQ% or %DELAY% queue would lose messages
-		return nil
-	}
-	if img.QueueCountIn(d.VHost) >= limit {
-		return refusal.Errorf(refusal.Invalid, "cannot declare queue '%s': queue limit in vhost '%s' (%d) is reached",
-			d.Name, d.VHost, limit)
-	}
-	return nil
 }
 
 const (

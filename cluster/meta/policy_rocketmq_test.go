@@ -1,0 +1,30 @@
+package meta
+
+import "testing"
+
+func TestPolicyAppliesToRocketMQOnlyByName(t *testing.T) {
+	const stream = `,"arguments":{"x-queue-type":"stream"}}`
+	img := atLevel(t, ClosedLevel)
+	for i, name := range []string{"%RETRY%g", "d%orders", "log"} {
+		c := queueTopic(byte(i+1), "s"+string(rune('0'+i)), "")
+		delete(c.Configs, QueueConfig)
+		c.Configs[StreamConfig] = `{"name":"` + name + `"` + stream
+		img = applied(t, img, c)
+	}
+	for i, name := range []string{"%DLQ%g", "%DELAY%%RETRY%g", "jobs", "%DLQ%jobs"} {
+		img = applied(t, img, queueTopic(byte(i+10), "q"+string(rune('0'+i)), `{"name":"`+name+`"}`))
+	}
+	set := func(name, pattern string) {
+		policy := QueuePolicy{Pattern: pattern, ApplyTo: "all", Definition: `{"message-ttl":1}`}
+		img = applied(t, img, SetPolicy{Name: QueueName{"/", name}, Policy: policy})
+	}
+	set("all", ".*")
+	set("named", "^%DLQ%g$")
+	for queue, want := range map[string]string{
+		"%RETRY%g": "", "d%orders": "", "%DELAY%%RETRY%g": "", "%DLQ%g": "named", "log": "all", "%DLQ%jobs": "all",
+	} {
+		if got, _ := img.PolicyOf(img.Queue("/", queue)); got != want {
+			t.Errorf("%s has the policy %q, want %q", queue, got, want)
+		}
+	}
+}
