@@ -100,6 +100,9 @@ func (rs *restorer) importMetadata(ctx context.Context, target *meta.Image) erro
 			return err
 		}
 	}
+	if err := rs.appointAdministrators(ctx, img); err != nil {
+		return err
+	}
 	var bindings []meta.Command
 	for _, bind := range img.AllBindings() {
 		bindings = append(bindings, bind)

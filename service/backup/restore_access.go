@@ -43,7 +43,7 @@ func (p *restorePlan) weakerSecurity(img *meta.Image, target *config.Broker) (re
 		was = &brokerSettings{EnforcesACLs: p.image.ACLs != nil, OpenWithoutACL: dynamic.AllowWithoutACL()}
 	}
 	switch {
-	case p.image.Security().Closed && !img.Security().Closed:
+	case p.image.Security().Closed && !img.Security().Closed && !target.RequiresLogin():
 		return "the backup's cluster required a login, and this cluster does not", "start the brokers with --secure"
 	case was.EnforcesACLs && !now.EnforcesACLs:
 		return "this cluster does not enforce the ACLs of the backup",

@@ -3,9 +3,11 @@ package backup
 // This file decides what happens to the credentials of users in a backup and in a restore.
 
 import (
+	"context"
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
@@ -98,4 +100,14 @@ func passwordCommands(backup, target *meta.Image) (commands []meta.Command) {
 		commands = append(commands, c)
 	}
 	return commands
+}
+
+// appointAdministrators adds the administrators of a backup to those of this cluster. Their users must exist.
+func (rs *restorer) appointAdministrators(ctx context.Context, backup *meta.Image) error {
+	for _, principal := range backup.Closure().Administrators {
+		if err := rs.env.node.Admin.AppointAdministrator(ctx, strings.TrimPrefix(principal, "User:")); err != nil {
+			return err
+		}
+	}
+	return nil
 }

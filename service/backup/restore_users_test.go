@@ -17,7 +17,8 @@ func testRestoreKeepsTheSecurityOfBothClusters(t *testing.T) {
 	c := startCluster(t, &remotetest.Memory{}, 1)
 	c.createTopic("pay", 1)
 	c.change(newUser("admin", "current"), meta.SetParameters{Changes: []meta.Parameter{
-		meta.Security{Closed: true}.Parameter(), meta.SigningParameter("admin", []byte("a secret")),
+		meta.Security{Closed: true, Administrators: []string{"admin"}}.Parameter(),
+		meta.AdministratorParameter("admin"), meta.SigningParameter("admin", []byte("a secret")),
 	}})
 	c.backUp()
 	if len(c.image().SigningSecret("admin")) == 0 {
@@ -33,6 +34,9 @@ func testRestoreKeepsTheSecurityOfBothClusters(t *testing.T) {
 	img := r.image()
 	if salt := img.Users.ByName["admin"][meta.ScramSHA256].Salt; salt != "current" {
 		t.Errorf("after the restore, admin has the %s password, want the current one", salt)
+	}
+	if got := img.Closure().Administrators; len(got) != 1 {
+		t.Errorf("after the restore, the administrators are %v, want admin", got)
 	}
 	if secret := img.SigningSecret("admin"); len(secret) > 0 || img.Security().Closed {
 		t.Errorf("the restore has set the secret %q and the state %+v, want neither", secret, img.Security())

@@ -280,7 +280,7 @@ func (c *checker) checkAccess(ctx context.Context) error {
 			humanize.Plural(len(leftOut), "ACL"), leftOut[0].Name, leftOut[0].Reason)
 	}
 	if enforced, _ := c.service.node.Config().Authorizer(); len(acls) > 0 && !enforced {
-		c.warn("Set authorizer.class.name before clients move.", "This cluster does not enforce ACLs.")
+		c.warn("Set authorizer.class.name before clients move.", "This cluster does not deny what no ACL allows.")
 	}
 	if c.source.balsa && c.config.Definitions {
 		definitions, err := c.source.api().MirrorDefinitions(ctx, 0)

@@ -145,7 +145,7 @@ func (s *Service) Definitions(since uint64, asker string) *api.MirrorDefinitions
 	}
 	out.SigningDigests, out.EndpointTopics = secretsOf(img), topicsWithEndpoints(img)
 	out.SigningUsers, out.Exemptions = sortedKeys(out.SigningDigests), exemptionsOf(s.node.Config())
-	out.Closed = img.Security().Closed
+	out.Closed = isClosed(img, s.node.Config())
 	all := definitionsOf(img)
 	for _, key := range sortedKeys(all) {
 		out.Definitions = append(out.Definitions,

@@ -16,11 +16,16 @@ import (
 const securityRemedy = "Secure this cluster as the source, or accept the difference with `--accept " +
 	api.NoticeSecurity + "`"
 
+// isClosed also asks the settings, because the metadata has no state of security at a low feature level.
+func isClosed(img *meta.Image, b *config.Broker) bool {
+	return img.Security().Closed || b.RequiresLogin()
+}
+
 // weakerHere returns why this cluster would let more clients read a copy than the source does, or "". The argument
 // state is nil if the source does not report its security.
 func (s *source) weakerHere(img *meta.Image, b *config.Broker, state *api.MirrorDefinitions) string {
 	const open = "the source requires a login, and this cluster does not"
-	closed := img.Security().Closed
+	closed := isClosed(img, b)
 	if enforced, _ := b.Authorizer(); !closed && !enforced && len(s.client.SASL()) > 0 {
 		return open
 	}
