@@ -24,7 +24,8 @@ var startupSettings = []*Setting{
 		"Durable queues that the broker creates in the virtual host `/` before it is ready, unless they exist.").any(),
 	nullRow(DefinitionsFile, String, ReadOnly,
 		"A definitions file in RabbitMQ's format, which the broker imports before it is ready. Existing queues "+
-			"and exchanges stay unchanged. A user or permission is applied when its entry is new or has changed.").any(),
+			"and exchanges stay unchanged. A user or permission is applied when its entry is new or "+
+			"has changed.").any(),
 }
 
 // StartupTopic is an element of balsa.create.topics. A count of -1 selects the default.

@@ -31,6 +31,7 @@ func startManaged(t *testing.T) managed {
 		"listeners":             "PLAINTEXT://" + loopback.Any(t),
 		"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
 		"super.users":           "User:ANONYMOUS", "sasl.enabled.mechanisms": "PLAIN",
+		"balsa.http.security": "plaintext",
 	}), t}
 }
 

@@ -144,7 +144,7 @@ func (b *testBroker) login() *testBroker {
 
 func TestLoginAndItsEnds(t *testing.T) {
 	t.Parallel()
-	b := startSecured(t)
+	b := startSecured(t, "super.users", "User:root") // so that shop is no administrator
 	const page = "/console/topics"
 	b.expect("a page", b.send("GET", page, ""), http.StatusSeeOther, "/console/login?next=%2Fconsole%2Ftopics")
 	b.expect("JSON", b.send("GET", "/v1"+page, ""), http.StatusUnauthorized, "asks for a user")
