@@ -128,3 +128,15 @@ func TestQueuesOfKafkaClientsAreCheckedLikeDeclarations(t *testing.T) {
 		t.Errorf("three queues with room for two get the errors %v, want one POLICY_VIOLATION", errs)
 	}
 }
+
+func TestStrangerCannotEnterAVHost(t *testing.T) {
+	t.Parallel()
+	b := startManaged(t)
+	b.hire("shop", "", "shop")
+	b.hire("pay", "", "pay")
+	if _, err := b.dial("pay", "shop"); err == nil {
+		t.Error("a user without permissions in a virtual host can connect to it")
+	}
+	_, err := b.dial("shop", "shop")
+	testkit.Must(t, err)
+}

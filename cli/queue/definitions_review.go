@@ -58,7 +58,7 @@ func (i *definitionsImport) review(ctx context.Context, parts management.Definit
 	path := strings.TrimSuffix(management.ReviewPath+"/"+url.PathEscape(i.vhost), "/") + "?keep-vhosts=true"
 	var original string
 	_ = json.Unmarshal(parts["original_vhost_name"], &original) // Only an export of one virtual host has this field.
-	for _, list := range []string{"users", "permissions"} {
+	for _, list := range []string{"users", "permissions", "topic_permissions"} {
 		var entries []json.RawMessage
 		_ = json.Unmarshal(parts[list], &entries) // The import reports a malformed list, or an entry that is too large.
 		for len(entries) > 0 {

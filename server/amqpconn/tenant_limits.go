@@ -8,8 +8,13 @@ import (
 // This file enforces the limits of virtual hosts and users that are set through RabbitMQ's management API. Each broker
 // counts only its own clients, and only while a limit is set.
 
-// Enter selects the virtual host. It refuses a connection that would exceed the limit of that host or of its user.
+// Enter selects the virtual host. It refuses a client without permissions there, and a connection that would exceed
+// the limit of that host or of its user.
 func (c *Conn) Enter(vhost string) error {
+	// The permission is checked first, so that a stranger does not learn which virtual hosts exist.
+	if !c.s.guard.MayEnter(c.identity, vhost) {
+		return wire.Errorf(wire.NotAllowed, "access to vhost '%s' refused for user '%s'", vhost, c.user())
+	}
 	if err := c.Queues.CheckVHost(vhost); err != nil {
 		return err
 	}

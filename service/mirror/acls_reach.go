@@ -5,12 +5,14 @@ package mirror
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/service/auth"
 )
 
 // reach says what an ACL of the source would apply to in this cluster.
@@ -30,9 +32,10 @@ type aclReach struct {
 	config *config.Mirror
 	// chosen means that the operator has set mirror.acl.include, and so has consented to the ACLs that it selects.
 	chosen   bool
-	partial  bool       // the mirror selects only some topics
-	selected topicNames // the source's topics that the mirror selects
-	own      topicNames // this cluster's topics and queues that do not come from the source
+	partial  bool            // the mirror selects only some topics
+	selected topicNames      // the source's topics that the mirror selects
+	own      topicNames      // this cluster's topics and queues that do not come from the source
+	ownHosts map[string]bool // the virtual hosts of those queues
 }
 
 // newACLReach takes the settings of a mirror, the ID of its source, and the topics there.
@@ -41,6 +44,7 @@ func newACLReach(
 ) *aclReach {
 	include, narrowed := settings[config.MirrorTopicsInclude]
 	r := &aclReach{config: resolved, partial: narrowed && include != ".*" && include != "*"}
+	r.ownHosts = map[string]bool{}
 	_, r.chosen = settings[config.MirrorACLInclude]
 	for _, name := range sortedKeys(topics) {
 		if !topics[name].internal && resolved.CopiesTopic(name) {
@@ -55,6 +59,9 @@ func newACLReach(
 		case t.Mirror != nil && sameSource(img.Mirror(t.Mirror.Name), &meta.Mirror{SourceClusterID: id}):
 		default:
 			r.own = append(r.own, t.Name)
+			if t.Queue != nil {
+				r.ownHosts[t.Queue.VHost] = true
+			}
 		}
 	}
 	return r
@@ -89,6 +96,15 @@ func (r *aclReach) of(a meta.ACL) reach {
 		return wide
 	}
 
+	// The names of topics do not show all queues and exchanges that a rule for a virtual host covers.
+	if s, scoped := a.Scope(); scoped {
+		if s.VHost == meta.EveryVHost || (r.ownHosts[s.VHost] && (s.Prefixed || s.Name == "*")) {
+			return wide
+		}
+		a = byTopicName(a)
+		everything = a.Name == "*" && !a.Prefixed
+	}
+
 	// The patterns are taken to select all names with a prefix if they select it with an arbitrary continuation.
 	confined := !everything && r.config.CopiesTopic(a.Name) && (!a.Prefixed || r.config.CopiesTopic(a.Name+"~0 a"))
 	switch {
@@ -115,4 +131,30 @@ func (r *aclReach) admits(to *round, a meta.ACL) bool {
 
 func (r *round) reach(img *meta.Image, m *meta.Mirror) *aclReach {
 	return newACLReach(img, m.Settings, r.config, m.SourceClusterID, r.source)
+}
+
+// exceeds reports whether a definition grants more than access to the mirror's topics: an imported permission, or the
+// tag that lets a user publish in the name of others.
+func (r *aclReach) exceeds(d definition) bool {
+	c, isParameter := d.create.(meta.SetParameters)
+	if !isParameter || !r.restricts() {
+		return false
+	}
+	p := c.Changes[0]
+	if p.Component == meta.PermissionComponent {
+		return r.partial || r.ownHosts[p.VHost]
+	}
+	return p.ParameterKey == auth.TagsKey(p.User) && strings.Contains(p.Value, auth.ImpersonatorTag)
+}
+
+// omitWide takes the definitions out of the plan that need the operator's consent. One that the mirror owns already
+// keeps following the source, which may have narrowed it.
+func (p *definitionPlan) omitWide(m *meta.Mirror, r *aclReach) {
+	p.create = slices.DeleteFunc(p.create, func(d definition) bool {
+		wide := r.exceeds(d) && !owns(m, d.key)
+		if wide {
+			p.leftOut = append(p.leftOut, api.MirrorNotice{Kind: api.NoticeWideACL, Name: d.name, Reason: wideReason})
+		}
+		return wide
+	})
 }

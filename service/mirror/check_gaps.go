@@ -90,12 +90,7 @@ func (c *checker) checkReach(acls aclSet) {
 			onTopics = append(onTopics, fmt.Sprintf("%s (covers %s)", humanize.Name(a.String()), covered))
 		}
 	}
-	if len(wide) > 0 {
-		slices.Sort(wide)
-		c.warn("Create narrower ones in this cluster, or name what to copy in "+config.MirrorACLInclude+".",
-			"These ACLs would not be copied, because they apply to more than the mirror's topics: %s.",
-			firstNames(wide))
-	}
+	c.warnOfWide(wide)
 	warn := func(what string, rules []string) {
 		if len(rules) > 0 {
 			slices.Sort(rules)
@@ -111,10 +106,28 @@ func (c *checker) checkReach(acls aclSet) {
 func (c *checker) checkPermissions(acls aclSet, read *api.MirrorDefinitions) {
 	source := ruleSet{acls: acls, secrets: read.SigningDigests}
 	source.definitions, _ = decodeDefinitions(c.img, read.Definitions)
+	var wide []string
+	reach := newACLReach(c.img, c.given, c.config, c.source.id, c.all)
+	for _, key := range sortedKeys(source.definitions) {
+		if d := source.definitions[key]; reach.exceeds(d) {
+			wide = append(wide, d.name)
+		}
+	}
+	c.warnOfWide(wide)
+
 	names := namesOf(ruleSetOf(c.img).beyond(source, c.config), func(permission) bool { return true })
 	if len(names) > 0 {
 		c.warn("Delete them here once the mirror runs, or accept them with --accept 'revoked:PATTERN'.",
 			"The source lacks these users and ACLs, or has other credentials for them, which blocks a switch: %s.",
 			humanize.List(names, 10))
+	}
+}
+
+func (c *checker) warnOfWide(names []string) {
+	if len(names) > 0 {
+		slices.Sort(names)
+		c.warn("Create narrower ones in this cluster, or name what to copy in "+config.MirrorACLInclude+".",
+			"These permissions would not be copied, because they apply to more than the mirror's topics: %s.",
+			firstNames(names))
 	}
 }

@@ -333,6 +333,7 @@ func (w *worker) applyDefinitions(ctx context.Context, img *meta.Image, r *round
 	}
 	p := planDefinitions(img, m, &r.homes, &w.definitions.source)
 	p.keepMovedUsers(img, m, r)
+	p.omitWide(m, r.reach(img, m))
 	if err := w.setOwned(ctx, p.claimed, true); err != nil {
 		return nil, err
 	}

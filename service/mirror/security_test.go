@@ -1,6 +1,7 @@
 package mirror_test
 
 import (
+	"net/http"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -40,10 +41,14 @@ func TestRuleM19MirrorOfSomeTopicsCopiesOnlyTheirACLs(t *testing.T) {
 		confined, rule("web", true, topic, "clicks.eu"), rule("etl", true, topic, "*"), rule("*", false, topic, "pay"),
 		rule("root", true, kmsg.ACLResourceTypeCluster, meta.ACLClusterName), rule("eve", false, topic, "*"),
 	}))
+	src.manage(http.MethodPut, object{"configure": "", "write": "", "read": ".*"}, "permissions", "/", "rabbit")
 	b.create(src.address, 1, config.MirrorTopicsInclude, `clicks\..*`)
 	m := b.awaitRound()
 	if !leavesOut(m, api.NoticeWideACL, "User:etl") || !leavesOut(m, api.NoticeWideACL, "User:root") {
 		t.Errorf("the status lists %+v, want the ACLs of etl and root", m.LeftOut)
+	}
+	if copied := b.node.Image().Permissions(); len(copied) > 0 || !leavesOut(m, api.NoticeWideACL, "rabbit") {
+		t.Errorf("the mirror has copied %v and lists %+v, want the permission of rabbit only listed", copied, m.LeftOut)
 	}
 	testkit.Must(t, equal(b.allowed(), "team web"))
 	testkit.Must(t, equal(b.node.Image().ACLs.Count, 3)) // with the deny rule for eve

@@ -5,6 +5,7 @@ import (
 	"net/http"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/service/auth"
 	"github.com/balsa-broker/balsa/service/queue"
 )
 
@@ -30,9 +31,12 @@ func (a *handlers) exchangeOf(r *http.Request) (vhost, name string, x *meta.Exch
 // listExchanges lists exchanges. With count_bindings=true, which is Balsa's addition, each has the field bindings.
 func (a *handlers) listExchanges(r *http.Request, vhost string) (any, error) {
 	img, count := a.Node.Image(), r.URL.Query().Get("count_bindings") == "true"
+	id := auth.IdentityOfRequest(r)
+	seesAll := a.Guard.Permits(id, auth.OnCluster(describe))
 	list := []object{}
 	for _, v := range img.VHostNames() {
-		if vhost != "" && v != vhost {
+		// The default exchange needs no permission, so it would reveal the name of every virtual host.
+		if (vhost != "" && v != vhost) || (!seesAll && !a.Guard.MayEnter(id, v)) {
 			continue
 		}
 		for _, name := range img.ExchangeNames(v) {

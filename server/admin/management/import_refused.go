@@ -45,6 +45,8 @@ func (r Refused) Check(list string, entry json.RawMessage, vhostOf func(named st
 
 	switch {
 	case list == "permissions":
+		return cmp.Or(check("users", "user", e.User), check("topic_permissions", "topic permission of", e.User))
+	case list == "topic_permissions":
 		return check("users", "user", e.User)
 	case list != "bindings":
 		return nil
@@ -56,7 +58,10 @@ func (r Refused) Check(list string, entry json.RawMessage, vhostOf func(named st
 
 // Add records an entry that has failed, if others can refer to it. See Check for vhostOf.
 func (r Refused) Add(list string, entry json.RawMessage, vhostOf func(named string) string) {
-	if e := referencesOf(entry); e.Name != "" && (list == "users" || list == "queues" || list == "exchanges") {
+	switch e := referencesOf(entry); {
+	case list == "topic_permissions": // without it, the user's permission would cover all routing keys
+		r[refusedKey(list, vhostOf(e.VHost), e.User)] = true
+	case e.Name != "" && (list == "users" || list == "queues" || list == "exchanges"):
 		r[refusedKey(list, vhostOf(e.VHost), e.Name)] = true
 	}
 }

@@ -14,10 +14,10 @@ import (
 
 // tagNotes describes the tags that grant more or less than in RabbitMQ.
 var tagNotes = map[string]string{
-	"administrator": "grants full access to all topics and queues, and lets the user change every other user",
-	"monitoring":    "also lets the user list the users and their permissions",
-	"management":    "grants nothing; the user sees only the queues and exchanges that its permissions cover",
-	"policymaker":   "grants nothing; only an administrator can set policies",
+	administratorTag:   "grants full access to all topics and queues, and lets the user change every other user",
+	auth.MonitoringTag: "also lets the user list the users and their permissions",
+	"management":       "grants nothing; the user sees only the queues and exchanges that its permissions cover",
+	"policymaker":      "grants nothing; only an administrator can set policies",
 }
 
 // user creates a user, or makes an existing one match the entry.
@@ -143,11 +143,26 @@ func (i *importer) review() []string {
 	for _, p := range permissions(img, "", "") {
 		stored[[2]any{p["user"], p["vhost"]}], permitted[p["user"]] = p, true
 	}
+	for _, rule := range img.AllACLs() {
+		permitted[strings.TrimPrefix(rule.Principal, "User:")] = true
+	}
 	importList(reviewer, "permissions", 1, func(p *permission) error {
 		vhost := reviewer.vhostOf(p.VHost)
 		exists := credentialsOf(img, p.User) != nil || permitted[p.User]
 		if exists && reviewer.checkConfined(p.VHost) == nil && p.mayExceed(stored[[2]any{p.User, vhost}]) {
 			lines = append(lines, fmt.Sprintf("the existing user %s gets new permissions in vhost %s", p.User, vhost))
+		}
+		return nil
+	})
+	importList(reviewer, "topic_permissions", 1, func(p *topicPermission) error {
+		next := meta.TopicPermission{
+			VHost: reviewer.vhostOf(p.VHost), User: p.User, Exchange: p.Exchange,
+			Write: storedPattern(p.Write), Read: storedPattern(p.Read),
+		}.Parameter()
+		present := img.Parameters.Get(next.ParameterKey)
+		if present != "" && present != next.Value && reviewer.checkConfined(p.VHost) == nil {
+			lines = append(lines, fmt.Sprintf("the existing user %s gets other routing keys on exchange %s in vhost %s",
+				p.User, p.Exchange, next.VHost))
 		}
 		return nil
 	})
@@ -165,7 +180,14 @@ func (i *importer) reviewUser(img *meta.Image, entry *user) (lines []string) {
 	if u.setsPassword() {
 		lines = append(lines, "the existing user "+u.Name+" may have another password, which the file replaces")
 	}
-	for _, tag := range i.a.gainedTags(img, u) {
+
+	// A user can count as an administrator without having all rules of one. Setting the tags adds them.
+	gained := i.a.gainedTags(img, u)
+	if u.Tags != nil && slices.Contains(*u.Tags, administratorTag) && !slices.Contains(gained, administratorTag) &&
+		len(slices.DeleteFunc(fullAccess(img, u.Name, i.a.Node.Config()), newACLChange(img).exists)) > 0 {
+		lines = append(lines, "the existing administrator "+u.Name+" gets full access")
+	}
+	for _, tag := range gained {
 		if tagOperations[tag] != nil || tag == auth.ImpersonatorTag {
 			lines = append(lines, "the existing user "+u.Name+" gets the tag "+tag)
 		}

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/balsa-broker/balsa/internal/testkit"
+	"github.com/balsa-broker/balsa/service/auth/authtest"
 )
 
 func TestImportChangesAnExistingUserOnlyWithConsent(t *testing.T) {
@@ -83,10 +84,11 @@ func TestRevocationOutlastsTheDefinitionsFile(t *testing.T) {
 	expect(t, server, `DELETE /api/users/app`, 204, ``)
 	load(t, server, file)
 	expect(t, server, `GET /api/users/app`, 404, ``)
-	load(t, server, strings.Replace(file, "leaked", "third", 1))
+	load(t, server, strings.Replace(demoted, "leaked", "third", 1))
 	if !j.logsIn("app", "third") {
 		t.Error("a new password in the file has not created the user again")
 	}
+	j.permits("app read / q")
 }
 
 func TestDefinitionsFileGrantsNothingToAnotherUserOfTheSameName(t *testing.T) {
@@ -115,5 +117,17 @@ func TestAccountChangesOnlyWithItsVariables(t *testing.T) {
 	start("first", "leaked", "changed", "leaked")
 	start("first", "next", "next", "changed")
 	start("second", "next", "next", "next")
-	j.permits("first !alter", "second alter")
+	j.permits("first !alter", "second alter", "second read / orders")
+}
+
+func TestListsShowOnlyTheVHostsOfTheUser(t *testing.T) {
+	var rights authtest.Rights
+	server := startWith(t, rights.Guard(t))
+	expect(t, server, `PUT /api/vhosts/shop`, 201, ``)
+	expect(t, server, `PUT /api/vhosts/other`, 201, ``)
+	rights.Only(t, "all vhost shop")
+	_, list := expect(t, server, `GET /api/exchanges`, 200, ``)
+	if !strings.Contains(list, `"shop"`) || strings.Contains(list, `"other"`) || strings.Contains(list, `"/"`) {
+		t.Errorf("a user of shop gets the exchanges %s, want only those of shop", list)
+	}
 }

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
@@ -26,6 +27,10 @@ type loadedEntry struct {
 	Password *fingerprint `json:"password,omitempty"`
 	// Foreign means that the user existed with another password, and may belong to somebody else.
 	Foreign bool `json:"foreign,omitempty"`
+	// Creations counts how often the file has created the user. Each creation applies the permissions again.
+	Creations int `json:"creations,omitempty"`
+	// Scoped means that the account has got its rules at meta.ClosedLevel, where they cover future virtual hosts.
+	Scoped bool `json:"scoped,omitempty"`
 }
 
 // fingerprint recognizes a password. It is as expensive to attack as a stored credential, because it is one.
@@ -67,6 +72,10 @@ func (i *importer) loadUser(u *user) error {
 		next.Password = newFingerprint(password)
 	}
 
+	if last != nil {
+		next.Creations = last.Creations
+	}
+
 	var outcome error
 	switch {
 	case exists && (last == nil || last.Foreign):
@@ -88,6 +97,9 @@ func (i *importer) loadUser(u *user) error {
 		if exists && last.Fields == next.Fields {
 			changed.Tags, changed.Limits = nil, nil
 		}
+		if !exists && last != nil {
+			next.Creations++
+		}
 		if err := i.user(&changed); err != nil {
 			return err
 		}
@@ -104,37 +116,67 @@ func (i *importer) loadPermission(p *permission) error {
 	return i.loadOnce(key, p.User, digestOf(p.Configure, p.Write, p.Read), func() error { return i.permission(p) })
 }
 
-// loadTopicPermission is importer.topicPermission for a starting broker.
+// loadTopicPermission is importer.topicPermission for a starting broker. A missing one is always set, because without
+// it a changed permission would cover all routing keys.
 func (i *importer) loadTopicPermission(p *topicPermission) error {
-	key := loadedKey("topic permission", p.User, i.vhostOf(p.VHost), p.Exchange)
+	stored := meta.TopicPermission{VHost: i.vhostOf(p.VHost), User: p.User, Exchange: p.Exchange}
+	if i.a.Node.Image().Parameters.Get(stored.Key()) == "" {
+		if err := i.checkLoadable(p.User); err != nil {
+			return err
+		}
+		if err := i.topicPermission(p); err != nil {
+			return err
+		}
+	}
+	key := loadedKey("topic permission", p.User, stored.VHost, p.Exchange)
 	return i.loadOnce(key, p.User, digestOf(p.Write, p.Read), func() error { return i.topicPermission(p) })
 }
 
 // loadOnce calls take for an entry about a user, unless the entry had the same fields when it was last loaded.
 func (i *importer) loadOnce(key meta.ParameterKey, user, fields string, take func() error) error {
 	img := i.a.Node.Image()
-	if parameterValue[loadedEntry](img, key).Fields == fields {
+	next := loadedEntry{Fields: fields, Creations: parameterValue[loadedEntry](img, loadedKey("user", user)).Creations}
+	if parameterValue[loadedEntry](img, key) == next {
 		return nil
 	}
-	if parameterValue[loadedEntry](img, loadedKey("user", user)).Foreign {
-		return skip("the user had another password than the file, so the entry may be meant for somebody else")
+	if err := i.checkLoadable(user); err != nil {
+		return err
 	}
-
 	if err := take(); err != nil {
 		return err
 	}
-	return i.a.setParameters(i.r.Context(), parameter(key, loadedEntry{Fields: fields}))
+	return i.a.setParameters(i.r.Context(), parameter(key, next))
+}
+
+// checkLoadable skips the permissions of a user who is not the one that the file describes.
+func (i *importer) checkLoadable(user string) error {
+	img := i.a.Node.Image()
+	switch last := parameterValue[*loadedEntry](img, loadedKey("user", user)); {
+	case last == nil:
+	case credentialsOf(img, user) == nil:
+		return skip("the user was deleted")
+	case last.Foreign:
+		return skip("the user had another password than the file, so the entry may be meant for somebody else")
+	}
+	return nil
 }
 
 // loadAdministrator makes a user an administrator with a password, unless the previous call had the same values. It
 // deletes the user of the previous call if that had another name.
 func (a *handlers) loadAdministrator(r *http.Request, name, password string) error {
-	key := loadedKey("account")
-	last := parameterValue[*loadedEntry](a.Node.Image(), key)
+	img, key := a.Node.Image(), loadedKey("account")
+	last := parameterValue[*loadedEntry](img, key)
+	account := &user{Name: name, Password: &password, Tags: &tags{administratorTag}}
 	if last != nil && last.Fields == name && last.Password.matches(password) {
-		return nil
+		// Only a feature upgrade completes the rules, and only if the user is still an administrator.
+		present := tags(a.tagsOf(img, name))
+		if last.Scoped || !img.HasScopes() || credentialsOf(img, name) == nil ||
+			!slices.Contains(present, administratorTag) {
+			return nil
+		}
+		account = &user{Name: name, Tags: &present}
 	}
-	if err := a.setUser(r, &user{Name: name, Password: &password, Tags: &tags{"administrator"}}); err != nil {
+	if err := a.setUser(r, account); err != nil {
 		return err
 	}
 
@@ -145,5 +187,6 @@ func (a *handlers) loadAdministrator(r *http.Request, name, password string) err
 		}
 		a.Logger.Warn("The broker's account has another name, so the former user is deleted", "user", last.Fields)
 	}
-	return a.setParameters(r.Context(), parameter(key, loadedEntry{Fields: name, Password: newFingerprint(password)}))
+	next := loadedEntry{Fields: name, Password: newFingerprint(password), Scoped: img.HasScopes()}
+	return a.setParameters(r.Context(), parameter(key, next))
 }

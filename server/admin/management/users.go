@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/service/auth"
 )
 
@@ -20,8 +21,8 @@ const hiddenHash = "(hidden)"
 // tagOperations maps a user tag to the operations that it grants on the cluster. A user counts as having the tag as
 // long as an ACL allows the first of these operations. Package auth knows what else a tag grants.
 var tagOperations = map[string][]kmsg.ACLOperation{
-	"administrator": {kmsg.ACLOperationAlter, kmsg.ACLOperationAlterConfigs},
-	"monitoring":    {kmsg.ACLOperationDescribe},
+	administratorTag:   {kmsg.ACLOperationAlter, kmsg.ACLOperationAlterConfigs},
+	auth.MonitoringTag: {kmsg.ACLOperationDescribe},
 }
 
 // tags is a list of tags. Clients also send it as one string with commas.
@@ -125,7 +126,7 @@ func (a *handlers) tagsOf(img *meta.Image, name string) []string {
 	rules := newACLChange(img)
 	for _, tag := range slices.Sorted(maps.Keys(tagOperations)) {
 		granted := rules.exists(clusterRule(name, tagOperations[tag][0]))
-		if tag == "administrator" {
+		if tag == administratorTag {
 			super := slices.Contains(a.Node.Config().SuperUsers(), "User:"+name)
 			granted = granted || super || rules.exists(clusterRule(name, kmsg.ACLOperationAll))
 		}
@@ -218,7 +219,7 @@ func (a *handlers) setUser(r *http.Request, u *user) error {
 	c := newACLChange(img)
 	if u.Tags != nil {
 		parameters = append(parameters, parameter(auth.TagsKey(u.Name), *u.Tags))
-		c.setTags(u.Name, *u.Tags)
+		c.setTags(u.Name, *u.Tags, a.Node.Config())
 	}
 	if err := a.setParameters(r.Context(), parameters...); err != nil {
 		return err
@@ -226,8 +227,37 @@ func (a *handlers) setUser(r *http.Request, u *user) error {
 	return a.commit(r, c)
 }
 
-// setTags adds and removes cluster ACLs for the tags that a user gains or loses.
-func (c *aclChange) setTags(user string, list []string) {
+// administratorTag is the tag of a user with full access.
+const administratorTag = "administrator"
+
+// fullAccess returns the rules that let an administrator do everything. With allow.everyone.if.no.acl.found there are
+// none, because a rule for all names would end the access of every user who relies on that setting.
+func fullAccess(img *meta.Image, user string, settings *config.Broker) (rules []meta.ACL) {
+	if settings.AllowWithoutACL() {
+		return nil
+	}
+	for _, resource := range allResources(img) {
+		rules = append(rules, meta.ACL{ACLResource: resource, ACLRule: ruleFor(user, kmsg.ACLOperationAll, true)})
+	}
+	return rules
+}
+
+func allResources(img *meta.Image) []meta.ACLResource {
+	all := []meta.ACLResource{
+		{Type: kmsg.ACLResourceTypeCluster, Name: auth.ClusterName},
+		{Type: kmsg.ACLResourceTypeTopic, Name: "*"},
+		{Type: kmsg.ACLResourceTypeGroup, Name: "*"},
+		{Type: kmsg.ACLResourceTypeTransactionalId, Name: "*"},
+	}
+	if img.HasScopes() {
+		all = append(all, meta.WholeVHost(meta.EveryVHost).Resource())
+	}
+	return all
+}
+
+// setTags adds and removes the ACLs for the tags that a user gains or loses.
+func (c *aclChange) setTags(user string, list []string, settings *config.Broker) {
+	wasAdministrator := c.exists(clusterRule(user, tagOperations[administratorTag][0]))
 	for tag, operations := range tagOperations {
 		wanted := slices.Contains(list, tag)
 		if wanted == c.exists(clusterRule(user, operations[0])) {
@@ -241,7 +271,17 @@ func (c *aclChange) setTags(user string, list []string) {
 			}
 		}
 	}
-	if !slices.Contains(list, "administrator") {
+
+	// A user who was no administrator keeps its rules for all topics or groups, because no tag has granted them.
+	switch {
+	case slices.Contains(list, administratorTag):
+		c.add = append(c.add, fullAccess(c.img, user, settings)...)
+	case wasAdministrator:
+		for _, resource := range allResources(c.img) {
+			all := ruleFor(user, kmsg.ACLOperationAll, true)
+			c.remove = append(c.remove, meta.ACL{ACLResource: resource, ACLRule: all})
+		}
+	default:
 		c.remove = append(c.remove, clusterRule(user, kmsg.ACLOperationAll))
 	}
 }

@@ -71,10 +71,10 @@ func TestUsersAreThoseOfTheCluster(t *testing.T) {
 	expect(t, server, `PUT /api/users/eve {"password_hash": "not base64"}`, 400, ``)
 	expect(t, server, `PUT /api/users/ANONYMOUS {"password": "x"}`, 400, ``)
 	expect(t, server, `GET /api/users`, 200, `[{"name": "ann", "tags": ["administrator", "management"]}, {"name": "bob", "password_hash": "(hidden)"}]`)
-	j.permits("ann alter", "bob describe", "bob !alter", "ann !read / orders")
+	j.permits("ann alter", "bob describe", "bob !alter", "ann read / orders", "ann write later q")
 
 	expect(t, server, `PUT /api/users/ann {"tags": "management", "password_hash": "(hidden)"}`, 204, ``)
-	j.permits("ann !alter", "ann !describe")
+	j.permits("ann !alter", "ann !describe", "ann !read / orders", "ann !write later q")
 	if !j.logsIn("ann", "first") || !j.logsIn("bob", "test12") || j.logsIn("bob", "first") {
 		t.Error("the passwords are not those that were set")
 	}
