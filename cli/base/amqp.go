@@ -109,6 +109,8 @@ func AMQPError(err error) error {
 	switch {
 	case refused.Code == wire.NotFound:
 		code = ExitNotFound
+	case refused.Code == wire.NotAllowed && strings.HasPrefix(text, "access to vhost") && strings.HasSuffix(text, "'"):
+		code = ExitRefused // With a further reason, a connection limit is reached.
 	case refused.Code != wire.AccessRefused:
 	case strings.HasPrefix(text, "Login was refused"), strings.Contains(text, "' refused for user '"):
 		code = ExitRefused // The reply code alone also stands for an exclusive consumer or an internal exchange.

@@ -2,6 +2,7 @@ package clitest
 
 import (
 	"net/http"
+	"strings"
 	"testing"
 
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -14,9 +15,14 @@ import (
 func (s *aclStage) session(user, vhost string, f func(*amqp10test.Client) error) error {
 	s.t.Helper()
 	c, err := amqp10test.Dial(s.clients, amqp10test.Options{User: user, Password: stagePassword, VHost: vhost})
-	s.check(err)
-	defer c.Close()
-	if err = f(c); amqp10test.Condition(err) == amqp10.UnauthorizedAccess {
+	if err == nil {
+		defer c.Close()
+		err = f(c)
+	}
+
+	// A user without any permission in the virtual host cannot open the connection.
+	stranger := amqp10test.Condition(err) == amqp10.NotAllowed && strings.Contains(err.Error(), "access to vhost")
+	if stranger || amqp10test.Condition(err) == amqp10.UnauthorizedAccess {
 		return errRefused
 	}
 	return err

@@ -186,6 +186,9 @@ func (s *aclStage) channel(user, vhost string, f func(*amqp.Channel) error) erro
 	if conn == nil || conn.IsClosed() {
 		var err error
 		conn, err = amqp.DialConfig("amqp://"+user+":"+stagePassword+"@"+s.clients, amqp.Config{Vhost: vhost})
+		if errors.Is(err, amqp.ErrVhost) {
+			return errRefused
+		}
 		s.check(err)
 		s.amqp[user+vhost] = conn
 		s.t.Cleanup(func() { _ = conn.Close() })

@@ -130,7 +130,9 @@ func TestStranger(t *testing.T) {
 	declare(t, open(t, dial(t, address)), "secret")
 	for name, list := range methodRights {
 		for _, c := range list {
-			var all []string
+			// Without any permission, the user could not even connect.
+			const unrelated = "describe topic unrelated"
+			all := []string{unrelated}
 			for right := range c.needs {
 				all = append(all, right)
 			}
@@ -138,7 +140,7 @@ func TestStranger(t *testing.T) {
 			if got := refusalText(t, address, c.method); got != "" {
 				t.Errorf("%s %+v with all its rights: %s", name, c.method, got)
 			}
-			rights.Only(t)
+			rights.Only(t, unrelated)
 			if got := refusalText(t, address, c.method); !strings.HasPrefix(got, "ACCESS_REFUSED - access to ") {
 				t.Errorf("%s %+v without rights: %q", name, c.method, got)
 			}

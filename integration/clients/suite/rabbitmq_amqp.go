@@ -19,7 +19,8 @@ const (
 
 	// specsWithSASL matches the specs that test passwords and tokens.
 	specsWithSASL = `OAuth2 Tests (OAuth2 Connection|Setting OAuth2)|AMQP SASLTypePlain connection|` +
-		`AMQP connection should success in different vhosts`
+		`AMQP connection should success in different vhosts|` +
+		`should fail with user_1 does not have the grant for /`
 
 	dialsOtherHosts = "it dials other hosts"
 	withACLs        = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"
@@ -39,10 +40,6 @@ var rabbitMQAMQP = suite{
 	prepare:   prepareRabbitMQAMQP,
 	specs: &ginkgoSuite{omitted: []omission{
 		{specsWithSASL, "it runs in the suite rabbitmq-amqp-sasl"},
-		{
-			`should fail with user_1 does not have the grant for /`,
-			"Balsa checks permissions on queues and exchanges, and has none for entering a virtual host",
-		},
 		{`AMQP TLS connection should fail with error`, dialsOtherHosts},
 		{`should connect to the one correct uri and fails the others`, dialsOtherHosts},
 		{`should fail due of wrong Host`, dialsOtherHosts},
