@@ -160,7 +160,10 @@ func (w *teams) answersTo(n, other tenant) map[string][]string {
 	}
 
 	// A refusal and a missing resource are the same answer: in both cases, the user gets nothing.
-	names := slices.Concat(n.names, other.names, []string{"x"})
+	names := slices.Concat(n.names, other.names)
+	if other.prefix != "" {
+		names = append(names, "x") // the stream under which the virtual host shop sees the topic shop.x
+	}
 	for _, vhost := range slices.Compact([]string{n.vhost, other.vhost, "/"}) {
 		for _, kind := range []string{"queue", "exchange"} {
 			note("the management API lists each "+kind+" in "+vhost, w.listed(n.user, kind, vhost)...)

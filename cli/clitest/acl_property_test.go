@@ -456,6 +456,9 @@ func TestBrokerAndExplainAgreeAndDenyWins(t *testing.T) {
 			allowed := err == nil
 			denied := isDenied(rules, user, path.operation, p)
 			granted := slices.ContainsFunc(rules, func(r drawnRule) bool { return r.covers("allow", user, path.operation, p) })
+			if path.operation == "write" && p.topic != "" && !path.kafka { // most of these use the default exchange
+				granted = granted && !isDenied(rules, user, "write", &aclResource{vhost: p.vhost, name: "amq.default"})
+			}
 			var fault string
 			switch {
 			case err != nil && !errors.Is(err, errRefused):
