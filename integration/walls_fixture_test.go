@@ -40,7 +40,8 @@ func startTeams(t *testing.T, binary string) *teams {
 	c := harness.NewForTest(t, harness.Options{
 		Nodes: 1, Binary: binary, RocketMQ: true, Listeners: []string{"PLAINTEXT", "SASL_PLAINTEXT"},
 		Set: []string{
-			"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS",
+			"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+			"super.users=User:ANONYMOUS",
 			"sasl.enabled.mechanisms=PLAIN", "balsa.amqp.listen=", "auto.create.topics.enable=false",
 			"offsets.topic.num.partitions=1",
 		},
@@ -116,7 +117,8 @@ func publishes(exchange, key, body string) func(*rabbit.Channel) error {
 		if err := ch.Confirm(false); err != nil {
 			return err
 		}
-		confirm, err := ch.PublishWithDeferredConfirm(exchange, key, false, false, rabbit.Publishing{Body: []byte(body)})
+		m := rabbit.Publishing{Body: []byte(body)}
+		confirm, err := ch.PublishWithDeferredConfirm(exchange, key, false, false, m)
 		if err != nil || confirm.Wait() {
 			return err
 		}

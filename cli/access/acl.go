@@ -30,7 +30,8 @@ func resourceFlags() []cli.Flag {
 		&cli.StringSliceFlag{Name: "queue", Usage: "`QUEUE` or stream that the ACL applies to"},
 		&cli.StringSliceFlag{Name: "exchange", Usage: "`EXCHANGE` name; the default exchange is amq.default"},
 		&cli.StringFlag{
-			Name: "vhost", Usage: "`VHOST` of --queue and --exchange; without them, all its queues and exchanges (* is every virtual host)",
+			Name:        "vhost",
+			Usage:       "`VHOST` of --queue and --exchange; alone, all its queues and exchanges (* is every virtual host)",
 			DefaultText: "/",
 		},
 		&cli.StringSliceFlag{Name: "group", Usage: "consumer `GROUP` that the ACL applies to"},

@@ -27,7 +27,8 @@ func selectedPermissions(ctx context.Context, adm operations.Client, s operation
 	// An error is left to the request for the ACLs, which needs the same permission. Kafka has no such list.
 	all, _ := adm.API().Permissions(ctx)
 	return slices.DeleteFunc(all, func(p api.Permission) bool {
-		return (s.User != nil && p.User != strings.TrimPrefix(*s.User, "User:")) || (s.VHost != nil && p.VHost != *s.VHost)
+		otherUser := s.User != nil && p.User != strings.TrimPrefix(*s.User, "User:")
+		return otherUser || (s.VHost != nil && p.VHost != *s.VHost)
 	})
 }
 

@@ -3,6 +3,7 @@ package clitest
 import (
 	"encoding/json"
 	"net/http"
+	"strings"
 	"testing"
 
 	"github.com/balsa-broker/balsa/cli/base"
@@ -86,10 +87,12 @@ func TestWrongACLs(t *testing.T) {
 func TestACLsForQueuesExchangesAndVirtualHosts(t *testing.T) {
 	t.Parallel()
 	c := commands{t, testBroker(t, nil)}
-	c.must("acl allow mailer --consumer --queue mails --vhost shop", "mailer allow read queue mails (vhost shop) literal")
+	c.must("acl allow mailer --consumer --queue mails --vhost shop",
+		"mailer allow read queue mails (vhost shop) literal")
 	c.must("acl allow web write --exchange orders", "web allow write exchange orders literal")
 	c.must("acl allow owner all --vhost shop", "owner allow all vhost shop literal")
-	c.must("acl deny owner read --queue a,b --vhost shop --host 10.0.0.0/8", "owner deny read queue a,b (vhost shop) literal 10.0.0.0/8")
+	c.must("acl deny owner read --queue a,b --vhost shop --host 10.0.0.0/8",
+		"owner deny read queue a,b (vhost shop) literal 10.0.0.0/8")
 	c.must("acl allow web two-phase-commit --transactional-id t", "web allow two-phase-commit transactional-id t")
 
 	c.must("acl explain mailer read queue:mails --vhost shop", "mailer may read queue mails")
@@ -120,6 +123,18 @@ func TestACLCommandsShowAndRevokeImportedPermissions(t *testing.T) {
 	s.must("acl explain alice read queue:q", "may read")
 	s.must("acl remove alice", "removed")
 	s.must("acl explain alice read queue:q", "may not read")
+}
+
+func TestDeletedVirtualHostNamesWhatStays(t *testing.T) {
+	t.Parallel()
+	c := commands{t, testBroker(t, nil)}
+	c.must("vhost create pay")
+	c.must("topic create pay.cards -p 1")
+	c.must("acl allow owner all --vhost pay")
+	if code, _, said := c.run("vhost delete pay --yes"); code != 0 || !strings.Contains(said, "stay: pay.cards") {
+		t.Errorf("the deletion exited with %d and said %q, want 0 and the name of the topic", code, said)
+	}
+	c.must("acl list -o json", "[]")
 }
 
 func TestACLsAreSelectedByPermission(t *testing.T) {

@@ -1,6 +1,8 @@
 package queue
 
 import (
+	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -65,7 +67,7 @@ func vhostDeleteCommand() *cli.Command {
 	return &cli.Command{
 		Name: "delete", Aliases: []string{"rm"}, Usage: "delete virtual hosts with all their queues and exchanges", ArgsUsage: "VHOST...",
 		Description: `The command shows what would be deleted and asks for confirmation. In a script, --yes is
-required.
+required. The permissions and allow rules of the virtual host are deleted too. Kafka topics and schemas stay.
 
 Examples:
   balsa vhost delete app --dry-run
@@ -74,7 +76,16 @@ Examples:
 			Name: "if-exists", Usage: "succeed even if a virtual host does not exist",
 		})...),
 		Action: func(c *cli.Context) error {
-			look := func(name string) (base.Contents, error) { return vhostContents(c, name) }
+			noted := map[string]bool{}
+			look := func(name string) (base.Contents, error) {
+				n, topics, err := vhostContents(c, name)
+				if len(topics) > 0 && !noted[name] {
+					noted[name] = true
+					fmt.Fprintf(c.App.ErrWriter, "balsa: these Kafka topics do not belong to %s, and stay: %s\n",
+						name, strings.Join(topics, ", "))
+				}
+				return n, err
+			}
 			return removal{noun: "virtual host", done: "deleted", alwaysConfirm: true, inspect: look, remove: func(name string) (base.Contents, error) {
 				n, _ := look(name) // Ignore the error; the deletion below reports it.
 				err := base.WithAPI(c, func(client api.Client) error { return client.DeleteVHost(c.Context, name) })
@@ -84,19 +95,28 @@ Examples:
 	}
 }
 
-// vhostContents counts the queues of a virtual host, their messages, and the exchanges that clients have declared.
-func vhostContents(c *cli.Context, name string) (base.Contents, error) {
+// vhostContents counts the queues of a virtual host, their messages, and the exchanges that clients have declared. It
+// also names the Kafka topics that its clients see as streams.
+func vhostContents(c *cli.Context, name string) (_ base.Contents, topics []string, _ error) {
 	var queues []api.Queue
 	exchanges, err := base.CallAPI(c, func(client api.Client) (_ []api.Exchange, err error) {
-		const columns = "name,messages_ready,messages_delayed,messages_unacknowledged"
+		const columns = "name,topic,declared,messages_ready,messages_delayed,messages_unacknowledged"
 		if queues, err = client.Queues(c.Context, name, columns); err != nil {
 			return nil, err
 		}
 		return client.Exchanges(c.Context, name)
 	})
 	if err != nil {
-		return base.Contents{}, base.ReplaceNotFound(err, noVHost(name))
+		return base.Contents{}, nil, base.ReplaceNotFound(err, noVHost(name))
 	}
+	queues = slices.DeleteFunc(queues, func(q api.Queue) bool {
+		plain := q.Declared != nil && !*q.Declared
+		if plain {
+			topics = append(topics, q.Topic)
+		}
+		return plain
+	})
+
 	n := base.Contents{Queues: base.CountOf(queues), Exchanges: new(int64), Messages: new(int64)}
 	for _, q := range queues {
 		*n.Messages += q.Waiting() + base.OrZero(q.Held)
@@ -106,5 +126,5 @@ func vhostContents(c *cli.Context, name string) (base.Contents, error) {
 			*n.Exchanges++
 		}
 	}
-	return n, nil
+	return n, topics, nil
 }

@@ -36,7 +36,8 @@ func beforeScopes(t *testing.T, records map[string]string, rules ...string) *Ima
 		}
 		add = append(add, ACL{resource, ACLRule{"User:ann", "*", op, f[0] == "allow"}})
 	}
-	commands := []Command{SetExchange{Name: QueueName{"/", "events"}, Exchange: Exchange{Type: "topic"}}, SetACLs{Add: add}}
+	exchange := SetExchange{Name: QueueName{"/", "events"}, Exchange: Exchange{Type: "topic"}}
+	commands := []Command{exchange, SetACLs{Add: add}}
 	for vhost, value := range records {
 		key := ParameterKey{Component: translatedComponent, VHost: vhost, Name: "ann"}
 		commands = append(commands, SetParameters{Changes: []Parameter{{key, value}}})

@@ -26,7 +26,8 @@ func TestEachScopeHasOneStoredName(t *testing.T) {
 		"balsa:queue:", "balsa:queue:a", "balsa:queue:a:", "balsa:queue::q", "balsa:queue:*:q", "balsa:vhost:a:q",
 		`balsa:queue:\a:q`, `balsa:queue:a\:q`, `balsa:queue:a\`,
 	} {
-		a := ACL{ACLResource{Type: kmsg.ACLResourceTypeTopic, Name: name}, ACLRule{"User:a", "*", kmsg.ACLOperationAll, false}}
+		resource := ACLResource{Type: kmsg.ACLResourceTypeTopic, Name: name}
+		a := ACL{resource, ACLRule{"User:a", "*", kmsg.ACLOperationAll, false}}
 		if err := a.CheckNew(); err == nil {
 			t.Errorf("a rule for the malformed name %q is accepted", name)
 		}

@@ -26,43 +26,81 @@ var methodRights = map[string][]struct {
 		{&wire.QueueDeclare{Exclusive: true}, needs{"create queue amq.gen-*": "queue 'amq.gen-'"}},
 		{
 			&wire.QueueDeclare{Queue: "secret", Arguments: wire.Table{"x-dead-letter-exchange": "letters"}},
-			needs{"create queue secret": "queue 'secret'", "read queue secret": "queue 'secret'", "write exchange letters": "exchange 'letters'"},
+			needs{
+				"create queue secret":    "queue 'secret'",
+				"read queue secret":      "queue 'secret'",
+				"write exchange letters": "exchange 'letters'",
+			},
 		},
 		{ // a byte array counts as a text
 			&wire.QueueDeclare{Queue: "secret", Arguments: wire.Table{"x-dead-letter-exchange": []byte("letters")}},
-			needs{"create queue secret": "queue 'secret'", "read queue secret": "queue 'secret'", "write exchange letters": "exchange 'letters'"},
+			needs{
+				"create queue secret":    "queue 'secret'",
+				"read queue secret":      "queue 'secret'",
+				"write exchange letters": "exchange 'letters'",
+			},
 		},
 		{
 			&wire.QueueDeclare{Queue: "secret", Arguments: wire.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"}},
-			needs{"create queue secret": "queue 'secret'", "read queue secret": "queue 'secret'", "write queue dead": "queue 'dead'"},
+			needs{
+				"create queue secret": "queue 'secret'",
+				"read queue secret":   "queue 'secret'",
+				"write queue dead":    "queue 'dead'",
+			},
 		},
 		{
 			&wire.QueueDeclare{Queue: "secret", Arguments: wire.Table{"x-dead-letter-exchange": ""}},
-			needs{"create queue secret": "queue 'secret'", "read queue secret": "queue 'secret'", "write exchange amq.default": "exchange 'amq.default'"},
+			needs{
+				"create queue secret":        "queue 'secret'",
+				"read queue secret":          "queue 'secret'",
+				"write exchange amq.default": "exchange 'amq.default'",
+			},
 		},
 	},
 	"queue.delete": {{&wire.QueueDelete{Queue: "secret"}, needs{"delete queue secret": "queue 'secret'"}}},
 	"queue.purge":  {{&wire.QueuePurge{Queue: "secret"}, needs{"read queue secret": "queue 'secret'"}}},
 	"queue.bind": {
-		{&wire.QueueBind{Queue: "secret", Exchange: "from"}, needs{"write queue secret": "queue 'secret'", "read exchange from": "exchange 'from'"}},
+		{&wire.QueueBind{Queue: "secret", Exchange: "from"}, needs{
+			"write queue secret": "queue 'secret'",
+			"read exchange from": "exchange 'from'",
+		}},
 	},
 	"queue.unbind": {
-		{&wire.QueueUnbind{Queue: "secret", Exchange: "from"}, needs{"write queue secret": "queue 'secret'", "read exchange from": "exchange 'from'"}},
+		{&wire.QueueUnbind{Queue: "secret", Exchange: "from"}, needs{
+			"write queue secret": "queue 'secret'",
+			"read exchange from": "exchange 'from'",
+		}},
 	},
 	"exchange.declare": {
-		{&wire.ExchangeDeclare{Exchange: "secret", Type: "fanout"}, needs{"create exchange secret": "exchange 'secret'"}},
-		{&wire.ExchangeDeclare{Exchange: "secret", Passive: true}, needs{"describe exchange secret": "exchange 'secret'"}},
+		{&wire.ExchangeDeclare{Exchange: "secret", Type: "fanout"}, needs{
+			"create exchange secret": "exchange 'secret'",
+		}},
+		{&wire.ExchangeDeclare{Exchange: "secret", Passive: true}, needs{
+			"describe exchange secret": "exchange 'secret'",
+		}},
 		{
 			&wire.ExchangeDeclare{Exchange: "secret", Type: "fanout", Arguments: wire.Table{"alternate-exchange": "other"}},
-			needs{"create exchange secret": "exchange 'secret'", "read exchange secret": "exchange 'secret'", "write exchange other": "exchange 'other'"},
+			needs{
+				"create exchange secret": "exchange 'secret'",
+				"read exchange secret":   "exchange 'secret'",
+				"write exchange other":   "exchange 'other'",
+			},
 		},
 	},
-	"exchange.delete": {{&wire.ExchangeDelete{Exchange: "secret"}, needs{"delete exchange secret": "exchange 'secret'"}}},
+	"exchange.delete": {{&wire.ExchangeDelete{Exchange: "secret"}, needs{
+		"delete exchange secret": "exchange 'secret'",
+	}}},
 	"exchange.bind": {
-		{&wire.ExchangeBind{Destination: "secret", Source: "from"}, needs{"write exchange secret": "exchange 'secret'", "read exchange from": "exchange 'from'"}},
+		{&wire.ExchangeBind{Destination: "secret", Source: "from"}, needs{
+			"write exchange secret": "exchange 'secret'",
+			"read exchange from":    "exchange 'from'",
+		}},
 	},
 	"exchange.unbind": {
-		{&wire.ExchangeUnbind{Destination: "secret", Source: "from"}, needs{"write exchange secret": "exchange 'secret'", "read exchange from": "exchange 'from'"}},
+		{&wire.ExchangeUnbind{Destination: "secret", Source: "from"}, needs{
+			"write exchange secret": "exchange 'secret'",
+			"read exchange from":    "exchange 'from'",
+		}},
 	},
 	"basic.consume": {{&wire.BasicConsume{Queue: "secret"}, needs{"read queue secret": "queue 'secret'"}}},
 	"basic.get":     {{&wire.BasicGet{Queue: "secret"}, needs{"read queue secret": "queue 'secret'"}}},

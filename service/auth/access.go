@@ -94,7 +94,8 @@ func (g *Guard) AllowsSome(id Identity, op kmsg.ACLOperation, t kmsg.ACLResource
 
 func (g *Guard) allowsSome(id Identity, op kmsg.ACLOperation, t kmsg.ACLResourceType) bool {
 	q := g.evaluatorFor(id)
-	if q.allowsSomeWith(op, t, "") || (t == kmsg.ACLResourceTypeTopic && g.permitted.of(q.img).principals[id.Principal]) {
+	hasPermission := t == kmsg.ACLResourceTypeTopic && g.permitted.of(q.img).principals[id.Principal]
+	if hasPermission || q.allowsSomeWith(op, t, "") {
 		return true
 	}
 	index := g.granted.of(q.img.ACLs)
@@ -137,7 +138,7 @@ type grants struct {
 	denied       map[string]bool              // the principals that have deny rules
 	byPrincipal  map[string][]grantedResource // the resources that have allow rules
 	writeDenials map[string][]meta.ACL        // the rules that can deny Write on topics and queues
-	readDenials  map[string]bool              // the principals that are denied Read on something in the default virtual host
+	readDenials  map[string]bool              // the principals that are denied Read on a topic, or a queue in /
 }
 
 // grantedResource is a resource pattern with its scope, which is empty if it has none.

@@ -142,7 +142,7 @@ func (q evaluator) byCluster(r Right) verdict {
 // verdict applies. The deny rules of a group that owns the queue, or one of its origins, apply too.
 func (q evaluator) onResource(op kmsg.ACLOperation, res resource) verdict {
 	v := verdict{ground: openToAll}
-	for from := range res.withOrigins(q.img) {
+	for from, more := res, true; more; from, more = from.origin(q.img) {
 		if owner := q.onOwner(op, from.queue); owner.denies() {
 			return owner
 		}

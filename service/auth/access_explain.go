@@ -64,7 +64,7 @@ func (v verdict) decision() Decision {
 	case allowedByPermission:
 		d.Reason = "the user's permission in the virtual host allows it"
 	case targetNotAllowed:
-		d.Reason = "the message can reach " + v.target + " through the default exchange, and no rule allows writing there"
+		d.Reason = "the message can reach " + v.target + " by the default exchange, and no rule allows that"
 	case keyNotPermitted:
 		d.Reason = "the user's topic permission does not match the routing key"
 	case openToAll:

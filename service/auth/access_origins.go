@@ -17,23 +17,31 @@ const maxOrigins = 64
 // withOrigins yields a resource and, if that is a derived queue, each resource from which it inherits rules.
 func (r resource) withOrigins(img *meta.Image) iter.Seq[resource] {
 	return func(yield func(resource) bool) {
-		for i, next := 0, r; i <= maxOrigins && yield(next); i++ {
-			name, derived := topology.Origin(img, next.queue.VHost, next.queue.Name)
-			if !derived {
-				return
-			}
-			next = queueResource(img, meta.QueueName{VHost: next.queue.VHost, Name: name})
+		for next, more := r, true; more && yield(next); {
+			next, more = next.origin(img)
 		}
 	}
 }
 
-// isForeign reports whether AMQP clients can name a resource that holds the messages of another protocol: a plain topic,
-// a queue of RocketMQ, or a queue that is derived from either. Grants for all queues do not cover it.
+// origin returns the resource from which a derived queue inherits rules. Decisions use it instead of withOrigins,
+// which allocates.
+func (r resource) origin(img *meta.Image) (from resource, derived bool) {
+	name, derived := topology.Origin(img, r.queue.VHost, r.queue.Name)
+	if !derived || r.depth >= maxOrigins {
+		return resource{}, false
+	}
+	from = queueResource(img, meta.QueueName{VHost: r.queue.VHost, Name: name})
+	from.depth = r.depth + 1
+	return from, true
+}
+
+// isForeign reports whether a resource holds the messages of a protocol other than AMQP: a plain topic, a queue of
+// RocketMQ, or a queue that is derived from either. Grants for all queues do not cover it.
 func (r resource) isForeign(img *meta.Image) bool {
 	if r.topic == nil {
 		return false
 	}
-	for from := range r.withOrigins(img) {
+	for from, more := r, true; more; from, more = from.origin(img) {
 		if from.topic != nil && (from.topic.Queue == nil || hasOwner(img, from.queue) || isRocketMQTopic(from.topic)) {
 			return true
 		}

@@ -77,7 +77,8 @@ func hasOwner(img *meta.Image, queue meta.QueueName) bool {
 // that an AMQP client declares always has its own retention.
 func isRocketMQTopic(t *meta.Topic) bool {
 	_, hasRetention := t.Configs["cleanup.policy"]
-	return t.Queue.Stream && t.Queue.VHost == meta.DefaultVHost && strings.ContainsAny(t.Queue.Name, "%|") && !hasRetention
+	q := t.Queue
+	return q.Stream && q.VHost == meta.DefaultVHost && strings.ContainsAny(q.Name, "%|") && !hasRetention
 }
 
 // namesOwner reports whether a resource pattern that matches the queue of a group is specific to some groups.

@@ -160,7 +160,7 @@ func (p *permission) mentions(name string) bool {
 	return p.configure.matches(name) || p.write.matches(name) || p.read.matches(name)
 }
 
-// byPermission amends the verdict v of the ACLs, which does not deny, by the permissions in the resource's virtual host.
+// byPermission amends the verdict v of the ACLs, which does not deny, by the permissions in the virtual host.
 func (q evaluator) byPermission(r Right, res resource, v verdict) verdict {
 	users := q.g.permitted.of(q.img).byVHost[res.scoped.VHost]
 	if users == nil || res.isForeign(q.img) {

@@ -80,7 +80,8 @@ func (p *Publisher) decide(g *Guard, id Identity, vhost string, m *message.Messa
 	}
 	if p.limitsKeys {
 		more, _ := router.MoreKeys(m.Properties)
-		if !p.keys.matches(m.RoutingKey) || slices.ContainsFunc(more, func(k string) bool { return !p.keys.matches(k) }) {
+		refused := func(key string) bool { return !p.keys.matches(key) }
+		if refused(m.RoutingKey) || slices.ContainsFunc(more, refused) {
 			return entrance, verdict{ground: keyNotPermitted}
 		}
 	}

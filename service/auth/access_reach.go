@@ -28,8 +28,8 @@ func (q evaluator) hasReadDenials() bool {
 	return index.readDenials[q.principal] || index.readDenials[everybody]
 }
 
-// restricted reports whether a rule denies the client Write on an existing queue or topic of a virtual host, or a detour
-// could lead to a topic for which it has no rule. The routes of a message are checked only for such clients.
+// restricted reports whether a rule denies the client Write on an existing queue or topic of a virtual host, or a
+// detour could lead to a topic for which it has no rule. The routes of a message are checked only for such clients.
 func (q evaluator) restricted(vhost string) bool {
 	if q.mayMisuseDetour(vhost) {
 		return true

@@ -171,6 +171,7 @@ type resource struct {
 
 	queue meta.QueueName // set only for a queue or a stream, which need not exist yet
 	topic *meta.Topic    // set only for an existing topic or queue
+	depth int            // how many calls of origin have led to it
 }
 
 // resolve finds the resource of a permission.

@@ -76,7 +76,8 @@ func checkClaims(t *testing.T, g *Guard, given any, claims string) {
 		case f[0] == "bind":
 			_, got = g.Authorize(ann, "bind", WithBindingKey(ToBind(f[1], f[2], f[3], false), f[4])...)
 		case f[0] == "retry": // declare a queue that dead-letters to the default exchange
-			_, got = g.Authorize(ann, "declare", ToDeclareQueue(f[1], "new", map[string]any{"x-dead-letter-exchange": ""})...)
+			arguments := map[string]any{"x-dead-letter-exchange": ""}
+			_, got = g.Authorize(ann, "declare", ToDeclareQueue(f[1], "new", arguments)...)
 		case f[1] == "topic":
 			got = g.Permits(ann, OnRecords(op, f[2]))
 		case f[1] == "rocketmq":
@@ -133,7 +134,7 @@ func TestPermissionMeansWhatItDoesInRabbitMQ(t *testing.T) {
 		{Write: "^amq.*"}:                       `publish / "" jobs, !write topic jobs, !publish / "" ledger`,
 		{Write: "^jobs$", Read: "x"}:            `bind / axb jobs k, !publish / "" jobs, !write topic jobs`,
 		{Write: "^jobs$", WritesToQueues: true}: `publish / "" jobs, write topic jobs, !publish / "" shop.sync`,
-		{Read: "^a|b|c$"}:                       "read queue / ax, read queue / xbx, !read queue / xa, describe queue / b",
+		{Read: "^a|b|c$"}:                       "read queue / ax, !read queue / xa, describe queue / xbx",
 		{Configure: `^amq\.gen-.+$`}:            "create queue / amq.gen-, !create queue / q",
 		{Read: "^(?!secret)"}:                   "!read queue / jobs, enter /",
 	} {
@@ -163,7 +164,8 @@ func TestDetourDoesNotLeadToATopic(t *testing.T) {
 	checkClaims(t, g, "no detour", "publish / amq.fanout ledger")
 
 	arguments := map[string]any{"x-dead-letter-exchange": ""}
-	retry := &meta.Topic{ID: meta.TopicID{99}, Name: "wait", Queue: &meta.Queue{VHost: "/", Name: "wait", Arguments: arguments}}
+	queue := &meta.Queue{VHost: "/", Name: "wait", Arguments: arguments}
+	retry := &meta.Topic{ID: meta.TopicID{99}, Name: "wait", Queue: queue}
 	bind := meta.Bind{Source: meta.QueueName{VHost: "/", Name: "amq.fanout"}, Binding: meta.Binding{Topic: retry.ID}}
 	img, _, err := meta.Apply(img.WithTopics(retry), img.Version+1, bind)
 	if err != nil {

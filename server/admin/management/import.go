@@ -26,7 +26,8 @@ func (n *importError) Error() string {
 
 // DefinitionLists names the lists in a definitions file, in dependency order.
 var DefinitionLists = []string{
-	"vhosts", "users", "topic_permissions", "permissions", "global_parameters", "parameters", "policies", "exchanges", "queues", "bindings",
+	"vhosts", "users", "topic_permissions", "permissions", "global_parameters", "parameters", "policies", "exchanges",
+	"queues", "bindings",
 }
 
 // originFields are the fields of a definitions file that only describe where it was exported.
@@ -337,7 +338,8 @@ func (i *importer) topicPermission(p *topicPermission) error {
 	}
 	p.VHost = i.vhostOf(p.VHost)
 	for _, note := range p.faults() {
-		i.add(&i.report.Notes, fmt.Sprintf("topic_permissions %s %s in vhost %s: %s", p.User, p.Exchange, p.VHost, note))
+		i.add(&i.report.Notes,
+			fmt.Sprintf("topic_permissions %s %s in vhost %s: %s", p.User, p.Exchange, p.VHost, note))
 	}
 	return i.a.setTopicPermission(i.r, p)
 }

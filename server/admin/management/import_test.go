@@ -54,7 +54,8 @@ func TestExportOfRabbitMQ4IsImportedWithItsUsers(t *testing.T) {
 	}
 	j.permits("shop read app catalog", "shop !write app logs", "admin alter", "guest !read / q")
 	_, exported := expect(t, server, `GET /api/definitions`, 200, `{
-		"users": [{"name": "admin"}, {"name": "shop", "limits": {"max-channels": 9}}], "permissions": [{"read": "log.*"}],
+		"users": [{"name": "admin"}, {"name": "shop", "limits": {"max-channels": 9}}],
+		"permissions": [{"read": "log.*"}],
 		"vhosts": [{"name": "/"}, {"metadata": {"description": "billing", "tags": ["prod"]}}], "queues": [{"type": "quorum"}],
 		"parameters": [{"value": {"max-queues": 5}}]}`)
 	if strings.Contains(exported, "password_hash\"") || strings.Contains(exported, `"old"`) {

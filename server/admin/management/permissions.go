@@ -84,7 +84,7 @@ func faultOf(name string, pattern *string) []string {
 		return nil
 	}
 	if len(*pattern) > maxPatternBytes {
-		return []string{fmt.Sprintf("the %s pattern matches nothing: it is longer than %d bytes", name, maxPatternBytes)}
+		return []string{fmt.Sprintf("the %s pattern matches nothing: it has over %d bytes", name, maxPatternBytes)}
 	}
 	if err := auth.CheckPattern(*pattern); err != nil {
 		return []string{fmt.Sprintf("the %s pattern '%.200s' matches nothing: %.300v", name, *pattern, err)}

@@ -104,7 +104,8 @@ func TestPermissionsAreStoredAsTheyAreGiven(t *testing.T) {
 	j.permits("ann create shop tmp-1", "ann delete shop cache-", "ann !create shop orders", "ann write shop orders",
 		"ann !write shop orders2", "ann read shop any-dlq", "ann !read / any-dlq")
 
-	_, answer := expect(t, server, `PUT /api/permissions/shop/ann {"configure": "", "write": "^(?!a)", "read": ""}`, 400, ``)
+	const lookahead = `{"configure": "", "write": "^(?!a)", "read": ""}`
+	_, answer := expect(t, server, `PUT /api/permissions/shop/ann `+lookahead, 400, ``)
 	if !strings.Contains(answer, "the write pattern '^(?!a)'") {
 		t.Errorf("the refusal does not name the pattern: %s", answer)
 	}
