@@ -31,7 +31,7 @@ func resourceFlags() []cli.Flag {
 		&cli.StringSliceFlag{Name: "exchange", Usage: "`EXCHANGE` name; the default exchange is amq.default"},
 		&cli.StringFlag{
 			Name:        "vhost",
-			Usage:       "`VHOST` of --queue and --exchange; alone, all its queues and exchanges (* is every virtual host)",
+			Usage:       "`VHOST` of --queue and --exchange; alone, all its queues and exchanges (*: of every one)",
 			DefaultText: "/",
 		},
 		&cli.StringSliceFlag{Name: "group", Usage: "consumer `GROUP` that the ACL applies to"},
