@@ -4,6 +4,8 @@ package integration
 
 import (
 	"cmp"
+	"context"
+	"fmt"
 	"os"
 	"strings"
 	"testing"
@@ -85,6 +87,25 @@ func TestUpgradeKeepsIntendedAccess(t *testing.T) {
 		testkit.Must(t, w.node.WaitReady(deadline(t, time.Minute)))
 	}
 	checkAll("with the old version", false)
+
+	// A mirror of the older cluster migrates what it copies.
+	standby := startTeams(t, "")
+	standby.must("", "mirror", "create", "old", "--from", w.node.KafkaAddr)
+	until(t, "the mirror has copied the ACLs", func(context.Context) error {
+		for question, want := range map[string]string{
+			"owner read queue:orders --vhost shop":         "may read",
+			"narrow read queue:orders --vhost shop":        "may read",
+			"legacy read queue:orders":                     "may read",
+			"legacy read ledger":                           "may not read",
+			"owner read queue:orders --vhost shop.staging": "may not read",
+		} {
+			if got := standby.must("", strings.Fields("acl explain "+question)...); !strings.Contains(got, want) {
+				return fmt.Errorf("balsa acl explain %s: got %q, want %q", question, got, want)
+			}
+		}
+		return nil
+	})
+	testkit.Must(t, standby.node.Kill())
 
 	var err error
 	w.binary, err = harness.Build()

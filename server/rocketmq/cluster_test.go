@@ -39,6 +39,7 @@ func start(t testing.TB, size int, settings ...string) []*broker {
 			"node.id": strconv.Itoa(i + 1), "log.dirs": t.TempDir(), "listeners": "PLAINTEXT://" + kafka,
 			"balsa.cluster.listen": loopback.Fixed(t), "balsa.gossip.listen": gossip, "balsa.join": strings.Join(join, ","),
 			"balsa.bootstrap.expect": strconv.Itoa(size), "balsa.http.listen": loopback.Any(t), "balsa.amqp.listen": "",
+			"balsa.http.security":   "plaintext", // the tests read metrics without a login
 			"balsa.rocketmq.listen": "PLAINTEXT://" + loopback.Any(t), "balsa.rocketmq.gateway.port": "0",
 			"offsets.topic.num.partitions": "1", "connection.failed.authentication.delay.ms": "0",
 			"balsa.cluster.security": "plaintext",
