@@ -32,7 +32,8 @@ func TestACLs(t *testing.T) {
 	}
 	c.must("acl list *", "deny write topic secret literal ::1")
 
-	c.must("acl explain billing read orders", "billing may read topic orders: this rule allows it", "authorizer.class.name", "ord prefixed")
+	c.must("acl explain billing read orders", "billing may read topic orders: this rule allows it",
+		"balsa cluster close", "ord prefixed")
 	c.must("acl explain shop write transactional-id:shop", "shop may write transactional-id shop")
 	c.must("acl explain ops alter cluster", "ops may alter the cluster")
 	var e api.Explanation

@@ -2,7 +2,6 @@ package queue
 
 import (
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -10,6 +9,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
 func VHostCommand() *cli.Command {
@@ -76,16 +76,8 @@ Examples:
 			Name: "if-exists", Usage: "succeed even if a virtual host does not exist",
 		})...),
 		Action: func(c *cli.Context) error {
-			noted := map[string]bool{}
-			look := func(name string) (base.Contents, error) {
-				n, topics, err := vhostContents(c, name)
-				if len(topics) > 0 && !noted[name] {
-					noted[name] = true
-					fmt.Fprintf(c.App.ErrWriter, "balsa: these Kafka topics do not belong to %s, and stay: %s\n",
-						name, strings.Join(topics, ", "))
-				}
-				return n, err
-			}
+			noteRemainingTopics(c)
+			look := func(name string) (base.Contents, error) { return vhostContents(c, name) }
 			return removal{noun: "virtual host", done: "deleted", alwaysConfirm: true, inspect: look, remove: func(name string) (base.Contents, error) {
 				n, _ := look(name) // Ignore the error; the deletion below reports it.
 				err := base.WithAPI(c, func(client api.Client) error { return client.DeleteVHost(c.Context, name) })
@@ -95,28 +87,39 @@ Examples:
 	}
 }
 
-// vhostContents counts the queues of a virtual host, their messages, and the exchanges that clients have declared. It
-// also names the Kafka topics that its clients see as streams.
-func vhostContents(c *cli.Context, name string) (_ base.Contents, topics []string, _ error) {
+// noteRemainingTopics names the Kafka topics that the clients of the named virtual hosts see as streams.
+func noteRemainingTopics(c *cli.Context) {
+	// The deletion reports an error.
+	all, _ := base.CallAPI(c, func(client api.Client) ([]api.Queue, error) {
+		return client.Queues(c.Context, "/", "name,declared")
+	})
+	for _, vhost := range c.Args().Slice() {
+		var topics []string
+		for _, q := range all {
+			if q.Declared != nil && !*q.Declared && strings.HasPrefix(q.Name, vhost+".") {
+				topics = append(topics, q.Name)
+			}
+		}
+		if len(topics) > 0 {
+			fmt.Fprintf(c.App.ErrWriter, "balsa: these Kafka topics do not belong to %s, and stay: %s\n",
+				vhost, humanize.List(topics, 20))
+		}
+	}
+}
+
+// vhostContents counts the queues of a virtual host, their messages, and the exchanges that clients have declared.
+func vhostContents(c *cli.Context, name string) (base.Contents, error) {
 	var queues []api.Queue
 	exchanges, err := base.CallAPI(c, func(client api.Client) (_ []api.Exchange, err error) {
-		const columns = "name,topic,declared,messages_ready,messages_delayed,messages_unacknowledged"
+		const columns = "name,messages_ready,messages_delayed,messages_unacknowledged"
 		if queues, err = client.Queues(c.Context, name, columns); err != nil {
 			return nil, err
 		}
 		return client.Exchanges(c.Context, name)
 	})
 	if err != nil {
-		return base.Contents{}, nil, base.ReplaceNotFound(err, noVHost(name))
+		return base.Contents{}, base.ReplaceNotFound(err, noVHost(name))
 	}
-	queues = slices.DeleteFunc(queues, func(q api.Queue) bool {
-		plain := q.Declared != nil && !*q.Declared
-		if plain {
-			topics = append(topics, q.Topic)
-		}
-		return plain
-	})
-
 	n := base.Contents{Queues: base.CountOf(queues), Exchanges: new(int64), Messages: new(int64)}
 	for _, q := range queues {
 		*n.Messages += q.Waiting() + base.OrZero(q.Held)
@@ -126,5 +129,5 @@ func vhostContents(c *cli.Context, name string) (_ base.Contents, topics []strin
 			*n.Exchanges++
 		}
 	}
-	return n, topics, nil
+	return n, nil
 }

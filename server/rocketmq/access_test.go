@@ -275,7 +275,7 @@ func TestDenyingAllGroupsSparesTheDeadLettersOfQueues(t *testing.T) {
 	t.Parallel()
 	b := startSecured(t)
 	root, guard, id := b.login("root"), b.Services().Guard, auth.Identity{Principal: "User:eve"}
-	b.addACLs(kadm.NewACLs().Allow("User:eve").Topics("*").Operations(kadm.OpAll))
+	b.addACLs(kadm.NewACLs().Allow("User:eve").Topics("*", "balsa:exchange:/:*").Operations(kadm.OpAll))
 	b.addACLs(kadm.NewACLs().Deny("User:eve").Groups("*", "named").Operations(kadm.OpRead))
 	may := func(op kmsg.ACLOperation, name string) bool { return guard.Permits(id, auth.OnQueue(op, "/", name)) }
 	declare := func(name string) { b.createTopic(name, 1, queueSettings(`{"durable":true}`)...) }
