@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -19,7 +20,8 @@ import (
 type loginWatch struct{ failed context.CancelCauseFunc }
 
 func (w loginWatch) OnBrokerConnect(_ kgo.BrokerMetadata, _ time.Duration, _ net.Conn, err error) {
-	if errors.Is(err, kerr.SaslAuthenticationFailed) {
+	badCertificate := err != nil && strings.Contains(err.Error(), "bad certificate")
+	if badCertificate || errors.Is(err, kerr.SaslAuthenticationFailed) {
 		w.failed(err)
 	}
 }

@@ -49,12 +49,18 @@ func (w *view) serveEvents(out http.ResponseWriter, v *visit) error {
 		fmt.Fprint(out, "\n")
 		return control.Flush() == nil
 	}
+	valid, forget := v.c.o.Security.Guard.WatchRequest(v.r, v.id)
+	defer forget()
+
 	pause, shown := minPause, ""
 	var pace pace
 	for open := send("same", ""); open; {
 		select {
 		case <-time.After(pause):
-		case <-v.r.Context().Done():
+		case <-valid.Done(): // The credential was revoked, or the browser has left.
+			if v.r.Context().Err() == nil {
+				send("login", "")
+			}
 			return nil
 		case <-v.c.o.Stopping.Done():
 			return nil
