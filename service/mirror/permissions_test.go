@@ -75,7 +75,8 @@ func TestRuleM15FailoverDoesNotReturnAUserMadeInBothClusters(t *testing.T) {
 	second.do(api.MirrorFailover, all)
 	first.deleteUser("twin")
 	second.hire("newcomer")
-	second.refuses(api.MirrorReverse, all, "differ in User:twin.")
+	second.refuses(api.MirrorReverse, all,
+		`differ in "ALLOW READ on TOPIC orders for User:twin from *", User:twin.`)
 	second.revoke("twin")
 	first.revoke("twin")
 	second.reverse()
