@@ -25,7 +25,7 @@ func (p *Partition) Due() time.Time {
 	c, now := p.o.Config(), p.o.Now()
 	_, leads := p.Leading()
 	var due earliest
-	if p.checkpoints.pending() {
+	if p.checkpoints.pending() || p.retention.activeIsDeleted() {
 		due.add(now)
 	}
 	if c.CleanupDelete {

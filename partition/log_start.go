@@ -64,6 +64,17 @@ func (p *Partition) DeleteRecords(ctx context.Context, offset int64) (int64, err
 	return start, nil
 }
 
+// DropSettled moves the log start to the first record that the Ledger needs, unless the topic retains settled records.
+// Retention would do so only later, and only for whole segments.
+func (p *Partition) DropSettled(ctx context.Context) error {
+	start := min(p.ledgerStart(), p.HighWatermark())
+	if !p.deletesSettled() || start <= p.LogStart() {
+		return nil
+	}
+	_, err := p.propose(ctx, encodeLogStart(start))
+	return err
+}
+
 // FollowStart allows deleting segments below the leader's log start. A follower that rejects records for lack of disk
 // space (Options.DiskReserved) may never receive the command that moves the log start, because the command follows
 // those records. The offset is capped at the end of the applied records, because a recovery that chooses this log

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"time"
 
 	"github.com/balsa-broker/balsa/internal/memory"
@@ -21,6 +22,8 @@ type ReadRequest struct {
 	MaxBytes         int
 	MinOne           bool // return the first batch even if it exceeds MaxBytes
 	ReadCommitted    bool
+	// Withhold replaces the records with an empty batch, which takes the reader past them.
+	Withhold bool
 }
 
 // ReadResult holds the data for a Fetch response. Its ranges are pinned until Release.
@@ -105,6 +108,9 @@ func (p *Partition) Read(r ReadRequest) (ReadResult, error) {
 
 // readConsistent calls readRanges until the ranges and the aborted transactions come from the same compaction state.
 func (p *Partition) readConsistent(r ReadRequest, res ReadResult, limit int64) (ReadResult, error) {
+	if r.Withhold {
+		return p.readWithheld(r, res, limit), nil
+	}
 	for {
 		cleaned := p.records.Cleaned().Offset
 		out, err := p.readRanges(r, res, limit)
@@ -113,6 +119,24 @@ func (p *Partition) readConsistent(r ReadRequest, res ReadResult, limit int64) (
 		}
 		out.Release() // a compaction finished between reading the ranges and the aborted transactions
 	}
+}
+
+// readWithheld adds a batch without records to res, as compaction would leave it.
+func (p *Partition) readWithheld(r ReadRequest, res ReadResult, limit int64) ReadResult {
+	if r.MaxBytes < record.HeaderSize && !r.MinOne {
+		res.More = true
+		return res
+	}
+
+	end := min(limit, r.Offset+math.MaxInt32)
+	batch := record.BuildEmpty(int32(end - r.Offset))
+	batch.SetBaseOffset(r.Offset)
+	batch.SetLeaderEpoch(p.EpochAt(end - 1))
+	res.Ranges = []segment.Range{{
+		File: blockFile{bytes.NewReader(batch)}, Len: len(batch), Release: func() {}, NextOffset: end,
+	}}
+	res.Bytes, res.More = len(batch), end < limit
+	return res
 }
 
 // readRanges adds the ranges to res, and with ReadCommitted their aborted transactions.

@@ -41,6 +41,13 @@ func (rt *retention) retain(ctx context.Context) (more bool, err error) {
 	if err := rt.tier.closeLocallyExpired(&c); err != nil {
 		return false, err
 	}
+	if rt.activeIsDeleted() {
+		if err := rt.store.roll(); errors.Is(err, segment.ErrClosed) {
+			return false, nil
+		} else if err != nil {
+			return false, err
+		}
+	}
 	if !c.CleanupDelete {
 		// There is no retention, but segments below a DeleteRecords offset may be waiting for a checkpoint.
 		if !c.CleanupCompact {
@@ -147,6 +154,20 @@ func (rt *retention) closeExpired(oldest int64) error {
 		return nil
 	}
 	return rt.store.roll()
+}
+
+// activeIsDeleted reports whether the active segment has records, and all of them are below the log start. It must be
+// closed then, because only closed segments are deleted, and no further record may come.
+func (rt *retention) activeIsDeleted() bool {
+	if rt.replica.LogStart() < rt.log.NextOffset() {
+		return false
+	}
+	segments := rt.log.Segments()
+	if len(segments) == 0 {
+		return false
+	}
+	s := &segments[len(segments)-1]
+	return s.BaseOffset < s.NextOffset && s.NextOffset <= rt.replica.LogStart()
 }
 
 // newestIn returns the time in ms that retention uses for a segment.

@@ -125,6 +125,7 @@ type journalFile struct {
 	f     vfs.File
 	gen   uint64 // 0: never written
 	pos   int64
+	stale int64                // where the previous generation ended; see eraseTail
 	dirty map[string]journaled // logs with records here that are not yet synced in their own files
 	named map[string]bool      // logs with any record here
 	// `before` holds the logs that had records in this file before the file was reused. Those records stay valid on

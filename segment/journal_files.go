@@ -118,6 +118,8 @@ func (j *Journal) prepare() error {
 	}
 	j.gen++
 	j.files[j.current].gen = j.gen
+	j.wroteAt = time.Now()
+	j.files[j.current].began = j.wroteAt
 	j.made = true
 	return nil
 }

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"golang.org/x/time/rate"
+
+	"github.com/balsa-broker/balsa/internal/vfs"
 )
 
 const (
@@ -23,9 +25,15 @@ func (j *Journal) flush(o *journalFile) {
 	perSecond := rate.Limit(max(minFlushRate, 1.5*float64(len(logs))/filled.Seconds()))
 	ctx, hurry := context.WithCancel(context.Background())
 	j.hurry = hurry
+	f, end, stale := o.f, o.pos, o.stale
+	o.stale = end
 	j.work.Go(func() {
 		defer hurry()
 		done := j.flushLogs(ctx, perSecond, logs)
+		if err := eraseTail(f, end, stale); err != nil {
+			j.fail(err)
+		}
+
 		j.mu.Lock()
 		defer j.mu.Unlock()
 		for _, n := range done {
@@ -34,6 +42,27 @@ func (j *Journal) flush(o *journalFile) {
 		o.busy = false
 		j.idle.Broadcast()
 	})
+}
+
+// eraseTail overwrites what the previous generation of a full file has left behind the end of this one. Those bytes may
+// be deleted records, and no later generation need reach them. The next generation's first sync covers the write.
+func eraseTail(f vfs.File, end, stale int64) error {
+	if stale <= end {
+		return nil
+	}
+	size, err := f.Size()
+	if err != nil {
+		return err
+	}
+
+	stale = min(stale, size) // the file may have shrunk
+	zeros := make([]byte, min(max(stale-end, 0), journalBatch))
+	for at := end; at < stale; at += journalBatch {
+		if _, err := f.WriteAt(zeros[:min(stale-at, journalBatch)], at); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // flushLogs syncs the logs' own files, and returns the names of the logs that were synced successfully. The syncs are

@@ -12,8 +12,11 @@ const (
 	journalGrowth = 4
 	// shrinkSteps divides the initial size into the most that one batch frees, because its appends wait meanwhile.
 	shrinkSteps = 8
-	// journalIdle is the time without appends after which a grown journal is removed.
+	// journalIdle is the time without appends after which the journal is removed.
 	journalIdle = time.Minute
+	// journalSlow is how long a file may take to fill before the journal is removed. Otherwise a record is overwritten
+	// within three times this duration: the rest of its generation, and the next two.
+	journalSlow = 20 * time.Minute
 )
 
 // manyLogs reports whether a switch of files would cost too many syncs per append.
@@ -83,13 +86,19 @@ func (j *Journal) shrink() {
 	c.shrinking = err == nil && c.grown
 }
 
-// Trim removes a grown journal in the background, if it is idle or its space is needed. The files are recreated with
-// their initial size on demand. Call Trim periodically, because otherwise files shrink only while they are written.
+// Trim removes the journal in the background if it has grown and its space is needed, or if too little is written to
+// overwrite the copies of deleted records. The files are recreated with their initial size on demand. Call Trim
+// periodically.
 func (j *Journal) Trim(needSpace bool) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
+	if !j.made || j.closed || j.broken != nil {
+		return
+	}
+
 	grown := j.files[0].grown || j.files[1].grown
-	if grown && !j.closed && j.broken == nil && (needSpace || time.Since(j.wroteAt) >= journalIdle) {
+	stale := time.Since(j.wroteAt) >= journalIdle || time.Since(j.files[j.current].began) >= journalSlow
+	if stale || (grown && needSpace) {
 		j.broken = ErrNoJournal
 		j.retireSoon()
 	}

@@ -1,6 +1,7 @@
 package segment
 
 import (
+	"bytes"
 	"fmt"
 	"sync/atomic"
 	"syscall"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/internal/testkit"
+	"github.com/balsa-broker/balsa/internal/vfs"
 	"github.com/balsa-broker/balsa/internal/vfs/crashfs"
 )
 
@@ -113,6 +115,53 @@ func TestRule10CrashWhileResizing(t *testing.T) {
 			if len(logs[fmt.Sprint(i)]) != 1 {
 				t.Fatalf("seed %d: record %d is lost", seed, i)
 			}
+		}
+	}
+}
+
+// Deleted records stay in the journal until it is overwritten or removed.
+func TestJournalThatIsNotOverwrittenIsRemoved(t *testing.T) {
+	for name, trickle := range map[string]bool{"idle": false, "slow": true} {
+		synctest.Test(t, func(t *testing.T) {
+			j, disk := growingJournal(t, 1)
+			testkit.Must(t, j.append(noise(1)))
+			for began := time.Now(); trickle && time.Since(began) < journalSlow; {
+				j.Trim(false)
+				time.Sleep(journalIdle - time.Second)
+				testkit.Must(t, j.append(noise(1)))
+			}
+			if !trickle {
+				time.Sleep(journalIdle)
+			}
+
+			j.Trim(false)
+			j.work.Wait()
+			if disk.Used() != 0 {
+				t.Errorf("the %s journal still uses %d bytes, want none", name, disk.Used())
+			}
+		})
+	}
+}
+
+func TestJournalErasesWhatAShorterGenerationLeaves(t *testing.T) {
+	j, disk := growingJournal(t, 1)
+	const secret = "deleted record"
+	for gen := j.gen; j.gen == gen; {
+		testkit.Must(t, j.append(&journalAppend{name: "a", data: [][]byte{[]byte(secret)}, size: len(secret)}))
+	}
+
+	// Large batches leave the end of each file unused.
+	for end := j.gen + 3; j.gen < end; {
+		j.hurry()
+		j.work.Wait()
+		testkit.Must(t, j.append(noise(growingBytes/3)))
+	}
+	j.work.Wait()
+	for i := range j.files {
+		content, err := vfs.ReadFile(disk, j.path(i), journalGrowth*growingBytes)
+		testkit.Must(t, err)
+		if at := bytes.Index(content, []byte(secret)); at >= 0 {
+			t.Errorf("file %d still has a record of an earlier generation at byte %d", i, at)
 		}
 	}
 }

@@ -118,6 +118,15 @@ func (b Batch) setProducer(id int64, epoch int16, seq int32) {
 	binary.BigEndian.PutUint32(b[53:], uint32(seq))
 }
 
+// BuildEmpty builds a batch that spans a number of offsets, but has no records.
+func BuildEmpty(offsets int32) Batch {
+	b := make(Batch, HeaderSize)
+	b.Seal(0, offsets, -1, -1, -1, -1, -1)
+	binary.BigEndian.PutUint32(b[57:], 0)
+	b.StampCRC()
+	return b
+}
+
 // BuildFiller builds a control batch that has no effect, for a segment that needs a record. Kafka does not define its
 // control type, -1, so clients skip it.
 func BuildFiller(timestamp int64) Batch {

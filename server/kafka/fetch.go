@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -21,7 +22,8 @@ import (
 // records are ranges of segment files (fetch_response.go).
 //
 // Deviation from Kafka: only the leader serves a fetch, whatever its version and replica id, unless
-// replica.selector.class enables reading from followers (fetch_follower.go).
+// replica.selector.class enables reading from followers (fetch_follower.go). A queue for half messages
+// appears to have no records.
 
 // maxFetchWait caps the client's max wait. Later requests on the connection wait behind the fetch. Once they block the
 // reader goroutine, it cannot detect a disconnect.
@@ -62,9 +64,12 @@ type fetchCall struct {
 	session  *fetchSession
 	full     bool // respond for every partition, even if unchanged
 	racks    bool // the client may read from followers
-	code     int16
-	waited   time.Duration
-	throttle time.Duration
+	// ownClient is set for Balsa's commands and mirrors. Only they get half messages, which may be rolled back. Any
+	// client can claim such an ID, which is harmless, because its Read permission also lets it peek at the queue.
+	ownClient bool
+	code      int16
+	waited    time.Duration
+	throttle  time.Duration
 
 	continued bool // see fetchWatch.begin
 	watching  bool // some partition of the fetch can end a wait
@@ -85,6 +90,7 @@ func (k *conn) serveFetch(r *request) error {
 		maxBytes: int(min(max(req.maxBytes, 0), int32(k.s.config().FetchMaxBytes()))),
 		hints:    hintSet{s: k.s, listener: r.listener, view: r.view, on: r.header.Version >= 16},
 	}
+	c.ownClient = r.clientID == "balsa" || strings.HasPrefix(r.clientID, "balsa-")
 	c.racks = c.version >= 11 && req.rack != "" && k.s.config().ReadFromFollowers()
 	defer func() {
 		c.close()
@@ -305,7 +311,7 @@ func (c *fetchCall) readOne(img *meta.Image, r *fetchResult, used int) {
 		return
 	}
 
-	read, err := log.Read(c.readRequest(p, used))
+	read, err := log.Read(c.readRequest(t, p, used))
 	c.setResult(t, r, local, read, err)
 	if !c.racks || !c.mayRedirect(img, t, p) { // no event announces that a follower has become suitable
 		c.k.watch.remember(r)
@@ -338,7 +344,7 @@ func (c *fetchCall) readBeyondEnd() bool {
 	g.SetLimit(checksAtOnce)
 	for i := range c.beyond {
 		b := &c.beyond[i]
-		request := c.readRequest(b.result.part, 0)
+		request := c.readRequest(b.topic, b.result.part, 0)
 		request.MaxBytes, request.MinOne = 0, false
 		g.Go(func() error {
 			b.read, b.err = b.log.Read(request)
@@ -355,11 +361,11 @@ func (c *fetchCall) readBeyondEnd() bool {
 }
 
 // readRequest builds a partition read that is limited to the remaining space in the response.
-func (c *fetchCall) readRequest(p *fetchPart, used int) partition.ReadRequest {
+func (c *fetchCall) readRequest(t *meta.Topic, p *fetchPart, used int) partition.ReadRequest {
 	return partition.ReadRequest{
 		Offset: p.offset, CurrentEpoch: p.currentEpoch, LastFetchedEpoch: p.lastFetchedEpoch,
 		MaxBytes: max(min(int(p.maxBytes), c.maxBytes-used), 0), MinOne: used == 0 && p.maxBytes >= 0,
-		ReadCommitted: c.req.readCommitted,
+		ReadCommitted: c.req.readCommitted, Withhold: t.Queue.Half() && !c.ownClient,
 	}
 }
 

@@ -59,7 +59,7 @@ func (c *fetchCall) routeByRack(
 	}
 	if local != nil && slices.Contains(c.s.node.InSync(t.ID, p.partition), c.s.node.Self()) {
 		c.watch(r, local)
-		read, err := log.ReadFollower(c.readRequest(p, used))
+		read, err := log.ReadFollower(c.readRequest(t, p, used))
 		if !errors.Is(err, partition.ErrNotServing) {
 			c.setResult(t, r, local, read, err)
 			c.s.m.followerReads.Inc()

@@ -61,6 +61,10 @@ func (s *Leaders) serveLedger(ctx context.Context, from int32, payload []byte) (
 		}
 	case rpc.OpPurge:
 		st.Removed, err = l.Remove(ledger.Range{First: 0, Last: math.MaxInt64 - 1})
+		if err == nil {
+			// Kafka clients read the log, not the ledger. After a failure, retention deletes the messages later.
+			_ = l.log.DropSettled(ctx)
+		}
 	case rpc.OpClose, rpc.OpReopen:
 		condition := int64(0)
 		if op == rpc.OpClose {
