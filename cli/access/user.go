@@ -17,6 +17,7 @@ func UserCommand() *cli.Command {
 		Name: "user", Aliases: []string{"users"}, Usage: "manage users and their passwords",
 		Subcommands: []*cli.Command{
 			userCreateCommand(), userListCommand(), userPasswordCommand(), userSecretCommand(), userDeleteCommand(),
+			userFirstPasswordCommand(),
 		},
 	}
 }

@@ -2,6 +2,9 @@
 image:
   repository: balsa
 instanceLabel: false
+# `kubectl apply` can neither generate a secret, nor tell a new cluster from an open one.
+security:
+  enabled: false
 resources:
   requests:
     memory: 2Gi

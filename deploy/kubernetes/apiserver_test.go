@@ -86,9 +86,10 @@ metadata:
 		contains(t, notes, "shop-balsa.chart.svc:5671", "NODE_ADDRESS:30091")
 		helm.must(t, "", upgrade(manyValues)...)
 
-		_, err := helm.run(t, "", upgrade("--dry-run=server")...)
+		contains(t, helm.must(t, "", upgrade("--dry-run=server")...), "value: /etc/balsa/secure")
+		_, err := helm.run(t, "", upgrade("--dry-run=server", openValues)...)
 		contains(t, fmt.Sprint(err), "this release is secured")
-		helm.must(t, "", upgrade("--dry-run=server", "--set=security.allowDisable=true")...)
+		helm.must(t, "", upgrade("--dry-run=server", openValues, "--set=security.allowDisable=true")...)
 
 		resize := upgrade(manyValues, "--set=persistence.size=200Gi")
 		_, err = helm.run(t, "", resize...)
@@ -105,13 +106,22 @@ metadata:
 		kubectl.must(t, "", "create", "--filename=recover/pod.yaml", namespace)
 	})
 
+	t.Run("generated secret", func(t *testing.T) { testGeneratedSecret(t, helm, kubectl, restricted(t, "generated")) })
+
 	for name, secure := range map[string]bool{"kubernetes": false, "kubernetes-secure": true} {
 		t.Run("released "+name, func(t *testing.T) {
 			namespace := restricted(t, name)
 			kubectl.must(t, "", "apply", namespace, "--filename=testdata/released/"+name+".yaml")
 			kubectl.must(t, "", "apply", namespace, "--kustomize=../"+name)
 			helm.must(t, "", "install", "balsa", chart, namespace, anyImage, "--take-ownership", "--force-conflicts",
-				fmt.Sprint("--set=instanceLabel=false,security.enabled=", secure))
+				"--set=instanceLabel=false")
+
+			// No value names the security, so the brokers keep theirs, also in an upgrade.
+			helm.must(t, "", "upgrade", "balsa", chart, namespace, anyImage, "--set=instanceLabel=false")
+			set := kubectl.must(t, "", "get", "statefulset", "balsa", namespace, "--output=yaml")
+			if strings.Contains(set, "SASL_SSL") != secure || strings.Contains(set, sharedFiles) {
+				t.Errorf("the security of the brokers has changed:\n%s", set)
+			}
 		})
 	}
 }

@@ -36,7 +36,7 @@ podMonitor: {enabled: true, basicAuthSecret: scraper, labels: {release: promethe
 
 func TestReleasesInOneNamespaceStayApart(t *testing.T) {
 	first, second := render(t, ""), decode(t, []byte(helmAt(t, t.TempDir()).must(t, "",
-		"template", "shop", chart, "--kube-version=1.31.0", anyImage)))
+		"template", "shop", chart, "--kube-version=1.31.0", anyImage, openValues)))
 	first.check(t)
 	second.check(t)
 	for name, s := range first.services {
@@ -103,7 +103,8 @@ func TestMistakesInValuesAreNamed(t *testing.T) {
 		{"config: {balsa.bootstrap.expect: 1}", "which the chart derives"},
 		{"config: {log.retention.ms: 9223372036854775807}", "in quotes"},
 		{"config: {num.partitions: 1, num: {partitions: 2}}", "num.partitions twice"},
-		{"external: {enabled: true}", "needs security.enabled"},
+		{"external: {enabled: true}", "needs security"},
+		{"security: {sharedSecret: a, tlsSecret: b}", "cannot be combined"},
 		{external + "type: LoadBalancer}", "external.host is required"},
 		{external + "type: None, host: example.com}", "example.com:9092 is used twice"},
 		{external + "ports: {amqp: 30672}}", "30672 is used twice"},

@@ -25,7 +25,7 @@ func TestManifestsAreCurrent(t *testing.T) {
 	// kubectl or an overlay chooses the namespace.
 	anywhere := strings.NewReplacer("  namespace: \"default\"\n", "")
 	plain := anywhere.Replace(template(t, "", plainValues))
-	secure := decode(t, []byte(anywhere.Replace(template(t, "security: {enabled: true}", plainValues))))
+	secure := decode(t, []byte(anywhere.Replace(template(t, "", plainValues, "--set=security.enabled=true"))))
 	files := map[string][]string{
 		"../kubernetes-secure/statefulset.yaml": {securePatch(t, decode(t, []byte(plain)), secure)},
 	}

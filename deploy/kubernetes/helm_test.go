@@ -16,6 +16,7 @@ import (
 const (
 	chart       = "../helm/balsa"
 	plainValues = "--values=../helm/manifests.yaml"
+	openValues  = "--values=testdata/open.yaml"
 	anyImage    = "--set=image.repository=registry.test:5000/balsa"
 	helmPackage = "kubernetes-helm==4.2.0"
 )
@@ -59,7 +60,7 @@ func helmAt(t *testing.T, home string) program {
 }
 
 // templateArgs render the release "balsa" for the oldest supported Kubernetes, with values from the standard input.
-var templateArgs = []string{"template", "balsa", chart, "--kube-version=v1.31.2-eks-7f9249a", "--values=-"}
+var templateArgs = []string{"template", "balsa", chart, "--kube-version=v1.31.2-eks-7f9249a", openValues, "--values=-"}
 
 func template(t *testing.T, values string, flags ...string) string {
 	t.Helper()

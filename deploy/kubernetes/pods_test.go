@@ -20,7 +20,7 @@ import (
 // arguments and the environment of its pod. Only the brokers can resolve the names of pods.
 type pods struct {
 	t   *testing.T
-	dir string // contains the volumes, and the files of the Secrets in secure/
+	dir string // contains the volumes, and the files of the Secrets in secure/ and shared/
 }
 
 const (
@@ -77,7 +77,8 @@ func (p pods) start(m manifests, id int) (kill func()) {
 	args := []string{"netns", "exec", fmt.Sprint("pod", id), "sh", "-c", script, file, balsa(p.t)}
 	cmd := exec.Command("ip", append(args, m.broker().Args...)...)
 	cmd.Env = []string{"PATH=" + os.Getenv("PATH")}
-	mounts := strings.NewReplacer("/var/lib/balsa", p.volume(id), secretFiles, p.dir+"/secure")
+	mounts := strings.NewReplacer("/var/lib/balsa", p.volume(id), secretFiles, p.dir+"/secure",
+		sharedFiles, p.dir+"/shared")
 	for _, variable := range pairs(environment(p.t, m, id, podIP(id))) {
 		cmd.Env = append(cmd.Env, mounts.Replace(variable))
 	}

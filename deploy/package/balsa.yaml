@@ -1,5 +1,5 @@
 # Settings of the broker that balsa.service runs. docs/configuration.md and `balsa config show` list all settings.
-# `balsa config check --config-file /etc/balsa/balsa.yaml` validates this file.
+# `balsa config check --config-file /etc/balsa/balsa.yaml --secure /etc/balsa/secret` validates this file.
 
 # Must be unique in the cluster, and must never change.
 node.id: 1
@@ -8,10 +8,10 @@ log.dirs: /var/lib/balsa
 
 # By default this is a single broker for clients on this machine. Example for one broker of a cluster of three:
 #
-# listeners: PLAINTEXT://0.0.0.0:9092
-# advertised.listeners: PLAINTEXT://broker-1.example.org:9092
-# balsa.amqp.listen: 0.0.0.0:5672
-# balsa.rocketmq.listen: 0.0.0.0:9876
+# listeners: SASL_SSL://0.0.0.0:9092
+# advertised.listeners: SASL_SSL://broker-1.example.org:9092
+# balsa.amqp.listen: SASL_SSL://0.0.0.0:5671
+# balsa.rocketmq.listen: SASL_SSL://0.0.0.0:9876
 # balsa.rocketmq.gateway.port: 10911
 # balsa.cluster.listen: 0.0.0.0:9192
 # balsa.cluster.advertise: broker-1.example.org:9192
@@ -22,5 +22,6 @@ log.dirs: /var/lib/balsa
 # balsa.bootstrap.expect: 3
 # broker.rack: zone-a
 #
-# These ports have neither TLS nor authentication. /usr/share/doc/balsa/secure.conf is a drop-in for balsa.service that
-# enables both.
+# A new installation requires TLS and a login, through /etc/systemd/system/balsa.service.d/secure.conf. Copy
+# /etc/balsa/secret from one broker to the others before their first start. To use your own certificates instead, see
+# /usr/share/doc/balsa/secure.conf.

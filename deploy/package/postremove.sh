@@ -1,5 +1,5 @@
 #!/bin/sh
-# The data and the user are kept even on purge, because a package must not delete messages.
+# The data, its secret and the user are kept even on purge, because a package must not delete messages.
 set -e
 if [ -d /run/systemd/system ]; then
   # preremove.sh has stopped the broker, unless the package was not configured: dpkg does not run it then.
@@ -9,5 +9,5 @@ if [ -d /run/systemd/system ]; then
   systemctl daemon-reload || true
 fi
 if [ "$1" = purge ] && [ -d /var/lib/balsa ]; then
-  echo "balsa: the data in /var/lib/balsa stays; remove it by hand"
+  echo "balsa: the data in /var/lib/balsa stays, and so does any /etc/balsa/secret; remove them by hand"
 fi

@@ -22,15 +22,15 @@ stopWaitSeconds: 604800
 # this long after each pod.
 dnsCacheSeconds: 60
 # Gives clients the address of each broker's Service, such as balsa-1.NAMESPACE.svc, instead of its pod's. That address
-# survives a restart, so dnsCacheSeconds does not apply. With security, the certificate must first include these hosts.
+# survives a restart, so dnsCacheSeconds does not apply. Your own certificate must first include these hosts.
 # Scale only with Helm, which creates the Services.
 stableAddresses: false
 
 # Broker settings from docs/configuration.md, such as `num.partitions: 6`. A change restarts one broker at a time.
 config: {}
 # Environment variables as in a pod, for example from Secrets. They replace the chart's variables of the same name.
-# If pods have only IPv6 addresses, set BALSA_GOSSIP_ADVERTISE to "[$(POD_IP)]:9193" and, unless security is enabled,
-# BALSA_CLUSTER_ADVERTISE to "[$(POD_IP)]:9192".
+# If pods have only IPv6 addresses, set BALSA_GOSSIP_ADVERTISE to "[$(POD_IP)]:9193" and, unless you use your own
+# certificates, BALSA_CLUSTER_ADVERTISE to "[$(POD_IP)]:9192".
 extraEnv: []
 extraEnvFrom: []
 extraVolumes: []
@@ -51,15 +51,22 @@ persistence:
   # Use ReadWriteOnce if the storage has no CSI driver.
   accessMode: ReadWriteOncePod
 
-# TLS, authentication and ACLs. Choose this at installation. docs/security.md shows how to create the Secrets.
+# TLS, authentication and ACLs. A new release has them, with a secret that the chart generates and keeps in the Secret
+# NAME-shared. An existing release keeps the security that it has.
 security:
-  enabled: false
+  # false lets every client read and delete all data. true without sharedSecret selects your own certificates.
+  # enabled:
+  # An existing Secret to use instead of a generated one, as `helm template` and Argo CD need. Its key "secret" has at
+  # least 32 random characters.
+  sharedSecret: ""
+  # Further host names for the certificates that the brokers issue. The Services and external.host are included.
+  hosts: []
+  # Your own certificates; docs/security.md shows how to create the Secrets. The first has tls.crt, tls.key and ca.crt,
+  # and its default is NAME-tls. The second has gossip.keys and users, and its default is NAME-secure.
+  tlsSecret: ""
+  credentialsSecret: ""
   # Lets `helm upgrade` turn security off, which opens the existing data to every client.
   allowDisable: false
-  # An existing Secret with tls.crt, tls.key and ca.crt. The default is NAME-tls.
-  tlsSecret: ""
-  # An existing Secret with gossip.keys and users. The default is NAME-secure.
-  credentialsSecret: ""
 
 # Access from outside Kubernetes. In host, ports and annotations, {id} stands for the broker's number.
 external:
@@ -76,7 +83,7 @@ external:
   #   rocketmq          "3087{id}"  9876
   #   rocketmqGateway   "3091{id}"  10911
   ports: {}
-  # Permits external access without security.enabled. Anyone who reaches a port can then read and delete all data.
+  # Permits external access without security. Anyone who reaches a port can then read and delete all data.
   allowAnonymous: false
   annotations: {}
   externalTrafficPolicy: ""
@@ -97,6 +104,7 @@ podMonitor:
   labels: {}
   interval: 15s
   # Required with security: an existing Secret with the username and password of a user who may describe the cluster.
+  # Unless you use your own certificates, it also needs the key ca.crt, from `balsa cert ca`.
   basicAuthSecret: ""
 
 # Whether each broker needs its own node: required, preferred or none. affinity.podAntiAffinity replaces this rule.

@@ -18,7 +18,7 @@ import (
 )
 
 // baseline is the released commit whose chart and image are upgraded.
-const baseline = "2321b9d4"
+const baseline = "496b4d79"
 
 var (
 	// The kubelet of 1.35 refuses cgroup v1 by default.

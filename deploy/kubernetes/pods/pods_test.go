@@ -40,9 +40,33 @@ func TestPods(t *testing.T) {
 		"all-lost":        lossOfAllPods,
 		"stable":          changeToStableAddresses,
 		"upgrade":         upgradeFromBaseline,
+		"upgrade-secured": func(r *release) { r.secure(); upgradeFromBaseline(r) },
+		"closed":          closedByDefault,
 	} {
 		t.Run(name, func(t *testing.T) { test(newRelease(t)) })
 	}
+}
+
+// closedByDefault installs the chart without a value for security. Its secret must outlast the release and a volume.
+func closedByDefault(r *release) {
+	r.defaults = true
+	r.helm(chart, shortDNSCache)
+	r.awaitRollout()
+	r.fetchAdminFiles()
+	l := startLoad(r)
+	if out, err := r.try("", "kubectl", "exec", "balsa-2", "--", "/balsa", "topic", "list",
+		"--ca-file=/var/lib/balsa/data/admin/ca.crt"); err == nil {
+		r.Errorf("a client without a login lists the topics: %s", out)
+	}
+
+	r.must("", "helm", "uninstall", "balsa")
+	r.until("all pods have ended", func(pods map[string]corev1.Pod) bool { return len(pods) == 0 })
+	r.kubectl("delete", "pvc", "data-balsa-3")
+	r.helm(chart, shortDNSCache)
+	r.awaitRollout()
+	l.requireWrites(10)
+	l.longestPause("the reinstallation")
+	l.check()
 }
 
 func routineUpdates(r *release) {
@@ -246,14 +270,15 @@ func upgradeFromBaseline(r *release) {
 	const extract = `git -C ../../.. archive "$0" deploy/helm/balsa | tar -xC "$1"`
 	_, err := run(r.Context(), "", "sh", "-c", extract, baseline, dir)
 	testkit.Must(r, err)
-	r.helm(dir+"/deploy/helm/balsa", "--set=image.tag="+baseline)
+	r.helm(dir+"/deploy/helm/balsa", "--set=image.tag="+baseline, shortDNSCache)
 	r.awaitRollout()
 	l := startLoad(r)
 
-	// The chart comes first, so the old image must run with it. The reused values lack those that are new.
+	// The chart comes first, so the old image must run with it. An open release has never needed a value for security.
+	r.defaults = r.secrets == ""
 	for _, tag := range []string{baseline, "current"} {
 		before := r.pods()
-		r.helm(chart, "--reuse-values", "--set=image.tag="+tag)
+		r.helm(chart, shortDNSCache, "--set=image.tag="+tag, "--set=podAnnotations.step=image-"+tag)
 		r.untilReplaced(before, brokers...)
 		l.longestPause("the upgrade with the image " + tag)
 	}
@@ -264,6 +289,11 @@ func upgradeFromBaseline(r *release) {
 	// The command asks every broker, including the one that has just started.
 	started := r.pods()["balsa-1"].Status.ContainerStatuses[0].State.Running.StartedAt
 	r.poll("the old address has expired", func() bool { return time.Since(started.Time) > dnsCache+10*time.Second })
-	r.balsa("feature upgrade")
+	if r.secrets == "" {
+		r.balsa("feature upgrade")
+	} else {
+		r.must(r.password(), "kubectl", "exec", "--stdin", "balsa-2", "--", "/balsa", "feature", "upgrade",
+			"--user=admin", "--password-file=/dev/stdin", "--ca-file=/etc/balsa/secure/ca.crt")
+	}
 	l.check()
 }

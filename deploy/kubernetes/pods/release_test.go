@@ -51,7 +51,9 @@ func run(ctx context.Context, input, program string, args ...string) (string, er
 type release struct {
 	*testing.T
 	namespace string
-	secrets   string // the directory from `balsa cert create`; empty without security
+	secrets   string // a directory with ca.crt and admin.password; empty without security
+	// defaults leaves the security to the chart, which closes a new release and keeps that of an existing one.
+	defaults bool
 }
 
 func newRelease(t *testing.T) *release {
@@ -101,8 +103,10 @@ func (r *release) balsa(command string) string {
 // helm installs or upgrades the release, and does not wait for its pods.
 func (r *release) helm(chart string, flags ...string) {
 	r.Helper()
-	security := fmt.Sprint("--set=security.enabled=", r.secrets != "")
-	args := []string{"upgrade", "--install", "balsa", chart, "--values=-", security}
+	args := []string{"upgrade", "--install", "balsa", chart, "--values=-"}
+	if !r.defaults {
+		args = append(args, fmt.Sprint("--set=security.enabled=", r.secrets != ""))
+	}
 	r.must(values, "helm", append(args, flags...)...)
 }
 
@@ -126,6 +130,17 @@ func (r *release) secure(also ...string) {
 		"--from-file="+r.secrets+"/ca.crt")
 	r.kubectl("create", "secret", "generic", "balsa-secure", "--from-file="+r.secrets+"/gossip.keys",
 		"--from-file="+r.secrets+"/users")
+}
+
+// fetchAdminFiles runs the commands of the chart's notes.
+func (r *release) fetchAdminFiles() {
+	r.secrets = r.TempDir()
+	for name, command := range map[string]string{
+		"ca.crt":         "cert ca --client-config /var/lib/balsa/data/admin/client.properties",
+		"admin.password": "user first-password --data-dir /var/lib/balsa/data",
+	} {
+		testkit.Must(r, os.WriteFile(filepath.Join(r.secrets, name), []byte(r.balsa(command)), 0o600))
+	}
 }
 
 func (r *release) awaitRollout() {

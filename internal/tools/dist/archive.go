@@ -41,7 +41,8 @@ func (r *release) archive(t target, binary string, extras map[string][]byte) err
 	}
 	if t.os == "linux" {
 		for _, name := range []string{
-			"deploy/package/balsa.yaml", "deploy/systemd/balsa.service", "deploy/systemd/secure.conf",
+			"deploy/package/balsa.yaml", "deploy/package/postinstall.sh",
+			"deploy/systemd/balsa.service", "deploy/systemd/secure.conf",
 		} {
 			if files[name], err = r.sourceFile(name); err != nil {
 				return err

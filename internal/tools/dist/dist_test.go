@@ -196,6 +196,7 @@ func archived(t *testing.T, dir, version string, w target) {
 		want[slices.Index(want, "balsa")] = "balsa.exe"
 	case "linux":
 		want = append(want, "deploy/package/balsa.yaml", "deploy/systemd/balsa.service", "deploy/systemd/secure.conf")
+		want = append(want, "deploy/package/postinstall.sh")
 		slices.Sort(want)
 	}
 	var got []string
@@ -320,7 +321,11 @@ func unpacked(t *testing.T, deb string) {
 	if err := os.WriteFile(of3, []byte("node.id: 1\n"+strings.ReplaceAll(three, "# ", "")), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := command("", nil, balsa, "config", "check", "--config-file", of3); err != nil {
+	secret := filepath.Join(root, "secret")
+	if err := os.WriteFile(secret, []byte(strings.Repeat("secret", 8)), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := command("", nil, balsa, "config", "check", "--config-file", of3, "--secure", secret); err != nil {
 		t.Error(err)
 	}
 	if _, err := exec.LookPath("systemd-analyze"); err != nil {
@@ -372,6 +377,25 @@ dpkg --install /balsa.deb
 getent passwd balsa
 test "$(stat -c '%U:%G %a' /var/lib/balsa)" = "balsa:balsa 750"
 echo '# mine' >> /etc/balsa/balsa.yaml
+# A new installation is closed, and an upgrade keeps its secret.
+dropin=/etc/systemd/system/balsa.service.d/secure.conf
+test "$(stat -c '%U:%G %a' /etc/balsa/secret)" = "root:balsa 640"
+cp /etc/balsa/secret /root/secret
+env $(sed -n 's/^Environment=//p' $dropin) setpriv --reuid balsa --regid balsa --clear-groups \
+  balsa serve --config-file /etc/balsa/balsa.yaml --kafka-listen SASL_SSL://127.0.0.1:$3 \
+  --cluster-listen 127.0.0.1:$4 --gossip-listen 127.0.0.1:$5 --http-listen 127.0.0.1:$6 &
+broker=$!
+until [ -e /var/lib/balsa/admin/client.properties ]; do kill -0 $broker; sleep 0.2; done
+balsa topic create closed --client-config /var/lib/balsa/admin/client.properties
+if balsa topic list --brokers 127.0.0.1:$3 --ca-file /var/lib/balsa/admin/ca.crt; then exit 1; fi
+kill -TERM $broker
+wait $broker
+dpkg --install /balsa.deb
+cmp /etc/balsa/secret /root/secret
+# An open broker stays open in an upgrade, and in a new installation on its data.
+find /var/lib/balsa $dropin ! -path /var/lib/balsa -delete
+dpkg --install /balsa.deb
+test ! -e $dropin
 setpriv --reuid balsa --regid balsa --clear-groups balsa serve --config-file /etc/balsa/balsa.yaml --kafka-listen 127.0.0.1:$3 \
   --cluster-listen 127.0.0.1:$4 --gossip-listen 127.0.0.1:$5 --http-listen 127.0.0.1:$6 &
 broker=$!
@@ -379,6 +403,10 @@ balsa health --http 127.0.0.1:$6 --wait 60s
 echo kept | balsa produce kept --brokers 127.0.0.1:$3
 kill -TERM $broker
 wait $broker
+dpkg --purge balsa
+dpkg --install /balsa.deb
+test ! -e $dropin
+echo '# mine' >> /etc/balsa/balsa.yaml
 # The secured variant, by the steps and with the environment of its drop-in.
 balsa cert create /root/secure --hosts localhost --brokers 127.0.0.1:$3
 cd /root/secure

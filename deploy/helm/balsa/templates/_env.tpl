@@ -3,7 +3,8 @@ The variables that the chart derives. Kubernetes expands $(NAME) only if NAME co
 manifests may address variables by index, so add new ones at the end.
 */}}
 {{- define "balsa.derivedEnv" -}}
-{{- $secure := .Values.security.enabled }}
+{{- $security := include "balsa.security" . }}
+{{- $secure := ne $security "off" }}
 {{- $protocol := ternary "SASL_SSL://" "PLAINTEXT://" $secure }}
 {{- $prefix := ternary $protocol "" $secure }}
 {{- $subdomain := empty .Values.stableAddresses | ternary (printf ".%s-brokers" (include "balsa.name" .)) "" }}
@@ -26,8 +27,11 @@ manifests may address variables by index, so add new ones at the end.
   valueFrom: { fieldRef: { fieldPath: "metadata.labels['topology.kubernetes.io/zone']" } }
 # A subdirectory, because the root of a new volume contains lost+found.
 - { name: BALSA_LOG_DIRS, value: /var/lib/balsa/data }
-{{- if $secure }}
-# This also gives the listeners named EXTERNAL the protocol SASL_SSL.
+# BALSA_SECURE also gives the listeners named EXTERNAL the protocol SASL_SSL.
+{{- if eq $security "shared" }}
+- { name: BALSA_SECURE, value: /etc/balsa/shared/secret }
+- { name: BALSA_SSL_HOSTS, value: "{{ include "balsa.certificateHosts" . }}" }
+{{- else if eq $security "files" }}
 - { name: BALSA_SECURE, value: /etc/balsa/secure }
 - { name: BALSA_SSL_CERTIFICATE_LOCATION, value: /etc/balsa/secure/tls.crt }
 - { name: BALSA_SSL_KEY_LOCATION, value: /etc/balsa/secure/tls.key }
@@ -43,10 +47,10 @@ manifests may address variables by index, so add new ones at the end.
 {{- with $external.rocketmqGateway }}
 - { name: BALSA_ROCKETMQ_ADVERTISE, value: "{{ $host }},{{ include "balsa.externalHost" $ }}:{{ .port }}" }
 {{- end }}
-# Gossip spreads the new IP address of a restarted pod at once, whereas a DNS name would be cached. With TLS, brokers
-# need the name, because certificates contain no pod addresses.
+# Gossip spreads the new IP address of a restarted pod at once, whereas a DNS name would be cached. With your own
+# certificates, brokers need the name, because those contain no pod addresses.
 - { name: BALSA_CLUSTER_LISTEN, value: "0.0.0.0:9192" }
-- { name: BALSA_CLUSTER_ADVERTISE, value: "{{ ternary $host "$(POD_IP)" $secure }}:9192" }
+- { name: BALSA_CLUSTER_ADVERTISE, value: "{{ eq $security "files" | ternary $host "$(POD_IP)" }}:9192" }
 - { name: BALSA_GOSSIP_LISTEN, value: "0.0.0.0:9193" }
 - { name: BALSA_GOSSIP_ADVERTISE, value: "$(POD_IP):9193" }
 - { name: BALSA_HTTP_LISTEN, value: "0.0.0.0:9644" }

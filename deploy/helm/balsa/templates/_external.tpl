@@ -35,8 +35,8 @@ rocketmqGateway: { port: "{{ $ports.rocketmqGateway }}", target: rocketmq-gw-ext
 
 {{/* Fails on values that would expose the cluster by accident, or send clients to the wrong broker. */}}
 {{- define "balsa.checkExternal" -}}
-{{- if not (or .Values.security.enabled .Values.external.allowAnonymous) -}}
-  {{- fail "external access needs security.enabled, or external.allowAnonymous to admit every client" -}}
+{{- if not (or (include "balsa.secure" .) .Values.external.allowAnonymous) -}}
+  {{- fail "external access needs security, or external.allowAnonymous to admit every client" -}}
 {{- end -}}
 {{- $nodePort := eq .Values.external.type "NodePort" -}}
 {{- $host := ternary "NODE" (include "balsa.externalHost" .) $nodePort -}}

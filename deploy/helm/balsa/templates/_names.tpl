@@ -45,5 +45,5 @@ labels:
 {{- end -}}
 
 {{- define "balsa.amqpPort" -}}
-{{- if .Values.security.enabled }}5671{{ else }}5672{{ end -}}
+{{- if include "balsa.secure" . }}5671{{ else }}5672{{ end -}}
 {{- end -}}

@@ -1,6 +1,6 @@
 {{- if .Values.networkPolicy.enabled -}}
-# Any pod may connect to the client ports and read the metrics. Only brokers may reach the inter-broker ports, which
-# have no authentication. This needs a network plugin that enforces policies.
+# Any pod may connect to the client ports and the HTTP port. Only brokers may reach the inter-broker ports, which are
+# open without security. This needs a network plugin that enforces policies.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

@@ -19,16 +19,17 @@ spec:
       interval: {{ eq $job "balsa" | ternary $monitor.interval "1m" }}
       relabelings:
         - { action: replace, targetLabel: job, replacement: {{ $job }} }
-      {{- if $.Values.security.enabled }}
-      {{- $secret := required "podMonitor.basicAuthSecret is required with security" $monitor.basicAuthSecret }}
+      {{- if include "balsa.https" $ }}
+      {{- $secret := required "podMonitor.basicAuthSecret is required with security" $monitor.basicAuthSecret | quote }}
+      {{- $ca := eq (include "balsa.security" $) "files" | ternary (include "balsa.tlsSecret" $) $secret }}
       scheme: https
       basicAuth:
-        username: { name: {{ quote $secret }}, key: username }
-        password: { name: {{ quote $secret }}, key: password }
+        username: { name: {{ $secret }}, key: username }
+        password: { name: {{ $secret }}, key: password }
       tlsConfig:
         serverName: {{ include "balsa.name" $ }}.{{ $.Release.Namespace }}.svc
         ca:
-          secret: { name: {{ include "balsa.tlsSecret" $ }}, key: ca.crt }
+          secret: { name: {{ $ca }}, key: ca.crt }
       {{- end }}
     {{- end }}
 {{- end }}

@@ -1,5 +1,5 @@
-{{- include "balsa.keepSecurity" . -}}
-{{- $secure := .Values.security.enabled -}}
+{{- $security := include "balsa.security" . -}}
+{{- $https := include "balsa.https" . -}}
 # The brokers. docs/kubernetes.md describes scaling: decommission a broker before you remove it.
 apiVersion: apps/v1
 kind: StatefulSet
@@ -94,14 +94,14 @@ spec:
           # The HTTP port answers from the start, regardless of the cluster's state, so only a hung process is
           # restarted.
           livenessProbe:
-            httpGet: { path: /healthz, port: http{{ if $secure }}, scheme: HTTPS{{ end }} }
+            httpGet: { path: /healthz, port: http{{ if $https }}, scheme: HTTPS{{ end }} }
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
             terminationGracePeriodSeconds: 60
           # Unlike /readyz, this waits until the broker's replicas have caught up. Updates and evictions rely on it.
           readinessProbe:
-            httpGet: { path: /readyz/in-sync, port: http{{ if $secure }}, scheme: HTTPS{{ end }} }
+            httpGet: { path: /readyz/in-sync, port: http{{ if $https }}, scheme: HTTPS{{ end }} }
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 2
@@ -116,16 +116,21 @@ spec:
           securityContext:
             {{- toYaml .Values.securityContext | nindent 12 }}
           volumeMounts:
-            {{- if $secure }}
+            {{- if eq $security "files" }}
             - { name: secure, mountPath: /etc/balsa/secure, readOnly: true }
+            {{- else if eq $security "shared" }}
+            - { name: secure, mountPath: /etc/balsa/shared, readOnly: true }
             {{- end }}
             - { name: data, mountPath: /var/lib/balsa }
             {{- with .Values.extraVolumeMounts }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
-      {{- if or $secure .Values.extraVolumes }}
+      {{- if or (ne $security "off") .Values.extraVolumes }}
       volumes:
-        {{- if $secure }}
+        {{- if eq $security "shared" }}
+        - name: secure
+          secret: { secretName: {{ include "balsa.sharedSecret" . | quote }}, defaultMode: 0440 }
+        {{- else if eq $security "files" }}
         {{- $credentials := .Values.security.credentialsSecret | default (print (include "balsa.name" .) "-secure") }}
         # Kubernetes updates the files when a Secret changes, and the brokers reload a new certificate automatically.
         - name: secure
