@@ -72,7 +72,7 @@ func (d doors) Status(caller auth.Identity) (*api.Closure, error) {
 	for _, c := range (clients{d.s}).Connections() {
 		switch {
 		case c.Client == api.ClosingClientID:
-		case anonymous[c.Name], c.Protocol == api.ProtocolZeroMQ && !b.Secured():
+		case anonymous[c.Name], c.Protocol == api.ProtocolZeroMQ && "User:"+c.User == auth.Anonymous:
 			status.Anonymous = append(status.Anonymous, fmt.Sprintf("%s (%s)", c.Peer, c.Protocol))
 		case c.User != "" && "User:"+c.User != auth.Anonymous:
 			users[c.User] = true

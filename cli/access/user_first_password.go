@@ -12,6 +12,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/cluster/datadir"
 )
 
 func userFirstPasswordCommand() *cli.Command {
@@ -38,7 +39,7 @@ func showFirstPassword(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	content, err := os.ReadFile(filepath.Join(filepath.Dir(socket), "admin", "admin.password"))
+	content, err := os.ReadFile(filepath.Join(filepath.Dir(socket), datadir.AdminDir, "admin.password"))
 	if errors.Is(err, fs.ErrNotExist) {
 		return base.Errorf(base.ExitNotFound,
 			"this broker has no first password; set a new one with balsa user password admin --generate --local")

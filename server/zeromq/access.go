@@ -6,7 +6,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/protocol/zmtp"
 	"github.com/balsa-broker/balsa/service/auth"
 	"github.com/balsa-broker/balsa/service/gateway"
@@ -17,12 +16,8 @@ import (
 type access struct {
 	identity auth.Identity
 	session  *gateway.Session
-	password bool           // the peer has authenticated with PLAIN
-	key      *meta.CurveKey // nil unless the peer has authenticated with CURVE
+	loggedIn bool // the peer has presented a user's password or key
 }
-
-// loggedIn reports whether the peer has presented a user's credential.
-func (a *access) loggedIn() bool { return a.password || a.key != nil }
 
 // requestName stands for all operations in the log of denials.
 const requestName = "ZeroMQ"
@@ -38,29 +33,18 @@ func (c *conn) passwordLogin(hello zmtp.Command) error {
 		return err
 	}
 	c.identity = id
-	c.password = true
+	c.loggedIn = true
 	c.openSession(c.end)
 	return nil
 }
 
 // keyLogin authenticates a peer that has proved to own a public key.
 func (c *conn) keyLogin(key string, owners []string) (err error) {
-	if c.identity, err = c.s.Gateway.Guard().CurveKey(c.ctx, c.peer, owners); err != nil {
+	if c.identity, err = c.s.Gateway.Guard().CurveKey(c.ctx, c.peer, key, owners); err != nil {
 		return fmt.Errorf("the CURVE key %s: %w", key, err)
 	}
-	c.key = &meta.CurveKey{User: owners[0], Key: key}
+	c.loggedIn = true
 	c.openSession(c.end)
-	return nil
-}
-
-// recheckIdentity refuses a peer whose key was removed, and an anonymous one after the cluster has been closed.
-func (c *conn) recheckIdentity(loginRequired bool) error {
-	switch {
-	case c.key != nil && !c.s.Node.Image().HasCurveKey(*c.key):
-		return fmt.Errorf("the CURVE key of user %q was removed", c.key.User)
-	case loginRequired && !c.loggedIn() && c.options.user == "":
-		return errNeedsLogin
-	}
 	return nil
 }
 

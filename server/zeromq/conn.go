@@ -99,8 +99,8 @@ func (c *conn) check(loginRequired bool) {
 	if !c.ready.Load() {
 		return
 	}
-	if err := c.recheckIdentity(loginRequired); err != nil {
-		c.end(err)
+	if loginRequired && !c.loggedIn && c.options.user == "" { // The cluster was closed after the handshake.
+		c.end(errNeedsLogin)
 	}
 	if _, isolated := c.s.Queues.Isolated(); isolated != nil && !c.socketType.stays {
 		c.end(isolated)

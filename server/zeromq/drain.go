@@ -47,7 +47,7 @@ func (c *conn) drainIfOutdated() {
 
 	current := c.e.options.Load()
 	otherAnswers := c.socketType.requests && current.confirm != c.options.confirm
-	otherUser := !c.loggedIn() && current.user != c.options.user
+	otherUser := !c.loggedIn && current.user != c.options.user
 	if otherAnswers || otherUser {
 		c.drain()
 	}

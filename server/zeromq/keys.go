@@ -77,7 +77,7 @@ func (s *Server) AddKey(ctx context.Context, k api.CurveKey) error {
 	return s.Node.Admin.SetParameters(ctx, meta.CurveKey(k).Parameter(true))
 }
 
-// RemoveKey takes a public key from a user. Each broker ends the key's connections within checkInterval.
+// RemoveKey takes a public key from a user. Each broker then ends the connections that use it.
 func (s *Server) RemoveKey(ctx context.Context, k api.CurveKey) error {
 	return s.Node.Admin.SetParameters(ctx, meta.CurveKey(k).Parameter(false))
 }

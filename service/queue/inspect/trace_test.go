@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/testbed"
@@ -135,7 +136,13 @@ func testTraceOfEachEnd(t *testing.T) {
 			want: "stored delivered failed delayed ready repeated settled",
 		},
 		{
-			do:   func(queue string) error { _, err := s.PurgeQueue(t.Context(), "/", queue, ""); return err },
+			do: func(queue string) error {
+				// Without retention, a purge deletes the message together with its history.
+				testkit.Must(t, s.Node.Admin.AlterConfigs(t.Context(), cluster.ResourceTopic, queue,
+					map[string]*string{"retention.ms": new("3600000")}, false))
+				_, err := s.PurgeQueue(t.Context(), "/", queue, "")
+				return err
+			},
 			want: "stored removed:purged",
 		},
 		{
