@@ -78,6 +78,7 @@ var reads = map[string]string{
 
 	"integration":                   "examples docs/local.md integration/harness/oldfranz " + containerFiles,
 	"integration/benchmarks/report": "README.md docs/benchmarks.md docs/benchmarks",
+	"integration/doors":             "docs/install.md docker-compose.yml " + closedFiles,
 	"integration/mirrors":           "service/schema/testdata",
 	"integration/planned":           "integration/clients/runtimes/node",
 	"integration/robustness":        "docs/operations.md",
@@ -98,6 +99,7 @@ const (
 	formatTestdata = "service/schema/testdata service/schema/format/testdata"
 	imageFiles     = `Dockerfile .dockerignore LICENSE NOTICES deploy/image docker-compose.yml README.md docs/local.md
 		docs/zeromq.md`
+	closedFiles    = "deploy/kubernetes deploy/kubernetes-secure deploy/package deploy/systemd"
 	containerFiles = "docker-compose.yml Dockerfile deploy/compose deploy/image deploy/prometheus deploy/grafana"
 )
 
