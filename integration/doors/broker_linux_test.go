@@ -60,9 +60,9 @@ func program(t *testing.T) string {
 	return path
 }
 
-// command returns a command of the binary, without the settings of the test's environment.
-func command(ctx context.Context, t *testing.T, env []string, args ...string) *exec.Cmd {
-	cmd := exec.CommandContext(ctx, program(t), args...)
+// command returns a command of a binary, without the settings of the test's environment.
+func command(ctx context.Context, binary string, env []string, args ...string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, binary, args...)
 	isSetting := func(variable string) bool { return strings.HasPrefix(variable, "BALSA_") }
 	cmd.Env = append(slices.DeleteFunc(os.Environ(), isSetting), env...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
@@ -72,7 +72,12 @@ func command(ctx context.Context, t *testing.T, env []string, args ...string) *e
 // run runs a command that must succeed, and returns its output.
 func run(t *testing.T, args ...string) string {
 	t.Helper()
-	out, err := command(t.Context(), t, nil, args...).CombinedOutput()
+	return runProgram(t, program(t), args...)
+}
+
+func runProgram(t *testing.T, binary string, args ...string) string {
+	t.Helper()
+	out, err := command(t.Context(), binary, nil, args...).CombinedOutput()
 	if err != nil {
 		t.Fatalf("balsa %s: %v, want success\n%s", strings.Join(args, " "), err, out)
 	}
@@ -88,9 +93,13 @@ type broker struct {
 }
 
 func launch(t *testing.T, env []string, args ...string) *broker {
+	return launchProgram(t, program(t), env, args...)
+}
+
+func launchProgram(t *testing.T, binary string, env []string, args ...string) *broker {
 	ctx, cancel := context.WithCancel(context.Background())
 	b := &broker{exited: make(chan struct{})}
-	cmd := command(ctx, t, env, args...)
+	cmd := command(ctx, binary, env, args...)
 	cmd.Stdout, cmd.Stderr = &b.log, &b.log
 	testkit.Must(t, cmd.Start())
 	b.pid = cmd.Process.Pid
@@ -174,6 +183,9 @@ func (b *broker) sockets(t *testing.T) (found []socket) {
 		if s.St == unconnected {
 			add(s.Inode, s.LocalAddr, s.LocalPort, true)
 		}
+	}
+	if len(found) < 5 {
+		t.Fatalf("the broker has the sockets %v, want at least those for Kafka, HTTP and other brokers", found)
 	}
 	return found
 }

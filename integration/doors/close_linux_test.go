@@ -80,13 +80,16 @@ func amqpLoad(t *testing.T) *load {
 	channel, err := c.Channel()
 	testkit.Must(t, err)
 	testkit.Must(t, channel.Confirm(false))
-	return startLoad(t, "amqp", func() error {
-		confirmation, err := channel.PublishWithDeferredConfirm("", "tasks", true, false, rabbit.Publishing{})
-		if err == nil && !confirmation.Wait() {
-			return rabbit.ErrClosed
-		}
-		return err
-	})
+	return startLoad(t, "amqp", func() error { return confirmOne(channel) })
+}
+
+func confirmOne(channel *rabbit.Channel) error {
+	message := rabbit.Publishing{Body: []byte("amqp")}
+	confirmation, err := channel.PublishWithDeferredConfirm("", "tasks", true, false, message)
+	if err == nil && !confirmation.Wait() {
+		return rabbit.ErrClosed
+	}
+	return err
 }
 
 func TestClosingARunningClusterAffectsOnlyClientsWithoutALogin(t *testing.T) {
@@ -111,7 +114,7 @@ func TestClosingARunningClusterAffectsOnlyClientsWithoutALogin(t *testing.T) {
 
 		// The command names that client, and changes nothing.
 		closing := []string{"cluster", "close", "--dir=" + filepath.Join(dir, "secure")}
-		out, err := command(t.Context(), t, nil, closing...).CombinedOutput()
+		out, err := command(t.Context(), program(t), nil, closing...).CombinedOutput()
 		if err == nil || !strings.Contains(string(out), "without a login would be closed") {
 			t.Fatalf("closing beside an anonymous client: %v, want a refusal\n%s", err, out)
 		}
@@ -157,7 +160,7 @@ func TestClosingARunningClusterAffectsOnlyClientsWithoutALogin(t *testing.T) {
 		brokers[1] = start(2)
 		brokers[1].awaitReady(t)
 		for _, b := range brokers {
-			(&machine{t: t, broker: b}).checkPorts(func(int) bool { return false })
+			wantAllClosed(t, b)
 		}
 		if n := int64(strings.Count(run(t, "consume", "orders", admin), "logged-in")); n != kafka.done.Load() {
 			t.Errorf("the topic has %d records of the client with a login, want %d", n, kafka.done.Load())

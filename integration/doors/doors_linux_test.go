@@ -49,28 +49,37 @@ func TestStrangerFindsOnlyTheDoorsThatWereNamed(t *testing.T) {
 // checkPorts tries every probe on every socket. Those of an open port must succeed, which shows that they work.
 func (m *machine) checkPorts(isOpen func(port int) bool) {
 	t := m.t
-	sockets := m.broker.sockets(t)
-	if len(sockets) < 5 {
-		t.Fatalf("the broker has the sockets %v, want at least those for Kafka, HTTP and other brokers", sockets)
-	}
-
+	var closed []socket
 	var all sync.WaitGroup
-	for _, s := range sockets {
+	for _, s := range m.broker.sockets(t) {
 		protocols, known := ports[s.port]
 		if !known || (s.udp && s.port != gossipPort) {
 			t.Errorf("the broker listens on %+v, which has no row in the table of ports", s)
 		}
-		if s.udp {
+		if !isOpen(s.port) {
+			closed = append(closed, s)
 			continue
 		}
 		for _, p := range probes() {
+			if slices.Contains(strings.Fields(protocols), p.protocol) {
+				what := s.address + " serves " + p.protocol + ", " + p.attempt
+				all.Go(func() { testkit.Until(t, what, func() bool { return p.try(t, s.address) }) })
+			}
+		}
+	}
+	all.Wait()
+	wantClosed(t, closed)
+}
+
+func wantAllClosed(t *testing.T, b *broker) { wantClosed(t, b.sockets(t)) }
+
+func wantClosed(t *testing.T, sockets []socket) {
+	var all sync.WaitGroup
+	for _, s := range slices.DeleteFunc(sockets, func(s socket) bool { return s.udp }) {
+		for _, p := range probes() {
 			all.Go(func() {
-				switch {
-				case !isOpen(s.port) && p.try(t, s.address):
+				if p.try(t, s.address) {
 					t.Errorf("%s has served a stranger (%s, %s), want a refusal", s.address, p.protocol, p.attempt)
-				case isOpen(s.port) && slices.Contains(strings.Fields(protocols), p.protocol):
-					what := s.address + " serves " + p.protocol + ", " + p.attempt
-					testkit.Until(t, what, func() bool { return p.try(t, s.address) })
 				}
 			})
 		}

@@ -54,7 +54,7 @@ var (
 		"integration", "integration/objectstore", "integration/mirrors", "integration/world", "integration/overload",
 		"integration/smoke", "integration/clients/rocketmq", "integration/clients/runtimes", "deploy/kubernetes",
 		"integration/rules", "integration/bystander", "integration/planned", "integration/clients/streams",
-		"integration/parity", "deploy/kubernetes/pods",
+		"integration/parity", "integration/doors", "deploy/kubernetes/pods",
 	}
 )
 
@@ -100,7 +100,7 @@ func suites(bin string, seed uint64) []suite {
 			load: 50, loads: map[string]int{
 				"integration": 100, "integration/objectstore": 100, "integration/world": 100, "integration/overload": 150,
 				"integration/rules": 150, "integration/bystander": 200, "integration/planned": 150,
-				"integration/parity": 150,
+				"integration/parity": 150, "integration/doors": 100,
 			},
 		},
 		{
