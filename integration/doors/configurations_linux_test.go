@@ -146,7 +146,7 @@ func (m *machine) read(name string) string {
 // manualCommand returns the arguments of the first command for several brokers on a page.
 func (m *machine) manualCommand(page string) []string {
 	text := strings.ReplaceAll(m.read("docs/"+page), "\\\n", " ")
-	found := regexp.MustCompile(`(?m)^    balsa (serve --node-id .*)$`).FindStringSubmatch(text)
+	found := regexp.MustCompile(`(?m)^    balsa (serve .*--node-id .*)$`).FindStringSubmatch(text)
 	if found == nil || !strings.Contains(found[1], "--secure") {
 		m.t.Fatalf("%s has the command %q, want balsa serve with --secure", page, found)
 	}

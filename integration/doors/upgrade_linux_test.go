@@ -39,7 +39,7 @@ const definitions = `{
 
 func TestUpgradeUnderLoadKeepsAccessAndClosesTheDefaultDoors(t *testing.T) {
 	for name, flags := range map[string]string{
-		"secure": "--secure=DIR",
+		"secure": "--secure=DIR --amqp-listen=",
 		// The ports between brokers, AMQP's and HTTP's are open.
 		"only-logins": "--set=ssl.keystore.location=DIR/localhost.pem --set=balsa.first.users.location=DIR/users " +
 			"--set=super.users=User:admin --set=authorizer.class.name=kafka.security.authorizer.AclAuthorizer",
