@@ -123,10 +123,11 @@ func TestACLsTakeEffectAndOnlyTheChosenOneIsRemoved(t *testing.T) {
 	declare(http.StatusForbidden)
 	b.act("add-acl", "Added 2 ACLs", "user", "shop", "operations", "create, describe", "resource", "exchange", "name", "sales", "vhost", "app")
 	declare(http.StatusOK)
-	b.act("add-acl", "Deny the user shop create", "user", "shop", "permission", "deny", "operations", "create", "name", "app.sales")
+	b.act("add-acl", "Deny the user shop create", "user", "shop", "permission", "deny", "operations", "create",
+		"resource", "exchange", "name", "sales", "vhost", "app")
 	declare(http.StatusForbidden)
-	b.act("remove-acl", "that denies", "user", "shop", "permission", "deny", "operation", "create", "resource", "topic", "name", "app.sales",
-		"pattern", "literal", "host", "*")
+	b.act("remove-acl", "that denies", "user", "shop", "permission", "deny", "operation", "create",
+		"resource", "exchange", "name", "sales", "vhost", "app", "pattern", "literal", "host", "*")
 	declare(http.StatusOK)
 	var users console.Users
 	if b.get("users", &users); len(users.Users) != 1 || users.Users[0].ACLs != 3 {

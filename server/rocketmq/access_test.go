@@ -286,10 +286,10 @@ func TestDenyingAllGroupsSparesTheDeadLettersOfQueues(t *testing.T) {
 	declare("jobs")
 	expectText(t, []any{may(kadm.OpRead, "%DLQ%jobs"), guard.Permits(id, toAnyQueue)}, "[true true]")
 
-	// Declaring a queue with the name of a group must not open that group's dead letters.
+	// A queue with the name of a group must not open that group's dead letters.
+	declare("g")
 	root.Send("orders", 0, "private")
 	root.Must(wire.ConsumerSendBack, nil, bareSendBack("g", root.Pull("g", "orders", 0, 0)[0].Position)...)
-	declare("g")
 	declare("named")
 	expectText(t, []any{may(kadm.OpRead, "%DLQ%g"), may(kadm.OpDelete, "%RETRY%g"), may(kadm.OpRead, "%DLQ%named")},
 		"[false false false]")
