@@ -223,7 +223,8 @@ func (n *Node) addListeners() error {
 // listen returns the value for --kafka-listen.
 func (n *Node) listen() string {
 	names := n.c.o.Listeners
-	if len(names) == 0 && slices.Contains(n.c.o.Env, "BALSA_SECURE="+n.c.o.SecureDir()) {
+	secured := slices.Contains(n.c.o.Env, "BALSA_SECURE="+n.c.o.SecureDir())
+	if len(names) == 0 && (secured || strings.Contains(n.KafkaAddr, "://")) {
 		return n.KafkaAddr
 	}
 	if len(names) == 0 { // A new cluster is open to other machines only if it says so.
