@@ -31,8 +31,8 @@ type clientsMove struct {
 	sent          int      // records, by the clients that have stopped
 }
 
-// The steps of docs/security.md for the clients of a running cluster, and the way back. The clients see no error but those that they retry, and no record is
-// lost. TestSecureARunningCluster has the steps between brokers.
+// Clients move to a further listener in rolling restarts, and back. They see no error but those that they retry, and no
+// record is lost. TestSecureARunningCluster has the steps between brokers.
 func TestMoveClientsToLogin(t *testing.T) {
 	t.Parallel()
 	m := clientsMove{T: t, c: harness.StartForTest(t, harness.Options{Nodes: 3}), dir: filepath.Join(t.TempDir(), "secure")}
@@ -75,6 +75,7 @@ func TestMoveClientsToLogin(t *testing.T) {
 	again := m.client(m.plain)
 	m.stop(shop)
 	m.balsa("config unset balsa.authorizer.dry.run" + plain)
+	m.balsa("cluster open --yes" + login)
 	m.roll(plain, true, false)
 	m.stop(again)
 	records, err := m.c.ReadAll(deadline(t, time.Minute), "orders", 3)

@@ -38,7 +38,7 @@ Examples:
 			&cli.BoolFlag{Name: "prepare", Usage: "accept logins and TLS everywhere, but keep admitting other clients"},
 			&cli.BoolFlag{Name: "force", Usage: "lock out the clients without a login, and the users without an ACL"},
 			&cli.StringFlag{Name: "admin", Value: "admin", Usage: "`NAME` of the administrator to create"},
-			&cli.StringFlag{Name: "dir", Value: "secure", Usage: "`DIR` for the administrator's files"},
+			&cli.StringFlag{Name: "dir", Value: "admin", Usage: "`DIR` for the administrator's files"},
 		)...),
 		Action: closeCluster,
 	}

@@ -118,8 +118,10 @@ var fixtures = map[string]fixture{
 		"balsa queue declare jobs",
 	}},
 	"zeromq.md": {python: "zmq"},
-	// Securing a running cluster is an alternative to securing a new one, so it starts without certificates.
-	"security.md": {before: map[string]string{"--brokers broker-1:9093": "rm -r secure"}},
+	// The commands after the section that closes the cluster have no login.
+	"security.md": {before: map[string]string{
+		"--hosts broker-1 --force": "balsa cluster open --yes --client-config admin/client.properties",
+	}},
 }
 
 // notRun lists the commands that cannot run in the test, by prefix and with the reason.
