@@ -121,6 +121,7 @@ func startSecured(t *testing.T, set ...string) *testBroker {
 	keystore := filepath.Join(t.TempDir(), "broker.pem")
 	pair, err := ca.Issue(pkix.Name{CommonName: "broker"}, []string{"127.0.0.1"}, time.Now().Add(-time.Hour), time.Now().Add(time.Hour))
 	testkit.Must(t, errors.Join(err, os.WriteFile(keystore, pair, 0o600)))
+	set = append([]string{"super.users", "User:root"}, set...) // otherwise the first user is the administrator
 	b := start(t, append(set, "balsa.http.security", "login", "ssl.keystore.location", keystore, "connection.failed.authentication.delay.ms", "0",
 		"authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer")...)
 	roots := x509.NewCertPool()
@@ -144,7 +145,7 @@ func (b *testBroker) login() *testBroker {
 
 func TestLoginAndItsEnds(t *testing.T) {
 	t.Parallel()
-	b := startSecured(t, "super.users", "User:root") // so that shop is no administrator
+	b := startSecured(t)
 	const page = "/console/topics"
 	b.expect("a page", b.send("GET", page, ""), http.StatusSeeOther, "/console/login?next=%2Fconsole%2Ftopics")
 	b.expect("JSON", b.send("GET", "/v1"+page, ""), http.StatusUnauthorized, "asks for a user")
