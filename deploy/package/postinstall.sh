@@ -22,8 +22,12 @@ dropin=/etc/systemd/system/balsa.service.d/secure.conf
 first=false
 case "${1:-} ${2:-}" in "configure " | "1 ") first=true ;; esac
 if $first && [ ! -e "$dropin" ] && [ -z "$(ls -A /var/lib/balsa)" ]; then
-  if [ ! -e /etc/balsa/secret ]; then
+  # A chroot may lack /dev/urandom. The broker then refuses to start until the file has a secret.
+  if [ ! -s /etc/balsa/secret ]; then
     (umask 0077 && head -c 32 /dev/urandom | base64 >/etc/balsa/secret)
+  fi
+  if [ ! -s /etc/balsa/secret ]; then
+    echo "balsa: no secret was generated; run: openssl rand -base64 32 > /etc/balsa/secret" >&2
   fi
   chown root:balsa /etc/balsa/secret
   chmod 0640 /etc/balsa/secret

@@ -371,6 +371,8 @@ mount -t tmpfs tmpfs .
 mkdir upper work root
 mount -t overlay overlay -o lowerdir=/,upperdir=upper,workdir=work root || exit 77
 cp "$2" root/balsa.deb
+touch root/dev/urandom
+mount --bind /dev/urandom root/dev/urandom
 exec 3>&1
 chroot root /bin/sh -eu >log 2>&1 <<'IN' || { cat log; exit 1; }
 dpkg --install /balsa.deb
