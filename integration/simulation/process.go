@@ -83,6 +83,8 @@ func (b *Broker) settings() map[string]string {
 	if o.SASL {
 		settings["listeners"] += ",SASL_PLAINTEXT://" + b.saslAddress()
 		settings["balsa.cluster.security"] = "plaintext"
+		settings["balsa.http.security"] = "plaintext"
+		settings["allow.everyone.if.no.acl.found"] = "true"
 		settings["balsa.rocketmq.listen"] = "PLAINTEXT://" + b.rocketMQAddress()
 	}
 	if o.Sleep != 0 {

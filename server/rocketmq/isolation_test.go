@@ -14,7 +14,8 @@ import (
 
 func TestClientIDBelongsToItsUser(t *testing.T) {
 	t.Parallel()
-	brokers := start(t, 2, "balsa.rocketmq.listen=SASL_PLAINTEXT://"+loopback.Any(t))
+	brokers := start(t, 2, "balsa.rocketmq.listen=SASL_PLAINTEXT://"+loopback.Any(t),
+		"allow.everyone.if.no.acl.found=true")
 	alice, bob := brokers[0].login("alice"), brokers[0].login("bob")
 	dial := func(user string) *rocketmqtest.Client {
 		c := brokers[1].dial()
