@@ -228,3 +228,15 @@ func TestRuleM15WhatBothClustersHaveCreatedIsNotCopiedBack(t *testing.T) {
 	east.employs("stayer")
 	west.awaitGap("revoked:User:twin", api.SeverityBlocking)
 }
+
+func TestRevokedCertificateIsCopied(t *testing.T) {
+	t.Parallel()
+	first, second := startPair(t)
+	_, err := first.api.Revoke(t.Context(), "5e0b", "")
+	testkit.Must(t, err)
+	testkit.Until(t, "the standby refuses it", func() bool { return second.node.Image().IsRevoked("5e0b") })
+
+	_, err = first.api.Unrevoke(t.Context(), "5e0b")
+	testkit.Must(t, err)
+	testkit.Until(t, "the standby accepts it again", func() bool { return !second.node.Image().IsRevoked("5e0b") })
+}
