@@ -62,6 +62,8 @@ type Options struct {
 	Config *config.Broker
 	// SecurityEpoch is the epoch of the meta.Security that Config reflects. Older metadata does not replace it.
 	SecurityEpoch uint64
+	// Opens is set if the broker was started to open a closed cluster.
+	Opens bool
 	// OnClosure is called when Node.Config reflects a new state of security, before the change is confirmed. It is
 	// optional, and must not block.
 	OnClosure func(config.Closure)

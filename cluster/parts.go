@@ -65,7 +65,7 @@ func (n *Node) assembleCluster() {
 	md.ctl, peers.ctl, peers.mux = n.ctl, n.ctl, n.mux
 	n.Credentials.Env = trust.Env{
 		Self: n.self, Incarnation: n.incarnation, Metadata: md, Peers: peers,
-		Review: n.mux.Review, Announce: peers.announceSecurity,
+		Review: n.mux.Review, Announce: peers.announceSecurity, Opens: n.opt.Opens,
 	}
 	n.Lease = &Lease{local: l, metadata: md, peers: peers, ctl: n.ctl}
 	n.leaderView = &leaderView{

@@ -275,6 +275,7 @@ func (s *Server) startNode(ctx context.Context, advertised []meta.Listener) erro
 		ClientTLS: func() *tls.Config { return s.guard.ClientTLS(config.ClusterName) },
 		Config:    b, Logger: loglevel.For(s.o.Logger, loglevel.Cluster), Registerer: s.registry, OnFailure: s.fail,
 		DismissClients: s.dismissClients, SecurityEpoch: s.record.Epoch, OnClosure: s.closureChanged, Keeper: s.keeper,
+		Opens: s.o.DropSecurity && !b.HasOwnLogin(),
 		Machine: func(t *meta.Topic, p int32) partition.StateMachine {
 			if t.HasLedger() {
 				return s.queues.Machine(t, p)

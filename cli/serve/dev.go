@@ -29,7 +29,7 @@ func DevCommand() *cli.Command {
 		&cli.StringFlag{Name: "data-dir", Value: "./balsa-dev", Usage: "`DIR` for the data of all brokers"},
 		&cli.IntFlag{Name: "port-offset", Usage: "add `N` to every default port"},
 		&cli.BoolFlag{Name: "detach", Aliases: []string{"d"}, Usage: "run in the background, and return when ready"},
-		&cli.BoolFlag{Name: "secure", Usage: "enable TLS, authentication and ACLs"},
+		&cli.BoolFlag{Name: "secure", Usage: "enable TLS, authentication and ACLs, until a run with --secure=false"},
 		&cli.StringFlag{Name: "log-level", Value: "warn", Usage: "debug, info, warn or error"},
 		&cli.StringFlag{
 			Name: "memory-limit", Usage: "memory limit `SIZE` for all brokers together",

@@ -29,6 +29,7 @@ type devPlan struct {
 	dir      string
 	namedDir string            // dir as an absolute path if --data-dir gave it; otherwise empty
 	secured  string            // the directory with the certificates; empty without --secure
+	opens    bool              // --secure=false was given
 	size     int               // the highest broker ID
 	offset   int               // added to every default port
 	given    map[string]string // the settings from the file, the environment and the flags
@@ -65,8 +66,11 @@ func newDevPlan(c *cli.Context) (*devPlan, error) {
 	switch dir := filepath.Join(p.dir, "secure"); {
 	case c.Bool("secure"):
 		p.secured = dir
-	case !c.IsSet("secure") && exists(dir):
-		p.warn("this cluster ran with --secure before, and now runs without it")
+	case c.IsSet("secure"):
+		p.opens = true
+	case exists(dir) && p.isClosed():
+		p.secured = dir
+		p.warn("this cluster ran with --secure before, and stays secured; --secure=false opens it")
 	}
 	if err := p.readSettings(c); err != nil {
 		return nil, err
@@ -78,6 +82,16 @@ func newDevPlan(c *cli.Context) (*devPlan, error) {
 		return p, p.writeCertificates()
 	}
 	return p, nil
+}
+
+// isClosed reports whether the stored cluster needs its security settings.
+func (p *devPlan) isClosed() bool {
+	record, found, _ := datadir.ReadSecurity(vfs.OS(), p.brokerDir(1)) // The broker reports an error when it starts.
+	if found {
+		return record.Closed && record.OwnLogin
+	}
+	private, _ := container.HasSecuredData(os.DirFS(p.brokerDir(1)), ".")
+	return private
 }
 
 // storedSize returns the highest ID of a broker with data. It returns 0 if no cluster has formed in the directory, as
@@ -204,6 +218,7 @@ func (p *devPlan) options(id int) (server.Options, error) {
 	o := serverOptions(b)
 	o.Memory, o.Account = p.memory, account
 	o.Dev = true
+	o.DropSecurity = p.opens
 	o.DevDir = p.namedDir
 	o.Logger, o.Tail = server.NewLogger(b, logStream(p.log))
 	return o, nil

@@ -13,9 +13,12 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/cluster/datadir"
+	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/internal/testkit/loopback"
+	"github.com/balsa-broker/balsa/internal/vfs"
 )
 
 func runDevCommand(ctx context.Context, command *cli.Command, out io.Writer, args ...string) error {
@@ -66,10 +69,24 @@ func TestDevUsesOrNamesEverySetting(t *testing.T) {
 		{"--port-offset -1", "--port-offset must be"},
 		{"--port-offset 1 --secure --kafka-listen 127.0.0.1:7000", "SASL_SSL://127.0.0.1:7001"},
 		{"--port-offset 1 --secure --set listeners=PLAINTEXT://127.0.0.1:7000", "requires no authentication"},
-		{"--port-offset 1", "ran with --secure before"},
 	} {
 		if got := describeSecondDevBroker(t, c.args); !strings.Contains(got, c.want) {
 			t.Errorf("dev %s: %s\nwant %s", c.args, got, c.want)
+		}
+	}
+}
+
+func TestDevStaysSecuredUntilItIsOpened(t *testing.T) {
+	t.Chdir(t.TempDir())
+	plan, err := planDev(t, io.Discard, "--port-offset=1", "--secure")
+	testkit.Must(t, err)
+	testkit.Must(t, os.MkdirAll(plan.brokerDir(1), 0o700))
+	closed := datadir.Security{Security: meta.Security{Closed: true}, OwnLogin: true}
+	testkit.Must(t, closed.Save(vfs.OS(), plan.brokerDir(1)))
+
+	for args, want := range map[string]string{"": "SASL_SSL://", "--secure=false": "PLAINTEXT://"} {
+		if got := describeSecondDevBroker(t, "--port-offset=1 "+args); !strings.Contains(got, want) {
+			t.Errorf("dev %s after a secured run: %s\nwant %s", args, got, want)
 		}
 	}
 }

@@ -48,6 +48,8 @@ type Env struct {
 	Peers       calls.Caller
 	// Review replaces the connections that use other credentials than the Keeper's, and reports whether there was none.
 	Review func() bool
+	// Opens is set if this broker was started to open its cluster, which then needs no new credentials.
+	Opens bool
 	// Announce publishes the broker's stage. It may block.
 	Announce func(stage string)
 }
@@ -182,7 +184,8 @@ func (r *Rollout) due(img *meta.Image) (meta.CredentialPlan, bool) {
 		return plan, false
 	}
 	security := img.Security()
-	wanted := security.Closed || security.Logins != meta.LoginsAsConfigured || r.keeper.Stage() != api.SecurityPlain
+	closed := security.Closed && !r.Opens
+	wanted := closed || security.Logins != meta.LoginsAsConfigured || r.keeper.Stage() != api.SecurityPlain
 	return meta.CredentialPlan{Generation: 1, Step: meta.StepDistribute}, wanted
 }
 
