@@ -88,7 +88,13 @@ func (w *teams) permit(user, vhost, configure, write, read string) {
 	permission := map[string]string{"user": user, "vhost": vhost, "configure": configure, "write": write, "read": read}
 	file, err := json.Marshal(map[string]any{"permissions": []any{permission}})
 	testkit.Must(w.T, err)
-	w.must(string(file), "definitions", "import", "-")
+
+	// Older versions do not ask before an existing user gains a permission.
+	args := []string{"definitions", "import", "-"}
+	if strings.Contains(w.must("", "definitions", "import", "--help"), "--yes") {
+		args = append(args, "--yes")
+	}
+	w.must(string(file), args...)
 }
 
 // channel calls f on a new connection of a user, or of the operator if user is empty.
