@@ -124,7 +124,8 @@ func TestNamesGiveNoPermission(t *testing.T) {
 	t.Parallel()
 	s := newACLStage(t)
 	s.must("topic create payments -p 1")
-	s.setRules(false, "acl allow alice create --cluster", "acl allow alice read --topic alice. --prefix")
+	s.setRules(false, "acl allow alice create --cluster", "acl allow alice read --topic alice. --prefix",
+		"acl allow bob describe --queue unrelated") // without any permission, bob could not connect
 	create := func(user, topic, queue string) error {
 		configs := map[string]*string{meta.QueueConfig: new(`{"durable":true,"name":"` + queue + `"}`)}
 		t := kmsg.CreateTopicsRequestTopic{Topic: topic, NumPartitions: 1, ReplicationFactor: 1}
