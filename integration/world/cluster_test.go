@@ -57,6 +57,7 @@ func (m *model) startCluster(name string, s store) *cluster {
 			"balsa.amqp.listen=", "balsa.rocketmq.listen=",
 			"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
 			"allow.everyone.if.no.acl.found=true", "super.users=User:" + observer, "sasl.enabled.mechanisms=PLAIN",
+			"balsa.http.security=plaintext", // It would otherwise require a login, as one of the listeners does.
 		},
 	})
 	c.anonymously(func(ctx context.Context, admin *kadm.Client) error {

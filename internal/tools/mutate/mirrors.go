@@ -250,4 +250,14 @@ var ofMirrors = []removal{
 		"case time.Since(w.blocked) >= patience:", "case patience < 0:",
 		"service/mirror", "TestRuleM18BlockedReversalUndoesItself",
 	},
+	{
+		mi + 19, "a weaker cluster starts no copy", "service/mirror",
+		"case r.exposes:", "case false:",
+		"service/mirror", "TestRuleM19WeakerClusterCopiesOnlyWithConsent",
+	},
+	{
+		mi + 19, "wide ACLs need consent", "service/mirror",
+		"case reach.admits(r, a):", "case reach != nil:",
+		"service/mirror", "TestRuleM19MirrorOfSomeTopicsCopiesOnlyTheirACLs",
+	},
 }
