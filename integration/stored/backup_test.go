@@ -50,7 +50,8 @@ func TestStoredBackups(t *testing.T) {
 			testkit.UntilOK(t, "the restore is done", func() error {
 				status, err := client.BackupStatus(ctx)
 				if err == nil && status.Restore == nil {
-					_, err = client.Restore(ctx, api.RestoreRequest{})
+					// The oldest backups have ACLs, and do not record that their cluster did not enforce them.
+					_, err = client.Restore(ctx, api.RestoreRequest{AllowWeakerSecurity: true})
 					return errors.Join(err, errors.New("it has not begun"))
 				}
 				if err == nil && status.Restore.State != api.JobDone {
