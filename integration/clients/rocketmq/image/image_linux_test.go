@@ -179,8 +179,7 @@ func checkSecured(t *testing.T, e engine) {
 	c := startHealthy(t, e, options{env: []string{"BALSA_SECURE=/var/lib/balsa/tls"}, volumes: volumes})
 	testkit.Must(t, e.asNeighbour(t, append([]string{"closed=balsa:5671"}, allClosed...)...))
 	c.remove()
-	contains(t, startHealthy(t, e, options{volumes: volumes}).logs(), "restore the security settings")
-	testkit.Must(t, e.asNeighbour(t, allClosed...))
+	contains(t, runOnce(t, e, options{volumes: volumes}), "this cluster was secured")
 }
 
 func checkSecuredDev(t *testing.T, e engine) {

@@ -13,7 +13,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
-// A password applies to data that had none, can be changed, and leaves the ports closed when it is removed.
+// A password applies to data that had none, can be changed, and stops the broker when it is removed.
 func checkRabbitMQService(t *testing.T, e engine) {
 	o := options{ports: map[int]int{5672: 0, 9644: 0}, volumes: map[string]string{"/var/lib/rabbitmq": "data"}}
 	c := startHealthy(t, e, o)
@@ -31,15 +31,15 @@ func checkRabbitMQService(t *testing.T, e engine) {
 		contains(t, balsa(t, c, "queue list"+login+password), "kept")
 		c.remove()
 	}
-	// The password alone does not reopen data that has had other security since.
-	for _, env := range [][]string{nil, {"BALSA_LISTENERS=SASL_PLAINTEXT://127.0.0.1:9092"}, o.env} {
-		o.env = env
-		c = startHealthy(t, e, o)
-		if len(env) != 1 {
-			contains(t, c.logs(), "restore the security settings")
-		}
-		c.remove()
-	}
+
+	// The broker refuses to serve without a login. The password alone does not reopen data that has had other security.
+	account := o.env
+	o.env = nil
+	contains(t, runOnce(t, e, o), "this cluster was secured")
+	o.env = []string{"BALSA_LISTENERS=SASL_PLAINTEXT://127.0.0.1:9092"}
+	startHealthy(t, e, o).remove()
+	o.env = account
+	contains(t, runOnce(t, e, o), "this cluster was secured")
 }
 
 // A changed password outlasts a restart, and another name in the variables deletes the former user.
