@@ -23,9 +23,11 @@ func (r resource) withOrigins(img *meta.Image) iter.Seq[resource] {
 	}
 }
 
-// origin returns the resource from which a derived queue inherits rules. Decisions use it instead of withOrigins,
-// which allocates.
+// origin returns the resource from which a derived queue inherits rules.
 func (r resource) origin(img *meta.Image) (from resource, derived bool) {
+	if !strings.HasPrefix(r.queue.Name, "%") { // no derived queue; most decisions end here
+		return resource{}, false
+	}
 	name, derived := topology.Origin(img, r.queue.VHost, r.queue.Name)
 	if !derived || r.depth >= maxOrigins {
 		return resource{}, false
