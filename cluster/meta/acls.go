@@ -63,6 +63,7 @@ type ACLs struct {
 	// The resources that stand for a Scope have an index of their own, and are not counted in Prefixes.
 	scopes        map[Scope]ACLResource
 	scopePrefixes []PrefixLength
+	scopesByVHost map[string]int // the number of scopes, which saves the lookups in a virtual host without any
 }
 
 // PrefixLength counts the Prefixed resources of a type whose names have this length.
@@ -168,16 +169,27 @@ func (a *ACLs) note(s ACLResource, by int) {
 		a.scopePrefixes = countPrefix(a.scopePrefixes, PrefixLength{s.Type, len(scope.Name), by})
 	}
 
-	switch {
-	case !scoped:
-	case by > 0 && a.scopes == nil:
-		a.scopes = map[Scope]ACLResource{scope: s}
-	case by > 0:
-		a.scopes[scope] = s
-	case len(a.scopes) == 1:
-		a.scopes = nil
-	default:
+	if !scoped {
+		return
+	}
+
+	if a.scopes == nil {
+		a.scopes = map[Scope]ACLResource{}
+		a.scopesByVHost = map[string]int{}
+	}
+	a.scopes[scope] = s
+	a.scopesByVHost[scope.VHost] += by
+	if by < 0 {
 		delete(a.scopes, scope)
+	}
+
+	// Equal rules must give equal values, whatever their history.
+	if a.scopesByVHost[scope.VHost] == 0 {
+		delete(a.scopesByVHost, scope.VHost)
+	}
+	if len(a.scopes) == 0 {
+		a.scopes = nil
+		a.scopesByVHost = nil
 	}
 }
 
@@ -268,6 +280,7 @@ func (a *ACLs) changed(c SetACLs) *ACLs {
 	if old != nil {
 		next.ByResource, next.Count, next.Prefixes = maps.Clone(old.ByResource), old.Count, slices.Clone(old.Prefixes)
 		next.scopes, next.scopePrefixes = maps.Clone(old.scopes), slices.Clone(old.scopePrefixes)
+		next.scopesByVHost = maps.Clone(old.scopesByVHost)
 	}
 	own := map[ACLResource]bool{} // resources whose lists have been copied
 	list := func(s ACLResource) []ACLRule {

@@ -121,7 +121,13 @@ func (a *ACLs) InVHost(kind ScopeKind, name QueueName) iter.Seq[ACLResource] {
 			r, found := a.scopes[s]
 			return !found || yield(r)
 		}
-		if !try(WholeVHost(name.VHost)) || !try(WholeVHost(EveryVHost)) || !try(Scope{kind, name.VHost, "*", false}) {
+		if a.scopesByVHost[EveryVHost] > 0 && !try(WholeVHost(EveryVHost)) {
+			return
+		}
+		if a.scopesByVHost[name.VHost] == 0 {
+			return
+		}
+		if !try(WholeVHost(name.VHost)) || !try(Scope{kind, name.VHost, "*", false}) {
 			return
 		}
 		if name.Name != "*" && !try(Scope{kind, name.VHost, name.Name, false}) {
