@@ -7,6 +7,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster"
@@ -152,7 +153,7 @@ func isUnused(img *meta.Image) bool {
 	return img.Users == nil
 }
 
-// followClosure keeps the record current, and makes the end of a dry run permanent, until the broker stops.
+// followClosure keeps the record current, and makes restrictions permanent, until the broker stops.
 func (s *Server) followClosure(node *cluster.Node) {
 	for {
 		changed := node.Changed() // get the channel before reading the metadata, so that no change is missed
@@ -178,9 +179,21 @@ func (s *Server) recordClosure(ctx context.Context, node *cluster.Node) (err err
 		err = s.record.save(state, s.record.OwnLogin)
 	}
 
-	if !state.DryRunEnded && s.o.Config.EndsDryRun(img.ClusterConfig) &&
-		img.Feature(meta.FeatureBalsa) >= meta.TrustLevel {
+	if img.Feature(meta.FeatureBalsa) < meta.TrustLevel {
+		return err
+	}
+
+	// Removing a setting or a rule must not widen anybody's access later.
+	if !state.DryRunEnded && s.o.Config.EndsDryRun(img.ClusterConfig) {
 		err = cmp.Or(err, node.Admin.ChangeSecurity(ctx, func(stored *meta.Security) { stored.DryRunEnded = true }))
+	}
+	hasLogins := state.Closed || state.Logins != meta.LoginsAsConfigured
+	if denies, _ := node.Config().Authorizer(); denies || !hasLogins || node.Controller() != s.o.Config.NodeID() {
+		return err
+	}
+	const perCommand = 1000
+	for changes := range slices.Chunk(s.guard.NewlyRestricted(img), perCommand) {
+		err = cmp.Or(err, node.Admin.SetParameters(ctx, changes...))
 	}
 	return err
 }

@@ -155,6 +155,13 @@ func TestStoredRulesAreEnforcedWithoutAnAuthorizer(t *testing.T) {
 	r.wantCreation("a user without rules", r.as("unnamed"), "denied", kerr.TopicAuthorizationFailed)
 	r.wantCreation("a user with a rule", r.as("narrow"), "own", nil)
 	r.wantCreation("a user with a rule", r.as("narrow"), "foreign", kerr.TopicAuthorizationFailed)
+
+	// Revoking a user's last rule does not make it a user without rules.
+	node := r.Services().Node
+	testkit.Until(t, "the restriction is recorded", func() bool { return node.Image().IsRestricted("User:narrow") })
+	rules, _ := node.Image().Revocation("narrow")
+	testkit.Must(t, node.Admin.ChangeACLs(t.Context(), rules, nil))
+	r.wantCreation("a user whose rule was revoked", r.as("narrow"), "foreign", kerr.TopicAuthorizationFailed)
 }
 
 func TestDryRunEndsForGood(t *testing.T) {

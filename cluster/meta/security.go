@@ -70,6 +70,17 @@ func AdministratorParameter(user string) Parameter {
 	return Parameter{ParameterKey: ParameterKey{Component: administratorComponent, User: user}, Value: "true"}
 }
 
+// RestrictedParameter returns the change that records that a principal has had an allow rule. In a cluster that does
+// not deny by default, removing its last rule would otherwise let it do everything.
+func RestrictedParameter(principal string) Parameter {
+	return Parameter{ParameterKey: ParameterKey{Component: securityComponent, Name: principal}, Value: "true"}
+}
+
+// IsRestricted reports whether RestrictedParameter was stored for a principal.
+func (i *Image) IsRestricted(principal string) bool {
+	return principal != "" && i.Parameters.Get(RestrictedParameter(principal).ParameterKey) != ""
+}
+
 // Closure returns the effect of s on a broker's settings, without the administrators.
 func (s Security) Closure() config.Closure {
 	c := config.Closure{Closed: s.Closed, DenyByDefault: s.DenyByDefault, DryRunEnded: s.DryRunEnded}

@@ -3,6 +3,7 @@ package auth
 // This file decides whose requests are checked against the ACLs. See docs/design/security.md.
 
 import (
+	"maps"
 	"slices"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
@@ -25,14 +26,29 @@ func (g *Guard) super(id Identity) bool {
 }
 
 // needsAllowRule reports whether a client is denied what no rule allows. Even in a cluster that does not deny by
-// default, a user who has allow rules is limited to them.
+// default, a user who has or had allow rules is limited to them.
 func (g *Guard) needsAllowRule(id Identity) bool {
 	settings := g.o.Config()
 	if id.Principal == Anonymous {
 		return settings.RestrictsAnonymous()
 	}
 	denies, _ := settings.Authorizer()
-	return denies || g.hasAllowRules(g.o.Image(), id.Principal)
+	if denies {
+		return true
+	}
+	img := g.o.Image()
+	return g.hasAllowRules(img, id.Principal) || img.IsRestricted(id.Principal)
+}
+
+// NewlyRestricted returns the changes that record each user whom an allow rule names, unless that is recorded already.
+func (g *Guard) NewlyRestricted(img *meta.Image) (changes []meta.Parameter) {
+	named := slices.Collect(maps.Keys(g.granted.of(img.ACLs).byPrincipal))
+	for _, principal := range slices.AppendSeq(named, maps.Keys(g.permitted.of(img).principals)) {
+		if principal != everybody && principal != Anonymous && !img.IsRestricted(principal) {
+			changes = append(changes, meta.RestrictedParameter(principal))
+		}
+	}
+	return changes
 }
 
 // hasAllowRules reports whether any allow rule or imported permission names this very principal.
@@ -46,11 +62,10 @@ func (g *Guard) hasDenyRules(principal string) bool {
 	return denied[principal] || denied[everybody] || g.permitted.of(img).limited[principal]
 }
 
-// IsProvidedFor reports whether a user would keep any access if the cluster denied by default.
+// IsProvidedFor reports whether denying by default would leave a user's access as the rules describe it.
 func (g *Guard) IsProvidedFor(id Identity) bool {
 	img := g.o.Image()
-	return g.super(id) || g.o.Config().AllowWithoutACL() || g.hasAllowRules(img, id.Principal) ||
-		g.hasAllowRules(img, everybody)
+	return g.super(id) || g.o.Config().AllowWithoutACL() || g.needsAllowRule(id) || g.hasAllowRules(img, everybody)
 }
 
 // Closed reports whether the cluster or this broker requires a login anywhere.
