@@ -9,32 +9,21 @@ import (
 	"github.com/balsa-broker/balsa/config"
 )
 
-// ChangeSecurity changes the cluster's state of security. It returns when the state is in effect on every broker.
-// A name that the change adds to the administrators must be that of a stored user.
-func (ad *Admin) ChangeSecurity(ctx context.Context, change func(*meta.Security)) error {
+// ChangeSecurity changes the cluster's state of security, together with the given parameters. It returns when the state
+// is in effect on every broker.
+func (ad *Admin) ChangeSecurity(ctx context.Context, change func(*meta.Security), with ...meta.Parameter) error {
 	img := ad.metadata.Image()
 	if err := img.NeedsLevel(meta.TrustLevel, "Changes of the cluster's security"); err != nil {
 		return err
 	}
 
-	// Forget the administrators who were deleted, so that their names can be added again.
-	next, current := img.Security(), img.Closure().Administrators
-	next.Administrators = slices.DeleteFunc(next.Administrators, func(user string) bool {
-		return !slices.Contains(current, "User:"+user)
-	})
-	before := next.Parameter()
+	next := img.Security()
 	change(&next)
-	if next.Parameter() == before {
+	if next.Parameter() == img.Security().Parameter() && len(with) == 0 {
 		return nil
 	}
-
-	// The state and the marks of its administrators change together.
 	next.Epoch = max(next.Epoch, ad.opt.SecurityEpoch) + 1
-	cmd := meta.SetParameters{Changes: []meta.Parameter{next.Parameter()}}
-	for _, user := range next.Administrators {
-		cmd.Changes = append(cmd.Changes, meta.AdministratorParameter(user))
-	}
-	return ad.lease.changeEverywhere(ctx, cmd)
+	return ad.lease.changeEverywhere(ctx, meta.SetParameters{Changes: append(with, next.Parameter())})
 }
 
 // AppointAdministrator makes a stored user a super user, until that user is deleted.
@@ -43,22 +32,26 @@ func (ad *Admin) AppointAdministrator(ctx context.Context, user string) error {
 		if !slices.Contains(s.Administrators, user) {
 			s.Administrators = append(s.Administrators, user)
 		}
-	})
+	}, meta.AdministratorParameter(user))
 }
 
-// CreateUsers is ChangeUsers for users whom an operator names. If the cluster denies by default, and has neither
-// users nor super users yet, the first of them becomes its administrator.
-func (ad *Admin) CreateUsers(ctx context.Context, changes []meta.UserChange) error {
-	settings := ad.metadata.Config()
-	needsOne := ad.metadata.Image().Users == nil && settings.Closure().DenyByDefault && len(settings.SuperUsers()) == 0
-	if err := ad.ChangeUsers(ctx, changes); err != nil {
+// CreateUsers is ChangeUsers for users whom a person names. If the cluster denies by default and has no super user, the
+// first of them can become its administrator: as the cluster's first user, or as a deleted administrator who is created
+// again with local access to a broker.
+func (ad *Admin) CreateUsers(ctx context.Context, changes []meta.UserChange, local bool) error {
+	settings, img := ad.metadata.Config(), ad.metadata.Image()
+	if err := ad.ChangeUsers(ctx, changes); err != nil || len(changes) == 0 {
 		return err
 	}
-	if !needsOne || len(changes) == 0 || changes[0].Credential == nil {
+
+	first := changes[0]
+	isVacant := settings.Closure().DenyByDefault && len(settings.SuperUsers()) == 0
+	returns := local && slices.Contains(img.Security().Administrators, first.Name)
+	if !isVacant || first.Credential == nil || (img.Users != nil && !returns) {
 		return nil
 	}
-	ad.log.Info("The first user is the administrator of the cluster", "user", changes[0].Name)
-	return ad.AppointAdministrator(ctx, changes[0].Name)
+	ad.log.Info("A user becomes the administrator of the cluster", "user", first.Name)
+	return ad.AppointAdministrator(ctx, first.Name)
 }
 
 // keepPrivileges adds the current privileged settings to a change that replaces all settings without naming them. A

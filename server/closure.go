@@ -135,6 +135,9 @@ func (s *Server) wantedSecurity(img *meta.Image) (state meta.Security, opens boo
 		return state, false, nil
 	}
 
+	if s.o.DropSecurity && state.Logins == meta.LoginsRequired {
+		s.o.Logger.Warn("--previous-security drop does not undo balsa cluster close; run balsa cluster open")
+	}
 	securedByOlderVersion := s.record.wasPrivate && img.Users != nil && !b.Secured()
 	switch {
 	case !securedByOlderVersion && !lacksSecurity(s.o.Config, datadir.Security{Security: state}):

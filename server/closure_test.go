@@ -72,9 +72,11 @@ func (r *restartable) operator() *kadm.Client {
 	}))
 }
 
-func (r *restartable) createUser(name string) {
+func (r *restartable) createUser(name string) { r.createUserAs(r.operator(), name) }
+
+func (r *restartable) createUserAs(adm *kadm.Client, name string) {
 	r.t.Helper()
-	altered, err := r.operator().AlterUserSCRAMs(r.t.Context(), nil, []kadm.UpsertSCRAM{
+	altered, err := adm.AlterUserSCRAMs(r.t.Context(), nil, []kadm.UpsertSCRAM{
 		{User: name, Mechanism: kadm.ScramSha256, Iterations: 4096, Password: "password"},
 	})
 	testkit.Must(r.t, errors.Join(err, altered.Error()))
@@ -129,12 +131,19 @@ func TestNewClosedClusterDeniesAllButItsFirstUser(t *testing.T) {
 	r.wantCreation("the first user", r.as("first"), "a", nil)
 	r.wantCreation("the second user", r.as("second"), "b", kerr.TopicAuthorizationFailed)
 
-	// The role ends with the user.
-	deletion := []kadm.DeleteSCRAM{{User: "first", Mechanism: kadm.ScramSha256}}
-	_, err := r.operator().AlterUserSCRAMs(t.Context(), deletion, nil)
-	testkit.Must(t, err)
-	r.createUser("first")
+	// The role ends with the user, unless the user is created again with local access.
+	deleteFirst := func() {
+		deletion := []kadm.DeleteSCRAM{{User: "first", Mechanism: kadm.ScramSha256}}
+		_, err := r.operator().AlterUserSCRAMs(t.Context(), deletion, nil)
+		testkit.Must(t, err)
+	}
+	deleteFirst()
+	r.addRule(kadm.NewACLs().Allow("User:second").AllowHosts().Clusters().Operations(kadm.OpAlter))
+	r.createUserAs(r.as("second"), "first")
 	r.wantCreation("a later user of the same name", r.as("first"), "c", kerr.TopicAuthorizationFailed)
+	deleteFirst()
+	r.createUser("first")
+	r.wantCreation("the administrator, created again locally", r.as("first"), "d", nil)
 }
 
 func TestStoredRulesAreEnforcedWithoutAnAuthorizer(t *testing.T) {

@@ -61,6 +61,9 @@ func (d doors) Status(caller auth.Identity) (*api.Closure, error) {
 		CallerStays: caller.Principal != auth.Anonymous &&
 			d.s.guard.Explain(caller, auth.OnCluster(kmsg.ACLOperationAlter)).Allowed,
 	}
+	if err := canClose(img); err != nil {
+		status.Refusal = err.Error()
+	}
 	for _, registered := range img.Brokers {
 		status.Brokers = append(status.Brokers, registered.ID)
 	}
@@ -97,6 +100,10 @@ func (d doors) Status(caller auth.Identity) (*api.Closure, error) {
 	return status, nil
 }
 
+func canClose(img *meta.Image) error {
+	return img.NeedsLevel(meta.ClosedLevel, "The commands that close a cluster")
+}
+
 // Change implements admin.Doors.
 func (d doors) Change(ctx context.Context, request api.ClosureChange) error {
 	node := d.s.node.Load()
@@ -106,7 +113,7 @@ func (d doors) Change(ctx context.Context, request api.ClosureChange) error {
 	if request.Action == api.OpenCluster {
 		return node.Admin.ChangeSecurity(ctx, func(s *meta.Security) { *s = s.Opened() })
 	}
-	if err := node.Image().NeedsLevel(meta.ClosedLevel, "The commands that close a cluster"); err != nil {
+	if err := canClose(node.Image()); err != nil {
 		return err
 	}
 

@@ -88,7 +88,7 @@ func (s *Server) readFirstUsers(ctx context.Context, node *cluster.Node, file st
 	}
 	users, err := readUsers(file)
 	if err == nil {
-		err = node.Admin.CreateUsers(ctx, users)
+		err = node.Admin.CreateUsers(ctx, users, true)
 	}
 	if err != nil {
 		return firstUsersError(file, err)

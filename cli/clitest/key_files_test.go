@@ -163,6 +163,19 @@ func TestAdvisedCommandsWork(t *testing.T) {
 			}
 		}
 	})
+	t.Run("a shared secret", func(t *testing.T) {
+		t.Chdir(t.TempDir())
+		var out bytes.Buffer
+		check := []string{"balsa", "config", "check", "--cluster-listen", "192.0.2.1:9192"}
+		cli.Run(t.Context(), check, strings.NewReader(""), &out, &out)
+		if _, err := exec.LookPath("openssl"); err != nil {
+			t.Skip("openssl is not installed")
+		}
+		testkit.Must(t, exec.CommandContext(t.Context(), "sh", "-c", advisedCommand(t, out.String())+" > secret").Run())
+		if cli.Run(t.Context(), append(check, "--secure", "secret"), strings.NewReader(""), &out, &out) != base.ExitOK {
+			t.Fatalf("the advised secret is refused, want it accepted:\n%s", &out)
+		}
+	})
 	t.Run("a missing directory of --secure", func(t *testing.T) {
 		t.Chdir(t.TempDir())
 		var out bytes.Buffer
@@ -189,7 +202,10 @@ func advisedCommand(t *testing.T, message string) string {
 // Advice for another external tool must be added to TestAdvisedCommandsWork.
 func TestEveryAdvisedCommandIsTested(t *testing.T) {
 	tested := []string{"openssl pkey", "openssl pkcs12", "openssl rand", "keytool -importkeystore"}
-	sources := []string{"service/auth/advice.go", "cluster/gossip/keys.go"}
+	sources := []string{
+		"service/auth/advice.go", "cluster/gossip/keys.go", "cli/serve/openness.go", "cluster/trust/keeper.go",
+		"cluster/trust/secret.go",
+	}
 	command := regexp.MustCompile("[\"`]((?:openssl|keytool) -?\\w+)")
 	root := os.DirFS("../..")
 	err := fs.WalkDir(root, ".", func(path string, d fs.DirEntry, err error) error {

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -80,10 +81,11 @@ func closeCluster(c *cli.Context) error {
 		return err
 	}
 	if plan.DryRun {
-		return base.ShowText(c, plan, func(w io.Writer) error {
+		err := base.ShowText(c, plan, func(w io.Writer) error {
 			_, err := fmt.Fprintln(w, strings.Join(plan.effects(c.Bool("prepare")), "\n"))
 			return err
 		})
+		return cmp.Or(err, plan.check(c))
 	}
 	if err := plan.check(c); err != nil {
 		return err
@@ -108,7 +110,8 @@ func closeCluster(c *cli.Context) error {
 		return plan.finish(ctx, c, adm)
 	}, login...)
 	if err != nil && plan.created != nil {
-		return fmt.Errorf("%w (the administrator's password is in %s)", err, plan.created.passwordFile())
+		return fmt.Errorf("the listeners now accept logins, but continuing as %s with the password in %s failed: %w",
+			plan.created.user, plan.created.passwordFile(), err)
 	}
 	if err != nil {
 		return err
@@ -146,6 +149,9 @@ func (p *closing) survey(ctx context.Context, c *cli.Context, adm operations.Cli
 
 // check returns an error if closing would lock somebody out, or cannot be completed.
 func (p *closing) check(c *cli.Context) error {
+	if p.Refusal != "" {
+		return fmt.Errorf("nothing was changed: %s", p.Refusal)
+	}
 	if len(p.Silent) > 0 {
 		return fmt.Errorf("nothing was changed, because all brokers must be up to get their credentials; start or "+
 			"decommission %s", operations.BrokersText(p.Silent))

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io/fs"
 	"net"
+	"net/url"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -49,7 +50,9 @@ func planAdmin(dir, user string, exists bool) (*newAdmin, error) {
 	return a, base.AsUsage("--dir", err)
 }
 
-func (a *newAdmin) passwordFile() string { return filepath.Join(a.dir, "admin.password") }
+func (a *newAdmin) passwordFile() string {
+	return filepath.Join(a.dir, url.PathEscape(a.user)+".password")
+}
 
 // create stores the password before the cluster gets it. It never replaces the password of an existing user.
 func (a *newAdmin) create(ctx context.Context, adm operations.Client) error {

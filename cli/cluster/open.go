@@ -20,7 +20,7 @@ func clusterOpenCommand() *cli.Command {
 and ACLs stay, and so do the credentials between brokers. A broker whose settings require a login keeps requiring it,
 and closes the cluster again when it restarts with them.
 
-In a script, the command needs --yes.
+Listeners keep accepting logins and TLS until you run the command a second time. In a script, it needs --yes.
 
 Examples:
   balsa cluster open --dry-run
@@ -52,8 +52,11 @@ func openCluster(c *cli.Context) error {
 	}
 
 	// Opening exposes all data, so it needs consent even in a script.
-	const effect = "anybody who reaches a port without its own login could read, write and delete everything that " +
+	effect := "anybody who reaches a port without its own login could read, write and delete everything that " +
 		"no rule denies"
+	if !state.Closed {
+		effect = "clients could no longer use a login or TLS on the listeners that are configured without them"
+	}
 	switch {
 	case !state.Closed && state.Logins == "":
 		return show("The cluster is open already.")

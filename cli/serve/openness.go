@@ -54,7 +54,7 @@ func checkOpenness(c *cli.Context, b *config.Broker) error {
 	// The user of a single container names each door by publishing its port.
 	asked := c.Bool("insecure") || b.NamesListener() || (container.Inside() && len(b.Join()) == 0)
 	exposed := exposedAddresses(b)
-	if asked || b.RequiresLogin() || len(exposed) == 0 || !mayBootstrap(b) {
+	if asked || c.String("secure") != "" || b.RequiresLogin() || len(exposed) == 0 || !mayBootstrap(b) {
 		return nil
 	}
 	return base.Usagef("other machines could use this new cluster without a login at %s. Add --secure FILE with a "+

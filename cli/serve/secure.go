@@ -1,16 +1,20 @@
 package serve
 
 import (
+	"cmp"
 	"errors"
+	"maps"
 	"net"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/cluster/datadir"
 	"github.com/balsa-broker/balsa/config"
 )
 
@@ -50,6 +54,23 @@ func ApplySecureDefaults(path string, static map[string]string) error {
 	setDefaults(static, map[string]string{config.ClusterSecretSetting: path})
 	return nil
 }
+
+// useIssuedCertificate lets a broker whose cluster was closed by a command require TLS without a key store. The
+// credentials in its data directory then take the place of a shared secret.
+func useIssuedCertificate(static map[string]string) {
+	all := strings.Join(slices.Collect(maps.Keys(static)), " ")
+	protocols := static["listeners"] + static["balsa.amqp.listen"] + static["listener.security.protocol.map"]
+	if !strings.Contains(strings.ToUpper(protocols), "SSL") || ownCredentials.MatchString(all) {
+		return
+	}
+	dir := cmp.Or(static["log.dirs"], config.Default().DataDir())
+	if credentials := filepath.Join(dir, datadir.SecretsFile); exists(credentials) {
+		setDefaults(static, map[string]string{config.ClusterSecretSetting: credentials})
+	}
+}
+
+// ownCredentials matches the settings that give a broker a certificate.
+var ownCredentials = regexp.MustCompile(`ssl\.(keystore\.(location|key)|certificate\.location)`)
 
 func setDefaults(static, defaults map[string]string) {
 	for name, value := range defaults {

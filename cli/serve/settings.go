@@ -10,6 +10,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cli/container"
+	"github.com/balsa-broker/balsa/cluster/trust"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/textfile"
 )
@@ -76,6 +77,7 @@ func loadSettings(c *cli.Context) (settings, error) {
 		maps.Copy(s.spellings, image.Variables)
 		s.image = *image
 	}
+	useIssuedCertificate(static)
 	if s.Broker, err = config.NewBroker(static); err != nil {
 		for _, note := range s.image.Notes { // An ignored variable may be the cause.
 			if note.Level >= slog.LevelWarn {
@@ -107,6 +109,9 @@ func staticSettings(c *cli.Context) (map[string]string, error) {
 		secured = c.String("secure")
 	}
 	var own []string
+	if trust.KeepsListeners(secured) {
+		own, secured = []string{config.ClusterSecretSetting + "=" + secured}, ""
+	}
 	for _, f := range settingFlags {
 		if !c.IsSet(f.flag) {
 			continue

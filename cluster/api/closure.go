@@ -17,6 +17,8 @@ type Closure struct {
 	Logins        string `json:"logins,omitempty"`
 	OwnLogin      bool   `json:"own_login"`      // this broker's settings require a login
 	BrokersClosed bool   `json:"brokers_closed"` // this broker admits only brokers that have a credential
+	// Refusal says why the cluster cannot be closed yet.
+	Refusal string `json:"refusal,omitempty"`
 	// Doors describes each way to use this broker without an identity or a rule.
 	Doors []string `json:"doors"`
 	// Anonymous lists the clients of this broker that have not logged in.

@@ -60,9 +60,14 @@ func (s Security) Parameter() Parameter {
 }
 
 // Opened returns the state after the cluster is opened again. Its administrators stay, because a broker's own settings
-// may still enforce ACLs.
+// may still enforce ACLs. Listeners that the command has closed keep accepting the logins that their clients now use,
+// until the cluster is opened a second time.
 func (s Security) Opened() Security {
-	return Security{Epoch: s.Epoch, DryRunEnded: s.DryRunEnded, Administrators: s.Administrators}
+	opened := Security{Epoch: s.Epoch, DryRunEnded: s.DryRunEnded, Administrators: s.Administrators}
+	if s.Closed && s.Logins != LoginsAsConfigured {
+		opened.Logins = LoginsOffered
+	}
+	return opened
 }
 
 // AdministratorParameter returns the change that must accompany a new name in Security.Administrators.

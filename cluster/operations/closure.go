@@ -12,6 +12,8 @@ import (
 type Closure struct {
 	Closed bool   `json:"closed"`
 	Logins string `json:"logins,omitempty"` // as in api.Closure
+	// Refusal says why the cluster cannot be closed yet.
+	Refusal string `json:"refusal,omitempty"`
 	// Doors, Anonymous and WithoutRules join the lists of all brokers.
 	Doors        []string `json:"doors"`
 	Anonymous    []string `json:"anonymous_clients"`
@@ -48,6 +50,7 @@ func ReadClosure(ctx context.Context, adm Client) (*Closure, error) {
 	all := &Closure{
 		Closed: first.Closed, Logins: first.Logins, Caller: first.Caller, CallerStays: first.CallerStays,
 		Doors: []string{}, Anonymous: []string{}, WithoutRules: []string{}, Silent: first.Brokers,
+		Refusal: first.Refusal,
 	}
 	for _, a := range answers {
 		all.Silent = slices.DeleteFunc(all.Silent, func(id int32) bool { return id == a.Broker })

@@ -152,7 +152,8 @@ func (d *diagnosis) brokersDown() {
 			f.Start = true
 			f.Next = []string{
 				"start it at " + b.Address,
-				fmt.Sprintf("if it is lost, start a replacement with --node-id %d, --join and an empty disk", b.ID),
+				fmt.Sprintf("if it is lost, start a replacement with --node-id %d, --join and an empty disk", b.ID) +
+					d.credentialAdvice(),
 				"or remove it from the cluster: " + d.command(fmt.Sprintf("cluster decommission %d", b.ID)),
 			}
 		}

@@ -32,6 +32,14 @@ func (d *diagnosis) refusedPeers() {
 	}
 }
 
+// credentialAdvice completes the advice on a new broker, if the brokers require credentials from each other.
+func (d *diagnosis) credentialAdvice() string {
+	if !slices.ContainsFunc(d.r.Brokers, func(b Broker) bool { return b.Cluster == api.SecurityRequire }) {
+		return ""
+	}
+	return ", and with its certificate or a join token"
+}
+
 // unauthenticated reports that the responding broker serves other machines without authentication.
 func (d *diagnosis) unauthenticated() {
 	a := d.r.Access

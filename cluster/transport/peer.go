@@ -142,6 +142,7 @@ func (p *peer) run() {
 			backoff = min(backoff, minBackoff)
 			p.publish(l)
 			if l.via == direct {
+				p.m.insecure.to.Forget(fmt.Sprintf("broker %d", p.node))
 				log.Info("connected to broker", "address", l.control.nc.RemoteAddr().String(), "version", l.control.peer.ver)
 			} else {
 				log.Warn("cannot reach broker directly: connected through another broker", "relay", l.via)

@@ -31,12 +31,17 @@ import (
 const (
 	tokenPrefix  = "balsa-join-"
 	tokenIDBytes = 16
+	// keepSuffix ends a token of a cluster whose listeners are not those of --secure.
+	keepSuffix = ".keep"
 
 	maxJoinBytes = 4 << 10 // of a request or a response
 	joinTimeout  = 5 * time.Second
 )
 
-type token struct{ id, key []byte }
+type token struct {
+	id, key        []byte
+	keepsListeners bool
+}
 
 // tokenOf returns the valid token with an ID.
 func (c credential) tokenOf(id []byte) *token {
@@ -44,11 +49,19 @@ func (c credential) tokenOf(id []byte) *token {
 }
 
 func parseToken(text string) (*token, error) {
+	text, keepsListeners := strings.CutSuffix(text, keepSuffix)
 	b, err := base64.RawURLEncoding.DecodeString(strings.TrimPrefix(text, tokenPrefix))
 	if err != nil || len(b) != tokenIDBytes+keyBytes {
 		return nil, errors.New("the join token is incomplete; copy the whole line that `balsa cluster token` prints")
 	}
-	return &token{id: b[:tokenIDBytes], key: b[tokenIDBytes:]}, nil
+	return &token{id: b[:tokenIDBytes], key: b[tokenIDBytes:], keepsListeners: keepsListeners}, nil
+}
+
+// KeepsListeners reports whether a file has a token of a cluster that does not use --secure. Clients can reach a new
+// broker of such a cluster only if its listeners have the same names as those of the others.
+func KeepsListeners(file string) bool {
+	from, err := readSource(file)
+	return err == nil && from.token != nil && from.token.keepsListeners
 }
 
 func (t *token) expires() time.Time { return time.Unix(int64(binary.BigEndian.Uint64(t.id)), 0).UTC() }
@@ -65,7 +78,7 @@ func (t *token) proof(role string, message []byte) []byte { return derive(t.key,
 
 // ErrNoCredentials means that the cluster has not issued credentials to this broker.
 var ErrNoCredentials = errors.New("this cluster has not issued credentials to its brokers: it is open, is not at " +
-	"balsa.version 19 yet, or sets balsa.cluster.security itself")
+	"balsa.version 19 yet, sets balsa.cluster.security itself, or still waits for a broker that is down")
 
 // NewToken returns a token that admits brokers for the given time.
 func (k *Keeper) NewToken(lifetime time.Duration) (api.JoinToken, error) {
@@ -76,6 +89,9 @@ func (k *Keeper) NewToken(lifetime time.Duration) (api.JoinToken, error) {
 	id := binary.BigEndian.AppendUint64(nil, uint64(time.Now().Add(lifetime).Unix()))
 	t := v.Keys[0].tokenOf(append(id, rand.Text()[:tokenIDBytes-len(id)]...))
 	text := tokenPrefix + base64.RawURLEncoding.EncodeToString(slices.Concat(t.id, t.key))
+	if b := k.o.Config; !b.HasOwnLogin() || strings.HasPrefix(b.Listeners()[0], "PLAINTEXT://") {
+		text += keepSuffix
+	}
 	return api.JoinToken{Token: text, Expires: t.expires()}, nil
 }
 

@@ -4,6 +4,7 @@ package doors
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"os"
@@ -16,6 +17,7 @@ import (
 
 	rabbit "github.com/rabbitmq/amqp091-go"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"github.com/balsa-broker/balsa/internal/testkit"
@@ -96,12 +98,14 @@ func TestClosingARunningClusterAffectsOnlyClientsWithoutALogin(t *testing.T) {
 	inOwnNetwork(t, func(t *testing.T) {
 		// Three open brokers serve a client without a login.
 		dir := t.TempDir()
-		start := func(id int) *broker {
+		start := func(id int, more ...string) *broker {
 			at := fmt.Sprintf("127.0.0.%d:", id)
-			return launch(t, nil, "serve", fmt.Sprint("--node-id=", id), fmt.Sprint("--data-dir=", dir, "/", id),
-				"--kafka-listen="+at+"9092", "--amqp-listen="+at+"5672", "--rocketmq-listen="+at+"9876",
-				"--http-listen="+at+"9644", "--cluster-listen="+at+"9192", "--gossip-listen="+at+"9193",
-				"--join=127.0.0.1:9193,127.0.0.2:9193", "--bootstrap-expect=3")
+			return launch(t, nil, append([]string{
+				"serve", fmt.Sprint("--node-id=", id), fmt.Sprint("--data-dir=", dir, "/", id),
+				"--kafka-listen=" + at + "9092", "--amqp-listen=" + at + "5672", "--rocketmq-listen=" + at + "9876",
+				"--http-listen=" + at + "9644", "--cluster-listen=" + at + "9192", "--gossip-listen=" + at + "9193",
+				"--join=127.0.0.1:9193,127.0.0.2:9193", "--bootstrap-expect=3",
+			}, more...)...)
 		}
 		brokers := []*broker{start(1), start(2), start(3)}
 		for _, b := range brokers {
@@ -166,7 +170,28 @@ func TestClosingARunningClusterAffectsOnlyClientsWithoutALogin(t *testing.T) {
 			t.Errorf("the topic has %d records of the client with a login, want %d", n, kafka.done.Load())
 		}
 
+		// A broker that has lost its disk returns with a token, and another one begins to require TLS.
+		token := filepath.Join(dir, "token")
+		issued, err := command(t.Context(), program(t), nil, "cluster", "token", admin).Output()
+		testkit.Must(t, errors.Join(err, os.WriteFile(token, issued, 0o600)))
+		const requireTLS = "--set=listener.security.protocol.map=PLAINTEXT:SASL_SSL"
+		for i, flag := range []string{requireTLS, "--secure=" + token} {
+			id := i + 2
+			run(t, "cluster", "status", "--check", "--wait", "--timeout=1m", admin)
+			brokers[id-1].kill()
+			if id == 3 {
+				testkit.Must(t, os.RemoveAll(filepath.Join(dir, "3")))
+			}
+			brokers[id-1] = start(id, flag)
+			brokers[id-1].awaitReady(t)
+			run(t, "topic", "list", fmt.Sprintf("--brokers=127.0.0.%d:9092", id), admin)
+		}
+		run(t, "cluster", "status", "--check", "--wait", "--timeout=1m", admin)
+
+		// Opening the cluster admits both kinds of clients.
 		run(t, "cluster", "open", "--yes", admin)
-		run(t, "topic", "create", "open-again")
+		metadata := kafkaProbe(&kmsg.MetadataRequest{Version: 1})
+		testkit.Until(t, "a stranger is served", func() bool { return metadata.try(t, "127.0.0.1:9092") })
+		run(t, "topic", "list", admin)
 	})
 }

@@ -117,7 +117,7 @@ func testUpgrade(t *testing.T, old, flags string) {
 	}
 	run(t, "feature", "upgrade", "--yes", admin)
 	testkit.Until(t, "the status names no open door", func() bool {
-		return !strings.Contains(run(t, "cluster", "close", "--dry-run", admin), "now open")
+		return !strings.Contains(run(t, "cluster", "close", "--dry-run", "--force", admin), "now open")
 	})
 	progress()
 

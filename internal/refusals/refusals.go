@@ -50,6 +50,13 @@ func (l *List) Add(who, why string) (news bool) {
 	return news
 }
 
+// Forget removes a peer that has since been admitted.
+func (l *List) Forget(who string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	delete(l.m, who)
+}
+
 // Recent maps the peers rejected in the last 30 seconds to the reason.
 func (l *List) Recent() map[string]string {
 	l.mu.Lock()

@@ -16,6 +16,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/docs"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/server"
@@ -77,6 +78,11 @@ func brokerOperations() []operation {
 		{
 			pattern: "GET /v1/checklist", about: "This broker's results for the production checklist.",
 			answers: answer[[]api.Check](),
+		},
+		{pattern: "GET /v1/closure", about: "How far the cluster is closed.", answers: answer[api.Closure]()},
+		{
+			pattern: "POST /v1/closure", about: "Close or open the cluster.", answers: answer[api.ClosureChange](),
+			request: reflect.TypeFor[api.ClosureChange](), consent: api.BrokerHeader,
 		},
 		{pattern: "GET /v1/ca", about: "The CA that the cluster has made.", answers: answer[api.Authority]()},
 		{
@@ -460,12 +466,18 @@ func TestAnswersFitOpenAPI(t *testing.T) {
 	const query = "?curves=true&queue=jobs&topics=true&group=billing&memory=true"
 	for _, o := range brokerOperations() {
 		needsFault := strings.Contains(o.pattern, "{partition}") || strings.Contains(o.pattern, "{cluster}") ||
-			o.pattern == "GET /v1/restore/cancel"
+			o.pattern == "GET /v1/restore/cancel" || o.pattern == "GET /v1/ca"
 		if path, isGet := strings.CutPrefix(o.pattern, "GET "); isGet && o.answers != nil && !needsFault {
 			names := strings.NewReplacer("{node}", "1", "{topic}", "orders", "{name}", "old", "{id}", verification)
 			check("get", path, b.send("GET", names.Replace(path)+query, ""), "200")
 		}
 	}
+
+	// Only a cluster that accepts logins has a CA.
+	offer := func(s *meta.Security) { s.Logins = meta.LoginsOffered }
+	testkit.Must(t, b.server.Services().Node.Admin.ChangeSecurity(t.Context(), offer))
+	testkit.Until(t, "the cluster has a CA", func() bool { return b.send("GET", "/v1/ca", "").status == http.StatusOK })
+	check("get", "/v1/ca", b.send("GET", "/v1/ca", ""), "200")
 	check("post", "/v1/console/do/reset-offsets", b.try("reset-offsets", "group", "billing"), "200")
 	check("get", "/v1/console/topic", b.send("GET", "/v1/console/topic?topic=none", ""), "default")
 }

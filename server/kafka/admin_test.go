@@ -242,7 +242,7 @@ func (n *metaNode) SetParameters(context.Context, ...meta.Parameter) error {
 	return errors.ErrUnsupported
 }
 
-func (n *metaNode) CreateUsers(_ context.Context, changes []meta.UserChange) error {
+func (n *metaNode) CreateUsers(_ context.Context, changes []meta.UserChange, _ bool) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	_, err := n.apply(meta.SetUsers{Secret: "secret", Changes: changes})

@@ -58,7 +58,7 @@ type Node interface {
 	AlterConfigs(ctx context.Context, resourceType int8, resource string, set map[string]*string, replaceAll bool) error
 	UpdateFeatures(ctx context.Context, updates []meta.FeatureUpdate, validateOnly bool) error
 	AlterClientQuotas(ctx context.Context, changes []meta.SetClientQuotas, validateOnly bool) []error
-	CreateUsers(ctx context.Context, changes []meta.UserChange) error
+	CreateUsers(ctx context.Context, changes []meta.UserChange, local bool) error
 	SetParameters(ctx context.Context, changes ...meta.Parameter) error
 	ChangeACLs(ctx context.Context, remove, add []meta.ACL) error
 	ProducerIDs(ctx context.Context) (first int64, count int, err error)

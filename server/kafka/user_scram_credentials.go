@@ -141,7 +141,7 @@ func (s *Server) changeUsers(r *requestContext, changes []meta.UserChange, keepO
 	if err := s.setOldPasswords(ctx, r, changes, keepOld); err != nil {
 		return err
 	}
-	if err := s.node.CreateUsers(ctx, changes); err != nil {
+	if err := s.node.CreateUsers(ctx, changes, r.identity.Operator); err != nil {
 		return err
 	}
 	for _, c := range changes {

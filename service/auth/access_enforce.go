@@ -6,6 +6,8 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
 
@@ -37,7 +39,13 @@ func (g *Guard) needsAllowRule(id Identity) bool {
 		return true
 	}
 	img := g.o.Image()
-	return g.hasAllowRules(img, id.Principal) || img.IsRestricted(id.Principal)
+	if !g.hasAllowRules(img, id.Principal) && !img.IsRestricted(id.Principal) {
+		return false
+	}
+
+	// A user who may change the rules could allow itself everything. Older versions gave administrators only that rule.
+	byRules := evaluator{g: g, img: img, principal: id.Principal, host: id.Host}
+	return !byRules.decide(OnCluster(kmsg.ACLOperationAlter)).allows()
 }
 
 // NewlyRestricted returns the changes that record each user whom an allow rule names, unless that is recorded already.

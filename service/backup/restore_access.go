@@ -2,9 +2,12 @@ package backup
 
 import (
 	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/humanize"
@@ -51,7 +54,30 @@ func (p *restorePlan) weakerSecurity(img *meta.Image, target *config.Broker) (re
 	case was.EnforcesACLs && !was.OpenWithoutACL && now.OpenWithoutACL:
 		return "this cluster has " + open + "=true, which the backup does not record", "set it to false"
 	}
+	if user := p.promotedUser(img, target); user != "" {
+		return "the backup's ACLs restrict " + user + ", who is a super user here", "choose another super user here"
+	}
 	return "", ""
+}
+
+// promotedUser returns an ordinary user of the backup whose password would open a super user's account, or "".
+func (p *restorePlan) promotedUser(img *meta.Image, target *config.Broker) string {
+	for _, principal := range target.SuperUsers() {
+		name := strings.TrimPrefix(principal, "User:")
+		keepsPassword := usersOf(img)[name] != nil && p.request.Passwords != api.PasswordsOfBackup
+		wasAdministrator := slices.Contains(p.image.Closure().Administrators, principal)
+		if keepsPassword || wasAdministrator || usersOf(p.image)[name] == nil {
+			continue
+		}
+
+		// The backup does not record the static super users, but those need no rules.
+		rules, _ := p.image.Revocation(name)
+		onCluster := func(a meta.ACL) bool { return a.Type == kmsg.ACLResourceTypeCluster }
+		if len(rules) > 0 && !slices.ContainsFunc(rules, onCluster) {
+			return name
+		}
+	}
+	return ""
 }
 
 // ruleSet has the rules that apply to one topic or queue.
