@@ -87,11 +87,17 @@ func TestAnonymousVisitorsSeeRecordsOnlyWhereAllowed(t *testing.T) {
 		set         []string
 		here, afar  int
 		afarIsNamed string
+		overview    string
 	}{
-		"by default":                 {nil, http.StatusOK, http.StatusForbidden, setting},
-		"everywhere":                 {[]string{setting, "everywhere"}, http.StatusOK, http.StatusOK, ""},
-		"nowhere":                    {[]string{setting, "nowhere"}, http.StatusForbidden, http.StatusForbidden, setting},
-		"where Kafka clients log in": {[]string{"listener.security.protocol.map", "PLAINTEXT:SASL_PLAINTEXT"}, http.StatusForbidden, http.StatusForbidden, "balsa.http.security"},
+		"by default": {nil, http.StatusOK, http.StatusForbidden, setting, "All is well"},
+		"everywhere": {[]string{setting, "everywhere"}, http.StatusOK, http.StatusOK, "", "All is well"},
+		"nowhere": {
+			[]string{setting, "nowhere"}, http.StatusForbidden, http.StatusForbidden, setting, "All is well",
+		},
+		"where Kafka clients log in": {
+			[]string{"listener.security.protocol.map", "PLAINTEXT:SASL_PLAINTEXT", "balsa.http.security", "plaintext"},
+			http.StatusForbidden, http.StatusForbidden, "balsa.http.security", "without a login",
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := start(t, append(c.set, "balsa.console.hosts", "console.example")...)
@@ -108,7 +114,7 @@ func TestAnonymousVisitorsSeeRecordsOnlyWhereAllowed(t *testing.T) {
 					b.expect(path, visitor.send("GET", path, ""), want, says)
 				}
 				b.expect("a change", visitor.try("produce", "topic", "orders"), want, says)
-				b.expect("the overview", visitor.send("GET", "/console/overview", ""), http.StatusOK, "All is well")
+				b.expect("the overview", visitor.send("GET", "/console/overview", ""), http.StatusOK, c.overview)
 			}
 		})
 	}
@@ -234,7 +240,7 @@ func TestRightsAreThoseOfClients(t *testing.T) {
 	b.expect("the group", shop.send("GET", "/v1/console/group?group=billing", ""), http.StatusOK, `"lag":2`)
 	b.expect("the overview", shop.send("GET", "/console/overview", ""), http.StatusForbidden, "needs describe on the cluster")
 	allow(kadm.NewACLs().Clusters(), kadm.OpDescribe)
-	b.expect("the overview", shop.send("GET", "/console/overview", ""), http.StatusOK, "All is well")
+	b.expect("the overview", shop.send("GET", "/console/overview", ""), http.StatusOK, "without a login")
 	tryAll("describe")
 	b.expect("records", shop.send("GET", messagesPath, ""), http.StatusForbidden, "TOPIC_AUTHORIZATION_FAILED")
 	allow(kadm.NewACLs().Topics("orders"), kadm.OpRead)

@@ -63,7 +63,7 @@ func TestHTTPPortIsNoWayAroundALogin(t *testing.T) {
 		"AMQP is open on loopback":   {[]string{protocols, "PLAINTEXT:SASL_PLAINTEXT,AMQP:PLAINTEXT", "balsa.amqp.listen", "127.0.0.1:0"}, false, true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			b := start(t, c.set...)
+			b := start(t, append(c.set, "balsa.http.security", "plaintext")...)
 			b.fill("orders", "billing", "jobs", "text") // through the local socket, which the guard leaves alone
 			b.expectGuard("on the machine", c.here)
 			b.with("X-Forwarded-For", "192.0.2.1").expectGuard("from afar", c.afar)

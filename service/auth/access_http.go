@@ -72,8 +72,10 @@ func (g *Guard) AdmitHTTP(r *http.Request, id Identity, audience Audience) error
 
 // couldSkipLogin reports whether the sender of a request could also use Kafka or AMQP without a login.
 func couldSkipLogin(settings *config.Broker, r *http.Request) bool {
+	// A proxy in front of a broker without any login is a door that the operator has opened.
+	local := fromThisMachine(r) || (IsLoopback(r.RemoteAddr) && !settings.RequiresLogin())
 	return slices.ContainsFunc(settings.ClientListeners(), func(l config.Listener) bool {
-		return settings.IsOpen(l) && (!IsLoopback(l.Address) || fromThisMachine(r))
+		return settings.IsOpen(l) && (local || !IsLoopback(l.Address))
 	})
 }
 

@@ -158,7 +158,7 @@ func TestHTTPPortsDoNotBypassTheLoginOfClients(t *testing.T) {
 	address := loopback.Fixed(t)
 	b := start(t, map[string]string{
 		"balsa.schema.listen": address, "listener.security.protocol.map": "PLAINTEXT:SASL_PLAINTEXT",
-		"balsa.amqp.listen": "", "balsa.rocketmq.listen": "",
+		"balsa.amqp.listen": "", "balsa.rocketmq.listen": "", "balsa.http.security": "plaintext",
 	})
 	for _, c := range []client{{t: t, root: "http://" + address}, clientOf(t, b)} {
 		c.expect("GET /subjects", "", `"error_code":403`)
