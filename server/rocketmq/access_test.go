@@ -267,8 +267,13 @@ func TestRuleR13DenyRulesCoverTheQueuesOfAGroup(t *testing.T) {
 	expectCode(t, send("%DELAY%%RETRY%g"), wire.NoPermission, "")
 	expectCode(t, send("%DELAY%%RETRY%other"), wire.NoPermission, `group "other"`)
 	expectCode(t, send("%RETRY%own", "RETRY_TOPIC", "payments"), wire.Success, "")
+	pullRetries := func() *wire.Command {
+		return eve.Do(wire.PullMessage, nil, rocketmqtest.PullFields("own", "%RETRY%own", 0, 0, noWait)...)
+	}
+	testkit.Until(t, "the retry can be read", func() bool { return pullRetries().Code == wire.Success })
 	b.addACLs(kadm.NewACLs().Deny("User:eve").Topics("payments").Operations(kadm.OpAll))
 	expectCode(t, send("%RETRY%own", "RETRY_TOPIC", "payments"), wire.NoPermission, "payments")
+	expectCode(t, pullRetries(), wire.NoPermission, "payments")
 }
 
 func TestDenyingAllGroupsSparesTheDeadLettersOfQueues(t *testing.T) {

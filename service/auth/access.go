@@ -76,6 +76,11 @@ func (g *Guard) Denies(id Identity, r Right) bool {
 	return g.Checks(id) && g.evaluatorFor(id).decide(r).denies()
 }
 
+// HasReadDenials is like HasWriteDenials, for Read in the default virtual host.
+func (g *Guard) HasReadDenials(id Identity) bool {
+	return g.Checks(id) && g.evaluatorFor(id).hasReadDenials()
+}
+
 // HasWriteDenials reports whether Denies can be true for a client and Write on some topic.
 func (g *Guard) HasWriteDenials(id Identity) bool {
 	return g.Checks(id) && g.evaluatorFor(id).hasWriteDenials()

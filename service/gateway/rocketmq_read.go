@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net/netip"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -36,8 +37,14 @@ func (s *Session) Pull(
 	}
 	services := s.g.o.RocketMQ
 	res, err = services.Reader.TryRead(ctx, q, buf)
-	if err != nil || res.Count == 0 || s.g.o.Quotas.None() {
+	if err != nil || res.Count == 0 {
 		return res, 0, err
+	}
+	if err := s.permitCopies(request, q.Topic, res.Body); err != nil {
+		return reader.Result{}, 0, err
+	}
+	if s.g.o.Quotas.None() {
+		return res, 0, nil
 	}
 
 	// Many pulls wake at once, so others may have used up the quota during the read.
@@ -63,6 +70,11 @@ func (s *Session) Query(
 	return s.Read(ctx, request, toPull(q.Name), func() (int, error) {
 		found, release := s.g.o.RocketMQ.Search.Search(ctx, t, partitions, q, deadline)
 		defer release()
+		for _, m := range found.Messages {
+			if err := s.permitCopies(request, q.Name, m.Encoded); err != nil {
+				return 0, err
+			}
+		}
 		use(&found)
 		return found.Size(), nil
 	})
@@ -76,9 +88,41 @@ func (s *Session) View(
 		if m, err = s.g.messageAt(ctx, t, p, host); err != nil {
 			return 0, err
 		}
-		return len(m.Body) + len(m.Properties) + recordOverhead, nil
+		return len(m.Body) + len(m.Properties) + recordOverhead, s.permitCopy(request, topology.Name(t), &m)
 	})
 	return m, err
+}
+
+// permitCopies is permitCopy for encoded messages.
+func (s *Session) permitCopies(request, topic string, messages []byte) error {
+	if !holdsCopies(topic) || !s.g.o.Guard.HasReadDenials(s.client.Identity) {
+		return nil
+	}
+	for len(messages) > 0 {
+		m, rest, err := wire.ReadMessage(messages)
+		if err != nil {
+			return err
+		}
+		if err := s.permitCopy(request, topic, &m); err != nil {
+			return err
+		}
+		messages = rest
+	}
+	return nil
+}
+
+// permitCopy refuses a retried or dead-lettered message to a client that is denied the topic from which it came.
+// Skipping the message instead would lose it for the other members of the group.
+func (s *Session) permitCopy(request, topic string, m *wire.Message) error {
+	origin := m.Properties.Text(wire.PropertyRetryTopic)
+	if origin == "" || !holdsCopies(topic) {
+		return nil
+	}
+	return s.UnlessDenied(request, toPull(origin))
+}
+
+func holdsCopies(topic string) bool {
+	return strings.Contains(topic, wire.RetryPrefix) || strings.HasPrefix(topic, wire.DLQPrefix)
 }
 
 // ViewToCopy is View for a send-back (rule R11). The client does not receive the message, so only the write of the copy
