@@ -2,6 +2,7 @@ package clitest
 
 import (
 	"encoding/json"
+	"errors"
 	"net/http"
 	"strings"
 	"testing"
@@ -126,14 +127,41 @@ func TestACLCommandsShowAndRevokeImportedPermissions(t *testing.T) {
 	s.must("acl explain alice read queue:q", "may not read")
 }
 
+func TestMonitoringTagShowsAllQueuesButNoMessages(t *testing.T) {
+	t.Parallel()
+	s := newACLStage(t)
+	s.must("vhost create shop")
+	for _, queue := range []string{"orders", "hidden"} {
+		s.check(s.api("root", http.MethodPut, aclJSON{}, "queues", "shop", queue))
+	}
+	s.must("acl deny alice all --queue hidden --vhost shop")
+	s.check(s.api("root", http.MethodPut, aclJSON{"tags": "monitoring"}, "users", "alice"))
+
+	list, err := s.fetch("alice", http.MethodGet, api.Path("queues"), nil)
+	s.check(err)
+	if !strings.Contains(string(list), `"orders"`) || strings.Contains(string(list), "hidden") {
+		t.Errorf("alice sees %s, want every queue that is not denied", list)
+	}
+	if list, _ := s.fetch("bob", http.MethodGet, api.Path("queues"), nil); strings.Contains(string(list), "orders") {
+		t.Errorf("bob, who has no tag, sees %s", list)
+	}
+	get := aclJSON{"count": 1, "ackmode": "ack_requeue_true", "encoding": "auto"}
+	if err := s.api("alice", http.MethodPost, get, "queues", "shop", "orders", "get"); !errors.Is(err, errRefused) {
+		t.Errorf("alice's get returns %v, want a refusal", err)
+	}
+}
+
 func TestDeletedVirtualHostNamesWhatStays(t *testing.T) {
 	t.Parallel()
 	c := commands{t, testBroker(t, nil)}
 	c.must("vhost create pay")
 	c.must("topic create pay.cards -p 1")
 	c.must("acl allow owner all --vhost pay")
-	if code, _, said := c.run("vhost delete pay --yes"); code != 0 || !strings.Contains(said, "stay: pay.cards") {
-		t.Errorf("the deletion exited with %d and said %q, want 0 and the name of the topic", code, said)
+	c.feed("schema register pay.orders-value", `"long"`)
+	c.feed("schema register other-value", `"string"`)
+	code, _, said := c.run("vhost delete pay --yes")
+	if code != 0 || !strings.Contains(said, ": pay.cards\n") || !strings.Contains(said, ": pay.orders-value\n") {
+		t.Errorf("the deletion exited with %d and said %q, want 0, the topic and the subject", code, said)
 	}
 	c.must("acl list -o json", "[]")
 }

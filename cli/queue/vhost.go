@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/twmb/franz-go/pkg/sr"
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cli/base"
@@ -77,6 +78,7 @@ Examples:
 		})...),
 		Action: func(c *cli.Context) error {
 			noteRemainingTopics(c)
+			noteRemainingSubjects(c)
 			look := func(name string) (base.Contents, error) { return vhostContents(c, name) }
 			return removal{noun: "virtual host", done: "deleted", alwaysConfirm: true, inspect: look, remove: func(name string) (base.Contents, error) {
 				n, _ := look(name) // Ignore the error; the deletion below reports it.
@@ -103,6 +105,20 @@ func noteRemainingTopics(c *cli.Context) {
 		if len(topics) > 0 {
 			fmt.Fprintf(c.App.ErrWriter, "balsa: these Kafka topics do not belong to %s, and stay: %s\n",
 				vhost, humanize.List(topics, 20))
+		}
+	}
+}
+
+// noteRemainingSubjects names the schemas of the named virtual hosts' queues, to which the rules for topics will apply.
+func noteRemainingSubjects(c *cli.Context) {
+	for _, vhost := range c.Args().Slice() {
+		// The deletion does not depend on the registry.
+		subjects, _ := base.CallAPI(c, func(client api.Client) ([]string, error) {
+			return base.Registry(c, client).Subjects(sr.WithParams(c.Context, sr.SubjectPrefix(vhost+".")))
+		})
+		if len(subjects) > 0 {
+			fmt.Fprintf(c.App.ErrWriter, "balsa: these schemas stay, and the ACLs for topics then apply to them: %s\n",
+				humanize.List(subjects, 20))
 		}
 	}
 }
