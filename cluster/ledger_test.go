@@ -28,6 +28,7 @@ func (s *shelf) Start() int64      { return s.start.Load() }
 func (s *shelf) Recovered() []byte { return binary.BigEndian.AppendUint64(nil, 0) }
 
 func (s *shelf) Purge(int64) []byte { return nil }
+func (s *shelf) Purged() int64      { return 0 }
 func (s *shelf) Snapshot() []byte   { return binary.BigEndian.AppendUint64(nil, uint64(s.Start())) }
 
 func (s *shelf) Apply(e segment.Entry, command []byte) any {

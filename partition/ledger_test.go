@@ -35,6 +35,8 @@ func (l *tally) Recovered() []byte { return settleTo(recoveredMark) }
 
 func (l *tally) Purge(int64) []byte { return nil }
 
+func (l *tally) Purged() int64 { return 0 }
+
 // recoveredMark is what the command Recovered settles to. No log is so long.
 const recoveredMark = 1 << 60
 

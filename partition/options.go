@@ -189,4 +189,6 @@ type Ledger interface {
 	// Purge returns the command that discards the records below an offset, except those that are delivered and not yet
 	// acknowledged. It returns nil if there is no such command.
 	Purge(below int64) []byte
+	// Purged returns the offset below which readers of the log get no records. It must be safe for concurrent use.
+	Purged() int64
 }

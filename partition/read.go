@@ -111,6 +111,11 @@ func (p *Partition) readConsistent(r ReadRequest, res ReadResult, limit int64) (
 	if r.Withhold {
 		return p.readWithheld(r, res, limit), nil
 	}
+	if purged := p.Purged(); r.Offset < purged {
+		out := p.readWithheld(r, res, min(limit, purged))
+		out.More = out.More || purged < limit
+		return out, nil
+	}
 	for {
 		cleaned := p.records.Cleaned().Offset
 		out, err := p.readRanges(r, res, limit)

@@ -96,6 +96,22 @@ func TestKafkaClientsDoNotReadPurgedMessages(t *testing.T) {
 	}
 }
 
+func TestKafkaClientsDoNotReadPurgedMessagesThatTheLogKeeps(t *testing.T) {
+	t.Parallel()
+	w := withdrawals{t, servertest.Start(t, nil)}
+	w.balsa("queue declare jobs")
+	w.balsa("topic alter jobs -c retention.ms=3600000")
+	w.balsa("publish --queue jobs < withdrawn")
+	w.balsa("queue purge jobs --yes")
+	w.balsa("publish --queue jobs < newer")
+	if got := w.fetchFromStart("jobs"); bytes.Contains(got.RecordBatches, []byte("withdrawn")) {
+		t.Errorf("a fetch after the purge returns %q", got.RecordBatches)
+	}
+	if out := w.balsa("consume jobs"); strings.Contains(out, "withdrawn") || !strings.Contains(out, "newer") {
+		t.Errorf("balsa consume prints %q, want only the newer message", out)
+	}
+}
+
 func TestKafkaClientsDoNotReadHalfMessages(t *testing.T) {
 	t.Parallel()
 	w := withdrawals{t, servertest.Start(t, nil)}

@@ -140,6 +140,10 @@ func testTraceOfEachEnd(t *testing.T) {
 				// Without retention, a purge deletes the message together with its history.
 				testkit.Must(t, s.Node.Admin.AlterConfigs(t.Context(), cluster.ResourceTopic, queue,
 					map[string]*string{"retention.ms": new("3600000")}, false))
+				testkit.Until(t, "the retention applies", func() bool {
+					p, ok := s.Node.Partition(s.Node.Image().Queue("/", queue).ID, 0)
+					return ok && p.Config().RetentionTime > 0
+				})
 				_, err := s.PurgeQueue(t.Context(), "/", queue, "")
 				return err
 			},

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 
 	clusterwire "github.com/balsa-broker/balsa/cluster/wire"
@@ -60,11 +59,7 @@ func (s *Leaders) serveLedger(ctx context.Context, from int32, payload []byte) (
 			l.expireNow(ctx)
 		}
 	case rpc.OpPurge:
-		st.Removed, err = l.Remove(ledger.Range{First: 0, Last: math.MaxInt64 - 1})
-		if err == nil {
-			// Kafka clients read the log, not the ledger. After a failure, retention deletes the messages later.
-			_ = l.log.DropSettled(ctx)
-		}
+		st.Removed, err = l.purge(ctx)
 	case rpc.OpClose, rpc.OpReopen:
 		condition := int64(0)
 		if op == rpc.OpClose {

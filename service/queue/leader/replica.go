@@ -35,6 +35,7 @@ type Replica struct {
 	counted *countedBytes // nil until the ledger has been large
 	large   atomic.Bool   // the ledger has reached smallLedger, or will with the messages that await admission
 	start   atomic.Int64  // a copy of ledger.Start, for readers without the lock
+	purged  atomic.Int64  // the same for the setting Purged
 
 	recovered  atomic.Int64               // when the Recovered command was last applied, in Unix ns
 	leadership atomic.Pointer[Leadership] // nil on a follower
@@ -81,6 +82,7 @@ func (m *Replica) Apply(e segment.Entry, frame []byte) any {
 		}
 	}
 	m.start.Store(m.ledger.Start())
+	m.purged.Store(m.ledger.Setting(ledger.Purged))
 	m.countLocked()
 	seen := summarize(m.ledger)
 	m.mu.Unlock()
@@ -106,11 +108,12 @@ func (m *Replica) Rewind(frame []byte) []byte { return ledger.SettingsOf(frame) 
 // Purge returns the command with which Kafka's DeleteRecords purges a queue below an offset. Unacknowledged messages
 // stay.
 func (m *Replica) Purge(below int64) []byte {
-	frame, _ := ledger.New().AppendFrame(nil, 0, []ledger.Command{{
-		Kind: ledger.Remove, Reason: ledger.ReasonPurged, Ranges: []ledger.Range{{First: 0, Last: uint64(below - 1)}},
-	}})
+	frame, _ := ledger.New().AppendFrame(nil, 0, m.s.purgeCommands(below))
 	return frame
 }
+
+// Purged returns the offset below which the queue was purged.
+func (m *Replica) Purged() int64 { return m.purged.Load() }
 
 var recovered, _ = ledger.New().AppendFrame(nil, 0, []ledger.Command{{Kind: ledger.Set, Setting: ledger.Recovered}})
 
@@ -132,6 +135,7 @@ func (m *Replica) Restore(state []byte) error {
 	}
 	m.ledger = l
 	m.start.Store(l.Start())
+	m.purged.Store(l.Setting(ledger.Purged))
 	m.countLocked()
 	return nil
 }

@@ -91,6 +91,9 @@ const (
 	Forward
 	// RetryBackoff selects how the delay grows with each failure: see BackoffLinear. It needs balsa.version 8.
 	RetryBackoff
+	// Purged is the offset below which readers of the log get no records. It only rises, never beyond the end of the
+	// log, and has no effect on deliveries. It needs balsa.version 19.
+	Purged
 
 	// SettingsEnd is one above the last setting.
 	SettingsEnd

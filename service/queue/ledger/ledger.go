@@ -36,6 +36,7 @@ type Ledger struct {
 	next             int64
 	end              int64
 	redeliveredBelow int64 // records below this offset count as redelivered
+	purged           int64 // see the setting Purged; a value above 0 implies linked
 
 	// Settings.
 	deliveryLimit  int

@@ -190,7 +190,7 @@ func someCommand(r *rand.Rand, n *naive, before []Command) Command {
 	default:
 		settings := int(NeedsAdmission)
 		if n.more {
-			settings = int(SettingsEnd)
+			settings = int(Purged)
 		}
 		c = Command{Kind: Set, Setting: 1 + Setting(r.IntN(settings-1))}
 		switch c.Setting {
@@ -270,6 +270,25 @@ func TestLikeANaiveLedger(t *testing.T) {
 			if !bytes.Equal(state, l.Snapshot()) {
 				t.Fatalf("seed %d, step %d: a restored ledger gives other bytes", seed, step)
 			}
+		}
+	}
+}
+
+// The purged offset only rises, stops at the end of the log, and is part of a snapshot but not of a rewound log.
+func TestPurgedOffset(t *testing.T) {
+	l := New()
+	l.Extend(5)
+	for _, step := range []struct{ set, want int64 }{{-1, 0}, {3, 3}, {2, 3}, {9, 5}} {
+		frame, _ := l.AppendFrame(nil, 0, []Command{{Kind: Set, Setting: Purged, Value: step.set}})
+		if _, err := l.Apply(frame); err != nil || SettingsOf(frame) != nil {
+			t.Fatalf("setting %d gives the error %v, and the settings %v", step.set, err, SettingsOf(frame))
+		}
+		restored := New()
+		if err := restored.Restore(l.Snapshot()); err != nil || restored.Setting(Purged) != step.want {
+			t.Errorf("after %d, a copy has %d (%v), want %d", step.set, restored.Setting(Purged), err, step.want)
+		}
+		if l.Ready() != 5 {
+			t.Errorf("after setting %d, %d records are ready, want all 5", step.set, l.Ready())
 		}
 	}
 }

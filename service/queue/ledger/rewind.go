@@ -1,6 +1,10 @@
 package ledger
 
-import "github.com/balsa-broker/balsa/internal/binfields"
+import (
+	"slices"
+
+	"github.com/balsa-broker/balsa/internal/binfields"
+)
 
 // SettingsOf returns a frame with only those commands of a frame that configure the ledger, or nil if it has none. The
 // result neither advances the ledger's time nor ends a delivery.
@@ -15,7 +19,7 @@ func SettingsOf(frame []byte) []byte {
 	d.r.Uvarint() // the time
 	var settings []Command
 	for d.next() {
-		if c := &d.c; c.Kind == Set && c.Setting != Closed && c.Setting != Start && c.Setting != Recovered {
+		if c := &d.c; c.Kind == Set && !slices.Contains([]Setting{Closed, Start, Recovered, Purged}, c.Setting) {
 			settings = append(settings, Command{Kind: Set, Setting: c.Setting, Value: c.Value})
 		}
 	}

@@ -43,6 +43,9 @@ func (l *Ledger) set(s Setting, value int64) {
 		l.forward = value != 0
 	case RetryBackoff:
 		l.retry.backoff = min(max(value, BackoffLinear), BackoffRocketMQ)
+	case Purged:
+		l.purged = max(l.purged, min(value, l.end))
+		l.linked = l.linked || l.purged > 0
 	}
 }
 
@@ -108,6 +111,8 @@ func (l *Ledger) Setting(s Setting) int64 {
 		return number(l.forward)
 	case RetryBackoff:
 		return l.retry.backoff
+	case Purged:
+		return l.purged
 	}
 	return 0
 }

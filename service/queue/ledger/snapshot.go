@@ -39,8 +39,10 @@ import (
 //
 //	after each consumer's priority: 1 + its limit, or 0 if it uses no credit
 //	at the end: number of annotated records; for each, in order: offset, annotations
+//
+// Version 4 is for a ledger with the setting Purged, which it adds at the end.
 const (
-	snapshotVersion = 3
+	snapshotVersion = 4
 
 	stateDeadLetters = 1
 	stateSingle      = 2
@@ -56,7 +58,7 @@ const (
 // Snapshot encodes the state.
 func (l *Ledger) Snapshot() []byte {
 	w := writer{b: make([]byte, 0, 128+6*(l.unacked+l.pending())), extended: l.extended}
-	w.b = append(w.b, 1+flag(w.extended, 1)+flag(l.linked, 1))
+	w.b = append(w.b, 1+flag(w.extended, 1)+flag(l.linked, 1)+flag(l.purged > 0, 1))
 	w.numbers(uint64(l.time), uint64(l.end), uint64(l.next), uint64(l.redeliveredBelow))
 	w.numbers(uint64(l.deliveryLimit), uint64(l.unackedLimit), uint64(l.pendingLimit))
 	w.signed(l.maxLength)
@@ -126,6 +128,9 @@ func (l *Ledger) Snapshot() []byte {
 	}
 	if l.linked {
 		w.annotations(&l.annotated)
+	}
+	if l.purged > 0 {
+		w.numbers(uint64(l.purged))
 	}
 	return w.b
 }
@@ -214,6 +219,10 @@ func (l *Ledger) Restore(b []byte) error {
 	r := reader{Reader: binfields.Reader{Rest: b[1:]}, l: New(), extended: b[0] >= 2}
 	r.l.linked = b[0] >= 3
 	r.all()
+	if b[0] >= 4 {
+		r.l.purged = int64(r.number(uint64(r.l.end)))
+		r.must(r.l.purged > 0)
+	}
 	if r.Bad || len(r.Rest) > 0 {
 		return fmt.Errorf("%w: an inconsistent snapshot", ErrCorrupt)
 	}

@@ -29,6 +29,10 @@ func (r *Reader) scan(p *partition.Partition, q *Request, end int64, follower bo
 	if q.Offset >= end {
 		return res, nil
 	}
+	if purged := p.Purged(); q.Offset < purged {
+		res.Status, res.Next = NoMatch, min(purged, end)
+		return res, nil
+	}
 	f, err := r.filters.compile(q.Filter)
 	if err != nil {
 		return res, err

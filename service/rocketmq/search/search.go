@@ -249,7 +249,7 @@ func (s *searcher) tryWindow(ctx context.Context, window keyindex.Span) (full bo
 
 // match returns the message of a record if it matches the query.
 func (s *searcher) match(decoder *records.Decoder, r *record.Record) (Message, bool) {
-	if r.Timestamp < s.Begin || r.Timestamp > s.End {
+	if r.Timestamp < s.Begin || r.Timestamp > s.End || r.Offset < s.Log.Purged() {
 		return Message{}, false
 	}
 	// Decoding is slow, so it is skipped unless the term occurs somewhere.
