@@ -34,6 +34,9 @@ func (s *source) ruleSet(ctx context.Context, img *meta.Image) (p ruleSet, err e
 	if p.acls, _, err = s.acls(ctx, config.ResolveMirror(nil)); err != nil && !errors.Is(err, errNoACLs) {
 		return p, s.explain(err)
 	}
+	if p.acls, err = s.migrateACLs(ctx, img, p.acls); err != nil {
+		return p, s.explain(err)
+	}
 	switch read, err := s.api().MirrorDefinitions(ctx, 0); {
 	case err == nil:
 		p.definitions, _ = decodeDefinitions(img, read.Definitions)
