@@ -130,6 +130,10 @@ func restore(c *cli.Context, client api.Client, request api.RestoreRequest) erro
 		}
 		return "starting", nil
 	})
+	if base.ExitCode(err) == base.ExitRefused && request.Passwords == api.PasswordsOfBackup {
+		return fmt.Errorf("%w. The restore continues; follow it with the restored password and %s",
+			err, followCommand(c))
+	}
 	if err != nil {
 		return err
 	}

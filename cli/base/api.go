@@ -195,6 +195,9 @@ func (t apiTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if err == nil || errors.Is(err, api.ErrUnsupported) {
 		return response, err
 	}
+	if operations.Refused(err) { // A tunnel has reconnected with a credential that is no longer valid.
+		return nil, WithCode(ExitRefused, err)
+	}
 	if t.connector == nil { // The host of a tunnel is no address.
 		return nil, Errorf(ExitUnreachable, "no broker answers (%w)", neterr.Cause(err))
 	}
