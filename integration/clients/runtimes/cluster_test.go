@@ -111,6 +111,7 @@ func (c *cluster) start(t *testing.T) {
 func (c *cluster) createUser(t *testing.T) {
 	c.pipe(t, password, "user", "create", user, "--password-file", "-")
 	c.balsa(t, "acl", "allow", user, "--producer", "--consumer", "--topic", "*", "--group", "*")
+	c.balsa(t, "acl", "allow", user, "create,read,write", "--exchange", "*")
 }
 
 // balsa runs a command as the administrator.

@@ -20,6 +20,7 @@ var rabbitHole = suite{
 	amqp: "127.0.0.1:5672",
 	set: []string{
 		"balsa.amqp.listen=SASL_PLAINTEXT://127.0.0.1:5672", "sasl.enabled.mechanisms=PLAIN",
+		"balsa.http.security=plaintext",
 		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS",
 	},
 	prepare: prepareRabbitHole,

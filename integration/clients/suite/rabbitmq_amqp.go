@@ -57,7 +57,7 @@ var rabbitMQAMQPWithSASL = suite{
 	set: []string{
 		"balsa.amqp.listen=SASL_PLAINTEXT://127.0.0.1:5672", "sasl.enabled.mechanisms=PLAIN,OAUTHBEARER",
 		"sasl.oauthbearer.expected.issuer=unit_test", "sasl.oauthbearer.expected.audience=rabbitmq",
-		"sasl.oauthbearer.clock.skew.seconds=0",
+		"sasl.oauthbearer.clock.skew.seconds=0", "balsa.http.security=plaintext",
 		// The tokens have no subject, and their scopes grant everything. Balsa takes permissions from ACLs instead.
 		"sasl.oauthbearer.sub.claim.name=iss", withACLs, "super.users=User:ANONYMOUS;User:unit_test",
 	},

@@ -188,7 +188,8 @@ func checkSecuredDev(t *testing.T, e engine) {
 	contains(t, c.logs(), "BALSA_SECURE configures security")
 	c.remove()
 	startHealthy(t, e, options{args: append(dev, "--secure"), volumes: volumes}).remove()
-	contains(t, runOnce(t, e, options{args: dev, volumes: volumes}), "this cluster was secured")
+	contains(t, startHealthy(t, e, options{args: dev, volumes: volumes}).logs(), "Clients need TLS and authentication")
+	testkit.Must(t, e.asNeighbour(t, allClosed...))
 }
 
 // A broker without a socket is healthy only if the answer over HTTP is its own.
