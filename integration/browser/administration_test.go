@@ -125,7 +125,8 @@ func (v *tour) usersAndACLs() {
 	v.fill("operations", "read, write", "resource", "queue", "name", "invoices")
 	v.inspect("do-add-acl-form")
 	v.c.run(v.act()) // the command that was shown adds nothing else
-	v.c.shows("balsa acl list ann", `^.*\nann +allow +read +queue +invoices .*\nann +allow +write +queue +invoices .*\n$`)
+	v.c.shows("balsa acl list ann",
+		`^.*\nann +allow +read +queue +invoices .*\nann +allow +write +queue +invoices .*\n$`)
 	v.fill("q", "invoices")
 	v.click("Show")
 	v.page("acls")
