@@ -184,7 +184,8 @@ func (a *handlers) visibility(r *http.Request) func(on resourceRight, vhost, nam
 // monitors reports whether the client may describe every queue and exchange for which it has no deny rule.
 func (a *handlers) monitors(r *http.Request) bool {
 	id := auth.IdentityOfRequest(r)
-	return a.Guard.HasTag(id, auth.MonitoringTag) && a.Guard.Permits(id, auth.OnCluster(describe))
+	tagged := a.Guard.HasTag(id, auth.MonitoringTag) || a.Guard.HasTag(id, administratorTag)
+	return tagged && a.Guard.Permits(id, auth.OnCluster(describe))
 }
 
 // resourceRight is the type of auth.OnQueue and auth.OnExchange.

@@ -14,7 +14,7 @@ import (
 
 // tagNotes describes the tags that grant more or less than in RabbitMQ.
 var tagNotes = map[string]string{
-	administratorTag:   "grants full access to all topics and queues, and lets the user change every other user",
+	administratorTag:   "lets the user administer the whole cluster, including the users and ACLs of Kafka clients",
 	auth.MonitoringTag: "also lets the user list the users and their permissions",
 	"management":       "grants nothing; the user sees only the queues and exchanges that its permissions cover",
 	"policymaker":      "grants nothing; only an administrator can set policies",
@@ -180,14 +180,7 @@ func (i *importer) reviewUser(img *meta.Image, entry *user) (lines []string) {
 	if u.setsPassword() {
 		lines = append(lines, "the existing user "+u.Name+" may have another password, which the file replaces")
 	}
-
-	// A user can count as an administrator without having all rules of one. Setting the tags adds them.
-	gained := i.a.gainedTags(img, u)
-	if u.Tags != nil && slices.Contains(*u.Tags, administratorTag) && !slices.Contains(gained, administratorTag) &&
-		len(slices.DeleteFunc(fullAccess(img, u.Name, i.a.Node.Config()), newACLChange(img).exists)) > 0 {
-		lines = append(lines, "the existing administrator "+u.Name+" gets full access")
-	}
-	for _, tag := range gained {
+	for _, tag := range i.a.gainedTags(img, u) {
 		if tagOperations[tag] != nil || tag == auth.ImpersonatorTag {
 			lines = append(lines, "the existing user "+u.Name+" gets the tag "+tag)
 		}

@@ -166,7 +166,7 @@ func (i *importer) checkLoadable(user string) error {
 func (a *handlers) loadAdministrator(r *http.Request, name, password string) error {
 	img, key := a.Node.Image(), loadedKey("account")
 	last := parameterValue[*loadedEntry](img, key)
-	account := &user{Name: name, Password: &password, Tags: &tags{administratorTag}}
+	account := &user{Name: name, Password: &password, Tags: &tags{administratorTag}, isAccount: true}
 	if last != nil && last.Fields == name && last.Password.matches(password) {
 		// Only a feature upgrade completes the rules, and only if the user is still an administrator.
 		present := tags(a.tagsOf(img, name))
@@ -174,7 +174,7 @@ func (a *handlers) loadAdministrator(r *http.Request, name, password string) err
 			!slices.Contains(present, administratorTag) {
 			return nil
 		}
-		account = &user{Name: name, Tags: &present}
+		account = &user{Name: name, Tags: &present, isAccount: true}
 	}
 	if err := a.setUser(r, account); err != nil {
 		return err

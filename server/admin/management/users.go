@@ -50,6 +50,8 @@ type user struct {
 	Algorithm string  `json:"hashing_algorithm"`
 	Tags      *tags   `json:"tags"`
 	Limits    fields  `json:"limits"`
+
+	isAccount bool // the user is the broker's own account, which gets full access
 }
 
 // setsPassword reports whether the request sets or removes the password.
@@ -71,12 +73,9 @@ func (u *user) hasPasswordOf(stored meta.User) bool {
 	return auth.ImportedFrom(stored, *u.Hash)
 }
 
-// credentials returns the changes that set the password, or nil if the request has none. An empty password or hash
-// leaves the user without a password.
-func (u *user) credentials() ([]meta.UserChange, error) { return u.credentialsAfter(nil) }
-
-// credentialsAfter is credentials for a user who may exist. If the password is the stored one, so are the credentials,
-// and the user's sessions continue.
+// credentialsAfter returns the changes that set the password, or nil if the request has none. An empty password or hash
+// leaves the user without a password. If the password is the stored one, so are the credentials, and the user's
+// sessions continue.
 func (u *user) credentialsAfter(stored meta.User) ([]meta.UserChange, error) {
 	switch {
 	case !u.setsPassword():
@@ -219,7 +218,10 @@ func (a *handlers) setUser(r *http.Request, u *user) error {
 	c := newACLChange(img)
 	if u.Tags != nil {
 		parameters = append(parameters, parameter(auth.TagsKey(u.Name), *u.Tags))
-		c.setTags(u.Name, *u.Tags, a.Node.Config())
+		c.setTags(u.Name, *u.Tags)
+	}
+	if u.isAccount {
+		c.add = append(c.add, fullAccess(img, u.Name, a.Node.Config())...)
 	}
 	if err := a.setParameters(r.Context(), parameters...); err != nil {
 		return err
@@ -227,10 +229,10 @@ func (a *handlers) setUser(r *http.Request, u *user) error {
 	return a.commit(r, c)
 }
 
-// administratorTag is the tag of a user with full access.
+// administratorTag lets a user administer the cluster. As in RabbitMQ, it gives no access to messages.
 const administratorTag = "administrator"
 
-// fullAccess returns the rules that let an administrator do everything. With allow.everyone.if.no.acl.found there are
+// fullAccess returns the rules that let a user do everything. With allow.everyone.if.no.acl.found there are
 // none, because a rule for all names would end the access of every user who relies on that setting.
 func fullAccess(img *meta.Image, user string, settings *config.Broker) (rules []meta.ACL) {
 	if settings.AllowWithoutACL() {
@@ -256,7 +258,7 @@ func allResources(img *meta.Image) []meta.ACLResource {
 }
 
 // setTags adds and removes the ACLs for the tags that a user gains or loses.
-func (c *aclChange) setTags(user string, list []string, settings *config.Broker) {
+func (c *aclChange) setTags(user string, list []string) {
 	wasAdministrator := c.exists(clusterRule(user, tagOperations[administratorTag][0]))
 	for tag, operations := range tagOperations {
 		wanted := slices.Contains(list, tag)
@@ -272,10 +274,9 @@ func (c *aclChange) setTags(user string, list []string, settings *config.Broker)
 		}
 	}
 
-	// A user who was no administrator keeps its rules for all topics or groups, because no tag has granted them.
+	// A former administrator may be the broker's account. Any other user keeps its rules for all topics or groups.
 	switch {
 	case slices.Contains(list, administratorTag):
-		c.add = append(c.add, fullAccess(c.img, user, settings)...)
 	case wasAdministrator:
 		for _, resource := range allResources(c.img) {
 			all := ruleFor(user, kmsg.ACLOperationAll, true)

@@ -71,7 +71,7 @@ func TestUsersAreThoseOfTheCluster(t *testing.T) {
 	expect(t, server, `PUT /api/users/eve {"password_hash": "not base64"}`, 400, ``)
 	expect(t, server, `PUT /api/users/ANONYMOUS {"password": "x"}`, 400, ``)
 	expect(t, server, `GET /api/users`, 200, `[{"name": "ann", "tags": ["administrator", "management"]}, {"name": "bob", "password_hash": "(hidden)"}]`)
-	j.permits("ann alter", "bob describe", "bob !alter", "ann read / orders", "ann write later q")
+	j.permits("ann alter", "bob describe", "bob !alter", "ann !read / orders", "ann !write later q")
 
 	expect(t, server, `PUT /api/users/ann {"tags": "management", "password_hash": "(hidden)"}`, 204, ``)
 	j.permits("ann !alter", "ann !describe", "ann !read / orders", "ann !write later q")
