@@ -142,7 +142,7 @@ func (w *teams) answersTo(n, other tenant) map[string][]string {
 	}
 	subjects, _ := w.as(n.user, "", "schema", "list")
 	note("the registry lists")
-	for _, word := range strings.Fields(subjects) {
+	for word := range strings.FieldsSeq(subjects) {
 		if topic, ok := strings.CutSuffix(word, "-value"); ok {
 			note("the registry lists", labels[topic])
 		}

@@ -72,7 +72,7 @@ func (d doors) Status(caller auth.Identity) (*api.Closure, error) {
 	// Find the clients that closing would disconnect, and the users that are connected.
 	anonymous := d.s.listener.Anonymous()
 	users := map[string]bool{}
-	for _, c := range (clients{d.s}).Connections() {
+	for _, c := range clients(d).Connections() {
 		switch {
 		case c.Client == api.ClosingClientID:
 		case anonymous[c.Name], c.Protocol == api.ProtocolZeroMQ && "User:"+c.User == auth.Anonymous:

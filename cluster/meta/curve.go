@@ -81,11 +81,11 @@ func (c InitCurveSecret) apply(e *edit) (any, error) {
 	if err := e.img.NeedsCurveLevel(); err != nil {
 		return nil, err
 	}
-	secret, exists := e.img.CurveSecret()
-	if len(c.Secret) != len(secret) {
-		return nil, refuse(kerr.InvalidRequest, "a CURVE key has %d bytes", len(secret))
+	const keySize = 32
+	if len(c.Secret) != keySize {
+		return nil, refuse(kerr.InvalidRequest, "a CURVE key has %d bytes", keySize)
 	}
-	if exists {
+	if _, exists := e.img.CurveSecret(); exists {
 		return nil, nil
 	}
 	value := `"` + hex.EncodeToString([]byte(c.Secret)) + `"`

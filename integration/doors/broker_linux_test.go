@@ -168,9 +168,9 @@ func (b *broker) sockets(t *testing.T) (found []socket) {
 
 	// The tables of IPv6 are missing if the kernel has none.
 	const listening, unconnected = 10, 7
-	tcp, err := tables.NetTCP()
+	tcp, err := tables.NetTCP() //nolint:staticcheck // netlink would list only the sockets of this namespace
 	testkit.Must(t, err)
-	tcp6, _ := tables.NetTCP6()
+	tcp6, _ := tables.NetTCP6() //nolint:staticcheck // the same
 	for _, s := range slices.Concat(tcp, tcp6) {
 		if s.St == listening {
 			add(s.Inode, s.LocalAddr, s.LocalPort, false)

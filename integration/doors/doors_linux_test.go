@@ -92,7 +92,7 @@ func (m *machine) checkJoin(wantAdmitted bool) {
 	t := m.t
 	sockets := m.broker.sockets(t)
 	gossip := sockets[slices.IndexFunc(sockets, func(s socket) bool { return s.port == gossipPort })].address
-	own := strings.Split(gossip, ":")[0]
+	own, _, _ := strings.Cut(gossip, ":")
 	stranger := launch(t, nil, "serve", "--node-id=9", "--data-dir="+filepath.Join(m.dir, "stranger"),
 		"--join="+gossip, "--kafka-listen="+own+":29092", "--cluster-listen="+own+":29192",
 		"--gossip-listen="+own+":29193", "--http-listen=", "--amqp-listen=", "--rocketmq-listen=")

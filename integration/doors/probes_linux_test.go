@@ -53,7 +53,7 @@ func probes() []probe {
 		}},
 		httpProbe("registry", "GET /subjects"), httpProbe("http", "PUT /api/vhosts/stranger"),
 	}
-	for _, path := range strings.Fields(`/metrics /v1/cluster /v1/metadata /v1/log /v1/console/topics /api/users
+	for path := range strings.FieldsSeq(`/metrics /v1/cluster /v1/metadata /v1/log /v1/console/topics /api/users
 		/api/definitions /api/queues /registry/subjects`) {
 		all = append(all, httpProbe("http", "GET "+path))
 	}

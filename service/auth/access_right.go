@@ -79,10 +79,10 @@ func (r Right) VHost() string { return r.vhost }
 
 // resourceName is the name of the resource as ACLs spell it.
 func (r Right) resourceName() string {
-	switch {
-	case r.kind == exchangeName:
+	switch r.kind {
+	case exchangeName:
 		return meta.Scope{Kind: meta.ScopeExchange, VHost: r.vhost, Name: r.Name}.Resource().Name
-	case r.kind == queueName:
+	case queueName:
 		return queueRuleName(meta.QueueName{VHost: r.vhost, Name: r.Name})
 	}
 	return r.Name
