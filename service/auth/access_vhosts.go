@@ -19,7 +19,7 @@ func (g *Guard) MayEnter(id Identity, vhost string) bool {
 	}
 
 	// These operations on the cluster apply in every virtual host.
-	wide := [...]kmsg.ACLOperation{kmsg.ACLOperationCreate, kmsg.ACLOperationDelete, kmsg.ACLOperationAlter}
+	wide := [...]kmsg.ACLOperation{kmsg.ACLOperationCreate, kmsg.ACLOperationDelete}
 	for _, op := range wide {
 		if q.decide(OnCluster(op)).allows() {
 			return true
