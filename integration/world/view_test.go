@@ -195,8 +195,8 @@ func (v view) addAccess(ctx context.Context, admin *kadm.Client) error {
 	for _, result := range results {
 		err = cmp.Or(err, result.Err)
 		for _, a := range result.Described {
-			if a.Principal == "User:ANONYMOUS" && a.Name == "balsa:exchange:/:*" {
-				continue // Below balsa.version 19, this is part of the rule for all topics.
+			if strings.HasPrefix(a.Name, "balsa:exchange:") {
+				continue // The model creates no such rule. It is part of a rule for topics from below balsa.version 19.
 			}
 			aspect := fmt.Sprint(aspectACL, " ", a.Permission, " ", a.Operation, " ", a.Type)
 			v[fact{a.Name, aspect, strings.TrimPrefix(a.Principal, "User:")}] = "exists"
