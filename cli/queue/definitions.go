@@ -60,7 +60,7 @@ func definitionsImportCommand() *cli.Command {
 standard input. Existing queues and exchanges are left unchanged, while users, policies and permissions are replaced.
 If an entry cannot be imported, the command reports it, imports the rest, and exits with 1.
 
-Users keep their RabbitMQ passwords for the PLAIN mechanism, and their permissions become ACLs. If the file would
+Users keep their RabbitMQ passwords for the PLAIN mechanism, and their permissions still apply. If the file would
 replace the password of an existing user, or give that user more access, the command asks before it imports anything.
 --dry-run lists these changes. It does not validate the other entries.
 
