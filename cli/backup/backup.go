@@ -54,7 +54,7 @@ Examples:
 				if err != nil {
 					return err
 				}
-				return showLine(c, job, "the backup has started; follow it with %s", followCommand(c))
+				return base.ShowLine(c, job, "the backup has started; follow it with %s", followCommand(c))
 			}
 			job, err := runJob(c, client, client.CreateBackup)
 			if err != nil {
@@ -294,7 +294,8 @@ func showVerified(c *cli.Context, job *api.BackupJob) error {
 	case job.State != api.JobDone || b == nil:
 		return showFailure(c, job, fmt.Errorf("the verification failed: %s", cmp.Or(job.Error, job.State)))
 	default:
-		return showLine(c, job, "backup %s is valid and %s: %s, %s, of cluster %s", b.ID, operations.BackupState(b),
+		return base.ShowLine(c, job,
+			"backup %s is valid and %s: %s, %s, of cluster %s", b.ID, operations.BackupState(b),
 			humanize.Plural(b.Partitions, "partition"), humanize.Bytes(b.Bytes), b.Cluster)
 	}
 }

@@ -13,14 +13,6 @@ import (
 	"github.com/balsa-broker/balsa/cluster/api"
 )
 
-// showLine prints value as JSON if -o json is given, and otherwise one line.
-func showLine(c *cli.Context, value any, format string, args ...any) error {
-	return base.ShowText(c, value, func(w io.Writer) error {
-		_, err := fmt.Fprintln(w, base.OneLine(fmt.Sprintf(format, args...)))
-		return err
-	})
-}
-
 // showFailure prints value if -o json is given, and returns failure.
 func showFailure(c *cli.Context, value any, failure error) error {
 	return errors.Join(base.ShowText(c, value, func(io.Writer) error { return nil }), failure)

@@ -68,7 +68,7 @@ func takeOver(c *cli.Context, client api.Client) (err error) {
 	if err != nil {
 		return err
 	}
-	return showLine(c, owner, "cluster %s now manages the objects of cluster %s", owner.Cluster, other)
+	return base.ShowLine(c, owner, "cluster %s now manages the objects of cluster %s", owner.Cluster, other)
 }
 
 // lacksRoute reports whether a request has failed because the broker is too old for it.
@@ -140,7 +140,7 @@ func checkAndChange[T any](
 	if result, err = request(c.Context, c.Args().First(), false); err != nil {
 		return err
 	}
-	return showLine(c, result, done, c.Args().First())
+	return base.ShowLine(c, result, done, c.Args().First())
 }
 
 // storeStatus is the output of balsa remote status.

@@ -138,7 +138,7 @@ Examples:
 			if err != nil {
 				return err
 			}
-			return showLine(c, owner, "created the marker of cluster %s in %s", owner.Cluster, owner.Location)
+			return base.ShowLine(c, owner, "created the marker of cluster %s in %s", owner.Cluster, owner.Location)
 		}),
 	}
 }
@@ -152,7 +152,7 @@ type preview struct {
 // consent asks whether a change to the store may proceed. With --dry-run, it only prints the effect.
 func consent(c *cli.Context, p preview) (bool, error) {
 	if c.Bool("dry-run") {
-		return false, showLine(c, p, "nothing was changed; without --dry-run, %s", p.Effect)
+		return false, base.ShowLine(c, p, "nothing was changed; without --dry-run, %s", p.Effect)
 	}
 	return base.RequireConsent(c, p.Effect)
 }

@@ -115,9 +115,9 @@ func restore(c *cli.Context, client api.Client, request api.RestoreRequest) erro
 	}
 	switch {
 	case request.DryRun:
-		return showLine(c, r, "nothing was changed")
+		return base.ShowLine(c, r, "nothing was changed")
 	case !c.Bool("wait"):
-		return showLine(c, r, "follow it with %s", followCommand(c))
+		return base.ShowLine(c, r, "follow it with %s", followCommand(c))
 	}
 	s, err := follow(c, client, func(s *api.BackupStatus) (string, error) {
 		switch now := s.Restore; {
@@ -142,7 +142,7 @@ func restore(c *cli.Context, client api.Client, request api.RestoreRequest) erro
 		return showFailure(c, s.Restore, fmt.Errorf("the restore was %s", s.Restore.State))
 	}
 	if s.Restore.LostCount == 0 {
-		return showLine(c, s.Restore, "restored %s", operations.RestoreSubject(r))
+		return base.ShowLine(c, s.Restore, "restored %s", operations.RestoreSubject(r))
 	}
 	return base.ShowText(c, s.Restore, func(w io.Writer) error {
 		fmt.Fprintf(w, "restored %s, except for %s:\n", base.OneLine(operations.RestoreSubject(r)), lostText(s.Restore))
@@ -193,7 +193,7 @@ func cancelRestore(c *cli.Context, client api.Client) error {
 	}
 	if c.Bool("dry-run") {
 		result := map[string]any{"dry_run": true, "effect": effect, "validated": plan != nil}
-		return showLine(c, result, "nothing was changed; without --dry-run, %s", effect)
+		return base.ShowLine(c, result, "nothing was changed; without --dry-run, %s", effect)
 	}
 	if ok, err := base.ConfirmEffects(c, effect); !ok {
 		return err
@@ -203,5 +203,5 @@ func cancelRestore(c *cli.Context, client api.Client) error {
 		return err
 	}
 	sentences := append([]string{operations.RestoreSubject(r)}, r.Notes...)
-	return showLine(c, r, "cancelled the restore of %s", strings.Join(sentences, ". "))
+	return base.ShowLine(c, r, "cancelled the restore of %s", strings.Join(sentences, ". "))
 }

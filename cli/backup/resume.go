@@ -54,19 +54,19 @@ func resume(c *cli.Context) error {
 	}
 	request.DryRun, result.DryRun = selected.DryRun, selected.DryRun
 	if len(result.Topics) == 0 {
-		return showLine(c, result, "nothing to resume")
+		return base.ShowLine(c, result, "nothing to resume")
 	}
 	names := humanize.List(result.Topics, namesShown)
 	if ok, err := base.ConfirmEffects(c, resumeEffects(result)...); !ok {
 		return err
 	}
 	if request.DryRun {
-		return showLine(c, result, "would resume %s; nothing was changed", names)
+		return base.ShowLine(c, result, "would resume %s; nothing was changed", names)
 	}
 	if result, err = base.CallAPI(c, send); err != nil {
 		return err
 	}
-	return showLine(c, result, "resumed %s", humanize.List(result.Topics, namesShown))
+	return base.ShowLine(c, result, "resumed %s", humanize.List(result.Topics, namesShown))
 }
 
 // resumeEffects describes the result of a dry run.

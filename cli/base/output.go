@@ -49,6 +49,14 @@ func ShowText(c *cli.Context, value any, text func(w io.Writer) error) error {
 	return text(c.App.Writer)
 }
 
+// ShowLine prints value as JSON if -o json is given. Otherwise it prints the text as one line.
+func ShowLine(c *cli.Context, value any, format string, args ...any) error {
+	return ShowText(c, value, func(w io.Writer) error {
+		_, err := fmt.Fprintln(w, OneLine(fmt.Sprintf(format, args...)))
+		return err
+	})
+}
+
 // ShowLines prints the slice as JSON if -o json is given. Otherwise it prints one line for each element.
 func ShowLines[T any](c *cli.Context, all []T, line func(T) string) error {
 	return ShowText(c, all, func(w io.Writer) error {

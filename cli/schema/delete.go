@@ -64,7 +64,7 @@ func (d *deletion) String() string {
 func (d *deletion) run(c *cli.Context, registry *sr.Client) error {
 	err := base.RegistryError(d.plan(c.Context, registry))
 	if base.ExitCode(err) == base.ExitNotFound && c.Bool("if-exists") {
-		return showLine(c, d, "%s: nothing to delete", d.Subject)
+		return base.ShowLine(c, d, "%s: nothing to delete", d.Subject)
 	}
 	if err != nil {
 		return err
@@ -92,7 +92,7 @@ func (d *deletion) run(c *cli.Context, registry *sr.Client) error {
 			return fmt.Errorf("%s: soft-deleted, but the permanent deletion failed: %w", d, err)
 		}
 	}
-	return showLine(c, d, "%s: %s", d, how)
+	return base.ShowLine(c, d, "%s: %s", d, how)
 }
 
 // plan finds the versions. It replaces "latest" with a number, so that a repeated request deletes nothing else.
@@ -133,7 +133,7 @@ func (d *deletion) preview(c *cli.Context, registry *sr.Client, effect string) e
 				n, humanize.Ints(ids))
 		}
 	}
-	return showLine(c, d, "%s", effect)
+	return base.ShowLine(c, d, "%s", effect)
 }
 
 // send deletes the versions. They may be deleted already, even by an earlier attempt whose response was lost.

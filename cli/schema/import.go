@@ -121,7 +121,7 @@ func (m *importer) run() error {
 	result := map[string]any{
 		"versions": imported, "unchanged": p.unchanged, "settings": changed, "dry_run": m.c.Bool("dry-run"),
 	}
-	return showLine(m.c, result, "%s and %s %s; %s already present",
+	return base.ShowLine(m.c, result, "%s and %s %s; %s already present",
 		humanize.Plural(imported, "version"), humanize.Plural(changed, "setting"), outcome,
 		humanize.Plural(p.unchanged, "version"))
 }

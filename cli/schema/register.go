@@ -78,7 +78,7 @@ func register(ctx context.Context, c *cli.Context, registry *sr.Client, s sr.Sch
 	result := map[string]any{
 		"subject": subject, "version": v.Version, "id": v.ID, "schemaType": s.Type, "created": created,
 	}
-	return showLine(c, result, "%s: %s version %d, ID %d (%s)", subject, outcome, v.Version, v.ID, s.Type)
+	return base.ShowLine(c, result, "%s: %s version %d, ID %d (%s)", subject, outcome, v.Version, v.ID, s.Type)
 }
 
 // warnIfEmpty points out a subject that may be mistyped, where the registry accepts any name.
@@ -120,7 +120,7 @@ func check(ctx context.Context, c *cli.Context, registry *sr.Client, s sr.Schema
 		"subject": subject, "compatible": verdict.Is, "reasons": append([]string{}, verdict.Messages...),
 	}
 	if verdict.Is {
-		return showLine(c, result, "%s: compatible", subject)
+		return base.ShowLine(c, result, "%s: compatible", subject)
 	}
 	err = base.ShowText(c, result, func(w io.Writer) error {
 		for _, reason := range verdict.Messages {

@@ -2,8 +2,6 @@
 package schema
 
 import (
-	"fmt"
-	"io"
 	"slices"
 	"strings"
 
@@ -43,14 +41,6 @@ func choice(c *cli.Context, flag string, allowed ...string) (string, error) {
 	return value, nil
 }
 
-// showLine prints value as JSON if -o json is given, and otherwise one line.
-func showLine(c *cli.Context, value any, format string, args ...any) error {
-	return base.ShowText(c, value, func(w io.Writer) error {
-		_, err := fmt.Fprintln(w, base.OneLine(fmt.Sprintf(format, args...)))
-		return err
-	})
-}
-
 func adoptCommand() *cli.Command {
 	return &cli.Command{
 		Name: "adopt", Usage: "take over the topic of another schema registry",
@@ -76,7 +66,7 @@ func adopt(c *cli.Context, client api.Client) error {
 	case err != nil:
 		return base.RegistryError(err)
 	case status.State == api.RegistryOwned:
-		return showLine(c, status, "%s already belongs to Balsa's registry", status.Topic)
+		return base.ShowLine(c, status, "%s already belongs to Balsa's registry", status.Topic)
 	case status.State == api.RegistryUnused:
 		return base.Errorf(base.ExitNotFound, "there is no topic %s to adopt; the first schema creates it", status.Topic)
 	}
@@ -87,5 +77,5 @@ func adopt(c *cli.Context, client api.Client) error {
 	if status, err = client.AdoptRegistry(c.Context, c.String("registry-group")); err != nil {
 		return err
 	}
-	return showLine(c, status, "%s: adopted", status.Topic)
+	return base.ShowLine(c, status, "%s: adopted", status.Topic)
 }

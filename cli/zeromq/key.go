@@ -73,13 +73,6 @@ func keyArguments(c *cli.Context) (api.CurveKey, error) {
 	return k, nil
 }
 
-func showLine(c *cli.Context, value any, format string, args ...any) error {
-	return base.ShowText(c, value, func(w io.Writer) error {
-		_, err := fmt.Fprintf(w, format+"\n", args...)
-		return err
-	})
-}
-
 func generateKey(c *cli.Context) error {
 	secret := zmtp.NewSecretKey()
 	k := api.CurveKey{User: userArgument(c), Key: secret.Public().Text()}
@@ -96,8 +89,11 @@ func generateKey(c *cli.Context) error {
 		result := map[string]string{
 			"user": k.User, "server_key": server.Key, "public_key": k.Key, "secret_key": secret.Text(),
 		}
-		return showLine(c, result, "CURVE_SERVERKEY='%s'\nCURVE_PUBLICKEY='%s'\nCURVE_SECRETKEY='%s'",
-			server.Key, k.Key, secret.Text())
+		return base.ShowText(c, result, func(w io.Writer) error {
+			_, err := fmt.Fprintf(w, "CURVE_SERVERKEY='%s'\nCURVE_PUBLICKEY='%s'\nCURVE_SECRETKEY='%s'\n",
+				server.Key, k.Key, secret.Text())
+			return err
+		})
 	})
 }
 
@@ -110,7 +106,7 @@ func addKey(c *cli.Context) error {
 		if err := adm.API().AddCurveKey(ctx, k); err != nil {
 			return err
 		}
-		return showLine(c, k, "%s: key added", base.OneLine(k.User))
+		return base.ShowLine(c, k, "%s: key added", k.User)
 	})
 }
 
@@ -152,7 +148,7 @@ func removeKey(c *cli.Context) error {
 		if err := adm.API().RemoveCurveKey(ctx, k); err != nil {
 			return err
 		}
-		return showLine(c, k, "%s: key removed", base.OneLine(k.User))
+		return base.ShowLine(c, k, "%s: key removed", k.User)
 	})
 }
 
@@ -162,6 +158,6 @@ func showServerKey(c *cli.Context) error {
 		if err != nil {
 			return err
 		}
-		return showLine(c, server, "%s", server.Key)
+		return base.ShowLine(c, server, "%s", server.Key)
 	})
 }
