@@ -27,8 +27,7 @@ func (s *Server) closure(w http.ResponseWriter, r *http.Request) {
 }
 
 func (s *Server) changeClosure(w http.ResponseWriter, r *http.Request) {
-	if r.Header.Get(api.BrokerHeader) != "yes" {
-		writeText(w, http.StatusForbidden, "the header "+api.BrokerHeader+": yes is missing\n")
+	if !hasBrokerHeader(w, r) {
 		return
 	}
 	var request api.ClosureChange

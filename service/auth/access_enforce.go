@@ -83,10 +83,7 @@ func (g *Guard) Closed() bool {
 }
 
 // HasUser reports whether the cluster stores a user of this name.
-func (g *Guard) HasUser(name string) bool {
-	users := g.o.Image().Users
-	return users != nil && len(users.ByName[name]) > 0
-}
+func (g *Guard) HasUser(name string) bool { return len(g.o.Image().User(name)) > 0 }
 
 // HasSigningSecret reports whether a user can sign RocketMQ's requests.
 func (g *Guard) HasSigningSecret(name string) bool {

@@ -71,7 +71,7 @@ func (g *Guard) Signature(
 	ctx context.Context, id Identity, user string, signedWith func(secret []byte) bool,
 ) (Identity, error) {
 	a := attempt{user, id.Host, "signature"}
-	secret := g.signingSecret(g.o.Image(), user)
+	secret := g.o.Image().SigningSecret(user)
 	valid := signedWith(secret) // also without a secret, so that the time does not reveal which users have one
 	switch {
 	case user == "":
@@ -85,21 +85,17 @@ func (g *Guard) Signature(
 		return id, nil
 	}
 	g.succeeded(a)
-	return provenIdentity(user, id.Host, &knownSecret{g, user, secret}), nil
+	return provenIdentity(user, id.Host, &knownSecret{user, secret}), nil
 }
-
-// signingSecret returns a user's secret. It is empty if the user has none.
-func (g *Guard) signingSecret(img *meta.Image, user string) []byte { return img.SigningSecret(user) }
 
 // knownSecret is the evidence of a client that has signed a request. It is immutable.
 type knownSecret struct {
-	g      *Guard
 	user   string
 	secret []byte
 }
 
 func (s *knownSecret) check(img *meta.Image, _ time.Time) (time.Time, error) {
-	if !bytes.Equal(s.g.signingSecret(img, s.user), s.secret) {
+	if !bytes.Equal(img.SigningSecret(s.user), s.secret) {
 		return time.Time{}, fmt.Errorf("the secret of user '%s' was changed or removed", s.user)
 	}
 	return time.Time{}, nil

@@ -64,9 +64,9 @@ func (p *restorePlan) weakerSecurity(img *meta.Image, target *config.Broker) (re
 func (p *restorePlan) promotedUser(img *meta.Image, target *config.Broker) string {
 	for _, principal := range target.SuperUsers() {
 		name := strings.TrimPrefix(principal, "User:")
-		keepsPassword := usersOf(img)[name] != nil && p.request.Passwords != api.PasswordsOfBackup
+		keepsPassword := img.User(name) != nil && p.request.Passwords != api.PasswordsOfBackup
 		wasAdministrator := slices.Contains(p.image.Closure().Administrators, principal)
-		if keepsPassword || wasAdministrator || usersOf(p.image)[name] == nil {
+		if keepsPassword || wasAdministrator || p.image.User(name) == nil {
 			continue
 		}
 

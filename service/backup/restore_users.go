@@ -43,7 +43,7 @@ func usersOf(img *meta.Image) map[string]meta.User {
 // otherPasswords returns the sorted users that both images have, with different credentials.
 func otherPasswords(backup, target *meta.Image) (names []string) {
 	for _, name := range slices.Sorted(maps.Keys(usersOf(target))) {
-		if old := usersOf(backup)[name]; old != nil && !maps.Equal(old, usersOf(target)[name]) {
+		if old := backup.User(name); old != nil && !maps.Equal(old, target.User(name)) {
 			names = append(names, name)
 		}
 	}
@@ -69,7 +69,7 @@ func (p *restorePlan) planUsers(target *meta.Image) error {
 
 	var added []string
 	for name := range usersOf(target) {
-		if p.image.Users != nil && usersOf(p.image)[name] == nil {
+		if p.image.Users != nil && p.image.User(name) == nil {
 			added = append(added, name)
 		}
 	}
@@ -88,8 +88,8 @@ func (p *restorePlan) planUsers(target *meta.Image) error {
 func passwordCommands(backup, target *meta.Image) (commands []meta.Command) {
 	for _, name := range otherPasswords(backup, target) {
 		var c meta.SetUsers
-		wanted := usersOf(backup)[name]
-		for mechanism := range usersOf(target)[name] {
+		wanted := backup.User(name)
+		for mechanism := range target.User(name) {
 			if _, kept := wanted[mechanism]; !kept {
 				c.Changes = append(c.Changes, meta.UserChange{Name: name, Mechanism: mechanism})
 			}

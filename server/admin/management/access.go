@@ -171,7 +171,8 @@ func (a *handlers) authorize(r *http.Request, rights ...auth.Right) error {
 // auth.OnQueue or auth.OnExchange. The default exchange is visible to every user.
 func (a *handlers) visibility(r *http.Request) func(on resourceRight, vhost, name string) bool {
 	id := auth.IdentityOfRequest(r)
-	checks, monitors := a.Guard.Checks(id), a.monitors(r)
+	checks := a.Guard.Checks(id)
+	monitors := checks && a.monitors(r)
 	return func(on resourceRight, vhost, name string) bool {
 		if !checks || name == "" {
 			return true

@@ -308,7 +308,7 @@ func (i *importer) virtualHost(v *virtualHost) error {
 func (i *importer) skipsPermission(vhost, user string) error {
 	img := i.a.Node.Image()
 	switch {
-	case user == "guest" && credentialsOf(img, user) == nil:
+	case user == "guest" && img.User(user) == nil:
 		return skip("there is no user guest")
 	case !img.HasScopes():
 		return skip(fmt.Sprintf("this needs balsa.version %d; run `balsa feature upgrade` and import the file again",
@@ -323,7 +323,7 @@ func (i *importer) permission(p *permission) error {
 	}
 	p.VHost = i.vhostOf(p.VHost)
 	notes, err := i.a.setPermission(i.r, p)
-	if err == nil && credentialsOf(i.a.Node.Image(), p.User) == nil {
+	if err == nil && i.a.Node.Image().User(p.User) == nil {
 		notes = append(notes, "there is no such user; it applies to a certificate, token or later user of that name")
 	}
 	for _, note := range notes {

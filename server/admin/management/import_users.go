@@ -23,7 +23,7 @@ var tagNotes = map[string]string{
 // user creates a user, or makes an existing one match the entry.
 func (i *importer) user(u *user) error {
 	img := i.a.Node.Image()
-	exists := credentialsOf(img, u.Name) != nil
+	exists := img.User(u.Name) != nil
 	if !exists && u.isDefaultGuest() {
 		return skip("the password is guest, which RabbitMQ accepts only from localhost and Balsa would accept " +
 			"from anywhere")
@@ -46,7 +46,7 @@ func (i *importer) user(u *user) error {
 	note := func(text string) { i.add(&i.report.Notes, "users "+u.Name+": "+text) }
 	if exists {
 		note("the user exists, and now has the file's " + strings.Join(u.changes(), " and "))
-	} else if !auth.HasPassword(credentialsOf(i.a.Node.Image(), u.Name)) {
+	} else if !auth.HasPassword(i.a.Node.Image().User(u.Name)) {
 		note("the file has no password for this user; `balsa user password` sets one")
 	}
 	for _, tag := range gained {
@@ -84,7 +84,7 @@ func (u *user) isDefaultGuest() bool {
 // changedPart returns the entry of an existing user without the fields that already have their values.
 func (a *handlers) changedPart(img *meta.Image, u *user) *user {
 	part := *u
-	if !u.setsPassword() || u.hasPasswordOf(credentialsOf(img, u.Name)) {
+	if !u.setsPassword() || u.hasPasswordOf(img.User(u.Name)) {
 		part.Password, part.Hash = nil, nil
 	}
 	sorted := func(list []string) []string { return slices.Compact(slices.Sorted(slices.Values(list))) }
@@ -148,7 +148,7 @@ func (i *importer) review() []string {
 	}
 	importList(reviewer, "permissions", 1, func(p *permission) error {
 		vhost := reviewer.vhostOf(p.VHost)
-		exists := credentialsOf(img, p.User) != nil || permitted[p.User]
+		exists := img.User(p.User) != nil || permitted[p.User]
 		if exists && reviewer.checkConfined(p.VHost) == nil && p.mayExceed(stored[[2]any{p.User, vhost}]) {
 			lines = append(lines, fmt.Sprintf("the existing user %s gets new permissions in vhost %s", p.User, vhost))
 		}
@@ -170,7 +170,7 @@ func (i *importer) review() []string {
 }
 
 func (i *importer) reviewUser(img *meta.Image, entry *user) (lines []string) {
-	if credentialsOf(img, entry.Name) == nil {
+	if img.User(entry.Name) == nil {
 		return nil
 	}
 	u := i.a.changedPart(img, entry)

@@ -62,7 +62,7 @@ func loadedKey(names ...any) meta.ParameterKey {
 // loadUser is importer.user for a starting broker.
 func (i *importer) loadUser(u *user) error {
 	img, key := i.a.Node.Image(), loadedKey("user", u.Name)
-	last, exists := parameterValue[*loadedEntry](img, key), credentialsOf(img, u.Name) != nil
+	last, exists := parameterValue[*loadedEntry](img, key), img.User(u.Name) != nil
 	password := digestOf(u.Password, u.Hash)
 	next := loadedEntry{Fields: digestOf(u.Tags, u.Limits)}
 	samePassword := last != nil && last.Password.matches(password)
@@ -153,7 +153,7 @@ func (i *importer) checkLoadable(user string) error {
 	img := i.a.Node.Image()
 	switch last := parameterValue[*loadedEntry](img, loadedKey("user", user)); {
 	case last == nil:
-	case credentialsOf(img, user) == nil:
+	case img.User(user) == nil:
 		return skip("the user was deleted")
 	case last.Foreign:
 		return skip("the user had another password than the file, so the entry may be meant for somebody else")
@@ -170,7 +170,7 @@ func (a *handlers) loadAdministrator(r *http.Request, name, password string) err
 	if last != nil && last.Fields == name && last.Password.matches(password) {
 		// Only a feature upgrade completes the rules, and only if the user is still an administrator.
 		present := tags(a.tagsOf(img, name))
-		if last.Scoped || !img.HasScopes() || credentialsOf(img, name) == nil ||
+		if last.Scoped || !img.HasScopes() || img.User(name) == nil ||
 			!slices.Contains(present, administratorTag) {
 			return nil
 		}

@@ -44,7 +44,7 @@ func (a *handlers) listOfUsers(
 	return func(r *http.Request, vhost string) (any, error) {
 		img, user := a.Node.Image(), pathValue(r, "user")
 		found := list(img, vhost, user)
-		if user != "" && len(found) == 0 && credentialsOf(img, user) == nil {
+		if user != "" && len(found) == 0 && img.User(user) == nil {
 			return nil, errNotFound
 		}
 		return found, nil

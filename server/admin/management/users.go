@@ -104,14 +104,6 @@ func withoutPassword(name string) []meta.UserChange {
 	return []meta.UserChange{{Name: name, Mechanism: meta.PlainOnly, Credential: new(auth.NoPassword())}}
 }
 
-// credentialsOf returns nil if there is no such user.
-func credentialsOf(img *meta.Image, name string) meta.User {
-	if img.Users == nil {
-		return nil
-	}
-	return img.Users.ByName[name]
-}
-
 func clusterRule(user string, op kmsg.ACLOperation) meta.ACL {
 	return meta.ACL{
 		ACLResource: meta.ACLResource{Type: kmsg.ACLResourceTypeCluster, Name: auth.ClusterName}, ACLRule: ruleFor(user, op, true),
@@ -140,7 +132,7 @@ func (a *handlers) tagsOf(img *meta.Image, name string) []string {
 
 func (a *handlers) describeUser(img *meta.Image, name string) object {
 	hash := ""
-	if auth.HasPassword(credentialsOf(img, name)) {
+	if auth.HasPassword(img.User(name)) {
 		hash = hiddenHash
 	}
 	return object{
@@ -171,7 +163,7 @@ func (a *handlers) listUsersWithoutPermissions(*http.Request) (any, error) {
 
 func (a *handlers) getUser(r *http.Request) (any, error) {
 	img, name := a.Node.Image(), pathValue(r, "user")
-	if credentialsOf(img, name) == nil {
+	if img.User(name) == nil {
 		return nil, errNotFound
 	}
 	return a.describeUser(img, name), nil
@@ -206,7 +198,7 @@ func (a *handlers) setUser(r *http.Request, u *user) error {
 	if err := img.NeedsLevel(meta.TrustLevel, "Changes of users through this API"); err != nil {
 		return err
 	}
-	if changes == nil && credentialsOf(img, u.Name) == nil {
+	if changes == nil && img.User(u.Name) == nil {
 		changes = withoutPassword(u.Name)
 	}
 	if changes != nil {
@@ -311,7 +303,7 @@ func (a *handlers) removeUser(r *http.Request, name string) error {
 	a.changingACLs.Lock()
 	defer a.changingACLs.Unlock()
 	var changes []meta.UserChange
-	for mechanism := range credentialsOf(a.Node.Image(), name) {
+	for mechanism := range a.Node.Image().User(name) {
 		changes = append(changes, meta.UserChange{Name: name, Mechanism: mechanism})
 	}
 	if changes == nil {
