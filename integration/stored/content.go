@@ -137,7 +137,7 @@ func verify(ctx context.Context, brokers []string) error {
 	wrong := func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) }
 
 	for p := range int32(partitions) {
-		got, err := read(ctx, brokers, orders, p, perPart)
+		got, err := read(ctx, brokers, orders, p, count(perPart))
 		if err != nil {
 			return err
 		}
@@ -148,7 +148,7 @@ func verify(ctx context.Context, brokers []string) error {
 		}
 	}
 	last := map[string]string{}
-	got, err := read(ctx, brokers, balances, 0, -1)
+	got, err := read(ctx, brokers, balances, 0, upTo(accounts*updates-1))
 	if err != nil {
 		return err
 	}
@@ -160,7 +160,7 @@ func verify(ctx context.Context, brokers []string) error {
 			wrong("%s: %s has %q", balances, key, last[key])
 		}
 	}
-	if got, err = read(ctx, brokers, quick, 0, 100); err != nil {
+	if got, err = read(ctx, brokers, quick, 0, count(100)); err != nil {
 		return err
 	}
 	for i, r := range got {
@@ -208,7 +208,7 @@ func verify(ctx context.Context, brokers []string) error {
 
 // verifyPayments returns an error unless a topic begins with the two transactions that pay has committed.
 func verifyPayments(ctx context.Context, brokers []string, topic string) error {
-	got, err := read(ctx, brokers, topic, 0, 40)
+	got, err := read(ctx, brokers, topic, 0, count(40))
 	for i, r := range got {
 		if want := fmt.Sprintf("%d.%d", i/20*2, i%20); string(r.Value) != want {
 			return fmt.Errorf("%s: record %d is %q, want %q", topic, i, r.Value, want)
@@ -217,8 +217,21 @@ func verifyPayments(ctx context.Context, brokers []string, topic string) error {
 	return err
 }
 
-// read returns the first n committed records of a partition, or all of them if n is -1.
-func read(ctx context.Context, brokers []string, topic string, p int32, n int) ([]*kgo.Record, error) {
+// enough reports whether the records that have been read are all that the reader expects.
+type enough func([]*kgo.Record) bool
+
+// count expects exactly n records.
+func count(n int) enough {
+	return func(all []*kgo.Record) bool { return len(all) == n }
+}
+
+// upTo expects records up to an offset. It is for a compacted partition, whose number of records is unknown.
+func upTo(last int64) enough {
+	return func(all []*kgo.Record) bool { return len(all) > 0 && all[len(all)-1].Offset == last }
+}
+
+// read returns the committed records at the start of a partition. It waits for the partition to elect a leader.
+func read(ctx context.Context, brokers []string, topic string, p int32, done enough) ([]*kgo.Record, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, 3*time.Minute, fmt.Errorf("%s/%d: the records do not come", topic, p))
 	defer cancel()
 	cl, err := newClient(brokers, kgo.FetchIsolationLevel(kgo.ReadCommitted()),
@@ -227,17 +240,8 @@ func read(ctx context.Context, brokers []string, topic string, p int32, n int) (
 		return nil, err
 	}
 	defer cl.Close()
-	end := int64(-1)
-	if n < 0 {
-		ends, err := kadm.NewClient(cl).ListEndOffsets(ctx, topic)
-		if err != nil {
-			return nil, err
-		}
-		o, _ := ends.Lookup(topic, p)
-		end = o.Offset
-	}
 	var all []*kgo.Record
-	for len(all) != n && (end < 0 || len(all) == 0 || all[len(all)-1].Offset < end-1) {
+	for !done(all) {
 		fetches := cl.PollFetches(ctx)
 		if ctx.Err() != nil {
 			return nil, context.Cause(ctx)
