@@ -45,6 +45,9 @@ const (
 // BalsaLevel is the balsa.version of this version of Balsa.
 const BalsaLevel = 19
 
+// KeptLevel is the balsa.version from which a cluster keeps the messages that older brokers drop by default.
+const KeptLevel = 19
+
 // ClosedLevel is the balsa.version that adds the credentials that a cluster issues to its brokers, rules that name a
 // virtual host and a kind of resource, and revocations. Older brokers would not enforce them.
 const ClosedLevel = 19
