@@ -67,6 +67,11 @@ func (b *Broker) OffsetsRetention() time.Duration {
 	return time.Duration(b.v.long("offsets.retention.minutes")) * time.Minute
 }
 
+// OffsetsLastAsRecordsDo reports whether an offset outlasts OffsetsRetention while a group could continue from it.
+func (b *Broker) OffsetsLastAsRecordsDo() bool {
+	return b.source["offsets.retention.minutes"] == SourceDefault
+}
+
 func (b *Broker) OffsetsRetentionCheckInterval() time.Duration {
 	return b.ms("offsets.retention.check.interval.ms")
 }

@@ -37,9 +37,11 @@ func ValidateGroup(overrides map[string]string, b *Broker) error {
 		switch _, set := overrides[name]; {
 		case !set:
 		case lo != "" && n < b.v.long(lo):
-			return &Error{Name: name, Scope: ScopeGroup, Msg: fmt.Sprintf("%s must be greater than or equal to %s", name, lo)}
+			text := fmt.Sprintf("%s must be greater than or equal to %s (%d)", name, lo, b.v.long(lo))
+			return &Error{Name: name, Scope: ScopeGroup, Msg: text}
 		case n > b.v.long(hi):
-			return &Error{Name: name, Scope: ScopeGroup, Msg: fmt.Sprintf("%s must be less than or equal to %s", name, hi)}
+			text := fmt.Sprintf("%s must be less than or equal to %s (%d)", name, hi, b.v.long(hi))
+			return &Error{Name: name, Scope: ScopeGroup, Msg: text}
 		}
 	}
 	for _, kind := range []string{"consumer", "share", "streams"} {

@@ -89,7 +89,8 @@ var coordinatorSettings = []*Setting{
 		differs("104857600", "The active segment is never compacted. Small segments keep 50 partitions at about 30 MiB instead of 5 GiB.").with(atLeast(minSegment)),
 	brokerRow("offsets.retention.minutes", Int, ReadOnly, "10080",
 		"How long a group's offsets are kept after its last member leaves, or after the commit if it never had "+
-			"members.").with(atLeast(1)),
+			"members. Unless this is set, an offset is also kept until the record at that offset has been deleted.").
+		with(atLeast(1)),
 	brokerRow("offsets.retention.check.interval.ms", Long, ReadOnly, "600000", "How often the coordinator checks for expired offsets.").with(atLeast(1)),
 	brokerRow("offset.metadata.max.bytes", Int, ReadOnly, "4096", "The maximum size of the metadata string of a committed offset.").with(atLeast(0)),
 	brokerRow("offsets.commit.timeout.ms", Int, ReadOnly, "5000", "How long an offset commit waits for replication.").with(atLeast(1)),

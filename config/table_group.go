@@ -33,7 +33,7 @@ var groupSettings = []*Setting{
 		from("group.streams.assignment.interval.ms")).
 		ignored("Balsa assigns at the first heartbeat after a member or a topic changes.").with(atLeast(0)),
 	Setting{
-		Name: "streams.assignor.name", Type: String, Scope: ScopeGroup, Mode: Dynamic, Null: true,
+		Name: "streams.assignor.name", Type: String, Scope: ScopeGroup, Mode: Dynamic, Default: "sticky",
 		Doc: "The task assignor of a streams group. The only one is `sticky`.",
 	}.with(oneOf("sticky")),
 	groupRow("streams.heartbeat.interval.ms", Int, "5000", "The heartbeat interval for members of a streams group.",

@@ -173,7 +173,8 @@ var topicSettings = []*Setting{
 		from("log.index.size.max.bytes")).ignored("The sparse index grows with its segment.").with(atLeast(4)),
 	topicRow("segment.jitter.ms", Long, "0", "The maximum random time subtracted from segment.ms, so that segments do not all roll at once.",
 		from("log.roll.jitter.ms"), times("log.roll.jitter.hours", 3_600_000)).with(atLeast(0)),
-	topicRow("segment.ms", Long, "604800000", "The age at which a new segment is started.",
+	topicRow("segment.ms", Long, "604800000", "The age at which a new segment is started. With a retention.ms of "+
+		"less than a week, the default is a quarter of it, and at least a minute.",
 		from("log.roll.ms"), times("log.roll.hours", 3_600_000)).with(atLeast(1)),
 	topicRow("unclean.leader.election.enable", Boolean, "false", "Whether an out-of-sync replica may become leader.",
 		from("unclean.leader.election.enable")).only("A leader always has every acknowledged record."),

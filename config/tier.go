@@ -97,6 +97,9 @@ func (s *Setting) inheritedBy(overrides map[string]string, b *Broker) (string, S
 	if source == SourceDefault && s.Name == "segment.bytes" && Tiered(overrides) {
 		v = tieredSegmentBytes
 	}
+	if source == SourceDefault && s.Name == "segment.ms" {
+		v = defaultSegmentMillis(s, overrides, b)
+	}
 	return v, source
 }
 

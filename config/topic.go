@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
@@ -185,6 +186,22 @@ func (s *Setting) inherited(b *Broker) (string, Source) {
 		}
 	}
 	return s.Default, SourceDefault
+}
+
+// defaultSegmentMillis returns segment.ms for a topic for which nobody has set it. Only whole segments are deleted, so
+// a week's segment would keep the records of a topic with a shorter retention for much too long.
+func defaultSegmentMillis(s *Setting, overrides map[string]string, b *Broker) string {
+	const (
+		segmentsPerRetention = 4
+		leastMillis          = 60_000
+	)
+	usual, _ := strconv.ParseInt(s.Default, 10, 64)
+	retention := topicByName["retention.ms"].effectiveLong(overrides, b)
+	policy := cmp.Or(overrides["cleanup.policy"], b.v["log.cleanup.policy"])
+	if retention <= 0 || retention >= usual || !slices.Contains(SplitList(policy), "delete") {
+		return s.Default
+	}
+	return strconv.FormatInt(max(retention/segmentsPerRetention, leastMillis), 10)
 }
 
 // effectiveLong returns a numeric setting's override, which must be valid, or else its inherited value.
