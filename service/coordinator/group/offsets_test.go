@@ -379,7 +379,7 @@ func TestListGroups(t *testing.T) {
 func TestOffsetRetention(t *testing.T) {
 	const day = 24 * time.Hour
 	// A standalone consumer's offsets expire relative to their commit.
-	onStage(t, nil, func(w *stage) {
+	onStage(t, weekOfRetention, func(w *stage) {
 		w.days()
 		w.code(w.commit(1, nil), nil)
 		time.Sleep(3 * day)
@@ -400,7 +400,7 @@ func TestOffsetRetention(t *testing.T) {
 		}
 	})
 	// A group's offsets expire after its last member leaves. Before that, only those of unsubscribed topics expire.
-	onStage(t, nil, func(w *stage) {
+	onStage(t, weekOfRetention, func(w *stage) {
 		w.days()
 		a := w.joiner(9)
 		a.req.SessionTimeoutMillis = 1_800_000
@@ -434,7 +434,7 @@ func TestOffsetRetention(t *testing.T) {
 		w.is("Dead", 0)
 	})
 	// The same for a KIP-848 group.
-	onStage(t, nil, func(w *stage) {
+	onStage(t, weekOfRetention, func(w *stage) {
 		w.days()
 		beat := func(r *kmsg.ConsumerGroupHeartbeatRequest) int32 {
 			resp := w.c.ConsumerGroupHeartbeat(w.t.Context(), Client{ID: "c", Host: "/h"}, r)
@@ -458,7 +458,7 @@ func TestOffsetRetention(t *testing.T) {
 		w.is("Dead", 0)
 	})
 	// An offset that an open transaction will replace is kept. An offset with its own retention time uses that.
-	onStage(t, nil, func(w *stage) {
+	onStage(t, weekOfRetention, func(w *stage) {
 		w.days()
 		w.code(w.commit(1, nil), nil)
 		w.code(w.commit(2, func(r *kmsg.OffsetCommitRequest) {

@@ -9,7 +9,8 @@ import (
 )
 
 // Committed offsets are deleted with their topic, or offsets.retention.minutes after their group became empty. If the
-// group never had members or no longer subscribes to the topic, the retention period starts at the commit. An empty
+// group never had members or no longer subscribes to the topic, the retention period starts at the commit. Unless
+// that setting is given, an offset also stays for as long as a group could continue from it. An empty
 // group is deleted with its last offset. The coordinator logs these deletions as tombstones.
 
 // janitor deletes expired offsets and the offsets of deleted topics, for as long as this broker leads the partition.
@@ -157,19 +158,54 @@ func (s *shard) tombstones(id string, which func(*Group) []Partition) (records [
 
 // expireOffsets deletes expired offsets, and empty groups that have no offsets left.
 func (s *shard) expireOffsets(now time.Time) {
-	for _, id := range slices.Sorted(maps.Keys(s.ids())) {
-		if s.lead.Context().Err() != nil {
-			return
+	starts := logStarts{}
+	pass := func() {
+		for _, id := range slices.Sorted(maps.Keys(s.ids())) {
+			if s.lead.Context().Err() != nil {
+				return
+			}
+			s.withExclusive(s.group(id), func(g *group) { s.expireGroup(g, now, starts) })
 		}
-		s.withExclusive(s.group(id), func(g *group) { s.expireGroup(g, now) })
+	}
+
+	// The first pass notes the log starts that it needs. Their leaders may be slow, so they are asked without a lock.
+	pass()
+	if len(starts) > 0 {
+		s.lookUp(starts)
+		pass()
 	}
 }
 
-func (s *shard) expireGroup(g *group, now time.Time) {
+// logStarts holds the log starts of partitions. A start that is not known is 0, which keeps every offset.
+type logStarts map[meta.PartitionKey]int64
+
+// lookUp asks the leaders for the log starts of the partitions in starts.
+func (s *shard) lookUp(starts logStarts) {
+	for key, offsets := range s.c.offsets(s.lead.Context(), slices.Collect(maps.Keys(starts))) {
+		starts[key] = offsets.Start
+	}
+}
+
+// usable reports whether an offset is kept because a group could still continue from it. Without the offset, most
+// clients would skip the records that they have not read. It adds the partition to starts.
+func (s *shard) usable(p Partition, o Offset, starts logStarts) bool {
+	t := s.c.image().Topic(p.Topic)
+	if !s.c.config().OffsetsLastAsRecordsDo() || o.ExpireTime >= 0 || o.Offset < 0 || t == nil {
+		return false
+	}
+	key := meta.PartitionKey{Topic: t.ID, Partition: p.ID}
+	start, noted := starts[key]
+	if !noted {
+		starts[key] = 0
+	}
+	return o.Offset >= start
+}
+
+func (s *shard) expireGroup(g *group, now time.Time, starts logStarts) {
 	left := 0
 	records := s.tombstones(g.id, func(r *Group) (old []Partition) {
 		for p, o := range r.Offsets {
-			if !r.unstable(p) && s.offsetExpired(g, r, p.Topic, o, now) {
+			if !r.unstable(p) && s.offsetExpired(g, r, p.Topic, o, now) && !s.usable(p, o, starts) {
 				old = append(old, p)
 			}
 		}

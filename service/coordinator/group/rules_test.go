@@ -137,7 +137,7 @@ func (l verifyingLead) Verify(context.Context) error { return l.verify() }
 // To a coordinator whose clock has jumped, all offsets look expired. It deletes none until a majority agrees with its
 // clock (safety rule 19).
 func TestRule19JumpedClockKeepsOffsets(t *testing.T) {
-	onStage(t, nil, func(w *stage) {
+	onStage(t, weekOfRetention, func(w *stage) {
 		w.days()
 		w.code(w.commit(1, nil), nil)
 		w.setClock(0, errors.New("the others say otherwise"))
@@ -152,7 +152,7 @@ func TestRule19JumpedClockKeepsOffsets(t *testing.T) {
 // Offsets logged while the clock is days behind do not expire when the clock is corrected or the coordinator moves.
 func TestRule19SlowClockKeepsOffsets(t *testing.T) {
 	const day = 24 * time.Hour
-	onStage(t, nil, func(w *stage) {
+	onStage(t, weekOfRetention, func(w *stage) {
 		w.days()
 		a := w.joiner(9)
 		a.req.SessionTimeoutMillis = 1_800_000

@@ -30,6 +30,8 @@ type stage struct {
 	topic map[string]*meta.Topic
 	skew  time.Duration // the offset of this broker's clock from the others
 	clock error         // why the clock is not to be trusted
+	// starts has the log starts that the leaders of partitions report.
+	starts map[meta.PartitionKey]cluster.Offsets
 }
 
 // onStage runs f in a bubble, where time is fake.
