@@ -145,7 +145,8 @@ func readFile(path, profile string) (credentials.Value, error) {
 	for line := range strings.Lines(string(content)) {
 		line = strings.TrimSpace(line)
 		if strings.HasPrefix(line, "[") {
-			selected = strings.Trim(line, "[] ") == profile
+			name, _, _ := strings.Cut(line, "]") // A comment may follow.
+			selected = strings.Trim(name, "[ ") == profile
 		} else if name, value, ok := strings.Cut(line, "="); ok && selected {
 			values[strings.ToUpper(strings.TrimSpace(name))] = value
 		}

@@ -72,6 +72,7 @@ func TestCredentialsFile(t *testing.T) {
 		for _, c := range []struct{ file, want string }{
 			{"[other]\naws_secret_access_key=no\n[default]\naws_access_key_id = id\r\naws_secret_access_key = a=b\n", "a=b"},
 			{"\uFEFFAWS_ACCESS_KEY_ID=id\nAWS_SECRET_ACCESS_KEY=rotated\n#AWS_SECRET_ACCESS_KEY=old", "rotated"},
+			{"[default] # backups\naws_access_key_id=id\naws_secret_access_key=c", "c"},
 			{"[other]\naws_access_key_id=id\naws_secret_access_key=" + testSecret, ""},
 			{testSecret, ""},
 		} {

@@ -83,7 +83,7 @@ func (s *sweeper) run(ctx context.Context) (err error) {
 		return fmt.Errorf("nothing was deleted: %w", err)
 	}
 	s.knowsForeign = partitions || s.Original
-	if err := s.client.checkKeepsBackup(ctx, s.referenced); err != nil {
+	if err := s.checkKeepsNewestBackup(ctx); err != nil {
 		return err
 	}
 	// Manifests are deleted first, so that an interrupted sweep leaves no backup without its objects.
@@ -225,18 +225,27 @@ func (s *sweeper) confirmOwner(ctx context.Context) error {
 	return s.client.CheckMarker(ctx)
 }
 
-// checkKeepsBackup fails if this cluster has backups, and none of them is referenced. The newest backup never expires, so
-// the store has then returned a wrong list, as a directory does while it is not mounted.
-func (c *Client) checkKeepsBackup(ctx context.Context, referenced map[string]bool) error {
-	var found, kept bool
-	err := c.List(ctx, BackupsPrefix(c.ClusterID()), func(o Object) error {
-		found, kept = true, kept || referenced[o.Name]
+// checkKeepsNewestBackup fails if this cluster has backups, and the sweep would keep none of them, or not the newest.
+// That one never expires, so the store has then returned a wrong list, as a directory does while it is not mounted.
+func (s *sweeper) checkKeepsNewestBackup(ctx context.Context) error {
+	var newest Object // the names of manifests begin with their time
+	var kept bool
+	err := s.client.List(ctx, BackupsPrefix(s.client.ClusterID()), func(o Object) error {
+		kept = kept || s.referenced[o.Name]
+		if o.Name > newest.Name {
+			newest = o
+		}
 		return nil
 	})
-	if err == nil && found && !kept {
+	switch {
+	case err != nil || newest.Name == "":
+		return err
+	case !kept:
 		return errors.New("nothing was deleted, because no backup would have been kept")
+	case !s.needed(newest):
+		return errors.New("nothing was deleted, because the newest backup would not have been kept")
 	}
-	return err
+	return nil
 }
 
 func uploadsPrefix(cluster string) string { return cluster + "/" + uploadsDirectory + "/" }

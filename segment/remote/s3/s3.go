@@ -60,7 +60,8 @@ func Open(l config.RemoteLocation, credentials string) (*Store, error) {
 		return nil, err
 	}
 	o := minio.Options{
-		Creds: s.keys.Cache, Secure: !l.Plaintext, Transport: transport, Region: l.Region, MaxRetries: attempts,
+		Creds: s.keys.Cache, Secure: !l.Plaintext, Region: l.Region, MaxRetries: attempts,
+		Transport: listChecker{transport},
 	}
 	switch l.Addressing {
 	case "path":

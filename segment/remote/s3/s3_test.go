@@ -150,6 +150,18 @@ func TestIgnoredRangeIsAnError(t *testing.T) {
 	}
 }
 
+func TestErrorDocumentWithStatusOKIsNoList(t *testing.T) {
+	s := open(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		_, _ = w.Write([]byte("<Error><Code>InternalError</Code></Error>"))
+	}))
+	if err := s.List(t.Context(), "a/", func(remote.Object) error { return nil }); !errors.Is(err, remote.ErrDown) {
+		t.Errorf("listing objects: got %v, want %v", err, remote.ErrDown)
+	}
+	if _, err := s.Clusters(t.Context()); !errors.Is(err, remote.ErrDown) {
+		t.Errorf("listing clusters: got %v, want %v", err, remote.ErrDown)
+	}
+}
+
 func TestMissingCredentialsSendNoRequest(t *testing.T) {
 	s := open(t, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { t.Errorf("got %s", r.URL) }))
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "")
