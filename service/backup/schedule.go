@@ -61,11 +61,14 @@ func (s *Service) runBackups(ctx context.Context) {
 			plan.complete = time.Time{} // that was a backup of the empty cluster
 		}
 		s.jobs.next.Store(&next)
-		if !next.IsZero() && !time.Now().Before(next) {
+		due := !next.IsZero() && !time.Now().Before(next)
+		if due {
 			s.jobs.queue(api.JobBackup, nil)
 		}
 		if j := s.jobs.start(api.JobBackup, s.env.now()); j != nil {
-			s.runBackup(ctx, j, &plan)
+			if m := s.runBackup(ctx, j, &plan); due {
+				s.verifier.scheduled.Store(m)
+			}
 		}
 	}
 }
@@ -86,7 +89,8 @@ func (s *Service) loadNewest(ctx context.Context, plan *schedule) bool {
 	return true
 }
 
-func (s *Service) runBackup(ctx context.Context, j *job, plan *schedule) {
+// runBackup returns the manifest of the new backup, or nil if it has failed.
+func (s *Service) runBackup(ctx context.Context, j *job, plan *schedule) *manifest {
 	began := time.Now()
 	m, err := s.creator.create(ctx, func(p api.BackupProgress) {
 		s.jobs.update(j, func(j *api.BackupJob) { j.Progress = p })
@@ -122,4 +126,5 @@ func (s *Service) runBackup(ctx context.Context, j *job, plan *schedule) {
 		})
 	}
 	s.jobs.finish(j, s.env.now(), err)
+	return m
 }

@@ -7,12 +7,14 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/retry"
+	"github.com/balsa-broker/balsa/segment/remote"
 	"github.com/balsa-broker/balsa/segment/tiered"
 )
 
@@ -24,6 +26,8 @@ type verifier struct {
 	damage *damageTracker
 	jobs   *jobList
 	sweeps *sweepLock
+
+	scheduled atomic.Pointer[manifest] // a scheduled backup of which a part is to be verified
 }
 
 func (vr *verifier) queue(ctx context.Context, id string) (*api.BackupJob, error) {
@@ -40,17 +44,20 @@ func (vr *verifier) queue(ctx context.Context, id string) (*api.BackupJob, error
 
 // run runs the queued verifications, one at a time, while this broker is the controller.
 func (vr *verifier) run(ctx context.Context) {
+	turn := remote.Random() // Frequent elections must not favor the first parts.
 	for retry.Sleep(ctx, tick) == nil {
 		if j := vr.jobs.start(api.JobVerify, vr.env.now()); j != nil {
-			err := vr.verify(ctx, j)
+			err := vr.verify(ctx, j, part{})
 			vr.jobs.finish(j, vr.env.now(), interruption(ctx, err))
+		} else if vr.verifyPart(ctx, turn) {
+			turn++
 		}
 	}
 }
 
-func (vr *verifier) verify(ctx context.Context, j *job) error {
+func (vr *verifier) verify(ctx context.Context, j *job, p part) error {
 	m := j.manifest
-	v := &verification{verifier: vr, job: j}
+	v := &verification{verifier: vr, job: j, part: p}
 	err := vr.sweeps.share(ctx)
 	if err == nil {
 		err = v.checkAll(ctx)
@@ -77,10 +84,11 @@ func (vr *verifier) verify(ctx context.Context, j *job) error {
 	return err
 }
 
-// verification downloads every object of one backup, and compares it with its checksums.
+// verification downloads the objects of one backup, and compares them with their checksums.
 type verification struct {
 	*verifier
-	job *job
+	job  *job
+	part part
 
 	mu       sync.Mutex // guards the fields below
 	progress api.BackupProgress
@@ -145,6 +153,7 @@ func (v *verification) checkAll(ctx context.Context) error {
 		return err
 	}
 	uses := b.table.uses()
+	v.part.narrow(uses)
 	v.begin(uses)
 	checks, ctx := errgroup.WithContext(ctx)
 	checks.SetLimit(parallelChecks)
