@@ -95,6 +95,7 @@ func serve(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
+	defer surviveHangup(c)()
 	o := serverOptions(s.Broker)
 	o.Account = server.Account(s.image.Account)
 	o.Pprof = o.Pprof || c.Bool("pprof")

@@ -19,6 +19,15 @@ groups:
           summary: "Prometheus cannot scrape broker {{ $labels.instance }}"
           description: "The broker process has exited, its machine is down, or its HTTP port is unreachable."
           runbook_url: '{{ with query "up{job=\"balsa\"} == 1" }}http://{{ . | first | label "instance" }}/docs/alerts#balsabrokerdown{{ end }}'
+      - alert: BalsaNoBrokers
+        expr: absent(up{job="balsa"})
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Prometheus finds no broker"
+          description: "The job balsa has no target, so no other alert can fire. All pods may be pending or deleted."
+          runbook_url: '{{ with query "up{job=\"balsa\"} == 1" }}http://{{ . | first | label "instance" }}/docs/alerts#balsanobrokers{{ end }}'
       - alert: BalsaBrokerMissing
         expr: max(balsa_cluster_brokers - balsa_cluster_brokers_alive) > 0
         for: 2m
@@ -110,7 +119,8 @@ groups:
           description: "Their partitions resume only after all replicas have reported their state."
           runbook_url: "http://{{ $labels.instance }}/docs/alerts#balsareplicasneedrecovery"
       - alert: BalsaDataLoss
-        expr: max(balsa_cluster_data_losses_total) - min_over_time(max(balsa_cluster_data_losses_total)[1h:1m]) > 0
+        # The second comparison is for a loss during an outage of more than an hour.
+        expr: max(balsa_cluster_data_losses_total) - min_over_time(max(balsa_cluster_data_losses_total)[1h:1m]) > 0 or max(balsa_cluster_data_losses_total) - max(last_over_time(balsa_cluster_data_losses_total[7d] offset 1h)) > 0
         labels:
           severity: critical
         annotations:
@@ -225,7 +235,7 @@ groups:
           description: "Consumers with read_committed are blocked at these transactions. One of their partitions has no leader."
           runbook_url: "http://{{ $labels.instance }}/docs/alerts#balsatransactionsstuck"
       - alert: BalsaConnectionsRefused
-        expr: increase(balsa_kafka_connections_refused_total[5m]) > 0
+        expr: increase(balsa_kafka_connections_refused_total[5m]) > 0 or increase(balsa_amqp_connections_refused_total[5m]) > 0 or increase(balsa_rocketmq_connections_refused_total[5m]) > 0
         for: 5m
         labels:
           severity: warning

@@ -19,6 +19,20 @@ tests:
               summary: 'Prometheus cannot scrape broker a:9644'
               description: 'The broker process has exited, its machine is down, or its HTTP port is unreachable.'
               runbook_url: 'http://up:9644/docs/alerts#balsabrokerdown'
+  - name: BalsaNoBrokers fires
+    interval: 1m
+    input_series:
+      - {series: 'up{job="balsa",instance="a:9644"}', values: '1x9 stale'}
+    alert_rule_test:
+      - {eval_time: 12m, alertname: BalsaNoBrokers, exp_alerts: []}
+      - eval_time: 16m
+        alertname: BalsaNoBrokers
+        exp_alerts:
+          - exp_labels: {severity: 'critical', job: 'balsa'}
+            exp_annotations:
+              summary: 'Prometheus finds no broker'
+              description: 'The job balsa has no target, so no other alert can fire. All pods may be pending or deleted.'
+              runbook_url: ''
   - name: BalsaBrokerMissing fires
     interval: 1m
     input_series:
@@ -193,6 +207,34 @@ tests:
               summary: 'A partition resumed without records that may have been acknowledged'
               description: 'balsa partition list --http and /v1/cluster (data_losses) show the partition and the offsets.'
               runbook_url: 'http://up:9644/docs/alerts#balsadataloss'
+  - name: BalsaDataLoss fires after a long outage
+    interval: 1m
+    input_series:
+      - {series: 'up{job="balsa",instance="up:9644"}', values: '1x1000'}
+      - {series: 'balsa_cluster_data_losses_total{instance="a:9644"}', values: '0x9 _x90 1x90'}
+    alert_rule_test:
+      - eval_time: 102m
+        alertname: BalsaDataLoss
+        exp_alerts:
+          - exp_labels: {severity: 'critical'}
+            exp_annotations:
+              summary: 'A partition resumed without records that may have been acknowledged'
+              description: 'balsa partition list --http and /v1/cluster (data_losses) show the partition and the offsets.'
+              runbook_url: 'http://up:9644/docs/alerts#balsadataloss'
+      - {eval_time: 170m, alertname: BalsaDataLoss, exp_alerts: []}
+  - name: BalsaConnectionsRefused fires for AMQP
+    interval: 1m
+    input_series:
+      - {series: 'balsa_amqp_connections_refused_total{instance="a:9644"}', values: '0+1x20'}
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: BalsaConnectionsRefused
+        exp_alerts:
+          - exp_labels: {severity: 'warning', instance: 'a:9644'}
+            exp_annotations:
+              summary: 'Broker a:9644 is refusing client connections'
+              description: 'It has reached max.connections or max.connections.per.ip.'
+              runbook_url: 'http://a:9644/docs/alerts#balsaconnectionsrefused'
   - name: BalsaDataLoss stays silent
     interval: 1m
     input_series:
