@@ -59,6 +59,15 @@ Examples:
   balsa zeromq key server`,
 				Flags: base.ClientFlags(base.OutputFlag()), Action: showServerKey,
 			},
+			{
+				Name: "rotate-server", Usage: "replace the cluster's key, and print the new CURVE_SERVERKEY",
+				Description: `Use it if a data directory was stolen. A socket needs the new key when it next connects.
+
+Examples:
+  balsa zeromq key rotate-server --yes`,
+				Flags:  base.ClientFlags(base.YesFlag(), base.DryRunFlag(), base.OutputFlag()),
+				Action: rotateServerKey,
+			},
 		},
 	}
 }
@@ -155,6 +164,20 @@ func removeKey(c *cli.Context) error {
 func showServerKey(c *cli.Context) error {
 	return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
 		server, err := adm.API().ServerKey(ctx)
+		if err != nil {
+			return err
+		}
+		return base.ShowLine(c, server, "%s", server.Key)
+	})
+}
+
+func rotateServerKey(c *cli.Context) error {
+	const effect = "this replaces the cluster's CURVE key; no socket can connect until it has the new one"
+	if ok, err := base.PreviewOrConfirm(c, effect); !ok {
+		return err
+	}
+	return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
+		server, err := adm.API().RotateServerKey(ctx)
 		if err != nil {
 			return err
 		}

@@ -32,6 +32,11 @@ func (c Client) ServerKey(ctx context.Context) (key ServerKey, err error) {
 	return key, err
 }
 
+// RotateServerKey replaces the CURVE key of the cluster, and returns the new public key.
+func (c Client) RotateServerKey(ctx context.Context) (*ServerKey, error) {
+	return fetch[ServerKey](ctx, c, http.MethodPost, "/v1/zeromq/server-key", BrokerHeader)
+}
+
 // CurveKeys lists the public keys of all users.
 func (c Client) CurveKeys(ctx context.Context) (all []CurveKey, err error) {
 	err = c.Get(ctx, curveKeysPath, &all)

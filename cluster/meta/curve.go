@@ -88,6 +88,10 @@ func (c InitCurveSecret) apply(e *edit) (any, error) {
 	if _, exists := e.img.CurveSecret(); exists {
 		return nil, nil
 	}
-	value := `"` + hex.EncodeToString([]byte(c.Secret)) + `"`
-	return SetParameters{Changes: []Parameter{{ParameterKey{Component: curveSecretComponent}, value}}}.apply(e)
+	return SetParameters{Changes: []Parameter{CurveSecretParameter([32]byte([]byte(c.Secret)))}}.apply(e)
+}
+
+// CurveSecretParameter returns the change that replaces the secret key of the cluster's ZeroMQ ports.
+func CurveSecretParameter(secret [32]byte) Parameter {
+	return Parameter{ParameterKey{Component: curveSecretComponent}, `"` + hex.EncodeToString(secret[:]) + `"`}
 }

@@ -52,7 +52,8 @@ var routePermissions = map[string]kmsg.ACLOperation{
 	"GET /v1/rocketmq/groups": 0, "GET /v1/zeromq": kmsg.ACLOperationDescribe,
 	"GET /v1/holdups": kmsg.ACLOperationDescribe,
 
-	"GET /v1/zeromq/server-key": 0, "GET /v1/zeromq/keys": kmsg.ACLOperationDescribe,
+	"GET /v1/zeromq/server-key": 0, "POST /v1/zeromq/server-key": kmsg.ACLOperationAlter,
+	"GET /v1/zeromq/keys":  kmsg.ACLOperationDescribe,
 	"POST /v1/zeromq/keys": kmsg.ACLOperationAlter, "DELETE /v1/zeromq/keys": kmsg.ACLOperationAlter,
 	"GET /v1/ca": kmsg.ACLOperationDescribe, "POST /v1/join-tokens": kmsg.ACLOperationAlter,
 	"GET /v1/broker-credentials": kmsg.ACLOperationDescribe, "POST /v1/broker-credentials": kmsg.ACLOperationAlter,

@@ -10,6 +10,7 @@ import (
 // CurveKeys manages the keys of ZeroMQ's mechanism CURVE. Its methods may be called concurrently.
 type CurveKeys interface {
 	ServerKey(context.Context) (api.ServerKey, error)
+	RotateServerKey(context.Context) (api.ServerKey, error)
 	Keys() []api.CurveKey
 	AddKey(context.Context, api.CurveKey) error
 	RemoveKey(context.Context, api.CurveKey) error
@@ -30,6 +31,7 @@ func (s *Server) curveKeyRoutes(mux *authorizingMux) {
 	}
 
 	handle("GET /v1/zeromq/server-key", withoutArguments(CurveKeys.ServerKey))
+	handle("POST /v1/zeromq/server-key", withoutArguments(CurveKeys.RotateServerKey))
 	handle("GET /v1/zeromq/keys", func(keys CurveKeys, _ *http.Request) (any, error) { return keys.Keys(), nil })
 	change("POST /v1/zeromq/keys", CurveKeys.AddKey)
 	change("DELETE /v1/zeromq/keys", CurveKeys.RemoveKey)

@@ -103,6 +103,10 @@ func brokerOperations() []operation {
 			answers: answer[api.ServerKey](),
 		},
 		{
+			pattern: "POST /v1/zeromq/server-key", about: "Replace the cluster's CURVE key.",
+			answers: answer[api.ServerKey](), consent: api.BrokerHeader,
+		},
+		{
 			pattern: "GET /v1/zeromq/keys", about: "The public CURVE keys of all users.",
 			answers: answer[[]api.CurveKey](),
 		},

@@ -84,6 +84,19 @@ func TestCurveRefusesWrongKeys(t *testing.T) {
 	b.awaitQueue("q", 1, 0)
 }
 
+func TestRotatedServerKeyReplacesTheOldOne(t *testing.T) {
+	b := startSecured(t)
+	e, key := b.bind("--queue q"), b.generateKey("alice")
+	connected := e.dialWith(withKey("PUSH", key))
+	server, err := zmtp.ParseKey(strings.TrimSpace(b.run("zeromq key rotate-server --yes")))
+	testkit.Must(t, err)
+
+	e.refuses(withKey("PUSH", key), "CURVE_SERVERKEY")
+	e.dialWith(withKey("PUSH", &zmtptest.Curve{Server: server, Secret: key.Secret})).Send("new")
+	connected.Send("old")
+	b.awaitQueue("q", 2, 0)
+}
+
 func TestRemovedCurveKeyEndsOnlyItsConnections(t *testing.T) {
 	b := startSecured(t)
 	e, old, current := b.bind("--queue q --confirm"), b.generateKey("alice"), b.generateKey("alice")

@@ -47,6 +47,17 @@ func (s *Server) ServerKey(ctx context.Context) (api.ServerKey, error) {
 	return api.ServerKey{Key: zmtp.Key(secret).Public().Text()}, nil
 }
 
+// RotateServerKey gives the cluster a new key, and returns its public half when every broker has it. Established
+// connections continue, because each has keys of its own.
+func (s *Server) RotateServerKey(ctx context.Context) (api.ServerKey, error) {
+	if err := s.Node.Image().NeedsCurveLevel(); err != nil {
+		return api.ServerKey{}, err
+	}
+	secret := zmtp.NewSecretKey()
+	err := s.Node.Admin.SetParameters(ctx, meta.CurveSecretParameter(secret))
+	return api.ServerKey{Key: secret.Public().Text()}, err
+}
+
 // Keys lists the public keys of all users.
 func (s *Server) Keys() []api.CurveKey {
 	list := []api.CurveKey{}
