@@ -166,6 +166,17 @@ func TestDeletedVirtualHostNamesWhatStays(t *testing.T) {
 	c.must("acl list -o json", "[]")
 }
 
+func TestVirtualHostWithSchemasIsNotDeleted(t *testing.T) {
+	t.Parallel()
+	c := commands{t, testBroker(t, nil)}
+	c.must("vhost create pay")
+	c.must("queue declare orders --vhost pay")
+	c.feed("schema register pay.orders-value", `"long"`)
+	c.fails("vhost delete pay --yes", base.ExitFailed, "--permanent` for pay.orders-value")
+	c.must("schema delete pay.orders-value --permanent --yes")
+	c.must("vhost delete pay --yes", "pay: deleted")
+}
+
 func TestACLsAreSelectedByPermission(t *testing.T) {
 	t.Parallel()
 	c := commands{t, testBroker(t, nil)}

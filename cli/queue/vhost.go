@@ -68,7 +68,8 @@ func vhostDeleteCommand() *cli.Command {
 	return &cli.Command{
 		Name: "delete", Aliases: []string{"rm"}, Usage: "delete virtual hosts with all their queues and exchanges", ArgsUsage: "VHOST...",
 		Description: `The command shows what would be deleted and asks for confirmation. In a script, --yes is
-required. The permissions and allow rules of the virtual host are deleted too. Kafka topics and schemas stay.
+required. The permissions and allow rules of the virtual host are deleted too. Kafka topics stay. The schemas of
+its queues must be deleted first.
 
 Examples:
   balsa vhost delete app --dry-run
@@ -109,7 +110,7 @@ func noteRemainingTopics(c *cli.Context) {
 	}
 }
 
-// noteRemainingSubjects names the schemas of the named virtual hosts' queues, to which the rules for topics will apply.
+// noteRemainingSubjects names the schemas whose names begin with those of the named virtual hosts.
 func noteRemainingSubjects(c *cli.Context) {
 	for _, vhost := range c.Args().Slice() {
 		// The deletion does not depend on the registry.
@@ -117,8 +118,7 @@ func noteRemainingSubjects(c *cli.Context) {
 			return base.Registry(c, client).Subjects(sr.WithParams(c.Context, sr.SubjectPrefix(vhost+".")))
 		})
 		if len(subjects) > 0 {
-			fmt.Fprintf(c.App.ErrWriter, "balsa: these schemas stay, and the ACLs for topics then apply to them: %s\n",
-				humanize.List(subjects, 20))
+			fmt.Fprintf(c.App.ErrWriter, "balsa: these schemas are not deleted: %s\n", humanize.List(subjects, 20))
 		}
 	}
 }

@@ -45,6 +45,8 @@ type Options struct {
 	Close       func(name, reason string) bool
 	// Listeners lists the ports of this broker that are not in the metadata: the AMQP-only ports and the HTTP port.
 	Listeners func() []Listener
+	// Subjects lists the schema registry's subjects that belong to some topics.
+	Subjects func(ctx context.Context, topics []string) ([]string, error)
 	// Peer returns a client for the HTTP API of another broker.
 	Peer    func(node int32) api.Client
 	Version string

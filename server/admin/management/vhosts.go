@@ -2,12 +2,14 @@ package management
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
 	"maps"
 	"net/http"
 	"slices"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
 // noDefaultType is RabbitMQ's default_queue_type for a virtual host that has none of its own.
@@ -157,7 +159,30 @@ func (a *handlers) deleteVHost(r *http.Request, name string) (any, error) {
 	if err := checkVHostChange(a.Node.Image()); err != nil {
 		return nil, err
 	}
+	if err := a.checkNoSchemas(r.Context(), name); err != nil {
+		return nil, err
+	}
 	return noBody, sessionOf(r.Context()).DeleteVHost(r.Context(), name)
+}
+
+// checkNoSchemas refuses to delete a virtual host whose queues have schemas. Without their queues, these would fall
+// under the ACLs for topics, and users of other virtual hosts could read them.
+func (a *handlers) checkNoSchemas(ctx context.Context, vhost string) error {
+	var topics []string
+	for t := range a.Node.Image().Queues() {
+		if t.Queue.VHost == vhost && vhost != meta.DefaultVHost {
+			topics = append(topics, t.Name)
+		}
+	}
+	subjects, err := a.Subjects(ctx, topics)
+	switch {
+	case err != nil:
+		return &httpError{http.StatusServiceUnavailable, "the schema registry is unavailable: " + err.Error()}
+	case len(subjects) > 0:
+		return &httpError{http.StatusPreconditionFailed, "queues of virtual host '" + vhost + "' have schemas; " +
+			"first run `balsa schema delete --permanent` for " + humanize.List(subjects, 20)}
+	}
+	return nil
 }
 
 // createVHost creates a virtual host unless it exists.
