@@ -130,7 +130,10 @@ func TestLastRecordsOfTransactions(t *testing.T) {
 		testkit.Must(t, cl.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Value: fmt.Append(nil, i)}).FirstErr())
 		testkit.Must(t, cl.EndTransaction(t.Context(), end))
 	}
-	for line, want := range map[string]string{"--from -1": "2", "--from -2": "12", "--from -9": "012", "--from -1 --read-committed": "1", "--from -2 --read-committed": "01"} {
+	for line, want := range map[string]string{
+		"--from -1 --read-committed=false": "2", "--from -2 --read-committed=false": "12",
+		"--from -9 --read-committed=false": "012", "--from -1": "1", "--from -2 --read-committed": "01",
+	} {
 		if got := c.must("consume t --format %v " + line); got != want {
 			t.Errorf("%s: %q, want %q", line, got, want)
 		}

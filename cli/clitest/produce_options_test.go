@@ -104,7 +104,8 @@ func TestProduceOptions(t *testing.T) {
 			ended <- cli.Run(ctx, args, in, &stderr, &stderr)
 		}()
 		go io.WriteString(w, "open\n")
-		c.awaits("consume txn", "open")
+		c.awaits("consume txn --read-committed=false", "open")
+		c.printsExactly("consume txn", "", "a transaction is open")
 		interrupt()
 		if code := <-ended; code != base.ExitInterrupted || !strings.Contains(stderr.String(), "was aborted") {
 			t.Errorf("an interrupt: exit code %d: %s", code, stderr.String())
@@ -113,7 +114,7 @@ func TestProduceOptions(t *testing.T) {
 		c.awaits("consume txn --read-committed", "y")
 		c.printsExactly("consume txn -X isolation.level=read_committed", "x\ny\n", "")
 		c.printsExactly("consume txn --last 3 --read-committed", "x\ny\n", "")
-		c.printsExactly("consume txn --last 3", "open\nx\ny\n", "can include aborted records")
+		c.printsExactly("consume txn --last 3", "x\ny\n", "")
 		c.printsExactly("consume txn --last 3 --read-committed=false", "open\nx\ny\n", "")
 		c.printsExactly("consume -C -t txn -e", "x\ny\n", "")
 	})

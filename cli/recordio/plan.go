@@ -33,7 +33,7 @@ type ReadPlan struct {
 	Starts map[string]map[int32]kgo.Offset
 	Ends   map[base.TopicPartition]int64 // end offsets of the partitions that are not finished; nil if unbounded
 	Next   map[base.TopicPartition]int64 // next offset to read, for a bounded read
-	// Notes has a sentence for each partition that does not start at the requested position.
+	// Notes has a sentence for each partition that does not start or end at the requested position.
 	Notes []string
 
 	topics   kadm.TopicDetails
@@ -119,11 +119,11 @@ func PlanRead(ctx context.Context, cl *kgo.Client, r ReadRange) (*ReadPlan, erro
 		}
 		return listed
 	}
-	starts, ends := list(true, logStart, false), list(true, logEnd, r.Committed)
-	// A time after the last record means the end of the log, even if a transaction is open before it.
-	logEnds := ends
-	if r.Committed && r.From.Kind == AtTime {
-		logEnds = list(true, logEnd, false)
+	// The ends of the logs are listed first, so that only an open transaction puts a committed end below them.
+	starts, logEnds := list(true, logStart, false), list(true, logEnd, false)
+	ends := logEnds
+	if r.Committed {
+		ends = list(true, logEnd, true)
 	}
 	from := list(r.From.Kind == AtTime, max(r.From.Value, 0), false)
 	until := list(r.Until.Kind == AtTime, max(r.Until.Value, 0), false)
@@ -149,8 +149,11 @@ func PlanRead(ctx context.Context, cl *kgo.Client, r ReadRange) (*ReadPlan, erro
 			if start, err = s.nthLast(ctx, start, end, r.From.Value); err != nil && !operations.Refused(err) {
 				plan.notef("%s: the start is an estimate, because the records could not be counted: %v", part, err)
 			}
-		case AtTime:
+		case AtTime: // A time after the last record means the end of the log, even if a transaction is open before it.
 			start = offsetOr(from[topic][p], logEnds[topic][p].Offset)
+		}
+		if !r.Follow && r.Until.Kind == AtEnd && end < logEnds[topic][p].Offset {
+			plan.notef("%s: a transaction is open at offset %d; --read-committed=false reads beyond it", part, end)
 		}
 		switch {
 		case r.Until.Kind == AtOffset && (r.Follow || r.Until.Value < end):

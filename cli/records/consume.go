@@ -47,7 +47,7 @@ Examples:
   balsa consume orders --group billing --follow  # commits what it prints
   balsa consume jobs --share-group workers --follow  # each record is delivered to one member
   balsa consume orders --from -5 --format '%p:%o %k=%v\n'  # the last five records of each partition
-  balsa consume orders --read-committed -o json > orders.json  # for produce --input json
+  balsa consume orders -o json > orders.json  # for produce --input json
 
 --format accepts %t (topic), %p (partition), %o (offset), %k (key), %v (value), %d (timestamp, or formatted as in
 %d{go[2006-01-02T15:04:05Z]}), %h{%k=%v } (headers), %K and %V (key and value size), %e (leader epoch), %% (percent
@@ -100,7 +100,7 @@ With kcat's %s, %S, %R or plain %h, the whole format has kcat's meaning. --forma
 				Usage: "join share `GROUP` and accept the printed records; in a topic that the group has not read " +
 					"yet, it starts at --from",
 			},
-			&cli.BoolFlag{Name: "read-committed", Usage: "skip records of aborted or open transactions"},
+			&cli.BoolFlag{Name: "read-committed", Value: true, Usage: "skip records of aborted or open transactions"},
 			recordio.DecodeFlag(), recordio.SchemaContextFlag(), base.OutputFlag(),
 		),
 		Action: func(c *cli.Context) error { return explainFollowJSON(c, consume(c)) },
@@ -180,14 +180,11 @@ func consume(c *cli.Context) error {
 		return err
 	}
 	if c.IsSet("share-group") {
-		return consumeShared(c, names, wanted.From, show, out)
+		return consumeShared(c, names, wanted.From, warnOfTransactions(c, show), out)
 	}
 	opts := []kgo.Opt{kgo.KeepControlRecords(), kgo.FetchMaxWait(500 * time.Millisecond), kgo.FetchMaxBytes(16 << 20)}
 	if wanted.Committed {
 		opts = append(opts, kgo.FetchIsolationLevel(kgo.ReadCommitted()))
-	}
-	if !c.IsSet("read-committed") {
-		show = warnOfTransactions(c, show)
 	}
 	if c.IsSet("group") {
 		return consumeAsMember(c, names, wanted, opts, show, out)
@@ -228,8 +225,8 @@ func warnOfTransactions(c *cli.Context, show func(*kgo.Record) error) func(*kgo.
 	return func(r *kgo.Record) error {
 		if r.Attrs.IsTransactional() && !warned {
 			warned = true
-			base.Notef(c, "warning: %s has transactions, so the output can include aborted records; --read-committed "+
-				"skips them, and --read-committed=false turns this warning off", r.Topic)
+			base.Notef(c, "warning: %s has transactions, so the output can include aborted records, unless the group "+
+				"has share.isolation.level=read_committed", r.Topic)
 		}
 		return show(r)
 	}
@@ -243,7 +240,7 @@ func printNotes(c *cli.Context, notes []string) {
 		base.Notef(c, "%s", note)
 	}
 	if len(notes) > most {
-		base.Notef(c, "the start also differs in %s", humanize.Plural(len(notes)-most, "other partition"))
+		base.Notef(c, "the range also differs in %s", humanize.Plural(len(notes)-most, "other partition"))
 	}
 }
 

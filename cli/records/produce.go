@@ -51,7 +51,7 @@ Examples:
   balsa produce orders --transactional-id import-7 < orders.txt
   balsa produce logs --compression zstd --partition 0 < big.log
   balsa produce customers --input csv --key-column id --rejects rejected.json < customers.csv
-  balsa consume orders --read-committed -o json | balsa produce copy --input json  # into the same partitions
+  balsa consume orders -o json | balsa produce copy --input json  # into the same partitions
   echo k: | balsa produce orders --key-separator : --null  # a tombstone`,
 		Flags: base.ClientFlags(slices.Concat([]cli.Flag{
 			&cli.StringFlag{
