@@ -1,6 +1,7 @@
 package records
 
 import (
+	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +16,14 @@ import (
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cluster/operations"
 )
+
+// deliver writes the buffered records, and returns nil once they may be committed.
+func deliver(c *cli.Context, out *bufio.Writer, records []*kgo.Record) error {
+	if err := out.Flush(); err != nil || len(records) == 0 {
+		return err
+	}
+	return base.AwaitReader(c)
+}
 
 // commitRecords commits the offsets after some records, even if the command has been interrupted.
 func commitRecords(c *cli.Context, cl *kgo.Client, records []*kgo.Record) error {

@@ -87,7 +87,7 @@ func printAssigned(
 				remaining--
 			}
 		}
-		if err := out.Flush(); err != nil {
+		if err := deliver(c, out, printed); err != nil {
 			return mayRepeat(err, printed)
 		}
 		if err := commitPrinted(c, cl, printed); err != nil {

@@ -119,7 +119,7 @@ func printShared(c *cli.Context, cl *kgo.Client, records []*kgo.Record, show fun
 		}
 	}
 	if err == nil {
-		err = out.Flush()
+		err = deliver(c, out, records)
 	}
 	if err != nil {
 		cl.MarkAcks(kgo.AckRelease)
