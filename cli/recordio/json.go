@@ -96,6 +96,9 @@ func (s *jsonSource) Next() (Item, error) {
 		item.Invalid = fmt.Errorf("this is not a JSON record: %w", expectedForm(err))
 		return item, nil
 	}
+	if json.Unmarshal(in.Offset, &item.Origin.Offset) == nil {
+		_ = json.Unmarshal(in.Topic, &item.Origin.Topic) // Other tools may use these names differently.
+	}
 	item.Record, item.Invalid = s.record(&in)
 	if errors.Is(item.Invalid, errSchemaLookup) {
 		return item, item.Invalid

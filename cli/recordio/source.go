@@ -41,6 +41,13 @@ type Item struct {
 	Text    []byte // nil for a whole file
 	Record  *kgo.Record
 	Invalid error // If set, Text describes no valid record.
+	Origin  Origin
+}
+
+// Origin is where an exported record was stored. Its topic is empty for other records.
+type Origin struct {
+	Topic  string
+	Offset int64
 }
 
 // Place identifies an item by the line on which it begins. A source without lines numbers its items from 1 instead.

@@ -41,6 +41,9 @@ Examples:
 			&cli.Int64Flag{Name: "shift", Usage: "by `N` records; a negative number moves back"},
 			&cli.StringFlag{Name: "to-group", Usage: "to the offsets of another `GROUP`"},
 			&cli.StringFlag{Name: "to-file", Aliases: []string{"from-file"}, Usage: "to the offsets in `FILE`; - is standard input"},
+			&cli.StringSliceFlag{
+				Name: "records", Usage: "translate the offsets of --to-file for a topic that was restored from this `FILE`",
+			},
 			&cli.StringSliceFlag{Name: "topic", Aliases: []string{"t"}, Usage: "only `TOPIC[:PARTITION,...]`"},
 			&cli.BoolFlag{Name: "share", Usage: "create the group as a share group if it does not exist"},
 			&cli.BoolFlag{Name: "execute", Usage: "apply the new offsets"},
@@ -140,7 +143,15 @@ func readResetTarget(c *cli.Context, group string) (operations.ResetTarget, erro
 		if err != nil {
 			return t, err
 		}
+		for _, export := range c.StringSlice("records") {
+			if err := renumber(offsets, export); err != nil {
+				return t, base.Usagef("--records %s: %v", export, err)
+			}
+		}
 		t.Exact = operations.TableOf(offsets)
+	}
+	if c.IsSet("records") && t.Flag != "to-file" {
+		return t, base.Usagef("--records needs --to-file")
 	}
 	return t, nil
 }

@@ -96,6 +96,9 @@ Examples:
 				Usage: "maximum length of a line or file; the topic's max.message.bytes also applies, before " +
 					"compression",
 			},
+			&cli.BoolFlag{
+				Name: "renumber", Usage: "restore an export into an empty topic of the same name even if offsets change",
+			},
 			&cli.BoolFlag{Name: "print-offsets", Usage: "print the line, partition and offset of each stored record"},
 			base.OutputFlag(),
 		}, recordio.CSVFlags(), sender.Flags())...),
@@ -175,6 +178,9 @@ func produce(c *cli.Context) error {
 		return err
 	}
 	defer sink.client.Close()
+	if c.String("input") == "json" {
+		source = newRestoringSource(c, sink.client, source, topic)
+	}
 	return sendInput(c, s, source, sink, txn)
 }
 

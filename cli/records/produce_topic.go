@@ -34,6 +34,8 @@ type producedTopic struct {
 	// pastMillis and futureMillis limit the distance of a timestamp from the current time, unless appendTime is set.
 	pastMillis, futureMillis int64
 	appendTime               bool
+	// retentionMillis is the age at which the topic deletes records. It is negative if it does not, or is unknown.
+	retentionMillis int64
 }
 
 // produceTopic fetches the topic's settings. For a topic that does not exist yet, it uses the brokers'
@@ -57,6 +59,7 @@ func produceTopic(c *cli.Context, topic string) (producedTopic, error) {
 	} else {
 		configs, _ = adm.DescribeTopicConfigs(ctx, topic)
 	}
+	t.retentionMillis = retentionOf(configs)
 	for _, r := range configs {
 		for _, k := range r.Configs {
 			switch strings.TrimPrefix(k.Key, "log.") {
@@ -86,6 +89,40 @@ func produceTopic(c *cli.Context, topic string) (producedTopic, error) {
 		}
 	}
 	return t, nil
+}
+
+// retentionOf returns producedTopic.retentionMillis for the settings of a topic, or for those of a broker.
+func retentionOf(configs kadm.ResourceConfigs) int64 {
+	values := map[string]string{}
+	for _, r := range configs {
+		for _, k := range r.Configs {
+			values[strings.TrimPrefix(k.Key, "log.")] = k.MaybeValue()
+		}
+	}
+	// A queue deletes no message for its age, and neither does a restored topic that is on hold.
+	held := values[config.RestoreHold] != "" && values[config.RestoreHold] != "none"
+	if !strings.Contains(values["cleanup.policy"], "delete") || values["balsa.queue"] == "true" || held {
+		return -1
+	}
+	for _, unit := range []struct {
+		name   string
+		millis int64
+	}{{"ms", 1}, {"minutes", 60_000}, {"hours", 3_600_000}} {
+		if n, err := strconv.ParseInt(values["retention."+unit.name], 10, 64); err == nil {
+			return n * unit.millis
+		}
+	}
+	return -1
+}
+
+// checkAge returns an error for a record that retention would delete soon after it was acknowledged.
+func (t *producedTopic) checkAge(r *kgo.Record) error {
+	if r.Timestamp.IsZero() || t.appendTime || t.retentionMillis <= 0 ||
+		time.Now().UnixMilli()-r.Timestamp.UnixMilli() <= t.retentionMillis {
+		return nil
+	}
+	return fmt.Errorf("the timestamp %s is older than the retention.ms of %s, so the record would be deleted within "+
+		"minutes; raise retention.ms, or remove the timestamp", r.Timestamp.UTC().Format(time.RFC3339), t.name)
 }
 
 // exceedsLimit reports whether the size, partition or timestamp of a record appears to be outside the topic's limits.
