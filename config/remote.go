@@ -56,8 +56,8 @@ var remoteSettings = []*Setting{
 	brokerRow("balsa.backup.retention.ms", Long, ClusterWide, "604800000",
 		"How long backups are kept. The newest complete backup is always kept. -1 keeps all backups.").with(atLeast(-1)),
 	brokerRow("balsa.backup.verify.rounds", Int, ClusterWide, "168",
-		"Each scheduled backup is followed by the verification of a part of it. This is the most backups that it takes "+
-			"to verify every part. -1 disables these verifications.").with(disabledOrAtLeast(1)),
+		"Each scheduled backup is followed by the verification of a part of it. This is the most backups that it "+
+			"takes to verify every part. -1 disables these verifications.").with(disabledOrAtLeast(1)),
 	brokerRow("balsa.backup.topics.exclude", String, ClusterWide, "",
 		"The topics and queues that backups leave out. A restore does not create them. Internal topics are never "+
 			"excluded.").with(checkPatterns, patternsText),
@@ -106,7 +106,7 @@ func (b *Broker) BackupInterval() time.Duration { return b.ms("balsa.backup.inte
 // BackupRetention is negative if all backups are kept.
 func (b *Broker) BackupRetention() time.Duration { return b.ms("balsa.backup.retention.ms") }
 
-// BackupVerifyRounds is the most scheduled backups over which a verification is spread. It is negative if there is none.
+// BackupVerifyRounds is the most scheduled backups over which a verification is spread, or -1 for no verification.
 func (b *Broker) BackupVerifyRounds() int64 { return b.v.long("balsa.backup.verify.rounds") }
 
 // BackupExclude is the argument of CompilePatterns for the topics and queues that backups leave out.

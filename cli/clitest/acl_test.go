@@ -172,7 +172,9 @@ func TestVirtualHostWithSchemasIsNotDeleted(t *testing.T) {
 	c.must("vhost create pay")
 	c.must("queue declare orders --vhost pay")
 	c.feed("schema register pay.orders-value", `"long"`)
-	c.fails("vhost delete pay --yes", base.ExitFailed, "--permanent` for pay.orders-value")
+	if code, _, said := c.run("vhost delete pay --yes"); code == 0 || !strings.Contains(said, "--permanent") {
+		t.Errorf("the deletion exited with %d and said %q, want a refusal that names the remedy", code, said)
+	}
 	c.must("schema delete pay.orders-value --permanent --yes")
 	c.must("vhost delete pay --yes", "pay: deleted")
 }

@@ -88,5 +88,7 @@ func TestOtherwiseHasTheUnitOfTheSetting(t *testing.T) {
 	c := commands{t, testBroker(t, nil)}
 	c.must("topic create orders -p 1 -c retention.ms=7200000")
 	c.must("config describe retention.ms --topic orders", "topic orders retention.ms 7200000 topic 604800000")
-	c.must("config describe segment.ms --topic orders", "topic orders segment.ms 604800000 default -")
+	c.must("config describe segment.ms --topic orders", "topic orders segment.ms 1800000 default -")
+	c.must("topic create plain -p 1")
+	c.must("config describe segment.ms --topic plain", "topic plain segment.ms 604800000 default -")
 }

@@ -15,7 +15,7 @@ func TestGroupContinuesInATopicRestoredFromAnExport(t *testing.T) {
 	c.must("topic delete orders --yes")
 	c.must("topic create orders -p 1")
 
-	code, _, said := c.runWith("produce orders --input json", export)
+	code, said := c.send("orders --input json", export)
 	if code == 0 || !strings.Contains(said, "--renumber") {
 		t.Errorf("the import exited with %d and said %q, want a refusal that names --renumber", code, said)
 	}
@@ -30,7 +30,7 @@ func TestExpiredRecordIsRejected(t *testing.T) {
 	const old = `{"value":"old","timestamp":"2020-01-01T00:00:00Z"}`
 	c.must("topic create existing")
 	for _, topic := range []string{"existing", "missing"} {
-		code, _, said := c.runWith("produce --input json "+topic, old)
+		code, said := c.send("--input json "+topic, old)
 		if code == 0 || !strings.Contains(said, "retention.ms") {
 			t.Errorf("producing to %s exited with %d and said %q, want a refusal for the retention", topic, code, said)
 		}

@@ -42,7 +42,7 @@ Examples:
 			&cli.StringFlag{Name: "to-group", Usage: "to the offsets of another `GROUP`"},
 			&cli.StringFlag{Name: "to-file", Aliases: []string{"from-file"}, Usage: "to the offsets in `FILE`; - is standard input"},
 			&cli.StringSliceFlag{
-				Name: "records", Usage: "translate the offsets of --to-file for a topic that was restored from this `FILE`",
+				Name: "records", Usage: "translate the offsets of --to-file for a topic restored from this `FILE`",
 			},
 			&cli.StringSliceFlag{Name: "topic", Aliases: []string{"t"}, Usage: "only `TOPIC[:PARTITION,...]`"},
 			&cli.BoolFlag{Name: "share", Usage: "create the group as a share group if it does not exist"},

@@ -97,7 +97,7 @@ Examples:
 					"compression",
 			},
 			&cli.BoolFlag{
-				Name: "renumber", Usage: "restore an export into an empty topic of the same name even if offsets change",
+				Name: "renumber", Usage: "restore an export into its empty topic even if the offsets change",
 			},
 			&cli.BoolFlag{Name: "print-offsets", Usage: "print the line, partition and offset of each stored record"},
 			base.OutputFlag(),

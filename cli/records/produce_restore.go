@@ -59,8 +59,8 @@ func (s *restoringSource) Next() (recordio.Item, error) {
 		return item, nil
 	}
 	if item.Origin.Offset != next {
-		return item, fmt.Errorf("the record at offset %d of %s/%d would get offset %d, so a group with its saved offset "+
-			"would skip records; add --renumber, and give this file to group reset-offsets --to-file as --records",
+		return item, fmt.Errorf("the record at offset %d of %s/%d would get offset %d, so a group with its saved "+
+			"offset would skip records; add --renumber, and give this file to group reset-offsets as --records",
 			item.Origin.Offset, s.topic.name, partition, next)
 	}
 	s.next[partition]++

@@ -100,8 +100,8 @@ func retentionOf(configs kadm.ResourceConfigs) int64 {
 		}
 	}
 	// A queue deletes no message for its age, and neither does a restored topic that is on hold.
-	held := values[config.RestoreHold] != "" && values[config.RestoreHold] != "none"
-	if !strings.Contains(values["cleanup.policy"], "delete") || values["balsa.queue"] == "true" || held {
+	hold, _ := config.HoldOf(values)
+	if !strings.Contains(values["cleanup.policy"], "delete") || values["balsa.queue"] != "" || hold != config.HoldNone {
 		return -1
 	}
 	for _, unit := range []struct {

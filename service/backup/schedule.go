@@ -66,7 +66,8 @@ func (s *Service) runBackups(ctx context.Context) {
 			s.jobs.queue(api.JobBackup, nil)
 		}
 		if j := s.jobs.start(api.JobBackup, s.env.now()); j != nil {
-			if m := s.runBackup(ctx, j, &plan); due {
+			m := s.runBackup(ctx, j, &plan)
+			if due {
 				s.verifier.scheduled.Store(m)
 			}
 		}

@@ -1,6 +1,7 @@
 package management
 
 import (
+	"context"
 	"encoding/json"
 	"io"
 	"net/http"
@@ -64,6 +65,7 @@ func startQueues(t *testing.T, queues *queue.Service, guard *auth.Guard, level i
 	}}
 	handler, err := New(Options{
 		Node: n, Queues: queues, Version: "test",
+		Subjects:    func(context.Context, []string) ([]string, error) { return nil, nil },
 		Gateway:     gatewaytest.New(gateway.Options{Guard: guard, Queues: queues}),
 		Listeners:   func() []Listener { return []Listener{{"amqp", "127.0.0.1", 5672}} },
 		Connections: func() []Connection { return clients },
