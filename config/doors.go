@@ -182,6 +182,22 @@ func (b *Broker) HasOwnLogin() bool {
 	return login || slices.ContainsFunc(all, func(l Listener) bool { return b.authenticates(l.Name) })
 }
 
+// PortsClosedByOthers names the settings of the ZeroMQ and RocketMQ ports that the operator has configured without a
+// protocol, if they require a login only because another listener does while a Kafka listener stays open.
+func (b *Broker) PortsClosedByOthers() (settings []string) {
+	if !b.HasOwnLogin() || !slices.ContainsFunc(b.kafkaListeners(), b.IsOpen) {
+		return nil
+	}
+	if b.v[ZeroMQListen] != "" {
+		settings = append(settings, ZeroMQListen)
+	}
+	bare := b.v[rocketMQListen] != "" && !strings.Contains(b.v[rocketMQListen], "://")
+	if b.source[rocketMQListen] != SourceDefault && bare && b.declaredProtocol(RocketMQName) == "" {
+		settings = append(settings, rocketMQListen)
+	}
+	return settings
+}
+
 // RequiresLogin reports whether clients must authenticate at any port, because of the broker's settings or because
 // the cluster was closed by a command.
 func (b *Broker) RequiresLogin() bool { return b.closure.Logins == Required || b.HasOwnLogin() }

@@ -51,6 +51,13 @@ func checkOpenness(c *cli.Context, b *config.Broker) error {
 		}
 	}
 
+	// The flag --secure and the variables of a container ask for all ports to be closed.
+	if c.String("secure") == "" && !container.Inside() {
+		if err := checkFirstLogin(b); err != nil {
+			return err
+		}
+	}
+
 	// The user of a single container names each door by publishing its port.
 	asked := c.Bool("insecure") || b.NamesListener() || (container.Inside() && len(b.Join()) == 0)
 	exposed := exposedAddresses(b)
