@@ -43,7 +43,7 @@ type revocable struct {
 }
 
 // Watch calls end with the reason when the credential of a client is revoked or expires, or immediately if that has
-// happened. A client that has shown no credential is treated as in EndWithUser. end is called at most once, and must
+// happened. A client that has shown no credential lasts as long as its user. end is called at most once, and must
 // not block. Call forget when the session has ended.
 func (g *Guard) Watch(id Identity, end func(reason error)) (forget func()) {
 	p := id.proof
@@ -66,12 +66,6 @@ func (g *Guard) Watch(id Identity, end func(reason error)) (forget func()) {
 			s.drop(p)
 		}
 	}
-}
-
-// EndWithUser calls end when a user is deleted, or immediately if the user does not exist. It is Watch for a client
-// whose credential the guard does not know.
-func (g *Guard) EndWithUser(name string, end func()) (forget func()) {
-	return g.Watch(Identity{Principal: userPrefix + name}, func(error) { end() })
 }
 
 // Renew makes the sessions of id depend on the credential of next, with which the same client has authenticated again.

@@ -15,7 +15,7 @@ func TestSessionEndsIfTheUserIsDeletedBeforeFollowStarts(t *testing.T) {
 		u.set("alice", meta.ScramSHA256, "first")
 		g := u.guard(nil, nil)
 		ended := false
-		g.EndWithUser("alice", func() { ended = true })
+		endWithUser(g, "alice", func() { ended = true })
 		if ended {
 			t.Fatalf("%s: the session ended while its user existed", name)
 		}
@@ -38,7 +38,7 @@ func TestSessionOfANewUserSurvivesAnEarlierChange(t *testing.T) {
 		u.set("bob", meta.ScramSHA256, "second")
 		if g.sessions.mu.TryLock() { // Bob logs in right after Follow has read the metadata, if he can.
 			g.sessions.mu.Unlock()
-			g.EndWithUser("bob", func() { t.Error("the session of an existing user ended") })
+			endWithUser(g, "bob", func() { t.Error("the session of an existing user ended") })
 		}
 		return withoutBob
 	}
@@ -63,8 +63,8 @@ func TestSessionEndsIfTheUserIsCreatedAgain(t *testing.T) {
 		u.set("bob", meta.ScramSHA256, "other")
 		g := u.guard(nil, nil)
 		ended := false
-		g.EndWithUser("alice", func() { ended = true })
-		g.EndWithUser("bob", func() { t.Errorf("%s: the session of another user ended", steps) })
+		endWithUser(g, "alice", func() { ended = true })
+		endWithUser(g, "bob", func() { t.Errorf("%s: the session of another user ended", steps) })
 		for step := range strings.FieldsSeq(steps + " follow") {
 			switch step {
 			case "delete":
@@ -72,7 +72,7 @@ func TestSessionEndsIfTheUserIsCreatedAgain(t *testing.T) {
 			case "set":
 				u.set("alice", meta.ScramSHA256, "new")
 			case "login":
-				g.EndWithUser("alice", func() { t.Errorf("%s: the new session ended", steps) })
+				endWithUser(g, "alice", func() { t.Errorf("%s: the new session ended", steps) })
 			case "snapshot":
 				img, err := meta.DecodeImage(meta.EncodeImage(u.img.Load()))
 				if err != nil {
@@ -93,4 +93,9 @@ func followOnce(ctx context.Context, g *Guard) {
 	ctx, cancel := context.WithCancel(ctx)
 	cancel()
 	g.Follow(ctx, func() <-chan struct{} { return nil })
+}
+
+// endWithUser watches a session of a user who has shown no credential.
+func endWithUser(g *Guard, name string, end func()) (forget func()) {
+	return g.Watch(Identity{Principal: userPrefix + name}, func(error) { end() })
 }

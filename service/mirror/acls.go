@@ -226,7 +226,7 @@ func planACLs(img *meta.Image, m *meta.Mirror, r *round) (p aclPlan) {
 		switch _, stays := source[key]; {
 		case stays:
 		case !owns(m, key): // rule M13
-			if scope.isLocal(a) || !r.config.CopiesACL(byTopicName(a).Name, a.Principal) {
+			if scope.isLocal(a) || !selectsACL(r.config, a) {
 				continue
 			}
 			kept[seenInSource+key] = true

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/config"
 )
 
 // migrateACLs returns the ACLs that mean in this cluster what acls mean in the source. They differ if the source is a
@@ -37,6 +38,11 @@ func (s *source) migrateACLs(ctx context.Context, img *meta.Image, acls aclSet) 
 		migrated[aclKey(a)] = a
 	}
 	return migrated, nil
+}
+
+// selectsACL reports whether a mirror's patterns for resources and principals match a rule.
+func selectsACL(m *config.Mirror, a meta.ACL) bool {
+	return m.CopiesACL(byTopicName(a).Name, a.Principal)
 }
 
 // byTopicName returns a rule for the topics that store the queues, or have the names of the exchanges, that a rule

@@ -145,7 +145,7 @@ func (w *worker) adopt(ctx context.Context, r *round, offered [][]byte) error {
 		key := string(raw)
 		a, isACL := acls[key]
 		known := isDefinition(thingOf(key)) || strings.HasPrefix(key, copiedQueue)
-		if known && !r.homes.echoes[key] && (!isACL || r.config.CopiesACL(byTopicName(a).Name, a.Principal)) {
+		if known && !r.homes.echoes[key] && (!isACL || selectsACL(r.config, a)) {
 			keys = append(keys, key)
 		}
 	}

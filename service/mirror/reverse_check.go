@@ -59,7 +59,7 @@ type permission struct {
 func (p ruleSet) beyond(other ruleSet, selected *config.Mirror) (found []permission) {
 	for key, a := range p.acls {
 		_, exists := other.acls[key]
-		if !exists && other.acls != nil && a.Allow && selected.CopiesACL(byTopicName(a).Name, a.Principal) {
+		if !exists && other.acls != nil && a.Allow && selectsACL(selected, a) {
 			found = append(found, permission{name: a.String(), key: key})
 		}
 	}
@@ -133,7 +133,7 @@ func (s *source) differences(ctx context.Context, img *meta.Image, m *meta.Mirro
 	topics, unlisted := s.topics(ctx)
 	reach := newACLReach(img, m.Settings, selected, m.SourceClusterID, topics)
 	for key, a := range theirs.acls {
-		copied := selected.CopiesACL(byTopicName(a).Name, a.Principal) && reach.of(a) == withinMirror
+		copied := selectsACL(selected, a) && reach.of(a) == withinMirror
 		if _, exists := ours.acls[key]; !exists && !a.Allow && !owns(m, key) && copied {
 			found = append(found, humanize.Name(a.String()))
 		}
