@@ -3,6 +3,7 @@ package gossip
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"slices"
@@ -51,6 +52,25 @@ func resolveIP(ctx context.Context, host string) (string, error) {
 			return "", fmt.Errorf("%s: %w", host, err)
 		}
 	}
+}
+
+// resolveAll replaces each name among the targets with all its addresses. It returns the others despite an error.
+func resolveAll(
+	ctx context.Context, targets []string, lookup func(ctx context.Context, host string) ([]string, error),
+) (addresses []string, err error) {
+	for _, target := range targets {
+		host, port, splitErr := net.SplitHostPort(target)
+		if splitErr != nil || net.ParseIP(host) != nil { // memberlist reports a malformed address
+			addresses = append(addresses, target)
+			continue
+		}
+		ips, lookupErr := lookup(ctx, host)
+		err = errors.Join(err, lookupErr)
+		for _, ip := range ips {
+			addresses = append(addresses, net.JoinHostPort(ip, port))
+		}
+	}
+	return addresses, err
 }
 
 // onlyItself reports whether all targets resolve to this broker and no other.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"slices"
 	"testing"
 )
 
@@ -37,5 +38,20 @@ func TestLeadsOnlyTo(t *testing.T) {
 		if got := leadsOnlyTo(t.Context(), c.targets, own, 9193, lookup); got != c.want {
 			t.Errorf("%v: %v, want %v", c.targets, got, c.want)
 		}
+	}
+}
+
+func TestJoinAddressesAreResolvedLikeAllOthers(t *testing.T) {
+	errUnknown := errors.New("no such host")
+	lookup := func(_ context.Context, host string) ([]string, error) {
+		if host == "brokers.example.test" {
+			return []string{"10.0.0.1", "fd00::2"}, nil
+		}
+		return nil, errUnknown
+	}
+	got, err := resolveAll(t.Context(), []string{"gone:1", "brokers.example.test:9193", "10.0.0.3:7"}, lookup)
+	want := []string{"10.0.0.1:9193", "[fd00::2]:9193", "10.0.0.3:7"}
+	if !slices.Equal(got, want) || !errors.Is(err, errUnknown) {
+		t.Errorf("resolved %v with the error %v, want %v and %v", got, err, want, errUnknown)
 	}
 }

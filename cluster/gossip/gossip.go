@@ -4,6 +4,7 @@ package gossip
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	stdlog "log"
 	"log/slog"
@@ -364,7 +365,7 @@ func (g *Membership) joinLoop(ctx context.Context) {
 	for asked := false; ; {
 		targets := g.Targets()
 		if len(targets) > 0 {
-			_, err := g.serf.Join(targets, true)
+			err := g.join(ctx, targets)
 			switch {
 			case ctx.Err() != nil:
 				return
@@ -388,6 +389,17 @@ func (g *Membership) joinLoop(ctx context.Context) {
 			return
 		}
 	}
+}
+
+// join contacts the given addresses, and fails unless one has answered. It resolves their names itself, because
+// memberlist would ask DNS before it reads the hosts file.
+func (g *Membership) join(ctx context.Context, targets []string) error {
+	addresses, unresolved := resolveAll(ctx, targets, net.DefaultResolver.LookupHost)
+	joined, err := g.serf.Join(addresses, true)
+	if joined > 0 {
+		return nil
+	}
+	return errors.Join(unresolved, err)
 }
 
 // eventsPending reports whether Serf has members that eventLoop has not processed yet. Even a member that has since
