@@ -30,6 +30,9 @@ func (n *Node) Process() uint64 { return n.temporary.process }
 // refuse the clients that Options.DismissClients closes. A cancelled decommission makes it false again.
 func (n *Node) Departing() bool { return n.departure.begun.Load() }
 
+// HasLeft reports whether the process of another broker has announced its stop, and has not been followed by another.
+func (n *Node) HasLeft(id int32) bool { return n.peers.knownMembers()[id].Left }
+
 // Memory returns the broker's memory budget.
 func (n *Node) Memory() *memory.Budget { return n.opt.Memory }
 

@@ -129,7 +129,7 @@ func (h *Host) Isolated() (changed <-chan struct{}, reason error) {
 }
 
 // OwnerStopped reports whether a topic is a temporary queue whose process has ended. Such a queue counts as deleted,
-// although it stays in the metadata until its broker has restarted or the controller has marked it as down (fenced).
+// although it stays in the metadata until its broker has restarted or the controller has given the broker up.
 func (h *Host) OwnerStopped(t *meta.Topic) bool {
 	if t.InMemory() && t.Queue.Broker == h.Self {
 		return t.Queue.Run != h.Node.Process()

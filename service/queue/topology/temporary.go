@@ -13,7 +13,7 @@ import (
 // A queue that is exclusive or not durable is temporary. Its only replica is on the broker that declared it. The queue
 // is deleted when that broker's process ends or, if the queue is exclusive, when its connection closes. After a
 // restart, the broker deletes the temporary queues of its previous process. If the broker stays down, the controller
-// deletes them once it has marked the broker as down (fenced).
+// deletes them; see absences.
 
 const (
 	orphansEvery = time.Second
@@ -208,7 +208,7 @@ func (s *Topology) orphaned(img *meta.Image, t *meta.Topic) bool {
 	case !t.Temporary():
 		return false
 	case q.Broker != s.Self:
-		return !img.Unfenced(q.Broker)
+		return !img.Unfenced(q.Broker) && (q.Exclusive || img.Brokers[q.Broker] == nil || s.absences.isOver(q.Broker))
 	}
 	return q.Run != s.Node.Process() || q.Exclusive && s.owners.isClosed(q.Owner)
 }
@@ -242,13 +242,15 @@ func (s *Topology) watchOrphans() {
 		s.owners.prune()
 		img, changes := s.followOwners(seen)
 		leads := s.Node.Controller() == s.Self
+		givenUp := s.absences.follow(img, s.processEnded)
 		var ids []meta.TopicID
 		check := func(t *meta.Topic) {
 			if t.Temporary() && (t.Queue.Broker == s.Self || leads) && s.orphaned(img, t) {
 				ids = append(ids, t.ID)
 			}
 		}
-		if s.orphansLeft.Swap(false) || seen == nil || leads != led || !maps.Equal(img.Brokers, seen.Brokers) {
+		brokersChanged := seen == nil || givenUp || !maps.Equal(img.Brokers, seen.Brokers)
+		if s.orphansLeft.Swap(false) || brokersChanged || leads != led {
 			for t := range img.TemporaryQueues() {
 				check(t)
 			}
@@ -269,8 +271,31 @@ func (s *Topology) deleteOrphans(ctx context.Context, ids []meta.TopicID) {
 	if len(ids) == 0 {
 		return
 	}
+	img := s.Node.Image()
 	if err := s.Node.Admin.DeleteTogether(ctx, ids); err != nil {
 		s.Log.Debug("Deleting queues whose owner has gone", "queues", len(ids), "err", err)
 		s.orphansLeft.Store(true)
+		return
 	}
+	s.logEnded(img, ids)
+}
+
+// logEnded names the deleted queues that other clients may still expect. An exclusive queue ends with its only client.
+func (s *Topology) logEnded(before *meta.Image, ids []meta.TopicID) {
+	const mostNamed = 10
+	var names []string
+	for _, id := range ids {
+		if t := before.TopicByID(id); t != nil && !t.Queue.Exclusive {
+			names = append(names, t.Name)
+		}
+	}
+	if len(names) > 0 {
+		s.Log.Warn("Queues that are not durable were deleted with any messages, because their broker has stopped",
+			"queues", len(names), "names", names[:min(len(names), mostNamed)])
+	}
+}
+
+// processEnded reports whether another broker's process is known to have ended.
+func (s *Topology) processEnded(broker int32) bool {
+	return s.Node.Broker(broker).Ended() || s.Node.HasLeft(broker)
 }

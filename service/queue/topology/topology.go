@@ -22,6 +22,7 @@ type Topology struct {
 	rpc *rpc.Client
 
 	owners      owners
+	absences    absences
 	orphansLeft atomic.Bool        // deleteOrphans has failed
 	declaring   singleflight.Group // see Ensure
 }
