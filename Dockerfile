@@ -6,8 +6,12 @@ RUN go mod download
 COPY . .
 ARG VERSION=dev
 ARG COMMIT
-RUN cli=github.com/balsa-broker/balsa/cli && CGO_ENABLED=0 go build -trimpath -buildvcs=false \
-    -ldflags "-s -w -X $cli.Version=$VERSION -X $cli.Commit=$COMMIT" -o /out/balsa .
+# Without the argument, as with Compose, the commit comes from the few files of .git that .dockerignore lets in.
+RUN head=$(cat .git/HEAD 2>/dev/null || true) && branch=${head#ref: } && \
+    found=$(cat ".git/$branch" 2>/dev/null || grep " $branch\$" .git/packed-refs 2>/dev/null || echo "$head") && \
+    commit=${COMMIT:-$(echo "$found" | sed -n 's/^\([0-9a-f]\{12\}\).*/\1/p')} && \
+    cli=github.com/balsa-broker/balsa/cli && CGO_ENABLED=0 go build -trimpath -buildvcs=false \
+    -ldflags "-s -w -X $cli.Version=$VERSION -X $cli.Commit=$commit" -o /out/balsa .
 COPY CHANGELOG.md LICENSE NOTICES /out/doc/
 RUN chmod 644 /out/doc/*
 # A new volume inherits the owner and mode of its directory. The later lines have the usual volumes of other images.
@@ -45,4 +49,4 @@ VOLUME /var/lib/balsa
 EXPOSE 5672 9092 9192 9193 9644 9876 10909 10911
 HEALTHCHECK --interval=3s --timeout=4s --start-period=30s --retries=5 CMD ["/balsa", "health"]
 ENTRYPOINT ["/balsa"]
-CMD ["serve", "--data-dir", "/var/lib/balsa"]
+CMD ["serve"]

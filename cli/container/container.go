@@ -98,7 +98,7 @@ func (c *Container) Apply(static map[string]string, free func(address string) bo
 		c.notef(slog.LevelWarn, "Kafka's log.dirs %s is not used; the data is in %s", dir, static["log.dirs"])
 	}
 	if dir := c.env["BALSA_LOG_DIRS"]; dir != "" && dir != static["log.dirs"] {
-		c.notef(slog.LevelWarn, "the command overrides BALSA_LOG_DIRS; to use the variable, give only the command serve")
+		c.notef(slog.LevelWarn, "the command overrides BALSA_LOG_DIRS; to use the variable, remove --data-dir")
 	}
 	for name, value := range kafka {
 		if _, set := static[name]; set {
@@ -109,6 +109,9 @@ func (c *Container) Apply(static map[string]string, free func(address string) bo
 	}
 	wasSecured := !c.DropSecurity && c.WasSecured(static["log.dirs"])
 	if err := c.ReadAccount(static, wasSecured); err != nil {
+		return err
+	}
+	if err := c.checkKept(static); err != nil {
 		return err
 	}
 	c.ReportUnused(static)

@@ -15,6 +15,8 @@ import (
 type scenario struct {
 	env, own      string // variables, and the user's own settings
 	files, mounts string // a file is PATH[=CONTENT], and a mount PATH[=TYPE]
+	args          string
+	sources       string // PATH=SOURCE for each mount whose source matters
 	hostNetwork   bool
 	taken         string // an address that is in use
 
@@ -38,11 +40,15 @@ func (s scenario) run(t *testing.T) {
 	for point, kind := range pairs("/ " + s.mounts) {
 		mounts.Data = fmt.Appendf(mounts.Data, "/dev/sda %s %s rw 0 0\n", point, cmp.Or(kind, "ext4"))
 	}
-	root := fstest.MapFS{"proc/self/mounts": mounts}
+	info := &fstest.MapFile{}
+	for point, source := range pairs(s.sources) {
+		info.Data = fmt.Appendf(info.Data, "1 1 8:0 %s %s rw - ext4 /dev/sda rw\n", source, point)
+	}
+	root := fstest.MapFS{"proc/self/mounts": mounts, "proc/self/mountinfo": info}
 	for file, content := range pairs(s.files) {
 		root[file[1:]] = &fstest.MapFile{Data: []byte(content)}
 	}
-	c := &Container{env: pairs(s.env), root: root, workingDir: "/", hostname: "box"}
+	c := &Container{env: pairs(s.env), args: strings.Fields(s.args), root: root, workingDir: "/", hostname: "box"}
 	c.mode = cmp.Or(c.env[modeVariable], modeAuto)
 	if s.hostNetwork {
 		c.shared = errors.New("the network is shared")
@@ -232,7 +238,10 @@ func TestExistingDataIsFound(t *testing.T) {
 	const inVolume, kafka = "log.dirs=" + volume, "/var/lib/kafka/data"
 	for name, s := range map[string]scenario{
 		"new":               {mounts: "/tmp", want: inVolume},
-		"given":             {own: "log.dirs=/data", files: volume + "/balsa.meta", want: "log.dirs=/data"},
+		"given":             {own: "log.dirs=/data", files: oldData + "/data/balsa.meta", want: "log.dirs=/data"},
+		"given, but new":    {own: "log.dirs=/data", files: oldData, refused: "would start empty"},
+		"in the command":    {own: "log.dirs=/data", args: "--data-dir=/data", files: oldData, want: "log.dirs=/data"},
+		"both defaults":     {files: oldData + "/balsa-data/balsa.meta", refused: "several"},
 		"old default":       {files: "/balsa-data/balsa.meta", want: "log.dirs=./balsa-data"},
 		"default command":   {own: inVolume, files: "/balsa-data/balsa.meta", want: inVolume},
 		"not mounted":       {env: "KAFKA_LOG_DIRS=/data", want: inVolume},

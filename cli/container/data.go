@@ -29,15 +29,22 @@ var otherVolumes = []string{
 const subdirectory = "balsa"
 
 // dataDir returns the data directory of a broker whose log.dirs is given, or empty. Existing data always comes first.
-// The image's default command gives the volume, so that value does not rule out a volume that was meant for Kafka.
+// The default command of earlier images gave the volume, so that value does not rule out a volume that was meant for
+// Kafka.
 func (c *Container) dataDir(given string, replacesKafka bool) (string, error) {
 	usual := config.Default().DataDir()
 	switch {
+	case given == "" && c.hasData(usual) && c.hasData(volume) && !c.sameDir(c.absolute(usual), volume):
+		return "", severalDirs([]string{c.absolute(usual), volume})
 	case given == "" && c.hasData(usual):
 		return usual, nil
 	case given != "" && given != volume:
 		if below := path.Join(given, subdirectory); !c.hasData(given) && c.isMarked(below) {
 			return below, nil
+		}
+		if !c.hasData(given) && c.hasData(volume) && !c.commandNamesDir() {
+			return "", fmt.Errorf("the broker would start empty in %s, although %s has a broker's data; remove "+
+				"log.dirs (BALSA_LOG_DIRS), or %s", given, volume, selectAdvice)
 		}
 		return given, nil
 	case c.hasData(volume) && !c.isMarked(volume):
@@ -60,12 +67,24 @@ func (c *Container) dataDir(given string, replacesKafka bool) (string, error) {
 	return path.Join(c.kafkaDir, subdirectory), nil
 }
 
+const selectAdvice = "select a directory with the command serve --data-dir DIR/"
+
+func severalDirs(found []string) error {
+	return fmt.Errorf("several directories have a broker's data (%s); %s", strings.Join(found, ", "), selectAdvice)
+}
+
+// commandNamesDir reports whether the data directory is given in the command, which has always decided.
+func (c *Container) commandNamesDir() bool {
+	return slices.ContainsFunc(c.args, func(arg string) bool {
+		return strings.Contains(arg, "-data-dir") || strings.Contains(arg, "log.dirs=")
+	})
+}
+
 // existingDir returns the only data directory in the image's volume and Kafka's, or "" if the broker is new.
 func (c *Container) existingDir(kafkaMounts []string) (string, error) {
-	const advice = "select a directory with the command serve --data-dir DIR/"
 	switch found := c.findData(append([]string{volume}, kafkaMounts...), c.hasData); {
 	case len(found) > 1:
-		return "", fmt.Errorf("several directories have a broker's data (%s); %s", strings.Join(found, ", "), advice)
+		return "", severalDirs(found)
 	case len(found) == 1:
 		if found[0] != volume {
 			c.kafkaDir = path.Dir(found[0])
@@ -77,7 +96,7 @@ func (c *Container) existingDir(kafkaMounts []string) (string, error) {
 	wasKafkas := func(dir string) bool { return path.Base(dir) == subdirectory && c.isMarked(dir) }
 	if found := c.findData(c.userMounts(), wasKafkas); len(found) > 0 {
 		return "", fmt.Errorf("the broker would start empty, although %s has a broker's data; restore "+
-			"KAFKA_LOG_DIRS, or %s", slices.Min(found), advice)
+			"KAFKA_LOG_DIRS, or %s", slices.Min(found), selectAdvice)
 	}
 	return "", nil
 }

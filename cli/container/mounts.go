@@ -45,3 +45,15 @@ func (c *Container) userMounts() (points []string) {
 	}
 	return points
 }
+
+// mountInfo returns the directory of its file system that a mount shows, and its options. Both are empty if they are
+// not known.
+func (c *Container) mountInfo(point string) (source, options string) {
+	table, _ := fs.ReadFile(c.root, "proc/self/mountinfo") // Without /proc, nothing is known.
+	for line := range strings.Lines(string(table)) {
+		if f := strings.Fields(line); len(f) > 5 && strings.ReplaceAll(f[4], `\040`, " ") == point {
+			source, options = f[3], f[5] // a later mount hides an earlier one
+		}
+	}
+	return source, options
+}

@@ -87,7 +87,7 @@ func (e *chroots) create(t testing.TB, o options) *chroot {
 	for _, step := range e.copies {
 		c.shell(t, `install -d "${2%/*}"; cp -aT "$1" "$2"; chown -R $3 "$2"`, step.from, c.root+step.to, step.owner)
 	}
-	volumes := map[string]string{e.volume: "anonymous-" + c.ip}
+	volumes := map[string]string{e.volume: fmt.Sprintf("%064x", e.containers)} // named as Docker does
 	maps.Copy(volumes, o.volumes)
 	for path, name := range volumes {
 		c.shell(t, `umask 022; mkdir -p "$2"; [ -e "$1" ] || cp -a "$2" "$1"; mount --bind "$1" "$2"`,

@@ -89,8 +89,8 @@ func TestMakeImageBuildsForTheEngine(t *testing.T) {
 	}
 }
 
-// The first stage must produce the files with which all other tests run. Only its compiler is replaced.
-func TestFirstStageNeedsOnlyAClone(t *testing.T) {
+// runFirstStage runs the first stage in a build context, without its compiler. It returns the directory of the results.
+func runFirstStage(t *testing.T, dir string) string {
 	out := filepath.Join(t.TempDir(), "out")
 	text, _, _ := strings.Cut(must(t, "cat", repository+"/Dockerfile"), "\nFROM scratch\n")
 	minor := must(t, "sed", "-n", `s/^go \(1\.[0-9]*\).*/\1/p`, repository+"/go.mod")
@@ -105,8 +105,32 @@ func TestFirstStageNeedsOnlyAClone(t *testing.T) {
 		}
 	}
 	cmd := exec.Command("sh", "-ec", script)
-	cmd.Dir, cmd.Env = repository, fakeTools(t)
+	cmd.Dir, cmd.Env = dir, fakeTools(t)
 	value(output(cmd))(t)
+	return out
+}
+
+// Compose passes no build argument.
+func TestFirstStageFindsTheCommit(t *testing.T) {
+	const commit, onBranch = "0123456789abcdef0123456789abcdef01234567", "echo ref: refs/heads/main >.git/HEAD; "
+	for prepare, want := range map[string]string{
+		"echo $1 >.git/HEAD":                                   commit[:12],
+		onBranch + "echo $1 >.git/refs/heads/main":             commit[:12],
+		onBranch + "echo $1 refs/heads/main >.git/packed-refs": commit[:12],
+		"rm -r .git": "",
+	} {
+		dir := t.TempDir()
+		const clone = `cd "$0"; mkdir -p .git/refs/heads; touch CHANGELOG.md LICENSE NOTICES; `
+		must(t, "sh", "-ec", clone+prepare, dir, commit)
+		contains(t, must(t, "cat", runFirstStage(t, dir)+"/balsa"), "cli.Commit="+want+" ")
+	}
+	ignored := must(t, "cat", repository+"/.dockerignore")
+	contains(t, ignored, "!.git/HEAD\n", "!.git/packed-refs\n", "!.git/refs/heads\n")
+}
+
+// The first stage must produce the files with which all other tests run. Only its compiler is replaced.
+func TestFirstStageNeedsOnlyAClone(t *testing.T) {
+	out := runFirstStage(t, repository)
 	contains(t, must(t, "cat", out+"/balsa"), "cgo=0", "github.com/balsa-broker/balsa/cli.Version=v1.2.3")
 	must(t, "chmod", "755", out+"/balsa")
 	list := func(dir string) string { return must(t, "sh", "-c", `find "$0" -printf '%P %m\n' | sort`, dir) }

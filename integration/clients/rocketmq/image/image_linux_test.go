@@ -13,7 +13,8 @@ import (
 
 var checks = map[string]func(*testing.T, engine){
 	"defaults": checkDefaults, "random ports": checkRandomPorts, "dev": checkDev, "Kafka service": checkKafkaService,
-	"volume": checkVolume, "users": checkUsers, "configured": checkConfigured, "secured": checkSecured,
+	"misplaced volume": checkMisplacedVolume,
+	"volume":           checkVolume, "users": checkUsers, "configured": checkConfigured, "secured": checkSecured,
 	"secured dev": checkSecuredDev, "RabbitMQ service": checkRabbitMQService, "Bitnami service": checkBitnamiService,
 	"tmpfs": checkTmpfs, "ZeroMQ": checkZeroMQ, "ZeroMQ dev": checkZeroMQDev, "ZeroMQ range": checkZeroMQRange,
 	"ZeroMQ closed": checkZeroMQClosed, "revoked account": checkRevokedAccount,
@@ -134,6 +135,26 @@ func checkVolume(t *testing.T, e engine) {
 		contains(t, runOnce(t, e, recovery), "this broker is the only voter")
 		contains(t, balsa(t, startHealthy(t, e, o), "topic list"), "kept", "orders")
 	}
+}
+
+// A new broker does not store its data in the anonymous volume beside a volume that was meant for it.
+func checkMisplacedVolume(t *testing.T, e engine) {
+	for i, path := range []string{"/data", "/var/lib/balsa/data"} {
+		o := options{user: "0:0", volumes: map[string]string{path: fmt.Sprint("misplaced", i)}}
+		contains(t, runOnce(t, e, o), "would be lost with the container", "BALSA_LOG_DIRS="+path)
+
+		o.env = []string{"BALSA_LOG_DIRS=" + path}
+		c := startHealthy(t, e, o)
+		balsa(t, c, "topic create kept")
+		c.remove()
+		contains(t, balsa(t, startHealthy(t, e, o), "topic list"), "kept")
+	}
+
+	// Earlier images ignored the variable.
+	o := options{user: "0:0", volumes: map[string]string{"/var/lib/balsa": "earlier", "/data": "unused"}}
+	startHealthy(t, e, o).remove()
+	o.env = []string{"BALSA_LOG_DIRS=/data"}
+	contains(t, runOnce(t, e, o), "would start empty", "/var/lib/balsa has")
 }
 
 func checkUsers(t *testing.T, e engine) {
