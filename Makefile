@@ -211,7 +211,8 @@ deletions: ## in the simulation, create and delete each kind of object TIMES (20
 move-tests: ## in the simulation, disturb the moves of sleeping partitions at every step, with TIMES (200) seeds (minutes)
 	$(GO) test -count=1 -timeout 0 -run 'SleepingMove' ./integration/simulation -sleeping-moves $(or $(TIMES),200)
 
-restart-tests: ## in the simulation, stop or wipe a broker as soon as a safety signal allows it, with TIMES (1000) seeds (minutes)
+restart-tests: ## in the simulation, stop, wipe, pause or roll back brokers as operators do, with TIMES (1000) seeds (an hour)
+	$(GO) test -count=1 -timeout 0 -run '^Test(Mistake|LostBrokerIs|ReturningBroker)' ./integration/simulation -mistakes $(or $(TIMES),1000)
 	$(GO) test -count=1 -timeout 0 -run '^TestImpatientOperator$$' ./integration/simulation -operators $(or $(TIMES),1000)
 
 abort-tests: build ## check that aborted records stay hidden, with TIMES (100) as many Java transactions as in `make runtimes` (minutes; ABORTS=-aborts.kafka: against Apache Kafka)

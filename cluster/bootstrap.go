@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"maps"
+	"net"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -48,6 +49,9 @@ type bootstrapper struct {
 	metadata *Metadata
 	peers    *peerView
 	ctl      *controller.Controller
+	witness  *witness
+
+	clusterAddr string // as advertised
 
 	member   controller.Member
 	expect   int
@@ -250,6 +254,15 @@ func (f *bootstrapper) bootstrapLoop(ctx context.Context) {
 	case <-ctx.Done():
 		return
 	}
+
+	// The first broker of a grown cluster has no --join. If it has lost its disk, the others are dialing it. Brokers on
+	// other machines cannot dial a loopback address, so a broker that has one starts without this delay.
+	if f.opt.bootstrapsUnasked() && !f.ctl.HasState() && !isLoopback(f.clusterAddr) {
+		if retry.Sleep(ctx, f.timing.Unasked) != nil {
+			return
+		}
+	}
+
 	told := 0
 	for !f.ctl.HasState() && f.metadata.ClusterID() == "" {
 		if here, of := f.bootstrapProgress(); here != told && here < of {
@@ -261,7 +274,7 @@ func (f *bootstrapper) bootstrapLoop(ctx context.Context) {
 		list, named := f.list(known)
 		views := f.fetchViews(ctx, f.others(known, list))
 		f.follow(views)
-		if named {
+		if named && (f.expect > 1 || !f.clusterExists()) {
 			if id, ok := f.agree(list, views); ok && !f.conflicts(list, views) &&
 				f.metadata.ClusterID() == "" && !f.ctl.HasState() {
 				f.log.Info("Bootstrapping a cluster", "cluster", id, "brokers", nodesOf(list))
@@ -278,6 +291,16 @@ func (f *bootstrapper) bootstrapLoop(ctx context.Context) {
 			return
 		}
 	}
+}
+
+// clusterExists reports whether a member of a cluster is alive in gossip, or has dialed this broker as a member.
+func (f *bootstrapper) clusterExists() bool {
+	return f.witness.expected.Load() || len(f.clusterMembers()) > 0
+}
+
+func isLoopback(address string) bool {
+	host, _, _ := net.SplitHostPort(address) // the address has been checked
+	return host == "localhost" || net.ParseIP(host).IsLoopback()
 }
 
 // electFirstController runs on the initial member with the lowest node ID. It starts an election as soon as all members

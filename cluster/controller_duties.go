@@ -66,19 +66,16 @@ func (cd *controllerDuties) replaceController(gone int32) {
 }
 
 // controllerLoop does the controller's periodic work. It fences and unfences brokers, moves replicas off brokers that
-// are leaving, raises replication factors, and adjusts the membership of the controller group. On the other brokers it
-// replaces a sick controller, whose heartbeats may keep Raft from doing so.
+// are leaving or stay down, raises replication factors, and adjusts the membership of the controller group. On the
+// other brokers it replaces a sick controller, whose heartbeats may keep Raft from doing so.
 func (cd *controllerDuties) controllerLoop(ctx context.Context) {
 	var featuresAgain, controllerFit time.Time
 	fences := &fencer{
 		local: cd.local, metadata: cd.metadata, peers: cd.peers,
 		deadSince: map[int32]time.Time{}, sickSince: map[int32]time.Time{},
 	}
-	evacuate := func() {
-		cd.planner.Evacuate(ctx, cd.metadata.Image(), func(id int32) bool {
-			return fences.deadFor(id, cd.metadata.Config().ControllerVoterTimeout())
-		})
-	}
+	lost := func(id int32) bool { return fences.deadFor(id, cd.metadata.Config().ControllerVoterTimeout()) }
+	evacuate := func() { cd.planner.Evacuate(ctx, cd.metadata.Image(), lost) }
 	for cd.awaitDuties(ctx, evacuate) == nil {
 		if !cd.ctl.IsLeader() {
 			fences.reset()
@@ -99,6 +96,7 @@ func (cd *controllerDuties) controllerLoop(ctx context.Context) {
 			cd.bootstrapper.firstFeatures(ctx, img)
 		}
 		evacuate()
+		cd.planner.Heal(ctx, cd.metadata.Image(), lost)
 		cd.planner.RaiseFactors(ctx, img)
 		if err := cd.reconcileController(ctx, img); err != nil && ctx.Err() == nil {
 			cd.log.Debug("Controller members", "err", err)

@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -20,6 +21,8 @@ type Voting struct {
 	Voters []int32 `json:"voters"`
 	// EmptyDisks lists the brokers, voters or not, that run on an empty disk and have not joined with it.
 	EmptyDisks []int32 `json:"empty_disks"`
+	// rememberedBy lists the members that have reported this to a broker with an empty disk.
+	rememberedBy []int32
 }
 
 // emptyVoters returns the voters that run on an empty disk.
@@ -37,8 +40,14 @@ func (v Voting) recoveryError() error {
 	if !v.needsRecovery() {
 		return nil
 	}
+	afresh := ""
+	if len(v.rememberedBy) > 0 {
+		afresh = fmt.Sprintf(". The old cluster is remembered by brokers %v; to start a new one instead, stop them "+
+			"and delete their data", v.rememberedBy)
+	}
 	return fmt.Errorf("%w: brokers %v vote, and %v have restarted on empty disks. Waiting cannot help: restart them "+
-		"with their old disks, or see `balsa cluster recover --help`", ErrNoMajority, v.Voters, v.emptyVoters())
+		"with their old disks, or see `balsa cluster recover --help`%s",
+		ErrNoMajority, v.Voters, v.emptyVoters(), afresh)
 }
 
 // runsOnEmptyDisk reports whether a member is alive, and has never joined a cluster with its disk.
@@ -99,11 +108,15 @@ func (f *bootstrapper) recoveryCheckLoop(ctx context.Context) {
 	for retry.Sleep(ctx, recoveryCheckInterval) == nil && f.metadata.ClusterID() == "" {
 		// All members that answer must agree, because one of them may have outdated voters.
 		var reported *Voting
-		for _, view := range f.fetchViews(ctx, f.clusterMembers()) {
+		views := f.fetchViews(ctx, f.clusterMembers())
+		for _, view := range views {
 			reported = view.NeedsRecovery
 			if reported == nil {
 				break
 			}
+		}
+		if reported != nil {
+			reported.rememberedBy = slices.Sorted(maps.Keys(views))
 		}
 		f.reported.Store(reported)
 	}

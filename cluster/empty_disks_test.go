@@ -45,8 +45,9 @@ func testEmptyDisksOfAMajority(t *testing.T, restart bool) {
 	for _, n := range nodes {
 		testkit.UntilOK(t, fmt.Sprintf("broker %d names the recovery", n.self), func() error {
 			err := n.Ready()
+			namesSurvivor := n.self == 1 || strings.Contains(fmt.Sprint(err), "remembered by brokers [1]")
 			if errors.Is(err, ErrNoMajority) && strings.Contains(err.Error(), "[2 3] have restarted on empty disks") &&
-				strings.Contains(err.Error(), "cluster recover") {
+				strings.Contains(err.Error(), "cluster recover") && namesSurvivor {
 				return nil
 			}
 			return fmt.Errorf("its readiness is: %w", err)

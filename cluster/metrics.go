@@ -37,6 +37,9 @@ var (
 	descClock      = describe("broker_clock_offset_seconds", "Difference between the median clock of the live brokers and this broker's clock. It is positive if this broker is behind.")
 	descSuspended  = describe("broker_retention_suspended", "1 while time-based retention is suspended because this broker's clock differs too much from the other brokers' clocks.")
 
+	descWaitsToStop = describe("broker_waiting_to_stop",
+		"1 while this broker has received a signal to stop, and waits because the cluster needs it.")
+
 	descMovedAsleep = describe("broker_sleeping_moves_total",
 		"Sleeping partitions whose replicas this broker has changed without waking them.")
 
@@ -115,6 +118,7 @@ func (n *Node) Collect(ch chan<- prometheus.Metric) {
 		return 0
 	}
 	gauge(descAlive, float64(len(s.Alive)))
+	gauge(descWaitsToStop, flag(stopIntent(n.stopGate.intent.Load()) == intentWaiting))
 	drained, leaving := 0, 0
 	for _, b := range n.Image().Brokers {
 		switch {

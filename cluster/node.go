@@ -58,6 +58,7 @@ type Node struct {
 	duties       *controllerDuties
 	departure    *departure
 	stopGate     *stopGate
+	witness      *witness
 
 	// The leaders of partitions.
 	leaders    *leaders.Table
@@ -134,6 +135,9 @@ func Start(ctx context.Context, o Options) (_ *Node, err error) {
 		return nil, err
 	}
 	n.assembleBase()
+	if err = n.witness.open(); err != nil {
+		return nil, err
+	}
 	if err = n.temporary.init(); err != nil {
 		return nil, err
 	}
@@ -144,6 +148,9 @@ func Start(ctx context.Context, o Options) (_ *Node, err error) {
 		return nil, err
 	}
 	if n.store.votes, err = n.store.openVotes(n.ClusterID() != ""); err != nil {
+		return nil, err
+	}
+	if err = n.demoteOutdatedDisk(); err != nil {
 		return nil, err
 	}
 	if n.replicas, err = replica.NewTable(n.opener, o.FS, topics, n.self, n.incarnation, n.log); err != nil {
@@ -172,7 +179,7 @@ func (n *Node) startLoops() {
 	}
 	for _, loop := range []func(context.Context){
 		n.bootstrapper.bootstrapLoop, n.imageLoop, n.registrar.registerLoop, n.duties.controllerLoop, n.peers.pingLoop,
-		n.bootstrapper.recoveryCheckLoop, n.Credentials.Run,
+		n.bootstrapper.recoveryCheckLoop, n.Credentials.Run, n.witness.run,
 		n.publisher.leadersLoop, n.reassigner.Run, n.leaderView.appointer.run, availability.run,
 		n.balancer.RebalanceLoop, n.planner.AutoRebalanceLoop, n.balancer.DrainLoop, n.retention.run, n.diskLoop,
 		n.Recovery.OverruleLoop, n.Repair.Run, n.scrubber.run, n.cleaner.run, n.Recovery.Run, n.clock.clockLoop,
@@ -210,6 +217,7 @@ func (n *Node) listen() error {
 		Heartbeat:     n.timing.Gather, Repeat: n.timing.Repeat, PingInterval: n.timing.ConnPing, SilenceTimeout: n.timing.ConnSilence,
 	}
 	to.Shortcut = n.peers.shortcut
+	to.Witness = n.witness
 	secureTransport(&to, n.opt, n.registration.ClusterAddr)
 	n.mux, err = transport.New(to)
 	if err != nil {

@@ -79,8 +79,9 @@ type Options struct {
 	Logger     *slog.Logger          // default: slog.Default
 	Registerer prometheus.Registerer // default: none
 	Now        func() time.Time      // the wall clock; default: time.Now
-	// OnFailure is called in its own goroutine when terms, votes or metadata can no longer be written. The broker must
-	// then be closed and restarted. By default nothing happens, and the local replicas stop one by one.
+	// OnFailure is called in its own goroutine when terms, votes or metadata can no longer be written, or when
+	// another broker has contradicted the disk. The broker must then be closed and restarted, at once if the error is
+	// datadir.ErrRestart. By default nothing happens, and the local replicas stop one by one.
 	OnFailure func(error)
 	// DismissClients begins to close the connections of clients that do not follow the metadata to another broker, and
 	// returns how many are still open. It is called repeatedly while Departing is true. By default there are none.
@@ -183,6 +184,9 @@ func (o Options) withDefaults() (Options, error) {
 	o.Timing = t.WithDefaults()
 	return o, nil
 }
+
+// bootstrapsUnasked reports whether the broker bootstraps a cluster on an empty disk without contacting any other.
+func (o *Options) bootstrapsUnasked() bool { return o.BootstrapExpect == 1 && len(o.Join) == 0 }
 
 // checkAddress rejects addresses that other brokers could not connect to.
 func checkAddress(what, listen, advertise string) error {

@@ -57,6 +57,7 @@ func (n *Node) assembleBase() {
 	n.sleep, n.opener, n.fullFollowers, n.Repair = new(sleeper), new(opener), new(fullFollowers), repair.NewRepairer()
 	n.planner, n.sleepMover = new(moves.Planner), &moves.SleepMover{Queue: replica.NewQueue()}
 	n.stopGate = &stopGate{local: n.local, metadata: n.Metadata, peers: n.peers}
+	n.witness = &witness{local: n.local, metadata: n.Metadata, peers: n.peers, generation: n.identity.Generation}
 }
 
 // assembleCluster creates the parts that deal with the cluster as a whole.
@@ -75,10 +76,12 @@ func (n *Node) assembleCluster() {
 	n.Admin = &Admin{local: l, metadata: md, peers: peers, lease: n.Lease, leaderView: n.leaderView, ctl: n.ctl}
 	b := newBootstrapper(n.identity.Member(), n.opt.BootstrapExpect)
 	b.local, b.metadata, b.peers, b.ctl = l, md, peers, n.ctl
+	b.witness, b.clusterAddr = n.witness, n.registration.ClusterAddr
 	n.bootstrapper = b
+	n.witness.lease = n.Lease
 	n.registrar = &registrar{
 		local: l, metadata: md, peers: peers, ctl: n.ctl, replicas: n.replicas,
-		identity: n.identity, registration: n.registration,
+		identity: n.identity, registration: n.registration, trusted: n.witness.trusted,
 	}
 	*n.planner = moves.Planner{
 		Env: n.envOfMoves(), Leader: n.leaderView.leaderNode, Asleep: n.leaderView.Asleep,
@@ -89,7 +92,7 @@ func (n *Node) assembleCluster() {
 	n.duties = &controllerDuties{local: l, metadata: md, peers: peers, bootstrapper: b, ctl: n.ctl, planner: n.planner}
 	n.Surveys = &Surveyor{
 		local: l, metadata: md, peers: peers, lease: n.Lease, leaderView: n.leaderView, sleep: n.sleep, ctl: n.ctl,
-		replicas: n.replicas, leaders: n.leaders, wanted: make(chan struct{}, 1),
+		replicas: n.replicas, leaders: n.leaders, wanted: make(chan struct{}, 1), witness: n.witness,
 	}
 	n.stopGate.lease, n.stopGate.surveys = n.Lease, n.Surveys
 }

@@ -45,6 +45,9 @@ func (n *Node) Joined() error {
 	if n.ctx.Err() != nil {
 		return errors.New("closing")
 	}
+	if err := n.witness.objection(n.witness.snapshot()); err != nil {
+		return err
+	}
 	refused, imageErr := n.registrar.failures()
 	if imageErr != nil {
 		return imageErr
@@ -80,7 +83,7 @@ func (n *Node) whyNoController(refused error) error {
 	}
 
 	// A broker with an empty disk either joins a cluster or bootstraps one.
-	if n.ClusterID() == "" && !n.ctl.HasState() && len(n.bootstrapper.clusterMembers()) > 0 {
+	if n.ClusterID() == "" && !n.ctl.HasState() && n.bootstrapper.clusterExists() {
 		return errors.New("no controller is known: this broker has an empty disk, and waits to join the existing " +
 			"cluster; run `balsa cluster status` against another broker")
 	}

@@ -24,6 +24,7 @@ type registrar struct {
 	replicas     *replica.Table
 	identity     datadir.Identity
 	registration meta.Broker
+	trusted      <-chan struct{} // closed unless the disk is an older copy
 
 	mu       sync.Mutex // guards the fields below
 	refused  error      // result of the last registration
@@ -41,6 +42,13 @@ const (
 // registration is correct: the metadata on disk may be stale, and the proposal returns only when this broker's image
 // includes it.
 func (rg *registrar) registerLoop(ctx context.Context) {
+	// An older copy in which this broker is the only voter could register with itself.
+	select {
+	case <-rg.trusted:
+	case <-ctx.Done():
+		return
+	}
+
 	pause, limit := retry.Backoff{Min: 50 * time.Millisecond, Max: 2 * time.Second}, registerLimit
 	last := ""
 	asked := false // true once the controller has required this broker's feature ranges

@@ -44,6 +44,7 @@ type Surveyor struct {
 	ctl        *controller.Controller
 	replicas   *replica.Table
 	leaders    *leaders.Table
+	witness    *witness
 
 	wanted chan struct{}
 	probe  inSyncProbe

@@ -9,7 +9,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/balsa-broker/balsa/cluster/controller"
 	"github.com/balsa-broker/balsa/cluster/datadir"
@@ -18,6 +20,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/cluster/votes"
 	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/vfs"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/segment"
 )
@@ -65,14 +68,15 @@ func (st *storage) recordStop(kind datadir.Stop) {
 // quarantine durably appends ".damaged" to the name of a file or directory in the data directory. It first deletes
 // anything that already has the new name. The renamed file is kept for inspection only.
 func (st *storage) quarantine(name string) error {
+	fsys := vfs.OS() // the votes and the controller's log are always real files
 	from := filepath.Join(st.opt.DataDir, name)
-	if err := st.opt.FS.RemoveAll(from + replica.DamagedSuffix); err != nil {
+	if err := fsys.RemoveAll(from + replica.DamagedSuffix); err != nil {
 		return fmt.Errorf("cluster: quarantining %s: %w", from, err)
 	}
-	if err := st.opt.FS.Rename(from, from+replica.DamagedSuffix); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := fsys.Rename(from, from+replica.DamagedSuffix); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("cluster: quarantining %s: %w", from, err)
 	}
-	return st.opt.FS.SyncDir(st.opt.DataDir)
+	return fsys.SyncDir(st.opt.DataDir)
 }
 
 // openJournal replays the journal into the log files. It must be called before any log is opened. If the journal is
@@ -104,22 +108,37 @@ func (st *storage) openJournal(cfg *config.Broker, diskTight func() bool) (*segm
 // power loss (safety rule 13). If the marks cannot be written, the votes file is quarantined instead, which makes all
 // local replicas count as lost (safety rule 1).
 func (st *storage) markReplicasUnclean() error {
-	topics := filepath.Join(st.opt.DataDir, datadir.TopicsDir)
-	entries, err := st.opt.FS.ReadDir(topics)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	for _, e := range entries {
-		if name := e.Name(); err == nil && !strings.HasSuffix(name, replica.DeletedSuffix) &&
-			!strings.HasSuffix(name, replica.DamagedSuffix) {
-			err = partition.MarkSuspect(st.opt.FS, filepath.Join(topics, name))
-		}
-	}
+	err := st.eachReplicaDir(func(dir string) error { return partition.MarkSuspect(st.opt.FS, dir) })
 	if err != nil {
 		st.log.Error("The replicas cannot be marked unclean: all replicas of this broker are rebuilt", "err", err)
 		return st.quarantine(datadir.VotesFile)
 	}
 	return nil
+}
+
+// distrustReplicas marks every replica as unclean, even if it was shut down cleanly.
+func (st *storage) distrustReplicas() error {
+	votesOf := func(id uint64) raft.StableStore { return st.votes.Replica(id) }
+	return st.eachReplicaDir(func(dir string) error { return partition.MarkUnclean(st.opt.FS, dir, votesOf) })
+}
+
+// eachReplicaDir calls f concurrently for the directories of the replicas, and returns the first error.
+func (st *storage) eachReplicaDir(f func(dir string) error) error {
+	const concurrentSyncs = 32
+	topics := filepath.Join(st.opt.DataDir, datadir.TopicsDir)
+	entries, err := st.opt.FS.ReadDir(topics)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	var calls errgroup.Group
+	calls.SetLimit(concurrentSyncs)
+	for _, e := range entries {
+		name := e.Name()
+		if !strings.HasSuffix(name, replica.DeletedSuffix) && !strings.HasSuffix(name, replica.DamagedSuffix) {
+			calls.Go(func() error { return f(filepath.Join(topics, name)) })
+		}
+	}
+	return errors.Join(err, calls.Wait())
 }
 
 // openVotes opens the file of terms and votes. A damaged file is quarantined, because no replica may vote based on it.
@@ -166,21 +185,31 @@ func (n *Node) openController() (*controller.Controller, error) {
 	if n.ClusterID() == "" || n.alone() {
 		return nil, fmt.Errorf("%w. No other broker is known (--join) from which the metadata could be copied", err)
 	}
-	next := n.identity
-	// An older balsa.meta may have been restored from a backup, and a generation must never be reused.
-	next.Generation = max(next.Generation, controller.GenerationIn(filepath.Join(n.opt.DataDir, datadir.ControllerDir), next.Incarnation))
-	if next.Generation++; next.Generation == 0 {
-		return nil, fmt.Errorf("%w. The controller's log on this disk was damaged %d times: use another disk", err, controller.Generations)
-	}
 	n.log.Error("The controller's log on this disk is damaged: it is rebuilt from the other brokers", "err", err)
-	if err := next.Save(n.opt.FS, n.opt.DataDir); err != nil { // saved first, so that the old member cannot return
-		return nil, err
-	}
-	n.identity = next
-	if err := n.store.quarantine(datadir.ControllerDir); err != nil {
-		return nil, err
+	if replaceErr := n.replaceControllerMember(0); replaceErr != nil {
+		return nil, fmt.Errorf("%w. %w", err, replaceErr)
 	}
 	return n.startController()
+}
+
+// replaceControllerMember quarantines the controller's log, and gives this disk a generation above its own and above
+// the given one.
+func (n *Node) replaceControllerMember(used uint8) error {
+	// An older balsa.meta may have been restored from a backup, and a generation must never be reused.
+	next := n.identity
+	inLog := controller.GenerationIn(filepath.Join(n.opt.DataDir, datadir.ControllerDir), next.Incarnation)
+	next.Generation = max(next.Generation, inLog, used) + 1
+	if next.Generation == 0 {
+		return fmt.Errorf("the controller's log on this disk was replaced %d times: use another disk",
+			controller.Generations)
+	}
+
+	// The identity is saved first, so that the old member cannot return.
+	if err := next.Save(n.opt.FS, n.opt.DataDir); err != nil {
+		return err
+	}
+	n.identity = next
+	return n.store.quarantine(datadir.ControllerDir)
 }
 
 func (n *Node) startController() (*controller.Controller, error) {

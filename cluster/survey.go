@@ -68,12 +68,39 @@ func (sv *Surveyor) surveyCluster(ctx context.Context) (*verdict, error) {
 	t := newStopTally(img, sv.metadata.Config(), sv.self, working, sv.peers.DiskFull)
 	t.addController(members, confirmed)
 	s.askPartitions(ctx, img, t.addPartition)
+	intents := s.askStopIntents(ctx, img)
 	for id, b := range t.brokers {
-		if !b.Up && sv.peers.Alive(id) {
-			b.NotWorking, b.Fault = true, sv.peers.faultOf(id)
+		b.WaitsToStop = intents[id] == intentWaiting
+		if !b.Up {
+			b.Fault = sv.faultOf(id)
+			b.NotWorking = sv.peers.Alive(id) || b.Fault != ""
 		}
 	}
 	return t.finish(), ctx.Err()
+}
+
+// faultOf returns why a broker that runs is not dependable, or "" if it is down or no reason is known. A broker whose
+// connections are refused counts as down everywhere else.
+func (sv *Surveyor) faultOf(id int32) string {
+	if fault := sv.witness.faultOf(id); fault != "" {
+		return fault
+	}
+	if why := sv.peers.mux.Insecure()[fmt.Sprintf("broker %d", id)]; why != "" && !sv.peers.Broker(id).Ended() {
+		return "its security settings do not fit those of the cluster (" + why + ")"
+	}
+	if sv.peers.Alive(id) {
+		return sv.peers.faultOf(id)
+	}
+	return ""
+}
+
+// askStopIntents returns the intents of the brokers that answer. It must be the survey's last call, because an older
+// broker may refuse it.
+func (s *survey) askStopIntents(ctx context.Context, img *meta.Image) map[int32]stopIntent {
+	nodes := slices.Collect(maps.Keys(img.Brokers))
+	return askBrokers(ctx, s, nodes, func(ctx context.Context, node int32) (stopIntent, error) {
+		return methodStopIntent.Call(ctx, s.peers, node, struct{}{})
+	})
 }
 
 // askControllers returns the members of the controller group, and the brokers whose members have applied this broker's

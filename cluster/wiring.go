@@ -13,6 +13,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/cluster/transport"
 	"github.com/balsa-broker/balsa/cluster/wire"
+	"github.com/balsa-broker/balsa/internal/work"
 	"github.com/balsa-broker/balsa/partition"
 )
 
@@ -102,6 +103,7 @@ func (n *Node) onPeer(e transport.PeerEvent) {
 		n.failover.NodeUp(e.Node)
 		n.announce.Pull(e.Node)
 		n.mux.Notify(e.Node, wire.KindPing, n.peers.ping())
+		work.Signal(n.witness.wake)
 	case e.Refused:
 		n.peers.alive.SetRefused(e.Node, true)
 	}
@@ -175,6 +177,7 @@ func (n *Node) registerHandlers() {
 	handle(wire.KindChanges, func(_ int32, b []byte) ([]byte, error) { return n.announce.AnswerChanges(b) })
 	handle(wire.KindTerms, func(_ int32, b []byte) ([]byte, error) { return n.sleep.terms.answer(b) })
 	handle(wire.KindStopping, n.peers.stops.receive)
+	handle(wire.KindMark, n.witness.receive)
 	handle(wire.KindDigest, n.announce.AnswerDigest)
 	handle(wire.KindBootstrap, func(int32, []byte) ([]byte, error) {
 		return json.Marshal(n.bootstrapper.bootstrapView())

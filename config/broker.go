@@ -341,6 +341,10 @@ func (b *Broker) ControllerVoterTimeout() time.Duration {
 }
 func (b *Broker) DecommissionMoves() int { return int(b.v.long("balsa.decommission.moves")) }
 
+// HealDelay is negative if the replicas of a broker that stays down are never rebuilt.
+func (b *Broker) HealDelay() time.Duration  { return b.ms("balsa.heal.delay.ms") }
+func (b *Broker) HealBytesPerSecond() int64 { return b.v.long("balsa.heal.bytes.per.second") }
+
 // Raft timing of partitions.
 
 func (b *Broker) RaftHeartbeat() time.Duration   { return b.ms("balsa.raft.heartbeat.timeout.ms") }

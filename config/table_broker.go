@@ -239,8 +239,14 @@ var brokerSettings = []*Setting{
 		"The directory with the credentials of each mirror, in NAME.properties. They are sent only to that "+
 			"file's bootstrap.servers.").any(),
 	brokerRow("balsa.decommission.moves", Int, ClusterWide, "8",
-		"How many partitions move concurrently off a broker that is being decommissioned. "+
+		"How many partitions move concurrently off a broker that is being decommissioned or stays down. "+
 			"For sleeping partitions of up to 1 MiB, the limit is 128 times as high.").with(between(1, 1000)),
+	brokerRow("balsa.heal.delay.ms", Long, ClusterWide, "900000",
+		"How long a broker may be down before its replicas are rebuilt on other brokers. -1 means never.").
+		with(between(-1, 365*86_400_000)),
+	brokerRow("balsa.heal.bytes.per.second", Long, ClusterWide, "67108864",
+		"How fast each broker sends the replicas that replace those of a broker that is down.").
+		with(between(1024, 1<<40)),
 
 	// Raft timing of partitions; see docs/design/liveness.md.
 	brokerRow("balsa.raft.heartbeat.timeout.ms", Long, ReadOnly, "10000", "How long a follower waits without contact from its leader before it starts an election. A dead broker is detected much sooner, through gossip and closed connections.").with(between(100, 600_000)),

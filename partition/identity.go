@@ -140,3 +140,21 @@ func MarkSuspect(fsys vfs.FS, dir string) error {
 	i.suspect = true
 	return writeIdentity(fsys, dir, i)
 }
+
+// MarkUnclean durably records that the replica in dir may lack acknowledged entries and votes, however it was closed,
+// because its disk is an older copy. It no longer sleeps, and Open returns *Unclean. The replica must not be open.
+func MarkUnclean(fsys vfs.FS, dir string, votesOf func(replica uint64) raft.StableStore) error {
+	i, known, err := readIdentity(fsys, dir)
+	if err != nil || !known { // without an identity the replica is empty or lost
+		return err
+	}
+
+	// A sleeping replica would answer for its group without being opened.
+	if votes := votesOf(i.self.ID); SavedSleepPoint(votes) != nil {
+		if err := votes.Set([]byte(keyAsleep), []byte{asleepVersion}); err != nil { // too short to be a sleep point
+			return fmt.Errorf("forget the sleep point: %w", err)
+		}
+	}
+	i.unclean = true
+	return writeIdentity(fsys, dir, i)
+}

@@ -91,6 +91,7 @@ func ReadSleepPoint(r *binfields.Reader) *SleepPoint {
 
 // keyAsleep is the key under which a replica saves its last SleepPoint in its vote state. The value is a version byte
 // and the point. It is never deleted: the log cannot change without a new term, and a new term makes it obsolete.
+// Only MarkUnclean cuts it to the version byte.
 const (
 	keyAsleep     = "Asleep"
 	asleepVersion = 1

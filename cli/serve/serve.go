@@ -19,6 +19,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cli/container"
+	"github.com/balsa-broker/balsa/cluster/datadir"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/humanize"
 	"github.com/balsa-broker/balsa/internal/units"
@@ -103,7 +104,12 @@ func serve(c *cli.Context) error {
 	o.DNSCache = c.Duration(dnsCacheFlag)
 	o.Logger, o.Tail = server.NewLogger(o.Config, logStream(c.App.ErrWriter))
 	s.image.Notes.Log(c.Context, o.Logger)
-	return s.explain(runBroker(c, o, &s.image))
+	for {
+		err := runBroker(c, o, &s.image)
+		if !errors.Is(err, datadir.ErrRestart) || c.Err() != nil {
+			return s.explain(err)
+		}
+	}
 }
 
 // runBroker runs a broker until it fails or the process receives a signal.

@@ -69,6 +69,8 @@ type BrokerSafety struct {
 	// CanStop is true if nothing would stop with the broker, except what has too few replicas to survive any stop.
 	CanStop bool   `json:"can_stop"`
 	Reason  string `json:"reason,omitempty"` // why it cannot stop
+	// WaitsToStop is true if the broker has received a signal, and keeps running until the cluster can do without it.
+	WaitsToStop bool `json:"waits_to_stop,omitempty"`
 	// NeededBy has the partitions that need the broker until more of their other replicas are confirmed.
 	NeededBy PartitionSet `json:"needed_by"`
 	// TooFewReplicas has the partitions that stop with the broker even if all their replicas are in sync.

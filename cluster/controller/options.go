@@ -103,14 +103,22 @@ func (m Member) OnDisk(incarnation uint64) bool {
 // generation returns the member's generation, given its disk's incarnation.
 func (m Member) generation(disk uint64) uint64 { return (m.Incarnation ^ disk) >> generationBit }
 
+// GenerationOn returns the member's generation, or 0 if it is not on the disk with the given incarnation.
+func (m Member) GenerationOn(disk uint64) uint8 {
+	if !m.OnDisk(disk) {
+		return 0
+	}
+	return uint8(m.generation(disk))
+}
+
 // GenerationIn returns the generation of the member whose log is in dir, or 0 if it is unknown.
 func GenerationIn(dir string, disk uint64) uint8 {
 	id, err := wasMember(dir)
 	if err != nil {
 		return 0
 	}
-	if m, err := parseMember(raft.ServerID(id)); err == nil && m.OnDisk(disk) {
-		return uint8(m.generation(disk))
+	if m, err := parseMember(raft.ServerID(id)); err == nil {
+		return m.GenerationOn(disk)
 	}
 	return 0
 }

@@ -20,6 +20,7 @@ import (
 //
 //	<data>/balsa.lock                              held by the running broker; records how it stopped
 //	<data>/balsa.meta, balsa.meta.copy             the identity of this disk, twice
+//	<data>/history.json                            marks of this disk and others, which reveal an older copy
 //	<data>/peers.json                              the last addresses of the other brokers: a hint for gossip
 //	<data>/credentials.json                        the secrets with which the broker proves that it belongs
 //	<data>/admin/                                  the client configuration of the first administrator

@@ -214,11 +214,31 @@ func (w *recoverer) begin() error {
 			return err
 		}
 	}
+	if err := w.forgetSightings(); err != nil {
+		return err
+	}
 	if err := next.Save(w.fs, w.o.DataDir); err != nil {
 		return err
 	}
 	w.id = next
 	return nil
+}
+
+// forgetSightings lets the chosen disk be an older copy: the operator has accepted its loss. A disk that joins, and is
+// known to be one, is still rebuilt.
+func (w *recoverer) forgetSightings() error {
+	h, err := ReadHistory(w.fs, w.o.DataDir)
+	if errors.Is(err, ErrHistoryDamaged) {
+		return nil // the next start begins a new one
+	}
+	if err != nil {
+		return err
+	}
+	h.Seen = nil
+	if w.format == formatRecovers {
+		h.StartOver(h.Outdated.Tick)
+	}
+	return h.Save(w.fs, w.o.DataDir)
 }
 
 const newSuffix = ".new"

@@ -11,9 +11,9 @@ import (
 
 // The controller moves the replicas off brokers that are being decommissioned (docs/design/operate.md).
 
-// Planner runs on the controller and decides which replicas to move or add. It empties brokers that are leaving, fills
-// new brokers, and raises replication factors. Its decisions need no stored state, so a new controller continues where
-// the old one stopped.
+// Planner runs on the controller and decides which replicas to move or add. It empties brokers that are leaving or
+// stay down, fills new brokers, and raises replication factors. Its decisions need no stored state, so a new controller
+// continues where the old one stopped.
 type Planner struct {
 	Env
 	Leader       func(t meta.TopicID, p int32) (node int32, ok bool)
@@ -22,6 +22,7 @@ type Planner struct {
 
 	raiseWarned    time.Time           // when RaiseFactors last logged a lack of room
 	removableSince map[int32]time.Time // the leaving brokers that the last call of Evacuate found removable
+	absences       map[int32]*absence  // the brokers that the last call of Heal found fenced
 }
 
 // DepartureTime is how long the controller lets a live broker close its clients' connections and retire itself. It
@@ -49,32 +50,39 @@ func (pl *Planner) Evacuate(ctx context.Context, img *meta.Image, lost func(int3
 			continue
 		}
 
-		if ev.Replicas == 0 {
-			continue
+		if ev.Replicas > 0 {
+			pl.BeginMoves(ctx, b.ID, pl.nextMoves(ctx, img, ev))
 		}
-		begin, copied := ev.Again, 0
-		for _, m := range ev.Moving {
-			if t := img.Topic(m.Topic); pl.copying(t, &t.Partitions[m.Partition]) {
-				copied++
-			}
-		}
-		for _, c := range ev.Next {
-			if copied+len(begin)-len(ev.Again) >= pl.Metadata.Config().DecommissionMoves() {
-				break
-			}
-			// A partition without a leader cannot be copied, so its move would only occupy a slot.
-			if _, led := pl.Leader(c.Topic, c.Partition); led {
-				begin = append(begin, c)
-			}
-		}
-		begin = append(begin, pl.smallMoves(ctx, ev, begin)...)
-		begin, _ = pl.withinRoom(ctx, img, ev, begin) // WaitsForRoom tells the operator
-		pl.BeginMoves(ctx, b.ID, begin)
 	}
 }
 
+// nextMoves returns the moves of an evacuation that may start now.
+func (pl *Planner) nextMoves(ctx context.Context, img *meta.Image, ev meta.Evacuation) []meta.SetReplicas {
+	begin, copied := ev.Again, 0
+	for _, m := range ev.Moving {
+		if t := img.Topic(m.Topic); pl.copying(t, &t.Partitions[m.Partition]) {
+			copied++
+		}
+	}
+	for _, c := range ev.Next {
+		if copied+len(begin)-len(ev.Again) >= pl.Metadata.Config().DecommissionMoves() {
+			break
+		}
+		// A partition without a leader cannot be copied, so its move would only occupy a slot.
+		if _, led := pl.Leader(c.Topic, c.Partition); led {
+			begin = append(begin, c)
+		}
+	}
+	begin = append(begin, pl.smallMoves(ctx, ev, begin)...)
+	begin, _ = pl.withinRoom(ctx, img, ev, begin) // WaitsForRoom tells the operator
+	return begin
+}
+
 // Reset is called while this broker is not the controller, so that it waits anew if it becomes the controller again.
-func (pl *Planner) Reset() { pl.removableSince = nil }
+func (pl *Planner) Reset() {
+	pl.removableSince = nil
+	pl.absences = nil
+}
 
 // smallPerMove is how many small, sleeping partitions may move at a time for each of balsa.decommission.moves. The
 // SleepMover copies them in batches of a limited size.
@@ -109,22 +117,30 @@ func (pl *Planner) smallMoves(ctx context.Context, ev meta.Evacuation, chosen []
 	})
 }
 
+// BeginMoves starts moves off a broker that is being decommissioned.
 func (pl *Planner) BeginMoves(ctx context.Context, leaving int32, moves []meta.SetReplicas) {
-	commands := make([]meta.Command, len(moves))
-	for i, c := range moves {
-		commands[i] = c
-	}
-	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
-	defer cancel()
-	if err := cmp.Or(pl.Metadata.Change(ctx, commands...)...); err != nil {
-		pl.Log.Debug("Moving a replica from a broker that is leaving", "peer", leaving, "err", err)
-	}
+	pl.proposeMoves(ctx, leaving, moves)
 	if b := pl.Metadata.Image().Brokers[leaving]; b != nil && !b.Leaving {
 		pl.revertMoves(ctx, leaving, moves)
 	}
 }
 
-// revertMoves cancels moves that were planned before their decommission was cancelled, but committed after that.
+// moveTimeout limits the proposal of a batch of moves.
+const moveTimeout = 2 * time.Second
+
+func (pl *Planner) proposeMoves(ctx context.Context, from int32, moves []meta.SetReplicas) {
+	commands := make([]meta.Command, len(moves))
+	for i, c := range moves {
+		commands[i] = c
+	}
+	ctx, cancel := context.WithTimeout(ctx, moveTimeout)
+	defer cancel()
+	if err := cmp.Or(pl.Metadata.Change(ctx, commands...)...); err != nil {
+		pl.Log.Debug("Moving a replica off a broker", "peer", from, "err", err)
+	}
+}
+
+// revertMoves cancels those of the moves that are in progress, because their reason has ended.
 func (pl *Planner) revertMoves(ctx context.Context, broker int32, moves []meta.SetReplicas) {
 	var commands []meta.Command
 	img := pl.Metadata.Image()
@@ -134,8 +150,10 @@ func (pl *Planner) revertMoves(ctx context.Context, broker int32, moves []meta.S
 			commands = append(commands, c)
 		}
 	}
+	ctx, cancel := context.WithTimeout(ctx, moveTimeout)
+	defer cancel()
 	if err := cmp.Or(pl.Metadata.Change(ctx, commands...)...); err != nil {
-		pl.Log.Warn("Moves of a cancelled decommission may continue", "peer", broker, "err", err)
+		pl.Log.Warn("Moves that are no longer needed may continue", "peer", broker, "err", err)
 	}
 }
 

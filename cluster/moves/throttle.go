@@ -23,13 +23,14 @@ import (
 
 // The replication throttle (KIP-73) limits the traffic to out-of-sync replicas that are listed in the topic's settings.
 // For each chunk, the leader takes tokens from its own broker's bucket, and requests tokens from the receiving broker's
-// bucket.
+// bucket. A replica that replaces one on a broker that is down is throttled without any list, by a third bucket on
+// the leader's broker.
 
-// Throttler holds a broker's two buckets.
+// Throttler holds a broker's buckets.
 type Throttler struct {
 	Env
 
-	leader, follower bucket
+	leader, follower, heal bucket
 }
 
 // NewThrottler returns a Throttler whose rates follow the broker's settings.
@@ -38,6 +39,7 @@ func NewThrottler(env Env) *Throttler {
 		Env:      env,
 		leader:   bucket{rate: func() int64 { return env.Metadata.Config().LeaderThrottledRate() }},
 		follower: bucket{rate: func() int64 { return env.Metadata.Config().FollowerThrottledRate() }},
+		heal:     bucket{rate: func() int64 { return env.Metadata.Config().HealBytesPerSecond() }},
 	}
 }
 
@@ -189,7 +191,25 @@ func (t *throttle) lacksRoom() bool {
 
 // sides reports which of the two buckets apply.
 func (t *throttle) sides() (byLeader, byFollower bool) {
-	return t.throttledSides(t.cfg(), t.r.Key.Partition, t.c.Node)
+	byLeader, byFollower = t.throttledSides(t.cfg(), t.r.Key.Partition, t.c.Node)
+	return byLeader || t.heals(), byFollower
+}
+
+// heals reports whether the follower replaces a replica on a broker that is down, and no operator has throttled it.
+func (t *throttle) heals() bool {
+	if !replacesAbsent(t.Metadata.Image(), t.r.Key, t.c.Replica) {
+		return false
+	}
+	byLeader, byFollower := t.throttledSides(t.cfg(), t.r.Key.Partition, t.c.Node)
+	return !byLeader && !byFollower
+}
+
+// sending returns the bucket on the leader's side.
+func (t *throttle) sending() *bucket {
+	if t.heals() {
+		return &t.heal
+	}
+	return &t.leader
 }
 
 // throttledSides reports which of a topic's lists throttle a copy of a partition from this broker to a follower.
@@ -236,7 +256,7 @@ func (t *throttle) behind() bool {
 }
 
 // Step implements transport.Throttle.
-func (t *throttle) Step() int { return stepOf(t.leader.rate()) }
+func (t *throttle) Step() int { return stepOf(t.sending().rate()) }
 
 // Take implements transport.Throttle.
 func (t *throttle) Take(ctx context.Context, n int) (wait time.Duration, ok bool, err error) {
@@ -255,7 +275,7 @@ func (t *throttle) Take(ctx context.Context, n int) (wait time.Duration, ok bool
 		byLeader, byFollower = false, false
 	}
 	if byLeader && t.own < n {
-		given, w := t.leader.take(n - t.own)
+		given, w := t.sending().take(n - t.own)
 		t.own, wait = t.own+given, w
 	}
 	if byFollower && t.theirs < n {

@@ -53,6 +53,7 @@ func (r *Status) Diagnose(now time.Time, program string, command func(string) st
 	d.damaged()
 	d.underReplicated()
 	d.unconfirmed()
+	d.waitingToStop()
 	d.underMinISR()
 	d.sharedAddresses()
 	d.security()
@@ -134,6 +135,10 @@ func (d *diagnosis) brokersDown() {
 		}
 		if b.EmptyDisk {
 			d.emptyDisk(b.ID)
+			continue
+		}
+		if len(b.otherListeners) > 0 {
+			d.lacksListener(b)
 			continue
 		}
 		f := Finding{Says: fmt.Sprintf("Broker %d is down.", b.ID), Trouble: b.Voter || b.Replicas > 0 || partial}

@@ -29,6 +29,13 @@ func (d *diagnosis) sharedAddresses() {
 	}
 }
 
+// lacksListener reports a broker that runs, but to which clients of the command's listener are never sent.
+func (d *diagnosis) lacksListener(b Broker) {
+	d.trouble(fmt.Sprintf("Broker %d runs, but lacks the listener that this command uses, so such clients cannot "+
+		"reach it. It has only %s.", b.ID, strings.Join(b.otherListeners, ", ")),
+		"restart it with the same listener names and security settings as the other brokers")
+}
+
 // underMinISR reports the partitions that reject writes although they have a leader.
 func (d *diagnosis) underMinISR() {
 	set := d.r.UnderMinISR

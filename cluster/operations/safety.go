@@ -173,6 +173,23 @@ func (r *Status) whyUnsafe() string {
 	return ""
 }
 
+// waitingToStop names the brokers that have received a signal, and keep running because the cluster needs them.
+func (d *diagnosis) waitingToStop() {
+	if d.r.Safety == nil {
+		return
+	}
+	for _, s := range d.r.Safety.Brokers {
+		if !s.WaitsToStop {
+			continue
+		}
+		reason := cmp.Or(s.Reason, "it waits for its turn, and its log says for which broker")
+		d.found = append(d.found, Finding{
+			Says:    fmt.Sprintf("Broker %d was told to stop, and keeps running for now: %s.", s.ID, reason),
+			Warning: true,
+		})
+	}
+}
+
 // tooFewReplicas names the topics that do not survive a stop. With a single broker, that is obvious.
 func (d *diagnosis) tooFewReplicas() {
 	if d.runningRestore() != nil {

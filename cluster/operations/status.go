@@ -27,6 +27,9 @@ func (b *Broker) State() string {
 	if b.EmptyDisk {
 		return "empty disk"
 	}
+	if len(b.otherListeners) > 0 {
+		return "other listeners"
+	}
 	return stateText(b.Up, b.Leaving, b.Drained, b.DiskFull)
 }
 
@@ -104,8 +107,9 @@ type Status struct {
 	hasNodes bool   // Brokers includes those that are down
 	unproven string // what a broker has failed to show when it was probed, as a sentence
 
-	emptyDisks []int32         // the brokers for which Diagnose sets EmptyDisk
-	dev        *api.DevCluster // nil unless the brokers run in balsa dev
+	registered []api.BrokerStatus // as the responding broker sees them; nil without the permission
+	emptyDisks []int32            // the brokers for which Diagnose sets EmptyDisk
+	dev        *api.DevCluster    // nil unless the brokers run in balsa dev
 }
 
 // SleepingReplicas returns the number of sleeping replicas on the brokers that reported it.
@@ -190,6 +194,8 @@ type Broker struct {
 	DiskSpace
 
 	blocked string // why its decommission does not proceed, or ""
+	// otherListeners has the names of its listeners if it runs, but lacks the one through which the status was read.
+	otherListeners []string
 }
 
 // Partition is a partition that a Status lists.
@@ -237,6 +243,7 @@ func ReadHealth(ctx context.Context, adm Client) (*Status, error) {
 	if view, err := ViewNodes(ctx, adm); err == nil {
 		r.Controller, r.hasNodes = view.Controller, true
 		r.AddNodes(view.Nodes)
+		r.addOtherListeners(view.Nodes)
 	}
 	for _, sick := range outdated.Others {
 		if i := slices.IndexFunc(r.Brokers, func(b Broker) bool { return b.ID == sick.NodeID }); i >= 0 {
@@ -295,6 +302,23 @@ func (r *Status) AddNodes(nodes []Node) {
 		b.Up = b.Up && n.Up // an isolated broker still lists dead brokers in its metadata
 		b.Down, b.Drained, b.Leaving, b.Voter, b.DiskFull = n.Down, n.Drained, n.Leaving, n.Voter, n.DiskFull
 		b.Security, b.Throttled = n.Security, n.Throttled != nil && *n.Throttled
+	}
+}
+
+// addOtherListeners marks the live brokers that are missing from nodes, which has all that share the client's listener.
+func (r *Status) addOtherListeners(nodes []Node) {
+	for _, known := range r.registered {
+		if !known.Alive || known.Fenced || slices.ContainsFunc(nodes, func(n Node) bool { return n.ID == known.ID }) {
+			continue
+		}
+		i := slices.IndexFunc(r.Brokers, func(b Broker) bool { return b.ID == known.ID })
+		if i < 0 {
+			i = len(r.Brokers)
+			r.Brokers = append(r.Brokers, Broker{ID: known.ID, Address: "-", Rack: known.Rack})
+		}
+		for _, l := range known.Kafka {
+			r.Brokers[i].otherListeners = append(r.Brokers[i].otherListeners, l.Name)
+		}
 	}
 }
 

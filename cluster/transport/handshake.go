@@ -25,7 +25,8 @@ import (
 //	36    cluster ID, software version and reason for a refusal, each as 2 bytes of length and the text
 //	    4 only for class relay: node ID of the broker to relay the connection to
 //	    4 the unacknowledged entry bytes that the sender accepts; older versions omit this field
-//	    1 only for further data connections: their lane, from 1 on
+//	    1 the lane of a further data connection, from 1 on; 0 or omitted for any other connection
+//	      the testimony (see Witness), as 2 bytes of length and the text; older versions omit this field
 //	      (later versions may append fields; unknown fields are skipped)
 type hello struct {
 	low, high          uint8
@@ -39,6 +40,7 @@ type hello struct {
 	relayTo            int32
 	window             uint32 // 0 if it is not known
 	lane               uint8
+	testimony          string
 }
 
 const (
@@ -100,11 +102,15 @@ func appendHello(b []byte, h hello) []byte {
 	if h.class == classRelay {
 		b = binary.BigEndian.AppendUint32(b, uint32(h.relayTo))
 	}
-	if h.window > 0 {
+	if h.window > 0 || h.testimony != "" {
 		b = binary.BigEndian.AppendUint32(b, h.window)
 	}
-	if h.lane > 0 {
+	if h.lane > 0 || h.testimony != "" {
 		b = append(b, h.lane)
+	}
+	if h.testimony != "" {
+		b = binary.BigEndian.AppendUint16(b, uint16(len(h.testimony)))
+		b = append(b, h.testimony...)
 	}
 	binary.BigEndian.PutUint32(b[start:], uint32(len(b)-start-4))
 	return b
@@ -137,6 +143,13 @@ func parseHello(b []byte) (h hello, err error) {
 	if len(b) >= 5 && h.window > 0 && h.class == classData {
 		h.lane = b[4]
 	}
+	if len(b) >= 7 {
+		size, rest := int(binary.BigEndian.Uint16(b[5:])), b[7:]
+		if size > len(rest) {
+			return h, errMalformed
+		}
+		h.testimony = string(rest[:size])
+	}
 	return h, nil
 }
 
@@ -161,6 +174,7 @@ func (m *Mux) hello(class connClass, want int32) hello {
 		low: protocolLow, high: protocolHigh, class: class, node: m.o.Node, incarnation: m.o.Incarnation,
 		session: m.session, want: want, cluster: m.o.ClusterID(), ver: m.o.Version,
 		features: featureElectionConn | featureLanes, window: uint32(m.o.MaxInFlightBytes),
+		testimony: m.o.Witness.Testify(want),
 	}
 }
 
@@ -179,6 +193,11 @@ func (m *Mux) dialHandshake(nc net.Conn, own hello) (hello, error) {
 	}
 	if err != nil {
 		return hello{}, fmt.Errorf("handshake: %w", err)
+	}
+	if h.node == want && m.acceptable(h) == nil { // a refusal has a testimony too
+		if err := m.admit(h); err != nil {
+			return h, err
+		}
 	}
 	if h.high != 0 {
 		return h, fmt.Errorf("%w by broker %d: %s", ErrRefused, h.node, h.text)
@@ -220,11 +239,17 @@ func (m *Mux) acceptHandshake(nc net.Conn, onward func(node int32) error) (net.C
 	case h.class < classControl || h.class > classElection:
 		err = fmt.Errorf("%w: unknown class of connection %d", ErrRefused, h.class)
 	default:
+		if h.want == m.o.Node && h.cluster != "" && h.cluster != m.o.ClusterID() {
+			m.o.Witness.Claimed(h.node, h.cluster)
+		}
 		if err = m.acceptable(h); err == nil && h.want != m.o.Node {
 			err = fmt.Errorf("%w: broker %d dialled broker %d, this is broker %d", ErrRefused, h.node, h.want, m.o.Node)
 		}
 		if err == nil {
 			err = m.checkDuplicate(h)
+		}
+		if err == nil {
+			err = m.admit(h)
 		}
 		if err == nil && h.class == classRelay && h.relayTo != m.o.Node {
 			err = onward(h.relayTo)
@@ -239,6 +264,17 @@ func (m *Mux) acceptHandshake(nc net.Conn, onward func(node int32) error) (net.C
 		err = fmt.Errorf("handshake: %w", werr)
 	}
 	return nc, h, err
+}
+
+// errNotAdmitted is a refusal by the Witness.
+var errNotAdmitted = fmt.Errorf("%w", ErrRefused)
+
+// admit passes a peer's testimony to the Witness.
+func (m *Mux) admit(h hello) error {
+	if err := m.o.Witness.Admit(h.node, h.testimony); err != nil {
+		return fmt.Errorf("%w: %w", errNotAdmitted, err)
+	}
+	return nil
 }
 
 // acceptable checks a peer's cluster ID and node ID against this broker's.

@@ -295,6 +295,9 @@ func (m *Mux) refuse(from net.Addr, h hello, err error) {
 		return
 	}
 
+	if errors.Is(err, errNotAdmitted) {
+		return // this broker dials the peer too, and logs that refusal once
+	}
 	if !isInsecure || m.insecure.from.Add(fmt.Sprintf("broker %d", h.node), e.why) {
 		m.log.Warn("connection from broker refused", "from", from.String(), "error", err)
 	}

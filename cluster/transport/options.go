@@ -27,6 +27,24 @@ type PeerEvent struct {
 	Err   error // the cause, if Up is false
 }
 
+// Witness compares what two brokers remember of each other. Its methods are called concurrently, and must not block.
+type Witness interface {
+	// Testify returns up to 1,000 bytes for the handshake with a peer.
+	Testify(peer int32) string
+	// Admit receives the testimony of a peer in the same cluster, even if that peer has refused the connection. The
+	// testimony of an older version is empty. An error refuses the connection.
+	Admit(peer int32, testimony string) error
+	// Claimed reports that a member of a cluster to which this broker does not belong has dialed this broker's node ID.
+	Claimed(peer int32, cluster string)
+}
+
+// noWitness admits every peer.
+type noWitness struct{}
+
+func (noWitness) Testify(int32) string      { return "" }
+func (noWitness) Admit(int32, string) error { return nil }
+func (noWitness) Claimed(int32, string)     {}
+
 // Options configures a Mux. Node, ClusterID, Listener and Resolve are required. Other zero values select defaults.
 type Options struct {
 	Node        int32
@@ -49,6 +67,8 @@ type Options struct {
 	Replicates func(node int32) bool
 	// Stopping reports whether a broker has announced its stop, so that losing it is no warning. It may be nil.
 	Stopping func(node int32) bool
+	// Witness takes part in each handshake. It may be nil.
+	Witness Witness
 	// VitalKinds lists the kinds of calls that client load must not crowd out. They are counted separately against
 	// MaxConcurrentCall.
 	VitalKinds []uint8
@@ -129,6 +149,9 @@ func (o *Options) setDefaults() error {
 	}
 	if o.Stopping == nil {
 		o.Stopping = func(int32) bool { return false }
+	}
+	if o.Witness == nil {
+		o.Witness = noWitness{}
 	}
 	if o.Replicates == nil {
 		o.Replicates = func(int32) bool { return true }

@@ -47,6 +47,9 @@ const (
 // KindWake names partitions that have changed, and for which the receiver's pulls or stream consumers are waiting.
 const KindWake Kind = 98
 
+// KindMark shows the sender's newest mark of its disk. It is sent only to brokers whose handshake has a testimony.
+const KindMark Kind = 99
+
 // KindStopping announces that the sender stops on purpose. Its replicas then leave the in-sync sets, and its loss is no
 // warning. Older brokers only log it, or ignore it.
 const KindStopping Kind = 79

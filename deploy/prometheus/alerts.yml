@@ -46,6 +46,15 @@ groups:
           summary: "Broker {{ $labels.instance }} is running but not ready"
           description: "Its /readyz gives the reason, for example that there is no controller, that it is not registered, or that it is still opening replicas."
           runbook_url: "http://{{ $labels.instance }}/docs/alerts#balsabrokernotready"
+      - alert: BalsaBrokerWaitsToStop
+        expr: balsa_broker_waiting_to_stop == 1
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Broker {{ $labels.instance }} was told to stop, and still waits"
+          description: "The cluster needs it, so it keeps its old version and settings. An update makes no progress."
+          runbook_url: "http://{{ $labels.instance }}/docs/alerts#balsabrokerwaitstostop"
       - alert: BalsaNoController
         expr: sum(balsa_controller_active) < 1
         for: 1m

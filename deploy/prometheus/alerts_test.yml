@@ -63,6 +63,20 @@ tests:
               summary: 'Broker a:9644 is running but not ready'
               description: 'Its /readyz gives the reason, for example that there is no controller, that it is not registered, or that it is still opening replicas.'
               runbook_url: 'http://a:9644/docs/alerts#balsabrokernotready'
+  - name: BalsaBrokerWaitsToStop fires
+    interval: 1m
+    input_series:
+      - {series: 'balsa_broker_waiting_to_stop{instance="a:9644"}', values: '0x4 1x20'}
+    alert_rule_test:
+      - {eval_time: 13m, alertname: BalsaBrokerWaitsToStop, exp_alerts: []}
+      - eval_time: 17m
+        alertname: BalsaBrokerWaitsToStop
+        exp_alerts:
+          - exp_labels: {severity: 'warning', instance: 'a:9644'}
+            exp_annotations:
+              summary: 'Broker a:9644 was told to stop, and still waits'
+              description: 'The cluster needs it, so it keeps its old version and settings. An update makes no progress.'
+              runbook_url: 'http://a:9644/docs/alerts#balsabrokerwaitstostop'
   - name: BalsaNoController fires
     interval: 1m
     input_series:

@@ -106,6 +106,26 @@ func TestBrokersAreGone(t *testing.T) {
 		"BalsaNoController", "BalsaBrokerNotReady")
 }
 
+// A broker is told to stop while a majority needs it.
+func TestBrokerWaitsToStop(t *testing.T) {
+	c := harness.StartForTest(t, harness.Options{Nodes: 3})
+	missing, signalled := c.Node(1), c.Node(3)
+	testkit.Must(t, signalled.Stop())
+	signalled.Wrap = []string{"env", "POD_STOP_WAIT=1h"}
+	testkit.Must(t, signalled.Start())
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	defer cancel()
+	testkit.Must(t, c.WaitReady(ctx))
+	w := watch(t, c)
+
+	testkit.Must(t, missing.Kill())
+	stopped := make(chan error, 1)
+	go func() { stopped <- signalled.Stop() }()
+	w.expect(nil, "BalsaBrokerWaitsToStop")
+	testkit.Must(t, missing.Start())
+	testkit.Must(t, <-stopped)
+}
+
 // Disks that are slow, that fail, and a clock that is off.
 func TestDiskAndClock(t *testing.T) {
 	binary, err := harness.BuildFaulty(t.TempDir())

@@ -35,8 +35,9 @@ type Broker struct {
 	process atomic.Pointer[Process] // nil while the broker is down
 
 	// These fields belong to the goroutine that starts the broker.
-	latest        *cluster.Node // the process that was started last, even if it has ended
-	sleeps, wakes uint64        // of the replicas of all earlier processes
+	overrides     map[string]string // settings that only this broker has
+	latest        *cluster.Node     // the process that was started last, even if it has ended
+	sleeps, wakes uint64            // of the replicas of all earlier processes
 
 	ownSync  atomic.Int64 // the duration that varyDisks adds to a sync, including those of bbolt, in nanoseconds
 	slow     atomic.Int64 // the maximum extra duration of a sync, in nanoseconds

@@ -91,6 +91,7 @@ func (b *Broker) settings() map[string]string {
 		settings["balsa.replica.sleep.ms"] = fmt.Sprint(max(o.Sleep.Milliseconds(), 0))
 	}
 	maps.Copy(settings, o.Settings)
+	maps.Copy(settings, b.overrides)
 	return settings
 }
 

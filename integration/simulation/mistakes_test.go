@@ -1,0 +1,330 @@
+//go:build linux
+
+package simulation
+
+import (
+	"errors"
+	"flag"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/balsa-broker/balsa/cluster/datadir"
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/testkit"
+	"github.com/balsa-broker/balsa/internal/vfs"
+	"github.com/balsa-broker/balsa/service/queue"
+)
+
+var mistakeSeeds = flag.Uint64("mistakes", 1, "the number of seeds with which each of an operator's mistakes is made")
+
+// withSeeds runs a scene once for each seed.
+func withSeeds(t *testing.T, o Options, f func(scene)) {
+	first, _ := strconv.ParseUint(os.Getenv("BALSA_SEED"), 10, 64) // 0 if it is not set
+	for seed := first; seed < first+*mistakeSeeds && !t.Failed(); seed++ {
+		o.Seed, o.Dir, o.Policy = seed, tempDir(t), "fsync"
+		t.Logf("seed %d", seed)
+		bubble(t, func(t *testing.T) { f(scene{startCluster(t, o), t}) })
+	}
+}
+
+// diskCopy has the files of a disk by their relative names.
+type diskCopy struct{ simulated, real map[string][]byte }
+
+// copyDisk takes a snapshot of a disk, whose broker may be running.
+func (s scene) copyDisk(b *Broker) diskCopy {
+	synctest.Wait()
+	dir := b.disk.Dir()
+	return diskCopy{simulated: s.readTree(b.disk.FS(), dir, "."), real: s.readTree(vfs.OS(), dir, ".")}
+}
+
+// readTree returns the regular files below root/dir. A directory has no content, and its name ends with a slash.
+func (s scene) readTree(fsys vfs.FS, root, dir string) map[string][]byte {
+	files := map[string][]byte{dir + "/": nil}
+	entries, err := fsys.ReadDir(filepath.Join(root, dir))
+	s.must(err)
+	for _, e := range entries {
+		name := filepath.Join(dir, e.Name())
+		if e.IsDir() {
+			maps.Copy(files, s.readTree(fsys, root, name))
+		} else if e.Type()&fs.ModeSocket == 0 {
+			files[name], err = vfs.ReadFile(fsys, filepath.Join(root, name), 1<<30)
+			s.must(err)
+		}
+	}
+	return files
+}
+
+// restoreDisk replaces the disk of a broker that is down.
+func (s scene) restoreDisk(b *Broker, from diskCopy) {
+	s.must(b.disk.Wipe(s.uint64()))
+	write := func(fsys vfs.FS, files map[string][]byte) {
+		for name, content := range files {
+			path := filepath.Join(b.disk.Dir(), name)
+			if strings.HasSuffix(name, "/") {
+				s.must(vfs.MakeDir(fsys, path))
+				continue
+			}
+			s.must(vfs.MakeDir(fsys, filepath.Dir(path)))
+			s.must(vfs.WriteFile(fsys, filepath.Dir(path), path, content))
+		}
+	}
+	write(b.disk.FS(), from.simulated)
+	write(vfs.OS(), from.real)
+}
+
+// supervise restarts the brokers that ask for it, as balsa serve does, until done succeeds.
+func (s scene) supervise(what string, done func() error) {
+	s.t.Helper()
+	err := s.wait(recoveryLimit, func() error {
+		for _, b := range s.up() {
+			if err := b.Process().failure(); errors.Is(err, datadir.ErrRestart) {
+				s.must(errors.Join(b.Stop(), b.Start()))
+			} else {
+				s.must(err)
+			}
+		}
+		return done()
+	})
+	if err != nil {
+		s.t.Fatalf("waiting until %s: %v", what, err)
+	}
+}
+
+func (s scene) superviseFor(d time.Duration) {
+	s.t.Helper()
+	end := time.Now().Add(d)
+	s.supervise("the time has passed", func() error {
+		if time.Now().Before(end) {
+			return errors.New("it has not")
+		}
+		return nil
+	})
+}
+
+// records is a topic with one writer for each partition.
+type records struct {
+	scene
+	topic   meta.TopicID
+	writers []*writer
+}
+
+func (s scene) newRecords(name string, partitions int32) records {
+	topic, err := s.CreateTopic(s.t.Context(), name, partitions)
+	s.must(err)
+	r := records{scene: s, topic: topic.ID}
+	for range partitions {
+		r.writers = append(r.writers, &writer{})
+	}
+	return r
+}
+
+// writeDuring writes to all partitions while f runs.
+func (r records) writeDuring(f func()) {
+	stop := make(chan struct{})
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	defer close(stop)
+	for i, w := range r.writers {
+		wg.Go(func() { w.run(r.Cluster, r.topic, int32(i), stop) })
+	}
+	f()
+}
+
+func (r records) writeFor(d time.Duration) { r.writeDuring(func() { time.Sleep(d) }) }
+
+func (r records) awaitReplicated() {
+	r.t.Helper()
+	r.supervise("all replicas are in sync", func() error { return r.CheckReplicated(r.topic) })
+}
+
+// expectAll fails unless every acknowledged record is in its place.
+func (r records) expectAll() {
+	r.t.Helper()
+	for i, w := range r.writers {
+		_, mp, _ := r.any().Image().Lookup(r.topic, int32(i))
+		if lost := w.check(r.t, r.Cluster, r.topic, mp); lost > 0 || len(w.acked) == 0 {
+			r.t.Errorf("partition %d has lost %d of %d acknowledged records, want none of some", i, lost, len(w.acked))
+		}
+	}
+}
+
+// shuffled returns the brokers in an order that depends on the seed.
+func (s scene) shuffled() []*Broker {
+	first := s.intN(len(s.Brokers))
+	return slices.Concat(s.Brokers[first:], s.Brokers[:first])
+}
+
+// The copy and a broker that lags are a majority, but only the third broker has all acknowledged records.
+func TestMistakeRolledBackDiskDoesNotVote(t *testing.T) {
+	for _, copied := range []string{"stopped", "running"} {
+		t.Run(copied, func(t *testing.T) {
+			withSeeds(t, Options{Brokers: 3}, func(s scene) {
+				order := s.shuffled()
+				complete, laggard, victim := order[0], order[1], order[2]
+				early := s.newRecords("early", 2)
+				early.writeFor(time.Second)
+				if copied == "stopped" {
+					s.must(victim.Stop())
+				}
+				old := s.copyDisk(victim)
+				if copied == "stopped" {
+					s.must(victim.Start())
+				}
+				time.Sleep(s.between(11*time.Second, 15*time.Second))
+				late := s.newRecords("late", 2)
+
+				s.must(laggard.Kill(s.intN(2) == 0))
+				early.writeDuring(func() { late.writeFor(6 * time.Second) })
+				s.must(errors.Join(complete.Kill(false), victim.Kill(false)))
+				s.restoreDisk(victim, old)
+				s.must(errors.Join(laggard.Start(), victim.Start()))
+				s.superviseFor(s.between(5*time.Second, 25*time.Second))
+				if err := nodeOf(victim).Ready(); err == nil || !strings.Contains(err.Error(), "older copy") {
+					s.t.Errorf("the readiness of the copy is %v, want that it is an older copy", err)
+				}
+
+				s.must(complete.Start())
+				early.awaitReplicated()
+				late.awaitReplicated()
+				early.expectAll()
+				late.expectAll()
+			})
+		})
+	}
+}
+
+// The second rollback must not reuse the member of the controller group that the first one has made.
+func TestMistakeDiskRolledBackTwice(t *testing.T) {
+	withSeeds(t, Options{Brokers: 3}, func(s scene) {
+		victim, r := s.shuffled()[0], s.newRecords("orders", 2)
+		r.writeFor(time.Second)
+		old := s.copyDisk(victim)
+		for generation := uint8(1); generation <= 2; generation++ {
+			time.Sleep(11 * time.Second)
+			before := idsOn(s.any(), r.topic, victim.ID)
+			s.must(victim.Kill(false))
+			s.restoreDisk(victim, old)
+			s.must(victim.Start())
+			r.writeFor(time.Second)
+			r.awaitReplicated()
+			id, err := datadir.Read(victim.disk.FS(), victim.disk.Dir())
+			if err != nil || id.Generation != generation {
+				s.t.Fatalf("the disk has generation %d (%v), want %d", id.Generation, err, generation)
+			}
+			if after := idsOn(s.any(), r.topic, victim.ID); slices.Contains(after, before[0]) {
+				s.t.Fatalf("the copy has the replicas %v, want new ones in place of %v", after, before)
+			}
+		}
+		r.expectAll()
+	})
+}
+
+func TestMistakeWholeClusterRestoredFromCopies(t *testing.T) {
+	for _, apart := range []time.Duration{0, 11 * time.Second} {
+		t.Run(fmt.Sprint(apart, " apart"), func(t *testing.T) {
+			withSeeds(t, Options{Brokers: 3}, func(s scene) {
+				r := s.newRecords("orders", 2)
+				r.writeFor(time.Second)
+				copies := map[*Broker]diskCopy{}
+				for _, b := range s.shuffled() {
+					copies[b] = s.copyDisk(b)
+					time.Sleep(apart)
+				}
+				time.Sleep(11 * time.Second)
+				for _, b := range s.Brokers {
+					s.must(b.Kill(false))
+				}
+				for _, b := range s.shuffled() {
+					s.restoreDisk(b, copies[b])
+					s.must(b.Start())
+				}
+				r.awaitReplicated()
+				r.writeFor(time.Second)
+				r.expectAll()
+			})
+		})
+	}
+}
+
+// loseFirstBroker lets a broker lose its disk, and gives it the flags of a cluster's first broker.
+func (s scene) loseFirstBroker() *Broker {
+	first := s.shuffled()[0]
+	s.must(errors.Join(first.Kill(false), first.disk.Wipe(s.uint64())))
+	first.overrides = map[string]string{"balsa.join": "", "balsa.bootstrap.expect": "1"}
+	return first
+}
+
+func TestMistakeFirstBrokerWithoutItsDiskJoins(t *testing.T) {
+	withSeeds(t, Options{Brokers: 3}, func(s scene) {
+		r := s.newRecords("orders", 2)
+		r.writeFor(time.Second)
+		s.net.MachinesStay = true // A dial to a machine that is off takes longer than a new broker listens.
+		first := s.loseFirstBroker()
+		time.Sleep(s.between(0, 20*time.Second))
+		s.must(first.Start())
+		r.awaitReplicated()
+		r.expectAll()
+	})
+}
+
+func TestMistakeSecondClusterStopsWhenItIsFound(t *testing.T) {
+	withSeeds(t, Options{Brokers: 3}, func(s scene) {
+		first := s.loseFirstBroker()
+		heal := s.cut(first, s.up()...)
+		s.must(first.Start())
+		s.must(s.wait(recoveryLimit, nodeOf(first).Ready))
+		heal()
+
+		var failure error
+		s.must(s.wait(recoveryLimit, func() error {
+			if failure = first.Process().failure(); failure == nil {
+				return errors.New("the second cluster still runs")
+			}
+			return nil
+		}))
+		s.must(first.Stop())
+		for _, err := range []error{failure, first.Start()} {
+			if err == nil || !strings.Contains(err.Error(), "second cluster") {
+				s.t.Errorf("the broker ends with %v, want that it has bootstrapped a second cluster", err)
+			}
+		}
+	})
+}
+
+func TestMistakePauseKeepsAQueueThatIsNotDurable(t *testing.T) {
+	withSeeds(t, Options{Brokers: 3}, func(s scene) {
+		order := s.shuffled()
+		owner, other := order[0], order[1]
+		_, err := queuesOf(owner).DeclareQueue(s.t.Context(), queue.Declare{VHost: vhost, Name: "jobs"})
+		s.must(err)
+		s.must(queuesOf(owner).Bind(s.t.Context(), queue.Binding{VHost: vhost, Source: fanout, Target: "jobs"}, ""))
+		s.must(s.publish(other))
+
+		// The others cannot tell a paused broker from one that is cut off.
+		heal := s.cut(owner, order[1:]...)
+		time.Sleep(s.between(15*time.Second, 50*time.Second))
+		if nodeOf(other).Image().Unfenced(owner.ID) {
+			s.t.Fatal("the paused broker is not fenced, want that it is")
+		}
+		heal()
+		testkit.Must(s.t, s.WaitReady(recoveryLimit))
+		s.expectMessages(other, "jobs", 1)
+
+		// A broker that stays away must not keep the name, and the publishers of its exchange, forever.
+		defer s.cut(owner, order[1:]...)()
+		time.Sleep(80 * time.Second)
+		if nodeOf(other).Image().Queue(vhost, "jobs") != nil {
+			s.t.Error("the queue exists 80 s after its broker has vanished, want that it is deleted")
+		}
+	})
+}

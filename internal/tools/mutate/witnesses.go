@@ -1,0 +1,20 @@
+package main
+
+// ofWitnesses holds the patches that disable the rule which docs/design/cluster.md explains.
+var ofWitnesses = []removal{
+	{
+		28, "a disk that lacks a mark is an older copy", "cluster",
+		"s.Disk == w.incarnation && w.history.Lacks(s.Mark)", "false",
+		"integration/simulation", "TestMistakeRolledBackDiskDoesNotVote",
+	},
+	{
+		28, "the replicas of an older copy are unclean", "cluster",
+		"if err := n.store.distrustReplicas(); err != nil {", "if err := error(nil); err != nil {",
+		"integration/simulation", "TestMistakeDiskRolledBackTwice",
+	},
+	{
+		28, "a second cluster stops", "cluster",
+		"w.history.Claim = datadir.Claim{Broker: peer, Cluster: cluster}", "",
+		"integration/simulation", "TestMistakeSecondClusterStopsWhenItIsFound",
+	},
+}
