@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -64,7 +65,7 @@ const featuresEvery = 2 * time.Second
 // UpdateFeatures changes the finalized levels atomically. It returns when they are in effect on every broker.
 func (ad *Admin) UpdateFeatures(ctx context.Context, updates []meta.FeatureUpdate, validateOnly bool) error {
 	img := ad.metadata.Image()
-	if err := checkStreamPolicies(img, updates); err != nil {
+	if err := cmp.Or(checkStreamPolicies(img, updates), checkSkippedPolicies(img, updates)); err != nil {
 		return err
 	}
 	cmd := meta.UpdateFeatures{Updates: updates}
@@ -88,8 +89,7 @@ func (ad *Admin) UpdateFeatures(ctx context.Context, updates []meta.FeatureUpdat
 // stream. From that level on, policies also apply to streams, so a policy that was written for queues could delete a
 // stream's messages.
 func checkStreamPolicies(img *meta.Image, updates []meta.FeatureUpdate) error {
-	reaches := func(u meta.FeatureUpdate) bool { return u.Name == meta.FeatureBalsa && u.Level >= meta.TrustLevel }
-	if img.Feature(meta.FeatureBalsa) >= meta.TrustLevel || !slices.ContainsFunc(updates, reaches) {
+	if !raisesTo(img, updates, meta.TrustLevel) {
 		return nil
 	}
 	upgraded := *img
@@ -113,6 +113,34 @@ func checkStreamPolicies(img *meta.Image, updates []meta.FeatureUpdate) error {
 		"From balsa.version %d on, policies also apply to streams, and messages could be deleted by %s. "+
 			"Narrow or delete each such policy, upgrade, and then set it again if it should apply to the streams.",
 		meta.TrustLevel, firstFew(policies))}
+}
+
+// checkSkippedPolicies refuses to raise balsa.version to meta.KeptLevel if a queue would then skip its policy and behave
+// differently. It could lose its dead-letter exchange, or get the limits of a lower policy.
+func checkSkippedPolicies(img *meta.Image, updates []meta.FeatureUpdate) error {
+	if img.Policies == nil || !raisesTo(img, updates, meta.KeptLevel) {
+		return nil
+	}
+	var changes []string
+	for t := range img.Queues() {
+		if policy := img.PolicyLostAtKeptLevel(t); policy != "" {
+			changes = append(changes, fmt.Sprintf("%s queue %q in vhost %q would skip policy %q",
+				t.Queue.Type(), t.Queue.Name, t.Queue.VHost, policy))
+		}
+	}
+	if len(changes) == 0 {
+		return nil
+	}
+	return &meta.Error{Code: meta.ErrFeatureUpdate.Code, Message: fmt.Sprintf(
+		"From balsa.version %d on, a queue skips a policy with a key for another type of queue, as in RabbitMQ: %s. "+
+			"Give each type of queue its own policy with --apply-to, and only the keys of that type.",
+		meta.KeptLevel, firstFew(changes))}
+}
+
+// raisesTo reports whether updates raise balsa.version from below a level to at least that level.
+func raisesTo(img *meta.Image, updates []meta.FeatureUpdate, level int16) bool {
+	reaches := func(u meta.FeatureUpdate) bool { return u.Name == meta.FeatureBalsa && u.Level >= level }
+	return img.Feature(meta.FeatureBalsa) < level && slices.ContainsFunc(updates, reaches)
 }
 
 // firstFew sorts the items and joins at most three of them for an error message.

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"math"
 	"regexp"
 	"slices"
 	"strings"
@@ -24,6 +25,7 @@ type QueuePolicy struct {
 	Definition string // a JSON object: names of arguments without "x-", and their values
 
 	matches *regexp.Regexp // nil if the pattern is invalid; then nothing matches
+	unless  *regexp.Regexp // see compilePolicyPattern
 	values  map[string]any
 }
 
@@ -80,7 +82,7 @@ type SetPolicy struct {
 // Check validated both before the policy was proposed.
 func (p *QueuePolicy) parsed() *QueuePolicy {
 	q := *p
-	q.matches, _ = regexp.Compile(p.Pattern)
+	q.matches, q.unless, _ = compilePolicyPattern(p.Pattern, regexp.Compile)
 	q.values, _ = definition(p.Definition)
 	return &q
 }
@@ -99,7 +101,7 @@ func definition(text string) (map[string]any, bool) {
 // Check validates a policy before it is proposed. Policies in the metadata log are never validated again.
 func (p *QueuePolicy) Check() error {
 	no := func(format string, args ...any) error { return refuse(kerr.InvalidConfig, format, args...) }
-	if _, err := pattern.CompileSearch(p.Pattern); err != nil {
+	if _, _, err := compilePolicyPattern(p.Pattern, pattern.CompileSearch); err != nil {
 		return no("the pattern of a policy is a regular expression: %v", err)
 	}
 	if !slices.Contains([]string{"queues", "classic_queues", "quorum_queues", "streams", "exchanges", "all"}, p.ApplyTo) {
@@ -117,6 +119,9 @@ func (p *QueuePolicy) Check() error {
 		if a := arguments["x-"+name]; a.policy {
 			check, known = a.check, true
 		}
+		if "x-"+name == ConsumerTimeout { // RabbitMQ accepts 0, which has no effect here.
+			check = intRange(0, math.MaxInt64)
+		}
 		if !known {
 			return no("a policy cannot set %.100q: this version does not support it", name)
 		}
@@ -127,8 +132,11 @@ func (p *QueuePolicy) Check() error {
 	return nil
 }
 
-// CheckLevel refuses a policy that a broker below TrustLevel would store without applying it.
+// CheckLevel refuses a policy that an older broker would store without applying it.
 func (p *QueuePolicy) CheckLevel(img *Image) error {
+	if excluded, _ := splitLookaheads(p.Pattern); len(excluded) > 0 {
+		return img.NeedsLevel(KeptLevel, "patterns with a lookahead")
+	}
 	if p.ApplyTo == "streams" {
 		return img.NeedsLevel(TrustLevel, "policies for streams")
 	}

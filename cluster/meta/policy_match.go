@@ -3,6 +3,7 @@ package meta
 import (
 	"cmp"
 	"maps"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -21,11 +22,26 @@ func (i *Image) MayExpire(t *Topic) bool {
 	return t.HasLedger() && (t.Queue.Arguments["x-expires"] != nil || i.matchOf(t).definition["expires"] != nil)
 }
 
+// TiedPolicies returns the policy of a queue, and another matching one that has the same priority, or "".
+func (i *Image) TiedPolicies(t *Topic) (winner, other string) {
+	m := i.matchOf(t)
+	return m.name, m.tied
+}
+
 func (i *Image) matchOf(t *Topic) match {
+	s, ok := i.subjectOf(t)
+	if !ok {
+		return match{}
+	}
+	return i.Policies.of(s)
+}
+
+// subjectOf returns false for a topic to which no policy can apply.
+func (i *Image) subjectOf(t *Topic) (subject, bool) {
 	var kind string
 	switch q := t.Queue; {
 	case q == nil, q.Stream && i.Feature(FeatureBalsa) < TrustLevel:
-		return match{}
+		return subject{}, false
 	case q.Stream:
 		kind = "streams"
 	case q.Type() == "quorum":
@@ -34,12 +50,19 @@ func (i *Image) matchOf(t *Topic) match {
 		kind = "classic_queues"
 	}
 	rocketMQ := i.Policies != nil && i.servesRocketMQ(t.Queue) && i.Feature(FeatureBalsa) >= ClosedLevel
-	return i.Policies.of(subject{t.Queue.Key(), "queues", kind, rocketMQ})
+	return subject{t.Queue.Key(), "queues", kind, rocketMQ, i.Feature(FeatureBalsa) >= KeptLevel}, true
 }
+
+func (i *Image) matchOfExchange(x QueueName) match {
+	return i.Policies.of(subject{QueueName: x, class: "exchanges", kind: "exchanges"})
+}
+
+// ExchangePolicy returns the name of the policy that matches an exchange, or "".
+func (i *Image) ExchangePolicy(x QueueName) string { return i.matchOfExchange(x).name }
 
 // AlternateExchange returns the alternate exchange that a policy sets for an exchange, or "".
 func (i *Image) AlternateExchange(x QueueName) string {
-	name, _ := i.Policies.of(subject{x, "exchanges", "exchanges", false}).definition[AlternateArgument].(string)
+	name, _ := i.matchOfExchange(x).definition[AlternateArgument].(string)
 	return name
 }
 
@@ -70,12 +93,14 @@ type subject struct {
 	QueueName
 	class, kind string
 	rocketMQ    bool // see servesRocketMQ
+	typed       bool // it skips the policies that have one of its foreignKeys
 }
 
 // match is the policy that applies to a queue or an exchange. The zero value means that no policy matches.
 type match struct {
 	name       string
 	operator   string // the name of the operator policy
+	tied       string // the next matching policy, if it has the same priority
 	definition map[string]any
 }
 
@@ -113,17 +138,32 @@ func (p *Policies) of(s subject) match {
 // search finds the matching policy with the highest priority, and breaks ties by name. It searches the operator
 // policies if the argument operator is true, and the ordinary policies otherwise.
 func (p *Policies) search(s subject, operator bool) (m match) {
-	var best *QueuePolicy
+	var names []QueueName
 	for n, policy := range p.byName {
-		applies := policy.ApplyTo == s.class || policy.ApplyTo == s.kind || policy.ApplyTo == "all"
-		applies = applies && strings.HasPrefix(n.Name, OperatorPrefix) == operator
-		applies = applies && (!s.rocketMQ || policy.namesRocketMQ())
-		if n.VHost != s.VHost || !applies || policy.matches == nil || !policy.matches.MatchString(s.Name) {
+		if n.VHost != s.VHost || strings.HasPrefix(n.Name, OperatorPrefix) != operator {
 			continue
 		}
-		if best == nil || cmp.Or(cmp.Compare(best.Priority, policy.Priority), cmp.Compare(n.Name, m.name)) < 0 {
-			best, m = policy, match{name: n.Name, definition: policy.values}
+		if policy.selects(s) && (!s.typed || policy.foreignKey(s.kind) == "") {
+			names = append(names, n)
 		}
 	}
+	if len(names) == 0 {
+		return match{}
+	}
+
+	slices.SortFunc(names, func(a, b QueueName) int {
+		return cmp.Or(cmp.Compare(p.byName[b].Priority, p.byName[a].Priority), cmp.Compare(a.Name, b.Name))
+	})
+	best := p.byName[names[0]]
+	m = match{name: names[0].Name, definition: best.values}
+	if len(names) > 1 && p.byName[names[1]].Priority == best.Priority {
+		m.tied = names[1].Name
+	}
 	return m
+}
+
+// selects reports whether a policy's ApplyTo and pattern select a queue or an exchange.
+func (p *QueuePolicy) selects(s subject) bool {
+	applies := p.ApplyTo == s.class || p.ApplyTo == s.kind || p.ApplyTo == "all"
+	return applies && (!s.rocketMQ || p.namesRocketMQ()) && p.matchesName(s.Name)
 }

@@ -49,5 +49,7 @@ func (m match) bounded(operator match) match {
 			merged[key] = value
 		}
 	}
-	return match{name: m.name, operator: strings.TrimPrefix(operator.name, OperatorPrefix), definition: merged}
+	m.operator = strings.TrimPrefix(operator.name, OperatorPrefix)
+	m.definition = merged
+	return m
 }

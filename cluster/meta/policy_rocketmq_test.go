@@ -15,7 +15,7 @@ func TestPolicyAppliesToRocketMQOnlyByName(t *testing.T) {
 		img = applied(t, img, queueTopic(byte(i+10), "q"+string(rune('0'+i)), `{"name":"`+name+`"}`))
 	}
 	set := func(name, pattern string) {
-		policy := QueuePolicy{Pattern: pattern, ApplyTo: "all", Definition: `{"message-ttl":1}`}
+		policy := QueuePolicy{Pattern: pattern, ApplyTo: "all", Definition: `{"max-length-bytes":1}`}
 		img = applied(t, img, SetPolicy{Name: QueueName{"/", name}, Policy: policy})
 	}
 	set("all", ".*")

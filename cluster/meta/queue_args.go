@@ -62,7 +62,7 @@ var arguments = map[string]argument{
 	"x-dead-letter-exchange":          {queue: true, policy: true, forwarding: true, check: text},
 	"x-dead-letter-routing-key":       {queue: true, policy: true, forwarding: true, needs: "x-dead-letter-exchange", check: text},
 	"x-dead-letter-strategy":          {queue: true, policy: true, check: oneOf("at-most-once", "at-least-once")},
-	"x-delivery-limit":                {queue: true, policy: true, check: intRange(-1, math.MaxInt32)},
+	"x-delivery-limit":                {queue: true, policy: true, check: intRange(math.MinInt32, math.MaxInt32)},
 	"x-delayed-retry-type":            {queue: true, policy: true, check: oneOf("disabled", "all", "failed", "returned")},
 	"x-delayed-retry-min":             {queue: true, policy: true, check: intRange(0, maxMillis)},
 	"x-delayed-retry-max":             {queue: true, policy: true, check: intRange(0, maxMillis)},
@@ -83,7 +83,7 @@ var arguments = map[string]argument{
 	"x-partitions":                    {queue: true, stream: true, forwarding: true, check: intRange(1, maxQueuePartitions)},
 	"x-quorum-initial-group-size":     {queue: true, initial: true, check: intRange(1, HardMaxReplicas)},
 	"x-initial-cluster-size":          {stream: true, initial: true, check: intRange(1, HardMaxReplicas)},
-	"x-max-age":                       {stream: true, policy: true, check: func(v any) error { _, err := ageOf(v); return err }},
+	"x-max-age":                       {stream: true, policy: true, check: positiveAge},
 	"x-stream-max-segment-size-bytes": {stream: true, policy: true, check: intRange(0, math.MaxInt64)},
 	ConsumerTimeout:                   {queue: true, stream: true, policy: true, initial: true, lenient: true, level: TrustLevel, check: intRange(1, math.MaxInt64)},
 	"x-max-in-memory-length":          {queue: true, policy: true, initial: true, ignored: true, check: intRange(0, math.MaxInt64)},
@@ -156,6 +156,15 @@ func intRange(least, most int64) func(any) error {
 		}
 		return nil
 	}
+}
+
+// positiveAge refuses an age of 0, which looks like "no limit" but would empty a stream.
+func positiveAge(v any) error {
+	age, err := ageOf(v)
+	if err == nil && age == 0 {
+		return errors.New("the least is 1s; without it, the age has no limit")
+	}
+	return err
 }
 
 func ageOf(v any) (time.Duration, error) {
