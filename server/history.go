@@ -136,7 +136,7 @@ func (s *Server) groupSamples(n *cluster.Node) []admin.GroupSample {
 	samples := make([]admin.GroupSample, 0, len(groups))
 	shares := s.shareSamples()
 	for _, g := range groups {
-		sample := admin.GroupSample{Group: g.Group, Members: g.Members}
+		sample := admin.GroupSample{Group: g.Group, Members: g.Members, LastCommit: time.UnixMilli(g.LastCommit)}
 		sample.Partitions, sample.Share = shares[g.Group]
 		for p, offset := range g.Offsets {
 			log, exists := logOf(p)

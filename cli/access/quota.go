@@ -45,7 +45,7 @@ func quotaEntity(c *cli.Context) (kadm.ClientQuotaEntity, error) {
 		case named && c.Bool(q.Defaults):
 			return nil, base.Usagef("--%s and --%s cannot be combined", q.Flag, q.Defaults)
 		case named:
-			e = append(e, kadm.ClientQuotaEntityComponent{Type: q.Kind, Name: new(c.String(q.Flag))})
+			e = append(e, operations.QuotaSubject(q.Kind, c.String(q.Flag)))
 		case c.Bool(q.Defaults):
 			e = append(e, kadm.ClientQuotaEntityComponent{Type: q.Kind})
 		}

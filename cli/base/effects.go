@@ -21,11 +21,16 @@ func ConfirmEffects(c *cli.Context, effects ...string) (bool, error) {
 		return ConfirmRemoval(c, effects)
 	}
 	if ReportsEffects(c) {
-		for _, effect := range effects {
-			fmt.Fprintln(c.App.ErrWriter, "balsa: warning: "+OneLine(effect))
-		}
+		WarnOfEffects(c, effects)
 	}
 	return true, nil
+}
+
+// WarnOfEffects prints destructive effects as warnings.
+func WarnOfEffects(c *cli.Context, effects []string) {
+	for _, effect := range effects {
+		fmt.Fprintln(c.App.ErrWriter, "balsa: warning: "+OneLine(effect))
+	}
 }
 
 // PreviewOrConfirm is ConfirmEffects for a request that brokers cannot validate without executing it. In a dry run, it
@@ -53,8 +58,12 @@ func ConfirmSettings(c *cli.Context, targets []operations.ConfigTarget, changes 
 	if !ReportsEffects(c) || !slices.ContainsFunc(changes, operations.AffectsRetention) {
 		return true, nil
 	}
-	var effects []string
-	err := WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
+	return ConfirmPreviewedEffects(c, func() (Preview, error) { return previewSettings(c, targets, changes) })
+}
+
+func previewSettings(c *cli.Context, targets []operations.ConfigTarget, changes []operations.SettingChange,
+) (p Preview, err error) {
+	err = WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
 		// A user may be allowed to change settings without reading them. Their values are then unknown.
 		described, err := operations.DescribeConfigs(ctx, adm, targets)
 		known := map[operations.ConfigTarget]operations.Described{}
@@ -65,13 +74,10 @@ func ConfirmSettings(c *cli.Context, targets []operations.ConfigTarget, changes 
 		for _, target := range targets {
 			if d, ok := known[target]; ok || !onlyMissing {
 				d.ConfigTarget = target
-				effects = append(effects, d.RecordLosses(changes)...)
+				p.Lines = append(p.Lines, d.CountedLosses(ctx, adm, changes, &p.Scope)...)
 			}
 		}
 		return nil
 	})
-	if err != nil {
-		return false, err
-	}
-	return ConfirmEffects(c, effects...)
+	return p, err
 }

@@ -1,7 +1,6 @@
 package base
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -48,7 +47,7 @@ func ConfirmOn(c *cli.Context, w io.Writer, question string) (bool, error) {
 		question = "Profile " + name + ": " + question
 	}
 	fmt.Fprintf(w, "\n%s [y/N] ", question)
-	line, err := bufio.NewReader(Interruptible(c.Context, c.App.Reader)).ReadString('\n')
+	line, err := readAnswer(c.Context, c.App.Reader)
 	answer := strings.ToLower(strings.TrimSpace(line))
 	switch {
 	case answer == "y" || answer == "yes":
@@ -61,6 +60,29 @@ func ConfirmOn(c *cli.Context, w io.Writer, question string) (bool, error) {
 	}
 	fmt.Fprintln(w, "nothing was changed")
 	return false, nil
+}
+
+// maxAnswerBytes limits the line that answers a question.
+const maxAnswerBytes = 4 << 10
+
+// readAnswer reads one line, or fails when ctx ends. It reads no further, because another question may follow.
+func readAnswer(ctx context.Context, in io.Reader) (string, error) {
+	answers := make(chan chunk, 1)
+	go func() {
+		var line chunk
+		for next := make([]byte, 1); line.err == nil && next[0] != '\n' && len(line.data) < maxAnswerBytes; {
+			var n int
+			n, line.err = in.Read(next)
+			line.data = append(line.data, next[:n]...)
+		}
+		answers <- line
+	}()
+	select {
+	case line := <-answers:
+		return string(line.data), line.err
+	case <-ctx.Done():
+		return "", context.Cause(ctx)
+	}
 }
 
 // askPassword prompts for a user's password on the terminal. This works even if standard input is a file or pipe.

@@ -38,6 +38,9 @@ func ConfirmRemoval(c *cli.Context, lines []string) (bool, error) {
 
 // Contents counts what an object holds. Counts that do not apply, or that are not known, are nil.
 type Contents struct {
+	// ID tells the object from an earlier one of the same name, if it has one.
+	ID string `json:"-"`
+
 	Queues    *int64 `json:"queues,omitempty"`
 	Exchanges *int64 `json:"exchanges,omitempty"`
 	Messages  *int64 `json:"messages,omitempty"`

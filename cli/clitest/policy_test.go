@@ -27,3 +27,24 @@ func TestPolicyCommands(t *testing.T) {
 	c.fails("policy delete short", base.ExitNotFound, "there is no policy short")
 	c.must("policy delete short --if-exists", "short: not there")
 }
+
+func TestOperatorPoliciesAreShownAndManaged(t *testing.T) {
+	t.Parallel()
+	c := commands{t, testBroker(t, nil)}
+	c.must("queue declare jobs")
+	c.must("policy set cap --operator --pattern .* max-length=10", "cap: created; it applies to 1 queue: jobs")
+	c.must("policy list", "cap (operator) .* all 0 1 max-length=10")
+	c.must("queue describe jobs", "operator policy: cap")
+	c.fails("policy delete cap", base.ExitNotFound, "add --operator")
+	c.must("policy delete cap --operator", "cap: deleted")
+	c.must("policy list -o json", "[]")
+}
+
+func TestPrincipalsAreUnderstoodAsOtherToolsWriteThem(t *testing.T) {
+	t.Parallel()
+	c := commands{t, testBroker(t, nil)}
+	c.must("quota set producer_byte_rate=50000 --user User:billing", "user billing")
+	c.must("quota set producer_byte_rate=50000 --client <default>", "each client")
+	c.must("quota remove --user billing", "removed")
+	c.fails("acl deny Group:devs read --topic pay", base.ExitUsage, "no groups of users")
+}

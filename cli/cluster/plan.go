@@ -220,7 +220,7 @@ func rebalance(c *cli.Context, adm operations.Client, o *operations.PlanOptions,
 		}
 	}
 	r := newRebalancer(c, adm, p)
-	r.Options, r.Wait = o, c.Bool("wait")
+	r.Options, r.Wait, r.Confirmed = o, c.Bool("wait"), !c.Bool("yes")
 	r.Follow(made)
 	ctx, cancel := waitContext(c)
 	defer cancel()

@@ -90,6 +90,11 @@ func parsePlan(b []byte) ([]operations.Move, error) {
 	if err != nil {
 		return nil, err
 	}
+	var other struct{ Topics, Partitions json.RawMessage }
+	if json.Unmarshal(b, &other) == nil && other.Topics != nil && other.Partitions == nil {
+		return nil, fmt.Errorf("this is a list of topics to move, not a plan; name the topics instead: " +
+			"balsa partition reassign TOPIC... --spread BROKERS")
+	}
 	var plan planFile
 	if err := base.DecodeDocument(b, &plan); err != nil {
 		return nil, err

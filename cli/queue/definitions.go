@@ -107,6 +107,7 @@ type definitionsImport struct {
 	vhost  string // for entries that specify none; empty means the default
 
 	refused management.Refused
+	noted   map[string]bool
 
 	Taken map[string]int `json:"taken"` // number of imported entries, by list
 	management.ImportReport
@@ -114,7 +115,7 @@ type definitionsImport struct {
 
 func importDefinitions(c *cli.Context, parts management.Definitions) error {
 	i := &definitionsImport{
-		vhost: c.String("vhost"), Taken: map[string]int{}, refused: management.Refused{},
+		vhost: c.String("vhost"), Taken: map[string]int{}, refused: management.Refused{}, noted: map[string]bool{},
 		ImportReport: management.ImportReport{NotTaken: []string{}, Skipped: []string{}, Notes: []string{}},
 	}
 	proceed := false
@@ -222,6 +223,9 @@ func (i *definitionsImport) sendList(ctx context.Context, list string, raw json.
 	if raw != nil && json.Unmarshal(raw, &entries) != nil {
 		i.NotTaken = append(i.NotTaken, list+": it is not a list")
 	}
+	if batchSize(entries) < len(entries) {
+		management.SortPolicies(list, entries)
+	}
 	for total := len(entries); len(entries) > 0; {
 		first := total - len(entries)
 		if err := i.check(list, entries[0]); err != nil {
@@ -271,6 +275,11 @@ func (i *definitionsImport) send(ctx context.Context, name string, first int, va
 	i.NotTaken = append(i.NotTaken, report.NotTaken...)
 	maps.Copy(i.refused, report.Refused)
 	i.Skipped = append(i.Skipped, report.Skipped...)
-	i.Notes = append(i.Notes, report.Notes...)
+	for _, note := range report.Notes {
+		if !i.noted[note] { // Several requests can find the same tie of policies.
+			i.noted[note] = true
+			i.Notes = append(i.Notes, note)
+		}
+	}
 	return len(report.NotTaken) + len(report.Skipped), err
 }

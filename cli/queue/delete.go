@@ -45,9 +45,9 @@ Examples:
 func queueContents(c *cli.Context, name string) (base.Contents, error) {
 	q, err := readQueue(c, name)
 	if err != nil || q.Ready == nil { // a stream reports only its total number of messages
-		return base.Contents{Messages: q.Total}, cmp.Or(err, checkStream(c, &q))
+		return base.Contents{ID: q.TopicID, Messages: q.Total}, cmp.Or(err, checkStream(c, &q))
 	}
-	n := base.Contents{Messages: new(q.Waiting() + base.OrZero(q.Held)), Consumers: q.Consumers}
+	n := base.Contents{ID: q.TopicID, Messages: new(q.Waiting() + base.OrZero(q.Held)), Consumers: q.Consumers}
 	switch {
 	case c.Bool("if-empty") && q.Waiting() > 0:
 		err = fmt.Errorf("queue %s would not be deleted, because it has %s", name, humanize.Plural(int(q.Waiting()), "message"))
@@ -93,7 +93,7 @@ Examples:
 					if q.Type == "stream" {
 						return base.Contents{}, fmt.Errorf("%s is a stream or a topic, which cannot be purged; balsa topic empty deletes its records", name)
 					}
-					return base.Contents{Messages: new(q.Waiting())}, nil
+					return base.Contents{ID: q.TopicID, Messages: new(q.Waiting())}, nil
 				},
 				remove: func(name string) (base.Contents, error) {
 					n, err := base.InVHost(c, api.Client.PurgeQueue, name)
@@ -124,6 +124,8 @@ type removal struct {
 	// inspect returns what would be removed with an object. It fails if the object does not exist, or if a flag forbids
 	// its removal.
 	inspect func(name string) (base.Contents, error)
+	// effects, if it is set, describes what else the removal of all the objects would delete.
+	effects func() base.Preview
 	// remove removes the object, and returns what was removed with it.
 	remove func(name string) (base.Contents, error)
 	// alwaysConfirm makes the command ask for confirmation even if there is no terminal.
@@ -144,6 +146,8 @@ func (r removal) run(c *cli.Context) error {
 		if ok, err := r.confirm(c, names); !ok {
 			return err
 		}
+	} else if r.effects != nil && base.ReportsEffects(c) {
+		base.WarnOfEffects(c, r.effects().Lines)
 	}
 	do, status := r.remove, r.done
 	if c.Bool("dry-run") {
@@ -165,12 +169,30 @@ func (r removal) run(c *cli.Context) error {
 }
 
 func (r removal) confirm(c *cli.Context, names []string) (bool, error) {
+	asked := false
+	ok, err := base.ConfirmPreview(c, func() (base.Preview, error) {
+		p, err := r.preview(names)
+		asked = asked || len(p.Lines) > 0
+		return p, err
+	})
+
+	// A script must pass --yes even if none of the objects exists.
+	if ok && !asked && r.alwaysConfirm && !base.IsTerminal(c.App.Reader) {
+		return base.ConfirmOn(c, c.App.ErrWriter, "Continue?")
+	}
+	return ok, err
+}
+
+func (r removal) preview(names []string) (p base.Preview, err error) {
+	if r.effects != nil {
+		p = r.effects()
+	}
 	var lines []string
 	for _, name := range names {
 		n, err := r.inspect(name)
 		switch base.ExitCode(err) {
 		case base.ExitUnreachable, base.ExitInterrupted, base.ExitUsage:
-			return false, err
+			return p, err
 		case base.ExitNotFound:
 			continue
 		}
@@ -180,10 +202,8 @@ func (r removal) confirm(c *cli.Context, names []string) (bool, error) {
 			line += " (this will probably fail: " + base.OneLine(err.Error()) + ")"
 		}
 		lines = append(lines, line)
+		n.AddTo(&p.Scope, name)
 	}
-	// A script must pass --yes even if none of the objects exists.
-	if len(lines) == 0 && r.alwaysConfirm && !base.IsTerminal(c.App.Reader) {
-		return base.ConfirmOn(c, c.App.ErrWriter, "Continue?")
-	}
-	return base.ConfirmRemoval(c, lines)
+	p.Lines = append(lines, p.Lines...)
+	return p, nil
 }

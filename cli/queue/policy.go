@@ -1,8 +1,10 @@
 package queue
 
 import (
+	"cmp"
 	"fmt"
 	"io"
+	"net/http"
 	"slices"
 	"strconv"
 	"strings"
@@ -32,7 +34,7 @@ func policyListCommand() *cli.Command {
 	return &cli.Command{
 		Name: "list", Aliases: []string{"ls"}, Usage: "list policies",
 		Description: `QUEUES is the number of queues to which the policy applies. balsa queue describe shows the
-policy of a queue.
+policy of a queue. Operator policies are listed last.
 
 Examples:
   balsa policy list
@@ -49,44 +51,45 @@ Examples:
 			if err != nil {
 				return base.ReplaceNotFound(err, noVHost(c.String("vhost")))
 			}
-			queues, err := queuesByPolicy(c)
+			queuesOf, err := queuesOfPolicies(c)
 			if err != nil {
 				return err
 			}
 			var rows [][]string
 			all := []listed{}
 			for _, policy := range policies {
-				p := listed{policy, queueNames(queues[policy.Name])}
+				p := listed{policy, queuesOf(policy)}
 				all = append(all, p)
 				text := withNoEffect(argumentsText(p.Definition), meta.PolicyNoEffect(p.Definition))
+				name := p.Name
+				if p.Operator {
+					name += " (operator)"
+				}
 				rows = append(rows,
-					[]string{p.Name, p.Pattern, p.ApplyTo, fmt.Sprint(p.Priority), strconv.Itoa(len(p.Queues)), text})
+					[]string{name, p.Pattern, p.ApplyTo, fmt.Sprint(p.Priority), strconv.Itoa(len(p.Queues)), text})
 			}
 			return base.Show(c, all, []string{"POLICY", "PATTERN", "APPLIES TO", "PRIORITY", "QUEUES", "DEFINITION"}, rows)
 		},
 	}
 }
 
-func queuesByPolicy(c *cli.Context) (map[string][]api.Queue, error) {
-	all, err := base.CallAPI(c, func(client api.Client) (map[string][]api.Queue, error) {
-		return operations.QueuesByPolicy(c.Context, client, c.String("vhost"))
+func queuesOfPolicies(c *cli.Context) (func(api.Policy) []string, error) {
+	queuesOf, err := base.CallAPI(c, func(client api.Client) (func(api.Policy) []string, error) {
+		return operations.QueuesOfPolicies(c.Context, client, c.String("vhost"))
 	})
-	return all, base.ReplaceNotFound(err, noVHost(c.String("vhost")))
+	return queuesOf, base.ReplaceNotFound(err, noVHost(c.String("vhost")))
 }
 
-func queueNames(queues []api.Queue) []string {
-	names := []string{}
-	for _, q := range queues {
-		names = append(names, q.Name)
-	}
-	return names
+func operatorFlag() cli.Flag {
+	return &cli.BoolFlag{Name: "operator", Usage: "an operator policy, which bounds arguments and ordinary policies"}
 }
 
 func policySetCommand() *cli.Command {
 	return &cli.Command{
 		Name: "set", Usage: "create or replace a policy", ArgsUsage: "POLICY ARGUMENT=VALUE...",
 		Description: `A policy applies to existing and future queues whose names match its pattern. If several
-policies match, only the one with the highest priority applies. A new definition replaces the whole previous one.
+policies match, only the one with the highest priority applies. A queue skips a policy that has a key for another type
+of queue, such as max-age for streams. A new definition replaces the whole previous one.
 
 The arguments are those of queues without the prefix x-, such as max-length, max-length-bytes, overflow, message-ttl,
 expires, delivery-limit, dead-letter-exchange and dead-letter-routing-key, and alternate-exchange for exchanges. Times
@@ -101,7 +104,7 @@ Examples:
 			&cli.StringFlag{Name: "apply-to", Value: "all", Usage: "the `KIND` of object: queues, classic_queues, quorum_queues, streams, exchanges or all"},
 			&cli.IntFlag{Name: "priority", Usage: "priority `N` among the policies that match a name"},
 			&cli.BoolFlag{Name: "dry-run", Usage: "check the policy and show the queues that it would apply to"},
-			base.YesFlag(), base.OutputFlag(),
+			operatorFlag(), base.YesFlag(), base.OutputFlag(),
 		),
 		Action: policySet,
 	}
@@ -114,6 +117,7 @@ func policySet(c *cli.Context) error {
 	}
 	p := api.Policy{
 		Name: args[0], VHost: c.String("vhost"), Pattern: c.String("pattern"), ApplyTo: c.String("apply-to"),
+		Operator: c.Bool("operator"),
 	}
 	var err error
 	if p.Priority, err = base.Int32(c, "priority"); err != nil {
@@ -122,8 +126,7 @@ func policySet(c *cli.Context) error {
 	if p.Definition, err = policyDefinition(args[1:]); err != nil {
 		return err
 	}
-	preview := sync.OnceValues(func() ([]string, error) { return previewPolicy(c, p) })
-	if ok, err := base.ConfirmEffects(c, policyLosses(c, p, preview)...); !ok {
+	if ok, err := confirmPolicy(c, p); !ok {
 		return err
 	}
 	result := struct {
@@ -134,7 +137,7 @@ func policySet(c *cli.Context) error {
 	verb := "applies"
 	if c.Bool("dry-run") {
 		result.Status, verb = "would be set", "would apply"
-		result.Queues, err = preview()
+		result.Queues, err = previewPolicy(c, p)
 	} else {
 		result.Status, result.Queues, err = putPolicy(c, p)
 	}
@@ -153,21 +156,39 @@ func policySet(c *cli.Context) error {
 	})
 }
 
-// policyLosses describes the limits of a policy that can delete messages from existing queues.
-func policyLosses(c *cli.Context, p api.Policy, preview func() ([]string, error)) []string {
-	limits := slices.DeleteFunc([]string{"expires", "max-age", "max-length", "max-length-bytes", "message-ttl"},
-		func(key string) bool { return p.Definition[key] == nil })
-	if len(limits) == 0 || !base.ReportsEffects(c) {
-		return nil
+// confirmPolicy warns of the messages that a new policy can delete, and asks at a terminal.
+func confirmPolicy(c *cli.Context, set api.Policy) (bool, error) {
+	var skips []string
+	ok, err := base.ConfirmPreviewedEffects(c, func() (base.Preview, error) {
+		p, err := previewPolicies(c, api.PolicyChange{Set: &set})
+		skips = operations.PolicySkips(p)
+		if err == nil {
+			return base.Preview{Lines: operations.PolicyLosses(p, set.Name), Scope: operations.PolicyScope(p)}, nil
+		}
+		return previewWithoutBroker(c, set.Definition, err), nil
+	})
+	for _, line := range skips {
+		fmt.Fprintln(c.App.ErrWriter, "balsa: "+base.OneLine(line))
 	}
-	queues, err := preview()
-	if err != nil && base.ShouldPrompt(c) && operations.CheckPolicy(p) == nil {
-		queues = []string{"the matching queues"}
+	return ok, err
+}
+
+// previewWithoutBroker assumes the worst of a new policy whose preview has failed. If the change fails for the same
+// reason, it reports the error.
+func previewWithoutBroker(c *cli.Context, definition map[string]any, err error) base.Preview {
+	unset := func(key string) bool { return definition[key] == nil }
+	limits := slices.DeleteFunc(slices.Clone(meta.LimitingKeys), unset)
+	if len(limits) == 0 || !base.ShouldPrompt(c) || api.HasStatus(err, http.StatusBadRequest) {
+		return base.Preview{}
 	}
-	if len(queues) == 0 {
-		return nil
-	}
-	return []string{strings.Join(limits, " and ") + " can delete messages from " + base.ShortList(queues)}
+	line := strings.Join(limits, " and ") + " can delete messages from the matching queues"
+	return base.Preview{Lines: []string{line}}
+}
+
+func previewPolicies(c *cli.Context, change api.PolicyChange) (api.PolicyPreview, error) {
+	return base.CallAPI(c, func(client api.Client) (api.PolicyPreview, error) {
+		return client.PreviewPolicies(c.Context, c.String("vhost"), change)
+	})
 }
 
 // policyDefinition parses ARGUMENT=VALUE pairs, or one JSON object. A value that is not valid JSON becomes a string.
@@ -199,11 +220,11 @@ func putPolicy(c *cli.Context, p api.Policy) (status string, applied []string, e
 	if created {
 		status = "created"
 	}
-	queues, err := queuesByPolicy(c)
+	queuesOf, err := queuesOfPolicies(c)
 	if err != nil {
-		err = fmt.Errorf("policy %s was %s, but its queues cannot be listed: %w", p.Name, status, err)
+		return status, nil, fmt.Errorf("policy %s was %s, but its queues cannot be listed: %w", p.Name, status, err)
 	}
-	return status, queueNames(queues[p.Name]), err
+	return status, queuesOf(p), nil
 }
 
 // previewPolicy validates a policy, and returns the sorted names of the queues to which it would apply.
@@ -211,51 +232,88 @@ func previewPolicy(c *cli.Context, p api.Policy) (names []string, err error) {
 	if err := operations.CheckPolicy(p); err != nil {
 		return nil, err
 	}
-	err = base.WithAPI(c, func(client api.Client) error {
-		queues, _, err := operations.PreviewPolicy(c.Context, client, p)
-		names = queueNames(queues)
-		return err
-	})
-	slices.Sort(names)
-	return slices.Compact(names), base.ReplaceNotFound(err, noVHost(p.VHost))
+	preview, err := previewPolicies(c, api.PolicyChange{Set: &p})
+	names = []string{}
+	for _, e := range preview.Queues {
+		if e.After == p.Name {
+			names = append(names, e.Queue)
+		}
+	}
+	return names, base.ReplaceNotFound(err, noVHost(p.VHost)+"; or the broker's version has no dry run for policies")
 }
 
 func policyDeleteCommand() *cli.Command {
 	return &cli.Command{
 		Name: "delete", Aliases: []string{"rm"}, Usage: "delete policies", ArgsUsage: "POLICY...",
 		Description: `The queues are not deleted. Each gets the matching policy with the next lower priority, if
-there is one.
+there is one. The command warns if that policy can delete messages.
 
 ` + base.RemovalHelp + `
 
 Examples:
   balsa policy delete short
   balsa policy delete short --if-exists --yes`,
-		Flags: managementFlags(base.RemovalFlags(&cli.BoolFlag{
+		Flags: managementFlags(base.RemovalFlags(operatorFlag(), &cli.BoolFlag{
 			Name: "if-exists", Usage: "succeed even if a policy does not exist",
 		})...),
-		Action: func(c *cli.Context) error {
-			missing := func(name string, err error) error {
-				if base.ExitCode(err) != base.ExitNotFound {
-					return err
-				}
-				return base.Errorf(base.ExitNotFound, "there is no policy %s in virtual host %s; balsa policy list "+
-					"shows those that exist", name, c.String("vhost"))
-			}
-			queues := sync.OnceValues(func() (map[string][]api.Queue, error) { return queuesByPolicy(c) })
-			inspect := func(name string) (base.Contents, error) {
-				if _, err := base.InVHost(c, api.Client.Policy, name); err != nil {
-					return base.Contents{}, missing(name, err)
-				}
-				all, err := queues()
-				return base.Contents{Affected: queueNames(all[name])}, err
-			}
-			remove := func(name string) (base.Contents, error) {
-				return base.Contents{}, missing(name, base.WithAPI(c, func(client api.Client) error {
-					return client.DeletePolicy(c.Context, c.String("vhost"), name)
-				}))
-			}
-			return removal{noun: "policy", done: "deleted", inspect: inspect, remove: remove}.run(c)
-		},
+		Action: policyDelete,
 	}
+}
+
+func policyDelete(c *cli.Context) error {
+	named := func(name string) api.Policy {
+		return api.Policy{Name: name, VHost: c.String("vhost"), Operator: c.Bool("operator")}
+	}
+	var change api.PolicyChange
+	for _, name := range c.Args().Slice() {
+		change.Delete = append(change.Delete, named(name))
+	}
+
+	queues := sync.OnceValues(func() (func(api.Policy) []string, error) { return queuesOfPolicies(c) })
+	return removal{
+		noun: "policy", done: "deleted",
+		inspect: func(name string) (base.Contents, error) {
+			if err := findPolicy(c, named(name)); err != nil {
+				return base.Contents{}, err
+			}
+			queuesOf, err := queues()
+			if err != nil {
+				return base.Contents{}, err
+			}
+			return base.Contents{Affected: queuesOf(named(name))}, nil
+		},
+		effects: func() base.Preview {
+			p, _ := previewPolicies(c, change) // If the deletion fails for the same reason, it reports the error.
+			return base.Preview{Lines: operations.PolicyLosses(p, ""), Scope: operations.PolicyScope(p)}
+		},
+		remove: func(name string) (base.Contents, error) {
+			err := base.WithAPI(c, func(client api.Client) error { return client.DeletePolicy(c.Context, named(name)) })
+			if base.ExitCode(err) == base.ExitNotFound {
+				err = cmp.Or(findPolicy(c, named(name)), err)
+			}
+			return base.Contents{}, err
+		},
+	}.run(c)
+}
+
+// findPolicy returns an error unless a policy exists. It points out an operator policy of the same name.
+func findPolicy(c *cli.Context, wanted api.Policy) error {
+	all, err := base.CallAPI(c, func(client api.Client) ([]api.Policy, error) {
+		return client.Policies(c.Context, wanted.VHost)
+	})
+	if err != nil && base.ExitCode(err) != base.ExitNotFound {
+		return err
+	}
+	advice := "balsa policy list shows those that exist"
+	for _, p := range all {
+		switch {
+		case p.Name != wanted.Name:
+		case p.Operator == wanted.Operator:
+			return nil
+		case p.Operator:
+			advice = "add --operator for the operator policy of this name"
+		}
+	}
+	return base.Errorf(base.ExitNotFound, "there is no policy %s in virtual host %s; %s",
+		wanted.Name, wanted.VHost, advice)
 }

@@ -47,7 +47,7 @@ Examples:
 				"head_message_timestamp"
 			if base.JSONOutput(c) {
 				columns += ",vhost,topic,partitions,leader,members,online,durable,auto_delete,exclusive,arguments," +
-					"policy,no_effect,messages"
+					"policy,operator_policy,no_effect,messages"
 			}
 			all, err := base.InVHost(c, api.Client.Queues, columns)
 			if err != nil {
@@ -129,6 +129,9 @@ func printQueue(w io.Writer, q *api.Queue, bindings []api.Binding) error {
 	}
 	if q.Policy != nil {
 		fmt.Fprintf(w, "policy: %s\n", base.OneLine(*q.Policy))
+	}
+	if q.OperatorPolicy != "" {
+		fmt.Fprintf(w, "operator policy: %s\n", base.OneLine(q.OperatorPolicy))
 	}
 	if len(q.NoEffect) > 0 {
 		fmt.Fprintf(w, "no effect: %s\n", base.OneLine(strings.Join(q.NoEffect, ", ")))

@@ -70,31 +70,33 @@ func topicDelete(c *cli.Context) error {
 		return err
 	}
 	var plan []deletedTopic
-	err = base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
-		topics, err := names.Resolve(ctx, adm.Kafka)
-		if err != nil {
-			return err
-		}
-		for part := range slices.Chunk(slices.Compact(slices.Sorted(slices.Values(topics))), topicsPerRequest) {
-			planned, err := planDeletion(ctx, adm, part)
-			if err != nil {
-				return err
-			}
-			plan = append(plan, planned...)
-		}
-		return nil
-	})
+	look := func() (err error) {
+		plan, err = planDeletions(c, names)
+		return err
+	}
+	ok := true
+	if base.ShouldPrompt(c) {
+		ok, err = base.ConfirmPreview(c, func() (base.Preview, error) {
+			err := look()
+			return deletionPreview(plan), err
+		})
+	} else {
+		err = look()
+	}
 	if base.ExitCode(err) == base.ExitNotFound && c.Bool("if-exists") {
 		return printDeletions(c, nil)
 	}
-	if err != nil {
+	if err != nil || !ok {
 		return err
 	}
 	if c.Bool("dry-run") {
 		return printDeletions(c, plan)
 	}
-	if ok, err := confirmDeletion(c, plan, names.HasPatterns()); !ok {
-		return err
+	if names.HasPatterns() && !base.ShouldPrompt(c) {
+		effect := selectedTopicsText(plannedTopics(plan), "would be deleted with all records")
+		if ok, err := base.RequireConsent(c, effect); !ok {
+			return err
+		}
 	}
 	return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
 		answers, err := inRequests(plannedTopics(plan), topicsPerRequest,
@@ -127,20 +129,33 @@ func plannedTopics(plan []deletedTopic) (topics []string) {
 	return topics
 }
 
-func confirmDeletion(c *cli.Context, plan []deletedTopic, byPattern bool) (bool, error) {
-	if base.ShouldPrompt(c) {
-		var lines []string
-		for _, t := range plan {
-			if !errors.Is(t.err, kerr.UnknownTopicOrPartition) {
-				lines = append(lines, t.line())
-			}
+func deletionPreview(plan []deletedTopic) (p base.Preview) {
+	for _, t := range plan {
+		if !errors.Is(t.err, kerr.UnknownTopicOrPartition) {
+			p.Lines = append(p.Lines, t.line())
+			t.AddTo(&p.Scope, t.Topic)
 		}
-		return base.ConfirmRemoval(c, lines)
 	}
-	if byPattern {
-		return base.RequireConsent(c, selectedTopicsText(plannedTopics(plan), "would be deleted with all records"))
-	}
-	return true, nil
+	return p
+}
+
+// planDeletions applies planDeletion to all selected topics.
+func planDeletions(c *cli.Context, names *operations.TopicSelector) (plan []deletedTopic, err error) {
+	err = base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
+		topics, err := names.Resolve(ctx, adm.Kafka)
+		if err != nil {
+			return err
+		}
+		for part := range slices.Chunk(slices.Compact(slices.Sorted(slices.Values(topics))), topicsPerRequest) {
+			planned, err := planDeletion(ctx, adm, part)
+			if err != nil {
+				return err
+			}
+			plan = append(plan, planned...)
+		}
+		return nil
+	})
+	return plan, err
 }
 
 // planDeletion describes the topics to be deleted, sorted by name. It omits record and message counts that are not
@@ -166,6 +181,7 @@ func planDeletion(ctx context.Context, adm operations.Client, topics []string) (
 	var plan []deletedTopic
 	for _, d := range details.Sorted() {
 		t := deletedTopic{Topic: d.Topic, Status: "would be deleted", Queue: queues[d.Topic]}
+		t.ID = d.ID.String()
 		switch {
 		case d.Err != nil:
 			t.err = operations.BrokerError(d.Topic, d.Err, "")
@@ -196,18 +212,12 @@ func queueMessages(ctx context.Context, adm operations.Client, queues map[string
 	return counts
 }
 
-// recordsOf returns the number of offsets in a topic, or nil if a partition did not report its offsets. This is an
-// upper bound on the number of records, because of compaction and transactions.
+// recordsOf returns the number of offsets in a topic, or nil if a partition did not report its offsets.
 func recordsOf(d kadm.TopicDetail, starts, ends kadm.ListedOffsets) *int64 {
-	var sum int64
-	for p := range d.Partitions {
-		start, end := operations.OffsetOf(starts, d.Topic, p), operations.OffsetOf(ends, d.Topic, p)
-		if start == nil || end == nil {
-			return nil
-		}
-		sum += max(0, *end-*start)
+	if records := operations.RecordsBetween(starts, ends, d.Topic); records != operations.Unknown {
+		return &records
 	}
-	return &sum
+	return nil
 }
 
 func printDeletions(c *cli.Context, plan []deletedTopic) error {

@@ -103,6 +103,9 @@ func (all *declarations) addFile(content []byte) error {
 		case err != nil:
 			return err
 		}
+		if err := checkOwnFormat(document.Content[0]); err != nil {
+			return err
+		}
 		top, err := fields(document.Content[0], "the file", "topics")
 		if err != nil {
 			return err
@@ -168,7 +171,7 @@ func parseDeclaration(node *yaml.Node) (d declaration, err error) {
 
 func parseCount(given map[string]*yaml.Node, name string, most int) (int, error) {
 	node := given[name]
-	if node == nil {
+	if node == nil || node.Value == "-1" { // Kafka's tools write -1 for the default.
 		return 0, nil
 	}
 	n, err := strconv.Atoi(node.Value)

@@ -98,34 +98,75 @@ func topicTrim(c *cli.Context, before recordio.Position) error {
 	if err != nil {
 		return err
 	}
+
+	// The offsets of the plan stay as they are while the user thinks, unless a topic is replaced meanwhile.
 	var plan []trimmed
-	if err := base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
-		plan, err = planTrim(ctx, c, adm, names, before)
-		return err
-	}); err != nil {
-		return err
+	var planned operations.Scope
+	look := func() (p base.Preview, err error) {
+		err = base.WithAdmin(c, func(ctx context.Context, adm operations.Client) (err error) {
+			if p.Scope, err = topicIdentities(ctx, adm, names); err != nil {
+				return err
+			}
+			if plan == nil || !operations.Ask(planned).Covers(p.Scope) {
+				planned = p.Scope
+				plan, err = planTrim(ctx, c, adm, names, before)
+			}
+			return err
+		})
+		if len(plan) > 0 {
+			p.Lines = []string{trimQuestion(plan)}
+		}
+		return p, err
 	}
-	offsets := int64(0)
-	topics := map[string]bool{}
-	for _, t := range plan {
-		offsets += t.Start - t.From
-		topics[t.Topic] = true
+	if _, err := look(); err != nil {
+		return err
 	}
 	if c.Bool("dry-run") || len(plan) == 0 {
 		return printTrimmed(c, plan)
 	}
-	question := fmt.Sprintf("up to %s of %s would be deleted permanently",
-		humanize.Plural(int(offsets), "record"), base.ShortList(base.SortedKeys(topics)))
-	if warnings := queueWarnings(plan); len(warnings) > 0 {
-		question += "; " + base.OneLine(base.ShortList(warnings))
+
+	var ok bool
+	if base.IsTerminal(c.App.Reader) && !c.Bool("yes") {
+		ok, err = base.ConfirmPreview(c, look)
+	} else {
+		ok, err = base.RequireConsent(c, trimQuestion(plan))
 	}
-	if ok, err := base.RequireConsent(c, question); !ok || err != nil {
+	if !ok {
 		return err
 	}
 	return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
 		failed := trim(ctx, adm, plan)
 		return errors.Join(failed, printTrimmed(c, plan))
 	})
+}
+
+// topicIdentities returns a scope with the IDs of the selected topics.
+func topicIdentities(
+	ctx context.Context, adm operations.Client, names *operations.TopicSelector,
+) (s operations.Scope, err error) {
+	topics, err := names.Resolve(ctx, adm.Kafka)
+	if err != nil {
+		return s, err
+	}
+	details, _ := adm.ListTopicsWithInternal(ctx, topics...) // planTrim reports an error with its cause.
+	for _, d := range details {
+		s.Depends(d.ID)
+	}
+	return s, nil
+}
+
+func trimQuestion(plan []trimmed) string {
+	offsets, topics := int64(0), map[string]bool{}
+	for _, t := range plan {
+		offsets += t.Start - t.From
+		topics[t.Topic] = true
+	}
+	question := fmt.Sprintf("up to %s of %s would be deleted permanently",
+		humanize.Plural(int(offsets), "record"), base.ShortList(base.SortedKeys(topics)))
+	if warnings := queueWarnings(plan); len(warnings) > 0 {
+		question += "; " + base.OneLine(base.ShortList(warnings))
+	}
+	return question
 }
 
 // planTrim returns the partitions that have records before the given position.

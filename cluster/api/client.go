@@ -66,9 +66,17 @@ func (e *TransportError) Unwrap() error { return e.Err }
 func Path(parts ...string) string {
 	escaped := []string{"/api"}
 	for _, p := range parts {
-		escaped = append(escaped, url.PathEscape(p))
+		escaped = append(escaped, escapeSegment(p))
 	}
 	return strings.Join(escaped, "/")
+}
+
+// escapeSegment also escapes the names . and .., which a server would otherwise resolve as in a file's path.
+func escapeSegment(name string) string {
+	if name == "." || name == ".." {
+		return strings.Repeat("%2E", len(name))
+	}
+	return url.PathEscape(name)
 }
 
 // Get decodes the JSON at a path into out.

@@ -53,36 +53,6 @@ func (c Client) DeleteVHost(ctx context.Context, name string) error {
 	return c.delete(ctx, Path("vhosts", name))
 }
 
-// Policy gives settings to the queues or exchanges whose names match its pattern.
-type Policy struct {
-	Name       string         `json:"name"`
-	VHost      string         `json:"vhost"`
-	Pattern    string         `json:"pattern"`
-	ApplyTo    string         `json:"apply-to"`
-	Priority   int32          `json:"priority"`
-	Definition map[string]any `json:"definition"`
-}
-
-// Policies lists the policies of a virtual host, without operator policies.
-func (c Client) Policies(ctx context.Context, vhost string) ([]Policy, error) {
-	return get[[]Policy](ctx, c, Path("policies", vhost))
-}
-
-// Policy returns a policy.
-func (c Client) Policy(ctx context.Context, vhost, name string) (Policy, error) {
-	return get[Policy](ctx, c, Path("policies", vhost, name))
-}
-
-// SetPolicy creates or replaces a policy.
-func (c Client) SetPolicy(ctx context.Context, p Policy) (created bool, err error) {
-	return c.put(ctx, Path("policies", p.VHost, p.Name), p)
-}
-
-// DeletePolicy deletes a policy.
-func (c Client) DeletePolicy(ctx context.Context, vhost, name string) error {
-	return c.delete(ctx, Path("policies", vhost, name))
-}
-
 // DefinitionsPath returns the path of the definitions of a virtual host, or of all if vhost is empty.
 func DefinitionsPath(vhost string) string {
 	if vhost != "" {

@@ -3,7 +3,6 @@ package api
 import (
 	"context"
 	"net/http"
-	"net/url"
 )
 
 // Exchange is an exchange as the management API describes it.
@@ -78,5 +77,5 @@ func (c Client) Bind(ctx context.Context, vhost string, b Binding) error {
 
 // Unbind removes the binding with the source, the destination and the ID of b.
 func (c Client) Unbind(ctx context.Context, vhost string, b Binding) error {
-	return c.delete(ctx, b.path(vhost)+"/"+url.PathEscape(b.ID))
+	return c.delete(ctx, b.path(vhost)+"/"+escapeSegment(b.ID))
 }

@@ -34,6 +34,10 @@ type Queue struct {
 
 	// Declared is false for a plain topic. It is not set in a list of queues, or by older brokers.
 	Declared *bool `json:"declared,omitempty"`
+	// TopicID tells the queue from an earlier one of the same name. Like Declared, it is not set in a list.
+	TopicID string `json:"topic_id,omitempty"`
+	// OperatorPolicy names the operator policy that bounds the queue, if there is one.
+	OperatorPolicy string `json:"operator_policy,omitempty"`
 	// Stalled is why a message that is being dead-lettered or forwarded has to wait.
 	Stalled string `json:"stalled,omitempty"`
 }

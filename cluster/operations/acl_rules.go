@@ -90,6 +90,9 @@ func checkRuleUser(user string) error {
 	case kind == "User" || user == "*":
 	case strings.EqualFold(kind, "user") && name != "":
 		return Invalid("%s matches no user; write %s or User:%s", user, name, name)
+	case strings.EqualFold(kind, "group") && name != "":
+		return Invalid("a rule is for one user, because Balsa has no groups of users; if a user has the name %q, "+
+			"write %q", user, "User:"+user)
 	case strings.Contains(user, "*") || (strings.Contains(user, ",") && !strings.Contains(user, "=")) ||
 		strings.TrimSpace(user) != user:
 		return Invalid("a rule is for one user, or * for all users; if a user has the name %q, write %q",

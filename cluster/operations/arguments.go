@@ -17,12 +17,12 @@ func TypedValue(text string) any {
 }
 
 // Arguments converts names and values to the arguments of a queue, an exchange or a binding. JSON numbers and booleans
-// keep their type, and all other values are strings.
+// keep their type, a JSON string loses its quotes, and all other values are strings as they stand.
 func Arguments(pairs [][2]string) map[string]any {
 	arguments := map[string]any{}
 	for _, pair := range pairs {
 		switch value := TypedValue(pair[1]).(type) {
-		case json.Number, bool:
+		case json.Number, bool, string:
 			arguments[pair[0]] = value
 		default:
 			arguments[pair[0]] = pair[1]

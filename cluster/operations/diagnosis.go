@@ -159,7 +159,10 @@ func (d *diagnosis) brokersDown() {
 				"start it at " + b.Address,
 				fmt.Sprintf("if it is lost, start a replacement with --node-id %d, --join and an empty disk", b.ID) +
 					d.credentialAdvice(),
-				"or remove it from the cluster: " + d.command(fmt.Sprintf("cluster decommission %d", b.ID)),
+			}
+			if d.mayDecommission(b.ID) {
+				f.Next = append(f.Next,
+					"or remove it from the cluster: "+d.command(fmt.Sprintf("cluster decommission %d", b.ID)))
 			}
 		}
 		d.found = append(d.found, f)
@@ -267,6 +270,15 @@ func (d *diagnosis) underReplicated() {
 	if short > 0 {
 		d.trouble(areText(short, "partition") + " under-replicated because brokers are " + d.downText() + ".")
 	}
+}
+
+// mayDecommission reports whether another broker can take each replica of a broker that is down. PlanDecommission
+// refuses otherwise.
+func (d *diagnosis) mayDecommission(id int32) bool {
+	return !slices.ContainsFunc(slices.Concat(d.r.UnderReplicated, d.r.Leaderless), func(p Partition) bool {
+		isFree := func(b Broker) bool { return b.Up && !b.Drained && !b.Leaving && !slices.Contains(p.Replicas, b.ID) }
+		return slices.Contains(p.Replicas, id) && !slices.ContainsFunc(d.r.Brokers, isFree)
+	})
 }
 
 const downOrEmpty = "down or on empty disks"

@@ -99,6 +99,18 @@ func TestDiagnosis(t *testing.T) {
 			false,
 			[]string{
 				"Broker 2 is down, for 1m30s. -> start it at b:9092" +
+					" -> if it is lost, start a replacement with --node-id 2, --join and an empty disk",
+				"1 partition is under-replicated because brokers are down.",
+			},
+		},
+		"one broker is gone, and another has room for its replica": {
+			Status{
+				Controller: 1, Brokers: append(down(2), Broker{ID: 4, Address: "d:9092", Up: true}),
+				UnderReplicated: part("orders", 1, 1, 3),
+			},
+			false,
+			[]string{
+				"Broker 2 is down, for 1m30s. -> start it at b:9092" +
 					" -> if it is lost, start a replacement with --node-id 2, --join and an empty disk" +
 					" -> or remove it from the cluster: balsa cluster decommission 2",
 				"1 partition is under-replicated because brokers are down.",

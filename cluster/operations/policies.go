@@ -3,21 +3,33 @@ package operations
 import (
 	"context"
 	"encoding/json"
-	"regexp"
+	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
-// QueuesByPolicy returns the names and types of the queues in a virtual host, grouped by the name of their policy.
-func QueuesByPolicy(ctx context.Context, client api.Client, vhost string) (map[string][]api.Queue, error) {
-	queues, err := client.Queues(ctx, vhost, "name,type,policy")
-	grouped := map[string][]api.Queue{}
+// namedQueues limits the queues that one sentence about a policy names.
+const namedQueues = 5
+
+// QueuesOfPolicies returns a function that names the queues to which a policy or an operator policy of a virtual host
+// applies. The function is usable even with an error.
+func QueuesOfPolicies(ctx context.Context, client api.Client, vhost string) (func(api.Policy) []string, error) {
+	queues, err := client.Queues(ctx, vhost, "name,policy,operator_policy")
+	ordinary, operator := map[string][]string{}, map[string][]string{}
 	for _, q := range queues {
-		grouped[q.PolicyName()] = append(grouped[q.PolicyName()], q)
+		ordinary[q.PolicyName()] = append(ordinary[q.PolicyName()], q.Name)
+		operator[q.OperatorPolicy] = append(operator[q.OperatorPolicy], q.Name)
 	}
-	return grouped, err
+	return func(p api.Policy) []string {
+		if p.Operator {
+			return append([]string{}, operator[p.Name]...)
+		}
+		return append([]string{}, ordinary[p.Name]...)
+	}, err
 }
 
 // CheckPolicy validates a policy locally, with the same checks as a broker of this version.
@@ -29,54 +41,63 @@ func CheckPolicy(p api.Policy) error {
 	return (&meta.QueuePolicy{Pattern: p.Pattern, ApplyTo: p.ApplyTo, Definition: string(definition)}).Check()
 }
 
-// PreviewPolicy returns the queues to which a policy would apply, and whether it would replace a policy of the same
-// name. The policy must have passed CheckPolicy.
-func PreviewPolicy(ctx context.Context, client api.Client, p api.Policy) (_ []api.Queue, replaces bool, _ error) {
-	others, err := client.Policies(ctx, p.VHost)
-	if err != nil {
-		return nil, false, err
-	}
-	queues, err := declaredQueues(ctx, client, p.VHost)
-	if err != nil {
-		return nil, false, err
-	}
-	matches := policyMatcher(ctx, p)
-	queues = slices.DeleteFunc(queues, func(q api.Queue) bool { return !matches(q) })
-	for _, o := range others {
-		if o.Name == p.Name {
-			replaces = true
-		} else if o.Priority > p.Priority || (o.Priority == p.Priority && o.Name < p.Name) {
-			queues = slices.DeleteFunc(queues, policyMatcher(ctx, o))
+// PolicyLosses describes how a change of policies can delete messages, with one line for each policy and set of limits.
+// The argument set is the name of the policy that the change sets, or "".
+func PolicyLosses(p api.PolicyPreview, set string) (lines []string) {
+	queues, removes := map[string][]string{}, map[string][]int64{}
+	for _, e := range p.Queues {
+		if len(e.Limits) == 0 {
+			continue
 		}
+		cause := strings.Join(e.Limits, " and ")
+		if e.After != "" && e.After != set {
+			cause = "policy " + e.After + " takes over, and its " + cause
+		}
+		queues[cause], removes[cause] = append(queues[cause], e.Queue), append(removes[cause], e.Removes)
 	}
-	return queues, replaces, ctx.Err()
+
+	for _, cause := range sortedKeys(queues) {
+		var sum int64
+		for _, n := range removes[cause] {
+			sum += n
+		}
+		line := cause + " can delete messages from " + humanize.List(queues[cause], namedQueues)
+		switch {
+		case slices.Contains(removes[cause], Unknown):
+			line += ": an unknown number at once"
+		case sum > 0:
+			line += ": up to " + humanize.Plural(int(sum), "message") + " at once"
+		}
+		lines = append(lines, line)
+	}
+	return lines
 }
 
-// declaredQueues lists the queues and streams of a virtual host without the plain topics, to which no policy applies.
-func declaredQueues(ctx context.Context, client api.Client, vhost string) (queues []api.Queue, err error) {
-	var all []struct {
-		api.Queue
-		Declared bool // older brokers omit it
-	}
-	err = client.Get(ctx, api.Path("queues", vhost)+"?columns=name,type,policy,arguments,declared", &all)
-	for _, q := range all {
-		if q.Declared || q.Type != "stream" || q.Arguments["x-queue-type"] != nil {
-			queues = append(queues, q.Queue)
+// PolicySkips names the queues that match a new policy, but skip it because of their type.
+func PolicySkips(p api.PolicyPreview) (lines []string) {
+	queues := map[string][]string{}
+	for _, e := range p.Queues {
+		if e.Skipped != "" {
+			why := fmt.Sprintf("%s queues skip this policy, because they do not have the key %s", e.Type, e.Skipped)
+			queues[why] = append(queues[why], e.Queue)
 		}
 	}
-	return queues, err
+	for _, why := range sortedKeys(queues) {
+		lines = append(lines, why+": "+humanize.List(queues[why], namedQueues))
+	}
+	return lines
 }
 
-// policyMatcher returns a test for the queues and declared streams that a policy's pattern and kind select. As in the
-// broker, an invalid pattern matches nothing. Patterns can be slow, so none is evaluated after ctx has ended.
-func policyMatcher(ctx context.Context, p api.Policy) func(api.Queue) bool {
-	pattern, err := regexp.Compile(p.Pattern)
-	return func(q api.Queue) bool {
-		kind := q.Type + "_queues"
-		if q.Type == "stream" {
-			kind = "streams"
+// PolicyScope returns what a user agrees to who confirms a change of policies: the queues with stricter limits. Other
+// queues are left out, because temporary ones come and go.
+func PolicyScope(p api.PolicyPreview) (s Scope) {
+	for _, e := range p.Queues {
+		if len(e.Limits) > 0 {
+			s.Depends(e.After, e.Limits)
 		}
-		applies := p.ApplyTo == "all" || p.ApplyTo == "queues" || p.ApplyTo == kind
-		return applies && err == nil && ctx.Err() == nil && pattern.MatchString(q.Name)
+		if e.Removes != 0 {
+			s.Deletes(e.Queue, e.Removes)
+		}
 	}
+	return s
 }

@@ -45,6 +45,18 @@ var QuotaEntities = []struct{ Kind, Flag, Defaults string }{
 	{"ip", "ip", "ip-defaults"},
 }
 
+// QuotaSubject returns the part of an entity that a user has named. It understands <default> as Kafka's tools print it,
+// and the prefix User: as ACLs write it. That prefix is removed once, so User:NAME can name any user.
+func QuotaSubject(kind, name string) kadm.ClientQuotaEntityComponent {
+	if name == "<default>" {
+		return kadm.ClientQuotaEntityComponent{Type: kind}
+	}
+	if kind == "user" {
+		name = strings.TrimPrefix(name, "User:")
+	}
+	return kadm.ClientQuotaEntityComponent{Type: kind, Name: &name}
+}
+
 // QuotaText describes the entity to which a quota applies.
 func QuotaText(e kadm.ClientQuotaEntity) string {
 	var parts []string

@@ -96,12 +96,21 @@ func (o *PlanOptions) unpreferred(v *View) (set kadm.TopicsSet, leaderless int) 
 // leaderWait for brokers that are down and for leaderless partitions, because a plan leaves these out. Then it makes a
 // new plan, because brokers may have returned and partitions or their sizes may have changed.
 func (r *Rebalancer) replan(v *View) (again bool, err error) {
+	if r.outdated {
+		return false, nil
+	}
 	_, leaderless := r.Options.unpreferred(v)
 	if leaderless+len(v.down()) > 0 && time.Since(r.progress) < leaderWait {
 		return true, nil
 	}
 	p := r.Options.planExisting(v)
 	if len(p.Moves) == 0 {
+		return false, nil
+	}
+	if copies, _ := splitMoves(p.Moves); r.Confirmed && len(copies) > 0 {
+		fmt.Fprintf(r.Out, "the confirmed moves are done; the cluster has changed, and a new rebalance would move %s\n",
+			humanize.Plural(len(copies), "partition"))
+		r.outdated = true
 		return false, nil
 	}
 	if r.plans == maxPlans {

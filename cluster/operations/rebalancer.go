@@ -36,9 +36,11 @@ type Rebalancer struct {
 	Limit     int // the maximum number of concurrent copies, including those that other clients started
 	Throttler Throttler
 	Wait      bool          // wait until all moves are done and the preferred replicas lead
+	Confirmed bool          // a user has confirmed the plan, so no later plan may copy data
 	Timeout   time.Duration // limits one step, and also how long Run continues without progress
 
 	resizes        bool            // the moves may change replication factors
+	outdated       bool            // a new plan would copy data, but only the first one was confirmed
 	limitsRunning  bool            // the throttle applies to the moves that were running before
 	skipped        []string        // the partitions that others have moved or deleted since they were planned
 	started        map[string]bool // the partitions whose moves were accepted

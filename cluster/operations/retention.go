@@ -2,12 +2,18 @@ package operations
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"slices"
 	"strconv"
 	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
 // AffectsRetention reports whether a change concerns a topic or broker setting that decides which records are kept.
@@ -47,6 +53,69 @@ func (d Described) RecordLosses(changes []SettingChange) (losses []string) {
 			d.ConfigTarget, change.Name, from, cmp.Or(TextOf(after), "its default")))
 	}
 	return losses
+}
+
+// CountedLosses is RecordLosses, and adds how many records a topic would lose. It adds the losses to a scope.
+func (d Described) CountedLosses(ctx context.Context, adm Client, changes []SettingChange, s *Scope) []string {
+	losses := d.RecordLosses(changes)
+	if len(losses) == 0 {
+		return nil
+	}
+	s.Depends(losses)
+	if d.Kind != kmsg.ConfigResourceTypeTopic {
+		return losses
+	}
+
+	// If only the retention time is lowered, the newer records are safe.
+	ctx, cancel := context.WithTimeout(ctx, adm.optionalTimeout())
+	defer cancel()
+	which, list := "", adm.ListEndOffsets
+	others := slices.DeleteFunc(slices.Clone(changes), func(c SettingChange) bool { return c.Name == "retention.ms" })
+	millis, err := strconv.ParseInt(TextOf(d.valueAfter("retention.ms", changes)), 10, 64)
+	if err == nil && millis < time.Now().UnixMilli() && len(d.RecordLosses(others)) == 0 {
+		which = " older than " + millisText(millis)
+		list = func(ctx context.Context, topics ...string) (kadm.ListedOffsets, error) {
+			return adm.ListOffsetsAfterMilli(ctx, time.Now().UnixMilli()-millis, topics...)
+		}
+	}
+	starts, _ := adm.ListStartOffsets(ctx, d.Name) // RecordsBetween reports what is missing.
+	ends, _ := list(ctx, d.Name)
+	records := RecordsBetween(starts, ends, d.Name)
+	s.Deletes(d.Name, records)
+	if records == Unknown {
+		losses[len(losses)-1] += which
+	} else {
+		losses[len(losses)-1] += which + ": up to " + humanize.Plural(int(records), "record") + " now"
+	}
+	return losses
+}
+
+// RecordsBetween returns the number of offsets of a topic between two lists, or Unknown if a partition is missing. It
+// is an upper bound on the number of records, because of compaction and transactions.
+func RecordsBetween(starts, ends kadm.ListedOffsets, topic string) (records int64) {
+	if len(starts[topic]) == 0 || len(starts[topic]) != len(ends[topic]) {
+		return Unknown
+	}
+	for p := range starts[topic] {
+		start, end := OffsetOf(starts, topic, p), OffsetOf(ends, topic, p)
+		if start == nil || end == nil {
+			return Unknown
+		}
+		records += max(0, *end-*start)
+	}
+	return records
+}
+
+// millisText writes a retention time with its unit, so that a number that was meant as days stands out.
+func millisText(millis int64) string {
+	const day = 24 * int64(time.Hour/time.Millisecond)
+	switch {
+	case millis < 1000:
+		return humanize.Plural(int(millis), "millisecond")
+	case millis%day == 0:
+		return humanize.Plural(int(millis/day), "day")
+	}
+	return (time.Duration(millis) * time.Millisecond).String()
 }
 
 // lowersLimit compares two retention limits. A negative limit keeps everything, and the broker rejects a new value that

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -168,7 +169,12 @@ func alteredConfigs(resp kmsg.Response, err error) error {
 // because Kafka accepts only plain numbers. It returns false for any other value, which is left for the broker to
 // check.
 func PlainSetting(name, value string) (int64, bool) {
-	if _, err := strconv.ParseFloat(value, 64); err == nil {
+	if n, err := strconv.ParseFloat(value, 64); err == nil {
+		// Helm writes large numbers as 6.048e+08.
+		isAmount := strings.HasSuffix(name, ".ms") || strings.HasSuffix(name, ".bytes")
+		if isAmount && strings.ContainsAny(value, ".eE") && n == math.Trunc(n) && math.Abs(n) < 1<<53 {
+			return int64(n), true
+		}
 		return 0, false
 	}
 	switch {

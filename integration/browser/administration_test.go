@@ -79,7 +79,7 @@ func (v *tour) policies() {
 	v.shows("#policies tbody", `(?s)^limits\s+\^task\s+queues.*message-ttl=600000\s+4\s+1\s`)
 	v.page("policies")
 	v.click("Delete")
-	v.shows("#preview tbody", `^tasks\s+quorum$`)
+	v.shows("#preview tbody", `^tasks\s+quorum\s+–$`)
 	v.act()
 	v.c.lacks("balsa queue describe tasks", "limits")
 }

@@ -17,7 +17,7 @@ func (v *tour) moves() {
 	v.c.shows("balsa partition reassignments", `bulk +0 +2 +1 `)
 	v.shows("#moves .eta", `\d+ (s|min|h)`)
 	v.page("operations")
-	v.click("Cancel")
+	v.click("Cancel the move")
 	v.act()
 	v.c.shows("balsa partition reassignments; balsa partition list bulk", `(?s)no reassignment.*bulk +0 +1 +1 `)
 

@@ -315,10 +315,10 @@ func (v *tour) rights() {
 	v.open("/console/topics")
 	v.login("shop", "a-long-password")
 	v.shows("tbody th", "^orders$")
-	v.click("orders", "Produce a message")
-	v.ask("value", "forbidden")
-	if status := v.press("main", "Produce"); status != http.StatusForbidden || strings.Contains(v.c.run("balsa consume orders"), "forbidden") {
-		v.t.Errorf("a user without the right has produced: %d", status)
+	v.open("/console/do/produce?topic=orders") // no page offers it
+	v.fill("value", "forbidden")
+	if status := v.press("main", "Preview"); status != http.StatusForbidden {
+		v.t.Errorf("the preview for a user without the permission has the status %d, want 403", status)
 	}
 	v.inspect("refused")
 }

@@ -14,13 +14,13 @@ var sizePattern = regexp.MustCompile(`^([0-9][0-9_]*(?:\.[0-9]*)?(?:[eE]\+?[0-9]
 
 var sizeUnits = map[string]float64{
 	"": 1, "B": 1, "BYTE": 1, "BYTES": 1,
-	"K": 1 << 10, "KIB": 1 << 10, "KB": 1e3,
-	"M": 1 << 20, "MIB": 1 << 20, "MB": 1e6,
-	"G": 1 << 30, "GIB": 1 << 30, "GB": 1e9,
-	"T": 1 << 40, "TIB": 1 << 40, "TB": 1e12,
+	"K": 1 << 10, "KI": 1 << 10, "KIB": 1 << 10, "KB": 1e3,
+	"M": 1 << 20, "MI": 1 << 20, "MIB": 1 << 20, "MB": 1e6,
+	"G": 1 << 30, "GI": 1 << 30, "GIB": 1 << 30, "GB": 1e9,
+	"T": 1 << 40, "TI": 1 << 40, "TIB": 1 << 40, "TB": 1e12,
 }
 
-// Size parses a number of bytes: 1048576, 50MB, 512MiB, 1.5 GB. The units K, KiB, M, MiB and so on are powers of 1024.
+// Size parses a number of bytes: 1048576, 50MB, 512MiB, 1.5 GB. The units K, Ki, KiB, M and so on are powers of 1024.
 // KB, MB, GB and TB are powers of 1000. Units are case-insensitive.
 func Size(s string) (int64, error) {
 	parts := sizePattern.FindStringSubmatch(strings.TrimSpace(s))

@@ -20,6 +20,8 @@ type GroupPartition struct {
 type GroupSample struct {
 	Group   string
 	Members int
+	// LastCommit reveals a consumer that has come and gone between two samples.
+	LastCommit time.Time
 	// Share is true for a share group. A share group's start offset does not move past an unacknowledged record, even
 	// while later records are acknowledged.
 	Share      bool
@@ -198,6 +200,12 @@ func (h *History) recordGroup(now time.Time, g *groupHistory, sample GroupSample
 		total = -1
 	}
 	h.add(&g.total, total)
+
+	// The lag that an unseen consumer has left behind is unknown, so all of it counts as new.
+	if sample.Members == 0 && now.Sub(g.lastMember) >= time.Hour && now.Sub(sample.LastCommit) < time.Hour {
+		g.lastMember, g.lagOfMember = sample.LastCommit, 0
+	}
+
 	// A group without members can count as stuck only if its last member left within the past hour and its lag has
 	// grown since then.
 	watched := sample.Members > 0 || (now.Sub(g.lastMember) < time.Hour && total > g.lagOfMember)

@@ -87,6 +87,11 @@ func TestWhichGroupsAreStuck(t *testing.T) {
 		"nobody has used it for long":    {func(i int64) GroupSample { return billing(0, 5, 9+i) }, false},
 		"its members went, the lag rose": {func(i int64) GroupSample { return billing(int(1-min(i, 1)), 5, 9+i) }, true},
 		"its members went, nothing came": {func(i int64) GroupSample { return billing(int(1-min(i, 1)), 5, 9) }, false},
+		"a member came between samples": {func(int64) GroupSample {
+			g := billing(0, 5, 9)
+			g.LastCommit = time.Unix(1, 0)
+			return g
+		}, true},
 	} {
 		var h clock
 		stuck := false

@@ -58,7 +58,7 @@ func (v *visit) require(action string, r auth.Right) error {
 	if _, ok := guard.Authorize(v.id, "console "+action, r); ok {
 		return nil
 	}
-	resource := "the topic " + humanize.Name(r.Name)
+	resource := "the " + api.EnumName(r.Type) + " " + humanize.Name(r.Name)
 	if r.Type == kmsg.ACLResourceTypeCluster {
 		resource = "the cluster"
 	}

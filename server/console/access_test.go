@@ -48,7 +48,7 @@ func TestChangesNeedTokenHostAndConfirmation(t *testing.T) {
 	token := hidden(t, b.send("GET", path, ""), "token")
 	question := b.send("POST", path, "value=hello&confirm=yes&token="+token)
 	b.expect("the question", question, http.StatusOK, "| balsa produce orders")
-	confirmation := "confirm=yes&request=" + hidden(t, question, "request")
+	confirmation := confirmationOf(t, question)
 	for what, got := range map[string]reply{
 		"no token":           b.send("POST", path, confirmation),
 		"a wrong token":      b.send("POST", path, confirmation+"&token=x"+token),

@@ -1,6 +1,7 @@
 package console
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/operations"
 	"github.com/balsa-broker/balsa/cluster/plan"
 	"github.com/balsa-broker/balsa/internal/humanize"
@@ -31,6 +33,7 @@ type action struct {
 	list    string // the target of Cancel; by default the section's page
 	title   string
 	verb    string // the label of the confirmation button
+	dismiss string // the label of the link that changes nothing; by default Cancel
 	danger  bool   // the action loses data or is hard to undo
 	fields  []field
 	// listsBrokers adds a table of the brokers to the form.
@@ -75,6 +78,9 @@ type Change struct {
 
 	back string // the URL of the page that shows the effect of the change
 	do   func() (done string, err error)
+	// scope is what a confirmation agrees to. ownScope is true if the action has described it; see dependsOn.
+	scope    operations.Scope
+	ownScope bool
 }
 
 func (c *Change) row(cells ...any) {
@@ -87,6 +93,13 @@ func (c *Change) row(cells ...any) {
 		row = append(row, fmt.Sprint(cell))
 	}
 	c.Rows = append(c.Rows, row)
+}
+
+// warn adds a warning, unless it is empty.
+func (c *Change) warn(text string) {
+	if text != "" {
+		c.Warnings = append(c.Warnings, text)
+	}
 }
 
 func actions() []*action {
@@ -106,11 +119,11 @@ func checkFields(fields []field, in url.Values) error {
 		}
 		switch {
 		case value == "" && f.required:
-			return operations.Invalid("the field %s is empty", f.name)
+			return invalidField(f.name, "the field %s is empty", f.name)
 		case len(value) > limit:
-			return operations.Invalid("the field %s has more than %s", f.name, humanize.Bytes(int64(limit)))
+			return invalidField(f.name, "the field %s has more than %s", f.name, humanize.Bytes(int64(limit)))
 		case value != "" && f.choices != nil && !slices.Contains(f.choices, value):
-			return operations.Invalid("the field %s is one of %s", f.name, strings.Join(f.choices, ", "))
+			return invalidField(f.name, "the field %s is one of %s", f.name, strings.Join(f.choices, ", "))
 		}
 	}
 	return nil
@@ -135,12 +148,26 @@ func (a *action) execute(v *visit, in url.Values, do bool) (c *Change, err error
 		if !v.serves() {
 			return errStarting
 		}
-		if c, err = a.prepare(v, in); err != nil || !do {
+		if right, known := neededFor("do/"+a.name, in); known && !do {
+			if err := v.require(a.name, right); err != nil {
+				return err
+			}
+		}
+		if c, err = a.prepare(v, in); err != nil {
 			return err
 		}
+
+		c.completeScope(v.c.o.Node().Image(), in)
+		switch {
+		case !do:
+			return nil
+		case v.consent != nil && !v.consent.Covers(c.scope):
+			return errOutdated
+		}
+
 		if c.Done, err = c.do(); err != nil {
 			v.c.o.Logger.Warn("A change in the console failed", "user", v.id.Principal, "host", v.id.Host, "action", a.name, "what", c.Says, "err", err)
-			return err
+			return withOutcome(err, c.back)
 		}
 		if slices.Contains(auditedHere, a.name) {
 			v.c.o.Security.Guard.Changed(v.id, "console "+a.name, c.Says)
@@ -148,6 +175,29 @@ func (a *action) execute(v *visit, in url.Values, do bool) (c *Change, err error
 		return nil
 	})
 	return c, err
+}
+
+// unknownOutcome is the failure of a change that may have taken effect all the same.
+type unknownOutcome struct {
+	cause error
+	page  string // the URL of the page that would show the effect
+}
+
+func (e *unknownOutcome) Unwrap() error { return e.cause }
+
+func (e *unknownOutcome) Error() string {
+	cause := strings.ReplaceAll(e.cause.Error(), context.DeadlineExceeded.Error(), "no answer came in time")
+	return "the outcome is unknown (" + cause + "). The change may have been made, or may still be made. Check the " +
+		"current state before you repeat it"
+}
+
+// withOutcome marks an error after which the outcome of a change is unknown.
+func withOutcome(err error, page string) error {
+	_, lost := errors.AsType[*api.TransportError](err)
+	if lost || statusOf(err) >= http.StatusInternalServerError {
+		return &unknownOutcome{err, page}
+	}
+	return err
 }
 
 // serveJSON runs the action with a JSON object of strings as its input.

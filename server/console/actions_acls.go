@@ -68,7 +68,7 @@ func aclSelection(in url.Values) (s operations.ACLSelection, flags []string, err
 		s.Hosts, flags = []string{host}, append(flags, "--host", host)
 	}
 	s.Operations, err = operations.ParseOperations(strings.Fields(strings.ReplaceAll(in.Get("operations"), ",", " ")))
-	return s, flags, err
+	return s, flags, inField("operations", err)
 }
 
 // aclFlags returns the flags of the acl commands that name the resource of a rule.
@@ -152,13 +152,14 @@ func removeACL(v *visit, in url.Values) (*Change, error) {
 		return nil, operations.Missing("there is no such ACL")
 	}
 	r := all[i]
-	verb := "denies"
+	verb, only := "denies", []string{"--host", a.Host, "--" + a.Permission}
 	if r.Allow {
 		verb = "allows"
 	}
 	return &Change{
 		Says:    "Remove the ACL that " + verb + " " + aclText(a, a.Operation) + ".",
-		Command: v.command("acl remove", []string{a.User, a.Operation}, append(aclFlags(a), "--host", a.Host)...), back: link("acls"),
+		Command: v.command("acl remove", []string{a.User, a.Operation}, append(aclFlags(a), only...)...),
+		back:    link("acls"),
 		do: func() (string, error) {
 			_, err := operations.RemoveACLs(v.ctx, v.adm, []operations.ACLFilter{operations.FilterOf(r)})
 			return "The ACL was removed.", err

@@ -112,11 +112,8 @@ func unbind(v *visit, in url.Values) (*Change, error) {
 	}
 	b := all[i]
 	var flags []string
-	for _, a := range listArguments(b.Arguments, nil) {
-		if text, isText := b.Arguments[a.Name].(string); isText {
-			a.Value = text
-		}
-		flags = append(flags, "--argument", a.Name+"="+a.Value)
+	for _, line := range argumentLines(b.Arguments) {
+		flags = append(flags, "--argument", line)
 	}
 	c := ends.change(v, "unbind", b.Key, flags)
 	c.Says = "Remove the binding " + ends.text(b.Key) + ". Messages that no other binding matches are no longer routed."

@@ -12,6 +12,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/operations"
+	"github.com/balsa-broker/balsa/cluster/plan"
 	"github.com/balsa-broker/balsa/service/auth"
 )
 
@@ -42,6 +43,7 @@ func clusterActions() []*action {
 		},
 		{
 			name: "cancel-decommission", section: section, title: "Cancel a decommission", verb: "Let it stay", fields: ofBroker,
+			dismiss: "Continue the decommission",
 			prepare: onBroker(api.CancelDecommission, "Let broker %d stay. Moves off this broker are cancelled, even if they began before the decommission. Replicas that have already moved stay where they are.", "cluster decommission", "--cancel"),
 		},
 		{
@@ -56,7 +58,8 @@ func clusterActions() []*action {
 			},
 		},
 		{
-			name: "cancel-reassignment", section: section, title: "Cancel a reassignment", verb: "Go back",
+			name: "cancel-reassignment", section: section, title: "Cancel a reassignment", verb: "Cancel the move",
+			dismiss: "Let the move continue",
 			prepare: cancelReassignment, fields: []field{ofPartitions},
 		},
 		{name: "remove-throttle", section: section, title: "Remove the throttle", verb: "Remove", prepare: removeThrottle},
@@ -70,7 +73,10 @@ func clusterActions() []*action {
 				throttleField,
 			},
 		},
-		{name: "stop-rebalance", section: section, title: "Stop the rebalance", verb: "Stop", prepare: stopRebalance},
+		{
+			name: "stop-rebalance", section: section, title: "Stop the rebalance", verb: "Stop",
+			dismiss: "Let the rebalance continue", prepare: stopRebalance,
+		},
 	}
 }
 
@@ -104,13 +110,15 @@ func onBroker(action api.BrokerAction, says, verb string, flags ...string) func(
 			c.Says += " It " + operations.StopText(new(safety.Of(int32(id)))) + "."
 		}
 		c.row(id, s.State, s.Leads, s.Replicas)
+		c.dependsOn(c.Says, s.State)
 		return c, nil
 	}
 }
 
 func rateOf(in url.Values) (int64, error) {
 	if text := strings.TrimSpace(in.Get("throttle")); text != "" {
-		return operations.ParseRate(text)
+		rate, err := operations.ParseRate(text)
+		return rate, inField("throttle", err)
 	}
 	return 0, nil
 }
@@ -158,8 +166,16 @@ func rebalance(v *visit, in url.Values) (*Change, error) {
 	if err != nil {
 		return nil, err
 	}
+	if r := v.c.moves.rebalance(); r != nil && r.Running {
+		return nil, errRebalancing
+	}
+
+	// The confirmation executes the moves of the preview. The Rebalancer skips those whose partitions have changed.
 	p, reviewed, err := options.Review(v.ctx, v.adm, rate)
 	if err != nil {
+		return nil, err
+	}
+	if p.Moves, err = pin(v, func() ([]plan.Move, error) { return p.Moves, nil }); err != nil {
 		return nil, err
 	}
 	flags := flagsOf(in, "exclude", "max-moves", "throttle")
@@ -174,11 +190,16 @@ func rebalance(v *visit, in url.Values) (*Change, error) {
 		Command: v.command("cluster rebalance", nil, append(flags, "--wait")...), back: link("operations"),
 		do: func() (string, error) {
 			r := &operations.Rebalancer{Options: options, Limit: int(limit), Throttler: reviewed.Throttler}
+			r.Confirmed = v.consent != nil
 			return "The rebalance has begun. It continues when you close this page.", v.beginRebalance(r, p)
 		},
 	}
 	c.showPlan(reviewed)
 	c.Before, c.After = p.Before, p.After
+	c.dependsOn(operations.CostText(p.Moves))
+	if v.hidesTopics() {
+		c.warn("The plan leaves out the topics that you may not see.")
+	}
 	return c, nil
 }
 

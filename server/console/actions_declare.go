@@ -77,7 +77,7 @@ func inVHost(vhost string) string {
 func nameOf(in url.Values, field string) (string, error) {
 	name := in.Get(field)
 	if strings.TrimSpace(name) == "" {
-		return "", operations.Invalid("the field %s is empty", field)
+		return "", invalidField(field, "the field %s is empty", field)
 	}
 	return name, nil
 }
@@ -126,6 +126,7 @@ func declareQueue(v *visit, in url.Values) (*Change, error) {
 		Command: v.command("queue declare", []string{name}, append(vhostFlags(vhost), flags...)...),
 	}
 	c.argumentRows(arguments, queueNoEffect(name, arguments))
+	c.warn(v.deadLetterWarning(vhost, QueueRow{Name: name, Arguments: arguments}))
 	return v.declare(c, "queue", vhost, api.Declaration{Name: name, Durable: durable, Arguments: arguments}), nil
 }
 
@@ -171,6 +172,14 @@ func (q QueueRow) messagesText(n int64) string {
 	return pluralText(int(n), "message")
 }
 
+// known returns a count of the queue's messages, or operations.Unknown while the queue has no leader.
+func (q QueueRow) known(n int64) int64 {
+	if q.State != "running" {
+		return operations.Unknown
+	}
+	return n
+}
+
 func purgeQueue(v *visit, in url.Values) (*Change, error) {
 	vhost, name := vhostOf(in), in.Get("queue")
 	q, err := v.queue(vhost, name)
@@ -185,7 +194,7 @@ func purgeQueue(v *visit, in url.Values) (*Change, error) {
 	if held := orZero(q.Held); held > 0 {
 		says += " Consumers keep " + pluralText(int(held), "unacknowledged message") + "."
 	}
-	return &Change{
+	c := &Change{
 		Says: says + " This cannot be undone.", Command: v.command("queue purge", []string{name}, vhostFlags(vhost)...),
 		back: link("queue", "vhost", vhost, "queue", name),
 		do: func() (string, error) {
@@ -194,12 +203,17 @@ func purgeQueue(v *visit, in url.Values) (*Change, error) {
 			done := fmt.Sprintf("Removed %s from the queue %s.", removed, humanize.Name(name))
 			return done, missingIn(err, vhost, "queue", name)
 		},
-	}, nil
+	}
+	c.deletes(q.known(*q.Ready + orZero(q.Delayed)))
+	return c, nil
 }
 
 // lossText says what is lost when a queue is deleted.
 func (q QueueRow) lossText() string {
 	if q.Ready == nil {
+		if q.Total != nil {
+			return "all records of its topic " + q.Topic + " (up to " + countText(float64(*q.Total)) + ")"
+		}
 		return "all records of its topic " + q.Topic
 	}
 	return q.messagesText(q.length())
@@ -224,14 +238,16 @@ func deleteQueue(v *visit, in url.Values) (*Change, error) {
 	}
 
 	what := humanize.Name(name) + inVHost(vhost)
-	return &Change{
+	c := &Change{
 		Says:    fmt.Sprintf("Delete the queue %s with %s.%s This cannot be undone.", what, q.lossText(), q.consumersText()),
 		Command: v.command("queue delete", []string{name}, vhostFlags(vhost)...), back: link("queues", "vhost", vhost),
 		do: func() (string, error) {
 			_, err := v.adm.API().DeleteQueue(v.ctx, vhost, name, api.Conditions{})
 			return fmt.Sprintf("The queue %s was deleted with %s.", what, q.lossText()), missingIn(err, vhost, "queue", name)
 		},
-	}, nil
+	}
+	c.deletes(q.known(max(q.length(), orZero(q.Total))))
+	return c, nil
 }
 
 func deleteExchange(v *visit, in url.Values) (*Change, error) {
@@ -254,5 +270,6 @@ func deleteExchange(v *visit, in url.Values) (*Change, error) {
 	for _, b := range bindings {
 		c.row(b.Source, b.TargetType+" "+b.Target, b.Key)
 	}
+	c.Warnings = v.deadLetterUsers(vhost, name)
 	return c, nil
 }

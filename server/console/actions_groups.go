@@ -69,7 +69,7 @@ func resetTarget(in url.Values) (t operations.ResetTarget, flags []string, err e
 	switch to {
 	case "start", "end":
 		if at != "" {
-			return t, nil, operations.Invalid("the %s needs no time, offset or shift", to)
+			return t, nil, invalidField("at", "the %s needs no time, offset or shift", to)
 		}
 		return t, []string{"--" + t.Flag}, nil
 	case "time":
@@ -81,10 +81,32 @@ func resetTarget(in url.Values) (t operations.ResetTarget, flags []string, err e
 		in.Set("at", at) // so that confirming the action uses the same time as the preview
 	default:
 		if t.Number, err = strconv.ParseInt(at, 10, 62); err != nil {
-			return t, nil, operations.Invalid("the %s is a number, not %q", to, at)
+			return t, nil, invalidField("at", "the %s is a number, not %q", to, at)
 		}
 	}
 	return t, []string{"--" + t.Flag, at}, nil
+}
+
+// planReset keeps the new offsets of the preview, although the end of a partition moves.
+func (v *visit) planReset(
+	group string, target operations.ResetTarget, wanted operations.WantedTopics,
+) ([]operations.OffsetMove, error) {
+	moves, err := operations.PlanReset(v.ctx, v.adm, group, target, wanted)
+	if err != nil {
+		return nil, err
+	}
+	shown, err := pin(v, func() (offsets []int64, _ error) {
+		for _, m := range moves {
+			offsets = append(offsets, m.To)
+		}
+		return offsets, nil
+	})
+
+	// If the partitions differ from those of the preview, the confirmation does not cover the result.
+	for i := range min(len(moves), len(shown)) {
+		moves[i].To = shown[i]
+	}
+	return moves, err
 }
 
 func resetOffsets(v *visit, in url.Values) (*Change, error) {
@@ -97,7 +119,7 @@ func resetOffsets(v *visit, in url.Values) (*Change, error) {
 	if only := strings.TrimSpace(in.Get("topic")); only != "" {
 		topic, partition, err := operations.TopicPartition(only)
 		if err != nil {
-			return nil, err
+			return nil, inField("topic", err)
 		}
 		wanted[topic] = nil
 		if partition >= 0 {
@@ -105,7 +127,7 @@ func resetOffsets(v *visit, in url.Values) (*Change, error) {
 		}
 		flags = append(flags, "--topic", only)
 	}
-	moves, err := operations.PlanReset(v.ctx, v.adm, group, target, wanted)
+	moves, err := v.planReset(group, target, wanted)
 	if err != nil {
 		return nil, err
 	}
@@ -118,6 +140,9 @@ func resetOffsets(v *visit, in url.Values) (*Change, error) {
 	}
 	var again, skipped int64
 	for _, m := range moves {
+		if t := v.c.o.Node().Image().Topic(m.Topic); t != nil {
+			c.dependsOn(t.ID, m.Partition, orZero(m.From), m.To)
+		}
 		switch by := m.To - orZero(m.From); {
 		case m.From == nil:
 			c.row(m.Topic, m.Partition, "–", m.To, "")

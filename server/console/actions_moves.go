@@ -23,6 +23,14 @@ func (c *Change) showPlan(p *operations.MovePlan) {
 	}
 }
 
+// dependsOnMoves binds the confirmation to the moves of a plan, but not to their sizes.
+func (c *Change) dependsOnMoves(p *operations.MovePlan) {
+	c.dependsOn(len(p.Moves))
+	for _, m := range p.Moves {
+		c.dependsOn(m.Name(), m.From, m.To)
+	}
+}
+
 // planError reports a missing permission in place of an invalid plan, as a broker does.
 func (v *visit) planError(err error) error { return cmp.Or(v.mayMove("reassign"), err) }
 
@@ -34,7 +42,7 @@ func moveRequestOf(in url.Values) (*operations.MoveRequest, error) {
 	return &operations.MoveRequest{
 		Partitions: []string{strings.TrimSpace(in.Get("partitions"))},
 		To:         to, Spread: spread, Factor: int(factor), Rate: rate,
-	}, cmp.Or(toErr, spreadErr, factorErr, rateErr)
+	}, cmp.Or(inField("to", toErr), inField("spread", spreadErr), factorErr, rateErr)
 }
 
 func reassign(v *visit, in url.Values) (*Change, error) {
@@ -63,6 +71,7 @@ func reassign(v *visit, in url.Values) (*Change, error) {
 		},
 	}
 	c.showPlan(p)
+	c.dependsOnMoves(p)
 	return c, nil
 }
 
@@ -84,13 +93,14 @@ func cancelReassignment(v *visit, in url.Values) (*Change, error) {
 		},
 	}
 	c.showPlan(p)
+	c.dependsOnMoves(p)
 	return c, nil
 }
 
 func decommission(v *visit, in url.Values) (*Change, error) {
 	brokers, err := operations.NodeIDs("broker", in.Get("broker"))
 	rate, other := rateOf(in)
-	if err := cmp.Or(err, other); err != nil {
+	if err := cmp.Or(inField("broker", err), other); err != nil {
 		return nil, err
 	}
 	d, err := operations.PlanDecommission(v.ctx, v.adm, brokers, rate)
@@ -115,6 +125,7 @@ func decommission(v *visit, in url.Values) (*Change, error) {
 		},
 	}
 	c.showPlan(&d.MovePlan)
+	c.dependsOn(len(d.Moves)) // The controller chooses the targets later.
 	return c, nil
 }
 

@@ -37,7 +37,8 @@ func addPartitions(v *visit, in url.Values) (*Change, error) {
 		return nil, err
 	}
 	if int(total) <= now {
-		return nil, operations.Invalid("the topic has %s already, and partitions cannot be removed", humanize.Plural(now, "partition"))
+		return nil, invalidField("partitions", "the topic has %s already, and partitions cannot be removed",
+			humanize.Plural(now, "partition"))
 	}
 	update := func(how func(context.Context, int, ...string) (kadm.CreatePartitionsResponses, error)) error {
 		answers, err := how(v.ctx, int(total), name)
@@ -68,29 +69,48 @@ func emptyTopic(v *visit, in url.Values) (*Change, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Errors are ignored here. The loop below reports a partition whose leader did not respond.
-	starts, _ := v.adm.ListStartOffsets(v.ctx, name)
-	ends, _ := v.adm.ListEndOffsets(v.ctx, name)
+	ranges, err := pin(v, func() ([]recordRange, error) { return v.recordRanges(m.Topics[name]) })
+	if err != nil {
+		return nil, err
+	}
+
 	c := &Change{
 		Command: v.command("topic empty", []string{name}), back: link("topic", "topic", name),
 		Columns: []string{"Partition", "Start", "New start"},
 	}
 	newStarts, records := kadm.Offsets{}, 0
-	for _, p := range m.Topics[name].Partitions.Sorted() {
-		start, end := operations.OffsetOf(starts, name, p.Partition), operations.OffsetOf(ends, name, p.Partition)
-		if start == nil || end == nil {
-			return nil, operations.BrokerError(fmt.Sprintf("%s:%d", name, p.Partition), kerr.LeaderNotAvailable, "")
-		}
-		newStarts.AddOffset(name, p.Partition, *end, -1)
-		records += int(*end - *start)
-		c.row(p.Partition, *start, *end)
+	for _, r := range ranges {
+		newStarts.AddOffset(name, r.Partition, r.End, -1)
+		records += int(r.End - r.Start)
+		c.row(r.Partition, r.Start, r.End)
 	}
+	c.dependsOn(c.Rows)
 	c.Says = fmt.Sprintf("Delete all records of the topic %s, up to %s. Its partitions and settings stay.%s This cannot be undone.",
 		name, countText(float64(records)), stored)
 	c.do = func() (string, error) {
 		return fmt.Sprintf("The topic %s was emptied of up to %s.", name, pluralText(records, "record")), v.deleteRecords(name, newStarts)
 	}
 	return c, nil
+}
+
+// recordRange has the offsets of the records in one partition.
+type recordRange struct {
+	Partition  int32
+	Start, End int64
+}
+
+func (v *visit) recordRanges(t kadm.TopicDetail) (ranges []recordRange, err error) {
+	// Errors are ignored here. The loop below reports a partition whose leader did not respond.
+	starts, _ := v.adm.ListStartOffsets(v.ctx, t.Topic)
+	ends, _ := v.adm.ListEndOffsets(v.ctx, t.Topic)
+	for _, p := range t.Partitions.Sorted() {
+		start, end := operations.OffsetOf(starts, t.Topic, p.Partition), operations.OffsetOf(ends, t.Topic, p.Partition)
+		if start == nil || end == nil {
+			return nil, operations.BrokerError(fmt.Sprintf("%s:%d", t.Topic, p.Partition), kerr.LeaderNotAvailable, "")
+		}
+		ranges = append(ranges, recordRange{p.Partition, *start, *end})
+	}
+	return ranges, nil
 }
 
 // deleteRecords advances the log start offsets of a topic's partitions. It returns the first error.

@@ -27,7 +27,7 @@ func queueActions() []*action {
 				{name: "exchange", label: "Exchange", help: "Empty: the default exchange, which sends to the queue that the routing key names."},
 				{name: "key", label: "Routing key"},
 				{name: "body", label: "Body", kind: area},
-				headersField,
+				{name: "headers", label: "Headers", kind: area, help: "One NAME=VALUE in each line. " + typesHelp},
 				{name: "content-type", label: "Content type", help: "Such as application/json."},
 			},
 		},
@@ -53,7 +53,7 @@ func vhostFlags(vhost string) []string {
 
 func publish(v *visit, in url.Values) (*Change, error) {
 	vhost, exchange, key, body := vhostOf(in), in.Get("exchange"), in.Get("key"), in.Get("body")
-	pairs, err := pairsOf(in, "headers")
+	pairs, err := trimmedPairsOf(in, "headers")
 	if err != nil {
 		return nil, err
 	}
@@ -65,14 +65,16 @@ func publish(v *visit, in url.Values) (*Change, error) {
 		c.Says += fmt.Sprintf("the exchange %s with the routing key %s.", humanize.Name(exchange), humanize.Name(key))
 		c.back, operands, flags = link("queues", "vhost", vhost), []string{exchange}, append(flags, flagsOf(in, "key")...)
 	case key == "":
-		return nil, operations.Invalid("name an exchange, or a queue as the routing key")
+		return nil, invalidField("key", "name an exchange, or a queue as the routing key")
 	default:
 		c.Says += "the queue " + humanize.Name(key) + "."
 		c.back, flags = link("queue", "vhost", vhost, "queue", key), append(flags, "--queue", key)
 	}
-	headers := map[string]string{}
+	headers, onlyText := operations.Arguments(pairs), true
 	for _, h := range pairs {
-		headers[h[0]], flags = h[1], append(flags, "--header", h[0]+"="+h[1])
+		text, isText := headers[h[0]].(string)
+		flags = append(flags, "--header", h[0]+"="+text)
+		onlyText = onlyText && isText
 	}
 	path := api.Path("exchanges", vhost, cmp.Or(exchange, "amq.default"), "publish")
 	request := map[string]any{
@@ -80,7 +82,7 @@ func publish(v *visit, in url.Values) (*Change, error) {
 		"properties": map[string]any{"delivery_mode": 2, "headers": headers, "content_type": in.Get("content-type")},
 	}
 	c.Command = piped(body, v.command("publish", operands, flags...))
-	if !isLine(body) { // balsa publish would send each line as a message
+	if !isLine(body) || !onlyText { // balsa publish sends each line as a message, and each header as text
 		c.Command = "curl --data " + humanize.Shell(jsonText(request)) + " " + humanize.Shell(v.origin()+path)
 	}
 	c.do = func() (string, error) {
@@ -110,7 +112,7 @@ func redrive(v *visit, in url.Values) (*Change, error) {
 		if own := in.Get("where"); own != "" {
 			// Only a condition that is complete in itself stays inside the parentheses.
 			if _, err := filter.SQL(own); err != nil {
-				return nil, operations.Invalid("the condition is not understood: %v", err)
+				return nil, invalidField("where", "the condition is not understood: %v", err)
 			}
 			where += " AND (" + own + ")"
 		}
@@ -118,12 +120,13 @@ func redrive(v *visit, in url.Values) (*Change, error) {
 	selection := url.Values{"count": in["count"], "where": {where}, "to": in["to"]}
 	flags := append(vhostFlags(vhost), flagsOf(selection, "count", "where", "to")...)
 
-	move := func(dryRun bool) (api.RedriveResult, error) {
-		request := api.RedriveRequest{Where: where, To: in.Get("to"), DryRun: dryRun}
-		all, err := operations.Redrive(v.ctx, v.adm.API(), vhost, name, count, request, func(int64) {})
+	request := api.RedriveRequest{Where: where, To: in.Get("to")}
+	would, err := pin(v, func() (api.RedriveResult, error) {
+		trial := request
+		trial.DryRun = true
+		all, err := operations.Redrive(v.ctx, v.adm.API(), vhost, name, count, trial, func(int64) {})
 		return all, missingIn(err, vhost, "queue", name)
-	}
-	would, err := move(true)
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -133,10 +136,6 @@ func redrive(v *visit, in url.Values) (*Change, error) {
 		Command: v.command("queue redrive", []string{name}, flags...), Columns: []string{"Messages", "Moved"},
 		back: link("queue", "vhost", vhost, "queue", cmp.Or(in.Get("from"), name)),
 	}
-	if count == 0 || would.Moved < count {
-		c.Warnings = []string{"The numbers are those of now. Matching messages that arrive before you confirm " +
-			"are moved too. The field \"At most\" limits the total."}
-	}
 	for _, target := range slices.Sorted(maps.Keys(would.Targets)) {
 		c.row(would.Targets[target], "to the queue "+humanize.Name(target))
 	}
@@ -144,15 +143,10 @@ func redrive(v *visit, in url.Values) (*Change, error) {
 		c.row(left.Count, "nowhere: "+leftReason(left))
 	}
 	c.do = func() (string, error) {
-		done, err := move(false)
-		if err != nil {
-			return "", fmt.Errorf("after %s: %w", humanize.Plural(int(done.Moved), "message"), err)
+		if would.Moved == 0 { // A count of 0 would mean all.
+			return redriveOutcome(would), nil
 		}
-		says := []string{"Moved back: " + humanize.Plural(int(done.Moved), "dead letter") + "."}
-		for _, left := range done.Left[:min(len(done.Left), maxProblems)] {
-			says = append(says, fmt.Sprintf("%d stayed: %s.", left.Count, leftReason(left)))
-		}
-		return strings.Join(says, " "), nil
+		return v.beginRedrive(&Redrive{Queue: name, Total: would.Moved, vhost: vhost, origin: in.Get("from")}, request)
 	}
 	return c, nil
 }

@@ -35,7 +35,7 @@ func restoreActions() []*action {
 		},
 		{
 			name: "cancel-restore", section: section, list: list, title: "Cancel the restore",
-			verb: "Cancel the restore", danger: true, prepare: cancelRestore,
+			verb: "Cancel the restore", dismiss: "Let the restore continue", danger: true, prepare: cancelRestore,
 		},
 		{
 			name: "resume-restored", section: section, list: list, title: "End the hold after a restore",
@@ -77,6 +77,7 @@ func restore(v *visit, in url.Values) (*Change, error) {
 			return "The restore has started. It continues when you close this page.", err
 		},
 	}
+	c.dependsOn(c.Says)
 	for _, note := range plan.Notes {
 		if strings.HasPrefix(note, "Warning: ") {
 			c.Warnings = append(c.Warnings, note)
@@ -127,6 +128,7 @@ func resumeRestored(v *visit, in url.Values) (*Change, error) {
 			return "The hold has ended.", err
 		},
 	}
+	c.dependsOn(plan.Topics)
 	for _, e := range plan.Effects {
 		c.Columns = []string{"Topic", "Effect"}
 		c.row(e.Topic, e.Effect)

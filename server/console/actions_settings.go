@@ -84,7 +84,27 @@ func changeSetting(set bool) func(*visit, url.Values) (*Change, error) {
 		c.do = func() (string, error) {
 			return fmt.Sprintf("The setting %s of %s was changed.", name, target), alter(false)
 		}
-		return c, alter(true)
+		if err := alter(true); err != nil {
+			return nil, inField("value", err)
+		}
+		v.warnOfLosses(c, target, change)
+		return c, nil
+	}
+}
+
+// warnOfLosses says which records a new setting can delete, and binds the confirmation to them.
+func (v *visit) warnOfLosses(c *Change, target operations.ConfigTarget, change operations.SettingChange) {
+	if !operations.AffectsRetention(change) {
+		return
+	}
+
+	// A user may be allowed to change settings without reading them. Their values are then unknown.
+	described := operations.Described{ConfigTarget: target}
+	if all, _ := operations.DescribeConfigs(v.ctx, v.adm, []operations.ConfigTarget{target}); len(all) > 0 {
+		described = all[0]
+	}
+	for _, loss := range described.CountedLosses(v.ctx, v.adm, []operations.SettingChange{change}, &c.scope) {
+		c.warn("Warning: " + loss + ".")
 	}
 }
 
@@ -98,7 +118,8 @@ func changeQuota(set bool) func(*visit, url.Values) (*Change, error) {
 			case defaultEntity:
 				entity, flags = append(entity, kadm.ClientQuotaEntityComponent{Type: kind.Kind}), append(flags, "--"+kind.Defaults)
 			default:
-				entity, flags = append(entity, kadm.ClientQuotaEntityComponent{Type: kind.Kind, Name: &name}), append(flags, "--"+kind.Flag, name)
+				entity = append(entity, operations.QuotaSubject(kind.Kind, name))
+				flags = append(flags, "--"+kind.Flag, name)
 			}
 		}
 		if len(entity) == 0 {
@@ -110,7 +131,7 @@ func changeQuota(set bool) func(*visit, url.Values) (*Change, error) {
 			value := strings.TrimSpace(in.Get("value"))
 			var err error
 			if op.Value, err = operations.QuotaValue(op.Key, value); err != nil {
-				return nil, operations.Invalid("the limit: %v", err)
+				return nil, invalidField("value", "the limit: %v", err)
 			}
 			c.Says = fmt.Sprintf("Limit %s of %s to %s on each broker.", op.Key, whom, Quota{Quota: op.Key, Value: op.Value}.Text())
 			c.Command = v.command("quota set", []string{op.Key + "=" + value}, flags...)

@@ -87,16 +87,16 @@ func TestPasswordIsInNoPageAndNoLog(t *testing.T) {
 	token := "&token=" + hidden(t, b.send("GET", path, ""), "token")
 	question := b.send("POST", path+"?password="+password, "user=ann&password="+password+token)
 	request := hidden(t, question, "request")
-	confirm := func(again string) reply {
-		return b.send("POST", path, "confirm=yes&request="+request+"&password="+password+"&password-again="+again+token)
+	confirm := func(page reply, again string) reply {
+		return b.send("POST", path, confirmationOf(t, page)+"&password="+password+"&password-again="+again+token)
 	}
-	mistyped := confirm("other")
+	mistyped := confirm(question, "other")
 	b.expect("a mistyped password", mistyped, http.StatusBadRequest, "passwords differ")
 	if decoded, _ := base64.RawURLEncoding.DecodeString(request); string(decoded) != "user=ann" || hidden(t, mistyped, "request") != request {
 		t.Errorf("the question carries %q", decoded)
 	}
 	b.expect("before", b.as("ann", password).send("GET", "/v1/console/topics", ""), http.StatusUnauthorized, "")
-	b.expect("the confirmation", confirm(password), http.StatusSeeOther, "")
+	b.expect("the confirmation", confirm(mistyped, password), http.StatusSeeOther, "")
 	b.expect("after", b.as("ann", password).send("GET", "/v1/console/topics", ""), http.StatusOK, "")
 	b.expect("a second time", b.try("create-user", "user", "ann", "password", "x"), http.StatusConflict, "exists already")
 	b.expect("no password", b.try("set-password", "user", "ann"), http.StatusBadRequest, "password is empty")

@@ -106,10 +106,14 @@ func (c *Change) topicSettings(in url.Values) (settings map[string]*string, flag
 	for _, pair := range pairs {
 		name, value := pair[0], pair[1]
 		if settings[name] != nil {
-			return nil, nil, operations.Invalid("the setting %s is given twice", humanize.Name(name))
+			return nil, nil, invalidField("settings", "the setting %s is given twice", humanize.Name(name))
 		}
 		c.Columns = []string{"Setting", "Value"}
-		c.row(name, value)
+		if meaning := inUnits(name, value); meaning != "" {
+			c.row(name, value+" ("+meaning+")")
+		} else {
+			c.row(name, value)
+		}
 		flags = append(flags, "--config", name+"="+value)
 		if n, hasUnit := operations.PlainSetting(name, value); hasUnit {
 			value = strconv.FormatInt(n, 10)
@@ -129,9 +133,20 @@ func deleteTopic(v *visit, in url.Values) (*Change, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Change{
-		Says: fmt.Sprintf("Delete the topic %s with its %s and all records.%s This cannot be undone.",
-			name, humanize.Plural(len(m.Topics[name].Partitions), "partition"), stored),
+
+	// A broken topic must remain deletable, so its size may be unknown.
+	ctx, cancel := context.WithTimeout(v.ctx, optionalTimeout)
+	defer cancel()
+	starts, _ := v.adm.ListStartOffsets(ctx, name)
+	ends, _ := v.adm.ListEndOffsets(ctx, name)
+	records, amount := operations.RecordsBetween(starts, ends, name), "an unknown number of records"
+	if records != operations.Unknown {
+		amount = "up to " + pluralText(int(records), "record")
+	}
+
+	c := &Change{
+		Says: fmt.Sprintf("Delete the topic %s with its %s and all records (%s).%s This cannot be undone.",
+			name, humanize.Plural(len(m.Topics[name].Partitions), "partition"), amount, stored),
 		Command: v.command("topic delete", []string{name}), back: link("topics"),
 		do: func() (string, error) {
 			answer, err := v.adm.DeleteTopic(v.ctx, name)
@@ -140,7 +155,9 @@ func deleteTopic(v *visit, in url.Values) (*Change, error) {
 			}
 			return "The topic " + name + " was deleted.", nil
 		},
-	}, nil
+	}
+	c.deletes(records)
+	return c, nil
 }
 
 func produce(v *visit, in url.Values) (*Change, error) {
@@ -157,12 +174,12 @@ func produce(v *visit, in url.Values) (*Change, error) {
 	switch in.Get("format") {
 	case "null":
 		if len(r.Value) > 0 {
-			return nil, operations.Invalid("a value that is null has no text")
+			return nil, invalidField("value", "a value that is null has no text")
 		}
 		r.Value = nil
 	case "base64":
 		if r.Value, err = base64.StdEncoding.DecodeString(strings.Join(strings.Fields(in.Get("value")), "")); err != nil {
-			return nil, operations.Invalid("the value is not in base64: %v", err)
+			return nil, invalidField("value", "the value is not in base64: %v", err)
 		}
 	}
 	if key := in.Get("key"); key != "" {
@@ -238,7 +255,7 @@ func (v *visit) write(r *kgo.Record, partition int32, schemaAdvice string) (stri
 	}
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):
-		return "", fmt.Errorf("no leader has confirmed the record, and it may have been written all the same (%w)", err)
+		return "", fmt.Errorf("no leader has confirmed the record: %w", err)
 	case errors.Is(err, kerr.InvalidRecord) && v.validates(r.Topic):
 		return "", operations.Invalid("the topic %s requires registered schemas, and has rejected the record; %s (%v)",
 			r.Topic, schemaAdvice, err)

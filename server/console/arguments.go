@@ -25,8 +25,12 @@ func listArguments(arguments map[string]any, noEffect []string) []Argument {
 	return all
 }
 
+// typesHelp explains operations.Arguments.
+const typesHelp = `5 is a number and true is a boolean. In double quotes, "5" is text, and " a " keeps its spaces.`
+
 func argumentsField(example string) field {
-	return field{name: "arguments", label: "Arguments", kind: area, help: "One NAME=VALUE in each line, such as " + example + "."}
+	help := "One NAME=VALUE in each line, such as " + example + ". " + typesHelp
+	return field{name: "arguments", label: "Arguments", kind: area, help: help}
 }
 
 // argumentsOf parses the field "arguments". It also returns the equivalent flags.
@@ -44,7 +48,7 @@ func trimmedPairsOf(in url.Values, field string) ([][2]string, error) {
 	for i, pair := range pairs {
 		pairs[i] = [2]string{strings.TrimSpace(pair[0]), strings.TrimSpace(pair[1])}
 		if pairs[i][0] == "" {
-			return nil, operations.Invalid("a line of the %s has no name", field)
+			return nil, invalidField(field, "a line of the %s has no name", field)
 		}
 	}
 	return pairs, err
@@ -59,4 +63,16 @@ func (c *Change) argumentRows(arguments map[string]any, noEffect []string) {
 		}
 		c.row(a.Name, a.Value)
 	}
+}
+
+// argumentLines returns NAME=VALUE for each argument, in the syntax of the forms and the commands.
+func argumentLines(arguments map[string]any) (lines []string) {
+	for _, a := range listArguments(arguments, nil) {
+		text, isText := arguments[a.Name].(string)
+		if isText && operations.TypedValue(text) == any(text) && isLine(text) && text == strings.TrimSpace(text) {
+			a.Value = text // this string needs no quotes
+		}
+		lines = append(lines, a.Name+"="+a.Value)
+	}
+	return lines
 }

@@ -79,10 +79,12 @@ func closeConnection(v *visit, in url.Values) (*Change, error) {
 	if c.Unacked > 0 {
 		says.WriteString(" Queues redeliver " + pluralText(c.Unacked, "unacknowledged message") + ".")
 	}
-	return &Change{
+	change := &Change{
 		Says: says.String(), Command: v.command("connection close", []string{c.Peer}, flagsOf(in, "reason")...), back: link("connections"),
 		do: func() (string, error) {
 			return "The connection from " + c.Peer + " was closed.", operations.CloseConnection(v.ctx, v.adm, c.Broker, name, reason)
 		},
-	}, nil
+	}
+	change.dependsOn(c.Peer, c.Client)
+	return change, nil
 }

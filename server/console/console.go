@@ -51,6 +51,8 @@ type Console struct {
 	key      []byte // the HMAC key for CSRF tokens
 	sessions sessions
 	notices  notices
+	tickets  tickets
+	redrives redrives
 	moves    moves
 	schemas  schemaGate
 	visits   chan struct{} // a semaphore for running views and actions
@@ -100,7 +102,7 @@ func isOwn(r *http.Request) bool {
 func (c *Console) routes() http.Handler {
 	mux := http.NewServeMux()
 	for _, path := range []string{"/{$}", "/console", pageRoot + "{$}"} {
-		mux.Handle("GET "+path, http.RedirectHandler(link("overview"), http.StatusFound))
+		mux.Handle("GET "+path, http.HandlerFunc(c.serveHome))
 	}
 	mux.HandleFunc("GET "+pageRoot+"static/{file}", serveStatic)
 	mux.HandleFunc("GET "+pageRoot+"login", c.loginPage)
@@ -126,6 +128,15 @@ func (c *Console) routes() http.Handler {
 		return operations.Missing("the console does not have %s %s", v.r.Method, v.r.URL.Path)
 	}))
 	return http.NewCrossOriginProtection().Handler(mux)
+}
+
+// serveHome redirects to the visitor's first page. The overview sends an unknown visitor on to the login.
+func (c *Console) serveHome(w http.ResponseWriter, r *http.Request) {
+	v, home := &visit{c: c, r: r}, link("overview")
+	if v.identify() == nil {
+		home = v.home()
+	}
+	http.Redirect(w, r, home, http.StatusFound)
 }
 
 func serveOpenAPI(w http.ResponseWriter, _ *visit) error {

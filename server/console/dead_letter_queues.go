@@ -3,10 +3,12 @@ package console
 import (
 	"cmp"
 	"fmt"
+	"net/url"
 	"slices"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/operations"
+	"github.com/balsa-broker/balsa/internal/humanize"
 	"github.com/balsa-broker/balsa/service/queue/message"
 	"github.com/balsa-broker/balsa/service/queue/options"
 	"github.com/balsa-broker/balsa/service/queue/router"
@@ -127,6 +129,44 @@ func isUnroutable(img *meta.Image, vhost string, source QueueRow) bool {
 	}
 	mayHaveAlternate := x.Arguments != "" || img.AlternateExchange(meta.QueueName{VHost: vhost, Name: exchange}) != ""
 	return !mayHaveAlternate && len(route(img, vhost, exchange, key)) == 0
+}
+
+// deadLetterWarning says what happens to the dead letters of a queue if they can reach no queue, or returns "".
+func (v *visit) deadLetterWarning(vhost string, source QueueRow) string {
+	img := v.c.o.Node().Image()
+	if !isUnroutable(img, vhost, source) {
+		return ""
+	}
+	exchange, key, _ := source.deadLetters()
+	problem := "The dead-letter exchange " + humanize.Name(exchange) + " routes to no queue"
+	switch {
+	case exchange == "":
+		problem = "The dead-letter queue " + humanize.Name(key) + " does not exist"
+	case img.Exchange(vhost, exchange) == nil:
+		problem = "The dead-letter exchange " + humanize.Name(exchange) + " does not exist"
+	}
+	return problem + ". Until that changes, each dead letter " + fateOf(source) + "."
+}
+
+// deadLetterUsers says what happens to the queues that dead-letter to an exchange once it is deleted.
+func (v *visit) deadLetterUsers(vhost, exchange string) (warnings []string) {
+	var all []QueueRow
+	query := url.Values{"columns": {"name,arguments,effective_policy_definition"}, "plain_topics": {"false"}}
+	if err := v.listIn(vhost, "queues", query, &all); err != nil {
+		return []string{sentence("it is unknown whether a queue dead-letters to this exchange: " + err.Error())}
+	}
+	all = slices.DeleteFunc(all, func(q QueueRow) bool {
+		target, _, ok := q.deadLetters()
+		return !ok || target != exchange
+	})
+	for _, q := range all[:min(len(all), maxProblems)] {
+		warnings = append(warnings, fmt.Sprintf("The queue %s dead-letters to this exchange. Without it, each dead "+
+			"letter %s.", humanize.Name(q.Name), fateOf(q)))
+	}
+	if more := len(all) - maxProblems; more > 0 {
+		warnings = append(warnings, "The same holds for "+pluralText(more, "other queue")+".")
+	}
+	return warnings
 }
 
 // routesByKey reports whether the routing key alone determines the targets of an exchange.

@@ -23,12 +23,13 @@ type DeadLetters struct {
 	// Skipped counts the queues that may belong in Sent, but are hidden from the visitor or exceed the limit.
 	Skipped int `json:"skipped_queues"`
 
-	source QueueRow
+	fate string
 }
 
 // Fate says what happens to a dead letter that reaches no queue. It is the predicate of a sentence.
-func (d *DeadLetters) Fate() string {
-	q := d.source
+func (d *DeadLetters) Fate() string { return d.fate }
+
+func fateOf(q QueueRow) string {
 	strategy := cmp.Or(q.Arguments["x-dead-letter-strategy"], q.Policy["dead-letter-strategy"])
 	switch {
 	case q.Arguments["x-forward-exchange"] != nil:
@@ -115,7 +116,7 @@ func readDeadLetters(v *visit) (*DeadLetters, error) {
 		return nil, err
 	}
 	out.DeadLetterList = v.listDeadLetters(out.VHost, q, found, "")
-	out.source = q
+	out.fate = fateOf(q)
 	out.Target = q.DeadLetterTarget()
 	out.Unroutable = isUnroutable(v.c.o.Node().Image(), out.VHost, q)
 	v.addDeadLetterQueues(out, q, count)

@@ -78,7 +78,7 @@ func TestQueueShowsAndMovesOnlyItsOwnDeadLetters(t *testing.T) {
 	b.expect("a condition that closes the parenthesis",
 		b.try("redrive", "queue", "shared", "from", "ann's", "where", "1=1) OR (1=1"),
 		http.StatusBadRequest, "not understood")
-	b.act("redrive?preview=true", "arrive before you confirm", "queue", "shared", "from", "ann's")
+	b.act("redrive?preview=true", "Move 1 dead letter", "queue", "shared", "from", "ann's")
 	b.act("redrive", "Moved back: 1 dead letter.", "queue", "shared", "from", "ann's")
 	b.await("/v1/console/peek?queue=shared", "balsa-redriven")
 	b.awaitSent("ruled", "audit[ruled]shared[ruled]")

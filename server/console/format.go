@@ -10,7 +10,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/balsa-broker/balsa/cluster/operations"
 	"github.com/balsa-broker/balsa/internal/humanize"
 	"github.com/balsa-broker/balsa/internal/units"
 )
@@ -147,7 +146,7 @@ func timeOf(millis int64) time.Time {
 func momentOf(text string) (time.Time, error) {
 	at, err := units.Moment(strings.TrimSpace(text), time.Now())
 	if err != nil {
-		return at, operations.Invalid("the time: %v", err)
+		return at, invalidField("at", "the time: %v", err)
 	}
 	return at, nil
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"crypto/rand"
 	"encoding/base64"
+	"errors"
 	"net/http"
 	"net/url"
 	"strings"
@@ -16,18 +17,22 @@ import (
 
 // form is the template data of an action.
 type form struct {
-	Action, Verb string // Action is the URL that the form posts to
-	Danger       bool
-	Cancel       string // the URL of the Cancel link
-	Inputs       []input
-	Secrets      []input // entered on the confirmation page
-	Editable     bool
-	Brokers      []operations.Node
-	Error        string
-	Change       *Change // the preview, or nil while the form is being filled in
+	Action, Verb    string // Action is the URL that the form posts to
+	Danger          bool
+	Cancel, Dismiss string // the URL and the label of the link that changes nothing
+	Inputs          []input
+	Secrets         []input // entered on the confirmation page
+	Editable        bool
+	Brokers         []operations.Node
+	Error           string  // empty if an input has the error
+	Check           string  // the URL of the page that shows whether a failed change was made
+	Again           string  // why the question is repeated
+	Change          *Change // the preview, or nil while the form is being filled in
 	// Request is the validated input. It is base64-encoded, because browsers alter line endings and some bytes in field
 	// values.
 	Request string
+	// Ticket and Pinned bind a confirmation to this preview; see confirmations.go.
+	Ticket, Pinned string
 }
 
 type input struct {
@@ -35,11 +40,13 @@ type input struct {
 	Kind                     fieldKind
 	Choices                  []string
 	Required                 bool
+	Error                    string
 }
 
 // form returns the form of an action, filled in with the given values.
 func (a *action) form(in url.Values) *form {
 	f := &form{Verb: a.verb, Danger: a.danger, Cancel: link(cmp.Or(a.list, a.section), "vhost", in.Get("vhost"))}
+	f.Dismiss = cmp.Or(a.dismiss, "Cancel")
 	var given []any
 	for _, x := range a.fields {
 		value := in.Get(x.name)
@@ -56,24 +63,69 @@ func (a *action) form(in url.Values) *form {
 		default:
 			continue
 		}
-		f.Inputs = append(f.Inputs, input{x.name, x.label, x.help, value, x.kind, x.choices, x.required})
+		f.Inputs = append(f.Inputs, x.input(value))
 	}
 	f.Action = link("do/"+a.name, given...)
 	return f
 }
 
+func (f field) input(value string) input {
+	return input{
+		Name: f.name, Label: cmp.Or(f.label, sentenceCase(f.name)), Help: f.help, Value: value, Kind: f.kind,
+		Choices: f.choices, Required: f.required,
+	}
+}
+
+func sentenceCase(name string) string { return strings.ToUpper(name[:1]) + name[1:] }
+
+// setError shows an error beside its field, or else above the form.
+func (f *form) setError(err error) {
+	if unknown, ok := errors.AsType[*unknownOutcome](err); ok {
+		f.Check = unknown.page
+	}
+	wrong, _ := errors.AsType[fieldError](err)
+	for i, in := range f.Inputs {
+		if in.Name == wrong.field && in.Kind != fixed && f.Change == nil {
+			f.Inputs[i].Error = sentence(err.Error())
+			return
+		}
+	}
+	f.Error = sentence(err.Error())
+}
+
+// question is the state of an action that a page shows.
+type question struct {
+	in     url.Values
+	change *Change // nil if there is no preview
+	err    error
+	// previous is the ticket of the preview that this one replaces, or nil. why says why it is replaced.
+	previous *ticket
+	why      string
+}
+
 // show renders the confirmation page of a change. After an error it renders the form with the error instead, unless the
 // confirmation page asks for a password; then that page is shown again.
-func (a *action) show(w http.ResponseWriter, v *visit, in url.Values, c *Change, err error) {
-	f, status := a.form(in), http.StatusOK
-	if err != nil {
-		f.Error, status = sentence(err.Error()), statusOf(err)
-	}
-	if c != nil && (err == nil || len(f.Secrets) > 0) {
-		for _, x := range f.Secrets {
-			in.Del(x.Name)
+func (a *action) show(w http.ResponseWriter, v *visit, q question) {
+	f, status := a.form(q.in), http.StatusOK
+	if q.change != nil && (q.err == nil || len(f.Secrets) > 0) {
+		consent := operations.Ask(q.change.scope)
+		if q.previous != nil {
+			consent = q.previous.consent.AskAgain(q.change.scope)
 		}
-		f.Change, f.Request = c, base64.RawURLEncoding.EncodeToString([]byte(in.Encode()))
+		if consent.Open() {
+			q.change.Warnings = append(q.change.Warnings, sentence(operations.OpenText))
+		}
+
+		for _, x := range f.Secrets {
+			q.in.Del(x.Name)
+		}
+		f.Change, f.Again, f.Pinned = q.change, q.why, v.pinned
+		f.Request = base64.RawURLEncoding.EncodeToString([]byte(q.in.Encode()))
+		f.Ticket = v.c.tickets.issue(a.ticketDigest(v, f.Request, f.Pinned), consent)
+	}
+	if q.err != nil {
+		status = statusOf(q.err)
+		f.setError(q.err)
 	}
 	if a.listsBrokers && f.Change == nil {
 		f.Brokers = v.brokersToChoose()
@@ -92,7 +144,7 @@ func (a *action) serveForm(w http.ResponseWriter, v *visit) error {
 	if !a.form(v.query).Editable {
 		c, err = a.execute(v, v.query, false)
 	}
-	a.show(w, v, v.query, c, err)
+	a.show(w, v, question{in: v.query, change: c, err: err})
 	return nil
 }
 
@@ -131,22 +183,37 @@ func (a *action) servePost(w http.ResponseWriter, v *visit) error {
 			in.Set(f.name, posted.Get(f.name))
 		}
 	}
-	if posted.Has("edit") {
-		a.show(w, v, in, nil, nil)
-		return nil
+	switch {
+	case posted.Has("edit"):
+		a.show(w, v, question{in: in})
+	case posted.Has("request") && posted.Has("confirm"):
+		return a.confirm(w, v, in)
+	default:
+		c, err := a.execute(v, in, false)
+		a.show(w, v, question{in: in, change: c, err: err})
 	}
-	confirmed := posted.Has("request") && posted.Has("confirm")
-	c, err := a.execute(v, in, confirmed)
-	if err != nil || !confirmed {
-		a.show(w, v, in, c, err)
-		return nil
-	}
-	separator := "?"
-	if strings.Contains(c.back, "?") {
-		separator = "&"
-	}
-	http.Redirect(w, v.r, c.back+separator+"done="+v.c.notices.add(v.id.Principal, c.Done), http.StatusSeeOther)
 	return nil
+}
+
+// showCorrection renders the parameters of a view as a form, with the error that one of them has caused.
+func (w *view) showCorrection(out http.ResponseWriter, v *visit, err error) {
+	f := &form{Action: link(w.name)}
+	var kept []any
+	for _, x := range w.params {
+		value := v.query.Get(x.name)
+		switch {
+		case x.name == "cursor", x.kind == fixed && value == "" && !x.required:
+			continue
+		case x.kind == fixed && value == "":
+			x.kind = ""
+		case x.kind == fixed:
+			kept = append(kept, x.name, value)
+		}
+		f.Inputs = append(f.Inputs, x.input(value))
+	}
+	f.Cancel = link(w.name, kept...)
+	f.setError(err)
+	v.render(out, http.StatusBadRequest, &page{Template: "correction", Title: w.title, Section: w.section, D: f})
 }
 
 // notices holds the result messages of recent actions. The URL of the page after an action contains only the key of its
@@ -186,7 +253,8 @@ func pairsOf(in url.Values, name string) (pairs [][2]string, err error) {
 		}
 		key, value, ok := strings.Cut(line, "=")
 		if !ok || key == "" || len(pairs) == shownHeaders {
-			return nil, operations.Invalid("the %s are at most %d lines of NAME=VALUE, not %q", name, shownHeaders, line)
+			return nil, invalidField(name, "the %s are at most %d lines of NAME=VALUE, not %q",
+				name, shownHeaders, line)
 		}
 		pairs = append(pairs, [2]string{key, value})
 	}

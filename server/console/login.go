@@ -9,8 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kmsg"
-
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/service/auth"
 )
@@ -88,8 +86,9 @@ func (c *Console) login(w http.ResponseWriter, r *http.Request) {
 	c.setCookie(w, r, c.sessions.begin(id, time.Now().Add(age), c.o.Security.Guard.Watch), age)
 	c.o.Logger.Info("A user has logged in to the console", "user", id.Principal, "host", id.Host)
 	next := afterLogin(r.PostForm.Get("next"))
-	if next == link("overview") && !c.o.Security.Guard.Permits(id, auth.OnCluster(kmsg.ACLOperationDescribe)) {
-		next = link("queues") // a list, which shows every user what that user may see
+	if next == link("overview") {
+		v.id = id
+		next = v.home()
 	}
 	http.Redirect(w, r, next, http.StatusSeeOther)
 }

@@ -148,15 +148,20 @@ func readMessages(v *visit) (*Messages, error) {
 	m.budget.Store(readBytes)
 	if out.Tail {
 		m.budget.Store(tailBytes)
-		var ends int64
+		v.tail.observe(m.spans)
+		var starts, ends int64
 		for _, s := range m.spans {
+			starts += s.low
 			ends += s.high
 		}
-		seen := fmt.Sprint(ends, out.Problems)
+		seen := fmt.Sprint(topic.ID, starts, ends, out.Problems)
 		if seen == v.seen {
 			return nil, errUnchanged
 		}
 		v.seen = seen
+	}
+	if m.backwards {
+		v.addFloors(m)
 	}
 	if out.Messages, out.Stopped, err = m.read(v.ctx, &out.Partial); err != nil {
 		return nil, err
@@ -204,7 +209,7 @@ func (v *visit) addSpans(m *merger, topic kadm.TopicDetail, problems *Partial) (
 	case m.backwards:
 	case from == "offset":
 		if least, err = number(url.Values{"offset": v.query["at"]}, "offset", 0, 0, math.MaxInt64); err != nil {
-			return nil, err
+			return nil, inField("at", err)
 		}
 	case from == "time":
 		at, err := momentOf(v.query.Get("at"))

@@ -198,6 +198,7 @@ func changeMirror(
 				return "The mirror " + humanize.Name(name) + " " + outcome + ".", err
 			},
 		}
+		c.dependsOn(preview.Topics, preview.Incomplete)
 		for _, topic := range preview.Topics {
 			c.row(topic)
 		}

@@ -11,8 +11,8 @@ func TestNameMeansTheSameForCreatingAndDeleting(t *testing.T) {
 	for _, action := range []string{"declare-queue", "delete-queue"} {
 		path := "/console/do/" + action
 		token := "&token=" + hidden(t, b.send("GET", path, ""), "token")
-		request := hidden(t, b.send("POST", path, "queue=+jobs+"+token), "request")
-		b.expect("typed", b.send("POST", path, "confirm=yes&request="+request+token), http.StatusSeeOther, "")
+		confirmation := confirmationOf(t, b.send("POST", path, "queue=+jobs+"+token))
+		b.expect("typed", b.send("POST", path, confirmation+token), http.StatusSeeOther, "")
 		b.expect("exact", b.try(action, "queue", " jobs "), http.StatusOK, "")
 	}
 	denial := b.try("add-acl", "user", "user:ann", "permission", "deny", "operations", "write", "name", "pay")

@@ -29,6 +29,8 @@ type Operations struct {
 	Rebalance *Rebalance `json:"rebalance"`
 	// Throttled is true if the action remove-throttle would remove a setting.
 	Throttled bool `json:"throttled"`
+	// Hidden is true if the visitor may not see some topics, whose reassignments are then missing.
+	Hidden bool `json:"hides_topics,omitempty"`
 }
 
 // BrokerChange is a broker with the progress of its drain or decommission.
@@ -56,6 +58,7 @@ func readOperations(v *visit) (*Operations, error) {
 		return nil, err
 	}
 	out := &Operations{Rebalance: v.c.moves.rebalance(), Throttled: hasThrottle(v.c.o.Node().Image())}
+	out.Hidden = v.hidesTopics()
 	for _, n := range view.Nodes {
 		b := BrokerChange{Address: n.Address, Drained: n.Drained, Leaving: n.Leaving}
 		b.Broker = n.ID
@@ -108,6 +111,8 @@ type Plan struct {
 	After  []plan.Load `json:"after"`
 
 	Warnings []string `json:"warnings,omitempty"`
+	// Hidden is true if the plan leaves out topics that the visitor may not see.
+	Hidden bool `json:"hides_topics,omitempty"`
 }
 
 func readPlan(v *visit) (*Plan, error) {
@@ -120,6 +125,7 @@ func readPlan(v *visit) (*Plan, error) {
 		return nil, err
 	}
 	out := &Plan{Cost: operations.CostText(p.Moves), Before: p.Before, After: p.After, Warnings: reviewed.Warnings}
+	out.Hidden = v.hidesTopics()
 	out.Moves, out.Paging, err = pageOf(v, p.Moves, rowsPerPage)
 	return out, err
 }
@@ -144,5 +150,5 @@ func (v *visit) planOptions(values url.Values) (o *operations.PlanOptions, err e
 	}
 	o.Measure = time.Duration(seconds) * time.Second
 	o.Exclude, err = operations.NodeIDs("exclude", strings.TrimSpace(values.Get("exclude")))
-	return o, err
+	return o, inField("exclude", err)
 }

@@ -1,7 +1,6 @@
 package console
 
 import (
-	"slices"
 	"strings"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
@@ -24,6 +23,7 @@ type Policy struct {
 	ApplyTo    string         `json:"apply-to"`
 	Priority   int32          `json:"priority"`
 	Definition map[string]any `json:"definition"`
+	Operator   bool           `json:"operator,omitempty"`
 	Queues     int            `json:"queues"` // the number of queues that it applies to
 }
 
@@ -37,31 +37,31 @@ var policySorting = sorting[Policy]{
 func (p Policy) NoEffect() []string { return meta.PolicyNoEffect(p.Definition) }
 
 // Lines returns the definition in the syntax of the policy form.
-func (p Policy) Lines() string { return strings.Join(definitionLines(p.Definition), "\n") }
+func (p Policy) Lines() string { return strings.Join(argumentLines(p.Definition), "\n") }
 
-func definitionLines(definition map[string]any) (lines []string) {
-	for _, a := range listArguments(definition, nil) {
-		text, isText := definition[a.Name].(string)
-		if isText && operations.TypedValue(text) == any(text) && isLine(text) && text == strings.TrimSpace(text) {
-			a.Value = text // this string needs no quotes
-		}
-		lines = append(lines, a.Name+"="+a.Value)
+// Kind returns the value of the forms' field kind.
+func (p Policy) Kind() string {
+	if p.Operator {
+		return "operator"
 	}
-	return lines
+	return "ordinary"
 }
 
 func readPolicies(v *visit) (*Policies, error) {
 	out := &Policies{VHost: vhostOf(v.query)}
-	var all []Policy
-	if err := v.listIn(out.VHost, "policies", nil, &all); err != nil {
-		return nil, err
+	policies, err := v.adm.API().Policies(v.ctx, out.VHost)
+	if err != nil {
+		return nil, missingVHost(err, out.VHost)
 	}
 	out.VHosts = v.vhosts(&out.Partial)
-	queues, err := operations.QueuesByPolicy(v.ctx, v.adm.API(), out.VHost)
+	queuesOf, err := operations.QueuesOfPolicies(v.ctx, v.adm.API(), out.VHost)
 	out.note(err)
-	all = slices.DeleteFunc(all, func(p Policy) bool { return !v.matchesFilter(p.Name) })
-	for i := range all {
-		all[i].Queues = len(queues[all[i].Name])
+	var all []Policy
+	for _, p := range policies {
+		if v.matchesFilter(p.Name) {
+			queues := len(queuesOf(p))
+			all = append(all, Policy{p.Name, p.Pattern, p.ApplyTo, p.Priority, p.Definition, p.Operator, queues})
+		}
 	}
 	policySorting.apply(v, all)
 	out.Policies, out.Paging, err = pageOf(v, all, rowsPerPage)

@@ -44,6 +44,7 @@ type QueueRow struct {
 	State      string         `json:"state"`
 	Topic      string         `json:"topic"`
 	Leader     string         `json:"leader"`
+	Total      *int64         `json:"messages,omitempty"` // not set in a list
 	Ready      *int64         `json:"messages_ready"`
 	Held       *int64         `json:"messages_unacknowledged"`
 	Delayed    *int64         `json:"messages_delayed"`
@@ -75,6 +76,17 @@ func (q QueueRow) Age() string {
 		return "–"
 	}
 	return durationText(time.Since(time.Unix(*q.Oldest, 0)))
+}
+
+// Count formats one of the queue's counts. The counts of a queue that lacks a leader are incomplete.
+func (q QueueRow) Count(n *int64) string {
+	switch {
+	case n == nil:
+		return "–"
+	case q.State != "running":
+		return "unknown"
+	}
+	return countText(float64(*n))
 }
 
 // length returns the number of messages in a queue.
@@ -210,6 +222,10 @@ type Queue struct {
 	OperatorPolicy string `json:"operator_policy,omitempty"`
 	// NoEffect names the arguments and the keys of the policy that Balsa stores but does not act on.
 	NoEffect []string `json:"no_effect,omitempty"`
+	// DeadLetterWarning says what happens to dead letters if they can reach no queue.
+	DeadLetterWarning string `json:"dead_letter_warning,omitempty"`
+	// Redrives are those that this broker's console runs for the queue, newest first.
+	Redrives []Redrive `json:"redrives,omitempty"`
 	// HeldBack says which brokers are holding back the queue or its clients, and why.
 	HeldBack []operations.Finding `json:"held_back,omitempty"`
 	// Endpoints has the state of the queue's ZeroMQ endpoints on each broker; at most rowsPerPage.
@@ -252,6 +268,8 @@ func readQueue(v *visit) (*Queue, error) {
 		out.note(v.addQueueHistory(out))
 	}
 	out.note(v.addHoldups(out))
+	out.DeadLetterWarning = v.deadLetterWarning(out.VHost, out.QueueRow)
+	out.Redrives = v.c.redrives.of(out.VHost, name, v.id.Principal)
 	return out, nil
 }
 

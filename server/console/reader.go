@@ -37,6 +37,11 @@ type span struct {
 	began             int64     // the position before the first read
 	loaded            []Message // read but not yet returned, in output order
 
+	// When reading backwards, arrival uses floors, and keeps its result for the record arrivalOf.
+	floors    []floor
+	arrivalOf *Message
+	arrived   time.Time
+
 	// If narrowed is set, only the records at these sorted offsets can match.
 	narrowed bool
 	only     []int64
@@ -99,7 +104,7 @@ func (m *merger) read(ctx context.Context, problems *Partial) (out []Message, st
 			switch {
 			case len(s.loaded) == 0 && s.low < s.high:
 				dry = append(dry, s)
-			case len(s.loaded) > 0 && (best == nil || m.before(&s.loaded[0], &best.loaded[0])):
+			case len(s.loaded) > 0 && (best == nil || m.before(s, best)):
 				best = s
 			}
 		}
@@ -118,9 +123,13 @@ func (m *merger) read(ctx context.Context, problems *Partial) (out []Message, st
 	return out, stopped, nil
 }
 
-func (m *merger) before(a, b *Message) bool {
-	order := cmp.Or(a.Time.Compare(b.Time), cmp.Compare(a.Partition, b.Partition))
-	return (order > 0) == m.backwards
+// before reports whether the next loaded record of one span is output before that of another.
+func (m *merger) before(a, b *span) bool {
+	order := cmp.Or(a.loaded[0].Time.Compare(b.loaded[0].Time), cmp.Compare(a.partition, b.partition))
+	if m.backwards {
+		return cmp.Or(a.arrival().Compare(b.arrival()), order) > 0
+	}
+	return order < 0
 }
 
 // fill fetches once for each span. A partition that fails is skipped, but a missing permission fails the whole read.

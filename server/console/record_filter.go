@@ -9,8 +9,6 @@ import (
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kgo"
-
-	"github.com/balsa-broker/balsa/cluster/operations"
 )
 
 // recordFilter returns the test for the records that meet all filters of a query, or nil if it has none. The test
@@ -42,7 +40,7 @@ func recordFilter(query url.Values, d *decoder) (func(*kgo.Record) bool, error) 
 	if field != nil {
 		field.name = strings.TrimPrefix(strings.TrimPrefix(pathSyntax.Replace(field.name), "$."), ".")
 		if strings.Count(field.name, ".") >= maxPathDepth {
-			return nil, operations.Invalid("the path of a JSON field has at most %d parts", maxPathDepth)
+			return nil, invalidField("field", "the path of a JSON field has at most %d parts", maxPathDepth)
 		}
 	}
 	if contains := containing(query.Get("contains")); contains != nil || field != nil {
@@ -88,7 +86,7 @@ func conditionOf(query url.Values, parameter string) (*condition, error) {
 	}
 	name, value, hasValue := strings.Cut(text, "=")
 	if name == "" || strings.ContainsAny(name, "<>") || strings.HasSuffix(name, "!") || strings.HasPrefix(value, "=") {
-		return nil, operations.Invalid("the %s filter is NAME or NAME=VALUE, not %q", parameter, text)
+		return nil, invalidField(parameter, "the %s filter is NAME or NAME=VALUE, not %q", parameter, text)
 	}
 	return &condition{strings.TrimSpace(name), strings.TrimSpace(value), hasValue}, nil
 }

@@ -206,10 +206,15 @@ func (w *view) serveJSON(out http.ResponseWriter, v *visit) error {
 
 func (w *view) servePage(out http.ResponseWriter, v *visit) error {
 	data, err := w.load(v)
-	if err == nil {
+	switch {
+	case err == nil:
 		v.render(out, http.StatusOK, w.page(v, data))
+	case statusOf(err) == http.StatusBadRequest && len(w.params) > 0:
+		w.showCorrection(out, v, err)
+	default:
+		return err
 	}
-	return err
+	return nil
 }
 
 func (w *view) page(v *visit, data any) *page {

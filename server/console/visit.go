@@ -37,6 +37,12 @@ type visit struct {
 	// hasPlace is true while the visit holds one of schemaGate.places.
 	hasPlace bool
 
+	// consent is set while a confirmed action runs. See pin for pinned.
+	consent *operations.Consent
+	pinned  string
+
+	// tail is state that a live tail keeps between updates.
+	tail tailState
 	// seen is state that a live view keeps between updates: a summary of what it showed last.
 	seen string
 	// backups and claims are the lists that the view of the backups showed last.
@@ -51,6 +57,26 @@ type statusError struct {
 }
 
 func (e *statusError) Error() string { return e.text }
+
+// fieldError is an error in one field of a form, which shows it beside that field.
+type fieldError struct {
+	field string
+	error
+}
+
+func (e fieldError) Unwrap() error { return e.error }
+
+func invalidField(field, format string, a ...any) error {
+	return fieldError{field, operations.Invalid(format, a...)}
+}
+
+// inField attributes an error, which may be nil, to a field.
+func inField(field string, err error) error {
+	if err == nil {
+		return nil
+	}
+	return fieldError{field, err}
+}
 
 func forbidden(format string, a ...any) error {
 	return &statusError{http.StatusForbidden, fmt.Sprintf(format, a...)}
@@ -181,7 +207,7 @@ func number(values url.Values, name string, absent, least, most int64) (int64, e
 	}
 	n, err := strconv.ParseInt(text, 10, 64)
 	if err != nil || n < least || n > most {
-		return 0, operations.Invalid("the %s is a number from %d to %d, not %q", name, least, most, text)
+		return 0, invalidField(name, "the %s is a number from %d to %d, not %q", name, least, most, text)
 	}
 	return n, nil
 }

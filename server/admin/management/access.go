@@ -90,6 +90,8 @@ var routePermissions = func() map[string]permissionFunc {
 		"POST /api/definitions": onCluster(alter), "POST /api/definitions/{vhost}": onCluster(alter), "DELETE /api/connections/{name}": onCluster(alter),
 		"POST " + ReviewPath: onCluster(alter), "POST " + ReviewPath + "/{vhost}": onCluster(alter),
 
+		"POST " + policyPreviewPath: onCluster(describe),
+
 		// Brokers use these routes among themselves.
 		"GET " + LocalQueues: onCluster(kmsg.ACLOperationClusterAction), "GET " + LocalQueues + "/{topic}/{partition}": onCluster(kmsg.ACLOperationClusterAction),
 		"GET " + LocalConnections: onCluster(kmsg.ACLOperationClusterAction), "DELETE " + LocalConnections + "/{name}": onCluster(kmsg.ACLOperationClusterAction),

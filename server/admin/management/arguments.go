@@ -57,6 +57,15 @@ func (f fields) normalizeNumbers() {
 	}
 }
 
+// wholeNumber reads a 32-bit integer from a JSON value, which may be written as 10, 10.0 or "10".
+func wholeNumber(value any) (int32, bool) {
+	n, err := strconv.ParseFloat(fmt.Sprint(value), 64)
+	if err != nil || n != math.Trunc(n) || n < math.MinInt32 || n > math.MaxInt32 {
+		return 0, false
+	}
+	return int32(n), true
+}
+
 // table converts decoded JSON to an AMQP table. Integers become int64.
 func table(m map[string]any) wire.Table {
 	if m == nil {

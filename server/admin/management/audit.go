@@ -50,7 +50,7 @@ func (a *handlers) audit(r *http.Request, what string) {
 func (a *handlers) audited(pattern string, f func(*http.Request) (any, error)) func(*http.Request) (any, error) {
 	if strings.HasPrefix(pattern, "GET ") || !strings.Contains(pattern, " /api/") ||
 		strings.HasSuffix(pattern, "/publish") || strings.HasSuffix(pattern, "/get") ||
-		strings.Contains(pattern, ReviewPath) {
+		strings.Contains(pattern, ReviewPath) || strings.HasSuffix(pattern, policyPreviewPath) {
 		return f
 	}
 	imports := strings.Contains(pattern, "/definitions")

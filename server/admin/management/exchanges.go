@@ -41,7 +41,7 @@ func (a *handlers) listExchanges(r *http.Request, vhost string) (any, error) {
 		}
 		for _, name := range img.ExchangeNames(v) {
 			x := img.Exchange(v, name)
-			o := describeExchange(v, name, x)
+			o := withPolicy(img, v, name, describeExchange(v, name, x))
 			if count {
 				o["bindings"] = a.countBindings(r, img, v, x)
 			}
@@ -58,12 +58,20 @@ func describeExchange(vhost, name string, x *meta.Exchange) object {
 	}
 }
 
+// withPolicy adds the name of an exchange's policy to its description. As in RabbitMQ, the field is absent without one.
+func withPolicy(img *meta.Image, vhost, name string, o object) object {
+	if policy := img.ExchangePolicy(meta.QueueName{VHost: vhost, Name: name}); policy != "" && name != "" {
+		o["policy"] = policy
+	}
+	return o
+}
+
 func (a *handlers) getExchange(r *http.Request) (any, error) {
 	vhost, name, x, err := a.exchangeOf(r)
 	if err != nil {
 		return nil, err
 	}
-	return describeExchange(vhost, name, x), nil
+	return withPolicy(a.Node.Image(), vhost, name, describeExchange(vhost, name, x)), nil
 }
 
 func (a *handlers) putExchange(r *http.Request) (any, error) {

@@ -26,7 +26,7 @@ func (n *importError) Error() string {
 
 // DefinitionLists names the lists in a definitions file, in dependency order.
 var DefinitionLists = []string{
-	"vhosts", "users", "topic_permissions", "permissions", "global_parameters", "parameters", "policies", "exchanges",
+	"vhosts", "users", "topic_permissions", "permissions", "global_parameters", "policies", "parameters", "exchanges",
 	"queues", "bindings",
 }
 
@@ -127,8 +127,12 @@ type importer struct {
 	// also applies each user and permission only once (load_once.go).
 	atStartup bool
 
-	mu     sync.Mutex // guards report
+	// rankedVHosts are the virtual hosts whose policies the file may have changed.
+	rankedVHosts []string
+
+	mu     sync.Mutex // guards report and queues
 	report ImportReport
+	queues []meta.QueueName // the queues of the file
 }
 
 // run imports all parts, and fills in the report.
@@ -151,14 +155,16 @@ func (i *importer) run() error {
 	importList(i, "topic_permissions", 1, takeTopicPermission) // first, because they restrict the permissions
 	importList(i, "permissions", 1, takePermission)
 	importList(i, "global_parameters", importConcurrency, i.globalParameter)
-	importList(i, "parameters", importConcurrency, i.parameter)
-	importList(i, "policies", importConcurrency, func(p *policy) error {
+	importRanked(i, "policies", func(p *policy) error {
 		p.VHost = i.vhostOf(p.VHost)
+		p.Operator = false
 		return i.a.setPolicy(i.r.Context(), p)
 	})
+	importRanked(i, "parameters", i.parameter) // later, because a policy may say what an operator policy's limit does
 	importList(i, "exchanges", importConcurrency, i.exchange)
 	importList(i, "queues", importConcurrency, i.queue)
 	importList(i, "bindings", importConcurrency, i.binding)
+	i.noteTies()
 	for _, name := range slices.Sorted(maps.Keys(i.parts)) {
 		if !slices.Contains(originFields, name) {
 			i.add(&i.report.NotTaken, name+": Balsa does not have this")
@@ -230,40 +236,50 @@ type skip string
 
 func (s skip) Error() string { return string(s) }
 
-// importList imports one list of the file. Entries are decoded separately, so that a malformed one does not fail the
-// others.
-func importList[T any](i *importer, list string, atOnce int, take func(*T) error) {
+// entries removes a list from the parts that are still to be imported, and returns its entries.
+func (i *importer) entries(list string) (entries []json.RawMessage) {
 	raw := i.parts[list]
 	delete(i.parts, list)
-	var entries []json.RawMessage
 	if raw != nil && json.Unmarshal(raw, &entries) != nil {
 		i.add(&i.report.NotTaken, list+": it is not a list")
-		return
 	}
+	return entries
+}
+
+// importList imports one list of the file.
+func importList[T any](i *importer, list string, atOnce int, take func(*T) error) {
 	var wg sync.WaitGroup
 	slots := make(chan struct{}, atOnce)
-	for n, entry := range entries {
+	for n, entry := range i.entries(list) {
 		slots <- struct{}{}
 		wg.Go(func() {
 			defer func() { <-slots }()
-			var one T
-			err := cmp.Or(i.r.Context().Err(), decodeObject(entry, &one), i.checkReferences(list, entry))
-			if err == nil {
-				err = take(&one)
-			}
-			if err == nil {
-				return
-			}
-			to := &i.report.NotTaken
-			if _, skipped := errors.AsType[skip](err); skipped {
-				to = &i.report.Skipped
-			} else {
-				i.refuse(list, entry)
-			}
-			i.add(to, EntryName(list, i.first+n, entry)+": "+err.Error())
+			importEntry(i, list, n, entry, take)
 		})
 	}
 	wg.Wait()
+}
+
+// importEntry imports the entry with the index n, and reports whether it has failed. Entries are decoded separately, so
+// that a malformed one does not fail the others.
+func importEntry[T any](i *importer, list string, n int, entry json.RawMessage, take func(*T) error) (failed bool) {
+	var one T
+	err := cmp.Or(i.r.Context().Err(), decodeObject(entry, &one), i.checkReferences(list, entry))
+	if err == nil {
+		err = take(&one)
+	}
+	if err == nil {
+		return false
+	}
+
+	line := EntryName(list, i.first+n, entry) + ": " + err.Error()
+	if _, skipped := errors.AsType[skip](err); skipped {
+		i.add(&i.report.Skipped, line)
+		return false
+	}
+	i.refuse(list, entry)
+	i.add(&i.report.NotTaken, line)
+	return true
 }
 
 // EntryName identifies an entry of a definitions file in messages, even if the entry is malformed. An entry without a
@@ -369,7 +385,7 @@ func (i *importer) parameter(p *componentParameter) error {
 		if err := decodeObject(p.Value, &bounds); err != nil {
 			return err
 		}
-		bounds.VHost, bounds.Name, bounds.operator = i.vhostOf(p.VHost), p.Name, true
+		bounds.VHost, bounds.Name, bounds.Operator = i.vhostOf(p.VHost), p.Name, true
 		return i.a.setPolicy(i.r.Context(), &bounds)
 	}
 	if p.Component != meta.VHostLimit {
@@ -388,6 +404,15 @@ func (i *importer) parameter(p *componentParameter) error {
 
 var errNoName = badRequest("it has no name")
 
+// errReserved skips what RabbitMQ has created for itself or named for a client. Its own import skips these too.
+const errReserved = skip("names that begin with amq. belong to the broker")
+
+// lacksReserved reports whether a name is reserved for the broker, and no queue or exchange here has it.
+func (i *importer) lacksReserved(vhost, name string) bool {
+	img := i.a.Node.Image()
+	return strings.HasPrefix(name, "amq.") && img.Exchange(vhost, name) == nil && img.Queue(vhost, name) == nil
+}
+
 func (i *importer) exchange(d *declaration) error {
 	if d.Name == "" && d.Type == "" {
 		return errNoName
@@ -396,6 +421,9 @@ func (i *importer) exchange(d *declaration) error {
 		return nil // the default exchange
 	}
 	d.VHost = i.vhostOf(d.VHost)
+	if i.lacksReserved(d.VHost, d.Name) {
+		return errReserved
+	}
 	if i.atStartup && i.a.Node.Image().Exchange(d.VHost, d.Name) != nil {
 		return nil
 	}
@@ -407,10 +435,25 @@ func (i *importer) queue(d *declaration) error {
 		return errNoName
 	}
 	d.VHost = i.vhostOf(d.VHost)
+	if i.lacksReserved(d.VHost, d.Name) {
+		return errReserved
+	}
+	i.mu.Lock()
+	i.queues = append(i.queues, meta.QueueName{VHost: d.VHost, Name: d.Name})
+	i.mu.Unlock()
 	img := i.a.Node.Image()
 	if t := img.Queue(d.VHost, d.Name); i.atStartup && t != nil && t.Queue != nil {
 		return nil
 	}
+
+	// Some versions of RabbitMQ export a missing type as "undefined".
+	if d.Arguments["x-queue-type"] == "undefined" {
+		delete(d.Arguments, "x-queue-type")
+	}
+	if d.Type == "undefined" {
+		d.Type = ""
+	}
+
 	// A queue gets the type in the file, even if its virtual host has another default type.
 	usual := cmp.Or(img.VHostSettings(d.VHost).DefaultQueueType, i.a.Node.Config().AMQPDefaultQueueType())
 	if d.Type != "" && d.Type != usual && d.Arguments["x-queue-type"] == nil {
@@ -432,5 +475,8 @@ func (i *importer) binding(b *binding) error {
 		return nil // every queue has this binding
 	}
 	b.VHost = i.vhostOf(b.VHost)
+	if b.Source != defaultExchange && (i.lacksReserved(b.VHost, b.Source) || i.lacksReserved(b.VHost, b.Target)) {
+		return errReserved
+	}
 	return i.a.addBinding(i.r.Context(), b)
 }

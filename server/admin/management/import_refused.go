@@ -3,11 +3,13 @@ package management
 import (
 	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
 )
 
 // Refused is the set of the users, queues and exchanges that an import could not create as the file describes them.
 // Their names may belong to something else, such as a Kafka topic, so the entries that refer to them are refused too.
+// It also marks the virtual hosts in which a policy was refused.
 type Refused map[string]bool
 
 // refusedKey returns the key in Refused of an entry of a list.
@@ -48,6 +50,11 @@ func (r Refused) Check(list string, entry json.RawMessage, vhostOf func(named st
 		return cmp.Or(check("users", "user", e.User), check("topic_permissions", "topic permission of", e.User))
 	case list == "topic_permissions":
 		return check("users", "user", e.User)
+	case hasPolicies(list):
+		if p := rankOf(list, entry); p.isPolicy && p.limits && r[refusedKey(list, vhostOf(e.VHost), "")] {
+			return errors.New("it could delete messages from the queues of a policy that was not imported")
+		}
+		return nil
 	case list != "bindings":
 		return nil
 	case e.DestinationType == "exchange":
@@ -61,6 +68,8 @@ func (r Refused) Add(list string, entry json.RawMessage, vhostOf func(named stri
 	switch e := referencesOf(entry); {
 	case list == "topic_permissions": // without it, the user's permission would cover all routing keys
 		r[refusedKey(list, vhostOf(e.VHost), e.User)] = true
+	case hasPolicies(list) && rankOf(list, entry).isPolicy:
+		r[refusedKey(list, vhostOf(e.VHost), "")] = true
 	case e.Name != "" && (list == "users" || list == "queues" || list == "exchanges"):
 		r[refusedKey(list, vhostOf(e.VHost), e.Name)] = true
 	}
@@ -76,6 +85,9 @@ func (i *importer) refuse(list string, entry json.RawMessage) {
 }
 
 func (i *importer) checkReferences(list string, entry json.RawMessage) error {
+	if hasPolicies(list) { // Within one request, importRanked knows which policies overlap.
+		return nil
+	}
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	return i.report.Refused.Check(list, entry, i.vhostOf)

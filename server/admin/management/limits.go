@@ -48,13 +48,13 @@ func (k limitKind) parameters(owner string, values fields) (list []meta.Paramete
 		if !slices.Contains(k.names, name) {
 			return nil, badRequest(fmt.Sprintf("a %s has the limits %s, and not %.100q", k.owner, strings.Join(k.names, " and "), name))
 		}
-		n, err := strconv.ParseInt(fmt.Sprint(values[name]), 10, 32)
-		if err != nil {
+		n, ok := wholeNumber(values[name])
+		if !ok {
 			return nil, badRequest(fmt.Sprintf("the limit %s must be a whole number of at most %d", name, math.MaxInt32))
 		}
 		p := meta.Parameter{ParameterKey: k.key(owner, name)}
 		if n >= 0 {
-			p.Value = strconv.FormatInt(n, 10)
+			p.Value = strconv.Itoa(int(n))
 		}
 		list = append(list, p)
 	}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"net/http"
-	"strconv"
 	"strings"
 
 	"github.com/balsa-broker/balsa/cluster/api"
@@ -16,10 +15,9 @@ import (
 type policy struct {
 	api.Policy
 	// These fields replace those of api.Policy, to accept the other encodings that RabbitMQ accepts.
+	Pattern    *string     `json:"pattern"` // nil if it is missing, which must not be taken for the empty pattern
 	Priority   json.Number `json:"priority"`
 	Definition fields      `json:"definition"`
-
-	operator bool
 }
 
 // operatorPolicyComponent is the component name of operator policies, which a definitions file lists as parameters.
@@ -70,24 +68,35 @@ func (a *handlers) putPolicy(r *http.Request) (any, error) {
 		return nil, err
 	}
 	_, missing := a.getPolicy(r)
-	p.VHost, p.Name, p.operator = pathValue(r, "vhost"), pathValue(r, "name"), isOperator(r)
+	p.VHost, p.Name, p.Operator = pathValue(r, "vhost"), pathValue(r, "name"), isOperator(r)
 	if err := a.setPolicy(r.Context(), &p); err != nil {
 		return nil, err
 	}
 	return putStatus(missing != nil), nil
 }
 
-func (a *handlers) setPolicy(ctx context.Context, p *policy) error {
-	p.Definition.normalizeNumbers()
-	auditSettings(ctx, object{"pattern": p.Pattern, "definition": p.Definition})
-	priority, err := strconv.ParseInt(cmp.Or(p.Priority.String(), "0"), 10, 32)
-	if err != nil {
-		return badRequest("the priority must be a whole number")
+func (p *policy) parse() (queue.Policy, error) {
+	if p.Pattern == nil {
+		return queue.Policy{}, badRequest("key_missing: a policy needs a pattern; .* matches all names")
 	}
-	return a.Queues.SetPolicy(ctx, queue.Policy{
-		VHost: p.VHost, Name: p.Name, Pattern: p.Pattern, ApplyTo: p.ApplyTo, Priority: int32(priority), Definition: p.Definition,
-		Operator: p.operator,
-	})
+	priority, ok := wholeNumber(cmp.Or(p.Priority, "0"))
+	if !ok {
+		return queue.Policy{}, badRequest("the priority must be a whole number")
+	}
+	p.Definition.normalizeNumbers()
+	return queue.Policy{
+		VHost: p.VHost, Name: p.Name, Pattern: *p.Pattern, ApplyTo: p.ApplyTo, Priority: priority,
+		Definition: p.Definition, Operator: p.Operator,
+	}, nil
+}
+
+func (a *handlers) setPolicy(ctx context.Context, p *policy) error {
+	parsed, err := p.parse()
+	if err != nil {
+		return err
+	}
+	auditSettings(ctx, object{"pattern": parsed.Pattern, "definition": parsed.Definition})
+	return a.Queues.SetPolicy(ctx, parsed)
 }
 
 func (a *handlers) deletePolicy(r *http.Request) (any, error) {

@@ -190,7 +190,7 @@ func (l *queueList) replicaColumns() []column[queueRow] {
 		{name: "node", value: leader},
 		{name: "leader", value: leader},
 		{name: "state", value: func(q queueRow) any {
-			if isAbsent(leader(q)) {
+			if !l.a.hasLeaders(q.topic) {
 				return "down"
 			}
 			return "running"

@@ -73,6 +73,7 @@ func (a *handlers) getQueue(r *http.Request) (any, error) {
 	l.rows = []queueRow{{t, declared(t)}}
 	o := l.object(l.rows[0])
 	o["declared"] = t.Queue != nil
+	o["topic_id"] = t.ID.String()
 	ofOtherQueue := func(k object) bool { return field(k, "queue.name") != o["name"] }
 	o["consumer_details"] = slices.DeleteFunc(a.consumers(r, pathValue(r, "vhost")), ofOtherQueue)
 	return o, nil

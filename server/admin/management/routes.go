@@ -59,6 +59,8 @@ func (a *handlers) routes(add func(pattern string, f func(*http.Request) (any, e
 		"PUT /api/policies/{vhost}/{name}":    a.putPolicy,
 		"DELETE /api/policies/{vhost}/{name}": a.deletePolicy,
 
+		"POST " + policyPreviewPath: a.inVHost(a.previewPolicies),
+
 		"GET /api/connections":                a.inVHost(a.listConnections),
 		"GET /api/connections/{name}":         a.getConnection,
 		"DELETE /api/connections/{name}":      a.closeConnection,

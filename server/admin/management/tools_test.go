@@ -23,7 +23,7 @@ func TestStartOfNServiceBus(t *testing.T) {
 
 func TestOperatorPolicyBoundsTheOrdinaryOne(t *testing.T) {
 	server := start(t)
-	expect(t, server, `PUT /api/queues/%2F/q`, 201, ``)
+	expect(t, server, `PUT /api/queues/%2F/q {"arguments": {"x-queue-type": "quorum"}}`, 201, ``)
 	expect(t, server, `PUT /api/policies/%2F/p {"pattern": "^q", "definition": {"max-length": 9, "message-ttl": 60000, "delivery-limit": -1}}`, 201, ``)
 	const bounds = `{"max-length": 2, "message-ttl": 90000, "delivery-limit": 7}`
 	expect(t, server, `PUT /api/operator-policies/%2F/p {"pattern": ".*", "definition": `+bounds+`}`, 201, ``)

@@ -5,6 +5,8 @@ type Committed struct {
 	Group   string
 	Members int
 	Offsets map[Partition]int64 // offsets of the next records to read
+	// LastCommit is the time of the newest commit in Unix ms, or 0. Offsets that a mirror has copied do not count.
+	LastCommit int64
 }
 
 // Committed returns the committed offsets of the groups that this broker coordinates, in no particular order. It
@@ -22,6 +24,9 @@ func (c *Coordinator) Committed(wanted func(group string) bool) []Committed {
 				one := Committed{Group: g.ID, Offsets: make(map[Partition]int64, len(g.Offsets))}
 				for p, o := range g.Offsets {
 					one.Offsets[p] = o.Offset
+					if !o.Mirrored {
+						one.LastCommit = max(one.LastCommit, o.CommitTime)
+					}
 				}
 				switch {
 				case g.Consumer != nil:

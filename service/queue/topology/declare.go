@@ -82,9 +82,11 @@ func (s *Topology) DeclareQueue(ctx context.Context, d Declare) (Info, error) {
 		return Info{}, err
 	}
 	if !d.byBroker { // refusing a %DLQ% or %DELAY% queue would lose messages
-		if err := CheckNewQueue(s.Node.Image(), q, 0); err != nil {
+		release, err := s.creating.admit(s.Node.Image, q)
+		if err != nil {
 			return Info{}, err
 		}
+		defer release()
 	}
 	for began := time.Now(); ; {
 		changed := s.Node.Changed()

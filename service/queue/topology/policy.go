@@ -20,36 +20,44 @@ type Policy struct {
 	Operator    bool // an operator policy limits the values from arguments and ordinary policies
 }
 
-// policyKey returns the key under which the metadata stores a policy.
-func policyKey(vhost, name string, operator bool) meta.QueueName {
-	if operator {
-		name = meta.OperatorPrefix + name
+// Key returns the key under which the metadata stores the policy.
+func (p Policy) Key() meta.QueueName {
+	if p.Operator {
+		return meta.QueueName{VHost: p.VHost, Name: meta.OperatorPrefix + p.Name}
 	}
-	return meta.QueueName{VHost: vhost, Name: name}
+	return meta.QueueName{VHost: p.VHost, Name: p.Name}
+}
+
+// Command validates the policy, and returns the command that stores it.
+func (p Policy) Command(img *meta.Image) (c meta.SetPolicy, err error) {
+	definition, err := json.Marshal(p.Definition)
+	if err != nil {
+		return c, refusal.Errorf(refusal.Invalid, "the definition of policy '%s': %v", p.Name, err)
+	}
+	policy := meta.QueuePolicy{
+		Pattern: p.Pattern, ApplyTo: cmp.Or(p.ApplyTo, "all"), Priority: p.Priority, Definition: string(definition),
+	}
+	if err := cmp.Or(policy.Check(), policy.CheckLevel(img)); err != nil {
+		return c, refusal.Of(err)
+	}
+	if p.Name == "" || strings.HasPrefix(p.Name, meta.OperatorPrefix) {
+		return c, refusal.Errorf(refusal.Invalid, "%q is not a valid name for a policy", p.Name)
+	}
+	if p.Operator {
+		if err := policy.CheckOperator(img); err != nil {
+			return c, refusal.Of(err)
+		}
+	}
+	return meta.SetPolicy{Name: p.Key(), Policy: policy}, nil
 }
 
 // SetPolicy creates or replaces a policy.
 func (s *Topology) SetPolicy(ctx context.Context, p Policy) error {
-	definition, err := json.Marshal(p.Definition)
+	command, err := p.Command(s.Node.Image())
 	if err != nil {
-		return refusal.Errorf(refusal.Invalid, "the definition of policy '%s': %v", p.Name, err)
+		return err
 	}
-	if p.ApplyTo == "" {
-		p.ApplyTo = "all"
-	}
-	policy := meta.QueuePolicy{Pattern: p.Pattern, ApplyTo: p.ApplyTo, Priority: p.Priority, Definition: string(definition)}
-	if err := cmp.Or(policy.Check(), policy.CheckLevel(s.Node.Image())); err != nil {
-		return refusal.Of(err)
-	}
-	if p.Name == "" || strings.HasPrefix(p.Name, meta.OperatorPrefix) {
-		return refusal.Errorf(refusal.Invalid, "%q is not a valid name for a policy", p.Name)
-	}
-	if p.Operator {
-		if err := policy.CheckOperator(s.Node.Image()); err != nil {
-			return refusal.Of(err)
-		}
-	}
-	return s.change(ctx, meta.SetPolicy{Name: policyKey(p.VHost, p.Name, p.Operator), Policy: policy})
+	return s.change(ctx, command)
 }
 
 // DeletePolicy deletes a policy.
@@ -63,7 +71,7 @@ func (s *Topology) DeleteOperatorPolicy(ctx context.Context, vhost, name string)
 }
 
 func (s *Topology) deletePolicy(ctx context.Context, vhost, name string, operator bool) error {
-	key := policyKey(vhost, name, operator)
+	key := Policy{VHost: vhost, Name: name, Operator: operator}.Key()
 	if s.Node.Image().Policies.Get(key) == nil {
 		return refusal.Errorf(refusal.NotFound, "no policy '%s' in vhost '%s'", name, vhost)
 	}

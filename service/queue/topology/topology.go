@@ -25,6 +25,7 @@ type Topology struct {
 	absences    absences
 	orphansLeft atomic.Bool        // deleteOrphans has failed
 	declaring   singleflight.Group // see Ensure
+	creating    newQueues
 }
 
 // New returns a Topology. Call Start to begin its background work.

@@ -1,0 +1,80 @@
+package clitest
+
+import (
+	"io"
+	"strings"
+	"testing"
+
+	"github.com/balsa-broker/balsa/cli"
+)
+
+// hesitantUser is a terminal at which something happens between the first question and its answer, which is yes. The
+// answer to a second question is no.
+type hesitantUser struct {
+	meanwhile func()
+	keys      io.Reader
+}
+
+func (*hesitantUser) IsTerminal() bool { return true }
+
+func (u *hesitantUser) Read(p []byte) (int, error) {
+	if u.keys == nil {
+		u.meanwhile()
+		u.keys = strings.NewReader("y\nn\n")
+	}
+	return u.keys.Read(p)
+}
+
+func TestAnswerCoversOnlyWhatTheQuestionShowed(t *testing.T) {
+	t.Parallel()
+	c := commands{t, testBroker(t, nil)}
+	c.must("queue declare jobs")
+	c.must("topic create orders -p 1")
+	c.feed("publish --queue jobs", "a\nb\n")
+	publish := func() { c.feed("publish --queue jobs", "c\n") }
+	recreate := func() {
+		c.must("topic delete orders")
+		c.must("topic create orders -p 1")
+		c.feed("produce orders", "a\n")
+	}
+	for _, step := range []struct {
+		line      string
+		meanwhile func()
+		asksAgain string
+	}{
+		{"queue purge jobs", publish, "purged (3 messages)"},
+		{"queue delete jobs", publish, "deleted (4 messages"},
+		{"policy set short --pattern jobs max-length=1", publish, "up to 4 messages at once"},
+		{"topic delete orders", recreate, "would be deleted (1 record)"},
+		{"topic delete orders", recreate, "would be deleted (1 record)"},
+		{"topic empty orders", recreate, "up to 1 record"},
+		{"topic alter orders -c retention.bytes=1", func() { c.feed("produce orders", "b\n") }, "up to 2 records"},
+	} {
+		var screen fakeTerminal
+		args := append(strings.Fields("balsa "+step.line), "--brokers", c.addr)
+		cli.Run(t.Context(), args, &hesitantUser{meanwhile: step.meanwhile}, &screen, &screen)
+		_, second, _ := strings.Cut(screen.String(), "the effect has changed")
+		if !strings.Contains(second, step.asksAgain) || !strings.HasSuffix(second, "nothing was changed\n") {
+			t.Errorf("%s printed\n%s\nwant a second question with %q", step.line, &screen, step.asksAgain)
+		}
+	}
+	c.must("queue purge jobs --dry-run", "5 messages")
+}
+
+func TestDeletingAPolicyWarnsOfTheOneThatTakesOver(t *testing.T) {
+	t.Parallel()
+	c := commands{t, testBroker(t, nil)}
+	c.must("queue declare jobs")
+	c.must("policy set keep --pattern jobs --priority 5 max-length=100")
+	c.must("policy set short --pattern .* max-length=1")
+	c.feed("publish --queue jobs", "a\nb\nc\n")
+	const want = "policy short takes over, and its max-length can delete messages from jobs: up to 2 messages at once"
+	for _, line := range []string{"policy delete keep --dry-run", "policy delete keep"} {
+		var screen strings.Builder
+		args := append(strings.Fields("balsa "+line), "--brokers", c.addr)
+		cli.Run(t.Context(), args, strings.NewReader(""), &screen, &screen)
+		if !strings.Contains(screen.String(), want) {
+			t.Errorf("%s printed %q, want %q", line, &screen, want)
+		}
+	}
+}
