@@ -112,7 +112,7 @@ func (v *visit) seesAnExchange(vhost string) bool {
 }
 
 // pageLink matches a link to a page of the console. Templates escape all data, so no name or record can match it.
-var pageLink = regexp.MustCompile(`<a ([^>]*)href="` + pageRoot + `([a-z/-]+)\??([^"#]*)"[^>]*>(.*?)</a>`)
+var pageLink = regexp.MustCompile(`<a ([^>]*)href="` + pageRoot + `([a-z/-]+)\??([^"]*)"[^>]*>(.*?)</a>`)
 
 // withoutForbidden removes the tabs and actions that the visitor may not use from a rendered page. Other links to
 // forbidden pages become text, because they are part of a sentence or a table.
