@@ -12,7 +12,8 @@ import (
 	"github.com/balsa-broker/balsa/service/queue/message"
 )
 
-// exchange is the compiled, immutable form of an exchange and its bindings. It is built on first use after a change.
+// exchange is the compiled, immutable form of an exchange and its bindings. It is built on first use after a change,
+// or by Compile.
 //
 // An exchange may gain a binding for every client that connects. A new form therefore shares its tables with the
 // previous form, and copies only the parts that lead to the added and removed bindings.
@@ -22,7 +23,8 @@ type exchange struct {
 	of        meta.Bindings
 	version   version
 
-	all      list                         // fanout and headers
+	all      list                         // fanout, and the bindings of a headers exchange that have no condition
+	byField  persistent.Map[field, list]  // headers
 	byKey    persistent.Map[string, list] // direct
 	patterns *node                        // topic; nil if there are no bindings
 	hashed   hashTable                    // x-consistent-hash and x-local-random
@@ -111,8 +113,9 @@ func compile(x *meta.Exchange, before any) any {
 		if added, removed, ok := x.Bindings.Changes(&old.of); ok {
 			c := *old
 			c.of, c.version, c.byKey = x.Bindings, old.version+1, old.byKey.Fork()
+			c.byField = old.byField.Fork()
 			for _, b := range removed {
-				c.update(b.Key, func(l list) list { return l.without(c.version, b) })
+				c.remove(b)
 			}
 			for _, b := range slices.Backward(added) {
 				c.add(b)
@@ -130,6 +133,13 @@ func compile(x *meta.Exchange, before any) any {
 	return c
 }
 
+// Compile builds the tables of all exchanges that have changed, which the next messages would otherwise do.
+func Compile(img *meta.Image) {
+	for _, x := range img.Exchanges() {
+		x.Compiled(compile)
+	}
+}
+
 // add compiles a binding and adds it to the tables.
 func (c *exchange) add(b *meta.Binding) {
 	arguments := readArguments(b.Arguments)
@@ -142,14 +152,25 @@ func (c *exchange) add(b *meta.Binding) {
 		return
 	case "headers":
 		to.matcher = newMatcher(arguments)
+		c.addByHeaders(to)
+		return
 	}
 	c.update(b.Key, func(l list) list { return l.with(c.version, to) })
+}
+
+// remove takes a binding out of the tables.
+func (c *exchange) remove(b *meta.Binding) {
+	if c.kind == "headers" {
+		c.removeByHeaders(b)
+		return
+	}
+	c.update(b.Key, func(l list) list { return l.without(c.version, b) })
 }
 
 // update replaces the list that holds the bindings with a key.
 func (c *exchange) update(key string, change func(list) list) {
 	switch c.kind {
-	case "fanout", "headers":
+	case "fanout":
 		c.all = change(c.all)
 	case "direct":
 		if l := change(c.byKey.Get(key)); l.empty() {
@@ -173,8 +194,10 @@ func readArguments(b string) fieldtable.Table {
 // match follows the bindings that match the message.
 func (c *exchange) match(r *run) {
 	switch c.kind {
-	case "fanout", "headers":
+	case "fanout":
 		r.follow(c.all, r.m.RoutingKey)
+	case "headers":
+		c.matchHeaders(r)
 	case "direct":
 		r.follow(c.byKey.Get(r.m.RoutingKey), r.m.RoutingKey)
 		for _, key := range r.more {

@@ -27,6 +27,13 @@ const maxFew = 16
 
 func (l list) empty() bool { return len(l.few) == 0 && l.many == nil }
 
+func (l list) len() int {
+	if l.many != nil {
+		return l.many.set.Len()
+	}
+	return len(l.few)
+}
+
 // with returns the list with one more binding.
 func (l list) with(v version, b binding) list {
 	if l.many == nil && len(l.few) < maxFew {
