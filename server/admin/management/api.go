@@ -205,8 +205,7 @@ func (a *handlers) handler(f func(*http.Request) (any, error)) http.Handler {
 		defer session.Close()
 		r.Body = http.MaxBytesReader(w, r.Body, maxBody)
 		result, err := f(r)
-		stream, inPieces := result.(streamed)
-		if inPieces {
+		if stream, ok := result.(streamed); ok {
 			result = stream.result
 		}
 		if list, ok := result.([]object); ok && err == nil {
@@ -224,11 +223,6 @@ func (a *handlers) handler(f func(*http.Request) (any, error)) http.Handler {
 		}
 		if s, ok := result.(status); ok {
 			w.WriteHeader(int(s))
-			return
-		}
-		if inPieces {
-			w.Header().Set("Content-Type", "application/json")
-			_ = streamJSON(w, result) // fails only if the client has disconnected
 			return
 		}
 		a.writeJSON(w, http.StatusOK, result)
@@ -268,18 +262,15 @@ func (a *handlers) writeError(w http.ResponseWriter, r *http.Request, err error)
 }
 
 func (a *handlers) writeJSON(w http.ResponseWriter, code int, v any) {
-	body, encoded := v.(encodedJSON)
-	var err error
-	if !encoded {
-		body, err = json.Marshal(v)
-	}
-	if err != nil {
-		a.Logger.Error("Cannot encode a response of the management API", "err", err)
-		code, body = http.StatusInternalServerError, []byte(`{"error":"Internal Server Error"}`)
-	}
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(code)
-	_, _ = w.Write(body) // fails only if the client has disconnected
+
+	// Any other error means that the client has disconnected.
+	err := streamJSON(w, v)
+	_, badValue := errors.AsType[*json.UnsupportedValueError](err)
+	if _, badMarshaler := errors.AsType[*json.MarshalerError](err); badMarshaler || badValue {
+		a.Logger.Error("Cannot encode a response of the management API", "err", err)
+	}
 }
 
 // decodeBody decodes the JSON body of a request into the argument `into`. An empty body is not an error and changes

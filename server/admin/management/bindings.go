@@ -29,8 +29,6 @@ type binding struct {
 	// Properties distinguishes bindings that have the same source and target. It consists of the routing key, followed
 	// by a hash of the arguments if there are any.
 	Properties string `json:"properties_key,omitempty"`
-
-	stored *meta.Binding
 }
 
 func propertiesKey(key, arguments string) string {
@@ -45,13 +43,27 @@ func propertiesKey(key, arguments string) string {
 	return out
 }
 
+// bindingRow is a binding in a list. It refers to the metadata, because a copy of all bindings may not fit into memory.
+type bindingRow struct {
+	source *meta.QueueName
+	target string
+	*meta.Binding
+}
+
+func (b bindingRow) targetType() string {
+	if b.Exchange != "" {
+		return "exchange"
+	}
+	return "queue"
+}
+
 // bindings calls f for each binding of a virtual host, or of all if vhost is empty. This includes the implicit binding
 // of each queue to the default exchange.
-func (a *handlers) bindings(vhost string, f func(*binding)) {
+func (a *handlers) bindings(vhost string, f func(bindingRow)) {
 	img := a.Node.Image()
 	for t := range img.Queues() {
 		if q := t.Queue; vhost == "" || q.VHost == vhost {
-			f(&binding{VHost: q.VHost, Target: q.Name, TargetType: "queue", Key: q.Name, Arguments: object{}, Properties: propertiesKey(q.Name, "")})
+			f(bindingRow{&meta.QueueName{VHost: q.VHost}, q.Name, &meta.Binding{Key: q.Name}})
 		}
 	}
 	for name, x := range img.Exchanges() {
@@ -59,8 +71,10 @@ func (a *handlers) bindings(vhost string, f func(*binding)) {
 			continue
 		}
 		for stored := range x.Bindings.All() {
-			if b := describeBinding(img, name, stored); b != nil {
-				f(b)
+			if stored.Exchange != "" {
+				f(bindingRow{&name, stored.Exchange, stored})
+			} else if t := img.TopicByID(stored.Topic); t != nil {
+				f(bindingRow{&name, declared(t).Name, stored})
 			}
 		}
 	}
@@ -72,7 +86,6 @@ func describeBinding(img *meta.Image, source meta.QueueName, stored *meta.Bindin
 		Source: source.Name, VHost: source.VHost, Target: stored.Exchange, TargetType: "exchange", Key: stored.Key,
 		Arguments:  JSONTable(storedArguments(stored.Arguments)),
 		Properties: propertiesKey(stored.Key, stored.Arguments),
-		stored:     stored,
 	}
 	if stored.Exchange == "" {
 		t := img.TopicByID(stored.Topic)
@@ -84,17 +97,22 @@ func describeBinding(img *meta.Image, source meta.QueueName, stored *meta.Bindin
 	return b
 }
 
-var bindingColumns = []column[*binding]{
-	{name: "arguments", value: func(b *binding) any { return object(b.Arguments) }},
-	{name: "destination", value: func(b *binding) any { return b.Target }},
-	{name: "destination_type", value: func(b *binding) any { return b.TargetType }},
-	{name: "properties_key", value: func(b *binding) any { return b.Properties }},
-	{name: "routing_key", value: func(b *binding) any { return b.Key }},
-	{name: "source", value: func(b *binding) any { return b.Source }},
-	{name: "vhost", value: func(b *binding) any { return b.VHost }},
+var bindingColumns = []column[bindingRow]{
+	{name: "arguments", value: func(b bindingRow) any { return JSONTable(storedArguments(b.Arguments)) }},
+	{name: "destination", value: func(b bindingRow) any { return b.target }},
+	{name: "destination_type", value: func(b bindingRow) any { return b.targetType() }},
+	{name: "properties_key", value: func(b bindingRow) any { return propertiesKey(b.Key, b.Arguments) }},
+	{name: "routing_key", value: func(b bindingRow) any { return b.Key }},
+	{name: "source", value: func(b bindingRow) any { return b.source.Name }},
+	{name: "vhost", value: func(b bindingRow) any { return b.source.VHost }},
 }
 
-func (b *binding) object() object { return (&largeList[*binding]{columns: bindingColumns}).object(b) }
+// compareBindingRows approximates the order of the properties keys, without computing them.
+func compareBindingRows(a, b bindingRow) int {
+	return cmp.Or(strings.Compare(a.source.VHost, b.source.VHost), strings.Compare(a.source.Name, b.source.Name),
+		strings.Compare(a.targetType(), b.targetType()), strings.Compare(a.target, b.target),
+		strings.Compare(cmp.Or(a.Key, "~"), cmp.Or(b.Key, "~")), strings.Compare(a.Arguments, b.Arguments))
+}
 
 func compareBindings(a, b *binding) int {
 	if c := cmp.Or(strings.Compare(a.VHost, b.VHost), strings.Compare(a.Source, b.Source)); c != 0 {
@@ -105,19 +123,19 @@ func compareBindings(a, b *binding) int {
 }
 
 // filterBindings lists the bindings of a virtual host that the client may see, and for which keep returns true.
-func (a *handlers) filterBindings(r *http.Request, vhost string, keep func(*binding) bool) *largeList[*binding] {
-	list := &largeList[*binding]{columns: bindingColumns}
+func (a *handlers) filterBindings(r *http.Request, vhost string, keep func(bindingRow) bool) *largeList[bindingRow] {
+	list := &largeList[bindingRow]{columns: bindingColumns}
 	sees := a.visibility(r)
-	a.bindings(vhost, func(b *binding) {
+	a.bindings(vhost, func(b bindingRow) {
 		onTarget := auth.OnQueue
-		if b.TargetType == "exchange" {
+		if b.Exchange != "" {
 			onTarget = auth.OnExchange
 		}
-		if keep(b) && sees(auth.OnExchange, b.VHost, b.Source) && sees(onTarget, b.VHost, b.Target) {
+		if in := b.source.VHost; keep(b) && sees(auth.OnExchange, in, b.source.Name) && sees(onTarget, in, b.target) {
 			list.rows = append(list.rows, b)
 		}
 	})
-	slices.SortFunc(list.rows, compareBindings)
+	slices.SortFunc(list.rows, compareBindingRows)
 	return list
 }
 
@@ -125,7 +143,7 @@ func (a *handlers) filterBindings(r *http.Request, vhost string, keep func(*bind
 // those to exchanges.
 func (a *handlers) listBindings(r *http.Request, vhost string) (any, error) {
 	kind := r.URL.Query().Get("destination_type")
-	return a.filterBindings(r, vhost, func(b *binding) bool { return kind == "" || b.TargetType == kind }), nil
+	return a.filterBindings(r, vhost, func(b bindingRow) bool { return kind == "" || b.targetType() == kind }), nil
 }
 
 // countBindings returns the number of bindings of an exchange whose destinations the client may see.
@@ -149,7 +167,7 @@ func (a *handlers) bindingsOfQueue(r *http.Request) (any, error) {
 	}
 	name := pathValue(r, "name")
 	return a.filterBindings(r, pathValue(r, "vhost"),
-		func(b *binding) bool { return b.TargetType == "queue" && b.Target == name }), nil
+		func(b bindingRow) bool { return b.Exchange == "" && b.target == name }), nil
 }
 
 func (a *handlers) bindingsFromExchange(r *http.Request) (any, error) {
@@ -157,7 +175,7 @@ func (a *handlers) bindingsFromExchange(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return a.filterBindings(r, vhost, func(b *binding) bool { return b.Source == name }), nil
+	return a.filterBindings(r, vhost, func(b bindingRow) bool { return b.source.Name == name }), nil
 }
 
 func (a *handlers) bindingsToExchange(r *http.Request) (any, error) {
@@ -166,7 +184,7 @@ func (a *handlers) bindingsToExchange(r *http.Request) (any, error) {
 		return nil, err
 	}
 	return a.filterBindings(r, vhost,
-		func(b *binding) bool { return b.TargetType == "exchange" && b.Target == name }), nil
+		func(b bindingRow) bool { return b.Exchange != "" && b.target == name }), nil
 }
 
 // bindingEnds reads the source and the destination from the path. The kind of the destination is q or e.
@@ -188,8 +206,8 @@ func (a *handlers) bindingEnds(r *http.Request) (*binding, error) {
 	return b, nil
 }
 
-func (b *binding) sameEnds(o *binding) bool {
-	return b.Source == o.Source && b.Target == o.Target && b.TargetType == o.TargetType
+func (b *binding) sameEnds(o bindingRow) bool {
+	return b.Source == o.source.Name && b.Target == o.target && b.TargetType == o.targetType()
 }
 
 func (a *handlers) bindingsBetween(r *http.Request) (any, error) {
@@ -201,17 +219,19 @@ func (a *handlers) bindingsBetween(r *http.Request) (any, error) {
 }
 
 // findBinding returns the binding that the path identifies by its properties key.
-func (a *handlers) findBinding(r *http.Request) (*binding, error) {
+func (a *handlers) findBinding(r *http.Request) (*bindingRow, error) {
 	ends, err := a.bindingEnds(r)
 	if err != nil {
 		return nil, err
 	}
-	var found *binding
-	a.bindings(ends.VHost, func(b *binding) {
+	var found *bindingRow
+	props := pathValue(r, "props")
+	a.bindings(ends.VHost, func(b bindingRow) {
 		// The path was unescaped once. Some clients escape the properties key again and others do not, so accept both
 		// forms.
-		if props := pathValue(r, "props"); b.sameEnds(ends) && (b.Properties == props || b.stored != nil && b.stored.Arguments == "" && b.Key == props) {
-			found = b
+		unescaped := b.source.Name != "" && b.Arguments == "" && b.Key == props
+		if ends.sameEnds(b) && (unescaped || propertiesKey(b.Key, b.Arguments) == props) {
+			found = new(b)
 		}
 	})
 	if found == nil {
@@ -225,7 +245,7 @@ func (a *handlers) getBinding(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return b.object(), nil
+	return (&largeList[bindingRow]{columns: bindingColumns}).object(*b), nil
 }
 
 func (a *handlers) bind(r *http.Request) (any, error) {
@@ -264,11 +284,11 @@ func (a *handlers) unbind(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if b.stored == nil {
+	if b.source.Name == "" {
 		return nil, badRequest("queues cannot be unbound from the default exchange")
 	}
 	return noBody, sessionOf(r.Context()).Unbind(r.Context(), queue.Binding{
-		VHost: b.VHost, Source: b.Source, Target: b.Target, ToExchange: b.TargetType == "exchange", Key: b.Key,
-		Arguments: storedArguments(b.stored.Arguments),
+		VHost: b.source.VHost, Source: b.source.Name, Target: b.target, ToExchange: b.Exchange != "", Key: b.Key,
+		Arguments: storedArguments(b.Arguments),
 	})
 }

@@ -1,6 +1,7 @@
 package management
 
 import (
+	"bufio"
 	"net/http"
 	"slices"
 	"strings"
@@ -37,12 +38,11 @@ func (a *handlers) exportDefinitions(r *http.Request, only string) (any, error) 
 		}
 	}
 	sortBy(queues, "vhost", "name")
-	bindings := []object{}
-	for _, b := range a.filterBindings(r, only, func(b *binding) bool { return b.Source != "" }).rows {
-		o := b.object()
-		delete(o, "properties_key")
-		bindings = append(bindings, o)
-	}
+	list := a.filterBindings(r, only, func(b bindingRow) bool { return b.source.Name != "" })
+	list.columns = slices.DeleteFunc(slices.Clone(list.columns), func(c column[bindingRow]) bool {
+		return c.name == "properties_key" || (c.name == "vhost" && only != "")
+	})
+	bindings := piecewise(func(w *bufio.Writer) error { return list.write(w, "") })
 	policies := a.policies(only, false)
 	for _, p := range a.policies(only, true) {
 		value := object{"pattern": p["pattern"], "apply-to": p["apply-to"], "priority": p["priority"], "definition": p["definition"]}
@@ -64,7 +64,7 @@ func (a *handlers) exportDefinitions(r *http.Request, only string) (any, error) 
 		all["topic_permissions"] = topicPermissions(img, "", "")
 		return all, nil
 	}
-	for _, o := range slices.Concat(queues, exchanges, bindings, policies, parameters) {
+	for _, o := range slices.Concat(queues, exchanges, policies, parameters) {
 		delete(o, "vhost")
 	}
 	all["rabbitmq_definition_format"], all["original_vhost_name"] = "single_virtual_host", only

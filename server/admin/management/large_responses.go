@@ -9,13 +9,14 @@ import (
 	"maps"
 	"net/http"
 	"slices"
+	"sync"
 	"time"
 	"unicode/utf8"
 
 	"github.com/balsa-broker/balsa/cluster/api"
 )
 
-// This file bounds the memory of responses with messages.
+// This file bounds the memory of responses with messages, and of lists.
 
 const (
 	// smallResponse is the size of the messages up to which a response needs no reservation.
@@ -62,12 +63,24 @@ func (b encodedProperties) MarshalJSON() ([]byte, error) {
 	return json.Marshal(p)
 }
 
-// streamed is a result that is written in pieces, because escaping can make it six times as large.
+var responseWriters = sync.Pool{New: func() any { return bufio.NewWriterSize(nil, writePiece) }}
+
+// streamed is a result with messages, which the permissions of a list do not filter.
 type streamed struct{ result any }
 
-// streamJSON writes what json.Marshal returns for v.
+// piecewise is a value that computes its JSON while it is written.
+type piecewise func(w *bufio.Writer) error
+
+// streamJSON writes what json.Marshal returns for v. It writes in pieces, because a list can be as large as the
+// broker's state, and escaping can make a message six times as large.
 func streamJSON(to io.Writer, v any) error {
-	w := bufio.NewWriterSize(to, writePiece)
+	w := responseWriters.Get().(*bufio.Writer)
+	w.Reset(to)
+	defer func() {
+		w.Reset(nil)
+		responseWriters.Put(w)
+	}()
+
 	if err := streamValue(w, v); err != nil {
 		return err
 	}
@@ -76,6 +89,9 @@ func streamJSON(to io.Writer, v any) error {
 
 // streamValue may ignore the errors of single bytes, because w repeats the first error in each later call.
 func streamValue(w *bufio.Writer, v any) error {
+	if write, ok := v.(piecewise); ok {
+		return write(w)
+	}
 	if o, ok := v.(object); ok && len(o) > 0 {
 		return streamObject(w, o)
 	}

@@ -1,6 +1,7 @@
 package management
 
 import (
+	"bufio"
 	"context"
 	"encoding/json"
 	"math"
@@ -39,9 +40,6 @@ func valueIf(condition bool, value any) any {
 	}
 	return absent
 }
-
-// encodedJSON is a response that is already encoded.
-type encodedJSON []byte
 
 // pageable is implemented by every largeList.
 type pageable interface {
@@ -93,23 +91,20 @@ func (l *largeList[T]) paginate(ctx context.Context, query url.Values) (any, err
 		return nil, err
 	}
 	l.rows = rows
-	items, err := l.encode(ctx, query.Get("columns"))
-	if err != nil || envelope == nil {
-		return encodedJSON(items), err
+	items := piecewise(func(w *bufio.Writer) error { return l.write(w, query.Get("columns")) })
+	if envelope == nil {
+		return items, ctx.Err()
 	}
-	envelope["items"] = json.RawMessage(items)
-	return envelope, nil
+	envelope["items"] = items
+	return envelope, ctx.Err()
 }
 
-// encode returns the rows as a JSON array. If the comma-separated list of columns is not empty, the objects have only
+// write writes the rows as a JSON array. If the comma-separated list of columns is not empty, the objects have only
 // those fields, and no field that is null.
-func (l *largeList[T]) encode(ctx context.Context, list string) (b []byte, err error) {
+func (l *largeList[T]) write(w *bufio.Writer, list string) (err error) {
 	columns := l.selected(list)
-	b = append(b, '[')
+	b := []byte{'['}
 	for i, row := range l.rows {
-		if err := ctx.Err(); err != nil {
-			return nil, err
-		}
 		if i > 0 {
 			b = append(b, ',')
 		}
@@ -124,12 +119,16 @@ func (l *largeList[T]) encode(ctx context.Context, list string) (b []byte, err e
 				b = append(b, ',')
 			}
 			if b, err = appendField(b, c.name, v); err != nil {
-				return nil, err
+				return err
 			}
 		}
-		b = append(b, '}')
+		if _, err := w.Write(append(b, '}')); err != nil {
+			return err
+		}
+		b = b[:0]
 	}
-	return append(b, ']'), nil
+	_, err = w.Write(append(b, ']'))
+	return err
 }
 
 // selected returns the columns that a comma-separated list of dotted paths selects. An empty list selects all columns

@@ -1,7 +1,9 @@
 package management
 
 import (
+	"bytes"
 	"encoding/json"
+	"io"
 	"math"
 	"net/url"
 	"reflect"
@@ -50,12 +52,9 @@ func TestLargeListAnswersLikeAListOfObjects(t *testing.T) {
 		}
 		encode := func(result any, err error) any {
 			testkit.Must(t, err)
-			body, encoded := result.(encodedJSON)
-			if !encoded {
-				body, err = json.Marshal(result)
-				testkit.Must(t, err)
-			}
-			return decoded(body)
+			var body bytes.Buffer
+			testkit.Must(t, streamJSON(&body, result))
+			return decoded(body.Bytes())
 		}
 		got, want := encode(list.paginate(t.Context(), query)), encode(paginate(t.Context(), objects, query))
 		if want == nil || !reflect.DeepEqual(got, want) {
@@ -70,7 +69,10 @@ func TestLargeListComputesOnlyTheSelectedPage(t *testing.T) {
 		{name: "selected", value: func(int) any { computed++; return 1 }},
 		{name: "other", value: func(int) any { t.Error("an unselected field was computed"); return 1 }},
 	}}
-	_, err := list.paginate(t.Context(), url.Values{"page": {"3"}, "page_size": {"10"}, "columns": {"selected"}})
+	query := url.Values{"page": {"3"}, "page_size": {"10"}, "columns": {"selected"}}
+	page, err := list.paginate(t.Context(), query)
+	testkit.Must(t, err)
+	err = streamJSON(io.Discard, page)
 	if err != nil || computed != 10 {
 		t.Errorf("%d rows were computed for a page of 10: %v", computed, err)
 	}
