@@ -102,20 +102,13 @@ func (f fsm) Restore(r io.ReadCloser) error {
 // readImage reads a snapshot's image, and closes it.
 func readImage(r io.ReadCloser) (*meta.Image, error) {
 	defer func() { _ = r.Close() }()
-	b, err := io.ReadAll(io.LimitReader(r, maxImage+1))
-	if err != nil {
-		return nil, fmt.Errorf("read a metadata snapshot: %w", err)
-	}
-	if len(b) > maxImage {
-		return nil, fmt.Errorf("a metadata snapshot of more than %d bytes", maxImage)
-	}
-	return meta.DecodeImage(b)
+	return meta.ReadImage(r, maxImage)
 }
 
 type snapshot struct{ img *meta.Image }
 
 func (s snapshot) Persist(sink raft.SnapshotSink) error {
-	if _, err := sink.Write(meta.EncodeImage(s.img)); err != nil {
+	if err := meta.WriteImage(sink, s.img); err != nil {
 		_ = sink.Cancel()
 		return err
 	}

@@ -19,8 +19,10 @@ var ErrTooNew = errors.New("meta: written by a newer version")
 
 // writer encodes values so that equal values have equal encodings. Integers are varints (zigzag if signed), random
 // identifiers are 8 bytes big-endian, strings and lists begin with their length, and maps are sorted by key.
-
-type writer struct{ b []byte }
+type writer struct {
+	b    []byte
+	sink *sink // if set, it receives b in pieces
+}
 
 func (w *writer) byte(v byte)      { w.b = append(w.b, v) }
 func (w *writer) uvarint(v uint64) { w.b = binary.AppendUvarint(w.b, v) }
@@ -32,6 +34,9 @@ func (w *writer) bool(v bool) { w.flags(v) }
 func (w *writer) string(s string) {
 	w.uvarint(uint64(len(s)))
 	w.b = append(w.b, s...)
+	if w.sink != nil && len(w.b) >= pieceBytes {
+		w.flush()
+	}
 }
 
 func (w *writer) nodes(nodes []int32) { writeList(w, nodes, w.int32) }
@@ -87,6 +92,9 @@ func (w *writer) changes(m map[string]*string) { writeChanges(w, m, w.string) }
 type reader struct {
 	binfields.Reader
 	what string // the first invalid field, if any
+
+	later      [][]byte // the pieces of the input that follow Rest
+	laterBytes int
 }
 
 func newReader(b []byte) *reader { return &reader{Reader: binfields.Reader{Rest: b}} }
@@ -106,6 +114,7 @@ func (r *reader) bool() bool {
 
 // uvarint accepts only the shortest form, so that a value has one encoding.
 func (r *reader) uvarint() uint64 {
+	r.need(binary.MaxVarintLen64)
 	b := r.Rest
 	v := r.Uvarint()
 	if n := len(b) - len(r.Rest); n > 1 && b[n-1] == 0 {
@@ -153,7 +162,14 @@ func (r *reader) setting() string {
 }
 
 // count reads a list's length; each element takes at least size bytes.
-func (r *reader) count(size int) int { return r.Count(r.uvarint(), size) }
+func (r *reader) count(size int) int {
+	n := r.uvarint()
+	if r.Bad || n > uint64((len(r.Rest)+r.laterBytes)/size) {
+		r.Fail()
+		return 0
+	}
+	return int(n)
+}
 
 func (r *reader) topicID() (t TopicID) {
 	copy(t[:], r.Bytes(len(t)))
@@ -214,7 +230,7 @@ func (r *reader) changes() map[string]*string { return readChanges(r, r.string) 
 
 // end returns the first error. Trailing bytes are an error too.
 func (r *reader) end() error {
-	if len(r.Rest) > 0 {
+	if !r.Bad && len(r.Rest)+r.laterBytes > 0 {
 		r.fail("trailing bytes")
 	}
 	if r.Bad {

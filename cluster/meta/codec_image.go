@@ -40,6 +40,12 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 //	+-----------------------------------------------------------------------------+
 func EncodeImage(img *Image) []byte {
 	w := &writer{b: make([]byte, 0, 256+64*img.PartitionCount+256*img.TopicCount()+48*img.BindingCount)}
+	w.image(img)
+	return binary.BigEndian.AppendUint32(w.b, crc32.Checksum(w.b, castagnoli))
+}
+
+// image writes all but the CRC.
+func (w *writer) image(img *Image) {
 	w.b = append(w.b, imageMagic...)
 	version := byte(1)
 	marks := img.marks()
@@ -102,11 +108,15 @@ func EncodeImage(img *Image) []byte {
 	if version >= 7 {
 		w.sections(img)
 	}
-	return binary.BigEndian.AppendUint32(w.b, crc32.Checksum(w.b, castagnoli))
 }
 
 // DecodeImage decodes the output of EncodeImage. The image does not alias b.
-func DecodeImage(b []byte) (*Image, error) {
+func DecodeImage(b []byte) (*Image, error) { return decodeImage([][]byte{b}) }
+
+// decodeImage decodes and consumes the pieces of an encoding. The first has the whole header, and the last the whole
+// CRC.
+func decodeImage(pieces [][]byte) (*Image, error) {
+	b := pieces[0]
 	if len(b) < len(imageMagic)+1+4 || string(b[:len(imageMagic)]) != imageMagic {
 		return nil, fmt.Errorf("%w: not a metadata image", ErrCorrupt)
 	}
@@ -114,11 +124,20 @@ func DecodeImage(b []byte) (*Image, error) {
 	if version < 1 || version > imageVersion {
 		return nil, fmt.Errorf("%w: metadata image version %d, this broker knows %d", ErrTooNew, version, imageVersion)
 	}
-	body, sum := b[:len(b)-4], binary.BigEndian.Uint32(b[len(b)-4:])
-	if crc32.Checksum(body, castagnoli) != sum {
+
+	// Separate and verify the CRC.
+	last := pieces[len(pieces)-1]
+	pieces[len(pieces)-1] = last[:len(last)-4]
+	r, sum := &reader{later: pieces}, uint32(0)
+	for _, piece := range pieces {
+		sum = crc32.Update(sum, castagnoli, piece)
+		r.laterBytes += len(piece)
+	}
+	if sum != binary.BigEndian.Uint32(last[len(last)-4:]) {
 		return nil, fmt.Errorf("%w: metadata image has a bad CRC", ErrCorrupt)
 	}
-	r := newReader(body[len(imageMagic)+1:])
+
+	r.Bytes(len(imageMagic) + 1)
 	img := NewImage()
 	img.Version = r.uvarint()
 	img.removed = img.Version
