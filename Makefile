@@ -187,7 +187,7 @@ rabbitmq-amqp: build ## run rabbitmq-amqp-go-client's own test suite, for AMQP 1
 	$(CHECK) $@ $@-sasl -- $(RABBITMQ_AMQP)
 
 ##@ Long safety tests
-.PHONY: mutation-tests crash corruption-tests ledger-tests deletions move-tests restart-tests abort-tests restore-tests model-tests parity planned-work overload bystanders robustness robustness-ci fuzz
+.PHONY: mutation-tests crash corruption-tests ledger-tests deletions move-tests restart-tests abort-tests restore-tests model-tests parity planned-work overload stored-state bystanders robustness robustness-ci fuzz
 
 mutation-tests: ## remove each safety rule from the code and check that a test fails (half an hour; RULE=15 or Q1: one rule; PACKAGES=queue: by package; LIST=1: list the tests)
 	$(GO) -C internal/tools run ./mutate $(if $(RULE),-rule $(RULE)) $(if $(PACKAGES),-packages '$(value PACKAGES)') $(if $(LIST),-list)
@@ -240,6 +240,10 @@ planned-work: build ## run AMQP 1.0 and ZeroMQ clients through restarts, moves, 
 
 overload: ## flood three brokers that have slow disks and little memory (minutes; OVERLOAD="-limits 192 -sync 1s")
 	$(GO) test -tags integration -count=1 -v -timeout 0 -run Fit ./integration/overload -phase 20s $(OVERLOAD)
+
+stored-state: build ## fill a broker of 256 MiB with each kind of state, list it, restart and delete it (half an hour; KINDS=bindings,offsets)
+	BALSA_BIN=$(or $(BALSA_BIN),$(CURDIR)/$(BALSA)) $(GO) test -tags integration -count=1 -v -timeout 0 -run FullBroker \
+	  ./integration/growth -fill $(or $(KINDS),all)
 
 bystanders: build ## check that troubles do not stop other clients, with TIMES (12) seeds from SEED (0) on, at LIMITS (256,1024) MiB (minutes; BYSTANDERS="-troubles peek")
 	BALSA_BIN=$(or $(BALSA_BIN),$(CURDIR)/$(BALSA)) $(GO) test -tags integration -count=1 -timeout 0 -v -run '^TestBystanders' \

@@ -40,6 +40,9 @@ type TopicSpec struct {
 	Configs           map[string]string
 	// Temporary marks the topic of a temporary queue, whose Assignment may name a drained broker.
 	Temporary bool
+	// Needed marks a topic that the brokers create for messages or state that they have already accepted. Like an
+	// internal topic, it is created although memory is short.
+	Needed bool
 	// Origin is set for the copy of a mirror's source topic.
 	Origin *meta.MirrorOrigin
 }
@@ -59,6 +62,9 @@ func (ad *Admin) CreateTopics(ctx context.Context, specs []TopicSpec, validateOn
 	}
 	if validateOnly {
 		return topics, errs
+	}
+	if !slices.ContainsFunc(specs, func(s TopicSpec) bool { return !s.Internal && !s.Needed }) {
+		ctx = context.WithValue(ctx, neededKey{}, true)
 	}
 	refused := ad.ctl.ProposeAll(ctx, cmds)
 	img := ad.metadata.Image()

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
-	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/cluster/wire"
 )
 
@@ -82,7 +81,7 @@ func (n *Node) answerOffsets(payload []byte) ([]byte, error) {
 			return nil, wire.ErrMalformed
 		}
 		start, mark := uint64(0), uint64(0)
-		if r, ok := n.replicas.Find(k); ok && r.Stands.Load() && n.replicas.StateOf(r).Rest == replica.RestUnwritten {
+		if n.LeadsUnwritten(k.Topic, k.Partition, -1) {
 			start = 1 // it is empty, and need not be loaded
 		} else if p, ok := n.Partition(k.Topic, k.Partition); ok {
 			if _, leads := p.Leading(); leads {

@@ -13,6 +13,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/cluster/transport"
 	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/internal/vfs"
 	"github.com/balsa-broker/balsa/internal/vfs/staging"
 	"github.com/balsa-broker/balsa/partition"
@@ -136,7 +137,8 @@ func (op *opener) partitionOptions(
 		Sync: op.store.syncer, Scheduler: &op.store.scheduler, Votes: op.store.votes.Replica(r.Self.ID),
 		VotesLost: r.Self.ID < op.store.votes.ForgottenBelow(), Config: cfg, ClockTrusted: op.clock.trusted,
 		DiskFull: func() error { return op.peers.diskFull(r) }, DiskTight: op.disk.isTight, Overruled: &r.Overruled,
-		Memory: op.opt.Memory,
+		Memory:    op.opt.Memory,
+		CheckRoom: func(from memory.Pressure) error { return op.peers.checkReplicaRoom(from, r.Key) },
 		ReplicationFactor: func() int {
 			if _, p, ok := op.metadata.Image().Lookup(r.Key.Topic, r.Key.Partition); ok {
 				return p.ReplicationFactor()

@@ -102,7 +102,7 @@ func (pv *peerView) ping() []byte {
 func (pv *peerView) healthReport() health.Report {
 	return health.Report{
 		Hung: pv.diskProbe.Hung.Load(), Stalled: pv.diskProbe.Stalled.Load(),
-		Stored: pv.opt.Memory.StoredLevel(), Version: pv.metadata.Image().Version,
+		Stored: pv.opt.Memory.StoredLevel(), Pressure: pv.opt.Memory.Pressure(), Version: pv.metadata.Image().Version,
 	}
 }
 

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"iter"
 	"slices"
 	"time"
 
@@ -104,6 +105,34 @@ func (n *Node) ReplicaError(t meta.TopicID, p int32) error {
 func (n *Node) Unwritten(t meta.TopicID, p int32) bool {
 	r, ok := n.replicas.Find(meta.PartitionKey{Topic: t, Partition: p})
 	return ok && r.Partition() == nil && n.replicas.StateOf(r).Rest == replica.RestUnwritten
+}
+
+// LeadsUnwritten reports whether Unwritten is true, and the replica would lead in the client's epoch if it were loaded.
+// An epoch of -1 matches any. The caller can then answer for an empty log in partition.UnwrittenEpoch.
+func (n *Node) LeadsUnwritten(t meta.TopicID, p, epoch int32) bool {
+	key := meta.PartitionKey{Topic: t, Partition: p}
+	r, ok := n.replicas.Find(key)
+	if !ok || r.Partition() != nil || !r.Stands.Load() || n.replicas.StateOf(r).Rest != replica.RestUnwritten {
+		return false
+	}
+	newest := max(partition.UnwrittenEpoch, n.Image().Appointment(key).Epoch)
+	return epoch < 0 || (partition.UnwrittenEpoch <= epoch && epoch <= newest)
+}
+
+// MayLoadUnwritten reports whether the broker has room to load another replica only to wait for its first record.
+func (n *Node) MayLoadUnwritten() bool {
+	return n.replicas.LoadedUnwritten() < n.opt.Memory.UnwrittenReplicas()
+}
+
+// LoadedReplicas yields the local replicas that are open or sleep with their state in memory.
+func (n *Node) LoadedReplicas() iter.Seq[*partition.Partition] {
+	return func(yield func(*partition.Partition) bool) {
+		for _, r := range n.replicas.All() {
+			if p := r.Partition(); p != nil && !yield(p) {
+				return
+			}
+		}
+	}
 }
 
 // ConfirmUnwritten is partition.VerifyLeaders for replicas for which Unwritten has returned true, and does not load

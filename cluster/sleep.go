@@ -14,6 +14,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/moves"
 	"github.com/balsa-broker/balsa/cluster/replica"
+	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/internal/work"
 	"github.com/balsa-broker/balsa/partition"
@@ -130,7 +131,14 @@ func (s *sleeper) run(ctx context.Context) {
 
 // watch follows the state of the brokers and the number of awake replicas. It never waits for the disk.
 func (s *sleeper) watch(ctx context.Context) {
-	for retry.Sleep(ctx, s.timing.Ping) == nil {
+	for wasShort := false; retry.Sleep(ctx, s.timing.Ping) == nil; {
+		// Idle producers expire earlier while memory is short, so the timers of sleeping replicas change.
+		short := s.peers.checkRoomEverywhere(memory.Short) != nil
+		if short && !wasShort {
+			s.ChangedAll()
+		}
+		wasShort = short
+
 		s.refresh()
 		s.starts.reviewBackground()
 		s.starts.limitAwake()

@@ -217,7 +217,7 @@ func (n *Node) startController() (*controller.Controller, error) {
 		Dir: filepath.Join(n.opt.DataDir, datadir.ControllerDir), Node: n.self,
 		Incarnation: n.identity.Member().Incarnation, Mux: n.mux,
 		WasMember: n.ClusterID() != "", ReserveBytes: n.opt.ReserveBytes, OnStore: n.opt.ControllerStore,
-		OnVote: n.opt.VoteStore, Timing: n.timing.Controller, Logger: n.log,
+		OnVote: n.opt.VoteStore, Timing: n.timing.Controller, Logger: n.log, Admit: n.peers.admit,
 		Voters:       func() int { return n.Config().ControllerVoters() },
 		VoterTimeout: func() time.Duration { return n.Config().ControllerVoterTimeout() },
 		Peers: func() []int32 {

@@ -111,7 +111,7 @@ func (p *Partition) capture(index uint64) (*checkpoint, []byte, error) {
 	c.tier = p.tier.list.Load()
 	c.sections[sectionTier] = c.tier.encode()
 	c.next, c.confIndex, c.conf = s.next, s.confIndex, s.conf
-	c.producers, c.txns, c.purge = s.producers, s.txns, p.compactor.purgeState()
+	c.producers, c.txns, c.purge = s.unpackedProducers(), s.txns, p.compactor.purgeState()
 	c.sections[sectionMirror] = p.mirror.state.encode()
 	body := c.encode()
 	if len(body) > maxCheckpoint {
@@ -143,6 +143,9 @@ func (p *Partition) load(c *checkpoint) error {
 	p.state = appliedState{
 		next: c.next, confIndex: c.confIndex, conf: c.conf, producers: c.producers, txns: c.txns,
 		resets: p.state.resets + 1,
+	}
+	if len(c.producers) >= packEvery {
+		p.state.packProducers()
 	}
 	p.mirror.state = mirror
 	p.compactor.setPurge(c.purge)

@@ -660,6 +660,7 @@ func TestProducersExpireByLoggedDecision(t *testing.T) {
 		for id := range int64(35) {
 			c.append(l, batch(1, id, 0, 0, "a"))
 		}
+		time.Sleep(retryWindow)
 		c.until("the least recent to be forgotten", func() bool { return count(l) <= 20 })
 		c.converge()
 		c.sameState()
@@ -742,6 +743,7 @@ func TestNewLeaderKeepsTheLatestProducers(t *testing.T) {
 		l := c.others(old)[0]
 		c.elect(l)
 		c.append(l, batch(1, 100, 0, 0, "a"))
+		time.Sleep(retryWindow)
 		c.until("some to be forgotten", func() bool {
 			l.p.mu.Lock()
 			defer l.p.mu.Unlock()

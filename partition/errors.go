@@ -36,6 +36,9 @@ var (
 	ErrDiskFull           = errors.New("partition: disk is full")  // KAFKA_STORAGE_ERROR, before Raft sees the batch
 	ErrCorrupt            = errors.New("partition: replica is damaged and does not serve")
 	ErrClosed             = errors.New("partition: closed")
+	// ErrNoRoom rejects a batch that would add state for which there is no room, such as that of a new producer. The
+	// client should retry.
+	ErrNoRoom = errors.New("partition: no room")
 	// ErrLost means that the replica has a log but no saved Raft votes, or saved votes but no log. It must rejoin under
 	// a new ID (safety rule 1).
 	ErrLost = errors.New("partition: replica is lost")

@@ -66,7 +66,7 @@ func (p *Partition) untrack(o *proposal) {
 	if o.producerID < 0 {
 		return
 	}
-	if st := p.state.producers[o.producerID]; st != nil {
+	if st := p.state.producer(o.producerID); st != nil {
 		st.removeInflight(o)
 		if !st.known && len(st.inflight) == 0 {
 			p.dropProducer(o.producerID, st)

@@ -18,7 +18,7 @@ const (
 	isrPoll        = 5 * time.Millisecond
 	expiryEvery    = 10 * time.Minute
 	expireAtOnce   = 1000
-	retryWindow    = 5 * time.Minute // how long librdkafka retries a batch by default
+	retryWindow    = 5 * time.Minute // how long librdkafka retries by default; no producer is evicted earlier
 	// The MaxProducers/keptIdleShare most recently used producers never expire by age, because an expired producer has
 	// to send its next batch twice (see Sender).
 	keptIdleShare = 100
@@ -29,9 +29,8 @@ type loopState struct {
 	announced      bool // the last call of OnLeader had leading set to true
 	announcedEpoch int32
 
-	expiryDue      time.Time // the next check for idle producers
-	evictionDue    time.Time // the earliest next check for too many producers
-	evictionLogDue time.Time // the earliest next warning about evicted producers
+	expiryDue   time.Time // the next check for idle producers
+	evictionDue time.Time // the earliest next check for too many producers
 }
 
 // run is the loop, the partition's own goroutine. It handles leadership changes, housekeeping and restarts. It examines

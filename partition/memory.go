@@ -2,6 +2,7 @@ package partition
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"time"
@@ -50,6 +51,8 @@ func (m *memoryEngine) submit(o *proposal, _ time.Duration, _ <-chan struct{}) *
 	result, isNew := m.check(o)
 	if isNew {
 		result = m.apply(o)
+	} else if errors.Is(result.Err, ErrNoRoom) {
+		p.expireProducers(p.o.Now())
 	}
 	return &Pending{done: alwaysClosed, res: result}
 }
@@ -120,7 +123,7 @@ func (m *memoryEngine) apply(o *proposal) AppendResult {
 		m.checkpoint()
 	}
 	m.trim(0)
-	if len(p.state.producers) > p.o.MaxProducers {
+	if p.state.producerCount() > p.o.MaxProducers {
 		p.expireProducers(p.o.Now())
 	}
 	return AppendResult{

@@ -282,7 +282,7 @@ func (m *Mirror) abortOpen(ctx context.Context, generation uint64) error {
 	var markers []record.Batch
 	m.mu.Lock()
 	for _, t := range m.applied.txns.open {
-		st := m.applied.producers[t.producerID]
+		st := m.applied.producer(t.producerID)
 		markers = append(markers, record.BuildControl(t.producerID, st.epoch, now, false, max(st.coordinator, 0)))
 	}
 	m.mu.Unlock()

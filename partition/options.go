@@ -59,6 +59,8 @@ type Options struct {
 	Overruled *atomic.Bool
 	// DiskTight reports that the disk is nearly full, so segments should preallocate as little as possible.
 	DiskTight func() bool
+	// CheckRoom returns an error if the memory of a broker with a replica has reached a pressure. It may be nil.
+	CheckRoom func(from memory.Pressure) error
 	// ClockTrusted returns an error if now, this broker's time, cannot be trusted. It is checked before anything is
 	// deleted or expired by age (safety rule 19). By default the clock is trusted.
 	ClockTrusted func(now time.Time) error
@@ -95,7 +97,7 @@ type Options struct {
 	ReplicaLagMax    time.Duration        // replica.lag.time.max.ms; 30 s
 	MaxInflightBytes int64                // limits uncommitted bytes, but one batch is always allowed; 64 MiB
 	Memory           *memory.Budget       // of the broker; default: unlimited
-	MaxProducers     int                  // above this number, the least recently used expire; 10,000
+	MaxProducers     int                  // above this number, idle ones expire early; 10,000
 	ProducerExpiry   func() time.Duration // producer.id.expiration.ms, which may change; 24 h
 	BootID           string               // overrides the system's boot ID, for crash tests
 }

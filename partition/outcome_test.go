@@ -2,7 +2,6 @@ package partition
 
 import (
 	"errors"
-	"log/slog"
 	"math/rand/v2"
 	"slices"
 	"strconv"
@@ -164,23 +163,4 @@ func TestRule27ReusedSequenceIsNotAcknowledged(t *testing.T) {
 		}
 		c.stopAll()
 	})
-}
-
-func TestEvictionOfRecentProducersIsLoggedOnce(t *testing.T) {
-	for pause, want := range map[time.Duration]int{2 * time.Second: 1, retryWindow: 0} {
-		synctest.Test(t, func(t *testing.T) {
-			c := newTestCluster(t, 1)
-			var log strings.Builder
-			c.mod = func(o *Options) { o.MaxProducers, o.Logger = 4, slog.New(slog.NewTextHandler(&log, nil)) }
-			c.startAll()
-			for id := range int64(12) {
-				c.append(c.leader(), batch(1, id, 0, 0, "a"))
-				time.Sleep(pause)
-			}
-			c.stopAll()
-			if got := strings.Count(log.String(), "too many idempotent producers"); got != want {
-				t.Errorf("a new producer every %v: %d warnings, want %d", pause, got, want)
-			}
-		})
-	}
 }

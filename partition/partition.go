@@ -113,13 +113,18 @@ func (p *Partition) Compactor() *Compactor { return &p.compactor }
 func (p *Partition) Tier() *Tier           { return &p.tier }
 func (p *Partition) Sleep() *Sleep         { return &p.sleep }
 
+// Machine returns Options.Machine.
+func (p *Partition) Machine() StateMachine { return p.o.Machine }
+
 // appliedState is the result of applying the log. Only the FSM changes it, except that the leader also adds its
 // in-flight proposals to the producers map. It is guarded by Partition.mu.
 type appliedState struct {
 	next      int64 // the offset after the last applied record
 	confIndex uint64
 	conf      []byte
-	producers map[int64]*producer
+	producers map[int64]*producer // without those in packed; see producer_table.go
+	packed    []packedProducer    // sorted by ID
+	added     uint64              // the number of calls of addProducer
 	txns      txnState
 	resets    uint64 // how often this process has replaced the state
 }

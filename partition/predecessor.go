@@ -36,7 +36,7 @@ func (p *Partition) watchGap(b record.Batch) <-chan struct{} {
 
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	next := (p.state.producers[id].state().end + 1) & seqMask
+	next := (p.state.producer(id).state().end + 1) & seqMask
 	if !seqBefore(next, seq.first) || p.servingLocked() != nil {
 		return nil
 	}

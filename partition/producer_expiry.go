@@ -10,24 +10,32 @@ import (
 	"github.com/balsa-broker/balsa/protocol/record"
 )
 
-// expireProducers expires the producers that have been idle for too long, and the least recently used ones if there are
-// too many. The leader decides and logs a command, so that all replicas keep the same producers.
+// expireProducers expires the producers that have been idle for too long, and evicts the least recently used ones if
+// there are too many. The leader decides and logs a command, so that all replicas keep the same producers.
 func (p *Partition) expireProducers(now time.Time) {
 	p.mu.Lock()
-	tooMany := len(p.state.producers) > p.o.MaxProducers && !now.Before(p.loop.evictionDue)
-	if p.leader.term == 0 || !p.leader.ready || (!tooMany && now.Before(p.loop.expiryDue)) || p.life.proposing.Load() {
+	if p.leader.term == 0 || !p.leader.ready || p.life.proposing.Load() {
+		p.mu.Unlock()
+		return
+	}
+	excess := 0
+	if !now.Before(p.loop.evictionDue) {
+		excess = p.excessProducers()
+	}
+	if excess == 0 && now.Before(p.loop.expiryDue) {
 		p.mu.Unlock()
 		return
 	}
 	p.loop.expiryDue = now.Add(expiryEvery)
-	// Producers with open transactions are never evicted, so the excess may persist.
-	p.loop.evictionDue = now.Add(time.Second)
+	p.loop.evictionDue = now.Add(time.Second) // The excess persists while its producers may retry.
+
+	// Producers with open transactions are never removed.
 	type candidate struct {
 		id, used int64
 		last     int64 // offset of the producer's last batch; orders producers after a leader change
 	}
 	var all []candidate
-	for id, st := range p.state.producers {
+	for id, st := range p.state.allProducers() {
 		if len(st.inflight) == 0 && st.txnFirst < 0 {
 			c := candidate{id: id, used: max(st.used, p.leader.since)}
 			if st.n > 0 {
@@ -36,34 +44,32 @@ func (p *Partition) expireProducers(now time.Time) {
 			all = append(all, c)
 		}
 	}
-	excess, decided := len(p.state.producers)-p.o.MaxProducers*9/10, p.state.next
+	decided := p.state.next
 	p.mu.Unlock()
+
 	slices.SortFunc(all, func(a, b candidate) int {
 		return cmp.Or(cmp.Compare(a.used, b.used), cmp.Compare(a.last, b.last), cmp.Compare(a.id, b.id))
 	})
+
+	// A producer that may still retry is never evicted, because its retry would be stored twice. No client writes to a
+	// mirror, so the age does not matter there.
 	wall := p.o.Now()
-	limit := wall.Add(-p.o.ProducerExpiry()).UnixMilli()
+	expireBefore, evictBefore := wall.Add(-p.o.ProducerExpiry()).UnixMilli(), wall.Add(-retryWindow).UnixMilli()
 	if p.o.ClockTrusted(wall) != nil {
-		limit = math.MinInt64 // no producer expires by age
+		expireBefore, evictBefore = math.MinInt64, math.MinInt64
+	}
+	if p.mirror.Mirrored() {
+		evictBefore = math.MaxInt64
 	}
 	var ids []int64
-	evictedUse := int64(0) // the latest use of a producer that is evicted before it is old
 	for i, c := range all {
-		old := c.used < limit && i < len(all)-p.o.MaxProducers/keptIdleShare
-		if (old || (tooMany && i < excess)) && len(ids) < expireAtOnce {
+		old := c.used < expireBefore && i < len(all)-p.fewProducers()
+		if (old || (i < excess && c.used < evictBefore)) && len(ids) < expireAtOnce {
 			ids = append(ids, c.id)
-			if !old {
-				evictedUse = c.used
-			}
 		}
 	}
 	if len(ids) == 0 {
 		return
-	}
-	if idle := wall.Sub(time.UnixMilli(evictedUse)); idle < retryWindow && !now.Before(p.loop.evictionLogDue) {
-		p.loop.evictionLogDue = now.Add(expiryEvery)
-		p.logger.Warn("too many idempotent producers: recent ones are evicted, and their retries may be stored twice",
-			"limit", p.o.MaxProducers, "idle", idle.Round(time.Second))
 	}
 	p.life.background(func(ctx context.Context) error {
 		_, err := p.propose(ctx, encodeExpire(ids, decided))
@@ -71,18 +77,22 @@ func (p *Partition) expireProducers(now time.Time) {
 	})
 }
 
-// producerExpiryDue returns when expireProducers will find a producer that has been idle for too long.
+// producerExpiryDue returns when expireProducers will find a producer that has been idle for too long, or can be
+// evicted.
 func (p *Partition) producerExpiryDue() time.Time {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	idle, oldest := 0, int64(math.MaxInt64)
-	for _, st := range p.state.producers {
+	for _, st := range p.state.allProducers() {
 		if st.txnFirst < 0 {
 			idle++
 			oldest = min(oldest, max(st.used, p.leader.since))
 		}
 	}
-	if idle <= p.o.MaxProducers/keptIdleShare {
+	if idle > 0 && p.excessProducers() > 0 {
+		return time.UnixMilli(oldest).Add(min(retryWindow, p.o.ProducerExpiry()))
+	}
+	if idle <= p.fewProducers() {
 		return time.Time{}
 	}
 	return time.UnixMilli(oldest).Add(p.o.ProducerExpiry())
@@ -96,7 +106,7 @@ func (p *Partition) producerExpiryDue() time.Time {
 // the marker away. Compaction removes an abort marker only when no record of the transaction is left, so this
 // transaction was committed. expireProducer then appends a commit marker to the slice ended.
 func (p *Partition) expireProducer(id, decided int64, ended []record.Batch) []record.Batch {
-	s := p.state.producers[id]
+	s := p.state.producer(id)
 	if s == nil || s.txnFirst >= decided || decided > 0 && s.n > 0 && s.batches[s.n-1].offset >= decided {
 		return ended
 	}
@@ -119,7 +129,7 @@ func (p *Partition) expireProducer(id, decided int64, ended []record.Batch) []re
 // committed transaction (see expireProducer). In both cases it is correct to end the transaction without aborting it.
 // mu must be held.
 func (p *Partition) forgetProducers() {
-	p.state.producers, p.state.txns.open = map[int64]*producer{}, nil
+	p.state.producers, p.state.packed, p.state.txns.open = map[int64]*producer{}, nil, nil
 	p.leader.markers++
 	p.leader.droppedMarker = p.leader.markers
 }

@@ -258,7 +258,7 @@ func (w *restorer) add(term uint64, t segment.Type, data []byte) {
 
 // marker returns the batch that ends a producer's open transaction.
 func (w *restorer) marker(producerID int64, commit bool) record.Batch {
-	st := w.p.state.producers[producerID]
+	st := w.p.state.producer(producerID)
 	return record.BuildControl(producerID, st.epoch, w.source.Time.UnixMilli(), commit, max(st.coordinator, 0))
 }
 
@@ -282,7 +282,7 @@ func (w *restorer) flush() error {
 // applyCommand does. mu must be held.
 func (p *Partition) applyRestored() (ended []record.Batch) {
 	p.mirror.state = mirrorState{}
-	for _, id := range slices.Sorted(maps.Keys(p.state.producers)) {
+	for _, id := range slices.Sorted(maps.Keys(p.state.unpackedProducers())) {
 		ended = p.expireProducer(id, math.MaxInt64, ended)
 	}
 	return ended

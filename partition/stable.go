@@ -115,10 +115,9 @@ func (a *appliedState) applyProducer(b record.Batch, data []byte) {
 			return // an unknown control type, which readers skip too
 		}
 	}
-	st := a.producers[id]
+	st := a.producer(id)
 	if st == nil {
-		st = newProducer()
-		a.producers[id] = st
+		st = a.addProducer(id)
 	}
 	st.lastTime = b.MaxTimestamp()
 	if b.Control() {

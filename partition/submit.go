@@ -126,11 +126,15 @@ func (p *Partition) tryAccept(o *proposal, w *Pending) (accepted bool, room <-ch
 		return false, nil, v.err
 	}
 
+	if err := p.checkFirstWrite(o); err != nil {
+		return false, nil, err
+	}
+
 	// Check the producer before the capacity, because a duplicate or a rejected batch needs none.
 	st, v := p.checkProducer(o)
 	if !v.isNew() {
 		p.answerDuplicate(v, o, w)
-		if errors.Is(v.err, ErrOverloaded) {
+		if errors.Is(v.err, ErrNoRoom) || errors.Is(v.err, ErrOverloaded) {
 			p.wakeup.signal() // the loop expires producers
 		}
 		return false, nil, v.err
@@ -208,7 +212,7 @@ func (p *Partition) checkProducer(o *proposal) (st *producer, v checkResult) {
 	}
 
 	// Check the epoch and the sequence numbers. For a retry, note what verifyRetry must compare with the log.
-	st = p.state.producers[o.producerID]
+	st = p.state.producer(o.producerID)
 	if o.marker != nil {
 		v = st.checkMarker(o.marker)
 	} else {
@@ -225,9 +229,9 @@ func (p *Partition) checkProducer(o *proposal) (st *producer, v checkResult) {
 		p.leader.voidGuards(st)
 	}
 
-	// Expiry keeps the producers near MaxProducers. If it falls far behind, new producers must try again later.
-	if v.isNew() && st == nil && len(p.state.producers) >= 2*p.o.MaxProducers {
-		v.err = ErrOverloaded
+	// A marker needs no room, because a transaction must be able to end.
+	if v.isNew() && st == nil && o.marker == nil {
+		v.err = p.checkProducerRoom(o)
 	}
 	return st, v
 }
@@ -236,8 +240,7 @@ func (p *Partition) checkProducer(o *proposal) (st *producer, v checkResult) {
 // have been held since checkProducer returned st.
 func (p *Partition) admitProducer(o *proposal, st *producer) *producer {
 	if st == nil {
-		st = newProducer()
-		p.state.producers[o.producerID] = st
+		st = p.state.addProducer(o.producerID)
 		if o.marker != nil {
 			p.leader.voidGuards(st)
 		}

@@ -88,7 +88,7 @@ func (p *Partition) BeginTxnVerification(producerID int64, epoch int16) TxnGuard
 func (p *Partition) Voided(g TxnGuard) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	st := p.state.producers[g.producerID]
+	st := p.state.producer(g.producerID)
 	return p.continues(g.term, p.leader.term) &&
 		(g.marks < p.leader.droppedMarker || st != nil && g.marks < st.marked)
 }
@@ -129,7 +129,7 @@ func (p *Partition) AppendTxnIn(epoch int32, b record.Batch, guard TxnGuard, tim
 func (p *Partition) TxnOngoing(producerID int64, epoch int16) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	s := p.state.producers[producerID].state()
+	s := p.state.producer(producerID).state()
 	return s.open && s.epoch == epoch
 }
 
@@ -149,8 +149,8 @@ func (p *Partition) Producers() ([]ProducerState, error) {
 		return nil, err
 	}
 	p.mu.Lock()
-	out := make([]ProducerState, 0, len(p.state.producers))
-	for id, st := range p.state.producers {
+	out := make([]ProducerState, 0, p.state.producerCount())
+	for id, st := range p.state.allProducers() {
 		if !st.known {
 			continue
 		}
@@ -173,7 +173,7 @@ func (p *Partition) knownProducers() (ids, batches map[int64]bool) {
 	ids, batches = map[int64]bool{}, map[int64]bool{}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for id, st := range p.state.producers {
+	for id, st := range p.state.allProducers() {
 		if st.known {
 			ids[id] = true
 			for _, b := range st.batches[:st.n] {

@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"iter"
 	"slices"
 	"time"
 
@@ -13,6 +14,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/tally"
 	"github.com/balsa-broker/balsa/server/admin"
 	"github.com/balsa-broker/balsa/server/kafka"
+	"github.com/balsa-broker/balsa/service/coordinator/group"
 	"github.com/balsa-broker/balsa/service/queue"
 )
 
@@ -129,13 +131,13 @@ func queueCounters(img *meta.Image, reports []queue.Report, idle bool) []admin.Q
 	return list
 }
 
-// groupSamples computes the lag of the groups that this broker coordinates.
-func (s *Server) groupSamples(n *cluster.Node) []admin.GroupSample {
+// groupSamples computes the lag of the groups that this broker coordinates. It asks the other brokers at once, but
+// builds each sample only when it is yielded.
+func (s *Server) groupSamples(n *cluster.Node) iter.Seq[admin.GroupSample] {
 	groups := s.committedGroups(nil)
 	logOf := s.groupLogs(n, groups)
-	samples := make([]admin.GroupSample, 0, len(groups))
 	shares := s.shareSamples()
-	for _, g := range groups {
+	sampleOf := func(g group.Committed) admin.GroupSample {
 		sample := admin.GroupSample{Group: g.Group, Members: g.Members, LastCommit: time.UnixMilli(g.LastCommit)}
 		sample.Partitions, sample.Share = shares[g.Group]
 		for p, offset := range g.Offsets {
@@ -155,9 +157,16 @@ func (s *Server) groupSamples(n *cluster.Node) []admin.GroupSample {
 		if behind && g.Members > 1 && !sample.Share {
 			sample.Owners = s.partitionOwners(g.Group)
 		}
-		samples = append(samples, sample)
+		return sample
 	}
-	return samples
+
+	return func(yield func(admin.GroupSample) bool) {
+		for g := range groups {
+			if !yield(sampleOf(g)) {
+				return
+			}
+		}
+	}
 }
 
 // shareSamples queries the partition leaders for the lag of the share groups that this broker coordinates.

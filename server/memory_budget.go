@@ -66,7 +66,11 @@ func (s *Server) memoryStatus() *api.Memory {
 	m := &api.Memory{
 		Brokers: int(brokers), UsedBytes: readMemoryUse().mapped / brokers, LimitBytes: limit(b.Heap()),
 		LedgerBytes: b.Stored(), LedgerLimitBytes: limit(b.StoredLimit()),
+		StateBytes: b.StateBytes(), StateLimitBytes: limit(b.StateLimit()), StateFull: b.Pressure() > memory.Ample,
 		AdmissionClosed: b.Closed(), Refusals: b.Refusals(),
+	}
+	if uses := s.memoryUses.Load(); uses != nil {
+		m.Uses = *uses
 	}
 	for name, pool := range b.Pools() {
 		m.Pools = append(m.Pools, api.MemoryPool{
@@ -91,6 +95,9 @@ func memoryMetrics(b *memory.Budget) []prometheus.Collector {
 	list := []prometheus.Collector{
 		gauge("admission_closed",
 			"1 while the broker is nearly out of memory, slows all writes and refuses new clients.", closed),
+		gauge("state_bytes", "Measured memory without buffers, connections, awake replicas and ledgers.", b.StateBytes),
+		gauge("state_limit_bytes", "The value of balsa_memory_state_bytes above which new stored state is refused.",
+			b.StateLimit),
 		gauge("unexplained_bytes", "Measured memory that the budget does not explain. The pools shrink by this amount.",
 			b.Unexplained),
 		gauge("stored_bytes",

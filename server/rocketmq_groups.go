@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
@@ -83,18 +84,20 @@ func groupQueues(img *meta.Image) iter.Seq2[string, *meta.Topic] {
 	}
 }
 
-// committedGroups returns the groups that this broker coordinates. It also counts the members that are RocketMQ clients,
+// committedGroups yields the groups that this broker coordinates. It also counts the members that are RocketMQ clients,
 // which the coordinator does not know.
-func (s *Server) committedGroups(wanted func(string) bool) []group.Committed {
-	groups := s.groups.Committed(wanted)
-	if !slices.ContainsFunc(groups, func(g group.Committed) bool { return g.Members == 0 }) {
-		return groups
+func (s *Server) committedGroups(wanted func(string) bool) iter.Seq[group.Committed] {
+	members := sync.OnceValue(func() map[string]int { return s.rocketMQMembers(s.ctx) })
+	return func(yield func(group.Committed) bool) {
+		for g := range s.groups.Committed(wanted) {
+			if g.Members == 0 {
+				g.Members = members()[g.Group]
+			}
+			if !yield(g) {
+				return
+			}
+		}
 	}
-	members := s.rocketMQMembers(s.ctx)
-	for i := range groups {
-		groups[i].Members += members[groups[i].Group]
-	}
-	return groups
 }
 
 // rocketMQMembers counts the RocketMQ consumers of the whole cluster, by group.

@@ -17,6 +17,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
 	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/trust"
 	"github.com/balsa-broker/balsa/config"
@@ -89,6 +90,7 @@ type Server struct {
 	env              Environment
 	addresses        Addresses
 	memory           *memory.Budget
+	memoryUses       atomic.Pointer[[]api.MemoryUse] // nil unless stored state has filled the memory
 	registry         *prometheus.Registry
 	node             atomic.Pointer[cluster.Node] // nil until the node has started
 	groups           *group.Coordinator
@@ -238,6 +240,7 @@ func StartIn(ctx context.Context, o Options, env Environment) (_ *Server, err er
 	if o.Memory != nil {
 		go s.resizeBudget(s.node.Load())
 	}
+	go s.watchState(s.node.Load())
 	go func() {
 		if err := s.serveClients(objects); err != nil {
 			s.fail(err)

@@ -3,6 +3,7 @@ package server
 import (
 	"cmp"
 	"context"
+	"iter"
 	"slices"
 	"time"
 
@@ -46,12 +47,17 @@ func (s *Server) traffic(n *cluster.Node) *Traffic {
 		t.Queues = busiest(s.queues.Reports())
 		t.Backlogs = rocketMQGroups{s}.Backlogs()
 	}
-	groups := s.committedGroups(nil)
-	for _, g := range groups {
-		addUncommitted(n.Image(), g.Offsets)
+	committed, img := s.committedGroups(nil), n.Image()
+	groups := func(yield func(group.Committed) bool) {
+		for g := range committed {
+			addUncommitted(img, g.Offsets)
+			if !yield(g) {
+				return
+			}
+		}
 	}
 	logOf := s.groupLogs(n, groups)
-	for _, g := range groups {
+	for g := range groups {
 		t.Groups = append(t.Groups, groupTraffic(g, logOf))
 	}
 	slices.SortFunc(t.Groups, func(a, b GroupTraffic) int { return cmp.Compare(a.Group, b.Group) })
@@ -148,7 +154,7 @@ func busiest(reports []queue.Report) []queue.Report {
 type logLookup func(group.Partition) (log *cluster.Offsets, exists bool)
 
 // groupLogs queries the leaders of the groups' partitions for the log offsets.
-func (s *Server) groupLogs(n *cluster.Node, groups []group.Committed) logLookup {
+func (s *Server) groupLogs(n *cluster.Node, groups iter.Seq[group.Committed]) logLookup {
 	ctx, cancel := context.WithTimeout(s.ctx, trafficTime)
 	defer cancel()
 	img := n.Image()
@@ -161,7 +167,7 @@ func (s *Server) groupLogs(n *cluster.Node, groups []group.Committed) logLookup 
 	}
 	asked := map[meta.PartitionKey]bool{}
 	var parts []meta.PartitionKey
-	for _, g := range groups {
+	for g := range groups {
 		for p := range g.Offsets {
 			if at, ok := place(p); ok && !asked[at] {
 				asked[at] = true

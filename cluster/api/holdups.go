@@ -17,11 +17,13 @@ const MaxHeld = 10
 
 // Holdups describes the queues and clients that are held back for one reason.
 type Holdups struct {
-	// Reason is no_leader, not_in_sync, disk_full, not_stored, not_forwarded, memory, not_reading or refused. Later
-	// versions may add others.
+	// Reason is no_leader, not_in_sync, disk_full, not_stored, not_forwarded, memory, not_reading, refused or
+	// state_full. Later versions may add others.
 	Reason  string  `json:"reason"`
 	Brokers []int32 `json:"brokers,omitempty"` // empty in the response of one broker
 	Seconds int64   `json:"seconds"`           // the longest wait
+	// Detail says what takes the memory, for state_full. Over several brokers, it describes one of them.
+	Detail string `json:"detail,omitempty"`
 
 	// QueueCount includes the queues that the user may not describe. Over several brokers, it is a lower bound.
 	QueueCount  int `json:"queue_count"`

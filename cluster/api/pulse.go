@@ -44,10 +44,23 @@ type Memory struct {
 	// LedgerBytes is the approximate size of the large queue ledgers.
 	LedgerBytes      int64 `json:"ledger_bytes"`
 	LedgerLimitBytes int64 `json:"ledger_limit_bytes"`
+	// StateBytes is the measured memory without buffers, connections, awake replicas and ledgers. Above
+	// StateLimitBytes, or if all of these together take too much, StateFull is true and new stored state is refused.
+	StateBytes      int64 `json:"state_bytes"`
+	StateLimitBytes int64 `json:"state_limit_bytes"`
+	StateFull       bool  `json:"state_full"`
+	// Uses estimates what takes the memory while StateFull is true, the largest first.
+	Uses []MemoryUse `json:"uses,omitempty"`
 	// AdmissionClosed is true while the broker slows all writes and refuses new clients.
 	AdmissionClosed bool         `json:"admission_closed"`
 	Refusals        int64        `json:"refusals"` // since the broker started
 	Pools           []MemoryPool `json:"pools"`
+}
+
+// MemoryUse is the approximate memory of one kind of state.
+type MemoryUse struct {
+	Name  string `json:"name"`
+	Bytes int64  `json:"bytes"`
 }
 
 // MemoryPool is one kind of a broker's buffers.

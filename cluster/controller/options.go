@@ -2,6 +2,7 @@ package controller
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/transport"
 )
 
@@ -39,6 +41,9 @@ type Options struct {
 	elected      func()
 	firstCommand func(error) error
 	forwarded    func(error) error
+
+	// Admit, if set, may refuse a command of this broker before it is proposed. Its error is a *meta.Error.
+	Admit func(ctx context.Context, cmd meta.Command) error
 
 	// Peers, if set, returns brokers that may know the controller. Propose asks them while this broker knows no leader.
 	Peers func() []int32

@@ -35,6 +35,21 @@ const (
 // therefore idempotent, with two exceptions: a repeated AllocateProducerIDs wastes a block of IDs, and a repeated
 // ReplaceReplica is rejected.
 func (c *Controller) Propose(ctx context.Context, cmd meta.Command) (any, error) {
+	if err := c.admit(ctx, cmd); err != nil {
+		return nil, err
+	}
+	return c.propose(ctx, cmd)
+}
+
+func (c *Controller) admit(ctx context.Context, cmd meta.Command) error {
+	if c.o.Admit == nil {
+		return nil
+	}
+	return c.o.Admit(ctx, cmd)
+}
+
+// propose is Propose for a command that has been admitted.
+func (c *Controller) propose(ctx context.Context, cmd meta.Command) (any, error) {
 	entry := encodeEntry(cmd)
 	if len(entry) > meta.MaxCommand {
 		return nil, fmt.Errorf("controller: a command of %d bytes, the limit is %d", len(entry), meta.MaxCommand)

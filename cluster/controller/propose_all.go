@@ -3,6 +3,7 @@ package controller
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"golang.org/x/sync/errgroup"
 
@@ -19,7 +20,18 @@ const (
 // ProposeAll proposes commands whose order does not matter, and returns an error for each. A nil command is skipped.
 // From meta.LightLevel, the commands share entries of the log, so thousands of them cost one commit.
 func (c *Controller) ProposeAll(ctx context.Context, cmds []meta.Command) []error {
+	// Each command is admitted by itself, so that a deletion passes beside a refused creation.
 	errs := make([]error, len(cmds))
+	cmds = slices.Clone(cmds)
+	for i, cmd := range cmds {
+		if cmd == nil {
+			continue
+		}
+		if errs[i] = c.admit(ctx, cmd); errs[i] != nil {
+			cmds[i] = nil
+		}
+	}
+
 	shares := shareEntries(cmds, c.Image().Feature(meta.FeatureBalsa) >= meta.LightLevel)
 	if len(shares) == 1 {
 		c.proposeShare(ctx, cmds, shares[0], errs)
@@ -61,14 +73,14 @@ func shareEntries(cmds []meta.Command, sequences bool) (shares [][]int) {
 // proposeShare proposes the commands with the given indexes as one entry, and stores their errors in errs.
 func (c *Controller) proposeShare(ctx context.Context, cmds []meta.Command, share []int, errs []error) {
 	if len(share) == 1 {
-		_, errs[share[0]] = c.Propose(ctx, cmds[share[0]])
+		_, errs[share[0]] = c.propose(ctx, cmds[share[0]])
 		return
 	}
 	sequence := meta.Sequence{Commands: make([]meta.Command, len(share))}
 	for k, i := range share {
 		sequence.Commands[k] = cmds[i]
 	}
-	result, err := c.Propose(ctx, sequence)
+	result, err := c.propose(ctx, sequence)
 	outcomes, _ := result.(meta.Outcomes)
 	if err == nil && len(outcomes) != len(share) {
 		err = fmt.Errorf("controller: %d results for %d commands", len(outcomes), len(share))

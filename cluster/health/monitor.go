@@ -91,6 +91,16 @@ func (m *Monitor) Stored(node int32) memory.StoredLevel {
 	return memory.StoredFits
 }
 
+// Pressure returns the pressure on a broker's memory at its last report.
+func (m *Monitor) Pressure(node int32) memory.Pressure {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if e := m.brokers[node]; e != nil && e.report != nil {
+		return e.report.Pressure
+	}
+	return memory.Ample
+}
+
 // Pinged records a broker's ping. The report is nil if the ping has none.
 func (m *Monitor) Pinged(node int32, report *Report) {
 	m.update(func() { m.evidenceOf(node).pinged(report) })

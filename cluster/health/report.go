@@ -8,12 +8,14 @@ import (
 
 // Report is what a broker says about itself in each ping.
 //
-//	flags 1 (bit 0: the disk hangs, bit 1: it is stalled, bits 2 and 3: Stored) | metadata version 8, big endian
+//	flags 1 (bit 0: the disk hangs, bit 1: it is stalled, bits 2 and 3: Stored, bits 4 and 5: Pressure) |
+//	metadata version 8, big endian
 type Report struct {
-	Hung    bool
-	Stalled bool
-	Stored  memory.StoredLevel
-	Version uint64
+	Hung     bool
+	Stalled  bool
+	Stored   memory.StoredLevel
+	Pressure memory.Pressure
+	Version  uint64
 }
 
 // ReportSize is the length of an encoded Report.
@@ -28,7 +30,7 @@ func (r Report) Append(b []byte) []byte {
 	if r.Stalled {
 		flags |= 2
 	}
-	flags |= byte(r.Stored) << 2
+	flags |= byte(r.Stored)<<2 | byte(r.Pressure)<<4
 	return binary.BigEndian.AppendUint64(append(b, flags), r.Version)
 }
 
@@ -39,6 +41,6 @@ func ParseReport(b []byte) *Report {
 	}
 	return &Report{
 		Hung: b[0]&1 != 0, Stalled: b[0]&2 != 0, Stored: memory.StoredLevel(b[0] >> 2 & 3),
-		Version: binary.BigEndian.Uint64(b[1:]),
+		Pressure: memory.Pressure(b[0] >> 4 & 3), Version: binary.BigEndian.Uint64(b[1:]),
 	}
 }

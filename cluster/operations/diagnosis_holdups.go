@@ -53,6 +53,10 @@ var holdupTexts = map[holdup.Reason]holdupText{
 		"The broker has no memory for more connections, consumers or stored state, and refuses them.",
 		"add memory, empty long queues, or close idle clients", "connection list",
 	},
+	holdup.StateFull: {
+		"Stored state has filled its memory, so new topics, queues, bindings, groups and producers are refused.",
+		"delete what is not needed, or add memory", "topic list",
+	},
 }
 
 // HoldupFindings explains each group of holdups. They are warnings: it is still safe to restart brokers. The function
@@ -64,6 +68,9 @@ func HoldupFindings(all []api.Holdups, command func(string) string) (found []Fin
 		if text, known := holdupTexts[holdup.Reason(g.Reason)]; known {
 			means = text.means
 			f.Next = []string{text.step + ": " + command(text.command)}
+		}
+		if g.Detail != "" {
+			means += " " + g.Detail
 		}
 
 		f.Says = fmt.Sprintf("%s held back on %s, for %s. %s%s%s",

@@ -39,6 +39,7 @@ func mergeHoldups(groups []api.Holdups) (all []api.Holdups) {
 		sum := &all[i]
 		sum.Brokers = append(sum.Brokers, g.Brokers...)
 		sum.Seconds = max(sum.Seconds, g.Seconds)
+		sum.Detail = cmp.Or(sum.Detail, g.Detail)
 		sum.Queues = append(sum.Queues, g.Queues...)
 		sum.Clients = append(sum.Clients, g.Clients...)
 

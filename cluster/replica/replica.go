@@ -53,6 +53,7 @@ type Local struct {
 	classified          bool // rest has been decided
 	unwanted            bool // the metadata no longer lists the replica
 	isAwake, isSleeping bool // how the table counts the replica
+	isLoadedUnwritten   bool // likewise
 	found               bool // the directory existed at startup, so stale metadata may open the replica
 	old                 bool // the replica was opened from stale metadata
 	busy                bool // being opened, closed or restarted

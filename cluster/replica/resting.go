@@ -84,6 +84,10 @@ func (rs *Table) trackLocked(r *Local) {
 	rs.awake.Add(CountOf(awake) - CountOf(r.isAwake))
 	rs.sleeping.Add(CountOf(sleeping) - CountOf(r.isSleeping))
 	r.isAwake, r.isSleeping = awake, sleeping
+
+	loadedUnwritten := open && !awake && p.Sleep().Unwritten()
+	rs.loadedUnwritten.Add(CountOf(loadedUnwritten) - CountOf(r.isLoadedUnwritten))
+	r.isLoadedUnwritten = loadedUnwritten
 }
 
 func CountOf(b bool) int64 {
@@ -286,6 +290,9 @@ func (rs *Table) UnwrittenQueues() (list []UnwrittenPartition) {
 
 // Sleeping returns the number of replicas that sleep.
 func (rs *Table) Sleeping() int { return int(rs.sleeping.Load()) }
+
+// LoadedUnwritten returns the number of replicas that are loaded although they have never been written.
+func (rs *Table) LoadedUnwritten() int { return int(rs.loadedUnwritten.Load()) }
 
 // Awake returns the number of replicas that run Raft.
 func (rs *Table) Awake() int { return int(rs.awake.Load()) }

@@ -58,7 +58,7 @@ type Table struct {
 	due      Set // see Table.Maintained
 	chosen   Set // chosen as the source of a recovery
 
-	awake, sleeping atomic.Int64 // numbers of replicas; they change with mu held
+	awake, sleeping, loadedUnwritten atomic.Int64 // numbers of replicas; they change with mu held
 
 	slots    chan struct{}
 	deleting chan struct{} // semaphore for deleteInBackground

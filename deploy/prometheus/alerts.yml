@@ -354,7 +354,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: 'Broker {{ $labels.instance }} holds back {{ if $labels.queue }}the queue or topic {{ printf "%q" $labels.queue }}{{ else if $labels.client }}the client {{ printf "%q" $labels.client }}{{ else }}a queue or topic that Prometheus may not describe{{ end }}'
+          summary: 'Broker {{ $labels.instance }} holds back {{ if $labels.queue }}the queue or topic {{ printf "%q" $labels.queue }}{{ else if $labels.client }}the client {{ printf "%q" $labels.client }}{{ else if eq $labels.reason "state_full" }}new stored state{{ else }}a queue or topic that Prometheus may not describe{{ end }}'
           description: "The reason is {{ $labels.reason }}. `balsa cluster status` explains it, and lists what else is held back."
           runbook_url: '{{ with query "up{job=\"balsa\"} == 1" }}http://{{ . | first | label "instance" }}/docs/alerts#balsaheldback{{ end }}'
       - alert: BalsaObjectStoreFails

@@ -33,14 +33,15 @@ const (
 	Refused    Reason = "refused"     // the broker has no memory for more connections, consumers or stored state
 
 	NotForwarded Reason = "not_forwarded" // a dead-lettered or forwarded message waits for its target
+	StateFull    Reason = "state_full"    // the broker refuses new stored state, from whichever client
 )
 
 // Reasons lists all reasons.
 func Reasons() []Reason {
-	return []Reason{NoLeader, NotInSync, DiskFull, NotStored, NotForwarded, Memory, NotReading, Refused}
+	return []Reason{NoLeader, NotInSync, DiskFull, NotStored, NotForwarded, Memory, NotReading, Refused, StateFull}
 }
 
-// Holdup names what is held back. At least one of Queue and Client is set.
+// Holdup names what is held back. At least one of Queue and Client is set, except for StateFull.
 type Holdup struct {
 	VHost  string // empty for a plain topic
 	Queue  string // a queue, stream or topic

@@ -68,6 +68,7 @@ func (b *Budget) Observe(m Measurement) {
 	if m.Cycle != a.cycle {
 		a.cycle = m.Cycle
 		a.readings = [2]int64{a.readings[1], max(m.Live-max(pooled, a.pooled), 0)}
+		b.pressure.read(m.Live, max(pooled, a.pooled))
 	}
 	a.pooled = pooled
 
@@ -81,6 +82,7 @@ func (b *Budget) Observe(m Measurement) {
 	case unpooled < capacity/100*openPercent:
 		a.closed.Store(false)
 	}
+	b.judgePressure()
 }
 
 // follow raises a level to a value, or lowers it by an eighth of the difference. It returns the new level.
@@ -110,7 +112,8 @@ func (b *Budget) Closed() bool { return b.admission.closed.Load() }
 // Strained reports whether the broker is held back by memory that may have become garbage, so that it should collect
 // even if it allocates little.
 func (b *Budget) Strained() bool {
-	return b.Closed() || b.StoredLevel() > StoredFits || b.Unexplained()-b.admission.outside.Load() > b.total()/4
+	return b.Pressure() > Ample || b.pressure.unconfirmed.Load() || b.StoredLevel() > StoredFits ||
+		b.Unexplained()-b.admission.outside.Load() > b.total()/4
 }
 
 // AdmitState returns ErrExhausted unless a client may create long-lived state, such as a connection or a consumer. It

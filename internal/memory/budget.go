@@ -24,10 +24,11 @@ const (
 
 // The costs of a broker's state, rounded up from the section on sizing in docs/benchmarks.md.
 const (
-	emptyBrokerBytes     = 32 << 20
-	awakeReplicaBytes    = 72 << 10
-	sleepingReplicaBytes = 13 << 10
-	connectionBytes      = 32 << 10
+	emptyBrokerBytes      = 32 << 20
+	awakeReplicaBytes     = 72 << 10
+	sleepingReplicaBytes  = 13 << 10
+	connectionBytes       = 32 << 10
+	unwrittenReplicaBytes = 4 << 10 // while it is loaded
 )
 
 // Budget is the memory of one broker. All methods are safe for concurrent use.
@@ -61,6 +62,7 @@ type Budget struct {
 	heap, buffers    atomic.Int64
 	stored, promised atomic.Int64
 	admission        admission
+	pressure         pressure
 }
 
 // share is a pool's part of the memory for buffers. The ceiling is the size above which the pool gains nothing.
@@ -105,12 +107,21 @@ func NewBudget(heap int64) *Budget {
 // State counts the objects that take memory even without traffic.
 type State struct{ AwakeReplicas, SleepingReplicas, Connections int }
 
+// ReplicaBytes returns the estimate for the replicas, as if all had been written.
+func (s State) ReplicaBytes() int64 {
+	return int64(s.AwakeReplicas)*awakeReplicaBytes + int64(s.SleepingReplicas)*sleepingReplicaBytes
+}
+
+// ConnectionBytes returns the estimate for the connections.
+func (s State) ConnectionBytes() int64 { return int64(s.Connections) * connectionBytes }
+
 // Resize divides the memory that the state leaves among the pools. A quarter always remains for them, so that a broker
 // with too many replicas still works. Measured memory that nothing explains can reduce that to an eighth.
 func (b *Budget) Resize(heap int64, s State) {
 	b.heap.Store(heap)
-	state := int64(s.AwakeReplicas)*awakeReplicaBytes + int64(s.SleepingReplicas)*sleepingReplicaBytes +
-		int64(s.Connections)*connectionBytes + b.stored.Load()
+	state := s.ReplicaBytes() + s.ConnectionBytes() + b.stored.Load()
+	b.pressure.limited.Store(state - int64(s.AwakeReplicas+s.SleepingReplicas)*sleepingReplicaBytes)
+	b.pressure.replicas.Store(int64(s.AwakeReplicas + s.SleepingReplicas))
 	a := &b.admission
 	a.unexplained.Store(max(a.unpooled.Load()-emptyBrokerBytes-state, 0) + a.outside.Load())
 

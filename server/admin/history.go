@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"iter"
 	"math"
 	"sync"
 	"time"
@@ -14,7 +15,9 @@ const (
 	// maxSeries limits the number of lag time series that a broker keeps. Each needs at most 3 KiB. Partitions beyond
 	// the limit have no history.
 	maxSeries = 10_000
-	maxStuck  = 20
+	// maxWatched limits the committed offsets whose progress a broker follows. Each needs about 150 bytes.
+	maxWatched = 100_000
+	maxStuck   = 20
 )
 
 // Counters is a snapshot of a broker's counters, which are cumulative since the broker started.
@@ -54,6 +57,7 @@ type History struct {
 	curves       api.RateHistory
 	groups       map[string]*groupHistory
 	series       int // the number of lag series stored in h.groups
+	partitions   int // the number of partitionHistory values
 	queues       map[GroupPartition]stall
 	queueCharts  map[string]*queueHistory // by topic
 	stuck        []api.StuckGroup
@@ -62,7 +66,13 @@ type History struct {
 
 // Record adds a sample to every series. It must be called once per api.HistoryStep. Consumers that make no progress for
 // longer than stuckAfter are reported as stuck.
-func (h *History) Record(now Counters, groups []GroupSample, stuckAfter time.Duration) {
+func (h *History) Record(now Counters, groups iter.Seq[GroupSample], stuckAfter time.Duration) {
+	h.recordCounters(now, stuckAfter)
+	h.recordGroups(now.At, groups, stuckAfter)
+}
+
+// recordCounters begins the next step.
+func (h *History) recordCounters(now Counters, stuckAfter time.Duration) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.step++
@@ -77,7 +87,6 @@ func (h *History) Record(now Counters, groups []GroupSample, stuckAfter time.Dur
 		h.last = now
 	}
 	h.before, h.last = h.last, now
-	h.recordGroups(now.At, groups, stuckAfter)
 	h.recordQueues(now, stuckAfter)
 	h.recordQueueCharts(now.Queues)
 }

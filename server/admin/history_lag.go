@@ -3,6 +3,7 @@ package admin
 import (
 	"cmp"
 	"fmt"
+	"iter"
 	"math"
 	"slices"
 	"time"
@@ -43,6 +44,7 @@ type groupHistory struct {
 	total       series
 	known       int64 // the latest total lag of the partitions whose leaders responded
 	partitions  map[GroupPartition]*partitionHistory
+	counted     int       // the partitions in the latest sample, including those without a history
 	lastMember  time.Time // when the group last had a member; zero if never
 	lagOfMember int64     // the group's total lag at the time in lastMember
 }
@@ -125,7 +127,7 @@ func (h *History) Lag(group string, parts []GroupPartition) *api.LagHistory {
 	if g == nil {
 		return out
 	}
-	out.Total, out.Counted = h.expand(g.total), len(g.partitions)
+	out.Total, out.Counted = h.expand(g.total), g.counted
 	for _, p := range parts {
 		if of := g.partitions[p]; of != nil && of.lag != nil {
 			out.Partitions[fmt.Sprintf("%s:%d", p.Topic, p.Partition)] = h.expand(of.lag)
@@ -147,18 +149,11 @@ func (h *History) Lags() map[string]int64 {
 	return lags
 }
 
-func (h *History) recordGroups(now time.Time, groups []GroupSample, stuckAfter time.Duration) {
-	if h.groups == nil {
-		h.groups = map[string]*groupHistory{}
-	}
+// recordGroups does not hold the lock between two samples, because building one may wait for other brokers.
+func (h *History) recordGroups(now time.Time, groups iter.Seq[GroupSample], stuckAfter time.Duration) {
 	var stuck []api.StuckGroup
-	for _, sample := range groups {
-		g := h.groups[sample.Group]
-		if g == nil {
-			g = &groupHistory{partitions: map[GroupPartition]*partitionHistory{}}
-			h.groups[sample.Group] = g
-		}
-		if parts := h.recordGroup(now, g, sample, stuckAfter); len(parts) > 0 {
+	for sample := range groups {
+		if parts := h.recordGroup(now, sample, stuckAfter); len(parts) > 0 {
 			slices.SortFunc(parts, func(a, b api.StuckPartition) int {
 				return cmp.Or(cmp.Compare(b.Lag, a.Lag), cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
 			})
@@ -170,6 +165,9 @@ func (h *History) recordGroups(now time.Time, groups []GroupSample, stuckAfter t
 	slices.SortFunc(stuck, func(a, b api.StuckGroup) int {
 		return cmp.Or(cmp.Compare(b.Partitions[0].Lag, a.Partitions[0].Lag), cmp.Compare(a.Group, b.Group))
 	})
+
+	h.mu.Lock()
+	defer h.mu.Unlock()
 	h.stuck = slices.Clone(stuck[:min(len(stuck), maxStuck)])
 
 	// Drop the groups and partitions that were deleted or now have another coordinator.
@@ -178,6 +176,7 @@ func (h *History) recordGroups(now time.Time, groups []GroupSample, stuckAfter t
 			if p.step != h.step {
 				h.forget(p.lag)
 				delete(g.partitions, key)
+				h.partitions--
 			}
 		}
 		if g.step != h.step {
@@ -188,10 +187,23 @@ func (h *History) recordGroups(now time.Time, groups []GroupSample, stuckAfter t
 }
 
 // recordGroup adds the samples of one group, and returns the partitions in which it is stuck.
-func (h *History) recordGroup(now time.Time, g *groupHistory, sample GroupSample, stuckAfter time.Duration) (stuck []api.StuckPartition) {
+func (h *History) recordGroup(
+	now time.Time, sample GroupSample, stuckAfter time.Duration,
+) (stuck []api.StuckPartition) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.groups == nil {
+		h.groups = map[string]*groupHistory{}
+	}
+	g := h.groups[sample.Group]
+	if g == nil {
+		g = &groupHistory{partitions: map[GroupPartition]*partitionHistory{}}
+		h.groups[sample.Group] = g
+	}
+
 	known := g.step != 0
 	g.step = h.step
-	g.known = 0
+	g.known, g.counted = 0, len(sample.Partitions)
 	for _, s := range sample.Partitions {
 		g.known += max(0, s.Lag)
 	}
@@ -215,9 +227,13 @@ func (h *History) recordGroup(now time.Time, g *groupHistory, sample GroupSample
 	advancing := map[string]bool{} // the members that have recently advanced an offset
 	for _, s := range sample.Partitions {
 		p := g.partitions[s.GroupPartition]
+		if p == nil && (h.partitions == maxWatched || (!watched && h.series == maxSeries)) {
+			continue // There is no room, or it would get no chart and cannot be stuck.
+		}
 		if p == nil {
 			p = &partitionHistory{committed: s.Committed}
 			g.partitions[s.GroupPartition] = p
+			h.partitions++
 			if known { // the group was sampled before, so this is its first commit in the partition
 				p.advanced = now
 			}

@@ -19,7 +19,7 @@ type clock struct {
 func (c *clock) step(counters Counters, groups ...GroupSample) *api.Pulse {
 	c.now = cmp.Or(c.now, time.Unix(1, 0)).Add(api.HistoryStep)
 	counters.At = c.now
-	c.Record(counters, groups, time.Minute)
+	c.Record(counters, slices.Values(groups), time.Minute)
 	return c.Pulse(counters, true, true)
 }
 

@@ -1,14 +1,17 @@
 package admin
 
 import (
+	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/internal/holdup"
+	"github.com/balsa-broker/balsa/internal/humanize"
 	"github.com/balsa-broker/balsa/service/auth"
 )
 
@@ -22,7 +25,27 @@ func (s *Server) listHoldups(w http.ResponseWriter, r *http.Request) {
 			return e.Queue == "" || e.Queue != wanted.Queue || e.VHost != wanted.VHost || !visible(e.Holdup)
 		})
 	}
-	writeCompact(w, summarize(entries, visible))
+
+	all := summarize(entries, visible)
+	for i := range all {
+		if all[i].Reason == string(holdup.StateFull) && s.o.Memory != nil {
+			all[i].Detail = describeUses(s.o.Memory().Uses)
+		}
+	}
+	writeCompact(w, all)
+}
+
+// describeUses returns a sentence that names the largest uses of memory, or nothing if none is known.
+func describeUses(uses []api.MemoryUse) string {
+	const named = 3
+	var parts []string
+	for _, u := range uses[:min(len(uses), named)] {
+		parts = append(parts, fmt.Sprintf("%s (about %s)", u.Name, humanize.Bytes(u.Bytes)))
+	}
+	if len(parts) == 0 {
+		return ""
+	}
+	return "Most of the memory is taken by " + strings.Join(parts, ", ") + "."
 }
 
 // mayDescribe returns the test for the queues whose names the sender of a request may learn.

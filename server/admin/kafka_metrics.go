@@ -3,14 +3,11 @@ package admin
 import (
 	"context"
 	"fmt"
+	"iter"
 	"net"
 	"net/http"
 	"net/url"
 	"strconv"
-	"unicode/utf8"
-
-	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
@@ -25,8 +22,8 @@ type KafkaNode interface {
 	Offsets(ctx context.Context, parts []meta.PartitionKey) map[meta.PartitionKey]cluster.Offsets
 }
 
-// Committed returns the committed offsets of the groups that this broker coordinates. See group.Coordinator.
-type Committed func(wanted func(group string) bool) []group.Committed
+// Committed yields the committed offsets of the groups that this broker coordinates. See group.Coordinator.
+type Committed func(wanted func(group string) bool) iter.Seq[group.Committed]
 
 // Limits of /metrics/kafka.
 const (
@@ -78,13 +75,11 @@ func (k *kafkaMetrics) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if k.rocketMQ != nil {
 		c.backlogs(k.rocketMQ.Backlogs(), groups)
 	}
-	if len(c.metrics) > maxKafkaSeries {
+	if c.count > maxKafkaSeries {
 		writeText(w, http.StatusServiceUnavailable, fmt.Sprintf("more than %d series: narrow them with ?topic=REGEX and ?group=REGEX\n", maxKafkaSeries))
 		return
 	}
-	registry := prometheus.NewRegistry()
-	registry.MustRegister(c)
-	promhttp.HandlerFor(registry, promhttp.HandlerOpts{ErrorHandling: promhttp.ContinueOnError}).ServeHTTP(w, r)
+	c.respond(w, r)
 }
 
 // filter returns a matcher for the regular expression in a query parameter. Without the parameter it matches every
@@ -102,15 +97,6 @@ func filter(q url.Values, name string) (func(string) bool, error) {
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
 	return re.MatchString, nil
-}
-
-// kafkaDescs lists all descriptors of kafkaCollector.
-var kafkaDescs []*prometheus.Desc
-
-func kafkaDesc(name, help string, labels ...string) *prometheus.Desc {
-	d := prometheus.NewDesc("kafka_"+name, help, labels, nil)
-	kafkaDescs = append(kafkaDescs, d)
-	return d
 }
 
 var (
@@ -135,36 +121,12 @@ var (
 
 // kafkaCollector holds the metrics of one scrape.
 type kafkaCollector struct {
-	node    KafkaNode
-	topics  func(string) bool
-	metrics []prometheus.Metric
+	node   KafkaNode
+	topics func(string) bool
+	kafkaSeries
 }
 
-func (c *kafkaCollector) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range kafkaDescs {
-		ch <- d
-	}
-}
-
-func (c *kafkaCollector) Collect(ch chan<- prometheus.Metric) {
-	for _, m := range c.metrics {
-		ch <- m
-	}
-}
-
-// gauge adds a metric. It stops at maxKafkaSeries+1 metrics, so that the caller can tell that the limit was exceeded.
-func (c *kafkaCollector) gauge(d *prometheus.Desc, v int64, labels ...string) {
-	if len(c.metrics) <= maxKafkaSeries {
-		for i, l := range labels {
-			if !utf8.ValidString(l) { // a group ID may be any bytes, but a label must be UTF-8
-				labels[i] = strconv.Quote(l)
-			}
-		}
-		c.metrics = append(c.metrics, prometheus.MustNewConstMetric(d, prometheus.GaugeValue, float64(v), labels...))
-	}
-}
-
-func (c *kafkaCollector) collect(ctx context.Context, groups []group.Committed) {
+func (c *kafkaCollector) collect(ctx context.Context, groups iter.Seq[group.Committed]) {
 	if c.node.Controller() == c.node.Self() {
 		c.brokers()
 	}
@@ -232,7 +194,7 @@ func (c *kafkaCollector) offsets(t *meta.Topic, p int32) {
 	c.gauge(kafkaOldestOffset, start, t.Name, id)
 }
 
-func (c *kafkaCollector) lags(ctx context.Context, groups []group.Committed) {
+func (c *kafkaCollector) lags(ctx context.Context, groups iter.Seq[group.Committed]) {
 	img := c.node.Image()
 	key := func(p group.Partition) (meta.PartitionKey, bool) {
 		t := img.Topic(p.Topic)
@@ -243,7 +205,7 @@ func (c *kafkaCollector) lags(ctx context.Context, groups []group.Committed) {
 	}
 	asked := map[meta.PartitionKey]bool{}
 	var parts []meta.PartitionKey
-	for _, g := range groups {
+	for g := range groups {
 		for p := range g.Offsets {
 			if k, ok := key(p); ok && !asked[k] {
 				asked[k] = true
@@ -253,7 +215,10 @@ func (c *kafkaCollector) lags(ctx context.Context, groups []group.Committed) {
 	}
 	ends := c.node.Offsets(ctx, parts)
 	type sum struct{ offset, lag int64 }
-	for _, g := range groups {
+	for g := range groups {
+		if c.count > maxKafkaSeries {
+			return
+		}
 		c.gauge(kafkaMembers, int64(g.Members), g.Group)
 		sums := map[string]sum{}
 		for p, offset := range g.Offsets {

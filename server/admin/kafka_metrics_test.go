@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"fmt"
+	"iter"
 	"net/http/httptest"
 	"regexp"
 	"slices"
@@ -36,8 +37,9 @@ func (v kafkaView) Offsets(_ context.Context, parts []meta.PartitionKey) map[met
 func scrapeKafka(t *testing.T, v kafkaView, groups []group.Committed, query string) (int, []string) {
 	t.Helper()
 	s := open(Options{Kafka: func() (KafkaNode, Committed, bool) {
-		return v, func(wanted func(string) bool) []group.Committed {
-			return slices.DeleteFunc(slices.Clone(groups), func(g group.Committed) bool { return !wanted(g.Group) })
+		return v, func(wanted func(string) bool) iter.Seq[group.Committed] {
+			unwanted := func(g group.Committed) bool { return !wanted(g.Group) }
+			return slices.Values(slices.DeleteFunc(slices.Clone(groups), unwanted))
 		}, true
 	}})
 	w := httptest.NewRecorder()

@@ -591,3 +591,9 @@ func TestDescribeLogDirs(t *testing.T) {
 }
 
 func (n *metaNode) Unwritten(meta.TopicID, int32) bool { return false }
+
+func (n *metaNode) LeadsUnwritten(meta.TopicID, int32, int32) bool { return false }
+
+func (n *metaNode) ConfirmUnwritten(context.Context, []meta.PartitionKey) []error { return nil }
+
+func (n *metaNode) MayLoadUnwritten() bool { return true }

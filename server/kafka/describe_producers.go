@@ -34,8 +34,10 @@ func handleDescribeProducers(s *Server, _ *requestContext, req *kmsg.DescribePro
 				s.m.failed(op.ErrorCode)
 				continue
 			}
-			err := partition.ErrNotLeader // the error if this broker has no replica
-			if p, ok := s.node.Partition(t.ID, number); ok {
+			err := partition.ErrNotLeader       // the error if this broker has no replica
+			if s.node.Unwritten(t.ID, number) { // It has no producers, and need not be loaded.
+				err = nil
+			} else if p, ok := s.node.Partition(t.ID, number); ok {
 				states, serr := p.Producers()
 				err = serr
 				for _, st := range states {

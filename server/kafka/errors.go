@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 
+	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/protocol"
 	"github.com/balsa-broker/balsa/protocol/record"
@@ -36,6 +37,8 @@ var errorCodes = []struct {
 	{partition.ErrPromoting, protocol.NotEnoughReplicas}, // retried, like the next one
 	// Clients retry this code without refreshing metadata. The error message gives the real cause.
 	{partition.ErrUnknownProducer, protocol.NotEnoughReplicas},
+	{partition.ErrNoRoom, protocol.NotEnoughReplicas},
+	{memory.ErrShort, protocol.PolicyViolation},
 	{partition.ErrOutOfOrderSequence, protocol.OutOfOrderSequenceNumber},
 	{partition.ErrDuplicateSequence, protocol.DuplicateSequenceNumber},
 	{partition.ErrProducerFenced, protocol.InvalidProducerEpoch},

@@ -285,6 +285,10 @@ func (c *fetchCall) openLog(img *meta.Image, p *fetchPart) (t *meta.Topic, log g
 func (c *fetchCall) readOne(img *meta.Image, r *fetchResult, used int) {
 	// Open the log on every pass, because the permission or the replica can change during a wait.
 	p := r.part
+	if c.skipsUnwritten(img, p) {
+		c.watching = true
+		return
+	}
 	t, log, code := c.openLog(img, p)
 	local := log.Replica()
 	r.watched.keepOnly(local)
@@ -316,6 +320,20 @@ func (c *fetchCall) readOne(img *meta.Image, r *fetchResult, used int) {
 	if !c.racks || !c.mayRedirect(img, t, p) { // no event announces that a follower has become suitable
 		c.k.watch.remember(r)
 	}
+}
+
+// skipsUnwritten reports whether a partition is answered as empty without loading its replica. That is done once many
+// unwritten replicas are loaded. No event then announces the first record, which the next fetch finds.
+func (c *fetchCall) skipsUnwritten(img *meta.Image, p *fetchPart) bool {
+	if p.offset != 0 || p.lastFetchedEpoch > partition.UnwrittenEpoch || c.s.node.MayLoadUnwritten() {
+		return false
+	}
+	t := img.Topic(p.name)
+	if c.version >= 13 {
+		t = img.TopicByID(p.id)
+	}
+	return t != nil && c.s.node.LeadsUnwritten(t.ID, p.partition, p.currentEpoch) &&
+		c.k.client.CheckRead(c.k.waitCtx, "Fetch", t, p.name, p.partition) == nil
 }
 
 // watch makes the changes of a replica end the fetch's wait. Call it before the read, so that no change is missed.

@@ -90,6 +90,7 @@ func handleListOffsets(s *Server, r *requestContext, req *kmsg.ListOffsetsReques
 	var g errgroup.Group
 	g.SetLimit(lookupsAtOnce)
 	var ends sleepingEnds
+	var unwritten unwrittenOffsets
 	resp.Topics = make([]kmsg.ListOffsetsResponseTopic, len(req.Topics))
 	for i := range req.Topics {
 		rt := &req.Topics[i]
@@ -107,6 +108,7 @@ func handleListOffsets(s *Server, r *requestContext, req *kmsg.ListOffsetsReques
 				op.ErrorCode = protocol.UnknownTopicOrPartition
 			case req.Version < minListOffsetsVersion[rp.Timestamp] || rp.Timestamp < earliestPendingTimestamp:
 				op.ErrorCode = protocol.UnsupportedVersion
+			case unwritten.add(s, t, rp, op):
 			case rp.Timestamp == latestTimestamp && ends.add(s, t, rp, op):
 			default:
 				g.Go(func() error {
@@ -117,6 +119,12 @@ func handleListOffsets(s *Server, r *requestContext, req *kmsg.ListOffsetsReques
 		}
 	}
 	ends.answer(ctx, listsCommitted(req), req.Version)
+	for _, l := range unwritten.answer(ctx, s) {
+		g.Go(func() error {
+			l.out.ErrorCode = listOffsetsCode(s.listOffset(ctx, req, l.topic, l.asked, l.out), req.Version)
+			return nil
+		})
+	}
 	_ = g.Wait()
 	for i := range resp.Topics {
 		for j := range resp.Topics[i].Partitions {

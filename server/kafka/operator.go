@@ -72,10 +72,14 @@ func (s *Server) operate(r *requestContext, client auth.Identity, message []byte
 		s.log.Debug("An operator's request", "method", req.Method, "path", req.URL.Path,
 			"client", r.clientID, "user", client.Principal, "remote", client.Host)
 	}
-	a := &operatorAnswer{header: http.Header{}, status: http.StatusOK}
+
+	// The answer is in memory three times: in pieces, as a whole, and in the response.
+	limit := int(min(maxOperatorAnswer, max((s.memory.Heap()-s.memory.StateBytes())/4, memory.Large)))
+	a := &operatorAnswer{header: http.Header{}, status: http.StatusOK, limit: limit}
 	s.operator.ServeHTTP(a, req.WithContext(auth.WithIdentity(r.ctx, client)))
 	if a.tooLarge {
-		return refuseOperator(http.StatusInsufficientStorage, fmt.Sprintf("the answer has more than %d bytes: ask the broker's HTTP port", maxOperatorAnswer))
+		return refuseOperator(http.StatusInsufficientStorage,
+			fmt.Sprintf("the answer has more than %d bytes: ask the broker's HTTP port", limit))
 	}
 	return encodeAnswer(a.status, a.header, a.pieces...)
 }
@@ -134,6 +138,7 @@ type operatorAnswer struct {
 	tooLarge bool
 	pieces   [][]byte // of the body
 	size     int
+	limit    int // of size
 }
 
 var errAnswerTooLarge = errors.New("kafka: the answer is too large")
@@ -148,7 +153,7 @@ func (a *operatorAnswer) WriteHeader(status int) {
 
 func (a *operatorAnswer) Write(b []byte) (int, error) {
 	a.wrote = true
-	if a.size+len(b) > maxOperatorAnswer {
+	if a.size+len(b) > a.limit {
 		a.tooLarge = true
 		return 0, errAnswerTooLarge
 	}

@@ -12,7 +12,7 @@ import (
 
 func TestLargeTunneledAnswerHasNoSpareCapacity(t *testing.T) {
 	const pieces, pieceBytes = 1025, 4096
-	a := &operatorAnswer{header: http.Header{}, status: http.StatusOK}
+	a := &operatorAnswer{header: http.Header{}, status: http.StatusOK, limit: maxOperatorAnswer}
 	var want []byte
 	for i := range pieces {
 		piece := bytes.Repeat([]byte{byte(i)}, pieceBytes)

@@ -395,6 +395,8 @@ func (k *conn) noteHoldup(p *producedPart, err error) {
 		reason = holdup.NotInSync
 	case errors.Is(err, partition.ErrDiskFull):
 		reason = holdup.DiskFull
+	case errors.Is(err, partition.ErrNoRoom):
+		reason = holdup.Refused
 	case errors.Is(err, partition.ErrTimedOut), errors.Is(err, partition.ErrOverloaded):
 		reason = holdup.NotStored
 	default:

@@ -46,6 +46,9 @@ type Node interface {
 	Voters() []int32
 	Partition(t meta.TopicID, p int32) (*partition.Partition, bool)
 	Unwritten(t meta.TopicID, p int32) bool
+	LeadsUnwritten(t meta.TopicID, p, epoch int32) bool
+	ConfirmUnwritten(ctx context.Context, keys []meta.PartitionKey) []error
+	MayLoadUnwritten() bool
 	Leader(t meta.TopicID, p int32) (cluster.Leader, bool)
 	InSync(t meta.TopicID, p int32) []int32
 	Leadership(t *meta.Topic, p *meta.Partition) (leader cluster.Leader, inSync []int32)

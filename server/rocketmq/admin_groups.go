@@ -30,7 +30,7 @@ func (s *Server) ownGroups(_ context.Context, name string) (groups []string, _ e
 		}
 	}
 	t := s.topic(name)
-	for _, g := range s.o.Committed(nil) {
+	for g := range s.o.Committed(nil) {
 		for p := range g.Offsets {
 			if g.Members == 0 && (name == "" || (t != nil && p.Topic == t.Name)) {
 				groups = append(groups, g.Group)

@@ -1,6 +1,7 @@
 package rocketmq
 
 import (
+	"iter"
 	"sync"
 
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
@@ -15,7 +16,7 @@ import (
 type FeatureOptions struct {
 	Locks *lock.Coordinator
 	// Committed returns the offsets of the groups that this broker coordinates. See group.Coordinator.Committed.
-	Committed func(wanted func(group string) bool) []group.Committed
+	Committed func(wanted func(group string) bool) iter.Seq[group.Committed]
 }
 
 // features is their state.

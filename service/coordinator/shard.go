@@ -11,6 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/protocol/record"
 	"github.com/balsa-broker/balsa/segment"
@@ -114,6 +115,16 @@ func (s *Shard[S]) View(f func(S)) {
 	f(s.state)
 }
 
+// Bytes returns the approximate memory of the state, or 0 if the state has no such method.
+func (s *Shard[S]) Bytes() (n int64) {
+	s.View(func(state S) {
+		if sized, ok := any(state).(interface{ Bytes() int64 }); ok {
+			n = sized.Bytes()
+		}
+	})
+	return n
+}
+
 // Leads handles a change of leadership. The partition's loop calls it, in order.
 func (s *Shard[S]) Leads(p *partition.Partition, leading bool, epoch int32) {
 	r, before, done := s.runtime, s.last, make(chan struct{})
@@ -186,6 +197,10 @@ func (l *Lead[S]) Partition() int32 { return l.number }
 
 // Log returns the partition that this broker leads.
 func (l *Lead[S]) Log() *partition.Partition { return l.partition }
+
+// CheckRoom returns an error if the memory of a broker with a replica has reached a pressure. Call it before a decision
+// that adds to the state.
+func (l *Lead[S]) CheckRoom(from memory.Pressure) error { return l.partition.CheckRoom(from) }
 
 // Context returns a context that ends when this broker stops leading the partition.
 func (l *Lead[S]) Context() context.Context { return l.ctx }
@@ -408,7 +423,8 @@ func (l *Lead[S]) kafkaError(err error) error {
 		errors.Is(err, partition.ErrStorage), errors.Is(err, partition.ErrFencedEpoch), errors.Is(err, partition.ErrRestarting):
 		return ErrNotCoordinator
 	case errors.Is(err, partition.ErrNotEnoughReplicas), errors.Is(err, partition.ErrOverloaded), errors.Is(err, partition.ErrTimedOut),
-		errors.Is(err, partition.ErrDiskFull), errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
+		errors.Is(err, partition.ErrDiskFull), errors.Is(err, partition.ErrNoRoom),
+		errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
 		return ErrNotAvailable
 	}
 	return fmt.Errorf("coordinator: %w", err)

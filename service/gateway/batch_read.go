@@ -33,6 +33,12 @@ func (s *Session) OpenLog(
 	return log, nil
 }
 
+// CheckRead is OpenLog for a caller that knows the log to be empty. It does not load the replica.
+func (s *Session) CheckRead(ctx context.Context, request string, t *meta.Topic, name string, index int32) error {
+	_, err := s.grantRead(ctx, request, t, name, index)
+	return err
+}
+
 // grantRead is Session.permit for a handle that reads one partition.
 func (s *Session) grantRead(
 	ctx context.Context, request string, t *meta.Topic, name string, index int32,

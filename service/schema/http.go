@@ -143,6 +143,7 @@ func (s *Service) session(view *topiclog.View, c *call) *registry.Session {
 	session := &registry.Session{Guard: s.o.Guard, Client: c.Client, Route: c.route()}
 	if view != nil {
 		session.State, session.ReadOnly = view.State, s.whyReadOnly(view.Topic)
+		session.NoRoom = s.o.Node.CheckRoom()
 	}
 	return session
 }

@@ -122,3 +122,11 @@ func (s *Service) Collectors() []prometheus.Collector {
 			func(state *store.State) int64 { return state.Unreadable }),
 	}
 }
+
+// Bytes returns the approximate memory of the schemas on this broker. The receiver may be nil.
+func (s *Service) Bytes() int64 {
+	if s == nil {
+		return 0
+	}
+	return s.follower.Bytes()
+}

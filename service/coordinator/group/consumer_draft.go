@@ -39,6 +39,8 @@ type draftInput struct {
 	groups    int  // number of groups in this partition of __consumer_offsets
 	share     bool // the group id belongs to a share group
 	group     config.Group
+	// noRoom is set while memory is too short for a new group, and noMember is the refusal of a new member.
+	noRoom, noMember error
 	// refresh requests a check for topic changes even if no subscription has changed.
 	refresh bool
 	// sees maps each regular expression to a function that reports whether a topic may be described. The function

@@ -135,13 +135,16 @@ func (d *draft) checkGroup(h *heartbeat) error {
 	if d.classic != nil && !d.upgraded {
 		wrongType = wrongType || !join || (h.streams != nil && len(d.classic.members) > 0)
 	}
+	noGroup := checkNewGroup(d.groups, d.noRoom)
 	switch {
 	case wrongType:
 		return refuse(kerr.GroupIDNotFound, "Group %s is not a %s group.", d.id, h.groupType())
 	case d.c.empty() && !join:
 		return refuse(kerr.GroupIDNotFound, "Group %s not found.", d.id)
-	case d.c.empty() && d.classic == nil && d.groups >= maxGroups:
-		return refuse(kerr.PolicyViolation, "The coordinator has its maximum of %d groups.", maxGroups)
+	case d.c.empty() && d.classic == nil && noGroup != nil:
+		return noGroup
+	case join && d.noMember != nil && d.c.Members[r.MemberID] == nil && r.InstanceID == nil:
+		return d.noMember
 	case join && !d.c.hasRoom(r.MemberID, r.InstanceID, maxSize):
 		return refuse(kerr.GroupMaxSizeReached,
 			"The %s group has reached its maximum capacity of %d members.", h.groupType(), maxSize)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/service/coordinator"
 )
 
@@ -172,6 +173,7 @@ func (s *shard) inputFor(g *group) draftInput {
 // lock.
 func (s *shard) draft(g *group, beats []*heartbeat, f func(*draft)) (*draft, error) {
 	w := s.inputFor(g)
+	w.noRoom, w.noMember = s.lead.CheckRoom(memory.Short), s.checkNewMember()
 	var d *draft
 	s.lead.View(func(st *State) {
 		var c *ConsumerGroup

@@ -19,6 +19,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/loglevel"
+	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/service/coordinator"
@@ -180,6 +181,7 @@ type leadership interface {
 	Verify(ctx context.Context) error
 	Context() context.Context
 	Deposed() bool
+	CheckRoom(from memory.Pressure) error
 }
 
 var _ leadership = (*coordinator.Lead[*State])(nil)

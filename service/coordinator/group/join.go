@@ -102,7 +102,16 @@ func (s *shard) join(g *group, client Client, req *kmsg.JoinGroupRequest, wait c
 			}
 		}
 	})
+	var noRoom error
+	if !exists {
+		noRoom = s.checkNewGroup(groups)
+	} else if req.MemberID == "" && req.InstanceID == nil {
+		noRoom = s.checkNewMember()
+	}
 	switch {
+	case noRoom != nil && req.MemberID == "":
+		refuse(req.MemberID, noRoom)
+		return
 	case streaming || s.isShare(g):
 		refuse(req.MemberID, kerr.InconsistentGroupProtocol)
 		return
@@ -111,9 +120,6 @@ func (s *shard) join(g *group, client Client, req *kmsg.JoinGroupRequest, wait c
 		return
 	case !exists && req.MemberID != "":
 		refuse(req.MemberID, kerr.UnknownMemberID)
-		return
-	case !exists && groups >= maxGroups:
-		refuse(req.MemberID, kerr.PolicyViolation)
 		return
 	case !k.accepts(req.MemberID, s.c.config().GroupMaxSize()):
 		s.evictMember(g, req.MemberID)

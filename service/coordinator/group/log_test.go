@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/service/coordinator"
 	"github.com/balsa-broker/balsa/service/coordinator/logtest"
 )
@@ -191,6 +192,8 @@ func (d *testLead) Verify(context.Context) error {
 func (d *testLead) Context() context.Context { return d.ctx }
 
 func (d *testLead) Deposed() bool { return false }
+
+func (d *testLead) CheckRoom(memory.Pressure) error { return nil }
 
 func testOffset(n int64) Record {
 	return offsetRecord("g", Partition{"t", 0}, Offset{Offset: n, LeaderEpoch: -1, ExpireTime: -1})

@@ -139,7 +139,7 @@ func (c *Coordinator) commit(ctx context.Context, id string, by Committer, recor
 		if err := s.checkCommit(g, by, false); err != nil {
 			return nil, err
 		}
-		return records, nil
+		return records, s.checkNewOffsets(id, by)
 	})
 	if err == nil {
 		c.commits.Add(int64(len(records)))

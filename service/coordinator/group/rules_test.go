@@ -174,7 +174,7 @@ func TestRule19SlowClockKeepsOffsets(t *testing.T) {
 		w.setClock(0, nil)
 		time.Sleep(time.Hour)
 		kept := func() (n int) {
-			for _, g := range w.c.Committed(nil) {
+			for g := range w.c.Committed(nil) {
 				n += len(g.Offsets)
 			}
 			return n

@@ -60,11 +60,12 @@ func (c *Coordinator) shareShard(id string) (*shard, error) {
 // another type, and for a new group if the shard is full. It requires at least the shared lock.
 func (s *shard) shareGroup(g *group) (*ShareGroup, error) {
 	found := &ShareGroup{Members: map[string]*shareMember{}, Topics: map[meta.TopicID]*shareTopic{}}
-	other, full := !g.classic.idle(), false
+	other := !g.classic.idle()
+	var noRoom error
 	s.lead.View(func(st *State) {
 		switch in := st.Group(g.id); {
 		case in == nil:
-			full = st.Len() >= maxGroups
+			noRoom = s.checkNewGroup(st.Len())
 		case in.Share == nil:
 			other = true
 		default:
@@ -74,8 +75,8 @@ func (s *shard) shareGroup(g *group) (*ShareGroup, error) {
 	switch {
 	case other:
 		return nil, refuse(kerr.GroupIDNotFound, "Group %s is not a share group.", g.id)
-	case full:
-		return nil, refuse(kerr.PolicyViolation, "The coordinator has its maximum of %d groups.", maxGroups)
+	case noRoom != nil:
+		return nil, noRoom
 	}
 	return found, nil
 }

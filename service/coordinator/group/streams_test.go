@@ -311,11 +311,11 @@ func TestStreamsOffsetsExpireOnlyAfterTheLastMemberHasLeft(t *testing.T) {
 		w.pulse(a)
 
 		time.Sleep(time.Minute)
-		if got := w.c.Committed(nil); len(got) != 1 || len(got[0].Offsets) != 1 {
+		if got := slices.Collect(w.c.Committed(nil)); len(got) != 1 || len(got[0].Offsets) != 1 {
 			t.Fatalf("a minute after the leave, the coordinator has %v, want the group with its offset", got)
 		}
 		time.Sleep(2 * time.Minute)
-		if got := w.c.Committed(nil); len(got) != 0 {
+		if got := slices.Collect(w.c.Committed(nil)); len(got) != 0 {
 			t.Fatalf("after the retention, the coordinator has %v, want no group", got)
 		}
 	})
@@ -333,7 +333,7 @@ func TestStreamsRecordsWaitForBothFeatures(t *testing.T) {
 			node.img.Store(img)
 			w.c.node.Store(new(coordinator.Node(node)))
 			w.code(w.sendStreams(newThread("a").request()).ErrorCode, kerr.UnsupportedVersion)
-			if got := w.c.Committed(nil); len(got) != 0 {
+			if got := slices.Collect(w.c.Committed(nil)); len(got) != 0 {
 				t.Errorf("with the levels %v, the coordinator logged %v, want nothing", levels, got)
 			}
 		})

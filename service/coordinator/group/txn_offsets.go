@@ -108,6 +108,9 @@ func (c *Coordinator) commitTxn(ctx context.Context, req *kmsg.TxnOffsetCommitRe
 		if err := s.checkCommit(g, by, true); err != nil {
 			return nil, err
 		}
+		if err := s.checkNewOffsets(req.Group, by); err != nil {
+			return nil, err
+		}
 		return func(done func(error)) {
 			// The append may block, so it runs in a goroutine. The shared lock delays decisions on the group until the
 			// append's outcome is known.

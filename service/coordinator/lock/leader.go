@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/service/coordinator"
 )
@@ -45,9 +46,8 @@ func (l *leader) expired(id leaseID, now time.Time) bool {
 func (l *leader) lock(ctx context.Context, gateway int32, q *request) (a response, err error) {
 	var ended []leaseID
 	var records []coordinator.Record
-	now, full := l.now(), false
+	now, full, added := l.now(), false, 0
 	l.lead.View(func(s *state) {
-		added := 0
 		for _, queue := range q.Queues {
 			id := lockID{q.Group, queue}
 			leases := s.locks[id]
@@ -76,6 +76,9 @@ func (l *leader) lock(ctx context.Context, gateway int32, q *request) (a respons
 	})
 	if full {
 		return response{Limit: fmt.Sprintf("a partition of %s holds at most %d locks", Topic, maxLeases)}, nil
+	}
+	if noRoom := l.lead.CheckRoom(memory.Tight); noRoom != nil && added > 0 {
+		return response{Limit: noRoom.Error()}, nil //nolint:nilerr // the response carries the refusal
 	}
 
 	// A new lease is logged before it is granted. A renewal needs only the confirmation that no other leader has begun

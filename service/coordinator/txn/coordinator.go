@@ -19,6 +19,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/loglevel"
+	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/protocol"
 	"github.com/balsa-broker/balsa/service/coordinator"
 )
@@ -49,6 +50,8 @@ type Log interface {
 	Append(records ...coordinator.Record) error
 	// Verify asks a majority to confirm that this broker is still the leader.
 	Verify(ctx context.Context) error
+	// CheckRoom returns an error if the memory of a broker with a replica has reached a pressure.
+	CheckRoom(from memory.Pressure) error
 	// Context returns a context that ends when this broker stops leading the partition.
 	Context() context.Context
 }
@@ -406,6 +409,10 @@ func (l *Lead) append(t *Txn, d *decision) error {
 			*d = refuse(protocol.PolicyViolation)
 			l.c.log.Warn("Too many transactional ids", "limit", maxIDs)
 			return nil
+		}
+		if l.CheckRoom(memory.Short) != nil {
+			*d = refuse(protocol.PolicyViolation)
+			return nil //nolint:nilerr // the decision carries the refusal
 		}
 	}
 	if err := l.Append(coordinator.Record{Key: encodeKey(d.next.ID), Value: value}); err != nil {

@@ -17,6 +17,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/protocol"
 	"github.com/balsa-broker/balsa/service/coordinator"
 )
@@ -254,6 +255,8 @@ func (l *modelLog) Verify(context.Context) error {
 }
 
 // A modelBroker is the Node and the Logs of its coordinator.
+
+func (l *modelLog) CheckRoom(memory.Pressure) error { return nil }
 
 func (b *modelBroker) Self() int32 { return b.self }
 

@@ -114,3 +114,6 @@ func (s *State) Replay(r coordinator.Record, at coordinator.Position) {
 }
 
 func (*State) EndTxn(int64, int16, bool) {}
+
+// Bytes returns the approximate memory of the state.
+func (s *State) Bytes() int64 { return int64(s.Len()) * 400 }

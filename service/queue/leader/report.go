@@ -74,9 +74,9 @@ func (s *Leaders) Messages() (ready, held int64, leads bool) {
 
 // Report returns the state of one partition, or false if this broker does not lead it.
 func (s *Leaders) Report(key meta.PartitionKey) (Report, bool) {
-	if t := s.Node.Image().TopicByID(key.Topic); t != nil && t.HasLedger() && s.Node.Unwritten(key.Topic, key.Partition) {
+	if t := s.Node.Image().TopicByID(key.Topic); t != nil && s.Node.Unwritten(key.Topic, key.Partition) {
 		leader, ok := s.Node.Leader(key.Topic, key.Partition)
-		return Report{Topic: t.Name, Partition: key.Partition}, ok && leader.Node == s.Self
+		return Report{Topic: t.Name, Partition: key.Partition}, t.HasLedger() && ok && leader.Node == s.Self
 	}
 	l := s.LeadershipOf(key)
 	if l == nil || !l.Active() {

@@ -39,6 +39,10 @@ func (s *Leaders) serveStream(ctx context.Context, gateway int32, request []byte
 	waits := where&rpc.NoWait == 0
 	where &^= rpc.NoWait | rpc.Sized
 
+	// A listing asks for the length of every partition, and must not load those that were never written.
+	if where == rpc.OnlyLength && s.Node.LeadsUnwritten(key.Topic, key.Partition, -1) {
+		return binary.AppendUvarint(nil, 0), nil
+	}
 	p, ok := s.Node.Partition(key.Topic, key.Partition)
 	if !ok {
 		return nil, rpc.ErrNotLeader

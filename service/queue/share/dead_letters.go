@@ -116,7 +116,8 @@ func (s *Service) findLetterTopic(ctx context.Context, name string) (*meta.Topic
 		return t, err
 	}
 	made, errs := s.node.Admin.CreateTopics(ctx, []cluster.TopicSpec{{
-		Name: name, Partitions: -1, ReplicationFactor: -1, Configs: map[string]string{takesLetters: "true", "cleanup.policy": "delete"},
+		Name: name, Partitions: -1, ReplicationFactor: -1, Needed: true,
+		Configs: map[string]string{takesLetters: "true", "cleanup.policy": "delete"},
 	}}, false)
 	return made[0], errs[0]
 }

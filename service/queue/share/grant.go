@@ -3,6 +3,8 @@ package share
 import (
 	"context"
 	"time"
+
+	"github.com/balsa-broker/balsa/internal/memory"
 )
 
 // Grant is the coordinator's record that a group reads a partition. The partition's leader creates, resets or drops the
@@ -97,6 +99,9 @@ func (b *sharePartition) begin(ctx context.Context, grant Grant) error {
 	l.mu.Unlock()
 	if groups > maxGroups {
 		return ErrTooManyGroups
+	}
+	if err := l.log.CheckRoom(memory.Tight); err != nil {
+		return err
 	}
 	start, err := b.firstOffset(ctx, grant)
 	if err != nil {

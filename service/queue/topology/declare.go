@@ -90,7 +90,7 @@ func (s *Topology) DeclareQueue(ctx context.Context, d Declare) (Info, error) {
 	}
 	for began := time.Now(); ; {
 		changed := s.Node.Changed()
-		err := s.create(ctx, q)
+		err := s.create(ctx, q, d.byBroker)
 		if err == nil {
 			return Info{Name: d.Name}, nil
 		}
@@ -170,8 +170,8 @@ func (d *Declare) NewPartitions(img *meta.Image) int {
 	return int(q.Partitions())
 }
 
-// create creates the topic of a queue.
-func (s *Topology) create(ctx context.Context, q *meta.Queue) error {
+// create creates the topic of a queue. See cluster.TopicSpec for needed.
+func (s *Topology) create(ctx context.Context, q *meta.Queue, needed bool) error {
 	img := s.Node.Image()
 	if img.Feature(meta.FeatureBalsa) < meta.QueuesLevel {
 		return refusal.Errorf(refusal.Invalid, "%s", meta.NoQueues)
@@ -179,6 +179,7 @@ func (s *Topology) create(ctx context.Context, q *meta.Queue) error {
 	spec := cluster.TopicSpec{
 		Name: img.NewTopicName(q.Key()), Partitions: q.Partitions(), ReplicationFactor: q.Factor(len(img.Brokers)), Configs: q.TopicConfigs(),
 	}
+	spec.Needed = needed
 	s.placeTemporary(q, &spec)
 	name, value := q.Config()
 	spec.Configs[name] = value

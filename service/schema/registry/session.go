@@ -22,6 +22,8 @@ type Session struct {
 	Route string
 	// ReadOnly is the reason why the whole registry accepts no changes, or empty.
 	ReadOnly string
+	// NoRoom is the reason why a broker has no memory for additions, or nil.
+	NoRoom error
 	// Twins is needed only if Records will be stored.
 	Twins *Twins
 
@@ -88,6 +90,9 @@ func (s *Session) checkRoom() error {
 	if s.State.Bytes >= store.MaxBytes {
 		return NotPermitted.Errorf("The registry has reached its limit of %d MiB. Delete unused versions permanently.",
 			store.MaxBytes>>20)
+	}
+	if s.NoRoom != nil {
+		return NotPermitted.Errorf("The registry cannot grow: %v.", s.NoRoom)
 	}
 	return nil
 }

@@ -1,0 +1,128 @@
+//go:build integration
+
+package growth
+
+import (
+	"cmp"
+	"context"
+	"flag"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/balsa-broker/balsa/integration/harness"
+	"github.com/balsa-broker/balsa/internal/testkit"
+)
+
+var fill = flag.String("fill", "", `the kinds of state with which to fill a broker, separated by commas, or "all"`)
+
+const (
+	limitBytes = 256 << 20
+	// writers is the number of concurrent clients, whose changes share commits.
+	writers = 32
+)
+
+// Each kind of state is created on a broker of 256 MiB until it is refused. The broker must then answer every listing,
+// restart, and let an operator delete it all.
+func TestFullBroker(t *testing.T) {
+	if *fill == "" {
+		t.Skip("takes minutes for each kind: run make stored-state")
+	}
+	for _, kind := range slices.Sorted(maps.Keys(creators)) {
+		if *fill == "all" || slices.Contains(strings.Split(*fill, ","), string(kind)) {
+			t.Run(string(kind), func(t *testing.T) { testFullBroker(t, kind) })
+		}
+	}
+}
+
+func testFullBroker(t *testing.T, kind Kind) {
+	options := harness.Options{Nodes: 1}
+	for name, value := range settings {
+		options.Set = append(options.Set, name+"="+value)
+	}
+	confine := func(c *harness.Cluster) { c.Nodes[0].ConfineForTest(t, limitBytes, true) }
+	n := harness.StartForTest(t, options, confine).Nodes[0]
+	connect := func() *client {
+		c := newClient(t, n.KafkaAddr, n.HTTPAddr)
+		c.width = basePartitions
+		return c
+	}
+	until := func(what string, f func() error) {
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+		defer cancel()
+		testkit.Must(t, harness.Until(ctx, 200*time.Millisecond, what, f))
+	}
+	k := creators[kind]
+	testkit.Must(t, connect().prepare())
+
+	// Fill the broker. A kind may reach a limit of its own before the memory is short.
+	var mu sync.Mutex // guards made
+	var made []string
+	var next atomic.Int64
+	count := writers
+	if kind == Partitions { // Concurrent requests for one topic conflict.
+		count = 1
+	}
+	err := inParallel(count, connect, func(c *client) (bool, error) {
+		name := nameOf(kind, int(next.Add(1)))
+		if err := k.create(c, name); err != nil {
+			return false, err
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		made = append(made, name)
+		return true, nil
+	})
+	n.CheckPeakForTest(t, limitBytes)
+	t.Logf("%d were created, and then: %.300v", len(made), err)
+	if !k.namesTheCause(err) && !strings.Contains(err.Error(), "limit") && !strings.Contains(err.Error(), "at most") {
+		t.Fatalf("creating %s ended with %v, want a refusal that names its cause", kind, err)
+	}
+	if detail, err := connect().stateFull(); err == nil {
+		t.Log(detail)
+	}
+
+	// The full broker serves new clients, also after a restart.
+	connect().listAll()
+	n.CheckPeakForTest(t, limitBytes)
+	testkit.Must(t, n.Stop())
+	testkit.Must(t, n.Start())
+	until("the broker is ready", func() error { return n.WaitReady(t.Context()) })
+	connect().listAll()
+	n.CheckPeakForTest(t, limitBytes)
+	if k.remove == nil {
+		return
+	}
+
+	// Deleting makes room.
+	next.Store(-1)
+	testkit.Must(t, inParallel(writers, connect, func(c *client) (bool, error) {
+		if i := int(next.Add(1)); i < len(made) {
+			return true, k.remove(c, made[i])
+		}
+		return false, nil
+	}))
+	c := connect()
+	until("there is room again", func() error { return k.create(c, nameOf(kind, -1)) })
+	n.CheckPeakForTest(t, limitBytes)
+}
+
+// inParallel has each of several clients repeat a step until that returns false or fails. It returns the first error.
+func inParallel(clients int, connect func() *client, step func(*client) (more bool, _ error)) error {
+	var wg sync.WaitGroup
+	errs := make([]error, clients)
+	for i := range clients {
+		c := connect()
+		wg.Go(func() {
+			for more := true; more && errs[i] == nil; {
+				more, errs[i] = step(c)
+			}
+		})
+	}
+	wg.Wait()
+	return cmp.Or(errs...)
+}
