@@ -155,7 +155,7 @@ func getMessages(c *cli.Context, cl *client.Client, queue string, output *messag
 			break // the queue is empty
 		}
 		if err := cmp.Or(output.add(&m.Delivery), output.flush()); err != nil {
-			cl.Nack(m.Tag, true)
+			requeue(c, cl)
 			return n, err
 		}
 		if last = m.Tag; c.Bool("ack") {
@@ -163,9 +163,19 @@ func getMessages(c *cli.Context, cl *client.Client, queue string, output *messag
 		}
 	}
 	if last > 0 && !c.Bool("ack") {
-		cl.Nack(last, true)
+		requeue(c, cl)
 	}
 	return n, err
+}
+
+// requeue returns all unacknowledged messages to their queue. Unlike basic.nack, basic.recover never counts as a failed
+// delivery.
+func requeue(c *cli.Context, cl *client.Client) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(c.Context), c.Duration("timeout"))
+	defer cancel()
+
+	// After an error, the end of the connection returns the messages.
+	_, _ = client.Call[*wire.BasicRecoverOk](ctx, cl, &wire.BasicRecover{Requeue: true})
 }
 
 // messagePrinter returns a function that prints a message according to --format, or as one line of JSON with -o json.
@@ -307,17 +317,14 @@ func (f *queueFollower) flushLocked() {
 	}
 }
 
-// finish writes the rest of the output, and requeues the messages that are not acknowledged. It returns the
-// first error of the output.
-func (f *queueFollower) finish() error {
+// finish writes the rest of the output. It reports whether messages are left unacknowledged, and returns the first
+// error of the output.
+func (f *queueFollower) finish() (unacked bool, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.stopLocked(nil)
 	f.flushLocked()
-	if f.unacked > 0 {
-		f.client.Nack(f.unacked, true)
-	}
-	return f.err
+	return f.unacked > 0, f.err
 }
 
 // followQueue consumes until it has printed --count messages or is interrupted. Unacknowledged messages return to the
@@ -352,7 +359,11 @@ func followQueue(c *cli.Context, queue string, output *messageOutput) (closed bo
 	f.client = cl
 	f.mu.Unlock()
 	err = f.run(c, cl, prefetch, &wire.BasicConsume{Queue: queue, ConsumerTag: "balsa-get", Arguments: arguments})
-	err = errors.Join(f.finish(), err)
+	unacked, failed := f.finish()
+	if unacked {
+		requeue(c, cl)
+	}
+	err = errors.Join(failed, err)
 	closing := base.CloseAMQP(cl)
 	return closing == nil, cmp.Or(err, closing)
 }
@@ -374,7 +385,7 @@ func (f *queueFollower) run(c *cli.Context, cl *client.Client, prefetch int, con
 	}
 
 	// Unacknowledged messages count as failed deliveries when a connection closes. To avoid that, cancel the consumer
-	// before finish requeues them.
+	// before they are requeued.
 	ctx, cancel = context.WithTimeout(context.WithoutCancel(c.Context), c.Duration("timeout"))
 	defer cancel()
 	_, err := client.Call[*wire.BasicCancelOk](ctx, cl, &wire.BasicCancel{ConsumerTag: consume.ConsumerTag})
