@@ -69,7 +69,7 @@ var topicSettings = []*Setting{
 		"The ports that brokers open for ZeroMQ sockets, and the peers to which they connect. `balsa zeromq` "+
 			"maintains it. Changing it needs Alter on the cluster.").
 		with(func(v string) error { _, err := ParseEndpoint(v); return err },
-			"`PORT` or `tcp://HOST:PORT`, optionally with `?cleartext=true&confirm=true&user=NAME`"),
+			"`PORT` or `tcp://HOST:PORT`, optionally with `?cleartext=true&confirm=true&pull=false&user=NAME`"),
 	topicRow("cleanup.policy", List, "delete",
 		"`delete` removes old segments by age and size. `compact` keeps the latest record for each key. The two can be combined. If the list is empty, all records are kept.",
 		from("log.cleanup.policy")).with(oneOf("compact", "delete")).orEmpty(),

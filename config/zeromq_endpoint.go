@@ -21,6 +21,8 @@ type Endpoint struct {
 	User    string // whose permissions a peer without a login has
 	// Cleartext lets peers on other machines log in with PLAIN, which does not encrypt the password.
 	Cleartext bool
+	// NoPull refuses PULL sockets, which lose the messages in their buffers when they close.
+	NoPull bool
 }
 
 // ParseEndpoint is the inverse of Endpoint.String. It also accepts ZeroMQ's notation tcp://*:PORT.
@@ -41,11 +43,13 @@ func ParseEndpoint(text string) (e Endpoint, err error) {
 			e.Confirm = true
 		case name == "cleartext" && len(values) == 1 && values[0] == "true":
 			e.Cleartext = true
+		case name == "pull" && len(values) == 1 && values[0] == "false":
+			e.NoPull = true
 		case name == "user" && len(values) == 1 && values[0] != "":
 			e.User = values[0]
 		default:
-			return e, fmt.Errorf(
-				"the option %.40q is invalid; the options are cleartext=true, confirm=true and user=NAME", name)
+			return e, fmt.Errorf("the option %.40q is invalid; the options are cleartext=true, confirm=true, "+
+				"pull=false and user=NAME", name)
 		}
 	}
 	return e, err
@@ -70,6 +74,9 @@ func (e Endpoint) String() string {
 	}
 	if e.Confirm {
 		options.Set("confirm", "true")
+	}
+	if e.NoPull {
+		options.Set("pull", "false")
 	}
 	if e.User != "" {
 		options.Set("user", e.User)

@@ -9,6 +9,7 @@ import (
 func TestParseEndpoint(t *testing.T) {
 	for text, want := range map[string]string{
 		"5557":                            "5557",
+		"2?pull=false":                    "2?pull=false",
 		"tcp://*:05557":                   "5557",
 		"1?user=CN%3Da%2CO&confirm=true":  "1?confirm=true&user=CN%3Da%2CO",
 		"tcp://Sensor.Example:1?user=Ann": "tcp://sensor.example:1?user=Ann",

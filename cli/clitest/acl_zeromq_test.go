@@ -24,7 +24,7 @@ func (s *aclStage) zeroMQ(socketType string) func(string, *aclResource) error {
 			s.zeroMQAddresses[p.topic] = loopback.Fixed(s.t)
 			_, port, _ := net.SplitHostPort(s.zeroMQAddresses[p.topic])
 			kind := map[bool]string{true: " --stream ", false: " --queue "}[p.plain]
-			s.must("zeromq bind " + port + kind + p.name + " --confirm --vhost " + p.vhost)
+			s.must("zeromq bind " + port + kind + p.name + " --confirm --pull --vhost " + p.vhost)
 		}
 		login := zmtptest.Options{Type: socketType, User: user, Password: stagePassword}
 		peer, err := zmtptest.Dial(s.t, s.zeroMQAddresses[p.topic], login)

@@ -21,12 +21,15 @@ import (
 func bindCommand() *cli.Command {
 	return &cli.Command{
 		Name: "bind", Usage: "open a port for a queue or stream on every broker", ArgsUsage: "PORT",
-		Description: `PULL and REP sockets receive from a queue, and SUB sockets from a stream. Senders use the same
-port. A missing destination is created. Repeating the command replaces the options. The brokers must allow the port in
+		Description: `REP sockets receive from a queue, and SUB sockets from a stream. Senders use the same port. A
+missing destination is created. Repeating the command replaces the options. The brokers must allow the port in
 balsa.zeromq.listen.
 
+PULL sockets need --pull. Such a socket cannot acknowledge a message, so it loses what it has buffered when it closes:
+by default, up to 1,000 messages.
+
 Examples:
-  balsa zeromq bind 5557 --queue tasks
+  balsa zeromq bind 5557 --queue tasks --pull
   balsa zeromq bind 5560 --queue orders --confirm
   balsa zeromq bind 5556 --stream events --as sensors`,
 		Flags: addFlags(&cli.BoolFlag{
@@ -54,6 +57,7 @@ func addFlags(own ...cli.Flag) []cli.Flag {
 		&cli.StringFlag{Name: "queue", Usage: "the `NAME` of the queue"},
 		&cli.StringFlag{Name: "stream", Usage: "the `NAME` of the stream or Kafka topic"},
 		&cli.BoolFlag{Name: "confirm", Usage: "answer requests with stored or refused, instead of a worker's reply"},
+		&cli.BoolFlag{Name: "pull", Usage: "allow PULL workers, which lose their buffered messages when they close"},
 		&cli.StringFlag{Name: "as", Usage: "give peers without a login the permissions of this `USER`"},
 	}, own, []cli.Flag{base.VHostFlag(), base.OutputFlag()})...)
 }
@@ -75,6 +79,11 @@ func add(c *cli.Context) error {
 		if err := checkPorts(ctx, adm, e); err != nil {
 			return err
 		}
+		if c.String("queue") != "" && !c.Bool("pull") {
+			if e.NoPull, err = canRefusePull(ctx, c, adm); err != nil {
+				return err
+			}
+		}
 		topic, err := destination(ctx, c, adm, e)
 		if err != nil {
 			return err
@@ -92,6 +101,25 @@ func add(c *cli.Context) error {
 		}
 		return errors.Join(show(c, states), err)
 	})
+}
+
+// canRefusePull reports whether all brokers know the option that refuses PULL sockets.
+func canRefusePull(ctx context.Context, c *cli.Context, adm operations.Client) (bool, error) {
+	brokers, err := adm.ApiVersions(ctx)
+	for _, b := range brokers {
+		if b.Err != nil {
+			continue
+		}
+		for _, f := range b.Raw().FinalizedFeatures {
+			if f.Name == meta.FeatureBalsa && f.MaxVersionLevel >= meta.KeptLevel {
+				return true, nil
+			}
+		}
+	}
+	if err == nil {
+		base.Notef(c, "the endpoint allows PULL sockets; to refuse them, repeat this after `balsa feature upgrade`")
+	}
+	return false, err
 }
 
 // destination returns the topic of the queue or stream, which it creates if necessary.

@@ -43,6 +43,9 @@ func (i *Image) CheckEndpoints(topic string, configs map[string]string) error {
 		if err := i.NeedsLevel(ClosedLevel, "ZeroMQ endpoints with cleartext=true"); err != nil && e.Cleartext {
 			return refuse(kerr.InvalidConfig, "%v", err)
 		}
+		if err := i.NeedsLevel(KeptLevel, "ZeroMQ endpoints with pull=false"); err != nil && e.NoPull {
+			return refuse(kerr.InvalidConfig, "%v", err)
+		}
 	}
 	if len(owners) > maxEndpoints {
 		return refuse(kerr.InvalidConfig, "A cluster can have at most %d ZeroMQ endpoints.", maxEndpoints)

@@ -79,7 +79,7 @@ func (v *tour) endpoints() {
 	testkit.Must(v.t, err)
 	v.t.Cleanup(func() { _ = socket.Close() })
 	endpoint := "tcp://" + socket.Addr().String()
-	v.c.run(`balsa zeromq connect "$1" --queue thumbnails`, endpoint)
+	v.c.run(`balsa zeromq connect "$1" --queue thumbnails --pull`, endpoint)
 	peer, err := socket.Accept()
 	testkit.Must(v.t, err)
 	v.t.Cleanup(func() { _ = peer.Close() })

@@ -19,13 +19,13 @@ func (c *Cluster) AllowZeroMQ() {
 // ZeroMQAddr returns the broker's address for a port from BindZeroMQ.
 func (n *Node) ZeroMQAddr(port int) string { return fmt.Sprint("tcp://127.0.0.1:", port+n.ID-1) }
 
-// BindZeroMQ runs `balsa zeromq bind` with the given flags, and returns the port that it chose.
+// BindZeroMQ runs `balsa zeromq bind` with --pull and the given flags, and returns the port that it chose.
 func (c *Cluster) BindZeroMQ(ctx context.Context, flags ...string) (int, error) {
 	port, err := consecutivePorts(len(c.Nodes))
 	if err != nil {
 		return 0, err
 	}
-	args := []string{"zeromq", "bind", strconv.Itoa(port), "--brokers", strings.Join(c.Bootstrap(), ",")}
+	args := []string{"zeromq", "bind", strconv.Itoa(port), "--pull", "--brokers", strings.Join(c.Bootstrap(), ",")}
 	if out, err := exec.CommandContext(ctx, c.o.Binary, append(args, flags...)...).CombinedOutput(); err != nil {
 		return 0, fmt.Errorf("balsa zeromq bind: %w: %s", err, out)
 	}

@@ -165,7 +165,7 @@ func (s *scene) repeatBinds() {
 		as = fmt.Sprint("--as user", s.users)
 	}
 	for _, e := range s.endpoints {
-		s.balsa("zeromq bind %d %s %s", e.port, strings.Join(e.flags(), " "), as)
+		s.balsa("zeromq bind %d --pull %s %s", e.port, strings.Join(e.flags(), " "), as)
 	}
 	s.balsa("zeromq connect %s --stream readings %s", s.source, as)
 }

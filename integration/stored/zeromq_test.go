@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"os/exec"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -29,11 +30,17 @@ var taskFrames = []string{"photo 7", "resize", "640x480"}
 
 // fillZeroMQ writes what verifyZeroMQ expects. The cluster must allow ZeroMQ.
 func fillZeroMQ(t *testing.T, c *harness.Cluster) {
+	help, err := exec.CommandContext(t.Context(), c.Binary(), "zeromq", "bind", "--help").Output()
+	testkit.Must(t, err)
+
 	for _, args := range [][]string{
 		{"zeromq", "bind", fmt.Sprint(tasksPort), "--confirm"},
 		{"zeromq", "connect", tasksPeer, "--as", user},
 	} {
 		args = append(args, "--queue", tasks, "--brokers", c.Nodes[0].KafkaAddr)
+		if strings.Contains(string(help), "--pull") { // older versions always allow PULL sockets
+			args = append(args, "--pull")
+		}
 		if out, err := exec.CommandContext(t.Context(), c.Binary(), args...).CombinedOutput(); err != nil {
 			t.Fatalf("balsa %q: %v\n%s", args, err, out)
 		}

@@ -107,8 +107,13 @@ type endpoint struct {
 	name, address string
 }
 
-// bind runs balsa zeromq bind with a free port.
+// bind runs balsa zeromq bind with a free port, and allows all types of sockets.
 func (b *broker) bind(flags string) endpoint {
+	b.t.Helper()
+	return b.bindOnly("--pull " + flags)
+}
+
+func (b *broker) bindOnly(flags string) endpoint {
 	b.t.Helper()
 	address := loopback.Fixed(b.t)
 	_, port, _ := net.SplitHostPort(address)

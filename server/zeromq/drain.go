@@ -48,7 +48,8 @@ func (c *conn) drainIfOutdated() {
 	current := c.e.options.Load()
 	otherAnswers := c.socketType.requests && current.confirm != c.options.confirm
 	otherUser := !c.loggedIn && current.user != c.options.user
-	if otherAnswers || otherUser {
+	pullRefused := c.socketName == "PULL" && current.noPull
+	if otherAnswers || otherUser || pullRefused {
 		c.drain()
 	}
 }

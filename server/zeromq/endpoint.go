@@ -43,6 +43,7 @@ type settings struct {
 	confirm   bool
 	user      string
 	cleartext bool
+	noPull    bool
 }
 
 var (
@@ -64,7 +65,7 @@ func newEndpoint(s *Server, t *meta.Topic, setting config.Endpoint) *endpoint {
 
 // configure applies the options of a setting, and reports whether they have changed. The caller holds Server.mu.
 func (e *endpoint) configure(setting config.Endpoint) (changed bool) {
-	next := settings{confirm: setting.Confirm, user: setting.User, cleartext: setting.Cleartext}
+	next := settings{confirm: setting.Confirm, user: setting.User, cleartext: setting.Cleartext, noPull: setting.NoPull}
 	previous := e.options.Swap(&next)
 	e.address, e.denied = e.s.Node.Config().ZeroMQAddress(setting)
 

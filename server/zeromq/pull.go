@@ -2,6 +2,7 @@ package zeromq
 
 import (
 	"encoding/binary"
+	"errors"
 	"net"
 	"time"
 
@@ -45,7 +46,14 @@ type puller struct {
 	earned int           // the settled messages that count towards a prefetch above freePrefetch
 }
 
+var errNoPull = errors.New("it would lose the messages in its buffer when it closes; use a REP socket, or accept " +
+	"that loss by repeating `balsa zeromq bind` or `connect` with --pull")
+
 func openPuller(c *conn, t *meta.Topic) (role, error) {
+	if c.options.noPull {
+		return nil, errNoPull
+	}
+
 	p := &puller{receipts: c.greeting.Minor > 0, period: time.Now()}
 	if socket, ok := c.link.Socket.(*net.TCPConn); ok && !p.receipts {
 		_ = socket.SetWriteBuffer(blindBuffer)

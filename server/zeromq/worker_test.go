@@ -159,3 +159,14 @@ func TestWorkerThatOutlivesItsHeartbeatLosesItsRequest(t *testing.T) {
 	takeRequest(t, e.dial("REP"), "request")
 	e.awaitRefused("HEARTBEAT_TTL of 100ms")
 }
+
+func TestPullSocketNeedsTheOperatorsConsent(t *testing.T) {
+	b := start(t)
+	e := b.bindOnly("--queue tasks")
+	e.dial("PUSH").Send("task")
+	e.refuses(zmtptest.Options{Type: "PULL"}, "--pull")
+	b.awaitQueue("tasks", 1, 0)
+
+	b.run("zeromq bind " + e.name + " --queue tasks --pull")
+	e.dial("PULL").Expect("task")
+}

@@ -72,7 +72,7 @@ func curveKeys(t *testing.T, c *cluster) (env []string) {
 // testZeroMQConnect makes the cluster connect to a socket of the given type that binds.
 func testZeroMQConnect(t *testing.T, c *cluster, socketType string, p zeroMQPattern) {
 	python, destination, source := installPyzmq(t), "from-"+socketType, tcpAddress(consecutivePorts(t, 1))
-	c.balsa(t, "zeromq", "connect", source, p.destinationFlag, destination)
+	c.balsa(t, "zeromq", "connect", source, "--pull", p.destinationFlag, destination)
 	_, back := p.bind(t, c, destination)
 	run(t, nil, append(python, "zeromq/source.py", socketType, source, back)...)
 	c.balsa(t, "zeromq", "remove", source)
@@ -95,7 +95,7 @@ func startZeroMQCluster(t *testing.T, secure bool) *cluster {
 // bind opens a port for a destination, and returns its addresses on two different brokers.
 func (p zeroMQPattern) bind(t *testing.T, c *cluster, destination string) (front, back string) {
 	port := consecutivePorts(t, len(c.Nodes))
-	c.balsa(t, "zeromq", "bind", strconv.Itoa(port), p.destinationFlag, destination)
+	c.balsa(t, "zeromq", "bind", strconv.Itoa(port), "--pull", p.destinationFlag, destination)
 	return tcpAddress(port), tcpAddress(port + 1)
 }
 
