@@ -223,10 +223,11 @@ restore-tests: build ## back up under faults, delete all disks and restore, TIME
 	$(GO) test -count=1 -timeout 0 -run '^TestDrill$$' ./integration/simulation -drills $(or $(TIMES),50)
 	BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) test -tags integration -count=1 -timeout 0 -run '^TestDrill$$' ./integration/objectstore -drills $(or $(TIMES),50)
 
-model-tests: build ## run the model tests of mirrors, backups and record copies with TIMES (100) seeds from SEED (1) on
+model-tests: build ## run the model tests of mirrors, backups, record copies and queues with TIMES (100) seeds from SEED (1) on
 	BALSA_BIN=$(or $(BALSA_BIN),$(CURDIR)/$(BALSA)) $(GO) test -tags integration -count=1 -timeout 0 -v -run '^TestWorld$$' \
 	  ./integration/world -walk.seed $(or $(SEED),1) -walk.count $(or $(TIMES),100) -walk.length 30 $(WORLD)
 	$(GO) test -count=1 -timeout 0 -run '^TestRandomRecordsSurvive' ./cli/clitest -copy.seed $(or $(SEED),1) -copy.count $(or $(TIMES),100)
+	$(GO) test -count=1 -timeout 0 -run '^TestEveryConfirmedMessageHasAFate' ./service/queue -fates.seed $(or $(SEED),1) -fates.count $(or $(TIMES),100)
 	BALSA_ROUNDS=10 $(GO) test -tags integration -count=1 -timeout 0 -run '^TestInterruptedCommands' ./integration
 	$(GO) test -count=1 -run Traffic ./cluster/plan -traffic-seeds 1500
 

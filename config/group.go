@@ -97,10 +97,15 @@ func ResolveGroup(overrides map[string]string, b *Broker) (Group, error) {
 			errs = append(errs, unknown(ScopeGroup, name))
 		}
 	}
+
+	const limit = "share.delivery.count.limit"
+	share := shareOf(v)
+	_, source := groupByName[limit].inherited(b)
+	share.DefaultLimit = source == SourceDefault && !has(overrides, limit)
 	return Group{
 		ConsumerSessionTimeout:    millis(v.long("consumer.session.timeout.ms")),
 		ConsumerHeartbeatInterval: millis(v.long("consumer.heartbeat.interval.ms")),
-		Share:                     shareOf(v),
+		Share:                     share,
 		Streams: Streams{
 			SessionTimeout:    millis(v.long("streams.session.timeout.ms")),
 			HeartbeatInterval: millis(v.long("streams.heartbeat.interval.ms")),

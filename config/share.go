@@ -21,6 +21,7 @@ type Share struct {
 	LockDuration      time.Duration
 	Renew             bool
 	DeliveryLimit     int
+	DefaultLimit      bool // neither the group nor the broker sets DeliveryLimit
 	MaxLocks          int64
 	ReadCommitted     bool
 

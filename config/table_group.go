@@ -13,8 +13,11 @@ var groupSettings = []*Setting{
 	groupRow(FilterSQL, String, "", "A share group receives only the records whose headers match this SQL92 condition. Empty means no filter.").any(),
 	groupRow(FilterTags, String, "", "A share group receives only the records whose TAGS header has one of these values. Separate the values with two vertical bars. Empty means no filter.").any(),
 	groupRow(GroupQueues, List, "", "The AMQP queues, by topic name, that a share group may consume from. The group competes with the queues' other consumers.").any(),
-	groupRow("errors.deadletterqueue.copy.record.enable", Boolean, "false", "Whether a share group's dead-lettered records include the original key and value.").any(),
-	groupRow(DeadLetterTopic, String, "", "The topic that receives a share group's records that were rejected or reached the delivery limit. If empty, those records are dropped.").any(),
+	groupRow("errors.deadletterqueue.copy.record.enable", Boolean, "true",
+		"Whether a share group's dead-lettered records include the original key and value.").any(),
+	groupRow(DeadLetterTopic, String, "",
+		"The topic that receives a share group's records that were rejected or reached the delivery limit. If empty, "+
+			"those records are skipped, except that the default limit sends them to the queue `%FAILED%TOPIC`.").any(),
 	groupRow("share.assignment.interval.ms", Int, "1000", "In Kafka, the minimum time between two assignments of a share group.", from("group.share.assignment.interval.ms")).
 		ignored("Balsa assigns as soon as a member or a topic changes.").with(atLeast(0)),
 	groupRow("share.auto.offset.reset", String, "latest", "Where a share group starts reading a partition for which it has no state.").with(shareReset()),

@@ -22,9 +22,10 @@ func (s *Server) openGateway(node *cluster.Node) (err error) {
 	}
 	s.gateway, err = gateway.New(gateway.Options{
 		Guard: s.guard, Quotas: s.listener.Quotas(), Memory: s.memory, Schemas: s.queues.Schemas,
+		Drops: s.queues.Drops,
 		Batches: gateway.BatchOptions{
 			Replica: node.Partition, Shares: s.shares, Now: now, QueueTime: node.MedianTime,
-			PrepareQueue: s.queues.PrepareAppend, ExpectTransaction: s.queues.ExpectTransaction,
+			PrepareQueue: s.queues.PrepareAppend, ExpectAdmission: s.queues.ExpectAdmission,
 			CheckLedgerRoom: s.queues.CheckLedgerRoom,
 			Logger:          loglevel.For(s.o.Logger, loglevel.Broker),
 		},

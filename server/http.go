@@ -42,6 +42,7 @@ func (s *Server) startHTTP() error {
 		Doors:    doors{s},
 		Memory:   s.memoryStatus,
 		Holdups:  &s.memory.Holdups,
+		Drops:    s.drops,
 		RocketMQ: rocketMQGroups{s},
 		ZeroMQ:   s.zeroMQEndpoints,
 		Mirrors:  s.mirrorService,

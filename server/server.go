@@ -21,6 +21,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/trust"
 	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/drops"
 	"github.com/balsa-broker/balsa/internal/loglevel"
 	"github.com/balsa-broker/balsa/internal/logtail"
 	"github.com/balsa-broker/balsa/internal/memory"
@@ -91,6 +92,7 @@ type Server struct {
 	addresses        Addresses
 	memory           *memory.Budget
 	memoryUses       atomic.Pointer[[]api.MemoryUse] // nil unless stored state has filled the memory
+	drops            *drops.Counter
 	registry         *prometheus.Registry
 	node             atomic.Pointer[cluster.Node] // nil until the node has started
 	groups           *group.Coordinator
@@ -161,7 +163,7 @@ func StartIn(ctx context.Context, o Options, env Environment) (_ *Server, err er
 	s := &Server{
 		o: o, env: env, began: time.Now(), registry: prometheus.NewRegistry(),
 		failed: make(chan error, 1), kafkaStarted: make(chan struct{}),
-		memory: memory.NewBudget(o.Memory.brokerHeap()),
+		memory: memory.NewBudget(o.Memory.brokerHeap()), drops: drops.New(o.Logger),
 	}
 	if s.addresses, err = AddressesOf(o.Config); err != nil {
 		return nil, err
@@ -257,7 +259,7 @@ func (s *Server) startNode(ctx context.Context, advertised []meta.Listener) erro
 		return err
 	}
 	s.txn = txn.New(txn.Options{Config: s.config, Now: env.Now, Logger: s.o.Logger, Registerer: s.registry})
-	s.queues = queue.New(queue.Options{Logger: s.o.Logger, Memory: s.memory})
+	s.queues = queue.New(queue.Options{Logger: s.o.Logger, Memory: s.memory, Drops: s.drops})
 	s.shares = share.New(share.Options{Logger: s.o.Logger, Queues: s.queues})
 	s.groups = group.New(group.Options{
 		Config: s.config, Now: env.Now, Logger: s.o.Logger, Registerer: s.registry,

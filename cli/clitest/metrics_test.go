@@ -158,7 +158,7 @@ func TestMetricsPage(t *testing.T) {
 		{"Schemas", "balsa_schema_"},
 		{"Kafka clients", "balsa_kafka_"},
 		{"Groups and transactions", "balsa_(group|share|txn)_"},
-		{"Queues", "balsa_queue_"},
+		{"Queues", "balsa_(queue|dropped)_"},
 		{"AMQP, RocketMQ and ZeroMQ clients", "balsa_(amqp|rocketmq|zeromq)_"},
 		{"Other metrics", "balsa_"},
 	} {

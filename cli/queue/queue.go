@@ -6,6 +6,8 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"maps"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -120,6 +122,13 @@ func printQueue(w io.Writer, q *api.Queue, bindings []api.Binding) error {
 		fmt.Fprintf(w, "messages: %s ready, %s delayed, %s unacknowledged; consumers: %s; oldest message: %s\n",
 			base.OptionalNumber(q.Ready), base.OptionalNumber(q.Delayed), base.OptionalNumber(q.Held),
 			base.OptionalNumber(q.Consumers), base.AgeText(q.Oldest))
+	}
+	if len(q.Dropped) > 0 {
+		var counts []string
+		for _, reason := range slices.Sorted(maps.Keys(q.Dropped)) {
+			counts = append(counts, fmt.Sprint(q.Dropped[reason], " ", reason))
+		}
+		fmt.Fprintf(w, "dropped since the brokers started: %s\n", base.OneLine(strings.Join(counts, ", ")))
 	}
 	if q.Stalled != "" {
 		fmt.Fprintf(w, "dead-lettering or forwarding waits: %s\n", base.OneLine(q.Stalled))

@@ -40,6 +40,8 @@ type Queue struct {
 	OperatorPolicy string `json:"operator_policy,omitempty"`
 	// Stalled is why a message that is being dead-lettered or forwarded has to wait.
 	Stalled string `json:"stalled,omitempty"`
+	// Dropped counts the messages that were dropped since the brokers started, by reason. It is not set in a list.
+	Dropped map[string]int64 `json:"messages_dropped,omitempty"`
 }
 
 // Waiting returns the number of ready and delayed messages.

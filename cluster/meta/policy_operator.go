@@ -14,10 +14,10 @@ import (
 // OperatorPrefix begins the stored name of an operator policy.
 const OperatorPrefix = "\x00operator\x00"
 
-// operatorKeys are the keys that RabbitMQ allows in an operator policy.
+// operatorKeys are the keys that RabbitMQ allows in an operator policy, and Balsa's limit on delayed messages.
 var operatorKeys = []string{
 	"delivery-limit", "expires", "max-in-memory-bytes", "max-in-memory-length", "max-length", "max-length-bytes", "message-ttl",
-	"overflow", "queue-version", "target-group-size",
+	"overflow", "queue-version", "target-group-size", "max-delayed",
 }
 
 // CheckOperator rejects keys that are valid in an ordinary policy but not in an operator policy.

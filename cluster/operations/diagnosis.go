@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/balsa-broker/balsa/internal/drops"
 	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
@@ -62,6 +63,7 @@ func (r *Status) Diagnose(now time.Time, program string, command func(string) st
 	d.objectStore()
 	d.mirrors(true)
 	d.found = append(d.found, HoldupFindings(r.Holdups, command)...)
+	d.drops(drops.Unwanted)
 	d.stuck()
 	d.endpoints()
 	r.Healthy = !slices.ContainsFunc(d.found, func(f Finding) bool { return f.Trouble })
@@ -79,6 +81,7 @@ func (r *Status) Diagnose(now time.Time, program string, command func(string) st
 	d.cappedMinISR()
 	needsAttention := problems > 0 || len(d.found) > before
 	d.mirrors(false)
+	d.drops(drops.Notable)
 
 	if r.Healthy {
 		d.well(problems, needsAttention)

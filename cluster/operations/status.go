@@ -102,6 +102,7 @@ type Status struct {
 	Stuck       []StuckGroup     `json:"stuck_groups,omitempty"`
 	StuckQueues []api.StuckQueue `json:"stuck_queues,omitempty"`
 	Holdups     []api.Holdups    `json:"holdups,omitempty"` // the queues and clients that brokers hold back
+	Drops       []api.Dropped    `json:"drops,omitempty"`   // what brokers have dropped since they started
 	Pulses      []*api.Pulse     `json:"-"`                 // from the brokers that responded
 
 	hasNodes bool   // Brokers includes those that are down
@@ -263,6 +264,7 @@ func ReadHealth(ctx context.Context, adm Client) (*Status, error) {
 	wg.Go(func() { r.Mirrors = readMirrors(ctx, adm) })
 	wg.Go(func() { r.AddDisks(ctx, adm) })
 	wg.Go(func() { r.Holdups = ReadHoldups(ctx, adm, up, "") })
+	wg.Go(func() { r.Drops = readDrops(ctx, adm, up) })
 	r.Pulses = Pulses(ctx, adm, up, "curves=true")
 	wg.Wait()
 	for _, p := range r.Pulses {

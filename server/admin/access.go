@@ -50,7 +50,7 @@ var routePermissions = map[string]kmsg.ACLOperation{
 	"DELETE /v1/backups/{backup}": kmsg.ACLOperationAlter,
 
 	"GET /v1/rocketmq/groups": 0, "GET /v1/zeromq": kmsg.ACLOperationDescribe,
-	"GET /v1/holdups": kmsg.ACLOperationDescribe,
+	"GET /v1/holdups": kmsg.ACLOperationDescribe, "GET /v1/drops": kmsg.ACLOperationDescribe,
 
 	"GET /v1/zeromq/server-key": 0, "POST /v1/zeromq/server-key": kmsg.ACLOperationAlter,
 	"GET /v1/zeromq/keys":  kmsg.ACLOperationDescribe,

@@ -7,9 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kmsg"
-
 	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/internal/drops"
 	"github.com/balsa-broker/balsa/internal/holdup"
 	"github.com/balsa-broker/balsa/internal/humanize"
 	"github.com/balsa-broker/balsa/service/auth"
@@ -53,9 +52,9 @@ func (s *Server) mayDescribe(r *http.Request) func(holdup.Holdup) bool {
 	id := auth.IdentityOfRequest(r)
 	return func(h holdup.Holdup) bool {
 		if h.VHost == "" {
-			return s.o.Guard.Allows(id, kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTopic, h.Queue)
+			return s.mayDescribeOwner(id, drops.Owner{Kind: drops.Topic, Name: h.Queue})
 		}
-		return s.o.Guard.Permits(id, auth.OnQueue(kmsg.ACLOperationDescribe, h.VHost, h.Queue))
+		return s.mayDescribeOwner(id, drops.Owner{Kind: drops.Queue, VHost: h.VHost, Name: h.Queue})
 	}
 }
 

@@ -21,6 +21,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/internal/drops"
 	"github.com/balsa-broker/balsa/internal/holdup"
 	"github.com/balsa-broker/balsa/server/admin/management"
 	"github.com/balsa-broker/balsa/server/listener"
@@ -88,6 +89,8 @@ type Options struct {
 	Credentials BrokerCredentials
 	// Holdups provides /v1/holdups, and its series in /metrics.
 	Holdups *holdup.Board
+	// Drops provides /v1/drops.
+	Drops *drops.Counter
 	// Clients provides /v1/clients.
 	Clients Clients
 	// Doors provides /v1/closure, and the open doors in /v1/access.
@@ -238,6 +241,9 @@ func (s *Server) routes() http.Handler {
 	}
 	if s.o.Holdups != nil {
 		mux.HandleFunc("GET /v1/holdups", s.listHoldups)
+	}
+	if s.o.Drops != nil {
+		mux.HandleFunc("GET /v1/drops", s.listDrops)
 	}
 	if s.o.ZeroMQ != nil {
 		mux.HandleFunc("GET /v1/zeromq", s.listEndpoints)

@@ -181,6 +181,8 @@ func (ch *channel) route(w *gateway.Writer, m *message.Message, mandatory bool) 
 	if !routed {
 		if mandatory {
 			ch.c.returnMessage(ch.id, m)
+		} else {
+			w.DropUnroutable(ch.c.VHost, m.Exchange)
 		}
 		confirms.Confirmed([]uint64{tag}, nil)
 	}

@@ -227,7 +227,7 @@ func (l *link) closeLocked(err error) {
 	c, reason, withSession := l.c, l.c.report("link", err), l.s.ending
 	outcome := queue.Released
 	if withSession && !c.forced {
-		outcome = queue.Modified
+		outcome = queue.Abandoned
 	}
 	c.spawn(func() {
 		defer close(l.done)

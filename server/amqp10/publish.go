@@ -55,6 +55,10 @@ func (in *incoming) publish(payload []byte) error {
 		return nil
 	}
 
+	if err == nil && tag(t).settled() { // the client gets no outcome
+		in.writer.DropUnroutable(c.VHost, c.message.Exchange)
+	}
+
 	// No queue will answer. If the connection is ending, the message gets no outcome, and the client sends it again.
 	c.Mu.Lock()
 	defer c.Mu.Unlock()

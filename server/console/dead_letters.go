@@ -33,11 +33,12 @@ func fateOf(q QueueRow) string {
 	strategy := cmp.Or(q.Arguments["x-dead-letter-strategy"], q.Policy["dead-letter-strategy"])
 	switch {
 	case q.Arguments["x-forward-exchange"] != nil:
-		return "goes to the queue " + options.DerivedName(options.DLQPrefix, q.Name) + " instead"
-	case strategy == "at-least-once":
+	case strategy == "at-most-once":
+		return "is dropped"
+	case strategy == "at-least-once", !q.Durable, q.Exclusive, strings.HasPrefix(q.Name, options.DLQPrefix):
 		return "stays in this queue while the broker retries"
 	}
-	return "is dropped"
+	return "goes to the queue " + options.DerivedName(options.DLQPrefix, q.Name) + " instead"
 }
 
 // DeadLetterList has dead-lettered messages from the front of one queue.

@@ -103,23 +103,24 @@ func TestDeadLettersOfOtherQueuesNeedTheirPermissions(t *testing.T) {
 	shop.await(path, "a-secret")
 }
 
-func TestDeadLettersWithoutATargetAreReportedAsDropped(t *testing.T) {
+func TestDeadLettersWithoutATargetAreReportedWithTheirFate(t *testing.T) {
 	t.Parallel()
 	b := start(t)
 	b.declare("bound", object{})
 	b.act("bind", "was added", "exchange", "amq.direct", "destination", "bound", "key", "k")
 	const exchange, key = "x-dead-letter-exchange", "x-dead-letter-routing-key"
-	const dropped = "routes them to no queue. Each dead letter is dropped"
+	const kept = "routes them to no queue. Each dead letter goes to the queue %DLQ%"
 	for queue, c := range map[string]struct {
 		arguments object
 		want      string
 	}{
-		"no-queue":    {object{exchange: "", key: "none"}, "does not exist. Each dead letter is dropped"},
-		"no-exchange": {object{exchange: "none"}, dropped},
-		"no-binding":  {object{exchange: "amq.fanout"}, dropped},
-		"no-match":    {object{exchange: "amq.direct", key: "other"}, dropped},
+		"no-queue":    {object{exchange: "", key: "none"}, "does not exist. Each dead letter goes to the queue"},
+		"no-exchange": {object{exchange: "none"}, kept},
+		"no-binding":  {object{exchange: "amq.fanout"}, kept},
+		"no-match":    {object{exchange: "amq.direct", key: "other"}, kept},
 		"own-key":     {object{exchange: "amq.direct"}, "that matches no binding"},
 		"reliable":    {object{exchange: "none", "x-dead-letter-strategy": "at-least-once"}, "the broker retries"},
+		"dropping":    {object{exchange: "none", "x-dead-letter-strategy": "at-most-once"}, "is dropped"},
 		"retried":     {object{"x-retries": 1}, "is created with the first dead letter"},
 	} {
 		b.declare(queue, c.arguments)

@@ -76,6 +76,10 @@ func brokerOperations() []operation {
 			answers: answer[[]api.Holdups](), query: query("topic"),
 		},
 		{
+			pattern: "GET /v1/drops", about: "The messages that this broker has dropped, by object and reason.",
+			answers: answer[[]api.Dropped](),
+		},
+		{
 			pattern: "GET /v1/checklist", about: "This broker's results for the production checklist.",
 			answers: answer[[]api.Check](),
 		},

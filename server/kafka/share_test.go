@@ -239,6 +239,7 @@ func TestShareDeadLetters(t *testing.T) {
 	}
 	w.is(w.set("errors.deadletterqueue.topic.name", "dlq.t"), 0)
 	w.is(w.set("share.delivery.count.limit", "2"), 0)
+	w.is(w.set("errors.deadletterqueue.copy.record.enable", "false"), 0)
 	w.produceN(5)
 	w.produce(kgo.KeyStringRecord("k", strings.Repeat("x", 2000)))
 	m := w.join("a")

@@ -33,7 +33,7 @@ func (s *Server) awaitsFirstRetry(name string, number int64) bool {
 
 // reservedPrefixes start the names of the queues and topics that only brokers create.
 var reservedPrefixes = []string{
-	wire.RetryPrefix, wire.HalfPrefix, wire.CheckPrefix, options.DelayPrefix, "__", "amq.",
+	wire.RetryPrefix, wire.HalfPrefix, wire.CheckPrefix, options.DelayPrefix, options.FailedPrefix, "__", "amq.",
 }
 
 // checkNewTopic refuses a name that a client may not give to a new topic.

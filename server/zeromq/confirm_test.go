@@ -10,6 +10,8 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/testkit"
+	"github.com/balsa-broker/balsa/service/gateway"
+	"github.com/balsa-broker/balsa/service/gateway/gatewaytest"
 	"github.com/balsa-broker/balsa/service/queue"
 	"github.com/balsa-broker/balsa/service/queue/queuetest"
 	"github.com/balsa-broker/balsa/service/queue/refusal"
@@ -60,6 +62,7 @@ func TestUnavailableRegistryDelaysAMessage(t *testing.T) {
 
 func serverOver(engine *queue.Service) *Server {
 	o := Options{Node: engine.Node, Queues: engine, Logger: engine.Log}
+	o.Gateway = gatewaytest.New(gateway.Options{Queues: engine})
 	return &Server{Options: o, metrics: newMetrics(prometheus.NewRegistry())}
 }
 

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/internal/drops"
+	"github.com/balsa-broker/balsa/service/gateway"
 )
 
 // ZMTP cannot report an error to an application, so each endpoint keeps its errors for the operator.
@@ -92,6 +94,9 @@ func (e *endpoint) noteRefused(peer string, reason error) {
 // noteDropped logs only the first of a series of dropped messages.
 func (e *endpoint) noteDropped(count int, peer string, reason error) {
 	e.s.metrics.dropped.Add(float64(count))
+	if t := e.s.Node.Image().TopicByID(e.topicID); t != nil {
+		e.s.Gateway.Drops().Add(gateway.OwnerOf(t), drops.Refused, int64(count))
+	}
 	if previous := e.note(&e.state.Dropped, count, peer, reason); time.Since(previous) > time.Minute {
 		e.s.Logger.Warn("dropping ZeroMQ messages", "endpoint", e.Name(), "remote", peer, "err", reason)
 	}

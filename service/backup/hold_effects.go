@@ -191,7 +191,7 @@ func (h *holds) topicEffects(img *meta.Image, t *meta.Topic, c heldCount) (effec
 
 func queueEffects(img *meta.Image, t *meta.Topic, c heldCount) (effects []string) {
 	o, fate := options.WithoutHold(img, t), "deleted"
-	if o.DeadLetters && lacksDeadLetterTarget(img, t.Queue.VHost, o) {
+	if o.DeadLetters && o.AtMostOnce && lacksDeadLetterTarget(img, t.Queue.VHost, o) {
 		fate = "lost (the dead-letter target does not exist)"
 	} else if o.DeadLetters {
 		fate = "dead-lettered"

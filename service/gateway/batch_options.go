@@ -23,9 +23,9 @@ type BatchOptions struct {
 	// PrepareQueue is called before an append to a queue. If it returns a channel, the append waits for its value, and
 	// is refused if that is false.
 	PrepareQueue func(meta.PartitionKey) <-chan bool
-	// ExpectTransaction is called before a transactional append to a queue. It returns false if this broker does not
-	// lead the queue.
-	ExpectTransaction func(meta.PartitionKey) bool
+	// ExpectAdmission is called before a transactional or delayed append to a queue. It returns false if this broker
+	// does not lead the queue.
+	ExpectAdmission func(meta.PartitionKey) bool
 	// CheckLedgerRoom is optional, and can refuse a batch for a queue.
 	CheckLedgerRoom func(meta.PartitionKey, record.Batch) error
 	Logger          *slog.Logger
@@ -36,7 +36,7 @@ type BatchOptions struct {
 
 func (o *BatchOptions) complete() bool {
 	return o.Replica != nil && o.Now != nil && o.QueueTime != nil &&
-		o.PrepareQueue != nil && o.ExpectTransaction != nil && o.Logger != nil
+		o.PrepareQueue != nil && o.ExpectAdmission != nil && o.Logger != nil
 }
 
 // resolvedTopics has the settings of the topics that were written since the metadata or the configuration changed.

@@ -188,8 +188,12 @@ func (p *wholeBatch) showSender() error {
 
 func (p *wholeBatch) store([]router.Target) error {
 	// This broker is the leader, so it applies the rules for the final batch.
-	if err := producer.CheckDelays(p.topic(), p.batch); err != nil {
+	delayed, err := producer.CheckDelays(p.topic(), p.batch)
+	if err != nil {
 		return refuseBatch(err)
+	}
+	if delayed && !p.w.s.g.o.Batches.ExpectAdmission(p.to.key()) {
+		return errNotLedHere
 	}
 	if check := p.w.s.g.o.Batches.CheckLedgerRoom; check != nil && p.topic().HasLedger() {
 		if err := check(p.to.key(), p.batch); err != nil {
@@ -212,7 +216,7 @@ func (p *wholeBatch) store([]router.Target) error {
 	}
 
 	// The front end asks the transaction's coordinator first, once for all batches of the request.
-	if p.topic().HasLedger() && !p.w.s.g.o.Batches.ExpectTransaction(p.to.key()) {
+	if p.topic().HasLedger() && !p.w.s.g.o.Batches.ExpectAdmission(p.to.key()) {
 		return errNotLedHere
 	}
 	p.result.Admitted = admitted

@@ -13,6 +13,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/drops"
 	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/service/auth"
 	"github.com/balsa-broker/balsa/service/queue"
@@ -27,6 +28,7 @@ type Options struct {
 	Guard  *auth.Guard
 	Quotas *quota.Quotas
 	Memory *memory.Budget
+	Drops  *drops.Counter
 	Image  func() *meta.Image
 	Config func() *config.Broker
 	// Lease waits until Image includes every completed change. If it need not wait, it ignores the context.
@@ -54,7 +56,7 @@ func New(o Options) (*Gateway, error) {
 	for name, missing := range map[string]bool{
 		"Guard": o.Guard == nil, "Quotas": o.Quotas == nil, "Memory": o.Memory == nil,
 		"Image": o.Image == nil, "Config": o.Config == nil, "Lease": o.Lease == nil,
-		"Batches": !o.Batches.complete(),
+		"Drops": o.Drops == nil, "Batches": !o.Batches.complete(),
 	} {
 		if missing {
 			return nil, fmt.Errorf("gateway: Options.%s is missing", name)

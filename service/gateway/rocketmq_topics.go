@@ -142,7 +142,7 @@ func (s *Session) authorizeDeadLetters(request, group string) error {
 	// A dead-letter queue that both use already stays shared.
 	exists := s.g.rocketMQTopic(name) != nil
 	shared := exists && s.g.rocketMQTopic(wire.RetryPrefix+group) != nil
-	if !shared && (exists || options.WithoutHold(s.g.o.Guard.Metadata(), other).OwnDLQ) {
+	if !shared && (exists || options.WithoutHold(s.g.o.Guard.Metadata(), other).MayUseOwnDLQ()) {
 		return refusal.Errorf(refusal.Denied, "the queue %q has the name of the group, and dead-letters to %q. "+
 			"Rename the group", group, name)
 	}

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/balsa-broker/balsa/internal/drops"
 )
 
 // Collector returns metrics of the queues that this broker leads, and of the publishers that are connected to it. Queue
@@ -44,12 +46,17 @@ var (
 		"Batches of delayed or prioritized messages that this broker has refused because the ledgers are full.")
 	descTemporary = desc("temporary_bytes", "Bytes of the temporary queues on this broker, by place: memory or files.", "place")
 	descLongest   = desc("publish_wait_seconds", "How long the oldest unconfirmed batch has been waiting to be stored.")
+
+	descDropped = prometheus.NewDesc("balsa_dropped_messages_total",
+		"Messages that this broker has dropped from queues, exchanges and share groups, by reason.",
+		[]string{"reason"}, nil)
 )
 
 func (c collector) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range descs {
 		ch <- d
 	}
+	ch <- descDropped
 }
 
 func (c collector) Collect(ch chan<- prometheus.Metric) {
@@ -79,16 +86,26 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 		ch <- prometheus.MustNewConstMetric(d, prometheus.CounterValue, float64(n.Load()), labels...)
 	}
 	count(descLetters, &c.s.Counters.DeadLettersStored, "stored")
-	count(descLetters, &c.s.Counters.DeadLettersDropped, "dropped")
 	count(descRedriven, &c.s.Totals.Redriven)
 	count(descLookedAt, &c.s.Totals.Scanned)
 	count(descReplayed, &c.s.Totals.Replayed)
 	count(descForwarded, &c.s.Counters.Forwarded)
 	count(descRelocated, &c.s.Counters.Relocated)
-	count(descFiltered, &c.s.Counters.Filtered)
 	count(descHalves, &c.s.Counters.Committed, "committed")
 	count(descHalves, &c.s.Counters.RolledBack, "rolled_back")
 	count(descHalves, &c.s.Counters.Unanswered, "unanswered")
 	count(descNoMemory, &c.s.Counters.MemoryRefusals)
 	count(descQuestions, &c.s.Counters.Checks)
+	c.collectDrops(ch)
+}
+
+func (c collector) collectDrops(ch chan<- prometheus.Metric) {
+	send := func(d *prometheus.Desc, messages int64, labels ...string) {
+		ch <- prometheus.MustNewConstMetric(d, prometheus.CounterValue, float64(messages), labels...)
+	}
+	for _, reason := range drops.Reasons() {
+		send(descDropped, c.s.Drops.Total(reason), reason.String())
+	}
+	send(descLetters, c.s.Drops.Total(drops.DeadLetterRefused, drops.DeadLetterCycle), "dropped")
+	send(descFiltered, c.s.Drops.Total(drops.Filtered))
 }

@@ -131,10 +131,12 @@ func TestUnreadableDelayOfAKafkaClientIsRefused(t *testing.T) {
 		{"other", "5m", true},
 	} {
 		batch := KafkaBatch("", c.header, c.value)
-		if err := producer.CheckDelays(delayed, batch); (err == nil) != c.valid || (err != nil && !errors.Is(err, record.ErrInvalid)) {
+		_, err := producer.CheckDelays(delayed, batch)
+		if (err == nil) != c.valid || (err != nil && !errors.Is(err, record.ErrInvalid)) {
 			t.Errorf("%s=%s: %v", c.header, c.value, err)
 		}
-		Succeeds(t, producer.CheckDelays(&meta.Topic{}, batch))
+		_, err = producer.CheckDelays(&meta.Topic{}, batch)
+		Succeeds(t, err)
 	}
 }
 

@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"time"
@@ -8,6 +9,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/drops"
 	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/service/queue/consumer"
@@ -29,6 +31,7 @@ const maintainEvery = 500 * time.Millisecond
 type Options struct {
 	Logger *slog.Logger   // default: discard
 	Memory *memory.Budget // default: unlimited
+	Drops  *drops.Counter // default: a new one
 
 	// ReopenAfter is how long a queue stays closed if its deletion is never finished. Default: 30 s.
 	ReopenAfter time.Duration
@@ -53,6 +56,7 @@ type Service struct {
 // New returns a Service. Only Machine may be called before Start.
 func New(o Options) *Service {
 	s := &Service{Host: host.New(o.Logger, o.Memory)}
+	s.Drops = cmp.Or(o.Drops, s.Drops)
 	s.RPC = &rpc.Client{Host: s.Host, Flush: func(ctx context.Context, key meta.PartitionKey) error {
 		s.AwaitPublishes(ctx, key)
 		return s.FlushAcks(ctx, key)
@@ -141,6 +145,7 @@ const (
 	Rejected    = consumer.Rejected
 	Nacked      = consumer.Nacked
 	Interrupted = consumer.Interrupted
+	Abandoned   = consumer.Abandoned
 )
 
 // ReplyTo is the pseudo-queue from which a client consumes direct replies.

@@ -94,6 +94,8 @@ var routePermissions = func() map[string]permissionFunc {
 
 		// Brokers use these routes among themselves.
 		"GET " + LocalQueues: onCluster(kmsg.ACLOperationClusterAction), "GET " + LocalQueues + "/{topic}/{partition}": onCluster(kmsg.ACLOperationClusterAction),
+		"GET " + LocalQueues + "/{topic}/drops": onCluster(kmsg.ACLOperationClusterAction),
+
 		"GET " + LocalConnections: onCluster(kmsg.ACLOperationClusterAction), "DELETE " + LocalConnections + "/{name}": onCluster(kmsg.ACLOperationClusterAction),
 	}
 	const binding = " /api/bindings/{vhost}/e/{source}/{kind}/{target}"

@@ -69,6 +69,9 @@ func (a *handlers) getQueue(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	dropped := make(chan map[string]int64, 1) // asked concurrently, so that a silent broker delays the answer only once
+	go func() { dropped <- a.dropsOf(r.Context(), t) }()
+
 	l := a.newQueueList(r)
 	l.rows = []queueRow{{t, declared(t)}}
 	o := l.object(l.rows[0])
@@ -76,6 +79,9 @@ func (a *handlers) getQueue(r *http.Request) (any, error) {
 	o["topic_id"] = t.ID.String()
 	ofOtherQueue := func(k object) bool { return field(k, "queue.name") != o["name"] }
 	o["consumer_details"] = slices.DeleteFunc(a.consumers(r, pathValue(r, "vhost")), ofOtherQueue)
+	if counts := <-dropped; len(counts) > 0 {
+		o["messages_dropped"] = counts
+	}
 	return o, nil
 }
 

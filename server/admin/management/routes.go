@@ -10,6 +10,7 @@ func (a *handlers) routes(add func(pattern string, f func(*http.Request) (any, e
 		"DELETE " + LocalConnections + "/{name}": a.closeOwnConnection,
 
 		"GET " + LocalQueues + "/{topic}/{partition}": a.peekOwn,
+		"GET " + LocalQueues + "/{topic}/drops":       a.listOwnDrops,
 		"GET /api/queues/{vhost}/{name}/peek":         a.peek,
 
 		"POST /api/queues/{vhost}/{name}/redrive": a.redrive,

@@ -25,8 +25,8 @@ func completeBatches(o *gateway.BatchOptions) {
 	if o.PrepareQueue == nil {
 		o.PrepareQueue = func(meta.PartitionKey) <-chan bool { return nil }
 	}
-	if o.ExpectTransaction == nil {
-		o.ExpectTransaction = func(meta.PartitionKey) bool { return true }
+	if o.ExpectAdmission == nil {
+		o.ExpectAdmission = func(meta.PartitionKey) bool { return true }
 	}
 	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/drops"
 	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/service/auth"
 	"github.com/balsa-broker/balsa/service/gateway"
@@ -26,6 +27,7 @@ func New(o gateway.Options) *gateway.Gateway {
 	}
 	if q, ok := o.Queues.(*queue.Service); ok {
 		defaults = gateway.Options{Image: q.Node.Image, Config: q.Node.Config, Lease: q.AwaitLease, Memory: q.Memory}
+		defaults.Drops = q.Drops
 	}
 
 	if o.Image == nil {
@@ -38,6 +40,7 @@ func New(o gateway.Options) *gateway.Gateway {
 		o.Lease = defaults.Lease
 	}
 	o.Memory = cmp.Or(o.Memory, defaults.Memory)
+	o.Drops = cmp.Or(o.Drops, defaults.Drops, drops.New(nil))
 	o.Quotas = cmp.Or(o.Quotas, quota.New(o.Image, o.Config, time.Now, nil))
 	completeBatches(&o.Batches)
 

@@ -84,9 +84,7 @@ func (s *Consumers) AttachAtLeader(
 // detach detaches the consumer and requeues its messages. They do not count as failed deliveries, because either this
 // broker is no longer the leader or the caller has already reported the failures.
 func (t *OffsetConsumer) detach() {
-	t.c.mu.Lock()
-	t.c.closed = true
-	t.c.mu.Unlock()
+	t.c.markClosed()
 	t.c.detach(ledger.Released)
 }
 

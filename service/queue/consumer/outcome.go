@@ -1,6 +1,9 @@
 package consumer
 
-import "github.com/balsa-broker/balsa/service/queue/ledger"
+import (
+	"github.com/balsa-broker/balsa/service/queue/ledger"
+	"github.com/balsa-broker/balsa/service/queue/options"
+)
 
 // Outcome is what happened to a delivery, as a front end has observed it. The queue decides whether that is a failure,
 // which counts toward x-retries and the delivery limit; see queueConsumer.settle. The zero value requeues the message,
@@ -13,7 +16,7 @@ const (
 	Released Outcome = iota
 	// Acked means that the client has processed the message.
 	Acked
-	// Modified means that the client has reported a failure, or that its session has ended while it had the message.
+	// Modified means that the client has reported a failure.
 	Modified
 	// Rejected means that the client has declared the message unusable.
 	Rejected
@@ -22,6 +25,9 @@ const (
 	// Interrupted means that a client that takes deliveries in order has not got past the first one: the client cannot
 	// receive that message, or has disconnected. The front end reports these deliveries in one call, oldest first.
 	Interrupted
+	// Abandoned means that the client's session or its locks have ended while it had the messages. The front end
+	// reports these deliveries in one call, oldest first.
+	Abandoned
 )
 
 // settle applies the rule for failed deliveries, which is the same for all protocols. Of the ledger's outcomes, only
@@ -34,7 +40,7 @@ func (c *queueConsumer) settle(o Outcome, a ledger.Annotations, numbers []uint64
 	case o == Rejected:
 		c.store(ledger.Rejected, a, numbers)
 
-	case o == Modified:
+	case o == Modified, o == Abandoned && len(numbers) > 0 && !c.keepsFailed():
 		c.store(ledger.Modified, a, numbers)
 
 	case o == Nacked && c.retries:
@@ -42,7 +48,7 @@ func (c *queueConsumer) settle(o Outcome, a ledger.Annotations, numbers []uint64
 		// x-retries can count both, because it always has a dead-letter destination. Other queues might drop messages.
 		c.store(ledger.Modified, a, numbers)
 
-	case o == Interrupted && len(numbers) > 0:
+	case (o == Interrupted || o == Abandoned) && len(numbers) > 0:
 		// The first message may have the same effect on every consumer. The others have only waited behind it.
 		c.store(ledger.Modified, a, numbers[:1])
 		c.store(ledger.Released, a, numbers[1:])
@@ -52,4 +58,11 @@ func (c *queueConsumer) settle(o Outcome, a ledger.Annotations, numbers []uint64
 	}
 
 	c.released(len(numbers))
+}
+
+// keepsFailed reports whether the queue has the setting ledger.KeepFailed.
+func (c *queueConsumer) keepsFailed() bool {
+	x := c.parts[0].session
+	limits := options.ForQueue(x.s.Node.Image(), x.key.Topic)
+	return limits != nil && limits.Ledger[ledger.KeepFailed] != 0
 }

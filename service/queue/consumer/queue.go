@@ -31,6 +31,7 @@ type queueConsumer struct {
 	taken   int  // deliveries that the client has not settled
 	starved bool // the prefetch is exhausted, and more deliveries are buffered
 	closed  bool
+	paused  bool        // see pauseLocked
 	surplus *time.Timer // see watchSurplusLocked
 	lowered bool        // credit was taken back, so ledgers may have assigned more than their last limit
 	probe   drainProbe
@@ -77,18 +78,6 @@ func (c *queueConsumer) Take(limit int) (list []rpc.Delivery) {
 	return list
 }
 
-// growPrefetchLocked adjusts the ledger's prefetch for a consumer without a limit, so that it stays above the client's
-// number of unacknowledged messages. With an unlimited prefetch, the ledger would assign the whole backlog to a client
-// that may never read it.
-func (c *queueConsumer) growPrefetchLocked() {
-	extra, taken := c.extra.Load(), int64(c.taken)
-	if !c.grows || c.prefetch.Load() != 0 || (taken < extra+unlimited/2 && taken > extra-unlimited) {
-		return
-	}
-	c.extra.Store(taken)
-	c.sendPrefetch()
-}
-
 func (c *queueConsumer) Settle(o Outcome, numbers ...uint64) { c.settle(o, nil, numbers) }
 
 // store passes an outcome to the partitions from which the deliveries came.
@@ -110,6 +99,7 @@ func (c *queueConsumer) store(o ledger.Outcome, a ledger.Annotations, numbers []
 func (c *queueConsumer) released(n int) {
 	c.mu.Lock()
 	c.taken -= n
+	c.growPrefetchLocked()
 	wake := c.starved
 	c.starved = false
 	c.mu.Unlock()
@@ -151,10 +141,7 @@ func (c *queueConsumer) Cancel(ctx context.Context) error {
 }
 
 func (c *queueConsumer) Close() {
-	c.mu.Lock()
-	over := c.closed
-	c.closed = true
-	c.mu.Unlock()
+	over := c.markClosed()
 	if !over && c.o.link {
 		c.detach(ledger.Released)
 	} else if !over {
@@ -185,8 +172,8 @@ func (c *queueConsumer) detach(o ledger.Outcome) {
 
 func (c *queueConsumer) Limit(prefetch int) {
 	c.mu.Lock()
-	if c.grows {
-		c.extra.Store(int64(c.taken))
+	if c.grows && !c.closed {
+		c.setExtraLocked(int64(c.taken))
 	}
 	c.prefetch.Store(int64(prefetch))
 	c.mu.Unlock()
@@ -224,11 +211,7 @@ func (c *queueConsumer) Reclaimed(numbers ...uint64) bool {
 
 // cancelByServer ends the consumer and notifies its client.
 func (c *queueConsumer) cancelByServer(err error) {
-	c.mu.Lock()
-	over := c.closed
-	c.closed = true
-	c.mu.Unlock()
-	if over {
+	if c.markClosed() {
 		return
 	}
 	c.detach(ledger.Modified) // the consumer may still be attached to other partitions

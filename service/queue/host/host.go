@@ -13,6 +13,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/drops"
 	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/internal/tasks"
@@ -24,6 +25,7 @@ import (
 type Host struct {
 	Log    *slog.Logger
 	Memory *memory.Budget
+	Drops  *drops.Counter  // counts every message that this broker drops
 	Node   *cluster.Node   // set by Attach
 	Self   int32           // this broker's ID, set by Attach
 	Ctx    context.Context // ends with Stop
@@ -54,7 +56,7 @@ func New(log *slog.Logger, budget *memory.Budget) *Host {
 	if budget == nil {
 		budget = memory.NewBudget(memory.Unlimited)
 	}
-	h := &Host{Log: cmp.Or(log, slog.New(slog.DiscardHandler)), Memory: budget}
+	h := &Host{Log: cmp.Or(log, slog.New(slog.DiscardHandler)), Memory: budget, Drops: drops.New(log)}
 	h.Ctx, h.cancel = context.WithCancel(context.Background())
 	h.Incarnation.Store(uint64(time.Now().UnixMilli()))
 	return h

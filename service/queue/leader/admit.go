@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/drops"
 	"github.com/balsa-broker/balsa/protocol/record"
 	"github.com/balsa-broker/balsa/service/queue/ledger"
 	"github.com/balsa-broker/balsa/service/queue/options"
@@ -109,13 +110,18 @@ func (l *Leadership) admitStep() (next int64, err error) {
 	if len(x.commands) == 0 {
 		return next, err
 	}
-	return next, l.propose(&proposal{commands: x.commands})
+	if err := l.propose(&proposal{commands: x.commands}); err != nil {
+		return next, err
+	}
+	l.countDropped(drops.Filtered, x.filtered)
+	return next, nil
 }
 
 // admitCommands collects the commands of one step.
 type admitCommands struct {
 	commands []ledger.Command
-	size     int // the number of admissions and Relocate commands
+	size     int   // the number of admissions and Relocate commands
+	filtered int64 // the messages that the commands discard for the queue's filter
 }
 
 // add applies the admission a to n records, starting at the given offset. That offset must directly follow the records
@@ -185,7 +191,7 @@ func (l *Leadership) admit(x *admitCommands, limits *options.Queue, next, end in
 				x.add(m.offset, 1, a)
 			default:
 				x.add(m.offset, 1, absent)
-				l.s.Counters.Filtered.Add(1)
+				x.filtered++
 			}
 			next = m.offset + 1
 			read += m.message.Size()
@@ -226,7 +232,7 @@ func keyNumber(key []byte) uint64 {
 }
 
 // due returns the earliest delivery time of a message, or 0 if it is not delayed.
-func (m *stored) due(l *options.Queue) int64 { return max(m.message.StoredDelay(m.time, l.Delayed), 0) }
+func (m *stored) due(l *options.Queue) int64 { return max(m.message.QueueDelay(m.time, l.Delayed), 0) }
 
 // fullOfDelayed reports whether the queue has reached x-max-delayed.
 func (l *Leadership) fullOfDelayed(limits *options.Queue) (full bool) {
@@ -299,9 +305,9 @@ func (l *Leadership) AwaitAdmitted(ctx context.Context) {
 // decided yet.
 var errOpenTransaction = errors.New("queue: a transaction is open")
 
-// ExpectTransaction prepares a partition of a queue for transactional records. It returns false if this broker does not
-// lead the partition.
-func (s *Leaders) ExpectTransaction(key meta.PartitionKey) bool {
+// ExpectAdmission prepares a partition of a queue for a client's batch with transactional or delayed records. It
+// returns false if this broker does not lead the partition.
+func (s *Leaders) ExpectAdmission(key meta.PartitionKey) bool {
 	l := s.LeadershipOf(key)
 	if l == nil {
 		return false

@@ -206,7 +206,9 @@ func (s *Leaders) appendBatch(
 func (l *Leadership) fittingPrefix(limits *options.Queue, b record.Batch) (fits bool, count int32) {
 	messages := int64(b.Count())
 	if limits.MaxLength >= 0 {
-		l.View(func(state *ledger.Ledger) { messages = min(messages, limits.MaxLength-state.Ready()) })
+		l.View(func(state *ledger.Ledger) {
+			messages = min(messages, limits.MaxLength-state.Ready()-waitingLetters(state, limits))
+		})
 	}
 	if messages <= 0 {
 		return false, b.Count()

@@ -9,6 +9,7 @@ import (
 
 	clusterwire "github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/internal/binfields"
+	"github.com/balsa-broker/balsa/internal/drops"
 	"github.com/balsa-broker/balsa/service/queue/ledger"
 	"github.com/balsa-broker/balsa/service/queue/rpc"
 )
@@ -139,6 +140,7 @@ func (l *Leadership) cancelDelayed(offset int64, id string) (removed int64, err 
 		p := &proposal{commands: commands, alone: true}
 		err = l.propose(p)
 		removed += p.removed
+		l.countDropped(drops.Purged, p.removed)
 		// If fewer messages were removed, one may have been relocated to a new offset in the meantime, so search again.
 		if err != nil || p.removed == int64(len(commands)) {
 			return removed, err

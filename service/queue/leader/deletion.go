@@ -76,7 +76,11 @@ func (l *Leadership) deleteIfUnused(limits *options.Queue) {
 		if t == nil {
 			return
 		}
-		_, err := l.s.topology.DeleteTopic(l.s.Ctx, t, true, false)
+		messages, err := l.s.topology.DeleteTopic(l.s.Ctx, t, true, false)
+		if err == nil && messages > 0 && (!l.autoDelete || !had) {
+			l.s.Log.Warn("An unused queue has expired with messages",
+				"queue", l.queue, "messages", messages, "expires", expires)
+		}
 		if _, refused := errors.AsType[*refusal.Error](err); err != nil && !refused {
 			l.s.Log.Warn("An unused queue cannot be deleted", "queue", l.queue, "err", err)
 		}

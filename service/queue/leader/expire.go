@@ -16,11 +16,21 @@ type head struct {
 	limits           *options.Queue
 }
 
+// queueTTL returns the TTL that the queue had when a message arrived, or -1. The later messages have the same TTL, up
+// to the offset `below`.
+func (l *Leadership) queueTTL(m *stored, limits *options.Queue) (ttl, below int64) {
+	if !limits.LogsTTL {
+		return limits.TTL, math.MaxInt64
+	}
+	ttl, below = l.ttls.Load().At(m.first())
+	return options.Lowest(limits.OwnTTL, ttl), below
+}
+
 // deadline returns the time at which a message expires, in Unix ms.
 func (l *Leadership) deadline(m *stored, limits *options.Queue) int64 {
-	ttl, ok := m.message.Expiration()
-	if !ok || (limits.TTL >= 0 && limits.TTL < ttl) {
-		ttl = limits.TTL
+	ttl, _ := l.queueTTL(m, limits)
+	if own, ok := m.message.Expiration(); ok {
+		ttl = options.Lowest(ttl, own)
 	}
 	if ttl < 0 {
 		return math.MaxInt64
@@ -136,8 +146,9 @@ func (l *Leadership) findExpired(
 				return gone, absent, next
 			}
 			// This message has exceeded the queue's TTL, so remove all messages of that age without reading each one.
-			if !needsAdmission && limits.TTL >= 0 && l.ttlStart(&m, limits) <= now-limits.TTL {
-				return l.storedUntil(ctx, now-limits.TTL, end), absent, 0
+			ttl, below := l.queueTTL(&m, limits)
+			if !needsAdmission && m.origin == nil && ttl >= 0 && l.ttlStart(&m, limits) <= now-ttl {
+				return l.storedUntil(ctx, now-ttl, min(end, below)), absent, 0
 			}
 			gone = append(gone, ledger.Range{First: offset, Last: offset})
 		}

@@ -3,6 +3,7 @@ package leader
 import (
 	"cmp"
 	"container/heap"
+	"crypto/sha256"
 	"errors"
 	"slices"
 	"sync"
@@ -47,7 +48,7 @@ type halves struct {
 // half is an undecided record in the ledger.
 type half struct {
 	offset    int64
-	id        string    // the transaction ID; if it is empty, the message is dead-lettered
+	id        string    // see indexKey; if it is empty, the message is dead-lettered
 	checks    int64     // the number of checks that the ledger has counted
 	at        time.Time // the time of the next check
 	heapIndex int       // -1 while the record is not in halves.schedule
@@ -143,6 +144,7 @@ func (l *Leadership) examine(x *halves, c *options.HalfCheck) error {
 			return err
 		}
 		id, decision, _ := m.message.Half() // gateways refuse malformed headers, but Kafka clients bypass them
+		id = indexKey(id)
 		if decision == "" {
 			x.add(h, id, l.firstCheck(h, &m, c))
 			continue
@@ -171,6 +173,15 @@ func (l *Leadership) examine(x *halves, c *options.HalfCheck) error {
 	l.s.Counters.Committed.Add(committed)
 	l.s.Counters.RolledBack.Add(rolledBack)
 	return nil
+}
+
+// indexKey returns the form of a transaction ID in the index. It has a fixed size, so that halfBytes holds for any ID.
+func indexKey(id string) string {
+	if id == "" {
+		return ""
+	}
+	sum := sha256.Sum256([]byte(id))
+	return string(sum[:16])
 }
 
 // takeAll removes the half messages of a transaction from x.byID, and returns them.

@@ -63,12 +63,20 @@ func (s *Leaders) RestoredBacklog(key meta.PartitionKey, restored int64) (messag
 	return r.Ready + r.Held + r.Delayed + r.Behind + r.Dead, r.Consumers, leads
 }
 
-// followHolds makes the queues whose hold may have changed parse their options again. Only Maintain calls it.
+// followHolds makes the queues whose hold may have changed parse their options again, and all queues after a change of
+// the feature level. Only Maintain calls it.
 func (s *Leaders) followHolds(img *meta.Image) {
 	before := s.visits.image
 	s.visits.image = img
 	if before == img {
 		return
+	}
+	if before != nil && before.Feature(meta.FeatureBalsa) != img.Feature(meta.FeatureBalsa) {
+		s.Go(func() {
+			for _, l := range s.all() {
+				l.forgetOptions()
+			}
+		})
 	}
 	for _, change := range img.TopicChanges(before) {
 		t := change.New

@@ -36,8 +36,7 @@ type Publisher interface {
 
 // Counters are the metrics of the queues that this broker has led since it started.
 type Counters struct {
-	DeadLettersStored, DeadLettersDropped     atomic.Int64
-	Forwarded, Relocated, Filtered            atomic.Int64
+	DeadLettersStored, Forwarded, Relocated   atomic.Int64
 	Committed, RolledBack, Unanswered, Checks atomic.Int64 // metrics of half queues
 	MemoryRefusals                            atomic.Int64
 }

@@ -94,16 +94,7 @@ func (l *Leadership) enforceMaxBytes(limits *options.Queue) {
 			l.schedule(0)
 			return
 		}
-		if returned > 0 {
-			sum, count := int64(0), int64(0)
-			l.eachBodySize(oldest, end, func(_ uint64, bytes int64) bool {
-				sum, count = sum+bytes, count+1
-				return count < min(returned, sampleSize)
-			})
-			if count > 0 {
-				total += sum * returned / count
-			}
-		}
+		total += l.estimateBytes(oldest, returned, end) + l.waitingLetterBytes(limits)
 		l.maintenance.bytes.Store(total)
 		excess := total - limits.MaxBytes
 		if excess <= 0 || limits.RejectPublish || len(oldest) == 0 {
@@ -183,6 +174,45 @@ func (l *Leadership) isFull() bool {
 		return true
 	}
 	ready := int64(0)
-	l.View(func(state *ledger.Ledger) { ready = state.Ready() })
+	l.View(func(state *ledger.Ledger) { ready = state.Ready() + waitingLetters(state, limits) })
 	return limits.MaxLength >= 0 && ready >= limits.MaxLength
+}
+
+// waitingLetters returns the dead-lettered messages that count against the limits of a queue with reject-publish. As in
+// RabbitMQ, they count with the strategy at-least-once, where nothing else would bound them.
+func waitingLetters(state *ledger.Ledger, limits *options.Queue) int64 {
+	if !limits.RejectPublish || !limits.AtLeastOnce {
+		return 0
+	}
+	return state.Dead()
+}
+
+// waitingLetterBytes estimates the size of the messages that waitingLetters counts.
+func (l *Leadership) waitingLetterBytes(limits *options.Queue) int64 {
+	var sample []ledger.Range
+	var letters, end int64
+	l.View(func(state *ledger.Ledger) {
+		letters, end = waitingLetters(state, limits), state.End()
+		if letters == 0 {
+			return
+		}
+		state.EachUnacked(ledger.Republisher, 0, func(d ledger.Delivery) bool {
+			sample = append(sample, ledger.Range{First: uint64(d.Offset), Last: uint64(d.Offset)})
+			return len(sample) < sampleSize
+		})
+	})
+	return l.estimateBytes(sample, letters, end)
+}
+
+// estimateBytes returns the size of some messages, from that of the first ones, which are at the start of the ranges.
+func (l *Leadership) estimateBytes(ranges []ledger.Range, messages, end int64) int64 {
+	if messages <= 0 {
+		return 0
+	}
+	sum, count := int64(0), int64(0)
+	l.eachBodySize(ranges, end, func(_ uint64, bytes int64) bool {
+		sum, count = sum+bytes, count+1
+		return count < min(messages, sampleSize)
+	})
+	return sum * messages / max(count, 1)
 }

@@ -34,6 +34,8 @@ type maintenance struct {
 	// settingsMu is held while ledger settings are compared and logged, so that the setting MaxLength is never turned
 	// on after NeedsAdmission.
 	settingsMu iolock.Mutex
+	// backlogTTL is the policy's TTL from before the cluster could record it in ledgers, or nil. settingsMu guards it.
+	backlogTTL *int64
 
 	used      atomic.Int64 // when a client last used the queue, as a duration since Leadership.began
 	consumers atomic.Int64

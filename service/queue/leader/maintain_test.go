@@ -8,6 +8,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/testbed"
+	"github.com/balsa-broker/balsa/internal/drops"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/protocol/fieldtable"
 	. "github.com/balsa-broker/balsa/service/queue"
@@ -53,7 +54,7 @@ func testDeadLetters(t *testing.T) {
 	WantEmpty(t, s, "round")
 	WantEmpty(t, s, "dead")
 	testkit.Until(t, "the letters are counted", func() bool {
-		return s.Counters.DeadLettersStored.Load() == 4 && s.Counters.DeadLettersDropped.Load() == 1
+		return s.Counters.DeadLettersStored.Load() == 4 && s.Drops.Total(drops.DeadLetterCycle) == 1
 	})
 }
 

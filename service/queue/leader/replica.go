@@ -20,6 +20,8 @@ type Replica struct {
 	key   meta.PartitionKey
 	queue string // the topic's name
 
+	declared *meta.Queue
+
 	autoDelete bool // the queue is deleted with its last consumer
 	forwards   bool // the queue forwards its messages
 	half       bool // the queue is a half queue; see half.go
@@ -37,6 +39,8 @@ type Replica struct {
 	start   atomic.Int64  // a copy of ledger.Start, for readers without the lock
 	purged  atomic.Int64  // the same for the setting Purged
 
+	ttls atomic.Pointer[ledger.TTLs] // the same for ledger.TTLs
+
 	recovered  atomic.Int64               // when the Recovered command was last applied, in Unix ns
 	leadership atomic.Pointer[Leadership] // nil on a follower
 }
@@ -51,6 +55,7 @@ func NewReplica(s *Leaders, t *meta.Topic, p int32) *Replica {
 	return &Replica{
 		s: s, key: meta.PartitionKey{Topic: t.ID, Partition: p}, queue: t.Name, ledger: ledger.New(), autoDelete: t.Queue != nil && t.Queue.AutoDelete,
 		forwards: t.Queue.Forwards(), half: t.Queue.Half(), temporary: t.Temporary(),
+		declared:   t.Queue,
 		brokerOnly: t.Queue.RefusesClients(),
 	}
 }
@@ -81,17 +86,24 @@ func (m *Replica) Apply(e segment.Entry, frame []byte) any {
 			response = err
 		}
 	}
-	m.start.Store(m.ledger.Start())
-	m.purged.Store(m.ledger.Setting(ledger.Purged))
-	m.countLocked()
-	seen := summarize(m.ledger)
+	m.publishLocked()
+	seen, dropped := summarize(m.ledger), m.ledger.TakeDropped()
 	m.mu.Unlock()
 	if l := m.leadership.Load(); l != nil {
+		l.countLedgerDrops(&dropped)
 		l.touch()
 		l.notifySessions()
 		l.ledgerChanged(seen)
 	}
 	return response
+}
+
+// publishLocked updates what others read without the lock, after a change of the ledger.
+func (m *Replica) publishLocked() {
+	m.start.Store(m.ledger.Start())
+	m.purged.Store(m.ledger.Setting(ledger.Purged))
+	m.ttls.Store(m.ledger.TTLs())
+	m.countLocked()
 }
 
 // HeadersOnly reports that the ledger needs only the headers of batches.
@@ -134,9 +146,7 @@ func (m *Replica) Restore(state []byte) error {
 		return err
 	}
 	m.ledger = l
-	m.start.Store(l.Start())
-	m.purged.Store(l.Setting(ledger.Purged))
-	m.countLocked()
+	m.publishLocked()
 	return nil
 }
 
@@ -163,6 +173,7 @@ func (m *Replica) Leads(p *partition.Partition, leading bool, epoch int32) {
 		old.maintenance.stopTimer()
 		m.s.unregister(old)
 		old.notifyFeeds()
+		old.countIfDeleted()
 	}
 	if leading {
 		l := newLeadership(m, p, epoch)

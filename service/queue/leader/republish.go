@@ -3,11 +3,13 @@ package leader
 import (
 	"errors"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/drops"
 	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/protocol/record"
 	"github.com/balsa-broker/balsa/service/queue/deadletter"
@@ -109,7 +111,8 @@ func (l *Leadership) republish(limits *options.Queue, confirm *republication) {
 	if l.ctx.Err() != nil {
 		return
 	}
-	if confirm.destination == toOwnQueue {
+	// Without a dead-letter exchange, the message has reached the default delivery limit, or its policy was deleted.
+	if confirm.destination == toOwnQueue || !limits.DeadLetters {
 		limits = limits.WithOwnDLQ(l.name().Name)
 	}
 	d := &confirm.delivery
@@ -119,7 +122,7 @@ func (l *Leadership) republish(limits *options.Queue, confirm *republication) {
 		return
 	}
 	m, err := l.messages.read(l, d.Offset, confirm.end)
-	if errors.Is(err, rpc.ErrNoMessage) || (err == nil && !limits.DeadLetters) {
+	if errors.Is(err, rpc.ErrNoMessage) {
 		confirm.settle()
 		return
 	}
@@ -151,9 +154,16 @@ func (l *Leadership) republish(limits *options.Queue, confirm *republication) {
 	vhost := l.name().VHost
 	publish := func() {
 		letter, err := l.deadLetter(&m.message, d.Reason, limits)
-		routed := false
+		routed, cause := false, errNoRoute
+		cycles := func(queue string) bool {
+			if !letter.Cycles(queue) {
+				return false
+			}
+			cause = errCycle
+			return true
+		}
 		if err == nil {
-			routed, err = l.s.publisher.Route(vhost, &letter.Message, letter.Cycles, confirm, d.Number)
+			routed, err = l.s.publisher.Route(vhost, &letter.Message, cycles, confirm, d.Number)
 		}
 		if !routed {
 			// Unroutable messages would pile up and block forwarding, so send them to the queue's own dead-letter
@@ -161,7 +171,7 @@ func (l *Leadership) republish(limits *options.Queue, confirm *republication) {
 			if limits.Forwarding != nil {
 				confirm.destination = toOwnQueue
 			}
-			confirm.Confirmed(nil, errors.Join(err, errNoRoute))
+			confirm.Confirmed(nil, errors.Join(err, cause))
 		}
 	}
 	if !limits.OwnDLQ || l.s.Node.Image().Queue(vhost, *limits.DeadLetterKey) != nil {
@@ -228,9 +238,12 @@ func (l *Leadership) deadLetter(
 	})
 }
 
-var errNoRoute = errors.New("queue: the dead-lettered message is unroutable")
+var (
+	errNoRoute = errors.New("queue: the dead-lettered message is unroutable")
+	errCycle   = errors.New("queue: the dead-lettered message is unroutable, because it has been in its target before")
+)
 
-// destination is where a message is republished. A forwarding queue tries the destinations in this order.
+// destination is where a message is republished. A queue tries its destinations in this order.
 type destination int
 
 const (
@@ -274,9 +287,8 @@ func (c *republication) ForTarget(target [16]byte, all message.Confirmer) messag
 	return targetConfirmer{all, &c.storedIn, target}
 }
 
-// Confirmed settles the message or schedules a retry. Dead-lettering is retried with the at-least-once strategy, and
-// for a compacted target that needs a key. Forwarding is always retried, and falls back to dead-lettering if it can
-// never succeed.
+// Confirmed settles the message or schedules a retry. Forwarding is always retried, and falls back to dead-lettering if
+// it can never succeed.
 func (c *republication) Confirmed(_ []uint64, err error) {
 	c.l.republisher.bytes.Done(c.size)
 	switch {
@@ -293,24 +305,47 @@ func (c *republication) Confirmed(_ []uint64, err error) {
 		return
 	case err == nil:
 		c.l.s.Counters.DeadLettersStored.Add(1)
-	case c.limits.AtLeastOnce || errors.Is(err, rules.ErrNoKey):
-		c.noteStall(err)
-		c.retry()
-		return
 	default:
-		c.l.s.Counters.DeadLettersDropped.Add(1)
+		c.deadLetterFailed(err)
+		return
 	}
 	c.settle()
 }
 
-func (c *republication) retry() {
-	time.AfterFunc(republishRetry, func() {
-		c.l.s.Go(func() {
-			if limits := c.l.maintenance.limits.Load(); limits != nil { // the options may have changed
-				c.l.republish(limits, c)
-			}
-		})
-	})
+// deadLetterFailed decides what becomes of a dead-lettered message that its targets have not accepted.
+func (c *republication) deadLetterFailed(err error) {
+	l := c.l
+	mayDrop := !c.limits.DefaultLimit || c.delivery.Reason != ledger.ReasonDeliveryLimit
+
+	// A temporary queue would leave a durable one behind, and a %DLQ% queue could start an endless chain of them.
+	hasOwnDLQ := !l.temporary && !strings.HasPrefix(l.name().Name, options.DLQPrefix)
+
+	switch {
+	case c.limits.AtLeastOnce || errors.Is(err, rules.ErrNoKey):
+	case mayDrop && errors.Is(err, errCycle): // as in RabbitMQ; only limits that a user has set lead here
+		l.countDropped(drops.DeadLetterCycle, 1)
+		c.settle()
+		return
+	case mayDrop && c.limits.AtMostOnce:
+		l.countDropped(drops.DeadLetterRefused, 1)
+		c.settle()
+		return
+	case hasOwnDLQ && !errors.Is(err, rpc.ErrUnknownOutcome):
+		c.destination = toOwnQueue
+		l.s.Go(c.again)
+		return
+	}
+	c.noteStall(err)
+	c.retry()
+}
+
+func (c *republication) retry() { time.AfterFunc(republishRetry, func() { c.l.s.Go(c.again) }) }
+
+// again makes the next attempt, with the options that the queue has by then.
+func (c *republication) again() {
+	if limits := c.l.maintenance.limits.Load(); limits != nil {
+		c.l.republish(limits, c)
+	}
 }
 
 func (c *republication) settle() {

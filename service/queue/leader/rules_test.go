@@ -11,6 +11,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/drops"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/protocol/fieldtable"
@@ -131,7 +132,7 @@ func TestStoredMessagesSurviveALowerSizeLimit(t *testing.T) {
 	WantRefusal(t, SendOne(t, s, "", "films", film, wire.Properties{}), refusal.Invalid, setting)
 	GetOne(t, s, "films", Rejected)
 	AwaitDrained(t, s, "films")
-	if n := s.Counters.DeadLettersDropped.Load(); n != 0 {
+	if n := s.Drops.Total(drops.Reasons()...); n != 0 {
 		t.Fatal("the dead letter was dropped")
 	}
 	if d := GetOne(t, s, "dead", Acked); string(d.Message.Body) != film {

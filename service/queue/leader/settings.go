@@ -69,11 +69,23 @@ func (l *Leadership) syncSettings() *options.Queue {
 	if policies == nil || t.logged.Load() == policies {
 		return limits
 	}
+
+	// Messages from before the upgrade keep the TTL that their policy had then.
 	var commands []ledger.Command
-	l.View(func(state *ledger.Ledger) { commands = limits.Changes(state) })
-	if len(commands) == 0 || l.propose(&proposal{commands: commands}) == nil {
-		t.logged.Store(policies)
+	if limits.LogsTTL && t.backlogTTL != nil {
+		commands = append(commands, ledger.Command{Kind: ledger.Set, Setting: ledger.BacklogTTL, Value: *t.backlogTTL})
+		commands = append(commands, ledger.Command{Kind: ledger.Set, Setting: ledger.TTL, Value: limits.PolicyTTL})
 	}
+	l.View(func(state *ledger.Ledger) { commands = append(commands, limits.Changes(state)...) })
+	if len(commands) > 0 && l.propose(&proposal{commands: commands}) != nil {
+		return limits
+	}
+
+	if limits.LogsTTL {
+		t.backlogTTL = nil
+	}
+	t.setHead(head{}) // its deadline may be from before the commands
+	t.logged.Store(policies)
 	return limits
 }
 
@@ -99,11 +111,27 @@ func (l *Leadership) parseOptionsLocked() (*options.Queue, *meta.Policies) {
 		if limits == nil {
 			return t.limits.Load(), nil
 		}
+		l.noteNewOptionsLocked(t.limits.Load(), limits)
 		t.logged.Store(nil)
 		t.limits.Store(limits)
 		t.parsed.Store(policies)
 	}
 	return t.limits.Load(), policies
+}
+
+// noteNewOptionsLocked makes new options act only on the future. The argument old is nil if there were none.
+func (l *Leadership) noteNewOptionsLocked(old, limits *options.Queue) {
+	// The operator has the whole time of a new x-expires to correct a mistake.
+	if old == nil || old.Expires != limits.Expires {
+		l.markUsed()
+	}
+
+	if !limits.LogsTTL {
+		l.maintenance.backlogTTL = nil
+		if limits.PolicyTTL >= 0 {
+			l.maintenance.backlogTTL = &limits.PolicyTTL
+		}
+	}
 }
 
 // applyPolicies logs the settings from the newest policies in the busy queues that this broker leads. A request that

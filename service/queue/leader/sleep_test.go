@@ -277,9 +277,9 @@ func testRuleL5PolicyWakesAQueueWithMessages(t *testing.T) {
 	c, wake := Subscribe(t, b, KeyOf(b.Service, "dead"), 1)
 	awaitAsleep(t, b)
 	Succeeds(t, b.SetPolicy(t.Context(), Policy{
-		VHost: "/", Name: "brief", Pattern: "^work$", Definition: map[string]any{"message-ttl": int64(1)},
+		VHost: "/", Name: "short", Pattern: "^work$", Definition: map[string]any{"max-length": int64(0)},
 	}))
-	WantDeadLetter(t, TakeOne(t, c, wake), "old", "work", "expired")
+	WantDeadLetter(t, TakeOne(t, c, wake), "old", "work", "maxlen")
 }
 
 // An unused queue is reported as empty without being loaded. Rule L5: it still expires under a policy that comes later.
@@ -419,12 +419,10 @@ func testWakingExpiresNoUnacknowledgedMessage(t *testing.T) {
 	b := sleepyCluster(t, 1)[0]
 	DeclareWithDLQ(t, b.Service, "work", fieldtable.Table{})
 	key := KeyOf(b.Service, "work")
-	PublishBodies(t, b.Service, "work", "", "slow")
+	PublishBodies(t, b.Service, "work", "60000", "slow")
 	c, wake := Subscribe(t, b, key, 2)
 	TakeOne(t, c, wake)
-	Succeeds(t, b.SetPolicy(t.Context(), Policy{
-		VHost: "/", Name: "brief", Pattern: "^work$", Definition: map[string]any{"message-ttl": int64(1)},
-	}))
+	time.Sleep(2 * time.Minute)
 	awaitAsleep(t, b)
 	PublishBodies(t, b.Service, "work", "", "next")
 	WantText(t, string(TakeOne(t, c, wake).Message.Body), "next")

@@ -25,12 +25,20 @@ const (
 	fewReady = 1000
 	// admitAtOnce bounds the messages of one step of admission, and so by how much it can exceed the room.
 	admitAtOnce = 10_000
+	// halfBytes is the memory of one record in the leader's index of a half queue. Followers count it too, because each
+	// of them may become the leader.
+	halfBytes = 256
 )
 
 // countLocked gives the ledger's size to the budget. The caller holds m.mu.
 func (m *Replica) countLocked() {
-	size := m.ledger.Memory() / smallLedger * smallLedger
-	promised := m.ledger.PromisedMemory() / smallLedger * smallLedger
+	size, promised := m.ledger.Memory(), m.ledger.PromisedMemory()
+	if m.half {
+		size += halfBytes * m.ledger.Delayed()
+		promised += halfBytes * m.ledger.Promised()
+	}
+	size -= size % smallLedger
+	promised -= promised % smallLedger
 	if m.counted == nil && (size+promised == 0 || m.replays) {
 		return
 	}
@@ -87,6 +95,10 @@ func (l *Leadership) refusedPrefix(b record.Batch, trusted bool) (refused bool, 
 		m := stored{time: now, message: parser.Parse(r)}
 		a := m.admission(limits, img)
 		costly := (a.Due > now || a.Priority > 0) && (!trusted || !m.message.Letter)
+		if l.half { // a decision frees memory
+			_, decision, _ := m.message.Half()
+			costly = costly && decision == ""
+		}
 		if count > 0 && costly != refused {
 			return false
 		}

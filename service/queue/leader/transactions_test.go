@@ -22,7 +22,7 @@ import (
 // openTransaction writes records in a transaction, as the broker does for a Kafka client. The function that it returns ends the transaction.
 func openTransaction(t *testing.T, l *leader.Leadership, producer int64, values ...string) (end func(commit bool)) {
 	t.Helper()
-	if !l.Leaders().ExpectTransaction(l.Key()) {
+	if !l.Leaders().ExpectAdmission(l.Key()) {
 		t.Fatal("the queue takes no transaction")
 	}
 	b := record.Builder{Transactional: true, HasProducer: true, ProducerID: producer}
@@ -112,7 +112,7 @@ func testTransactionsOverAFailover(t *testing.T) {
 		testkit.Until(t, "a leader stores it", func() bool {
 			b := LeaderOf(t, brokers, key)
 			l := b.LeadershipOf(key)
-			return l != nil && b.ExpectTransaction(key) && f(l.Log()) == nil
+			return l != nil && b.ExpectAdmission(key) && f(l.Log()) == nil
 		})
 	}
 	for i, value := range []string{"aborted", "committed"} {
@@ -206,7 +206,7 @@ func TestPolicyWhileScreeningBegins(t *testing.T) {
 		}
 		var both sync.WaitGroup
 		both.Go(func() { l.SyncSettings() })
-		both.Go(func() { s.ExpectTransaction(l.Key()) })
+		both.Go(func() { s.ExpectAdmission(l.Key()) })
 		both.Wait()
 		l.View(func(state *ledger.Ledger) {
 			if state.Setting(ledger.NeedsAdmission) == 0 || state.Setting(ledger.MaxLength) >= 0 {

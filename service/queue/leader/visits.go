@@ -150,6 +150,9 @@ func (l *Leadership) needsNoMaintenance(img *meta.Image) bool {
 	if closed || l.autoDeleting() || !l.asleepAndEmpty() {
 		return false
 	}
+	if known := l.maintenance.limits.Load(); known != nil && known.Expires >= 0 {
+		return false // it must notice the removal of x-expires, so that a later policy starts the time again
+	}
 	limits := options.ForQueue(img, l.key.Topic)
 	return limits == nil || limits.Expires < 0
 }

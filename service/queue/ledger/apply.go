@@ -346,13 +346,21 @@ func (l *Ledger) admit(list []Admission) {
 
 // deadLetter assigns a record to the Republisher, or settles it if dead-lettering is off.
 func (l *Ledger) deadLetter(r record, reason Reason) {
-	if !l.deadLetters || reason == ReasonPurged {
+	kept := l.deadLetters || (l.keepFailed && reason == ReasonDeliveryLimit)
+	if !kept || reason == ReasonPurged {
+		l.countDropped(reason, 1)
 		l.markSettled(r.offset)
 		return
 	}
 	r.mark = mark(reason)
 	l.republisher.give(r)
 	l.unblockKey(r.offset)
+}
+
+func (l *Ledger) countDropped(reason Reason, records int64) {
+	if reason != ReasonPurged { // see the setting Purged
+		l.dropped[reason] += records
+	}
 }
 
 // remove removes the ready records in a range. A purge also removes delayed and blocked records. Records that were
@@ -394,6 +402,7 @@ func (l *Ledger) remove(r Range, reason Reason) {
 		return
 	}
 	if !l.deadLetters || reason == ReasonPurged {
+		l.countDropped(reason, behind-l.next)
 		l.removed += behind - l.next
 		l.next = behind
 		return

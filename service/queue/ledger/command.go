@@ -94,6 +94,16 @@ const (
 	// Purged is the offset below which readers of the log get no records. It only rises, never beyond the end of the
 	// log, and has no effect on deliveries. It needs balsa.version 19.
 	Purged
+	// If KeepFailed is 1, a consumer that ends with the outcome Modified fails only its oldest delivery, and a record
+	// above the DeliveryLimit is assigned to the Republisher even without DeadLetters. This and the following settings
+	// need balsa.version 19.
+	KeepFailed
+	// TTL is the time to live, in ms, of the records that are stored from now on. A negative value, the default, means
+	// none. The ledger only records it for the leader: see TTLs.
+	TTL
+	// BacklogTTL gives its value to all records, including future ones, unless the ledger has had a TTL before. It is
+	// for a ledger that is older than the setting TTL.
+	BacklogTTL
 
 	// SettingsEnd is one above the last setting.
 	SettingsEnd

@@ -239,12 +239,15 @@ func (l *Ledger) forget(c *consumer) {
 	}
 }
 
-// release ends all deliveries of c with the outcome, and removes c.
+// release ends all deliveries of c with the outcome, and removes c. See the setting KeepFailed for an exception.
 func (l *Ledger) release(c *consumer, outcome Outcome) {
 	for i := c.unacked.head; i < len(c.unacked.list); i++ {
 		if c.unacked.list[i].offset != settled {
 			l.unacked--
 			l.finish(c.unacked.end(i), outcome, 0)
+			if l.keepFailed {
+				outcome = Released // the later deliveries have only waited behind this one
+			}
 		}
 	}
 	c.unacked = deliveries{}

@@ -29,7 +29,7 @@
 // A record is dead if it is rejected, expires, is dropped by max-length, or exceeds the delivery limit. With the
 // DeadLetters setting it is assigned to the Republisher, a built-in consumer. The leader reads these records with
 // EachUnacked, publishes them to the dead-letter exchange, and settles them. Without the setting, a dead record is
-// settled immediately.
+// settled immediately and counted for TakeDropped, unless the setting KeepFailed applies to it.
 //
 // # Delays
 //

@@ -50,8 +50,10 @@ type Ledger struct {
 	needsAdmission bool
 	byKey          bool
 	forward        bool
-	extended       bool // a setting or priority that needs balsa.version 7 was used
-	linked         bool // credit or annotations were used, which need balsa.version 14; implies extended
+	keepFailed     bool  // implies linked
+	ttls           *TTLs // a value other than nil implies linked
+	extended       bool  // a setting or priority that needs balsa.version 7 was used
+	linked         bool  // credit or annotations were used, which need balsa.version 14; implies extended
 
 	sessions    []*session // sorted by broker
 	republisher consumer   // holds the dead records
@@ -79,7 +81,22 @@ type Ledger struct {
 	frames   uint64 // number of frames that this replica has encoded
 	closedBy int64  // see ClosedBy
 	traffic  struct{ delivered, redelivered, done uint64 }
+	dropped  Dropped // since the last call of TakeDropped
 }
+
+// Dropped counts, by Reason, the records that were settled without being acknowledged or republished. Purged records
+// count only if their frame also has the setting Purged.
+type Dropped [ReasonUnanswered + 1]int64
+
+// TakeDropped returns the records that were dropped since the last call.
+func (l *Ledger) TakeDropped() Dropped {
+	dropped := l.dropped
+	l.dropped = Dropped{}
+	return dropped
+}
+
+// Unsettled counts the records in all states.
+func (l *Ledger) Unsettled() int64 { return int64(l.unacked+l.pending()) + l.end - l.next }
 
 // retry holds the settings RetryOn, RetryDelay, RetryDelayLimit and RetryBackoff.
 type retry struct{ on, delay, limit, backoff int64 }
@@ -148,8 +165,11 @@ func (l *Ledger) Memory() int64 {
 }
 
 // PromisedMemory estimates by how much Memory grows when the waiting records are admitted.
-func (l *Ledger) PromisedMemory() int64 {
-	return recordBytes * max(min(l.Unadmitted(), int64(l.pendingLimit-l.pending())), 0)
+func (l *Ledger) PromisedMemory() int64 { return recordBytes * l.Promised() }
+
+// Promised returns how many of the waiting records can be admitted.
+func (l *Ledger) Promised() int64 {
+	return max(min(l.Unadmitted(), int64(l.pendingLimit-l.pending())), 0)
 }
 
 // Unadmitted returns how many records are waiting for an Admit. It is 0 while the pending limit is reached.

@@ -46,7 +46,15 @@ func (l *Ledger) set(s Setting, value int64) {
 	case Purged:
 		l.purged = max(l.purged, min(value, l.end))
 		l.linked = l.linked || l.purged > 0
+		l.dropped[ReasonPurged] += l.removed // ReasonPurged alone also removes what is moved, or is no message
+	case KeepFailed:
+		l.keepFailed = value != 0
+	case TTL:
+		l.setTTL(max(value, -1))
+	case BacklogTTL:
+		l.setBacklogTTL(value)
 	}
+	l.linked = l.linked || l.keepFailed || l.ttls != nil
 }
 
 // maxDelay exceeds any useful retry delay, and cannot overflow when multiplied by the number of failures.
@@ -77,7 +85,8 @@ func (r *retry) due(now int64, outcome Outcome, failures uint16) int64 {
 	return now + delay
 }
 
-// Setting returns the value of a setting in the form of a Set command. It returns 0 for Start and Recovered.
+// Setting returns the value of a setting in the form of a Set command. It returns 0 for Start, Recovered and
+// BacklogTTL.
 func (l *Ledger) Setting(s Setting) int64 {
 	switch s {
 	case DeliveryLimit:
@@ -113,6 +122,11 @@ func (l *Ledger) Setting(s Setting) int64 {
 		return l.retry.backoff
 	case Purged:
 		return l.purged
+	case KeepFailed:
+		return number(l.keepFailed)
+	case TTL:
+		ttl, _ := l.ttls.At(l.end)
+		return ttl
 	}
 	return 0
 }

@@ -41,8 +41,12 @@ import (
 //	at the end: number of annotated records; for each, in order: offset, annotations
 //
 // Version 4 is for a ledger with the setting Purged, which it adds at the end.
+//
+// Version 5 is for a ledger with the setting KeepFailed or TTL. Purged may be 0, and is followed by:
+//
+//	keep failed (1 byte), number of periods of TTL; for each: the first offset, the TTL ±
 const (
-	snapshotVersion = 4
+	snapshotVersion = 5
 
 	stateDeadLetters = 1
 	stateSingle      = 2
@@ -58,7 +62,11 @@ const (
 // Snapshot encodes the state.
 func (l *Ledger) Snapshot() []byte {
 	w := writer{b: make([]byte, 0, 128+6*(l.unacked+l.pending())), extended: l.extended}
-	w.b = append(w.b, 1+flag(w.extended, 1)+flag(l.linked, 1)+flag(l.purged > 0, 1))
+	version := 1 + flag(w.extended, 1) + flag(l.linked, 1) + flag(l.purged > 0, 1)
+	if l.keepFailed || l.ttls != nil {
+		version = 5
+	}
+	w.b = append(w.b, version)
 	w.numbers(uint64(l.time), uint64(l.end), uint64(l.next), uint64(l.redeliveredBelow))
 	w.numbers(uint64(l.deliveryLimit), uint64(l.unackedLimit), uint64(l.pendingLimit))
 	w.signed(l.maxLength)
@@ -129,8 +137,12 @@ func (l *Ledger) Snapshot() []byte {
 	if l.linked {
 		w.annotations(&l.annotated)
 	}
-	if l.purged > 0 {
+	if version >= 4 {
 		w.numbers(uint64(l.purged))
+	}
+	if version >= 5 {
+		w.b = append(w.b, flag(l.keepFailed, 1))
+		w.ttls(l.ttls)
 	}
 	return w.b
 }
@@ -221,7 +233,12 @@ func (l *Ledger) Restore(b []byte) error {
 	r.all()
 	if b[0] >= 4 {
 		r.l.purged = int64(r.number(uint64(r.l.end)))
-		r.must(r.l.purged > 0)
+		r.must(r.l.purged > 0 || b[0] >= 5)
+	}
+	if b[0] >= 5 {
+		r.l.keepFailed = r.flags(1) == 1
+		r.ttls()
+		r.must(r.l.keepFailed || r.l.ttls != nil)
 	}
 	if r.Bad || len(r.Rest) > 0 {
 		return fmt.Errorf("%w: an inconsistent snapshot", ErrCorrupt)

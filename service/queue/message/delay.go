@@ -113,15 +113,23 @@ func delayValue(name string, text []byte) (int64, error) {
 	return levelDelay(n).Milliseconds(), nil
 }
 
-// CheckDelayHeader returns an error if a header of a Kafka record is a delay header with an invalid value.
-func CheckDelayHeader(name, value []byte) (err error) {
+// CheckDelayHeader reports whether a header of a Kafka record can delay the record, and returns an error if its value
+// is invalid. The header x-delay is honoured only if the argument x is true.
+func CheckDelayHeader(name, value []byte, x bool) (delays bool, err error) {
 	switch string(name) {
-	case HeaderDeliverAt, HeaderDelay, HeaderDelayLevel, HeaderXDelay:
-		if value != nil {
-			_, err = delayValue(string(name), value)
+	case HeaderXDelay:
+		if !x {
+			return false, nil
 		}
+	case HeaderDeliverAt, HeaderDelay, HeaderDelayLevel:
+	default:
+		return false, nil
 	}
-	return err
+	if value == nil {
+		return false, nil
+	}
+	n, err := delayValue(string(name), value)
+	return n > 0, err
 }
 
 // XDelay returns the header x-delay in milliseconds, up to MaxDelay. It returns 0 if the header is missing, negative or unreadable.
@@ -187,7 +195,12 @@ func negate(b []byte) {
 // StoredDelay returns the delivery time of a message that was stored at the given time, both in Unix ms. It returns 0
 // for immediate delivery. If the argument `own` is set, the delay headers of Kafka clients are also honoured. No
 // gateway has converted those headers to a delivery time.
-func (m *Message) StoredDelay(time int64, own bool) int64 {
+func (m *Message) StoredDelay(time int64, own bool) int64 { return m.storedDelay(time, own, own) }
+
+// QueueDelay is like StoredDelay, but always honours Balsa's own headers. The argument x says whether x-delay applies.
+func (m *Message) QueueDelay(time int64, x bool) int64 { return m.storedDelay(time, true, x) }
+
+func (m *Message) storedDelay(time int64, own, x bool) int64 {
 	if !MayDelay(m.Properties) {
 		return 0
 	}
@@ -198,7 +211,7 @@ func (m *Message) StoredDelay(time int64, own bool) int64 {
 	if !own || m.Letter {
 		return 0
 	}
-	at, err := m.DeliverAt(time, true)
+	at, err := m.DeliverAt(time, x)
 	if errors.Is(err, errTooLate) {
 		return time + MaxDelay.Milliseconds()
 	}

@@ -18,6 +18,13 @@ type Queue struct {
 	TTL     int64                     // x-message-ttl in ms, or -1
 	Expires int64                     // x-expires in ms, or -1
 
+	// If LogsTTL is set, a message has the lower of OwnTTL and the PolicyTTL at its arrival, which the ledger records.
+	// Otherwise the cluster's feature level is too low for that, and TTL applies to all messages.
+	LogsTTL           bool
+	OwnTTL, PolicyTTL int64 // in ms, or -1
+
+	DefaultLimit bool // nobody has chosen the delivery limit, so it must not drop a message
+
 	// A restore sets these; see config.RestoreHold.
 	OnHold      bool  // neither the queue nor its restored messages expire
 	Restored    int64 // on hold, the messages that were stored up to this time in Unix ms count as restored
@@ -27,13 +34,15 @@ type Queue struct {
 
 	RejectPublish      bool  // a full queue refuses new messages instead of dropping the oldest
 	DeadLetterRejected bool  // refused messages are also dead-lettered (reject-publish-dlx)
-	MaxLength          int64 // x-max-length, or -1
-	MaxBytes           int64 // x-max-length-bytes, or -1; counts the bodies of ready messages
+	MaxLength          int64 // x-max-length of one partition, or -1
+	MaxBytes           int64 // x-max-length-bytes of one partition, or -1; counts the bodies of ready messages
 
 	DeadLetters bool // the queue has a dead-letter exchange
+	// Without either strategy, a message that the targets do not accept goes to the queue's own %DLQ% queue.
 	AtLeastOnce bool // dead-lettering is retried until the targets have the message
+	AtMostOnce  bool // a message that the targets do not accept is dropped
 
-	Delayed     bool  // the leader honours delay headers, even in records from Kafka clients
+	Delayed     bool  // the leader honours x-delay, even in records from Kafka clients
 	MaxPriority int64 // x-max-priority, or -1
 
 	MaxDelayed int64 // x-max-delayed
@@ -51,6 +60,7 @@ type Queue struct {
 var ledgerSettings = []ledger.Setting{
 	ledger.DeliveryLimit, ledger.DeadLetters, ledger.MaxLength, ledger.RetryOn, ledger.RetryDelay, ledger.RetryDelayLimit,
 	ledger.SingleActive, ledger.NeedsAdmission, ledger.OrderByKey, ledger.Forward, ledger.RetryBackoff, ledger.PendingLimit,
+	ledger.KeepFailed, ledger.TTL,
 }
 
 // quorumDeliveryLimit is the default delivery limit of a quorum queue. As in RabbitMQ, other queues have none.
@@ -68,6 +78,9 @@ const (
 type arguments struct {
 	queue       string
 	own, policy map[string]any
+	operator    map[string]any // the operator policy, whose values the field policy includes
+	partitions  int64
+	keeps       bool // the cluster has reached meta.KeptLevel
 }
 
 // text returns a string option, or nil. The queue's argument overrides the policy.
@@ -87,19 +100,52 @@ func (a arguments) is(name, value string) bool {
 
 // lowest returns the lower of the queue's and the policy's value, or -1 if neither is set. Negative values are ignored.
 func (a arguments) lowest(name string) int64 {
-	least := int64(-1)
-	for _, v := range []any{a.own["x-"+name], a.policy[name]} {
-		if n, ok := v.(int64); ok && n >= 0 && (least < 0 || n < least) {
-			least = n
-		}
+	return Lowest(limitOf(a.own["x-"+name]), limitOf(a.policy[name]))
+}
+
+// limitOf returns the value of an argument or a policy's key, or -1 if it is negative or no number.
+func limitOf(value any) int64 {
+	if n, ok := value.(int64); ok {
+		return max(n, -1)
 	}
-	return least
+	return -1
+}
+
+// Lowest returns the lower of two limits, each of which is -1 if it is not set.
+func Lowest(a, b int64) int64 {
+	if a < 0 || b < 0 {
+		return max(a, b)
+	}
+	return min(a, b)
+}
+
+// lengthLimit returns a length limit for one partition. The limit of an operator policy is divided among the
+// partitions, so that a client cannot multiply it. Other limits are not, because the partitions do not fill evenly.
+func (a arguments) lengthLimit(name string) int64 {
+	bound := limitOf(a.operator[name])
+	if bound > 0 && a.partitions > 1 && a.keeps {
+		bound = max(bound/a.partitions, 1)
+	}
+	return Lowest(a.lowest(name), bound)
+}
+
+// overflow returns x-overflow. As in RabbitMQ, the policy overrides the argument in a quorum queue.
+func (a arguments) overflow(quorum bool) string {
+	if policy, ok := a.policy["overflow"].(string); ok && quorum && a.keeps {
+		return policy
+	}
+	if given := a.text("overflow"); given != nil {
+		return *given
+	}
+	return "drop-head"
 }
 
 func (a arguments) parse() *Queue {
 	l := &Queue{
 		TTL: a.lowest("message-ttl"), Expires: a.lowest("expires"),
+		LogsTTL: a.keeps, OwnTTL: limitOf(a.own["x-message-ttl"]), PolicyTTL: limitOf(a.policy["message-ttl"]),
 		AtLeastOnce: a.is("dead-letter-strategy", "at-least-once"),
+		AtMostOnce:  a.is("dead-letter-strategy", "at-most-once"),
 	}
 	if exchange := a.text("dead-letter-exchange"); exchange != nil {
 		l.DeadLetters, l.DeadLetterExchange, l.DeadLetterKey = true, *exchange, a.text("dead-letter-routing-key")
@@ -109,10 +155,12 @@ func (a arguments) parse() *Queue {
 	l.Quorum = a.is("queue-type", "quorum")
 	if a.own["x-delivery-limit"] == nil && a.policy["delivery-limit"] == nil && l.Quorum {
 		l.Ledger[ledger.DeliveryLimit] = quorumDeliveryLimit
+		l.DefaultLimit = a.own["x-retries"] == nil
 	}
-	l.DeadLetterRejected = a.is("overflow", "reject-publish-dlx")
-	l.RejectPublish = l.DeadLetterRejected || a.is("overflow", "reject-publish")
-	l.MaxLength, l.MaxBytes = a.lowest("max-length"), a.lowest("max-length-bytes")
+	overflow := a.overflow(l.Quorum)
+	l.DeadLetterRejected = overflow == "reject-publish-dlx"
+	l.RejectPublish = l.DeadLetterRejected || overflow == "reject-publish"
+	l.MaxLength, l.MaxBytes = a.lengthLimit("max-length"), a.lengthLimit("max-length-bytes")
 	l.Ledger[ledger.MaxLength] = l.MaxLength
 	if l.RejectPublish {
 		l.Ledger[ledger.MaxLength] = -1
@@ -138,6 +186,13 @@ func (a arguments) parse() *Queue {
 	a.forwarding(l)
 	l.Ledger[ledger.NeedsAdmission] = boolSetting(l.MaxPriority > 0 || l.Delayed || flags.OrderByKey || l.Filter != nil)
 	l.Ledger[ledger.SingleActive] = boolSetting(flags.SingleActive)
+
+	// An explicit delivery limit means what it means in RabbitMQ: no message is delivered more often.
+	l.Ledger[ledger.KeepFailed] = boolSetting(a.keeps && (l.DefaultLimit || flags.Retries))
+	l.Ledger[ledger.TTL] = -1
+	if l.LogsTTL {
+		l.Ledger[ledger.TTL] = l.PolicyTTL
+	}
 	l.normalize()
 	return l
 }
@@ -157,7 +212,7 @@ func (a arguments) retries(l *Queue) {
 	if !ok {
 		return
 	}
-	l.Ledger[ledger.DeliveryLimit] = retries
+	l.Ledger[ledger.DeliveryLimit] = Lowest(retries, limitOf(a.policy["delivery-limit"]))
 	if a.own["x-delayed-retry-type"] == nil {
 		l.Ledger[ledger.RetryOn] = ledger.RetryModified
 	}
@@ -200,6 +255,11 @@ func (l *Queue) WithOwnDLQ(queue string) *Queue {
 	own.DeadLetters, own.AtLeastOnce, own.OwnDLQ, own.DeadLetterExchange, own.DeadLetterKey = true, true, true, "", new(DerivedName(DLQPrefix, queue))
 	own.Ledger[ledger.DeadLetters] = 1
 	return &own
+}
+
+// MayUseOwnDLQ reports whether the queue can send messages to its own %DLQ% queue.
+func (l *Queue) MayUseOwnDLQ() bool {
+	return l.OwnDLQ || l.DefaultLimit || (l.DeadLetters && !l.AtLeastOnce && !l.AtMostOnce)
 }
 
 // PendingLimit returns the value of ledger.PendingLimit for a queue that needs admission. The value is above
@@ -261,9 +321,14 @@ func argumentsOf(img *meta.Image, t *meta.Topic) (a arguments) {
 		a.queue, a.own = t.Queue.Name, t.Queue.Arguments
 		_, a.policy = img.PolicyOf(t)
 	}
-	if t.Queue.Forwards() {
-		a.policy = meta.ForwardingPolicy(a.policy)
+	if name := img.OperatorPolicyOf(t); name != "" {
+		a.operator = img.Policies.Get(meta.QueueName{VHost: t.Queue.VHost, Name: meta.OperatorPrefix + name}).Values()
 	}
+	if t.Queue.Forwards() {
+		a.policy, a.operator = meta.ForwardingPolicy(a.policy), nil
+	}
+	a.partitions = int64(len(t.Partitions))
+	a.keeps = img.Feature(meta.FeatureBalsa) >= meta.KeptLevel
 	return a
 }
 
@@ -333,8 +398,7 @@ func DeliveryLimit(img *meta.Image, t *meta.Topic) int64 {
 	return l.Ledger[ledger.DeliveryLimit]
 }
 
-// ReadsDelays reports whether a queue honours the delay headers of every message, including x-delay and the headers of
-// Kafka clients.
+// ReadsDelays reports whether a queue honours the header x-delay of every message.
 func ReadsDelays(t *meta.Topic) bool {
 	return t.Queue != nil && (FlagsOf(t.Queue.Arguments).Delayed || t.Queue.Forwards())
 }

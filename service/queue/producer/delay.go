@@ -94,23 +94,26 @@ func (s *Producers) deliverAt(m *message.Message, x bool) (int64, error) {
 	return at, nil
 }
 
-// CheckDelays refuses a Kafka batch in which a record has an invalid delay header, because that record would be
-// delivered immediately. It checks only batches for queues that honour delay headers. The error wraps
-// record.ErrInvalid.
-func CheckDelays(t *meta.Topic, b record.Batch) error {
-	if !options.ReadsDelays(t) {
-		return nil
+// CheckDelays reports whether a Kafka batch for a queue has delayed records. It refuses a batch in which a record has
+// an invalid delay header, because that record would be delivered immediately. The error wraps record.ErrInvalid.
+func CheckDelays(t *meta.Topic, b record.Batch) (delayed bool, err error) {
+	if !t.HasLedger() {
+		return false, nil
 	}
+
+	x := options.ReadsDelays(t)
 	var invalid error
-	err := record.ForEach(b, record.Limits{MaxDecompressedBytes: meta.MaxQueueBatch}, func(r *record.Record) bool {
+	err = record.ForEach(b, record.Limits{MaxDecompressedBytes: meta.MaxQueueBatch}, func(r *record.Record) bool {
 		r.Headers(func(h record.Header) bool {
-			invalid = message.CheckDelayHeader(h.Key, h.Value)
+			var delays bool
+			delays, invalid = message.CheckDelayHeader(h.Key, h.Value, x)
+			delayed = delayed || delays
 			return invalid == nil
 		})
 		return invalid == nil
 	})
 	if invalid != nil {
-		return fmt.Errorf("%w: %w", record.ErrInvalid, invalid)
+		return false, fmt.Errorf("%w: %w", record.ErrInvalid, invalid)
 	}
-	return err
+	return delayed, err
 }

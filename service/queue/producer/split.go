@@ -7,7 +7,9 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/drops"
 	"github.com/balsa-broker/balsa/protocol/record"
+	"github.com/balsa-broker/balsa/service/queue/host"
 	"github.com/balsa-broker/balsa/service/queue/message"
 	"github.com/balsa-broker/balsa/service/queue/router"
 	"github.com/balsa-broker/balsa/service/queue/rpc"
@@ -120,6 +122,7 @@ func (p *producer) reroute(out *batch) {
 	img := p.s.Node.Image()
 	successor := p.successor(img)
 	if successor == nil {
+		p.countDeleted(int64(out.count))
 		out.confirm(nil)
 		return
 	}
@@ -134,12 +137,14 @@ func (p *producer) reroute(out *batch) {
 		confirmers = append(confirmers, slices.Repeat([]message.Confirmer{r.c}, r.count)...)
 	}
 	parser, next := message.Parser{Queue: successor.Queue.Name}, 0
+	var unbound int64
 	err := record.ForEach(out.data, record.Limits{}, func(r *record.Record) bool {
 		m, c, tag := parser.Parse(r), confirmers[next], out.tags[next]
 		next++
 		to, _ := router.RouteLetter(img, successor.Queue.VHost, &m, nil) // if the exchange was deleted, there are no targets
 		to = slices.DeleteFunc(to, func(t router.Target) bool { return t.Topic != successor })
 		if len(to) == 0 {
+			unbound++
 			c.Confirmed([]uint64{tag}, nil)
 			return true
 		}
@@ -147,9 +152,15 @@ func (p *producer) reroute(out *batch) {
 		p.s.Send(to, &m, c, tag)
 		return true
 	})
+	p.countDeleted(unbound)
 	for ; next < len(confirmers); next++ {
 		confirmers[next].Confirmed(out.tags[next:next+1], err)
 	}
+}
+
+// countDeleted counts messages that are confirmed without being stored, because they count as deleted with their queue.
+func (p *producer) countDeleted(messages int64) {
+	p.s.Drops.Add(host.OwnerOf(p.queue, p.key.Topic.String()), drops.QueueDeleted, messages)
 }
 
 // successor returns the queue that now has the name of the producer's queue, if it can store the same messages.

@@ -62,6 +62,19 @@ func (b *Broker) Kill() {
 	b.Close()
 }
 
+// Upgrade restarts the only broker of a cluster from ClusterAt with this version, and then raises the feature level.
+func (b *Broker) Upgrade(t testing.TB) {
+	t.Helper()
+	b.Kill()
+	b.features, b.Join = nil, nil
+	b.Boot(t, 1)
+	clustertest.WaitReady(t, b.Node)
+	time.Sleep(10 * time.Second) // an operator is slower than the maintenance of the queues
+
+	update := []meta.FeatureUpdate{{Name: meta.FeatureBalsa, Level: meta.BalsaLevel, Type: meta.Upgrade}}
+	testkit.UntilOK(t, "the upgrade", func() error { return b.Node.Admin.UpdateFeatures(t.Context(), update, false) })
+}
+
 // Cluster starts a cluster and waits until its brokers are ready.
 func Cluster(t testing.TB, size int, options ...queue.Options) []*Broker {
 	return ClusterWith(t, size, nil, options...)

@@ -36,6 +36,7 @@ func TestLimitsOfAnAcquisition(t *testing.T) {
 func TestSuspectRecordsComeInSmallerParts(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 1, nil)
+	w.set("share.delivery.count.limit", "5")
 	w.produce(numbers(16)...)
 	c := w.session("g")
 	for _, want := range []Acquired{{0, 15, 1}, {0, 15, 2}, {0, 15, 3}, {0, 7, 4}, {0, 0, 5}, {1, 1, 5}} {

@@ -178,7 +178,8 @@ func (st *queueBridge) failLocks(which func(lock) bool) int {
 		}
 	}
 	slices.Sort(numbers)
-	st.settle(Release, numbers)
+	st.c.s.count(returnedRecords, int64(len(numbers)))
+	st.taker.Settle(queue.Abandoned, numbers...)
 	return len(numbers)
 }
 

@@ -2,6 +2,7 @@ package share
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strconv"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/protocol/record"
+	"github.com/balsa-broker/balsa/service/queue/options"
 )
 
 // A record that was rejected or has reached the delivery limit stays in the ledger until it is committed to the
@@ -85,12 +87,9 @@ func (b *sharePartition) writeLetters() {
 func (b *sharePartition) sendLetters(dead []span) (upTo int64, err error) {
 	s := b.l.s
 	set := s.settings(b.group)
-	if set.DeadLetterTopic == "" { // the setting was removed meanwhile
-		return maxOffset, nil
-	}
 	ctx, cancel := context.WithTimeout(b.l.ctx, letterTimeout)
 	defer cancel()
-	t, err := s.findLetterTopic(ctx, set.DeadLetterTopic)
+	t, err := b.destination(ctx, set)
 	if err != nil {
 		return 0, err
 	}
@@ -106,6 +105,26 @@ func (b *sharePartition) sendLetters(dead []span) (upTo int64, err error) {
 	}
 	s.count(writtenLetters, int64(n))
 	return upTo, nil
+}
+
+// destination returns where the dead-lettered records go. Without a dead-letter topic, they have reached the default
+// delivery limit, or the topic's setting was removed meanwhile. They then go to a queue that is derived from their
+// topic, so that the ACLs of that topic protect the copies.
+func (b *sharePartition) destination(ctx context.Context, set *settings) (*meta.Topic, error) {
+	s := b.l.s
+	if set.DeadLetterTopic != "" {
+		return s.findLetterTopic(ctx, set.DeadLetterTopic)
+	}
+
+	from := s.node.Image().TopicByID(b.l.m.key.Topic)
+	if from == nil || s.queues == nil {
+		return nil, errors.New("the topic is deleted, or the broker has no queues")
+	}
+	name := meta.QueueName{VHost: meta.DefaultVHost, Name: from.Name}
+	if from.Queue != nil {
+		name = from.Queue.Key()
+	}
+	return s.queues.Ensure(name.VHost, options.DerivedName(options.FailedPrefix, name.Name), nil)
 }
 
 // findLetterTopic returns the dead-letter topic. It creates the topic if it is missing and the broker's settings allow

@@ -31,5 +31,5 @@ func TestRejectionIsConfirmedWhileTheDeadLetterTopicHangs(t *testing.T) {
 	testkit.Must(t, w.ack(c, Ack{2, 2, Reject}))
 	w.stands("g", 0, 2)
 	close(recovered)
-	testkit.Until(t, "the letters", func() bool { return w.written() == "0: 2:" })
+	testkit.Until(t, "the letters", func() bool { return w.written() == "0:v0 2:v2" })
 }

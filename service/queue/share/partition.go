@@ -3,7 +3,9 @@ package share
 import (
 	"time"
 
+	"github.com/balsa-broker/balsa/internal/drops"
 	"github.com/balsa-broker/balsa/internal/iolock"
+	"github.com/balsa-broker/balsa/service/queue/host"
 )
 
 // sharePartition is the leader's working copy of one group's ledger, together with the acquisition locks. Its method
@@ -107,15 +109,28 @@ func (b *sharePartition) fail(s span, set *settings) {
 	b.write(s)
 }
 
-// archive ensures that records are never delivered again. If the group has a dead-letter topic, the records stay in the
-// ledger until they are written to that topic.
+// archive ensures that records are never delivered again. If they have a dead-letter destination, the records stay in
+// the ledger until they are written to it.
 func (b *sharePartition) archive(s span, why status, set *settings) {
-	if set.DeadLetterTopic == "" {
+	kept := set.DeadLetterTopic != "" || (why == exhausted && set.DefaultLimit)
+	if !kept {
+		b.countSkipped(why, s.size())
 		b.settle(s.first, s.last)
 		return
 	}
 	s.status, s.claim = why, claim{}
 	b.write(s)
+}
+
+// countSkipped counts records that the group has given up on, and that no dead-letter destination receives.
+func (b *sharePartition) countSkipped(why status, records int64) {
+	reason := drops.Rejected
+	if why == exhausted {
+		reason = drops.DeliveryLimit
+	}
+	if s, t := b.l.s, b.l.s.node.Image().TopicByID(b.l.m.key.Topic); t != nil && s.queues != nil {
+		s.queues.Drops.Add(host.OwnerOf(t.Queue, t.Name), reason, records)
+	}
 }
 
 // failHeld fails the deliveries of the acquired records that match the predicate.

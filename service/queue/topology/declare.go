@@ -203,6 +203,9 @@ func (s *Topology) redeclareQueue(ctx context.Context, topic *meta.Topic, d Decl
 		if err := s.checkEquivalent(topic, d); err != nil {
 			return info, err
 		}
+		if err := s.keepRecords(ctx, topic, d); err != nil {
+			return info, err
+		}
 	}
 	if !topic.HasLedger() {
 		info.Messages = s.StreamLength(ctx, topic)

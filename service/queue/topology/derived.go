@@ -13,7 +13,7 @@ import (
 	"github.com/balsa-broker/balsa/service/queue/router"
 )
 
-// Ensure returns a derived queue (a %DLQ% or %DELAY% queue), declaring it if necessary. Concurrent calls for the same
+// Ensure returns a derived queue (such as a %DLQ% queue), declaring it if necessary. Concurrent calls for the same
 // queue share one declaration.
 func (s *Topology) Ensure(vhost, name string, arguments fieldtable.Table) (*meta.Topic, error) {
 	return s.ensure(Declare{VHost: vhost, Name: name, Durable: true, Arguments: arguments, byBroker: true})
@@ -91,8 +91,10 @@ func (s *Topology) RedirectDelayed(vhost string, to []router.Target) (err error)
 // for "%DELAY%orders". It returns false for any other name. Neither the derived queue nor its origin has to exist.
 func Origin(img *meta.Image, vhost, name string) (origin string, ok bool) {
 	prefix := options.DLQPrefix
-	if strings.HasPrefix(name, options.DelayPrefix) {
-		prefix = options.DelayPrefix
+	for _, other := range []string{options.DelayPrefix, options.FailedPrefix} {
+		if strings.HasPrefix(name, other) {
+			prefix = other
+		}
 	}
 	origin, ok = strings.CutPrefix(name, prefix)
 	if !ok || origin == "" {

@@ -1,17 +1,20 @@
 package topology
 
 import (
+	"context"
 	"fmt"
 	"maps"
 	"reflect"
 	"slices"
 	"strings"
 
+	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/humanize"
 	"github.com/balsa-broker/balsa/service/queue/options"
 	"github.com/balsa-broker/balsa/service/queue/refusal"
+	"github.com/balsa-broker/balsa/service/queue/rules"
 )
 
 // checkEquivalent refuses a declaration that differs from the existing queue or stream, with RabbitMQ's error texts.
@@ -67,7 +70,7 @@ func omitsRetries(received, current map[string]any, name string) bool {
 }
 
 // checkPlainTopic refuses to declare a Kafka topic as a stream with arguments that contradict the topic's settings.
-// Omitted arguments match any setting.
+// Omitted arguments match any setting; see keepRecords.
 func (s *Topology) checkPlainTopic(topic *meta.Topic, stream *meta.Queue) error {
 	if err := stream.Check(); err != nil {
 		return refusal.Of(err)
@@ -87,6 +90,33 @@ func (s *Topology) checkPlainTopic(topic *meta.Topic, stream *meta.Queue) error 
 		return refusal.Errorf(refusal.Invalid, "stream '%s' in vhost '%s' asks for %s, but topic %s has %d",
 			stream.Name, stream.VHost, humanize.Plural(n, "partition"), topic.Name, len(topic.Partitions))
 	}
+	return nil
+}
+
+// keepRecords gives a Kafka topic that is declared as a stream the unlimited retention of a new stream. It leaves a
+// limit that the topic or the declaration sets, and a topic to which no client can write.
+func (s *Topology) keepRecords(ctx context.Context, topic *meta.Topic, d Declare) error {
+	if topic.Queue != nil || topic.HoldsRegistry() || rules.Writable(topic, 0) != nil {
+		return nil
+	}
+
+	const unlimited = "-1"
+	wanted := (&meta.Queue{Stream: true, Arguments: options.PlainTable(d.Arguments)}).TopicConfigs()
+	changes := map[string]*string{}
+	for _, name := range []string{"retention.ms", "retention.bytes"} {
+		_, chosen := topic.Configs[name]
+		if !chosen && wanted[name] == unlimited && config.InheritedByTopic(name, s.Node.Config()) != unlimited {
+			changes[name] = new(unlimited)
+		}
+	}
+	if len(changes) == 0 {
+		return nil
+	}
+
+	if err := s.Node.Admin.AlterConfigs(ctx, cluster.ResourceTopic, topic.Name, changes, false); err != nil {
+		return refusal.Of(err)
+	}
+	s.Log.Info("A topic was declared as a stream, and now keeps its records without a limit", "topic", topic.Name)
 	return nil
 }
 

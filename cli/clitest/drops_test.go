@@ -1,0 +1,77 @@
+package clitest
+
+import (
+	"testing"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/balsa-broker/balsa/internal/testkit"
+)
+
+func TestStatusAndDescribeShowDroppedMessages(t *testing.T) {
+	t.Parallel()
+	address, _ := runBroker(t, nil)
+	c := commands{t, address}
+	c.must("queue declare short -a x-max-length=1")
+	c.feed("publish --queue short", "a\nb\nc\n")
+	c.must("queue purge short --yes")
+	c.awaits("queue describe short", "dropped since the brokers started: 2 maxlen, 1 purged")
+
+	// A mandatory message returns to its publisher, so it does not count.
+	conn, err := amqp.Dial("amqp://" + address)
+	testkit.Must(t, err)
+	defer conn.Close()
+	ch, err := conn.Channel()
+	testkit.Must(t, err)
+	for _, mandatory := range []bool{true, false, false} {
+		testkit.Must(t, ch.Publish("amq.fanout", "", mandatory, false, amqp.Publishing{}))
+	}
+	testkit.Must(t, ch.Close())
+	c.must("cluster status", "2 at queue short", "2 at exchange amq.fanout")
+}
+
+func TestLookingAtAMessageIsNoFailedDelivery(t *testing.T) {
+	t.Parallel()
+	address, _ := runBroker(t, nil)
+	c := commands{t, address}
+	c.must("queue declare jobs --retries 3")
+	c.feed("publish --queue jobs", "a\nb\n")
+	c.must("get jobs --all", "a b")
+	c.must("get jobs --follow --count 2", "a b")
+	c.awaits("queue list", "jobs classic 2 0 0 0")
+}
+
+func TestDeclaringATopicAsAStreamLiftsOnlyAnInheritedRetention(t *testing.T) {
+	t.Parallel()
+	address, _ := runBroker(t, nil)
+	c := commands{t, address}
+	c.must("topic create events")
+	c.must("topic create brief -c retention.ms=60000")
+	c.must("queue declare events brief -a x-queue-type=stream")
+	c.must("topic describe events", "retention.ms -1")
+	c.must("topic describe brief", "retention.ms 60000")
+}
+
+func TestShareGroupKeepsARecordAtTheDefaultDeliveryLimit(t *testing.T) {
+	t.Parallel()
+	address, _ := runBroker(t, nil)
+	c := commands{t, address}
+	c.must("topic create renders")
+	c.feed("produce renders", "poison\n")
+	c.must("config set --group workers share.auto.offset.reset=earliest")
+
+	cl, err := kgo.NewClient(kgo.SeedBrokers(address), kgo.ShareGroup("workers"), kgo.ConsumeTopics("renders"))
+	testkit.Must(t, err)
+	defer cl.Close()
+	for range 5 {
+		records := cl.PollRecords(t.Context(), 1).Records()
+		if len(records) != 1 {
+			t.Fatalf("a poll returned %d records, want 1", len(records))
+		}
+		records[0].Ack(kgo.AckRelease)
+		testkit.Must(t, cl.FlushAcks(t.Context()))
+	}
+	c.awaits("queue list", "%FAILED%renders classic 1")
+	c.must("get %FAILED%renders", "poison")
+}

@@ -1,0 +1,21 @@
+package gateway
+
+import (
+	"cmp"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/drops"
+	"github.com/balsa-broker/balsa/service/queue/host"
+)
+
+// Drops returns the broker's counter of dropped messages.
+func (g *Gateway) Drops() *drops.Counter { return g.o.Drops }
+
+// OwnerOf returns the name under which the drops of a queue, stream or topic are counted.
+func OwnerOf(t *meta.Topic) drops.Owner { return host.OwnerOf(t.Queue, t.Name) }
+
+// DropUnroutable counts a message that Publish could not route, and that the front end does not return to its sender.
+func (w *Writer) DropUnroutable(vhost, exchange string) {
+	owner := drops.Owner{Kind: drops.Exchange, VHost: vhost, Name: cmp.Or(exchange, "amq.default")}
+	w.s.g.o.Drops.Add(owner, drops.Unroutable, 1)
+}
