@@ -14,6 +14,7 @@ const (
 	QueueDeleted
 	Unroutable
 	Refused
+	ReplyLost
 	DeadLetterRefused
 	DeadLetterCycle
 	reasonsEnd
@@ -44,6 +45,7 @@ var reasons = [reasonsEnd]struct {
 	QueueDeleted:      {"queue_deleted", Routine, "their queue was deleted"},
 	Unroutable:        {"unroutable", Notable, "no binding or queue matched them, and they were not mandatory"},
 	Refused:           {"refused", Notable, "they were refused, and came from a ZeroMQ socket"},
+	ReplyLost:         {"reply_lost", Notable, "they were direct replies, and their client was gone or not reading"},
 	DeadLetterRefused: {"dead_letter_refused", Unwanted, "their dead-letter target is missing or refused them"},
 	DeadLetterCycle:   {"dead_letter_cycle", Unwanted, "dead-lettering would have sent them in a circle"},
 }

@@ -130,3 +130,11 @@ func TestDeadLettersWithoutATargetAreReportedWithTheirFate(t *testing.T) {
 	b.act("publish", "was published", "key", "bound", "body", "not a dead letter")
 	b.act("redrive?preview=true", `the field \"To the queue\" names`, "queue", "bound")
 }
+
+func TestQueuePageCountsDroppedMessages(t *testing.T) {
+	t.Parallel()
+	b := start(t)
+	b.declare("short", object{"x-max-length": 0})
+	b.act("publish", "was published", "key", "short", "body", "too much")
+	b.expect("short", b.send("GET", "/console/queue?queue=short", ""), http.StatusOK, "maxlen")
+}

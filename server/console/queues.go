@@ -222,6 +222,8 @@ type Queue struct {
 	OperatorPolicy string `json:"operator_policy,omitempty"`
 	// NoEffect names the arguments and the keys of the policy that Balsa stores but does not act on.
 	NoEffect []string `json:"no_effect,omitempty"`
+	// Dropped counts the messages that were dropped since the brokers started, by reason.
+	Dropped map[string]int64 `json:"messages_dropped,omitempty"`
 	// DeadLetterWarning says what happens to dead letters if they can reach no queue.
 	DeadLetterWarning string `json:"dead_letter_warning,omitempty"`
 	// Redrives are those that this broker's console runs for the queue, newest first.

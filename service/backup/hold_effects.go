@@ -191,10 +191,14 @@ func (h *holds) topicEffects(img *meta.Image, t *meta.Topic, c heldCount) (effec
 
 func queueEffects(img *meta.Image, t *meta.Topic, c heldCount) (effects []string) {
 	o, fate := options.WithoutHold(img, t), "deleted"
-	if o.DeadLetters && o.AtMostOnce && lacksDeadLetterTarget(img, t.Queue.VHost, o) {
-		fate = "lost (the dead-letter target does not exist)"
-	} else if o.DeadLetters {
+	switch {
+	case !o.DeadLetters:
+	case !lacksDeadLetterTarget(img, t.Queue.VHost, o):
 		fate = "dead-lettered"
+	case o.AtMostOnce:
+		fate = "lost (the dead-letter target does not exist)"
+	default:
+		fate = "set aside (the dead-letter target does not exist)"
 	}
 	switch messages := c.amount(t, "message"); {
 	case messages == "":

@@ -89,10 +89,14 @@ func (m *Mailbox) receive(ctx context.Context, x message.Message) {
 		m.room.Add(int64(d.Message.Size()))
 	}
 	m.mu.Unlock()
-	if keep {
+
+	switch {
+	case keep:
 		m.o.Wake()
-	} else if open && m.o.Dropped != nil {
+	case open && m.o.Dropped != nil: // the front end counts it for its own queue
 		m.o.Dropped()
+	default:
+		m.s.DropReplies(1)
 	}
 }
 
@@ -136,6 +140,7 @@ func (m *Mailbox) Close() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if !m.closed {
+		m.s.DropReplies(len(m.waiting))
 		m.closed, m.waiting = true, nil
 		m.room.Withdraw(m.room.Held())
 		m.signalDrainedLocked()
@@ -183,6 +188,8 @@ func (s *Consumers) serveReply(ctx context.Context, _ int32, b []byte) ([]byte, 
 	for _, d := range list {
 		if m, ok := s.mailboxes.Load(d.Message.RoutingKey); ok {
 			m.(*Mailbox).receive(ctx, d.Message)
+		} else {
+			s.DropReplies(1)
 		}
 	}
 	return nil, err

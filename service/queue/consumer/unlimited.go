@@ -24,7 +24,7 @@ func (c *queueConsumer) growPrefetchLocked() {
 	if !c.grows || c.closed || c.prefetch.Load() != 0 || (taken < extra+unlimited/2 && taken > extra-unlimited) {
 		return
 	}
-	if taken > extra && c.ledgersAreFull() {
+	if taken > extra && (c.paused || c.ledgersAreFull()) {
 		c.pauseLocked()
 		return
 	}

@@ -5,6 +5,7 @@ package deadletter
 import (
 	"fmt"
 	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -140,6 +141,14 @@ func (l *Letter) Cycles(queue string) bool {
 		}
 	}
 	return false
+}
+
+// ExceededDeliveryLimit reports whether some queue has dead-lettered the message for failing too often.
+func (l *Letter) ExceededDeliveryLimit() bool {
+	return slices.ContainsFunc(l.deaths, func(death any) bool {
+		t, _ := death.(fieldtable.Table)
+		return t["reason"] == reasons[ledger.ReasonDeliveryLimit]
+	})
 }
 
 // RedrivenHeader counts how often a message was moved out of a dead-letter queue.

@@ -3,6 +3,7 @@ package host
 import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/drops"
+	"github.com/balsa-broker/balsa/service/queue/message"
 )
 
 // OwnerOf returns the name under which the drops of a topic are counted. The argument q is the topic's declaration as a
@@ -12,4 +13,10 @@ func OwnerOf(q *meta.Queue, topic string) drops.Owner {
 		return drops.Owner{Kind: drops.Topic, Name: topic}
 	}
 	return drops.Owner{Kind: drops.Queue, VHost: q.VHost, Name: q.Name}
+}
+
+// DropReplies counts direct replies that have not reached their client. A reply does not carry its virtual host.
+func (h *Host) DropReplies(replies int) {
+	owner := drops.Owner{Kind: drops.Queue, VHost: meta.DefaultVHost, Name: message.ReplyTo}
+	h.Drops.Add(owner, drops.ReplyLost, int64(replies))
 }

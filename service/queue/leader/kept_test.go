@@ -277,3 +277,33 @@ func TestAnyQueueDelaysTheRecordOfAKafkaProducer(t *testing.T) {
 		WantEmpty(t, b.Service, "work")
 	})
 }
+
+func TestDefaultDeliveryLimitDropsNothingThroughARetryQueue(t *testing.T) {
+	testbed.Simulate(t, func(t *testing.T) {
+		s := OneBroker(t, meta.BalsaLevel)
+		DeclareDurable(t, s, "work", fieldtable.Table{
+			"x-queue-type": "quorum", "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "wait",
+		})
+		DeclareDurable(t, s, "wait", fieldtable.Table{
+			"x-message-ttl": int32(1), "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "work",
+		})
+		PublishBodies(t, s, "work", "", "poison")
+		for range 21 {
+			GetOne(t, s, "work", Modified)
+		}
+		LeadershipNamed(t, s, "%DLQ%wait")
+		WantDeadLetter(t, GetOne(t, s, "%DLQ%wait", Acked), "poison", "wait", "expired")
+	})
+}
+
+func TestReplyToAClientThatIsGoneIsCounted(t *testing.T) {
+	testbed.Simulate(t, func(t *testing.T) {
+		s := OneBroker(t, meta.BalsaLevel)
+		c, _ := SubscribeAs(t.Context(), t, s, Consume{Queue: ReplyTo, NoAck: true})
+		name := c.(*Mailbox).Name()
+		PublishBodies(t, s, name, "", "unread")
+		c.Close()
+		PublishBodies(t, s, name, "", "late")
+		wantDropped(t, s, ReplyTo, "reply_lost:2 ")
+	})
+}

@@ -163,6 +163,7 @@ func (l *Leadership) republish(limits *options.Queue, confirm *republication) {
 			return true
 		}
 		if err == nil {
+			confirm.exhausted = letter.ExceededDeliveryLimit()
 			routed, err = l.s.publisher.Route(vhost, &letter.Message, cycles, confirm, d.Number)
 		}
 		if !routed {
@@ -260,6 +261,7 @@ type republication struct {
 	end         int64
 	size        int64       // the bytes that this message has added to republisher.bytes
 	destination destination // where the current attempt sends the message
+	exhausted   bool        // the message has exceeded a delivery limit, here or in an earlier queue
 
 	storedIn sync.Map // the IDs of the target topics that have stored the message; retries skip them
 }
@@ -320,9 +322,12 @@ func (c *republication) deadLetterFailed(err error) {
 	// A temporary queue would leave a durable one behind, and a %DLQ% queue could start an endless chain of them.
 	hasOwnDLQ := !l.temporary && !strings.HasPrefix(l.name().Name, options.DLQPrefix)
 
+	// As in RabbitMQ, a cycle drops the message. It is kept if a delivery limit, which may be a default, has led to it.
+	cycles := errors.Is(err, errCycle) && (!c.exhausted || !hasOwnDLQ)
+
 	switch {
 	case c.limits.AtLeastOnce || errors.Is(err, rules.ErrNoKey):
-	case mayDrop && errors.Is(err, errCycle): // as in RabbitMQ; only limits that a user has set lead here
+	case mayDrop && cycles:
 		l.countDropped(drops.DeadLetterCycle, 1)
 		c.settle()
 		return

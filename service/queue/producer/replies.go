@@ -79,6 +79,7 @@ func (r *replySender) send() {
 		ctx, cancel := context.WithTimeout(r.s.Ctx, rpc.AttemptTimeout)
 		if _, err := r.s.Node.Call(ctx, r.to, clusterwire.KindReply, next.payload); err != nil {
 			r.s.Log.Debug("Direct replies were lost", "peer", r.to, "messages", len(next.confirms), "err", err)
+			r.s.DropReplies(len(next.confirms))
 		}
 		cancel()
 		next.owner.Release(int64(len(next.payload)))
