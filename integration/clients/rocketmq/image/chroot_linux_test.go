@@ -89,9 +89,9 @@ func (e *chroots) create(t testing.TB, o options) *chroot {
 	}
 	volumes := map[string]string{e.volume: fmt.Sprintf("%064x", e.containers)} // named as Docker does
 	maps.Copy(volumes, o.volumes)
-	for path, name := range volumes {
+	for _, path := range slices.Sorted(maps.Keys(volumes)) { // a volume inside another comes after it
 		c.shell(t, `umask 022; mkdir -p "$2"; [ -e "$1" ] || cp -a "$2" "$1"; mount --bind "$1" "$2"`,
-			filepath.Join(e.volumes, name), c.root+path)
+			filepath.Join(e.volumes, volumes[path]), c.root+path)
 	}
 	if o.tmpfs != "" { // As with runc, it gets the mode of the directory, but not its owner.
 		c.shell(t, `mount -t tmpfs -o mode=$(stat -c %a "$1") tmpfs "$1"`, c.root+o.tmpfs)
