@@ -85,12 +85,13 @@ func TestMirrorIsCreatedVerifiedAndFailsOver(t *testing.T) {
 	c.must("mirror verify old --topics orders", "5 equal records")
 
 	c.fails("mirror failover old --yes --topics=", base.ExitUsage, "empty")
-	c.must("mirror failover old --dry-run", "2 topics (orders, payments) would be promoted", "may be missing")
+	c.must("mirror failover old --dry-run", "2 topics (orders, payments) would be promoted", "may be missing",
+		"its topics are closed")
 	if code, _, _ := c.run("mirror failover old"); code != base.ExitUsage {
 		t.Errorf("a failover without --yes: exit code %d", code)
 	}
 	c.must("mirror status old", "mirror old copying")
-	c.must("mirror failover old --yes", "promoted 2 topics", "may be missing")
+	c.must("mirror failover old --trial --yes", "promoted 2 topics", "may be missing")
 	c.produce("orders", 1, 1)
 	source.produce("orders", 1, 2)
 	c.must("mirror verify old --topics orders", "5 equal records", "0 differences", "2 not copied")

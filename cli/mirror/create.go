@@ -51,6 +51,7 @@ func create(c *cli.Context) error {
 		if err != nil {
 			return classify(err)
 		}
+		base.Notef(c, "if the source has queues, their messages are not copied, so a failover starts with empty ones")
 		if !c.Bool("wait") {
 			return base.ShowText(c, m, func(w io.Writer) error {
 				_, err := fmt.Fprintf(w, "%s: created, copying from %s\n  next: %s\n",

@@ -138,14 +138,24 @@ func failoverCommand() *cli.Command {
 transactions are aborted, and a transaction may be committed in one partition but missing from another. The command
 shows what may be missing and asks for confirmation. In a script, it needs --yes.
 
-If the source is available, use promote or reverse, which lose nothing.
+As soon as this cluster reaches a Balsa source again, it closes the topics there, so that no client writes to both
+clusters. --trial and --topics leave them open. If the source is available, use promote or reverse, which lose nothing.
 
 Examples:
   balsa mirror failover primary --dry-run
   balsa mirror failover primary --yes`,
-		Flags: base.APIFlags(base.RemovalFlags(topicsFlag())...),
+		Flags: base.APIFlags(base.RemovalFlags(
+			topicsFlag(), &cli.BoolFlag{Name: "trial", Usage: "leave the source's topics open for its clients"},
+		)...),
 		Action: func(c *cli.Context) error {
-			return confirmed(c, api.MirrorFailover, api.MirrorChange{Topics: topicsOf(c)}, describeFailover)
+			with := api.MirrorChange{Topics: topicsOf(c), Trial: c.Bool("trial")}
+			return confirmed(c, api.MirrorFailover, with, func(r *api.MirrorResult, preview bool) (string, []string) {
+				outcome, lines := describeFailover(r, preview)
+				if with.Topics == "" && !with.Trial {
+					lines = append(lines, operations.FailoverCloses)
+				}
+				return outcome, lines
+			})
 		},
 	}
 }

@@ -86,12 +86,14 @@ type MirrorReversal struct {
 type ReversalStep string
 
 const (
-	// ReversalBegin closes the topics. It is the only step that creates a mirror, or uses one that is promoted.
+	// ReversalBegin closes the topics. Only this step and ReversalFence create a mirror, or use a promoted one.
 	ReversalBegin ReversalStep = "begin"
 	// ReversalClose closes further topics, and reports whether all are closed.
 	ReversalClose ReversalStep = "close"
 	// ReversalFollow starts the copy, after the sender has promoted the topics.
 	ReversalFollow ReversalStep = "follow"
+	// ReversalFence closes the topics after a failover. It needs no connection in the other direction.
+	ReversalFence ReversalStep = "fence"
 	// ReversalCancel opens the closed topics again.
 	ReversalCancel ReversalStep = "cancel"
 )

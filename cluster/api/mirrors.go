@@ -103,6 +103,8 @@ type MirrorChange struct {
 	Name         string             `json:"name,omitempty"`
 	Settings     map[string]*string `json:"settings,omitempty"` // null restores the default
 	DryRun       bool               `json:"dry_run,omitempty"`  // check the action and list its topics, but change nothing
+	// Trial keeps the source's topics open after a failover of the whole mirror.
+	Trial bool `json:"trial,omitempty"`
 }
 
 // MirrorResult is the outcome of a MirrorAction.

@@ -100,8 +100,9 @@ func DiagnoseMirror(m *api.Mirror, now time.Time, command func(string) string) (
 	case m.State == api.MirrorPromoting:
 		note(name+" is being promoted.", suggest("promote", "--wait"))
 	case m.State == api.MirrorClosed:
-		warn(name+" has closed its topics for a reversal, and waits until the other cluster has been promoted.",
-			"run balsa mirror status against the other cluster", "if that is lost for good: "+suggest("failover"))
+		warn(name+" has closed its topics for a reversal, or because the other cluster has failed over.",
+			"run balsa mirror status against the other cluster, and after a failover balsa mirror reverse",
+			"if that is lost for good: "+suggest("failover"))
 	case m.Cancelled != "":
 		note(fmt.Sprintf("%s has cancelled a reversal, because %s.", name, m.Cancelled))
 	case copying && firstCopy && m.Error == "":
@@ -109,6 +110,9 @@ func DiagnoseMirror(m *api.Mirror, now time.Time, command func(string) string) (
 	}
 	return found
 }
+
+// FailoverCloses says what the failover of a whole mirror does to its source.
+const FailoverCloses = "If the source is a Balsa cluster, its topics are closed for writes as soon as it is reachable."
 
 // LacksTopic reports whether a missing topic stops a mirror's time of completeness.
 func LacksTopic(m *api.Mirror) bool {

@@ -72,7 +72,7 @@ var fixtures = map[string]fixture{
 			// The clients move back, and a trial failover follows.
 			"mirror delete primary": "echo 4 | balsa produce orders && " +
 				"balsa mirror reverse primary --wait --brokers east-1:9092 && " +
-				"balsa mirror failover primary --yes && echo trial | balsa produce orders",
+				"balsa mirror failover primary --trial --yes && echo trial | balsa produce orders",
 		},
 		after: []string{
 			"echo 5 | balsa produce orders --brokers east-1:9092",

@@ -169,7 +169,7 @@ func TestWayBackAfterAFailover(t *testing.T) {
 	t.Parallel()
 	primary, standby := startStandby(t, "same", "diverged")
 	standby.awaitComplete(t, "primary")
-	standby.run(t, "mirror", "failover", "primary", "--yes")
+	standby.run(t, "mirror", "failover", "primary", "--trial", "--yes") // which leaves the old primary open
 	write(t, primary.client, "diverged", 0, "only in the old primary", 5)
 	write(t, standby.client, "diverged", 0, "new", 20)
 	write(t, standby.client, "same", 0, "new", 20)

@@ -167,6 +167,7 @@ func describeGaps(r *api.MirrorResult) string {
 func describeFailover(name string, r *api.MirrorResult) string {
 	says := fmt.Sprintf("Make %s of the mirror %s writable without the source. %s",
 		pluralText(len(r.Topics), "topic"), name, operations.FailoverLoss(&r.Mirror, time.Now()))
+	says += " " + operations.FailoverCloses
 	if n := len(r.Incomplete); n > 0 {
 		says += " Older records may also be missing in " + pluralText(n, "topic") + " with an incomplete copy."
 	}

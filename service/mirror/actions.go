@@ -53,13 +53,19 @@ func (s *Service) Change(
 	return methodChange.CallController(ctx, peers{s.node}, electionWait, req, nil)
 }
 
-// createMirror returns the bootstrap addresses of the new mirror. If clusterID is empty, any source is accepted.
-func (s *Service) createMirror(ctx context.Context, m api.NewMirror, clusterID string, dryRun bool) ([]string, error) {
-	c := meta.CreateMirror{
-		Name: m.Name, SourceClusterID: "unknown", Settings: m.Settings, At: time.Now().UnixMilli(),
-		// A cluster has allocated far fewer producer IDs than this, unless it has skipped a random number too (rule M11).
+// newMirror returns the command that creates a mirror, without the ID of its source.
+func newMirror(name string, settings map[string]string) meta.CreateMirror {
+	return meta.CreateMirror{
+		Name: name, SourceClusterID: "unknown", Settings: settings, At: time.Now().UnixMilli(),
+		// A cluster has allocated far fewer producer IDs than this, unless it has skipped a random number too
+		// (rule M11).
 		SkipProducerBlocks: 1<<30 + rand.Int64N(1<<33),
 	}
+}
+
+// createMirror returns the bootstrap addresses of the new mirror. If clusterID is empty, any source is accepted.
+func (s *Service) createMirror(ctx context.Context, m api.NewMirror, clusterID string, dryRun bool) ([]string, error) {
+	c := newMirror(m.Name, m.Settings)
 	switch old := s.node.Image().Mirror(m.Name); {
 	case old == nil && time.Since(time.UnixMilli(m.At)).Abs() < time.Minute: // unless the client's clock is wrong
 		c.At = m.At

@@ -36,6 +36,9 @@ func (s *Service) failover(ctx context.Context, a *action) error {
 		s.commitSafeOffsets(ctx, a, &last, topics, progress)
 		if a.whole() && m.Phase.Copies() {
 			c.State.Phase, c.Disown = meta.MirrorPromoted, unwanted[bool](m, userAtFailover, nil)
+			if !a.Trial {
+				c.Own = append(c.Own, fenceDue)
+			}
 			nobody := ruleSet{definitions: map[string]definition{}}
 			for _, login := range ruleSetOf(img).beyond(nobody, config.ResolveMirror(m.Settings)) {
 				if len(m.Owned)+len(c.Own) < meta.MaxMirrorOwned {

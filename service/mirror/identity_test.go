@@ -12,6 +12,7 @@ import (
 )
 
 var (
+	trial      = api.MirrorChange{Trial: true}
 	onlyOrders = api.MirrorChange{Topics: "orders"}
 	withTopics = api.MirrorChange{DeleteTopics: true}
 )
@@ -100,7 +101,7 @@ func TestRuleM15OwnershipOutlivesTheMirror(t *testing.T) {
 	b.employs("c stayer")
 
 	// After a promotion, applications may need the users here. They are only listed until the cluster is a standby again.
-	b.do(api.MirrorFailover, all)
+	b.do(api.MirrorFailover, trial)
 	b.do(api.MirrorDelete, all)
 	src.revoke("c")
 	b.create(src.address, 0)

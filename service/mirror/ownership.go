@@ -22,6 +22,7 @@ const (
 	promotedTopic   = "p" // a topic of the source that has left the mirror
 	userAtFailover  = "u" // a password or a secret that a user had at the last failover
 	resetTopic      = "k" // precedes what the next copy of a topic keeps; see keptTopic
+	fenceDue        = "f" // the whole key; a failover has yet to close the source
 	// seenInSource precedes the key of something that the source has, but that the mirror did not create here. A standby
 	// owns it from the next round on. Any other cluster reports it when the source revokes it.
 	seenInSource = "s"

@@ -180,7 +180,7 @@ func TestRuleM13ReversalAfterFailoverKeepsOtherRecords(t *testing.T) {
 		first.produce(topic, "a")
 	}
 	second.create(first.address, 2)
-	second.do(api.MirrorFailover, all)
+	second.do(api.MirrorFailover, trial)
 	second.awaitState(api.MirrorPromoted)
 	first.produce("diverged", "lost")
 	second.produce("diverged", "b", "c")

@@ -104,6 +104,7 @@ func (s *Service) reverse(ctx context.Context, a *action) error {
 	}
 	err = s.apply(ctx, a, func(img *meta.Image, m *meta.Mirror, c *meta.UpdateMirror) error {
 		c.State.Reverse = result.Name
+		c.Disown = append(c.Disown, unwanted[bool](m, fenceDue, nil)...)
 		return s.beginPromotion(a, img, m, c, progress)
 	})
 	a.result.Topics = names

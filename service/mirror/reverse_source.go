@@ -38,6 +38,9 @@ func (s *Service) reverseHere(ctx context.Context, req api.MirrorReversal) (*api
 		if err == nil && !req.TakesOver {
 			err = s.checkNoneReturns(ctx, name, req)
 		}
+	case api.ReversalFence:
+		name, err = s.fenceHere(ctx, req)
+		return &api.MirrorReversalResult{Name: name}, err
 	case api.ReversalClose, api.ReversalFollow, api.ReversalCancel:
 		if m := s.node.Image().Mirror(name); m == nil || m.SourceClusterID != req.SourceClusterID {
 			err = fmt.Errorf("the mirror %.100q of the reversal was deleted; run `balsa mirror reverse` again", name)
@@ -75,30 +78,13 @@ func (s *Service) reverseHere(ctx context.Context, req api.MirrorReversal) (*api
 
 // mirrorForReversal finds or creates the mirror of the cluster that has sent the request.
 func (s *Service) mirrorForReversal(ctx context.Context, req api.MirrorReversal) (string, error) {
-	img, name := s.node.Image(), req.Name
-	for _, existing := range img.MirrorNames() {
-		if name == "" && img.Mirror(existing).SourceClusterID == req.SourceClusterID {
-			name = existing
-		}
+	img := s.node.Image()
+	name, m, err := findMirrorForReversal(img, req)
+	if err != nil {
+		return "", err
 	}
-	name = cmp.Or(name, req.DefaultName)
-	m := img.Mirror(name)
-	// Even an existing mirror takes these over. With other exclusions, it would copy the standby's own retention.
-	changes := map[string]*string{}
-	if excluded, ok := req.Defaults[config.MirrorPropertiesExclude]; ok {
-		changes[config.MirrorPropertiesExclude] = &excluded
-	}
-	if req.Accepted != "" && img.Feature(meta.FeatureBalsa) >= meta.MirrorGapsLevel {
-		changes[config.MirrorAccepted] = &req.Accepted
-	}
-	maps.Copy(changes, req.Settings)
-	switch {
-	case m != nil && m.SourceClusterID != req.SourceClusterID:
-		return "", fmt.Errorf("mirror %s copies a third cluster; choose another name with --name", name)
-	case m != nil && copiesOtherTopics(img, name, req):
-		return "", fmt.Errorf("mirror %s is copying other topics, which a cancelled reversal would fail over; "+
-			"choose another name with --name", name)
-	case m != nil:
+	changes := changesOfReversal(img, req)
+	if m != nil {
 		src, err := s.tryConnection(ctx, name, meta.Altered(m.Settings, changes, false), m.SourceClusterID)
 		if err != nil {
 			return "", fmt.Errorf("mirror %s could not copy in the other direction: %w", name, err)
@@ -107,6 +93,52 @@ func (s *Service) mirrorForReversal(ctx context.Context, req api.MirrorReversal)
 		change := api.MirrorChange{Settings: changes, DryRun: req.DryRun}
 		return name, s.alter(ctx, &action{changeRequest: changeRequest{Name: name, MirrorChange: change}})
 	}
+	settings := s.settingsForReversal(name, req, changes)
+	_, err = s.createMirror(ctx, api.NewMirror{Name: name, Settings: settings}, req.SourceClusterID, req.DryRun)
+	if err != nil {
+		return "", fmt.Errorf("creating mirror %s for the other direction: %w", name, err)
+	}
+	return name, nil
+}
+
+// findMirrorForReversal returns the name of the mirror that will copy from the sender, and that mirror if it exists.
+func findMirrorForReversal(img *meta.Image, req api.MirrorReversal) (string, *meta.Mirror, error) {
+	name := req.Name
+	for _, existing := range img.MirrorNames() {
+		if name == "" && img.Mirror(existing).SourceClusterID == req.SourceClusterID {
+			name = existing
+		}
+	}
+	name = cmp.Or(name, req.DefaultName)
+	m := img.Mirror(name)
+	switch {
+	case m != nil && m.SourceClusterID != req.SourceClusterID:
+		return "", nil, fmt.Errorf("mirror %s copies a third cluster; choose another name with --name", name)
+	case m != nil && copiesOtherTopics(img, name, req):
+		return "", nil, fmt.Errorf("mirror %s is copying other topics, which a cancelled reversal would fail over; "+
+			"choose another name with --name", name)
+	}
+	return name, m, nil
+}
+
+// changesOfReversal returns the settings that even an existing mirror takes over. With other exclusions, it would copy
+// the standby's own retention.
+func changesOfReversal(img *meta.Image, req api.MirrorReversal) map[string]*string {
+	changes := map[string]*string{}
+	if excluded, ok := req.Defaults[config.MirrorPropertiesExclude]; ok {
+		changes[config.MirrorPropertiesExclude] = &excluded
+	}
+	if req.Accepted != "" && img.Feature(meta.FeatureBalsa) >= meta.MirrorGapsLevel {
+		changes[config.MirrorAccepted] = &req.Accepted
+	}
+	maps.Copy(changes, req.Settings)
+	return changes
+}
+
+// settingsForReversal returns the settings of a new mirror of the sender.
+func (s *Service) settingsForReversal(
+	name string, req api.MirrorReversal, changes map[string]*string,
+) map[string]string {
 	if _, set := changes[config.MirrorTiering]; !set && req.Tiering && s.node.Config().RemoteURL() != "" {
 		changes[config.MirrorTiering] = new("true")
 	}
@@ -114,12 +146,7 @@ func (s *Service) mirrorForReversal(ctx context.Context, req api.MirrorReversal)
 	if _, err := readConnection(s.node.Config().MirrorDir(), name, nil); err == nil {
 		delete(defaults, config.MirrorBootstrap) // the file has the addresses
 	}
-	settings := meta.Altered(defaults, changes, false)
-	_, err := s.createMirror(ctx, api.NewMirror{Name: name, Settings: settings}, req.SourceClusterID, req.DryRun)
-	if err != nil {
-		return "", fmt.Errorf("creating mirror %s for the other direction: %w", name, err)
-	}
-	return name, nil
+	return meta.Altered(defaults, changes, false)
 }
 
 // copiesOtherTopics reports whether a mirror copies topics that are no part of a reversal. It returns false if the
@@ -142,7 +169,7 @@ func copiesOtherTopics(img *meta.Image, name string, req api.MirrorReversal) boo
 // closeTopics links the topics of a request to a mirror that does not copy yet. It skips topics that no longer exist.
 func (s *Service) closeTopics(ctx context.Context, name string, req api.MirrorReversal) error {
 	err := s.update(ctx, name, func(img *meta.Image, m *meta.Mirror, c *meta.UpdateMirror) error {
-		if m.Phase != meta.MirrorCopying && req.Step != api.ReversalBegin {
+		if m.Phase != meta.MirrorCopying && req.Step != api.ReversalBegin && req.Step != api.ReversalFence {
 			return fmt.Errorf("mirror %s was promoted or failed over during the reversal, so its topics stay open; "+
 				"run `balsa mirror cancel` or `balsa mirror reverse` again", name)
 		}

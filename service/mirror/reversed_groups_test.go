@@ -16,7 +16,7 @@ func TestOutdatedOffsetsOfAFormerPrimaryAreNamed(t *testing.T) {
 	first.createTopic("orders", 1, nil)
 	first.produce("orders", "a", "b", "c")
 	second.create(first.address, 1)
-	second.do(api.MirrorFailover, all)
+	second.do(api.MirrorFailover, trial)
 	second.awaitState(api.MirrorPromoted)
 	for _, group := range []string{"deleted", "rewound", "advanced"} {
 		first.commit(group, "orders", 2)

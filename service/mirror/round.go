@@ -35,6 +35,7 @@ type round struct {
 	groups      map[string]*sourceGroup
 	closing     []string // for a reversal: why the source's partitions are not closed yet
 	closed      bool     // for a reversal: the source has confirmed that they are closed
+	unfenced    string   // after a failover: why the source still accepts writes
 	balsa       bool     // the source is a Balsa cluster
 	watches     bool     // the mirror was promoted when the round began
 	exposes     bool     // this cluster's security is weaker than the source's, without the operator's consent
@@ -106,6 +107,7 @@ func (w *worker) read(ctx context.Context, m *meta.Mirror, settings *config.Mirr
 	r.balsa = w.source.balsa
 	changes, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
+	r.unfenced = w.fenceSource(changes, m)
 	var errs []error
 	if m.Phase.Copies() {
 		errs = append(errs, w.copyMetadata(changes, r, m), w.compareQueues(changes, r), w.findHiddenTopics(ctx, r, m))

@@ -74,7 +74,7 @@ func TestRuleM17SwitchComparesTheStartsOfTheLogs(t *testing.T) {
 func TestRuleM17FormerPrimaryFollowsOnlyLaterDeletions(t *testing.T) {
 	t.Parallel()
 	first, second := startPair(t)
-	second.do(api.MirrorFailover, all)
+	second.do(api.MirrorFailover, trial)
 	second.trim("orders", 1)
 	second.produce("orders", "d")
 	first.set("orders", "retention.ms", new("-1"))
@@ -106,7 +106,7 @@ func TestRuleM17HoldProtectsBothClusters(t *testing.T) {
 	first.awaitStart("orders", 2)
 
 	// A hold that was never copied stays.
-	first.do(api.MirrorFailover, all)
+	first.do(api.MirrorFailover, trial)
 	second.set("orders", config.RestoreHold, new(config.HoldAll))
 	first.reverse()
 	second.awaitGap("setting:"+config.RestoreHold, api.SeverityBlocking)
@@ -247,7 +247,7 @@ func TestReversalRefusesToDeleteOrGrantInTheSource(t *testing.T) {
 	second.do(api.MirrorFailover, onlyOrders)
 	first.revoke("leaver")
 	second.refuses(api.MirrorReverse, all, "User:leaver")
-	second.do(api.MirrorFailover, all)
+	second.do(api.MirrorFailover, trial)
 	first.set("orders", "cleanup.policy", new("compact"))
 	second.refuses(api.MirrorReverse, all, "cleanup.policy of topic orders")
 	denial := rule("eve", false, kmsg.ACLResourceTypeTopic, "orders")
@@ -262,7 +262,7 @@ func TestReversalWithoutACommonTopic(t *testing.T) {
 	first.reverse()
 	first.hire("leaver", "stayer")
 	second.awaitRound()
-	second.do(api.MirrorFailover, all)
+	second.do(api.MirrorFailover, trial)
 	second.revoke("leaver")
 	first.deleteTopic("orders")
 	second.reverse()

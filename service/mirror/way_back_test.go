@@ -89,7 +89,7 @@ func TestResetKeepsTheSettingsThatAreNotCopied(t *testing.T) {
 	first.set("orders", config.RemoteStorageEnable, new("true"))
 	before := first.overrides("audit")
 	second.awaitCopied(2)
-	second.do(api.MirrorFailover, all)
+	second.do(api.MirrorFailover, trial)
 	first.produce("audit", "never copied")
 	second.reverse()
 	testkit.Must(t, equal(first.status().Settings[config.MirrorTiering], "true"))

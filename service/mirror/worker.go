@@ -198,7 +198,7 @@ func (w *worker) runRounds(ctx context.Context) {
 
 // needsSource reports whether a mirror has anything to copy or to watch.
 func needsSource(img *meta.Image, m *meta.Mirror) bool {
-	needs := m.Phase.Copies() || m.Reverse != ""
+	needs := m.Phase.Copies() || m.Reverse != "" || owns(m, fenceDue)
 	for t := range img.MirrorTopics(m.Name) {
 		if t.Mirror.Phase == meta.MirrorClosed {
 			return false // the other cluster is still copying from this one
@@ -250,6 +250,9 @@ func (w *worker) runRound(
 	for backoff := (retry.Backoff{Min: 20 * time.Millisecond, Max: time.Second}); ; {
 		progress := w.s.gather(ctx, w.name)
 		waiting, failed := w.settle(ctx, r, progress)
+		if r != nil && r.unfenced != "" {
+			waiting = append(waiting, r.unfenced)
+		}
 		w.publish(func(v *view) { v.progress, v.waiting, v.attempted = progress, waiting, began })
 		if w.pending == nil || len(w.wake) > 0 || !time.Now().Before(next) ||
 			retry.Sleep(ctx, min(backoff.Next(), time.Until(next))) != nil {

@@ -260,4 +260,9 @@ var ofMirrors = []removal{
 		"case reach.admits(r, a):", "case reach != nil:",
 		"service/mirror", "TestRuleM19MirrorOfSomeTopicsCopiesOnlyTheirACLs",
 	},
+	{
+		mi + 20, "a failover closes the source", "service/mirror",
+		"c.Own = append(c.Own, fenceDue)", "",
+		"service/mirror", "TestRuleM20FailoverClosesTheSource",
+	},
 }
