@@ -192,7 +192,7 @@ func (ad *Admin) defaultFactor(img *meta.Image, internal bool) int16 {
 	configured := ad.metadata.Config().DefaultReplicationFactor()
 	switch {
 	case configured <= 0:
-		return int16(min(moves.DefaultFactor, size))
+		return int16(meta.ReachableFactor(moves.DefaultFactor, size))
 	case internal && size >= moves.DefaultFactor:
 		// All groups and transactions depend on the internal topics, so a low default for other topics does not apply.
 		// Smaller clusters keep that default, because two replicas tolerate no more failures than one.

@@ -44,8 +44,8 @@ func testRaiseFactors(t *testing.T) {
 	nodes = append(nodes, testNode(t, 2, dirs[1], 0, gossip))
 	waitReady(t, nodes...)
 	testkit.Until(t, "a topic is placed on both", func() bool { return len(nodes[0].Image().Brokers) == 2 })
-	if later := create(t, nodes[0], "later", 1, -1); len(later.Partitions[0].Replicas) != 2 {
-		t.Fatalf("%+v", later)
+	if later := create(t, nodes[0], "later", 1, -1); len(later.Partitions[0].Replicas) != 1 {
+		t.Fatalf("a new topic on two brokers is %+v, want one replica", later)
 	}
 	for _, n := range nodes { // two replicas would survive no more than one
 		n.planner.RaiseFactors(ctxFor(t), n.Image())

@@ -118,8 +118,8 @@ var brokerSettings = []*Setting{
 	brokerRow("delete.topic.enable", Boolean, ReadOnly, "true", "Whether topics may be deleted.").any(),
 	brokerRow("num.partitions", Int, ReadOnly, "1", "The default number of partitions of a new topic.").with(atLeast(1)),
 	brokerRow("default.replication.factor", Int, ReadOnly, "-1",
-		"The default replication factor of new topics. -1 means the number of brokers (or "+
-			"balsa.bootstrap.expect, if that is larger), up to 3.").
+		"The default replication factor of new topics. -1 means 3 if there are at least three brokers (or "+
+			"balsa.bootstrap.expect says so), and otherwise 1.").
 		differs("1", "A cluster replicates its topics by default.").with(replicationFactor()),
 	brokerRow("balsa.max.topics", Int, ClusterWide, "110000", "The maximum number of topics and queues in the cluster.").with(between(1, 200_000)),
 	brokerRow("balsa.max.partitions", Int, ClusterWide, "110000", "The maximum number of partitions in the cluster.").with(between(1, 1_000_000)),

@@ -41,7 +41,7 @@ func balsa(ctx context.Context, c *harness.Cluster, args ...string) (string, err
 // reassign gives a topic other replicas. That is refused while one of their brokers is not alive, as one that stood still for a moment.
 func reassign(ctx context.Context, c *harness.Cluster, args ...string) (string, error) {
 	for {
-		out, err := balsa(ctx, c, append([]string{"partition", "reassign"}, args...)...)
+		out, err := balsa(ctx, c, append([]string{"partition", "reassign", "--yes"}, args...)...)
 		if err == nil || ctx.Err() != nil || !strings.Contains(out, "is not alive") && !strings.Contains(out, "unknown broker") {
 			return out, err
 		}

@@ -57,7 +57,22 @@ func (s *Server) counters(topic string) admin.Counters {
 	if ready, held, leads := s.queues.Messages(); leads {
 		c.Backlog = &api.Backlog{Ready: ready, Held: held}
 	}
+	c.Temporary = s.temporaryMessages()
 	return c
+}
+
+// temporaryMessages counts the messages that end with this process. Those of exclusive queues end with their clients'
+// connections in any case.
+func (s *Server) temporaryMessages() (count int64) {
+	for t := range s.image().TemporaryQueues() {
+		if t.Queue.Exclusive || t.Queue.Broker != s.o.Config.NodeID() {
+			continue
+		}
+		for _, r := range s.queues.TopicReports(t) {
+			count += r.Ready + r.Held + r.Delayed + r.Behind
+		}
+	}
+	return count
 }
 
 // sampleCounters is like counters, but does no work for most idle queues. It covers the queues that are awake, that

@@ -499,6 +499,11 @@ func (s *Server) Stop() error {
 	ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)
 	defer cancel()
 	began, first := time.Now(), !s.stopping.Swap(true)
+	if first && s.kafkaServer() != nil {
+		if count := s.temporaryMessages(); count > 0 {
+			s.o.Logger.Warn("the stop deletes the messages of queues that are not durable", "messages", count)
+		}
+	}
 	err := s.stop(ctx)
 	if first && s.node.Load() != nil {
 		s.logEnd(began, err)

@@ -58,7 +58,7 @@ func TestRebalanceCommand(t *testing.T) {
 
 	// A longer or shorter list raises and lowers the factor.
 	for _, to := range []string{"2,1", "1"} {
-		c.must("partition reassign orders:0 --to "+to+" --wait", "all reassignments are done")
+		c.must("partition reassign orders:0 --to "+to+" --wait --yes", "all reassignments are done")
 		var states []operations.PartitionState
 		testkit.Must(t, json.Unmarshal([]byte(c.must("partition list orders -o json")), &states))
 		if s := states[0]; humanize.Ints(s.Replicas) != to || s.Leader < 0 {

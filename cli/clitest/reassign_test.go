@@ -47,6 +47,7 @@ func TestMovePlans(t *testing.T) {
 		{"a plan accounts for running moves and their throttle", moveStage.secondPlan},
 		{"a kept replica is not new", moveStage.replacedTarget},
 		{"patterns, lists and files select partitions", moveStage.selections},
+		{"a temporary queue stays, and its messages are counted", moveStage.temporaryQueue},
 		{"a topic grows with a warning", moveStage.declaredShape},
 		{"a late rejection is reported", moveStage.lateRejection},
 		{"a partition works while its factor rises", moveStage.rising},
@@ -69,6 +70,19 @@ func TestMovePlans(t *testing.T) {
 			return
 		}
 	}
+}
+
+func (s moveStage) temporaryQueue() {
+	s.must("queue declare transient --transient")
+	s.feed("publish --queue transient", "job\n")
+	s.warns("partition reassign t* --to 2 --wait", "the plan skips transient:0")
+	s.must("partition describe t:0", "leader 2")
+	s.fails("partition reassign transient --to 2", base.ExitFailed, "cannot move")
+
+	s.awaits("cluster status", "Stopping broker 1 would delete 1 message")
+	s.warns("cluster drain 1", "stopping broker 1 would delete 1 message")
+	s.must("cluster undrain 1")
+	s.must("queue delete transient --yes")
 }
 
 // plan writes a file with the replicas of each partition of t.
@@ -163,7 +177,8 @@ func (s moveStage) factors() {
 	s.warns("partition reassign t:0 --to 1,3,4 --dry-run", "replicas of t:0 will share a rack")
 	s.warns("partition reassign t -r 2 --dry-run", "with two replicas")
 	s.warns("partition reassign t -r 1 --dry-run", "fewer replicas than min.insync.replicas")
-	s.warns("partition reassign t:0 --to 2 --wait", "lowers the replication factor of t:0 from 3 to 1")
+	s.says("", "partition reassign t:0 --to 2 --wait", base.ExitUsage, "--yes")
+	s.warns("partition reassign t:0 --to 2 --wait --yes", "lowers the replication factor of t:0 from 3 to 1")
 	if code, screen := s.atTerminal("y\n", "partition", "reassign", "t:1", "--to", "4", "--wait"); code != 0 {
 		s.t.Error(screen)
 	}
@@ -319,7 +334,7 @@ func (s moveStage) cancelledRebalance() {
 
 // The evacuation of t:0 starts only after an earlier move, whose end removes the partition from the throttle's lists.
 func (s moveStage) queuedEvacuation() {
-	s.must("partition reassign t:0 --to 4 --wait")
+	s.must("partition reassign t:0 --to 4 --wait --yes")
 	s.fillForMove("t")
 	s.must("partition reassign t:0 --to 4,2 --throttle 1KiB")
 	if out := s.must("cluster decommission 4 --throttle 1KiB"); !strings.HasPrefix(out, "broker 4: ") {
@@ -335,7 +350,7 @@ func (s moveStage) queuedEvacuation() {
 func (s moveStage) decommission() {
 	s.must("partition reassign t:0 --to 1,2,3,4 --wait")
 	s.fails("cluster decommission 4 --throttle 1KiB", base.ExitFailed, "Add a broker")
-	s.must("partition reassign t:0 --to 4 --wait")
+	s.must("partition reassign t:0 --to 4 --wait --yes")
 	s.fillForMove("t")
 	plan := filepath.Join(s.t.TempDir(), "plan.json")
 	s.must("cluster decommission 4 --throttle 1KiB --dry-run --out "+plan, "t 0 4 2 1.7 MiB 1 b")

@@ -35,6 +35,9 @@ func TestTopicsFromAFile(t *testing.T) {
 	apply("\ufeff"+strings.ReplaceAll(declaredTopics, "\n", "\r\n"), "", 0, "007: created")
 	apply(declaredTopics, "", 0, "orders: unchanged\n007: unchanged\nplain: unchanged\n")
 	exported := c.must("topic export", `retention.ms: "2592000000"`)
+	if factors := strings.Count(exported, "replication_factor"); factors != 1 {
+		t.Errorf("the export has %d replication factors, want only the one that was declared:\n%s", factors, exported)
+	}
 	for _, file := range []string{exported, c.must("topic export -o json")} {
 		c.must("topic delete orders 007 plain")
 		apply(file, "", 0, "plain: created")

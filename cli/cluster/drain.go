@@ -10,6 +10,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/cluster/operations"
 	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
@@ -90,12 +91,26 @@ func brokerAction(c *cli.Context, action api.BrokerAction) error {
 		if s, err = client.Broker(c.Context, node, action); err != nil {
 			return err
 		}
-		return followBrokers(c, client, action, []*api.BrokerState{s})
+		if err := followBrokers(c, client, action, []*api.BrokerState{s}); err != nil {
+			return err
+		}
+		if action == api.Drain && s.Temporary > 0 && s.Alive {
+			warnOfTemporary(c, client, node)
+		}
+		return nil
 	})
 	if err == nil && c.Bool("wait") { // The command's own connections are closed by now.
 		printRemainingClients(c, s)
 	}
 	return err
+}
+
+// warnOfTemporary says how many messages a stop would delete. The drain has succeeded in any case, so nothing is
+// printed if the broker does not say.
+func warnOfTemporary(c *cli.Context, client api.Client, node int32) {
+	if p, err := client.At(node).Pulse(c.Context, ""); err == nil && p.Broker == node && p.Temporary > 0 {
+		base.Notef(c, "warning: stopping %s", operations.StopDeletes(p))
+	}
 }
 
 // printRemainingClients prints how many clients are still connected to a drained broker, because stopping it will

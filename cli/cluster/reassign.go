@@ -22,12 +22,14 @@ replication factor or raises the throttle of a running move asks first. Old repl
 ones have caught up. Clients keep working throughout. A reassignment survives broker crashes, and can be cancelled
 until it completes.
 
-TOPIC can be a pattern such as 'order*', which never matches an internal topic, and PARTITION a list such as 0,1. With
---max-moves, the command runs until it has started the last move. It waits without a limit, unless --timeout is given.
+TOPIC can be a pattern such as 'order*', which skips internal topics and temporary queues, and PARTITION a list such as
+0,1. With --max-moves, the command runs until it has started the last move. It waits without a limit, unless --timeout
+is given.
 
---to lists every replica, so its length is the new replication factor. For a whole topic the order rotates, which
-spreads the leaders. --spread keeps the factor, and balances replicas and leaders over the named brokers and their
-racks. --replication-factor only adds or removes replicas, unless it is combined with --spread.
+--to lists every replica, so its length is the new replication factor. In a script, a lower one needs --yes. For a whole
+topic the order rotates, which spreads the leaders. --spread keeps the factor, and balances replicas and leaders over
+the named brokers and their racks. --replication-factor only adds or removes replicas, unless it is combined with
+--spread.
 
 --throttle never limits in-sync replicas. It must exceed the producers' write rate, or the new replicas never catch up.
 Without a plan, it changes the limit of the running reassignments. A broker has one rate for all its moves, so a plan
@@ -202,12 +204,15 @@ func printMovesAsJSON(c *cli.Context, p *operations.MovePlan) error {
 }
 
 // confirmPlan asks before a risky plan, and then validates it again. Like other commands that delete what a pattern
-// selects, it needs --yes in a script to lower the replication factor of such topics.
+// selects, it needs --yes in a script to lower the replication factor of such topics. So does --to, whose list may be
+// meant to name only the new broker.
 func confirmPlan(c *cli.Context, adm operations.Client, p *operations.MovePlan) (ok bool, err error) {
 	patterns := c.Bool("regex") || slices.ContainsFunc(c.Args().Slice(), operations.IsPattern)
 	switch {
 	case patterns && p.LowersFactor() && !c.Bool("yes"):
 		ok, err = base.RequireConsent(c, "this deletes replicas of topics that a pattern has selected")
+	case c.String("to") != "" && p.LowersFactor() && !c.Bool("yes") && !base.ShouldPrompt(c):
+		ok, err = base.RequireConsent(c, "--to lists every replica, so this deletes the others")
 	case (p.LowersFactor() || p.RaisesThrottle || lacksAction(c)) && base.ShouldPrompt(c):
 		ok, err = base.ConfirmOn(c, c.App.ErrWriter, "Continue?")
 	default:

@@ -12,6 +12,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/operations"
 	"github.com/balsa-broker/balsa/config"
 )
@@ -20,8 +21,8 @@ func topicExportCommand() *cli.Command {
 	return &cli.Command{
 		Name: "export", Usage: "print topics as a file for topic apply", ArgsUsage: "[TOPIC...]",
 		Description: `Prints the partitions, replication factor and own settings of the given topics, or of all topics,
-as YAML or JSON. It omits the throttles of reassignments, the holds of restores, internal topics, and queues and
-declared streams, which balsa definitions export prints.
+as YAML or JSON. It omits a default replication factor, the throttles of reassignments, the holds of restores, internal
+topics, and queues and declared streams, which balsa definitions export prints.
 
 Examples:
   balsa topic export > topics.yaml
@@ -43,9 +44,11 @@ func topicExport(c *cli.Context) error {
 	}
 	var names []string
 	var existing map[string]*existingTopic
+	var unchosen map[string]bool
 	err = base.WithAdmin(c, func(ctx context.Context, adm operations.Client) (err error) {
 		if names, err = selector.Resolve(ctx, adm.Kafka); err == nil {
 			existing, err = readTopics(c, adm, names)
+			unchosen = defaultFactors(ctx, adm)
 		}
 		return err
 	})
@@ -58,6 +61,9 @@ func topicExport(c *cli.Context) error {
 	topics := []declaration{}
 	for _, name := range base.SortedKeys(existing) {
 		d := existing[name].declaration()
+		if unchosen[name] {
+			d.Factor = 0
+		}
 		if !existing[name].internal && d.Config["balsa.queue"] == nil && d.Config["balsa.stream"] == nil {
 			topics = append(topics, d)
 		} else if c.Args().Present() {
@@ -70,6 +76,18 @@ func topicExport(c *cli.Context) error {
 		encoder.SetIndent(2)
 		return errors.Join(encoder.Encode(file), encoder.Close())
 	})
+}
+
+// defaultFactors returns the topics whose replication factor nobody has chosen. It is empty for Apache Kafka, for an
+// older broker, and without Describe on the cluster.
+func defaultFactors(ctx context.Context, adm operations.Client) map[string]bool {
+	var m api.MetadataStatus
+	_ = adm.API().Get(ctx, "/v1/metadata", &m) // After a failure, the export keeps every factor.
+	topics := map[string]bool{}
+	for _, t := range m.Topics {
+		topics[t.Name] = t.DefaultFactor
+	}
+	return topics
 }
 
 func (t *existingTopic) declaration() declaration {

@@ -192,6 +192,8 @@ type TopicDefinition struct {
 	ID         string                `json:"id"`
 	Configs    map[string]string     `json:"configs,omitempty"`
 	Partitions []PartitionDefinition `json:"partitions"`
+	// DefaultFactor is true if nobody has chosen the replication factor, which then grows with the cluster.
+	DefaultFactor bool `json:"default_replication_factor,omitempty"`
 }
 
 // PartitionDefinition is a partition in the metadata. Replicas are named "<broker>/<replica id>".

@@ -18,6 +18,8 @@ type Pulse struct {
 	Rates
 	Connections int      `json:"connections"`      // client connections of all protocols
 	Backlog     *Backlog `json:"queues,omitempty"` // nil if the broker leads no queue
+	// Temporary counts the messages that a stop of the broker would delete, in queues that are not durable.
+	Temporary int64 `json:"temporary_messages,omitempty"`
 	// Sleeping is the number of sleeping replicas on the broker. It is nil for an older broker.
 	Sleeping *int `json:"sleeping_replicas,omitempty"`
 	// Stuck lists the stuck groups that this broker coordinates. A long list is cut to the groups with the most lag.

@@ -69,13 +69,14 @@ func Raise(
 // mayRaise reports, in constant time, whether some partition with DefaultFactor has fewer replicas than it could get if
 // all brokers were available.
 func (i *Image) mayRaise(factor int) bool {
-	reach := reachable(factor, len(i.Brokers))
+	reach := ReachableFactor(factor, len(i.Brokers))
 	below := i.topics.defaultFactors[:max(reach, 0)]
 	return slices.ContainsFunc(below, func(partitions int) bool { return partitions > 0 })
 }
 
-// reachable returns the number of replicas that a partition gets on the given number of brokers.
-func reachable(factor, brokers int) int {
+// ReachableFactor returns the number of replicas that a partition gets on the given number of brokers. Below the factor
+// it is odd, because one more replica would need a larger quorum and tolerate no more failures.
+func ReachableFactor(factor, brokers int) int {
 	if brokers >= factor {
 		return factor
 	}
@@ -101,7 +102,7 @@ func (p *Partition) raised(img *Image, loads []load, factor int, bytes int64) []
 			candidates++
 		}
 	}
-	reach := reachable(factor, len(nodes)+candidates)
+	reach := ReachableFactor(factor, len(nodes)+candidates)
 	if reach <= len(nodes) {
 		return nodes
 	}

@@ -74,6 +74,7 @@ func (r *Status) Diagnose(now time.Time, program string, command func(string) st
 		d.note(r.WeakEvidence)
 	}
 	d.inProgress()
+	d.temporaryMessages()
 	before := len(d.found)
 	d.blockedDecommissions()
 	d.idleThrottle()

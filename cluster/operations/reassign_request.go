@@ -30,6 +30,7 @@ type MoveRequest struct {
 
 // Plan computes and validates the moves. It changes nothing. An invalid plan is returned with the error.
 func (r *MoveRequest) Plan(ctx context.Context, adm Client) (*MovePlan, error) {
+	given := r
 	r, topics, err := r.resolve(ctx, adm)
 	if err != nil {
 		return nil, err
@@ -53,13 +54,38 @@ func (r *MoveRequest) Plan(ctx context.Context, adm Client) (*MovePlan, error) {
 	if err != nil {
 		return nil, err
 	}
+	moves, skipped := given.withoutTemporary(v, moves)
 	if r.Factor > 0 || r.Spread != nil {
 		if err := r.place(v, moves); err != nil {
 			return nil, err
 		}
 	}
 	p := &MovePlan{Moves: moves, Throttler: Throttler{Rate: r.Rate}, keepFactor: r.KeepFactor}
+	p.warn("the plan skips %s, because an exclusive or non-durable queue cannot move", skipped)
 	return p, p.review(ctx, adm, v)
+}
+
+// withoutTemporary removes the temporary queues that only a pattern has selected, unless nothing else is left. It
+// returns the names of their partitions.
+func (r *MoveRequest) withoutTemporary(v *View, moves []Move) (kept []Move, skipped []string) {
+	named := map[string]bool{}
+	for _, topic := range topicsOfMoves(r.Moves) {
+		named[topic] = true
+	}
+	for _, arg := range r.Partitions {
+		named[partitionList.ReplaceAllString(arg, "")] = true
+	}
+	for _, m := range moves {
+		if v.temporary[m.Topic] && !named[m.Topic] {
+			skipped = append(skipped, m.Name())
+		} else {
+			kept = append(kept, m)
+		}
+	}
+	if len(kept) == 0 {
+		return moves, nil
+	}
+	return kept, skipped
 }
 
 // PlanCancellation returns a plan that cancels the reassignments of the selected partitions, or of all partitions if

@@ -190,6 +190,21 @@ func (d *diagnosis) waitingToStop() {
 	}
 }
 
+// temporaryMessages says what a stop would delete, which CAN-STOP ignores.
+func (d *diagnosis) temporaryMessages() {
+	for _, p := range d.r.Pulses {
+		if p.Temporary > 0 {
+			d.note("Stopping " + StopDeletes(p) + ".")
+		}
+	}
+}
+
+// StopDeletes completes a sentence that begins with "stopping".
+func StopDeletes(p *api.Pulse) string {
+	return fmt.Sprintf("broker %d would delete %s in queues that are not durable",
+		p.Broker, humanize.Plural(p.Temporary, "message"))
+}
+
 // tooFewReplicas names the topics that do not survive a stop. With a single broker, that is obvious.
 func (d *diagnosis) tooFewReplicas() {
 	if d.runningRestore() != nil {

@@ -54,7 +54,7 @@ func Metadata(n Node) *api.MetadataStatus {
 	}
 	for t := range img.Topics() {
 		name := t.Name
-		d := api.TopicDefinition{Name: name, ID: t.ID.String(), Configs: t.Configs}
+		d := api.TopicDefinition{Name: name, ID: t.ID.String(), Configs: t.Configs, DefaultFactor: t.DefaultFactor}
 		for i := range t.Partitions {
 			p := &t.Partitions[i]
 			d.Partitions = append(d.Partitions, api.PartitionDefinition{

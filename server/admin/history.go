@@ -32,6 +32,7 @@ type Counters struct {
 	Topics, Idle map[string]TopicCounters
 	Queues       []QueueCounters // for the partitions that the broker leads; idle ones may be omitted
 	Backlog      *api.Backlog    // of all those partitions, or nil if there are none; only Pulse uses it
+	Temporary    int64           // see api.Pulse, which alone uses it
 }
 
 // TopicCounters count the client traffic of one topic over all protocols.
@@ -98,6 +99,7 @@ func (h *History) Pulse(now Counters, curves, topics bool) *api.Pulse {
 	defer h.mu.Unlock()
 	p := &api.Pulse{Broker: now.Broker, Connections: now.Connections, Stuck: h.stuck, StuckQueues: h.stuckQueues}
 	p.Sleeping, p.Backlog = new(now.Sleeping), now.Backlog
+	p.Temporary = now.Temporary
 	var byTopic map[string]api.Rates
 	p.Rates, byTopic = rates(h.before, now)
 	if topics {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/moves"
 	"github.com/balsa-broker/balsa/config"
 )
 
@@ -140,11 +141,18 @@ func (im *metadataImport) topicCommands(restore string) (commands []meta.Restore
 		}
 		create := meta.CreateTopic{
 			ID: t.ID, Name: t.Name, Internal: t.Internal, Partitions: nodes, Configs: configs,
-			DefaultFactor: t.DefaultFactor,
+			DefaultFactor: growsBack(t, factor),
 		}
 		commands = append(commands, meta.RestoreTopic{Restore: restore, Topic: create, From: t.ID, Stored: im.stored(t)})
 	}
 	return commands, nil
+}
+
+// growsBack reports whether a topic that is restored with the given factor gains replicas when the cluster grows. That
+// ends at the default factor, so it is not for a topic that was meant to have fewer.
+func growsBack(t *meta.Topic, factor int16) bool {
+	had := len(t.Partitions[0].Replicas)
+	return t.DefaultFactor || (int(factor) < had && had >= moves.DefaultFactor)
 }
 
 // stored reports for each partition whether the backup has a log for it.

@@ -181,7 +181,7 @@ func (pl *planner) planTopic(ctx context.Context, r api.RestoreRequest) (*restor
 		return nil, errs[0]
 	}
 	create := meta.CreateTopic{
-		ID: restored.ID, Name: spec.Name, Configs: spec.Configs, DefaultFactor: old.DefaultFactor,
+		ID: restored.ID, Name: spec.Name, Configs: spec.Configs, DefaultFactor: growsBack(old, spec.ReplicationFactor),
 	}
 	for i := range placed[0].Partitions {
 		create.Partitions = append(create.Partitions, placed[0].Partitions[i].Nodes())
