@@ -27,6 +27,16 @@ func HandleClosedOutput(c *cli.Context) func() {
 	}
 }
 
+// OutputPipe returns the command's output if that is a pipe, and nil otherwise.
+func OutputPipe(c *cli.Context) *os.File {
+	if out, ok := Unescaped(c.App.Writer).(*os.File); ok {
+		if info, err := out.Stat(); err == nil && info.Mode()&os.ModeNamedPipe != 0 {
+			return out
+		}
+	}
+	return nil
+}
+
 // QuietPipe turns a write to a closed pipe, as in "| head", into the exit code of SIGPIPE without a message.
 func QuietPipe(err error) error {
 	if errors.Is(err, syscall.EPIPE) {

@@ -3,7 +3,6 @@ package base
 import (
 	"context"
 	"fmt"
-	"os"
 	"syscall"
 	"time"
 
@@ -19,12 +18,9 @@ const readerGrace = 50 * time.Millisecond
 // instead, or right afterwards. A command calls it before it settles what it has printed, because a successful write
 // has only reached the pipe's buffer. If the output is no pipe, it returns nil at once.
 func AwaitReader(c *cli.Context) error {
-	out, ok := Unescaped(c.App.Writer).(*os.File)
-	if !ok {
+	out := OutputPipe(c)
+	if out == nil {
 		return nil
-	}
-	if info, err := out.Stat(); err != nil || info.Mode()&os.ModeNamedPipe == 0 {
-		return err
 	}
 
 	// The kernel reports a pipe without a reader as an error, even if no event is requested.

@@ -46,7 +46,10 @@ Examples:
 				Name: "follow", Aliases: []string{"f"},
 				Usage: "consume messages as they arrive, until interrupted or up to --count",
 			},
-			&cli.IntFlag{Name: "prefetch", Value: 100, Usage: "with --follow: allow `N` unacknowledged messages"},
+			&cli.IntFlag{
+				Name: "prefetch", Value: 100, DefaultText: "100, or 1000 for a pipe",
+				Usage: "with --follow: allow `N` unacknowledged messages",
+			},
 			argumentFlag("with --follow: consumer `ARGUMENT=VALUE`, such as x-priority=5"),
 			messageFormatFlag(), recordio.DecodeFlag(), recordio.SchemaContextFlag(),
 			base.VHostFlag(), base.OutputFlag(),
@@ -139,6 +142,18 @@ func pollQueue(c *cli.Context, queue string, output *messageOutput) (closed bool
 // getMessages fetches and prints messages, and then acknowledges or requeues them.
 func getMessages(c *cli.Context, cl *client.Client, queue string, output *messageOutput) (n int, err error) {
 	var last uint64
+	acks := newAcknowledger(c, cl, pipeAckWindow)
+	defer func() {
+		acked, failed := acks.settle()
+		if last > acked {
+			requeue(c, cl)
+		}
+		if failed != nil {
+			output.printed = int(acked)
+		}
+		err = cmp.Or(err, failed)
+	}()
+
 	for ; c.Bool("all") || n < c.Int("count"); n++ {
 		if err = context.Cause(c.Context); err != nil {
 			break
@@ -154,16 +169,14 @@ func getMessages(c *cli.Context, cl *client.Client, queue string, output *messag
 		if !ok {
 			break // the queue is empty
 		}
-		if err := cmp.Or(output.add(&m.Delivery), output.flush()); err != nil {
-			requeue(c, cl)
+		last = m.Tag
+		err = cmp.Or(output.add(&m.Delivery), output.flush())
+		if err == nil && c.Bool("ack") {
+			err = acks.wrote(last)
+		}
+		if err != nil {
 			return n, err
 		}
-		if last = m.Tag; c.Bool("ack") {
-			cl.Ack(last, false)
-		}
-	}
-	if last > 0 && !c.Bool("ack") {
-		requeue(c, cl)
 	}
 	return n, err
 }
@@ -255,19 +268,19 @@ type queueFollower struct {
 	ack  bool
 	done chan struct{} // closed when left reaches 0
 
-	mu      sync.Mutex // guards the fields below; after finish, no callback changes output
-	output  *messageOutput
-	client  *client.Client
-	left    int    // messages still to print
-	added   uint64 // tag of the last message in the output
-	unacked uint64 // tag of the last delivery; 0 if it was acknowledged
-	err     error
+	mu     sync.Mutex // guards the fields below; after finish, no callback changes output
+	output *messageOutput
+	acks   *acknowledger
+	left   int    // messages still to print
+	added  uint64 // tag of the last message in the output
+	last   uint64 // tag of the last delivery
+	err    error
 }
 
 func (f *queueFollower) delivered(m *client.Delivery) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.unacked = m.Tag
+	f.last = m.Tag
 	if f.left == 0 {
 		return
 	}
@@ -305,15 +318,12 @@ func (f *queueFollower) flushLocked() {
 	if f.output.buffered == 0 {
 		return
 	}
-	if err := f.output.flush(); err != nil {
+	err := f.output.flush()
+	if err == nil && f.ack {
+		err = f.acks.wrote(f.added)
+	}
+	if err != nil {
 		f.stopLocked(err)
-		return
-	}
-	if f.ack {
-		f.client.Ack(f.added, true)
-	}
-	if f.ack && f.unacked == f.added {
-		f.unacked = 0
 	}
 }
 
@@ -324,7 +334,11 @@ func (f *queueFollower) finish() (unacked bool, err error) {
 	defer f.mu.Unlock()
 	f.stopLocked(nil)
 	f.flushLocked()
-	return f.unacked > 0, f.err
+	acked, err := f.acks.settle()
+	if err != nil {
+		f.output.printed = int(acked)
+	}
+	return f.last > acked, cmp.Or(f.err, err)
 }
 
 // followQueue consumes until it has printed --count messages or is interrupted. Unacknowledged messages return to the
@@ -340,6 +354,9 @@ func followQueue(c *cli.Context, queue string, output *messageOutput) (closed bo
 		f.left = c.Int("count")
 	}
 	prefetch := min(c.Int("prefetch"), f.left)
+	if !c.IsSet("prefetch") && base.OutputPipe(c) != nil {
+		prefetch = min(pipeAckWindow, f.left)
+	}
 	switch {
 	case c.Bool("all"):
 		return false, base.Usagef("--all and --follow cannot be combined")
@@ -356,7 +373,8 @@ func followQueue(c *cli.Context, queue string, output *messageOutput) (closed bo
 		return false, err
 	}
 	f.mu.Lock()
-	f.client = cl
+	f.acks = newAcknowledger(c, cl, prefetch)
+	f.acks.piped = f.acks.piped && !stream
 	f.mu.Unlock()
 	err = f.run(c, cl, prefetch, &wire.BasicConsume{Queue: queue, ConsumerTag: "balsa-get", Arguments: arguments})
 	unacked, failed := f.finish()
