@@ -99,7 +99,7 @@ func (a *action) confirm(w http.ResponseWriter, v *visit, in url.Values) error {
 
 	switch {
 	case t.next != "":
-		http.Redirect(w, v.r, t.next, http.StatusSeeOther)
+		redirect(w, v.r, t.next, http.StatusSeeOther)
 	case t.err != nil:
 		a.show(w, v, question{in: in, change: c, err: t.err})
 	default:

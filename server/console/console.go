@@ -136,7 +136,7 @@ func (c *Console) serveHome(w http.ResponseWriter, r *http.Request) {
 	if v.identify() == nil {
 		home = v.home()
 	}
-	http.Redirect(w, r, home, http.StatusFound)
+	redirect(w, r, home, http.StatusFound)
 }
 
 func serveOpenAPI(w http.ResponseWriter, _ *visit) error {

@@ -93,7 +93,7 @@ func (w *view) livePart(v *visit) (string, error) {
 	}
 	var html strings.Builder
 	err = templateOf(w.name).ExecuteTemplate(&html, "live", w.page(v, data))
-	return v.withoutForbidden(html.String()), err
+	return v.finish(html.String()), err
 }
 
 // pace holds the durations of the latest page updates. The shortest duration is the best estimate of an update's CPU

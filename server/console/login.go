@@ -33,7 +33,7 @@ func (v *visit) toLogin(w http.ResponseWriter) {
 	if v.r.Method != http.MethodGet {
 		next = ""
 	}
-	http.Redirect(w, v.r, link("login", "next", next), http.StatusSeeOther)
+	redirect(w, v.r, link("login", "next", next), http.StatusSeeOther)
 }
 
 // afterLogin returns the page to open after a login. It never returns a URL of another site.
@@ -53,7 +53,7 @@ type loginForm struct{ Next, User, Error string }
 func (c *Console) loginPage(w http.ResponseWriter, r *http.Request) {
 	v := &visit{c: c, r: r, query: r.URL.Query()}
 	if !c.o.Security.Login() {
-		http.Redirect(w, r, link("overview"), http.StatusSeeOther)
+		redirect(w, r, link("overview"), http.StatusSeeOther)
 		return
 	}
 	form := loginForm{Next: v.query.Get("next")}
@@ -90,7 +90,7 @@ func (c *Console) login(w http.ResponseWriter, r *http.Request) {
 		v.id = id
 		next = v.home()
 	}
-	http.Redirect(w, r, next, http.StatusSeeOther)
+	redirect(w, r, next, http.StatusSeeOther)
 }
 
 func (c *Console) logout(w http.ResponseWriter, v *visit) error {
@@ -99,6 +99,6 @@ func (c *Console) logout(w http.ResponseWriter, v *visit) error {
 	}
 	c.sessions.end(v.session)
 	c.setCookie(w, v.r, "", -time.Second)
-	http.Redirect(w, v.r, link("login"), http.StatusSeeOther)
+	redirect(w, v.r, link("login"), http.StatusSeeOther)
 	return nil
 }

@@ -106,7 +106,7 @@ func (v *visit) render(w http.ResponseWriter, status int, p *page) {
 	}
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
 	w.WriteHeader(status)
-	_, _ = io.WriteString(w, v.withoutForbidden(html.String())) // fails only if the client has disconnected
+	_, _ = io.WriteString(w, v.finish(html.String())) // fails only if the client has disconnected
 }
 
 // staticVersion is a hash of the static files. It is part of their URLs, so browsers can cache them indefinitely.

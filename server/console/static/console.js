@@ -18,7 +18,7 @@ document.addEventListener("click", async (event) => {
 
 // A preview is the response to a POST. Replacing its entry in the history lets Back show the form, instead of the
 // browser's question whether to send it again.
-if (location.pathname.startsWith("/console/do/")) history.replaceState(null, "", location.href);
+if (location.pathname.includes("/console/do/")) history.replaceState(null, "", location.href);
 
 // An offset or time overrides "the newest" and "the oldest", so choosing one of these clears it.
 document.addEventListener("change", ({ target }) => {
