@@ -61,6 +61,9 @@ func ConfirmSettings(c *cli.Context, targets []operations.ConfigTarget, changes 
 	return ConfirmPreviewedEffects(c, func() (Preview, error) { return previewSettings(c, targets, changes) })
 }
 
+// maxCountedTopics limits the topics whose records a preview counts, because each needs its own requests.
+const maxCountedTopics = 100
+
 func previewSettings(c *cli.Context, targets []operations.ConfigTarget, changes []operations.SettingChange,
 ) (p Preview, err error) {
 	err = WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
@@ -74,7 +77,11 @@ func previewSettings(c *cli.Context, targets []operations.ConfigTarget, changes 
 		for _, target := range targets {
 			if d, ok := known[target]; ok || !onlyMissing {
 				d.ConfigTarget = target
-				p.Lines = append(p.Lines, d.CountedLosses(ctx, adm, changes, &p.Scope)...)
+				if len(targets) <= maxCountedTopics {
+					p.Lines = append(p.Lines, d.CountedLosses(ctx, adm, changes, &p.Scope)...)
+				} else {
+					p.Lines = append(p.Lines, d.RecordLosses(changes)...)
+				}
 			}
 		}
 		return nil

@@ -123,7 +123,7 @@ var Management = Requests{
 	Bounded: `POST /api/exchanges/{vhost}/{name}/publish, POST /api/queues/{vhost}/{name}/redrive,
 		PUT /api/vhost-limits/{vhost}/{name}, PUT /api/user-limits/{user}/{name}`,
 	Other: `POST /api/queues/{vhost}/{name}/get, POST /api/users/bulk-delete, PUT /api/feature-flags/{name}/enable,
-		POST /api/import-review, POST /api/import-review/{vhost}`,
+		POST /api/import-review, POST /api/import-review/{vhost}, POST /api/policy-preview/{vhost}`,
 }
 
 // Registry classifies the routes of the schema registry.
