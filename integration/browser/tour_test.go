@@ -275,8 +275,8 @@ func (v *tour) queues() {
 	v.ask()
 	v.shows("#preview tbody", `^1\s+to the queue shipping$`)
 	v.act()
+	v.c.shows("balsa queue list", `(?s)failed +\w+ +0 .*shipping +\w+ +3 `)
 	v.c.shows("balsa get shipping --all --ack", `^\{"order":7\}\n\{"order":7\}\nlate\n$`)
-	v.c.shows("balsa queue list", `failed +\w+ +0 `)
 }
 
 func (v *tour) settings() {
