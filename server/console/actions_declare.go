@@ -126,7 +126,7 @@ func declareQueue(v *visit, in url.Values) (*Change, error) {
 		Command: v.command("queue declare", []string{name}, append(vhostFlags(vhost), flags...)...),
 	}
 	c.argumentRows(arguments, queueNoEffect(name, arguments))
-	c.warn(v.deadLetterWarning(vhost, QueueRow{Name: name, Arguments: arguments}))
+	c.warn(v.deadLetterWarning(vhost, QueueRow{Name: name, Durable: durable, Arguments: arguments}))
 	return v.declare(c, "queue", vhost, api.Declaration{Name: name, Durable: durable, Arguments: arguments}), nil
 }
 

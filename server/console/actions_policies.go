@@ -90,7 +90,7 @@ func setPolicy(v *visit, in url.Values) (*Change, error) {
 		}
 	}
 	c.showLosses(preview, name)
-	c.warn(v.deadLetterWarning(vhost, QueueRow{Name: "QUEUE", Policy: p.Definition}))
+	c.warn(v.deadLetterWarning(vhost, QueueRow{Name: "QUEUE", Durable: true, Policy: p.Definition}))
 	c.Says = fmt.Sprintf("%s the policy %s%s, for %s whose names match %s: %s.",
 		verb, humanize.Name(name), inVHost(vhost), appliesText(p.ApplyTo), humanize.Name(p.Pattern), strings.Join(lines, ", "))
 	if p.ApplyTo != "exchanges" {

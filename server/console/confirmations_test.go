@@ -140,10 +140,12 @@ func TestPreviewWarnsOfWhatWouldBeLost(t *testing.T) {
 	b.act("set-topic-setting?preview=true", "older than 7 milliseconds: up to 2 records now",
 		"topic", "orders", "name", "retention.ms", "value", "7")
 
-	b.act("declare-queue", "exchange lost does not exist", "queue", "jobs", "arguments", "x-dead-letter-exchange=lost")
-	b.await("/console/queue?queue=jobs", "exchange lost does not exist")
+	const fate = "each dead letter goes to the queue %DLQ%jobs"
+	const missing = "exchange lost does not exist. Until that changes, " + fate
+	b.act("declare-queue", missing, "queue", "jobs", "arguments", "x-dead-letter-exchange=lost")
+	b.await("/console/queue?queue=jobs", missing)
 	b.act("declare-exchange", "was declared", "exchange", "lost")
-	b.act("delete-exchange?preview=true", "The queue jobs dead-letters to this exchange", "exchange", "lost")
+	b.act("delete-exchange?preview=true", "jobs dead-letters to this exchange. Without it, "+fate, "exchange", "lost")
 }
 
 func TestMistakeIsShownBesideItsField(t *testing.T) {

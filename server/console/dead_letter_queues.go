@@ -151,7 +151,8 @@ func (v *visit) deadLetterWarning(vhost string, source QueueRow) string {
 // deadLetterUsers says what happens to the queues that dead-letter to an exchange once it is deleted.
 func (v *visit) deadLetterUsers(vhost, exchange string) (warnings []string) {
 	var all []QueueRow
-	query := url.Values{"columns": {"name,arguments,effective_policy_definition"}, "plain_topics": {"false"}}
+	const columns = "name,durable,exclusive,arguments,effective_policy_definition"
+	query := url.Values{"columns": {columns}, "plain_topics": {"false"}}
 	if err := v.listIn(vhost, "queues", query, &all); err != nil {
 		return []string{sentence("it is unknown whether a queue dead-letters to this exchange: " + err.Error())}
 	}

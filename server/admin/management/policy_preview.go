@@ -93,7 +93,7 @@ func (a *handlers) previewPolicies(r *http.Request, vhost string) (any, error) {
 		}
 		if e, concerned := trial.effectOn(t); concerned {
 			preview.Queues = append(preview.Queues, e)
-			if t.HasLedger() && actsAtOnce(e.Limits) {
+			if t.HasLedger() && len(immediate(trial.after, e.Limits)) > 0 {
 				shortened = append(shortened, t.Name)
 			}
 		}
@@ -106,8 +106,8 @@ func (a *handlers) previewPolicies(r *http.Request, vhost string) (any, error) {
 		reports = a.reports(ctx, shortened...)
 	}
 	for i, e := range preview.Queues {
-		if actsAtOnce(e.Limits) {
-			preview.Queues[i].Removes = a.excess(ctx, trial.after, trial.after.Queue(vhost, e.Queue), e.Limits, reports)
+		if limits := immediate(trial.after, e.Limits); len(limits) > 0 {
+			preview.Queues[i].Removes = a.excess(ctx, trial.after, trial.after.Queue(vhost, e.Queue), limits, reports)
 		}
 	}
 	return preview, nil
@@ -160,9 +160,12 @@ func deletingLimits(img *meta.Image, t *meta.Topic) map[string]int64 {
 	return limits
 }
 
-// actsAtOnce reports whether one of the limits applies to the messages that are already stored.
-func actsAtOnce(limits []string) bool {
-	return slices.ContainsFunc(limits, func(key string) bool { return strings.HasPrefix(key, "max-") })
+// immediate returns those of the limits that apply to the messages that are already stored.
+func immediate(img *meta.Image, limits []string) []string {
+	sparesThePast := img.Feature(meta.FeatureBalsa) >= meta.KeptLevel
+	return slices.DeleteFunc(slices.Clone(limits), func(key string) bool {
+		return sparesThePast && (key == "message-ttl" || key == "expires")
+	})
 }
 
 // excess returns the highest number of stored messages that new limits remove from a queue, or -1 if that is unknown.
@@ -178,7 +181,7 @@ func (a *handlers) excess(
 	}
 
 	var kept int64 // in each partition
-	if !slices.Contains(limits, "max-length-bytes") {
+	if slices.Equal(limits, []string{"max-length"}) {
 		kept = options.WithoutHold(img, t).MaxLength
 	}
 	for _, partition := range reports[t.Name] {
