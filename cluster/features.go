@@ -115,8 +115,8 @@ func checkStreamPolicies(img *meta.Image, updates []meta.FeatureUpdate) error {
 		meta.TrustLevel, firstFew(policies))}
 }
 
-// checkSkippedPolicies refuses to raise balsa.version to meta.KeptLevel if a queue would then skip its policy and behave
-// differently. It could lose its dead-letter exchange, or get the limits of a lower policy.
+// checkSkippedPolicies refuses to raise balsa.version to meta.KeptLevel if a queue would then skip its policy and
+// behave differently. It could lose its dead-letter exchange, or get the limits of a lower policy.
 func checkSkippedPolicies(img *meta.Image, updates []meta.FeatureUpdate) error {
 	if img.Policies == nil || !raisesTo(img, updates, meta.KeptLevel) {
 		return nil

@@ -110,7 +110,7 @@ func onBroker(action api.BrokerAction, says, verb string, flags ...string) func(
 			c.Says += " It " + operations.StopText(new(safety.Of(int32(id)))) + "."
 		}
 		c.row(id, s.State, s.Leads, s.Replicas)
-		c.dependsOn(c.Says, s.State)
+		c.dependsOn(s.State)
 		return c, nil
 	}
 }
@@ -136,6 +136,8 @@ func removeThrottle(v *visit, _ url.Values) (*Change, error) {
 		c.Says = "No throttle is set, so nothing changes."
 		done = "No throttle was set."
 	}
+
+	c.dependsOn() // It removes whatever throttle there is.
 
 	// The removal runs in either case, because this broker may not know of the latest change yet.
 	c.do = func() (string, error) {

@@ -18,7 +18,7 @@ const (
 	// maxRedrives limits the redrives that a broker's console runs or remembers.
 	maxRedrives = 32
 	// redriveWait is how long a confirmation page waits for the result, before it refers to the queue's page.
-	redriveWait = 2 * time.Second
+	redriveWait = 5 * time.Second
 )
 
 // Redrive is a run of `balsa queue redrive` inside this broker.
