@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
@@ -63,8 +64,21 @@ type neededKey struct{}
 
 // admit is the controller's Options.Admit. Every change of the metadata passes it.
 func (pv *peerView) admit(ctx context.Context, c meta.Command) error {
+	if ctx.Value(neededKey{}) != nil {
+		return nil
+	}
+	if err := pv.checkCommandRoom(c); err != nil {
+		return &meta.Error{Code: kerr.PolicyViolation.Code, Message: err.Error()}
+	}
+	return nil
+}
+
+func (pv *peerView) checkCommandRoom(c meta.Command) error {
 	refusal := pv.checkRoomEverywhere(memory.Short)
-	if refusal == nil || ctx.Value(neededKey{}) != nil {
+	if refusal == nil {
+		if bytes := pv.partitionBytes(c); bytes > 0 && !pv.opt.Memory.Reserve(bytes) {
+			return memory.ShortOn(pv.self)
+		}
 		return nil
 	}
 
@@ -72,14 +86,39 @@ func (pv *peerView) admit(ctx context.Context, c meta.Command) error {
 	if !grows {
 		return nil
 	}
-	if only != nil {
-		refusal = nil
-		for i := 0; i < len(only) && refusal == nil; i++ {
-			refusal = pv.checkRoom(memory.Short, only[i])
+	if only == nil {
+		return refusal
+	}
+	for _, node := range only {
+		if err := pv.checkRoom(memory.Short, node); err != nil {
+			return err
 		}
 	}
-	if refusal == nil {
-		return nil
+	return nil
+}
+
+// partitionBytes estimates this broker's memory for the partitions that a command creates. A few bytes of a request can
+// ask for thousands. The few of a queue are left to the measurements.
+func (pv *peerView) partitionBytes(c meta.Command) (bytes int64) {
+	const few, metadataBytes, replicaBytes = 10, 300, 700
+	var partitions [][]int32
+	switch c := c.(type) {
+	case meta.CreateTopic:
+		partitions = c.Partitions
+	case meta.CreateMirroredTopic:
+		partitions = c.Partitions
+	case meta.CreatePartitions:
+		partitions = c.Partitions
 	}
-	return &meta.Error{Code: kerr.PolicyViolation.Code, Message: refusal.Error()}
+	if len(partitions) <= few {
+		return 0
+	}
+
+	for _, nodes := range partitions {
+		bytes += metadataBytes
+		if slices.Contains(nodes, pv.self) {
+			bytes += replicaBytes
+		}
+	}
+	return bytes
 }

@@ -104,7 +104,11 @@ func (n *Node) ReplicaError(t meta.TopicID, p int32) error {
 // that walk all partitions can use it to avoid Partition, which would load the replica.
 func (n *Node) Unwritten(t meta.TopicID, p int32) bool {
 	r, ok := n.replicas.Find(meta.PartitionKey{Topic: t, Partition: p})
-	return ok && r.Partition() == nil && n.replicas.StateOf(r).Rest == replica.RestUnwritten
+	return ok && n.isUnwritten(r)
+}
+
+func (n *Node) isUnwritten(r *replica.Local) bool {
+	return r.Partition() == nil && n.replicas.StateOf(r).Rest == replica.RestUnwritten
 }
 
 // LeadsUnwritten reports whether Unwritten is true, and the replica would lead in the client's epoch if it were loaded.
@@ -112,7 +116,11 @@ func (n *Node) Unwritten(t meta.TopicID, p int32) bool {
 func (n *Node) LeadsUnwritten(t meta.TopicID, p, epoch int32) bool {
 	key := meta.PartitionKey{Topic: t, Partition: p}
 	r, ok := n.replicas.Find(key)
-	if !ok || r.Partition() != nil || !r.Stands.Load() || n.replicas.StateOf(r).Rest != replica.RestUnwritten {
+	if !ok || !n.isUnwritten(r) {
+		return false
+	}
+	n.sleep.settleIfLeader(r)
+	if !r.Stands.Load() || !n.isUnwritten(r) {
 		return false
 	}
 	newest := max(partition.UnwrittenEpoch, n.Image().Appointment(key).Epoch)

@@ -457,7 +457,14 @@ func (s *sleeper) standIfDue(r *replica.Local, p *partition.Partition) {
 	if p.Sleep().Point() == nil || r.Stands.Load() {
 		return
 	}
-	if _, leads := p.Leading(); leads {
+	if _, leads := p.Leading(); !leads {
+		s.settleIfLeader(r)
+	}
+}
+
+// settleIfLeader is standIfDue for a sleeping replica that need not be loaded.
+func (s *sleeper) settleIfLeader(r *replica.Local) {
+	if r.Stands.Load() {
 		return
 	}
 	if l, ok := s.leaderView.Leader(r.Key.Topic, r.Key.Partition); ok && l.Node == s.self {

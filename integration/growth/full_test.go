@@ -82,8 +82,15 @@ func testFullBroker(t *testing.T, kind Kind) {
 	if !k.namesTheCause(err) && !strings.Contains(err.Error(), "limit") && !strings.Contains(err.Error(), "at most") {
 		t.Fatalf("creating %s ended with %v, want a refusal that names its cause", kind, err)
 	}
-	if detail, err := connect().stateFull(); err == nil {
-		t.Log(detail)
+	if k.codeOnly {
+		c := connect()
+		until("the status names the cause", func() error {
+			detail, err := c.stateFull()
+			if err == nil {
+				t.Log(detail)
+			}
+			return err
+		})
 	}
 
 	// The full broker serves new clients, also after a restart.

@@ -29,6 +29,8 @@ const (
 	tightPercent = 70
 	// easePercent is the part of a limit below which its pressure ends.
 	easePercent = 90
+	// reserveSteps is the least number of measurements for which a reservation counts.
+	reserveSteps = 4
 )
 
 // ErrShort is the cause of each refusal of stored state.
@@ -45,9 +47,15 @@ type pressure struct {
 	limited     atomic.Int64
 	replicas    atomic.Int64
 	state       atomic.Int64 // the measured memory that is compared with StateLimit
-	unconfirmed atomic.Bool  // only the last collection has found a higher pressure
+	unconfirmed atomic.Bool  // the next collection may change the pressure, or make room
 
-	readings [2]stateReading // of the last two collections; guarded by admission.mu
+	// admission.mu guards the fields below.
+	readings [2]stateReading // of the last two collections
+	// reserved is what Reserve has granted in the last two periods, the newer last. A period ends with the first
+	// collection after reserveSteps measurements, because the state may be built in the background.
+	reserved [2]int64
+	steps    int  // the measurements in this period
+	refused  bool // Reserve has refused, and collections must end the reservations
 }
 
 // stateReading is what one collection has found outside the buffers.
@@ -61,6 +69,25 @@ type stateReading struct {
 func (p *pressure) read(live, pooled int64) {
 	all := max(live-2*pooled, 0)
 	p.readings = [2]stateReading{p.readings[1], {all: all, state: max(all-p.limited.Load(), 0)}}
+	if p.steps >= reserveSteps {
+		p.reserved = [2]int64{p.reserved[1], 0}
+		p.steps = 0
+		p.refused = p.refused && p.reserved[0] > 0
+	}
+}
+
+// Reserve reports whether the broker has room for state of an estimated size, and counts it until the measurements
+// include it. It is for small requests that create much, of which a burst would outrun the measurements.
+func (b *Budget) Reserve(bytes int64) bool {
+	b.admission.mu.Lock()
+	defer b.admission.mu.Unlock()
+	p := &b.pressure
+	if p.state.Load()+p.reserved[0]+p.reserved[1]+bytes > b.StateLimit() {
+		p.refused = true
+		return false
+	}
+	p.reserved[1] += bytes
+	return true
 }
 
 // judgePressure compares the readings with the limits. The caller holds admission.mu.
@@ -89,7 +116,8 @@ func (b *Budget) judgePressure() {
 		level = Tight
 	}
 	p.level.Store(uint32(level))
-	p.unconfirmed.Store(last > level)
+	p.unconfirmed.Store(last > level || p.refused)
+	p.steps++
 	p.state.Store(min(p.readings[0].state, p.readings[1].state))
 }
 

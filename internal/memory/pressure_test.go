@@ -49,3 +49,23 @@ func TestLoadIsNotTakenForState(t *testing.T) {
 	p.collect(3, 135)
 	p.wantPressure(t, "with many connections, awake replicas and ledgers", Ample)
 }
+
+func TestBurstOfLargeRequestsDoesNotOutrunTheMeasurements(t *testing.T) {
+	p := newProcess()
+	p.collect(2, 30)
+	granted := 0
+	for granted < 100 && p.Reserve(10<<20) {
+		granted++
+	}
+	p.tick(1)
+	if granted != 6 || !p.Strained() {
+		t.Errorf("with 30 of 96 MiB used, %d times 10 MiB were granted and strained is %v, want 6 and true",
+			granted, p.Strained())
+	}
+
+	// The state turns out to be smaller than its estimate.
+	p.collect(3*reserveSteps, 50)
+	if !p.Reserve(10<<20) || p.Strained() {
+		t.Errorf("after the measurements, 10 MiB more were refused or strained is %v, want room", p.Strained())
+	}
+}

@@ -51,21 +51,30 @@ var minListOffsetsVersion = map[int64]int16{
 // leaderOf returns the local replica of a partition if it is the leader in the client's epoch. An epoch of -1 matches
 // any.
 func (s *Server) leaderOf(t *meta.Topic, p, epoch int32) (*partition.Partition, int32, error) {
+	// An unwritten replica is not loaded only to say that it does not lead.
+	if !s.node.LeadsUnwritten(t.ID, p, -1) && s.node.Unwritten(t.ID, p) {
+		return nil, -1, s.whyNotLeading(t, p)
+	}
 	local, ok := s.node.Partition(t.ID, p)
 	if !ok {
 		return nil, -1, partition.ErrNotLeader
 	}
 	if _, leading := local.Leading(); !leading {
-		if l, ok := s.node.Leader(t.ID, p); ok && l.Node == s.node.Self() {
-			return nil, -1, partition.ErrLeaderNotReady
-		}
-		return nil, -1, partition.ErrNotLeader
+		return nil, -1, s.whyNotLeading(t, p)
 	}
 	current, err := local.CheckEpoch(epoch)
 	if err != nil {
 		return nil, current, err
 	}
 	return local, current, nil
+}
+
+// whyNotLeading returns the error for a local replica that does not lead.
+func (s *Server) whyNotLeading(t *meta.Topic, p int32) error {
+	if l, ok := s.node.Leader(t.ID, p); ok && l.Node == s.node.Self() {
+		return partition.ErrLeaderNotReady
+	}
+	return partition.ErrNotLeader
 }
 
 // knownPartition reports whether a topic has a partition.

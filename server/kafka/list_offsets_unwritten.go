@@ -9,6 +9,9 @@ import (
 	"github.com/balsa-broker/balsa/partition"
 )
 
+// confirmsAtOnce bounds the partitions that share a round trip. Each takes memory until it is confirmed.
+const confirmsAtOnce = 5000
+
 // unwrittenOffsets answers ListOffsets for the partitions that were never written, without loading their replicas.
 // Tools ask for all partitions, and loading would multiply their memory.
 type unwrittenOffsets struct {
@@ -43,18 +46,18 @@ func (u *unwrittenOffsets) add(
 // answer has a majority confirm that the partitions are still empty (safety rule 16). It returns the lookups that the
 // replica must answer after all, because it has been loaded meanwhile.
 func (u *unwrittenOffsets) answer(ctx context.Context, s *Server) (left []offsetLookup) {
-	if len(u.keys) == 0 {
-		return nil
-	}
-	for i, err := range s.node.ConfirmUnwritten(ctx, u.keys) {
-		l := u.lookups[i]
-		switch {
-		case !s.node.Unwritten(u.keys[i].Topic, u.keys[i].Partition):
-			left = append(left, l)
-		case err == nil:
-			l.out.Offset, l.out.LeaderEpoch = 0, partition.UnwrittenEpoch
-		default:
-			l.out.ErrorCode = codeOf(partition.ErrNotLeader)
+	for from := 0; from < len(u.keys); from += confirmsAtOnce {
+		keys := u.keys[from:min(from+confirmsAtOnce, len(u.keys))]
+		for i, err := range s.node.ConfirmUnwritten(ctx, keys) {
+			l := u.lookups[from+i]
+			switch {
+			case !s.node.Unwritten(keys[i].Topic, keys[i].Partition):
+				left = append(left, l)
+			case err == nil:
+				l.out.Offset, l.out.LeaderEpoch = 0, partition.UnwrittenEpoch
+			default:
+				l.out.ErrorCode = codeOf(partition.ErrNotLeader)
+			}
 		}
 	}
 	return left

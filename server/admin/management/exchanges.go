@@ -54,7 +54,7 @@ func (a *handlers) listExchanges(r *http.Request, vhost string) (any, error) {
 func describeExchange(vhost, name string, x *meta.Exchange) object {
 	return object{
 		"vhost": vhost, "name": name, "type": x.Type, "durable": x.Durable, "auto_delete": x.AutoDelete, "internal": x.Internal,
-		"arguments": JSONTable(storedArguments(x.Arguments)),
+		"arguments": encodedTable(x.Arguments),
 	}
 }
 

@@ -63,6 +63,21 @@ func (b encodedProperties) MarshalJSON() ([]byte, error) {
 	return json.Marshal(p)
 }
 
+// encodedTable is a stored AMQP table that is decoded only while it is needed, so that a list does not copy all of
+// them.
+type encodedTable string
+
+func (t encodedTable) decode() object { return JSONTable(storedArguments(string(t))) }
+
+// MarshalJSON implements json.Marshaler.
+func (t encodedTable) MarshalJSON() ([]byte, error) { return json.Marshal(t.decode()) }
+
+// storedJSON is like json.RawMessage, but shares the memory of a stored string.
+type storedJSON string
+
+// MarshalJSON implements json.Marshaler.
+func (s storedJSON) MarshalJSON() ([]byte, error) { return []byte(s), nil }
+
 var responseWriters = sync.Pool{New: func() any { return bufio.NewWriterSize(nil, writePiece) }}
 
 // streamed is a result with messages, which the permissions of a list do not filter.

@@ -115,6 +115,9 @@ func field(o object, path string) any {
 	for {
 		name, rest, deeper := strings.Cut(path, ".")
 		v := o[name]
+		if t, ok := v.(encodedTable); ok {
+			v = t.decode()
+		}
 		if !deeper {
 			return v
 		}

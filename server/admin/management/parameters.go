@@ -60,7 +60,7 @@ func globalKey(name string) meta.ParameterKey {
 func globalParameters(img *meta.Image) []object {
 	values := object{clusterNameParameter: img.ClusterName(), clusterIDParameter: img.ClusterID}
 	for _, p := range img.Parameters.Of(meta.GlobalParameter) {
-		values[p.Name] = json.RawMessage(p.Value)
+		values[p.Name] = storedJSON(p.Value)
 	}
 	var list []object
 	for _, name := range slices.Sorted(maps.Keys(values)) {
@@ -74,10 +74,14 @@ func (a *handlers) listGlobalParameters(*http.Request) (any, error) {
 }
 
 func (a *handlers) getGlobalParameter(r *http.Request) (any, error) {
-	for _, p := range globalParameters(a.Node.Image()) {
-		if p["name"] == pathValue(r, "name") {
-			return p, nil
-		}
+	img, name := a.Node.Image(), pathValue(r, "name")
+	switch stored := img.Parameters.Get(globalKey(name)); {
+	case stored != "":
+		return object{"name": name, "value": storedJSON(stored)}, nil
+	case name == clusterNameParameter:
+		return object{"name": name, "value": img.ClusterName()}, nil
+	case name == clusterIDParameter:
+		return object{"name": name, "value": img.ClusterID}, nil
 	}
 	return nil, errNotFound
 }
