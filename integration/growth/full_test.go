@@ -44,8 +44,17 @@ func testFullBroker(t *testing.T, kind Kind) {
 	for name, value := range settings {
 		options.Set = append(options.Set, name+"="+value)
 	}
-	confine := func(c *harness.Cluster) { c.Nodes[0].ConfineForTest(t, limitBytes, true) }
+	hasGroup := false
+	confine := func(c *harness.Cluster) { hasGroup = c.Nodes[0].Confine(limitBytes) }
 	n := harness.StartForTest(t, options, confine).Nodes[0]
+	survives := func() {
+		// The resident size includes the controller's mapped log, which a control group reclaims instead of killing.
+		if !hasGroup {
+			n.CheckPeakForTest(t, limitBytes)
+		} else if !n.Running() {
+			t.Fatal("the broker has ended, want it to survive")
+		}
+	}
 	connect := func() *client {
 		c := newClient(t, n.KafkaAddr, n.HTTPAddr)
 		c.width = basePartitions
@@ -77,7 +86,7 @@ func testFullBroker(t *testing.T, kind Kind) {
 		made = append(made, name)
 		return true, nil
 	})
-	n.CheckPeakForTest(t, limitBytes)
+	survives()
 	t.Logf("%d were created, and then: %.300v", len(made), err)
 	if !k.namesTheCause(err) && !strings.Contains(err.Error(), "limit") && !strings.Contains(err.Error(), "at most") {
 		t.Fatalf("creating %s ended with %v, want a refusal that names its cause", kind, err)
@@ -95,12 +104,12 @@ func testFullBroker(t *testing.T, kind Kind) {
 
 	// The full broker serves new clients, also after a restart.
 	connect().listAll()
-	n.CheckPeakForTest(t, limitBytes)
+	survives()
 	testkit.Must(t, n.Stop())
 	testkit.Must(t, n.Start())
 	until("the broker is ready", func() error { return n.WaitReady(t.Context()) })
 	connect().listAll()
-	n.CheckPeakForTest(t, limitBytes)
+	survives()
 	if k.remove == nil {
 		return
 	}
@@ -115,7 +124,7 @@ func testFullBroker(t *testing.T, kind Kind) {
 	}))
 	c := connect()
 	until("there is room again", func() error { return k.create(c, nameOf(kind, -1)) })
-	n.CheckPeakForTest(t, limitBytes)
+	survives()
 }
 
 // inParallel has each of several clients repeat a step until that returns false or fails. It returns the first error.

@@ -120,8 +120,13 @@ func (s State) ConnectionBytes() int64 { return int64(s.Connections) * connectio
 func (b *Budget) Resize(heap int64, s State) {
 	b.heap.Store(heap)
 	state := s.ReplicaBytes() + s.ConnectionBytes() + b.stored.Load()
-	b.pressure.limited.Store(state - int64(s.AwakeReplicas+s.SleepingReplicas)*sleepingReplicaBytes)
+
+	// Only some of the awake replicas are left out of the stored state. New queues that are written at once would
+	// otherwise be accepted until admission is about to close.
+	awake := min(int64(s.AwakeReplicas)*(awakeReplicaBytes-sleepingReplicaBytes), b.total()/8)
+	b.pressure.limited.Store(awake + s.ConnectionBytes() + b.stored.Load())
 	b.pressure.replicas.Store(int64(s.AwakeReplicas + s.SleepingReplicas))
+
 	a := &b.admission
 	a.unexplained.Store(max(a.unpooled.Load()-emptyBrokerBytes-state, 0) + a.outside.Load())
 
