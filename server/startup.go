@@ -191,6 +191,7 @@ func (p *provisioner) createTopics(ctx context.Context) (failure error) {
 		if existing == nil {
 			missing = append(missing, cluster.TopicSpec{
 				Name: t.Name, Partitions: t.Partitions, ReplicationFactor: t.Replicas, Configs: t.Configs,
+				Needed: true, // A refusal would keep the broker from starting.
 			})
 		} else if differs(existing, t) && p.failure.Load() == nil {
 			p.log.Warn("a configured topic exists with other properties, and stays unchanged", "topic", t.Name)
