@@ -65,7 +65,8 @@ const featuresEvery = 2 * time.Second
 // UpdateFeatures changes the finalized levels atomically. It returns when they are in effect on every broker.
 func (ad *Admin) UpdateFeatures(ctx context.Context, updates []meta.FeatureUpdate, validateOnly bool) error {
 	img := ad.metadata.Image()
-	if err := cmp.Or(checkStreamPolicies(img, updates), checkSkippedPolicies(img, updates)); err != nil {
+	err := cmp.Or(checkStreamPolicies(img, updates), checkSkippedPolicies(img, updates), checkLimits(img, updates))
+	if err != nil {
 		return err
 	}
 	cmd := meta.UpdateFeatures{Updates: updates}
@@ -115,8 +116,8 @@ func checkStreamPolicies(img *meta.Image, updates []meta.FeatureUpdate) error {
 		meta.TrustLevel, firstFew(policies))}
 }
 
-// checkSkippedPolicies refuses to raise balsa.version to meta.KeptLevel if a queue would then skip its policy and
-// behave differently. It could lose its dead-letter exchange, or get the limits of a lower policy.
+// checkSkippedPolicies refuses to raise balsa.version to meta.KeptLevel if a queue would then skip its policy
+// and behave differently. It could lose its dead-letter exchange, or get the limits of a lower policy.
 func checkSkippedPolicies(img *meta.Image, updates []meta.FeatureUpdate) error {
 	if img.Policies == nil || !raisesTo(img, updates, meta.KeptLevel) {
 		return nil
@@ -134,6 +135,27 @@ func checkSkippedPolicies(img *meta.Image, updates []meta.FeatureUpdate) error {
 	return &meta.Error{Code: meta.ErrFeatureUpdate.Code, Message: fmt.Sprintf(
 		"From balsa.version %d on, a queue skips a policy with a key for another type of queue, as in RabbitMQ: %s. "+
 			"Give each type of queue its own policy with --apply-to, and only the keys of that type.",
+		meta.KeptLevel, firstFew(changes))}
+}
+
+// checkLimits refuses to raise balsa.version to meta.KeptLevel if a queue's length limit would then be lower, and the
+// upgrade could drop messages.
+func checkLimits(img *meta.Image, updates []meta.FeatureUpdate) error {
+	if img.Policies == nil || !raisesTo(img, updates, meta.KeptLevel) {
+		return nil
+	}
+	var changes []string
+	for t := range img.Queues() {
+		if policy := img.LimitDividedAtKeptLevel(t); policy != "" {
+			changes = append(changes, fmt.Sprintf("%q for queue %q in vhost %q", policy, t.Queue.Name, t.Queue.VHost))
+		}
+	}
+	if len(changes) == 0 {
+		return nil
+	}
+	return &meta.Error{Code: meta.ErrFeatureUpdate.Code, Message: fmt.Sprintf(
+		"From balsa.version %d on, the length limit of an operator policy covers all partitions of a queue together, "+
+			"and could drop messages: %s. Delete each such policy, upgrade, and then set it again.",
 		meta.KeptLevel, firstFew(changes))}
 }
 

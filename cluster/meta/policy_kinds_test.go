@@ -52,6 +52,19 @@ func TestSkippingAPolicyWithoutEffectIsNoChange(t *testing.T) {
 	}
 }
 
+func TestUpgradeFindsTheLimitsThatItWouldDivide(t *testing.T) {
+	wide := queueTopic(4, "wide", `{}`)
+	wide.Partitions = [][]int32{{0}, {0}}
+	img := applied(t, withQueuesOfEachType(t, KeptLevel-1), wide)
+	policy := QueuePolicy{ApplyTo: "queues", Definition: `{"max-length":10}`}
+	img = applied(t, img, SetPolicy{QueueName{"/", OperatorPrefix + "cap"}, policy})
+	for queue, want := range map[string]string{"wide": "cap", "classic": ""} {
+		if got := img.LimitDividedAtKeptLevel(img.Topic(queue)); got != want {
+			t.Errorf("the upgrade divides the limit of %q for the queue %s, want %q", got, queue, want)
+		}
+	}
+}
+
 func TestPatternMayBeginWithNegativeLookaheads(t *testing.T) {
 	for pattern, names := range map[string]map[string]bool{
 		`^(?!tmp\.)`:            {"orders": true, "tmp.1": false, "a.tmp.1": true},

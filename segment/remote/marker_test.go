@@ -177,9 +177,15 @@ func TestRuleT4NothingIsDeletedInDoubt(t *testing.T) {
 		deposed.Confirm = func(context.Context) error { return errDoubt }
 		wantError(t, f.sweep(deposed), errDoubt)
 
+		// The newest backup is first so young that it is kept anyway, and then is not.
+		f.store("a/backups/2")
 		if f.sweep(keeping()) == nil {
 			t.Error("a sweep that keeps no backup succeeded")
 		}
-		f.wantStored(true, all...)
+		time.Sleep(2 * remote.Grace)
+		if f.sweep(keeping("a/backups/1")) == nil {
+			t.Error("a sweep that does not keep the newest backup succeeded")
+		}
+		f.wantStored(true, append(all, "a/backups/2")...)
 	})
 }

@@ -37,8 +37,12 @@ func copySettings(
 		}
 		leftOut = append(leftOut, api.MirrorNotice{Kind: "setting", Name: name, Reason: reason})
 	}
-	// A tiered topic has other defaults, which need no overrides either.
-	tiering := map[string]string{config.RemoteStorageEnable: strconv.FormatBool(isTiered(source))}
+	// Some defaults depend on these settings, and need no overrides either.
+	deciding := map[string]string{
+		config.RemoteStorageEnable: strconv.FormatBool(isTiered(source)),
+		"retention.ms":             valueOf(source, "retention.ms"),
+		"cleanup.policy":           valueOf(source, "cleanup.policy"),
+	}
 	for _, from := range withTimestampLimits(source) {
 		if from.Value == nil || from.Name == config.MirrorName {
 			continue
@@ -64,7 +68,7 @@ func copySettings(
 		case s.Check(value) != nil:
 			reason = s.Check(value).Error()
 		case from.Source == kmsg.ConfigSourceDynamicTopicConfig,
-			value != config.InheritedByTopic(name, b) && value != config.InheritedWith(name, tiering, b):
+			value != config.InheritedByTopic(name, b) && value != config.InheritedWith(name, deciding, b):
 			overrides[name] = value
 		}
 		if reason != "" {

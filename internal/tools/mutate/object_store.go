@@ -24,7 +24,12 @@ var ofObjectStore = []removal{
 	},
 	{
 		ti + 4, "a sweep that would keep no backup deletes nothing", "segment/remote",
-		"found && !kept {", "found && !kept && false {",
+		"case !kept:", "case !kept && false:",
+		"segment/remote", "TestRuleT4NothingIsDeletedInDoubt",
+	},
+	{
+		ti + 4, "a sweep that would not keep the newest backup deletes nothing", "segment/remote",
+		"case !s.needed(newest):", "case false:",
 		"segment/remote", "TestRuleT4NothingIsDeletedInDoubt",
 	},
 	{
