@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -85,7 +86,8 @@ func (sv *Surveyor) faultOf(id int32) string {
 	if fault := sv.witness.faultOf(id); fault != "" {
 		return fault
 	}
-	if why := sv.peers.mux.Insecure()[fmt.Sprintf("broker %d", id)]; why != "" && !sv.peers.Broker(id).Ended() {
+	why := cmp.Or(sv.peers.mux.Insecure()[fmt.Sprintf("broker %d", id)], sv.peers.gossip.MismatchOf(id))
+	if why != "" && !sv.peers.Broker(id).Ended() {
 		return "its security settings do not fit those of the cluster (" + why + ")"
 	}
 	if sv.peers.Alive(id) {

@@ -66,6 +66,8 @@ func sender(line string) (string, bool) {
 	return address, true
 }
 
+const processAt = "the process at "
+
 // recordMismatch records that gossip with an address fails, and logs it once a minute. The peer is not called a
 // broker, because a client with the wrong port causes the same errors.
 func (g *Membership) recordMismatch(from, means string) {
@@ -73,10 +75,19 @@ func (g *Membership) recordMismatch(from, means string) {
 	g.mu.Lock()
 	g.refused = refusal{err: err, at: time.Now()}
 	g.mu.Unlock()
-	if g.mismatches.Add("the process at "+from, means) {
+	if g.mismatches.Add(processAt+from, means) {
 		g.log.Error("Broker refused", "err", err)
 	}
 }
 
 // Incompatible returns the brokers with which gossip recently failed because of encryption, with the reasons.
 func (g *Membership) Incompatible() map[string]string { return g.mismatches.Recent() }
+
+// MismatchOf returns why gossip with a broker's last address recently failed because of encryption, or "".
+func (g *Membership) MismatchOf(node int32) string {
+	hint, known := g.Hint(node)
+	if !known {
+		return ""
+	}
+	return g.mismatches.Recent()[processAt+hint.Gossip]
+}

@@ -205,6 +205,7 @@ func TestMistakeRolledBackDiskDoesNotVote(t *testing.T) {
 
 // The second rollback must not reuse the member of the controller group that the first one has made.
 func TestMistakeDiskRolledBackTwice(t *testing.T) {
+	const outdatedFault = "its disk is an older copy, so it does not vote"
 	withSeeds(t, Options{Brokers: 3}, func(s scene) {
 		victim, r := s.shuffled()[0], s.newRecords("orders", 2)
 		r.writeFor(time.Second)
@@ -216,6 +217,13 @@ func TestMistakeDiskRolledBackTwice(t *testing.T) {
 			s.restoreDisk(victim, old)
 			s.must(victim.Start())
 			r.writeFor(time.Second)
+			s.supervise("another broker names the copy", func() error {
+				other := nodeOf(s.Brokers[int(victim.ID)%len(s.Brokers)])
+				if fault := other.Surveys.Safety(s.t.Context()).Of(victim.ID).Fault; fault != outdatedFault {
+					return fmt.Errorf("the fault is %q", fault)
+				}
+				return nil
+			})
 			r.awaitReplicated()
 			id, err := datadir.Read(victim.disk.FS(), victim.disk.Dir())
 			if err != nil || id.Generation != generation {
