@@ -187,7 +187,7 @@ rabbitmq-amqp: build ## run rabbitmq-amqp-go-client's own test suite, for AMQP 1
 	$(CHECK) $@ $@-sasl -- $(RABBITMQ_AMQP)
 
 ##@ Long safety tests
-.PHONY: mutation-tests crash corruption-tests ledger-tests deletions move-tests restart-tests abort-tests restore-tests model-tests parity planned-work overload stored-state bystanders robustness robustness-ci fuzz
+.PHONY: mutation-tests crash corruption-tests ledger-tests deletions move-tests restart-tests abort-tests restore-tests model-tests parity policy-parity planned-work overload stored-state bystanders robustness robustness-ci fuzz
 
 mutation-tests: ## remove each safety rule from the code and check that a test fails (half an hour; RULE=15 or Q1: one rule; PACKAGES=queue: by package; LIST=1: list the tests)
 	$(GO) -C internal/tools run ./mutate $(if $(RULE),-rule $(RULE)) $(if $(PACKAGES),-packages '$(value PACKAGES)') $(if $(LIST),-list)
@@ -234,6 +234,10 @@ model-tests: build ## run the model tests of mirrors, backups, record copies and
 parity: build ## compare the answers to group requests with Apache Kafka's, with TIMES (100) seeds from SEED (1) on (ten minutes; needs mvn)
 	BALSA_BIN=$(or $(BALSA_BIN),$(CURDIR)/$(BALSA)) $(GO) test -tags integration -count=1 -timeout 0 -v ./integration/parity \
 	  -walk.seed $(or $(SEED),1) -walk.count $(or $(TIMES),100) -walk.parallel 3 $(PARITY)
+
+policy-parity: build ## compare policies, declarations and messages with RabbitMQ's, with TIMES (20) seeds from SEED (1) on (minutes; needs micromamba)
+	BALSA_BIN=$(or $(BALSA_BIN),$(CURDIR)/$(BALSA)) $(GO) test -tags integration -count=1 -timeout 0 -v ./integration/parity \
+	  -run TestPolicies -policies.seed $(or $(SEED),1) -policies.count $(or $(TIMES),20)
 
 planned-work: build ## run AMQP 1.0 and ZeroMQ clients through restarts, moves, binds and deletions, with TIMES (10) seeds from SEED (1) on (half an hour; PLANNED="-rounds 1")
 	BALSA_BIN=$(or $(BALSA_BIN),$(CURDIR)/$(BALSA)) $(GO) test -tags integration -count=1 -timeout 0 -v -run '^TestPlannedWork' \

@@ -2,4 +2,6 @@
 // the build tag integration. `make integration` runs them, and `make parity` runs many more seeds.
 //
 // The only differences that may occur are listed in differences_test.go.
+//
+// `make policy-parity` compares policies and their effects on queues with RabbitMQ in the same way.
 package parity

@@ -1,6 +1,7 @@
 package peers
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"fmt"
@@ -20,6 +21,7 @@ const rabbitMQVersion = "4.2.5"
 // RabbitMQOptions configure a cluster of RabbitMQ.
 type RabbitMQOptions struct {
 	Dir        string   // the parent of the data directories and logs
+	Nodes      int      // 0 means three
 	Management bool     // the nodes also run the management plugin
 	Settings   []string // further lines for each node's configuration file
 	// Launcher, if set, starts each node. Its cluster address is the port of Erlang's distribution.
@@ -49,7 +51,7 @@ func InstallRabbitMQ(ctx context.Context) (string, error) {
 	return conda.Install(ctx, "rabbitmq-server=="+rabbitMQVersion)
 }
 
-// NewRabbitMQ starts three nodes of RabbitMQ, and returns when all have joined.
+// NewRabbitMQ starts the nodes of RabbitMQ, and returns when all have joined.
 func NewRabbitMQ(ctx context.Context, o RabbitMQOptions) (*RabbitMQ, error) {
 	prefix, err := InstallRabbitMQ(ctx)
 	if err != nil {
@@ -67,7 +69,7 @@ func NewRabbitMQ(ctx context.Context, o RabbitMQOptions) (*RabbitMQ, error) {
 	}
 	r.launcher = o.Launcher
 	if err = r.prepare(ctx, filepath.Join(prefix, "bin")); err == nil {
-		err = r.AddNodes(ctx, nodes)
+		err = r.AddNodes(ctx, cmp.Or(o.Nodes, nodes))
 	}
 	if err != nil {
 		r.Close()
