@@ -14,6 +14,7 @@ import (
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/service/queue"
 	"github.com/balsa-broker/balsa/service/queue/message"
+	"github.com/balsa-broker/balsa/service/queue/rpc"
 )
 
 // properties are the AMQP properties of a message as JSON.
@@ -124,6 +125,9 @@ func (a *handlers) publish(r *http.Request) (any, error) {
 		case <-r.Context().Done():
 			err = unavailable("the message may or may not be stored: a queue has no leader")
 		}
+	}
+	if errors.Is(err, rpc.ErrQueueFull) { // As in RabbitMQ. A status of 500 would leave open whether it was stored.
+		return nil, badRequest(err.Error())
 	}
 	if err != nil {
 		return nil, err

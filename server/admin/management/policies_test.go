@@ -131,3 +131,12 @@ func TestExchangeNamesItsPolicy(t *testing.T) {
 	expect(t, server, `GET /api/exchanges/%2F/amq.fanout`, 200, `{"policy": "p"}`)
 	expect(t, server, `GET /api/exchanges/%2F/amq.direct`, 200, `{"policy": null}`)
 }
+
+func TestPublishingToAFullQueueIsABadRequest(t *testing.T) {
+	server := start(t)
+	expect(t, server, `PUT /api/queues/%2F/q {"arguments": {"x-max-length": 1, "x-overflow": "reject-publish"}}`,
+		201, ``)
+	const publish = `POST /api/exchanges/%2F/amq.default/publish {"routing_key": "q", "payload": "x"}`
+	expect(t, server, publish, 200, ``)
+	expect(t, server, publish, 400, ``)
+}
