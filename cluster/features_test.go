@@ -256,3 +256,28 @@ func testUpgradeDoesNotChangeTheRetentionOfStreams(t *testing.T) {
 		}
 	}
 }
+
+func TestUpgradeIsRefusedWhileAQueueWouldSkipItsPolicy(t *testing.T) {
+	n := featureNode(t, 1, t.TempDir(), 1, map[string]meta.FeatureRange{meta.FeatureBalsa: {Max: meta.KeptLevel - 1}})
+	waitReady(t, n)
+	testkit.Until(t, "the level", func() bool { return n.Image().Feature(meta.FeatureBalsa) == meta.KeptLevel-1 })
+	q := &meta.Queue{VHost: "/", Name: "jobs", Durable: true}
+	spec := TopicSpec{Name: q.Name, Partitions: 1, ReplicationFactor: 1, Configs: q.TopicConfigs()}
+	key, value := q.Config()
+	spec.Configs[key] = value
+	_, errs := n.Admin.CreateTopics(ctxFor(t), []TopicSpec{spec}, false)
+	testkit.Must(t, errs[0])
+
+	upgrade := []meta.FeatureUpdate{{Name: meta.FeatureBalsa, Level: meta.KeptLevel, Type: meta.Upgrade}}
+	for applyTo, want := range map[string]bool{"queues": true, "quorum_queues": false} {
+		policy := meta.QueuePolicy{ApplyTo: applyTo, Definition: `{"delivery-limit":5,"dead-letter-exchange":"x"}`}
+		set := meta.SetPolicy{Name: meta.QueueName{VHost: "/", Name: "dead"}, Policy: policy}
+		testkit.Must(t, n.Lease.changeEverywhere(ctxFor(t), set))
+		err := n.Admin.UpdateFeatures(ctxFor(t), upgrade, true)
+		const skips = `classic queue "jobs" in vhost "/" would skip policy "dead"`
+		if got := err != nil && strings.Contains(err.Error(), skips); got != want {
+			t.Errorf("with a policy for %s, the upgrade returned %v; want it to name the policy: %t",
+				applyTo, err, want)
+		}
+	}
+}
