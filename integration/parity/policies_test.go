@@ -67,6 +67,8 @@ type policyWalk struct {
 	types  map[string]string // of the declared queues, by name
 	sent   int
 	steps  []string
+	// rejects is true once a policy may have made classic queues reject messages when they are full.
+	rejects bool
 }
 
 func (w *policyWalk) run() {
@@ -85,11 +87,8 @@ func (w *policyWalk) run() {
 		w.settle()
 	}
 
-	for _, name := range slices.Sorted(maps.Keys(w.types)) {
-		if w.types[name] != "stream" {
-			w.get(name, "ack_requeue_false", w.sent+1)
-		}
-	}
+	w.drain("classic")
+	w.drain("quorum")
 	w.get("dead", "ack_requeue_false", w.sent+1)
 	w.both("DELETE", "vhosts/VHOST", nil)
 }
@@ -141,19 +140,39 @@ func (w *policyWalk) setPolicy() {
 			keys["overflow"] = draw(w, "reject-publish", "reject-publish-dlx")
 		}
 	}
+	definition := w.some(3, keys)
+	w.rejects = w.rejects || definition["overflow"] != nil
 	policy := object{
 		"pattern": draw(w, `^[ab]\.`, `^a\.`, `1$`, `^(?!a\.|dead)`), "apply-to": applyTo, "priority": priority,
-		"definition": w.some(3, keys),
+		"definition": definition,
 	}
 	if w.random.IntN(20) == 0 {
 		delete(policy, "pattern")
 	}
-	w.both("PUT", path, policy)
+	w.changePolicy("PUT", path, policy)
 }
 
 func (w *policyWalk) deletePolicy() {
 	path, _ := w.policyPath()
-	w.both("DELETE", path, nil)
+	w.changePolicy("DELETE", path, nil)
+}
+
+// changePolicy avoids a difference that the manual lists. When a policy changes, RabbitMQ trims a classic queue to its
+// limit even if the queue is set to reject new messages instead.
+func (w *policyWalk) changePolicy(method, path string, policy object) {
+	if w.rejects {
+		w.drain("classic")
+	}
+	w.both(method, path, policy)
+}
+
+// drain takes all messages from the queues of a type.
+func (w *policyWalk) drain(kind string) {
+	for _, name := range slices.Sorted(maps.Keys(w.types)) {
+		if w.types[name] == kind {
+			w.get(name, "ack_requeue_false", w.sent+1)
+		}
+	}
 }
 
 func (w *policyWalk) queue() string { return draw(w, slices.Sorted(maps.Keys(w.types))...) }
