@@ -24,7 +24,7 @@ var ofStopping = []removal{
 	},
 	{
 		25, "a drain through an older broker asks the others", "cli/cluster",
-		"action == api.Drain &&", "false &&",
+		"action == api.Drain && operations.ConfirmDrain(", "false && operations.ConfirmDrain(",
 		"cli/clitest", "TestRule25DrainThroughAnOlderBroker",
 	},
 	{
