@@ -181,12 +181,13 @@ func testThreeBrokersFailOver(t *testing.T) {
 	testkit.Until(t, "the dead broker's partitions are led", func() bool {
 		return !nodes[0].Alive(3) && !nodes[1].Alive(3) && led(topic, nodes[:2]...)
 	})
-	t.Logf("all led again after %v", time.Since(start))
-	for p := range topic.Partitions {
-		if l, ok := nodes[0].Leader(topic.ID, int32(p)); !ok || l.Node == 3 {
-			t.Fatalf("partition %d: %+v", p, l)
-		}
+	for p := range topic.Partitions { // the stand-ins are chosen a moment after a broker counts as down
+		testkit.Until(t, fmt.Sprint("another broker leads partition ", p), func() bool {
+			l, ok := nodes[0].Leader(topic.ID, int32(p))
+			return ok && l.Node != 3
+		})
 	}
+	t.Logf("all led again after %v", time.Since(start))
 	testkit.Until(t, "the dead broker is fenced", func() bool { return !nodes[0].Image().Unfenced(3) })
 	testkit.Until(t, "a controller", func() bool { return nodes[0].Controller() != 3 && nodes[0].Controller() > 0 })
 }

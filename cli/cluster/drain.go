@@ -94,7 +94,7 @@ func brokerAction(c *cli.Context, action api.BrokerAction) error {
 		if err := followBrokers(c, client, action, []*api.BrokerState{s}); err != nil {
 			return err
 		}
-		if action == api.Drain && s.Temporary > 0 && s.Alive {
+		if s.Temporary > 0 && s.Alive && action == api.Drain {
 			warnOfTemporary(c, client, node)
 		}
 		return nil
