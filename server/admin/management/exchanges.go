@@ -54,7 +54,7 @@ func (a *handlers) listExchanges(r *http.Request, vhost string) (any, error) {
 func describeExchange(vhost, name string, x *meta.Exchange) object {
 	return object{
 		"vhost": vhost, "name": name, "type": x.Type, "durable": x.Durable, "auto_delete": x.AutoDelete, "internal": x.Internal,
-		"arguments": encodedTable(x.Arguments),
+		"arguments": lazy(func() any { return JSONTable(storedArguments(x.Arguments)) }),
 	}
 }
 

@@ -63,14 +63,11 @@ func (b encodedProperties) MarshalJSON() ([]byte, error) {
 	return json.Marshal(p)
 }
 
-// encodedTable is a stored AMQP table that is decoded only while it is needed, so that a list does not copy all of
-// them.
-type encodedTable string
-
-func (t encodedTable) decode() object { return JSONTable(storedArguments(string(t))) }
+// lazy is a field that is decoded from the metadata only while it is needed, so that a list does not copy all of them.
+type lazy func() any
 
 // MarshalJSON implements json.Marshaler.
-func (t encodedTable) MarshalJSON() ([]byte, error) { return json.Marshal(t.decode()) }
+func (l lazy) MarshalJSON() ([]byte, error) { return json.Marshal(l()) }
 
 // storedJSON is like json.RawMessage, but shares the memory of a stored string.
 type storedJSON string

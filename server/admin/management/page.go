@@ -115,8 +115,8 @@ func field(o object, path string) any {
 	for {
 		name, rest, deeper := strings.Cut(path, ".")
 		v := o[name]
-		if t, ok := v.(encodedTable); ok {
-			v = t.decode()
+		if value, ok := v.(lazy); ok {
+			v = value()
 		}
 		if !deeper {
 			return v

@@ -99,7 +99,8 @@ func (a *handlers) setVHost(r *http.Request, v *virtualHost) (skipped bool, err 
 func vhostDefinition(img *meta.Image, name string) object {
 	s := img.VHostSettings(name)
 	metadata := object{
-		"description": s.Description, "tags": append([]string{}, s.Tags...), "default_queue_type": cmp.Or(s.DefaultQueueType, noDefaultType),
+		"description": lazy(func() any { return img.VHostSettings(name).Description }),
+		"tags":        append([]string{}, s.Tags...), "default_queue_type": cmp.Or(s.DefaultQueueType, noDefaultType),
 		"protected_from_deletion": s.Protected,
 	}
 	o := maps.Clone(metadata)

@@ -116,4 +116,10 @@ func (s *State) Replay(r coordinator.Record, at coordinator.Position) {
 func (*State) EndTxn(int64, int16, bool) {}
 
 // Bytes returns the approximate memory of the state.
-func (s *State) Bytes() int64 { return int64(s.Len()) * 400 }
+func (s *State) Bytes() (n int64) {
+	const txnBytes = 300
+	for id := range s.txns {
+		n += txnBytes + int64(len(id))
+	}
+	return n
+}

@@ -303,7 +303,8 @@ func TestNamesWithLineBreaks(t *testing.T) {
 	_, err := s.DeclareQueue(ctx, Declare{VHost: "/", Name: "orders\r"})
 	WantRefusal(t, err, refusal.Invalid, "line break")
 	WantRefusal(t, s.DeclareExchange(ctx, Exchange{VHost: "/", Name: "orders\n", Type: "topic"}), refusal.Invalid, "line break")
-	Succeeds(t, topology.Create(s.Topology, ctx, &meta.Queue{VHost: "/", Name: "old\n", Durable: true})) // as an older version did
+	old := &meta.Queue{VHost: "/", Name: "old\n", Durable: true} // as an older version created it
+	Succeeds(t, topology.Create(s.Topology, ctx, old, false))
 	for name, want := range map[string]string{"or\r\nders\n": "orders", "old\n": "old\n"} {
 		if got := s.CleanName("/", name); got != want {
 			t.Errorf("%q becomes %q, want %q", name, got, want)
