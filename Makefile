@@ -246,7 +246,7 @@ planned-work: build ## run AMQP 1.0 and ZeroMQ clients through restarts, moves, 
 overload: ## flood three brokers that have slow disks and little memory (minutes; OVERLOAD="-limits 192 -sync 1s")
 	$(GO) test -tags integration -count=1 -v -timeout 0 -run Fit ./integration/overload -phase 20s $(OVERLOAD)
 
-stored-state: build ## fill a broker of 256 MiB with each kind of state, list it, restart and delete it (half an hour; KINDS=bindings,offsets)
+stored-state: build ## fill a broker of 256 MiB with each kind of state, list it, restart and delete it (minutes for each kind; KINDS=bindings,offsets)
 	BALSA_BIN=$(or $(BALSA_BIN),$(CURDIR)/$(BALSA)) $(GO) test -tags integration -count=1 -v -timeout 0 -run FullBroker \
 	  ./integration/growth -fill $(or $(KINDS),all)
 
