@@ -22,6 +22,9 @@ func (i *Image) servesRocketMQ(q *Queue) bool {
 		t := i.Queue(DefaultVHost, target)
 		return t != nil && (t.Queue == nil || i.servesRocketMQ(t.Queue)) // policies spare Kafka topics too
 	}
+	if strings.HasPrefix(q.Name, "%FAILED%") && i.Feature(FeatureBalsa) >= KeptLevel {
+		return true // it has copies of Kafka records, which a dead-letter exchange would show to other users
+	}
 	return q.Stream || q.BrokerOnly
 }
 

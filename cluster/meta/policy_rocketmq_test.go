@@ -28,3 +28,14 @@ func TestPolicyAppliesToRocketMQOnlyByName(t *testing.T) {
 		}
 	}
 }
+
+func TestPolicyAppliesToTheFailedRecordsOfATopicOnlyByName(t *testing.T) {
+	img := applied(t, atLevel(t, KeptLevel), queueTopic(1, "q", `{"name":"%FAILED%renders"}`))
+	for _, c := range []struct{ pattern, want string }{{".*", ""}, {"^%FAILED%", "p"}} {
+		policy := QueuePolicy{Pattern: c.pattern, ApplyTo: "all", Definition: `{"dead-letter-exchange":"shared"}`}
+		img = applied(t, img, SetPolicy{Name: QueueName{"/", "p"}, Policy: policy})
+		if got, _ := img.PolicyOf(img.Queue("/", "%FAILED%renders")); got != c.want {
+			t.Errorf("with the pattern %s, the queue has the policy %q, want %q", c.pattern, got, c.want)
+		}
+	}
+}

@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/service/queue/options"
 	"github.com/balsa-broker/balsa/service/queue/topology"
 )
 
@@ -40,6 +41,10 @@ func (r resource) origin(img *meta.Image) (from resource, derived bool) {
 // isForeign reports whether a resource holds the messages of a protocol other than AMQP: a plain topic, a queue of
 // RocketMQ, or a queue that is derived from either. Grants for all queues do not cover it.
 func (r resource) isForeign(img *meta.Image) bool {
+	// The name alone decides, because such a queue outlasts its topic, and a client could declare it before the broker.
+	if r.queue.VHost == meta.DefaultVHost && strings.HasPrefix(r.queue.Name, options.FailedPrefix) {
+		return true
+	}
 	if r.topic == nil {
 		return false
 	}

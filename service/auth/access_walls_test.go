@@ -35,6 +35,7 @@ func walled(t testing.TB, rules []string, parameters ...meta.Parameter) *Guard {
 		{"dlq-2", "/", "%DLQ%group"},
 		{"retry", "/", "%RETRY%group"},
 		{"delay", "/", "%DELAY%ledger"},
+		{"failed", "/", "%FAILED%deleted"},
 	} {
 		topics = append(topics, &meta.Topic{Name: q[0], Queue: &meta.Queue{VHost: q[1], Name: q[2]}})
 	}
@@ -90,6 +91,16 @@ func checkClaims(t *testing.T, g *Guard, given any, claims string) {
 		if got == refused {
 			t.Errorf("with %+v, this is not true: %s", given, claim)
 		}
+	}
+}
+
+func TestGrantForAllQueuesCoversNoCopiesOfATopic(t *testing.T) {
+	for rule, claims := range map[string]string{
+		"allow ann all balsa:vhost:/:*": "!create queue / %FAILED%ledger, !read queue / %FAILED%ledger, " +
+			"!read queue / %FAILED%deleted, !read topic failed",
+		"allow ann all balsa:queue:/:%FAILED%deleted": "read queue / %FAILED%deleted",
+	} {
+		checkClaims(t, walled(t, []string{rule}), rule, claims)
 	}
 }
 

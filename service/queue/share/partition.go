@@ -3,6 +3,7 @@ package share
 import (
 	"time"
 
+	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/drops"
 	"github.com/balsa-broker/balsa/internal/iolock"
 	"github.com/balsa-broker/balsa/service/queue/host"
@@ -112,7 +113,9 @@ func (b *sharePartition) fail(s span, set *settings) {
 // archive ensures that records are never delivered again. If they have a dead-letter destination, the records stay in
 // the ledger until they are written to it.
 func (b *sharePartition) archive(s span, why status, set *settings) {
-	kept := set.DeadLetterTopic != "" || (why == exhausted && set.DefaultLimit)
+	// Older brokers would not apply the deny rules of a topic to its %FAILED% queue.
+	protected := b.l.s.node.Image().Feature(meta.FeatureBalsa) >= meta.KeptLevel
+	kept := set.DeadLetterTopic != "" || (why == exhausted && set.DefaultLimit && protected)
 	if !kept {
 		b.countSkipped(why, s.size())
 		b.settle(s.first, s.last)
