@@ -8,6 +8,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/testbed"
+	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/drops"
 	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/internal/testkit"
@@ -152,6 +153,67 @@ func TestUpgradeKeepsTheTTLOfABacklogAndStartsToKeepFailedMessages(t *testing.T)
 		time.Sleep(2 * time.Minute)
 		WantDeadLetter(t, GetOne(t, b.Service, "dead", Acked), "old", "wait", "expired")
 		WantDeadLetter(t, GetOne(t, b.Service, "%DLQ%work", Acked), "poison", "work", "delivery_limit")
+	})
+}
+
+func TestBacklogKeepsItsTTLIfItsLeaderMissesTheUpgrade(t *testing.T) {
+	for _, restored := range []bool{false, true} {
+		t.Run(fmt.Sprint("restored=", restored), func(t *testing.T) {
+			testbed.Simulate(t, func(t *testing.T) { testBacklogKeepsItsTTL(t, restored) })
+		})
+	}
+}
+
+func testBacklogKeepsItsTTL(t *testing.T, restored bool) {
+	brokers := ClusterAt(t, 3, meta.KeptLevel-1)
+	for _, b := range brokers {
+		b.RestartUpgraded(t, len(brokers))
+	}
+	s := brokers[0].Service
+	DeclareWithDLQ(t, s, "wait", fieldtable.Table{})
+	setPolicy(t, s, "wait", false, map[string]any{"message-ttl": 120_000})
+	PublishBodies(t, s, "wait", "", "old")
+	if restored {
+		Configure(t, s, "wait", config.RestoreHold, config.HoldExpiry)
+	}
+
+	// The leader's queue engine stops before the upgrade, and its successor is elected afterward.
+	old := LeaderOf(t, brokers, KeyOf(s, "wait"))
+	other := brokers[old.ID%3]
+	time.Sleep(time.Second)
+	old.Stop()
+	other.RaiseLevel(t)
+	if restored { // a restored cluster has not seen the policies of the backup's version
+		policy := meta.QueuePolicy{Pattern: "^none$", ApplyTo: "all", Definition: `{"max-length":1}`}
+		set := meta.SetPolicy{Name: meta.QueueName{VHost: "/", Name: "unrelated"}, Policy: policy}
+		Succeeds(t, other.Node.Metadata.Change(t.Context(), set)...)
+	}
+	old.Kill()
+
+	time.Sleep(time.Minute)
+	if restored {
+		Configure(t, other.Service, "wait", config.RestoreHold, config.HoldNone)
+	}
+	time.Sleep(2 * time.Minute)
+	WantDeadLetter(t, GetOne(t, other.Service, "dead", Acked), "old", "wait", "expired")
+}
+
+func TestTemporaryQueueLeavesNoQueueBehindWhenItsPolicyIsDeleted(t *testing.T) {
+	testbed.Simulate(t, func(t *testing.T) {
+		s := OneBroker(t, meta.BalsaLevel)
+		_, err := s.DeclareQueue(t.Context(), Declare{VHost: "/", Name: "replies", Exclusive: true, Owner: "client"})
+		testkit.Must(t, err)
+		setPolicy(t, s, "replies", false, map[string]any{"message-ttl": 1, "dead-letter-exchange": "none"})
+		PublishBodies(t, s, "replies", "", "m")
+		l := LeadershipNamed(t, s, "replies")
+		testkit.Until(t, "the dead letter waits", func() bool { return l.Report().Stalled != "" })
+
+		Succeeds(t, s.DeletePolicy(t.Context(), "/", "replies"))
+		time.Sleep(5 * time.Second)
+		if s.Node.Image().Queue("/", "%DLQ%replies") != nil {
+			t.Fatal("the temporary queue has got a durable dead-letter queue")
+		}
+		wantDropped(t, s, "replies", "dead_letter_refused:1 ")
 	})
 }
 

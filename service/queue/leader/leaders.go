@@ -59,6 +59,9 @@ type Leaders struct {
 	partialBatches  partialBatches
 	volumes         volumes
 
+	// policiesBeforeKept has the last policies that Maintain has seen below meta.KeptLevel; see predateKeptLevel.
+	policiesBeforeKept atomic.Pointer[meta.Policies]
+
 	visits   visits
 	sleepers sleepers
 

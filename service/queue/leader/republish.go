@@ -112,6 +112,12 @@ func (l *Leadership) republish(limits *options.Queue, confirm *republication) {
 		return
 	}
 	// Without a dead-letter exchange, the message has reached the default delivery limit, or its policy was deleted.
+	// A temporary queue has no such limit, and must not leave a durable queue behind.
+	if !limits.DeadLetters && l.temporary {
+		l.countDropped(drops.DeadLetterRefused, 1)
+		confirm.settle()
+		return
+	}
 	if confirm.destination == toOwnQueue || !limits.DeadLetters {
 		limits = limits.WithOwnDLQ(l.name().Name)
 	}

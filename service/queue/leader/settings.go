@@ -2,6 +2,7 @@ package leader
 
 import (
 	"context"
+	"slices"
 	"sync"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
@@ -40,16 +41,59 @@ func (l *Leadership) initSettings() {
 	if !l.s.Serving() || l.log.Sleep().Asleep() {
 		return // before the broker serves, a queue is being reopened, so it is not new
 	}
-	limits := options.ForQueue(l.s.Node.Image(), l.key.Topic)
+	img := l.s.Node.Image()
+	limits := options.ForQueue(img, l.key.Topic)
 	if limits == nil {
 		return
 	}
 	l.maintenance.limits.Store(limits)
-	var commands []ledger.Command
-	l.View(func(state *ledger.Ledger) { commands = limits.Changes(state) })
-	if len(commands) > 0 {
+	l.maintenance.backlogTTL = l.inheritedTTL(img, limits) // no other goroutine knows l yet
+	if commands := l.settingChanges(limits); len(commands) > 0 {
 		l.submit(&proposal{commands: commands})
 	}
+}
+
+// inheritedTTL returns maintenance.backlogTTL for a new leader. A ledger without TTLs may have been stored below
+// meta.KeptLevel, or the policy may be newer than its messages. The result is nil unless the former is known or likely.
+func (l *Leadership) inheritedTTL(img *meta.Image, limits *options.Queue) *int64 {
+	// A restore does not tell the version of its backup. The hold shows the effect of the TTL before it has any.
+	if limits.LogsTTL && limits.PolicyTTL >= 0 && (limits.OnHold || l.s.predateKeptLevel(policiesOf(img))) {
+		return &limits.PolicyTTL
+	}
+	return nil
+}
+
+// predateKeptLevel reports whether this broker has seen the same policies below meta.KeptLevel.
+func (s *Leaders) predateKeptLevel(policies *meta.Policies) bool {
+	before := s.policiesBeforeKept.Load()
+	if before == nil || before == policies {
+		return before != nil
+	}
+
+	// The upgrade itself replaces the pointer. The result is kept, so that the policies are compared only once.
+	names := policies.Names()
+	differs := func(name meta.QueueName) bool { return before.Get(name) != policies.Get(name) }
+	if len(names) != len(before.Names()) || slices.ContainsFunc(names, differs) {
+		s.policiesBeforeKept.Store(nil)
+		return false
+	}
+	s.policiesBeforeKept.Store(policies)
+	return true
+}
+
+// settingChanges returns the commands that give the ledger the wanted settings. The caller holds settingsMu.
+func (l *Leadership) settingChanges(limits *options.Queue) (commands []ledger.Command) {
+	l.View(func(state *ledger.Ledger) {
+		// Messages from before the upgrade keep the TTL that their policy had then.
+		if backlog := l.maintenance.backlogTTL; limits.LogsTTL && backlog != nil && state.TTLs() == nil {
+			commands = []ledger.Command{
+				{Kind: ledger.Set, Setting: ledger.BacklogTTL, Value: *backlog},
+				{Kind: ledger.Set, Setting: ledger.TTL, Value: limits.PolicyTTL},
+			}
+		}
+		commands = append(commands, limits.Changes(state)...)
+	})
+	return commands
 }
 
 // settingsLogged reports whether the ledger's settings reflect the newest policies that this broker knows.
@@ -70,13 +114,7 @@ func (l *Leadership) syncSettings() *options.Queue {
 		return limits
 	}
 
-	// Messages from before the upgrade keep the TTL that their policy had then.
-	var commands []ledger.Command
-	if limits.LogsTTL && t.backlogTTL != nil {
-		commands = append(commands, ledger.Command{Kind: ledger.Set, Setting: ledger.BacklogTTL, Value: *t.backlogTTL})
-		commands = append(commands, ledger.Command{Kind: ledger.Set, Setting: ledger.TTL, Value: limits.PolicyTTL})
-	}
-	l.View(func(state *ledger.Ledger) { commands = append(commands, limits.Changes(state)...) })
+	commands := l.settingChanges(limits)
 	if len(commands) > 0 && l.propose(&proposal{commands: commands}) != nil {
 		return limits
 	}
@@ -110,6 +148,9 @@ func (l *Leadership) parseOptionsLocked() (*options.Queue, *meta.Policies) {
 		limits := options.ForQueue(img, l.key.Topic)
 		if limits == nil {
 			return t.limits.Load(), nil
+		}
+		if t.limits.Load() == nil {
+			t.backlogTTL = l.inheritedTTL(img, limits)
 		}
 		l.noteNewOptionsLocked(t.limits.Load(), limits)
 		t.logged.Store(nil)

@@ -81,6 +81,9 @@ func (s *Leaders) Maintain() {
 	if !r.leased {
 		s.sleepers.unleased.Store(new(r.now))
 	}
+	if img.Feature(meta.FeatureBalsa) < meta.KeptLevel {
+		s.policiesBeforeKept.Store(r.policies)
+	}
 	if lost := s.gatewayLost(r.now); lost || r.policies != s.visits.policies {
 		s.visits.policies = r.policies
 		for _, l := range s.all() {

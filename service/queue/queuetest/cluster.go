@@ -65,12 +65,24 @@ func (b *Broker) Kill() {
 // Upgrade restarts the only broker of a cluster from ClusterAt with this version, and then raises the feature level.
 func (b *Broker) Upgrade(t testing.TB) {
 	t.Helper()
+	b.Join = nil
+	b.RestartUpgraded(t, 1)
+	b.RaiseLevel(t)
+}
+
+// RestartUpgraded restarts a broker from ClusterAt with this version. The cluster has the given size.
+func (b *Broker) RestartUpgraded(t testing.TB, size int) {
+	t.Helper()
 	b.Kill()
-	b.features, b.Join = nil, nil
-	b.Boot(t, 1)
+	b.features = nil
+	b.Boot(t, size)
 	clustertest.WaitReady(t, b.Node)
 	time.Sleep(10 * time.Second) // an operator is slower than the maintenance of the queues
+}
 
+// RaiseLevel raises the feature level to that of this version.
+func (b *Broker) RaiseLevel(t testing.TB) {
+	t.Helper()
 	update := []meta.FeatureUpdate{{Name: meta.FeatureBalsa, Level: meta.BalsaLevel, Type: meta.Upgrade}}
 	testkit.UntilOK(t, "the upgrade", func() error { return b.Node.Admin.UpdateFeatures(t.Context(), update, false) })
 }
