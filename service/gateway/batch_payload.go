@@ -188,12 +188,14 @@ func (p *wholeBatch) showSender() error {
 
 func (p *wholeBatch) store([]router.Target) error {
 	// This broker is the leader, so it applies the rules for the final batch.
-	delayed, err := producer.CheckDelays(p.topic(), p.batch)
-	if err != nil {
-		return refuseBatch(err)
-	}
-	if delayed && !p.w.s.g.o.Batches.ExpectAdmission(p.to.key()) {
-		return errNotLedHere
+	if p.info.HasHeaders { // other batches need not be decompressed again
+		delayed, err := producer.CheckDelays(p.topic(), p.batch)
+		if err != nil {
+			return refuseBatch(err)
+		}
+		if delayed && !p.w.s.g.o.Batches.ExpectAdmission(p.to.key()) {
+			return errNotLedHere
+		}
 	}
 	if check := p.w.s.g.o.Batches.CheckLedgerRoom; check != nil && p.topic().HasLedger() {
 		if err := check(p.to.key(), p.batch); err != nil {
