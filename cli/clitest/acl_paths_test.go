@@ -254,3 +254,17 @@ func TestChangesLeaveAuditLines(t *testing.T) {
 		t.Error("the deletion of something that does not exist is logged")
 	}
 }
+
+func TestDeclaringATopicAsAStreamChangesItsRetentionOnlyWithAlterConfigs(t *testing.T) {
+	t.Parallel()
+	s := newACLStage(t)
+	s.must("topic create payments -p 1")
+	for _, operations := range []string{"create", "create,alter-configs"} {
+		s.setRules(false, "acl allow alice "+operations+" --topic payments")
+		s.check(s.declare("alice", "/", "payments", amqp.Table{"x-queue-type": "stream"}))
+		described := strings.Join(strings.Fields(s.must("topic describe payments")), " ")
+		if got, want := strings.Contains(described, "retention.ms -1"), operations != "create"; got != want {
+			t.Errorf("after a declaration with %s, unlimited retention is %t, want %t", operations, got, want)
+		}
+	}
+}

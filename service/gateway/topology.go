@@ -107,6 +107,10 @@ func (s *Session) DeclareQueue(ctx context.Context, d queue.Declare) (info queue
 				return err
 			}
 		}
+		if t := s.g.o.Image().Queue(d.VHost, d.Name); t != nil && t.Queue == nil && !d.Passive {
+			alter := auth.OnQueue(kmsg.ACLOperationAlterConfigs, d.VHost, d.Name)
+			d.KeepsSettings = !s.administers && !s.g.o.Guard.Permits(s.client.Identity, alter)
+		}
 		info, err = s.g.o.Queues.DeclareQueue(ctx, d)
 		if !d.Passive {
 			x.queue = info.Name // The broker may have chosen it.

@@ -33,6 +33,8 @@ type Declare struct {
 	Passive, Durable, Exclusive, AutoDelete bool
 	Arguments                               fieldtable.Table
 	Owner                                   string // the client's connection, which owns an exclusive queue
+	// KeepsSettings is set if the client may not change the settings of the Kafka topic that has this name.
+	KeepsSettings bool
 
 	// byBroker is set for a %DLQ% or %DELAY% queue that the broker declares. The default queue type and the limit on
 	// the number of queues do not apply to it.

@@ -112,6 +112,11 @@ func (s *Topology) keepRecords(ctx context.Context, topic *meta.Topic, d Declare
 	if len(changes) == 0 {
 		return nil
 	}
+	if d.KeepsSettings {
+		s.Log.Warn("A topic was declared as a stream, but keeps its retention, because the client lacks AlterConfigs",
+			"topic", topic.Name)
+		return nil
+	}
 
 	if err := s.Node.Admin.AlterConfigs(ctx, cluster.ResourceTopic, topic.Name, changes, false); err != nil {
 		return refusal.Of(err)
