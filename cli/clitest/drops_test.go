@@ -1,9 +1,11 @@
 package clitest
 
 import (
+	"errors"
 	"testing"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/balsa-broker/balsa/internal/testkit"
@@ -29,6 +31,68 @@ func TestStatusAndDescribeShowDroppedMessages(t *testing.T) {
 	}
 	testkit.Must(t, ch.Close())
 	c.must("cluster status", "2 at queue short", "2 at exchange amq.fanout")
+}
+
+func TestRefusalIsCountedOnlyIfThePublisherDoesNotLearnOfIt(t *testing.T) {
+	t.Parallel()
+	address, _ := runBroker(t, nil)
+	c := commands{t, address}
+	c.must("queue declare full -a x-max-length=0 -a x-overflow=reject-publish")
+	conn, err := amqp.Dial("amqp://" + address)
+	testkit.Must(t, err)
+	defer conn.Close()
+	open := func() *amqp.Channel {
+		ch, err := conn.Channel()
+		testkit.Must(t, err)
+		return ch
+	}
+
+	confirmed := open()
+	testkit.Must(t, confirmed.Confirm(false))
+	outcome, err := confirmed.PublishWithDeferredConfirm("", "full", false, false, amqp.Publishing{})
+	testkit.Must(t, err)
+	transactional := open()
+	testkit.Must(t, transactional.Tx())
+	testkit.Must(t, transactional.Publish("", "full", false, false, amqp.Publishing{}))
+	if outcome.Wait() || transactional.TxCommit() == nil {
+		t.Fatal("a full queue has accepted a message")
+	}
+
+	plain := open()
+	for range 3 {
+		testkit.Must(t, plain.Publish("", "full", false, false, amqp.Publishing{}))
+	}
+	c.awaits("queue describe full", "dropped since the brokers started: 3 refused")
+	c.must("queue describe full", "dropped since the brokers started: 3 refused")
+}
+
+func TestKafkaProducerDelaysARecordInAnyQueue(t *testing.T) {
+	t.Parallel()
+	address, _ := runBroker(t, nil)
+	c := commands{t, address}
+	c.must("queue declare jobs")
+	cl, err := kgo.NewClient(kgo.SeedBrokers(address), kgo.DefaultProduceTopic("jobs"))
+	testkit.Must(t, err)
+	defer cl.Close()
+	produce := func(value, delay string) error {
+		headers := []kgo.RecordHeader{{Key: "trace"}, {Key: "balsa-delay", Value: []byte(delay)}}
+		return cl.ProduceSync(t.Context(), &kgo.Record{Value: []byte(value), Headers: headers}).FirstErr()
+	}
+
+	testkit.Must(t, produce("later", "3600000"))
+	testkit.Must(t, produce("now", "0"))
+	if err := produce("invalid", "soon"); !errors.Is(err, kerr.InvalidRecord) {
+		t.Errorf("a record with an invalid delay got %v, want %v", err, kerr.InvalidRecord)
+	}
+	c.awaits("queue list", "jobs classic 1 1")
+	c.must("get jobs", "now")
+}
+
+func TestStreamOfAZeroMQEndpointKeepsItsMessages(t *testing.T) {
+	t.Parallel()
+	c, _, port := withZeroMQ(t)
+	c.must("zeromq bind " + port + " --stream events")
+	c.must("topic describe events", "retention.ms -1")
 }
 
 func TestLookingAtAMessageIsNoFailedDelivery(t *testing.T) {

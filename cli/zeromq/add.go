@@ -186,16 +186,18 @@ func createQueue(ctx context.Context, c *cli.Context, adm operations.Client, nam
 	return nil
 }
 
-// createStream creates a plain topic, because a declared stream would keep its messages forever. The topic has the size
-// limit of a declared stream.
+// createStream creates a plain topic with the size limit and the unlimited retention of a declared stream.
 func createStream(ctx context.Context, c *cli.Context, adm operations.Client, name meta.QueueName) error {
-	const sizeLimit = "max.message.bytes"
-	declared := meta.Queue{Stream: true}
-	configs := map[string]*string{sizeLimit: new(declared.TopicConfigs()[sizeLimit])}
+	declared := (&meta.Queue{Stream: true}).TopicConfigs()
+	configs := map[string]*string{}
+	for _, setting := range []string{"max.message.bytes", "retention.ms", "retention.bytes"} {
+		configs[setting] = new(declared[setting])
+	}
 	if _, err := adm.CreateTopic(ctx, 1, -1, configs, name.Resource()); err != nil {
 		return err
 	}
 
-	base.Notef(c, "created %q with the default retention", name.Name)
+	base.Notef(c, "created %q; it keeps all messages until you set retention.ms on the topic %s",
+		name.Name, name.Resource())
 	return nil
 }

@@ -44,7 +44,7 @@ var reasons = [reasonsEnd]struct {
 	Purged:            {"purged", Routine, "they were purged or cancelled"},
 	QueueDeleted:      {"queue_deleted", Routine, "their queue was deleted"},
 	Unroutable:        {"unroutable", Notable, "no binding or queue matched them, and they were not mandatory"},
-	Refused:           {"refused", Notable, "they were refused, and came from a ZeroMQ socket"},
+	Refused:           {"refused", Notable, "they were refused, and their publisher gets no confirms"},
 	ReplyLost:         {"reply_lost", Notable, "they were direct replies, and their client was gone or not reading"},
 	DeadLetterRefused: {"dead_letter_refused", Unwanted, "their dead-letter target is missing or refused them"},
 	DeadLetterCycle:   {"dead_letter_cycle", Unwanted, "dead-lettering would have sent them in a circle"},

@@ -23,6 +23,7 @@ type confirms struct {
 	early   []uint64 // tags answered out of order and not yet written
 	written int      // out-of-order confirms written since the last call of compact
 	failed  bool     // a message was refused
+	commits bool     // the messages belong to a transaction, whose commit reports a refusal
 }
 
 // published is an entry of confirms.window.
@@ -42,6 +43,13 @@ const (
 )
 
 func newConfirms(ch *channel, on bool) *confirms { return &confirms{ch: ch, on: on} }
+
+// Silent implements message.SilentConfirmer.
+func (c *confirms) Silent(uint64) bool {
+	c.ch.c.Mu.Lock()
+	defer c.ch.c.Mu.Unlock()
+	return !c.on && !c.commits
+}
 
 // Confirmed implements queue.Confirmer.
 func (c *confirms) Confirmed(tags []uint64, err error) {

@@ -93,6 +93,7 @@ func (ch *channel) commit(id wire.MethodID) error {
 
 		c.Mu.Lock()
 		ch.confirms = newConfirms(ch, false)
+		ch.confirms.commits = true
 		c.Mu.Unlock()
 		for i := range tx.messages {
 			if err := ch.route(writer, &tx.messages[i].message, tx.messages[i].mandatory); err != nil {

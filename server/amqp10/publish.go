@@ -133,6 +133,9 @@ func (c *conn) releaseScratch() {
 	}
 }
 
+// Silent implements message.SilentConfirmer.
+func (in *incoming) Silent(t uint64) bool { return tag(t).settled() }
+
 // Confirmed implements queue.Confirmer.
 func (in *incoming) Confirmed(tags []uint64, err error) {
 	in.c.Mu.Lock()

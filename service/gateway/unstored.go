@@ -7,6 +7,7 @@ import (
 
 	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/service/queue"
+	"github.com/balsa-broker/balsa/service/queue/message"
 )
 
 // On its way through the queue engine, a message's tag also carries its size, so a session keeps no list of messages:
@@ -79,6 +80,9 @@ type counting struct {
 	unstored *unstored
 	next     queue.Confirmer
 }
+
+// Silent implements message.SilentConfirmer.
+func (c *counting) Silent(tag uint64) bool { return message.IsSilent(c.next, tag%TagLimit) }
 
 // Confirmed implements queue.Confirmer.
 func (c *counting) Confirmed(tags []uint64, err error) {

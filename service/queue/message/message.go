@@ -154,6 +154,20 @@ type OffsetConfirmer interface {
 	Stored(tags []uint64, partition int32, first int64)
 }
 
+// SilentConfirmer is a Confirmer that does not tell its client of every refusal.
+type SilentConfirmer interface {
+	Confirmer
+
+	// Silent is called before Confirmed. It reports whether a refusal of the message would go unreported.
+	Silent(tag uint64) bool
+}
+
+// IsSilent reports whether c is a SilentConfirmer that would not report the refusal of a message.
+func IsSilent(c Confirmer, tag uint64) bool {
+	silent, ok := c.(SilentConfirmer)
+	return ok && silent.Silent(tag)
+}
+
 // RetryConfirmer is a Confirmer whose message may be published several times, until all targets have stored it.
 type RetryConfirmer interface {
 	Confirmer

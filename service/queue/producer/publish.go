@@ -7,6 +7,8 @@ import (
 	"sync/atomic"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/drops"
+	"github.com/balsa-broker/balsa/service/queue/host"
 	"github.com/balsa-broker/balsa/service/queue/message"
 	"github.com/balsa-broker/balsa/service/queue/refusal"
 	"github.com/balsa-broker/balsa/service/queue/router"
@@ -117,6 +119,9 @@ func (s *Producers) distribute(to []router.Target, m *message.Message, c message
 			c = wrapped
 		}
 		if t.Refused != nil {
+			if message.IsSilent(c, tag) {
+				s.Drops.Add(host.OwnerOf(t.Topic.Queue, t.Topic.Name), drops.Refused, 1)
+			}
 			c.Confirmed([]uint64{tag}, t.Refused)
 			continue
 		}
@@ -186,6 +191,9 @@ type fanoutConfirmer struct {
 
 	memory sharedMemory
 }
+
+// Silent implements message.SilentConfirmer.
+func (s *fanoutConfirmer) Silent(uint64) bool { return message.IsSilent(s.c, s.tag[0]) }
 
 // Confirmed is called by the producer of each target.
 func (s *fanoutConfirmer) Confirmed(tags []uint64, err error) {

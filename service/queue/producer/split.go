@@ -11,6 +11,7 @@ import (
 	"github.com/balsa-broker/balsa/protocol/record"
 	"github.com/balsa-broker/balsa/service/queue/host"
 	"github.com/balsa-broker/balsa/service/queue/message"
+	"github.com/balsa-broker/balsa/service/queue/options"
 	"github.com/balsa-broker/balsa/service/queue/router"
 	"github.com/balsa-broker/balsa/service/queue/rpc"
 )
@@ -68,7 +69,36 @@ func (p *producer) finish(out *batch, err error) {
 	if err == nil && out.flags&rpc.FlagWantsOffset != 0 {
 		out.reportOffsets(p.key.Partition)
 	}
+	if err != nil && !errors.Is(err, rpc.ErrUnknownOutcome) {
+		p.countRefused(out, err)
+	}
 	out.confirm(err)
+}
+
+// countRefused counts the messages of a refused batch whose publishers do not learn of the refusal.
+func (p *producer) countRefused(out *batch, err error) {
+	var silent int64
+	tags := out.tags
+	for _, r := range out.runs {
+		for _, tag := range tags[:r.count] {
+			if message.IsSilent(r.c, tag) {
+				silent++
+			}
+		}
+		tags = tags[r.count:]
+	}
+
+	img := p.s.Node.Image()
+	t := img.TopicByID(p.key.Topic)
+	if silent == 0 || t == nil {
+		return
+	}
+	if t.HasLedger() && errors.Is(err, rpc.ErrQueueFull) && !errors.Is(err, rpc.ErrLedgersFull) {
+		if o := options.WithoutHold(img, t); o.DeadLetterRejected && o.DeadLetters {
+			return // the leader has dead-lettered them
+		}
+	}
+	p.s.Drops.Add(host.OwnerOf(t.Queue, t.Name), drops.Refused, silent)
 }
 
 func (o *batch) reportOffsets(partition int32) {
