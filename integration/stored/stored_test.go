@@ -43,9 +43,15 @@ func TestStoredFolders(t *testing.T) {
 	if err != nil || len(archives) == 0 {
 		t.Fatalf("no archives: %v", err)
 	}
+
+	// Each cluster wakes hundreds of replicas at once. Eight such clusters would starve each other's elections.
+	const concurrentClusters = 2
+	running := make(chan struct{}, concurrentClusters)
 	for _, archive := range archives {
 		t.Run(strings.TrimSuffix(filepath.Base(archive), ".tar.zst"), func(t *testing.T) {
 			t.Parallel()
+			running <- struct{}{}
+			t.Cleanup(func() { <-running })
 			dir := t.TempDir()
 			if err := unpack(archive, dir); err != nil {
 				t.Fatal(err)
