@@ -81,7 +81,7 @@ type Ledger struct {
 	frames   uint64 // number of frames that this replica has encoded
 	closedBy int64  // see ClosedBy
 	traffic  struct{ delivered, redelivered, done uint64 }
-	dropped  Dropped // since the last call of TakeDropped
+	dropped  *Dropped // since the last call of TakeDropped; nil if there are none, which keeps an idle queue small
 }
 
 // Dropped counts, by Reason, the records that were settled without being acknowledged or republished. Purged records
@@ -90,8 +90,11 @@ type Dropped [ReasonUnanswered + 1]int64
 
 // TakeDropped returns the records that were dropped since the last call.
 func (l *Ledger) TakeDropped() Dropped {
-	dropped := l.dropped
-	l.dropped = Dropped{}
+	if l.dropped == nil {
+		return Dropped{}
+	}
+	dropped := *l.dropped
+	l.dropped = nil
 	return dropped
 }
 
