@@ -25,7 +25,13 @@ func (c *Cluster) BindZeroMQ(ctx context.Context, flags ...string) (int, error) 
 	if err != nil {
 		return 0, err
 	}
-	args := []string{"zeromq", "bind", strconv.Itoa(port), "--pull", "--brokers", strings.Join(c.Bootstrap(), ",")}
+	args := []string{"zeromq", "bind", strconv.Itoa(port), "--brokers", strings.Join(c.Bootstrap(), ",")}
+
+	// A baseline without the flag accepts PULL sockets anyway.
+	help, _ := exec.CommandContext(ctx, c.o.Binary, "zeromq", "bind", "--help").Output()
+	if strings.Contains(string(help), "--pull") {
+		args = append(args, "--pull")
+	}
 	if out, err := exec.CommandContext(ctx, c.o.Binary, append(args, flags...)...).CombinedOutput(); err != nil {
 		return 0, fmt.Errorf("balsa zeromq bind: %w: %s", err, out)
 	}

@@ -34,6 +34,7 @@ var boundedFields = map[string]string{
 	"consumer.deliveryPoller.names":    "10,000 routing keys",
 	"kafka.sessionCache.m":             "max.incremental.fetch.session.cache.slots",
 	"kafka.sessionCache.lru":           "max.incremental.fetch.session.cache.slots",
+	"drops.Counter.entries":            "4,096 pairs of object and reason",
 	"quota.Quotas.meters":              "20,000 clients",
 	"reader.filters.compiled":          "1 MiB of expressions",
 	"auth.passwords.right":             "the users of two minutes",

@@ -359,10 +359,7 @@ func (l *Ledger) deadLetter(r record, reason Reason) {
 
 func (l *Ledger) countDropped(reason Reason, records int64) {
 	if reason != ReasonPurged { // see the setting Purged
-		if l.dropped == nil {
-			l.dropped = new(Dropped)
-		}
-		l.dropped[reason] += records
+		l.addDropped(reason, records)
 	}
 }
 

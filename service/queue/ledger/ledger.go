@@ -88,6 +88,13 @@ type Ledger struct {
 // count only if their frame also has the setting Purged.
 type Dropped [ReasonUnanswered + 1]int64
 
+func (l *Ledger) addDropped(reason Reason, records int64) {
+	if l.dropped == nil {
+		l.dropped = new(Dropped)
+	}
+	l.dropped[reason] += records
+}
+
 // TakeDropped returns the records that were dropped since the last call.
 func (l *Ledger) TakeDropped() Dropped {
 	if l.dropped == nil {

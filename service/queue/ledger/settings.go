@@ -46,7 +46,7 @@ func (l *Ledger) set(s Setting, value int64) {
 	case Purged:
 		l.purged = max(l.purged, min(value, l.end))
 		l.linked = l.linked || l.purged > 0
-		l.dropped[ReasonPurged] += l.removed // ReasonPurged alone also removes what is moved, or is no message
+		l.addDropped(ReasonPurged, l.removed) // ReasonPurged alone also removes what is moved, or is no message
 	case KeepFailed:
 		l.keepFailed = value != 0
 	case TTL:
