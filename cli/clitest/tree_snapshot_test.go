@@ -124,6 +124,8 @@ func (r *clusterReader) readMetadata() {
 	r.add([]any{img.ClusterConfig, img.BrokerConfig, img.Features, img.Restore, img.Retired}, "settings")
 	r.add(img.Credentials, "credentials of the brokers")
 	r.add(img.Security(), "security")
+	curveSecret, _ := img.CurveSecret()
+	r.add(curveSecret, "CURVE key")
 	others := *img
 	others.Users, others.ACLs = nil, nil // Each of these gets its own key.
 	var definitions []string             // exchanges, quotas, policies, group settings and more
