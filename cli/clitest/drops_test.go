@@ -104,6 +104,12 @@ func TestLookingAtAMessageIsNoFailedDelivery(t *testing.T) {
 	c.must("get jobs --all", "a b")
 	c.must("get jobs --follow --count 2", "a b")
 	c.awaits("queue list", "jobs classic 2 0 0 0")
+
+	c.must("queue declare once --retries 1 --retry-delay 1ms")
+	c.feed("publish --queue once", "a\n")
+	c.must("get once --fail", "a")
+	c.must("get once --fail --follow --count 1", "a")
+	c.awaits("queue peek %DLQ%once", "a")
 }
 
 func TestDeclaringATopicAsAStreamLiftsOnlyAnInheritedRetention(t *testing.T) {

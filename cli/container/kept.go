@@ -49,7 +49,11 @@ func (c *Container) meantForData(point string) bool {
 	if err != nil || !info.IsDir() || notForData.MatchString(point) {
 		return false
 	}
-	if !c.onDisk(point) || c.isAnonymous(point) || c.isReadOnly(point) {
+
+	// A directory in a tmpfs of the host outlives the container, unlike a whole tmpfs of its own.
+	source, _ := c.mountInfo(point)
+	lasts := c.onDisk(point) || len(source) > len("/")
+	if !lasts || c.isAnonymous(point) || c.isReadOnly(point) {
 		return false
 	}
 	return c.hasData(point) || slices.Contains(otherVolumes, point) || c.isEmpty(point)

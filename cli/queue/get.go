@@ -27,7 +27,8 @@ import (
 func GetCommand() *cli.Command {
 	return &cli.Command{
 		Name: "get", Usage: "get messages from a queue and print them", ArgsUsage: "QUEUE",
-		Description: `Without --ack, the messages return to the queue when the command ends.
+		Description: `Without --ack, the messages return to the queue when the command ends. Only with --fail does that
+count toward their retries and their delivery limit.
 
 Examples:
   balsa get greetings  # print one message and requeue it
@@ -40,6 +41,7 @@ Examples:
 ` + messageFormatHelp,
 		Flags: base.ClientFlags(
 			&cli.BoolFlag{Name: "ack", Usage: "remove the messages from the queue"},
+			&cli.BoolFlag{Name: "fail", Usage: "return the messages as a worker that has failed does"},
 			&cli.IntFlag{Name: "count", Aliases: []string{"n"}, Value: 1, Usage: "get up to `N` messages"},
 			&cli.BoolFlag{Name: "all", Usage: "get messages until the queue is empty"},
 			&cli.BoolFlag{
@@ -69,6 +71,9 @@ func get(c *cli.Context) error {
 	args := c.Args().Slice()
 	if c.Int("count") < 1 {
 		return base.Usagef("--count must be at least 1")
+	}
+	if c.Bool("ack") && c.Bool("fail") {
+		return base.Usagef("--ack and --fail cannot be combined")
 	}
 	out := bufio.NewWriterSize(recordio.RecordWriter(c), 64<<10)
 	decoder := recordio.NewDecoder(c)
@@ -146,7 +151,7 @@ func getMessages(c *cli.Context, cl *client.Client, queue string, output *messag
 	defer func() {
 		acked, failed := acks.settle()
 		if last > acked {
-			requeue(c, cl)
+			requeue(c, cl, last)
 		}
 		if failed != nil {
 			output.printed = int(acked)
@@ -182,8 +187,11 @@ func getMessages(c *cli.Context, cl *client.Client, queue string, output *messag
 }
 
 // requeue returns all unacknowledged messages to their queue. Unlike basic.nack, basic.recover never counts as a failed
-// delivery.
-func requeue(c *cli.Context, cl *client.Client) {
+// delivery, so only --fail sends the former, for the messages up to the tag printed.
+func requeue(c *cli.Context, cl *client.Client, printed uint64) {
+	if c.Bool("fail") && printed > 0 {
+		cl.Nack(printed, true)
+	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(c.Context), c.Duration("timeout"))
 	defer cancel()
 
@@ -349,6 +357,9 @@ func followQueue(c *cli.Context, queue string, output *messageOutput) (closed bo
 		return false, err
 	}
 	_, stream := arguments["x-stream-offset"] // Always acknowledge on a stream, because an ack removes nothing there.
+	if stream && c.Bool("fail") {
+		return false, base.Usagef("--fail does not apply to a stream")
+	}
 	f := &queueFollower{output: output, ack: c.Bool("ack") || stream, done: make(chan struct{}), left: math.MaxInt}
 	if c.IsSet("count") {
 		f.left = c.Int("count")
@@ -379,7 +390,7 @@ func followQueue(c *cli.Context, queue string, output *messageOutput) (closed bo
 	err = f.run(c, cl, prefetch, &wire.BasicConsume{Queue: queue, ConsumerTag: "balsa-get", Arguments: arguments})
 	unacked, failed := f.finish()
 	if unacked {
-		requeue(c, cl)
+		requeue(c, cl, f.added)
 	}
 	err = errors.Join(failed, err)
 	closing := base.CloseAMQP(cl)

@@ -48,14 +48,13 @@ func (s *restoringSource) Next() (recordio.Item, error) {
 	if err != nil || item.Invalid != nil {
 		return item, err
 	}
-	if item.Invalid = s.topic.checkAge(item.Record); item.Invalid != nil {
-		return item, nil
-	}
+	item.Invalid = s.topic.checkAge(item.Record)
 
 	// Only an export of a topic with the same name can come with offsets of groups.
 	partition := item.Record.Partition
 	next, kept := s.next[partition]
-	if !kept || item.Origin.Topic != s.topic.name {
+	stored := item.Invalid == nil
+	if !stored || !kept || item.Origin.Topic != s.topic.name {
 		return item, nil
 	}
 	if item.Origin.Offset != next {

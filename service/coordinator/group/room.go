@@ -52,7 +52,7 @@ func (s *shard) checkNewOffsets(id string, by Committer) error {
 	s.lead.View(func(st *State) {
 		g := st.Group(id)
 		for _, p := range by.partitions {
-			t := img.TopicByID([16]byte(p.topic))
+			t := img.TopicByID(p.topic)
 			if g == nil || t == nil {
 				adds = true
 				return

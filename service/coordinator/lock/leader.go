@@ -78,7 +78,7 @@ func (l *leader) lock(ctx context.Context, gateway int32, q *request) (a respons
 		return response{Limit: fmt.Sprintf("a partition of %s holds at most %d locks", Topic, maxLeases)}, nil
 	}
 	if noRoom := l.lead.CheckRoom(memory.Tight); noRoom != nil && added > 0 {
-		return response{Limit: noRoom.Error()}, nil //nolint:nilerr // the response carries the refusal
+		return response{Limit: noRoom.Error()}, nil
 	}
 
 	// A new lease is logged before it is granted. A renewal needs only the confirmation that no other leader has begun

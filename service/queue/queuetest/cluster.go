@@ -77,7 +77,9 @@ func (b *Broker) RestartUpgraded(t testing.TB, size int) {
 	b.features = nil
 	b.Boot(t, size)
 	clustertest.WaitReady(t, b.Node)
-	time.Sleep(10 * time.Second) // an operator is slower than the maintenance of the queues
+	
+	// An operator is slower than the maintenance of the queues.
+	time.Sleep(10 * time.Second) //nolint:forbidigo // the time is simulated
 }
 
 // RaiseLevel raises the feature level to that of this version.

@@ -96,7 +96,8 @@ func (s *Topology) checkPlainTopic(topic *meta.Topic, stream *meta.Queue) error 
 // keepRecords gives a Kafka topic that is declared as a stream the unlimited retention of a new stream. It leaves a
 // limit that the topic or the declaration sets, and a topic to which no client can write.
 func (s *Topology) keepRecords(ctx context.Context, topic *meta.Topic, d Declare) error {
-	if topic.Queue != nil || topic.HoldsRegistry() || rules.Writable(topic, 0) != nil {
+	writable := rules.Writable(topic, 0) == nil
+	if topic.Queue != nil || topic.HoldsRegistry() || !writable {
 		return nil
 	}
 

@@ -159,7 +159,7 @@ func (f *Follower) readToEnd() (*View, error) {
 // Bytes returns the approximate memory of the last view. It does not start the Follower.
 func (f *Follower) Bytes() int64 {
 	if v := f.view.Load(); v != nil {
-		return int64(v.State.Bytes)
+		return v.State.Bytes
 	}
 	return 0
 }
