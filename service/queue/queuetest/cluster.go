@@ -77,7 +77,7 @@ func (b *Broker) RestartUpgraded(t testing.TB, size int) {
 	b.features = nil
 	b.Boot(t, size)
 	clustertest.WaitReady(t, b.Node)
-	
+
 	// An operator is slower than the maintenance of the queues.
 	time.Sleep(10 * time.Second) //nolint:forbidigo // the time is simulated
 }
