@@ -59,8 +59,11 @@ func TestMirrors(t *testing.T) {
 	c.shows("balsa consume orders --group '<i>billing'", `^6\n`)
 	v.checkComplete(true)
 
-	// In the other direction, a mirror cannot read its only topic, because the broker that stores it is down.
+	// The source returns, and gets a mirror that keeps its topics closed.
 	testkit.Must(t, source.Nodes[0].Start())
+	c.shows(`balsa mirror list --brokers "$1"`, `\nold +`, source.Bootstrap()[0])
+
+	// In the other direction, a mirror cannot read its only topic, because the broker that stores it is down.
 	c.run("balsa topic create lost --replication-factor 1; balsa partition reassign lost --to 3 --wait")
 	c.run("seq 5 | balsa produce lost")
 	testkit.Must(t, c.Node(3).Kill())
@@ -68,7 +71,7 @@ func TestMirrors(t *testing.T) {
 		balsa mirror status back`, "progress is unknown", source.Bootstrap()[0], c.Bootstrap()[0])
 	v.tab = newTab(t, "http://"+source.Nodes[0].HTTPAddr, lightWide)
 	v.open("/console/mirrors")
-	v.shows("#mirrors tbody td:nth-child(5)", "^–$")
+	v.shows("#mirrors tbody td:nth-child(5)", "^–\n–$")
 	v.click("back")
 	v.shows("#mirror dt", "^State\nLast complete copy$")
 	v.page("mirror-unread")
