@@ -75,8 +75,10 @@ func runReleased(t *testing.T, c *target, name string) {
 		}
 		cmd = exec.CommandContext(deadline(t), "python3", filepath.Join("python", "scenarios.py"), scenario, name)
 	}
+	home := t.TempDir()
+	defer showClientLog(t, home)
 	cmd.Env = append(os.Environ(), "NAMESRV_ADDR="+c.nameServers, "PYTHONPATH="+os.Getenv(pythonEnv),
-		"HOME="+t.TempDir(), "ROCKETMQ_ACCESS_KEY="+user, "ROCKETMQ_SECRET_KEY="+secret)
+		"HOME="+home, "ROCKETMQ_ACCESS_KEY="+user, "ROCKETMQ_SECRET_KEY="+secret)
 	ended := make(chan error, 1)
 	go func() {
 		_, err := output(cmd)
@@ -96,4 +98,16 @@ func runReleased(t *testing.T, c *target, name string) {
 		testkit.Must(t, err)
 	}
 	testkit.Must(t, <-ended)
+}
+
+// showClientLog prints the log of the Python package's library after a failure. Its errors all say "No route info".
+func showClientLog(t *testing.T, home string) {
+	if !t.Failed() {
+		return
+	}
+	files, _ := filepath.Glob(filepath.Join(home, "logs", "rocketmq-cpp", "*")) // the pattern is valid
+	for _, file := range files {
+		text, err := os.ReadFile(file)
+		t.Logf("the client's log (%v):\n%s", err, text)
+	}
 }

@@ -104,6 +104,27 @@ func TestScheduleKeepsCapacitiesAndDependencies(t *testing.T) {
 	})
 }
 
+func TestStepThatNeedsTheMachineRunsAlone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		first := &step{name: "first", lane: compiling, load: core}
+		steps := []*step{
+			first, {name: "alone", load: 50, alone: true}, {name: "later", after: first, lane: computing, load: core},
+		}
+		var mu sync.Mutex
+		var started []string
+		began := time.Now()
+		schedule(steps, capacities(2), func(s *step) {
+			mu.Lock()
+			started = append(started, time.Since(began).String()+" "+s.name)
+			mu.Unlock()
+			time.Sleep(time.Second)
+		}, func(*step) {})
+		if want := []string{"0s first", "1s alone", "2s later"}; !slices.Equal(started, want) {
+			t.Errorf("started %q, want %q", started, want)
+		}
+	})
+}
+
 // On a busy machine, a test with a low priority gets as little as a tenth of a core.
 func TestOnlyTimedPackagesHaveTheTimeoutOfTheirSuite(t *testing.T) {
 	for dir, want := range map[string]time.Duration{"cluster": 15 * time.Minute, untimed[0]: untimedTimeout} {

@@ -108,6 +108,7 @@ func (p *planner) addPackage(s suite, dir, binary string, after *step) {
 	run.last = true
 	run.dir, run.env = dir, append(slices.Clip(s.env), fmt.Sprint("RAPID_SEED=", p.seed))
 	run.lane, run.load = timed, cmp.Or(s.loads[dir], s.load)
+	run.alone = s.alone
 	if slices.Contains(untimed, dir) {
 		run.lane, run.load = computing, core
 	}

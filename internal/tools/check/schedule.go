@@ -35,9 +35,11 @@ var errNotRun = errors.New("not run, because an earlier step failed")
 
 // schedule calls run concurrently for the steps, and then calls ended in the calling goroutine. A step starts when the
 // step that it depends on has passed and its lane has room; earlier steps go first. A step whose load exceeds the
-// capacity runs alone in its lane. A step must be listed after the one that it depends on.
+// capacity runs alone in its lane, and one that needs the whole machine waits until all lanes are idle. A step must be
+// listed after the one that it depends on.
 func schedule(steps []*step, capacity [lanes]int, run, ended func(*step)) {
 	var load [lanes]int
+	running, taken := 0, false // taken: the running step needs the whole machine
 	waiting := slices.Clone(steps)
 	done := map[*step]bool{nil: true}
 	results := make(chan *step)
@@ -46,6 +48,11 @@ func schedule(steps []*step, capacity [lanes]int, run, ended func(*step)) {
 			if !done[s.after] || (load[s.lane] > 0 && load[s.lane]+s.load > capacity[s.lane]) {
 				return false
 			}
+			if taken || (s.alone && running > 0) {
+				return false
+			}
+			running++
+			taken = s.alone
 			load[s.lane] += s.load
 			go func() {
 				switch {
@@ -61,6 +68,8 @@ func schedule(steps []*step, capacity [lanes]int, run, ended func(*step)) {
 			return true
 		})
 		s := <-results
+		running--
+		taken = false
 		load[s.lane] -= s.load
 		done[s] = true
 		ended(s)

@@ -29,7 +29,8 @@ type step struct {
 	last        bool   // it completes a job, whereas other steps prepare one
 	repeats     bool   // its suite repeats the tests of another
 	lane        lane
-	load        int // the expected CPU use, in percent of one core
+	load        int  // the expected CPU use, in percent of one core
+	alone       bool // no other step runs beside it, in any lane
 	// again returns a shell command that repeats a test of the step, or the whole step if test is empty.
 	again func(test string) string
 

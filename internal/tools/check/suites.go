@@ -15,6 +15,7 @@ type suite struct {
 	env    []string
 	load   int // the average CPU use of each package or of the command, in percent of one core
 
+	alone     bool // its tests need the whole machine
 	always    bool // CI runs it for every change
 	onRequest bool // CI never runs it
 	binary    bool // it runs the binary, so its subjects (inputs.go) are among its inputs
@@ -155,8 +156,9 @@ func suites(bin string, seed uint64) []suite {
 		{name: "dist-check", module: "internal/tools/dist", packages: ".", load: 100, binary: true},
 		{name: "deploy-check", module: "deploy/kubernetes", packages: ".", env: broker, load: 50, binary: true},
 		{
+			// Pods have control groups of their own, so a low priority does not keep other steps from starving them.
 			name: "pods", module: "deploy/kubernetes", packages: "./pods", env: broker, flags: flags("-timeout=30m"),
-			load: 200, binary: true,
+			load: 200, binary: true, alone: true,
 		},
 		{name: "deploy-check", module: "deploy/compose", packages: ".", env: broker, load: 50, binary: true},
 		{name: "deploy-check", module: clients + "/rocketmq", packages: "./image", env: broker, load: 50, binary: true},
