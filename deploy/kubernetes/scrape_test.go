@@ -59,3 +59,21 @@ func TestScrapeJobs(t *testing.T) {
 		t.Errorf("the alerts expect the jobs balsa and balsa-kafka: %v", paths)
 	}
 }
+
+func TestScrapeLoginVerifiesTheNameOfTheService(t *testing.T) {
+	text, err := os.ReadFile(filepath.Join("..", "prometheus", "login-kubernetes.yml"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	var job struct {
+		TLS struct {
+			ServerName string `json:"server_name"`
+		} `json:"tls_config"`
+	}
+	if err := yaml.Unmarshal(text, &job); err != nil {
+		t.Fatal(err)
+	}
+	if want := read(t).set.Name + ".default.svc"; job.TLS.ServerName != want {
+		t.Errorf("the login for pods verifies the name %q, want %q", job.TLS.ServerName, want)
+	}
+}

@@ -6,5 +6,3 @@
       password_file: /secure/prometheus.password
     tls_config:
       ca_file: /secure/ca.crt
-      # With kubernetes.yml, the targets are addresses of pods, which no certificate lists. Name the Service instead:
-      # server_name: balsa.default.svc

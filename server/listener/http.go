@@ -1,13 +1,16 @@
 package listener
 
 import (
+	"bufio"
 	"context"
 	"crypto/tls"
 	"errors"
 	"io"
 	"net"
 	"net/http"
+	"net/url"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/balsa-broker/balsa/config"
@@ -127,17 +130,24 @@ func (p *httpPort) displace() {
 
 // prepare encrypts a connection if the port uses TLS, and passes it to Accept.
 func (p *httpPort) prepare(c *httpConn) {
+	// Read the first bytes even if TLS is required, because the handshake would not reveal a plain request's URL.
 	var ready net.Conn = c
-	encrypted, err := c.wantsTLS(p.s.o.Guard.Door(config.HTTPName).TLS, auth.HandshakeTime)
-	if err != nil {
-		_ = c.Close()
-		return
+	demand := p.s.o.Guard.Door(config.HTTPName).TLS
+	encrypted := false
+	if demand == config.Offered || demand == config.Required {
+		var err error
+		if encrypted, err = c.wantsTLS(config.Offered, auth.HandshakeTime); err != nil {
+			_ = c.Close()
+			return
+		}
 	}
-	if encrypted {
+
+	if encrypted || demand == config.Required {
+		first := c.ahead
 		tc, err := p.s.encrypt(p.ctx, c.Conn)
 		if err != nil {
 			if plain, ok := errors.AsType[tls.RecordHeaderError](err); ok && plain.Conn != nil {
-				_, _ = io.WriteString(c.Socket, "HTTP/1.0 400 Bad Request\r\n\r\nClient sent an HTTP request to an HTTPS server.\n")
+				_, _ = io.WriteString(c.Socket, answerWithoutTLS(first))
 			}
 			p.s.o.Guard.Refused(c.RemoteAddr(), c.Listener, err)
 			_ = c.Close()
@@ -150,6 +160,22 @@ func (p *httpPort) prepare(c *httpConn) {
 	case <-p.ctx.Done():
 		_ = c.Close()
 	}
+}
+
+// answerWithoutTLS returns the response to a plain request on a port that requires TLS, given its first bytes. The
+// links of alerts lead to the manual, so such a request is redirected. Any other client may be sending its password in
+// clear text, and must notice that.
+func answerWithoutTLS(first []byte) string {
+	// A browser sends Host as its first header, and the rest of its request may be cut off.
+	lines := strings.SplitN(string(first), "\r\n", 3)
+	head := strings.Join(lines[:len(lines)-1], "\r\n") + "\r\n\r\n"
+	r, err := http.ReadRequest(bufio.NewReader(strings.NewReader(head)))
+	if err != nil || r.Method != http.MethodGet || r.Host == "" || !strings.HasPrefix(r.URL.Path, "/docs/") {
+		return "HTTP/1.0 400 Bad Request\r\n\r\nClient sent an HTTP request to an HTTPS server.\n"
+	}
+
+	target := url.URL{Scheme: "https", Host: r.Host, Path: r.URL.Path}
+	return "HTTP/1.0 307 Temporary Redirect\r\nLocation: " + target.String() + "\r\n\r\n"
 }
 
 func (c *httpConn) Close() error {

@@ -97,6 +97,15 @@ func TestHTTPS(t *testing.T) {
 	if got := get(t, dial(t, address), "/healthz"); got != "400 Bad Request" {
 		t.Errorf("without TLS: %q", got)
 	}
+
+	// The link of an alert works in a browser.
+	browser := dial(t, address)
+	long := strings.Repeat("x", 900)
+	_, _ = io.WriteString(browser, "GET /docs/alerts HTTP/1.1\r\nHost: b1:9644\r\nAccept: "+long+"\r\n\r\n")
+	const want = "307 Temporary Redirect\r\nLocation: https://b1:9644/docs/alerts\r\n"
+	if got, _ := io.ReadAll(browser); !strings.Contains(string(got), want) {
+		t.Errorf("the manual without TLS: got %q, want %q", got, want)
+	}
 }
 
 func TestConnectionLimitsApplyToHTTPExceptProbes(t *testing.T) {
