@@ -61,8 +61,8 @@ func ConfirmSettings(c *cli.Context, targets []operations.ConfigTarget, changes 
 	return ConfirmPreviewedEffects(c, func() (Preview, error) { return previewSettings(c, targets, changes) })
 }
 
-// maxCountedTopics limits the topics whose records a preview counts, because each needs its own requests.
-const maxCountedTopics = 100
+// MaxCountedTopics limits the topics whose records a preview counts, because each needs its own requests.
+const MaxCountedTopics = 100
 
 func previewSettings(c *cli.Context, targets []operations.ConfigTarget, changes []operations.SettingChange,
 ) (p Preview, err error) {
@@ -77,7 +77,7 @@ func previewSettings(c *cli.Context, targets []operations.ConfigTarget, changes 
 		for _, target := range targets {
 			if d, ok := known[target]; ok || !onlyMissing {
 				d.ConfigTarget = target
-				if len(targets) <= maxCountedTopics {
+				if len(targets) <= MaxCountedTopics {
 					p.Lines = append(p.Lines, d.CountedLosses(ctx, adm, changes, &p.Scope)...)
 				} else {
 					p.Lines = append(p.Lines, d.RecordLosses(changes)...)

@@ -37,6 +37,9 @@ func TestAnswerCoversOnlyWhatTheQuestionShowed(t *testing.T) {
 		c.must("topic create orders -p 1")
 		c.feed("produce orders", "a\n")
 	}
+	c.feed("produce events", "a\nb\n")
+	c.must("consume events --group readers --count 1")
+	shorter := writeFile(t, "topics: [{name: orders, config: {retention.bytes: 1}}]")
 	for _, step := range []struct {
 		line      string
 		meanwhile func()
@@ -49,6 +52,8 @@ func TestAnswerCoversOnlyWhatTheQuestionShowed(t *testing.T) {
 		{"topic delete orders", recreate, "would be deleted (1 record)"},
 		{"topic empty orders", recreate, "up to 1 record"},
 		{"topic alter orders -c retention.bytes=1", func() { c.feed("produce orders", "b\n") }, "up to 2 records"},
+		{"topic apply " + shorter, func() { c.feed("produce orders", "c\n") }, "up to 3 records"},
+		{"group delete readers", func() { c.must("consume events --group readers") }, "would be deleted (1 offset)"},
 	} {
 		var screen fakeTerminal
 		args := append(strings.Fields("balsa "+step.line), "--brokers", c.addr)

@@ -39,3 +39,20 @@ func TestExpiredRecordIsRejected(t *testing.T) {
 	c.feed("produce archive --input json", old)
 	c.printsExactly("consume archive", "old\n", "")
 }
+
+func TestChangedOffsetsAreRefusedInEveryPartitionAndAfterResume(t *testing.T) {
+	t.Parallel()
+	c := commands{t, testBroker(t, map[string]string{"num.partitions": "2"})}
+	const export = `{"topic":"orders","partition":1,"offset":0,"value":"a"}
+{"topic":"orders","partition":1,"offset":5,"value":"b"}
+`
+	for _, flags := range []string{"", " --resume 2"} {
+		code, said := c.send("orders --input json"+flags, export)
+		if code == 0 || !strings.Contains(said, "would get offset 1") {
+			t.Fatalf("with %q, the import exited with %d and said %q, want a refusal of the gap", flags, code, said)
+		}
+		c.printsExactly("consume orders", "a\n", "")
+	}
+	c.feed("produce orders --input json --resume 2 --renumber", export)
+	c.printsExactly("consume orders", "a\nb\n", "")
+}

@@ -36,28 +36,34 @@ func groupDelete(c *cli.Context) error {
 	names := c.Args().Slice()
 	var plan []groupStatus
 	var refusals error
-	if err := base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
-		plan, refusals = previewDelete(ctx, c, adm, names)
-		return nil
-	}); err != nil {
+	offsets := map[string]*int64{}
+	look := func() (p base.Preview, err error) {
+		err = base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
+			plan, refusals = previewDelete(ctx, c, adm, names, &p.Scope)
+			return nil
+		})
+		clear(offsets)
+		for _, s := range plan {
+			offsets[s.Group] = s.Offsets
+		}
+		for _, name := range names {
+			p.Lines = append(p.Lines, "group "+name+" would be deleted"+base.Contents{Offsets: offsets[name]}.Text())
+		}
+		return p, err
+	}
+
+	// A group that has committed since the question is in use, so the question is repeated.
+	if base.ShouldPrompt(c) {
+		if ok, err := base.ConfirmPreview(c, look); !ok {
+			return err
+		}
+	} else if _, err := look(); err != nil {
 		return err
 	}
 	if c.Bool("dry-run") {
 		return errors.Join(refusals, printGroupStatuses(c, plan))
 	}
-	offsets := map[string]*int64{}
-	for _, s := range plan {
-		offsets[s.Group] = s.Offsets
-	}
-	if base.ShouldPrompt(c) {
-		var lines []string
-		for _, name := range names {
-			lines = append(lines, "group "+name+" would be deleted"+base.Contents{Offsets: offsets[name]}.Text())
-		}
-		if ok, err := base.ConfirmRemoval(c, lines); !ok {
-			return err
-		}
-	}
+
 	return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
 		done, failures := []groupStatus{}, []error(nil)
 		answers, err := adm.DeleteGroups(ctx, names...)
@@ -78,8 +84,10 @@ func groupDelete(c *cli.Context) error {
 	})
 }
 
-// previewDelete returns the groups that would be deleted, and an error for those that would be refused.
-func previewDelete(ctx context.Context, c *cli.Context, adm operations.Client, names []string) ([]groupStatus, error) {
+// previewDelete returns the groups that would be deleted, and an error for those that would be refused. It adds their
+// offsets to the scope.
+func previewDelete(ctx context.Context, c *cli.Context, adm operations.Client, names []string, scope *operations.Scope,
+) ([]groupStatus, error) {
 	states, failed := operations.DescribeGroups(ctx, adm, names...)
 	done, failures := []groupStatus{}, []error(nil)
 	for _, name := range base.SortedKeys(failed) {
@@ -97,6 +105,9 @@ func previewDelete(ctx context.Context, c *cli.Context, adm operations.Client, n
 		if err != nil {
 			failures = append(failures, err)
 			continue
+		}
+		for _, o := range offsets {
+			scope.Depends(s.Group, o.Topic, o.Partition, o.At)
 		}
 		done = append(done, groupStatus{s.Group, "would be deleted with " + humanize.Plural(len(offsets), "offset"), base.CountOf(offsets)})
 	}

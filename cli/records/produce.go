@@ -179,7 +179,7 @@ func produce(c *cli.Context) error {
 	}
 	defer sink.client.Close()
 	if c.String("input") == "json" {
-		source = newRestoringSource(c, sink.client, source, topic)
+		source = newRestoringSource(c, sink, s, source)
 	}
 	return sendInput(c, s, source, sink, txn)
 }

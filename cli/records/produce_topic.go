@@ -115,14 +115,14 @@ func retentionOf(configs kadm.ResourceConfigs) int64 {
 	return -1
 }
 
-// checkAge returns an error for a record that retention would delete soon after it was acknowledged.
+// checkAge returns an error for a record that retention would delete although it has just been acknowledged.
 func (t *producedTopic) checkAge(r *kgo.Record) error {
 	if r.Timestamp.IsZero() || t.appendTime || t.retentionMillis <= 0 ||
 		time.Now().UnixMilli()-r.Timestamp.UnixMilli() <= t.retentionMillis {
 		return nil
 	}
-	return fmt.Errorf("the timestamp %s is older than the retention.ms of %s, so the record would be deleted within "+
-		"minutes; raise retention.ms, or remove the timestamp", r.Timestamp.UTC().Format(time.RFC3339), t.name)
+	return fmt.Errorf("the timestamp %s is older than the retention.ms of %s, so the record would be deleted "+
+		"early; raise retention.ms, or remove the timestamp", r.Timestamp.UTC().Format(time.RFC3339), t.name)
 }
 
 // exceedsLimit reports whether the size, partition or timestamp of a record appears to be outside the topic's limits.

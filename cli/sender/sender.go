@@ -249,3 +249,6 @@ func (s *Sender) account(window []entry) (err error) {
 	}
 	return err
 }
+
+// Wants reports whether the item at a place is sent, or left out by --resume.
+func (s *Sender) Wants(at recordio.Place) bool { return s.wanted.has(at) }

@@ -52,12 +52,14 @@ Examples:
 // topicChange is the difference between a declaration and the cluster.
 type topicChange struct {
 	declaration
-	create, grow bool
-	resize       bool // the replication factor changes
-	settings     []operations.SettingChange
-	summary      []string // describes each difference
-	losses       []string // describes those that can delete records
-	accepted     bool     // the brokers accepted the whole change when it was last sent
+	create, grow  bool
+	resize        bool // the replication factor changes
+	settings      []operations.SettingChange
+	summary       []string // describes each difference
+	losses        []string // describes those that can delete records
+	replicaLosses []string // the part of losses that deletes replicas
+	existing      *existingTopic
+	accepted      bool // the brokers accepted the whole change when it was last sent
 }
 
 func topicApply(c *cli.Context) error {
@@ -119,7 +121,7 @@ func planChanges(c *cli.Context, adm operations.Client, declared []declaration) 
 
 // compare returns the change that gives a topic its declared state. The topic is nil if it does not exist.
 func compare(d declaration, t *existingTopic, mayResize bool) (*topicChange, error) {
-	change := &topicChange{declaration: d}
+	change := &topicChange{declaration: d, existing: t}
 	change.resize = t != nil && d.Factor > 0 && !slices.Equal(t.factors, []int{d.Factor})
 	switch {
 	case t == nil:
@@ -168,7 +170,8 @@ func compare(d declaration, t *existingTopic, mayResize bool) (*topicChange, err
 		summary := fmt.Sprintf("replication factor from %s to %d", humanize.Ints(t.factors), d.Factor)
 		change.summary = append(change.summary, summary)
 		if d.Factor < slices.Max(t.factors) {
-			change.losses = append(change.losses, d.Name+": lowering the "+summary+" deletes replicas")
+			change.replicaLosses = []string{d.Name + ": lowering the " + summary + " deletes replicas"}
+			change.losses = append(change.losses, change.replicaLosses...)
 		}
 	}
 	return change, nil
@@ -213,11 +216,28 @@ func confirmChanges(c *cli.Context, adm operations.Client, plan []*topicChange) 
 			totals[change.Name] = change.Partitions
 		}
 	}
-	effects := append(growthEffects(c, adm, totals), losses...)
-	if len(losses) == 0 || c.Bool("dry-run") || base.ShouldPrompt(c) {
-		return base.ConfirmEffects(c, effects...)
+	growth := growthEffects(c, adm, totals)
+	if len(losses) > 0 && !c.Bool("dry-run") && !base.ShouldPrompt(c) {
+		return base.RequireConsent(c, base.ShortList(append(growth, losses...)))
 	}
-	return base.RequireConsent(c, base.ShortList(effects))
+
+	// Count the records, and ask again if the answer does not cover those that are there afterwards.
+	return base.ConfirmPreviewedEffects(c, func() (base.Preview, error) {
+		p := base.Preview{Lines: slices.Clone(growth)}
+		counted := 0
+		for _, change := range plan {
+			if len(change.losses) == 0 || counted == base.MaxCountedTopics {
+				p.Lines = append(p.Lines, change.losses...)
+				continue
+			}
+			counted++
+			ctx, cancel := base.WithTimeLimit(c, "timeout")
+			p.Lines = append(p.Lines, change.existing.CountedLosses(ctx, adm, change.settings, &p.Scope)...)
+			p.Lines = append(p.Lines, change.replicaLosses...)
+			cancel()
+		}
+		return p, nil
+	})
 }
 
 func (t *topicChange) status(dryRun bool) string {
