@@ -155,8 +155,8 @@ func within(indexes []int16, n int) bool {
 // repartitionCounts returns the partition count of each repartition topic before joins are considered. A topic without
 // a fixed count gets that of the first subtopology that writes to it, which is the largest known count of its inputs.
 //
-// The subtopologies are visited in repeated passes, as by Kafka Streams with the classic protocol. The counts therefore
-// match the topics that an application has created with that protocol.
+// The counts are those of Kafka's broker. With the classic protocol, Kafka Streams goes by the readers of a topic, and
+// can derive another count after a merge or a foreign-key join of inputs with different counts.
 func (t *Topology) repartitionCounts(partitions func(topic string) int32) map[string]int32 {
 	// known is the largest known partition count of each subtopology's inputs.
 	known := make([]int32, len(t.Subtopologies))
