@@ -18,7 +18,7 @@ import (
 )
 
 // Admin validates and carries out requests that change the metadata: topics, settings, users, reassignments and the
-// states of brokers. It has no state of its own, and works on every broker.
+// states of brokers. It works on every broker.
 type Admin struct {
 	local
 	metadata   *Metadata
@@ -27,6 +27,7 @@ type Admin struct {
 	leaderView *leaderView
 	ctl        *controller.Controller
 	planner    *moves.Planner
+	deleted    deletedNames
 }
 
 // TopicSpec describes a topic to create. A Partitions or ReplicationFactor of -1 selects the default. Assignment, if
@@ -43,6 +44,9 @@ type TopicSpec struct {
 	// Needed marks a topic that the brokers create for messages or state that they have already accepted. Like an
 	// internal topic, it is created although memory is short.
 	Needed bool
+	// Automatic marks a topic that is created only because a client has asked for its metadata. See
+	// CheckAutomaticTopic.
+	Automatic bool
 	// Origin is set for the copy of a mirror's source topic.
 	Origin *meta.MirrorOrigin
 }
@@ -110,6 +114,11 @@ type newTopicsDraft struct {
 
 // add returns the command that creates a topic, and the topic as it would be. On an error the command is nil.
 func (d *newTopicsDraft) add(ctx context.Context, s TopicSpec) (meta.Command, *meta.Topic, error) {
+	if s.Automatic {
+		if err := d.admin.CheckAutomaticTopic(s.Name, d.admin.metadata.Config().NumPartitions()); err != nil {
+			return nil, nil, err
+		}
+	}
 	if err := validateTopic(d.Image(), s.Configs, d.admin.metadata.Config()); err != nil {
 		return nil, nil, invalidConfig(err)
 	}
@@ -138,6 +147,9 @@ func (d *newTopicsDraft) add(ctx context.Context, s TopicSpec) (meta.Command, *m
 	create := meta.CreateTopic{
 		ID: d.ids.next(img), Name: s.Name, Internal: s.Internal, Partitions: nodes, Configs: s.Configs,
 		DefaultFactor: s.ReplicationFactor == -1 && len(s.Assignment) == 0 && img.Feature(meta.FeatureBalsa) > 0,
+	}
+	if s.Automatic {
+		create.ID = create.ID.AsAutomatic()
 	}
 	var cmd meta.Command = create
 	if s.Origin != nil {

@@ -165,6 +165,11 @@ func (op *opener) partitionOptions(
 		},
 		TierCache: op.tierCache, ShortMoves: func() bool { return op.metadata.Config().ShortMoves() },
 		OnSettled: func() { op.retention.retainSoon(r) },
+		OnExpired: func(offsets int64) {
+			if t := op.metadata.Image().TopicByID(r.Key.Topic); t != nil && op.opt.OnExpired != nil {
+				op.opt.OnExpired(t, offsets)
+			}
+		},
 		ReplicaLag: func(x partition.Replica) (time.Duration, uint64, bool) {
 			match, last, ok := r.Progress(x.ID)
 			if !ok || last.IsZero() {

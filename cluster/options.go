@@ -49,6 +49,9 @@ type Options struct {
 	// Shares, if set, creates the share group state of a local replica, under the same rules as Machine.
 	Shares func(t *meta.Topic, partition int32) partition.Shares
 
+	// OnExpired, if set, is called with the number of offsets that retention has deleted from a partition of a topic.
+	OnExpired func(t *meta.Topic, offsets int64)
+
 	// Remote is the object store for backups and tiered topics, or nil if there is none.
 	Remote *remote.Client
 

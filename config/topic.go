@@ -30,6 +30,7 @@ type Topic struct {
 	IndexIntervalBytes int
 	RetentionTime      time.Duration // negative: no limit
 	RetentionBytes     int64         // negative: no limit
+	RetentionIsDefault bool          // neither the topic nor the broker sets RetentionTime
 	MaxMessageBytes    int
 	MaxRecordBytes     int // per record of a compressed batch, after decompression
 	MinInsyncReplicas  int
@@ -153,6 +154,8 @@ func ResolveTopic(overrides map[string]string, b *Broker) (Topic, error) {
 		FollowerThrottled:  newThrottled(v[FollowerThrottledReplicas]),
 	}
 	t.Tier = resolveTier(v)
+	_, retentionSource := topicByName["retention.ms"].inherited(b)
+	t.RetentionIsDefault = retentionSource == SourceDefault && !has(overrides, "retention.ms")
 	// A queue's retention deletes no message.
 	if kind, _ := HoldOf(v); kind != HoldNone && !has(overrides, "balsa.queue") {
 		t.suspendCleanup(kind)

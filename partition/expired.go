@@ -1,7 +1,6 @@
 package partition
 
 import (
-	"log/slog"
 	"strings"
 	"time"
 
@@ -24,8 +23,12 @@ func (e *expired) add(s *segment.Segment, tooOld, tooLarge bool) {
 	e.tooOld, e.tooLarge = e.tooOld || tooOld, e.tooLarge || tooLarge && !tooOld
 }
 
-// log reports that the offsets [from, to) were deleted.
-func (e *expired) log(logger *slog.Logger, from, to int64) {
+// report counts and logs the deletion of the offsets [from, to). A ledger has counted its records when it dropped them.
+func (e *expired) report(replica *env, from, to int64) {
+	if replica.ledger == nil && replica.o.OnExpired != nil {
+		replica.o.OnExpired(to - from)
+	}
+
 	var rules []string
 	if e.tooOld {
 		rules = append(rules, "retention.ms")
@@ -33,6 +36,6 @@ func (e *expired) log(logger *slog.Logger, from, to int64) {
 	if e.tooLarge {
 		rules = append(rules, "retention.bytes")
 	}
-	logger.Info("Retention deleted records", "from", from, "to", to-1, "rule", strings.Join(rules, " and "),
+	replica.logger.Info("Retention deleted records", "from", from, "to", to-1, "rule", strings.Join(rules, " and "),
 		"newest_timestamp", time.UnixMilli(e.newest).UTC().Format(time.RFC3339), "segments", e.segments)
 }

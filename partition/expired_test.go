@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -59,5 +60,39 @@ func TestRetentionIsLogged(t *testing.T) {
 			}
 		}
 		c.stopAll()
+	})
+}
+
+func TestDefaultRetentionKeepsABackfillForItsPeriod(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTestCluster(t, 1)
+		var expired atomic.Int64
+		c.mod = func(o *Options) { o.OnExpired = func(offsets int64) { expired.Add(offsets) } }
+		c.topic.RetentionTime = time.Minute
+		c.topic.RetentionIsDefault = true
+		c.startAll()
+		defer c.stopAll()
+		l := c.leader()
+		retain := func() {
+			for range 2 { // the first call closes the segment
+				if _, err := l.p.Retain(t.Context()); err != nil {
+					t.Fatal(err)
+				}
+				synctest.Wait()
+			}
+		}
+
+		// The segment is older than the retention when the records from 1970 arrive.
+		time.Sleep(2 * time.Minute)
+		c.append(l, batch(3, -1, 0, 0, "x"))
+		time.Sleep(50 * time.Second)
+		retain()
+		if start := l.p.LogStart(); start != 0 {
+			t.Fatalf("within the retention after a backfill, the log starts at %d, want 0", start)
+		}
+
+		time.Sleep(20 * time.Second)
+		retain()
+		c.until("the counted deletion", func() bool { return l.p.LogStart() == 3 && expired.Load() == 3 })
 	})
 }

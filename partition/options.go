@@ -71,6 +71,8 @@ type Options struct {
 	// OnSettled is called repeatedly while Retain could immediately delete records that the Ledger no longer needs. It
 	// must not block.
 	OnSettled func()
+	// OnExpired is called on the leader with the number of offsets that retention has deleted. It may be nil.
+	OnExpired func(offsets int64)
 	// ReplicaLag returns how long ago a follower last acknowledged the end of the leader's log, and its match index.
 	ReplicaLag func(r Replica) (lag time.Duration, matchIndex uint64, ok bool)
 	// StopEnd returns when a broker came back from its last announced stop, a time in the future while the stop lasts,

@@ -3,6 +3,7 @@ package partition
 import (
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/balsa-broker/balsa/internal/iolock"
 )
@@ -40,10 +41,11 @@ type Partition struct {
 	applyMu   iolock.Mutex // serializes applying entries and capturing checkpoints, and guards captured
 	captured  captured
 
-	mu      sync.Mutex // guards the fields in this block
-	state   appliedState
-	leader  leaderState
-	changed chan struct{} // see Changed
+	mu          sync.Mutex // guards the fields in this block
+	state       appliedState
+	leader      leaderState
+	changed     chan struct{} // see Changed
+	sealedUntil time.Time     // see SealIfEmpty
 
 	loop    loopState
 	watches watchList // see Watcher

@@ -67,7 +67,7 @@ func (rt *retention) retain(ctx context.Context) (more bool, err error) {
 		closeBefore = math.MaxInt64 // nothing is kept, however new it is
 	}
 	if byTime || keepsNothing {
-		if err := rt.closeExpired(closeBefore); errors.Is(err, segment.ErrClosed) {
+		if err := rt.closeExpired(&c, closeBefore); errors.Is(err, segment.ErrClosed) {
 			return false, nil
 		} else if err != nil {
 			return false, err
@@ -97,7 +97,7 @@ func (rt *retention) retain(ctx context.Context) (more bool, err error) {
 	for i := 0; i < len(segments)-1; i++ {
 		s := segments[i]
 		waits := s.NextOffset <= from // already below the log start, waiting for deleteSegments
-		tooOld := byTime && newestIn(&s) < oldest
+		tooOld := byTime && expiresFrom(&c, &s) < oldest
 		tooMuch := c.RetentionBytes >= 0 && size-s.Size >= c.RetentionBytes
 		if s.Active || s.NextOffset > end || !(waits || tooOld || tooMuch) ||
 			(rt.ledger != nil && rt.followers.replicasWith(s.LastIndex) < rt.followers.recentCount()) {
@@ -129,7 +129,7 @@ func (rt *retention) retain(ctx context.Context) (more bool, err error) {
 		return false, nil
 	}
 	if err == nil && !rt.deletesSettled() { // a queue deletes segments every second, too often to log
-		gone.log(rt.logger, from, to)
+		gone.report(rt.env, from, to)
 	}
 	return more, err
 }
@@ -144,13 +144,13 @@ func (rt *retention) request() {
 
 // closeExpired closes the active segment if it is not empty, all of its records are older than the given time (Unix
 // ms), and no Ledger needs them.
-func (rt *retention) closeExpired(oldest int64) error {
+func (rt *retention) closeExpired(c *config.Topic, oldest int64) error {
 	segments := rt.log.Segments()
 	if len(segments) == 0 {
 		return nil
 	}
 	s := &segments[len(segments)-1]
-	if s.NextOffset == s.BaseOffset || newestIn(s) >= oldest || s.NextOffset > rt.ledgerStart() {
+	if s.NextOffset == s.BaseOffset || expiresFrom(c, s) >= oldest || s.NextOffset > rt.ledgerStart() {
 		return nil
 	}
 	return rt.store.roll()
@@ -170,12 +170,26 @@ func (rt *retention) activeIsDeleted() bool {
 	return s.BaseOffset < s.NextOffset && s.NextOffset <= rt.replica.LogStart()
 }
 
-// newestIn returns the time in ms that retention uses for a segment.
+// newestIn returns the largest timestamp of a segment in ms, or the time of its creation if it has none.
 func newestIn(s *segment.Segment) int64 {
 	if s.MaxTimestamp < 0 {
 		return s.Created.UnixMilli()
 	}
 	return s.MaxTimestamp
+}
+
+// backfillMargin is how long records must have been expired at their arrival to count as a backfill. A replica that
+// copies a log also receives records that have just expired, and must not keep those for another period.
+const backfillMargin = 24 * time.Hour
+
+// expiresFrom returns the time in ms from which a segment's retention.ms counts. That is its newest timestamp, as in
+// Kafka. But a retention that nobody has set must not delete a backfill within minutes, so it counts from the arrival.
+func expiresFrom(c *config.Topic, s *segment.Segment) int64 {
+	newest := newestIn(s)
+	if c.RetentionIsDefault && newest < s.FirstAppend.Add(-c.RetentionTime-backfillMargin).UnixMilli() {
+		return s.FirstAppend.UnixMilli()
+	}
+	return newest
 }
 
 // due returns when Retain will close the active segment or, on the leader, delete the oldest segment.
@@ -200,7 +214,7 @@ func (rt *retention) due(c config.Topic, now time.Time, leads bool) time.Time {
 			oldest && c.RetentionBytes > 0 && size-s.Size >= c.RetentionBytes:
 			return now
 		case c.RetentionTime >= 0:
-			due.add(time.UnixMilli(newestIn(&s)).Add(c.RetentionTime))
+			due.add(time.UnixMilli(expiresFrom(&c, &s)).Add(c.RetentionTime))
 		}
 	}
 	return due.Time

@@ -162,6 +162,11 @@ func (p *Partition) checkLeadership(o *proposal) error {
 		return ErrLeaderNotReady
 	}
 
+	// The topic is about to be deleted, on the condition that it is empty.
+	if p.isSealed(o) {
+		return ErrLeaderNotReady
+	}
+
 	// The log has rejected an earlier proposal, and rejects the rest of its ticket epoch (safety rule 15).
 	if p.leader.broken {
 		return ErrNotLeader

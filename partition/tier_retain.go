@@ -9,6 +9,7 @@ import (
 
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/segment"
+	"github.com/balsa-broker/balsa/segment/tiered"
 )
 
 // A tiered partition has two kinds of retention. The leader moves the log start over the list of objects, as it moves
@@ -22,7 +23,7 @@ func (t *Tier) retain(ctx context.Context, c *config.Topic, l *tierList, oldest 
 	to, gone := from, expired{}
 	for i := range l.objects {
 		o := &l.objects[i]
-		tooOld := o.RetentionTime() < oldest
+		tooOld := expiresFrom(c, asSegment(o)) < oldest
 		tooMuch := c.RetentionBytes >= 0 && size-o.Size >= c.RetentionBytes
 		if !tooOld && !tooMuch {
 			break
@@ -31,7 +32,7 @@ func (t *Tier) retain(ctx context.Context, c *config.Topic, l *tierList, oldest 
 			break
 		}
 		size, to = size-o.Size, o.To
-		gone.add(&segment.Segment{MaxTimestamp: o.RetentionTime()}, tooOld, tooMuch)
+		gone.add(asSegment(o), tooOld, tooMuch)
 	}
 	if gone.segments == 0 {
 		return false, nil
@@ -43,8 +44,13 @@ func (t *Tier) retain(ctx context.Context, c *config.Topic, l *tierList, oldest 
 	if err != nil {
 		return false, err
 	}
-	gone.log(t.logger, from, to)
+	gone.report(t.env, from, to)
 	return more || to == l.end(), nil // the local segments after the list may have expired too
+}
+
+// asSegment returns the times of an object in the form of its segment.
+func asSegment(o *tiered.Object) *segment.Segment {
+	return &segment.Segment{MaxTimestamp: o.RetentionTime(), FirstAppend: time.UnixMilli(o.Created)}
 }
 
 // size returns the size of the whole log for retention.bytes. A segment that is partly uploaded counts only with
@@ -65,7 +71,7 @@ func (t *Tier) retentionDue(c *config.Topic, l *tierList, now time.Time) time.Ti
 	case c.RetentionBytes >= 0 && t.size(l)-o.Size >= c.RetentionBytes:
 		return now
 	case c.RetentionTime >= 0:
-		return time.UnixMilli(o.RetentionTime()).Add(c.RetentionTime)
+		return time.UnixMilli(expiresFrom(c, asSegment(o))).Add(c.RetentionTime)
 	}
 	return time.Time{}
 }

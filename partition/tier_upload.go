@@ -110,7 +110,8 @@ func (t *Tier) Upload(ctx context.Context, store remote.Store, cluster string, u
 		return 0, errListFull
 	}
 	origin := tiered.Origin{Cluster: cluster, Topic: t.o.TopicID, Partition: t.o.ID}
-	up, err := tiered.Prepare(ctx, t.uploadSource(), origin, u.from, u.segment.NextOffset, u.segment.Created.UnixMilli())
+	arrived := u.segment.FirstAppend.UnixMilli()
+	up, err := tiered.Prepare(ctx, t.uploadSource(), origin, u.from, u.segment.NextOffset, arrived)
 	if err == nil {
 		err = store.Put(ctx, up.Object.Key(), up.Body())
 	}

@@ -267,6 +267,7 @@ type Segment struct {
 	Size                   int64 // bytes of frames, without preallocated space
 	MaxTimestamp           int64 // -1: no batches
 	Created                time.Time
+	FirstAppend            time.Time // when the first batch arrived; Created if that was before the log was opened
 	Active                 bool
 }
 
@@ -281,6 +282,7 @@ func (l *Log) Segments() []Segment {
 			LastIndex: max(s.nextIndex, 1) - 1, Size: s.size, MaxTimestamp: s.maxTS, Created: time.UnixMilli(s.created),
 			Active: i == len(l.segs)-1,
 		}
+		out[i].FirstAppend = cmp.Or(s.firstAppend, out[i].Created)
 	}
 	return out
 }

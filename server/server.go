@@ -281,6 +281,9 @@ func (s *Server) startNode(ctx context.Context, advertised []meta.Listener) erro
 		Config:    b, Logger: loglevel.For(s.o.Logger, loglevel.Cluster), Registerer: s.registry, OnFailure: s.fail,
 		DismissClients: s.dismissClients, SecurityEpoch: s.record.Epoch, OnClosure: s.closureChanged, Keeper: s.keeper,
 		Opens: s.o.DropSecurity && !b.HasOwnLogin(),
+		OnExpired: func(t *meta.Topic, offsets int64) {
+			s.drops.Add(gateway.OwnerOf(t), drops.Retention, offsets)
+		},
 		Machine: func(t *meta.Topic, p int32) partition.StateMachine {
 			if t.HasLedger() {
 				return s.queues.Machine(t, p)

@@ -261,7 +261,10 @@ func TestDeclaringATopicAsAStreamChangesItsRetentionOnlyWithAlterConfigs(t *test
 	s.must("topic create payments -p 1")
 	for _, operations := range []string{"create", "create,alter-configs"} {
 		s.setRules(false, "acl allow alice "+operations+" --topic payments")
-		s.check(s.declare("alice", "/", "payments", amqp.Table{"x-queue-type": "stream"}))
+		err := s.declare("alice", "/", "payments", amqp.Table{"x-queue-type": "stream"})
+		if errors.Is(err, errRefused) != (operations == "create") {
+			t.Errorf("a declaration with %s returned %v; want a refusal exactly without AlterConfigs", operations, err)
+		}
 		described := strings.Join(strings.Fields(s.must("topic describe payments")), " ")
 		if got, want := strings.Contains(described, "retention.ms -1"), operations != "create"; got != want {
 			t.Errorf("after a declaration with %s, unlimited retention is %t, want %t", operations, got, want)

@@ -219,6 +219,9 @@ func (i *Image) noExchange(x QueueName) error {
 	return refuse(kerr.ResourceNotFound, "no exchange '%s' in vhost '%s'", x.Name, x.VHost)
 }
 
+// IsBound reports whether an exchange has a binding to a topic.
+func (i *Image) IsBound(t *Topic) bool { return len(i.sources.Get(target{topic: t.ID})) > 0 }
+
 // noteSource records in e.img.sources that an exchange has a binding to b's target, so that deleting the target can
 // find the binding.
 func (e *edit) noteSource(source QueueName, b *Binding) {

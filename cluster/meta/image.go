@@ -20,6 +20,22 @@ func (t TopicID) String() string {
 	return h[:8] + "-" + h[8:12] + "-" + h[12:16] + "-" + h[16:20] + "-" + h[20:]
 }
 
+// The ID of a topic that was created automatically is a UUID of version 8, which has a custom meaning. Other topics
+// have random UUIDs of version 4.
+const (
+	uuidVersionByte  = 6
+	automaticVersion = 0x80
+)
+
+// AsAutomatic returns the ID with the mark of a topic that is created automatically.
+func (t TopicID) AsAutomatic() TopicID {
+	t[uuidVersionByte] = t[uuidVersionByte]&0x0f | automaticVersion
+	return t
+}
+
+// IsAutomatic reports whether the ID has the mark of AsAutomatic.
+func (t TopicID) IsAutomatic() bool { return t[uuidVersionByte]&0xf0 == automaticVersion }
+
 // TopicIDOf converts an ID that has crossed the network. A malformed ID matches no topic.
 func TopicIDOf(b []byte) (id TopicID) {
 	if len(b) == len(id) {

@@ -17,6 +17,7 @@ const (
 	ReplyLost
 	DeadLetterRefused
 	DeadLetterCycle
+	Retention
 	reasonsEnd
 )
 
@@ -48,6 +49,7 @@ var reasons = [reasonsEnd]struct {
 	ReplyLost:         {"reply_lost", Notable, "they were direct replies, and their client was gone or not reading"},
 	DeadLetterRefused: {"dead_letter_refused", Unwanted, "their dead-letter target is missing or refused them"},
 	DeadLetterCycle:   {"dead_letter_cycle", Unwanted, "dead-lettering would have sent them in a circle"},
+	Retention:         {"retention", Routine, "the retention of their topic or stream ended"},
 }
 
 // Reasons lists all reasons.

@@ -41,7 +41,7 @@ type Object struct {
 	From, To, StoredTo int64
 	Size               int64
 	MaxTime            int64 // the largest timestamp in Unix ms, or -1 if there is none
-	Created            int64 // when the segment was created, in Unix ms
+	Created            int64 // when the segment was created or got its first batch, in Unix ms
 	// The leader epochs of the first and the last batch, or -1 if the object has no batch.
 	FirstEpoch, LastEpoch int32
 	FooterSize, FooterCRC uint32 // of the footer with its trailer

@@ -175,7 +175,8 @@ func (s *Server) autoCreate(ctx context.Context, req *kmsg.MetadataRequest) map[
 		}
 		codes[*name] = protocol.LeaderNotAvailable // retriable
 		if len(specs) < maxAutoCreate {
-			specs = append(specs, cluster.TopicSpec{Name: *name, Partitions: -1, ReplicationFactor: -1})
+			spec := cluster.TopicSpec{Name: *name, Partitions: -1, ReplicationFactor: -1, Automatic: true}
+			specs = append(specs, spec)
 		}
 	}
 	if len(specs) == 0 {
@@ -189,6 +190,8 @@ func (s *Server) autoCreate(ctx context.Context, req *kmsg.MetadataRequest) map[
 		switch {
 		case err == nil:
 			s.log.Info("created a topic that a client asked for", "topic", specs[i].Name)
+		case errors.As(err, &refused) && refused.Code == protocol.UnknownTopicOrPartition: // it was just deleted
+			codes[specs[i].Name] = refused.Code
 		case errors.As(err, &refused) && refused.Code != protocol.TopicAlreadyExists && refused.Code != protocol.RequestTimedOut:
 			codes[specs[i].Name] = refused.Code
 			s.log.Warn("creating a topic that a client asked for was refused", "topic", specs[i].Name, "err", err)

@@ -263,6 +263,9 @@ func (s *Server) createForSend(r *request, m *send) error {
 	if err := checkNewTopic(m.topic); err != nil {
 		return err
 	}
+	if err := s.node.Admin.CheckAutomaticTopic(m.topic, m.newPartitions); err != nil {
+		return refuse(wire.TopicNotExist, "%v", err)
+	}
 	return r.session.CreateRocketMQTopic(r.conn.ctx, r.handler.name, m.topic, m.newPartitions)
 }
 

@@ -108,8 +108,11 @@ func (s *Session) DeclareQueue(ctx context.Context, d queue.Declare) (info queue
 			}
 		}
 		if t := s.g.o.Image().Queue(d.VHost, d.Name); t != nil && t.Queue == nil && !d.Passive {
-			alter := auth.OnQueue(kmsg.ACLOperationAlterConfigs, d.VHost, d.Name)
-			d.KeepsSettings = !s.administers && !s.g.o.Guard.Permits(s.client.Identity, alter)
+			may := func(op kmsg.ACLOperation) bool {
+				return s.administers || s.g.o.Guard.Permits(s.client.Identity, auth.OnQueue(op, d.VHost, d.Name))
+			}
+			d.KeepsSettings = !may(kmsg.ACLOperationAlterConfigs)
+			d.MayDisplace = t.ID.IsAutomatic() && may(kmsg.ACLOperationDelete)
 		}
 		info, err = s.g.o.Queues.DeclareQueue(ctx, d)
 		if !d.Passive {

@@ -48,7 +48,7 @@ var (
 	descLongest   = desc("publish_wait_seconds", "How long the oldest unconfirmed batch has been waiting to be stored.")
 
 	descDropped = prometheus.NewDesc("balsa_dropped_messages_total",
-		"Messages that this broker has dropped from queues, exchanges and share groups, by reason.",
+		"Messages that this broker has dropped from queues, exchanges, topics and share groups, by reason.",
 		[]string{"reason"}, nil)
 )
 

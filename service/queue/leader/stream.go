@@ -47,6 +47,12 @@ func (s *Leaders) serveStream(ctx context.Context, gateway int32, request []byte
 	if !ok {
 		return nil, rpc.ErrNotLeader
 	}
+	if where == rpc.SealIfEmpty {
+		if p.SealIfEmpty(rpc.SealTime) {
+			return []byte{rpc.Sealed}, nil
+		}
+		return nil, nil
+	}
 	if where == rpc.OnlyLength {
 		if _, leads := p.Leading(); !leads {
 			return nil, rpc.ErrNotLeader

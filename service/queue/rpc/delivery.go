@@ -111,6 +111,9 @@ const (
 	FromNext   = 3 // from the end; the answer is immediate and contains only the offset
 	FromTime   = 4 // from the first record at or after this time in Unix ms
 	OnlyLength = 5 // the answer is only the number of retained offsets; needs meta.TrustLevel
+	// SealIfEmpty is sent to any replica. If that has never had a record, it accepts none for SealTime, and answers
+	// with the byte Sealed. It needs meta.KeptLevel.
+	SealIfEmpty = 6
 
 	// NoWait may be added to a constant that reads messages. If there are none, the leader does not wait for PollTime.
 	// It answers at once, and wakes the gateway if the partition changes within WatchTime. It needs
@@ -118,6 +121,12 @@ const (
 	NoWait = 0x80
 	// Sized may be added too, for an answer of more than MinAnswerBytes. It needs meta.DistanceLevel.
 	Sized = 0x40
+)
+
+// Sealed and SealTime belong to SealIfEmpty.
+const (
+	Sealed   = 1
+	SealTime = 30 * time.Second
 )
 
 // WatchTime is how long a gateway waits for a wake-up before it reads a stream again.

@@ -35,6 +35,8 @@ type Declare struct {
 	Owner                                   string // the client's connection, which owns an exclusive queue
 	// KeepsSettings is set if the client may not change the settings of the Kafka topic that has this name.
 	KeepsSettings bool
+	// MayDisplace is set if the client may delete the Kafka topic that has this name. See displaceUnused.
+	MayDisplace bool
 
 	// byBroker is set for a %DLQ% or %DELAY% queue that the broker declares. The default queue type and the limit on
 	// the number of queues do not apply to it.
@@ -70,6 +72,7 @@ func (s *Topology) DeclareQueue(ctx context.Context, d Declare) (Info, error) {
 		}
 		return Info{Name: d.Name, Consumers: 1}, err
 	}
+	s.displaceUnused(ctx, d)
 	if !d.Passive && d.Name == "" {
 		d.Name = serverNamed()
 	} else if info, exists, err := s.declareExisting(ctx, d); exists {

@@ -114,9 +114,9 @@ func (s *Topology) keepRecords(ctx context.Context, topic *meta.Topic, d Declare
 		return nil
 	}
 	if d.KeepsSettings {
-		s.Log.Warn("A topic was declared as a stream, but keeps its retention, because the client lacks AlterConfigs",
-			"topic", topic.Name)
-		return nil
+		return refusal.Errorf(refusal.Forbidden, "topic %s deletes old records, and only a user with AlterConfigs "+
+			"on it can declare it as a stream without a limit: declare it passively, or set its %s", topic.Name,
+			strings.Join(slices.Sorted(maps.Keys(changes)), " and "))
 	}
 
 	if err := s.Node.Admin.AlterConfigs(ctx, cluster.ResourceTopic, topic.Name, changes, false); err != nil {
