@@ -1,6 +1,7 @@
 package clitest
 
 import (
+	"fmt"
 	"io"
 	"os"
 	"strings"
@@ -52,5 +53,25 @@ func TestOnlyWhatAPipeDeliversIsSettled(t *testing.T) {
 		if rest := c.must(test.rest); rest != "" {
 			t.Errorf("%s printed %q afterwards, want nothing", test.rest, rest)
 		}
+	}
+}
+
+func TestBacklogInAPipeIsCommittedExactly(t *testing.T) {
+	t.Parallel()
+	const records, taken = 5000, 4000
+	c := commands{t, testBroker(t, nil)}
+	line := strings.Repeat("x", 999) + "\n"
+	c.feed("produce t --compression none", strings.Repeat(line, records))
+
+	// The records take several polls, and the count ends within one.
+	got := make(chan int64, 1)
+	code := c.piped(fmt.Sprint("consume t --group g --count ", taken), func(r io.Reader) {
+		n, _ := io.Copy(io.Discard, r)
+		got <- n / int64(len(line))
+	})
+	first, rest := <-got, strings.Count(c.must("consume t --group g"), "\n")
+	if code != 0 || first != taken || rest != records-taken {
+		t.Errorf("the pipe got %d records with exit code %d, and %d remain; want %d, 0 and %d",
+			first, code, rest, taken, records-taken)
 	}
 }

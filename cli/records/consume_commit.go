@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -16,6 +17,20 @@ import (
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cluster/operations"
 )
+
+// pipeCommitPause is the longest time for which the records of a backlog are gathered for one commit.
+const pipeCommitPause = 500 * time.Millisecond
+
+// isBacklogInPipe reports whether a command that still runs has written so much of one poll into a pipe that more is
+// likely to follow at once.
+func isBacklogInPipe(c *cli.Context, polled []*kgo.Record) bool {
+	const largePollBytes, recordOverheadBytes = 64 << 10, 10
+	size := 0
+	for _, r := range polled {
+		size += len(r.Key) + len(r.Value) + recordOverheadBytes
+	}
+	return size >= largePollBytes && c.Err() == nil && base.OutputPipe(c) != nil
+}
 
 // deliver writes the buffered records, and returns nil once they may be committed.
 func deliver(c *cli.Context, out *bufio.Writer, records []*kgo.Record) error {

@@ -68,13 +68,14 @@ func printAssigned(
 	}
 	var idle time.Duration                    // time without progress while records remain
 	looked := map[base.TopicPartition]int64{} // per partition, the offset below which nothing remains to be printed
+	var printed []*kgo.Record                 // not yet committed
+	committed := time.Now()
 	for {
 		asked := time.Now()
 		records, err := pollMember(c, cl, c.String("group"))
 		if err != nil {
-			return err
+			return mayRepeat(err, printed)
 		}
-		var printed []*kgo.Record
 		for _, r := range records {
 			if remaining == 0 {
 				break
@@ -87,12 +88,23 @@ func printAssigned(
 				remaining--
 			}
 		}
+
+		// A commit waits for the reader of a pipe, so the polls of a backlog share one.
+		if remaining != 0 && time.Since(committed) < pipeCommitPause && isBacklogInPipe(c, records) {
+			if err := out.Flush(); err != nil {
+				return mayRepeat(err, printed)
+			}
+			continue
+		}
 		if err := deliver(c, out, printed); err != nil {
 			return mayRepeat(err, printed)
 		}
 		if err := commitPrinted(c, cl, printed); err != nil {
 			return err
 		}
+		printed = nil
+		committed = time.Now()
+
 		switch {
 		case c.Context.Err() != nil && c.Bool("follow"):
 			return nil
