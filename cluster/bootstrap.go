@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"maps"
-	"net"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -16,6 +15,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/internal/fanout"
+	"github.com/balsa-broker/balsa/internal/hostaddr"
 	"github.com/balsa-broker/balsa/internal/retry"
 )
 
@@ -257,7 +257,7 @@ func (f *bootstrapper) bootstrapLoop(ctx context.Context) {
 
 	// The first broker of a grown cluster has no --join. If it has lost its disk, the others are dialing it. Brokers on
 	// other machines cannot dial a loopback address, so a broker that has one starts without this delay.
-	if f.opt.bootstrapsUnasked() && !f.ctl.HasState() && !isLoopback(f.clusterAddr) {
+	if f.opt.bootstrapsUnasked() && !f.ctl.HasState() && !hostaddr.IsLoopback(f.clusterAddr) {
 		if retry.Sleep(ctx, f.timing.Unasked) != nil {
 			return
 		}
@@ -296,11 +296,6 @@ func (f *bootstrapper) bootstrapLoop(ctx context.Context) {
 // clusterExists reports whether a member of a cluster is alive in gossip, or has dialed this broker as a member.
 func (f *bootstrapper) clusterExists() bool {
 	return f.witness.expected.Load() || len(f.clusterMembers()) > 0
-}
-
-func isLoopback(address string) bool {
-	host, _, _ := net.SplitHostPort(address) // the address has been checked
-	return host == "localhost" || net.ParseIP(host).IsLoopback()
 }
 
 // electFirstController runs on the initial member with the lowest node ID. It starts an election as soon as all members

@@ -119,44 +119,45 @@ func checkStreamPolicies(img *meta.Image, updates []meta.FeatureUpdate) error {
 // checkSkippedPolicies refuses to raise balsa.version to meta.KeptLevel if a queue would then skip its policy
 // and behave differently. It could lose its dead-letter exchange, or get the limits of a lower policy.
 func checkSkippedPolicies(img *meta.Image, updates []meta.FeatureUpdate) error {
-	if img.Policies == nil || !raisesTo(img, updates, meta.KeptLevel) {
-		return nil
+	describe := func(q *meta.Queue, policy string) string {
+		return fmt.Sprintf("%s queue %q in vhost %q would skip policy %q", q.Type(), q.Name, q.VHost, policy)
 	}
-	var changes []string
-	for t := range img.Queues() {
-		if policy := img.PolicyLostAtKeptLevel(t); policy != "" {
-			changes = append(changes, fmt.Sprintf("%s queue %q in vhost %q would skip policy %q",
-				t.Queue.Type(), t.Queue.Name, t.Queue.VHost, policy))
-		}
-	}
-	if len(changes) == 0 {
-		return nil
-	}
-	return &meta.Error{Code: meta.ErrFeatureUpdate.Code, Message: fmt.Sprintf(
-		"From balsa.version %d on, a queue skips a policy with a key for another type of queue, as in RabbitMQ: %s. "+
-			"Give each type of queue its own policy with --apply-to, and only the keys of that type.",
-		meta.KeptLevel, firstFew(changes))}
+	return checkQueuePolicies(img, updates, img.PolicyLostAtKeptLevel, describe,
+		"a queue skips a policy with a key for another type of queue, as in RabbitMQ",
+		"Give each type of queue its own policy with --apply-to, and only the keys of that type.")
 }
 
 // checkLimits refuses to raise balsa.version to meta.KeptLevel if a queue's length limit would then be lower, and the
 // upgrade could drop messages.
 func checkLimits(img *meta.Image, updates []meta.FeatureUpdate) error {
+	describe := func(q *meta.Queue, policy string) string {
+		return fmt.Sprintf("%q for queue %q in vhost %q", policy, q.Name, q.VHost)
+	}
+	return checkQueuePolicies(img, updates, img.LimitDividedAtKeptLevel, describe,
+		"the length limit of an operator policy covers all partitions of a queue together, and could drop messages",
+		"Delete each such policy, upgrade, and then set it again.")
+}
+
+// checkQueuePolicies refuses to raise balsa.version to meta.KeptLevel if the function affected names a policy for some
+// queue. The error states the change, describes the first such queues, and ends with the remedy.
+func checkQueuePolicies(
+	img *meta.Image, updates []meta.FeatureUpdate, affected func(*meta.Topic) (policy string),
+	describe func(q *meta.Queue, policy string) string, change, remedy string,
+) error {
 	if img.Policies == nil || !raisesTo(img, updates, meta.KeptLevel) {
 		return nil
 	}
-	var changes []string
+	var queues []string
 	for t := range img.Queues() {
-		if policy := img.LimitDividedAtKeptLevel(t); policy != "" {
-			changes = append(changes, fmt.Sprintf("%q for queue %q in vhost %q", policy, t.Queue.Name, t.Queue.VHost))
+		if policy := affected(t); policy != "" {
+			queues = append(queues, describe(t.Queue, policy))
 		}
 	}
-	if len(changes) == 0 {
+	if len(queues) == 0 {
 		return nil
 	}
 	return &meta.Error{Code: meta.ErrFeatureUpdate.Code, Message: fmt.Sprintf(
-		"From balsa.version %d on, the length limit of an operator policy covers all partitions of a queue together, "+
-			"and could drop messages: %s. Delete each such policy, upgrade, and then set it again.",
-		meta.KeptLevel, firstFew(changes))}
+		"From balsa.version %d on, %s: %s. %s", meta.KeptLevel, change, firstFew(queues), remedy)}
 }
 
 // raisesTo reports whether updates raise balsa.version from below a level to at least that level.

@@ -15,9 +15,9 @@ import (
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/hostaddr"
 	"github.com/balsa-broker/balsa/internal/humanize"
 	"github.com/balsa-broker/balsa/internal/memory"
-	"github.com/balsa-broker/balsa/service/auth"
 )
 
 // This file tests the items of docs/production.md that concern one broker, except for those on security.
@@ -67,18 +67,18 @@ func checkAddresses(ctx context.Context, b *config.Broker) api.Check {
 
 	// One Kafka listener for other machines is enough, because another may serve local tools.
 	var local []string
-	if !slices.ContainsFunc(a.Kafka, func(l Listener) bool { return !auth.IsLoopback(l.Advertise) }) {
+	if !slices.ContainsFunc(a.Kafka, func(l Listener) bool { return !hostaddr.IsLoopback(l.Advertise) }) {
 		local = append(local, "advertised.listeners")
 	}
-	if auth.IsLoopback(cmp.Or(a.Cluster, b.ClusterListen())) {
+	if hostaddr.IsLoopback(cmp.Or(a.Cluster, b.ClusterListen())) {
 		local = append(local, "balsa.cluster.advertise")
 	}
-	if auth.IsLoopback(cmp.Or(a.Gossip, b.GossipListen())) {
+	if hostaddr.IsLoopback(cmp.Or(a.Gossip, b.GossipListen())) {
 		local = append(local, "balsa.gossip.advertise")
 	}
 	offered := clientAddresses(b, a.Kafka)
 	for _, o := range offered {
-		if auth.IsLoopback(o.address) && !slices.Contains(local, o.setting) {
+		if hostaddr.IsLoopback(o.address) && !slices.Contains(local, o.setting) {
 			local = append(local, o.setting)
 		}
 	}
@@ -96,7 +96,7 @@ func checkAddresses(ctx context.Context, b *config.Broker) api.Check {
 	defer cancel()
 	for _, o := range offered {
 		// A name that only the clients can resolve is no fault.
-		host := auth.HostName(o.address)
+		host := hostaddr.Name(o.address)
 		found, _ := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
 		if len(found) > 0 && !slices.ContainsFunc(found, func(ip netip.Addr) bool { return !ip.IsLoopback() }) {
 			return api.Failed(hidden, "correct "+host+" in /etc/hosts, or give an IP address in "+o.setting)
@@ -111,8 +111,8 @@ type clientAddress struct{ address, setting string }
 // clientAddresses returns what the Kafka and RocketMQ listeners advertise to clients on other machines.
 func clientAddresses(b *config.Broker, kafka []Listener) (all []clientAddress) {
 	add := func(listen, advertise, setting string) {
-		translated := b.AdvertiseMode() == config.AdvertisePod && auth.HostName(advertise) == "127.0.0.1"
-		if !auth.IsLoopback(listen) && !translated {
+		translated := b.AdvertiseMode() == config.AdvertisePod && hostaddr.Name(advertise) == "127.0.0.1"
+		if !hostaddr.IsLoopback(listen) && !translated {
 			all = append(all, clientAddress{advertise, setting})
 		}
 	}

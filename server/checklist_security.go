@@ -7,6 +7,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/hostaddr"
 	"github.com/balsa-broker/balsa/service/auth"
 )
 
@@ -28,7 +29,7 @@ func checkClientSecurity(b *config.Broker) api.Check {
 	var exposed []string
 	for _, l := range b.ClientListeners() {
 		encrypted, _ := b.Protocol(l.Name)
-		if (!encrypted || b.IsOpen(l)) && !auth.IsLoopback(l.Address) {
+		if (!encrypted || b.IsOpen(l)) && !hostaddr.IsLoopback(l.Address) {
 			exposed = append(exposed, l.Address)
 		}
 	}
@@ -69,7 +70,7 @@ func checkClusterSecurity(step string) api.Check {
 func checkHTTPSecurity(b *config.Broker) api.Check {
 	encrypted, login := b.HTTPSecurity()
 	for _, address := range []string{b.HTTPListen(), b.SchemaListen()} {
-		if address != "" && !auth.IsLoopback(address) && (!encrypted || !login) {
+		if address != "" && !hostaddr.IsLoopback(address) && (!encrypted || !login) {
 			return api.Failed("HTTP is served without TLS or without authentication at "+address,
 				"set balsa.http.security=login")
 		}

@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"github.com/balsa-broker/balsa/config"
-	"github.com/balsa-broker/balsa/service/auth"
+	"github.com/balsa-broker/balsa/internal/hostaddr"
 )
 
 var (
@@ -153,7 +153,7 @@ func openAddresses(b *config.Broker) (open []string) {
 	if b.ClusterSecurity() != "require" {
 		open = append(open, b.ClusterListen())
 	}
-	return slices.DeleteFunc(open, func(address string) bool { return address == "" || auth.IsLoopback(address) })
+	return slices.DeleteFunc(open, func(address string) bool { return address == "" || hostaddr.IsLoopback(address) })
 }
 
 // password returns a variable, setting or unused file with a password for logging in to another broker's image, or "".

@@ -14,9 +14,9 @@ import (
 	"github.com/balsa-broker/balsa/cli/container"
 	"github.com/balsa-broker/balsa/cluster/datadir"
 	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/hostaddr"
 	"github.com/balsa-broker/balsa/internal/vfs"
 	"github.com/balsa-broker/balsa/server"
-	"github.com/balsa-broker/balsa/service/auth"
 )
 
 // previousSecurityFlag decides what happens to secured data in a start without security. Its variable lacks the prefix
@@ -77,7 +77,7 @@ func exposedAddresses(b *config.Broker) []string {
 	for _, l := range b.ClientListeners() {
 		all = append(all, l.Address)
 	}
-	return slices.DeleteFunc(all, func(address string) bool { return address == "" || auth.IsLoopback(address) })
+	return slices.DeleteFunc(all, func(address string) bool { return address == "" || hostaddr.IsLoopback(address) })
 }
 
 // mayBootstrap reports whether this start can create a cluster.

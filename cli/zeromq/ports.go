@@ -10,6 +10,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/operations"
 	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/hostaddr"
 )
 
 // checkPorts refuses a new port that collides with another endpoint, because brokers on one machine add different
@@ -70,6 +71,5 @@ func cannotBePublished(e api.Endpoint) bool {
 	if e.State != api.EndpointListening {
 		return strings.Contains(e.Problem, config.ZeroMQListen)
 	}
-	host, _, _ := net.SplitHostPort(e.Address)
-	return host == "localhost" || net.ParseIP(host).IsLoopback()
+	return hostaddr.IsLoopback(e.Address)
 }

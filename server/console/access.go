@@ -12,6 +12,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/operations"
+	"github.com/balsa-broker/balsa/internal/hostaddr"
 	"github.com/balsa-broker/balsa/internal/humanize"
 	"github.com/balsa-broker/balsa/service/auth"
 )
@@ -26,7 +27,7 @@ func (v *visit) identify() (err error) {
 	if cookie, err := v.r.Cookie(v.c.cookieName()); err == nil && v.r.Header.Get("Authorization") == "" {
 		if v.session = v.c.sessions.find(cookie.Value, time.Now()); v.session != nil {
 			v.id = v.session.identity
-			v.id.Host = auth.NormalHost(auth.HostName(v.r.RemoteAddr))
+			v.id.Host = auth.NormalHost(hostaddr.Name(v.r.RemoteAddr))
 			return nil
 		}
 	}

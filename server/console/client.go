@@ -21,6 +21,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/operations"
+	"github.com/balsa-broker/balsa/internal/hostaddr"
 	"github.com/balsa-broker/balsa/internal/humanize"
 	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/server/kafka"
@@ -89,7 +90,7 @@ func (v *visit) listener() meta.Listener {
 	if n == nil {
 		return meta.Listener{}
 	}
-	brokers, asked := n.Image().Brokers, auth.HostName(v.r.Host)
+	brokers, asked := n.Image().Brokers, hostaddr.Name(v.r.Host)
 	self := brokers[n.Self()]
 	if self == nil || len(self.Listeners) == 0 {
 		return meta.Listener{}
@@ -100,7 +101,7 @@ func (v *visit) listener() meta.Listener {
 				rank += 2
 			}
 		}
-		if strings.EqualFold(l.Host, asked) || (auth.IsLoopback(l.Host) && auth.IsLoopback(asked)) {
+		if strings.EqualFold(l.Host, asked) || (hostaddr.IsLoopback(l.Host) && hostaddr.IsLoopback(asked)) {
 			rank++
 		}
 		return rank

@@ -7,7 +7,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
-	"github.com/balsa-broker/balsa/service/auth"
+	"github.com/balsa-broker/balsa/internal/hostaddr"
 )
 
 // This file decides what a port asks of its peers.
@@ -25,7 +25,7 @@ func allowsCleartext(img *meta.Image, b *config.Broker, endpointAllows bool) boo
 	}
 	return slices.ContainsFunc(b.ClientListeners(), func(l config.Listener) bool {
 		encrypted, sasl := b.Protocol(l.Name)
-		return sasl && !encrypted && !auth.IsLoopback(l.Address) && slices.Contains(b.Mechanisms(l.Name), "PLAIN")
+		return sasl && !encrypted && !hostaddr.IsLoopback(l.Address) && slices.Contains(b.Mechanisms(l.Name), "PLAIN")
 	})
 }
 
@@ -45,7 +45,7 @@ func Doors(img *meta.Image, b *config.Broker) (doors []Door) {
 	for t := range img.Topics() {
 		for _, e := range config.EndpointsOf(t.Configs) {
 			address, err := b.ZeroMQAddress(e)
-			if err != nil || e.Dials() || auth.IsLoopback(address) {
+			if err != nil || e.Dials() || hostaddr.IsLoopback(address) {
 				continue
 			}
 

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/hostaddr"
 	"github.com/balsa-broker/balsa/protocol/zmtp"
 	"github.com/balsa-broker/balsa/service/auth"
 )
@@ -26,7 +27,8 @@ func (c *conn) authenticate() (metadata zmtp.Command, err error) {
 	}
 	img, settings := c.s.Node.Image(), c.s.Node.Config()
 	required := requiresLogin(img, settings)
-	confidential := auth.IsLoopback(c.link.LocalAddr().String()) || allowsCleartext(img, settings, c.options.cleartext)
+	confidential := hostaddr.IsLoopback(c.link.LocalAddr().String()) ||
+		allowsCleartext(img, settings, c.options.cleartext)
 
 	// A client sends its password when it has the rest of the broker's greeting, so refuse it before that.
 	mechanism := c.greeting.Mechanism

@@ -16,6 +16,7 @@ import (
 	"sync"
 
 	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/hostaddr"
 	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
@@ -73,9 +74,9 @@ func (g *Guard) AdmitHTTP(r *http.Request, id Identity, audience Audience) error
 // couldSkipLogin reports whether the sender of a request could also use Kafka or AMQP without a login.
 func couldSkipLogin(settings *config.Broker, r *http.Request) bool {
 	// A proxy in front of a broker without any login is a door that the operator has opened.
-	local := fromThisMachine(r) || (IsLoopback(r.RemoteAddr) && !settings.RequiresLogin())
+	local := fromThisMachine(r) || (hostaddr.IsLoopback(r.RemoteAddr) && !settings.RequiresLogin())
 	return slices.ContainsFunc(settings.ClientListeners(), func(l config.Listener) bool {
-		return settings.IsOpen(l) && (local || !IsLoopback(l.Address))
+		return settings.IsOpen(l) && (local || !hostaddr.IsLoopback(l.Address))
 	})
 }
 
@@ -83,7 +84,7 @@ func couldSkipLogin(settings *config.Broker, r *http.Request) bool {
 // login accepts both kinds of requests, but is no weaker than the client listeners.
 func (g *Guard) NeedsHTTPS(r *http.Request) bool {
 	settings := g.o.Config()
-	return r.TLS == nil && settings.Door(config.HTTPName).Imposed && !IsLoopback(r.RemoteAddr) &&
+	return r.TLS == nil && settings.Door(config.HTTPName).Imposed && !hostaddr.IsLoopback(r.RemoteAddr) &&
 		settings.EncryptsLogins()
 }
 
@@ -92,7 +93,8 @@ func (g *Guard) CheckHost(r *http.Request) error {
 	if g.IsOwnHost(r) {
 		return nil
 	}
-	return fmt.Errorf("%s is not a name of this broker; if it is to be one, add it to balsa.console.hosts", humanize.Name(HostName(r.Host)))
+	return fmt.Errorf("%s is not a name of this broker; if it is to be one, add it to balsa.console.hosts",
+		humanize.Name(hostaddr.Name(r.Host)))
 }
 
 var machineName = sync.OnceValue(func() string {
@@ -104,17 +106,17 @@ var machineName = sync.OnceValue(func() string {
 // another site points its own host name at the broker's address. A browser would treat the broker as part of that site,
 // and only the Host header reveals the attack.
 func (g *Guard) IsOwnHost(r *http.Request) bool {
-	asked := strings.TrimSuffix(HostName(r.Host), ".")
+	asked := strings.TrimSuffix(hostaddr.Name(r.Host), ".")
 	b := g.o.Config()
 	own := slices.Concat(b.ConsoleHosts(), b.AdvertisedListeners(), []string{machineName(), b.HTTPListen(), b.SchemaListen(), b.ClusterAdvertise(), b.GossipAdvertise()})
 	if at, ok := r.Context().Value(http.LocalAddrContextKey).(net.Addr); ok {
 		own = append(own, at.String())
 	}
-	return IsLoopback(asked) || slices.ContainsFunc(own, func(address string) bool {
+	return hostaddr.IsLoopback(asked) || slices.ContainsFunc(own, func(address string) bool {
 		if _, rest, named := strings.Cut(address, "://"); named {
 			address = rest
 		}
-		return asked != "" && strings.EqualFold(HostName(address), asked)
+		return asked != "" && strings.EqualFold(hostaddr.Name(address), asked)
 	})
 }
 
@@ -126,7 +128,7 @@ var privateSuffixes = []string{".svc", ".local", ".internal", ".localhost", ".ho
 // Accept-Language, so that header is considered only for a host name that an attacker could own.
 func mayBeWebPage(r *http.Request) bool {
 	has := func(name string) bool { return r.Header[name] != nil }
-	host := strings.ToLower(strings.TrimSuffix(HostName(r.Host), "."))
+	host := strings.ToLower(strings.TrimSuffix(hostaddr.Name(r.Host), "."))
 	if _, err := netip.ParseAddr(host); err == nil {
 		// DNS rebinding needs a host name, and cross-origin requests are refused elsewhere.
 		return false
@@ -142,22 +144,7 @@ func mayBeWebPage(r *http.Request) bool {
 // qualify.
 func fromThisMachine(r *http.Request) bool {
 	proxied := slices.ContainsFunc([]string{"Forwarded", "X-Forwarded-For", "X-Real-Ip", "Via"}, func(h string) bool { return r.Header.Get(h) != "" })
-	return !proxied && IsLoopback(r.RemoteAddr) && IsLoopback(r.Host)
-}
-
-// HostName returns an address without its port.
-func HostName(address string) string {
-	if host, _, err := net.SplitHostPort(address); err == nil {
-		return host
-	}
-	return strings.Trim(address, "[]")
-}
-
-// IsLoopback reports whether an address, with or without a port, is reachable only from this machine.
-func IsLoopback(address string) bool {
-	host := HostName(address)
-	ip, err := netip.ParseAddr(host)
-	return strings.EqualFold(host, "localhost") || (err == nil && ip.Unmap().IsLoopback())
+	return !proxied && hostaddr.IsLoopback(r.RemoteAddr) && hostaddr.IsLoopback(r.Host)
 }
 
 // OpenAddresses lists the addresses at which other machines can use the broker without authenticating, and without
@@ -169,13 +156,13 @@ func (g *Guard) OpenAddresses() (addresses []string) {
 		return nil
 	}
 	for _, l := range settings.ClientListeners() {
-		if settings.IsOpen(l) && !IsLoopback(l.Address) {
+		if settings.IsOpen(l) && !hostaddr.IsLoopback(l.Address) {
 			addresses = append(addresses, l.Address)
 		}
 	}
 	_, login := settings.HTTPSecurity()
 	for _, address := range []string{settings.HTTPListen(), settings.SchemaListen()} {
-		if address == "" || login || IsLoopback(address) {
+		if address == "" || login || hostaddr.IsLoopback(address) {
 			continue
 		}
 		if g.AdmitHTTP(new(http.Request).WithContext(FromHTTPPort(context.Background())), Identity{Principal: Anonymous}, Tools) == nil {
