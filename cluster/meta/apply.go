@@ -245,6 +245,7 @@ func (c DeleteTopic) apply(e *edit) (any, error) {
 func (e *edit) dropTopic(t *Topic) {
 	e.img.topics.drop(t)
 	e.img.epochs.forget(t.ID)
+	e.forgetOwnFactor(t)
 	e.img.PartitionCount -= len(t.Partitions)
 	e.unbindTarget(target{topic: t.ID})
 }

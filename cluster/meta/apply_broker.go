@@ -250,7 +250,7 @@ func (c RaiseFactor) apply(e *edit) (any, error) {
 }
 
 // setReplicas sets a partition's target replicas. Changing their number clears the topic's DefaultFactor flag, unless
-// the change comes from RaiseFactor (raised is true).
+// the change comes from RaiseFactor (raised is true), and leaves the topic below any factor of its own.
 func (e *edit) setReplicas(c SetReplicas, raised bool) error {
 	t, p, ok := e.img.Lookup(c.Topic, c.Partition)
 	if !ok {
@@ -302,7 +302,9 @@ func (e *edit) setReplicas(c SetReplicas, raised bool) error {
 	next.Created = false
 	next.Epoch++
 	next.endReassignment()
-	if t.DefaultFactor && !raised && len(c.Nodes) != len(p.Replicas) {
+	chosen := !raised || e.img.growsBackWith(t, p.ID, len(c.Nodes))
+	if t.DefaultFactor && chosen && len(c.Nodes) != len(p.Replicas) {
+		e.forgetOwnFactor(t)
 		asked := *t
 		asked.DefaultFactor = false
 		t = &asked

@@ -36,8 +36,9 @@ func (p Parameter) size() int {
 
 // Parameters are the runtime parameters of a cluster. They are immutable, and nil if there are none.
 type Parameters struct {
-	values persistent.Map[ParameterKey, string]
-	bytes  int // the sum of Parameter.size
+	values     persistent.Map[ParameterKey, string]
+	bytes      int // the sum of Parameter.size
+	ownFactors int // the number of parameters in ownFactorComponent
 }
 
 // fork returns a copy that may be changed.
@@ -45,20 +46,27 @@ func (p *Parameters) fork() *Parameters {
 	if p == nil {
 		return &Parameters{}
 	}
-	return &Parameters{p.values.Fork(), p.bytes}
+	return &Parameters{p.values.Fork(), p.bytes, p.ownFactors}
 }
 
 // set sets a parameter, or deletes it if its value is empty. The parameters must not have been published.
 func (p *Parameters) set(to Parameter) {
 	if old := p.values.Get(to.ParameterKey); old != "" {
-		p.bytes -= Parameter{to.ParameterKey, old}.size()
+		p.count(Parameter{to.ParameterKey, old}, -1)
 	}
 	if to.Value == "" {
 		p.values.Delete(to.ParameterKey)
 		return
 	}
 	p.values.Set(to.ParameterKey, to.Value)
-	p.bytes += to.size()
+	p.count(to, +1)
+}
+
+func (p *Parameters) count(one Parameter, by int) {
+	p.bytes += by * one.size()
+	if one.Component == ownFactorComponent {
+		p.ownFactors += by
+	}
 }
 
 func (p *Parameters) orNil() *Parameters {

@@ -1,10 +1,13 @@
 package meta
 
-import "slices"
+import (
+	"cmp"
+	"slices"
+)
 
-// Raise deterministically plans additional replicas for topics with DefaultFactor, up to the given replication factor.
-// It uses only live brokers that are not drained. If they are too few to reach that factor, it stops at an odd number
-// of replicas, because one more replica would need a larger quorum and tolerate no more failures.
+// Raise deterministically plans additional replicas for topics with DefaultFactor, up to their own replication factor
+// or else the given one. It uses only live brokers that are not drained. If they are too few to reach that factor, it
+// stops at an odd number of replicas, because one more would need a larger quorum and tolerate no more failures.
 //
 // Raise handles internal topics first and then the other topics by name, until the number of partitions being copied
 // reaches the argument limit. Partitions without a leader are skipped. Replicas are placed by the rules of Place, and
@@ -13,7 +16,7 @@ func Raise(
 	img *Image, factor, limit int, alive func(int32) bool, led func(TopicID, int32) bool, space Space,
 ) []RaiseFactor {
 	factor = min(factor, HardMaxReplicas)
-	if !img.mayRaise(factor) {
+	if !img.mayRaise(factor) && !(img.hasOwnFactors() && img.mayRaise(min(len(img.Brokers), HardMaxReplicas))) {
 		return nil
 	}
 	var topics []*Topic
@@ -39,7 +42,7 @@ func Raise(
 	var loads []load // computed on first use
 	var out []RaiseFactor
 	for _, t := range topics {
-		counted := false
+		factor, counted := cmp.Or(img.OwnFactor(t), factor), false
 		for i := range t.Partitions {
 			p := &t.Partitions[i]
 			if len(p.Replicas) >= factor || p.Reassign != nil || p.Recovery != nil || !led(t.ID, p.ID) {

@@ -23,6 +23,7 @@ func (i *Image) Definitions(target *Image, except string) (steps [][]Command) {
 
 	parameters := i.Parameters.list(func(key ParameterKey) bool {
 		own := key.Component == except || key.Component == RestoreParameter || key.Component == securityComponent
+		own = own || key.Component == ownFactorComponent // the restore decides anew which topics grow
 		return !own && target.Parameters.Get(key) == ""
 	})
 	parameters = slices.DeleteFunc(parameters, func(p Parameter) bool {

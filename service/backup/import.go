@@ -13,7 +13,6 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
-	"github.com/balsa-broker/balsa/cluster/moves"
 	"github.com/balsa-broker/balsa/config"
 )
 
@@ -36,6 +35,8 @@ type metadataImport struct {
 	settings map[string]*string // the dynamic settings to restore
 	config   *config.Broker     // this broker's settings after that
 	defaults map[string]string  // see originalDefaults
+
+	ownFactors []meta.Parameter // must be set before the topics are created; see planGrowth
 
 	// These lists say how the result differs from the backup.
 	fewerReplicas, lowerMinimum, mirrored, keptSettings, withEndpoints []string
@@ -85,6 +86,9 @@ func (rs *restorer) importMetadata(ctx context.Context, target *meta.Image) erro
 	img, im := b.image, newImport(rs.env.node, b, o)
 	placed, err := im.topicCommands(r.ID)
 	if err != nil {
+		return err
+	}
+	if err := rs.env.changeParameters(ctx, im.ownFactors...); err != nil {
 		return err
 	}
 	topics := make([]meta.Command, len(placed))
@@ -139,20 +143,28 @@ func (im *metadataImport) topicCommands(restore string) (commands []meta.Restore
 		if err != nil {
 			return nil, fmt.Errorf("placing topic %s: %w", t.Name, err)
 		}
-		create := meta.CreateTopic{
-			ID: t.ID, Name: t.Name, Internal: t.Internal, Partitions: nodes, Configs: configs,
-			DefaultFactor: growsBack(t, factor),
-		}
+		create := meta.CreateTopic{ID: t.ID, Name: t.Name, Internal: t.Internal, Partitions: nodes, Configs: configs}
+		im.planGrowth(t, &create)
 		commands = append(commands, meta.RestoreTopic{Restore: restore, Topic: create, From: t.ID, Stored: im.stored(t)})
 	}
 	return commands, nil
 }
 
-// growsBack reports whether a topic that is restored with the given factor gains replicas when the cluster grows. That
-// ends at the default factor, so it is not for a topic that was meant to have fewer.
-func growsBack(t *meta.Topic, factor int16) bool {
-	had := len(t.Partitions[0].Replicas)
-	return t.DefaultFactor || (int(factor) < had && had >= moves.DefaultFactor)
+// chosenFactor returns the replication factor that a topic of the backup had, or to which it was growing back.
+func (im *metadataImport) chosenFactor(t *meta.Topic) int {
+	return max(len(t.Partitions[0].Replicas), im.backup.OwnFactor(t))
+}
+
+// planGrowth lets a topic of the backup gain replicas when the cluster grows, if it follows the default factor or is
+// created with fewer replicas than its own.
+func (im *metadataImport) planGrowth(t *meta.Topic, create *meta.CreateTopic) {
+	create.DefaultFactor = t.DefaultFactor && im.backup.OwnFactor(t) == 0
+	factor := im.chosenFactor(t)
+	kept := im.target.Feature(meta.FeatureBalsa) >= meta.KeptLevel
+	if !create.DefaultFactor && len(create.Partitions[0]) < factor && kept {
+		create.DefaultFactor = true
+		im.ownFactors = append(im.ownFactors, meta.OwnFactorParameter(create.ID, factor))
+	}
 }
 
 // stored reports for each partition whether the backup has a log for it.
@@ -166,7 +178,7 @@ func (im *metadataImport) stored(t *meta.Topic) (stored []bool) {
 
 // adapt returns the replication factor and the settings with which a topic works on this cluster's brokers.
 func (im *metadataImport) adapt(t *meta.Topic) (factor int16, configs map[string]string) {
-	had := len(t.Partitions[0].Replicas)
+	had := im.chosenFactor(t)
 	replicas := min(had, max(im.brokers, 1))
 	configs = map[string]string{}
 	maps.Copy(configs, t.Configs)

@@ -77,6 +77,7 @@ func (rs *restorer) start(ctx context.Context, p *restorePlan) error {
 		changes[i].Value = "" // they belong to earlier restores
 	}
 	changes = append(changes, p.record.with(p.begin.ID, p.missing...))
+	changes = append(changes, p.factors...)
 	if p.offsets {
 		changes = append(changes, jsonParameter(meta.PendingOffsetsKey(p.begin.ID), true))
 	}

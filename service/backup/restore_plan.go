@@ -36,7 +36,8 @@ type restorePlan struct {
 	backupContents // its table has only the partitions that are restored
 	request        api.RestoreRequest
 
-	acls      []meta.ACL // for a single topic, as are bindings and offsets
+	acls      []meta.ACL // for a single topic, as are factors, bindings and offsets
+	factors   []meta.Parameter
 	bindings  []meta.Command
 	offsets   bool
 	groupLogs table  // from which the offsets of a single topic are read
@@ -180,12 +181,12 @@ func (pl *planner) planTopic(ctx context.Context, r api.RestoreRequest) (*restor
 	if errs[0] != nil {
 		return nil, errs[0]
 	}
-	create := meta.CreateTopic{
-		ID: restored.ID, Name: spec.Name, Configs: spec.Configs, DefaultFactor: growsBack(old, spec.ReplicationFactor),
-	}
+	create := meta.CreateTopic{ID: restored.ID, Name: spec.Name, Configs: spec.Configs}
 	for i := range placed[0].Partitions {
 		create.Partitions = append(create.Partitions, placed[0].Partitions[i].Nodes())
 	}
+	im.planGrowth(old, &create)
+	p.factors = im.ownFactors
 	p.begin.Topic, p.begin.Only = spec.Name, &meta.RestoreTopic{Topic: create, From: old.ID, Stored: im.stored(old)}
 	p.notes = append(p.notes, im.notes()...)
 	p.topics = []meta.RestoreTopic{*p.begin.Only}

@@ -100,8 +100,8 @@ func testClusterIsRestoredOnAnyNumberOfBrokers(t *testing.T) {
 		if orders.ID != original.Topic("orders").ID || len(orders.Partitions[0].Replicas) != min(size, 3) {
 			t.Errorf("the topic is %+v", orders)
 		}
-		if size == 1 && !orders.DefaultFactor {
-			t.Error("the topic keeps its single replica, want that it grows with the cluster")
+		if factor := img.OwnFactor(orders); size == 1 && factor != 3 {
+			t.Errorf("the topic grows to %d replicas, want the 3 that it was created with", factor)
 		}
 		if !reflect.DeepEqual(img.Users.ByName["alice"], original.Users.ByName["alice"]) ||
 			img.Users.ByName["admin"][meta.ScramSHA256].Salt != "new" || !reflect.DeepEqual(img.ACLs, original.ACLs) ||
