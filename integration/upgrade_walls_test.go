@@ -90,7 +90,7 @@ func TestUpgradeKeepsIntendedAccess(t *testing.T) {
 
 	// A mirror of the older cluster migrates what it copies.
 	standby := startTeams(t, "")
-	standby.must("", "mirror", "create", "old", "--from", w.node.KafkaAddr)
+	standby.must("", "mirror", "create", "old", "--yes", "--from", w.node.KafkaAddr)
 	until(t, "the mirror has copied the ACLs", func(context.Context) error {
 		for question, want := range map[string]string{
 			"owner read queue:orders --vhost shop":         "may read",

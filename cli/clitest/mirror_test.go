@@ -335,3 +335,11 @@ func TestOnlyItsOwnTopicsKeepAGroupFromMoving(t *testing.T) {
 	decode[api.Mirror](c, "mirror status old --wait --group taken", base.ExitUnhealthy)
 	decode[api.Mirror](c, "mirror status old --wait", base.ExitUnhealthy)
 }
+
+func TestMirrorOfQueuesNeedsConsent(t *testing.T) {
+	t.Parallel()
+	source, c := twoClusters(t)
+	source.must("queue declare jobs")
+	c.fails("mirror create old --from "+source.addr, base.ExitUsage, "are not copied", "jobs", "--yes")
+	c.must("mirror create old --yes --from "+source.addr, "created")
+}

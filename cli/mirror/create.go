@@ -17,7 +17,8 @@ func createCommand() *cli.Command {
 	return &cli.Command{
 		Name: "create", Usage: "start to copy another cluster", ArgsUsage: "MIRROR",
 		Description: `The brokers copy the source's records at their original offsets, with topic settings, group
-offsets and ACLs. They also copy topics that appear later. Nothing is written to the source.
+offsets and ACLs. They also copy topics that appear later. Nothing is written to the source. The messages of
+queues are not copied, so the command asks for confirmation if the source has queues.
 
 If this cluster requires no login or enforces less than the source, the mirror needs --accept security. ACLs that
 apply to more than the mirror's topics are copied only if mirror.acl.include is set. --dry-run runs balsa mirror check.
@@ -28,7 +29,9 @@ Examples:
   balsa mirror create old --from old-1:9092 --wait
   balsa mirror create old --from old-1:9092 --topics 'orders.*' --throttle 50MB
   balsa mirror create old  # with old.properties on the brokers`,
-		Flags:  settingFlags(append(waitFlags("the first copy is complete"), acceptFlag(), base.DryRunFlag())...),
+		Flags: settingFlags(append(waitFlags("the first copy is complete"),
+			acceptFlag(), base.YesFlag(), base.DryRunFlag(),
+		)...),
 		Action: create,
 	}
 }
@@ -42,7 +45,14 @@ func create(c *cli.Context) error {
 		return err
 	}
 	return base.WithAPI(c, func(client api.Client) error {
-		m, err := client.CreateMirror(c.Context, api.NewMirror{Name: c.Args().First(), Settings: settings})
+		request := api.NewMirror{Name: c.Args().First(), Settings: settings}
+		m, err := client.CreateMirror(c.Context, request)
+		if refusal, ok := errors.AsType[*api.Error](err); ok && refusal.Status == http.StatusPreconditionFailed {
+			if request.WithoutMessages, err = base.RequireConsent(c, refusal.Error()); !request.WithoutMessages {
+				return err
+			}
+			m, err = client.CreateMirror(c.Context, request)
+		}
 		if api.HasStatus(err, http.StatusConflict) {
 			if _, lookup := client.Mirror(c.Context, c.Args().First(), false); lookup == nil {
 				return base.WithCode(base.ExitExists, err)
@@ -51,7 +61,6 @@ func create(c *cli.Context) error {
 		if err != nil {
 			return classify(err)
 		}
-		base.Notef(c, "if the source has queues, their messages are not copied, so a failover starts with empty ones")
 		if !c.Bool("wait") {
 			return base.ShowText(c, m, func(w io.Writer) error {
 				_, err := fmt.Fprintf(w, "%s: created, copying from %s\n  next: %s\n",

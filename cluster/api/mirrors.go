@@ -3,6 +3,7 @@ package api
 import (
 	"cmp"
 	"context"
+	"errors"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -48,10 +49,15 @@ func (c Client) ChangeMirror(
 type NewMirror struct {
 	Name     string            `json:"name"`
 	Settings map[string]string `json:"settings"`
+	// WithoutMessages is the consent that a source with queues needs; see ErrMessagesNotCopied.
+	WithoutMessages bool `json:"without_messages,omitempty"`
 	// At is the time of the first attempt in Unix milliseconds, by which a broker recognizes a repeated request. It is
 	// sent in the query, because older brokers reject unknown fields.
 	At int64 `json:"-"`
 }
+
+// ErrMessagesNotCopied refuses a NewMirror that lacks WithoutMessages. Its HTTP status is 412.
+var ErrMessagesNotCopied = errors.New("the messages of queues are not copied")
 
 // MirrorAction is an operation on an existing mirror.
 type MirrorAction string

@@ -97,6 +97,23 @@ func (t *Topic) InFirstCopy(partition int32) bool {
 // Mirror returns the mirror with a name, or nil.
 func (i *Image) Mirror(name string) *Mirror { return i.mirrors[name] }
 
+// MirrorClosedQueue precedes the topic ID in the key by which a mirror closes a queue for publishers.
+const MirrorClosedQueue = "c"
+
+// QueueClosedBy returns the mirror that has closed a queue for publishers, because the other cluster has failed over.
+// It returns nil for an open queue. Promoting or deleting the mirror opens its queues.
+func (i *Image) QueueClosedBy(t *Topic) *Mirror {
+	if len(i.mirrors) == 0 || !t.HasLedger() {
+		return nil
+	}
+	for _, m := range i.mirrors {
+		if _, closed := m.Owned[MirrorClosedQueue+string(t.ID[:])]; closed && m.Phase.Copies() {
+			return m
+		}
+	}
+	return nil
+}
+
 // MirrorNames returns the sorted names of all mirrors.
 func (i *Image) MirrorNames() []string { return slices.Sorted(maps.Keys(i.mirrors)) }
 

@@ -112,7 +112,8 @@ func DiagnoseMirror(m *api.Mirror, now time.Time, command func(string) string) (
 }
 
 // FailoverCloses says what the failover of a whole mirror does to its source.
-const FailoverCloses = "If the source is a Balsa cluster, its topics are closed for writes as soon as it is reachable."
+const FailoverCloses = "If the source is a Balsa cluster, its topics and queues are closed for writes as soon as it " +
+	"is reachable."
 
 // LacksTopic reports whether a missing topic stops a mirror's time of completeness.
 func LacksTopic(m *api.Mirror) bool {

@@ -51,7 +51,7 @@ func TestClientsReadAcrossTheGapsOfAMirror(t *testing.T) {
 		})
 	}
 	target := harness.StartForTest(t, harness.Options{Nodes: 1, Set: settings})
-	out, err := exec.CommandContext(ctx, target.Binary(), "mirror", "create", "source", "--wait",
+	out, err := exec.CommandContext(ctx, target.Binary(), "mirror", "create", "source", "--wait", "--yes",
 		"--from", source.Nodes[0].KafkaAddr, "--brokers", target.Nodes[0].KafkaAddr,
 		"-c", "mirror.metadata.refresh.interval.ms=200").CombinedOutput()
 	if err != nil {

@@ -124,7 +124,7 @@ func (s *site) mirror(t *testing.T, name string, flags ...string) {
 	// The tests share a source, whose ACLs for all topics must move too.
 	s.run(t, append([]string{
 		"mirror", "create", name, "-c", "mirror.metadata.refresh.interval.ms=500", "--wait",
-		"-c", "mirror.acl.include=.*",
+		"-c", "mirror.acl.include=.*", "--yes",
 	}, flags...)...)
 }
 

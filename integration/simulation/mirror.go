@@ -110,7 +110,7 @@ func (p *Pair) AwaitComplete() error {
 // CreateMirror creates the mirror, waits for its first copy, and returns the target's topics with the given names.
 func (p *Pair) CreateMirror(names ...string) (copies []*meta.Topic, err error) {
 	err = p.operate(func(ctx context.Context, s *mirror.Service) error {
-		_, err := s.Create(ctx, api.NewMirror{Name: mirrorName, Settings: map[string]string{
+		_, err := s.Create(ctx, api.NewMirror{Name: mirrorName, WithoutMessages: true, Settings: map[string]string{
 			"bootstrap.servers": strings.Join(p.Source.kafkaAddresses(), ","),
 		}})
 		return err

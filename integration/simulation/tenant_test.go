@@ -101,7 +101,7 @@ func (u *tenant) schema(name string) {
 
 func (u *tenant) mirror(name string) {
 	ctx, mirrors := u.t.Context(), u.broker.Process().Mirrors
-	_, err := mirrors.Create(ctx, api.NewMirror{Name: name, Settings: map[string]string{
+	_, err := mirrors.Create(ctx, api.NewMirror{Name: name, WithoutMessages: true, Settings: map[string]string{
 		"bootstrap.servers": u.source.Brokers[0].kafkaAddress(), "mirror.topics.include": u.ownSource,
 		"mirror.definitions.enable": "false",
 	}})

@@ -39,7 +39,8 @@ func (m *model) replaceStandby() {
 }
 
 func (m *model) createMirror() {
-	out, ok := m.mirror("create", "--from", m.primary.Nodes[0].KafkaAddr, "--exclude-topics", kindOpposite+".*",
+	out, ok := m.mirror("create", "--yes", "--from", m.primary.Nodes[0].KafkaAddr,
+		"--exclude-topics", kindOpposite+".*",
 		"-c", frequentRounds, "-c", allACLs, "--wait")
 	if ok {
 		m.awaitOlderStandby()
@@ -272,7 +273,7 @@ func (m *model) mirrorBothWays() bool {
 	}
 	m.opposite = m.unique(kindOpposite)
 	m.createTopic(m.standby, m.opposite, false)
-	if _, ok := m.primary.try("mirror", "create", oppositeName, "--from", m.standby.Nodes[0].KafkaAddr,
+	if _, ok := m.primary.try("mirror", "create", oppositeName, "--yes", "--from", m.standby.Nodes[0].KafkaAddr,
 		"--topics", m.opposite, "-c", frequentRounds, "-c", allACLs); !ok {
 		m.endBothWays()
 		return true

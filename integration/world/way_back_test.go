@@ -48,7 +48,7 @@ func (m *model) returnToRebuiltPrimary() bool {
 		m.replaceStandby()
 		return true
 	}
-	m.standby.run("mirror", "create", mirrorName, "--from", m.primary.Nodes[0].KafkaAddr,
+	m.standby.run("mirror", "create", mirrorName, "--yes", "--from", m.primary.Nodes[0].KafkaAddr,
 		"--exclude-topics", kindOpposite+".*", "-c", frequentRounds, "-c", allACLs)
 	m.replaceRestored(b)
 	m.Saw(sawRebuilt)

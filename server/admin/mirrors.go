@@ -140,6 +140,8 @@ func (s *Server) mirrorRoute(serve func(*http.Request, Mirrors) (any, error)) ht
 			writeText(w, http.StatusBadRequest, err.Error()+"\n")
 		case errors.Is(err, meta.ErrNotFound):
 			writeText(w, http.StatusNotFound, err.Error()+"\n")
+		case errors.Is(err, api.ErrMessagesNotCopied):
+			writeText(w, http.StatusPreconditionFailed, err.Error()+"\n")
 		default:
 			writeResult(w, result, err)
 		}

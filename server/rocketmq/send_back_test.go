@@ -103,8 +103,9 @@ func TestRetryIsRefusedWhileItsTopicIsMirrored(t *testing.T) {
 	t.Parallel()
 	source, standby := start(t, 1)[0], start(t, 1)[0]
 	source.dial().Send("%RETRY%g", 0, "earlier")
-	_, err := standby.Services().Mirrors.Create(t.Context(),
-		api.NewMirror{Name: "p", Settings: map[string]string{"bootstrap.servers": source.kafka}})
+	_, err := standby.Services().Mirrors.Create(t.Context(), api.NewMirror{
+		Name: "p", Settings: map[string]string{"bootstrap.servers": source.kafka}, WithoutMessages: true,
+	})
 	testkit.Must(t, err)
 	c := standby.dial()
 	at := c.Pull("g", "%RETRY%g", 0, 0)[0].Position

@@ -64,7 +64,7 @@ func (p *wholeBatch) targets() ([]router.Target, error) {
 
 // refusedBy leaves a mirror to findLeader, because a partition knows better than the metadata whether it is promoted.
 func (p *wholeBatch) refusedBy(_ *router.Target, err error) error {
-	if refusal.KindOf(err) == refusal.ReadOnly {
+	if refusal.KindOf(err) == refusal.ReadOnly && !p.topic().HasLedger() {
 		return nil
 	}
 	return err

@@ -152,7 +152,7 @@ func (w *Writer) admit(ctx context.Context, p payload) ([]router.Target, error) 
 		target := &to[i]
 
 		// The topic's policy: clients cannot write to mirrors, to the registry's topic or to the brokers' own topics.
-		if err := rules.Writable(target.Topic, scope.Exempt); err != nil {
+		if err := writable(scope.Image, target.Topic, scope.Exempt); err != nil {
 			if err := p.refusedBy(target, err); err != nil {
 				return nil, err
 			}
@@ -172,6 +172,15 @@ func (w *Writer) admit(ctx context.Context, p payload) ([]router.Target, error) 
 	}
 
 	return to, p.showSender()
+}
+
+// writable applies a topic's policy for clients. A closed queue still accepts what consumers cause while they empty the
+// queues, such as a retry. Only such a write has exemptions.
+func writable(img *meta.Image, t *meta.Topic, exempt rules.Exemptions) error {
+	if err := rules.Writable(t, exempt); err != nil || exempt != 0 {
+		return err
+	}
+	return refusal.IfClosed(img, t)
 }
 
 // checkSender applies the rules that compare a message with its sender. The argument `through` is the result of

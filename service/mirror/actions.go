@@ -87,6 +87,9 @@ func (s *Service) createMirror(ctx context.Context, m api.NewMirror, clusterID s
 		if err := s.checkSecurity(ctx, src, config.ResolveMirror(m.Settings)); err != nil {
 			return nil, err
 		}
+		if err := checkQueues(ctx, src, m); err != nil {
+			return nil, err
+		}
 	}
 	c.SourceClusterID = src.id
 	if _, err := meta.NewDraft(s.node.Image()).Apply(c); err != nil || dryRun {

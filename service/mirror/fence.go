@@ -7,10 +7,12 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/config"
 )
 
 // After a failover, clients that still reach the source would write records that the new primary never gets. The mirror
-// therefore closes the source's topics as soon as it reaches it, as the first step of a reversal would (rule M20).
+// therefore closes the source's topics as soon as it reaches it, as the first step of a reversal would, and also its
+// queues (rule M20).
 
 // fenceSource closes the topics in the source that have failed over, and then forgets that duty. An operator can thus
 // open them again. The result says why the topics are still open, or is "".
@@ -33,7 +35,8 @@ func (w *worker) fenceSource(ctx context.Context, m *meta.Mirror) string {
 		if err != nil {
 			return fmt.Sprintf("The source still accepts writes, because its topics could not be closed: %v.", err)
 		}
-		w.log.Warn("The source of a failover is reachable, and its topics are now closed", "topics", len(req.Topics))
+		w.log.Warn("The source of a failover is reachable, and its topics and queues are now closed",
+			"topics", len(req.Topics))
 	}
 	if err := w.setOwned(ctx, []string{fenceDue}, false); err != nil {
 		w.log.Debug("Recording that the source is closed", "err", err) // the next round repeats both steps
@@ -41,13 +44,12 @@ func (w *worker) fenceSource(ctx context.Context, m *meta.Mirror) string {
 	return ""
 }
 
-// fenceHere closes the topics of a request in this cluster, the former source. Their mirror copies nothing until a
-// reversal follows, so this cluster need not be able to reach the other one.
+// fenceHere closes the topics and queues of a request in this cluster, the former source. Their mirror copies nothing
+// until a reversal follows, so this cluster need not be able to reach the other one.
 func (s *Service) fenceHere(ctx context.Context, req api.MirrorReversal) (name string, err error) {
-	// A mirror without a closed topic would begin to copy.
 	img := s.node.Image()
 	exists := func(topic api.ReversedTopic) bool { return img.TopicByID(meta.TopicIDOf(topic.ID)) != nil }
-	if !slices.ContainsFunc(req.Topics, exists) || req.DryRun {
+	if req.DryRun || (!slices.ContainsFunc(req.Topics, exists) && len(queuesToClose(img, req)) == 0) {
 		return "", nil
 	}
 
@@ -65,4 +67,55 @@ func (s *Service) fenceHere(ctx context.Context, req api.MirrorReversal) (name s
 		}
 	}
 	return name, s.closeTopics(ctx, name, req)
+}
+
+// queuesToClose returns the keys of the queues that have failed over. A temporary queue has its consumers here.
+func queuesToClose(img *meta.Image, req api.MirrorReversal) (keys []string) {
+	standby := config.ResolveMirror(req.Defaults)
+	for t := range img.Queues() {
+		if t.HasLedger() && !t.Temporary() && standby.CopiesTopic(t.Name) {
+			keys = append(keys, closedQueue+string(t.ID[:]))
+		}
+	}
+	return keys
+}
+
+// updateClosedQueues adds to a command the keys that a step of a reversal changes. Queues stay closed while this
+// cluster is the standby, because no consumer would expect their messages.
+func updateClosedQueues(img *meta.Image, m *meta.Mirror, req api.MirrorReversal, c *meta.UpdateMirror) {
+	if !m.Phase.Copies() { // these keys are left from an earlier failover
+		c.Disown = append(c.Disown, unwanted[bool](m, closedQueue, nil)...)
+	} else if req.Step != api.ReversalFence && owns(m, closedQueue) {
+		c.Disown = append(c.Disown, closedQueue)
+	}
+	if req.Step == api.ReversalFence {
+		c.Own = slices.Concat(c.Own, queuesToClose(img, req), []string{closedQueue})
+	}
+}
+
+// awaitsReversal reports whether a mirror has closed topics or queues, and must not copy yet.
+func awaitsReversal(img *meta.Image, m *meta.Mirror) bool {
+	return isFenced(m) || len(topicsIn(img, m.Name, meta.MirrorClosed)) > 0
+}
+
+// isFenced reports whether the other cluster has failed over, and no reversal has followed.
+func isFenced(m *meta.Mirror) bool { return m.Phase.Copies() && owns(m, closedQueue) }
+
+// checkQueues refuses a new mirror of a source with queues, unless the operator accepts that a failover starts with
+// empty ones. A source that does not list its queues is reported by the rounds.
+func checkQueues(ctx context.Context, src *source, m api.NewMirror) error {
+	if m.WithoutMessages || !src.balsa {
+		return nil
+	}
+	var names []string
+	settings := config.ResolveMirror(m.Settings)
+	for _, q := range src.queues(ctx) {
+		if q.Type != "stream" && q.Durable && !q.Exclusive && settings.CopiesTopic(q.Topic) {
+			names = append(names, q.Name)
+		}
+	}
+	if len(names) == 0 {
+		return nil
+	}
+	return fmt.Errorf("%w, so after a failover these are empty: %s", api.ErrMessagesNotCopied, firstNames(names))
 }

@@ -88,9 +88,7 @@ func (w *worker) findMessages(ctx context.Context, r *round, m *meta.Mirror) err
 	if !w.source.balsa {
 		return nil
 	}
-	var queues []api.Queue
-	const query = "?plain_topics=false&columns=name,topic,type,state,durable,exclusive,arguments,messages"
-	_ = w.source.api().Get(ctx, api.Path("queues")+query, &queues) // checkUnlistedQueues reports what is unknown
+	queues := w.source.queues(ctx) // checkUnlistedQueues reports what is unknown
 	v, listed := w.snapshot(), map[string]bool{}
 	settled := v.listed(m, api.NoticeMessages) // after a reversal: those that it has reported
 	switched := r.watches && v.recorded(m).Known && !settled[othersName] && reversedAsPlanned(w.node.Image(), m)
@@ -115,6 +113,13 @@ func (w *worker) findMessages(ctx context.Context, r *round, m *meta.Mirror) err
 		}
 	}
 	return w.checkUnlistedQueues(ctx, r, listed)
+}
+
+// queues lists the queues and streams of a Balsa source. The list is empty if the source does not answer.
+func (s *source) queues(ctx context.Context) (queues []api.Queue) {
+	const query = "?plain_topics=false&columns=name,topic,type,state,durable,exclusive,arguments,messages"
+	_ = s.api().Get(ctx, api.Path("queues")+query, &queues)
+	return queues
 }
 
 // reversedAsPlanned reports whether the source has become the standby without a failover.

@@ -213,7 +213,7 @@ func (b *broker) tryCreate(from string, set ...string) error {
 	for i := 0; i < len(set); i += 2 {
 		settings[set[i]] = set[i+1]
 	}
-	_, err := b.api.CreateMirror(b.t.Context(), api.NewMirror{Name: name, Settings: settings})
+	_, err := b.api.CreateMirror(b.t.Context(), api.NewMirror{Name: name, Settings: settings, WithoutMessages: true})
 	return err
 }
 

@@ -23,6 +23,9 @@ const (
 	userAtFailover  = "u" // a password or a secret that a user had at the last failover
 	resetTopic      = "k" // precedes what the next copy of a topic keeps; see keptTopic
 	fenceDue        = "f" // the whole key; a failover has yet to close the source
+	// closedQueue precedes the topic ID of a queue that is closed after a failover of the other cluster. As a whole
+	// key, it means that no reversal has followed yet.
+	closedQueue = meta.MirrorClosedQueue
 	// seenInSource precedes the key of something that the source has, but that the mirror did not create here. A standby
 	// owns it from the next round on. Any other cluster reports it when the source revokes it.
 	seenInSource = "s"
@@ -107,7 +110,7 @@ func copiedFrom(img *meta.Image, clusterID string) (promoted, following *api.Mir
 	following = &api.MirrorCopied{}
 	for _, name := range img.MirrorNames() {
 		m := img.Mirror(name)
-		if m.SourceClusterID != clusterID || len(topicsIn(img, name, meta.MirrorClosed)) > 0 {
+		if m.SourceClusterID != clusterID || awaitsReversal(img, m) {
 			continue
 		}
 		into := following

@@ -294,7 +294,8 @@ func (s *Service) beginPromotion(
 	if m.Paused {
 		return fmt.Errorf("mirror %s is paused; run `balsa mirror resume %[1]s` first", m.Name)
 	}
-	if slices.ContainsFunc(topics, func(t *meta.Topic) bool { return t.Mirror.Phase == meta.MirrorClosed }) {
+	closed := func(t *meta.Topic) bool { return t.Mirror.Phase == meta.MirrorClosed }
+	if isFenced(m) || slices.ContainsFunc(topics, closed) {
 		return fmt.Errorf("mirror %s waits for a reversal that the other cluster has not completed. If that cluster "+
 			"is lost, open the topics with `balsa mirror failover %[1]s`", m.Name)
 	}

@@ -192,6 +192,9 @@ func (s *Service) closeTopics(ctx context.Context, name string, req api.MirrorRe
 		c.State.Phase, c.State.Paused, c.State.CompleteAt = meta.MirrorCopying, false, 0
 		if req.Step == api.ReversalBegin { // even if none of the topics exists
 			c.Disown, c.Own = unwanted[bool](m, takenOver, nil), []string{fmt.Sprint(takenOver, handoverDue)}
+		}
+		updateClosedQueues(img, m, req, c)
+		if len(c.Own)+len(c.Disown) > 0 {
 			return nil
 		}
 		return unlessEmpty(c)

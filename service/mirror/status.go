@@ -141,7 +141,7 @@ func (v *view) describe(img *meta.Image, m *meta.Mirror, allPartitions bool) *ap
 		out.Waiting = append(out.Waiting, "Not all partitions have opened yet in "+someNames("topic", names)+".")
 	}
 	switch {
-	case phases[meta.MirrorClosed] != nil:
+	case phases[meta.MirrorClosed] != nil || isFenced(m):
 		out.State = api.MirrorClosed
 	case m.Phase == meta.MirrorPromoted && phases[meta.MirrorOpening] == nil:
 		out.State = api.MirrorPromoted

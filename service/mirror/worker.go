@@ -205,7 +205,7 @@ func needsSource(img *meta.Image, m *meta.Mirror) bool {
 		}
 		needs = needs || watched(t)
 	}
-	return needs && !m.Paused
+	return needs && !m.Paused && !isFenced(m)
 }
 
 // watched reports whether the source of a promoted topic is still watched.

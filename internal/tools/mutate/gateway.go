@@ -59,7 +59,7 @@ var ofGateway = []removal{
 	},
 	{
 		ac + 5, "the topic's policy applies", "service/gateway:admit",
-		"rules.Writable(target.Topic, scope.Exempt);", "ctx.Err();",
+		"writable(scope.Image, target.Topic, scope.Exempt);", "ctx.Err();",
 		"service/gateway", "TestRuleA5TheTopicsRulesApply",
 	},
 	{

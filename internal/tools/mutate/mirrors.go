@@ -265,4 +265,9 @@ var ofMirrors = []removal{
 		"c.Own = append(c.Own, fenceDue)", "",
 		"service/mirror", "TestRuleM20FailoverClosesTheSource",
 	},
+	{
+		mi + 20, "a failover closes the source's queues", "service/gateway",
+		"return refusal.IfClosed(img, t)", "return nil",
+		"service/mirror", "TestRuleM20SourceWithOnlyQueuesIsClosed",
+	},
 }

@@ -108,6 +108,17 @@ func BrokerOnly(queue string) error {
 	return Errorf(BrokersOnly, "only brokers may write to queue '%s'", queue)
 }
 
+// IfClosed refuses a client's new message for a queue of a cluster that has been replaced by its standby. It returns
+// nil for any other topic.
+func IfClosed(img *meta.Image, t *meta.Topic) error {
+	m := img.QueueClosedBy(t)
+	if m == nil {
+		return nil
+	}
+	return Errorf(ReadOnly, "queue '%s' is closed for publishers, because the standby of mirror %s has failed over; "+
+		"publish to that cluster", t.Queue.Name, m.Name)
+}
+
 // IfReadOnly refuses a message for a topic that a mirror or the schema registry writes. It returns nil for any other
 // topic, for nil, and during a promotion, when the message should be retried.
 func IfReadOnly(t *meta.Topic) error {
