@@ -21,6 +21,24 @@ func composeBroker(t *testing.T, service string) options {
 	return o
 }
 
+// startTogether starts a container for each service, and waits until all are healthy. Each can resolve the names of
+// all before it starts.
+func (e *chroots) startTogether(t *testing.T, services map[string]options) map[string]*chroot {
+	containers, hosts := map[string]*chroot{}, ""
+	for name, o := range services {
+		containers[name] = e.create(t, o)
+		hosts += containers[name].ip + " " + name + "\n"
+	}
+	for name, c := range containers {
+		c.shell(t, `printf %s "$2" >>"$1/etc/hosts"`, c.root, hosts)
+		c.run(t, services[name].args)
+	}
+	for _, c := range containers {
+		testkit.UntilOK(t, "the container is healthy", c.health)
+	}
+	return containers
+}
+
 // The manual's standby mirrors the brokers of docker-compose.yml, each in a network namespace of its own. The package
 // integration has the same steps with a real engine.
 func TestStandbyOfTheComposeCluster(t *testing.T) {
@@ -32,21 +50,8 @@ func TestStandbyOfTheComposeCluster(t *testing.T) {
 	for _, name := range []string{"broker-1", "broker-2", "broker-3"} {
 		services[name] = composeBroker(t, name)
 	}
-
-	// Every container can resolve the names of all before it starts.
-	containers, hosts := map[string]*chroot{}, ""
-	for name, o := range services {
-		containers[name] = e.create(t, o)
-		hosts += containers[name].ip + " " + name + "\n"
-	}
-	for name, c := range containers {
-		c.shell(t, `printf %s "$2" >>"$1/etc/hosts"`, c.root, hosts)
-		c.run(t, services[name].args)
-	}
+	containers := e.startTogether(t, services)
 	primary := containers["broker-1"]
-	for _, c := range containers {
-		testkit.UntilOK(t, "the container is healthy", c.health)
-	}
 	balsa(t, primary, "topic create orders --partitions 6")
 
 	for _, line := range printed(t, page, `docker exec (standby .*|balsa-1 /balsa mirror .*)`) {
