@@ -21,6 +21,7 @@ type controllerDuties struct {
 	bootstrapper *bootstrapper
 	ctl          *controller.Controller
 	planner      *moves.Planner
+	fences       *fencer
 }
 
 // reconcileController adjusts the membership of the controller group to the live brokers. It runs on the controller.
@@ -70,15 +71,10 @@ func (cd *controllerDuties) replaceController(gone int32) {
 // other brokers it replaces a sick controller, whose heartbeats may keep Raft from doing so.
 func (cd *controllerDuties) controllerLoop(ctx context.Context) {
 	var featuresAgain, controllerFit time.Time
-	fences := &fencer{
-		local: cd.local, metadata: cd.metadata, peers: cd.peers,
-		deadSince: map[int32]time.Time{}, sickSince: map[int32]time.Time{},
-	}
-	lost := func(id int32) bool { return fences.deadFor(id, cd.metadata.Config().ControllerVoterTimeout()) }
-	evacuate := func() { cd.planner.Evacuate(ctx, cd.metadata.Image(), lost) }
+	evacuate := func() { cd.planner.Evacuate(ctx, cd.metadata.Image(), cd.fences.lost) }
 	for cd.awaitDuties(ctx, evacuate) == nil {
 		if !cd.ctl.IsLeader() {
-			fences.reset()
+			cd.fences.reset()
 			cd.planner.Reset()
 			// The delay lets a broker whose own fault has just ended reconnect to all others first.
 			id := cd.peers.Controller()
@@ -90,13 +86,13 @@ func (cd *controllerDuties) controllerLoop(ctx context.Context) {
 			continue
 		}
 		img := cd.metadata.Image()
-		fences.pass(ctx, img)
+		cd.fences.pass(ctx, img)
 		if img.Features.Epoch == 0 && len(img.Brokers) > 0 && !time.Now().Before(featuresAgain) {
 			featuresAgain = time.Now().Add(featuresEvery)
 			cd.bootstrapper.firstFeatures(ctx, img)
 		}
 		evacuate()
-		cd.planner.Heal(ctx, cd.metadata.Image(), lost)
+		cd.planner.Heal(ctx, cd.metadata.Image(), cd.fences.absentFor, cd.fences.lost)
 		cd.planner.RaiseFactors(ctx, img)
 		if err := cd.reconcileController(ctx, img); err != nil && ctx.Err() == nil {
 			cd.log.Debug("Controller members", "err", err)

@@ -2,41 +2,50 @@ package cluster
 
 import (
 	"context"
+	"sync"
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/timing"
 )
 
-// fencer fences the brokers that are down or sick, and unfences those that work. It belongs to controllerLoop.
+// fencer fences the brokers that are down or sick, and unfences those that work. It also has the one timer of each
+// absent broker, by which the controller gives up its temporary queues and its replicas. A new controller waits anew.
 type fencer struct {
 	local
 	metadata *Metadata
 	peers    *peerView
 
-	deadSince, sickSince map[int32]time.Time
+	// absentSince maps the ID of each broker that is down, sick or fenced to a time. Only controllerLoop changes it.
+	absentSince sync.Map
 }
 
 // reset is called while this broker is not the controller.
-func (f *fencer) reset() {
-	clear(f.deadSince)
-	clear(f.sickSince)
+func (f *fencer) reset() { f.absentSince.Clear() }
+
+// absentFor reports whether a broker has been down, sick or fenced for at least d.
+func (f *fencer) absentFor(id int32, d time.Duration) bool {
+	since, absent := f.absentSince.Load(id)
+	return absent && lasted(since.(time.Time), d)
 }
 
-// deadFor reports whether a broker has been down for at least d.
-func (f *fencer) deadFor(id int32, d time.Duration) bool { return lasted(f.deadSince[id], d) }
+// lost reports whether a broker is down, and has been absent for so long that no move should wait for it.
+func (f *fencer) lost(id int32) bool {
+	b := f.metadata.Image().Brokers[id]
+	return b != nil && f.absentFor(id, f.metadata.Config().ControllerVoterTimeout()) &&
+		!f.peers.aliveAs(id, b.Incarnation)
+}
 
 func lasted(since time.Time, d time.Duration) bool { return !since.IsZero() && time.Since(since) >= d }
 
 func (f *fencer) pass(ctx context.Context, img *meta.Image) {
 	for id, b := range img.Brokers {
 		f.observe(b)
-		overdue := lasted(f.deadSince[id], f.timing.FenceAfter) || lasted(f.sickSince[id], f.timing.FenceAfter)
 		var cmd meta.Command
 		switch {
-		case b.Fenced && f.peers.aliveAs(id, b.Incarnation) && f.peers.Broker(id).Works():
+		case b.Fenced && f.works(b):
 			cmd = meta.UnfenceBroker{ID: id, Incarnation: b.Incarnation}
-		case !b.Fenced && overdue:
+		case !b.Fenced && f.absentFor(id, f.timing.FenceAfter):
 			cmd = meta.FenceBroker{ID: id, Incarnation: b.Incarnation}
 		default:
 			continue
@@ -52,19 +61,20 @@ func (f *fencer) pass(ctx context.Context, img *meta.Image) {
 	}
 }
 
-// observe records since when a broker has been down or sick.
+func (f *fencer) works(b *meta.Broker) bool {
+	return f.peers.aliveAs(b.ID, b.Incarnation) && f.peers.Broker(b.ID).Works()
+}
+
+// observe records since when a broker has been absent.
 func (f *fencer) observe(b *meta.Broker) {
-	id := b.ID
-	if f.peers.aliveAs(id, b.Incarnation) {
-		delete(f.deadSince, id)
-	} else if lost := f.peers.Broker(id).DownSince; f.deadSince[id].IsZero() || lost.After(f.deadSince[id]) {
-		// The broker may have been up since the last pass, so its downtime starts now.
-		f.deadSince[id] = time.Now()
-	}
-	if b.Fenced || !f.peers.Broker(id).Sick() || !f.mayJudge() {
-		delete(f.sickSince, id)
-	} else if f.sickSince[id].IsZero() {
-		f.sickSince[id] = time.Now()
+	state := f.peers.Broker(b.ID)
+	absent := !f.peers.aliveAs(b.ID, b.Incarnation) || (state.Sick() && f.mayJudge()) || (b.Fenced && !f.works(b))
+	since, known := f.absentSince.Load(b.ID)
+	switch {
+	case !absent:
+		f.absentSince.Delete(b.ID)
+	case !known, !b.Fenced && state.DownSince.After(since.(time.Time)): // it may have been up since the last pass
+		f.absentSince.Store(b.ID, time.Now())
 	}
 }
 

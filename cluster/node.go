@@ -297,6 +297,7 @@ func (n *Node) Close(ctx context.Context) error {
 	var err error
 	n.once.Do(func() {
 		n.HandOver(ctx)
+		n.witness.markStop()
 		n.peers.Broadcast(wire.KindStopping, nil)
 		n.peers.gossip.Leave()
 		err = n.stop(datadir.CleanStop)

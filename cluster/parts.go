@@ -90,6 +90,7 @@ func (n *Node) assembleCluster() {
 	n.Admin.planner = n.planner
 	n.departure = &departure{local: l, metadata: md, planner: n.planner}
 	n.duties = &controllerDuties{local: l, metadata: md, peers: peers, bootstrapper: b, ctl: n.ctl, planner: n.planner}
+	n.duties.fences = &fencer{local: l, metadata: md, peers: peers}
 	n.Surveys = &Surveyor{
 		local: l, metadata: md, peers: peers, lease: n.Lease, leaderView: n.leaderView, sleep: n.sleep, ctl: n.ctl,
 		replicas: n.replicas, leaders: n.leaders, wanted: make(chan struct{}, 1), witness: n.witness,

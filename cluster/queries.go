@@ -34,6 +34,10 @@ func (n *Node) Departing() bool { return n.departure.begun.Load() }
 // HasLeft reports whether the process of another broker has announced its stop, and has not been followed by another.
 func (n *Node) HasLeft(id int32) bool { return n.peers.knownMembers()[id].Left }
 
+// AbsentFor reports whether this broker is the controller, and has found another one down, sick or fenced for at least
+// the given time.
+func (n *Node) AbsentFor(id int32, d time.Duration) bool { return n.duties.fences.absentFor(id, d) }
+
 // Memory returns the broker's memory budget.
 func (n *Node) Memory() *memory.Budget { return n.opt.Memory }
 

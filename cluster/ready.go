@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"strings"
@@ -75,7 +76,7 @@ func (n *Node) whyNoController(refused error) error {
 	if err := voting.recoveryError(); err != nil {
 		return err
 	}
-	if err := n.peers.gossip.RefusedLately(); err != nil {
+	if err := cmp.Or(n.witness.forkedFrom(), n.peers.gossip.RefusedLately()); err != nil {
 		return err
 	}
 	if _, ok := errors.AsType[*meta.Error](refused); ok { // a rejected broker never learns of a controller

@@ -13,7 +13,6 @@ import (
 	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/cluster/transport"
 	"github.com/balsa-broker/balsa/cluster/wire"
-	"github.com/balsa-broker/balsa/internal/work"
 	"github.com/balsa-broker/balsa/partition"
 )
 
@@ -103,7 +102,7 @@ func (n *Node) onPeer(e transport.PeerEvent) {
 		n.failover.NodeUp(e.Node)
 		n.announce.Pull(e.Node)
 		n.mux.Notify(e.Node, wire.KindPing, n.peers.ping())
-		work.Signal(n.witness.wake)
+		n.witness.showMark(e.Node)
 	case e.Refused:
 		n.peers.alive.SetRefused(e.Node, true)
 	}

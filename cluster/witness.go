@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"math/rand/v2"
 	"path/filepath"
 	"slices"
@@ -15,18 +14,21 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/datadir"
 	"github.com/balsa-broker/balsa/cluster/transport"
-	"github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/internal/work"
 )
 
 // Brokers are the witnesses of each other's disks (safety rule 28, docs/design/cluster.md). Each stores a new mark
-// every few seconds, and then shows it to the others. A handshake tells a broker which of its marks the peer has seen.
-// If the disk lacks that mark, it is an older copy, and has forgotten votes and acknowledged entries.
+// after it has written, and then shows it to the others. A handshake tells a broker which of its marks the peer has
+// seen. If the disk lacks that mark, it is an older copy, and has forgotten votes and acknowledged entries.
 
 // testimony is what a broker tells a peer in a handshake. The JSON only gains fields.
 type testimony struct {
 	Seen []datadir.Sighting `json:"seen,omitempty"` // of the peer's disks
 	Live []uint64           `json:"live,omitempty"` // those disks of Seen that the running process has seen itself
+	// Others has the sender's newest marks of third brokers' disks; see appendMarks.
+	Others []byte `json:"others,omitempty"`
+	// Fork is set if the sender has refused the peer, because they have worked with two lives of this broker's disk.
+	Fork *int32 `json:"fork,omitempty"`
 	// Controller is set if the sender follows a controller other than the peer. Member is then the incarnation of the
 	// peer's member of the controller group, or 0 if it has none.
 	Controller bool   `json:"controller,omitempty"`
@@ -38,7 +40,8 @@ type testimony struct {
 	Certain  bool `json:"certain,omitempty"`
 	Restored bool `json:"restored,omitempty"`
 
-	at time.Time // when it was received
+	at    time.Time // when it was received
+	found *int32    // the fork that the receiver has found in it
 }
 
 // witness keeps the history of this broker's disk, and its memory of the other disks. It is safe for concurrent use.
@@ -49,9 +52,10 @@ type witness struct {
 	lease    *Lease // set when peers.isStarted
 
 	generation uint8         // of this disk's member of the controller group
-	wake       chan struct{} // signalled when the history must be stored soon
+	objected   chan struct{} // signalled when the history gets an objection
 	trusted    chan struct{} // closed unless this process has started on an outdated disk, and still waits
 	expected   atomic.Bool   // a cluster has contacted this broker as its member before it belonged to any
+	marks      markState
 
 	mu         sync.Mutex // guards the fields below
 	history    datadir.History
@@ -62,7 +66,8 @@ type witness struct {
 
 // open reads the history. It fails if the disk belongs to a second cluster that must not serve.
 func (w *witness) open() error {
-	w.wake, w.trusted = make(chan struct{}, 1), make(chan struct{})
+	w.objected, w.trusted = make(chan struct{}, 1), make(chan struct{})
+	w.marks.run, w.marks.wake = rand.Uint64(), make(chan struct{}, 1)
 	w.live, w.heard = map[uint64]bool{}, map[int32]testimony{}
 	var err error
 	w.history, err = datadir.ReadHistory(w.opt.FS, w.opt.DataDir)
@@ -101,11 +106,15 @@ func (w *witness) Testify(peer int32) string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	t.Seen = w.history.Of(peer)
-	for _, s := range t.Seen {
+	for i, s := range t.Seen {
 		if w.live[s.Disk] {
 			t.Live = append(t.Live, s.Disk)
 		}
+		if i < len(t.Seen)-1 { // a handshake has room for only one past
+			t.Seen[i].Past = datadir.Past{}
+		}
 	}
+	t.Others, t.Fork = appendMarks(nil, w.history.Seen, peer), w.heard[peer].found
 	t.Outdated, t.Certain = w.history.IsOutdated(), w.history.Outdated.Certain
 	t.Restored = !w.restoredAt.IsZero() && time.Since(w.restoredAt) < restoredFor
 	text, _ := json.Marshal(t) // a testimony always encodes
@@ -114,33 +123,45 @@ func (w *witness) Testify(peer int32) string {
 
 const outdatedFault = "its disk is an older copy, so it does not vote"
 
-// Admit implements transport.Witness. A broker with an outdated disk has no connection to any other.
+// Admit implements transport.Witness. A broker with an outdated disk has no connection to any other, and the two sides
+// of a fork have none to each other.
 func (w *witness) Admit(peer int32, text string) error {
 	t := testimony{at: time.Now()}
 	testifies := json.Unmarshal([]byte(text), &t) == nil
 
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	t.found = findFork(w.history.Seen, t.Others)
+	for _, s := range t.Seen {
+		if s.Disk != w.incarnation || !w.history.Lacks(s.Mark) {
+			continue
+		}
+
+		// A copy that has worked with others has acknowledged entries too. It yields only to a cluster that works.
+		hasWorked := w.history.Contradicts(s.Mark) || (len(w.history.Runs) > 0 && s.Past.Contradicts(w.history.Last()))
+		if hasWorked && !t.Controller && !w.history.IsOutdated() {
+			t.found = new(w.self)
+			continue
+		}
+		o := &w.history.Outdated
+		o.Witness = peer
+		o.Tick = max(o.Tick, s.Tick)
+		o.Certain = o.Certain || slices.Contains(t.Live, s.Disk)
+	}
 	if !testifies {
 		delete(w.heard, peer)
 	} else if _, known := w.heard[peer]; known || len(w.heard) < maxTestimonies {
 		w.heard[peer] = t
 	}
-	for _, s := range t.Seen {
-		if s.Disk == w.incarnation && w.history.Lacks(s.Mark) {
-			o := &w.history.Outdated
-			o.Witness = peer
-			o.Tick = max(o.Tick, s.Tick)
-			o.Certain = o.Certain || slices.Contains(t.Live, s.Disk)
-		}
-	}
 
 	switch {
 	case w.history.IsOutdated():
-		work.Signal(w.wake)
+		work.Signal(w.objected)
 		return fmt.Errorf("broker %d: %s", w.self, outdatedFault)
 	case t.Outdated:
 		return fmt.Errorf("broker %d: %s", peer, outdatedFault)
+	case t.found != nil:
+		return forkError(w.self, peer, *t.found)
 	}
 	return nil
 }
@@ -164,28 +185,10 @@ func (w *witness) Claimed(peer int32, cluster string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.history.Claim = datadir.Claim{Broker: peer, Cluster: cluster}
-	work.Signal(w.wake)
+	work.Signal(w.objected)
 }
 
 var _ transport.Witness = (*witness)(nil)
-
-// receive handles wire.KindMark.
-func (w *witness) receive(from int32, payload []byte) ([]byte, error) {
-	var s datadir.Sighting
-	if err := json.Unmarshal(payload, &s); err != nil || s.Node != from {
-		return nil, wire.ErrMalformed
-	}
-
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if len(w.live) < maxTestimonies {
-		w.live[s.Disk] = true
-	}
-	if w.history.Sight(s) {
-		work.Signal(w.wake)
-	}
-	return nil, nil
-}
 
 // run stores and shows this disk's marks. It stops the broker when a witness has contradicted the disk.
 func (w *witness) run(ctx context.Context) {
@@ -197,52 +200,23 @@ func (w *witness) run(ctx context.Context) {
 		}
 	}
 
-	tick := time.NewTicker(w.timing.Mark)
-	defer tick.Stop()
-	for run := rand.Uint64(); ; {
-		if h := w.snapshot(); w.objection(h) != nil {
-			w.stop(h)
-			return
-		}
-		w.showMark(run)
+	w.tasks.Go(func() { w.markLoop(ctx) })
+	for w.objection(w.snapshot()) == nil {
 		select {
 		case <-ctx.Done():
 			return
-		case <-tick.C:
-		case <-w.wake:
+		case <-w.objected:
 		}
 	}
-}
-
-// showMark stores a new mark together with the sightings, and then shows it. A broker without witnesses writes nothing.
-func (w *witness) showMark(run uint64) {
-	w.mu.Lock()
-	audience := slices.Collect(maps.Keys(w.heard))
-	w.mu.Unlock()
-	audience = slices.DeleteFunc(audience, func(id int32) bool { return !w.peers.mux.Connected(id) })
-	if len(audience) == 0 {
-		return
-	}
-
-	w.mu.Lock()
-	mark := w.history.Advance(run)
-	h := w.history
-	w.mu.Unlock()
-	if err := h.Save(w.opt.FS, w.opt.DataDir); err != nil {
-		w.log.Debug("Storing the history of this disk", "err", err) // a full or failing disk has its own message
-		return
-	}
-
-	payload, _ := json.Marshal(datadir.Sighting{Node: w.self, Disk: w.incarnation, Mark: mark}) // it always encodes
-	for _, id := range audience {
-		w.peers.mux.Notify(id, wire.KindMark, payload)
-	}
+	w.stop(w.snapshot())
 }
 
 // stop stores a history that has an objection, so that the next start knows of it, and ends this run of the broker.
 func (w *witness) stop(h datadir.History) {
 	err := w.objection(h)
 	w.log.Error("The broker stops serving", "err", err)
+	w.marks.saving.Lock()
+	defer w.marks.saving.Unlock()
 	if saveErr := h.Save(w.opt.FS, w.opt.DataDir); saveErr != nil {
 		err = errors.Join(err, saveErr)
 	} else if h.IsOutdated() {
@@ -272,8 +246,11 @@ func (w *witness) objection(h datadir.History) error {
 
 // faultOf returns why another broker takes no part although it runs, or "".
 func (w *witness) faultOf(id int32) string {
-	if w.recent()[id].Outdated {
+	switch t := w.recent()[id]; {
+	case t.Outdated:
 		return outdatedFault
+	case t.fork() != nil:
+		return forkError(w.self, id, *t.fork()).Error()
 	}
 	return ""
 }

@@ -99,6 +99,7 @@ func (w *witness) resume() {
 	defer w.mu.Unlock()
 	w.history.StartOver(w.history.Outdated.Tick)
 	w.restoredAt = time.Now()
+	w.Replicated()
 	close(w.trusted)
 }
 

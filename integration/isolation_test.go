@@ -5,7 +5,6 @@ package integration
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net/http"
 	"testing"
 	"time"
@@ -79,7 +78,8 @@ func TestIsolatedBrokerSendsItsClientsAway(t *testing.T) {
 	})
 }
 
-// The controller deletes the exclusive queues of a broker that is paused for long. Their connections are closed when it resumes.
+// A client of another broker can take over the exclusive queue of a paused one. The former owner's connection is closed
+// when its broker resumes.
 func TestConnectionEndsWithItsLostExclusiveQueue(t *testing.T) {
 	t.Parallel()
 	c := harness.StartForTest(t, harness.Options{Nodes: 3})
@@ -89,11 +89,14 @@ func TestConnectionEndsWithItsLostExclusiveQueue(t *testing.T) {
 	_, err = client.Call[*wire.QueueDeclareOk](deadline(t, time.Minute), owner, &wire.QueueDeclare{Queue: "mine", Exclusive: true})
 	testkit.Must(t, err)
 	testkit.Must(t, paused.Pause())
-	until(t, "the queue is deleted", func(ctx context.Context) error {
-		if status, err := httpStatus(ctx, other, "/api/queues/%2F/mine"); status != http.StatusNotFound {
-			return errors.Join(fmt.Errorf("status %d", status), err)
+	until(t, "another client owns the queue", func(ctx context.Context) error {
+		next, err := c.DialAMQP(ctx, other, client.Options{})
+		if err != nil {
+			return err
 		}
-		return nil
+		defer next.Close(ctx)
+		_, err = client.Call[*wire.QueueDeclareOk](ctx, next, &wire.QueueDeclare{Queue: "mine", Exclusive: true})
+		return err
 	})
 	testkit.Must(t, paused.Resume())
 	expectForcedClose(t, owner)

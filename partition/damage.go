@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"path/filepath"
+	"strings"
 
 	"github.com/balsa-broker/balsa/internal/vfs"
 	"github.com/balsa-broker/balsa/segment"
@@ -44,6 +45,9 @@ func (in *Integrity) checkDamageNote() error {
 	}
 	if err != nil {
 		return fmt.Errorf("read the damage record: %w", err)
+	}
+	if _, details, overruled := strings.Cut(string(b), ErrOverruled.Error()); overruled {
+		return fmt.Errorf("%w: found in an earlier run: %w%s", ErrCorrupt, ErrOverruled, details)
 	}
 	return fmt.Errorf("%w: found in an earlier run: %s", ErrCorrupt, b)
 }

@@ -42,6 +42,9 @@ var (
 	// ErrLost means that the replica has a log but no saved Raft votes, or saved votes but no log. It must rejoin under
 	// a new ID (safety rule 1).
 	ErrLost = errors.New("partition: replica is lost")
+	// ErrOverruled means that the leader's log lacks entries which this replica knows to be committed. The error also
+	// wraps ErrCorrupt, but the replica may have the only copy of those entries (safety rule 28).
+	ErrOverruled = errors.New("the leader lacks committed entries")
 	// ErrChosen means that Recover has made this replica the only voter of its group. It may start only after current
 	// metadata has confirmed that choice.
 	ErrChosen = errors.New("partition: replica was chosen in a recovery, and waits for current metadata")

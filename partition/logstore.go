@@ -295,8 +295,8 @@ func (s *logStore) DeleteRange(lo, hi uint64) error {
 		return nil
 	}
 	if lo < first || lo <= s.group.Committed() {
-		err := fmt.Errorf("%w: Raft truncates %d..%d of a log %d..%d that is committed to %d", ErrCorrupt,
-			lo, hi, first, last, s.group.Committed())
+		err := fmt.Errorf("%w: %w: Raft truncates %d..%d of a log %d..%d that is committed to %d",
+			ErrCorrupt, ErrOverruled, lo, hi, first, last, s.group.Committed())
 		s.life.failStop(err)
 		return err
 	}

@@ -21,6 +21,7 @@ const (
 	maxRuns         = 100
 	maxSightings    = 1000
 	maxDisksOfNode  = 4
+	maxShownRuns    = 8
 	// startOverGap is more ticks than an abandoned history can have reached unseen.
 	startOverGap = 1 << 32
 )
@@ -39,19 +40,54 @@ type Mark struct {
 	Tick uint64 `json:"tick"` // rises with each mark of the disk
 }
 
+// Past is the sequence of marks that a disk has stored.
+type Past struct {
+	Since uint64 `json:"since,omitempty"` // marks with a lower tick are no longer judged
+	Runs  []Mark `json:"runs,omitempty"`  // the last mark of each run, oldest first
+}
+
+// Lacks reports whether a mark of the same disk is missing from this past.
+func (p Past) Lacks(m Mark) bool {
+	includes := func(last Mark) bool { return last.Run == m.Run && last.Tick >= m.Tick }
+	return m.Tick >= p.Since && !slices.ContainsFunc(p.Runs, includes)
+}
+
+// Contradicts reports whether a mark of the same disk can be neither in this past nor in its continuation. The disk
+// has then had two lives, because a copy of it has stored marks too.
+func (p Past) Contradicts(m Mark) bool {
+	return len(p.Runs) > 0 && m.Tick <= p.Last().Tick && p.Lacks(m)
+}
+
+// Last returns the newest mark. Without one, only the tick is set.
+func (p Past) Last() Mark {
+	if len(p.Runs) == 0 {
+		return Mark{Tick: p.Since}
+	}
+	return p.Runs[len(p.Runs)-1]
+}
+
+// latest returns the part of a past that has the given number of runs at most.
+func (p Past) latest(runs int) Past {
+	dropped := len(p.Runs) - runs
+	if dropped <= 0 {
+		return p
+	}
+	return Past{Since: p.Runs[dropped-1].Tick + 1, Runs: p.Runs[dropped:]}
+}
+
 // Sighting is the newest mark that this broker has seen of another disk.
 type Sighting struct {
 	Node int32  `json:"node"`
 	Disk uint64 `json:"disk"` // its incarnation
 	Mark
+	Past Past `json:"past,omitzero"` // the last runs up to the mark; it may be unknown
 }
 
 // History is the past of a disk, and what it remembers of other disks. Its methods never modify a slice in place, so a
 // copy of the struct is a snapshot.
 type History struct {
-	Since uint64     `json:"since,omitempty"` // marks with a lower tick are no longer judged
-	Runs  []Mark     `json:"runs,omitempty"`  // the last mark of each run, oldest first
-	Seen  []Sighting `json:"seen,omitempty"`  // oldest first
+	Past
+	Seen []Sighting `json:"seen,omitempty"` // oldest first
 
 	Outdated Outdated `json:"outdated,omitzero"`
 	Claim    Claim    `json:"claim,omitzero"`
@@ -79,50 +115,41 @@ type Claim struct {
 // IsOutdated reports whether the disk is known to be an older copy.
 func (h History) IsOutdated() bool { return h.Outdated != Outdated{} }
 
-// Lacks reports whether a mark of this disk belongs to a past that the disk does not have.
-func (h History) Lacks(m Mark) bool {
-	includes := func(last Mark) bool { return last.Run == m.Run && last.Tick >= m.Tick }
-	return m.Tick >= h.Since && !slices.ContainsFunc(h.Runs, includes)
-}
-
 // Advance adds a mark of the given run, and returns it.
 func (h *History) Advance(run uint64) Mark {
-	next := Mark{Run: run, Tick: h.lastTick() + 1}
+	next := Mark{Run: run, Tick: h.Last().Tick + 1}
 	earlier := slices.DeleteFunc(slices.Clone(h.Runs), func(m Mark) bool { return m.Run == run })
-	if len(earlier) >= maxRuns {
-		h.Since = earlier[0].Tick + 1
-		earlier = earlier[1:]
-	}
-	h.Runs = append(earlier, next)
+	h.Past = Past{Since: h.Since, Runs: append(earlier, next)}.latest(maxRuns)
 	return next
-}
-
-func (h History) lastTick() uint64 {
-	if len(h.Runs) == 0 {
-		return h.Since
-	}
-	return h.Runs[len(h.Runs)-1].Tick
 }
 
 // StartOver makes the disk trusted again. It abandons its own marks, and those around the given tick.
 func (h *History) StartOver(tick uint64) {
-	h.Since = max(tick, h.lastTick()) + startOverGap
+	h.Since = max(tick, h.Last().Tick) + startOverGap
 	h.Runs = nil
 	h.Outdated = Outdated{}
 }
 
-// Sight remembers the mark of another disk, and reports whether its run is new.
-func (h *History) Sight(s Sighting) (newRun bool) {
-	newRun = !slices.ContainsFunc(h.Seen, func(old Sighting) bool { return old.Disk == s.Disk && old.Run == s.Run })
+// Sight remembers the mark of another disk, and reports whether it is new.
+func (h *History) Sight(s Sighting) (isNew bool) {
+	if slices.ContainsFunc(h.Seen, func(old Sighting) bool { return old.Disk == s.Disk && old.Mark == s.Mark }) {
+		return false
+	}
+	s.Past = s.Past.latest(maxShownRuns)
 	seen := slices.DeleteFunc(slices.Clone(h.Seen), func(old Sighting) bool { return old.Disk == s.Disk })
 
 	// A broker's former disks are remembered too, because a copy of one may return.
 	h.Seen = seen
 	if disks := h.Of(s.Node); len(disks) >= maxDisksOfNode {
-		seen = slices.DeleteFunc(seen, func(old Sighting) bool { return old == disks[0] })
+		seen = slices.DeleteFunc(seen, func(old Sighting) bool { return old.Disk == disks[0].Disk })
 	}
 	h.Seen = append(seen[max(0, len(seen)+1-maxSightings):], s)
-	return newRun
+	return true
+}
+
+// Show returns what other brokers remember of this disk once they have seen its newest mark.
+func (h History) Show(node int32, disk uint64) Sighting {
+	return Sighting{Node: node, Disk: disk, Mark: h.Last(), Past: h.latest(maxShownRuns)}
 }
 
 // Of returns the sightings of one broker's disks.

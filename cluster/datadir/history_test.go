@@ -74,3 +74,30 @@ func TestHistoryIsStoredWithAChecksum(t *testing.T) {
 		content[i] ^= 1
 	}
 }
+
+func TestRule28OnlyTwoLivesOfADiskContradictEachOther(t *testing.T) {
+	var original History
+	original.Advance(1)
+	older, early := original, original.Show(1, 1)
+	for run := range uint64(3) {
+		original.Advance(run + 1)
+	}
+	contradict := func(a, b Sighting) bool { return a.Past.Contradicts(b.Mark) || b.Past.Contradicts(a.Mark) }
+	late := original.Show(1, 1)
+
+	// The copy's ticks are at first below those of the original, and then above them.
+	for run := range uint64(maxShownRuns) {
+		older.Advance(100 + run)
+		if copied := older.Show(1, 1); !contradict(copied, late) || contradict(copied, early) {
+			t.Fatalf("the copy shows %+v, want that it contradicts %+v, and continues %+v", copied, late, early)
+		}
+	}
+
+	// A witness that has missed more runs than a sighting lists accuses nobody.
+	for run := range uint64(2 * maxShownRuns) {
+		if shown := original.Show(1, 1); contradict(shown, early) || contradict(shown, late) {
+			t.Fatalf("the original shows %+v, want that it continues %+v and %+v", shown, early, late)
+		}
+		original.Advance(200 + run)
+	}
+}

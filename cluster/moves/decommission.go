@@ -22,7 +22,7 @@ type Planner struct {
 
 	raiseWarned    time.Time           // when RaiseFactors last logged a lack of room
 	removableSince map[int32]time.Time // the leaving brokers that the last call of Evacuate found removable
-	absences       map[int32]*absence  // the brokers that the last call of Heal found fenced
+	healings       map[int32]*healing  // the brokers that the last call of Heal found fenced
 }
 
 // DepartureTime is how long the controller lets a live broker close its clients' connections and retire itself. It
@@ -81,7 +81,7 @@ func (pl *Planner) nextMoves(ctx context.Context, img *meta.Image, ev meta.Evacu
 // Reset is called while this broker is not the controller, so that it waits anew if it becomes the controller again.
 func (pl *Planner) Reset() {
 	pl.removableSince = nil
-	pl.absences = nil
+	pl.healings = nil
 }
 
 // smallPerMove is how many small, sleeping partitions may move at a time for each of balsa.decommission.moves. The

@@ -10,22 +10,23 @@ import (
 
 // The controller moves the replicas off a broker that stays down (docs/design/operate.md).
 
-// absence is what this controller knows of a fenced broker. A new controller waits anew.
-type absence struct {
-	since  time.Time
+// healing is what this controller has done about a fenced broker.
+type healing struct {
 	logged bool
 	moves  []meta.SetReplicas // those that Heal has started, and that are still copying
 }
 
-// Heal starts the next moves off each broker that has been fenced for balsa.heal.delay.ms, and cancels those of a
-// broker that has returned. A drained broker is exempt, because an operator has announced its absence.
-func (pl *Planner) Heal(ctx context.Context, img *meta.Image, lost func(int32) bool) {
-	before, delay := pl.absences, pl.Metadata.Config().HealDelay()
-	pl.absences = map[int32]*absence{}
+// Heal starts the next moves off each fenced broker that has been absent for balsa.heal.delay.ms, and cancels those of
+// a broker that has returned. A drained broker is exempt, because an operator has announced its absence.
+func (pl *Planner) Heal(
+	ctx context.Context, img *meta.Image, absentFor func(int32, time.Duration) bool, lost func(int32) bool,
+) {
+	before, delay := pl.healings, pl.Metadata.Config().HealDelay()
+	pl.healings = map[int32]*healing{}
 	for id, b := range img.Brokers {
 		a := before[id]
 		if a == nil {
-			a = &absence{since: time.Now()}
+			a = new(healing)
 		}
 		a.moves = slices.DeleteFunc(a.moves, func(c meta.SetReplicas) bool { return !stillAdding(img, c) })
 
@@ -38,15 +39,15 @@ func (pl *Planner) Heal(ctx context.Context, img *meta.Image, lost func(int32) b
 			continue
 		}
 
-		pl.absences[id] = a
-		if delay >= 0 && time.Since(a.since) >= delay && !img.Draining(id) && img.ReplicaCounts(id).Replicas > 0 {
+		pl.healings[id] = a
+		if delay >= 0 && absentFor(id, delay) && !img.Draining(id) && img.ReplicaCounts(id).Replicas > 0 {
 			pl.healFrom(ctx, img, id, a, lost)
 		}
 	}
 }
 
 // healFrom starts the next moves off one absent broker.
-func (pl *Planner) healFrom(ctx context.Context, img *meta.Image, id int32, a *absence, lost func(int32) bool) {
+func (pl *Planner) healFrom(ctx context.Context, img *meta.Image, id int32, a *healing, lost func(int32) bool) {
 	moves := pl.nextMoves(ctx, img, meta.Evacuate(img, id, pl.Peers.Placeable(img), lost))
 	if len(moves) == 0 {
 		return

@@ -96,6 +96,8 @@ const (
 	sourceCheckInterval      = 3 * time.Second // between two calls of RebuildUnusableSource for a replica
 	onlyReplica              = "it is the only replica: there is nothing to rebuild it from"
 	noLeaderKnown            = "the partition has no leader: a majority of its replicas has to answer first"
+	onlyCopy                 = "it may have the only copy of acknowledged records: save its directory, and then run " +
+		"`balsa partition rebuild`"
 )
 
 // Run handles replicas that have stopped or failed to open. It also rebuilds a working replica that has lost its first
@@ -180,6 +182,9 @@ func (rp *Repairer) ReportDamage(ctx context.Context, r *replica.Local) {
 func (rp *Repairer) askLeader(ctx context.Context, r *replica.Local, mp *meta.Partition) (waits string) {
 	if len(mp.Replicas) == 1 && len(mp.Removing) == 0 { // a replica that is being removed may still have the log
 		return onlyReplica
+	}
+	if errors.Is(rp.Replicas.ErrOf(r), partition.ErrOverruled) {
+		return onlyCopy
 	}
 	leader, ok := rp.Leader(r.Key.Topic, r.Key.Partition)
 	if !ok || leader == rp.Self {

@@ -68,8 +68,8 @@ type Settings struct {
 	// controller's periodic work.
 	FenceAfter, Duties time.Duration
 
-	// Mark is how often a broker stores a mark of its disk, and shows it to the others. Unasked is how long a broker
-	// without --join listens for a cluster that knows it, before it bootstraps its own.
+	// Mark is how often a busy broker stores a mark of its disk, and shows it to the others. Unasked is how long a
+	// broker without --join listens for a cluster that knows it, before it bootstraps its own.
 	Mark, Unasked time.Duration
 
 	// MetadataLease is how long a broker may route messages and authorize requests after it has compared its metadata
@@ -142,7 +142,7 @@ func (t Settings) WithDefaults() Settings {
 	def(&t.AntiEntropy, 3*time.Second)
 	def(&t.FenceAfter, 2*time.Second)
 	def(&t.Duties, 500*time.Millisecond)
-	def(&t.Mark, 5*time.Second)
+	def(&t.Mark, time.Second)
 	def(&t.Unasked, 1500*time.Millisecond) // the transport redials a lost broker every second
 	def(&t.MetadataLease, 3*time.Second)
 	def(&t.LeaseRenewal, 500*time.Millisecond)

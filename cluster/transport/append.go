@@ -145,6 +145,7 @@ func (e *Endpoint) encodePart(h header, part appendPart, entries []*raft.Log, ma
 	}
 	buf.b = out
 	part.count = uint32(n)
+	e.m.o.Witness.Replicated()
 	_ = appendAppendPart(appendHeader(buf.b[:0], h), part)
 	e.mu.Lock()
 	e.entrySize = (7*e.entrySize + (len(out)-head)/n) / 8

@@ -107,6 +107,7 @@ func (p *pipeline) sendEarly(part appendPart, frames [][]byte, size int) {
 		p.c.forget(id)
 		return
 	}
+	p.e.m.o.Witness.Replicated()
 	p.early, p.sent = append(p.early, a), a.end()
 }
 

@@ -318,6 +318,9 @@ func (e *Endpoint) answer(a *pendingAnswer) {
 
 // answerRequest frees the memory of a request, and responds to it.
 func (e *Endpoint) answerRequest(it *inbound, r raft.RPCResponse, answered bool) {
+	if it.part.count > 0 {
+		e.m.o.Witness.Replicated()
+	}
 	if it.buf != nil {
 		e.releaseReceived(it.c, int64(len(it.entries)))
 		if answered { // otherwise Raft may still hold the entries

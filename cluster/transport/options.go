@@ -29,13 +29,16 @@ type PeerEvent struct {
 
 // Witness compares what two brokers remember of each other. Its methods are called concurrently, and must not block.
 type Witness interface {
-	// Testify returns up to 1,000 bytes for the handshake with a peer.
+	// Testify returns up to 2,500 bytes for the handshake with a peer.
 	Testify(peer int32) string
 	// Admit receives the testimony of a peer in the same cluster, even if that peer has refused the connection. The
 	// testimony of an older version is empty. An error refuses the connection.
 	Admit(peer int32, testimony string) error
 	// Claimed reports that a member of a cluster to which this broker does not belong has dialed this broker's node ID.
 	Claimed(peer int32, cluster string)
+	// Replicated reports that a local replica has answered a request with entries, or has sent entries. It is called on
+	// the path of every append.
+	Replicated()
 }
 
 // noWitness admits every peer.
@@ -44,6 +47,7 @@ type noWitness struct{}
 func (noWitness) Testify(int32) string      { return "" }
 func (noWitness) Admit(int32, string) error { return nil }
 func (noWitness) Claimed(int32, string)     {}
+func (noWitness) Replicated()               {}
 
 // Options configures a Mux. Node, ClusterID, Listener and Resolve are required. Other zero values select defaults.
 type Options struct {

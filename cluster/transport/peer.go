@@ -136,6 +136,7 @@ func (p *peer) run() {
 	backoff := time.Duration(0)
 	log := p.m.log.With("peer", p.node)
 	for p.m.ctx.Err() == nil {
+		began := time.Now()
 		l, err := p.dial()
 		if err == nil {
 			since := time.Now()
@@ -171,6 +172,7 @@ func (p *peer) run() {
 				backoff = minBackoff
 				continue
 			}
+			p.pause(backoff)
 		} else {
 			if p.m.ctx.Err() != nil {
 				return
@@ -192,8 +194,10 @@ func (p *peer) run() {
 				p.m.o.OnPeer(reported)
 			}
 			backoff = min(max(2*backoff, minBackoff), maxBackoff)
+
+			// A dial that has timed out needs no pause: a broker without its disk listens only briefly (rule 28).
+			p.pause(backoff - time.Since(began))
 		}
-		p.pause(backoff)
 	}
 }
 

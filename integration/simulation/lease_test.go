@@ -242,15 +242,17 @@ func TestOwnerOfALostExclusiveQueueIsReported(t *testing.T) {
 		lost := make(chan string, 10)
 		queuesOf(victim).OnOwnerLost(func(owner string) { lost <- owner })
 		s.subscribe(victim, "lost", true)
+		s.subscribe(victim, "kept", true)
 		s.subscribe(victim, "deleted", true)
 		_, err := queuesOf(victim).DeleteQueue(s.t.Context(), vhost, "deleted", "deleted", false, false)
 		s.must(err)
 		heal := s.cut(victim, controller, third)
 		time.Sleep(7 * time.Second)
+		s.within(5*time.Second, "a declaration at another broker", func() { s.subscribe(third, "lost", true) })
 		heal()
 		time.Sleep(10 * time.Second)
 		if len(lost) != 1 || <-lost != "lost" {
-			s.t.Error("want one report, for the queue that the controller deleted")
+			s.t.Error("want one report, for the queue that another broker has replaced")
 		}
 	})
 }

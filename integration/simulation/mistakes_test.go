@@ -164,6 +164,9 @@ func (s scene) shuffled() []*Broker {
 	return slices.Concat(s.Brokers[first:], s.Brokers[:first])
 }
 
+// witnessed is the time after a write within which the other brokers have stored a later mark of the disk.
+const witnessed = 2500 * time.Millisecond
+
 // The copy and a broker that lags are a majority, but only the third broker has all acknowledged records.
 func TestMistakeRolledBackDiskDoesNotVote(t *testing.T) {
 	for _, copied := range []string{"stopped", "running"} {
@@ -180,15 +183,15 @@ func TestMistakeRolledBackDiskDoesNotVote(t *testing.T) {
 				if copied == "stopped" {
 					s.must(victim.Start())
 				}
-				time.Sleep(s.between(11*time.Second, 15*time.Second))
 				late := s.newRecords("late", 2)
+				time.Sleep(s.between(witnessed, 2*witnessed))
 
 				s.must(laggard.Kill(s.intN(2) == 0))
-				early.writeDuring(func() { late.writeFor(6 * time.Second) })
+				early.writeDuring(func() { late.writeFor(witnessed) })
 				s.must(errors.Join(complete.Kill(false), victim.Kill(false)))
 				s.restoreDisk(victim, old)
 				s.must(errors.Join(laggard.Start(), victim.Start()))
-				s.superviseFor(s.between(5*time.Second, 25*time.Second))
+				s.superviseFor(s.between(5*time.Second, 15*time.Second))
 				if err := nodeOf(victim).Ready(); err == nil || !strings.Contains(err.Error(), "older copy") {
 					s.t.Errorf("the readiness of the copy is %v, want that it is an older copy", err)
 				}
@@ -203,6 +206,107 @@ func TestMistakeRolledBackDiskDoesNotVote(t *testing.T) {
 	}
 }
 
+// rollBackUnwitnessed rolls a disk back to a copy from a time after the laggard has stopped. These two then run as the
+// cluster, while the broker that has all records is down. The result is the disk as it was before the rollback.
+func (r records) rollBackUnwitnessed(complete, laggard, victim *Broker) (original diskCopy) {
+	r.writeFor(time.Second)
+	r.must(laggard.Kill(false))
+	r.writeFor(r.between(0, 5*time.Second))
+	old := r.copyDisk(victim)
+	r.writeFor(5*time.Second + witnessed)
+	original = r.copyDisk(victim)
+	r.must(errors.Join(complete.Kill(r.intN(2) == 0), victim.Kill(false)))
+
+	r.restoreDisk(victim, old)
+	r.must(errors.Join(laggard.Start(), victim.Start()))
+	r.supervise("the copy serves", func() error { return errors.Join(nodeOf(laggard).Ready(), nodeOf(victim).Ready()) })
+	records{scene: r.scene, topic: r.topic, writers: []*writer{{}, {}}}.writeFor(time.Second)
+	return original
+}
+
+func TestMistakeUnwitnessedCopyErasesNothing(t *testing.T) {
+	const refusal = "refuse each other"
+	withSeeds(t, Options{Brokers: 3}, func(s scene) {
+		order, r := s.shuffled(), s.newRecords("orders", 2)
+		complete, laggard, victim := order[0], order[1], order[2]
+		original := r.rollBackUnwitnessed(complete, laggard, victim)
+
+		// Both sides name the cause, and the one with a majority keeps serving.
+		s.must(complete.Start())
+		s.superviseFor(s.between(5*time.Second, 15*time.Second))
+		if err := nodeOf(complete).Ready(); err == nil || !strings.Contains(err.Error(), refusal) {
+			s.t.Errorf("the readiness of the broker with all records is %v, want %q", err, refusal)
+		}
+		for _, b := range order[1:] {
+			n := nodeOf(b)
+			fault := n.Surveys.Safety(s.t.Context()).Of(complete.ID).Fault
+			if err := n.Ready(); err != nil || !strings.Contains(fault, refusal) {
+				s.t.Errorf("broker %d has the readiness %v, and reports %q; want nil and %q", b.ID, err, fault, refusal)
+			}
+		}
+
+		// The operator finds the original disk, and gives up the other history.
+		s.must(errors.Join(laggard.Kill(false), laggard.disk.Wipe(s.uint64()), victim.Kill(false)))
+		s.restoreDisk(victim, original)
+		s.must(victim.Start())
+		s.supervise("the original serves", func() error { return nodeOf(victim).Ready() })
+		s.must(laggard.Start())
+		r.awaitReplicated()
+		r.expectAll()
+	})
+}
+
+// The broker with all records remembers no mark, so only its log shows the mistake.
+func TestRule28CommittedEntriesWaitForAnOperator(t *testing.T) {
+	inScene(t, 3, func(s scene) {
+		r := s.newRecords("orders", 2)
+		complete := s.Brokers[s.any().Image().TopicByID(r.topic).Partitions[0].Replicas[0].Node-1]
+		order := slices.DeleteFunc(s.shuffled(), func(b *Broker) bool { return b == complete })
+		r.rollBackUnwitnessed(complete, order[0], order[1])
+		history, err := datadir.ReadHistory(complete.disk.FS(), complete.disk.Dir())
+		history.Seen = nil
+		s.must(errors.Join(err, history.Save(complete.disk.FS(), complete.disk.Dir())))
+		before := idsOn(s.any(), r.topic, complete.ID)
+
+		for range 2 {
+			s.must(errors.Join(complete.Kill(false), complete.Start()))
+			s.superviseFor(15 * time.Second)
+			failed := nodeOf(order[0]).Repair.Damaged(complete.ID)
+			if len(failed) == 0 || !strings.Contains(failed[0].Waits, "only copy") {
+				s.t.Fatalf("the failed replicas are %+v, want that they wait for an operator", failed)
+			}
+			if after := idsOn(nodeOf(order[0]), r.topic, complete.ID); !slices.Equal(after, before) {
+				s.t.Fatalf("the broker has the replicas %v, want that it keeps %v", after, before)
+			}
+		}
+		for _, f := range nodeOf(complete).Repair.Damaged(complete.ID) {
+			_, err := nodeOf(order[0]).Repair.RebuildReplica(s.t.Context(), f.Topic, f.Partition, complete.ID, true)
+			s.must(err)
+		}
+		r.awaitReplicated()
+	})
+}
+
+func TestRule28IdleBrokerStoresAMarkOnlyWhenItStops(t *testing.T) {
+	inScene(t, 3, func(s scene) {
+		victim := s.Brokers[0]
+		old := s.copyDisk(victim)
+		time.Sleep(30 * time.Second)
+		before, after := old.simulated[datadir.HistoryFile], s.copyDisk(victim).simulated[datadir.HistoryFile]
+		if len(before) == 0 || !slices.Equal(before, after) {
+			s.t.Errorf("the history of an idle broker was %s, and is %s; want no change", before, after)
+		}
+
+		s.must(victim.Stop())
+		s.restoreDisk(victim, old)
+		s.must(victim.Start())
+		s.superviseFor(3 * time.Second)
+		if err := nodeOf(victim).Ready(); err == nil || !strings.Contains(err.Error(), "older copy") {
+			s.t.Errorf("the readiness of a copy from before a clean stop is %v, want that it is an older copy", err)
+		}
+	})
+}
+
 // The second rollback must not reuse the member of the controller group that the first one has made.
 func TestMistakeDiskRolledBackTwice(t *testing.T) {
 	const outdatedFault = "its disk is an older copy, so it does not vote"
@@ -211,7 +315,7 @@ func TestMistakeDiskRolledBackTwice(t *testing.T) {
 		r.writeFor(time.Second)
 		old := s.copyDisk(victim)
 		for generation := uint8(1); generation <= 2; generation++ {
-			time.Sleep(11 * time.Second)
+			r.writeFor(1500 * time.Millisecond)
 			before := idsOn(s.any(), r.topic, victim.ID)
 			s.must(victim.Kill(false))
 			s.restoreDisk(victim, old)
@@ -238,7 +342,7 @@ func TestMistakeDiskRolledBackTwice(t *testing.T) {
 }
 
 func TestMistakeWholeClusterRestoredFromCopies(t *testing.T) {
-	for _, apart := range []time.Duration{0, 11 * time.Second} {
+	for _, apart := range []time.Duration{0, witnessed} {
 		t.Run(fmt.Sprint(apart, " apart"), func(t *testing.T) {
 			withSeeds(t, Options{Brokers: 3}, func(s scene) {
 				r := s.newRecords("orders", 2)
@@ -246,9 +350,11 @@ func TestMistakeWholeClusterRestoredFromCopies(t *testing.T) {
 				copies := map[*Broker]diskCopy{}
 				for _, b := range s.shuffled() {
 					copies[b] = s.copyDisk(b)
+					if apart > 0 {
+						s.newRecords(fmt.Sprint("after-", b.ID), 1)
+					}
 					time.Sleep(apart)
 				}
-				time.Sleep(11 * time.Second)
 				for _, b := range s.Brokers {
 					s.must(b.Kill(false))
 				}
@@ -276,7 +382,6 @@ func TestMistakeFirstBrokerWithoutItsDiskJoins(t *testing.T) {
 	withSeeds(t, Options{Brokers: 3}, func(s scene) {
 		r := s.newRecords("orders", 2)
 		r.writeFor(time.Second)
-		s.net.MachinesStay = true // A dial to a machine that is off takes longer than a new broker listens.
 		first := s.loseFirstBroker()
 		time.Sleep(s.between(0, 20*time.Second))
 		s.must(first.Start())
@@ -309,13 +414,14 @@ func TestMistakeSecondClusterStopsWhenItIsFound(t *testing.T) {
 	})
 }
 
-func TestMistakePauseKeepsAQueueThatIsNotDurable(t *testing.T) {
+func TestMistakePauseKeepsTemporaryQueues(t *testing.T) {
 	withSeeds(t, Options{Brokers: 3}, func(s scene) {
 		order := s.shuffled()
 		owner, other := order[0], order[1]
 		_, err := queuesOf(owner).DeclareQueue(s.t.Context(), queue.Declare{VHost: vhost, Name: "jobs"})
 		s.must(err)
 		s.must(queuesOf(owner).Bind(s.t.Context(), queue.Binding{VHost: vhost, Source: fanout, Target: "jobs"}, ""))
+		s.subscribe(owner, "exclusive", true)
 		s.must(s.publish(other))
 
 		// The others cannot tell a paused broker from one that is cut off.
@@ -327,12 +433,13 @@ func TestMistakePauseKeepsAQueueThatIsNotDurable(t *testing.T) {
 		heal()
 		testkit.Must(s.t, s.WaitReady(recoveryLimit))
 		s.expectMessages(other, "jobs", 1)
+		s.expectMessages(owner, "exclusive", 1)
 
 		// A broker that stays away must not keep the name, and the publishers of its exchange, forever.
 		defer s.cut(owner, order[1:]...)()
 		time.Sleep(80 * time.Second)
-		if nodeOf(other).Image().Queue(vhost, "jobs") != nil {
-			s.t.Error("the queue exists 80 s after its broker has vanished, want that it is deleted")
+		for left := range nodeOf(other).Image().TemporaryQueues() {
+			s.t.Errorf("queue %s exists 80 s after its broker has vanished, want that it is deleted", left.Name)
 		}
 	})
 }

@@ -261,9 +261,12 @@ func (s *Topology) declareExisting(ctx context.Context, d Declare) (info Info, e
 	}
 }
 
-// abandoned reports whether a topic is a temporary queue that has lost its owner, and counts as deleted.
+// abandoned reports whether a topic is a temporary queue that counts as deleted for a declaration. That includes an
+// exclusive queue of another broker that is fenced, because its client has probably reconnected to this one.
 func (s *Topology) abandoned(t *meta.Topic) bool {
-	return s.orphaned(s.Node.Image(), t) || s.OwnerStopped(t)
+	img := s.Node.Image()
+	mayBeTaken := t.Temporary() && t.Queue.Exclusive && t.Queue.Broker != s.Self && !img.Unfenced(t.Queue.Broker)
+	return mayBeTaken || s.orphaned(img, t) || s.OwnerStopped(t)
 }
 
 // deletingRetry is how often a declaration checks a queue that is being deleted.

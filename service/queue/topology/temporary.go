@@ -3,6 +3,7 @@ package topology
 import (
 	"context"
 	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -13,7 +14,7 @@ import (
 // A queue that is exclusive or not durable is temporary. Its only replica is on the broker that declared it. The queue
 // is deleted when that broker's process ends or, if the queue is exclusive, when its connection closes. After a
 // restart, the broker deletes the temporary queues of its previous process. If the broker stays down, the controller
-// deletes them; see absences.
+// deletes them; see givenUp.
 
 const (
 	orphansEvery = time.Second
@@ -23,6 +24,9 @@ const (
 	// closedFor is how long a closed connection is remembered, because one of its declarations may still be in
 	// progress.
 	closedFor = 5 * time.Minute
+	// longestPause is how long the queues of an absent broker are kept unless its process is known to have ended. Their
+	// publishers wait meanwhile. RabbitMQ gives up on a node after about the same time.
+	longestPause = time.Minute
 )
 
 // owners tracks the connections that own exclusive queues. Its mutex guards all fields.
@@ -208,7 +212,7 @@ func (s *Topology) orphaned(img *meta.Image, t *meta.Topic) bool {
 	case !t.Temporary():
 		return false
 	case q.Broker != s.Self:
-		return !img.Unfenced(q.Broker) && (q.Exclusive || img.Brokers[q.Broker] == nil || s.absences.isOver(q.Broker))
+		return s.givenUp(img, q.Broker)
 	}
 	return q.Run != s.Node.Process() || q.Exclusive && s.owners.isClosed(q.Owner)
 }
@@ -237,19 +241,21 @@ func (s *Topology) ConnectionClosed(owner string) {
 // queues, unless the brokers or the controller have changed, or a deletion has failed.
 func (s *Topology) watchOrphans() {
 	var seen *meta.Image
+	var gone []int32 // the brokers that were given up at the last check
 	led := false
 	for s.Sleep(orphansEvery) == nil {
 		s.owners.prune()
 		img, changes := s.followOwners(seen)
 		leads := s.Node.Controller() == s.Self
-		givenUp := s.absences.follow(img, s.processEnded)
+		goneNow := slices.Sorted(maps.Keys(img.Brokers))
+		goneNow = slices.DeleteFunc(goneNow, func(id int32) bool { return !s.givenUp(img, id) })
 		var ids []meta.TopicID
 		check := func(t *meta.Topic) {
 			if t.Temporary() && (t.Queue.Broker == s.Self || leads) && s.orphaned(img, t) {
 				ids = append(ids, t.ID)
 			}
 		}
-		brokersChanged := seen == nil || givenUp || !maps.Equal(img.Brokers, seen.Brokers)
+		brokersChanged := seen == nil || !slices.Equal(goneNow, gone) || !maps.Equal(img.Brokers, seen.Brokers)
 		if s.orphansLeft.Swap(false) || brokersChanged || leads != led {
 			for t := range img.TemporaryQueues() {
 				check(t)
@@ -260,6 +266,7 @@ func (s *Topology) watchOrphans() {
 			}
 		}
 		seen, led = img, leads
+		gone = goneNow
 		ctx, cancel := context.WithTimeout(s.Ctx, CloseWait)
 		s.deleteOrphans(ctx, ids)
 		cancel()
@@ -295,7 +302,12 @@ func (s *Topology) logEnded(before *meta.Image, ids []meta.TopicID) {
 	}
 }
 
-// processEnded reports whether another broker's process is known to have ended.
-func (s *Topology) processEnded(broker int32) bool {
-	return s.Node.Broker(broker).Ended() || s.Node.HasLeft(broker)
+// givenUp reports whether the temporary queues of another broker count as lost. Until then the broker may only be
+// paused or cut off, and still have their messages. Only the controller knows for how long it has been absent.
+func (s *Topology) givenUp(img *meta.Image, broker int32) bool {
+	if img.Unfenced(broker) {
+		return false
+	}
+	ended := img.Brokers[broker] == nil || s.Node.Broker(broker).Ended() || s.Node.HasLeft(broker)
+	return ended || s.Node.AbsentFor(broker, longestPause)
 }

@@ -22,7 +22,6 @@ type Topology struct {
 	rpc *rpc.Client
 
 	owners      owners
-	absences    absences
 	orphansLeft atomic.Bool        // deleteOrphans has failed
 	declaring   singleflight.Group // see Ensure
 	creating    newQueues
