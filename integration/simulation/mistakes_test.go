@@ -123,7 +123,7 @@ func (s scene) newRecords(name string, partitions int32) records {
 	s.must(err)
 	r := records{scene: s, topic: topic.ID}
 	for range partitions {
-		r.writers = append(r.writers, &writer{})
+		r.writers = append(r.writers, &writer{slower: 200 * time.Millisecond})
 	}
 	return r
 }

@@ -24,14 +24,17 @@ type written struct {
 }
 
 // writer appends one record after another to a partition and remembers what was acknowledged.
-type writer struct{ acked []written }
+type writer struct {
+	slower time.Duration // lengthens the longest pause between two records
+	acked  []written
+}
 
 func (w *writer) run(c *Cluster, topic meta.TopicID, part int32, stop <-chan struct{}) {
 	for i := 0; ; i++ {
 		select {
 		case <-stop:
 			return
-		case <-time.After(c.between(0, 20*time.Millisecond)):
+		case <-time.After(c.between(0, 20*time.Millisecond+w.slower)):
 		}
 		_, n, down, _ := c.leader(topic, part)
 		if n == nil {
