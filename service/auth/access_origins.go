@@ -41,16 +41,18 @@ func (r resource) origin(img *meta.Image) (from resource, derived bool) {
 // isForeign reports whether a resource holds the messages of a protocol other than AMQP: a plain topic, a queue of
 // RocketMQ, or a queue that is derived from either. Grants for all queues do not cover it.
 func (r resource) isForeign(img *meta.Image) bool {
-	// The name alone decides, because such a queue outlasts its topic, and a client could declare it before the broker.
-	if r.queue.VHost == meta.DefaultVHost && strings.HasPrefix(r.queue.Name, options.FailedPrefix) {
-		return true
-	}
-	if r.topic == nil {
-		return false
-	}
+	// A derived queue outlasts its origin, and a client could declare it before the broker. Its name therefore decides.
 	for from, more := r, true; more; from, more = from.origin(img) {
-		if from.topic != nil && (from.topic.Queue == nil || hasOwner(img, from.queue) || isRocketMQTopic(from.topic)) {
+		name := from.queue.Name
+		switch {
+		case from.topic != nil && (from.topic.Queue == nil || isRocketMQTopic(from.topic)), hasOwner(img, from.queue):
 			return true
+		case from.queue.VHost == meta.DefaultVHost && strings.HasPrefix(name, options.FailedPrefix):
+			return true
+		case strings.HasPrefix(name, options.DelayPrefix):
+			if target, _ := from.origin(img); target.topic == nil { // it may have been a plain topic
+				return true
+			}
 		}
 	}
 	return false

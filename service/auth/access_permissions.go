@@ -16,16 +16,6 @@ import (
 // ServerNamedQueue is the name with which a client asks for a queue that the broker names.
 const ServerNamedQueue = "amq.gen-"
 
-// namePattern matches names or routing keys. The zero value matches nothing.
-type namePattern struct {
-	all bool // the common pattern .* needs no search
-	re  *regexp.Regexp
-}
-
-func (p namePattern) matches(name string) bool {
-	return p.all || (p.re != nil && p.re.MatchString(name))
-}
-
 // CheckPattern returns an error for a pattern of a permission that matches nothing because it cannot be compiled.
 func CheckPattern(text string) error {
 	_, err := regexp.Compile(text)
@@ -115,45 +105,33 @@ func newPermissions(img *meta.Image, previous *permissions) *permissions {
 	return all
 }
 
-func compilePattern(text string) namePattern {
-	switch text {
-	case ".*":
-		return namePattern{all: true}
-	case "": // as in RabbitMQ
-		text = "^$"
-	}
-	re, _ := regexp.Compile(text) // nil if it is invalid
-	return namePattern{re: re}
-}
-
 // grants reports whether the permission allows a request for a queue or an exchange.
-func (p *permission) grants(r Right, res resource) bool {
-	name := res.scoped.Name
+func (p *permission) grants(img *meta.Image, r Right, res resource) bool {
 	switch r.Operation {
 	case kmsg.ACLOperationCreate, kmsg.ACLOperationDelete:
-		if name == ServerNamedQueue { // RabbitMQ checks the generated name
-			name = ServerNamedQueue + "AAAAAAAAAAAAAAAAAAAAAA"
+		if res.scoped.Name == ServerNamedQueue { // RabbitMQ checks the generated name
+			return p.configure.matches(ServerNamedQueue + "AAAAAAAAAAAAAAAAAAAAAA")
 		}
-		return p.configure.matches(name)
+		return p.configure.covers(img, res)
 	case kmsg.ACLOperationRead:
-		return p.read.matches(name)
+		return p.read.covers(img, res)
 	case kmsg.ACLOperationDescribe:
-		return p.mentions(name)
+		return p.configure.covers(img, res) || p.write.covers(img, res) || p.read.covers(img, res)
 	case kmsg.ACLOperationWrite:
 		switch {
 		case res.kind == meta.ScopeExchange || r.binds:
-			return p.write.matches(name)
+			return p.write.covers(img, res)
 		case r.direct || r.route != nil: // in RabbitMQ, write on a queue only allows binding it
-			return p.writesTo(name)
+			return p.writesTo(img, res)
 		}
-		return p.writesTo(name) && p.write.matches(name) // a way of writing that RabbitMQ does not have
+		return p.writesTo(img, res) && p.write.covers(img, res) // a way of writing that RabbitMQ does not have
 	}
 	return false
 }
 
 // writesTo reports whether the user may publish to a queue without an exchange of its own.
-func (p *permission) writesTo(queue string) bool {
-	return p.write.matches(DefaultExchange) || (p.writesToQueues && p.write.matches(queue))
+func (p *permission) writesTo(img *meta.Image, queue resource) bool {
+	return p.write.matches(DefaultExchange) || (p.writesToQueues && p.write.covers(img, queue))
 }
 
 func (p *permission) mentions(name string) bool {
@@ -163,17 +141,26 @@ func (p *permission) mentions(name string) bool {
 // byPermission amends the verdict v of the ACLs, which does not deny, by the permissions in the virtual host.
 func (q evaluator) byPermission(r Right, res resource, v verdict) verdict {
 	users := q.g.permitted.of(q.img).byVHost[res.scoped.VHost]
-	if users == nil || res.isForeign(q.img) {
+	if users == nil {
 		return v
 	}
-	if p := users[q.principal]; p != nil && p.grants(r, res) {
+	if p := users[q.principal]; p != nil && !res.isForeign(q.img) && p.grants(q.img, r, res) {
 		return verdict{ground: allowedByPermission}
 	}
 
-	// Like a rule, any user's permission ends the effect of allow.everyone.if.no.acl.found.
-	if v.ground == openToAll {
+	// Like a rule, any user's permission ends the effect of allow.everyone.if.no.acl.found, also for derived queues.
+	if v.ground != openToAll {
+		return v
+	}
+	for from := range res.withOrigins(q.img) {
+		if hasOwner(q.img, from.queue) { // the rest of the name is that of a group
+			break
+		}
+		if from.isForeign(q.img) {
+			continue
+		}
 		for _, p := range users {
-			if p.mentions(res.scoped.Name) {
+			if p.mentions(from.scoped.Name) {
 				return verdict{ground: notAllowed}
 			}
 		}

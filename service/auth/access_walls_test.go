@@ -2,6 +2,7 @@ package auth
 
 import (
 	"fmt"
+	"maps"
 	"strings"
 	"testing"
 
@@ -10,6 +11,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/service/queue/message"
+	"github.com/balsa-broker/balsa/service/queue/options"
 )
 
 var ann = Identity{Principal: "User:ann", Host: "::1"}
@@ -227,4 +229,42 @@ func BenchmarkTenThousandRules(b *testing.B) {
 			}
 		})
 	}
+}
+
+func TestPatternOpensNoDerivedQueueOfAQueueThatItExcludes(t *testing.T) {
+	long := options.DerivedName(options.DLQPrefix, strings.Repeat("a", 254)+"s")
+	for pattern, claims := range map[string]string{
+		"^[^j].*": "read queue / log, read queue / %DLQ%log, read exchange / %DLQ%jobs, !read queue / %DLQ%jobs, " +
+			"!read topic dlq-1, !read rocketmq %DLQ%jobs, !describe queue / %DLQ%jobs, !delete queue / %DLQ%jobs, " +
+			"!create queue / %DLQ%jam, !read queue / %DLQ%%DLQ%jobs, !read queue / %DELAY%jobs, " +
+			"!bind / x %DLQ%jobs k, !write topic dlq-1",
+		"[A-Z]":                   "!read queue / %DLQ%jobs, !read queue shop %FAILED%orders",
+		"[^s]$":                   "!read queue / " + long,
+		"^[^j].*|^%DLQ%jam$":      "read queue / %DLQ%jam, !read queue / %DLQ%jobs",
+		"^(%DLQ%)?[^j].*":         "read queue / %DLQ%log, !read queue / %DLQ%jobs",
+		"^%(DLQ|FAILED)%":         "read queue / %DLQ%jobs, read queue shop %FAILED%orders, !read queue / jobs",
+		"^(%DLQ%|%DELAY%|x)jobs$": "read queue / %DLQ%jobs, read queue / %DELAY%jobs",
+		"^jobs$":                  "read queue / jobs, !read queue / %DLQ%jobs",
+		".*": "!create queue / %DLQ%%DELAY%ledger, !read queue / %DELAY%deleted, !create queue / %RETRY%new, " +
+			"!read queue / %DLQ%%FAILED%deleted, !read queue shop %DLQ%%DELAY%clicks, read queue shop %DELAY%orders",
+	} {
+		var parameters []meta.Parameter
+		for _, vhost := range []string{"/", "shop"} {
+			p := meta.Permission{VHost: vhost, User: "ann", Configure: pattern, Write: pattern, Read: pattern}
+			parameters = append(parameters, p.Parameter())
+		}
+		checkClaims(t, walled(t, nil, parameters...), pattern, claims)
+	}
+}
+
+func TestPermissionForAQueueClosesItsDerivedQueuesToOthers(t *testing.T) {
+	g := walled(t, nil, meta.Permission{VHost: "/", User: "bob", Read: "^jobs$"}.Parameter())
+	values := maps.Clone(enforcing)
+	values["allow.everyone.if.no.acl.found"] = "true"
+	open, err := config.NewBroker(values)
+	if err != nil {
+		t.Fatal(err)
+	}
+	g.o.Config = func() *config.Broker { return open }
+	checkClaims(t, g, "an open cluster", "!read queue / jobs, !read queue / %DLQ%jobs, read queue / %DLQ%other")
 }
