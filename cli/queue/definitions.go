@@ -177,16 +177,63 @@ func (i *definitionsImport) run(ctx context.Context, parts management.Definition
 			i.Skipped = append(i.Skipped, fmt.Sprintf("%.100s: this field is unknown and has no definitions", name))
 		} else if encodedSize(rest[name]) > importBatchBytes {
 			i.NotTaken = append(i.NotTaken, fmt.Sprintf("%s: it is larger than the limit of %d bytes", name, importBatchBytes))
-		} else if _, err := i.send(ctx, name, 0, rest[name]); err != nil {
+		} else if _, err := i.send(ctx, 0, map[string]any{name: rest[name]}); err != nil {
 			return err
 		}
 	}
+
+	// The broker applies the policies of one request together. Operator policies are among the parameters.
+	together := encodedSize(parts["policies"])+encodedSize(parts["parameters"]) <= importBatchBytes
 	for _, list := range management.DefinitionLists {
-		if err := i.sendList(ctx, list, parts[list]); err != nil {
+		var err error
+		switch {
+		case together && list == "policies":
+			err = i.sendTogether(ctx, parts, "policies", "parameters")
+		case together && list == "parameters":
+		default:
+			err = i.sendList(ctx, list, parts[list])
+		}
+		if err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// sendTogether imports several whole lists with one request.
+func (i *definitionsImport) sendTogether(ctx context.Context, parts management.Definitions, lists ...string) error {
+	body, counts := map[string]any{}, map[string]int{}
+	for _, list := range lists {
+		if entries := i.entriesOf(list, parts[list]); len(entries) > 0 {
+			body[list], counts[list] = entries, len(entries)
+		}
+	}
+	if len(body) == 0 {
+		return nil
+	}
+
+	notTaken, skipped := len(i.NotTaken), len(i.Skipped)
+	if _, err := i.send(ctx, 0, body); err != nil {
+		return err
+	}
+
+	// Each line of the report begins with the name of its list.
+	for list, count := range counts {
+		for _, line := range slices.Concat(i.NotTaken[notTaken:], i.Skipped[skipped:]) {
+			if strings.HasPrefix(line, list) {
+				count--
+			}
+		}
+		i.Taken[list] += count
+	}
+	return nil
+}
+
+func (i *definitionsImport) entriesOf(list string, raw json.RawMessage) (entries []json.RawMessage) {
+	if raw != nil && json.Unmarshal(raw, &entries) != nil {
+		i.NotTaken = append(i.NotTaken, list+": it is not a list")
+	}
+	return entries
 }
 
 // encodedSize returns the size of a value in a request, after compaction and escaping.
@@ -219,10 +266,7 @@ func (i *definitionsImport) vhostOf(named string) string {
 }
 
 func (i *definitionsImport) sendList(ctx context.Context, list string, raw json.RawMessage) error {
-	var entries []json.RawMessage
-	if raw != nil && json.Unmarshal(raw, &entries) != nil {
-		i.NotTaken = append(i.NotTaken, list+": it is not a list")
-	}
+	entries := i.entriesOf(list, raw)
 	if batchSize(entries) < len(entries) {
 		management.SortPolicies(list, entries)
 	}
@@ -241,7 +285,7 @@ func (i *definitionsImport) sendList(ctx context.Context, list string, raw json.
 		if at := slices.IndexFunc(entries[:n], unsent); at > 0 {
 			n = at
 		}
-		left, err := i.send(ctx, list, first, entries[:n])
+		left, err := i.send(ctx, first, map[string]any{list: entries[:n]})
 		if err != nil {
 			return err
 		}
@@ -260,16 +304,17 @@ const ignoredByOlderBroker = -1
 
 // send imports one part of the file, and returns how many of its entries were not imported. The argument `first` is the
 // index that the part's first entry has in its list.
-func (i *definitionsImport) send(ctx context.Context, name string, first int, value any) (left int, err error) {
+func (i *definitionsImport) send(ctx context.Context, first int, body map[string]any) (left int, err error) {
 	var report management.ImportReport
 	path := fmt.Sprintf("%s?report=true&keep-vhosts=true&change-users=true&first-index=%d",
 		api.DefinitionsPath(i.vhost), first)
-	status, err := i.client.Do(ctx, http.MethodPost, path, map[string]any{name: value}, &report)
+	status, err := i.client.Do(ctx, http.MethodPost, path, body, &report)
 	// An older broker sends no report. It answers with 204, or with an error that lists the rejected entries.
 	if r, refused := errors.AsType[*api.Error](err); refused && len(r.NotTaken) > 0 {
 		report.NotTaken, err = r.NotTaken, nil
 	}
-	if status == http.StatusNoContent && slices.Contains([]string{"users", "permissions", "topic_permissions"}, name) {
+	aboutUsers := body["users"] != nil || body["permissions"] != nil || body["topic_permissions"] != nil
+	if status == http.StatusNoContent && aboutUsers {
 		return ignoredByOlderBroker, nil
 	}
 	i.NotTaken = append(i.NotTaken, report.NotTaken...)

@@ -64,6 +64,7 @@ type Queues interface {
 	CreateVHost(ctx context.Context, name string) error
 	Policies(vhost string) []queue.Policy
 	SetPolicy(context.Context, queue.Policy) error
+	SetPolicies(context.Context, []meta.SetPolicy) error
 	DeletePolicy(ctx context.Context, vhost, name string) error
 	DeleteOperatorPolicy(ctx context.Context, vhost, name string) error
 }

@@ -127,7 +127,7 @@ type importer struct {
 	// also applies each user and permission only once (load_once.go).
 	atStartup bool
 
-	// rankedVHosts are the virtual hosts whose policies the file may have changed.
+	// rankedVHosts are the virtual hosts whose policies the file may have changed, sorted.
 	rankedVHosts []string
 
 	mu     sync.Mutex // guards report and queues
@@ -155,12 +155,7 @@ func (i *importer) run() error {
 	importList(i, "topic_permissions", 1, takeTopicPermission) // first, because they restrict the permissions
 	importList(i, "permissions", 1, takePermission)
 	importList(i, "global_parameters", importConcurrency, i.globalParameter)
-	importRanked(i, "policies", func(p *policy) error {
-		p.VHost = i.vhostOf(p.VHost)
-		p.Operator = false
-		return i.a.setPolicy(i.r.Context(), p)
-	})
-	importRanked(i, "parameters", i.parameter) // later, because a policy may say what an operator policy's limit does
+	i.importPolicies()
 	importList(i, "exchanges", importConcurrency, i.exchange)
 	importList(i, "queues", importConcurrency, i.queue)
 	importList(i, "bindings", importConcurrency, i.binding)
@@ -379,15 +374,8 @@ type componentParameter struct {
 	Value     json.RawMessage `json:"value"`
 }
 
+// parameter imports a parameter that is no operator policy.
 func (i *importer) parameter(p *componentParameter) error {
-	if p.Component == operatorPolicyComponent {
-		var bounds policy
-		if err := decodeObject(p.Value, &bounds); err != nil {
-			return err
-		}
-		bounds.VHost, bounds.Name, bounds.Operator = i.vhostOf(p.VHost), p.Name, true
-		return i.a.setPolicy(i.r.Context(), &bounds)
-	}
 	if p.Component != meta.VHostLimit {
 		return errNoPlugin(p.Component)
 	}

@@ -1,7 +1,8 @@
 package management
 
-// Policies depend on each other: a policy keeps those of lower priority away from its queues. An import therefore sets
-// them from the highest priority down, and holds back a limit that a refused policy might have overridden.
+// Policies depend on each other: a policy keeps those of lower priority away from its queues, and says what the limit
+// of an operator policy does. An import therefore sets all of them with one change of the metadata, and holds back a
+// limit that a refused policy might have overridden.
 
 import (
 	"cmp"
@@ -13,13 +14,12 @@ import (
 	"slices"
 	"strings"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
 
 // rankedEntry is an entry of the list "policies" or "parameters", as far as it can be decoded.
 type rankedEntry struct {
+	list  string
 	raw   json.RawMessage
 	index int
 
@@ -53,7 +53,7 @@ func rankOf(list string, entry json.RawMessage) rankedEntry {
 	}
 
 	r := rankedEntry{
-		raw: entry, isPolicy: list == "policies" || e.Component == operatorPolicyComponent,
+		list: list, raw: entry, isPolicy: list == "policies" || e.Component == operatorPolicyComponent,
 		vhost: e.VHost, name: e.Name, applyTo: p.ApplyTo, prefix: literalPrefix(p.Pattern),
 		limits: slices.ContainsFunc(meta.LimitingKeys, func(key string) bool { return p.Definition[key] != nil }),
 	}
@@ -110,39 +110,127 @@ func SortPolicies(list string, entries []json.RawMessage) {
 	}
 }
 
-// importRanked is importList for a list with policies. Virtual hosts are imported concurrently.
-func importRanked[T any](i *importer, list string, take func(*T) error) {
+// stagedPolicy is a policy that has passed its checks.
+type stagedPolicy struct {
+	rankedEntry
+	command meta.SetPolicy
+}
+
+// importPolicies imports the lists "policies" and "parameters".
+func (i *importer) importPolicies() {
 	byVHost := map[string][]rankedEntry{}
-	for n, entry := range i.entries(list) {
-		r := rankOf(list, entry)
-		r.index = n
-		vhost := i.vhostOf(r.vhost)
-		byVHost[vhost] = append(byVHost[vhost], r)
+	for _, list := range []string{"policies", "parameters"} {
+		var policies []rankedEntry
+		for n, entry := range i.entries(list) {
+			r := rankOf(list, entry)
+			r.index, r.vhost = n, i.vhostOf(r.vhost)
+			if r.isPolicy {
+				policies = append(policies, r)
+			} else {
+				importEntry(i, list, n, entry, i.parameter)
+			}
+		}
+		slices.SortStableFunc(policies, compareRanks)
+		for _, r := range policies {
+			byVHost[r.vhost] = append(byVHost[r.vhost], r)
+		}
 	}
 
-	var group errgroup.Group
-	group.SetLimit(importConcurrency)
-	for vhost, entries := range byVHost {
-		i.rankedVHosts = append(i.rankedVHosts, vhost)
-		group.Go(func() error {
-			slices.SortStableFunc(entries, compareRanks)
-			var refused []rankedEntry
-			for _, r := range entries {
-				failed := importEntry(i, list, r.index, r.raw, func(one *T) error {
-					if at := slices.IndexFunc(refused, r.mayOverlap); r.isPolicy && r.limits && at >= 0 {
-						return fmt.Errorf("it could delete messages from the queues of the policy %.255s, which "+
-							"takes precedence and was not imported", refused[at].name)
-					}
-					return take(one)
-				})
-				if failed && r.isPolicy {
-					refused = append(refused, r)
-				}
-			}
-			return nil
-		})
+	var staged []stagedPolicy
+	img := i.a.Node.Image()
+	draft := meta.NewDraft(img)
+	i.rankedVHosts = slices.Sorted(maps.Keys(byVHost))
+	for _, vhost := range i.rankedVHosts {
+		accepted, refused := i.stagePolicies(draft, byVHost[vhost])
+		if err := checkWithout(img, draft.Image(), refused); err != nil {
+			i.refusePolicies(accepted, err)
+		} else {
+			staged = append(staged, accepted...)
+		}
 	}
-	_ = group.Wait() // the failures are in the report
+
+	commands := make([]meta.SetPolicy, len(staged))
+	for n, p := range staged {
+		commands[n] = p.command
+	}
+	if err := i.a.Queues.SetPolicies(i.r.Context(), commands); err != nil {
+		i.refusePolicies(staged, err)
+	}
+}
+
+// stagePolicies applies the policies of one virtual host to a draft, and reports those that it refuses.
+func (i *importer) stagePolicies(
+	draft meta.Draft, entries []rankedEntry,
+) (accepted []stagedPolicy, refused []rankedEntry) {
+	for _, r := range entries {
+		stage := func(*json.RawMessage) error {
+			overrides := func(other rankedEntry) bool { return other.list == r.list && r.mayOverlap(other) }
+			if at := slices.IndexFunc(refused, overrides); r.limits && at >= 0 {
+				return fmt.Errorf("it could delete messages from the queues of the policy %.255s, which "+
+					"takes precedence and was not imported", refused[at].name)
+			}
+			command, err := r.command(draft.Image())
+			if err != nil {
+				return err
+			}
+			if _, err := draft.Apply(command); err != nil {
+				return err
+			}
+			accepted = append(accepted, stagedPolicy{r, command})
+			return nil
+		}
+		if importEntry(i, r.list, r.index, r.raw, stage) {
+			refused = append(refused, r)
+		}
+	}
+	return accepted, refused
+}
+
+// command validates a policy or an operator policy, and returns the command that stores it.
+func (r rankedEntry) command(img *meta.Image) (meta.SetPolicy, error) {
+	var p policy
+	var parameter componentParameter
+	body, operator := r.raw, r.list == "parameters"
+	if operator {
+		if err := decodeObject(r.raw, &parameter); err != nil {
+			return meta.SetPolicy{}, err
+		}
+		body = parameter.Value
+	}
+	if err := decodeObject(body, &p); err != nil {
+		return meta.SetPolicy{}, err
+	}
+
+	p.VHost, p.Name, p.Operator = r.vhost, r.name, operator
+	parsed, err := p.parse()
+	if err != nil {
+		return meta.SetPolicy{}, err
+	}
+	return parsed.Command(img)
+}
+
+// checkWithout returns an error if a change of policies lowers a limit of an existing queue that one of the refused
+// policies may have been meant to protect. That limit can come from a policy that is not in the file.
+func checkWithout(before, after *meta.Image, refused []rankedEntry) error {
+	if len(refused) == 0 {
+		return nil
+	}
+	for t := range before.Queues() {
+		meant := func(r rankedEntry) bool {
+			return r.vhost == t.Queue.VHost && r.applyTo != "exchanges" && strings.HasPrefix(t.Queue.Name, r.prefix)
+		}
+		if at := slices.IndexFunc(refused, meant); at >= 0 && len(loweredLimits(before, after, t)) > 0 {
+			return fmt.Errorf("without the policy %.255s, which was not imported, the policies of this virtual host "+
+				"could delete messages from the queue %s", refused[at].name, t.Queue.Name)
+		}
+	}
+	return nil
+}
+
+func (i *importer) refusePolicies(policies []stagedPolicy, reason error) {
+	for _, p := range policies {
+		importEntry(i, p.list, p.index, p.raw, func(*json.RawMessage) error { return reason })
+	}
 }
 
 // noteTies names the policies between which only their names decide, for the queues that the import concerns.
@@ -160,7 +248,6 @@ func (i *importer) noteTies() {
 		}
 	}
 	if len(i.rankedVHosts) > 0 {
-		slices.Sort(i.rankedVHosts)
 		for t := range img.Queues() {
 			if _, ranked := slices.BinarySearch(i.rankedVHosts, t.Queue.VHost); ranked && i.r.Context().Err() == nil {
 				check(t)

@@ -85,7 +85,7 @@ func (i *importer) refuse(list string, entry json.RawMessage) {
 }
 
 func (i *importer) checkReferences(list string, entry json.RawMessage) error {
-	if hasPolicies(list) { // Within one request, importRanked knows which policies overlap.
+	if hasPolicies(list) { // Within one request, importPolicies knows which policies overlap.
 		return nil
 	}
 	i.mu.Lock()

@@ -3,9 +3,11 @@ package management
 import (
 	"encoding/json"
 	"fmt"
+	"net/http/httptest"
 	"strings"
 	"testing"
 
+	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/service/auth"
 )
@@ -139,4 +141,39 @@ func TestPublishingToAFullQueueIsABadRequest(t *testing.T) {
 	const publish = `POST /api/exchanges/%2F/amq.default/publish {"routing_key": "q", "payload": "x"}`
 	expect(t, server, publish, 200, ``)
 	expect(t, server, publish, 400, ``)
+}
+
+// startProtected starts a broker in which only the policy keep saves the queue orders from a limit.
+func startProtected(t *testing.T) (*httptest.Server, *cluster.Node) {
+	server, node := startNode(t, nil)
+	expect(t, server, `POST /api/definitions {"queues": [{"name": "orders", "durable": true}], "policies": [
+		{"name": "rest", "pattern": ".*", "definition": {"max-length": 1}},
+		{"name": "keep", "pattern": "^orders", "priority": 5, "definition": {"max-length": 100}}]}`, 204, ``)
+	return server, node
+}
+
+func TestImportSetsAllPoliciesWithOneChange(t *testing.T) {
+	server, node := startProtected(t)
+	before := node.Image().Version
+	expect(t, server, `POST /api/definitions {"policies": [
+		{"name": "keep", "pattern": "^invoices", "priority": 5, "definition": {"max-length": 100}},
+		{"name": "next", "pattern": "^orders", "priority": 3, "definition": {"max-length": 2}}], "parameters": [
+		{"component": "operator_policy", "name": "refuse",
+			"value": {"pattern": ".*", "definition": {"overflow": "reject-publish"}}}]}`, 204, ``)
+	if changes := node.Image().Version - before; changes != 1 {
+		t.Errorf("the import has changed the metadata %d times, want once", changes)
+	}
+	expect(t, server, `GET /api/queues/%2F/orders`, 200, `{"policy": "next", "operator_policy": "refuse"}`)
+}
+
+func TestRefusedPolicyDoesNotExposeAQueueToAnExistingOne(t *testing.T) {
+	server, _ := startProtected(t)
+	_, answer := expect(t, server, `POST /api/definitions {"policies": [
+		{"name": "keep", "pattern": "^invoices", "priority": 5, "definition": {"max-length": 100}},
+		{"name": "next", "pattern": "^orders", "priority": 3, "definition": {"federation-upstream-set": "all"}}]}`,
+		400, ``)
+	if want := "policies keep: without the policy next"; !strings.Contains(answer, want) {
+		t.Errorf("the import answered %s, want %q", answer, want)
+	}
+	expect(t, server, `GET /api/queues/%2F/orders`, 200, `{"policy": "keep"}`)
 }

@@ -130,14 +130,20 @@ func (p *policyTrial) effectOn(t *meta.Topic) (api.PolicyEffect, bool) {
 		return e, false
 	}
 
-	was, now := deletingLimits(p.before, t), deletingLimits(p.after, t)
+	e.Limits = loweredLimits(p.before, p.after, t)
+	return e, true
+}
+
+// loweredLimits returns the keys of the limits that a change of policies sets or lowers in a queue.
+func loweredLimits(before, after *meta.Image, t *meta.Topic) (keys []string) {
+	was, now := deletingLimits(before, t), deletingLimits(after, t)
 	for _, key := range meta.LimitingKeys {
 		old, had := was[key]
 		if limit, has := now[key]; has && limit >= 0 && (!had || old < 0 || limit < old) {
-			e.Limits = append(e.Limits, key)
+			keys = append(keys, key)
 		}
 	}
-	return e, true
+	return keys
 }
 
 // deletingLimits returns the limits with which a queue deletes messages, by key. A negative value is no limit.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"slices"
 	"strings"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
@@ -58,6 +59,37 @@ func (s *Topology) SetPolicy(ctx context.Context, p Policy) error {
 		return err
 	}
 	return s.change(ctx, command)
+}
+
+// SetPolicies applies results of Policy.Command with one change of the metadata, so that no queue ever has only some of
+// them. A cluster below meta.LightLevel applies them in order instead.
+func (s *Topology) SetPolicies(ctx context.Context, policies []meta.SetPolicy) error {
+	var together meta.Sequence
+	for _, p := range policies {
+		if s.Node.Image().Feature(meta.FeatureBalsa) >= meta.LightLevel {
+			together.Commands = append(together.Commands, p)
+		} else if err := s.change(ctx, p); err != nil {
+			return err
+		}
+	}
+	if len(together.Commands) == 0 {
+		return nil
+	}
+	if len(together.Commands) > meta.MaxSequence {
+		return refusal.Errorf(refusal.Invalid, "at most %d policies can be set at once", meta.MaxSequence)
+	}
+	if err := s.Node.Metadata.Change(ctx, together)[0]; err != nil {
+		return refusal.Of(err)
+	}
+
+	// Another request may have deleted a virtual host meanwhile, or have reached the limit on policies.
+	img := s.Node.Image()
+	if i := slices.IndexFunc(policies, func(p meta.SetPolicy) bool { return img.Policies.Get(p.Name) == nil }); i >= 0 {
+		return refusal.Errorf(refusal.Invalid, "a concurrent change has kept out the policy %q", policies[i].Name.Name)
+	}
+	return refusal.Of(s.Node.Lease.EverywhereUnless(ctx, func(old, now *meta.Image) bool {
+		return old.Policies == now.Policies
+	}))
 }
 
 // DeletePolicy deletes a policy.
