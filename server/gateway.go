@@ -26,8 +26,8 @@ func (s *Server) openGateway(node *cluster.Node) (err error) {
 		Batches: gateway.BatchOptions{
 			Replica: node.Partition, Shares: s.shares, Now: now, QueueTime: node.MedianTime,
 			PrepareQueue: s.queues.PrepareAppend, ExpectAdmission: s.queues.ExpectAdmission,
-			CheckLedgerRoom: s.queues.CheckLedgerRoom,
-			Logger:          loglevel.For(s.o.Logger, loglevel.Broker),
+			CheckRoom: s.queues.CheckRoom,
+			Logger:    loglevel.For(s.o.Logger, loglevel.Broker),
 		},
 		Image: node.Image, Config: node.Config, Lease: s.queues.AwaitLease,
 		Queues: s.queues, RocketMQ: s.rocketMQServices,

@@ -82,14 +82,12 @@ func (i *Image) PolicyLostAtKeptLevel(t *Topic) string {
 // LimitDividedAtKeptLevel returns the name of an operator policy whose length limit applies to each partition of a
 // queue below KeptLevel, and to all of them together from then on. Otherwise it returns "".
 func (i *Image) LimitDividedAtKeptLevel(t *Topic) string {
-	name := i.OperatorPolicyOf(t)
-	if name == "" || len(t.Partitions) == 1 || !t.HasLedger() {
+	if len(t.Partitions) == 1 || !t.HasLedger() {
 		return ""
 	}
-	values := i.Policies.Get(QueueName{VHost: t.Queue.VHost, Name: OperatorPrefix + name}).Values()
 	for _, key := range []string{"max-length", "max-length-bytes"} {
-		if limit, _ := values[key].(int64); limit > 0 {
-			return name
+		if limit, _ := i.OperatorValuesOf(t)[key].(int64); limit > 0 {
+			return i.OperatorPolicyOf(t)
 		}
 	}
 	return ""

@@ -102,6 +102,7 @@ type match struct {
 	operator   string // the name of the operator policy
 	tied       string // the next matching policy, if it has the same priority
 	definition map[string]any
+	bounds     map[string]any // the definition of the operator policy
 }
 
 // maxCachedMatches bounds a matchCache, which would otherwise keep the name of every temporary queue.

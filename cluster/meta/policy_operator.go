@@ -34,6 +34,9 @@ func (p *QueuePolicy) CheckOperator(img *Image) error {
 // OperatorPolicyOf returns the name of the operator policy that matches a queue, or "".
 func (i *Image) OperatorPolicyOf(t *Topic) string { return i.matchOf(t).operator }
 
+// OperatorValuesOf returns the definition of the operator policy that matches a queue, or nil. It must not be changed.
+func (i *Image) OperatorValuesOf(t *Topic) map[string]any { return i.matchOf(t).bounds }
+
 // bounded returns m with an operator policy applied to it. If both set a key to a number, the lower number applies, and
 // a negative number means no limit. For other values the operator policy wins.
 func (m match) bounded(operator match) match {
@@ -51,5 +54,6 @@ func (m match) bounded(operator match) match {
 	}
 	m.operator = strings.TrimPrefix(operator.name, OperatorPrefix)
 	m.definition = merged
+	m.bounds = operator.definition
 	return m
 }

@@ -5,6 +5,13 @@ import "strings"
 // The queues and streams of RocketMQ clients are in the default virtual host, but RabbitMQ's policies were not written
 // for them. From ClosedLevel on, a policy applies to them only if its pattern spells out a character of their names.
 
+// The prefixes of the derived queues, which the broker declares when the first message for one arrives.
+const (
+	DLQPrefix    = "%DLQ%"    // holds the dead-lettered messages of a queue that have no other destination
+	FailedPrefix = "%FAILED%" // holds the records of a stream or topic that share groups have given up on
+	DelayPrefix  = "%DELAY%"  // holds the delayed messages of a stream or topic
+)
+
 // rocketMQCharacters are the characters that RocketMQ allows in a name, and Kafka does not. A RocketMQ topic is stored
 // as a declared stream only if its name has one of them.
 const rocketMQCharacters = "%|"
@@ -14,15 +21,15 @@ func (i *Image) servesRocketMQ(q *Queue) bool {
 	if q.VHost != DefaultVHost || !strings.ContainsAny(q.Name, rocketMQCharacters) {
 		return false
 	}
-	if group, ok := strings.CutPrefix(q.Name, "%DLQ%"); ok {
+	if group, ok := strings.CutPrefix(q.Name, DLQPrefix); ok {
 		own := i.Queue(DefaultVHost, group)
 		return (own == nil || !own.HasLedger()) && i.Queue(DefaultVHost, "%RETRY%"+group) != nil
 	}
-	if target, ok := strings.CutPrefix(q.Name, "%DELAY%"); ok {
+	if target, ok := strings.CutPrefix(q.Name, DelayPrefix); ok {
 		t := i.Queue(DefaultVHost, target)
 		return t != nil && (t.Queue == nil || i.servesRocketMQ(t.Queue)) // policies spare Kafka topics too
 	}
-	if strings.HasPrefix(q.Name, "%FAILED%") && i.Feature(FeatureBalsa) >= KeptLevel {
+	if strings.HasPrefix(q.Name, FailedPrefix) && i.Feature(FeatureBalsa) >= KeptLevel {
 		return true // it has copies of Kafka records, which a dead-letter exchange would show to other users
 	}
 	return q.Stream || q.BrokerOnly

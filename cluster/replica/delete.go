@@ -4,7 +4,12 @@ import (
 	"errors"
 	"io/fs"
 	"path/filepath"
+
+	"github.com/balsa-broker/balsa/partition"
 )
+
+// Discarding is a state machine that is notified before its replica is deleted from this broker.
+type Discarding interface{ Discarding(*partition.Partition) }
 
 // removeLocked starts removing an unwanted replica, unless it is busy. A replica that has neither a partition nor a
 // directory is only dropped from the table.
@@ -52,6 +57,9 @@ func (rs *Table) remove(r *Local) {
 		rs.Quarantine(r)
 	} else {
 		if p != nil {
+			if m, ok := p.Machine().(Discarding); ok {
+				m.Discarding(p)
+			}
 			p.Discard()
 		}
 		rs.discard(r.Self.ID, r.Dir)

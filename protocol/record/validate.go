@@ -39,8 +39,6 @@ type Info struct {
 	MaxTimestamp int64
 	// HasFirstHeader says that the first header of some record has the name ValidateOptions.FirstHeader.
 	HasFirstHeader bool
-	// HasHeaders says that some record has a header.
-	HasHeaders bool
 }
 
 // Fault describes an invalid record.
@@ -112,7 +110,7 @@ func Validate(b Batch, o *ValidateOptions) (Info, error) {
 	if len(v.faults) > 0 {
 		return Info{}, &InvalidError{Err: v.err, Faults: v.faults}
 	}
-	return Info{MaxTimestamp: v.max, HasFirstHeader: w.found, HasHeaders: w.hasHeaders}, nil
+	return Info{MaxTimestamp: v.max, HasFirstHeader: w.found}, nil
 }
 
 type validator struct {

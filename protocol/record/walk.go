@@ -127,8 +127,6 @@ type walker struct {
 	// If sought is not empty, the walker sets the field found when a record's first header has that name.
 	sought string
 	found  bool
-	// hasHeaders is set once a record has had a header.
-	hasHeaders bool
 	// If excerpts is set, a skipped record keeps the beginnings of its key, its value and the headers named in kept.
 	excerpts bool
 	kept     []string
@@ -235,7 +233,6 @@ func (w *walker) next(rec *Record) error {
 
 // seek notes a record's first header, which is at the start of b. It sets w.found if that has the name w.sought.
 func (w *walker) seek(b []byte) {
-	w.hasHeaders = true
 	if w.sought == "" {
 		return
 	}

@@ -26,9 +26,9 @@ type BatchOptions struct {
 	// ExpectAdmission is called before a transactional or delayed append to a queue. It returns false if this broker
 	// does not lead the queue.
 	ExpectAdmission func(meta.PartitionKey) bool
-	// CheckLedgerRoom is optional, and can refuse a batch for a queue.
-	CheckLedgerRoom func(meta.PartitionKey, record.Batch) error
-	Logger          *slog.Logger
+	// CheckRoom is optional, and can refuse a batch for a queue that is at one of its limits.
+	CheckRoom func(key meta.PartitionKey, b record.Batch, delayed bool) error
+	Logger    *slog.Logger
 
 	// Shares may be nil. Share groups are then refused.
 	Shares *share.Service

@@ -40,6 +40,7 @@ type wholeBatch struct {
 	settings *config.Topic
 	batch    record.Batch
 	info     record.Info
+	delays   producer.DelayCheck
 	result   BatchResult
 }
 
@@ -151,8 +152,9 @@ func (p *wholeBatch) scan(records *rules.Records) (err error) {
 		o.Limits.MaxDecompressedBytes = min(meta.MaxQueueBatch, g.o.Memory.LargestBatch())
 	}
 
+	p.delays.Join(p.topic(), &o)
 	p.info, err = records.Scan(p.batch, o)
-	return err
+	return cmp.Or(err, p.delays.Err)
 }
 
 // showSender shows the records as AMQP consumers will see them.
@@ -188,17 +190,11 @@ func (p *wholeBatch) showSender() error {
 
 func (p *wholeBatch) store([]router.Target) error {
 	// This broker is the leader, so it applies the rules for the final batch.
-	if p.info.HasHeaders { // other batches need not be decompressed again
-		delayed, err := producer.CheckDelays(p.topic(), p.batch)
-		if err != nil {
-			return refuseBatch(err)
-		}
-		if delayed && !p.w.s.g.o.Batches.ExpectAdmission(p.to.key()) {
-			return errNotLedHere
-		}
+	if p.delays.Delayed && !p.w.s.g.o.Batches.ExpectAdmission(p.to.key()) {
+		return errNotLedHere
 	}
-	if check := p.w.s.g.o.Batches.CheckLedgerRoom; check != nil && p.topic().HasLedger() {
-		if err := check(p.to.key(), p.batch); err != nil {
+	if check := p.w.s.g.o.Batches.CheckRoom; check != nil && p.topic().HasLedger() {
+		if err := check(p.to.key(), p.batch, p.delays.Delayed); err != nil {
 			return err
 		}
 	}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/drops"
+	"github.com/balsa-broker/balsa/service/auth"
 	"github.com/balsa-broker/balsa/service/queue/host"
 )
 
@@ -16,6 +17,6 @@ func OwnerOf(t *meta.Topic) drops.Owner { return host.OwnerOf(t.Queue, t.Name) }
 
 // DropUnroutable counts a message that Publish could not route, and that the front end does not return to its sender.
 func (w *Writer) DropUnroutable(vhost, exchange string) {
-	owner := drops.Owner{Kind: drops.Exchange, VHost: vhost, Name: cmp.Or(exchange, "amq.default")}
+	owner := drops.Owner{Kind: drops.Exchange, VHost: vhost, Name: cmp.Or(exchange, auth.DefaultExchange)}
 	w.s.g.o.Drops.Add(owner, drops.Unroutable, 1)
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/testbed"
+	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/protocol/fieldtable"
@@ -22,6 +23,7 @@ import (
 	. "github.com/balsa-broker/balsa/service/queue/queuetest"
 	"github.com/balsa-broker/balsa/service/queue/refusal"
 	"github.com/balsa-broker/balsa/service/queue/rpc"
+	"github.com/balsa-broker/balsa/service/queue/rules"
 )
 
 func TestKafkaHeadersDoNotLoseADeadLetter(t *testing.T) {
@@ -129,14 +131,28 @@ func TestUnreadableDelayOfAKafkaClientIsRefused(t *testing.T) {
 		{"balsa-delay-level", "19", true},
 		{"x-delay", "1500.5", true},
 		{"other", "5m", true},
+		{"balsa-delay", "00000000000000000000000000000000005m", false},
 	} {
-		batch := KafkaBatch("", c.header, c.value)
-		_, err := producer.CheckDelays(delayed, batch)
-		if (err == nil) != c.valid || (err != nil && !errors.Is(err, record.ErrInvalid)) {
-			t.Errorf("%s=%s: %v", c.header, c.value, err)
+		// The validation does not buffer a large compressed record.
+		for _, size := range []int{0, 1 << 20} {
+			var b record.Builder
+			b.Add(0, nil, make([]byte, size), record.Header{Key: []byte(c.header), Value: []byte(c.value)})
+			batch, err := rules.Compress(b.Build(), &config.Topic{CompressionType: "zstd", MaxMessageBytes: 2 << 20})
+			Succeeds(t, err)
+			check := func(topic *meta.Topic) (check producer.DelayCheck) {
+				var o record.ValidateOptions
+				check.Join(topic, &o)
+				_, err := record.Validate(batch, &o)
+				Succeeds(t, err)
+				return check
+			}
+
+			got := check(delayed)
+			if c.valid == errors.Is(got.Err, record.ErrInvalid) || (c.valid && got.Delayed == (c.header == "other")) {
+				t.Errorf("%s=%s with %d bytes: %+v, want valid=%v", c.header, c.value, size, got, c.valid)
+			}
+			Succeeds(t, check(&meta.Topic{}).Err)
 		}
-		_, err = producer.CheckDelays(&meta.Topic{}, batch)
-		Succeeds(t, err)
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/base64"
+	"encoding/binary"
 	"strconv"
 	"sync"
 	"time"
@@ -96,7 +97,7 @@ func (m *Mailbox) receive(ctx context.Context, x message.Message) {
 	case open && m.o.Dropped != nil: // the front end counts it for its own queue
 		m.o.Dropped()
 	default:
-		m.s.DropReplies(1)
+		m.s.DropReplies(m.o.VHost, 1)
 	}
 }
 
@@ -140,7 +141,7 @@ func (m *Mailbox) Close() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if !m.closed {
-		m.s.DropReplies(len(m.waiting))
+		m.s.DropReplies(m.o.VHost, len(m.waiting))
 		m.closed, m.waiting = true, nil
 		m.room.Withdraw(m.room.Held())
 		m.signalDrainedLocked()
@@ -185,12 +186,13 @@ func (s *Consumers) serveReply(ctx context.Context, _ int32, b []byte) ([]byte, 
 		return []byte{0}, nil
 	}
 	list, err := rpc.ReadDeliveries(&binfields.Reader{Rest: b[1:]})
-	for _, d := range list {
+	var lost []byte
+	for i, d := range list {
 		if m, ok := s.mailboxes.Load(d.Message.RoutingKey); ok {
 			m.(*Mailbox).receive(ctx, d.Message)
 		} else {
-			s.DropReplies(1)
+			lost = binary.AppendUvarint(lost, uint64(i)) // only the sender knows the virtual host
 		}
 	}
-	return nil, err
+	return lost, err
 }

@@ -15,8 +15,7 @@ func OwnerOf(q *meta.Queue, topic string) drops.Owner {
 	return drops.Owner{Kind: drops.Queue, VHost: q.VHost, Name: q.Name}
 }
 
-// DropReplies counts direct replies that have not reached their client. A reply does not carry its virtual host.
-func (h *Host) DropReplies(replies int) {
-	owner := drops.Owner{Kind: drops.Queue, VHost: meta.DefaultVHost, Name: message.ReplyTo}
-	h.Drops.Add(owner, drops.ReplyLost, int64(replies))
+// DropReplies counts direct replies in a virtual host that have not reached their client.
+func (h *Host) DropReplies(vhost string, replies int) {
+	h.Drops.Add(drops.Owner{Kind: drops.Queue, VHost: vhost, Name: message.ReplyTo}, drops.ReplyLost, int64(replies))
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/balsa-broker/balsa/protocol/record"
 	"github.com/balsa-broker/balsa/service/queue/ledger"
 	"github.com/balsa-broker/balsa/service/queue/options"
+	"github.com/balsa-broker/balsa/service/queue/refusal"
 	"github.com/balsa-broker/balsa/service/queue/rpc"
 	"github.com/balsa-broker/balsa/service/queue/rules"
 )
@@ -123,6 +124,42 @@ func (s *Leaders) checkAndAppend(ctx context.Context, payload []byte, room *appe
 		answer = binary.AppendUvarint(answer, uint64(offset))
 	}
 	return answer, nil
+}
+
+// errTooManyDelayed is a case of rpc.ErrQueueFull.
+var errTooManyDelayed = &refusal.Error{
+	Kind: refusal.Full, Cause: rpc.ErrQueueFull, Text: "queue: the queue has reached x-max-delayed",
+}
+
+// CheckRoom applies the limits of a partition that this broker leads to a batch that a front end appends directly. Such
+// a batch cannot be split, so it is accepted unless the queue is full already. Its producer retries after a refusal, so
+// reject-publish-dlx does not dead-letter it.
+func (s *Leaders) CheckRoom(key meta.PartitionKey, b record.Batch, delayed bool) error {
+	l := s.registered(key)
+	limits := l.limits()
+	if limits == nil {
+		return nil // the append fails
+	}
+
+	var full error
+	switch refused, count := l.refusedPrefix(b, false); {
+	case refused || count < b.Count():
+		l.noteRefusal()
+		return rpc.ErrLedgersFull
+	case l.isFull():
+		full = rpc.ErrQueueFull
+	case delayed && !l.half && l.fullOfDelayed(limits): // a decision on a half message must always pass
+		full = errTooManyDelayed
+	default:
+		return nil
+	}
+
+	ctx, cancel := context.WithTimeout(l.ctx, rpc.AttemptTimeout)
+	defer cancel()
+	if !l.mayRefuse(ctx) {
+		return refusal.Wrap(refusal.Unavailable, partition.ErrNotLeader)
+	}
+	return full
 }
 
 // isQueue reports whether a partition has a ledger, so that only its Leadership may accept a batch.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/protocol/record"
 	"github.com/balsa-broker/balsa/segment"
@@ -43,12 +44,15 @@ type Replica struct {
 
 	recovered  atomic.Int64               // when the Recovered command was last applied, in Unix ns
 	leadership atomic.Pointer[Leadership] // nil on a follower
+
+	countedDeletion atomic.Bool // see countIfDeleted
 }
 
 var (
 	_ partition.Ledger   = (*Replica)(nil)
 	_ partition.Rewinder = (*Replica)(nil)
 	_ partition.Shrinker = (*Replica)(nil)
+	_ replica.Discarding = (*Replica)(nil)
 )
 
 func NewReplica(s *Leaders, t *meta.Topic, p int32) *Replica {
@@ -173,7 +177,7 @@ func (m *Replica) Leads(p *partition.Partition, leading bool, epoch int32) {
 		old.maintenance.stopTimer()
 		m.s.unregister(old)
 		old.notifyFeeds()
-		old.countIfDeleted()
+		m.countIfDeleted(0)
 	}
 	if leading {
 		l := newLeadership(m, p, epoch)

@@ -47,6 +47,7 @@ type republisher struct {
 	mu      sync.Mutex // guards the fields below
 	after   uint64     // the delivery number of the last message taken
 	done    []ledger.Range
+	leaving int64 // the messages that are done, and whose settlement is not logged yet
 	logging bool
 }
 
@@ -150,6 +151,7 @@ func (l *Leadership) republish(limits *options.Queue, confirm *republication) {
 	pool.Add(size)
 	defer pool.Release(size) // the producer counts its copy from then on
 	confirm.size = inFlightSize(&m.message)
+	confirm.bodyBytes = int64(len(m.message.Body))
 	l.republisher.bytes.Hold(confirm.size)
 	if confirm.destination == toTarget {
 		if err := l.forward(limits.Forwarding, &m, confirm); err != nil {
@@ -266,6 +268,7 @@ type republication struct {
 	delivery    ledger.Delivery
 	end         int64
 	size        int64       // the bytes that this message has added to republisher.bytes
+	bodyBytes   int64       // what the message counts against x-max-length-bytes
 	destination destination // where the current attempt sends the message
 	exhausted   bool        // the message has exceeded a delivery limit, here or in an earlier queue
 
@@ -345,9 +348,32 @@ func (c *republication) deadLetterFailed(err error) {
 		c.destination = toOwnQueue
 		l.s.Go(c.again)
 		return
+	case !hasOwnDLQ && mayDrop && c.settleIfTooManyWait():
+		l.countDropped(drops.DeadLetterRefused, 1)
+		return
 	}
 	c.noteStall(err)
 	c.retry()
+}
+
+// settleIfTooManyWait settles the message if the dead-lettered messages that wait in its queue exceed a length limit of
+// that queue. Their sizes are estimated from this message.
+func (c *republication) settleIfTooManyWait() (settled bool) {
+	b := &c.l.republisher
+	c.l.View(func(state *ledger.Ledger) {
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		waiting := state.Dead() - b.leaving
+		settled = (c.limits.MaxLength >= 0 && waiting > c.limits.MaxLength) ||
+			(c.limits.MaxBytes >= 0 && waiting*c.bodyBytes > c.limits.MaxBytes)
+		if settled {
+			c.markDoneLocked()
+		}
+	})
+	if settled {
+		c.endStall()
+	}
+	return settled
 }
 
 func (c *republication) retry() { time.AfterFunc(republishRetry, func() { c.l.s.Go(c.again) }) }
@@ -361,9 +387,16 @@ func (c *republication) again() {
 
 func (c *republication) settle() {
 	c.endStall()
-	b, n := &c.l.republisher, c.delivery.Number
+	b := &c.l.republisher
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	c.markDoneLocked()
+}
+
+// markDoneLocked has the message's settlement logged. The caller holds republisher.mu.
+func (c *republication) markDoneLocked() {
+	b, n := &c.l.republisher, c.delivery.Number
+	b.leaving++
 	if last := len(b.done) - 1; last >= 0 && b.done[last].Last+1 == n {
 		b.done[last].Last = n
 	} else {
@@ -405,6 +438,9 @@ func (l *Leadership) settleRepublished() {
 			}
 			continue
 		}
+		b.mu.Lock()
+		b.leaving -= count
+		b.mu.Unlock()
 		b.inFlight.Add(-count)
 		l.schedule(0) // more messages may be waiting
 	}

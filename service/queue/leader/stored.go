@@ -5,7 +5,6 @@ import (
 	"runtime"
 	"sync/atomic"
 
-	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/holdup"
 	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/protocol/record"
@@ -129,19 +128,6 @@ func (l *Leadership) checkLedgerRoom(ctx context.Context, b record.Batch, flags 
 	case refused:
 		l.noteRefusal()
 		return rpc.NoMemoryAnswer()
-	}
-	return nil
-}
-
-// CheckLedgerRoom returns rpc.ErrLedgersFull if a partition that this broker leads has no room for a client's batch.
-func (s *Leaders) CheckLedgerRoom(key meta.PartitionKey, b record.Batch) error {
-	l := s.registered(key)
-	if l == nil {
-		return nil
-	}
-	if refused, count := l.refusedPrefix(b, false); refused || count < b.Count() {
-		l.noteRefusal()
-		return rpc.ErrLedgersFull
 	}
 	return nil
 }

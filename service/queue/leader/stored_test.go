@@ -82,9 +82,9 @@ func TestFullFollowerMakesTheLeaderRefuseWhatGrowsALargeLedger(t *testing.T) {
 		}
 
 		// The same applies to the batches of Kafka producers.
-		Succeeds(t, lead.CheckLedgerRoom(key, KafkaBatch("plain", "color", "red")))
+		Succeeds(t, lead.CheckRoom(key, KafkaBatch("plain", "color", "red"), false))
 		late := KafkaBatch("late", message.HeaderDeliverAt, fmt.Sprint(time.Now().Add(time.Hour).UnixMilli()))
-		if err := lead.CheckLedgerRoom(key, late); !errors.Is(err, rpc.ErrLedgersFull) {
+		if err := lead.CheckRoom(key, late, true); !errors.Is(err, rpc.ErrLedgersFull) {
 			t.Errorf("a delayed Kafka record got %v, want %v", err, rpc.ErrLedgersFull)
 		}
 

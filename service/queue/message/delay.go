@@ -11,6 +11,7 @@ import (
 
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/protocol/fieldtable"
+	"github.com/balsa-broker/balsa/protocol/record"
 )
 
 // Headers that delay a message. Their values are numbers, or numbers as text.
@@ -127,6 +128,9 @@ func CheckDelayHeader(name, value []byte, x bool) (delays bool, err error) {
 	}
 	if value == nil {
 		return false, nil
+	}
+	if len(value) >= record.ExcerptBytes { // the caller may have only the beginning
+		return false, fmt.Errorf("the header %s is a whole number of fewer than %d digits", name, record.ExcerptBytes)
 	}
 	n, err := delayValue(string(name), value)
 	return n > 0, err

@@ -320,9 +320,7 @@ func argumentsOf(img *meta.Image, t *meta.Topic) (a arguments) {
 	if t.Queue != nil {
 		a.queue, a.own = t.Queue.Name, t.Queue.Arguments
 		_, a.policy = img.PolicyOf(t)
-	}
-	if name := img.OperatorPolicyOf(t); name != "" {
-		a.operator = img.Policies.Get(meta.QueueName{VHost: t.Queue.VHost, Name: meta.OperatorPrefix + name}).Values()
+		a.operator = img.OperatorValuesOf(t)
 	}
 	if t.Queue.Forwards() {
 		a.policy, a.operator = meta.ForwardingPolicy(a.policy), nil

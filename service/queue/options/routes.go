@@ -12,9 +12,9 @@ import (
 // The broker itself declares three kinds of queues, called derived queues, when the first message for one arrives. As
 // in RocketMQ, the name is a prefix followed by the name of the original queue, stream or topic.
 const (
-	DLQPrefix    = "%DLQ%"    // holds the dead-lettered messages of a queue that have no other destination
-	FailedPrefix = "%FAILED%" // holds the records of a stream or topic that share groups have given up on
-	DelayPrefix  = "%DELAY%"  // holds the delayed messages of a stream or topic
+	DLQPrefix    = meta.DLQPrefix
+	FailedPrefix = meta.FailedPrefix
+	DelayPrefix  = meta.DelayPrefix
 )
 
 // DerivedName joins a prefix and a name. If the result is too long, it is truncated and a hash of the name is appended.

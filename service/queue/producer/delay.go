@@ -94,26 +94,37 @@ func (s *Producers) deliverAt(m *message.Message, x bool) (int64, error) {
 	return at, nil
 }
 
-// CheckDelays reports whether a Kafka batch for a queue has delayed records. It refuses a batch in which a record has
-// an invalid delay header, because that record would be delivered immediately. The error wraps record.ErrInvalid.
-func CheckDelays(t *meta.Topic, b record.Batch) (delayed bool, err error) {
-	if !t.HasLedger() {
-		return false, nil
-	}
+// DelayCheck examines the delay headers of a Kafka batch for a queue while the batch is validated.
+type DelayCheck struct {
+	// Delayed reports that some record is delayed.
+	Delayed bool
+	// Err refuses the batch for an invalid delay header, whose record would be delivered immediately. It wraps
+	// record.ErrInvalid.
+	Err error
 
-	x := options.ReadsDelays(t)
-	var invalid error
-	err = record.ForEach(b, record.Limits{MaxDecompressedBytes: meta.MaxQueueBatch}, func(r *record.Record) bool {
-		r.Headers(func(h record.Header) bool {
-			var delays bool
-			delays, invalid = message.CheckDelayHeader(h.Key, h.Value, x)
-			delayed = delayed || delays
-			return invalid == nil
-		})
-		return invalid == nil
-	})
-	if invalid != nil {
-		return false, fmt.Errorf("%w: %w", record.ErrInvalid, invalid)
+	readsXDelay bool
+}
+
+// delayHeaders are the headers that message.CheckDelayHeader knows.
+var delayHeaders = []string{
+	message.HeaderDeliverAt, message.HeaderDelay, message.HeaderDelayLevel, message.HeaderXDelay,
+}
+
+// Join makes the validation with the options o show its records to the check, if t is a queue.
+func (c *DelayCheck) Join(t *meta.Topic, o *record.ValidateOptions) {
+	if t.HasLedger() {
+		c.readsXDelay = options.ReadsDelays(t)
+		o.Visit, o.VisitHeaders = c.visit, delayHeaders
 	}
-	return delayed, err
+}
+
+func (c *DelayCheck) visit(r *record.Record) {
+	r.Headers(func(h record.Header) bool {
+		delays, err := message.CheckDelayHeader(h.Key, h.Value, c.readsXDelay)
+		c.Delayed = c.Delayed || delays
+		if err != nil && c.Err == nil {
+			c.Err = fmt.Errorf("%w: %w", record.ErrInvalid, err)
+		}
+		return c.Err == nil
+	})
 }

@@ -60,7 +60,7 @@ func (s *Producers) Dispatch(
 		if !isReply || s.Node.Image().Brokers[id] == nil {
 			return false, nil
 		}
-		s.sendReply(id, m, c, tag)
+		s.sendReply(id, vhost, m, c, tag)
 		return true, nil
 	}
 

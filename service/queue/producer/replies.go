@@ -6,6 +6,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	clusterwire "github.com/balsa-broker/balsa/cluster/wire"
+	"github.com/balsa-broker/balsa/internal/binfields"
 	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/service/queue/ledger"
 	"github.com/balsa-broker/balsa/service/queue/message"
@@ -34,12 +35,13 @@ type replyBatch struct {
 }
 
 type confirmation struct {
-	c   message.Confirmer
-	tag uint64
+	c     message.Confirmer
+	tag   uint64
+	vhost string
 }
 
 // sendReply publishes a message to a mailbox. The message is confirmed whether it arrives or is lost.
-func (s *Producers) sendReply(to int32, m *message.Message, c message.Confirmer, tag uint64) {
+func (s *Producers) sendReply(to int32, vhost string, m *message.Message, c message.Confirmer, tag uint64) {
 	v, ok := s.replies.Load(to)
 	if !ok {
 		v, _ = s.replies.LoadOrStore(to, &replySender{s: s, to: to})
@@ -57,7 +59,7 @@ func (s *Producers) sendReply(to int32, m *message.Message, c message.Confirmer,
 	before := len(last.payload)
 	last.payload = rpc.AppendDelivery(last.payload, 0, &ledger.Delivery{Count: 1}, m)
 	last.owner.Add(int64(len(last.payload) - before))
-	last.confirms = append(last.confirms, confirmation{c, tag})
+	last.confirms = append(last.confirms, confirmation{c, tag, vhost})
 	if !r.sending {
 		r.sending = true
 		s.Go(r.send)
@@ -76,15 +78,30 @@ func (r *replySender) send() {
 		r.waiting[0] = replyBatch{}
 		r.waiting = r.waiting[1:]
 		r.mu.Unlock()
-		ctx, cancel := context.WithTimeout(r.s.Ctx, rpc.AttemptTimeout)
-		if _, err := r.s.Node.Call(ctx, r.to, clusterwire.KindReply, next.payload); err != nil {
-			r.s.Log.Debug("Direct replies were lost", "peer", r.to, "messages", len(next.confirms), "err", err)
-			r.s.DropReplies(len(next.confirms))
-		}
-		cancel()
+		r.deliver(&next)
 		next.owner.Release(int64(len(next.payload)))
 		for _, h := range next.confirms {
 			h.c.Confirmed([]uint64{h.tag}, nil)
+		}
+	}
+}
+
+// deliver sends one request, and counts the replies that it has not brought to a mailbox.
+func (r *replySender) deliver(b *replyBatch) {
+	ctx, cancel := context.WithTimeout(r.s.Ctx, rpc.AttemptTimeout)
+	defer cancel()
+	answer, err := r.s.Node.Call(ctx, r.to, clusterwire.KindReply, b.payload)
+	if err != nil {
+		r.s.Log.Debug("Direct replies were lost", "peer", r.to, "messages", len(b.confirms), "err", err)
+		for _, h := range b.confirms {
+			r.s.DropReplies(h.vhost, 1)
+		}
+		return
+	}
+
+	for lost := (binfields.Reader{Rest: answer}); len(lost.Rest) > 0 && !lost.Bad; {
+		if i := lost.Uvarint(); !lost.Bad && i < uint64(len(b.confirms)) {
+			r.s.DropReplies(b.confirms[i].vhost, 1)
 		}
 	}
 }

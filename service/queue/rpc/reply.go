@@ -14,7 +14,8 @@ import (
 // MailboxPrefix begins the name of a mailbox for direct replies. The broker's ID, a dot and a random token follow.
 const MailboxPrefix = message.ReplyTo + "."
 
-// A request of kind KindReply begins with one of these operations.
+// A request of kind KindReply begins with one of these operations. The answer to OpReply has the index of each message
+// whose mailbox does not exist, as a varint. Older brokers send an empty answer.
 const (
 	OpReply         = 0 // Message items follow, whose routing key is the name of a mailbox
 	OpMailboxExists = 1 // the name of a mailbox follows; the answer is 1 if it exists, or 0

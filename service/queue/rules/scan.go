@@ -1,6 +1,7 @@
 package rules
 
 import (
+	"slices"
 	"time"
 
 	"github.com/balsa-broker/balsa/protocol/record"
@@ -8,12 +9,19 @@ import (
 )
 
 // Scan is record.Validate for a client's batch, and adds its records in the same pass. A missing key is reported here
-// instead of by Wait, with the position of each such record.
+// instead of by Wait, with the position of each such record. o.Visit, if set, also receives the records.
 func (r *Records) Scan(batch record.Batch, o record.ValidateOptions) (record.Info, error) {
 	o.Compacted = r.compacted
-	if r.validates {
-		o.Visit = r.schemas.Visit
-		o.VisitHeaders = validate.Headers
+	switch callers := o.Visit; {
+	case !r.validates:
+	case callers == nil:
+		o.Visit, o.VisitHeaders = r.schemas.Visit, validate.Headers
+	default:
+		o.VisitHeaders = slices.Concat(o.VisitHeaders, validate.Headers)
+		o.Visit = func(one *record.Record) {
+			callers(one)
+			r.schemas.Visit(one)
+		}
 	}
 	return record.Validate(batch, &o)
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"reflect"
+	"slices"
 	"strings"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
@@ -12,6 +13,8 @@ import (
 	"github.com/balsa-broker/balsa/service/queue/refusal"
 	"github.com/balsa-broker/balsa/service/queue/router"
 )
+
+var derivedPrefixes = []string{options.DLQPrefix, options.DelayPrefix, options.FailedPrefix}
 
 // Ensure returns a derived queue (such as a %DLQ% queue), declaring it if necessary. Concurrent calls for the same
 // queue share one declaration.
@@ -90,16 +93,12 @@ func (s *Topology) RedirectDelayed(vhost string, to []router.Target) (err error)
 // Origin returns the name of the queue, stream or topic that a derived queue belongs to: "orders" for "%DLQ%orders" and
 // for "%DELAY%orders". It returns false for any other name. Neither the derived queue nor its origin has to exist.
 func Origin(img *meta.Image, vhost, name string) (origin string, ok bool) {
-	prefix := options.DLQPrefix
-	for _, other := range []string{options.DelayPrefix, options.FailedPrefix} {
-		if strings.HasPrefix(name, other) {
-			prefix = other
-		}
-	}
-	origin, ok = strings.CutPrefix(name, prefix)
-	if !ok || origin == "" {
+	at := slices.IndexFunc(derivedPrefixes, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
+	if at < 0 || name == derivedPrefixes[at] {
 		return "", false
 	}
+	prefix := derivedPrefixes[at]
+	origin = name[len(prefix):]
 	kept, truncated := options.Truncated(name)
 	if !truncated {
 		return origin, true
