@@ -16,6 +16,8 @@ import (
 	"testing"
 	"time"
 
+	amqp "github.com/rabbitmq/amqp091-go"
+
 	"github.com/balsa-broker/balsa/integration/harness"
 	"github.com/balsa-broker/balsa/integration/peers"
 	"github.com/balsa-broker/balsa/internal/testkit"
@@ -26,13 +28,19 @@ var (
 	policySeeds = flag.Uint64("policies.count", 0, "how many seeds TestPolicies runs; 0 skips it")
 )
 
-const policySteps = 60
+const (
+	policySteps = 60
+	// A message with briefTTL has expired before the next one is sent, and one with the TTL of an hour never does.
+	briefTTL, hour = 20, 3_600_000
+	// maxFailures keeps a message below the default delivery limit, at which only RabbitMQ drops it.
+	maxFailures = 15
+)
 
 type object = map[string]any
 
 // TestPolicies sends the same random policies, declarations and messages to RabbitMQ and to Balsa. After each step,
 // both must have given the same answer, and each queue must have the same policy and length. Messages must come out in
-// the same order.
+// the same order, and be dead-lettered for the same reasons.
 //
 // The steps avoid what RabbitMQ leaves open: ties of priorities, and the point at which a quorum queue rejects.
 func TestPolicies(t *testing.T) {
@@ -53,6 +61,7 @@ func TestPolicies(t *testing.T) {
 				t: t, random: rand.New(rand.NewPCG(seed, 0)), vhost: fmt.Sprint("v", seed),
 				addrs: [2]string{rabbit.Nodes[0].HTTPAddr, own.Nodes[0].HTTPAddr}, types: map[string]string{},
 			}
+			w.amqpAddrs, w.failures = [2]string{rabbit.Nodes[0].Addr, own.Nodes[0].KafkaAddr}, map[string]int{}
 			w.run()
 		})
 	}
@@ -69,6 +78,10 @@ type policyWalk struct {
 	steps  []string
 	// rejects is true once a policy may have made classic queues reject messages when they are full.
 	rejects bool
+
+	amqpAddrs [2]string
+	clients   [2]*amqp.Connection
+	failures  map[string]int // by queue
 }
 
 func (w *policyWalk) run() {
@@ -80,8 +93,17 @@ func (w *policyWalk) run() {
 	for range 4 {
 		w.declare()
 	}
+	for i, addr := range w.amqpAddrs {
+		client, err := amqp.Dial("amqp://guest:guest@" + addr + "/" + w.vhost)
+		testkit.Must(w.t, err)
+		defer client.Close()
+		w.clients[i] = client
+	}
 
-	steps := []func(){w.declare, w.setPolicy, w.setPolicy, w.deletePolicy, w.publish, w.publish, w.publish, w.take}
+	steps := []func(){
+		w.declare, w.setPolicy, w.setPolicy, w.deletePolicy,
+		w.publish, w.publish, w.publish, w.take, w.requeue, w.requeue,
+	}
 	for range policySteps {
 		draw(w, steps...)()
 		w.settle()
@@ -106,13 +128,20 @@ func (w *policyWalk) some(most int, choices object) object {
 }
 
 func (w *policyWalk) declare() {
-	name, kind := draw(w, "a.", "b.")+draw(w, "1", "2", "3"), draw(w, "classic", "classic", "quorum", "stream")
+	name := draw(w, "a.", "b.") + draw(w, "1", "2", "3")
+	kind := draw(w, "classic", "classic", "quorum", "quorum", "stream")
 	if w.types[name] != "" {
 		return
 	}
 	arguments := object{}
-	if kind != "stream" && w.random.IntN(2) == 0 {
-		arguments = w.some(2, object{"x-max-length": draw(w, 2, 4), "x-dead-letter-exchange": "dead"})
+	if kind != "stream" && w.random.IntN(4) > 0 {
+		choices := object{
+			"x-max-length": draw(w, 2, 4), "x-dead-letter-exchange": "dead", "x-message-ttl": draw(w, briefTTL, hour),
+		}
+		if kind == "quorum" {
+			choices["x-delivery-limit"] = draw(w, 0, 1, 3)
+		}
+		arguments = w.some(4, choices)
 	}
 	arguments["x-queue-type"] = kind
 	w.both("PUT", "queues/VHOST/"+name, object{"durable": true, "arguments": arguments})
@@ -126,12 +155,11 @@ func (w *policyWalk) policyPath() (path string, priority int) {
 }
 
 func (w *policyWalk) setPolicy() {
-	const hour = 3_600_000
 	path, priority := w.policyPath()
 	applyTo := draw(w, "queues", "queues", "classic_queues", "quorum_queues", "streams")
 	keys := object{
-		"max-length": draw(w, 1, 3, 5), "max-length-bytes": 1 << 30, "message-ttl": draw(w, hour, 2*hour),
-		"expires": hour, "delivery-limit": draw(w, 2, 5, -1),
+		"max-length": draw(w, 1, 3, 5), "max-length-bytes": 1 << 30, "message-ttl": draw(w, briefTTL, hour),
+		"expires": hour, "delivery-limit": draw(w, 0, 1, 2, -1),
 	}
 	if strings.HasPrefix(path, "policies") {
 		keys["dead-letter-exchange"], keys["max-age"] = "dead", draw(w, "7D", "7D", "0s")
@@ -181,10 +209,56 @@ func (w *policyWalk) publish() {
 	name := w.queue()
 	for range 1 + w.random.IntN(4) {
 		w.sent++
+		properties := object{}
+		if w.random.IntN(4) == 0 {
+			properties["expiration"] = fmt.Sprint(draw(w, briefTTL, hour))
+		}
 		w.both("POST", "exchanges/VHOST/amq.default/publish", object{
-			"routing_key": name, "payload": fmt.Sprint(w.sent), "payload_encoding": "string", "properties": object{},
+			"routing_key": name, "payload": fmt.Sprint(w.sent), "payload_encoding": "string", "properties": properties,
 		})
+
+		// Both brokers have stored the message, so a brief TTL is over after this pause, however slow they are.
+		time.Sleep(2 * briefTTL * time.Millisecond)
+		w.settle()
 	}
+}
+
+// requeue fails the first message of a queue a few times, by a rejection or by closing its channel.
+func (w *policyWalk) requeue() {
+	name := w.queue()
+	for range 1 + w.random.IntN(3) {
+		if w.types[name] == "stream" || w.failures[name] == maxFailures {
+			return
+		}
+		w.failures[name]++
+		rejects := w.random.IntN(3) > 0
+		w.steps = append(w.steps, fmt.Sprintf("requeue the first message of %s, by a rejection: %v", name, rejects))
+		var seen [2]string
+		for i, client := range w.clients {
+			seen[i] = w.requeueAt(client, name, rejects)
+		}
+		if seen[0] != seen[1] {
+			w.fail("the first message of "+name, seen[0], seen[1])
+		}
+		w.settle()
+	}
+}
+
+// requeueAt gets a message from one broker, returns it to its queue, and describes it.
+func (w *policyWalk) requeueAt(client *amqp.Connection, name string, rejects bool) string {
+	channel, err := client.Channel()
+	testkit.Must(w.t, err)
+	defer channel.Close()
+	d, found, err := channel.Get(name, false)
+	testkit.Must(w.t, err)
+	if !found {
+		return "none"
+	}
+	if rejects {
+		testkit.Must(w.t, d.Reject(true))
+	}
+	failures, _ := d.Headers["x-delivery-count"].(int64)
+	return fmt.Sprintf("%s, redelivered: %v, after %d failures", d.Body, d.Redelivered, failures)
 }
 
 func (w *policyWalk) take() {
@@ -198,10 +272,15 @@ func (w *policyWalk) get(name, mode string, count int) {
 	var bodies [2][]string
 	request := object{"count": count, "ackmode": mode, "encoding": "auto"}
 	for i, answer := range w.both("POST", "queues/VHOST/"+name+"/get", request) {
-		var messages []struct{ Payload string }
+		var messages []struct {
+			Payload    string
+			Properties any // RabbitMQ writes empty ones as a list
+		}
 		testkit.Must(w.t, json.Unmarshal(answer, &messages))
 		for _, m := range messages {
-			bodies[i] = append(bodies[i], m.Payload)
+			properties, _ := m.Properties.(object)
+			headers, _ := properties["headers"].(object)
+			bodies[i] = append(bodies[i], fmt.Sprint(m.Payload, " ", headers["x-first-death-reason"]))
 		}
 		if name == "dead" {
 			slices.Sort(bodies[i])
@@ -231,6 +310,7 @@ func (w *policyWalk) state(addr string) (text string) {
 		Operator   string `json:"operator_policy"`
 		Definition any    `json:"effective_policy_definition"`
 		Ready      int    `json:"messages_ready"`
+		Unacked    int    `json:"messages_unacknowledged"`
 	}
 	_, answer := w.send(addr, "GET", "queues/VHOST?disable_stats=true&enable_queue_totals=true", nil)
 	testkit.Must(w.t, json.Unmarshal(answer, &queues))
@@ -242,8 +322,8 @@ func (w *policyWalk) state(addr string) (text string) {
 			q.Operator, q.Definition = "", nil
 		}
 		definition, _ := q.Definition.(object) // RabbitMQ writes an empty one as a list, or omits it.
-		text += fmt.Sprintf("\n%s: %s %s %v, %d ready",
-			q.Name, cmp.Or(q.Policy, "-"), cmp.Or(q.Operator, "-"), definition, q.Ready)
+		text += fmt.Sprintf("\n%s: %s %s %v, %d ready, %d unacknowledged",
+			q.Name, cmp.Or(q.Policy, "-"), cmp.Or(q.Operator, "-"), definition, q.Ready, q.Unacked)
 	}
 	return text
 }
