@@ -227,7 +227,7 @@ func (w *policyWalk) publish() {
 func (w *policyWalk) requeue() {
 	name := w.queue()
 	for range 1 + w.random.IntN(3) {
-		if w.types[name] == "stream" || w.failures[name] == maxFailures {
+		if w.types[name] == "stream" || w.failures[name] == maxFailures || w.requeuesAtTheEnd(name) {
 			return
 		}
 		w.failures[name]++
@@ -244,6 +244,19 @@ func (w *policyWalk) requeue() {
 	}
 }
 
+// requeuesAtTheEnd avoids a difference that the manual lists. In a quorum queue without a delivery limit, RabbitMQ puts
+// a requeued message behind the others.
+func (w *policyWalk) requeuesAtTheEnd(name string) bool {
+	var q struct {
+		Arguments  object
+		Definition any `json:"effective_policy_definition"`
+	}
+	_, answer := w.send(w.addrs[1], "GET", "queues/VHOST/"+name, nil)
+	testkit.Must(w.t, json.Unmarshal(answer, &q))
+	definition, _ := q.Definition.(object)
+	return definition["delivery-limit"] == -1.0 && q.Arguments["x-delivery-limit"] == nil
+}
+
 // requeueAt gets a message from one broker, returns it to its queue, and describes it.
 func (w *policyWalk) requeueAt(client *amqp.Connection, name string, rejects bool) string {
 	channel, err := client.Channel()
@@ -254,6 +267,11 @@ func (w *policyWalk) requeueAt(client *amqp.Connection, name string, rejects boo
 	if !found {
 		return "none"
 	}
+
+	// An expired message may be first now. RabbitMQ removes it at once, and Balsa soon, or when a client asks.
+	_, err = channel.QueueDeclarePassive(name, true, false, false, false, nil)
+	testkit.Must(w.t, err)
+
 	if rejects {
 		testkit.Must(w.t, d.Reject(true))
 	}
