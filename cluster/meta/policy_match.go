@@ -93,7 +93,7 @@ type subject struct {
 	QueueName
 	class, kind string
 	rocketMQ    bool // see servesRocketMQ
-	typed       bool // it skips the policies that have one of its foreignKeys
+	typed       bool // it skips the policies that have one of its foreignKeys, or that exclude its origin
 }
 
 // match is the policy that applies to a queue or an exchange. The zero value means that no policy matches.
@@ -166,5 +166,8 @@ func (p *Policies) search(s subject, operator bool) (m match) {
 // selects reports whether a policy's ApplyTo and pattern select a queue or an exchange.
 func (p *QueuePolicy) selects(s subject) bool {
 	applies := p.ApplyTo == s.class || p.ApplyTo == s.kind || p.ApplyTo == "all"
-	return applies && (!s.rocketMQ || p.namesRocketMQ()) && p.matchesName(s.Name)
+	if !applies || !p.matchesName(s.Name) {
+		return false
+	}
+	return p.namesRocketMQ() || (!s.rocketMQ && (!s.typed || p.matchesOrigins(s.Name)))
 }

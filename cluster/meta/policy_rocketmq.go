@@ -5,13 +5,6 @@ import "strings"
 // The queues and streams of RocketMQ clients are in the default virtual host, but RabbitMQ's policies were not written
 // for them. From ClosedLevel on, a policy applies to them only if its pattern spells out a character of their names.
 
-// The prefixes of the derived queues, which the broker declares when the first message for one arrives.
-const (
-	DLQPrefix    = "%DLQ%"    // holds the dead-lettered messages of a queue that have no other destination
-	FailedPrefix = "%FAILED%" // holds the records of a stream or topic that share groups have given up on
-	DelayPrefix  = "%DELAY%"  // holds the delayed messages of a stream or topic
-)
-
 // rocketMQCharacters are the characters that RocketMQ allows in a name, and Kafka does not. A RocketMQ topic is stored
 // as a declared stream only if its name has one of them.
 const rocketMQCharacters = "%|"

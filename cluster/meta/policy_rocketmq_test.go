@@ -39,3 +39,25 @@ func TestPolicyAppliesToTheFailedRecordsOfATopicOnlyByName(t *testing.T) {
 		}
 	}
 }
+
+func TestPolicyThatExcludesAQueueSparesItsDeadLetters(t *testing.T) {
+	for _, c := range []struct {
+		level               int16
+		pattern, want, lost string
+	}{
+		{KeptLevel, "^[^s]", "", "p"},
+		{KeptLevel, "^(?!secret)", "", "p"},
+		{KeptLevel, "secret", "p", ""},
+		{KeptLevel, "^%DLQ%", "p", ""},
+		{KeptLevel - 1, "^[^s]", "p", "p"},
+	} {
+		policy := QueuePolicy{Pattern: c.pattern, ApplyTo: "all", Definition: `{"message-ttl":1}`}
+		img := applied(t, atLevel(t, c.level), queueTopic(1, "q", `{"name":"%DLQ%secret"}`))
+		img = applied(t, img, SetPolicy{Name: QueueName{"/", "p"}, Policy: policy})
+		letters := img.Queue("/", "%DLQ%secret")
+		got, _ := img.PolicyOf(letters)
+		if lost := img.PolicyLostAtKeptLevel(letters); got != c.want || lost != c.lost {
+			t.Errorf("the queue has the policy %q, and the upgrade names %q, want %+v", got, lost, c)
+		}
+	}
+}

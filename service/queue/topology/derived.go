@@ -14,8 +14,6 @@ import (
 	"github.com/balsa-broker/balsa/service/queue/router"
 )
 
-var derivedPrefixes = []string{options.DLQPrefix, options.DelayPrefix, options.FailedPrefix}
-
 // Ensure returns a derived queue (such as a %DLQ% queue), declaring it if necessary. Concurrent calls for the same
 // queue share one declaration.
 func (s *Topology) Ensure(vhost, name string, arguments fieldtable.Table) (*meta.Topic, error) {
@@ -93,11 +91,12 @@ func (s *Topology) RedirectDelayed(vhost string, to []router.Target) (err error)
 // Origin returns the name of the queue, stream or topic that a derived queue belongs to: "orders" for "%DLQ%orders" and
 // for "%DELAY%orders". It returns false for any other name. Neither the derived queue nor its origin has to exist.
 func Origin(img *meta.Image, vhost, name string) (origin string, ok bool) {
-	at := slices.IndexFunc(derivedPrefixes, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
-	if at < 0 || name == derivedPrefixes[at] {
+	prefixes := meta.DerivedPrefixes
+	at := slices.IndexFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
+	if at < 0 || name == prefixes[at] {
 		return "", false
 	}
-	prefix := derivedPrefixes[at]
+	prefix := prefixes[at]
 	origin = name[len(prefix):]
 	kept, truncated := options.Truncated(name)
 	if !truncated {

@@ -40,7 +40,7 @@ func derivedFrom(img *meta.Image, origin *meta.Topic) (ids []meta.TopicID) {
 	if origin.Queue != nil {
 		name = origin.Queue.Key()
 	}
-	for _, prefix := range derivedPrefixes {
+	for _, prefix := range meta.DerivedPrefixes {
 		if t := img.Queue(name.VHost, options.DerivedName(prefix, name.Name)); t != nil && t.HasLedger() {
 			ids = append(ids, t.ID)
 		}
