@@ -340,6 +340,8 @@ func TestMirrorOfQueuesNeedsConsent(t *testing.T) {
 	t.Parallel()
 	source, c := twoClusters(t)
 	source.must("queue declare jobs")
-	c.fails("mirror create old --from "+source.addr, base.ExitUsage, "are not copied", "jobs", "--yes")
+	for _, words := range []string{"are not copied", "jobs", "--yes"} {
+		c.fails("mirror create old --from "+source.addr, base.ExitUsage, words)
+	}
 	c.must("mirror create old --yes --from "+source.addr, "created")
 }
