@@ -187,7 +187,7 @@ func TestMistakeRolledBackDiskDoesNotVote(t *testing.T) {
 				time.Sleep(s.between(witnessed, 2*witnessed))
 
 				s.must(laggard.Kill(s.intN(2) == 0))
-				early.writeDuring(func() { late.writeFor(witnessed) })
+				early.writeDuring(func() { late.writeFor(6 * time.Second) })
 				s.must(errors.Join(complete.Kill(false), victim.Kill(false)))
 				s.restoreDisk(victim, old)
 				s.must(errors.Join(laggard.Start(), victim.Start()))
