@@ -27,7 +27,7 @@ import (
 var behindGateway = map[string]string{
 	"service/queue.Service": `BindingArguments Blocked BlockedChanged CheckLinkLevel CheckVHost CleanName Clock
 		ConnectionClosed ConsumerTimeout CountDelivered CreateVHost DeleteOperatorPolicy DeletePolicy Isolated
-		MaxMessageBytes OnOwnerLost Policies Queue Reports SetPolicy StartTime StreamLength TopicReports
+		MaxMessageBytes OnOwnerLost Policies Queue Reports SetPolicies SetPolicy StartTime StreamLength TopicReports
 		UsedReports VHosts`,
 
 	"service/rocketmq/reader.Reader": `Bounds CheckFilter FirstTime OffsetAt Range StoreTime`,
