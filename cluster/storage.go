@@ -220,6 +220,9 @@ func (n *Node) startController() (*controller.Controller, error) {
 		OnVote: n.opt.VoteStore, Timing: n.timing.Controller, Logger: n.log, Admit: n.peers.admit,
 		Voters:       func() int { return n.Config().ControllerVoters() },
 		VoterTimeout: func() time.Duration { return n.Config().ControllerVoterTimeout() },
+		Limits: func() meta.Policy {
+			return meta.Policy{MaxTopics: n.Config().MaxTopics(), MaxPartitions: n.Config().MaxPartitions()}
+		},
 		Peers: func() []int32 {
 			if !n.peers.isStarted() {
 				return nil

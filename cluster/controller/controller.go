@@ -52,6 +52,7 @@ type Controller struct {
 	next  chan struct{} // closed when image is replaced
 
 	deleted  deletions
+	creating creations
 	commits  commits
 	election Election
 
@@ -445,11 +446,11 @@ func (c *Controller) lead(r *raft.Raft) error {
 	}
 	// Log the feature levels first, so that a broker that knows the cluster ID also knows the levels.
 	if f := c.features.Load(); f != nil {
-		if _, err := c.apply(context.Background(), encodeEntry(*f)); err != nil {
+		if _, err := c.apply(context.Background(), encodeEntry(*f), func() {}); err != nil {
 			return err
 		}
 	}
-	_, err := c.apply(context.Background(), encodeEntry(meta.SetClusterID{ClusterID: *id}))
+	_, err := c.apply(context.Background(), encodeEntry(meta.SetClusterID{ClusterID: *id}), func() {})
 	return err
 }
 

@@ -45,6 +45,9 @@ type Options struct {
 	// Admit, if set, may refuse a command of this broker before it is proposed. Its error is a *meta.Error.
 	Admit func(ctx context.Context, cmd meta.Command) error
 
+	// Limits, if set, returns the most topics and partitions that the leader lets the cluster have.
+	Limits func() meta.Policy
+
 	// Peers, if set, returns brokers that may know the controller. Propose asks them while this broker knows no leader.
 	Peers func() []int32
 }

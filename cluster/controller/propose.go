@@ -183,20 +183,33 @@ func (c *Controller) applyHere(ctx context.Context, cmd meta.Command, entry []by
 	if sequence, ok := cmd.(meta.Sequence); ok {
 		return c.applySequence(ctx, sequence, entry)
 	}
-	if refused := c.deleted.check(cmd); refused != nil {
-		a := answer{leader: -1, version: c.Image().Version, refused: refused}
-		return a, nil //nolint:nilerr // the answer carries the refusal
+	refused, done := c.screen([]meta.Command{cmd})
+	if refused[0] != nil {
+		done()
+		return answer{leader: -1, version: c.Image().Version, refused: refused[0]}, nil
 	}
-	return c.apply(ctx, entry)
+	return c.apply(ctx, entry, done)
 }
 
-func (c *Controller) apply(ctx context.Context, entry []byte) (answer, error) {
+// notifying is a future that calls done when it has ended, even if its proposal has stopped waiting for it.
+type notifying struct {
+	raft.Future
+	done func()
+}
+
+func (f notifying) Error() error {
+	defer f.done()
+	return f.Future.Error()
+}
+
+// apply appends an entry. It calls ended when Raft has applied the entry or given it up, which may be after ctx ends.
+func (c *Controller) apply(ctx context.Context, entry []byte, ended func()) (answer, error) {
 	timeout := enqueueTimeout
 	if d, ok := ctx.Deadline(); ok {
 		timeout = min(timeout, max(time.Until(d), time.Millisecond))
 	}
 	f := c.raft.Load().Apply(entry, timeout)
-	if err := c.wait(ctx, f); err != nil {
+	if err := c.wait(ctx, notifying{f, ended}); err != nil {
 		a := answer{leader: -1}
 		if errors.Is(err, raft.ErrNotLeader) || errors.Is(err, raft.ErrLeadershipTransferInProgress) || errors.Is(err, raft.ErrEnqueueTimeout) {
 			if node, ok := c.Leader(); ok && node != c.self.Node {

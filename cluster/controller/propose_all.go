@@ -94,20 +94,20 @@ func (c *Controller) proposeShare(ctx context.Context, cmds []meta.Command, shar
 	}
 }
 
-// applySequence appends a sequence as the leader. It leaves out the commands that would create a deleted topic again,
-// and reports them as rejected.
+// applySequence appends a sequence as the leader. It leaves out the commands that would create a deleted topic again
+// or exceed a limit, and reports them as rejected.
 func (c *Controller) applySequence(ctx context.Context, sequence meta.Sequence, entry []byte) (answer, error) {
-	all := make(meta.Outcomes, len(sequence.Commands))
+	all, done := c.screen(sequence.Commands)
 	var rest meta.Sequence
 	for i, cmd := range sequence.Commands {
-		if all[i] = c.deleted.check(cmd); all[i] == nil {
+		if all[i] == nil {
 			rest.Commands = append(rest.Commands, cmd)
 		}
 	}
 	if len(rest.Commands) == len(all) {
-		return c.apply(ctx, entry)
+		return c.apply(ctx, entry, done)
 	}
-	a, err := c.apply(ctx, encodeEntry(rest))
+	a, err := c.apply(ctx, encodeEntry(rest), done)
 	if outcomes, ok := a.result.(meta.Outcomes); ok {
 		for i := range all {
 			if all[i] == nil {

@@ -168,7 +168,7 @@ func (c CreateTopic) create(e *edit) (any, error) {
 	if c.ID == (TopicID{}) || img.TopicByID(c.ID) != nil {
 		return nil, refuse(kerr.InvalidRequest, "topic ID %s is taken", c.ID)
 	}
-	if err := img.checkTopicLimit(HardMaxTopics); err != nil {
+	if err := checkTopicCount(img.TopicCount(), HardMaxTopics); err != nil {
 		return nil, err
 	}
 	if err := img.checkGrowth(c.Name, 0, len(c.Partitions), HardMaxPartitionsPerTopic, HardMaxPartitions); err != nil {
@@ -200,11 +200,21 @@ func (c CreateTopic) create(e *edit) (any, error) {
 	return t, nil
 }
 
-// checkTopicLimit checks that there is room for one more topic.
-func (i *Image) checkTopicLimit(limit int) error {
-	if i.TopicCount() >= limit {
+// checkTopicCount checks that a cluster with so many topics has room for one more.
+func checkTopicCount(topics, limit int) error {
+	if topics >= limit {
 		return refuse(kerr.PolicyViolation, "the cluster has %d topics and queues, the limit is %d (balsa.max.topics)",
-			i.TopicCount(), limit)
+			topics, limit)
+	}
+	return nil
+}
+
+// checkPartitionCount checks that a cluster with so many partitions has room for more.
+func checkPartitionCount(partitions, more, limit int) error {
+	if partitions+more > limit {
+		return refuse(kerr.PolicyViolation,
+			"the cluster has %s, %d more would exceed the limit of %d (balsa.max.partitions)",
+			humanize.Plural(partitions, "partition"), more, limit)
 	}
 	return nil
 }
@@ -218,12 +228,8 @@ func (i *Image) checkGrowth(name string, have, more, perTopic, perCluster int) e
 	case have+more > perTopic:
 		return refuse(kerr.InvalidPartitions,
 			"topic %s would have %d partitions, the limit is %d (balsa.max.partitions.per.topic)", name, have+more, perTopic)
-	case i.PartitionCount+more > perCluster:
-		return refuse(kerr.PolicyViolation,
-			"the cluster has %s, %d more would exceed the limit of %d (balsa.max.partitions)",
-			humanize.Plural(i.PartitionCount, "partition"), more, perCluster)
 	}
-	return nil
+	return checkPartitionCount(i.PartitionCount, more, perCluster)
 }
 
 func (c DeleteTopic) apply(e *edit) (any, error) {

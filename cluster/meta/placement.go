@@ -54,7 +54,7 @@ func ValidateCreate(img *Image, spec TopicSpec, alive func(int32) bool, policy P
 	if err := img.checkNewName(spec.Name); err != nil {
 		return nil, err
 	}
-	if err := img.checkTopicLimit(policy.MaxTopics); err != nil {
+	if err := checkTopicCount(img.TopicCount(), policy.MaxTopics); err != nil {
 		return nil, err
 	}
 	if err := checkConfigs(spec.Configs); err != nil {
