@@ -22,6 +22,9 @@ import (
 // usesEvery is how often the uses of memory are estimated while it is short. That walks all of the state.
 const usesEvery = 5 * time.Second
 
+// unusedGroups names the one use of memory that grows without anybody noticing, with its remedy.
+const unusedGroups = "unused groups, which `balsa group list --state Unused` shows and `balsa group delete` removes"
+
 // watchState follows the pressure on the memory, until the broker stops.
 func (s *Server) watchState(node *cluster.Node) {
 	var compiled uint64
@@ -60,7 +63,7 @@ func (s *Server) watchState(node *cluster.Node) {
 // estimateUses returns the approximate memory of each kind of state, the largest first.
 func (s *Server) estimateUses(node *cluster.Node) []api.MemoryUse {
 	var state memory.State
-	var producers, groups, transactions int64
+	var producers, groups, unused, transactions int64
 	state.Connections, state.AwakeReplicas = s.listener.Connections(), node.Awake()
 	for p := range node.LoadedReplicas() {
 		if p.Sleep().Point() != nil && !p.Sleep().Unwritten() {
@@ -70,6 +73,7 @@ func (s *Server) estimateUses(node *cluster.Node) []api.MemoryUse {
 		switch shard := p.Machine().(type) {
 		case *coordinator.Shard[*group.State]:
 			groups += shard.Bytes()
+			shard.View(func(st *group.State) { unused += s.groups.UnusedBytes(st) })
 		case *coordinator.Shard[*txn.State]:
 			transactions += shard.Bytes()
 		}
@@ -81,7 +85,8 @@ func (s *Server) estimateUses(node *cluster.Node) []api.MemoryUse {
 		{Name: "bindings and exchanges", Bytes: metadata.Bindings},
 		{Name: "users, permissions and parameters", Bytes: metadata.Access},
 		{Name: "policies and group settings", Bytes: metadata.Settings},
-		{Name: "groups and their offsets", Bytes: groups},
+		{Name: "groups and their offsets", Bytes: max(groups-unused, 0)},
+		{Name: unusedGroups, Bytes: unused},
 		{Name: "transactional IDs", Bytes: transactions},
 		{Name: "idempotent producers", Bytes: producers},
 		{Name: "schemas", Bytes: s.schemas.Load().Bytes()},

@@ -34,7 +34,10 @@ func GroupCommand() *cli.Command {
 func groupListCommand() *cli.Command {
 	return &cli.Command{
 		Name: "list", Aliases: []string{"ls"}, Usage: "list groups",
-		Description: `Examples:
+		Description: `The state Unused selects the groups that still have offsets, but have had no member and no commit for
+offsets.retention.minutes.
+
+Examples:
   balsa group list
   balsa group list --topic orders  # its readers and their lag
   balsa group list --state Empty --state Dead

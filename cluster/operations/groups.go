@@ -37,8 +37,11 @@ type ListedGroup struct {
 func ListGroups(ctx context.Context, adm Client, states, types []string) ([]ListedGroup, error) {
 	req := kmsg.NewPtrListGroupsRequest()
 	rocketMQ := RocketMQGroups(ctx, adm)
-	if len(rocketMQ) == 0 { // The coordinators do not know the type and the state of a RocketMQ group.
+	switch {
+	case len(rocketMQ) == 0: // The coordinators do not know the type and the state of a RocketMQ group.
 		req.StatesFilter, req.TypesFilter = states, types
+	case !excludes(states, "Unused"): // They report this state only if they are asked for it.
+		req.StatesFilter = states
 	}
 	groups, failures := []ListedGroup{}, []error(nil)
 	for _, shard := range adm.Kafka.RequestSharded(ctx, req) {

@@ -108,6 +108,11 @@ func (n *soloNode) Image() *meta.Image {
 	return n.image
 }
 func (n *soloNode) Controller() int32 { return 1 }
+
+func (n *soloNode) Offsets(context.Context, []meta.PartitionKey) map[meta.PartitionKey]cluster.Offsets {
+	return nil
+}
+
 func (n *soloNode) Broker(int32) health.Broker {
 	return health.Broker{Presence: health.Presence{Alive: true, Silent: n.silent.Load()}}
 }

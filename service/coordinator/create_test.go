@@ -13,7 +13,10 @@ import (
 )
 
 // slowNode has no topics, and creates them slowly.
-type slowNode struct{ begun chan struct{} }
+type slowNode struct {
+	coordinator.Node
+	begun chan struct{}
+}
 
 func (slowNode) Self() int32                   { return 1 }
 func (slowNode) Image() *meta.Image            { return &meta.Image{} }
@@ -32,7 +35,7 @@ func (n slowNode) CreateTopics(ctx context.Context, _ []cluster.TopicSpec, _ boo
 func TestFindEndsWithItsCaller(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRuntime(coordinator.Options[*counters]{})
-		node := slowNode{make(chan struct{}, 2)}
+		node := slowNode{begun: make(chan struct{}, 2)}
 		r.Attach(node)
 		first := make(chan error)
 		go func() {

@@ -37,6 +37,10 @@ type Node interface {
 	Image() *meta.Image
 	Leader(t meta.TopicID, p int32) (cluster.Leader, bool)
 	CreateTopics(ctx context.Context, specs []cluster.TopicSpec, validateOnly bool) ([]*meta.Topic, []error)
+	// Offsets asks the leaders of partitions for their offsets. It omits the partitions whose leaders do not answer.
+	Offsets(ctx context.Context, parts []meta.PartitionKey) map[meta.PartitionKey]cluster.Offsets
+	// Controller returns the ID of the controller, or -1 if this broker knows none.
+	Controller() int32
 	// Clock returns the offset of the cluster's median clock from this broker's clock. An error means that nothing may
 	// expire now (safety rule 19).
 	Clock() (offset time.Duration, err error)

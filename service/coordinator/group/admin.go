@@ -117,6 +117,9 @@ func (c *Coordinator) ListGroups(ctx context.Context, req *kmsg.ListGroupsReques
 			return resp
 		}
 		for _, g := range groups {
+			if len(req.StatesFilter) > 0 && wanted(req.StatesFilter, stateUnused) && s.isUnused(g) {
+				g.state = stateUnused
+			}
 			if wanted(req.StatesFilter, g.state) && wanted(req.TypesFilter, g.kind) {
 				resp.Groups = append(resp.Groups, kmsg.ListGroupsResponseGroup{Group: g.id, ProtocolType: g.protocolType, GroupState: g.state, GroupType: g.kind})
 			}

@@ -1,6 +1,7 @@
 package group
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"sync"
@@ -12,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/service/coordinator"
@@ -26,6 +28,12 @@ type consumerNode struct {
 func (n *consumerNode) Image() *meta.Image { return n.img.Load() }
 
 func (n *consumerNode) Clock() (time.Duration, error) { return 0, nil }
+
+func (n *consumerNode) Controller() int32 { return 1 }
+
+func (n *consumerNode) Offsets(context.Context, []meta.PartitionKey) map[meta.PartitionKey]cluster.Offsets {
+	return nil
+}
 
 // consumerBench is a shard over a log in memory, and its clients.
 type consumerBench struct {

@@ -124,19 +124,6 @@ func (c *Coordinator) Attach(n coordinator.Node) {
 	c.runtime.Attach(n)
 }
 
-// offsets asks the leaders of partitions for their offsets. It omits the partitions whose leaders do not answer.
-func (c *Coordinator) offsets(ctx context.Context, parts []meta.PartitionKey) map[meta.PartitionKey]cluster.Offsets {
-	type asker interface {
-		Offsets(context.Context, []meta.PartitionKey) map[meta.PartitionKey]cluster.Offsets
-	}
-	if n := c.node.Load(); n != nil {
-		if leaders, ok := (*n).(asker); ok {
-			return leaders.Offsets(ctx, parts)
-		}
-	}
-	return nil
-}
-
 // now returns the timestamp for logged records; see coordinator.Stamp.
 func (c *Coordinator) now() time.Time {
 	if n := c.node.Load(); n != nil {

@@ -75,10 +75,7 @@ func deletedTopics(older, newer *meta.Image) map[meta.TopicID]struct{} {
 // controller, because the metadata may be stale.
 func (s *shard) unknownTopics(before map[meta.TopicID]struct{}) map[meta.TopicID]struct{} {
 	n := s.c.node.Load()
-	if n == nil {
-		return nil
-	}
-	if c, ok := (*n).(interface{ Controller() int32 }); ok && c.Controller() < 0 {
+	if n == nil || (*n).Controller() < 0 {
 		return nil
 	}
 	img := s.c.image()
@@ -181,7 +178,11 @@ type logStarts map[meta.PartitionKey]int64
 
 // lookUp asks the leaders for the log starts of the partitions in starts.
 func (s *shard) lookUp(starts logStarts) {
-	for key, offsets := range s.c.offsets(s.lead.Context(), slices.Collect(maps.Keys(starts))) {
+	n := s.c.node.Load()
+	if n == nil {
+		return
+	}
+	for key, offsets := range (*n).Offsets(s.lead.Context(), slices.Collect(maps.Keys(starts))) {
 		starts[key] = offsets.Start
 	}
 }

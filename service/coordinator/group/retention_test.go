@@ -5,6 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
@@ -40,5 +42,36 @@ func TestOffsetLastsAsLongAsItsRecord(t *testing.T) {
 		time.Sleep(time.Hour)
 		w.has("t", -1)
 		w.is("Dead", 0)
+	})
+}
+
+func TestGroupThatOutlastsTheRetentionIsListedAsUnused(t *testing.T) {
+	const day = 24 * time.Hour
+	onStage(t, nil, func(w *stage) {
+		check := func(when string, unused bool) {
+			list := func(filter ...string) []kmsg.ListGroupsResponseGroup {
+				return w.c.ListGroups(w.t.Context(), &kmsg.ListGroupsRequest{Version: 5, StatesFilter: filter}).Groups
+			}
+			if got := list("unused"); (len(got) == 1) != unused {
+				t.Errorf("%s, the unused groups are %+v, want the group listed: %v", when, got, unused)
+			}
+			if got := append(list(), list("Empty")...); len(got) != 2 || got[0].GroupState != "Empty" {
+				t.Errorf("%s, Kafka's own filters list %+v, want the group as Empty in each", when, got)
+			}
+			w.shard.lead.View(func(st *State) {
+				if got := w.c.UnusedBytes(st); (got == st.Bytes()) != unused {
+					t.Errorf("%s, %d of %d bytes are unused, want all of them: %v", when, got, st.Bytes(), unused)
+				}
+			})
+		}
+		w.days()
+		w.code(w.commit(5, nil), nil)
+		time.Sleep(6 * day)
+		check("after six days", false)
+		time.Sleep(2 * day)
+		check("after eight days", true)
+		w.has("t", 5)
+		w.code(w.commit(5, nil), nil)
+		check("after another commit", false)
 	})
 }

@@ -71,12 +71,17 @@ func (s *shard) checkNewOffsets(id string, by Committer) error {
 
 // Bytes returns the approximate memory of the groups and offsets in a replica's state.
 func (s *State) Bytes() (n int64) {
-	const groupBytes, offsetBytes = 1000, 150
 	for _, g := range s.groups {
-		n += groupBytes + int64(len(g.Offsets))*offsetBytes
-		for _, o := range g.Offsets {
-			n += int64(len(o.Metadata))
-		}
+		n += g.bytes()
 	}
 	return n
+}
+
+func (g *Group) bytes() int64 {
+	const groupBytes, offsetBytes = 1000, 150
+	n := groupBytes + len(g.ID) + len(g.Offsets)*offsetBytes
+	for _, o := range g.Offsets {
+		n += len(o.Metadata)
+	}
+	return int64(n)
 }

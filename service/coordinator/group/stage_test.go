@@ -95,6 +95,8 @@ func (w *stage) end() {
 
 func (w *stage) Self() int32 { return 1 }
 
+func (w *stage) Controller() int32 { return 1 }
+
 func (w *stage) Leader(meta.TopicID, int32) (cluster.Leader, bool) { return cluster.Leader{}, false }
 
 func (w *stage) CreateTopics(context.Context, []cluster.TopicSpec, bool) ([]*meta.Topic, []error) {
