@@ -131,6 +131,25 @@ func (n *Node) LeadsUnwritten(t meta.TopicID, p, epoch int32) bool {
 	return epoch < 0 || (partition.UnwrittenEpoch <= epoch && epoch <= newest)
 }
 
+// WatchUnwritten is LeadsUnwritten for any epoch. It also returns a channel that is closed when the result may have
+// changed, which it does before the first record is stored.
+func (n *Node) WatchUnwritten(key meta.PartitionKey) (changed <-chan struct{}, leads bool) {
+	r, ok := n.replicas.Find(key)
+	if !ok || !n.isUnwritten(r) {
+		return nil, false
+	}
+	changed = n.replicas.Changed(r)
+	return changed, n.LeadsUnwritten(key.Topic, key.Partition, -1)
+}
+
+// Written is Partition, except that it does not load a replica for which Unwritten is true.
+func (n *Node) Written(t meta.TopicID, p int32) (*partition.Partition, bool) {
+	if n.Unwritten(t, p) {
+		return nil, false
+	}
+	return n.Partition(t, p)
+}
+
 // MayLoadUnwritten reports whether the broker has room to load another replica only to wait for its first record.
 func (n *Node) MayLoadUnwritten() bool {
 	return n.replicas.LoadedUnwritten() < n.opt.Memory.UnwrittenReplicas()

@@ -295,7 +295,9 @@ func (s *sleeper) settle(r *replica.Local) {
 	default:
 		stands = s.settleAsleep(r, mp, entry, at)
 	}
-	r.Stands.Store(stands)
+	if stood := r.Stands.Swap(stands); stood && !stands && p == nil {
+		s.replicas.Track(r) // for the readers that wait in Node.WatchUnwritten
+	}
 	switch {
 	case p != nil && at != nil:
 		p.Sleep().Stand(stands)

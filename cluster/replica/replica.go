@@ -63,6 +63,7 @@ type Local struct {
 	waits               string                 // why the replica has not been rebuilt or recovered yet
 	failures            int                    // consecutive write failures, for the backoff
 	unclean             *partition.LogPosition // set while the replica waits for recovery after a power loss
+	changed             chan struct{}          // see Table.Changed; nil while nobody waits
 	refused             uint64                 // the term of a recovery that the replica rejected
 }
 

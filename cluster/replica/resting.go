@@ -88,6 +88,21 @@ func (rs *Table) trackLocked(r *Local) {
 	loadedUnwritten := open && !awake && p.Sleep().Unwritten()
 	rs.loadedUnwritten.Add(CountOf(loadedUnwritten) - CountOf(r.isLoadedUnwritten))
 	r.isLoadedUnwritten = loadedUnwritten
+
+	if r.changed != nil {
+		close(r.changed)
+		r.changed = nil
+	}
+}
+
+// Changed returns a channel that is closed by the next Track of a replica, and so when it is loaded or removed.
+func (rs *Table) Changed(r *Local) <-chan struct{} {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	if r.changed == nil {
+		r.changed = make(chan struct{})
+	}
+	return r.changed
 }
 
 func CountOf(b bool) int64 {

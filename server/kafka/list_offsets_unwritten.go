@@ -12,11 +12,39 @@ import (
 // confirmsAtOnce bounds the partitions that share a round trip. Each takes memory until it is confirmed.
 const confirmsAtOnce = 5000
 
-// unwrittenOffsets answers ListOffsets for the partitions that were never written, without loading their replicas.
-// Tools ask for all partitions, and loading would multiply their memory.
+// unwrittenAnswers holds the answers for partitions that were never written, which are given without loading their
+// replicas. Tools ask for all partitions, and loading would multiply their memory. T identifies a part of a request.
+type unwrittenAnswers[T any] struct {
+	keys  []meta.PartitionKey
+	parts []T // for each key
+}
+
+func (u *unwrittenAnswers[T]) add(t *meta.Topic, p int32, part T) {
+	u.keys, u.parts = append(u.keys, meta.PartitionKey{Topic: t.ID, Partition: p}), append(u.parts, part)
+}
+
+// confirm has a majority confirm that the partitions are still empty (safety rule 16), and calls answer with each
+// result. It returns the parts that the replica must answer after all, because it has been loaded meanwhile.
+func (u *unwrittenAnswers[T]) confirm(ctx context.Context, s *Server, answer func(T, error)) (left []T) {
+	for from := 0; from < len(u.keys); from += confirmsAtOnce {
+		keys := u.keys[from:min(from+confirmsAtOnce, len(u.keys))]
+		for i, err := range s.node.ConfirmUnwritten(ctx, keys) {
+			switch part := u.parts[from+i]; {
+			case !s.node.Unwritten(keys[i].Topic, keys[i].Partition):
+				left = append(left, part)
+			case err == nil:
+				answer(part, nil)
+			default:
+				answer(part, partition.ErrNotLeader)
+			}
+		}
+	}
+	return left
+}
+
+// unwrittenOffsets answers ListOffsets. Only the latest offset must be confirmed.
 type unwrittenOffsets struct {
-	keys    []meta.PartitionKey // of the partitions whose latest offset is asked for
-	lookups []offsetLookup      // for each key
+	latest unwrittenAnswers[offsetLookup]
 }
 
 type offsetLookup struct {
@@ -36,29 +64,18 @@ func (u *unwrittenOffsets) add(
 	case earliestTimestamp, earliestLocalTimestamp:
 		out.Offset, out.LeaderEpoch = 0, partition.UnwrittenEpoch
 	case latestTimestamp:
-		u.keys = append(u.keys, meta.PartitionKey{Topic: t.ID, Partition: rp.Partition})
-		u.lookups = append(u.lookups, offsetLookup{t, rp, out})
+		u.latest.add(t, rp.Partition, offsetLookup{t, rp, out})
 	default: // A search finds no record, which out already says.
 	}
 	return true
 }
 
-// answer has a majority confirm that the partitions are still empty (safety rule 16). It returns the lookups that the
-// replica must answer after all, because it has been loaded meanwhile.
+// answer returns the lookups that the replica must answer after all.
 func (u *unwrittenOffsets) answer(ctx context.Context, s *Server) (left []offsetLookup) {
-	for from := 0; from < len(u.keys); from += confirmsAtOnce {
-		keys := u.keys[from:min(from+confirmsAtOnce, len(u.keys))]
-		for i, err := range s.node.ConfirmUnwritten(ctx, keys) {
-			l := u.lookups[from+i]
-			switch {
-			case !s.node.Unwritten(keys[i].Topic, keys[i].Partition):
-				left = append(left, l)
-			case err == nil:
-				l.out.Offset, l.out.LeaderEpoch = 0, partition.UnwrittenEpoch
-			default:
-				l.out.ErrorCode = codeOf(partition.ErrNotLeader)
-			}
+	return u.latest.confirm(ctx, s, func(l offsetLookup, err error) {
+		if err == nil {
+			l.out.Offset, l.out.LeaderEpoch = 0, partition.UnwrittenEpoch
 		}
-	}
-	return left
+		l.out.ErrorCode = codeOf(err)
+	})
 }

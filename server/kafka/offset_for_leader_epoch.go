@@ -7,6 +7,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/protocol"
 )
 
@@ -17,12 +19,32 @@ import (
 // epochTimeout limits the wait for a majority of each partition's replicas to confirm its leader.
 const epochTimeout = 10 * time.Second
 
+type epochLookup struct {
+	topic *meta.Topic
+	asked *kmsg.OffsetForLeaderEpochRequestTopicPartition
+	out   *kmsg.OffsetForLeaderEpochResponseTopicPartition
+}
+
 func handleOffsetForLeaderEpoch(s *Server, r *requestContext, req *kmsg.OffsetForLeaderEpochRequest, resp *kmsg.OffsetForLeaderEpochResponse) {
 	img := s.image()
 	ctx, cancel := context.WithTimeout(r.ctx, epochTimeout)
 	defer cancel()
 	var g errgroup.Group
 	g.SetLimit(checksAtOnce)
+	askReplica := func(l epochLookup) {
+		p, _, err := s.leaderOf(l.topic, l.asked.Partition, l.asked.CurrentLeaderEpoch)
+		if err != nil {
+			l.out.ErrorCode = codeOf(err)
+			return
+		}
+		g.Go(func() error {
+			l.out.LeaderEpoch, l.out.EndOffset, err = p.EpochEnd(ctx, l.asked.LeaderEpoch)
+			l.out.ErrorCode = codeOf(err)
+			return nil
+		})
+	}
+
+	var unwritten unwrittenAnswers[epochLookup]
 	resp.Topics = make([]kmsg.OffsetForLeaderEpochResponseTopic, len(req.Topics))
 	for i := range req.Topics {
 		rt, out := &req.Topics[i], &resp.Topics[i]
@@ -32,19 +54,28 @@ func handleOffsetForLeaderEpoch(s *Server, r *requestContext, req *kmsg.OffsetFo
 		for j := range rt.Partitions {
 			rp, op := &rt.Partitions[j], &out.Partitions[j]
 			*op = kmsg.OffsetForLeaderEpochResponseTopicPartition{Partition: rp.Partition, LeaderEpoch: -1, EndOffset: -1}
-			if !knownPartition(t, rp.Partition) {
+			switch {
+			case !knownPartition(t, rp.Partition):
 				op.ErrorCode = protocol.UnknownTopicOrPartition
-			} else if p, _, err := s.leaderOf(t, rp.Partition, rp.CurrentLeaderEpoch); err != nil {
-				op.ErrorCode = codeOf(err)
-			} else {
-				g.Go(func() error {
-					var err error
-					op.LeaderEpoch, op.EndOffset, err = p.EpochEnd(ctx, rp.LeaderEpoch)
-					op.ErrorCode = codeOf(err)
-					return nil
-				})
+			case s.node.LeadsUnwritten(t.ID, rp.Partition, rp.CurrentLeaderEpoch):
+				unwritten.add(t, rp.Partition, epochLookup{t, rp, op})
+			default:
+				askReplica(epochLookup{t, rp, op})
 			}
 		}
+	}
+
+	// In a log that was never written, each epoch of the leadership ends at 0. All other epochs are unknown.
+	for _, l := range unwritten.confirm(ctx, s, func(l epochLookup, err error) {
+		epoch := l.asked.LeaderEpoch
+		key := meta.PartitionKey{Topic: l.topic.ID, Partition: l.asked.Partition}
+		newest := max(partition.UnwrittenEpoch, s.image().Appointment(key).Epoch)
+		if err == nil && partition.UnwrittenEpoch <= epoch && epoch <= newest {
+			l.out.LeaderEpoch, l.out.EndOffset = epoch, 0
+		}
+		l.out.ErrorCode = codeOf(err)
+	}) {
+		askReplica(l)
 	}
 	_ = g.Wait()
 	for i := range resp.Topics {

@@ -80,7 +80,7 @@ func (k *conn) extendOvertaken(resp *kmsg.OffsetForLeaderEpochResponse) {
 		}
 		for i := range rt.Partitions {
 			p := &rt.Partitions[i]
-			if p.ErrorCode != 0 {
+			if p.ErrorCode != 0 || k.s.node.Unwritten(t.ID, p.Partition) {
 				continue
 			}
 			local, ok := k.s.node.Partition(t.ID, p.Partition)

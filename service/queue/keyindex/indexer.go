@@ -143,7 +143,7 @@ func (x *Indexer) round(ctx context.Context, node *cluster.Node) (more bool) {
 	for id, t := range x.topics {
 		enabled := Enabled(t.Topic)
 		for i := range int32(len(t.Partitions)) {
-			p, ok := node.Partition(id, i)
+			p, ok := node.Written(id, i)
 			if !ok || ctx.Err() != nil {
 				delete(t.replicas, i)
 				continue

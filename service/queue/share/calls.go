@@ -15,6 +15,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/internal/binfields"
 	"github.com/balsa-broker/balsa/internal/retry"
+	"github.com/balsa-broker/balsa/partition"
 )
 
 // Two calls between brokers share one request format. Numbers are varints; those marked with ± are signed.
@@ -170,7 +171,9 @@ func (s *Service) serveOffsets(ctx context.Context, _ int32, payload []byte) ([]
 	g.SetLimit(atOnce)
 	for i, k := range keys {
 		g.Go(func() error {
-			if l, err := s.lead(k); err != nil {
+			if st, ok := s.unwrittenOffsets(ctx, group, k); ok {
+				offsets[i] = st
+			} else if l, err := s.lead(k); err != nil {
 				offsets[i] = failedOffsets(err)
 			} else {
 				offsets[i] = l.offsets(ctx, group)
@@ -184,4 +187,29 @@ func (s *Service) serveOffsets(ctx context.Context, _ int32, payload []byte) ([]
 		answer = binary.AppendVarint(binary.AppendVarint(binary.AppendVarint(answer, st.Start), st.Lag), int64(st.Epoch))
 	}
 	return answer, err
+}
+
+// unwrittenOffsets answers for a replica that was never written, and so has no ledger, without loading it. It returns
+// false if the replica must answer, as it must to store an explicit start offset.
+func (s *Service) unwrittenOffsets(ctx context.Context, group string, key meta.PartitionKey) (GroupOffsets, bool) {
+	if t := s.node.Image().TopicByID(key.Topic); t == nil || t.HasLedger() {
+		return GroupOffsets{}, false
+	}
+	if !s.node.LeadsUnwritten(key.Topic, key.Partition, -1) {
+		return failedOffsets(ErrNotLeader), s.node.Unwritten(key.Topic, key.Partition)
+	}
+
+	grant, err := s.askGrant(ctx, group, key)
+	if err != nil {
+		return failedOffsets(err), true
+	}
+	if grant.ID != 0 && grant.Start >= 0 {
+		return GroupOffsets{}, false
+	}
+
+	st := GroupOffsets{Start: -1, Lag: -1, Epoch: partition.UnwrittenEpoch}
+	if s.node.ConfirmUnwritten(ctx, []meta.PartitionKey{key})[0] != nil {
+		st = failedOffsets(ErrNotLeader)
+	}
+	return st, s.node.Unwritten(key.Topic, key.Partition)
 }

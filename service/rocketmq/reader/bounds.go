@@ -79,8 +79,22 @@ func (r *Reader) query(
 	return numbers, nil
 }
 
+// emptyAnswers has the answer of each query for a partition that was never written.
+var emptyAnswers = map[byte][]int64{opRange: {0, 0, 0}, opBounds: {0, 0, 0, -1, -1}, opOffsetAt: {0}}
+
 // answerQuery runs on the leader.
-func answerQuery(ctx context.Context, p *partition.Partition, op byte, argument int64) ([]int64, error) {
+func (r *Reader) answerQuery(ctx context.Context, key meta.PartitionKey, op byte, argument int64) ([]int64, error) {
+	if empty, known := emptyAnswers[op]; known && r.node.LeadsUnwritten(key.Topic, key.Partition, -1) {
+		err := r.node.ConfirmUnwritten(ctx, []meta.PartitionKey{key})[0]
+		if r.node.Unwritten(key.Topic, key.Partition) {
+			return empty, err
+		}
+	}
+
+	p, err := r.leader(key)
+	if err != nil {
+		return nil, err
+	}
 	if err := p.VerifyLeader(ctx); err != nil {
 		return nil, err
 	}
@@ -118,7 +132,7 @@ func lastTime(p *partition.Partition, end int64) (int64, error) {
 
 // FirstTime returns the time of a partition's first batch on this broker's disk, or 0.
 func (r *Reader) FirstTime(key meta.PartitionKey) int64 {
-	if p, ok := r.node.Partition(key.Topic, key.Partition); ok {
+	if p, ok := r.node.Written(key.Topic, key.Partition); ok {
 		if b, err := p.ReadBatch(p.LocalStart(), p.HighWatermark(), nil); err == nil {
 			return b.MaxTimestamp()
 		}

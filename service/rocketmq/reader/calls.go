@@ -7,10 +7,10 @@ import (
 	"sync"
 	"time"
 
+	"github.com/balsa-broker/balsa/cluster/meta"
 	clusterwire "github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/internal/binfields"
 	"github.com/balsa-broker/balsa/internal/memory"
-	"github.com/balsa-broker/balsa/partition"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
 	"github.com/balsa-broker/balsa/service/queue/rpc"
 )
@@ -102,17 +102,24 @@ func (r *Reader) serve(ctx context.Context, from int32, payload []byte) ([]byte,
 	if err != nil {
 		return nil, err
 	}
-	p, ok := r.node.Partition(key.Topic, key.Partition)
-	if !ok {
-		return nil, partition.ErrNotLeader
-	}
 	in := binfields.Reader{Rest: rest}
 	if op := in.Byte(); op != opRead {
-		return serveQuery(ctx, p, op, &in)
+		return r.serveQuery(ctx, key, op, &in)
 	}
 	q := Request{Key: key}
 	if q.decode(&in); in.Bad {
 		return nil, clusterwire.ErrMalformed
+	}
+	if res, ok := r.readUnwritten(&q); ok {
+		if q.Wait > 0 {
+			r.waker.Want(key, from, res.Changed, q.Wait)
+		}
+		return res.encode(), nil
+	}
+
+	p, err := r.leader(key)
+	if err != nil {
+		return nil, err
 	}
 	pool := &r.node.Memory().Answers
 	if err := pool.Acquire(ctx, memory.ReadEstimate); err != nil {
@@ -138,12 +145,14 @@ func (r *Reader) serve(ctx context.Context, from int32, payload []byte) ([]byte,
 	return bytes.Clone(answer), nil
 }
 
-func serveQuery(ctx context.Context, p *partition.Partition, op byte, in *binfields.Reader) (answer []byte, err error) {
+func (r *Reader) serveQuery(
+	ctx context.Context, key meta.PartitionKey, op byte, in *binfields.Reader,
+) (answer []byte, err error) {
 	argument := in.Varint()
 	if in.Bad {
 		return nil, clusterwire.ErrMalformed
 	}
-	numbers, err := answerQuery(ctx, p, op, argument)
+	numbers, err := r.answerQuery(ctx, key, op, argument)
 	for _, n := range numbers {
 		answer = binary.AppendVarint(answer, n)
 	}

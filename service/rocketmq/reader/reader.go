@@ -101,7 +101,10 @@ func (r *Reader) Read(ctx context.Context, q *Request, buf []byte) (res Result, 
 // TryRead is like Read, but makes only one attempt. After an error, a later attempt may succeed.
 func (r *Reader) TryRead(ctx context.Context, q *Request, buf []byte) (Result, error) {
 	buf = buf[:0]
-	if p, ok := r.node.Partition(q.Key.Topic, q.Key.Partition); ok {
+	if res, ok := r.readUnwritten(q); ok {
+		return res, nil
+	}
+	if p, ok := r.node.Written(q.Key.Topic, q.Key.Partition); ok {
 		if _, leads := p.Leading(); leads {
 			return r.readAsLeader(ctx, p, q, buf)
 		}
@@ -124,6 +127,29 @@ func (r *Reader) TryRead(ctx context.Context, q *Request, buf []byte) (Result, e
 	res, err := decodeResult(answer)
 	res.Changed = changed
 	return res, err
+}
+
+// readUnwritten answers for a partition that this broker leads and that was never written, without loading its replica.
+// Any other offset than 0 is out of range, which only the replica can confirm.
+func (r *Reader) readUnwritten(q *Request) (res Result, ok bool) {
+	if q.Offset != 0 {
+		return Result{}, false
+	}
+	changed, leads := r.node.WatchUnwritten(q.Key)
+	return Result{Status: NoNews, Changed: changed}, leads
+}
+
+// leader returns the local replica for a request that only a leader answers. A follower that was never written is not
+// loaded for it.
+func (r *Reader) leader(key meta.PartitionKey) (*partition.Partition, error) {
+	find := r.node.Written
+	if r.node.LeadsUnwritten(key.Topic, key.Partition, -1) {
+		find = r.node.Partition
+	}
+	if p, ok := find(key.Topic, key.Partition); ok {
+		return p, nil
+	}
+	return nil, partition.ErrNotLeader
 }
 
 // readAsLeader reads on the leader of the partition.

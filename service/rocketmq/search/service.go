@@ -62,6 +62,9 @@ func (s *Service) serveSearch(ctx context.Context, q searchCall) (Result, error)
 }
 
 func (s *Service) searchLocally(ctx context.Context, q searchCall, room Room) (Result, error) {
+	if s.node.Unwritten(q.Topic, q.Partition) {
+		return Result{}, nil
+	}
 	t := s.node.Image().TopicByID(q.Topic)
 	log, ok := s.node.Partition(q.Topic, q.Partition)
 	if t == nil || !ok {
