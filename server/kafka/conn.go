@@ -613,9 +613,13 @@ func (k *conn) end(at, elsewhere int) {
 	k.countSent(size + protocol.FrameLenSize)
 }
 
-// append puts a response into k.out.
+// append puts a response into k.out. It may send the beginning of a long list.
 func (k *conn) append(r *request, resp kmsg.Response, version int16) {
 	resp.SetVersion(version)
+	if split := splitterOf(resp); split != nil {
+		k.appendList(r, resp, split)
+		return
+	}
 	at := k.begin(r, resp.IsFlexible())
 	k.out = resp.AppendTo(k.out)
 	k.end(at, 0)
