@@ -356,16 +356,20 @@ func invalidConfig(err error) error {
 
 // AlterClientQuotas applies the changes one by one and returns an error for each, nil on success.
 func (ad *Admin) AlterClientQuotas(ctx context.Context, changes []meta.SetClientQuotas, validateOnly bool) []error {
-	errs := make([]error, len(changes))
-	for i, c := range changes {
-		img := ad.metadata.Image()
-		if validateOnly || img.Features.Epoch == 0 {
+	img := ad.metadata.Image()
+	if validateOnly || img.Features.Epoch == 0 {
+		errs := make([]error, len(changes))
+		for i, c := range changes {
 			_, _, errs[i] = meta.Apply(img, img.Version+1, c)
-			continue
 		}
-		_, errs[i] = ad.ctl.Propose(ctx, c)
+		return errs
 	}
-	return errs
+
+	cmds := make([]meta.Command, len(changes))
+	for i, c := range changes {
+		cmds[i] = c
+	}
+	return ad.ctl.ProposeAll(ctx, cmds)
 }
 
 // ProducerIDs allocates a block of producer ids: [first, first+count).

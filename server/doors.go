@@ -87,7 +87,7 @@ func (d doors) Status(caller auth.Identity) (*api.Closure, error) {
 		return status, nil
 	}
 	if img.Users != nil {
-		for name := range img.Users.ByName {
+		for name := range img.Users.ByName.Keys() {
 			users[name] = true
 		}
 	}

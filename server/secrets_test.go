@@ -33,7 +33,7 @@ func TestNoPasswordIsStored(t *testing.T) {
 	if err != nil || altered.Error() != nil {
 		t.Fatal(err, altered.Error())
 	}
-	k := s.image().Users.ByName["alice"][meta.ScramSHA256]
+	k := s.image().Users.ByName.Get("alice")[meta.ScramSHA256]
 	salted, err := pbkdf2.Key(sha256.New, password, []byte(k.Salt), int(k.Iterations), sha256.Size)
 	if err != nil {
 		t.Fatal(err)

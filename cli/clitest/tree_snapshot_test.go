@@ -159,7 +159,7 @@ func (r *clusterReader) readMetadata() {
 		r.add(true, "binding %v", binding)
 	}
 	if img.Users != nil {
-		for name, credentials := range img.Users.ByName {
+		for name, credentials := range img.Users.ByName.All() {
 			r.add(credentials, "user %s", name)
 		}
 	}

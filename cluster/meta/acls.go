@@ -4,12 +4,13 @@ import (
 	"cmp"
 	"fmt"
 	"iter"
-	"maps"
 	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/balsa-broker/balsa/internal/persistent"
 )
 
 // HardMaxACLs bounds the rules of a cluster.
@@ -54,22 +55,47 @@ func (a ACL) String() string {
 
 // ACLs holds all rules. It is immutable: a change creates a new value that shares the lists of unchanged resources.
 type ACLs struct {
-	ByResource map[ACLResource][]ACLRule // sorted by principal, never empty
+	ByResource persistent.Map[ACLResource, []ACLRule] // sorted by principal, never empty
 	Count      int
 	// Prefixes lists the lengths of all prefixes in use, so that a few lookups in ByResource find every prefix that
 	// matches a name.
 	Prefixes []PrefixLength
 
 	// The resources that stand for a Scope have an index of their own, and are not counted in Prefixes.
-	scopes        map[Scope]ACLResource
+	scopes        persistent.Map[Scope, ACLResource]
 	scopePrefixes []PrefixLength
-	scopesByVHost map[string]int // the number of scopes, which saves the lookups in a virtual host without any
+	// scopesByVHost has the number of scopes, which saves the lookups in a virtual host without any.
+	scopesByVHost persistent.Map[string, int]
 }
 
 // PrefixLength counts the Prefixed resources of a type whose names have this length.
 type PrefixLength struct {
 	Type          kmsg.ACLResourceType
 	Length, Count int
+}
+
+// Has reports whether a rule exists.
+func (a *ACLs) Has(rule ACL) bool {
+	if a == nil {
+		return false
+	}
+	_, found := slices.BinarySearchFunc(a.ByResource.Get(rule.ACLResource), rule.ACLRule, compareRules)
+	return found
+}
+
+// matching returns the rules that meet a condition, in no particular order.
+func (a *ACLs) matching(meets func(ACL) bool) (list []ACL) {
+	if a == nil {
+		return nil
+	}
+	for resource, rules := range a.ByResource.All() {
+		for _, rule := range rules {
+			if acl := (ACL{resource, rule}); meets(acl) {
+				list = append(list, acl)
+			}
+		}
+	}
+	return list
 }
 
 // About yields the resource patterns that can match a name: the name itself, "*", and its prefixes. It never yields a
@@ -173,23 +199,15 @@ func (a *ACLs) note(s ACLResource, by int) {
 		return
 	}
 
-	if a.scopes == nil {
-		a.scopes = map[Scope]ACLResource{}
-		a.scopesByVHost = map[string]int{}
+	if by > 0 {
+		a.scopes.Set(scope, s)
+	} else {
+		a.scopes.Delete(scope)
 	}
-	a.scopes[scope] = s
-	a.scopesByVHost[scope.VHost] += by
-	if by < 0 {
-		delete(a.scopes, scope)
-	}
-
-	// Equal rules must give equal values, whatever their history.
-	if a.scopesByVHost[scope.VHost] == 0 {
-		delete(a.scopesByVHost, scope.VHost)
-	}
-	if len(a.scopes) == 0 {
-		a.scopes = nil
-		a.scopesByVHost = nil
+	if count := a.scopesByVHost.Get(scope.VHost) + by; count > 0 {
+		a.scopesByVHost.Set(scope.VHost, count)
+	} else {
+		a.scopesByVHost.Delete(scope.VHost)
 	}
 }
 
@@ -217,10 +235,10 @@ func (w *writer) allACLs(a *ACLs) {
 		w.uvarint(0)
 		return
 	}
-	w.uvarint(uint64(len(a.ByResource)))
-	for _, s := range slices.SortedFunc(maps.Keys(a.ByResource), CompareACLResources) {
+	w.uvarint(uint64(a.ByResource.Len()))
+	for _, s := range slices.SortedFunc(a.ByResource.Keys(), CompareACLResources) {
 		w.aclResource(s)
-		writeList(w, a.ByResource[s], w.aclRule)
+		writeList(w, a.ByResource.Get(s), w.aclRule)
 	}
 }
 
@@ -229,7 +247,7 @@ func (r *reader) allACLs() *ACLs {
 	if n == 0 {
 		return nil
 	}
-	a := &ACLs{ByResource: make(map[ACLResource][]ACLRule, n)}
+	a := &ACLs{}
 	var last ACLResource
 	for i := 0; i < n && !r.Bad; i++ {
 		s := r.aclResource()
@@ -247,7 +265,7 @@ func (r *reader) allACLs() *ACLs {
 		if len(rules) == 0 {
 			r.fail("a resource without rules")
 		}
-		a.ByResource[s] = rules
+		a.ByResource.Set(s, rules)
 		a.Count += len(rules)
 		a.note(s, 1)
 	}
@@ -274,45 +292,52 @@ func (c SetACLs) apply(e *edit) (any, error) {
 	return nil, nil
 }
 
+// fork returns a copy that may be changed, except for its lists of rules.
+func (a *ACLs) fork() *ACLs {
+	if a == nil {
+		return &ACLs{}
+	}
+	return &ACLs{
+		ByResource: a.ByResource.Fork(), Count: a.Count, Prefixes: slices.Clone(a.Prefixes),
+		scopes: a.scopes.Fork(), scopePrefixes: slices.Clone(a.scopePrefixes), scopesByVHost: a.scopesByVHost.Fork(),
+	}
+}
+
 // changed returns the ACLs after a change, or nil if none remain.
 func (a *ACLs) changed(c SetACLs) *ACLs {
-	old, next := a, &ACLs{ByResource: map[ACLResource][]ACLRule{}}
-	if old != nil {
-		next.ByResource, next.Count, next.Prefixes = maps.Clone(old.ByResource), old.Count, slices.Clone(old.Prefixes)
-		next.scopes, next.scopePrefixes = maps.Clone(old.scopes), slices.Clone(old.scopePrefixes)
-		next.scopesByVHost = maps.Clone(old.scopesByVHost)
-	}
-	own := map[ACLResource]bool{} // resources whose lists have been copied
+	// Change copies of the lists that the command names.
+	next, copies := a.fork(), map[ACLResource][]ACLRule{}
 	list := func(s ACLResource) []ACLRule {
-		if !own[s] {
-			own[s], next.ByResource[s] = true, slices.Clone(next.ByResource[s])
+		if _, copied := copies[s]; !copied {
+			copies[s] = slices.Clone(next.ByResource.Get(s))
 		}
-		return next.ByResource[s]
+		return copies[s]
 	}
 	for _, a := range c.Remove {
 		rules := list(a.ACLResource)
 		if i, ok := slices.BinarySearchFunc(rules, a.ACLRule, compareRules); ok {
-			next.ByResource[a.ACLResource] = slices.Delete(rules, i, i+1)
-			next.Count--
+			copies[a.ACLResource] = slices.Delete(rules, i, i+1)
 		}
 	}
 	for _, a := range c.Add {
 		rules := list(a.ACLResource)
 		if i, ok := slices.BinarySearchFunc(rules, a.ACLRule, compareRules); !ok {
-			next.ByResource[a.ACLResource] = slices.Insert(rules, i, a.ACLRule)
-			next.Count++
+			copies[a.ACLResource] = slices.Insert(rules, i, a.ACLRule)
 		}
 	}
-	for s := range own {
-		before := old != nil && len(old.ByResource[s]) > 0
-		after := len(next.ByResource[s]) > 0
-		if !after {
-			delete(next.ByResource, s)
-		}
+
+	// Store them, and update the indexes.
+	for s, rules := range copies {
+		before := len(next.ByResource.Get(s))
+		next.Count += len(rules) - before
 		switch {
-		case after && !before:
-			next.note(s, 1)
-		case before && !after:
+		case len(rules) > 0:
+			next.ByResource.Set(s, rules)
+			if before == 0 {
+				next.note(s, 1)
+			}
+		case before > 0:
+			next.ByResource.Delete(s)
 			next.note(s, -1)
 		}
 	}

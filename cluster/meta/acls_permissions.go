@@ -86,11 +86,8 @@ func (i *Image) TopicPermissions() (list []TopicPermission) {
 // Revocation returns the changes that remove every grant of a user: the allow rules to remove, and the parameters that
 // delete its permissions. Deny rules stay.
 func (i *Image) Revocation(user string) (rules []ACL, parameters []Parameter) {
-	for _, a := range i.AllACLs() {
-		if a.Allow && a.Principal == "User:"+user {
-			rules = append(rules, a)
-		}
-	}
+	principal := "User:" + user
+	rules = i.ACLs.matching(func(a ACL) bool { return a.Allow && a.Principal == principal })
 	for _, p := range i.Parameters.list(func(key ParameterKey) bool { return key.PermissionOf() == user }) {
 		parameters = append(parameters, Parameter{ParameterKey: p.ParameterKey})
 	}

@@ -114,17 +114,17 @@ func (r ACLResource) looksScoped() bool {
 // InVHost yields the resources with rules whose scopes match a queue or an exchange.
 func (a *ACLs) InVHost(kind ScopeKind, name QueueName) iter.Seq[ACLResource] {
 	return func(yield func(ACLResource) bool) {
-		if a == nil || len(a.scopes) == 0 {
+		if a == nil || a.scopes.Len() == 0 {
 			return
 		}
 		try := func(s Scope) bool {
-			r, found := a.scopes[s]
-			return !found || yield(r)
+			r := a.scopes.Get(s)
+			return r == (ACLResource{}) || yield(r)
 		}
-		if a.scopesByVHost[EveryVHost] > 0 && !try(WholeVHost(EveryVHost)) {
+		if a.scopesByVHost.Get(EveryVHost) > 0 && !try(WholeVHost(EveryVHost)) {
 			return
 		}
-		if a.scopesByVHost[name.VHost] == 0 {
+		if a.scopesByVHost.Get(name.VHost) == 0 {
 			return
 		}
 		if !try(WholeVHost(name.VHost)) || !try(Scope{kind, name.VHost, "*", false}) {
@@ -143,11 +143,11 @@ func (a *ACLs) InVHost(kind ScopeKind, name QueueName) iter.Seq[ACLResource] {
 
 // allowedIn returns the allow rules that name a virtual host.
 func (a *ACLs) allowedIn(vhost string) (rules []ACL) {
-	if a == nil {
+	if a == nil || a.scopesByVHost.Get(vhost) == 0 {
 		return nil
 	}
-	for s, resource := range a.scopes {
-		for _, rule := range a.ByResource[resource] {
+	for s, resource := range a.scopes.All() {
+		for _, rule := range a.ByResource.Get(resource) {
 			if s.VHost == vhost && rule.Allow {
 				rules = append(rules, ACL{resource, rule})
 			}

@@ -61,7 +61,7 @@ func (i *Image) WithoutCurveSecret() *Image {
 // exists there keeps their own keys, so that a key that was removed stays removed.
 func (i *Image) importsCurveParameter(key ParameterKey) bool {
 	if key.Component == curveKeyComponent {
-		return i.Users == nil || i.Users.ByName[key.User] == nil
+		return i.Users == nil || i.Users.ByName.Get(key.User) == nil
 	}
 	return key.Component != curveSecretComponent
 }

@@ -158,12 +158,12 @@ func TestClientQuotas(t *testing.T) {
 	}
 	w.must(SetClientQuotas{Entity: ip, Set: map[string]*float64{QuotaConnectionRate: new(3.0)}})
 	w.must(SetClientQuotas{Entity: user, Set: map[string]*float64{QuotaProducerRate: nil}})
-	if got := w.img.ClientQuotas.Values; len(got) != 2 || !maps.Equal(got[user], map[string]float64{QuotaMutationRate: 0.5}) {
+	if got := maps.Collect(w.img.ClientQuotas.Values.All()); len(got) != 2 || !maps.Equal(got[user], map[string]float64{QuotaMutationRate: 0.5}) {
 		t.Error(got)
 	}
 	w.must(SetClientQuotas{Entity: user, Set: map[string]*float64{QuotaMutationRate: nil}})
 	w.must(SetClientQuotas{Entity: ip, Set: map[string]*float64{QuotaConnectionRate: nil}})
-	if w.img.ClientQuotas != nil || len(first.Values) != 1 {
+	if w.img.ClientQuotas != nil || first.Values.Len() != 1 {
 		t.Error(w.img.ClientQuotas, first)
 	}
 	for _, c := range []struct {

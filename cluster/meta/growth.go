@@ -59,17 +59,15 @@ func (i *Image) updates(c Command) bool {
 		old := i.GroupConfig(c.Group)
 		return settingsFit(old, c.Set, c.ReplaceAll) && (len(old) > 0 || len(Altered(old, c.Set, false)) == 0)
 	case SetClientQuotas:
-		exists := i.ClientQuotas != nil && i.ClientQuotas.Values[c.Entity] != nil
+		exists := i.ClientQuotas != nil && i.ClientQuotas.Values.Get(c.Entity) != nil
 		return exists || len(Altered(nil, c.Set, false)) == 0
 
 	case SetUsers:
 		return !slices.ContainsFunc(c.Changes, func(u UserChange) bool {
-			return u.Credential != nil && (i.Users == nil || i.Users.ByName[u.Name] == nil)
+			return u.Credential != nil && (i.Users == nil || i.Users.ByName.Get(u.Name) == nil)
 		})
 	case SetACLs:
-		return !slices.ContainsFunc(c.Add, func(a ACL) bool {
-			return i.ACLs == nil || !slices.Contains(i.ACLs.ByResource[a.ACLResource], a.ACLRule)
-		})
+		return !slices.ContainsFunc(c.Add, func(a ACL) bool { return !i.ACLs.Has(a) })
 	case SetParameters:
 		return !slices.ContainsFunc(c.Changes, i.parameterGrows)
 	}
@@ -143,13 +141,25 @@ func (i *Image) Footprint() (f Footprint) {
 	}
 
 	if i.Users != nil {
-		add(&f.Access, 2*len(i.Users.ByName), 0)
+		for name, user := range i.Users.ByName.All() {
+			add(&f.Access, 2, len(name))
+			for _, credential := range user {
+				add(&f.Access, 0, len(credential.Salt))
+			}
+		}
 	}
 	if i.ACLs != nil {
-		add(&f.Access, i.ACLs.Count, 0)
+		for resource, rules := range i.ACLs.ByResource.All() {
+			add(&f.Access, 0, len(resource.Name))
+			for _, rule := range rules {
+				add(&f.Access, 1, len(rule.Principal))
+			}
+		}
 	}
 	if i.ClientQuotas != nil {
-		add(&f.Access, len(i.ClientQuotas.Values), 0)
+		for entity := range i.ClientQuotas.Values.Keys() {
+			add(&f.Access, 1, len(entity.User.Name)+len(entity.ClientID.Name))
+		}
 	}
 	if i.Parameters != nil {
 		add(&f.Access, i.Parameters.values.Len(), i.Parameters.bytes)
@@ -158,8 +168,8 @@ func (i *Image) Footprint() (f Footprint) {
 	for _, name := range i.Policies.Names() {
 		add(&f.Settings, 4, 2*len(i.Policies.Get(name).Definition))
 	}
-	for _, settings := range i.groupConfigs.All() {
-		add(&f.Settings, 1, settingsBytes(settings))
+	for group, settings := range i.groupConfigs.All() {
+		add(&f.Settings, 1, len(group)+settingsBytes(settings))
 	}
 	return f
 }

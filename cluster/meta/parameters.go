@@ -161,7 +161,7 @@ func (i *Image) checkParameter(p Parameter) error {
 			maxStringLength, MaxArguments)
 	case p.VHost != "" && !i.HasVHost(p.VHost):
 		return refuse(kerr.ResourceNotFound, "there is no vhost '%s'", p.VHost)
-	case p.User != "" && (i.Users == nil || i.Users.ByName[p.User] == nil):
+	case p.User != "" && (i.Users == nil || i.Users.ByName.Get(p.User) == nil):
 		return refuse(kerr.ResourceNotFound, "there is no user '%s'", p.User)
 	}
 	return nil

@@ -10,6 +10,8 @@ import (
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/balsa-broker/balsa/internal/persistent"
 )
 
 // QuotaName is one component of a quota entity: absent, a name, or the default.
@@ -44,7 +46,7 @@ const HardMaxQuotas = 50_000
 
 // Quotas holds the quota values by entity and key. It is immutable.
 type Quotas struct {
-	Values map[QuotaEntity]map[string]float64
+	Values persistent.Map[QuotaEntity, map[string]float64]
 }
 
 // SetClientQuotas changes the quotas of one entity. A nil value removes a key.
@@ -95,10 +97,10 @@ func (w *writer) quotas(q *Quotas) {
 		w.uvarint(0)
 		return
 	}
-	w.uvarint(uint64(len(q.Values)))
-	for _, e := range slices.SortedFunc(maps.Keys(q.Values), CompareQuotaEntities) {
+	w.uvarint(uint64(q.Values.Len()))
+	for _, e := range slices.SortedFunc(q.Values.Keys(), CompareQuotaEntities) {
 		w.entity(e)
-		writeMap(w, q.Values[e], w.float64)
+		writeMap(w, q.Values.Get(e), w.float64)
 	}
 }
 
@@ -107,7 +109,7 @@ func (r *reader) quotas() *Quotas {
 	if n == 0 {
 		return nil
 	}
-	q := &Quotas{Values: make(map[QuotaEntity]map[string]float64, n)}
+	q := &Quotas{}
 	var last QuotaEntity
 	for i := 0; i < n && !r.Bad; i++ {
 		e := r.entity()
@@ -115,7 +117,7 @@ func (r *reader) quotas() *Quotas {
 			r.fail("order of quotas")
 		}
 		last = e
-		q.Values[e] = readMap(r, 9, r.float64)
+		q.Values.Set(e, readMap(r, 9, r.float64))
 	}
 	return q
 }
@@ -136,26 +138,25 @@ func (c SetClientQuotas) apply(e *edit) (any, error) {
 	if err := c.check(); err != nil {
 		return nil, err
 	}
-	var old map[QuotaEntity]map[string]float64
-	if e.img.ClientQuotas != nil {
-		old = e.img.ClientQuotas.Values
-	}
-	values := Altered(old[c.Entity], c.Set, false)
-	if maps.Equal(values, old[c.Entity]) {
+	old := cmp.Or(e.img.ClientQuotas, &Quotas{})
+	values := Altered(old.Values.Get(c.Entity), c.Set, false)
+	if maps.Equal(values, old.Values.Get(c.Entity)) {
 		return nil, nil
 	}
-	next := cloneMap(old)
+
+	next := &Quotas{Values: old.Values.Fork()}
 	if len(values) == 0 {
-		delete(next, c.Entity)
+		next.Values.Delete(c.Entity)
 	} else {
-		next[c.Entity] = values
+		next.Values.Set(c.Entity, values)
 	}
-	if len(next) > HardMaxQuotas {
-		return nil, refuse(kerr.PolicyViolation, "the cluster has quotas for %d entities, the limit is %d", len(old), HardMaxQuotas)
+	if next.Values.Len() > HardMaxQuotas {
+		return nil, refuse(kerr.PolicyViolation, "the cluster has quotas for %d entities, the limit is %d",
+			old.Values.Len(), HardMaxQuotas)
 	}
 	e.img.ClientQuotas = nil
-	if len(next) > 0 {
-		e.img.ClientQuotas = &Quotas{Values: next}
+	if next.Values.Len() > 0 {
+		e.img.ClientQuotas = next
 	}
 	return nil, nil
 }

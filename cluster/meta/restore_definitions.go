@@ -41,7 +41,7 @@ func (i *Image) BasicDefinitions(target *Image) (first, second []Command) {
 		first = append(first, SetVHost{Name: name, Exists: true})
 	}
 	if i.ClientQuotas != nil {
-		for entity, values := range i.ClientQuotas.Values {
+		for entity, values := range i.ClientQuotas.Values.All() {
 			first = append(first, SetClientQuotas{Entity: entity, Set: AsChanges(values)})
 		}
 	}
@@ -75,8 +75,8 @@ func (i *Image) userCommands(target *Image) (commands []Command) {
 		return nil
 	}
 	var users [][]UserChange
-	for name, user := range i.Users.ByName {
-		if target.Users != nil && target.Users.ByName[name] != nil {
+	for name, user := range i.Users.ByName.All() {
+		if target.Users != nil && target.Users.ByName.Get(name) != nil {
 			continue
 		}
 		var changes []UserChange
@@ -93,17 +93,7 @@ func (i *Image) userCommands(target *Image) (commands []Command) {
 }
 
 // AllACLs returns the ACLs in no particular order.
-func (i *Image) AllACLs() (all []ACL) {
-	if i.ACLs == nil {
-		return nil
-	}
-	for resource, rules := range i.ACLs.ByResource {
-		for _, rule := range rules {
-			all = append(all, ACL{resource, rule})
-		}
-	}
-	return all
-}
+func (i *Image) AllACLs() []ACL { return i.ACLs.matching(func(ACL) bool { return true }) }
 
 func (i *Image) aclCommands() (commands []Command) {
 	size := func(a ACL) int { return len(EncodeCommand(SetACLs{Add: []ACL{a}})) }

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"runtime"
 	"testing"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 func numberedID(n int) (id TopicID) {
@@ -38,6 +40,21 @@ func numberedParameter(n int) SetParameters {
 
 func numberedGroup(n int) SetGroupConfigs {
 	return SetGroupConfigs{Group: fmt.Sprint(n), Set: map[string]*string{"a": new("1")}}
+}
+
+// numberedACL returns a rule for a queue, which has an entry in every index.
+func numberedACL(n int) ACL {
+	scope := Scope{ScopeQueue, fmt.Sprint("vhost-", n), "orders", false}
+	return ACL{scope.Resource(), ACLRule{"User:a", "*", kmsg.ACLOperationRead, true}}
+}
+
+func numberedUser(n int) SetUsers {
+	return SetUsers{Secret: "x", Changes: []UserChange{{fmt.Sprint("user-", n), ScramSHA256, sha256Credential("1")}}}
+}
+
+func numberedQuota(n int) SetClientQuotas {
+	user := QuotaEntity{User: QuotaName{Named, fmt.Sprint(n)}}
+	return SetClientQuotas{Entity: user, Set: map[string]*float64{QuotaProducerRate: new(1.0)}}
 }
 
 // largeImage returns an image with three brokers, and the results of the commands that each function makes for the
@@ -85,6 +102,10 @@ func changesOf(t testing.TB, img *Image) map[string]func() {
 		"reassign":  apply(SetReplicas{Topic: numberedID(7), Epoch: -1, Nodes: []int32{2, 1, 0}}, 1),
 		"parameter": apply(numberedParameter(-1), 0),
 		"group":     apply(numberedGroup(-1), 0),
+		"allow":     apply(SetACLs{Add: []ACL{numberedACL(-1)}}, 0),
+		"revoke":    apply(SetACLs{Remove: []ACL{numberedACL(7)}}, 0),
+		"user":      apply(numberedUser(-1), 0),
+		"quota":     apply(numberedQuota(-1), 0),
 		"place": func() {
 			spec := TopicSpec{Name: "orders.new", Partitions: 1, ReplicationFactor: 3}
 			policy := Policy{MaxTopics: HardMaxTopics, MaxPartitions: HardMaxPartitions}
@@ -111,6 +132,8 @@ func allocatedBytes(f func()) uint64 {
 func TestCostOfAChangeDoesNotGrowWithTheImage(t *testing.T) {
 	more := []func(int) Command{
 		func(n int) Command { return numberedParameter(n) }, func(n int) Command { return numberedGroup(n) },
+		func(n int) Command { return numberedUser(n) }, func(n int) Command { return numberedQuota(n) },
+		func(n int) Command { return SetACLs{Add: []ACL{numberedACL(n)}} },
 	}
 	small, large := changesOf(t, boundQueues(t, 400, more...)), changesOf(t, boundQueues(t, 20_000, more...))
 	for name := range small {

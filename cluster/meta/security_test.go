@@ -19,16 +19,16 @@ func TestUsers(t *testing.T) {
 	w.must(create)
 	first := w.img.Users
 	w.must(SetUsers{Secret: "other", Changes: []UserChange{{"alice", ScramSHA256, sha256Credential("3")}, {"bob", ScramSHA256, nil}}})
-	if u := w.img.Users; u.Secret != "x" || len(u.ByName) != 1 || u.ByName["alice"][ScramSHA256].Salt != "3" || first.ByName["alice"][ScramSHA256].Salt != "1" {
+	if u := w.img.Users; u.Secret != "x" || u.ByName.Len() != 1 || u.ByName.Get("alice")[ScramSHA256].Salt != "3" || first.ByName.Get("alice")[ScramSHA256].Salt != "1" {
 		t.Errorf("%+v, before %+v", u, first)
 	}
 	again, err := DecodeImage(EncodeImage(w.img))
-	if err != nil || !bytes.Equal(EncodeImage(again), EncodeImage(w.img)) || again.Users.ByName["alice"][ScramSHA256].Salt != "3" {
+	if err != nil || !bytes.Equal(EncodeImage(again), EncodeImage(w.img)) || again.Users.ByName.Get("alice")[ScramSHA256].Salt != "3" {
 		t.Error(again, err)
 	}
 	w.must(SetUsers{Changes: []UserChange{{"alice", ScramSHA256, nil}}})
 	w.must(SetUsers{Changes: []UserChange{{"alice", ScramSHA256, nil}}}) // its answer may have been lost
-	if len(w.img.Users.ByName) != 0 || w.img.Users.Secret != "x" {
+	if w.img.Users.ByName.Len() != 0 || w.img.Users.Secret != "x" {
 		t.Errorf("%+v", w.img.Users)
 	}
 	before := w.img.Users
@@ -61,7 +61,7 @@ func TestACLs(t *testing.T) {
 	w := &world{t, atLevel(t, SecurityLevel)}
 	w.must(SetACLs{Add: []ACL{c, b, a, a}})
 	first := w.img.ACLs
-	if first.Count != 3 || len(first.ByResource[a.ACLResource]) != 2 {
+	if first.Count != 3 || len(first.ByResource.Get(a.ACLResource)) != 2 {
 		t.Fatalf("%+v", first)
 	}
 	again, err := DecodeImage(EncodeImage(w.img))
@@ -69,7 +69,7 @@ func TestACLs(t *testing.T) {
 		t.Error(again, err)
 	}
 	w.must(SetACLs{Remove: []ACL{a, a, acl("v", "User:a", kmsg.ACLOperationRead, true)}, Add: []ACL{c}})
-	if got := w.img.ACLs; got.Count != 2 || len(got.ByResource) != 2 || len(first.ByResource[a.ACLResource]) != 2 {
+	if got := w.img.ACLs; got.Count != 2 || got.ByResource.Len() != 2 || len(first.ByResource.Get(a.ACLResource)) != 2 {
 		t.Errorf("%+v, before %+v", got, first)
 	}
 	w.must(SetACLs{Remove: []ACL{b, c}})

@@ -1,12 +1,13 @@
 package meta
 
 import (
-	"cmp"
 	"maps"
 	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/balsa-broker/balsa/internal/persistent"
 )
 
 // SecurityLevel is the balsa.version at which a cluster may have users and ACLs.
@@ -44,25 +45,17 @@ type User map[int8]Credential
 
 // Users holds all users. It is immutable.
 type Users struct {
-	ByName map[string]User
+	ByName persistent.Map[string, User]
 	// Secret is used to derive fake salts for unknown user names. The first SetUsers command sets it.
 	Secret string
 
-	since map[string]uint64 // not encoded; see Since
+	since persistent.Map[string, uint64] // not encoded; see Since
 }
 
 // Since returns the metadata version from which a user is known to have existed without interruption. That is the
 // version of its creation, or of a later snapshot that this broker has loaded. It differs between brokers, so no command
 // may depend on it.
-func (u *Users) Since(name string) uint64 { return u.since[name] }
-
-// noteSince fills in the result of Since. Users that are not in known get the given version.
-func (u *Users) noteSince(known map[string]uint64, version uint64) {
-	u.since = make(map[string]uint64, len(u.ByName))
-	for name := range u.ByName {
-		u.since[name] = cmp.Or(known[name], version)
-	}
-}
+func (u *Users) Since(name string) uint64 { return u.since.Get(name) }
 
 // SetUsers changes credentials atomically.
 type SetUsers struct {
@@ -123,7 +116,7 @@ func (w *writer) users(u *Users) {
 		u = &Users{}
 	}
 	w.string(u.Secret)
-	writeMap(w, u.ByName, w.user)
+	writeMap(w, maps.Collect(u.ByName.All()), w.user)
 }
 
 func (w *writer) user(user User) {
@@ -148,9 +141,9 @@ func (r *reader) users(version uint64) *Users {
 		}
 		return user
 	})
-	if len(users) > 0 {
-		u.ByName = users
-		u.noteSince(nil, version)
+	u.ByName = persistent.MapOf(users)
+	for name := range users {
+		u.since.Set(name, version)
 	}
 	if u.Secret == "" {
 		if len(users) > 0 {
@@ -187,7 +180,7 @@ func (c SetUsers) apply(e *edit) (any, error) {
 	if old.Secret == "" {
 		return nil, refuse(kerr.InvalidRequest, "the first users come with a secret")
 	}
-	next := cloneMap(old.ByName)
+	next := &Users{ByName: old.ByName.Fork(), Secret: old.Secret, since: old.since.Fork()}
 	for _, u := range c.Changes {
 		if err := u.Check(); err != nil {
 			return nil, err
@@ -195,26 +188,35 @@ func (c SetUsers) apply(e *edit) (any, error) {
 		if err := e.img.CheckUserLevel(u); err != nil {
 			return nil, err
 		}
-		user := next[u.Name].with(u)
-		next[u.Name] = user
-		if len(user) == 0 {
-			delete(next, u.Name)
+		if user := next.ByName.Get(u.Name).with(u); len(user) > 0 {
+			next.ByName.Set(u.Name, user)
+		} else {
+			next.ByName.Delete(u.Name)
 		}
 	}
-	if len(next) > HardMaxUsers {
-		return nil, refuse(kerr.PolicyViolation, "the cluster has %d users, the limit is %d", len(old.ByName), HardMaxUsers)
+	if next.ByName.Len() > HardMaxUsers {
+		return nil, refuse(kerr.PolicyViolation, "the cluster has %d users, the limit is %d",
+			old.ByName.Len(), HardMaxUsers)
 	}
-	e.img.Users = &Users{ByName: next, Secret: old.Secret}
-	e.img.Users.noteSince(old.since, e.img.Version)
-	e.img.Parameters = e.img.Parameters.without(func(key ParameterKey) bool { return key.User != "" && next[key.User] == nil })
+	e.img.Users = next
 
 	// A command that removes one credential and adds another does not delete the user.
 	deleted := map[string]bool{}
 	for _, u := range c.Changes {
-		if old.ByName[u.Name] != nil && next[u.Name] == nil {
+		switch existed, exists := old.ByName.Get(u.Name) != nil, next.ByName.Get(u.Name) != nil; {
+		case exists && !existed:
+			next.since.Set(u.Name, e.img.Version)
+		case existed && !exists:
+			next.since.Delete(u.Name)
 			deleted["User:"+u.Name] = true
 		}
 	}
+	if len(deleted) == 0 {
+		return nil, nil
+	}
+	e.img.Parameters = e.img.Parameters.without(func(key ParameterKey) bool {
+		return key.User != "" && next.ByName.Get(key.User) == nil
+	})
 	return nil, e.endAccess(deleted)
 }
 

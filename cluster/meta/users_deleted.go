@@ -13,7 +13,7 @@ import (
 // principals holds User:NAME for each user.
 func (e *edit) endAccess(principals map[string]bool) error {
 	// Older brokers keep them, and every broker must get the same result.
-	if len(principals) == 0 || e.img.Feature(FeatureBalsa) < ClosedLevel {
+	if e.img.Feature(FeatureBalsa) < ClosedLevel {
 		return nil
 	}
 
@@ -43,7 +43,7 @@ func (e *edit) endAccess(principals map[string]bool) error {
 	e.img.Parameters = e.img.Parameters.without(func(key ParameterKey) bool {
 		return principals["User:"+key.PermissionOf()]
 	})
-	rules := slices.DeleteFunc(e.img.AllACLs(), func(a ACL) bool { return !a.Allow || !principals[a.Principal] })
+	rules := e.img.ACLs.matching(func(a ACL) bool { return a.Allow && principals[a.Principal] })
 	if len(rules) == 0 {
 		return nil
 	}

@@ -46,7 +46,7 @@ func (i *Image) User(name string) User {
 	if i.Users == nil {
 		return nil
 	}
-	return i.Users.ByName[name]
+	return i.Users.ByName.Get(name)
 }
 
 // OldPasswordKey is the key of the parameter that holds a user's previous password.

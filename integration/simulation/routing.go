@@ -145,7 +145,7 @@ func (l *RoutingLoad) acl(ctx context.Context, s session, name string) {
 		ACLResource: resource,
 		ACLRule:     meta.ACLRule{Principal: "User:alice", Host: "*", Operation: kmsg.ACLOperationWrite, Allow: true},
 	}}
-	exists := func(img *meta.Image) bool { return img.ACLs != nil && len(img.ACLs.ByResource[resource]) > 0 }
+	exists := func(img *meta.Image) bool { return img.ACLs != nil && len(img.ACLs.ByResource.Get(resource)) > 0 }
 	n, _ := s.broker.Node()
 	if n == nil || n.Admin.ChangeACLs(ctx, nil, rules) != nil || !s.answered() {
 		return

@@ -20,6 +20,14 @@ type entry[K comparable, V any] struct {
 
 var seed = maphash.MakeSeed()
 
+// MapOf returns a Map with the entries of m.
+func MapOf[K comparable, V any](m map[K]V) (to Map[K, V]) {
+	for key, value := range m {
+		to.Set(key, value)
+	}
+	return to
+}
+
 // Fork returns a new version in constant time. Writing to it does not affect m, which must not be written again.
 func (m *Map[K, V]) Fork() Map[K, V] { return Map[K, V]{hashTree{m.byHash.fork()}, m.count} }
 
@@ -48,6 +56,17 @@ func (m *Map[K, V]) All() iter.Seq2[K, V] {
 				if !yield(e.key, e.value) {
 					return
 				}
+			}
+		}
+	}
+}
+
+// Keys yields the keys in the order of All.
+func (m *Map[K, V]) Keys() iter.Seq[K] {
+	return func(yield func(K) bool) {
+		for key := range m.All() {
+			if !yield(key) {
+				return
 			}
 		}
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/persistent"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/server/listener"
 	"github.com/balsa-broker/balsa/service/auth"
@@ -59,13 +60,13 @@ func (l *limited) connect() *raw {
 
 func (l *limited) quota(name string, bytesPerSecond float64) {
 	l.img(func(img *meta.Image) {
-		img.ClientQuotas = &meta.Quotas{Values: map[meta.QuotaEntity]map[string]float64{{User: meta.QuotaName{Kind: meta.DefaultName}}: {name: bytesPerSecond}}}
+		img.ClientQuotas = &meta.Quotas{Values: persistent.MapOf(map[meta.QuotaEntity]map[string]float64{{User: meta.QuotaName{Kind: meta.DefaultName}}: {name: bytesPerSecond}})}
 	})
 }
 
 func (l *limited) password(password string) {
 	l.img(func(img *meta.Image) {
-		img.Users = &meta.Users{ByName: map[string]meta.User{"guest": {meta.ScramSHA256: auth.NewCredential(meta.ScramSHA256, password)}}}
+		img.Users = &meta.Users{ByName: persistent.MapOf(map[string]meta.User{"guest": {meta.ScramSHA256: auth.NewCredential(meta.ScramSHA256, password)}})}
 	})
 }
 

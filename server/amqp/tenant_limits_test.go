@@ -6,6 +6,7 @@ import (
 	client "github.com/rabbitmq/amqp091-go"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/persistent"
 )
 
 // startLimited starts a server of a cluster in which one limit is set.
@@ -13,7 +14,7 @@ func startLimited(t *testing.T, key meta.ParameterKey, limit string) (address st
 	t.Helper()
 	img := meta.NewImage()
 	img.Features = meta.Features{Epoch: 1, Levels: map[string]int16{meta.FeatureBalsa: meta.TrustLevel}}
-	img.Users = &meta.Users{ByName: map[string]meta.User{"guest": {}}}
+	img.Users = &meta.Users{ByName: persistent.MapOf(map[string]meta.User{"guest": {}})}
 	img, _, err := meta.Apply(img, 1, meta.SetParameters{Changes: []meta.Parameter{{ParameterKey: key, Value: limit}}})
 	if err != nil {
 		t.Fatal(err)

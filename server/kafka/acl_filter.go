@@ -46,7 +46,7 @@ func (f aclFilter) resources(acls *meta.ACLs) []meta.ACLResource {
 	}
 	var found []meta.ACLResource
 	if f.name == nil {
-		for r := range acls.ByResource {
+		for r := range acls.ByResource.Keys() {
 			if (f.t == kmsg.ACLResourceTypeAny || f.t == r.Type) && f.fitsPattern(r) {
 				found = append(found, r)
 			}
@@ -63,7 +63,7 @@ func (f aclFilter) resources(acls *meta.ACLs) []meta.ACLResource {
 			candidates = applyingTo(acls, candidates[0])
 		}
 		for _, r := range candidates {
-			if f.fitsPattern(r) && len(acls.ByResource[r]) > 0 {
+			if f.fitsPattern(r) && len(acls.ByResource.Get(r)) > 0 {
 				found = append(found, r)
 			}
 		}

@@ -43,7 +43,7 @@ func handleDescribeACLs(s *Server, _ *requestContext, req *kmsg.DescribeACLsRequ
 	for _, resource := range f.resources(acls) {
 		out := kmsg.NewDescribeACLsResponseResource()
 		out.ResourceType, out.ResourceName, out.ResourcePatternType = resource.Type, resource.Name, patternOf(resource)
-		for _, rule := range acls.ByResource[resource] {
+		for _, rule := range acls.ByResource.Get(resource) {
 			if f.fits(rule) {
 				a := kmsg.NewDescribeACLsResponseResourceACL()
 				a.Principal, a.Host, a.Operation, a.PermissionType = rule.Principal, rule.Host, rule.Operation, permissionOf(rule)
@@ -170,7 +170,7 @@ func (d *deletion) match(filter kmsg.DeleteACLsRequestFilter) ([]meta.ACL, error
 	}
 	first := len(d.all)
 	for _, resource := range f.resources(d.acls) {
-		for _, rule := range d.acls.ByResource[resource] {
+		for _, rule := range d.acls.ByResource.Get(resource) {
 			if a := (meta.ACL{ACLResource: resource, ACLRule: rule}); f.fits(rule) && !d.claimed[a] {
 				d.claimed[a] = true
 				d.all = append(d.all, a)

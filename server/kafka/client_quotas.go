@@ -49,7 +49,7 @@ func handleDescribeClientQuotas(s *Server, _ *requestContext, req *kmsg.Describe
 	if quotas == nil {
 		return
 	}
-	for _, e := range slices.SortedFunc(maps.Keys(quotas.Values), meta.CompareQuotaEntities) {
+	for _, e := range slices.SortedFunc(quotas.Values.Keys(), meta.CompareQuotaEntities) {
 		if !filter.matches(e) {
 			continue
 		}
@@ -66,7 +66,7 @@ func handleDescribeClientQuotas(s *Server, _ *requestContext, req *kmsg.Describe
 			}
 			entry.Entity = append(entry.Entity, c)
 		}
-		values := quotas.Values[e]
+		values := quotas.Values.Get(e)
 		for _, k := range slices.Sorted(maps.Keys(values)) {
 			v := kmsg.NewDescribeClientQuotasResponseEntryValue()
 			v.Key, v.Value = k, values[k]

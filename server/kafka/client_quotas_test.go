@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"maps"
 	"math"
 	"slices"
 	"strings"
@@ -62,7 +63,7 @@ func TestAlterClientQuotas(t *testing.T) {
 	if len(got[1].Entity) != 2 || got[1].Entity[1].Name != nil || got[1].Entity[1].Type != entityClientID {
 		t.Errorf("%+v", got[1])
 	}
-	values := n.img.ClientQuotas.Values
+	values := maps.Collect(n.img.ClientQuotas.Values.All())
 	if values[meta.QuotaEntity{User: meta.QuotaName{Kind: meta.Named, Name: "u"}}][meta.QuotaProducerRate] != 5 || len(values) != 2 {
 		t.Error(values)
 	}
@@ -73,7 +74,7 @@ func TestAlterClientQuotas(t *testing.T) {
 			t.Errorf("%v: %+v", value, got)
 		}
 	}
-	if got := alterQuotas(t, s, false, quotaEntry(user, meta.QuotaProducerRate, 0)); got[0].ErrorCode != 0 || len(n.img.ClientQuotas.Values) != 1 {
+	if got := alterQuotas(t, s, false, quotaEntry(user, meta.QuotaProducerRate, 0)); got[0].ErrorCode != 0 || n.img.ClientQuotas.Values.Len() != 1 {
 		t.Errorf("%+v %v", got, n.img.ClientQuotas)
 	}
 	old := adminServer(t, newMetaNode(1), nil)

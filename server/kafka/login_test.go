@@ -35,11 +35,11 @@ type loginNode struct {
 func newLoginNode(t testing.TB) *loginNode {
 	t.Helper()
 	n := &loginNode{metaNode: newMetaNode(1)}
-	users := &meta.Users{Secret: "secret", ByName: map[string]meta.User{}}
+	users := &meta.Users{Secret: "secret"}
 	for name, password := range map[string]string{"alice": "right", "bob": "other"} {
-		users.ByName[name] = meta.User{
+		users.ByName.Set(name, meta.User{
 			meta.ScramSHA256: auth.NewCredential(meta.ScramSHA256, password), meta.ScramSHA512: auth.NewCredential(meta.ScramSHA512, password),
-		}
+		})
 	}
 	n.users.Store(users)
 	return n
@@ -334,10 +334,10 @@ func TestDeletedUser(t *testing.T) {
 	bob.login("\x00bob\x00other")
 	change := func(name string, u meta.User) {
 		users := *n.users.Load()
-		users.ByName = maps.Clone(users.ByName)
-		delete(users.ByName, name)
+		users.ByName = users.ByName.Fork()
+		users.ByName.Delete(name)
 		if u != nil {
-			users.ByName[name] = u
+			users.ByName.Set(name, u)
 		}
 		n.users.Store(&users)
 		c := <-changed

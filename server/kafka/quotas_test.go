@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/persistent"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/protocol"
 )
@@ -84,7 +85,7 @@ func entity(user, client string) meta.QuotaEntity {
 func quotaServer(t *testing.T, set map[meta.QuotaEntity]map[string]float64) (*soloNode, *Server, string, *handClock) {
 	clock := newHandClock()
 	n := newSolo(t)
-	n.change(func(img *meta.Image) { img.ClientQuotas = &meta.Quotas{Values: set} })
+	n.change(func(img *meta.Image) { img.ClientQuotas = &meta.Quotas{Values: persistent.MapOf(set)} })
 	settings := map[string]string{"log.message.timestamp.after.max.ms": "9223372036854775807"}
 	s, addr := startServer(t, n, settings, func(o *testOptions) {
 		o.Now, o.After = clock.Now, clock.After

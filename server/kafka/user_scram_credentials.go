@@ -21,7 +21,7 @@ func handleDescribeUserScramCredentials(s *Server, _ *requestContext, req *kmsg.
 	defer s.addSalts(resp)
 	users := s.node.Image().Users
 	if len(req.Users) == 0 && users != nil {
-		for _, name := range slices.Sorted(maps.Keys(users.ByName)) {
+		for _, name := range slices.Sorted(users.ByName.Keys()) {
 			resp.Results = append(resp.Results, describedUser(users, name))
 		}
 		return
@@ -43,7 +43,7 @@ func describedUser(users *meta.Users, name string) kmsg.DescribeUserSCRAMCredent
 	r.User = name
 	user := meta.User(nil)
 	if users != nil {
-		user = users.ByName[name]
+		user = users.ByName.Get(name)
 	}
 	for _, mechanism := range slices.Sorted(maps.Keys(user)) {
 		info := kmsg.NewDescribeUserSCRAMCredentialsResponseResultCredentialInfo()
@@ -100,7 +100,7 @@ func deletePlainOnly(users *meta.Users, changes []meta.UserChange) {
 		return
 	}
 	for i, c := range changes {
-		if _, plainOnly := users.ByName[c.Name][meta.PlainOnly]; plainOnly && c.Credential == nil && c.Check() == nil {
+		if _, plainOnly := users.ByName.Get(c.Name)[meta.PlainOnly]; plainOnly && c.Credential == nil && c.Check() == nil {
 			changes[i].Mechanism = meta.PlainOnly
 		}
 	}
@@ -122,7 +122,7 @@ func (s *Server) checkUserChanges(changes []meta.UserChange) (valid []meta.UserC
 		case err != nil:
 		case named.again(credential{c.Name, c.Mechanism}):
 			err = apiError(protocol.DuplicateResource, "A user credential cannot be altered twice in the same request")
-		case c.Credential == nil && (users == nil || users.ByName[c.Name][c.Mechanism] == meta.Credential{}):
+		case c.Credential == nil && (users == nil || users.ByName.Get(c.Name)[c.Mechanism] == meta.Credential{}):
 			err = apiError(protocol.ResourceNotFound, "Attempt to delete a user credential that does not exist")
 		}
 		if err != nil && errs[c.Name] == nil {

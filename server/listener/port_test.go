@@ -22,6 +22,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/certs"
 	"github.com/balsa-broker/balsa/service/auth"
 
+	"github.com/balsa-broker/balsa/internal/persistent"
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
@@ -38,9 +39,9 @@ func must[T any](v T, err error) T {
 func newServer(settings map[string]string, connectionRate float64) *Server {
 	c, img := must(config.NewBroker(settings)), meta.NewImage()
 	if connectionRate > 0 {
-		img.ClientQuotas = &meta.Quotas{Values: map[meta.QuotaEntity]map[string]float64{
+		img.ClientQuotas = &meta.Quotas{Values: persistent.MapOf(map[meta.QuotaEntity]map[string]float64{
 			{IP: meta.QuotaName{Kind: meta.DefaultName}}: {meta.QuotaConnectionRate: connectionRate},
-		}}
+		})}
 	}
 	conf, image, now := func() *config.Broker { return c }, func() *meta.Image { return img }, time.Now()
 	return New(Options{

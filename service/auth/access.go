@@ -39,7 +39,7 @@ func implied(op kmsg.ACLOperation) Operations {
 func (g *Guard) State() (on, dryRun bool, users, acls int) {
 	img := g.o.Image()
 	if img.Users != nil {
-		users = len(img.Users.ByName)
+		users = img.Users.ByName.Len()
 	}
 	if img.ACLs != nil {
 		acls = img.ACLs.Count
@@ -175,7 +175,7 @@ func newGrants(acls *meta.ACLs) *grants {
 		acls: acls, byPrincipal: map[string][]grantedResource{}, writeDenials: map[string][]meta.ACL{},
 		readDenials: map[string]bool{}, denied: map[string]bool{},
 	}
-	for s, rules := range acls.ByResource {
+	for s, rules := range acls.ByResource.All() {
 		scope, scoped := s.Scope()
 		stores := scope.Kind != meta.ScopeExchange
 		inDefault := stores && s.Type == kmsg.ACLResourceTypeTopic && (!scoped || scope.In(meta.DefaultVHost))

@@ -207,7 +207,7 @@ func (q evaluator) applyACLs(v *verdict, op kmsg.ACLOperation, s meta.ACLResourc
 	if q.img.ACLs == nil || v.denies() {
 		return
 	}
-	rules := q.img.ACLs.ByResource[s]
+	rules := q.img.ACLs.ByResource.Get(s)
 	if len(rules) > 0 && v.ground == noRules {
 		v.ground = notAllowed
 	}

@@ -113,7 +113,7 @@ func RulesOn(img *meta.Image, t *meta.Topic, open bool) map[meta.ACLRule]bool {
 	for from := range topicResource(t).withOrigins(img) {
 		hasRules := false
 		from.eachACL(img, func(s meta.ACLResource, onlyDeny bool) {
-			for _, rule := range img.ACLs.ByResource[s] {
+			for _, rule := range img.ACLs.ByResource.Get(s) {
 				hasRules = hasRules || !onlyDeny
 				if (withAllowRules && !onlyDeny) || !rule.Allow {
 					rules[rule] = true
@@ -122,7 +122,7 @@ func RulesOn(img *meta.Image, t *meta.Topic, open bool) map[meta.ACLRule]bool {
 		})
 		withAllowRules = withAllowRules && open && !hasRules
 		eachOwnerACL(img, from.queue, func(s meta.ACLResource) {
-			for _, rule := range img.ACLs.ByResource[s] {
+			for _, rule := range img.ACLs.ByResource.Get(s) {
 				for op := kmsg.ACLOperationAll; op <= kmsg.ACLOperationAlterConfigs; op++ {
 					if !rule.Allow && ownerOperation(s.Type, op) == rule.Operation {
 						rules[meta.ACLRule{Principal: rule.Principal, Host: rule.Host, Operation: op}] = true

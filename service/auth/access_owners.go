@@ -43,7 +43,7 @@ func eachOwnerACL(img *meta.Image, queue meta.QueueName, visit func(meta.ACLReso
 		}
 		// Groups are not in the metadata, so a truncated name stands for all names that start alike.
 		if kept, truncated := options.Truncated(queue.Name); truncated {
-			for s := range acls.ByResource {
+			for s := range acls.ByResource.Keys() {
 				if s.Type == kind.owner && strings.HasPrefix(s.Name, kept[len(kind.prefix):]) {
 					visit(s)
 				}

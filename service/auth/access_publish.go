@@ -171,7 +171,7 @@ func (g *Guard) MayClaim(id Identity, user string) bool {
 		return true
 	}
 	users := g.o.Image().Users
-	return !g.super(Identity{Principal: "User:" + user}) && (users == nil || users.ByName[user] == nil)
+	return !g.super(Identity{Principal: "User:" + user}) && (users == nil || users.ByName.Get(user) == nil)
 }
 
 // MayCopy reports whether a client may write records with other users' names in user_id, as a tool that mirrors topics

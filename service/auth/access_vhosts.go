@@ -32,7 +32,7 @@ func (g *Guard) MayEnter(id Identity, vhost string) bool {
 			if !q.reaches(s, vhost) {
 				continue
 			}
-			for _, rule := range rulesFor(q.img.ACLs.ByResource[s.ACLResource], principal) {
+			for _, rule := range rulesFor(q.img.ACLs.ByResource.Get(s.ACLResource), principal) {
 				if rule.Allow && hostMatches(rule.Host, id.Host) {
 					return true
 				}

@@ -75,7 +75,7 @@ func decoyCredential(users *meta.Users, name string, mechanism int8) meta.Creden
 // credential returns a user's credential for a mechanism, or a decoy.
 func credential(users *meta.Users, name string, mechanism int8) (c meta.Credential, known bool) {
 	if users != nil {
-		if c, known = users.ByName[name][mechanism]; known {
+		if c, known = users.ByName.Get(name)[mechanism]; known {
 			return c, true
 		}
 	}

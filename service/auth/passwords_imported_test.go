@@ -60,7 +60,7 @@ func TestImportedUserLogsInWithTheRabbitMQPassword(t *testing.T) {
 	if err := u.setPlainOnly("shop", NoPassword()); err != nil {
 		t.Fatal(err)
 	}
-	if accepts("") || HasPassword(u.img.Load().Users.ByName["shop"]) {
+	if accepts("") || HasPassword(u.img.Load().Users.ByName.Get("shop")) {
 		t.Error("a user without a password can log in")
 	}
 }

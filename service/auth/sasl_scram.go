@@ -134,7 +134,7 @@ func (l *Login) scram(mechanism int8) func(context.Context, []byte) ([]byte, err
 // missing returns the reason why a user has no credential: either the user does not exist, or has a credential only for
 // another mechanism.
 func (l *Login) missing(name string) error {
-	if users := l.g.o.Image().Users; users != nil && len(users.ByName[name]) > 0 {
+	if users := l.g.o.Image().Users; users != nil && len(users.ByName.Get(name)) > 0 {
 		return errors.New("the user has no password for this mechanism")
 	}
 	return errUnknownUser

@@ -73,7 +73,7 @@ func testRestoreWidensNoAccess(t *testing.T) {
 	backup := c.backUp()
 	wantRules := func(topic string, want ...meta.ACLRule) {
 		t.Helper()
-		if got := c.image().ACLs.ByResource[readRule(topic, "", true).ACLResource]; !slices.Equal(got, want) {
+		if got := c.image().ACLs.ByResource.Get(readRule(topic, "", true).ACLResource); !slices.Equal(got, want) {
 			t.Errorf("%s has the rules %v, want %v", topic, got, want)
 		}
 	}
@@ -132,7 +132,7 @@ func testBackupOfAnotherClusterReturnsNoRevokedPermission(t *testing.T) {
 	successor.createTopic("pay", 1)
 	plan := successor.restore(api.RestoreRequest{Cluster: backup.Cluster, Topic: "pay", As: "copy"})
 	wantNote(t, plan, "User:leaver")
-	got := successor.image().ACLs.ByResource[readRule("copy", "", true).ACLResource]
+	got := successor.image().ACLs.ByResource.Get(readRule("copy", "", true).ACLResource)
 	if want := []meta.ACLRule{denied.ACLRule}; !slices.Equal(got, want) {
 		t.Errorf("the restored copy has the rules %v, want %v", got, want)
 	}

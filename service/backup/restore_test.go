@@ -3,6 +3,7 @@ package backup
 import (
 	"context"
 	"fmt"
+	"maps"
 	"reflect"
 	"slices"
 	"strings"
@@ -103,8 +104,9 @@ func testClusterIsRestoredOnAnyNumberOfBrokers(t *testing.T) {
 		if factor := img.OwnFactor(orders); size == 1 && factor != 3 {
 			t.Errorf("the topic grows to %d replicas, want the 3 that it was created with", factor)
 		}
-		if !reflect.DeepEqual(img.Users.ByName["alice"], original.Users.ByName["alice"]) ||
-			img.Users.ByName["admin"][meta.ScramSHA256].Salt != "new" || !reflect.DeepEqual(img.ACLs, original.ACLs) ||
+		if !reflect.DeepEqual(img.Users.ByName.Get("alice"), original.Users.ByName.Get("alice")) ||
+			img.Users.ByName.Get("admin")[meta.ScramSHA256].Salt != "new" ||
+			!reflect.DeepEqual(maps.Collect(img.ACLs.ByResource.All()), maps.Collect(original.ACLs.ByResource.All())) ||
 			!img.HasVHost("test") || !reflect.DeepEqual(img.ClusterConfig, original.ClusterConfig) ||
 			!reflect.DeepEqual(img.GroupConfig("billing"), original.GroupConfig("billing")) {
 			t.Errorf("the metadata is %+v", img)

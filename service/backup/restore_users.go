@@ -33,16 +33,17 @@ func (m *manifest) omitSecrets(img *meta.Image) (*meta.Image, error) {
 	return stored, nil
 }
 
-func usersOf(img *meta.Image) map[string]meta.User {
+// usersOf returns the sorted names of the users.
+func usersOf(img *meta.Image) []string {
 	if img.Users == nil {
 		return nil
 	}
-	return img.Users.ByName
+	return slices.Sorted(img.Users.ByName.Keys())
 }
 
 // otherPasswords returns the sorted users that both images have, with different credentials.
 func otherPasswords(backup, target *meta.Image) (names []string) {
-	for _, name := range slices.Sorted(maps.Keys(usersOf(target))) {
+	for _, name := range usersOf(target) {
 		if old := backup.User(name); old != nil && !maps.Equal(old, target.User(name)) {
 			names = append(names, name)
 		}
@@ -68,7 +69,7 @@ func (p *restorePlan) planUsers(target *meta.Image) error {
 	}
 
 	var added []string
-	for name := range usersOf(target) {
+	for _, name := range usersOf(target) {
 		if p.image.Users != nil && p.image.User(name) == nil {
 			added = append(added, name)
 		}

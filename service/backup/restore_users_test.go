@@ -32,7 +32,7 @@ func testRestoreKeepsTheSecurityOfBothClusters(t *testing.T) {
 	plan := r.restore(api.RestoreRequest{AllowWeakerSecurity: true, Passwords: api.PasswordsOfBackup})
 	wantNote(t, plan, "`balsa user secret` for: admin")
 	img := r.image()
-	if salt := img.Users.ByName["admin"][meta.ScramSHA256].Salt; salt != "current" {
+	if salt := img.Users.ByName.Get("admin")[meta.ScramSHA256].Salt; salt != "current" {
 		t.Errorf("after the restore, admin has the %s password, want the current one", salt)
 	}
 	if got := img.Closure().Administrators; len(got) != 1 {

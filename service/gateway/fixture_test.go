@@ -8,6 +8,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/testbed"
+	"github.com/balsa-broker/balsa/internal/persistent"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/protocol/fieldtable"
@@ -55,7 +56,7 @@ func inWorld(t *testing.T, test func(*world)) {
 // limit gives every user one quota.
 func (w *world) limit(name string, rate float64) {
 	img, everyUser := meta.NewImage(), meta.QuotaEntity{User: meta.QuotaName{Kind: meta.DefaultName}}
-	img.ClientQuotas = &meta.Quotas{Values: map[meta.QuotaEntity]map[string]float64{everyUser: {name: rate}}}
+	img.ClientQuotas = &meta.Quotas{Values: persistent.MapOf(map[meta.QuotaEntity]map[string]float64{everyUser: {name: rate}})}
 	w.quotas.Store(img)
 }
 

@@ -310,7 +310,7 @@ func (c *checker) findUsers(ctx context.Context, acls aclSet) error {
 		}
 	}
 	if here := c.img.Users; here != nil {
-		maps.DeleteFunc(users, func(name string, _ bool) bool { return here.ByName[name] != nil })
+		maps.DeleteFunc(users, func(name string, _ bool) bool { return here.ByName.Get(name) != nil })
 	}
 	c.report.Users = append(c.report.Users, sortedKeys(users)...)
 	if len(c.report.Users) > 0 {

@@ -117,7 +117,7 @@ func definitionsOf(img *meta.Image) map[string]definition {
 		add(c, "")
 	}
 	if img.Users != nil {
-		for name, user := range img.Users.ByName {
+		for name, user := range img.Users.ByName.All() {
 			add(setUser(name, user), "")
 		}
 	}
@@ -178,7 +178,7 @@ func (w *worker) copyMetadata(ctx context.Context, r *round, m *meta.Mirror) err
 		return cmp.Or(unknown, w.createTopics(ctx, r))
 	}
 	if err = cmp.Or(err, w.settleOwnership(ctx, r, m)); !ok {
-		if users := w.node.Image().Users; r.balsa && r.config.Definitions && users != nil && len(users.ByName) > 0 {
+		if users := w.node.Image().Users; r.balsa && r.config.Definitions && users != nil && users.ByName.Len() > 0 {
 			r.leaveOut(api.NoticeRevoked, api.NoticeAll, "this cluster's users cannot be compared with the source's")
 		}
 		return cmp.Or(err, w.copyACLs(ctx, r), w.createTopics(ctx, r))

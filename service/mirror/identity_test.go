@@ -171,7 +171,7 @@ func TestRuleM15NothingIsCopiedBackToItsHome(t *testing.T) {
 	east.awaitRound()
 	west.awaitRound()
 	for _, b := range []*broker{east, west} {
-		testkit.Must(t, equal(len(b.node.Image().Users.ByName), 1))
+		testkit.Must(t, equal(b.node.Image().Users.ByName.Len(), 1))
 		testkit.Must(t, equal(b.field("tags", "users", "east"), "[monitoring]"))
 	}
 }

@@ -40,7 +40,7 @@ func (b *broker) revoke(user string) {
 func (b *broker) employs(users string) {
 	b.t.Helper()
 	testkit.Must(b.t, equal(b.allowed(), users))
-	testkit.Must(b.t, equal(fmt.Sprint(slices.Sorted(maps.Keys(b.node.Image().Users.ByName))), "["+users+"]"))
+	testkit.Must(b.t, equal(fmt.Sprint(slices.Sorted(b.node.Image().Users.ByName.Keys())), "["+users+"]"))
 }
 
 func (b *broker) reverse() {

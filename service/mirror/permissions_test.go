@@ -22,7 +22,7 @@ var dryRun = api.MirrorChange{DryRun: true}
 func (b *broker) deleteUser(user string) {
 	b.t.Helper()
 	var change meta.SetUsers
-	for mechanism := range b.node.Image().Users.ByName[user] {
+	for mechanism := range b.node.Image().Users.ByName.Get(user) {
 		change.Changes = append(change.Changes, meta.UserChange{Name: user, Mechanism: mechanism})
 	}
 	testkit.Must(b.t, b.node.Metadata.Change(b.t.Context(), change)[0])

@@ -90,7 +90,7 @@ func (q *Quotas) limit(quota, user, client string) (limit float64, key meterKey,
 
 // of returns an entity's quota, or 0 if it has none. A stored quota of 0 is ignored, because it would stall the client.
 func (q *Quotas) of(set *meta.Quotas, e meta.QuotaEntity, quota string) float64 {
-	limit, ok := set.Values[e][quota]
+	limit, ok := set.Values.Get(e)[quota]
 	if ok && limit <= 0 && q.log != nil {
 		q.warnZero.Do(func() { q.log.Warn("client quotas of 0 are ignored, they must be greater", "quota", quota) })
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/persistent"
 )
 
 // handClock stands still until it is advanced.
@@ -36,7 +37,7 @@ func entity(user, client string) meta.QuotaEntity {
 func quotasOf(clock *handClock, set map[meta.QuotaEntity]map[string]float64) *Quotas {
 	img := &meta.Image{}
 	if set != nil {
-		img.ClientQuotas = &meta.Quotas{Values: set}
+		img.ClientQuotas = &meta.Quotas{Values: persistent.MapOf(set)}
 	}
 	conf := config.Default()
 	return New(func() *meta.Image { return img }, func() *config.Broker { return conf }, clock.Now, nil)

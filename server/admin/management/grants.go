@@ -22,9 +22,7 @@ type aclChange struct {
 
 func newACLChange(img *meta.Image) *aclChange { return &aclChange{img: img} }
 
-func (c *aclChange) exists(rule meta.ACL) bool {
-	return c.img.ACLs != nil && slices.Contains(c.img.ACLs.ByResource[rule.ACLResource], rule.ACLRule)
-}
+func (c *aclChange) exists(rule meta.ACL) bool { return c.img.ACLs.Has(rule) }
 
 // commit stores a change. It writes an audit line for each rule, as the Kafka API does.
 func (a *handlers) commit(r *http.Request, c *aclChange) error {

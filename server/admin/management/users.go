@@ -144,7 +144,7 @@ func (a *handlers) describeUser(img *meta.Image, name string) object {
 func (a *handlers) users() []object {
 	img, list := a.Node.Image(), []object{}
 	if img.Users != nil {
-		for _, name := range slices.Sorted(maps.Keys(img.Users.ByName)) {
+		for _, name := range slices.Sorted(img.Users.ByName.Keys()) {
 			list = append(list, a.describeUser(img, name))
 		}
 	}
