@@ -8,37 +8,55 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	rabbit "github.com/rabbitmq/amqp091-go"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/internal/testkit"
+	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
+	"github.com/balsa-broker/balsa/server/rocketmq/rocketmqtest"
 )
+
+// addresses are those of one broker.
+type addresses struct{ kafkaAddr, httpAddr, rocketAddr string }
 
 // client sends the requests of one goroutine to a broker, by the protocol that each needs.
 type client struct {
-	t                   *testing.T
-	ctx                 context.Context
-	kafkaAddr, httpAddr string
+	t   *testing.T
+	ctx context.Context
+	addresses
 
 	// width is how many partitions a request for many partitions covers, at most basePartitions.
 	width int32
 
 	kafka   *kgo.Client
 	admin   *kadm.Client
-	channel *rabbit.Channel // nil until it is needed
+	channel *rabbit.Channel      // nil until it is needed
+	rocket  *rocketmqtest.Client // likewise
 }
 
-func newClient(t *testing.T, kafkaAddr, httpAddr string) *client {
-	kafka, err := kgo.NewClient(kgo.SeedBrokers(kafkaAddr))
+func newClient(t *testing.T, at addresses) *client {
+	// A listing can be as large as the broker's state.
+	kafka, err := kgo.NewClient(kgo.SeedBrokers(at.kafkaAddr), kgo.BrokerMaxReadBytes(1<<30),
+		kgo.RequestTimeoutOverhead(2*time.Minute))
 	testkit.Must(t, err)
 	t.Cleanup(kafka.Close)
-	return &client{
-		t: t, ctx: t.Context(), kafkaAddr: kafkaAddr, httpAddr: httpAddr, kafka: kafka, admin: kadm.NewClient(kafka),
-		width: 1,
+	return &client{t: t, ctx: t.Context(), addresses: at, kafka: kafka, admin: kadm.NewClient(kafka), width: 1}
+}
+
+// rocketMQ sends a request of RocketMQ's protocol. Only the test's own goroutine may call it.
+func (c *client) rocketMQ(code wire.Code, body []byte, fields ...wire.Field) error {
+	if c.rocket == nil {
+		c.rocket = rocketmqtest.Dial(c.t, c.rocketAddr)
 	}
+	if r := c.rocket.Do(code, body, fields...); r.Code != wire.Success {
+		return fmt.Errorf("code %d: %s", r.Code, r.Remark)
+	}
+	return nil
 }
 
 // amqp calls f with a channel in confirm mode. It connects again after a refusal, which closes the channel.
@@ -70,6 +88,7 @@ func (c *client) http(method, path string, body any, out io.Writer) error {
 		return err
 	}
 	req.Header.Set("Content-Type", "application/json")
+	req.Header.Set(api.BrokerHeader, "yes")
 	resp, err := http.DefaultClient.Do(req)
 	if err != nil {
 		return err
@@ -112,14 +131,16 @@ func (c *client) stateFull() (detail string, err error) {
 var listings = []string{
 	"/metrics", "/metrics/kafka", "/v1/cluster", "/v1/traffic", "/api/overview", "/api/queues", "/api/exchanges",
 	"/api/bindings", "/api/policies", "/api/vhosts", "/api/users", "/api/permissions", "/api/global-parameters",
-	"/api/definitions", "/registry/subjects",
+	"/api/definitions", "/api/topic-permissions", "/api/operator-policies", "/api/vhost-limits", "/api/user-limits",
+	"/api/users/without-permissions", "/api/queue-totals", "/registry/subjects", "/registry/schemas", "/v1/metadata",
+	"/v1/zeromq/keys", "/v1/rocketmq/groups",
 }
 
 // listAll runs every listing. One may refuse to be so long, if it says how to ask for less.
 func (c *client) listAll() {
 	check := func(what string, err error) {
 		if err != nil && !strings.Contains(err.Error(), "narrow them") {
-			c.t.Errorf("listing %s returned %v, want the list", what, err)
+			c.t.Fatalf("listing %s returned %v, want the list", what, err)
 		}
 	}
 	for _, path := range listings {
@@ -138,4 +159,14 @@ func (c *client) listAll() {
 	check("the transactions", err)
 	_, err = c.admin.DescribeClientQuotas(c.ctx, false, nil)
 	check("the quotas", err)
+	_, err = c.admin.DescribeUserSCRAMs(c.ctx)
+	check("the users", err)
+	_, err = c.admin.DescribeACLs(c.ctx, everyACL())
+	check("the ACLs", err)
+	_, err = kmsg.NewPtrListConfigResourcesRequest().RequestWith(c.ctx, c.kafka)
+	check("the resources with settings", err)
+
+	for _, code := range []wire.Code{wire.GetAllTopics, wire.GetAllTopicConfigs, wire.GetSubscriptionGroups} {
+		check(fmt.Sprint("RocketMQ's ", code), c.rocketMQ(code, nil))
+	}
 }

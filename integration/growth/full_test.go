@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"flag"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -40,7 +41,7 @@ func TestFullBroker(t *testing.T) {
 }
 
 func testFullBroker(t *testing.T, kind Kind) {
-	options := harness.Options{Nodes: 1}
+	options := harness.Options{Nodes: 1, RocketMQ: true}
 	for name, value := range settings {
 		options.Set = append(options.Set, name+"="+value)
 	}
@@ -56,7 +57,7 @@ func testFullBroker(t *testing.T, kind Kind) {
 		}
 	}
 	connect := func() *client {
-		c := newClient(t, n.KafkaAddr, n.HTTPAddr)
+		c := newClient(t, addresses{n.KafkaAddr, n.HTTPAddr, n.GatewayAddr})
 		c.width = basePartitions
 		return c
 	}
@@ -65,7 +66,11 @@ func testFullBroker(t *testing.T, kind Kind) {
 		defer cancel()
 		testkit.Must(t, harness.Until(ctx, 200*time.Millisecond, what, f))
 	}
-	k := creators[kind]
+	k, began := creators[kind], time.Now()
+	done := func(step string) {
+		survives()
+		t.Logf("%s after %v", step, time.Since(began).Round(time.Second))
+	}
 	testkit.Must(t, connect().prepare())
 
 	// Fill the broker. A kind may reach a limit of its own before the memory is short.
@@ -76,7 +81,7 @@ func testFullBroker(t *testing.T, kind Kind) {
 	if kind == Partitions { // Concurrent requests for one topic conflict.
 		count = 1
 	}
-	err := inParallel(count, connect, func(c *client) (bool, error) {
+	create := func(c *client) (bool, error) {
 		name := nameOf(kind, int(next.Add(1)))
 		if err := k.create(c, name); err != nil {
 			return false, err
@@ -85,10 +90,10 @@ func testFullBroker(t *testing.T, kind Kind) {
 		defer mu.Unlock()
 		made = append(made, name)
 		return true, nil
-	})
-	survives()
-	t.Logf("%d were created, and then: %.300v", len(made), err)
-	if !k.namesTheCause(err) && !strings.Contains(err.Error(), "limit") && !strings.Contains(err.Error(), "at most") {
+	}
+	err := inParallel(count, connect, create)
+	done(fmt.Sprintf("%d requests passed, and then came %.300q", len(made), err))
+	if !k.namesTheCause(err) && !namesALimit(err) {
 		t.Fatalf("creating %s ended with %v, want a refusal that names its cause", kind, err)
 	}
 	if k.codeOnly {
@@ -102,19 +107,35 @@ func testFullBroker(t *testing.T, kind Kind) {
 		})
 	}
 
+	// Every other request for this kind is refused too. It may first use what the large objects have left.
+	c := connect()
+	for _, request := range othersOf(kind) {
+		other, passed := others[request], 0
+		for err = nil; err == nil; passed++ {
+			err = other.create(c, nameOf("other", int(next.Add(1))))
+		}
+		done(fmt.Sprintf("%s passed %d times, and was refused", request, passed-1))
+		if !other.namesTheCause(err) && !namesALimit(err) {
+			t.Errorf("%s ended with %v, want a refusal that names its cause", request, err)
+		}
+	}
+
 	// The full broker serves new clients, also after a restart.
 	connect().listAll()
-	survives()
+	done("listed")
 	testkit.Must(t, n.Stop())
 	testkit.Must(t, n.Start())
 	until("the broker is ready", func() error { return n.WaitReady(t.Context()) })
 	connect().listAll()
-	survives()
+	done("restarted and listed")
 	if k.remove == nil {
 		return
 	}
 
 	// Deleting makes room.
+	if k.removesAll {
+		made = made[:1]
+	}
 	next.Store(-1)
 	testkit.Must(t, inParallel(writers, connect, func(c *client) (bool, error) {
 		if i := int(next.Add(1)); i < len(made) {
@@ -122,9 +143,14 @@ func testFullBroker(t *testing.T, kind Kind) {
 		}
 		return false, nil
 	}))
-	c := connect()
+	c = connect()
 	until("there is room again", func() error { return k.create(c, nameOf(kind, -1)) })
-	survives()
+	done("deleted")
+}
+
+// namesALimit reports whether an error is the refusal by a limit other than the memory.
+func namesALimit(err error) bool {
+	return strings.Contains(err.Error(), "limit") || strings.Contains(err.Error(), "at most")
 }
 
 // inParallel has each of several clients repeat a step until that returns false or fails. It returns the first error.

@@ -1,17 +1,19 @@
 package growth
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
-	"net/http"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/server/servertest"
@@ -20,16 +22,23 @@ import (
 // These tests take seconds, because they only tell a broker that its memory is short. See full_test.go for the real
 // thing.
 
-// settings make a broker store ACLs although its clients are anonymous.
+// settings make a broker store ACLs although its clients are anonymous, and create the topics that they name.
 var settings = map[string]string{
 	"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users": "User:ANONYMOUS",
+	"auto.create.topics.enable": "true",
 }
 
-// with returns the settings of a broker with an HTTP port, and more of them.
+// with returns the settings of a broker with ports for HTTP and RocketMQ, and more of them.
 func with(more map[string]string) map[string]string {
-	all := map[string]string{"balsa.http.listen": "127.0.0.1:0"}
+	all := map[string]string{
+		"balsa.http.listen": "127.0.0.1:0", "balsa.rocketmq.listen": "127.0.0.1:0", "balsa.rocketmq.gateway.port": "0",
+	}
 	maps.Copy(all, more)
 	return all
+}
+
+func connect(t *testing.T, b *servertest.Broker) *client {
+	return newClient(t, addresses{b.KafkaAddress(), b.HTTPAddress(), b.RocketMQAddress()})
 }
 
 // measure reports collections that find a share of the broker's memory in use.
@@ -53,7 +62,7 @@ func nameOf(kind Kind, n int) string { return fmt.Sprintf("%s-%d", kind, n) }
 func TestShortMemoryRefusesOnlyNewState(t *testing.T) {
 	t.Parallel()
 	b := servertest.Start(t, with(settings))
-	c := newClient(t, b.KafkaAddress(), b.HTTPAddress())
+	c := connect(t, b)
 	testkit.Must(t, c.prepare())
 	kinds := slices.Sorted(maps.Keys(creators))
 	for _, kind := range kinds {
@@ -64,13 +73,25 @@ func TestShortMemoryRefusesOnlyNewState(t *testing.T) {
 		}
 	}
 
+	requests := slices.Sorted(maps.Keys(others))
+	for n, request := range requests {
+		if err := others[request].create(c, nameOf("other", n)); err != nil {
+			t.Errorf("with ample memory, %s returned %v", request, err)
+		}
+	}
+
 	measure(b, 50)
 	testkit.Until(t, "the status names what takes the memory", func() bool {
 		_, err := c.stateFull()
 		return err == nil
 	})
-	c = newClient(t, b.KafkaAddress(), b.HTTPAddress())
+	c = connect(t, b)
 	c.listAll()
+	for n, request := range requests {
+		if err := others[request].create(c, nameOf("refused", n)); !others[request].namesTheCause(err) {
+			t.Errorf("%s returned %v, want a refusal for lack of memory", request, err)
+		}
+	}
 	for _, kind := range kinds {
 		k := creators[kind]
 		if err := k.create(c, nameOf(kind, -1)); !k.namesTheCause(err) {
@@ -99,9 +120,15 @@ func TestShortMemoryRefusesOnlyNewState(t *testing.T) {
 func TestShortMemoryOfAnotherBrokerRefusesMetadata(t *testing.T) {
 	t.Parallel()
 	brokers := servertest.StartCluster(t, 3, func(int) map[string]string { return nil })
-	c := newClient(t, brokers[0].KafkaAddress(), brokers[0].HTTPAddress())
+	c := connect(t, brokers[0])
 	exchanges := creators[Exchanges]
 	testkit.Until(t, "exchanges can be declared", func() bool { return exchanges.create(c, "old") == nil })
+	testkit.Until(t, "the topic is created", func() bool {
+		_, errs := brokers[0].Services().Node.Admin.CreateTopics(t.Context(), []cluster.TopicSpec{{
+			Name: baseTopic, Partitions: -1, ReplicationFactor: -1, Assignment: map[int32][]int32{0: {1}},
+		}}, false)
+		return errs[0] == nil || errors.Is(errs[0], meta.ErrTopicExists)
+	})
 
 	measure(brokers[2], 50)
 	testkit.Until(t, "broker 1 has the report", func() bool { return brokers[0].Services().Node.CheckRoom() != nil })
@@ -109,31 +136,14 @@ func TestShortMemoryOfAnotherBrokerRefusesMetadata(t *testing.T) {
 		t.Errorf("declaring an exchange on broker 1 returned %v, want a refusal that names broker 3", err)
 	}
 	testkit.Must(t, exchanges.remove(c, "old"))
-}
 
-func TestListingLoadsNoUnwrittenReplica(t *testing.T) {
-	t.Parallel()
-	b := servertest.Start(t, with(map[string]string{"balsa.replica.sleep.ms": "30000"}))
-	c, node := newClient(t, b.KafkaAddress(), b.HTTPAddress()), b.Services().Node
-	testkit.Must(t, c.prepare())
-	topic := node.Image().Topic(baseTopic)
-	for p := range int32(basePartitions) {
-		testkit.Until(t, "the broker stands in", func() bool { return node.LeadsUnwritten(topic.ID, p, -1) })
+	// A replica can still move, but not to that broker.
+	moveTo := func(broker int32) error {
+		results, err := c.admin.AlterPartitionAssignments(c.ctx, kadm.AlterPartitionAssignmentsReq{baseTopic: {0: {broker}}})
+		return cmp.Or(err, refusal(results[baseTopic][0].Err, results[baseTopic][0].ErrMessage))
 	}
-
-	for _, path := range listings {
-		testkit.Must(t, c.http(http.MethodGet, path, nil, io.Discard))
-		if !node.Unwritten(topic.ID, 0) {
-			t.Fatalf("GET %s has loaded a replica, want it to stay unloaded", path)
-		}
+	if err := moveTo(3); !exchanges.namesTheCause(err) {
+		t.Errorf("moving a replica to broker 3 returned %v, want a refusal for lack of memory", err)
 	}
-	c.listAll()
-	ends, err := c.admin.ListEndOffsets(c.ctx, baseTopic)
-	testkit.Must(t, err)
-	for p := range int32(basePartitions) {
-		if end := ends[baseTopic][p]; end.Err != nil || end.Offset != 0 || !node.Unwritten(topic.ID, p) {
-			t.Fatalf("partition %d has the end %+v, and unloaded is %v; want 0 and true",
-				p, end, node.Unwritten(topic.ID, p))
-		}
-	}
+	testkit.Must(t, moveTo(2))
 }

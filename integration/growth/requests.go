@@ -93,10 +93,10 @@ var AMQP = Requests{
 // RocketMQ classifies RocketMQ's requests.
 var RocketMQ = Requests{
 	Creates: map[Kind]string{
-		Topics:  "UpdateAndCreateTopic, GetRoute, SendMessage, SendBatchMessage, UpdateSubscriptionGroup, Heartbeat",
+		Topics:  "UpdateAndCreateTopic, SendMessage, SendBatchMessage, UpdateSubscriptionGroup, ConsumerSendBack",
 		Offsets: "UpdateConsumerOffset, PullMessage, InvokeResetOffset",
 	},
-	Bounded: "LockBatch, ConsumerSendBack, SendReplyMessage",
+	Bounded: "Heartbeat, LockBatch, SendReplyMessage",
 	Other: `CheckClientConfig, DeleteKVConfig, DeleteSubscriptionGroup, DeleteTopicInBroker, DeleteTopicInNameServer,
 		EndTransaction, GetAllProducers, GetAllTopicConfigs, GetAllTopics, GetBrokerConfig, GetBrokerConsumeStats,
 		GetBrokerRuntimeInfo, GetBrokerSystemTopics, GetClusterInfo, GetConsumeStats, GetConsumerConnections,
@@ -104,7 +104,7 @@ var RocketMQ = Requests{
 		GetNameServerConfig, GetProducerConnections, GetSubscriptionGroup, GetSubscriptionGroups, GetSystemTopics,
 		GetTopicConfig, GetTopicStats, GetTopicsOfCluster, PutKVConfig, QueryConsumerOffset, QueryMessage,
 		QueryTopicConsumers, RecallMessage, SearchOffsetByTimestamp, UnlockBatch, UnregisterClient, ViewBrokerStats,
-		ViewMessageByID, ConsumeMessageDirectly`,
+		ViewMessageByID, ConsumeMessageDirectly, GetRoute`,
 }
 
 // Management classifies the routes of the management API.
@@ -116,24 +116,49 @@ var Management = Requests{
 		Policies:  "PUT /api/policies/{vhost}/{name}, PUT /api/operator-policies/{vhost}/{name}",
 		VHosts:    "PUT /api/vhosts/{vhost}",
 		Users:     "PUT /api/users/{user}",
-		Parameters: `PUT /api/global-parameters/{name}, PUT /api/cluster-name, PUT /api/permissions/{vhost}/{user},
-			PUT /api/topic-permissions/{vhost}/{user}, POST /api/vhosts/{vhost}/deletion/protection,
-			PUT /api/parameters/{component}/{vhost}/{name}`,
+		Parameters: `PUT /api/global-parameters/{name}, PUT /api/permissions/{vhost}/{user},
+			PUT /api/topic-permissions/{vhost}/{user}, POST /api/vhosts/{vhost}/deletion/protection`,
 	},
 	Bounded: `POST /api/exchanges/{vhost}/{name}/publish, POST /api/queues/{vhost}/{name}/redrive,
-		PUT /api/vhost-limits/{vhost}/{name}, PUT /api/user-limits/{user}/{name}`,
+		PUT /api/vhost-limits/{vhost}/{name}, PUT /api/user-limits/{user}/{name}, PUT /api/cluster-name`,
 	Other: `POST /api/queues/{vhost}/{name}/get, POST /api/users/bulk-delete, PUT /api/feature-flags/{name}/enable,
-		POST /api/import-review, POST /api/import-review/{vhost}, POST /api/policy-preview/{vhost}`,
+		POST /api/import-review, POST /api/import-review/{vhost}, POST /api/policy-preview/{vhost},
+		PUT /api/parameters/{component}/{vhost}/{name}`,
 }
 
 // Registry classifies the routes of the schema registry.
 var Registry = Requests{
 	Creates: map[Kind]string{
-		Schemas: `POST subjects/{subject}/versions, PUT config, PUT config/{subject}, PUT mode, PUT mode/{subject},
-			PUT balsa/highest-id`,
+		Schemas: "POST subjects/{subject}/versions, PUT config/{subject}, PUT mode/{subject}",
 	},
+	Bounded: "PUT config, PUT mode, PUT balsa/highest-id",
 	Other: `POST subjects/{subject}, POST compatibility/subjects/{subject}/versions, POST balsa/adopt, POST /,
 		POST compatibility/subjects/{subject}/versions/{version}`,
+}
+
+// Operator classifies the routes of Balsa's own HTTP API. The console's actions use the other front ends.
+var Operator = Requests{
+	Creates: map[Kind]string{
+		Topics:     "POST /v1/restore, POST /v1/mirrors, POST /v1/mirror-reversal",
+		Parameters: "POST /v1/zeromq/keys",
+	},
+	Bounded: `POST /v1/join-tokens, POST /v1/mirror-verifications, POST /v1/mirrors/{name}/alter,
+		PUT /v1/revoked-certificates/{id}`,
+	Other: `POST /v1/remote/check, POST /v1/remote/marker, POST /v1/remote/take-over/{cluster}, POST /v1/recovery,
+		POST /v1/recovery/{topic}, POST /v1/recovery/{topic}/{partition}, POST /v1/rebuild/{topic}/{partition}/{node},
+		POST /v1/brokers/{node}/drain, POST /v1/brokers/{node}/decommission, POST /v1/closure, POST /v1/backups,
+		POST /v1/backups/{backup}/verify, POST /v1/restore/resume, POST /v1/zeromq/server-key,
+		POST /v1/broker-credentials, POST /v1/mirror-check, POST /v1/mirrors/{name}/pause,
+		POST /v1/mirrors/{name}/resume, POST /v1/mirrors/{name}/promote, POST /v1/mirrors/{name}/cancel,
+		POST /v1/mirrors/{name}/failover, POST /v1/mirrors/{name}/reverse, POST /v1/mirrors/{name}/reset`,
+}
+
+// namesIn returns the names in some lists.
+func namesIn(lists ...string) (names []string) {
+	for name := range strings.SplitSeq(strings.Join(lists, ","), ",") {
+		names = append(names, strings.TrimSpace(name))
+	}
+	return names
 }
 
 // Check fails the test for each request of a front end that is not classified exactly once.
@@ -144,8 +169,8 @@ func (r Requests) Check(t testing.TB, requests []string) {
 		lists = append(lists, list)
 	}
 	listed := map[string]int{}
-	for name := range strings.SplitSeq(strings.Join(lists, ","), ",") {
-		listed[strings.TrimSpace(name)]++
+	for _, name := range namesIn(lists...) {
+		listed[name]++
 	}
 
 	if len(requests) == 0 {

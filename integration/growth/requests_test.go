@@ -43,11 +43,24 @@ func TestEveryRegistryRouteIsClassified(t *testing.T) {
 	Registry.Check(t, names)
 }
 
-func TestEveryKindIsCreatedByATest(t *testing.T) {
-	for _, front := range []Requests{Kafka, AMQP, RocketMQ, Management, Registry} {
-		for kind := range front.Creates {
-			if creators[kind].create == nil {
-				t.Errorf("the kind %q has no creator, want one that the tests can repeat", kind)
+// notSent has the creating requests that need more than one plain broker, each with the reason why it is refused
+// all the same.
+var notSent = map[string]string{
+	"AlterPartitionAssignments": "TestShortMemoryOfAnotherBrokerRefusesMetadata sends it",
+	"ConsumerSendBack":          "it creates the retry topic as UpdateSubscriptionGroup does",
+	"POST /v1/restore":          "its commands are refused because meta.Image.Grows does not list them",
+	"POST /v1/mirrors":          "likewise",
+	"POST /v1/mirror-reversal":  "likewise",
+}
+
+func TestEveryCreatingRequestIsSentByATest(t *testing.T) {
+	for _, front := range []Requests{Kafka, AMQP, RocketMQ, Management, Registry, Operator} {
+		for kind, list := range front.Creates {
+			for _, request := range namesIn(list) {
+				_, sent := others[request]
+				if !sent && creators[kind].request != request && notSent[request] == "" {
+					t.Errorf("the request %q has no creator, want one that the tests can repeat", request)
+				}
 			}
 		}
 	}

@@ -3,12 +3,14 @@ package offsets
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/internal/retry"
 )
 
@@ -17,7 +19,9 @@ const attemptTime = 5 * time.Second
 
 var (
 	errKafkaGroup = errors.New("a group of Kafka clients has the same name, and has members")
-	errNoAnswer   = errors.New("the coordinator's response lacks the partition")
+	// errNoRoom is the reason of POLICY_VIOLATION, which a coordinator sends without one.
+	errNoRoom   = fmt.Errorf("the group's coordinator has its maximum of groups, or %w", memory.ErrShort)
+	errNoAnswer = errors.New("the coordinator's response lacks the partition")
 )
 
 // commit sends offsets to the group's coordinator.
@@ -48,8 +52,11 @@ func (s *Store) commit(name string, offsets map[meta.PartitionKey]int64) error {
 		}
 		return nil
 	})
-	if errors.Is(err, kerr.UnknownMemberID) {
+	switch {
+	case errors.Is(err, kerr.UnknownMemberID):
 		return errKafkaGroup
+	case errors.Is(err, kerr.PolicyViolation):
+		return errNoRoom
 	}
 	return err
 }
