@@ -354,7 +354,7 @@ func invalidConfig(err error) error {
 	return err
 }
 
-// AlterClientQuotas applies the changes one by one and returns an error for each, nil on success.
+// AlterClientQuotas applies changes of different entities, and returns an error for each, nil on success.
 func (ad *Admin) AlterClientQuotas(ctx context.Context, changes []meta.SetClientQuotas, validateOnly bool) []error {
 	img := ad.metadata.Image()
 	if validateOnly || img.Features.Epoch == 0 {

@@ -36,14 +36,17 @@ func testChangeUsersAndACLs(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, other := range nodes {
-			if img := other.Image(); img.Users.ByName.Get(user.Name) == nil || img.Users.Secret != nodes[0].Image().Users.Secret || img.ACLs.ByResource.Get(acl.ACLResource) == nil {
+			if img := other.Image(); img.Users.ByName.Get(user.Name) == nil ||
+				img.Users.Secret != nodes[0].Image().Users.Secret ||
+				img.ACLs.ByResource.Get(acl.ACLResource) == nil {
 				t.Errorf("broker %d does not know what broker %d has changed: %+v %+v", other.self, n.self, img.Users, img.ACLs)
 			}
 		}
 	}
 	user := sha256User("user0")
 	user.Credential = nil
-	if err := nodes[2].Admin.ChangeUsers(ctxFor(t), []meta.UserChange{user}); err != nil || nodes[0].Image().Users.ByName.Get("user0") != nil {
+	if err := nodes[2].Admin.ChangeUsers(ctxFor(t), []meta.UserChange{user}); err != nil ||
+		nodes[0].Image().Users.ByName.Get("user0") != nil {
 		t.Fatal(err, nodes[0].Image().Users)
 	}
 }

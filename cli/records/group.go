@@ -34,8 +34,8 @@ func GroupCommand() *cli.Command {
 func groupListCommand() *cli.Command {
 	return &cli.Command{
 		Name: "list", Aliases: []string{"ls"}, Usage: "list groups",
-		Description: `The state Unused selects the groups that still have offsets, but have had no member and no commit for
-offsets.retention.minutes.
+		Description: `The state Unused selects the groups that still have offsets, but have had no member and no
+commit for offsets.retention.minutes.
 
 Examples:
   balsa group list

@@ -1,6 +1,7 @@
 package records
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -59,46 +60,40 @@ func produceTopic(c *cli.Context, topic string) (producedTopic, error) {
 	} else {
 		configs, _ = adm.DescribeTopicConfigs(ctx, topic)
 	}
-	t.retentionMillis = retentionOf(configs)
-	for _, r := range configs {
-		for _, k := range r.Configs {
-			switch strings.TrimPrefix(k.Key, "log.") {
-			case "max.message.bytes", "message.max.bytes":
-				if n, err := strconv.ParseInt(k.MaybeValue(), 10, 32); err == nil {
-					t.maxBytes = int32(min(max(n, 1<<10), 1<<30))
-				}
-			case "message.timestamp.before.max.ms":
-				_, _ = fmt.Sscan(k.MaybeValue(), &t.pastMillis)
-			case "message.timestamp.after.max.ms":
-				_, _ = fmt.Sscan(k.MaybeValue(), &t.futureMillis)
-			case "message.timestamp.type":
-				t.appendTime = k.MaybeValue() == "LogAppendTime"
-			case "cleanup.policy":
-				t.compacted = strings.Contains(k.MaybeValue(), "compact")
-			case "confluent.key.schema.validation", "confluent.value.schema.validation":
-				if strings.EqualFold(k.MaybeValue(), "true") {
-					t.validates = append(t.validates, strings.Split(k.Key, ".")[1])
-				}
-			case "balsa.schema.registry":
-				t.holdsRegistry = strings.EqualFold(k.MaybeValue(), "true")
-			case config.MirrorName:
-				t.mirror = k.MaybeValue()
-			case "min.insync.replicas":
-				t.inSync = k.MaybeValue()
-			}
-		}
-	}
-	return t, nil
-}
-
-// retentionOf returns producedTopic.retentionMillis for the settings of a topic, or for those of a broker.
-func retentionOf(configs kadm.ResourceConfigs) int64 {
 	values := map[string]string{}
 	for _, r := range configs {
 		for _, k := range r.Configs {
 			values[strings.TrimPrefix(k.Key, "log.")] = k.MaybeValue()
 		}
 	}
+	t.adopt(values)
+	return t, nil
+}
+
+// adopt reads the settings of a topic, or those of a broker without their prefix "log.".
+func (t *producedTopic) adopt(values map[string]string) {
+	maxBytes := cmp.Or(values["max.message.bytes"], values["message.max.bytes"])
+	if n, err := strconv.ParseInt(maxBytes, 10, 32); err == nil {
+		t.maxBytes = int32(min(max(n, 1<<10), 1<<30))
+	}
+	_, _ = fmt.Sscan(values["message.timestamp.before.max.ms"], &t.pastMillis)
+	_, _ = fmt.Sscan(values["message.timestamp.after.max.ms"], &t.futureMillis)
+	t.appendTime = values["message.timestamp.type"] == "LogAppendTime"
+	t.compacted = strings.Contains(values["cleanup.policy"], "compact")
+	t.retentionMillis = retentionOf(values)
+
+	for _, part := range []string{"key", "value"} {
+		if strings.EqualFold(values["confluent."+part+".schema.validation"], "true") {
+			t.validates = append(t.validates, part)
+		}
+	}
+	t.holdsRegistry = strings.EqualFold(values["balsa.schema.registry"], "true")
+	t.mirror = values[config.MirrorName]
+	t.inSync = values["min.insync.replicas"]
+}
+
+// retentionOf returns producedTopic.retentionMillis for the values of adopt.
+func retentionOf(values map[string]string) int64 {
 	// A queue deletes no message for its age, and neither does a restored topic that is on hold.
 	hold, _ := config.HoldOf(values)
 	if !strings.Contains(values["cleanup.policy"], "delete") || values["balsa.queue"] != "" || hold != config.HoldNone {

@@ -158,7 +158,8 @@ func TestClientQuotas(t *testing.T) {
 	}
 	w.must(SetClientQuotas{Entity: ip, Set: map[string]*float64{QuotaConnectionRate: new(3.0)}})
 	w.must(SetClientQuotas{Entity: user, Set: map[string]*float64{QuotaProducerRate: nil}})
-	if got := maps.Collect(w.img.ClientQuotas.Values.All()); len(got) != 2 || !maps.Equal(got[user], map[string]float64{QuotaMutationRate: 0.5}) {
+	if got := maps.Collect(w.img.ClientQuotas.Values.All()); len(got) != 2 ||
+		!maps.Equal(got[user], map[string]float64{QuotaMutationRate: 0.5}) {
 		t.Error(got)
 	}
 	w.must(SetClientQuotas{Entity: user, Set: map[string]*float64{QuotaMutationRate: nil}})

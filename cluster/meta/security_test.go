@@ -19,11 +19,13 @@ func TestUsers(t *testing.T) {
 	w.must(create)
 	first := w.img.Users
 	w.must(SetUsers{Secret: "other", Changes: []UserChange{{"alice", ScramSHA256, sha256Credential("3")}, {"bob", ScramSHA256, nil}}})
-	if u := w.img.Users; u.Secret != "x" || u.ByName.Len() != 1 || u.ByName.Get("alice")[ScramSHA256].Salt != "3" || first.ByName.Get("alice")[ScramSHA256].Salt != "1" {
+	if u := w.img.Users; u.Secret != "x" || u.ByName.Len() != 1 || u.ByName.Get("alice")[ScramSHA256].Salt != "3" ||
+		first.ByName.Get("alice")[ScramSHA256].Salt != "1" {
 		t.Errorf("%+v, before %+v", u, first)
 	}
 	again, err := DecodeImage(EncodeImage(w.img))
-	if err != nil || !bytes.Equal(EncodeImage(again), EncodeImage(w.img)) || again.Users.ByName.Get("alice")[ScramSHA256].Salt != "3" {
+	if err != nil || !bytes.Equal(EncodeImage(again), EncodeImage(w.img)) ||
+		again.Users.ByName.Get("alice")[ScramSHA256].Salt != "3" {
 		t.Error(again, err)
 	}
 	w.must(SetUsers{Changes: []UserChange{{"alice", ScramSHA256, nil}}})

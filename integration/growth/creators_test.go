@@ -170,7 +170,8 @@ func (c *client) alterUsers(name string, remove bool) error {
 	var req kmsg.AlterUserSCRAMCredentialsRequest
 	for _, name := range batchOf(name) {
 		if remove {
-			req.Deletions = append(req.Deletions, kmsg.AlterUserSCRAMCredentialsRequestDeletion{Name: name, Mechanism: 1})
+			req.Deletions = append(req.Deletions,
+				kmsg.AlterUserSCRAMCredentialsRequestDeletion{Name: name, Mechanism: 1})
 			continue
 		}
 		req.Upsertions = append(req.Upsertions, kmsg.AlterUserSCRAMCredentialsRequestUpsertion{
@@ -296,7 +297,8 @@ var creators = map[Kind]creator{
 		request: "AlterConfigs",
 		create: func(c *client, name string) error {
 			return c.growSettings(name, func(topic, key, value string) error {
-				results, err := c.admin.AlterTopicConfigsState(c.ctx, []kadm.AlterConfig{{Name: key, Value: &value}}, topic)
+				results, err := c.admin.AlterTopicConfigsState(c.ctx,
+					[]kadm.AlterConfig{{Name: key, Value: &value}}, topic)
 				if err != nil {
 					return err
 				}

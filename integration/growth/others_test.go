@@ -72,7 +72,8 @@ func commitInTransaction(c *client, name string) error {
 		req.TransactionalID, req.Group = spareName, name
 		req.ProducerID, req.ProducerEpoch = p.ProducerID, p.ProducerEpoch
 		req.Topics = []kmsg.TxnOffsetCommitRequestTopic{{
-			Topic: baseTopic, TopicID: topics[baseTopic].ID, Partitions: make([]kmsg.TxnOffsetCommitRequestTopicPartition, 1),
+			Topic: baseTopic, TopicID: topics[baseTopic].ID,
+			Partitions: make([]kmsg.TxnOffsetCommitRequestTopicPartition, 1),
 		}}
 		resp, err := req.RequestWith(c.ctx, c.kafka)
 		if err != nil {

@@ -139,7 +139,8 @@ func TestShortMemoryOfAnotherBrokerRefusesMetadata(t *testing.T) {
 
 	// A replica can still move, but not to that broker.
 	moveTo := func(broker int32) error {
-		results, err := c.admin.AlterPartitionAssignments(c.ctx, kadm.AlterPartitionAssignmentsReq{baseTopic: {0: {broker}}})
+		results, err := c.admin.AlterPartitionAssignments(c.ctx,
+			kadm.AlterPartitionAssignmentsReq{baseTopic: {0: {broker}}})
 		return cmp.Or(err, refusal(results[baseTopic][0].Err, results[baseTopic][0].ErrMessage))
 	}
 	if err := moveTo(3); !exchanges.namesTheCause(err) {

@@ -72,7 +72,8 @@ func TestEpochsOfAnUnwrittenReplicaEndAsThoseOfALoadedOne(t *testing.T) {
 	u := startUnwritten(t)
 	ask := func() (answers [4]kadm.OffsetForLeaderEpoch) {
 		for i := range answers {
-			all, err := u.admin.OffsetForLeaderEpoch(u.ctx, kadm.OffsetForLeaderEpochRequest{baseTopic: {0: int32(i - 1)}})
+			all, err := u.admin.OffsetForLeaderEpoch(u.ctx,
+				kadm.OffsetForLeaderEpochRequest{baseTopic: {0: int32(i - 1)}})
 			testkit.Must(t, err)
 			answers[i] = all[baseTopic][0]
 		}

@@ -60,13 +60,17 @@ func (l *limited) connect() *raw {
 
 func (l *limited) quota(name string, bytesPerSecond float64) {
 	l.img(func(img *meta.Image) {
-		img.ClientQuotas = &meta.Quotas{Values: persistent.MapOf(map[meta.QuotaEntity]map[string]float64{{User: meta.QuotaName{Kind: meta.DefaultName}}: {name: bytesPerSecond}})}
+		img.ClientQuotas = &meta.Quotas{Values: persistent.MapOf(map[meta.QuotaEntity]map[string]float64{
+			{User: meta.QuotaName{Kind: meta.DefaultName}}: {name: bytesPerSecond},
+		})}
 	})
 }
 
 func (l *limited) password(password string) {
 	l.img(func(img *meta.Image) {
-		img.Users = &meta.Users{ByName: persistent.MapOf(map[string]meta.User{"guest": {meta.ScramSHA256: auth.NewCredential(meta.ScramSHA256, password)}})}
+		img.Users = &meta.Users{ByName: persistent.MapOf(map[string]meta.User{
+			"guest": {meta.ScramSHA256: auth.NewCredential(meta.ScramSHA256, password)},
+		})}
 	})
 }
 

@@ -28,7 +28,9 @@ func withUser(t testing.TB, settings map[string]string) (g *auth.Guard, remove f
 	}
 	var img atomic.Pointer[meta.Image]
 	with := meta.NewImage()
-	with.Users = &meta.Users{Secret: "secret", ByName: persistent.MapOf(map[string]meta.User{"alice": {meta.ScramSHA256: auth.NewCredential(meta.ScramSHA256, "right")}})}
+	with.Users = &meta.Users{Secret: "secret", ByName: persistent.MapOf(map[string]meta.User{
+		"alice": {meta.ScramSHA256: auth.NewCredential(meta.ScramSHA256, "right")},
+	})}
 	img.Store(with)
 	g = auth.New(auth.Options{Config: func() *config.Broker { return c }, Image: img.Load})
 	var changed atomic.Pointer[chan struct{}]

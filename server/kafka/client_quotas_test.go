@@ -74,7 +74,8 @@ func TestAlterClientQuotas(t *testing.T) {
 			t.Errorf("%v: %+v", value, got)
 		}
 	}
-	if got := alterQuotas(t, s, false, quotaEntry(user, meta.QuotaProducerRate, 0)); got[0].ErrorCode != 0 || n.img.ClientQuotas.Values.Len() != 1 {
+	if got := alterQuotas(t, s, false, quotaEntry(user, meta.QuotaProducerRate, 0)); got[0].ErrorCode != 0 ||
+		n.img.ClientQuotas.Values.Len() != 1 {
 		t.Errorf("%+v %v", got, n.img.ClientQuotas)
 	}
 	old := adminServer(t, newMetaNode(1), nil)

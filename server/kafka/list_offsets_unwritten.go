@@ -29,7 +29,8 @@ func (u *unwrittenAnswers[T]) confirm(ctx context.Context, s *Server, answer fun
 	for from := 0; from < len(u.keys); from += confirmsAtOnce {
 		keys := u.keys[from:min(from+confirmsAtOnce, len(u.keys))]
 		for i, err := range s.node.ConfirmUnwritten(ctx, keys) {
-			switch part := u.parts[from+i]; {
+			part := u.parts[from+i]
+			switch {
 			case !s.node.Unwritten(keys[i].Topic, keys[i].Partition):
 				left = append(left, part)
 			case err == nil:

@@ -100,7 +100,8 @@ func deletePlainOnly(users *meta.Users, changes []meta.UserChange) {
 		return
 	}
 	for i, c := range changes {
-		if _, plainOnly := users.ByName.Get(c.Name)[meta.PlainOnly]; plainOnly && c.Credential == nil && c.Check() == nil {
+		_, plainOnly := users.ByName.Get(c.Name)[meta.PlainOnly]
+		if plainOnly && c.Credential == nil && c.Check() == nil {
 			changes[i].Mechanism = meta.PlainOnly
 		}
 	}

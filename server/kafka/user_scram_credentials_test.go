@@ -50,7 +50,8 @@ func TestAlterUserScramCredentials(t *testing.T) {
 	if err != nil || len(described) != 2 || len(described["alice"].CredInfos) != 2 || described["bob"].CredInfos[0].Iterations != meta.MinIterations {
 		t.Errorf("%+v, %v", described, err)
 	}
-	if _, err := adm.AlterUserSCRAMs(t.Context(), []kadm.DeleteSCRAM{{User: "bob", Mechanism: kadm.ScramSha256}}, nil); err != nil || n.Image().Users.ByName.Get("bob") != nil {
+	if _, err := adm.AlterUserSCRAMs(t.Context(), []kadm.DeleteSCRAM{{User: "bob", Mechanism: kadm.ScramSha256}},
+		nil); err != nil || n.Image().Users.ByName.Get("bob") != nil {
 		t.Error(err, n.Image().Users)
 	}
 	if described, err = adm.DescribeUserSCRAMs(t.Context(), "bob", "alice"); err != nil || !errors.Is(described["bob"].Err, kerr.ResourceNotFound) || described["alice"].Err != nil {

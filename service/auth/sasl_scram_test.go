@@ -26,7 +26,9 @@ func TestScramOfLibrdkafka(t *testing.T) {
 		strings.Replace(last, "AA0=", "AA0", 1):      errMalformed,
 		"":                                           errMalformed, ",p=": errMalformed, "c=biws,p=AAAA": errMalformed,
 	} {
-		users := &meta.Users{ByName: persistent.MapOf(map[string]meta.User{"alice": {meta.ScramSHA256: credentialOf(meta.ScramSHA256, "right", string(salt), 4096)}})}
+		users := &meta.Users{ByName: persistent.MapOf(map[string]meta.User{
+			"alice": {meta.ScramSHA256: credentialOf(meta.ScramSHA256, "right", string(salt), 4096)},
+		})}
 		talk := newScramExchange(meta.ScramSHA256, users, func() string { return "P13WkRuDhkRlHpeBmjFq9oM+otOxNyoV" })
 		if _, done, err := talk.step("n,,n=alice,r=" + nonce); done || err != nil {
 			t.Fatal(done, err)
@@ -41,7 +43,9 @@ func TestScramOfLibrdkafka(t *testing.T) {
 func TestScramAgreesWithItsClient(t *testing.T) {
 	for mechanism, hash := range hashes {
 		for _, name := range []string{"alice", "a=b,c", "Zoë"} {
-			users := &meta.Users{ByName: persistent.MapOf(map[string]meta.User{name: {mechanism: NewCredential(mechanism, "päss,=")}})}
+			users := &meta.Users{ByName: persistent.MapOf(map[string]meta.User{
+				name: {mechanism: NewCredential(mechanism, "päss,=")},
+			})}
 			client, err := hash.NewClientUnprepped(name, "päss,=", "")
 			if err != nil {
 				t.Fatal(err)

@@ -56,7 +56,9 @@ func inWorld(t *testing.T, test func(*world)) {
 // limit gives every user one quota.
 func (w *world) limit(name string, rate float64) {
 	img, everyUser := meta.NewImage(), meta.QuotaEntity{User: meta.QuotaName{Kind: meta.DefaultName}}
-	img.ClientQuotas = &meta.Quotas{Values: persistent.MapOf(map[meta.QuotaEntity]map[string]float64{everyUser: {name: rate}})}
+	img.ClientQuotas = &meta.Quotas{Values: persistent.MapOf(map[meta.QuotaEntity]map[string]float64{
+		everyUser: {name: rate},
+	})}
 	w.quotas.Store(img)
 }
 

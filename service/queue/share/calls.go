@@ -169,9 +169,18 @@ func (s *Service) serveOffsets(ctx context.Context, _ int32, payload []byte) ([]
 	offsets := make([]GroupOffsets, len(keys))
 	var g errgroup.Group
 	g.SetLimit(atOnce)
+	mayRead := map[meta.TopicID]func() bool{}
 	for i, k := range keys {
+		// A group without a grant for one partition, such as a deleted group, has none for the whole topic.
+		if mayRead[k.Topic] == nil {
+			mayRead[k.Topic] = sync.OnceValue(func() bool {
+				grant, err := s.askGrant(ctx, group, k)
+				return err != nil || grant.ID != 0
+			})
+		}
+		mayRead := mayRead[k.Topic]
 		g.Go(func() error {
-			if st, ok := s.unwrittenOffsets(ctx, group, k); ok {
+			if st, ok := s.unwrittenOffsets(ctx, group, k, mayRead); ok {
 				offsets[i] = st
 			} else if l, err := s.lead(k); err != nil {
 				offsets[i] = failedOffsets(err)
@@ -191,7 +200,9 @@ func (s *Service) serveOffsets(ctx context.Context, _ int32, payload []byte) ([]
 
 // unwrittenOffsets answers for a replica that was never written, and so has no ledger, without loading it. It returns
 // false if the replica must answer, as it must to store an explicit start offset.
-func (s *Service) unwrittenOffsets(ctx context.Context, group string, key meta.PartitionKey) (GroupOffsets, bool) {
+func (s *Service) unwrittenOffsets(
+	ctx context.Context, group string, key meta.PartitionKey, mayRead func() bool,
+) (GroupOffsets, bool) {
 	if t := s.node.Image().TopicByID(key.Topic); t == nil || t.HasLedger() {
 		return GroupOffsets{}, false
 	}
@@ -199,12 +210,14 @@ func (s *Service) unwrittenOffsets(ctx context.Context, group string, key meta.P
 		return failedOffsets(ErrNotLeader), s.node.Unwritten(key.Topic, key.Partition)
 	}
 
-	grant, err := s.askGrant(ctx, group, key)
-	if err != nil {
-		return failedOffsets(err), true
-	}
-	if grant.ID != 0 && grant.Start >= 0 {
-		return GroupOffsets{}, false
+	if mayRead() {
+		grant, err := s.askGrant(ctx, group, key)
+		if err != nil {
+			return failedOffsets(err), true
+		}
+		if grant.ID != 0 && grant.Start >= 0 {
+			return GroupOffsets{}, false
+		}
 	}
 
 	st := GroupOffsets{Start: -1, Lag: -1, Epoch: partition.UnwrittenEpoch}
