@@ -1,10 +1,14 @@
 package admin
 
 import (
+	"bytes"
+	"encoding/json"
 	"strings"
 	"testing"
 
+	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/integration/growth"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 func TestEveryRouteSaysWhatStateItAdds(t *testing.T) {
@@ -15,4 +19,24 @@ func TestEveryRouteSaysWhatStateItAdds(t *testing.T) {
 		}
 	}
 	growth.Operator.Check(t, patterns)
+}
+
+func TestLargeMetadataIsSentInPieces(t *testing.T) {
+	topic := api.TopicDefinition{Name: "t", Configs: map[string]string{"a": strings.Repeat("x", maxIndented/3)}}
+	for _, topics := range []int{0, 2, 3, 10} {
+		m := &api.MetadataStatus{ClusterID: "c"}
+		for range topics {
+			m.Topics = append(m.Topics, topic)
+		}
+		want, err := json.Marshal(m)
+		testkit.Must(t, err)
+
+		var sent bytes.Buffer
+		rest, whole, err := marshalOrSend(&sent, m)
+		testkit.Must(t, err)
+		if whole != (sent.Len() == 0) || len(rest) > maxIndented || !bytes.Equal(append(sent.Bytes(), rest...), want) {
+			t.Errorf("%d topics gave %d sent bytes, a rest of %d, and whole %v; want the %d of json.Marshal, with a "+
+				"small rest", topics, sent.Len(), len(rest), whole, len(want))
+		}
+	}
 }

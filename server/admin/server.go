@@ -371,8 +371,9 @@ func (s *Server) json(get func(url.Values) (any, error)) http.Handler {
 			writeText(w, http.StatusBadRequest, err.Error()+"\n")
 			return
 		}
-		body, err := json.Marshal(value)
-		if err == nil && len(body) <= maxIndented {
+		w.Header().Set("Content-Type", "application/json")
+		body, whole, err := marshalOrSend(w, value)
+		if err == nil && whole && len(body) <= maxIndented {
 			var indented bytes.Buffer
 			err = json.Indent(&indented, body, "", "  ")
 			body = indented.Bytes()
@@ -382,7 +383,6 @@ func (s *Server) json(get func(url.Values) (any, error)) http.Handler {
 			writeText(w, http.StatusInternalServerError, "cannot encode the status\n")
 			return
 		}
-		w.Header().Set("Content-Type", "application/json")
 		_, _ = w.Write(append(body, '\n'))
 	})
 }
