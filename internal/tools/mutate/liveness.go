@@ -44,7 +44,7 @@ var ofLiveness = []removal{
 	},
 	{
 		24, "a controller that hears nobody fences nobody", "cluster",
-		"|| !f.mayJudge() {", "{",
+		"state.Sick() && f.mayJudge()", "state.Sick()",
 		"integration/simulation", "TestRule24SickControllerFencesNobody",
 	},
 	{

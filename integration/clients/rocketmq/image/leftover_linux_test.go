@@ -1,7 +1,7 @@
 package image
 
 import (
-	"errors"
+	"fmt"
 	"strings"
 	"testing"
 
@@ -21,27 +21,28 @@ func TestNewBrokersNameALeftoverBroker(t *testing.T) {
 	// The first three get empty volumes, and keep their names.
 	leftover := containers["broker-4"]
 	delete(containers, "broker-4")
-	for _, c := range containers {
-		c.remove()
-	}
-	for name, c := range containers {
-		c.shell(t, `find "$1" -mindepth 1 -delete`, c.root+e.volume)
-		c.run(t, services[name].args)
-	}
-	for _, c := range containers {
-		testkit.UntilOK(t, "the new broker names the remedy", func() error {
-			err := c.health()
-			if err == nil {
-				return errors.New("it is healthy")
-			}
-			if !strings.Contains(err.Error(), "remembered by brokers [4]; to start a new one instead, stop them") {
-				return err
-			}
-			return nil
-		})
+	startAfresh := func(names ...string) {
+		for _, c := range containers {
+			c.remove()
+			c.shell(t, `find "$1" -mindepth 1 -delete`, c.root+e.volume)
+		}
+		for _, name := range names {
+			containers[name].run(t, services[name].args)
+		}
 	}
 
+	// All three could bootstrap a cluster before broker 4 has found them.
+	startAfresh("broker-1", "broker-2")
+	testkit.UntilOK(t, "a new broker names the remedy", func() error {
+		const remedy = "remembered by brokers [4]; to start a new one instead, stop them"
+		if answer := fmt.Sprint(containers["broker-1"].health()); !strings.Contains(answer, remedy) {
+			return fmt.Errorf("the health check says %s, want %q", answer, remedy)
+		}
+		return nil
+	})
+
 	leftover.remove()
+	startAfresh("broker-1", "broker-2", "broker-3")
 	for _, c := range containers {
 		testkit.UntilOK(t, "the new cluster is healthy", c.health)
 	}
