@@ -91,42 +91,6 @@ func TestLengthLimitBoundsTheDeadLettersThatWaitInATemporaryQueue(t *testing.T) 
 	}
 }
 
-func TestOnlyAnEmptyDerivedQueueEndsWithItsOrigin(t *testing.T) {
-	testbed.Simulate(t, func(t *testing.T) {
-		s := OneBroker(t, meta.BalsaLevel)
-		stays := map[string]bool{"empty": false, "full": true, "consumed": true, "bound": true, "again": true}
-		for name := range stays {
-			DeclareQueues(t, s, name)
-			_, err := s.Ensure("/", "%DLQ%"+name, nil)
-			testkit.Must(t, err)
-		}
-		DeclareDurable(t, s, "stream", StreamType)
-		DeclareQueues(t, s, "%FAILED%stream", "%DLQ%future")
-		PublishBodies(t, s, "%DLQ%full", "", "m")
-		SubscribeAs(t.Context(), t, s, Consume{Queue: "%DLQ%consumed", Prefetch: 1})
-		BindAll(t, s, "amq.fanout", "%DLQ%bound")
-		time.Sleep(5 * time.Second)
-
-		for _, name := range []string{"empty", "full", "consumed", "bound", "stream", "again"} {
-			_, err := s.DeleteQueue(t.Context(), "/", name, "", false, false)
-			testkit.Must(t, err)
-		}
-		DeclareQueues(t, s, "again")
-		time.Sleep(time.Minute)
-
-		stays["future"] = true
-		for name, want := range stays {
-			if got := s.Node.Image().Queue("/", "%DLQ%"+name) != nil; got != want {
-				t.Errorf("the dead-letter queue of %s exists: %v, want %v", name, got, want)
-			}
-		}
-		if s.Node.Image().Queue("/", "%FAILED%stream") != nil {
-			t.Error("the empty %FAILED% queue has outlasted its stream")
-		}
-		WantText(t, string(GetOne(t, s, "%DLQ%full", Acked).Message.Body), "m")
-	})
-}
-
 // A derived queue is never refused, but it keeps its place when its origin is deleted, so their number is bounded.
 func TestDerivedQueueCountsAgainstMaxQueues(t *testing.T) {
 	testbed.Simulate(t, func(t *testing.T) {

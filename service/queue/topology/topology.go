@@ -32,11 +32,8 @@ func New(c *rpc.Client) *Topology {
 	return &Topology{Host: c.Host, rpc: c, owners: newOwners()}
 }
 
-// Start begins to delete the temporary queues whose owners are gone, and the empty derived queues of deleted ones.
-func (s *Topology) Start() {
-	s.Go(s.watchOrphans)
-	s.Go(s.watchLeftovers)
-}
+// Start begins to delete the temporary queues whose owners are gone.
+func (s *Topology) Start() { s.Go(s.watchOrphans) }
 
 // Lookup returns the topic of a queue or stream. It refuses an exclusive queue unless the argument `owner` identifies
 // the connection that owns the queue.
