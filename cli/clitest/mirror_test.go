@@ -86,7 +86,7 @@ func TestMirrorIsCreatedVerifiedAndFailsOver(t *testing.T) {
 
 	c.fails("mirror failover old --yes --topics=", base.ExitUsage, "empty")
 	c.must("mirror failover old --dry-run", "2 topics (orders, payments) would be promoted", "may be missing",
-		"its topics are closed")
+		"its topics and queues are closed")
 	if code, _, _ := c.run("mirror failover old"); code != base.ExitUsage {
 		t.Errorf("a failover without --yes: exit code %d", code)
 	}
