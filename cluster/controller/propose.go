@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -184,11 +185,11 @@ func (c *Controller) applyHere(ctx context.Context, cmd meta.Command, entry []by
 		return c.applySequence(ctx, sequence, entry)
 	}
 	refused, done := c.screen([]meta.Command{cmd})
-	if refused[0] != nil {
-		done()
-		return answer{leader: -1, version: c.Image().Version, refused: refused[0]}, nil
+	if accepted := slices.Contains(refused, nil); accepted {
+		return c.apply(ctx, entry, done)
 	}
-	return c.apply(ctx, entry, done)
+	done()
+	return answer{leader: -1, version: c.Image().Version, refused: refused[0]}, nil
 }
 
 // notifying is a future that calls done when it has ended, even if its proposal has stopped waiting for it.

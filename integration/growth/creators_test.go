@@ -107,7 +107,7 @@ func (c *client) createTopic(name string, partitions int32) error {
 
 func deleteTopic(c *client, name string) error {
 	_, err := c.admin.DeleteTopic(c.ctx, name)
-	if errors.Is(err, kerr.UnknownTopicOrPartition) { // growSettings has used the spare topic
+	if errors.Is(err, kerr.UnknownTopicOrPartition) { // the creator has used the spare topic
 		return nil
 	}
 	return err
@@ -288,10 +288,14 @@ var creators = map[Kind]creator{
 	},
 	Partitions: {
 		request: "CreatePartitions",
-		create: func(c *client, _ string) error {
-			r, err := c.admin.CreatePartitions(c.ctx, int(c.width), baseTopic)
-			return cmp.Or(err, refusal(r[baseTopic].Err, r[baseTopic].ErrMessage))
+		create: func(c *client, name string) error {
+			if c.createTopic(name, 1) != nil {
+				name = spareTopic
+			}
+			r, err := c.admin.CreatePartitions(c.ctx, 5*int(c.width), name)
+			return cmp.Or(err, refusal(r[name].Err, r[name].ErrMessage))
 		},
+		remove: deleteTopic,
 	},
 	TopicSettings: {
 		request: "AlterConfigs",

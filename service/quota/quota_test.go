@@ -71,12 +71,14 @@ func TestQuotaPrecedence(t *testing.T) {
 		}
 		// One that has other keys only does not count, nor a 0, which older versions stored.
 		set[entity(o.user, o.client)] = map[string]float64{meta.QuotaConsumerRate: 1, meta.QuotaProducerRate: 0}
+		q = quotasOf(newHandClock(), set)
 	}
 	if _, _, ok := q.limit(meta.QuotaProducerRate, "u", "c"); ok {
 		t.Error("there is no quota left")
 	}
 	// Two clients of a default have one each.
 	set[entity("", "*")] = map[string]float64{meta.QuotaProducerRate: 1}
+	q = quotasOf(newHandClock(), set)
 	_, a, _ := q.limit(meta.QuotaProducerRate, "u", "a")
 	_, b, _ := q.limit(meta.QuotaProducerRate, "u", "b")
 	if a == b {
