@@ -2,8 +2,6 @@ package admin
 
 import (
 	"bytes"
-	"encoding/json"
-	"io"
 	"maps"
 	"net/http"
 	"runtime/pprof"
@@ -66,35 +64,4 @@ func Metadata(n Node) *api.MetadataStatus {
 		out.Topics = append(out.Topics, d)
 	}
 	return out
-}
-
-// marshalOrSend is json.Marshal, except for the metadata, which can be as large as the broker's state. Of that it sends
-// all but the last piece to w. The result whole is false if it has sent anything.
-func marshalOrSend(w io.Writer, value any) (rest []byte, whole bool, err error) {
-	m, ok := value.(*api.MetadataStatus)
-	if !ok || len(m.Topics) == 0 {
-		rest, err = json.Marshal(value)
-		return rest, true, err
-	}
-
-	// The topics are the last field.
-	const end = "]}"
-	head := *m
-	head.Topics = []api.TopicDefinition{}
-	if rest, err = json.Marshal(head); err != nil {
-		return nil, true, err
-	}
-	rest, whole = bytes.TrimSuffix(rest, []byte(end)), true
-
-	for i := range m.Topics {
-		if i > 0 {
-			rest = append(rest, ',')
-		}
-		topic, _ := json.Marshal(&m.Topics[i]) // cannot fail for strings and numbers
-		if rest = append(rest, topic...); len(rest) > maxIndented {
-			_, _ = w.Write(rest) // fails only if the client has disconnected
-			rest, whole = rest[:0], false
-		}
-	}
-	return append(rest, end...), whole, nil
 }

@@ -21,10 +21,14 @@ func TestEveryRouteSaysWhatStateItAdds(t *testing.T) {
 	growth.Operator.Check(t, patterns)
 }
 
-func TestLargeMetadataIsSentInPieces(t *testing.T) {
+func TestLargeStatusIsSentInPieces(t *testing.T) {
 	topic := api.TopicDefinition{Name: "t", Configs: map[string]string{"a": strings.Repeat("x", maxIndented/3)}}
-	for _, topics := range []int{0, 2, 3, 10} {
-		m := &api.MetadataStatus{ClusterID: "c"}
+	for _, topics := range []int{0, 1, 2, 3, 10} {
+		m := &struct {
+			Short  []api.PartitionDefinition
+			Topics []api.TopicDefinition `json:"topics,omitempty"`
+			After  string
+		}{Short: make([]api.PartitionDefinition, 1), After: "end"}
 		for range topics {
 			m.Topics = append(m.Topics, topic)
 		}
