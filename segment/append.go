@@ -2,23 +2,12 @@ package segment
 
 import (
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"math"
 	"math/rand/v2"
-	"os"
 	"sync"
 
-	"github.com/balsa-broker/balsa/internal/vfs"
 	"github.com/balsa-broker/balsa/protocol/record"
-)
-
-const (
-	minChunk = 64 << 10 // the first preallocation; later ones double
-	maxChunk = 16 << 20
-	// maxUnsynced limits how many bytes a write leaves unsynced under Config.Fsync. A torn write is therefore never
-	// longer. After a power loss, a valid frame at a greater distance after an invalid frame proves corruption.
-	maxUnsynced = 16 << 20
 )
 
 // plan holds the buffers that Append reuses.
@@ -201,20 +190,8 @@ func (l *Log) openActive(firstIndex uint64) error {
 	if s == nil {
 		return l.create(firstIndex)
 	}
-	if l.file == nil {
-		f, err := s.pin(l.o.FS)
-		if err != nil {
-			return err
-		}
-		size, err := f.Size()
-		if err == nil {
-			err = s.checkSize(size)
-		}
-		if err != nil {
-			s.unpin()
-			return err
-		}
-		l.file, l.allocated = f, size
+	if err := l.file.open(s); err != nil {
+		return err
 	}
 	if l.idx.s != s {
 		return l.takeIndex(s)
@@ -229,18 +206,11 @@ func (l *Log) create(firstIndex uint64) error {
 		baseOffset: l.nextOffset, firstIndex: firstIndex, prevTerm: l.lastTerm(), id: rand.Uint64(), created: now,
 		nextOffset: l.nextOffset, nextIndex: firstIndex, maxTS: -1, maxTSOffset: -1,
 	}}
-	f, err := l.o.FS.OpenFile(s.logPath(), os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o644)
-	if err != nil {
+	s.headerSize = int64(len(l.header(s)))
+	if err := l.file.create(s); err != nil {
 		return err
 	}
-	if err := l.o.FS.SyncDir(l.o.Dir); err != nil {
-		f.Close()
-		// Do not retry: a second sync could succeed although the directory entry is lost.
-		return l.fail("sync the directory", err)
-	}
-	s.file, s.refs = f, 1
-	s.headerSize = int64(len(l.header(s)))
-	l.file, l.allocated = f, 0
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.idx = indexWriter{s: s, lastPos: s.headerSize}
@@ -267,6 +237,8 @@ func (l *Log) write(cfg Config, entries []NewEntry, total int64, beforeSync func
 	p := plans.Get().(*plan)
 	defer p.release()
 	p.own = p.own[:0]
+
+	// A segment gets its header with its first entries.
 	if at == 0 {
 		l.mu.Lock()
 		s.firstIndex, s.nextIndex = entries[0].Index, entries[0].Index
@@ -277,6 +249,8 @@ func (l *Log) write(cfg Config, entries []NewEntry, total int64, beforeSync func
 		p.bufs = append(p.bufs, p.own)
 		total += int64(len(h))
 	}
+
+	// A batch is written from the caller's buffer. Any other entry is encoded as a reserved frame.
 	offset := s.nextOffset
 	for i := range entries {
 		e := &entries[i]
@@ -295,72 +269,11 @@ func (l *Log) write(cfg Config, entries []NewEntry, total int64, beforeSync func
 		}
 		p.bufs = append(p.bufs, p.own[n:]) // the slice stays valid if p.own is reallocated
 	}
-	if err := l.reserve(cfg, at, total); err != nil {
+
+	// Readers see the entries only after the write, and with Config.Fsync only after the sync.
+	if err := l.file.write(cfg, p, total, len(entries), beforeSync); err != nil {
 		return err
-	}
-	for pos, bufs := at, p.bufs; len(bufs) > 0; {
-		n, size := 1, int64(len(bufs[0]))
-		for n < len(bufs) && (!cfg.Fsync || size+int64(len(bufs[n])) <= maxUnsynced) {
-			size += int64(len(bufs[n]))
-			n++
-		}
-		p.part = append(p.part[:0], bufs[:n]...)
-		if _, err := vfs.WriteBuffers(l.file, p.part, pos); err != nil {
-			return l.undo(at, err)
-		}
-		if beforeSync != nil && size == total {
-			beforeSync(bufs[len(bufs)-len(entries):])
-		}
-		if cfg.Fsync {
-			if err := l.o.Sync.syncAppend(l, pos, bufs[:n], int(size), size == total); err != nil {
-				return l.fail("sync", err)
-			}
-		}
-		pos += size
-		bufs = bufs[n:]
 	}
 	l.publish(cfg, s, entries, at+total)
 	return nil
-}
-
-// reserve preallocates space for n bytes at the given position. The preallocated chunks grow with the segment. They
-// extend past Config.SegmentBytes only as far as the append requires.
-func (l *Log) reserve(cfg Config, at, n int64) error {
-	need := at + n
-	if need <= l.allocated {
-		return nil
-	}
-	chunk := min(max(l.allocated, minChunk), maxChunk)
-	if cfg.DiskTight {
-		chunk = minChunk
-	}
-	if cfg.Idle {
-		chunk = 0
-	}
-	to := max(min(l.allocated+chunk, cfg.SegmentBytes), need)
-	err := l.file.Allocate(l.allocated, to-l.allocated)
-	if err != nil && to > need { // a nearly full disk may still have room for the append alone
-		to = need
-		err = l.file.Allocate(l.allocated, to-l.allocated)
-	}
-	if err != nil {
-		return l.undo(at, err)
-	}
-	l.allocated = to
-	return nil
-}
-
-// undo rolls back a failed write. The log stays usable only if the disk was full and the rollback succeeds.
-func (l *Log) undo(at int64, err error) error {
-	if !isFull(err) {
-		return l.fail("write", err)
-	}
-	if terr := l.file.Truncate(at); terr != nil {
-		return l.fail("write", errors.Join(err, terr))
-	}
-	if serr := l.o.Sync.Sync(Append{File: l.file, Pos: at}); serr != nil {
-		return l.fail("write", errors.Join(err, serr))
-	}
-	l.allocated = at
-	return fmt.Errorf("segment: append: %w", err)
 }

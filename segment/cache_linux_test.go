@@ -19,7 +19,7 @@ func cachedLog(t *testing.T) *Log {
 	testkit.Must(t, err)
 	t.Cleanup(l.Abandon)
 	testkit.Must(t, l.Append([]NewEntry{{Index: 1, Term: 1, Type: Noop}}))
-	if vfs.Uncache(l.file, 0, 1<<20); !vfs.Uncached(l.file, 0) {
+	if vfs.Uncache(l.file.f, 0, 1<<20); !vfs.Uncached(l.file.f, 0) {
 		t.Skip("the temporary directory ignores advice about the page cache")
 	}
 	var entries []NewEntry
@@ -51,7 +51,7 @@ func dropped(l *Log, pos int64) bool {
 func TestUnreadEntriesLeaveThePageCache(t *testing.T) {
 	l := cachedLog(t)
 	l.Uncache(17)
-	if !vfs.Uncached(l.file, 3<<20) || dropped(l, 9<<20) {
+	if !vfs.Uncached(l.file.f, 3<<20) || dropped(l, 9<<20) {
 		t.Fatal("not exactly the first 8 MiB were dropped")
 	}
 	consume(t, l, 0, 1)
@@ -63,7 +63,7 @@ func TestUnreadEntriesLeaveThePageCache(t *testing.T) {
 func TestRule11UncachedEntriesAreVerifiedAgain(t *testing.T) {
 	l := cachedLog(t)
 	l.Uncache(17)
-	_, err := l.file.WriteAt([]byte{1}, cacheTestBatch/2)
+	_, err := l.file.f.WriteAt([]byte{1}, cacheTestBatch/2)
 	testkit.Must(t, err)
 	if _, err := l.ReadOffsets(0, 1, 1, true); !errors.Is(err, ErrCorrupt) {
 		t.Fatalf("a batch that the disk has changed was read with %v", err)
@@ -75,7 +75,7 @@ func TestOnlyAReaderOfTheDiskDropsWhatItHasRead(t *testing.T) {
 	if consume(t, l, 0, 48); dropped(l, 3<<20) {
 		t.Fatal("a cached backlog was dropped")
 	}
-	vfs.Uncache(l.file, 12<<20, 32<<20)
+	vfs.Uncache(l.file.f, 12<<20, 32<<20)
 	if consume(t, l, 0, 16); !dropped(l, 5<<20) || dropped(l, 7<<20) {
 		t.Fatal("not exactly the bytes well behind the reader were dropped")
 	}

@@ -3,37 +3,28 @@ package segment
 import (
 	"cmp"
 	"fmt"
-	"log/slog"
-	"os"
-	"path/filepath"
 	"sort"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/balsa-broker/balsa/internal/iolock"
-	"github.com/balsa-broker/balsa/internal/loglevel"
-	"github.com/balsa-broker/balsa/internal/vfs"
 )
 
 // Log is the log of one partition replica. It is safe for concurrent use. Append, TruncateSuffix, AdvanceStart, Reset,
 // Roll and Close are serialized, and do not block readers.
 type Log struct {
-	o    Options
-	rec  Recovery
-	name string // its name in the journal; empty if it is not journaled
+	env
+	rec Recovery
 
 	// wmu serializes the writers, and guards the following fields up to and including the field distrusted.
 	wmu       iolock.Mutex
-	file      vfs.File // the pinned file of the active segment; nil until the first append
-	allocated int64    // size of the active file, including preallocated space
+	file      activeFile
 	idx       indexWriter
 	persisted persisted
 	onRoll    func(baseIndex uint64)
 	flushing  bool // a background flush has been started
 	closed    bool
-	failed    error
-	broken    atomic.Bool // l.failed is set, or is about to be set
 	// distrusted means that Open found the file that l.distrust creates: a write or sync has failed since the machine
 	// booted.
 	distrusted bool
@@ -79,39 +70,13 @@ type persisted struct {
 	boot     string
 }
 
-// withDefaults fills in the unset options.
-func (o Options) withDefaults() Options {
-	if o.FS == nil {
-		o.FS = vfs.OS()
-	}
-	if o.Sync == nil {
-		o.Sync = NewSyncer(0)
-	}
-	o.Logger = loglevel.For(cmp.Or(o.Logger, slog.Default()), loglevel.Storage)
-	if o.Now == nil {
-		o.Now = time.Now
-	}
-	if o.Config == nil {
-		o.Config = func() Config { return Config{Fsync: true} }
-	}
-	o.BootID = cmp.Or(o.BootID, bootID())
-	return o
-}
-
-// config returns the current settings with Kafka's defaults filled in.
-func (l *Log) config() Config {
-	c := l.o.Config()
-	if c.SegmentBytes <= 0 {
-		c.SegmentBytes = 1 << 30
-	}
-	if c.SegmentAge <= 0 {
-		c.SegmentAge = 7 * 24 * time.Hour
-	}
-	if c.IndexIntervalBytes <= 0 {
-		c.IndexIntervalBytes = 4096
-	}
-	c.FileDeleteDelay = max(c.FileDeleteDelay, 0)
-	return c
+// newLog returns an empty log whose parts are connected. It does no I/O.
+func newLog(o Options) *Log {
+	l := &Log{env: env{o: o.withDefaults()}}
+	l.name = l.journalName()
+	l.file = activeFile{env: &l.env, log: l}
+	l.noCommands.Store(o.ManyCommands)
+	return l
 }
 
 // active returns the last segment, or nil. wmu or mu must be held.
@@ -134,33 +99,6 @@ func (l *Log) usable() error {
 	}
 	return nil
 }
-
-// fail makes the log reject all further writes (safety rule 8), and returns the error for the caller.
-func (l *Log) fail(what string, err error) error {
-	l.broken.Store(true)
-	if l.failed == nil {
-		l.failed = fmt.Errorf("%s: %w", what, err)
-		l.distrust()
-		l.o.Logger.Error("log accepts no more appends", "dir", l.o.Dir, "doing", what, "error", err)
-	}
-	return fmt.Errorf("%w: %w", ErrFailed, l.failed)
-}
-
-// distrust creates a file that warns the next Open of a failed write or sync. After such a failure, the page cache may
-// show entries as written although they never reached the disk (safety rule 8). Open then rewrites everything that is
-// not known to be durable. The file need not be durable, because a reboot clears the page cache. If the file cannot be
-// created, other writes are unlikely to succeed either.
-func (l *Log) distrust() {
-	f, err := l.o.FS.OpenFile(l.distrustPath(), os.O_RDWR|os.O_CREATE, 0o644)
-	if err == nil {
-		err = f.Close()
-	}
-	if err != nil {
-		l.o.Logger.Error("cannot record that the log failed", "dir", l.o.Dir, "error", err)
-	}
-}
-
-func (l *Log) distrustPath() string { return filepath.Join(l.o.Dir, "distrust") }
 
 // FirstIndex returns the index of the first entry. It is 0 if the log never had an entry, and LastIndex+1 if all
 // entries were deleted.

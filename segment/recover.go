@@ -18,9 +18,7 @@ import (
 // index marks as durable, and verifies the rest. A torn write at the end of the last segment is truncated. Any other
 // invalid data gives ErrCorrupt (rule 12).
 func Open(o Options) (*Log, error) {
-	o = o.withDefaults()
-	l := &Log{o: o}
-	l.noCommands.Store(o.ManyCommands)
+	l := newLog(o)
 	if err := l.open(); err != nil {
 		if l.idx.f != nil {
 			_ = l.idx.f.Close()
@@ -102,29 +100,10 @@ func (l *Log) open() error {
 // restoreJournaled replays the log's journal records, which its files may lack after a failure in this process. The
 // records of an earlier process were replayed by OpenJournal.
 func (l *Log) restoreJournaled() error {
-	l.name = l.journalName()
 	if l.name == "" {
 		return nil
 	}
 	return l.o.Sync.journal.restore(l.name)
-}
-
-// journalName returns the log's name in the journal, or "" if there is no journal or the log lies outside its root.
-func (l *Log) journalName() string {
-	j := l.o.Sync.journal
-	if j == nil {
-		return ""
-	}
-	return j.nameOf(l.o.Dir)
-}
-
-// forgetJournaled durably drops the log's journal records. All data that is still wanted must be synced in the log's
-// own files.
-func (l *Log) forgetJournaled() error {
-	if l.name == "" {
-		return nil
-	}
-	return l.o.Sync.journal.forget(l.name)
 }
 
 // flushJournaled syncs the active segment. It must not take wmu, because a writer that waits for the journal may be
@@ -150,7 +129,7 @@ func (l *Log) flushJournaled() error {
 		return err
 	}
 	defer s.unpin()
-	if err := l.o.Sync.syncSegment(s, Append{File: f, Pos: end}); err != nil {
+	if err := l.file.syncPinned(s, f, end, end); err != nil {
 		l.broken.Store(true)
 		go func() {
 			l.wmu.Lock()

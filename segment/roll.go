@@ -32,7 +32,6 @@ func (l *Log) roll() error {
 	if err := l.create(l.nextIndex); err != nil {
 		return err // the old segment stays active, and preallocates space again
 	}
-	old.unpin()
 	if err := l.writeState(l.stateAt(old.end(), 0)); err != nil {
 		// The previous state file is still valid. Recovery only takes longer.
 		l.o.Logger.Warn("state not written", "dir", l.o.Dir, "error", err)
@@ -44,21 +43,9 @@ func (l *Log) roll() error {
 	return nil
 }
 
-// releaseSpace truncates the open file of the active segment to its frames.
-func (l *Log) releaseSpace() error {
-	s := l.active()
-	if l.allocated != s.size {
-		if err := l.file.Truncate(s.size); err != nil {
-			return l.fail("release preallocated space", err)
-		}
-		l.allocated = s.size
-	}
-	return nil
-}
-
 // sealActive releases the active segment's preallocated space, and makes the segment and its index durable.
 func (l *Log) sealActive() error {
-	if err := l.releaseSpace(); err != nil {
+	if err := l.file.releaseSpace(); err != nil {
 		return err
 	}
 	if err := l.syncActive(); err != nil {
@@ -88,8 +75,8 @@ func (l *Log) syncActive() error {
 		return err
 	}
 	begin := l.o.Now()
-	if err := l.o.Sync.Sync(Append{File: l.file, Pos: l.synced, Len: int(s.size - l.synced)}); err != nil {
-		return l.fail("sync", err)
+	if err := l.file.sync(l.synced); err != nil {
+		return err
 	}
 	l.mu.Lock()
 	l.synced, l.flushed = s.size, begin
@@ -110,15 +97,14 @@ func (l *Log) Sync() error {
 		return nil
 	}
 	m, gen, begin := l.mark(), l.generation, l.o.Now()
-	a := Append{Pos: l.synced, Len: int(s.size - l.synced)}
+	from := l.synced
 	f, err := s.pin(l.o.FS)
 	l.wmu.Unlock()
 	if err != nil {
 		return err
 	}
 	defer s.unpin()
-	a.File = f
-	err = l.o.Sync.syncSegment(s, a) // appends continue meanwhile
+	err = l.file.syncPinned(s, f, from, m.pos) // appends continue meanwhile
 
 	l.wmu.Lock()
 	defer l.wmu.Unlock()
@@ -166,11 +152,7 @@ func (l *Log) closeFiles() {
 		_ = l.idx.f.Close()
 		l.idx.f = nil
 	}
-	if l.file != nil {
-		l.o.Sync.release(l.file)
-		l.active().unpin()
-		l.file = nil
-	}
+	l.file.close()
 }
 
 // Close syncs the log, releases preallocated space, records a clean shutdown, and closes the files. Existing ranges

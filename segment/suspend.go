@@ -2,12 +2,7 @@ package segment
 
 // New returns an empty log without touching the disk. The caller must create o.Dir, which must not hold a log, before
 // the first append.
-func New(o Options) *Log {
-	l := &Log{o: o.withDefaults()}
-	l.noCommands.Store(o.ManyCommands)
-	l.name = l.journalName()
-	return l
-}
+func New(o Options) *Log { return newLog(o) }
 
 // Suspend makes the log durable, and releases its files, its preallocated space and its caches. The log stays usable:
 // readers open the files while they read, and the next write opens them again.
@@ -37,11 +32,11 @@ func (l *Log) Suspend() error {
 			return err
 		}
 		return l.writeState(l.stateAt(s.end(), stateClean))
-	case l.file != nil:
+	case l.file.isOpen():
 		if err := l.syncJournaled(); err != nil {
 			return err
 		}
-		return l.releaseSpace()
+		return l.file.releaseSpace()
 	}
 	return nil
 }

@@ -82,29 +82,27 @@ func (s *Syncer) UseJournal(j *Journal, from int) {
 	j.onSync = s.OnSync
 }
 
-// syncAppend makes bytes durable that were just written to l's active segment, through the journal or by a sync of the
-// file. Only a whole append is journaled, because a part may be rolled back (see Log.undo).
-func (s *Syncer) syncAppend(l *Log, pos int64, data [][]byte, size int, whole bool) error {
-	if vfs.DeferSync(l.file) {
+// syncAppend makes bytes durable that were just written to a, through the journal or by a sync of the file. Only a
+// whole append is journaled, because a part may be rolled back (see activeFile.undo).
+func (s *Syncer) syncAppend(a *activeFile, pos int64, data [][]byte, size int, whole bool) error {
+	if a.deferSync() {
 		return nil
 	}
 	defer timerslack.Busy() // deferred, because the goroutine may be on another thread after the wait
-	if l.name == "" || s.journalFrom < 0 {
-		return s.syncSegment(l.active(), Append{File: l.file, Pos: pos, Len: size})
+	if a.name == "" || s.journalFrom < 0 {
+		return a.syncPiece(pos, size)
 	}
+
+	// Use the journal if the load is worth it. If the journal rejects the append, the file is synced after all.
 	waiting := s.waiting.Add(1)
 	defer s.waiting.Add(-1)
 	cheaper := whole && s.pressure.prefersJournal(size)
-	if cheaper && (waiting >= s.journalFrom || s.journal.inUse() || s.steady(l, size)) {
-		g := l.active()
-		err := s.journal.append(&journalAppend{
-			name: l.name, base: g.baseOffset, id: g.id, pos: pos, data: data, size: size, log: l,
-		})
-		if err == nil {
+	if cheaper && (waiting >= s.journalFrom || s.journal.inUse() || s.steady(a.env, size)) {
+		if err := s.journal.append(a.journalRecord(pos, data, size)); err == nil {
 			return nil
 		}
 	}
-	return s.syncSegment(l.active(), Append{File: l.file, Pos: pos, Len: size})
+	return a.syncPiece(pos, size)
 }
 
 // syncSegment is Sync for a range of the segment g.
@@ -117,8 +115,8 @@ func (s *Syncer) syncSegment(g *seg, a Append) error {
 }
 
 // steady counts an append, and reports whether it belongs to a load that is worth the journal's disk space.
-func (s *Syncer) steady(l *Log, size int) bool {
-	return size <= tinyBytes && !s.tiny.Allow() && !l.config().DiskTight
+func (s *Syncer) steady(log *env, size int) bool {
+	return size <= tinyBytes && !s.tiny.Allow() && !log.config().DiskTight
 }
 
 // NewSyncer returns a Syncer that runs at most the given number of file syncs at once. 0 selects 16.

@@ -56,7 +56,7 @@ func (l *Log) TruncateSuffix(first uint64) error {
 		}
 	}
 	if len(behind) > 0 {
-		l.closeActive(behind[len(behind)-1])
+		l.closeActive()
 		for _, b := range slices.Backward(behind) {
 			if err := l.remove(b); err != nil {
 				return l.fail("truncate", err)
@@ -69,12 +69,8 @@ func (l *Log) TruncateSuffix(first uint64) error {
 	if err := l.openActive(first); err != nil {
 		return l.fail("truncate", err)
 	}
-	if err := l.file.Truncate(c.pos); err != nil {
-		return l.fail("truncate", err)
-	}
-	l.allocated = c.pos
-	if err := l.o.Sync.Sync(Append{File: l.file, Pos: c.pos}); err != nil {
-		return l.fail("truncate: sync", err)
+	if err := l.file.truncate(c.pos); err != nil {
+		return err
 	}
 	l.mu.Lock()
 	l.synced = c.pos
@@ -126,18 +122,15 @@ func (l *Log) dropTail(c cursor) (behind []*seg) {
 	return behind
 }
 
-// closeActive releases the files of s, which was the active segment.
-func (l *Log) closeActive(s *seg) {
+// closeActive releases the files of an active segment that is about to be deleted.
+func (l *Log) closeActive() {
 	if l.idx.f != nil {
 		_ = l.idx.f.Close()
 	}
 	l.mu.Lock()
 	l.idx = indexWriter{}
 	l.mu.Unlock()
-	if l.file != nil {
-		s.unpin()
-		l.file = nil
-	}
+	l.file.unpin()
 }
 
 // remove durably deletes a segment's files.
@@ -290,8 +283,8 @@ func (l *Log) Reset(next uint64, offset int64, prevTerm uint64) error {
 	if err := l.forgetJournaled(); err != nil {
 		return l.fail("reset", err)
 	}
-	if s := l.active(); s != nil {
-		l.closeActive(s)
+	if l.active() != nil {
+		l.closeActive()
 	}
 	l.mu.Lock()
 	for _, s := range l.segs {
@@ -299,7 +292,7 @@ func (l *Log) Reset(next uint64, offset int64, prevTerm uint64) error {
 	}
 	l.segs, l.terms, l.runs, l.configs = nil, nil, nil, nil
 	l.firstIndex, l.prevTerm, l.nextIndex, l.nextOffset, l.startOffset = next, prevTerm, next, offset, offset
-	l.synced, l.allocated, l.idx = 0, 0, indexWriter{}
+	l.synced, l.idx = 0, indexWriter{}
 	l.cleaned = Cleaned{}
 	l.generation++
 	l.recent.clear()

@@ -262,7 +262,7 @@ var ofLogs = []removal{
 	// The log on disk.
 	{
 		8, "an append is synced before it counts", "segment",
-		"if cfg.Fsync {\nif err := l.o.Sync.syncAppend(", "if false {\nif err := l.o.Sync.syncAppend(",
+		"if cfg.Fsync {\nif err := a.o.Sync.syncAppend(", "if false {\nif err := a.o.Sync.syncAppend(",
 		"segment", "TestCrashAtEverySync",
 	},
 	{
@@ -277,12 +277,12 @@ var ofLogs = []removal{
 	},
 	{
 		8, "the name of a new segment is synced", "segment",
-		"if err := l.o.FS.SyncDir(l.o.Dir); err != nil {\nf.Close()", "if err := error(nil); err != nil {\nf.Close()",
+		"if err := a.o.FS.SyncDir(a.o.Dir); err != nil {\nf.Close()", "if err := error(nil); err != nil {\nf.Close()",
 		"segment", "TestCrashAtEverySync",
 	},
 	{
 		8, "after a failed sync nothing is appended", "segment:write",
-		"return l.fail(\"sync\", err)", "_ = err",
+		"return a.fail(\"sync\", err)", "_ = err",
 		"segment", "TestFailedSync|TestEveryErrorOnce",
 	},
 	{
@@ -312,12 +312,12 @@ var ofLogs = []removal{
 	},
 	{
 		9, "a truncation cuts the file", "segment",
-		"if err := l.file.Truncate(c.pos); err != nil {\nreturn l.fail(\"truncate\", err)\n}", "",
+		"if err := a.f.Truncate(pos); err != nil {\nreturn a.fail(\"truncate\", err)\n}", "",
 		"segment", "TestCrashAtEverySync",
 	},
 	{
 		9, "a truncation is synced before it returns", "segment",
-		"if err := l.o.Sync.Sync(Append{File: l.file, Pos: c.pos}); err != nil {", "if err := error(nil); err != nil {",
+		"if err := a.o.Sync.Sync(Append{File: a.f, Pos: pos}); err != nil {", "if err := error(nil); err != nil {",
 		"segment", "TestCrashAtEverySync",
 	},
 	{
@@ -372,7 +372,7 @@ var ofLogs = []removal{
 	},
 	{
 		10, "a flush syncs the log's own file", "segment",
-		"if err := l.o.Sync.syncSegment(s, Append{File: f, Pos: end}); err != nil {\nl.broken", "if err := error(nil); err != nil && f != nil && end > 0 {\nl.broken",
+		"if err := l.file.syncPinned(s, f, end, end); err != nil {\nl.broken", "if err := error(nil); err != nil && f != nil && end > 0 {\nl.broken",
 		"segment", "TestRule10WrittenOver",
 	},
 	{
