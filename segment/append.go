@@ -123,22 +123,17 @@ func (l *Log) check(entries []NewEntry) (total int64, err error) {
 // log was closed cleanly. It records the boot ID, unless the last segment's header has it. It also records whether
 // appends are acknowledged before they are synced.
 func (l *Log) markUnclean(cfg Config) error {
-	was := l.persisted.unsynced
-	if was == !cfg.Fsync && !l.persisted.clean && !l.persisted.unsure && (l.persisted.boot == l.o.BootID || len(l.segs) == 0) {
+	if l.state.allowsAppend(cfg.Fsync, l.active() != nil) {
 		return nil
 	}
-	if was && cfg.Fsync && l.active() != nil && l.synced < l.active().size {
+
+	// After a switch to Fsync, the warning about unsynced entries must stay until they are durable.
+	if l.state.saysUnsynced() && cfg.Fsync && l.active() != nil && l.synced < l.active().size {
 		if err := l.syncActive(); err != nil {
 			return err
 		}
 	}
-	l.persisted.unsynced = !cfg.Fsync
-	if err := l.writeState(l.stateAt(l.durableEnd(), 0)); err != nil {
-		l.persisted.unsynced = was
-		// The log is unchanged, and both the old and the new state file are valid. The next append retries.
-		return err
-	}
-	return nil
+	return l.state.markUnclean(l.stateAt(l.durableEnd()), cfg.Fsync)
 }
 
 // ApplyPolicy completes a switch to Config.Fsync, as the next append would. On return the existing entries are durable,
@@ -147,7 +142,7 @@ func (l *Log) ApplyPolicy() error {
 	l.wmu.Lock()
 	defer l.wmu.Unlock()
 	cfg := l.config()
-	if err := l.usable(); err != nil || !cfg.Fsync || !l.persisted.unsynced {
+	if err := l.usable(); err != nil || !cfg.Fsync || !l.state.saysUnsynced() {
 		return err
 	}
 	return l.markUnclean(cfg)
@@ -217,9 +212,7 @@ func (l *Log) create(firstIndex uint64) error {
 	l.segs = append(l.segs, s)
 	l.synced = 0
 	l.recent.clear()
-	if l.persisted.boot == "" {
-		l.persisted.boot = l.o.BootID // the segment header will record it
-	}
+	l.state.createdSegment()
 	return nil
 }
 
@@ -232,6 +225,7 @@ func (l *Log) header(s *seg) []byte {
 
 // write appends the validated entries to the active segment and publishes them.
 func (l *Log) write(cfg Config, entries []NewEntry, total int64, beforeSync func([][]byte)) error {
+	l.state.checkAppend(cfg.Fsync)
 	s := l.active()
 	at := s.size
 	p := plans.Get().(*plan)

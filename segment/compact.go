@@ -75,9 +75,9 @@ func (l *Log) SetCleaned(c Cleaned, generation uint64) error {
 	if generation != l.generation {
 		return ErrMoved
 	}
-	st := l.stateAt(l.durableEnd(), 0)
+	st := l.stateAt(l.durableEnd())
 	st.cleaned = c
-	if err := l.writeState(st); err != nil {
+	if err := l.state.save(st); err != nil {
 		return err // the file has the old or the new value, and either is safe
 	}
 	l.mu.Lock()
@@ -502,7 +502,7 @@ func (l *Log) swap(old []*seg, w *rewriter) error {
 		return ErrMoved
 	}
 	n := &seg{dir: l.o.Dir, segInfo: w.info}
-	st := l.stateAt(l.durableEnd(), 0)
+	st := l.stateAt(l.durableEnd())
 	st.segs = append(append(append([]segInfo(nil), st.segs[:at]...), n.segInfo), st.segs[at+len(old):]...)
 	st.runs = spliceRuns(st.runs, n.firstIndex, n.nextIndex, w.runs)
 	// Keep the old files open, so that a concurrent reader does not open the new file under the old name.
@@ -512,8 +512,8 @@ func (l *Log) swap(old []*seg, w *rewriter) error {
 		}
 		defer s.unpin()
 	}
-	if err := l.writeState(st); err != nil {
-		if now, rerr := l.loadState(); isFull(err) && rerr == nil && (now == nil || !now.names(n.id)) {
+	if err := l.state.save(st); err != nil {
+		if now, _, rerr := l.state.read(); isFull(err) && rerr == nil && (now == nil || !now.names(n.id)) {
 			return err // the old state file is intact
 		}
 		return l.fail("compact", err)

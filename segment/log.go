@@ -18,13 +18,13 @@ type Log struct {
 	rec Recovery
 
 	// wmu serializes the writers, and guards the following fields up to and including the field distrusted.
-	wmu       iolock.Mutex
-	file      activeFile
-	idx       indexWriter
-	persisted persisted
-	onRoll    func(baseIndex uint64)
-	flushing  bool // a background flush has been started
-	closed    bool
+	wmu      iolock.Mutex
+	file     activeFile
+	idx      indexWriter
+	state    stateFile
+	onRoll   func(baseIndex uint64)
+	flushing bool // a background flush has been started
+	closed   bool
 	// distrusted means that Open found the file that l.distrust creates: a write or sync has failed since the machine
 	// booted.
 	distrusted bool
@@ -57,24 +57,12 @@ type Log struct {
 	compacting iolock.Mutex // serializes Compact; taken before wmu
 }
 
-// persisted mirrors the state file on disk.
-type persisted struct {
-	valid bool
-	next  uint64
-	clean bool
-	// unsure means that the state file may differ from these fields, because it could not be read or replaced. The file
-	// is rewritten before the next change of the log.
-	unsure bool
-	// unsynced means that entries may have been acknowledged before they were synced (Config.Fsync off).
-	unsynced bool
-	boot     string
-}
-
 // newLog returns an empty log whose parts are connected. It does no I/O.
 func newLog(o Options) *Log {
 	l := &Log{env: env{o: o.withDefaults()}}
 	l.name = l.journalName()
 	l.file = activeFile{env: &l.env, log: l}
+	l.state = stateFile{env: &l.env}
 	l.noCommands.Store(o.ManyCommands)
 	return l
 }

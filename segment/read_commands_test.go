@@ -29,7 +29,7 @@ func TestManyCommandsTakeNoMemory(t *testing.T) {
 			t.Errorf("many commands %v: %d runs, want %d", many, len(l.runs), runs)
 		}
 		testkit.Must(t, l.Close())
-		st, err := l.loadState()
+		st, _, err := l.state.read()
 		testkit.Must(t, err)
 		if len(st.runs) != runs || st.noCommands != many {
 			t.Errorf("many commands %v: the state has %d runs, want %d; it says %v", many, len(st.runs), runs, st.noCommands)

@@ -35,7 +35,8 @@ func (l *Log) open() error {
 	if err := l.restoreJournaled(); err != nil {
 		return err
 	}
-	st, stateErr := l.loadState()
+	st, size, stateErr := l.state.read()
+	l.rec.BytesRead += int64(size)
 	if stateErr != nil {
 		// The segments contain the same information, except for the log start, which the caller has in a checkpoint.
 		l.o.Logger.Error("state file is damaged; reading all segments", "dir", l.o.Dir, "error", stateErr)
@@ -54,7 +55,7 @@ func (l *Log) open() error {
 	l.rec.Unsynced = !l.config().Fsync
 	if st != nil {
 		l.applyState(st)
-		l.rec.Unsynced = l.persisted.unsynced
+		l.rec.Unsynced = l.state.saysUnsynced()
 	}
 	switch _, err := l.o.FS.Stat(l.distrustPath()); {
 	case err == nil:
@@ -67,7 +68,7 @@ func (l *Log) open() error {
 		return err
 	}
 	if stateErr != nil { // the file may be readable at the next start, so it must be replaced
-		l.persisted.valid, l.persisted.unsure = true, true
+		l.state.doubt()
 	}
 	if l.distrusted {
 		if err := l.o.FS.Remove(l.distrustPath()); err != nil {
@@ -226,7 +227,7 @@ func (l *Log) applyState(st *state) {
 	} else if l.noCommands.Load() {
 		l.runs = slices.DeleteFunc(l.runs, func(r run) bool { return r.typ == Command })
 	}
-	l.persisted = persisted{valid: true, next: st.nextIndex, unsynced: st.flags&stateUnsynced != 0, boot: st.boot}
+	l.state.adopt(st)
 	l.rec.SameBoot = st.boot == l.o.BootID && st.boot != ""
 }
 
@@ -295,7 +296,7 @@ func (l *Log) openClean() (done bool, err error) {
 		}
 		l.synced = s.size
 	}
-	l.persisted.clean = true
+	l.state.confirmClean()
 	l.rec.Clean = true
 	return true, nil
 }

@@ -32,7 +32,7 @@ func (l *Log) roll() error {
 	if err := l.create(l.nextIndex); err != nil {
 		return err // the old segment stays active, and preallocates space again
 	}
-	if err := l.writeState(l.stateAt(old.end(), 0)); err != nil {
+	if err := l.state.save(l.stateAt(old.end())); err != nil {
 		// The previous state file is still valid. Recovery only takes longer.
 		l.o.Logger.Warn("state not written", "dir", l.o.Dir, "error", err)
 	}
@@ -178,7 +178,7 @@ func (l *Log) recordCleanStop() error {
 	if l.failed != nil {
 		return fmt.Errorf("segment: close: %w: %w", ErrFailed, l.failed)
 	}
-	if l.persisted.clean || l.active() == nil && !l.persisted.valid {
+	if l.state.saysClean() || (l.active() == nil && !l.state.isWritten()) {
 		return nil // nothing was changed, or nothing was ever written
 	}
 	if l.active() != nil {
@@ -193,5 +193,5 @@ func (l *Log) recordCleanStop() error {
 	if s := l.active(); s != nil {
 		c = s.end()
 	}
-	return l.writeState(l.stateAt(c, stateClean))
+	return l.state.saveClean(l.stateAt(c))
 }

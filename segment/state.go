@@ -1,16 +1,12 @@
 package segment
 
 import (
-	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"io/fs"
-	"path/filepath"
 
 	"github.com/balsa-broker/balsa/internal/binfields"
-	"github.com/balsa-broker/balsa/internal/vfs"
 )
 
 // The file `state` describes the log up to some durable entry, so that Open need not read that part. It is replaced
@@ -196,35 +192,15 @@ func decodeState(b []byte) (*state, error) {
 	return s, nil
 }
 
-func (l *Log) statePath() string { return filepath.Join(l.o.Dir, "state") }
-
-// loadState returns nil when there is no state file.
-func (l *Log) loadState() (*state, error) {
-	b, err := vfs.ReadFile(l.o.FS, l.statePath(), maxState)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
-	}
-	if err != nil {
-		return nil, err
-	}
-	l.rec.BytesRead += int64(len(b))
-	return decodeState(b)
-}
-
 // stateAt describes the log up to c, below which everything must be durable. wmu must be held, and mu must not. stateAt
 // takes mu itself, because readers update a few fields of a segment.
-func (l *Log) stateAt(c cursor, flags uint32) *state {
-	if l.persisted.unsynced && flags&stateClean == 0 {
-		flags |= stateUnsynced
-	}
+func (l *Log) stateAt(c cursor) *state {
 	st := &state{
-		flags:       flags,
 		startOffset: l.startOffset,
 		firstIndex:  l.firstIndex,
 		prevTerm:    l.prevTerm,
 		nextIndex:   c.index,
 		nextOffset:  c.offset,
-		boot:        l.o.BootID,
 		cleaned:     l.cleaned,
 		noCommands:  l.noCommands.Load(),
 	}
@@ -264,18 +240,4 @@ func (l *Log) stateAt(c cursor, flags uint32) *state {
 		}
 	}
 	return st
-}
-
-// writeState durably replaces the state file. wmu must be held.
-func (l *Log) writeState(st *state) error {
-	if err := vfs.WriteFile(l.o.FS, l.o.Dir, l.statePath(), st.encode()); err != nil {
-		if now, rerr := l.loadState(); rerr != nil || now != nil && bytes.Equal(now.encode(), st.encode()) {
-			l.persisted.valid, l.persisted.unsure = true, true // the new file may be on disk despite the error
-		}
-		return fmt.Errorf("segment: write state: %w", err)
-	}
-	l.persisted = persisted{
-		valid: true, next: st.nextIndex, clean: st.flags&stateClean != 0, unsynced: st.flags&stateUnsynced != 0, boot: st.boot,
-	}
-	return nil
 }

@@ -62,7 +62,7 @@ func TestStateUnreadableAfterASwap(t *testing.T) {
 	left := "/log/" + segmentName(0) + logSuffix + cleanedSuffix
 	testkit.Must(t, vfs.WriteFile(fs, "/log", left, []byte("x")))
 	fs.SetHook(func(op crashfs.Op, name string) error {
-		if op == crashfs.OpRead && name == l.statePath() {
+		if op == crashfs.OpRead && name == l.state.path() {
 			return syscall.EIO
 		}
 		return nil

@@ -24,14 +24,14 @@ func (l *Log) Suspend() error {
 	switch {
 	case s == nil:
 		return nil
-	case l.persisted.unsynced:
+	case l.state.saysUnsynced():
 		if err := l.openActive(l.nextIndex); err != nil {
 			return err
 		}
 		if err := l.sealActive(); err != nil {
 			return err
 		}
-		return l.writeState(l.stateAt(s.end(), stateClean))
+		return l.state.saveClean(l.stateAt(s.end()))
 	case l.file.isOpen():
 		if err := l.syncJournaled(); err != nil {
 			return err

@@ -41,7 +41,7 @@ func (l *Log) recoverSegment(s *seg, covered, last bool) error {
 	}
 	if h.boot == l.o.BootID && h.boot != "" {
 		l.rec.SameBoot = true
-		l.persisted.boot = h.boot
+		l.state.foundThisBoot()
 	}
 	if covered {
 		if h.id != s.id || size < s.size {
@@ -90,7 +90,7 @@ func (l *Log) recoverHeadless(s *seg, t *tail, cause error) error {
 	if l.nextIndex != 0 && s.baseOffset != l.nextOffset {
 		return fmt.Errorf("%w: %w", ErrCorrupt, cause)
 	}
-	if l.nextIndex == 0 && s.baseOffset != 0 && len(l.segs) == 0 && !l.persisted.valid {
+	if l.nextIndex == 0 && s.baseOffset != 0 && len(l.segs) == 0 && !l.state.isWritten() {
 		return fmt.Errorf("%w: %w", ErrCorrupt, cause) // it is not a log's first segment, but no earlier one exists
 	}
 	known, err := l.indexedDurably(s)

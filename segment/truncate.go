@@ -49,12 +49,12 @@ func (l *Log) TruncateSuffix(first uint64) error {
 	}
 	start := l.startOffset
 	behind := l.dropTail(c)
-	if l.persisted.clean || l.persisted.unsure || l.startOffset != start || l.persisted.valid && l.persisted.next > first {
-		st := l.stateAt(c, 0)
-		if err := l.writeState(st); err != nil {
+	if !l.state.allowsTruncation(first) || l.startOffset != start {
+		if err := l.state.save(l.stateAt(c)); err != nil {
 			return l.fail("truncate", err)
 		}
 	}
+	l.state.checkTruncation(first)
 	if len(behind) > 0 {
 		l.closeActive()
 		for _, b := range slices.Backward(behind) {
@@ -179,18 +179,18 @@ func (l *Log) AdvanceStart(offset int64, first uint64) error {
 		l.dropHead(n)
 	}
 	l.mu.Unlock()
-	st := l.stateAt(l.durableEnd(), 0)
-	err := l.writeState(st)
+	st := l.stateAt(l.durableEnd())
+	err := l.state.save(st)
 	// Free some space by deleting the indexes of the expiring segments, which could be rebuilt.
-	if isFull(err) && !l.persisted.unsure {
+	if isFull(err) && !l.state.contentUnknown() {
 		for _, s := range gone {
 			if rerr := vfs.Remove(l.o.FS, s.indexPath()); rerr != nil {
 				l.o.Logger.Warn("index not deleted", "path", s.indexPath(), "error", rerr)
 			}
 		}
-		err = l.writeState(st)
+		err = l.state.save(st)
 	}
-	if err != nil && n > 0 && l.persisted.unsure {
+	if err != nil && n > 0 && l.state.contentUnknown() {
 		return l.fail("move log start", err)
 	}
 	if err != nil { // the state file is unchanged, so roll back
@@ -277,7 +277,7 @@ func (l *Log) Reset(next uint64, offset int64, prevTerm uint64) error {
 		flags: stateResetting, startOffset: offset, firstIndex: next, prevTerm: prevTerm, nextIndex: next,
 		nextOffset: offset, lastTerm: prevTerm, boot: l.o.BootID, noCommands: l.noCommands.Load(),
 	}
-	if err := l.writeState(st); err != nil {
+	if err := l.state.write(st); err != nil {
 		return l.fail("reset", err)
 	}
 	if err := l.forgetJournaled(); err != nil {
@@ -323,5 +323,5 @@ func (l *Log) finishReset(st *state) error {
 		return err
 	}
 	st.flags &^= stateResetting
-	return l.writeState(st)
+	return l.state.write(st)
 }

@@ -39,7 +39,7 @@ var ofSleep = []removal{
 	},
 	{
 		sl + 3, "a log that was written without fsync is sealed before it sleeps", "segment",
-		"case l.persisted.unsynced:", "case false:",
+		"case l.state.saysUnsynced():", "case false:",
 		"partition", "TestRuleL3SleepersSurviveAPowerLoss",
 	},
 	{
