@@ -75,8 +75,10 @@ func TestActiveFileKeepsWhatItSynced(t *testing.T) {
 				testkit.Must(t, a.truncate(s.size))
 			case 2:
 				testkit.Must(t, a.releaseSpace())
-				if size, err := a.f.Size(); err != nil || size != s.size {
-					t.Fatalf("seed %d: released the space, and the file has %d bytes (%v), want %d", seed, size, err, s.size)
+				size, err := a.f.Size()
+				testkit.Must(t, err)
+				if size != s.size {
+					t.Fatalf("seed %d: released the space, and the file has %d bytes, want %d", seed, size, s.size)
 				}
 				a.close()
 				testkit.Must(t, a.open(s))

@@ -66,7 +66,8 @@ func (l *Log) AppendNotify(entries []NewEntry, beforeSync func(frames [][]byte))
 
 // check validates the entries against the log and each other, and returns their total size.
 func (l *Log) check(entries []NewEntry) (total int64, err error) {
-	index, offset, term := l.nextIndex, l.nextOffset, l.lastTerm()
+	next := l.view.next()
+	index, offset, term := next.index, next.offset, l.view.lastTerm()
 	if index == 0 {
 		index = entries[0].Index
 	}
@@ -123,17 +124,17 @@ func (l *Log) check(entries []NewEntry) (total int64, err error) {
 // log was closed cleanly. It records the boot ID, unless the last segment's header has it. It also records whether
 // appends are acknowledged before they are synced.
 func (l *Log) markUnclean(cfg Config) error {
-	if l.state.allowsAppend(cfg.Fsync, l.active() != nil) {
+	if l.state.allowsAppend(cfg.Fsync, l.view.active() != nil) {
 		return nil
 	}
 
 	// After a switch to Fsync, the warning about unsynced entries must stay until they are durable.
-	if l.state.saysUnsynced() && cfg.Fsync && l.active() != nil && l.synced < l.active().size {
+	if l.state.saysUnsynced() && cfg.Fsync && l.view.hasUnsynced() {
 		if err := l.syncActive(); err != nil {
 			return err
 		}
 	}
-	return l.state.markUnclean(l.stateAt(l.durableEnd()), cfg.Fsync)
+	return l.state.markUnclean(l.view.stateAt(l.view.durableEnd()), cfg.Fsync)
 }
 
 // ApplyPolicy completes a switch to Config.Fsync, as the next append would. On return the existing entries are durable,
@@ -148,24 +149,8 @@ func (l *Log) ApplyPolicy() error {
 	return l.markUnclean(cfg)
 }
 
-// durableEnd returns a frame boundary that is known to be durable. That is the end of the log if the active segment is
-// fully synced, and otherwise the end of the closed segments.
-func (l *Log) durableEnd() cursor {
-	s := l.active()
-	if s == nil {
-		return cursor{index: l.nextIndex, offset: l.nextOffset}
-	}
-	if l.synced >= s.size {
-		return s.end()
-	}
-	if n := len(l.segs); n > 1 {
-		return l.segs[n-2].end()
-	}
-	return cursor{index: s.firstIndex, offset: s.baseOffset}
-}
-
 func (l *Log) mustRoll(cfg Config, total int64) bool {
-	s := l.active()
+	s := l.view.active()
 	if s == nil || s.nextOffset == s.baseOffset {
 		return false
 	}
@@ -181,52 +166,41 @@ func (l *Log) mustRoll(cfg Config, total int64) bool {
 
 // openActive opens the active segment and its index for writing. It creates the first segment if there is none.
 func (l *Log) openActive(firstIndex uint64) error {
-	s := l.active()
+	s := l.view.active()
 	if s == nil {
 		return l.create(firstIndex)
 	}
 	if err := l.file.open(s); err != nil {
 		return err
 	}
-	if l.idx.s != s {
-		return l.takeIndex(s)
+	if !l.view.isIndexing(s) {
+		return l.index.take(s)
 	}
 	return nil
 }
 
 // create durably creates the empty file of a new active segment. The header is written with the first entry.
 func (l *Log) create(firstIndex uint64) error {
-	now := l.o.Now().UnixMilli()
+	now, offset := l.o.Now().UnixMilli(), l.view.next().offset
 	s := &seg{dir: l.o.Dir, segInfo: segInfo{
-		baseOffset: l.nextOffset, firstIndex: firstIndex, prevTerm: l.lastTerm(), id: rand.Uint64(), created: now,
-		nextOffset: l.nextOffset, nextIndex: firstIndex, maxTS: -1, maxTSOffset: -1,
+		baseOffset: offset, firstIndex: firstIndex, prevTerm: l.view.lastTerm(), id: rand.Uint64(), created: now,
+		nextOffset: offset, nextIndex: firstIndex, maxTS: -1, maxTSOffset: -1,
 	}}
-	s.headerSize = int64(len(l.header(s)))
+	s.headerSize = int64(len(l.header(s, firstIndex)))
 	if err := l.file.create(s); err != nil {
 		return err
 	}
 
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.idx = indexWriter{s: s, lastPos: s.headerSize}
-	l.segs = append(l.segs, s)
-	l.synced = 0
-	l.recent.clear()
+	l.index.forget()
+	l.view.addSegment(s)
 	l.state.createdSegment()
 	return nil
-}
-
-func (l *Log) header(s *seg) []byte {
-	return fileHeader{
-		baseOffset: s.baseOffset, firstIndex: s.firstIndex, prevTerm: s.prevTerm, id: s.id, created: s.created,
-		boot: l.o.BootID,
-	}.append(nil)
 }
 
 // write appends the validated entries to the active segment and publishes them.
 func (l *Log) write(cfg Config, entries []NewEntry, total int64, beforeSync func([][]byte)) error {
 	l.state.checkAppend(cfg.Fsync)
-	s := l.active()
+	s := l.view.active()
 	at := s.size
 	p := plans.Get().(*plan)
 	defer p.release()
@@ -234,11 +208,8 @@ func (l *Log) write(cfg Config, entries []NewEntry, total int64, beforeSync func
 
 	// A segment gets its header with its first entries.
 	if at == 0 {
-		l.mu.Lock()
-		s.firstIndex, s.nextIndex = entries[0].Index, entries[0].Index
-		s.headerSize = int64(len(l.header(s)))
-		l.mu.Unlock()
-		h := l.header(s)
+		h := l.header(s, entries[0].Index)
+		l.view.beginSegment(entries[0].Index, int64(len(h)))
 		p.own = append(p.own, h...)
 		p.bufs = append(p.bufs, p.own)
 		total += int64(len(h))
@@ -268,6 +239,27 @@ func (l *Log) write(cfg Config, entries []NewEntry, total int64, beforeSync func
 	if err := l.file.write(cfg, p, total, len(entries), beforeSync); err != nil {
 		return err
 	}
-	l.publish(cfg, s, entries, at+total)
+	l.view.publish(cfg, entries, at+total)
+	l.afterAppend(at + total)
 	return nil
+}
+
+// afterAppend starts the work that an append up to the position end may leave: writing the index, and syncing.
+func (l *Log) afterAppend(end int64) {
+	// Only a durable position gets a mark. Without one, the records are written just to limit their memory.
+	unsynced := end - l.view.syncedPos()
+	switch {
+	case unsynced == 0 && l.index.markDue(end):
+		l.index.flushLogged(l.view.mark())
+	case l.index.isCrowded():
+		l.index.flushLogged(nil)
+	}
+
+	// Many unsynced bytes are synced at once, and few within flushInterval.
+	if unsynced >= flushBytes && !l.flushing {
+		l.flushing = true
+		go l.flushBackground()
+	} else if unsynced > 0 {
+		l.o.Sync.scheduleFlush(l)
+	}
 }

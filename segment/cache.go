@@ -34,12 +34,7 @@ func (l *Log) HasReaders() bool {
 // Uncache drops the active segment's synced entries up to index from the page cache, unless the log has readers. It
 // is cheap enough to call for every entry, but must not be called concurrently.
 func (l *Log) Uncache(index uint64) {
-	l.mu.RLock()
-	s, end := l.active(), int64(0)
-	if r := l.recent.get(index); r != nil {
-		end = min(r.pos+int64(r.size), s.onDisk.Load())
-	}
-	l.mu.RUnlock()
+	s, end := l.view.onDiskUpTo(index)
 	if end == 0 || end-s.uncached < uncacheBytes {
 		return
 	}
@@ -96,9 +91,7 @@ func (l *Log) uncacheBehind(c cursor, ranges ...Range) {
 		return
 	}
 	first, last := &ranges[0], &ranges[len(ranges)-1]
-	l.mu.RLock()
-	end, active := c.s.end(), c.s == l.active()
-	l.mu.RUnlock()
+	end, active := l.view.endOf(c.s)
 	read := span{first.Pos, last.Pos + int64(last.Len)}
 	ahead := read.to + beyondReadAhead
 	if last.Last >= end.index || (active && ahead >= end.pos) { // in the next segment, or at the end of the log

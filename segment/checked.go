@@ -142,7 +142,7 @@ func (l *Log) checkFrames(f vfs.File, c, to cursor, step int64) (at cursor, err 
 		if err := l.checkPosition(e, c); err != nil {
 			return c, err
 		}
-		l.noteEmpty(&e)
+		l.view.noteEmpty(&e)
 		c.pos, c.index, c.offset = c.pos+int64(e.Size), e.Last()+1, e.NextOffset
 	}
 	if c.pos >= to.pos && (c.index != to.index || c.offset != to.offset) {

@@ -50,20 +50,6 @@ type Cleaned struct {
 // ErrMoved means that the segments changed during an operation. It is harmless, and the caller may retry.
 var ErrMoved = errors.New("segment: the log has changed under a compaction")
 
-// Cleaned returns how far the log is compacted.
-func (l *Log) Cleaned() Cleaned {
-	l.mu.RLock()
-	defer l.mu.RUnlock()
-	return l.cleaned
-}
-
-// Generation returns a number that changes when the log is truncated or reset.
-func (l *Log) Generation() uint64 {
-	l.mu.RLock()
-	defer l.mu.RUnlock()
-	return l.generation
-}
-
 // SetCleaned durably records how far the log is compacted. The caller passes the value that Generation returned before
 // the compaction. If that value has changed, SetCleaned fails with ErrMoved.
 func (l *Log) SetCleaned(c Cleaned, generation uint64) error {
@@ -72,17 +58,15 @@ func (l *Log) SetCleaned(c Cleaned, generation uint64) error {
 	if err := l.usable(); err != nil {
 		return err
 	}
-	if generation != l.generation {
+	if generation != l.view.Generation() {
 		return ErrMoved
 	}
-	st := l.stateAt(l.durableEnd())
+	st := l.view.stateAt(l.view.durableEnd())
 	st.cleaned = c
 	if err := l.state.save(st); err != nil {
 		return err // the file has the old or the new value, and either is safe
 	}
-	l.mu.Lock()
-	l.cleaned = c
-	l.mu.Unlock()
+	l.view.setCleaned(c)
 	return nil
 }
 
@@ -100,7 +84,7 @@ func (l *Log) Compact(c Compaction) (Compacted, error) {
 	l.compacting.Lock()
 	defer l.compacting.Unlock()
 	var done Compacted
-	todo := l.closedUpTo(c.UpTo)
+	todo := l.view.closedUpTo(c.UpTo)
 	limit := l.config().SegmentBytes
 	for len(todo) > 0 {
 		n, size := 1, todo[0].size
@@ -114,20 +98,6 @@ func (l *Log) Compact(c Compaction) (Compacted, error) {
 		todo = todo[n:]
 	}
 	return done, nil
-}
-
-// closedUpTo returns the closed segments that end at or before index upTo.
-func (l *Log) closedUpTo(upTo uint64) []*seg {
-	l.mu.RLock()
-	defer l.mu.RUnlock()
-	var out []*seg
-	for _, s := range l.segs[:max(len(l.segs), 1)-1] {
-		if s.nextIndex-1 > upTo {
-			break
-		}
-		out = append(out, s)
-	}
-	return out
 }
 
 // compactGroup rewrites adjacent segments into one.
@@ -209,9 +179,7 @@ func (l *Log) frames(s *seg, from cursor, pace func(int) error, f func(e Entry, 
 		return err
 	}
 	defer s.unpin()
-	l.mu.RLock()
-	end := s.end()
-	l.mu.RUnlock()
+	end, _ := l.view.endOf(s)
 	r := frameReader{f: file, end: end.pos}
 	paced := from.pos
 	for c := from; c.pos < end.pos; {
@@ -261,7 +229,7 @@ func (l *Log) frames(s *seg, from cursor, pace func(int) error, f func(e Entry, 
 // only during the call. Frames must not run concurrently with Compact. ErrNotFound or ErrMoved means that the log start
 // has moved.
 func (l *Log) Frames(from int64, upTo uint64, pace func(bytes int) error, f func(e Entry, frame []byte) error) error {
-	for _, s := range l.closedUpTo(upTo) {
+	for _, s := range l.view.closedUpTo(upTo) {
 		if s.nextOffset <= from && s.nextOffset > s.baseOffset {
 			continue
 		}
@@ -436,12 +404,12 @@ func (w *rewriter) put(e Entry, frame []byte) error {
 
 // write appends a frame to the new segment.
 func (w *rewriter) write(e Entry, frame []byte) {
-	w.l.noteEmpty(&e)
+	w.l.view.noteEmpty(&e)
 	s := &w.info
 	rec := indexRec{pos: w.pos, index: e.Index, offset: e.BaseOffset, maxTS: s.maxTS, term: e.Term, kind: recSparse}
 	if e.Type != Batch {
 		rec.kind, rec.typ = recReserved, e.Type
-		for first, last := e.Index, e.Last(); first <= last && !(e.Type == Command && w.l.noCommands.Load()); {
+		for first, last := e.Index, e.Last(); first <= last && !(e.Type == Command && w.l.view.omitsCommands()); {
 			n := min(last-first+1, math.MaxUint32)
 			w.runs = append(w.runs, run{first: first, n: uint32(n), typ: e.Type})
 			first += n
@@ -497,12 +465,12 @@ func (l *Log) swap(old []*seg, w *rewriter) error {
 	if err := l.usable(); err != nil {
 		return err
 	}
-	at := l.position(old)
+	at := l.view.position(old)
 	if at < 0 {
 		return ErrMoved
 	}
 	n := &seg{dir: l.o.Dir, segInfo: w.info}
-	st := l.stateAt(l.durableEnd())
+	st := l.view.stateAt(l.view.durableEnd())
 	st.segs = append(append(append([]segInfo(nil), st.segs[:at]...), n.segInfo), st.segs[at+len(old):]...)
 	st.runs = spliceRuns(st.runs, n.firstIndex, n.nextIndex, w.runs)
 	// Keep the old files open, so that a concurrent reader does not open the new file under the old name.
@@ -538,23 +506,8 @@ func (l *Log) swap(old []*seg, w *rewriter) error {
 	}
 	now := l.o.Now()
 	n.checked.add(n.headerSize, n.size, now)
-	l.mu.Lock()
-	l.segs = append(append(append([]*seg(nil), l.segs[:at]...), n), l.segs[at+len(old):]...)
-	l.runs = spliceRuns(l.runs, n.firstIndex, n.nextIndex, w.runs)
-	l.swaps++
-	l.hints.clear()
-	l.mu.Unlock()
+	l.view.replace(at, len(old), n, w.runs)
 	return nil
-}
-
-// position returns the index of the given closed segments in the log, or -1 if they are no longer there. wmu must be
-// held.
-func (l *Log) position(old []*seg) int {
-	i := slices.Index(l.segs, old[0])
-	if i < 0 || i+len(old) >= len(l.segs) || !slices.Equal(l.segs[i:i+len(old)], old) {
-		return -1
-	}
-	return i
 }
 
 // swapped reports whether the segment with this ID may be part of the log, in which case its file must not be removed.
@@ -562,9 +515,7 @@ func (l *Log) swapped(id uint64) bool {
 	if l.failedNow() {
 		return true // only the next Open can tell whether the swap took effect
 	}
-	l.mu.RLock()
-	defer l.mu.RUnlock()
-	return slices.ContainsFunc(l.segs, func(s *seg) bool { return s.id == id })
+	return l.view.hasSegment(id)
 }
 
 func (l *Log) failedNow() bool {

@@ -19,7 +19,7 @@ const (
 	deletedSuffix = ".deleted"
 )
 
-// segInfo is the metadata of one segment file. The writer changes it under the log's mu.
+// segInfo is the metadata of one segment file. The writer changes it under view.mu.
 type segInfo struct {
 	baseOffset  int64
 	firstIndex  uint64
@@ -44,7 +44,7 @@ type seg struct {
 
 	rebuild  iolock.Mutex // serializes rebuilds of the index
 	checked  checked
-	onDisk   atomic.Int64 // the position up to which the file itself was synced, unlike Log.synced
+	onDisk   atomic.Int64 // the position up to which the file itself was synced, unlike view.synced
 	uncached int64        // the position up to which Log.Uncache has handled the file
 
 	mu   iolock.Mutex // held while the file is opened or closed
@@ -126,7 +126,7 @@ func (s *seg) begin() cursor {
 	return cursor{s: s, pos: s.headerSize, index: s.firstIndex, offset: s.baseOffset, maxTS: -1}
 }
 
-// end returns the cursor after the last frame. The log's mu must be held.
+// end returns the cursor after the last frame. view.mu or Log.wmu must be held.
 func (s *seg) end() cursor {
 	return cursor{s: s, pos: s.size, index: s.nextIndex, offset: s.nextOffset, maxTS: s.maxTS}
 }

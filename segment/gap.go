@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"slices"
 	"sort"
 )
 
@@ -148,30 +147,6 @@ func parseGap(index, term uint64, offset int64, p []byte) (GapInfo, error) {
 		return GapInfo{}, errGap
 	}
 	return g, nil
-}
-
-// EndsGap reports whether index is the last entry of a gap. It does no I/O.
-func (l *Log) EndsGap(index uint64) bool {
-	l.mu.RLock()
-	defer l.mu.RUnlock()
-	i := sort.Search(len(l.runs), func(i int) bool { return l.runs[i].first > index })
-	if i == 0 || l.runs[i-1].typ != Gap {
-		return false
-	}
-	r := l.runs[i-1]
-	return index == r.first+uint64(r.n)-1
-}
-
-// HasGapFrom reports whether any entry from index on lies in a gap. It does no I/O.
-func (l *Log) HasGapFrom(index uint64) bool {
-	l.mu.RLock()
-	defer l.mu.RUnlock()
-	for _, r := range slices.Backward(l.runs) {
-		if r.typ == Gap {
-			return r.first+uint64(r.n) > index
-		}
-	}
-	return false
 }
 
 // HasGapFromOffset reports whether the given offset or a later one may lie in a gap.

@@ -80,3 +80,11 @@ func parseHeader(b []byte) (h fileHeader, size int, err error) {
 		boot:       string(p[headerFixed:]),
 	}, e.Size, nil
 }
+
+// header encodes the header of s, for a segment that begins with the given index.
+func (e *env) header(s *seg, firstIndex uint64) []byte {
+	return fileHeader{
+		baseOffset: s.baseOffset, firstIndex: firstIndex, prevTerm: s.prevTerm, id: s.id, created: s.created,
+		boot: e.o.BootID,
+	}.append(nil)
+}

@@ -7,7 +7,6 @@ import (
 	"hash/crc32"
 	"io/fs"
 	"os"
-	"sort"
 
 	"github.com/balsa-broker/balsa/internal/vfs"
 )
@@ -118,159 +117,10 @@ func encodeIndex(id uint64, recs []indexRec) []byte {
 	return buf
 }
 
-// indexWriter appends to the index of the active segment. The writer changes its fields under the log's mu, because
-// readers access the field pending under that lock.
-type indexWriter struct {
-	s       *seg     // the segment being indexed; if nil, openActive reopens the active segment's index
-	f       vfs.File // nil until the first record is written
-	written int      // records in the file
-	pending []indexRec
-	lastPos int64 // position of the last record, or of the first frame
-	endPos  int64 // position of the last record in the file
-	markPos int64 // position of the last recDurable record in the file
-}
-
-// flushIndex writes the pending records below d.pos, followed by d, which declares the segment durable up to there. If
-// d is nil, it writes only the pending records. The index can be rebuilt, so an error only needs to be logged. wmu must
-// be held.
-func (l *Log) flushIndex(d *indexRec) error {
-	w, s := &l.idx, l.active()
-	n := len(w.pending)
-	if d != nil && d.pos < w.endPos {
-		d, n = nil, 0 // later records are already written, so wait for a later durable position
-	}
-	if d != nil {
-		for n > 0 && w.pending[n-1].pos >= d.pos {
-			n--
-		}
-	}
-	if n == 0 && d == nil {
-		return nil
-	}
-	if w.f == nil {
-		f, err := l.o.FS.OpenFile(s.indexPath(), os.O_RDWR|os.O_CREATE, 0o644)
-		if err != nil {
-			return err
-		}
-		if w.written == 0 {
-			if err = f.Truncate(0); err == nil {
-				_, err = f.WriteAt(indexHeader(s.id), 0)
-			}
-			if err != nil {
-				f.Close()
-				return err
-			}
-		}
-		w.f = f
-	}
-	buf := make([]byte, (n+1)*recSize)
-	for i, r := range w.pending[:n] {
-		r.put(buf[i*recSize:], s.id)
-	}
-	k := n
-	if d != nil {
-		d.kind = recDurable
-		d.put(buf[n*recSize:], s.id)
-		k++
-	}
-	if _, err := w.f.WriteAt(buf[:k*recSize], int64(w.written+1)*recSize); err != nil {
-		return err
-	}
-	if n > 0 {
-		w.endPos = w.pending[n-1].pos
-	}
-	if d != nil {
-		w.endPos, w.markPos = d.pos, d.pos
-	}
-	l.mu.Lock()
-	w.written += k
-	w.pending = append(w.pending[:0], w.pending[n:]...)
-	s.indexRecs = w.written
-	l.mu.Unlock()
-	return nil
-}
-
-// markDue reports whether the index should now record that the segment is durable up to pos.
-func (l *Log) markDue(pos int64) bool {
-	return len(l.idx.pending) >= flushRecords || pos-l.idx.markPos >= markBytes
-}
-
-// takeIndex points l.idx at the index of s, the active segment. It durably removes the records beyond the end of s. wmu
-// must be held.
-func (l *Log) takeIndex(s *seg) error {
-	s.rebuild.Lock() // a reader may have started a rebuild before s became active
-	defer s.rebuild.Unlock()
-	n, kept, mark, err := l.openIndex(s)
-	if err != nil {
-		return err
-	}
-	return l.resumeIndex(s, n, kept, mark)
-}
-
-// openIndex opens the index of s for l.idx. It returns n, the number of records in the file, and kept, the number of
-// records up to and including the last mark (recDurable record) that lies within s. It also returns that mark's cursor.
-func (l *Log) openIndex(s *seg) (n, kept int, mark cursor, err error) {
-	if l.idx.f != nil {
-		_ = l.idx.f.Close()
-	}
-	f, n, err := loadIndex(l.o.FS, s, os.O_RDWR)
-	l.mu.Lock()
-	l.idx = indexWriter{f: f}
-	l.mu.Unlock()
-	if err != nil {
-		return 0, 0, cursor{}, err
-	}
-	kept = sort.Search(n, func(i int) bool {
-		r, err := readRec(f, s.id, i)
-		return err != nil || r.pos > s.size
-	})
-	for ; kept > 0; kept-- {
-		if r, err := readRec(f, s.id, kept-1); err == nil && r.kind == recDurable && r.pos <= s.size {
-			return n, kept, r.cursor(s), nil
-		}
-	}
-	return n, 0, s.begin(), nil
-}
-
-// resumeIndex durably truncates the file that openIndex opened, so that it ends with the given mark (recDurable
-// record). It regenerates the records from there to the end of s, because the next mark will promise that no record is
-// missing.
-func (l *Log) resumeIndex(s *seg, n, kept int, mark cursor) error {
-	f := l.idx.f
-	l.mu.Lock()
-	s.indexRecs = kept
-	l.mu.Unlock()
-	if f != nil && (kept < n || n == 0) {
-		if kept == 0 {
-			if _, err := f.WriteAt(indexHeader(s.id), 0); err != nil {
-				return err
-			}
-		}
-		if err := f.Truncate(int64(kept+1) * recSize); err != nil {
-			return err
-		}
-		if err := f.Sync(); err != nil {
-			return err
-		}
-	}
-	recs, err := l.records(mark, s.size)
-	if err != nil {
-		return err
-	}
-	w := indexWriter{s: s, f: f, written: kept, pending: recs, lastPos: mark.pos, endPos: mark.pos, markPos: mark.pos}
-	if len(recs) > 0 {
-		w.lastPos = recs[len(recs)-1].pos
-	}
-	l.mu.Lock()
-	l.idx = w
-	l.mu.Unlock()
-	return nil
-}
-
 // records computes the index records for the frames from the cursor c up to the given position.
-func (l *Log) records(c cursor, end int64) (recs []indexRec, err error) {
-	interval, last := int64(l.config().IndexIntervalBytes), c.pos
-	_, err = l.walkTo(c, end, func(h *head) bool {
+func (e *env) records(c cursor, end int64) (recs []indexRec, err error) {
+	interval, last := int64(e.config().IndexIntervalBytes), c.pos
+	_, err = e.walkTo(c, end, func(h *head) bool {
 		r := indexRec{pos: h.at.pos, index: h.Index, offset: h.BaseOffset, maxTS: h.at.maxTS, term: h.Term, kind: recSparse}
 		if h.Type != Batch {
 			r.kind, r.typ = recReserved, h.Type
@@ -352,24 +202,19 @@ func (l *Log) rebuildIndex(s *seg) error {
 	if s.isGone() {
 		return errGone
 	}
-	l.mu.RLock()
-	end, active := s.end(), s == l.active()
-	term, _ := l.term(end.index - 1)
-	l.mu.RUnlock()
+	mark, active := l.view.finalMark(s)
 	if active {
 		return nil
 	}
-	recs, err := l.records(s.begin(), end.pos)
+	recs, err := l.records(s.begin(), mark.pos)
 	if err != nil {
 		return err
 	}
-	recs = append(recs, indexRec{pos: end.pos, index: end.index, offset: end.offset, maxTS: end.maxTS, term: term, kind: recDurable})
+	recs = append(recs, mark)
 	if err := vfs.WriteFile(l.o.FS, l.o.Dir, s.indexPath(), encodeIndex(s.id, recs)); err != nil {
 		return err
 	}
-	l.mu.Lock()
-	s.indexRecs = len(recs)
-	l.mu.Unlock()
+	l.view.setIndexRecords(s, len(recs))
 	l.o.Logger.Warn("index was damaged and is rebuilt", "path", s.indexPath())
 	return nil
 }

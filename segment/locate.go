@@ -129,18 +129,10 @@ func (c cursor) accepts(e *Entry, end int64) error {
 // The predicate must be true for a prefix of the records, and false for the rest.
 func (l *Log) floor(s *seg, before func(indexRec) bool) cursor {
 	c := s.begin()
-	l.mu.RLock()
-	active := s == l.active()
-	recs := s.indexRecs
-	if s == l.idx.s {
-		p := l.idx.pending
-		if i := sort.Search(len(p), func(i int) bool { return !before(p[i]) }); i > 0 {
-			r := p[i-1]
-			l.mu.RUnlock()
-			return r.cursor(s)
-		}
+	pending, recs, active := l.view.floorPending(s, before)
+	if pending.s != nil {
+		return pending
 	}
-	l.mu.RUnlock()
 	if recs == 0 {
 		return c
 	}
@@ -153,9 +145,7 @@ func (l *Log) floor(s *seg, before func(indexRec) bool) cursor {
 			l.o.Logger.Warn("index not rebuilt", "path", s.indexPath(), "error", rerr)
 			return c
 		}
-		l.mu.RLock()
-		recs = s.indexRecs
-		l.mu.RUnlock()
+		recs, _ = l.view.indexRecords(s)
 		r, ok, err = s.searchIndex(l.o.FS, recs, before)
 	}
 	if err != nil || !ok {
@@ -168,38 +158,17 @@ func (r indexRec) cursor(s *seg) cursor {
 	return cursor{s: s, pos: r.pos, index: r.index, offset: r.offset, maxTS: r.maxTS}
 }
 
-// segmentFor returns the last segment for which the predicate is true, and the cursor at its end. It returns nil if
-// there is no such segment.
-func (l *Log) segmentFor(starts func(*seg) bool) (s *seg, end cursor) {
-	i := sort.Search(len(l.segs), func(i int) bool { return !starts(l.segs[i]) })
-	if i == 0 {
-		return nil, cursor{}
-	}
-	s = l.segs[i-1]
-	end = s.end()
-	end.pos = max(end.pos, s.headerSize) // a new file gets its header with its first entry
-	return s, end
-}
-
-// layoutVersion returns a number that changes when a truncation, reset or compaction may have invalidated cursors. mu
-// must be held.
-func (l *Log) layoutVersion() uint64 { return l.generation + l.swaps }
-
 // withRetry runs the function find, and runs it again if it failed during a truncation or compaction. An invalid frame
 // at such a time is not corruption, and the entries of a replaced segment can be found in the new segment.
 func (l *Log) withRetry(find func(gen uint64) error) error {
 	for try := 0; ; try++ {
-		l.mu.RLock()
-		gen := l.layoutVersion()
-		l.mu.RUnlock()
+		gen := l.view.layout()
 		err := find(gen)
 		gone := errors.Is(err, errGone)
 		if err == nil || !gone && !errors.Is(err, errBadFrame) {
 			return err
 		}
-		l.mu.RLock()
-		same := gen == l.layoutVersion()
-		l.mu.RUnlock()
+		same := gen == l.view.layout()
 		switch {
 		case same && gone:
 			return err
@@ -216,31 +185,18 @@ func (l *Log) withRetry(find func(gen uint64) error) error {
 // after its end.
 func (l *Log) locateIndex(index uint64) (c cursor, err error) {
 	err = l.withRetry(func(uint64) error {
-		l.mu.RLock()
-		if l.firstIndex == 0 || index < l.firstIndex || index > l.nextIndex {
-			l.mu.RUnlock()
-			return fmt.Errorf("%w: entry %d", ErrNotFound, index)
-		}
-		if r := l.recent.get(index); r != nil {
-			c = r.cursor(l.active(), index)
-			l.mu.RUnlock()
-			return nil
-		}
-		s, end := l.segmentFor(func(s *seg) bool { return s.firstIndex <= index })
-		h, hinted := l.hints.find(func(h cursor) bool { return h.index == index && h.s == s })
-		l.mu.RUnlock()
+		near, exact := l.view.findIndex(index)
 		switch {
-		case s == nil:
+		case near.s == nil:
 			return fmt.Errorf("%w: entry %d", ErrNotFound, index)
-		case hinted:
-			c = h
-			return nil
-		case end.index == index:
-			c = end
+		case exact:
+			c = near
 			return nil
 		}
-		from := l.floor(s, func(r indexRec) bool { return r.index <= index })
-		c, err = l.walkTo(from, end.pos, func(h *head) bool { return h.Last() < index })
+
+		// Walk over the frames from the closest index record.
+		from := l.floor(near.s, func(r indexRec) bool { return r.index <= index })
+		c, err = l.walkTo(from, near.pos, func(h *head) bool { return h.Last() < index })
 		return err
 	})
 	return c, err
@@ -250,39 +206,26 @@ func (l *Log) locateIndex(index uint64) (c cursor, err error) {
 // batches may lie between the cursor and the batch.
 func (l *Log) locateOffset(offset int64) (c cursor, err error) {
 	err = l.withRetry(func(uint64) error {
-		l.mu.RLock()
-		if offset < l.startOffset || offset > l.nextOffset {
-			l.mu.RUnlock()
-			return fmt.Errorf("%w: offset %d", ErrNotFound, offset)
-		}
-		c = l.recent.floorOffset(l.active(), offset)
-		if c.s != nil {
-			l.mu.RUnlock()
-			return nil
-		}
-		s, end := l.segmentFor(func(s *seg) bool { return s.baseOffset <= offset })
-		h, hinted := l.hints.find(func(h cursor) bool { return h.offset == offset && h.s == s })
-		l.mu.RUnlock()
+		near, exact, inLog := l.view.findOffset(offset)
 		switch {
-		case s == nil: // an empty log
-			return nil
-		case hinted:
-			c = h
-			return nil
-		case end.offset <= offset:
-			c = end
+		case !inLog:
+			return fmt.Errorf("%w: offset %d", ErrNotFound, offset)
+		case exact:
+			c = near
 			return nil
 		}
-		from := l.floor(s, func(r indexRec) bool { return r.offset <= offset })
-		c, err = l.walkTo(from, end.pos, func(h *head) bool { return h.NextOffset <= offset })
+
+		// Walk over the frames from the closest index record.
+		from := l.floor(near.s, func(r indexRec) bool { return r.offset <= offset })
+		c, err = l.walkTo(from, near.pos, func(h *head) bool { return h.NextOffset <= offset })
 		return err
 	})
 	return c, err
 }
 
 // walkTo advances the cursor c over the frames for which the function pass returns true.
-func (l *Log) walkTo(c cursor, end int64, pass func(*head) bool) (cursor, error) {
-	f, err := c.s.pin(l.o.FS)
+func (e *env) walkTo(c cursor, end int64, pass func(*head) bool) (cursor, error) {
+	f, err := c.s.pin(e.o.FS)
 	if err != nil {
 		return c, err
 	}

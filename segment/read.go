@@ -3,7 +3,6 @@ package segment
 import (
 	"fmt"
 	"math"
-	"sort"
 
 	"github.com/balsa-broker/balsa/internal/vfs"
 )
@@ -13,36 +12,23 @@ const maxRanges = 512
 
 // Entry returns the description of an entry, from memory if it is recent. The caller owns Header and Payload.
 func (l *Log) Entry(index uint64) (Entry, error) {
-	l.mu.RLock()
-	if r := l.recent.get(index); r != nil && (r.typ == Batch || r.size == reservedSize) {
-		e := Entry{
-			Index: index, Term: r.term, Type: r.typ, BaseOffset: r.baseOffset, NextOffset: r.nextOffset, Size: int(r.size),
-		}
-		if r.typ == Batch {
-			e.Header = append([]byte(nil), r.header[:]...)
-		} else {
-			e.Payload = []byte{}
-		}
-		l.mu.RUnlock()
+	if e, ok := l.view.recentEntry(index); ok {
 		return e, nil
 	}
-	l.mu.RUnlock()
 	var e Entry
 	err := l.withRetry(func(uint64) error {
 		c, err := l.locateIndex(index)
 		if err != nil {
 			return err
 		}
-		l.mu.RLock()
-		end := c.s.size
-		l.mu.RUnlock()
+		end, _ := l.view.endOf(c.s)
 		found := false
 		f, err := c.s.pin(l.o.FS)
 		if err != nil {
 			return err
 		}
 		defer c.s.unpin()
-		_, err = walk(f, c, end, true, func(h *head) bool {
+		_, err = walk(f, c, end.pos, true, func(h *head) bool {
 			e, found = h.clone(), true
 			return false
 		})
@@ -71,10 +57,7 @@ func (l *Log) Scan(first uint64, f func(Entry) bool) error {
 	index, more := first, true
 	for more {
 		err := l.withRetry(func(uint64) error {
-			l.mu.RLock()
-			atEnd := index >= l.nextIndex
-			l.mu.RUnlock()
-			if atEnd {
+			if l.view.endsBefore(index) {
 				more = false
 				return nil
 			}
@@ -83,16 +66,14 @@ func (l *Log) Scan(first uint64, f func(Entry) bool) error {
 				return err
 			}
 			s := c.s
-			l.mu.RLock()
-			end := s.size
-			l.mu.RUnlock()
+			end, _ := l.view.endOf(s)
 			file, err := s.pin(l.o.FS)
 			if err != nil {
 				return err
 			}
 			defer s.unpin()
 			before := index
-			_, err = walk(file, c, end, true, func(h *head) bool {
+			_, err = walk(file, c, end.pos, true, func(h *head) bool {
 				index = h.Last() + 1
 				more = f(h.clone())
 				return more
@@ -125,15 +106,7 @@ func (l *Log) SizeFrom(index uint64) (int64, error) {
 		}
 		return 0, err
 	}
-	l.mu.RLock()
-	defer l.mu.RUnlock()
-	n := max(0, c.s.size-c.pos)
-	for _, s := range l.segs {
-		if s.firstIndex > c.s.firstIndex {
-			n += s.size
-		}
-	}
-	return n, nil
+	return l.view.sizeAfter(c), nil
 }
 
 // ReadIndexes returns the frames of entries first..last as one range of one file, up to maxBytes but at least one
@@ -174,7 +147,7 @@ func (l *Log) ReadOffsets(offset, limit int64, maxBytes int, minOne bool) ([]Ran
 		releaseAll(out)
 		out = nil
 	}
-	around := l.noCommands.Load()
+	around := l.view.omitsCommands()
 	err := l.withRetry(func(gen uint64) error {
 		release()
 		c, err := l.locateOffset(offset)
@@ -210,7 +183,7 @@ func (l *Log) ReadOffsets(offset, limit int64, maxBytes int, minOne bool) ([]Ran
 		return nil
 	})
 	// ExpectCommands was called during the read, so a command may have been mistaken for a batch.
-	if around != l.noCommands.Load() {
+	if around != l.view.omitsCommands() {
 		release()
 		return l.ReadOffsets(offset, limit, maxBytes, minOne)
 	}
@@ -224,87 +197,43 @@ func (l *Log) ReadOffsets(offset, limit int64, maxBytes int, minOne bool) ([]Ran
 // last index of the run of batches that begins there. At the end of the log, the cursor has no segment.
 func (l *Log) nextBatches(c cursor) (at cursor, last uint64, err error) {
 	for {
-		l.mu.RLock()
-		end := c.s.end()
-		skip := uint64(0) // the first index after the non-batch frames at c
-		if c.index >= end.index {
-			s, to := l.segmentFor(func(s *seg) bool { return s.firstIndex <= c.index })
-			switch {
-			case s == nil || c.index >= to.index:
-				l.mu.RUnlock()
-				return cursor{}, 0, nil
-			case s.firstIndex == c.index:
-				c = s.begin()
-				l.mu.RUnlock()
-			default: // compaction has merged this segment with the next
-				l.mu.RUnlock()
-				if c, err = l.locateIndex(c.index); err != nil {
-					return cursor{}, 0, err
-				}
-			}
-			continue
-		}
-		last = end.index - 1
-		i := sort.Search(len(l.runs), func(i int) bool { return l.runs[i].first+uint64(l.runs[i].n) > c.index })
-		if i < len(l.runs) {
-			if r := l.runs[i]; r.first <= c.index {
-				skip = r.first + uint64(r.n)
-			} else {
-				last = min(last, r.first-1)
-			}
-		}
-		l.mu.RUnlock()
-		switch {
-		case skip == 0:
+		var next searchStep
+		c, last, next = l.view.towardBatches(c)
+		switch next {
+		case stepDone:
 			return c, last, nil
-		case skip >= end.index:
-			c = end
-		default:
-			if c, err = l.locateIndex(skip); err != nil {
+		case stepLocate:
+			if c, err = l.locateIndex(c.index); err != nil {
 				return cursor{}, 0, err
 			}
 		}
 	}
 }
 
+// readBound limits a read within one segment.
+type readBound struct {
+	last  uint64 // the highest index
+	limit int64  // the offset at or before which the entries must end
+	stop  int64  // the position at or before which the frames must end
+}
+
+// within reports whether everything before a frame boundary fits.
+func (b readBound) within(index uint64, offset, pos int64) bool {
+	return index-1 <= b.last && offset <= b.limit && pos <= b.stop
+}
+
 // reach returns the furthest frame boundary that a read from the cursor c can reach. The entries up to that boundary
 // must end at or before both the given index and the given offset limit, and total at most maxBytes. With minOne the
 // first entry may be larger. It returns c if nothing fits.
 func (l *Log) reach(c cursor, last uint64, limit int64, maxBytes int, minOne bool) (cursor, error) {
-	stop := c.pos + int64(max(maxBytes, 0))
-	// within reports whether everything before a boundary fits.
-	within := func(index uint64, offset, pos int64) bool { return index-1 <= last && offset <= limit && pos <= stop }
-	l.mu.RLock()
-	end := c.s.end()
-	if within(end.index, end.offset, end.pos) {
-		l.mu.RUnlock()
-		return end, nil
+	bound := readBound{last: last, limit: limit, stop: c.pos + int64(max(maxBytes, 0))}
+	to, end, found := l.view.reachInMemory(c, bound, minOne)
+	if found {
+		return to, nil
 	}
-	if r := &l.recent; c.s == l.active() && r.n > 0 {
-		// The first entry that does not fit.
-		i := sort.Search(r.n, func(i int) bool {
-			e := r.at(i)
-			return !within(r.first+uint64(i)+1, e.nextOffset, e.pos+int64(e.size))
-		})
-		if i < r.n {
-			e := r.at(i)
-			if e.pos == c.pos && minOne && e.nextOffset <= limit && r.first+uint64(i) <= last {
-				to := end
-				if i+1 < r.n {
-					to = r.at(i+1).cursor(c.s, r.first+uint64(i)+1)
-				}
-				l.mu.RUnlock()
-				return to, nil
-			}
-			if e.pos >= c.pos && within(r.first+uint64(i), e.baseOffset, e.pos) {
-				to := e.cursor(c.s, r.first+uint64(i)) // computed under mu, because the ring slot may be reused
-				l.mu.RUnlock()
-				return to, nil
-			}
-		}
-	}
-	l.mu.RUnlock()
-	from := l.floor(c.s, func(r indexRec) bool { return within(r.index, r.offset, r.pos) })
+
+	// Walk over the frames from the last index record within the bound.
+	from := l.floor(c.s, func(r indexRec) bool { return bound.within(r.index, r.offset, r.pos) })
 	if from.pos < c.pos {
 		from = c
 	}
@@ -312,7 +241,7 @@ func (l *Log) reach(c cursor, last uint64, limit int64, maxBytes int, minOne boo
 		if h.Index > last || h.NextOffset > limit {
 			return false
 		}
-		return h.at.pos+int64(h.Size) <= stop || minOne && h.at.pos == c.pos
+		return h.at.pos+int64(h.Size) <= bound.stop || (minOne && h.at.pos == c.pos)
 	})
 }
 
@@ -321,18 +250,9 @@ func (l *Log) reach(c cursor, last uint64, limit int64, maxBytes int, minOne boo
 func (l *Log) rangeOf(c, to cursor, gen uint64) (Range, error) {
 	r, err := c.rangeTo(l.o.FS, to)
 	if err == nil {
-		l.hint(to, gen)
+		l.view.hint(to, gen)
 	}
 	return r, err
-}
-
-// hint remembers where a reader stopped, unless the layout has changed since version gen.
-func (l *Log) hint(at cursor, gen uint64) {
-	l.mu.RLock()
-	defer l.mu.RUnlock()
-	if gen == l.layoutVersion() {
-		l.hints.add(at)
-	}
 }
 
 // rangeTo pins the frames between two cursors of one segment.

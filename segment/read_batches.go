@@ -24,7 +24,7 @@ func (l *Log) ReadBatches(buf []byte, offset, end int64, maxBytes int) (out []by
 			next = max(next, c.offset)
 		}
 		if err == nil && c.s != nil {
-			l.hint(c, gen)
+			l.view.hint(c, gen)
 		}
 		return err
 	})

@@ -10,7 +10,7 @@ import "fmt"
 func (l *Log) ExpectCommands() {
 	l.wmu.Lock()
 	defer l.wmu.Unlock()
-	l.noCommands.Store(true)
+	l.view.omitCommands()
 }
 
 // stretch is a sequence of adjacent batches in one segment.
@@ -75,7 +75,7 @@ func (l *Log) collect(c cursor, g *collector, gen uint64) (out []Range, err erro
 				out = append(out, r)
 			}
 			last := g.found[len(g.found)-1].to
-			l.hint(last, gen)
+			l.view.hint(last, gen)
 			// Verify the commands in between too, so that the verified bytes form a single span.
 			if err := l.checkRange(out[len(out)-1].File, g.found[0].from, last); err != nil {
 				return out, err
@@ -92,43 +92,21 @@ func (l *Log) collect(c cursor, g *collector, gen uint64) (out []Range, err erro
 }
 
 // visit calls f with the frames from c to the end of its segment, until f returns false. It returns the cursor after
-// the last frame for which f returned true. Recent entries are served from memory under mu, so f must neither block nor
-// keep its argument.
+// the last frame for which f returned true. Recent entries are served from memory under the view's lock, so f must
+// neither block nor keep its argument.
 func (l *Log) visit(c cursor, f func(*head) bool) (cursor, error) {
-	l.mu.RLock()
-	end, r := c.s.end(), &l.recent
-	if c.s != l.active() || r.get(c.index) == nil {
-		l.mu.RUnlock()
-		return l.walkTo(c, end.pos, f)
+	to, end, recent := l.view.visitRecent(c, f)
+	if recent {
+		return to, nil
 	}
-	defer l.mu.RUnlock()
-	for i := int(c.index - r.first); i < r.n; i++ {
-		e := r.at(i)
-		h := head{at: e.cursor(c.s, r.first+uint64(i)), Entry: Entry{
-			Index: r.first + uint64(i), Term: e.term, Type: e.typ, BaseOffset: e.baseOffset, NextOffset: e.nextOffset, Size: int(e.size),
-		}}
-		if e.typ == Batch {
-			h.Header = e.header[:]
-		}
-		if !f(&h) {
-			return c, nil
-		}
-		c = h.after()
-	}
-	return c, nil
+	return l.walkTo(c, end, f)
 }
 
 // nextSegment returns the cursor at which to continue after c, which was at the end of its segment. That is c itself if
 // the segment has grown since. At the end of the log, the cursor has no segment.
 func (l *Log) nextSegment(c cursor) (cursor, error) {
-	l.mu.RLock()
-	s, end := l.segmentFor(func(s *seg) bool { return s.firstIndex <= c.index })
-	begin := cursor{}
-	grown := s != nil && s == c.s && c.pos < s.size
-	if s != nil && s.firstIndex == c.index {
-		begin = s.begin()
-	}
-	l.mu.RUnlock()
+	begin, end, grown := l.view.segmentAt(c)
+	s := end.s
 	switch {
 	case s == nil || c.index >= end.index:
 		return cursor{}, nil

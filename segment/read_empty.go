@@ -14,25 +14,28 @@ import "github.com/balsa-broker/balsa/protocol/record"
 // empty reports whether e is a batch without records.
 func (e *Entry) empty() bool { return e.Type == Batch && e.Size == record.HeaderSize }
 
-// noteEmpty must be called with each frame before that frame is marked as checked.
-func (l *Log) noteEmpty(e *Entry) {
+// noteEmpty must be called with each frame before that frame is marked as checked. It needs no lock.
+func (v *view) noteEmpty(e *Entry) {
 	if !e.empty() {
 		return
 	}
 	for {
-		end := l.emptyEnd.Load()
-		if end >= e.NextOffset || l.emptyEnd.CompareAndSwap(end, e.NextOffset) {
+		end := v.emptyEnd.Load()
+		if end >= e.NextOffset || v.emptyEnd.CompareAndSwap(end, e.NextOffset) {
 			return
 		}
 	}
 }
 
+// hasEmptyFrom reports whether a known empty batch ends after offset. It needs no lock.
+func (v *view) hasEmptyFrom(offset int64) bool { return offset < v.emptyEnd.Load() }
+
 // ReadRecords is ReadOffsets without the batches that have no records. If only such batches are left below limit, it
 // returns the last of them, so that the reader's position still reaches limit.
 func (l *Log) ReadRecords(offset, limit int64, maxBytes int, minOne bool) ([]Range, error) {
-	if offset >= l.emptyEnd.Load() {
+	if !l.view.hasEmptyFrom(offset) {
 		out, err := l.ReadOffsets(offset, limit, maxBytes, minOne)
-		if err != nil || offset >= l.emptyEnd.Load() {
+		if err != nil || !l.view.hasEmptyFrom(offset) {
 			return out, err
 		}
 		releaseAll(out) // an empty batch was discovered during the read

@@ -20,9 +20,7 @@ import (
 func Open(o Options) (*Log, error) {
 	l := newLog(o)
 	if err := l.open(); err != nil {
-		if l.idx.f != nil {
-			_ = l.idx.f.Close()
-		}
+		l.index.close()
 		return nil, fmt.Errorf("segment: open %s: %w", o.Dir, err)
 	}
 	return l, nil
@@ -54,7 +52,9 @@ func (l *Log) open() error {
 	// This value is used only if the state file was lost. A log that was written without Fsync always has a state file.
 	l.rec.Unsynced = !l.config().Fsync
 	if st != nil {
-		l.applyState(st)
+		l.view.load(st, l.o.Dir)
+		l.state.adopt(st)
+		l.rec.SameBoot = st.boot == l.o.BootID && st.boot != ""
 		l.rec.Unsynced = l.state.saysUnsynced()
 	}
 	switch _, err := l.o.FS.Stat(l.distrustPath()); {
@@ -90,9 +90,8 @@ func (l *Log) open() error {
 			}
 		}
 	}
-	// Without Config.Fsync, the records up to the log start may be lost.
-	l.startOffset = min(l.startOffset, l.nextOffset)
-	if last := l.lastIndex(); l.o.DurableIndex > last {
+	l.view.finishRecovery()
+	if last := l.view.LastIndex(); l.o.DurableIndex > last {
 		return fmt.Errorf("%w: entries up to %d were durable, the log ends at %d", ErrCorrupt, l.o.DurableIndex, last)
 	}
 	return nil
@@ -116,9 +115,7 @@ func (l *Log) flushJournaled() error {
 	if l.broken.Load() {
 		return ErrFailed
 	}
-	l.mu.RLock()
-	s, end := l.active(), l.synced
-	l.mu.RUnlock()
+	s, end := l.view.syncedEnd()
 	if s == nil {
 		return nil
 	}
@@ -217,26 +214,12 @@ func (l *Log) listFiles(st *state, stateErr error) ([]int64, error) {
 	return bases, nil
 }
 
-// applyState initializes the in-memory view from the state file.
-func (l *Log) applyState(st *state) {
-	l.startOffset, l.firstIndex, l.prevTerm = st.startOffset, st.firstIndex, st.prevTerm
-	l.nextIndex, l.nextOffset = st.nextIndex, st.nextOffset
-	l.terms, l.runs, l.configs, l.cleaned = st.terms, st.runs, st.configs, st.cleaned
-	if st.noCommands {
-		l.noCommands.Store(true)
-	} else if l.noCommands.Load() {
-		l.runs = slices.DeleteFunc(l.runs, func(r run) bool { return r.typ == Command })
-	}
-	l.state.adopt(st)
-	l.rec.SameBoot = st.boot == l.o.BootID && st.boot != ""
-}
-
 // recoverSegments recovers the segment files in order. The state file may cover each of them completely, partly or not
 // at all.
 func (l *Log) recoverSegments(st *state, bases []int64) error {
-	covered := 0
+	known := l.view.segments()
+	covered := len(known)
 	if st != nil {
-		covered = len(st.segs)
 		if len(bases) < covered {
 			return fmt.Errorf("%w: %d segment files, %d are known", ErrCorrupt, len(bases), covered)
 		}
@@ -244,7 +227,6 @@ func (l *Log) recoverSegments(st *state, bases []int64) error {
 			if bases[i] != info.baseOffset {
 				return fmt.Errorf("%w: segment %d is missing", ErrCorrupt, info.baseOffset)
 			}
-			l.segs = append(l.segs, &seg{segInfo: info, dir: l.o.Dir})
 		}
 		if st.flags&stateClean != 0 && len(bases) == covered {
 			if done, err := l.openClean(); done || err != nil {
@@ -253,19 +235,20 @@ func (l *Log) recoverSegments(st *state, bases []int64) error {
 		}
 	}
 	for i := 0; i < covered-1; i++ {
-		fi, err := l.o.FS.Stat(l.segs[i].logPath())
+		fi, err := l.o.FS.Stat(known[i].logPath())
 		if err != nil {
 			return err
 		}
-		if fi.Size() < l.segs[i].size {
-			return fmt.Errorf("%w: segment %d has %d bytes of %d", ErrCorrupt, l.segs[i].baseOffset, fi.Size(), l.segs[i].size)
+		if fi.Size() < known[i].size {
+			return fmt.Errorf("%w: segment %d has %d bytes of %d",
+				ErrCorrupt, known[i].baseOffset, fi.Size(), known[i].size)
 		}
 	}
 	for i := max(covered-1, 0); i < len(bases); i++ {
 		last := i == len(bases)-1
 		var s *seg
 		if i < covered {
-			s = l.segs[i]
+			s = known[i]
 		} else {
 			s = &seg{dir: l.o.Dir, segInfo: segInfo{baseOffset: bases[i], maxTS: -1, maxTSOffset: -1}}
 		}
@@ -273,16 +256,12 @@ func (l *Log) recoverSegments(st *state, bases []int64) error {
 			return fmt.Errorf("segment %d: %w", s.baseOffset, err)
 		}
 	}
-	l.synced = 0
-	if s := l.active(); s != nil {
-		l.synced = s.size
-	}
 	return nil
 }
 
 // openClean trusts the state file if the last segment still has the size that Close recorded.
 func (l *Log) openClean() (done bool, err error) {
-	if s := l.active(); s != nil {
+	if s := l.view.active(); s != nil {
 		fi, err := l.o.FS.Stat(s.logPath())
 		if err != nil {
 			return false, err
@@ -294,7 +273,6 @@ func (l *Log) openClean() (done bool, err error) {
 			l.o.Logger.Warn("segment has changed since the log was closed", "path", s.logPath())
 			return false, nil
 		}
-		l.synced = s.size
 	}
 	l.state.confirmClean()
 	l.rec.Clean = true

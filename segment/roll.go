@@ -10,7 +10,7 @@ func (l *Log) Roll() error {
 	if err := l.usable(); err != nil {
 		return err
 	}
-	if s := l.active(); s == nil || s.nextOffset == s.baseOffset {
+	if s := l.view.active(); s == nil || s.nextOffset == s.baseOffset {
 		return nil
 	}
 	if err := l.markUnclean(l.config()); err != nil {
@@ -28,17 +28,17 @@ func (l *Log) roll() error {
 	if err := l.sealActive(); err != nil {
 		return err
 	}
-	old := l.active()
-	if err := l.create(l.nextIndex); err != nil {
+	old, next := l.view.active(), l.view.next()
+	if err := l.create(next.index); err != nil {
 		return err // the old segment stays active, and preallocates space again
 	}
-	if err := l.state.save(l.stateAt(old.end())); err != nil {
+	if err := l.state.save(l.view.stateAt(old.end())); err != nil {
 		// The previous state file is still valid. Recovery only takes longer.
 		l.o.Logger.Warn("state not written", "dir", l.o.Dir, "error", err)
 	}
-	l.o.Logger.Debug("rolled segment", "dir", l.o.Dir, "base_offset", l.nextOffset, "base_index", l.nextIndex)
+	l.o.Logger.Debug("rolled segment", "dir", l.o.Dir, "base_offset", next.offset, "base_index", next.index)
 	if l.onRoll != nil {
-		l.onRoll(l.nextIndex)
+		l.onRoll(next.index)
 	}
 	return nil
 }
@@ -51,36 +51,21 @@ func (l *Log) sealActive() error {
 	if err := l.syncActive(); err != nil {
 		return err
 	}
-	if l.idx.written == 0 && len(l.idx.pending) == 0 {
-		return nil
-	}
-	err := l.flushIndex(l.mark())
-	if err == nil {
-		err = l.idx.f.Sync()
-	}
-	if err != nil {
-		l.o.Logger.Warn("index not written", "dir", l.o.Dir, "error", err)
-	}
-	if l.idx.f != nil {
-		_ = l.idx.f.Close() // the index can be rebuilt
-		l.idx.f = nil
-	}
+	l.index.seal()
 	return nil
 }
 
 // syncActive makes the active segment durable.
 func (l *Log) syncActive() error {
-	s := l.active()
+	s := l.view.active()
 	if err := l.openActive(s.nextIndex); err != nil {
 		return err
 	}
 	begin := l.o.Now()
-	if err := l.file.sync(l.synced); err != nil {
+	if err := l.file.sync(l.view.syncedPos()); err != nil {
 		return err
 	}
-	l.mu.Lock()
-	l.synced, l.flushed = s.size, begin
-	l.mu.Unlock()
+	l.view.markSynced(s.size, begin)
 	return nil
 }
 
@@ -91,34 +76,34 @@ func (l *Log) Sync() error {
 		l.wmu.Unlock()
 		return err
 	}
-	s := l.active()
-	if s == nil || l.synced >= s.size {
+	if !l.view.hasUnsynced() {
 		l.wmu.Unlock()
 		return nil
 	}
-	m, gen, begin := l.mark(), l.generation, l.o.Now()
-	from := l.synced
+
+	// Note what the sync will cover, and run it without wmu, so that appends continue meanwhile.
+	s, from := l.view.active(), l.view.syncedPos()
+	m, gen, begin := l.view.mark(), l.view.Generation(), l.o.Now()
 	f, err := s.pin(l.o.FS)
 	l.wmu.Unlock()
 	if err != nil {
 		return err
 	}
 	defer s.unpin()
-	err = l.file.syncPinned(s, f, from, m.pos) // appends continue meanwhile
+	err = l.file.syncPinned(s, f, from, m.pos)
 
+	// Record the result, unless the log was rolled, truncated or closed meanwhile, which synced it.
 	l.wmu.Lock()
 	defer l.wmu.Unlock()
 	if err != nil {
 		return l.fail("sync", err)
 	}
-	if l.closed || l.active() != s || l.generation != gen || l.synced >= m.pos {
-		return nil // the log was rolled, truncated or closed meanwhile, which synced it
+	if l.closed || l.view.active() != s || l.view.Generation() != gen || l.view.syncedPos() >= m.pos {
+		return nil
 	}
-	l.mu.Lock()
-	l.synced, l.flushed = m.pos, begin
-	l.mu.Unlock()
-	if l.markDue(m.pos) {
-		l.flushIndexLogged(m)
+	l.view.markSynced(m.pos, begin)
+	if l.index.markDue(m.pos) {
+		l.index.flushLogged(m)
 	}
 	return nil
 }
@@ -129,7 +114,7 @@ func (l *Log) flushBackground() {
 	l.wmu.Lock()
 	defer l.wmu.Unlock()
 	l.flushing = false
-	if err == nil && !l.closed && l.active() != nil && l.synced < l.active().size {
+	if err == nil && !l.closed && l.view.hasUnsynced() {
 		l.o.Sync.scheduleFlush(l)
 	}
 }
@@ -148,10 +133,7 @@ func (l *Log) Abandon() {
 
 // closeFiles closes the active segment and its index. wmu must be held.
 func (l *Log) closeFiles() {
-	if l.idx.f != nil {
-		_ = l.idx.f.Close()
-		l.idx.f = nil
-	}
+	l.index.close()
 	l.file.close()
 }
 
@@ -178,20 +160,20 @@ func (l *Log) recordCleanStop() error {
 	if l.failed != nil {
 		return fmt.Errorf("segment: close: %w: %w", ErrFailed, l.failed)
 	}
-	if l.state.saysClean() || (l.active() == nil && !l.state.isWritten()) {
+	if l.state.saysClean() || (l.view.active() == nil && !l.state.isWritten()) {
 		return nil // nothing was changed, or nothing was ever written
 	}
-	if l.active() != nil {
-		if err := l.openActive(l.nextIndex); err != nil {
+	if l.view.active() != nil {
+		if err := l.openActive(l.view.next().index); err != nil {
 			return err
 		}
 		if err := l.sealActive(); err != nil {
 			return err
 		}
 	}
-	c := cursor{index: l.nextIndex, offset: l.nextOffset}
-	if s := l.active(); s != nil {
+	c := l.view.next()
+	if s := l.view.active(); s != nil {
 		c = s.end()
 	}
-	return l.state.saveClean(l.stateAt(c))
+	return l.state.saveClean(l.view.stateAt(c))
 }

@@ -17,10 +17,7 @@ const scrubStep = 256 << 10
 // read; an error from it aborts the scrub. Reads and appends continue meanwhile. The files are opened separately, with
 // advice to the kernel not to cache their pages for this read.
 func (l *Log) Scrub(pace func(bytes int) error) error {
-	l.mu.RLock()
-	segs := append([]*seg(nil), l.segs...)
-	l.mu.RUnlock()
-	for _, s := range segs {
+	for _, s := range l.view.segments() {
 		var from *cursor // where the last step ended, so that a retry repeats only one step
 		for done := false; !done; {
 			read := 0
@@ -56,9 +53,7 @@ func (l *Log) scrubFrom(s *seg, from *cursor) (to *cursor, read int, done bool, 
 	}
 	defer f.Close()
 	vfs.NoReuse(f)
-	l.mu.RLock()
-	begin, end, id, prevTerm := s.begin(), s.end(), s.id, s.prevTerm
-	l.mu.RUnlock()
+	begin, end := l.view.boundsOf(s)
 	if end.pos <= begin.pos {
 		return from, 0, true, nil // nothing was written yet
 	}
@@ -72,7 +67,7 @@ func (l *Log) scrubFrom(s *seg, from *cursor) (to *cursor, read int, done bool, 
 			return from, 0, false, err
 		case err != nil:
 			return from, 0, false, fmt.Errorf("segment %d: %w", s.baseOffset, err)
-		case h.id != id || h.baseOffset != s.baseOffset || h.firstIndex != begin.index || h.prevTerm != prevTerm:
+		case h.id != s.id || h.baseOffset != s.baseOffset || h.firstIndex != begin.index || h.prevTerm != s.prevTerm:
 			return from, 0, false, fmt.Errorf("%w: segment %d: the header belongs to another segment",
 				errBadFrame, s.baseOffset)
 		}
@@ -97,10 +92,8 @@ func isIO(err error) bool {
 
 // scrubIndex checks the records of a closed segment's index.
 func (l *Log) scrubIndex(s *seg, pace func(int) error) error {
-	l.mu.RLock()
-	closed, recs, id := s != l.active(), s.indexRecs, s.id
-	l.mu.RUnlock()
-	if !closed || recs == 0 {
+	recs, active := l.view.indexRecords(s)
+	if active || recs == 0 {
 		return nil
 	}
 	err := func() error {
@@ -118,7 +111,7 @@ func (l *Log) scrubIndex(s *seg, pace func(int) error) error {
 		}
 		before := indexRec{}
 		for i := range recs {
-			r, err := readRec(f, id, i)
+			r, err := readRec(f, s.id, i)
 			if err != nil {
 				return err
 			}

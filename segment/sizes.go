@@ -14,7 +14,7 @@ func (l *Log) CheckSizes() error {
 	if err := l.usable(); err != nil {
 		return err
 	}
-	for _, s := range l.segs {
+	for _, s := range l.view.segments() {
 		info, err := l.o.FS.Stat(s.logPath())
 		if errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("%w: segment %d is missing: %w", ErrCorrupt, s.baseOffset, err)

@@ -41,7 +41,8 @@ func TestStateFileIsRightBeforeTheLogChanges(t *testing.T) {
 		clean, unsynced := found.flags&stateClean != 0, found.flags&stateUnsynced != 0
 		for _, fsync := range []bool{true, false} {
 			if f.allowsAppend(fsync, true) && (clean || unsynced == fsync) {
-				t.Errorf("seed %d: an append with fsync %t is allowed, but the file has flags %b", seed, fsync, found.flags)
+				t.Errorf("seed %d: an append with fsync %t is allowed, but the file has flags %b",
+					seed, fsync, found.flags)
 			}
 		}
 		if first := 1 + rnd.Uint64N(10); f.allowsTruncation(first) && (clean || found.nextIndex > first) {

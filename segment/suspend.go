@@ -18,20 +18,20 @@ func (l *Log) Suspend() error {
 	if err := l.usable(); err != nil {
 		return err
 	}
-	defer l.dropCaches()
+	defer l.view.dropCaches()
 	defer l.closeFiles()
-	s := l.active()
+	s := l.view.active()
 	switch {
 	case s == nil:
 		return nil
 	case l.state.saysUnsynced():
-		if err := l.openActive(l.nextIndex); err != nil {
+		if err := l.openActive(l.view.next().index); err != nil {
 			return err
 		}
 		if err := l.sealActive(); err != nil {
 			return err
 		}
-		return l.state.saveClean(l.stateAt(s.end()))
+		return l.state.saveClean(l.view.stateAt(s.end()))
 	case l.file.isOpen():
 		if err := l.syncJournaled(); err != nil {
 			return err
@@ -53,11 +53,4 @@ func (l *Log) syncJournaled() error {
 	}
 	l.o.Sync.journal.clean(l.name)
 	return nil
-}
-
-// dropCaches frees the memory that only speeds up access to recent entries. wmu must be held.
-func (l *Log) dropCaches() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.recent = ring{}
 }

@@ -13,7 +13,7 @@ import (
 )
 
 // recoverSegment adds a segment file to the in-memory view, for a segment that the state file does not describe
-// completely. The argument covered is true if the state file lists the segment, so that s is already in l.segs. Only
+// completely. The argument covered is true if the state file lists the segment, so that s is already in the view. Only
 // the last segment may end with a torn write.
 func (l *Log) recoverSegment(s *seg, covered, last bool) error {
 	f, err := s.pin(l.o.FS)
@@ -28,8 +28,7 @@ func (l *Log) recoverSegment(s *seg, covered, last bool) error {
 	// Call DataEnd before any read, because the file system reports a hole as data once it has been read.
 	t := &tail{f: f, size: size, hole: size - max(vfs.DataEnd(f, s.size, size), min(s.size, size)), read: &l.rec.BytesRead}
 	if covered && s.size == 0 { // it was empty when the state was written
-		s.segInfo = segInfo{baseOffset: s.baseOffset, maxTS: -1, maxTSOffset: -1}
-		l.segs = l.segs[:len(l.segs)-1]
+		l.view.forgetEmptySegment()
 		covered = false
 	}
 	h, err := t.header()
@@ -47,50 +46,24 @@ func (l *Log) recoverSegment(s *seg, covered, last bool) error {
 		if h.id != s.id || size < s.size {
 			return fmt.Errorf("%w: %d bytes of segment %x where %d of %x are known", ErrCorrupt, size, h.id, s.size, s.id)
 		}
-	} else if err := l.enter(s, h, t.headerSize); err != nil {
+	} else if err := l.view.enter(s, h, t.headerSize); err != nil {
 		return err
 	}
-	l.recent.clear()
+	l.view.forgetRecent()
 	if err := l.replayIndex(s, f, size); err != nil {
 		return asCorrupt(err)
 	}
 	return l.recoverTail(s, t, last)
 }
 
-// enter adds a segment with a valid header to the in-memory view.
-func (l *Log) enter(s *seg, h fileHeader, headerSize int64) error {
-	if h.baseOffset != s.baseOffset {
-		return fmt.Errorf("%w: the header says segment %d", ErrCorrupt, h.baseOffset)
-	}
-	if l.nextIndex != 0 && (h.firstIndex != l.nextIndex || h.baseOffset != l.nextOffset || h.prevTerm != l.lastTerm()) {
-		return fmt.Errorf("%w: it begins with entry %d, offset %d after term %d; expected %d, %d, %d", ErrCorrupt,
-			h.firstIndex, h.baseOffset, h.prevTerm, l.nextIndex, l.nextOffset, l.lastTerm())
-	}
-	if h.firstIndex == 0 {
-		return fmt.Errorf("%w: it begins with entry 0", ErrCorrupt)
-	}
-	s.segInfo = segInfo{
-		baseOffset: h.baseOffset, firstIndex: h.firstIndex, prevTerm: h.prevTerm, id: h.id, created: h.created,
-		size: headerSize, headerSize: headerSize, nextOffset: h.baseOffset, nextIndex: h.firstIndex, maxTS: -1, maxTSOffset: -1,
-	}
-	if l.firstIndex == 0 {
-		l.firstIndex, l.prevTerm = h.firstIndex, h.prevTerm
-	}
-	if len(l.segs) == 0 && l.startOffset < h.baseOffset {
-		l.startOffset = h.baseOffset
-	}
-	l.nextIndex, l.nextOffset = h.firstIndex, h.baseOffset
-	l.segs = append(l.segs, s)
-	return nil
-}
-
 // recoverHeadless recovers a last segment without a valid header. The header is written with the first entries, so
 // unless the file is corrupt, none of its entries was ever durable.
 func (l *Log) recoverHeadless(s *seg, t *tail, cause error) error {
-	if l.nextIndex != 0 && s.baseOffset != l.nextOffset {
+	next := l.view.next()
+	if next.index != 0 && s.baseOffset != next.offset {
 		return fmt.Errorf("%w: %w", ErrCorrupt, cause)
 	}
-	if l.nextIndex == 0 && s.baseOffset != 0 && len(l.segs) == 0 && !l.state.isWritten() {
+	if next.index == 0 && s.baseOffset != 0 && l.view.active() == nil && !l.state.isWritten() {
 		return fmt.Errorf("%w: %w", ErrCorrupt, cause) // it is not a log's first segment, but no earlier one exists
 	}
 	known, err := l.indexedDurably(s)
@@ -104,10 +77,10 @@ func (l *Log) recoverHeadless(s *seg, t *tail, cause error) error {
 	if err != nil {
 		return err
 	}
-	s.prevTerm, s.firstIndex, s.nextIndex = l.lastTerm(), l.nextIndex, l.nextIndex
+	s.prevTerm, s.firstIndex, s.nextIndex = l.view.lastTerm(), next.index, next.index
 	s.id, s.created = rand.Uint64(), l.o.Now().UnixMilli()
 	s.nextOffset, s.maxTS, s.maxTSOffset = s.baseOffset, -1, -1
-	c := cursor{s: s, index: l.nextIndex, offset: s.baseOffset, maxTS: -1}
+	c := cursor{s: s, index: next.index, offset: s.baseOffset, maxTS: -1}
 	if used > 0 {
 		if err := l.checkTorn(t, c, cause); err != nil {
 			return err
@@ -123,10 +96,9 @@ func (l *Log) recoverHeadless(s *seg, t *tail, cause error) error {
 	if err := l.o.Sync.Sync(Append{File: t.f}); err != nil {
 		return err
 	}
-	s.headerSize = int64(len(l.header(s)))
-	l.segs = append(l.segs, s)
-	l.recent.clear() // the ring holds only entries of the active segment
-	l.idx = indexWriter{s: s, lastPos: s.headerSize}
+	s.headerSize = int64(len(l.header(s, s.firstIndex)))
+	l.index.forget()
+	l.view.addSegment(s)
 	return nil
 }
 
@@ -178,9 +150,9 @@ func unlessEOF(err error) error {
 	return err
 }
 
-// replayIndex adds the entries that the index marks as durable beyond the state file, and resumes l.idx after them.
+// replayIndex adds the entries that the index marks as durable beyond the state file, and resumes the index after them.
 func (l *Log) replayIndex(s *seg, f vfs.File, size int64) error {
-	n, kept, mark, err := l.openIndex(s)
+	n, kept, mark, err := l.index.open(s)
 	if err != nil {
 		return err
 	}
@@ -191,7 +163,7 @@ func (l *Log) replayIndex(s *seg, f vfs.File, size int64) error {
 		if len(buf) == 0 {
 			buf = buf[:min(128, n-i)*recSize]
 			l.rec.BytesRead += int64(len(buf))
-			if k, err := l.idx.f.ReadAt(buf, int64(i+1)*recSize); k < len(buf) {
+			if k, err := l.index.readRecords(buf, i); k < len(buf) {
 				return fmt.Errorf("read index: %w", err)
 			}
 		}
@@ -218,16 +190,16 @@ func (l *Log) replayIndex(s *seg, f vfs.File, size int64) error {
 			kept, mark, seen = i+1, r.cursor(s), seen[:0]
 		}
 	}
-	return l.resumeIndex(s, n, kept, mark)
+	return l.index.resume(s, n, kept, mark)
 }
 
 // replay adds entries to the in-memory view, up to the position that the index record end declares durable. The
 // argument seen lists the index records of the non-batch frames among these entries.
 func (l *Log) replay(s *seg, f vfs.File, seen []indexRec, end indexRec) error {
 	// The index does not record the Raft term of the log's first batch, so read that term from the segment file.
-	if len(l.terms) == 0 && end.index > s.nextIndex {
+	if !l.view.hasTerms() && end.index > s.nextIndex {
 		_, err := walk(f, s.end(), end.pos, false, func(h *head) bool {
-			l.noteTerm(h.Term, h.Index, h.BaseOffset)
+			l.view.noteTerm(h.Term, h.Index, h.BaseOffset)
 			return false
 		})
 		if err != nil {
@@ -249,19 +221,15 @@ func (l *Log) replay(s *seg, f vfs.File, seen []indexRec, end indexRec) error {
 				return fmt.Errorf("%v at entry %d: %w", r.typ, r.index, err)
 			}
 			if r.typ == Gap {
-				l.noteGapRun(&e)
+				l.view.noteGapRun(&e)
 				continue
 			}
 			payload = e.Payload
 		}
-		l.noteReserved(r.index, r.typ, payload)
-		l.noteTerm(r.term, r.index, r.offset)
+		l.view.noteReserved(r.index, r.typ, payload)
+		l.view.noteTerm(r.term, r.index, r.offset)
 	}
-	if end.maxTS > s.maxTS {
-		s.maxTS, s.maxTSOffset = end.maxTS, -1
-	}
-	s.size, s.nextIndex, s.nextOffset = end.pos, end.index, end.offset
-	l.nextIndex, l.nextOffset = end.index, end.offset
+	l.view.skipTo(s, end)
 	return nil
 }
 
@@ -281,7 +249,7 @@ func (l *Log) recoverTail(s *seg, t *tail, last bool) error {
 			break
 		}
 		c := s.end()
-		e, err := t.frame(c, l.lastTerm())
+		e, err := t.frame(c, l.view.lastTerm())
 		if errors.Is(err, errBadFrame) {
 			if err := l.tailEnd(s, t, c, last, err); err != nil {
 				return err
@@ -291,9 +259,9 @@ func (l *Log) recoverTail(s *seg, t *tail, last bool) error {
 		if err != nil {
 			return err
 		}
-		l.note(s, e, c.pos, interval)
-		if len(l.idx.pending) >= maxPending {
-			l.flushIndexLogged(nil)
+		l.view.note(s, e, c.pos, interval)
+		if l.index.isCrowded() {
+			l.index.flushLogged(nil)
 		}
 	}
 	if l.distrusted {
@@ -306,16 +274,14 @@ func (l *Log) recoverTail(s *seg, t *tail, last bool) error {
 		l.o.Sync.release(t.f)
 		return fmt.Errorf("sync: %w", err)
 	}
-	if last && !l.markDue(s.size) {
+	if last && !l.index.markDue(s.size) {
 		return nil
 	}
-	if s.size > l.idx.markPos {
-		l.flushIndexLogged(l.mark())
+	if !l.index.isMarked(s.size) {
+		l.index.flushLogged(l.view.mark())
 	}
-	if !last && l.idx.f != nil {
-		err := errors.Join(l.idx.f.Sync(), l.idx.f.Close())
-		l.idx.f = nil
-		return err
+	if !last {
+		return l.index.syncAndClose()
 	}
 	return nil
 }
@@ -359,7 +325,7 @@ func (l *Log) checkTorn(t *tail, c cursor, cause error) error {
 	default:
 		from = c.pos + maxUnsynced
 	}
-	at, err := t.search(from, c, l.lastTerm())
+	at, err := t.search(from, c, l.view.lastTerm())
 	if err != nil {
 		return err
 	}

@@ -3,56 +3,14 @@ package segment
 import (
 	"errors"
 	"fmt"
-	"sort"
 )
-
-// EpochEnd answers OffsetForLeaderEpoch. It returns the largest known epoch <= epoch and its end offset, which is
-// NextOffset for the last epoch. For an epoch before the first known one, whose records are deleted, it returns the
-// start of the first known epoch. It returns -1, -1 if the log has no epoch.
-func (l *Log) EpochEnd(epoch int32) (int32, int64) {
-	l.mu.RLock()
-	defer l.mu.RUnlock()
-	if epoch < 0 || len(l.terms) == 0 {
-		return -1, -1
-	}
-	i := sort.Search(len(l.terms), func(i int) bool { return l.terms[i].term > uint64(epoch) })
-	switch {
-	case i == 0:
-		return epoch, l.terms[0].offset
-	case i == len(l.terms):
-		return int32(l.terms[i-1].term), l.nextOffset
-	}
-	return int32(l.terms[i-1].term), l.terms[i].offset
-}
-
-// EpochAt returns the leader epoch of the batch that contains offset, or would contain it. It does no I/O.
-func (l *Log) EpochAt(offset int64) (int32, bool) {
-	l.mu.RLock()
-	defer l.mu.RUnlock()
-	if len(l.segs) == 0 || offset < l.segs[0].baseOffset || offset > l.nextOffset {
-		return -1, false
-	}
-	i := sort.Search(len(l.terms), func(i int) bool { return l.terms[i].offset > offset })
-	if i == 0 {
-		return -1, false
-	}
-	return int32(l.terms[i-1].term), true
-}
 
 // OffsetForTime returns the base offset of the first batch after the log start with a max timestamp >= ts (ms). The
 // caller finds the record within the batch.
 func (l *Log) OffsetForTime(ts int64) (offset int64, ok bool, err error) {
 	err = l.withRetry(func(uint64) error {
 		offset, ok = 0, false
-		l.mu.RLock()
-		start := l.startOffset
-		segs := make([]cursor, 0, len(l.segs))
-		for _, s := range l.segs {
-			if s.maxTS >= ts && s.nextOffset > start {
-				segs = append(segs, s.end())
-			}
-		}
-		l.mu.RUnlock()
+		segs, start := l.view.segmentsSince(ts)
 		for _, end := range segs {
 			offset, ok, err = l.firstAtTime(end, ts, start)
 			if ok || err != nil {
@@ -109,20 +67,9 @@ func (l *Log) MaxTimestamp(from int64) (ts, offset int64) {
 // maxTimestamp implements MaxTimestamp. The only error that it returns is errGone. It logs other errors, and then gives
 // an approximate result.
 func (l *Log) maxTimestamp(from int64) (ts, offset int64, _ error) {
-	l.mu.RLock()
-	ts, offset = -1, -1
-	var at, split cursor
-	for _, s := range l.segs {
-		switch {
-		case s.nextOffset <= from || s.maxTS <= ts:
-		case s.baseOffset < from && s.maxTSOffset < from:
-			split = s.end() // the segment's maximum may be in a batch below the requested offset
-		default:
-			ts, offset, at = s.maxTS, s.maxTSOffset, s.end()
-		}
-	}
-	gen := l.layoutVersion()
-	l.mu.RUnlock()
+	found := l.view.findLatest(from)
+	ts, offset = found.ts, found.offset
+	at, split := found.at, found.split
 	if split.s != nil && split.maxTS >= ts {
 		latest, o, err := l.maxTimestampAfter(split, from)
 		if errors.Is(err, errGone) {
@@ -146,10 +93,6 @@ func (l *Log) maxTimestamp(from int64) (ts, offset int64, _ error) {
 		l.o.Logger.Warn("batch of the largest timestamp not found", "dir", l.o.Dir, "error", fmt.Errorf("timestamp %d: %w", ts, err))
 		return ts, at.s.baseOffset, nil
 	}
-	l.mu.Lock()
-	if gen == l.layoutVersion() && at.s.maxTS == ts {
-		at.s.maxTSOffset = o
-	}
-	l.mu.Unlock()
+	l.view.setLatestOffset(found, o)
 	return ts, o, nil
 }

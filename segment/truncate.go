@@ -25,10 +25,12 @@ func (l *Log) TruncateSuffix(first uint64) error {
 	if err := l.usable(); err != nil {
 		return err
 	}
-	if l.nextIndex == 0 || first >= l.nextIndex {
+
+	// Find the frame at which to cut.
+	if next := l.view.next().index; next == 0 || first >= next {
 		return nil
 	}
-	first = max(first, l.firstIndex)
+	first = max(first, l.view.FirstIndex())
 	c, err := l.locateIndex(first)
 	if err != nil {
 		return fmt.Errorf("segment: truncate at %d: %w", first, err)
@@ -36,25 +38,32 @@ func (l *Log) TruncateSuffix(first uint64) error {
 	if c.index != first { // a gap is committed, and is never truncated
 		return fmt.Errorf("%w: truncate at %d, inside a gap that begins at %d", ErrInvalid, first, c.index)
 	}
+
+	// The state file must cover only durable entries, and a replay of the journal must not restore the truncated ones
+	// (safety rule 9). The journal may forget only what the file itself has durably.
 	journaled := l.name != "" && l.o.Sync.journal.mayContain(l.name)
-	if journaled || c.s == l.active() && l.synced < c.pos { // the state file must cover only durable entries
+	if journaled || (c.s == l.view.active() && l.view.syncedPos() < c.pos) {
 		if err := l.syncActive(); err != nil {
 			return err
 		}
 	}
-	if journaled { // a replay must not restore the truncated entries (safety rule 9)
+	if journaled {
 		if err := l.forgetJournaled(); err != nil {
 			return l.fail("truncate", err)
 		}
 	}
-	start := l.startOffset
-	behind := l.dropTail(c)
-	if !l.state.allowsTruncation(first) || l.startOffset != start {
-		if err := l.state.save(l.stateAt(c)); err != nil {
+
+	// Hide the entries from readers, and then from the next Open. From here on, any error fails the log.
+	start := l.view.StartOffset()
+	behind := l.view.dropTail(c)
+	if !l.state.allowsTruncation(first) || l.view.StartOffset() != start {
+		if err := l.state.save(l.view.stateAt(c)); err != nil {
 			return l.fail("truncate", err)
 		}
 	}
 	l.state.checkTruncation(first)
+
+	// Delete the later segments, newest first, so that a crash leaves no hole.
 	if len(behind) > 0 {
 		l.closeActive()
 		for _, b := range slices.Backward(behind) {
@@ -63,7 +72,9 @@ func (l *Log) TruncateSuffix(first uint64) error {
 			}
 		}
 	}
-	if err := l.takeIndex(c.s); err != nil {
+
+	// Cut the index before the log, so that no mark points beyond the end.
+	if err := l.index.take(c.s); err != nil {
 		return l.fail("truncate index", err)
 	}
 	if err := l.openActive(first); err != nil {
@@ -72,64 +83,15 @@ func (l *Log) TruncateSuffix(first uint64) error {
 	if err := l.file.truncate(c.pos); err != nil {
 		return err
 	}
-	l.mu.Lock()
-	l.synced = c.pos
-	l.mu.Unlock()
+	l.view.markTruncated(c.pos)
 	return nil
-}
-
-// dropTail removes the entries at and after the cursor c from the in-memory view. It returns the segments that follow
-// c's segment, in order.
-func (l *Log) dropTail(c cursor) (behind []*seg) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.generation++
-	l.hints.clear()
-	for i, s := range l.segs {
-		if s == c.s {
-			behind = append(behind, l.segs[i+1:]...)
-			clear(l.segs[i+1:])
-			l.segs = l.segs[:i+1]
-			break
-		}
-	}
-	if len(behind) > 0 {
-		l.recent.clear()
-	} else {
-		l.recent.cut(c.index)
-	}
-	s := c.s
-	s.size, s.nextIndex, s.nextOffset = c.pos, c.index, c.offset
-	if s.maxTS != c.maxTS || s.maxTSOffset >= c.offset {
-		s.maxTS, s.maxTSOffset = c.maxTS, -1
-	}
-	l.nextIndex, l.nextOffset = c.index, c.offset
-	l.startOffset = min(l.startOffset, c.offset)
-	l.cleaned.Offset, l.cleaned.End = min(l.cleaned.Offset, c.offset), min(l.cleaned.End, c.offset)
-	for n := len(l.terms); n > 0 && l.terms[n-1].index >= c.index; n-- {
-		l.terms = l.terms[:n-1]
-	}
-	for n := len(l.runs); n > 0 && l.runs[n-1].first+uint64(l.runs[n-1].n) > c.index; n-- {
-		if r := &l.runs[n-1]; r.first < c.index {
-			r.n = uint32(c.index - r.first)
-			break
-		}
-		l.runs = l.runs[:n-1]
-	}
-	for n := len(l.configs); n > 0 && l.configs[n-1].index >= c.index; n-- {
-		l.configs = l.configs[:n-1]
-	}
-	return behind
 }
 
 // closeActive releases the files of an active segment that is about to be deleted.
 func (l *Log) closeActive() {
-	if l.idx.f != nil {
-		_ = l.idx.f.Close()
-	}
-	l.mu.Lock()
-	l.idx = indexWriter{}
-	l.mu.Unlock()
+	l.index.close()
+	l.index.forget()
+	l.view.setIndexing(nil, nil, 0)
 	l.file.unpin()
 }
 
@@ -157,29 +119,22 @@ func (l *Log) AdvanceStart(offset int64, first uint64) error {
 	if err := l.usable(); err != nil {
 		return err
 	}
-	if offset > l.nextOffset {
-		return fmt.Errorf("%w: log start %d beyond the end %d", ErrNotFound, offset, l.nextOffset)
+
+	// Find the segments to delete.
+	if end := l.view.next().offset; offset > end {
+		return fmt.Errorf("%w: log start %d beyond the end %d", ErrNotFound, offset, end)
 	}
-	if offset <= l.startOffset {
+	if offset <= l.view.StartOffset() {
 		return nil
 	}
-	n := 0
-	for n < len(l.segs)-1 && l.segs[n].nextOffset <= offset {
-		n++
-	}
-	if first > 0 && (len(l.segs) == 0 || l.segs[n].firstIndex != first) {
+	gone, following := l.view.segmentsBelow(offset)
+	if first > 0 && following != first {
 		return ErrMoved
 	}
-	gone := append([]*seg(nil), l.segs[:n]...)
-	segs, terms, runs, configs := l.segs, l.terms, l.runs, l.configs
-	start, firstIndex, prevTerm := l.startOffset, l.firstIndex, l.prevTerm
-	l.mu.Lock()
-	l.startOffset = offset
-	if n > 0 {
-		l.dropHead(n)
-	}
-	l.mu.Unlock()
-	st := l.stateAt(l.durableEnd())
+
+	// The state file makes the new start durable.
+	before := l.view.advanceStart(offset, len(gone))
+	st := l.view.stateAt(l.view.durableEnd())
 	err := l.state.save(st)
 	// Free some space by deleting the indexes of the expiring segments, which could be rebuilt.
 	if isFull(err) && !l.state.contentUnknown() {
@@ -190,16 +145,15 @@ func (l *Log) AdvanceStart(offset int64, first uint64) error {
 		}
 		err = l.state.save(st)
 	}
-	if err != nil && n > 0 && l.state.contentUnknown() {
+	if err != nil && len(gone) > 0 && l.state.contentUnknown() {
 		return l.fail("move log start", err)
 	}
 	if err != nil { // the state file is unchanged, so roll back
-		l.mu.Lock()
-		l.segs, l.terms, l.runs, l.configs = segs, terms, runs, configs
-		l.startOffset, l.firstIndex, l.prevTerm = start, firstIndex, prevTerm
-		l.mu.Unlock()
+		l.view.restoreStart(before)
 		return err
 	}
+
+	// The files are no longer part of the log.
 	delay := l.config().FileDeleteDelay
 	for _, s := range gone {
 		s.setGone()
@@ -208,28 +162,6 @@ func (l *Log) AdvanceStart(offset int64, first uint64) error {
 		}
 	}
 	return nil
-}
-
-// dropHead removes the first n segments from the in-memory view. mu must be held.
-func (l *Log) dropHead(n int) {
-	first := l.segs[n]
-	l.firstIndex, l.prevTerm = first.firstIndex, first.prevTerm
-	l.segs = append([]*seg(nil), l.segs[n:]...)
-	k := 0
-	for k < len(l.terms)-1 && l.terms[k+1].index <= l.firstIndex {
-		k++
-	}
-	l.terms = append([]termStart(nil), l.terms[k:]...)
-	k = 0
-	for k < len(l.runs) && l.runs[k].first+uint64(l.runs[k].n) <= l.firstIndex {
-		k++
-	}
-	l.runs = append([]run(nil), l.runs[k:]...)
-	k = 0 // the last configuration before the first entry is kept
-	for k < len(l.configs)-1 && l.configs[k+1].index < l.firstIndex {
-		k++
-	}
-	l.configs = append([]configEntry(nil), l.configs[k:]...)
 }
 
 // retire renames a segment's files, so that a directory listing shows that they are no longer part of the log, and
@@ -275,7 +207,7 @@ func (l *Log) Reset(next uint64, offset int64, prevTerm uint64) error {
 	}
 	st := &state{
 		flags: stateResetting, startOffset: offset, firstIndex: next, prevTerm: prevTerm, nextIndex: next,
-		nextOffset: offset, lastTerm: prevTerm, boot: l.o.BootID, noCommands: l.noCommands.Load(),
+		nextOffset: offset, lastTerm: prevTerm, boot: l.o.BootID, noCommands: l.view.omitsCommands(),
 	}
 	if err := l.state.write(st); err != nil {
 		return l.fail("reset", err)
@@ -283,21 +215,11 @@ func (l *Log) Reset(next uint64, offset int64, prevTerm uint64) error {
 	if err := l.forgetJournaled(); err != nil {
 		return l.fail("reset", err)
 	}
-	if l.active() != nil {
+	if l.view.active() != nil {
 		l.closeActive()
 	}
-	l.mu.Lock()
-	for _, s := range l.segs {
-		s.setGone()
-	}
-	l.segs, l.terms, l.runs, l.configs = nil, nil, nil, nil
-	l.firstIndex, l.prevTerm, l.nextIndex, l.nextOffset, l.startOffset = next, prevTerm, next, offset, offset
-	l.synced, l.idx = 0, indexWriter{}
-	l.cleaned = Cleaned{}
-	l.generation++
-	l.recent.clear()
-	l.hints.clear()
-	l.mu.Unlock()
+	l.index.forget()
+	l.view.reset(next, offset, prevTerm)
 	if err := l.finishReset(st); err != nil {
 		return l.fail("reset", err)
 	}

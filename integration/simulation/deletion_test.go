@@ -44,14 +44,14 @@ var boundedFields = map[string]string{
 	"remotetest.Memory.objects":        "the object store's grace period",
 
 	// These describe the history of objects that still exist.
-	"api.RateHistory.RecordsIn":   "one hour",
-	"api.RateHistory.BytesIn":     "one hour",
-	"api.RateHistory.BytesOut":    "one hour",
-	"api.RateHistory.Delivered":   "one hour",
-	"segment.Log.terms":           "the log's retention",
-	"segment.Log.runs":            "the log's retention",
-	"segment.Log.recent":          "the ring's size",
-	"segment.indexWriter.pending": "maxPending",
+	"api.RateHistory.RecordsIn": "one hour",
+	"api.RateHistory.BytesIn":   "one hour",
+	"api.RateHistory.BytesOut":  "one hour",
+	"api.RateHistory.Delivered": "one hour",
+	"segment.view.terms":        "the log's retention",
+	"segment.view.runs":         "the log's retention",
+	"segment.view.recent":       "the ring's size",
+	"segment.view.pending":      "maxPending",
 }
 
 // largeTypes are counted even within boundedFields.

@@ -321,7 +321,7 @@ var ofLogs = []removal{
 		"segment", "TestCrashAtEverySync",
 	},
 	{
-		9, "the index is cut durably before the log", "segment:resumeIndex",
+		9, "the index is cut durably before the log", "segment:resume",
 		"if err := f.Sync(); err != nil {\nreturn err\n}", "",
 		"segment", "TestCrashAtEverySync",
 	},
@@ -342,7 +342,7 @@ var ofLogs = []removal{
 	},
 	{
 		10, "before the journal forgets, the log's own file is synced", "segment",
-		"if journaled || c.s", "if c.s",
+		"if journaled || (c.s", "if (c.s",
 		"segment", "TestRule10CrashAtEverySync",
 	},
 	{
@@ -372,7 +372,8 @@ var ofLogs = []removal{
 	},
 	{
 		10, "a flush syncs the log's own file", "segment",
-		"if err := l.file.syncPinned(s, f, end, end); err != nil {\nl.broken", "if err := error(nil); err != nil && f != nil && end > 0 {\nl.broken",
+		"if err := l.file.syncPinned(s, f, end, end); err != nil {\nl.broken",
+		"if err := error(nil); err != nil && f != nil && end > 0 {\nl.broken",
 		"segment", "TestRule10WrittenOver",
 	},
 	{
@@ -487,7 +488,8 @@ var ofLogs = []removal{
 	},
 	{
 		12, "a log shorter than what was durable is damage", "segment",
-		"if last := l.lastIndex(); l.o.DurableIndex > last {", "if last := l.lastIndex(); last > l.o.DurableIndex+1<<62 {",
+		"if last := l.view.LastIndex(); l.o.DurableIndex > last {",
+		"if last := l.view.LastIndex(); last > l.o.DurableIndex+1<<62 {",
 		"segment", "TestRule12ShorterThanDurable",
 	},
 	{
