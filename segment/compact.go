@@ -535,51 +535,13 @@ func (s *state) mergedAway(base int64) bool {
 	return i > 0 && base < s.segs[i-1].nextOffset
 }
 
-// finishSwaps completes the swaps that a crash has interrupted. It renames the new files that the state lists, and
-// removes the others.
-func (l *Log) finishSwaps(st *state, bases []int64) error {
-	for _, base := range bases {
-		s := &seg{dir: l.o.Dir, segInfo: segInfo{baseOffset: base}}
-		name := s.logPath() + cleanedSuffix
-		h, err := l.headerOf(name)
-		if err == nil && st != nil && st.names(h.id) && h.baseOffset == base {
-			if err := l.renameCleaned(base); err != nil {
-				return err
-			}
-			l.o.Logger.Info("finished a compaction that a crash had interrupted", "path", s.logPath())
-			continue
-		}
-		if isIO(err) {
-			return err
-		}
-		if err := vfs.Remove(l.o.FS, name); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// headerOf reads a segment file's header.
-func (l *Log) headerOf(name string) (fileHeader, error) {
-	f, err := l.o.FS.OpenFile(name, os.O_RDONLY, 0)
-	if err != nil {
-		return fileHeader{}, err
-	}
-	defer f.Close()
-	size, err := f.Size()
-	if err != nil {
-		return fileHeader{}, err
-	}
-	return (&tail{f: f, size: size, read: &l.rec.BytesRead}).header()
-}
-
 // renameCleaned durably renames the compacted file of the segment with this base offset to the segment's name.
-func (l *Log) renameCleaned(base int64) error {
-	s := &seg{dir: l.o.Dir, segInfo: segInfo{baseOffset: base}}
-	if err := l.o.FS.Rename(s.logPath()+cleanedSuffix, s.logPath()); err != nil {
+func (e *env) renameCleaned(base int64) error {
+	s := &seg{dir: e.o.Dir, segInfo: segInfo{baseOffset: base}}
+	if err := e.o.FS.Rename(s.logPath()+cleanedSuffix, s.logPath()); err != nil {
 		return err
 	}
-	return l.o.FS.SyncDir(l.o.Dir)
+	return e.o.FS.SyncDir(e.o.Dir)
 }
 
 // spliceRuns replaces the runs in the index range [first, next) by the given runs. A run that crosses a bound of the

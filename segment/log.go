@@ -9,12 +9,15 @@ import (
 
 // Log is the log of one partition replica. It is safe for concurrent use. Append, TruncateSuffix, AdvanceStart, Reset,
 // Roll and Close are serialized, and do not block readers.
+//
+// Log orders the steps of each operation, and leaves the state to its parts. Only a part's own methods touch its
+// fields. The locks are taken in the order compacting, wmu, view.mu.
 type Log struct {
 	env
 	view
 	rec Recovery
 
-	// wmu serializes the writers, and guards the following fields up to and including the field distrusted.
+	// wmu serializes the writers, and guards the fields in this block.
 	wmu      iolock.Mutex
 	file     activeFile
 	index    indexWriter
@@ -22,14 +25,11 @@ type Log struct {
 	onRoll   func(baseIndex uint64)
 	flushing bool // a background flush has been started
 	closed   bool
-	// distrusted means that Open found the file that l.distrust creates: a write or sync has failed since the machine
-	// booted.
-	distrusted bool
 
 	backlog  backlogReader
 	lastRead atomic.Int64 // the Unix time of the last read by offset, or 0
 
-	compacting iolock.Mutex // serializes Compact; taken before wmu
+	compacting iolock.Mutex // serializes Compact
 }
 
 // newLog returns an empty log whose parts are connected. It does no I/O.

@@ -1,6 +1,10 @@
 package segment
 
-import "fmt"
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+)
 
 // Roll closes the active segment if it has a batch, so that retention can delete it. On return the segment is durable,
 // and the OnRoll function has been called.
@@ -104,6 +108,39 @@ func (l *Log) Sync() error {
 	l.view.markSynced(m.pos, begin)
 	if l.index.markDue(m.pos) {
 		l.index.flushLogged(m)
+	}
+	return nil
+}
+
+// flushJournaled syncs the active segment. It must not take wmu, because a writer that waits for the journal may be
+// waiting for this flush. Closed segments are already synced, and a deleted log needs nothing.
+func (l *Log) flushJournaled() error {
+	if _, err := l.o.FS.Stat(l.o.Dir); errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if l.broken.Load() {
+		return ErrFailed
+	}
+	s, end := l.view.syncedEnd()
+	if s == nil {
+		return nil
+	}
+	f, err := s.pin(l.o.FS)
+	if errors.Is(err, ErrNotFound) || errors.Is(err, fs.ErrNotExist) {
+		return nil // a truncation removed the segment and synced the rest, or the log was deleted
+	}
+	if err != nil {
+		return err
+	}
+	defer s.unpin()
+	if err := l.file.syncPinned(s, f, end, end); err != nil {
+		l.broken.Store(true)
+		go func() {
+			l.wmu.Lock()
+			defer l.wmu.Unlock()
+			_ = l.fail("sync", err)
+		}()
+		return err
 	}
 	return nil
 }

@@ -133,6 +133,29 @@ func (f *stateFile) write(st *state) error {
 	return nil
 }
 
+// finishReset deletes all segment files, and then clears the reset flag of st, which the file has.
+func (f *stateFile) finishReset(st *state) error {
+	names, err := f.o.FS.ReadDir(f.o.Dir)
+	if err != nil {
+		return err
+	}
+	for _, d := range names {
+		switch n := d.Name(); filepath.Ext(n) {
+		case logSuffix, indexSuffix, cleanedSuffix:
+			if err := vfs.Remove(f.o.FS, filepath.Join(f.o.Dir, n)); err != nil {
+				return err
+			}
+		}
+	}
+
+	// The flag must stay until no crash can bring a file back.
+	if err := f.o.FS.SyncDir(f.o.Dir); err != nil {
+		return err
+	}
+	st.flags &^= stateResetting
+	return f.write(st)
+}
+
 // checkAppend panics unless the file is right for an append under the given Config.Fsync.
 func (f *stateFile) checkAppend(fsync bool) {
 	if !invariants.Enabled {

@@ -15,8 +15,8 @@ import (
 // recoverSegment adds a segment file to the in-memory view, for a segment that the state file does not describe
 // completely. The argument covered is true if the state file lists the segment, so that s is already in the view. Only
 // the last segment may end with a torn write.
-func (l *Log) recoverSegment(s *seg, covered, last bool) error {
-	f, err := s.pin(l.o.FS)
+func (rc *recovery) recoverSegment(s *seg, covered, last bool) error {
+	f, err := s.pin(rc.o.FS)
 	if err != nil {
 		return err
 	}
@@ -25,87 +25,98 @@ func (l *Log) recoverSegment(s *seg, covered, last bool) error {
 	if err != nil {
 		return err
 	}
+
 	// Call DataEnd before any read, because the file system reports a hole as data once it has been read.
-	t := &tail{f: f, size: size, hole: size - max(vfs.DataEnd(f, s.size, size), min(s.size, size)), read: &l.rec.BytesRead}
+	dataEnd := max(vfs.DataEnd(f, s.size, size), min(s.size, size))
+	t := &tail{f: f, size: size, hole: size - dataEnd, read: &rc.found.BytesRead}
+
+	// The header must be the one that the state file knows, or must continue the log.
 	if covered && s.size == 0 { // it was empty when the state was written
-		l.view.forgetEmptySegment()
+		rc.view.forgetEmptySegment()
 		covered = false
 	}
 	h, err := t.header()
 	switch {
 	case errors.Is(err, errBadFrame) && !covered && last:
-		return l.recoverHeadless(s, t, err)
+		return rc.recoverHeadless(s, t, err)
 	case err != nil:
 		return asCorrupt(err)
 	}
-	if h.boot == l.o.BootID && h.boot != "" {
-		l.rec.SameBoot = true
-		l.state.foundThisBoot()
+	if h.boot == rc.o.BootID && h.boot != "" {
+		rc.found.SameBoot = true
+		rc.state.foundThisBoot()
 	}
 	if covered {
 		if h.id != s.id || size < s.size {
 			return fmt.Errorf("%w: %d bytes of segment %x where %d of %x are known", ErrCorrupt, size, h.id, s.size, s.id)
 		}
-	} else if err := l.view.enter(s, h, t.headerSize); err != nil {
+	} else if err := rc.view.enter(s, h, t.headerSize); err != nil {
 		return err
 	}
-	l.view.forgetRecent()
-	if err := l.replayIndex(s, f, size); err != nil {
+
+	// Trust what the index marks as durable, and verify the rest.
+	rc.view.forgetRecent()
+	if err := rc.replayIndex(s, f, size); err != nil {
 		return asCorrupt(err)
 	}
-	return l.recoverTail(s, t, last)
+	return rc.recoverTail(s, t, last)
 }
 
 // recoverHeadless recovers a last segment without a valid header. The header is written with the first entries, so
 // unless the file is corrupt, none of its entries was ever durable.
-func (l *Log) recoverHeadless(s *seg, t *tail, cause error) error {
-	next := l.view.next()
+func (rc *recovery) recoverHeadless(s *seg, t *tail, cause error) error {
+	// The file must be where a new segment would be, and must never have been synced with entries.
+	next := rc.view.next()
 	if next.index != 0 && s.baseOffset != next.offset {
 		return fmt.Errorf("%w: %w", ErrCorrupt, cause)
 	}
-	if next.index == 0 && s.baseOffset != 0 && l.view.active() == nil && !l.state.isWritten() {
+	if next.index == 0 && s.baseOffset != 0 && rc.view.active() == nil && !rc.state.isWritten() {
 		return fmt.Errorf("%w: %w", ErrCorrupt, cause) // it is not a log's first segment, but no earlier one exists
 	}
-	known, err := l.indexedDurably(s)
+	known, err := rc.indexedDurably(s)
 	if err != nil {
 		return err
 	}
 	if known {
 		return fmt.Errorf("%w: %w, though entries of it were durable", ErrCorrupt, cause)
 	}
+
+	// Whatever it contains must be a torn write.
 	used, err := t.used(0)
 	if err != nil {
 		return err
 	}
-	s.prevTerm, s.firstIndex, s.nextIndex = l.view.lastTerm(), next.index, next.index
-	s.id, s.created = rand.Uint64(), l.o.Now().UnixMilli()
+	s.prevTerm, s.firstIndex, s.nextIndex = rc.view.lastTerm(), next.index, next.index
+	s.id, s.created = rand.Uint64(), rc.o.Now().UnixMilli()
 	s.nextOffset, s.maxTS, s.maxTSOffset = s.baseOffset, -1, -1
 	c := cursor{s: s, index: next.index, offset: s.baseOffset, maxTS: -1}
 	if used > 0 {
-		if err := l.checkTorn(t, c, cause); err != nil {
+		if err := rc.checkTorn(t, c, cause); err != nil {
 			return err
 		}
-		l.rec.TornBytes = used
-		l.o.Logger.Info("truncated a torn write", "path", s.logPath(), "position", 0, "bytes", used)
+		rc.found.TornBytes = used
+		rc.o.Logger.Info("truncated a torn write", "path", s.logPath(), "position", 0, "bytes", used)
 	}
+
+	// It becomes an empty active segment.
 	if fileSize, err := t.f.Size(); err != nil || fileSize > 0 {
 		if err := t.f.Truncate(0); err != nil {
 			return err
 		}
 	}
-	if err := l.o.Sync.Sync(Append{File: t.f}); err != nil {
+	if err := rc.o.Sync.Sync(Append{File: t.f}); err != nil {
 		return err
 	}
-	s.headerSize = int64(len(l.header(s, s.firstIndex)))
-	l.index.forget()
-	l.view.addSegment(s)
+	s.headerSize = int64(len(rc.header(s, s.firstIndex)))
+	rc.index.forget()
+	rc.view.addSegment(s)
 	return nil
 }
 
 // indexedDurably reports whether the index of s declares any entries durable. It does not need the segment's header,
 // which is unreadable.
-func (l *Log) indexedDurably(s *seg) (bool, error) {
-	f, err := l.o.FS.OpenFile(s.indexPath(), os.O_RDONLY, 0)
+func (rc *recovery) indexedDurably(s *seg) (bool, error) {
+	f, err := rc.o.FS.OpenFile(s.indexPath(), os.O_RDONLY, 0)
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil
 	}
@@ -151,8 +162,8 @@ func unlessEOF(err error) error {
 }
 
 // replayIndex adds the entries that the index marks as durable beyond the state file, and resumes the index after them.
-func (l *Log) replayIndex(s *seg, f vfs.File, size int64) error {
-	n, kept, mark, err := l.index.open(s)
+func (rc *recovery) replayIndex(s *seg, f vfs.File, size int64) error {
+	n, kept, mark, err := rc.index.open(s)
 	if err != nil {
 		return err
 	}
@@ -162,8 +173,8 @@ func (l *Log) replayIndex(s *seg, f vfs.File, size int64) error {
 	for i := kept; i < n; i++ {
 		if len(buf) == 0 {
 			buf = buf[:min(128, n-i)*recSize]
-			l.rec.BytesRead += int64(len(buf))
-			if k, err := l.index.readRecords(buf, i); k < len(buf) {
+			rc.found.BytesRead += int64(len(buf))
+			if k, err := rc.index.readRecords(buf, i); k < len(buf) {
 				return fmt.Errorf("read index: %w", err)
 			}
 		}
@@ -183,23 +194,23 @@ func (l *Log) replayIndex(s *seg, f vfs.File, size int64) error {
 			return fmt.Errorf("%w: %d bytes were durable, there are %d", ErrCorrupt, r.pos, size)
 		case r.kind == recDurable:
 			if r.pos > s.size {
-				if err := l.replay(s, f, seen, r); err != nil {
+				if err := rc.replay(s, f, seen, r); err != nil {
 					return err
 				}
 			}
 			kept, mark, seen = i+1, r.cursor(s), seen[:0]
 		}
 	}
-	return l.index.resume(s, n, kept, mark)
+	return rc.index.resume(s, n, kept, mark)
 }
 
 // replay adds entries to the in-memory view, up to the position that the index record end declares durable. The
 // argument seen lists the index records of the non-batch frames among these entries.
-func (l *Log) replay(s *seg, f vfs.File, seen []indexRec, end indexRec) error {
+func (rc *recovery) replay(s *seg, f vfs.File, seen []indexRec, end indexRec) error {
 	// The index does not record the Raft term of the log's first batch, so read that term from the segment file.
-	if !l.view.hasTerms() && end.index > s.nextIndex {
+	if !rc.view.hasTerms() && end.index > s.nextIndex {
 		_, err := walk(f, s.end(), end.pos, false, func(h *head) bool {
-			l.view.noteTerm(h.Term, h.Index, h.BaseOffset)
+			rc.view.noteTerm(h.Term, h.Index, h.BaseOffset)
 			return false
 		})
 		if err != nil {
@@ -221,25 +232,27 @@ func (l *Log) replay(s *seg, f vfs.File, seen []indexRec, end indexRec) error {
 				return fmt.Errorf("%v at entry %d: %w", r.typ, r.index, err)
 			}
 			if r.typ == Gap {
-				l.view.noteGapRun(&e)
+				rc.view.noteGapRun(&e)
 				continue
 			}
 			payload = e.Payload
 		}
-		l.view.noteReserved(r.index, r.typ, payload)
-		l.view.noteTerm(r.term, r.index, r.offset)
+		rc.view.noteReserved(r.index, r.typ, payload)
+		rc.view.noteTerm(r.term, r.index, r.offset)
 	}
-	l.view.skipTo(s, end)
+	rc.view.skipTo(s, end)
 	return nil
 }
 
 // recoverTail verifies all frames from s.size on, truncates a torn write, and makes the rest durable.
-func (l *Log) recoverTail(s *seg, t *tail, last bool) error {
-	interval := l.config().IndexIntervalBytes
+func (rc *recovery) recoverTail(s *seg, t *tail, last bool) error {
+	interval := rc.config().IndexIntervalBytes
 	durable := s.size
 	if durable <= s.headerSize {
 		durable = 0
 	}
+
+	// Add frames up to the first invalid one.
 	for {
 		more, err := t.continuesAt(s.size)
 		if err != nil {
@@ -249,9 +262,9 @@ func (l *Log) recoverTail(s *seg, t *tail, last bool) error {
 			break
 		}
 		c := s.end()
-		e, err := t.frame(c, l.view.lastTerm())
+		e, err := t.frame(c, rc.view.lastTerm())
 		if errors.Is(err, errBadFrame) {
-			if err := l.tailEnd(s, t, c, last, err); err != nil {
+			if err := rc.tailEnd(s, t, c, last, err); err != nil {
 				return err
 			}
 			break
@@ -259,36 +272,40 @@ func (l *Log) recoverTail(s *seg, t *tail, last bool) error {
 		if err != nil {
 			return err
 		}
-		l.view.note(s, e, c.pos, interval)
-		if l.index.isCrowded() {
-			l.index.flushLogged(nil)
+		rc.view.note(s, e, c.pos, interval)
+		if rc.index.isCrowded() {
+			rc.index.flushLogged(nil)
 		}
 	}
-	if l.distrusted {
+
+	// Frames that are only in the page cache must not count as stored (safety rule 8).
+	if rc.distrusted {
 		if err := t.rewrite(durable, s.size); err != nil {
 			return err
 		}
 	}
-	if err := l.o.Sync.Sync(Append{File: t.f, Len: int(s.size)}); err != nil {
-		l.distrust()
-		l.o.Sync.release(t.f)
+	if err := rc.o.Sync.Sync(Append{File: t.f, Len: int(s.size)}); err != nil {
+		rc.distrust()
+		rc.o.Sync.release(t.f)
 		return fmt.Errorf("sync: %w", err)
 	}
-	if last && !l.index.markDue(s.size) {
+
+	// A mark spares the next start this work. The index of a closed segment must be complete.
+	if last && !rc.index.markDue(s.size) {
 		return nil
 	}
-	if !l.index.isMarked(s.size) {
-		l.index.flushLogged(l.view.mark())
+	if !rc.index.isMarked(s.size) {
+		rc.index.flushLogged(rc.view.mark())
 	}
 	if !last {
-		return l.index.syncAndClose()
+		return rc.index.syncAndClose()
 	}
 	return nil
 }
 
 // tailEnd handles an invalid frame at c. It may be the end of the data, a torn write that must be truncated, or
 // corruption.
-func (l *Log) tailEnd(s *seg, t *tail, c cursor, last bool, cause error) error {
+func (rc *recovery) tailEnd(s *seg, t *tail, c cursor, last bool, cause error) error {
 	used, err := t.used(c.pos)
 	if err != nil || used == 0 {
 		return err // only preallocated zeros
@@ -296,14 +313,14 @@ func (l *Log) tailEnd(s *seg, t *tail, c cursor, last bool, cause error) error {
 	if !last {
 		return fmt.Errorf("%w: %w", ErrCorrupt, cause)
 	}
-	if err := l.checkTorn(t, c, cause); err != nil {
+	if err := rc.checkTorn(t, c, cause); err != nil {
 		return err
 	}
 	if err := t.f.Truncate(c.pos); err != nil {
 		return err
 	}
-	l.rec.TornBytes = used
-	l.o.Logger.Info("truncated a torn write", "path", s.logPath(), "position", c.pos, "bytes", used, "cause", cause)
+	rc.found.TornBytes = used
+	rc.o.Logger.Info("truncated a torn write", "path", s.logPath(), "position", c.pos, "bytes", used, "cause", cause)
 	return nil
 }
 
@@ -311,21 +328,21 @@ func (l *Log) tailEnd(s *seg, t *tail, c cursor, last bool, cause error) error {
 // known to be durable, or if later data proves it. Without a reboot, any later valid frame is proof. After a power loss
 // with Config.Fsync, the proof is a later append in the journal, or a valid frame more than maxUnsynced bytes later.
 // After a power loss without Fsync there is no proof, because pages reach the disk in any order.
-func (l *Log) checkTorn(t *tail, c cursor, cause error) error {
-	if l.o.DurableIndex >= max(c.index, 1) {
-		return fmt.Errorf("%w: %w, and entries up to %d were durable", ErrCorrupt, cause, l.o.DurableIndex)
+func (rc *recovery) checkTorn(t *tail, c cursor, cause error) error {
+	if rc.o.DurableIndex >= max(c.index, 1) {
+		return fmt.Errorf("%w: %w, and entries up to %d were durable", ErrCorrupt, cause, rc.o.DurableIndex)
 	}
 	from := c.pos + 1
 	switch {
-	case l.rec.SameBoot:
-	case l.rec.Unsynced:
+	case rc.found.SameBoot:
+	case rc.found.Unsynced:
 		return nil
-	case l.name != "" && l.o.Sync.journal.wasDurable(l.name, c.s, c.pos):
+	case rc.name != "" && rc.o.Sync.journal.wasDurable(rc.name, c.s, c.pos):
 		return fmt.Errorf("%w: %w, and the journal had later appends", ErrCorrupt, cause)
 	default:
 		from = c.pos + maxUnsynced
 	}
-	at, err := t.search(from, c, l.view.lastTerm())
+	at, err := t.search(from, c, rc.view.lastTerm())
 	if err != nil {
 		return err
 	}

@@ -4,9 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/balsa-broker/balsa/internal/vfs"
@@ -220,30 +218,10 @@ func (l *Log) Reset(next uint64, offset int64, prevTerm uint64) error {
 	}
 	l.index.forget()
 	l.view.reset(next, offset, prevTerm)
-	if err := l.finishReset(st); err != nil {
+	if err := l.state.finishReset(st); err != nil {
 		return l.fail("reset", err)
 	}
 	l.failed = nil // the files that failed are deleted
 	l.broken.Store(false)
 	return nil
-}
-
-// finishReset deletes all segment files, and then clears the reset flag of st.
-func (l *Log) finishReset(st *state) error {
-	names, err := l.o.FS.ReadDir(l.o.Dir)
-	if err != nil {
-		return err
-	}
-	for _, d := range names {
-		if n := d.Name(); strings.HasSuffix(n, logSuffix) || strings.HasSuffix(n, indexSuffix) || strings.HasSuffix(n, cleanedSuffix) {
-			if err := vfs.Remove(l.o.FS, filepath.Join(l.o.Dir, n)); err != nil {
-				return err
-			}
-		}
-	}
-	if err := l.o.FS.SyncDir(l.o.Dir); err != nil {
-		return err
-	}
-	st.flags &^= stateResetting
-	return l.state.write(st)
 }

@@ -267,12 +267,13 @@ var ofLogs = []removal{
 	},
 	{
 		8, "what a start found is synced before it counts", "segment",
-		"if err := l.o.Sync.Sync(Append{File: t.f, Len: int(s.size)}); err != nil {", "if err := error(nil); err != nil {",
+		"if err := rc.o.Sync.Sync(Append{File: t.f, Len: int(s.size)}); err != nil {",
+		"if err := error(nil); err != nil {",
 		"segment", "TestKillThenPowerLoss|TestRule8KillAtEveryOperation",
 	},
 	{
-		8, "the names that a start found are synced", "segment:open",
-		"if err := l.o.FS.SyncDir(l.o.Dir); err != nil {", "if err := error(nil); err != nil {",
+		8, "the names that a start found are synced", "segment:syncNames",
+		"if err := rc.o.FS.SyncDir(rc.o.Dir); err != nil {", "if err := error(nil); err != nil {",
 		"segment", "TestRule8KillAtEveryOperation",
 	},
 	{
@@ -292,7 +293,7 @@ var ofLogs = []removal{
 	},
 	{
 		8, "pages of a failed sync are written again", "segment",
-		"if l.distrusted {\nif err := t.rewrite(", "if false {\nif err := t.rewrite(",
+		"if rc.distrusted {\nif err := t.rewrite(", "if false {\nif err := t.rewrite(",
 		"segment", "TestRule8FailedSyncThenKill",
 	},
 	{
@@ -383,7 +384,7 @@ var ofLogs = []removal{
 	},
 	{
 		10, "a log that failed gets from the journal what its files may lack", "segment",
-		"return l.o.Sync.journal.restore(l.name)", "return nil",
+		"return rc.o.Sync.journal.restore(l.name)", "return nil",
 		"segment", "TestRule10FlushFails",
 	},
 	{
@@ -478,7 +479,7 @@ var ofLogs = []removal{
 	},
 	{
 		12, "a bad frame below what was durable is damage, and nothing is cut", "segment",
-		"if l.o.DurableIndex >= max(c.index, 1) {", "if false {",
+		"if rc.o.DurableIndex >= max(c.index, 1) {", "if false {",
 		"segment", "TestRule12ShorterThanDurable",
 	},
 	{
@@ -488,8 +489,8 @@ var ofLogs = []removal{
 	},
 	{
 		12, "a log shorter than what was durable is damage", "segment",
-		"if last := l.view.LastIndex(); l.o.DurableIndex > last {",
-		"if last := l.view.LastIndex(); last > l.o.DurableIndex+1<<62 {",
+		"if last := rc.view.LastIndex(); rc.o.DurableIndex > last {",
+		"if last := rc.view.LastIndex(); last > rc.o.DurableIndex+1<<62 {",
 		"segment", "TestRule12ShorterThanDurable",
 	},
 	{
@@ -499,7 +500,7 @@ var ofLogs = []removal{
 	},
 	{
 		12, "what stands before an append that the journal has was durable", "segment",
-		"case l.name != \"\" && l.o.Sync.journal.wasDurable", "case false && l.o.Sync.journal.wasDurable",
+		"case rc.name != \"\" && rc.o.Sync.journal.wasDurable", "case false && rc.o.Sync.journal.wasDurable",
 		"segment", "TestRule12JournalProvesWhatCounted",
 	},
 	{
