@@ -15,7 +15,7 @@ import (
 func (p *Partition) fenceWanted(now time.Time) (time.Duration, bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.leader.term == 0 || p.leader.broken {
+	if !p.leadership.leads() || p.leader.broken {
 		return 0, false
 	}
 	// The disk is stalled. A new entry would only wait too, and Raft blocks once its queue is full.
@@ -25,15 +25,12 @@ func (p *Partition) fenceWanted(now time.Time) (time.Duration, bool) {
 	if p.wakeup.resume.Swap(false) && len(p.leader.inflight)+len(p.leader.awaitingISR) > 0 {
 		return 0, true
 	}
-	wait, every := time.Duration(0), fenceEvery
+
+	// An append gets some time to reach the log by itself.
+	wait := time.Duration(0)
 	inRaft, _ := p.leader.split()
 	switch {
-	// Retry less and less often: the new leader may be waiting until a majority has disk space, and every attempt adds
-	// an entry to the log, which a slow follower must sync.
-	case !p.leader.ready:
-		led := time.Duration(p.o.Now().UnixMilli()-p.leader.since) * time.Millisecond
-		every = min(max(led/2, fenceEvery), reconcileEvery)
-	case p.leader.refence:
+	case p.leadership.needsFence():
 	case len(inRaft) > 0 && p.leader.storedTickets <= inRaft[len(inRaft)-1].ticket.n:
 		// The oldest append that was not stored.
 		i, _ := slices.BinarySearchFunc(p.leader.inflight, p.leader.storedTickets, func(o *proposal, n uint64) int {
@@ -45,7 +42,7 @@ func (p *Partition) fenceWanted(now time.Time) (time.Duration, bool) {
 	default:
 		return 0, false
 	}
-	wait = max(wait, p.leader.fenceSent.Add(every).Sub(now))
+	wait = max(wait, p.leadership.nextFence(p.o.Now).Sub(now))
 	return wait, wait <= 0
 }
 
@@ -54,8 +51,8 @@ func (p *Partition) sendFence() {
 	p.appendMu.Lock()
 	defer p.appendMu.Unlock()
 	p.mu.Lock()
-	t := ticket{kind: kindFence, term: p.leader.term, epoch: p.leader.epoch, n: p.leader.submittedTickets}
-	p.leader.fenceSent = time.Now()
+	t := ticket{kind: kindFence, term: p.leadership.currentTerm(), epoch: p.leader.epoch, n: p.leader.submittedTickets}
+	p.leadership.sentFence(time.Now())
 	p.mu.Unlock()
 	if t.term != 0 {
 		p.group.Raft().ApplyLog(raft.Log{Extensions: t.put(new([ticketSize]byte))}, fenceEvery)
@@ -64,12 +61,10 @@ func (p *Partition) sendFence() {
 
 // fenceApplied marks the leader as ready, and resumes appends after a failed transfer. mu must be held.
 func (p *Partition) fenceApplied(t ticket) {
-	if t.term != p.leader.term || t.epoch != p.leader.epoch {
+	if t.term != p.leadership.currentTerm() || t.epoch != p.leader.epoch {
 		return
 	}
-	p.leader.ready = true
-	if p.leader.refence {
-		p.leader.refence, p.leader.paused = false, false
+	if p.leadership.fenceApplied() {
 		p.signalCapacity()
 	}
 }

@@ -106,7 +106,7 @@ func (p *Partition) newEpoch() {
 // them or will reject them (safety rule 15). Earlier proposals are already stored and are not affected. mu must be
 // held.
 func (p *Partition) breakEpoch(epoch, n uint64, err error) {
-	if epoch != p.leader.epoch || p.leader.term == 0 {
+	if epoch != p.leader.epoch || !p.leadership.leads() {
 		return
 	}
 	if n >= p.leader.nextTicket {

@@ -1,217 +1,122 @@
 package partition
 
-import "time"
+import (
+	"fmt"
+	"time"
 
-// leaderState is the leader's state for its current term, including its proposals. It is guarded by Partition.mu.
-type leaderState struct {
-	term      uint64 // the term in which this replica leads, or 0 if it does not lead
+	"github.com/balsa-broker/balsa/internal/invariants"
+)
+
+// leadership says in which term this replica leads, and whether it accepts proposals. Only the Partition uses it, under
+// Partition.mu. It does no I/O.
+//
+// Nothing is accepted before the term's barrier, a fence (kindFence), is applied (safety rule 16), or while the
+// leadership is being transferred (rule 15).
+type leadership struct {
+	term      uint64 // 0 if this replica does not lead; the three flags are then false
 	since     int64  // when it became the leader, in Unix ms
-	ready     bool   // a barrier entry (kindFence) of this term has been applied
-	paused    bool   // a leadership transfer is in progress
-	refence   bool   // a transfer has failed; appends resume after the next barrier entry
+	ready     bool   // the barrier is applied, or is not needed
+	paused    bool   // a transfer is in progress, or has failed
+	refence   bool   // a transfer has failed; appends resume after the next fence
 	fenceSent time.Time
-
-	epoch            uint64 // the ticket epoch; never reused in this process
-	nextTicket       uint64
-	submittedTickets uint64 // proposals with later tickets wait for the next round
-	storedTickets    uint64
-	slots            int  // in-flight proposals that hold a slot of the Scheduler
-	awaitsTurn       bool // the Scheduler will call takeTurn
-	broken           bool // a proposal was rejected; no more are accepted until inflight is empty
-
-	inflight      []*proposal
-	inflightBytes int64
-	moved         time.Time     // when a proposal last left the list, or was added to the empty list
-	awaitingISR   []*proposal   // committed, and waiting for min.insync.replicas
-	capacity      chan struct{} // closed when a blocked proposal should retry; nil if none is waiting
-	accepted      chan struct{} // closed when a producer's batch is accepted; nil unless AwaitPredecessor waits
-
-	markers       uint64 // counts submitted transaction markers; never reset in this process
-	droppedMarker uint64 // the highest value of producer.marked among the removed producers
 }
 
-// Leading reports whether this replica is the serving leader, and its epoch. It takes no lock.
-func (p *Partition) Leading() (epoch int32, ok bool) {
-	e := p.leading.Load()
-	return e, e >= 0 && p.life.failed() == nil && !p.Deposed()
+// currentTerm returns the term in which this replica leads, or 0.
+func (l *leadership) currentTerm() uint64 { return l.term }
+
+// sinceMillis returns when the last leadership began.
+func (l *leadership) sinceMillis() int64 { return l.since }
+
+func (l *leadership) leads() bool    { return l.term != 0 }
+func (l *leadership) isReady() bool  { return l.term != 0 && l.ready }
+func (l *leadership) isPaused() bool { return l.paused }
+
+// begin starts a leadership, which is not ready yet.
+func (l *leadership) begin(term uint64, now time.Time) {
+	l.term = term
+	l.since = now.UnixMilli()
+	l.fenceSent = time.Time{}
 }
 
-// LeadsSince reports whether this replica is the serving leader, and has been without interruption since it had the
-// given epoch. Sleeping and waking raise the epoch, but are no interruption. A replica that stands in twice at the
-// same sleep point has the same epoch and the same log both times, and LeadsSince does not tell the two apart. It takes
-// no lock.
-func (p *Partition) LeadsSince(epoch int32) bool {
-	now, ok := p.Leading()
-	return ok && epoch >= 0 && p.continues(uint64(epoch), uint64(now))
+// skipBarrier makes a leader ready that has applied its whole log.
+func (l *leadership) skipBarrier() {
+	l.ready = true
+	l.check()
 }
 
-// continues reports whether the leadership that is now in the given term includes the term earlier.
-func (p *Partition) continues(earlier, term uint64) bool {
-	if earlier == term {
-		return true
-	}
-	first := p.firstTerm.Load()
-	return first != 0 && first <= earlier && earlier < term
+// continueIn moves a stand-in's leadership to a later term, without a new barrier.
+func (l *leadership) continueIn(term uint64) {
+	l.term = term
+	l.check()
 }
 
-// CheckEpoch compares a client's leader epoch with that of the serving leader, which it returns. Epoch -1 matches any
-// epoch, and so does an older epoch since which this replica has led (see LeadsSince). A stand-in also accepts the
-// epoch of its appointment.
-func (p *Partition) CheckEpoch(asked int32) (int32, error) {
-	epoch, err := p.serving()
-	if err != nil {
-		return -1, err
-	}
-	if asked >= 0 && (p.continues(uint64(asked), uint64(epoch)) || p.sleep.appointedSince(epoch, asked)) {
-		return epoch, nil
-	}
-	return epoch, checkEpoch(asked, epoch)
+// end ends the leadership, and any transfer with it.
+func (l *leadership) end() {
+	l.term = 0
+	l.ready = false
+	l.paused, l.refence = false, false
 }
 
-func checkEpoch(asked, epoch int32) error {
-	switch {
-	case asked < 0 || asked == epoch:
-		return nil
-	case asked < epoch:
-		return ErrFencedEpoch
-	default:
-		return ErrUnknownEpoch
-	}
+// pause holds new proposals back for a transfer.
+func (l *leadership) pause() {
+	l.paused = true
+	l.check()
 }
 
-// serving returns the leader epoch if this replica is the serving leader, and otherwise the reason why not.
-func (p *Partition) serving() (int32, error) {
-	if e, ok := p.Leading(); ok && !p.life.isClosing() {
-		return e, nil
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if err := p.servingLocked(); err != nil {
-		return -1, err
-	}
-	return p.leading.Load(), nil
+// transferFailed asks for a fence at once. Raft may reject entries for a moment longer, so the pause ends only when
+// that fence is applied.
+func (l *leadership) transferFailed() {
+	l.refence = true
+	l.fenceSent = l.fenceSent.Add(-fenceEvery)
+	l.check()
 }
 
-// servingLocked returns nil if this replica is the serving leader, and otherwise the reason. mu must be held.
-func (p *Partition) servingLocked() error {
-	switch {
-	case p.life.isClosing():
-		return ErrClosed
-	case p.life.failed() != nil:
-		return ErrStorage
-	case p.leader.term == 0 || p.store.stalled() || p.Deposed():
-		return ErrNotLeader
-	case p.leading.Load() < 0:
-		return ErrLeaderNotReady
+// needsFence reports whether proposals must wait until a fence is applied.
+func (l *leadership) needsFence() bool { return !l.ready || l.refence }
+
+// nextFence returns the earliest time for another fence. wall is the clock from which begin got its time.
+func (l *leadership) nextFence(wall func() time.Time) time.Time {
+	if l.ready {
+		return l.fenceSent.Add(fenceEvery)
 	}
-	return nil
+
+	// Retry the barrier less and less often: the new leader may be waiting until a majority has disk space, and every
+	// attempt adds an entry to the log, which a slow follower must sync.
+	led := time.Duration(wall().UnixMilli()-l.since) * time.Millisecond
+	return l.fenceSent.Add(min(max(led/2, fenceEvery), reconcileEvery))
 }
 
-// DeposedPoll is how often a waiting request checks Deposed. No event announces that state, because the replica's
-// goroutines may all be blocked on the disk.
-const DeposedPoll = time.Second
+// sentFence records that a fence was submitted.
+func (l *leadership) sentFence(now time.Time) { l.fenceSent = now }
 
-// Deposed reports whether the other replicas may have elected a new leader while this replica's disk was stalled. Raft
-// does not notice such an election, because it is blocked on the disk. The replica counts as deposed until it commits
-// an entry again.
-func (p *Partition) Deposed() bool {
-	return (p.store.stalled() || p.store.stalledEntry.Load() != nil || p.sleep.standInHangs()) && p.quorum.Load() > 1
+// fenceApplied records that a fence of the current term and ticket epoch is applied. It reports whether that has ended
+// a pause.
+func (l *leadership) fenceApplied() (resumed bool) {
+	l.ready = true
+	resumed = l.refence
+	if resumed {
+		l.paused, l.refence = false, false
+	}
+	l.check()
+	return resumed
 }
 
-// setLeaderTerm records the term in which this replica leads (0: none), and reports changes to OnLeader in order.
-func (p *Partition) setLeaderTerm(term uint64) {
-	if p.life.failed() != nil {
-		term = 0
+// check panics if a replica that does not lead has a leader's flags.
+func (l *leadership) check() {
+	if !invariants.Enabled {
+		return
 	}
-	p.mu.Lock()
-	if p.leader.term != 0 && p.leader.term != term {
-		p.leading.Store(-1)
-		p.leader.term, p.leader.ready, p.leader.paused, p.leader.refence = 0, false, false, false
-		p.sleep.held.Store(false)
-		p.followers.presumed.Store(nil)
-		cause := ErrNotLeader
-		if p.life.failed() != nil { // the loop may get here before failStop has answered the proposals
-			cause = ErrStorage
-		}
-		p.failInflight(func(*proposal) bool { return true }, cause)
-		late := p.leader.awaitingISR
-		p.leader.awaitingISR = nil
-		for _, o := range late {
-			o.result.Err, o.result.BaseOffset = ErrNotLeader, -1
-			o.complete()
-		}
-		p.newEpoch()
-	}
-	if term != 0 && p.leader.term == 0 {
-		p.beginLeadership(term)
-	}
-	serve := p.leader.term != 0 && p.leader.ready
-	p.mu.Unlock()
-	if p.loop.announced && (!serve || uint64(p.loop.announcedEpoch) != term) {
-		p.loop.announced = false
-		p.notifyChanged()
-		p.o.OnLeader(p, false, p.loop.announcedEpoch)
-	}
-	if serve && !p.loop.announced {
-		p.loop.announced, p.loop.announcedEpoch = true, int32(term)
-		p.leading.Store(int32(term))
-		p.notifyChanged()
-		p.o.OnLeader(p, true, int32(term))
+	if l.term == 0 && (l.ready || l.paused || l.refence) {
+		panic(fmt.Sprintf("partition: a replica that does not lead has the state %+v", *l))
 	}
 }
 
-// beginLeadership records that this replica leads in the given term. mu must be held.
-func (p *Partition) beginLeadership(term uint64) {
-	p.leader.term = term
-	p.firstTerm.Store(term)
-	p.leader.fenceSent = time.Time{}
-	p.leader.since = p.o.Now().UnixMilli()
-	p.newEpoch()
-}
-
-// leadAsStandIn begins the leadership of a sleeping replica.
-func (p *Partition) leadAsStandIn(term uint64) {
-	p.mu.Lock()
-	p.beginLeadership(term)
-	p.leader.ready = true // the whole log is applied (rule L3), so no barrier is needed
-	p.sleep.held.Store(true)
-	p.mu.Unlock()
-	p.setLeaderTerm(term)
-}
-
-// standInAt continues a stand-in's leadership at a later point, before which only configurations were logged.
-func (p *Partition) standInAt(at *SleepPoint) {
-	p.appendMu.Lock()
-	defer p.appendMu.Unlock()
-	p.followers.presumed.Store(&presumption{at: at})
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.life.failed() == nil {
-		p.leader.term, p.loop.announcedEpoch = at.Term, int32(at.Term)
-		p.leading.Store(int32(at.Term))
+// checkAccepts panics unless a proposal may be put in flight now.
+func (l *leadership) checkAccepts() {
+	if !invariants.Enabled {
+		return
 	}
-}
-
-// resume continues a stand-in's leadership in a new term, and submits the held proposals in order. It needs no barrier
-// (safety rule 16), because all entries of earlier terms are applied.
-func (p *Partition) resume(at *SleepPoint, term uint64) {
-	p.appendMu.Lock()
-	defer p.appendMu.Unlock()
-	now := time.Now()
-	p.followers.presumed.Store(&presumption{at: at, until: now})
-	p.mu.Lock()
-	p.leader.term = term
-	p.newEpoch()
-	for _, o := range p.leader.inflight {
-		o.ticket.term, o.ticket.epoch, o.ticket.n = term, p.leader.epoch, p.leader.nextTicket
-		p.leader.nextTicket++
+	if !l.isReady() || l.paused {
+		panic(fmt.Sprintf("partition: a proposal is accepted in the state %+v", *l))
 	}
-	held := p.leader.takeWaiting(now)
-	p.leading.Store(int32(term))
-	p.sleep.held.Store(false)
-	p.mu.Unlock()
-	p.loop.announcedEpoch = int32(term)
-	p.submitRound(held)
-	p.o.Host.Resumed(p, int32(term))
-	p.notifyChanged()
 }

@@ -33,11 +33,12 @@ func OpenMemory(o Options, pool *MemoryPool) *Partition {
 	o.setDefaults()
 	log := newMemoryLog(pool)
 	p := &Partition{
-		env:    env{o: o, logger: o.Logger, ledger: o.Machine.(Ledger), records: log},
-		state:  appliedState{producers: map[int64]*producer{}},
-		leader: leaderState{term: MemoryEpoch, ready: true, since: o.Now().UnixMilli()},
+		env:   env{o: o, logger: o.Logger, ledger: o.Machine.(Ledger), records: log},
+		state: appliedState{producers: map[int64]*producer{}},
 	}
 	p.assemble(&memoryEngine{p, log})
+	p.leadership.begin(MemoryEpoch, o.Now())
+	p.leadership.skipBarrier()
 	p.quorum.Store(1)
 	p.leading.Store(MemoryEpoch)
 	return p

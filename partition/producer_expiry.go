@@ -14,7 +14,7 @@ import (
 // there are too many. The leader decides and logs a command, so that all replicas keep the same producers.
 func (p *Partition) expireProducers(now time.Time) {
 	p.mu.Lock()
-	if p.leader.term == 0 || !p.leader.ready || p.life.proposing.Load() {
+	if !p.leadership.isReady() || p.life.proposing.Load() {
 		p.mu.Unlock()
 		return
 	}
@@ -37,7 +37,7 @@ func (p *Partition) expireProducers(now time.Time) {
 	var all []candidate
 	for id, st := range p.state.allProducers() {
 		if len(st.inflight) == 0 && st.txnFirst < 0 {
-			c := candidate{id: id, used: max(st.used, p.leader.since)}
+			c := candidate{id: id, used: max(st.used, p.leadership.sinceMillis())}
 			if st.n > 0 {
 				c.last = st.batches[st.n-1].offset
 			}
@@ -86,7 +86,7 @@ func (p *Partition) producerExpiryDue() time.Time {
 	for _, st := range p.state.allProducers() {
 		if st.txnFirst < 0 {
 			idle++
-			oldest = min(oldest, max(st.used, p.leader.since))
+			oldest = min(oldest, max(st.used, p.leadership.sinceMillis()))
 		}
 	}
 	if idle > 0 && p.excessProducers() > 0 {

@@ -18,12 +18,13 @@ func (p *Partition) whileIdle(term uint64, leads bool, stop func() bool) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	l := &p.leader
+	role := &p.leadership
 	switch {
 	case p.life.isClosing() || p.group.restarting() || p.verify.running != nil:
 		return false
-	case leads && (l.term != term || l.paused || l.broken || len(l.inflight)+len(l.awaitingISR) > 0):
+	case leads && (role.currentTerm() != term || role.isPaused() || l.broken || len(l.inflight)+len(l.awaitingISR) > 0):
 		return false
-	case !leads && l.term != 0, !stop():
+	case !leads && role.leads(), !stop():
 		return false
 	}
 	l.inflight, l.awaitingISR = nil, nil

@@ -283,11 +283,11 @@ func TestRule16HighWatermarkBeforeServing(t *testing.T) {
 		m.look = func() {
 			l.p.mu.Lock()
 			defer l.p.mu.Unlock()
-			next, ready = l.p.hw.Load(), l.p.leader.ready
+			next, ready = l.p.hw.Load(), l.p.leadership.ready
 		}
 		l.p.mu.Lock()
-		l.p.leader.ready = false // as after an election
-		fence := ticket{kind: kindFence, term: l.p.leader.term, epoch: l.p.leader.epoch, n: l.p.leader.nextTicket}
+		l.p.leadership.ready = false // as after an election
+		fence := ticket{kind: kindFence, term: l.p.leadership.term, epoch: l.p.leader.epoch, n: l.p.leader.nextTicket}
 		l.p.mu.Unlock()
 		last := l.p.Group().LastIndex()
 		entry := func(i uint64, t ticket, offset int64) *raft.Log {
@@ -614,7 +614,7 @@ func TestRule15LateTicketEndsNoEpoch(t *testing.T) {
 		c.fill(l, 1, 0, 3)
 		p := l.p
 		p.mu.Lock()
-		late := ticket{kindBatch, p.leader.term, p.leader.epoch - 1, 0}
+		late := ticket{kindBatch, p.leadership.currentTerm(), p.leader.epoch - 1, 0}
 		p.leader.nextTicket++
 		p.mu.Unlock()
 		e := &raft.Log{Index: p.Group().LastIndex() + 1, Term: late.term, Data: batch(1, -1, 0, 0, "x"), Extensions: late.put(new([ticketSize]byte))}

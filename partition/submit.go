@@ -141,7 +141,7 @@ func (p *Partition) tryAccept(o *proposal, w *Pending) (accepted bool, room <-ch
 	}
 
 	// The caller waits during a leadership transfer, and while too much is in flight.
-	if p.leader.paused || !p.fits(o) {
+	if p.leadership.isPaused() || !p.fits(o) {
 		return false, p.leader.capacityChanged(), nil
 	}
 
@@ -173,8 +173,9 @@ func (p *Partition) checkLeadership(o *proposal) error {
 	}
 
 	// A proposal or a transaction guard that was made under one leadership is not valid under the next.
-	if (o.inEpoch >= 0 && !p.continues(uint64(o.inEpoch), p.leader.term)) ||
-		(o.guard.term != 0 && !p.continues(o.guard.term, p.leader.term)) {
+	term := p.leadership.currentTerm()
+	if (o.inEpoch >= 0 && !p.continues(uint64(o.inEpoch), term)) ||
+		(o.guard.term != 0 && !p.continues(o.guard.term, term)) {
 		return ErrNotLeader
 	}
 	return nil
@@ -182,8 +183,10 @@ func (p *Partition) checkLeadership(o *proposal) error {
 
 // track puts o in flight. mu must have been held since checkProducer returned st.
 func (p *Partition) track(o *proposal, st *producer) {
+	p.leadership.checkAccepts()
+
 	// The ticket fixes the proposal's place in the order of the log.
-	o.ticket.term = p.leader.term
+	o.ticket.term = p.leadership.currentTerm()
 	o.ticket.epoch = p.leader.epoch
 	o.ticket.n = p.leader.nextTicket
 	p.leader.nextTicket++

@@ -255,7 +255,7 @@ func TestRule15FenceFindsDroppedAppends(t *testing.T) {
 		o := &proposal{data: batch(1, 1, 0, 1, "b"), producerID: 1, seq: seqBatch{first: 1, last: 1}, since: time.Now(), deadline: time.Now().Add(time.Minute)}
 		w := &Pending{done: make(chan struct{})}
 		p.mu.Lock()
-		o.ticket = ticket{kindBatch, p.leader.term, p.leader.epoch, p.leader.nextTicket}
+		o.ticket = ticket{kindBatch, p.leadership.currentTerm(), p.leader.epoch, p.leader.nextTicket}
 		p.leader.nextTicket++
 		p.leader.inflight = append(p.leader.inflight, o)
 		p.leader.inflightBytes += int64(len(o.data))

@@ -24,33 +24,33 @@ func (p *Partition) TransferLeadership(ctx context.Context, r Replica) error {
 		p.mu.Lock()
 	}
 	err := p.servingLocked()
-	if err == nil && p.leader.paused {
+	if err == nil && p.leadership.isPaused() {
 		err = errors.New("partition: leadership is being handed over already")
 	}
 	if err != nil {
 		p.mu.Unlock()
 		return err
 	}
-	term := p.leader.term
-	p.leader.paused = true
+	term := p.leadership.currentTerm()
+	p.leadership.pause()
 	p.mu.Unlock()
 	ctx, cancel := context.WithTimeout(ctx, transferLimit)
 	defer cancel()
 	err = p.transfer(ctx, r, term)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.leader.term != term {
+	if p.leadership.currentTerm() != term {
 		return err
 	}
 	if err == nil {
 		err = errors.New("partition: leadership did not move")
 	}
-	// Raft may reject entries for a moment longer, so appends resume only after an empty barrier entry is applied.
+
+	// Appends resume in a new ticket epoch, after a fence.
 	if len(p.leader.inflight) == 0 {
 		p.newEpoch()
 	}
-	p.leader.refence = true
-	p.leader.fenceSent = p.leader.fenceSent.Add(-fenceEvery)
+	p.leadership.transferFailed()
 	p.wakeup.signal()
 	return err
 }
@@ -71,7 +71,7 @@ func (p *Partition) transfer(ctx context.Context, r Replica, term uint64) error 
 	for {
 		p.mu.Lock()
 		n := len(p.leader.inflight)
-		gone := p.leader.term != term
+		gone := p.leadership.currentTerm() != term
 		room := p.leader.capacityChanged()
 		p.mu.Unlock()
 		if gone {
@@ -120,7 +120,7 @@ func (p *Partition) transfer(ctx context.Context, r Replica, term uint64) error 
 	// Raft has transferred the leadership. Wait until the loop has noticed.
 	for {
 		p.mu.Lock()
-		gone := p.leader.term != term
+		gone := p.leadership.currentTerm() != term
 		room := p.leader.capacityChanged()
 		p.mu.Unlock()
 		if gone {
@@ -151,7 +151,7 @@ func (p *Partition) awaitCaughtUp(ctx context.Context, target Replica, term uint
 	for {
 		_, match, ok := p.o.ReplicaLag(target)
 		p.mu.Lock()
-		gone := p.leader.term != term
+		gone := p.leadership.currentTerm() != term
 		p.mu.Unlock()
 		if gone || ok && match >= p.log.LastIndex() {
 			return gone, nil

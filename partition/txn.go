@@ -79,7 +79,7 @@ func (p *Partition) BeginTxnVerification(producerID int64, epoch int16) TxnGuard
 	if p.servingLocked() != nil {
 		return TxnGuard{term: math.MaxUint64}
 	}
-	return TxnGuard{producerID: producerID, epoch: epoch, term: p.leader.term, marks: p.leader.markers}
+	return TxnGuard{producerID: producerID, epoch: epoch, term: p.leadership.currentTerm(), marks: p.leader.markers}
 }
 
 // Voided reports whether a transaction marker has invalidated g while the leader's term stayed the same. The caller can
@@ -89,13 +89,14 @@ func (p *Partition) Voided(g TxnGuard) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	st := p.state.producer(g.producerID)
-	return p.continues(g.term, p.leader.term) &&
+	return p.continues(g.term, p.leadership.currentTerm()) &&
 		(g.marks < p.leader.droppedMarker || st != nil && g.marks < st.marked)
 }
 
 // guarded reports whether g allows o to begin a transaction. mu must be held, on the serving leader.
 func (p *Partition) guarded(g TxnGuard, st *producer, o *proposal) bool {
-	return p.continues(g.term, p.leader.term) && g.producerID == o.producerID && g.epoch == o.producerEpoch &&
+	return p.continues(g.term, p.leadership.currentTerm()) &&
+		g.producerID == o.producerID && g.epoch == o.producerEpoch &&
 		g.marks >= p.leader.droppedMarker && (st == nil || g.marks >= st.marked)
 }
 

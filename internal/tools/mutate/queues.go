@@ -59,7 +59,7 @@ var ofQueues = []removal{
 	},
 	{
 		q + 6, "a leader's command belongs to the epoch of its decision", "partition",
-		"(o.inEpoch >= 0 && !p.continues(uint64(o.inEpoch), p.leader.term))", "(o.inEpoch > 0 && p.leader.term == 0)",
+		"(o.inEpoch >= 0 && !p.continues(uint64(o.inEpoch), term))", "(o.inEpoch > 0 && term == 0)",
 		"partition", "TestRuleQ6CommandsBelongToTheirEpoch",
 	},
 	{

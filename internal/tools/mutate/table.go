@@ -637,7 +637,7 @@ var ofLogs = []removal{
 	},
 	{
 		15, "a dropped append is found by a fence", "partition",
-		"p.sendFence()\nsoon(fenceEvery)", "soon(fenceEvery)\np.mu.Lock()\np.leader.ready = true\np.mu.Unlock()",
+		"p.sendFence()\nsoon(fenceEvery)", "soon(fenceEvery)\np.mu.Lock()\np.leadership.skipBarrier()\np.mu.Unlock()",
 		"partition", "TestRule15FenceFindsDroppedAppends",
 	},
 	{
@@ -647,7 +647,7 @@ var ofLogs = []removal{
 	},
 	{
 		15, "appends wait while leadership is handed over", "partition",
-		"if p.leader.paused || !p.fits(o) {", "if !p.fits(o) {",
+		"if p.leadership.isPaused() || !p.fits(o) {", "if !p.fits(o) {",
 		"partition", "TestTransferDrains",
 	},
 	{
@@ -672,7 +672,7 @@ var ofLogs = []removal{
 	},
 	{
 		15, "what was verified under another leadership stays out", "partition",
-		"(o.guard.term != 0 && !p.continues(o.guard.term, p.leader.term)) {", "false {",
+		"(o.guard.term != 0 && !p.continues(o.guard.term, term)) {", "false {",
 		"partition", "TestTxnGuardIsForOneTerm",
 	},
 	{
@@ -684,7 +684,7 @@ var ofLogs = []removal{
 	// Leaders and reads.
 	{
 		16, "a leader announces itself after its barrier", "partition",
-		"serve := p.leader.term != 0 && p.leader.ready", "serve := p.leader.term != 0",
+		"serve := p.leadership.isReady()", "serve := p.leadership.leads()",
 		"partition", "TestRule16NotServingBeforeTheBarrier",
 	},
 	{
