@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/balsa-broker/balsa/internal/invariants"
 	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/protocol/record"
 )
@@ -121,6 +122,7 @@ type proposal struct {
 	slot        *slot         // set on the last proposal of a round that the Scheduler counts
 
 	committed atomic.Bool // the entry is committed, but fewer than minReplicas replicas have it
+	completed bool        // complete was called; set only for its check
 
 	producerID    int64
 	producerEpoch int16
@@ -139,8 +141,15 @@ type proposal struct {
 	result  AppendResult
 }
 
-// complete delivers the result to all waiters. The proposal must have been removed from the partition's lists.
+// complete delivers the result to all waiters. The proposal must have left the pipeline, so it completes once.
 func (o *proposal) complete() {
+	if invariants.Enabled {
+		if o.completed {
+			panic(fmt.Sprintf("partition: the proposal with ticket %+v completes twice", o.ticket))
+		}
+		o.completed = true
+	}
+
 	for _, w := range o.waiters {
 		w.complete(o.result)
 	}

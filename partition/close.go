@@ -19,7 +19,7 @@ func (p *Partition) stopAfterFailure(err error) {
 		go g.stop()
 	}
 	p.mu.Lock()
-	p.failInflight(func(*proposal) bool { return true }, ErrStorage)
+	p.failInflight(0, ErrStorage)
 	p.mu.Unlock()
 	p.notifyChanged()
 	p.wakeup.signal()

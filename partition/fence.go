@@ -1,8 +1,6 @@
 package partition
 
 import (
-	"cmp"
-	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -15,29 +13,25 @@ import (
 func (p *Partition) fenceWanted(now time.Time) (time.Duration, bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if !p.leadership.leads() || p.leader.broken {
+	if !p.leadership.leads() || p.pipeline.isBroken() {
 		return 0, false
 	}
 	// The disk is stalled. A new entry would only wait too, and Raft blocks once its queue is full.
 	if p.store.storing.Longer(stuckAfter) {
 		return stuckAfter, false
 	}
-	if p.wakeup.resume.Swap(false) && len(p.leader.inflight)+len(p.leader.awaitingISR) > 0 {
+	if p.wakeup.resume.Swap(false) && p.pipeline.hasUnanswered() {
 		return 0, true
 	}
 
 	// An append gets some time to reach the log by itself.
 	wait := time.Duration(0)
-	inRaft, _ := p.leader.split()
+	unstored := p.pipeline.oldestUnstored()
 	switch {
 	case p.leadership.needsFence():
-	case len(inRaft) > 0 && p.leader.storedTickets <= inRaft[len(inRaft)-1].ticket.n:
-		// The oldest append that was not stored.
-		i, _ := slices.BinarySearchFunc(p.leader.inflight, p.leader.storedTickets, func(o *proposal, n uint64) int {
-			return cmp.Compare(o.ticket.n, n)
-		})
-		wait = p.leader.inflight[i].since.Add(stuckAfter).Sub(now)
-	case len(p.leader.inflight) > 0:
+	case unstored != nil:
+		wait = unstored.since.Add(stuckAfter).Sub(now)
+	case p.pipeline.count() > 0:
 		return stuckAfter, false
 	default:
 		return 0, false
@@ -51,7 +45,7 @@ func (p *Partition) sendFence() {
 	p.appendMu.Lock()
 	defer p.appendMu.Unlock()
 	p.mu.Lock()
-	t := ticket{kind: kindFence, term: p.leadership.currentTerm(), epoch: p.leader.epoch, n: p.leader.submittedTickets}
+	t := p.pipeline.fenceTicket(p.leadership.currentTerm())
 	p.leadership.sentFence(time.Now())
 	p.mu.Unlock()
 	if t.term != 0 {
@@ -61,7 +55,7 @@ func (p *Partition) sendFence() {
 
 // fenceApplied marks the leader as ready, and resumes appends after a failed transfer. mu must be held.
 func (p *Partition) fenceApplied(t ticket) {
-	if t.term != p.leadership.currentTerm() || t.epoch != p.leader.epoch {
+	if t.term != p.leadership.currentTerm() || !p.pipeline.isCurrent(t) {
 		return
 	}
 	if p.leadership.fenceApplied() {

@@ -1,7 +1,6 @@
 package partition
 
 import (
-	"slices"
 	"time"
 
 	"github.com/balsa-broker/balsa/protocol/record"
@@ -21,19 +20,18 @@ func (p *Partition) finishProposal(t ticket, e segment.Entry, resp any) (*propos
 		p.fenceApplied(t)
 		return nil, nil
 	}
-	// The proposal is the first in the list, unless earlier proposals were rejected.
-	i := slices.IndexFunc(p.leader.inflight, func(o *proposal) bool {
-		return o.ticket.epoch == t.epoch && o.ticket.n == t.n
-	})
-	if i < 0 {
+
+	// Take the proposal out of flight.
+	o := p.pipeline.remove(t)
+	if o == nil {
 		return nil, nil // leadership was lost meanwhile, and the proposal has been answered
 	}
-	o := p.leader.inflight[i]
-	p.leader.inflight = slices.Delete(p.leader.inflight, i, i+1)
 	p.untrack(o)
 	if o.slot != nil {
 		p.o.Scheduler.commit(o.slot)
 	}
+
+	// Prepare its answer.
 	o.index = e.Index
 	o.result = AppendResult{
 		BaseOffset: e.BaseOffset, LogAppendTime: -1, LogStartOffset: p.LogStart(), Response: resp,
@@ -45,21 +43,15 @@ func (p *Partition) finishProposal(t ticket, e segment.Entry, resp any) (*propos
 	}
 	if o.minReplicas > 0 {
 		o.committed.Store(true)
-		p.leader.awaitingISR = append(p.leader.awaitingISR, o)
+		p.pipeline.awaitISR(o)
 	}
 	p.signalCapacity()
 	return o, nil
 }
 
-// untrack removes a proposal that is no longer in flight from the byte count and from its producer's state. mu must be
-// held.
+// untrack undoes what track has recorded outside the pipeline, for a proposal that has left it. mu must be held.
 func (p *Partition) untrack(o *proposal) {
-	p.leader.inflightBytes -= int64(len(o.data))
-	p.leader.moved = time.Now()
 	o.owner.Release(int64(len(o.data)))
-	if o.slot != nil {
-		p.leader.slots--
-	}
 	if o == p.mirror.writerChange {
 		p.mirror.writerChange = nil
 	}
@@ -74,31 +66,18 @@ func (p *Partition) untrack(o *proposal) {
 	}
 }
 
-// capacityChanged returns the channel that signalCapacity closes next.
-func (l *leaderState) capacityChanged() <-chan struct{} {
-	if l.capacity == nil {
-		l.capacity = make(chan struct{})
-	}
-	return l.capacity
-}
-
 // signalCapacity wakes the callers that wait for capacity. It also begins a new ticket epoch if a proposal of the
 // current epoch was rejected and no proposals remain in flight. mu must be held.
 func (p *Partition) signalCapacity() {
-	if p.leader.broken && len(p.leader.inflight) == 0 {
+	if p.pipeline.isBroken() && p.pipeline.count() == 0 {
 		p.newEpoch()
 	}
-	if p.leader.capacity != nil {
-		close(p.leader.capacity)
-		p.leader.capacity = nil
-	}
+	p.pipeline.signalCapacity()
 }
 
 // newEpoch begins a new ticket epoch. mu must be held, and nothing of the old epoch may be in flight.
 func (p *Partition) newEpoch() {
-	p.leader.epoch++
-	p.leader.submittedTickets = 0
-	p.leader.nextTicket, p.leader.storedTickets, p.leader.broken = 0, 0, false
+	p.pipeline.newEpoch()
 	p.wakeup.signal()
 }
 
@@ -106,37 +85,21 @@ func (p *Partition) newEpoch() {
 // them or will reject them (safety rule 15). Earlier proposals are already stored and are not affected. mu must be
 // held.
 func (p *Partition) breakEpoch(epoch, n uint64, err error) {
-	if epoch != p.leader.epoch || !p.leadership.leads() {
-		return
+	if p.leadership.leads() && p.pipeline.breakAt(epoch, n) {
+		p.failInflight(n, rejected(err))
 	}
-	if n >= p.leader.nextTicket {
-		return // all submitted proposals are stored
-	}
-	p.leader.broken = true
-	p.failInflight(func(o *proposal) bool { return o.ticket.n >= n }, rejected(err))
 }
 
-// failInflight fails the chosen proposals with err. Those that Raft has not received are rejected. The followers may
-// have the others, even if this replica has failed to store them. mu must be held.
-func (p *Partition) failInflight(chosen func(*proposal) bool, err error) {
-	kept := p.leader.inflight[:0]
-	var gone []*proposal
-	for _, o := range p.leader.inflight {
-		if chosen(o) {
-			gone = append(gone, o)
-		} else {
-			kept = append(kept, o)
-		}
-	}
-	clear(p.leader.inflight[len(kept):])
-	p.leader.inflight = kept
-	for _, o := range gone {
+// failInflight fails the proposals with ticket number n or higher. Those that Raft has not received are rejected. The
+// followers may have the others, even if this replica has failed to store them. mu must be held.
+func (p *Partition) failInflight(n uint64, err error) {
+	for _, o := range p.pipeline.removeFrom(n) {
 		p.untrack(o)
 		if o.slot != nil {
 			p.o.Scheduler.cancel(o.slot)
 		}
 		o.result = p.noAppend(err)
-		if o.ticket.n >= p.leader.submittedTickets {
+		if !p.pipeline.wasSubmitted(o) {
 			o.result.Err = rejected(err)
 		}
 		o.complete()
@@ -144,14 +107,12 @@ func (p *Partition) failInflight(chosen func(*proposal) bool, err error) {
 	p.signalCapacity()
 }
 
-// stored copies the number of stored proposals to p.leader. If the gate has rejected a proposal of the current ticket
+// stored tells the pipeline how many proposals are stored. If the gate has rejected a proposal of the current ticket
 // epoch, stored fails that proposal and all later ones. Rejections in older epochs are ignored.
 func (p *Partition) stored(gate ticketGate) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if gate.epoch == p.leader.epoch {
-		p.leader.storedTickets = gate.next
-	}
+	p.pipeline.markStored(gate)
 	if gate.void {
 		p.breakEpoch(gate.epoch, gate.next, ErrNotLeader)
 	}
@@ -167,16 +128,14 @@ func (p *Partition) rejectFrom(t ticket, err error) {
 // writesPending reports whether a transaction is open, or whether an entry that takes offsets is in flight. mu must be
 // held.
 func (p *Partition) writesPending() bool {
-	takesOffsets := func(o *proposal) bool { return o.ticket.kind != kindCommand }
-	return len(p.state.txns.open) > 0 || slices.ContainsFunc(p.leader.inflight, takesOffsets)
+	return len(p.state.txns.open) > 0 || p.pipeline.takesOffsets()
 }
 
 // completeAwaitingISR completes each committed proposal that min.insync.replicas replicas have stored, or that can no
 // longer reach that number in time. It reports whether any proposals are still waiting.
 func (p *Partition) completeAwaitingISR(now time.Time) bool {
 	p.mu.Lock()
-	late := p.leader.awaitingISR
-	p.leader.awaitingISR = nil
+	late := p.pipeline.takeAwaitingISR()
 	p.mu.Unlock()
 	var wait []*proposal
 	for _, o := range late {
@@ -197,7 +156,7 @@ func (p *Partition) completeAwaitingISR(now time.Time) bool {
 		return false
 	}
 	p.mu.Lock()
-	p.leader.awaitingISR = append(wait, p.leader.awaitingISR...)
+	p.pipeline.returnAwaitingISR(wait)
 	p.mu.Unlock()
 	return true
 }

@@ -44,6 +44,7 @@ type Partition struct {
 	mu          sync.Mutex // guards the fields in this block
 	state       appliedState
 	leadership  leadership
+	pipeline    pipeline
 	leader      leaderState
 	changed     chan struct{} // see Changed
 	sealedUntil time.Time     // see SealIfEmpty

@@ -17,17 +17,16 @@ func (p *Partition) whileIdle(term uint64, leads bool, stop func() bool) bool {
 	defer p.verify.mu.Unlock()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	l := &p.leader
-	role := &p.leadership
+	role, busy := &p.leadership, p.pipeline.isBroken() || p.pipeline.hasUnanswered()
 	switch {
 	case p.life.isClosing() || p.group.restarting() || p.verify.running != nil:
 		return false
-	case leads && (role.currentTerm() != term || role.isPaused() || l.broken || len(l.inflight)+len(l.awaitingISR) > 0):
+	case leads && (role.currentTerm() != term || role.isPaused() || busy):
 		return false
 	case !leads && role.leads(), !stop():
 		return false
 	}
-	l.inflight, l.awaitingISR = nil, nil
+	p.pipeline.shrink()
 	return true
 }
 

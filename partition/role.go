@@ -4,22 +4,9 @@ import "time"
 
 // This file has the changes of the replica's role, and the checks that it is the serving leader.
 
-// leaderState is the leader's proposals. It is guarded by Partition.mu.
+// leaderState is what the leader knows about producers beyond the log. It is guarded by Partition.mu.
 type leaderState struct {
-	epoch            uint64 // the ticket epoch; never reused in this process
-	nextTicket       uint64
-	submittedTickets uint64 // proposals with later tickets wait for the next round
-	storedTickets    uint64
-	slots            int  // in-flight proposals that hold a slot of the Scheduler
-	awaitsTurn       bool // the Scheduler will call takeTurn
-	broken           bool // a proposal was rejected; no more are accepted until inflight is empty
-
-	inflight      []*proposal
-	inflightBytes int64
-	moved         time.Time     // when a proposal last left the list, or was added to the empty list
-	awaitingISR   []*proposal   // committed, and waiting for min.insync.replicas
-	capacity      chan struct{} // closed when a blocked proposal should retry; nil if none is waiting
-	accepted      chan struct{} // closed when a producer's batch is accepted; nil unless AwaitPredecessor waits
+	accepted chan struct{} // closed when a producer's batch is accepted; nil unless AwaitPredecessor waits
 
 	markers       uint64 // counts submitted transaction markers; never reset in this process
 	droppedMarker uint64 // the highest value of producer.marked among the removed producers
@@ -156,12 +143,10 @@ func (p *Partition) endLeadership() {
 	if p.life.failed() != nil { // the loop may get here before failStop has answered the proposals
 		cause = ErrStorage
 	}
-	p.failInflight(func(*proposal) bool { return true }, cause)
+	p.failInflight(0, cause)
 
 	// Only a leader learns how many replicas have a committed proposal.
-	late := p.leader.awaitingISR
-	p.leader.awaitingISR = nil
-	for _, o := range late {
+	for _, o := range p.pipeline.takeAwaitingISR() {
 		o.result.Err, o.result.BaseOffset = ErrNotLeader, -1
 		o.complete()
 	}
@@ -208,12 +193,9 @@ func (p *Partition) resume(at *SleepPoint, term uint64) {
 	p.followers.presumed.Store(&presumption{at: at, until: now})
 	p.mu.Lock()
 	p.leadership.continueIn(term)
-	p.newEpoch()
-	for _, o := range p.leader.inflight {
-		o.ticket.term, o.ticket.epoch, o.ticket.n = term, p.leader.epoch, p.leader.nextTicket
-		p.leader.nextTicket++
-	}
-	held := p.leader.takeWaiting(now)
+	p.pipeline.renumber(term)
+	p.wakeup.signal()
+	held := p.pipeline.takeWaiting(now)
 	p.leading.Store(int32(term))
 	p.sleep.held.Store(false)
 	p.mu.Unlock()

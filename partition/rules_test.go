@@ -287,7 +287,7 @@ func TestRule16HighWatermarkBeforeServing(t *testing.T) {
 		}
 		l.p.mu.Lock()
 		l.p.leadership.ready = false // as after an election
-		fence := ticket{kind: kindFence, term: l.p.leadership.term, epoch: l.p.leader.epoch, n: l.p.leader.nextTicket}
+		fence := l.p.pipeline.fenceTicket(l.p.leadership.currentTerm())
 		l.p.mu.Unlock()
 		last := l.p.Group().LastIndex()
 		entry := func(i uint64, t ticket, offset int64) *raft.Log {
@@ -591,6 +591,11 @@ func TestRule15OutOfTurnIsVoid(t *testing.T) {
 			{ticket{kindBatch, term, epoch + 1, 0}, segment.Batch},
 			{ticket{kindBatch, term, epoch, next + 4}, segment.Void},
 		} {
+			// The leader must know that it has submitted these tickets, in whichever epoch it is by now.
+			p.mu.Lock()
+			p.pipeline.nextTicket, p.pipeline.submittedTickets = next+5, next+5
+			p.mu.Unlock()
+
 			index, end := p.Group().LastIndex()+1, p.log.NextOffset()
 			e := &raft.Log{Index: index, Term: term, Data: batch(1, -1, 0, 0, "x"), Extensions: k.t.put(new([ticketSize]byte))}
 			if err := p.store.StoreLogs([]*raft.Log{e}); err != nil {
@@ -614,16 +619,16 @@ func TestRule15LateTicketEndsNoEpoch(t *testing.T) {
 		c.fill(l, 1, 0, 3)
 		p := l.p
 		p.mu.Lock()
-		late := ticket{kindBatch, p.leadership.currentTerm(), p.leader.epoch - 1, 0}
-		p.leader.nextTicket++
+		late := ticket{kindBatch, p.leadership.currentTerm(), p.pipeline.epoch - 1, 0}
+		p.pipeline.nextTicket++
 		p.mu.Unlock()
 		e := &raft.Log{Index: p.Group().LastIndex() + 1, Term: late.term, Data: batch(1, -1, 0, 0, "x"), Extensions: late.put(new([ticketSize]byte))}
 		if err := p.store.StoreLogs([]*raft.Log{e}); err != nil {
 			t.Fatal(err)
 		}
 		p.mu.Lock()
-		ended := p.leader.broken || p.leader.epoch != late.epoch+1
-		p.leader.nextTicket--
+		ended := p.pipeline.broken || p.pipeline.epoch != late.epoch+1
+		p.pipeline.nextTicket--
 		p.mu.Unlock()
 		if typ, _, _ := p.log.Type(e.Index); ended || typ != segment.Void {
 			t.Errorf("stored as %v, the epoch is over: %v", typ, ended)

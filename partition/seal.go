@@ -8,7 +8,7 @@ import "time"
 func (p *Partition) SealIfEmpty(d time.Duration) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.log.NextOffset() > 0 || len(p.leader.inflight) > 0 {
+	if p.log.NextOffset() > 0 || p.pipeline.count() > 0 {
 		return false
 	}
 	p.sealedUntil = time.Now().Add(d)

@@ -80,7 +80,7 @@ func (p *Partition) crowdsOthersOut(o *proposal) bool {
 
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return len(p.leader.inflight) > 0 && time.Since(p.leader.moved) >= stallTime
+	return p.pipeline.stalledFor(stallTime)
 }
 
 // trySubmit makes one attempt to submit o. If there is no capacity, it returns a channel that is closed when the caller
@@ -142,7 +142,7 @@ func (p *Partition) tryAccept(o *proposal, w *Pending) (accepted bool, room <-ch
 
 	// The caller waits during a leadership transfer, and while too much is in flight.
 	if p.leadership.isPaused() || !p.fits(o) {
-		return false, p.leader.capacityChanged(), nil
+		return false, p.pipeline.capacityChanged(), nil
 	}
 
 	// From here on, only the functions in inflight.go end the proposal. A timeout ends only the caller's wait.
@@ -168,7 +168,7 @@ func (p *Partition) checkLeadership(o *proposal) error {
 	}
 
 	// The log has rejected an earlier proposal, and rejects the rest of its ticket epoch (safety rule 15).
-	if p.leader.broken {
+	if p.pipeline.isBroken() {
 		return ErrNotLeader
 	}
 
@@ -184,19 +184,9 @@ func (p *Partition) checkLeadership(o *proposal) error {
 // track puts o in flight. mu must have been held since checkProducer returned st.
 func (p *Partition) track(o *proposal, st *producer) {
 	p.leadership.checkAccepts()
+	p.pipeline.add(o, p.leadership.currentTerm())
 
-	// The ticket fixes the proposal's place in the order of the log.
-	o.ticket.term = p.leadership.currentTerm()
-	o.ticket.epoch = p.leader.epoch
-	o.ticket.n = p.leader.nextTicket
-	p.leader.nextTicket++
-
-	// The proposal uses the partition's and the broker's capacity until untrack releases it.
-	if len(p.leader.inflight) == 0 {
-		p.leader.moved = time.Now()
-	}
-	p.leader.inflight = append(p.leader.inflight, o)
-	p.leader.inflightBytes += int64(len(o.data))
+	// The proposal uses the broker's memory until untrack releases it.
 	o.owner = p.o.Memory.Appends.OwnerOf(p.o.TopicID)
 	o.owner.Add(int64(len(o.data)))
 
@@ -261,7 +251,7 @@ func (p *Partition) admitProducer(o *proposal, st *producer) *producer {
 func (p *Partition) fits(o *proposal) bool {
 	// The commands of ProposeIn have slots of their own, so that batches cannot keep them out.
 	if o.ticket.kind == kindCommand && o.inEpoch >= 0 {
-		return len(p.leader.inflight) < maxInflight+commandSlots
+		return p.pipeline.count() < maxInflight+commandSlots
 	}
 
 	// Beyond its topic's share, a partition waits only for its own entries, so a slow one cannot stop the others.
@@ -270,9 +260,7 @@ func (p *Partition) fits(o *proposal) bool {
 		limit = min(limit, memory.Small)
 	}
 
-	// An entry that exceeds the byte limit by itself is accepted when nothing else is in flight.
-	return len(p.leader.inflight) < maxInflight &&
-		(len(p.leader.inflight) == 0 || p.leader.inflightBytes+int64(len(o.data)) <= limit)
+	return p.pipeline.count() < maxInflight && p.pipeline.fitsBytes(len(o.data), limit)
 }
 
 // await adds a waiter with its own timeout. mu must be held.
@@ -315,7 +303,7 @@ func (p *Partition) answerDuplicate(v checkResult, o *proposal, w *Pending) {
 		late.committed.Store(true)
 		w.noteCommit(markCommitted)
 		p.await(late, w)
-		p.leader.awaitingISR = append(p.leader.awaitingISR, late)
+		p.pipeline.awaitISR(late)
 		p.wakeup.signal()
 	}
 }

@@ -255,15 +255,13 @@ func TestRule15FenceFindsDroppedAppends(t *testing.T) {
 		o := &proposal{data: batch(1, 1, 0, 1, "b"), producerID: 1, seq: seqBatch{first: 1, last: 1}, since: time.Now(), deadline: time.Now().Add(time.Minute)}
 		w := &Pending{done: make(chan struct{})}
 		p.mu.Lock()
-		o.ticket = ticket{kindBatch, p.leadership.currentTerm(), p.leader.epoch, p.leader.nextTicket}
-		p.leader.nextTicket++
-		p.leader.inflight = append(p.leader.inflight, o)
-		p.leader.inflightBytes += int64(len(o.data))
+		o.ticket.kind = kindBatch
+		p.pipeline.add(o, p.leadership.currentTerm())
 		o.owner = p.o.Memory.Appends.OwnerOf(p.o.TopicID)
 		o.owner.Add(int64(len(o.data)))
 		p.state.producers[1].inflight = append(p.state.producers[1].inflight, o)
 		p.await(o, w)
-		p.leader.takeWaiting(o.since)
+		p.pipeline.takeWaiting(o.since)
 		p.mu.Unlock()
 		p.wakeup.signal()
 		start := time.Now()

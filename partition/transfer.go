@@ -47,7 +47,7 @@ func (p *Partition) TransferLeadership(ctx context.Context, r Replica) error {
 	}
 
 	// Appends resume in a new ticket epoch, after a fence.
-	if len(p.leader.inflight) == 0 {
+	if p.pipeline.count() == 0 {
 		p.newEpoch()
 	}
 	p.leadership.transferFailed()
@@ -70,9 +70,9 @@ const transferLimit = 30 * time.Second
 func (p *Partition) transfer(ctx context.Context, r Replica, term uint64) error {
 	for {
 		p.mu.Lock()
-		n := len(p.leader.inflight)
+		n := p.pipeline.count()
 		gone := p.leadership.currentTerm() != term
-		room := p.leader.capacityChanged()
+		room := p.pipeline.capacityChanged()
 		p.mu.Unlock()
 		if gone {
 			return nil
@@ -121,7 +121,7 @@ func (p *Partition) transfer(ctx context.Context, r Replica, term uint64) error 
 	for {
 		p.mu.Lock()
 		gone := p.leadership.currentTerm() != term
-		room := p.leader.capacityChanged()
+		room := p.pipeline.capacityChanged()
 		p.mu.Unlock()
 		if gone {
 			return nil

@@ -4,7 +4,7 @@ package main
 var ofOutcomes = []removal{
 	{
 		27, "a batch that Raft has received is not reported as rejected", "partition",
-		"if o.ticket.n >= p.leader.submittedTickets {", "if true {",
+		"if !p.pipeline.wasSubmitted(o) {", "if true {",
 		"partition", "TestRule27OutcomesAgreeWithTheLog",
 	},
 	{
