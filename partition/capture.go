@@ -111,7 +111,8 @@ func (p *Partition) capture(index uint64) (*checkpoint, []byte, error) {
 	c.tier = p.tier.list.Load()
 	c.sections[sectionTier] = c.tier.encode()
 	c.next, c.confIndex, c.conf = s.next, s.confIndex, s.conf
-	c.producers, c.txns, c.purge = s.unpackedProducers(), s.txns, p.compactor.purgeState()
+	c.producers, c.txns = p.producers.snapshot()
+	c.purge = p.compactor.purgeState()
 	c.sections[sectionMirror] = p.mirror.state.encode()
 	body := c.encode()
 	if len(body) > maxCheckpoint {
@@ -140,13 +141,8 @@ func (p *Partition) load(c *checkpoint) error {
 	}
 	p.mu.Lock()
 	p.tier.reset(c.tier)
-	p.state = appliedState{
-		next: c.next, confIndex: c.confIndex, conf: c.conf, producers: c.producers, txns: c.txns,
-		resets: p.state.resets + 1,
-	}
-	if len(c.producers) >= packEvery {
-		p.state.packProducers()
-	}
+	p.state = appliedState{next: c.next, confIndex: c.confIndex, conf: c.conf, resets: p.state.resets + 1}
+	p.producers.load(c.producers, c.txns)
 	p.mirror.state = mirror
 	p.compactor.setPurge(c.purge)
 	p.mu.Unlock()
@@ -170,7 +166,8 @@ func (p *Partition) wipeState() error {
 		return fmt.Errorf("wipe the share groups: %w", err)
 	}
 	p.mu.Lock()
-	p.state = appliedState{producers: map[int64]*producer{}, resets: p.state.resets + 1}
+	p.state = appliedState{resets: p.state.resets + 1}
+	p.producers.reset()
 	p.checkpoints.reset()
 	p.mirror.state = mirrorState{}
 	p.compactor.setPurge(purge{})

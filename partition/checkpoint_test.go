@@ -655,7 +655,7 @@ func TestProducersExpireByLoggedDecision(t *testing.T) {
 		count := func(m *member) int {
 			m.p.mu.Lock()
 			defer m.p.mu.Unlock()
-			return len(m.p.state.producers)
+			return len(m.p.producers.byID)
 		}
 		for id := range int64(35) {
 			c.append(l, batch(1, id, 0, 0, "a"))
@@ -747,7 +747,7 @@ func TestNewLeaderKeepsTheLatestProducers(t *testing.T) {
 		c.until("some to be forgotten", func() bool {
 			l.p.mu.Lock()
 			defer l.p.mu.Unlock()
-			return len(l.p.state.producers) <= 20
+			return len(l.p.producers.byID) <= 20
 		})
 		if r := l.p.Append(batch(1, 0, 0, 0, "a"), -1, time.Second).Result(); r.Err != nil || r.BaseOffset != 19 {
 			t.Errorf("the last batch before the change of the leader, repeated: %+v", r)

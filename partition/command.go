@@ -65,7 +65,7 @@ func (p *Partition) applyCommand(payload []byte, needed int64) (ended []record.B
 			decided = d.Int64()
 		}
 		for !d.Bad && len(ids.Rest) > 0 {
-			ended = p.expireProducer(ids.Int64(), decided, ended)
+			ended = p.producers.expire(ids.Int64(), decided, p.state.next, ended)
 		}
 	case cmdRestored:
 		ended = p.applyRestored()

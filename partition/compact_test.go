@@ -855,7 +855,7 @@ func TestCompactionBeyondTheIndexOfAborted(t *testing.T) {
 		c.append(l, keyedBatch("other", "y"))
 		c.settleAll(l)
 		l.p.mu.Lock()
-		l.p.state.txns.dropAborted(len(l.p.state.txns.aborted))
+		l.p.producers.txns.dropAborted(len(l.p.producers.txns.aborted))
 		l.p.mu.Unlock()
 		c.append(l, keyedBatch("k", "v"))
 		txn(1, "k", "", true)

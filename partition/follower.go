@@ -78,7 +78,7 @@ func (p *Partition) followerView() (followerState, error) {
 		return followerState{}, ErrNotServing
 	}
 	// Compute the last stable offset from the applied state, because p.stable may be older.
-	stable := p.state.txns.stableAt(hw, start)
+	stable := p.producers.stableAt(hw, start)
 	offsets := ReadResult{HighWatermark: hw, LastStableOffset: stable, LogStartOffset: start}
 	return followerState{offsets, p.state.resets}, nil
 }

@@ -135,7 +135,7 @@ func (p *Partition) apply(e segment.Entry, data []byte) (resp any, err error) {
 		} else {
 			p.state.next = e.NextOffset
 			if b.ProducerID() >= 0 {
-				p.state.applyProducer(b, data)
+				p.producers.apply(b, data)
 			}
 		}
 		p.mu.Unlock()
@@ -217,7 +217,7 @@ func (p *Partition) setQuorum(conf []byte) {
 func (p *Partition) raiseHighWatermark(next int64) {
 	p.mu.Lock()
 	hw := max(next, p.hw.Load())
-	stable := p.state.txns.stableAt(hw, p.LogStart())
+	stable := p.producers.stableAt(hw, p.LogStart())
 	moved := hw != p.hw.Load() || stable != p.stable.Load()
 	if moved {
 		p.watches.mark() // see Watch.awaitOffsets

@@ -149,16 +149,17 @@ func FuzzApplyCommand(f *testing.F) {
 		p := newPartition(Options{})
 		p.state.next = 10
 		for id := range int64(4) {
-			p.state.producers[id] = newProducer()
-			p.state.producers[id].enter(0)
+			p.producers.byID[id] = newProducer()
+			p.producers.byID[id].enter(0)
 		}
-		p.state.producers[2].inflight = []*proposal{{}}
-		p.state.producers[3].txnFirst = math.MaxInt64
-		p.state.txns.begin(3, math.MaxInt64)
+		p.producers.byID[2].inflight = []*proposal{{}}
+		p.producers.byID[3].txnFirst = math.MaxInt64
+		p.producers.txns.begin(3, math.MaxInt64)
 		p.logStart.Store(3)
 		_, _ = p.applyCommand(b, math.MaxInt64)
-		if s := p.logStart.Load(); s < 3 || s > 10 || p.state.producers[2] == nil || p.state.producers[3] == nil || !p.state.producers[3].known {
-			t.Fatalf("log start %d, %d producers", s, len(p.state.producers))
+		left := p.producers.byID
+		if s := p.logStart.Load(); s < 3 || s > 10 || left[2] == nil || left[3] == nil || !left[3].known {
+			t.Fatalf("log start %d, %d producers", s, len(p.producers.byID))
 		}
 		_, _, _ = parseExt(b)
 		_, _ = ParseReplica(string(b))

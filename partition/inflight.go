@@ -27,6 +27,7 @@ func (p *Partition) finishProposal(t ticket, e segment.Entry, resp any) (*propos
 		return nil, nil // leadership was lost meanwhile, and the proposal has been answered
 	}
 	p.untrack(o)
+	p.producers.checkInflight(o.producerID, &p.pipeline)
 	if o.slot != nil {
 		p.o.Scheduler.commit(o.slot)
 	}
@@ -55,14 +56,8 @@ func (p *Partition) untrack(o *proposal) {
 	if o == p.mirror.writerChange {
 		p.mirror.writerChange = nil
 	}
-	if o.producerID < 0 {
-		return
-	}
-	if st := p.state.producer(o.producerID); st != nil {
-		st.removeInflight(o)
-		if !st.known && len(st.inflight) == 0 {
-			p.dropProducer(o.producerID, st)
-		}
+	if o.producerID >= 0 {
+		p.producers.untrack(o)
 	}
 }
 
@@ -128,7 +123,7 @@ func (p *Partition) rejectFrom(t ticket, err error) {
 // writesPending reports whether a transaction is open, or whether an entry that takes offsets is in flight. mu must be
 // held.
 func (p *Partition) writesPending() bool {
-	return len(p.state.txns.open) > 0 || p.pipeline.takesOffsets()
+	return len(p.producers.openTxns()) > 0 || p.pipeline.takesOffsets()
 }
 
 // completeAwaitingISR completes each committed proposal that min.insync.replicas replicas have stored, or that can no

@@ -101,7 +101,7 @@ func (p *Partition) FollowStart(offset int64) {
 func (p *Partition) moveLogStart(offset int64) {
 	if offset > p.logStart.Load() {
 		p.logStart.Store(min(offset, p.state.next))
-		p.state.txns.prune(p.logStart.Load())
+		p.producers.pruneAborts(p.logStart.Load())
 		p.tier.prune()
 		p.watches.mark()
 	}

@@ -33,8 +33,7 @@ func OpenMemory(o Options, pool *MemoryPool) *Partition {
 	o.setDefaults()
 	log := newMemoryLog(pool)
 	p := &Partition{
-		env:   env{o: o, logger: o.Logger, ledger: o.Machine.(Ledger), records: log},
-		state: appliedState{producers: map[int64]*producer{}},
+		env: env{o: o, logger: o.Logger, ledger: o.Machine.(Ledger), records: log},
 	}
 	p.assemble(&memoryEngine{p, log})
 	p.leadership.begin(MemoryEpoch, o.Now())
@@ -76,7 +75,7 @@ func (m *memoryEngine) check(o *proposal) (answer AppendResult, isNew bool) {
 	case !v.isNew():
 		return p.noAppend(rejected(v.err)), false
 	case o.producerID >= 0:
-		p.admitProducer(o, st)
+		p.producers.admit(o, st, p.o.Now().UnixMilli())
 	}
 	return answer, true
 }
@@ -124,7 +123,7 @@ func (m *memoryEngine) apply(o *proposal) AppendResult {
 		m.checkpoint()
 	}
 	m.trim(0)
-	if p.state.producerCount() > p.o.MaxProducers {
+	if p.producers.count() > p.o.MaxProducers {
 		p.expireProducers(p.o.Now())
 	}
 	return AppendResult{
@@ -163,7 +162,7 @@ func (m *memoryEngine) cut(expired func(memorySpan) bool) {
 		// The log start moves first, so that a reader that misses a record can tell that it was deleted.
 		p.mu.Lock()
 		p.logStart.Store(max(s.next, p.logStart.Load()))
-		p.state.txns.prune(s.next)
+		p.producers.pruneAborts(s.next)
 		p.watches.mark()
 		p.mu.Unlock()
 		m.log.drop(s.blocks)

@@ -23,13 +23,13 @@ type Mirror struct {
 		LeadsSince(epoch int32) bool
 		submit(o *proposal, timeout time.Duration, stop <-chan struct{}) *Pending
 		writesPending() bool
-		forgetProducers()
 	}
 
 	// mu is Partition.mu, because the writer must be checked in the same step in which a proposal gets its place in
 	// the log (rule M2). It guards the fields below.
 	mu           *sync.Mutex
 	applied      *appliedState // only read here
+	producers    *producerTable
 	state        mirrorState
 	writerChange *proposal // the in-flight command that closes or opens the partition for clients, or nil
 }
@@ -281,8 +281,8 @@ func (m *Mirror) abortOpen(ctx context.Context, generation uint64) error {
 	now := m.o.Now().UnixMilli()
 	var markers []record.Batch
 	m.mu.Lock()
-	for _, t := range m.applied.txns.open {
-		st := m.applied.producer(t.producerID)
+	for _, t := range m.producers.openTxns() {
+		st := m.producers.get(t.producerID)
 		markers = append(markers, record.BuildControl(t.producerID, st.epoch, now, false, max(st.coordinator, 0)))
 	}
 	m.mu.Unlock()

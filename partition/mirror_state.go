@@ -114,7 +114,7 @@ func (m *Mirror) Status() MirrorStatus {
 	out.IncompleteFrom, out.Lost, out.Stopped = s.incomplete, s.lost, s.stopped
 	out.PromotedAt, out.Aborted, out.AbortedCount = s.promotedAt, slices.Clone(s.aborted), s.abortedCount
 	if out.Closed {
-		out.Open = listTxns(m.applied.txns.open)
+		out.Open = listTxns(m.producers.openTxns())
 	}
 	return out
 }
@@ -157,7 +157,7 @@ func (m *Mirror) apply(command byte, d *binfields.Reader) {
 		}
 		*s = mirrorState{generation: generation, phase: mirrorCopying, epoch: -1, epochBefore: -1, incomplete: -1}
 		s.complete = at
-		m.replica.forgetProducers()
+		m.producers.forget()
 	case cmdMirrorNote:
 		what, at, value := d.Byte(), d.Int64(), d.Int64()
 		d.Bad = d.Bad || what > noteStopped
@@ -167,7 +167,7 @@ func (m *Mirror) apply(command byte, d *binfields.Reader) {
 	case cmdCopyEnded:
 		if s.phase == mirrorCopying {
 			s.phase, s.promotedAt = mirrorEnded, m.applied.next
-			s.aborted, s.abortedCount = listTxns(m.applied.txns.open), len(m.applied.txns.open)
+			s.aborted, s.abortedCount = listTxns(m.producers.openTxns()), len(m.producers.openTxns())
 		}
 	case cmdPromoted:
 		if s.phase == mirrorCopying {
@@ -175,7 +175,7 @@ func (m *Mirror) apply(command byte, d *binfields.Reader) {
 		}
 		s.phase = mirrorOpen
 		// The IDs are the source's, and a producer of this cluster may get one of them (rule M11).
-		m.replica.forgetProducers()
+		m.producers.forget()
 	}
 }
 
@@ -191,7 +191,7 @@ func (m *Mirror) applyNote(what byte, value int64, text string) {
 		}
 		s.lost = LostOffsets{From: next, To: value, Total: s.lost.Total + value - next}
 		s.epoch, s.epochBefore = -1, -1 // no record is left to compare with the source
-		m.replica.forgetProducers()     // rule M5
+		m.producers.forget()            // rule M5
 	case noteComplete:
 		s.complete = value
 	case noteIncomplete:

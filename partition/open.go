@@ -30,8 +30,7 @@ func newPartition(o Options) *Partition {
 	o.setDefaults()
 	logger := loglevel.For(o.Logger, loglevel.Partition)
 	p := &Partition{
-		env:   env{o: o, logger: logger.With("topic", o.Topic, "partition", o.ID, "replica", o.Self.String())},
-		state: appliedState{producers: map[int64]*producer{}},
+		env: env{o: o, logger: logger.With("topic", o.Topic, "partition", o.ID, "replica", o.Self.String())},
 	}
 	p.assemble(raftEngine{p})
 	p.checkpoints.reset()
@@ -259,10 +258,11 @@ func (p *Partition) dropCompactedAborts() error {
 	from := p.log.Cleaned().Offset
 	segments := p.log.Segments()
 	i := slices.IndexFunc(segments, func(s segment.Segment) bool { return s.NextOffset > from })
-	if len(p.state.txns.aborted) == 0 || i < 0 || !p.log.HasGapFrom(segments[i].FirstIndex) {
+	firstAbort, hasAborts := p.producers.firstAbort()
+	if !hasAborts || i < 0 || !p.log.HasGapFrom(segments[i].FirstIndex) {
 		return nil
 	}
-	if !p.log.HasGapFromOffset(max(from, p.state.txns.aborted[0].last)) {
+	if !p.log.HasGapFromOffset(max(from, firstAbort)) {
 		return nil // the log of a mirror often begins with a gap
 	}
 	there := map[int64]bool{}
@@ -275,8 +275,6 @@ func (p *Partition) dropCompactedAborts() error {
 	if err != nil {
 		return fmt.Errorf("look for markers: %w", err)
 	}
-	p.state.txns.aborted = slices.DeleteFunc(p.state.txns.aborted, func(a abortedTxn) bool {
-		return a.last >= from && !there[a.last]
-	})
+	p.producers.dropAborts(func(marker int64) bool { return marker >= from && !there[marker] })
 	return nil
 }

@@ -45,7 +45,7 @@ type Partition struct {
 	state       appliedState
 	leadership  leadership
 	pipeline    pipeline
-	leader      leaderState
+	producers   producerTable
 	changed     chan struct{} // see Changed
 	sealedUntil time.Time     // see SealIfEmpty
 
@@ -79,6 +79,7 @@ type Partition struct {
 func (p *Partition) assemble(kind engine) {
 	e := &p.env
 	p.engine = kind
+	p.producers.reset()
 	p.life = lifecycle{logger: p.logger, onFailure: p.stopAfterFailure, closing: make(chan struct{})}
 	p.store = logStore{env: e, replica: p, checkpoints: &p.checkpoints, group: &p.group, reserve: &p.reserve}
 	p.checkpoints = checkpointSet{env: e}
@@ -93,7 +94,7 @@ func (p *Partition) assemble(kind engine) {
 	p.sleep = Sleep{
 		env: e, replica: p, followers: &p.followers, group: &p.group, integrity: &p.integrity, reserve: &p.reserve,
 	}
-	p.mirror = Mirror{env: e, replica: p, mu: &p.mu, applied: &p.state}
+	p.mirror = Mirror{env: e, replica: p, mu: &p.mu, applied: &p.state, producers: &p.producers}
 	p.tier = Tier{env: e, replica: p, checkpoints: &p.checkpoints, store: &p.store}
 	p.compactor = Compactor{
 		env: e, replica: p, checkpoints: &p.checkpoints, holds: &p.holds, store: &p.store, tier: &p.tier,
@@ -120,15 +121,11 @@ func (p *Partition) Sleep() *Sleep         { return &p.sleep }
 // Machine returns Options.Machine.
 func (p *Partition) Machine() StateMachine { return p.o.Machine }
 
-// appliedState is the result of applying the log. Only the FSM changes it, except that the leader also adds its
-// in-flight proposals to the producers map. It is guarded by Partition.mu.
+// appliedState is the result of applying the log, apart from the producerTable. Only the FSM changes it. It is guarded
+// by Partition.mu.
 type appliedState struct {
 	next      int64 // the offset after the last applied record
 	confIndex uint64
 	conf      []byte
-	producers map[int64]*producer // without those in packed; see producer_table.go
-	packed    []packedProducer    // sorted by ID
-	added     uint64              // the number of calls of addProducer
-	txns      txnState
 	resets    uint64 // how often this process has replaced the state
 }

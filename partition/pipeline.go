@@ -42,6 +42,9 @@ func (pl *pipeline) count() int { return len(pl.inflight) }
 // hasUnanswered reports whether a proposal is in flight or waits for min.insync.replicas.
 func (pl *pipeline) hasUnanswered() bool { return len(pl.inflight)+len(pl.awaitingISR) > 0 }
 
+// holds reports whether o is in flight.
+func (pl *pipeline) holds(o *proposal) bool { return slices.Contains(pl.inflight, o) }
+
 // takesOffsets reports whether an entry that takes offsets is in flight.
 func (pl *pipeline) takesOffsets() bool {
 	return slices.ContainsFunc(pl.inflight, func(o *proposal) bool { return o.ticket.kind != kindCommand })

@@ -36,21 +36,10 @@ func (p *Partition) watchGap(b record.Batch) <-chan struct{} {
 
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	next := (p.state.producer(id).state().end + 1) & seqMask
+	next := (p.producers.get(id).state().end + 1) & seqMask
 	if !seqBefore(next, seq.first) || p.servingLocked() != nil {
 		return nil
 	}
 
-	if p.leader.accepted == nil {
-		p.leader.accepted = make(chan struct{})
-	}
-	return p.leader.accepted
-}
-
-// signalAccepted wakes the callers of AwaitPredecessor. mu must be held.
-func (l *leaderState) signalAccepted() {
-	if l.accepted != nil {
-		close(l.accepted)
-		l.accepted = nil
-	}
+	return p.producers.nextAccepted()
 }

@@ -6,8 +6,6 @@ import (
 	"math"
 	"slices"
 	"time"
-
-	"github.com/balsa-broker/balsa/protocol/record"
 )
 
 // expireProducers expires the producers that have been idle for too long, and evicts the least recently used ones if
@@ -35,7 +33,7 @@ func (p *Partition) expireProducers(now time.Time) {
 		last     int64 // offset of the producer's last batch; orders producers after a leader change
 	}
 	var all []candidate
-	for id, st := range p.state.allProducers() {
+	for id, st := range p.producers.all() {
 		if len(st.inflight) == 0 && st.txnFirst < 0 {
 			c := candidate{id: id, used: max(st.used, p.leadership.sinceMillis())}
 			if st.n > 0 {
@@ -83,7 +81,7 @@ func (p *Partition) producerExpiryDue() time.Time {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	idle, oldest := 0, int64(math.MaxInt64)
-	for _, st := range p.state.allProducers() {
+	for _, st := range p.producers.all() {
 		if st.txnFirst < 0 {
 			idle++
 			oldest = min(oldest, max(st.used, p.leadership.sinceMillis()))
@@ -96,40 +94,4 @@ func (p *Partition) producerExpiryDue() time.Time {
 		return time.Time{}
 	}
 	return time.UnixMilli(oldest).Add(p.o.ProducerExpiry())
-}
-
-// expireProducer removes a producer's state, unless the producer has written since the leader decided to expire it. The
-// argument decided is the log's next offset at the time of that decision. mu must be held.
-//
-// On the leader, all of the producer's earlier transactions had ended. A transaction can still be open here if this
-// replica received its batch from one leader, and the following entries from another leader that had already compacted
-// the marker away. Compaction removes an abort marker only when no record of the transaction is left, so this
-// transaction was committed. expireProducer then appends a commit marker to the slice ended.
-func (p *Partition) expireProducer(id, decided int64, ended []record.Batch) []record.Batch {
-	s := p.state.producer(id)
-	if s == nil || s.txnFirst >= decided || decided > 0 && s.n > 0 && s.batches[s.n-1].offset >= decided {
-		return ended
-	}
-	if s.txnFirst >= 0 {
-		p.state.txns.end(id, s.txnFirst, p.state.next, false)
-		s.txnFirst = -1
-		ended = append(ended, record.BuildControl(id, s.epoch, s.lastTime, true, s.coordinator))
-	}
-	s.known, s.epoch, s.n, s.coordinator, s.lastTime = false, 0, 0, -1, -1
-	if len(s.inflight) == 0 {
-		p.dropProducer(id, s)
-	}
-	return ended
-}
-
-// forgetProducers removes the state of all producers, and invalidates all TxnGuards. No client's batch may be in
-// flight.
-//
-// On the leader, any transaction that is still open has no records left. Another replica may lack the marker of a
-// committed transaction (see expireProducer). In both cases it is correct to end the transaction without aborting it.
-// mu must be held.
-func (p *Partition) forgetProducers() {
-	p.state.producers, p.state.packed, p.state.txns.open = map[int64]*producer{}, nil, nil
-	p.leader.markers++
-	p.leader.droppedMarker = p.leader.markers
 }

@@ -1,138 +1,252 @@
 package partition
 
 import (
-	"cmp"
-	"iter"
+	"errors"
+	"fmt"
 	"slices"
+
+	"github.com/balsa-broker/balsa/internal/invariants"
+	"github.com/balsa-broker/balsa/protocol/record"
 )
 
-// This file keeps the state of short-lived producers small. A job that connects, writes once and ends leaves its state
-// in each partition that it has written to. Packing changes only how a replica holds that state, not what it is.
+// producerTable is the state of a partition's producers and transactions. It follows from the applied batches, except
+// that the leader adds its in-flight proposals and the guards of transactions. It is guarded by Partition.mu, and does
+// no I/O. Call reset before its first use. producer_pack.go has the lookup of producers.
+//
+// A producer's in-flight batches are in the pipeline, and every open transaction belongs to a producer.
+type producerTable struct {
+	byID   map[int64]*producer // without those in packed
+	packed []packedProducer    // sorted by ID
+	added  uint64              // the number of calls of add
+	txns   txnState
 
-// packEvery is the number of new producers after which a partition packs those that it can.
-const packEvery = 64
-
-// packedProducer is a producer that has written one batch outside transactions, and has none in flight. It takes a
-// fifth of the memory of a producer.
-type packedProducer struct {
-	id, lastTime, used, offset int64
-	first, last                int32
-	epoch                      int16
-	stamped                    bool // the batch's appendTime is lastTime, and otherwise -1
+	// Only the leader uses these fields. They are never reset in this process.
+	markers       uint64        // counts submitted transaction markers
+	droppedMarker uint64        // the highest value of producer.marked among the removed producers
+	accepted      chan struct{} // closed when a producer's batch is accepted; nil unless AwaitPredecessor waits
 }
 
-// pack returns the packed form of a producer, or false if that would lose anything.
-func (p *producer) pack(id int64) (packedProducer, bool) {
-	b := p.batches[0]
-	packed := packedProducer{
-		id: id, lastTime: p.lastTime, used: p.used, offset: b.offset, first: b.first, last: b.last, epoch: p.epoch,
-		stamped: b.appendTime != -1,
+// reset removes all producers and transactions.
+func (t *producerTable) reset() { t.load(map[int64]*producer{}, txnState{}) }
+
+// load replaces the producers and transactions with those of a checkpoint, which it keeps and changes.
+func (t *producerTable) load(producers map[int64]*producer, txns txnState) {
+	t.byID, t.packed = producers, nil
+	t.added = 0
+	t.txns = txns
+	if len(producers) >= packEvery {
+		t.pack()
 	}
-	plain := p.known && p.n == 1 && len(p.inflight) == 0 && p.txnFirst < 0 && p.coordinator == -1 && p.marked == 0
-	return packed, plain && (!packed.stamped || b.appendTime == p.lastTime)
 }
 
-func (c *packedProducer) unpack() producer {
-	p := producer{known: true, epoch: c.epoch, coordinator: -1, lastTime: c.lastTime, txnFirst: -1, n: 1, used: c.used}
-	p.batches[0] = seqBatch{first: c.first, last: c.last, offset: c.offset, appendTime: -1}
-	if c.stamped {
-		p.batches[0].appendTime = c.lastTime
+// snapshot returns the producers and transactions for a checkpoint. They are valid until the lock is released.
+func (t *producerTable) snapshot() (map[int64]*producer, txnState) { return t.unpacked(), t.txns }
+
+// check checks a batch or marker against the state of its producer, which it also returns. The state is nil if the
+// producer is unknown. sameLeader says whether this replica has led since the guard of o was issued. A valid marker
+// invalidates the producer's guards.
+func (t *producerTable) check(o *proposal, sameLeader bool) (st *producer, v checkResult) {
+	st = t.get(o.producerID)
+
+	// A batch that was verified before this marker must not reopen the transaction.
+	if o.marker != nil {
+		v = st.checkMarker(o.marker)
+		if v.err == nil && st != nil {
+			t.voidGuards(st)
+		}
+		return st, v
 	}
-	return p
+
+	// Check the epoch and the sequence numbers. For a retry, note what verifyRetry must compare with the log.
+	g := o.guard
+	verified := sameLeader && g.producerID == o.producerID && g.epoch == o.producerEpoch && !t.voids(g, st)
+	v = st.check(o, verified)
+	o.retry = v.dup != nil || v.applied != nil
+	if errors.Is(v.err, ErrDuplicateSequence) {
+		o.retry = true
+		o.remembered = slices.Clone(st.batches[:st.n])
+	}
+	return st, v
 }
 
-// producer returns the state of a producer, or nil. The caller may change it until it releases the lock, or until the
-// next call of addProducer.
-func (a *appliedState) producer(id int64) *producer {
-	if st := a.producers[id]; st != nil || len(a.packed) == 0 {
-		return st
+// admit records that the producer of o is in use, and returns its state, which it creates if st is nil. The lock must
+// have been held since check returned st.
+func (t *producerTable) admit(o *proposal, st *producer, nowMillis int64) *producer {
+	if st == nil {
+		st = t.add(o.producerID)
+		if o.marker != nil {
+			t.voidGuards(st)
+		}
 	}
-	i, found := slices.BinarySearchFunc(a.packed, id, func(c packedProducer, id int64) int {
-		return cmp.Compare(c.id, id)
-	})
-	if !found {
-		return nil
-	}
-
-	st := new(a.packed[i].unpack())
-	a.producers[id] = st
-	a.packed = slices.Delete(a.packed, i, i+1)
-	if len(a.packed) < cap(a.packed)/2 { // so that expiry frees memory
-		a.packed = slices.Clone(a.packed)
-	}
+	st.used = nowMillis
 	return st
 }
 
-// addProducer returns the empty state of a producer that was not known.
-func (a *appliedState) addProducer(id int64) *producer {
-	a.added++
-	if a.added%packEvery == 0 {
-		a.packProducers()
+// track adds a proposal that has entered the pipeline to its producer st, and wakes the callers of AwaitPredecessor.
+func (t *producerTable) track(o *proposal, st *producer) {
+	st.inflight = append(st.inflight, o)
+	if t.accepted != nil {
+		close(t.accepted)
+		t.accepted = nil
 	}
-	st := newProducer()
-	a.producers[id] = st
-	return st
 }
 
-// packProducers packs all producers that allow it.
-func (a *appliedState) packProducers() {
-	// The map is replaced, because a map never shrinks.
-	before, rest := len(a.packed), map[int64]*producer{}
-	for id, st := range a.producers {
-		if packed, ok := st.pack(id); ok {
-			a.packed = append(a.packed, packed)
-		} else {
-			rest[id] = st
+// untrack removes a proposal that has left the pipeline. A producer of which nothing was applied is removed with its
+// last proposal.
+func (t *producerTable) untrack(o *proposal) {
+	st := t.get(o.producerID)
+	if st == nil {
+		return
+	}
+	st.removeInflight(o)
+	if !st.known && len(st.inflight) == 0 {
+		t.drop(o.producerID, st)
+	}
+}
+
+// nextAccepted returns a channel that the next call of track closes.
+func (t *producerTable) nextAccepted() <-chan struct{} {
+	if t.accepted == nil {
+		t.accepted = make(chan struct{})
+	}
+	return t.accepted
+}
+
+// newGuard returns a guard that the producer's next marker invalidates.
+func (t *producerTable) newGuard(producerID int64, epoch int16, term uint64) TxnGuard {
+	return TxnGuard{producerID: producerID, epoch: epoch, term: term, marks: t.markers}
+}
+
+// voids reports whether a marker may have been submitted for st, the producer of g, since g was issued. st may be nil.
+func (t *producerTable) voids(g TxnGuard, st *producer) bool {
+	return g.marks < t.droppedMarker || (st != nil && g.marks < st.marked)
+}
+
+// voidGuards invalidates the producer's existing TxnGuards when a transaction marker is submitted.
+func (t *producerTable) voidGuards(st *producer) {
+	t.markers++
+	st.marked = t.markers
+}
+
+// drop removes a producer's state, while keeping its invalidated guards invalid.
+func (t *producerTable) drop(id int64, st *producer) {
+	t.droppedMarker = max(t.droppedMarker, st.marked)
+	delete(t.byID, id)
+}
+
+// apply updates the producer and transaction state for a committed batch. For a control batch, data is the
+// whole batch.
+func (t *producerTable) apply(b record.Batch, data []byte) {
+	id, epoch, s := headerOf(b)
+	var end record.EndTxn
+	if b.Control() {
+		var ok bool
+		if end, ok = record.ParseEndTxn(data); !ok {
+			return // an unknown control type, which readers skip too
 		}
 	}
-	a.producers = rest
 
-	// New producers usually have the highest IDs, and then only they need sorting.
-	byID := func(x, y packedProducer) int { return cmp.Compare(x.id, y.id) }
-	added := a.packed[before:]
-	slices.SortFunc(added, byID)
-	if len(added) > 0 {
-		from, _ := slices.BinarySearchFunc(a.packed[:before], added[0], byID)
-		slices.SortFunc(a.packed[from:], byID)
+	// The leader has already added the producer, but a follower meets it here.
+	st := t.get(id)
+	if st == nil {
+		st = t.add(id)
 	}
-}
+	st.lastTime = b.MaxTimestamp()
 
-func (a *appliedState) producerCount() int { return len(a.producers) + len(a.packed) }
-
-// allProducers yields the producers in no order. The caller must neither change nor keep their states.
-func (a *appliedState) allProducers() iter.Seq2[int64, *producer] {
-	return func(yield func(int64, *producer) bool) {
-		for id, st := range a.producers {
-			if !yield(id, st) {
-				return
-			}
+	// A marker ends the producer's transaction, and the first transactional batch after it begins the next.
+	if b.Control() {
+		st.enter(epoch)
+		st.coordinator = end.CoordinatorEpoch
+		if st.txnFirst >= 0 {
+			t.txns.end(id, st.txnFirst, b.BaseOffset(), !end.Commit)
+			st.txnFirst = -1
 		}
-		var st producer
-		for i := range a.packed {
-			st = a.packed[i].unpack()
-			if !yield(a.packed[i].id, &st) {
-				return
-			}
+		return
+	}
+	st.apply(epoch, s)
+	if b.Transactional() && st.txnFirst < 0 {
+		st.txnFirst = b.BaseOffset()
+		t.txns.begin(id, st.txnFirst)
+	}
+}
+
+// expire removes a producer's state, unless the producer has written since the leader decided to expire it. The
+// argument decided is the log's next offset at the time of that decision, and next is that offset now.
+//
+// On the leader, all of the producer's earlier transactions had ended. A transaction can still be open here if this
+// replica received its batch from one leader, and the following entries from another leader that had already compacted
+// the marker away. Compaction removes an abort marker only when no record of the transaction is left, so this
+// transaction was committed. expire then appends a commit marker to the slice ended.
+func (t *producerTable) expire(id, decided, next int64, ended []record.Batch) []record.Batch {
+	s := t.get(id)
+	if s == nil || s.txnFirst >= decided || (decided > 0 && s.n > 0 && s.batches[s.n-1].offset >= decided) {
+		return ended
+	}
+	if s.txnFirst >= 0 {
+		t.txns.end(id, s.txnFirst, next, false)
+		s.txnFirst = -1
+		ended = append(ended, record.BuildControl(id, s.epoch, s.lastTime, true, s.coordinator))
+	}
+
+	// On the leader, a producer with proposals in flight stays, but knows nothing of its past.
+	s.known, s.epoch, s.n = false, 0, 0
+	s.coordinator, s.lastTime = -1, -1
+	if len(s.inflight) == 0 {
+		t.drop(id, s)
+	}
+	return ended
+}
+
+// forget removes the state of all producers, and invalidates all TxnGuards. No client's batch may be in flight.
+//
+// On the leader, any transaction that is still open has no records left. Another replica may lack the marker of a
+// committed transaction (see expire). In both cases it is correct to end the transaction without aborting it.
+func (t *producerTable) forget() {
+	t.byID, t.packed = map[int64]*producer{}, nil
+	t.txns.open = nil
+	t.markers++
+	t.droppedMarker = t.markers
+}
+
+// openTxns returns the open transactions, sorted by their first offset. The caller must not change them.
+func (t *producerTable) openTxns() []openTxn { return t.txns.open }
+
+// stableAt returns the last stable offset for the given high watermark and log start.
+func (t *producerTable) stableAt(hw, start int64) int64 { return t.txns.stableAt(hw, start) }
+
+// abortedTxns returns the aborted transactions that may have records in [from, to). It returns false if the index is
+// incomplete there.
+func (t *producerTable) abortedTxns(from, to int64) ([]AbortedTxn, bool) {
+	if from < t.txns.floor && from < to {
+		return nil, false
+	}
+	return t.txns.overlapping(from, to), true
+}
+
+// firstAbort returns the offset of the oldest abort marker in the index, if there is one.
+func (t *producerTable) firstAbort() (offset int64, ok bool) {
+	if len(t.txns.aborted) == 0 {
+		return 0, false
+	}
+	return t.txns.aborted[0].last, true
+}
+
+// dropAborts removes the aborted transactions whose marker is gone from the log.
+func (t *producerTable) dropAborts(gone func(marker int64) bool) {
+	t.txns.aborted = slices.DeleteFunc(t.txns.aborted, func(a abortedTxn) bool { return gone(a.last) })
+}
+
+// pruneAborts removes the aborted transactions that end below the log start.
+func (t *producerTable) pruneAborts(start int64) { t.txns.prune(start) }
+
+// checkInflight panics unless all in-flight proposals of a producer are in the pipeline. A packed producer has none.
+func (t *producerTable) checkInflight(id int64, pl *pipeline) {
+	if !invariants.Enabled || t.byID[id] == nil {
+		return
+	}
+	for _, o := range t.byID[id].inflight {
+		if !pl.holds(o) {
+			panic(fmt.Sprintf("partition: the ticket %+v of producer %d is not in the pipeline", o.ticket, id))
 		}
 	}
-}
-
-// unpackedProducers returns all producers, which the caller must not change.
-func (a *appliedState) unpackedProducers() map[int64]*producer {
-	if len(a.packed) == 0 {
-		return a.producers
-	}
-	all := make(map[int64]*producer, a.producerCount())
-	for id, st := range a.allProducers() {
-		all[id] = new(*st)
-	}
-	return all
-}
-
-// ProducerBytes returns the approximate memory of the producers' state.
-func (p *Partition) ProducerBytes() int64 {
-	const producerBytes, packedBytes = 240, 48
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return int64(len(p.state.producers)*producerBytes + cap(p.state.packed)*packedBytes)
 }

@@ -38,7 +38,7 @@ type producer struct {
 
 	inflight []*proposal // submitted and not yet applied, in order
 	used     int64       // time of its last append under this leader, in ms; 0: none
-	marked   uint64      // the value of leaderState.markers after its last marker was submitted
+	marked   uint64      // the value of producerTable.markers after its last marker was submitted
 }
 
 func newProducer() *producer { return &producer{coordinator: -1, lastTime: -1, txnFirst: -1} }

@@ -8,14 +8,12 @@ import (
 func TestCheckingAKnownProducerDoesNotAllocate(t *testing.T) {
 	known := newProducer()
 	known.apply(0, seqBatch{})
-	p := &Partition{
-		env:   env{o: Options{MaxProducers: 1, Now: time.Now}},
-		state: appliedState{producers: map[int64]*producer{7: known}},
-	}
+	p := &Partition{env: env{o: Options{MaxProducers: 1, Now: time.Now}}}
+	p.producers.load(map[int64]*producer{7: known}, txnState{})
 	o := &proposal{producerID: 7, seq: seqBatch{first: 1, last: 1}}
 	allocations := testing.AllocsPerRun(100, func() {
 		st, v := p.checkProducer(o)
-		if !v.isNew() || p.admitProducer(o, st) != known {
+		if !v.isNew() || p.producers.admit(o, st, 1) != known {
 			t.Fatalf("the producer's next batch is not accepted: %v", v.err)
 		}
 	})

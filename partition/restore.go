@@ -240,7 +240,7 @@ func (w *restorer) addEnding(at *SleepPoint) {
 	if p.ledger != nil {
 		add(segment.Command, append([]byte{cmdMachine}, p.ledger.Recovered()...))
 	}
-	for _, t := range p.state.txns.open {
+	for _, t := range p.producers.openTxns() {
 		// The producers of a mirrored partition belong to the mirror's source.
 		commit := p.mirror.state.phase == mirrorOpen && w.source.Commits(t.producerID)
 		add(segment.Batch, w.marker(t.producerID, commit))
@@ -258,7 +258,7 @@ func (w *restorer) add(term uint64, t segment.Type, data []byte) {
 
 // marker returns the batch that ends a producer's open transaction.
 func (w *restorer) marker(producerID int64, commit bool) record.Batch {
-	st := w.p.state.producer(producerID)
+	st := w.p.producers.get(producerID)
 	return record.BuildControl(producerID, st.epoch, w.source.Time.UnixMilli(), commit, max(st.coordinator, 0))
 }
 
@@ -282,8 +282,8 @@ func (w *restorer) flush() error {
 // applyCommand does. mu must be held.
 func (p *Partition) applyRestored() (ended []record.Batch) {
 	p.mirror.state = mirrorState{}
-	for _, id := range slices.Sorted(maps.Keys(p.state.unpackedProducers())) {
-		ended = p.expireProducer(id, math.MaxInt64, ended)
+	for _, id := range slices.Sorted(maps.Keys(p.producers.unpacked())) {
+		ended = p.producers.expire(id, math.MaxInt64, p.state.next, ended)
 	}
 	return ended
 }

@@ -53,7 +53,7 @@ func (w *restorer) abortOpenBefore(e segment.Entry) error {
 	if indexes != offsets || term != e.Term {
 		indexes-- // the gap needs one
 	}
-	open := p.state.txns.open
+	open := p.producers.openTxns()
 	for _, t := range open[:max(min(int64(len(open)), indexes, offsets), 0)] {
 		w.add(term, segment.Batch, w.marker(t.producerID, false))
 	}

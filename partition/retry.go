@@ -44,7 +44,7 @@ func (p *Partition) AnswerRetry(b record.Batch, acks int16, timeout time.Duratio
 	if p.servingLocked() != nil || p.o.Overruled.Load() {
 		return failedPending(ErrNotLeader)
 	}
-	if !p.state.producer(o.producerID).hasUsed(o.producerEpoch, o.seq.first) {
+	if !p.producers.get(o.producerID).hasUsed(o.producerEpoch, o.seq.first) {
 		return nil
 	}
 
@@ -70,7 +70,7 @@ func (p *Partition) AnswerRetry(b record.Batch, acks int16, timeout time.Duratio
 func (p *Partition) joinOriginal(o *proposal, timeout time.Duration) *Pending {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	st := p.state.producer(o.producerID)
+	st := p.producers.get(o.producerID)
 	if st == nil || o.seq.first < 0 || p.servingLocked() != nil || p.o.Overruled.Load() {
 		return nil
 	}

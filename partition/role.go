@@ -4,14 +4,6 @@ import "time"
 
 // This file has the changes of the replica's role, and the checks that it is the serving leader.
 
-// leaderState is what the leader knows about producers beyond the log. It is guarded by Partition.mu.
-type leaderState struct {
-	accepted chan struct{} // closed when a producer's batch is accepted; nil unless AwaitPredecessor waits
-
-	markers       uint64 // counts submitted transaction markers; never reset in this process
-	droppedMarker uint64 // the highest value of producer.marked among the removed producers
-}
-
 // Leading reports whether this replica is the serving leader, and its epoch. It takes no lock.
 func (p *Partition) Leading() (epoch int32, ok bool) {
 	e := p.leading.Load()

@@ -35,7 +35,7 @@ func (p *Partition) fewProducers() int { return p.o.MaxProducers / keptIdleShare
 
 // checkProducerRoom returns an error if a new producer must wait until others have been evicted. mu must be held.
 func (p *Partition) checkProducerRoom(o *proposal) error {
-	count := p.state.producerCount()
+	count := p.producers.count()
 	full := count >= 2*p.o.MaxProducers
 	switch {
 	case full && o.mirror != nil: // A mirror's producers are evicted at once.
@@ -55,7 +55,7 @@ func (p *Partition) checkProducerRoom(o *proposal) error {
 // excessProducers returns how many producers should be evicted. Eviction goes below the limit, so that it has made room
 // before the next producers arrive. mu must be held.
 func (p *Partition) excessProducers() int {
-	count := p.state.producerCount()
+	count := p.producers.count()
 	switch kept := p.fewProducers() / 2; {
 	case count > kept && p.CheckRoom(memory.Short) != nil:
 		return count - kept

@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"slices"
 	"sort"
-
-	"github.com/balsa-broker/balsa/protocol/record"
 )
 
 // maxAborted limits the index of aborted transactions, which is kept in memory and in each checkpoint (32 bytes per
@@ -104,38 +102,6 @@ func transactionsOf(producers map[int64]*producer) []openTxn {
 	return open
 }
 
-// applyProducer updates the producer and transaction state for a committed batch. For a control batch, data is the
-// whole batch.
-func (a *appliedState) applyProducer(b record.Batch, data []byte) {
-	id, epoch, s := headerOf(b)
-	var end record.EndTxn
-	if b.Control() {
-		var ok bool
-		if end, ok = record.ParseEndTxn(data); !ok {
-			return // an unknown control type, which readers skip too
-		}
-	}
-	st := a.producer(id)
-	if st == nil {
-		st = a.addProducer(id)
-	}
-	st.lastTime = b.MaxTimestamp()
-	if b.Control() {
-		st.enter(epoch)
-		st.coordinator = end.CoordinatorEpoch
-		if st.txnFirst >= 0 {
-			a.txns.end(id, st.txnFirst, b.BaseOffset(), !end.Commit)
-			st.txnFirst = -1
-		}
-		return
-	}
-	st.apply(epoch, s)
-	if b.Transactional() && st.txnFirst < 0 {
-		st.txnFirst = b.BaseOffset()
-		a.txns.begin(id, st.txnFirst)
-	}
-}
-
 // AbortedTxn tells a consumer to skip a producer's records from FirstOffset up to that producer's next marker.
 type AbortedTxn struct {
 	ProducerID  int64
@@ -156,11 +122,10 @@ func (p *Partition) AbortedTxns(from, to int64) ([]AbortedTxn, error) {
 	}
 	// Below the compacted offset no aborted record remains, and the markers may be gone too.
 	from = max(from, p.records.Cleaned().Offset)
-	if from >= p.state.txns.floor || from >= to {
-		out := p.state.txns.overlapping(from, to)
-		p.mu.Unlock()
+	out, indexed := p.producers.abortedTxns(from, to)
+	p.mu.Unlock()
+	if indexed {
 		return out, nil
 	}
-	p.mu.Unlock()
 	return p.search.walkAborted(from, to)
 }

@@ -3,7 +3,6 @@ package partition
 import (
 	"context"
 	"errors"
-	"slices"
 	"time"
 
 	"github.com/balsa-broker/balsa/internal/memory"
@@ -195,9 +194,9 @@ func (p *Partition) track(o *proposal, st *producer) {
 		p.mirror.writerChange = o
 	}
 	if o.producerID >= 0 {
-		st = p.admitProducer(o, st)
-		st.inflight = append(st.inflight, o)
-		p.leader.signalAccepted()
+		st = p.producers.admit(o, st, p.o.Now().UnixMilli())
+		p.producers.track(o, st)
+		p.producers.checkInflight(o.producerID, &p.pipeline)
 	}
 }
 
@@ -208,43 +207,13 @@ func (p *Partition) checkProducer(o *proposal) (st *producer, v checkResult) {
 	if o.producerID < 0 {
 		return nil, v
 	}
-
-	// Check the epoch and the sequence numbers. For a retry, note what verifyRetry must compare with the log.
-	st = p.state.producer(o.producerID)
-	if o.marker != nil {
-		v = st.checkMarker(o.marker)
-	} else {
-		v = st.check(o, p.guarded(o.guard, st, o))
-		o.retry = v.dup != nil || v.applied != nil
-		if errors.Is(v.err, ErrDuplicateSequence) {
-			o.retry = true
-			o.remembered = slices.Clone(st.batches[:st.n])
-		}
-	}
-
-	// A batch that was verified before this marker must not reopen the transaction.
-	if o.marker != nil && v.err == nil && st != nil {
-		p.leader.voidGuards(st)
-	}
+	st, v = p.producers.check(o, p.continues(o.guard.term, p.leadership.currentTerm()))
 
 	// A marker needs no room, because a transaction must be able to end.
 	if v.isNew() && st == nil && o.marker == nil {
 		v.err = p.checkProducerRoom(o)
 	}
 	return st, v
-}
-
-// admitProducer records that the producer of o is in use, and returns its state, which it creates if st is nil. mu must
-// have been held since checkProducer returned st.
-func (p *Partition) admitProducer(o *proposal, st *producer) *producer {
-	if st == nil {
-		st = p.state.addProducer(o.producerID)
-		if o.marker != nil {
-			p.leader.voidGuards(st)
-		}
-	}
-	st.used = p.o.Now().UnixMilli()
-	return st
 }
 
 // fits reports whether the in-flight limits leave room for o. mu must be held.

@@ -259,7 +259,7 @@ func TestRule15FenceFindsDroppedAppends(t *testing.T) {
 		p.pipeline.add(o, p.leadership.currentTerm())
 		o.owner = p.o.Memory.Appends.OwnerOf(p.o.TopicID)
 		o.owner.Add(int64(len(o.data)))
-		p.state.producers[1].inflight = append(p.state.producers[1].inflight, o)
+		p.producers.byID[1].inflight = append(p.producers.byID[1].inflight, o)
 		p.await(o, w)
 		p.pipeline.takeWaiting(o.since)
 		p.mu.Unlock()

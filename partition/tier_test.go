@@ -220,7 +220,7 @@ func TestTieredReadsEqualLocalReads(t *testing.T) {
 			c.sameState()
 			if seed%2 == 0 { // as if later aborted transactions had pushed these out of the index
 				l.p.mu.Lock()
-				l.p.state.txns.floor = l.p.LocalStart()
+				l.p.producers.txns.floor = l.p.LocalStart()
 				l.p.mu.Unlock()
 			}
 			for i, got := range answers(t, l.p) {
@@ -774,7 +774,7 @@ func TestTieredSegmentWithSeveralBlocks(t *testing.T) {
 		s.archive(l)
 		confirmations := s.faulty.Calls(remote.OpGet)
 		l.p.mu.Lock()
-		l.p.state.txns.floor = l.p.LocalStart() // so that only the blocks know the aborted transactions
+		l.p.producers.txns.floor = l.p.LocalStart() // so that only the blocks know the aborted transactions
 		l.p.mu.Unlock()
 		if got := fmt.Sprint(committedOffsets(t, l.p, 0)); got != committed || !bytes.Equal(wholeLog(t, l.p), log) {
 			t.Errorf("the committed offsets are %s, want %s", got, committed)

@@ -79,7 +79,7 @@ func (p *Partition) BeginTxnVerification(producerID int64, epoch int16) TxnGuard
 	if p.servingLocked() != nil {
 		return TxnGuard{term: math.MaxUint64}
 	}
-	return TxnGuard{producerID: producerID, epoch: epoch, term: p.leadership.currentTerm(), marks: p.leader.markers}
+	return p.producers.newGuard(producerID, epoch, p.leadership.currentTerm())
 }
 
 // Voided reports whether a transaction marker has invalidated g while the leader's term stayed the same. The caller can
@@ -88,28 +88,8 @@ func (p *Partition) BeginTxnVerification(producerID int64, epoch int16) TxnGuard
 func (p *Partition) Voided(g TxnGuard) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	st := p.state.producer(g.producerID)
-	return p.continues(g.term, p.leadership.currentTerm()) &&
-		(g.marks < p.leader.droppedMarker || st != nil && g.marks < st.marked)
-}
-
-// guarded reports whether g allows o to begin a transaction. mu must be held, on the serving leader.
-func (p *Partition) guarded(g TxnGuard, st *producer, o *proposal) bool {
-	return p.continues(g.term, p.leadership.currentTerm()) &&
-		g.producerID == o.producerID && g.epoch == o.producerEpoch &&
-		g.marks >= p.leader.droppedMarker && (st == nil || g.marks >= st.marked)
-}
-
-// voidGuards invalidates the producer's existing TxnGuards when a transaction marker is submitted.
-func (l *leaderState) voidGuards(st *producer) {
-	l.markers++
-	st.marked = l.markers
-}
-
-// dropProducer removes a producer's state, while keeping its invalidated guards invalid. mu must be held.
-func (p *Partition) dropProducer(id int64, st *producer) {
-	p.leader.droppedMarker = max(p.leader.droppedMarker, st.marked)
-	delete(p.state.producers, id)
+	st := p.producers.get(g.producerID)
+	return p.continues(g.term, p.leadership.currentTerm()) && p.producers.voids(g, st)
 }
 
 // AppendTxn is Append for a transactional batch. The first batch of a transaction in this partition needs a valid
@@ -130,7 +110,7 @@ func (p *Partition) AppendTxnIn(epoch int32, b record.Batch, guard TxnGuard, tim
 func (p *Partition) TxnOngoing(producerID int64, epoch int16) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	s := p.state.producer(producerID).state()
+	s := p.producers.get(producerID).state()
 	return s.open && s.epoch == epoch
 }
 
@@ -150,8 +130,8 @@ func (p *Partition) Producers() ([]ProducerState, error) {
 		return nil, err
 	}
 	p.mu.Lock()
-	out := make([]ProducerState, 0, p.state.producerCount())
-	for id, st := range p.state.allProducers() {
+	out := make([]ProducerState, 0, p.producers.count())
+	for id, st := range p.producers.all() {
 		if !st.known {
 			continue
 		}
@@ -169,12 +149,19 @@ func (p *Partition) Producers() ([]ProducerState, error) {
 	return out, nil
 }
 
+// ProducerBytes returns the approximate memory of the producers' state.
+func (p *Partition) ProducerBytes() int64 {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.producers.bytes()
+}
+
 // knownProducers returns the IDs of the applied producers, and the base offsets of their remembered batches.
 func (p *Partition) knownProducers() (ids, batches map[int64]bool) {
 	ids, batches = map[int64]bool{}, map[int64]bool{}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for id, st := range p.state.allProducers() {
+	for id, st := range p.producers.all() {
 		if st.known {
 			ids[id] = true
 			for _, b := range st.batches[:st.n] {

@@ -156,15 +156,15 @@ func (m *txnModel) compare(t *testing.T, p *Partition, rnd *rand.Rand) {
 		t.Fatalf("a consumer sees %s, in the model %s", got, want)
 	}
 	p.mu.Lock()
-	kept := p.state.txns
+	kept := p.producers.txns
 	if n := len(kept.aborted); n > 1 {
-		p.state.txns.aborted = slices.Clone(kept.aborted)
-		p.state.txns.dropAborted(n / 2)
+		p.producers.txns.aborted = slices.Clone(kept.aborted)
+		p.producers.txns.dropAborted(n / 2)
 	}
 	p.mu.Unlock()
 	got := fmt.Sprint(readCommitted(t, p))
 	p.mu.Lock()
-	p.state.txns = kept
+	p.producers.txns = kept
 	p.mu.Unlock()
 	if got != want {
 		t.Fatalf("without half of the index a consumer sees %s, in the model %s", got, want)

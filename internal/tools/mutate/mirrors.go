@@ -59,7 +59,7 @@ var ofMirrors = []removal{
 	},
 	{
 		mi + 5, "producers are forgotten after lost offsets", "partition:applyNote",
-		"m.replica.forgetProducers()", "",
+		"m.producers.forget()", "",
 		"partition", "TestRuleM5LostOffsetsEndTransactions",
 	},
 	{
@@ -116,7 +116,7 @@ var ofMirrors = []removal{
 	},
 	{
 		mi + 11, "a promotion forgets the source's producers", "partition:apply",
-		"s.phase = mirrorOpen\nm.replica.forgetProducers()", "s.phase = mirrorOpen",
+		"s.phase = mirrorOpen\nm.producers.forget()", "s.phase = mirrorOpen",
 		"partition", "TestRuleM11PromotionAbortsTransactionsAndForgetsProducers",
 	},
 	{

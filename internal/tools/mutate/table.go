@@ -667,7 +667,7 @@ var ofLogs = []removal{
 	},
 	{
 		15, "a batch that was verified before its transaction's marker stays out", "partition",
-		"(st == nil || g.marks >= st.marked)", "true",
+		"(st != nil && g.marks < st.marked)", "false",
 		"partition", "TestTxnRules|TestTxnInFlight",
 	},
 	{
