@@ -80,8 +80,8 @@ func (h *Hold) Mark() Mark {
 	if p.tier.list.Load() == nil {
 		return m
 	}
-	p.applyMu.Lock()
-	defer p.applyMu.Unlock()
+	p.applier.lock()
+	defer p.applier.unlock()
 	return Mark{Index: p.applied.Load(), Tiered: p.tier.Objects(), needed: max(m.needed, p.tier.list.Load().end())}
 }
 

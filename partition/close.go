@@ -62,7 +62,7 @@ func (p *Partition) closeLog() error {
 	errs = append(errs, p.log.Sync())
 	if errs[0] == nil && index > 0 {
 		if !have {
-			c, body, err := p.capture(index)
+			c, body, err := p.applier.capture(index)
 			if err == nil {
 				err = p.checkpoints.save(c.index, body)
 			}

@@ -3,6 +3,9 @@ package partition
 import (
 	"encoding/binary"
 	"fmt"
+	"maps"
+	"math"
+	"slices"
 	"time"
 
 	"github.com/balsa-broker/balsa/internal/binfields"
@@ -46,7 +49,7 @@ func encodePurge(offset int64) []byte { return appendInt64s([]byte{cmdPurge}, of
 // applyCommand applies one of the partition's own commands. The argument needed is the lowest offset that the Ledger
 // still needs, and the log start never moves past it (rule Q13). The result lists transaction markers that are missing
 // from this replica's log, which the caller passes to the state machine. mu must be held.
-func (p *Partition) applyCommand(payload []byte, needed int64) (ended []record.Batch, err error) {
+func (a *applier) applyCommand(payload []byte, needed int64) (ended []record.Batch, err error) {
 	if len(payload) == 0 {
 		return nil, fmt.Errorf("%w: empty command", ErrCorrupt)
 	}
@@ -56,7 +59,7 @@ func (p *Partition) applyCommand(payload []byte, needed int64) (ended []record.B
 		// A record below the offset may have been requeued since the leader decided.
 		offset := min(d.Int64(), needed)
 		if !d.Bad {
-			p.moveLogStart(offset)
+			a.moveLogStart(offset)
 		}
 	case cmdExpire:
 		ids := binfields.Reader{Rest: d.Bytes(8 * int(d.Uint32()))}
@@ -65,14 +68,14 @@ func (p *Partition) applyCommand(payload []byte, needed int64) (ended []record.B
 			decided = d.Int64()
 		}
 		for !d.Bad && len(ids.Rest) > 0 {
-			ended = p.producers.expire(ids.Int64(), decided, p.state.next, ended)
+			ended = a.producers.expire(ids.Int64(), decided, a.state.next, ended)
 		}
 	case cmdRestored:
-		ended = p.applyRestored()
+		ended = a.applyRestored()
 	case cmdHorizon, cmdPurge:
-		p.compactor.apply(payload[0], &d)
+		a.compactor.apply(payload[0], &d)
 	case cmdMirrored, cmdMirrorNote, cmdCopyEnded, cmdPromoted:
-		p.mirror.apply(payload[0], &d)
+		a.mirror.apply(payload[0], &d)
 	default:
 		return nil, fmt.Errorf("%w: command %d", ErrCorrupt, payload[0])
 	}
@@ -83,7 +86,7 @@ func (p *Partition) applyCommand(payload []byte, needed int64) (ended []record.B
 }
 
 // applyTierCommand applies a command for which isTierCommand is true.
-func (p *Partition) applyTierCommand(e segment.Entry) error {
+func (a *applier) applyTierCommand(e segment.Entry) error {
 	var objects []tiered.Object
 	var err error
 	if e.Payload[0] != cmdUntiered {
@@ -94,13 +97,34 @@ func (p *Partition) applyTierCommand(e segment.Entry) error {
 	if err != nil {
 		return fmt.Errorf("%w: command %d: %w", ErrCorrupt, e.Payload[0], err)
 	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
+	a.mu.Lock()
+	defer a.mu.Unlock()
 	if e.Payload[0] == cmdUntiered {
-		p.moveLogStart(int64(binary.BigEndian.Uint64(e.Payload[1:])))
+		a.moveLogStart(int64(binary.BigEndian.Uint64(e.Payload[1:])))
 	}
-	if p.tier.apply(e, objects, p.state.next) {
-		p.watches.mark()
+	if a.tier.apply(e, objects, a.state.next) {
+		a.watches.mark()
 	}
 	return nil
+}
+
+// moveLogStart advances the replicated log start, and drops the state below it. mu must be held.
+func (a *applier) moveLogStart(offset int64) {
+	if offset > a.logStart.Load() {
+		a.logStart.Store(min(offset, a.state.next))
+		a.producers.pruneAborts(a.logStart.Load())
+		a.tier.prune()
+		a.watches.mark()
+	}
+}
+
+// applyRestored forgets all producers, because their sequence numbers and epochs have moved on since the backup, and
+// their IDs may belong to another cluster. A mirrored partition becomes an ordinary one. It returns markers as
+// applyCommand does. mu must be held.
+func (a *applier) applyRestored() (ended []record.Batch) {
+	a.mirror.state = mirrorState{}
+	for _, id := range slices.Sorted(maps.Keys(a.producers.unpacked())) {
+		ended = a.producers.expire(id, math.MaxInt64, a.state.next, ended)
+	}
+	return ended
 }

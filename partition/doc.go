@@ -59,9 +59,9 @@
 // Apply and answer (fsm.go, inflight.go). A follower applies an entry when a later request reports the commit.
 //
 //	replicas --> fsm.ApplyBatch                              on Raft's FSM goroutine
-//	                 Partition.apply                         updates the producer's state and a queue's ledger
+//	                 applier.apply                           updates the producer's state and a queue's ledger
 //	leader           Partition.finishProposal                fills in the result, and frees the capacity
-//	replicas         Partition.raiseApplied                  advances the high watermark, and wakes the readers
+//	replicas         applier.raiseApplied                    advances the high watermark, and wakes the readers
 //	leader           proposal.complete                       unless more than a majority must have the batch
 //	         --> Partition.step                              otherwise, on the partition's loop
 //	                 Partition.completeAwaitingISR           completes it when enough replicas have it
@@ -106,7 +106,7 @@
 //	                             Partition.readEvicted       for offsets that only the object store has
 //	                             Partition.AbortedTxns       for a reader of committed transactions
 //	             ReadResult.Release                          unpins the ranges
-//	             Watcher.Signal                              is woken by Partition.raiseApplied
+//	             Watcher.Signal                              is woken by applier.raiseApplied
 //	follower     gateway.BatchLog.ReadFollower
 //	                 Partition.ReadFollower                  reads below the follower's own high watermark
 //	                     Partition.readConsistent

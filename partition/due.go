@@ -52,7 +52,7 @@ func (p *Partition) tidy() {
 			return
 		}
 		p.checkpoints.retrySave(time.Now())
-		p.captureIdle()
+		p.applier.captureIdle()
 		if err := p.releaseFiles(); err != nil {
 			p.life.failStop(err)
 			return

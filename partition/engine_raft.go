@@ -130,9 +130,9 @@ func (e raftEngine) close(closeLog func() error) error {
 	if g := p.group.running.Load(); g != nil {
 		g.stop()
 	}
-	p.applyMu.Lock() // keeps captureIdle from starting goroutines during the wait
+	p.applier.lock() // keeps captureIdle from starting goroutines during the wait
 	p.life.bg.Wait()
-	p.applyMu.Unlock()
+	p.applier.unlock()
 	p.notifyChanged()
 	err := closeLog()
 	close(p.life.closed)

@@ -13,18 +13,18 @@ import (
 // finishProposal removes the proposal of an applied entry from the in-flight list and fills in its result. The caller
 // completes it after advancing the high watermark. A proposal that needs more than a majority is added to awaitingISR
 // instead.
-func (p *Partition) finishProposal(t ticket, e segment.Entry, resp any) (*proposal, error) {
+func (p *Partition) finishProposal(t ticket, e segment.Entry, resp any) *proposal {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if t.kind == kindFence {
 		p.fenceApplied(t)
-		return nil, nil
+		return nil
 	}
 
 	// Take the proposal out of flight.
 	o := p.pipeline.remove(t)
 	if o == nil {
-		return nil, nil // leadership was lost meanwhile, and the proposal has been answered
+		return nil // leadership was lost meanwhile, and the proposal has been answered
 	}
 	p.untrack(o)
 	p.producers.checkInflight(o.producerID, &p.pipeline)
@@ -47,7 +47,7 @@ func (p *Partition) finishProposal(t ticket, e segment.Entry, resp any) (*propos
 		p.pipeline.awaitISR(o)
 	}
 	p.signalCapacity()
-	return o, nil
+	return o
 }
 
 // untrack undoes what track has recorded outside the pipeline, for a proposal that has left it. mu must be held.

@@ -98,7 +98,7 @@ func (p *Partition) startRaft() error {
 	}
 	var r *raft.Raft
 	if !goexit.Contain(func() {
-		r, err = raft.NewRaft(c, (*fsm)(p), &p.store, stable, &snapshotStore{p: p, starting: true}, trans)
+		r, err = raft.NewRaft(c, fsm{p}, &p.store, stable, &snapshotStore{p: p, starting: true}, trans)
 	}) {
 		err = errors.Join(fmt.Errorf("%w: the log cannot be read", ErrCorrupt), p.life.failed()) // see logStore.missing
 	}

@@ -15,14 +15,6 @@ import (
 // replicas have them: a follower that lacked them would need a snapshot.
 func (p *Partition) Retain(ctx context.Context) (more bool, err error) { return p.engine.retain(ctx) }
 
-// LogStart returns the lowest offset that may be read, from the local files or from the object store.
-func (p *Partition) LogStart() int64 {
-	return max(p.tier.storedStart(p.fileStart.Load()), p.logStart.Load())
-}
-
-// LocalStart returns the lowest offset that may be read without the object store.
-func (p *Partition) LocalStart() int64 { return max(p.logStart.Load(), p.fileStart.Load()) }
-
 // DeleteRecords moves the log start to offset (-1: the high watermark) by a replicated command, and returns the new
 // start. With a ledger, it first purges the records below offset. If one of them is unacknowledged, the others are
 // still purged, but the log start does not move and the error is ErrUnsettled.
@@ -97,16 +89,6 @@ func (p *Partition) FollowStart(offset int64) {
 	}
 }
 
-// moveLogStart advances the replicated log start, and drops the state below it. mu must be held.
-func (p *Partition) moveLogStart(offset int64) {
-	if offset > p.logStart.Load() {
-		p.logStart.Store(min(offset, p.state.next))
-		p.producers.pruneAborts(p.logStart.Load())
-		p.tier.prune()
-		p.watches.mark()
-	}
-}
-
 // deleteFilesBelow deletes the segments below an offset, so that the log begins with the entry first.
 func (p *Partition) deleteFilesBelow(offset int64, first uint64) error {
 	p.store.mu.Lock()
@@ -119,6 +101,3 @@ func (p *Partition) deleteFilesBelow(offset int64, first uint64) error {
 	p.watches.mark()
 	return err
 }
-
-func (p *Partition) replicatedStart() int64 { return p.logStart.Load() }
-func (p *Partition) firstFileOffset() int64 { return p.fileStart.Load() }

@@ -97,8 +97,8 @@ func (p *Partition) restartIfAsked() {
 	p.setLeaderTerm(0)
 	p.group.running.Load().stop()
 	wipe := func() error {
-		p.applyMu.Lock() // keeps captureIdle from checkpointing a log that is being wiped
-		defer p.applyMu.Unlock()
+		p.applier.lock() // keeps captureIdle from checkpointing a log that is being wiped
+		defer p.applier.unlock()
 		p.life.bg.Wait()
 		if r.floor > 0 && !p.group.differs(r.floor, r.term) {
 			p.logger.Info("the log no longer differs from the leader's, and is not wiped", "index", r.floor)
@@ -106,7 +106,7 @@ func (p *Partition) restartIfAsked() {
 			if err := p.integrity.startWipe(r.floor); err != nil {
 				return err
 			}
-			if err := p.wipeState(); err != nil {
+			if err := p.applier.wipeState(); err != nil {
 				return err
 			}
 		}

@@ -46,8 +46,8 @@ func OpenMemory(o Options, pool *MemoryPool) *Partition {
 // submit stores and applies a proposal, and returns its completed Pending.
 func (m *memoryEngine) submit(o *proposal, _ time.Duration, _ <-chan struct{}) *Pending {
 	p := m.p
-	p.applyMu.Lock()
-	defer p.applyMu.Unlock()
+	p.applier.lock()
+	defer p.applier.unlock()
 	result, isNew := m.check(o)
 	if isNew {
 		result = m.apply(o)
@@ -113,12 +113,12 @@ func (m *memoryEngine) apply(o *proposal) AppendResult {
 			return p.noAppend(rejected(fmt.Errorf("%w: %w", ErrDiskFull, err)))
 		}
 	}
-	response, err := p.apply(e, o.data)
+	response, err := p.applier.apply(e, o.data)
 	if err != nil {
 		p.life.failStop(fmt.Errorf("apply entry %d of %s: %w", e.Index, p.o.Topic, err))
 		return p.noAppend(ErrStorage)
 	}
-	p.raiseHighWatermark(e.NextOffset)
+	p.applier.raiseHighWatermark(e.NextOffset)
 	if m.log.needsCheckpoint(p.ledger.Start() >= e.NextOffset) {
 		m.checkpoint()
 	}
@@ -174,8 +174,8 @@ func (m *memoryEngine) retain(context.Context) (more bool, err error) {
 	p := m.p
 	c, now := p.o.Config(), p.o.Now()
 	p.expireProducers(now)
-	p.applyMu.Lock()
-	defer p.applyMu.Unlock()
+	p.applier.lock()
+	defer p.applier.unlock()
 	if p.life.isClosing() {
 		return false, nil
 	}
@@ -225,9 +225,9 @@ func (m *memoryEngine) close(func() error) error {
 	}
 	p.leading.Store(-1)
 	close(p.life.closing)
-	p.applyMu.Lock()
+	p.applier.lock()
 	m.log.drop(len(m.log.blocks))
-	p.applyMu.Unlock()
+	p.applier.unlock()
 	p.notifyChanged()
 	return nil
 }

@@ -51,7 +51,7 @@ type memoryBlock struct {
 }
 
 // memoryLog is the log of an in-memory partition. Its newest blocks are in memory, and older ones are in files if the
-// limits of the pool require that. It has one writer at a time, which holds Partition.applyMu, and any number of
+// limits of the pool require that. It has one writer at a time, which holds applier.applyMu, and any number of
 // readers.
 type memoryLog struct {
 	pool *MemoryPool

@@ -174,7 +174,7 @@ func (p *Partition) recoverState() error {
 	}
 	switch {
 	case base != nil:
-		if err := p.load(base); err != nil {
+		if err := p.applier.load(base); err != nil {
 			return err
 		}
 	case first > 1:
@@ -191,7 +191,7 @@ func (p *Partition) recoverState() error {
 		to = at.Index
 	}
 	if to > p.applied.Load() {
-		if err := p.replay(to); err != nil {
+		if err := p.applier.replay(to); err != nil {
 			return err
 		}
 	}
@@ -200,31 +200,6 @@ func (p *Partition) recoverState() error {
 		p.logger.Error("a checkpoint is missing: new replicas cannot catch up from this one", "index", first-1)
 	}
 	return p.dropCompactedAborts()
-}
-
-func (p *Partition) replay(to uint64) error {
-	var fail error
-	err := p.log.Scan(p.applied.Load()+1, func(e segment.Entry) bool {
-		if e.Index > to {
-			return false
-		}
-		var data []byte
-		if p.wantsData(e) {
-			if data, fail = p.readFrame(e.Index); fail != nil {
-				return false
-			}
-		}
-		p.captureBefore(e.Index, false)
-		_, fail = p.apply(e, data)
-		return fail == nil
-	})
-	if err := errors.Join(err, fail); err != nil {
-		return fmt.Errorf("replay: %w", err)
-	}
-	// The last replayed index may be a no-op entry, or lie inside a gap.
-	p.applied.Store(max(p.applied.Load(), to))
-	p.raiseHighWatermark(p.state.next)
-	return nil
 }
 
 // OpenUnwritten returns a sleeping replica of a new partition, without touching the disk. The replica creates its

@@ -14,23 +14,19 @@ type Replica struct {
 	ID   uint64
 }
 
-// Partition is one replica of a partition. It is safe for concurrent use. It appends, applies and reads entries, and
-// leaves every other job to a part. A part has no pointer to the Partition. It sees the env, the parts that are named
-// in its fields, and the methods in its field replica.
+// Partition is one replica of a partition. It is safe for concurrent use. It accepts and answers proposals, and leaves
+// every other job to a part. A part has no pointer to the Partition. It sees the env, the parts that are named in its
+// fields, and the methods in its field replica.
 //
 // appendMu and store.mu are never held together. mu is never held during I/O. The locks named mu of checkpoints,
 // compactor, group and sleep may be taken under it, and it may be taken under any other lock.
 type Partition struct {
 	env
+	progress
+	applier
 	engine engine
 
 	// Published values, which any goroutine may read without a lock.
-	quorum        atomic.Int32 // the size of a majority in the latest applied configuration
-	hw            atomic.Int64 // the high watermark; never decreases
-	stable        atomic.Int64 // the last stable offset
-	logStart      atomic.Int64 // set by replicated commands; the files may begin lower
-	fileStart     atomic.Int64 // the offset at which the files begin
-	applied       atomic.Uint64
 	leading       atomic.Int32  // the leader epoch while serving, otherwise -1
 	firstTerm     atomic.Uint64 // the term in which the current leadership began; see LeadsSince
 	transferTried atomic.Bool   // see firstCheckpointLost
@@ -38,19 +34,13 @@ type Partition struct {
 
 	appendMu  sync.Mutex   // makes proposals reach Raft in ticket order
 	compareMu iolock.Mutex // serializes compareWithLog, to limit its memory
-	applyMu   iolock.Mutex // serializes applying entries and capturing checkpoints, and guards captured
-	captured  captured
 
-	mu          sync.Mutex // guards the fields in this block
-	state       appliedState
+	// progress.mu also guards the fields in this block, so that a batch is checked and gets its ticket in one step.
 	leadership  leadership
 	pipeline    pipeline
-	producers   producerTable
-	changed     chan struct{} // see Changed
-	sealedUntil time.Time     // see SealIfEmpty
+	sealedUntil time.Time // see SealIfEmpty
 
 	loop    loopState
-	watches watchList // see Watcher
 	traffic Traffic
 
 	// The parts that keep the files.
@@ -79,7 +69,12 @@ type Partition struct {
 func (p *Partition) assemble(kind engine) {
 	e := &p.env
 	p.engine = kind
+	p.progress.tier = &p.tier
 	p.producers.reset()
+	p.applier = applier{
+		env: e, progress: &p.progress, checkpoints: &p.checkpoints, compactor: &p.compactor, group: &p.group,
+		mirror: &p.mirror,
+	}
 	p.life = lifecycle{logger: p.logger, onFailure: p.stopAfterFailure, closing: make(chan struct{})}
 	p.store = logStore{env: e, replica: p, checkpoints: &p.checkpoints, group: &p.group, reserve: &p.reserve}
 	p.checkpoints = checkpointSet{env: e}
@@ -120,12 +115,3 @@ func (p *Partition) Sleep() *Sleep         { return &p.sleep }
 
 // Machine returns Options.Machine.
 func (p *Partition) Machine() StateMachine { return p.o.Machine }
-
-// appliedState is the result of applying the log, apart from the producerTable. Only the FSM changes it. It is guarded
-// by Partition.mu.
-type appliedState struct {
-	next      int64 // the offset after the last applied record
-	confIndex uint64
-	conf      []byte
-	resets    uint64 // how often this process has replaced the state
-}

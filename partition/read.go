@@ -244,12 +244,6 @@ func (p *Partition) readWithinBudget(r segment.Range, buf []byte) ([]byte, error
 	return readRange(r, buf)
 }
 
-// offsets returns the current offsets. It reads the last stable offset first, so the high watermark is never below it.
-func (p *Partition) offsets() ReadResult {
-	stable := p.LastStableOffset()
-	return ReadResult{HighWatermark: p.HighWatermark(), LastStableOffset: stable, LogStartOffset: p.LogStart()}
-}
-
 // Changed returns a channel that is closed when the high watermark or the last stable offset moves, when the leadership
 // changes, or when the replica closes. Call it before Read, so that no change is missed.
 func (p *Partition) Changed() <-chan struct{} {
@@ -269,9 +263,6 @@ var alwaysClosed = func() chan struct{} {
 	close(c)
 	return c
 }()
-
-// HighWatermark returns the offset after the last record that this replica knows to be committed. It never decreases.
-func (p *Partition) HighWatermark() int64 { return p.hw.Load() }
 
 // readEvicted is readRanges for an offset that is only in the object store.
 func (p *Partition) readEvicted(r ReadRequest, res ReadResult, limit int64) (ReadResult, error) {

@@ -74,19 +74,17 @@ func (p *Partition) rest(at *SleepPoint) error {
 // applyUpTo applies the committed entries that Raft has not passed to the FSM. A follower learns of the last commit
 // only with a delay. If a restart would have much to replay, applyUpTo also writes a checkpoint.
 func (p *Partition) applyUpTo(index uint64) error {
-	p.applyMu.Lock()
-	defer p.applyMu.Unlock()
+	p.applier.lock()
+	defer p.applier.unlock()
 	if p.applied.Load() < index {
-		if err := p.replay(index); err != nil {
+		if err := p.applier.replay(index); err != nil {
 			return err
 		}
 	}
 	if err := p.log.Sync(); err != nil {
 		return err
 	}
-	if n, err := p.log.SizeFrom(p.captured.index + 1); err == nil && n > maxSleepReplay && p.worthCapture() {
-		p.writeCapture(index)
-	}
+	p.applier.captureForSleep(index)
 	if id, changed := p.integrity.dropEmptyOK(); changed {
 		return writeIdentity(p.o.FS, p.o.Dir, id)
 	}

@@ -3,9 +3,7 @@ package partition
 import (
 	"errors"
 	"fmt"
-	"maps"
 	"math"
-	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -156,7 +154,7 @@ func (w *restorer) installCheckpoint(body []byte) error {
 	}
 	p.checkpoints.durable[c.index] = true
 	w.next = c.index + 1
-	return p.load(c)
+	return p.applier.load(c)
 }
 
 // copyEntry adds one entry of the backup. It skips what the log already has.
@@ -267,7 +265,7 @@ func (w *restorer) replayAll() error {
 	if err := w.flush(); err != nil || w.next-1 == w.p.applied.Load() {
 		return err
 	}
-	return w.p.replay(w.next - 1)
+	return w.p.applier.replay(w.next - 1)
 }
 
 func (w *restorer) flush() error {
@@ -275,15 +273,4 @@ func (w *restorer) flush() error {
 	clear(w.pending)
 	w.pending, w.pendingBytes = w.pending[:0], 0
 	return err
-}
-
-// applyRestored forgets all producers, because their sequence numbers and epochs have moved on since the backup, and
-// their IDs may belong to another cluster. A mirrored partition becomes an ordinary one. It returns markers as
-// applyCommand does. mu must be held.
-func (p *Partition) applyRestored() (ended []record.Batch) {
-	p.mirror.state = mirrorState{}
-	for _, id := range slices.Sorted(maps.Keys(p.producers.unpacked())) {
-		ended = p.producers.expire(id, math.MaxInt64, p.state.next, ended)
-	}
-	return ended
 }

@@ -301,7 +301,7 @@ func TestRule16HighWatermarkBeforeServing(t *testing.T) {
 		}
 		former := ticket{kind: kindBatch, term: fence.term}
 		l.dead = true // what follows is not in its log
-		(*fsm)(l.p).ApplyBatch([]*raft.Log{entry(1, former, 3), entry(2, fence, 0), entry(3, former, 4)})
+		fsm{l.p}.ApplyBatch([]*raft.Log{entry(1, former, 3), entry(2, fence, 0), entry(3, former, 4)})
 		if !ready || next != 4 {
 			t.Errorf("serving: %v, with the high watermark at %d of 4", ready, next)
 		}
@@ -453,7 +453,8 @@ func TestRule19CompactionIsRetentionsBusiness(t *testing.T) {
 
 // Rule 19: an older command that is applied later does not set the log start back.
 func TestRule19LogStartDoesNotGoBack(t *testing.T) {
-	p := &Partition{state: appliedState{next: 10}}
+	p := newPartition(Options{})
+	p.state.next = 10
 	for _, c := range []struct{ to, want int64 }{{5, 5}, {3, 5}, {7, 7}, {20, 10}} {
 		if _, err := p.applyCommand(encodeLogStart(c.to), math.MaxInt64); err != nil || p.logStart.Load() != c.want {
 			t.Errorf("log start %d, want %d (%v)", p.logStart.Load(), c.want, err)

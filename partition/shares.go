@@ -45,18 +45,18 @@ func splitShares(command []byte) (obsolete uint64, frame []byte) {
 	return obsolete, r.Rest
 }
 
-func (p *Partition) applyShares(command []byte) error {
-	if p.o.Shares == nil {
+func (a *applier) applyShares(command []byte) error {
+	if a.o.Shares == nil {
 		return errNoShares
 	}
 	_, frame := splitShares(command)
-	return p.o.Shares.Apply(frame)
+	return a.o.Shares.Apply(frame)
 }
 
-func (p *Partition) restoreShares(state []byte) error {
+func (a *applier) restoreShares(state []byte) error {
 	switch {
-	case p.o.Shares != nil:
-		return p.o.Shares.Restore(state)
+	case a.o.Shares != nil:
+		return a.o.Shares.Restore(state)
 	case len(state) > 0:
 		return errNoShares
 	}

@@ -108,9 +108,6 @@ type AbortedTxn struct {
 	FirstOffset int64
 }
 
-// LastStableOffset returns the offset below which every transaction has ended. It is at most the high watermark.
-func (p *Partition) LastStableOffset() int64 { return p.stable.Load() }
-
 // AbortedTxns returns the aborted transactions that overlap the offsets [from, to) below the high watermark, in the
 // order of their markers. FirstOffset may lie before the range, unless the transaction is too old for the index and is
 // found by a scan. It fails with ErrOffsetOutOfRange if the range begins below the log start.

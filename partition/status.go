@@ -109,9 +109,6 @@ func (p *Partition) ConfigurationIndex() uint64 {
 	return p.state.confIndex
 }
 
-// Applied returns the index of the last applied entry.
-func (p *Partition) Applied() uint64 { return p.applied.Load() }
-
 // Dir returns the replica's directory, in which other packages may keep files that are derived from the log. Such files
 // are deleted with the replica. The caller must not create the directory. The name is empty for an in-memory partition.
 func (p *Partition) Dir() (fsys vfs.FS, name string) {

@@ -871,7 +871,7 @@ var ofLogs = []removal{
 	},
 	{
 		19, "the log start does not go back", "partition",
-		"if offset > p.logStart.Load() {", "if true {",
+		"if offset > a.logStart.Load() {", "if true {",
 		"partition", "TestRule19LogStartDoesNotGoBack",
 	},
 	{

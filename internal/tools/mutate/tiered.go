@@ -75,7 +75,7 @@ var ofTiering = []removal{
 	},
 	{
 		ti + 3, "a recovery cuts the list", "partition",
-		"p.tier.rewind(e, p.state.next)", "false",
+		"a.tier.rewind(e, a.state.next)", "false",
 		"partition", "TestRuleT3SnapshotCarriesThePresentList",
 	},
 	{
