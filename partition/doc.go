@@ -92,7 +92,7 @@
 //
 // # A read
 //
-// A read runs on the caller's goroutine, and returns only committed batches (read.go, follower.go, watch.go):
+// A read runs on the caller's goroutine, and returns only committed batches (read.go, reader.go, follower.go):
 //
 //	leader       kafka.fetchCall.readOne                     on the connection's writer
 //	                 gateway.Session.OpenLog                 checks the lease and the permission
@@ -100,16 +100,16 @@
 //	                 gateway.BatchLog.Read, Partition.Read
 //	                     Partition.CheckEpoch
 //	                     Partition.VerifyLeader              ==> only above the high watermark, or on divergence
-//	                     Partition.readConsistent
-//	                         Partition.readRanges
+//	                     reader.readConsistent
+//	                         reader.readRanges
 //	                             segment.Log.ReadRecords     pins ranges of files, which the caller sends
-//	                             Partition.readEvicted       for offsets that only the object store has
-//	                             Partition.AbortedTxns       for a reader of committed transactions
+//	                             reader.readEvicted          for offsets that only the object store has
+//	                             reader.AbortedTxns          for a reader of committed transactions
 //	             ReadResult.Release                          unpins the ranges
 //	             Watcher.Signal                              is woken by applier.raiseApplied
 //	follower     gateway.BatchLog.ReadFollower
 //	                 Partition.ReadFollower                  reads below the follower's own high watermark
-//	                     Partition.readConsistent
-//	replicas     Partition.ReadBatch, Partition.ReadBatches  copy batches into memory, for example for a queue
+//	                     reader.readConsistent
+//	replicas     reader.ReadBatch, reader.ReadBatches        copy batches into memory, for example for a queue
 //	                 segment.Log.ReadOffsets
 package partition

@@ -112,7 +112,7 @@ func (p *Partition) ReadFollower(r ReadRequest) (ReadResult, error) {
 	if r.Offset >= limit {
 		return res, nil
 	}
-	out, err := p.readConsistent(r, res, limit)
+	out, err := p.reader.readConsistent(r, res, limit)
 	// If the log was replaced during the read, neither the ranges nor the aborted transactions can be trusted.
 	if again, ferr := p.followerView(); ferr != nil || again.resets != f.resets || errors.Is(err, segment.ErrNotFound) {
 		out.Release()

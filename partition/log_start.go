@@ -56,14 +56,6 @@ func (p *Partition) DeleteRecords(ctx context.Context, offset int64) (int64, err
 	return start, nil
 }
 
-// Purged returns the offset below which a queue was purged, or 0. Clients that read the log get no records below it.
-func (p *Partition) Purged() int64 {
-	if p.ledger == nil {
-		return 0
-	}
-	return p.ledger.Purged()
-}
-
 // DropSettled moves the log start to the first record that the Ledger needs, unless the topic retains settled records.
 // Retention would do so only later, and only for whole segments.
 func (p *Partition) DropSettled(ctx context.Context) error {

@@ -2,19 +2,6 @@ package partition
 
 import "context"
 
-// EpochAt returns the leader epoch of the record at offset. At the end of the log, it returns the epoch that the next
-// record will have. It returns -1 for an offset outside the log, and for some offsets in the object store.
-func (p *Partition) EpochAt(offset int64) int32 {
-	if offset == 0 && p.sleep.Unwritten() {
-		return UnwrittenEpoch
-	}
-	epoch, ok := p.records.EpochAt(offset)
-	if !ok {
-		return p.tier.evictedEpoch(offset)
-	}
-	return epoch
-}
-
 // EpochEnd answers OffsetForLeaderEpoch on the serving leader, from committed entries. It returns the largest known
 // epoch <= epoch and its end offset (for deleted epochs, see segment.Log.EpochEnd), or -1, -1 for a future epoch.
 //

@@ -24,6 +24,7 @@ type Partition struct {
 	env
 	progress
 	applier
+	reader
 	engine engine
 
 	// Published values, which any goroutine may read without a lock.
@@ -75,6 +76,7 @@ func (p *Partition) assemble(kind engine) {
 		env: e, progress: &p.progress, checkpoints: &p.checkpoints, compactor: &p.compactor, group: &p.group,
 		mirror: &p.mirror,
 	}
+	p.reader = reader{env: e, progress: &p.progress, search: &p.search, sleep: &p.sleep}
 	p.life = lifecycle{logger: p.logger, onFailure: p.stopAfterFailure, closing: make(chan struct{})}
 	p.store = logStore{env: e, replica: p, checkpoints: &p.checkpoints, group: &p.group, reserve: &p.reserve}
 	p.checkpoints = checkpointSet{env: e}

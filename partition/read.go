@@ -1,17 +1,10 @@
 package partition
 
 import (
-	"bytes"
 	"context"
-	"errors"
-	"fmt"
-	"math"
 	"time"
 
-	"github.com/balsa-broker/balsa/internal/memory"
-	"github.com/balsa-broker/balsa/protocol/record"
 	"github.com/balsa-broker/balsa/segment"
-	"github.com/balsa-broker/balsa/segment/tiered"
 )
 
 // ReadRequest asks for batches from Offset on.
@@ -103,145 +96,7 @@ func (p *Partition) Read(r ReadRequest) (ReadResult, error) {
 	if r.Offset >= limit {
 		return res, nil
 	}
-	return p.readConsistent(r, res, limit)
-}
-
-// readConsistent calls readRanges until the ranges and the aborted transactions come from the same compaction state.
-func (p *Partition) readConsistent(r ReadRequest, res ReadResult, limit int64) (ReadResult, error) {
-	if r.Withhold {
-		return p.readWithheld(r, res, limit), nil
-	}
-	if purged := p.Purged(); r.Offset < purged {
-		out := p.readWithheld(r, res, min(limit, purged))
-		out.More = out.More || purged < limit
-		return out, nil
-	}
-	for {
-		cleaned := p.records.Cleaned().Offset
-		out, err := p.readRanges(r, res, limit)
-		if err != nil || !r.ReadCommitted || p.records.Cleaned().Offset == cleaned {
-			return out, err
-		}
-		out.Release() // a compaction finished between reading the ranges and the aborted transactions
-	}
-}
-
-// readWithheld adds a batch without records to res, as compaction would leave it.
-func (p *Partition) readWithheld(r ReadRequest, res ReadResult, limit int64) ReadResult {
-	if r.MaxBytes < record.HeaderSize && !r.MinOne {
-		res.More = true
-		return res
-	}
-
-	end := min(limit, r.Offset+math.MaxInt32)
-	batch := record.BuildEmpty(int32(end - r.Offset))
-	batch.SetBaseOffset(r.Offset)
-	batch.SetLeaderEpoch(p.EpochAt(end - 1))
-	res.Ranges = []segment.Range{{
-		File: blockFile{bytes.NewReader(batch)}, Len: len(batch), Release: func() {}, NextOffset: end,
-	}}
-	res.Bytes, res.More = len(batch), end < limit
-	return res
-}
-
-// readRanges adds the ranges to res, and with ReadCommitted their aborted transactions.
-func (p *Partition) readRanges(r ReadRequest, res ReadResult, limit int64) (ReadResult, error) {
-	var err error
-	res.Ranges, err = p.records.ReadRecords(r.Offset, limit, r.MaxBytes, r.MinOne)
-	if p.tier.evicted(r.Offset, res.Ranges, err) {
-		return p.readEvicted(r, res, limit)
-	}
-	if err != nil {
-		if errors.Is(err, segment.ErrNotFound) && r.Offset < p.LogStart() {
-			return p.offsets(), ErrOffsetOutOfRange
-		}
-		return res, fmt.Errorf("%w: read at offset %d: %w", ErrStorage, r.Offset, p.life.checkReadError(err))
-	}
-	for i := range res.Ranges {
-		res.Bytes += res.Ranges[i].Len
-	}
-	end := r.Offset
-	if n := len(res.Ranges); n > 0 {
-		end = res.Ranges[n-1].NextOffset
-	}
-	res.More = end < limit && (res.Bytes > 0 || !r.MinOne) // compaction leaves offsets without batches
-	if r.ReadCommitted && len(res.Ranges) > 0 {
-		// This comes after reading the ranges, so that a deletion in between is detected.
-		if res.Aborted, err = p.AbortedTxns(r.Offset, end); err != nil {
-			res.Release()
-			if errors.Is(err, ErrOffsetOutOfRange) || r.Offset < p.LogStart() {
-				return p.offsets(), ErrOffsetOutOfRange
-			}
-			return p.offsets(), fmt.Errorf("%w: %w", ErrStorage, err)
-		}
-	}
-	return res, nil
-}
-
-// ReadBatch reads the whole batch that contains offset, or the next batch if compaction has removed the offset. It
-// works on any replica, and uses buf if buf is large enough.
-//
-// All records below the offset end must be committed. That offset may exceed the high watermark, because a Ledger sees
-// a batch before the high watermark advances. ReadBatch fails with ErrOffsetOutOfRange if offset is below the log
-// start, or if there is no batch in [offset, end). It does not wait for the object store: see ErrDownloading.
-func (p *Partition) ReadBatch(offset, end int64, buf []byte) (record.Batch, error) {
-	return p.ReadBatches(offset, end, 1, buf)
-}
-
-// ReadBatches is like ReadBatch, but further whole batches may follow the first one, up to a total of maxBytes.
-func (p *Partition) ReadBatches(offset, end int64, maxBytes int, buf []byte) ([]byte, error) {
-	switch {
-	case p.life.isClosing():
-		return nil, ErrClosed
-	case offset < p.LogStart() || offset >= end:
-		return nil, ErrOffsetOutOfRange
-	}
-	ranges, err := p.records.ReadOffsets(offset, end, maxBytes, true)
-	if p.tier.evicted(offset, ranges, err) {
-		return p.tier.readEvictedBatch(offset, end, min(end, p.LocalStart()), buf)
-	}
-	if err == nil && len(ranges) == 0 {
-		return nil, ErrOffsetOutOfRange
-	}
-	if err == nil {
-		buf, err = p.readWithinBudget(ranges[0], buf)
-		for i := range ranges {
-			ranges[i].Release()
-		}
-	}
-	switch {
-	case err == nil:
-		return buf, nil
-	case errors.Is(err, segment.ErrClosed):
-		return nil, ErrClosed
-	case errors.Is(err, segment.ErrNotFound) && offset < p.LogStart(): // the log start moved meanwhile
-		return nil, ErrOffsetOutOfRange
-	}
-	return nil, fmt.Errorf("%w: read at offset %d: %w", ErrStorage, offset, p.life.checkReadError(err))
-}
-
-// readRange reads r into buf, or into a new buffer if buf is too small.
-func readRange(r segment.Range, buf []byte) ([]byte, error) {
-	if r.Len < record.HeaderSize {
-		return buf, segment.ErrCorrupt
-	}
-	if cap(buf) < r.Len {
-		buf = make([]byte, r.Len)
-	}
-	buf = buf[:r.Len]
-	_, err := r.File.ReadAt(buf, r.Pos)
-	return buf, err
-}
-
-// readWithinBudget is readRange, but waits while too many large batches are being read. A change of a policy, for
-// example, makes all queues read their first message at once.
-func (p *Partition) readWithinBudget(r segment.Range, buf []byte) ([]byte, error) {
-	if size := int64(r.Len); r.Len > max(cap(buf), memory.Small) {
-		_ = p.o.Memory.Reads.Acquire(context.Background(), size) // it waits only for other reads
-		defer p.o.Memory.Reads.Release(size)
-		memory.MakeRoom(r.Len)
-	}
-	return readRange(r, buf)
+	return p.reader.readConsistent(r, res, limit)
 }
 
 // Changed returns a channel that is closed when the high watermark or the last stable offset moves, when the leadership
@@ -263,34 +118,3 @@ var alwaysClosed = func() chan struct{} {
 	close(c)
 	return c
 }()
-
-// readEvicted is readRanges for an offset that is only in the object store.
-func (p *Partition) readEvicted(r ReadRequest, res ReadResult, limit int64) (ReadResult, error) {
-	if r.MaxBytes <= 0 && !r.MinOne {
-		res.More = true
-		return res, nil
-	}
-	read, err := p.tier.read(tiered.Query{
-		Offset: r.Offset, Limit: limit, MaxBytes: r.MaxBytes, MinOne: r.MinOne, Aborted: r.ReadCommitted,
-		AheadUntil: p.LocalStart(),
-	})
-	switch {
-	case errors.Is(err, ErrDownloading):
-		res.Downloading = true
-		return res, nil
-	case err != nil:
-		return p.offsets(), err
-	case len(read.Parts) == 0 && read.Next > r.Offset && read.Next < limit:
-		r.Offset = read.Next
-		return p.readRanges(r, res, limit)
-	}
-	for _, part := range read.Parts {
-		res.Ranges = append(res.Ranges, segment.Range{
-			File: blockFile{bytes.NewReader(part.Data)}, Len: len(part.Data),
-			Release: part.Release, NextOffset: part.Next,
-		})
-		res.Bytes += len(part.Data)
-	}
-	res.Aborted, res.More = abortedOf(read), read.Next < limit && (res.Bytes > 0 || !r.MinOne)
-	return res, nil
-}

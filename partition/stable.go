@@ -107,22 +107,3 @@ type AbortedTxn struct {
 	ProducerID  int64
 	FirstOffset int64
 }
-
-// AbortedTxns returns the aborted transactions that overlap the offsets [from, to) below the high watermark, in the
-// order of their markers. FirstOffset may lie before the range, unless the transaction is too old for the index and is
-// found by a scan. It fails with ErrOffsetOutOfRange if the range begins below the log start.
-func (p *Partition) AbortedTxns(from, to int64) ([]AbortedTxn, error) {
-	p.mu.Lock()
-	if from < p.logStart.Load() { // the index does not keep transactions below the log start
-		p.mu.Unlock()
-		return nil, ErrOffsetOutOfRange
-	}
-	// Below the compacted offset no aborted record remains, and the markers may be gone too.
-	from = max(from, p.records.Cleaned().Offset)
-	out, indexed := p.producers.abortedTxns(from, to)
-	p.mu.Unlock()
-	if indexed {
-		return out, nil
-	}
-	return p.search.walkAborted(from, to)
-}
