@@ -89,27 +89,34 @@ func (p *Partition) trySubmit(o *proposal, w *Pending) (room <-chan struct{}, er
 	p.appendMu.Lock()
 	defer p.appendMu.Unlock()
 
+	// Raft may block, and its goroutines need mu to make progress, so nothing is submitted under mu.
+	round, held, room, err := p.enqueue(o, w)
+	if held {
+		p.sleep.requestWake()
+	}
+	p.submitRound(round)
+	return room, err
+}
+
+// enqueue is the part of trySubmit that needs mu. It also returns the round to submit now, if there is one, and whether
+// o is held until the group has woken. appendMu must be held.
+func (p *Partition) enqueue(o *proposal, w *Pending) (round []*proposal, held bool, room <-chan struct{}, err error) {
 	// Check the proposal and put it in flight under one lock, so that the checks still hold when it gets its ticket.
+	// The unlock is deferred, so that a test can still close the replica after a violated invariant.
 	p.mu.Lock()
+	defer p.mu.Unlock()
 	accepted, room, err := p.tryAccept(o, w)
 	if !accepted {
-		p.mu.Unlock()
-		return room, err
+		return nil, false, room, err
 	}
 
 	// A sleeping group has no Raft leader. The proposal stays in flight, and resume submits it after the election.
 	if p.sleep.standsIn() {
-		p.mu.Unlock()
-		p.sleep.requestWake()
-		return nil, nil
+		return nil, true, nil, nil
 	}
 
-	// Submit the waiting proposals, unless the Scheduler defers them to takeTurn. Raft may block, and its goroutines
-	// need mu to make progress, so mu is released first.
-	round := p.dueRound()
-	p.mu.Unlock()
-	p.submitRound(round)
-	return nil, nil
+	// The waiting proposals are due, unless the Scheduler defers them to takeTurn.
+	return p.dueRound(), false, nil, nil
 }
 
 // tryAccept puts o in flight if it is valid, is new and fits. Otherwise its other results are those of trySubmit.
