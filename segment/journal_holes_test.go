@@ -346,6 +346,25 @@ func TestTruncateAfterReset(t *testing.T) {
 	}
 }
 
+func TestTruncatingAnEmptyLogLosesNoLaterEntry(t *testing.T) {
+	o := journalOptions(crashfs.New(1))
+	l, err := Open(o)
+	testkit.Must(t, err)
+	testkit.Must(t, l.Append([]NewEntry{{Index: 1, Term: 1, Type: Noop}}))
+	testkit.Must(t, l.Reset(10, 5, 1))
+	testkit.Must(t, l.TruncateSuffix(3))
+	next := l.LastIndex() + 1
+	testkit.Must(t, l.Append([]NewEntry{{Index: next, Term: 2, Type: Noop}}))
+	l.Abandon()
+
+	l, err = Open(o)
+	testkit.Must(t, err)
+	defer l.Abandon()
+	if got := l.LastIndex(); got != next {
+		t.Errorf("after a restart, the log ends at entry %d, want %d", got, next)
+	}
+}
+
 // Writing a log's saved records fails, but the file may exist. After a later truncation, none of them returns.
 func TestRule10LeftUnsure(t *testing.T) {
 	for seed := range uint64(20) {

@@ -25,10 +25,10 @@ func (l *Log) TruncateSuffix(first uint64) error {
 	}
 
 	// Find the frame at which to cut.
+	first = max(first, l.view.FirstIndex())
 	if next := l.view.next().index; next == 0 || first >= next {
 		return nil
 	}
-	first = max(first, l.view.FirstIndex())
 	c, err := l.locateIndex(first)
 	if err != nil {
 		return fmt.Errorf("segment: truncate at %d: %w", first, err)
