@@ -205,13 +205,17 @@ func (a *applier) replay(to uint64) error {
 	return nil
 }
 
-// checkReadable panics unless readers can see the batch of a proposal that is about to be acknowledged.
-func (a *applier) checkReadable(o *proposal) {
-	if !invariants.Enabled {
-		return
-	}
+// isReadable reports whether readers can see the batch of an applied proposal. It is true for any other entry.
+func (a *applier) isReadable(o *proposal) bool {
 	isBatch := o.ticket.kind == kindBatch || o.ticket.kind == kindCopy
-	if hw := a.HighWatermark(); isBatch && o.result.BaseOffset >= hw {
-		panic(fmt.Sprintf("partition: offset %d is acknowledged at the high watermark %d", o.result.BaseOffset, hw))
+	return !isBatch || o.result.BaseOffset < a.HighWatermark()
+}
+
+// checkReadable panics unless readers can see the batch of a proposal that is about to be acknowledged. Only the
+// goroutine that owns the proposal may call it.
+func (a *applier) checkReadable(o *proposal) {
+	if invariants.Enabled && !a.isReadable(o) {
+		panic(fmt.Sprintf("partition: offset %d is acknowledged at the high watermark %d",
+			o.result.BaseOffset, a.HighWatermark()))
 	}
 }

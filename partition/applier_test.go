@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"testing"
+	"time"
 
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/internal/vfs/crashfs"
@@ -93,4 +94,15 @@ func TestApplierChecksThatAcknowledgedRecordsAreReadable(t *testing.T) {
 	mustViolate(t, "an answer before the high watermark rises", func() { a.checkReadable(o) })
 	a.raiseHighWatermark(5)
 	a.checkReadable(o)
+}
+
+// The FSM queues a proposal for min.insync.replicas before it raises the high watermark, and the loop may run between.
+func TestProducerIsNotAnsweredBeforeItsBatchIsReadable(t *testing.T) {
+	p := withoutRaft(randomLog(t, 1))
+	w := &Pending{done: make(chan struct{})}
+	p.pipeline.awaitISR(&proposal{ticket: ticket{kind: kindBatch}, minReplicas: 3, waiters: []*Pending{w}})
+	if waits := p.completeAwaitingISR(time.Now()); !waits || w.state.Load() {
+		t.Errorf("above the high watermark, the proposal waits: %t, and is answered: %t; want it to wait",
+			waits, w.state.Load())
+	}
 }

@@ -51,8 +51,8 @@ func (f fsm) ApplyBatch(logs []*raft.Log) []any {
 	// Make the records readable, and then answer. The loop answers those that wait for min.insync.replicas.
 	p.applier.raiseApplied()
 	for _, o := range done {
-		p.applier.checkReadable(o)
 		if o.minReplicas == 0 {
+			p.applier.checkReadable(o)
 			o.complete()
 			continue
 		}

@@ -135,6 +135,8 @@ func (p *Partition) completeAwaitingISR(now time.Time) bool {
 	var wait []*proposal
 	for _, o := range late {
 		switch {
+		case !p.applier.isReadable(o): // the FSM is about to raise the high watermark, and then wakes the loop
+			wait = append(wait, o)
 		case p.followers.replicasWith(o.index) >= o.minReplicas:
 			o.complete()
 		case now.After(o.deadline) || p.followers.inSyncCount() < o.minReplicas:

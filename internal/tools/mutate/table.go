@@ -384,7 +384,7 @@ var ofLogs = []removal{
 	},
 	{
 		10, "a log that failed gets from the journal what its files may lack", "segment",
-		"return rc.o.Sync.journal.restore(l.name)", "return nil",
+		"return rc.o.Sync.journal.restore(rc.name)", "return nil",
 		"segment", "TestRule10FlushFails",
 	},
 	{
@@ -667,7 +667,7 @@ var ofLogs = []removal{
 	},
 	{
 		15, "a batch that was verified before its transaction's marker stays out", "partition",
-		"(st != nil && g.marks < st.marked)", "false",
+		"!t.voids(g, st)", "!t.voids(g, nil)",
 		"partition", "TestTxnRules|TestTxnInFlight",
 	},
 	{
