@@ -42,7 +42,8 @@ func (d *page) introduction() {
 	d.line("3. `--set log.retention.ms=86400000`, and flags like `--node-id`")
 	d.line("4. dynamic changes at run time: `balsa config set log.retention.ms=86400000`\n")
 	d.line("Unknown names are rejected, but [Kafka settings without effect](#kafkas-settings-without-effect) are")
-	d.line("accepted. `balsa config check` validates a file, and `balsa config show` prints the effective values.")
+	d.line("accepted. `balsa config check` validates a file. `balsa config show` prints the values that you have set,")
+	d.line("and with `--all` also the defaults.")
 }
 
 // deviations lists the defaults that differ from Kafka's. Settings that differ in the same way share a row.

@@ -2,8 +2,10 @@ package commandtest
 
 import (
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
+	"strings"
 	"testing"
 
 	"github.com/balsa-broker/balsa/internal/testkit"
@@ -45,5 +47,21 @@ func TestProgramsEqualTheExamples(t *testing.T) {
 				t.Errorf("%s in %s differs from %s", name, page, path)
 			}
 		}
+	}
+}
+
+func TestEmbeddingExampleCompiles(t *testing.T) {
+	const directory = "examples/go/embedded"
+	example, err := os.ReadFile(filepath.Join(repository, directory, "main.go"))
+	testkit.Must(t, err)
+	if !strings.Contains(string(readPage(t, "embedding.md")), "```go\n"+string(example)+"```") {
+		t.Errorf("the program in embedding.md differs from %s/main.go", directory)
+	}
+
+	// With -export, go list compiles a package without linking it.
+	cmd := exec.CommandContext(t.Context(), "go", "list", "-export", "./"+directory)
+	cmd.Dir = repository
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Errorf("%s does not compile: %v\n%s", directory, err, out)
 	}
 }
