@@ -34,5 +34,5 @@ func TestQuotedMessagesAndThresholdsAreThoseOfTheCode(t *testing.T) {
 	expect("production.md", "14 more days", "leastValidity = 14 * 24 * time.Hour")
 	expect("production.md", "last five minutes", "maxScrapeAge = 5 * time.Minute")
 	expect("production.md", "at most 7 days old", "MaxBackupAge = 7 * 24 * time.Hour")
-	expect("operations.md", "`max.connections` is 12,000", `"12000"`)
+	expect("production.md", "`max.connections` is 12,000", `"12000"`)
 }

@@ -103,7 +103,8 @@ func link(t *testing.T, target, name string) {
 	testkit.Must(t, os.Symlink(target, name))
 }
 
-// readingOrder returns the README, the introduction, the pages of the index's section "Use", and the list of commands.
+// readingOrder returns the README, the introduction, the pages of the index's section "Use", the page on tiered topics,
+// and the list of commands.
 func readingOrder(t *testing.T) []string {
 	_, section, _ := strings.Cut(string(readPage(t, "README.md")), "\n## Use\n")
 	section, _, _ = strings.Cut(section, "\n## ")
@@ -116,7 +117,7 @@ func readingOrder(t *testing.T) []string {
 	for _, l := range links {
 		pages = append(pages, l[1])
 	}
-	return append(pages, "commands.md")
+	return append(pages, "tiered.md", "commands.md")
 }
 
 // followManual runs in the namespace, whose processes all end with it.

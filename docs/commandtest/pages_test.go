@@ -17,14 +17,19 @@ type fixture struct {
 	python  string            // The page's Python program needs this module. If it is set, the program runs last.
 }
 
+// backups has an object store, a topic with a group, and a queue.
+var backups = fixture{store: true, setup: []string{
+	"until balsa remote check; do sleep 0.1; done", // a new cluster must first create its marker
+	"balsa topic create orders", "echo tea | balsa produce orders", "balsa consume orders --group billing",
+	"balsa queue declare mails", "echo tea | balsa publish --queue mails",
+}}
+
 var fixtures = map[string]fixture{
-	"alerts.md": {setup: []string{"balsa topic create orders"}},
-	"backup.md": {store: true, setup: []string{
-		"until balsa remote check; do sleep 0.1; done", // a new cluster must first create its marker
-		"balsa topic create orders", "echo tea | balsa produce orders",
-		"balsa queue declare mails", "echo tea | balsa publish --queue mails",
-	}},
-	"commands.md": {brokers: 3, setup: []string{"balsa topic create test-1"}},
+	"alerts.md":       {setup: []string{"balsa topic create orders"}},
+	"amqp10.md":       {python: "proton"},
+	"backup.md":       backups,
+	"backup-rules.md": backups,
+	"commands.md":     {brokers: 3, setup: []string{"balsa topic create test-1"}},
 	"disaster-recovery.md": {
 		brokers: 3,
 		other:   "west-1:9092",

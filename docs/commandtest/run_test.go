@@ -143,6 +143,7 @@ func newShell(t *testing.T, f fixture) *shell {
 		env: append(env, "PATH="+bin+string(os.PathListSeparator)+os.Getenv("PATH"), "BALSA_BROKERS="+address),
 		adapt: strings.NewReplacer(
 			"127.0.0.1:9092", address,
+			"127.0.0.1:5672", address, // The Kafka port serves AMQP too.
 			"tcp://127.0.0.1:", "tcp://"+zeroMQHost(t)+":",
 			"/var/lib/balsa", first.Config.DataDir(),
 			"/etc/balsa/balsa.yaml", packagedConfig,

@@ -22,7 +22,7 @@ func TestPageOfRights(t *testing.T) {
 		case isGet && op == kmsg.ACLOperationAlter:
 			alterPaths = append(alterPaths, path)
 		default:
-			t.Errorf("%s needs %v, which no row of the table in docs/access.md covers", pattern, op)
+			t.Errorf("%s needs %v, which no row of the table in docs/permissions.md covers", pattern, op)
 		}
 	}
 	slices.Sort(configPaths)
@@ -30,11 +30,11 @@ func TestPageOfRights(t *testing.T) {
 	want := "| GET `" + strings.Join(configPaths, "`, `") + "` | DescribeConfigs |\n" +
 		"| GET `" + strings.Join(alterPaths, "`, `") + "` | Alter |\n" +
 		"| any other GET | Describe |\n| any other method | Alter |\n"
-	page, err := docs.Pages.ReadFile("access.md")
+	page, err := docs.Pages.ReadFile("permissions.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	if !strings.Contains(string(page), want) {
-		t.Errorf("docs/access.md has another table than:\n%s", want)
+		t.Errorf("docs/permissions.md has another table than:\n%s", want)
 	}
 }

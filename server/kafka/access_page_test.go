@@ -32,11 +32,11 @@ func TestPageOfRights(t *testing.T) {
 	}
 	slices.Sort(rows)
 	want := "| Request | Permissions |\n|---|---|\n" + strings.Join(rows, "")
-	page, err := docs.Pages.ReadFile("access.md")
+	page, err := docs.Pages.ReadFile("permissions.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	if !strings.Contains(string(page), want) {
-		t.Errorf("docs/access.md has another table than:\n%s", want)
+		t.Errorf("docs/permissions.md has another table than:\n%s", want)
 	}
 }

@@ -31,7 +31,7 @@ const (
 )
 
 // accessOf lists the permissions that each API requires, as in Apache Kafka. A test compares the table in
-// docs/access.md with it.
+// docs/permissions.md with it.
 var accessOf = map[int16][]accessRule{
 	protocol.Produce:              {inHandler("Write on each topic; Write on the transactional id, if there is one")},
 	protocol.Fetch:                {inHandler("Read on each topic")},

@@ -12,7 +12,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
-// mappings follows the table in docs/zeromq.md. A nil key or list of sizes is absent.
+// mappings follows the table in docs/protocols.md. A nil key or list of sizes is absent.
 var mappings = []struct {
 	frames            []string
 	key, value, sizes any

@@ -65,10 +65,10 @@ const manual = "docs"
 // like those of subjects.
 var reads = map[string]string{
 	"docs/commandtest": "docs README.md deploy/package examples",
-	"config":           "docs/configuration.md docs/mirrors.md",
+	"config":           "docs/configuration.md docs/mirror-rules.md",
 	"server/admin":     "docs README.md CONTRIBUTING.md SECURITY.md CHANGELOG.md deploy/prometheus",
 	"server/console":   "docs",
-	"server/kafka":     "docs/access.md",
+	"server/kafka":     "docs/permissions.md",
 	"cli/clitest": `docs/metrics.md deploy/prometheus deploy/grafana deploy/systemd service/auth/testdata
 		service/schema/testdata`,
 
