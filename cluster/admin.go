@@ -27,7 +27,7 @@ type Admin struct {
 	leaderView *leaderView
 	ctl        *controller.Controller
 	planner    *moves.Planner
-	deleted    deletedNames
+	deleted    *deletedNames
 }
 
 // TopicSpec describes a topic to create. A Partitions or ReplicationFactor of -1 selects the default. Assignment, if

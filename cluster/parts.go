@@ -74,6 +74,7 @@ func (n *Node) assembleCluster() {
 		appointer: &appointer{local: l, metadata: md, ctl: n.ctl, leaders: n.leaders, pending: make(chan struct{}, 1)},
 	}
 	n.Admin = &Admin{local: l, metadata: md, peers: peers, lease: n.Lease, leaderView: n.leaderView, ctl: n.ctl}
+	n.Admin.deleted = new(deletedNames)
 	b := newBootstrapper(n.identity.Member(), n.opt.BootstrapExpect)
 	b.local, b.metadata, b.peers, b.ctl = l, md, peers, n.ctl
 	b.witness, b.clusterAddr = n.witness, n.registration.ClusterAddr

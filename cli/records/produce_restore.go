@@ -54,7 +54,8 @@ func (s *restoringSource) Next() (recordio.Item, error) {
 	item.Invalid = s.topic.checkAge(item.Record)
 
 	// Only an export of a topic with the same name can come with offsets of groups.
-	if item.Invalid != nil || s.ends == nil || item.Origin.Topic != s.topic.name {
+	stored := item.Invalid == nil
+	if !stored || s.ends == nil || item.Origin.Topic != s.topic.name {
 		return item, nil
 	}
 	partition := item.Record.Partition
