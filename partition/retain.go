@@ -180,7 +180,7 @@ func newestIn(s *segment.Segment) int64 {
 
 // backfillMargin is how long records must have been expired at their arrival to count as a backfill. A replica that
 // copies a log also receives records that have just expired, and must not keep those for another period.
-const backfillMargin = 24 * time.Hour
+const backfillMargin = time.Hour
 
 // expiresFrom returns the time in ms from which a segment's retention.ms counts. That is its newest timestamp, as in
 // Kafka. But a retention that nobody has set must not delete a backfill within minutes, so it counts from the arrival.

@@ -4,8 +4,13 @@ import (
 	"io"
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/balsa-broker/balsa/cli"
+	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 // hesitantUser is a terminal at which something happens between the first question and its answer, which is yes. The
@@ -82,4 +87,21 @@ func TestDeletingAPolicyWarnsOfTheOneThatTakesOver(t *testing.T) {
 			t.Errorf("%s printed %q, want %q", line, &screen, want)
 		}
 	}
+}
+
+func TestLongerRetentionWarnsOfTheBackfillThatItDeletes(t *testing.T) {
+	t.Parallel()
+	c := commands{t, testBroker(t, nil)}
+	c.must("topic create archive -p 1")
+	old := &kgo.Record{Topic: "archive", Timestamp: time.Now().AddDate(0, 0, -30)}
+	testkit.Must(t, c.client().ProduceSync(t.Context(), old).FirstErr())
+
+	for retention, warns := range map[string]bool{"14d": true, "60d": false} {
+		_, _, said := c.run("topic alter archive --dry-run -c retention.ms=" + retention)
+		if strings.Contains(said, "up to 1 record now") != warns {
+			t.Errorf("a retention of %s said %q; want a warning: %t", retention, said, warns)
+		}
+	}
+	file := writeFile(t, "topics: [{name: archive, config: {retention.ms: 14d}}]")
+	c.fails("topic apply "+file, base.ExitUsage, "backfilled records")
 }

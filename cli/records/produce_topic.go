@@ -116,8 +116,8 @@ func (t *producedTopic) checkAge(r *kgo.Record) error {
 		time.Now().UnixMilli()-r.Timestamp.UnixMilli() <= t.retentionMillis {
 		return nil
 	}
-	return fmt.Errorf("the timestamp %s is older than the retention.ms of %s, so the record would be deleted "+
-		"early; raise retention.ms, or remove the timestamp", r.Timestamp.UTC().Format(time.RFC3339), t.name)
+	return fmt.Errorf("the timestamp %s is older than the retention.ms of %s, so the record could be deleted "+
+		"within minutes; raise retention.ms, or remove the timestamp", r.Timestamp.UTC().Format(time.RFC3339), t.name)
 }
 
 // exceedsLimit reports whether the size, partition or timestamp of a record appears to be outside the topic's limits.

@@ -211,6 +211,9 @@ func confirmChanges(c *cli.Context, adm operations.Client, plan []*topicChange) 
 	var losses []string
 	totals := map[string]int{}
 	for _, change := range plan {
+		if !change.create && len(change.losses) == 0 && base.ReportsEffects(c) {
+			change.losses = change.existing.BackfillLosses(c.Context, adm, change.settings, new(operations.Scope))
+		}
 		losses = append(losses, change.losses...)
 		if change.grow {
 			totals[change.Name] = change.Partitions

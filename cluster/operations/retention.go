@@ -59,7 +59,7 @@ func (d Described) RecordLosses(changes []SettingChange) (losses []string) {
 func (d Described) CountedLosses(ctx context.Context, adm Client, changes []SettingChange, s *Scope) []string {
 	losses := d.RecordLosses(changes)
 	if len(losses) == 0 {
-		return nil
+		return d.BackfillLosses(ctx, adm, changes, s)
 	}
 	s.Depends(losses)
 	if d.Kind != kmsg.ConfigResourceTypeTopic {
@@ -88,6 +88,35 @@ func (d Described) CountedLosses(ctx context.Context, adm Client, changes []Sett
 		losses[len(losses)-1] += which + ": up to " + humanize.Plural(int(records), "record") + " now"
 	}
 	return losses
+}
+
+// BackfillLosses describes the records that a topic loses when it gets a retention.ms of its own, even a longer one:
+// only the default retention keeps a backfill beyond its timestamps. It adds the loss to a scope.
+func (d Described) BackfillLosses(ctx context.Context, adm Client, changes []SettingChange, s *Scope) []string {
+	const name = "retention.ms"
+	i := slices.IndexFunc(changes, func(c SettingChange) bool { return c.Name == name })
+	before := d.Find(name)
+	if i < 0 || d.Kind != kmsg.ConfigResourceTypeTopic || before == nil ||
+		before.Source != kmsg.ConfigSourceDefaultConfig ||
+		!strings.Contains(TextOf(d.valueAfter("cleanup.policy", changes)), "delete") {
+		return nil
+	}
+	millis, err := strconv.ParseInt(TextOf(changes[i].Value), 10, 64)
+	if err != nil || millis < 0 || millis >= time.Now().UnixMilli() {
+		return nil
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, adm.optionalTimeout())
+	defer cancel()
+	starts, _ := adm.ListStartOffsets(ctx, d.Name) // RecordsBetween reports what is missing.
+	ends, _ := adm.ListOffsetsAfterMilli(ctx, time.Now().UnixMilli()-millis, d.Name)
+	records := RecordsBetween(starts, ends, d.Name)
+	if records == 0 || records == Unknown {
+		return nil
+	}
+	s.Deletes(d.Name, records)
+	return []string{fmt.Sprintf("%s: setting %s can delete backfilled records older than %s: up to %s now",
+		d.ConfigTarget, name, millisText(millis), humanize.Plural(int(records), "record"))}
 }
 
 // RecordsBetween returns the number of offsets of a topic between two lists, or Unknown if a partition is missing. It

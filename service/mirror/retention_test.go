@@ -26,7 +26,7 @@ func (b *broker) differences() string {
 func TestRuleM12CopyExpiresOnlyWithItsSource(t *testing.T) {
 	t.Parallel()
 	src := startFake(t, nil, kfake.SeedTopics(1, "orders"))
-	b := startBroker(t, "log.retention.check.interval.ms", "100")
+	b := startBroker(t, "log.retention.check.interval.ms", "100", "log.retention.hours", "168")
 	expired := &kgo.Record{Topic: "orders", Value: []byte("a"), Timestamp: time.Now().AddDate(0, -1, 0)}
 	testkit.Must(t, src.kafka.ProduceSync(t.Context(), expired).FirstErr())
 	b.create(src.address, 1)
