@@ -128,15 +128,20 @@ func checkSkippedPolicies(img *meta.Image, updates []meta.FeatureUpdate) error {
 			"A derived queue also skips a policy that does not match its origin, unless the pattern contains %.")
 }
 
-// checkLimits refuses to raise balsa.version to meta.KeptLevel if a queue's length limit would then be lower, and the
-// upgrade could drop messages.
+// checkLimits refuses to raise balsa.version to meta.KeptLevel if a queue's length limit would then be lower or
+// drop its oldest messages.
 func checkLimits(img *meta.Image, updates []meta.FeatureUpdate) error {
 	describe := func(q *meta.Queue, policy string) string {
 		return fmt.Sprintf("%q for queue %q in vhost %q", policy, q.Name, q.VHost)
 	}
-	return checkQueuePolicies(img, updates, img.LimitDividedAtKeptLevel, describe,
-		"the length limit of an operator policy covers all partitions of a queue together, and could drop messages",
-		"Delete each such policy, upgrade, and then set it again.")
+	const remedy = "Delete each such policy, upgrade, and then set it again."
+	return cmp.Or(
+		checkQueuePolicies(img, updates, img.LimitDividedAtKeptLevel, describe,
+			"the length limit of an operator policy covers all partitions of a queue together, and could drop messages",
+			remedy),
+		checkQueuePolicies(img, updates, img.OverflowReplacedAtKeptLevel, describe,
+			"a policy's overflow overrides x-overflow in a quorum queue, and could drop messages", remedy),
+	)
 }
 
 // checkQueuePolicies refuses to raise balsa.version to meta.KeptLevel if the function affected names a policy for some

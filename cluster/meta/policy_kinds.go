@@ -4,6 +4,7 @@ package meta
 // KeptLevel, only a policy's ApplyTo decides.
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 )
@@ -77,6 +78,20 @@ func (i *Image) PolicyLostAtKeptLevel(t *Topic) string {
 		return before.name
 	}
 	return before.operator
+}
+
+// OverflowReplacedAtKeptLevel returns the name of a policy whose overflow makes a quorum queue drop its oldest messages
+// from KeptLevel on, although its own x-overflow refuses new ones. Otherwise it returns "".
+func (i *Image) OverflowReplacedAtKeptLevel(t *Topic) string {
+	if !t.HasLedger() || t.Queue.Type() != "quorum" {
+		return ""
+	}
+	name, definition := i.PolicyOf(t)
+	own, given := t.Queue.Arguments["x-overflow"].(string)
+	if !given || own == "drop-head" || definition["overflow"] != "drop-head" {
+		return ""
+	}
+	return cmp.Or(name, i.OperatorPolicyOf(t))
 }
 
 // LimitDividedAtKeptLevel returns the name of an operator policy whose length limit applies to each partition of a

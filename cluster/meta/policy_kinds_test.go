@@ -65,6 +65,18 @@ func TestUpgradeFindsTheLimitsThatItWouldDivide(t *testing.T) {
 	}
 }
 
+func TestUpgradeFindsTheOverflowThatItWouldReplace(t *testing.T) {
+	const refuses = `{"durable":true,"arguments":{"x-queue-type":"quorum","x-overflow":"reject-publish"}}`
+	img := applied(t, withQueuesOfEachType(t, KeptLevel-1), queueTopic(4, "refuses", refuses))
+	policy := QueuePolicy{ApplyTo: "queues", Definition: `{"overflow":"drop-head"}`}
+	img = applied(t, img, SetPolicy{QueueName{"/", "drop"}, policy})
+	for queue, want := range map[string]string{"refuses": "drop", "quorum": "", "classic": ""} {
+		if got := img.OverflowReplacedAtKeptLevel(img.Topic(queue)); got != want {
+			t.Errorf("the upgrade applies the overflow of %q to the queue %s, want %q", got, queue, want)
+		}
+	}
+}
+
 func TestPatternMayBeginWithNegativeLookaheads(t *testing.T) {
 	for pattern, names := range map[string]map[string]bool{
 		`^(?!tmp\.)`:            {"orders": true, "tmp.1": false, "a.tmp.1": true},
