@@ -125,7 +125,7 @@ func checkSkippedPolicies(img *meta.Image, updates []meta.FeatureUpdate) error {
 	return checkQueuePolicies(img, updates, img.PolicyLostAtKeptLevel, describe,
 		"a queue skips a policy with a key for another type of queue, as in RabbitMQ",
 		"Give each type of queue its own policy with --apply-to, and only the keys of that type. "+
-			"A derived queue also skips a policy that does not match its origin, unless the pattern contains %.")
+			"For a queue whose name begins with %, add an alternative such as ^%DLQ% to the pattern, or exclude it.")
 }
 
 // checkLimits refuses to raise balsa.version to meta.KeptLevel if a queue's length limit would then be lower or

@@ -23,3 +23,9 @@ func (p *QueuePolicy) matchesOrigins(name string) bool {
 	}
 	return true
 }
+
+// spares reports whether an ordinary policy leaves out a %DLQ% queue that its pattern matches. The TTL or the length
+// limit of a queue would otherwise delete the dead letters that Balsa has kept for it.
+func (p *QueuePolicy) spares(s subject) bool {
+	return s.typed && strings.HasPrefix(s.Name, DLQPrefix) && !p.namesRocketMQ()
+}

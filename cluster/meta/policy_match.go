@@ -93,7 +93,7 @@ type subject struct {
 	QueueName
 	class, kind string
 	rocketMQ    bool // see servesRocketMQ
-	typed       bool // it skips the policies that have one of its foreignKeys, or that exclude its origin
+	typed       bool // it skips the policies that have one of its foreignKeys, or were not written for it
 }
 
 // match is the policy that applies to a queue or an exchange. The zero value means that no policy matches.
@@ -144,7 +144,7 @@ func (p *Policies) search(s subject, operator bool) (m match) {
 		if n.VHost != s.VHost || strings.HasPrefix(n.Name, OperatorPrefix) != operator {
 			continue
 		}
-		if policy.selects(s) && (!s.typed || policy.foreignKey(s.kind) == "") {
+		if policy.selects(s) && (!s.typed || policy.foreignKey(s.kind) == "") && (operator || !policy.spares(s)) {
 			names = append(names, n)
 		}
 	}

@@ -40,14 +40,15 @@ func TestPolicyAppliesToTheFailedRecordsOfATopicOnlyByName(t *testing.T) {
 	}
 }
 
-func TestPolicyThatExcludesAQueueSparesItsDeadLetters(t *testing.T) {
+func TestPolicyAppliesToDeadLettersOnlyIfItNamesThem(t *testing.T) {
 	for _, c := range []struct {
 		level               int16
 		pattern, want, lost string
 	}{
 		{KeptLevel, "^[^s]", "", "p"},
 		{KeptLevel, "^(?!secret)", "", "p"},
-		{KeptLevel, "secret", "p", ""},
+		{KeptLevel, "secret", "", "p"},
+		{KeptLevel, "^%DLQ%|secret", "p", ""},
 		{KeptLevel, "^%DLQ%", "p", ""},
 		{KeptLevel - 1, "^[^s]", "p", "p"},
 	} {
