@@ -105,3 +105,18 @@ func TestLongerRetentionWarnsOfTheBackfillThatItDeletes(t *testing.T) {
 	file := writeFile(t, "topics: [{name: archive, config: {retention.ms: 14d}}]")
 	c.fails("topic apply "+file, base.ExitUsage, "backfilled records")
 }
+
+func TestImportAsksBeforeAPolicyDeletesMessages(t *testing.T) {
+	t.Parallel()
+	c := commands{t, testBroker(t, nil)}
+	c.must("queue declare jobs")
+	c.feed("publish --queue jobs", "a\nb\nc\n")
+	limit := func(length string) string {
+		return writeFile(t, `{"policies": [{"name": "p", "pattern": "jobs", "definition": {"max-length": `+length+`}}]}`)
+	}
+
+	c.must("definitions import " + limit("3"))
+	c.must("definitions import --dry-run "+limit("1"), "up to 2 messages from the queue jobs")
+	c.fails("definitions import "+limit("1"), base.ExitUsage, "--yes")
+	c.must("queue purge jobs --dry-run", "3 messages")
+}

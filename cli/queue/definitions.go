@@ -61,8 +61,8 @@ standard input. Existing queues and exchanges are left unchanged, while users, p
 If an entry cannot be imported, the command reports it, imports the rest, and exits with 1.
 
 Users keep their RabbitMQ passwords for the PLAIN mechanism, and their permissions still apply. If the file would
-replace the password of an existing user, or give that user more access, the command asks before it imports anything.
---dry-run lists these changes. It does not validate the other entries.
+replace the password of an existing user, give that user more access, or delete messages through a policy, the command
+asks before it imports anything. --dry-run lists these changes. It does not validate the other entries.
 
 Examples:
   balsa definitions import definitions.json --dry-run
@@ -183,7 +183,7 @@ func (i *definitionsImport) run(ctx context.Context, parts management.Definition
 	}
 
 	// The broker applies the policies of one request together. Operator policies are among the parameters.
-	together := encodedSize(parts["policies"])+encodedSize(parts["parameters"]) <= importBatchBytes
+	together := policiesFitTogether(parts)
 	for _, list := range management.DefinitionLists {
 		var err error
 		switch {
@@ -198,6 +198,11 @@ func (i *definitionsImport) run(ctx context.Context, parts management.Definition
 		}
 	}
 	return nil
+}
+
+// policiesFitTogether reports whether one request can carry all policies and operator policies of a file.
+func policiesFitTogether(parts management.Definitions) bool {
+	return encodedSize(parts["policies"])+encodedSize(parts["parameters"]) <= importBatchBytes
 }
 
 // sendTogether imports several whole lists with one request.

@@ -16,7 +16,8 @@ import (
 	"github.com/balsa-broker/balsa/server/admin/management"
 )
 
-// confirm reports whether the import may begin. It asks if existing users would change, and ends a dry run.
+// confirm reports whether the import may begin. It asks if existing users would change or messages would be
+// deleted, and ends a dry run.
 func (i *definitionsImport) confirm(c *cli.Context, parts management.Definitions) (bool, error) {
 	changes, err := i.review(c.Context, parts)
 	switch {
@@ -34,6 +35,7 @@ func (i *definitionsImport) confirm(c *cli.Context, parts management.Definitions
 			}
 			if len(changes) == 0 {
 				fmt.Fprintln(w, "no existing user would get another password or more access")
+				fmt.Fprintln(w, "no policy would delete stored messages")
 			}
 			_, err := fmt.Fprintln(w, "nothing was changed")
 			return err
@@ -53,23 +55,40 @@ func (i *definitionsImport) hasVHost(ctx context.Context) bool {
 	return i.vhost == "" || i.client.Get(ctx, "/api/vhosts/"+url.PathEscape(i.vhost), new(json.RawMessage)) == nil
 }
 
-// review returns the changes of existing users that need the operator's consent.
+// review returns the changes that need the operator's consent.
 func (i *definitionsImport) review(ctx context.Context, parts management.Definitions) (changes []string, err error) {
 	path := strings.TrimSuffix(management.ReviewPath+"/"+url.PathEscape(i.vhost), "/") + "?keep-vhosts=true"
 	var original string
 	_ = json.Unmarshal(parts["original_vhost_name"], &original) // Only an export of one virtual host has this field.
-	for _, list := range []string{"users", "permissions", "topic_permissions"} {
+	ask := func(body map[string]any) error {
+		var r management.ImportReview
+		body["original_vhost_name"] = original
+		_, err := i.client.Do(ctx, http.MethodPost, path, body, &r)
+		changes = append(changes, r.Changes...)
+		return err
+	}
+
+	// Policies depend on each other, so they are reviewed as they are imported: together, if they fit.
+	lists := []string{"users", "permissions", "topic_permissions"}
+	switch {
+	case parts["policies"] == nil && parts["parameters"] == nil:
+	case !policiesFitTogether(parts):
+		lists = append(lists, "policies", "parameters")
+	default:
+		if err := ask(map[string]any{"policies": parts["policies"], "parameters": parts["parameters"]}); err != nil {
+			return nil, err
+		}
+	}
+
+	for _, list := range lists {
 		var entries []json.RawMessage
 		_ = json.Unmarshal(parts[list], &entries) // The import reports a malformed list, or an entry that is too large.
 		for len(entries) > 0 {
 			n := batchSize(entries)
 			if n > 0 {
-				var r management.ImportReview
-				body := map[string]any{list: entries[:n], "original_vhost_name": original}
-				if _, err := i.client.Do(ctx, http.MethodPost, path, body, &r); err != nil {
+				if err := ask(map[string]any{list: entries[:n]}); err != nil {
 					return nil, err
 				}
-				changes = append(changes, r.Changes...)
 			}
 			entries = entries[max(n, 1):]
 		}

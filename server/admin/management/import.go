@@ -85,7 +85,8 @@ func (a *handlers) reviewDefinitions(r *http.Request, vhost string) (any, error)
 	if err != nil {
 		return nil, err
 	}
-	return &ImportReview{Changes: i.review()}, nil
+	changes := i.review()
+	return &ImportReview{Changes: append(changes, i.reviewPolicies()...)}, nil
 }
 
 // importDefinitions declares everything in a definitions file. An entry that fails does not stop the others.

@@ -15,6 +15,8 @@ import (
 	"strings"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/humanize"
+	"github.com/balsa-broker/balsa/service/auth"
 )
 
 // rankedEntry is an entry of the list "policies" or "parameters", as far as it can be decoded.
@@ -118,6 +120,60 @@ type stagedPolicy struct {
 
 // importPolicies imports the lists "policies" and "parameters".
 func (i *importer) importPolicies() {
+	staged, _ := i.stageAllPolicies(i.parameter)
+	commands := make([]meta.SetPolicy, len(staged))
+	for n, p := range staged {
+		commands[n] = p.command
+	}
+	if err := i.a.Queues.SetPolicies(i.r.Context(), commands); err != nil {
+		i.refusePolicies(staged, err)
+	}
+}
+
+// reviewPolicies returns a line for each queue from which the file's policies would delete stored messages. It changes
+// nothing, but uses up the importer.
+func (i *importer) reviewPolicies() (lines []string) {
+	i.chooseVHost()
+	ctx, sees, before := i.r.Context(), i.a.visibility(i.r), i.a.Node.Image()
+	staged, after := i.stageAllPolicies(func(*componentParameter) error { return nil })
+	if len(staged) == 0 {
+		return nil
+	}
+
+	// Find the queues that get a limit which applies to their backlog.
+	limitsOf := map[string][]string{}
+	for t := range before.Queues() {
+		if _, changed := slices.BinarySearch(i.rankedVHosts, t.Queue.VHost); !changed || ctx.Err() != nil {
+			continue
+		}
+		limits := immediate(after, loweredLimits(before, after, t))
+		if len(limits) > 0 && sees(auth.OnQueue, t.Queue.VHost, t.Queue.Name) {
+			limitsOf[t.Name] = limits
+		}
+	}
+	if len(limitsOf) == 0 {
+		return nil
+	}
+
+	// Count their messages beyond it.
+	topics := slices.Sorted(maps.Keys(limitsOf))
+	reports := i.a.reports(ctx, topics...)
+	for _, name := range topics {
+		t, amount := before.Topic(name), "an unknown number of messages"
+		if n := i.a.excess(ctx, after, t, limitsOf[name], reports); n == 0 {
+			continue
+		} else if n > 0 {
+			amount = "up to " + humanize.Plural(n, "message")
+		}
+		lines = append(lines, fmt.Sprintf("a policy's %s deletes %s from the queue %s in vhost %s",
+			strings.Join(limitsOf[name], " and "), amount, t.Queue.Name, t.Queue.VHost))
+	}
+	return lines
+}
+
+// stageAllPolicies checks the policies and operator policies of the file, and returns the valid ones with the metadata
+// that they would produce. It passes each other parameter to a function.
+func (i *importer) stageAllPolicies(other func(*componentParameter) error) ([]stagedPolicy, *meta.Image) {
 	byVHost := map[string][]rankedEntry{}
 	for _, list := range []string{"policies", "parameters"} {
 		var policies []rankedEntry
@@ -127,7 +183,7 @@ func (i *importer) importPolicies() {
 			if r.isPolicy {
 				policies = append(policies, r)
 			} else {
-				importEntry(i, list, n, entry, i.parameter)
+				importEntry(i, list, n, entry, other)
 			}
 		}
 		slices.SortStableFunc(policies, compareRanks)
@@ -148,14 +204,7 @@ func (i *importer) importPolicies() {
 			staged = append(staged, accepted...)
 		}
 	}
-
-	commands := make([]meta.SetPolicy, len(staged))
-	for n, p := range staged {
-		commands[n] = p.command
-	}
-	if err := i.a.Queues.SetPolicies(i.r.Context(), commands); err != nil {
-		i.refusePolicies(staged, err)
-	}
+	return staged, draft.Image()
 }
 
 // stagePolicies applies the policies of one virtual host to a draft, and reports those that it refuses.
