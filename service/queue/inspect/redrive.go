@@ -104,6 +104,8 @@ type mover struct {
 
 	// refusing holds the targets that have refused a message. They get no further messages, so that the order is kept.
 	refusing map[string]bool
+	// backlogs has the ready messages of the targets with a length limit, including those that this step sends.
+	backlogs map[meta.TopicID]int64
 	done     api.RedriveResult
 	moved    atomic.Int64
 }
@@ -181,6 +183,9 @@ type moving struct {
 
 // step moves the messages that one scan has found, and counts the messages that cannot be moved.
 func (m *mover) step(key meta.PartitionKey, found []Found) error {
+	if m.backlogs == nil || !m.o.DryRun { // Consumers may have made room, but a dry run sends nothing.
+		m.backlogs = map[meta.TopicID]int64{}
+	}
 	allowed := map[string]bool{} // cached only for one step, because permissions can be revoked
 	mayWrite := func(name string) bool {
 		if _, asked := allowed[name]; !asked {
@@ -269,7 +274,37 @@ func (m *mover) resolveTarget(f *Found, mayWrite func(string) bool) (letter movi
 	case err != nil:
 		return letter, api.LeftRefused
 	}
+	if !m.takeRoom(img, &letter) {
+		m.refusing[letter.target] = true
+		return letter, api.LeftRefused
+	}
 	return letter, ""
+}
+
+// takeRoom reports whether a message fits into its target without pushing out an older one, and counts it. Any
+// partition may get all messages, so the fullest decides. The size of the backlog is estimated from this message.
+func (m *mover) takeRoom(img *meta.Image, letter *moving) bool {
+	t := letter.topic
+	if !t.HasLedger() {
+		return true
+	}
+	limits := options.ForQueue(img, t.ID)
+	if limits.RejectPublish || (limits.MaxLength < 0 && limits.MaxBytes < 0) {
+		return true
+	}
+	backlog, known := m.backlogs[t.ID]
+	if !known {
+		ctx, cancel := context.WithTimeout(m.s.Ctx, lookupTimeout)
+		defer cancel()
+		if m.s.rpc.EachLedger(ctx, t, func(st rpc.Status) { backlog = max(backlog, st.Ready) }, rpc.OpStatus) != nil {
+			return false
+		}
+	}
+
+	backlog++
+	m.backlogs[t.ID] = backlog
+	return (limits.MaxLength < 0 || backlog <= limits.MaxLength) &&
+		(limits.MaxBytes < 0 || backlog*int64(len(letter.message.Body)) <= limits.MaxBytes)
 }
 
 // formerKey returns the record key that a message had in its original queue. The dead-lettered record has the key from

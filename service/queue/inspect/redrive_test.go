@@ -120,6 +120,19 @@ func TestRedriveOfSome(t *testing.T) {
 }
 
 // A letter stays if its target does not take it, and the answer says why.
+func TestRedrivePushesNoMessageOutOfItsTarget(t *testing.T) {
+	t.Parallel()
+	s := OneBroker(t, meta.BalsaLevel)
+	DeclareQueues(t, s, "dead")
+	DeclareDurable(t, s, "short", fieldtable.Table{"x-max-length": int32(3)})
+	PublishBodies(t, s, "short", "", "new")
+	PublishBodies(t, s, "dead", "", "a", "b", "c", "d", "e")
+	for _, dryRun := range []bool{true, false} {
+		WantText(t, redriven(t, s, Redrive{To: "short", DryRun: dryRun}), "map[short:2] [{short refused 3}] 0")
+	}
+	WantText(t, string(GetOne(t, s, "short", Acked).Message.Body), "new")
+}
+
 func TestRedriveLeavesWhatCannotGo(t *testing.T) {
 	t.Parallel()
 	s := OneBroker(t, meta.BalsaLevel)
