@@ -2,6 +2,7 @@ package clitest
 
 import (
 	"errors"
+	"strings"
 	"testing"
 
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -144,4 +145,16 @@ func TestShareGroupKeepsARecordAtTheDefaultDeliveryLimit(t *testing.T) {
 	}
 	c.awaits("queue list", "%FAILED%renders classic 1")
 	c.must("get %FAILED%renders", "poison")
+}
+
+func TestFullQueueIsNamedToAProducerOrCounted(t *testing.T) {
+	t.Parallel()
+	address, _ := runBroker(t, nil)
+	c := commands{t, address}
+	c.must("queue declare full -a x-max-length=0 -a x-overflow=reject-publish")
+	c.send("full --acks 0", "a\n")
+	c.awaits("queue describe full", "1 refused")
+	if _, said := c.send("full --timeout 2s", "a\n"); strings.Contains(said, "min.insync.replicas") {
+		t.Errorf("a full queue made produce say %q, want no advice on replicas", said)
+	}
 }

@@ -56,8 +56,8 @@ func (r *confirmRound) settle(i int, outcome sender.Outcome, err error) {
 	}
 }
 
-// errRejected stands for basic.nack, which carries no reason. This is the usual one.
-var errRejected = errors.New("the message was rejected because a queue is full")
+// errRejected stands for basic.nack, which carries no reason. These are the usual ones.
+var errRejected = errors.New("the message was rejected because a queue is full, or closed after a failover")
 
 var errPartlyRejected = fmt.Errorf("%w, but other queues of the exchange may have it", errRejected)
 

@@ -26,6 +26,7 @@ type producedTopic struct {
 	maxBytes           int32 // max.message.bytes: a larger batch is refused as a whole
 	compacted          bool
 	holdsRegistry      bool
+	isQueue            bool
 	mirror             string   // the mirror of which the topic is a copy, or empty
 	validates          []string // "key" and "value", if they need a registered schema
 	inSync             string   // min.insync.replicas
@@ -88,6 +89,7 @@ func (t *producedTopic) adopt(values map[string]string) {
 		}
 	}
 	t.holdsRegistry = strings.EqualFold(values["balsa.schema.registry"], "true")
+	t.isQueue = values["balsa.queue"] != ""
 	t.mirror = values[config.MirrorName]
 	t.inSync = values["min.insync.replicas"]
 }
@@ -160,7 +162,9 @@ func (t *producedTopic) timeoutError(timeout time.Duration, refusal string) erro
 	if refusal != "" {
 		text += "; the broker answers: " + refusal
 	}
-	if strings.HasPrefix(refusal, kerr.NotEnoughReplicas.Message) && t.inSync != "" {
+	if strings.HasPrefix(refusal, kerr.NotEnoughReplicas.Message) && t.isQueue {
+		text += "; the queue may be full, see balsa queue describe"
+	} else if strings.HasPrefix(refusal, kerr.NotEnoughReplicas.Message) && t.inSync != "" {
 		text += fmt.Sprintf("; %s needs %s in sync (min.insync.replicas), see balsa topic describe %s",
 			t.name, t.inSync, t.name)
 	}

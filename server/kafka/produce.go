@@ -111,6 +111,9 @@ func (k *conn) startProduce(r *request) (*produceCall, error) {
 		}
 		if p.code == 0 {
 			k.startAppend(c, p, &txn)
+			if c.Acks == 0 && p.code != 0 {
+				k.batches.DropRefused(p.topic.found, p.data)
+			}
 		}
 	}
 
