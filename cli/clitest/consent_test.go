@@ -112,7 +112,8 @@ func TestImportAsksBeforeAPolicyDeletesMessages(t *testing.T) {
 	c.must("queue declare jobs")
 	c.feed("publish --queue jobs", "a\nb\nc\n")
 	limit := func(length string) string {
-		return writeFile(t, `{"policies": [{"name": "p", "pattern": "jobs", "definition": {"max-length": `+length+`}}]}`)
+		definition := `{"max-length": ` + length + `}`
+		return writeFile(t, `{"policies": [{"name": "p", "pattern": "jobs", "definition": `+definition+`}]}`)
 	}
 
 	c.must("definitions import " + limit("3"))

@@ -57,7 +57,7 @@ func (r *confirmRound) settle(i int, outcome sender.Outcome, err error) {
 }
 
 // errRejected stands for basic.nack, which carries no reason. These are the usual ones.
-var errRejected = errors.New("the message was rejected because a queue is full, or closed after a failover")
+var errRejected = errors.New("the message was rejected because a queue is full or closed")
 
 var errPartlyRejected = fmt.Errorf("%w, but other queues of the exchange may have it", errRejected)
 

@@ -21,7 +21,7 @@ func TestPolicyAppliesToRocketMQOnlyByName(t *testing.T) {
 	set("all", ".*")
 	set("named", "^%DLQ%g$")
 	for queue, want := range map[string]string{
-		"%RETRY%g": "", "d%orders": "", "%DELAY%%RETRY%g": "", "%DLQ%g": "named", "log": "all", "%DLQ%jobs": "all",
+		"%RETRY%g": "", "d%orders": "", "%DELAY%%RETRY%g": "", "%DLQ%g": "named", "log": "all", "%DLQ%jobs": "",
 	} {
 		if got, _ := img.PolicyOf(img.Queue("/", queue)); got != want {
 			t.Errorf("%s has the policy %q, want %q", queue, got, want)

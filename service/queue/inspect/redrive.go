@@ -281,15 +281,15 @@ func (m *mover) resolveTarget(f *Found, mayWrite func(string) bool) (letter movi
 	return letter, ""
 }
 
-// takeRoom reports whether a message fits into its target without pushing out an older one, and counts it. Any
-// partition may get all messages, so the fullest decides. The size of the backlog is estimated from this message.
+// takeRoom reports whether a message fits into its target without having it drop an older one, and counts it.
+// Any partition may get all messages, so the fullest decides. The size of the backlog is estimated from this message.
 func (m *mover) takeRoom(img *meta.Image, letter *moving) bool {
 	t := letter.topic
 	if !t.HasLedger() {
 		return true
 	}
 	limits := options.ForQueue(img, t.ID)
-	if limits.RejectPublish || (limits.MaxLength < 0 && limits.MaxBytes < 0) {
+	if limits.RejectPublish || limits.DeadLetters || (limits.MaxLength < 0 && limits.MaxBytes < 0) {
 		return true
 	}
 	backlog, known := m.backlogs[t.ID]
