@@ -38,10 +38,17 @@ func (m *model) replaceStandby() {
 	m.createMirror()
 }
 
+// withoutMessages adds the consent for a source with queues to the arguments of mirror create. The baselines need none.
+func (c *cluster) withoutMessages(args ...string) []string {
+	if c.older {
+		return args
+	}
+	return append(args, "--yes")
+}
+
 func (m *model) createMirror() {
-	out, ok := m.mirror("create", "--yes", "--from", m.primary.Nodes[0].KafkaAddr,
-		"--exclude-topics", kindOpposite+".*",
-		"-c", frequentRounds, "-c", allACLs, "--wait")
+	out, ok := m.mirror("create", m.standby.withoutMessages("--from", m.primary.Nodes[0].KafkaAddr,
+		"--exclude-topics", kindOpposite+".*", "-c", frequentRounds, "-c", allACLs, "--wait")...)
 	if ok {
 		m.awaitOlderStandby()
 		m.judge(claim{command: "create", output: out}, m.primary.look())
@@ -273,8 +280,9 @@ func (m *model) mirrorBothWays() bool {
 	}
 	m.opposite = m.unique(kindOpposite)
 	m.createTopic(m.standby, m.opposite, false)
-	if _, ok := m.primary.try("mirror", "create", oppositeName, "--yes", "--from", m.standby.Nodes[0].KafkaAddr,
-		"--topics", m.opposite, "-c", frequentRounds, "-c", allACLs); !ok {
+	create := m.primary.withoutMessages("mirror", "create", oppositeName, "--from", m.standby.Nodes[0].KafkaAddr,
+		"--topics", m.opposite, "-c", frequentRounds, "-c", allACLs)
+	if _, ok := m.primary.try(create...); !ok {
 		m.endBothWays()
 		return true
 	}

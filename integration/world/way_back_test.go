@@ -48,8 +48,8 @@ func (m *model) returnToRebuiltPrimary() bool {
 		m.replaceStandby()
 		return true
 	}
-	m.standby.run("mirror", "create", mirrorName, "--yes", "--from", m.primary.Nodes[0].KafkaAddr,
-		"--exclude-topics", kindOpposite+".*", "-c", frequentRounds, "-c", allACLs)
+	m.standby.run(m.standby.withoutMessages("mirror", "create", mirrorName, "--from", m.primary.Nodes[0].KafkaAddr,
+		"--exclude-topics", kindOpposite+".*", "-c", frequentRounds, "-c", allACLs)...)
 	m.replaceRestored(b)
 	m.Saw(sawRebuilt)
 	m.reverse()
