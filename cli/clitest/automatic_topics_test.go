@@ -61,7 +61,7 @@ func TestUnusedAutomaticTopicGivesWayToAQueue(t *testing.T) {
 	c.must("topic alter changed -c retention.ms=1d")
 	c.must("topic create explicit")
 
-	c.must("queue declare jobs")
+	c.must("queue declare jobs", "jobs: declared")
 	c.feed("publish --queue jobs", "a\n")
 	c.must("get jobs --ack", "a")
 	for _, name := range []string{"written", "changed", "explicit"} {

@@ -118,12 +118,14 @@ func (a *handlers) putQueue(r *http.Request) (any, error) {
 	if _, err := a.vhostOf(r); err != nil {
 		return nil, err
 	}
-	_, missing := a.queueOf(r)
+	before, missing := a.queueOf(r)
 	d.VHost, d.Name = pathValue(r, "vhost"), pathValue(r, "name")
 	if err := a.declareQueue(r.Context(), &d); err != nil {
 		return nil, err
 	}
-	return putStatus(missing != nil), nil
+
+	// The queue may have taken the place of an unused topic.
+	return putStatus(missing != nil || a.Node.Image().TopicByID(before.ID) == nil), nil
 }
 
 func (a *handlers) declareQueue(ctx context.Context, d *declaration) error {
