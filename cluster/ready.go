@@ -76,7 +76,7 @@ func (n *Node) whyNoController(refused error) error {
 	if err := voting.recoveryError(); err != nil {
 		return err
 	}
-	if err := cmp.Or(n.witness.forkedFrom(), n.peers.gossip.RefusedLately()); err != nil {
+	if err := cmp.Or(n.Fork(), n.peers.gossip.RefusedLately()); err != nil {
 		return err
 	}
 	if _, ok := errors.AsType[*meta.Error](refused); ok { // a rejected broker never learns of a controller

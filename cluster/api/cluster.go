@@ -37,6 +37,8 @@ type ClusterStatus struct {
 	Local           []ReplicaStatus    `json:"local_replicas"`
 	// MoreLocal is the number of local replicas that follow those in Local. The parameter offset selects them.
 	MoreLocal int `json:"more_local_replicas,omitempty"`
+	// Fork says why this broker and another refuse each other, if they have different histories.
+	Fork string `json:"fork,omitempty"`
 	// Dev is set if the broker runs in balsa dev.
 	Dev *DevCluster `json:"dev,omitempty"`
 }

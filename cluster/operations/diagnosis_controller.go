@@ -41,6 +41,9 @@ func (d *diagnosis) controller() {
 	case d.noQuorum:
 		d.majorityDown(voters, down, empty, missing)
 	case d.r.Controller >= 0:
+	case d.r.fork != "":
+		d.trouble("No controller is known: "+d.r.fork+".",
+			"keep the data directories of all brokers until you have chosen a history")
 	case d.r.Cluster == "" && len(voters) == 0: // waiting for a majority, or to bootstrap a cluster
 		d.trouble("This broker has started and knows no cluster yet: it looks for the others.", watch)
 	case len(voters) == 0: // older brokers do not report the voters

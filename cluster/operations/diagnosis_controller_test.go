@@ -70,6 +70,17 @@ func TestAdviceForEmptyDisks(t *testing.T) {
 	}
 }
 
+func TestAdviceOnAForkDoesNotPromiseAnElection(t *testing.T) {
+	for _, states := range []string{"uuu", "uud"} {
+		view := viewOf(states)
+		view.Fork = "brokers 1 and 2 refuse each other"
+		got := adviceFor(view)
+		if !strings.Contains(got, view.Fork) || strings.Contains(got, "being elected") {
+			t.Errorf("brokers %s: the diagnosis must name the fork, and no election:\n%s", states, got)
+		}
+	}
+}
+
 func TestAdviceInDevNamesItsCommand(t *testing.T) {
 	for _, c := range []struct{ states, dir, want string }{
 		{"udu", "", "Broker 2 is down. -> start it: balsa dev start 2"},

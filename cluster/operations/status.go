@@ -110,6 +110,7 @@ type Status struct {
 
 	registered []api.BrokerStatus // as the responding broker sees them; nil without the permission
 	emptyDisks []int32            // the brokers for which Diagnose sets EmptyDisk
+	fork       string             // see api.ClusterStatus.Fork
 	dev        *api.DevCluster    // nil unless the brokers run in balsa dev
 }
 

@@ -43,6 +43,7 @@ func readPartitionHealth(ctx context.Context, adm Client, brokers *kmsg.Metadata
 // takeBrokerFacts keeps what only a broker's own view says about the brokers.
 func (r *Status) takeBrokerFacts(s *api.ClusterStatus) {
 	r.dev = s.Dev
+	r.fork = s.Fork
 	r.registered = s.Brokers
 	for _, b := range s.Brokers {
 		if b.EmptyDisk {

@@ -29,6 +29,7 @@ type Node interface {
 	DiskFull(id int32) bool
 	Security(id int32) api.Security
 	Voting() cluster.Voting
+	Fork() error // why this broker and another refuse each other
 	Leadership(t *meta.Topic, p *meta.Partition) (leader cluster.Leader, inSync []int32)
 	Damaged(node int32) []api.ReplicaFailure // the failed replicas that a broker reported
 	Clock() (offset time.Duration, distrust error)
@@ -165,6 +166,9 @@ func brokerStatus(n Node, img *meta.Image) *api.ClusterStatus {
 	s.Clock.OffsetMillis = offset.Milliseconds()
 	if distrust != nil {
 		s.Clock.Suspended = distrust.Error()
+	}
+	if fork := n.Fork(); fork != nil {
+		s.Fork = fork.Error()
 	}
 	voting := n.Voting()
 	voters := voting.Voters

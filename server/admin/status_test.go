@@ -29,6 +29,8 @@ func (v view) DiskFull(id int32) bool                                     { retu
 func (v view) Partition(meta.TopicID, int32) (*partition.Partition, bool) { return nil, false }
 func (v view) Unwritten(meta.TopicID, int32) bool                         { return false }
 
+func (v view) Fork() error { return nil }
+
 func (v view) Voting() cluster.Voting { return cluster.Voting{Voters: []int32{1, 3}} }
 
 func (v view) ReplicaError(_ meta.TopicID, p int32) error {
