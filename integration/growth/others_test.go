@@ -83,6 +83,15 @@ func commitInTransaction(c *client, name string) error {
 	})
 }
 
+// sendBack returns the first message of the spare topic for a group, which creates the group's topic for retries.
+func sendBack(c *client, group string) error {
+	if err := c.rocketMQ(wire.SendMessageV2, []byte("x"), rocketmqtest.SendFields(spareTopic, 0)...); err != nil {
+		return err
+	}
+	at := c.rocket.Pull(spareName, spareTopic, 0, 0)[0].Position
+	return c.rocketMQ(wire.ConsumerSendBack, nil, wire.Text("group", group), wire.Int("offset", at))
+}
+
 // newOrSpare creates an object of the management API and returns its name, or that of the spare one if it is refused.
 func (c *client) newOrSpare(prefix, name string, body any) string {
 	if c.put(prefix+name, body) != nil {
@@ -155,6 +164,7 @@ var others = map[string]creator{
 		batch := (&wire.Message{Body: []byte("x")}).AppendToBatch(nil)
 		return c.rocketMQ(wire.SendBatchMessage, batch, rocketmqtest.SendFields(name, 0)...)
 	}},
+	"ConsumerSendBack": {create: sendBack},
 	"UpdateSubscriptionGroup": {create: func(c *client, name string) error {
 		return c.rocketMQ(wire.UpdateSubscriptionGroup, wire.JSON(wire.DefaultGroupConfig(name)))
 	}},

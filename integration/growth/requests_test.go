@@ -43,14 +43,12 @@ func TestEveryRegistryRouteIsClassified(t *testing.T) {
 	Registry.Check(t, names)
 }
 
-// notSent has the creating requests that need more than one plain broker, each with the reason why it is refused
-// all the same.
-var notSent = map[string]string{
-	"AlterPartitionAssignments": "TestShortMemoryOfAnotherBrokerRefusesMetadata sends it",
-	"ConsumerSendBack":          "it creates the retry topic as UpdateSubscriptionGroup does",
-	"POST /v1/restore":          "its commands are refused because meta.Image.Grows does not list them",
-	"POST /v1/mirrors":          "likewise",
-	"POST /v1/mirror-reversal":  "likewise",
+// sentBy has the creating requests that need more than one plain broker, each with the test that sends it.
+var sentBy = map[string]func(*testing.T){
+	"AlterPartitionAssignments": TestShortMemoryOfAnotherBrokerRefusesMetadata,
+	"POST /v1/restore":          TestShortMemoryRefusesARestore,
+	"POST /v1/mirrors":          TestShortMemoryRefusesAMirrorAndItsReversal,
+	"POST /v1/mirror-reversal":  TestShortMemoryRefusesAMirrorAndItsReversal,
 }
 
 func TestEveryCreatingRequestIsSentByATest(t *testing.T) {
@@ -58,7 +56,7 @@ func TestEveryCreatingRequestIsSentByATest(t *testing.T) {
 		for kind, list := range front.Creates {
 			for _, request := range namesIn(list) {
 				_, sent := others[request]
-				if !sent && creators[kind].request != request && notSent[request] == "" {
+				if !sent && creators[kind].request != request && sentBy[request] == nil {
 					t.Errorf("the request %q has no creator, want one that the tests can repeat", request)
 				}
 			}
