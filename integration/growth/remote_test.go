@@ -68,6 +68,8 @@ func TestShortMemoryRefusesAMirrorAndItsReversal(t *testing.T) {
 		_, err := c.api().ChangeMirror(c.ctx, "primary", api.MirrorReverse, change)
 		return err
 	}
-	testkit.Until(t, "the mirror can be reversed", func() bool { return reverse(api.MirrorChange{DryRun: true}) == nil })
+	testkit.Until(t, "the mirror can be reversed", func() bool {
+		return reverse(api.MirrorChange{DryRun: true}) == nil
+	})
 	checkRefusedWhileShort(t, source, func() error { return reverse(api.MirrorChange{}) })
 }
