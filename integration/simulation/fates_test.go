@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/internal/drops"
+	"github.com/balsa-broker/balsa/service/queue"
 	"github.com/balsa-broker/balsa/service/queue/queuetest"
 )
 
@@ -37,7 +38,15 @@ func (s scene) followFates() {
 	for _, b := range s.Brokers {
 		counters = append(counters, queuesOf(b).Drops)
 	}
-	fates := queuetest.NewFates(s.t, s.o.Seed, queuesOf(s.Brokers[0]).Service)
+	fates := queuetest.NewFates(s.t, s.o.Seed, func(id int32) *queue.Service {
+		if id < 1 {
+			return nil
+		}
+		if p := s.Brokers[id-1].Process(); p != nil {
+			return p.Queues
+		}
+		return nil
+	})
 	steps := func(count int, brokers []*Broker) {
 		for range count {
 			fates.Step(queuesOf(brokers[s.intN(len(brokers))]).Service)

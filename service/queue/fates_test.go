@@ -7,6 +7,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/testbed"
+	"github.com/balsa-broker/balsa/service/queue"
 	. "github.com/balsa-broker/balsa/service/queue/queuetest"
 )
 
@@ -21,7 +22,7 @@ func TestEveryConfirmedMessageHasAFate(t *testing.T) {
 	for seed := *firstFateSeed; seed < *firstFateSeed+*fateSeeds; seed++ {
 		testbed.SimulateCase(t, fmt.Sprint(seed), func(t *testing.T) {
 			s := OneBroker(t, meta.BalsaLevel)
-			f := NewFates(t, seed, s)
+			f := NewFates(t, seed, func(int32) *queue.Service { return s })
 			for range 60 {
 				f.Step(s)
 			}

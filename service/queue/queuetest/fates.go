@@ -48,6 +48,8 @@ type Fates struct {
 	r *rand.Rand
 	s *queue.Service // the broker of the current step
 
+	broker func(id int32) *queue.Service // returns nil for a broker that is down
+
 	hasTTL   map[string]bool
 	held     map[string]queue.Consumer // by queue, the consumers on an endangered broker
 	messages []fate                    // by the number in the body
@@ -73,14 +75,15 @@ type fateCount struct {
 	reason drops.Reason
 }
 
-// NewFates declares the queues.
-func NewFates(t *testing.T, seed uint64, s *queue.Service) *Fates {
+// NewFates declares the queues through broker 1. The function returns the running process of a broker, or nil.
+func NewFates(t *testing.T, seed uint64, broker func(id int32) *queue.Service) *Fates {
+	s := broker(1)
 	DeclareDurable(t, s, "small", fieldtable.Table{"x-max-length": int32(1), "x-overflow": "reject-publish"})
 	for _, name := range fateNames {
 		DeclareDurable(t, s, name, fateQueues[name])
 	}
 	return &Fates{
-		t: t, r: rand.New(rand.NewPCG(seed, 0)),
+		t: t, r: rand.New(rand.NewPCG(seed, 0)), broker: broker,
 		hasTTL: map[string]bool{}, held: map[string]queue.Consumer{}, exact: map[fateCount]int64{},
 	}
 }
@@ -287,10 +290,13 @@ func (f *Fates) awaitRest(names ...string) {
 		// The first status makes the leader expire what a worker has returned.
 		rests := func() error {
 			status, err := f.s.RPC.Status(f.t.Context(), KeyOf(f.s, name))
-			if err == nil && status.Unacked > 0 {
+			if err != nil {
+				return err
+			}
+			if status.Unacked > 0 {
 				return fmt.Errorf("%d messages are unacknowledged", status.Unacked)
 			}
-			return err
+			return f.checkNoDeadLetters(name)
 		}
 		testkit.UntilOK(f.t, name+" is at rest", func() error {
 			first := rests()
@@ -298,6 +304,18 @@ func (f *Fates) awaitRest(names ...string) {
 			return errors.Join(first, rests())
 		})
 	}
+}
+
+// checkNoDeadLetters returns an error unless the leader of a queue reports that it is not dead-lettering any message.
+func (f *Fates) checkNoDeadLetters(name string) error {
+	topic := f.s.Node.Image().Queue("/", name)
+	leader, _ := f.s.Node.Leadership(topic, &topic.Partitions[0])
+	if s := f.broker(leader.Node); s != nil {
+		if reports := s.TopicReports(topic); len(reports) > 0 && reports[0].Dead == 0 {
+			return nil
+		}
+	}
+	return fmt.Errorf("broker %d does not lead the queue, or has dead letters on their way", leader.Node)
 }
 
 // collect acknowledges what is still stored. The second round finds the messages that the first one has let expire.
