@@ -118,14 +118,15 @@ func (a *handlers) putQueue(r *http.Request) (any, error) {
 	if _, err := a.vhostOf(r); err != nil {
 		return nil, err
 	}
-	before, missing := a.queueOf(r)
+	before, err := a.queueOf(r)
+	existed := err == nil
 	d.VHost, d.Name = pathValue(r, "vhost"), pathValue(r, "name")
 	if err := a.declareQueue(r.Context(), &d); err != nil {
 		return nil, err
 	}
 
 	// The queue may have taken the place of an unused topic.
-	return putStatus(missing != nil || a.Node.Image().TopicByID(before.ID) == nil), nil
+	return putStatus(!existed || a.Node.Image().TopicByID(before.ID) == nil), nil
 }
 
 func (a *handlers) declareQueue(ctx context.Context, d *declaration) error {
