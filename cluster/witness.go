@@ -67,7 +67,8 @@ type witness struct {
 // open reads the history. It fails if the disk belongs to a second cluster that must not serve.
 func (w *witness) open() error {
 	w.objected, w.trusted = make(chan struct{}, 1), make(chan struct{})
-	w.marks.run, w.marks.wake = rand.Uint64(), make(chan struct{}, 1)
+	w.marks.run = rand.Uint64()
+	w.marks.wake, w.marks.urgent = make(chan struct{}, 1), make(chan struct{}, 1)
 	w.live, w.heard = map[uint64]bool{}, map[int32]testimony{}
 	var err error
 	w.history, err = datadir.ReadHistory(w.opt.FS, w.opt.DataDir)

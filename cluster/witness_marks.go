@@ -6,13 +6,13 @@ import (
 	"maps"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"golang.org/x/time/rate"
 
 	"github.com/balsa-broker/balsa/cluster/datadir"
 	"github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/internal/iolock"
-	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/internal/work"
 )
 
@@ -27,6 +27,7 @@ const quickSaves = 4
 type markState struct {
 	run     uint64
 	wake    chan struct{}          // signalled when due or sighted is set
+	urgent  chan struct{}          // signalled for the first mark of a run, which must not wait for the rate limit
 	due     atomic.Bool            // the disk has changed since its last mark
 	sighted atomic.Bool            // a mark of another disk is not stored yet
 	shown   atomic.Pointer[[]byte] // the payload with the last mark that this process has stored, or nil
@@ -53,9 +54,16 @@ func (w *witness) receive(from int32, payload []byte) ([]byte, error) {
 	if len(w.live) < maxTestimonies {
 		w.live[s.Disk] = true
 	}
-	if w.history.Sight(s) {
-		w.marks.sighted.Store(true)
-		work.Signal(w.marks.wake)
+	knowsRun := slices.ContainsFunc(w.history.Seen, func(old datadir.Sighting) bool { return old.Run == s.Run })
+	if !w.history.Sight(s) {
+		return nil, nil
+	}
+	w.marks.sighted.Store(true)
+	work.Signal(w.marks.wake)
+
+	// Every copy of the stopped disk lacks the first mark of a run. It arrives while the peer still joins the cluster.
+	if !knowsRun {
+		work.Signal(w.marks.urgent)
 	}
 	return nil, nil
 }
@@ -69,8 +77,14 @@ func (w *witness) markLoop(ctx context.Context) {
 			return
 		case <-w.marks.wake:
 		}
-		if retry.Sleep(ctx, saves.Reserve().Delay()) != nil {
+
+		turn := saves.Reserve()
+		select {
+		case <-ctx.Done():
 			return
+		case <-time.After(turn.Delay()):
+		case <-w.marks.urgent:
+			turn.Cancel()
 		}
 		w.saveMarks()
 	}

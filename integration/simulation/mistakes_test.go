@@ -256,6 +256,31 @@ func TestMistakeUnwitnessedCopyErasesNothing(t *testing.T) {
 	})
 }
 
+// The witness is busy, and crashes right after the first acknowledgement of a short run of the victim.
+func TestMistakeCopyFromBeforeAShortRunIsNoticed(t *testing.T) {
+	withSeeds(t, Options{Brokers: 3}, func(s scene) {
+		order, r := s.shuffled(), s.newRecords("orders", 2)
+		complete, laggard, victim := order[0], order[1], order[2]
+		r.writeFor(10 * time.Second)
+		s.must(errors.Join(laggard.Kill(false), victim.Kill(false)))
+		old := s.copyDisk(victim)
+
+		// Only the victim can give the records a majority.
+		s.must(victim.Start())
+		for acked := len(r.writers[0].acked); len(r.writers[0].acked) == acked; {
+			r.writeFor(10 * time.Millisecond)
+		}
+		s.must(errors.Join(complete.Kill(true), victim.Kill(false)))
+
+		s.restoreDisk(victim, old)
+		s.must(errors.Join(complete.Start(), victim.Start()))
+		s.superviseFor(3 * time.Second)
+		if err := nodeOf(victim).Ready(); err == nil || !strings.Contains(err.Error(), "older copy") {
+			s.t.Errorf("the readiness of the copy is %v, want that it is an older copy", err)
+		}
+	})
+}
+
 // The broker with all records remembers no mark, so only its log shows the mistake.
 func TestRule28CommittedEntriesWaitForAnOperator(t *testing.T) {
 	inScene(t, 3, func(s scene) {
