@@ -29,7 +29,9 @@ var layers = map[string]string{
 	"service/gateway":  "gatewaytest > .",
 	"service/rocketmq": "search > reader > records",
 	"service/schema":   ". > rest > registry > topiclog > validate > store serde > parser > format frame",
-	"cluster": "clustertest > testbed > . operations > moves repair > replica > failover > leaders > gossip trust > " +
+	"cluster": "clustertest > testbed > . operations > " +
+		"storage > " +
+		"moves repair > replica > failover > leaders > gossip trust > " +
 		"calls datadir health timing > controller > api > meta plan transport votes wire",
 	"segment": ". tiered > remote",
 }

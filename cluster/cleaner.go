@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/replica"
+	"github.com/balsa-broker/balsa/cluster/storage"
 	"github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/internal/work"
@@ -21,7 +22,7 @@ type cleaner struct {
 	local
 	metadata *Metadata
 	peers    *peerView
-	disk     *diskGuard
+	disk     *storage.Disk
 	replicas *replica.Table
 
 	runs, failures, bytes, reclaimed atomic.Uint64
@@ -160,8 +161,10 @@ func (c *cleaner) clean(ctx context.Context, r *replica.Local, backoff time.Dura
 func (c *cleaner) pacer(ctx context.Context) func(int, <-chan struct{}) error {
 	return func(bytes int, stop <-chan struct{}) error {
 		// Compaction needs space before it frees any. It must leave the reserve for essential writes (safety rule 14).
-		if c.disk.isFull() && c.disk.free.Load() < min(c.disk.mark.Load()/2, cleanerMinFree) {
-			return errNoSpace
+		if c.disk.IsFull() {
+			if disk := c.disk.LastChecked(); disk.FreeBytes < min(disk.MarkBytes/2, cleanerMinFree) {
+				return errNoSpace
+			}
 		}
 		c.bytes.Add(uint64(bytes))
 		took := float64(bytes) / c.metadata.Config().CleanerBytesPerSecond() * float64(time.Second)

@@ -11,6 +11,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/leaders"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/replica"
+	"github.com/balsa-broker/balsa/cluster/storage"
 	"github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/internal/fanout"
 	"github.com/balsa-broker/balsa/partition"
@@ -21,7 +22,7 @@ import (
 type fullFollowers struct {
 	peers      *peerView
 	leaderView *leaderView
-	disk       *diskGuard
+	disk       *storage.Disk
 	replicas   *replica.Table
 	leaders    *leaders.Table
 }
@@ -65,7 +66,7 @@ func (ff *fullFollowers) tendFullFollowers(ctx context.Context) {
 		}
 	}
 	ff.reportLags(ctx, laggards)
-	ff.reportLags(ctx, admitBacklogs(laggards, ff.disk.reserveLeft()))
+	ff.reportLags(ctx, admitBacklogs(laggards, ff.disk.ReserveLeft()))
 
 	// The commands that move the log start can be stuck behind rejected records. The points were read before the
 	// offsets, so a follower falls asleep only after it has learned the final log start.

@@ -36,7 +36,7 @@ func newFullCluster(t *testing.T) fullCluster {
 func (c fullCluster) fill(free int64) {
 	c.t.Helper()
 	c.disk.free.Store(free)
-	testkit.Until(c.t, "the rest of the disk is reserved", c.nodes[2].disk.reserved.Load)
+	testkit.Until(c.t, "the rest of the disk is reserved", c.nodes[2].disk.Reserved().Load)
 }
 
 func (c fullCluster) follower(topic *meta.Topic) *partition.Partition {
@@ -121,7 +121,7 @@ func TestRuleL6GroupSleepsWithoutAFullFollower(t *testing.T) {
 		if c.follower(topic).Group().FirstIndex() == 1 {
 			t.Error("the full follower has deleted no segment")
 		}
-		votes := c.nodes[2].store.votes.Replica(topic.Partitions[0].Replicas[2].ID)
+		votes := c.nodes[2].store.Votes().Replica(topic.Partitions[0].Replicas[2].ID)
 		if at := partition.SavedSleepPoint(votes); at != nil {
 			t.Errorf("the full follower has saved a point that its log does not reach: %+v", at)
 		}

@@ -16,22 +16,8 @@ const (
 	pingSizesEnd = pingSizesAt + 3*8
 )
 
-// lastChecked returns this broker's disk as of the last check. It never waits for the disk.
-func (d *diskGuard) lastChecked() capacity.Disk {
-	return capacity.Disk{
-		SizeBytes: d.total.Load(), FreeBytes: d.free.Load(), MarkBytes: d.mark.Load(), Full: d.full.Load(),
-	}
-}
-
-// measure returns this broker's disk as it is now.
-func (d *diskGuard) measure() capacity.Disk {
-	_, _, _ = d.check() // diskLoop reports errors
-	return d.lastChecked()
-}
-
 // appendSizes completes a ping.
-func (d *diskGuard) appendSizes(ping []byte) []byte {
-	disk := d.lastChecked()
+func appendSizes(ping []byte, disk capacity.Disk) []byte {
 	for _, bytes := range [...]int64{disk.SizeBytes, disk.FreeBytes, disk.MarkBytes} {
 		ping = binary.BigEndian.AppendUint64(ping, uint64(bytes))
 	}
@@ -39,7 +25,7 @@ func (d *diskGuard) appendSizes(ping []byte) []byte {
 }
 
 // recordSizes records the sizes in another broker's ping, or forgets them if the ping has none.
-func (d *diskGuard) recordSizes(node int32, ping []byte) {
+func (d *otherDisks) recordSizes(node int32, ping []byte) {
 	if len(ping) < pingSizesEnd {
 		d.sizes.Delete(node)
 		return
@@ -51,9 +37,9 @@ func (d *diskGuard) recordSizes(node int32, ping []byte) {
 // Disk returns a broker's disk as of its last ping.
 func (pv *peerView) Disk(node int32) (disk capacity.Disk) {
 	if node == pv.self {
-		return pv.disk.lastChecked()
+		return pv.disk.LastChecked()
 	}
-	if sizes, ok := pv.disk.sizes.Load(node); ok {
+	if sizes, ok := pv.others.sizes.Load(node); ok {
 		disk = sizes.(capacity.Disk)
 	}
 	disk.Full = pv.DiskFull(node)

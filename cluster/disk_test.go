@@ -156,7 +156,7 @@ func testRule14FullLeaderHandsOver(t *testing.T) {
 	})
 	nodes[2].Kill()
 	testkit.Until(t, "broker 3 is missed", func() bool { return !nodes[0].Alive(3) })
-	nodes[0].disk.recordPing(9, []byte{1})
+	nodes[0].peers.others.recordPing(9, []byte{1})
 	testkit.Until(t, "one that was decommissioned is forgotten", func() bool { return !nodes[0].DiskFull(9) })
 	if !nodes[0].DiskFull(3) {
 		t.Error("a broker that is gone has room")
@@ -229,7 +229,7 @@ func testRule14FullFollowerMakesRoom(t *testing.T) {
 	sameFrames(t, nodes, topic, 0)
 	disks[2].free.Store(lastRoom)
 	known(t, nodes, 3)
-	testkit.Until(t, "what is left is for commands", nodes[2].disk.reserved.Load)
+	testkit.Until(t, "what is left is for commands", nodes[2].disk.Reserved().Load)
 	testkit.Until(t, "another leads", func() bool { return leads(nodes[2], topic, 3) == 0 && led(topic, nodes...) })
 	sameFrames(t, nodes, topic, 0)
 	q, _ := nodes[2].Partition(topic.ID, 0)
@@ -257,7 +257,7 @@ func testRule14FullFollowerRejectsCommittedRecords(t *testing.T) {
 	produceOne(t, nodes, topic, 0, "x")
 	sameFrames(t, nodes, topic, 0)
 	disks[2].free.Store(lastRoom)
-	testkit.Until(t, "what is left is for commands", nodes[2].disk.reserved.Load)
+	testkit.Until(t, "what is left is for commands", nodes[2].disk.Reserved().Load)
 	q, _ := nodes[2].Partition(topic.ID, 0)
 	had := q.Status().LogEnd
 	// Raft has resent the first record several times after the follower's patience of 2 s.
@@ -287,7 +287,7 @@ func testRule14FullFollowerKeepsRoom(t *testing.T) {
 	}
 	disks[2].free.Store(reserveFloor + 1000) // the backlog does not fit
 	known(t, nodes, 3)
-	testkit.Until(t, "what is left is for commands", nodes[2].disk.reserved.Load)
+	testkit.Until(t, "what is left is for commands", nodes[2].disk.Reserved().Load)
 	_, p := leaderOf(t, nodes, busy, 0)
 	q, _ := nodes[2].Partition(busy.ID, 0)
 	had := q.Status().LogEnd // an election adds entries without records

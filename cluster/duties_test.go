@@ -6,7 +6,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/balsa-broker/balsa/cluster/storage"
 	"github.com/balsa-broker/balsa/cluster/testbed"
+	"github.com/balsa-broker/balsa/internal/vfs/crashfs"
 )
 
 // Retention repeats until the partition is within its age and size limits. With one step per round, a partition that
@@ -50,17 +52,19 @@ func TestLeadersAreForgottenLater(t *testing.T) {
 // Compaction needs space before it frees any, so it does not use the last free space of a full disk.
 func TestCompactionLeavesTheLastRoom(t *testing.T) {
 	cfg := testbed.Config(t, nil)
-	n := &cleaner{disk: &diskGuard{}, metadata: &Metadata{}}
+	fs := crashfs.New(1)
+	n := &cleaner{disk: storage.NewDisk(fs, "/", func(int64) int64 { return 1 << 30 }), metadata: &Metadata{}}
 	n.metadata.config.Store(cfg)
 	pace := n.pacer(t.Context())
-	n.disk.mark.Store(1 << 30)
 	for _, c := range []struct {
 		free int64
 		full bool
 		want error
 	}{{2 << 30, false, nil}, {512 << 20, true, nil}, {cleanerMinFree - 1, true, errNoSpace}} {
-		n.disk.free.Store(c.free)
-		n.disk.full.Store(c.full)
+		fs.SetSpace(c.free)
+		if full, _, err := n.disk.Check(); full != c.full || err != nil {
+			t.Fatalf("a check with %d free bytes returned %v and %v, want %v", c.free, full, err, c.full)
+		}
 		if err := pace(1, nil); !errors.Is(err, c.want) {
 			t.Errorf("%d bytes are free: %v, want %v", c.free, err, c.want)
 		}

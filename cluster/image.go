@@ -44,7 +44,7 @@ func (n *Node) imageLoop(ctx context.Context) {
 			n.leaders.Prune(func(k meta.PartitionKey) bool { return img.TopicByID(k.Topic) != nil })
 		}
 		if seen != nil {
-			n.replicas.Reconcile(seen, current && n.store.votesKnown(seen))
+			n.replicas.Reconcile(seen, current && n.store.VotesKnown(seen))
 			n.sleep.refresh()
 			n.replicas.Reconciled.Store(true)
 			if current {

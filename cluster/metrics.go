@@ -85,19 +85,12 @@ var (
 	descCalls        = describe("transport_calls", "Requests from other brokers that this broker is handling.")
 )
 
-// newSyncTimes creates the histogram of log sync durations, with buckets from 0.1 ms to about 6 s.
-func newSyncTimes() prometheus.Histogram {
-	return prometheus.NewHistogram(prometheus.HistogramOpts{
-		Name: "balsa_disk_sync_duration_seconds", Help: "How long a sync (fdatasync) of a log took.", Buckets: prometheus.ExponentialBuckets(0.0001, 3, 11),
-	})
-}
-
 // Describe implements prometheus.Collector.
 func (n *Node) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range allDescs {
 		ch <- d
 	}
-	n.store.syncTimes.Describe(ch)
+	n.store.SyncTimes().Describe(ch)
 }
 
 // Collect reports this broker's metrics (docs/metrics.md). The metrics named balsa_cluster_* describe the whole
@@ -158,23 +151,24 @@ func (n *Node) Collect(ch chan<- prometheus.Metric) {
 	gauge(descSuspended, flag(s.ClockErr != nil))
 
 	counter(descElections, n.failover.Elections.Load())
-	counter(descTerms, n.store.votes.TermChanges())
+	counter(descTerms, n.store.Votes().TermChanges())
 	counter(descWon, n.publisher.won.Load())
 	counter(descLost, n.publisher.lost.Load())
 	gauge(descUncommitted, float64(s.Uncommitted))
 	gauge(descCommitLag, float64(s.MaxUncommitted))
 
+	disk := n.disk.LastChecked()
 	gauge(descFull, flag(s.DiskFull))
-	gauge(descFree, float64(n.disk.free.Load()))
-	gauge(descSize, float64(n.disk.total.Load()))
-	gauge(descMark, float64(n.disk.mark.Load()))
-	syncs := n.store.syncer.Stats()
+	gauge(descFree, float64(disk.FreeBytes))
+	gauge(descSize, float64(disk.SizeBytes))
+	gauge(descMark, float64(disk.MarkBytes))
+	syncs := n.store.Syncer().Stats()
 	counter(descSyncRequests, syncs.Requests)
 	counter(descSyncFailures, syncs.Failures)
 	counter(descJournaled, syncs.Journaled)
 	counter(descJournalSyncs, syncs.JournalSyncs)
 	counter(descJournalBytes, syncs.JournalBytes)
-	n.store.syncTimes.Collect(ch)
+	n.store.SyncTimes().Collect(ch)
 
 	counter(descScrubbed, n.scrubber.bytes.Load())
 	counter(descPasses, n.scrubber.passes.Load())

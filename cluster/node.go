@@ -13,7 +13,6 @@ import (
 	"path/filepath"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/balsa-broker/balsa/cluster/controller"
 	"github.com/balsa-broker/balsa/cluster/datadir"
@@ -24,12 +23,12 @@ import (
 	"github.com/balsa-broker/balsa/cluster/moves"
 	"github.com/balsa-broker/balsa/cluster/repair"
 	"github.com/balsa-broker/balsa/cluster/replica"
+	"github.com/balsa-broker/balsa/cluster/storage"
 	"github.com/balsa-broker/balsa/cluster/timing"
 	"github.com/balsa-broker/balsa/cluster/transport"
 	"github.com/balsa-broker/balsa/cluster/trust"
 	"github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/internal/loglevel"
-	"github.com/balsa-broker/balsa/segment"
 )
 
 // Node is this broker's part of the cluster. It assembles its parts (parts.go), starts and stops them, passes events
@@ -68,8 +67,8 @@ type Node struct {
 	failover   *failover.Driver
 
 	// The local replicas, and the background work on them.
-	store         *storage
-	disk          *diskGuard
+	store         *storage.Store
+	disk          *storage.Disk
 	replicas      *replica.Table
 	opener        *opener
 	temporary     *temporaryTable
@@ -103,23 +102,17 @@ func Start(ctx context.Context, o Options) (_ *Node, err error) {
 		local:   local{self: o.NodeID, opt: &o, log: o.Logger, timing: o.Timing, tasks: new(sync.WaitGroup)},
 		leaders: leaders.NewTable(), started: make(chan struct{}),
 	}
-	topics := filepath.Join(o.DataDir, datadir.TopicsDir)
-	n.store = &storage{
-		opt: n.opt, log: n.log, syncer: segment.NewSyncer(0), syncTimes: newSyncTimes(),
-		opens: &openSync{fs: o.FS, dir: topics},
-	}
-	n.store.syncer.OnSync = func(d time.Duration) { n.store.syncTimes.Observe(d.Seconds()) }
-	n.ctx, n.cancel = context.WithCancel(context.WithoutCancel(ctx))
-	if err := o.FS.MkdirAll(o.DataDir, 0o755); err != nil {
-		return nil, fmt.Errorf("cluster: --data-dir %s: %w", o.DataDir, err)
-	}
-	if n.store.folder, err = datadir.Lock(o.DataDir); err != nil {
+	n.store, err = storage.Open(storage.Options{
+		FS: o.FS, DataDir: o.DataDir, Logger: o.Logger, OnFailure: o.OnFailure,
+		ReserveBytes: o.ReserveBytes, JournalFrom: o.JournalFrom, JournalGrows: o.JournalGrows, VoteStore: o.VoteStore,
+	})
+	if err != nil {
 		return nil, err
 	}
-	lastStop := n.store.beginRun()
+	n.ctx, n.cancel = context.WithCancel(context.WithoutCancel(ctx))
 	defer func() {
 		if err != nil {
-			_ = n.release(lastStop) // a failed start has opened no replica
+			_ = n.release(n.store.LastStop()) // a failed start has opened no replica
 		}
 	}()
 	if n.identity, err = datadir.Load(o.FS, o.DataDir, o.NodeID); err != nil {
@@ -144,15 +137,16 @@ func Start(ctx context.Context, o Options) (_ *Node, err error) {
 	if err = n.listen(); err != nil {
 		return nil, err
 	}
-	if n.store.journal, err = n.store.openJournal(o.Config, n.disk.isTight); err != nil {
+	if err = n.store.OpenJournal(o.Config, n.disk.IsTight); err != nil {
 		return nil, err
 	}
-	if n.store.votes, err = n.store.openVotes(n.ClusterID() != ""); err != nil {
+	if err = n.store.OpenVotes(n.ClusterID() != ""); err != nil {
 		return nil, err
 	}
 	if err = n.demoteOutdatedDisk(); err != nil {
 		return nil, err
 	}
+	topics := filepath.Join(o.DataDir, datadir.TopicsDir)
 	if n.replicas, err = replica.NewTable(n.opener, o.FS, topics, n.self, n.incarnation, n.log); err != nil {
 		return nil, err
 	}
@@ -188,7 +182,7 @@ func (n *Node) startLoops() {
 	} {
 		n.tasks.Go(func() { loop(n.ctx) })
 	}
-	n.tasks.Go(func() { n.disk.watch(n.ctx, n.timing.Disk) })
+	n.tasks.Go(func() { n.disk.Watch(n.ctx, n.timing.Disk) })
 	n.tasks.Go(func() {
 		select {
 		case <-n.ctl.Failed():
@@ -340,17 +334,5 @@ func (n *Node) release(kind datadir.Stop) error {
 	if n.mux != nil {
 		errs = append(errs, n.mux.Close())
 	}
-	if n.store.journal != nil {
-		errs = append(errs, n.store.journal.Close())
-	}
-	if n.store.votes != nil {
-		errs = append(errs, n.store.votes.Close())
-	}
-	if n.store.folder != nil {
-		if errors.Join(errs...) == nil {
-			n.store.recordStop(kind)
-		}
-		n.store.folder.Release()
-	}
-	return errors.Join(errs...)
+	return n.store.Close(kind, errors.Join(errs...))
 }

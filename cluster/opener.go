@@ -11,6 +11,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/moves"
 	"github.com/balsa-broker/balsa/cluster/replica"
+	"github.com/balsa-broker/balsa/cluster/storage"
 	"github.com/balsa-broker/balsa/cluster/transport"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/memory"
@@ -33,8 +34,8 @@ type opener struct {
 	clock     *clusterClock
 	sleep     *sleeper
 	mux       *transport.Mux
-	disk      *diskGuard
-	store     *storage
+	disk      *storage.Disk
+	store     *storage.Store
 	replicas  *replica.Table
 	failover  *failover.Driver
 	throttler *moves.Throttler
@@ -50,15 +51,15 @@ func (op *opener) OpenPartition(
 	rest, fsys := state.Rest, op.opt.FS
 	if rest != replica.RestUnwritten {
 		var opened func()
-		fsys, opened = op.store.opens.begin()
+		fsys, opened = op.store.Opens().Begin()
 		defer opened()
 	}
 	var made *staging.Dir
 	if rest == replica.RestUnwritten {
-		made = op.store.opens.stage(r.Dir)
+		made = op.store.Opens().Stage(r.Dir)
 		fsys = made
-	} else if !state.Found && op.store.isNew(r) {
-		made = op.store.opens.stage(r.Dir)
+	} else if !state.Found && op.store.IsNew(r) {
+		made = op.store.Opens().Stage(r.Dir)
 		if err := made.Discard(); err != nil { // remains of an earlier attempt
 			return nil, err
 		}
@@ -102,14 +103,14 @@ func (op *opener) openOptions(
 		o.AppointedEpoch = func() int32 { return op.metadata.Image().Appointment(r.Key).Epoch }
 	}
 	if _, ok := o.Machine.(partition.Ledger); ok {
-		return o, op.store.folder.MarkQueues(op.opt.FS)
+		return o, op.store.Dir().MarkQueues(op.opt.FS)
 	}
 	return o, nil
 }
 
 // RecoverPartition makes a closed replica the only voter of its group.
 func (op *opener) RecoverPartition(r *replica.Local, t *meta.Topic, c *meta.Recovery, cfg func() config.Topic) error {
-	fsys, done := op.store.opens.begin()
+	fsys, done := op.store.Opens().Begin()
 	defer done()
 	o := op.partitionOptions(r, t, fsys, cfg)
 	if p := &t.Partitions[r.Key.Partition]; p.InitialReplica(r.Self.ID) {
@@ -132,11 +133,11 @@ func (op *opener) partitionOptions(
 	}
 	op.replicas.Overrule(op.metadata.Image, r)
 	return partition.Options{
-		Machine: machine, Shares: shares, BeforeShares: func() error { return op.store.folder.MarkShares(op.opt.FS) },
+		Machine: machine, Shares: shares, BeforeShares: func() error { return op.store.Dir().MarkShares(op.opt.FS) },
 		Topic: r.Topic, TopicID: r.Key.Topic, ID: r.Key.Partition, Self: r.Self, Dir: r.Dir, FS: fsys,
-		Sync: op.store.syncer, Scheduler: &op.store.scheduler, Votes: op.store.votes.Replica(r.Self.ID),
-		VotesLost: r.Self.ID < op.store.votes.ForgottenBelow(), Config: cfg, ClockTrusted: op.clock.trusted,
-		DiskFull: func() error { return op.peers.diskFull(r) }, DiskTight: op.disk.isTight, Overruled: &r.Overruled,
+		Sync: op.store.Syncer(), Scheduler: op.store.Scheduler(), Votes: op.store.Votes().Replica(r.Self.ID),
+		VotesLost: r.Self.ID < op.store.Votes().ForgottenBelow(), Config: cfg, ClockTrusted: op.clock.trusted,
+		DiskFull: func() error { return op.peers.diskFull(r) }, DiskTight: op.disk.IsTight, Overruled: &r.Overruled,
 		Memory:    op.opt.Memory,
 		CheckRoom: func(from memory.Pressure) error { return op.peers.checkReplicaRoom(from, r.Key) },
 		ReplicationFactor: func() int {
@@ -145,7 +146,7 @@ func (op *opener) partitionOptions(
 			}
 			return 0
 		},
-		DiskReserved: &op.disk.reserved, DiskExhausted: &op.disk.exhausted,
+		DiskReserved: op.disk.Reserved(), DiskExhausted: op.disk.Exhausted(),
 		NewTransport: func(p *partition.Group) (raft.Transport, error) {
 			e, err := op.mux.Register(r.Self.Node, r.Self.ID, p)
 			if err != nil {
@@ -184,8 +185,8 @@ func (op *opener) partitionOptions(
 	}
 }
 
-func (op *opener) DeleteVotes(id uint64) error    { return op.store.votes.Delete(id) }
-func (op *opener) ReleaseLog(dir string) error    { return op.store.journal.Release(dir) }
+func (op *opener) DeleteVotes(id uint64) error    { return op.store.Votes().Delete(id) }
+func (op *opener) ReleaseLog(dir string) error    { return op.store.Journal().Release(dir) }
 func (op *opener) ReplicaOpened(r *replica.Local) { op.failover.Opened(&r.Replica) }
 
 func (op *opener) TopicConfig(t *meta.Topic) config.Topic { return op.metadata.TopicConfig(t) }

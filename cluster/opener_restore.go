@@ -54,9 +54,9 @@ func (op *opener) writeRestored(
 	}
 	var dir *staging.Dir
 	if staged {
-		_, done := op.store.opens.begin()
+		_, done := op.store.Opens().Begin()
 		defer done()
-		dir = op.store.opens.stage(r.Dir)
+		dir = op.store.Opens().Stage(r.Dir)
 		if err := dir.Discard(); err != nil {
 			return err
 		}
@@ -64,7 +64,7 @@ func (op *opener) writeRestored(
 	}
 	o := op.partitionOptions(r, t, fsys, cfg)
 	if _, ok := o.Machine.(partition.Ledger); ok {
-		if err := op.store.folder.MarkQueues(op.opt.FS); err != nil {
+		if err := op.store.Dir().MarkQueues(op.opt.FS); err != nil {
 			return err
 		}
 	}
@@ -82,7 +82,7 @@ func (op *opener) writeRestored(
 	case err == nil && staged:
 		err = dir.Commit()
 	case err == nil:
-		err = op.store.opens.syncNames()
+		err = op.store.Opens().SyncNames()
 	}
 	if err != nil && staged {
 		return errors.Join(err, dir.Discard())
@@ -104,10 +104,10 @@ func (op *opener) mayRestore(r *replica.Local) error {
 // RoomForRestore returns how many bytes a restore may write before the disk nears the threshold at which it rejects
 // produce requests. It returns math.MaxInt64 if the free space is unknown.
 func (n *Node) RoomForRestore() int64 {
-	_, free, err := n.disk.check()
+	_, free, err := n.disk.Check()
 	if err != nil {
 		return math.MaxInt64 // diskLoop reports the error
 	}
-	mark := max(n.disk.mark.Load(), 0)
+	mark := max(n.disk.LastChecked().MarkBytes, 0)
 	return max(int64(min(free, math.MaxInt64))-mark-mark/4, 0)
 }

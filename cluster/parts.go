@@ -12,6 +12,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/moves"
 	"github.com/balsa-broker/balsa/cluster/repair"
 	"github.com/balsa-broker/balsa/cluster/replica"
+	"github.com/balsa-broker/balsa/cluster/storage"
 	"github.com/balsa-broker/balsa/cluster/timing"
 	"github.com/balsa-broker/balsa/cluster/trust"
 	"github.com/balsa-broker/balsa/partition"
@@ -36,7 +37,7 @@ func (n *Node) assembleBase() {
 		n.Metadata.cluster.Store(&id)
 	}
 	minFree := func(total int64) int64 { return n.Config().DiskMinFree(total) }
-	n.disk = &diskGuard{fs: n.opt.FS, dir: n.opt.DataDir, minFree: minFree}
+	n.disk = storage.NewDisk(n.opt.FS, n.opt.DataDir, minFree)
 	n.peers = &peerView{
 		local: n.local, metadata: n.Metadata, disk: n.disk, started: n.started, linked: make(chan struct{}, 1),
 		began: time.Now(),

@@ -12,6 +12,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/gossip"
 	"github.com/balsa-broker/balsa/cluster/health"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/storage"
 	"github.com/balsa-broker/balsa/cluster/transport"
 	"github.com/balsa-broker/balsa/cluster/trust"
 	"github.com/balsa-broker/balsa/internal/work"
@@ -24,7 +25,7 @@ type peerView struct {
 	metadata *Metadata
 	ctl      *controller.Controller
 	mux      *transport.Mux
-	disk     *diskGuard
+	disk     *storage.Disk
 	rollout  *trust.Rollout
 
 	began     time.Time     // the start of this process
@@ -34,6 +35,7 @@ type peerView struct {
 	health    *health.Monitor
 	peerLog   *peerLog
 	stops     plannedStops
+	others    otherDisks
 	diskProbe health.DiskProbe
 	offer     atomic.Uint32 // this broker's offer to stand in, which its pings carry
 

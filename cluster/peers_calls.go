@@ -95,8 +95,10 @@ func (pv *peerView) pingAll() {
 // the disk. Older brokers send and read only a prefix.
 func (pv *peerView) ping() []byte {
 	ping := []byte{0, byte(pv.offer.Load())}
-	copy(ping, pv.disk.ping())
-	return pv.disk.appendSizes(pv.healthReport().Append(ping))
+	if pv.disk.FoundFull() {
+		ping[0] = 1
+	}
+	return appendSizes(pv.healthReport().Append(ping), pv.disk.LastChecked())
 }
 
 func (pv *peerView) healthReport() health.Report {

@@ -12,15 +12,21 @@ import (
 	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/cluster/timing"
 	"github.com/balsa-broker/balsa/internal/testkit"
+	"github.com/balsa-broker/balsa/internal/vfs"
 )
 
 // quietNode is a cluster of one broker whose periodic duties do not run during a test.
 func quietNode(t *testing.T) *Node {
 	t.Helper()
-	n := timedNode(t, 1, t.TempDir(), 1, timing.Settings{
+	return quietNodeOn(t, vfs.OS())
+}
+
+func quietNodeOn(t *testing.T, fsys vfs.FS) *Node {
+	t.Helper()
+	n := startNode(t, Options{NodeID: 1, DataDir: t.TempDir(), FS: fsys, BootstrapExpect: 1, Timing: timing.Settings{
 		Disk: time.Hour, Repair: time.Hour, Duties: time.Hour, Members: time.Hour,
 		MemberPause: time.Hour, Even: time.Hour, Retention: time.Hour, Rebalance: time.Hour,
-	})
+	}})
 	waitReady(t, n)
 	return n
 }
@@ -87,7 +93,9 @@ func TestFullDiskKeepsNoDamagedFolders(t *testing.T) {
 }
 
 func testFullDiskKeepsNoDamagedFolders(t *testing.T) {
-	n := quietNode(t)
+	disk := &smallDisk{FS: vfs.OS()}
+	disk.free.Store(muchRoom)
+	n := quietNodeOn(t, disk)
 	topic := create(t, n, "t", 1, 1)
 	defer openAgain(t, n, topic)() // a successor that does not vote yet
 	old := &replica.Local{Dir: filepath.Join(n.opt.DataDir, datadir.TopicsDir, replica.DirName("t", 0, 99))}
@@ -98,7 +106,10 @@ func testFullDiskKeepsNoDamagedFolders(t *testing.T) {
 	if n.replicas.Quarantined() != 1 {
 		t.Error("what the successor may be compared with is gone")
 	}
-	n.disk.full.Store(true)
+	disk.free.Store(noRoom)
+	if full, _, err := n.disk.Check(); !full {
+		t.Fatalf("a check found free space (%v), want a full disk", err)
+	}
 	n.Repair.NoteRebuilt()
 	if n.replicas.Quarantined() != 0 {
 		t.Error("a full disk keeps what the successor needs the room of")

@@ -14,6 +14,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/moves"
 	"github.com/balsa-broker/balsa/cluster/replica"
+	"github.com/balsa-broker/balsa/cluster/storage"
 	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/internal/work"
@@ -29,8 +30,8 @@ type sleeper struct {
 	peers      *peerView
 	leaderView *leaderView
 	publisher  *leaderPublisher
-	disk       *diskGuard
-	store      *storage
+	disk       *storage.Disk
+	store      *storage.Store
 	replicas   *replica.Table
 	leaders    *leaders.Table
 	announce   *leaders.Announcer
@@ -59,7 +60,8 @@ type sleeper struct {
 const (
 	// maxCompareWait is how long a starting broker waits for the leader tables of brokers that do not answer.
 	maxCompareWait = 3 * time.Second
-	// parallelLoads is below batchThreshold, so that loading in the background does not sync the whole file system.
+	// parallelLoads is below the threshold of storage.OpenSync, so that loading in the background does not sync the
+	// whole file system.
 	parallelLoads = 3
 	// dueRechecks limits a replica's timer to this many retention check intervals, because the wall clock may jump.
 	dueRechecks = 12
@@ -240,7 +242,7 @@ func (s *sleeper) starting() error {
 func (s *sleeper) KindOf(
 	img *meta.Image, r *replica.Local, t *meta.Topic, found bool,
 ) (replica.RestKind, *partition.SleepPoint) {
-	votes, p := s.store.votes, &t.Partitions[r.Key.Partition]
+	votes, p := s.store.Votes(), &t.Partitions[r.Key.Partition]
 	switch {
 	case s.awaitsRestore(img, r):
 		return replica.RestRestoring, nil
@@ -249,7 +251,7 @@ func (s *sleeper) KindOf(
 		if at := partition.SavedSleepPoint(votes.Replica(r.Self.ID)); at != nil {
 			return replica.RestStored, at
 		}
-	case found || s.store.mayHaveVoted(r) || s.sleepAfter() <= 0: // rule L4
+	case found || s.store.MayHaveVoted(r) || s.sleepAfter() <= 0: // rule L4
 	case !p.InitialReplica(r.Self.ID):
 		return replica.RestJoining, nil
 	case partition.UnwrittenPoint(replica.InitialVoters(p)) != nil:
@@ -261,7 +263,7 @@ func (s *sleeper) KindOf(
 // awaitsRestore reports whether a replica must get its log from a backup before it is opened.
 func (s *sleeper) awaitsRestore(img *meta.Image, r *replica.Local) bool {
 	id := r.Self.ID
-	return img.Restore.Fills(r.Key, id) && s.store.votes.Term(id) == 0 && id >= s.store.votes.ForgottenBelow()
+	return img.Restore.Fills(r.Key, id) && s.store.Votes().Term(id) == 0 && id >= s.store.Votes().ForgottenBelow()
 }
 
 // settle brings one replica into line with what this broker knows about its partition.
@@ -329,7 +331,7 @@ func (s *sleeper) settleAsleep(
 	case !held && p != nil && p.Sleep().Changing(): // the change was abandoned
 		s.starts.request(r, startForClient)
 		return r.Stands.Load()
-	case entry.Asleep.Term == at.Term && !at.IsInSync(r.Self) && s.disk.full.Load() && s.sleepAfter() > 0:
+	case entry.Asleep.Term == at.Term && !at.IsInSync(r.Self) && s.disk.FoundFull() && s.sleepAfter() > 0:
 		return false // it could not store the records that it lacks
 	case entry.Asleep.Term != at.Term || !canFollow(r, entry): // rule L6
 		s.starts.request(r, startInBackground)

@@ -47,7 +47,7 @@ func (h *sleepHost) Confirm(at *partition.SleepPoint) <-chan error { return h.s.
 func (h *sleepHost) SendQuestions() { h.s.terms.flush() }
 
 func (h *sleepHost) Create(build func() error) error {
-	_, done := h.s.store.opens.begin()
+	_, done := h.s.store.Opens().Begin()
 	defer done()
 	err := h.staged.Discard() // remains of an earlier attempt
 	if err == nil {

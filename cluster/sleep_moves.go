@@ -26,7 +26,7 @@ func (h moverHost) CopyOpener(at *partition.SleepPoint, log *partition.LogCopy) 
 	return func(
 		r *replica.Local, t *meta.Topic, _ []partition.Replica, cfg func() config.Topic,
 	) (*partition.Partition, error) {
-		staged := h.store.opens.stage(r.Dir)
+		staged := h.store.Opens().Stage(r.Dir)
 		o, err := h.opener.openOptions(r, t, staged, staged, cfg)
 		if err != nil {
 			return nil, err

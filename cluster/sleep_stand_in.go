@@ -166,8 +166,7 @@ func (s *sleeper) refresh() {
 		if broker.Fenced || state.sick { // clients are not sent to it
 			state.offer = min(state.offer, offerReluctant)
 		}
-		_, state.full = s.disk.others.Load(id)
-		state.full = state.full || (id == s.self && s.disk.full.Load())
+		state.full = s.peers.FoundFull(id)
 		next[id] = state
 	}
 	if !maps.Equal(next, b.view()) || enabled != b.enabled {

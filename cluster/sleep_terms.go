@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/replica"
+	"github.com/balsa-broker/balsa/cluster/storage"
 	"github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/partition"
@@ -47,7 +48,7 @@ type termChecker struct {
 	local
 	metadata *Metadata
 	peers    *peerView
-	store    *storage
+	store    *storage.Store
 	replicas *replica.Table
 	starts   *starter
 
@@ -95,7 +96,7 @@ func (tc *termChecker) confirm(r *replica.Local, at *partition.SleepPoint) <-cha
 	tc.mu.Lock()
 	defer tc.mu.Unlock()
 	switch {
-	case tc.store.votes.Term(r.Self.ID) > at.Term: // it has voted for a change of the voters
+	case tc.store.Votes().Term(r.Self.ID) > at.Term: // it has voted for a change of the voters
 		c.result <- errLaterTerm
 	case r.Overruled.Load() || tc.stopped || c.open < c.needed:
 		c.result <- errNotConfirmed
@@ -231,7 +232,7 @@ func (tc *termChecker) answerFor(id, term uint64) termAnswer {
 		return termUnknown
 	}
 	// The term is read first, because the votes are deleted only after the replica has been marked as unwanted.
-	saved := tc.store.votes.Term(id)
+	saved := tc.store.Votes().Term(id)
 	state, p := tc.replicas.StateOf(r), r.Partition()
 	switch {
 	case saved > term:

@@ -45,7 +45,7 @@ func (n *Node) Status() Status {
 	s := Status{
 		Node: n.self, ClusterID: n.ClusterID(), Incarnation: n.incarnation, Controller: n.Controller(),
 		Alive:    n.peers.alive.List(),
-		Replicas: total, Opening: opening, Leaderless: n.failover.Leaderless(), DiskFull: n.disk.isFull(),
+		Replicas: total, Opening: opening, Leaderless: n.failover.Leaderless(), DiskFull: n.disk.IsFull(),
 		Failed: n.replicas.Failures(), Damaged: damaged, Rebuilt: n.Repair.Rebuilt.Load(),
 		FoundDamage: n.replicas.FoundDamaged.Load(),
 		Awake:       n.replicas.Awake(), Sleeping: n.replicas.Sleeping(),
@@ -93,6 +93,6 @@ func (n *Node) RaftStatus() RaftStatus {
 	return RaftStatus{
 		Controller: n.ctl.Raft(), Transport: n.mux.Stats(), Leaderless: n.failover.Leaderless(),
 		Elections: n.failover.Elections.Load(),
-		Terms:     n.store.votes.TermChanges(), Won: n.publisher.won.Load(), Lost: n.publisher.lost.Load(),
+		Terms:     n.store.Votes().TermChanges(), Won: n.publisher.won.Load(), Lost: n.publisher.lost.Load(),
 	}
 }

@@ -8,7 +8,6 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"time"
 
@@ -17,10 +16,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/cluster/timing"
-	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/testkit"
-	"github.com/balsa-broker/balsa/internal/vfs/crashfs"
-	"github.com/balsa-broker/balsa/segment"
 )
 
 // A damaged file of votes: the broker comes up, and each of its replicas is rebuilt under another id.
@@ -227,66 +223,6 @@ func testOldIdentityIsPutBack(t *testing.T) {
 		t.Fatalf("generation %d", g)
 	}
 	testkit.Until(t, "three vote again", func() bool { return controllerVoters(nodes[0]) == 3 })
-}
-
-// The journal is switched off for the next start, at which the disk does not yet take what it left of a log. The log opens with it
-// when it does.
-func TestRule10JournalSwitchedOff(t *testing.T) {
-	for seed := range uint64(8) {
-		fs := crashfs.New(seed)
-		start := func(bytes string) (*storage, error) {
-			cfg, err := config.NewBroker(map[string]string{"balsa.journal.bytes": bytes})
-			if err != nil {
-				t.Fatal(err)
-			}
-			o := &Options{FS: fs, DataDir: "/data", JournalFrom: 1}
-			n := &storage{opt: o, log: testbed.Logger(t, 1), syncer: segment.NewSyncer(1)}
-			n.journal, err = n.openJournal(cfg, func() bool { return false })
-			return n, err
-		}
-		open := func(n *storage, boot string) (*segment.Log, error) {
-			return segment.Open(segment.Options{FS: fs, Dir: "/data/topics/t", Sync: n.syncer, BootID: boot, Logger: n.log})
-		}
-		if err := errors.Join(fs.MkdirAll("/data/topics", 0o755), fs.SyncDir("/data"), fs.SyncDir("/")); err != nil {
-			t.Fatal(err)
-		}
-		n, err := start("65536")
-		if err != nil {
-			t.Fatal(err)
-		}
-		l, err := open(n, "boot-1")
-		if err != nil {
-			t.Fatal(err)
-		}
-		last := uint64(0)
-		for n.syncer.Stats().Journaled < 5 {
-			last++
-			if err := l.Append([]segment.NewEntry{{Index: last, Term: 1, Type: segment.Noop, Data: make([]byte, 700)}}); err != nil {
-				t.Fatal(err)
-			}
-		}
-		fs = fs.Crash()
-		fs.SetHook(func(op crashfs.Op, name string) error {
-			if op == crashfs.OpWrite && strings.HasPrefix(name, "/data/topics/") {
-				return syscall.EIO
-			}
-			return nil
-		})
-		if n, err = start("0"); err != nil {
-			t.Fatal(err)
-		}
-		if _, err := open(n, "boot-2"); err == nil {
-			t.Fatal("it opens without what the journal has")
-		}
-		fs.SetHook(nil)
-		if l, err = open(n, "boot-2"); err != nil || l.LastIndex() != last {
-			t.Fatalf("seed %d: want %d entries (%v)", seed, last, err)
-		}
-		before := n.syncer.Stats().Journaled
-		if err := l.Append([]segment.NewEntry{{Index: last + 1, Term: 1, Type: segment.Noop}}); err != nil || n.syncer.Stats().Journaled != before {
-			t.Fatalf("a journal that is switched off was used (%v)", err)
-		}
-	}
 }
 
 // The controller commits the end of a recovery but responds late. The replica continues, and no new choice is made.

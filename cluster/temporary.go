@@ -13,6 +13,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/datadir"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/replica"
+	"github.com/balsa-broker/balsa/cluster/storage"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/partition"
 )
@@ -25,7 +26,7 @@ type temporaryTable struct {
 	metadata *Metadata
 	peers    *peerView
 	clock    *clusterClock
-	disk     *diskGuard
+	disk     *storage.Disk
 
 	process uint64 // see Node.Process
 	pool    *partition.MemoryPool
@@ -146,7 +147,7 @@ func (tt *temporaryTable) open(t *meta.Topic) *temporaryTopic {
 // ownDiskFull returns an error while this broker's disk is full. A temporary queue then rejects messages, because it
 // could not move them out of memory.
 func (tt *temporaryTable) ownDiskFull() error {
-	if tt.disk.isFull() {
+	if tt.disk.IsFull() {
 		return fmt.Errorf("%w: on broker %d", partition.ErrDiskFull, tt.self)
 	}
 	return nil

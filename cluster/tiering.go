@@ -11,6 +11,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/replica"
+	"github.com/balsa-broker/balsa/cluster/storage"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/internal/work"
@@ -34,7 +35,7 @@ type Tierer struct {
 	local
 	metadata *Metadata
 	peers    *peerView
-	disk     *diskGuard
+	disk     *storage.Disk
 	replicas *replica.Table
 
 	store *remote.Client // nil if the broker has no object store
@@ -65,7 +66,7 @@ type uploadState struct {
 	err     error     // of the last attempt, unless the store was the cause
 }
 
-func newTierer(l local, metadata *Metadata, peers *peerView, replicas *replica.Table, disk *diskGuard) *Tierer {
+func newTierer(l local, metadata *Metadata, peers *peerView, replicas *replica.Table, disk *storage.Disk) *Tierer {
 	store := l.opt.Remote
 	t := &Tierer{
 		local: l, metadata: metadata, peers: peers, replicas: replicas, disk: disk,
@@ -127,7 +128,7 @@ func (t *Tierer) run(ctx context.Context) {
 		}
 		wait := t.timing.Disk
 		// The settings of a topic may have changed while this broker was down.
-		if t.replicas.Current.Load() && supportsTiering(t.metadata.Image()) && t.pass(ctx) && t.disk.isTight() {
+		if t.replicas.Current.Load() && supportsTiering(t.metadata.Image()) && t.pass(ctx) && t.disk.IsTight() {
 			wait /= tightPasses
 		}
 		timer.Reset(wait)
@@ -148,7 +149,7 @@ func (t *Tierer) warnOfMissingStore(ctx context.Context) {
 
 // pass starts the uploads that are due, and evicts segments. It reports whether it has visited a tiered replica.
 func (t *Tierer) pass(ctx context.Context) (found bool) {
-	short, anyFull := t.disk.shortage(), t.disk.full.Load() || t.disk.othersFull.Load() > 0
+	short, anyFull := t.disk.Shortage(), t.disk.FoundFull() || t.peers.OtherDiskFull()
 	replicas := t.replicas.Maintained()
 	if now := time.Now(); (short > 0 || anyFull) && now.Sub(t.searchedAt) >= maxUploadPause {
 		replicas, t.searchedAt = t.replicas.All(), now
@@ -175,7 +176,7 @@ func (t *Tierer) pass(ctx context.Context) (found bool) {
 }
 
 // urgent reports whether uploads ignore the copy lag, because this or another broker needs disk space.
-func (t *Tierer) urgent() bool { return t.disk.shortage() > 0 || t.disk.othersFull.Load() > 0 }
+func (t *Tierer) urgent() bool { return t.disk.Shortage() > 0 || t.peers.OtherDiskFull() }
 
 // closeForSpace closes a replica's active segment if this broker's disk is full, or if the replica leads and rejects
 // records because the other disks are full.
@@ -184,7 +185,7 @@ func (t *Tierer) closeForSpace(r *replica.Local) {
 	if p == nil {
 		return
 	}
-	if !t.disk.full.Load() {
+	if !t.disk.FoundFull() {
 		if _, enough := t.peers.MajorityHasSpace(r); enough || !leads {
 			return
 		}
@@ -196,12 +197,6 @@ func (t *Tierer) closeForSpace(r *replica.Local) {
 	if closed {
 		t.replicas.MaintenanceDone(r, p)
 	}
-}
-
-// shortage returns how many bytes should be freed so that the disk stays well clear of being full (safety rule 14).
-func (d *diskGuard) shortage() int64 {
-	mark := max(d.mark.Load(), 0)
-	return max(mark+mark/4+min(lowSpaceMargin, d.total.Load()/4)-d.free.Load(), 0)
 }
 
 // startUploads starts one upload each for the replicas that have waited longest. While the store fails, only one upload

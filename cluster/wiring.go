@@ -161,7 +161,7 @@ func (n *Node) registerHandlers() {
 		n.OnCall(k, func(_ context.Context, from int32, payload []byte) ([]byte, error) { return f(from, payload) })
 	}
 	handle(wire.KindPing, func(from int32, b []byte) ([]byte, error) {
-		n.disk.recordPing(from, b)
+		n.peers.others.recordPing(from, b)
 		if len(b) > 1 {
 			n.peers.health.Pinged(from, health.ParseReport(b[2:]))
 			n.sleep.recordOffer(from, min(offer(b[1]), offerUnresolved))
@@ -189,7 +189,7 @@ func (n *Node) registerHandlers() {
 	calls.Serve(n, methodLag.Handler(n.fullFollowers.answerLags))
 	calls.Serve(n, methodStopIntent.Handler(n.stopGate.answer))
 	n.Repair.Serve(n.ctx, n)
-	n.planner.Serve(n, n.disk.measure)
+	n.planner.Serve(n, n.disk.Measure)
 	n.sleepMover.Serve(n)
 	n.Credentials.Serve(n)
 	n.mux.Handle(wire.KindKafka, n.answerForwarded)

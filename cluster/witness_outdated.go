@@ -114,10 +114,10 @@ func (n *Node) demoteOutdatedDisk() error {
 	n.log.Warn("This broker gives up its votes", "reason", n.witness.objection(h))
 
 	// The original may also have had replicas of which the copy knows nothing.
-	if err := n.store.votes.SetForgottenBelow(votes.AllForgotten); err != nil {
+	if err := n.store.Votes().SetForgottenBelow(votes.AllForgotten); err != nil {
 		return err
 	}
-	if err := n.store.distrustReplicas(); err != nil {
+	if err := n.store.DistrustReplicas(); err != nil {
 		return err
 	}
 	if err := n.replaceControllerMember(h.Outdated.Generation); err != nil {

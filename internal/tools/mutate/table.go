@@ -44,7 +44,7 @@ var ofLogs = []removal{
 		"partition", "TestRule1LogsAndVotesThatAreLost",
 	},
 	{
-		1, "a votes file that was lost is not taken for a first one", "cluster",
+		1, "a votes file that was lost is not taken for a first one", "cluster/storage",
 		", Lost: inCluster, OnFailure", ", OnFailure",
 		"integration/simulation", "TestIdentityMatrix",
 	},
@@ -302,9 +302,9 @@ var ofLogs = []removal{
 		"cluster/votes", "TestFailedWrite",
 	},
 	{
-		8, "a sync of the whole file system does not stand for a file's own", "cluster",
+		8, "a sync of the whole file system does not stand for a file's own", "cluster/storage",
 		"_ = f.o.s.syncAll()", "if f.o.s.syncAll() == nil {\nreturn nil\n}",
-		"cluster", "TestRule8GatheredSyncTellsOfEachFile",
+		"cluster/storage", "TestRule8GatheredSyncTellsOfEachFile",
 	},
 	{
 		8, "the files of a new replica are synced before its folder has a name", "internal/vfs/staging",
@@ -574,14 +574,14 @@ var ofLogs = []removal{
 		"cluster/moves", "TestRule13NextStepDropsTheChoice",
 	},
 	{
-		14, "a full disk is left with hysteresis", "cluster",
+		14, "a full disk is left with hysteresis", "cluster/storage",
 		"case int64(free) >= mark+mark/4:", "case int64(free) >= mark:",
-		"cluster", "TestRule14DiskGuard",
+		"cluster/storage", "TestRule14DiskGuard",
 	},
 	{
-		14, "produce is refused below the mark", "cluster",
+		14, "produce is refused below the mark", "cluster/storage",
 		"case int64(free) < mark:\nd.full.Store(true)", "case int64(free) < mark:\nd.full.Store(false)",
-		"cluster", "TestRule14DiskGuard",
+		"cluster/storage", "TestRule14DiskGuard",
 	},
 	{
 		14, "produce is refused before Raft", "partition",

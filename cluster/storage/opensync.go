@@ -1,4 +1,4 @@
-package cluster
+package storage
 
 import (
 	"errors"
@@ -11,13 +11,13 @@ import (
 	"github.com/balsa-broker/balsa/internal/work"
 )
 
-// openSync batches the syncs of replicas that are opened at the same time. Each replica would otherwise sync several
+// OpenSync batches the syncs of replicas that are opened at the same time. Each replica would otherwise sync several
 // small files and directories, and each sync commits the file system's journal.
 //
 // A new replica is created in a staging directory. It needs only two syncs, both shared with other replicas: a sync of
 // the whole file system and a sync of the parent directory. An existing replica still syncs its own files, but after a
 // shared sync, so little remains to be written. Once a replica is open, its syncs are not batched.
-type openSync struct {
+type OpenSync struct {
 	fs  vfs.FS
 	dir string // the topics directory, which may be a file system of its own
 
@@ -32,9 +32,9 @@ type openSync struct {
 // batchThreshold is how many replicas must be opening for their syncs to be batched.
 const batchThreshold = 4
 
-// begin returns the file system to use for opening one replica. The caller must call the function end when the replica
+// Begin returns the file system to use for opening one replica. The caller must call the function end when the replica
 // is open.
-func (s *openSync) begin() (fsys vfs.FS, end func()) {
+func (s *OpenSync) Begin() (fsys vfs.FS, end func()) {
 	// Open the volume before any write, because a volume reports only the write errors that occur after it was opened.
 	s.once.Do(func() { s.whole = vfs.OpenVolume(s.fs, s.dir) })
 	s.opening.Add(1)
@@ -46,8 +46,8 @@ func (s *openSync) begin() (fsys vfs.FS, end func()) {
 	}
 }
 
-// stage returns the staging directory of a new replica. It must be written between begin and end.
-func (s *openSync) stage(dir string) *staging.Dir {
+// Stage returns the staging directory of a new replica. It must be written between begin and end.
+func (s *OpenSync) Stage(dir string) *staging.Dir {
 	return staging.New(s.fs, dir, staging.Options{
 		SyncAll: func() (bool, error) {
 			if err := s.syncAll(); err != nil {
@@ -55,12 +55,12 @@ func (s *openSync) stage(dir string) *staging.Dir {
 			}
 			return s.whole.ReportsErrors(), nil
 		},
-		SyncParent: s.syncNames,
+		SyncParent: s.SyncNames,
 	})
 }
 
-// syncNames makes the entries of the topics directory durable.
-func (s *openSync) syncNames() error {
+// SyncNames makes the entries of the topics directory durable.
+func (s *OpenSync) SyncNames() error {
 	syncDir := func() error { return s.fs.SyncDir(s.dir) }
 	if !s.many() {
 		return syncDir()
@@ -69,13 +69,13 @@ func (s *openSync) syncNames() error {
 }
 
 // many reports whether enough replicas are opening to batch their syncs.
-func (s *openSync) many() bool { return s.opening.Load() >= batchThreshold }
+func (s *OpenSync) many() bool { return s.opening.Load() >= batchThreshold }
 
 var errNotBatched = errors.New("cluster: no sync of the whole file system")
 
 // syncAll waits for a sync of the whole file system that starts after this call. It returns errNotBatched if batching
 // does not apply.
-func (s *openSync) syncAll() error {
+func (s *OpenSync) syncAll() error {
 	if s.whole == nil || !s.many() {
 		return errNotBatched
 	}
@@ -84,7 +84,7 @@ func (s *openSync) syncAll() error {
 
 type openFS struct {
 	vfs.FS
-	s      *openSync
+	s      *OpenSync
 	gather atomic.Bool
 }
 

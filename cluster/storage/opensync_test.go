@@ -1,4 +1,4 @@
-package cluster
+package storage
 
 import (
 	"errors"
@@ -17,11 +17,11 @@ func (lossy) Sync() error { return errLost }
 // While many replicas open, the sync of the whole file system can succeed although one file could not be written. That
 // file does not count as synced.
 func TestRule8GatheredSyncTellsOfEachFile(t *testing.T) {
-	s := &openSync{fs: vfs.OS(), dir: t.TempDir()}
+	s := &OpenSync{fs: vfs.OS(), dir: t.TempDir()}
 	var fsys vfs.FS
 	for range batchThreshold {
 		var end func()
-		fsys, end = s.begin()
+		fsys, end = s.Begin()
 		defer end()
 	}
 	if err := (&openFile{lossy{}, fsys.(*openFS)}).Sync(); !errors.Is(err, errLost) {
