@@ -12,6 +12,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/controller"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/moves"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/retry"
@@ -21,7 +22,7 @@ import (
 // states of brokers. It works on every broker.
 type Admin struct {
 	local
-	metadata   *Metadata
+	metadata   *metaclient.Client
 	peers      *peerView
 	lease      *Lease
 	leaderView *leaderView

@@ -10,6 +10,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/controller"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/metaclient"
 )
 
 // This file has the operator's commands for a broker: drain, undrain, decommission and cancel (docs/design/operate.md).
@@ -90,7 +91,7 @@ func (ad *Admin) Decommission(ctx context.Context, node int32, cancel bool) erro
 		}
 	}
 	_, err = ad.operate(ctx, meta.DecommissionBroker{ID: node, Cancel: cancel})
-	if !cancel && errors.Is(err, meta.ErrUnknownBroker) && wasRetired(ad.metadata.Image(), node) {
+	if !cancel && errors.Is(err, meta.ErrUnknownBroker) && metaclient.WasRetired(ad.metadata.Image(), node) {
 		// The request was repeated. It was still proposed, because only the controller knows that the ID has not been
 		// reused.
 		return nil
@@ -112,7 +113,7 @@ func (ad *Admin) BrokerState(node int32) (*api.BrokerState, error) {
 func (ad *Admin) stateIn(img *meta.Image, node int32) (*api.BrokerState, error) {
 	b := img.Brokers[node]
 	if b == nil {
-		if wasRetired(img, node) {
+		if metaclient.WasRetired(img, node) {
 			return ad.retiredState(img, node), nil
 		}
 		message := fmt.Sprintf("broker %d is not registered", node)
@@ -172,11 +173,6 @@ func (ad *Admin) retiredState(img *meta.Image, node int32) *api.BrokerState {
 		s.Waiting = len(s.Waits)
 	}
 	return s
-}
-
-// wasRetired reports whether a broker with this id was decommissioned.
-func wasRetired(img *meta.Image, node int32) bool {
-	return slices.ContainsFunc(img.Retired, func(d meta.Retired) bool { return d.Node == node })
 }
 
 // canHandOver reports whether another live, undrained broker has an in-sync replica of the partition.

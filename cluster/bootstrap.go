@@ -13,6 +13,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/controller"
 	"github.com/balsa-broker/balsa/cluster/gossip"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/internal/fanout"
 	"github.com/balsa-broker/balsa/internal/hostaddr"
@@ -46,7 +47,7 @@ type bootstrapView struct {
 // bootstrapper forms a new cluster, and finalizes its first feature levels.
 type bootstrapper struct {
 	local
-	metadata *Metadata
+	metadata *metaclient.Client
 	peers    *peerView
 	ctl      *controller.Controller
 	witness  *witness

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/cluster/storage"
 	"github.com/balsa-broker/balsa/cluster/wire"
@@ -20,7 +21,7 @@ import (
 // ratio, and limits both the number of concurrent compactions and their total I/O rate.
 type cleaner struct {
 	local
-	metadata *Metadata
+	metadata *metaclient.Client
 	peers    *peerView
 	disk     *storage.Disk
 	replicas *replica.Table

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/internal/retry"
 )
@@ -22,7 +23,7 @@ import (
 // (rule Q16).
 type clusterClock struct {
 	local
-	metadata *Metadata
+	metadata *metaclient.Client
 	peers    *peerView
 
 	origin       time.Time                  // reference point on the monotonic clock

@@ -8,6 +8,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/controller"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/moves"
 	"github.com/balsa-broker/balsa/cluster/timing"
 	"github.com/balsa-broker/balsa/internal/retry"
@@ -16,7 +17,7 @@ import (
 // controllerDuties does the periodic work of the controller, and replaces a controller that has failed.
 type controllerDuties struct {
 	local
-	metadata     *Metadata
+	metadata     *metaclient.Client
 	peers        *peerView
 	bootstrapper *bootstrapper
 	ctl          *controller.Controller
@@ -56,7 +57,7 @@ func (cd *controllerDuties) replaceController(gone int32) {
 		return
 	}
 	img := cd.metadata.Image()
-	voters, majority := cd.metadata.controllerVoters(cd.peers.replicates)
+	voters, majority := cd.metadata.ControllerVoters(cd.peers.replicates)
 	first := max(0, slices.IndexFunc(voters, func(id int32) bool { return !img.Draining(id) }))
 	if !majority || voters[first] != cd.self {
 		return

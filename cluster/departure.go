@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync/atomic"
 
+	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/moves"
 	"github.com/balsa-broker/balsa/internal/retry"
 )
@@ -12,7 +13,7 @@ import (
 // be stored, and then retires the broker. The controller waits for that for moves.DepartureTime.
 type departure struct {
 	local
-	metadata *Metadata
+	metadata *metaclient.Client
 	planner  *moves.Planner
 
 	begun atomic.Bool // the broker is about to be removed, or has been removed
@@ -38,7 +39,7 @@ func (d *departure) run(ctx context.Context) {
 
 func (d *departure) step(ctx context.Context) {
 	// Until the broker has registered, its metadata may be old.
-	if !d.metadata.registered.Load() {
+	if !d.metadata.Registered() {
 		return
 	}
 

@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/storage"
 	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/internal/vfs/crashfs"
@@ -53,8 +54,7 @@ func TestLeadersAreForgottenLater(t *testing.T) {
 func TestCompactionLeavesTheLastRoom(t *testing.T) {
 	cfg := testbed.Config(t, nil)
 	fs := crashfs.New(1)
-	n := &cleaner{disk: storage.NewDisk(fs, "/", func(int64) int64 { return 1 << 30 }), metadata: &Metadata{}}
-	n.metadata.config.Store(cfg)
+	n := &cleaner{disk: storage.NewDisk(fs, "/", func(int64) int64 { return 1 << 30 }), metadata: metaclient.New(metaclient.Options{Config: cfg})}
 	pace := n.pacer(t.Context())
 	for _, c := range []struct {
 		free int64

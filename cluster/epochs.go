@@ -10,6 +10,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/controller"
 	"github.com/balsa-broker/balsa/cluster/leaders"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/cluster/transport"
 	"github.com/balsa-broker/balsa/internal/work"
@@ -94,7 +95,7 @@ func (lv *leaderView) lastEpoch(img *meta.Image, id meta.TopicID) (epoch int32) 
 // appointer proposes the appointments that this broker's clients wait for. One command is in flight at a time.
 type appointer struct {
 	local
-	metadata *Metadata
+	metadata *metaclient.Client
 	ctl      *controller.Controller
 	leaders  *leaders.Table
 
@@ -173,7 +174,7 @@ func (a *appointer) propose(ctx context.Context, cmd meta.Appoint) {
 type campaigner struct {
 	*transport.Mux
 	self     int32
-	metadata *Metadata
+	metadata *metaclient.Client
 	replicas *replica.Table
 }
 

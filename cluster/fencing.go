@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/timing"
 )
 
@@ -13,7 +14,7 @@ import (
 // absent broker, by which the controller gives up its temporary queues and its replicas. A new controller waits anew.
 type fencer struct {
 	local
-	metadata *Metadata
+	metadata *metaclient.Client
 	peers    *peerView
 
 	// absentSince maps the ID of each broker that is down, sick or fenced to a time. Only controllerLoop changes it.
@@ -81,6 +82,6 @@ func (f *fencer) observe(b *meta.Broker) {
 // mayJudge reports whether this broker and a majority of the controller's voters work. Otherwise the fault is probably
 // here: a controller that accepts no connections can still commit, and would fence all other brokers.
 func (f *fencer) mayJudge() bool {
-	_, majority := f.metadata.controllerVoters(func(id int32) bool { return f.peers.Broker(id).Works() })
+	_, majority := f.metadata.ControllerVoters(func(id int32) bool { return f.peers.Broker(id).Works() })
 	return majority && f.peers.Broker(f.self).Works()
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/internal/retry"
 )
@@ -22,18 +23,18 @@ func (n *Node) imageLoop(ctx context.Context) {
 	for {
 		changed := n.ctl.Changed()
 		// Read the flag before the image. If the flag is set, the image then includes this broker's registration.
-		current := n.Metadata.registered.Load()
+		current := n.Metadata.Registered()
 		img := n.Image()
 		if img != seen && n.registrar.adopt(img) {
 			old := seen
 			if old == nil {
 				old = meta.NewImage()
 			}
-			n.Metadata.followSettings()
+			n.Metadata.FollowSettings()
 			// Policies set the retention of streams, and the feature level decides whether they apply.
 			policies := old.Policies != img.Policies || old.Features.Epoch != img.Features.Epoch
 			n.replicas.ConfigsChanged(old, img,
-				policies || n.Metadata.settingsDiffer(old, img) || exclusionsDiffer(old, img))
+				policies || n.Metadata.SettingsDiffer(old, img) || metaclient.ExclusionsDiffer(old, img))
 			n.balancer.NoteUndrained(old, img)
 			if lacksTopics(old, img) {
 				deleted.add(time.Now())

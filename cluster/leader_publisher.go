@@ -8,6 +8,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/failover"
 	"github.com/balsa-broker/balsa/cluster/leaders"
+	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/moves"
 	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/partition"
@@ -16,7 +17,7 @@ import (
 // leaderPublisher announces the leaders on this broker and their in-sync sets to the cluster.
 type leaderPublisher struct {
 	local
-	metadata   *Metadata
+	metadata   *metaclient.Client
 	peers      *peerView
 	sleep      *sleeper
 	replicas   *replica.Table

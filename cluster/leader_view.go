@@ -10,6 +10,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/leaders"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/internal/retry"
@@ -19,7 +20,7 @@ import (
 // leaderView names the leader of any partition: an elected leader, the stand-in of a sleeping partition, or the broker
 // of a temporary queue. It is safe for concurrent use.
 type leaderView struct {
-	metadata  *Metadata
+	metadata  *metaclient.Client
 	peers     *peerView
 	temporary *temporaryTable
 	sleep     *sleeper

@@ -11,6 +11,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/controller"
 	"github.com/balsa-broker/balsa/cluster/health"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/internal/retry"
 )
@@ -24,7 +25,7 @@ var ErrIsolated = errors.New("this broker cannot verify that its metadata is cur
 // docs/design/lease.md explains why.
 type Lease struct {
 	local
-	metadata *Metadata
+	metadata *metaclient.Client
 	peers    *peerView
 	ctl      *controller.Controller
 
@@ -109,7 +110,7 @@ func usesLeases(img *meta.Image) bool {
 // Leased reports whether this broker holds the metadata lease. If it does, an image that is read afterwards includes every change that was
 // complete before the call. It takes no lock.
 func (l *Lease) Leased() bool {
-	return l.valid() || (l.metadata.registered.Load() && !usesLeases(l.metadata.Image()))
+	return l.valid() || (l.metadata.Registered() && !usesLeases(l.metadata.Image()))
 }
 
 // AwaitLease waits until Leased is true. Once the broker has been without a lease for a few seconds, AwaitLease returns
@@ -123,7 +124,7 @@ func (l *Lease) AwaitLease(ctx context.Context) error {
 		switch {
 		case l.Leased():
 			return nil
-		case isolated, !l.metadata.registered.Load():
+		case isolated, !l.metadata.Registered():
 			return ErrIsolated
 		}
 		select {
@@ -142,7 +143,7 @@ func (l *Lease) leaseLoop(ctx context.Context) {
 	var without time.Duration
 	for {
 		step := l.timing.LeaseRenewal
-		switch registered := l.metadata.registered.Load(); {
+		switch registered := l.metadata.Registered(); {
 		case l.Leased():
 			without = 0
 		case without < l.timing.Isolation:
@@ -151,12 +152,12 @@ func (l *Lease) leaseLoop(ctx context.Context) {
 				without += step
 			}
 		case l.isolate():
-			if !l.metadata.decommissioned() {
+			if !l.metadata.Decommissioned() {
 				l.log.Error("This broker is isolated: it closes its AMQP connections and is not ready",
 					"err", ErrIsolated)
 			}
 		}
-		if l.metadata.registered.Load() && usesLeases(l.metadata.Image()) {
+		if l.metadata.Registered() && usesLeases(l.metadata.Image()) {
 			// Each attempt has its own goroutine, so that a dead connection does not delay the next attempt.
 			l.tasks.Go(func() { l.renewLease(ctx) })
 			l.followCompletion(ctx)
@@ -173,7 +174,7 @@ func (l *Lease) renewLease(ctx context.Context) {
 	until := l.endAfter(l.timing.MetadataLease)
 	ctx, cancel := context.WithDeadline(ctx, until.monotonic)
 	defer cancel()
-	img, voters := l.metadata.Image(), l.metadata.newQuorum()
+	img, voters := l.metadata.Image(), l.newQuorum()
 	answers, pending := make(chan versionAnswer, len(img.Brokers)), 0
 	for id := range img.Brokers {
 		if id == l.self {
@@ -208,7 +209,7 @@ func (l *Lease) renewLease(ctx context.Context) {
 	}
 	// A fenced or removed broker must not extend its lease, because metadata changes do not wait for such a broker.
 	if b := l.metadata.Image().Brokers[l.self]; b != nil && !b.Fenced && b.Incarnation == l.incarnation {
-		l.metadata.followSettings()
+		l.metadata.FollowSettings()
 		l.extend(until)
 	}
 }

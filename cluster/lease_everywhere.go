@@ -26,7 +26,7 @@ func (l *Lease) changeEverywhere(ctx context.Context, cmds ...meta.Command) erro
 func (l *Lease) OnChange(f func(context.Context)) { l.onChange.Store(&f) }
 
 func (l *Lease) applyChange(ctx context.Context) {
-	l.metadata.followSettings()
+	l.metadata.FollowSettings()
 	if f := l.onChange.Load(); f != nil {
 		ctx, cancel := context.WithTimeout(ctx, l.timing.MetadataLease/2)
 		defer cancel()
@@ -115,7 +115,7 @@ func (l *Lease) awaitsRemoved(img *meta.Image, node int32) bool {
 func (l *Lease) awaitLeaseExpiry(ctx context.Context, img *meta.Image) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	waiting, voters := l.holders.candidates(img), l.metadata.newQuorum()
+	waiting, voters := l.holders.candidates(img), l.newQuorum()
 	delete(waiting, l.self)
 	answers := make(chan versionAnswer, len(waiting))
 	for id := range waiting {

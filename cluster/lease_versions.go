@@ -57,7 +57,7 @@ func (l *Lease) answerVersion(ctx context.Context, payload []byte) ([]byte, erro
 		l.applyChange(ctx)
 	}
 	// Read the voters before the image. If voters are listed, the image then includes this broker's registration.
-	voters := l.metadata.newQuorum().names
+	voters := l.newQuorum().names
 	return append(binary.AppendUvarint(nil, l.metadata.Image().Version), voters...), nil
 }
 
@@ -70,18 +70,18 @@ type quorum struct {
 }
 
 // newQuorum begins a count with this broker's own vote.
-func (md *Metadata) newQuorum() *quorum {
+func (l *Lease) newQuorum() *quorum {
 	q := &quorum{}
-	if !md.registered.Load() {
+	if !l.metadata.Registered() {
 		return q
 	}
-	for _, m := range md.ctl.Members() {
+	for _, m := range l.ctl.Members() {
 		if m.Voter {
 			q.names += string(m.ServerID()) + " "
 			q.voters = append(q.voters, m.Node)
 		}
 	}
-	q.add(versionAnswer{node: md.self, voters: q.names})
+	q.add(versionAnswer{node: l.self, voters: q.names})
 	return q
 }
 

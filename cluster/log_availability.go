@@ -6,6 +6,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/leaders"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/internal/retry"
 )
@@ -17,7 +18,7 @@ const scanPause = 50 * time.Microsecond
 // sends no request, so it also works without a controller or a majority. It belongs to the goroutine of run.
 type availabilityLog struct {
 	local
-	metadata   *Metadata
+	metadata   *metaclient.Client
 	peers      *peerView
 	leaderView *leaderView
 	sleep      *sleeper
@@ -62,7 +63,7 @@ func (a *availabilityLog) checkController() {
 		a.log.Info("The cluster has a controller", "controller", id)
 	case lasted(a.controllerSeen, a.timing.Isolation):
 		a.controller = id
-		up, majority := a.metadata.controllerVoters(a.peers.Alive)
+		up, majority := a.metadata.ControllerVoters(a.peers.Alive)
 		a.log.Warn("The cluster has no controller", "voters_up", up, "majority", majority)
 	}
 }

@@ -119,7 +119,7 @@ func (c *clusterClock) updateMedian(peers map[int32]clockRange) {
 			clocks = append(clocks, r)
 		}
 	}
-	if c.metadata.registered.Load() && voters > 0 && len(clocks) > voters/2 {
+	if c.metadata.Registered() && voters > 0 && len(clocks) > voters/2 {
 		c.update(clocks, max(len(img.Brokers), voters, len(clocks)), c.metadata.Config().ClockMaxOffset())
 	}
 }

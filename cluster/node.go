@@ -20,6 +20,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/gossip"
 	"github.com/balsa-broker/balsa/cluster/leaders"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/moves"
 	"github.com/balsa-broker/balsa/cluster/repair"
 	"github.com/balsa-broker/balsa/cluster/replica"
@@ -37,7 +38,7 @@ import (
 type Node struct {
 	local
 
-	Metadata *Metadata
+	Metadata *metaclient.Client
 	Admin    *Admin
 	Lease    *Lease
 	Surveys  *Surveyor

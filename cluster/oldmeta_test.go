@@ -11,6 +11,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/controller"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/timing"
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
@@ -58,10 +59,10 @@ func testOldMetadataTellsNoBrokerState(t *testing.T, state sleepState) {
 	if b := one.Image().Brokers[3]; b == nil || b.Leaving {
 		t.Fatalf("the metadata is not from before the decommission: %+v", b)
 	}
-	if s, err := one.Admin.BrokerState(3); !errors.Is(err, errOldMetadata) {
+	if s, err := one.Admin.BrokerState(3); !errors.Is(err, metaclient.ErrOldMetadata) {
 		t.Fatalf("%+v %v", s, err)
 	}
-	if err := one.Admin.Decommission(ctxFor(t), 3, false); !errors.Is(err, errOldMetadata) {
+	if err := one.Admin.Decommission(ctxFor(t), 3, false); !errors.Is(err, metaclient.ErrOldMetadata) {
 		t.Error(err)
 	}
 }
@@ -75,7 +76,8 @@ func TestChangeBeforeTheRegistrationIsNotRefused(t *testing.T) {
 
 	// This client of the metadata never completes a registration.
 	starting := *one.Admin
-	starting.metadata = &Metadata{local: one.Metadata.local, ctl: one.ctl}
+	starting.metadata = metaclient.New(metaclient.Options{Self: one.self, Logger: one.log, Config: one.Config()})
+	starting.metadata.Start(one.ctl)
 	for _, step := range []struct {
 		do   api.BrokerAction
 		want string
@@ -84,7 +86,7 @@ func TestChangeBeforeTheRegistrationIsNotRefused(t *testing.T) {
 			t.Fatalf("the action returned %+v and %v, want the state %s", s, err, step.want)
 		}
 	}
-	if s, err := starting.ActOnBroker(ctxFor(t), 2, api.Inspect); !errors.Is(err, errOldMetadata) {
+	if s, err := starting.ActOnBroker(ctxFor(t), 2, api.Inspect); !errors.Is(err, metaclient.ErrOldMetadata) {
 		t.Errorf("an inspection returned %+v and %v, want a refusal", s, err)
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/failover"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/moves"
 	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/cluster/storage"
@@ -28,7 +29,7 @@ var _ partition.Elections = (*transport.Endpoint)(nil)
 // opener implements Host. It connects each partition that it opens to the other parts of the broker.
 type opener struct {
 	local
-	metadata  *Metadata
+	metadata  *metaclient.Client
 	peers     *peerView
 	publisher *leaderPublisher
 	clock     *clusterClock

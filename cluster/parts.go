@@ -9,6 +9,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/failover"
 	"github.com/balsa-broker/balsa/cluster/gossip"
 	"github.com/balsa-broker/balsa/cluster/health"
+	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/moves"
 	"github.com/balsa-broker/balsa/cluster/repair"
 	"github.com/balsa-broker/balsa/cluster/replica"
@@ -31,11 +32,10 @@ type local struct {
 
 // assembleBase creates the parts that must exist before the transport and the controller group start.
 func (n *Node) assembleBase() {
-	n.Metadata = &Metadata{local: n.local}
-	n.Metadata.config.Store(n.opt.Config)
-	if id := n.identity.ClusterID; id != "" {
-		n.Metadata.cluster.Store(&id)
-	}
+	n.Metadata = metaclient.New(metaclient.Options{
+		Self: n.self, ClusterID: n.identity.ClusterID, Version: n.opt.Version, Logger: n.log,
+		Config: n.opt.Config, SecurityEpoch: n.opt.SecurityEpoch, OnClosure: n.opt.OnClosure,
+	})
 	minFree := func(total int64) int64 { return n.Config().DiskMinFree(total) }
 	n.disk = storage.NewDisk(n.opt.FS, n.opt.DataDir, minFree)
 	n.peers = &peerView{
@@ -64,7 +64,8 @@ func (n *Node) assembleBase() {
 // assembleCluster creates the parts that deal with the cluster as a whole.
 func (n *Node) assembleCluster() {
 	l, md, peers := n.local, n.Metadata, n.peers
-	md.ctl, peers.ctl, peers.mux = n.ctl, n.ctl, n.mux
+	md.Start(n.ctl)
+	peers.ctl, peers.mux = n.ctl, n.mux
 	n.Credentials.Env = trust.Env{
 		Self: n.self, Incarnation: n.incarnation, Metadata: md, Peers: peers,
 		Review: n.mux.Review, Announce: peers.announceSecurity, Opens: n.opt.Opens,

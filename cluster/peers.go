@@ -12,6 +12,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/gossip"
 	"github.com/balsa-broker/balsa/cluster/health"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/storage"
 	"github.com/balsa-broker/balsa/cluster/transport"
 	"github.com/balsa-broker/balsa/cluster/trust"
@@ -22,7 +23,7 @@ import (
 // (docs/design/liveness.md). It is safe for concurrent use.
 type peerView struct {
 	local
-	metadata *Metadata
+	metadata *metaclient.Client
 	ctl      *controller.Controller
 	mux      *transport.Mux
 	disk     *storage.Disk

@@ -228,7 +228,7 @@ func (n *Node) ElectPreferred(ctx context.Context, t *meta.Topic, part int32) er
 	return n.balancer.ElectPreferred(ctx, t, part)
 }
 
-// The following methods are documented on Metadata.
+// The following methods are documented on metaclient.Client.
 
 func (n *Node) Image() *meta.Image       { return n.Metadata.Image() }
 func (n *Node) Changed() <-chan struct{} { return n.Metadata.Changed() }

@@ -60,7 +60,7 @@ func (n *Node) Joined() error {
 		return n.whyNoController(refused)
 	}
 	b := n.Image().Brokers[n.self]
-	if b == nil || b.Incarnation != n.incarnation || b.Fenced || !n.Metadata.registered.Load() {
+	if b == nil || b.Incarnation != n.incarnation || b.Fenced || !n.Metadata.Registered() {
 		if refused != nil {
 			return fmt.Errorf("not registered: %w", refused)
 		}
@@ -107,7 +107,7 @@ func (n *Node) whyNoController(refused error) error {
 	lost := n.peers.majorityLost()
 	isolated, _ := n.Lease.Isolated()
 	switch {
-	case lost == nil && n.Metadata.registered.Load() && !isolated:
+	case lost == nil && n.Metadata.Registered() && !isolated:
 		return ErrControllerElection
 	case lost != nil && len(voting.EmptyDisks) > 0:
 		return lost

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/moves"
 	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/cluster/timing"
@@ -68,7 +69,7 @@ func testMovesAreDrivenByEvents(t *testing.T, state sleepState) {
 
 // laggingView is a broker whose metadata stays old until it waits for a command of its own.
 type laggingView struct {
-	*Metadata
+	*metaclient.Client
 	old *meta.Image
 }
 
@@ -76,7 +77,7 @@ func (v *laggingView) CurrentImage() (*meta.Image, error) { return cmp.Or(v.old,
 
 func (v *laggingView) Change(ctx context.Context, cmds ...meta.Command) []error {
 	v.old = nil
-	return v.Metadata.Change(ctx, cmds...)
+	return v.Client.Change(ctx, cmds...)
 }
 
 func TestNewLeaderDoesNotUndoAMove(t *testing.T) { testbed.Simulate(t, testNewLeaderDoesNotUndoAMove) }
@@ -86,7 +87,7 @@ func testNewLeaderDoesNotUndoAMove(t *testing.T) {
 	topic := placed(t, nodes[0], "t", 1, 2, 3)
 	produce(t, nodes, topic, 0, 3)
 	reassign(t, nodes[0], Reassignment{Topic: "t", Nodes: []int32{1, 3, 2}}, false)
-	view := &laggingView{Metadata: nodes[1].Metadata, old: nodes[0].Image()}
+	view := &laggingView{Client: nodes[1].Metadata, old: nodes[0].Image()}
 	reassign(t, nodes[0], Reassignment{Topic: "t", Nodes: []int32{2}}, true)
 	reassigned(t, nodes, topic, 0, 2)
 

@@ -11,6 +11,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/controller"
 	"github.com/balsa-broker/balsa/cluster/datadir"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/internal/retry"
 )
@@ -18,7 +19,7 @@ import (
 // registrar makes this broker a member of its cluster: it stores the cluster ID, and registers with the controller.
 type registrar struct {
 	local
-	metadata     *Metadata
+	metadata     *metaclient.Client
 	peers        *peerView
 	ctl          *controller.Controller
 	replicas     *replica.Table
@@ -54,7 +55,7 @@ func (rg *registrar) registerLoop(ctx context.Context) {
 	asked := false // true once the controller has required this broker's feature ranges
 	for {
 		img := rg.metadata.Image()
-		if b := img.Brokers[rg.self]; b == nil || !rg.registeredAs(b, img) || !rg.metadata.registered.Load() {
+		if b := img.Brokers[rg.self]; b == nil || !rg.registeredAs(b, img) || !rg.metadata.Registered() {
 			cmd := meta.RegisterBroker{Broker: rg.registration}
 			if asked || img.Features.Epoch > 0 {
 				cmd.Broker.Features = rg.opt.Features
@@ -62,7 +63,7 @@ func (rg *registrar) registerLoop(ctx context.Context) {
 			err := rg.metadata.Propose(ctx, limit, cmd)
 			switch {
 			case err == nil:
-				rg.metadata.registered.Store(true)
+				rg.metadata.MarkRegistered()
 				rg.replicas.ReconcileSoon() // new replicas may be created now
 				pause.Reset()
 				limit, last = registerLimit, ""
@@ -85,7 +86,7 @@ func (rg *registrar) registerLoop(ctx context.Context) {
 			}
 			rg.setRefused(nil)
 		} else {
-			rg.metadata.registered.Store(true)
+			rg.metadata.MarkRegistered()
 			rg.setRefused(nil)
 		}
 		changed := rg.ctl.Changed()
@@ -115,7 +116,7 @@ func (rg *registrar) registeredAs(a *meta.Broker, img *meta.Image) bool {
 func (rg *registrar) logRefusal(err error) {
 	stale := errors.Is(err, meta.ErrStaleBroker)
 	switch {
-	case stale && rg.metadata.registered.Load() && rg.metadata.decommissioned():
+	case stale && rg.metadata.Registered() && rg.metadata.Decommissioned():
 		rg.log.Info("This broker was decommissioned and can be stopped")
 	case stale, errors.Is(err, meta.ErrDuplicateBroker), errors.Is(err, meta.ErrUnsupported):
 		rg.log.Error("Registering this broker", "err", err)
@@ -148,7 +149,7 @@ func (rg *registrar) adopt(img *meta.Image) bool {
 		rg.log.Error("Storing the cluster ID", "err", err)
 		return false
 	}
-	rg.metadata.cluster.Store(&next.ClusterID)
+	rg.metadata.SetClusterID(next.ClusterID)
 	if err := rg.peers.gossip.JoinedCluster(img.ClusterID); err != nil {
 		rg.log.Warn("Announcing the cluster ID", "err", err)
 	}

@@ -6,14 +6,14 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/datadir"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/testbed"
 )
 
 // Rule 3: metadata of another cluster is not followed, and the disk keeps its cluster's ID.
 func TestRule3MetadataOfAnotherCluster(t *testing.T) {
-	n := &registrar{local: local{log: testbed.Logger(t, 1), opt: &Options{}}, metadata: &Metadata{}}
-	ours := "ours"
-	n.metadata.cluster.Store(&ours)
+	const ours = "ours"
+	n := &registrar{local: local{log: testbed.Logger(t, 1), opt: &Options{}}, metadata: metaclient.New(metaclient.Options{ClusterID: ours})}
 	img := meta.NewImage()
 	img.ClusterID = "theirs"
 	if n.adopt(img) || !errors.Is(n.imageErr, datadir.ErrWrongCluster) || n.metadata.ClusterID() != ours {

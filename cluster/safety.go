@@ -8,6 +8,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/controller"
 	"github.com/balsa-broker/balsa/cluster/leaders"
+	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/internal/work"
 )
@@ -36,7 +37,7 @@ const (
 // Surveyor runs one survey at a time, for all callers that were waiting when it began.
 type Surveyor struct {
 	local
-	metadata   *Metadata
+	metadata   *metaclient.Client
 	peers      *peerView
 	lease      *Lease
 	leaderView *leaderView

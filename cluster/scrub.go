@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/partition"
@@ -16,7 +17,7 @@ import (
 // Repairer handles any damage that it finds.
 type scrubber struct {
 	local
-	metadata *Metadata
+	metadata *metaclient.Client
 	replicas *replica.Table
 
 	bytes  atomic.Uint64

@@ -12,6 +12,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/failover"
 	"github.com/balsa-broker/balsa/cluster/leaders"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/moves"
 	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/cluster/storage"
@@ -26,7 +27,7 @@ import (
 // one of these inputs queues the replicas concerned, so sleeping replicas cost nothing while nothing changes.
 type sleeper struct {
 	local
-	metadata   *Metadata
+	metadata   *metaclient.Client
 	peers      *peerView
 	leaderView *leaderView
 	publisher  *leaderPublisher

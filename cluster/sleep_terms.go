@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/cluster/storage"
 	"github.com/balsa-broker/balsa/cluster/wire"
@@ -46,7 +47,7 @@ var (
 // request carries all checks that have arrived meanwhile.
 type termChecker struct {
 	local
-	metadata *Metadata
+	metadata *metaclient.Client
 	peers    *peerView
 	store    *storage.Store
 	replicas *replica.Table

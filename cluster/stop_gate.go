@@ -12,6 +12,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/calls"
+	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/transport"
 	"github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/internal/retry"
@@ -43,7 +44,7 @@ const (
 // same time pass it one after another.
 type stopGate struct {
 	local
-	metadata *Metadata
+	metadata *metaclient.Client
 	peers    *peerView
 	lease    *Lease
 	surveys  *Surveyor
@@ -106,7 +107,7 @@ func (g *stopGate) await(ctx context.Context) {
 // never get a survey, for example because of a wrong setting that its restart is meant to correct.
 func (g *stopGate) isMember() bool {
 	b := g.metadata.Image().Brokers[g.self]
-	return g.metadata.registered.Load() && b != nil && b.Incarnation == g.incarnation
+	return g.metadata.Registered() && b != nil && b.Incarnation == g.incarnation
 }
 
 // askOthers returns the intents of the other registered brokers that are alive.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/controller"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/internal/fanout"
@@ -53,7 +54,7 @@ func (sv *Surveyor) surveyCluster(ctx context.Context) (*verdict, error) {
 		return nil, ErrIsolated
 	}
 	if !sv.sleep.compared.Load() {
-		return nil, errOldMetadata
+		return nil, metaclient.ErrOldMetadata
 	}
 	working := map[int32]bool{}
 	for id := range sv.metadata.Image().Brokers {

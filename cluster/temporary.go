@@ -12,6 +12,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/datadir"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/cluster/storage"
 	"github.com/balsa-broker/balsa/config"
@@ -23,7 +24,7 @@ import (
 // moved.
 type temporaryTable struct {
 	local
-	metadata *Metadata
+	metadata *metaclient.Client
 	peers    *peerView
 	clock    *clusterClock
 	disk     *storage.Disk
@@ -188,7 +189,7 @@ func (tt *temporaryTable) temporaryLoop(ctx context.Context) {
 	var settings *config.Broker
 	for {
 		changed := tt.metadata.Changed()
-		tt.metadata.followSettings()
+		tt.metadata.FollowSettings()
 		current := tt.metadata.Config()
 		seen, settings = tt.follow(seen, current != settings), current
 		select {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/cluster/storage"
 	"github.com/balsa-broker/balsa/config"
@@ -33,7 +34,7 @@ const (
 // from all local replicas (docs/design/tiered.md). It visits sleeping replicas only when they have work that is due.
 type Tierer struct {
 	local
-	metadata *Metadata
+	metadata *metaclient.Client
 	peers    *peerView
 	disk     *storage.Disk
 	replicas *replica.Table
@@ -66,7 +67,7 @@ type uploadState struct {
 	err     error     // of the last attempt, unless the store was the cause
 }
 
-func newTierer(l local, metadata *Metadata, peers *peerView, replicas *replica.Table, disk *storage.Disk) *Tierer {
+func newTierer(l local, metadata *metaclient.Client, peers *peerView, replicas *replica.Table, disk *storage.Disk) *Tierer {
 	store := l.opt.Remote
 	t := &Tierer{
 		local: l, metadata: metadata, peers: peers, replicas: replicas, disk: disk,

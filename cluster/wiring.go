@@ -10,6 +10,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/failover"
 	"github.com/balsa-broker/balsa/cluster/health"
 	"github.com/balsa-broker/balsa/cluster/leaders"
+	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/cluster/transport"
 	"github.com/balsa-broker/balsa/cluster/wire"
@@ -20,7 +21,7 @@ import (
 
 // electable adapts the replica table and the controller group to the failover driver.
 type electable struct {
-	metadata   *Metadata
+	metadata   *metaclient.Client
 	replicas   *replica.Table
 	ctlReplica *failover.Replica
 }
@@ -50,7 +51,7 @@ func (e electable) Open() []*failover.Replica {
 // controllerGroup presents the controller group to the failover driver, which elects its leader like a partition's.
 type controllerGroup struct {
 	*controller.Election
-	metadata *Metadata
+	metadata *metaclient.Client
 }
 
 // Voters returns the voters in the order of Raft's configuration, except that drained brokers come last.
@@ -120,7 +121,7 @@ func (n *Node) onAlive(node int32, alive bool) {
 	n.sleep.recordOffer(node, offerNone) // it may come back as a new process
 	n.sleep.refresh()
 	n.failover.NodeDown()
-	if n.ctx.Err() == nil && n.Metadata.mixedVersions() {
+	if n.ctx.Err() == nil && n.Metadata.MixedVersions() {
 		go n.duties.replaceController(node)
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/datadir"
+	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/transport"
 	"github.com/balsa-broker/balsa/internal/work"
 )
@@ -47,7 +48,7 @@ type testimony struct {
 // witness keeps the history of this broker's disk, and its memory of the other disks. It is safe for concurrent use.
 type witness struct {
 	local
-	metadata *Metadata
+	metadata *metaclient.Client
 	peers    *peerView
 	lease    *Lease // set when peers.isStarted
 

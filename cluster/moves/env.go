@@ -29,7 +29,7 @@ type Env struct {
 	Peers    Peers
 }
 
-// Metadata is implemented by *cluster.Metadata.
+// Metadata is implemented by *metaclient.Client.
 type Metadata interface {
 	Image() *meta.Image
 	CurrentImage() (*meta.Image, error)

@@ -30,7 +30,7 @@ type Env struct {
 	Operate  func(context.Context, meta.Command) (any, error) // proposes an operator's command
 }
 
-// Metadata is implemented by *cluster.Metadata.
+// Metadata is implemented by *metaclient.Client.
 type Metadata interface {
 	Image() *meta.Image
 	CurrentImage() (*meta.Image, error)

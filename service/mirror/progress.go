@@ -8,8 +8,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/service/mirror/fetcher"
 )
@@ -26,7 +26,7 @@ func (s *Service) fetcherMirrors(img *meta.Image, linked map[meta.TopicID]*meta.
 		if m := img.Mirror(name); m != nil {
 			out.ClusterID, out.Paused = m.SourceClusterID, m.Paused
 			out.RateBytes = config.ResolveMirror(m.Settings).ThrottledRate
-			out.OwnRetention = cluster.HasOwnRetention(m)
+			out.OwnRetention = metaclient.HasOwnRetention(m)
 			version := fnv.New64a()
 			fmt.Fprint(version, m.CreatedAt, connectionSettings(m.Settings)) // maps are printed in order
 			out.Version = version.Sum64()

@@ -8,9 +8,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/config"
 )
 
@@ -262,7 +262,7 @@ func (r *round) arrived(img *meta.Image, progress progressMap) (included map[met
 			why := lacks(at, t.Name, p, c.ends[p])
 			// Other sources need not report their log start in a fetch.
 			if why == "" && r.balsa && at.Stopped == "" && int(p) < len(c.starts) && at.Start < c.starts[p] &&
-				!t.KeepsBelow(p, c.starts[p]) && cluster.FollowsSourceRetention(img, t) {
+				!t.KeepsBelow(p, c.starts[p]) && metaclient.FollowsSourceRetention(img, t) {
 				why = fmt.Sprintf("%s has deleted its records below offset %d", partitionName(t.Name, p), c.starts[p])
 			}
 			if why != "" && (lacking == "" || why < lacking) {

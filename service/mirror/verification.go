@@ -8,9 +8,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/service/mirror/verify"
 )
@@ -43,7 +43,7 @@ func (s *Service) Verification(
 				partitions = append(partitions, verify.Partition{Topic: t.Name, Partition: int32(p), PromotedAt: &end})
 			}
 		default:
-			follows := cluster.FollowsSourceRetention(img, t)
+			follows := metaclient.FollowsSourceRetention(img, t)
 			for p := range t.Partitions {
 				at := progress.of(t, int32(p))
 				partitions = append(partitions, verify.Partition{

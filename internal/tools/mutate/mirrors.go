@@ -141,7 +141,7 @@ var ofMirrors = []removal{
 		"service/mirror", "TestRuleM12TopicWithoutSettingsIsNotCopied",
 	},
 	{
-		mi + 12, "a copy has no retention until its promotion", "cluster",
+		mi + 12, "a copy has no retention until its promotion", "cluster/metaclient",
 		"if FollowsSourceRetention(md.Image(), t) {", "if false {",
 		"service/mirror", "TestRuleM12CopyExpiresOnlyWithItsSource",
 	},

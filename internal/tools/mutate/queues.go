@@ -99,7 +99,7 @@ var ofQueues = []removal{
 	},
 	{
 		q + 9, "a broker routes only under a lease", "cluster",
-		"return l.valid() || (", "return l.metadata.registered.Load() || (",
+		"return l.valid() || (", "return l.metadata.Registered() || (",
 		"integration/simulation", "TestRuleQ9NoBrokerRoutesByStaleMetadata",
 	},
 	{

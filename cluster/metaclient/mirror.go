@@ -1,10 +1,7 @@
-package cluster
+package metaclient
 
 import (
-	"fmt"
 	"slices"
-
-	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
@@ -27,21 +24,11 @@ func FollowsSourceRetention(img *meta.Image, t *meta.Topic) bool {
 	return m == nil || !HasOwnRetention(m)
 }
 
-// exclusionsDiffer reports whether a mirror excludes other topic settings than before.
-func exclusionsDiffer(old, next *meta.Image) bool {
+// ExclusionsDiffer reports whether a mirror excludes other topic settings than before.
+func ExclusionsDiffer(old, next *meta.Image) bool {
 	const key = config.MirrorPropertiesExclude
 	return slices.ContainsFunc(next.MirrorNames(), func(name string) bool {
 		was := old.Mirror(name)
 		return was != nil && was.Settings[key] != next.Mirror(name).Settings[key]
 	})
-}
-
-// checkNotMirrored refuses to add partitions to a mirrored topic, because the source would not have them.
-func checkNotMirrored(t *meta.Topic) error {
-	if t == nil || !t.Mirrored() {
-		return nil
-	}
-	return &meta.Error{Code: kerr.PolicyViolation.Code, Message: fmt.Sprintf(
-		"Topic %s is a copy in mirror %s. Add the partitions in the source, or run `balsa mirror promote %[2]s` first.",
-		t.Name, t.Mirror.Name)}
 }
