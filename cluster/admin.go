@@ -14,6 +14,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/moves"
+	"github.com/balsa-broker/balsa/cluster/peers"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/retry"
 )
@@ -23,7 +24,7 @@ import (
 type Admin struct {
 	local
 	metadata   *metaclient.Client
-	peers      *peerView
+	peers      *peers.View
 	lease      *Lease
 	leaderView *leaderView
 	ctl        *controller.Controller
@@ -69,7 +70,7 @@ func (ad *Admin) CreateTopics(ctx context.Context, specs []TopicSpec, validateOn
 		return topics, errs
 	}
 	if !slices.ContainsFunc(specs, func(s TopicSpec) bool { return !s.Internal && !s.Needed }) {
-		ctx = context.WithValue(ctx, neededKey{}, true)
+		ctx = peers.Needed(ctx)
 	}
 	refused := ad.ctl.ProposeAll(ctx, cmds)
 	img := ad.metadata.Image()
@@ -173,7 +174,7 @@ func (d *newTopicsDraft) renew(ctx context.Context) bool {
 		d.deadline = time.Now().Add(registrationGrace)
 	}
 	img := d.Image()
-	if !slices.ContainsFunc(d.admin.peers.alive.List(), func(id int32) bool { return !img.Unfenced(id) }) ||
+	if !slices.ContainsFunc(d.admin.peers.Liveness().List(), func(id int32) bool { return !img.Unfenced(id) }) ||
 		time.Now().After(d.deadline) || retry.Sleep(ctx, 20*time.Millisecond) != nil {
 		return false
 	}
@@ -198,7 +199,7 @@ func (ad *Admin) policy(img *meta.Image, internal bool) meta.Policy {
 func (ad *Admin) defaultFactor(img *meta.Image, internal bool) int16 {
 	// The cluster's size is the number of registered brokers or --bootstrap-expect, whichever is larger.
 	size := max(1, len(img.Brokers), ad.opt.BootstrapExpect)
-	for _, m := range ad.peers.gossip.Known() {
+	for _, m := range ad.peers.Gossip().Known() {
 		size = max(size, m.Expect)
 	}
 

@@ -11,6 +11,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/controller"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/metaclient"
+	"github.com/balsa-broker/balsa/cluster/peers"
 )
 
 // This file has the operator's commands for a broker: drain, undrain, decommission and cancel (docs/design/operate.md).
@@ -19,17 +20,13 @@ import (
 
 const maxWaits = 100
 
-// ErrNoMajority means that at least half of the controller's voters are down or have empty disks, so the metadata
-// cannot change.
-var ErrNoMajority = errors.New("the controller has no majority")
-
 // graceWithoutMajority is how long an operator's command waits for voters that may be about to return.
 const graceWithoutMajority = 3 * time.Second
 
 // operate proposes an operator's command. If too few voters are alive to commit it, it fails after graceWithoutMajority
 // instead of waiting for ctx to end.
 func (ad *Admin) operate(ctx context.Context, cmd meta.Command) (any, error) {
-	lost := ad.peers.majorityLost()
+	lost := ad.peers.MajorityLost()
 	if lost != nil {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, graceWithoutMajority)
@@ -44,7 +41,7 @@ func (ad *Admin) operate(ctx context.Context, cmd meta.Command) (any, error) {
 
 // OutcomeUnknown reports whether a change that failed with err may still take effect.
 func OutcomeUnknown(err error) bool {
-	return errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) || errors.Is(err, ErrNoMajority)
+	return errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) || errors.Is(err, peers.ErrNoMajority)
 }
 
 // ActOnBroker applies an action, and returns the broker's state afterwards. The state after a change needs no

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"testing"
 
+	"github.com/balsa-broker/balsa/cluster/peers"
 	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
@@ -22,7 +23,7 @@ func testOperatorHearsOfLostMajority(t *testing.T) {
 	}
 	testkit.Until(t, "the others are down", func() bool { return !nodes[0].Alive(2) && !nodes[0].Alive(3) })
 	ctx := ctxFor(t)
-	if err := nodes[0].Admin.Drain(ctx, 2, true); !errors.Is(err, ErrNoMajority) || ctx.Err() != nil {
+	if err := nodes[0].Admin.Drain(ctx, 2, true); !errors.Is(err, peers.ErrNoMajority) || ctx.Err() != nil {
 		t.Errorf("%v, with the command's time over: %v", err, ctx.Err() != nil)
 	}
 }

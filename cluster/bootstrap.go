@@ -14,6 +14,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/gossip"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/metaclient"
+	"github.com/balsa-broker/balsa/cluster/peers"
 	"github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/internal/fanout"
 	"github.com/balsa-broker/balsa/internal/hostaddr"
@@ -41,14 +42,14 @@ type bootstrapView struct {
 	// log. Otherwise the list is only proposed.
 	Members []controller.Member `json:"founders"`
 	// NeedsRecovery is set if too many voters have empty disks for a controller to be elected.
-	NeedsRecovery *Voting `json:"needs_recovery,omitempty"`
+	NeedsRecovery *peers.Voting `json:"needs_recovery,omitempty"`
 }
 
 // bootstrapper forms a new cluster, and finalizes its first feature levels.
 type bootstrapper struct {
 	local
 	metadata *metaclient.Client
-	peers    *peerView
+	peers    *peers.View
 	ctl      *controller.Controller
 	witness  *witness
 
@@ -57,7 +58,7 @@ type bootstrapper struct {
 	member   controller.Member
 	expect   int
 	proposal string
-	reported atomic.Pointer[Voting] // set while the members of an existing cluster report that it needs a recovery
+	reported atomic.Pointer[peers.Voting] // set while the members of an existing cluster report that it needs a recovery
 
 	mu    sync.Mutex          // guards the fields below
 	met   map[int32]bool      // whether each broker belonged to a cluster when last seen
@@ -227,7 +228,7 @@ func (f *bootstrapper) bootstrapView() bootstrapView {
 		HasState: f.ctl.HasState(), ClusterID: f.metadata.ClusterID(), Proposal: f.proposal,
 		Expect: f.expect, Features: f.opt.Features,
 	}
-	if voting := f.peers.voting(); voting.needsRecovery() {
+	if voting := f.peers.Voting(); voting.NeedsRecovery() {
 		v.NeedsRecovery = &voting
 	}
 	if v.HasState {
@@ -238,7 +239,7 @@ func (f *bootstrapper) bootstrapView() bootstrapView {
 		return v
 	}
 	if f.expect > 0 {
-		v.Members, _ = f.list(f.peers.gossip.Known())
+		v.Members, _ = f.list(f.peers.Gossip().Known())
 	}
 	return v
 }
@@ -251,7 +252,7 @@ func (f *bootstrapper) bootstrapLoop(ctx context.Context) {
 		return
 	}
 	select {
-	case <-f.peers.gossip.Asked:
+	case <-f.peers.Gossip().Asked:
 	case <-ctx.Done():
 		return
 	}
@@ -269,9 +270,9 @@ func (f *bootstrapper) bootstrapLoop(ctx context.Context) {
 		if here, of := f.bootstrapProgress(); here != told && here < of {
 			told = here
 			f.log.Info("Waiting for other brokers to bootstrap the cluster",
-				"here", here, "of", of, "looking_for", f.peers.gossip.Targets())
+				"here", here, "of", of, "looking_for", f.peers.Gossip().Targets())
 		}
-		known := f.peers.gossip.Known()
+		known := f.peers.Gossip().Known()
 		list, named := f.list(known)
 		views := f.fetchViews(ctx, f.others(known, list))
 		f.follow(views)
@@ -375,7 +376,7 @@ func (f *bootstrapper) bootstrapProgress() (here, of int) {
 		return 0, 0
 	}
 	here = 1
-	for id, m := range f.peers.gossip.Known() {
+	for id, m := range f.peers.Gossip().Known() {
 		if id != f.self && m.Alive && m.Expect == f.expect {
 			here++
 		}

@@ -38,7 +38,7 @@ func testMoreFoundersThanExpected(t *testing.T) {
 		t.Fatal(err)
 	}
 	one := testNode(t, 1, t.TempDir(), 3, g)
-	testkit.Until(t, "the first one is known", func() bool { return three.peers.gossip.Known()[1].Alive })
+	testkit.Until(t, "the first one is known", func() bool { return three.peers.Gossip().Known()[1].Alive })
 	waitReady(t, one, two, three, testNode(t, 4, dir, 3, g))
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/metaclient"
+	"github.com/balsa-broker/balsa/cluster/peers"
 	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/cluster/storage"
 	"github.com/balsa-broker/balsa/cluster/wire"
@@ -22,7 +23,7 @@ import (
 type cleaner struct {
 	local
 	metadata *metaclient.Client
-	peers    *peerView
+	peers    *peers.View
 	disk     *storage.Disk
 	replicas *replica.Table
 
@@ -241,7 +242,7 @@ func (c *cleaner) askCleaned(ctx context.Context, asks map[int32][]partition.Rep
 			questions[node] = binary.AppendUvarint(questions[node], r.ID)
 		}
 	}
-	c.peers.askEach(ctx, cleanerCallTimeout, wire.KindCleaned, questions, func(node int32, b []byte) {
+	c.peers.AskEach(ctx, cleanerCallTimeout, wire.KindCleaned, questions, func(node int32, b []byte) {
 		answer := wire.Reader{Rest: b}
 		for _, r := range asks[node] {
 			if at := answer.Uvarint(); !answer.Bad && at > 0 {

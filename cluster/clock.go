@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/metaclient"
+	"github.com/balsa-broker/balsa/cluster/peers"
 	"github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/internal/retry"
 )
@@ -24,7 +25,7 @@ import (
 type clusterClock struct {
 	local
 	metadata *metaclient.Client
-	peers    *peerView
+	peers    *peers.View
 
 	origin       time.Time                  // reference point on the monotonic clock
 	estimate     atomic.Pointer[clockRange] // the median; nil until the first estimate
@@ -148,11 +149,11 @@ func (c *clusterClock) clockLoop(ctx context.Context) {
 
 func (c *clusterClock) measureClocks(ctx context.Context) {
 	questions := make(map[int32][]byte)
-	for _, node := range c.peers.alive.Peers() {
-		questions[node] = c.peers.ping()
+	for _, node := range c.peers.Liveness().Peers() {
+		questions[node] = c.peers.Ping()
 	}
 	sent, round := time.Now(), map[int32]clockRange{}
-	c.peers.askEach(ctx, c.timing.Silence, wire.KindPing, questions, func(node int32, answer []byte) {
+	c.peers.AskEach(ctx, c.timing.Silence, wire.KindPing, questions, func(node int32, answer []byte) {
 		r, err := c.record(node, answer, sent)
 		if err != nil {
 			c.log.Warn("Reading a broker's clock", "peer", node, "err", err)

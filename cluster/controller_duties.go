@@ -10,6 +10,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/moves"
+	"github.com/balsa-broker/balsa/cluster/peers"
 	"github.com/balsa-broker/balsa/cluster/timing"
 	"github.com/balsa-broker/balsa/internal/retry"
 )
@@ -18,7 +19,7 @@ import (
 type controllerDuties struct {
 	local
 	metadata     *metaclient.Client
-	peers        *peerView
+	peers        *peers.View
 	bootstrapper *bootstrapper
 	ctl          *controller.Controller
 	planner      *moves.Planner
@@ -39,7 +40,7 @@ func (cd *controllerDuties) reconcileController(ctx context.Context, img *meta.I
 
 func (cd *controllerDuties) aliveMembers() []controller.Member {
 	list := []controller.Member{cd.bootstrapper.member}
-	for id, m := range cd.peers.gossip.Known() {
+	for id, m := range cd.peers.Gossip().Known() {
 		if cd.peers.Alive(id) {
 			list = append(list, controller.MemberOf(id, m.Incarnation, m.Generation))
 		}
@@ -57,7 +58,7 @@ func (cd *controllerDuties) replaceController(gone int32) {
 		return
 	}
 	img := cd.metadata.Image()
-	voters, majority := cd.metadata.ControllerVoters(cd.peers.replicates)
+	voters, majority := cd.metadata.ControllerVoters(cd.peers.Replicates)
 	first := max(0, slices.IndexFunc(voters, func(id int32) bool { return !img.Draining(id) }))
 	if !majority || voters[first] != cd.self {
 		return
@@ -79,7 +80,7 @@ func (cd *controllerDuties) controllerLoop(ctx context.Context) {
 			cd.planner.Reset()
 			// The delay lets a broker whose own fault has just ended reconnect to all others first.
 			id := cd.peers.Controller()
-			if id < 0 || cd.peers.replicates(id) {
+			if id < 0 || cd.peers.Replicates(id) {
 				controllerFit = time.Now()
 			} else if lasted(controllerFit, cd.timing.FenceAfter) {
 				cd.replaceController(id)

@@ -59,17 +59,17 @@ func (n *Node) startController() (*controller.Controller, error) {
 		Dir: filepath.Join(n.opt.DataDir, datadir.ControllerDir), Node: n.self,
 		Incarnation: n.identity.Member().Incarnation, Mux: n.mux,
 		WasMember: n.ClusterID() != "", ReserveBytes: n.opt.ReserveBytes, OnStore: n.opt.ControllerStore,
-		OnVote: n.opt.VoteStore, Timing: n.timing.Controller, Logger: n.log, Admit: n.peers.admit,
+		OnVote: n.opt.VoteStore, Timing: n.timing.Controller, Logger: n.log, Admit: n.peers.Admit,
 		Voters:       func() int { return n.Config().ControllerVoters() },
 		VoterTimeout: func() time.Duration { return n.Config().ControllerVoterTimeout() },
 		Limits: func() meta.Policy {
 			return meta.Policy{MaxTopics: n.Config().MaxTopics(), MaxPartitions: n.Config().MaxPartitions()}
 		},
 		Peers: func() []int32 {
-			if !n.peers.isStarted() {
+			if !n.peers.IsStarted() {
 				return nil
 			}
-			return n.peers.alive.Peers()
+			return n.peers.Liveness().Peers()
 		},
 	})
 }

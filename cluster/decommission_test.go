@@ -97,7 +97,7 @@ func testDecommission(t *testing.T) {
 	old.Kill()
 	time.Sleep(time.Minute) // Serf keeps a failed member for this long
 	testkit.Until(t, "nobody looks for it", func() bool {
-		_, known := rest[0].peers.resolve(id)
+		_, known := rest[0].peers.Resolve(id)
 		return !known
 	})
 	again := testNode(t, id, dirs[id-1], 0, join)

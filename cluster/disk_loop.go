@@ -11,7 +11,7 @@ import (
 func (n *Node) forgetRemoved() {
 	brokers := n.Image().Brokers
 	if n.replicas.Current.Load() { // older metadata may lack brokers that have joined since
-		n.peers.gossip.Forget(func(node int32) bool { return brokers[node] == nil })
+		n.gossip.Forget(func(node int32) bool { return brokers[node] == nil })
 	}
 	n.peers.ForgetDisks(brokers)
 }

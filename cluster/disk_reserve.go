@@ -10,6 +10,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/calls"
 	"github.com/balsa-broker/balsa/cluster/leaders"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/peers"
 	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/cluster/storage"
 	"github.com/balsa-broker/balsa/cluster/wire"
@@ -20,7 +21,7 @@ import (
 // fullFollowers does the periodic work of a broker whose followers reject client records, because the rest of its disk
 // is reserved (safety rule 14). It visits only the replicas that are awake.
 type fullFollowers struct {
-	peers      *peerView
+	peers      *peers.View
 	leaderView *leaderView
 	disk       *storage.Disk
 	replicas   *replica.Table

@@ -156,7 +156,7 @@ func testRule14FullLeaderHandsOver(t *testing.T) {
 	})
 	nodes[2].Kill()
 	testkit.Until(t, "broker 3 is missed", func() bool { return !nodes[0].Alive(3) })
-	nodes[0].peers.others.recordPing(9, []byte{1})
+	nodes[0].peers.RecordPing(9, []byte{1})
 	testkit.Until(t, "one that was decommissioned is forgotten", func() bool { return !nodes[0].DiskFull(9) })
 	if !nodes[0].DiskFull(3) {
 		t.Error("a broker that is gone has room")

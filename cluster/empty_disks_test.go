@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/balsa-broker/balsa/cluster/peers"
 	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
@@ -46,7 +47,7 @@ func testEmptyDisksOfAMajority(t *testing.T, restart bool) {
 		testkit.UntilOK(t, fmt.Sprintf("broker %d names the recovery", n.self), func() error {
 			err := n.Ready()
 			namesSurvivor := n.self == 1 || strings.Contains(fmt.Sprint(err), "remembered by brokers [1]")
-			if errors.Is(err, ErrNoMajority) && strings.Contains(err.Error(), "[2 3] have restarted on empty disks") &&
+			if errors.Is(err, peers.ErrNoMajority) && strings.Contains(err.Error(), "[2 3] have restarted on empty disks") &&
 				strings.Contains(err.Error(), "cluster recover") && namesSurvivor {
 				return nil
 			}
@@ -72,7 +73,7 @@ func TestEmptyDiskBesideAStoppedVoterNeedsNoRecovery(t *testing.T) {
 		empty := testNode(t, 2, t.TempDir(), 3, join)
 
 		testkit.Until(t, "the survivor sees the empty disk", func() bool {
-			return slices.Equal(nodes[0].Voting().EmptyDisks, []int32{2}) && errors.Is(nodes[0].Ready(), ErrNoMajority)
+			return slices.Equal(nodes[0].Voting().EmptyDisks, []int32{2}) && errors.Is(nodes[0].Ready(), peers.ErrNoMajority)
 		})
 		if err := nodes[0].Ready(); strings.Contains(err.Error(), "recover") {
 			t.Errorf("the survivor says %q; want no advice to recover", err)

@@ -16,16 +16,16 @@ import (
 )
 
 // Security returns how a broker encrypts its traffic with other brokers.
-func (pv *peerView) Security(id int32) api.Security {
-	own := securityTag(pv.opt.Keeper.Stage())
-	if id == pv.self {
-		refused := pv.mux.Insecure()
-		maps.Copy(refused, pv.gossip.Incompatible())
+func (n *Node) Security(id int32) api.Security {
+	own := securityTag(n.opt.Keeper.Stage())
+	if id == n.self {
+		refused := n.mux.Insecure()
+		maps.Copy(refused, n.gossip.Incompatible())
 		return api.Security{
-			Cluster: own, Refused: refused, Automatic: pv.opt.Keeper.Automatic(), Waiting: pv.rollout.Waiting(),
+			Cluster: own, Refused: refused, Automatic: n.opt.Keeper.Automatic(), Waiting: n.Credentials.Waiting(),
 		}
 	}
-	if m, ok := pv.gossip.Member(id); (ok && m.Alive) || own == "" {
+	if m, ok := n.gossip.Member(id); (ok && m.Alive) || own == "" {
 		return api.Security{Cluster: m.Security}
 	}
 	return api.Security{Cluster: api.SecurityUnknown}
@@ -92,9 +92,9 @@ func gossipKeys(all [][]byte, stage string) gossip.Keys {
 }
 
 // announceSecurity tells the other brokers this broker's stage.
-func (pv *peerView) announceSecurity(stage string) {
-	if err := pv.gossip.SetSecurity(securityTag(stage)); err != nil && pv.ctx.Err() == nil {
-		pv.log.Warn("Announcing the encryption between brokers", "err", err)
+func (n *Node) announceSecurity(stage string) {
+	if err := n.gossip.SetSecurity(securityTag(stage)); err != nil && n.ctx.Err() == nil {
+		n.log.Warn("Announcing the encryption between brokers", "err", err)
 	}
 }
 

@@ -41,7 +41,7 @@ func (f *bootstrapper) firstFeatures(ctx context.Context, img *meta.Image) {
 	var list []controller.Member
 	for _, id := range slices.Sorted(maps.Keys(img.Brokers)) {
 		b := img.Brokers[id]
-		if !f.peers.aliveAs(id, b.Incarnation) {
+		if !f.peers.AliveAs(id, b.Incarnation) {
 			return // a broker that is down cannot report what it supports
 		}
 		m := controller.Member{Node: id, Incarnation: b.Incarnation}

@@ -108,7 +108,7 @@ func testAllBrokersKnowANewLevel(t *testing.T) {
 	waitReady(t, nodes...)
 	for i := range 12 {
 		n := nodes[i%3]
-		testkit.Until(t, "the broker hears the others", func() bool { return len(n.peers.alive.Peers()) == 2 })
+		testkit.Until(t, "the broker hears the others", func() bool { return len(n.peers.Liveness().Peers()) == 2 })
 		update := []meta.FeatureUpdate{
 			{Name: meta.FeatureTransaction, Level: 1, Type: meta.SafeDowngrade}, {Name: meta.FeatureTransaction, Level: 2, Type: meta.Upgrade},
 		}[i%2]

@@ -7,6 +7,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/metaclient"
+	"github.com/balsa-broker/balsa/cluster/peers"
 	"github.com/balsa-broker/balsa/cluster/timing"
 )
 
@@ -15,7 +16,7 @@ import (
 type fencer struct {
 	local
 	metadata *metaclient.Client
-	peers    *peerView
+	peers    *peers.View
 
 	// absentSince maps the ID of each broker that is down, sick or fenced to a time. Only controllerLoop changes it.
 	absentSince sync.Map
@@ -34,7 +35,7 @@ func (f *fencer) absentFor(id int32, d time.Duration) bool {
 func (f *fencer) lost(id int32) bool {
 	b := f.metadata.Image().Brokers[id]
 	return b != nil && f.absentFor(id, f.metadata.Config().ControllerVoterTimeout()) &&
-		!f.peers.aliveAs(id, b.Incarnation)
+		!f.peers.AliveAs(id, b.Incarnation)
 }
 
 func lasted(since time.Time, d time.Duration) bool { return !since.IsZero() && time.Since(since) >= d }
@@ -63,13 +64,13 @@ func (f *fencer) pass(ctx context.Context, img *meta.Image) {
 }
 
 func (f *fencer) works(b *meta.Broker) bool {
-	return f.peers.aliveAs(b.ID, b.Incarnation) && f.peers.Broker(b.ID).Works()
+	return f.peers.AliveAs(b.ID, b.Incarnation) && f.peers.Broker(b.ID).Works()
 }
 
 // observe records since when a broker has been absent.
 func (f *fencer) observe(b *meta.Broker) {
 	state := f.peers.Broker(b.ID)
-	absent := !f.peers.aliveAs(b.ID, b.Incarnation) || (state.Sick() && f.mayJudge()) || (b.Fenced && !f.works(b))
+	absent := !f.peers.AliveAs(b.ID, b.Incarnation) || (state.Sick() && f.mayJudge()) || (b.Fenced && !f.works(b))
 	since, known := f.absentSince.Load(b.ID)
 	switch {
 	case !absent:

@@ -10,6 +10,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/leaders"
 	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/moves"
+	"github.com/balsa-broker/balsa/cluster/peers"
 	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/partition"
 )
@@ -18,7 +19,7 @@ import (
 type leaderPublisher struct {
 	local
 	metadata   *metaclient.Client
-	peers      *peerView
+	peers      *peers.View
 	sleep      *sleeper
 	replicas   *replica.Table
 	leaders    *leaders.Table
@@ -112,7 +113,7 @@ func (lp *leaderPublisher) leadersLoop(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
-		case <-lp.peers.linked:
+		case <-lp.peers.Linked():
 		}
 		for _, r := range lp.replicas.Open() {
 			lp.announceChanges(r)
@@ -153,10 +154,10 @@ func (lp *leaderPublisher) unconfirmed(r *replica.Local, p *partition.Partition,
 		if ok {
 			_, ok = view.usable(mp, x)
 		}
-		return !ok || view[x.Node].offer != offerReady || lp.peers.linkChanged(x.Node, r.Elected.Load().At)
+		return !ok || view[x.Node].offer != offerReady || lp.peers.LinkChanged(x.Node, r.Elected.Load().At)
 	}
 	_, caughtUp, _ := r.Progress(x.ID)
-	return lp.peers.linkChanged(x.Node, caughtUp)
+	return lp.peers.LinkChanged(x.Node, caughtUp)
 }
 
 // inSyncNodes returns the brokers of the in-sync replicas, in the order of the metadata.

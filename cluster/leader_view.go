@@ -11,6 +11,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/leaders"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/metaclient"
+	"github.com/balsa-broker/balsa/cluster/peers"
 	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/internal/retry"
@@ -21,7 +22,7 @@ import (
 // of a temporary queue. It is safe for concurrent use.
 type leaderView struct {
 	metadata  *metaclient.Client
-	peers     *peerView
+	peers     *peers.View
 	temporary *temporaryTable
 	sleep     *sleeper
 	leaders   *leaders.Table
@@ -196,7 +197,7 @@ func (lv *leaderView) awaitLeaders(ctx context.Context, topics []*meta.Topic) []
 	defer cancel()
 	var wg sync.WaitGroup
 	brokers := lv.metadata.Image().Brokers // A decommissioned broker may seem alive, but serves no clients.
-	for _, node := range lv.peers.alive.Peers() {
+	for _, node := range lv.peers.Liveness().Peers() {
 		if brokers[node] == nil || lv.peers.Broker(node).Sick() {
 			continue
 		}

@@ -10,8 +10,8 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/controller"
 	"github.com/balsa-broker/balsa/cluster/health"
-	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/metaclient"
+	"github.com/balsa-broker/balsa/cluster/peers"
 	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/internal/retry"
 )
@@ -26,7 +26,7 @@ var ErrIsolated = errors.New("this broker cannot verify that its metadata is cur
 type Lease struct {
 	local
 	metadata *metaclient.Client
-	peers    *peerView
+	peers    *peers.View
 	ctl      *controller.Controller
 
 	holders  leaseHolders
@@ -94,23 +94,10 @@ func (l *Lease) Isolated() (isolated bool, changed <-chan struct{}) {
 	return l.isolated, l.changed
 }
 
-// usesLeases reports whether all brokers support metadata leases and relayed connections. Older brokers neither renew a
-// lease nor wait for a lease to expire. Leases are used even before the feature level is raised. Otherwise a broker
-// that is cut off during the upgrade would never learn that it needs a lease.
-func usesLeases(img *meta.Image) bool {
-	for _, b := range img.Brokers {
-		if b.Features[meta.FeatureBalsa].Max < meta.TrustLevel {
-			// The first registration of an initial member lists no features, so use the cluster's feature level.
-			return img.Feature(meta.FeatureBalsa) >= meta.TrustLevel
-		}
-	}
-	return len(img.Brokers) > 0
-}
-
 // Leased reports whether this broker holds the metadata lease. If it does, an image that is read afterwards includes every change that was
 // complete before the call. It takes no lock.
 func (l *Lease) Leased() bool {
-	return l.valid() || (l.metadata.Registered() && !usesLeases(l.metadata.Image()))
+	return l.valid() || (l.metadata.Registered() && !metaclient.UsesLeases(l.metadata.Image()))
 }
 
 // AwaitLease waits until Leased is true. Once the broker has been without a lease for a few seconds, AwaitLease returns
@@ -157,7 +144,7 @@ func (l *Lease) leaseLoop(ctx context.Context) {
 					"err", ErrIsolated)
 			}
 		}
-		if l.metadata.Registered() && usesLeases(l.metadata.Image()) {
+		if l.metadata.Registered() && metaclient.UsesLeases(l.metadata.Image()) {
 			// Each attempt has its own goroutine, so that a dead connection does not delay the next attempt.
 			l.tasks.Go(func() { l.renewLease(ctx) })
 			l.followCompletion(ctx)
@@ -234,7 +221,7 @@ func (l *Lease) Outdated() bool {
 // Fault returns an error if this broker is sick, or is cut off from brokers that are alive.
 func (l *Lease) Fault() error {
 	if l.peers.Broker(l.self).Sick() {
-		return fmt.Errorf("broker %d does not work: %s", l.self, l.peers.faultOf(l.self))
+		return fmt.Errorf("broker %d does not work: %s", l.self, l.peers.FaultOf(l.self))
 	}
 	if !l.Outdated() {
 		return nil

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/internal/retry"
 )
@@ -52,7 +53,7 @@ func (l *Lease) Everywhere(ctx context.Context) error {
 	}
 	defer l.holders.beginCompleting(img.Version)()
 	l.applyChange(ctx)
-	if !usesLeases(img) {
+	if !metaclient.UsesLeases(img) {
 		l.notifyLiveBrokers(ctx, img)
 		return nil
 	}
@@ -90,10 +91,10 @@ func (l *Lease) followCompletion(ctx context.Context) {
 // answer still serves clients.
 func (l *Lease) notifyLiveBrokers(ctx context.Context, img *meta.Image) {
 	questions := map[int32][]byte{}
-	for _, node := range l.peers.alive.Peers() {
+	for _, node := range l.peers.Liveness().Peers() {
 		questions[node] = binary.AppendUvarint(nil, img.Version)
 	}
-	l.peers.askEach(ctx, l.timing.MetadataLease, wire.KindVersion, questions, func(int32, []byte) {})
+	l.peers.AskEach(ctx, l.timing.MetadataLease, wire.KindVersion, questions, func(int32, []byte) {})
 }
 
 // expiryWait is how long after its renewal another broker's lease has certainly expired. The margin covers clocks that
@@ -106,7 +107,7 @@ func (l *Lease) removalWait() time.Duration { return l.expiryWait() + l.timing.L
 
 // awaitsRemoved reports whether changes may still wait for a broker that is no longer in img.
 func (l *Lease) awaitsRemoved(img *meta.Image, node int32) bool {
-	return usesLeases(img) && l.holders.remembers(node)
+	return metaclient.UsesLeases(img) && l.holders.remembers(node)
 }
 
 // awaitLeaseExpiry waits for all brokers to apply img. Once a majority of the voters has applied img, no broker can

@@ -4,9 +4,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/balsa-broker/balsa/cluster/gossip"
-	"github.com/balsa-broker/balsa/cluster/health"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/metaclient"
 )
 
 // A broker that is cut off while the feature level is raised never sees the new level, so leases begin when all brokers support them.
@@ -17,21 +16,12 @@ func TestLeasesBeginWhenAllBrokersSupportThem(t *testing.T) {
 	img := meta.NewImage()
 	img.Features.Levels = map[string]int16{meta.FeatureBalsa: meta.TrustLevel - 1}
 	img.Brokers = map[int32]*meta.Broker{1: supporting(meta.TrustLevel), 2: supporting(meta.TrustLevel - 1)}
-	if usesLeases(img) {
+	if metaclient.UsesLeases(img) {
 		t.Error("leases are used beside an older broker")
 	}
 	img.Brokers[2] = supporting(meta.TrustLevel)
-	if !usesLeases(img) {
+	if !metaclient.UsesLeases(img) {
 		t.Error("leases are not used although all brokers support them")
-	}
-}
-
-func TestEndOfAProcessSaysNothingOfLaterTopics(t *testing.T) {
-	old, later := meta.TopicID{1}, meta.TopicID{2}
-	pv := &peerView{alive: gossip.NewLiveness(1, 0, nil, nil), health: health.NewMonitor(health.Options{Self: 1})}
-	pv.ended.Store(int32(2), meta.NewImage().WithTopics(&meta.Topic{ID: old}))
-	if !pv.Broker(2).EndedAfter(old) || pv.Broker(2).EndedAfter(later) || pv.Broker(3).EndedAfter(old) {
-		t.Error("only the topics from before the end of broker 2 count")
 	}
 }
 

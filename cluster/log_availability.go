@@ -7,6 +7,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/leaders"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/metaclient"
+	"github.com/balsa-broker/balsa/cluster/peers"
 	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/internal/retry"
 )
@@ -19,7 +20,7 @@ const scanPause = 50 * time.Microsecond
 type availabilityLog struct {
 	local
 	metadata   *metaclient.Client
-	peers      *peerView
+	peers      *peers.View
 	leaderView *leaderView
 	sleep      *sleeper
 	leaders    *leaders.Table

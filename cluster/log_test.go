@@ -39,7 +39,7 @@ func (c *loggedCluster) start(i int) {
 	o.Logger = slog.New(slog.NewTextHandler(io.MultiWriter(&c.log, testbed.Log(c.t)), nil)).With("broker", i+1)
 	for _, n := range c.nodes {
 		if n != nil && n.ctx.Err() == nil {
-			o.Join = append(o.Join, n.peers.gossip.Addr)
+			o.Join = append(o.Join, n.gossip.Addr)
 		}
 	}
 	c.nodes[i] = startNode(c.t, o)

@@ -22,6 +22,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/moves"
+	"github.com/balsa-broker/balsa/cluster/peers"
 	"github.com/balsa-broker/balsa/cluster/repair"
 	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/cluster/storage"
@@ -51,7 +52,8 @@ type Node struct {
 	// The cluster.
 	mux          *transport.Mux
 	ctl          *controller.Controller
-	peers        *peerView
+	gossip       *gossip.Membership
+	peers        *peers.View
 	clock        *clusterClock
 	bootstrapper *bootstrapper
 	registrar    *registrar
@@ -159,6 +161,7 @@ func Start(ctx context.Context, o Options) (_ *Node, err error) {
 	if err = n.join(ctx); err != nil {
 		return nil, err
 	}
+	n.peers.Start(n.mux, n.ctl, n.gossip)
 	close(n.started)
 	n.startLoops()
 	n.registerMetrics()
@@ -173,13 +176,13 @@ func (n *Node) startLoops() {
 		partitions: newPartitionLog(n.log, n.timing.CandidateStuck, n.timing.Election),
 	}
 	for _, loop := range []func(context.Context){
-		n.bootstrapper.bootstrapLoop, n.imageLoop, n.registrar.registerLoop, n.duties.controllerLoop, n.peers.pingLoop,
+		n.bootstrapper.bootstrapLoop, n.imageLoop, n.registrar.registerLoop, n.duties.controllerLoop, n.peers.PingLoop,
 		n.bootstrapper.recoveryCheckLoop, n.Credentials.Run, n.witness.run,
 		n.publisher.leadersLoop, n.reassigner.Run, n.leaderView.appointer.run, availability.run,
 		n.balancer.RebalanceLoop, n.planner.AutoRebalanceLoop, n.balancer.DrainLoop, n.retention.run, n.diskLoop,
 		n.Recovery.OverruleLoop, n.Repair.Run, n.scrubber.run, n.cleaner.run, n.Recovery.Run, n.clock.clockLoop,
 		n.Lease.leaseLoop, n.failover.Run, n.temporary.temporaryLoop, n.sleep.run, n.sleep.start, n.sleep.watch,
-		n.Tiers.run, n.peers.probeDisk, n.Surveys.run, n.sleepMover.Run, n.departure.run,
+		n.Tiers.run, n.peers.ProbeDisk, n.Surveys.run, n.sleepMover.Run, n.departure.run,
 	} {
 		n.tasks.Go(func() { loop(n.ctx) })
 	}
@@ -205,13 +208,13 @@ func (n *Node) listen() error {
 	}
 	to := transport.Options{
 		Node: n.self, Incarnation: n.incarnation, ClusterID: n.ClusterID, Version: n.opt.Version, Listener: l,
-		Resolve: n.peers.resolve, Dial: n.opt.Dial, OnPeer: n.onPeer, Relay: n.peers.mayRelay,
-		Replicates: n.peers.replicates, Logger: n.log, Stopping: n.peers.peerLog.stopping, Memory: n.opt.Memory,
+		Resolve: n.peers.Resolve, Dial: n.opt.Dial, OnPeer: n.onPeer, Relay: n.peers.MayRelay,
+		Replicates: n.peers.Replicates, Logger: n.log, Stopping: n.peers.Stopping, Memory: n.opt.Memory,
 		VitalKinds:    []wire.Kind{wire.KindVersion, wire.KindPing, wire.KindRound, wire.KindTerms},
 		ElectionKinds: []wire.Kind{wire.KindRound},
 		Heartbeat:     n.timing.Gather, Repeat: n.timing.Repeat, PingInterval: n.timing.ConnPing, SilenceTimeout: n.timing.ConnSilence,
 	}
-	to.Shortcut = n.peers.shortcut
+	to.Shortcut = n.peers.Shortcut
 	to.Witness = n.witness
 	secureTransport(&to, n.opt, n.registration.ClusterAddr)
 	n.mux, err = transport.New(to)
@@ -219,7 +222,7 @@ func (n *Node) listen() error {
 		_ = l.Close()
 		return err
 	}
-	n.announce = leaders.NewAnnouncer(n.ctx, n.mux, n.peers.alive, n.leaders, n.self, n.timing, n.resigned, n.log)
+	n.announce = leaders.NewAnnouncer(n.ctx, n.mux, n.peers.Liveness(), n.leaders, n.self, n.timing, n.resigned, n.log)
 	n.announce.OnChange = n.sleep.leaderChanged
 	n.announce.Incremental = func() bool { return supportsSleep(n.Image()) }
 	n.registerHandlers()
@@ -241,8 +244,8 @@ func (n *Node) join(ctx context.Context) error {
 		Encryption: gossipEncryption(n.opt, n.log), OnToken: n.opt.Keeper.ServeToken,
 		Keys: func() gossip.Keys { return gossipKeys(n.opt.Keeper.GossipKeys()) },
 		OnChange: func(int32) {
-			if n.peers.isStarted() {
-				n.peers.alive.Update()
+			if n.peers.IsStarted() {
+				n.peers.Liveness().Update()
 			}
 		},
 		OnHints: func(h map[int32]gossip.Hint) {
@@ -254,13 +257,13 @@ func (n *Node) join(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	n.peers.gossip = g
+	n.gossip = g
 	return nil
 }
 
 // Addresses returns the advertised cluster and gossip addresses.
 func (n *Node) Addresses() (clusterAddr, gossipAddr string) {
-	return n.registration.ClusterAddr, n.peers.gossip.Addr
+	return n.registration.ClusterAddr, n.gossip.Addr
 }
 
 // HandOver transfers the leadership of all partitions and of the controller group to other brokers. It is the first
@@ -294,7 +297,7 @@ func (n *Node) Close(ctx context.Context) error {
 		n.HandOver(ctx)
 		n.witness.markStop()
 		n.peers.Broadcast(wire.KindStopping, nil)
-		n.peers.gossip.Leave()
+		n.gossip.Leave()
 		err = n.stop(datadir.CleanStop)
 	})
 	return err
@@ -305,7 +308,7 @@ func (n *Node) Close(ctx context.Context) error {
 func (n *Node) Kill() {
 	n.once.Do(func() {
 		_ = n.mux.Close()
-		n.peers.gossip.Kill()
+		n.gossip.Kill()
 		_ = n.stop(datadir.UncleanStop)
 	})
 }
@@ -326,8 +329,8 @@ func (n *Node) stop(kind datadir.Stop) error {
 func (n *Node) release(kind datadir.Stop) error {
 	n.cancel()
 	var errs []error
-	if n.peers != nil && n.peers.gossip != nil {
-		n.peers.gossip.Kill()
+	if n.gossip != nil {
+		n.gossip.Kill()
 	}
 	if n.ctl != nil {
 		errs = append(errs, n.ctl.Close())

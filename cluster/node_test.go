@@ -234,12 +234,12 @@ func testForeignBrokersAreRefused(t *testing.T) {
 	dir := b.opt.DataDir
 	b.Kill()
 	b = testNode(t, 2, dir, 0, g) // of another cluster
-	testkit.Until(t, "refused", func() bool { return errors.Is(b.peers.gossip.RefusedLately(), datadir.ErrWrongCluster) })
+	testkit.Until(t, "refused", func() bool { return errors.Is(b.peers.Gossip().RefusedLately(), datadir.ErrWrongCluster) })
 	if a.Alive(2) {
 		t.Fatal("a broker of another cluster is alive here")
 	}
 	twin := testNode(t, 1, t.TempDir(), 0, g)
-	testkit.Until(t, "second node 1 is refused", func() bool { return twin.peers.gossip.RefusedLately() != nil })
+	testkit.Until(t, "second node 1 is refused", func() bool { return twin.peers.Gossip().RefusedLately() != nil })
 	if twin.Ready() == nil {
 		t.Fatal("ready")
 	}

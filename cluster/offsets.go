@@ -42,7 +42,7 @@ func (lv *leaderView) Offsets(ctx context.Context, parts []meta.PartitionKey) ma
 				delete(byLeader, node)
 			}
 		}
-		lv.peers.askEach(ctx, offsetsTimeout, wire.KindOffsets, questions, func(node int32, answer []byte) {
+		lv.peers.AskEach(ctx, offsetsTimeout, wire.KindOffsets, questions, func(node int32, answer []byte) {
 			r := wire.Reader{Rest: answer}
 			for _, p := range asked[node] {
 				start, mark := r.Uvarint(), r.Uvarint()

@@ -11,6 +11,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/moves"
+	"github.com/balsa-broker/balsa/cluster/peers"
 	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/cluster/storage"
 	"github.com/balsa-broker/balsa/cluster/transport"
@@ -30,7 +31,7 @@ var _ partition.Elections = (*transport.Endpoint)(nil)
 type opener struct {
 	local
 	metadata  *metaclient.Client
-	peers     *peerView
+	peers     *peers.View
 	publisher *leaderPublisher
 	clock     *clusterClock
 	sleep     *sleeper
@@ -138,9 +139,9 @@ func (op *opener) partitionOptions(
 		Topic: r.Topic, TopicID: r.Key.Topic, ID: r.Key.Partition, Self: r.Self, Dir: r.Dir, FS: fsys,
 		Sync: op.store.Syncer(), Scheduler: op.store.Scheduler(), Votes: op.store.Votes().Replica(r.Self.ID),
 		VotesLost: r.Self.ID < op.store.Votes().ForgottenBelow(), Config: cfg, ClockTrusted: op.clock.trusted,
-		DiskFull: func() error { return op.peers.diskFull(r) }, DiskTight: op.disk.IsTight, Overruled: &r.Overruled,
+		DiskFull: func() error { return op.peers.CheckDisks(r) }, DiskTight: op.disk.IsTight, Overruled: &r.Overruled,
 		Memory:    op.opt.Memory,
-		CheckRoom: func(from memory.Pressure) error { return op.peers.checkReplicaRoom(from, r.Key) },
+		CheckRoom: func(from memory.Pressure) error { return op.peers.CheckReplicaRoom(from, r.Key) },
 		ReplicationFactor: func() int {
 			if _, p, ok := op.metadata.Image().Lookup(r.Key.Topic, r.Key.Partition); ok {
 				return p.ReplicationFactor()
@@ -179,8 +180,8 @@ func (op *opener) partitionOptions(
 			}
 			return time.Since(last), match, true
 		},
-		StopEnd:  op.peers.stops.end,
-		DiskHung: &op.peers.diskProbe.Hung, Timing: op.timing.Raft(), Logger: op.log, Now: op.opt.Now,
+		StopEnd:  op.peers.StopEnd,
+		DiskHung: op.peers.DiskHung(), Timing: op.timing.Raft(), Logger: op.log, Now: op.opt.Now,
 		ReplicaLagMax: c.ReplicaLagTimeMax(), BootID: op.opt.BootID,
 		ProducerExpiry: func() time.Duration { return op.metadata.Config().ProducerIDExpiration() },
 	}

@@ -3,14 +3,15 @@ package cluster
 import (
 	"context"
 	"log/slog"
+	"path/filepath"
 	"sync"
 	"time"
 
+	"github.com/balsa-broker/balsa/cluster/datadir"
 	"github.com/balsa-broker/balsa/cluster/failover"
-	"github.com/balsa-broker/balsa/cluster/gossip"
-	"github.com/balsa-broker/balsa/cluster/health"
 	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/moves"
+	"github.com/balsa-broker/balsa/cluster/peers"
 	"github.com/balsa-broker/balsa/cluster/repair"
 	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/cluster/storage"
@@ -38,20 +39,16 @@ func (n *Node) assembleBase() {
 	})
 	minFree := func(total int64) int64 { return n.Config().DiskMinFree(total) }
 	n.disk = storage.NewDisk(n.opt.FS, n.opt.DataDir, minFree)
-	n.peers = &peerView{
-		local: n.local, metadata: n.Metadata, disk: n.disk, started: n.started, linked: make(chan struct{}, 1),
-		began: time.Now(),
-		health: health.NewMonitor(health.Options{
-			Self: n.self, Unheard: n.timing.Unheard, Stall: n.timing.Stall, OnChange: n.onHealth,
-		}),
-	}
+	n.peers = peers.New(peers.Options{
+		Self: n.self, Incarnation: n.incarnation, Logger: n.log, Timing: n.timing, Now: n.opt.Now,
+		Metadata: n.Metadata, Disk: n.disk, Memory: n.opt.Memory, DNSCache: n.opt.DNSCache,
+		FS: n.opt.FS, ProbeFile: filepath.Join(n.opt.DataDir, datadir.ProbeFile),
+		OnAlive: n.onAlive, OnHealth: n.onHealth,
+	})
 	n.Credentials = trust.NewRollout(n.opt.Keeper)
-	n.peers.rollout = n.Credentials
-	n.peers.alive = gossip.NewLiveness(n.self, n.timing.Silence, n.peers.knownMembers, n.onAlive)
-	n.peers.peerLog = &peerLog{log: n.log, members: n.peers.knownMembers, stops: &n.peers.stops}
 	n.clock = &clusterClock{
 		local: n.local, metadata: n.Metadata, peers: n.peers, origin: time.Now(), measured: map[int32]clockRange{},
-		limit: func() time.Duration { return n.Config().ClockMaxOffset() }, alive: n.peers.alive.Peers,
+		limit: func() time.Duration { return n.Config().ClockMaxOffset() }, alive: n.peers.Liveness().Peers,
 	}
 	n.temporary = &temporaryTable{local: n.local, metadata: n.Metadata, peers: n.peers, clock: n.clock, disk: n.disk}
 	// Handlers and other parts refer to these before assembleReplicas fills them in.
@@ -65,10 +62,10 @@ func (n *Node) assembleBase() {
 func (n *Node) assembleCluster() {
 	l, md, peers := n.local, n.Metadata, n.peers
 	md.Start(n.ctl)
-	peers.ctl, peers.mux = n.ctl, n.mux
+
 	n.Credentials.Env = trust.Env{
 		Self: n.self, Incarnation: n.incarnation, Metadata: md, Peers: peers,
-		Review: n.mux.Review, Announce: peers.announceSecurity, Opens: n.opt.Opens,
+		Review: n.mux.Review, Announce: n.announceSecurity, Opens: n.opt.Opens,
 	}
 	n.Lease = &Lease{local: l, metadata: md, peers: peers, ctl: n.ctl}
 	n.leaderView = &leaderView{
@@ -82,6 +79,8 @@ func (n *Node) assembleCluster() {
 	b.witness, b.clusterAddr = n.witness, n.registration.ClusterAddr
 	n.bootstrapper = b
 	n.witness.lease = n.Lease
+	n.witness.mux = n.mux
+	n.witness.ctl = n.ctl
 	n.registrar = &registrar{
 		local: l, metadata: md, peers: peers, ctl: n.ctl, replicas: n.replicas,
 		identity: n.identity, registration: n.registration, trusted: n.witness.trusted,
@@ -96,7 +95,7 @@ func (n *Node) assembleCluster() {
 	n.duties.fences = &fencer{local: l, metadata: md, peers: peers}
 	n.Surveys = &Surveyor{
 		local: l, metadata: md, peers: peers, lease: n.Lease, leaderView: n.leaderView, sleep: n.sleep, ctl: n.ctl,
-		replicas: n.replicas, leaders: n.leaders, wanted: make(chan struct{}, 1), witness: n.witness,
+		replicas: n.replicas, leaders: n.leaders, wanted: make(chan struct{}, 1), witness: n.witness, mux: n.mux,
 	}
 	n.stopGate.lease, n.stopGate.surveys = n.Lease, n.Surveys
 }

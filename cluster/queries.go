@@ -11,6 +11,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/health"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/replica"
+	"github.com/balsa-broker/balsa/cluster/transport"
 	"github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/capacity"
@@ -32,7 +33,7 @@ func (n *Node) Process() uint64 { return n.temporary.process }
 func (n *Node) Departing() bool { return n.departure.begun.Load() }
 
 // HasLeft reports whether the process of another broker has announced its stop, and has not been followed by another.
-func (n *Node) HasLeft(id int32) bool { return n.peers.knownMembers()[id].Left }
+func (n *Node) HasLeft(id int32) bool { return n.peers.KnownMembers()[id].Left }
 
 // AbsentFor reports whether this broker is the controller, and has found another one down, sick or fenced for at least
 // the given time.
@@ -47,11 +48,14 @@ func (n *Node) StoredLevel(node int32) memory.StoredLevel {
 	case node == n.self:
 		return n.opt.Memory.StoredLevel()
 	case n.Alive(node):
-		return n.peers.health.Stored(node)
+		return n.peers.Health().Stored(node)
 	default:
 		return memory.StoredFits
 	}
 }
+
+// CheckRoom returns an error that wraps memory.ErrShort unless every broker has room for a new object.
+func (n *Node) CheckRoom() error { return n.peers.CheckRoomEverywhere(memory.Short) }
 
 // Remote returns the broker's object store, or nil if it has none.
 func (n *Node) Remote() *remote.Client { return n.opt.Remote }
@@ -236,29 +240,31 @@ func (n *Node) Config() *config.Broker   { return n.Metadata.Config() }
 func (n *Node) ClusterID() string        { return n.Metadata.ClusterID() }
 func (n *Node) Voters() (ids []int32)    { return n.Metadata.Voters() }
 
-// The following methods are documented on peerView.
+// The following methods are documented on peers.View.
 
-func (n *Node) Controller() int32              { return n.peers.Controller() }
-func (n *Node) Alive(id int32) bool            { return n.peers.Alive(id) }
-func (n *Node) Broker(id int32) health.Broker  { return n.peers.Broker(id) }
-func (n *Node) LiveBrokers() []int32           { return n.peers.LiveBrokers() }
-func (n *Node) DiskFull(node int32) bool       { return n.peers.DiskFull(node) }
-func (n *Node) Disk(node int32) capacity.Disk  { return n.peers.Disk(node) }
-func (n *Node) Disks() capacity.Disks          { return n.peers.Disks() }
-func (n *Node) Security(id int32) api.Security { return n.peers.Security(id) }
+func (n *Node) Controller() int32             { return n.peers.Controller() }
+func (n *Node) Alive(id int32) bool           { return n.peers.Alive(id) }
+func (n *Node) Broker(id int32) health.Broker { return n.peers.Broker(id) }
+func (n *Node) LiveBrokers() []int32          { return n.peers.LiveBrokers() }
+func (n *Node) DiskFull(node int32) bool      { return n.peers.DiskFull(node) }
+func (n *Node) Disk(node int32) capacity.Disk { return n.peers.Disk(node) }
+func (n *Node) Disks() capacity.Disks         { return n.peers.Disks() }
 func (n *Node) Call(ctx context.Context, node int32, k wire.Kind, payload []byte) ([]byte, error) {
 	return n.peers.Call(ctx, node, k, payload)
 }
+
+// ErrNotSent is the error of a Call that had no connection to its broker. The request has had no effect.
+var ErrNotSent = transport.ErrUnreachable
 
 // CallWith is like Call for a large request, which is built only when it can be sent. See transport.Mux.CallWith.
 func (n *Node) CallWith(
 	ctx context.Context, node int32, k wire.Kind, size int, build func(dst []byte) ([]byte, error),
 ) ([]byte, error) {
-	return n.peers.mux.CallWith(ctx, node, k, size, build)
+	return n.mux.CallWith(ctx, node, k, size, build)
 }
 
 // RoundTrip returns the network's round trip to a broker, or 0 if it is unknown or the broker is this one.
-func (n *Node) RoundTrip(node int32) time.Duration { return n.peers.mux.RoundTrip(node) }
+func (n *Node) RoundTrip(node int32) time.Duration { return n.mux.RoundTrip(node) }
 
 // The following methods are documented on Lease.
 

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/peers"
 )
 
 // ErrControllerElection means that a broker which had joined knows no controller, but that one can be elected.
@@ -69,14 +70,23 @@ func (n *Node) Joined() error {
 	return nil
 }
 
+// Voting returns the voters and the empty disks. A broker whose own disk is empty knows them only if the cluster's
+// members report that a recovery is needed.
+func (n *Node) Voting() peers.Voting {
+	if reported := n.bootstrapper.reported.Load(); reported != nil && n.ClusterID() == "" {
+		return *reported
+	}
+	return n.peers.Voting()
+}
+
 // whyNoController explains why the broker knows no controller. The argument is the result of its last registration.
 func (n *Node) whyNoController(refused error) error {
 	// These causes need an operator.
 	voting := n.Voting()
-	if err := voting.recoveryError(); err != nil {
+	if err := voting.RecoveryError(); err != nil {
 		return err
 	}
-	if err := cmp.Or(n.Fork(), n.peers.gossip.RefusedLately()); err != nil {
+	if err := cmp.Or(n.Fork(), n.gossip.RefusedLately()); err != nil {
 		return err
 	}
 	if _, ok := errors.AsType[*meta.Error](refused); ok { // a rejected broker never learns of a controller
@@ -90,21 +100,21 @@ func (n *Node) whyNoController(refused error) error {
 	}
 	if here, of := n.bootstrapper.bootstrapProgress(); of > 1 {
 		lookingFor := ""
-		if targets := n.peers.gossip.Targets(); len(targets) > 0 {
+		if targets := n.gossip.Targets(); len(targets) > 0 {
 			lookingFor = "; looking for " + strings.Join(targets, ", ")
 		}
 		return fmt.Errorf("no controller is known: %d of %d brokers needed to bootstrap the cluster are up%s",
 			here, of, lookingFor)
 	}
 	select {
-	case <-n.peers.gossip.Asked:
+	case <-n.gossip.Asked:
 	default:
 		return errors.New("no controller is known, and no address in --join has answered: the broker does not " +
 			"bootstrap a cluster until one does")
 	}
 
 	// A member of a cluster waits for an election, or for more voters.
-	lost := n.peers.majorityLost()
+	lost := n.peers.MajorityLost()
 	isolated, _ := n.Lease.Isolated()
 	switch {
 	case lost == nil && n.Metadata.Registered() && !isolated:

@@ -12,6 +12,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/datadir"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/metaclient"
+	"github.com/balsa-broker/balsa/cluster/peers"
 	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/internal/retry"
 )
@@ -20,7 +21,7 @@ import (
 type registrar struct {
 	local
 	metadata     *metaclient.Client
-	peers        *peerView
+	peers        *peers.View
 	ctl          *controller.Controller
 	replicas     *replica.Table
 	identity     datadir.Identity
@@ -150,7 +151,7 @@ func (rg *registrar) adopt(img *meta.Image) bool {
 		return false
 	}
 	rg.metadata.SetClusterID(next.ClusterID)
-	if err := rg.peers.gossip.JoinedCluster(img.ClusterID); err != nil {
+	if err := rg.peers.Gossip().JoinedCluster(img.ClusterID); err != nil {
 		rg.log.Warn("Announcing the cluster ID", "err", err)
 	}
 	rg.log.Info("Member of the cluster", "cluster", img.ClusterID)

@@ -120,7 +120,9 @@ func testRebuildIsRefused(t *testing.T) {
 	if err := nodes[gone-1].Close(ctxFor(t)); err != nil {
 		t.Fatal(err)
 	}
-	testkit.Until(t, "the broker is missed", func() bool { return !leader.peers.alive.IsAlive(gone) && !nodes[other-1].peers.alive.IsAlive(gone) })
+	testkit.Until(t, "the broker is missed", func() bool {
+		return !leader.peers.Liveness().IsAlive(gone) && !nodes[other-1].peers.Liveness().IsAlive(gone)
+	})
 	refused(leader, three, gone, "is down")
 	refused(nodes[other-1], three, other, "is not in sync")
 	refused(nodes[other-1], three, leader.self, "is not in sync")

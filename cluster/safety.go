@@ -9,7 +9,9 @@ import (
 	"github.com/balsa-broker/balsa/cluster/controller"
 	"github.com/balsa-broker/balsa/cluster/leaders"
 	"github.com/balsa-broker/balsa/cluster/metaclient"
+	"github.com/balsa-broker/balsa/cluster/peers"
 	"github.com/balsa-broker/balsa/cluster/replica"
+	"github.com/balsa-broker/balsa/cluster/transport"
 	"github.com/balsa-broker/balsa/internal/work"
 )
 
@@ -38,11 +40,12 @@ const (
 type Surveyor struct {
 	local
 	metadata   *metaclient.Client
-	peers      *peerView
+	peers      *peers.View
 	lease      *Lease
 	leaderView *leaderView
 	sleep      *sleeper
 	ctl        *controller.Controller
+	mux        *transport.Mux
 	replicas   *replica.Table
 	leaders    *leaders.Table
 	witness    *witness
@@ -89,7 +92,7 @@ func (sv *Surveyor) verdict(ctx context.Context, reuse time.Duration) *verdict {
 // outdated reports whether a broker that worked during a survey may have failed or restarted since.
 func (sv *Surveyor) outdated(run *surveyRun) bool {
 	for _, b := range run.verdict.Brokers {
-		if b.Up != sv.peers.dependable(b.ID) || (b.Up && sv.peers.linkChanged(b.ID, run.began)) {
+		if b.Up != sv.peers.Dependable(b.ID) || (b.Up && sv.peers.LinkChanged(b.ID, run.began)) {
 			return true
 		}
 	}

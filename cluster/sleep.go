@@ -14,6 +14,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/moves"
+	"github.com/balsa-broker/balsa/cluster/peers"
 	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/cluster/storage"
 	"github.com/balsa-broker/balsa/internal/memory"
@@ -28,7 +29,7 @@ import (
 type sleeper struct {
 	local
 	metadata   *metaclient.Client
-	peers      *peerView
+	peers      *peers.View
 	leaderView *leaderView
 	publisher  *leaderPublisher
 	disk       *storage.Disk
@@ -136,7 +137,7 @@ func (s *sleeper) run(ctx context.Context) {
 func (s *sleeper) watch(ctx context.Context) {
 	for wasShort := false; retry.Sleep(ctx, s.timing.Ping) == nil; {
 		// Idle producers expire earlier while memory is short, so the timers of sleeping replicas change.
-		short := s.peers.checkRoomEverywhere(memory.Short) != nil
+		short := s.peers.CheckRoomEverywhere(memory.Short) != nil
 		if short && !wasShort {
 			s.ChangedAll()
 		}

@@ -29,11 +29,11 @@ func (h *sleepHost) MaySleep(voters []partition.Replica) bool {
 	}
 	view := h.s.brokers.view()
 	return !slices.ContainsFunc(voters, func(v partition.Replica) bool {
-		return h.s.peers.replicates(v.Node) && view[v.Node].offer == offerNone
+		return h.s.peers.Replicates(v.Node) && view[v.Node].offer == offerNone
 	})
 }
 
-func (h *sleepHost) Alive(r partition.Replica) bool { return h.s.peers.replicates(r.Node) }
+func (h *sleepHost) Alive(r partition.Replica) bool { return h.s.peers.Replicates(r.Node) }
 
 func (h *sleepHost) Failed(r partition.Replica) bool {
 	entry, ok := h.s.leaders.Get(h.r.Key)

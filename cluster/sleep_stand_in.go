@@ -9,6 +9,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/health"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/peers"
 	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/partition"
@@ -118,7 +119,7 @@ func (v brokerView) inSync(
 type standInBrokers struct {
 	current atomic.Pointer[brokerView]
 
-	mu      sync.Mutex // guards the fields below, and orders the writes of current and peerView.offer
+	mu      sync.Mutex // guards the fields below, and orders the writes of current and of the pings' offer
 	offers  map[int32]offer
 	enabled bool // whether replicas could sleep at the last refresh
 }
@@ -137,7 +138,7 @@ func (s *sleeper) ownOffer(enabled bool) offer {
 		return offerNone
 	case !enabled || !s.loaded.Load() || s.stopping.Load() || s.starts.stalled() || s.peers.Broker(s.self).Sick():
 		return offerReluctant
-	case s.peers.avoidsOwnName():
+	case s.peers.AvoidsOwnName():
 		return offerUnresolved
 	}
 	return offerReady
@@ -151,13 +152,13 @@ func (s *sleeper) refresh() {
 	img, enabled := s.metadata.Image(), s.sleepAfter() > 0
 	own := s.ownOffer(enabled)
 	b.offers[s.self] = own
-	next, members := brokerView{}, s.peers.knownMembers()
-	for _, id := range s.peers.alive.List() {
+	next, members := brokerView{}, s.peers.KnownMembers()
+	for _, id := range s.peers.Liveness().List() {
 		broker := img.Brokers[id]
 		if broker == nil {
 			continue
 		}
-		if m := members[id]; runsOnEmptyDisk(m) && m.Incarnation != broker.Incarnation {
+		if m := members[id]; peers.RunsOnEmptyDisk(m) && m.Incarnation != broker.Incarnation {
 			continue // the registered disk is gone, although the metadata cannot say so without a controller
 		}
 		state := brokerState{incarnation: broker.Incarnation, draining: img.Draining(id)}
@@ -174,9 +175,7 @@ func (s *sleeper) refresh() {
 		b.enabled = enabled
 		s.ChangedAll()
 	}
-	if offer(s.peers.offer.Swap(uint32(own))) != own {
-		s.peers.pingAll()
-	}
+	s.peers.SetOffer(uint8(own))
 }
 
 // offer makes this broker available as a stand-in, and ends its start.
@@ -206,8 +205,8 @@ func (s *sleeper) handOver(ctx context.Context) {
 		return
 	}
 	pings := map[int32][]byte{}
-	for _, id := range s.peers.alive.Peers() {
-		pings[id] = s.peers.ping()
+	for _, id := range s.peers.Liveness().Peers() {
+		pings[id] = s.peers.Ping()
 	}
-	s.peers.askEach(ctx, s.timing.RoundTimeout, wire.KindPing, pings, func(int32, []byte) {})
+	s.peers.AskEach(ctx, s.timing.RoundTimeout, wire.KindPing, pings, func(int32, []byte) {})
 }

@@ -57,7 +57,7 @@ func (c *sleepyCluster) start(i int) *Node {
 		Timing: timing.Settings{Retention: 200 * time.Millisecond},
 	}
 	for _, n := range c.live() {
-		o.Join = append(o.Join, n.peers.gossip.Addr)
+		o.Join = append(o.Join, n.gossip.Addr)
 	}
 	if c.modify != nil {
 		c.modify(&o)

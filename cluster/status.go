@@ -44,7 +44,7 @@ func (n *Node) Status() Status {
 	total, opening, damaged := n.replicas.Counts()
 	s := Status{
 		Node: n.self, ClusterID: n.ClusterID(), Incarnation: n.incarnation, Controller: n.Controller(),
-		Alive:    n.peers.alive.List(),
+		Alive:    n.peers.Liveness().List(),
 		Replicas: total, Opening: opening, Leaderless: n.failover.Leaderless(), DiskFull: n.disk.IsFull(),
 		Failed: n.replicas.Failures(), Damaged: damaged, Rebuilt: n.Repair.Rebuilt.Load(),
 		FoundDamage: n.replicas.FoundDamaged.Load(),

@@ -13,6 +13,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/calls"
 	"github.com/balsa-broker/balsa/cluster/metaclient"
+	"github.com/balsa-broker/balsa/cluster/peers"
 	"github.com/balsa-broker/balsa/cluster/transport"
 	"github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/internal/retry"
@@ -45,7 +46,7 @@ const (
 type stopGate struct {
 	local
 	metadata *metaclient.Client
-	peers    *peerView
+	peers    *peers.View
 	lease    *Lease
 	surveys  *Surveyor
 

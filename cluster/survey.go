@@ -47,8 +47,8 @@ func (sv *Surveyor) surveyCluster(ctx context.Context) (*verdict, error) {
 	if err := sv.lease.Fault(); err != nil {
 		return nil, err
 	}
-	if sv.peers.health.Stalled(sv.self) {
-		return nil, fmt.Errorf("broker %d confirms nothing: %s", sv.self, sv.peers.faultOf(sv.self))
+	if sv.peers.Health().Stalled(sv.self) {
+		return nil, fmt.Errorf("broker %d confirms nothing: %s", sv.self, sv.peers.FaultOf(sv.self))
 	}
 	if isolated, _ := sv.lease.Isolated(); isolated {
 		return nil, ErrIsolated
@@ -58,7 +58,7 @@ func (sv *Surveyor) surveyCluster(ctx context.Context) (*verdict, error) {
 	}
 	working := map[int32]bool{}
 	for id := range sv.metadata.Image().Brokers {
-		working[id] = sv.peers.dependable(id)
+		working[id] = sv.peers.Dependable(id)
 	}
 	s := survey{Surveyor: sv, answers: maps.Clone(working)}
 	s.answers[sv.self] = true
@@ -81,18 +81,18 @@ func (sv *Surveyor) surveyCluster(ctx context.Context) (*verdict, error) {
 	return t.finish(), ctx.Err()
 }
 
-// faultOf returns why a broker that runs is not dependable, or "" if it is down or no reason is known. A broker whose
+// FaultOf returns why a broker that runs is not dependable, or "" if it is down or no reason is known. A broker whose
 // connections are refused counts as down everywhere else.
 func (sv *Surveyor) faultOf(id int32) string {
 	if fault := sv.witness.faultOf(id); fault != "" {
 		return fault
 	}
-	why := cmp.Or(sv.peers.mux.Insecure()[fmt.Sprintf("broker %d", id)], sv.peers.gossip.MismatchOf(id))
+	why := cmp.Or(sv.mux.Insecure()[fmt.Sprintf("broker %d", id)], sv.peers.Gossip().MismatchOf(id))
 	if why != "" && !sv.peers.Broker(id).Ended() {
 		return "its security settings do not fit those of the cluster (" + why + ")"
 	}
 	if sv.peers.Alive(id) {
-		return sv.peers.faultOf(id)
+		return sv.peers.FaultOf(id)
 	}
 	return ""
 }
@@ -275,7 +275,7 @@ func (s *survey) call(ctx context.Context, kind wire.Kind, requests map[int32][]
 }
 
 // askBrokers calls brokers concurrently. The survey does not call a broker again after it has failed to answer. Unlike
-// peerView.askEach, it also stops waiting for this broker, whose disk may hang.
+// peers.View.AskEach, it also stops waiting for this broker, whose disk may hang.
 func askBrokers[T any](
 	ctx context.Context, s *survey, nodes []int32, call func(context.Context, int32) (T, error),
 ) map[int32]T {

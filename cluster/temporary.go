@@ -13,6 +13,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/datadir"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/metaclient"
+	"github.com/balsa-broker/balsa/cluster/peers"
 	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/cluster/storage"
 	"github.com/balsa-broker/balsa/config"
@@ -25,7 +26,7 @@ import (
 type temporaryTable struct {
 	local
 	metadata *metaclient.Client
-	peers    *peerView
+	peers    *peers.View
 	clock    *clusterClock
 	disk     *storage.Disk
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/metaclient"
+	"github.com/balsa-broker/balsa/cluster/peers"
 	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/cluster/storage"
 	"github.com/balsa-broker/balsa/config"
@@ -35,7 +36,7 @@ const (
 type Tierer struct {
 	local
 	metadata *metaclient.Client
-	peers    *peerView
+	peers    *peers.View
 	disk     *storage.Disk
 	replicas *replica.Table
 
@@ -67,7 +68,7 @@ type uploadState struct {
 	err     error     // of the last attempt, unless the store was the cause
 }
 
-func newTierer(l local, metadata *metaclient.Client, peers *peerView, replicas *replica.Table, disk *storage.Disk) *Tierer {
+func newTierer(l local, metadata *metaclient.Client, peers *peers.View, replicas *replica.Table, disk *storage.Disk) *Tierer {
 	store := l.opt.Remote
 	t := &Tierer{
 		local: l, metadata: metadata, peers: peers, replicas: replicas, disk: disk,

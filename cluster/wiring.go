@@ -11,6 +11,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/health"
 	"github.com/balsa-broker/balsa/cluster/leaders"
 	"github.com/balsa-broker/balsa/cluster/metaclient"
+	"github.com/balsa-broker/balsa/cluster/peers"
 	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/cluster/transport"
 	"github.com/balsa-broker/balsa/cluster/wire"
@@ -69,9 +70,9 @@ func (g controllerGroup) Voters() []partition.Replica {
 }
 
 // replicating tells the failover driver which brokers can take part in an election.
-type replicating struct{ peers *peerView }
+type replicating struct{ peers *peers.View }
 
-func (r replicating) IsAlive(id int32) bool { return r.peers.replicates(id) }
+func (r replicating) IsAlive(id int32) bool { return r.peers.Replicates(id) }
 
 // resigned is called when another broker has resigned as a partition's leader.
 func (n *Node) resigned(l *leaders.Leadership) {
@@ -92,32 +93,25 @@ func (n *Node) awaitStart() bool {
 
 // onPeer is called when a connection to another broker is made or lost. It must not block.
 func (n *Node) onPeer(e transport.PeerEvent) {
-	if !n.peers.isStarted() {
+	if !n.peers.IsStarted() {
 		return
 	}
-	n.peers.recordLink(e)
-	switch {
-	case e.Up:
-		n.peers.stops.connected(e.Node)
-		n.peers.alive.SetRefused(e.Node, false)
+	n.peers.RecordLink(e)
+	if e.Up {
 		n.failover.NodeUp(e.Node)
 		n.announce.Pull(e.Node)
-		n.mux.Notify(e.Node, wire.KindPing, n.peers.ping())
+		n.mux.Notify(e.Node, wire.KindPing, n.peers.Ping())
 		n.witness.showMark(e.Node)
-	case e.Refused:
-		n.peers.alive.SetRefused(e.Node, true)
 	}
 }
 
 // onAlive is called when another broker goes down or comes back.
 func (n *Node) onAlive(node int32, alive bool) {
 	if alive {
-		n.peers.peerLog.up(node)
 		n.announce.Pull(node)
 		n.sleep.refresh()
 		return
 	}
-	n.peers.peerLog.down(node)
 	n.sleep.recordOffer(node, offerNone) // it may come back as a new process
 	n.sleep.refresh()
 	n.failover.NodeDown()
@@ -126,16 +120,8 @@ func (n *Node) onAlive(node int32, alive bool) {
 	}
 }
 
-// onHealth is called when the state of a broker changes.
-func (n *Node) onHealth(node int32, from, to health.State) {
-	switch {
-	case !n.Alive(node):
-		return
-	case to.Sick() && !from.Sick():
-		n.peers.peerLog.sick(node, to)
-	case from.Sick() && !to.Sick():
-		n.peers.peerLog.works(node)
-	}
+// onHealth is called when the state of a live broker changes.
+func (n *Node) onHealth(to health.State) {
 	n.sleep.refresh()
 	if !to.Replicates() {
 		n.failover.NodeDown()
@@ -149,7 +135,7 @@ func (n *Node) OnCall(k wire.Kind, f calls.ServeFunc) {
 			return nil, transport.ErrClosed
 		}
 		if from != n.self {
-			n.peers.alive.RecordContact(from)
+			n.peers.Liveness().RecordContact(from)
 		}
 		return f(ctx, from, payload)
 	})
@@ -162,12 +148,8 @@ func (n *Node) registerHandlers() {
 		n.OnCall(k, func(_ context.Context, from int32, payload []byte) ([]byte, error) { return f(from, payload) })
 	}
 	handle(wire.KindPing, func(from int32, b []byte) ([]byte, error) {
-		n.peers.others.recordPing(from, b)
-		if len(b) > 1 {
-			n.peers.health.Pinged(from, health.ParseReport(b[2:]))
-			n.sleep.recordOffer(from, min(offer(b[1]), offerUnresolved))
-		} else {
-			n.peers.health.Pinged(from, nil)
+		if o, ok := n.peers.RecordPing(from, b); ok {
+			n.sleep.recordOffer(from, min(offer(o), offerUnresolved))
 		}
 		return binary.BigEndian.AppendUint64(nil, uint64(n.opt.Now().UnixMicro())), nil
 	})
@@ -176,7 +158,7 @@ func (n *Node) registerHandlers() {
 	handle(wire.KindPull, func(_ int32, b []byte) ([]byte, error) { return n.announce.AnswerPull(b) })
 	handle(wire.KindChanges, func(_ int32, b []byte) ([]byte, error) { return n.announce.AnswerChanges(b) })
 	handle(wire.KindTerms, func(_ int32, b []byte) ([]byte, error) { return n.sleep.terms.answer(b) })
-	handle(wire.KindStopping, n.peers.stops.receive)
+	handle(wire.KindStopping, n.peers.ReceiveStop)
 	handle(wire.KindMark, n.witness.receive)
 	handle(wire.KindDigest, n.announce.AnswerDigest)
 	handle(wire.KindBootstrap, func(int32, []byte) ([]byte, error) {

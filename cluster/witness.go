@@ -12,8 +12,10 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/balsa-broker/balsa/cluster/controller"
 	"github.com/balsa-broker/balsa/cluster/datadir"
 	"github.com/balsa-broker/balsa/cluster/metaclient"
+	"github.com/balsa-broker/balsa/cluster/peers"
 	"github.com/balsa-broker/balsa/cluster/transport"
 	"github.com/balsa-broker/balsa/internal/work"
 )
@@ -49,8 +51,12 @@ type testimony struct {
 type witness struct {
 	local
 	metadata *metaclient.Client
-	peers    *peerView
-	lease    *Lease // set when peers.isStarted
+	peers    *peers.View
+
+	// These are set when peers.IsStarted.
+	lease *Lease
+	mux   *transport.Mux
+	ctl   *controller.Controller
 
 	generation uint8         // of this disk's member of the controller group
 	objected   chan struct{} // signalled when the history gets an objection
@@ -95,10 +101,10 @@ func (w *witness) snapshot() datadir.History {
 // Testify implements transport.Witness.
 func (w *witness) Testify(peer int32) string {
 	var t testimony
-	if w.peers.isStarted() {
+	if w.peers.IsStarted() {
 		controller := w.peers.Controller()
 		t.Controller = controller >= 0 && controller != peer && w.lease.Leased()
-		for _, m := range w.peers.ctl.Members() {
+		for _, m := range w.ctl.Members() {
 			if m.Node == peer {
 				t.Member = m.Incarnation
 			}
@@ -175,12 +181,12 @@ func (w *witness) Claimed(peer int32, cluster string) {
 		w.expected.Store(true)
 		return
 	}
-	if !w.opt.bootstrapsUnasked() || !w.peers.isStarted() {
+	if !w.opt.bootstrapsUnasked() || !w.peers.IsStarted() {
 		return
 	}
 	img := w.metadata.Image()
 	recovered := w.generation > 0
-	if recovered || len(w.peers.ctl.Members()) > 1 || len(img.Brokers) > 1 || len(img.Retired) > 0 {
+	if recovered || len(w.ctl.Members()) > 1 || len(img.Brokers) > 1 || len(img.Retired) > 0 {
 		return
 	}
 
@@ -246,7 +252,7 @@ func (w *witness) objection(h datadir.History) error {
 	return nil
 }
 
-// faultOf returns why another broker takes no part although it runs, or "".
+// FaultOf returns why another broker takes no part although it runs, or "".
 func (w *witness) faultOf(id int32) string {
 	switch t := w.recent()[id]; {
 	case t.Outdated:

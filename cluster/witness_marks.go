@@ -130,8 +130,8 @@ func (w *witness) showMark(peer int32) {
 	w.mu.Lock()
 	defer w.mu.Unlock() // keeps an older mark from overtaking a newer one
 	_, testifies := w.heard[peer]
-	if payload := w.marks.shown.Load(); payload != nil && testifies && w.peers.mux.Connected(peer) {
-		w.peers.mux.Notify(peer, wire.KindMark, *payload)
+	if payload := w.marks.shown.Load(); payload != nil && testifies && w.mux.Connected(peer) {
+		w.mux.Notify(peer, wire.KindMark, *payload)
 	}
 }
 

@@ -37,7 +37,7 @@ func (w *witness) awaitVerdict(ctx context.Context) bool {
 	w.log.Error("The broker does not serve", "err", w.objection(w.snapshot()))
 	for began := time.Now(); retry.Sleep(ctx, w.timing.Duties) == nil; {
 		h, heard := w.snapshot(), w.recent()
-		if !h.Outdated.Certain && restoredTogether(w.self, w.peers.ctl.Members(), heard) {
+		if !h.Outdated.Certain && restoredTogether(w.self, w.ctl.Members(), heard) {
 			w.resume()
 			return true
 		}

@@ -257,3 +257,16 @@ func (md *Client) FollowSettings() {
 func WasRetired(img *meta.Image, node int32) bool {
 	return slices.ContainsFunc(img.Retired, func(d meta.Retired) bool { return d.Node == node })
 }
+
+// UsesLeases reports whether all brokers support metadata leases and relayed connections. Older brokers neither renew a
+// lease nor wait for a lease to expire. Leases are used even before the feature level is raised. Otherwise a broker
+// that is cut off during the upgrade would never learn that it needs a lease.
+func UsesLeases(img *meta.Image) bool {
+	for _, b := range img.Brokers {
+		if b.Features[meta.FeatureBalsa].Max < meta.TrustLevel {
+			// The first registration of an initial member lists no features, so use the cluster's feature level.
+			return img.Feature(meta.FeatureBalsa) >= meta.TrustLevel
+		}
+	}
+	return len(img.Brokers) > 0
+}

@@ -11,6 +11,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/peers"
 	"github.com/balsa-broker/balsa/cluster/repair"
 	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/config"
@@ -28,7 +29,7 @@ type Node interface {
 	ReplicaError(t meta.TopicID, p int32) error // why the replica is not open
 	DiskFull(id int32) bool
 	Security(id int32) api.Security
-	Voting() cluster.Voting
+	Voting() peers.Voting
 	Fork() error // why this broker and another refuse each other
 	Leadership(t *meta.Topic, p *meta.Partition) (leader cluster.Leader, inSync []int32)
 	Damaged(node int32) []api.ReplicaFailure // the failed replicas that a broker reported

@@ -12,6 +12,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/cluster/peers"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/partition"
 )
@@ -31,7 +32,7 @@ func (v view) Unwritten(meta.TopicID, int32) bool                         { retu
 
 func (v view) Fork() error { return nil }
 
-func (v view) Voting() cluster.Voting { return cluster.Voting{Voters: []int32{1, 3}} }
+func (v view) Voting() peers.Voting { return peers.Voting{Voters: []int32{1, 3}} }
 
 func (v view) ReplicaError(_ meta.TopicID, p int32) error {
 	if p == 2 {

@@ -38,7 +38,7 @@ var ofStopping = []removal{
 		"cluster", "TestRule25BrokersStopOneAtATime",
 	},
 	{
-		25, "a stalled disk confirms nothing", "cluster",
+		25, "a stalled disk confirms nothing", "cluster/peers",
 		"&& !pv.health.Stalled(id)", "",
 		"integration/simulation", "TestRule25StalledDiskConfirmsNothing",
 	},

@@ -589,7 +589,7 @@ var ofLogs = []removal{
 		"partition", "TestRule14FullDiskRefusesProduce",
 	},
 	{
-		14, "produce is refused unless a majority has room", "cluster",
+		14, "produce is refused unless a majority has room", "cluster/peers",
 		"room > len(voters)/2", "room > 0",
 		"cluster", "TestRule14FullFollowers",
 	},

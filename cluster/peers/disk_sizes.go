@@ -1,4 +1,4 @@
-package cluster
+package peers
 
 import (
 	"encoding/binary"
@@ -35,7 +35,7 @@ func (d *otherDisks) recordSizes(node int32, ping []byte) {
 }
 
 // Disk returns a broker's disk as of its last ping.
-func (pv *peerView) Disk(node int32) (disk capacity.Disk) {
+func (pv *View) Disk(node int32) (disk capacity.Disk) {
 	if node == pv.self {
 		return pv.disk.LastChecked()
 	}
@@ -47,7 +47,7 @@ func (pv *peerView) Disk(node int32) (disk capacity.Disk) {
 }
 
 // Disks returns the disks of the registered brokers. The caller may change the result.
-func (pv *peerView) Disks() capacity.Disks {
+func (pv *View) Disks() capacity.Disks {
 	disks := capacity.Disks{}
 	for id := range pv.metadata.Image().Brokers {
 		disks[id] = pv.Disk(id)

@@ -1,15 +1,11 @@
-package cluster
+package peers
 
 import (
-	"context"
 	"fmt"
-	"maps"
 	"slices"
-	"time"
 
 	"github.com/balsa-broker/balsa/cluster/controller"
 	"github.com/balsa-broker/balsa/cluster/gossip"
-	"github.com/balsa-broker/balsa/internal/retry"
 )
 
 // A broker that restarts on an empty disk is alive, but has neither the vote nor the replicas of its predecessor. It
@@ -25,19 +21,22 @@ type Voting struct {
 	rememberedBy []int32
 }
 
+// SetRememberedBy records the members that have reported v to this broker, whose own disk is empty.
+func (v *Voting) SetRememberedBy(members []int32) { v.rememberedBy = members }
+
 // emptyVoters returns the voters that run on an empty disk.
 func (v Voting) emptyVoters() []int32 {
 	return slices.DeleteFunc(slices.Clone(v.Voters), func(id int32) bool { return !slices.Contains(v.EmptyDisks, id) })
 }
 
-// needsRecovery reports whether the voters that may still have their disks are too few to elect a controller.
-func (v Voting) needsRecovery() bool {
+// NeedsRecovery reports whether the voters that may still have their disks are too few to elect a controller.
+func (v Voting) NeedsRecovery() bool {
 	return len(v.Voters) > 0 && 2*len(v.emptyVoters()) >= len(v.Voters)
 }
 
-// recoveryError returns ErrNoMajority with the remedy if needsRecovery is true, and nil otherwise.
-func (v Voting) recoveryError() error {
-	if !v.needsRecovery() {
+// RecoveryError returns ErrNoMajority with the remedy if NeedsRecovery is true, and nil otherwise.
+func (v Voting) RecoveryError() error {
+	if !v.NeedsRecovery() {
 		return nil
 	}
 	afresh := ""
@@ -50,11 +49,11 @@ func (v Voting) recoveryError() error {
 		ErrNoMajority, v.Voters, v.emptyVoters(), afresh)
 }
 
-// runsOnEmptyDisk reports whether a member is alive, and has never joined a cluster with its disk.
-func runsOnEmptyDisk(m gossip.Member) bool { return m.Alive && m.ClusterID == "" && !m.HasState }
+// RunsOnEmptyDisk reports whether a member is alive, and has never joined a cluster with its disk.
+func RunsOnEmptyDisk(m gossip.Member) bool { return m.Alive && m.ClusterID == "" && !m.HasState }
 
-// voting returns what this broker's own data and gossip show. A broker that belongs to no cluster finds no empty disks.
-func (pv *peerView) voting() Voting {
+// Voting returns what this broker's own data and gossip show. A broker that belongs to no cluster finds no empty disks.
+func (pv *View) Voting() Voting {
 	v := Voting{Voters: pv.metadata.Voters()}
 	slices.Sort(v.Voters)
 	if pv.metadata.ClusterID() == "" {
@@ -62,9 +61,9 @@ func (pv *peerView) voting() Voting {
 	}
 
 	img, members := pv.metadata.Image(), pv.ctl.Members()
-	for id, m := range pv.knownMembers() {
+	for id, m := range pv.KnownMembers() {
 		// A different disk alone proves nothing: it may have joined while this broker was down.
-		if !runsOnEmptyDisk(m) || !pv.Alive(id) {
+		if !RunsOnEmptyDisk(m) || !pv.Alive(id) {
 			continue
 		}
 
@@ -79,45 +78,4 @@ func (pv *peerView) voting() Voting {
 	}
 	slices.Sort(v.EmptyDisks)
 	return v
-}
-
-// Voting returns the voters and the empty disks. A broker whose own disk is empty knows them only if the cluster's
-// members report that a recovery is needed.
-func (n *Node) Voting() Voting {
-	if reported := n.bootstrapper.reported.Load(); reported != nil && n.ClusterID() == "" {
-		return *reported
-	}
-	return n.peers.voting()
-}
-
-// clusterMembers returns the live brokers that belong to a cluster, according to gossip.
-func (f *bootstrapper) clusterMembers() (list []controller.Member) {
-	for id, m := range f.peers.gossip.Known() {
-		if m.Alive && m.ClusterID != "" {
-			list = append(list, controller.Member{Node: id, Incarnation: m.Incarnation})
-		}
-	}
-	return list
-}
-
-// recoveryCheckInterval is how often a broker that waits to join asks whether the cluster needs a recovery.
-const recoveryCheckInterval = time.Second
-
-// recoveryCheckLoop sets f.reported until this broker belongs to a cluster.
-func (f *bootstrapper) recoveryCheckLoop(ctx context.Context) {
-	for retry.Sleep(ctx, recoveryCheckInterval) == nil && f.metadata.ClusterID() == "" {
-		// All members that answer must agree, because one of them may have outdated voters.
-		var reported *Voting
-		views := f.fetchViews(ctx, f.clusterMembers())
-		for _, view := range views {
-			reported = view.NeedsRecovery
-			if reported == nil {
-				break
-			}
-		}
-		if reported != nil {
-			reported.rememberedBy = slices.Sorted(maps.Keys(views))
-		}
-		f.reported.Store(reported)
-	}
 }

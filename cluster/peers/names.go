@@ -1,4 +1,4 @@
-package cluster
+package peers
 
 import (
 	"net"
@@ -12,23 +12,23 @@ import (
 const publishDelay = 5 * time.Second
 
 // NameMayBeStale reports whether another broker has started so recently that clients may not reach it by name.
-func (pv *peerView) NameMayBeStale(id int32) bool {
+func (pv *View) NameMayBeStale(id int32) bool {
 	if pv.opt.DNSCache == 0 || id == pv.self {
 		return false
 	}
 	// The start time is that of the other broker's clock. The age of the connection limits the effect of a wrong one.
 	stale := pv.opt.DNSCache + publishDelay
 	m, ok := pv.gossip.Member(id)
-	return ok && pv.opt.Now().Sub(time.UnixMilli(int64(m.Run))) < stale && pv.linkChanged(id, time.Now().Add(-stale))
+	return ok && pv.opt.Now().Sub(time.UnixMilli(int64(m.Run))) < stale && pv.LinkChanged(id, time.Now().Add(-stale))
 }
 
-// avoidsOwnName reports whether this broker asks the others to stand in for it, because clients may not reach it by
+// AvoidsOwnName reports whether this broker asks the others to stand in for it, because clients may not reach it by
 // name yet. An older broker would not understand that, and would name another stand-in than the rest.
-func (pv *peerView) avoidsOwnName() bool {
+func (pv *View) AvoidsOwnName() bool {
 	if pv.opt.DNSCache == 0 || time.Since(pv.began) >= pv.opt.DNSCache+publishDelay {
 		return false
 	}
-	for id, m := range pv.knownMembers() {
+	for id, m := range pv.KnownMembers() {
 		if pv.Alive(id) && !m.CachedName {
 			return false
 		}
@@ -36,9 +36,9 @@ func (pv *peerView) avoidsOwnName() bool {
 	return true
 }
 
-// shortcut returns the cluster port of a broker at the IP address that gossip has for it, which is never cached.
-func (pv *peerView) shortcut(id int32) (string, bool) {
-	if pv.opt.DNSCache == 0 || !pv.isStarted() {
+// Shortcut returns the cluster port of a broker at the IP address that gossip has for it, which is never cached.
+func (pv *View) Shortcut(id int32) (string, bool) {
+	if pv.opt.DNSCache == 0 || !pv.IsStarted() {
 		return "", false
 	}
 	m, ok := pv.gossip.Member(id)

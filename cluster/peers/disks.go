@@ -1,4 +1,4 @@
-package cluster
+package peers
 
 import (
 	"fmt"
@@ -35,7 +35,7 @@ func (d *otherDisks) recordPing(node int32, ping []byte) {
 }
 
 // ForgetDisks drops what the brokers that are not among the given ones have reported about their disks.
-func (pv *peerView) ForgetDisks(brokers map[int32]*meta.Broker) {
+func (pv *View) ForgetDisks(brokers map[int32]*meta.Broker) {
 	forget := func(node, _ any) bool {
 		if id := node.(int32); brokers[id] == nil {
 			pv.others.recordPing(id, nil)
@@ -47,10 +47,10 @@ func (pv *peerView) ForgetDisks(brokers map[int32]*meta.Broker) {
 }
 
 // OtherDiskFull reports whether any other broker is known to have a full disk.
-func (pv *peerView) OtherDiskFull() bool { return pv.others.fullCount.Load() > 0 }
+func (pv *View) OtherDiskFull() bool { return pv.others.fullCount.Load() > 0 }
 
 // FoundFull is DiskFull, except that it never waits for this broker's disk.
-func (pv *peerView) FoundFull(node int32) bool {
+func (pv *View) FoundFull(node int32) bool {
 	if node == pv.self {
 		return pv.disk.FoundFull()
 	}
@@ -59,7 +59,7 @@ func (pv *peerView) FoundFull(node int32) bool {
 }
 
 // DiskFull reports whether a broker is known to have a full disk.
-func (pv *peerView) DiskFull(node int32) bool {
+func (pv *View) DiskFull(node int32) bool {
 	if node == pv.self {
 		return pv.disk.IsFull()
 	}
@@ -68,7 +68,7 @@ func (pv *peerView) DiskFull(node int32) bool {
 
 // MajorityHasSpace returns the brokers of the partition's voters that have a full disk. The result enough is true if no
 // disk is full, or if a majority of the voters is alive, is nearly caught up and has space.
-func (pv *peerView) MajorityHasSpace(r *replica.Local) (full []int32, enough bool) {
+func (pv *View) MajorityHasSpace(r *replica.Local) (full []int32, enough bool) {
 	p := r.Partition()
 	if p == nil || (!pv.disk.IsFull() && !pv.OtherDiskFull()) {
 		return nil, true
@@ -88,10 +88,10 @@ func (pv *peerView) MajorityHasSpace(r *replica.Local) (full []int32, enough boo
 	return full, len(full) == 0 || room > len(voters)/2
 }
 
-// diskFull returns an error if a partition that this broker leads must reject produce requests. Unless a majority of
+// CheckDisks returns an error if a partition that this broker leads must reject produce requests. Unless a majority of
 // the voters has space, new records would use up the remaining space on the full disks. Then nothing could be
 // committed, not even the retention commands that free space.
-func (pv *peerView) diskFull(r *replica.Local) error {
+func (pv *View) CheckDisks(r *replica.Local) error {
 	full, enough := pv.MajorityHasSpace(r)
 	if enough && !slices.Contains(full, pv.self) {
 		return nil

@@ -1,4 +1,4 @@
-package cluster
+package peers
 
 import (
 	"context"
@@ -14,26 +14,26 @@ import (
 // memory.Pressure in its pings, so the broker that receives a request can decide alone.
 
 // pressure returns the pressure of a broker. One that is down holds nobody back.
-func (pv *peerView) pressure(node int32) memory.Pressure {
+func (pv *View) pressure(node int32) memory.Pressure {
 	switch {
 	case node == pv.self:
 		return pv.opt.Memory.Pressure()
-	case pv.isStarted() && pv.Alive(node):
+	case pv.IsStarted() && pv.Alive(node):
 		return pv.health.Pressure(node)
 	}
 	return memory.Ample
 }
 
 // checkRoom returns a refusal if a broker has reached the given pressure.
-func (pv *peerView) checkRoom(from memory.Pressure, node int32) error {
+func (pv *View) checkRoom(from memory.Pressure, node int32) error {
 	if pv.pressure(node) < from {
 		return nil
 	}
 	return memory.ShortOn(node)
 }
 
-// checkRoomEverywhere is checkRoom for state that every broker holds.
-func (pv *peerView) checkRoomEverywhere(from memory.Pressure) error {
+// CheckRoomEverywhere is checkRoom for state that every broker holds.
+func (pv *View) CheckRoomEverywhere(from memory.Pressure) error {
 	for node := range pv.metadata.Image().Brokers {
 		if err := pv.checkRoom(from, node); err != nil {
 			return err
@@ -42,8 +42,8 @@ func (pv *peerView) checkRoomEverywhere(from memory.Pressure) error {
 	return nil
 }
 
-// checkReplicaRoom is checkRoom for state that the replicas of a partition hold.
-func (pv *peerView) checkReplicaRoom(from memory.Pressure, key meta.PartitionKey) error {
+// CheckReplicaRoom is checkRoom for state that the replicas of a partition hold.
+func (pv *View) CheckReplicaRoom(from memory.Pressure, key meta.PartitionKey) error {
 	_, p, ok := pv.metadata.Image().Lookup(key.Topic, key.Partition)
 	if !ok {
 		return nil
@@ -56,14 +56,14 @@ func (pv *peerView) checkReplicaRoom(from memory.Pressure, key meta.PartitionKey
 	return nil
 }
 
-// CheckRoom returns an error that wraps memory.ErrShort unless every broker has room for a new object.
-func (n *Node) CheckRoom() error { return n.peers.checkRoomEverywhere(memory.Short) }
-
 // neededKey marks the context of a proposal that must not be refused for lack of memory.
 type neededKey struct{}
 
-// admit is the controller's Options.Admit. Every change of the metadata passes it.
-func (pv *peerView) admit(ctx context.Context, c meta.Command) error {
+// Needed returns a context whose proposals Admit accepts although memory is short.
+func Needed(ctx context.Context) context.Context { return context.WithValue(ctx, neededKey{}, true) }
+
+// Admit is the controller's Options.Admit. Every change of the metadata passes it.
+func (pv *View) Admit(ctx context.Context, c meta.Command) error {
 	if ctx.Value(neededKey{}) != nil {
 		return nil
 	}
@@ -73,8 +73,8 @@ func (pv *peerView) admit(ctx context.Context, c meta.Command) error {
 	return nil
 }
 
-func (pv *peerView) checkCommandRoom(c meta.Command) error {
-	refusal := pv.checkRoomEverywhere(memory.Short)
+func (pv *View) checkCommandRoom(c meta.Command) error {
+	refusal := pv.CheckRoomEverywhere(memory.Short)
 	if refusal == nil {
 		if bytes := pv.partitionBytes(c); bytes > 0 && !pv.opt.Memory.Reserve(bytes) {
 			return memory.ShortOn(pv.self)
@@ -99,7 +99,7 @@ func (pv *peerView) checkCommandRoom(c meta.Command) error {
 
 // partitionBytes estimates this broker's memory for the partitions that a command creates. A few bytes of a request can
 // ask for thousands. The few of a queue are left to the measurements.
-func (pv *peerView) partitionBytes(c meta.Command) (bytes int64) {
+func (pv *View) partitionBytes(c meta.Command) (bytes int64) {
 	const few, metadataBytes, replicaBytes = 10, 300, 700
 	var partitions [][]int32
 	switch c := c.(type) {

@@ -1,33 +1,28 @@
-package cluster
+package peers
 
 import (
 	"context"
 	"maps"
-	"path/filepath"
 	"slices"
 	"time"
 
-	"github.com/balsa-broker/balsa/cluster/datadir"
 	"github.com/balsa-broker/balsa/cluster/health"
-	"github.com/balsa-broker/balsa/cluster/transport"
+	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/internal/fanout"
 	"github.com/balsa-broker/balsa/internal/retry"
 )
 
-// ErrNotSent is the error of a Call that had no connection to its broker. The request has had no effect.
-var ErrNotSent = transport.ErrUnreachable
-
 // Call sends a request to a broker, which may be this one, and waits for the response. The payload may be reused when
 // Call returns.
-func (pv *peerView) Call(ctx context.Context, node int32, k wire.Kind, payload []byte) ([]byte, error) {
+func (pv *View) Call(ctx context.Context, node int32, k wire.Kind, payload []byte) ([]byte, error) {
 	return pv.mux.Call(ctx, node, k, payload)
 }
 
-// askEach sends each broker its request concurrently, and returns when all have answered or failed. A broker that does
+// AskEach sends each broker its request concurrently, and returns when all have answered or failed. A broker that does
 // not answer within the timeout is skipped. The callback heard receives each response as soon as it arrives, because
-// measureClocks depends on the round-trip time.
-func (pv *peerView) askEach(
+// the measurement of clocks depends on the round-trip time.
+func (pv *View) AskEach(
 	ctx context.Context, timeout time.Duration, k wire.Kind, questions map[int32][]byte,
 	heard func(node int32, answer []byte),
 ) {
@@ -46,16 +41,16 @@ func (pv *peerView) askEach(
 }
 
 // Broadcast notifies the other live brokers. It does not wait.
-func (pv *peerView) Broadcast(k wire.Kind, payload []byte) {
+func (pv *View) Broadcast(k wire.Kind, payload []byte) {
 	for _, id := range pv.alive.Peers() {
 		pv.mux.Notify(id, k, payload)
 	}
 }
 
-// resolve returns a broker's address. It tries gossip, then the broker's registration, then the addresses saved before
+// Resolve returns a broker's address. It tries gossip, then the broker's registration, then the addresses saved before
 // the last restart.
-func (pv *peerView) resolve(node int32) (string, bool) {
-	if !pv.isStarted() {
+func (pv *View) Resolve(node int32) (string, bool) {
+	if !pv.IsStarted() {
 		return "", false
 	}
 	if m, ok := pv.gossip.Member(node); ok && m.ClusterAddr != "" {
@@ -70,13 +65,13 @@ func (pv *peerView) resolve(node int32) (string, bool) {
 	return "", false
 }
 
-// mayRelay reports whether a relay is worth trying. Older brokers do not relay.
-func (pv *peerView) mayRelay(node int32) bool {
-	return pv.isStarted() && usesLeases(pv.metadata.Image()) && pv.Alive(node)
+// MayRelay reports whether a relay is worth trying. Older brokers do not relay.
+func (pv *View) MayRelay(node int32) bool {
+	return pv.IsStarted() && metaclient.UsesLeases(pv.metadata.Image()) && pv.Alive(node)
 }
 
-// pingLoop periodically tells every known broker that this one is alive.
-func (pv *peerView) pingLoop(ctx context.Context) {
+// PingLoop periodically tells every known broker that this one is alive.
+func (pv *View) PingLoop(ctx context.Context) {
 	for retry.Sleep(ctx, pv.timing.Ping) == nil {
 		pv.checkHealth()
 		pv.pingAll()
@@ -84,16 +79,17 @@ func (pv *peerView) pingLoop(ctx context.Context) {
 	}
 }
 
-func (pv *peerView) pingAll() {
-	ping := pv.ping()
+// pingAll pings every known broker. It does not wait.
+func (pv *View) pingAll() {
+	ping := pv.Ping()
 	for _, id := range pv.knownBrokers() {
 		pv.mux.Notify(id, wire.KindPing, ping)
 	}
 }
 
-// ping returns the payload of a ping: 1 if the disk is full, the offer to stand in, a health.Report, and the sizes of
+// Ping returns the payload of a ping: 1 if the disk is full, the offer to stand in, a health.Report, and the sizes of
 // the disk. Older brokers send and read only a prefix.
-func (pv *peerView) ping() []byte {
+func (pv *View) Ping() []byte {
 	ping := []byte{0, byte(pv.offer.Load())}
 	if pv.disk.FoundFull() {
 		ping[0] = 1
@@ -101,7 +97,25 @@ func (pv *peerView) ping() []byte {
 	return appendSizes(pv.healthReport().Append(ping), pv.disk.LastChecked())
 }
 
-func (pv *peerView) healthReport() health.Report {
+// RecordPing records what another broker's ping reports, and returns its offer to stand in, if it has one.
+func (pv *View) RecordPing(from int32, ping []byte) (offer uint8, ok bool) {
+	pv.others.recordPing(from, ping)
+	if len(ping) <= 1 {
+		pv.health.Pinged(from, nil)
+		return 0, false
+	}
+	pv.health.Pinged(from, health.ParseReport(ping[2:]))
+	return ping[1], true
+}
+
+// SetOffer sets the offer to stand in that this broker's pings carry. If it has changed, all brokers are pinged at once.
+func (pv *View) SetOffer(offer uint8) {
+	if pv.offer.Swap(uint32(offer)) != uint32(offer) {
+		pv.pingAll()
+	}
+}
+
+func (pv *View) healthReport() health.Report {
 	return health.Report{
 		Hung: pv.diskProbe.Hung.Load(), Stalled: pv.diskProbe.Stalled.Load(),
 		Stored: pv.opt.Memory.StoredLevel(), Pressure: pv.opt.Memory.Pressure(), Version: pv.metadata.Image().Version,
@@ -109,11 +123,12 @@ func (pv *peerView) healthReport() health.Report {
 }
 
 // checkHealth is called once in each ping interval.
-func (pv *peerView) checkHealth() {
+func (pv *View) checkHealth() {
 	pv.diskProbe.Tick(pv.timing.Ping, pv.timing.Stall)
 	pv.health.Tick(pv.timing.Ping, pv.knownBrokers(), pv.healthReport())
 }
 
-func (pv *peerView) probeDisk(ctx context.Context) {
-	pv.diskProbe.Run(ctx, pv.opt.FS, filepath.Join(pv.opt.DataDir, datadir.ProbeFile), pv.timing.Probe)
+// ProbeDisk writes to this broker's disk periodically, until ctx ends.
+func (pv *View) ProbeDisk(ctx context.Context) {
+	pv.diskProbe.Run(ctx, pv.opt.FS, pv.opt.ProbeFile, pv.timing.Probe)
 }

@@ -1,4 +1,4 @@
-package cluster
+package peers
 
 import (
 	"sync"
@@ -50,7 +50,7 @@ func (s *plannedStops) lasts(id int32) bool {
 	return ok && stop.returned.IsZero()
 }
 
-// end implements partition.Options.StopEnd.
+// end returns when a broker's latest stop has ended or is assumed to end, or the zero time if it has announced none.
 func (s *plannedStops) end(id int32) time.Time {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
