@@ -14,6 +14,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/balsa-broker/balsa/cluster/clock"
 	"github.com/balsa-broker/balsa/cluster/controller"
 	"github.com/balsa-broker/balsa/cluster/datadir"
 	"github.com/balsa-broker/balsa/cluster/failover"
@@ -54,7 +55,7 @@ type Node struct {
 	ctl          *controller.Controller
 	gossip       *gossip.Membership
 	peers        *peers.View
-	clock        *clusterClock
+	clock        *clock.Clock
 	bootstrapper *bootstrapper
 	registrar    *registrar
 	duties       *controllerDuties
@@ -180,7 +181,7 @@ func (n *Node) startLoops() {
 		n.bootstrapper.recoveryCheckLoop, n.Credentials.Run, n.witness.run,
 		n.publisher.leadersLoop, n.reassigner.Run, n.leaderView.appointer.run, availability.run,
 		n.balancer.RebalanceLoop, n.planner.AutoRebalanceLoop, n.balancer.DrainLoop, n.retention.run, n.diskLoop,
-		n.Recovery.OverruleLoop, n.Repair.Run, n.scrubber.run, n.cleaner.run, n.Recovery.Run, n.clock.clockLoop,
+		n.Recovery.OverruleLoop, n.Repair.Run, n.scrubber.run, n.cleaner.run, n.Recovery.Run, n.clock.Run,
 		n.Lease.leaseLoop, n.failover.Run, n.temporary.temporaryLoop, n.sleep.run, n.sleep.start, n.sleep.watch,
 		n.Tiers.run, n.peers.ProbeDisk, n.Surveys.run, n.sleepMover.Run, n.departure.run,
 	} {

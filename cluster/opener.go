@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/balsa-broker/balsa/cluster/clock"
 	"github.com/balsa-broker/balsa/cluster/failover"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/metaclient"
@@ -33,7 +34,7 @@ type opener struct {
 	metadata  *metaclient.Client
 	peers     *peers.View
 	publisher *leaderPublisher
-	clock     *clusterClock
+	clock     *clock.Clock
 	sleep     *sleeper
 	mux       *transport.Mux
 	disk      *storage.Disk
@@ -138,7 +139,7 @@ func (op *opener) partitionOptions(
 		Machine: machine, Shares: shares, BeforeShares: func() error { return op.store.Dir().MarkShares(op.opt.FS) },
 		Topic: r.Topic, TopicID: r.Key.Topic, ID: r.Key.Partition, Self: r.Self, Dir: r.Dir, FS: fsys,
 		Sync: op.store.Syncer(), Scheduler: op.store.Scheduler(), Votes: op.store.Votes().Replica(r.Self.ID),
-		VotesLost: r.Self.ID < op.store.Votes().ForgottenBelow(), Config: cfg, ClockTrusted: op.clock.trusted,
+		VotesLost: r.Self.ID < op.store.Votes().ForgottenBelow(), Config: cfg, ClockTrusted: op.clock.Trusted,
 		DiskFull: func() error { return op.peers.CheckDisks(r) }, DiskTight: op.disk.IsTight, Overruled: &r.Overruled,
 		Memory:    op.opt.Memory,
 		CheckRoom: func(from memory.Pressure) error { return op.peers.CheckReplicaRoom(from, r.Key) },

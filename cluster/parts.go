@@ -5,8 +5,8 @@ import (
 	"log/slog"
 	"path/filepath"
 	"sync"
-	"time"
 
+	"github.com/balsa-broker/balsa/cluster/clock"
 	"github.com/balsa-broker/balsa/cluster/datadir"
 	"github.com/balsa-broker/balsa/cluster/failover"
 	"github.com/balsa-broker/balsa/cluster/metaclient"
@@ -46,10 +46,9 @@ func (n *Node) assembleBase() {
 		OnAlive: n.onAlive, OnHealth: n.onHealth,
 	})
 	n.Credentials = trust.NewRollout(n.opt.Keeper)
-	n.clock = &clusterClock{
-		local: n.local, metadata: n.Metadata, peers: n.peers, origin: time.Now(), measured: map[int32]clockRange{},
-		limit: func() time.Duration { return n.Config().ClockMaxOffset() }, alive: n.peers.Liveness().Peers,
-	}
+	n.clock = clock.New(clock.Options{
+		Now: n.opt.Now, Metadata: n.Metadata, Peers: n.peers, Timing: n.timing, Logger: n.log,
+	})
 	n.temporary = &temporaryTable{local: n.local, metadata: n.Metadata, peers: n.peers, clock: n.clock, disk: n.disk}
 	// Handlers and other parts refer to these before assembleReplicas fills them in.
 	n.sleep, n.opener, n.fullFollowers, n.Repair = new(sleeper), new(opener), new(fullFollowers), repair.NewRepairer()

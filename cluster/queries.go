@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/cluster/clock"
 	"github.com/balsa-broker/balsa/cluster/controller"
 	"github.com/balsa-broker/balsa/cluster/health"
 	"github.com/balsa-broker/balsa/cluster/meta"
@@ -287,10 +288,10 @@ func (n *Node) Offsets(ctx context.Context, parts []meta.PartitionKey) map[meta.
 	return n.leaderView.Offsets(ctx, parts)
 }
 
-// The following methods are documented on clusterClock.
+// The following methods are documented on clock.Clock.
 
-func (n *Node) Clock() (offset time.Duration, distrust error) { return n.clock.Clock() }
-func (n *Node) MedianTime() TimeRange                         { return n.clock.MedianTime() }
+func (n *Node) Clock() (offset time.Duration, distrust error) { return n.clock.Compare() }
+func (n *Node) MedianTime() clock.TimeRange                   { return n.clock.MedianTime() }
 
 // NodeWithAdmin is for a consumer whose interface has methods of both a Node and its Admin.
 type NodeWithAdmin struct {

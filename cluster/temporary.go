@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/balsa-broker/balsa/cluster/clock"
 	"github.com/balsa-broker/balsa/cluster/datadir"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/metaclient"
@@ -27,7 +28,7 @@ type temporaryTable struct {
 	local
 	metadata *metaclient.Client
 	peers    *peers.View
-	clock    *clusterClock
+	clock    *clock.Clock
 	disk     *storage.Disk
 
 	process uint64 // see Node.Process
@@ -126,7 +127,7 @@ func (tt *temporaryTable) open(t *meta.Topic) *temporaryTopic {
 		o := partition.Options{
 			Topic: t.Name, TopicID: t.ID, ID: int32(i), Self: replica.InRaft(t.Partitions[i].Replicas[0]),
 			Machine: tt.opt.Machine(t, int32(i)), Config: func() config.Topic { return *open.config.Load() },
-			DiskFull: tt.ownDiskFull, ClockTrusted: tt.clock.trusted, Logger: tt.log, Now: tt.opt.Now,
+			DiskFull: tt.ownDiskFull, ClockTrusted: tt.clock.Trusted, Logger: tt.log, Now: tt.opt.Now,
 			Memory:            tt.opt.Memory,
 			ReplicationFactor: func() int { return 1 },
 			ProducerExpiry:    func() time.Duration { return tt.metadata.Config().ProducerIDExpiration() },

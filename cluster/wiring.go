@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"encoding/binary"
 	"encoding/json"
 
 	"github.com/balsa-broker/balsa/cluster/calls"
@@ -151,7 +150,7 @@ func (n *Node) registerHandlers() {
 		if o, ok := n.peers.RecordPing(from, b); ok {
 			n.sleep.recordOffer(from, min(offer(o), offerUnresolved))
 		}
-		return binary.BigEndian.AppendUint64(nil, uint64(n.opt.Now().UnixMicro())), nil
+		return n.clock.AnswerPing(), nil
 	})
 	handle(wire.KindRound, func(_ int32, b []byte) ([]byte, error) { return n.failover.Answer(b) })
 	handle(wire.KindAnnounce, func(_ int32, b []byte) ([]byte, error) { return n.announce.Receive(b) })

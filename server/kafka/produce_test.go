@@ -11,7 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/clock"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/protocol"
 	"github.com/balsa-broker/balsa/protocol/record"
@@ -311,7 +311,7 @@ func TestQueueRecordsGetTheClustersTime(t *testing.T) {
 	var known atomic.Bool
 	median := time.Now().Add(time.Hour)
 	node, _, addr := startSolo(t, nil, func(o *testOptions) {
-		o.Batches.QueueTime = func() cluster.TimeRange { return cluster.TimeRange{Latest: median, Known: known.Load()} }
+		o.Batches.QueueTime = func() clock.TimeRange { return clock.TimeRange{Latest: median, Known: known.Load()} }
 	})
 	topic := node.topic("jobs", 1, map[string]string{"balsa.queue": "{}", "message.timestamp.type": "LogAppendTime"})
 	c := dialRaw(t, addr)

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/clock"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/partition"
@@ -19,7 +19,7 @@ type BatchOptions struct {
 	Replica func(meta.TopicID, int32) (*partition.Partition, bool)
 	// Now is the clock for the timestamps of a topic, and QueueTime the clock for those of a queue.
 	Now       func() time.Time
-	QueueTime func() cluster.TimeRange
+	QueueTime func() clock.TimeRange
 	// PrepareQueue is called before an append to a queue. If it returns a channel, the append waits for its value, and
 	// is refused if that is false.
 	PrepareQueue func(meta.PartitionKey) <-chan bool

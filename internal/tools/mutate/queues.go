@@ -168,9 +168,9 @@ var ofQueues = []removal{
 		"service/queue", "TestOneClockAheadEndsNoDelay",
 	},
 	{
-		q + 16, "a round of measurements without a majority does not change the time", "cluster",
+		q + 16, "a round of measurements without a majority does not change the time", "cluster/clock",
 		"case previous != nil && (!certain || !median.within(limit)):", "case previous != nil && !certain && false:",
-		"cluster", "TestRuleQ16MedianOfClocks",
+		"cluster/clock", "TestRuleQ16MedianOfClocks",
 	},
 	{
 		q + 17, "commands have places beside the batches in flight", "partition",

@@ -896,9 +896,9 @@ var ofLogs = []removal{
 		"service/coordinator/group", "TestRule19JumpedClockKeepsOffsets",
 	},
 	{
-		19, "a clock is trusted by a majority", "cluster",
+		19, "a clock is trusted by a majority", "cluster/clock",
 		"2*agree <= n {", "agree < 1 {",
-		"cluster", "TestRule19ClockOfAMajority",
+		"cluster/clock", "TestRule19ClockOfAMajority",
 	},
 	{
 		20, "tombstones wait for every replica", "partition",

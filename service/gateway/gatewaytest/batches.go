@@ -5,7 +5,7 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/clock"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/service/gateway"
@@ -20,7 +20,7 @@ func completeBatches(o *gateway.BatchOptions) {
 		o.Now = time.Now
 	}
 	if o.QueueTime == nil {
-		o.QueueTime = func() cluster.TimeRange { return cluster.TimeRange{Latest: o.Now(), Known: true} }
+		o.QueueTime = func() clock.TimeRange { return clock.TimeRange{Latest: o.Now(), Known: true} }
 	}
 	if o.PrepareQueue == nil {
 		o.PrepareQueue = func(meta.PartitionKey) <-chan bool { return nil }

@@ -1,4 +1,4 @@
-package cluster
+package clock
 
 import (
 	"slices"
@@ -27,7 +27,7 @@ func TestRuleQ16MedianOfClocks(t *testing.T) {
 		{"two of five are wrong and cut off together", 5, []round{{0, 0, 0, 0, 0}, {hour, hour}}, 0, 0},
 		{"a majority is corrected", 3, []round{{hour, hour, hour}, {hour, 0, 0}}, 0, 0},
 	} {
-		var clock clusterClock
+		var clock Clock
 		for _, offsets := range c.rounds {
 			var clocks []clockRange
 			for _, o := range offsets {
@@ -43,7 +43,7 @@ func TestRuleQ16MedianOfClocks(t *testing.T) {
 
 // Slow answers make measurements inexact. While the clocks are equal, that must not move the time at all.
 func TestSlowMeasurementsDoNotMoveTheMedian(t *testing.T) {
-	var clock clusterClock
+	var clock Clock
 	clock.update([]clockRange{{}, {-time.Second, time.Millisecond}, {-time.Millisecond, 90 * time.Millisecond}}, 3, time.Minute)
 	if got := *clock.estimate.Load(); got != (clockRange{}) {
 		t.Errorf("%+v", got)
@@ -52,7 +52,7 @@ func TestSlowMeasurementsDoNotMoveTheMedian(t *testing.T) {
 
 // A broker that has just started finds its peers one by one. If the first one disagrees, no time may be stored before the second has answered.
 func TestFirstEstimateWaitsForTheDecidingClock(t *testing.T) {
-	var clock clusterClock
+	var clock Clock
 	clock.update([]clockRange{{}, {time.Hour, time.Hour}}, 3, time.Minute)
 	if got := clock.estimate.Load(); got != nil {
 		t.Errorf("%+v", got)

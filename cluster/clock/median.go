@@ -1,4 +1,4 @@
-package cluster
+package clock
 
 import (
 	"slices"
@@ -13,7 +13,7 @@ const (
 	disagreement = time.Second
 )
 
-// clockRange is the range of times that a wall clock may have shown at the instant clusterClock.origin. Both bounds are
+// clockRange is the range of times that a wall clock may have shown at the instant Clock.origin. Both bounds are
 // durations since the Unix epoch.
 type clockRange struct{ earliest, latest time.Duration }
 
@@ -28,7 +28,7 @@ func (r clockRange) within(limit time.Duration) bool {
 
 // reading converts the wall clock value wall to a clockRange. The arguments from and to are the local times between
 // which the value was read.
-func (c *clusterClock) reading(wall, from, to time.Time) clockRange {
+func (c *Clock) reading(wall, from, to time.Time) clockRange {
 	t := time.Duration(wall.UnixNano())
 	return clockRange{t - to.Sub(c.origin), t - from.Sub(c.origin)}
 }
@@ -36,7 +36,7 @@ func (c *clusterClock) reading(wall, from, to time.Time) clockRange {
 // update revises the estimated median from one set of measurements. clocks[0] is the local clock, and brokers is the
 // size of the cluster. Between updates, the estimate advances with the monotonic clock, so neither a jump of the local
 // wall clock nor the loss of peers changes it. Measurements from different calls are never combined into a majority.
-func (c *clusterClock) update(clocks []clockRange, brokers int, limit time.Duration) {
+func (c *Clock) update(clocks []clockRange, brokers int, limit time.Duration) {
 	previous, own := c.estimate.Load(), clocks[0]
 	median, certain := medianRange(clocks, brokers, limit)
 	switch {
@@ -95,10 +95,10 @@ type TimeRange struct {
 }
 
 // MedianTime returns the cluster's time. It takes no lock.
-func (c *clusterClock) MedianTime() TimeRange {
+func (c *Clock) MedianTime() TimeRange {
 	e := c.estimate.Load()
 	if e == nil {
-		now := c.opt.Now()
+		now := c.now()
 		return TimeRange{Earliest: now, Latest: now}
 	}
 	since := time.Since(c.origin)
@@ -109,9 +109,9 @@ func (c *clusterClock) MedianTime() TimeRange {
 }
 
 // updateMedian estimates the cluster's time from the clocks of the peers that answered one round of pings.
-func (c *clusterClock) updateMedian(peers map[int32]clockRange) {
+func (c *Clock) updateMedian(peers map[int32]clockRange) {
 	from := time.Now()
-	wall := c.opt.Now()
+	wall := c.now()
 	clocks := []clockRange{c.reading(wall, from, time.Now())}
 	img, voters := c.metadata.Image(), len(c.metadata.Voters())
 	for id, r := range peers {

@@ -1,4 +1,4 @@
-package cluster
+package clock
 
 import (
 	"encoding/binary"
@@ -30,7 +30,7 @@ func TestRule19ClockOfAMajority(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var peers []int32
-			g := &clusterClock{origin: time.Now(), limit: func() time.Duration { return 5 * time.Minute }, alive: func() []int32 { return peers }, measured: make(map[int32]clockRange)}
+			g := &Clock{origin: time.Now(), limit: func() time.Duration { return 5 * time.Minute }, alive: func() []int32 { return peers }, measured: make(map[int32]clockRange)}
 			for i, o := range c.offsets {
 				sent := time.Now()
 				time.Sleep(40 * time.Millisecond) // there
@@ -49,16 +49,16 @@ func TestRule19ClockOfAMajority(t *testing.T) {
 				peers = append(peers, int32(100+i))
 			}
 			time.Sleep(time.Hour) // the clocks advance
-			if err := g.trusted(time.Now()); (err == nil) != c.trusted {
+			if err := g.Trusted(time.Now()); (err == nil) != c.trusted {
 				t.Errorf("%s: %v", c.what, err)
 			}
 			if len(peers) > 0 && c.unasked == 0 {
-				if err := g.trusted(time.Now().Add(24 * time.Hour)); err == nil {
+				if err := g.Trusted(time.Now().Add(24 * time.Hour)); err == nil {
 					t.Errorf("%s: a jump of the own clock, unnoticed", c.what)
 				}
 			}
 			g.limit = func() time.Duration { return 0 }
-			if err := g.trusted(time.Now().Add(24 * time.Hour)); err != nil {
+			if err := g.Trusted(time.Now().Add(24 * time.Hour)); err != nil {
 				t.Errorf("%s: without a limit: %v", c.what, err)
 			}
 		})
@@ -76,7 +76,7 @@ func TestMedianOfClocksDoesNotJump(t *testing.T) {
 	} {
 		wall := time.Duration(now.Add(c.offset).UnixNano())
 		sample := clockRange{wall - c.err, wall + c.err}
-		g := &clusterClock{origin: now, alive: func() []int32 { return []int32{2, 3} }, measured: map[int32]clockRange{2: sample, 3: sample}}
+		g := &Clock{origin: now, alive: func() []int32 { return []int32{2, 3} }, measured: map[int32]clockRange{2: sample, 3: sample}}
 		if got := g.offset(time.Now()); (got-c.want).Abs() > 100*time.Millisecond || c.want == 0 && got != 0 {
 			t.Errorf("clocks that are off by %v, measured to %v: %v, want %v", c.offset, c.err, got, c.want)
 		}
