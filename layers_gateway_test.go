@@ -34,7 +34,7 @@ var behindGateway = map[string]string{
 
 	"service/quota.Quotas": `Connection HTTPConnection Len`,
 
-	"cluster.Lease": `Isolated Leased`,
+	"cluster/lease.Lease": `Isolated Leased`,
 
 	"partition.Partition": `AppendMarker BeginTxnVerification CheckEpoch Config DeleteRecords Deposed EpochAt
 		EpochEnd FollowerOffsets Followers HighWatermark LastStableOffset Leading LeadsSince LocalStart LogStart Mirror

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/controller"
+	"github.com/balsa-broker/balsa/cluster/lease"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/moves"
@@ -25,7 +26,7 @@ type Admin struct {
 	local
 	metadata   *metaclient.Client
 	peers      *peers.View
-	lease      *Lease
+	lease      *lease.Lease
 	leaderView *leaderView
 	ctl        *controller.Controller
 	planner    *moves.Planner
@@ -423,5 +424,5 @@ func (ad *Admin) SetParameters(ctx context.Context, changes ...meta.Parameter) e
 	if err := ad.metadata.Image().NeedsLevel(meta.TrustLevel, "Runtime parameters"); err != nil {
 		return err // an older controller could not read the command
 	}
-	return ad.lease.changeEverywhere(ctx, meta.SetParameters{Changes: changes})
+	return ad.lease.ChangeEverywhere(ctx, meta.SetParameters{Changes: changes})
 }

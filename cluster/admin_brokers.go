@@ -164,7 +164,7 @@ func (ad *Admin) stateIn(img *meta.Image, node int32) (*api.BrokerState, error) 
 // broker's metadata lease. If its machine were switched off earlier, changes on all other brokers would wait for that.
 func (ad *Admin) retiredState(img *meta.Image, node int32) *api.BrokerState {
 	s := &api.BrokerState{Broker: node, State: api.StateDecommissioned, Alive: ad.peers.Alive(node)}
-	if ad.lease.awaitsRemoved(img, node) {
+	if ad.lease.AwaitsRemoved(img, node) {
 		s.State = api.StateDecommissioning
 		s.Waits = []meta.Waiting{{Reason: "it has been removed, and its metadata lease ends in a few seconds"}}
 		s.Waiting = len(s.Waits)

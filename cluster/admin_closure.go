@@ -23,7 +23,7 @@ func (ad *Admin) ChangeSecurity(ctx context.Context, change func(*meta.Security)
 		return nil
 	}
 	next.Epoch = max(next.Epoch, ad.opt.SecurityEpoch) + 1
-	return ad.lease.changeEverywhere(ctx, meta.SetParameters{Changes: append(with, next.Parameter())})
+	return ad.lease.ChangeEverywhere(ctx, meta.SetParameters{Changes: append(with, next.Parameter())})
 }
 
 // AppointAdministrator makes a stored user a super user, until that user is deleted.

@@ -12,5 +12,5 @@ func (ad *Admin) InitCurveSecret(ctx context.Context, secret [32]byte) error {
 	if err := ad.metadata.Image().NeedsCurveLevel(); err != nil {
 		return err // an older controller could not read the command
 	}
-	return ad.lease.changeEverywhere(ctx, meta.InitCurveSecret{Secret: string(secret[:])})
+	return ad.lease.ChangeEverywhere(ctx, meta.InitCurveSecret{Secret: string(secret[:])})
 }

@@ -26,7 +26,7 @@ func (ad *Admin) ChangeUsers(ctx context.Context, changes []meta.UserChange) err
 	if img.Users == nil {
 		cmd.Secret = rand.Text()
 	}
-	return ad.lease.changeEverywhere(ctx, cmd)
+	return ad.lease.ChangeEverywhere(ctx, cmd)
 }
 
 // ChangeACLs removes ACLs and then adds others. A change of up to aclBytes is atomic. It returns when the change is in
@@ -35,7 +35,7 @@ func (ad *Admin) ChangeACLs(ctx context.Context, remove, add []meta.ACL) error {
 	if err := ad.metadata.Image().NeedsSecurityLevel(); err != nil {
 		return err
 	}
-	return ad.lease.changeEverywhere(ctx, aclCommands(remove, add, aclBytes)...)
+	return ad.lease.ChangeEverywhere(ctx, aclCommands(remove, add, aclBytes)...)
 }
 
 // aclCommands splits the changes into commands of at most limit bytes, or of a single ACL if that is larger.

@@ -136,7 +136,7 @@ func TestRuleE2LateAppointmentIsOvertaken(t *testing.T) {
 		for _, ahead := range []int32{0, 5} {
 			l := c.agreed()
 			late := meta.Appointment{Node: l.Node%3 + 1, Epoch: l.Epoch + ahead}
-			testkit.Must(t, c.nodes[0].Lease.changeEverywhere(ctxFor(t), meta.Appoint{Partitions: []meta.PartitionAppointment{
+			testkit.Must(t, c.nodes[0].Lease.ChangeEverywhere(ctxFor(t), meta.Appoint{Partitions: []meta.PartitionAppointment{
 				{PartitionKey: meta.PartitionKey{Topic: topic.ID}, Appointment: late},
 			}}))
 			c.seen[Leader(late)] = true

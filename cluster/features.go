@@ -74,7 +74,7 @@ func (ad *Admin) UpdateFeatures(ctx context.Context, updates []meta.FeatureUpdat
 		_, _, err := meta.Apply(img, img.Version+1, cmd)
 		return err
 	}
-	if err := ad.lease.changeEverywhere(ctx, cmd); err != nil {
+	if err := ad.lease.ChangeEverywhere(ctx, cmd); err != nil {
 		return err
 	}
 

@@ -212,7 +212,7 @@ func testUpgradeDoesNotChangeTheRetentionOfStreams(t *testing.T) {
 	waitReady(t, n)
 	change := func(cmd meta.Command) {
 		t.Helper()
-		if err := n.Lease.changeEverywhere(ctxFor(t), cmd); err != nil {
+		if err := n.Lease.ChangeEverywhere(ctxFor(t), cmd); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -272,7 +272,7 @@ func TestUpgradeIsRefusedWhileAQueueWouldSkipItsPolicy(t *testing.T) {
 	for applyTo, want := range map[string]bool{"queues": true, "quorum_queues": false} {
 		policy := meta.QueuePolicy{ApplyTo: applyTo, Definition: `{"delivery-limit":5,"dead-letter-exchange":"x"}`}
 		set := meta.SetPolicy{Name: meta.QueueName{VHost: "/", Name: "dead"}, Policy: policy}
-		testkit.Must(t, n.Lease.changeEverywhere(ctxFor(t), set))
+		testkit.Must(t, n.Lease.ChangeEverywhere(ctxFor(t), set))
 		err := n.Admin.UpdateFeatures(ctxFor(t), upgrade, true)
 		const skips = `classic queue "jobs" in vhost "/" would skip policy "dead"`
 		if got := err != nil && strings.Contains(err.Error(), skips); got != want {

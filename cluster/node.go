@@ -20,6 +20,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/failover"
 	"github.com/balsa-broker/balsa/cluster/gossip"
 	"github.com/balsa-broker/balsa/cluster/leaders"
+	"github.com/balsa-broker/balsa/cluster/lease"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/moves"
@@ -42,7 +43,7 @@ type Node struct {
 
 	Metadata *metaclient.Client
 	Admin    *Admin
-	Lease    *Lease
+	Lease    *lease.Lease
 	Surveys  *Surveyor
 	Tiers    *Tierer
 	Repair   *repair.Repairer
@@ -182,7 +183,7 @@ func (n *Node) startLoops() {
 		n.publisher.leadersLoop, n.reassigner.Run, n.leaderView.appointer.run, availability.run,
 		n.balancer.RebalanceLoop, n.planner.AutoRebalanceLoop, n.balancer.DrainLoop, n.retention.run, n.diskLoop,
 		n.Recovery.OverruleLoop, n.Repair.Run, n.scrubber.run, n.cleaner.run, n.Recovery.Run, n.clock.Run,
-		n.Lease.leaseLoop, n.failover.Run, n.temporary.temporaryLoop, n.sleep.run, n.sleep.start, n.sleep.watch,
+		n.Lease.Run, n.failover.Run, n.temporary.temporaryLoop, n.sleep.run, n.sleep.start, n.sleep.watch,
 		n.Tiers.run, n.peers.ProbeDisk, n.Surveys.run, n.sleepMover.Run, n.departure.run,
 	} {
 		n.tasks.Go(func() { loop(n.ctx) })

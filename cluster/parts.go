@@ -9,6 +9,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/clock"
 	"github.com/balsa-broker/balsa/cluster/datadir"
 	"github.com/balsa-broker/balsa/cluster/failover"
+	"github.com/balsa-broker/balsa/cluster/lease"
 	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/moves"
 	"github.com/balsa-broker/balsa/cluster/peers"
@@ -66,7 +67,10 @@ func (n *Node) assembleCluster() {
 		Self: n.self, Incarnation: n.incarnation, Metadata: md, Peers: peers,
 		Review: n.mux.Review, Announce: n.announceSecurity, Opens: n.opt.Opens,
 	}
-	n.Lease = &Lease{local: l, metadata: md, peers: peers, ctl: n.ctl}
+	n.Lease = lease.New(n.ctx, lease.Options{
+		Self: n.self, Incarnation: n.incarnation, Logger: n.log, Timing: n.timing, Now: n.opt.Now, Tasks: n.tasks,
+		Metadata: md, Peers: peers, Controller: n.ctl,
+	})
 	n.leaderView = &leaderView{
 		metadata: md, peers: peers, temporary: n.temporary, sleep: n.sleep, leaders: n.leaders,
 		appointer: &appointer{local: l, metadata: md, ctl: n.ctl, leaders: n.leaders, pending: make(chan struct{}, 1)},

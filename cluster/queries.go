@@ -267,7 +267,7 @@ func (n *Node) CallWith(
 // RoundTrip returns the network's round trip to a broker, or 0 if it is unknown or the broker is this one.
 func (n *Node) RoundTrip(node int32) time.Duration { return n.mux.RoundTrip(node) }
 
-// The following methods are documented on Lease.
+// The following methods are documented on lease.Lease.
 
 func (n *Node) Outdated() bool { return n.Lease.Outdated() }
 func (n *Node) Fault() error   { return n.Lease.Fault() }

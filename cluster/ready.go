@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/balsa-broker/balsa/cluster/lease"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/peers"
 )
@@ -20,7 +21,7 @@ func (n *Node) Ready() error {
 		return err
 	}
 	if isolated, _ := n.Lease.Isolated(); isolated {
-		return ErrIsolated
+		return lease.ErrIsolated
 	}
 	if total, opening, _ := n.replicas.Counts(); opening > 0 {
 		return fmt.Errorf("%d of %d replicas are being opened", opening, total)

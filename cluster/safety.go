@@ -8,6 +8,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/controller"
 	"github.com/balsa-broker/balsa/cluster/leaders"
+	"github.com/balsa-broker/balsa/cluster/lease"
 	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/peers"
 	"github.com/balsa-broker/balsa/cluster/replica"
@@ -41,7 +42,7 @@ type Surveyor struct {
 	local
 	metadata   *metaclient.Client
 	peers      *peers.View
-	lease      *Lease
+	lease      *lease.Lease
 	leaderView *leaderView
 	sleep      *sleeper
 	ctl        *controller.Controller

@@ -12,6 +12,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/calls"
+	"github.com/balsa-broker/balsa/cluster/lease"
 	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/peers"
 	"github.com/balsa-broker/balsa/cluster/transport"
@@ -47,7 +48,7 @@ type stopGate struct {
 	local
 	metadata *metaclient.Client
 	peers    *peers.View
-	lease    *Lease
+	lease    *lease.Lease
 	surveys  *Surveyor
 
 	intent atomic.Int32 // a stopIntent

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/controller"
+	"github.com/balsa-broker/balsa/cluster/lease"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/replica"
@@ -51,7 +52,7 @@ func (sv *Surveyor) surveyCluster(ctx context.Context) (*verdict, error) {
 		return nil, fmt.Errorf("broker %d confirms nothing: %s", sv.self, sv.peers.FaultOf(sv.self))
 	}
 	if isolated, _ := sv.lease.Isolated(); isolated {
-		return nil, ErrIsolated
+		return nil, lease.ErrIsolated
 	}
 	if !sv.sleep.compared.Load() {
 		return nil, metaclient.ErrOldMetadata

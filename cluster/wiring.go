@@ -179,6 +179,6 @@ func (n *Node) registerHandlers() {
 		if !n.awaitStart() {
 			return nil, transport.ErrClosed
 		}
-		return n.Lease.answerVersion(ctx, b)
+		return n.Lease.AnswerVersion(ctx, b)
 	})
 }

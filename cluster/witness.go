@@ -14,6 +14,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/controller"
 	"github.com/balsa-broker/balsa/cluster/datadir"
+	"github.com/balsa-broker/balsa/cluster/lease"
 	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/peers"
 	"github.com/balsa-broker/balsa/cluster/transport"
@@ -54,7 +55,7 @@ type witness struct {
 	peers    *peers.View
 
 	// These are set when peers.IsStarted.
-	lease *Lease
+	lease *lease.Lease
 	mux   *transport.Mux
 	ctl   *controller.Controller
 

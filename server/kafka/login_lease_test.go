@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/lease"
 	"github.com/balsa-broker/balsa/service/auth"
 )
 
@@ -21,7 +21,7 @@ func TestLoginAtAnIsolatedBroker(t *testing.T) {
 	_, addr := startServer(t, n, settings, func(o *testOptions) {
 		o.Guard = auth.New(auth.Options{Config: o.Config, Image: n.image, Logger: o.Logger, AwaitLease: func(context.Context) error {
 			if refusals.Add(-1) >= 0 {
-				return cluster.ErrIsolated
+				return lease.ErrIsolated
 			}
 			return nil
 		}})

@@ -98,22 +98,22 @@ var ofQueues = []removal{
 		"service/queue/topology", "TestRuleQ9RepeatWaitsForTheChangeOfItsObject",
 	},
 	{
-		q + 9, "a broker routes only under a lease", "cluster",
+		q + 9, "a broker routes only under a lease", "cluster/lease",
 		"return l.valid() || (", "return l.metadata.Registered() || (",
 		"integration/simulation", "TestRuleQ9NoBrokerRoutesByStaleMetadata",
 	},
 	{
-		q + 9, "a change waits until the lease of a silent broker has ended", "cluster",
+		q + 9, "a change waits until the lease of a silent broker has ended", "cluster/lease",
 		"l.timing.MetadataLease * 21 / 20", "l.timing.MetadataLease / 20",
 		"integration/simulation", "TestRuleQ9NoBrokerRoutesByStaleMetadata",
 	},
 	{
-		q + 9, "a lease ends by the wall clock too", "cluster",
-		"&& l.opt.Now().Before(end.wall)", "",
+		q + 9, "a lease ends by the wall clock too", "cluster/lease",
+		"&& l.now().Before(end.wall)", "",
 		"integration/simulation", "TestRuleQ9LeaseEndsByTheWallClockToo",
 	},
 	{
-		q + 9, "refused connections do not restore a lease that has lapsed", "cluster",
+		q + 9, "refused connections do not restore a lease that has lapsed", "cluster/lease",
 		"(!accounted || !l.valid())", "!accounted",
 		"integration/simulation", "TestRuleQ9LapsedLeaseNeedsAMajority",
 	},

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/lease"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/drops"
 	"github.com/balsa-broker/balsa/internal/memory"
@@ -115,7 +116,7 @@ func Backoff() retry.Backoff {
 // *refusal.Error that closes the connection.
 func (h *Host) AwaitLease(ctx context.Context) error {
 	err := h.Node.Lease.AwaitLease(ctx)
-	if errors.Is(err, cluster.ErrIsolated) {
+	if errors.Is(err, lease.ErrIsolated) {
 		return refusal.ErrIsolated
 	}
 	return err

@@ -6,7 +6,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/lease"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/partition"
 )
@@ -76,7 +76,7 @@ func Errorf(kind Kind, format string, args ...any) *Error {
 }
 
 // ErrIsolated closes a client's connection, so that the client connects to another broker.
-var ErrIsolated = Errorf(Isolated, "%v", cluster.ErrIsolated)
+var ErrIsolated = Errorf(Isolated, "%v", lease.ErrIsolated)
 
 func NoQueue(vhost, name string) *Error {
 	return Errorf(NotFound, "no queue '%s' in vhost '%s'", name, vhost)
@@ -91,7 +91,7 @@ func Of(err error) error {
 	if _, ok := errors.AsType[*Error](err); ok || err == nil {
 		return err
 	}
-	if errors.Is(err, cluster.ErrIsolated) {
+	if errors.Is(err, lease.ErrIsolated) {
 		return ErrIsolated
 	}
 	if errors.Is(err, meta.ErrNotFound) {

@@ -1,4 +1,4 @@
-package cluster
+package lease
 
 import (
 	"context"
@@ -42,7 +42,8 @@ func (l *Lease) askVersion(ctx context.Context, node int32, version uint64) vers
 	return a
 }
 
-func (l *Lease) answerVersion(ctx context.Context, payload []byte) ([]byte, error) {
+// AnswerVersion handles wire.KindVersion.
+func (l *Lease) AnswerVersion(ctx context.Context, payload []byte) ([]byte, error) {
 	r := wire.Reader{Rest: payload}
 	version := r.Uvarint()
 	if r.Bad {

@@ -1,9 +1,12 @@
-package cluster
+// Package lease bounds how long a broker may act on outdated metadata, and lets a change wait until it is in effect on
+// every broker (docs/design/lease.md).
+package lease
 
 import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -13,6 +16,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/peers"
 	"github.com/balsa-broker/balsa/cluster/replica"
+	"github.com/balsa-broker/balsa/cluster/timing"
 	"github.com/balsa-broker/balsa/internal/retry"
 )
 
@@ -20,14 +24,34 @@ import (
 var ErrIsolated = errors.New("this broker cannot verify that its metadata is current: it does not reach a majority of the controller's voters, " +
 	"or it lags behind them")
 
+// Options connects a Lease to its broker.
+type Options struct {
+	Self        int32
+	Incarnation uint64 // of this broker's data directory
+	Logger      *slog.Logger
+	Timing      timing.Settings
+	Now         func() time.Time // the wall clock
+	Tasks       *sync.WaitGroup  // goroutines that the broker waits for when it stops
+
+	Metadata   *metaclient.Client
+	Peers      *peers.View
+	Controller *controller.Controller
+}
+
 // Lease is this broker's permission to route messages and to authorize requests with its own copy of the
 // metadata. While the lease is valid, the image includes every change for which Everywhere has returned on any broker.
 // docs/design/lease.md explains why.
 type Lease struct {
-	local
-	metadata *metaclient.Client
-	peers    *peers.View
-	ctl      *controller.Controller
+	self        int32
+	incarnation uint64
+	log         *slog.Logger
+	timing      timing.Settings
+	now         func() time.Time
+	ctx         context.Context // ends when the broker stops
+	tasks       *sync.WaitGroup
+	metadata    *metaclient.Client
+	peers       *peers.View
+	ctl         *controller.Controller
 
 	holders  leaseHolders
 	onChange atomic.Pointer[func(context.Context)]
@@ -38,17 +62,25 @@ type Lease struct {
 	changed  chan struct{} // closed when the lease is renewed or the broker becomes isolated; nil while nobody waits
 }
 
+// New returns a lease that is not valid until Run has renewed it. All waits for it end with ctx.
+func New(ctx context.Context, o Options) *Lease {
+	return &Lease{
+		self: o.Self, incarnation: o.Incarnation, log: o.Logger, timing: o.Timing, now: o.Now, ctx: ctx, tasks: o.Tasks,
+		metadata: o.Metadata, peers: o.Peers, ctl: o.Controller,
+	}
+}
+
 // leaseEnd is the end of a lease on both clocks. The first to reach it ends the lease, because the monotonic clock
 // stops while the machine is suspended, and the wall clock can be set back.
 type leaseEnd struct{ monotonic, wall time.Time }
 
 func (l *Lease) endAfter(d time.Duration) leaseEnd {
-	return leaseEnd{monotonic: time.Now().Add(d), wall: l.opt.Now().Round(0).Add(d)}
+	return leaseEnd{monotonic: time.Now().Add(d), wall: l.now().Round(0).Add(d)}
 }
 
 func (l *Lease) valid() bool {
 	end := l.until.Load()
-	return end != nil && time.Until(end.monotonic) > 0 && l.opt.Now().Before(end.wall)
+	return end != nil && time.Until(end.monotonic) > 0 && l.now().Before(end.wall)
 }
 
 // extend moves the end of the lease to the given time. It never shortens the lease, because renewals overlap and may
@@ -124,9 +156,9 @@ func (l *Lease) AwaitLease(ctx context.Context) error {
 	}
 }
 
-// leaseLoop renews the lease. It measures the time without a lease by counting its own sleeps, so that a process that
+// Run renews the lease. It measures the time without a lease by counting its own sleeps, so that a process that
 // was paused does not conclude that it is isolated.
-func (l *Lease) leaseLoop(ctx context.Context) {
+func (l *Lease) Run(ctx context.Context) {
 	var without time.Duration
 	for {
 		step := l.timing.LeaseRenewal

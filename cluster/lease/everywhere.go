@@ -1,4 +1,4 @@
-package cluster
+package lease
 
 import (
 	"context"
@@ -12,8 +12,8 @@ import (
 	"github.com/balsa-broker/balsa/internal/retry"
 )
 
-// changeEverywhere proposes commands one after the other, and waits until they are in effect on every broker.
-func (l *Lease) changeEverywhere(ctx context.Context, cmds ...meta.Command) error {
+// ChangeEverywhere proposes commands one after the other, and waits until they are in effect on every broker.
+func (l *Lease) ChangeEverywhere(ctx context.Context, cmds ...meta.Command) error {
 	for _, cmd := range cmds {
 		if _, err := l.ctl.Propose(ctx, cmd); err != nil {
 			return err
@@ -105,8 +105,8 @@ func (l *Lease) expiryWait() time.Duration { return l.timing.MetadataLease * 21 
 // its own next renewal.
 func (l *Lease) removalWait() time.Duration { return l.expiryWait() + l.timing.LeaseRenewal }
 
-// awaitsRemoved reports whether changes may still wait for a broker that is no longer in img.
-func (l *Lease) awaitsRemoved(img *meta.Image, node int32) bool {
+// AwaitsRemoved reports whether changes may still wait for a broker that is no longer in img.
+func (l *Lease) AwaitsRemoved(img *meta.Image, node int32) bool {
 	return metaclient.UsesLeases(img) && l.holders.remembers(node)
 }
 
