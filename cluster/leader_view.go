@@ -13,6 +13,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/peers"
 	"github.com/balsa-broker/balsa/cluster/replica"
+	"github.com/balsa-broker/balsa/cluster/temporary"
 	"github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/partition"
@@ -21,9 +22,10 @@ import (
 // leaderView names the leader of any partition: an elected leader, the stand-in of a sleeping partition, or the broker
 // of a temporary queue. It is safe for concurrent use.
 type leaderView struct {
+	self      int32
 	metadata  *metaclient.Client
 	peers     *peers.View
-	temporary *temporaryTable
+	temporary *temporary.Table
 	sleep     *sleeper
 	leaders   *leaders.Table
 	appointer *appointer
@@ -50,7 +52,7 @@ func (lv *leaderView) Leader(t meta.TopicID, p int32) (Leader, bool) {
 	case !ok:
 		return noLeader, false
 	case topic.InMemory():
-		return lv.temporary.leader(topic, p)
+		return lv.temporaryLeader(topic, p)
 	}
 	return lv.standInOf(topic, mp, entry)
 }
@@ -60,6 +62,19 @@ func (lv *leaderView) electedLeader(entry *leaders.Leadership) (Leader, bool) {
 		return noLeader, false
 	}
 	return Leader{Node: entry.Node, Epoch: entry.Epoch}, true
+}
+
+// temporaryLeader returns the leader of a partition of an in-memory queue. It is the broker that declared the queue.
+// Only that broker itself can tell that the queue belongs to an earlier process.
+func (lv *leaderView) temporaryLeader(t *meta.Topic, p int32) (Leader, bool) {
+	broker := t.Queue.Broker
+	if p < 0 || int(p) >= len(t.Partitions) || !lv.peers.Alive(broker) {
+		return noLeader, false
+	}
+	if broker == lv.self && !lv.temporary.Holds(t) {
+		return noLeader, false
+	}
+	return Leader{Node: broker, Epoch: partition.MemoryEpoch}, true
 }
 
 // InSync returns the in-sync replicas as the leader last announced them. For a sleeping partition it omits those that
@@ -87,7 +102,7 @@ func (lv *leaderView) Leadership(t *meta.Topic, p *meta.Partition) (leader Leade
 		}
 		return noLeader, nil
 	case t.InMemory():
-		l, _ := lv.temporary.leader(t, p.ID)
+		l, _ := lv.temporaryLeader(t, p.ID)
 		return l, []int32{t.Queue.Broker}
 	}
 	if at, failed := lv.sleepPointOf(t, p, entry); at != nil {

@@ -28,6 +28,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/repair"
 	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/cluster/storage"
+	"github.com/balsa-broker/balsa/cluster/temporary"
 	"github.com/balsa-broker/balsa/cluster/timing"
 	"github.com/balsa-broker/balsa/cluster/transport"
 	"github.com/balsa-broker/balsa/cluster/trust"
@@ -76,7 +77,7 @@ type Node struct {
 	disk          *storage.Disk
 	replicas      *replica.Table
 	opener        *opener
-	temporary     *temporaryTable
+	temporary     *temporary.Table
 	sleep         *sleeper
 	balancer      *moves.Balancer
 	planner       *moves.Planner
@@ -136,7 +137,7 @@ func Start(ctx context.Context, o Options) (_ *Node, err error) {
 	if err = n.witness.open(); err != nil {
 		return nil, err
 	}
-	if err = n.temporary.init(); err != nil {
+	if n.temporary, err = n.openTemporary(); err != nil {
 		return nil, err
 	}
 	if err = n.listen(); err != nil {
@@ -183,7 +184,7 @@ func (n *Node) startLoops() {
 		n.publisher.leadersLoop, n.reassigner.Run, n.leaderView.appointer.run, availability.run,
 		n.balancer.RebalanceLoop, n.planner.AutoRebalanceLoop, n.balancer.DrainLoop, n.retention.run, n.diskLoop,
 		n.Recovery.OverruleLoop, n.Repair.Run, n.scrubber.run, n.cleaner.run, n.Recovery.Run, n.clock.Run,
-		n.Lease.Run, n.failover.Run, n.temporary.temporaryLoop, n.sleep.run, n.sleep.start, n.sleep.watch,
+		n.Lease.Run, n.failover.Run, n.temporary.Run, n.sleep.run, n.sleep.start, n.sleep.watch,
 		n.Tiers.run, n.peers.ProbeDisk, n.Surveys.run, n.sleepMover.Run, n.departure.run,
 	} {
 		n.tasks.Go(func() { loop(n.ctx) })

@@ -161,7 +161,7 @@ func (op *opener) partitionOptions(
 		},
 		OnLeader: func(p *partition.Partition, leading bool, epoch int32) {
 			for _, rider := range []any{machine, shares} {
-				if leads, ok := rider.(Leading); ok {
+				if leads, ok := rider.(replica.Leading); ok {
 					leads.Leads(p, leading, epoch)
 				}
 			}

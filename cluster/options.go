@@ -42,7 +42,7 @@ type Options struct {
 	Join            []string // gossip addresses, retried indefinitely
 	BootstrapExpect int      // size of a new cluster; 0 if this broker never bootstraps one
 
-	// Machine, if set, creates the state machine of a local replica. A state machine that implements Leading is
+	// Machine, if set, creates the state machine of a local replica. A state machine that implements replica.Leading is
 	// notified of leadership changes. The topic may come from stale metadata, so Machine may use only the topic's
 	// immutable properties, such as the name and the setting balsa.queue.
 	Machine func(t *meta.Topic, partition int32) partition.StateMachine
@@ -113,11 +113,6 @@ type Options struct {
 	JournalGrows    bool // the journal may grow even if its size is configured
 	ControllerStore func()
 	VoteStore       func()
-}
-
-// Leading is a state machine that is notified, in order, when its replica gains or loses leadership. It must not block.
-type Leading interface {
-	Leads(p *partition.Partition, leading bool, epoch int32)
 }
 
 func (o Options) withDefaults() (Options, error) {

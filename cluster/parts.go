@@ -16,6 +16,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/repair"
 	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/cluster/storage"
+	"github.com/balsa-broker/balsa/cluster/temporary"
 	"github.com/balsa-broker/balsa/cluster/timing"
 	"github.com/balsa-broker/balsa/cluster/trust"
 	"github.com/balsa-broker/balsa/partition"
@@ -50,12 +51,21 @@ func (n *Node) assembleBase() {
 	n.clock = clock.New(clock.Options{
 		Now: n.opt.Now, Metadata: n.Metadata, Peers: n.peers, Timing: n.timing, Logger: n.log,
 	})
-	n.temporary = &temporaryTable{local: n.local, metadata: n.Metadata, peers: n.peers, clock: n.clock, disk: n.disk}
 	// Handlers and other parts refer to these before assembleReplicas fills them in.
 	n.sleep, n.opener, n.fullFollowers, n.Repair = new(sleeper), new(opener), new(fullFollowers), repair.NewRepairer()
 	n.planner, n.sleepMover = new(moves.Planner), &moves.SleepMover{Queue: replica.NewQueue()}
 	n.stopGate = &stopGate{local: n.local, metadata: n.Metadata, peers: n.peers}
 	n.witness = &witness{local: n.local, metadata: n.Metadata, peers: n.peers, generation: n.identity.Generation}
+}
+
+// openTemporary creates the table of temporary queues.
+func (n *Node) openTemporary() (*temporary.Table, error) {
+	return temporary.New(temporary.Options{
+		Self: n.self, Logger: n.log, Now: n.opt.Now, RetentionInterval: n.timing.Retention,
+		Memory: n.opt.Memory, FS: n.opt.FS, Dir: filepath.Join(n.opt.DataDir, datadir.TemporaryDir),
+		Machine: n.opt.Machine, Shares: n.opt.Shares,
+		Metadata: n.Metadata, DiskFull: n.disk.IsFull, ClockTrusted: n.clock.Trusted,
+	})
 }
 
 // assembleCluster creates the parts that deal with the cluster as a whole.
@@ -72,7 +82,7 @@ func (n *Node) assembleCluster() {
 		Metadata: md, Peers: peers, Controller: n.ctl,
 	})
 	n.leaderView = &leaderView{
-		metadata: md, peers: peers, temporary: n.temporary, sleep: n.sleep, leaders: n.leaders,
+		self: n.self, metadata: md, peers: peers, temporary: n.temporary, sleep: n.sleep, leaders: n.leaders,
 		appointer: &appointer{local: l, metadata: md, ctl: n.ctl, leaders: n.leaders, pending: make(chan struct{}, 1)},
 	}
 	n.Admin = &Admin{local: l, metadata: md, peers: peers, lease: n.Lease, leaderView: n.leaderView, ctl: n.ctl}

@@ -27,7 +27,7 @@ import (
 func (n *Node) Self() int32 { return n.self }
 
 // Process identifies this process among the runs of this broker. It is the Run of the temporary queues declared here.
-func (n *Node) Process() uint64 { return n.temporary.process }
+func (n *Node) Process() uint64 { return n.temporary.Process() }
 
 // Departing reports whether this broker is about to be removed from the cluster, or has been removed. It must then
 // refuse the clients that Options.DismissClients closes. A cancelled decommission makes it false again.
@@ -89,7 +89,7 @@ func (n *Node) LeaderLease() time.Duration { return n.timing.Lease }
 func (n *Node) Partition(t meta.TopicID, p int32) (*partition.Partition, bool) {
 	r, ok := n.replicas.Find(meta.PartitionKey{Topic: t, Partition: p})
 	if !ok {
-		return n.temporary.find(t, p)
+		return n.temporary.Find(t, p)
 	}
 	pt := n.replicas.Load(r)
 	if pt == nil {
@@ -223,7 +223,7 @@ func (n *Node) Wakes() uint64 { return n.sleep.wakes.Load() }
 func (n *Node) TermChecks() uint64 { return n.sleep.terms.calls.Load() }
 
 // TemporaryBytes returns how many bytes this broker's temporary queues have in memory and in files.
-func (n *Node) TemporaryBytes() (memory, files int64) { return n.temporary.pool.Usage() }
+func (n *Node) TemporaryBytes() (memory, files int64) { return n.temporary.Usage() }
 
 // Damaged is Repairer.Damaged, for the front ends.
 func (n *Node) Damaged(node int32) []api.ReplicaFailure { return n.Repair.Damaged(node) }

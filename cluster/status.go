@@ -52,7 +52,7 @@ func (n *Node) Status() Status {
 		Sleeps: n.sleep.sleeps.Load(), Wakes: n.Wakes(), MovedAsleep: n.sleepMover.Moved.Load(),
 	}
 	s.ClockOffset, s.ClockErr = n.Clock()
-	n.temporary.addTo(&s)
+	n.addTemporary(&s)
 	for _, f := range s.Failed {
 		if f.NeedsRecovery {
 			s.NeedsRecovery++
@@ -74,6 +74,15 @@ func (n *Node) Status() Status {
 		}
 	}
 	return s
+}
+
+// addTemporary counts the in-memory partitions in the status of the broker.
+func (n *Node) addTemporary(s *Status) {
+	count := n.temporary.Count()
+	_, files := n.temporary.Usage()
+	s.Replicas += count
+	s.Leading += count
+	s.LogBytes += files
 }
 
 // RaftStatus describes Raft on this broker: the controller group, the traffic of all groups, and partition elections.

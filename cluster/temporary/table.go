@@ -1,8 +1,10 @@
-package cluster
+// Package temporary holds the in-memory queues of a broker.
+package temporary
 
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"maps"
 	"path/filepath"
 	"slices"
@@ -10,34 +12,51 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/balsa-broker/balsa/cluster/clock"
-	"github.com/balsa-broker/balsa/cluster/datadir"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/metaclient"
-	"github.com/balsa-broker/balsa/cluster/peers"
 	"github.com/balsa-broker/balsa/cluster/replica"
-	"github.com/balsa-broker/balsa/cluster/storage"
 	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/memory"
+	"github.com/balsa-broker/balsa/internal/vfs"
 	"github.com/balsa-broker/balsa/partition"
 )
 
-// temporaryTable holds the in-memory partitions of the temporary queues that this process has declared (see
+// Options connects a Table to its broker.
+type Options struct {
+	Self   int32
+	Logger *slog.Logger
+	Now    func() time.Time // the wall clock
+	// RetentionInterval is the time between two applications of retention.
+	RetentionInterval time.Duration
+
+	// Messages that do not fit into Memory are moved to files in Dir, which belongs to the table alone.
+	Memory *memory.Budget
+	FS     vfs.FS
+	Dir    string
+
+	// Machine and Shares create the ledger and the share group state of a partition. Without Machine, no queue opens.
+	Machine func(t *meta.Topic, partition int32) partition.StateMachine
+	Shares  func(t *meta.Topic, partition int32) partition.Shares
+
+	Metadata     *metaclient.Client
+	DiskFull     func() bool
+	ClockTrusted func(now time.Time) error // see partition.Options
+}
+
+// Table holds the in-memory partitions of the temporary queues that this process has declared (see
 // meta.Topic.InMemory). They are not in the replica table, because they are never elected, announced, repaired or
 // moved.
-type temporaryTable struct {
-	local
+type Table struct {
+	opt      Options
 	metadata *metaclient.Client
-	peers    *peers.View
-	clock    *clock.Clock
-	disk     *storage.Disk
 
-	process uint64 // see Node.Process
+	process uint64
 	pool    *partition.MemoryPool
 	count   atomic.Int64 // open partitions
 
 	// changing serializes opening and closing, and guards the fields in this block. It is taken before mu.
 	changing sync.Mutex
-	early    []meta.TopicID // opened on demand since temporaryLoop last read the metadata
+	early    []meta.TopicID // opened on demand since Run last read the metadata
 	closed   bool
 
 	mu     sync.RWMutex // guards topics; changes also require changing
@@ -57,49 +76,40 @@ type temporaryPartition struct {
 
 func (p *temporaryPartition) setLeading(leading bool) {
 	for _, m := range p.machines {
-		if leads, ok := m.(Leading); ok {
+		if leads, ok := m.(replica.Leading); ok {
 			leads.Leads(p.Partition, leading, partition.MemoryEpoch)
 		}
 	}
 }
 
-// init prepares the table, and removes the files of an earlier process.
-func (tt *temporaryTable) init() error {
-	dir := filepath.Join(tt.opt.DataDir, datadir.TemporaryDir)
-	if err := tt.opt.FS.RemoveAll(dir); err != nil {
-		return fmt.Errorf("cluster: removing the files of temporary queues: %w", err)
+// New returns an empty table, and removes the files of an earlier process.
+func New(o Options) (*Table, error) {
+	if err := o.FS.RemoveAll(o.Dir); err != nil {
+		return nil, fmt.Errorf("cluster: removing the files of temporary queues: %w", err)
 	}
-	tt.opt.Memory.Spill.Use(tt.opt.FS, filepath.Join(dir, "waiting"))
-	tt.process = uint64(time.Now().UnixNano())
-	tt.pool = partition.NewMemoryPool(partition.MemoryOptions{
-		FS: tt.opt.FS, Dir: dir, Memory: &tt.opt.Memory.Temporary, Logger: tt.log,
-	})
-	tt.topics = map[meta.TopicID]*temporaryTopic{}
-	return nil
+
+	o.Memory.Spill.Use(o.FS, filepath.Join(o.Dir, "waiting"))
+	return &Table{
+		opt: o, metadata: o.Metadata, process: uint64(time.Now().UnixNano()),
+		topics: map[meta.TopicID]*temporaryTopic{},
+		pool: partition.NewMemoryPool(partition.MemoryOptions{
+			FS: o.FS, Dir: o.Dir, Memory: &o.Memory.Temporary, Logger: o.Logger,
+		}),
+	}, nil
 }
 
-// holdsInMemory reports whether t, which may be nil, is an in-memory queue of this process.
-func (tt *temporaryTable) holdsInMemory(t *meta.Topic) bool {
-	return t.InMemory() && t.Queue.Broker == tt.self && t.Queue.Run == tt.process
+// Holds reports whether t, which may be nil, is an in-memory queue of this process.
+func (tt *Table) Holds(t *meta.Topic) bool {
+	return t.InMemory() && t.Queue.Broker == tt.opt.Self && t.Queue.Run == tt.process
 }
 
-// leader returns the leader of a partition of an in-memory queue. It is the broker that declared the queue.
-// Only that broker itself can tell that the queue belongs to an earlier process.
-func (tt *temporaryTable) leader(t *meta.Topic, p int32) (Leader, bool) {
-	broker := t.Queue.Broker
-	if p < 0 || int(p) >= len(t.Partitions) || !tt.peers.Alive(broker) || (broker == tt.self && !tt.holdsInMemory(t)) {
-		return noLeader, false
-	}
-	return Leader{Node: broker, Epoch: partition.MemoryEpoch}, true
-}
-
-// find returns a partition of an in-memory queue of this process. It opens the queue if temporaryLoop has
+// Find returns a partition of an in-memory queue of this process. It opens the queue if Run has
 // not done so yet.
-func (tt *temporaryTable) find(id meta.TopicID, p int32) (*partition.Partition, bool) {
+func (tt *Table) Find(id meta.TopicID, p int32) (*partition.Partition, bool) {
 	tt.mu.RLock()
 	open := tt.topics[id]
 	tt.mu.RUnlock()
-	if open == nil && tt.holdsInMemory(tt.metadata.Image().TopicByID(id)) {
+	if open == nil && tt.Holds(tt.metadata.Image().TopicByID(id)) {
 		tt.changing.Lock()
 		if open = tt.open(tt.metadata.Image().TopicByID(id)); open != nil {
 			tt.early = append(tt.early, id)
@@ -114,8 +124,8 @@ func (tt *temporaryTable) find(id meta.TopicID, p int32) (*partition.Partition, 
 
 // open opens t unless it is open. It returns nil unless t is an in-memory queue of this process.
 // tt.changing must be held.
-func (tt *temporaryTable) open(t *meta.Topic) *temporaryTopic {
-	if tt.closed || !tt.holdsInMemory(t) || tt.opt.Machine == nil {
+func (tt *Table) open(t *meta.Topic) *temporaryTopic {
+	if tt.closed || !tt.Holds(t) || tt.opt.Machine == nil {
 		return nil
 	}
 	if open := tt.topics[t.ID]; open != nil {
@@ -127,7 +137,7 @@ func (tt *temporaryTable) open(t *meta.Topic) *temporaryTopic {
 		o := partition.Options{
 			Topic: t.Name, TopicID: t.ID, ID: int32(i), Self: replica.InRaft(t.Partitions[i].Replicas[0]),
 			Machine: tt.opt.Machine(t, int32(i)), Config: func() config.Topic { return *open.config.Load() },
-			DiskFull: tt.ownDiskFull, ClockTrusted: tt.clock.Trusted, Logger: tt.log, Now: tt.opt.Now,
+			DiskFull: tt.ownDiskFull, ClockTrusted: tt.opt.ClockTrusted, Logger: tt.opt.Logger, Now: tt.opt.Now,
 			Memory:            tt.opt.Memory,
 			ReplicationFactor: func() int { return 1 },
 			ProducerExpiry:    func() time.Duration { return tt.metadata.Config().ProducerIDExpiration() },
@@ -149,15 +159,15 @@ func (tt *temporaryTable) open(t *meta.Topic) *temporaryTopic {
 
 // ownDiskFull returns an error while this broker's disk is full. A temporary queue then rejects messages, because it
 // could not move them out of memory.
-func (tt *temporaryTable) ownDiskFull() error {
-	if tt.disk.IsFull() {
-		return fmt.Errorf("%w: on broker %d", partition.ErrDiskFull, tt.self)
+func (tt *Table) ownDiskFull() error {
+	if tt.opt.DiskFull() {
+		return fmt.Errorf("%w: on broker %d", partition.ErrDiskFull, tt.opt.Self)
 	}
 	return nil
 }
 
 // close closes a queue if it is open. tt.changing must be held.
-func (tt *temporaryTable) close(id meta.TopicID) {
+func (tt *Table) close(id meta.TopicID) {
 	open := tt.topics[id]
 	if open == nil {
 		return
@@ -172,8 +182,8 @@ func (tt *temporaryTable) close(id meta.TopicID) {
 	}
 }
 
-// CloseAll closes every queue. None is opened afterwards.
-func (tt *temporaryTable) closeAll() {
+// closeAll closes every queue. None is opened afterwards.
+func (tt *Table) closeAll() {
 	tt.changing.Lock()
 	defer tt.changing.Unlock()
 	tt.closed = true
@@ -182,10 +192,10 @@ func (tt *temporaryTable) closeAll() {
 	}
 }
 
-// temporaryLoop opens and closes in-memory queues as the metadata changes, and applies retention to them.
-func (tt *temporaryTable) temporaryLoop(ctx context.Context) {
+// Run opens and closes in-memory queues as the metadata changes, and applies retention to them.
+func (tt *Table) Run(ctx context.Context) {
 	defer tt.closeAll()
-	retention := time.NewTicker(tt.timing.Retention)
+	retention := time.NewTicker(tt.opt.RetentionInterval)
 	defer retention.Stop()
 	var seen *meta.Image
 	var settings *config.Broker
@@ -205,7 +215,7 @@ func (tt *temporaryTable) temporaryLoop(ctx context.Context) {
 }
 
 // follow applies the changes since an earlier image, and returns the image that it has reached.
-func (tt *temporaryTable) follow(seen *meta.Image, newSettings bool) *meta.Image {
+func (tt *Table) follow(seen *meta.Image, newSettings bool) *meta.Image {
 	tt.changing.Lock()
 	defer tt.changing.Unlock()
 	img := tt.metadata.Image() // read under the lock, so that it is at least as new as every open queue
@@ -233,7 +243,7 @@ func (tt *temporaryTable) follow(seen *meta.Image, newSettings bool) *meta.Image
 	return img
 }
 
-func (tt *temporaryTable) retain(ctx context.Context) {
+func (tt *Table) retain(ctx context.Context) {
 	tt.mu.RLock()
 	all := slices.Collect(maps.Values(tt.topics))
 	tt.mu.RUnlock()
@@ -244,11 +254,11 @@ func (tt *temporaryTable) retain(ctx context.Context) {
 	}
 }
 
-// addTo counts the in-memory partitions in the status of the broker.
-func (tt *temporaryTable) addTo(s *Status) {
-	count := int(tt.count.Load())
-	_, files := tt.pool.Usage()
-	s.Replicas += count
-	s.Leading += count
-	s.LogBytes += files
-}
+// Process identifies this process among the runs of this broker. It is the Run of the queues that the table holds.
+func (tt *Table) Process() uint64 { return tt.process }
+
+// Count returns the number of open partitions.
+func (tt *Table) Count() int { return int(tt.count.Load()) }
+
+// Usage returns how many bytes the queues have in memory and in files.
+func (tt *Table) Usage() (memory, files int64) { return tt.pool.Usage() }
