@@ -41,7 +41,8 @@ func (ad *Admin) operate(ctx context.Context, cmd meta.Command) (any, error) {
 
 // OutcomeUnknown reports whether a change that failed with err may still take effect.
 func OutcomeUnknown(err error) bool {
-	return errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) || errors.Is(err, peers.ErrNoMajority)
+	return errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) ||
+		errors.Is(err, peers.ErrNoMajority)
 }
 
 // ActOnBroker applies an action, and returns the broker's state afterwards. The state after a change needs no

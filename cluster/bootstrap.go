@@ -58,7 +58,8 @@ type bootstrapper struct {
 	member   controller.Member
 	expect   int
 	proposal string
-	reported atomic.Pointer[peers.Voting] // set while the members of an existing cluster report that it needs a recovery
+	// reported is set while the members of an existing cluster report that it needs a recovery
+	reported atomic.Pointer[peers.Voting]
 
 	mu    sync.Mutex          // guards the fields below
 	met   map[int32]bool      // whether each broker belonged to a cluster when last seen

@@ -31,7 +31,8 @@ func (n *Node) diskLoop(ctx context.Context) {
 			failed = true
 			n.log.Warn("Free space is unknown", "folder", n.opt.DataDir, "err", err)
 		case full && !was:
-			n.log.Error("The data disk is nearly full: produce requests are rejected, and leadership moves to other brokers",
+			n.log.Error("The data disk is nearly full: produce requests are rejected, and leadership moves to "+
+				"other brokers",
 				"folder", n.opt.DataDir, "free_bytes", free)
 		case !full && was:
 			n.log.Info("The data disk has free space again: produce requests are accepted",

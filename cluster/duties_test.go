@@ -54,7 +54,10 @@ func TestLeadersAreForgottenLater(t *testing.T) {
 func TestCompactionLeavesTheLastRoom(t *testing.T) {
 	cfg := testbed.Config(t, nil)
 	fs := crashfs.New(1)
-	n := &cleaner{disk: storage.NewDisk(fs, "/", func(int64) int64 { return 1 << 30 }), metadata: metaclient.New(metaclient.Options{Config: cfg})}
+	n := &cleaner{
+		disk:     storage.NewDisk(fs, "/", func(int64) int64 { return 1 << 30 }),
+		metadata: metaclient.New(metaclient.Options{Config: cfg}),
+	}
 	pace := n.pacer(t.Context())
 	for _, c := range []struct {
 		free int64

@@ -47,7 +47,8 @@ func testEmptyDisksOfAMajority(t *testing.T, restart bool) {
 		testkit.UntilOK(t, fmt.Sprintf("broker %d names the recovery", n.self), func() error {
 			err := n.Ready()
 			namesSurvivor := n.self == 1 || strings.Contains(fmt.Sprint(err), "remembered by brokers [1]")
-			if errors.Is(err, peers.ErrNoMajority) && strings.Contains(err.Error(), "[2 3] have restarted on empty disks") &&
+			if errors.Is(err, peers.ErrNoMajority) &&
+				strings.Contains(err.Error(), "[2 3] have restarted on empty disks") &&
 				strings.Contains(err.Error(), "cluster recover") && namesSurvivor {
 				return nil
 			}
@@ -73,7 +74,8 @@ func TestEmptyDiskBesideAStoppedVoterNeedsNoRecovery(t *testing.T) {
 		empty := testNode(t, 2, t.TempDir(), 3, join)
 
 		testkit.Until(t, "the survivor sees the empty disk", func() bool {
-			return slices.Equal(nodes[0].Voting().EmptyDisks, []int32{2}) && errors.Is(nodes[0].Ready(), peers.ErrNoMajority)
+			return slices.Equal(nodes[0].Voting().EmptyDisks, []int32{2}) &&
+				errors.Is(nodes[0].Ready(), peers.ErrNoMajority)
 		})
 		if err := nodes[0].Ready(); strings.Contains(err.Error(), "recover") {
 			t.Errorf("the survivor says %q; want no advice to recover", err)

@@ -136,9 +136,10 @@ func TestRuleE2LateAppointmentIsOvertaken(t *testing.T) {
 		for _, ahead := range []int32{0, 5} {
 			l := c.agreed()
 			late := meta.Appointment{Node: l.Node%3 + 1, Epoch: l.Epoch + ahead}
-			testkit.Must(t, c.nodes[0].Lease.ChangeEverywhere(ctxFor(t), meta.Appoint{Partitions: []meta.PartitionAppointment{
-				{PartitionKey: meta.PartitionKey{Topic: topic.ID}, Appointment: late},
-			}}))
+			testkit.Must(t,
+				c.nodes[0].Lease.ChangeEverywhere(ctxFor(t), meta.Appoint{Partitions: []meta.PartitionAppointment{
+					{PartitionKey: meta.PartitionKey{Topic: topic.ID}, Appointment: late},
+				}}))
 			c.seen[Leader(late)] = true
 		}
 		c.agreed()

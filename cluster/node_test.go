@@ -234,7 +234,9 @@ func testForeignBrokersAreRefused(t *testing.T) {
 	dir := b.opt.DataDir
 	b.Kill()
 	b = testNode(t, 2, dir, 0, g) // of another cluster
-	testkit.Until(t, "refused", func() bool { return errors.Is(b.peers.Gossip().RefusedLately(), datadir.ErrWrongCluster) })
+	testkit.Until(t, "refused", func() bool {
+		return errors.Is(b.peers.Gossip().RefusedLately(), datadir.ErrWrongCluster)
+	})
 	if a.Alive(2) {
 		t.Fatal("a broker of another cluster is alive here")
 	}

@@ -68,7 +68,9 @@ type uploadState struct {
 	err     error     // of the last attempt, unless the store was the cause
 }
 
-func newTierer(l local, metadata *metaclient.Client, peers *peers.View, replicas *replica.Table, disk *storage.Disk) *Tierer {
+func newTierer(
+	l local, metadata *metaclient.Client, peers *peers.View, replicas *replica.Table, disk *storage.Disk,
+) *Tierer {
 	store := l.opt.Remote
 	t := &Tierer{
 		local: l, metadata: metadata, peers: peers, replicas: replicas, disk: disk,

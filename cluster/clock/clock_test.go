@@ -30,7 +30,10 @@ func TestRule19ClockOfAMajority(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var peers []int32
-			g := &Clock{origin: time.Now(), limit: func() time.Duration { return 5 * time.Minute }, alive: func() []int32 { return peers }, measured: make(map[int32]clockRange)}
+			g := &Clock{
+				origin: time.Now(), limit: func() time.Duration { return 5 * time.Minute },
+				alive: func() []int32 { return peers }, measured: make(map[int32]clockRange),
+			}
 			for i, o := range c.offsets {
 				sent := time.Now()
 				time.Sleep(40 * time.Millisecond) // there
@@ -76,7 +79,10 @@ func TestMedianOfClocksDoesNotJump(t *testing.T) {
 	} {
 		wall := time.Duration(now.Add(c.offset).UnixNano())
 		sample := clockRange{wall - c.err, wall + c.err}
-		g := &Clock{origin: now, alive: func() []int32 { return []int32{2, 3} }, measured: map[int32]clockRange{2: sample, 3: sample}}
+		g := &Clock{
+			origin: now, alive: func() []int32 { return []int32{2, 3} },
+			measured: map[int32]clockRange{2: sample, 3: sample},
+		}
 		if got := g.offset(time.Now()); (got-c.want).Abs() > 100*time.Millisecond || c.want == 0 && got != 0 {
 			t.Errorf("clocks that are off by %v, measured to %v: %v, want %v", c.offset, c.err, got, c.want)
 		}

@@ -162,7 +162,8 @@ func (l *Lease) Run(ctx context.Context) {
 	var without time.Duration
 	for {
 		step := l.timing.LeaseRenewal
-		switch registered := l.metadata.Registered(); {
+		registered := l.metadata.Registered()
+		switch {
 		case l.Leased():
 			without = 0
 		case without < l.timing.Isolation:

@@ -78,7 +78,8 @@ func Open(o Options) (*Store, error) {
 // newSyncTimes creates the histogram of log sync durations, with buckets from 0.1 ms to about 6 s.
 func newSyncTimes() prometheus.Histogram {
 	return prometheus.NewHistogram(prometheus.HistogramOpts{
-		Name: "balsa_disk_sync_duration_seconds", Help: "How long a sync (fdatasync) of a log took.", Buckets: prometheus.ExponentialBuckets(0.0001, 3, 11),
+		Name: "balsa_disk_sync_duration_seconds", Help: "How long a sync (fdatasync) of a log took.",
+		Buckets: prometheus.ExponentialBuckets(0.0001, 3, 11),
 	})
 }
 
@@ -173,7 +174,8 @@ func (st *Store) OpenJournal(cfg *config.Broker, diskTight func() bool) error {
 		Root: filepath.Join(st.opt.DataDir, datadir.TopicsDir), Bytes: bytes, Logger: st.log,
 		MayGrow: func() bool { return (cfg.JournalMayGrow() || st.opt.JournalGrows) && !diskTight() },
 		OnDamage: func(err error) error {
-			st.log.Error("The journal is damaged: the replicas of this broker that were written to since its last clean stop may lack entries", "err", err)
+			st.log.Error("The journal is damaged: the replicas of this broker that were written to since its last "+
+				"clean stop may lack entries", "err", err)
 			return st.markReplicasUnclean()
 		},
 	})
@@ -252,7 +254,8 @@ func (st *Store) VotesKnown(img *meta.Image) bool {
 	if st.votes.ForgottenBelow() != votes.AllForgotten {
 		return true
 	}
-	st.log.Error("It is not known which replicas of this broker have voted: those that lack their log or their votes are rebuilt", "below", img.NextReplicaID)
+	st.log.Error("It is not known which replicas of this broker have voted: those that lack their log or their "+
+		"votes are rebuilt", "below", img.NextReplicaID)
 	if err := st.votes.SetForgottenBelow(img.NextReplicaID); err != nil {
 		st.log.Error("Storing which replicas may have voted", "err", err)
 		return false

@@ -12,8 +12,8 @@ import (
 	"github.com/balsa-broker/balsa/segment"
 )
 
-// The journal is switched off for the next start, at which the disk does not yet take what it left of a log. The log opens with it
-// when it does.
+// The journal is switched off for the next start, at which the disk does not yet take what it left of a log. The log
+// opens with it when it does.
 func TestRule10JournalSwitchedOff(t *testing.T) {
 	for seed := range uint64(8) {
 		fs := crashfs.New(seed)
@@ -27,7 +27,10 @@ func TestRule10JournalSwitchedOff(t *testing.T) {
 			return n, n.OpenJournal(cfg, func() bool { return false })
 		}
 		open := func(n *Store, boot string) (*segment.Log, error) {
-			return segment.Open(segment.Options{FS: fs, Dir: "/data/topics/t", Sync: n.syncer, BootID: boot, Logger: n.log})
+			return segment.Open(segment.Options{
+				FS: fs, Dir: "/data/topics/t",
+				Sync: n.syncer, BootID: boot, Logger: n.log,
+			})
 		}
 		if err := errors.Join(fs.MkdirAll("/data/topics", 0o755), fs.SyncDir("/data"), fs.SyncDir("/")); err != nil {
 			t.Fatal(err)
@@ -43,7 +46,10 @@ func TestRule10JournalSwitchedOff(t *testing.T) {
 		last := uint64(0)
 		for n.syncer.Stats().Journaled < 5 {
 			last++
-			if err := l.Append([]segment.NewEntry{{Index: last, Term: 1, Type: segment.Noop, Data: make([]byte, 700)}}); err != nil {
+			if err := l.Append([]segment.NewEntry{{
+				Index: last, Term: 1, Type: segment.Noop,
+				Data: make([]byte, 700),
+			}}); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -65,7 +71,8 @@ func TestRule10JournalSwitchedOff(t *testing.T) {
 			t.Fatalf("seed %d: want %d entries (%v)", seed, last, err)
 		}
 		before := n.syncer.Stats().Journaled
-		if err := l.Append([]segment.NewEntry{{Index: last + 1, Term: 1, Type: segment.Noop}}); err != nil || n.syncer.Stats().Journaled != before {
+		if err := l.Append([]segment.NewEntry{{Index: last + 1, Term: 1, Type: segment.Noop}}); err != nil ||
+			n.syncer.Stats().Journaled != before {
 			t.Fatalf("a journal that is switched off was used (%v)", err)
 		}
 	}

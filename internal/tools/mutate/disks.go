@@ -34,7 +34,7 @@ var ofDisks = []removal{
 	},
 	{
 		sl + 6, "a full follower wakes when it has space", "cluster",
-		"!at.IsInSync(r.Self) && s.disk.full.Load()", "!at.IsInSync(r.Self)",
+		"!at.IsInSync(r.Self) && s.disk.FoundFull()", "!at.IsInSync(r.Self)",
 		"cluster", "TestRuleL6GroupSleepsWithoutAFullFollower",
 	},
 }

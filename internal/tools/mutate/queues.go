@@ -149,7 +149,7 @@ var ofQueues = []removal{
 	},
 	{
 		q + 14, "a data folder is marked before it stores a ledger", "cluster:openOptions",
-		"return o, op.store.folder.MarkQueues(op.opt.FS)", "return o, nil",
+		"return o, op.store.Dir().MarkQueues(op.opt.FS)", "return o, nil",
 		"cluster", "TestRuleQ14FolderIsMarkedFirst",
 	},
 	{

@@ -24,7 +24,7 @@ var ofSleep = []removal{
 	},
 	{
 		sl + 2, "a stand-in that has voted for a change of the voters confirms nothing", "cluster",
-		"tc.store.votes.Term(r.Self.ID) > at.Term:", "false:",
+		"tc.store.Votes().Term(r.Self.ID) > at.Term:", "false:",
 		"cluster", "TestRuleL2StandInCountsItsOwnTerm",
 	},
 	{
@@ -49,7 +49,7 @@ var ofSleep = []removal{
 	},
 	{
 		sl + 4, "a replica that may have voted is not unwritten", "cluster",
-		"found || s.store.mayHaveVoted(r) ||", "found ||",
+		"found || s.store.MayHaveVoted(r) ||", "found ||",
 		"cluster", "TestRuleL4LostDirectoryIsNotUnwritten",
 	},
 	{

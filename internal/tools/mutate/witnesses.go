@@ -9,7 +9,7 @@ var ofWitnesses = []removal{
 	},
 	{
 		28, "the replicas of an older copy are unclean", "cluster",
-		"if err := n.store.distrustReplicas(); err != nil {", "if err := error(nil); err != nil {",
+		"if err := n.store.DistrustReplicas(); err != nil {", "if err := error(nil); err != nil {",
 		"integration/simulation", "TestMistakeDiskRolledBackTwice",
 	},
 	{
