@@ -31,10 +31,11 @@ type binding struct {
 	Properties string `json:"properties_key,omitempty"`
 }
 
-func propertiesKey(key, arguments string) string {
+func propertiesKey(key string, arguments []byte) string {
+	const emptyTableBytes = 4
 	out := strings.ReplaceAll(url.QueryEscape(key), "~", "%7E")
-	if len(storedArguments(arguments)) > 0 {
-		sum := sha256.Sum256([]byte(arguments))
+	if len(arguments) > emptyTableBytes {
+		sum := sha256.Sum256(arguments)
 		return out + "~" + base64.RawURLEncoding.EncodeToString(sum[:6])
 	}
 	if out == "" {
@@ -85,7 +86,7 @@ func describeBinding(img *meta.Image, source meta.QueueName, stored *meta.Bindin
 	b := &binding{
 		Source: source.Name, VHost: source.VHost, Target: stored.Exchange, TargetType: "exchange", Key: stored.Key,
 		Arguments:  JSONTable(storedArguments(stored.Arguments)),
-		Properties: propertiesKey(stored.Key, stored.Arguments),
+		Properties: propertiesKey(stored.Key, []byte(stored.Arguments)),
 	}
 	if stored.Exchange == "" {
 		t := img.TopicByID(stored.Topic)
@@ -97,14 +98,27 @@ func describeBinding(img *meta.Image, source meta.QueueName, stored *meta.Bindin
 	return b
 }
 
-var bindingColumns = []column[bindingRow]{
-	{name: "arguments", value: func(b bindingRow) any { return JSONTable(storedArguments(b.Arguments)) }},
-	{name: "destination", value: func(b bindingRow) any { return b.target }},
-	{name: "destination_type", value: func(b bindingRow) any { return b.targetType() }},
-	{name: "properties_key", value: func(b bindingRow) any { return propertiesKey(b.Key, b.Arguments) }},
-	{name: "routing_key", value: func(b bindingRow) any { return b.Key }},
-	{name: "source", value: func(b bindingRow) any { return b.source.Name }},
-	{name: "vhost", value: func(b bindingRow) any { return b.source.VHost }},
+// bindingColumns returns the columns for one list. They share a buffer, because the arguments may be most of the
+// broker's memory, and each copy of them adds as much garbage.
+func bindingColumns() []column[bindingRow] {
+	var buffer []byte
+	encoded := func(b bindingRow) []byte {
+		buffer = append(buffer[:0], b.Arguments...)
+		return buffer
+	}
+	arguments := func(b bindingRow) any {
+		t, _, _ := wire.ReadTable(encoded(b)) // nil for a binding without arguments
+		return JSONTable(t)
+	}
+	return []column[bindingRow]{
+		{name: "arguments", value: arguments},
+		{name: "destination", value: func(b bindingRow) any { return b.target }},
+		{name: "destination_type", value: func(b bindingRow) any { return b.targetType() }},
+		{name: "properties_key", value: func(b bindingRow) any { return propertiesKey(b.Key, encoded(b)) }},
+		{name: "routing_key", value: func(b bindingRow) any { return b.Key }},
+		{name: "source", value: func(b bindingRow) any { return b.source.Name }},
+		{name: "vhost", value: func(b bindingRow) any { return b.source.VHost }},
+	}
 }
 
 // compareBindingRows approximates the order of the properties keys, without computing them.
@@ -124,7 +138,7 @@ func compareBindings(a, b *binding) int {
 
 // filterBindings lists the bindings of a virtual host that the client may see, and for which keep returns true.
 func (a *handlers) filterBindings(r *http.Request, vhost string, keep func(bindingRow) bool) *largeList[bindingRow] {
-	list := &largeList[bindingRow]{columns: bindingColumns}
+	list := &largeList[bindingRow]{columns: bindingColumns()}
 	sees := a.visibility(r)
 	a.bindings(vhost, func(b bindingRow) {
 		onTarget := auth.OnQueue
@@ -230,7 +244,7 @@ func (a *handlers) findBinding(r *http.Request) (*bindingRow, error) {
 		// The path was unescaped once. Some clients escape the properties key again and others do not, so accept both
 		// forms.
 		unescaped := b.source.Name != "" && b.Arguments == "" && b.Key == props
-		if ends.sameEnds(b) && (unescaped || propertiesKey(b.Key, b.Arguments) == props) {
+		if ends.sameEnds(b) && (unescaped || propertiesKey(b.Key, []byte(b.Arguments)) == props) {
 			found = new(b)
 		}
 	})
@@ -245,7 +259,7 @@ func (a *handlers) getBinding(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return (&largeList[bindingRow]{columns: bindingColumns}).object(*b), nil
+	return (&largeList[bindingRow]{columns: bindingColumns()}).object(*b), nil
 }
 
 func (a *handlers) bind(r *http.Request) (any, error) {
@@ -265,7 +279,7 @@ func (a *handlers) bind(r *http.Request) (any, error) {
 		return nil, err
 	}
 	// The Location header is relative to the request's path. Tools read the binding's ID from that header.
-	key := propertiesKey(b.Key, string(fieldtable.Append(nil, table(b.Arguments))))
+	key := propertiesKey(b.Key, fieldtable.Append(nil, table(b.Arguments)))
 	return createdAt(url.PathEscape(b.Target) + "/" + url.QueryEscape(key)), nil
 }
 

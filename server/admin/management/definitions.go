@@ -39,7 +39,7 @@ func (a *handlers) exportDefinitions(r *http.Request, only string) (any, error) 
 	}
 	sortBy(queues, "vhost", "name")
 	list := a.filterBindings(r, only, func(b bindingRow) bool { return b.source.Name != "" })
-	list.columns = slices.DeleteFunc(slices.Clone(list.columns), func(c column[bindingRow]) bool {
+	list.columns = slices.DeleteFunc(list.columns, func(c column[bindingRow]) bool {
 		return c.name == "properties_key" || (c.name == "vhost" && only != "")
 	})
 	bindings := piecewise(func(w *bufio.Writer) error { return list.write(w, "") })
