@@ -12,6 +12,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/controller"
 	"github.com/balsa-broker/balsa/cluster/lease"
+	"github.com/balsa-broker/balsa/cluster/locate"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/moves"
@@ -24,13 +25,13 @@ import (
 // states of brokers. It works on every broker.
 type Admin struct {
 	local
-	metadata   *metaclient.Client
-	peers      *peers.View
-	lease      *lease.Lease
-	leaderView *leaderView
-	ctl        *controller.Controller
-	planner    *moves.Planner
-	deleted    *deletedNames
+	metadata *metaclient.Client
+	peers    *peers.View
+	lease    *lease.Lease
+	locator  *locate.Locator
+	ctl      *controller.Controller
+	planner  *moves.Planner
+	deleted  *deletedNames
 }
 
 // TopicSpec describes a topic to create. A Partitions or ReplicationFactor of -1 selects the default. Assignment, if
@@ -93,11 +94,11 @@ func (ad *Admin) CreateTopics(ctx context.Context, specs []TopicSpec, validateOn
 	var at []int // index in specs of each topic in electing
 	for _, i := range created {
 		errs[i] = incomplete
-		if !ad.leaderView.ledWithoutElection(topics[i]) {
+		if !ad.locator.LedWithoutElection(topics[i]) {
 			electing, at = append(electing, topics[i]), append(at, i)
 		}
 	}
-	for k, err := range ad.leaderView.awaitLeaders(ctx, electing) {
+	for k, err := range ad.locator.AwaitLeaders(ctx, electing) {
 		errs[at[k]] = cmp.Or(err, incomplete)
 	}
 	return topics, errs
@@ -219,7 +220,7 @@ func (ad *Admin) defaultFactor(img *meta.Image, internal bool) int16 {
 func (ad *Admin) DeleteTopics(ctx context.Context, ids []meta.TopicID) []error {
 	img, cmds := ad.metadata.Image(), make([]meta.Command, len(ids))
 	for i, id := range ids {
-		cmds[i] = meta.DeleteTopic{ID: id, LastEpoch: ad.leaderView.lastEpoch(img, id)}
+		cmds[i] = meta.DeleteTopic{ID: id, LastEpoch: ad.locator.LastEpoch(img, id)}
 	}
 	return ad.ctl.ProposeAll(ctx, cmds)
 }
@@ -253,7 +254,7 @@ func (ad *Admin) GrowTopic(
 		return err
 	}
 	if grown, ok := result.(*meta.Topic); ok {
-		return ad.leaderView.awaitLeaders(ctx, []*meta.Topic{grown})[0]
+		return ad.locator.AwaitLeaders(ctx, []*meta.Topic{grown})[0]
 	}
 	return nil
 }

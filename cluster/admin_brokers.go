@@ -129,7 +129,7 @@ func (ad *Admin) stateIn(img *meta.Image, node int32) (*api.BrokerState, error) 
 	}
 	ev := meta.Evacuate(img, node, ad.peers.Placeable(img), func(int32) bool { return false })
 	s.Replicas, s.Moving, s.Temporary = ev.Replicas, len(ev.Moving), len(img.TemporaryOn(node))
-	ad.leaderView.eachLed(img, node, func(t *meta.Topic, p *meta.Partition) {
+	ad.locator.EachLed(img, node, func(t *meta.Topic, p *meta.Partition) {
 		if t.Temporary() {
 			return
 		}
@@ -175,7 +175,7 @@ func (ad *Admin) retiredState(img *meta.Image, node int32) *api.BrokerState {
 
 // canHandOver reports whether another live, undrained broker has an in-sync replica of the partition.
 func (ad *Admin) canHandOver(img *meta.Image, t *meta.Topic, p *meta.Partition, node int32) bool {
-	return slices.ContainsFunc(ad.leaderView.InSync(t.ID, p.ID), func(id int32) bool {
+	return slices.ContainsFunc(ad.locator.InSync(t.ID, p.ID), func(id int32) bool {
 		return id != node && !img.Draining(id) && ad.peers.Alive(id)
 	})
 }
@@ -187,7 +187,7 @@ func (ad *Admin) whyNotEmpty(img *meta.Image, ev meta.Evacuation, wait func(meta
 	}
 	check := func(t *meta.Topic, p *meta.Partition) {
 		w := meta.Waiting{Topic: t.Name, Partition: p.ID}
-		if _, led := ad.leaderView.Leader(t.ID, p.ID); !led {
+		if _, led := ad.locator.Leader(t.ID, p.ID); !led {
 			w.Reason = "it has no leader: its log cannot be copied"
 			wait(w)
 			return

@@ -9,6 +9,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/calls"
 	"github.com/balsa-broker/balsa/cluster/leaders"
+	"github.com/balsa-broker/balsa/cluster/locate"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/peers"
 	"github.com/balsa-broker/balsa/cluster/replica"
@@ -21,11 +22,11 @@ import (
 // fullFollowers does the periodic work of a broker whose followers reject client records, because the rest of its disk
 // is reserved (safety rule 14). It visits only the replicas that are awake.
 type fullFollowers struct {
-	peers      *peers.View
-	leaderView *leaderView
-	disk       *storage.Disk
-	replicas   *replica.Table
-	leaders    *leaders.Table
+	peers    *peers.View
+	locator  *locate.Locator
+	disk     *storage.Disk
+	replicas *replica.Table
+	leaders  *leaders.Table
 }
 
 // methodLag reports followers to their leaders' broker, which returns one backlog for each. An older broker does not
@@ -71,7 +72,7 @@ func (ff *fullFollowers) tendFullFollowers(ctx context.Context) {
 
 	// The commands that move the log start can be stuck behind rejected records. The points were read before the
 	// offsets, so a follower falls asleep only after it has learned the final log start.
-	for k, o := range ff.leaderView.Offsets(ctx, slices.Collect(maps.Keys(followers))) {
+	for k, o := range ff.locator.Offsets(ctx, slices.Collect(maps.Keys(followers))) {
 		followers[k].FollowStart(o.Start)
 		if at := points[k]; at != nil {
 			followers[k].Sleep().Follow(at)

@@ -7,27 +7,31 @@ import (
 	"testing"
 	"time"
 
+	"github.com/balsa-broker/balsa/cluster/locate"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/partition"
 )
 
+// deletionMargin is how far above its known epochs the last epoch of a deleted topic lies.
+const deletionMargin = 10
+
 // epochClient follows partition 0 of the topic "t" as the strictest Kafka client does.
 type epochClient struct {
 	*sleepyCluster
-	seen map[Leader]bool
+	seen map[locate.Leader]bool
 }
 
 func newEpochClient(t *testing.T, brokers int) *epochClient {
-	return &epochClient{newSleepyCluster(t, brokers, nil), map[Leader]bool{}}
+	return &epochClient{newSleepyCluster(t, brokers, nil), map[locate.Leader]bool{}}
 }
 
 // ask returns the leader that one broker tells clients.
-func (c *epochClient) ask(n *Node) (Leader, bool) {
+func (c *epochClient) ask(n *Node) (locate.Leader, bool) {
 	topic := n.Image().Topic("t")
 	if topic == nil {
-		return noLeader, false
+		return locate.Leader{Node: -1, Epoch: -1}, false
 	}
 	l, _ := n.Leader(topic.ID, 0)
 	l, current := n.ClientLeader(topic, &topic.Partitions[0], l)
@@ -37,7 +41,7 @@ func (c *epochClient) ask(n *Node) (Leader, bool) {
 
 // agreed waits until all brokers have named the same leader for a while. That leader must accept its epoch, and the
 // epoch must be above those of all other leaders so far.
-func (c *epochClient) agreed() (l Leader) {
+func (c *epochClient) agreed() (l locate.Leader) {
 	c.t.Helper()
 	since := time.Now()
 	testkit.Until(c.t, "all brokers name the same leader", func() bool {
@@ -140,7 +144,7 @@ func TestRuleE2LateAppointmentIsOvertaken(t *testing.T) {
 				c.nodes[0].Lease.ChangeEverywhere(ctxFor(t), meta.Appoint{Partitions: []meta.PartitionAppointment{
 					{PartitionKey: meta.PartitionKey{Topic: topic.ID}, Appointment: late},
 				}}))
-			c.seen[Leader(late)] = true
+			c.seen[locate.Leader(late)] = true
 		}
 		c.agreed()
 		produceOne(t, c.nodes, topic, 0, "second")
@@ -264,7 +268,7 @@ func TestLastEpochOfARestoredTopic(t *testing.T) {
 	testbed.Simulate(t, func(t *testing.T) {
 		n := newSleepyCluster(t, 1, nil).nodes[0]
 		restored := &meta.Topic{Name: "t", ID: meta.TopicID{1}, Partitions: make([]meta.Partition, 1)}
-		if got := n.leaderView.lastEpoch(n.Image().WithTopics(restored), restored.ID); got != 1+deletionMargin {
+		if got := n.locator.LastEpoch(n.Image().WithTopics(restored), restored.ID); got != 1+deletionMargin {
 			t.Errorf("the last epoch is %d", got)
 		}
 	})

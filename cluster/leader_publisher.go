@@ -8,6 +8,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/failover"
 	"github.com/balsa-broker/balsa/cluster/leaders"
+	"github.com/balsa-broker/balsa/cluster/locate"
 	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/moves"
 	"github.com/balsa-broker/balsa/cluster/peers"
@@ -150,11 +151,11 @@ func (lp *leaderPublisher) unconfirmed(r *replica.Local, p *partition.Partition,
 	}
 	if p.Followers().PresumedInSync(x) {
 		_, mp, ok := lp.metadata.Image().Lookup(r.Key.Topic, r.Key.Partition)
-		view := lp.sleep.brokers.view()
+		view := lp.sleep.locator.Brokers()
 		if ok {
-			_, ok = view.usable(mp, x)
+			_, ok = view.Usable(mp, x)
 		}
-		return !ok || view[x.Node].offer != offerReady || lp.peers.LinkChanged(x.Node, r.Elected.Load().At)
+		return !ok || view.OfferOf(x.Node) != locate.OfferReady || lp.peers.LinkChanged(x.Node, r.Elected.Load().At)
 	}
 	_, caughtUp, _ := r.Progress(x.ID)
 	return lp.peers.LinkChanged(x.Node, caughtUp)
@@ -167,4 +168,21 @@ func inSyncNodes(r *replica.Local, inSync []partition.Replica) []int32 {
 		out = append(out, x.Node)
 	}
 	return out
+}
+
+// repeatOutdatedElection makes a local leader campaign again if an appointment has taken its term (rule E2). That happens
+// if the appointment was concurrent with the election, or if Raft's own timer started the election. It does not block.
+func (lp *leaderPublisher) repeatOutdatedElection(r *replica.Local, term int32) {
+	if term >= lp.metadata.Image().Appointment(r.Key).MinTerm(lp.self) || r.Repeating.Swap(true) {
+		return
+	}
+	lp.tasks.Go(func() {
+		defer r.Repeating.Store(false)
+		if p := r.Partition(); p == nil || !p.Group().Leads(uint64(term)) {
+			return
+		}
+		if err := lp.campaigner.TimeoutNow(r.Self.ID); err != nil {
+			lp.log.Debug("Repeating an election", "topic", r.Topic, "partition", r.Key.Partition, "err", err)
+		}
+	})
 }

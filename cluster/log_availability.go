@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/leaders"
+	"github.com/balsa-broker/balsa/cluster/locate"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/peers"
@@ -19,11 +20,11 @@ const scanPause = 50 * time.Microsecond
 // sends no request, so it also works without a controller or a majority. It belongs to the goroutine of run.
 type availabilityLog struct {
 	local
-	metadata   *metaclient.Client
-	peers      *peers.View
-	leaderView *leaderView
-	sleep      *sleeper
-	leaders    *leaders.Table
+	metadata *metaclient.Client
+	peers    *peers.View
+	locator  *locate.Locator
+	sleep    *sleeper
+	leaders  *leaders.Table
 
 	serves     func() error // see Node.Serves
 	partitions *partitionLog
@@ -38,7 +39,7 @@ type availabilityLog struct {
 // scanInputs changes whenever the leader or the in-sync set of a partition may have changed.
 type scanInputs struct {
 	metadata, leaders uint64
-	brokers           *brokerView
+	brokers           *locate.Brokers
 }
 
 func (a *availabilityLog) run(ctx context.Context) {
@@ -71,7 +72,7 @@ func (a *availabilityLog) checkController() {
 
 func (a *availabilityLog) checkPartitions() {
 	img := a.metadata.Image()
-	in := scanInputs{img.Version, a.leaders.Version(), a.sleep.brokers.current.Load()}
+	in := scanInputs{img.Version, a.leaders.Version(), a.locator.Brokers()}
 	if in == a.scanned && !a.partitions.undecided {
 		return
 	}
@@ -94,7 +95,7 @@ func (a *availabilityLog) checkPartitions() {
 }
 
 func (a *availabilityLog) healthOf(t *meta.Topic, p *meta.Partition) partitionHealth {
-	leader, inSync := a.leaderView.Leadership(t, p)
+	leader, inSync := a.locator.Leadership(t, p)
 	up, missing := 0, len(p.Replicas)
 	if p.Reassign != nil {
 		missing -= len(p.Reassign.Adding)

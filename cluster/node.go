@@ -21,6 +21,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/gossip"
 	"github.com/balsa-broker/balsa/cluster/leaders"
 	"github.com/balsa-broker/balsa/cluster/lease"
+	"github.com/balsa-broker/balsa/cluster/locate"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/moves"
@@ -66,11 +67,11 @@ type Node struct {
 	witness      *witness
 
 	// The leaders of partitions.
-	leaders    *leaders.Table
-	announce   *leaders.Announcer
-	leaderView *leaderView
-	publisher  *leaderPublisher
-	failover   *failover.Driver
+	leaders   *leaders.Table
+	announce  *leaders.Announcer
+	locator   *locate.Locator
+	publisher *leaderPublisher
+	failover  *failover.Driver
 
 	// The local replicas, and the background work on them.
 	store         *storage.Store
@@ -174,14 +175,14 @@ func Start(ctx context.Context, o Options) (_ *Node, err error) {
 // startLoops starts the background work of all parts.
 func (n *Node) startLoops() {
 	availability := &availabilityLog{
-		local: n.local, metadata: n.Metadata, peers: n.peers, leaderView: n.leaderView, sleep: n.sleep,
+		local: n.local, metadata: n.Metadata, peers: n.peers, locator: n.locator, sleep: n.sleep,
 		leaders: n.leaders, serves: n.Serves, controller: -1,
 		partitions: newPartitionLog(n.log, n.timing.CandidateStuck, n.timing.Election),
 	}
 	for _, loop := range []func(context.Context){
 		n.bootstrapper.bootstrapLoop, n.imageLoop, n.registrar.registerLoop, n.duties.controllerLoop, n.peers.PingLoop,
 		n.bootstrapper.recoveryCheckLoop, n.Credentials.Run, n.witness.run,
-		n.publisher.leadersLoop, n.reassigner.Run, n.leaderView.appointer.run, availability.run,
+		n.publisher.leadersLoop, n.reassigner.Run, n.locator.Run, availability.run,
 		n.balancer.RebalanceLoop, n.planner.AutoRebalanceLoop, n.balancer.DrainLoop, n.retention.run, n.diskLoop,
 		n.Recovery.OverruleLoop, n.Repair.Run, n.scrubber.run, n.cleaner.run, n.Recovery.Run, n.clock.Run,
 		n.Lease.Run, n.failover.Run, n.temporary.Run, n.sleep.run, n.sleep.start, n.sleep.watch,

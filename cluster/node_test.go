@@ -108,8 +108,10 @@ func accepted(t *testing.T, request func() error) {
 // led reports whether each of the nodes knows a live leader for every partition of a topic.
 func led(topic *meta.Topic, nodes ...*Node) bool {
 	for _, n := range nodes {
-		if n.leaderView.countKnownLeaders(topic.ID, len(topic.Partitions)) < len(topic.Partitions) {
-			return false
+		for _, p := range topic.Partitions {
+			if _, ok := n.Leader(topic.ID, p.ID); !ok || n.Image().TopicByID(topic.ID) == nil {
+				return false
+			}
 		}
 	}
 	return true

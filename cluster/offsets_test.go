@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/balsa-broker/balsa/cluster/locate"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/internal/testkit"
@@ -27,7 +28,7 @@ func testOffsetsAreAskedOfTheLeaders(t *testing.T) {
 	}
 	asked = append(asked, meta.PartitionKey{Topic: topic.ID, Partition: 6}, meta.PartitionKey{Topic: meta.TopicID{1}, Partition: 0})
 	for _, n := range nodes {
-		var got map[meta.PartitionKey]Offsets
+		var got map[meta.PartitionKey]locate.Offsets
 		testkit.Until(t, fmt.Sprintf("broker %d knows of six partitions", n.Self()), func() bool { // a leader's answer may come too late
 			got = n.Offsets(t.Context(), asked)
 			return len(got) == 6
@@ -38,7 +39,7 @@ func testOffsetsAreAskedOfTheLeaders(t *testing.T) {
 			}
 		}
 	}
-	if _, err := nodes[0].answerOffsets([]byte("too short")); err == nil {
+	if _, err := locate.AnswerOffsets([]byte("too short"), nodes[0].localOffsets); err == nil {
 		t.Error("a question that is cut off was answered")
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/clock"
 	"github.com/balsa-broker/balsa/cluster/failover"
+	"github.com/balsa-broker/balsa/cluster/locate"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/moves"
@@ -101,7 +102,7 @@ func (op *opener) openOptions(
 	r *replica.Local, t *meta.Topic, fsys vfs.FS, staged *staging.Dir, cfg func() config.Topic,
 ) (partition.Options, error) {
 	o := op.partitionOptions(r, t, fsys, cfg)
-	if maySleep(t) {
+	if locate.MaySleep(t) {
 		o.Host = &sleepHost{s: op.sleep, r: r, staged: staged}
 		o.AppointedEpoch = func() int32 { return op.metadata.Image().Appointment(r.Key).Epoch }
 	}

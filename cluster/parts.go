@@ -10,6 +10,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/datadir"
 	"github.com/balsa-broker/balsa/cluster/failover"
 	"github.com/balsa-broker/balsa/cluster/lease"
+	"github.com/balsa-broker/balsa/cluster/locate"
 	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/moves"
 	"github.com/balsa-broker/balsa/cluster/peers"
@@ -81,11 +82,11 @@ func (n *Node) assembleCluster() {
 		Self: n.self, Incarnation: n.incarnation, Logger: n.log, Timing: n.timing, Now: n.opt.Now, Tasks: n.tasks,
 		Metadata: md, Peers: peers, Controller: n.ctl,
 	})
-	n.leaderView = &leaderView{
-		self: n.self, metadata: md, peers: peers, temporary: n.temporary, sleep: n.sleep, leaders: n.leaders,
-		appointer: &appointer{local: l, metadata: md, ctl: n.ctl, leaders: n.leaders, pending: make(chan struct{}, 1)},
-	}
-	n.Admin = &Admin{local: l, metadata: md, peers: peers, lease: n.Lease, leaderView: n.leaderView, ctl: n.ctl}
+	n.locator = locate.New(locate.Options{
+		Self: n.self, Logger: n.log, Timing: n.timing, Tasks: n.tasks,
+		Metadata: md, Controller: n.ctl, Peers: peers, Leaders: n.leaders, Temporary: n.temporary,
+	})
+	n.Admin = &Admin{local: l, metadata: md, peers: peers, lease: n.Lease, locator: n.locator, ctl: n.ctl}
 	n.Admin.deleted = new(deletedNames)
 	b := newBootstrapper(n.identity.Member(), n.opt.BootstrapExpect)
 	b.local, b.metadata, b.peers, b.ctl = l, md, peers, n.ctl
@@ -99,7 +100,7 @@ func (n *Node) assembleCluster() {
 		identity: n.identity, registration: n.registration, trusted: n.witness.trusted,
 	}
 	*n.planner = moves.Planner{
-		Env: n.envOfMoves(), Leader: n.leaderView.leaderNode, Asleep: n.leaderView.Asleep,
+		Env: n.envOfMoves(), Leader: n.locator.LeaderNode, Asleep: n.locator.Asleep,
 		DeleteTopics: n.Admin.DeleteTopics,
 	}
 	n.Admin.planner = n.planner
@@ -107,7 +108,7 @@ func (n *Node) assembleCluster() {
 	n.duties = &controllerDuties{local: l, metadata: md, peers: peers, bootstrapper: b, ctl: n.ctl, planner: n.planner}
 	n.duties.fences = &fencer{local: l, metadata: md, peers: peers}
 	n.Surveys = &Surveyor{
-		local: l, metadata: md, peers: peers, lease: n.Lease, leaderView: n.leaderView, sleep: n.sleep, ctl: n.ctl,
+		local: l, metadata: md, peers: peers, lease: n.Lease, locator: n.locator, sleep: n.sleep, ctl: n.ctl,
 		replicas: n.replicas, leaders: n.leaders, wanted: make(chan struct{}, 1), witness: n.witness, mux: n.mux,
 	}
 	n.stopGate.lease, n.stopGate.surveys = n.Lease, n.Surveys
@@ -129,7 +130,7 @@ func (n *Node) assembleReplicas() {
 		announce: n.announce, failover: n.failover, campaigner: elections, balancer: n.balancer,
 	}
 	*n.sleep = sleeper{
-		local: l, metadata: md, peers: peers, leaderView: n.leaderView, publisher: n.publisher, disk: n.disk,
+		local: l, metadata: md, peers: peers, locator: n.locator, publisher: n.publisher, disk: n.disk,
 		store: n.store, replicas: replicas, leaders: n.leaders, announce: n.announce, failover: n.failover,
 		mover: n.sleepMover.Queue,
 	}
@@ -141,7 +142,7 @@ func (n *Node) assembleReplicas() {
 	n.Repair.Env = repair.Env{
 		Self: n.self, Log: n.log, Timing: n.timing, Replicas: replicas, Metadata: md, Peers: peers,
 		Probe:  replica.Prober{Replicas: replicas, Peers: peers},
-		Leader: n.leaderView.leaderNode, Operate: n.Admin.operate,
+		Leader: n.locator.LeaderNode, Operate: n.Admin.operate,
 	}
 	n.Recovery = repair.NewRecoverer(n.Repair, n.ctl, n.leaders, n.opt.Now)
 	n.retention = &retention{local: l, replicas: replicas, settled: make(chan *replica.Local, 64)}
@@ -149,7 +150,7 @@ func (n *Node) assembleReplicas() {
 	n.scrubber = &scrubber{local: l, metadata: md, replicas: replicas}
 	n.cleaner = &cleaner{local: l, metadata: md, peers: peers, disk: n.disk, replicas: replicas}
 	*n.fullFollowers = fullFollowers{
-		peers: peers, leaderView: n.leaderView, disk: n.disk, replicas: replicas, leaders: n.leaders,
+		peers: peers, locator: n.locator, disk: n.disk, replicas: replicas, leaders: n.leaders,
 	}
 	*n.opener = opener{
 		local: l, metadata: md, peers: peers, publisher: n.publisher, clock: n.clock, sleep: n.sleep, mux: n.mux,

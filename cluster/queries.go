@@ -10,6 +10,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/clock"
 	"github.com/balsa-broker/balsa/cluster/controller"
 	"github.com/balsa-broker/balsa/cluster/health"
+	"github.com/balsa-broker/balsa/cluster/locate"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/cluster/transport"
@@ -207,6 +208,22 @@ func (n *Node) ConfirmUnwritten(ctx context.Context, keys []meta.PartitionKey) [
 	return errs
 }
 
+// localOffsets returns the offsets of a partition that this broker leads.
+func (n *Node) localOffsets(k meta.PartitionKey) (_ locate.Offsets, leads bool) {
+	if n.LeadsUnwritten(k.Topic, k.Partition, -1) {
+		return locate.Offsets{}, true // it is empty, and need not be loaded
+	}
+
+	p, ok := n.Partition(k.Topic, k.Partition)
+	if !ok {
+		return locate.Offsets{}, false
+	}
+	if _, leading := p.Leading(); !leading {
+		return locate.Offsets{}, false
+	}
+	return locate.Offsets{Start: p.LogStart(), HighWatermark: p.HighWatermark()}, true
+}
+
 // UnwrittenQueues lists the partitions of queues for which this broker stands in, and which Unwritten reports.
 func (n *Node) UnwrittenQueues() []replica.UnwrittenPartition { return n.replicas.UnwrittenQueues() }
 
@@ -272,20 +289,22 @@ func (n *Node) RoundTrip(node int32) time.Duration { return n.mux.RoundTrip(node
 func (n *Node) Outdated() bool { return n.Lease.Outdated() }
 func (n *Node) Fault() error   { return n.Lease.Fault() }
 
-// The following methods are documented on leaderView.
+// The following methods are documented on locate.locator.
 
-func (n *Node) Leader(t meta.TopicID, p int32) (Leader, bool) { return n.leaderView.Leader(t, p) }
-func (n *Node) InSync(t meta.TopicID, p int32) []int32        { return n.leaderView.InSync(t, p) }
-func (n *Node) Leadership(t *meta.Topic, p *meta.Partition) (leader Leader, inSync []int32) {
-	return n.leaderView.Leadership(t, p)
+func (n *Node) Leader(t meta.TopicID, p int32) (locate.Leader, bool) { return n.locator.Leader(t, p) }
+
+func (n *Node) InSync(t meta.TopicID, p int32) []int32 { return n.locator.InSync(t, p) }
+
+func (n *Node) Leadership(t *meta.Topic, p *meta.Partition) (leader locate.Leader, inSync []int32) {
+	return n.locator.Leadership(t, p)
 }
 
-func (n *Node) ClientLeader(t *meta.Topic, p *meta.Partition, l Leader) (_ Leader, current bool) {
-	return n.leaderView.ClientLeader(t, p, l)
+func (n *Node) ClientLeader(t *meta.Topic, p *meta.Partition, l locate.Leader) (_ locate.Leader, current bool) {
+	return n.locator.ClientLeader(t, p, l)
 }
-func (n *Node) Asleep(id meta.TopicID, p int32) bool { return n.leaderView.Asleep(id, p) }
-func (n *Node) Offsets(ctx context.Context, parts []meta.PartitionKey) map[meta.PartitionKey]Offsets {
-	return n.leaderView.Offsets(ctx, parts)
+func (n *Node) Asleep(id meta.TopicID, p int32) bool { return n.locator.Asleep(id, p) }
+func (n *Node) Offsets(ctx context.Context, parts []meta.PartitionKey) map[meta.PartitionKey]locate.Offsets {
+	return n.locator.Offsets(ctx, parts)
 }
 
 // The following methods are documented on clock.Clock.

@@ -41,7 +41,7 @@ func testWaitForADeletedTopicEnds(t *testing.T) {
 	gone := &meta.Topic{ID: meta.TopicID{7}, Name: "gone", Partitions: make([]meta.Partition, 3)}
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
-	if errs := n.leaderView.awaitLeaders(ctx, []*meta.Topic{gone}); errs[0] != nil {
+	if errs := n.locator.AwaitLeaders(ctx, []*meta.Topic{gone}); errs[0] != nil {
 		t.Error(errs[0])
 	}
 }

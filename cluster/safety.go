@@ -9,6 +9,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/controller"
 	"github.com/balsa-broker/balsa/cluster/leaders"
 	"github.com/balsa-broker/balsa/cluster/lease"
+	"github.com/balsa-broker/balsa/cluster/locate"
 	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/peers"
 	"github.com/balsa-broker/balsa/cluster/replica"
@@ -40,16 +41,16 @@ const (
 // Surveyor runs one survey at a time, for all callers that were waiting when it began.
 type Surveyor struct {
 	local
-	metadata   *metaclient.Client
-	peers      *peers.View
-	lease      *lease.Lease
-	leaderView *leaderView
-	sleep      *sleeper
-	ctl        *controller.Controller
-	mux        *transport.Mux
-	replicas   *replica.Table
-	leaders    *leaders.Table
-	witness    *witness
+	metadata *metaclient.Client
+	peers    *peers.View
+	lease    *lease.Lease
+	locator  *locate.Locator
+	sleep    *sleeper
+	ctl      *controller.Controller
+	mux      *transport.Mux
+	replicas *replica.Table
+	leaders  *leaders.Table
+	witness  *witness
 
 	wanted chan struct{}
 	probe  inSyncProbe

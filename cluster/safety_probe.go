@@ -7,9 +7,8 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/balsa-broker/balsa/cluster/leaders"
+	"github.com/balsa-broker/balsa/cluster/locate"
 	"github.com/balsa-broker/balsa/cluster/replica"
-	"github.com/balsa-broker/balsa/partition"
 )
 
 // CaughtUp returns nil if the other brokers can rely on this broker's replicas, so that an orchestrator may stop one of
@@ -68,17 +67,6 @@ func (sv *Surveyor) seemsOutOfSync() bool {
 	}
 	return slices.ContainsFunc(sv.replicas.Open(), func(r *replica.Local) bool {
 		entry, ok := sv.leaders.Get(r.Key)
-		return ok && !entry.Resigned && !listsInSync(entry, r.Self)
+		return ok && !entry.Resigned && !locate.ListsInSync(entry, r.Self)
 	})
-}
-
-// listsInSync reports whether an entry of the leader table, which may be nil, counts a replica as in sync.
-func listsInSync(entry *leaders.Leadership, r partition.Replica) bool {
-	switch {
-	case entry == nil:
-		return false
-	case entry.Asleep == nil:
-		return slices.Contains(entry.InSync, r.Node)
-	}
-	return entry.Asleep.IsInSync(r) && !entry.Failed.Has(slices.Index(entry.Asleep.Voters, r))
 }

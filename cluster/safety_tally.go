@@ -7,6 +7,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/controller"
+	"github.com/balsa-broker/balsa/cluster/locate"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/config"
@@ -130,7 +131,7 @@ func (t *stopTally) addPartition(g *groupPositions) {
 		if !g.confirmed(r) {
 			b.Unconfirmed.Add(name)
 			b.lagging = b.lagging || (g.known && r.heard)
-			b.unlisted = b.unlisted || (g.known && r.heard && !listsInSync(g.entry, r.Replica))
+			b.unlisted = b.unlisted || (g.known && r.heard && !locate.ListsInSync(g.entry, r.Replica))
 		}
 		if r.Node == t.self && wanted > 1 && !t.reliable(g, r) {
 			t.awaited.Add(name)

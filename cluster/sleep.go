@@ -11,6 +11,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/failover"
 	"github.com/balsa-broker/balsa/cluster/leaders"
+	"github.com/balsa-broker/balsa/cluster/locate"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/moves"
@@ -28,26 +29,23 @@ import (
 // one of these inputs queues the replicas concerned, so sleeping replicas cost nothing while nothing changes.
 type sleeper struct {
 	local
-	metadata   *metaclient.Client
-	peers      *peers.View
-	leaderView *leaderView
-	publisher  *leaderPublisher
-	disk       *storage.Disk
-	store      *storage.Store
-	replicas   *replica.Table
-	leaders    *leaders.Table
-	announce   *leaders.Announcer
-	failover   *failover.Driver
-	mover      *replica.Queue // see moves.SleepMover
+	metadata  *metaclient.Client
+	peers     *peers.View
+	locator   *locate.Locator
+	publisher *leaderPublisher
+	disk      *storage.Disk
+	store     *storage.Store
+	replicas  *replica.Table
+	leaders   *leaders.Table
+	announce  *leaders.Announcer
+	failover  *failover.Driver
+	mover     *replica.Queue // see moves.SleepMover
 
-	brokers standInBrokers
+	brokers offerTable
 	starts  starter
 	terms   termChecker
 
-	// compared is set once this broker has current metadata and the other brokers' leader tables. Until then, a missing
-	// entry in the leader table means nothing.
-	compared atomic.Bool
-	serving  atomic.Bool // all replicas have been settled since compared was set
+	serving  atomic.Bool // all replicas have been settled since the leader tables were compared
 	started  atomic.Bool // the other brokers have been sent this broker's first offer
 	loaded   atomic.Bool // the replicas that slept at the start have been loaded
 	stopping atomic.Bool
@@ -75,7 +73,7 @@ const (
 
 func (s *sleeper) init() {
 	s.queue = replica.NewQueue()
-	s.brokers.init()
+	s.brokers.offers = map[int32]locate.Offer{}
 	s.starts.init(s)
 	s.terms = termChecker{
 		local: s.local, metadata: s.metadata, peers: s.peers, store: s.store, replicas: s.replicas, starts: &s.starts,
@@ -93,10 +91,6 @@ func (s *sleeper) sleepAfter() time.Duration {
 	}
 	return s.metadata.Config().ReplicaSleep()
 }
-
-// maySleep reports whether a topic's partitions can sleep. The coordinators of internal topics rely on epochs that
-// belong to one broker.
-func maySleep(t *meta.Topic) bool { return !t.Internal && !t.InMemory() }
 
 // Changed queues a replica for settle. It does not block.
 func (s *sleeper) Changed(r *replica.Local) { s.queue.Add(r) }
@@ -206,7 +200,7 @@ func (s *sleeper) start(ctx context.Context) {
 			return
 		}
 	}
-	s.compared.Store(true)
+	s.locator.MarkCompared()
 	for _, r := range s.replicas.All() {
 		s.settle(r)
 	}
@@ -248,7 +242,7 @@ func (s *sleeper) KindOf(
 	switch {
 	case s.awaitsRestore(img, r):
 		return replica.RestRestoring, nil
-	case !maySleep(t):
+	case !locate.MaySleep(t):
 	case found && votes.Has(r.Self.ID):
 		if at := partition.SavedSleepPoint(votes.Replica(r.Self.ID)); at != nil {
 			return replica.RestStored, at
@@ -274,7 +268,7 @@ func (s *sleeper) settle(r *replica.Local) {
 	defer r.Settling.Unlock()
 	state, img := s.replicas.StateOf(r), s.metadata.Image()
 	t, mp, ok := img.Lookup(r.Key.Topic, r.Key.Partition)
-	if !ok || state.Unwanted || !maySleep(t) || !supportsSleep(img) {
+	if !ok || state.Unwanted || !locate.MaySleep(t) || !supportsSleep(img) {
 		return
 	}
 	p := r.Partition()
@@ -319,7 +313,7 @@ func (s *sleeper) settleAsleep(
 	own := sleepEntry(r.Key, at, 0)
 	if entry == nil || own.After(entry) {
 		entry = own
-		if at.Term != partition.UnwrittenEpoch && s.compared.Load() {
+		if at.Term != partition.UnwrittenEpoch && s.locator.Compared() {
 			s.announce.Announce(sleepEntry(r.Key, at, 0))
 		}
 	}
@@ -362,12 +356,14 @@ func (s *sleeper) BeforeUse(r *replica.Local, p *partition.Partition) {
 }
 
 func (s *sleeper) isStandIn(r *replica.Local, mp *meta.Partition, entry *leaders.Leadership) bool {
-	standIn, ok := s.brokers.view().standIn(mp, entry.Asleep, entry.Failed)
+	standIn, ok := s.locator.Brokers().StandIn(mp, entry.Asleep, entry.Failed)
 	return ok && standIn == r.Self
 }
 
 // canFollow reports whether a sleeping group counts a replica as in sync.
-func canFollow(r *replica.Local, entry *leaders.Leadership) bool { return listsInSync(entry, r.Self) }
+func canFollow(r *replica.Local, entry *leaders.Leadership) bool {
+	return locate.ListsInSync(entry, r.Self)
+}
 
 // SetLeftBehind records whether a replica's group sleeps without it. r.Settling must be held.
 func (s *sleeper) SetLeftBehind(r *replica.Local, behind bool) {
@@ -393,7 +389,7 @@ func (s *sleeper) settleAwake(r *replica.Local, p *partition.Partition, entry *l
 // announceWritten tells the other brokers that a partition without an entry in the leader table has been written, and
 // needs an election. After a restart of all brokers they would otherwise take it for a new partition.
 func (s *sleeper) announceWritten(r *replica.Local) {
-	if s.compared.Load() {
+	if s.locator.Compared() {
 		s.announce.Announce(&leaders.Leadership{
 			Key: r.Key, Node: s.self, Epoch: partition.UnwrittenEpoch, Resigned: true,
 		})
@@ -406,7 +402,7 @@ func (s *sleeper) settleFailed(r *replica.Local, mp *meta.Partition, entry *lead
 	if entry == nil {
 		at := partition.UnwrittenPoint(replica.InitialVoters(mp))
 		switch {
-		case !s.compared.Load() || s.sleepAfter() <= 0:
+		case !s.locator.Compared() || s.sleepAfter() <= 0:
 			return
 		case found || at == nil:
 			s.announceWritten(r)
@@ -429,10 +425,10 @@ func (s *sleeper) announceFailed(r *replica.Local, entry *leaders.Leadership) {
 // settleJoining opens a replica that is being added, unless its group sleeps. A replaced disk gets all its replicas at
 // once, and they must not all run Raft while they wait for their turn, or for a broker that is down.
 func (s *sleeper) settleJoining(r *replica.Local, t *meta.Topic, mp *meta.Partition, entry *leaders.Leadership) {
-	if !s.compared.Load() && entry == nil {
+	if !s.locator.Compared() && entry == nil {
 		return
 	}
-	if at, _ := s.leaderView.sleepPointOf(t, mp, entry); at == nil || s.sleepAfter() <= 0 {
+	if at, _ := s.locator.SleepPointOf(t, mp, entry); at == nil || s.sleepAfter() <= 0 {
 		s.replicas.OpenJoining(r)
 	}
 }
@@ -473,7 +469,7 @@ func (s *sleeper) settleIfLeader(r *replica.Local) {
 	if r.Stands.Load() {
 		return
 	}
-	if l, ok := s.leaderView.Leader(r.Key.Topic, r.Key.Partition); ok && l.Node == s.self {
+	if l, ok := s.locator.Leader(r.Key.Topic, r.Key.Partition); ok && l.Node == s.self {
 		s.settle(r)
 	}
 }

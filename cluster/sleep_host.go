@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/balsa-broker/balsa/cluster/locate"
 	"github.com/balsa-broker/balsa/cluster/moves"
 	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/internal/vfs/staging"
@@ -24,12 +25,12 @@ func (h *sleepHost) SleepAfter() time.Duration { return h.s.sleepAfter() }
 // to stand in: a broker that does not let its replicas sleep would wake the group again.
 func (h *sleepHost) MaySleep(voters []partition.Replica) bool {
 	_, mp, ok := h.s.metadata.Image().Lookup(h.r.Key.Topic, h.r.Key.Partition)
-	if !ok || !h.s.compared.Load() || moves.MembersChanging(mp, voters) {
+	if !ok || !h.s.locator.Compared() || moves.MembersChanging(mp, voters) {
 		return false
 	}
-	view := h.s.brokers.view()
+	view := h.s.locator.Brokers()
 	return !slices.ContainsFunc(voters, func(v partition.Replica) bool {
-		return h.s.peers.Replicates(v.Node) && view[v.Node].offer == offerNone
+		return h.s.peers.Replicates(v.Node) && view.OfferOf(v.Node) == locate.OfferNone
 	})
 }
 

@@ -320,7 +320,7 @@ func testNewReplicasWaitForSleepingGroups(t *testing.T) {
 	testkit.Until(t, "the new disk has a replica, and knows that its group sleeps", func() (ok bool) {
 		entry, _ := replaced.leaders.Get(meta.PartitionKey{Topic: topic.ID})
 		joining, ok = replaced.replicas.Find(meta.PartitionKey{Topic: topic.ID})
-		return ok && entry != nil && replaced.sleep.compared.Load() && !replaced.Asleep(topic.ID, 0)
+		return ok && entry != nil && replaced.locator.Compared() && !replaced.Asleep(topic.ID, 0)
 	})
 	replaced.sleep.settle(joining)
 	if rest := replaced.replicas.StateOf(joining).Rest; rest != replica.RestJoining {
@@ -479,47 +479,6 @@ func testIdleLeadersYieldToABacklogOnce(t *testing.T) {
 			t.Error("the leader has yielded again")
 		}
 	})
-}
-
-func TestStandIn(t *testing.T) {
-	mp := &meta.Partition{Replicas: []meta.Replica{{Node: 2, ID: 12}, {Node: 1, ID: 11}, {Node: 3, ID: 13}}}
-	voters := []partition.Replica{{Node: 1, ID: 11}, {Node: 2, ID: 12}, {Node: 3, ID: 13}}
-	ready := brokerState{offer: offerReady}
-	all := brokerView{1: ready, 2: ready, 3: ready}
-	for name, c := range map[string]struct {
-		view           brokerView
-		lagging, fails partition.VoterSet
-		want           int32 // 0: none
-		inSync         []int32
-	}{
-		"first in the metadata": {view: all, want: 2, inSync: []int32{2, 1, 3}},
-		"down":                  {view: brokerView{1: ready, 3: ready}, want: 1, inSync: []int32{1, 3}},
-		"lagging":               {view: all, lagging: 2, want: 1, inSync: []int32{1, 3}},
-		"failed":                {view: all, fails: 2, want: 1, inSync: []int32{1, 3}},
-		"starting":              {view: brokerView{1: ready, 2: {}, 3: ready}, want: 1, inSync: []int32{1, 3}},
-		"no majority":           {view: brokerView{2: ready}},
-		"a failed majority":     {view: all, fails: 5},
-		"replaced disk": {
-			view: brokerView{1: ready, 2: {offer: offerReady, incarnation: 9}, 3: ready}, want: 1, inSync: []int32{1, 3},
-		},
-		"drained and full": {
-			view: brokerView{1: {offer: offerReady, full: true}, 2: {offer: offerReady, draining: true}, 3: ready},
-			want: 3, inSync: []int32{2, 1, 3},
-		},
-		"all loading": {
-			view: brokerView{1: {offer: offerReluctant}, 2: {offer: offerReluctant}}, want: 2, inSync: []int32{2},
-		},
-	} {
-		at := &partition.SleepPoint{Term: 5, Index: 9, Voters: voters, InSync: 7 &^ c.lagging}
-		got, ok := c.view.standIn(mp, at, c.fails)
-		var inSync []int32
-		if ok {
-			inSync = c.view.inSync(mp, at, c.fails, got)
-		}
-		if ok != (c.want != 0) || (ok && got.Node != c.want) || !slices.Equal(inSync, c.inSync) {
-			t.Errorf("%s: the stand-in is %v (%v), and %v are in sync", name, got, ok, inSync)
-		}
-	}
 }
 
 // wake returns when every partition of a topic has an elected leader.

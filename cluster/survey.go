@@ -12,6 +12,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/controller"
 	"github.com/balsa-broker/balsa/cluster/lease"
+	"github.com/balsa-broker/balsa/cluster/locate"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/replica"
@@ -54,7 +55,7 @@ func (sv *Surveyor) surveyCluster(ctx context.Context) (*verdict, error) {
 	if isolated, _ := sv.lease.Isolated(); isolated {
 		return nil, lease.ErrIsolated
 	}
-	if !sv.sleep.compared.Load() {
+	if !sv.locator.Compared() {
 		return nil, metaclient.ErrOldMetadata
 	}
 	working := map[int32]bool{}
@@ -184,7 +185,7 @@ func (s *survey) askPartitions(ctx context.Context, img *meta.Image, done func(*
 			g.reset(img, t, &t.Partitions[i])
 			g.entry, _ = s.leaders.Get(meta.PartitionKey{Topic: t.ID, Partition: g.partition.ID})
 			if sleeps {
-				g.asleep, _ = s.leaderView.sleepPointOf(t, g.partition, g.entry)
+				g.asleep, _ = s.locator.SleepPointOf(t, g.partition, g.entry)
 			}
 			if batch = append(batch, g); len(batch) == surveyBatch {
 				ask(batch, 0)
@@ -224,7 +225,7 @@ func (s *survey) askSleeping(ctx context.Context, groups []*groupPositions) {
 		requests[r.Node] = binary.AppendUvarint(binary.AppendUvarint(requests[r.Node], r.ID), g.asleep.Term)
 	})
 	answers := s.call(ctx, wire.KindTerms, requests)
-	view := s.sleep.brokers.view()
+	view := s.locator.Brokers()
 	var woken []*groupPositions
 	s.unconfirmed(groups, true, func(g *groupPositions, r *replicaPosition) {
 		rest := answers[r.Node]
@@ -232,7 +233,7 @@ func (s *survey) askSleeping(ctx context.Context, groups []*groupPositions) {
 			return
 		}
 		answers[r.Node] = rest[1:]
-		switch loaded := view[r.Node].offer == offerReady || (r.Node == s.self && s.sleep.loaded.Load()); {
+		switch loaded := view.OfferOf(r.Node) == locate.OfferReady || (r.Node == s.self && s.sleep.loaded.Load()); {
 		case rest[0] == termLater:
 			woken = append(woken, g)
 		case !loaded: // the broker does not know yet whether it has the files

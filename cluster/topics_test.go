@@ -3,6 +3,7 @@ package cluster
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"testing"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
@@ -38,17 +39,19 @@ func testTopicsOfOneRequest(t *testing.T) {
 			t.Errorf("preferred leaders of nine topics: %v", leads)
 		}
 	}
-	// Older brokers answer for the first topic only.
+
+	// A broker tells another how many leaders of each topic it knows.
 	unknown := &meta.Topic{ID: meta.TopicID{1}, Partitions: make([]meta.Partition, 1)}
-	asked := []*meta.Topic{topics[2], unknown, topics[3], topics[4]}
-	for name, rows := range map[string]int{"all at once": len(asked), "one at a time": 1} {
-		calls := 0
-		missing, err := queryLeaders(asked, func(b []byte) ([]byte, error) {
-			calls++
-			return nodes[1].leaderView.answerConfirm(b[:min(len(b), 17*rows)])
-		})
-		if err != nil || len(missing) != 1 || missing[0] != unknown || calls != len(asked)/rows {
-			t.Errorf("%s: topics without a leader: %v, %v after %d calls", name, missing, err, calls)
+	var question, want []byte
+	for _, topic := range []*meta.Topic{topics[2], unknown, topics[3], topics[4]} {
+		partitions := byte(len(topic.Partitions))
+		question = append(append(question, topic.ID[:]...), partitions)
+		if topic == unknown {
+			partitions = 0
 		}
+		want = append(want, partitions)
+	}
+	if got, err := nodes[1].locator.AnswerConfirm(question); err != nil || !slices.Equal(got, want) {
+		t.Errorf("a request for the known leaders returned %v and %v, want %v", got, err, want)
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/failover"
 	"github.com/balsa-broker/balsa/cluster/health"
 	"github.com/balsa-broker/balsa/cluster/leaders"
+	"github.com/balsa-broker/balsa/cluster/locate"
 	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/peers"
 	"github.com/balsa-broker/balsa/cluster/replica"
@@ -111,7 +112,7 @@ func (n *Node) onAlive(node int32, alive bool) {
 		n.sleep.refresh()
 		return
 	}
-	n.sleep.recordOffer(node, offerNone) // it may come back as a new process
+	n.sleep.recordOffer(node, locate.OfferNone) // it may come back as a new process
 	n.sleep.refresh()
 	n.failover.NodeDown()
 	if n.ctx.Err() == nil && n.Metadata.MixedVersions() {
@@ -148,7 +149,7 @@ func (n *Node) registerHandlers() {
 	}
 	handle(wire.KindPing, func(from int32, b []byte) ([]byte, error) {
 		if o, ok := n.peers.RecordPing(from, b); ok {
-			n.sleep.recordOffer(from, min(offer(o), offerUnresolved))
+			n.sleep.recordOffer(from, min(locate.Offer(o), locate.OfferUnresolved))
 		}
 		return n.clock.AnswerPing(), nil
 	})
@@ -164,10 +165,10 @@ func (n *Node) registerHandlers() {
 		return json.Marshal(n.bootstrapper.bootstrapView())
 	})
 	handle(wire.KindRecovery, func(_ int32, b []byte) ([]byte, error) { return n.replicas.AnswerReports(b) })
-	handle(wire.KindConfirm, func(_ int32, b []byte) ([]byte, error) { return n.leaderView.answerConfirm(b) })
+	handle(wire.KindConfirm, func(_ int32, b []byte) ([]byte, error) { return n.locator.AnswerConfirm(b) })
 	handle(wire.KindCleaned, func(_ int32, b []byte) ([]byte, error) { return n.cleaner.answerCleaned(b) })
 	handle(wire.KindThrottle, func(_ int32, b []byte) ([]byte, error) { return n.throttler.AnswerThrottle(b) })
-	handle(wire.KindOffsets, func(_ int32, b []byte) ([]byte, error) { return n.answerOffsets(b) })
+	handle(wire.KindOffsets, func(_ int32, b []byte) ([]byte, error) { return locate.AnswerOffsets(b, n.localOffsets) })
 	calls.Serve(n, methodLag.Handler(n.fullFollowers.answerLags))
 	calls.Serve(n, methodStopIntent.Handler(n.stopGate.answer))
 	n.Repair.Serve(n.ctx, n)
@@ -181,4 +182,25 @@ func (n *Node) registerHandlers() {
 		}
 		return n.Lease.AnswerVersion(ctx, b)
 	})
+}
+
+// campaigner is the transport as the failover driver uses it. Its elections skip the terms that appointments have taken
+// (rule E2).
+type campaigner struct {
+	*transport.Mux
+	self     int32
+	metadata *metaclient.Client
+	replicas *replica.Table
+}
+
+func (c campaigner) TimeoutNow(id uint64) error {
+	if r, ok := c.replicas.Get(id); ok {
+		before := uint64(max(c.metadata.Image().Appointment(r.Key).MinTerm(c.self)-1, 0))
+		if ra := r.Raft(); ra != nil && ra.CurrentTerm() < before {
+			if err := c.RaiseTerm(id, before); err != nil {
+				return err
+			}
+		}
+	}
+	return c.Mux.TimeoutNow(id)
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/cluster/locate"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/tally"
 	"github.com/balsa-broker/balsa/server/kafka"
@@ -151,7 +152,7 @@ func busiest(reports []queue.Report) []queue.Report {
 }
 
 // logLookup returns the log offsets of a partition. They are nil if the leader did not respond.
-type logLookup func(group.Partition) (log *cluster.Offsets, exists bool)
+type logLookup func(group.Partition) (log *locate.Offsets, exists bool)
 
 // groupLogs queries the leaders of the groups' partitions for the log offsets.
 func (s *Server) groupLogs(n *cluster.Node, groups iter.Seq[group.Committed]) logLookup {
@@ -176,7 +177,7 @@ func (s *Server) groupLogs(n *cluster.Node, groups iter.Seq[group.Committed]) lo
 		}
 	}
 	ends := n.Offsets(ctx, parts)
-	return func(p group.Partition) (*cluster.Offsets, bool) {
+	return func(p group.Partition) (*locate.Offsets, bool) {
 		at, exists := place(p)
 		if log, ok := ends[at]; ok {
 			return &log, exists

@@ -9,7 +9,7 @@ import (
 	"net/url"
 	"strconv"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/locate"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/pattern"
 	"github.com/balsa-broker/balsa/service/coordinator/group"
@@ -19,7 +19,7 @@ import (
 type KafkaNode interface {
 	Node
 	// Offsets asks the leaders for the offsets of partitions.
-	Offsets(ctx context.Context, parts []meta.PartitionKey) map[meta.PartitionKey]cluster.Offsets
+	Offsets(ctx context.Context, parts []meta.PartitionKey) map[meta.PartitionKey]locate.Offsets
 }
 
 // Committed yields the committed offsets of the groups that this broker coordinates. See group.Coordinator.

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/locate"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/service/coordinator/group"
 )
@@ -24,11 +24,11 @@ type kafkaView struct {
 func (v kafkaView) Self() int32       { return v.self }
 func (v kafkaView) Controller() int32 { return v.controller }
 
-func (v kafkaView) Offsets(_ context.Context, parts []meta.PartitionKey) map[meta.PartitionKey]cluster.Offsets {
-	out := map[meta.PartitionKey]cluster.Offsets{}
+func (v kafkaView) Offsets(_ context.Context, parts []meta.PartitionKey) map[meta.PartitionKey]locate.Offsets {
+	out := map[meta.PartitionKey]locate.Offsets{}
 	for _, p := range parts {
 		if p.Partition != 1 {
-			out[p] = cluster.Offsets{Start: 5, HighWatermark: 20}
+			out[p] = locate.Offsets{Start: 5, HighWatermark: 20}
 		}
 	}
 	return out

@@ -8,8 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/cluster/locate"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/peers"
 	"github.com/balsa-broker/balsa/cluster/repair"
@@ -31,7 +31,7 @@ type Node interface {
 	Security(id int32) api.Security
 	Voting() peers.Voting
 	Fork() error // why this broker and another refuse each other
-	Leadership(t *meta.Topic, p *meta.Partition) (leader cluster.Leader, inSync []int32)
+	Leadership(t *meta.Topic, p *meta.Partition) (leader locate.Leader, inSync []int32)
 	Damaged(node int32) []api.ReplicaFailure // the failed replicas that a broker reported
 	Clock() (offset time.Duration, distrust error)
 }

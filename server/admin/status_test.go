@@ -9,8 +9,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/cluster/locate"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/peers"
 	"github.com/balsa-broker/balsa/config"
@@ -50,8 +50,8 @@ func (v view) Damaged(node int32) []api.ReplicaFailure {
 	return []api.ReplicaFailure{{Topic: "t", Partition: 1, Replica: 3, Damaged: true, Reason: "a bit", Waits: "peers"}}
 }
 
-func (v view) Leadership(_ *meta.Topic, p *meta.Partition) (cluster.Leader, []int32) {
-	return cluster.Leader{Node: []int32{1, 2, -1}[p.ID]}, [][]int32{{1, 2}, {2}, nil}[p.ID]
+func (v view) Leadership(_ *meta.Topic, p *meta.Partition) (locate.Leader, []int32) {
+	return locate.Leader{Node: []int32{1, 2, -1}[p.ID]}, [][]int32{{1, 2}, {2}, nil}[p.ID]
 }
 
 func newView(t *testing.T) view {

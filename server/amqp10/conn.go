@@ -13,7 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/locate"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	wire "github.com/balsa-broker/balsa/protocol/amqp10"
 	"github.com/balsa-broker/balsa/protocol/fieldtable"
@@ -81,7 +81,7 @@ type Engine interface {
 type Node interface {
 	Self() int32
 	Image() *meta.Image
-	Leader(meta.TopicID, int32) (cluster.Leader, bool)
+	Leader(meta.TopicID, int32) (locate.Leader, bool)
 }
 
 // Version returns the amqpconn.Version for AMQP 1.0.

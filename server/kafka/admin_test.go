@@ -18,6 +18,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/controller"
 	"github.com/balsa-broker/balsa/cluster/health"
+	"github.com/balsa-broker/balsa/cluster/locate"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/capacity"
@@ -85,17 +86,17 @@ func (n *metaNode) Image() *meta.Image {
 }
 
 func (n *metaNode) Partition(meta.TopicID, int32) (*partition.Partition, bool) { return nil, false }
-func (n *metaNode) Leader(meta.TopicID, int32) (cluster.Leader, bool)          { return cluster.Leader{}, false }
+func (n *metaNode) Leader(meta.TopicID, int32) (locate.Leader, bool)           { return locate.Leader{}, false }
 
 func (n *metaNode) Outdated() bool { return false }
 func (n *metaNode) Fault() error   { return nil }
 
-func (n *metaNode) ClientLeader(_ *meta.Topic, _ *meta.Partition, l cluster.Leader) (cluster.Leader, bool) {
+func (n *metaNode) ClientLeader(_ *meta.Topic, _ *meta.Partition, l locate.Leader) (locate.Leader, bool) {
 	return l, true
 }
 
-func (n *metaNode) Leadership(*meta.Topic, *meta.Partition) (cluster.Leader, []int32) {
-	return cluster.Leader{Node: -1, Epoch: -1}, nil
+func (n *metaNode) Leadership(*meta.Topic, *meta.Partition) (locate.Leader, []int32) {
+	return locate.Leader{Node: -1, Epoch: -1}, nil
 }
 func (n *metaNode) InSync(meta.TopicID, int32) []int32              { return nil }
 func (n *metaNode) ProducerIDs(context.Context) (int64, int, error) { return 0, 0, nil }

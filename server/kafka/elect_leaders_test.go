@@ -6,7 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/locate"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/protocol"
@@ -18,9 +18,9 @@ type settling struct {
 	unknown, moved int
 }
 
-func (n *settling) Leader(meta.TopicID, int32) (cluster.Leader, bool) {
+func (n *settling) Leader(meta.TopicID, int32) (locate.Leader, bool) {
 	n.unknown--
-	return cluster.Leader{Node: 3}, n.unknown < 0
+	return locate.Leader{Node: 3}, n.unknown < 0
 }
 
 func (n *settling) Forward(_ context.Context, _ int32, req kmsg.Request) (kmsg.Response, error) {

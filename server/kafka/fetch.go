@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/locate"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/protocol"
@@ -44,7 +44,7 @@ type fetchResult struct {
 	read    partition.ReadResult
 	code    int16
 	missing bool // the topic or partition does not exist, the client may not read it, or its object is unreadable
-	leader  cluster.Leader
+	leader  locate.Leader
 	hasHint bool
 	prefer  int32  // the preferred read replica, or -1
 	copied  []byte // the records, if the response is small enough to copy

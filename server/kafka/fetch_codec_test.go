@@ -13,7 +13,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/locate"
 	"github.com/balsa-broker/balsa/internal/vfs"
 	"github.com/balsa-broker/balsa/protocol"
 	"github.com/balsa-broker/balsa/segment"
@@ -187,7 +187,7 @@ func TestFetchResponseAgainstKmsg(t *testing.T) {
 				switch i {
 				case 1:
 					r.code = protocol.NotLeaderOrFollower
-					r.leader, r.hasHint = cluster.Leader{Node: 2, Epoch: 7}, version >= 16
+					r.leader, r.hasHint = locate.Leader{Node: 2, Epoch: 7}, version >= 16
 					if r.hasHint {
 						c.hints.brokers = []endpoint{{id: 2, host: "in", port: 1002, rack: &rack}}
 					}

@@ -1,7 +1,7 @@
 package kafka
 
 import (
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/locate"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/server/listener"
 )
@@ -45,13 +45,13 @@ type hintSet struct {
 }
 
 // add returns a partition's leader and records its address, or returns false if either is unknown.
-func (h *hintSet) add(t meta.TopicID, p int32) (cluster.Leader, bool) {
+func (h *hintSet) add(t meta.TopicID, p int32) (locate.Leader, bool) {
 	if !h.on {
-		return cluster.Leader{}, false
+		return locate.Leader{}, false
 	}
 	l, ok := h.s.clientLeader(t, p)
 	if !ok || l.Node < 0 {
-		return cluster.Leader{}, false
+		return locate.Leader{}, false
 	}
 	for i := range h.brokers {
 		if h.brokers[i].id == l.Node {
@@ -60,11 +60,11 @@ func (h *hintSet) add(t meta.TopicID, p int32) (cluster.Leader, bool) {
 	}
 	b := h.s.node.Image().Brokers[l.Node]
 	if b == nil {
-		return cluster.Leader{}, false
+		return locate.Leader{}, false
 	}
 	e, ok := endpointOf(b, h.listener)
 	if !ok {
-		return cluster.Leader{}, false
+		return locate.Leader{}, false
 	}
 	h.brokers = append(h.brokers, e.seenFrom(h.view))
 	return l, true

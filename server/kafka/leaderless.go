@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/locate"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/retry"
 )
@@ -62,7 +62,7 @@ func (l *leaderless) forget(gone func(partitionKey) bool) {
 
 // clientLeader returns a partition's leader and epoch as a client may be told them. ok is false while there is no leader,
 // or the leader has no epoch of its own yet (rule E1).
-func (s *Server) clientLeader(id meta.TopicID, p int32) (_ cluster.Leader, ok bool) {
+func (s *Server) clientLeader(id meta.TopicID, p int32) (_ locate.Leader, ok bool) {
 	l, known := s.node.Leader(id, p)
 	t, mp, exists := s.image().Lookup(id, p)
 	if !known || !exists {

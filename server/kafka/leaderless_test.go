@@ -7,7 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/locate"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/protocol"
 )
@@ -18,14 +18,14 @@ type electing struct {
 	asked, until atomic.Int32
 }
 
-func (n *electing) Leader(meta.TopicID, int32) (cluster.Leader, bool) {
+func (n *electing) Leader(meta.TopicID, int32) (locate.Leader, bool) {
 	if n.asked.Add(1) <= n.until.Load() {
-		return cluster.Leader{Node: -1, Epoch: -1}, false
+		return locate.Leader{Node: -1, Epoch: -1}, false
 	}
-	return cluster.Leader{Node: 3, Epoch: 7}, true
+	return locate.Leader{Node: 3, Epoch: 7}, true
 }
 
-func (n *electing) Leadership(t *meta.Topic, p *meta.Partition) (cluster.Leader, []int32) {
+func (n *electing) Leadership(t *meta.Topic, p *meta.Partition) (locate.Leader, []int32) {
 	leader, _ := n.Leader(t.ID, p.ID)
 	return leader, nil
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/health"
+	"github.com/balsa-broker/balsa/cluster/locate"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/protocol"
@@ -125,7 +125,7 @@ func TestListOffsetsOfEachReplica(t *testing.T) {
 			}
 			continue
 		}
-		var leader cluster.Leader
+		var leader locate.Leader
 		testkit.Until(t, "the replica has applied all records and knows their leader", func() bool {
 			leader, _ = node.Leader(topic.ID, 0)
 			return local.HighWatermark() == 3 && leader.Epoch == local.EpochAt(2)
@@ -348,8 +348,8 @@ func (n cutOff) Broker(id int32) health.Broker {
 	return health.Broker{Presence: health.Presence{Alive: id%2 == 0 || !silent, Silent: silent}}
 }
 
-func (n cutOff) Leader(meta.TopicID, int32) (cluster.Leader, bool) {
-	return cluster.Leader{Node: 2, Epoch: 1}, true
+func (n cutOff) Leader(meta.TopicID, int32) (locate.Leader, bool) {
+	return locate.Leader{Node: 2, Epoch: 1}, true
 }
 
 // Clients replace their broker list with each response, so an isolated broker must not hide the healthy ones.

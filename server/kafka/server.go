@@ -17,6 +17,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/health"
+	"github.com/balsa-broker/balsa/cluster/locate"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/capacity"
@@ -49,11 +50,11 @@ type Node interface {
 	LeadsUnwritten(t meta.TopicID, p, epoch int32) bool
 	ConfirmUnwritten(ctx context.Context, keys []meta.PartitionKey) []error
 	MayLoadUnwritten() bool
-	Leader(t meta.TopicID, p int32) (cluster.Leader, bool)
+	Leader(t meta.TopicID, p int32) (locate.Leader, bool)
 	InSync(t meta.TopicID, p int32) []int32
-	Leadership(t *meta.Topic, p *meta.Partition) (leader cluster.Leader, inSync []int32)
+	Leadership(t *meta.Topic, p *meta.Partition) (leader locate.Leader, inSync []int32)
 	// ClientLeader converts a leader to what a client may be told. While current is false, that is its predecessor.
-	ClientLeader(t *meta.Topic, p *meta.Partition, l cluster.Leader) (_ cluster.Leader, current bool)
+	ClientLeader(t *meta.Topic, p *meta.Partition, l locate.Leader) (_ locate.Leader, current bool)
 
 	CreateTopics(ctx context.Context, specs []cluster.TopicSpec, validateOnly bool) ([]*meta.Topic, []error)
 	DeleteTopics(ctx context.Context, ids []meta.TopicID) []error

@@ -22,6 +22,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/health"
+	"github.com/balsa-broker/balsa/cluster/locate"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/capacity"
@@ -109,7 +110,7 @@ func (n *soloNode) Image() *meta.Image {
 }
 func (n *soloNode) Controller() int32 { return 1 }
 
-func (n *soloNode) Offsets(context.Context, []meta.PartitionKey) map[meta.PartitionKey]cluster.Offsets {
+func (n *soloNode) Offsets(context.Context, []meta.PartitionKey) map[meta.PartitionKey]locate.Offsets {
 	return nil
 }
 
@@ -134,30 +135,30 @@ func (n *soloNode) Partition(t meta.TopicID, p int32) (*partition.Partition, boo
 	return part, ok
 }
 
-func (n *soloNode) Leader(t meta.TopicID, p int32) (cluster.Leader, bool) {
+func (n *soloNode) Leader(t meta.TopicID, p int32) (locate.Leader, bool) {
 	if n.away.Load() {
-		return cluster.Leader{Node: 2, Epoch: 9}, true
+		return locate.Leader{Node: 2, Epoch: 9}, true
 	}
 	part, ok := n.Partition(t, p)
 	if !ok {
-		return cluster.Leader{}, false
+		return locate.Leader{}, false
 	}
 	epoch, ok := part.Leading()
-	return cluster.Leader{Node: 1, Epoch: epoch}, ok
+	return locate.Leader{Node: 1, Epoch: epoch}, ok
 }
 
 func (n *soloNode) Outdated() bool { return false }
 func (n *soloNode) Fault() error   { return nil }
 
-func (n *soloNode) ClientLeader(_ *meta.Topic, _ *meta.Partition, l cluster.Leader) (cluster.Leader, bool) {
+func (n *soloNode) ClientLeader(_ *meta.Topic, _ *meta.Partition, l locate.Leader) (locate.Leader, bool) {
 	return l, true
 }
 
-func (n *soloNode) Leadership(t *meta.Topic, p *meta.Partition) (cluster.Leader, []int32) {
+func (n *soloNode) Leadership(t *meta.Topic, p *meta.Partition) (locate.Leader, []int32) {
 	if leader, ok := n.Leader(t.ID, p.ID); ok {
 		return leader, nil
 	}
-	return cluster.Leader{Node: -1, Epoch: -1}, nil
+	return locate.Leader{Node: -1, Epoch: -1}, nil
 }
 
 func (n *soloNode) ProducerIDs(context.Context) (int64, int, error) {

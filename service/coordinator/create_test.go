@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/locate"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/service/coordinator"
 )
@@ -21,8 +22,8 @@ type slowNode struct {
 func (slowNode) Self() int32                   { return 1 }
 func (slowNode) Image() *meta.Image            { return &meta.Image{} }
 func (slowNode) Clock() (time.Duration, error) { return 0, nil }
-func (slowNode) Leader(meta.TopicID, int32) (cluster.Leader, bool) {
-	return cluster.Leader{}, false
+func (slowNode) Leader(meta.TopicID, int32) (locate.Leader, bool) {
+	return locate.Leader{}, false
 }
 
 func (n slowNode) CreateTopics(ctx context.Context, _ []cluster.TopicSpec, _ bool) ([]*meta.Topic, []error) {

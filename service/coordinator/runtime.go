@@ -20,6 +20,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/locate"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/partition"
 )
@@ -35,10 +36,10 @@ var (
 type Node interface {
 	Self() int32
 	Image() *meta.Image
-	Leader(t meta.TopicID, p int32) (cluster.Leader, bool)
+	Leader(t meta.TopicID, p int32) (locate.Leader, bool)
 	CreateTopics(ctx context.Context, specs []cluster.TopicSpec, validateOnly bool) ([]*meta.Topic, []error)
 	// Offsets asks the leaders of partitions for their offsets. It omits the partitions whose leaders do not answer.
-	Offsets(ctx context.Context, parts []meta.PartitionKey) map[meta.PartitionKey]cluster.Offsets
+	Offsets(ctx context.Context, parts []meta.PartitionKey) map[meta.PartitionKey]locate.Offsets
 	// Controller returns the ID of the controller, or -1 if this broker knows none.
 	Controller() int32
 	// Clock returns the offset of the cluster's median clock from this broker's clock. An error means that nothing may

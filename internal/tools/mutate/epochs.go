@@ -3,7 +3,7 @@ package main
 // ofEpochs holds the patches that disable the rules in docs/design/sleep.md, in the order of the rules.
 var ofEpochs = []removal{
 	{
-		ep + 1, "a new stand-in is appointed", "cluster",
+		ep + 1, "a new stand-in is appointed", "cluster/locate",
 		"case last.Node == l.Node && !contested:\nreturn last, true", "case !contested:\nreturn l, true",
 		"cluster", "TestRuleE1EveryStandInHasItsOwnEpoch",
 	},
@@ -23,7 +23,7 @@ var ofEpochs = []removal{
 		"cluster", "TestRuleE2LateAppointmentIsOvertaken",
 	},
 	{
-		ep + 3, "a deletion records the topic's last epoch", "cluster",
+		ep + 3, "a deletion records the topic's last epoch", "cluster/locate",
 		"return epoch + deletionMargin", "return deletionMargin",
 		"cluster", "TestRuleE3RecreatedTopicHasHigherEpochs",
 	},

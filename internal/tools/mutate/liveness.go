@@ -38,8 +38,8 @@ var ofLiveness = []removal{
 		"integration/simulation", "TestRule24IdleBrokerIsFoundSick",
 	},
 	{
-		24, "a sick broker does not stand in", "cluster",
-		"state.sick, state.unreachable = s.peers.Broker(id).Sick(),", "_, _ = s.peers.Broker(id).Sick(),",
+		24, "a sick broker does not stand in", "cluster/locate",
+		"state.sick, state.unreachable = lc.peers.Broker(id).Sick(),", "_, _ = lc.peers.Broker(id).Sick(),",
 		"integration/simulation", "TestRule24IdleBrokerIsFoundSick",
 	},
 	{

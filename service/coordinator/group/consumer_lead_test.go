@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/locate"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/service/coordinator"
@@ -31,7 +31,7 @@ func (n *consumerNode) Clock() (time.Duration, error) { return 0, nil }
 
 func (n *consumerNode) Controller() int32 { return 1 }
 
-func (n *consumerNode) Offsets(context.Context, []meta.PartitionKey) map[meta.PartitionKey]cluster.Offsets {
+func (n *consumerNode) Offsets(context.Context, []meta.PartitionKey) map[meta.PartitionKey]locate.Offsets {
 	return nil
 }
 

@@ -7,14 +7,14 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/locate"
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
 
 // weekOfRetention makes offsets expire as they do in Kafka.
 var weekOfRetention = map[string]string{"offsets.retention.minutes": "10080"}
 
-func (w *stage) Offsets(context.Context, []meta.PartitionKey) map[meta.PartitionKey]cluster.Offsets {
+func (w *stage) Offsets(context.Context, []meta.PartitionKey) map[meta.PartitionKey]locate.Offsets {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.starts
@@ -26,7 +26,7 @@ func TestOffsetLastsAsLongAsItsRecord(t *testing.T) {
 		startAt := func(offset int64) {
 			w.mu.Lock()
 			defer w.mu.Unlock()
-			w.starts = map[meta.PartitionKey]cluster.Offsets{{Topic: w.topic["t"].ID}: {Start: offset}}
+			w.starts = map[meta.PartitionKey]locate.Offsets{{Topic: w.topic["t"].ID}: {Start: offset}}
 		}
 		w.days()
 		w.code(w.commit(5, nil), nil)

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/locate"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/service/coordinator"
@@ -31,7 +32,7 @@ type stage struct {
 	skew  time.Duration // the offset of this broker's clock from the others
 	clock error         // why the clock is not to be trusted
 	// starts has the log starts that the leaders of partitions report.
-	starts map[meta.PartitionKey]cluster.Offsets
+	starts map[meta.PartitionKey]locate.Offsets
 }
 
 // onStage runs f in a bubble, where time is fake.
@@ -97,7 +98,7 @@ func (w *stage) Self() int32 { return 1 }
 
 func (w *stage) Controller() int32 { return 1 }
 
-func (w *stage) Leader(meta.TopicID, int32) (cluster.Leader, bool) { return cluster.Leader{}, false }
+func (w *stage) Leader(meta.TopicID, int32) (locate.Leader, bool) { return locate.Leader{}, false }
 
 func (w *stage) CreateTopics(context.Context, []cluster.TopicSpec, bool) ([]*meta.Topic, []error) {
 	return nil, []error{kerr.PolicyViolation}

@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/locate"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/loglevel"
@@ -28,7 +29,7 @@ import (
 type Node interface {
 	Self() int32
 	Image() *meta.Image
-	Leader(t meta.TopicID, p int32) (cluster.Leader, bool)
+	Leader(t meta.TopicID, p int32) (locate.Leader, bool)
 	Forward(ctx context.Context, node int32, req kmsg.Request) (kmsg.Response, error)
 	ProducerIDs(ctx context.Context) (first int64, count int, err error)
 	// Clock returns the offset of the cluster's median clock from this broker's clock. An error means that nothing may

@@ -14,7 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"pgregory.net/rapid"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/locate"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/memory"
@@ -266,11 +266,11 @@ func (b *modelBroker) Image() *meta.Image {
 	return b.w.image
 }
 
-func (b *modelBroker) Leader(meta.TopicID, int32) (cluster.Leader, bool) {
+func (b *modelBroker) Leader(meta.TopicID, int32) (locate.Leader, bool) {
 	if b.w.fault() {
-		return cluster.Leader{}, false
+		return locate.Leader{}, false
 	}
-	return cluster.Leader{Node: 0}, true
+	return locate.Leader{Node: 0}, true
 }
 
 func (b *modelBroker) Clock() (time.Duration, error) {

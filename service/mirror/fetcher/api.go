@@ -7,8 +7,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/cluster/locate"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/partition"
@@ -17,7 +17,7 @@ import (
 // Node is the broker on which a Fetcher runs. *cluster.Node implements it.
 type Node interface {
 	Self() int32
-	Leader(t meta.TopicID, p int32) (cluster.Leader, bool)
+	Leader(t meta.TopicID, p int32) (locate.Leader, bool)
 	Partition(t meta.TopicID, p int32) (*partition.Partition, bool)
 }
 

@@ -18,7 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/locate"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/testkit"
@@ -45,8 +45,8 @@ type fakeNode struct {
 
 func (*fakeNode) Self() int32 { return 1 }
 
-func (*fakeNode) Leader(meta.TopicID, int32) (cluster.Leader, bool) {
-	return cluster.Leader{Node: 1}, true
+func (*fakeNode) Leader(meta.TopicID, int32) (locate.Leader, bool) {
+	return locate.Leader{Node: 1}, true
 }
 
 func (n *fakeNode) Partition(_ meta.TopicID, p int32) (*partition.Partition, bool) {

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/locate"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/service/queue/rpc"
 )
@@ -24,13 +24,13 @@ type watches struct {
 type watch struct {
 	changed context.Context
 	fire    context.CancelFunc
-	leader  cluster.Leader
+	leader  locate.Leader
 	until   time.Time
 }
 
 // Watch returns a context that ends at the partition's next wake-up, or when the partition no longer has this leader.
 // Call it before sending the read, because the wake-up can overtake the answer.
-func (r *Waker) Watch(key meta.PartitionKey, leader cluster.Leader, wait time.Duration) context.Context {
+func (r *Waker) Watch(key meta.PartitionKey, leader locate.Leader, wait time.Duration) context.Context {
 	x, until := &r.watches, time.Now().Add(wait+attemptTime)
 	x.mu.Lock()
 	defer x.mu.Unlock()

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/locate"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/binfields"
 	"github.com/balsa-broker/balsa/internal/testkit"
@@ -69,7 +70,7 @@ func (s *stage) offsets(res Result) (offsets []int64) {
 }
 
 func (s *stage) leader() int {
-	var l cluster.Leader
+	var l locate.Leader
 	testkit.Until(s, "there is a leader", func() (ok bool) {
 		l,
 			ok = s.brokers[0].Node.Leader(s.key.Topic, 0)

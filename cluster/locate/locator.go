@@ -1,35 +1,73 @@
-package cluster
+// Package locate names the leader of any partition, and the epoch under which clients may know it. It computes the
+// stand-ins of sleeping partitions (docs/design/sleep.md), but neither loads nor wakes a replica.
+package locate
 
 import (
 	"context"
 	"encoding/binary"
 	"fmt"
+	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
+	"github.com/balsa-broker/balsa/cluster/controller"
 	"github.com/balsa-broker/balsa/cluster/leaders"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/peers"
 	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/cluster/temporary"
+	"github.com/balsa-broker/balsa/cluster/timing"
 	"github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/partition"
 )
 
-// leaderView names the leader of any partition: an elected leader, the stand-in of a sleeping partition, or the broker
+// Options connects a Locator to its broker.
+type Options struct {
+	Self   int32
+	Logger *slog.Logger
+	Timing timing.Settings
+	Tasks  *sync.WaitGroup // goroutines that the broker waits for when it stops
+
+	Metadata   *metaclient.Client
+	Controller *controller.Controller
+	Peers      *peers.View
+	Leaders    *leaders.Table
+	Temporary  *temporary.Table
+}
+
+// Locator names the leader of any partition: an elected leader, the stand-in of a sleeping partition, or the broker
 // of a temporary queue. It is safe for concurrent use.
-type leaderView struct {
+type Locator struct {
 	self      int32
 	metadata  *metaclient.Client
 	peers     *peers.View
 	temporary *temporary.Table
-	sleep     *sleeper
 	leaders   *leaders.Table
 	appointer *appointer
+
+	brokers  atomic.Pointer[Brokers] // never nil
+	compared atomic.Bool
 }
+
+// New returns a Locator, which names no stand-ins before the first call of UpdateBrokers.
+func New(o Options) *Locator {
+	lc := &Locator{
+		self: o.Self, metadata: o.Metadata, peers: o.Peers, temporary: o.Temporary, leaders: o.Leaders,
+		appointer: &appointer{
+			log: o.Logger, timing: o.Timing, tasks: o.Tasks, metadata: o.Metadata, ctl: o.Controller,
+			leaders: o.Leaders, pending: make(chan struct{}, 1),
+		},
+	}
+	lc.brokers.Store(&Brokers{})
+	return lc
+}
+
+// Run proposes the appointments that ClientLeader requests, until ctx ends.
+func (lc *Locator) Run(ctx context.Context) { lc.appointer.run(ctx) }
 
 // Leader is the leader of a partition, as announced by that leader. The announcement with the highest epoch applies.
 type Leader struct {
@@ -42,23 +80,23 @@ var noLeader = Leader{Node: -1, Epoch: -1}
 
 // Leader returns the leader of a partition, or its stand-in if it sleeps. ok is false if none is known or its broker is
 // down.
-func (lv *leaderView) Leader(t meta.TopicID, p int32) (Leader, bool) {
-	entry, ok := lv.leaders.Get(meta.PartitionKey{Topic: t, Partition: p})
+func (lc *Locator) Leader(t meta.TopicID, p int32) (Leader, bool) {
+	entry, ok := lc.leaders.Get(meta.PartitionKey{Topic: t, Partition: p})
 	if ok && entry.Asleep == nil {
-		return lv.electedLeader(entry)
+		return lc.electedLeader(entry)
 	}
-	topic, mp, ok := lv.metadata.Image().Lookup(t, p)
+	topic, mp, ok := lc.metadata.Image().Lookup(t, p)
 	switch {
 	case !ok:
 		return noLeader, false
 	case topic.InMemory():
-		return lv.temporaryLeader(topic, p)
+		return lc.temporaryLeader(topic, p)
 	}
-	return lv.standInOf(topic, mp, entry)
+	return lc.standInOf(topic, mp, entry)
 }
 
-func (lv *leaderView) electedLeader(entry *leaders.Leadership) (Leader, bool) {
-	if entry.Resigned || !lv.peers.Alive(entry.Node) {
+func (lc *Locator) electedLeader(entry *leaders.Leadership) (Leader, bool) {
+	if entry.Resigned || !lc.peers.Alive(entry.Node) {
 		return noLeader, false
 	}
 	return Leader{Node: entry.Node, Epoch: entry.Epoch}, true
@@ -66,12 +104,12 @@ func (lv *leaderView) electedLeader(entry *leaders.Leadership) (Leader, bool) {
 
 // temporaryLeader returns the leader of a partition of an in-memory queue. It is the broker that declared the queue.
 // Only that broker itself can tell that the queue belongs to an earlier process.
-func (lv *leaderView) temporaryLeader(t *meta.Topic, p int32) (Leader, bool) {
+func (lc *Locator) temporaryLeader(t *meta.Topic, p int32) (Leader, bool) {
 	broker := t.Queue.Broker
-	if p < 0 || int(p) >= len(t.Partitions) || !lv.peers.Alive(broker) {
+	if p < 0 || int(p) >= len(t.Partitions) || !lc.peers.Alive(broker) {
 		return noLeader, false
 	}
-	if broker == lv.self && !lv.temporary.Holds(t) {
+	if broker == lc.self && !lc.temporary.Holds(t) {
 		return noLeader, false
 	}
 	return Leader{Node: broker, Epoch: partition.MemoryEpoch}, true
@@ -80,63 +118,64 @@ func (lv *leaderView) temporaryLeader(t *meta.Topic, p int32) (Leader, bool) {
 // InSync returns the in-sync replicas as the leader last announced them. For a sleeping partition it omits those that
 // have since failed or whose broker is down. Without a leader, no replica is known to be in sync. The caller must not
 // change the slice.
-func (lv *leaderView) InSync(t meta.TopicID, p int32) []int32 {
-	topic, mp, ok := lv.metadata.Image().Lookup(t, p)
+func (lc *Locator) InSync(t meta.TopicID, p int32) []int32 {
+	topic, mp, ok := lc.metadata.Image().Lookup(t, p)
 	if !ok {
 		return nil
 	}
-	_, inSync := lv.Leadership(topic, mp)
+	_, inSync := lc.Leadership(topic, mp)
 	return inSync
 }
 
 // Leadership returns the results of Leader and InSync. Without a leader, its node and epoch are -1. It is for callers
 // that walk all partitions: it does not search the metadata, which is most of the cost of those two methods.
-func (lv *leaderView) Leadership(t *meta.Topic, p *meta.Partition) (leader Leader, inSync []int32) {
-	entry, ok := lv.leaders.Get(meta.PartitionKey{Topic: t.ID, Partition: p.ID})
+func (lc *Locator) Leadership(t *meta.Topic, p *meta.Partition) (leader Leader, inSync []int32) {
+	entry, ok := lc.leaders.Get(meta.PartitionKey{Topic: t.ID, Partition: p.ID})
 	switch {
 	case ok && entry.Resigned:
 		return noLeader, nil
 	case ok && entry.Asleep == nil:
-		if l, alive := lv.electedLeader(entry); alive {
+		if l, alive := lc.electedLeader(entry); alive {
 			return l, entry.InSync
 		}
 		return noLeader, nil
 	case t.InMemory():
-		l, _ := lv.temporaryLeader(t, p.ID)
+		l, _ := lc.temporaryLeader(t, p.ID)
 		return l, []int32{t.Queue.Broker}
 	}
-	if at, failed := lv.sleepPointOf(t, p, entry); at != nil {
-		view := lv.sleep.brokers.view()
-		if standIn, ok := view.standIn(p, at, failed); ok {
+	if at, failed := lc.SleepPointOf(t, p, entry); at != nil {
+		view := lc.Brokers()
+		if standIn, ok := view.StandIn(p, at, failed); ok {
 			return Leader{Node: standIn.Node, Epoch: int32(at.Term)}, view.inSync(p, at, failed, standIn)
 		}
 	}
 	return noLeader, nil
 }
 
-func (lv *leaderView) leaderNode(t meta.TopicID, p int32) (int32, bool) {
-	l, ok := lv.Leader(t, p)
+// LeaderNode is Leader without the epoch.
+func (lc *Locator) LeaderNode(t meta.TopicID, p int32) (int32, bool) {
+	l, ok := lc.Leader(t, p)
 	return l.Node, ok
 }
 
-// sleepPointOf returns the point at which a partition sleeps, and the voters that have failed since. The point is nil
+// SleepPointOf returns the point at which a partition sleeps, and the voters that have failed since. The point is nil
 // if the partition is awake. entry is the partition's entry in the leader table, or nil.
-func (lv *leaderView) sleepPointOf(
+func (lc *Locator) SleepPointOf(
 	t *meta.Topic, mp *meta.Partition, entry *leaders.Leadership,
 ) (*partition.SleepPoint, partition.VoterSet) {
 	if entry != nil {
 		return entry.Asleep, entry.Failed
 	}
-	if !maySleep(t) || !lv.sleep.compared.Load() {
+	if !MaySleep(t) || !lc.Compared() {
 		return nil, 0
 	}
 	return partition.UnwrittenPoint(replica.InitialVoters(mp)), 0
 }
 
 // standInOf returns the leader of a sleeping partition. ok is false if the partition is awake or has no stand-in.
-func (lv *leaderView) standInOf(t *meta.Topic, mp *meta.Partition, entry *leaders.Leadership) (Leader, bool) {
-	if at, failed := lv.sleepPointOf(t, mp, entry); at != nil {
-		if r, ok := lv.sleep.brokers.view().standIn(mp, at, failed); ok {
+func (lc *Locator) standInOf(t *meta.Topic, mp *meta.Partition, entry *leaders.Leadership) (Leader, bool) {
+	if at, failed := lc.SleepPointOf(t, mp, entry); at != nil {
+		if r, ok := lc.Brokers().StandIn(mp, at, failed); ok {
 			return Leader{Node: r.Node, Epoch: int32(at.Term)}, true
 		}
 	}
@@ -144,33 +183,33 @@ func (lv *leaderView) standInOf(t *meta.Topic, mp *meta.Partition, entry *leader
 }
 
 // Asleep reports whether a partition sleeps and has a stand-in, as far as this broker knows.
-func (lv *leaderView) Asleep(id meta.TopicID, p int32) bool {
-	t, mp, ok := lv.metadata.Image().Lookup(id, p)
+func (lc *Locator) Asleep(id meta.TopicID, p int32) bool {
+	t, mp, ok := lc.metadata.Image().Lookup(id, p)
 	if ok {
-		entry, _ := lv.leaders.Get(meta.PartitionKey{Topic: id, Partition: p})
-		_, ok = lv.standInOf(t, mp, entry)
+		entry, _ := lc.leaders.Get(meta.PartitionKey{Topic: id, Partition: p})
+		_, ok = lc.standInOf(t, mp, entry)
 	}
 	return ok
 }
 
-// eachLed calls f for each partition that a broker leads, in the order of topic names.
-func (lv *leaderView) eachLed(img *meta.Image, node int32, f func(*meta.Topic, *meta.Partition)) {
+// EachLed calls f for each partition that a broker leads, in the order of topic names.
+func (lc *Locator) EachLed(img *meta.Image, node int32, f func(*meta.Topic, *meta.Partition)) {
 	for t := range img.Topics() {
 		for i := range t.Partitions {
-			if leader, _ := lv.Leadership(t, &t.Partitions[i]); leader.Node == node {
+			if leader, _ := lc.Leadership(t, &t.Partitions[i]); leader.Node == node {
 				f(t, &t.Partitions[i])
 			}
 		}
 	}
 }
 
-// ledWithoutElection reports whether every broker that has a new topic in its metadata also knows the topic's leaders.
-func (lv *leaderView) ledWithoutElection(t *meta.Topic) bool {
+// LedWithoutElection reports whether every broker that has a new topic in its metadata also knows the topic's leaders.
+func (lc *Locator) LedWithoutElection(t *meta.Topic) bool {
 	if t.InMemory() {
 		return true
 	}
 	for p := range int32(len(t.Partitions)) {
-		if !lv.Asleep(t.ID, p) {
+		if !lc.Asleep(t.ID, p) {
 			return false
 		}
 	}
@@ -181,9 +220,9 @@ func (lv *leaderView) ledWithoutElection(t *meta.Topic) bool {
 // controller.
 const confirmGrace = 5 * time.Second
 
-// awaitLeaders waits until this broker knows the leader of every partition of the topics, and then up to confirmGrace
+// AwaitLeaders waits until this broker knows the leader of every partition of the topics, and then up to confirmGrace
 // until the other live brokers do. It returns an error for each topic that still lacks a leader when ctx ends.
-func (lv *leaderView) awaitLeaders(ctx context.Context, topics []*meta.Topic) []error {
+func (lc *Locator) AwaitLeaders(ctx context.Context, topics []*meta.Topic) []error {
 	if len(topics) == 0 {
 		return nil
 	}
@@ -192,8 +231,8 @@ func (lv *leaderView) awaitLeaders(ctx context.Context, topics []*meta.Topic) []
 	for pause := (retry.Backoff{Min: 5 * time.Millisecond, Max: 50 * time.Millisecond}); ; {
 		waiting = slices.DeleteFunc(slices.Clone(waiting), func(t *meta.Topic) bool {
 			// A topic that is missing from the image has been deleted in the meantime.
-			return lv.countKnownLeaders(t.ID, len(t.Partitions)) == len(t.Partitions) ||
-				lv.metadata.Image().TopicByID(t.ID) == nil
+			return lc.countKnownLeaders(t.ID, len(t.Partitions)) == len(t.Partitions) ||
+				lc.metadata.Image().TopicByID(t.ID) == nil
 		})
 		if len(waiting) == 0 {
 			break
@@ -202,7 +241,7 @@ func (lv *leaderView) awaitLeaders(ctx context.Context, topics []*meta.Topic) []
 			for i, t := range topics {
 				if slices.Contains(waiting, t) {
 					errs[i] = fmt.Errorf("cluster: topic %s was created, but only %d of its %d partitions have a leader: %w",
-						t.Name, lv.countKnownLeaders(t.ID, len(t.Partitions)), len(t.Partitions), ctx.Err())
+						t.Name, lc.countKnownLeaders(t.ID, len(t.Partitions)), len(t.Partitions), ctx.Err())
 				}
 			}
 			return errs
@@ -211,15 +250,15 @@ func (lv *leaderView) awaitLeaders(ctx context.Context, topics []*meta.Topic) []
 	ctx, cancel := context.WithTimeout(ctx, confirmGrace)
 	defer cancel()
 	var wg sync.WaitGroup
-	brokers := lv.metadata.Image().Brokers // A decommissioned broker may seem alive, but serves no clients.
-	for _, node := range lv.peers.Liveness().Peers() {
-		if brokers[node] == nil || lv.peers.Broker(node).Sick() {
+	brokers := lc.metadata.Image().Brokers // A decommissioned broker may seem alive, but serves no clients.
+	for _, node := range lc.peers.Liveness().Peers() {
+		if brokers[node] == nil || lc.peers.Broker(node).Sick() {
 			continue
 		}
 		wg.Go(func() {
 			rest := topics
 			for pause := (retry.Backoff{Min: 5 * time.Millisecond, Max: 50 * time.Millisecond}); ; {
-				if rest = lv.missingLeadersAt(ctx, node, rest); len(rest) == 0 || pause.Wait(ctx) != nil {
+				if rest = lc.missingLeadersAt(ctx, node, rest); len(rest) == 0 || pause.Wait(ctx) != nil {
 					return
 				}
 			}
@@ -231,12 +270,12 @@ func (lv *leaderView) awaitLeaders(ctx context.Context, topics []*meta.Topic) []
 
 // missingLeadersAt returns the topics for which another broker does not know all leaders. It returns nil if that broker
 // is unreachable.
-func (lv *leaderView) missingLeadersAt(ctx context.Context, node int32, topics []*meta.Topic) []*meta.Topic {
+func (lc *Locator) missingLeadersAt(ctx context.Context, node int32, topics []*meta.Topic) []*meta.Topic {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 	missing, err := queryLeaders(topics,
-		func(question []byte) ([]byte, error) { return lv.peers.Call(ctx, node, wire.KindConfirm, question) })
-	if err != nil || !lv.peers.Alive(node) {
+		func(question []byte) ([]byte, error) { return lc.peers.Call(ctx, node, wire.KindConfirm, question) })
+	if err != nil || !lc.peers.Alive(node) {
 		return nil
 	}
 	return missing
@@ -270,20 +309,21 @@ func queryLeaders(topics []*meta.Topic, ask func([]byte) ([]byte, error)) (missi
 }
 
 // countKnownLeaders counts the partitions of a topic whose leader this broker knows. It is 0 for an unknown topic.
-func (lv *leaderView) countKnownLeaders(id meta.TopicID, partitions int) (count int) {
-	t := lv.metadata.Image().TopicByID(id)
+func (lc *Locator) countKnownLeaders(id meta.TopicID, partitions int) (count int) {
+	t := lc.metadata.Image().TopicByID(id)
 	if t == nil {
 		return 0
 	}
 	for p := range min(partitions, len(t.Partitions)) {
-		if _, ok := lv.Leader(id, int32(p)); ok {
+		if _, ok := lc.Leader(id, int32(p)); ok {
 			count++
 		}
 	}
 	return count
 }
 
-func (lv *leaderView) answerConfirm(payload []byte) ([]byte, error) {
+// AnswerConfirm handles wire.KindConfirm; see queryLeaders.
+func (lc *Locator) AnswerConfirm(payload []byte) ([]byte, error) {
 	var out []byte
 	r := wire.Reader{Rest: payload}
 	for first := true; first || len(r.Rest) > 0; first = false {
@@ -293,7 +333,7 @@ func (lv *leaderView) answerConfirm(payload []byte) ([]byte, error) {
 		if r.Bad || count > meta.HardMaxPartitionsPerTopic {
 			return nil, wire.ErrMalformed
 		}
-		out = binary.AppendUvarint(out, uint64(lv.countKnownLeaders(id, int(count))))
+		out = binary.AppendUvarint(out, uint64(lc.countKnownLeaders(id, int(count))))
 	}
 	return out, nil
 }

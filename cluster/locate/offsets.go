@@ -1,4 +1,4 @@
-package cluster
+package locate
 
 import (
 	"context"
@@ -23,12 +23,12 @@ const (
 // Offsets fetches the offsets of partitions from their leaders concurrently, within five seconds. A partition is
 // omitted if its leader is unknown or does not respond. Leadership is not verified, so a deposed leader may report a
 // slightly stale high watermark.
-func (lv *leaderView) Offsets(ctx context.Context, parts []meta.PartitionKey) map[meta.PartitionKey]Offsets {
+func (lc *Locator) Offsets(ctx context.Context, parts []meta.PartitionKey) map[meta.PartitionKey]Offsets {
 	ctx, cancel := context.WithTimeout(ctx, offsetsTimeout)
 	defer cancel()
 	byLeader := map[int32][]meta.PartitionKey{}
 	for _, p := range parts {
-		if l, ok := lv.Leader(p.Topic, p.Partition); ok {
+		if l, ok := lc.Leader(p.Topic, p.Partition); ok {
 			byLeader[l.Node] = append(byLeader[l.Node], p)
 		}
 	}
@@ -42,7 +42,7 @@ func (lv *leaderView) Offsets(ctx context.Context, parts []meta.PartitionKey) ma
 				delete(byLeader, node)
 			}
 		}
-		lv.peers.AskEach(ctx, offsetsTimeout, wire.KindOffsets, questions, func(node int32, answer []byte) {
+		lc.peers.AskEach(ctx, offsetsTimeout, wire.KindOffsets, questions, func(node int32, answer []byte) {
 			r := wire.Reader{Rest: answer}
 			for _, p := range asked[node] {
 				start, mark := r.Uvarint(), r.Uvarint()
@@ -71,7 +71,8 @@ func encodePartitions(parts []meta.PartitionKey) []byte {
 	return b
 }
 
-func (n *Node) answerOffsets(payload []byte) ([]byte, error) {
+// AnswerOffsets handles wire.KindOffsets. The function local returns the offsets of a partition if this broker leads it.
+func AnswerOffsets(payload []byte, local func(meta.PartitionKey) (o Offsets, leads bool)) ([]byte, error) {
 	var out []byte
 	for r := (&wire.Reader{Rest: payload}); len(r.Rest) > 0; {
 		var k meta.PartitionKey
@@ -81,12 +82,9 @@ func (n *Node) answerOffsets(payload []byte) ([]byte, error) {
 			return nil, wire.ErrMalformed
 		}
 		start, mark := uint64(0), uint64(0)
-		if n.LeadsUnwritten(k.Topic, k.Partition, -1) {
-			start = 1 // it is empty, and need not be loaded
-		} else if p, ok := n.Partition(k.Topic, k.Partition); ok {
-			if _, leads := p.Leading(); leads {
-				start, mark = uint64(p.LogStart())+1, uint64(p.HighWatermark())
-			}
+		if o, leads := local(k); leads {
+			start = uint64(o.Start) + 1
+			mark = uint64(o.HighWatermark)
 		}
 		out = binary.AppendUvarint(binary.AppendUvarint(out, start), mark)
 	}

@@ -1,7 +1,8 @@
-package cluster
+package locate
 
 import (
 	"context"
+	"log/slog"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -11,8 +12,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/leaders"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/metaclient"
-	"github.com/balsa-broker/balsa/cluster/replica"
-	"github.com/balsa-broker/balsa/cluster/transport"
+	"github.com/balsa-broker/balsa/cluster/timing"
 	"github.com/balsa-broker/balsa/internal/work"
 	"github.com/balsa-broker/balsa/partition"
 )
@@ -35,12 +35,12 @@ func supportsAppointments(img *meta.Image) bool {
 // ClientLeader converts a result of Leader or Leadership to the leader and epoch that a Kafka client may be told (rule
 // E1). If the leader has no epoch of its own yet, ClientLeader returns its predecessor and false. The caller should then
 // ask again after some milliseconds. ClientLeader does not block.
-func (lv *leaderView) ClientLeader(t *meta.Topic, p *meta.Partition, l Leader) (_ Leader, current bool) {
-	img, key := lv.metadata.Image(), meta.PartitionKey{Topic: t.ID, Partition: p.ID}
+func (lc *Locator) ClientLeader(t *meta.Topic, p *meta.Partition, l Leader) (_ Leader, current bool) {
+	img, key := lc.metadata.Image(), meta.PartitionKey{Topic: t.ID, Partition: p.ID}
 	if l.Node < 0 || t.InMemory() || !supportsAppointments(img) {
 		return l, true
 	}
-	entry, _ := lv.leaders.Get(key)
+	entry, _ := lc.leaders.Get(key)
 	elected := lastElected(p, entry)
 	if elected.Epoch != l.Epoch { // the entry is newer than l
 		l = elected
@@ -54,15 +54,15 @@ func (lv *leaderView) ClientLeader(t *meta.Topic, p *meta.Partition, l Leader) (
 	contested := appointed.Epoch == elected.Epoch && appointed.Node != elected.Node
 	switch {
 	case entry != nil && entry.Asleep == nil:
-		if elected.Epoch < appointed.MinTerm(elected.Node) { // see repeatOutdatedElection
+		if elected.Epoch < appointed.MinTerm(elected.Node) { // the leader campaigns again (rule E2)
 			return Leader(appointed), false
 		}
 		return elected, true
 	case last.Node == l.Node && !contested:
 		return last, true
 	}
-	lv.appointer.request(key, meta.Appointment{Node: l.Node, Epoch: last.Epoch + 1})
-	if lv.appointer.overdue.Load() {
+	lc.appointer.request(key, meta.Appointment{Node: l.Node, Epoch: last.Epoch + 1})
+	if lc.appointer.overdue.Load() {
 		return Leader{Node: l.Node, Epoch: last.Epoch}, true
 	}
 	return last, false
@@ -77,16 +77,16 @@ func lastElected(p *meta.Partition, entry *leaders.Leadership) Leader {
 	return Leader{Node: entry.Node, Epoch: entry.Epoch}
 }
 
-// lastEpoch returns an upper bound of the leader epochs that clients have seen in a topic that is being deleted (rule
+// LastEpoch returns an upper bound of the leader epochs that clients have seen in a topic that is being deleted (rule
 // E3). It returns 0 if the metadata cannot store that.
-func (lv *leaderView) lastEpoch(img *meta.Image, id meta.TopicID) (epoch int32) {
+func (lc *Locator) LastEpoch(img *meta.Image, id meta.TopicID) (epoch int32) {
 	t := img.TopicByID(id)
 	if t == nil || t.InMemory() || !supportsAppointments(img) {
 		return 0
 	}
 	for i := range t.Partitions {
 		key := meta.PartitionKey{Topic: id, Partition: int32(i)}
-		entry, _ := lv.leaders.Get(key)
+		entry, _ := lc.leaders.Get(key)
 		epoch = max(epoch, lastElected(&t.Partitions[i], entry).Epoch, img.Appointment(key).Epoch)
 	}
 	return epoch + deletionMargin
@@ -94,7 +94,9 @@ func (lv *leaderView) lastEpoch(img *meta.Image, id meta.TopicID) (epoch int32) 
 
 // appointer proposes the appointments that this broker's clients wait for. One command is in flight at a time.
 type appointer struct {
-	local
+	log      *slog.Logger
+	timing   timing.Settings
+	tasks    *sync.WaitGroup
 	metadata *metaclient.Client
 	ctl      *controller.Controller
 	leaders  *leaders.Table
@@ -167,42 +169,4 @@ func (a *appointer) propose(ctx context.Context, cmd meta.Appoint) {
 	if err != nil && ctx.Err() == nil {
 		a.log.Debug("Appointing stand-ins", "partitions", len(cmd.Partitions), "err", err)
 	}
-}
-
-// campaigner is the transport as the failover driver uses it. Its elections skip the terms that appointments have taken
-// (rule E2).
-type campaigner struct {
-	*transport.Mux
-	self     int32
-	metadata *metaclient.Client
-	replicas *replica.Table
-}
-
-func (c campaigner) TimeoutNow(id uint64) error {
-	if r, ok := c.replicas.Get(id); ok {
-		before := uint64(max(c.metadata.Image().Appointment(r.Key).MinTerm(c.self)-1, 0))
-		if ra := r.Raft(); ra != nil && ra.CurrentTerm() < before {
-			if err := c.RaiseTerm(id, before); err != nil {
-				return err
-			}
-		}
-	}
-	return c.Mux.TimeoutNow(id)
-}
-
-// repeatOutdatedElection makes a local leader campaign again if an appointment has taken its term (rule E2). That happens
-// if the appointment was concurrent with the election, or if Raft's own timer started the election. It does not block.
-func (lp *leaderPublisher) repeatOutdatedElection(r *replica.Local, term int32) {
-	if term >= lp.metadata.Image().Appointment(r.Key).MinTerm(lp.self) || r.Repeating.Swap(true) {
-		return
-	}
-	lp.tasks.Go(func() {
-		defer r.Repeating.Store(false)
-		if p := r.Partition(); p == nil || !p.Group().Leads(uint64(term)) {
-			return
-		}
-		if err := lp.campaigner.TimeoutNow(r.Self.ID); err != nil {
-			lp.log.Debug("Repeating an election", "topic", r.Topic, "partition", r.Key.Partition, "err", err)
-		}
-	})
 }
