@@ -144,7 +144,7 @@ func testRule14FullLeaderHandsOver(t *testing.T) {
 	testkit.Until(t, "leaderships stay where they are", func() bool { // what had begun before has ended
 		won := func() (sum uint64) {
 			for _, n := range nodes {
-				sum += n.publisher.won.Load()
+				sum += n.sleep.Publisher().Won()
 			}
 			return sum
 		}

@@ -46,7 +46,7 @@ func (n *Node) imageLoop(ctx context.Context) {
 		}
 		if seen != nil {
 			n.replicas.Reconcile(seen, current && n.store.VotesKnown(seen))
-			n.sleep.refresh()
+			n.sleep.Refresh()
 			n.replicas.Reconciled.Store(true)
 			if current {
 				n.replicas.Current.Store(true)

@@ -10,6 +10,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/peers"
 	"github.com/balsa-broker/balsa/cluster/replica"
+	"github.com/balsa-broker/balsa/cluster/sleep"
 	"github.com/balsa-broker/balsa/internal/retry"
 )
 
@@ -23,7 +24,7 @@ type availabilityLog struct {
 	metadata *metaclient.Client
 	peers    *peers.View
 	locator  *locate.Locator
-	sleep    *sleeper
+	sleep    *sleep.Sleeper
 	leaders  *leaders.Table
 
 	serves     func() error // see Node.Serves
@@ -44,7 +45,7 @@ type scanInputs struct {
 
 func (a *availabilityLog) run(ctx context.Context) {
 	serves := false
-	for retry.Sleep(ctx, a.timing.ISRAnnounce) == nil && !a.sleep.stopping.Load() {
+	for retry.Sleep(ctx, a.timing.ISRAnnounce) == nil && !a.sleep.Stopping() {
 		serves = serves || a.serves() == nil // Until then, this broker does not know the leaders.
 		if serves {
 			a.checkController()

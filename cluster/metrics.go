@@ -152,8 +152,8 @@ func (n *Node) Collect(ch chan<- prometheus.Metric) {
 
 	counter(descElections, n.failover.Elections.Load())
 	counter(descTerms, n.store.Votes().TermChanges())
-	counter(descWon, n.publisher.won.Load())
-	counter(descLost, n.publisher.lost.Load())
+	counter(descWon, n.sleep.Publisher().Won())
+	counter(descLost, n.sleep.Publisher().Lost())
 	gauge(descUncommitted, float64(s.Uncommitted))
 	gauge(descCommitLag, float64(s.MaxUncommitted))
 

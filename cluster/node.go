@@ -28,6 +28,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/peers"
 	"github.com/balsa-broker/balsa/cluster/repair"
 	"github.com/balsa-broker/balsa/cluster/replica"
+	"github.com/balsa-broker/balsa/cluster/sleep"
 	"github.com/balsa-broker/balsa/cluster/storage"
 	"github.com/balsa-broker/balsa/cluster/temporary"
 	"github.com/balsa-broker/balsa/cluster/timing"
@@ -67,11 +68,10 @@ type Node struct {
 	witness      *witness
 
 	// The leaders of partitions.
-	leaders   *leaders.Table
-	announce  *leaders.Announcer
-	locator   *locate.Locator
-	publisher *leaderPublisher
-	failover  *failover.Driver
+	leaders  *leaders.Table
+	announce *leaders.Announcer
+	locator  *locate.Locator
+	failover *failover.Driver
 
 	// The local replicas, and the background work on them.
 	store         *storage.Store
@@ -79,7 +79,7 @@ type Node struct {
 	replicas      *replica.Table
 	opener        *opener
 	temporary     *temporary.Table
-	sleep         *sleeper
+	sleep         *sleep.Sleeper
 	balancer      *moves.Balancer
 	planner       *moves.Planner
 	reassigner    *moves.Reassigner
@@ -162,6 +162,7 @@ func Start(ctx context.Context, o Options) (_ *Node, err error) {
 	}
 	n.assembleCluster()
 	n.assembleReplicas()
+	n.assembleSafety()
 	if err = n.join(ctx); err != nil {
 		return nil, err
 	}
@@ -182,10 +183,10 @@ func (n *Node) startLoops() {
 	for _, loop := range []func(context.Context){
 		n.bootstrapper.bootstrapLoop, n.imageLoop, n.registrar.registerLoop, n.duties.controllerLoop, n.peers.PingLoop,
 		n.bootstrapper.recoveryCheckLoop, n.Credentials.Run, n.witness.run,
-		n.publisher.leadersLoop, n.reassigner.Run, n.locator.Run, availability.run,
+		n.sleep.Publisher().Run, n.reassigner.Run, n.locator.Run, availability.run,
 		n.balancer.RebalanceLoop, n.planner.AutoRebalanceLoop, n.balancer.DrainLoop, n.retention.run, n.diskLoop,
 		n.Recovery.OverruleLoop, n.Repair.Run, n.scrubber.run, n.cleaner.run, n.Recovery.Run, n.clock.Run,
-		n.Lease.Run, n.failover.Run, n.temporary.Run, n.sleep.run, n.sleep.start, n.sleep.watch,
+		n.Lease.Run, n.failover.Run, n.temporary.Run, n.sleep.Run, n.sleep.Start, n.sleep.Watch,
 		n.Tiers.run, n.peers.ProbeDisk, n.Surveys.run, n.sleepMover.Run, n.departure.run,
 	} {
 		n.tasks.Go(func() { loop(n.ctx) })
@@ -227,8 +228,7 @@ func (n *Node) listen() error {
 		return err
 	}
 	n.announce = leaders.NewAnnouncer(n.ctx, n.mux, n.peers.Liveness(), n.leaders, n.self, n.timing, n.resigned, n.log)
-	n.announce.OnChange = n.sleep.leaderChanged
-	n.announce.Incremental = func() bool { return supportsSleep(n.Image()) }
+	n.announce.Incremental = func() bool { return sleep.Supported(n.Image()) }
 	n.registerHandlers()
 	return nil
 }
@@ -274,7 +274,7 @@ func (n *Node) Addresses() (clusterAddr, gossipAddr string) {
 // step of a graceful shutdown. The broker keeps serving meanwhile.
 func (n *Node) HandOver(ctx context.Context) {
 	n.stopGate.set(intentClaimed)
-	n.sleep.handOver(ctx)
+	n.sleep.HandOver(ctx)
 	n.balancer.HandOverAll(ctx)
 	img := n.Image()
 	for _, drained := range []bool{false, true} {

@@ -15,6 +15,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/moves"
 	"github.com/balsa-broker/balsa/cluster/peers"
 	"github.com/balsa-broker/balsa/cluster/replica"
+	"github.com/balsa-broker/balsa/cluster/sleep"
 	"github.com/balsa-broker/balsa/cluster/storage"
 	"github.com/balsa-broker/balsa/cluster/transport"
 	"github.com/balsa-broker/balsa/config"
@@ -34,9 +35,8 @@ type opener struct {
 	local
 	metadata  *metaclient.Client
 	peers     *peers.View
-	publisher *leaderPublisher
 	clock     *clock.Clock
-	sleep     *sleeper
+	sleep     *sleep.Sleeper
 	mux       *transport.Mux
 	disk      *storage.Disk
 	store     *storage.Store
@@ -103,13 +103,27 @@ func (op *opener) openOptions(
 ) (partition.Options, error) {
 	o := op.partitionOptions(r, t, fsys, cfg)
 	if locate.MaySleep(t) {
-		o.Host = &sleepHost{s: op.sleep, r: r, staged: staged}
+		o.Host = op.sleep.Host(r, staged)
 		o.AppointedEpoch = func() int32 { return op.metadata.Image().Appointment(r.Key).Epoch }
 	}
 	if _, ok := o.Machine.(partition.Ledger); ok {
 		return o, op.store.Dir().MarkQueues(op.opt.FS)
 	}
 	return o, nil
+}
+
+// CopyOpener returns the function that creates a new replica from a copy of its sleeping group's log.
+func (op *opener) CopyOpener(at *partition.SleepPoint, log *partition.LogCopy) replica.OpenFunc {
+	return func(
+		r *replica.Local, t *meta.Topic, _ []partition.Replica, cfg func() config.Topic,
+	) (*partition.Partition, error) {
+		staged := op.store.Opens().Stage(r.Dir)
+		o, err := op.openOptions(r, t, staged, staged, cfg)
+		if err != nil {
+			return nil, err
+		}
+		return partition.OpenCopy(o, at, log)
+	}
 }
 
 // RecoverPartition makes a closed replica the only voter of its group.
@@ -166,7 +180,7 @@ func (op *opener) partitionOptions(
 					leads.Leads(p, leading, epoch)
 				}
 			}
-			op.publisher.onLeader(r, p, leading, epoch)
+			op.sleep.Publisher().OnLeader(r, p, leading, epoch)
 		},
 		TierCache: op.tierCache, ShortMoves: func() bool { return op.metadata.Config().ShortMoves() },
 		OnSettled: func() { op.retention.retainSoon(r) },

@@ -16,6 +16,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/peers"
 	"github.com/balsa-broker/balsa/cluster/repair"
 	"github.com/balsa-broker/balsa/cluster/replica"
+	"github.com/balsa-broker/balsa/cluster/sleep"
 	"github.com/balsa-broker/balsa/cluster/storage"
 	"github.com/balsa-broker/balsa/cluster/temporary"
 	"github.com/balsa-broker/balsa/cluster/timing"
@@ -53,7 +54,7 @@ func (n *Node) assembleBase() {
 		Now: n.opt.Now, Metadata: n.Metadata, Peers: n.peers, Timing: n.timing, Logger: n.log,
 	})
 	// Handlers and other parts refer to these before assembleReplicas fills them in.
-	n.sleep, n.opener, n.fullFollowers, n.Repair = new(sleeper), new(opener), new(fullFollowers), repair.NewRepairer()
+	n.opener, n.fullFollowers, n.Repair = new(opener), new(fullFollowers), repair.NewRepairer()
 	n.planner, n.sleepMover = new(moves.Planner), &moves.SleepMover{Queue: replica.NewQueue()}
 	n.stopGate = &stopGate{local: n.local, metadata: n.Metadata, peers: n.peers}
 	n.witness = &witness{local: n.local, metadata: n.Metadata, peers: n.peers, generation: n.identity.Generation}
@@ -107,38 +108,34 @@ func (n *Node) assembleCluster() {
 	n.departure = &departure{local: l, metadata: md, planner: n.planner}
 	n.duties = &controllerDuties{local: l, metadata: md, peers: peers, bootstrapper: b, ctl: n.ctl, planner: n.planner}
 	n.duties.fences = &fencer{local: l, metadata: md, peers: peers}
-	n.Surveys = &Surveyor{
-		local: l, metadata: md, peers: peers, lease: n.Lease, locator: n.locator, sleep: n.sleep, ctl: n.ctl,
-		replicas: n.replicas, leaders: n.leaders, wanted: make(chan struct{}, 1), witness: n.witness, mux: n.mux,
-	}
-	n.stopGate.lease, n.stopGate.surveys = n.Lease, n.Surveys
 }
 
 // assembleReplicas creates the parts that work on the local replicas.
 func (n *Node) assembleReplicas() {
 	l, md, peers, replicas := n.local, n.Metadata, n.peers, n.replicas
-	replicas.Sleep, replicas.Newest = n.sleep, md.Image
 	elections := campaigner{Mux: n.mux, self: n.self, metadata: md, replicas: replicas}
 	groups := electable{metadata: md, replicas: replicas, ctlReplica: &failover.Replica{
 		Self: partition.ReplicaOf(n.identity.Member().ServerID()), Controller: controllerGroup{n.ctl.Election(), md},
 	}}
 	n.failover = failover.New(elections, replicating{peers}, groups, n.self, n.timing, n.log)
-	n.failover.OnPoll = n.sleep.starts.polled
+
 	n.balancer, n.throttler = moves.NewBalancer(n.envOfMoves()), moves.NewThrottler(n.envOfMoves())
-	n.publisher = &leaderPublisher{
-		local: l, metadata: md, peers: peers, sleep: n.sleep, replicas: replicas, leaders: n.leaders,
-		announce: n.announce, failover: n.failover, campaigner: elections, balancer: n.balancer,
-	}
-	*n.sleep = sleeper{
-		local: l, metadata: md, peers: peers, locator: n.locator, publisher: n.publisher, disk: n.disk,
-		store: n.store, replicas: replicas, leaders: n.leaders, announce: n.announce, failover: n.failover,
-		mover: n.sleepMover.Queue,
-	}
-	n.sleep.init()
+
+	n.sleep = sleep.New(n.ctx, sleep.Options{
+		Self: n.self, Logger: n.log, Timing: n.timing, Now: n.opt.Now, Tasks: n.tasks,
+		Memory: n.opt.Memory, MaxOpenFiles: n.opt.MaxOpenFiles, MaxAwake: n.opt.MaxAwake,
+		Metadata: md, Peers: peers, Locator: n.locator, Disk: n.disk, Store: n.store, Replicas: replicas,
+		Leaders: n.leaders, Announcer: n.announce, Failover: n.failover, Balancer: n.balancer,
+		Mover: n.sleepMover.Queue, Campaign: elections.TimeoutNow,
+	})
+	replicas.Sleep, replicas.Newest = n.sleep, md.Image
+	n.failover.OnPoll = n.sleep.Polled
+	n.announce.OnChange = n.sleep.LeaderChanged
+
 	n.sleepMover.Env, n.sleepMover.Throttler = n.envOfMoves(), n.throttler
-	n.sleepMover.Sleeper = moverHost{sleeper: n.sleep, opener: n.opener}
+	n.sleepMover.Sleeper = moverHost{Sleeper: n.sleep, opener: n.opener}
 	n.reassigner = moves.NewReassigner(n.ctx, n.envOfMoves(), n.tasks,
-		n.publisher.announceChanges, n.sleep.starts.review)
+		n.sleep.Publisher().AnnounceChanges, n.sleep.Review)
 	n.Repair.Env = repair.Env{
 		Self: n.self, Log: n.log, Timing: n.timing, Replicas: replicas, Metadata: md, Peers: peers,
 		Probe:  replica.Prober{Replicas: replicas, Peers: peers},
@@ -153,10 +150,20 @@ func (n *Node) assembleReplicas() {
 		peers: peers, locator: n.locator, disk: n.disk, replicas: replicas, leaders: n.leaders,
 	}
 	*n.opener = opener{
-		local: l, metadata: md, peers: peers, publisher: n.publisher, clock: n.clock, sleep: n.sleep, mux: n.mux,
+		local: l, metadata: md, peers: peers, clock: n.clock, sleep: n.sleep, mux: n.mux,
 		disk: n.disk, store: n.store, replicas: replicas, failover: n.failover, throttler: n.throttler,
 		retention: n.retention, tierCache: n.Tiers.cache,
 	}
+}
+
+// assembleSafety creates the parts that decide whether brokers can stop.
+func (n *Node) assembleSafety() {
+	l, md, peers := n.local, n.Metadata, n.peers
+	n.Surveys = &Surveyor{
+		local: l, metadata: md, peers: peers, lease: n.Lease, locator: n.locator, sleep: n.sleep, ctl: n.ctl,
+		replicas: n.replicas, leaders: n.leaders, wanted: make(chan struct{}, 1), witness: n.witness, mux: n.mux,
+	}
+	n.stopGate.lease, n.stopGate.surveys = n.Lease, n.Surveys
 }
 
 func (n *Node) envOfMoves() moves.Env {

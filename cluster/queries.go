@@ -13,6 +13,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/locate"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/replica"
+	"github.com/balsa-broker/balsa/cluster/sleep"
 	"github.com/balsa-broker/balsa/cluster/transport"
 	"github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/config"
@@ -96,7 +97,7 @@ func (n *Node) Partition(t meta.TopicID, p int32) (*partition.Partition, bool) {
 	if pt == nil {
 		return nil, false
 	}
-	n.sleep.standIfDue(r, pt)
+	n.sleep.StandIfDue(r, pt)
 	return pt, true
 }
 
@@ -129,7 +130,7 @@ func (n *Node) LeadsUnwritten(t meta.TopicID, p, epoch int32) bool {
 	if !ok || !n.isUnwritten(r) {
 		return false
 	}
-	n.sleep.settleIfLeader(r)
+	n.sleep.SettleIfLeader(r)
 	if !r.Stands.Load() || !n.isUnwritten(r) {
 		return false
 	}
@@ -180,14 +181,14 @@ func (n *Node) ConfirmUnwritten(ctx context.Context, keys []meta.PartitionKey) [
 	for i, k := range keys {
 		r, found := n.replicas.Find(k)
 		if _, p, ok := img.Lookup(k.Topic, k.Partition); ok && found && len(p.Initial) > 0 {
-			answers[i] = n.sleep.terms.confirm(r, partition.UnwrittenPoint(replica.InitialVoters(p)))
+			answers[i] = n.sleep.ConfirmTerm(r, partition.UnwrittenPoint(replica.InitialVoters(p)))
 		}
 	}
-	n.sleep.terms.flush()
+	n.sleep.SendQuestions()
 	errs := make([]error, len(keys))
 	for i, k := range keys {
 		if answers[i] == nil {
-			errs[i] = errNotConfirmed
+			errs[i] = sleep.ErrNotConfirmed
 			continue
 		}
 		select {
@@ -234,10 +235,10 @@ func (n *Node) Sleeping() int { return n.replicas.Sleeping() }
 func (n *Node) Awake() int { return n.replicas.Awake() }
 
 // Wakes returns how often a local replica has woken since the broker started.
-func (n *Node) Wakes() uint64 { return n.sleep.wakes.Load() }
+func (n *Node) Wakes() uint64 { return n.sleep.Wakes() }
 
 // TermChecks returns the number of requests with which this broker has verified the leaders of sleeping partitions.
-func (n *Node) TermChecks() uint64 { return n.sleep.terms.calls.Load() }
+func (n *Node) TermChecks() uint64 { return n.sleep.TermChecks() }
 
 // TemporaryBytes returns how many bytes this broker's temporary queues have in memory and in files.
 func (n *Node) TemporaryBytes() (memory, files int64) { return n.temporary.Usage() }

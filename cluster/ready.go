@@ -26,7 +26,7 @@ func (n *Node) Ready() error {
 	if total, opening, _ := n.replicas.Counts(); opening > 0 {
 		return fmt.Errorf("%d of %d replicas are being opened", opening, total)
 	}
-	return n.sleep.starting()
+	return n.sleep.Starting()
 }
 
 // Serves returns nil if clients may connect: the broker has joined and has opened its replicas of internal topics.
@@ -39,7 +39,7 @@ func (n *Node) Serves() error {
 	if opening := n.replicas.OpeningInternal(); opening > 0 {
 		return fmt.Errorf("replicas of internal topics are being opened (%d left)", opening)
 	}
-	return n.sleep.starting()
+	return n.sleep.Starting()
 }
 
 // Joined returns nil if the broker knows a controller and has registered since its start, so that its metadata is

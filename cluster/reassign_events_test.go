@@ -93,7 +93,7 @@ func testNewLeaderDoesNotUndoAMove(t *testing.T) {
 
 	n, env := nodes[1], nodes[1].envOfMoves()
 	env.Metadata = view
-	m := moves.NewReassigner(t.Context(), env, n.tasks, n.publisher.announceChanges, n.sleep.starts.review)
+	m := moves.NewReassigner(t.Context(), env, n.tasks, n.sleep.Publisher().AnnounceChanges, n.sleep.Review)
 	r, p, _ := n.replicas.Led(meta.PartitionKey{Topic: topic.ID})
 	before := p.ConfigurationIndex()
 	testkit.Must(t, m.Advance(t.Context(), r))

@@ -13,6 +13,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/peers"
 	"github.com/balsa-broker/balsa/cluster/replica"
+	"github.com/balsa-broker/balsa/cluster/sleep"
 	"github.com/balsa-broker/balsa/cluster/transport"
 	"github.com/balsa-broker/balsa/internal/work"
 )
@@ -45,7 +46,7 @@ type Surveyor struct {
 	peers    *peers.View
 	lease    *lease.Lease
 	locator  *locate.Locator
-	sleep    *sleeper
+	sleep    *sleep.Sleeper
 	ctl      *controller.Controller
 	mux      *transport.Mux
 	replicas *replica.Table

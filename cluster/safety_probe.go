@@ -62,7 +62,7 @@ func (p *inSyncProbe) result() error {
 
 // seemsOutOfSync reports whether a local replica has failed, or is missing from its group's in-sync set.
 func (sv *Surveyor) seemsOutOfSync() bool {
-	if len(sv.replicas.Failures()) > 0 || sv.sleep.leftBehind.Load() > 0 {
+	if len(sv.replicas.Failures()) > 0 || sv.sleep.AnyLeftBehind() {
 		return true
 	}
 	return slices.ContainsFunc(sv.replicas.Open(), func(r *replica.Local) bool {

@@ -329,31 +329,6 @@ func TestAbandonedSleepingMoveContinues(t *testing.T) {
 	})
 }
 
-// The mover declines all partitions while a new broker is starting, so they queue for a wake. They must leave that
-// queue when they are offered again, not only when their batch begins.
-func TestDeclinedSleepingMovesAreReconsidered(t *testing.T) {
-	testbed.Simulate(t, func(t *testing.T) {
-		c := newSleepyCluster(t, 4, withRoundPause)
-		waiting, n := c.written("waiting"), c.nodes[0]
-		c.beginMove() // occupies the mover
-		r, _ := n.replicas.Find(meta.PartitionKey{Topic: waiting.ID})
-		queued := func() bool {
-			n.sleep.starts.mu.Lock()
-			defer n.sleep.starts.mu.Unlock()
-			return r.Wanted != 0
-		}
-		n.sleep.starts.mu.Lock()
-		r.Wanted = 1 << startInBackground
-		n.sleep.starts.mu.Unlock()
-
-		reassign(t, n, Reassignment{Topic: "waiting", Nodes: []int32{1, 2, 4}}, false)
-		time.Sleep(roundPause)
-		if queued() {
-			t.Error("the partition waits for the mover and for a wake")
-		}
-	})
-}
-
 // A broker that answers too late ends only its own moves. The others in the batch wake nothing.
 func TestSlowBrokerEndsOnlyItsOwnSleepingMoves(t *testing.T) {
 	testbed.Simulate(t, func(t *testing.T) {

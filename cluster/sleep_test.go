@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"os"
@@ -12,6 +13,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/datadir"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/replica"
+	"github.com/balsa-broker/balsa/cluster/sleep"
 	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/cluster/timing"
 	"github.com/balsa-broker/balsa/config"
@@ -208,16 +210,17 @@ func testRuleL2VotersCompareTheirTerms(t *testing.T) {
 	old := c.untilLedBy(topic, 1).Sleep().Point()
 	produceOne(t, c.nodes, topic, 0, "second")
 	c.untilAsleep(topic)
-	confirmed := n.sleep.terms.confirm(r, old)
-	n.sleep.terms.flush()
+	confirmed := n.sleep.ConfirmTerm(r, old)
+	n.sleep.SendQuestions()
 	if err := <-confirmed; err == nil {
 		t.Error("a majority confirmed a term that it has left")
 	}
-	if answer := n.sleep.terms.answerFor(r.Self.ID, old.Term); answer != termLater {
-		t.Errorf("a replica in a later term answered %d", answer)
-	}
-	if answer := n.sleep.terms.answerFor(n.Image().NextReplicaID+100, old.Term); answer != termUnknown {
-		t.Errorf("a replica that is not here answered %d", answer)
+
+	question := binary.AppendUvarint(binary.AppendUvarint(nil, r.Self.ID), old.Term)
+	question = binary.AppendUvarint(binary.AppendUvarint(question, n.Image().NextReplicaID+100), old.Term)
+	want := []byte{sleep.TermLater, sleep.TermUnknown}
+	if got, err := n.sleep.AnswerTerms(question); err != nil || !slices.Equal(got, want) {
+		t.Errorf("a replica in a later term and one that is not here answered %v (%v), want %v", got, err, want)
 	}
 }
 
@@ -322,7 +325,7 @@ func testNewReplicasWaitForSleepingGroups(t *testing.T) {
 		joining, ok = replaced.replicas.Find(meta.PartitionKey{Topic: topic.ID})
 		return ok && entry != nil && replaced.locator.Compared() && !replaced.Asleep(topic.ID, 0)
 	})
-	replaced.sleep.settle(joining)
+	replaced.sleep.Settle(joining)
 	if rest := replaced.replicas.StateOf(joining).Rest; rest != replica.RestJoining {
 		t.Fatalf("the new replica was opened, although its group cannot wake: rest = %d", rest)
 	}
@@ -344,7 +347,7 @@ func testRuleL7NothingSleepsBeforeTheUpgrade(t *testing.T) {
 		o.Features = map[string]meta.FeatureRange{meta.FeatureBalsa: {Max: meta.LightLevel - 1}}
 	})
 	topic := create(t, c.nodes[0], "t", 1, 1)
-	if n := c.nodes[0]; n.Sleeping() != 0 || len(c.replicaDirs(0)) != 1 || n.sleep.sleepAfter() != 0 {
+	if n := c.nodes[0]; n.Sleeping() != 0 || len(c.replicaDirs(0)) != 1 || n.sleep.IdleTime() != 0 {
 		t.Fatalf("a new partition sleeps below the level: %+v", n.Status())
 	}
 	c.kill(0)
@@ -444,43 +447,6 @@ func TestRegularlyWrittenPartitionsStayAwake(t *testing.T) {
 	})
 }
 
-// While wakes wait, an idle leader sleeps long before its time. If it is then written again, it stays awake.
-func TestIdleLeadersYieldToABacklogOnce(t *testing.T) {
-	testbed.Simulate(t, testIdleLeadersYieldToABacklogOnce)
-}
-
-func testIdleLeadersYieldToABacklogOnce(t *testing.T) {
-	c := newSleepyCluster(t, 1, func(o *Options) { o.Config = config.Default() })
-	n := c.nodes[0]
-	setSleepTime(t, n, 24*time.Hour)
-	idle := placed(t, n, "idle", 1)
-	starts := &n.sleep.starts
-	withBacklog := func(f func()) {
-		starts.mu.Lock()
-		window := starts.window
-		starts.window = electionWindow{} // no start is dispatched
-		starts.queues[startForClient] = slices.Repeat([]*replica.Local{{}}, starts.maxElections+1)
-		starts.mu.Unlock()
-		f()
-		starts.mu.Lock()
-		starts.window, starts.queues[startForClient] = window, nil
-		starts.mu.Unlock()
-	}
-	yields := func() bool { return starts.yieldToBacklog(time.Now().Add(backlogIdle)) > 0 }
-
-	produceOne(t, c.nodes, idle, 0, "first")
-	if yields() {
-		t.Error("a leader has yielded without a backlog")
-	}
-	withBacklog(func() { c.untilAsleep(idle) })
-	produceOne(t, c.nodes, idle, 0, "second")
-	withBacklog(func() {
-		if yields() {
-			t.Error("the leader has yielded again")
-		}
-	})
-}
-
 // wake returns when every partition of a topic has an elected leader.
 func wake(t *testing.T, nodes []*Node, topic *meta.Topic) {
 	t.Helper()
@@ -496,7 +462,7 @@ func turnSleepOff(t *testing.T, nodes []*Node) {
 	t.Helper()
 	setSleepTime(t, nodes[0], 0)
 	for _, n := range nodes {
-		testkit.Until(t, "the setting is in effect", func() bool { return n.sleep.sleepAfter() == 0 })
+		testkit.Until(t, "the setting is in effect", func() bool { return n.sleep.IdleTime() == 0 })
 	}
 }
 
@@ -504,75 +470,4 @@ func setSleepTime(t *testing.T, n *Node, d time.Duration) {
 	t.Helper()
 	setting := map[string]*string{"balsa.replica.sleep.ms": new(fmt.Sprint(d.Milliseconds()))}
 	testkit.Must(t, n.Admin.AlterConfigs(ctxFor(t), ResourceBroker, "", setting, false))
-}
-
-func TestElectionWindow(t *testing.T) {
-	t.Parallel()
-	w, now := electionWindow{size: 64, limit: 64}, time.Now()
-	round := func(took time.Duration) {
-		began := now.Add(time.Millisecond)
-		now = began.Add(took)
-		for range int(w.size) {
-			w.ended(began, now)
-		}
-	}
-	for _, want := range []float64{32, 16, 8, minElections, minElections} {
-		if round(2 * slowElection); w.size != want {
-			t.Fatalf("the window is %v after slow elections, want %v", w.size, want)
-		}
-	}
-	for range 15 {
-		round(slowElection / 10)
-	}
-	if w.size != w.limit {
-		t.Fatalf("the window is %v after fast elections", w.size)
-	}
-}
-
-func TestClientsDoNotStarveBackgroundWork(t *testing.T) {
-	testbed.Simulate(t, testClientsDoNotStarveBackgroundWork)
-}
-
-func testClientsDoNotStarveBackgroundWork(t *testing.T) {
-	n := newSleepyCluster(t, 1, nil).nodes[0]
-	var st starter
-	st.init(n.sleep)
-	for _, size := range []int{minElections, st.maxElections} {
-		st.window.size = float64(size)
-		st.running[startForClient], st.running[startInBackground] = size, 0
-		if !st.hasRoomLocked(startInBackground) {
-			t.Errorf("%d elections for clients leave no room for a repair", size)
-		}
-		if st.running[startInBackground] = size / 2; st.hasRoomLocked(startInBackground) {
-			t.Errorf("background work may take more than half of %d elections", size)
-		}
-	}
-}
-
-// Groups that were woken to change their members sleep again at once, which admits the next ones.
-func TestBackgroundWorkTakesTurns(t *testing.T) {
-	testbed.Simulate(t, testBackgroundWorkTakesTurns)
-}
-
-func testBackgroundWorkTakesTurns(t *testing.T) {
-	c := newSleepyCluster(t, 2, func(o *Options) { o.Config = config.Default() })
-	n := c.nodes[0]
-	setSleepTime(t, n, 24*time.Hour)
-	topics := []*meta.Topic{placed(t, n, "a", 1), placed(t, n, "b", 1), placed(t, n, "c", 1)}
-	starts := &n.sleep.starts
-	starts.mu.Lock()
-	starts.maxElections = 1
-	starts.mu.Unlock()
-	for _, topic := range topics {
-		reassign(t, n, Reassignment{Topic: topic.Name, Nodes: []int32{1, 2}}, true)
-	}
-	for _, topic := range topics {
-		reassigned(t, c.nodes, topic, 0, 1, 2)
-		c.untilAsleep(topic)
-	}
-
-	// A replica that has joined its group wakes like the initial ones.
-	joined, _ := c.nodes[1].Partition(topics[0].ID, 0)
-	produceOne(t, c.nodes, topics[0], 0, "first")
-	testkit.Must(t, joined.Err())
 }

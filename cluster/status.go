@@ -49,7 +49,7 @@ func (n *Node) Status() Status {
 		Failed: n.replicas.Failures(), Damaged: damaged, Rebuilt: n.Repair.Rebuilt.Load(),
 		FoundDamage: n.replicas.FoundDamaged.Load(),
 		Awake:       n.replicas.Awake(), Sleeping: n.replicas.Sleeping(),
-		Sleeps: n.sleep.sleeps.Load(), Wakes: n.Wakes(), MovedAsleep: n.sleepMover.Moved.Load(),
+		Sleeps: n.sleep.Sleeps(), Wakes: n.Wakes(), MovedAsleep: n.sleepMover.Moved.Load(),
 	}
 	s.ClockOffset, s.ClockErr = n.Clock()
 	n.addTemporary(&s)
@@ -102,6 +102,6 @@ func (n *Node) RaftStatus() RaftStatus {
 	return RaftStatus{
 		Controller: n.ctl.Raft(), Transport: n.mux.Stats(), Leaderless: n.failover.Leaderless(),
 		Elections: n.failover.Elections.Load(),
-		Terms:     n.store.Votes().TermChanges(), Won: n.publisher.won.Load(), Lost: n.publisher.lost.Load(),
+		Terms:     n.store.Votes().TermChanges(), Won: n.sleep.Publisher().Won(), Lost: n.sleep.Publisher().Lost(),
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/replica"
+	"github.com/balsa-broker/balsa/cluster/sleep"
 	"github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/internal/fanout"
 	"github.com/balsa-broker/balsa/internal/retry"
@@ -171,7 +172,7 @@ func (s *survey) askPartitions(ctx context.Context, img *meta.Image, done func(*
 			}
 		}
 	}
-	sleeps := s.sleep.sleepAfter() > 0
+	sleeps := s.sleep.IdleTime() > 0
 	for t := range img.Topics() {
 		if t.Temporary() {
 			continue
@@ -233,12 +234,12 @@ func (s *survey) askSleeping(ctx context.Context, groups []*groupPositions) {
 			return
 		}
 		answers[r.Node] = rest[1:]
-		switch loaded := view.OfferOf(r.Node) == locate.OfferReady || (r.Node == s.self && s.sleep.loaded.Load()); {
-		case rest[0] == termLater:
+		switch loaded := view.OfferOf(r.Node) == locate.OfferReady || (r.Node == s.self && s.sleep.Loaded()); {
+		case rest[0] == sleep.TermLater:
 			woken = append(woken, g)
 		case !loaded: // the broker does not know yet whether it has the files
 			r.heard = false
-		case rest[0] == termUnchanged && g.asleep.IsInSync(r.Replica):
+		case rest[0] == sleep.TermUnchanged && g.asleep.IsInSync(r.Replica):
 			r.intact, r.voters = true, g.asleep.Voters
 			r.end = meta.LogEnd{Term: g.asleep.Term, Index: g.asleep.Index}
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/peers"
 	"github.com/balsa-broker/balsa/cluster/replica"
+	"github.com/balsa-broker/balsa/cluster/sleep"
 	"github.com/balsa-broker/balsa/cluster/transport"
 	"github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/partition"
@@ -69,6 +70,16 @@ func (g controllerGroup) Voters() []partition.Replica {
 	return append(preferred, drained...)
 }
 
+// moverHost implements moves.Sleeper.
+type moverHost struct {
+	*sleep.Sleeper
+	opener *opener
+}
+
+func (h moverHost) CopyOpener(at *partition.SleepPoint, log *partition.LogCopy) replica.OpenFunc {
+	return h.opener.CopyOpener(at, log)
+}
+
 // replicating tells the failover driver which brokers can take part in an election.
 type replicating struct{ peers *peers.View }
 
@@ -109,11 +120,11 @@ func (n *Node) onPeer(e transport.PeerEvent) {
 func (n *Node) onAlive(node int32, alive bool) {
 	if alive {
 		n.announce.Pull(node)
-		n.sleep.refresh()
+		n.sleep.Refresh()
 		return
 	}
-	n.sleep.recordOffer(node, locate.OfferNone) // it may come back as a new process
-	n.sleep.refresh()
+	n.sleep.RecordOffer(node, locate.OfferNone) // it may come back as a new process
+	n.sleep.Refresh()
 	n.failover.NodeDown()
 	if n.ctx.Err() == nil && n.Metadata.MixedVersions() {
 		go n.duties.replaceController(node)
@@ -122,7 +133,7 @@ func (n *Node) onAlive(node int32, alive bool) {
 
 // onHealth is called when the state of a live broker changes.
 func (n *Node) onHealth(to health.State) {
-	n.sleep.refresh()
+	n.sleep.Refresh()
 	if !to.Replicates() {
 		n.failover.NodeDown()
 	}
@@ -149,7 +160,7 @@ func (n *Node) registerHandlers() {
 	}
 	handle(wire.KindPing, func(from int32, b []byte) ([]byte, error) {
 		if o, ok := n.peers.RecordPing(from, b); ok {
-			n.sleep.recordOffer(from, min(locate.Offer(o), locate.OfferUnresolved))
+			n.sleep.RecordOffer(from, min(locate.Offer(o), locate.OfferUnresolved))
 		}
 		return n.clock.AnswerPing(), nil
 	})
@@ -157,7 +168,7 @@ func (n *Node) registerHandlers() {
 	handle(wire.KindAnnounce, func(_ int32, b []byte) ([]byte, error) { return n.announce.Receive(b) })
 	handle(wire.KindPull, func(_ int32, b []byte) ([]byte, error) { return n.announce.AnswerPull(b) })
 	handle(wire.KindChanges, func(_ int32, b []byte) ([]byte, error) { return n.announce.AnswerChanges(b) })
-	handle(wire.KindTerms, func(_ int32, b []byte) ([]byte, error) { return n.sleep.terms.answer(b) })
+	handle(wire.KindTerms, func(_ int32, b []byte) ([]byte, error) { return n.sleep.AnswerTerms(b) })
 	handle(wire.KindStopping, n.peers.ReceiveStop)
 	handle(wire.KindMark, n.witness.receive)
 	handle(wire.KindDigest, n.announce.AnswerDigest)

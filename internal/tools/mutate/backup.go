@@ -94,7 +94,7 @@ var ofBackups = []removal{
 		"service/backup", "TestRuleT9TransactionsAreRestoredWholeOrNotAtAll",
 	},
 	{
-		ti + 10, "a restored replica waits for its log", "cluster",
+		ti + 10, "a restored replica waits for its log", "cluster/sleep",
 		"case s.awaitsRestore(img, r):", "case false:",
 		"service/backup", "TestRuleT10RestoreWaitsForItsLogs",
 	},

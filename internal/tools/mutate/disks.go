@@ -33,7 +33,7 @@ var ofDisks = []removal{
 		"cluster", "TestRuleL6GroupSleepsWithoutAFullFollower",
 	},
 	{
-		sl + 6, "a full follower wakes when it has space", "cluster",
+		sl + 6, "a full follower wakes when it has space", "cluster/sleep",
 		"!at.IsInSync(r.Self) && s.disk.FoundFull()", "!at.IsInSync(r.Self)",
 		"cluster", "TestRuleL6GroupSleepsWithoutAFullFollower",
 	},

@@ -18,7 +18,7 @@ var ofEpochs = []removal{
 		"cluster", "TestRuleE2WakeReachesTheAppointedEpoch",
 	},
 	{
-		ep + 2, "a leader whose term was appointed campaigns again", "cluster",
+		ep + 2, "a leader whose term was appointed campaigns again", "cluster/sleep",
 		"|| r.Repeating.Swap(true) {", "|| true {",
 		"cluster", "TestRuleE2LateAppointmentIsOvertaken",
 	},

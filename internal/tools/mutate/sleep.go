@@ -18,12 +18,12 @@ var ofSleep = []removal{
 		"partition", "TestRuleL2StaleStandInIsSilent",
 	},
 	{
-		sl + 2, "a voter in a later term confirms nothing", "cluster",
+		sl + 2, "a voter in a later term confirms nothing", "cluster/sleep",
 		"case saved > term:", "case saved > term+1000:",
 		"cluster", "TestRuleL2VotersCompareTheirTerms",
 	},
 	{
-		sl + 2, "a stand-in that has voted for a change of the voters confirms nothing", "cluster",
+		sl + 2, "a stand-in that has voted for a change of the voters confirms nothing", "cluster/sleep",
 		"tc.store.Votes().Term(r.Self.ID) > at.Term:", "false:",
 		"cluster", "TestRuleL2StandInCountsItsOwnTerm",
 	},
@@ -48,7 +48,7 @@ var ofSleep = []removal{
 		"partition", "TestRuleL9StepsSurviveAPowerLoss",
 	},
 	{
-		sl + 4, "a replica that may have voted is not unwritten", "cluster",
+		sl + 4, "a replica that may have voted is not unwritten", "cluster/sleep",
 		"found || s.store.MayHaveVoted(r) ||", "found ||",
 		"cluster", "TestRuleL4LostDirectoryIsNotUnwritten",
 	},
@@ -93,12 +93,12 @@ var ofSleep = []removal{
 		"partition", "TestLaggingFollowerKeepsTheGroupAwake",
 	},
 	{
-		sl + 6, "a sleeping replica that has missed entries wakes", "cluster",
+		sl + 6, "a sleeping replica that has missed entries wakes", "cluster/sleep",
 		"s.starts.request(r, startInBackground)\nreturn false", "return false",
 		"cluster", "TestRuleL6SleepingReplicasAreRepaired",
 	},
 	{
-		sl + 6, "a replica that has missed its promotion wakes its group", "cluster",
+		sl + 6, "a replica that has missed its promotion wakes its group", "cluster/sleep",
 		"!slices.Contains(p.Group().Voters(), r.Self):", "false:",
 		"cluster", "TestRuleL6ReplicaThatMissedItsPromotion",
 	},
@@ -108,7 +108,7 @@ var ofSleep = []removal{
 		"cluster", "TestRuleL6SleepingReplicasAreRepaired",
 	},
 	{
-		sl + 7, "nothing sleeps below the feature level", "cluster",
+		sl + 7, "nothing sleeps below the feature level", "cluster/sleep",
 		">= meta.LightLevel }", ">= 0 }",
 		"cluster", "TestRuleL7NothingSleepsBeforeTheUpgrade",
 	},

@@ -53,13 +53,13 @@ var ofStopping = []removal{
 		"cluster", "TestRule25ControllerNeedsItsVoters",
 	},
 	{
-		25, "a live voter is not in sync until it has caught up", "cluster",
+		25, "a live voter is not in sync until it has caught up", "cluster/sleep",
 		"p.Followers().InSync(), func(x partition.Replica) bool { return lp.unconfirmed(r, p, x) }",
 		"p.Group().Voters(), func(x partition.Replica) bool { return !lp.peers.Alive(x.Node) }",
 		"integration/simulation", "TestRule25ReturningReplicaIsNotInSync",
 	},
 	{
-		25, "a wake keeps the followers in sync", "cluster",
+		25, "a wake keeps the followers in sync", "cluster/sleep",
 		"if p.Followers().PresumedInSync(x) {", "if false {",
 		"integration/simulation", "TestRule25WakeKeepsFollowersInSync",
 	},

@@ -1,8 +1,10 @@
-package cluster
+package sleep
 
 import (
 	"context"
+	"log/slog"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -13,28 +15,40 @@ import (
 	"github.com/balsa-broker/balsa/cluster/moves"
 	"github.com/balsa-broker/balsa/cluster/peers"
 	"github.com/balsa-broker/balsa/cluster/replica"
+	"github.com/balsa-broker/balsa/cluster/timing"
 	"github.com/balsa-broker/balsa/partition"
 )
 
-// leaderPublisher announces the leaders on this broker and their in-sync sets to the cluster.
-type leaderPublisher struct {
-	local
-	metadata   *metaclient.Client
-	peers      *peers.View
-	sleep      *sleeper
-	replicas   *replica.Table
-	leaders    *leaders.Table
-	announce   *leaders.Announcer
-	failover   *failover.Driver
-	campaigner campaigner
-	balancer   *moves.Balancer
+// Publisher announces the leaders on this broker and their in-sync sets to the cluster.
+type Publisher struct {
+	self     int32
+	log      *slog.Logger
+	timing   timing.Settings
+	ctx      context.Context // ends when the broker stops
+	tasks    *sync.WaitGroup
+	metadata *metaclient.Client
+	peers    *peers.View
+	locator  *locate.Locator
+	starts   *starter
+	replicas *replica.Table
+	leaders  *leaders.Table
+	announce *leaders.Announcer
+	failover *failover.Driver
+	campaign func(id uint64) error
+	balancer *moves.Balancer
 
 	won, lost atomic.Uint64 // how often a local replica gained or lost leadership
 }
 
-// onLeader is called when a local replica gains or loses leadership. A stand-in is not announced, because every broker
+// Won returns how often a local replica has gained leadership since the broker started.
+func (lp *Publisher) Won() uint64 { return lp.won.Load() }
+
+// Lost returns how often a local replica has lost leadership since the broker started.
+func (lp *Publisher) Lost() uint64 { return lp.lost.Load() }
+
+// OnLeader is called when a local replica gains or loses leadership. A stand-in is not announced, because every broker
 // computes it.
-func (lp *leaderPublisher) onLeader(r *replica.Local, p *partition.Partition, leading bool, epoch int32) {
+func (lp *Publisher) OnLeader(r *replica.Local, p *partition.Partition, leading bool, epoch int32) {
 	if p.Sleep().SleptIn(epoch) {
 		return
 	}
@@ -51,11 +65,11 @@ func (lp *leaderPublisher) onLeader(r *replica.Local, p *partition.Partition, le
 }
 
 // announceLeader announces that a local replica has been elected.
-func (lp *leaderPublisher) announceLeader(r *replica.Local, p *partition.Partition, epoch int32) {
+func (lp *Publisher) announceLeader(r *replica.Local, p *partition.Partition, epoch int32) {
 	r.HadLeader.Store(true)
 	r.Elected.Store(&replica.Election{Epoch: epoch, At: time.Now()})
 	lp.announceUntilInSync(r, p, epoch, firstRecheck)
-	lp.sleep.starts.elected(r)
+	lp.starts.elected(r)
 	lp.replicas.Moved.Add(r)
 	lp.failover.Kick()
 	lp.balancer.WakeDrain(lp.metadata.Image())
@@ -68,8 +82,8 @@ const (
 )
 
 // announceUntilInSync announces a new leader's in-sync set. While a live voter is missing, it does so again after a
-// pause, because a healthy follower answers long before the next pass of leadersLoop.
-func (lp *leaderPublisher) announceUntilInSync(
+// pause, because a healthy follower answers long before the next pass of Run.
+func (lp *Publisher) announceUntilInSync(
 	r *replica.Local, p *partition.Partition, epoch int32, pause time.Duration,
 ) {
 	nodes := lp.announceInSync(r, p, epoch)
@@ -86,7 +100,7 @@ func (lp *leaderPublisher) announceUntilInSync(
 
 // announceInSync announces an elected leader with its in-sync set, unless the leader table has both. It returns the
 // set.
-func (lp *leaderPublisher) announceInSync(r *replica.Local, p *partition.Partition, epoch int32) []int32 {
+func (lp *Publisher) announceInSync(r *replica.Local, p *partition.Partition, epoch int32) []int32 {
 	// The entry is read first, so that a concurrent call with a newer set is not overruled.
 	l, ok := lp.leaders.Get(r.Key)
 	inSync := slices.DeleteFunc(p.Followers().InSync(), func(x partition.Replica) bool {
@@ -103,9 +117,9 @@ func (lp *leaderPublisher) announceInSync(r *replica.Local, p *partition.Partiti
 	return nodes
 }
 
-// leadersLoop announces changed in-sync sets, periodically and whenever a connection is established or lost. It also
+// Run announces changed in-sync sets, periodically and whenever a connection is established or lost. It also
 // triggers the periodic comparison of leader tables.
-func (lp *leaderPublisher) leadersLoop(ctx context.Context) {
+func (lp *Publisher) Run(ctx context.Context) {
 	last := time.Now()
 	tick := time.NewTicker(lp.timing.ISRAnnounce)
 	defer tick.Stop()
@@ -117,7 +131,7 @@ func (lp *leaderPublisher) leadersLoop(ctx context.Context) {
 		case <-lp.peers.Linked():
 		}
 		for _, r := range lp.replicas.Open() {
-			lp.announceChanges(r)
+			lp.AnnounceChanges(r)
 		}
 		if time.Since(last) >= lp.timing.AntiEntropy {
 			last = time.Now()
@@ -126,8 +140,8 @@ func (lp *leaderPublisher) leadersLoop(ctx context.Context) {
 	}
 }
 
-// announceChanges brings the leader table up to date if a replica is an elected leader.
-func (lp *leaderPublisher) announceChanges(r *replica.Local) {
+// AnnounceChanges brings the leader table up to date if a replica is an elected leader.
+func (lp *Publisher) AnnounceChanges(r *replica.Local) {
 	p := r.Partition()
 	if p == nil {
 		return
@@ -145,13 +159,13 @@ func (lp *leaderPublisher) announceChanges(r *replica.Local) {
 // break only briefly.
 //
 // A follower that has not answered since a wake stays in sync if it was in sync while the group slept.
-func (lp *leaderPublisher) unconfirmed(r *replica.Local, p *partition.Partition, x partition.Replica) bool {
+func (lp *Publisher) unconfirmed(r *replica.Local, p *partition.Partition, x partition.Replica) bool {
 	if x == r.Self {
 		return false
 	}
 	if p.Followers().PresumedInSync(x) {
 		_, mp, ok := lp.metadata.Image().Lookup(r.Key.Topic, r.Key.Partition)
-		view := lp.sleep.locator.Brokers()
+		view := lp.locator.Brokers()
 		if ok {
 			_, ok = view.Usable(mp, x)
 		}
@@ -172,7 +186,7 @@ func inSyncNodes(r *replica.Local, inSync []partition.Replica) []int32 {
 
 // repeatOutdatedElection makes a local leader campaign again if an appointment has taken its term (rule E2). That happens
 // if the appointment was concurrent with the election, or if Raft's own timer started the election. It does not block.
-func (lp *leaderPublisher) repeatOutdatedElection(r *replica.Local, term int32) {
+func (lp *Publisher) repeatOutdatedElection(r *replica.Local, term int32) {
 	if term >= lp.metadata.Image().Appointment(r.Key).MinTerm(lp.self) || r.Repeating.Swap(true) {
 		return
 	}
@@ -181,7 +195,7 @@ func (lp *leaderPublisher) repeatOutdatedElection(r *replica.Local, term int32) 
 		if p := r.Partition(); p == nil || !p.Group().Leads(uint64(term)) {
 			return
 		}
-		if err := lp.campaigner.TimeoutNow(r.Self.ID); err != nil {
+		if err := lp.campaign(r.Self.ID); err != nil {
 			lp.log.Debug("Repeating an election", "topic", r.Topic, "partition", r.Key.Partition, "err", err)
 		}
 	})

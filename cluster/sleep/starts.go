@@ -1,4 +1,4 @@
-package cluster
+package sleep
 
 import (
 	"cmp"
@@ -47,7 +47,7 @@ const (
 // starter wakes replicas at a limited pace, so that a burst of writes to sleeping partitions makes these writes slower
 // and nothing else. It also limits the number of replicas that are awake.
 type starter struct {
-	s            *sleeper
+	s            *Sleeper
 	maxElections int
 	maxAwake     int
 	urgentAwake  int // running replicas from which leaders need not be idle for crowdedIdle
@@ -66,14 +66,14 @@ type starter struct {
 	stopped    bool
 }
 
-func (st *starter) init(s *sleeper) {
-	cores, o := runtime.GOMAXPROCS(0), s.opt
+func (st *starter) init(s *Sleeper, maxAwake int, maxOpenFiles uint64) {
+	cores := runtime.GOMAXPROCS(0)
 	st.s, st.maxElections = s, electionsPerCore*cores
 	st.window = electionWindow{size: float64(st.maxElections), limit: float64(st.maxElections)}
-	st.maxAwake = cmp.Or(o.MaxAwake, awakePerCore*cores)
+	st.maxAwake = cmp.Or(maxAwake, awakePerCore*cores)
 	st.urgentAwake = 2 * st.maxAwake
-	if o.MaxOpenFiles > 0 {
-		st.urgentAwake = int(min(uint64(st.urgentAwake), o.MaxOpenFiles/filesPerAwake))
+	if maxOpenFiles > 0 {
+		st.urgentAwake = int(min(uint64(st.urgentAwake), maxOpenFiles/filesPerAwake))
 		st.maxAwake = min(st.maxAwake, st.urgentAwake)
 	}
 	st.beginnings, st.background = map[*time.Time]struct{}{}, map[*replica.Local]time.Time{}
@@ -134,13 +134,13 @@ func (st *starter) hasRoomLocked(why startReason) bool {
 	switch {
 	case why == startForPeer:
 		return st.running[why] < replica.ParallelOpens
-	case why == startForClient && st.s.sleepAfter() > 0 && st.s.replicas.Awake() >= st.s.opt.Memory.AwakeReplicas():
+	case why == startForClient && st.s.IdleTime() > 0 && st.s.replicas.Awake() >= st.s.memory.AwakeReplicas():
 		return time.Since(st.lastStart[why]) >= time.Second // the awake replicas may all be busy for good
 	case why == startForClient:
 		return elections < int(st.window.size)
 	case elections >= int(st.window.size)/2 && st.running[why] >= max(1, int(st.window.size)/backgroundShare):
 		return false
-	case st.s.sleepAfter() <= 0:
+	case st.s.IdleTime() <= 0:
 		return true
 	case st.running[why]+len(st.background)-len(st.finished) >= st.maxElections:
 		return false
@@ -151,7 +151,7 @@ func (st *starter) hasRoomLocked(why startReason) bool {
 
 // limits returns maxAwake and urgentAwake, lowered to what the memory budget allows at present.
 func (st *starter) limits() (maxAwake, urgentAwake int) {
-	fit := st.s.opt.Memory.AwakeReplicas()
+	fit := st.s.memory.AwakeReplicas()
 	return min(st.maxAwake, fit*3/4), min(st.urgentAwake, fit)
 }
 
@@ -199,7 +199,7 @@ func (st *starter) start(r *replica.Local, why startReason) {
 			delete(st.electing, r)
 		}
 	}
-	if started && why == startInBackground && st.s.sleepAfter() > 0 {
+	if started && why == startInBackground && st.s.IdleTime() > 0 {
 		st.background[r] = *began
 		delete(st.finished, r)
 	}
@@ -369,3 +369,20 @@ func (st *starter) sleeps(r *replica.Local, polledBy partition.Replica) bool {
 	}
 	return state.Rest.Sleeps()
 }
+
+// WakeInTurn wakes a replica's group for background work. It does not block.
+func (s *Sleeper) WakeInTurn(r *replica.Local) { s.starts.request(r, startInBackground) }
+
+// WakeNow abandons a change of the members, and wakes a replica's group as for a client. It does not block.
+func (s *Sleeper) WakeNow(r *replica.Local) {
+	if p := r.Partition(); p != nil {
+		p.Sleep().AbandonChange()
+	}
+	s.starts.request(r, startForClient)
+}
+
+// Review lets a group that was woken for background work sleep again if that work is done.
+func (s *Sleeper) Review(r *replica.Local) { s.starts.review(r) }
+
+// Polled implements failover.Driver.OnPoll. It wakes the polled replicas, and waits a moment for them to start.
+func (s *Sleeper) Polled(polls []failover.Poll) { s.starts.polled(polls) }

@@ -1,4 +1,4 @@
-package cluster
+package sleep
 
 import (
 	"slices"
@@ -41,7 +41,7 @@ func (st *starter) electedLeaders() (leaders []idleLeader) {
 // to sleep early.
 func (st *starter) limitAwake() {
 	excess := st.excess()
-	if excess < 0 || st.s.sleepAfter() <= 0 {
+	if excess < 0 || st.s.IdleTime() <= 0 {
 		return
 	}
 	idle := st.electedLeaders()
@@ -67,7 +67,7 @@ func (st *starter) yieldToBacklog(now time.Time) (asked int) {
 	st.mu.Lock()
 	backlog := len(st.queues[startForClient]) > st.maxElections
 	st.mu.Unlock()
-	if !backlog || st.s.sleepAfter() <= 0 {
+	if !backlog || st.s.IdleTime() <= 0 {
 		return 0
 	}
 	for _, l := range st.electedLeaders() {

@@ -1,4 +1,4 @@
-package cluster
+package sleep
 
 import (
 	"errors"
@@ -14,12 +14,17 @@ import (
 
 // sleepHost implements partition.SleepHost for one replica.
 type sleepHost struct {
-	s      *sleeper
+	s      *Sleeper
 	r      *replica.Local
 	staged *staging.Dir // the directory of an unwritten replica; otherwise nil
 }
 
-func (h *sleepHost) SleepAfter() time.Duration { return h.s.sleepAfter() }
+// Host returns the partition.SleepHost of a replica. staged is the directory of an unwritten replica, or nil.
+func (s *Sleeper) Host(r *replica.Local, staged *staging.Dir) partition.SleepHost {
+	return &sleepHost{s: s, r: r, staged: staged}
+}
+
+func (h *sleepHost) SleepAfter() time.Duration { return h.s.IdleTime() }
 
 // MaySleep requires current metadata that asks for no change of the members. Every live broker of the group must offer
 // to stand in: a broker that does not let its replicas sleep would wake the group again.

@@ -1,9 +1,13 @@
-package cluster
+// Package sleep decides which local replicas sleep, stand in for a leader, or wake (docs/design/sleep.md). It also
+// announces the leaders on this broker, whether they are elected or asleep.
+package sleep
 
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -18,21 +22,57 @@ import (
 	"github.com/balsa-broker/balsa/cluster/peers"
 	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/cluster/storage"
+	"github.com/balsa-broker/balsa/cluster/timing"
 	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/internal/work"
 	"github.com/balsa-broker/balsa/partition"
 )
 
-// sleeper decides which local replicas sleep, stand in for a leader, or wake (docs/design/sleep.md). It has one rule,
-// settle, which compares a replica with the leader table, the metadata and the state of the brokers. Whatever changes
-// one of these inputs queues the replicas concerned, so sleeping replicas cost nothing while nothing changes.
-type sleeper struct {
-	local
+// Options connects a Sleeper to its broker.
+type Options struct {
+	Self   int32
+	Logger *slog.Logger
+	Timing timing.Settings
+	Now    func() time.Time // the wall clock
+	Tasks  *sync.WaitGroup  // goroutines that the broker waits for when it stops
+
+	// These limit how many replicas stay awake. MaxOpenFiles is the process's limit, or 0 if it is not known. A MaxAwake
+	// of 0 selects a limit that follows from the number of cores.
+	Memory       *memory.Budget
+	MaxOpenFiles uint64
+	MaxAwake     int
+
+	Metadata *metaclient.Client
+	Peers    *peers.View
+	Locator  *locate.Locator
+	Disk     *storage.Disk
+	Store    *storage.Store
+	Replicas *replica.Table
+
+	Leaders   *leaders.Table
+	Announcer *leaders.Announcer
+	Failover  *failover.Driver
+	Balancer  *moves.Balancer
+	Mover     *replica.Queue // receives the sleeping replicas whose members must change; see moves.SleepMover
+
+	// Campaign makes the local replica with the given ID start an election.
+	Campaign func(id uint64) error
+}
+
+// Sleeper has one rule, Settle, which compares a replica with the leader table, the metadata and the state of the
+// brokers. Whatever changes one of these inputs queues the replicas concerned, so sleeping replicas cost nothing while
+// nothing changes. It is safe for concurrent use.
+type Sleeper struct {
+	self      int32
+	timing    timing.Settings
+	now       func() time.Time
+	memory    *memory.Budget
+	ctx       context.Context // ends when the broker stops
 	metadata  *metaclient.Client
 	peers     *peers.View
 	locator   *locate.Locator
-	publisher *leaderPublisher
+	publisher *Publisher
 	disk      *storage.Disk
 	store     *storage.Store
 	replicas  *replica.Table
@@ -71,38 +111,69 @@ const (
 	settlePause = 5 * time.Millisecond
 )
 
-func (s *sleeper) init() {
-	s.queue = replica.NewQueue()
-	s.brokers.offers = map[int32]locate.Offer{}
-	s.starts.init(s)
-	s.terms = termChecker{
-		local: s.local, metadata: s.metadata, peers: s.peers, store: s.store, replicas: s.replicas, starts: &s.starts,
-		waiting: map[int32][]termQuestion{}, sending: map[int32]bool{},
+// New returns a Sleeper whose waits end with ctx. The caller runs Run, Start, Watch and Publisher.Run concurrently.
+func New(ctx context.Context, o Options) *Sleeper {
+	s := &Sleeper{
+		self: o.Self, timing: o.Timing, now: o.Now, memory: o.Memory, ctx: ctx,
+		metadata: o.Metadata, peers: o.Peers, locator: o.Locator, disk: o.Disk, store: o.Store, replicas: o.Replicas,
+		leaders: o.Leaders, announce: o.Announcer, failover: o.Failover, mover: o.Mover, queue: replica.NewQueue(),
+		brokers: offerTable{offers: map[int32]locate.Offer{}},
 	}
+
+	// The parts refer back to the Sleeper.
+	s.starts.init(s, o.MaxAwake, o.MaxOpenFiles)
+	s.terms = termChecker{
+		timing: o.Timing, ctx: ctx, metadata: o.Metadata, peers: o.Peers, store: o.Store, replicas: o.Replicas,
+		starts: &s.starts, waiting: map[int32][]termQuestion{}, sending: map[int32]bool{},
+	}
+	s.publisher = &Publisher{
+		self: o.Self, log: o.Logger, timing: o.Timing, ctx: ctx, tasks: o.Tasks,
+		metadata: o.Metadata, peers: o.Peers, locator: o.Locator, starts: &s.starts, replicas: o.Replicas,
+		leaders: o.Leaders, announce: o.Announcer, failover: o.Failover, campaign: o.Campaign, balancer: o.Balancer,
+	}
+	return s
 }
 
-// supportsSleep reports whether all brokers understand sleeping partitions (rule L7).
-func supportsSleep(img *meta.Image) bool { return img.Feature(meta.FeatureBalsa) >= meta.LightLevel }
+// Publisher returns the part that announces the elected leaders.
+func (s *Sleeper) Publisher() *Publisher { return s.publisher }
 
-// sleepAfter returns how long a partition must be idle before it sleeps, or 0 if partitions do not sleep.
-func (s *sleeper) sleepAfter() time.Duration {
-	if !supportsSleep(s.metadata.Image()) {
+// Sleeps returns how often a local replica has fallen asleep since the broker started.
+func (s *Sleeper) Sleeps() uint64 { return s.sleeps.Load() }
+
+// Wakes returns how often a local replica has woken since the broker started.
+func (s *Sleeper) Wakes() uint64 { return s.wakes.Load() }
+
+// Loaded reports whether the replicas that slept when the broker started have been loaded.
+func (s *Sleeper) Loaded() bool { return s.loaded.Load() }
+
+// Stopping reports whether HandOver has been called.
+func (s *Sleeper) Stopping() bool { return s.stopping.Load() }
+
+// AnyLeftBehind reports whether the group of a local replica sleeps without it.
+func (s *Sleeper) AnyLeftBehind() bool { return s.leftBehind.Load() > 0 }
+
+// Supported reports whether all brokers understand sleeping partitions (rule L7).
+func Supported(img *meta.Image) bool { return img.Feature(meta.FeatureBalsa) >= meta.LightLevel }
+
+// IdleTime returns how long a partition must be idle before it sleeps, or 0 if partitions do not sleep.
+func (s *Sleeper) IdleTime() time.Duration {
+	if !Supported(s.metadata.Image()) {
 		return 0
 	}
 	return s.metadata.Config().ReplicaSleep()
 }
 
-// Changed queues a replica for settle. It does not block.
-func (s *sleeper) Changed(r *replica.Local) { s.queue.Add(r) }
+// Changed queues a replica for Settle. It does not block.
+func (s *Sleeper) Changed(r *replica.Local) { s.queue.Add(r) }
 
-// ChangedAll queues all replicas for settle. It does not block.
-func (s *sleeper) ChangedAll() {
+// ChangedAll queues all replicas for Settle. It does not block.
+func (s *Sleeper) ChangedAll() {
 	s.all.Store(true)
 	work.Signal(s.queue.Pending)
 }
 
-// leaderChanged is called when another broker's announcement has changed the leader table.
-func (s *sleeper) leaderChanged(l *leaders.Leadership) {
+// LeaderChanged is called when another broker's announcement has changed the leader table.
+func (s *Sleeper) LeaderChanged(l *leaders.Leadership) {
 	r, ok := s.replicas.Find(l.Key)
 	if !ok {
 		return
@@ -113,8 +184,8 @@ func (s *sleeper) leaderChanged(l *leaders.Leadership) {
 	s.Changed(r)
 }
 
-// run settles the queued replicas.
-func (s *sleeper) run(ctx context.Context) {
+// Run settles the queued replicas.
+func (s *Sleeper) Run(ctx context.Context) {
 	defer s.terms.stop()
 	defer s.starts.stop()
 	for {
@@ -127,8 +198,8 @@ func (s *sleeper) run(ctx context.Context) {
 	}
 }
 
-// watch follows the state of the brokers and the number of awake replicas. It never waits for the disk.
-func (s *sleeper) watch(ctx context.Context) {
+// Watch follows the state of the brokers and the number of awake replicas. It never waits for the disk.
+func (s *Sleeper) Watch(ctx context.Context) {
 	for wasShort := false; retry.Sleep(ctx, s.timing.Ping) == nil; {
 		// Idle producers expire earlier while memory is short, so the timers of sleeping replicas change.
 		short := s.peers.CheckRoomEverywhere(memory.Short) != nil
@@ -137,7 +208,7 @@ func (s *sleeper) watch(ctx context.Context) {
 		}
 		wasShort = short
 
-		s.refresh()
+		s.Refresh()
 		s.starts.reviewBackground()
 		s.starts.limitAwake()
 		s.starts.yieldToBacklog(time.Now())
@@ -148,7 +219,7 @@ func (s *sleeper) watch(ctx context.Context) {
 //
 // Such a pass follows the failure of a broker, when the CPU is needed for the elections of the busy partitions. Replicas
 // that are not loaded have no timers, and a request settles them anyway. They come last, and take only part of the time.
-func (s *sleeper) settleQueued(ctx context.Context) {
+func (s *Sleeper) settleQueued(ctx context.Context) {
 	all := s.all.Swap(false)
 	s.settleWaiting()
 	if !all {
@@ -167,11 +238,11 @@ func (s *sleeper) settleQueued(ctx context.Context) {
 }
 
 // settleInSteps settles many replicas. Between two steps it pauses, and serves the queue.
-func (s *sleeper) settleInSteps(ctx context.Context, replicas []*replica.Local, pause time.Duration) {
+func (s *Sleeper) settleInSteps(ctx context.Context, replicas []*replica.Local, pause time.Duration) {
 	for len(replicas) > 0 && ctx.Err() == nil {
 		step := min(len(replicas), settleStep)
 		for _, r := range replicas[:step] {
-			s.settle(r)
+			s.Settle(r)
 		}
 		if replicas = replicas[step:]; len(replicas) > 0 && pause > 0 {
 			_ = retry.Sleep(ctx, pause) // the loop checks ctx
@@ -181,15 +252,15 @@ func (s *sleeper) settleInSteps(ctx context.Context, replicas []*replica.Local, 
 }
 
 // settleWaiting settles the replicas in the queue.
-func (s *sleeper) settleWaiting() {
+func (s *Sleeper) settleWaiting() {
 	for _, r := range s.queue.Take() {
-		s.settle(r)
+		s.Settle(r)
 	}
 }
 
-// start runs once. It compares the local replicas with the other brokers' leader tables, offers this broker as a
+// Start runs once. It compares the local replicas with the other brokers' leader tables, offers this broker as a
 // stand-in, and then loads the replicas that slept when the broker stopped.
-func (s *sleeper) start(ctx context.Context) {
+func (s *Sleeper) Start(ctx context.Context) {
 	for !s.replicas.Current.Load() {
 		if retry.Sleep(ctx, 10*time.Millisecond) != nil {
 			return
@@ -202,7 +273,7 @@ func (s *sleeper) start(ctx context.Context) {
 	}
 	s.locator.MarkCompared()
 	for _, r := range s.replicas.All() {
-		s.settle(r)
+		s.Settle(r)
 	}
 	stored := s.replicas.Stored()
 	s.loaded.Store(len(stored) == 0)
@@ -222,12 +293,12 @@ func (s *sleeper) start(ctx context.Context) {
 	}
 	_ = loads.Wait()
 	s.loaded.Store(true)
-	s.refresh()
+	s.Refresh()
 }
 
-// starting returns an error until this broker can name the leaders of sleeping partitions.
-func (s *sleeper) starting() error {
-	if !s.started.Load() && s.sleepAfter() > 0 {
+// Starting returns an error until this broker can name the leaders of sleeping partitions.
+func (s *Sleeper) Starting() error {
+	if !s.started.Load() && s.IdleTime() > 0 {
 		return errors.New("the sleeping replicas are being compared with those of the other brokers")
 	}
 	return nil
@@ -235,7 +306,7 @@ func (s *sleeper) starting() error {
 
 // KindOf decides whether a replica that is new to the table starts without being opened. It also returns the point at
 // which a stored replica sleeps. The table's lock is held.
-func (s *sleeper) KindOf(
+func (s *Sleeper) KindOf(
 	img *meta.Image, r *replica.Local, t *meta.Topic, found bool,
 ) (replica.RestKind, *partition.SleepPoint) {
 	votes, p := s.store.Votes(), &t.Partitions[r.Key.Partition]
@@ -247,7 +318,7 @@ func (s *sleeper) KindOf(
 		if at := partition.SavedSleepPoint(votes.Replica(r.Self.ID)); at != nil {
 			return replica.RestStored, at
 		}
-	case found || s.store.MayHaveVoted(r) || s.sleepAfter() <= 0: // rule L4
+	case found || s.store.MayHaveVoted(r) || s.IdleTime() <= 0: // rule L4
 	case !p.InitialReplica(r.Self.ID):
 		return replica.RestJoining, nil
 	case partition.UnwrittenPoint(replica.InitialVoters(p)) != nil:
@@ -257,18 +328,18 @@ func (s *sleeper) KindOf(
 }
 
 // awaitsRestore reports whether a replica must get its log from a backup before it is opened.
-func (s *sleeper) awaitsRestore(img *meta.Image, r *replica.Local) bool {
+func (s *Sleeper) awaitsRestore(img *meta.Image, r *replica.Local) bool {
 	id := r.Self.ID
 	return img.Restore.Fills(r.Key, id) && s.store.Votes().Term(id) == 0 && id >= s.store.Votes().ForgottenBelow()
 }
 
-// settle brings one replica into line with what this broker knows about its partition.
-func (s *sleeper) settle(r *replica.Local) {
+// Settle brings one replica into line with what this broker knows about its partition.
+func (s *Sleeper) Settle(r *replica.Local) {
 	r.Settling.Lock()
 	defer r.Settling.Unlock()
 	state, img := s.replicas.StateOf(r), s.metadata.Image()
 	t, mp, ok := img.Lookup(r.Key.Topic, r.Key.Partition)
-	if !ok || state.Unwanted || !locate.MaySleep(t) || !supportsSleep(img) {
+	if !ok || state.Unwanted || !locate.MaySleep(t) || !Supported(img) {
 		return
 	}
 	p := r.Partition()
@@ -294,7 +365,7 @@ func (s *sleeper) settle(r *replica.Local) {
 		stands = s.settleAsleep(r, mp, entry, at)
 	}
 	if stood := r.Stands.Swap(stands); stood && !stands && p == nil {
-		s.replicas.Track(r) // for the readers that wait in Node.WatchUnwritten
+		s.replicas.Track(r) // for the readers that wait in cluster.Node.WatchUnwritten
 	}
 	switch {
 	case p != nil && at != nil:
@@ -307,7 +378,7 @@ func (s *sleeper) settle(r *replica.Local) {
 
 // settleAsleep reports whether a replica that sleeps at a point is the stand-in. It wakes the replica if the others
 // have moved on, and wakes the stand-in if the group has work to do.
-func (s *sleeper) settleAsleep(
+func (s *Sleeper) settleAsleep(
 	r *replica.Local, mp *meta.Partition, entry *leaders.Leadership, at *partition.SleepPoint,
 ) bool {
 	own := sleepEntry(r.Key, at, 0)
@@ -327,7 +398,7 @@ func (s *sleeper) settleAsleep(
 	case !held && p != nil && p.Sleep().Changing(): // the change was abandoned
 		s.starts.request(r, startForClient)
 		return r.Stands.Load()
-	case entry.Asleep.Term == at.Term && !at.IsInSync(r.Self) && s.disk.FoundFull() && s.sleepAfter() > 0:
+	case entry.Asleep.Term == at.Term && !at.IsInSync(r.Self) && s.disk.FoundFull() && s.IdleTime() > 0:
 		return false // it could not store the records that it lacks
 	case entry.Asleep.Term != at.Term || !canFollow(r, entry): // rule L6
 		s.starts.request(r, startInBackground)
@@ -335,7 +406,7 @@ func (s *sleeper) settleAsleep(
 	}
 	stands := s.isStandIn(r, mp, entry)
 	switch {
-	case s.sleepAfter() <= 0 || (stands && entry.Failed != 0):
+	case s.IdleTime() <= 0 || (stands && entry.Failed != 0):
 		s.starts.request(r, startInBackground)
 	case stands && !held && moves.MembersChanging(mp, at.Voters):
 		// The mover may have declined before, for example while the new broker was starting. It now decides again.
@@ -347,7 +418,7 @@ func (s *sleeper) settleAsleep(
 }
 
 // BeforeUse is called with a replica that was opened asleep, before anybody else can use it. r.Settling is held.
-func (s *sleeper) BeforeUse(r *replica.Local, p *partition.Partition) {
+func (s *Sleeper) BeforeUse(r *replica.Local, p *partition.Partition) {
 	_, mp, ok := s.metadata.Image().Lookup(r.Key.Topic, r.Key.Partition)
 	if at := p.Sleep().Point(); ok && at != nil {
 		entry, _ := s.leaders.Get(r.Key)
@@ -355,7 +426,7 @@ func (s *sleeper) BeforeUse(r *replica.Local, p *partition.Partition) {
 	}
 }
 
-func (s *sleeper) isStandIn(r *replica.Local, mp *meta.Partition, entry *leaders.Leadership) bool {
+func (s *Sleeper) isStandIn(r *replica.Local, mp *meta.Partition, entry *leaders.Leadership) bool {
 	standIn, ok := s.locator.Brokers().StandIn(mp, entry.Asleep, entry.Failed)
 	return ok && standIn == r.Self
 }
@@ -366,7 +437,7 @@ func canFollow(r *replica.Local, entry *leaders.Leadership) bool {
 }
 
 // SetLeftBehind records whether a replica's group sleeps without it. r.Settling must be held.
-func (s *sleeper) SetLeftBehind(r *replica.Local, behind bool) {
+func (s *Sleeper) SetLeftBehind(r *replica.Local, behind bool) {
 	if r.LeftBehind != behind {
 		r.LeftBehind = behind
 		s.leftBehind.Add(2*replica.CountOf(behind) - 1)
@@ -374,9 +445,9 @@ func (s *sleeper) SetLeftBehind(r *replica.Local, behind bool) {
 }
 
 // settleAwake lets a follower follow its leader to sleep. p is nil while the replica is being opened.
-func (s *sleeper) settleAwake(r *replica.Local, p *partition.Partition, entry *leaders.Leadership, found bool) {
+func (s *Sleeper) settleAwake(r *replica.Local, p *partition.Partition, entry *leaders.Leadership, found bool) {
 	switch {
-	case s.sleepAfter() <= 0:
+	case s.IdleTime() <= 0:
 	case entry == nil && found:
 		s.announceWritten(r)
 	case entry != nil && entry.Asleep != nil && p != nil && canFollow(r, entry):
@@ -388,7 +459,7 @@ func (s *sleeper) settleAwake(r *replica.Local, p *partition.Partition, entry *l
 
 // announceWritten tells the other brokers that a partition without an entry in the leader table has been written, and
 // needs an election. After a restart of all brokers they would otherwise take it for a new partition.
-func (s *sleeper) announceWritten(r *replica.Local) {
+func (s *Sleeper) announceWritten(r *replica.Local) {
 	if s.locator.Compared() {
 		s.announce.Announce(&leaders.Leadership{
 			Key: r.Key, Node: s.self, Epoch: partition.UnwrittenEpoch, Resigned: true,
@@ -398,11 +469,11 @@ func (s *sleeper) announceWritten(r *replica.Local) {
 
 // settleFailed tells the other brokers that a replica of a sleeping group is damaged, lost or waits for recovery. The
 // replica then cannot be the stand-in, and the group wakes to replace it (rule L6).
-func (s *sleeper) settleFailed(r *replica.Local, mp *meta.Partition, entry *leaders.Leadership, found bool) {
+func (s *Sleeper) settleFailed(r *replica.Local, mp *meta.Partition, entry *leaders.Leadership, found bool) {
 	if entry == nil {
 		at := partition.UnwrittenPoint(replica.InitialVoters(mp))
 		switch {
-		case !s.locator.Compared() || s.sleepAfter() <= 0:
+		case !s.locator.Compared() || s.IdleTime() <= 0:
 			return
 		case found || at == nil:
 			s.announceWritten(r)
@@ -416,7 +487,7 @@ func (s *sleeper) settleFailed(r *replica.Local, mp *meta.Partition, entry *lead
 }
 
 // announceFailed makes a sleeping group wake for one of its voters.
-func (s *sleeper) announceFailed(r *replica.Local, entry *leaders.Leadership) {
+func (s *Sleeper) announceFailed(r *replica.Local, entry *leaders.Leadership) {
 	if i := slices.Index(entry.Asleep.Voters, r.Self); i >= 0 {
 		s.announce.Announce(sleepEntry(r.Key, entry.Asleep, 1<<i))
 	}
@@ -424,11 +495,11 @@ func (s *sleeper) announceFailed(r *replica.Local, entry *leaders.Leadership) {
 
 // settleJoining opens a replica that is being added, unless its group sleeps. A replaced disk gets all its replicas at
 // once, and they must not all run Raft while they wait for their turn, or for a broker that is down.
-func (s *sleeper) settleJoining(r *replica.Local, t *meta.Topic, mp *meta.Partition, entry *leaders.Leadership) {
+func (s *Sleeper) settleJoining(r *replica.Local, t *meta.Topic, mp *meta.Partition, entry *leaders.Leadership) {
 	if !s.locator.Compared() && entry == nil {
 		return
 	}
-	if at, _ := s.locator.SleepPointOf(t, mp, entry); at == nil || s.sleepAfter() <= 0 {
+	if at, _ := s.locator.SleepPointOf(t, mp, entry); at == nil || s.IdleTime() <= 0 {
 		s.replicas.OpenJoining(r)
 	}
 }
@@ -439,9 +510,9 @@ func sleepEntry(k meta.PartitionKey, at *partition.SleepPoint, failed partition.
 
 // schedule hands a sleeping replica to retention and compaction while they have work to do, and otherwise sets a timer
 // for when they will (rule L5). The timers of all replicas share the runtime's heap. r.Settling must be held.
-func (s *sleeper) schedule(r *replica.Local, p *partition.Partition) {
+func (s *Sleeper) schedule(r *replica.Local, p *partition.Partition) {
 	due := p.Due()
-	wait := due.Sub(s.opt.Now())
+	wait := due.Sub(s.now())
 	s.replicas.SetDue(r, !due.IsZero() && wait <= 0)
 	switch {
 	case due.IsZero() || wait <= 0:
@@ -453,23 +524,23 @@ func (s *sleeper) schedule(r *replica.Local, p *partition.Partition) {
 	}
 }
 
-// standIfDue makes a sleeping replica stand in without waiting for its turn, if this broker already sends clients to it.
+// StandIfDue makes a sleeping replica stand in without waiting for its turn, if this broker already sends clients to it.
 // After a failover, settling all replicas takes a while.
-func (s *sleeper) standIfDue(r *replica.Local, p *partition.Partition) {
+func (s *Sleeper) StandIfDue(r *replica.Local, p *partition.Partition) {
 	if p.Sleep().Point() == nil || r.Stands.Load() {
 		return
 	}
 	if _, leads := p.Leading(); !leads {
-		s.settleIfLeader(r)
+		s.SettleIfLeader(r)
 	}
 }
 
-// settleIfLeader is standIfDue for a sleeping replica that need not be loaded.
-func (s *sleeper) settleIfLeader(r *replica.Local) {
+// SettleIfLeader is StandIfDue for a sleeping replica that need not be loaded.
+func (s *Sleeper) SettleIfLeader(r *replica.Local) {
 	if r.Stands.Load() {
 		return
 	}
 	if l, ok := s.locator.Leader(r.Key.Topic, r.Key.Partition); ok && l.Node == s.self {
-		s.settle(r)
+		s.Settle(r)
 	}
 }

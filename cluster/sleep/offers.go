@@ -1,4 +1,4 @@
-package cluster
+package sleep
 
 import (
 	"context"
@@ -16,7 +16,7 @@ type offerTable struct {
 }
 
 // ownOffer returns what this broker should offer now.
-func (s *sleeper) ownOffer(enabled bool) locate.Offer {
+func (s *Sleeper) ownOffer(enabled bool) locate.Offer {
 	switch {
 	case !s.serving.Load(), !enabled && s.replicas.Sleeping() == 0:
 		return locate.OfferNone
@@ -28,12 +28,12 @@ func (s *sleeper) ownOffer(enabled bool) locate.Offer {
 	return locate.OfferReady
 }
 
-// refresh rebuilds the view of the brokers. If the view has changed, all replicas are settled again. It does not block.
-func (s *sleeper) refresh() {
+// Refresh rebuilds the view of the brokers. If the view has changed, all replicas are settled again. It does not block.
+func (s *Sleeper) Refresh() {
 	b := &s.brokers
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	enabled := s.sleepAfter() > 0
+	enabled := s.IdleTime() > 0
 	own := s.ownOffer(enabled)
 	b.offers[s.self] = own
 	if s.locator.UpdateBrokers(b.offers) || enabled != b.enabled {
@@ -44,28 +44,28 @@ func (s *sleeper) refresh() {
 }
 
 // offer makes this broker available as a stand-in, and ends its start.
-func (s *sleeper) offer() {
+func (s *Sleeper) offer() {
 	s.serving.Store(true)
-	s.refresh()
+	s.Refresh()
 	s.started.Store(true)
 }
 
-// recordOffer stores the offer of another broker.
-func (s *sleeper) recordOffer(node int32, o locate.Offer) {
+// RecordOffer stores the offer of another broker.
+func (s *Sleeper) RecordOffer(node int32, o locate.Offer) {
 	b := &s.brokers
 	b.mu.Lock()
 	changed := b.offers[node] != o
 	b.offers[node] = o
 	b.mu.Unlock()
 	if changed {
-		s.refresh()
+		s.Refresh()
 	}
 }
 
-// handOver makes the other brokers stand in for this one wherever they can, and waits until they know.
-func (s *sleeper) handOver(ctx context.Context) {
+// HandOver makes the other brokers stand in for this one wherever they can, and waits until they know.
+func (s *Sleeper) HandOver(ctx context.Context) {
 	s.stopping.Store(true)
-	s.refresh()
+	s.Refresh()
 	if s.replicas.Sleeping() == 0 {
 		return
 	}

@@ -1,4 +1,4 @@
-package cluster
+package sleep
 
 import (
 	"context"
@@ -13,6 +13,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/peers"
 	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/cluster/storage"
+	"github.com/balsa-broker/balsa/cluster/timing"
 	"github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/partition"
@@ -24,14 +25,15 @@ import (
 // nothing has been logged since. The question wakes nothing.
 //
 //	request:  rows of: replica ID uvarint | term uvarint
-//	response: one termAnswer byte for each row
+//	response: one TermAnswer byte for each row
 
-type termAnswer = byte
+// TermAnswer is what a voter says about the term in which its group fell asleep.
+type TermAnswer = byte
 
 const (
-	termUnknown   termAnswer = iota // the replica is missing, has failed, or is being opened
-	termUnchanged                   // it is in no later term
-	termLater
+	TermUnknown   TermAnswer = iota // the replica is missing, has failed, or is being opened
+	TermUnchanged                   // it is in no later term
+	TermLater
 )
 
 const (
@@ -39,15 +41,31 @@ const (
 	termRetry     = 50 * time.Millisecond
 )
 
-var (
-	errLaterTerm    = errors.New("the other replicas have woken")
-	errNotConfirmed = errors.New("no majority of the replicas confirmed the term")
-)
+var errLaterTerm = errors.New("the other replicas have woken")
+
+// ErrNotConfirmed means that a stand-in cannot tell whether it still leads.
+var ErrNotConfirmed = errors.New("no majority of the replicas confirmed the term")
+
+// ConfirmTerm asks whether the group of a local replica still sleeps at a point. The channel receives one result, which
+// is nil if it does. The question is not sent before the next call of SendQuestions.
+func (s *Sleeper) ConfirmTerm(r *replica.Local, at *partition.SleepPoint) <-chan error {
+	return s.terms.confirm(r, at)
+}
+
+// SendQuestions sends the questions of ConfirmTerm. It does not block.
+func (s *Sleeper) SendQuestions() { s.terms.flush() }
+
+// AnswerTerms handles wire.KindTerms.
+func (s *Sleeper) AnswerTerms(payload []byte) ([]byte, error) { return s.terms.answer(payload) }
+
+// TermChecks returns the number of requests that have carried questions since the broker started.
+func (s *Sleeper) TermChecks() uint64 { return s.terms.calls.Load() }
 
 // termChecker confirms the terms of sleeping groups. One request at a time is in flight to each broker, and the next
 // request carries all checks that have arrived meanwhile.
 type termChecker struct {
-	local
+	timing   timing.Settings
+	ctx      context.Context // ends when the broker stops
 	metadata *metaclient.Client
 	peers    *peers.View
 	store    *storage.Store
@@ -101,7 +119,7 @@ func (tc *termChecker) confirm(r *replica.Local, at *partition.SleepPoint) <-cha
 	case tc.store.Votes().Term(r.Self.ID) > at.Term: // it has voted for a change of the voters
 		c.result <- errLaterTerm
 	case r.Overruled.Load() || tc.stopped || c.open < c.needed:
-		c.result <- errNotConfirmed
+		c.result <- ErrNotConfirmed
 	case c.needed == 0:
 		c.result <- nil
 	default:
@@ -136,7 +154,7 @@ func (tc *termChecker) flush() {
 		switch {
 		case tc.stopped || tc.ctx.Err() != nil:
 			for _, q := range questions {
-				q.check.count(errNotConfirmed)
+				q.check.count(ErrNotConfirmed)
 			}
 			delete(tc.waiting, node)
 		case !tc.sending[node]:
@@ -164,8 +182,8 @@ func (tc *termChecker) send(node int32) {
 	}
 }
 
-// call returns a broker's answers. All are termUnknown if the request fails.
-func (tc *termChecker) call(node int32, questions []termQuestion) []termAnswer {
+// call returns a broker's answers. All are TermUnknown if the request fails.
+func (tc *termChecker) call(node int32, questions []termQuestion) []TermAnswer {
 	var request []byte
 	for _, q := range questions {
 		request = binary.AppendUvarint(binary.AppendUvarint(request, q.replica), q.check.term)
@@ -175,28 +193,28 @@ func (tc *termChecker) call(node int32, questions []termQuestion) []termAnswer {
 	tc.calls.Add(1)
 	answers, err := tc.peers.Call(ctx, node, wire.KindTerms, request)
 	if err != nil || len(answers) != len(questions) {
-		return make([]termAnswer, len(questions))
+		return make([]TermAnswer, len(questions))
 	}
 	return answers
 }
 
 // record counts a broker's answers. A question without a clear answer is repeated until its deadline.
-func (tc *termChecker) record(node int32, questions []termQuestion, answers []termAnswer) {
+func (tc *termChecker) record(node int32, questions []termQuestion, answers []TermAnswer) {
 	now := time.Now()
 	tc.mu.Lock()
 	defer tc.mu.Unlock()
 	var again []termQuestion
 	for i, q := range questions {
 		switch {
-		case answers[i] == termUnchanged:
+		case answers[i] == TermUnchanged:
 			q.check.count(nil)
-		case answers[i] == termLater:
+		case answers[i] == TermLater:
 			q.check.count(errLaterTerm)
 			if r := q.check.asker; r.Hold.Load() != nil { // the others may wait for a change that was abandoned
 				tc.starts.request(r, startForClient)
 			}
 		case now.After(q.check.deadline) || !tc.peers.Alive(node):
-			q.check.count(errNotConfirmed)
+			q.check.count(ErrNotConfirmed)
 		case !q.check.decided():
 			again = append(again, q)
 		}
@@ -228,20 +246,20 @@ func (tc *termChecker) answer(payload []byte) ([]byte, error) {
 
 // answerFor compares a local replica's saved term with the given term. Only a replica that could vote confirms a term.
 // A lost replica has forgotten its terms, and a recovery chooses a new leader without the votes of the others.
-func (tc *termChecker) answerFor(id, term uint64) termAnswer {
+func (tc *termChecker) answerFor(id, term uint64) TermAnswer {
 	r, ok := tc.replicas.Get(id)
 	if !ok {
-		return termUnknown
+		return TermUnknown
 	}
 	// The term is read first, because the votes are deleted only after the replica has been marked as unwanted.
 	saved := tc.store.Votes().Term(id)
 	state, p := tc.replicas.StateOf(r), r.Partition()
 	switch {
 	case saved > term:
-		return termLater
+		return TermLater
 	case state.Unwanted || replica.Overruled(tc.metadata.Image(), r):
 	case state.Rest.Sleeps(), p != nil && p.Err() == nil:
-		return termUnchanged
+		return TermUnchanged
 	}
-	return termUnknown
+	return TermUnknown
 }
