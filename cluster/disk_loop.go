@@ -43,7 +43,7 @@ func (n *Node) diskLoop(ctx context.Context) {
 		n.forgetRemoved()
 		reserved := n.disk.Reserved().Load()
 		if reserved || wasReserved { // the last pass tells the leaders that there is space again
-			n.fullFollowers.tendFullFollowers(ctx)
+			n.fullFollowers.Tend(ctx)
 		}
 		wasReserved = reserved
 		if retry.Sleep(ctx, n.timing.Disk) != nil {

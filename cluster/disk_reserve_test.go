@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/balsa-broker/balsa/cluster/calls"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/internal/testkit"
@@ -131,11 +130,4 @@ func TestRuleL6GroupSleepsWithoutAFullFollower(t *testing.T) {
 		})
 		c.untilAsleep(topic)
 	})
-}
-
-// Older brokers use this route during a rolling upgrade.
-func TestLagKeepsItsRoute(t *testing.T) {
-	if got := calls.Route(methodLag); got != (calls.Route{Kind: 77, Name: "lag", Envelope: calls.Standard}) {
-		t.Errorf("got %+v", got)
-	}
 }

@@ -75,7 +75,7 @@ func testFlips(t *testing.T, state sleepState) {
 		}
 		restart(t, nodes, i)
 		verifyAll(t, nodes, topic.ID, want, places) // what is served before all was found
-		if err := nodes[i].scrubber.pass(ctxFor(t)); err != nil {
+		if err := nodes[i].scrubber.Pass(ctxFor(t)); err != nil {
 			t.Fatal(err)
 		}
 		wholeOrSay(t, nodes, topic.ID, places)

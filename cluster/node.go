@@ -34,6 +34,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/timing"
 	"github.com/balsa-broker/balsa/cluster/transport"
 	"github.com/balsa-broker/balsa/cluster/trust"
+	"github.com/balsa-broker/balsa/cluster/upkeep"
 	"github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/internal/loglevel"
 )
@@ -48,7 +49,7 @@ type Node struct {
 	Admin    *Admin
 	Lease    *lease.Lease
 	Surveys  *Surveyor
-	Tiers    *Tierer
+	Tiers    *upkeep.Tierer
 	Repair   *repair.Repairer
 	Recovery *repair.Recoverer
 
@@ -85,10 +86,10 @@ type Node struct {
 	reassigner    *moves.Reassigner
 	sleepMover    *moves.SleepMover
 	throttler     *moves.Throttler
-	retention     *retention
-	scrubber      *scrubber
-	cleaner       *cleaner
-	fullFollowers *fullFollowers
+	retention     *upkeep.Retention
+	scrubber      *upkeep.Scrubber
+	cleaner       *upkeep.Cleaner
+	fullFollowers *upkeep.FullFollowers
 
 	identity     datadir.Identity // its ClusterID is not updated; use the method ClusterID
 	registration meta.Broker
@@ -184,10 +185,10 @@ func (n *Node) startLoops() {
 		n.bootstrapper.bootstrapLoop, n.imageLoop, n.registrar.registerLoop, n.duties.controllerLoop, n.peers.PingLoop,
 		n.bootstrapper.recoveryCheckLoop, n.Credentials.Run, n.witness.run,
 		n.sleep.Publisher().Run, n.reassigner.Run, n.locator.Run, availability.run,
-		n.balancer.RebalanceLoop, n.planner.AutoRebalanceLoop, n.balancer.DrainLoop, n.retention.run, n.diskLoop,
-		n.Recovery.OverruleLoop, n.Repair.Run, n.scrubber.run, n.cleaner.run, n.Recovery.Run, n.clock.Run,
+		n.balancer.RebalanceLoop, n.planner.AutoRebalanceLoop, n.balancer.DrainLoop, n.retention.Run, n.diskLoop,
+		n.Recovery.OverruleLoop, n.Repair.Run, n.scrubber.Run, n.cleaner.Run, n.Recovery.Run, n.clock.Run,
 		n.Lease.Run, n.failover.Run, n.temporary.Run, n.sleep.Run, n.sleep.Start, n.sleep.Watch,
-		n.Tiers.run, n.peers.ProbeDisk, n.Surveys.run, n.sleepMover.Run, n.departure.run,
+		n.Tiers.Run, n.peers.ProbeDisk, n.Surveys.run, n.sleepMover.Run, n.departure.run,
 	} {
 		n.tasks.Go(func() { loop(n.ctx) })
 	}

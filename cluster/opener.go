@@ -18,6 +18,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/sleep"
 	"github.com/balsa-broker/balsa/cluster/storage"
 	"github.com/balsa-broker/balsa/cluster/transport"
+	"github.com/balsa-broker/balsa/cluster/upkeep"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/internal/vfs"
@@ -43,7 +44,7 @@ type opener struct {
 	replicas  *replica.Table
 	failover  *failover.Driver
 	throttler *moves.Throttler
-	retention *retention
+	retention *upkeep.Retention
 	tierCache *tiered.Cache
 }
 
@@ -183,7 +184,7 @@ func (op *opener) partitionOptions(
 			op.sleep.Publisher().OnLeader(r, p, leading, epoch)
 		},
 		TierCache: op.tierCache, ShortMoves: func() bool { return op.metadata.Config().ShortMoves() },
-		OnSettled: func() { op.retention.retainSoon(r) },
+		OnSettled: func() { op.retention.RetainSoon(r) },
 		OnExpired: func(offsets int64) {
 			if t := op.metadata.Image().TopicByID(r.Key.Topic); t != nil && op.opt.OnExpired != nil {
 				op.opt.OnExpired(t, offsets)

@@ -21,6 +21,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/temporary"
 	"github.com/balsa-broker/balsa/cluster/timing"
 	"github.com/balsa-broker/balsa/cluster/trust"
+	"github.com/balsa-broker/balsa/cluster/upkeep"
 	"github.com/balsa-broker/balsa/partition"
 )
 
@@ -54,7 +55,7 @@ func (n *Node) assembleBase() {
 		Now: n.opt.Now, Metadata: n.Metadata, Peers: n.peers, Timing: n.timing, Logger: n.log,
 	})
 	// Handlers and other parts refer to these before assembleReplicas fills them in.
-	n.opener, n.fullFollowers, n.Repair = new(opener), new(fullFollowers), repair.NewRepairer()
+	n.opener, n.Repair = new(opener), repair.NewRepairer()
 	n.planner, n.sleepMover = new(moves.Planner), &moves.SleepMover{Queue: replica.NewQueue()}
 	n.stopGate = &stopGate{local: n.local, metadata: n.Metadata, peers: n.peers}
 	n.witness = &witness{local: n.local, metadata: n.Metadata, peers: n.peers, generation: n.identity.Generation}
@@ -142,17 +143,21 @@ func (n *Node) assembleReplicas() {
 		Leader: n.locator.LeaderNode, Operate: n.Admin.operate,
 	}
 	n.Recovery = repair.NewRecoverer(n.Repair, n.ctl, n.leaders, n.opt.Now)
-	n.retention = &retention{local: l, replicas: replicas, settled: make(chan *replica.Local, 64)}
-	n.Tiers = newTierer(l, md, peers, replicas, n.disk)
-	n.scrubber = &scrubber{local: l, metadata: md, replicas: replicas}
-	n.cleaner = &cleaner{local: l, metadata: md, peers: peers, disk: n.disk, replicas: replicas}
-	*n.fullFollowers = fullFollowers{
-		peers: peers, locator: n.locator, disk: n.disk, replicas: replicas, leaders: n.leaders,
+
+	work := upkeep.Options{
+		Logger: n.log, Timing: n.timing, Tasks: n.tasks, Memory: n.opt.Memory, Remote: n.opt.Remote,
+		Metadata: md, Peers: peers, Locator: n.locator, Leaders: n.leaders, Disk: n.disk, Replicas: replicas,
 	}
+	n.retention = upkeep.NewRetention(work)
+	n.Tiers = upkeep.NewTierer(work)
+	n.scrubber = upkeep.NewScrubber(work)
+	n.cleaner = upkeep.NewCleaner(work)
+	n.fullFollowers = upkeep.NewFullFollowers(work)
+
 	*n.opener = opener{
 		local: l, metadata: md, peers: peers, clock: n.clock, sleep: n.sleep, mux: n.mux,
 		disk: n.disk, store: n.store, replicas: replicas, failover: n.failover, throttler: n.throttler,
-		retention: n.retention, tierCache: n.Tiers.cache,
+		retention: n.retention, tierCache: n.Tiers.Cache(),
 	}
 }
 

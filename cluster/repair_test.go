@@ -270,7 +270,7 @@ func testReplicaThatFillsNoneIsRebuilt(t *testing.T, state sleepState) {
 	if err := os.Remove(filepath.Join(n.opt.DataDir, datadir.TopicsDir, replica.DirName("t", 0, old.ID), first)); err != nil {
 		t.Fatal(err)
 	}
-	if err := n.scrubber.pass(ctxFor(t)); err != nil || q.Err() != nil {
+	if err := n.scrubber.Pass(ctxFor(t)); err != nil || q.Err() != nil {
 		t.Fatal(err, q.Err())
 	}
 	testkit.Until(t, "the others are well", func() bool {
@@ -535,8 +535,8 @@ func testScrubFindsDamage(t *testing.T, state sleepState) {
 	leader, _ := leaderOf(t, nodes, topic, 0)
 	i := int(leader.self) % 3 // a follower
 	n, old := nodes[i], replicaOn(&topic.Partitions[0], nodes[i].self)
-	if err := n.scrubber.pass(ctxFor(t)); err != nil || n.scrubber.bytes.Load() < 14*250_000 {
-		t.Fatalf("%d bytes scrubbed (%v)", n.scrubber.bytes.Load(), err)
+	if err := n.scrubber.Pass(ctxFor(t)); err != nil || n.scrubber.Stats().Bytes < 14*250_000 {
+		t.Fatalf("%d bytes scrubbed (%v)", n.scrubber.Stats().Bytes, err)
 	}
 	index := replicaFiles(t, dirs[i], old.ID, ".index")[0]
 	flipBit(t, index, 60, 1)
@@ -546,7 +546,7 @@ func testScrubFindsDamage(t *testing.T, state sleepState) {
 	}
 	identity := replicaFiles(t, dirs[i], old.ID, "replica")[0]
 	flipBit(t, identity, 44, 1)
-	if err := n.scrubber.pass(ctxFor(t)); err != nil {
+	if err := n.scrubber.Pass(ctxFor(t)); err != nil {
 		t.Fatal(err)
 	}
 	if after, err := os.ReadFile(index); err != nil || bytes.Equal(before, after) {
@@ -558,7 +558,7 @@ func testScrubFindsDamage(t *testing.T, state sleepState) {
 	state.enter(t, nodes, topic)
 	file := replicaFiles(t, dirs[i], old.ID, ".log")[0]
 	flipBit(t, file, batchAt(t, file, 2)+100_000, 7)
-	if err := n.scrubber.pass(ctxFor(t)); err != nil {
+	if err := n.scrubber.Pass(ctxFor(t)); err != nil {
 		t.Fatal(err)
 	}
 	testkit.Until(t, "rebuilt", func() bool { return n.Status().Rebuilt == 1 })

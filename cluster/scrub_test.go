@@ -17,9 +17,9 @@ func setBrokerConfig(t *testing.T, n *Node, name, value string) {
 func TestShorterScrubIntervalAppliesToTheCurrentWait(t *testing.T) {
 	testbed.Simulate(t, func(t *testing.T) {
 		n := newSleepyCluster(t, 1, func(o *Options) { o.Timing.ScrubDelay = 1 }).nodes[0]
-		testkit.Until(t, "the first pass has ended", func() bool { return n.scrubber.passes.Load() == 1 })
+		testkit.Until(t, "the first pass has ended", func() bool { return n.scrubber.Stats().Passes == 1 })
 		setBrokerConfig(t, n, "balsa.scrub.interval.ms", "2000")
-		testkit.Until(t, "further passes follow", func() bool { return n.scrubber.passes.Load() >= 3 })
+		testkit.Until(t, "further passes follow", func() bool { return n.scrubber.Stats().Passes >= 3 })
 	})
 }
 

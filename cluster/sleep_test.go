@@ -295,7 +295,7 @@ func testRuleL6SleepingReplicasAreRepaired(t *testing.T) {
 
 	damaged, _ := topic.Partitions[0].OnNode(3)
 	flipBit(t, replicaFiles(t, c.dirs[2], damaged.ID, ".log")[0], 20, 0)
-	testkit.Must(t, n.scrubber.pass(ctxFor(t)))
+	testkit.Must(t, n.scrubber.Pass(ctxFor(t)))
 	if p, ok := n.Partition(topic.ID, 0); ok && p.Err() == nil && n.Status().FoundDamage == 0 {
 		t.Fatal("the scrubber skipped a sleeping replica")
 	}

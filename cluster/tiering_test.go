@@ -11,6 +11,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/testbed"
+	"github.com/balsa-broker/balsa/cluster/upkeep"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/internal/vfs"
@@ -71,7 +72,7 @@ func (c *tieredCluster) untilReplicas(topic *meta.Topic, what string, ok func(pa
 }
 
 // tiering adds up the status of all brokers.
-func (c *tieredCluster) tiering() (sum TieringStatus) {
+func (c *tieredCluster) tiering() (sum upkeep.TieringStatus) {
 	for _, n := range c.live() {
 		s := n.Tiers.Tiering()
 		sum.Objects += s.Objects

@@ -15,6 +15,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/cluster/sleep"
 	"github.com/balsa-broker/balsa/cluster/transport"
+	"github.com/balsa-broker/balsa/cluster/upkeep"
 	"github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/partition"
 )
@@ -177,10 +178,10 @@ func (n *Node) registerHandlers() {
 	})
 	handle(wire.KindRecovery, func(_ int32, b []byte) ([]byte, error) { return n.replicas.AnswerReports(b) })
 	handle(wire.KindConfirm, func(_ int32, b []byte) ([]byte, error) { return n.locator.AnswerConfirm(b) })
-	handle(wire.KindCleaned, func(_ int32, b []byte) ([]byte, error) { return n.cleaner.answerCleaned(b) })
+	handle(wire.KindCleaned, func(_ int32, b []byte) ([]byte, error) { return n.cleaner.AnswerCleaned(b) })
 	handle(wire.KindThrottle, func(_ int32, b []byte) ([]byte, error) { return n.throttler.AnswerThrottle(b) })
 	handle(wire.KindOffsets, func(_ int32, b []byte) ([]byte, error) { return locate.AnswerOffsets(b, n.localOffsets) })
-	calls.Serve(n, methodLag.Handler(n.fullFollowers.answerLags))
+	calls.Serve(n, upkeep.LagHandler(func() *upkeep.FullFollowers { return n.fullFollowers }))
 	calls.Serve(n, methodStopIntent.Handler(n.stopGate.answer))
 	n.Repair.Serve(n.ctx, n)
 	n.planner.Serve(n, n.disk.Measure)

@@ -8,12 +8,12 @@ var ofDisks = []removal{
 		"segment", "TestRule12TruncatedFileIsNotExtended",
 	},
 	{
-		14, "a full follower stores a backlog that blocks its group", "cluster",
+		14, "a full follower stores a backlog that blocks its group", "cluster/upkeep",
 		"l.p.Reserve().Admit(l.backlog)", "",
 		"cluster", "TestRule14FullFollowerUnblocksCommands",
 	},
 	{
-		14, "a backlog is stored only if it fits", "cluster",
+		14, "a backlog is stored only if it fits", "cluster/upkeep",
 		"l.backlog.Bytes > spaceBytes", "false",
 		"cluster", "TestRule14BacklogMustFit",
 	},

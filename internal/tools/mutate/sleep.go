@@ -58,7 +58,7 @@ var ofSleep = []removal{
 		"partition", "TestRuleL5RetentionOfASleepingPartition",
 	},
 	{
-		sl + 5, "retention visits the sleeping replicas that are due", "cluster",
+		sl + 5, "retention visits the sleeping replicas that are due", "cluster/upkeep",
 		"rt.replicas.Maintained()", "rt.replicas.Open()",
 		"cluster", "TestRuleL5RetentionAfterAFailover",
 	},
@@ -103,7 +103,7 @@ var ofSleep = []removal{
 		"cluster", "TestRuleL6ReplicaThatMissedItsPromotion",
 	},
 	{
-		sl + 6, "the scrubber checks sleeping replicas", "cluster",
+		sl + 6, "the scrubber checks sleeping replicas", "cluster/upkeep",
 		"all := s.replicas.All()", "all := s.replicas.Open()",
 		"cluster", "TestRuleL6SleepingReplicasAreRepaired",
 	},

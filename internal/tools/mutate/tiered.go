@@ -54,7 +54,7 @@ var ofTiering = []removal{
 		"partition", "TestRuleT3LostObjectKeepsItsSegments",
 	},
 	{
-		ti + 3, "a cluster that was taken over evicts nothing", "cluster",
+		ti + 3, "a cluster that was taken over evicts nothing", "cluster/upkeep",
 		"t.store.CheckCachedMarker(ctx)", "ctx.Err()",
 		"service/storemaint", "TestRuleT3ClusterThatWasTakenOverEvictsNothing",
 	},

@@ -1,9 +1,10 @@
-package cluster
+package upkeep
 
 import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"log/slog"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -13,15 +14,17 @@ import (
 	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/cluster/storage"
 	"github.com/balsa-broker/balsa/cluster/wire"
+	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/internal/work"
 	"github.com/balsa-broker/balsa/partition"
 )
 
-// cleaner compacts the local replicas (docs/design/compaction.md). It starts with the logs that have the highest dirty
+// Cleaner compacts the local replicas (docs/design/compaction.md). It starts with the logs that have the highest dirty
 // ratio, and limits both the number of concurrent compactions and their total I/O rate.
-type cleaner struct {
-	local
+type Cleaner struct {
+	log      *slog.Logger
+	memory   *memory.Budget
 	metadata *metaclient.Client
 	peers    *peers.View
 	disk     *storage.Disk
@@ -39,6 +42,30 @@ type cleaner struct {
 	changed chan struct{}
 }
 
+// NewCleaner returns a Cleaner, which does its work in Run.
+func NewCleaner(o Options) *Cleaner {
+	return &Cleaner{
+		log: o.Logger, memory: o.Memory, metadata: o.Metadata, peers: o.Peers, disk: o.Disk, replicas: o.Replicas,
+		waits: map[uint64]time.Time{}, at: map[uint64]bool{}, changed: make(chan struct{}, 1),
+	}
+}
+
+// CleanerStats describes the work of a Cleaner since the broker started.
+type CleanerStats struct {
+	Runs, Failures        uint64
+	Bytes, ReclaimedBytes uint64 // read and written, and removed from the logs
+	Running, Due          int64  // logs; those that are due include those that are being compacted
+	MaxDirtyRatio         float64
+}
+
+// Stats returns the current values. They are not read atomically.
+func (c *Cleaner) Stats() CleanerStats {
+	return CleanerStats{
+		Runs: c.runs.Load(), Failures: c.failures.Load(), Bytes: c.bytes.Load(), ReclaimedBytes: c.reclaimed.Load(),
+		Running: c.running.Load(), Due: c.due.Load(), MaxDirtyRatio: float64(c.maxRatio.Load()) / 1e6,
+	}
+}
+
 var errNoSpace = errors.New("cluster: not enough free disk space to compact")
 
 const (
@@ -47,10 +74,9 @@ const (
 	cleanerMinFree     = 64 << 20    // free disk space, in bytes, that compaction never uses
 )
 
-// run starts compactions, and sleeps for log.cleaner.backoff.ms when none is due. Nothing is compacted until the topic
+// Run starts compactions, and sleeps for log.cleaner.backoff.ms when none is due. Nothing is compacted until the topic
 // settings are current, because compaction may have been disabled while this broker was down.
-func (c *cleaner) run(ctx context.Context) {
-	c.waits, c.at, c.changed = map[uint64]time.Time{}, map[uint64]bool{}, make(chan struct{}, 1)
+func (c *Cleaner) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	if !c.metadata.Config().CleanerEnabled() {
@@ -88,7 +114,7 @@ func (c *cleaner) run(ctx context.Context) {
 
 // dirtiest returns the next replica to compact, or nil if none is due. It prefers overdue replicas, and then the
 // replica with the highest dirty ratio.
-func (c *cleaner) dirtiest() *replica.Local {
+func (c *Cleaner) dirtiest() *replica.Local {
 	if !c.replicas.Current.Load() {
 		return nil
 	}
@@ -123,7 +149,7 @@ func (c *cleaner) dirtiest() *replica.Local {
 	return best
 }
 
-func (c *cleaner) clean(ctx context.Context, r *replica.Local, backoff time.Duration) {
+func (c *Cleaner) clean(ctx context.Context, r *replica.Local, backoff time.Duration) {
 	wait := backoff
 	begin := time.Now()
 	p := r.Partition()
@@ -131,7 +157,7 @@ func (c *cleaner) clean(ctx context.Context, r *replica.Local, backoff time.Dura
 		defer c.replicas.MaintenanceDone(r, p)
 		conf := c.metadata.Config()
 		done, err := p.Compactor().Clean(partition.Cleaner{
-			BufferBytes: min(conf.CleanerBufferBytes(), c.opt.Memory.KeyMaps()) / int64(conf.CleanerThreads()),
+			BufferBytes: min(conf.CleanerBufferBytes(), c.memory.KeyMaps()) / int64(conf.CleanerThreads()),
 			Load:        conf.CleanerLoad(), Pace: c.pacer(ctx),
 		})
 		c.runs.Add(1)
@@ -160,7 +186,7 @@ func (c *cleaner) clean(ctx context.Context, r *replica.Local, backoff time.Dura
 }
 
 // pacer returns a function that limits all compactions together to log.cleaner.io.max.bytes.per.second.
-func (c *cleaner) pacer(ctx context.Context) func(int, <-chan struct{}) error {
+func (c *Cleaner) pacer(ctx context.Context) func(int, <-chan struct{}) error {
 	return func(bytes int, stop <-chan struct{}) error {
 		// Compaction needs space before it frees any. It must leave the reserve for essential writes (safety rule 14).
 		if c.disk.IsFull() {
@@ -191,7 +217,7 @@ func (c *cleaner) pacer(ctx context.Context) func(int, <-chan struct{}) error {
 
 // maintain rolls active segments that are due for compaction. For each partition that this broker leads, it also finds
 // the offset up to which all replicas are compacted, so that tombstones below it can be removed (safety rule 20).
-func (c *cleaner) maintain(ctx context.Context) {
+func (c *Cleaner) maintain(ctx context.Context) {
 	asks := map[int32][]partition.Replica{}
 	var leaders []*replica.Local
 	for _, r := range c.replicas.Maintained() {
@@ -234,7 +260,7 @@ func (c *cleaner) maintain(ctx context.Context) {
 
 // askCleaned asks brokers how far the given replicas are compacted. The replicas of a broker that does not answer are
 // missing from the result, so their partitions keep their tombstones until the broker returns or is replaced.
-func (c *cleaner) askCleaned(ctx context.Context, asks map[int32][]partition.Replica) map[partition.Replica]int64 {
+func (c *Cleaner) askCleaned(ctx context.Context, asks map[int32][]partition.Replica) map[partition.Replica]int64 {
 	out := map[partition.Replica]int64{}
 	questions := map[int32][]byte{}
 	for node, replicas := range asks {
@@ -253,9 +279,9 @@ func (c *cleaner) askCleaned(ctx context.Context, asks map[int32][]partition.Rep
 	return out
 }
 
-// answerCleaned handles a request from askCleaned. For each requested replica it returns the compacted offset plus one,
+// AnswerCleaned handles a request from askCleaned. For each requested replica it returns the compacted offset plus one,
 // or 0 if the replica is not open.
-func (c *cleaner) answerCleaned(payload []byte) ([]byte, error) {
+func (c *Cleaner) AnswerCleaned(payload []byte) ([]byte, error) {
 	var out []byte
 	for r := (&wire.Reader{Rest: payload}); len(r.Rest) > 0; {
 		id := r.Uvarint()

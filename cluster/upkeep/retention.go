@@ -1,29 +1,41 @@
-package cluster
+package upkeep
 
 import (
 	"context"
 	"errors"
+	"log/slog"
+	"sync"
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/replica"
+	"github.com/balsa-broker/balsa/cluster/timing"
 	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/internal/work"
 	"github.com/balsa-broker/balsa/partition"
 )
 
-// retention deletes expired records from the partitions that this broker leads.
-type retention struct {
-	local
+// Retention deletes expired records from the partitions that this broker leads.
+type Retention struct {
+	log      *slog.Logger
+	timing   timing.Settings
+	tasks    *sync.WaitGroup
 	replicas *replica.Table
 
-	settled chan *replica.Local // see retainSoon
+	settled chan *replica.Local // see RetainSoon
 }
 
-// run applies time and size retention to the partitions that this broker leads. It pauses between two deletions from a
+// NewRetention returns a Retention, which does its work in Run.
+func NewRetention(o Options) *Retention {
+	return &Retention{
+		log: o.Logger, timing: o.Timing, tasks: o.Tasks, replicas: o.Replicas, settled: make(chan *replica.Local, 64),
+	}
+}
+
+// Run applies time and size retention to the partitions that this broker leads. It pauses between two deletions from a
 // partition, so that the brokers' clocks can be compared again. Nothing is deleted until the topic settings are
 // current, because retention may have been extended while this broker was down. A queue that does not retain settled
 // messages is also processed as soon as it has messages to delete.
-func (rt *retention) run(ctx context.Context) {
+func (rt *Retention) Run(ctx context.Context) {
 	due := time.NewTimer(rt.timing.Retention)
 	defer due.Stop()
 	atOnce := work.NewPool(work.Parallel, retentionMaxWait)
@@ -45,7 +57,7 @@ func (rt *retention) run(ctx context.Context) {
 }
 
 // retain starts retention for one partition, unless it is already running.
-func (rt *retention) retain(ctx context.Context, c *work.Pool, r *replica.Local) {
+func (rt *Retention) retain(ctx context.Context, c *work.Pool, r *replica.Local) {
 	p := r.Partition()
 	if p == nil || !rt.replicas.Current.Load() || !r.Retaining.CompareAndSwap(false, true) {
 		return
@@ -63,9 +75,9 @@ func (rt *retention) retain(ctx context.Context, c *work.Pool, r *replica.Local)
 	})
 }
 
-// retainSoon schedules retention for a partition. If many requests are pending, this request is dropped, and the
+// RetainSoon schedules retention for a partition. If many requests are pending, this request is dropped, and the
 // partition repeats it later.
-func (rt *retention) retainSoon(r *replica.Local) {
+func (rt *Retention) RetainSoon(r *replica.Local) {
 	select {
 	case rt.settled <- r:
 	default:

@@ -1,4 +1,4 @@
-package cluster
+package upkeep
 
 import (
 	"errors"
@@ -6,9 +6,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/balsa-broker/balsa/cluster/calls"
 	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/storage"
-	"github.com/balsa-broker/balsa/cluster/testbed"
+	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/vfs/crashfs"
 )
 
@@ -28,33 +29,11 @@ func TestRetentionTakesAllSteps(t *testing.T) {
 	})
 }
 
-// The leaders of deleted topics are forgotten some time after the deletion, also of one that came in the meantime. Those of a topic that is
-// made next may be known before the topic is.
-func TestLeadersAreForgottenLater(t *testing.T) {
-	at := func(seconds int) time.Time { return time.Unix(int64(seconds), 0) }
-	var d deletions
-	if d.due(at(100)) {
-		t.Error("nothing was deleted")
-	}
-	d.add(at(100))
-	d.add(at(106))
-	var due []int
-	for s := 100; s < 150; s++ {
-		if d.due(at(s)) {
-			due = append(due, s)
-		}
-	}
-	after := int(pruneAfter / time.Second)
-	if len(due) != 2 || due[0] != 101+after || due[1] != 107+after {
-		t.Errorf("forgotten at %d s", due)
-	}
-}
-
 // Compaction needs space before it frees any, so it does not use the last free space of a full disk.
 func TestCompactionLeavesTheLastRoom(t *testing.T) {
-	cfg := testbed.Config(t, nil)
+	cfg := config.Default()
 	fs := crashfs.New(1)
-	n := &cleaner{
+	n := &Cleaner{
 		disk:     storage.NewDisk(fs, "/", func(int64) int64 { return 1 << 30 }),
 		metadata: metaclient.New(metaclient.Options{Config: cfg}),
 	}
@@ -71,5 +50,12 @@ func TestCompactionLeavesTheLastRoom(t *testing.T) {
 		if err := pace(1, nil); !errors.Is(err, c.want) {
 			t.Errorf("%d bytes are free: %v, want %v", c.free, err, c.want)
 		}
+	}
+}
+
+// Older brokers use this route during a rolling upgrade.
+func TestLagKeepsItsRoute(t *testing.T) {
+	if got := calls.Route(methodLag); got != (calls.Route{Kind: 77, Name: "lag", Envelope: calls.Standard}) {
+		t.Errorf("got %+v", got)
 	}
 }

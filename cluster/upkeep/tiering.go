@@ -1,9 +1,10 @@
-package cluster
+package upkeep
 
 import (
 	"cmp"
 	"context"
 	"errors"
+	"log/slog"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -14,7 +15,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/peers"
 	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/cluster/storage"
-	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/cluster/timing"
 	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/internal/work"
 	"github.com/balsa-broker/balsa/partition"
@@ -34,7 +35,9 @@ const (
 // Tierer uploads the closed segments of the tiered partitions that this broker leads, and deletes uploaded segments
 // from all local replicas (docs/design/tiered.md). It visits sleeping replicas only when they have work that is due.
 type Tierer struct {
-	local
+	log      *slog.Logger
+	timing   timing.Settings
+	tasks    *sync.WaitGroup
 	metadata *metaclient.Client
 	peers    *peers.View
 	disk     *storage.Disk
@@ -46,7 +49,7 @@ type Tierer struct {
 	throttled remote.Store  // store with the rate limits of tiered topics
 	again     chan struct{} // an upload has ended
 
-	searchedAt time.Time // when the sleeping replicas were last searched for disk space; owned by run
+	searchedAt time.Time // when the sleeping replicas were last searched for disk space; owned by Run
 
 	evicting   atomic.Bool
 	evictPause retry.Backoff           // owned by the running evictions
@@ -68,12 +71,12 @@ type uploadState struct {
 	err     error     // of the last attempt, unless the store was the cause
 }
 
-func newTierer(
-	l local, metadata *metaclient.Client, peers *peers.View, replicas *replica.Table, disk *storage.Disk,
-) *Tierer {
-	store := l.opt.Remote
+// NewTierer returns a Tierer, which does its work in Run.
+func NewTierer(o Options) *Tierer {
+	store, metadata := o.Remote, o.Metadata
 	t := &Tierer{
-		local: l, metadata: metadata, peers: peers, replicas: replicas, disk: disk,
+		log: o.Logger, timing: o.Timing, tasks: o.Tasks,
+		metadata: metadata, peers: o.Peers, replicas: o.Replicas, disk: o.Disk,
 		store: store, again: make(chan struct{}, 1), uploads: map[*replica.Local]*uploadState{},
 		pause:      retry.Backoff{Min: minUploadPause, Max: maxUploadPause},
 		evictPause: retry.Backoff{Min: minUploadPause, Max: maxUploadPause}, repairing: make(chan struct{}, 1),
@@ -87,7 +90,7 @@ func newTierer(
 		t.cache = tiered.NewCache(t.throttled, func() tiered.Limits {
 			c := metadata.Config()
 			return tiered.Limits{
-				Bytes:     min(c.RemoteCacheBytes(), l.opt.Memory.RemoteCache()),
+				Bytes:     min(c.RemoteCacheBytes(), o.Memory.RemoteCache()),
 				Downloads: c.RemoteDownloads(),
 			}
 		})
@@ -95,25 +98,14 @@ func newTierer(
 	return t
 }
 
+// Cache returns the cache of downloaded objects, or nil if the broker has no object store.
+func (t *Tierer) Cache() *tiered.Cache { return t.cache }
+
 // supportsTiering reports whether all brokers understand the list of objects (rule T11).
 func supportsTiering(img *meta.Image) bool { return img.Feature(meta.FeatureBalsa) >= meta.RemoteLevel }
 
-// validateTiering checks that the cluster can tier a topic with the given settings.
-func validateTiering(img *meta.Image, configs map[string]string, store *remote.Client) error {
-	if !config.Tiered(configs) {
-		return nil
-	}
-	err := img.NeedsLevel(meta.RemoteLevel, "tiered topics") // rule T11
-	if err == nil && store == nil {
-		err = remote.ErrNotConfigured
-	}
-	if err != nil {
-		return &config.Error{Name: config.RemoteStorageEnable, Scope: config.ScopeTopic, Msg: err.Error()}
-	}
-	return nil
-}
-
-func (t *Tierer) run(ctx context.Context) {
+// Run uploads, evicts, audits and repairs until ctx ends.
+func (t *Tierer) Run(ctx context.Context) {
 	if t.store == nil {
 		t.warnOfMissingStore(ctx)
 		return

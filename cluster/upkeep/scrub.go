@@ -1,22 +1,25 @@
-package cluster
+package upkeep
 
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/replica"
+	"github.com/balsa-broker/balsa/cluster/timing"
 	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/partition"
 )
 
-// scrubber verifies the files of the local replicas in the background, one replica at a time and at a limited rate.
+// Scrubber verifies the files of the local replicas in the background, one replica at a time and at a limited rate.
 // Repairer handles any damage that it finds.
-type scrubber struct {
-	local
+type Scrubber struct {
+	log      *slog.Logger
+	timing   timing.Settings
 	metadata *metaclient.Client
 	replicas *replica.Table
 
@@ -26,6 +29,23 @@ type scrubber struct {
 	done   atomic.Int64 // replicas checked in the current pass
 }
 
+// NewScrubber returns a Scrubber, which does its work in Run.
+func NewScrubber(o Options) *Scrubber {
+	return &Scrubber{log: o.Logger, timing: o.Timing, metadata: o.Metadata, replicas: o.Replicas}
+}
+
+// ScrubStats describes the work of a Scrubber since the broker started.
+type ScrubStats struct {
+	Bytes, Passes uint64
+	LastPassUnix  int64 // when the last pass ended, in seconds; 0 if none has ended
+	Checked       int64 // replicas checked in the current or the last pass
+}
+
+// Stats returns the current values. They are not read atomically.
+func (s *Scrubber) Stats() ScrubStats {
+	return ScrubStats{Bytes: s.bytes.Load(), Passes: s.passes.Load(), LastPassUnix: s.last.Load(), Checked: s.done.Load()}
+}
+
 const (
 	scrubTick    = 100 * time.Millisecond
 	minScrubRate = 64 << 10
@@ -33,8 +53,8 @@ const (
 	sleepingScrubPause = 5 * time.Millisecond
 )
 
-// run starts the first pass after a delay, and then one per interval. The settings may change at any time.
-func (s *scrubber) run(ctx context.Context) {
+// Run starts the first pass after a delay, and then one per interval. The settings may change at any time.
+func (s *Scrubber) Run(ctx context.Context) {
 	if retry.Sleep(ctx, s.timing.ScrubDelay) != nil {
 		return
 	}
@@ -43,14 +63,14 @@ func (s *scrubber) run(ctx context.Context) {
 		c := s.metadata.Config()
 		if c.ScrubBytesPerSecond() > 0 && (began.IsZero() || time.Since(began) >= c.ScrubInterval()) {
 			began = time.Now()
-			_ = s.pass(ctx)
+			_ = s.Pass(ctx)
 		}
 		_ = retry.Sleep(ctx, time.Second) // the loop checks ctx
 	}
 }
 
-// pass checks every replica in the order of IDs, without waking any (rule L6). It fails only if ctx ends.
-func (s *scrubber) pass(ctx context.Context) error {
+// Pass checks every replica in the order of IDs, without waking any (rule L6). It fails only if ctx ends.
+func (s *Scrubber) Pass(ctx context.Context) error {
 	s.done.Store(0)
 	pace := s.pacer(ctx)
 	all := s.replicas.All()
@@ -80,7 +100,7 @@ func (s *scrubber) pass(ctx context.Context) error {
 }
 
 // pacer returns a function that enforces the scrub rate. It sleeps whenever the accumulated delay reaches scrubTick.
-func (s *scrubber) pacer(ctx context.Context) func(bytes int) error {
+func (s *Scrubber) pacer(ctx context.Context) func(bytes int) error {
 	owed := time.Duration(0)
 	return func(bytes int) error {
 		s.bytes.Add(uint64(bytes))

@@ -1,4 +1,4 @@
-package cluster
+package upkeep
 
 import (
 	"cmp"
@@ -19,14 +19,27 @@ import (
 	"github.com/balsa-broker/balsa/partition"
 )
 
-// fullFollowers does the periodic work of a broker whose followers reject client records, because the rest of its disk
+// FullFollowers does the periodic work of a broker whose followers reject client records, because the rest of its disk
 // is reserved (safety rule 14). It visits only the replicas that are awake.
-type fullFollowers struct {
+type FullFollowers struct {
 	peers    *peers.View
 	locator  *locate.Locator
 	disk     *storage.Disk
 	replicas *replica.Table
 	leaders  *leaders.Table
+}
+
+// NewFullFollowers returns a FullFollowers, whose method Tend the caller runs periodically.
+func NewFullFollowers(o Options) *FullFollowers {
+	return &FullFollowers{peers: o.Peers, locator: o.Locator, disk: o.Disk, replicas: o.Replicas, leaders: o.Leaders}
+}
+
+// LagHandler returns the handler for the reports of other brokers' full followers. The function get is called for each
+// request, so the handler can be registered before the FullFollowers exists.
+func LagHandler(get func() *FullFollowers) calls.Handler {
+	return methodLag.Handler(func(ctx context.Context, lags []partition.Lag) ([]partition.Backlog, error) {
+		return get().answerLags(ctx, lags)
+	})
 }
 
 // methodLag reports followers to their leaders' broker, which returns one backlog for each. An older broker does not
@@ -47,8 +60,8 @@ type laggard struct {
 	backlog partition.Backlog // zero if the leader has not answered
 }
 
-// tendFullFollowers lets the local followers unblock their groups, delete old segments, and fall asleep.
-func (ff *fullFollowers) tendFullFollowers(ctx context.Context) {
+// Tend lets the local followers unblock their groups, delete old segments, and fall asleep.
+func (ff *FullFollowers) Tend(ctx context.Context) {
 	followers := map[meta.PartitionKey]*partition.Partition{}
 	points := map[meta.PartitionKey]*partition.SleepPoint{}
 	var laggards []*laggard
@@ -105,7 +118,7 @@ func admitBacklogs(laggards []*laggard, spaceBytes int64) (admitted []*laggard) 
 }
 
 // reportLags reports the followers to their leaders, and stores the backlogs that these return.
-func (ff *fullFollowers) reportLags(ctx context.Context, laggards []*laggard) {
+func (ff *FullFollowers) reportLags(ctx context.Context, laggards []*laggard) {
 	ctx, cancel := context.WithTimeout(ctx, lagTimeout)
 	defer cancel()
 	byNode := map[int32][]*laggard{}
@@ -132,7 +145,7 @@ func (ff *fullFollowers) reportLags(ctx context.Context, laggards []*laggard) {
 }
 
 // answerLags serves methodLag.
-func (ff *fullFollowers) answerLags(_ context.Context, lags []partition.Lag) ([]partition.Backlog, error) {
+func (ff *FullFollowers) answerLags(_ context.Context, lags []partition.Lag) ([]partition.Backlog, error) {
 	backlogs := make([]partition.Backlog, len(lags))
 	for i, lag := range lags {
 		if r, ok := ff.replicas.Get(lag.Leader.ID); ok {
