@@ -10,7 +10,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"sync"
 	"sync/atomic"
 
@@ -25,6 +24,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/moves"
+	"github.com/balsa-broker/balsa/cluster/opener"
 	"github.com/balsa-broker/balsa/cluster/peers"
 	"github.com/balsa-broker/balsa/cluster/repair"
 	"github.com/balsa-broker/balsa/cluster/replica"
@@ -78,7 +78,7 @@ type Node struct {
 	store         *storage.Store
 	disk          *storage.Disk
 	replicas      *replica.Table
-	opener        *opener
+	opener        *opener.Opener
 	temporary     *temporary.Table
 	sleep         *sleep.Sleeper
 	balancer      *moves.Balancer
@@ -154,8 +154,7 @@ func Start(ctx context.Context, o Options) (_ *Node, err error) {
 	if err = n.demoteOutdatedDisk(); err != nil {
 		return nil, err
 	}
-	topics := filepath.Join(o.DataDir, datadir.TopicsDir)
-	if n.replicas, err = replica.NewTable(n.opener, o.FS, topics, n.self, n.incarnation, n.log); err != nil {
+	if err = n.openReplicaTable(); err != nil {
 		return nil, err
 	}
 	if n.ctl, err = n.openController(); err != nil {

@@ -13,6 +13,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/locate"
 	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/moves"
+	"github.com/balsa-broker/balsa/cluster/opener"
 	"github.com/balsa-broker/balsa/cluster/peers"
 	"github.com/balsa-broker/balsa/cluster/repair"
 	"github.com/balsa-broker/balsa/cluster/replica"
@@ -54,8 +55,9 @@ func (n *Node) assembleBase() {
 	n.clock = clock.New(clock.Options{
 		Now: n.opt.Now, Metadata: n.Metadata, Peers: n.peers, Timing: n.timing, Logger: n.log,
 	})
-	// Handlers and other parts refer to these before assembleReplicas fills them in.
-	n.opener, n.Repair = new(opener), repair.NewRepairer()
+
+	// These register their handlers before they receive their Env.
+	n.Repair = repair.NewRepairer()
 	n.planner, n.sleepMover = new(moves.Planner), &moves.SleepMover{Queue: replica.NewQueue()}
 	n.stopGate = &stopGate{local: n.local, metadata: n.Metadata, peers: n.peers}
 	n.witness = &witness{local: n.local, metadata: n.Metadata, peers: n.peers, generation: n.identity.Generation}
@@ -69,6 +71,20 @@ func (n *Node) openTemporary() (*temporary.Table, error) {
 		Machine: n.opt.Machine, Shares: n.opt.Shares,
 		Metadata: n.Metadata, DiskFull: n.disk.IsFull, ClockTrusted: n.clock.Trusted,
 	})
+}
+
+// openReplicaTable creates the table of the local replicas, which opens none of them yet.
+func (n *Node) openReplicaTable() (err error) {
+	o := n.opt
+	n.opener = opener.New(n.ctx, opener.Options{
+		FS: o.FS, Logger: n.log, Timing: n.timing, Now: o.Now, Memory: o.Memory, BootID: o.BootID,
+		Machine: o.Machine, Shares: o.Shares, OnExpired: o.OnExpired,
+		Metadata: n.Metadata, Peers: n.peers, Clock: n.clock, Mux: n.mux, Disk: n.disk, Store: n.store,
+	})
+
+	topics := filepath.Join(o.DataDir, datadir.TopicsDir)
+	n.replicas, err = replica.NewTable(n.opener, o.FS, topics, n.self, n.incarnation, n.log)
+	return err
 }
 
 // assembleCluster creates the parts that deal with the cluster as a whole.
@@ -113,7 +129,7 @@ func (n *Node) assembleCluster() {
 
 // assembleReplicas creates the parts that work on the local replicas.
 func (n *Node) assembleReplicas() {
-	l, md, peers, replicas := n.local, n.Metadata, n.peers, n.replicas
+	md, peers, replicas := n.Metadata, n.peers, n.replicas
 	elections := campaigner{Mux: n.mux, self: n.self, metadata: md, replicas: replicas}
 	groups := electable{metadata: md, replicas: replicas, ctlReplica: &failover.Replica{
 		Self: partition.ReplicaOf(n.identity.Member().ServerID()), Controller: controllerGroup{n.ctl.Election(), md},
@@ -154,11 +170,10 @@ func (n *Node) assembleReplicas() {
 	n.cleaner = upkeep.NewCleaner(work)
 	n.fullFollowers = upkeep.NewFullFollowers(work)
 
-	*n.opener = opener{
-		local: l, metadata: md, peers: peers, clock: n.clock, sleep: n.sleep, mux: n.mux,
-		disk: n.disk, store: n.store, replicas: replicas, failover: n.failover, throttler: n.throttler,
-		retention: n.retention, tierCache: n.Tiers.Cache(),
-	}
+	n.opener.Start(opener.Parts{
+		Replicas: replicas, Sleep: n.sleep, Failover: n.failover, Throttler: n.throttler,
+		Retention: n.retention, TierCache: n.Tiers.Cache(),
+	})
 }
 
 // assembleSafety creates the parts that decide whether brokers can stop.

@@ -11,6 +11,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/leaders"
 	"github.com/balsa-broker/balsa/cluster/locate"
 	"github.com/balsa-broker/balsa/cluster/metaclient"
+	"github.com/balsa-broker/balsa/cluster/opener"
 	"github.com/balsa-broker/balsa/cluster/peers"
 	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/cluster/sleep"
@@ -74,7 +75,7 @@ func (g controllerGroup) Voters() []partition.Replica {
 // moverHost implements moves.Sleeper.
 type moverHost struct {
 	*sleep.Sleeper
-	opener *opener
+	opener *opener.Opener
 }
 
 func (h moverHost) CopyOpener(at *partition.SleepPoint, log *partition.LogCopy) replica.OpenFunc {

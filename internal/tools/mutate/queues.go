@@ -148,7 +148,7 @@ var ofQueues = []removal{
 		"partition", "TestRuleQ13UnsettledRecordsStay",
 	},
 	{
-		q + 14, "a data folder is marked before it stores a ledger", "cluster:openOptions",
+		q + 14, "a data folder is marked before it stores a ledger", "cluster/opener:openOptions",
 		"return o, op.store.Dir().MarkQueues(op.opt.FS)", "return o, nil",
 		"cluster", "TestRuleQ14FolderIsMarkedFirst",
 	},

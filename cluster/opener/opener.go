@@ -1,7 +1,11 @@
-package cluster
+// Package opener builds the partition of a local replica, and connects it to the other parts of the broker. It is the
+// only place that fills in partition.Options for a replicated partition.
+package opener
 
 import (
+	"context"
 	"errors"
+	"log/slog"
 	"sync"
 	"time"
 
@@ -17,6 +21,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/cluster/sleep"
 	"github.com/balsa-broker/balsa/cluster/storage"
+	"github.com/balsa-broker/balsa/cluster/timing"
 	"github.com/balsa-broker/balsa/cluster/transport"
 	"github.com/balsa-broker/balsa/cluster/upkeep"
 	"github.com/balsa-broker/balsa/config"
@@ -31,25 +36,79 @@ var _ partition.Heartbeats = (*transport.Endpoint)(nil)
 
 var _ partition.Elections = (*transport.Endpoint)(nil)
 
-// opener implements Host. It connects each partition that it opens to the other parts of the broker.
-type opener struct {
-	local
-	metadata  *metaclient.Client
-	peers     *peers.View
-	clock     *clock.Clock
-	sleep     *sleep.Sleeper
-	mux       *transport.Mux
-	disk      *storage.Disk
-	store     *storage.Store
+// Options holds what exists before the replica table. The fields without a comment are passed to every partition,
+// and are described in partition.Options.
+type Options struct {
+	FS     vfs.FS
+	Logger *slog.Logger
+	Timing timing.Settings
+	Now    func() time.Time
+	Memory *memory.Budget
+	BootID string
+
+	// Machine and Shares create the state machine and the share group state of a replica. OnExpired receives the number
+	// of offsets that retention has deleted. All are optional.
+	Machine   func(t *meta.Topic, partition int32) partition.StateMachine
+	Shares    func(t *meta.Topic, partition int32) partition.Shares
+	OnExpired func(t *meta.Topic, offsets int64)
+
+	Metadata *metaclient.Client
+	Peers    *peers.View
+	Clock    *clock.Clock
+	Mux      *transport.Mux
+	Disk     *storage.Disk
+	Store    *storage.Store
+}
+
+// Parts holds the replica table and the parts that depend on it.
+type Parts struct {
+	Replicas  *replica.Table
+	Sleep     *sleep.Sleeper
+	Failover  *failover.Driver
+	Throttler *moves.Throttler
+	Retention *upkeep.Retention
+	TierCache *tiered.Cache // nil if the broker has no object store
+}
+
+// Opener implements replica.Host. It is safe for concurrent use after Start.
+type Opener struct {
+	opt      Options
+	ctx      context.Context // ends when the broker stops
+	metadata *metaclient.Client
+	peers    *peers.View
+	clock    *clock.Clock
+	mux      *transport.Mux
+	disk     *storage.Disk
+	store    *storage.Store
+
+	// These are set by Start.
 	replicas  *replica.Table
+	sleep     *sleep.Sleeper
 	failover  *failover.Driver
 	throttler *moves.Throttler
 	retention *upkeep.Retention
 	tierCache *tiered.Cache
 }
 
+// New returns the host for a new replica table. Restores end with ctx.
+func New(ctx context.Context, o Options) *Opener {
+	return &Opener{
+		opt: o, ctx: ctx, metadata: o.Metadata, peers: o.Peers, clock: o.Clock, mux: o.Mux, disk: o.Disk, store: o.Store,
+	}
+}
+
+// Start must be called before the table opens a replica.
+func (op *Opener) Start(p Parts) {
+	op.replicas = p.Replicas
+	op.sleep = p.Sleep
+	op.failover = p.Failover
+	op.throttler = p.Throttler
+	op.retention = p.Retention
+	op.tierCache = p.TierCache
+}
+
 // OpenPartition opens or creates one replica of t. A resting replica is opened asleep.
-func (op *opener) OpenPartition(
+func (op *Opener) OpenPartition(
 	r *replica.Local, t *meta.Topic, bootstrap []partition.Replica, cfg func() config.Topic,
 ) (*partition.Partition, error) {
 	state := op.replicas.StateOf(r)
@@ -99,7 +158,7 @@ func (op *opener) OpenPartition(
 
 // openOptions returns the options of a replica that will serve, and prepares the data directory for it. staged is the
 // directory of a new replica, or nil.
-func (op *opener) openOptions(
+func (op *Opener) openOptions(
 	r *replica.Local, t *meta.Topic, fsys vfs.FS, staged *staging.Dir, cfg func() config.Topic,
 ) (partition.Options, error) {
 	o := op.partitionOptions(r, t, fsys, cfg)
@@ -114,7 +173,7 @@ func (op *opener) openOptions(
 }
 
 // CopyOpener returns the function that creates a new replica from a copy of its sleeping group's log.
-func (op *opener) CopyOpener(at *partition.SleepPoint, log *partition.LogCopy) replica.OpenFunc {
+func (op *Opener) CopyOpener(at *partition.SleepPoint, log *partition.LogCopy) replica.OpenFunc {
 	return func(
 		r *replica.Local, t *meta.Topic, _ []partition.Replica, cfg func() config.Topic,
 	) (*partition.Partition, error) {
@@ -128,7 +187,7 @@ func (op *opener) CopyOpener(at *partition.SleepPoint, log *partition.LogCopy) r
 }
 
 // RecoverPartition makes a closed replica the only voter of its group.
-func (op *opener) RecoverPartition(r *replica.Local, t *meta.Topic, c *meta.Recovery, cfg func() config.Topic) error {
+func (op *Opener) RecoverPartition(r *replica.Local, t *meta.Topic, c *meta.Recovery, cfg func() config.Topic) error {
 	fsys, done := op.store.Opens().Begin()
 	defer done()
 	o := op.partitionOptions(r, t, fsys, cfg)
@@ -138,7 +197,7 @@ func (op *opener) RecoverPartition(r *replica.Local, t *meta.Topic, c *meta.Reco
 	return partition.Recover(o, c.Term, c.Last.Term, c.Last.Index)
 }
 
-func (op *opener) partitionOptions(
+func (op *Opener) partitionOptions(
 	r *replica.Local, t *meta.Topic, fsys vfs.FS, cfg func() config.Topic,
 ) partition.Options {
 	c := op.metadata.Config()
@@ -198,17 +257,17 @@ func (op *opener) partitionOptions(
 			return time.Since(last), match, true
 		},
 		StopEnd:  op.peers.StopEnd,
-		DiskHung: op.peers.DiskHung(), Timing: op.timing.Raft(), Logger: op.log, Now: op.opt.Now,
+		DiskHung: op.peers.DiskHung(), Timing: op.opt.Timing.Raft(), Logger: op.opt.Logger, Now: op.opt.Now,
 		ReplicaLagMax: c.ReplicaLagTimeMax(), BootID: op.opt.BootID,
 		ProducerExpiry: func() time.Duration { return op.metadata.Config().ProducerIDExpiration() },
 	}
 }
 
-func (op *opener) DeleteVotes(id uint64) error    { return op.store.Votes().Delete(id) }
-func (op *opener) ReleaseLog(dir string) error    { return op.store.Journal().Release(dir) }
-func (op *opener) ReplicaOpened(r *replica.Local) { op.failover.Opened(&r.Replica) }
+func (op *Opener) DeleteVotes(id uint64) error    { return op.store.Votes().Delete(id) }
+func (op *Opener) ReleaseLog(dir string) error    { return op.store.Journal().Release(dir) }
+func (op *Opener) ReplicaOpened(r *replica.Local) { op.failover.Opened(&r.Replica) }
 
-func (op *opener) TopicConfig(t *meta.Topic) config.Topic { return op.metadata.TopicConfig(t) }
+func (op *Opener) TopicConfig(t *meta.Topic) config.Topic { return op.metadata.TopicConfig(t) }
 
 // The transport finds these optional interfaces only at run time.
 var (
