@@ -8,9 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
-	"github.com/balsa-broker/balsa/cluster/controller"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/humanize"
@@ -20,47 +18,6 @@ import (
 // levels finalizes its first levels once all its brokers support them. Until then it writes nothing that an older
 // broker could not decode. Afterwards UpdateFeatures changes the levels, and a broker that does not support them cannot
 // register.
-
-// commonFeatures returns the initial levels for these brokers, or nil if one of them predates feature levels.
-func (f *bootstrapper) commonFeatures(list []controller.Member, views map[int32]bootstrapView) map[string]int16 {
-	brokers := []map[string]meta.FeatureRange{f.opt.Features}
-	for _, m := range list {
-		if m != f.member {
-			brokers = append(brokers, views[m.Node].Features)
-		}
-	}
-	levels, ok := meta.FirstLevels(brokers)
-	if !ok {
-		return nil
-	}
-	return levels
-}
-
-// firstFeatures tries to finalize the initial feature levels. The controller calls it while no levels are finalized.
-func (f *bootstrapper) firstFeatures(ctx context.Context, img *meta.Image) {
-	var list []controller.Member
-	for _, id := range slices.Sorted(maps.Keys(img.Brokers)) {
-		b := img.Brokers[id]
-		if !f.peers.AliveAs(id, b.Incarnation) {
-			return // a broker that is down cannot report what it supports
-		}
-		m := controller.Member{Node: id, Incarnation: b.Incarnation}
-		list = append(list, m)
-	}
-	levels := f.commonFeatures(list, f.fetchViews(ctx, list))
-	if levels == nil {
-		f.log.Debug("Features cannot be finalized until all brokers are upgraded")
-		return
-	}
-	if err := f.metadata.Propose(ctx, 2*time.Second, meta.FinalizeFeatures{Levels: levels}); err != nil {
-		f.log.Debug("Finalizing features", "err", err)
-		return
-	}
-	f.log.Info("Features finalized", "levels", levels)
-}
-
-// featuresEvery is the interval between calls of firstFeatures.
-const featuresEvery = 2 * time.Second
 
 // UpdateFeatures changes the finalized levels atomically. It returns when they are in effect on every broker.
 func (ad *Admin) UpdateFeatures(ctx context.Context, updates []meta.FeatureUpdate, validateOnly bool) error {

@@ -25,7 +25,7 @@ func (n *Node) imageLoop(ctx context.Context) {
 		// Read the flag before the image. If the flag is set, the image then includes this broker's registration.
 		current := n.Metadata.Registered()
 		img := n.Image()
-		if img != seen && n.registrar.adopt(img) {
+		if img != seen && n.registrar.Adopt(img) {
 			old := seen
 			if old == nil {
 				old = meta.NewImage()

@@ -64,7 +64,7 @@ func (a *availabilityLog) checkController() {
 	case id >= 0:
 		a.controller = id
 		a.log.Info("The cluster has a controller", "controller", id)
-	case lasted(a.controllerSeen, a.timing.Isolation):
+	case !a.controllerSeen.IsZero() && time.Since(a.controllerSeen) >= a.timing.Isolation:
 		a.controller = id
 		up, majority := a.metadata.ControllerVoters(a.peers.Alive)
 		a.log.Warn("The cluster has no controller", "voters_up", up, "majority", majority)

@@ -21,6 +21,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/leaders"
 	"github.com/balsa-broker/balsa/cluster/lease"
 	"github.com/balsa-broker/balsa/cluster/locate"
+	"github.com/balsa-broker/balsa/cluster/membership"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/moves"
@@ -61,10 +62,10 @@ type Node struct {
 	gossip       *gossip.Membership
 	peers        *peers.View
 	clock        *clock.Clock
-	bootstrapper *bootstrapper
-	registrar    *registrar
-	duties       *controllerDuties
-	departure    *departure
+	bootstrapper *membership.Bootstrapper
+	registrar    *membership.Registrar
+	duties       *membership.Duties
+	departure    *membership.Departure
 	stopGate     *stopGate
 	witness      *witness
 
@@ -161,6 +162,7 @@ func Start(ctx context.Context, o Options) (_ *Node, err error) {
 		return nil, err
 	}
 	n.assembleCluster()
+	n.assembleMembership()
 	n.assembleReplicas()
 	n.assembleSafety()
 	if err = n.join(ctx); err != nil {
@@ -181,13 +183,13 @@ func (n *Node) startLoops() {
 		partitions: newPartitionLog(n.log, n.timing.CandidateStuck, n.timing.Election),
 	}
 	for _, loop := range []func(context.Context){
-		n.bootstrapper.bootstrapLoop, n.imageLoop, n.registrar.registerLoop, n.duties.controllerLoop, n.peers.PingLoop,
-		n.bootstrapper.recoveryCheckLoop, n.Credentials.Run, n.witness.run,
+		n.bootstrapper.Run, n.imageLoop, n.registrar.Run, n.duties.Run, n.peers.PingLoop,
+		n.bootstrapper.CheckRecovery, n.Credentials.Run, n.witness.run,
 		n.sleep.Publisher().Run, n.reassigner.Run, n.locator.Run, availability.run,
 		n.balancer.RebalanceLoop, n.planner.AutoRebalanceLoop, n.balancer.DrainLoop, n.retention.Run, n.diskLoop,
 		n.Recovery.OverruleLoop, n.Repair.Run, n.scrubber.Run, n.cleaner.Run, n.Recovery.Run, n.clock.Run,
 		n.Lease.Run, n.failover.Run, n.temporary.Run, n.sleep.Run, n.sleep.Start, n.sleep.Watch,
-		n.Tiers.Run, n.peers.ProbeDisk, n.Surveys.run, n.sleepMover.Run, n.departure.run,
+		n.Tiers.Run, n.peers.ProbeDisk, n.Surveys.run, n.sleepMover.Run, n.departure.Run,
 	} {
 		n.tasks.Go(func() { loop(n.ctx) })
 	}

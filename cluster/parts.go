@@ -11,6 +11,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/failover"
 	"github.com/balsa-broker/balsa/cluster/lease"
 	"github.com/balsa-broker/balsa/cluster/locate"
+	"github.com/balsa-broker/balsa/cluster/membership"
 	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/moves"
 	"github.com/balsa-broker/balsa/cluster/opener"
@@ -106,25 +107,30 @@ func (n *Node) assembleCluster() {
 	})
 	n.Admin = &Admin{local: l, metadata: md, peers: peers, lease: n.Lease, locator: n.locator, ctl: n.ctl}
 	n.Admin.deleted = new(deletedNames)
-	b := newBootstrapper(n.identity.Member(), n.opt.BootstrapExpect)
-	b.local, b.metadata, b.peers, b.ctl = l, md, peers, n.ctl
-	b.witness, b.clusterAddr = n.witness, n.registration.ClusterAddr
-	n.bootstrapper = b
 	n.witness.lease = n.Lease
 	n.witness.mux = n.mux
 	n.witness.ctl = n.ctl
-	n.registrar = &registrar{
-		local: l, metadata: md, peers: peers, ctl: n.ctl, replicas: n.replicas,
-		identity: n.identity, registration: n.registration, trusted: n.witness.trusted,
-	}
-	*n.planner = moves.Planner{
-		Env: n.envOfMoves(), Leader: n.locator.LeaderNode, Asleep: n.locator.Asleep,
-		DeleteTopics: n.Admin.DeleteTopics,
-	}
+
+	n.planner.Env = n.envOfMoves()
+	n.planner.Leader = n.locator.LeaderNode
+	n.planner.Asleep = n.locator.Asleep
+	n.planner.DeleteTopics = n.Admin.DeleteTopics
 	n.Admin.planner = n.planner
-	n.departure = &departure{local: l, metadata: md, planner: n.planner}
-	n.duties = &controllerDuties{local: l, metadata: md, peers: peers, bootstrapper: b, ctl: n.ctl, planner: n.planner}
-	n.duties.fences = &fencer{local: l, metadata: md, peers: peers}
+}
+
+// assembleMembership creates the parts that bring brokers into the cluster and out of it.
+func (n *Node) assembleMembership() {
+	o := membership.Options{
+		Logger: n.log, Timing: n.timing, Tasks: n.tasks,
+		FS: n.opt.FS, DataDir: n.opt.DataDir, Identity: n.identity, Registration: n.registration, Features: n.opt.Features,
+		Expect: n.opt.BootstrapExpect, Unasked: n.opt.bootstrapsUnasked(),
+		Contacted: n.witness.expected.Load, Trusted: n.witness.trusted, DismissClients: n.opt.DismissClients,
+		Metadata: n.Metadata, Controller: n.ctl, Peers: n.peers, Replicas: n.replicas, Planner: n.planner,
+	}
+	n.bootstrapper = membership.NewBootstrapper(o)
+	n.registrar = membership.NewRegistrar(o)
+	n.departure = membership.NewDeparture(o)
+	n.duties = membership.NewDuties(o, n.bootstrapper)
 }
 
 // assembleReplicas creates the parts that work on the local replicas.

@@ -33,14 +33,14 @@ func (n *Node) Process() uint64 { return n.temporary.Process() }
 
 // Departing reports whether this broker is about to be removed from the cluster, or has been removed. It must then
 // refuse the clients that Options.DismissClients closes. A cancelled decommission makes it false again.
-func (n *Node) Departing() bool { return n.departure.begun.Load() }
+func (n *Node) Departing() bool { return n.departure.Begun() }
 
 // HasLeft reports whether the process of another broker has announced its stop, and has not been followed by another.
 func (n *Node) HasLeft(id int32) bool { return n.peers.KnownMembers()[id].Left }
 
 // AbsentFor reports whether this broker is the controller, and has found another one down, sick or fenced for at least
 // the given time.
-func (n *Node) AbsentFor(id int32, d time.Duration) bool { return n.duties.fences.absentFor(id, d) }
+func (n *Node) AbsentFor(id int32, d time.Duration) bool { return n.duties.AbsentFor(id, d) }
 
 // Memory returns the broker's memory budget.
 func (n *Node) Memory() *memory.Budget { return n.opt.Memory }

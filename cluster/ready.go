@@ -51,7 +51,7 @@ func (n *Node) Joined() error {
 	if err := n.witness.objection(n.witness.snapshot()); err != nil {
 		return err
 	}
-	refused, imageErr := n.registrar.failures()
+	refused, imageErr := n.registrar.Failures()
 	if imageErr != nil {
 		return imageErr
 	}
@@ -74,7 +74,7 @@ func (n *Node) Joined() error {
 // Voting returns the voters and the empty disks. A broker whose own disk is empty knows them only if the cluster's
 // members report that a recovery is needed.
 func (n *Node) Voting() peers.Voting {
-	if reported := n.bootstrapper.reported.Load(); reported != nil && n.ClusterID() == "" {
+	if reported := n.bootstrapper.Reported(); reported != nil && n.ClusterID() == "" {
 		return *reported
 	}
 	return n.peers.Voting()
@@ -95,11 +95,11 @@ func (n *Node) whyNoController(refused error) error {
 	}
 
 	// A broker with an empty disk either joins a cluster or bootstraps one.
-	if n.ClusterID() == "" && !n.ctl.HasState() && n.bootstrapper.clusterExists() {
+	if n.ClusterID() == "" && !n.ctl.HasState() && n.bootstrapper.ClusterExists() {
 		return errors.New("no controller is known: this broker has an empty disk, and waits to join the existing " +
 			"cluster; run `balsa cluster status` against another broker")
 	}
-	if here, of := n.bootstrapper.bootstrapProgress(); of > 1 {
+	if here, of := n.bootstrapper.Progress(); of > 1 {
 		lookingFor := ""
 		if targets := n.gossip.Targets(); len(targets) > 0 {
 			lookingFor = "; looking for " + strings.Join(targets, ", ")

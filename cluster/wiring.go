@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"encoding/json"
 
 	"github.com/balsa-broker/balsa/cluster/calls"
 	"github.com/balsa-broker/balsa/cluster/controller"
@@ -129,7 +128,7 @@ func (n *Node) onAlive(node int32, alive bool) {
 	n.sleep.Refresh()
 	n.failover.NodeDown()
 	if n.ctx.Err() == nil && n.Metadata.MixedVersions() {
-		go n.duties.replaceController(node)
+		go n.duties.ReplaceController(node)
 	}
 }
 
@@ -174,9 +173,7 @@ func (n *Node) registerHandlers() {
 	handle(wire.KindStopping, n.peers.ReceiveStop)
 	handle(wire.KindMark, n.witness.receive)
 	handle(wire.KindDigest, n.announce.AnswerDigest)
-	handle(wire.KindBootstrap, func(int32, []byte) ([]byte, error) {
-		return json.Marshal(n.bootstrapper.bootstrapView())
-	})
+	handle(wire.KindBootstrap, func(int32, []byte) ([]byte, error) { return n.bootstrapper.Answer() })
 	handle(wire.KindRecovery, func(_ int32, b []byte) ([]byte, error) { return n.replicas.AnswerReports(b) })
 	handle(wire.KindConfirm, func(_ int32, b []byte) ([]byte, error) { return n.locator.AnswerConfirm(b) })
 	handle(wire.KindCleaned, func(_ int32, b []byte) ([]byte, error) { return n.cleaner.AnswerCleaned(b) })

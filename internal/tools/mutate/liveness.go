@@ -43,7 +43,7 @@ var ofLiveness = []removal{
 		"integration/simulation", "TestRule24IdleBrokerIsFoundSick",
 	},
 	{
-		24, "a controller that hears nobody fences nobody", "cluster",
+		24, "a controller that hears nobody fences nobody", "cluster/membership",
 		"state.Sick() && f.mayJudge()", "state.Sick()",
 		"integration/simulation", "TestRule24SickControllerFencesNobody",
 	},

@@ -121,24 +121,24 @@ var ofLogs = []removal{
 		"cluster/transport", "TestVoteDuringAHeartbeat",
 	},
 	{
-		3, "founders name the same list", "cluster",
+		3, "founders name the same list", "cluster/membership",
 		"if !slices.Equal(v.Members, list) {", "if false {",
-		"cluster", "TestFoundersAgreeOnTheSameList",
+		"cluster/membership", "TestFoundersAgreeOnTheSameList",
 	},
 	{
-		3, "every founder has answered", "cluster",
+		3, "every founder has answered", "cluster/membership",
 		"if v, ok = views[m.Node]; !ok {\nreturn \"\", false", "if v, ok = views[m.Node]; !ok {\ncontinue",
-		"cluster", "TestFoundersAgreeOnTheSameList",
+		"cluster/membership", "TestFoundersAgreeOnTheSameList",
 	},
 	{
-		3, "nobody founds who sees a cluster", "cluster",
+		3, "nobody founds who sees a cluster", "cluster/membership",
 		"if m.ClusterID != \"\" {\nreturn nil, false", "if false {\nreturn nil, false",
-		"cluster", "TestFoundersAgreeOnTheSameList",
+		"cluster/membership", "TestFoundersAgreeOnTheSameList",
 	},
 	{
-		3, "one that joins is no founder", "cluster",
+		3, "one that joins is no founder", "cluster/membership",
 		"if m.Expect == f.expect {", "if true {",
-		"cluster", "TestFoundersAgreeOnTheSameList",
+		"cluster/membership", "TestFoundersAgreeOnTheSameList",
 	},
 	{
 		3, "the handshake compares clusters", "cluster/transport",
@@ -146,10 +146,10 @@ var ofLogs = []removal{
 		"cluster/transport", "TestHandshakeRefusals",
 	},
 	{
-		3, "a disk follows the metadata of its own cluster alone", "cluster",
+		3, "a disk follows the metadata of its own cluster alone", "cluster/membership",
 		"switch id := rg.metadata.ClusterID(); id {\ncase img.ClusterID:",
 		"switch id := rg.metadata.ClusterID(); id {\ncase id:",
-		"cluster", "TestRule3MetadataOfAnotherCluster",
+		"cluster/membership", "TestRule3MetadataOfAnotherCluster",
 	},
 	{
 		3, "the cluster's ID is set once", "cluster/meta",

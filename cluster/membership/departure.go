@@ -1,27 +1,44 @@
-package cluster
+package membership
 
 import (
 	"context"
+	"log/slog"
 	"sync/atomic"
 
 	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/moves"
+	"github.com/balsa-broker/balsa/cluster/timing"
 	"github.com/balsa-broker/balsa/internal/retry"
 )
 
-// departure takes the last step of this broker's decommission: it dismisses the clients while their messages can still
+// Departure takes the last step of this broker's decommission: it dismisses the clients while their messages can still
 // be stored, and then retires the broker. The controller waits for that for moves.DepartureTime.
-type departure struct {
-	local
-	metadata *metaclient.Client
-	planner  *moves.Planner
+type Departure struct {
+	self           int32
+	incarnation    uint64
+	log            *slog.Logger
+	timing         timing.Settings
+	dismissClients func() (remaining int)
+	metadata       *metaclient.Client
+	planner        *moves.Planner
 
 	begun atomic.Bool // the broker is about to be removed, or has been removed
 }
 
-// run follows the metadata. It also polls while the broker is leaving, because the voters and the clients change
+// NewDeparture returns a Departure, which does its work in Run.
+func NewDeparture(o Options) *Departure {
+	return &Departure{
+		self: o.Registration.ID, incarnation: o.Registration.Incarnation, log: o.Logger, timing: o.Timing,
+		dismissClients: o.DismissClients, metadata: o.Metadata, planner: o.Planner,
+	}
+}
+
+// Begun reports whether the broker is about to be removed, or has been removed.
+func (d *Departure) Begun() bool { return d.begun.Load() }
+
+// Run follows the metadata. It also polls while the broker is leaving, because the voters and the clients change
 // without it.
-func (d *departure) run(ctx context.Context) {
+func (d *Departure) Run(ctx context.Context) {
 	for ctx.Err() == nil {
 		changed := d.metadata.Changed()
 		d.step(ctx)
@@ -37,7 +54,7 @@ func (d *departure) run(ctx context.Context) {
 	}
 }
 
-func (d *departure) step(ctx context.Context) {
+func (d *Departure) step(ctx context.Context) {
 	// Until the broker has registered, its metadata may be old.
 	if !d.metadata.Registered() {
 		return
@@ -55,7 +72,7 @@ func (d *departure) step(ctx context.Context) {
 		d.log.Info("This broker is leaving the cluster: it closes its AMQP and ZeroMQ connections")
 	}
 
-	remaining := d.opt.DismissClients()
+	remaining := d.dismissClients()
 	if remaining == 0 && !removed {
 		d.planner.Retire(ctx, b)
 	}

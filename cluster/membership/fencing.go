@@ -1,7 +1,8 @@
-package cluster
+package membership
 
 import (
 	"context"
+	"log/slog"
 	"sync"
 	"time"
 
@@ -14,11 +15,13 @@ import (
 // fencer fences the brokers that are down or sick, and unfences those that work. It also has the one timer of each
 // absent broker, by which the controller gives up its temporary queues and its replicas. A new controller waits anew.
 type fencer struct {
-	local
+	self     int32
+	log      *slog.Logger
+	timing   timing.Settings
 	metadata *metaclient.Client
 	peers    *peers.View
 
-	// absentSince maps the ID of each broker that is down, sick or fenced to a time. Only controllerLoop changes it.
+	// absentSince maps the ID of each broker that is down, sick or fenced to a time. Only Duties.Run changes it.
 	absentSince sync.Map
 }
 

@@ -1,9 +1,10 @@
-package cluster
+package membership
 
 import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"log/slog"
 	"maps"
 	"slices"
 	"sync"
@@ -15,6 +16,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/peers"
+	"github.com/balsa-broker/balsa/cluster/timing"
 	"github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/internal/fanout"
 	"github.com/balsa-broker/balsa/internal/hostaddr"
@@ -45,15 +47,20 @@ type bootstrapView struct {
 	NeedsRecovery *peers.Voting `json:"needs_recovery,omitempty"`
 }
 
-// bootstrapper forms a new cluster, and finalizes its first feature levels.
-type bootstrapper struct {
-	local
+// Bootstrapper forms a new cluster, and finalizes its first feature levels.
+type Bootstrapper struct {
+	self     int32
+	log      *slog.Logger
+	timing   timing.Settings
+	tasks    *sync.WaitGroup
 	metadata *metaclient.Client
 	peers    *peers.View
 	ctl      *controller.Controller
-	witness  *witness
 
 	clusterAddr string // as advertised
+	features    map[string]meta.FeatureRange
+	unasked     bool
+	contacted   func() bool
 
 	member   controller.Member
 	expect   int
@@ -70,16 +77,25 @@ type bootstrapper struct {
 	written []controller.Member
 }
 
-func newBootstrapper(self controller.Member, expect int) *bootstrapper {
-	return &bootstrapper{member: self, expect: expect, proposal: controller.NewClusterID(), met: map[int32]bool{}}
+// NewBootstrapper returns a Bootstrapper, which does its work in Run and CheckRecovery.
+func NewBootstrapper(o Options) *Bootstrapper {
+	return &Bootstrapper{
+		self: o.Registration.ID, log: o.Logger, timing: o.Timing, tasks: o.Tasks,
+		metadata: o.Metadata, peers: o.Peers, ctl: o.Controller,
+		clusterAddr: o.Registration.ClusterAddr, features: o.Features, unasked: o.Unasked, contacted: o.Contacted,
+		member: o.Identity.Member(), expect: o.Expect, proposal: controller.NewClusterID(), met: map[int32]bool{},
+	}
 }
+
+// Answer returns the response to wire.KindBootstrap.
+func (f *Bootstrapper) Answer() ([]byte, error) { return json.Marshal(f.bootstrapView()) }
 
 // initialMembers returns the members of a new cluster according to gossip: the N lowest IDs among the brokers that
 // expect N. ok is false if there are too few, if this broker is not among them, or if a cluster exists.
 //
 // If too few brokers are alive, those that gossip considers failed are included, because gossip is often wrong on a
 // busy machine. This is safe: agree requires every member to respond with the same list.
-func (f *bootstrapper) initialMembers(known map[int32]gossip.Member) (list []controller.Member, ok bool) {
+func (f *Bootstrapper) initialMembers(known map[int32]gossip.Member) (list []controller.Member, ok bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for id, m := range known {
@@ -121,7 +137,7 @@ const promiseDuration = bootstrapCallTimeout + time.Second
 // list returns the initial members that this broker reports to others. A list that another member has written takes
 // precedence over the result of initialMembers. Once reported, a list is kept for at least promiseDuration. A different
 // list is reported only when no broker can still rely on the old list.
-func (f *bootstrapper) list(known map[int32]gossip.Member) ([]controller.Member, bool) {
+func (f *Bootstrapper) list(known map[int32]gossip.Member) ([]controller.Member, bool) {
 	next, ok := f.initialMembers(known)
 	if f.expect == 1 { // a single broker needs no agreement
 		return next, ok
@@ -157,7 +173,7 @@ func (f *bootstrapper) list(known map[int32]gossip.Member) ([]controller.Member,
 
 // others returns the brokers to send bootstrap requests to: the members of list, and all other live brokers with the
 // same --bootstrap-expect.
-func (f *bootstrapper) others(known map[int32]gossip.Member, list []controller.Member) []controller.Member {
+func (f *Bootstrapper) others(known map[int32]gossip.Member, list []controller.Member) []controller.Member {
 	all := slices.Clone(list)
 	for id, m := range known {
 		if c := (controller.Member{Node: id, Incarnation: m.Incarnation}); f.expect > 1 && m.Alive && m.Expect == f.expect && !slices.Contains(all, c) {
@@ -169,7 +185,7 @@ func (f *bootstrapper) others(known map[int32]gossip.Member, list []controller.M
 
 // follow adopts a list that includes this broker and that another member has already written. From then on, this broker
 // reports only that list.
-func (f *bootstrapper) follow(views map[int32]bootstrapView) {
+func (f *Bootstrapper) follow(views map[int32]bootstrapView) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, id := range slices.Sorted(maps.Keys(views)) {
@@ -181,7 +197,7 @@ func (f *bootstrapper) follow(views map[int32]bootstrapView) {
 
 // conflicts reports whether another broker proposes a list that shares no member with the given list, so that two
 // clusters could form. A list that a member has already written never conflicts.
-func (f *bootstrapper) conflicts(list []controller.Member, views map[int32]bootstrapView) bool {
+func (f *Bootstrapper) conflicts(list []controller.Member, views map[int32]bootstrapView) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if slices.Equal(f.written, list) {
@@ -197,7 +213,7 @@ func (f *bootstrapper) conflicts(list []controller.Member, views map[int32]boots
 }
 
 // agree reports whether all members have responded with the same list, and returns the cluster ID to use.
-func (f *bootstrapper) agree(list []controller.Member, views map[int32]bootstrapView) (clusterID string, ok bool) {
+func (f *Bootstrapper) agree(list []controller.Member, views map[int32]bootstrapView) (clusterID string, ok bool) {
 	for _, m := range list {
 		v := bootstrapView{Proposal: f.proposal, Expect: f.expect, Members: list}
 		if m != f.member {
@@ -224,10 +240,10 @@ func (f *bootstrapper) agree(list []controller.Member, views map[int32]bootstrap
 }
 
 // bootstrapView returns this broker's response to a bootstrap request.
-func (f *bootstrapper) bootstrapView() bootstrapView {
+func (f *Bootstrapper) bootstrapView() bootstrapView {
 	v := bootstrapView{
 		HasState: f.ctl.HasState(), ClusterID: f.metadata.ClusterID(), Proposal: f.proposal,
-		Expect: f.expect, Features: f.opt.Features,
+		Expect: f.expect, Features: f.features,
 	}
 	if voting := f.peers.Voting(); voting.NeedsRecovery() {
 		v.NeedsRecovery = &voting
@@ -245,10 +261,10 @@ func (f *bootstrapper) bootstrapView() bootstrapView {
 	return v
 }
 
-// bootstrapLoop bootstraps the cluster if this broker is an initial member, and returns once a cluster exists. It first
+// Run bootstraps the cluster if this broker is an initial member, and returns once a cluster exists. It first
 // waits for gossip to try the --join addresses, so that even a broker that expects only itself joins an existing
 // cluster.
-func (f *bootstrapper) bootstrapLoop(ctx context.Context) {
+func (f *Bootstrapper) Run(ctx context.Context) {
 	if f.expect == 0 {
 		return
 	}
@@ -260,7 +276,7 @@ func (f *bootstrapper) bootstrapLoop(ctx context.Context) {
 
 	// The first broker of a grown cluster has no --join. If it has lost its disk, the others are dialing it. Brokers on
 	// other machines cannot dial a loopback address, so a broker that has one starts without this delay.
-	if f.opt.bootstrapsUnasked() && !f.ctl.HasState() && !hostaddr.IsLoopback(f.clusterAddr) {
+	if f.unasked && !f.ctl.HasState() && !hostaddr.IsLoopback(f.clusterAddr) {
 		if retry.Sleep(ctx, f.timing.Unasked) != nil {
 			return
 		}
@@ -268,7 +284,7 @@ func (f *bootstrapper) bootstrapLoop(ctx context.Context) {
 
 	told := 0
 	for !f.ctl.HasState() && f.metadata.ClusterID() == "" {
-		if here, of := f.bootstrapProgress(); here != told && here < of {
+		if here, of := f.Progress(); here != told && here < of {
 			told = here
 			f.log.Info("Waiting for other brokers to bootstrap the cluster",
 				"here", here, "of", of, "looking_for", f.peers.Gossip().Targets())
@@ -277,7 +293,7 @@ func (f *bootstrapper) bootstrapLoop(ctx context.Context) {
 		list, named := f.list(known)
 		views := f.fetchViews(ctx, f.others(known, list))
 		f.follow(views)
-		if named && (f.expect > 1 || !f.clusterExists()) {
+		if named && (f.expect > 1 || !f.ClusterExists()) {
 			if id, ok := f.agree(list, views); ok && !f.conflicts(list, views) &&
 				f.metadata.ClusterID() == "" && !f.ctl.HasState() {
 				f.log.Info("Bootstrapping a cluster", "cluster", id, "brokers", nodesOf(list))
@@ -296,15 +312,15 @@ func (f *bootstrapper) bootstrapLoop(ctx context.Context) {
 	}
 }
 
-// clusterExists reports whether a member of a cluster is alive in gossip, or has dialed this broker as a member.
-func (f *bootstrapper) clusterExists() bool {
-	return f.witness.expected.Load() || len(f.clusterMembers()) > 0
+// ClusterExists reports whether a member of a cluster is alive in gossip, or has dialed this broker as a member.
+func (f *Bootstrapper) ClusterExists() bool {
+	return f.contacted() || len(f.clusterMembers()) > 0
 }
 
 // electFirstController runs on the initial member with the lowest node ID. It starts an election as soon as all members
 // have the initial configuration, without waiting for Raft's timers. If a member fails meanwhile, Raft's timers start
 // the election.
-func (f *bootstrapper) electFirstController(ctx context.Context, list []controller.Member) {
+func (f *Bootstrapper) electFirstController(ctx context.Context, list []controller.Member) {
 	for range 20 {
 		ready := f.ctl.HasState()
 		views := f.fetchViews(ctx, list)
@@ -336,7 +352,7 @@ func nodesOf(list []controller.Member) []int32 {
 	return out
 }
 
-func (f *bootstrapper) fetchViews(ctx context.Context, list []controller.Member) map[int32]bootstrapView {
+func (f *Bootstrapper) fetchViews(ctx context.Context, list []controller.Member) map[int32]bootstrapView {
 	return f.ask(ctx, list, func(ctx context.Context, node int32) ([]byte, error) {
 		b, err := f.peers.Call(ctx, node, wire.KindBootstrap, nil)
 		if err != nil {
@@ -349,7 +365,7 @@ func (f *bootstrapper) fetchViews(ctx context.Context, list []controller.Member)
 const bootstrapCallTimeout = 2 * time.Second // per request
 
 // ask sends a bootstrap request to the other members of list, and returns the responses by node ID.
-func (f *bootstrapper) ask(
+func (f *Bootstrapper) ask(
 	ctx context.Context, list []controller.Member, call func(ctx context.Context, node int32) ([]byte, error),
 ) map[int32]bootstrapView {
 	views := make(map[int32]bootstrapView)
@@ -370,9 +386,9 @@ func (f *bootstrapper) ask(
 	return views
 }
 
-// bootstrapProgress returns how many initial members are alive, including this broker, and how many are required. The
+// Progress returns how many initial members are alive, including this broker, and how many are required. The
 // second result is 0 if a cluster exists or this broker does not bootstrap one.
-func (f *bootstrapper) bootstrapProgress() (here, of int) {
+func (f *Bootstrapper) Progress() (here, of int) {
 	if f.metadata.ClusterID() != "" || f.ctl.HasState() || len(f.clusterMembers()) > 0 {
 		return 0, 0
 	}

@@ -1,4 +1,4 @@
-package cluster
+package membership
 
 import (
 	"context"
@@ -12,7 +12,7 @@ import (
 )
 
 // clusterMembers returns the live brokers that belong to a cluster, according to gossip.
-func (f *bootstrapper) clusterMembers() (list []controller.Member) {
+func (f *Bootstrapper) clusterMembers() (list []controller.Member) {
 	for id, m := range f.peers.Gossip().Known() {
 		if m.Alive && m.ClusterID != "" {
 			list = append(list, controller.Member{Node: id, Incarnation: m.Incarnation})
@@ -24,8 +24,8 @@ func (f *bootstrapper) clusterMembers() (list []controller.Member) {
 // recoveryCheckInterval is how often a broker that waits to join asks whether the cluster needs a recovery.
 const recoveryCheckInterval = time.Second
 
-// recoveryCheckLoop sets f.reported until this broker belongs to a cluster.
-func (f *bootstrapper) recoveryCheckLoop(ctx context.Context) {
+// CheckRecovery updates the result of Reported until this broker belongs to a cluster.
+func (f *Bootstrapper) CheckRecovery(ctx context.Context) {
 	for retry.Sleep(ctx, recoveryCheckInterval) == nil && f.metadata.ClusterID() == "" {
 		// All members that answer must agree, because one of them may have outdated voters.
 		var reported *peers.Voting
@@ -42,3 +42,7 @@ func (f *bootstrapper) recoveryCheckLoop(ctx context.Context) {
 		f.reported.Store(reported)
 	}
 }
+
+// Reported returns the voters of an existing cluster while its members report that it needs a recovery, and otherwise
+// nil.
+func (f *Bootstrapper) Reported() *peers.Voting { return f.reported.Load() }

@@ -1,8 +1,9 @@
-package cluster
+package membership
 
 import (
 	"cmp"
 	"context"
+	"log/slog"
 	"slices"
 	"time"
 
@@ -15,19 +16,37 @@ import (
 	"github.com/balsa-broker/balsa/internal/retry"
 )
 
-// controllerDuties does the periodic work of the controller, and replaces a controller that has failed.
-type controllerDuties struct {
-	local
+// Duties does the periodic work of the controller, and replaces a controller that has failed.
+type Duties struct {
+	self         int32
+	log          *slog.Logger
+	timing       timing.Settings
 	metadata     *metaclient.Client
 	peers        *peers.View
-	bootstrapper *bootstrapper
+	bootstrapper *Bootstrapper
 	ctl          *controller.Controller
 	planner      *moves.Planner
 	fences       *fencer
 }
 
+// NewDuties returns a Duties, which does its work in Run. b finalizes the first feature levels.
+func NewDuties(o Options, b *Bootstrapper) *Duties {
+	self := o.Registration.ID
+	return &Duties{
+		self: self, log: o.Logger, timing: o.Timing,
+		metadata: o.Metadata, peers: o.Peers, bootstrapper: b, ctl: o.Controller, planner: o.Planner,
+		fences: &fencer{self: self, log: o.Logger, timing: o.Timing, metadata: o.Metadata, peers: o.Peers},
+	}
+}
+
+// AbsentFor reports whether this broker is the controller, and has found another one down, sick or fenced for at least
+// the given time.
+func (cd *Duties) AbsentFor(id int32, d time.Duration) bool {
+	return cd.fences.absentFor(id, d)
+}
+
 // reconcileController adjusts the membership of the controller group to the live brokers. It runs on the controller.
-func (cd *controllerDuties) reconcileController(ctx context.Context, img *meta.Image) error {
+func (cd *Duties) reconcileController(ctx context.Context, img *meta.Image) error {
 	ctx, cancel := context.WithTimeout(ctx, timing.ChangeTimeout)
 	defer cancel()
 	for {
@@ -38,7 +57,7 @@ func (cd *controllerDuties) reconcileController(ctx context.Context, img *meta.I
 	}
 }
 
-func (cd *controllerDuties) aliveMembers() []controller.Member {
+func (cd *Duties) aliveMembers() []controller.Member {
 	list := []controller.Member{cd.bootstrapper.member}
 	for id, m := range cd.peers.Gossip().Known() {
 		if cd.peers.Alive(id) {
@@ -49,11 +68,11 @@ func (cd *controllerDuties) aliveMembers() []controller.Member {
 	return list
 }
 
-// replaceController is called when a broker is down or cannot replicate. If that broker is the controller, the
+// ReplaceController is called when a broker is down or cannot replicate. If that broker is the controller, the
 // remaining voter with the lowest ID starts an election; brokers that are not drained are preferred. If the election
 // fails, Raft's timers start another after 2 s. This is a fallback for voters that are too old to answer the failover
 // driver's polls.
-func (cd *controllerDuties) replaceController(gone int32) {
+func (cd *Duties) ReplaceController(gone int32) {
 	if id, ok := cd.ctl.Leader(); !ok || id != gone {
 		return
 	}
@@ -68,10 +87,10 @@ func (cd *controllerDuties) replaceController(gone int32) {
 	}
 }
 
-// controllerLoop does the controller's periodic work. It fences and unfences brokers, moves replicas off brokers that
+// Run does the controller's periodic work. It fences and unfences brokers, moves replicas off brokers that
 // are leaving or stay down, raises replication factors, and adjusts the membership of the controller group. On the
 // other brokers it replaces a sick controller, whose heartbeats may keep Raft from doing so.
-func (cd *controllerDuties) controllerLoop(ctx context.Context) {
+func (cd *Duties) Run(ctx context.Context) {
 	var featuresAgain, controllerFit time.Time
 	evacuate := func() { cd.planner.Evacuate(ctx, cd.metadata.Image(), cd.fences.lost) }
 	for cd.awaitDuties(ctx, evacuate) == nil {
@@ -83,7 +102,7 @@ func (cd *controllerDuties) controllerLoop(ctx context.Context) {
 			if id < 0 || cd.peers.Replicates(id) {
 				controllerFit = time.Now()
 			} else if lasted(controllerFit, cd.timing.FenceAfter) {
-				cd.replaceController(id)
+				cd.ReplaceController(id)
 			}
 			continue
 		}
@@ -105,7 +124,7 @@ func (cd *controllerDuties) controllerLoop(ctx context.Context) {
 // awaitDuties waits for the controller's next periodic pass. While a broker is leaving, it calls evacuate after changes
 // of the metadata, so that a move that has ended is followed by the next. Planning visits every partition, so it gets at
 // most a quarter of the time.
-func (cd *controllerDuties) awaitDuties(ctx context.Context, evacuate func()) error {
+func (cd *Duties) awaitDuties(ctx context.Context, evacuate func()) error {
 	wait, cancel := context.WithTimeout(ctx, cd.timing.Duties)
 	defer cancel()
 	for changed := cd.ctl.Changed(); wait.Err() == nil && cd.ctl.IsLeader() && moves.AnyLeaving(cd.metadata.Image()); {

@@ -1,8 +1,9 @@
-package cluster
+package membership
 
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"maps"
 	"slices"
 	"sync"
@@ -15,11 +16,16 @@ import (
 	"github.com/balsa-broker/balsa/cluster/peers"
 	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/internal/retry"
+	"github.com/balsa-broker/balsa/internal/vfs"
 )
 
-// registrar makes this broker a member of its cluster: it stores the cluster ID, and registers with the controller.
-type registrar struct {
-	local
+// Registrar makes this broker a member of its cluster: it stores the cluster ID, and registers with the controller.
+type Registrar struct {
+	self         int32
+	log          *slog.Logger
+	fs           vfs.FS
+	dataDir      string
+	features     map[string]meta.FeatureRange
 	metadata     *metaclient.Client
 	peers        *peers.View
 	ctl          *controller.Controller
@@ -33,6 +39,15 @@ type registrar struct {
 	imageErr error      // set if the metadata belongs to another cluster
 }
 
+// NewRegistrar returns a Registrar, which does its work in Run and Adopt.
+func NewRegistrar(o Options) *Registrar {
+	return &Registrar{
+		self: o.Registration.ID, log: o.Logger, fs: o.FS, dataDir: o.DataDir, features: o.Features,
+		metadata: o.Metadata, peers: o.Peers, ctl: o.Controller, replicas: o.Replicas,
+		identity: o.Identity, registration: o.Registration, trusted: o.Trusted,
+	}
+}
+
 // A registration completes when a majority has synced it. The timeout doubles with each attempt, because with slow
 // disks every attempt would otherwise time out.
 const (
@@ -40,10 +55,10 @@ const (
 	registerLimitMax = 30 * time.Second
 )
 
-// registerLoop keeps this broker's registration up to date. It registers once after every start, even if the stored
+// Run keeps this broker's registration up to date. It registers once after every start, even if the stored
 // registration is correct: the metadata on disk may be stale, and the proposal returns only when this broker's image
 // includes it.
-func (rg *registrar) registerLoop(ctx context.Context) {
+func (rg *Registrar) Run(ctx context.Context) {
 	// An older copy in which this broker is the only voter could register with itself.
 	select {
 	case <-rg.trusted:
@@ -59,7 +74,7 @@ func (rg *registrar) registerLoop(ctx context.Context) {
 		if b := img.Brokers[rg.self]; b == nil || !rg.registeredAs(b, img) || !rg.metadata.Registered() {
 			cmd := meta.RegisterBroker{Broker: rg.registration}
 			if asked || img.Features.Epoch > 0 {
-				cmd.Broker.Features = rg.opt.Features
+				cmd.Broker.Features = rg.features
 			}
 			err := rg.metadata.Propose(ctx, limit, cmd)
 			switch {
@@ -104,9 +119,9 @@ func (rg *registrar) registerLoop(ctx context.Context) {
 
 // registeredAs reports whether a registration matches this broker. Supported features are compared only once features
 // are finalized, because older brokers could not decode them.
-func (rg *registrar) registeredAs(a *meta.Broker, img *meta.Image) bool {
+func (rg *Registrar) registeredAs(a *meta.Broker, img *meta.Image) bool {
 	b := &rg.registration
-	if img.Features.Epoch > 0 && !maps.Equal(a.Features, rg.opt.Features) {
+	if img.Features.Epoch > 0 && !maps.Equal(a.Features, rg.features) {
 		return false
 	}
 	return a.ID == b.ID && a.Incarnation == b.Incarnation && a.Rack == b.Rack && a.Version == b.Version &&
@@ -114,7 +129,7 @@ func (rg *registrar) registeredAs(a *meta.Broker, img *meta.Image) bool {
 }
 
 // logRefusal logs a failed registration. A refusal is the expected end of a running broker's decommission.
-func (rg *registrar) logRefusal(err error) {
+func (rg *Registrar) logRefusal(err error) {
 	stale := errors.Is(err, meta.ErrStaleBroker)
 	switch {
 	case stale && rg.metadata.Registered() && rg.metadata.Decommissioned():
@@ -126,9 +141,9 @@ func (rg *registrar) logRefusal(err error) {
 	}
 }
 
-// adopt durably stores the metadata's cluster ID the first time it is seen. It returns false for metadata of another
+// Adopt durably stores the metadata's cluster ID the first time it is seen. It returns false for metadata of another
 // cluster, which this broker must not apply.
-func (rg *registrar) adopt(img *meta.Image) bool {
+func (rg *Registrar) Adopt(img *meta.Image) bool {
 	if img.ClusterID == "" {
 		return false
 	}
@@ -137,7 +152,7 @@ func (rg *registrar) adopt(img *meta.Image) bool {
 		return true
 	case "":
 	default:
-		err := datadir.WrongCluster(rg.opt.DataDir, id, img.ClusterID)
+		err := datadir.WrongCluster(rg.dataDir, id, img.ClusterID)
 		rg.mu.Lock()
 		rg.imageErr = err
 		rg.mu.Unlock()
@@ -146,7 +161,7 @@ func (rg *registrar) adopt(img *meta.Image) bool {
 	}
 	next := rg.identity
 	next.ClusterID = img.ClusterID
-	if err := next.Save(rg.opt.FS, rg.opt.DataDir); err != nil {
+	if err := next.Save(rg.fs, rg.dataDir); err != nil {
 		rg.log.Error("Storing the cluster ID", "err", err)
 		return false
 	}
@@ -158,13 +173,14 @@ func (rg *registrar) adopt(img *meta.Image) bool {
 	return true
 }
 
-func (rg *registrar) setRefused(err error) {
+func (rg *Registrar) setRefused(err error) {
 	rg.mu.Lock()
 	rg.refused = err
 	rg.mu.Unlock()
 }
 
-func (rg *registrar) failures() (refused, imageErr error) {
+// Failures returns the result of the last registration, and an error if the metadata belongs to another cluster.
+func (rg *Registrar) Failures() (refused, imageErr error) {
 	rg.mu.Lock()
 	defer rg.mu.Unlock()
 	return rg.refused, rg.imageErr
