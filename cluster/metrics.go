@@ -111,7 +111,7 @@ func (n *Node) Collect(ch chan<- prometheus.Metric) {
 		return 0
 	}
 	gauge(descAlive, float64(len(s.Alive)))
-	gauge(descWaitsToStop, flag(stopIntent(n.stopGate.intent.Load()) == intentWaiting))
+	gauge(descWaitsToStop, flag(n.stopGate.Waiting()))
 	drained, leaving := 0, 0
 	for _, b := range n.Image().Brokers {
 		switch {

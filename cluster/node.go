@@ -29,6 +29,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/peers"
 	"github.com/balsa-broker/balsa/cluster/repair"
 	"github.com/balsa-broker/balsa/cluster/replica"
+	"github.com/balsa-broker/balsa/cluster/safety"
 	"github.com/balsa-broker/balsa/cluster/sleep"
 	"github.com/balsa-broker/balsa/cluster/storage"
 	"github.com/balsa-broker/balsa/cluster/temporary"
@@ -49,7 +50,7 @@ type Node struct {
 	Metadata *metaclient.Client
 	Admin    *Admin
 	Lease    *lease.Lease
-	Surveys  *Surveyor
+	Surveys  *safety.Surveyor
 	Tiers    *upkeep.Tierer
 	Repair   *repair.Repairer
 	Recovery *repair.Recoverer
@@ -66,7 +67,8 @@ type Node struct {
 	registrar    *membership.Registrar
 	duties       *membership.Duties
 	departure    *membership.Departure
-	stopGate     *stopGate
+	stopGate     *safety.StopGate
+	availability *safety.AvailabilityLog
 	witness      *witness
 
 	// The leaders of partitions.
@@ -177,19 +179,14 @@ func Start(ctx context.Context, o Options) (_ *Node, err error) {
 
 // startLoops starts the background work of all parts.
 func (n *Node) startLoops() {
-	availability := &availabilityLog{
-		local: n.local, metadata: n.Metadata, peers: n.peers, locator: n.locator, sleep: n.sleep,
-		leaders: n.leaders, serves: n.Serves, controller: -1,
-		partitions: newPartitionLog(n.log, n.timing.CandidateStuck, n.timing.Election),
-	}
 	for _, loop := range []func(context.Context){
 		n.bootstrapper.Run, n.imageLoop, n.registrar.Run, n.duties.Run, n.peers.PingLoop,
 		n.bootstrapper.CheckRecovery, n.Credentials.Run, n.witness.run,
-		n.sleep.Publisher().Run, n.reassigner.Run, n.locator.Run, availability.run,
+		n.sleep.Publisher().Run, n.reassigner.Run, n.locator.Run, n.availability.Run,
 		n.balancer.RebalanceLoop, n.planner.AutoRebalanceLoop, n.balancer.DrainLoop, n.retention.Run, n.diskLoop,
 		n.Recovery.OverruleLoop, n.Repair.Run, n.scrubber.Run, n.cleaner.Run, n.Recovery.Run, n.clock.Run,
 		n.Lease.Run, n.failover.Run, n.temporary.Run, n.sleep.Run, n.sleep.Start, n.sleep.Watch,
-		n.Tiers.Run, n.peers.ProbeDisk, n.Surveys.run, n.sleepMover.Run, n.departure.Run,
+		n.Tiers.Run, n.peers.ProbeDisk, n.Surveys.Run, n.sleepMover.Run, n.departure.Run,
 	} {
 		n.tasks.Go(func() { loop(n.ctx) })
 	}
@@ -272,10 +269,14 @@ func (n *Node) Addresses() (clusterAddr, gossipAddr string) {
 	return n.registration.ClusterAddr, n.gossip.Addr
 }
 
+// AwaitStop returns when this broker can stop without interrupting the cluster, when further waiting is useless, or
+// when ctx ends. The broker works as usual meanwhile. The caller must then stop it, because the others wait for that.
+func (n *Node) AwaitStop(ctx context.Context) { n.stopGate.Await(ctx) }
+
 // HandOver transfers the leadership of all partitions and of the controller group to other brokers. It is the first
 // step of a graceful shutdown. The broker keeps serving meanwhile.
 func (n *Node) HandOver(ctx context.Context) {
-	n.stopGate.set(intentClaimed)
+	n.stopGate.Claim()
 	n.sleep.HandOver(ctx)
 	n.balancer.HandOverAll(ctx)
 	img := n.Image()

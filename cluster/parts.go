@@ -18,6 +18,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/peers"
 	"github.com/balsa-broker/balsa/cluster/repair"
 	"github.com/balsa-broker/balsa/cluster/replica"
+	"github.com/balsa-broker/balsa/cluster/safety"
 	"github.com/balsa-broker/balsa/cluster/sleep"
 	"github.com/balsa-broker/balsa/cluster/storage"
 	"github.com/balsa-broker/balsa/cluster/temporary"
@@ -60,7 +61,6 @@ func (n *Node) assembleBase() {
 	// These register their handlers before they receive their Env.
 	n.Repair = repair.NewRepairer()
 	n.planner, n.sleepMover = new(moves.Planner), &moves.SleepMover{Queue: replica.NewQueue()}
-	n.stopGate = &stopGate{local: n.local, metadata: n.Metadata, peers: n.peers}
 	n.witness = &witness{local: n.local, metadata: n.Metadata, peers: n.peers, generation: n.identity.Generation}
 }
 
@@ -184,12 +184,14 @@ func (n *Node) assembleReplicas() {
 
 // assembleSafety creates the parts that decide whether brokers can stop.
 func (n *Node) assembleSafety() {
-	l, md, peers := n.local, n.Metadata, n.peers
-	n.Surveys = &Surveyor{
-		local: l, metadata: md, peers: peers, lease: n.Lease, locator: n.locator, sleep: n.sleep, ctl: n.ctl,
-		replicas: n.replicas, leaders: n.leaders, wanted: make(chan struct{}, 1), witness: n.witness, mux: n.mux,
+	o := safety.Options{
+		Self: n.self, Incarnation: n.incarnation, Logger: n.log, Timing: n.timing, Refusal: n.refusalOf, Serves: n.Serves,
+		Metadata: n.Metadata, Controller: n.ctl, Peers: n.peers, Lease: n.Lease, Locator: n.locator, Leaders: n.leaders,
+		Sleep: n.sleep, Replicas: n.replicas,
 	}
-	n.stopGate.lease, n.stopGate.surveys = n.Lease, n.Surveys
+	n.Surveys = safety.NewSurveyor(n.ctx, o)
+	n.stopGate = safety.NewStopGate(o, n.Surveys)
+	n.availability = safety.NewAvailabilityLog(o)
 }
 
 func (n *Node) envOfMoves() moves.Env {

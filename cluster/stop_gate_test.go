@@ -2,6 +2,8 @@ package cluster
 
 import (
 	"context"
+	"io"
+	"log/slog"
 	"slices"
 	"strings"
 	"testing"
@@ -12,6 +14,9 @@ import (
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
+// futileWait is how long a broker waits at its gate although waiting seems useless.
+const futileWait = 30 * time.Second
+
 // gatedCluster has three brokers and a topic with three replicas. Its methods take broker IDs.
 type gatedCluster struct {
 	*testing.T
@@ -19,6 +24,7 @@ type gatedCluster struct {
 	nodes    [4]*Node
 	dirs     [4]string
 	topic    *meta.Topic
+	log      testkit.Buffer // of all brokers
 }
 
 func newGatedCluster(t *testing.T, dnsCache time.Duration) *gatedCluster {
@@ -35,6 +41,7 @@ func newGatedCluster(t *testing.T, dnsCache time.Duration) *gatedCluster {
 // start starts a broker on a new address.
 func (c *gatedCluster) start(id int32) {
 	o := Options{NodeID: id, DataDir: c.dirs[id], BootstrapExpect: 3, DNSCache: c.dnsCache}
+	o.Logger = slog.New(slog.NewTextHandler(io.MultiWriter(&c.log, testbed.Log(c.T)), nil)).With("broker", id)
 	for _, n := range c.nodes {
 		if n != nil {
 			_, gossip := n.Addresses()
@@ -89,8 +96,9 @@ func TestRule25StopWaitsForAMissingBroker(t *testing.T) {
 		c.nodes[1].Kill()
 		passed := c.signal(3)
 		c.holds(passed, 2*futileWait, "broker 1 is down")
-		if reason := c.nodes[3].stopGate.obstacle(ctxFor(t), nil); !strings.HasPrefix(reason, "broker 1 is down") {
-			t.Errorf("the reason for the wait is %q, want one that names the missing broker", reason)
+		const want = `msg="Waiting until this broker can stop" broker=3 reason="broker 1 is down`
+		if !strings.Contains(c.log.String(), want) {
+			t.Errorf("the log is:\n%s\nwant a reason for the wait that names the missing broker", c.log.String())
 		}
 		produce(t, c.nodes[2:], c.topic, 0, 3)
 		c.start(1)

@@ -1,7 +1,9 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 
 	"github.com/balsa-broker/balsa/cluster/calls"
 	"github.com/balsa-broker/balsa/cluster/controller"
@@ -13,6 +15,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/opener"
 	"github.com/balsa-broker/balsa/cluster/peers"
 	"github.com/balsa-broker/balsa/cluster/replica"
+	"github.com/balsa-broker/balsa/cluster/safety"
 	"github.com/balsa-broker/balsa/cluster/sleep"
 	"github.com/balsa-broker/balsa/cluster/transport"
 	"github.com/balsa-broker/balsa/cluster/upkeep"
@@ -140,6 +143,18 @@ func (n *Node) onHealth(to health.State) {
 	}
 }
 
+// refusalOf returns why the connections of a broker that runs are refused, or "".
+func (n *Node) refusalOf(id int32) string {
+	if fault := n.witness.faultOf(id); fault != "" {
+		return fault
+	}
+	why := cmp.Or(n.mux.Insecure()[fmt.Sprintf("broker %d", id)], n.gossip.MismatchOf(id))
+	if why != "" && !n.peers.Broker(id).Ended() {
+		return "its security settings do not fit those of the cluster (" + why + ")"
+	}
+	return ""
+}
+
 // OnCall sets the handler for one kind of request. Handlers are not called until Start has finished.
 func (n *Node) OnCall(k wire.Kind, f calls.ServeFunc) {
 	n.mux.Handle(k, func(ctx context.Context, from int32, payload []byte) ([]byte, error) {
@@ -180,7 +195,7 @@ func (n *Node) registerHandlers() {
 	handle(wire.KindThrottle, func(_ int32, b []byte) ([]byte, error) { return n.throttler.AnswerThrottle(b) })
 	handle(wire.KindOffsets, func(_ int32, b []byte) ([]byte, error) { return locate.AnswerOffsets(b, n.localOffsets) })
 	calls.Serve(n, upkeep.LagHandler(func() *upkeep.FullFollowers { return n.fullFollowers }))
-	calls.Serve(n, methodStopIntent.Handler(n.stopGate.answer))
+	calls.Serve(n, safety.IntentHandler(func() *safety.StopGate { return n.stopGate }))
 	n.Repair.Serve(n.ctx, n)
 	n.planner.Serve(n, n.disk.Measure)
 	n.sleepMover.Serve(n)

@@ -28,12 +28,12 @@ var ofStopping = []removal{
 		"cli/clitest", "TestRule25DrainThroughAnOlderBroker",
 	},
 	{
-		25, "a signalled broker waits until it can stop", "cluster",
+		25, "a signalled broker waits until it can stop", "cluster/safety",
 		"own := safety.Of(g.self); !own.CanStop", "own := safety.Of(g.self); false",
 		"cluster", "TestRule25StopWaitsForAMissingBroker",
 	},
 	{
-		25, "only one waiting broker stops", "cluster",
+		25, "only one waiting broker stops", "cluster/safety",
 		"case intent == intentClaimed:", "case false:",
 		"cluster", "TestRule25BrokersStopOneAtATime",
 	},
@@ -43,14 +43,14 @@ var ofStopping = []removal{
 		"integration/simulation", "TestRule25StalledDiskConfirmsNothing",
 	},
 	{
-		25, "a replica must reach the most recent log", "cluster",
+		25, "a replica must reach the most recent log", "cluster/safety",
 		"&& !r.end.Before(g.target)", "",
-		"cluster", "TestRule25PartitionsThatNeedABroker",
+		"cluster/safety", "TestRule25PartitionsThatNeedABroker",
 	},
 	{
-		25, "the controller keeps its majority", "cluster",
+		25, "the controller keeps its majority", "cluster/safety",
 		"if others < needed {", "if others < min(needed, 0) {",
-		"cluster", "TestRule25ControllerNeedsItsVoters",
+		"cluster/safety", "TestRule25ControllerNeedsItsVoters",
 	},
 	{
 		25, "a live voter is not in sync until it has caught up", "cluster/sleep",

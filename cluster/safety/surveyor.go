@@ -1,4 +1,4 @@
-package cluster
+package safety
 
 import (
 	"context"
@@ -14,7 +14,6 @@ import (
 	"github.com/balsa-broker/balsa/cluster/peers"
 	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/cluster/sleep"
-	"github.com/balsa-broker/balsa/cluster/transport"
 	"github.com/balsa-broker/balsa/internal/work"
 )
 
@@ -41,23 +40,32 @@ const (
 
 // Surveyor runs one survey at a time, for all callers that were waiting when it began.
 type Surveyor struct {
-	local
+	self     int32
+	ctx      context.Context // ends when the broker stops
+	refusal  func(id int32) string
 	metadata *metaclient.Client
 	peers    *peers.View
 	lease    *lease.Lease
 	locator  *locate.Locator
 	sleep    *sleep.Sleeper
 	ctl      *controller.Controller
-	mux      *transport.Mux
 	replicas *replica.Table
 	leaders  *leaders.Table
-	witness  *witness
 
 	wanted chan struct{}
 	probe  inSyncProbe
 
 	mu         sync.Mutex // guards the fields below
 	next, last *surveyRun // nil if nobody waits, and if none has ended
+}
+
+// NewSurveyor returns a Surveyor, which surveys in Run. All waits for it end with ctx.
+func NewSurveyor(ctx context.Context, o Options) *Surveyor {
+	return &Surveyor{
+		self: o.Self, ctx: ctx, refusal: o.Refusal,
+		metadata: o.Metadata, peers: o.Peers, lease: o.Lease, locator: o.Locator, sleep: o.Sleep, ctl: o.Controller,
+		replicas: o.Replicas, leaders: o.Leaders, wanted: make(chan struct{}, 1),
+	}
 }
 
 // surveyRun is one survey. Its other fields may be read when done is closed.
@@ -102,7 +110,8 @@ func (sv *Surveyor) outdated(run *surveyRun) bool {
 	return false
 }
 
-func (sv *Surveyor) run(ctx context.Context) {
+// Run runs the surveys that callers wait for, until ctx ends.
+func (sv *Surveyor) Run(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():

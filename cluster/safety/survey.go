@@ -1,7 +1,6 @@
-package cluster
+package safety
 
 import (
-	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -87,12 +86,8 @@ func (sv *Surveyor) surveyCluster(ctx context.Context) (*verdict, error) {
 // FaultOf returns why a broker that runs is not dependable, or "" if it is down or no reason is known. A broker whose
 // connections are refused counts as down everywhere else.
 func (sv *Surveyor) faultOf(id int32) string {
-	if fault := sv.witness.faultOf(id); fault != "" {
-		return fault
-	}
-	why := cmp.Or(sv.mux.Insecure()[fmt.Sprintf("broker %d", id)], sv.peers.Gossip().MismatchOf(id))
-	if why != "" && !sv.peers.Broker(id).Ended() {
-		return "its security settings do not fit those of the cluster (" + why + ")"
+	if why := sv.refusal(id); why != "" {
+		return why
 	}
 	if sv.peers.Alive(id) {
 		return sv.peers.FaultOf(id)

@@ -1,9 +1,10 @@
-package cluster
+package safety
 
 import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
 	"math/rand/v2"
 	"slices"
@@ -42,29 +43,47 @@ const (
 	stopReminder = time.Minute
 )
 
-// stopGate delays the stop of this broker while the cluster needs it (docs/design/operate.md). Brokers that wait at the
+// StopGate delays the stop of this broker while the cluster needs it (docs/design/operate.md). Brokers that wait at the
 // same time pass it one after another.
-type stopGate struct {
-	local
-	metadata *metaclient.Client
-	peers    *peers.View
-	lease    *lease.Lease
-	surveys  *Surveyor
+type StopGate struct {
+	self        int32
+	incarnation uint64
+	log         *slog.Logger
+	metadata    *metaclient.Client
+	peers       *peers.View
+	lease       *lease.Lease
+	surveys     *Surveyor
 
 	intent atomic.Int32 // a stopIntent
 }
 
-// AwaitStop returns when this broker can stop without interrupting the cluster, when further waiting is useless, or
-// when ctx ends. The broker works as usual meanwhile. The caller must then stop it, because the others wait for that.
-func (n *Node) AwaitStop(ctx context.Context) { n.stopGate.await(ctx) }
-
-func (g *stopGate) set(intent stopIntent) { g.intent.Store(int32(intent)) }
-
-func (g *stopGate) answer(context.Context, struct{}) (stopIntent, error) {
-	return stopIntent(g.intent.Load()), nil
+// NewStopGate returns the gate of a broker that is not stopping.
+func NewStopGate(o Options, surveys *Surveyor) *StopGate {
+	return &StopGate{
+		self: o.Self, incarnation: o.Incarnation, log: o.Logger,
+		metadata: o.Metadata, peers: o.Peers, lease: o.Lease, surveys: surveys,
+	}
 }
 
-func (g *stopGate) await(ctx context.Context) {
+// IntentHandler returns the handler that tells other brokers whether this one is stopping. The function get is called
+// for each request, so the handler can be registered before the gate exists.
+func IntentHandler(get func() *StopGate) calls.Handler {
+	return methodStopIntent.Handler(func(context.Context, struct{}) (stopIntent, error) {
+		return stopIntent(get().intent.Load()), nil
+	})
+}
+
+// Claim tells the other brokers that this one stops, whether or not it has waited.
+func (g *StopGate) Claim() { g.set(intentClaimed) }
+
+// Waiting reports whether the broker waits in Await because the cluster needs it.
+func (g *StopGate) Waiting() bool { return stopIntent(g.intent.Load()) == intentWaiting }
+
+func (g *StopGate) set(intent stopIntent) { g.intent.Store(int32(intent)) }
+
+// Await returns when this broker can stop, when further waiting is useless, or when ctx ends. The caller must then stop
+// the broker, because the others wait for that.
+func (g *StopGate) Await(ctx context.Context) {
 	defer g.set(intentClaimed)
 	var logged string
 	var loggedAt time.Time
@@ -107,13 +126,13 @@ func (g *stopGate) await(ctx context.Context) {
 
 // isMember reports whether this process has joined the cluster, and has not been removed from it. Otherwise it may
 // never get a survey, for example because of a wrong setting that its restart is meant to correct.
-func (g *stopGate) isMember() bool {
+func (g *StopGate) isMember() bool {
 	b := g.metadata.Image().Brokers[g.self]
 	return g.metadata.Registered() && b != nil && b.Incarnation == g.incarnation
 }
 
 // askOthers returns the intents of the other registered brokers that are alive.
-func (g *stopGate) askOthers(ctx context.Context) map[int32]stopIntent {
+func (g *StopGate) askOthers(ctx context.Context) map[int32]stopIntent {
 	ctx, cancel := context.WithTimeout(ctx, surveyCallTimeout)
 	defer cancel()
 	nodes := slices.DeleteFunc(g.peers.LiveBrokers(), func(id int32) bool { return id == g.self })
@@ -133,7 +152,7 @@ func (g *stopGate) askOthers(ctx context.Context) map[int32]stopIntent {
 
 // obstacle returns why this broker must not stop now, or "". Its survey begins after the others have told their
 // intents, so a broker that has lost its claim by stopping confirms nothing.
-func (g *stopGate) obstacle(ctx context.Context, others map[int32]stopIntent) string {
+func (g *StopGate) obstacle(ctx context.Context, others map[int32]stopIntent) string {
 	safety := g.surveys.Safety(ctx)
 	if own := safety.Of(g.self); !own.CanStop {
 		return g.culprit(safety) + own.Reason
@@ -160,7 +179,7 @@ func (g *stopGate) obstacle(ctx context.Context, others map[int32]stopIntent) st
 }
 
 // culprit begins a reason with the first other broker on which the cluster cannot rely. It returns "" if there is none.
-func (g *stopGate) culprit(safety *api.Safety) string {
+func (g *StopGate) culprit(safety *api.Safety) string {
 	for _, b := range safety.Brokers {
 		switch {
 		case b.ID == g.self:
@@ -174,7 +193,7 @@ func (g *stopGate) culprit(safety *api.Safety) string {
 }
 
 // whyFutile returns why waiting is unlikely to help, or "".
-func (g *stopGate) whyFutile(others map[int32]stopIntent) string {
+func (g *StopGate) whyFutile(others map[int32]stopIntent) string {
 	if err := g.lease.Fault(); err != nil {
 		return err.Error()
 	}

@@ -1,7 +1,8 @@
-package cluster
+package safety
 
 import (
 	"context"
+	"log/slog"
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/leaders"
@@ -11,23 +12,25 @@ import (
 	"github.com/balsa-broker/balsa/cluster/peers"
 	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/cluster/sleep"
+	"github.com/balsa-broker/balsa/cluster/timing"
 	"github.com/balsa-broker/balsa/internal/retry"
 )
 
 // scanPause is the least time per partition between two scans while the state of the brokers stays the same.
 const scanPause = 50 * time.Microsecond
 
-// availabilityLog logs what this broker sees of the controller and of all partitions (docs/design/logging.md). It
-// sends no request, so it also works without a controller or a majority. It belongs to the goroutine of run.
-type availabilityLog struct {
-	local
+// AvailabilityLog logs what this broker sees of the controller and of all partitions (docs/design/logging.md). It
+// sends no request, so it also works without a controller or a majority. It belongs to the goroutine of Run.
+type AvailabilityLog struct {
+	log      *slog.Logger
+	timing   timing.Settings
 	metadata *metaclient.Client
 	peers    *peers.View
 	locator  *locate.Locator
 	sleep    *sleep.Sleeper
 	leaders  *leaders.Table
 
-	serves     func() error // see Node.Serves
+	serves     func() error
 	partitions *partitionLog
 
 	controller     int32 // as last logged; -1 for none
@@ -37,13 +40,23 @@ type availabilityLog struct {
 	scannedAt time.Time
 }
 
+// NewAvailabilityLog returns an AvailabilityLog, which does its work in Run.
+func NewAvailabilityLog(o Options) *AvailabilityLog {
+	return &AvailabilityLog{
+		log: o.Logger, timing: o.Timing, metadata: o.Metadata, peers: o.Peers, locator: o.Locator, sleep: o.Sleep,
+		leaders: o.Leaders, serves: o.Serves, controller: -1,
+		partitions: newPartitionLog(o.Logger, o.Timing.CandidateStuck, o.Timing.Election),
+	}
+}
+
 // scanInputs changes whenever the leader or the in-sync set of a partition may have changed.
 type scanInputs struct {
 	metadata, leaders uint64
 	brokers           *locate.Brokers
 }
 
-func (a *availabilityLog) run(ctx context.Context) {
+// Run logs the changes until ctx ends or the broker begins to stop.
+func (a *AvailabilityLog) Run(ctx context.Context) {
 	serves := false
 	for retry.Sleep(ctx, a.timing.ISRAnnounce) == nil && !a.sleep.Stopping() {
 		serves = serves || a.serves() == nil // Until then, this broker does not know the leaders.
@@ -54,7 +67,7 @@ func (a *availabilityLog) run(ctx context.Context) {
 	}
 }
 
-func (a *availabilityLog) checkController() {
+func (a *AvailabilityLog) checkController() {
 	id := a.peers.Controller()
 	if id >= 0 {
 		a.controllerSeen = time.Now()
@@ -71,7 +84,7 @@ func (a *availabilityLog) checkController() {
 	}
 }
 
-func (a *availabilityLog) checkPartitions() {
+func (a *AvailabilityLog) checkPartitions() {
 	img := a.metadata.Image()
 	in := scanInputs{img.Version, a.leaders.Version(), a.locator.Brokers()}
 	if in == a.scanned && !a.partitions.undecided {
@@ -95,7 +108,7 @@ func (a *availabilityLog) checkPartitions() {
 	})
 }
 
-func (a *availabilityLog) healthOf(t *meta.Topic, p *meta.Partition) partitionHealth {
+func (a *AvailabilityLog) healthOf(t *meta.Topic, p *meta.Partition) partitionHealth {
 	leader, inSync := a.locator.Leadership(t, p)
 	up, missing := 0, len(p.Replicas)
 	if p.Reassign != nil {

@@ -1,4 +1,4 @@
-package cluster
+package safety
 
 import (
 	"fmt"
@@ -10,7 +10,6 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/cluster/testbed"
-	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/partition"
 )
 
@@ -149,31 +148,6 @@ func TestLaggingBrokersDoNotAllFailTheProbe(t *testing.T) {
 	}
 }
 
-func TestSurveyLoadsAndWakesNothing(t *testing.T) {
-	testbed.Simulate(t, testSurveyLoadsAndWakesNothing)
-}
-
-func testSurveyLoadsAndWakesNothing(t *testing.T) {
-	c := newSleepyCluster(t, 3, nil)
-	c.written("old")
-	topic := create(t, c.nodes[0], "new", surveyBatch+100, 3)
-	wakes := c.wakes()
-	for _, n := range c.nodes {
-		if v := n.Surveys.verdict(t.Context(), 0); stoppable(v) != "123" || v.partitions != len(topic.Partitions)+1 {
-			t.Errorf("broker %d: %+v", n.self, v)
-		}
-		testkit.Must(t, n.Surveys.CaughtUp(t.Context()))
-		if !n.Unwritten(topic.ID, 7) || c.wakes() != wakes {
-			t.Errorf("the survey has loaded or woken replicas of broker %d", n.self)
-		}
-	}
-	c.kill(2)
-	testkit.Until(t, "the broker is down", func() bool { return !c.nodes[0].Alive(3) })
-	if s := c.nodes[0].Surveys.RecentSafety(t.Context()).Of(1); s.CanStop {
-		t.Errorf("a result from before the failure was reused: %+v", s)
-	}
-}
-
 // A broker that is a little behind passes its own probe, so it must not excuse one that has left the in-sync set.
 func TestSlowBrokerDoesNotHideALaggingOne(t *testing.T) {
 	tally := tallyFor(t, "vvv")
@@ -186,21 +160,4 @@ func TestSlowBrokerDoesNotHideALaggingOne(t *testing.T) {
 	if !tally.finish().firstLagging {
 		t.Error("broker 3 leaves it to broker 1 to fail the probe")
 	}
-}
-
-func TestRule25ProbeNoticesAGroupThatSleepsWithoutIt(t *testing.T) {
-	testbed.Simulate(t, func(t *testing.T) {
-		c := newFullCluster(t)
-		topic := c.written("t")
-		probe := func() error { return c.nodes[2].Surveys.CaughtUp(t.Context()) }
-		testkit.UntilOK(t, "the probe passes", probe)
-		c.fill(lastRoom)
-		produceOne(t, c.nodes, topic, 0, "rejected")
-		c.untilAsleep(topic)
-		if probe() == nil {
-			t.Error("the probe passes, although a replica lacks a record")
-		}
-		c.disk.free.Store(muchRoom)
-		testkit.UntilOK(t, "the probe passes again", probe)
-	})
 }
