@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// The leaders of deleted topics are forgotten some time after the deletion, also of one that came in the meantime. Those of a topic that is
-// made next may be known before the topic is.
+// The leaders of deleted topics are forgotten some time after the deletion, also of one that came in the meantime.
+// Those of a topic that is made next may be known before the topic is.
 func TestLeadersAreForgottenLater(t *testing.T) {
 	at := func(seconds int) time.Time { return time.Unix(int64(seconds), 0) }
 	var d deletions

@@ -1,9 +1,7 @@
 // Package cluster makes one broker a member of a cluster. It owns the broker's replicas, and opens, moves, repairs,
 // recovers, compacts and deletes them as the metadata requires.
 //
-// Its subpackages provide membership (gossip), the table of partition leaders (leaders), fast elections (failover), the
-// replicated metadata (controller, meta), the table of local replicas (replica), their repair and recovery (repair),
-// and the moves of replicas and leaders (moves).
+// This package assembles a Node from its subpackages, which docs/design/cluster.md lists in the order of their imports.
 package cluster
 
 import (

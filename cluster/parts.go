@@ -122,8 +122,8 @@ func (n *Node) assembleCluster() {
 func (n *Node) assembleMembership() {
 	o := membership.Options{
 		Logger: n.log, Timing: n.timing, Tasks: n.tasks,
-		FS: n.opt.FS, DataDir: n.opt.DataDir, Identity: n.identity, Registration: n.registration, Features: n.opt.Features,
-		Expect: n.opt.BootstrapExpect, Unasked: n.opt.bootstrapsUnasked(),
+		FS: n.opt.FS, DataDir: n.opt.DataDir, Identity: n.identity, Registration: n.registration,
+		Features: n.opt.Features, Expect: n.opt.BootstrapExpect, Unasked: n.opt.bootstrapsUnasked(),
 		Contacted: n.witness.expected.Load, Trusted: n.witness.trusted, DismissClients: n.opt.DismissClients,
 		Metadata: n.Metadata, Controller: n.ctl, Peers: n.peers, Replicas: n.replicas, Planner: n.planner,
 	}
@@ -141,7 +141,6 @@ func (n *Node) assembleReplicas() {
 		Self: partition.ReplicaOf(n.identity.Member().ServerID()), Controller: controllerGroup{n.ctl.Election(), md},
 	}}
 	n.failover = failover.New(elections, replicating{peers}, groups, n.self, n.timing, n.log)
-
 	n.balancer, n.throttler = moves.NewBalancer(n.envOfMoves()), moves.NewThrottler(n.envOfMoves())
 
 	n.sleep = sleep.New(n.ctx, sleep.Options{
@@ -185,7 +184,8 @@ func (n *Node) assembleReplicas() {
 // assembleSafety creates the parts that decide whether brokers can stop.
 func (n *Node) assembleSafety() {
 	o := safety.Options{
-		Self: n.self, Incarnation: n.incarnation, Logger: n.log, Timing: n.timing, Refusal: n.refusalOf, Serves: n.Serves,
+		Self: n.self, Incarnation: n.incarnation, Logger: n.log, Timing: n.timing,
+		Refusal: n.refusalOf, Serves: n.Serves,
 		Metadata: n.Metadata, Controller: n.ctl, Peers: n.peers, Lease: n.Lease, Locator: n.locator, Leaders: n.leaders,
 		Sleep: n.sleep, Replicas: n.replicas,
 	}

@@ -71,7 +71,7 @@ func encodePartitions(parts []meta.PartitionKey) []byte {
 	return b
 }
 
-// AnswerOffsets handles wire.KindOffsets. The function local returns the offsets of a partition if this broker leads it.
+// AnswerOffsets handles wire.KindOffsets. The function local returns the offsets of a partition that is led here.
 func AnswerOffsets(payload []byte, local func(meta.PartitionKey) (o Offsets, leads bool)) ([]byte, error) {
 	var out []byte
 	for r := (&wire.Reader{Rest: payload}); len(r.Rest) > 0; {

@@ -32,15 +32,15 @@ func TestFoundersKeepTheirWord(t *testing.T) {
 		first, ok := f.list(sees(2, 4))
 		time.Sleep(time.Second)
 		if again, still := f.list(sees(1, 2, 4)); !ok || !still || !slices.Equal(first, again) || first[0] != m(2) {
-			t.Fatal(first, again)
+			t.Fatalf("the broker reported %v and then %v, want the same list twice, with broker 2 first", first, again)
 		}
 		time.Sleep(promiseDuration - time.Second/2) // expired since the first answer, but not since the last
 		if now, ok := f.list(sees(1, 2, 4)); ok {
-			t.Fatal(now)
+			t.Fatalf("the broker reported %v, want no list while another may rely on the last one", now)
 		}
 		time.Sleep(promiseDuration)
 		if now, ok := f.list(sees(1, 2, 4)); !ok || now[0] != m(1) {
-			t.Fatal(now, ok)
+			t.Fatalf("after the promise the broker reported %v (%v), want a list with broker 1 first", now, ok)
 		}
 		// One that has written another list with this broker in it is followed; of one without it nothing is taken.
 		f.follow(map[int32]bootstrapView{
@@ -51,7 +51,7 @@ func TestFoundersKeepTheirWord(t *testing.T) {
 		}
 		time.Sleep(promiseDuration)
 		if now, ok := f.list(sees(1, 2, 4)); !ok || !slices.Equal(now, first) {
-			t.Fatal(now, ok)
+			t.Fatalf("the broker reported %v (%v), want the written list %v", now, ok, first)
 		}
 		emptied := sees(1, 2, 4)
 		emptied[2] = gossip.Member{Node: 2, Incarnation: 21, Expect: 3, Alive: true}
@@ -63,7 +63,10 @@ func TestFoundersKeepTheirWord(t *testing.T) {
 		f.follow(map[int32]bootstrapView{4: {HasState: true, Members: first}})
 		// Two groups that know only their own members do not both bootstrap. The one that has written its list
 		// continues.
-		foreign := map[int32]bootstrapView{5: {Members: []controller.Member{m(5), m(6), m(7)}}, 1: {Members: []controller.Member{m(1), m(2), m(3)}}}
+		foreign := map[int32]bootstrapView{
+			5: {Members: []controller.Member{m(5), m(6), m(7)}},
+			1: {Members: []controller.Member{m(1), m(2), m(3)}},
+		}
 		if f.conflicts(first, foreign) || !f.conflicts([]controller.Member{m(1), m(2), m(3)}, foreign) {
 			t.Fatal("rivals")
 		}
@@ -79,12 +82,13 @@ func TestFoundersKeepTheirWord(t *testing.T) {
 func TestSlowFoundersAreHeard(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := func(n int32) controller.Member { return controller.Member{Node: n, Incarnation: uint64(n) * 10} }
-		views := bootstrapperOf(m(2), 5).ask(t.Context(), []controller.Member{m(1), m(2), m(3), m(4), m(5)}, func(ctx context.Context, node int32) ([]byte, error) {
-			if retry.Sleep(ctx, bootstrapCallTimeout*2/3) != nil || node == 4 {
-				return nil, errors.New("it is gone")
-			}
-			return fmt.Appendf(nil, `{"proposal":"%d"}`, node), nil
-		})
+		views := bootstrapperOf(m(2), 5).ask(t.Context(), []controller.Member{m(1), m(2), m(3), m(4), m(5)},
+			func(ctx context.Context, node int32) ([]byte, error) {
+				if retry.Sleep(ctx, bootstrapCallTimeout*2/3) != nil || node == 4 {
+					return nil, errors.New("it is gone")
+				}
+				return fmt.Appendf(nil, `{"proposal":"%d"}`, node), nil
+			})
 		if len(views) != 3 || views[1].Proposal != "1" || views[3].Proposal != "3" || views[5].Proposal != "5" {
 			t.Errorf("heard: %+v", views)
 		}
@@ -99,11 +103,11 @@ func TestFoundersAgreeOnTheSameList(t *testing.T) {
 	}
 	list, ok := f.initialMembers(seen)
 	if !ok || len(list) != 3 || list[0] != m(1) {
-		t.Fatal(list, ok)
+		t.Fatalf("the initial members are %v (%v), want three with broker 1 first", list, ok)
 	}
 	views := map[int32]bootstrapView{1: {Proposal: "one", Members: list}, 3: {Proposal: "three", Members: list}}
 	if id, ok := f.agree(list, views); !ok || id != "one" {
-		t.Fatal(id, ok)
+		t.Fatalf("the members agreed on %q (%v), want the proposal of broker 1", id, ok)
 	}
 	views[3] = bootstrapView{Proposal: "three", Members: list[:2]}
 	if _, ok := f.agree(list, views); ok {
@@ -117,7 +121,8 @@ func TestFoundersAgreeOnTheSameList(t *testing.T) {
 	if _, ok := f.initialMembers(seen); ok {
 		t.Fatal("founded although a peer knows a cluster")
 	}
-	// Gossip holds a slow broker for failed: it is asked all the same, if there are not enough others, and its answer says that it lives.
+	// Gossip holds a slow broker for failed: it is asked all the same, if there are not enough others, and its answer
+	// says that it lives.
 	seen[3] = gossip.Member{Node: 3, Incarnation: 30, Expect: 3}
 	if again, ok := f.initialMembers(seen); !ok || !slices.Equal(again, list) {
 		t.Fatal("a slow broker is no founder", again, ok)

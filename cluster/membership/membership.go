@@ -31,8 +31,8 @@ type Options struct {
 	Registration meta.Broker
 	Features     map[string]meta.FeatureRange
 
-	// Expect is the size of a new cluster, or 0 if this broker never bootstraps one. Unasked is set if it does so without
-	// contacting any other broker.
+	// Expect is the size of a new cluster, or 0 if this broker never bootstraps one. Unasked is set if it does so
+	// without contacting any other broker.
 	Expect  int
 	Unasked bool
 	// Contacted reports whether a cluster has contacted this broker as its member before it belonged to any.

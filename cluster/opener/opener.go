@@ -93,7 +93,8 @@ type Opener struct {
 // New returns the host for a new replica table. Restores end with ctx.
 func New(ctx context.Context, o Options) *Opener {
 	return &Opener{
-		opt: o, ctx: ctx, metadata: o.Metadata, peers: o.Peers, clock: o.Clock, mux: o.Mux, disk: o.Disk, store: o.Store,
+		opt: o, ctx: ctx, metadata: o.Metadata, peers: o.Peers, clock: o.Clock, mux: o.Mux, disk: o.Disk,
+		store: o.Store,
 	}
 }
 

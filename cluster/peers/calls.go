@@ -108,8 +108,7 @@ func (pv *View) RecordPing(from int32, ping []byte) (offer uint8, ok bool) {
 	return ping[1], true
 }
 
-// SetOffer sets the offer to stand in that this broker's pings carry. If it has changed, all brokers are pinged at
-// once.
+// SetOffer sets the offer to stand in that this broker's pings carry. A change is sent to all brokers at once.
 func (pv *View) SetOffer(offer uint8) {
 	if pv.offer.Swap(uint32(offer)) != uint32(offer) {
 		pv.pingAll()

@@ -184,8 +184,9 @@ func inSyncNodes(r *replica.Local, inSync []partition.Replica) []int32 {
 	return out
 }
 
-// repeatOutdatedElection makes a local leader campaign again if an appointment has taken its term (rule E2). That happens
-// if the appointment was concurrent with the election, or if Raft's own timer started the election. It does not block.
+// repeatOutdatedElection makes a local leader campaign again if an appointment has taken its term (rule E2). That
+// happens if the appointment was concurrent with the election, or if Raft's own timer started the election. It does not
+// block.
 func (lp *Publisher) repeatOutdatedElection(r *replica.Local, term int32) {
 	if term >= lp.metadata.Image().Appointment(r.Key).MinTerm(lp.self) || r.Repeating.Swap(true) {
 		return

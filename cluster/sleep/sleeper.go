@@ -37,8 +37,8 @@ type Options struct {
 	Now    func() time.Time // the wall clock
 	Tasks  *sync.WaitGroup  // goroutines that the broker waits for when it stops
 
-	// These limit how many replicas stay awake. MaxOpenFiles is the process's limit, or 0 if it is not known. A MaxAwake
-	// of 0 selects a limit that follows from the number of cores.
+	// These limit how many replicas stay awake. MaxOpenFiles is the process's limit, or 0 if it is not known. A
+	// MaxAwake of 0 selects a limit that follows from the number of cores.
 	Memory       *memory.Budget
 	MaxOpenFiles uint64
 	MaxAwake     int
@@ -524,8 +524,8 @@ func (s *Sleeper) schedule(r *replica.Local, p *partition.Partition) {
 	}
 }
 
-// StandIfDue makes a sleeping replica stand in without waiting for its turn, if this broker already sends clients to it.
-// After a failover, settling all replicas takes a while.
+// StandIfDue makes a sleeping replica stand in without waiting for its turn, if this broker already sends clients to
+// it. After a failover, settling all replicas takes a while.
 func (s *Sleeper) StandIfDue(r *replica.Local, p *partition.Partition) {
 	if p.Sleep().Point() == nil || r.Stands.Load() {
 		return

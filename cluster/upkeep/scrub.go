@@ -43,7 +43,10 @@ type ScrubStats struct {
 
 // Stats returns the current values. They are not read atomically.
 func (s *Scrubber) Stats() ScrubStats {
-	return ScrubStats{Bytes: s.bytes.Load(), Passes: s.passes.Load(), LastPassUnix: s.last.Load(), Checked: s.done.Load()}
+	return ScrubStats{
+		Bytes: s.bytes.Load(), Passes: s.passes.Load(), LastPassUnix: s.last.Load(),
+		Checked: s.done.Load(),
+	}
 }
 
 const (
