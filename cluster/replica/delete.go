@@ -1,8 +1,6 @@
 package replica
 
 import (
-	"errors"
-	"io/fs"
 	"path/filepath"
 
 	"github.com/balsa-broker/balsa/partition"
@@ -62,56 +60,36 @@ func (rs *Table) remove(r *Local) {
 			}
 			p.Discard()
 		}
-		rs.discard(r.Self.ID, r.Dir)
+		rs.dirs.discard(r.Self.ID, r.Dir)
 	}
 	rs.ReconcileSoon()
 }
 
-// discard deletes a replica and its votes. It renames the directory before it returns, and deletes the files in the
-// background.
-func (rs *Table) discard(id uint64, dir string) {
-	gone := dir + DeletedSuffix
-	err := rs.fs.Rename(dir, gone)
-	if err == nil {
-		if err = rs.fs.SyncDir(rs.dir); err == nil {
-			rs.deleteInBackground(gone)
-		}
-	}
-	if err == nil || errors.Is(err, fs.ErrNotExist) {
-		err = errors.Join(rs.host.DeleteVotes(id), rs.host.ReleaseLog(dir))
-	}
-	if err != nil {
-		rs.log.Warn("Deleting a replica", "folder", dir, "err", err)
-		return
-	}
-	rs.log.Debug("Replica deleted", "folder", dir)
-}
+// Quarantine renames the directory of a replica that has been replaced, and deletes its votes.
+func (rs *Table) Quarantine(r *Local) { rs.dirs.quarantine(r.Self.ID, r.Dir) }
 
-// deleteInBackground deletes a directory file by file, which can take minutes. If the broker stops meanwhile, the
-// deletion resumes after the next start.
-func (rs *Table) deleteInBackground(gone string) {
-	stopped := func() bool {
-		rs.mu.RLock()
-		defer rs.mu.RUnlock()
-		return rs.closed
-	}
-	rs.mu.RLock()
-	defer rs.mu.RUnlock()
-	if rs.closed {
+// Quarantined returns the number of quarantined directories.
+func (rs *Table) Quarantined() int { return len(rs.dirs.inQuarantine()) }
+
+// ClearQuarantine deletes the quarantined directories of partitions whose local replica is rebuilt, or that no longer
+// have a local replica.
+func (rs *Table) ClearQuarantine(whole func(*Local) bool) {
+	unneeded := rs.dirs.inQuarantine()
+	if len(unneeded) == 0 {
 		return
 	}
-	rs.wg.Go(func() {
-		rs.deleting <- struct{}{}
-		defer func() { <-rs.deleting }()
-		files, err := rs.fs.ReadDir(gone)
-		for _, f := range files {
-			if stopped() {
-				return
-			}
-			err = errors.Join(err, rs.fs.RemoveAll(filepath.Join(gone, f.Name())))
+
+	// A directory is kept while its replacement is incomplete.
+	rs.mu.RLock()
+	for _, r := range rs.byKey {
+		name, _, _ := splitDirName(filepath.Base(r.Dir))
+		if _, listed := unneeded[name]; listed && !whole(r) {
+			delete(unneeded, name)
 		}
-		if err = errors.Join(err, rs.fs.RemoveAll(gone)); err != nil {
-			rs.log.Warn("Removing a replica's files", "folder", gone, "err", err)
-		}
-	})
+	}
+	rs.mu.RUnlock()
+
+	for name, id := range unneeded {
+		rs.dirs.release(name, id)
+	}
 }

@@ -2,111 +2,14 @@ package replica
 
 import (
 	"cmp"
-	"errors"
-	"io/fs"
-	"path/filepath"
 	"slices"
-	"strconv"
-	"strings"
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/partition"
 )
 
-// This file has the part of Table that handles failed replicas and their directories.
-
-// DamagedSuffix marks the directory of a replica that has been replaced. Such a quarantined directory is kept for
-// inspection only. A partition's newest quarantined directory remains until the replacement becomes a voter.
-const DamagedSuffix = ".damaged"
-
-// quarantineKey is the part of a replica's directory name that all replicas of its partition share.
-func quarantineKey(name string, id uint64) string {
-	return strings.TrimSuffix(name, "-"+strconv.FormatUint(id, 10))
-}
-
-// foundQuarantined records a quarantined directory found at startup. If a partition has two, it deletes the older one.
-func (rs *Table) foundQuarantined(name string) {
-	base := strings.TrimSuffix(name, DamagedSuffix)
-	id, err := strconv.ParseUint(base[strings.LastIndexByte(base, '-')+1:], 10, 64)
-	if err != nil {
-		return
-	}
-	key := quarantineKey(base, id)
-	if old, ok := rs.quarantined[key]; ok {
-		if len(old) > len(name) || len(old) == len(name) && old > name { // the names differ only in the replica ID
-			old, name = name, old
-		}
-		rs.deleteInBackground(filepath.Join(rs.dir, old))
-	}
-	rs.quarantined[key] = name
-}
-
-// Quarantine renames the directory of a replica that has been replaced, and deletes its votes.
-func (rs *Table) Quarantine(r *Local) {
-	name := filepath.Base(r.Dir)
-	switch err := rs.fs.Rename(r.Dir, r.Dir+DamagedSuffix); {
-	case errors.Is(err, fs.ErrNotExist): // the directory was lost
-		if err := rs.host.ReleaseLog(r.Dir); err != nil {
-			rs.log.Warn("Releasing the log of a lost replica", "folder", r.Dir, "err", err)
-		}
-	case err != nil:
-		rs.log.Warn("Quarantining a replica", "folder", r.Dir, "err", err)
-		return
-	default:
-		if err = rs.fs.SyncDir(rs.dir); err == nil {
-			err = rs.host.ReleaseLog(r.Dir)
-		}
-		if err != nil {
-			rs.log.Warn("Quarantining a replica", "folder", r.Dir, "err", err)
-		}
-		rs.mu.Lock()
-		key := quarantineKey(name, r.Self.ID)
-		old := rs.quarantined[key]
-		rs.quarantined[key] = name + DamagedSuffix
-		rs.mu.Unlock()
-		if old != "" {
-			rs.deleteInBackground(filepath.Join(rs.dir, old))
-		}
-		rs.log.Info("Replica quarantined", "folder", r.Dir+DamagedSuffix)
-	}
-	if err := rs.host.DeleteVotes(r.Self.ID); err != nil {
-		rs.log.Warn("Deleting the votes of a quarantined replica", "replica", r.Self.String(), "err", err)
-	}
-}
-
-// Quarantined returns the number of quarantined directories.
-func (rs *Table) Quarantined() int {
-	rs.mu.RLock()
-	defer rs.mu.RUnlock()
-	return len(rs.quarantined)
-}
-
-// ClearQuarantine deletes the quarantined directories of partitions whose local replica is rebuilt, or that no longer
-// have a local replica.
-func (rs *Table) ClearQuarantine(whole func(*Local) bool) {
-	rs.mu.RLock()
-	here := make(map[string]*Local, len(rs.quarantined))
-	if len(rs.quarantined) > 0 {
-		for _, r := range rs.byKey {
-			here[quarantineKey(filepath.Base(r.Dir), r.Self.ID)] = r
-		}
-	}
-	var gone []string
-	for key := range rs.quarantined {
-		if r, ok := here[key]; !ok || whole(r) {
-			gone = append(gone, key)
-		}
-	}
-	rs.mu.RUnlock()
-	for _, key := range gone {
-		rs.mu.Lock()
-		name := rs.quarantined[key]
-		delete(rs.quarantined, key)
-		rs.mu.Unlock()
-		rs.deleteInBackground(filepath.Join(rs.dir, name))
-	}
-}
+// This file has the part of Table that handles failed replicas.
 
 // StopFailed closes a replica that has stopped after an error. A damaged replica stays closed until it is replaced.
 // After a failed write, the replica is reopened with a backoff; opening rewrites and syncs everything that may not be

@@ -30,7 +30,7 @@ func (k RestKind) Sleeps() bool { return k == RestUnwritten || k == RestStored }
 // SleepRules is what the table needs from the sleeper.
 type SleepRules interface {
 	SetLeftBehind(r *Local, behind bool)
-	// KindOf, Changed and ChangedAll are called with the table's lock held.
+	// KindOf and Changed may be called with the table's lock held.
 	KindOf(img *meta.Image, r *Local, t *meta.Topic, found bool) (RestKind, *partition.SleepPoint)
 	BeforeUse(r *Local, p *partition.Partition)
 	Changed(r *Local)

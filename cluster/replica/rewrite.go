@@ -104,10 +104,8 @@ func (rs *Table) StartChosen(img *meta.Image, f func(r *Local, c *meta.Recovery,
 			continue
 		}
 		r.busy, r.classified = true, true
-		cfg := rs.configLocked(t)
-		rewrite := func() error {
-			return rs.rewriteChosen(r, t, p.Recovery, func() config.Topic { return *cfg.Load() })
-		}
+		cfg := rs.configs.of(t)
+		rewrite := func() error { return rs.rewriteChosen(r, t, p.Recovery, cfg) }
 		rs.wg.Go(func() { f(r, p.Recovery, rewrite) })
 	}
 }
@@ -165,11 +163,11 @@ func (rs *Table) Restore(
 		return ErrNotPlaced
 	}
 	r.busy = true
-	cfg := rs.configLocked(t)
+	cfg := rs.configs.of(t)
 	rs.wg.Add(1)
 	rs.mu.Unlock()
 
-	err := write(r, t, func() config.Topic { return *cfg.Load() })
+	err := write(r, t, cfg)
 
 	rs.mu.Lock()
 	r.busy = false

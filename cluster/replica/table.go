@@ -2,15 +2,10 @@
 package replica
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
-	"maps"
-	"path/filepath"
 	"slices"
-	"strconv"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -21,7 +16,6 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/vfs"
-	"github.com/balsa-broker/balsa/internal/vfs/staging"
 	"github.com/balsa-broker/balsa/internal/work"
 	"github.com/balsa-broker/balsa/partition"
 )
@@ -29,22 +23,18 @@ import (
 // Table holds the local replicas. It creates, opens, closes and deletes them concurrently, as the metadata
 // requires. A replica that fails is reported and does not block the others.
 type Table struct {
-	host   Host
-	Sleep  SleepRules         // set before the first call of Reconcile
-	Newest func() *meta.Image // for catchUp; may be nil
-	fs     vfs.FS
-	dir    string // <data>/topics
-	self   int32
-	inc    uint64
-	log    *slog.Logger
+	host    Host
+	Sleep   SleepRules         // set before the first call of Reconcile
+	Newest  func() *meta.Image // for catchUp; may be nil
+	dirs    *directories
+	configs *topicConfigs
+	self    int32
+	inc     uint64
+	log     *slog.Logger
 
 	mu          sync.RWMutex // guards the maps and closed, and the state of each replica
 	byID        map[uint64]*Local
 	byKey       map[meta.PartitionKey]*Local
-	onDisk      map[uint64]string // replica directories found at startup that are not in byID
-	quarantined map[string]string // directories of replaced replicas, by quarantineKey
-	configs     map[meta.TopicID]*atomic.Pointer[config.Topic]
-	configured  *meta.Image // the image that configs reflects
 	closed      bool
 	seen        *meta.Image // the newest image that Reconcile has handled; nil before the first call
 	seenCurrent bool        // whether that image was received since the start
@@ -60,9 +50,8 @@ type Table struct {
 
 	awake, sleeping, loadedUnwritten atomic.Int64 // numbers of replicas; they change with mu held
 
-	slots    chan struct{}
-	deleting chan struct{} // semaphore for deleteInBackground
-	wg       sync.WaitGroup
+	slots chan struct{}
+	wg    sync.WaitGroup
 
 	Moved        *Queue        // receives the running replicas whose groups may have to change their members
 	Again        chan struct{} // requests another call of Reconcile
@@ -79,80 +68,34 @@ type OpenFunc func(
 
 // Host connects replicas to the rest of the broker.
 type Host interface {
+	Remains
 	OpenPartition(
 		r *Local, t *meta.Topic, bootstrap []partition.Replica, cfg func() config.Topic,
 	) (*partition.Partition, error)
 	RecoverPartition(r *Local, t *meta.Topic, c *meta.Recovery, cfg func() config.Topic) error
-	DeleteVotes(id uint64) error
-	ReleaseLog(dir string) error // see segment.Journal.Release
 	TopicConfig(t *meta.Topic) config.Topic
 	ReplicaOpened(r *Local)
 }
 
 const (
-	DeletedSuffix   = ".deleted"
-	ParallelOpens   = 128
-	parallelDeletes = 4
-	maxTopicInName  = 180 // file names are limited to 255 bytes; the replica ID keeps a cut name unique
-	RetryPause      = 5 * time.Second
-	ReconcilePause  = 20 * time.Millisecond
-	maxReopenPause  = 30 * time.Second
+	ParallelOpens  = 128
+	RetryPause     = 5 * time.Second
+	ReconcilePause = 20 * time.Millisecond
+	maxReopenPause = 30 * time.Second
 )
 
-func DirName(topic string, part int32, id uint64) string {
-	if len(topic) > maxTopicInName {
-		topic = topic[:maxTopicInName]
-	}
-	return fmt.Sprintf("%s-%d-%d", topic, part, id)
-}
-
 // NewTable reads the directory of the replicas. The argument inc is the incarnation of the broker's disk.
-func NewTable(
-	host Host, fsys vfs.FS, dir string, self int32, inc uint64, logger *slog.Logger,
-) (*Table, error) {
-	rs := &Table{
-		host: host, fs: fsys, dir: dir, self: self, inc: inc, log: logger, byID: make(map[uint64]*Local),
-		byKey: make(map[meta.PartitionKey]*Local), onDisk: make(map[uint64]string),
-		quarantined: make(map[string]string),
-		configs:     make(map[meta.TopicID]*atomic.Pointer[config.Topic]), slots: make(chan struct{}, ParallelOpens),
-		Sleep: neverSleep{}, pending: Set{}, deferred: Set{}, active: Set{}, due: Set{},
-		chosen: Set{}, Moved: NewQueue(),
-		Again: make(chan struct{}, 1), deleting: make(chan struct{}, parallelDeletes),
-	}
-	if err := fsys.MkdirAll(dir, 0o755); err != nil {
-		return nil, fmt.Errorf("cluster: %w", err)
-	}
-	if err := fsys.SyncDir(filepath.Dir(dir)); err != nil {
-		return nil, fmt.Errorf("cluster: %w", err)
-	}
-	entries, err := fsys.ReadDir(dir)
+func NewTable(host Host, fsys vfs.FS, dir string, self int32, inc uint64, logger *slog.Logger) (*Table, error) {
+	dirs, err := openDirectories(fsys, dir, host, logger)
 	if err != nil {
 		return nil, fmt.Errorf("cluster: %w", err)
 	}
-	for _, e := range entries {
-		name := e.Name()
-		if strings.HasSuffix(name, DeletedSuffix) {
-			rs.deleteInBackground(filepath.Join(dir, name))
-			continue
-		}
-		// Delete a staging directory synchronously, because its name may be reused immediately.
-		if strings.HasSuffix(name, staging.Suffix) {
-			if err := fsys.RemoveAll(filepath.Join(dir, name)); err != nil {
-				return nil, fmt.Errorf("cluster: %w", err)
-			}
-			continue
-		}
-		if strings.HasSuffix(name, DamagedSuffix) {
-			rs.foundQuarantined(name)
-			continue
-		}
-		if i := strings.LastIndexByte(name, '-'); i >= 0 {
-			if id, err := strconv.ParseUint(name[i+1:], 10, 64); err == nil {
-				rs.onDisk[id] = name
-			}
-		}
-	}
-	return rs, nil
+	return &Table{
+		host: host, dirs: dirs, configs: newTopicConfigs(host.TopicConfig), self: self, inc: inc, log: logger,
+		byID: map[uint64]*Local{}, byKey: map[meta.PartitionKey]*Local{},
+		pending: Set{}, deferred: Set{}, active: Set{}, due: Set{}, chosen: Set{},
+		slots: make(chan struct{}, ParallelOpens), Sleep: neverSleep{}, Moved: NewQueue(), Again: make(chan struct{}, 1),
+	}, nil
 }
 
 // ReconcileSoon requests a call of Reconcile. It does not block.
@@ -183,54 +126,26 @@ func (rs *Table) ByReplica(id uint64) *partition.Partition {
 	return nil
 }
 
-// configLocked returns the configuration of a topic. It is resolved again only when the metadata changes.
-func (rs *Table) configLocked(t *meta.Topic) *atomic.Pointer[config.Topic] {
-	c := rs.configs[t.ID]
-	if c == nil {
-		c = &atomic.Pointer[config.Topic]{}
-		// t may be from an image before the last call of ConfigsChanged, which skipped the topic.
-		if rs.configured != nil {
-			t = cmp.Or(rs.configured.TopicByID(t.ID), t)
-		}
-		v := rs.host.TopicConfig(t)
-		c.Store(&v)
-		rs.configs[t.ID] = c
-	}
-	return c
-}
-
 // ConfigsChanged resolves the configuration of each topic again whose settings differ between the two images. If the
 // argument all is true, it does so for every topic.
 func (rs *Table) ConfigsChanged(old, next *meta.Image, all bool) {
-	rs.mu.Lock()
-	defer rs.mu.Unlock()
-	rs.configured = next
+	// Retention may now be due at other times, and an unused queue may expire.
 	if all {
-		for id, c := range rs.configs {
-			if t := next.TopicByID(id); t != nil {
-				c.Store(new(rs.host.TopicConfig(t)))
-			}
-		}
-		rs.Sleep.ChangedAll() // retention may be due at other times, and an unused queue may expire now
+		rs.configs.followAll(next)
+		rs.Sleep.ChangedAll()
 		return
 	}
-	for _, change := range next.TopicChanges(old) {
-		t, c := change.New, rs.configs[change.ID()]
-		if t == nil || c == nil || (change.Old != nil && sameConfig(t, change.Old)) {
-			continue
-		}
-		c.Store(new(rs.host.TopicConfig(t)))
+
+	changed := rs.configs.follow(old, next)
+	rs.mu.RLock()
+	defer rs.mu.RUnlock()
+	for _, t := range changed {
 		for i := range t.Partitions {
 			if r := rs.byKey[meta.PartitionKey{Topic: t.ID, Partition: int32(i)}]; r != nil {
 				rs.Sleep.Changed(r)
 			}
 		}
 	}
-}
-
-// sameConfig reports whether two versions of a topic resolve to the same configuration.
-func sameConfig(a, b *meta.Topic) bool {
-	return maps.Equal(a.Configs, b.Configs) && a.MirrorLink() == b.MirrorLink()
 }
 
 // Reconcile starts opening and deleting replicas as img requires, and returns without waiting. The work runs in the
@@ -278,13 +193,11 @@ func (rs *Table) Reconcile(img *meta.Image, current bool) {
 			rs.tryOpenLocked(r, now)
 		}
 	}
-	for id, name := range rs.onDisk {
-		// Replica IDs are assigned in order and never reused. If the image does not list an ID below NextReplicaID,
-		// that replica was deleted. A higher ID comes from metadata that this broker has not received yet.
-		if id < img.NextReplicaID {
-			delete(rs.onDisk, id)
-			rs.startLocked(func() { rs.discard(id, filepath.Join(rs.dir, name)) })
-		}
+
+	// Replica IDs are assigned in order and never reused. If the image does not list an ID below NextReplicaID, that
+	// replica was deleted. A higher ID comes from metadata that this broker has not received yet.
+	for id, dir := range rs.dirs.claimBelow(img.NextReplicaID) {
+		rs.startLocked(func() { rs.dirs.discard(id, dir) })
 	}
 }
 
@@ -318,7 +231,7 @@ func (rs *Table) own(p *meta.Partition) (own []meta.Replica) {
 // followTopicLocked adds the new replicas of a topic to the table, and marks those that it no longer has.
 func (rs *Table) followTopicLocked(change meta.TopicChange, now time.Time) {
 	if change.New == nil {
-		delete(rs.configs, change.ID())
+		rs.configs.forget(change.ID())
 	}
 	if change.Old.InMemory() || change.New.InMemory() {
 		return // package cluster keeps temporary queues in a table of their own
@@ -343,10 +256,9 @@ func (rs *Table) wantLocked(t *meta.Topic, p *meta.Partition, mr meta.Replica, n
 		r = &Local{
 			Replica: failover.Replica{Self: InRaft(mr)},
 			Key:     meta.PartitionKey{Topic: t.ID, Partition: p.ID}, Topic: t.Name,
-			Dir: filepath.Join(rs.dir, DirName(t.Name, p.ID, mr.ID)), hasLedger: t.HasLedger(), internal: t.Internal,
+			Dir: rs.dirs.path(DirName(t.Name, p.ID, mr.ID)), hasLedger: t.HasLedger(), internal: t.Internal,
 		}
-		_, r.found = rs.onDisk[mr.ID]
-		delete(rs.onDisk, mr.ID) // rs.byID tracks the replica now, so it is not deleted while it opens
+		r.found = rs.dirs.claim(mr.ID) // the directory is now deleted only after the replica has been closed
 		rs.byID[mr.ID] = r
 		rs.byKey[r.Key] = r
 	}
@@ -393,10 +305,10 @@ func (rs *Table) beginOpenLocked(r *Local, t *meta.Topic, p *meta.Partition, ope
 	if p.InitialReplica(r.Self.ID) {
 		bootstrap = InitialVoters(p)
 	}
-	cfg := rs.configLocked(t)
+	cfg := rs.configs.of(t)
 	return func() {
 		rs.openOne(r, func() (*partition.Partition, error) {
-			return open(r, t, bootstrap, func() config.Topic { return *cfg.Load() })
+			return open(r, t, bootstrap, cfg)
 		})
 	}
 }
@@ -467,6 +379,7 @@ func (rs *Table) CloseAll() error {
 		all = append(all, r)
 	}
 	rs.mu.Unlock()
+	rs.dirs.close()
 	rs.wg.Wait() // wait for opens and removals in progress
 	errs := make([]error, len(all))
 	var closing errgroup.Group

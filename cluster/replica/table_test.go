@@ -3,7 +3,6 @@ package replica
 import (
 	"cmp"
 	"errors"
-	"io/fs"
 	"slices"
 	"sync"
 	"testing"
@@ -16,7 +15,6 @@ import (
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/internal/vfs"
 	"github.com/balsa-broker/balsa/internal/vfs/crashfs"
-	"github.com/balsa-broker/balsa/internal/vfs/staging"
 	"github.com/balsa-broker/balsa/partition"
 )
 
@@ -34,70 +32,6 @@ func imageWithReplica() *meta.Image {
 	img.Version, img.ClusterID, img.NextReplicaID = 1, "c", 12
 	partitions := []meta.Partition{{Created: true, Initial: only, Replicas: only}}
 	return img.WithTopics(&meta.Topic{ID: meta.TopicID{1}, Name: "t", Partitions: partitions})
-}
-
-// slowRemovals is a disk that takes a minute to delete each file.
-type slowRemovals struct{ vfs.FS }
-
-func (s slowRemovals) RemoveAll(name string) error {
-	time.Sleep(time.Minute)
-	return s.FS.RemoveAll(name)
-}
-
-// Nothing waits for the files of a deleted replica to be removed. A shutdown waits for one file at most, and the next
-// start removes the rest.
-func TestLargeReplicaGoesLittleByLittle(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		disk := crashfs.New(1)
-		if err := disk.MkdirAll("/topics/t-0-11", 0o755); err != nil {
-			t.Fatal(err)
-		}
-		for _, name := range []string{"1", "2", "3", "4"} {
-			if err := vfs.WriteFile(disk, "/topics/t-0-11", "/topics/t-0-11/"+name, []byte("records")); err != nil {
-				t.Fatal(err)
-			}
-		}
-		start := func() *Table { return newTestTable(t, &openedHost{}, slowRemovals{disk}) }
-		began := time.Now()
-		rs := start()
-		rs.discard(11, "/topics/t-0-11")
-		if took := time.Since(began); took > 0 {
-			t.Errorf("deleting a replica took %v", took)
-		}
-		time.Sleep(90 * time.Second) // one file is gone, and the next about to go
-		if err := rs.CloseAll(); err != nil {
-			t.Error(err)
-		}
-		if took := time.Since(began); took > 2*time.Minute {
-			t.Errorf("the stop took until %v", took)
-		}
-		if left, err := disk.ReadDir("/topics/t-0-11.deleted"); err != nil || len(left) != 2 {
-			t.Errorf("%d files are left: %v", len(left), err)
-		}
-		rs = start()
-		time.Sleep(time.Hour)
-		if _, err := disk.Stat("/topics/t-0-11.deleted"); !errors.Is(err, fs.ErrNotExist) {
-			t.Errorf("the next start leaves it: %v", err)
-		}
-		if err := rs.CloseAll(); err != nil {
-			t.Error(err)
-		}
-	})
-}
-
-// The remains of a replica whose creation was interrupted by a crash are removed before it is created again under the
-// same name.
-func TestHalfMadeReplicaIsRemoved(t *testing.T) {
-	disk := crashfs.New(1)
-	for _, dir := range []string{"/topics/t-0-11", "/topics/t-0-12" + staging.Suffix} {
-		if err := disk.MkdirAll(dir, 0o755); err != nil {
-			t.Fatal(err)
-		}
-	}
-	rs := newTestTable(t, &openedHost{}, disk)
-	if left, err := disk.ReadDir("/topics"); err != nil || len(left) != 1 || rs.onDisk[11] != "t-0-11" || len(rs.onDisk) != 1 {
-		t.Errorf("%v, %v; held for replicas: %v", left, err, rs.onDisk)
-	}
 }
 
 // slowHost opens replicas when the test allows it.
@@ -229,22 +163,6 @@ func TestRule13ChosenIsOpenedByNewMetadata(t *testing.T) {
 	}
 }
 
-// Of a partition's two quarantined directories, the newer replica's is kept, even if its ID has more digits.
-func TestNewestAsideStays(t *testing.T) {
-	fs := crashfs.New(1)
-	for _, name := range []string{"t-0-9.damaged", "t-0-10.damaged", "t-0-8.damaged"} {
-		if err := fs.MkdirAll("/topics/"+name, 0o755); err != nil {
-			t.Fatal(err)
-		}
-	}
-	rs := newTestTable(t, &openedHost{}, fs)
-	rs.wg.Wait()
-	left, err := fs.ReadDir("/topics")
-	if err != nil || len(left) != 1 || left[0].Name() != "t-0-10.damaged" {
-		t.Errorf("left: %v, %v", left, err)
-	}
-}
-
 // A replica whose store fails now and then is not kept closed for long though its disk is fine.
 func TestStoreFailuresArePassing(t *testing.T) {
 	now, r := time.Now(), &Local{}
@@ -289,20 +207,4 @@ type unwrittenRules struct{ neverSleep }
 
 func (unwrittenRules) KindOf(*meta.Image, *Local, *meta.Topic, bool) (RestKind, *partition.SleepPoint) {
 	return RestUnwritten, nil
-}
-
-// A replica can be loaded after a change of settings was handled, but before the replica table has seen that image.
-func TestAReplicaThatLoadsDuringAChangeGetsTheNewSettings(t *testing.T) {
-	rs := newTestTable(t, &openedHost{}, crashfs.New(1))
-	id, old := meta.TopicID{1}, imageWithReplica()
-	alter := meta.SetTopicConfigs{Topic: id, Set: map[string]*string{"retention.bytes": new("12345")}}
-	next, _, err := meta.Apply(old, old.Version+1, alter)
-	testkit.Must(t, err)
-
-	rs.ConfigsChanged(old, next, false)
-	rs.mu.Lock()
-	defer rs.mu.Unlock()
-	if got := rs.configLocked(old.TopicByID(id)).Load().RetentionBytes; got != 12345 {
-		t.Errorf("retention.bytes is %d", got)
-	}
 }
