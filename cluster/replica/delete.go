@@ -9,21 +9,27 @@ import (
 // Discarding is a state machine that is notified before its replica is deleted from this broker.
 type Discarding interface{ Discarding(*partition.Partition) }
 
-// removeLocked starts removing an unwanted replica, unless it is busy. A replica that has neither a partition nor a
-// directory is only dropped from the table.
+// removeLocked starts removing an unwanted replica, unless another operation runs. A replica that has neither a
+// partition nor a directory is only dropped from the table.
 func (rs *Table) removeLocked(r *Local) {
 	switch {
-	case r.busy:
-	case r.rest == RestUnwritten || r.rest == RestJoining:
-		delete(rs.byID, r.Self.ID)
-		if rs.byKey[r.Key] == r {
-			delete(rs.byKey, r.Key)
-		}
-		rs.trackLocked(r)
+	case !rs.applyLocked(r, startRemove{}):
+	case r.life.rest == RestUnwritten || r.life.rest == RestJoining:
+		rs.dropLocked(r)
 	default:
-		r.busy = true
 		rs.startLocked(func() { rs.remove(r) })
 	}
+}
+
+// dropLocked takes a replica out of the table, and reports whether its partition has a newer replica on this broker.
+func (rs *Table) dropLocked(r *Local) (replaced bool) {
+	delete(rs.byID, r.Self.ID)
+	replaced = rs.byKey[r.Key] != r
+	if !replaced {
+		delete(rs.byKey, r.Key)
+	}
+	rs.trackLocked(r)
+	return replaced
 }
 
 // remove closes and deletes a replica that the metadata no longer assigns to this broker. If the replica is being
@@ -34,18 +40,14 @@ func (rs *Table) remove(r *Local) {
 	rs.Sleep.SetLeftBehind(r, false)
 	r.Settling.Unlock()
 	p := rs.take(r)
+
+	// A replaced replica is not quarantined after a power loss, because all replicas are replaced then, and two copies
+	// of each may not fit on the disk.
 	rs.mu.Lock()
-	rebuilt := r.damaged
-	delete(rs.byID, r.Self.ID)
-	if rs.byKey[r.Key] == r {
-		delete(rs.byKey, r.Key)
-		// The replica has a replacement on this broker. It is not quarantined after a power loss, because all replicas are
-		// replaced then, and two copies of each may not fit on the disk.
-	} else if r.unclean == nil {
-		rebuilt = true
-	}
-	rs.trackLocked(r)
+	replaced := rs.dropLocked(r)
+	rebuilt := r.life.cause == damaged || (replaced && r.life.cause != unclean)
 	rs.mu.Unlock()
+
 	if rebuilt {
 		if p != nil {
 			if err := p.Close(); err != nil {

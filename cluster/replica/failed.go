@@ -16,47 +16,30 @@ import (
 // durable (safety rule 8).
 func (rs *Table) StopFailed(r *Local, p *partition.Partition) {
 	rs.mu.Lock()
-	if rs.closed || r.busy || r.Running.Load() != p {
-		rs.mu.Unlock()
+	started := !rs.closed && r.Running.Load() == p && rs.applyLocked(r, startClose{})
+	rs.mu.Unlock()
+	if !started {
 		return
 	}
-	r.busy = true
-	rs.mu.Unlock()
+
 	err := p.Err()
 	rs.take(r)
 	if cerr := p.Close(); cerr != nil {
 		rs.log.Debug("Closing a replica that stopped", "topic", r.Topic, "partition", r.Key.Partition, "err", cerr)
 	}
+
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
-	r.busy = false
-	rs.failedLocked(r, err)
-	if !r.damaged {
-		r.storeFailed(time.Now())
-	}
+	rs.logFailureLocked(r, err)
+	rs.endLocked(r, endClose{err: err, now: time.Now(), ran: time.Since(r.Opened)})
 	rs.Sleep.Changed(r)
 }
 
-// storeFailed schedules the reopening of the replica. The pause doubles with each failure, and is reset if the replica
-// ran for a minute.
-func (r *Local) storeFailed(now time.Time) {
-	if now.Sub(r.Opened) > 2*maxReopenPause {
-		r.failures = 0
-	}
-	r.retryAt = now.Add(min(RetryPause<<min(r.failures, 10), maxReopenPause))
-	r.failures++
-}
-
-// failedLocked records why a replica is not open.
-func (rs *Table) failedLocked(r *Local, err error) {
-	if r.err == nil || r.err.Error() != err.Error() {
+// logFailureLocked logs an error of a replica, unless it repeats the last one.
+func (rs *Table) logFailureLocked(r *Local, err error) {
+	if last := r.life.err; last == nil || last.Error() != err.Error() {
 		rs.log.Error("Replica failed",
 			"topic", r.Topic, "partition", r.Key.Partition, "replica", r.Self.String(), "err", err)
-	}
-	r.err = err
-	if partition.IsDamage(err) && !r.damaged {
-		r.damaged = true
-		rs.FoundDamaged.Add(1)
 	}
 }
 
@@ -66,28 +49,28 @@ func (rs *Table) DueForRepair(now time.Time) (out []*Local) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	for r := range rs.pending {
-		if r.damaged && !r.busy && !rs.closed && !now.Before(r.retryAt) {
-			r.retryAt = now.Add(time.Second)
+		if !rs.closed && r.life.cause == damaged && rs.applyLocked(r, report{now}) {
 			out = append(out, r)
 		}
 	}
 	return out
 }
 
+// SetWaits records why a damaged replica has not been rebuilt yet.
 func (rs *Table) SetWaits(r *Local, waits string) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
-	if waits != r.waits && waits != "" {
+	if rs.applyLocked(r, explain(waits)) && waits != "" {
 		rs.log.Warn("Damaged replica is not rebuilt yet",
 			"topic", r.Topic, "partition", r.Key.Partition, "replica", r.Self.String(), "because", waits)
 	}
-	r.waits = waits
 }
 
+// ErrOf returns why a replica has failed, or nil.
 func (rs *Table) ErrOf(r *Local) error {
 	rs.mu.RLock()
 	defer rs.mu.RUnlock()
-	return r.err
+	return r.life.err
 }
 
 // Failures returns the replicas that are damaged or failed to open, sorted by topic and partition.
@@ -96,10 +79,10 @@ func (rs *Table) Failures() []api.ReplicaFailure {
 	defer rs.mu.RUnlock()
 	var out []api.ReplicaFailure
 	for r := range rs.pending {
-		if r.err != nil {
+		if f := r.life.failure; f.cause != noFailure {
 			out = append(out, api.ReplicaFailure{
-				Topic: r.Topic, Partition: r.Key.Partition, Replica: r.Self.ID, Damaged: r.damaged,
-				NeedsRecovery: r.unclean != nil, Reason: r.err.Error(), Waits: r.waits,
+				Topic: r.Topic, Partition: r.Key.Partition, Replica: r.Self.ID, Damaged: f.cause == damaged,
+				NeedsRecovery: f.cause == unclean, Reason: f.err.Error(), Waits: f.waits,
 			})
 		}
 	}

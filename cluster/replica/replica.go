@@ -48,23 +48,9 @@ type Local struct {
 	Wanted     uint8       // a bit for each startReason for which a start is queued; guarded by starter.mu
 
 	// The remaining fields are guarded by Table.mu.
-	point               *partition.SleepPoint // set with RestStored
-	rest                RestKind
-	classified          bool // rest has been decided
-	unwanted            bool // the metadata no longer lists the replica
-	isAwake, isSleeping bool // how the table counts the replica
-	isLoadedUnwritten   bool // likewise
-	found               bool // the directory existed at startup, so stale metadata may open the replica
-	old                 bool // the replica was opened from stale metadata
-	busy                bool // being opened, closed or restarted
-	err                 error
-	retryAt             time.Time
-	damaged             bool                   // reopening cannot fix err, so the replica must be rebuilt
-	waits               string                 // why the replica has not been rebuilt or recovered yet
-	failures            int                    // consecutive write failures, for the backoff
-	unclean             *partition.LogPosition // set while the replica waits for recovery after a power loss
-	changed             chan struct{}          // see Table.Changed; nil while nobody waits
-	refused             uint64                 // the term of a recovery that the replica rejected
+	life    lifecycle     // only Table.applyLocked changes it
+	counted counted       // how the table counts the replica
+	changed chan struct{} // see Table.Changed; nil while nobody waits
 }
 
 // Election is an election that a local replica has won and announced.

@@ -72,14 +72,14 @@ func (rs *Table) report(id uint64) Report {
 	}
 	rs.mu.RLock()
 	r := rs.byID[id]
-	if r == nil || r.busy {
+	if r == nil || !r.life.isIdle() {
 		rs.mu.RUnlock()
 		return Report{}
 	}
-	unclean := r.unclean
+	position := r.life.log
 	rs.mu.RUnlock()
-	if unclean != nil {
-		return Report{State: ReportUnclean, LogPosition: *unclean}
+	if position != nil {
+		return Report{State: ReportUnclean, LogPosition: *position}
 	}
 	p := r.Partition()
 	if p == nil {

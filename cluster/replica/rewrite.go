@@ -2,13 +2,11 @@ package replica
 
 import (
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
-	"github.com/balsa-broker/balsa/partition"
 )
 
 // This file has the part of Table that rewrites the files of closed replicas, for a recovery or a restore.
@@ -20,11 +18,7 @@ var ErrNeedsRecovery = errors.New("needs-recovery")
 // SetRecoveryWait records why a replica has not been recovered yet.
 func (rs *Table) SetRecoveryWait(r *Local, why string) {
 	rs.mu.Lock()
-	changed := r.unclean != nil && r.waits != why
-	if changed {
-		r.waits = why
-		r.err = fmt.Errorf("%w: %w", ErrNeedsRecovery, &partition.Unclean{LogPosition: *r.unclean})
-	}
+	changed := r.life.cause == unclean && rs.applyLocked(r, explain(why))
 	rs.mu.Unlock()
 	if changed {
 		rs.log.Warn("Replica is waiting for recovery after a power loss",
@@ -81,7 +75,7 @@ func (rs *Table) Unclean() (out []*Local) {
 	rs.mu.RLock()
 	defer rs.mu.RUnlock()
 	for r := range rs.pending {
-		if r.unclean != nil && !r.busy {
+		if r.life.phase == failed && r.life.cause == unclean {
 			out = append(out, r)
 		}
 	}
@@ -89,7 +83,7 @@ func (rs *Table) Unclean() (out []*Local) {
 }
 
 // StartChosen calls f in the background for each replica whose log was chosen as the source of a recovery. The replica
-// is busy until f calls EndRecovery. The function rewrite makes it the only voter of its group.
+// stays closed until f calls EndRecovery. Before that, f must call rewrite, which makes it the only voter of its group.
 func (rs *Table) StartChosen(img *meta.Image, f func(r *Local, c *meta.Recovery, rewrite func() error)) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
@@ -97,13 +91,11 @@ func (rs *Table) StartChosen(img *meta.Image, f func(r *Local, c *meta.Recovery,
 		return
 	}
 	for r := range rs.chosen {
-		id := r.Self.ID
 		t, p, ok := img.Lookup(r.Key.Topic, r.Key.Partition)
-		if !ok || p.Recovery == nil || p.Recovery.Replica != id || r.busy || r.refused == p.Recovery.Term ||
-			time.Now().Before(r.retryAt) {
+		isChosen := ok && p.Recovery != nil && p.Recovery.Replica == r.Self.ID
+		if !isChosen || !rs.applyLocked(r, startRecovery{term: p.Recovery.Term, now: time.Now()}) {
 			continue
 		}
-		r.busy, r.classified = true, true
 		cfg := rs.configs.of(t)
 		rewrite := func() error { return rs.rewriteChosen(r, t, p.Recovery, cfg) }
 		rs.wg.Go(func() { f(r, p.Recovery, rewrite) })
@@ -124,16 +116,8 @@ func (rs *Table) rewriteChosen(r *Local, t *meta.Topic, c *meta.Recovery, cfg fu
 // EndRecovery records the result of a recovery that StartChosen has started.
 func (rs *Table) EndRecovery(r *Local, c *meta.Recovery, err error) {
 	rs.mu.Lock()
-	r.busy = false
-	switch {
-	case err == nil:
-		r.unclean, r.err, r.waits = nil, nil, ""
-	case errors.Is(err, partition.ErrLogChanged): // the replica reopens unchanged, and a log is chosen again
-		r.refused = c.Term
-	default:
-		r.err, r.retryAt = err, time.Now().Add(RetryPause)
-	}
-	rs.mu.Unlock()
+	defer rs.mu.Unlock()
+	rs.endLocked(r, endRecovery{term: c.Term, err: err, now: time.Now()})
 }
 
 // ErrNotPlaced means that Restore must be called again later, because the metadata is not current.
@@ -143,8 +127,8 @@ var ErrNotPlaced = errors.New("cluster: the replica is not ready to be restored"
 func (rs *Table) Restore(
 	img *meta.Image, key meta.PartitionKey, id uint64, write func(*Local, *meta.Topic, func() config.Topic) error,
 ) error {
-	_, p, listed := img.Lookup(key.Topic, key.Partition)
-	if !listed || !slices.ContainsFunc(rs.own(p), func(r meta.Replica) bool { return r.ID == id }) {
+	_, p, exists := img.Lookup(key.Topic, key.Partition)
+	if !exists || !slices.ContainsFunc(rs.own(p), func(r meta.Replica) bool { return r.ID == id }) {
 		return nil
 	}
 	r, ok := rs.Get(id)
@@ -152,17 +136,15 @@ func (rs *Table) Restore(
 		return ErrNotPlaced
 	}
 	rs.mu.Lock()
-	if r.classified && r.rest != RestRestoring {
+	if r.life.classified && r.life.rest != RestRestoring {
 		rs.mu.Unlock()
 		return nil
 	}
-	t, _, listed := rs.seen.Lookup(r.Key.Topic, r.Key.Partition)
-	// Stale metadata may list a replica that has voted and was deleted since (safety rule 1).
-	if !listed || !rs.seenCurrent || r.rest != RestRestoring || r.busy || r.unwanted || rs.closed {
+	t, _, exists := rs.seen.Lookup(r.Key.Topic, r.Key.Partition)
+	if !exists || rs.closed || !rs.applyLocked(r, startRestore{current: rs.seenCurrent}) {
 		rs.mu.Unlock()
 		return ErrNotPlaced
 	}
-	r.busy = true
 	cfg := rs.configs.of(t)
 	rs.wg.Add(1)
 	rs.mu.Unlock()
@@ -170,13 +152,9 @@ func (rs *Table) Restore(
 	err := write(r, t, cfg)
 
 	rs.mu.Lock()
-	r.busy = false
-	if err == nil && !r.unwanted && !rs.closed {
-		r.found, r.classified, r.rest = true, false, RestNone
-		rs.tryOpenLocked(r, time.Now())
-	}
-	rs.trackLocked(r)
-	if r.unwanted {
+	rs.endLocked(r, endRestore{written: err == nil && !r.life.unwanted && !rs.closed})
+	rs.tryOpenLocked(r, time.Now())
+	if r.life.unwanted {
 		rs.ReconcileSoon()
 	}
 	rs.mu.Unlock()

@@ -7,7 +7,6 @@ import (
 	"sync"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/testbed"
@@ -157,31 +156,9 @@ func TestRule13ChosenIsOpenedByNewMetadata(t *testing.T) {
 	for i, current := range []bool{false, false, true} {
 		rs.Reconcile(img, current)
 		rs.wg.Wait()
-		if r, _ := rs.Get(11); r.old == current || len(h.opened) != []int{1, 1, 2}[i] || len(rs.Failures()) > 0 {
-			t.Errorf("current %v: opened %v, by old metadata %v, %v", current, h.opened, r.old, rs.Failures())
+		if r, _ := rs.Get(11); r.life.old == current || len(h.opened) != []int{1, 1, 2}[i] || len(rs.Failures()) > 0 {
+			t.Errorf("current %v: opened %v, by old metadata %v, %v", current, h.opened, r.life.old, rs.Failures())
 		}
-	}
-}
-
-// A replica whose store fails now and then is not kept closed for long though its disk is fine.
-func TestStoreFailuresArePassing(t *testing.T) {
-	now, r := time.Now(), &Local{}
-	for i, c := range []struct{ worked, away time.Duration }{
-		{time.Hour, 5 * time.Second},
-		{2 * time.Minute, 5 * time.Second},
-		{2 * time.Minute, 5 * time.Second},
-		{time.Second, 10 * time.Second},
-		{time.Second, 20 * time.Second},
-		{time.Second, 30 * time.Second},
-		{time.Second, 30 * time.Second},
-		{2 * time.Minute, 5 * time.Second},
-	} {
-		r.Opened = now
-		now = now.Add(c.worked)
-		if r.storeFailed(now); r.retryAt.Sub(now) != c.away {
-			t.Errorf("failure %d, after %v: away for %v, want %v", i, c.worked, r.retryAt.Sub(now), c.away)
-		}
-		now = r.retryAt
 	}
 }
 

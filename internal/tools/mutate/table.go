@@ -69,8 +69,13 @@ var ofLogs = []removal{
 		"cluster/replica", "TestRule1ReplicasOfAnotherDisk",
 	},
 	{
+		1, "votes are deleted only after the rename of the directory is durable", "cluster/replica",
+		"renamed = err == nil", "renamed = true",
+		"cluster/replica", "TestRule1VotesOutlastAnUnsyncedRename",
+	},
+	{
 		1, "metadata of an earlier run makes no replica", "cluster/replica",
-		"|| !r.found && !current {", "|| false && !current {",
+		"if !l.found && !metadataIsCurrent {", "if false {",
 		"cluster/replica", "TestRule1OldMetadataMakesNoReplica",
 	},
 	{
