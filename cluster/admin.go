@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/controller"
@@ -257,98 +256,6 @@ func (ad *Admin) GrowTopic(
 		return ad.locator.AwaitLeaders(ctx, []*meta.Topic{grown})[0]
 	}
 	return nil
-}
-
-// Kinds of resources, with Kafka's numbers.
-const (
-	ResourceTopic         int8 = 2
-	ResourceBroker        int8 = 4
-	ResourceClientMetrics int8 = 16
-	ResourceGroup         int8 = 32
-)
-
-// AlterConfigs sets configuration keys, and removes those whose value is nil. The resource is a topic, a group, a
-// client metrics subscription, a broker ID ("1"), or "" for the whole cluster.
-func (ad *Admin) AlterConfigs(
-	ctx context.Context, resourceType int8, resource string, set map[string]*string, replaceAll bool,
-) error {
-	img := ad.metadata.Image()
-	var cmd meta.Command
-	everywhere := resourceType == ResourceGroup || resourceType == ResourceBroker
-	switch resourceType {
-	case ResourceTopic:
-		t := img.Topic(resource)
-		if t == nil {
-			return meta.ErrUnknownTopic
-		}
-		if replaceAll {
-			set = keepHold(t, set)
-		}
-		set = meta.KeepRegistry(t.Configs, set, replaceAll)
-		next := meta.Altered(t.Configs, set, replaceAll)
-		if err := meta.KeepQueue(t.Configs, next, replaceAll); err != nil {
-			return err
-		}
-		if err := cmp.Or(meta.CheckQueueTopic(next), img.CheckEndpoints(t.Name, next)); err != nil {
-			return err
-		}
-		if err := cmp.Or(validateTopic(img, next, ad.metadata.Config()), config.ValidateTierChange(t.Configs, next),
-			validateTiering(img, next, ad.opt.Remote)); err != nil {
-			return invalidConfig(err)
-		}
-		everywhere = config.SchemaRulesOf(next) != t.Schema ||
-			next[config.ZeroMQEndpoints] != t.Configs[config.ZeroMQEndpoints]
-		cmd = meta.SetTopicConfigs{Topic: t.ID, Set: set, ReplaceAll: replaceAll}
-	case ResourceBroker:
-		node := int32(-1)
-		if resource != "" {
-			id, err := strconv.ParseInt(resource, 10, 32)
-			if err != nil || img.Brokers[int32(id)] == nil {
-				return meta.ErrUnknownBroker
-			}
-			node = int32(id)
-		}
-		for k, v := range set {
-			if v == nil {
-				continue
-			}
-			if err := config.ValidateBroker(k, *v); err != nil {
-				return invalidConfig(err)
-			}
-		}
-		if err := checkSchemaTopic(img, node, set); err != nil {
-			return err
-		}
-		if replaceAll && node < 0 {
-			set = keepPrivileges(img.ClusterConfig, set)
-		}
-		cmd = meta.SetBrokerConfigs{Node: node, Set: set, ReplaceAll: replaceAll}
-	case ResourceGroup, ResourceClientMetrics:
-		validate := func(c map[string]string) error { return config.ValidateGroup(c, ad.metadata.Config()) }
-		if resourceType == ResourceClientMetrics {
-			resource, validate = meta.ClientMetricsKey(resource), config.ValidateClientMetrics
-		}
-		if err := validate(meta.Altered(img.GroupConfig(resource), set, replaceAll)); err != nil {
-			return invalidConfig(err)
-		}
-		cmd = meta.SetGroupConfigs{Group: resource, Set: set, ReplaceAll: replaceAll}
-		if img.Features.Epoch == 0 {
-			// Brokers that predate feature levels could not decode the command. meta.Apply returns the error for this
-			// case.
-			_, _, err := meta.Apply(img, img.Version+1, cmd)
-			return err
-		}
-	default:
-		return &meta.Error{Code: meta.ErrInvalid.Code, Message: fmt.Sprintf("resource type %d has no configuration", resourceType)}
-	}
-	_, err := ad.ctl.Propose(ctx, cmd)
-	if err == nil && everywhere {
-		// Wait until every broker has the new settings. A share group's start offset is fixed by its first fetch, which
-		// any broker may serve, and broker settings such as super.users control access. Every broker enforces a
-		// topic's schema rules for its own publishers, and opens its ZeroMQ ports.
-		err = ad.lease.Everywhere(ctx)
-	}
-	return err
 }
 
 func invalidConfig(err error) error {

@@ -115,7 +115,8 @@ var brokerSettings = []*Setting{
 
 	// Topics.
 	brokerRow("auto.create.topics.enable", Boolean, ReadOnly, "true", "Whether a missing topic is created when a client requests its metadata and allows automatic creation.").any(),
-	brokerRow("delete.topic.enable", Boolean, ReadOnly, "true", "Whether topics may be deleted.").any(),
+	brokerRow("delete.topic.enable", Boolean, ReadOnly, "true",
+		"Whether topics and streams may be deleted.").any(),
 	brokerRow("num.partitions", Int, ReadOnly, "1", "The default number of partitions of a new topic.").with(atLeast(1)),
 	brokerRow("default.replication.factor", Int, ReadOnly, "-1",
 		"The default replication factor of new topics. -1 means 3 if there are at least three brokers (or "+

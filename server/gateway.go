@@ -30,7 +30,7 @@ func (s *Server) openGateway(node *cluster.Node) (err error) {
 			Logger:    loglevel.For(s.o.Logger, loglevel.Broker),
 		},
 		Image: node.Image, Config: node.Config, Lease: s.queues.AwaitLease,
-		Queues: s.queues, RocketMQ: s.rocketMQServices,
+		Queues: s.queues, Cluster: node.WithAdmin(), RocketMQ: s.rocketMQServices,
 	})
 	return err
 }

@@ -16,7 +16,6 @@ import (
 	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/internal/textfile"
 	"github.com/balsa-broker/balsa/server/admin/management"
-	"github.com/balsa-broker/balsa/server/kafka"
 	"github.com/balsa-broker/balsa/service/queue"
 )
 
@@ -49,7 +48,7 @@ func readStartupObjects(b *config.Broker) (startupObjects, error) {
 	for i, t := range o.topics {
 		err := meta.ValidateName(t.Name)
 		switch {
-		case kafka.IsInternalTopic(t.Name):
+		case meta.IsInternalTopic(t.Name):
 			err = errors.New("this is an internal topic")
 		case i > 0 && o.topics[i-1].Configs != nil && t.Partitions < 0 && (t.Name == "delete" || t.Name == "compact"):
 			err = errors.New("a topic in this list can have only one cleanup policy, because commas separate topics")

@@ -10,10 +10,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/operations"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/humanize"
-	"github.com/balsa-broker/balsa/server/kafka"
 	"github.com/balsa-broker/balsa/service/auth"
 )
 
@@ -109,7 +109,7 @@ func (v *visit) checkCopy(r *kgo.Record) (warnings []string, err error) {
 	settings, _ := config.ResolveTopic(t.Configs, node.Config()) // the result is usable even with an error
 	size := batchBytes(r)
 	switch {
-	case kafka.IsInternalTopic(t.Name):
+	case meta.IsInternalTopic(t.Name):
 		return nil, operations.Invalid("the topic %s is internal, so only brokers write to it", t.Name)
 	case t.HoldsRegistry():
 		return nil, operations.Invalid("%s", t.RegistryRefusal())

@@ -16,22 +16,17 @@ type change struct{ did, list string }
 
 // changes lists the audited APIs. The ACL and user handlers write their own, more detailed entries.
 var changes = map[int16]change{
-	protocol.CreateTopics:            {"created topic", "Topics"},
-	protocol.DeleteTopics:            {"deleted topic", "Topics"},
-	protocol.DeleteRecords:           {"deleted records of topic", "Topics"},
-	protocol.CreatePartitions:        {"added partitions to topic", "Topics"},
-	protocol.AlterConfigs:            {"replaced the settings of", "Resources"},
-	protocol.IncrementalAlterConfigs: {"changed the settings of", "Resources"},
-	protocol.DeleteGroups:            {"deleted group", "Groups"},
-	protocol.OffsetDelete:            {"deleted the offsets in topic", "Topics"},
-	protocol.AlterShareOffsets:       {"changed the offsets in topic", "Topics"},
-	protocol.DeleteShareOffsets:      {"deleted the offsets in topic", "Topics"},
-	protocol.AlterClientQuotas:       {"changed the quotas of", "Entries"},
-	protocol.AlterReassignments:      {"reassigned partitions of topic", "Topics"},
-	protocol.ElectLeaders:            {"elected leaders of topic", "Topics"},
-	protocol.WriteTxnMarkers:         {"ended the transaction of producer", "Markers"},
-	protocol.UpdateFeatures:          {"changed feature levels", ""},
-	protocol.UnregisterBroker:        {"unregistered broker", ""},
+	protocol.DeleteRecords:      {"deleted records of topic", "Topics"},
+	protocol.DeleteGroups:       {"deleted group", "Groups"},
+	protocol.OffsetDelete:       {"deleted the offsets in topic", "Topics"},
+	protocol.AlterShareOffsets:  {"changed the offsets in topic", "Topics"},
+	protocol.DeleteShareOffsets: {"deleted the offsets in topic", "Topics"},
+	protocol.AlterClientQuotas:  {"changed the quotas of", "Entries"},
+	protocol.AlterReassignments: {"reassigned partitions of topic", "Topics"},
+	protocol.ElectLeaders:       {"elected leaders of topic", "Topics"},
+	protocol.WriteTxnMarkers:    {"ended the transaction of producer", "Markers"},
+	protocol.UpdateFeatures:     {"changed feature levels", ""},
+	protocol.UnregisterBroker:   {"unregistered broker", ""},
 }
 
 // An audit line ends after namesInLine resources, or after the resource with which it reaches bytesInLine.

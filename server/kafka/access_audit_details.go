@@ -8,7 +8,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
@@ -27,28 +26,6 @@ type auditTarget struct {
 func auditDetailsOf(req kmsg.Request) auditDetails {
 	d := auditDetails{}
 	switch req := req.(type) {
-	case *kmsg.CreateTopicsRequest:
-		for _, t := range req.Topics {
-			addDetails(d, t, t.Configs, func(c kmsg.CreateTopicsRequestTopicConfig) string {
-				return settingText(kmsg.ConfigResourceTypeTopic, c.Name, kmsg.IncrementalAlterConfigOpSet, c.Value)
-			})
-		}
-	case *kmsg.CreatePartitionsRequest:
-		for _, t := range req.Topics {
-			d[auditTarget{t.Topic, -1}] = []string{fmt.Sprintf("partitions=%d", t.Count)}
-		}
-	case *kmsg.AlterConfigsRequest:
-		for _, r := range req.Resources {
-			addDetails(d, r, r.Configs, func(c kmsg.AlterConfigsRequestResourceConfig) string {
-				return settingText(r.ResourceType, c.Name, kmsg.IncrementalAlterConfigOpSet, c.Value)
-			})
-		}
-	case *kmsg.IncrementalAlterConfigsRequest:
-		for _, r := range req.Resources {
-			addDetails(d, r, r.Configs, func(c kmsg.IncrementalAlterConfigsRequestResourceConfig) string {
-				return settingText(r.ResourceType, c.Name, c.Op, c.Value)
-			})
-		}
 	case *kmsg.AlterClientQuotasRequest:
 		for _, e := range req.Entries {
 			addDetails(d, e, e.Ops, quotaOpText)
@@ -82,10 +59,6 @@ func addDetails[T any](d auditDetails, entry any, items []T, text func(T) string
 func (d auditDetails) describe(entry reflect.Value) (parts []string) {
 	name := describeEntry(entry)
 	details := d[auditTarget{name, -1}]
-	if t, ok := reflect.TypeAssert[kmsg.CreateTopicsResponseTopic](entry); ok && t.NumPartitions > 0 {
-		size := fmt.Sprintf("partitions=%d, replicas=%d", t.NumPartitions, t.ReplicationFactor)
-		details = append([]string{size}, details...)
-	}
 	if partitions := entry.FieldByName("Partitions"); partitions.Kind() == reflect.Slice {
 		for _, p := range partitions.Seq2() {
 			if succeeded(p) {
@@ -115,32 +88,4 @@ func quotaOpText(op kmsg.AlterClientQuotasRequestEntryOp) string {
 		return fmt.Sprintf("unset %.200s", op.Key)
 	}
 	return fmt.Sprintf("%.200s=%.16g", op.Key, op.Value)
-}
-
-var auditScopes = map[kmsg.ConfigResourceType]config.Scope{
-	kmsg.ConfigResourceTypeTopic: config.ScopeTopic, kmsg.ConfigResourceTypeBroker: config.ScopeBroker,
-	kmsg.ConfigResourceTypeGroupConfig:   config.ScopeGroup,
-	kmsg.ConfigResourceTypeClientMetrics: config.ScopeClientMetrics,
-}
-
-// settingText describes the change of a setting. It hides the values that may be secret: those of passwords and of
-// unknown settings, and URLs, which can contain credentials.
-func settingText(t kmsg.ConfigResourceType, name string, op kmsg.IncrementalAlterConfigOp, value *string) string {
-	sign := "="
-	switch {
-	case value == nil || op == kmsg.IncrementalAlterConfigOpDelete:
-		return fmt.Sprintf("unset %.200s", name)
-	case op == kmsg.IncrementalAlterConfigOpAppend:
-		sign = "+="
-	case op == kmsg.IncrementalAlterConfigOpSubtract:
-		sign = "-="
-	}
-	s, shown := config.Lookup(auditScopes[t], name), fmt.Sprintf("%.200s", *value)
-	public := t == kmsg.ConfigResourceTypeBrokerLogger || (s != nil && !s.Sensitive)
-	if !public || strings.Contains(*value, "://") {
-		shown = "[hidden]"
-	} else if len(shown) < len(*value) {
-		shown += "..."
-	}
-	return fmt.Sprintf("%.200s%s%s", name, sign, shown)
 }

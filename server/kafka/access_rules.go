@@ -3,12 +3,10 @@ package kafka
 import (
 	"reflect"
 	"slices"
-	"strconv"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
-	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/protocol"
 	"github.com/balsa-broker/balsa/service/auth"
 )
@@ -28,7 +26,6 @@ func checkMetadata(q *accessCheck) {
 		})
 		return
 	}
-	creates := q.s.config().AutoCreateTopics() && (req.AllowAutoTopicCreation || req.Version < 4)
 	img := q.s.image()
 	var refused []kmsg.MetadataResponseTopic
 	req.Topics = slices.DeleteFunc(req.Topics, func(t kmsg.MetadataRequestTopic) bool {
@@ -44,7 +41,7 @@ func checkMetadata(q *accessCheck) {
 			}
 		} else {
 			name := *t.Topic
-			if q.may(opDescribe, aTopic, name) && (!creates || img.Topic(name) != nil || q.mayCreate(name)) {
+			if q.may(opDescribe, aTopic, name) {
 				return false
 			}
 			out.Topic = &name
@@ -57,167 +54,6 @@ func checkMetadata(q *accessCheck) {
 		req.Version = max(req.Version, 1) // in version 0 an empty list means all topics
 	}
 	editResponse(q, func(resp *kmsg.MetadataResponse) { resp.Topics = append(resp.Topics, refused...) })
-}
-
-func (q *accessCheck) mayCreate(topic string) bool { return q.may(opCreate, aTopic, topic) }
-
-// mayDeclare checks a new topic that is a queue or a stream, which requires the same permissions as an AMQP
-// declaration.
-func (q *accessCheck) mayDeclare(t kmsg.CreateTopicsRequestTopic) bool {
-	configs := map[string]string{}
-	for _, c := range t.Configs {
-		if c.Value != nil {
-			configs[c.Name] = *c.Value
-		}
-	}
-	queue, err := meta.ParseQueue(t.Topic, configs)
-	if err != nil || queue == nil {
-		return true // the handler rejects a malformed declaration
-	}
-	g, id := q.s.guard, q.r.identity
-	rights := auth.ToDeclareQueue(queue.VHost, queue.Name, queue.Arguments)
-	if _, ok := g.Authorize(id, kmsg.NameForKey(q.req.Key()), rights...); !ok {
-		return false
-	}
-
-	// Until the rules are migrated, those for the topic's name also apply to the queue.
-	return q.s.image().HasScopes() || t.Topic == queue.Key().Resource() || q.may(opAlter, aCluster, auth.ClusterName)
-}
-
-// privilegeSettings are the settings with which a user could grant themselves all permissions.
-var privilegeSettings = config.PrivilegeSettings()
-
-// checkPrivilegeSettings requires Alter on the cluster for changes to privilegeSettings, as for a change of ACLs. An
-// AlterConfigs request replaces all settings, so it also counts as a change if it omits a privilege setting that is
-// currently set. Adopting or releasing the topic of the schema registry needs the same permission. So does
-// changing ZeroMQ endpoints, which can act as any user.
-func checkPrivilegeSettings(q *accessCheck) {
-	_, replaces := q.req.(*kmsg.AlterConfigsRequest)
-	q.filterList("Resources", "Resources", func(entry reflect.Value) int16 {
-		name, configs := entry.FieldByName("ResourceName").String(), entry.FieldByName("Configs")
-		touches := false
-		switch kmsg.ConfigResourceType(entry.FieldByName("ResourceType").Int()) {
-		case kmsg.ConfigResourceTypeTopic:
-			t := q.s.image().Topic(name)
-			touches = changesRegistryOwner(t, configs) || changesEndpoints(t, configs)
-		case kmsg.ConfigResourceTypeBroker:
-			touches = replaces && q.s.hasPrivilegeSettings(name)
-			for _, c := range configs.Seq2() {
-				touches = touches || slices.Contains(privilegeSettings, c.FieldByName("Name").String())
-			}
-		}
-		if !touches || q.may(opAlter, aCluster, auth.ClusterName) {
-			return 0
-		}
-		return protocol.ClusterAuthorizationFailed
-	})
-}
-
-// changesRegistryOwner reports whether the settings in a request change config.SchemaRegistry of a topic, which may be
-// nil. Tools repeat the present value, and a request that omits the setting keeps it.
-func changesRegistryOwner(t *meta.Topic, configs reflect.Value) bool {
-	for _, c := range configs.Seq2() {
-		if c.FieldByName("Name").String() != config.SchemaRegistry {
-			continue
-		}
-		op, value := c.FieldByName("Op"), c.FieldByName("Value").Interface().(*string)
-		deletes := op.IsValid() && op.Interface() == kmsg.IncrementalAlterConfigOpDelete
-		holds := !deletes && value != nil && config.HoldsRegistry(map[string]string{config.SchemaRegistry: *value})
-		if holds != t.HoldsRegistry() {
-			return true
-		}
-	}
-	return false
-}
-
-// changesEndpoints is like changesRegistryOwner for config.ZeroMQEndpoints. It removes an unchanged value from the
-// request, because that value could undo a concurrent change.
-func changesEndpoints(t *meta.Topic, configs reflect.Value) bool {
-	others := reflect.MakeSlice(configs.Type(), 0, configs.Len())
-	for _, c := range configs.Seq2() {
-		if c.FieldByName("Name").String() != config.ZeroMQEndpoints {
-			others = reflect.Append(others, c)
-			continue
-		}
-		op, value := c.FieldByName("Op"), c.FieldByName("Value").Interface().(*string)
-		sets := value != nil && (!op.IsValid() || op.Interface() == kmsg.IncrementalAlterConfigOpSet)
-		if t == nil || !sets || *value != t.Configs[config.ZeroMQEndpoints] {
-			return true
-		}
-	}
-	configs.Set(others)
-	return false
-}
-
-// hasPrivilegeSettings reports whether any of privilegeSettings is set for a broker. An empty broker id means the
-// cluster-wide settings.
-func (s *Server) hasPrivilegeSettings(broker string) bool {
-	img := s.image()
-	set := img.ClusterConfig
-	if broker != "" {
-		id, err := strconv.ParseInt(broker, 10, 32)
-		if err != nil {
-			return false // the handler rejects the id
-		}
-		set = img.BrokerConfig[int32(id)]
-	}
-	return slices.ContainsFunc(privilegeSettings, func(name string) bool { _, ok := set[name]; return ok })
-}
-
-func checkCreateTopics(q *accessCheck) {
-	q.filterList("Topics", "Topics", func(t reflect.Value) int16 {
-		topic := t.Interface().(kmsg.CreateTopicsRequestTopic)
-		if !q.mayCreate(topic.Topic) || !q.mayDeclare(topic) {
-			return protocol.TopicAuthorizationFailed
-		}
-
-		// ZeroMQ endpoints can act as any user; see checkPrivilegeSettings.
-		hasEndpoints := slices.ContainsFunc(topic.Configs, func(c kmsg.CreateTopicsRequestTopicConfig) bool {
-			return c.Name == config.ZeroMQEndpoints && c.Value != nil && *c.Value != ""
-		})
-		if hasEndpoints && !q.may(opAlter, aCluster, auth.ClusterName) {
-			return protocol.ClusterAuthorizationFailed
-		}
-		return 0
-	})
-	editResponse(q, func(resp *kmsg.CreateTopicsResponse) {
-		for i := range resp.Topics {
-			t := &resp.Topics[i]
-			if t.ErrorCode == 0 && !q.s.guard.Allows(q.r.identity, opDescribeConfigs, aTopic, t.Topic) {
-				t.NumPartitions, t.ReplicationFactor, t.Configs, t.ConfigErrorCode = -1, -1, nil, protocol.TopicAuthorizationFailed
-			}
-		}
-	})
-}
-
-// checkDeleteTopics reveals the name of a topic requested by ID only if the client may describe the topic.
-func checkDeleteTopics(q *accessCheck) {
-	req := q.req.(*kmsg.DeleteTopicsRequest)
-	img := q.s.image()
-	var refused []kmsg.DeleteTopicsResponseTopic
-	may := func(name string) bool { return q.may(opDelete, aTopic, name) }
-	refuse := func(name *string, id meta.TopicID) bool {
-		out := kmsg.NewDeleteTopicsResponseTopic()
-		out.Topic, out.TopicID, out.ErrorCode = name, id, protocol.TopicAuthorizationFailed
-		q.s.m.failed(out.ErrorCode)
-		refused = append(refused, out)
-		return true
-	}
-	req.TopicNames = slices.DeleteFunc(req.TopicNames, func(name string) bool { return !may(name) && refuse(&name, meta.TopicID{}) })
-	req.Topics = slices.DeleteFunc(req.Topics, func(t kmsg.DeleteTopicsRequestTopic) bool {
-		if t.Topic != nil {
-			return !may(*t.Topic) && refuse(t.Topic, t.TopicID)
-		}
-		known := img.TopicByID(t.TopicID)
-		switch {
-		case known == nil || may(known.Name):
-			return false
-		case q.canDescribe(aTopic, known.Name):
-			return refuse(&known.Name, t.TopicID)
-		}
-		return refuse(nil, t.TopicID)
-	})
-	editResponse(q, func(resp *kmsg.DeleteTopicsResponse) { resp.Topics = append(resp.Topics, refused...) })
 }
 
 func checkInitProducerID(q *accessCheck) {

@@ -15,7 +15,6 @@ import (
 const (
 	opRead            = kmsg.ACLOperationRead
 	opWrite           = kmsg.ACLOperationWrite
-	opCreate          = kmsg.ACLOperationCreate
 	opDelete          = kmsg.ACLOperationDelete
 	opAlter           = kmsg.ACLOperationAlter
 	opDescribe        = kmsg.ACLOperationDescribe
@@ -87,12 +86,14 @@ var accessOf = map[int16][]accessRule{
 	protocol.AlterShareOffsets:    {onShareGroup(opRead), onTopics(opRead)},
 	protocol.DeleteShareOffsets:   {onShareGroup(opDelete), onTopics(opRead)},
 
-	protocol.CreateTopics:            {{"Create on the cluster or the topic; DescribeConfigs on the topic, to see its settings", checkCreateTopics}},
-	protocol.DeleteTopics:            {{"Delete on the cluster or the topic", checkDeleteTopics}},
-	protocol.CreatePartitions:        {onTopics(opAlter)},
+	protocol.CreateTopics: {
+		inGateway("Create on the cluster or the topic"), inHandler("DescribeConfigs on the topic, to see its settings"),
+	},
+	protocol.DeleteTopics:            {inGateway("Delete on the cluster or the topic")},
+	protocol.CreatePartitions:        {inGateway("Alter on each topic")},
 	protocol.DescribeConfigs:         {onResources(opDescribeConfigs)},
-	protocol.AlterConfigs:            {onResources(opAlterConfigs), {"Alter on the cluster for privileged settings", checkPrivilegeSettings}, onDeadLetterTopic},
-	protocol.IncrementalAlterConfigs: {onResources(opAlterConfigs), {"Alter on the cluster for privileged settings", checkPrivilegeSettings}, onDeadLetterTopic},
+	protocol.AlterConfigs:            toChangeSettings,
+	protocol.IncrementalAlterConfigs: toChangeSettings,
 
 	protocol.DescribeACLs:         {onCluster(opDescribe)},
 	protocol.CreateACLs:           {onCluster(opAlter)},
@@ -117,6 +118,15 @@ var accessOf = map[int16][]accessRule{
 	protocol.ExpireDelegationToken:   {},
 	protocol.DescribeDelegationToken: {},
 }
+
+var toChangeSettings = []accessRule{
+	inGateway("AlterConfigs on the topic, the group or, for other settings, the cluster"),
+	inGateway("Alter on the cluster for privileged settings"),
+	inGateway("Write on a new dead-letter topic of a group, Create if it is missing, and Read on the group's topics"),
+}
+
+// inGateway only documents the permissions of an API that makes changes, which gateway.Admin checks.
+func inGateway(needs string) accessRule { return inHandler(needs) }
 
 // inHandler is the rule of an API whose handler does its own authorization.
 func inHandler(needs string) accessRule { return accessRule{needs, func(*accessCheck) {}} }

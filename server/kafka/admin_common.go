@@ -7,8 +7,15 @@ import (
 	"strings"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/protocol"
+	"github.com/balsa-broker/balsa/service/gateway"
+	"github.com/balsa-broker/balsa/service/queue/refusal"
+	"github.com/balsa-broker/balsa/service/quota"
 )
 
 // Helpers of the administrative APIs. A request's strings may alias its frame, so handlers clone whatever they pass to
@@ -30,6 +37,26 @@ func (r *requestContext) adminTimeout(timeoutMillis int32) (context.Context, con
 	return context.WithTimeout(r.ctx, min(d, maxAdminTimeout))
 }
 
+// admin returns the administration for a request. The quota may be nil if the request changes no partitions.
+func (r *requestContext) admin(key int16, dryRun bool, mutations *quota.Mutations) *gateway.Admin {
+	request := gateway.Request{Name: kmsg.NameForKey(key), DryRun: dryRun, Quota: mutations, Forwarded: r.forwarded}
+	return r.client.Admin(request)
+}
+
+// changeError is adminError for a result of gateway.Admin. It also counts a denial.
+func (s *Server) changeError(err error) (int16, *string) {
+	code, message := adminError(err)
+	if isDenied(err) {
+		s.m.failed(code)
+	}
+	return code, message
+}
+
+func isDenied(err error) bool { return refusal.KindOf(err) == refusal.Denied }
+
+// codeError returns an error with a Kafka error code and its standard message.
+func codeError(code int16) error { return apiError(code, kerr.TypedErrorForCode(code).Description) }
+
 // apiError returns an error with a Kafka error code and message.
 func apiError(code int16, msg string) error { return &meta.Error{Code: code, Message: msg} }
 
@@ -41,7 +68,14 @@ func adminError(err error) (int16, *string) {
 	msg := err.Error()
 	var refused *meta.Error
 	var invalid *config.Error
+	var denial *gateway.Denial
 	switch {
+	case errors.As(err, &denial):
+		return adminError(codeError(authorizationFailed(denial.Missing.Type)))
+	case errors.Is(err, gateway.ErrOverChangeQuota):
+		return protocol.ThrottlingQuotaExceeded, &msg
+	case errors.Is(err, refusal.ErrIsolated): // The client gets the same code if no controller answers.
+		return protocol.RequestTimedOut, &msg
 	case errors.As(err, &refused):
 		return refused.Code, &refused.Message
 	case errors.As(err, &invalid):

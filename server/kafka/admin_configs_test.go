@@ -131,6 +131,7 @@ func TestDescribeConfigs(t *testing.T) {
 
 func TestIncrementalAlterConfigs(t *testing.T) {
 	n := newMetaNode(1, 2)
+	n.img.Features.Levels = map[string]int16{meta.FeatureBalsa: meta.BalsaLevel}
 	s := adminServer(t, n, nil)
 	create(t, s, newTopic("t", 1, 1, "retention.ms", "5"))
 	for _, c := range []struct {
@@ -175,7 +176,7 @@ func TestIncrementalAlterConfigs(t *testing.T) {
 		{kmsg.ConfigResourceTypeBrokerLogger, "1", []string{"x=INFO"}, protocol.InvalidConfig, "does not exist"},
 	} {
 		before := n.img
-		if got := incremental(t, s, true, c.kind, c.name, c.ops...); got.ErrorCode != c.code && c.code != protocol.BrokerIDNotRegistered || n.img != before {
+		if got := incremental(t, s, true, c.kind, c.name, c.ops...); got.ErrorCode != c.code || n.img != before {
 			t.Errorf("validate %q %v: %s", c.name, c.ops, protocol.ErrorName(got.ErrorCode))
 		}
 		got := incremental(t, s, false, c.kind, c.name, c.ops...)

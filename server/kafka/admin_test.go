@@ -192,6 +192,10 @@ func (n *metaNode) CreatePartitions(ctx context.Context, topic string, count int
 	return err
 }
 
+func (n *metaNode) SettingsRules() cluster.SettingsRules {
+	return cluster.SettingsRules{Image: n.Image(), Self: n.Self()}
+}
+
 func (n *metaNode) AlterConfigs(_ context.Context, kind int8, name string, set map[string]*string, replaceAll bool) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -3,11 +3,10 @@ package kafka
 // CreatePartitions (key 37, versions 0 to 3)
 
 import (
-	"fmt"
-
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/protocol"
+	"github.com/balsa-broker/balsa/service/gateway"
 )
 
 func handleCreatePartitions(s *Server, r *requestContext, req *kmsg.CreatePartitionsRequest, resp *kmsg.CreatePartitionsResponse) {
@@ -16,7 +15,8 @@ func handleCreatePartitions(s *Server, r *requestContext, req *kmsg.CreatePartit
 
 	twice := duplicates(req.Topics, func(t kmsg.CreatePartitionsRequestTopic) string { return t.Topic })
 	answered := seen[string]{}
-	quota := s.mutations(r, req.Version >= 3)
+	quota := r.client.ChangesFor(r.clientID, req.Version >= 3)
+	admin := r.admin(req.Key(), req.ValidateOnly, quota)
 	img := s.node.Image()
 	grown := int64(0)
 	for i := range req.Topics {
@@ -34,28 +34,23 @@ func handleCreatePartitions(s *Server, r *requestContext, req *kmsg.CreatePartit
 		for _, a := range t.Assignment {
 			assignment = append(assignment, a.Replicas)
 		}
-		topic := img.Topic(name)
-		if topic != nil {
-			grown += max(0, int64(t.Count)-int64(len(topic.Partitions)))
+		added := int64(0)
+		if topic := img.Topic(name); topic != nil {
+			added = max(0, int64(t.Count)-int64(len(topic.Partitions)))
 		}
-		var err error
+
+		growth := gateway.Growth{Topic: name, Count: t.Count, Assignment: assignment}
 		switch {
 		case twice[name]:
-			err = apiError(protocol.InvalidRequest, "Duplicate topic name.")
-		case topic == nil:
-			err = apiError(protocol.UnknownTopicOrPartition, "This server does not host this topic-partition.")
-		case topic.Internal:
-			err = refuseInternal(name)
-		case grown > maxPartitionsPerRequest:
-			err = apiError(protocol.PolicyViolation, fmt.Sprintf("Excessively large number of partitions per request: the limit is %d.", maxPartitionsPerRequest))
-		case !req.ValidateOnly && !quota.Take(max(0, int(t.Count)-len(topic.Partitions))):
-			err = mutationRefused()
-		case ctx.Err() != nil:
-			err = ctx.Err()
-		default:
-			err = s.node.CreatePartitions(ctx, name, t.Count, assignment, req.ValidateOnly)
+			growth.Malformed = apiError(protocol.InvalidRequest, "Duplicate topic name.")
+		case img.Topic(name) != nil && grown+added > maxPartitionsPerRequest:
+			growth.Malformed = errTooManyPartitions
 		}
-		rt.ErrorCode, rt.ErrorMessage = adminError(err)
+		err := admin.GrowTopic(ctx, growth)
+		if !isDenied(err) {
+			grown += added
+		}
+		rt.ErrorCode, rt.ErrorMessage = s.changeError(err)
 		resp.Topics = append(resp.Topics, rt)
 	}
 	s.mutated(r, quota)

@@ -18,87 +18,74 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/protocol"
+	"github.com/balsa-broker/balsa/service/gateway"
 )
 
 // maxPartitionsPerRequest is the same limit as in Kafka.
 const maxPartitionsPerRequest = 10_000
 
+var errTooManyPartitions = apiError(protocol.PolicyViolation,
+	fmt.Sprintf("Excessively large number of partitions per request: the limit is %d.", maxPartitionsPerRequest))
+
 func handleCreateTopics(s *Server, r *requestContext, req *kmsg.CreateTopicsRequest, resp *kmsg.CreateTopicsResponse) {
 	ctx, cancel := r.adminTimeout(req.TimeoutMillis)
 	defer cancel()
 
+	// Copy the topics out of the request.
 	twice := duplicates(req.Topics, func(t kmsg.CreateTopicsRequestTopic) string { return t.Topic })
-	tooMany := totalRequestedPartitions(req, s.config()) > maxPartitionsPerRequest
 	answered := seen[string]{}
-	quota := s.mutations(r, req.Version >= 6)
-	queues := newQueues{}
-	var specs []cluster.TopicSpec
-	var at []int // index in resp.Topics of each spec
+	var topics []*gateway.NewTopic
+	var partitions int64
 	for i := range req.Topics {
-		t := &req.Topics[i]
-		name := detach(t.Topic)
-		if answered.again(name) {
-			continue
+		t := new(gateway.NewTopic)
+		t.TopicSpec, t.Malformed = topicSpec(&req.Topics[i])
+		partitions += requestedPartitions(&req.Topics[i], s.config())
+		if !answered.again(t.Name) {
+			topics = append(topics, t)
 		}
-		rt := kmsg.NewCreateTopicsResponseTopic()
-		rt.Topic = name
-		var spec cluster.TopicSpec
-		var err error
+	}
+	for _, t := range topics {
 		switch {
-		case twice[name]:
-			err = apiError(protocol.InvalidRequest, "Duplicate topic name.")
-		case tooMany:
-			err = apiError(protocol.PolicyViolation, fmt.Sprintf("Excessively large number of partitions per request: the limit is %d.", maxPartitionsPerRequest))
-		case internalTopics[name]:
-			err = refuseInternal(name)
-		default:
-			spec, err = topicSpec(t, s.config())
-			if err == nil {
-				err = checkShadowing(s.image(), &spec)
-			}
-			if err == nil {
-				err = queues.admit(s.image(), &spec)
-			}
-			creates := !req.ValidateOnly && s.image().Topic(name) == nil // As in Kafka, a repetition is free.
-			if err == nil && creates && !quota.Take(int(requestedPartitions(t, s.config()))) {
-				err = mutationRefused()
-			}
+		case twice[t.Name]:
+			t.Malformed = apiError(protocol.InvalidRequest, "Duplicate topic name.")
+		case partitions > maxPartitionsPerRequest:
+			t.Malformed = errTooManyPartitions
 		}
-		if err != nil {
-			rt.ErrorCode, rt.ErrorMessage = adminError(err)
-		} else {
-			specs, at = append(specs, spec), append(at, len(resp.Topics))
-		}
-		resp.Topics = append(resp.Topics, rt)
 	}
+
+	quota := r.client.ChangesFor(r.clientID, req.Version >= 6)
+	errs := r.admin(req.Key(), req.ValidateOnly, quota).CreateTopics(ctx, topics)
 	s.mutated(r, quota)
-	if len(specs) == 0 {
-		return
-	}
-	topics, errs := s.node.CreateTopics(ctx, specs, req.ValidateOnly)
+
 	// Describing the settings costs more than creating a topic, so consecutive topics with equal settings share the
 	// result.
 	var settings map[string]string
 	var described []kmsg.CreateTopicsResponseTopicConfig
-	for i := range specs {
-		rt := &resp.Topics[at[i]]
-		if errs[i] != nil {
-			rt.ErrorCode, rt.ErrorMessage = adminError(errs[i])
-			continue
+	for i, t := range topics {
+		rt := kmsg.NewCreateTopicsResponseTopic()
+		rt.Topic = t.Name
+		rt.ErrorCode, rt.ErrorMessage = s.changeError(errs[i])
+		if errs[i] == nil {
+			s.createdTopic(&rt, &t.TopicSpec, t.Result, req.ValidateOnly)
+			if described == nil || !maps.Equal(t.Configs, settings) {
+				settings = t.Configs
+				described = createdConfigs(t.Configs, s.config())
+			}
+			rt.Configs = described
+			s.hideSettings(r, &rt)
 		}
-		s.createdTopic(rt, &specs[i], topics[i], req.ValidateOnly)
-		if described == nil || !maps.Equal(specs[i].Configs, settings) {
-			settings, described = specs[i].Configs, createdConfigs(specs[i].Configs, s.config())
-		}
-		rt.Configs = described
+		resp.Topics = append(resp.Topics, rt)
 	}
 }
 
-func totalRequestedPartitions(req *kmsg.CreateTopicsRequest, c *config.Broker) (n int64) {
-	for i := range req.Topics {
-		n += requestedPartitions(&req.Topics[i], c)
+// hideSettings removes the description of a new topic unless the client may describe its settings.
+func (s *Server) hideSettings(r *requestContext, t *kmsg.CreateTopicsResponseTopic) {
+	if !s.guard.Allows(r.identity, opDescribeConfigs, aTopic, t.Topic) {
+		t.NumPartitions = -1
+		t.ReplicationFactor = -1
+		t.Configs = nil
+		t.ConfigErrorCode = protocol.TopicAuthorizationFailed
 	}
-	return n
 }
 
 func requestedPartitions(t *kmsg.CreateTopicsRequestTopic, c *config.Broker) int64 {
@@ -111,8 +98,8 @@ func requestedPartitions(t *kmsg.CreateTopicsRequestTopic, c *config.Broker) int
 	return max(0, int64(t.NumPartitions))
 }
 
-// topicSpec copies a topic out of the request and performs the checks that need no metadata.
-func topicSpec(t *kmsg.CreateTopicsRequestTopic, b *config.Broker) (cluster.TopicSpec, error) {
+// topicSpec copies a topic out of the request and checks its syntax. The name is set even after an error.
+func topicSpec(t *kmsg.CreateTopicsRequestTopic) (cluster.TopicSpec, error) {
 	spec := cluster.TopicSpec{Name: detach(t.Topic), Partitions: t.NumPartitions, ReplicationFactor: t.ReplicationFactor}
 	if err := meta.ValidateName(spec.Name); err != nil {
 		return spec, err
@@ -146,7 +133,7 @@ func topicSpec(t *kmsg.CreateTopicsRequestTopic, b *config.Broker) (cluster.Topi
 		}
 		spec.Configs[detach(c.Name)] = detach(*c.Value)
 	}
-	return spec, config.ValidateTopic(spec.Configs, b)
+	return spec, nil
 }
 
 // createdTopic fills in the response for a topic that was created or validated, except for its settings.

@@ -6,12 +6,15 @@ package kafka
 // brokers delete the files afterwards.
 
 import (
+	"errors"
 	"fmt"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/protocol"
+	"github.com/balsa-broker/balsa/service/gateway"
 )
 
 func handleDeleteTopics(s *Server, r *requestContext, req *kmsg.DeleteTopicsRequest, resp *kmsg.DeleteTopicsResponse) {
@@ -37,60 +40,70 @@ func handleDeleteTopics(s *Server, r *requestContext, req *kmsg.DeleteTopicsRequ
 		}
 		return "id " + string(t.TopicID[:])
 	})
-	quota := s.mutations(r, req.Version >= 5)
-	var ids []meta.TopicID
-	var at []int // index in resp.Topics of each id
+	deletions := make([]gateway.TopicDeletion, len(asked))
 	for i := range asked {
 		a, t := &asked[i], found[i]
-		rt := kmsg.NewDeleteTopicsResponseTopic()
-		rt.TopicID = a.TopicID
+		d := gateway.TopicDeletion{Topic: t}
 		if a.Topic != nil {
-			rt.Topic = new(detach(*a.Topic))
+			d.Name = new(detach(*a.Topic))
+		} else if t != nil {
+			d.Name = &t.Name
 		}
-		var err error
 		switch {
 		case a.Topic != nil && a.TopicID != (meta.TopicID{}):
-			err = apiError(protocol.InvalidRequest, "You may not specify both topic name and topic id.")
+			d.Malformed = apiError(protocol.InvalidRequest, "You may not specify both topic name and topic id.")
 		case a.Topic == nil && a.TopicID == (meta.TopicID{}):
-			err = apiError(protocol.InvalidRequest, "Neither topic name nor id were specified.")
-		case !s.config().DeleteTopics():
-			code := protocol.TopicDeletionDisabled
-			if req.Version < 3 {
-				code = protocol.InvalidRequest
-			}
-			err = apiError(code, "Topic deletion is disabled.")
+			d.Malformed = apiError(protocol.InvalidRequest, "Neither topic name nor id were specified.")
 		case a.Topic != nil && twice["name "+*a.Topic]:
-			err = apiError(protocol.InvalidRequest, "Duplicate topic name.")
+			d.Malformed = apiError(protocol.InvalidRequest, "Duplicate topic name.")
 		case a.Topic == nil && twice["id "+string(a.TopicID[:])]:
-			err = apiError(protocol.InvalidRequest, "Duplicate topic id.")
+			d.Malformed = apiError(protocol.InvalidRequest, "Duplicate topic id.")
 		case t == nil && a.Topic != nil:
-			err = apiError(protocol.UnknownTopicOrPartition, "This server does not host this topic-partition.")
+			d.Malformed = cluster.ErrNoSuchTopic
 		case t == nil:
-			err = apiError(protocol.UnknownTopicID, fmt.Sprintf("There is no topic with ID %s.", meta.TopicID(a.TopicID)))
-		case t.Internal:
-			err = refuseInternal(t.Name)
+			message := fmt.Sprintf("There is no topic with ID %s.", meta.TopicID(a.TopicID))
+			d.Malformed = apiError(protocol.UnknownTopicID, message)
 		case meant[t.ID] > 1:
-			err = apiError(protocol.InvalidRequest, "The provided topic name maps to an ID that was already supplied.")
-		case !quota.Take(len(t.Partitions)):
-			err = mutationRefused()
-		default:
-			rt.Topic, rt.TopicID = &t.Name, t.ID
-			ids, at = append(ids, t.ID), append(at, len(resp.Topics))
+			const message = "The provided topic name maps to an ID that was already supplied."
+			d.Malformed = apiError(protocol.InvalidRequest, message)
 		}
-		rt.ErrorCode, rt.ErrorMessage = adminError(err)
+		deletions[i] = d
+	}
+
+	quota := r.client.ChangesFor(r.clientID, req.Version >= 5)
+	errs := r.admin(req.Key(), false, quota).DeleteTopics(ctx, deletions)
+	s.mutated(r, quota)
+
+	for i, err := range errs {
+		a, d := &asked[i], &deletions[i]
+		rt := kmsg.NewDeleteTopicsResponseTopic()
+		rt.TopicID = a.TopicID
+		rt.ErrorCode, rt.ErrorMessage = s.changeError(deletionError(err, req.Version, a.Topic != nil))
+		if err == nil {
+			rt.TopicID = d.Topic.ID
+		}
+
+		// The name of a topic that was requested by ID is revealed only to a client that may describe it.
+		mayDescribe := d.Name != nil && s.guard.Allows(r.identity, opDescribe, aTopic, *d.Name)
+		if a.Topic != nil || err == nil || mayDescribe {
+			rt.Topic = d.Name
+		}
 		resp.Topics = append(resp.Topics, rt)
 	}
-	s.mutated(r, quota)
-	if len(ids) == 0 {
-		return
+}
+
+// deletionError converts the errors whose code depends on the request.
+func deletionError(err error, version int16, byName bool) error {
+	const disabled = "Topic deletion is disabled."
+	switch {
+	case errors.Is(err, gateway.ErrDeletionDisabled) && version < 3:
+		return apiError(protocol.InvalidRequest, disabled)
+	case errors.Is(err, gateway.ErrDeletionDisabled):
+		return apiError(protocol.TopicDeletionDisabled, disabled)
+	case errors.Is(err, meta.ErrUnknownTopicID) && byName: // the topic was deleted meanwhile
+		return cluster.ErrNoSuchTopic
 	}
-	for i, err := range s.node.DeleteTopics(ctx, ids) {
-		rt := &resp.Topics[at[i]]
-		rt.ErrorCode, rt.ErrorMessage = adminError(err)
-		if rt.ErrorCode == protocol.UnknownTopicID && asked[at[i]].Topic != nil {
-			rt.ErrorCode = protocol.UnknownTopicOrPartition // the topic was deleted meanwhile
-		}
-	}
+	return err
 }
 
 func topicOf(img *meta.Image, a *kmsg.DeleteTopicsRequestTopic) *meta.Topic {

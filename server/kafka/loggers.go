@@ -13,6 +13,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/loglevel"
 	"github.com/balsa-broker/balsa/protocol"
@@ -32,31 +33,36 @@ func (s *Server) describeLoggers() []config.Entry {
 	return out
 }
 
-// alterLoggers validates all operations before it applies any.
-func (s *Server) alterLoggers(broker string, ops []kmsg.IncrementalAlterConfigsRequestResourceConfig, validateOnly bool) error {
-	if err := s.isSelf(broker); err != nil {
+// checkLoggers validates a change of log levels.
+func (s *Server) checkLoggers(c cluster.SettingsChange) error {
+	if c.ReplaceAll {
+		return apiError(protocol.InvalidRequest,
+			"AlterConfigs is deprecated and does not support the resource type BROKER_LOGGER.")
+	}
+	if err := s.isSelf(c.Name); err != nil {
 		return err
 	}
-	for i := range ops {
-		if err := s.checkLogger(&ops[i]); err != nil {
+	for _, op := range c.Edits {
+		if err := s.checkLogger(op); err != nil {
 			return err
 		}
 	}
-	if validateOnly {
-		return nil
-	}
-	for _, op := range ops {
+	return nil
+}
+
+// setLoggers applies valid edits.
+func (s *Server) setLoggers(edits []cluster.SettingEdit) {
+	for _, op := range edits {
 		if op.Op == kmsg.IncrementalAlterConfigOpSet {
 			s.levels.Set(op.Name, *op.Value)
 		} else {
 			s.levels.Reset(op.Name)
 		}
-		s.log.Info("a log level was changed", "logger", detach(op.Name), "level", s.levels.Get(op.Name))
+		s.log.Info("a log level was changed", "logger", op.Name, "level", s.levels.Get(op.Name))
 	}
-	return nil
 }
 
-func (s *Server) checkLogger(op *kmsg.IncrementalAlterConfigsRequestResourceConfig) error {
+func (s *Server) checkLogger(op cluster.SettingEdit) error {
 	switch op.Op {
 	case kmsg.IncrementalAlterConfigOpSet, kmsg.IncrementalAlterConfigOpDelete:
 	case kmsg.IncrementalAlterConfigOpAppend, kmsg.IncrementalAlterConfigOpSubtract:

@@ -13,6 +13,8 @@ import (
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/protocol"
+	"github.com/balsa-broker/balsa/service/gateway"
+	"github.com/balsa-broker/balsa/service/queue/refusal"
 )
 
 // Metadata (key 3, versions 0 to 13)
@@ -23,12 +25,8 @@ import (
 // Deviation from Kafka: the response waits briefly for the leaders of a new topic, where Kafka returns
 // LEADER_NOT_AVAILABLE.
 
-const (
-	// autoCreateTime is how long a response waits for the topics that it creates.
-	autoCreateTime = 5 * time.Second
-	// maxAutoCreate bounds the topics that one request creates.
-	maxAutoCreate = 100
-)
+// autoCreateTime is how long a response waits for the topics that it creates.
+const autoCreateTime = 5 * time.Second
 
 // image returns the latest metadata, or an empty image if there is none yet.
 func (s *Server) image() *meta.Image {
@@ -67,7 +65,7 @@ func handleMetadata(s *Server, r *requestContext, req *kmsg.MetadataRequest, res
 	all := req.Topics == nil || req.Version == 0 && len(req.Topics) == 0
 	created := map[string]int16{}
 	if !all && s.config().AutoCreateTopics() && (req.AllowAutoTopicCreation || req.Version < 4) {
-		created = s.autoCreate(r.ctx, req)
+		created = s.autoCreate(r, req)
 	}
 
 	type topic struct {
@@ -161,45 +159,55 @@ func (a *metadataAnswer) requested(rt *kmsg.MetadataRequestTopic) kmsg.MetadataR
 
 // autoCreate creates the missing topics. It returns the error code to report for each of them that is still missing
 // afterwards.
-func (s *Server) autoCreate(ctx context.Context, req *kmsg.MetadataRequest) map[string]int16 {
+func (s *Server) autoCreate(r *requestContext, req *kmsg.MetadataRequest) map[string]int16 {
 	img := s.image()
-	var specs []cluster.TopicSpec
-	codes := map[string]int16{}
-	for i := range req.Topics {
-		name := req.Topics[i].Topic
-		if name == nil || req.Topics[i].TopicID != (meta.TopicID{}) || img.Topic(*name) != nil || internalTopics[*name] || meta.ValidateName(*name) != nil {
-			continue
-		}
-		if _, twice := codes[*name]; twice {
-			continue
-		}
-		codes[*name] = protocol.LeaderNotAvailable // retriable
-		if len(specs) < maxAutoCreate {
-			spec := cluster.TopicSpec{Name: *name, Partitions: -1, ReplicationFactor: -1, Automatic: true}
-			specs = append(specs, spec)
+	var topics []*gateway.NewTopic
+	asked := seen[string]{}
+	for _, t := range req.Topics {
+		isMissing := t.Topic != nil && t.TopicID == (meta.TopicID{}) && img.Topic(*t.Topic) == nil
+		if isMissing && !asked.again(*t.Topic) {
+			spec := cluster.TopicSpec{Name: detach(*t.Topic), Partitions: -1, ReplicationFactor: -1, Automatic: true}
+			topics = append(topics, &gateway.NewTopic{TopicSpec: spec})
 		}
 	}
-	if len(specs) == 0 {
-		return codes
+	if len(topics) == 0 {
+		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, autoCreateTime)
+
+	// A client that is over its quota asks again. A throttle time would also pause its requests for other topics.
+	ctx, cancel := context.WithTimeout(r.ctx, autoCreateTime)
 	defer cancel()
-	_, errs := s.node.CreateTopics(ctx, specs, false)
-	for i, err := range errs {
-		var refused *meta.Error
-		switch {
-		case err == nil:
-			s.log.Info("created a topic that a client asked for", "topic", specs[i].Name)
-		case errors.As(err, &refused) && refused.Code == protocol.UnknownTopicOrPartition: // it was just deleted
-			codes[specs[i].Name] = refused.Code
-		case errors.As(err, &refused) && refused.Code != protocol.TopicAlreadyExists && refused.Code != protocol.RequestTimedOut:
-			codes[specs[i].Name] = refused.Code
-			s.log.Warn("creating a topic that a client asked for was refused", "topic", specs[i].Name, "err", err)
-		case !errors.As(err, &refused):
-			s.log.Warn("creating a topic that a client asked for failed", "topic", specs[i].Name, "err", err)
-		}
+	errs := r.admin(req.Key(), false, r.client.ChangesFor(r.clientID, true)).CreateTopics(ctx, topics)
+
+	codes := map[string]int16{}
+	for i, t := range topics {
+		codes[t.Name] = s.autoCreationCode(t.Name, errs[i])
 	}
 	return codes
+}
+
+// autoCreationCode returns the code for a topic that is missing although its automatic creation ended with err.
+func (s *Server) autoCreationCode(name string, err error) int16 {
+	refused, isRefused := errors.AsType[*meta.Error](err)
+	switch {
+	case err == nil:
+		s.log.Info("created a topic that a client asked for", "topic", name)
+	case isDenied(err):
+		return protocol.TopicAuthorizationFailed
+	case meta.IsInternalTopic(name):
+		return protocol.UnknownTopicOrPartition
+	case meta.ValidateName(name) != nil:
+		return protocol.InvalidTopicException
+	case refusal.KindOf(err) == refusal.Throttled:
+	case !isRefused:
+		s.log.Warn("creating a topic that a client asked for failed", "topic", name, "err", err)
+	case refused.Code == protocol.UnknownTopicOrPartition: // it was just deleted
+		return refused.Code
+	case refused.Code != protocol.TopicAlreadyExists && refused.Code != protocol.RequestTimedOut:
+		s.log.Warn("creating a topic that a client asked for was refused", "topic", name, "err", err)
+		return refused.Code
+	}
+	return protocol.LeaderNotAvailable // retriable
 }
 
 // leadership is a partition's state as Metadata and DescribeTopicPartitions report it.

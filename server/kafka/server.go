@@ -21,7 +21,6 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/capacity"
-	"github.com/balsa-broker/balsa/internal/iolock"
 	"github.com/balsa-broker/balsa/internal/loglevel"
 	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/internal/tally"
@@ -56,10 +55,6 @@ type Node interface {
 	// ClientLeader converts a leader to what a client may be told. While current is false, that is its predecessor.
 	ClientLeader(t *meta.Topic, p *meta.Partition, l locate.Leader) (_ locate.Leader, current bool)
 
-	CreateTopics(ctx context.Context, specs []cluster.TopicSpec, validateOnly bool) ([]*meta.Topic, []error)
-	DeleteTopics(ctx context.Context, ids []meta.TopicID) []error
-	CreatePartitions(ctx context.Context, topic string, count int32, assignment [][]int32, validateOnly bool) error
-	AlterConfigs(ctx context.Context, resourceType int8, resource string, set map[string]*string, replaceAll bool) error
 	UpdateFeatures(ctx context.Context, updates []meta.FeatureUpdate, validateOnly bool) error
 	AlterClientQuotas(ctx context.Context, changes []meta.SetClientQuotas, validateOnly bool) []error
 	CreateUsers(ctx context.Context, changes []meta.UserChange, local bool) error
@@ -119,9 +114,8 @@ type Server struct {
 	began  time.Time
 	m      *metrics
 
-	traffic   tally.Topics[meta.TopicID]
-	clients   clientList
-	listEdits iolock.Mutex // see alterIncrementally
+	traffic tally.Topics[meta.TopicID]
+	clients clientList
 
 	transactions Transactions
 	operator     http.Handler

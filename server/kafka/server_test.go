@@ -53,7 +53,7 @@ func newServer(base Options, with ...func(*testOptions)) (*Server, error) {
 	o.Batches.Now = o.Now
 	o.Gateway = gatewaytest.New(gateway.Options{
 		Guard: o.Guard, Quotas: o.Listener.Quotas(), Memory: o.Listener.Memory(),
-		Image: o.Node.Image, Config: o.Config, Batches: o.Batches,
+		Image: o.Node.Image, Config: o.Config, Batches: o.Batches, Cluster: o.Node.(gateway.Cluster),
 	})
 	return New(o.Options)
 }

@@ -9,13 +9,11 @@ import (
 	"context"
 	"reflect"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/protocol"
 	"github.com/balsa-broker/balsa/service/coordinator/group"
@@ -51,70 +49,33 @@ func handleDescribeShareOffsets(s *Server, r *requestContext, kreq kmsg.Request)
 
 func onShareGroup(op kmsg.ACLOperation) accessRule { return onOne("GroupID", "group", aGroup, op) }
 
-// onDeadLetterTopic authorizes a change of a group's dead-letter topic. The check happens here because the brokers
-// later create and write that topic without a client.
-var onDeadLetterTopic = accessRule{
-	"Write on a new dead-letter topic of a group, Create if it is missing, and Read on the group's topics",
-	checkDeadLetterTopic,
-}
-
-func checkDeadLetterTopic(q *accessCheck) {
-	img := q.s.image()
-	q.filterList("Resources", "Resources", func(entry reflect.Value) int16 {
-		if kmsg.ConfigResourceType(entry.FieldByName("ResourceType").Int()) != kmsg.ConfigResourceTypeGroupConfig {
-			return 0
-		}
-		id := entry.FieldByName("ResourceName").String()
-		now := strings.TrimSpace(img.GroupConfig(id)[config.DeadLetterTopic])
-		for configs, i := entry.FieldByName("Configs"), 0; i < configs.Len(); i++ {
-			value := configs.Index(i).FieldByName("Value")
-			if configs.Index(i).FieldByName("Name").String() != config.DeadLetterTopic || value.IsNil() {
-				continue
-			}
-			topic := strings.TrimSpace(value.Elem().String())
-			if topic == "" || topic == now {
-				continue
-			}
-			if !q.may(opWrite, aTopic, topic) || (img.Topic(topic) == nil && !q.mayCreate(topic)) {
-				return protocol.TopicAuthorizationFailed
-			}
-			if code := q.codeForTopicsOf(id); code != 0 {
-				return code
-			}
-		}
-		return 0
-	})
-}
-
-// codeForTopicsOf returns an error code unless the client may read every topic that a share group has read.
-func (q *accessCheck) codeForTopicsOf(id string) int16 {
-	ctx, cancel := context.WithTimeout(q.r.ctx, coordinatorWait)
+// topicsOfShareGroup lists the topics that a share group has read.
+func (s *Server) topicsOfShareGroup(r *requestContext, id string) (topics []string, err error) {
+	ctx, cancel := context.WithTimeout(r.ctx, coordinatorWait)
 	defer cancel()
-	coordinator := q.s.findCoordinator(q.r, ctx, coordinatorOfGroup, id)
+	coordinator := s.findCoordinator(r, ctx, coordinatorOfGroup, id)
 	if coordinator.ErrorCode != 0 {
-		return coordinator.ErrorCode
+		return nil, codeError(coordinator.ErrorCode)
 	}
 
 	// A coordinator that has just been elected must load its groups first.
 	req := kmsg.NewPtrDescribeShareGroupOffsetsRequest()
 	req.Groups = []kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: id}}
-	described := q.s.describeShareGroupAt(ctx, coordinator.NodeID, req)
+	described := s.describeShareGroupAt(ctx, coordinator.NodeID, req)
 	for described.ErrorCode != 0 && kerr.IsRetriable(kerr.ErrorForCode(described.ErrorCode)) {
 		if retry.Sleep(ctx, 20*time.Millisecond) != nil {
 			break
 		}
-		described = q.s.describeShareGroupAt(ctx, coordinator.NodeID, req)
+		described = s.describeShareGroupAt(ctx, coordinator.NodeID, req)
 	}
 	if described.ErrorCode != 0 && described.ErrorCode != kerr.GroupIDNotFound.Code {
-		return described.ErrorCode
+		return nil, codeError(described.ErrorCode)
 	}
 
 	for _, t := range described.Topics {
-		if !q.may(opRead, aTopic, t.Topic) {
-			return protocol.TopicAuthorizationFailed
-		}
+		topics = append(topics, t.Topic)
 	}
-	return 0
+	return topics, nil
 }
 
 // describeShareGroupAt asks a broker for the offsets of the one group in req.

@@ -168,8 +168,11 @@ func (n *soloNode) ProducerIDs(context.Context) (int64, int, error) {
 	return n.nextPID, 1000, nil
 }
 
-func (n *soloNode) CreateTopics(ctx context.Context, specs []cluster.TopicSpec, _ bool) ([]*meta.Topic, []error) {
+func (n *soloNode) CreateTopics(ctx context.Context, specs []cluster.TopicSpec, dry bool) ([]*meta.Topic, []error) {
 	out, errs := make([]*meta.Topic, len(specs)), make([]error, len(specs))
+	if dry {
+		return out, errs
+	}
 	for i, s := range specs {
 		out[i], errs[i] = n.create(ctx, s)
 	}

@@ -61,7 +61,7 @@ func topologyTopics(req *kmsg.StreamsGroupHeartbeatRequest) []string {
 func checkTopicNames(topics []string) string {
 	var internal, invalid []string
 	for _, name := range topics {
-		if internalTopics[name] {
+		if meta.IsInternalTopic(name) {
 			internal = append(internal, name)
 		} else if meta.ValidateName(name) != nil {
 			invalid = append(invalid, name)

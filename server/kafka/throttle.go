@@ -5,7 +5,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/balsa-broker/balsa/protocol"
 	"github.com/balsa-broker/balsa/service/quota"
 )
 
@@ -81,20 +80,6 @@ func setThrottle(resp kmsg.Response, d time.Duration) {
 // throttleMillis rounds up, so that a client that waits that long is not throttled again.
 func throttleMillis(d time.Duration) int32 {
 	return int32((d + time.Millisecond - 1) / time.Millisecond)
-}
-
-// mutations returns the controller_mutation_rate quota for a request that creates or deletes partitions. A forwarded
-// request is exempt, because the broker that forwarded it has already counted it.
-func (s *Server) mutations(r *requestContext, strict bool) *quota.Mutations {
-	if r.forwarded {
-		return new(quota.Mutations)
-	}
-	return r.client.ChangesFor(r.clientID, strict)
-}
-
-// mutationRefused is the error for an operation that exceeds controller_mutation_rate.
-func mutationRefused() error {
-	return apiError(protocol.ThrottlingQuotaExceeded, "The throttling quota has been exceeded.")
 }
 
 // mutated records the throttle time that a request has incurred under controller_mutation_rate.

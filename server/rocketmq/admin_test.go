@@ -98,7 +98,6 @@ func TestAdministration(t *testing.T) {
 	everywhere(wire.DeleteSubscriptionGroup, wire.Text("groupName", "g"), wire.Text("cleanOffset", "true"))
 	expectText(t, string(c.Must(wire.GetConsumeStats, nil, group).Body), `{"consumeTps":0,"offsetTable":{}}`)
 	everywhere(wire.DeleteTopicInBroker, topic)
-	for _, name := range []string{"orders", "%DELAY%orders"} {
-		expectCode(t, c.Do(wire.GetRoute, nil, wire.Text("topic", name)), wire.TopicNotExist, "")
-	}
+	expectCode(t, c.Do(wire.GetRoute, nil, topic), wire.TopicNotExist, "")
+	c.Must(wire.GetRoute, nil, wire.Text("topic", "%DELAY%orders")) // As in every protocol, the delayed messages stay.
 }

@@ -6,7 +6,6 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
-	"github.com/balsa-broker/balsa/service/queue/options"
 )
 
 // topic returns the topic, stream or queue that clients know by a name, or nil. The names are those of the default
@@ -31,11 +30,6 @@ func (s *Server) awaitsFirstRetry(name string, number int64) bool {
 	return number == 0 && strings.HasPrefix(name, wire.RetryPrefix) && s.topic(name) == nil
 }
 
-// reservedPrefixes start the names of the queues and topics that only brokers create.
-var reservedPrefixes = []string{
-	wire.RetryPrefix, wire.HalfPrefix, wire.CheckPrefix, options.DelayPrefix, options.FailedPrefix, "__", "amq.",
-}
-
 // checkNewTopic refuses a name that a client may not give to a new topic.
 func checkNewTopic(name string) error {
 	valid := func(c rune) bool {
@@ -46,11 +40,7 @@ func checkNewTopic(name string) error {
 		return refuse(wire.MessageIllegal, "the name of a topic has 1 to %d letters, digits and characters of %%|_-.",
 			wire.MaxTopic)
 	}
-	reserved := name == wire.DefaultTopic || name == wire.Cluster || name == wire.ReplyTopic || name == wire.DLQPrefix
-	for _, prefix := range reservedPrefixes {
-		reserved = reserved || strings.HasPrefix(name, prefix)
-	}
-	if reserved {
+	if meta.IsReservedForRocketMQ(name) {
 		return refuse(wire.NoPermission, "the topic name %q is reserved", name)
 	}
 	return nil

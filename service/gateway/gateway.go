@@ -2,7 +2,7 @@
 // rules in one order, and refuses a request with one of the kinds of package refusal. A front end only translates.
 //
 // Begin with write.go, which has everything that happens to a message between its socket and its partition. read.go has
-// the way back, and topology.go the declarations and deletions. docs/design/gateway.md explains the design.
+// the way back, and admin.go the administrative changes. docs/design/gateway.md explains the design.
 package gateway
 
 import (
@@ -14,6 +14,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/drops"
+	"github.com/balsa-broker/balsa/internal/iolock"
 	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/service/auth"
 	"github.com/balsa-broker/balsa/service/queue"
@@ -39,6 +40,8 @@ type Options struct {
 	Schemas *validate.Validator
 
 	Queues Queues
+	// Cluster is needed only for Session.Admin.
+	Cluster Cluster
 	// RocketMQ is needed only by the sessions of that front end.
 	RocketMQ *RocketMQServices
 }
@@ -47,8 +50,9 @@ type Options struct {
 type Gateway struct {
 	o Options
 
-	watching watchList
-	resolved atomic.Pointer[resolvedTopics]
+	listEdits iolock.Mutex // see Admin.ChangeSettings
+	watching  watchList
+	resolved  atomic.Pointer[resolvedTopics]
 }
 
 // New returns a gateway, or an error if a part is missing.

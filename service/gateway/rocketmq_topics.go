@@ -21,13 +21,9 @@ import (
 
 // CreateRocketMQTopic creates a topic that accepts the largest messages of RocketMQ clients, unless it exists.
 func (s *Session) CreateRocketMQTopic(ctx context.Context, request, name string, partitions int32) error {
-	return s.apply(ctx, rocketMQChange(request, kmsg.ACLOperationCreate, name, int(partitions)), func() error {
-		if err := s.g.ensureRocketMQTopic(ctx, name, partitions); err != nil {
-			return err
-		}
-		s.g.o.Guard.Changed(s.client.Identity, request, "created topic "+name)
-		return nil
-	})
+	x := rocketMQChange(request, kmsg.ACLOperationCreate, name, int(partitions))
+	x.audit = "created topic " + name
+	return s.apply(ctx, x, func() error { return s.g.ensureRocketMQTopic(ctx, name, partitions) })
 }
 
 func rocketMQChange(request string, op kmsg.ACLOperation, name string, partitions int) *change {
@@ -38,48 +34,34 @@ func rocketMQChange(request string, op kmsg.ACLOperation, name string, partition
 func (s *Session) GrowRocketMQTopic(ctx context.Context, request, name string, t *meta.Topic, total int32) error {
 	node := s.g.o.RocketMQ.Queues.Node
 	x := rocketMQChange(request, kmsg.ACLOperationAlter, name, int(total)-len(t.Partitions))
-	return s.apply(ctx, x, func() error {
-		if err := node.Admin.CreatePartitions(ctx, t.Name, total, nil, false); err != nil {
-			return err
-		}
-		s.g.o.Guard.Changed(s.client.Identity, request, fmt.Sprintf("grew topic %s to %d partitions", name, total))
-		return node.Lease.Everywhere(ctx) // The client repeats the request on the next broker.
-	})
-}
-
-// DeleteRocketMQTopic deletes a topic, stream or queue with its delayed messages. A missing topic is no error.
-func (s *Session) DeleteRocketMQTopic(ctx context.Context, request, name string) error {
-	// A deletion that is refused does not count against the quota.
-	x := rocketMQChange(request, kmsg.ACLOperationDelete, name, 0)
-	t := s.g.rocketMQTopic(name)
-	if err := s.permit(ctx, request, x.rights...); err != nil || t == nil {
+	x.audit = fmt.Sprintf("grew topic %s to %d partitions", name, total)
+	x.check = func() error { return node.Admin.CreatePartitions(ctx, t.Name, total, nil, true) }
+	err := s.apply(ctx, x, func() error { return node.Admin.CreatePartitions(ctx, t.Name, total, nil, false) })
+	if err != nil {
 		return err
 	}
-	if !s.g.o.Config().DeleteTopics() {
-		return refusal.Errorf(refusal.Forbidden, "topics cannot be deleted, because delete.topic.enable is false")
-	}
-	if err := t.CheckDeletion(); err != nil {
-		return refusal.Wrap(refusal.Forbidden, err)
-	}
-	x.partitions = len(t.Partitions)
+	return node.Lease.Everywhere(ctx) // The client repeats the request on the next broker.
+}
 
-	doomed := []*meta.Topic{t}
-	delayed := s.g.rocketMQTopic(options.DerivedName(options.DelayPrefix, name))
-	if delayed != nil && delayed.Queue.Forwards() && delayed.Queue.Arguments[meta.ForwardKey] == name {
-		doomed = []*meta.Topic{delayed, t}
-	}
-
-	return s.apply(ctx, x, func() error {
-		for _, t := range doomed {
-			if err := topology.CheckOwner(t, s.client.Owner); err != nil {
-				return err
-			}
-			if _, err := s.g.o.RocketMQ.Queues.DeleteTopic(ctx, t, false, false); err != nil {
-				return err
-			}
-			s.g.o.Guard.Changed(s.client.Identity, request, "deleted topic "+topology.Name(t))
+// DeleteRocketMQTopic deletes a topic, stream or queue. A missing topic is no error.
+func (s *Session) DeleteRocketMQTopic(ctx context.Context, request, name string) error {
+	var t *meta.Topic
+	x := rocketMQChange(request, kmsg.ACLOperationDelete, name, 0)
+	x.check = func() error {
+		t = s.g.rocketMQTopic(name)
+		if t == nil {
+			return nil
 		}
-		return nil
+		x.partitions = len(t.Partitions)
+		x.audit = "deleted topic " + topology.Name(t)
+		return cmp.Or(s.g.checkDeletion(t), topology.CheckOwner(t, s.client.Owner))
+	}
+
+	return s.apply(ctx, x, func() (err error) {
+		if t != nil {
+			_, err = s.g.o.RocketMQ.Queues.DeleteTopic(ctx, t, false, false)
+		}
+		return err
 	})
 }
 

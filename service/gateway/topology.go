@@ -25,9 +25,10 @@ import (
 type change struct {
 	request      string
 	rights       []auth.Right
-	partitions   int    // how many it creates or deletes
-	vhost, queue string // queue is empty if none is concerned
-	audit        string // the text of the audit line, or empty if nothing changes
+	check        func() error // may be nil; the queue engine validates the rest
+	partitions   int          // how many it creates or deletes
+	vhost, queue string       // queue is empty if none is concerned
+	audit        string       // the text of the audit line, or empty if nothing changes
 	// watched returns the part of the metadata that the change replaces. Clients repeat their declarations at every
 	// start, so only real changes are logged. If it is nil, the change is always logged.
 	watched func(*meta.Image) any
@@ -38,41 +39,47 @@ type change struct {
 // overlap with other calls.
 func (s *Session) Administer() { s.administers = true }
 
-// apply applies the rules to a change, and makes it with the function run.
+// apply passes a change to administer, and makes it with the function run.
 func (s *Session) apply(ctx context.Context, x *change, run func() error) error {
 	if s.administers {
-		x.rights = []auth.Right{auth.OnCluster(kmsg.ACLOperationAlter)}
-	}
-	if err := s.permit(ctx, x.request, x.rights...); err != nil {
-		return err
+		x.rights = []auth.Right{alterCluster}
 	}
 
-	// The pause can be long, so check the permissions again after it.
-	if x.partitions > 0 {
-		if err := s.awaitChangeQuota(ctx, x.partitions); err != nil {
-			return err
-		}
-		if err := s.permit(ctx, x.request, x.rights...); err != nil {
-			return err
-		}
-	}
-
-	before := s.g.o.Image()
-	if err := run(); err != nil {
-		return err
-	}
-	s.audit(x, before, s.g.o.Image())
-	return nil
+	var before *meta.Image
+	return administerOne(ctx, s.Admin(Request{Name: x.request}), x, steps[*change]{
+		permit: func(x *change) error { return s.Authorize(x.request, x.rights...) },
+		validate: func(x *change) error {
+			if x.check == nil {
+				return nil
+			}
+			return x.check()
+		},
+		partitions: func(x *change) int { return x.partitions },
+		commit: oneByOne(func(*change) error {
+			before = s.g.o.Image()
+			return run()
+		}),
+		audit: func(done []*change) []string {
+			if len(done) == 0 || s.traits.auditsRequests {
+				return nil
+			}
+			return x.auditLines(before, s.g.o.Image())
+		},
+	})
 }
 
-// audit logs a change, unless it concerns an exclusive queue, which no other client can use.
-func (s *Session) audit(x *change, before, after *meta.Image) {
+// auditLines describes a change, unless it concerns an exclusive queue, which no other client can use.
+func (x *change) auditLines(before, after *meta.Image) []string {
 	t := cmp.Or(before.Queue(x.vhost, x.queue), after.Queue(x.vhost, x.queue))
 	private := t != nil && t.Queue != nil && t.Queue.Exclusive
 	changed := x.audit != "" && (x.watched == nil || x.watched(before) != x.watched(after))
-	if changed && !private && !s.traits.auditsRequests {
-		s.g.o.Guard.Changed(s.client.Identity, x.request, x.audit+" in vhost "+x.vhost)
+	switch {
+	case !changed || private:
+		return nil
+	case x.vhost == "": // RocketMQ has no virtual hosts.
+		return []string{x.audit}
 	}
+	return []string{x.audit + " in vhost " + x.vhost}
 }
 
 func queueChange(request string, op kmsg.ACLOperation, vhost, name string) *change {
@@ -131,6 +138,7 @@ func (s *Session) DeleteQueue(ctx context.Context, vhost, name string, ifUnused,
 	if t := s.g.o.Image().Queue(vhost, name); t != nil && t.Queue != nil {
 		x.partitions = len(t.Partitions)
 	}
+	x.check = func() error { return s.g.checkStreamDeletion(s.g.o.Image().Queue(vhost, name)) }
 
 	err = s.apply(ctx, x, func() error {
 		n, err = s.g.o.Queues.DeleteQueue(ctx, vhost, name, s.client.Owner, ifUnused, ifEmpty)
@@ -142,10 +150,30 @@ func (s *Session) DeleteQueue(ctx context.Context, vhost, name string, ifUnused,
 // DeleteVHost deletes a virtual host with all its queues, each of which counts as one partition.
 func (s *Session) DeleteVHost(ctx context.Context, name string) error {
 	x := &change{
-		request: "vhost.delete", rights: []auth.Right{auth.OnCluster(kmsg.ACLOperationAlter)},
+		request: "vhost.delete", rights: []auth.Right{alterCluster},
 		vhost: name, partitions: s.g.o.Image().QueueCountIn(name), audit: "deleted everything",
 	}
+	x.check = func() error {
+		for t := range s.g.o.Image().Queues() {
+			if t.Queue.VHost != name {
+				continue
+			}
+			if err := s.g.checkStreamDeletion(t); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
 	return s.apply(ctx, x, func() error { return s.g.o.Queues.DeleteVHost(ctx, name) })
+}
+
+// checkStreamDeletion refuses to delete a declared stream while topics cannot be deleted. The topic may be nil. Queues
+// are exempt, because their clients delete them routinely.
+func (g *Gateway) checkStreamDeletion(t *meta.Topic) error {
+	if t != nil && t.Queue != nil && t.Queue.Stream && !g.o.Config().DeleteTopics() {
+		return ErrDeletionDisabled
+	}
+	return nil
 }
 
 // DropExclusive deletes one of the session's exclusive queues. It needs no permission and reports no error, because the

@@ -23,13 +23,13 @@ var ofGateway = []removal{
 		"service/gateway", "TestRuleA2EveryRequestNeedsItsPermission",
 	},
 	{
-		ac + 2, "a read or a change needs its permission", "service/gateway:permit",
+		ac + 2, "a read needs its permission", "service/gateway:permit",
 		"return s.Authorize(request, rights...)", "return nil",
 		"service/gateway", "TestRuleA2EveryRequestNeedsItsPermission",
 	},
 	{
 		ac + 2, "an import needs Alter on the cluster", "service/gateway:apply",
-		"x.rights = []auth.Right{auth.OnCluster(kmsg.ACLOperationAlter)}", "x.rights = nil",
+		"x.rights = []auth.Right{alterCluster}", "x.rights = nil",
 		"service/gateway", "TestRuleA2EveryRequestNeedsItsPermission",
 	},
 	{
@@ -83,8 +83,8 @@ var ofGateway = []removal{
 		"service/gateway", "TestRuleA6ConsumerQuota",
 	},
 	{
-		ac + 6, "a change is charged", "service/gateway:apply",
-		"if x.partitions > 0 {", "if false {",
+		ac + 6, "a change is charged", "service/gateway:administer",
+		"if k.partitions != nil && !a.r.Forwarded {", "if false {",
 		"service/gateway", "TestRuleA6QuotaOfChanges",
 	},
 	{
@@ -96,5 +96,25 @@ var ofGateway = []removal{
 		ac + 8, "a queue deletion spares a plain topic", "service/queue/topology:DeleteQueue",
 		"if topic.Queue == nil {", "if false {",
 		"service/queue/topology", "TestQueueDeletionSparesPlainTopics",
+	},
+	{
+		ac + 8, "delete.topic.enable protects streams", "service/gateway:checkStreamDeletion",
+		"t.Queue.Stream &&", "false &&",
+		"service/gateway", "TestRuleA8DisabledDeletionProtectsStreams",
+	},
+	{
+		ac + 9, "a change waits for the lease", "service/gateway:administer",
+		"err := a.s.awaitPermissions(ctx)", "err := ctx.Err()",
+		"service/gateway", "TestRuleA9StepsOfAChangeHaveOneOrder",
+	},
+	{
+		ac + 9, "a change needs its permission", "service/gateway:administer",
+		"b.each(k.permit)", "",
+		"service/gateway", "TestRuleA9StepsOfAChangeHaveOneOrder",
+	},
+	{
+		ac + 9, "a dry run is validated", "service/gateway:administer",
+		"b.each(k.validate)", "",
+		"service/gateway", "TestRuleA9DryRunRefusesWhatTheChangeRefuses",
 	},
 }

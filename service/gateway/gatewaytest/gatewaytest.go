@@ -28,6 +28,7 @@ func New(o gateway.Options) *gateway.Gateway {
 	if q, ok := o.Queues.(*queue.Service); ok {
 		defaults = gateway.Options{Image: q.Node.Image, Config: q.Node.Config, Lease: q.AwaitLease, Memory: q.Memory}
 		defaults.Drops = q.Drops
+		defaults.Cluster = q.Node.WithAdmin()
 	}
 
 	if o.Image == nil {
@@ -39,6 +40,7 @@ func New(o gateway.Options) *gateway.Gateway {
 	if o.Lease == nil {
 		o.Lease = defaults.Lease
 	}
+	o.Cluster = cmp.Or(o.Cluster, defaults.Cluster)
 	o.Memory = cmp.Or(o.Memory, defaults.Memory)
 	o.Drops = cmp.Or(o.Drops, defaults.Drops, drops.New(nil))
 	o.Quotas = cmp.Or(o.Quotas, quota.New(o.Image, o.Config, time.Now, nil))

@@ -37,6 +37,7 @@ func startBalsa(t *testing.T, partitions int32) (*cluster.Node, *meta.Topic, str
 	clients := listener.New(listener.Options{Config: node.Config, Image: node.Image, Guard: auth.Open(), Logger: log})
 	gate := gatewaytest.New(gateway.Options{
 		Image: node.Image, Config: node.Config, Batches: gateway.BatchOptions{Replica: node.Partition},
+		Cluster: node.WithAdmin(),
 	})
 	s, err := kafka.New(kafka.Options{
 		Node: node.WithAdmin(), Config: node.Config, Logger: log, Listener: clients, Gateway: gate,

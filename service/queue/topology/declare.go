@@ -52,7 +52,7 @@ type Info struct {
 }
 
 // reserved is the prefix of names that only the broker may assign.
-const reserved = "amq."
+const reserved = meta.ReservedPrefix
 
 // brokerWait is how long a declaration waits for enough live brokers to place the replicas.
 const brokerWait = 5 * time.Second
