@@ -13,7 +13,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/votes"
 )
 
-// This file opens the controller's log, and replaces it if it is damaged.
+// This file opens the controller's log, and replaces it if it is damaged or its disk is an older copy.
 
 // openController starts this broker's member of the controller group. If the member's log is damaged, the broker
 // rejoins under a new member ID (the next generation) and copies the log from the leader. The leader removes the old
@@ -77,4 +77,33 @@ func (n *Node) startController() (*controller.Controller, error) {
 // alone reports whether this broker has never seen another broker and was started without --join.
 func (n *Node) alone() bool {
 	return len(n.opt.Join) == 0 && len(gossip.LoadHints(n.opt.FS, n.opt.DataDir)) == 0
+}
+
+// demoteOutdatedDisk takes away all votes of a disk whose verdict is a rebuild, and deletes nothing. Its replicas
+// become unclean (safety rule 13), and it rejoins the controller group as a new member. The history is stored last, so
+// a crash repeats all steps. No replica may be open.
+func (n *Node) demoteOutdatedDisk() error {
+	h := n.witness.History()
+	if !h.Outdated.Rebuild {
+		return nil
+	}
+	n.log.Warn("This broker gives up its votes", "reason", n.witness.Objection())
+
+	// The original may also have had replicas of which the copy knows nothing.
+	if err := n.store.Votes().SetForgottenBelow(votes.AllForgotten); err != nil {
+		return err
+	}
+	if err := n.store.DistrustReplicas(); err != nil {
+		return err
+	}
+	if err := n.replaceControllerMember(h.Outdated.Generation); err != nil {
+		return err
+	}
+
+	h.StartOver(h.Outdated.Tick)
+	if err := h.Save(n.opt.FS, n.opt.DataDir); err != nil {
+		return err
+	}
+	n.witness.Restart(h)
+	return nil
 }

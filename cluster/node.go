@@ -36,6 +36,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/trust"
 	"github.com/balsa-broker/balsa/cluster/upkeep"
 	"github.com/balsa-broker/balsa/cluster/wire"
+	"github.com/balsa-broker/balsa/cluster/witness"
 	"github.com/balsa-broker/balsa/internal/loglevel"
 )
 
@@ -67,7 +68,7 @@ type Node struct {
 	departure    *membership.Departure
 	stopGate     *safety.StopGate
 	availability *safety.AvailabilityLog
-	witness      *witness
+	witness      *witness.Witness
 
 	// The leaders of partitions.
 	leaders  *leaders.Table
@@ -137,7 +138,7 @@ func Start(ctx context.Context, o Options) (_ *Node, err error) {
 		return nil, err
 	}
 	n.assembleBase()
-	if err = n.witness.open(); err != nil {
+	if n.witness, err = n.openWitness(); err != nil {
 		return nil, err
 	}
 	if n.temporary, err = n.openTemporary(); err != nil {
@@ -179,7 +180,7 @@ func Start(ctx context.Context, o Options) (_ *Node, err error) {
 func (n *Node) startLoops() {
 	for _, loop := range []func(context.Context){
 		n.bootstrapper.Run, n.imageLoop, n.registrar.Run, n.duties.Run, n.peers.PingLoop,
-		n.bootstrapper.CheckRecovery, n.Credentials.Run, n.witness.run,
+		n.bootstrapper.CheckRecovery, n.Credentials.Run, n.witness.Run,
 		n.sleep.Publisher().Run, n.reassigner.Run, n.locator.Run, n.availability.Run,
 		n.balancer.RebalanceLoop, n.planner.AutoRebalanceLoop, n.balancer.DrainLoop, n.retention.Run, n.diskLoop,
 		n.Recovery.OverruleLoop, n.Repair.Run, n.scrubber.Run, n.cleaner.Run, n.Recovery.Run, n.clock.Run,
@@ -300,7 +301,7 @@ func (n *Node) Close(ctx context.Context) error {
 	var err error
 	n.once.Do(func() {
 		n.HandOver(ctx)
-		n.witness.markStop()
+		n.witness.MarkStop()
 		n.peers.Broadcast(wire.KindStopping, nil)
 		n.gossip.Leave()
 		err = n.stop(datadir.CleanStop)

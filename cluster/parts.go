@@ -25,6 +25,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/timing"
 	"github.com/balsa-broker/balsa/cluster/trust"
 	"github.com/balsa-broker/balsa/cluster/upkeep"
+	"github.com/balsa-broker/balsa/cluster/witness"
 	"github.com/balsa-broker/balsa/partition"
 )
 
@@ -61,7 +62,15 @@ func (n *Node) assembleBase() {
 	// These register their handlers before they receive their Env.
 	n.Repair = repair.NewRepairer()
 	n.planner, n.sleepMover = new(moves.Planner), &moves.SleepMover{Queue: replica.NewQueue()}
-	n.witness = &witness{local: n.local, metadata: n.Metadata, peers: n.peers, generation: n.identity.Generation}
+}
+
+// openWitness reads the history of this disk.
+func (n *Node) openWitness() (*witness.Witness, error) {
+	return witness.Open(n.ctx, witness.Options{
+		Logger: n.log, Timing: n.timing, Now: n.opt.Now, Tasks: n.tasks,
+		FS: n.opt.FS, DataDir: n.opt.DataDir, Identity: n.identity,
+		Unasked: n.opt.bootstrapsUnasked(), OnFailure: n.opt.OnFailure, Metadata: n.Metadata, Peers: n.peers,
+	})
 }
 
 // openTemporary creates the table of temporary queues.
@@ -107,9 +116,7 @@ func (n *Node) assembleCluster() {
 	})
 	n.Admin = &Admin{local: l, metadata: md, peers: peers, lease: n.Lease, locator: n.locator, ctl: n.ctl}
 	n.Admin.deleted = new(deletedNames)
-	n.witness.lease = n.Lease
-	n.witness.mux = n.mux
-	n.witness.ctl = n.ctl
+	n.witness.Start(n.mux, n.ctl, n.Lease)
 
 	n.planner.Env = n.envOfMoves()
 	n.planner.Leader = n.locator.LeaderNode
@@ -124,7 +131,7 @@ func (n *Node) assembleMembership() {
 		Logger: n.log, Timing: n.timing, Tasks: n.tasks,
 		FS: n.opt.FS, DataDir: n.opt.DataDir, Identity: n.identity, Registration: n.registration,
 		Features: n.opt.Features, Expect: n.opt.BootstrapExpect, Unasked: n.opt.bootstrapsUnasked(),
-		Contacted: n.witness.expected.Load, Trusted: n.witness.trusted, DismissClients: n.opt.DismissClients,
+		Contacted: n.witness.Contacted, Trusted: n.witness.Trusted(), DismissClients: n.opt.DismissClients,
 		Metadata: n.Metadata, Controller: n.ctl, Peers: n.peers, Replicas: n.replicas, Planner: n.planner,
 	}
 	n.bootstrapper = membership.NewBootstrapper(o)

@@ -48,7 +48,7 @@ func (n *Node) Joined() error {
 	if n.ctx.Err() != nil {
 		return errors.New("closing")
 	}
-	if err := n.witness.objection(n.witness.snapshot()); err != nil {
+	if err := n.witness.Objection(); err != nil {
 		return err
 	}
 	refused, imageErr := n.registrar.Failures()
@@ -79,6 +79,9 @@ func (n *Node) Voting() peers.Voting {
 	}
 	return n.peers.Voting()
 }
+
+// Fork returns why this broker and another refuse each other, or nil if it knows of no fork.
+func (n *Node) Fork() error { return n.witness.Fork() }
 
 // whyNoController explains why the broker knows no controller. The argument is the result of its last registration.
 func (n *Node) whyNoController(refused error) error {

@@ -116,7 +116,7 @@ func (n *Node) onPeer(e transport.PeerEvent) {
 		n.failover.NodeUp(e.Node)
 		n.announce.Pull(e.Node)
 		n.mux.Notify(e.Node, wire.KindPing, n.peers.Ping())
-		n.witness.showMark(e.Node)
+		n.witness.ShowMark(e.Node)
 	}
 }
 
@@ -145,7 +145,7 @@ func (n *Node) onHealth(to health.State) {
 
 // refusalOf returns why the connections of a broker that runs are refused, or "".
 func (n *Node) refusalOf(id int32) string {
-	if fault := n.witness.faultOf(id); fault != "" {
+	if fault := n.witness.FaultOf(id); fault != "" {
 		return fault
 	}
 	why := cmp.Or(n.mux.Insecure()[fmt.Sprintf("broker %d", id)], n.gossip.MismatchOf(id))
@@ -186,7 +186,7 @@ func (n *Node) registerHandlers() {
 	handle(wire.KindChanges, func(_ int32, b []byte) ([]byte, error) { return n.announce.AnswerChanges(b) })
 	handle(wire.KindTerms, func(_ int32, b []byte) ([]byte, error) { return n.sleep.AnswerTerms(b) })
 	handle(wire.KindStopping, n.peers.ReceiveStop)
-	handle(wire.KindMark, n.witness.receive)
+	handle(wire.KindMark, n.witness.Receive)
 	handle(wire.KindDigest, n.announce.AnswerDigest)
 	handle(wire.KindBootstrap, func(int32, []byte) ([]byte, error) { return n.bootstrapper.Answer() })
 	handle(wire.KindRecovery, func(_ int32, b []byte) ([]byte, error) { return n.replicas.AnswerReports(b) })

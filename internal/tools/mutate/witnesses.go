@@ -3,7 +3,7 @@ package main
 // ofWitnesses holds the patches that disable the rule which docs/design/cluster.md explains.
 var ofWitnesses = []removal{
 	{
-		28, "a disk that lacks a mark is an older copy", "cluster",
+		28, "a disk that lacks a mark is an older copy", "cluster/witness",
 		"s.Disk != w.incarnation || !w.history.Lacks(s.Mark)", "true",
 		"integration/simulation", "TestMistakeRolledBackDiskDoesNotVote",
 	},
@@ -13,7 +13,7 @@ var ofWitnesses = []removal{
 		"integration/simulation", "TestMistakeDiskRolledBackTwice",
 	},
 	{
-		28, "the sides of a fork refuse each other", "cluster",
+		28, "the sides of a fork refuse each other", "cluster/witness",
 		"t.found = findFork(w.history.Seen, t.Others)", "",
 		"integration/simulation", "TestMistakeUnwitnessedCopyErasesNothing",
 	},
@@ -23,7 +23,7 @@ var ofWitnesses = []removal{
 		"integration/simulation", "TestRule28CommittedEntriesWaitForAnOperator",
 	},
 	{
-		28, "a second cluster stops", "cluster",
+		28, "a second cluster stops", "cluster/witness",
 		"w.history.Claim = datadir.Claim{Broker: peer, Cluster: cluster}", "",
 		"integration/simulation", "TestMistakeSecondClusterStopsWhenItIsFound",
 	},

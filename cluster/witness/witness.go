@@ -1,10 +1,16 @@
-package cluster
+// Package witness detects a data directory that is an older copy of itself.
+//
+// Brokers are the witnesses of each other's disks (safety rule 28, docs/design/cluster.md). Each stores a new mark
+// after it has written, and then shows it to the others. A handshake tells a broker which of its marks the peer has
+// seen. If the disk lacks that mark, it is an older copy, and has forgotten votes and acknowledged entries.
+package witness
 
 import (
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"log/slog"
 	"math/rand/v2"
 	"path/filepath"
 	"slices"
@@ -17,13 +23,11 @@ import (
 	"github.com/balsa-broker/balsa/cluster/lease"
 	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/peers"
+	"github.com/balsa-broker/balsa/cluster/timing"
 	"github.com/balsa-broker/balsa/cluster/transport"
+	"github.com/balsa-broker/balsa/internal/vfs"
 	"github.com/balsa-broker/balsa/internal/work"
 )
-
-// Brokers are the witnesses of each other's disks (safety rule 28, docs/design/cluster.md). Each stores a new mark
-// after it has written, and then shows it to the others. A handshake tells a broker which of its marks the peer has
-// seen. If the disk lacks that mark, it is an older copy, and has forgotten votes and acknowledged entries.
 
 // testimony is what a broker tells a peer in a handshake. The JSON only gains fields.
 type testimony struct {
@@ -48,13 +52,40 @@ type testimony struct {
 	found *int32    // the fork that the receiver has found in it
 }
 
-// witness keeps the history of this broker's disk, and its memory of the other disks. It is safe for concurrent use.
-type witness struct {
-	local
-	metadata *metaclient.Client
-	peers    *peers.View
+// Options connects a Witness to its broker.
+type Options struct {
+	Logger *slog.Logger
+	Timing timing.Settings
+	Now    func() time.Time // the wall clock
+	Tasks  *sync.WaitGroup  // goroutines that the broker waits for when it stops
 
-	// These are set when peers.IsStarted.
+	// The history is stored in DataDir, which has the given Identity.
+	FS       vfs.FS
+	DataDir  string
+	Identity datadir.Identity
+
+	// Unasked is set if the broker bootstraps a cluster on an empty disk without contacting any other.
+	Unasked bool
+	// OnFailure is called in its own goroutine when the broker must stop, because another has contradicted its disk.
+	OnFailure func(error)
+
+	Metadata *metaclient.Client
+	Peers    *peers.View
+}
+
+// Witness keeps the history of this broker's disk, and its memory of the other disks. It is safe for concurrent use.
+type Witness struct {
+	opt         Options
+	self        int32
+	incarnation uint64
+	log         *slog.Logger
+	timing      timing.Settings
+	ctx         context.Context // ends when the broker stops
+	tasks       *sync.WaitGroup
+	metadata    *metaclient.Client
+	peers       *peers.View
+
+	// Start sets these. The transport's callbacks read them only if peers.IsStarted.
 	lease *lease.Lease
 	mux   *transport.Mux
 	ctl   *controller.Controller
@@ -72,35 +103,62 @@ type witness struct {
 	restoredAt time.Time
 }
 
-// open reads the history. It fails if the disk belongs to a second cluster that must not serve.
-func (w *witness) open() error {
-	w.objected, w.trusted = make(chan struct{}, 1), make(chan struct{})
-	w.marks.run = rand.Uint64()
-	w.marks.wake, w.marks.urgent = make(chan struct{}, 1), make(chan struct{}, 1)
-	w.live, w.heard = map[uint64]bool{}, map[int32]testimony{}
+// Open reads the history. It fails if the disk belongs to a second cluster that must not serve. The transport may call
+// the witness at once.
+func Open(ctx context.Context, o Options) (*Witness, error) {
+	w := &Witness{
+		opt: o, self: o.Identity.NodeID, incarnation: o.Identity.Incarnation, generation: o.Identity.Generation,
+		log: o.Logger, timing: o.Timing, ctx: ctx, tasks: o.Tasks, metadata: o.Metadata, peers: o.Peers,
+		objected: make(chan struct{}, 1), trusted: make(chan struct{}),
+		marks: markState{run: rand.Uint64(), wake: make(chan struct{}, 1), urgent: make(chan struct{}, 1)},
+		live:  map[uint64]bool{}, heard: map[int32]testimony{},
+	}
+
 	var err error
-	w.history, err = datadir.ReadHistory(w.opt.FS, w.opt.DataDir)
+	w.history, err = datadir.ReadHistory(o.FS, o.DataDir)
 	if errors.Is(err, datadir.ErrHistoryDamaged) {
 		// Damage is no sign of an older copy. The clock gives a tick above all that the disk can have shown.
 		w.log.Warn("The history of this disk starts over", "err", err)
-		w.history.StartOver(uint64(w.opt.Now().UnixMicro()))
+		w.history.StartOver(uint64(o.Now().UnixMicro()))
 	} else if err != nil {
-		return err
+		return nil, err
 	}
+
+	// An outdated disk may start, and waits for its verdict. A second cluster may not.
 	if !w.history.IsOutdated() {
 		close(w.trusted)
 	}
-	return w.objection(datadir.History{Claim: w.history.Claim})
+	if err := w.objection(datadir.History{Claim: w.history.Claim}); err != nil {
+		return nil, err
+	}
+	return w, nil
 }
 
-func (w *witness) snapshot() datadir.History {
+// Start supplies the parts that need the witness to be created. It must be called before peers.View.Start.
+func (w *Witness) Start(mux *transport.Mux, ctl *controller.Controller, l *lease.Lease) {
+	w.mux = mux
+	w.ctl = ctl
+	w.lease = l
+}
+
+// Trusted returns a channel that is closed unless this process has started on an outdated disk, and still waits.
+func (w *Witness) Trusted() <-chan struct{} { return w.trusted }
+
+// Contacted reports whether a cluster has contacted this broker as its member before it belonged to any.
+func (w *Witness) Contacted() bool { return w.expected.Load() }
+
+// Objection returns why this broker must not serve, or nil.
+func (w *Witness) Objection() error { return w.objection(w.History()) }
+
+// History returns the current history.
+func (w *Witness) History() datadir.History {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.history
 }
 
 // Testify implements transport.Witness.
-func (w *witness) Testify(peer int32) string {
+func (w *Witness) Testify(peer int32) string {
 	var t testimony
 	if w.peers.IsStarted() {
 		controller := w.peers.Controller()
@@ -134,7 +192,7 @@ const outdatedFault = "its disk is an older copy, so it does not vote"
 
 // Admit implements transport.Witness. A broker with an outdated disk has no connection to any other, and the two sides
 // of a fork have none to each other.
-func (w *witness) Admit(peer int32, text string) error {
+func (w *Witness) Admit(peer int32, text string) error {
 	t := testimony{at: time.Now()}
 	testifies := json.Unmarshal([]byte(text), &t) == nil
 
@@ -177,12 +235,12 @@ func (w *witness) Admit(peer int32, text string) error {
 
 // Claimed implements transport.Witness. Only a broker that bootstraps a cluster without asking anybody yields to a
 // claim, and only while it is alone. Any other may have been given the former address of a stranger.
-func (w *witness) Claimed(peer int32, cluster string) {
+func (w *Witness) Claimed(peer int32, cluster string) {
 	if w.metadata.ClusterID() == "" {
 		w.expected.Store(true)
 		return
 	}
-	if !w.opt.bootstrapsUnasked() || !w.peers.IsStarted() {
+	if !w.opt.Unasked || !w.peers.IsStarted() {
 		return
 	}
 	img := w.metadata.Image()
@@ -197,10 +255,10 @@ func (w *witness) Claimed(peer int32, cluster string) {
 	work.Signal(w.objected)
 }
 
-var _ transport.Witness = (*witness)(nil)
+var _ transport.Witness = (*Witness)(nil)
 
-// run stores and shows this disk's marks. It stops the broker when a witness has contradicted the disk.
-func (w *witness) run(ctx context.Context) {
+// Run stores and shows this disk's marks. It stops the broker when a witness has contradicted the disk.
+func (w *Witness) Run(ctx context.Context) {
 	select {
 	case <-w.trusted:
 	default:
@@ -210,18 +268,18 @@ func (w *witness) run(ctx context.Context) {
 	}
 
 	w.tasks.Go(func() { w.markLoop(ctx) })
-	for w.objection(w.snapshot()) == nil {
+	for w.Objection() == nil {
 		select {
 		case <-ctx.Done():
 			return
 		case <-w.objected:
 		}
 	}
-	w.stop(w.snapshot())
+	w.stop(w.History())
 }
 
 // stop stores a history that has an objection, so that the next start knows of it, and ends this run of the broker.
-func (w *witness) stop(h datadir.History) {
+func (w *Witness) stop(h datadir.History) {
 	err := w.objection(h)
 	w.log.Error("The broker stops serving", "err", err)
 	w.marks.saving.Lock()
@@ -235,7 +293,7 @@ func (w *witness) stop(h datadir.History) {
 }
 
 // objection returns why a broker with this history must not serve, or nil.
-func (w *witness) objection(h datadir.History) error {
+func (w *Witness) objection(h datadir.History) error {
 	switch {
 	case h.Claim != datadir.Claim{}:
 		return fmt.Errorf("this broker has bootstrapped a second cluster: broker %d knows it as a member of cluster "+
@@ -254,7 +312,7 @@ func (w *witness) objection(h datadir.History) error {
 }
 
 // FaultOf returns why another broker takes no part although it runs, or "".
-func (w *witness) faultOf(id int32) string {
+func (w *Witness) FaultOf(id int32) string {
 	switch t := w.recent()[id]; {
 	case t.Outdated:
 		return outdatedFault

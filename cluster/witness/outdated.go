@@ -1,4 +1,4 @@
-package cluster
+package witness
 
 import (
 	"context"
@@ -8,7 +8,6 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/controller"
 	"github.com/balsa-broker/balsa/cluster/datadir"
-	"github.com/balsa-broker/balsa/cluster/votes"
 	"github.com/balsa-broker/balsa/internal/retry"
 )
 
@@ -24,7 +23,7 @@ const (
 )
 
 // recent returns the testimonies of the brokers that are trying to connect.
-func (w *witness) recent() map[int32]testimony {
+func (w *Witness) recent() map[int32]testimony {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	recent := maps.Clone(w.heard)
@@ -33,10 +32,10 @@ func (w *witness) recent() map[int32]testimony {
 }
 
 // awaitVerdict returns true if the outdated disk continues as it is, and false if the broker stops.
-func (w *witness) awaitVerdict(ctx context.Context) bool {
-	w.log.Error("The broker does not serve", "err", w.objection(w.snapshot()))
+func (w *Witness) awaitVerdict(ctx context.Context) bool {
+	w.log.Error("The broker does not serve", "err", w.Objection())
 	for began := time.Now(); retry.Sleep(ctx, w.timing.Duties) == nil; {
-		h, heard := w.snapshot(), w.recent()
+		h, heard := w.History(), w.recent()
 		if !h.Outdated.Certain && restoredTogether(w.self, w.ctl.Members(), heard) {
 			w.resume()
 			return true
@@ -92,7 +91,7 @@ func restoredTogether(self int32, members []controller.MemberStatus, heard map[i
 }
 
 // resume trusts the disk again. Its next mark makes that durable.
-func (w *witness) resume() {
+func (w *Witness) resume() {
 	w.log.Warn("The cluster was restored from copies of different ages, and continues from them. " +
 		"Records that only the newest copies have may be lost")
 	w.mu.Lock()
@@ -103,37 +102,8 @@ func (w *witness) resume() {
 	close(w.trusted)
 }
 
-// demoteOutdatedDisk takes away all votes of a disk whose verdict is a rebuild, and deletes nothing. Its replicas
-// become unclean (safety rule 13), and it rejoins the controller group as a new member. The history is stored last, so
-// a crash repeats all steps. No replica may be open.
-func (n *Node) demoteOutdatedDisk() error {
-	h := n.witness.snapshot()
-	if !h.Outdated.Rebuild {
-		return nil
-	}
-	n.log.Warn("This broker gives up its votes", "reason", n.witness.objection(h))
-
-	// The original may also have had replicas of which the copy knows nothing.
-	if err := n.store.Votes().SetForgottenBelow(votes.AllForgotten); err != nil {
-		return err
-	}
-	if err := n.store.DistrustReplicas(); err != nil {
-		return err
-	}
-	if err := n.replaceControllerMember(h.Outdated.Generation); err != nil {
-		return err
-	}
-
-	h.StartOver(h.Outdated.Tick)
-	if err := h.Save(n.opt.FS, n.opt.DataDir); err != nil {
-		return err
-	}
-	n.witness.restart(h)
-	return nil
-}
-
-// restart replaces the history of an outdated disk with the one that it has after its demotion.
-func (w *witness) restart(h datadir.History) {
+// Restart replaces the history of an outdated disk with the one that it has after its demotion.
+func (w *Witness) Restart(h datadir.History) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.history = h

@@ -1,4 +1,4 @@
-package cluster
+package witness
 
 import (
 	"cmp"
@@ -60,11 +60,8 @@ func forkError(a, b, copied int32) error {
 		"page on disaster recovery", min(a, b), max(a, b), copied)
 }
 
-// Fork returns why this broker and another refuse each other, or nil if it knows of no fork.
-func (n *Node) Fork() error { return n.witness.forkedFrom() }
-
-// forkedFrom returns the error for a broker that is now refused because of a fork, or nil.
-func (w *witness) forkedFrom() error {
+// Fork returns the error for a broker that is now refused because of a fork, or nil.
+func (w *Witness) Fork() error {
 	heard := w.recent()
 	for _, id := range slices.Sorted(maps.Keys(heard)) {
 		if copied := heard[id].fork(); copied != nil {

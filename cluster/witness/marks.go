@@ -1,4 +1,4 @@
-package cluster
+package witness
 
 import (
 	"context"
@@ -35,15 +35,15 @@ type markState struct {
 }
 
 // Replicated implements transport.Witness.
-func (w *witness) Replicated() {
+func (w *Witness) Replicated() {
 	if !w.marks.due.Load() {
 		w.marks.due.Store(true)
 		work.Signal(w.marks.wake)
 	}
 }
 
-// receive handles wire.KindMark.
-func (w *witness) receive(from int32, payload []byte) ([]byte, error) {
+// Receive handles wire.KindMark.
+func (w *Witness) Receive(from int32, payload []byte) ([]byte, error) {
 	var s datadir.Sighting
 	if err := json.Unmarshal(payload, &s); err != nil || s.Node != from {
 		return nil, wire.ErrMalformed
@@ -69,7 +69,7 @@ func (w *witness) receive(from int32, payload []byte) ([]byte, error) {
 }
 
 // markLoop stores the history whenever it has changed, at a limited rate.
-func (w *witness) markLoop(ctx context.Context) {
+func (w *Witness) markLoop(ctx context.Context) {
 	saves := rate.NewLimiter(rate.Every(w.timing.Mark), quickSaves)
 	for {
 		select {
@@ -91,7 +91,7 @@ func (w *witness) markLoop(ctx context.Context) {
 }
 
 // saveMarks stores the new sightings, and a new mark if one is due. It then shows that mark to the other brokers.
-func (w *witness) saveMarks() {
+func (w *Witness) saveMarks() {
 	m := &w.marks
 	m.saving.Lock()
 	defer m.saving.Unlock()
@@ -120,13 +120,13 @@ func (w *witness) saveMarks() {
 		payload, _ := json.Marshal(h.Show(w.self, w.incarnation)) // it always encodes
 		m.shown.Store(&payload)
 		for _, id := range audience {
-			w.showMark(id)
+			w.ShowMark(id)
 		}
 	}
 }
 
-// showMark sends the last mark of this process to a broker, if that is a connected witness. It does not block.
-func (w *witness) showMark(peer int32) {
+// ShowMark sends the last mark of this process to a broker, if that is a connected witness. It does not block.
+func (w *Witness) ShowMark(peer int32) {
 	w.mu.Lock()
 	defer w.mu.Unlock() // keeps an older mark from overtaking a newer one
 	_, testifies := w.heard[peer]
@@ -135,9 +135,9 @@ func (w *witness) showMark(peer int32) {
 	}
 }
 
-// markStop shows a last mark before a clean stop, which every copy from the time of this run lacks. It does not wait
+// MarkStop shows a last mark before a clean stop, which every copy from the time of this run lacks. It does not wait
 // long for a disk that hangs.
-func (w *witness) markStop() {
+func (w *Witness) MarkStop() {
 	if w.marks.shown.Load() != nil {
 		w.marks.due.Store(true)
 	}
