@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
 	"slices"
 	"time"
@@ -23,7 +24,10 @@ import (
 // Admin validates and carries out requests that change the metadata: topics, settings, users, reassignments and the
 // states of brokers. It works on every broker.
 type Admin struct {
-	local
+	opt      adminOptions
+	self     int32
+	log      *slog.Logger
+	ctx      context.Context // ends when the broker stops
 	metadata *metaclient.Client
 	peers    *peers.View
 	lease    *lease.Lease

@@ -8,6 +8,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"sync"
 	"sync/atomic"
 
@@ -44,8 +45,6 @@ import (
 // between them (wiring.go, image.go), and answers the most common questions for them (queries.go). No part refers back
 // to it. There may be several in one process.
 type Node struct {
-	local
-
 	Metadata *metaclient.Client
 	Admin    *Admin
 	Lease    *lease.Lease
@@ -55,6 +54,14 @@ type Node struct {
 	Recovery *repair.Recoverer
 
 	Credentials *trust.Rollout
+
+	self        int32
+	incarnation uint64 // of the data directory
+	opt         *Options
+	log         *slog.Logger
+	timing      timing.Settings
+	ctx         context.Context // ends when the node stops
+	tasks       *sync.WaitGroup // goroutines that Close waits for
 
 	// The cluster.
 	mux          *transport.Mux
@@ -109,7 +116,7 @@ func Start(ctx context.Context, o Options) (_ *Node, err error) {
 		return nil, err
 	}
 	n := &Node{
-		local:   local{self: o.NodeID, opt: &o, log: o.Logger, timing: o.Timing, tasks: new(sync.WaitGroup)},
+		self: o.NodeID, opt: &o, log: o.Logger, timing: o.Timing, tasks: new(sync.WaitGroup),
 		leaders: leaders.NewTable(), started: make(chan struct{}),
 	}
 	n.store, err = storage.Open(storage.Options{

@@ -1,10 +1,7 @@
 package cluster
 
 import (
-	"context"
-	"log/slog"
 	"path/filepath"
-	"sync"
 
 	"github.com/balsa-broker/balsa/cluster/clock"
 	"github.com/balsa-broker/balsa/cluster/datadir"
@@ -22,23 +19,11 @@ import (
 	"github.com/balsa-broker/balsa/cluster/sleep"
 	"github.com/balsa-broker/balsa/cluster/storage"
 	"github.com/balsa-broker/balsa/cluster/temporary"
-	"github.com/balsa-broker/balsa/cluster/timing"
 	"github.com/balsa-broker/balsa/cluster/trust"
 	"github.com/balsa-broker/balsa/cluster/upkeep"
 	"github.com/balsa-broker/balsa/cluster/witness"
 	"github.com/balsa-broker/balsa/partition"
 )
-
-// local is what all parts of a Node know about their broker. It is immutable.
-type local struct {
-	self        int32
-	incarnation uint64 // of the data directory
-	opt         *Options
-	log         *slog.Logger
-	timing      timing.Settings
-	ctx         context.Context // ends when the node stops
-	tasks       *sync.WaitGroup // goroutines that Node.Close waits for
-}
 
 // assembleBase creates the parts that must exist before the transport and the controller group start.
 func (n *Node) assembleBase() {
@@ -99,7 +84,7 @@ func (n *Node) openReplicaTable() (err error) {
 
 // assembleCluster creates the parts that deal with the cluster as a whole.
 func (n *Node) assembleCluster() {
-	l, md, peers := n.local, n.Metadata, n.peers
+	md, peers := n.Metadata, n.peers
 	md.Start(n.ctl)
 
 	n.Credentials.Env = trust.Env{
@@ -114,15 +99,17 @@ func (n *Node) assembleCluster() {
 		Self: n.self, Logger: n.log, Timing: n.timing, Tasks: n.tasks,
 		Metadata: md, Controller: n.ctl, Peers: peers, Leaders: n.leaders, Temporary: n.temporary,
 	})
-	n.Admin = &Admin{local: l, metadata: md, peers: peers, lease: n.Lease, locator: n.locator, ctl: n.ctl}
-	n.Admin.deleted = new(deletedNames)
+	n.Admin = newAdmin(n.ctx, adminOptions{
+		Self: n.self, Logger: n.log, Now: n.opt.Now,
+		BootstrapExpect: n.opt.BootstrapExpect, Remote: n.opt.Remote, SecurityEpoch: n.opt.SecurityEpoch,
+		Metadata: md, Controller: n.ctl, Peers: peers, Lease: n.Lease, Locator: n.locator, Planner: n.planner,
+	})
 	n.witness.Start(n.mux, n.ctl, n.Lease)
 
 	n.planner.Env = n.envOfMoves()
 	n.planner.Leader = n.locator.LeaderNode
 	n.planner.Asleep = n.locator.Asleep
 	n.planner.DeleteTopics = n.Admin.DeleteTopics
-	n.Admin.planner = n.planner
 }
 
 // assembleMembership creates the parts that bring brokers into the cluster and out of it.
