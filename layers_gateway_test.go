@@ -8,6 +8,7 @@ import (
 	"go/token"
 	"go/types"
 	"io"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -18,17 +19,19 @@ import (
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
-// A front end, which is any package below server/, reaches messages only through service/gateway. Imports cannot show
-// that, because a front end may ask the same values for offsets or settings. This test therefore checks methods.
+// A front end, which is any package below server/, reaches messages and makes administrative changes only through
+// service/gateway. Imports cannot show that, because a front end may ask the same values for offsets or settings. This
+// test therefore checks methods.
 
-// behindGateway lists the types that reach messages or apply a rule, with the only methods and fields that a front end
-// may use. A new method is thus closed until it is listed here. None of these may store or return a message.
-// AppendMarker and DeleteRecords are administrative requests, which Kafka's table of permissions covers.
+// behindGateway lists the types that reach messages, apply a rule or make changes, with the only methods and fields
+// that a front end may use. A new method is thus closed until it is listed here. None of these may store or return a
+// message, or change the cluster for a client.
 var behindGateway = map[string]string{
 	"service/queue.Service": `BindingArguments Blocked BlockedChanged CheckLinkLevel CheckVHost CleanName Clock
-		ConnectionClosed ConsumerTimeout CountDelivered CreateVHost DeleteOperatorPolicy DeletePolicy Isolated
-		MaxMessageBytes OnOwnerLost Policies Queue Reports SetPolicies SetPolicy StartTime StreamLength TopicReports
-		UsedReports VHosts`,
+		ConnectionClosed ConsumerTimeout CountDelivered Isolated MaxMessageBytes OnOwnerLost Policies Queue Reports
+		StartTime StreamLength TopicReports UsedReports VHosts`,
+
+	adminType: `CheckAutomaticTopic ProducerIDs Quorum`,
 
 	"service/rocketmq/reader.Reader": `Bounds CheckFilter FirstTime OffsetAt Range StoreTime`,
 
@@ -36,7 +39,7 @@ var behindGateway = map[string]string{
 
 	"cluster/lease.Lease": `Isolated Leased`,
 
-	"partition.Partition": `AppendMarker BeginTxnVerification CheckEpoch Config DeleteRecords Deposed EpochAt
+	"partition.Partition": `BeginTxnVerification CheckEpoch Config Deposed EpochAt
 		EpochEnd FollowerOffsets Followers HighWatermark LastStableOffset Leading LeadsSince LocalStart LogStart Mirror
 		OffsetForMaxTime OffsetForTime Producers ReadReplicas Sleep Status Tier Traffic TxnOngoing VerifyLeader
 		Voided`,
@@ -52,8 +55,26 @@ var behindGateway = map[string]string{
 
 // gatewayOnly lists single methods of types that front ends otherwise use freely.
 var gatewayOnly = map[string]string{
-	"service/auth.Guard": `CheckRecord ChecksRecords MayAnnotate MayClaim MayCopy`,
+	"service/auth.Guard":        `Changed CheckRecord ChecksRecords MayAnnotate MayClaim MayCopy`,
+	"cluster/metaclient.Client": `Change Propose`,
 }
+
+const adminType = "cluster.Admin"
+
+// exemptions lists the functions of front ends that use one closed method, with the reason.
+var exemptions = map[string]string{
+	"server/rocketmq.indexIfKeyed uses cluster.Admin.AlterConfigs": "the broker's own change, for any sender of keys",
+	"server/zeromq.ServerKey uses cluster.Admin.InitCurveSecret":   "the broker's own change, at the first use",
+
+	"server/zeromq.RotateServerKey uses cluster.Admin.SetParameters": inOperation,
+	"server/zeromq.AddKey uses cluster.Admin.SetParameters":          inOperation,
+	"server/zeromq.RemoveKey uses cluster.Admin.SetParameters":       inOperation,
+
+	"server/admin/management.getMessages uses service/auth.Guard.Changed": "it logs a read that removes messages",
+	"server/console.execute uses service/auth.Guard.Changed":              "it logs actions of several requests",
+}
+
+const inOperation = "only server/admin calls it, within gateway.Admin.Operate"
 
 // engineParts are the packages that a front end may not even import.
 var engineParts = []string{
@@ -70,14 +91,21 @@ func TestLayersKeepFrontEndsBehindTheGateway(t *testing.T) {
 	if len(c.frontEnds["server/kafka"]) == 0 {
 		t.Fatalf("found the front ends %v, want server/kafka among them", c.frontEnds)
 	}
+	unused := maps.Clone(exemptions)
 	for pkg, paths := range c.frontEnds {
 		var files []*ast.File
 		for _, path := range paths {
 			files = append(files, c.parse(path, nil))
 		}
 		for _, bypass := range c.bypasses(pkg, files...) {
-			t.Errorf("%s, which only the gateway may use", bypass)
+			delete(unused, bypass.use)
+			if exemptions[bypass.use] == "" {
+				t.Errorf("%s: %s, which only the gateway may use", bypass.at, bypass.use)
+			}
 		}
+	}
+	for use := range unused {
+		t.Errorf("found no code for the exemption %q, want it removed", use)
 	}
 
 	// The check must notice a direct call, and one that an interface hides.
@@ -87,6 +115,10 @@ func TestLayersKeepFrontEndsBehindTheGateway(t *testing.T) {
 			func f(l log) { l.Read(partition.ReadRequest{}) }`},
 		{"service/queue", `var f = (*queue.Service).Dispatch`},
 		{"service/queue", `func f(s *queue.Service) any { return s.RPC }`},
+		{"cluster", `func f(n *cluster.Node) { n.Admin.DeleteTopics(nil, nil) }`},
+		{"cluster", `func f(n *cluster.Node) { n.Metadata.Change(nil) }`},
+		{"cluster", `type node interface { Self() int32; SettingsRules() cluster.SettingsRules }
+			func f(n node) { n.SettingsRules() }`},
 	} {
 		file := c.parse("bypass.go", fmt.Sprintf("package p; import %q; %s", module+"/"+source[0], source[1]))
 		if len(c.bypasses("server/p", file)) == 0 {
@@ -107,8 +139,11 @@ type bypassCheck struct {
 type closedMember struct {
 	types.Object
 	owner string
-	of    types.Type
+	of    []types.Type // the types that can hide behind an interface
 }
+
+// bypass is a use of a closed member, described as in exemptions.
+type bypass struct{ at, use string }
 
 func newBypassCheck(t *testing.T) *bypassCheck {
 	c := &bypassCheck{
@@ -150,6 +185,11 @@ func (c *bypassCheck) close(owner string, names []string, listed bool) {
 	named := pkg.Scope().Lookup(name).Type()
 	pointer := types.NewPointer(named)
 
+	of := []types.Type{pointer}
+	if owner == adminType {
+		of = append(of, pkg.Scope().Lookup("NodeWithAdmin").Type())
+	}
+
 	members := map[string]types.Object{}
 	for method := range types.NewMethodSet(pointer).Methods() {
 		members[method.Obj().Name()] = method.Obj()
@@ -165,7 +205,7 @@ func (c *bypassCheck) close(owner string, names []string, listed bool) {
 	}
 	for name, member := range members {
 		if slices.Contains(names, name) == listed {
-			c.closed[name] = append(c.closed[name], closedMember{member, owner, pointer})
+			c.closed[name] = append(c.closed[name], closedMember{member, owner, of})
 		}
 	}
 }
@@ -177,19 +217,35 @@ func (c *bypassCheck) parse(path string, source any) *ast.File {
 }
 
 // bypasses describes each use of a closed member: directly, or through an interface that its type implements.
-func (c *bypassCheck) bypasses(pkg string, files ...*ast.File) (found []string) {
+func (c *bypassCheck) bypasses(pkg string, files ...*ast.File) (found []bypass) {
 	info := &types.Info{Selections: map[*ast.SelectorExpr]*types.Selection{}}
 	_, err := (&types.Config{Importer: c.importer}).Check(module+"/"+pkg, c.fset, files, info)
 	testkit.Must(c.t, err)
 
 	for expr, use := range info.Selections {
 		through, isInterface := use.Recv().Underlying().(*types.Interface)
+		isHidden := func(t types.Type) bool { return isInterface && types.Implements(t, through) }
 		for _, m := range c.closed[use.Obj().Name()] {
-			if use.Obj() == m.Object || (isInterface && types.Implements(m.of, through)) {
-				found = append(found, fmt.Sprintf("%s uses %s.%s", c.fset.Position(expr.Pos()), m.owner, m.Name()))
+			if use.Obj() == m.Object || slices.ContainsFunc(m.of, isHidden) {
+				found = append(found, bypass{
+					at:  c.fset.Position(expr.Pos()).String(),
+					use: fmt.Sprintf("%s.%s uses %s.%s", pkg, functionAt(files, expr.Pos()), m.owner, m.Name()),
+				})
 			}
 		}
 	}
-	slices.Sort(found)
+	slices.SortFunc(found, func(a, b bypass) int { return strings.Compare(a.at, b.at) })
 	return found
+}
+
+// functionAt returns the name of the function or method that contains a position, or "".
+func functionAt(files []*ast.File, pos token.Pos) string {
+	for _, file := range files {
+		for _, decl := range file.Decls {
+			if f, ok := decl.(*ast.FuncDecl); ok && f.Pos() <= pos && pos < f.End() {
+				return f.Name.Name
+			}
+		}
+	}
+	return ""
 }

@@ -1,8 +1,11 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
+
+	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
@@ -27,6 +30,40 @@ func (ad *Admin) ChangeUsers(ctx context.Context, changes []meta.UserChange) err
 		cmd.Secret = rand.Text()
 	}
 	return ad.lease.ChangeEverywhere(ctx, cmd)
+}
+
+// CheckUserChanges returns an error for each of a client's changes of credentials. If one change of a user is invalid,
+// all changes of that user get its error.
+func CheckUserChanges(img *meta.Image, changes []meta.UserChange) []error {
+	type credential struct {
+		name      string
+		mechanism int8
+	}
+	named := map[credential]bool{}
+	byUser := map[string]error{}
+	for _, c := range changes {
+		err := c.Check()
+		switch {
+		case err != nil:
+		case named[credential{c.Name, c.Mechanism}]:
+			err = refuse(kerr.DuplicateResource, "A user credential cannot be altered twice in the same request")
+		case c.Credential == nil && img.User(c.Name)[c.Mechanism] == meta.Credential{}:
+			err = refuse(kerr.ResourceNotFound, "Attempt to delete a user credential that does not exist")
+		}
+		named[credential{c.Name, c.Mechanism}] = true
+		byUser[c.Name] = cmp.Or(byUser[c.Name], err)
+	}
+
+	errs := make([]error, len(changes))
+	for i, c := range changes {
+		errs[i] = byUser[c.Name]
+	}
+	return errs
+}
+
+// CheckNewACL validates an ACL that a client adds. A restore skips these checks, because older versions accepted more.
+func CheckNewACL(img *meta.Image, acl meta.ACL) error {
+	return cmp.Or(acl.CheckNew(), img.NeedsLevelFor(acl))
 }
 
 // ChangeACLs removes ACLs and then adds others. A change of up to aclBytes is atomic. It returns when the change is in

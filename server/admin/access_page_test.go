@@ -16,7 +16,7 @@ func TestPageOfRights(t *testing.T) {
 	for pattern, op := range routePermissions {
 		path, isGet := strings.CutPrefix(pattern, "GET ")
 		switch {
-		case op == 0, isGet && op == kmsg.ACLOperationDescribe, !isGet && op == kmsg.ACLOperationAlter:
+		case op == 0, isGet && op == kmsg.ACLOperationDescribe:
 		case isGet && op == kmsg.ACLOperationDescribeConfigs:
 			configPaths = append(configPaths, path)
 		case isGet && op == kmsg.ACLOperationAlter:

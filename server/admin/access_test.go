@@ -9,14 +9,15 @@ import (
 	"testing"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/service/auth/authtest"
 	"github.com/balsa-broker/balsa/service/storemaint"
 )
 
-// A client without permissions is denied every route except the public ones. Each route is in routePermissions, and
-// that permission grants access to it.
+// A client without permissions is denied every route except the public ones. Each route is a change or is in
+// routePermissions, and that permission grants access to it.
 func TestStranger(t *testing.T) {
 	var rights authtest.Rights
 	called := func() any { return "secret" }
@@ -55,7 +56,9 @@ func TestStranger(t *testing.T) {
 	}
 	for _, pattern := range s.patterns {
 		op, known := routePermissions[pattern]
-		if !known {
+		if isChange(pattern) {
+			op = kmsg.ACLOperationAlter
+		} else if !known {
 			t.Errorf("%s has no row in the table of rights", pattern)
 			continue
 		}

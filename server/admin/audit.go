@@ -5,29 +5,32 @@ import (
 	"net/http"
 
 	"github.com/balsa-broker/balsa/cluster"
-	"github.com/balsa-broker/balsa/service/auth"
 )
 
-// audit logs a change that a request has made.
-func (s *Server) audit(r *http.Request, what string) {
-	s.o.Guard.Changed(auth.IdentityOfRequest(r), r.Pattern, what)
+// auditKey is the context key of the lines that describe the change of a request.
+type auditKey struct{}
+
+// audit describes a change that a request has made. The gateway logs it when the handler has returned.
+func audit(r *http.Request, what string) {
+	lines := r.Context().Value(auditKey{}).(*[]string)
+	*lines = append(*lines, what)
 }
 
 // auditURL logs a change whose URL says everything about it, unless it was rejected.
-func (s *Server) auditURL(r *http.Request, err error) {
+func auditURL(r *http.Request, err error) {
 	what := fmt.Sprintf("%.1000s", r.URL.RequestURI())
 	switch {
 	case r.Method == http.MethodGet, r.Method == http.MethodHead:
 	case err == nil:
-		s.audit(r, what)
+		audit(r, what)
 	case cluster.OutcomeUnknown(err):
-		s.audit(r, what+" (outcome unknown)")
+		audit(r, what+" (outcome unknown)")
 	}
 }
 
 // auditFailure logs a request that has failed, but may still take effect.
-func (s *Server) auditFailure(r *http.Request, err error) {
+func auditFailure(r *http.Request, err error) {
 	if err != nil {
-		s.auditURL(r, err)
+		auditURL(r, err)
 	}
 }

@@ -33,19 +33,19 @@ func (s *Server) backupRoutes(mux *authorizingMux) {
 		return b.List(r.Context(), r.URL.Query().Get("cluster"))
 	})))
 	mux.HandleFunc("GET /v1/backups/status", s.backups(withoutArguments(Backups.Status)))
-	mux.HandleFunc("POST /v1/backups", s.backups(auditedByURL(s, withoutArguments(Backups.Create))))
+	mux.HandleFunc("POST /v1/backups", s.backups(auditedByURL(withoutArguments(Backups.Create))))
 	verify := func(b Backups, r *http.Request) (any, error) { return b.Verify(r.Context(), r.PathValue("backup")) }
-	mux.HandleFunc("POST /v1/backups/{backup}/verify", limited(s.backups(auditedByURL(s, verify))))
+	mux.HandleFunc("POST /v1/backups/{backup}/verify", limited(s.backups(auditedByURL(verify))))
 	remove := withArguments("backup", "dry_run", Backups.Delete)
-	mux.HandleFunc("DELETE /v1/backups/{backup}", limited(s.backups(auditedByURL(s, remove))))
+	mux.HandleFunc("DELETE /v1/backups/{backup}", limited(s.backups(auditedByURL(remove))))
 	mux.HandleFunc("POST /v1/restore", limited(withSelection(s, s.restore)))
 	mux.HandleFunc("POST /v1/restore/resume", limited(withSelection(s, s.resumeRestored)))
 	mux.HandleFunc("GET /v1/restore/cancel", limited(s.backups(withoutArguments(Backups.PlanCancel))))
 	mux.HandleFunc("DELETE /v1/restore", s.backups(func(b Backups, r *http.Request) (any, error) {
 		result, err := b.CancelRestore(r.Context())
-		s.auditFailure(r, err)
+		auditFailure(r, err)
 		if err == nil {
-			s.audit(r, "cancellation of the "+describeRestore(result))
+			audit(r, "cancellation of the "+describeRestore(result))
 		}
 		return result, err
 	}))
@@ -73,18 +73,18 @@ func withSelection[T any](s *Server, operation func(Backups, *http.Request, T) (
 
 func (s *Server) resumeRestored(b Backups, r *http.Request, request api.ResumeRequest) (any, error) {
 	result, err := b.ResumeRestored(r.Context(), request)
-	s.auditFailure(r, err)
+	auditFailure(r, err)
 	if err == nil && !request.DryRun && len(result.Topics) > 0 {
-		s.audit(r, "end of the hold on "+humanize.List(result.Topics, 10))
+		audit(r, "end of the hold on "+humanize.List(result.Topics, 10))
 	}
 	return result, err
 }
 
 func (s *Server) restore(b Backups, r *http.Request, request api.RestoreRequest) (any, error) {
 	result, err := b.Restore(r.Context(), request)
-	s.auditFailure(r, err)
+	auditFailure(r, err)
 	if err == nil && !request.DryRun {
-		s.audit(r, describeRestore(result))
+		audit(r, describeRestore(result))
 	}
 	return result, err
 }

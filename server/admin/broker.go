@@ -25,7 +25,7 @@ func (s *Server) broker(do api.BrokerAction) http.HandlerFunc {
 		ctx, cancel := context.WithTimeout(r.Context(), brokerTimeout)
 		defer cancel()
 		answer, err := s.o.Broker(ctx, int32(node), do)
-		s.auditURL(r, err)
+		auditURL(r, err)
 		writeResult(w, answer, err)
 	}
 }

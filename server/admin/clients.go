@@ -32,7 +32,7 @@ func (s *Server) closeClient(w http.ResponseWriter, r *http.Request) {
 	case !s.o.Clients.Close(name, reason):
 		writeText(w, http.StatusNotFound, "this broker has no such connection\n")
 	default:
-		s.audit(r, "closed the connection "+name+": "+reason)
+		audit(r, "closed the connection "+name+": "+reason)
 		writeCompact(w, api.ClosedConnection{Name: name})
 	}
 }

@@ -46,8 +46,8 @@ func (s *Server) changeClosure(w http.ResponseWriter, r *http.Request) {
 		if request.Administrator != "" {
 			what += ", with the administrator " + request.Administrator
 		}
-		s.audit(r, strings.ToValidUTF8(what, "?"))
+		audit(r, strings.ToValidUTF8(what, "?"))
 	}
-	s.auditFailure(r, err)
+	auditFailure(r, err)
 	writeResult(w, request, err)
 }

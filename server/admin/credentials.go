@@ -32,7 +32,7 @@ func (s *Server) credentialRoutes(mux *authorizingMux) {
 	mux.HandleFunc("POST /v1/broker-credentials", func(w http.ResponseWriter, r *http.Request) {
 		if hasBrokerHeader(w, r) {
 			status, err := s.o.Credentials.Rotate(r.Context())
-			s.auditURL(r, err)
+			auditURL(r, err)
 			writeResult(w, status, err)
 		}
 	})
@@ -57,7 +57,7 @@ func (s *Server) newToken(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	token, err := s.o.Credentials.NewToken(lifetime)
-	s.auditURL(r, err)
+	auditURL(r, err)
 	w.Header().Set("Cache-Control", "no-store")
 	writeResult(w, token, err)
 }

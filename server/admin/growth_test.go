@@ -2,17 +2,32 @@ package admin
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/integration/growth"
 	"github.com/balsa-broker/balsa/internal/testkit"
+	"github.com/balsa-broker/balsa/service/auth"
+	"github.com/balsa-broker/balsa/service/storemaint"
 )
 
 func TestEveryRouteSaysWhatStateItAdds(t *testing.T) {
-	var patterns []string
+	// The routes for changes have no table, so register them all.
+	all := New(Options{
+		Guard: auth.Open(), Clients: struct{ Clients }{}, Doors: struct{ Doors }{},
+		Credentials: struct{ BrokerCredentials }{}, MirrorChecks: struct{ MirrorChecks }{},
+		Mirrors: func() Mirrors { return nil }, Backups: func() Backups { return nil },
+		CurveKeys: func() CurveKeys { return nil }, Revocations: func() *Revocations { return nil },
+		Remote:   func() *storemaint.Service { return nil },
+		Recovery: func(context.Context, string, int32, int32, bool) (any, error) { return nil, nil },
+		Rebuild:  func(context.Context, string, int32, int32, bool) (any, error) { return nil, nil },
+		Broker:   func(context.Context, int32, api.BrokerAction) (any, error) { return nil, nil },
+	})
+	patterns := slices.DeleteFunc(all.Patterns(), func(pattern string) bool { return !isChange(pattern) })
 	for pattern := range routePermissions {
 		if !strings.HasPrefix(pattern, "/") { // Those lead to the management API, which has its own table.
 			patterns = append(patterns, pattern)

@@ -63,7 +63,7 @@ func (s *Server) createMirror(r *http.Request, m Mirrors) (any, error) {
 	req.At, _ = strconv.ParseInt(r.URL.Query().Get("at"), 10, 64) // without it, a repeated request is a conflict
 	created, err := m.Create(r.Context(), req)
 	if err == nil {
-		s.audit(r, fmt.Sprintf("created mirror %s of cluster %s at %s",
+		audit(r, fmt.Sprintf("created mirror %s of cluster %s at %s",
 			created.Name, created.SourceClusterID, created.Source))
 	}
 	return created, err
@@ -80,7 +80,7 @@ func (s *Server) changeMirror(r *http.Request, m Mirrors, do api.MirrorAction) (
 		if len(result.Topics) > 0 {
 			affected += ": " + humanize.List(result.Topics, maxAuditedTopics)
 		}
-		s.audit(r, fmt.Sprintf("%s of mirror %s, which affects %s", do, result.Mirror.Name, affected))
+		audit(r, fmt.Sprintf("%s of mirror %s, which affects %s", do, result.Mirror.Name, affected))
 	}
 	return result, err
 }
@@ -92,7 +92,7 @@ func (s *Server) reverseMirror(r *http.Request, m Mirrors) (any, error) {
 	}
 	result, err := m.Reverse(r.Context(), req)
 	if err == nil && !req.DryRun && req.Step != api.ReversalClose { // that step is repeated until the topics are closed
-		s.audit(r, fmt.Sprintf("step %s of the reversal into mirror %s, with %s",
+		audit(r, fmt.Sprintf("step %s of the reversal into mirror %s, with %s",
 			req.Step, result.Name, humanize.Plural(len(req.Topics), "topic")))
 	}
 	return result, err
@@ -134,7 +134,7 @@ func (s *Server) mirrorRoute(serve func(*http.Request, Mirrors) (any, error)) ht
 		ctx, cancel := context.WithTimeout(r.Context(), mirrorTimeout)
 		defer cancel()
 		result, err := serve(r.WithContext(ctx), mirrors)
-		s.auditFailure(r, err)
+		auditFailure(r, err)
 		switch _, bad := errors.AsType[badMirrorRequest](err); {
 		case bad:
 			writeText(w, http.StatusBadRequest, err.Error()+"\n")
@@ -163,7 +163,7 @@ func (s *Server) mirrorCheckRoutes(mux *authorizingMux) {
 		mux.Handle(pattern, s.mirrorRoute(func(r *http.Request, _ Mirrors) (any, error) {
 			result, err := serve(r)
 			if err == nil {
-				s.auditURL(r, nil) // only changes are logged
+				auditURL(r, nil) // only changes are logged
 			}
 			return result, err
 		}))
@@ -174,7 +174,7 @@ func (s *Server) mirrorCheckRoutes(mux *authorizingMux) {
 			return nil, err
 		}
 		// Even a check that fails has connected to the source.
-		s.audit(r, fmt.Sprintf("check of the source %.1000s for mirror %.200q",
+		audit(r, fmt.Sprintf("check of the source %.1000s for mirror %.200q",
 			req.Settings["bootstrap.servers"], req.Name))
 		return checks.Check(r, req)
 	}))

@@ -28,7 +28,7 @@ func (s *Server) rebuild(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), rebuildTimeout)
 	defer cancel()
 	answer, err := s.o.Rebuild(ctx, r.PathValue("topic"), int32(part), int32(node), do)
-	s.auditURL(r, err)
+	auditURL(r, err)
 	writeResult(w, answer, err)
 }
 

@@ -35,6 +35,6 @@ func (s *Server) recovery(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), recoveryTimeout)
 	defer cancel()
 	plan, err := s.o.Recovery(ctx, r.PathValue("topic"), int32(part), int32(node), accept)
-	s.auditURL(r, err)
+	auditURL(r, err)
 	writeResult(w, plan, err)
 }

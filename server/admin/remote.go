@@ -44,7 +44,7 @@ func (s *Server) remoteRoutes(mux *authorizingMux) {
 	}
 	type store = *storemaint.Service
 	handle := func(pattern string, operation func(store, *http.Request) (any, error)) {
-		mux.HandleFunc(pattern, storeHandler(api.RemoteHeader, s.o.Remote, auditedByURL(s, operation)))
+		mux.HandleFunc(pattern, storeHandler(api.RemoteHeader, s.o.Remote, auditedByURL(operation)))
 	}
 	handle("GET /v1/remote", func(k store, r *http.Request) (any, error) { return k.Status(r.Context()), nil })
 	handle("POST /v1/remote/check", withoutArguments(store.Check))
@@ -56,10 +56,10 @@ func (s *Server) remoteRoutes(mux *authorizingMux) {
 	handle("POST /v1/remote/take-over/{cluster}", withArguments("cluster", "force", store.TakeOver))
 }
 
-func auditedByURL[S any](s *Server, operation func(S, *http.Request) (any, error)) func(S, *http.Request) (any, error) {
+func auditedByURL[S any](operation func(S, *http.Request) (any, error)) func(S, *http.Request) (any, error) {
 	return func(service S, r *http.Request) (any, error) {
 		result, err := operation(service, r)
-		s.auditURL(r, err)
+		auditURL(r, err)
 		return result, err
 	}
 }

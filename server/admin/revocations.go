@@ -23,7 +23,7 @@ func (s *Server) revocationRoutes(mux *authorizingMux) {
 		return
 	}
 	handle := func(pattern string, operation func(*Revocations, *http.Request) (any, error)) {
-		mux.HandleFunc(pattern, storeHandler(api.BrokerHeader, s.o.Revocations, auditedByURL(s, operation)))
+		mux.HandleFunc(pattern, storeHandler(api.BrokerHeader, s.o.Revocations, auditedByURL(operation)))
 	}
 	handle("GET "+api.RevocationsPath, (*Revocations).list)
 	handle("PUT "+api.RevocationsPath+"/{id}", (*Revocations).revoke)

@@ -21,7 +21,7 @@ func (s *Server) curveKeyRoutes(mux *authorizingMux) {
 		return
 	}
 	handle := func(pattern string, operation func(CurveKeys, *http.Request) (any, error)) {
-		mux.HandleFunc(pattern, storeHandler(api.BrokerHeader, s.o.CurveKeys, auditedByURL(s, operation)))
+		mux.HandleFunc(pattern, storeHandler(api.BrokerHeader, s.o.CurveKeys, auditedByURL(operation)))
 	}
 	change := func(pattern string, method func(CurveKeys, context.Context, api.CurveKey) error) {
 		handle(pattern, func(keys CurveKeys, r *http.Request) (any, error) {

@@ -5,7 +5,7 @@ package kafka
 // Every API has a row in accessOf (access_table.go) with the rules that a request must pass before its handler runs. A
 // rule either rejects the whole request, or removes the unauthorized entries and adds their errors to the response
 // afterwards. Most handlers therefore contain no authorization code. The exceptions are paginated topic listings. The
-// gateway authorizes Produce, Fetch, ShareFetch and ShareAcknowledge.
+// gateway authorizes Produce, Fetch, ShareFetch and ShareAcknowledge, and all administrative changes.
 //
 // Nothing is checked for other brokers, for super users, or if no authorizer is configured.
 
@@ -38,16 +38,8 @@ type accessCheck struct {
 	after   []func(kmsg.Response)
 }
 
-// dispatch authorizes and handles a request, and writes audit log entries for its changes.
+// dispatch authorizes and handles a request.
 func (s *Server) dispatch(h *apiHandler, r *requestContext, req kmsg.Request) (kmsg.Response, error) {
-	resp, err := s.authorized(h, r, req)
-	if err == nil && resp != nil {
-		s.audit(r, req, resp)
-	}
-	return resp, err
-}
-
-func (s *Server) authorized(h *apiHandler, r *requestContext, req kmsg.Request) (kmsg.Response, error) {
 	if !s.guard.Checks(r.identity) {
 		return h.handle(s, r, req)
 	}

@@ -156,7 +156,7 @@ func TestAuthorizedOperationsAreThoseAllowed(t *testing.T) {
 	req := kmsg.NewPtrMetadataRequest()
 	req.IncludeTopicAuthorizedOperations, req.IncludeClusterAuthorizedOperations = true, true
 	got := dialRaw(t, addr).ask(req, 10).(*kmsg.MetadataResponse)
-	want := int32(1<<opRead | 1<<opDescribe | 1<<opDescribeConfigs | 1<<opAlterConfigs)
+	want := int32(1<<opRead | 1<<opDescribe | 1<<opDescribeConfigs | 1<<kmsg.ACLOperationAlterConfigs)
 	if len(got.Topics) != 1 || got.Topics[0].AuthorizedOperations != want || got.AuthorizedOperations != 0 || got.Topics[0].ErrorCode != protocol.None {
 		t.Errorf("%+v, want %d", got, want)
 	}

@@ -15,12 +15,10 @@ import (
 const (
 	opRead            = kmsg.ACLOperationRead
 	opWrite           = kmsg.ACLOperationWrite
-	opDelete          = kmsg.ACLOperationDelete
 	opAlter           = kmsg.ACLOperationAlter
 	opDescribe        = kmsg.ACLOperationDescribe
 	opClusterAction   = kmsg.ACLOperationClusterAction
 	opDescribeConfigs = kmsg.ACLOperationDescribeConfigs
-	opAlterConfigs    = kmsg.ACLOperationAlterConfigs
 	opIdempotentWrite = kmsg.ACLOperationIdempotentWrite
 
 	aTopic   = kmsg.ACLResourceTypeTopic
@@ -39,9 +37,9 @@ var accessOf = map[int16][]accessRule{
 	protocol.ApiVersions:          {},
 	protocol.SaslHandshake:        {},
 	protocol.SaslAuthenticate:     {},
-	protocol.DeleteRecords:        {onTopics(opDelete)},
+	protocol.DeleteRecords:        {inGateway("Delete on each topic")},
 	protocol.InitProducerID:       {{"Write on the transactional id; without one, Write on any topic or IdempotentWrite on the cluster", checkInitProducerID}},
-	protocol.WriteTxnMarkers:      {onCluster(opAlter, opClusterAction)},
+	protocol.WriteTxnMarkers:      {inGateway("Alter or ClusterAction on the cluster")},
 	protocol.DescribeProducers:    {onTopics(opRead)},
 	protocol.OffsetForLeaderEpoch: {onTopics(opDescribe, auth.Right{Operation: opClusterAction, Type: aCluster, Name: auth.ClusterName})},
 	// If the request names no topics, the handler omits those that the client may not describe.
@@ -55,7 +53,7 @@ var accessOf = map[int16][]accessRule{
 
 	protocol.OffsetCommit:           {onGroup(opRead), onTopics(opRead)},
 	protocol.OffsetFetch:            {{"Describe on the group and each topic", checkOffsetFetch}},
-	protocol.OffsetDelete:           {onGroup(opDelete), onTopics(opRead)},
+	protocol.OffsetDelete:           {inGateway("Delete on the group; Read on each topic")},
 	protocol.TxnOffsetCommit:        {onTxn(opWrite), onGroup(opRead), onTopics(opRead)},
 	protocol.FindCoordinator:        {{"Describe on the group or the transactional id", checkFindCoordinator}},
 	protocol.JoinGroup:              {onGroup(opRead)},
@@ -64,7 +62,7 @@ var accessOf = map[int16][]accessRule{
 	protocol.SyncGroup:              {onGroup(opRead)},
 	protocol.DescribeGroups:         {onNamed("Groups", "Groups", aGroup, opDescribe)},
 	protocol.ListGroups:             {{"Describe on the cluster, or on each group shown", hideGroups}},
-	protocol.DeleteGroups:           {onNamed("Groups", "Groups", aGroup, opDelete)},
+	protocol.DeleteGroups:           {inGateway("Delete on each group")},
 	protocol.ConsumerGroupHeartbeat: {onGroup(opRead), {"Describe on each topic", checkSubscription}},
 	protocol.ConsumerGroupDescribe:  {onNamed("Groups", "Groups", aGroup, opDescribe), {"Describe on each topic assigned", hideAssignments}},
 
@@ -83,8 +81,8 @@ var accessOf = map[int16][]accessRule{
 	protocol.ShareFetch:           {inHandler("Read on the group; Read on each topic")},
 	protocol.ShareAcknowledge:     {inHandler("Read on the group; Read on each topic")},
 	protocol.DescribeShareOffsets: {{"Describe on the group and each topic", checkShareOffsets}},
-	protocol.AlterShareOffsets:    {onShareGroup(opRead), onTopics(opRead)},
-	protocol.DeleteShareOffsets:   {onShareGroup(opDelete), onTopics(opRead)},
+	protocol.AlterShareOffsets:    {inGateway("Read on the group; Read on each topic")},
+	protocol.DeleteShareOffsets:   {inGateway("Delete on the group; Read on each topic")},
 
 	protocol.CreateTopics: {
 		inGateway("Create on the cluster or the topic"), inHandler("DescribeConfigs on the topic, to see its settings"),
@@ -96,20 +94,20 @@ var accessOf = map[int16][]accessRule{
 	protocol.IncrementalAlterConfigs: toChangeSettings,
 
 	protocol.DescribeACLs:         {onCluster(opDescribe)},
-	protocol.CreateACLs:           {onCluster(opAlter)},
-	protocol.DeleteACLs:           {onCluster(opAlter)},
+	protocol.CreateACLs:           {inGateway("Alter on the cluster")},
+	protocol.DeleteACLs:           {inGateway("Alter on the cluster")},
 	protocol.DescribeUserSCRAM:    {onCluster(opDescribe)},
-	protocol.AlterUserSCRAM:       {onCluster(opAlter)},
+	protocol.AlterUserSCRAM:       {inGateway("Alter on the cluster")},
 	protocol.DescribeClientQuotas: {onCluster(opDescribeConfigs)},
-	protocol.AlterClientQuotas:    {onCluster(opAlterConfigs)},
+	protocol.AlterClientQuotas:    {inGateway("AlterConfigs on the cluster")},
 	protocol.DescribeQuorum:       {onCluster(opDescribe)},
-	protocol.UnregisterBroker:     {onCluster(opAlter)},
-	protocol.UpdateFeatures:       {onCluster(opAlter)},
+	protocol.UnregisterBroker:     {inGateway("Alter on the cluster")},
+	protocol.UpdateFeatures:       {inGateway("Alter on the cluster")},
 	protocol.DescribeCluster:      {inHandler("none; Describe on the cluster for Balsa's extra broker details")},
 	protocol.DescribeLogDirs:      {onCluster(opDescribe)},
-	protocol.AlterReassignments:   {onCluster(opAlter)},
+	protocol.AlterReassignments:   {inGateway("Alter on the cluster")},
 	protocol.ListReassignments:    {onCluster(opDescribe)},
-	protocol.ElectLeaders:         {onCluster(opAlter)},
+	protocol.ElectLeaders:         {inGateway("Alter on the cluster")},
 	protocol.ListConfigResources:  {onCluster(opDescribeConfigs)},
 	protocol.AlterReplicaLogDirs:  {{"Alter on the cluster", checkAlterReplicaLogDirs}},
 

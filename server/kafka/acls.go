@@ -7,14 +7,15 @@ package kafka
 // before the authorizer is enabled.
 
 import (
-	"slices"
-	"strings"
+	"context"
+	"errors"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/protocol"
 	"github.com/balsa-broker/balsa/service/auth"
+	"github.com/balsa-broker/balsa/service/gateway"
 )
 
 const noAuthorizer = "No Authorizer is configured on the broker"
@@ -71,27 +72,24 @@ func permissionOf(r meta.ACLRule) kmsg.ACLPermissionType {
 }
 
 // handleCreateACLs adds all valid ACLs in one change, and returns an error for each invalid one.
-func handleCreateACLs(s *Server, r *requestContext, req *kmsg.CreateACLsRequest, resp *kmsg.CreateACLsResponse) {
-	var add []meta.ACL
-	errs := make([]error, len(req.Creations))
+func handleCreateACLs(s *Server, r *requestContext, req *kmsg.CreateACLsRequest, resp *kmsg.CreateACLsResponse) error {
+	ctx, cancel := r.adminTimeout(0)
+	defer cancel()
+	acls := make([]gateway.NewACL, len(req.Creations))
 	for i, c := range req.Creations {
-		var acl meta.ACL
-		if acl, errs[i] = newACL(c); errs[i] == nil {
-			errs[i] = s.node.Image().NeedsLevelFor(acl)
-		}
-		if errs[i] == nil {
-			add = append(add, acl)
-		}
+		acls[i].ACL, acls[i].Malformed = newACL(c)
 	}
-	err := s.changeACLs(r, "CreateAcls", nil, add)
-	for i := range errs {
-		if errs[i] == nil {
-			errs[i] = err
+
+	errs, refused := r.admin(req.Key(), false, nil).LoggedAs("CreateAcls").AddACLs(ctx, acls)
+	for i, err := range errs {
+		if acls[i].Malformed == nil && err != nil && errors.Is(err, s.node.Image().NeedsSecurityLevel()) {
+			err = s.withoutLevel(err)
 		}
 		result := kmsg.NewCreateACLsResponseResult()
-		result.ErrorCode, result.ErrorMessage = adminError(errs[i])
+		result.ErrorCode, result.ErrorMessage = adminError(err)
 		resp.Results = append(resp.Results, result)
 	}
+	return refused
 }
 
 // newACL copies a rule out of the request.
@@ -108,10 +106,24 @@ func newACL(c kmsg.CreateACLsRequestCreation) (meta.ACL, error) {
 	if !a.Allow && c.PermissionType != kmsg.ACLPermissionTypeDeny {
 		return a, apiError(protocol.InvalidRequest, "Invalid permissionType: an ACL is ALLOW or DENY")
 	}
-	return a, a.CheckNew()
+	return a, nil
 }
 
-func handleDeleteACLs(s *Server, r *requestContext, req *kmsg.DeleteACLsRequest, resp *kmsg.DeleteACLsResponse) {
+func handleDeleteACLs(s *Server, r *requestContext, req *kmsg.DeleteACLsRequest, resp *kmsg.DeleteACLsResponse) error {
+	ctx, cancel := r.adminTimeout(0)
+	defer cancel()
+
+	// Matching the filters is costly, so the permission comes first.
+	admin := r.admin(req.Key(), false, nil).LoggedAs("DeleteAcls")
+	return admin.Operate(ctx, func() ([]string, error) {
+		s.deleteACLs(ctx, admin, req, resp)
+		return nil, nil
+	})
+}
+
+func (s *Server) deleteACLs(
+	ctx context.Context, admin *gateway.Admin, req *kmsg.DeleteACLsRequest, resp *kmsg.DeleteACLsResponse,
+) {
 	disabled := s.withoutACLs()
 	d := deletion{acls: s.node.Image().ACLs, claimed: map[meta.ACL]bool{}}
 	found := make([][]meta.ACL, len(req.Filters))
@@ -123,7 +135,7 @@ func handleDeleteACLs(s *Server, r *requestContext, req *kmsg.DeleteACLsRequest,
 	}
 	var err error
 	if len(d.all) > 0 {
-		err = s.changeACLs(r, "DeleteAcls", d.all, nil)
+		err = admin.ReplaceACLs(ctx, d.all, nil)
 	}
 	for i := range errs {
 		if errs[i] == nil {
@@ -178,34 +190,6 @@ func (d *deletion) match(filter kmsg.DeleteACLsRequestFilter) ([]meta.ACL, error
 		}
 	}
 	return d.all[first:], nil
-}
-
-// changeACLs applies a client's ACL changes and audits them.
-func (s *Server) changeACLs(r *requestContext, api string, remove, add []meta.ACL) error {
-	if len(remove)+len(add) == 0 {
-		return nil
-	}
-	ctx, cancel := r.adminTimeout(0)
-	defer cancel()
-	if err := s.node.ChangeACLs(ctx, remove, add); err != nil {
-		return s.withoutLevel(err)
-	}
-	s.logACLs(r, api, "removed", remove)
-	s.logACLs(r, api, "added", add)
-	return nil
-}
-
-// aclsInLine is the number of ACLs per audit log line. Logging 100,000 lines would take longer than the change itself.
-const aclsInLine = 50
-
-func (s *Server) logACLs(r *requestContext, api, done string, rules []meta.ACL) {
-	for some := range slices.Chunk(rules, aclsInLine) {
-		var texts []string
-		for _, a := range some {
-			texts = append(texts, a.String())
-		}
-		s.guard.Changed(r.identity, api, done+" "+strings.Join(texts, "; "))
-	}
 }
 
 // withoutLevel converts the error for a cluster whose feature level is too low for ACLs. If there is no authorizer, it

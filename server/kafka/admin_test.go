@@ -247,6 +247,10 @@ func (n *metaNode) SetParameters(context.Context, ...meta.Parameter) error {
 	return errors.ErrUnsupported
 }
 
+func (n *metaNode) ChangeUsers(ctx context.Context, changes []meta.UserChange) error {
+	return n.CreateUsers(ctx, changes, false)
+}
+
 func (n *metaNode) CreateUsers(_ context.Context, changes []meta.UserChange, _ bool) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()

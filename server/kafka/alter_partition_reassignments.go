@@ -9,36 +9,44 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/protocol"
+	"github.com/balsa-broker/balsa/service/gateway"
 )
 
-func handleAlterPartitionReassignments(s *Server, r *requestContext, req *kmsg.AlterPartitionAssignmentsRequest, resp *kmsg.AlterPartitionAssignmentsResponse) {
+func handleAlterPartitionReassignments(
+	s *Server, r *requestContext,
+	req *kmsg.AlterPartitionAssignmentsRequest, resp *kmsg.AlterPartitionAssignmentsResponse,
+) error {
 	ctx, cancel := r.adminTimeout(req.TimeoutMillis)
 	defer cancel()
 	type result = kmsg.AlterPartitionAssignmentsResponseTopicPartition
-	answer := func(rp *result, err error) {
-		rp.ErrorCode, rp.ErrorMessage = adminError(err)
-		s.m.failed(rp.ErrorCode)
-	}
-	var moves []cluster.Reassignment
+	var moves []gateway.Move
 	var results []*result // of the moves
 	named := seen[topicPartition]{}
-	for i := range req.Topics {
-		t := &req.Topics[i]
+	for _, t := range req.Topics {
 		rt := kmsg.NewAlterPartitionAssignmentsResponseTopic()
-		rt.Topic, rt.Partitions = detach(t.Topic), make([]result, len(t.Partitions))
+		rt.Topic = detach(t.Topic)
+		rt.Partitions = make([]result, len(t.Partitions))
 		for k, p := range t.Partitions {
-			rp := &rt.Partitions[k]
-			rp.Partition = p.Partition
+			var move gateway.Move
+			move.Reassignment = cluster.Reassignment{Topic: rt.Topic, Partition: p.Partition, Nodes: p.Replicas}
 			if named.again(topicPartition{rt.Topic, p.Partition}) {
-				answer(rp, apiError(protocol.InvalidRequest, "Duplicate partition."))
-				continue
+				move.Malformed = apiError(protocol.InvalidRequest, "Duplicate partition.")
 			}
-			moves = append(moves, cluster.Reassignment{Topic: rt.Topic, Partition: p.Partition, Nodes: p.Replicas})
-			results = append(results, rp)
+			rt.Partitions[k].Partition = p.Partition
+			moves = append(moves, move)
+			results = append(results, &rt.Partitions[k])
 		}
 		resp.Topics = append(resp.Topics, rt)
 	}
-	for i, err := range s.node.Reassign(ctx, req.Version < 1 || req.AllowReplicationFactorChange, moves...) {
-		answer(results[i], err)
+
+	factorMayChange := req.Version < 1 || req.AllowReplicationFactorChange
+	errs, refused := r.admin(req.Key(), false, nil).Reassign(ctx, factorMayChange, moves)
+	if refused != nil {
+		return refused
 	}
+	for i, err := range errs {
+		results[i].ErrorCode, results[i].ErrorMessage = adminError(err)
+		s.m.failed(results[i].ErrorCode)
+	}
+	return nil
 }

@@ -59,6 +59,19 @@ func typed[Req kmsg.Request, Resp kmsg.Response](fill func(*Server, *requestCont
 	}
 }
 
+// refusable is like typed for an API whose requests the gateway can refuse as a whole. The function fill returns that
+// refusal, and must then have left the request unchanged.
+func refusable[Req kmsg.Request, Resp kmsg.Response](fill func(*Server, *requestContext, Req, Resp) error) handler {
+	return func(s *Server, r *requestContext, req kmsg.Request) (kmsg.Response, error) {
+		resp := req.ResponseKind().(Resp)
+		if refused := fill(s, r, req.(Req), resp); refused != nil {
+			code, _ := s.changeError(refused)
+			return errorResponse(req, code), nil
+		}
+		return resp, nil
+	}
+}
+
 const (
 	// defaultMaxBytes limits a request that carries no records.
 	defaultMaxBytes = 512 << 10
@@ -82,7 +95,7 @@ var dataAPIs = []apiHandler{
 	{key: protocol.DeleteRecords, handle: typed(handleDeleteRecords)},
 	{key: protocol.InitProducerID, handle: typed(handleInitProducerID)},
 	{key: protocol.OffsetForLeaderEpoch, handle: typed(handleOffsetForLeaderEpoch)},
-	{key: protocol.WriteTxnMarkers, handle: typed(handleWriteTxnMarkers)},
+	{key: protocol.WriteTxnMarkers, handle: refusable(handleWriteTxnMarkers)},
 	{key: protocol.DescribeProducers, handle: typed(handleDescribeProducers)},
 	{key: protocol.DescribeTopicPartitions, handle: withOperations(typed(handleDescribeTopicPartitions))},
 }

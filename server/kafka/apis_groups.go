@@ -27,8 +27,8 @@ var groupAPIs = []apiHandler{
 	{key: protocol.DescribeGroups, handle: withOperations(handleDescribeGroups)},
 	// ListGroups names the groups that this broker coordinates. Clients ask every broker.
 	{key: protocol.ListGroups, handle: byGroups((*group.Coordinator).ListGroups)},
-	{key: protocol.DeleteGroups, handle: handleDeleteGroups},
-	{key: protocol.OffsetDelete, handle: byGroups((*group.Coordinator).OffsetDelete)},
+	{key: protocol.DeleteGroups, handle: typed(handleDeleteGroups)},
+	{key: protocol.OffsetDelete, handle: refusable(handleOffsetDelete)},
 	{key: protocol.ConsumerGroupHeartbeat, handle: handleConsumerGroupHeartbeat},
 	{key: protocol.ConsumerGroupDescribe, handle: withOperations(handleConsumerGroupDescribe)},
 	// A topology that is somewhat above its limit still gets an error that names the limit.

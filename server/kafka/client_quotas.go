@@ -15,6 +15,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/protocol"
+	"github.com/balsa-broker/balsa/service/gateway"
 )
 
 // The types of an entity's components.
@@ -135,17 +136,23 @@ func (f quotaFilter) matches(e meta.QuotaEntity) bool {
 	return true
 }
 
-func handleAlterClientQuotas(s *Server, r *requestContext, req *kmsg.AlterClientQuotasRequest, resp *kmsg.AlterClientQuotasResponse) {
+func handleAlterClientQuotas(
+	s *Server, r *requestContext, req *kmsg.AlterClientQuotasRequest, resp *kmsg.AlterClientQuotasResponse,
+) error {
 	ctx, cancel := r.adminTimeout(0)
 	defer cancel()
-	var changes []meta.SetClientQuotas
-	var at []int // index in resp.Entries of each change
-	named := map[meta.QuotaEntity]bool{}
+	changes := make([]gateway.QuotaChange, len(req.Entries))
+	named := seen[meta.QuotaEntity]{}
 	for i := range req.Entries {
-		c, err := quotaChange(&req.Entries[i])
-		if err == nil && named[c.Entity] {
-			err = apiError(protocol.InvalidRequest, "An entity is named twice.")
+		c := &changes[i]
+		c.SetClientQuotas, c.Malformed = quotaChange(&req.Entries[i])
+		if c.Malformed == nil && named.again(c.Entity) {
+			c.Malformed = apiError(protocol.InvalidRequest, "An entity is named twice.")
 		}
+	}
+
+	errs, refused := r.admin(req.Key(), req.ValidateOnly, nil).ChangeQuotas(ctx, changes)
+	for i, err := range errs {
 		out := kmsg.NewAlterClientQuotasResponseEntry()
 		for _, e := range req.Entries[i].Entity {
 			k := kmsg.NewAlterClientQuotasResponseEntryEntity()
@@ -155,16 +162,10 @@ func handleAlterClientQuotas(s *Server, r *requestContext, req *kmsg.AlterClient
 			}
 			out.Entity = append(out.Entity, k)
 		}
-		if err == nil {
-			named[c.Entity] = true
-			changes, at = append(changes, c), append(at, i)
-		}
 		out.ErrorCode, out.ErrorMessage = adminError(err)
 		resp.Entries = append(resp.Entries, out)
 	}
-	for i, err := range s.node.AlterClientQuotas(ctx, changes, req.ValidateOnly) {
-		resp.Entries[at[i]].ErrorCode, resp.Entries[at[i]].ErrorMessage = adminError(err)
-	}
+	return refused
 }
 
 // quotaChange copies an alteration out of the request. Package meta does the remaining validation.

@@ -12,24 +12,45 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-func handleDeleteGroups(s *Server, r *requestContext, kreq kmsg.Request) (kmsg.Response, error) {
-	req := *kreq.(*kmsg.DeleteGroupsRequest)
-	// A forwarded request comes from RocketMQ's own call, which deletes a running group as Apache RocketMQ does.
-	if s.otherMembers == nil || r.forwarded || len(req.Groups) == 0 {
-		return s.groups.DeleteGroups(r.ctx, &req), nil
+func handleDeleteGroups(s *Server, r *requestContext, req *kmsg.DeleteGroupsRequest, resp *kmsg.DeleteGroupsResponse) {
+	answers := map[string]error{}
+	errs := r.admin(req.Key(), false, nil).DeleteGroups(r.ctx, req.Groups, func(groups []string) (errs []error) {
+		resp.Groups = s.deleteGroups(r, req.Version, groups)
+		for _, g := range slices.Backward(resp.Groups) { // The first answer for a repeated group counts.
+			answers[g.Group] = kerr.ErrorForCode(g.ErrorCode)
+		}
+		for _, group := range groups {
+			errs = append(errs, answers[group])
+		}
+		return errs
+	})
+
+	for i, group := range req.Groups {
+		if _, answered := answers[group]; !answered && errs[i] != nil {
+			refused := kmsg.DeleteGroupsResponseGroup{Group: detach(group)}
+			refused.ErrorCode, refused.ErrorMessage = s.changeError(errs[i])
+			resp.Groups = append(resp.Groups, refused)
+		}
 	}
-	members := s.otherMembers(r.ctx)
+}
+
+func (s *Server) deleteGroups(r *requestContext, version int16, groups []string) []kmsg.DeleteGroupsResponseGroup {
+	// A forwarded request comes from RocketMQ's own call, which deletes a running group as Apache RocketMQ does.
+	var members map[string]int
+	if s.otherMembers != nil && !r.forwarded {
+		members = s.otherMembers(r.ctx)
+	}
+
+	req := &kmsg.DeleteGroupsRequest{Version: version}
 	var refused []kmsg.DeleteGroupsResponseGroup
-	req.Groups = slices.DeleteFunc(slices.Clone(req.Groups), func(group string) bool {
+	for _, group := range groups {
 		if members[group] == 0 {
-			return false
+			req.Groups = append(req.Groups, group)
+			continue
 		}
 		refused = append(refused, kmsg.DeleteGroupsResponseGroup{
 			Group: group, ErrorCode: kerr.NonEmptyGroup.Code, ErrorMessage: new("the group has RocketMQ consumers"),
 		})
-		return true
-	})
-	resp := s.groups.DeleteGroups(r.ctx, &req)
-	resp.Groups = append(resp.Groups, refused...)
-	return resp, nil
+	}
+	return append(s.groups.DeleteGroups(r.ctx, req).Groups, refused...)
 }

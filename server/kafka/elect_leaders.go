@@ -17,6 +17,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/protocol"
+	"github.com/balsa-broker/balsa/service/gateway"
 )
 
 const uncleanElection = 1
@@ -33,13 +34,24 @@ type election struct {
 	again bool // err is probably transient
 }
 
-func handleElectLeaders(s *Server, r *requestContext, req *kmsg.ElectLeadersRequest, resp *kmsg.ElectLeadersResponse) {
-	if req.ElectionType != 0 && req.ElectionType != uncleanElection {
-		resp.ErrorCode = protocol.InvalidRequest
-		return
-	}
+func handleElectLeaders(
+	s *Server, r *requestContext, req *kmsg.ElectLeadersRequest, resp *kmsg.ElectLeadersResponse,
+) error {
 	ctx, cancel := r.adminTimeout(req.TimeoutMillis)
 	defer cancel()
+	return r.admin(req.Key(), false, nil).ElectLeaders(ctx, func() []gateway.TopicPartition {
+		return s.electLeaders(ctx, r, req, resp)
+	})
+}
+
+// electLeaders fills in the response, and returns the partitions that have a new leader.
+func (s *Server) electLeaders(
+	ctx context.Context, r *requestContext, req *kmsg.ElectLeadersRequest, resp *kmsg.ElectLeadersResponse,
+) (elected []gateway.TopicPartition) {
+	if req.ElectionType != 0 && req.ElectionType != uncleanElection {
+		resp.ErrorCode = protocol.InvalidRequest
+		return nil
+	}
 	img := s.node.Image()
 	var all []*election
 	if req.Topics == nil {
@@ -77,7 +89,11 @@ func handleElectLeaders(s *Server, r *requestContext, req *kmsg.ElectLeadersRequ
 		p := kmsg.NewElectLeadersResponseTopicPartition()
 		p.Partition, p.ErrorCode, p.ErrorMessage = e.id, code, message
 		t.Partitions = append(t.Partitions, p)
+		if e.err == nil {
+			elected = append(elected, gateway.TopicPartition{Topic: e.topic, Partition: e.id})
+		}
 	}
+	return elected
 }
 
 // elect runs the elections of the partitions that this broker leads. If forward is set, it forwards the other elections

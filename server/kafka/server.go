@@ -55,17 +55,10 @@ type Node interface {
 	// ClientLeader converts a leader to what a client may be told. While current is false, that is its predecessor.
 	ClientLeader(t *meta.Topic, p *meta.Partition, l locate.Leader) (_ locate.Leader, current bool)
 
-	UpdateFeatures(ctx context.Context, updates []meta.FeatureUpdate, validateOnly bool) error
-	AlterClientQuotas(ctx context.Context, changes []meta.SetClientQuotas, validateOnly bool) []error
-	CreateUsers(ctx context.Context, changes []meta.UserChange, local bool) error
-	SetParameters(ctx context.Context, changes ...meta.Parameter) error
-	ChangeACLs(ctx context.Context, remove, add []meta.ACL) error
 	ProducerIDs(ctx context.Context) (first int64, count int, err error)
-	Reassign(ctx context.Context, factorMayChange bool, moves ...cluster.Reassignment) []error
 	ElectPreferred(ctx context.Context, t *meta.Topic, p int32) error
 	Forward(ctx context.Context, node int32, req kmsg.Request) (kmsg.Response, error)
 	Quorum(ctx context.Context) cluster.Quorum
-	Decommission(ctx context.Context, node int32, cancel bool) error
 }
 
 var _ Node = cluster.NodeWithAdmin{}

@@ -26,8 +26,8 @@ var shareAPIs = []apiHandler{
 	{key: protocol.ShareFetch, maxBytes: 1 << 20}, // encoded by hand, see share_fetch.go
 	{key: protocol.ShareAcknowledge, handle: typed(handleShareAcknowledge), maxBytes: 1 << 20},
 	{key: protocol.DescribeShareOffsets, handle: handleDescribeShareOffsets},
-	{key: protocol.AlterShareOffsets, handle: byGroups((*group.Coordinator).AlterShareGroupOffsets)},
-	{key: protocol.DeleteShareOffsets, handle: byGroups((*group.Coordinator).DeleteShareGroupOffsets)},
+	{key: protocol.AlterShareOffsets, handle: refusable(handleAlterShareOffsets)},
+	{key: protocol.DeleteShareOffsets, handle: refusable(handleDeleteShareOffsets)},
 }
 
 func handleShareGroupHeartbeat(s *Server, r *requestContext, req kmsg.Request) (kmsg.Response, error) {

@@ -17,6 +17,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/protocol"
 	"github.com/balsa-broker/balsa/service/auth/authtest"
+	"github.com/balsa-broker/balsa/service/gateway"
 )
 
 func TestShareSessionEpochs(t *testing.T) {
@@ -345,7 +346,8 @@ func TestShareFetchIsThrottled(t *testing.T) {
 func TestShareGroupsWaitForTheirFeature(t *testing.T) {
 	t.Parallel()
 	w := newShareStage(t, nil)
-	w.must(w.s.node.UpdateFeatures(w.ctx, []meta.FeatureUpdate{{Name: meta.FeatureShare, Type: meta.SafeDowngrade}}, false))
+	downgrade := []meta.FeatureUpdate{{Name: meta.FeatureShare, Type: meta.SafeDowngrade}}
+	w.must(w.s.node.(gateway.Cluster).UpdateFeatures(w.ctx, downgrade, false))
 	m := w.stranger("a")
 	w.is(m.beat(0, "t").ErrorCode, protocol.UnsupportedVersion)
 	w.is(m.fetch(m.request()).ErrorCode, protocol.UnsupportedVersion)

@@ -30,11 +30,13 @@ func handleUpdateFeatures(s *Server, r *requestContext, req *kmsg.UpdateFeatures
 		}
 	}
 	twice := duplicates(updates, func(u meta.FeatureUpdate) string { return u.Name })
-	err := apiError(protocol.InvalidRequest, "A feature is named twice.")
-	if len(twice) == 0 {
-		err = s.node.UpdateFeatures(ctx, updates, req.ValidateOnly)
+	var malformed error
+	if len(twice) > 0 {
+		malformed = apiError(protocol.InvalidRequest, "A feature is named twice.")
 	}
-	resp.ErrorCode, resp.ErrorMessage = adminError(err)
+
+	err := r.admin(req.Key(), req.ValidateOnly, nil).UpdateFeatures(ctx, updates, malformed)
+	resp.ErrorCode, resp.ErrorMessage = s.changeError(err)
 	if errors.Is(err, meta.ErrInvalidUpdate) {
 		resp.ErrorMessage = new("The update failed for all features since the following feature had an error: " + err.Error())
 	}

@@ -1,8 +1,6 @@
 package kafka
 
 import (
-	"context"
-	"fmt"
 	"slices"
 	"strconv"
 	"time"
@@ -12,6 +10,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/protocol"
+	"github.com/balsa-broker/balsa/service/gateway"
 )
 
 // Tagged fields of DescribeUserScramCredentials and AlterUserScramCredentials let a client keep a user's salt, and keep
@@ -36,38 +35,18 @@ func (s *Server) addSalts(resp *kmsg.DescribeUserSCRAMCredentialsResponse) {
 	}
 }
 
-// setOldPasswords prepares changes of credentials. The argument keepOld is the value of api.KeepOldTag. If it is nil, a
-// rotation that is in progress ends.
-func (s *Server) setOldPasswords(
-	ctx context.Context, r *requestContext, changes []meta.UserChange, keepOld []byte,
-) error {
-	img := s.node.Image()
+// rotationOf returns the rotation for which a request asks, or nil.
+func rotationOf(req *kmsg.AlterUserSCRAMCredentialsRequest, changes []meta.UserChange) *gateway.Rotation {
+	keepOld := api.TagValue(&req.UnknownTags, api.KeepOldTag)
 	if keepOld == nil {
-		var ended []meta.Parameter
-		for _, c := range changes {
-			if key := meta.OldPasswordKey(c.Name); img.Parameters.Get(key) != "" {
-				ended = append(ended, meta.Parameter{ParameterKey: key})
-			}
-		}
-		if len(ended) == 0 {
-			return nil
-		}
-		return s.node.SetParameters(ctx, ended...)
+		return nil
 	}
 
-	name := changes[0].Name
 	millis, err := strconv.ParseUint(string(keepOld), 10, 32)
-	if err != nil || slices.ContainsFunc(changes, func(c meta.UserChange) bool { return c.Name != name }) {
-		return apiError(protocol.InvalidRequest, "Keeping an old password needs one user and a period in milliseconds")
+	rotation := &gateway.Rotation{Period: time.Duration(millis) * time.Millisecond}
+	if err != nil || slices.ContainsFunc(changes, func(c meta.UserChange) bool { return c.Name != changes[0].Name }) {
+		rotation.Malformed = apiError(protocol.InvalidRequest,
+			"Keeping an old password needs one user and a period in milliseconds")
 	}
-	period := time.Duration(millis) * time.Millisecond
-	p, err := img.KeepOldPassword(name, changes, time.Now(), period)
-	if err == nil {
-		err = s.node.SetParameters(ctx, p)
-	}
-	if err == nil && p.Value != "" {
-		s.guard.Changed(r.identity, "AlterUserScramCredentials",
-			fmt.Sprintf("kept the old password of user %s for %v", name, period))
-	}
-	return err
+	return rotation
 }

@@ -5,13 +5,11 @@ package kafka
 // Any broker can serve them. Deviation from Kafka: one request may change both mechanisms of a user.
 
 import (
-	"fmt"
 	"maps"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/protocol"
 	"github.com/balsa-broker/balsa/service/auth"
@@ -58,23 +56,36 @@ func describedUser(users *meta.Users, name string) kmsg.DescribeUserSCRAMCredent
 }
 
 // handleAlterUserScramCredentials updates, in one step, all users whose changes are valid. The other users get errors.
-func handleAlterUserScramCredentials(s *Server, r *requestContext, req *kmsg.AlterUserSCRAMCredentialsRequest, resp *kmsg.AlterUserSCRAMCredentialsResponse) {
-	defer s.guard.Postpone(r.identity)()
-	s.alterSigningSecrets(r, req, resp)
-	changes := userChanges(req)
-	deletePlainOnly(s.node.Image().Users, changes)
-	valid, errs := s.checkUserChanges(changes)
-	err := s.changeUsers(r, valid, api.TagValue(&req.UnknownTags, api.KeepOldTag))
-	for _, c := range dedupe(changes, func(c meta.UserChange) string { return c.Name }) {
+func handleAlterUserScramCredentials(
+	s *Server, r *requestContext,
+	req *kmsg.AlterUserSCRAMCredentialsRequest, resp *kmsg.AlterUserSCRAMCredentialsResponse,
+) error {
+	ctx, cancel := r.adminTimeout(0)
+	defer cancel()
+	report := func(user string, err error) {
 		result := kmsg.NewAlterUserSCRAMCredentialsResponseResult()
-		result.User = c.Name
-		refused := errs[c.Name]
-		if refused == nil {
-			refused = err
-		}
-		result.ErrorCode, result.ErrorMessage = adminError(refused)
+		result.User = user
+		result.ErrorCode, result.ErrorMessage = adminError(err)
 		resp.Results = append(resp.Results, result)
 	}
+
+	// The request can make several changes, which are permitted or refused together.
+	admin := r.admin(req.Key(), false, nil).LoggedAs("AlterUserScramCredentials")
+	return admin.Operate(ctx, func() ([]string, error) {
+		defer s.guard.Postpone(r.identity)()
+		alterSigningSecrets(ctx, admin, req, report)
+		changes := userChanges(req)
+		deletePlainOnly(s.node.Image().Users, changes)
+
+		errs, _ := admin.ChangeCredentials(ctx, changes, rotationOf(req, changes))
+		answered := seen[string]{}
+		for i, c := range changes {
+			if !answered.again(c.Name) {
+				report(c.Name, errs[i])
+			}
+		}
+		return nil, nil
+	})
 }
 
 // userChanges copies the changes out of a request. A salted password is enough to log in, so it is converted to SCRAM
@@ -105,52 +116,4 @@ func deletePlainOnly(users *meta.Users, changes []meta.UserChange) {
 			changes[i].Mechanism = meta.PlainOnly
 		}
 	}
-}
-
-// checkUserChanges returns the changes that may be applied, and an error for each user who has an invalid change. None
-// of that user's changes are applied.
-func (s *Server) checkUserChanges(changes []meta.UserChange) (valid []meta.UserChange, errs map[string]error) {
-	type credential struct {
-		name      string
-		mechanism int8
-	}
-	named := seen[credential]{}
-	errs = map[string]error{}
-	users := s.node.Image().Users
-	for _, c := range changes {
-		err := c.Check()
-		switch {
-		case err != nil:
-		case named.again(credential{c.Name, c.Mechanism}):
-			err = apiError(protocol.DuplicateResource, "A user credential cannot be altered twice in the same request")
-		case c.Credential == nil && (users == nil || users.ByName.Get(c.Name)[c.Mechanism] == meta.Credential{}):
-			err = apiError(protocol.ResourceNotFound, "Attempt to delete a user credential that does not exist")
-		}
-		if err != nil && errs[c.Name] == nil {
-			errs[c.Name] = err
-		}
-	}
-	return slices.DeleteFunc(slices.Clone(changes), func(c meta.UserChange) bool { return errs[c.Name] != nil }), errs
-}
-
-func (s *Server) changeUsers(r *requestContext, changes []meta.UserChange, keepOld []byte) error {
-	if len(changes) == 0 {
-		return nil
-	}
-	ctx, cancel := r.adminTimeout(0)
-	defer cancel()
-	if err := s.setOldPasswords(ctx, r, changes, keepOld); err != nil {
-		return err
-	}
-	if err := s.node.CreateUsers(ctx, changes, r.identity.Operator); err != nil {
-		return err
-	}
-	for _, c := range changes {
-		done := "set"
-		if c.Credential == nil {
-			done = "removed"
-		}
-		s.guard.Changed(r.identity, "AlterUserScramCredentials", fmt.Sprintf("%s %s of user %s", done, auth.MechanismName(c.Mechanism), c.Name))
-	}
-	return nil
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/retry"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
 	"github.com/balsa-broker/balsa/service/auth"
+	"github.com/balsa-broker/balsa/service/gateway"
 	"github.com/balsa-broker/balsa/service/queue/topology"
 )
 
@@ -137,26 +138,29 @@ func askGroup[R kmsg.Response](
 // deleteGroup serves DeleteSubscriptionGroup. A group consists only of its offsets, which it deletes on request.
 func (s *Server) deleteGroup(r *request) (reply, error) {
 	group := r.Text("groupName")
-	if err := cmp.Or(checkGroup(group), r.authorize(onGroup(opDelete, group))); err != nil {
+	if err := checkGroup(group); err != nil {
 		return reply{}, err
 	}
-	if !r.Bool("cleanOffset") && !r.Bool("removeOffset") { // the names in versions 5 and 4
-		return reply{}, nil
-	}
-	request := &kmsg.DeleteGroupsRequest{Version: 2, Groups: []string{group}}
-	_, err := askGroup(r.ctx, s, group, request, func(deleted *kmsg.DeleteGroupsResponse) int16 {
-		if len(deleted.Groups) != 1 {
-			return kerr.UnknownServerError.Code
-		}
-		return deleted.Groups[0].ErrorCode
-	})
+
+	// Without one of these fields, which are its names in versions 5 and 4, the request changes nothing.
+	deletes := r.Bool("cleanOffset") || r.Bool("removeOffset")
+	admin := r.session.Admin(gateway.Request{Name: r.handler.name, DryRun: !deletes})
+	err := admin.DeleteGroups(r.ctx, []string{group}, func(groups []string) []error {
+		request := &kmsg.DeleteGroupsRequest{Version: 2, Groups: groups}
+		_, err := askGroup(r.ctx, s, group, request, func(deleted *kmsg.DeleteGroupsResponse) int16 {
+			if len(deleted.Groups) != 1 {
+				return kerr.UnknownServerError.Code
+			}
+			return deleted.Groups[0].ErrorCode
+		})
+		return []error{err}
+	})[0]
+
 	switch {
 	case errors.Is(err, kerr.GroupIDNotFound):
 		return reply{}, nil
 	case errors.Is(err, kerr.NonEmptyGroup):
 		return reply{}, refuse(wire.SystemError, "a group of Kafka clients has the same name, and has members")
-	case err == nil:
-		s.guard.Changed(r.identity, r.handler.name, "deleted group "+group)
 	}
 	return reply{}, err
 }

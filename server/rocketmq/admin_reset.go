@@ -14,7 +14,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
 	"github.com/balsa-broker/balsa/server/rocketmq/offsets"
-	"github.com/balsa-broker/balsa/service/auth"
+	"github.com/balsa-broker/balsa/service/gateway"
 )
 
 // resetMemory is how long a member is not sent the same offsets again. mqadmin sends its request to every broker,
@@ -24,25 +24,46 @@ const resetMemory = 10 * time.Second
 // resetOffsets serves InvokeResetOffset. It commits the new offsets of a group, and then sends them to its members,
 // which would otherwise overwrite them.
 func (s *Server) resetOffsets(r *request) (reply, error) {
-	group, name, millis := r.Text("group"), r.Text("topic"), r.Int("timestamp")
-	only, exact, force := r.IntOr("queueId", -1), r.IntOr("offset", -1), r.Bool("isForce")
-	if err := cmp.Or(r.Err(), checkGroup(group),
-		r.authorize(onGroup(opRead, group), auth.OnRocketMQTopic(opRead, name))); err != nil {
+	call := resetCall{
+		Group: r.Text("group"), Topic: r.Text("topic"), Millis: r.Int("timestamp"), Force: r.Bool("isForce"),
+	}
+	only, exact := r.IntOr("queueId", -1), r.IntOr("offset", -1)
+	if err := cmp.Or(r.Err(), checkGroup(call.Group)); err != nil {
 		return reply{}, err
 	}
-	if s.awaitsFirstRetry(name, 0) {
+
+	committed := false
+	admin := r.session.Admin(gateway.Request{Name: r.handler.name})
+	err := admin.ResetRocketMQOffsets(r.ctx, call.Group, call.Topic, func() (_ bool, err error) {
+		if !s.awaitsFirstRetry(call.Topic, 0) {
+			err = s.commitReset(r, &call, only, exact)
+			committed = err == nil
+		}
+		return committed, err
+	})
+	switch {
+	case err != nil:
+		return reply{}, err
+	case !committed:
 		return reply{body: offsetTable(wire.Object{})}, nil
 	}
+	return reply{body: call.Body}, s.announceReset(r.ctx, call)
+}
+
+// commitReset commits the new offsets of a reset, and adds them to the call. If only is not negative, it is the one
+// partition to reset, and exact may be its offset.
+func (s *Server) commitReset(r *request, call *resetCall, only, exact int64) error {
+	group, name := call.Group, call.Topic
 	t, _, err := s.partition(name, max(only, 0))
 	if err != nil {
-		return reply{}, err
+		return err
 	}
 	committed, err := s.committedOffsets(r.ctx, group)
 	if err != nil {
-		return reply{}, err
+		return err
 	}
 	if len(committed) == 0 && s.topic(wire.RetryPrefix+group) == nil && len(s.consumersOf(r.ctx, group)) == 0 {
-		return reply{}, refuse(wire.SubscriptionGroupNotExist,
+		return refuse(wire.SubscriptionGroupNotExist,
 			"the group %q does not exist; check its name, or create it with updateSubGroup", group)
 	}
 	table, err := queueTable(r.ctx, name, len(t.Partitions), func(ctx context.Context, partition int32) (any, error) {
@@ -53,14 +74,14 @@ func (s *Server) resetOffsets(r *request) (reply, error) {
 		case only >= 0 && exact >= 0:
 			return exact, s.checkOffset(ctx, key, exact)
 		}
-		offset, err := s.offsetAtTime(ctx, key, millis)
-		if was, ok := committed[name][partition]; ok && !force && only < 0 { // without force, no message is skipped
+		offset, err := s.offsetAtTime(ctx, key, call.Millis)
+		if was, ok := committed[name][partition]; ok && !call.Force && only < 0 { // then nothing is skipped
 			offset = min(offset, was)
 		}
 		return offset, err
 	})
 	if err != nil {
-		return reply{}, err
+		return err
 	}
 	table = slices.DeleteFunc(table, func(m wire.Member) bool { return m.Value == nil })
 
@@ -73,14 +94,13 @@ func (s *Server) resetOffsets(r *request) (reply, error) {
 	}
 	for _, round := range rounds {
 		if err := round.Wait(r.ctx); err != nil {
-			return reply{}, err
+			return err
 		}
 	}
-	s.guard.Changed(r.identity, r.handler.name, fmt.Sprintf("reset the offsets of group %s for topic %s", group, name))
 
-	body := offsetTable(table)
-	return reply{body: body}, s.announceReset(r.ctx,
-		resetCall{Group: group, Topic: name, Millis: millis, Force: force, Body: body, Offsets: list})
+	call.Body = offsetTable(table)
+	call.Offsets = list
+	return nil
 }
 
 // queueOffset is a new offset in the form that the C++ client reads.

@@ -2,11 +2,15 @@ package gateway
 
 import (
 	"context"
+	"fmt"
 	"slices"
+	"sync/atomic"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/health"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/service/auth"
 	"github.com/balsa-broker/balsa/service/queue/refusal"
@@ -24,6 +28,17 @@ type Cluster interface {
 	CreatePartitions(ctx context.Context, topic string, count int32, assignment [][]int32, validateOnly bool) error
 	SettingsRules() cluster.SettingsRules
 	AlterConfigs(ctx context.Context, resourceType int8, resource string, set map[string]*string, replaceAll bool) error
+
+	CreateUsers(ctx context.Context, changes []meta.UserChange, local bool) error
+	ChangeUsers(ctx context.Context, changes []meta.UserChange) error
+	ChangeACLs(ctx context.Context, remove, add []meta.ACL) error
+	AlterClientQuotas(ctx context.Context, changes []meta.SetClientQuotas, validateOnly bool) []error
+	SetParameters(ctx context.Context, changes ...meta.Parameter) error
+
+	Reassign(ctx context.Context, factorMayChange bool, moves ...cluster.Reassignment) []error
+	UpdateFeatures(ctx context.Context, updates []meta.FeatureUpdate, validateOnly bool) error
+	Broker(id int32) health.Broker
+	Decommission(ctx context.Context, node int32, cancel bool) error
 }
 
 // Request describes an administrative request.
@@ -46,13 +61,49 @@ var ErrOverChangeQuota = refusal.Errorf(refusal.Throttled, "The throttling quota
 //
 // An entry can have a field Malformed, in which the front end passes an error of its protocol's syntax. That error is
 // returned only to a client that has the permission, so that other clients learn nothing about the resource.
+//
+// The methods may be called concurrently. Those with a result refused return it if they refuse the whole request.
 type Admin struct {
-	s *Session
-	r Request
+	s         *Session
+	r         Request
+	loggedAs  string // names the request in the lines for its changes
+	*progress        // shared by all views of the request
+}
+
+type progress struct {
+	isAdministrator atomic.Bool // see permitAdministrator
+	hasLogged       atomic.Bool
 }
 
 // Admin returns the administration for one request of the session's client.
-func (s *Session) Admin(r Request) *Admin { return &Admin{s: s, r: r} }
+func (s *Session) Admin(r Request) *Admin {
+	return &Admin{s: s, r: r, loggedAs: r.Name, progress: new(progress)}
+}
+
+// OperatorAdmin is Session.Admin for the routes that a broker serves before it has a gateway. The result supports only
+// Operate.
+func OperatorAdmin(guard *auth.Guard, id auth.Identity, request string) *Admin {
+	g := &Gateway{o: Options{Guard: guard, Lease: guard.AwaitLease}}
+	s := &Session{g: g, client: Client{FrontEnd: HTTP, Identity: id}, traits: frontEnds[HTTP]}
+	return s.Admin(Request{Name: request})
+}
+
+// DryRun returns a view of the request whose changes end after their validation.
+func (a *Admin) DryRun() *Admin {
+	view := *a
+	view.r.DryRun = true
+	return &view
+}
+
+// HasLogged reports whether a change of the request has written to the audit log.
+func (a *Admin) HasLogged() bool { return a.hasLogged.Load() }
+
+// LoggedAs returns a view of the request whose changes have another name in the audit log. Its denials do not.
+func (a *Admin) LoggedAs(name string) *Admin {
+	view := *a
+	view.loggedAs = name
+	return &view
+}
 
 // steps describe one kind of change, whose entries have the type T. Only commit and one of the first two are required.
 type steps[T any] struct {
@@ -65,6 +116,8 @@ type steps[T any] struct {
 	// partitions returns how many partitions an entry creates or deletes.
 	partitions func(T) int
 	commit     func([]T) []error
+	// commitsEmpty calls commit even for a request that has no entries.
+	commitsEmpty bool
 	// audit returns the lines for the audit log. It is called after commit, with the entries that have succeeded.
 	audit func(done []T) []string
 }
@@ -116,10 +169,14 @@ func administer[T any](ctx context.Context, a *Admin, entries []T, k steps[T]) (
 	}
 
 	// Make the changes, and log those that were made.
+	if len(entries) == 0 && k.commitsEmpty {
+		k.commit(nil)
+	}
 	if b.together(k.commit) && k.audit != nil && !a.r.Forwarded {
 		done, _ := b.pending()
 		for _, line := range k.audit(done) {
-			a.s.g.o.Guard.Changed(a.s.client.Identity, a.r.Name, line)
+			a.s.g.o.Guard.Changed(a.s.client.Identity, a.loggedAs, line)
+			a.hasLogged.Store(true)
 		}
 	}
 	return b.errs, nil
@@ -157,6 +214,11 @@ func onTopic(op kmsg.ACLOperation, name string) auth.Right {
 
 func onGroup(op kmsg.ACLOperation, name string) auth.Right {
 	return auth.Right{Operation: op, Type: kmsg.ACLResourceTypeGroup, Name: name}
+}
+
+// refuse returns an error of the validation, which has one of Kafka's codes like those of package cluster.
+func refuse(code *kerr.Error, format string, args ...any) error {
+	return &meta.Error{Code: code.Code, Message: fmt.Sprintf(format, args...)}
 }
 
 // batch holds the entries of a request, with the error of each entry that has failed.

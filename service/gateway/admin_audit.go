@@ -46,7 +46,7 @@ func auditLines(did string, subjects []subject) (lines []string) {
 	}
 
 	for _, s := range subjects {
-		name := strings.TrimSpace(fmt.Sprintf("%.320s", s.name))
+		name := strings.TrimSpace(fmt.Sprintf("%.700s", s.name))
 		if len(s.details) == 0 {
 			add(name)
 		}
@@ -63,6 +63,25 @@ func auditLines(did string, subjects []subject) (lines []string) {
 // listed returns an audit step that lists the subject of each entry.
 func listed[T any](did string, describe func(T) subject) func([]T) []string {
 	return func(done []T) []string { return auditLines(did, mapped(done, describe)) }
+}
+
+// listedByName is like listed, but joins the details of consecutive entries that have the same name. A detail may be
+// empty.
+func listedByName[T any](did string, describe func(T) (name, detail string)) func([]T) []string {
+	return func(done []T) []string {
+		var subjects []subject
+		for _, entry := range done {
+			name, detail := describe(entry)
+			if len(subjects) == 0 || subjects[len(subjects)-1].name != name {
+				subjects = append(subjects, subject{name: name})
+			}
+			if detail != "" {
+				last := &subjects[len(subjects)-1]
+				last.details = append(last.details, detail)
+			}
+		}
+		return auditLines(did, subjects)
+	}
 }
 
 var auditScopes = map[kmsg.ConfigResourceType]config.Scope{

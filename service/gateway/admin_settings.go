@@ -110,7 +110,7 @@ func (g *Gateway) resolveSettings(c cluster.SettingsChange) (map[string]*string,
 			before, _ := rules.Config.With(img.ClusterConfig, current)
 			after, _ := rules.Config.With(img.ClusterConfig, meta.Altered(current, set, c.ReplaceAll))
 			if err := auth.CheckTLSChange(before, after); err != nil {
-				return nil, &meta.Error{Code: kerr.InvalidRequest.Code, Message: err.Error()}
+				return nil, refuse(kerr.InvalidRequest, "%v", err)
 			}
 		}
 	}

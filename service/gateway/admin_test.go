@@ -99,3 +99,14 @@ func TestRuleA8DisabledDeletionProtectsStreams(t *testing.T) {
 		w.want("deleting a queue", err, 0)
 	})
 }
+
+func TestAdministratorKeepsThePermissionUntilTheRequestEnds(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.rights.Only(w, "alter cluster kafka-cluster")
+		admin := w.admin(false)
+		w.want("the first step", admin.CreateVHost(w.Context(), "a"), 0)
+		w.rights.Only(w)
+		w.want("the second step", admin.CreateVHost(w.Context(), "b"), 0)
+		w.want("another request", w.admin(false).CreateVHost(w.Context(), "c"), refusal.Denied)
+	})
+}

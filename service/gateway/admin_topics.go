@@ -121,7 +121,7 @@ func (n *topicAdmission) admit(img *meta.Image, settings *config.Broker, t *NewT
 		return nil
 	}
 	if err := topology.CheckNewQueue(img, q, n.queues[q.VHost]); err != nil {
-		return &meta.Error{Code: kerr.PolicyViolation.Code, Message: err.Error()}
+		return refuse(kerr.PolicyViolation, "%v", err)
 	}
 	n.queues[q.VHost]++
 	return nil

@@ -69,7 +69,8 @@ func New(o Options) (*Gateway, error) {
 	return &Gateway{o: o}, nil
 }
 
-// Guard returns the guard, with which a front end authenticates its clients and authorizes administrative requests.
+// Guard returns the guard, with which a front end authenticates its clients and authorizes requests for
+// descriptions.
 func (g *Gateway) Guard() *auth.Guard { return g.o.Guard }
 
 // Memory returns the broker's memory budget, from which a front end takes its own buffers.
@@ -103,4 +104,10 @@ type Queues interface {
 	DeleteExchange(ctx context.Context, vhost, name string, ifUnused bool) error
 	Bind(ctx context.Context, b queue.Binding, owner string) error
 	Unbind(ctx context.Context, b queue.Binding, owner string) error
+
+	CreateVHost(ctx context.Context, name string) error
+	SetPolicy(context.Context, queue.Policy) error
+	SetPolicies(context.Context, []meta.SetPolicy) error
+	DeletePolicy(ctx context.Context, vhost, name string) error
+	DeleteOperatorPolicy(ctx context.Context, vhost, name string) error
 }

@@ -166,8 +166,8 @@ var ofMirrors = []removal{
 		"cluster/meta", "TestRuleM14MirrorsNeedTheirLevel",
 	},
 	{
-		mi + 14, "creating a mirror needs ALTER on the cluster", "server/admin",
-		"\"POST /v1/mirrors\": kmsg.ACLOperationAlter", "\"POST /v1/mirrors\": kmsg.ACLOperationDescribe",
+		mi + 14, "creating a mirror needs ALTER on the cluster", "service/gateway:permitAdministrator",
+		"a.authorize(alterCluster)", "a.authorize()",
 		"server/admin", "TestRuleM14MirrorsNeedAlterOnCluster",
 	},
 	{

@@ -63,8 +63,8 @@ func toPublish(r *http.Request) []auth.Right {
 	return on(write, "name")(r)
 }
 
-// routePermissions maps each route to the permissions that it needs. Only super users may use a route that is not
-// listed.
+// routePermissions maps each route to the permissions that it needs. A change that is not listed needs Alter on the
+// cluster, which gateway.Admin requires. Only super users may use any other route that is not listed.
 var routePermissions = func() map[string]permissionFunc {
 	all := map[string]permissionFunc{
 		"GET /api/whoami": noPermission, "GET /api/queue-totals": noPermission,
@@ -85,9 +85,6 @@ var routePermissions = func() map[string]permissionFunc {
 		"GET /api/exchanges/{vhost}/{name}/bindings/destination": on(describe, "name"), "PUT /api/exchanges/{vhost}/{name}": on(create, "name"),
 		"DELETE /api/exchanges/{vhost}/{name}": on(remove, "name"), "POST /api/exchanges/{vhost}/{name}/publish": toPublish,
 
-		"PUT /api/vhosts/{vhost}": onCluster(alter), "DELETE /api/vhosts/{vhost}": onCluster(alter),
-		"PUT /api/policies/{vhost}/{name}": onCluster(alter), "DELETE /api/policies/{vhost}/{name}": onCluster(alter),
-		"POST /api/definitions": onCluster(alter), "POST /api/definitions/{vhost}": onCluster(alter), "DELETE /api/connections/{name}": onCluster(alter),
 		"POST " + ReviewPath: onCluster(alter), "POST " + ReviewPath + "/{vhost}": onCluster(alter),
 
 		"POST " + policyPreviewPath: onCluster(describe),
@@ -111,7 +108,6 @@ var routePermissions = func() map[string]permissionFunc {
 		all["GET /api/"+path] = onCluster(describe)
 	}
 	for pattern := range new(handlers).clusterRoutes() {
-		all[pattern] = onCluster(alter)
 		if strings.HasPrefix(pattern, "GET ") {
 			all[pattern] = onCluster(describe)
 		}
@@ -123,7 +119,11 @@ var routePermissions = func() map[string]permissionFunc {
 // see.
 func (a *handlers) authorized(pattern string, f func(*http.Request) (any, error)) func(*http.Request) (any, error) {
 	rights := routePermissions[pattern]
-	f = a.audited(pattern, f)
+	changes := isChange(pattern)
+	if changes {
+		f = a.administered(pattern, rights, f)
+	}
+
 	return func(r *http.Request) (any, error) {
 		if rights != nil && slices.ContainsFunc(rights(r), readsMessages) {
 			if err := a.Guard.AdmitHTTP(r, auth.IdentityOfRequest(r), auth.Tools); err != nil {
@@ -133,18 +133,12 @@ func (a *handlers) authorized(pattern string, f func(*http.Request) (any, error)
 		if !a.Guard.Checks(auth.IdentityOfRequest(r)) {
 			return f(r)
 		}
-		if rights == nil {
-			return nil, &httpError{http.StatusForbidden, "only super users may do this"}
+		if !changes {
+			if err := a.authorize(r, rights); err != nil {
+				return nil, err
+			}
 		}
-		needed := rights(r)
-		if a.monitors(r) {
-			needed = slices.DeleteFunc(needed, func(right auth.Right) bool {
-				return right.Operation == describe && !a.Guard.Denies(auth.IdentityOfRequest(r), right)
-			})
-		}
-		if err := a.authorize(r, needed...); err != nil {
-			return nil, err
-		}
+
 		result, err := f(r)
 		switch result := result.(type) {
 		case []object:
@@ -166,9 +160,18 @@ func readsMessages(r auth.Right) bool {
 	return r.Operation == consume || r.Operation == kmsg.ACLOperationClusterAction
 }
 
-// authorize returns an error unless the client has all of these permissions.
-func (a *handlers) authorize(r *http.Request, rights ...auth.Right) error {
-	return sessionOf(r.Context()).Authorize(requestName(r), rights...)
+// authorize returns an error unless the client has the permissions for a route that is not a change.
+func (a *handlers) authorize(r *http.Request, rights permissionFunc) error {
+	if rights == nil {
+		return &httpError{http.StatusForbidden, "only super users may do this"}
+	}
+	needed := rights(r)
+	if a.monitors(r) {
+		needed = slices.DeleteFunc(needed, func(right auth.Right) bool {
+			return right.Operation == describe && !a.Guard.Denies(auth.IdentityOfRequest(r), right)
+		})
+	}
+	return sessionOf(r.Context()).Authorize(requestName(r), needed...)
 }
 
 // visibility returns a function that reports whether the client may see a queue or an exchange. Its first argument is

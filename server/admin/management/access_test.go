@@ -45,7 +45,7 @@ func TestStranger(t *testing.T) {
 	rights.Only(t)
 	values := strings.NewReplacer("{vhost}", "%2F", "{kind}", "q", "{props}", "k", "{port}", "1", "{protocol}", "amqp")
 	(&handlers{}).routes(func(pattern string, _ func(*http.Request) (any, error)) {
-		if routePermissions[pattern] == nil {
+		if routePermissions[pattern] == nil && !isChange(pattern) {
 			t.Errorf("%s has no row in the table of rights", pattern)
 		}
 		method, path, _ := strings.Cut(pattern, " ")

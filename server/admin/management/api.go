@@ -53,7 +53,7 @@ type Options struct {
 	Logger  *slog.Logger // nil discards the log
 }
 
-// Queues is what the API asks the queue engine directly. It reaches messages only through the gateway.
+// Queues is what the API asks the queue engine directly. Messages and changes pass through the gateway.
 type Queues interface {
 	Reports() []queue.Report
 	UsedReports() []queue.Report
@@ -61,12 +61,7 @@ type Queues interface {
 	StreamLength(context.Context, *meta.Topic) int64
 
 	VHosts() []string
-	CreateVHost(ctx context.Context, name string) error
 	Policies(vhost string) []queue.Policy
-	SetPolicy(context.Context, queue.Policy) error
-	SetPolicies(context.Context, []meta.SetPolicy) error
-	DeletePolicy(ctx context.Context, vhost, name string) error
-	DeleteOperatorPolicy(ctx context.Context, vhost, name string) error
 }
 
 // handlers holds the state that the handlers of all routes share.

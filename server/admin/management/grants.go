@@ -1,12 +1,14 @@
 package management
 
 import (
+	"context"
 	"net/http"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/service/gateway"
 )
 
 func ruleFor(user string, op kmsg.ACLOperation, allow bool) meta.ACLRule {
@@ -24,23 +26,14 @@ func newACLChange(img *meta.Image) *aclChange { return &aclChange{img: img} }
 
 func (c *aclChange) exists(rule meta.ACL) bool { return c.img.ACLs.Has(rule) }
 
-// commit stores a change. It writes an audit line for each rule, as the Kafka API does.
-func (a *handlers) commit(r *http.Request, c *aclChange) error {
-	remove := slices.DeleteFunc(c.remove, func(rule meta.ACL) bool { return !c.exists(rule) })
-	add := slices.DeleteFunc(c.add, c.exists)
+// commit stores the part of a change that differs from the metadata.
+func (c *aclChange) commit(ctx context.Context, admin *gateway.Admin) error {
+	remove := slices.DeleteFunc(slices.Clone(c.remove), func(rule meta.ACL) bool { return !c.exists(rule) })
+	add := slices.DeleteFunc(slices.Clone(c.add), c.exists)
 	if len(remove)+len(add) == 0 {
 		return nil
 	}
-	if err := a.Node.Admin.ChangeACLs(r.Context(), remove, add); err != nil {
-		return err
-	}
-	for _, rule := range remove {
-		a.audit(r, "removed "+rule.String())
-	}
-	for _, rule := range add {
-		a.audit(r, "added "+rule.String())
-	}
-	return nil
+	return admin.ReplaceACLs(ctx, remove, add)
 }
 
 // revokeAll removes every allow rule and every permission of a user. The caller holds changingACLs.
@@ -48,7 +41,7 @@ func (a *handlers) revokeAll(r *http.Request, user string) error {
 	c := newACLChange(a.Node.Image())
 	rules, parameters := c.img.Revocation(user)
 	c.remove = rules
-	if err := a.commit(r, c); err != nil {
+	if err := c.commit(r.Context(), adminOf(r.Context())); err != nil {
 		return err
 	}
 	return a.setParameters(r.Context(), parameters...)

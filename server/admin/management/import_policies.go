@@ -125,7 +125,7 @@ func (i *importer) importPolicies() {
 	for n, p := range staged {
 		commands[n] = p.command
 	}
-	if err := i.a.Queues.SetPolicies(i.r.Context(), commands); err != nil {
+	if err := adminOf(i.r.Context()).SetPolicies(i.r.Context(), commands); err != nil {
 		i.refusePolicies(staged, err)
 	}
 }

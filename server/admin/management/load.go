@@ -67,6 +67,9 @@ func (a *API) LoadAccount(ctx context.Context, name, password string, vhosts []s
 	if err != nil {
 		return err
 	}
+	r, session := a.handlers.openSession(r)
+	defer session.Close()
+
 	if name != "" {
 		if err := a.handlers.loadAdministrator(r, name, password); err != nil {
 			return fmt.Errorf("creating the user %.100q: %w", name, err)

@@ -12,6 +12,7 @@ import (
 	"unicode/utf8"
 
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/service/auth"
 	"github.com/balsa-broker/balsa/service/queue"
 	"github.com/balsa-broker/balsa/service/queue/message"
 	"github.com/balsa-broker/balsa/service/queue/rpc"
@@ -178,8 +179,9 @@ func (a *handlers) getMessages(r *http.Request) (any, error) {
 			break
 		}
 		if len(list) == 0 && outcome != queue.Released {
-			a.audit(r, fmt.Sprintf("removed messages from queue %s (count=%d, ackmode=%s)",
-				pathValue(r, "name"), count, body.AckMode))
+			what := fmt.Sprintf("removed messages from queue %s (count=%d, ackmode=%s)",
+				pathValue(r, "name"), count, body.AckMode)
+			a.Guard.Changed(auth.IdentityOfRequest(r), requestName(r), what)
 		}
 		// Settle at the end, because a message that is requeued earlier would be fetched again.
 		defer func() { consumer.Settle(outcome, d.Number); consumer.Close() }()

@@ -27,17 +27,9 @@ func parameterValue[T any](img *meta.Image, key meta.ParameterKey) (value T) {
 	return value
 }
 
-// setParameters stores those parameters whose values differ from the metadata.
+// setParameters stores parameters that need no audit line of their own.
 func (a *handlers) setParameters(ctx context.Context, list ...meta.Parameter) error {
-	stored := a.Node.Image().Parameters
-	list = slices.DeleteFunc(list, func(p meta.Parameter) bool { return stored.Get(p.ParameterKey) == p.Value })
-	const atOnce = 200 // this many parameters of the maximum size fit into one command
-	for some := range slices.Chunk(list, atOnce) {
-		if err := a.Node.Admin.SetParameters(ctx, some...); err != nil {
-			return err
-		}
-	}
-	return nil
+	return adminOf(ctx).SetParameters(ctx, list)
 }
 
 // globalParameter is a named cluster-wide value. Except for cluster_name, the broker does not use these values and only

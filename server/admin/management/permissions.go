@@ -121,11 +121,11 @@ func (a *handlers) setPermission(r *http.Request, p *permission) (notes []string
 		return p.faults(), nil
 	}
 
-	if err := a.setParameters(r.Context(), next.Parameter()); err != nil {
+	what := fmt.Sprintf("set the permission of user %s in vhost %s to configure %q, write %q, read %q",
+		p.User, p.VHost, next.Configure, next.Write, next.Read)
+	if err := adminOf(r.Context()).SetParameters(r.Context(), []meta.Parameter{next.Parameter()}, what); err != nil {
 		return nil, err
 	}
-	a.audit(r, fmt.Sprintf("set the permission of user %s in vhost %s to configure %q, write %q, read %q",
-		p.User, p.VHost, next.Configure, next.Write, next.Read))
 	return p.faults(), nil
 }
 

@@ -96,12 +96,10 @@ func (a *handlers) setPolicy(ctx context.Context, p *policy) error {
 		return err
 	}
 	auditSettings(ctx, object{"pattern": parsed.Pattern, "definition": parsed.Definition})
-	return a.Queues.SetPolicy(ctx, parsed)
+	return adminOf(ctx).SetPolicy(ctx, parsed)
 }
 
 func (a *handlers) deletePolicy(r *http.Request) (any, error) {
-	if isOperator(r) {
-		return noBody, a.Queues.DeleteOperatorPolicy(r.Context(), pathValue(r, "vhost"), pathValue(r, "name"))
-	}
-	return noBody, a.Queues.DeletePolicy(r.Context(), pathValue(r, "vhost"), pathValue(r, "name"))
+	ctx := r.Context()
+	return noBody, adminOf(ctx).DeletePolicy(ctx, pathValue(r, "vhost"), pathValue(r, "name"), isOperator(r))
 }

@@ -13,7 +13,10 @@ import (
 	"github.com/balsa-broker/balsa/service/queue/refusal"
 )
 
-type sessionKey struct{}
+type (
+	sessionKey struct{}
+	adminKey   struct{}
+)
 
 // openSession opens the session of one request, and adds it to the request's context. Without authentication, the login
 // is whatever name the client sends, as on an AMQP listener without SASL.
@@ -23,14 +26,18 @@ func (a *handlers) openSession(r *http.Request) (*http.Request, *gateway.Session
 		FrontEnd: gateway.HTTP, Identity: auth.IdentityOfRequest(r), Login: cmp.Or(login, "guest"),
 		Connection: r.RemoteAddr, Label: "management API",
 	})
-	return r.WithContext(context.WithValue(r.Context(), sessionKey{}, session)), session
+	ctx := context.WithValue(r.Context(), sessionKey{}, session)
+	ctx = context.WithValue(ctx, adminKey{}, session.Admin(gateway.Request{Name: requestName(r)}))
+	return r.WithContext(ctx), session
 }
+
+func adminOf(ctx context.Context) *gateway.Admin { return ctx.Value(adminKey{}).(*gateway.Admin) }
 
 func sessionOf(ctx context.Context) *gateway.Session {
 	return ctx.Value(sessionKey{}).(*gateway.Session)
 }
 
-// requestName names a request in the log of denials.
+// requestName names a request in the audit log.
 func requestName(r *http.Request) string { return r.Method + " " + r.URL.Path }
 
 // statuses maps the kinds of refusals to HTTP's status codes.

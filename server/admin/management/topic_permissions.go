@@ -73,11 +73,11 @@ func (a *handlers) setTopicPermission(r *http.Request, p *topicPermission) error
 		return nil
 	}
 
-	if err := a.setParameters(r.Context(), next.Parameter()); err != nil {
+	what := fmt.Sprintf("set the topic permission of user %s for exchange %s in vhost %s to write %q, read %q",
+		p.User, p.Exchange, p.VHost, next.Write, next.Read)
+	if err := adminOf(r.Context()).SetParameters(r.Context(), []meta.Parameter{next.Parameter()}, what); err != nil {
 		return err
 	}
-	a.audit(r, fmt.Sprintf("set the topic permission of user %s for exchange %s in vhost %s to write %q, read %q",
-		p.User, p.Exchange, p.VHost, next.Write, next.Read))
 	return nil
 }
 

@@ -201,12 +201,6 @@ func (a *handlers) setUser(r *http.Request, u *user) error {
 	if changes == nil && img.User(u.Name) == nil {
 		changes = withoutPassword(u.Name)
 	}
-	if changes != nil {
-		if err := a.Node.Admin.ChangeUsers(r.Context(), changes); err != nil {
-			return err
-		}
-		a.audit(r, "set the password of user "+u.Name)
-	}
 	c := newACLChange(img)
 	if u.Tags != nil {
 		parameters = append(parameters, parameter(auth.TagsKey(u.Name), *u.Tags))
@@ -215,10 +209,21 @@ func (a *handlers) setUser(r *http.Request, u *user) error {
 	if u.isAccount {
 		c.add = append(c.add, fullAccess(img, u.Name, a.Node.Config())...)
 	}
-	if err := a.setParameters(r.Context(), parameters...); err != nil {
+	ctx, admin := r.Context(), adminOf(r.Context())
+	if err := c.commit(ctx, admin.DryRun()); err != nil {
 		return err
 	}
-	return a.commit(r, c)
+
+	// The ACLs come last, so that they never apply to a password that is about to be replaced.
+	if changes != nil {
+		if err := admin.SetPassword(ctx, u.Name, changes); err != nil {
+			return err
+		}
+	}
+	if err := admin.SetParameters(ctx, parameters); err != nil {
+		return err
+	}
+	return c.commit(ctx, admin)
 }
 
 // administratorTag lets a user administer the cluster. As in RabbitMQ, it gives no access to messages.
@@ -302,19 +307,11 @@ func (a *handlers) deleteUsers(r *http.Request) (any, error) {
 func (a *handlers) removeUser(r *http.Request, name string) error {
 	a.changingACLs.Lock()
 	defer a.changingACLs.Unlock()
-	var changes []meta.UserChange
-	for mechanism := range a.Node.Image().User(name) {
-		changes = append(changes, meta.UserChange{Name: name, Mechanism: mechanism})
-	}
-	if changes == nil {
+	if len(a.Node.Image().User(name)) == 0 {
 		return errNotFound
 	}
 	if err := a.revokeAll(r, name); err != nil {
 		return err
 	}
-	if err := a.Node.Admin.ChangeUsers(r.Context(), changes); err != nil {
-		return err
-	}
-	a.audit(r, "deleted user "+name)
-	return nil
+	return adminOf(r.Context()).DeleteUser(r.Context(), name)
 }

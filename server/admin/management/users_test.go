@@ -2,6 +2,7 @@ package management
 
 import (
 	"log/slog"
+	"net/http"
 	"strings"
 	"testing"
 
@@ -170,5 +171,17 @@ func TestPatternThatCannotBeCompiledGrantsLess(t *testing.T) {
 	j.permits("ann !create / q", "ann read / q")
 	if j.guard.ExplainPublish(auth.Identity{Principal: "User:ann"}, "/", "amq.topic", "b").Allowed {
 		t.Error("a topic permission that cannot be compiled allows a routing key")
+	}
+}
+
+func TestUserWhoseRulesWouldBeInvalidIsRefused(t *testing.T) {
+	server := start(t).URL
+	const path = "/api/users/ann,User:bob"
+	status, body := ask(t, server, http.MethodPut, path, `{"password": "secret-enough", "tags": "administrator"}`)
+	if status != http.StatusBadRequest || !strings.Contains(body, "names several users") {
+		t.Errorf("creating the user returned %d %s, want the error that Kafka's CreateAcls returns", status, body)
+	}
+	if status, body := ask(t, server, http.MethodGet, path, ""); status != http.StatusNotFound {
+		t.Errorf("reading the refused user returned %d %s, want 404", status, body)
 	}
 }

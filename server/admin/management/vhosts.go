@@ -193,7 +193,7 @@ func (a *handlers) createVHost(r *http.Request, name string) error {
 			return err
 		}
 	}
-	return a.Queues.CreateVHost(r.Context(), name)
+	return adminOf(r.Context()).CreateVHost(r.Context(), name)
 }
 
 // checkVHostChange refuses to create or delete a virtual host while permissions are still stored as ACLs, whose
