@@ -3,7 +3,6 @@ package cli
 import (
 	"fmt"
 	"io"
-	"reflect"
 	"strconv"
 	"strings"
 	"unicode/utf8"
@@ -143,7 +142,7 @@ func flagHelp(f cli.Flag) string {
 	if env := d.GetEnvVars(); len(env) > 0 {
 		usage += " [$" + env[0] + "]"
 	}
-	if v := reflect.ValueOf(f).Elem().FieldByName("Required"); v.IsValid() && v.Bool() {
+	if r, ok := f.(cli.RequiredFlag); ok && r.IsRequired() {
 		usage += " (required)"
 	}
 	return left + "\t" + usage

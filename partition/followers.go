@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/balsa-broker/balsa/internal/work"
 )
 
 // Followers is what a leader knows about the progress of the other replicas.
@@ -216,10 +218,7 @@ func (fs *Followers) AnswerLag(lag Lag) Backlog {
 	if f := fs.failing(lag.Follower); f != nil {
 		f.full.Store(!lag.Accepts)
 		if lag.Accepts {
-			select {
-			case f.ready <- struct{}{}:
-			default:
-			}
+			work.Signal(f.ready)
 		}
 	}
 	last := fs.log.LastIndex()

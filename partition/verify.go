@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/balsa-broker/balsa/internal/work"
 )
 
 // verifier lets concurrent calls of VerifyLeader share one check with the followers, called a round. Calls that arrive
@@ -134,10 +136,7 @@ func (w *ackTracker) accept(id raft.ServerID, term, request uint64) {
 		w.accepted[id] = max(w.accepted[id], request)
 	}
 	w.mu.Unlock()
-	select {
-	case w.news <- struct{}{}:
-	default:
-	}
+	work.Signal(w.news)
 }
 
 // forget frees the record of a term that is over.

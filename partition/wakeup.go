@@ -3,6 +3,8 @@ package partition
 import (
 	"sync/atomic"
 	"time"
+
+	"github.com/balsa-broker/balsa/internal/work"
 )
 
 // wakeupSignal lets any goroutine wake the loop. See signal and signalSoon.
@@ -14,10 +16,7 @@ type wakeupSignal struct {
 }
 
 func (w *wakeupSignal) signal() {
-	select {
-	case w.now <- struct{}{}:
-	default:
-	}
+	work.Signal(w.now)
 }
 
 // signalSoon makes the loop check the in-flight proposals and the high watermark file within a second. Calls in that

@@ -5,6 +5,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/balsa-broker/balsa/internal/work"
 )
 
 // Watcher tells a reader of many partitions which of them to read again. A partition marks its watches whenever it
@@ -127,10 +129,7 @@ func (w *Watch) mark() {
 	watcher.mu.Lock()
 	defer watcher.mu.Unlock()
 	watcher.marked = append(watcher.marked, w)
-	select {
-	case watcher.signal <- struct{}{}:
-	default:
-	}
+	work.Signal(watcher.signal)
 }
 
 // watchList holds the watches of one partition. Its methods may be called under any of the partition's locks.

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/errgroup"
 	"golang.org/x/time/rate"
 
 	"github.com/balsa-broker/balsa/internal/timerslack"
@@ -258,16 +259,16 @@ func (s *Syncer) flush() {
 	s.dirty = make(map[*Log]bool)
 	s.timer = nil
 	s.mu.Unlock()
-	var wg sync.WaitGroup
-	gate := make(chan struct{}, cap(s.slots))
+
+	var flushes errgroup.Group
+	flushes.SetLimit(cap(s.slots))
 	for l := range logs {
-		gate <- struct{}{}
-		wg.Go(func() {
+		flushes.Go(func() error {
 			l.flushBackground()
-			<-gate
+			return nil
 		})
 	}
-	wg.Wait()
+	_ = flushes.Wait() // a log keeps its own failure
 }
 
 // SyncerStats holds a Syncer's counters.

@@ -17,6 +17,7 @@ import (
 	"github.com/balsa-broker/balsa/cli/recordio"
 	"github.com/balsa-broker/balsa/cluster/operations"
 	"github.com/balsa-broker/balsa/internal/histogram"
+	"github.com/balsa-broker/balsa/internal/work"
 )
 
 func benchConsumeCommand() *cli.Command {
@@ -210,10 +211,7 @@ func runLatency(c *cli.Context, values *payloads) error {
 					received.Add(1)
 				}
 			})
-			select {
-			case polled <- struct{}{}:
-			default:
-			}
+			work.Signal(polled)
 		}
 	}()
 	sent.run(ctx, c.Context, start)

@@ -15,6 +15,7 @@ import (
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/internal/histogram"
 	"github.com/balsa-broker/balsa/internal/humanize"
+	"github.com/balsa-broker/balsa/internal/work"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/server/amqp/client"
 )
@@ -88,10 +89,7 @@ func (t *deliverClient) read() {
 	t.client.Ack(t.last, true)
 	t.total.bytes.Add(t.bytes)
 	if t.total.messages.Add(t.n) >= t.total.limit {
-		select {
-		case t.total.done <- struct{}{}:
-		default:
-		}
+		work.Signal(t.total.done)
 	}
 	t.n, t.bytes = 0, 0
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/internal/histogram"
 	"github.com/balsa-broker/balsa/internal/openloop"
+	"github.com/balsa-broker/balsa/internal/work"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/server/amqp/client"
 )
@@ -163,10 +164,7 @@ func (l *publishLoad) confirmed(tag uint64, ok bool) {
 }
 
 func (l *publishLoad) read() {
-	select {
-	case l.progress <- struct{}{}:
-	default:
-	}
+	work.Signal(l.progress)
 }
 
 func (l *publishLoad) run(ctx, parent context.Context, timeout time.Duration) {

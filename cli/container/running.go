@@ -5,8 +5,8 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
-	"strings"
+
+	"github.com/prometheus/procfs"
 
 	"github.com/balsa-broker/balsa/cluster/datadir"
 )
@@ -26,21 +26,24 @@ type Brokers struct {
 
 // FindBrokers looks for processes that have the lock file of a data directory open.
 func FindBrokers() (b Brokers) {
-	processes, _ := filepath.Glob("/proc/[0-9]*/fd")
-	for _, process := range processes {
+	processes, _ := procfs.AllProcs() // Without /proc, no broker is known.
+	for _, p := range processes {
+		// Proc.FileDescriptorTargets would read every descriptor, and a broker may have 100,000.
 		var dirs, open []string
-		for _, descriptor := range firstNames(process) {
-			link := filepath.Join(process, descriptor)
+		descriptors := fmt.Sprintf("/proc/%d/fd", p.PID)
+		for _, descriptor := range firstNames(descriptors) {
+			link := filepath.Join(descriptors, descriptor)
 			file, _ := os.Readlink(link)
 			open = append(open, file)
 			if filepath.Base(file) == datadir.LockFile && sameFile(link, file) {
 				dirs = append(dirs, filepath.Dir(file))
 			}
 		}
+
 		if len(dirs) > 0 {
-			b.Dirs, b.open = append(b.Dirs, dirs...), append(b.open, open...)
-			id, _ := strconv.Atoi(filepath.Base(filepath.Dir(process))) // /proc has only numbers there
-			b.Processes = append(b.Processes, id)
+			b.Dirs = append(b.Dirs, dirs...)
+			b.open = append(b.open, open...)
+			b.Processes = append(b.Processes, p.PID)
 		}
 	}
 	return b
@@ -56,17 +59,23 @@ func RunningBrokers() []string {
 
 // OwnPort reports whether these brokers, and no other process, listen on a TCP port.
 func (b Brokers) OwnPort(port int) (own bool) {
-	const address, state, inode, listening = 1, 3, 9, "0A"
-	suffix := fmt.Sprintf(":%04X", port)
-	for _, file := range []string{"/proc/net/tcp", "/proc/net/tcp6"} {
-		table, _ := os.ReadFile(file)
-		for line := range strings.Lines(string(table)) {
-			if f := strings.Fields(line); len(f) > inode && f[state] == listening && strings.HasSuffix(f[address], suffix) {
-				if own = slices.Contains(b.open, "socket:["+f[inode]+"]"); !own {
-					return false
-				}
-			}
+	const listening = 0x0a
+	proc, err := procfs.NewDefaultFS()
+	if err != nil {
+		return false
+	}
+
+	// A table is missing if its protocol is disabled.
+	v4, _ := proc.NetTCP()
+	v6, _ := proc.NetTCP6()
+	for _, socket := range slices.Concat(v4, v6) {
+		if socket.St != listening || int(socket.LocalPort) != port {
+			continue
 		}
+		if !slices.Contains(b.open, fmt.Sprintf("socket:[%d]", socket.Inode)) {
+			return false
+		}
+		own = true
 	}
 	return own
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/boolean"
 )
 
 // memberState is the input of nextVoter for one member.
@@ -151,19 +152,9 @@ func rank(self Member, voters []memberState) []memberState {
 	return slices.SortedFunc(slices.Values(voters), func(a, b memberState) int {
 		return -cmp.Or(
 			cmp.Compare(penalty(a, voters), penalty(b, voters)), cmp.Compare(a.lost, b.lost),
-			compareBool(b.alive, a.alive), compareBool(b.Member == self, a.Member == self), cmp.Compare(a.Node, b.Node),
+			boolean.Compare(b.alive, a.alive), boolean.Compare(b.Member == self, a.Member == self), cmp.Compare(a.Node, b.Node),
 		)
 	})
-}
-
-func compareBool(a, b bool) int {
-	switch {
-	case a == b:
-		return 0
-	case a:
-		return 1
-	}
-	return -1
 }
 
 // demotion returns a step that demotes the worst voter whose penalty is not below the argument least. A majority of the

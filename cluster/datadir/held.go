@@ -7,6 +7,8 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/gofrs/flock"
+
 	"github.com/balsa-broker/balsa/internal/iolock"
 	"github.com/balsa-broker/balsa/internal/vfs"
 )
@@ -14,7 +16,8 @@ import (
 // Held is a data directory that this process has locked.
 type Held struct {
 	dir  string
-	lock *os.File
+	lock *flock.Flock
+	file *os.File // the lock file, for its content
 
 	mu     iolock.Mutex // held while the identity is written
 	format int          // the directory has at least this format; guarded by mu
@@ -54,7 +57,7 @@ func (h *Held) mark(fsys vfs.FS, format int) error {
 // The directory counts as replaced if its lock file is not the file that this process holds. It counts as deleted if
 // both identity files are missing. A missing lock file alone is not an error.
 func (h *Held) Check(fsys vfs.FS) error {
-	ours, err := h.lock.Stat()
+	ours, err := h.file.Stat()
 	if errors.Is(err, os.ErrClosed) {
 		return nil // the lock was released
 	}

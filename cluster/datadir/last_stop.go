@@ -27,7 +27,7 @@ func lockLine(value any) []byte { return fmt.Appendf(nil, "%-*v\n", lockLineByte
 // LastStop returns what RecordStop stored last, or UnknownStop.
 func (h *Held) LastStop() Stop {
 	var line [lockLineBytes]byte
-	n, _ := h.lock.ReadAt(line[:], lockLineBytes) // an unreadable record is unknown
+	n, _ := h.file.ReadAt(line[:], lockLineBytes) // an unreadable record is unknown
 	if s := Stop(strings.TrimSpace(string(line[:n]))); s == CleanStop || s == UncleanStop {
 		return s
 	}
@@ -36,12 +36,12 @@ func (h *Held) LastStop() Stop {
 
 // RecordStop durably stores what the next process reports. If that fails, it removes the outdated record.
 func (h *Held) RecordStop(s Stop) error {
-	_, err := h.lock.WriteAt(lockLine(s), lockLineBytes)
+	_, err := h.file.WriteAt(lockLine(s), lockLineBytes)
 	if err == nil {
-		err = h.lock.Sync()
+		err = h.file.Sync()
 	}
 	if err != nil {
-		return errors.Join(err, h.lock.Truncate(lockLineBytes))
+		return errors.Join(err, h.file.Truncate(lockLineBytes))
 	}
 	return nil
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/timing"
 	"github.com/balsa-broker/balsa/cluster/wire"
+	"github.com/balsa-broker/balsa/internal/work"
 	"github.com/balsa-broker/balsa/partition"
 )
 
@@ -138,10 +139,7 @@ func (f *Driver) Run(ctx context.Context) {
 }
 
 func (f *Driver) Kick() {
-	select {
-	case f.wake <- struct{}{}:
-	default:
-	}
+	work.Signal(f.wake)
 }
 
 // due returns the leaderless groups whose next poll is due, and marks them as busy. If no poll is due, it returns how

@@ -15,8 +15,8 @@ import (
 	"github.com/balsa-broker/balsa/cluster/health"
 	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/peers"
-	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/cluster/timing"
+	"github.com/balsa-broker/balsa/internal/boolean"
 	"github.com/balsa-broker/balsa/internal/retry"
 )
 
@@ -246,7 +246,7 @@ func (l *Lease) Outdated() bool {
 	}
 	working := 0
 	for id := range brokers {
-		working += int(replica.CountOf(l.peers.Broker(id).Works()))
+		working += int(boolean.Number[int64](l.peers.Broker(id).Works()))
 	}
 	return working <= len(brokers)/2
 }
@@ -261,7 +261,7 @@ func (l *Lease) Fault() error {
 	}
 	brokers, unreachable := l.metadata.Image().Brokers, 0
 	for id := range brokers {
-		unreachable += int(replica.CountOf(l.peers.Alive(id) && l.peers.Broker(id).State == health.Unreachable))
+		unreachable += int(boolean.Number[int64](l.peers.Alive(id) && l.peers.Broker(id).State == health.Unreachable))
 	}
 	if 2*unreachable < len(brokers) {
 		return nil

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/balsa-broker/balsa/internal/boolean"
 	"github.com/balsa-broker/balsa/internal/persistent"
 )
 
@@ -165,23 +166,12 @@ func (r *reader) aclRule() ACLRule {
 
 // CompareACLResources orders resources as they are written and listed.
 func CompareACLResources(a, b ACLResource) int {
-	return cmp.Or(cmp.Compare(a.Type, b.Type), strings.Compare(a.Name, b.Name), compareBool(a.Prefixed, b.Prefixed))
+	return cmp.Or(cmp.Compare(a.Type, b.Type), strings.Compare(a.Name, b.Name), boolean.Compare(a.Prefixed, b.Prefixed))
 }
 
 func compareRules(a, b ACLRule) int {
 	return cmp.Or(strings.Compare(a.Principal, b.Principal), strings.Compare(a.Host, b.Host),
-		cmp.Compare(a.Operation, b.Operation), compareBool(a.Allow, b.Allow))
-}
-
-// compareBool orders false before true.
-func compareBool(a, b bool) int {
-	switch {
-	case a == b:
-		return 0
-	case a:
-		return 1
-	}
-	return -1
+		cmp.Compare(a.Operation, b.Operation), boolean.Compare(a.Allow, b.Allow))
 }
 
 // note updates the indexes after a resource was added or removed. The argument by is 1 for an addition and -1 for a

@@ -3,6 +3,8 @@ package meta
 import (
 	"cmp"
 	"slices"
+
+	"github.com/balsa-broker/balsa/internal/boolean"
 )
 
 // Raise deterministically plans additional replicas for topics with DefaultFactor, up to their own replication factor
@@ -38,7 +40,7 @@ func Raise(
 	if len(topics) == 0 || limit <= 0 {
 		return nil
 	}
-	slices.SortStableFunc(topics, func(a, b *Topic) int { return compareBool(b.Internal, a.Internal) })
+	slices.SortStableFunc(topics, func(a, b *Topic) int { return boolean.Compare(b.Internal, a.Internal) })
 	var loads []load // computed on first use
 	var out []RaiseFactor
 	for _, t := range topics {

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/balsa-broker/balsa/internal/boolean"
 	"github.com/balsa-broker/balsa/internal/capacity"
 )
 
@@ -73,10 +74,10 @@ func (pl *Placer) Resize(p Partition, inSync []int32, factor int) ([]int32, bool
 	for len(replicas) > factor {
 		worst := slices.MaxFunc(replicas, func(a, b int32) int {
 			return cmp.Or(
-				compareBools(pl.brokers[a].Leaving, pl.brokers[b].Leaving),
-				compareBools(!slices.Contains(inSync, a), !slices.Contains(inSync, b)),
+				boolean.Compare(pl.brokers[a].Leaving, pl.brokers[b].Leaving),
+				boolean.Compare(!slices.Contains(inSync, a), !slices.Contains(inSync, b)),
 				pl.inRackOf(a, replicas)-pl.inRackOf(b, replicas),
-				compareBools(a != p.Replicas[0], b != p.Replicas[0]),
+				boolean.Compare(a != p.Replicas[0], b != p.Replicas[0]),
 				byLoad(a, b),
 			)
 		})
@@ -108,7 +109,7 @@ func (pl *Placer) pick(replicas []int32, bytes int64, byLoad func(a, b int32) in
 			continue
 		}
 		byRack := pl.inRackOf(id, replicas) - pl.inRackOf(best, replicas)
-		if !found || cmp.Or(compareBools(cramped(id), cramped(best)), byRack, byLoad(id, best)) < 0 {
+		if !found || cmp.Or(boolean.Compare(cramped(id), cramped(best)), byRack, byLoad(id, best)) < 0 {
 			best, found = id, true
 		}
 	}
@@ -139,15 +140,4 @@ func (pl *Placer) count(topic string, broker int32, change int) {
 	pl.total[broker] += change
 	pl.inTopic[topic] += change
 	pl.ofTopic[topicOnBroker{topic, broker}] += change
-}
-
-// compareBools orders false before true.
-func compareBools(a, b bool) int {
-	switch {
-	case a == b:
-		return 0
-	case a:
-		return 1
-	}
-	return -1
 }

@@ -3,6 +3,7 @@ package replica
 import (
 	"fmt"
 
+	"github.com/balsa-broker/balsa/internal/boolean"
 	"github.com/balsa-broker/balsa/internal/invariants"
 	"github.com/balsa-broker/balsa/partition"
 )
@@ -83,9 +84,9 @@ func (rs *Table) trackLocked(r *Local) {
 		sleeping:        inTable && !awake && (loaded || l.rest.Sleeps()),
 		loadedUnwritten: loaded && !awake && p.Sleep().Unwritten(),
 	}
-	rs.awake.Add(CountOf(now.awake) - CountOf(r.counted.awake))
-	rs.sleeping.Add(CountOf(now.sleeping) - CountOf(r.counted.sleeping))
-	rs.loadedUnwritten.Add(CountOf(now.loadedUnwritten) - CountOf(r.counted.loadedUnwritten))
+	rs.awake.Add(boolean.Number[int64](now.awake) - boolean.Number[int64](r.counted.awake))
+	rs.sleeping.Add(boolean.Number[int64](now.sleeping) - boolean.Number[int64](r.counted.sleeping))
+	rs.loadedUnwritten.Add(boolean.Number[int64](now.loadedUnwritten) - boolean.Number[int64](r.counted.loadedUnwritten))
 	r.counted = now
 
 	if r.changed != nil {
@@ -102,13 +103,6 @@ func (rs *Table) Changed(r *Local) <-chan struct{} {
 		r.changed = make(chan struct{})
 	}
 	return r.changed
-}
-
-func CountOf(b bool) int64 {
-	if b {
-		return 1
-	}
-	return 0
 }
 
 // take returns a replica's partition, or nil, and leaves the replica without one. The caller must close the partition.

@@ -10,9 +10,9 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/peers"
-	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/cluster/sleep"
 	"github.com/balsa-broker/balsa/cluster/timing"
+	"github.com/balsa-broker/balsa/internal/boolean"
 	"github.com/balsa-broker/balsa/internal/retry"
 )
 
@@ -115,10 +115,10 @@ func (a *AvailabilityLog) healthOf(t *meta.Topic, p *meta.Partition) partitionHe
 		missing -= len(p.Reassign.Adding)
 	}
 	for _, r := range p.Replicas {
-		up += int(replica.CountOf(a.peers.Alive(r.Node)))
+		up += int(boolean.Number[int64](a.peers.Alive(r.Node)))
 	}
 	for _, id := range inSync {
-		missing -= int(replica.CountOf(a.peers.Alive(id)))
+		missing -= int(boolean.Number[int64](a.peers.Alive(id)))
 	}
 	return partitionHealth{
 		key: meta.PartitionKey{Topic: t.ID, Partition: p.ID}, topic: t.Name, leader: leader.Node,

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
-	"github.com/balsa-broker/balsa/cluster/replica"
+	"github.com/balsa-broker/balsa/internal/boolean"
 )
 
 // partitionHealth is what one scan sees of a partition.
@@ -124,8 +124,8 @@ func (l *partitionLog) observe(now time.Time, h partitionHealth, s *scanSummary)
 	} else if next.underReplicated {
 		l.undecided = true
 	}
-	s.offline += int(replica.CountOf(next.offline))
-	s.unhealthy += int(replica.CountOf(h.leader < 0 || h.underReplicated))
+	s.offline += int(boolean.Number[int64](next.offline))
+	s.unhealthy += int(boolean.Number[int64](h.leader < 0 || h.underReplicated))
 	l.known[h.key] = next
 }
 

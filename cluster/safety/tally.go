@@ -9,8 +9,8 @@ import (
 	"github.com/balsa-broker/balsa/cluster/controller"
 	"github.com/balsa-broker/balsa/cluster/locate"
 	"github.com/balsa-broker/balsa/cluster/meta"
-	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/boolean"
 	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
@@ -78,7 +78,7 @@ func (t *stopTally) addController(members []controller.MemberStatus, confirmed m
 	for _, m := range members {
 		if m.Voter {
 			voters = append(voters, m.Node)
-			ready += int(replica.CountOf(confirmed[m.Node]))
+			ready += int(boolean.Number[int64](confirmed[m.Node]))
 		}
 	}
 	needed := mustRemain(len(voters), t.wantedVoters(func(*brokerTally) bool { return true }), 0)
@@ -88,7 +88,7 @@ func (t *stopTally) addController(members []controller.MemberStatus, confirmed m
 		if !votes && ready > len(voters)/2 { // without a majority, even the list of voters is uncertain
 			continue
 		}
-		others := ready - int(replica.CountOf(votes && confirmed[id]))
+		others := ready - int(boolean.Number[int64](votes && confirmed[id]))
 		b.StopsController = others <= len(voters)/2
 		if others < needed {
 			b.Reason = "the controller would have no majority"
@@ -119,7 +119,7 @@ func (t *stopTally) addPartition(g *groupPositions) {
 	for i := range g.replicas {
 		r := &g.replicas[i]
 		b := t.brokers[r.Node]
-		if (g.votes(r) || !g.known) && ready-int(replica.CountOf(usable(r))) < needed {
+		if (g.votes(r) || !g.known) && ready-int(boolean.Number[int64](usable(r))) < needed {
 			b.NeededBy.Add(name)
 		}
 		if !g.expected(r) {

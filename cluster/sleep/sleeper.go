@@ -23,6 +23,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/cluster/storage"
 	"github.com/balsa-broker/balsa/cluster/timing"
+	"github.com/balsa-broker/balsa/internal/boolean"
 	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/internal/work"
@@ -440,7 +441,7 @@ func canFollow(r *replica.Local, entry *leaders.Leadership) bool {
 func (s *Sleeper) SetLeftBehind(r *replica.Local, behind bool) {
 	if r.LeftBehind != behind {
 		r.LeftBehind = behind
-		s.leftBehind.Add(2*replica.CountOf(behind) - 1)
+		s.leftBehind.Add(2*boolean.Number[int64](behind) - 1)
 	}
 }
 

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/balsa-broker/balsa/internal/memory"
+	"github.com/balsa-broker/balsa/internal/work"
 )
 
 const (
@@ -145,10 +146,7 @@ func (c *conn) bye(err error) {
 }
 
 func (c *conn) signal() {
-	select {
-	case c.wake <- struct{}{}:
-	default:
-	}
+	work.Signal(c.wake)
 }
 
 // send queues a small frame, copying body. A frame with flagLazy may be delayed to be batched with others.

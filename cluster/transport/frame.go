@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/balsa-broker/balsa/internal/boolean"
 	"github.com/balsa-broker/balsa/internal/raftconf"
 )
 
@@ -237,7 +238,7 @@ func appendVote(b []byte, v voteRequest) []byte {
 	b = binary.BigEndian.AppendUint64(b, v.term)
 	b = binary.BigEndian.AppendUint64(b, v.lastIndex)
 	b = binary.BigEndian.AppendUint64(b, v.lastTerm)
-	return append(b, boolByte(v.transfer))
+	return append(b, boolean.Number[byte](v.transfer))
 }
 
 func parseVote(b []byte) (v voteRequest, err error) {
@@ -254,7 +255,7 @@ func parseVote(b []byte) (v voteRequest, err error) {
 const verdictSize = 9
 
 func appendVerdict(b []byte, term uint64, yes bool) []byte {
-	return append(binary.BigEndian.AppendUint64(b, term), boolByte(yes))
+	return append(binary.BigEndian.AppendUint64(b, term), boolean.Number[byte](yes))
 }
 
 func parseVerdict(b []byte) (term uint64, yes bool, err error) {
@@ -306,11 +307,4 @@ func parseSnapshot(b []byte) (r route, q *raft.InstallSnapshotRequest, err error
 		return r, nil, fmt.Errorf("%w: %w", errMalformed, err)
 	}
 	return r, q, nil
-}
-
-func boolByte(v bool) byte {
-	if v {
-		return 1
-	}
-	return 0
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/internal/retry"
+	"github.com/balsa-broker/balsa/internal/work"
 )
 
 // peer maintains the outbound link to another broker. Once created, it redials indefinitely.
@@ -72,10 +73,7 @@ func (p *peer) connected() *link {
 
 // dialSoon ends the pause before the next dial.
 func (p *peer) dialSoon() {
-	select {
-	case p.kick <- struct{}{}:
-	default:
-	}
+	work.Signal(p.kick)
 }
 
 // await returns the live link. If there is no link, it waits at most for the duration wait. If oneAttempt is set, it

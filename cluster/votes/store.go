@@ -27,6 +27,7 @@ import (
 
 	"github.com/balsa-broker/balsa/internal/loglevel"
 	"github.com/balsa-broker/balsa/internal/vfs"
+	"github.com/balsa-broker/balsa/internal/work"
 )
 
 var (
@@ -296,10 +297,7 @@ func (s *Store) submit(w *write) error {
 	}
 	s.waiting = append(s.waiting, w)
 	s.mu.Unlock()
-	select {
-	case s.wake <- struct{}{}:
-	default:
-	}
+	work.Signal(s.wake)
 	return <-w.done
 }
 
@@ -422,10 +420,7 @@ func (s *Store) Close() error {
 	}
 	s.closed = true
 	s.mu.Unlock()
-	select {
-	case s.wake <- struct{}{}:
-	default:
-	}
+	work.Signal(s.wake)
 	<-s.done
 	return s.db.Close()
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/balsa-broker/balsa/integration/deliveries"
 	"github.com/balsa-broker/balsa/integration/history"
 	"github.com/balsa-broker/balsa/internal/testkit/simnet"
+	"github.com/balsa-broker/balsa/internal/work"
 	"github.com/balsa-broker/balsa/service/queue"
 	"github.com/balsa-broker/balsa/service/queue/message"
 )
@@ -219,10 +220,7 @@ func (s session) consume(ctx context.Context, o queue.Consume) (c queue.Consumer
 	wake, cancelled = make(chan struct{}, 1), make(chan struct{})
 	o.VHost, o.Cancelled = vhost, func(error) { close(cancelled) }
 	o.Wake = func() {
-		select {
-		case wake <- struct{}{}:
-		default:
-		}
+		work.Signal(wake)
 	}
 	c, err = s.Consume(ctx, o)
 	return c, wake, cancelled, err

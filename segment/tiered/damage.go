@@ -6,6 +6,8 @@ import (
 	"errors"
 	"maps"
 	"slices"
+
+	"github.com/balsa-broker/balsa/internal/work"
 )
 
 // MaxDamaged limits the damaged parts that a Reader remembers from reads. Callers of Confirm and Verify limit the rest.
@@ -57,10 +59,7 @@ func (r *Reader) note(o *Object, info *blockInfo, err error) {
 	}
 	r.damaged[key] = d
 	r.logger.Error("Tiered records cannot be read", "object", d.Key, "from", d.From, "to", d.To-1, "err", d.Err)
-	select {
-	case r.cache.found <- struct{}{}:
-	default:
-	}
+	work.Signal(r.cache.found)
 }
 
 // Damaged returns the known damage in the order of offsets. It forgets damage below the log start, and that of objects

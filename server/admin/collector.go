@@ -4,6 +4,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/boolean"
 )
 
 // collector computes metrics from the cluster's state on each scrape. It has no topic label, because clients could then
@@ -56,18 +57,18 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 		for i := range t.Partitions {
 			p := &t.Partitions[i]
 			h := healthOf(c.node, t, p)
-			underReplicated += boolToInt(h.inSync < h.replicas)
-			underMinISR += boolToInt(h.inSync < min(need, p.ReplicationFactor()))
-			leaderless += boolToInt(h.leader < 0)
-			offline += boolToInt(h.offline())
-			reassigning += boolToInt(p.Reassign != nil)
+			underReplicated += boolean.Number[int](h.inSync < h.replicas)
+			underMinISR += boolean.Number[int](h.inSync < min(need, p.ReplicationFactor()))
+			leaderless += boolean.Number[int](h.leader < 0)
+			offline += boolean.Number[int](h.offline())
+			reassigning += boolean.Number[int](p.Reassign != nil)
 		}
 	}
 	for _, g := range []struct {
 		desc  *prometheus.Desc
 		value int
 	}{
-		{descHasController, boolToInt(c.node.Controller() >= 0)},
+		{descHasController, boolean.Number[int](c.node.Controller() >= 0)},
 		{descBrokers, len(img.Brokers)},
 		{descTopics, img.TopicCount()},
 		{descPartitions, partitions},
@@ -80,11 +81,4 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 		ch <- prometheus.MustNewConstMetric(g.desc, prometheus.GaugeValue, float64(g.value))
 	}
 	ch <- prometheus.MustNewConstMetric(descVersion, prometheus.GaugeValue, float64(img.Version))
-}
-
-func boolToInt(b bool) int {
-	if b {
-		return 1
-	}
-	return 0
 }

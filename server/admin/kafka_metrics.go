@@ -11,6 +11,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/locate"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/boolean"
 	"github.com/balsa-broker/balsa/internal/pattern"
 	"github.com/balsa-broker/balsa/service/coordinator/group"
 )
@@ -170,8 +171,8 @@ func (c *kafkaCollector) partitions() {
 			c.gauge(kafkaLeader, int64(h.leader), name, id)
 			c.gauge(kafkaReplicas, int64(h.replicas), name, id)
 			c.gauge(kafkaInSync, int64(h.inSync), name, id)
-			c.gauge(kafkaUnderReplicated, int64(boolToInt(h.inSync < h.replicas)), name, id)
-			c.gauge(kafkaPreferred, int64(boolToInt(len(p.Replicas) > 0 && p.Replicas[0].Node == h.leader)), name, id)
+			c.gauge(kafkaUnderReplicated, int64(boolean.Number[int](h.inSync < h.replicas)), name, id)
+			c.gauge(kafkaPreferred, int64(boolean.Number[int](len(p.Replicas) > 0 && p.Replicas[0].Node == h.leader)), name, id)
 			if h.leader == self {
 				c.offsets(t, p.ID)
 			}

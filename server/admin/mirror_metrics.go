@@ -6,6 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/internal/boolean"
 )
 
 // MirrorCollector computes the metrics of the mirrors that the function lists, on each scrape. The function must not
@@ -51,15 +52,15 @@ func (c MirrorCollector) Collect(ch chan<- prometheus.Metric) {
 		}
 		gauge(descMirrorAge, int64(mirrorAge(&m)/time.Second))
 		gauge(descMirrorLag, max(0, m.Lag))
-		gauge(descMirrorFailing, int64(boolToInt(m.Error != "")))
-		gauge(descMirrorPaused, int64(boolToInt(m.State == api.MirrorPaused)))
+		gauge(descMirrorFailing, int64(boolean.Number[int](m.Error != "")))
+		gauge(descMirrorPaused, int64(boolean.Number[int](m.State == api.MirrorPaused)))
 		gauge(descMirrorPartitions, int64(m.Partitions-m.Stopped-m.Promoted), api.MirrorCopying)
 		gauge(descMirrorPartitions, int64(m.Stopped), api.MirrorStopped)
 		gauge(descMirrorPartitions, int64(m.Promoted), api.MirrorPromoted)
 		gauge(descMirrorFirstCopy, int64(m.FirstCopy))
 		gauge(descMirrorSkipped, int64(incompletePartitions(&m)))
 		gauge(descMirrorStray, int64(m.Stray))
-		gauge(descMirrorKnown, int64(boolToInt(m.LeftOutKnown)))
+		gauge(descMirrorKnown, int64(boolean.Number[int](m.LeftOutKnown)))
 		counts := map[string]int64{}
 		for _, n := range m.LeftOut {
 			counts[n.Severity]++
@@ -83,7 +84,7 @@ func mirrorAge(m *api.Mirror) time.Duration {
 func incompletePartitions(m *api.Mirror) (n int) {
 	for _, t := range m.Topics {
 		for _, p := range t.Details {
-			n += boolToInt(p.Lost != nil || p.MissedTombstones)
+			n += boolean.Number[int](p.Lost != nil || p.MissedTombstones)
 		}
 	}
 	return n

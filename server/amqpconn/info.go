@@ -2,7 +2,6 @@ package amqpconn
 
 import (
 	"cmp"
-	"maps"
 	"slices"
 	"time"
 
@@ -46,11 +45,8 @@ type ConsumerInfo struct {
 
 // Connections lists the connections that have completed the handshake, sorted by name.
 func (s *Server) Connections() []ConnectionInfo {
-	s.mu.Lock()
-	conns := slices.Collect(maps.Keys(s.conns))
-	s.mu.Unlock()
 	var out []ConnectionInfo
-	for _, c := range conns {
+	for _, c := range s.conns.List() {
 		if info, open := c.info(); open {
 			out = append(out, info)
 		}
@@ -62,9 +58,7 @@ func (s *Server) Connections() []ConnectionInfo {
 // CloseConnection closes a client's connection with the given reason. It returns false if there is no connection of
 // this name.
 func (s *Server) CloseConnection(name, reason string) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for c := range s.conns {
+	for c := range s.conns.All() {
 		if c.name() == name {
 			// As in RabbitMQ, the operator's reason is sent unchanged.
 			c.Stop(&wire.Error{Code: wire.ConnectionForced, Text: reason})
@@ -102,7 +96,5 @@ func (c *Conn) info() (i ConnectionInfo, open bool) {
 
 // ConnectionCount returns the number of open connections, without the cost of describing them.
 func (s *Server) ConnectionCount() int {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return len(s.conns)
+	return s.conns.Len()
 }

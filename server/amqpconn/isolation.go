@@ -37,9 +37,7 @@ func (s *Server) closeOwner(owner string) {
 }
 
 func (s *Server) stopAll(reason error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for c := range s.conns {
+	for c := range s.conns.All() {
 		c.Stop(reason)
 	}
 }

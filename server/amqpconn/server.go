@@ -58,17 +58,14 @@ type Server struct {
 
 	ctx          context.Context // ends when Close gives up waiting
 	cancel       context.CancelFunc
-	serving      sync.WaitGroup
+	conns        listener.Conns[*Conn]
 	watching     sync.WaitGroup
 	tasks        tasks.Pool   // runs the writers and the asynchronous methods of all connections
 	readingAhead atomic.Int64 // the read buffers of all connections, beyond those of idle ones
-	open         atomic.Int64 // the number of connections
 
-	mu      sync.Mutex // guards the fields below
-	conns   map[*Conn]struct{}
-	owners  map[string]*Conn // the same connections, by conn.Owner
+	mu      sync.Mutex       // guards the fields below; it is taken before the lock of conns
+	owners  map[string]*Conn // the connections, by Conn.Owner
 	entered map[string]bool  // the existing virtual hosts to which clients have connected
-	closing bool
 }
 
 // New returns a server. It gets its clients from the listeners that use its Protocol.
@@ -88,8 +85,8 @@ func New(o Options) (*Server, error) {
 	}
 	s := &Server{
 		o: o, q: o.Queues, log: loglevel.For(o.Logger, loglevel.AMQP), m: newMetrics(), memory: o.Gateway.Memory(),
-		guard: o.Gateway.Guard(),
-		conns: map[*Conn]struct{}{}, owners: map[string]*Conn{}, entered: map[string]bool{},
+		guard:  o.Gateway.Guard(),
+		owners: map[string]*Conn{}, entered: map[string]bool{},
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	if o.Registry != nil {
@@ -118,26 +115,25 @@ func (s *Server) Protocol() listener.Protocol {
 
 // ServeConn serves one client, and closes its connection before it returns.
 func (s *Server) ServeConn(link *listener.Conn) {
+	// The lock keeps a connection from being added after Dismiss has found none.
+	c := newConn(s, link)
 	s.mu.Lock()
-	if s.closing || s.o.Departing() {
-		s.mu.Unlock()
-		_ = link.Close()
+	added := !s.o.Departing() && s.conns.Add(c)
+	if added {
+		s.owners[c.Owner] = c
+	}
+	s.mu.Unlock()
+	if !added {
+		c.Kill()
 		return
 	}
-	c := newConn(s, link)
-	s.conns[c], s.owners[c.Owner] = struct{}{}, c
-	s.serving.Add(1)
-	s.open.Add(1)
-	s.mu.Unlock()
+	defer s.conns.Remove(c)
 
-	defer s.serving.Done()
 	c.serve()
 	if c.Session != nil {
 		c.Session.Close()
 	}
-	s.open.Add(-1)
 	s.mu.Lock()
-	delete(s.conns, c)
 	delete(s.owners, c.Owner)
 	s.mu.Unlock()
 }
@@ -146,7 +142,7 @@ func (s *Server) ServeConn(link *listener.Conn) {
 func (s *Server) eachOpen(f func(*Conn)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for c := range s.conns {
+	for c := range s.conns.All() {
 		c.Mu.Lock()
 		if c.opened {
 			f(c)
@@ -160,39 +156,26 @@ func (s *Server) eachOpen(f func(*Conn)) {
 func (s *Server) Dismiss() (remaining int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for c := range s.conns {
+	for c := range s.conns.All() {
 		// A second Stop would interrupt the wait for the client's confirmation.
 		if !c.stopping() {
 			c.Stop(Forced("this broker is leaving the cluster"))
 		}
 	}
-	return len(s.conns)
+	return s.conns.Len()
 }
 
 // Close confirms the pending publishes of all clients and then asks them to connect to another broker. It kills the
 // connections that remain when ctx ends. All goroutines of the server have ended when it returns.
 func (s *Server) Close(ctx context.Context) error {
-	s.mu.Lock()
-	s.closing = true
-	for c := range s.conns {
-		c.Stop(Forced("shutdown"))
+	stop := context.AfterFunc(ctx, s.cancel)
+	err := s.conns.Close(ctx, func(c *Conn) { c.Stop(Forced("shutdown")) }, (*Conn).Kill)
+	if err != nil {
+		err = fmt.Errorf("amqp: clients were cut off: %w", err)
 	}
-	s.mu.Unlock()
-	done := make(chan struct{})
-	go func() { s.serving.Wait(); close(done) }()
-	var err error
-	select {
-	case <-done:
-	case <-ctx.Done():
-		err = fmt.Errorf("amqp: clients were cut off: %w", ctx.Err())
-	}
+
+	stop()
 	s.cancel()
-	s.mu.Lock()
-	for c := range s.conns {
-		c.Kill()
-	}
-	s.mu.Unlock()
-	<-done
 	s.tasks.Close()
 	s.watching.Wait()
 	return err

@@ -69,7 +69,7 @@ func (c *Conn) AddChannel(add func()) error {
 
 // count counts the open connections that match, and their channels. The caller holds s.mu.
 func (s *Server) count(matches func(*Conn) bool) (connections, channels int) {
-	for c := range s.conns {
+	for c := range s.conns.All() {
 		if !c.admitted || !matches(c) {
 			continue
 		}

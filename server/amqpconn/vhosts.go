@@ -22,7 +22,7 @@ func (s *Server) closeDeletedVHosts() {
 			continue
 		}
 		delete(s.entered, vhost)
-		for c := range s.conns {
+		for c := range s.conns.All() {
 			if c.admitted && c.VHost == vhost {
 				c.Stop(Forced("vhost '" + vhost + "' is deleted"))
 			}

@@ -22,6 +22,7 @@ import (
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/holdup"
 	"github.com/balsa-broker/balsa/internal/memory"
+	"github.com/balsa-broker/balsa/internal/work"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/protocol"
 	"github.com/balsa-broker/balsa/server/listener"
@@ -474,10 +475,7 @@ func (k *conn) write() {
 		}
 		k.inFlight.Add(-1)
 		if r.produce == nil && k.nonProduce.Add(-1) == 0 {
-			select {
-			case k.answered <- struct{}{}:
-			default:
-			}
+			work.Signal(k.answered)
 		}
 	}
 	k.flush()

@@ -435,9 +435,7 @@ func TestCloseAnswers(t *testing.T) {
 
 // inFlight counts the requests that were read and not answered.
 func inFlight(s *Server) (n int32) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for k := range s.conns {
+	for k := range s.conns.All() {
 		n += k.inFlight.Load()
 	}
 	return n

@@ -443,11 +443,9 @@ func TestRequestOfADeletedUser(t *testing.T) {
 	})
 	c := dialRaw(t, addr)
 	c.login("\x00alice\x00right")
-	s.mu.Lock()
-	for k := range s.conns {
+	for k := range s.conns.All() {
 		k.muted.Store(math.MaxInt64) // as a quota does
 	}
-	s.mu.Unlock()
 	c.send(kmsg.NewPtrProduceRequest(), 9)
 	<-held
 	n.users.Store(&meta.Users{Secret: "secret"})

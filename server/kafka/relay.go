@@ -88,14 +88,10 @@ func (s *Server) ServeBroker(ctx context.Context, from int32, req kmsg.Request) 
 
 // serveRelayed serves one request on an in-memory connection.
 func (s *Server) serveRelayed(ctx context.Context, from Relayed, frame []byte) (answer []byte, err error) {
-	s.mu.Lock()
-	if s.closing {
-		s.mu.Unlock()
+	if !s.relays.Enter() {
 		return nil, errors.New("the broker is stopping")
 	}
-	s.wg.Add(1)
-	s.mu.Unlock()
-	defer s.wg.Done()
+	defer s.relays.Leave()
 	defer func() {
 		if p := recover(); p != nil {
 			s.log.Error("panic while reading a relayed request", "panic", p)

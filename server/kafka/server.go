@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
-	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -24,6 +23,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/loglevel"
 	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/internal/tally"
+	"github.com/balsa-broker/balsa/internal/work"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/server/listener"
 	"github.com/balsa-broker/balsa/service/auth"
@@ -133,11 +133,8 @@ type Server struct {
 
 	ctx    context.Context // ends when Close gives up waiting
 	cancel context.CancelFunc
-	wg     sync.WaitGroup
-
-	mu      sync.Mutex
-	conns   map[*conn]struct{}
-	closing bool
+	conns  listener.Conns[*conn]
+	relays work.Group // the requests of other brokers' clients
 }
 
 // New returns a server. Listeners pass connections to it through Protocol.
@@ -182,7 +179,6 @@ func New(o Options) (*Server, error) {
 		transactions:    o.Transactions, txn: o.Txn, ids: txn.NewIDs(o.Node.ProducerIDs),
 
 		sessions:      newSessionCache(c.FetchSessionSlots()),
-		conns:         map[*conn]struct{}{},
 		memory:        o.Gateway.Memory(),
 		produceBudget: &o.Gateway.Memory().Produce,
 		otherBudget:   &o.Gateway.Memory().Requests,
@@ -219,53 +215,32 @@ func (s *Server) Protocol() listener.Protocol {
 
 // serveConn serves one client, and closes its connection before it returns.
 func (s *Server) serveConn(c *listener.Conn) {
-	s.mu.Lock()
-	if s.closing {
-		s.mu.Unlock()
-		_ = c.Close()
+	k := newConn(s, c)
+	if !s.conns.Add(k) {
+		k.kill()
 		return
 	}
-	k := newConn(s, c)
-	s.conns[k] = struct{}{}
-	s.wg.Add(1)
-	s.mu.Unlock()
-	defer s.wg.Done()
+	defer s.conns.Remove(k)
 	k.serve()
-	s.mu.Lock()
-	delete(s.conns, k)
-	s.mu.Unlock()
 }
 
 // Close stops reading, finishes the requests already read until ctx ends, and then closes the connections. It returns
 // after all of the server's goroutines have ended.
 func (s *Server) Close(ctx context.Context) error {
-	s.mu.Lock()
-	s.closing = true
-	for k := range s.conns {
-		k.stopReading()
+	// Requests are cancelled only when ctx ends, or when none is left.
+	defer s.cancel()
+	defer context.AfterFunc(ctx, s.cancel)()
+
+	s.relays.Close()
+	err := s.conns.Close(ctx, (*conn).stopReading, (*conn).kill)
+	s.relays.Wait()
+	if err != nil {
+		return fmt.Errorf("kafka: requests were cut off: %w", err)
 	}
-	s.mu.Unlock()
-	done := make(chan struct{})
-	go func() { s.wg.Wait(); close(done) }()
-	var err error
-	select {
-	case <-done:
-	case <-ctx.Done():
-		err = fmt.Errorf("kafka: requests were cut off: %w", ctx.Err())
-	}
-	s.cancel()
-	s.mu.Lock()
-	for k := range s.conns {
-		k.kill()
-	}
-	s.mu.Unlock()
-	<-done
-	return err
+	return nil
 }
 
 // Connections is the number of open client connections.
 func (s *Server) Connections() int {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return len(s.conns)
+	return s.conns.Len()
 }

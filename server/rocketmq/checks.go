@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/internal/retry"
+	"github.com/balsa-broker/balsa/internal/work"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
 	"github.com/balsa-broker/balsa/service/gateway"
 )
@@ -40,10 +41,7 @@ func (s *Server) producersChanged(group string) {
 }
 
 func signal(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
+	work.Signal(c)
 }
 
 // runCheckers starts and stops the consumers of check queues as producers, queues and permissions change.

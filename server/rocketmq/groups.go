@@ -62,10 +62,7 @@ func (s *Server) unregister(r *request) (reply, error) {
 
 // membersChanged tells the members of changed consumer groups to divide their queues again.
 func (s *Server) membersChanged(change members.Change) {
-	s.mu.Lock()
-	closing := s.closing
-	s.mu.Unlock()
-	if closing { // the members are still connected to the other brokers
+	if s.conns.Closing() { // the members are still connected to the other brokers
 		return
 	}
 	for _, group := range change.ConsumerGroups {

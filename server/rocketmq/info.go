@@ -24,7 +24,7 @@ type ConnectionInfo struct {
 
 // Connections lists the connections to this broker, sorted by name.
 func (s *Server) Connections() (list []ConnectionInfo) {
-	for _, c := range s.connections() {
+	for _, c := range s.conns.List() {
 		id, client := c.who()
 		info := ConnectionInfo{
 			Name: c.name(), Peer: c.nc.RemoteAddr().String(), User: strings.TrimPrefix(id.Principal, "User:"),
@@ -41,14 +41,12 @@ func (s *Server) Connections() (list []ConnectionInfo) {
 
 // ConnectionCount returns the number of connections, without the cost of describing them.
 func (s *Server) ConnectionCount() int {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return len(s.conns)
+	return s.conns.Len()
 }
 
 // CloseConnection closes a client's connection. It returns false if there is no connection of this name.
 func (s *Server) CloseConnection(name string) bool {
-	for _, c := range s.connections() {
+	for _, c := range s.conns.List() {
 		if c.name() == name {
 			c.kill()
 			return true

@@ -116,7 +116,7 @@ func (s *Server) ownClient(q *clientRequest) (*conn, bool) {
 
 // requester returns the newest connection that expects a reply for a client ID.
 func (s *Server) requester(id string) (newest *conn, ok bool) {
-	for _, c := range s.connections() {
+	for _, c := range s.conns.List() {
 		if to := c.replyTo.Load(); to != nil && *to == id && (!ok || c.started.After(newest.started)) {
 			newest, ok = c, true
 		}

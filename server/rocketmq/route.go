@@ -46,9 +46,7 @@ type directory struct {
 }
 
 func (s *Server) ownGateways(context.Context, struct{}) ([]Gateway, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.closing {
+	if s.conns.Closing() {
 		return nil, nil
 	}
 	return s.o.Gateways, nil

@@ -10,9 +10,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"maps"
-	"slices"
-	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -25,6 +22,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/loglevel"
 	"github.com/balsa-broker/balsa/internal/refusals"
 	"github.com/balsa-broker/balsa/internal/tasks"
+	"github.com/balsa-broker/balsa/internal/work"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
 	"github.com/balsa-broker/balsa/server/listener"
 	"github.com/balsa-broker/balsa/server/rocketmq/members"
@@ -94,13 +92,9 @@ type Server struct {
 
 	ctx     context.Context // ends when Close stops waiting for clients
 	cancel  context.CancelFunc
-	serving sync.WaitGroup // the connections
-	tasks   sync.WaitGroup // see spawn
-	workers tasks.Pool     // runs the tasks and the writers of the connections
-
-	mu      sync.Mutex // guards the fields below
-	conns   map[*conn]struct{}
-	closing bool
+	conns   listener.Conns[*conn]
+	tasks   work.Group // see spawn
+	workers tasks.Pool // runs the tasks and the writers of the connections
 }
 
 // New returns a server, which serves other brokers at once. It gets its clients from the ports that use its Protocol.
@@ -114,7 +108,7 @@ func New(o Options) (*Server, error) {
 	s := &Server{
 		o: o, node: o.Node, queues: o.Queues, logs: o.Logs, guard: o.Gateway.Guard(),
 		log: loglevel.For(o.Logger, loglevel.RocketMQ),
-		m:   newMetrics(), conns: map[*conn]struct{}{}, directory: directory{lock: make(chan struct{}, 1)},
+		m:   newMetrics(), directory: directory{lock: make(chan struct{}, 1)},
 		settings: o.Node.Config().RocketMQClients(), traffic: traffic.New(),
 	}
 	if o.Registry != nil {
@@ -150,39 +144,22 @@ func (s *Server) Protocol() listener.Protocol {
 // serveConn serves one client, and closes its connection before it returns.
 func (s *Server) serveConn(link *listener.Conn) {
 	c := newConn(s, link)
-	s.mu.Lock()
-	if s.closing {
-		s.mu.Unlock()
+	if !s.conns.Add(c) {
 		c.kill()
 		return
 	}
-	s.conns[c] = struct{}{}
-	s.serving.Add(1)
-	s.mu.Unlock()
-	defer s.serving.Done()
+	defer s.conns.Remove(c)
 	c.serve()
-	s.mu.Lock()
-	delete(s.conns, c)
-	s.mu.Unlock()
-}
-
-func (s *Server) connections() []*conn {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return slices.Collect(maps.Keys(s.conns))
 }
 
 // spawn runs a task on a goroutine that Close waits for. The task must return soon after s.ctx ends. spawn returns
-// false, and does nothing, if s.ctx has ended.
+// false, and does nothing, if the server is closed.
 func (s *Server) spawn(task func()) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.ctx.Err() != nil {
+	if !s.tasks.Enter() {
 		return false
 	}
-	s.tasks.Add(1)
 	s.workers.Go(func() {
-		defer s.tasks.Done()
+		defer s.tasks.Leave()
 		task()
 	})
 	return true
@@ -194,7 +171,7 @@ func (s *Server) watchIsolation() {
 	for {
 		isolated, changed := s.node.Lease.Isolated()
 		if isolated {
-			for _, c := range s.connections() {
+			for _, c := range s.conns.List() {
 				c.kill()
 			}
 		}
@@ -209,23 +186,10 @@ func (s *Server) watchIsolation() {
 // Close stops reading requests, answers those in progress except for waiting pulls, and commits pending offsets. When
 // ctx ends, it gives up on what remains. All goroutines of the server have ended when it returns.
 func (s *Server) Close(ctx context.Context) {
-	s.mu.Lock()
-	s.closing = true
-	s.mu.Unlock()
-	conns := s.connections()
-	for _, c := range conns {
-		c.stop()
-	}
-	defer context.AfterFunc(ctx, func() {
-		for _, c := range conns {
-			c.kill()
-		}
-	})()
-	s.serving.Wait()
+	_ = s.conns.Close(ctx, (*conn).stop, (*conn).kill) // clients repeat the requests that were cut off
 	s.offsets.Close(ctx)
-	s.mu.Lock()
+	s.tasks.Close()
 	s.cancel()
-	s.mu.Unlock()
 	s.tasks.Wait()
 	s.workers.Close()
 }

@@ -56,10 +56,10 @@ func serve(ctx context.Context, e *endpoint, link *listener.Conn) error {
 	}
 	c.reader = zmtp.NewReader(c, c)
 	c.ctx, c.end = context.WithCancelCause(context.Background())
-	if !c.s.add(c) {
+	if !c.s.conns.Add(c) {
 		return link.Close()
 	}
-	defer c.s.remove(c)
+	defer c.s.conns.Remove(c)
 	defer context.AfterFunc(ctx, c.drain)()
 	context.AfterFunc(c.ctx, func() { _ = link.Close() })
 	link.Memory.Feeds(&c.s.Gateway.Memory().Publishes)

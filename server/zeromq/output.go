@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/internal/buffers"
+	"github.com/balsa-broker/balsa/internal/work"
 	"github.com/balsa-broker/balsa/protocol/zmtp"
 	"github.com/balsa-broker/balsa/service/queue"
 )
@@ -19,10 +20,7 @@ const (
 func (c *conn) wake() { signal(c.wakeups) }
 
 func signal(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
+	work.Signal(c)
 }
 
 // write is the writer goroutine.

@@ -8,7 +8,6 @@ import (
 	"cmp"
 	"context"
 	"log/slog"
-	"maps"
 	"net"
 	"slices"
 	"sync"
@@ -60,18 +59,18 @@ type Server struct {
 	ctx     context.Context // ends when Close is called
 	cancel  context.CancelFunc
 	running sync.WaitGroup
+	conns   listener.Conns[*conn]
 
 	mu        sync.Mutex  // guards the fields below
 	seen      *meta.Image // the metadata that the endpoints reflect
 	endpoints map[meta.TopicID][]*endpoint
-	conns     map[*conn]struct{}
 }
 
 // Start starts a server, and opens the ports of the existing endpoints.
 func Start(o Options) *Server {
 	s := &Server{
 		Options: o, metrics: newMetrics(o.Registry),
-		endpoints: map[meta.TopicID][]*endpoint{}, conns: map[*conn]struct{}{},
+		endpoints: map[meta.TopicID][]*endpoint{},
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.reconcile()
@@ -84,7 +83,7 @@ func (s *Server) watch() {
 		changed := s.Node.Changed()
 		endpoints := s.reconcile()
 		loginRequired := requiresLogin(s.Node.Image(), s.Node.Config())
-		for _, c := range s.connections() {
+		for _, c := range s.conns.List() {
 			c.check(loginRequired)
 		}
 		if len(endpoints) == 0 {
@@ -142,7 +141,7 @@ func (s *Server) applyLocked(change meta.TopicChange) {
 			continue
 		}
 		if e.configure(added[i]) {
-			for c := range s.conns {
+			for c := range s.conns.All() {
 				c.drainIfOutdated()
 			}
 		}
@@ -172,34 +171,9 @@ func (s *Server) Endpoints() []api.Endpoint {
 	return list
 }
 
-// add registers a connection, unless the server is closing.
-func (s *Server) add(c *conn) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.ctx.Err() != nil {
-		return false
-	}
-	s.conns[c] = struct{}{}
-	s.running.Add(1)
-	return true
-}
-
-func (s *Server) remove(c *conn) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	delete(s.conns, c)
-	s.running.Done()
-}
-
-func (s *Server) connections() []*conn {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return slices.Collect(maps.Keys(s.conns))
-}
-
 // Connections lists the peers that have completed their handshakes.
 func (s *Server) Connections() (list []api.Connection) {
-	for _, c := range s.connections() {
+	for _, c := range s.conns.List() {
 		if c.ready.Load() {
 			list = append(list, c.describe())
 		}
@@ -209,7 +183,7 @@ func (s *Server) Connections() (list []api.Connection) {
 
 // CloseConnection closes the connection with this name, and reports whether there was one.
 func (s *Server) CloseConnection(name string) bool {
-	for _, c := range s.connections() {
+	for _, c := range s.conns.List() {
 		if c.name() == name {
 			c.drain()
 			return true
@@ -222,11 +196,13 @@ func (s *Server) CloseConnection(name string) bool {
 // open. The endpoints open again if the broker stays.
 func (s *Server) Dismiss() (remaining int) {
 	s.reconcile()
-	return len(s.connections())
+	return len(s.conns.List())
 }
 
 // Close closes the ports, and drains the connections until ctx ends. All goroutines have ended when it returns.
 func (s *Server) Close(ctx context.Context) {
+	// The end of s.ctx makes each connection drain.
+	s.conns.Refuse()
 	s.mu.Lock()
 	s.cancel()
 	for _, ofTopic := range s.endpoints {
@@ -235,10 +211,7 @@ func (s *Server) Close(ctx context.Context) {
 		}
 	}
 	s.mu.Unlock()
-	defer context.AfterFunc(ctx, func() {
-		for _, c := range s.connections() {
-			c.end(net.ErrClosed)
-		}
-	})()
+
+	_ = s.conns.Close(ctx, func(*conn) {}, func(c *conn) { c.end(net.ErrClosed) }) // each counts what it drops
 	s.running.Wait()
 }

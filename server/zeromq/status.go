@@ -34,8 +34,7 @@ func (e *endpoint) status() api.Endpoint {
 // laggingSubscribers returns, for each endpoint, the subscribers that are on the broker's board of holdups.
 func (s *Server) laggingSubscribers() map[*endpoint]*api.Lagging {
 	subscribers := map[string]*conn{}
-	s.mu.Lock()
-	for c := range s.conns {
+	for c := range s.conns.All() {
 		if !c.ready.Load() {
 			continue
 		}
@@ -43,7 +42,6 @@ func (s *Server) laggingSubscribers() map[*endpoint]*api.Lagging {
 			subscribers[c.name()] = c
 		}
 	}
-	s.mu.Unlock()
 	if len(subscribers) == 0 {
 		return nil
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/boolean"
 	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/partition"
 )
@@ -218,7 +219,7 @@ func (w *downloader) plan(ctx context.Context) (downloads []*download, err error
 		}
 	}
 	slices.SortFunc(downloads, func(a, b *download) int {
-		return cmp.Or(trueFirst(a.topic.Internal, b.topic.Internal),
+		return cmp.Or(boolean.Compare(b.topic.Internal, a.topic.Internal),
 			cmp.Compare(a.topic.Name, b.topic.Name), cmp.Compare(a.key.Partition, b.key.Partition))
 	})
 	w.update(func(r *downloadReport) { *r, w.epochs = report, epochs })

@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/work"
 	"github.com/balsa-broker/balsa/segment/remote"
 )
 
@@ -27,8 +27,7 @@ type env struct {
 
 	ctx    context.Context // ends with stop
 	cancel context.CancelFunc
-	mu     sync.Mutex // orders spawn and stop
-	wg     sync.WaitGroup
+	tasks  work.Group
 }
 
 func newEnv(node *cluster.Node, o Options) *env {
@@ -43,22 +42,10 @@ func newEnv(node *cluster.Node, o Options) *env {
 	return e
 }
 
-// stop ends e.ctx. No goroutine is added to e.wg afterwards.
+// stop ends e.ctx. No task starts afterwards.
 func (e *env) stop() {
-	e.mu.Lock()
-	defer e.mu.Unlock()
+	e.tasks.Close()
 	e.cancel()
-}
-
-// spawn runs f in the background. It returns false if the service is closed.
-func (e *env) spawn(f func()) bool {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if e.ctx.Err() != nil {
-		return false
-	}
-	e.wg.Go(f)
-	return true
 }
 
 // unavailable returns the reason why the cluster can neither make nor restore backups, or nil.

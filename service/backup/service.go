@@ -114,8 +114,8 @@ func Start(node *cluster.Node, o Options) *Service {
 	calls.Serve(node, methodStep.Handler(s.participant.takeStep), methodRequest.Handler(s.serveRequest),
 		methodDownload.Handler(s.downloads.status))
 	if e.store != nil {
-		e.spawn(s.leadWhileController)
-		e.spawn(s.downloads.followRestores)
+		e.tasks.Go(s.leadWhileController)
+		e.tasks.Go(s.downloads.followRestores)
 	}
 	return s
 }
@@ -127,7 +127,7 @@ func (s *Service) Claims() *Claims { return s.claims }
 func (s *Service) Close() {
 	s.env.stop()
 	s.participant.replace(nil)
-	s.env.wg.Wait()
+	s.env.tasks.Wait()
 }
 
 var errNotController = errors.New("the controller has changed")

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/balsa-broker/balsa/internal/boolean"
 	"github.com/balsa-broker/balsa/partition"
 )
 
@@ -78,7 +79,7 @@ func (x *session) startUpload(q stepRequest) error {
 		}
 	}
 	u := &upload{participant: x.participant, packer: x.participant.writer.newPacker(x.ctx), ended: make(chan struct{})}
-	if !x.env.spawn(func() { u.run(x.ctx, tasks) }) {
+	if !x.env.tasks.Go(func() { u.run(x.ctx, tasks) }) {
 		return errNoSession
 	}
 	x.upload = u
@@ -130,7 +131,7 @@ func (u *upload) run(ctx context.Context, tasks []*task) {
 	}
 	// A busy queue deletes its segments within seconds, so its Hold costs the most disk space.
 	slices.SortStableFunc(tasks, func(a, b *task) int {
-		return cmp.Or(trueFirst(a.log.queue, b.log.queue), cmp.Compare(a.bytes, b.bytes))
+		return cmp.Or(boolean.Compare(b.log.queue, a.log.queue), cmp.Compare(a.bytes, b.bytes))
 	})
 
 	u.flushed = time.Now()
@@ -148,11 +149,6 @@ func (u *upload) run(ctx context.Context, tasks []*task) {
 			return
 		}
 	}
-}
-
-func trueFirst(a, b bool) int {
-	rank := map[bool]int{true: 0, false: 1}
-	return rank[a] - rank[b]
 }
 
 func (u *upload) flushDue() bool {

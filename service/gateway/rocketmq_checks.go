@@ -9,6 +9,7 @@ import (
 	"strconv"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/work"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
 	"github.com/balsa-broker/balsa/service/queue"
 	"github.com/balsa-broker/balsa/service/queue/message"
@@ -45,10 +46,7 @@ func (g *Gateway) PassChecks(ctx context.Context, group string, producers func(g
 	defer cancel(nil)
 	arrived := make(chan struct{}, 1)
 	wake := func() {
-		select {
-		case arrived <- struct{}{}:
-		default:
-		}
+		work.Signal(arrived)
 	}
 	consumer, err := g.o.Queues.Consume(ctx, queue.Consume{
 		VHost: meta.DefaultVHost, Queue: CheckQueueName(group), Tag: "rocketmq-transaction-checks",

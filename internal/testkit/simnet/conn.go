@@ -8,6 +8,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/balsa-broker/balsa/internal/work"
 )
 
 // stream is the data in transit in one direction of a connection. It has one reader at a time, which is usually
@@ -42,10 +44,7 @@ func newStream(n *Network) *stream {
 func (s *stream) kick() {
 	s.room.Broadcast()
 	if s.reading {
-		select {
-		case s.wake <- struct{}{}:
-		default:
-		}
+		work.Signal(s.wake)
 	}
 }
 

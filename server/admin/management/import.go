@@ -12,6 +12,8 @@ import (
 	"strings"
 	"sync"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/humanize"
 )
@@ -244,16 +246,15 @@ func (i *importer) entries(list string) (entries []json.RawMessage) {
 
 // importList imports one list of the file.
 func importList[T any](i *importer, list string, atOnce int, take func(*T) error) {
-	var wg sync.WaitGroup
-	slots := make(chan struct{}, atOnce)
+	var imports errgroup.Group
+	imports.SetLimit(atOnce)
 	for n, entry := range i.entries(list) {
-		slots <- struct{}{}
-		wg.Go(func() {
-			defer func() { <-slots }()
+		imports.Go(func() error {
 			importEntry(i, list, n, entry, take)
+			return nil
 		})
 	}
-	wg.Wait()
+	_ = imports.Wait() // failures are in the report
 }
 
 // importEntry imports the entry with the index n, and reports whether it has failed. Entries are decoded separately, so

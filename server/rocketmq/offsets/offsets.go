@@ -18,6 +18,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/refusals"
+	"github.com/balsa-broker/balsa/internal/work"
 )
 
 const (
@@ -185,10 +186,7 @@ func (g *group) expedite() *Round {
 	if g.next == nil {
 		return g.running
 	}
-	select {
-	case g.hurry <- struct{}{}:
-	default:
-	}
+	work.Signal(g.hurry)
 	return g.next
 }
 

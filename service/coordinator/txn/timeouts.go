@@ -5,6 +5,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/service/coordinator"
 )
@@ -88,17 +90,13 @@ func (c *Coordinator) sweep(find func(*Lead) []string, decide func(*Lead, *Txn) 
 }
 
 func (l *Lead) sweep(ctx context.Context, ids []string, decide func(*Lead, *Txn) error) {
-	slots := make(chan struct{}, sweepAtOnce)
-	var wg sync.WaitGroup
-	defer wg.Wait()
+	var decisions errgroup.Group
+	decisions.SetLimit(sweepAtOnce)
 	for _, id := range ids {
-		select {
-		case slots <- struct{}{}:
-		case <-ctx.Done():
-			return
+		if ctx.Err() != nil {
+			break
 		}
-		wg.Go(func() {
-			defer func() { <-slots }()
+		decisions.Go(func() error {
 			err := l.Decide(ctx, id, func() error {
 				t := l.get(id)
 				if t == nil {
@@ -109,6 +107,8 @@ func (l *Lead) sweep(ctx context.Context, ids []string, decide func(*Lead, *Txn)
 			if err != nil && l.Context().Err() == nil && l.c.ctx.Err() == nil {
 				l.c.log.Warn("Cannot abort or expire a transactional id", "transactional_id", id, "err", err)
 			}
+			return nil
 		})
 	}
+	_ = decisions.Wait() // failures are logged
 }

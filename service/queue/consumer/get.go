@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/work"
 	"github.com/balsa-broker/balsa/service/queue/options"
 	"github.com/balsa-broker/balsa/service/queue/refusal"
 	"github.com/balsa-broker/balsa/service/queue/rpc"
@@ -70,10 +71,7 @@ func (s *Consumers) getFrom(
 ) (*rpc.Delivery, *queueConsumer, error) {
 	arrived, ended := make(chan struct{}, 1), make(chan error, 1)
 	c := &queueConsumer{o: Consume{Queue: queue, Cancelled: func(err error) { ended <- err }, Wake: func() {
-		select {
-		case arrived <- struct{}{}:
-		default:
-		}
+		work.Signal(arrived)
 	}}}
 	if err := s.attach(ctx, c, []meta.PartitionKey{key}, true); err != nil {
 		return nil, nil, err

@@ -9,6 +9,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	clusterwire "github.com/balsa-broker/balsa/cluster/wire"
+	"github.com/balsa-broker/balsa/internal/work"
 	"github.com/balsa-broker/balsa/service/queue/host"
 	"github.com/balsa-broker/balsa/service/queue/ledger"
 	"github.com/balsa-broker/balsa/service/queue/rpc"
@@ -134,10 +135,7 @@ func (x *session) flush(ctx context.Context) error {
 // sendLocked starts the sender. Unless urgent is set, it may wait briefly for more acknowledgements.
 func (x *session) sendLocked(urgent bool) {
 	if urgent {
-		select {
-		case x.urgent <- struct{}{}:
-		default:
-		}
+		work.Signal(x.urgent)
 	}
 	if !x.sending {
 		x.sending = true

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/work"
 	"github.com/balsa-broker/balsa/service/queue/ledger"
 	"github.com/balsa-broker/balsa/service/queue/message"
 	"github.com/balsa-broker/balsa/service/queue/rpc"
@@ -79,10 +80,7 @@ func (w *deliveryFeed) markDirty(l *Leadership) {
 		w.dirty = append(w.dirty, l)
 	}
 	w.mu.Unlock()
-	select {
-	case w.wake <- struct{}{}:
-	default:
-	}
+	work.Signal(w.wake)
 }
 
 // next applies the credits, and takes the first partition from w.dirty. That is one step, because a partition whose

@@ -1,5 +1,7 @@
 package ledger
 
+import "github.com/balsa-broker/balsa/internal/boolean"
+
 // set changes a setting. Out-of-range values are clamped instead of rejected, so every replica handles them alike.
 func (l *Ledger) set(s Setting, value int64) {
 	l.extended = l.extended || s >= NeedsAdmission
@@ -95,11 +97,11 @@ func (l *Ledger) Setting(s Setting) int64 {
 		}
 		return int64(l.deliveryLimit)
 	case DeadLetters:
-		return number(l.deadLetters)
+		return boolean.Number[int64](l.deadLetters)
 	case SingleActive:
-		return number(l.single)
+		return boolean.Number[int64](l.single)
 	case Closed:
-		return number(l.closed)
+		return boolean.Number[int64](l.closed)
 	case UnackedLimit:
 		return int64(l.unackedLimit)
 	case PendingLimit:
@@ -113,25 +115,23 @@ func (l *Ledger) Setting(s Setting) int64 {
 	case RetryDelayLimit:
 		return l.retry.limit
 	case NeedsAdmission:
-		return number(l.needsAdmission)
+		return boolean.Number[int64](l.needsAdmission)
 	case OrderByKey:
-		return number(l.byKey)
+		return boolean.Number[int64](l.byKey)
 	case Forward:
-		return number(l.forward)
+		return boolean.Number[int64](l.forward)
 	case RetryBackoff:
 		return l.retry.backoff
 	case Purged:
 		return l.purged
 	case KeepFailed:
-		return number(l.keepFailed)
+		return boolean.Number[int64](l.keepFailed)
 	case TTL:
 		ttl, _ := l.ttls.At(l.end)
 		return ttl
 	}
 	return 0
 }
-
-func number(b bool) int64 { return int64(flag(b, 1)) }
 
 func (l *Ledger) close(condition int64) {
 	switch {

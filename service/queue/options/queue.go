@@ -7,6 +7,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/boolean"
 	"github.com/balsa-broker/balsa/internal/filter"
 	"github.com/balsa-broker/balsa/service/queue/ledger"
 	"github.com/balsa-broker/balsa/service/queue/router"
@@ -179,16 +180,16 @@ func (a arguments) parse() *Queue {
 	l.MaxPriority = a.lowest("max-priority")
 	flags := FlagsOf(a.own)
 	l.Delayed = flags.Delayed
-	l.Ledger[ledger.OrderByKey] = boolSetting(flags.OrderByKey)
+	l.Ledger[ledger.OrderByKey] = boolean.Number[int64](flags.OrderByKey)
 	l.MaxDelayed = a.number("max-delayed", defaultMaxDelayed)
 	l.Filter, _ = router.CompileFilter(a.own) // validated when the queue was declared
 	a.retries(l)
 	a.forwarding(l)
-	l.Ledger[ledger.NeedsAdmission] = boolSetting(l.MaxPriority > 0 || l.Delayed || flags.OrderByKey || l.Filter != nil)
-	l.Ledger[ledger.SingleActive] = boolSetting(flags.SingleActive)
+	l.Ledger[ledger.NeedsAdmission] = boolean.Number[int64](l.MaxPriority > 0 || l.Delayed || flags.OrderByKey || l.Filter != nil)
+	l.Ledger[ledger.SingleActive] = boolean.Number[int64](flags.SingleActive)
 
 	// An explicit delivery limit means what it means in RabbitMQ: no message is delivered more often.
-	l.Ledger[ledger.KeepFailed] = boolSetting(a.keeps && (l.DefaultLimit || flags.Retries))
+	l.Ledger[ledger.KeepFailed] = boolean.Number[int64](a.keeps && (l.DefaultLimit || flags.Retries))
 	l.Ledger[ledger.TTL] = -1
 	if l.LogsTTL {
 		l.Ledger[ledger.TTL] = l.PolicyTTL
@@ -270,13 +271,6 @@ func (l *Queue) PendingLimit() int64 {
 		return ledger.MaxLimit
 	}
 	return max(l.MaxDelayed+l.MaxDelayed/10, ledger.DefaultLimit)
-}
-
-func boolSetting(b bool) int64 {
-	if b {
-		return 1
-	}
-	return 0
 }
 
 // normalize replaces the values in l.Ledger with the values that a ledger would store for them, so that Changes can

@@ -12,6 +12,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/testkit"
+	"github.com/balsa-broker/balsa/internal/work"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/protocol/fieldtable"
 	"github.com/balsa-broker/balsa/protocol/record"
@@ -264,10 +265,7 @@ func SubscribeAs(ctx context.Context, t testing.TB, s *queue.Service, o queue.Co
 	wake := make(chan struct{}, 1)
 	o.VHost = "/"
 	o.Wake = func() {
-		select {
-		case wake <- struct{}{}:
-		default:
-		}
+		work.Signal(wake)
 	}
 	c, err := s.Consume(ctx, o)
 	testkit.Must(t, err)

@@ -33,7 +33,7 @@ const (
 // startDeadLetters starts writeLetters if records await dead-lettering. b.mu must be held.
 func (b *sharePartition) startDeadLetters() {
 	if !b.deadLettering && b.ledger != nil && slices.ContainsFunc(b.ledger.spans, span.dead) {
-		b.deadLettering = b.l.s.spawn(b.writeLetters)
+		b.deadLettering = b.l.s.tasks.Go(b.writeLetters)
 	}
 }
 

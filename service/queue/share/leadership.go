@@ -84,7 +84,7 @@ func newLeadership(m *machine) *leadership {
 	}
 	l.s.leads.Store(l, nil)
 	if dead {
-		l.s.spawn(l.resumeDeadLetters)
+		l.s.tasks.Go(l.resumeDeadLetters)
 	}
 	return l
 }
@@ -124,7 +124,7 @@ func (l *leadership) submit(add func(c *commit)) *commit {
 	add(l.last)
 	if !l.logging {
 		l.logging = true
-		if !l.s.spawn(l.logWaiting) {
+		if !l.s.tasks.Go(l.logWaiting) {
 			l.failWaiting()
 		}
 	}
@@ -154,7 +154,7 @@ func (l *leadership) logWaiting() {
 		c.err = l.log.ProposeShares(l.epoch, c.frame, c.obsolete, commitTimeout).Result().Err
 		if c.err != nil {
 			l.end()
-			l.s.spawn(l.recover)
+			l.s.tasks.Go(l.recover)
 		}
 		c.frame = nil
 		close(c.done)

@@ -19,7 +19,7 @@ func (s *Service) maintain() {
 			}
 		}
 		if round%checkEvery == 0 && !s.checking.Swap(true) {
-			s.spawn(s.checkGrants)
+			s.tasks.Go(s.checkGrants)
 		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/internal/binfields"
+	"github.com/balsa-broker/balsa/internal/work"
 )
 
 // With share.acquire.mode=record_limit, the Java client fetches from one broker at a time: once for each of its
@@ -59,10 +60,7 @@ type redirects struct {
 }
 
 func (r *rotation) changed() {
-	select {
-	case r.poke <- struct{}{}:
-	default:
-	}
+	work.Signal(r.poke)
 }
 
 // Announce lets other brokers ask whether records are ready for the session's member in the given partitions. The
@@ -127,7 +125,7 @@ func (s *Service) peers() (nodes []int32) {
 // tell sends KindShareWant or KindShareWake to a broker in the background. c.mu must be held.
 func (c *Session) tell(node int32, kind wire.Kind, number uint64) {
 	payload := binary.AppendUvarint(appendString(appendString(nil, c.group), c.rotation.member), number)
-	c.s.spawn(func() {
+	c.s.tasks.Go(func() {
 		ctx, cancel := context.WithTimeout(c.s.ctx, askTimeout)
 		defer cancel()
 		_, _ = c.s.node.Call(ctx, node, kind, payload) // if the call is lost, the fetch waits for its full time
@@ -202,7 +200,7 @@ func (c *Session) addWatcher(node int32, within time.Duration) {
 	}
 	r.changed()
 	if !r.watching {
-		r.watching = c.s.spawn(c.watch)
+		r.watching = c.s.tasks.Go(c.watch)
 	}
 }
 

@@ -21,6 +21,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/work"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/protocol/record"
 	"github.com/balsa-broker/balsa/service/queue"
@@ -85,10 +86,9 @@ type Service struct {
 	resolved  atomic.Pointer[resolved]
 	counts    [counters]atomic.Int64
 
-	ctx     context.Context // canceled by Close
-	cancel  context.CancelFunc
-	spawnMu sync.RWMutex // taken by Close, so that no goroutine starts afterwards
-	wg      sync.WaitGroup
+	ctx    context.Context // canceled by Close
+	cancel context.CancelFunc
+	tasks  work.Group
 }
 
 // New returns a Service. Only its method Machine may be called before Start.
@@ -120,26 +120,14 @@ func (s *Service) Start(n *cluster.Node, c Coordinator) {
 	n.OnCall(wire.KindShares, s.serveOffsets)
 	n.OnCall(wire.KindShareWant, s.serveSession((*Session).serveWant))
 	n.OnCall(wire.KindShareWake, s.serveSession((*Session).serveWake))
-	s.spawn(s.maintain)
+	s.tasks.Go(s.maintain)
 }
 
 // Close stops the service. Close the node first, which ends all waits for commits.
 func (s *Service) Close() {
-	s.spawnMu.Lock()
+	s.tasks.Close()
 	s.cancel()
-	s.spawnMu.Unlock()
-	s.wg.Wait()
-}
-
-// spawn runs f in a goroutine, unless the service is closed.
-func (s *Service) spawn(f func()) bool {
-	s.spawnMu.RLock()
-	defer s.spawnMu.RUnlock()
-	if s.ctx.Err() != nil {
-		return false
-	}
-	s.wg.Go(f)
-	return true
+	s.tasks.Wait()
 }
 
 // tick returns a strictly increasing number, for ordering events.

@@ -13,6 +13,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/internal/retry"
+	"github.com/balsa-broker/balsa/internal/work"
 	"github.com/balsa-broker/balsa/service/schema/store"
 )
 
@@ -77,10 +78,7 @@ func (f *Follower) CatchUp(ctx context.Context) (*View, error) {
 	backoff := retry.Backoff{Min: 10 * time.Millisecond, Max: 200 * time.Millisecond}
 	for err := errLoading; ; {
 		r := f.next.Load()
-		select {
-		case f.wanted <- struct{}{}:
-		default:
-		}
+		work.Signal(f.wanted)
 		select {
 		case <-r.done:
 			err = r.err

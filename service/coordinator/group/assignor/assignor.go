@@ -9,6 +9,8 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+
+	"github.com/balsa-broker/balsa/internal/boolean"
 )
 
 // TopicID is the UUID of a topic.
@@ -71,7 +73,7 @@ func newProblem(spec Spec) *problem {
 	p := &problem{members: slices.Clone(spec.Members)}
 	slices.SortFunc(p.members, func(a, b Member) int {
 		// Static members first, as the range assignor of the Java client orders them.
-		return cmp.Or(cmp.Compare(btoi(a.InstanceID == ""), btoi(b.InstanceID == "")),
+		return cmp.Or(cmp.Compare(boolean.Number[int](a.InstanceID == ""), boolean.Number[int](b.InstanceID == "")),
 			cmp.Compare(a.InstanceID, b.InstanceID), cmp.Compare(a.ID, b.ID))
 	})
 	index := map[TopicID]int{}
@@ -125,11 +127,4 @@ func (p *problem) assignment() Assignment {
 		}
 	}
 	return out
-}
-
-func btoi(b bool) int {
-	if b {
-		return 1
-	}
-	return 0
 }

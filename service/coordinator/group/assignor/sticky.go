@@ -5,6 +5,8 @@ import (
 	"container/heap"
 	"maps"
 	"slices"
+
+	"github.com/balsa-broker/balsa/internal/boolean"
 )
 
 // Tasks lists tasks by subtopology ID. Each list is sorted and not empty.
@@ -155,7 +157,7 @@ func newTaskProblem(spec TaskSpec) *taskProblem {
 			p.stateful = append(p.stateful, s.tasks...)
 		}
 	}
-	slices.SortStableFunc(p.subtopologies, func(a, b *subtopology) int { return btoi(b.stateful) - btoi(a.stateful) })
+	slices.SortStableFunc(p.subtopologies, func(a, b *subtopology) int { return boolean.Number[int](b.stateful) - boolean.Number[int](a.stateful) })
 
 	// Find each task's owner and the threads that have its state.
 	for _, th := range p.threads {

@@ -3,17 +3,19 @@ package assignor
 import (
 	"cmp"
 	"slices"
+
+	"github.com/balsa-broker/balsa/internal/boolean"
 )
 
 func (t *task) activate(th *thread) {
 	t.active = th
 	th.active++
-	th.stateful += btoi(t.subtopology.stateful)
+	th.stateful += boolean.Number[int](t.subtopology.stateful)
 }
 
 func (t *task) release() {
 	t.active.active--
-	t.active.stateful -= btoi(t.subtopology.stateful)
+	t.active.stateful -= boolean.Number[int](t.subtopology.stateful)
 	t.active = nil
 	t.subtopology.free++
 }
@@ -78,7 +80,7 @@ func (p *taskProblem) releaseSurplus() {
 		for _, t := range sub.tasks {
 			if t.active == nil {
 				sub.free++
-				s.free[btoi(sub.stateful)]++
+				s.free[boolean.Number[int](sub.stateful)]++
 			} else {
 				owned[t.active.rank] = append(owned[t.active.rank], t)
 			}
@@ -92,7 +94,7 @@ func (p *taskProblem) releaseSurplus() {
 		// The stateful tasks are first in owned.
 		kinds := [2][]*task{s.order(owned[th.rank][th.stateful:]), s.order(owned[th.rank][:th.stateful])}
 		for th.active > th.activeQuota {
-			kind := btoi(s.excess(len(kinds[1]), s.free[1]) > s.excess(len(kinds[0]), s.free[0]))
+			kind := boolean.Number[int](s.excess(len(kinds[1]), s.free[1]) > s.excess(len(kinds[0]), s.free[0]))
 			if len(kinds[kind]) == 0 {
 				kind = 1 - kind
 			}
@@ -112,7 +114,7 @@ func (s *surplus) order(tasks []*task) []*task {
 	cold := make(map[*task]int, len(tasks))
 	owned := map[*subtopology]int{}
 	for _, t := range tasks {
-		cold[t] = btoi(!slices.ContainsFunc(t.states, func(l localState) bool { return s.receiving[l.thread.process] }))
+		cold[t] = boolean.Number[int](!slices.ContainsFunc(t.states, func(l localState) bool { return s.receiving[l.thread.process] }))
 		owned[t.subtopology]++
 	}
 	slices.SortStableFunc(tasks, func(a, b *task) int { return cold[a] - cold[b] })
@@ -165,7 +167,7 @@ func (p *taskProblem) dealActive() {
 		if i == 0 || s.stateful != p.subtopologies[i-1].stateful {
 			q = newQueue(len(p.threads), func(a, b int) int {
 				x, y := p.threads[a], p.threads[b]
-				return cmp.Or(same[a]-same[b], btoi(s.stateful)*(x.stateful-y.stateful), x.active-y.active)
+				return cmp.Or(same[a]-same[b], boolean.Number[int](s.stateful)*(x.stateful-y.stateful), x.active-y.active)
 			})
 		}
 		if !slices.ContainsFunc(s.tasks, func(t *task) bool { return t.active == nil }) {

@@ -5,6 +5,8 @@ import (
 	"container/heap"
 	"math/rand/v2"
 	"slices"
+
+	"github.com/balsa-broker/balsa/internal/boolean"
 )
 
 // on reports whether a process has a copy of the task.
@@ -55,7 +57,7 @@ func (p *taskProblem) setStandbyQuotas(standbys int) {
 	q := newQueue(len(p.threads), func(a, b int) int {
 		x, y := p.threads[a], p.threads[b]
 		return cmp.Or((x.active+x.standbyQuota)-(y.active+y.standbyQuota),
-			btoi(x.standbyQuota >= keepable[a])-btoi(y.standbyQuota >= keepable[b]))
+			boolean.Number[int](x.standbyQuota >= keepable[a])-boolean.Number[int](y.standbyQuota >= keepable[b]))
 	})
 	for range standbys * len(p.stateful) {
 		th := p.threads[q.first(func(i int) bool { return copies[p.threads[i].process] < len(p.stateful) })]
