@@ -14,7 +14,7 @@ import (
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/operations"
-	"github.com/balsa-broker/balsa/internal/fanout"
+	"github.com/balsa-broker/balsa/internal/work"
 )
 
 // showChecklist implements cluster status --production.
@@ -58,7 +58,7 @@ func askBrokers(ctx context.Context, adm operations.Client, brokers []operations
 	}
 
 	ask := func(id int32) ([]api.Check, error) { return resultsOf(adm.APIAt(id).Checklist(ctx)), nil }
-	for i, answer := range fanout.CallAll(up, ask) {
+	for i, answer := range work.CallAll(up, ask) {
 		reports[up[i]] = answer.Result
 	}
 	return reports

@@ -13,8 +13,8 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/transport"
 	"github.com/balsa-broker/balsa/cluster/wire"
-	"github.com/balsa-broker/balsa/internal/fanout"
 	"github.com/balsa-broker/balsa/internal/retry"
+	"github.com/balsa-broker/balsa/internal/work"
 )
 
 // Route identifies a method on the wire. The methods of one kind have the same envelope and different names.
@@ -28,7 +28,7 @@ type Route struct {
 type Method[Args, Result any] Route
 
 // Outcome is one broker's result or error.
-type Outcome[Result any] = fanout.Outcome[Result]
+type Outcome[Result any] = work.Outcome[Result]
 
 // Caller sends a request to a broker, and waits for the response. *cluster.Node implements it.
 type Caller interface {
@@ -86,5 +86,5 @@ func (m Method[Args, Result]) CallController(
 
 // CallAll runs the method on the given brokers concurrently, and returns their outcomes in the order of nodes.
 func (m Method[Args, Result]) CallAll(ctx context.Context, c Caller, nodes []int32, args Args) []Outcome[Result] {
-	return fanout.CallAll(nodes, func(node int32) (Result, error) { return m.Call(ctx, c, node, args) })
+	return work.CallAll(nodes, func(node int32) (Result, error) { return m.Call(ctx, c, node, args) })
 }

@@ -11,7 +11,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/transport"
 	"github.com/balsa-broker/balsa/cluster/wire"
-	"github.com/balsa-broker/balsa/internal/fanout"
+	"github.com/balsa-broker/balsa/internal/work"
 )
 
 func TestMethodsShareAKind(t *testing.T) {
@@ -114,7 +114,7 @@ func TestCallAllReturnsEveryOutcomeInOrder(t *testing.T) {
 // synctest also fails the test if the call whose outcome is never received stays blocked.
 func TestStartAllDoesNotWaitForASlowBroker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		arrivals := fanout.StartAll([]int32{frozen, failing}, func(node int32) (int32, error) {
+		arrivals := work.StartAll([]int32{frozen, failing}, func(node int32) (int32, error) {
 			return identify.Call(t.Context(), &scriptedCluster{}, node, struct{}{})
 		})
 		if o := <-arrivals; o.Node != failing {

@@ -18,9 +18,9 @@ import (
 	"github.com/balsa-broker/balsa/cluster/peers"
 	"github.com/balsa-broker/balsa/cluster/timing"
 	"github.com/balsa-broker/balsa/cluster/wire"
-	"github.com/balsa-broker/balsa/internal/fanout"
 	"github.com/balsa-broker/balsa/internal/hostaddr"
 	"github.com/balsa-broker/balsa/internal/retry"
+	"github.com/balsa-broker/balsa/internal/work"
 )
 
 // To bootstrap a cluster (safety rule 3), N brokers with empty disks discover each other by gossip. When all of them
@@ -377,7 +377,7 @@ func (f *Bootstrapper) ask(
 			others = append(others, m.Node)
 		}
 	}
-	for _, o := range fanout.CallAll(others, func(node int32) ([]byte, error) { return call(ctx, node) }) {
+	for _, o := range work.CallAll(others, func(node int32) ([]byte, error) { return call(ctx, node) }) {
 		var v bootstrapView
 		if o.Err == nil && json.Unmarshal(o.Result, &v) == nil {
 			views[o.Node] = v

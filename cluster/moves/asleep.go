@@ -14,8 +14,8 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/cluster/timing"
-	"github.com/balsa-broker/balsa/internal/fanout"
 	"github.com/balsa-broker/balsa/internal/retry"
+	"github.com/balsa-broker/balsa/internal/work"
 	"github.com/balsa-broker/balsa/partition"
 )
 
@@ -272,7 +272,7 @@ func (m *SleepMover) round(
 		return
 	}
 
-	outcomes := fanout.CallAll(slices.Collect(maps.Keys(orders)), func(node int32) ([]string, error) {
+	outcomes := work.CallAll(slices.Collect(maps.Keys(orders)), func(node int32) ([]string, error) {
 		ctx, cancel := context.WithTimeout(ctx, roundTimeout)
 		defer cancel()
 		return method.Call(ctx, m.Peers, node, sleepRequest{Version: version, Orders: orders[node]})
@@ -288,7 +288,7 @@ func (m *SleepMover) round(
 }
 
 // refusal returns nil only if a broker has confirmed its order i.
-func refusal(o fanout.Outcome[[]string], i int) error {
+func refusal(o work.Outcome[[]string], i int) error {
 	switch {
 	case o.Err != nil:
 		return o.Err

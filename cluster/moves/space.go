@@ -11,7 +11,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/internal/capacity"
-	"github.com/balsa-broker/balsa/internal/fanout"
+	"github.com/balsa-broker/balsa/internal/work"
 )
 
 // The metadata has no sizes, so the Planner asks for them just before it starts moves.
@@ -150,7 +150,7 @@ func (pl *Planner) askForSpace(
 
 	ctx, cancel := context.WithTimeout(ctx, spaceTimeout)
 	defer cancel()
-	outcomes := fanout.CallAll(slices.Collect(maps.Keys(ids)), func(node int32) (spaceReport, error) {
+	outcomes := work.CallAll(slices.Collect(maps.Keys(ids)), func(node int32) (spaceReport, error) {
 		return methodSpace.Call(ctx, pl.Peers, node, ids[node])
 	})
 

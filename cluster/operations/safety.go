@@ -10,8 +10,8 @@ import (
 	"strings"
 
 	"github.com/balsa-broker/balsa/cluster/api"
-	"github.com/balsa-broker/balsa/internal/fanout"
 	"github.com/balsa-broker/balsa/internal/humanize"
+	"github.com/balsa-broker/balsa/internal/work"
 )
 
 // OnlyInSyncSets is the warning for a result that no broker could base on confirmed positions.
@@ -79,7 +79,7 @@ func probeEach(
 	ctx, cancel := context.WithTimeout(ctx, adm.optionalTimeout())
 	defer cancel()
 	ask := func(id int32) (string, error) { return probe(ctx, adm.API().At(id), id), nil }
-	for _, o := range fanout.CallAll(brokers, ask) {
+	for _, o := range work.CallAll(brokers, ask) {
 		objection = cmp.Or(objection, o.Result)
 	}
 	return objection

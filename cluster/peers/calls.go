@@ -9,8 +9,8 @@ import (
 	"github.com/balsa-broker/balsa/cluster/health"
 	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/wire"
-	"github.com/balsa-broker/balsa/internal/fanout"
 	"github.com/balsa-broker/balsa/internal/retry"
+	"github.com/balsa-broker/balsa/internal/work"
 )
 
 // Call sends a request to a broker, which may be this one, and waits for the response. The payload may be reused when
@@ -28,7 +28,7 @@ func (pv *View) AskEach(
 ) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	arrivals := fanout.StartAll(slices.Collect(maps.Keys(questions)), func(node int32) ([]byte, error) {
+	arrivals := work.StartAll(slices.Collect(maps.Keys(questions)), func(node int32) ([]byte, error) {
 		return pv.Call(ctx, node, k, questions[node])
 	})
 	for range len(questions) {

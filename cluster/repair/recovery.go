@@ -17,8 +17,8 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/cluster/timing"
-	"github.com/balsa-broker/balsa/internal/fanout"
 	"github.com/balsa-broker/balsa/internal/retry"
+	"github.com/balsa-broker/balsa/internal/work"
 )
 
 const maxProposals = 64 // concurrent proposals
@@ -94,7 +94,7 @@ func (rc *Recoverer) ask(ctx context.Context, all []*recoveryQuery) {
 		}
 	}
 	fetch := func(node int32) ([]byte, error) { return rc.Probe.FetchReports(ctx, node, questions[node]) }
-	for _, o := range fanout.CallAll(slices.Collect(maps.Keys(questions)), fetch) {
+	for _, o := range work.CallAll(slices.Collect(maps.Keys(questions)), fetch) {
 		if o.Err != nil {
 			continue
 		}

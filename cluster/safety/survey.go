@@ -17,8 +17,8 @@ import (
 	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/cluster/sleep"
 	"github.com/balsa-broker/balsa/cluster/wire"
-	"github.com/balsa-broker/balsa/internal/fanout"
 	"github.com/balsa-broker/balsa/internal/retry"
+	"github.com/balsa-broker/balsa/internal/work"
 )
 
 // survey asks the replicas of all groups for their positions (docs/design/operate.md). One goroutine uses it, once.
@@ -280,7 +280,7 @@ func askBrokers[T any](
 	ctx, cancel := context.WithTimeout(ctx, surveyCallTimeout)
 	defer cancel()
 	nodes = slices.DeleteFunc(nodes, func(node int32) bool { return !s.answers[node] })
-	arrivals := fanout.StartAll(nodes, func(node int32) (T, error) { return call(ctx, node) })
+	arrivals := work.StartAll(nodes, func(node int32) (T, error) { return call(ctx, node) })
 	results := map[int32]T{}
 	for range nodes {
 		select {

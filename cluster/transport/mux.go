@@ -14,7 +14,7 @@ import (
 
 	"github.com/balsa-broker/balsa/internal/refusals"
 	"github.com/balsa-broker/balsa/internal/retry"
-	"github.com/balsa-broker/balsa/internal/tasks"
+	"github.com/balsa-broker/balsa/internal/work"
 )
 
 // Mux is a broker's end of all connections between brokers. It serves the other brokers as soon as New returns.
@@ -25,7 +25,7 @@ type Mux struct {
 	ctx     context.Context
 	cancel  context.CancelFunc
 	wg      sync.WaitGroup // every goroutine
-	tasks   tasks.Pool     // runs the handlers of calls
+	tasks   work.Workers   // runs the handlers of calls
 
 	mu          sync.RWMutex // guards the fields from closed to handshaking
 	closed      bool

@@ -15,7 +15,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/cluster/storage"
 	"github.com/balsa-broker/balsa/cluster/wire"
-	"github.com/balsa-broker/balsa/internal/fanout"
+	"github.com/balsa-broker/balsa/internal/work"
 	"github.com/balsa-broker/balsa/partition"
 )
 
@@ -126,7 +126,7 @@ func (ff *FullFollowers) reportLags(ctx context.Context, laggards []*laggard) {
 		byNode[l.lag.Leader.Node] = append(byNode[l.lag.Leader.Node], l)
 	}
 	// The next pass repeats a call that fails.
-	fanout.CallAll(slices.Collect(maps.Keys(byNode)), func(node int32) (none struct{}, _ error) {
+	work.CallAll(slices.Collect(maps.Keys(byNode)), func(node int32) (none struct{}, _ error) {
 		for some := range slices.Chunk(byNode[node], maxLagsPerCall) {
 			lags := make([]partition.Lag, len(some))
 			for i, l := range some {

@@ -1,4 +1,4 @@
-// Package work has helpers for background work: wake-up signals, limited concurrency and batching.
+// Package work starts, limits, wakes and waits for goroutines.
 package work
 
 import (

@@ -19,7 +19,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/loglevel"
 	"github.com/balsa-broker/balsa/internal/memory"
-	"github.com/balsa-broker/balsa/internal/tasks"
+	"github.com/balsa-broker/balsa/internal/work"
 	"github.com/balsa-broker/balsa/server/listener"
 	"github.com/balsa-broker/balsa/service/auth"
 	"github.com/balsa-broker/balsa/service/gateway"
@@ -60,7 +60,7 @@ type Server struct {
 	cancel       context.CancelFunc
 	conns        listener.Conns[*Conn]
 	watching     sync.WaitGroup
-	tasks        tasks.Pool   // runs the writers and the asynchronous methods of all connections
+	tasks        work.Workers // runs the writers and the asynchronous methods of all connections
 	readingAhead atomic.Int64 // the read buffers of all connections, beyond those of idle ones
 
 	mu      sync.Mutex       // guards the fields below; it is taken before the lock of conns

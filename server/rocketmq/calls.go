@@ -7,7 +7,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/calls"
 	clusterwire "github.com/balsa-broker/balsa/cluster/wire"
-	"github.com/balsa-broker/balsa/internal/fanout"
+	"github.com/balsa-broker/balsa/internal/work"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
 )
 
@@ -89,7 +89,7 @@ func gather[A any](
 	ctx context.Context, live func() []int32, ask func(node int32) (A, error),
 ) (answers map[int32]A, late []int32) {
 	answers, late = map[int32]A{}, live()
-	outcomes := fanout.StartAll(late, ask)
+	outcomes := work.StartAll(late, ask)
 	tick := time.NewTicker(livenessInterval)
 	defer tick.Stop()
 	for len(late) > 0 && ctx.Err() == nil {

@@ -21,7 +21,6 @@ import (
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/loglevel"
 	"github.com/balsa-broker/balsa/internal/refusals"
-	"github.com/balsa-broker/balsa/internal/tasks"
 	"github.com/balsa-broker/balsa/internal/work"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
 	"github.com/balsa-broker/balsa/server/listener"
@@ -93,8 +92,8 @@ type Server struct {
 	ctx     context.Context // ends when Close stops waiting for clients
 	cancel  context.CancelFunc
 	conns   listener.Conns[*conn]
-	tasks   work.Group // see spawn
-	workers tasks.Pool // runs the tasks and the writers of the connections
+	tasks   work.Group   // see spawn
+	workers work.Workers // runs the tasks and the writers of the connections
 }
 
 // New returns a server, which serves other brokers at once. It gets its clients from the ports that use its Protocol.

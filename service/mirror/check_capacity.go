@@ -6,15 +6,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/balsa-broker/balsa/internal/fanout"
 	"github.com/balsa-broker/balsa/internal/humanize"
+	"github.com/balsa-broker/balsa/internal/work"
 )
 
 // measure finds the size of each topic, which is the sum of its leaders' logs. The sizes stay unknown if a broker does
 // not report them.
 func (c *checker) measure(ctx context.Context) error {
 	sizes := map[string]int64{}
-	for _, o := range fanout.CallAll(c.source.brokers, func(broker int32) (kmsg.Response, error) {
+	for _, o := range work.CallAll(c.source.brokers, func(broker int32) (kmsg.Response, error) {
 		return c.source.ask(ctx, broker, kmsg.NewPtrDescribeLogDirsRequest())
 	}) {
 		resp, _ := o.Result.(*kmsg.DescribeLogDirsResponse)

@@ -8,8 +8,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/balsa-broker/balsa/internal/fanout"
 	"github.com/balsa-broker/balsa/internal/humanize"
+	"github.com/balsa-broker/balsa/internal/work"
 	"github.com/balsa-broker/balsa/service/mirror/fetcher"
 )
 
@@ -37,7 +37,7 @@ func (c *checker) checkFormats(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, probeTime)
 	defer cancel()
 	old, unread := map[string]bool{}, 0
-	for _, o := range fanout.CallAll(slices.Collect(maps.Keys(c.oldest)), func(leader int32) (map[probe]bool, error) {
+	for _, o := range work.CallAll(slices.Collect(maps.Keys(c.oldest)), func(leader int32) (map[probe]bool, error) {
 		return c.source.oldFormats(ctx, leader, c.oldest[leader])
 	}) {
 		unread += len(c.oldest[o.Node]) - len(o.Result) // also those that follow an error

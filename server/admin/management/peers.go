@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
-	"github.com/balsa-broker/balsa/internal/fanout"
+	"github.com/balsa-broker/balsa/internal/work"
 	"github.com/balsa-broker/balsa/service/queue"
 )
 
@@ -80,7 +80,7 @@ func gather[T any](ctx context.Context, a *handlers, path string, own func() []T
 		err = a.Peer(id).Get(ctx, path, &part)
 		return part, err
 	}
-	for _, o := range fanout.CallAll(peers, fetch) {
+	for _, o := range work.CallAll(peers, fetch) {
 		if o.Err != nil {
 			// A broker that starts or stops does not answer, and one that has failed has its own warning.
 			a.Logger.Info("Cannot fetch queues or connections from another broker", "peer", o.Node, "path", route,

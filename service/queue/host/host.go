@@ -17,7 +17,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/drops"
 	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/internal/retry"
-	"github.com/balsa-broker/balsa/internal/tasks"
+	"github.com/balsa-broker/balsa/internal/work"
 	"github.com/balsa-broker/balsa/service/queue/refusal"
 	"github.com/balsa-broker/balsa/service/schema/validate"
 )
@@ -40,7 +40,7 @@ type Host struct {
 	Incarnation atomic.Uint64
 
 	cancel   context.CancelFunc
-	tasks    tasks.Pool
+	tasks    work.Workers
 	serving  atomic.Bool
 	lastTime atomic.Int64 // the last result of Clock
 

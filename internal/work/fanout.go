@@ -1,5 +1,4 @@
-// Package fanout calls several brokers concurrently.
-package fanout
+package work
 
 // Outcome is one broker's result or error.
 type Outcome[Result any] struct {

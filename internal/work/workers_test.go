@@ -1,4 +1,4 @@
-package tasks
+package work
 
 import (
 	"sync/atomic"
@@ -10,7 +10,7 @@ import (
 
 func TestSuccessiveTasksShareOneGoroutine(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var p Pool
+		var p Workers
 		defer p.Close()
 		ran := 0
 		for range 100 {
@@ -25,7 +25,7 @@ func TestSuccessiveTasksShareOneGoroutine(t *testing.T) {
 
 func TestBlockedTasksDelayNoOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var p Pool
+		var p Workers
 		defer p.Close()
 		var started atomic.Int32
 		release := make(chan struct{})
@@ -46,7 +46,7 @@ func TestBlockedTasksDelayNoOthers(t *testing.T) {
 
 func TestTasksOutliveClose(t *testing.T) {
 	synctest.Test(t, func(*testing.T) {
-		var p Pool
+		var p Workers
 		release := make(chan struct{})
 		p.Go(func() { <-release })
 		p.Close()
