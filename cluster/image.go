@@ -33,8 +33,11 @@ func (n *Node) imageLoop(ctx context.Context) {
 			n.Metadata.FollowSettings()
 			// Policies set the retention of streams, and the feature level decides whether they apply.
 			policies := old.Policies != img.Policies || old.Features.Epoch != img.Features.Epoch
-			n.replicas.ConfigsChanged(old, img,
-				policies || n.Metadata.SettingsDiffer(old, img) || metaclient.ExclusionsDiffer(old, img))
+			allTopics := policies || n.Metadata.SettingsDiffer(old, img) || metaclient.ExclusionsDiffer(old, img)
+			n.replicas.ConfigsChanged(old, img, allTopics)
+			if allTopics {
+				n.sleep.ChangedAll() // retention may be due at other times, and an unused queue may expire now
+			}
 			n.balancer.NoteUndrained(old, img)
 			if lacksTopics(old, img) {
 				deleted.add(time.Now())

@@ -144,7 +144,7 @@ func (n *Node) assembleReplicas() {
 		Leaders: n.leaders, Announcer: n.announce, Failover: n.failover, Balancer: n.balancer,
 		Mover: n.sleepMover.Queue, Campaign: elections.TimeoutNow,
 	})
-	replicas.Sleep, replicas.Newest = n.sleep, md.Image
+	replicas.Newest = md.Image
 	n.failover.OnPoll = n.sleep.Polled
 	n.announce.OnChange = n.sleep.LeaderChanged
 

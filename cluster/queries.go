@@ -234,6 +234,9 @@ func (n *Node) Sleeping() int { return n.replicas.Sleeping() }
 // Awake returns how many replicas on this broker run Raft.
 func (n *Node) Awake() int { return n.replicas.Awake() }
 
+// Sleeper returns the part that puts replicas to sleep and wakes them. It is for tests.
+func (n *Node) Sleeper() *sleep.Sleeper { return n.sleep }
+
 // Wakes returns how often a local replica has woken since the broker started.
 func (n *Node) Wakes() uint64 { return n.sleep.Wakes() }
 

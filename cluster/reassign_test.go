@@ -78,7 +78,7 @@ func describeReplicas(nodes []*Node, topic *meta.Topic, part int32) string {
 		entry, _ := n.leaders.Get(key)
 		fmt.Fprintf(&b, "\nbroker %d (ready: %v)\n\tmetadata %+v\n\tleader table %+v", n.self, n.Ready(), mp, entry)
 		if r, ok := n.replicas.Find(key); ok {
-			fmt.Fprintf(&b, "\n\treplica %+v, changing members: %v", n.replicas.StateOf(r), r.Stepping.Load())
+			fmt.Fprintf(&b, "\n\treplica %+v", n.replicas.StateOf(r))
 			if p := r.Partition(); p != nil {
 				fmt.Fprintf(&b, "\n\tstatus %+v", p.Status())
 			}

@@ -41,6 +41,8 @@ type SleepMover struct {
 	Queue     *replica.Queue // receives the stand-ins whose members must change
 
 	Moved atomic.Uint64 // the partitions whose change was completed
+
+	failed *replica.Notes[uint64] // the term of the sleep point from which a move has failed; set by Run
 }
 
 // Sleeper is what the SleepMover needs from the broker's rules of sleep.
@@ -68,6 +70,7 @@ var errTargetChanged = errors.New("the partition has got other replicas in the m
 
 // Run moves the queued partitions until ctx ends.
 func (m *SleepMover) Run(ctx context.Context) {
+	m.failed = replica.NewNotes[uint64](m.Replicas, nil)
 	for {
 		select {
 		case <-ctx.Done():
@@ -142,7 +145,7 @@ func (m *SleepMover) plan(
 	_, mp, _ := img.Lookup(r.Key.Topic, r.Key.Partition)
 	plan, ok := planAsleep(mp, at, func(x meta.Replica) bool { return m.works(img, x) })
 	p := r.Partition()
-	if !ok || p == nil || r.MoveFailed.Load() == at.Term || !slices.Contains(plan.all(), r.Self) {
+	if !ok || p == nil || m.failed.Get(r) == at.Term || !slices.Contains(plan.all(), r.Self) {
 		return nil, false
 	}
 
@@ -308,7 +311,7 @@ func (m *SleepMover) dropFailed(batch []*sleepMove, wake func(*replica.Local)) [
 		}
 		m.Log.Debug("A partition wakes to change its members",
 			"topic", mv.r.Topic, "partition", mv.r.Key.Partition, "err", mv.err)
-		mv.r.MoveFailed.Store(mv.change.From.Term)
+		m.failed.Swap(mv.r, mv.change.From.Term)
 		wake(mv.r)
 		return true
 	})

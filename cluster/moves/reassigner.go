@@ -30,7 +30,19 @@ type Reassigner struct {
 	reports  *commandBatcher
 	announce func(*replica.Local) // announces a leader's in-sync set if it has changed
 	idle     func(*replica.Local) // called for a replica that has no step to take
+
+	steps      *replica.Notes[stepState]
+	handedOver *replica.Notes[time.Time] // the last attempt to transfer the leadership of a replica
 }
+
+// stepState says whether a group is taking a step. It takes one at a time, and an event during a step causes another.
+type stepState uint8
+
+const (
+	noStep stepState = iota
+	stepping
+	stepAgain // an event has arrived during the step
+)
 
 // NewReassigner returns a Reassigner whose proposals end with ctx. The other arguments set the fields of their names.
 func NewReassigner(
@@ -39,6 +51,8 @@ func NewReassigner(
 	return &Reassigner{
 		Env: env, tasks: tasks, probe: replica.Prober{Replicas: env.Replicas, Peers: env.Peers},
 		reports: &commandBatcher{ctx: ctx, change: env.Metadata.Change}, announce: announce, idle: idle,
+		steps:      replica.NewNotes[stepState](env.Replicas, nil),
+		handedOver: replica.NewNotes[time.Time](env.Replicas, nil),
 	}
 }
 
@@ -65,22 +79,23 @@ func (m *Reassigner) StartSteps(ctx context.Context, pool *work.Pool, replicas [
 		// Skip a group that has a pending membership change, which can last forever without a quorum. Check this before
 		// reading the Raft configuration, because the configuration includes a pending change even if the change later
 		// fails. If the pending step fails, it must see that this event was skipped.
-		if r.StepSkipped.Store(true); r.Stepping.Load() {
+		if m.steps.Swap(r, stepAgain) != noStep {
 			continue
 		}
-		r.StepSkipped.Store(false)
 		if _, step, _ := m.plan(r); step.do == memberNothing {
+			m.steps.Swap(r, noStep)
 			m.idle(r)
 			continue
 		}
-		r.Stepping.Store(true)
+
+		m.steps.Swap(r, stepping)
 		pool.Run(m.tasks, func() {
 			err := m.Advance(ctx, r)
-			r.Stepping.Store(false)
+			skipped := m.steps.Swap(r, noStep) == stepAgain
 			if err != nil && ctx.Err() == nil {
 				m.Log.Debug("Changing a group's members", "topic", r.Topic, "partition", r.Key.Partition, "err", err)
 			}
-			if r.StepSkipped.Load() || err == nil {
+			if skipped || err == nil {
 				m.Replicas.Moved.Add(r)
 			}
 		})
@@ -288,19 +303,20 @@ func (m *Reassigner) takeStep(
 func (m *Reassigner) handOver(
 	ctx context.Context, r *replica.Local, p *partition.Partition, runs func(partition.Replica) bool,
 ) error {
-	if time.Since(r.HandedOver) < m.Timing.Members {
+	last := m.handedOver.Get(r)
+	if time.Since(last) < m.Timing.Members {
 		return errTooSoon
 	}
 	order := *r.Order.Load()
 	tiers := m.leaderTiers(order)
-	if r.HandedOver.IsZero() && slices.Contains(tiers[0], order[0]) && CaughtUp(r, p, order[0]) && runs(order[0]) {
+	if last.IsZero() && slices.Contains(tiers[0], order[0]) && CaughtUp(r, p, order[0]) && runs(order[0]) {
 		tiers = slices.Insert(tiers, 0, order[:1])
 	}
 	target, ok := m.transferTarget(r, tiers...)
 	if !ok || !keepsMajority(p.Status(), r.Self, runs) {
 		return errNoMajorityLeft
 	}
-	defer func() { r.HandedOver = time.Now() }()
+	defer func() { m.handedOver.Swap(r, time.Now()) }()
 	ctx, cancel := context.WithTimeout(ctx, timing.ChangeTimeout)
 	defer cancel()
 	return p.TransferLeadership(ctx, target)

@@ -187,6 +187,16 @@ func (op *Opener) CopyOpener(at *partition.SleepPoint, log *partition.LogCopy) r
 	}
 }
 
+// KindOf implements replica.Host.
+func (op *Opener) KindOf(
+	img *meta.Image, r *replica.Local, t *meta.Topic, found bool,
+) (replica.RestKind, *partition.SleepPoint) {
+	return op.sleep.KindOf(img, r, t, found)
+}
+
+// BeforeUse implements replica.Host.
+func (op *Opener) BeforeUse(r *replica.Local, p *partition.Partition) { op.sleep.BeforeUse(r, p) }
+
 // RecoverPartition makes a closed replica the only voter of its group.
 func (op *Opener) RecoverPartition(r *replica.Local, t *meta.Topic, c *meta.Recovery, cfg func() config.Topic) error {
 	fsys, done := op.store.Opens().Begin()

@@ -23,6 +23,7 @@ func (rs *Table) removeLocked(r *Local) {
 
 // dropLocked takes a replica out of the table, and reports whether its partition has a newer replica on this broker.
 func (rs *Table) dropLocked(r *Local) (replaced bool) {
+	rs.discardNotesLocked(r)
 	delete(rs.byID, r.Self.ID)
 	replaced = rs.byKey[r.Key] != r
 	if !replaced {
@@ -35,11 +36,7 @@ func (rs *Table) dropLocked(r *Local) (replaced bool) {
 // remove closes and deletes a replica that the metadata no longer assigns to this broker. If the replica is being
 // rebuilt here, its directory is quarantined until the replacement becomes a voter.
 func (rs *Table) remove(r *Local) {
-	r.Settling.Lock()
-	r.StopTimer()
-	rs.Sleep.SetLeftBehind(r, false)
-	r.Settling.Unlock()
-	p := rs.take(r)
+	p := rs.takeForGood(r)
 
 	// A replaced replica is not quarantined after a power loss, because all replicas are replaced then, and two copies
 	// of each may not fit on the disk.

@@ -32,7 +32,7 @@ func (rs *Table) StopFailed(r *Local, p *partition.Partition) {
 	defer rs.mu.Unlock()
 	rs.logFailureLocked(r, err)
 	rs.endLocked(r, endClose{err: err, now: time.Now(), ran: time.Since(r.Opened)})
-	rs.Sleep.Changed(r)
+	rs.Unsettled.Add(r)
 }
 
 // logFailureLocked logs an error of a replica, unless it repeats the last one.

@@ -46,7 +46,7 @@ func (rs *Table) Maintained() []*Local {
 // MaintenanceDone is called after retention or compaction has visited a replica, which may no longer be due.
 func (rs *Table) MaintenanceDone(r *Local, p *partition.Partition) {
 	if p.Sleep().Point() != nil {
-		rs.Sleep.Changed(r)
+		rs.Unsettled.Add(r)
 	}
 }
 

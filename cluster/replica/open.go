@@ -27,13 +27,13 @@ func (rs *Table) tryOpenLocked(r *Local, now time.Time) {
 
 	// Whether a replica rests is decided once.
 	if !r.life.classified {
-		rest, point := rs.Sleep.KindOf(rs.seen, r, t, r.life.found)
+		rest, point := rs.host.KindOf(rs.seen, r, t, r.life.found)
 		rs.applyLocked(r, classify{rest, point})
 	}
 	if rs.applyLocked(r, startOpen{now: now, current: rs.seenCurrent}) {
 		rs.startLocked(rs.opener(r, t, p, rs.host.OpenPartition))
 	} else {
-		rs.Sleep.Changed(r)
+		rs.Unsettled.Add(r)
 	}
 }
 
@@ -59,7 +59,7 @@ func (rs *Table) opener(r *Local, t *meta.Topic, mp *meta.Partition, open OpenFu
 		p, err := open(r, t, bootstrap, cfg)
 		if err == nil {
 			if p.Sleep().Point() != nil {
-				rs.Sleep.BeforeUse(r, p)
+				rs.host.BeforeUse(r, p)
 			}
 			r.Running.Store(p)
 		}
@@ -81,7 +81,7 @@ func (rs *Table) endOpen(r *Local, err error) {
 	if err == nil {
 		rs.host.ReplicaOpened(r)
 	}
-	rs.Sleep.Changed(r)
+	rs.Unsettled.Add(r)
 
 	// Loading a resting replica leaves nothing to reconcile, and may happen thousands of times in a second.
 	if !wasLoad {

@@ -127,7 +127,7 @@ func (rs *Table) wantLocked(t *meta.Topic, p *meta.Partition, mr meta.Replica, n
 	rs.chosen.Set(r, p.Recovery != nil && p.Recovery.Replica == mr.ID)
 	rs.applyLocked(r, listed(true))
 	rs.tryOpenLocked(r, now)
-	rs.Sleep.Changed(r)
+	rs.Unsettled.Add(r)
 	if r.counted.awake {
 		rs.Moved.Add(r)
 	}

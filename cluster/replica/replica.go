@@ -13,7 +13,8 @@ import (
 	"github.com/balsa-broker/balsa/partition"
 )
 
-// Local is one partition replica that the metadata places on this broker and on this disk.
+// Local is one partition replica that the metadata places on this broker and on this disk. What only one part of the
+// broker remembers about it is in that part's Notes.
 type Local struct {
 	failover.Replica
 	Key       meta.PartitionKey
@@ -22,30 +23,16 @@ type Local struct {
 	hasLedger bool // the topic is a queue
 	internal  bool
 
-	// The following exported fields belong to the parts of packages cluster and moves that their comments name.
-	Endpoint    atomic.Pointer[transport.Endpoint]
-	Stepping    atomic.Bool // a membership change is pending
-	StepSkipped atomic.Bool // the reassigner saw the replica while Stepping was set
-	Retaining   atomic.Bool // retention is running, or its command is not committed yet
-	Overruled   atomic.Bool // another replica's log was chosen for recovery; see func Overruled
-	Repeating   atomic.Bool // see leaderPublisher.repeatOutdatedElection
+	// Each of these has one writer, and is read without a lock.
+	Overruled atomic.Bool                        // by Table.Overrule: another replica's log was chosen for recovery
+	Stands    atomic.Bool                        // by the sleeper: the replica stands in for its sleeping partition
+	gone      atomic.Bool                        // by the table: the replica was removed, or the table closed
+	Endpoint  atomic.Pointer[transport.Endpoint] // by the opener
+	Elected   atomic.Pointer[Election]           // by the publisher of leaders: the last election, or nil
+	Hold      atomic.Pointer[Hold]               // by the moves of sleeping partitions; may be nil
 
-	HandedOver time.Time // see moves.Reassigner; owned by the goroutine that holds Stepping
-
-	Elected atomic.Pointer[Election] // the last one, or nil
-
-	Hold       atomic.Pointer[Hold] // see moves.SleepMover; may be nil
-	MoveFailed atomic.Uint64        // the term of the sleep point from which a move without waking has failed
-
-	Stands atomic.Bool // the replica is the stand-in of its sleeping partition
-	// NextYield is the earliest Unix time, in ns, at which starter.yieldToBacklog may put the replica to sleep again.
-	NextYield atomic.Int64
-
-	// Settling serializes sleeper.settle and the loading of a resting replica. It is taken before Table.mu.
-	Settling   iolock.Mutex
-	Timer      *time.Timer // see sleeper.schedule; guarded by Settling
-	LeftBehind bool        // see sleeper.SetLeftBehind
-	Wanted     uint8       // a bit for each startReason for which a start is queued; guarded by starter.mu
+	// settling serializes Table.Settle with the loading and removal of the replica. It is taken before Table.mu.
+	settling iolock.Mutex
 
 	// The remaining fields are guarded by Table.mu.
 	life    lifecycle     // only Table.applyLocked changes it
@@ -73,14 +60,6 @@ func (r *Local) Held(mp *meta.Partition) bool {
 	}
 	p := r.Partition()
 	return mp.Epoch <= h.Epoch || (p != nil && p.Sleep().Changing())
-}
-
-// StopTimer cancels the timer of a sleeping replica. r.Settling must be held.
-func (r *Local) StopTimer() {
-	if r.Timer != nil {
-		r.Timer.Stop()
-		r.Timer = nil
-	}
 }
 
 // Led returns the partition, and whether this replica serves as its leader.

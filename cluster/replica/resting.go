@@ -3,7 +3,6 @@ package replica
 import (
 	"time"
 
-	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/partition"
 )
 
@@ -24,27 +23,6 @@ const (
 // Sleeps reports whether the replica is a sleeping member of its group.
 func (k RestKind) Sleeps() bool { return k == RestUnwritten || k == RestStored }
 
-// SleepRules is what the table needs from the sleeper.
-type SleepRules interface {
-	SetLeftBehind(r *Local, behind bool)
-	// KindOf and Changed may be called with the table's lock held.
-	KindOf(img *meta.Image, r *Local, t *meta.Topic, found bool) (RestKind, *partition.SleepPoint)
-	BeforeUse(r *Local, p *partition.Partition)
-	Changed(r *Local)
-	ChangedAll()
-}
-
-// neverSleep opens every replica at once.
-type neverSleep struct{}
-
-func (neverSleep) KindOf(*meta.Image, *Local, *meta.Topic, bool) (RestKind, *partition.SleepPoint) {
-	return RestNone, nil
-}
-func (neverSleep) BeforeUse(*Local, *partition.Partition) {}
-func (neverSleep) SetLeftBehind(*Local, bool)             {}
-func (neverSleep) Changed(*Local)                         {}
-func (neverSleep) ChangedAll()                            {}
-
 // Load returns a replica's partition, or nil. If the replica sleeps and is not open, Load opens it without waking it.
 func (rs *Table) Load(r *Local) *partition.Partition {
 	if p := r.Partition(); p != nil {
@@ -53,26 +31,33 @@ func (rs *Table) Load(r *Local) *partition.Partition {
 	if !rs.StateOf(r).Rest.Sleeps() {
 		return r.Partition()
 	}
-	r.Settling.Lock()
-	defer r.Settling.Unlock()
-	rs.LoadSettling(r)
+	r.settling.Lock()
+	defer r.settling.Unlock()
+	rs.openResting(r, RestKind.Sleeps, rs.host.OpenPartition)
 	return r.Partition()
 }
 
-// LoadSettling is Load for a caller that holds r.Settling.
-func (rs *Table) LoadSettling(r *Local) { rs.openResting(r, RestKind.Sleeps, rs.host.OpenPartition) }
+// Settle calls f while nothing else settles, loads or removes a replica. If f returns true, Settle then loads the
+// replica.
+func (rs *Table) Settle(r *Local, f func(*Local) (load bool)) {
+	r.settling.Lock()
+	defer r.settling.Unlock()
+	if f(r) {
+		rs.openResting(r, RestKind.Sleeps, rs.host.OpenPartition)
+	}
+}
 
 // LoadJoining opens a replica that waits to be added to a sleeping group, and returns when it is open. It does nothing
 // with any other replica.
 func (rs *Table) LoadJoining(r *Local, open OpenFunc) {
 	if rs.StateOf(r).Rest == RestJoining {
-		r.Settling.Lock()
-		defer r.Settling.Unlock()
+		r.settling.Lock()
+		defer r.settling.Unlock()
 		rs.openResting(r, func(k RestKind) bool { return k == RestJoining }, open)
 	}
 }
 
-// openResting opens a replica if it rests for one of the accepted reasons. r.Settling must be held.
+// openResting opens a replica if it rests for one of the accepted reasons. r.settling must be held.
 func (rs *Table) openResting(r *Local, accepts func(RestKind) bool, open OpenFunc) {
 	rs.mu.Lock()
 	t, p, ok := rs.seen.Lookup(r.Key.Topic, r.Key.Partition)

@@ -22,7 +22,6 @@ import (
 // requires. A replica that fails is reported and does not block the others.
 type Table struct {
 	host    Host
-	Sleep   SleepRules         // set before the first call of Reconcile
 	Newest  func() *meta.Image // for catchUp; may be nil
 	dirs    *directories
 	configs *topicConfigs
@@ -33,6 +32,7 @@ type Table struct {
 	mu          sync.RWMutex // guards the maps and closed, and the state of each replica
 	byID        map[uint64]*Local
 	byKey       map[meta.PartitionKey]*Local
+	notes       []interface{ discard(*Local) } // see NewNotes
 	closed      bool
 	seen        *meta.Image // the newest image that Reconcile has handled; nil before the first call
 	seenCurrent bool        // whether that image was received since the start
@@ -51,6 +51,7 @@ type Table struct {
 	slots chan struct{}
 	wg    sync.WaitGroup
 
+	Unsettled    *Queue        // receives the replicas whose state, metadata or settings have changed
 	Moved        *Queue        // receives the running replicas whose groups may have to change their members
 	Again        chan struct{} // requests another call of Reconcile
 	Reconciled   atomic.Bool   // Reconcile has been called
@@ -72,6 +73,12 @@ type Host interface {
 	) (*partition.Partition, error)
 	RecoverPartition(r *Local, t *meta.Topic, c *meta.Recovery, cfg func() config.Topic) error
 	TopicConfig(t *meta.Topic) config.Topic
+
+	// KindOf decides whether a replica that is new to the table rests, and at which point a stored one sleeps. It is
+	// called with the table's lock held.
+	KindOf(img *meta.Image, r *Local, t *meta.Topic, found bool) (RestKind, *partition.SleepPoint)
+	// BeforeUse is called with a partition that was opened asleep, before anybody else can use it.
+	BeforeUse(r *Local, p *partition.Partition)
 	ReplicaOpened(r *Local)
 }
 
@@ -91,7 +98,7 @@ func NewTable(host Host, fsys vfs.FS, dir string, self int32, inc uint64, logger
 		byID: map[uint64]*Local{}, byKey: map[meta.PartitionKey]*Local{},
 		pending: Set{}, deferred: Set{}, active: Set{}, due: Set{}, chosen: Set{},
 		slots: make(chan struct{}, ParallelOpens), Again: make(chan struct{}, 1),
-		Sleep: neverSleep{}, Moved: NewQueue(),
+		Unsettled: NewQueue(), Moved: NewQueue(),
 	}, nil
 }
 
@@ -154,12 +161,10 @@ func (rs *Table) ByReplica(id uint64) *partition.Partition {
 }
 
 // ConfigsChanged resolves the configuration of each topic again whose settings differ between the two images. If the
-// argument all is true, it does so for every topic.
+// argument all is true, it does so for every topic, and leaves it to the caller to settle all replicas.
 func (rs *Table) ConfigsChanged(old, next *meta.Image, all bool) {
-	// Retention may now be due at other times, and an unused queue may expire.
 	if all {
 		rs.configs.followAll(next)
-		rs.Sleep.ChangedAll()
 		return
 	}
 
@@ -169,7 +174,7 @@ func (rs *Table) ConfigsChanged(old, next *meta.Image, all bool) {
 	for _, t := range changed {
 		for i := range t.Partitions {
 			if r := rs.byKey[meta.PartitionKey{Topic: t.ID, Partition: int32(i)}]; r != nil {
-				rs.Sleep.Changed(r)
+				rs.Unsettled.Add(r)
 			}
 		}
 	}
@@ -199,10 +204,7 @@ func (rs *Table) CloseAll() error {
 	var closing errgroup.Group
 	closing.SetLimit(ParallelOpens)
 	for i, r := range all {
-		r.Settling.Lock()
-		r.StopTimer()
-		r.Settling.Unlock()
-		p := rs.take(r)
+		p := rs.takeForGood(r)
 		if p == nil {
 			continue
 		}

@@ -84,7 +84,8 @@ type openedHost struct {
 
 	mu     sync.Mutex
 	opened []uint64
-	err    error // of OpenPartition
+	err    error    // of OpenPartition
+	rest   RestKind // of every replica
 }
 
 func (h *openedHost) OpenPartition(r *Local, _ *meta.Topic, _ []partition.Replica, _ func() config.Topic) (*partition.Partition, error) {
@@ -93,6 +94,11 @@ func (h *openedHost) OpenPartition(r *Local, _ *meta.Topic, _ []partition.Replic
 	h.opened = append(h.opened, r.Self.ID)
 	return nil, cmp.Or(h.err, errors.New("a test"))
 }
+
+func (h *openedHost) KindOf(*meta.Image, *Local, *meta.Topic, bool) (RestKind, *partition.SleepPoint) {
+	return h.rest, nil
+}
+
 func (h *openedHost) DeleteVotes(uint64) error { return nil }
 func (h *openedHost) ReleaseLog(string) error  { return nil }
 func (h *openedHost) ReplicaOpened(*Local)     {}
@@ -166,8 +172,7 @@ func TestRule13ChosenIsOpenedByNewMetadata(t *testing.T) {
 // but the frequent walks over the pending replicas skip them.
 func TestUnwrittenReplicasAreNotPendingDuringAStart(t *testing.T) {
 	img := imageWithReplica()
-	rs := newTestTable(t, &openedHost{}, crashfs.New(1))
-	rs.Sleep = unwrittenRules{}
+	rs := newTestTable(t, &openedHost{rest: RestUnwritten}, crashfs.New(1))
 
 	rs.Reconcile(img, false)
 	if _, opening, _ := rs.Counts(); opening != 1 || len(rs.pending) != 0 {
@@ -177,11 +182,4 @@ func TestUnwrittenReplicasAreNotPendingDuringAStart(t *testing.T) {
 	if _, opening, _ := rs.Counts(); opening != 0 || rs.sleeping.Load() != 1 {
 		t.Errorf("with current metadata, %d replicas are opening and %d sleep", opening, rs.sleeping.Load())
 	}
-}
-
-// unwrittenRules takes every replica for unwritten.
-type unwrittenRules struct{ neverSleep }
-
-func (unwrittenRules) KindOf(*meta.Image, *Local, *meta.Topic, bool) (RestKind, *partition.SleepPoint) {
-	return RestUnwritten, nil
 }

@@ -114,6 +114,16 @@ func (rs *Table) take(r *Local) *partition.Partition {
 	return p
 }
 
+// takeForGood is take for a replica that is never opened again. It first waits for a running call of Settle.
+func (rs *Table) takeForGood(r *Local) *partition.Partition {
+	r.settling.Lock()
+	defer r.settling.Unlock()
+	rs.mu.Lock()
+	rs.discardNotesLocked(r)
+	rs.mu.Unlock()
+	return rs.take(r)
+}
+
 // State is a consistent copy of some fields of a replica.
 type State struct {
 	Rest                         RestKind

@@ -71,8 +71,8 @@ func (st *starter) yieldToBacklog(now time.Time) (asked int) {
 		return 0
 	}
 	for _, l := range st.electedLeaders() {
-		if now.Sub(l.since) >= backlogIdle && now.UnixNano() >= l.r.NextYield.Load() && l.p.Sleep().Early() {
-			l.r.NextYield.Store(now.Add(yieldEvery).UnixNano())
+		if now.Sub(l.since) >= backlogIdle && now.Sub(st.yielded.Get(l.r)) >= yieldEvery && l.p.Sleep().Early() {
+			st.yielded.Swap(l.r, now)
 			asked++
 		}
 	}

@@ -39,13 +39,13 @@ func (s *Sleeper) SetMaxElections(n int) {
 func (s *Sleeper) MarkQueued(r *replica.Local) {
 	s.starts.mu.Lock()
 	defer s.starts.mu.Unlock()
-	r.Wanted = 1 << startInBackground
+	s.starts.wanted[r] = 1 << startInBackground
 }
 
 func (s *Sleeper) Queued(r *replica.Local) bool {
 	s.starts.mu.Lock()
 	defer s.starts.mu.Unlock()
-	return r.Wanted != 0
+	return s.starts.wanted[r] != 0
 }
 
 // WindowLimits returns the smallest and the largest number of concurrent elections.

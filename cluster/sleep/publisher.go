@@ -37,7 +37,8 @@ type Publisher struct {
 	campaign func(id uint64) error
 	balancer *moves.Balancer
 
-	won, lost atomic.Uint64 // how often a local replica gained or lost leadership
+	repeating *replica.Notes[bool] // see repeatOutdatedElection
+	won, lost atomic.Uint64        // how often a local replica gained or lost leadership
 }
 
 // Won returns how often a local replica has gained leadership since the broker started.
@@ -188,11 +189,11 @@ func inSyncNodes(r *replica.Local, inSync []partition.Replica) []int32 {
 // happens if the appointment was concurrent with the election, or if Raft's own timer started the election. It does not
 // block.
 func (lp *Publisher) repeatOutdatedElection(r *replica.Local, term int32) {
-	if term >= lp.metadata.Image().Appointment(r.Key).MinTerm(lp.self) || r.Repeating.Swap(true) {
+	if term >= lp.metadata.Image().Appointment(r.Key).MinTerm(lp.self) || lp.repeating.Swap(r, true) {
 		return
 	}
 	lp.tasks.Go(func() {
-		defer r.Repeating.Store(false)
+		defer lp.repeating.Swap(r, false)
 		if p := r.Partition(); p == nil || !p.Group().Leads(uint64(term)) {
 			return
 		}

@@ -23,7 +23,6 @@ import (
 	"github.com/balsa-broker/balsa/cluster/replica"
 	"github.com/balsa-broker/balsa/cluster/storage"
 	"github.com/balsa-broker/balsa/cluster/timing"
-	"github.com/balsa-broker/balsa/internal/boolean"
 	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/internal/work"
@@ -92,7 +91,10 @@ type Sleeper struct {
 	stopping atomic.Bool
 
 	sleeps, wakes atomic.Uint64
-	leftBehind    atomic.Int64 // the local replicas whose groups sleep without them
+
+	// These change only within replica.Table.Settle.
+	leftBehind *replica.Notes[bool]        // the replica's group sleeps without it
+	timers     *replica.Notes[*time.Timer] // see schedule
 
 	queue *replica.Queue // to be settled
 	all   atomic.Bool    // all replicas must be settled
@@ -117,12 +119,15 @@ func New(ctx context.Context, o Options) *Sleeper {
 	s := &Sleeper{
 		self: o.Self, timing: o.Timing, now: o.Now, memory: o.Memory, ctx: ctx,
 		metadata: o.Metadata, peers: o.Peers, locator: o.Locator, disk: o.Disk, store: o.Store, replicas: o.Replicas,
-		leaders: o.Leaders, announce: o.Announcer, failover: o.Failover, mover: o.Mover, queue: replica.NewQueue(),
-		brokers: offerTable{offers: map[int32]locate.Offer{}},
+		leaders: o.Leaders, announce: o.Announcer, failover: o.Failover, mover: o.Mover, queue: o.Replicas.Unsettled,
+		brokers:    offerTable{offers: map[int32]locate.Offer{}},
+		leftBehind: replica.NewNotes[bool](o.Replicas, nil),
+		timers:     replica.NewNotes(o.Replicas, func(t *time.Timer) { t.Stop() }),
 	}
 
 	// The parts refer back to the Sleeper.
 	s.starts.init(s, o.MaxAwake, o.MaxOpenFiles)
+	s.starts.yielded = replica.NewNotes[time.Time](o.Replicas, nil)
 	s.terms = termChecker{
 		timing: o.Timing, ctx: ctx, metadata: o.Metadata, peers: o.Peers, store: o.Store, replicas: o.Replicas,
 		starts: &s.starts, waiting: map[int32][]termQuestion{}, sending: map[int32]bool{},
@@ -131,6 +136,7 @@ func New(ctx context.Context, o Options) *Sleeper {
 		self: o.Self, log: o.Logger, timing: o.Timing, ctx: ctx, tasks: o.Tasks,
 		metadata: o.Metadata, peers: o.Peers, locator: o.Locator, starts: &s.starts, replicas: o.Replicas,
 		leaders: o.Leaders, announce: o.Announcer, failover: o.Failover, campaign: o.Campaign, balancer: o.Balancer,
+		repeating: replica.NewNotes[bool](o.Replicas, nil),
 	}
 	return s
 }
@@ -151,7 +157,7 @@ func (s *Sleeper) Loaded() bool { return s.loaded.Load() }
 func (s *Sleeper) Stopping() bool { return s.stopping.Load() }
 
 // AnyLeftBehind reports whether the group of a local replica sleeps without it.
-func (s *Sleeper) AnyLeftBehind() bool { return s.leftBehind.Load() > 0 }
+func (s *Sleeper) AnyLeftBehind() bool { return s.leftBehind.Len() > 0 }
 
 // Supported reports whether all brokers understand sleeping partitions (rule L7).
 func Supported(img *meta.Image) bool { return img.Feature(meta.FeatureBalsa) >= meta.LightLevel }
@@ -335,17 +341,18 @@ func (s *Sleeper) awaitsRestore(img *meta.Image, r *replica.Local) bool {
 }
 
 // Settle brings one replica into line with what this broker knows about its partition.
-func (s *Sleeper) Settle(r *replica.Local) {
-	r.Settling.Lock()
-	defer r.Settling.Unlock()
+func (s *Sleeper) Settle(r *replica.Local) { s.replicas.Settle(r, s.settle) }
+
+// settle reports whether the replica must be loaded.
+func (s *Sleeper) settle(r *replica.Local) (load bool) {
 	state, img := s.replicas.StateOf(r), s.metadata.Image()
 	t, mp, ok := img.Lookup(r.Key.Topic, r.Key.Partition)
 	if !ok || state.Unwanted || !locate.MaySleep(t) || !Supported(img) {
-		return
+		return false
 	}
 	p := r.Partition()
 	entry, _ := s.leaders.Get(r.Key)
-	s.SetLeftBehind(r, entry != nil && entry.Asleep != nil && !canFollow(r, entry))
+	s.leftBehind.Swap(r, entry != nil && entry.Asleep != nil && !canFollow(r, entry))
 	at := state.Point
 	switch {
 	case p != nil:
@@ -368,13 +375,14 @@ func (s *Sleeper) Settle(r *replica.Local) {
 	if stood := r.Stands.Swap(stands); stood && !stands && p == nil {
 		s.replicas.Track(r) // for the readers that wait in cluster.Node.WatchUnwritten
 	}
-	switch {
-	case p != nil && at != nil:
+	if p != nil && at != nil {
 		p.Sleep().Stand(stands)
 		s.schedule(r, p)
-	case stands && state.Rest == replica.RestUnwritten && img.MayExpire(t):
-		s.replicas.LoadSettling(r) // its leader must set a timer, although the queue was never used (rule L5)
+		return false
 	}
+
+	// The leader of a queue that may expire must set a timer, although the queue was never used (rule L5).
+	return stands && state.Rest == replica.RestUnwritten && img.MayExpire(t)
 }
 
 // settleAsleep reports whether a replica that sleeps at a point is the stand-in. It wakes the replica if the others
@@ -418,7 +426,7 @@ func (s *Sleeper) settleAsleep(
 	return stands
 }
 
-// BeforeUse is called with a replica that was opened asleep, before anybody else can use it. r.Settling is held.
+// BeforeUse is called with a replica that was opened asleep, before anybody else can use it.
 func (s *Sleeper) BeforeUse(r *replica.Local, p *partition.Partition) {
 	_, mp, ok := s.metadata.Image().Lookup(r.Key.Topic, r.Key.Partition)
 	if at := p.Sleep().Point(); ok && at != nil {
@@ -435,14 +443,6 @@ func (s *Sleeper) isStandIn(r *replica.Local, mp *meta.Partition, entry *leaders
 // canFollow reports whether a sleeping group counts a replica as in sync.
 func canFollow(r *replica.Local, entry *leaders.Leadership) bool {
 	return locate.ListsInSync(entry, r.Self)
-}
-
-// SetLeftBehind records whether a replica's group sleeps without it. r.Settling must be held.
-func (s *Sleeper) SetLeftBehind(r *replica.Local, behind bool) {
-	if r.LeftBehind != behind {
-		r.LeftBehind = behind
-		s.leftBehind.Add(2*boolean.Number[int64](behind) - 1)
-	}
 }
 
 // settleAwake lets a follower follow its leader to sleep. p is nil while the replica is being opened.
@@ -510,18 +510,18 @@ func sleepEntry(k meta.PartitionKey, at *partition.SleepPoint, failed partition.
 }
 
 // schedule hands a sleeping replica to retention and compaction while they have work to do, and otherwise sets a timer
-// for when they will (rule L5). The timers of all replicas share the runtime's heap. r.Settling must be held.
+// for when they will (rule L5). The timers of all replicas share the runtime's heap.
 func (s *Sleeper) schedule(r *replica.Local, p *partition.Partition) {
 	due := p.Due()
 	wait := due.Sub(s.now())
 	s.replicas.SetDue(r, !due.IsZero() && wait <= 0)
-	switch {
-	case due.IsZero() || wait <= 0:
-		r.StopTimer()
-	case r.Timer == nil:
-		r.Timer = time.AfterFunc(min(wait, dueRechecks*s.timing.Retention), func() { s.Changed(r) })
-	default:
-		r.Timer.Reset(min(wait, dueRechecks*s.timing.Retention))
+
+	var timer *time.Timer
+	if !due.IsZero() && wait > 0 {
+		timer = time.AfterFunc(min(wait, dueRechecks*s.timing.Retention), func() { s.Changed(r) })
+	}
+	if previous := s.timers.Swap(r, timer); previous != nil {
+		previous.Stop()
 	}
 }
 

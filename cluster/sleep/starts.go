@@ -52,9 +52,11 @@ type starter struct {
 	maxAwake     int
 	urgentAwake  int // running replicas from which leaders need not be idle for crowdedIdle
 	wg           sync.WaitGroup
+	yielded      *replica.Notes[time.Time] // when yieldToBacklog last put a replica to sleep
 
-	mu         sync.Mutex // guards the fields below, and replica.Local.Wanted
+	mu         sync.Mutex // guards the fields below
 	queues     [startReasons][]*replica.Local
+	wanted     map[*replica.Local]uint8 // a bit for each startReason in whose queue a replica still waits
 	running    [startReasons]int
 	started    map[*replica.Local]chan struct{} // closed when a polled replica has started
 	electing   map[*replica.Local]chan struct{} // closed when the group has a leader
@@ -77,7 +79,7 @@ func (st *starter) init(s *Sleeper, maxAwake int, maxOpenFiles uint64) {
 		st.maxAwake = min(st.maxAwake, st.urgentAwake)
 	}
 	st.beginnings, st.background = map[*time.Time]struct{}{}, map[*replica.Local]time.Time{}
-	st.finished = replica.Set{}
+	st.finished, st.wanted = replica.Set{}, map[*replica.Local]uint8{}
 	st.started, st.electing = map[*replica.Local]chan struct{}{}, map[*replica.Local]chan struct{}{}
 }
 
@@ -97,8 +99,8 @@ func (st *starter) request(r *replica.Local, why startReason) {
 }
 
 func (st *starter) requestLocked(r *replica.Local, why startReason) {
-	if r.Wanted&(1<<why) == 0 {
-		r.Wanted |= 1 << why
+	if st.wanted[r]&(1<<why) == 0 {
+		st.wanted[r] |= 1 << why
 		st.queues[why] = append(st.queues[why], r)
 		st.dispatchLocked()
 	}
@@ -108,7 +110,14 @@ func (st *starter) requestLocked(r *replica.Local, why startReason) {
 func (st *starter) withdraw(r *replica.Local, why startReason) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	r.Wanted &^= 1 << why
+	st.withdrawLocked(r, why)
+}
+
+func (st *starter) withdrawLocked(r *replica.Local, why startReason) {
+	st.wanted[r] &^= 1 << why
+	if st.wanted[r] == 0 {
+		delete(st.wanted, r)
+	}
 }
 
 // dispatchLocked begins as many of the queued starts as the limits allow.
@@ -118,10 +127,10 @@ func (st *starter) dispatchLocked() {
 			r := st.queues[why][0]
 			st.queues[why][0] = nil
 			st.queues[why] = st.queues[why][1:]
-			if r.Wanted&(1<<why) == 0 {
+			if st.wanted[r]&(1<<why) == 0 {
 				continue // it was started for another reason
 			}
-			r.Wanted = 0
+			delete(st.wanted, r)
 			st.running[why]++
 			st.lastStart[why] = time.Now()
 			st.wg.Go(func() { st.start(r, why) })
@@ -175,7 +184,7 @@ func (st *starter) start(r *replica.Local, why startReason) {
 	closeAndDelete(st.started, r)
 	r.Starting.Store(false)
 	if started && p.Sleep().Point() == nil {
-		r.Wanted &^= 1 << startInBackground // a request from during the start would wake the group again later
+		st.withdrawLocked(r, startInBackground) // a request from during the start would wake the group again later
 	}
 	if started && why != startForPeer {
 		closeAndDelete(st.electing, r)

@@ -126,7 +126,7 @@ func startCluster(t *testing.T, brokers int, idleTime time.Duration, times timin
 
 // replicas and sleeper return the parts of broker 1.
 func (c *testCluster) replicas() *replica.Table { return c.nodes[0].Repair.Replicas }
-func (c *testCluster) sleeper() *sleep.Sleeper  { return c.replicas().Sleep.(*sleep.Sleeper) }
+func (c *testCluster) sleeper() *sleep.Sleeper  { return c.nodes[0].Sleeper() }
 
 func (c *testCluster) create(name string, on ...int32) *meta.Topic {
 	c.t.Helper()

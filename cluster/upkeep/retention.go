@@ -21,13 +21,15 @@ type Retention struct {
 	tasks    *sync.WaitGroup
 	replicas *replica.Table
 
-	settled chan *replica.Local // see RetainSoon
+	running *replica.Notes[bool] // retention is running, or its command is not committed yet
+	settled chan *replica.Local  // see RetainSoon
 }
 
 // NewRetention returns a Retention, which does its work in Run.
 func NewRetention(o Options) *Retention {
 	return &Retention{
 		log: o.Logger, timing: o.Timing, tasks: o.Tasks, replicas: o.Replicas, settled: make(chan *replica.Local, 64),
+		running: replica.NewNotes[bool](o.Replicas, nil),
 	}
 }
 
@@ -59,11 +61,11 @@ func (rt *Retention) Run(ctx context.Context) {
 // retain starts retention for one partition, unless it is already running.
 func (rt *Retention) retain(ctx context.Context, c *work.Pool, r *replica.Local) {
 	p := r.Partition()
-	if p == nil || !rt.replicas.Current.Load() || !r.Retaining.CompareAndSwap(false, true) {
+	if p == nil || !rt.replicas.Current.Load() || rt.running.Swap(r, true) {
 		return
 	}
 	c.Run(rt.tasks, func() {
-		defer r.Retaining.Store(false)
+		defer rt.running.Swap(r, false)
 		defer rt.replicas.MaintenanceDone(r, p)
 		repeatSteps(ctx, rt.timing.Clock, func() bool {
 			more, err := p.Retain(ctx)

@@ -19,7 +19,7 @@ var ofEpochs = []removal{
 	},
 	{
 		ep + 2, "a leader whose term was appointed campaigns again", "cluster/sleep",
-		"|| r.Repeating.Swap(true) {", "|| true {",
+		"|| lp.repeating.Swap(r, true) {", "|| true {",
 		"cluster", "TestRuleE2LateAppointmentIsOvertaken",
 	},
 	{

@@ -73,8 +73,8 @@ var ofSleep = []removal{
 		"service/queue/leader", "TestRuleL5PolicyWakesAQueueWithMessages",
 	},
 	{
-		sl + 5, "a new policy reaches queues that were never used", "cluster/replica",
-		"rs.Sleep.ChangedAll()", "",
+		sl + 5, "a new policy reaches queues that were never used", "cluster",
+		"if allTopics {", "if false {",
 		"service/queue/leader", "TestRuleL5PolicyExpiresAnUnusedQueue",
 	},
 	{
