@@ -152,7 +152,8 @@ func rank(self Member, voters []memberState) []memberState {
 	return slices.SortedFunc(slices.Values(voters), func(a, b memberState) int {
 		return -cmp.Or(
 			cmp.Compare(penalty(a, voters), penalty(b, voters)), cmp.Compare(a.lost, b.lost),
-			boolean.Compare(b.alive, a.alive), boolean.Compare(b.Member == self, a.Member == self), cmp.Compare(a.Node, b.Node),
+			boolean.Compare(b.alive, a.alive), boolean.Compare(b.Member == self, a.Member == self),
+			cmp.Compare(a.Node, b.Node),
 		)
 	})
 }

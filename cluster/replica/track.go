@@ -84,9 +84,10 @@ func (rs *Table) trackLocked(r *Local) {
 		sleeping:        inTable && !awake && (loaded || l.rest.Sleeps()),
 		loadedUnwritten: loaded && !awake && p.Sleep().Unwritten(),
 	}
-	rs.awake.Add(boolean.Number[int64](now.awake) - boolean.Number[int64](r.counted.awake))
-	rs.sleeping.Add(boolean.Number[int64](now.sleeping) - boolean.Number[int64](r.counted.sleeping))
-	rs.loadedUnwritten.Add(boolean.Number[int64](now.loadedUnwritten) - boolean.Number[int64](r.counted.loadedUnwritten))
+	number := boolean.Number[int64]
+	rs.awake.Add(number(now.awake) - number(r.counted.awake))
+	rs.sleeping.Add(number(now.sleeping) - number(r.counted.sleeping))
+	rs.loadedUnwritten.Add(number(now.loadedUnwritten) - number(r.counted.loadedUnwritten))
 	r.counted = now
 
 	if r.changed != nil {

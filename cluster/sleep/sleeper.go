@@ -108,8 +108,8 @@ const (
 	parallelLoads = 3
 	// dueRechecks limits a replica's timer to this many retention check intervals, because the wall clock may jump.
 	dueRechecks = 12
-	// A pass over the replicas that are not loaded pauses for settlePause after each settleStep, so it takes two seconds
-	// or more for 100,000.
+	// A pass over the replicas that are not loaded pauses for settlePause after each settleStep, so it takes two
+	// seconds or more for 100,000.
 	settleStep  = 250
 	settlePause = 5 * time.Millisecond
 )
@@ -224,8 +224,9 @@ func (s *Sleeper) Watch(ctx context.Context) {
 
 // settleQueued settles the queued replicas, or all replicas. During a pass over all, it also serves the queue.
 //
-// Such a pass follows the failure of a broker, when the CPU is needed for the elections of the busy partitions. Replicas
-// that are not loaded have no timers, and a request settles them anyway. They come last, and take only part of the time.
+// Such a pass follows the failure of a broker, when the CPU is needed for the elections of the busy partitions.
+// Replicas that are not loaded have no timers, and a request settles them anyway. They come last, and take only part of
+// the time.
 func (s *Sleeper) settleQueued(ctx context.Context) {
 	all := s.all.Swap(false)
 	s.settleWaiting()

@@ -171,8 +171,9 @@ func (c *kafkaCollector) partitions() {
 			c.gauge(kafkaLeader, int64(h.leader), name, id)
 			c.gauge(kafkaReplicas, int64(h.replicas), name, id)
 			c.gauge(kafkaInSync, int64(h.inSync), name, id)
-			c.gauge(kafkaUnderReplicated, int64(boolean.Number[int](h.inSync < h.replicas)), name, id)
-			c.gauge(kafkaPreferred, int64(boolean.Number[int](len(p.Replicas) > 0 && p.Replicas[0].Node == h.leader)), name, id)
+			c.gauge(kafkaUnderReplicated, boolean.Number[int64](h.inSync < h.replicas), name, id)
+			preferred := len(p.Replicas) > 0 && p.Replicas[0].Node == h.leader
+			c.gauge(kafkaPreferred, boolean.Number[int64](preferred), name, id)
 			if h.leader == self {
 				c.offsets(t, p.ID)
 			}

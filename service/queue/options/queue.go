@@ -185,7 +185,8 @@ func (a arguments) parse() *Queue {
 	l.Filter, _ = router.CompileFilter(a.own) // validated when the queue was declared
 	a.retries(l)
 	a.forwarding(l)
-	l.Ledger[ledger.NeedsAdmission] = boolean.Number[int64](l.MaxPriority > 0 || l.Delayed || flags.OrderByKey || l.Filter != nil)
+	needsAdmission := l.MaxPriority > 0 || l.Delayed || flags.OrderByKey || l.Filter != nil
+	l.Ledger[ledger.NeedsAdmission] = boolean.Number[int64](needsAdmission)
 	l.Ledger[ledger.SingleActive] = boolean.Number[int64](flags.SingleActive)
 
 	// An explicit delivery limit means what it means in RabbitMQ: no message is delivered more often.

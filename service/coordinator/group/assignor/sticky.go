@@ -157,7 +157,9 @@ func newTaskProblem(spec TaskSpec) *taskProblem {
 			p.stateful = append(p.stateful, s.tasks...)
 		}
 	}
-	slices.SortStableFunc(p.subtopologies, func(a, b *subtopology) int { return boolean.Number[int](b.stateful) - boolean.Number[int](a.stateful) })
+	slices.SortStableFunc(p.subtopologies, func(a, b *subtopology) int {
+		return boolean.Compare(b.stateful, a.stateful)
+	})
 
 	// Find each task's owner and the threads that have its state.
 	for _, th := range p.threads {

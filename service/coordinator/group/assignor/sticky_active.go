@@ -114,7 +114,8 @@ func (s *surplus) order(tasks []*task) []*task {
 	cold := make(map[*task]int, len(tasks))
 	owned := map[*subtopology]int{}
 	for _, t := range tasks {
-		cold[t] = boolean.Number[int](!slices.ContainsFunc(t.states, func(l localState) bool { return s.receiving[l.thread.process] }))
+		warm := slices.ContainsFunc(t.states, func(l localState) bool { return s.receiving[l.thread.process] })
+		cold[t] = boolean.Number[int](!warm)
 		owned[t.subtopology]++
 	}
 	slices.SortStableFunc(tasks, func(a, b *task) int { return cold[a] - cold[b] })
@@ -167,7 +168,8 @@ func (p *taskProblem) dealActive() {
 		if i == 0 || s.stateful != p.subtopologies[i-1].stateful {
 			q = newQueue(len(p.threads), func(a, b int) int {
 				x, y := p.threads[a], p.threads[b]
-				return cmp.Or(same[a]-same[b], boolean.Number[int](s.stateful)*(x.stateful-y.stateful), x.active-y.active)
+				stateful := boolean.Number[int](s.stateful) * (x.stateful - y.stateful)
+				return cmp.Or(same[a]-same[b], stateful, x.active-y.active)
 			})
 		}
 		if !slices.ContainsFunc(s.tasks, func(t *task) bool { return t.active == nil }) {
