@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -15,14 +14,14 @@ import (
 )
 
 // A new cluster starts with the feature levels that all its initial members support. A cluster that predates feature
-// levels finalizes its first levels once all its brokers support them. Until then it writes nothing that an older
-// broker could not decode. Afterwards UpdateFeatures changes the levels, and a broker that does not support them cannot
-// register.
+// levels finalizes its first levels once all its running brokers support them. A starting broker then raises
+// balsa.version to meta.OldestLevel. Afterwards UpdateFeatures changes the levels, and a broker that does not support
+// them cannot register.
 
 // UpdateFeatures changes the finalized levels atomically. It returns when they are in effect on every broker.
 func (ad *Admin) UpdateFeatures(ctx context.Context, updates []meta.FeatureUpdate, validateOnly bool) error {
 	img := ad.metadata.Image()
-	err := cmp.Or(checkStreamPolicies(img, updates), checkSkippedPolicies(img, updates), checkLimits(img, updates))
+	err := cmp.Or(checkSkippedPolicies(img, updates), checkLimits(img, updates))
 	if err != nil {
 		return err
 	}
@@ -41,36 +40,6 @@ func (ad *Admin) UpdateFeatures(ctx context.Context, updates []meta.FeatureUpdat
 		}
 	}
 	return nil
-}
-
-// checkStreamPolicies refuses to raise balsa.version to meta.TrustLevel if doing so would change the settings of a
-// stream. From that level on, policies also apply to streams, so a policy that was written for queues could delete a
-// stream's messages.
-func checkStreamPolicies(img *meta.Image, updates []meta.FeatureUpdate) error {
-	if !raisesTo(img, updates, meta.TrustLevel) {
-		return nil
-	}
-	upgraded := *img
-	upgraded.Features.Levels = map[string]int16{meta.FeatureBalsa: meta.TrustLevel}
-	streams := map[string][]string{} // policy description -> stream names
-	for t := range img.Queues() {
-		if !maps.Equal(img.EffectiveConfigs(t), upgraded.EffectiveConfigs(t)) {
-			policy, _ := upgraded.PolicyOf(t)
-			policy = fmt.Sprintf("policy %q in vhost %q", policy, t.Queue.VHost)
-			streams[policy] = append(streams[policy], strconv.Quote(t.Queue.Name))
-		}
-	}
-	if len(streams) == 0 {
-		return nil
-	}
-	var policies []string
-	for policy, names := range streams {
-		policies = append(policies, fmt.Sprintf("%s (streams %s)", policy, firstFew(names)))
-	}
-	return &meta.Error{Code: meta.ErrFeatureUpdate.Code, Message: fmt.Sprintf(
-		"From balsa.version %d on, policies also apply to streams, and messages could be deleted by %s. "+
-			"Narrow or delete each such policy, upgrade, and then set it again if it should apply to the streams.",
-		meta.TrustLevel, firstFew(policies))}
 }
 
 // checkSkippedPolicies refuses to raise balsa.version to meta.KeptLevel if a queue would then skip its policy

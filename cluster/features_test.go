@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -127,50 +128,28 @@ func testAllBrokersKnowANewLevel(t *testing.T) {
 	}
 }
 
-// A cluster with a broker that is older than features writes nothing that this one could not read. Once all know
-// features, they are finalized.
-func TestFeaturesWaitForTheLastBroker(t *testing.T) {
-	testbed.Simulate(t, testFeaturesWaitForTheLastBroker)
+// A cluster that predates feature levels gets them once its last older broker is upgraded or down. Until then, a broker
+// of this version does not serve clients.
+func TestFeaturesWaitForTheLastRunningBroker(t *testing.T) {
+	testbed.Simulate(t, testFeaturesWaitForTheLastRunningBroker)
 }
 
-func testFeaturesWaitForTheLastBroker(t *testing.T) {
-	dir := t.TempDir()
-	a := featureNode(t, 1, t.TempDir(), 2, newest())
+func testFeaturesWaitForTheLastRunningBroker(t *testing.T) {
+	a := featureNode(t, 1, t.TempDir(), 3, newest())
 	_, join := a.Addresses()
-	old := featureNode(t, 2, dir, 2, nil, join)
-	waitReady(t, a, old)
-	if f := a.Image().Features; f.Epoch != 0 {
-		t.Fatalf("%+v", f)
+	b := featureNode(t, 2, t.TempDir(), 3, newest(), join)
+	old := featureNode(t, 3, t.TempDir(), 3, nil, join)
+	testkit.Until(t, "all have registered", func() bool { return len(a.Image().Brokers) == 3 })
+	time.Sleep(10 * time.Second) // simulated
+	if err := a.Serves(); !strings.Contains(fmt.Sprint(err), "has no feature levels yet") {
+		t.Fatalf("beside a broker without features, Serves returned %v, want that the levels are missing", err)
 	}
-	if errs := a.Admin.AlterClientQuotas(ctxFor(t), []meta.SetClientQuotas{{
-		Entity: meta.QuotaEntity{User: meta.QuotaName{Kind: meta.DefaultName}}, Set: map[string]*float64{meta.QuotaProducerRate: new(1.0)},
-	}}, false); !errors.Is(errs[0], meta.ErrUnsupported) {
-		t.Fatal(errs)
-	}
-	if err := a.Admin.AlterConfigs(ctxFor(t), ResourceGroup, "g", map[string]*string{"consumer.session.timeout.ms": new("50000")}, false); !errors.Is(err, meta.ErrUnsupported) {
-		t.Fatal(err)
-	}
-	if err := a.Admin.UpdateFeatures(ctxFor(t), nil, false); !errors.Is(err, meta.ErrFeatureUpdate) {
-		t.Fatal(err)
-	}
-	if len(a.Image().Brokers[1].Features) != 0 {
-		t.Fatal("a registration that an older broker cannot read")
-	}
-	if err := old.Close(ctxFor(t)); err != nil {
-		t.Fatal(err)
-	}
-	b := featureNode(t, 2, dir, 2, newest(), join)
-	testkit.Until(t, "features finalized", func() bool { return b.Image().Feature(meta.FeatureTransaction) == 2 })
-	testkit.Until(t, "broker 2 ready", func() bool { return b.Ready() == nil })
-	testkit.Until(t, "registered with their features", func() bool {
-		img := b.Image()
-		return len(img.Brokers[1].Features) == 4 && len(img.Brokers[2].Features) == 4
-	})
-	if err := b.Admin.AlterConfigs(ctxFor(t), ResourceGroup, "g", map[string]*string{"consumer.session.timeout.ms": new("50000")}, false); err != nil {
-		t.Fatal(err)
-	}
-	if b.Image().GroupConfig("g")["consumer.session.timeout.ms"] != "50000" {
-		t.Fatal(b.Image().GroupConfig("g"))
+
+	old.Kill()
+	waitReady(t, a, b)
+	img := b.Image()
+	if img.Feature(meta.FeatureBalsa) != meta.OldestLevel || img.Feature(meta.FeatureTransaction) != 2 {
+		t.Errorf("with a broker down, the levels are %v, want those of the oldest release", img.Features.Levels)
 	}
 }
 
@@ -202,59 +181,54 @@ func testSettingsThatOlderBrokersMisread(t *testing.T) {
 	}
 }
 
-func TestUpgradeDoesNotChangeTheRetentionOfStreams(t *testing.T) {
-	testbed.Simulate(t, testUpgradeDoesNotChangeTheRetentionOfStreams)
+func TestStartRaisesTheLevelWhileAnOlderBrokerIsDown(t *testing.T) {
+	testbed.Simulate(t, testStartRaisesTheLevelWhileAnOlderBrokerIsDown)
 }
 
-func testUpgradeDoesNotChangeTheRetentionOfStreams(t *testing.T) {
-	dir := t.TempDir()
-	n := featureNode(t, 1, dir, 1, map[string]meta.FeatureRange{meta.FeatureBalsa: {Max: meta.TrustLevel - 1}})
-	waitReady(t, n)
-	change := func(cmd meta.Command) {
-		t.Helper()
-		if err := n.Lease.ChangeEverywhere(ctxFor(t), cmd); err != nil {
-			t.Fatal(err)
-		}
-	}
-	for name, limit := range map[string]int64{"a": 2000, "b": 2000, "c": 2000, "d": 2000, "already-small": 10} {
-		q := &meta.Queue{VHost: "/", Name: name, Durable: true, Stream: true, Arguments: map[string]any{"x-max-length-bytes": limit}}
-		spec := TopicSpec{Name: name, Partitions: 1, ReplicationFactor: 1, Configs: q.TopicConfigs()}
-		key, value := q.Config()
-		spec.Configs[key] = value
-		if _, errs := n.Admin.CreateTopics(ctxFor(t), []TopicSpec{spec}, false); errs[0] != nil {
-			t.Fatal(errs[0])
-		}
-	}
-	policy := meta.SetPolicy{
+func testStartRaisesTheLevelWhileAnOlderBrokerIsDown(t *testing.T) {
+	older := map[string]meta.FeatureRange{meta.FeatureBalsa: {Max: meta.TrustLevel - 1}}
+	dirs := []string{t.TempDir(), t.TempDir(), t.TempDir()}
+	nodes := []*Node{featureNode(t, 1, dirs[0], 3, older)}
+	_, join := nodes[0].Addresses()
+	nodes = append(nodes, featureNode(t, 2, dirs[1], 3, older, join), featureNode(t, 3, dirs[2], 3, older, join))
+	waitReady(t, nodes...)
+
+	// The policy would limit the stream at the next level.
+	q := &meta.Queue{VHost: "/", Name: "events", Durable: true, Stream: true}
+	spec := TopicSpec{Name: q.Name, Partitions: 1, ReplicationFactor: 3, Configs: q.TopicConfigs()}
+	key, value := q.Config()
+	spec.Configs[key] = value
+	stream := createTopic(t, nodes[0], spec)
+	testkit.Must(t, nodes[0].Metadata.Change(ctxFor(t), meta.SetPolicy{
 		Name:   meta.QueueName{VHost: "/", Name: "cap"},
 		Policy: meta.QueuePolicy{Pattern: ".*", ApplyTo: "all", Definition: `{"max-length-bytes":1000}`},
-	}
-	change(policy)
-	if err := n.Close(ctxFor(t)); err != nil {
-		t.Fatal(err)
-	}
-	n = featureNode(t, 1, dir, 1, map[string]meta.FeatureRange{meta.FeatureBalsa: {Max: meta.TrustLevel}})
-	waitReady(t, n)
-	testkit.Until(t, "registered with the new level", func() bool { return n.Image().Brokers[1].Features[meta.FeatureBalsa].Max == meta.TrustLevel })
+	})[0])
 
-	upgrade := []meta.FeatureUpdate{{Name: meta.FeatureBalsa, Level: meta.TrustLevel, Type: meta.Upgrade}}
-	for _, validateOnly := range []bool{true, false} {
-		err := n.Admin.UpdateFeatures(ctxFor(t), upgrade, validateOnly)
-		if !errors.Is(err, meta.ErrFeatureUpdate) || !strings.Contains(err.Error(), `policy "cap" in vhost "/" (streams "a", "b", "c" and 1 more)`) {
-			t.Fatalf("validate only %v: %v", validateOnly, err)
+	// While broker 3 runs the older version, the upgraded brokers wait.
+	_, join = nodes[2].Addresses()
+	for i := range 2 {
+		testkit.Must(t, nodes[i].Close(ctxFor(t)))
+		nodes[i] = featureNode(t, int32(i+1), dirs[i], 3, newest(), join)
+	}
+	testkit.UntilOK(t, "broker 1 names the older broker", func() error {
+		if err := nodes[0].Serves(); !strings.Contains(fmt.Sprint(err), "broker 3 last registered with a version") {
+			return errors.Join(errors.New("it does not"), err)
+		}
+		return nil
+	})
+
+	nodes[2].Kill()
+	waitReady(t, nodes[:2]...)
+	for _, n := range nodes[:2] {
+		level, retention := n.Image().Feature(meta.FeatureBalsa), n.Metadata.TopicConfig(stream).RetentionBytes
+		if level != meta.OldestLevel || retention != -1 {
+			t.Errorf("broker %d serves at level %d, and keeps %d bytes of the stream; want level %d and all bytes",
+				n.self, level, retention, meta.OldestLevel)
 		}
 	}
-	if level := n.Image().Feature(meta.FeatureBalsa); level != meta.TrustLevel-1 {
-		t.Fatalf("the level is %d", level)
-	}
-	narrowed := policy
-	narrowed.Policy.Pattern = "small"
-	for _, p := range []meta.SetPolicy{narrowed, policy} { // once the level is reached, the policy is no obstacle
-		change(p)
-		if err := n.Admin.UpdateFeatures(ctxFor(t), upgrade, false); err != nil {
-			t.Fatal(err)
-		}
-	}
+	testkit.Until(t, "broker 3 is fenced", func() bool { return nodes[0].Image().Brokers[3].Fenced })
+	_, join = nodes[0].Addresses()
+	waitReady(t, featureNode(t, 3, dirs[2], 3, newest(), join))
 }
 
 func TestUpgradeIsRefusedWhileAQueueWouldSkipItsPolicy(t *testing.T) {

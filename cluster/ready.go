@@ -90,7 +90,7 @@ func (n *Node) whyNoController(refused error) error {
 	if err := voting.RecoveryError(); err != nil {
 		return err
 	}
-	if err := cmp.Or(n.Fork(), n.gossip.RefusedLately()); err != nil {
+	if err := cmp.Or(n.Fork(), n.mux.OlderPeer(), n.gossip.RefusedLately()); err != nil {
 		return err
 	}
 	if _, ok := errors.AsType[*meta.Error](refused); ok { // a rejected broker never learns of a controller

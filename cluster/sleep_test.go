@@ -337,27 +337,6 @@ func testNewReplicasWaitForSleepingGroups(t *testing.T) {
 	produceOne(t, c.live(), topic, 0, "second")
 }
 
-// Rule L7: nothing sleeps until every broker understands it.
-func TestRuleL7NothingSleepsBeforeTheUpgrade(t *testing.T) {
-	testbed.Simulate(t, testRuleL7NothingSleepsBeforeTheUpgrade)
-}
-
-func testRuleL7NothingSleepsBeforeTheUpgrade(t *testing.T) {
-	c := newSleepyCluster(t, 1, func(o *Options) {
-		o.Features = map[string]meta.FeatureRange{meta.FeatureBalsa: {Max: meta.LightLevel - 1}}
-	})
-	topic := create(t, c.nodes[0], "t", 1, 1)
-	if n := c.nodes[0]; n.Sleeping() != 0 || len(c.replicaDirs(0)) != 1 || n.sleep.IdleTime() != 0 {
-		t.Fatalf("a new partition sleeps below the level: %+v", n.Status())
-	}
-	c.kill(0)
-	c.modify = nil
-	c.startAll()
-	upgrade := []meta.FeatureUpdate{{Name: meta.FeatureBalsa, Level: meta.LightLevel, Type: meta.Upgrade}}
-	testkit.Must(t, c.nodes[0].Admin.UpdateFeatures(ctxFor(t), upgrade, false))
-	c.untilAsleep(topic)
-}
-
 // Turning the setting off wakes every partition, and new partitions then start at once.
 func TestSleepCanBeTurnedOff(t *testing.T) { testbed.Simulate(t, testSleepCanBeTurnedOff) }
 

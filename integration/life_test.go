@@ -38,7 +38,7 @@ type life struct {
 // set the brokers run in containers.
 func TestLifeCycle(t *testing.T) {
 	t.Parallel()
-	l := &life{T: t, old: harness.BuildForTest(t, cmp.Or(os.Getenv("BALSA_UPGRADE_FROM"), oldest))}
+	l := &life{T: t, old: harness.BuildForTest(t, upgradeFrom())}
 	var err error
 	l.new, err = harness.Build()
 	testkit.Must(t, err)

@@ -36,7 +36,7 @@ func TestPrerequisites(t *testing.T) {
 		}
 	}
 	buildForOutcomes(t)
-	for _, commit := range []string{oldest, beforeUsers, beforeRetries, beforeSleep, beforeAppointments, beforeWalls} {
+	for _, commit := range []string{oldest, harness.LatestBaseline, beforeWalls} {
 		harness.BuildForTest(t, commit)
 	}
 }

@@ -4,33 +4,15 @@ package integration
 
 import (
 	"fmt"
-	"strings"
-	"time"
 
 	rabbit "github.com/rabbitmq/amqp091-go"
-	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/protocol/amqp10"
 	"github.com/balsa-broker/balsa/protocol/amqp10/amqp10test"
 )
 
 const backlogQueue, backlogMessages = "backlog", 50
-
-// level returns the cluster's balsa.version, or 0 if it has none.
-func (u *upgrade) level(cl *kgo.Client) int16 {
-	request := kmsg.ApiVersionsRequest{ClientSoftwareName: "test", ClientSoftwareVersion: "1"}
-	response, err := request.RequestWith(deadline(u.T, time.Minute), cl)
-	testkit.Must(u.T, err)
-	for _, f := range response.FinalizedFeatures {
-		if f.Name == meta.FeatureBalsa {
-			return f.MaxVersionLevel
-		}
-	}
-	return 0
-}
 
 // fillBacklog fills a queue with AMQP 0-9-1, and leaves its first message unacknowledged.
 func (u *upgrade) fillBacklog() {
@@ -52,22 +34,10 @@ func (u *upgrade) fillBacklog() {
 	testkit.Must(u.T, err)
 }
 
-func (u *upgrade) refusesAMQP10() {
-	for _, n := range u.Nodes {
-		_, err := amqp10test.Dial(n.KafkaAddr, amqp10test.Options{})
-		if amqp10test.Condition(err) != amqp10.NotImplemented || !strings.Contains(err.Error(), "balsa feature upgrade") {
-			u.Fatalf("an AMQP 1.0 client of broker %d, before the feature level is raised: %v", n.ID, err)
-		}
-	}
-}
-
 // readBacklog reads the messages of fillBacklog with AMQP 1.0.
 func (u *upgrade) readBacklog() {
-	var c *amqp10test.Client
-	testkit.UntilOK(u.T, "the broker knows the new feature level", func() (err error) {
-		c, err = amqp10test.Dial(u.Nodes[1].KafkaAddr, amqp10test.Options{})
-		return err
-	})
+	c, err := amqp10test.Dial(u.Nodes[1].KafkaAddr, amqp10test.Options{})
+	testkit.Must(u.T, err)
 	defer c.Close()
 	link, err := c.Receiver(backlogQueue)
 	testkit.Must(u.T, err)

@@ -29,17 +29,19 @@ func (f *Bootstrapper) commonFeatures(list []controller.Member, views map[int32]
 func (f *Bootstrapper) firstFeatures(ctx context.Context, img *meta.Image) {
 	var list []controller.Member
 	for _, id := range slices.Sorted(maps.Keys(img.Brokers)) {
-		b := img.Brokers[id]
-		if !f.peers.AliveAs(id, b.Incarnation) {
-			return // a broker that is down cannot report what it supports
+		if b := img.Brokers[id]; !b.Fenced || f.peers.Runs(id) {
+			list = append(list, controller.Member{Node: id, Incarnation: b.Incarnation})
 		}
-		m := controller.Member{Node: id, Incarnation: b.Incarnation}
-		list = append(list, m)
 	}
 	levels := f.commonFeatures(list, f.fetchViews(ctx, list))
 	if levels == nil {
-		f.log.Debug("Features cannot be finalized until all brokers are upgraded")
+		f.log.Debug("Features cannot be finalized until all running brokers are upgraded")
 		return
+	}
+
+	// A broker that is down cannot report what it supports, and may return with the oldest supported release.
+	if len(list) < len(img.Brokers) {
+		levels[meta.FeatureBalsa] = min(levels[meta.FeatureBalsa], meta.OldestLevel)
 	}
 	if err := f.metadata.Propose(ctx, 2*time.Second, meta.FinalizeFeatures{Levels: levels}); err != nil {
 		f.log.Debug("Finalizing features", "err", err)

@@ -77,6 +77,9 @@ func (rg *Registrar) Run(ctx context.Context) {
 				cmd.Broker.Features = rg.features
 			}
 			err := rg.metadata.Propose(ctx, limit, cmd)
+			if err == nil {
+				err = rg.migrate(ctx, limit)
+			}
 			switch {
 			case err == nil:
 				rg.metadata.MarkRegistered()
@@ -113,6 +116,30 @@ func (rg *Registrar) Run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-changed:
+		}
+	}
+}
+
+// migrate raises balsa.version to meta.OldestLevel. Until it has succeeded, the broker does not count as registered, so
+// it neither serves clients nor acts on its metadata. The limit applies to each step.
+func (rg *Registrar) migrate(ctx context.Context, limit time.Duration) error {
+	// Only a test's broker supports less, in order to write the metadata of an older version.
+	level := min(meta.OldestLevel, rg.features[meta.FeatureBalsa].Max)
+	for {
+		step, err := rg.metadata.Image().NextMigrationStep(level, rg.peers.Runs)
+		if step == nil {
+			return err
+		}
+		if err := rg.metadata.Propose(ctx, limit, step); err != nil {
+			return err
+		}
+
+		switch step := step.(type) {
+		case meta.SetPolicy:
+			rg.log.Warn("Added a policy that keeps the retention of streams",
+				"vhost", step.Name.VHost, "policy", step.Name.Name)
+		case meta.UpdateFeatures:
+			rg.log.Info("Raised the feature level", "feature", meta.FeatureBalsa, "to", level)
 		}
 	}
 }

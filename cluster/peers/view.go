@@ -192,6 +192,13 @@ func (pv *View) AliveAs(id int32, incarnation uint64) bool {
 	return !ok || m.Incarnation == incarnation
 }
 
+// Runs reports whether gossip lists a broker as alive. Unlike Alive, it does not depend on a connection, which a broker
+// of an unsupported version never gets.
+func (pv *View) Runs(id int32) bool {
+	m, ok := pv.gossip.Member(id)
+	return id == pv.self || (ok && m.Alive)
+}
+
 // Placeable returns a function that reports whether a broker is unfenced, alive and not sick in this broker's view.
 func (pv *View) Placeable(img *meta.Image) func(int32) bool {
 	return func(id int32) bool { return img.Unfenced(id) && pv.Alive(id) && !pv.Broker(id).Sick() }

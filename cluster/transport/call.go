@@ -104,7 +104,7 @@ func (m *Mux) call(
 	switch {
 	case size > bigCall:
 		c, flags = l.data, 0
-	case l.election != nil && slices.Contains(m.o.ElectionKinds, kind):
+	case slices.Contains(m.o.ElectionKinds, kind):
 		c, flags = l.election, 0
 	}
 	// The context enforces the caller's deadline. The request's own timeout is a fallback.

@@ -2,7 +2,6 @@ package transport
 
 import (
 	"bufio"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -70,7 +69,7 @@ type conn struct {
 }
 
 func (m *Mux) newConn(nc net.Conn, class connClass, outbound bool, peer hello) *conn {
-	window := min(m.o.MaxInFlightBytes, cmp.Or(int64(peer.window), m.o.MaxInFlightBytes))
+	window := min(m.o.MaxInFlightBytes, int64(peer.window))
 	c := &conn{
 		m: m, nc: nc, class: class, outbound: outbound, peer: peer,
 		br: bufio.NewReaderSize(nc, readBufferBytes), wake: make(chan struct{}, 1), done: make(chan struct{}),

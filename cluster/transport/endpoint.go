@@ -1,7 +1,6 @@
 package transport
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -297,7 +296,7 @@ func (e *Endpoint) askOn(l *link, h header, expect frameType, body []byte) ([]by
 	}
 	c := l.control
 	if h.typ != frameHeartbeat {
-		c = cmp.Or(l.election, c)
+		c = l.election
 	}
 	w := make(waiter, 1)
 	id, err := c.register(&request{expect: expect, timeout: timeout, done: w.done})

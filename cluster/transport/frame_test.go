@@ -100,7 +100,7 @@ func FuzzFrames(f *testing.F) {
 	f.Cleanup(func() { close(stop); <-done })
 	f.Fuzz(func(t *testing.T, b []byte, outbound bool) {
 		here, there := net.Pipe()
-		c := m.newConn(here, classControl, outbound, hello{node: 1})
+		c := m.newConn(here, classControl, outbound, hello{node: 1, window: largestWindow})
 		if outbound {
 			_, err := c.register(&request{expect: frameAppendAnswer, timeout: time.Second, done: func(header, []byte, *buffer, error) {}})
 			testkit.Must(t, err)

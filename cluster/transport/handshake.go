@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
+	"slices"
 	"time"
 )
 
@@ -24,9 +26,9 @@ import (
 //	32  4 node ID that the dialing broker wants to reach
 //	36    cluster ID, software version and reason for a refusal, each as 2 bytes of length and the text
 //	    4 only for class relay: node ID of the broker to relay the connection to
-//	    4 the unacknowledged entry bytes that the sender accepts; older versions omit this field
+//	    4 the unacknowledged entry bytes that the sender accepts
 //	    1 the lane of a further data connection, from 1 on; 0 or omitted for any other connection
-//	      the testimony (see Witness), as 2 bytes of length and the text; older versions omit this field
+//	      the testimony (see Witness), as 2 bytes of length and the text; 496b4d79 omits this field
 //	      (later versions may append fields; unknown fields are skipped)
 type hello struct {
 	low, high          uint8
@@ -38,7 +40,7 @@ type hello struct {
 	want               int32
 	cluster, ver, text string
 	relayTo            int32
-	window             uint32 // 0 if it is not known
+	window             uint32
 	lane               uint8
 	testimony          string
 }
@@ -48,6 +50,8 @@ const (
 	featureElectionConn = 1
 	// featureLanes means that it accepts several connections of classData.
 	featureLanes = 2
+	// requiredFeatures are sent by 496b4d79 and by all later versions. Every earlier release lacks featureLanes.
+	requiredFeatures = featureElectionConn | featureLanes
 )
 
 type connClass uint8
@@ -173,7 +177,7 @@ func (m *Mux) hello(class connClass, want int32) hello {
 	return hello{
 		low: protocolLow, high: protocolHigh, class: class, node: m.o.Node, incarnation: m.o.Incarnation,
 		session: m.session, want: want, cluster: m.o.ClusterID(), ver: m.o.Version,
-		features: featureElectionConn | featureLanes, window: uint32(m.o.MaxInFlightBytes),
+		features: requiredFeatures, window: uint32(m.o.MaxInFlightBytes),
 		testimony: m.o.Witness.Testify(want),
 	}
 }
@@ -211,7 +215,7 @@ func (m *Mux) dialHandshake(nc net.Conn, own hello) (hello, error) {
 	if h.node != want {
 		return h, fmt.Errorf("%w: the address of broker %d belongs to broker %d", ErrRefused, want, h.node)
 	}
-	return h, nil
+	return h, checkRelease(h)
 }
 
 // acceptHandshake performs the accepting side of the handshake. The returned connection is encrypted if the peer began
@@ -246,6 +250,9 @@ func (m *Mux) acceptHandshake(nc net.Conn, onward func(node int32) error) (net.C
 			err = fmt.Errorf("%w: broker %d dialled broker %d, this is broker %d", ErrRefused, h.node, h.want, m.o.Node)
 		}
 		if err == nil {
+			err = checkRelease(h)
+		}
+		if err == nil {
 			err = m.checkDuplicate(h)
 		}
 		if err == nil {
@@ -264,6 +271,37 @@ func (m *Mux) acceptHandshake(nc net.Conn, onward func(node int32) error) (net.C
 		err = fmt.Errorf("handshake: %w", werr)
 	}
 	return nc, h, err
+}
+
+// errOlderPeer refuses a broker with which this version cannot share a cluster.
+var errOlderPeer = fmt.Errorf("%w", ErrRefused)
+
+// checkRelease refuses a peer that is older than the oldest supported release.
+func checkRelease(h hello) error {
+	if h.features&requiredFeatures == requiredFeatures && h.window > 0 {
+		return nil
+	}
+	return fmt.Errorf("%w: broker %d runs a version older than 496b4d79 (%s): upgrade every broker to 496b4d79 first, "+
+		"or stop all brokers before you start a later version", errOlderPeer, h.node, h.ver)
+}
+
+// OlderPeer returns an error that names the remedy if the last attempt to connect to some broker has found a version
+// that is too old. Of several such brokers, it names the one with the lowest ID.
+func (m *Mux) OlderPeer() error {
+	m.mu.RLock()
+	peers := maps.Clone(m.peers)
+	m.mu.RUnlock()
+
+	for _, node := range slices.Sorted(maps.Keys(peers)) {
+		p := peers[node]
+		p.mu.Lock()
+		err := p.lastErr
+		p.mu.Unlock()
+		if errors.Is(err, errOlderPeer) {
+			return err
+		}
+	}
+	return nil
 }
 
 // errNotAdmitted is a refusal by the Witness.

@@ -14,8 +14,8 @@ import (
 type link struct {
 	control, data *conn
 	lanes         []*conn             // the data connections, of which data is the first
-	election      *conn               // nil if the other broker is too old for it
-	conns         []*conn             // those of the above that exist
+	election      *conn               // see Options.ElectionKinds and opening.go
+	conns         []*conn             // all of the above
 	openingBytes  *semaphore.Weighted // entries in flight on the election connection
 	via           int32               // the broker that relays the connections, or the constant direct
 	down          chan struct{}       // closed when a connection is lost
@@ -51,8 +51,8 @@ const maxLanes = 4
 
 // lanesTo returns the number of data connections for a link. Networks limit each TCP flow, and each connection has only
 // one goroutine that reads.
-func (m *Mux) lanesTo(control *conn, via int32) int {
-	if via != direct || control.peer.features&featureLanes == 0 {
+func (m *Mux) lanesTo(via int32) int {
+	if via != direct {
 		return 1
 	}
 	return m.o.Lanes
@@ -76,17 +76,14 @@ func (p *peer) dialLink(via int32) (*link, error) {
 		return nil, err
 	}
 
-	// The answer tells which further connections the other broker accepts.
-	l := &link{control: control, via: via, down: make(chan struct{}), lanes: make([]*conn, p.m.lanesTo(control, via))}
+	l := &link{control: control, via: via, down: make(chan struct{}), lanes: make([]*conn, p.m.lanesTo(via))}
 	l.presented = presented
 	l.openingBytes = semaphore.NewWeighted(maxOpeningBytesInFlight)
 	var dialing errgroup.Group
-	if control.peer.features&featureElectionConn != 0 {
-		dialing.Go(func() (err error) {
-			l.election, err = p.m.dialConn(p.m.ctx, via, p.m.hello(classElection, p.node))
-			return err
-		})
-	}
+	dialing.Go(func() (err error) {
+		l.election, err = p.m.dialConn(p.m.ctx, via, p.m.hello(classElection, p.node))
+		return err
+	})
 	for lane := range l.lanes {
 		dialing.Go(func() (err error) {
 			own := p.m.hello(classData, p.node)

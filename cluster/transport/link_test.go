@@ -2,7 +2,10 @@ package transport
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"net"
+	"strings"
 	"testing"
 	"testing/synctest"
 
@@ -24,36 +27,75 @@ func TestReplicasAreSpreadOverTheLanes(t *testing.T) {
 	}
 }
 
-func TestLanesShareTheWindowsAndOlderBrokersGetOne(t *testing.T) {
-	for oldPeer, want := range map[bool]int{false: 3, true: 1} {
+func TestLanesShareTheWindows(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newPipes(t)
+		a, b := n.mux(1, nil), n.mux(2, nil)
+		a.Connect(2)
+		testkit.Until(t, "the link", func() bool { return a.Connected(2) })
+		synctest.Wait()
+
+		windows, counters, accepted := map[any]bool{}, map[any]bool{}, 0
+		for _, c := range a.linkTo(2).lanes {
+			windows[c.inFlight] = true
+		}
+		b.mu.RLock()
+		defer b.mu.RUnlock()
+		for c := range b.inbound {
+			if c.class == classData {
+				counters[c.received] = true
+				accepted++
+			}
+		}
+		if accepted != 3 || len(windows) != 1 || len(counters) != 1 {
+			t.Errorf("a link has %d lanes with %d windows and %d counters, want 3, 1 and 1",
+				accepted, len(windows), len(counters))
+		}
+	})
+}
+
+// olderRelease removes featureLanes from the hellos that pass a connection in one direction.
+type olderRelease struct {
+	net.Conn
+	dials bool // the older broker is the one that has dialed
+}
+
+func (c olderRelease) Write(b []byte) (int, error) {
+	if h, err := parseHello(b[min(4, len(b)):]); err == nil && c.dials {
+		h.features = featureElectionConn
+		b = appendHello(nil, h)
+	}
+	return c.Conn.Write(b)
+}
+
+func (c olderRelease) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	if h, notHello := parseHello(b[:n]); notHello == nil && !c.dials {
+		h.features = featureElectionConn
+		copy(b, appendHello(nil, h)[4:])
+	}
+	return n, err
+}
+
+func TestBrokerOfAnOlderReleaseIsRefusedWithTheRemedy(t *testing.T) {
+	for older, dials := range map[int]bool{1: true, 2: false} {
 		synctest.Test(t, func(t *testing.T) {
 			n := newPipes(t)
 			a := n.mux(1, func(o *Options) {
 				o.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
 					nc, err := n.dial(ctx, addr)
-					return &congested{Conn: nc, oldPeer: oldPeer}, err
+					return olderRelease{Conn: nc, dials: dials}, err
 				}
 			})
-			b := n.mux(2, nil)
-			a.Connect(2)
-			testkit.Until(t, "the link", func() bool { return a.Connected(2) })
-			synctest.Wait()
+			n.mux(2, nil)
 
-			windows, counters, accepted := map[any]bool{}, map[any]bool{}, 0
-			for _, c := range a.linkTo(2).lanes {
-				windows[c.inFlight] = true
+			_, err := a.Call(t.Context(), 2, 1, nil)
+			want := fmt.Sprintf("broker %d runs a version older than 496b4d79", older)
+			if !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), want) {
+				t.Errorf("a call returned %v, want a refusal with the text %q", err, want)
 			}
-			b.mu.RLock()
-			defer b.mu.RUnlock()
-			for c := range b.inbound {
-				if c.class == classData {
-					counters[c.received] = true
-					accepted++
-				}
-			}
-			if accepted != want || len(windows) != 1 || len(counters) != 1 {
-				t.Errorf("old peer %t: %d lanes with %d windows and %d counters", oldPeer, accepted, len(windows),
-					len(counters))
+			if err := a.OlderPeer(); (err == nil) != dials {
+				t.Errorf("with broker %d older, broker 1 reports the older peer %v, want one: %t", older, err, !dials)
 			}
 		})
 	}

@@ -485,7 +485,10 @@ func TestForeignBytesAreRefused(t *testing.T) {
 		nc, err := net.Dial("tcp", a.o.Listener.Addr().String())
 		testkit.Must(t, err)
 		defer nc.Close()
-		_, err = nc.Write(appendHello(nil, hello{low: 1, high: 9, class: classControl, node: 3, want: 1, session: 5, cluster: "c1"}))
+		_, err = nc.Write(appendHello(nil, hello{
+			low: 1, high: 9, class: classControl, features: requiredFeatures, window: largestWindow,
+			node: 3, want: 1, session: 5, cluster: "c1",
+		}))
 		testkit.Must(t, err)
 		h, err := readHello(nc)
 		if err != nil || h.high != 0 || h.low != 1 {

@@ -17,7 +17,7 @@ const (
 // appendConn returns the connection for an AppendEntries outside a pipeline. The caller calls done when the request
 // has ended.
 func (e *Endpoint) appendConn(l *link, f *follower, q *raft.AppendEntriesRequest) (c *conn, done func()) {
-	if l.election == nil || f.sentIn(q.Term) >= openingRequests {
+	if f.sentIn(q.Term) >= openingRequests {
 		return l.laneOf(e.replica), func() {}
 	}
 	if size, fits := e.openingSize(q.Entries); fits && l.openingBytes.TryAcquire(size) {

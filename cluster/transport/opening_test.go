@@ -20,8 +20,7 @@ const backlog = 3 * time.Second
 // congested delays what is written to a control or data connection after its handshake.
 type congested struct {
 	net.Conn
-	class   connClass
-	oldPeer bool // removes the features from the peer's hello
+	class connClass
 }
 
 func (c *congested) Write(b []byte) (int, error) {
@@ -35,65 +34,54 @@ func (c *congested) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
-func (c *congested) Read(b []byte) (int, error) {
-	n, err := c.Conn.Read(b)
-	if h, notHello := parseHello(b[:n]); notHello == nil && c.oldPeer {
-		h.features = 0
-		copy(b, appendHello(nil, h)[4:])
-	}
-	return n, err
-}
-
 func TestElectionPassesTheBacklogOfALink(t *testing.T) {
 	const poll, other = 7, 8
-	for _, oldPeer := range []bool{false, true} {
-		synctest.Test(t, func(t *testing.T) {
-			n := newPipes(t)
-			it := inboxOn(t, n, func(o *Options) {
-				o.ElectionKinds = []uint8{poll}
-				o.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
-					nc, err := n.dial(ctx, addr)
-					return &congested{Conn: nc, oldPeer: oldPeer}, err
-				}
-			})
-			call := func(kind uint8) func() error {
-				it.follower.m.Handle(kind, func(context.Context, int32, []byte) ([]byte, error) { return nil, nil })
-				return func() error {
-					_, err := it.leader.m.Call(t.Context(), 2, kind, nil)
-					return err
-				}
-			}
-			vote := func() error {
-				q := &raft.RequestVoteRequest{RPCHeader: header3(), Term: 1}
-				return it.leader.RequestVote("", it.to, q, &raft.RequestVoteResponse{})
-			}
-			send := func(q *raft.AppendEntriesRequest) func() error {
-				return func() error { return it.leader.AppendEntries("", it.to, q, &raft.AppendEntriesResponse{}) }
-			}
-			half := strings.Repeat("x", maxOpeningBytes/2)
-			for _, step := range []struct {
-				name   string
-				do     func() error
-				passes bool
-			}{
-				{"a poll", call(poll), true},
-				{"another call", call(other), false},
-				{"a vote", vote, true},
-				{"the first request", send(appendReq(1, 1)), true},
-				{"the second request", send(appendReq(1, 1, "a", half)), true},
-				{"the third request", send(appendReq(3, 1, "b")), false},
-				{"the first request of the next term", send(appendReq(4, 2, "c")), true},
-				{"a large entry", send(appendReq(5, 2, half+half)), false},
-				{"many entries", send(appendReq(6, 3, half, half, half)), false},
-			} {
-				began := time.Now()
-				testkit.Must(t, step.do())
-				if took := time.Since(began); (took < backlog) != (step.passes && !oldPeer) {
-					t.Errorf("%s took %v (old peer: %v)", step.name, took, oldPeer)
-				}
+	synctest.Test(t, func(t *testing.T) {
+		n := newPipes(t)
+		it := inboxOn(t, n, func(o *Options) {
+			o.ElectionKinds = []uint8{poll}
+			o.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
+				nc, err := n.dial(ctx, addr)
+				return &congested{Conn: nc}, err
 			}
 		})
-	}
+		call := func(kind uint8) func() error {
+			it.follower.m.Handle(kind, func(context.Context, int32, []byte) ([]byte, error) { return nil, nil })
+			return func() error {
+				_, err := it.leader.m.Call(t.Context(), 2, kind, nil)
+				return err
+			}
+		}
+		vote := func() error {
+			q := &raft.RequestVoteRequest{RPCHeader: header3(), Term: 1}
+			return it.leader.RequestVote("", it.to, q, &raft.RequestVoteResponse{})
+		}
+		send := func(q *raft.AppendEntriesRequest) func() error {
+			return func() error { return it.leader.AppendEntries("", it.to, q, &raft.AppendEntriesResponse{}) }
+		}
+		half := strings.Repeat("x", maxOpeningBytes/2)
+		for _, step := range []struct {
+			name   string
+			do     func() error
+			passes bool
+		}{
+			{"a poll", call(poll), true},
+			{"another call", call(other), false},
+			{"a vote", vote, true},
+			{"the first request", send(appendReq(1, 1)), true},
+			{"the second request", send(appendReq(1, 1, "a", half)), true},
+			{"the third request", send(appendReq(3, 1, "b")), false},
+			{"the first request of the next term", send(appendReq(4, 2, "c")), true},
+			{"a large entry", send(appendReq(5, 2, half+half)), false},
+			{"many entries", send(appendReq(6, 3, half, half, half)), false},
+		} {
+			began := time.Now()
+			testkit.Must(t, step.do())
+			if took := time.Since(began); (took < backlog) != step.passes {
+				t.Errorf("%s took %v, want it to pass the backlog: %t", step.name, took, step.passes)
+			}
+		}
+	})
 }
 
 func TestOpeningsOfManyGroupsShareALimit(t *testing.T) {

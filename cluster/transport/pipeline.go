@@ -62,7 +62,7 @@ func (e *Endpoint) AppendEntriesPipeline(_ raft.ServerID, a raft.ServerAddress) 
 		return nil, err
 	}
 	last := e.group.LastIndex()
-	if t.follower.farBehind(last) || (l.election != nil && t.follower.awaitsOpening(last)) {
+	if t.follower.farBehind(last) || t.follower.awaitsOpening(last) {
 		return nil, raft.ErrPipelineReplicationNotSupported // Raft asks again after the next request
 	}
 	p := &pipeline{

@@ -8,7 +8,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/memory"
 )
 
-// The windows of a broker with ample memory. Brokers that announce no window use them towards every peer.
+// The windows of a broker with ample memory.
 const (
 	largestWindow         = 64 << 20
 	largestFollowerWindow = 16 << 20
@@ -115,9 +115,6 @@ func (e *Endpoint) awaitSpace(c *conn, f *follower, space *sentPart) error {
 // whole request after a pause, and might never get further.
 func (e *Endpoint) hold(c *conn, n int64) error {
 	window, followerWindow := e.m.o.MaxInFlightBytes, e.m.o.MaxFollowerBytes
-	if c.peer.window == 0 {
-		window, followerWindow = largestWindow, largestFollowerWindow
-	}
 	if own := e.received.Add(n); own > 2*followerWindow && own > n {
 		e.received.Add(-n)
 		return fmt.Errorf("%w: replica %s holds %d bytes of received entries", ErrOverloaded, e.addr, own-n)

@@ -20,8 +20,6 @@ const (
 	Half             // half messages in another queue; the load must call Decisions and Answer
 
 	Styles // the number of styles
-	// OlderStyles is the number of styles that balsa.version 7 supports.
-	OlderStyles = Retries
 )
 
 func (s Style) String() string {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -85,17 +86,34 @@ func FromEach(t *testing.T, commits []string, test func(t *testing.T, binary str
 	}
 }
 
-// UpgradeForTest restarts a broker with the binary under test, and waits until it is ready.
-func (n *Node) UpgradeForTest(t testing.TB) {
+// UpgradeForTest stops all the given brokers, starts them with the binary under test, and waits until they are ready.
+func UpgradeForTest(t testing.TB, nodes ...*Node) {
 	t.Helper()
-	var err error
-	n.Binary, err = Build()
+	binary, err := Build()
 	testkit.Must(t, err)
-	testkit.Must(t, n.Stop())
-	testkit.Must(t, n.Start())
+	for _, n := range nodes {
+		testkit.Must(t, n.Stop())
+	}
+	for _, n := range nodes {
+		n.Binary = binary
+		testkit.Must(t, n.Start())
+	}
+
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
-	testkit.Must(t, n.WaitReady(ctx))
+	for _, n := range nodes {
+		testkit.Must(t, n.WaitReady(ctx))
+	}
+}
+
+// UpgradeSteps returns the groups of brokers that are upgraded together. Only the latest baseline can run beside this
+// version, so the brokers of an older one form a single group.
+func (c *Cluster) UpgradeSteps(t testing.TB) [][]*Node {
+	t.Helper()
+	if c.o.Binary != BuildForTest(t, LatestBaseline) {
+		return [][]*Node{c.Nodes}
+	}
+	return slices.Collect(slices.Chunk(c.Nodes, 1))
 }
 
 // ConfineForTest limits the broker's memory with a control group if useGroup is set and the test may create one, and

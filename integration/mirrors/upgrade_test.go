@@ -32,14 +32,19 @@ func testRollingUpgradeOfAStandby(t *testing.T, binary string) {
 	primary.createTopic(t, "orders", 3)
 	write(t, primary.client, "orders", 0, "first", 10)
 	standby.mirror(t, "primary", "--from", Brokers(primary.Cluster))
-	for _, n := range standby.Nodes {
+	for i, brokers := range standby.UpgradeSteps(t) {
 		load := primary.startProducer(t, "orders", 3)
-		n.UpgradeForTest(t)
+		harness.UpgradeForTest(t, brokers...)
 		load.stop(t)
-		primary.commit(t, "billing", kadm.Offset{Topic: "orders", At: int64(n.ID), LeaderEpoch: -1})
+		primary.commit(t, "billing", kadm.Offset{Topic: "orders", At: int64(i + 1), LeaderEpoch: -1})
 		standby.run(t, "mirror", "status", "primary", "--wait", "--group", "billing")
 		awaitOffsets(t, primary, standby, "billing")
 		awaitCopy(t, primary, standby, "orders")
+	}
+
+	// Only the latest baseline can take part in a reversal.
+	if binary != harness.BuildForTest(t, harness.LatestBaseline) {
+		harness.UpgradeForTest(t, primary.Nodes...)
 	}
 	reverse(t, primary, standby, "primary")
 	write(t, standby.client, "orders", 0, "after the switch", 10)

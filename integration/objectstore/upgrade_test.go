@@ -38,10 +38,10 @@ func testRollingUpgradeWithAStore(t *testing.T, binary string) {
 		restored.expect("start", 0)
 	}
 	work()
-	for _, n := range c.Nodes {
-		n.UpgradeForTest(t)
+	for _, brokers := range c.UpgradeSteps(t) {
+		harness.UpgradeForTest(t, brokers...)
 		until(t, "the upgraded broker leads", func(ctx context.Context) error {
-			_, err := c.try(ctx, "partition", "transfer-leader", "orders:0", "--to", fmt.Sprint(n.ID))
+			_, err := c.try(ctx, "partition", "transfer-leader", "orders:0", "--to", fmt.Sprint(brokers[0].ID))
 			return err
 		})
 		work()

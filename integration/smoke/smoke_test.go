@@ -58,7 +58,7 @@ func TestUpgradeFromTheLatestBaselineLosesNothingInAnyProtocol(t *testing.T) {
 	s := start(t, harness.BuildForTest(t, harness.LatestBaseline))
 	for i, n := range s.cluster.Nodes {
 		gateway := s.cluster.Nodes[(i+1)%len(s.cluster.Nodes)]
-		s.sendDuring(fmt.Sprint("upgrade-", n.ID), gateway, func() { n.UpgradeForTest(t) })
+		s.sendDuring(fmt.Sprint("upgrade-", n.ID), gateway, func() { harness.UpgradeForTest(t, n) })
 		s.awaitReplicas()
 	}
 	s.checkDeliveries(s.cluster.Nodes[0])

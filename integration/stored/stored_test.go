@@ -59,6 +59,9 @@ func TestStoredFolders(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 			defer cancel()
 			first, brokers, zeroMQAddress := open(t, dir)
+			if level := first.Services().Node.Image().Feature(meta.FeatureBalsa); level != meta.OldestLevel {
+				t.Errorf("the brokers serve at balsa.version %d, want %d", level, meta.OldestLevel)
+			}
 			if err := verify(ctx, brokers); err != nil {
 				t.Error(err)
 			}
@@ -80,17 +83,9 @@ func TestStoredFolders(t *testing.T) {
 	}
 }
 
-// verifyWithAMQP10 raises the feature level, and reads what verifyQueues has left.
+// verifyWithAMQP10 reads what verifyQueues has left.
 func verifyWithAMQP10(t *testing.T, b *servertest.Broker) {
-	node, o := b.Services().Node, amqp10test.Options{VHost: vhost}
-	if node.Image().Feature(meta.FeatureBalsa) < meta.LinkLevel {
-		if _, err := amqp10test.Dial(b.Address, o); !strings.Contains(fmt.Sprint(err), "balsa feature upgrade") {
-			t.Errorf("a client before the feature level is raised: %v", err)
-		}
-		update := []meta.FeatureUpdate{{Name: meta.FeatureBalsa, Level: meta.LinkLevel, Type: meta.Upgrade}}
-		testkit.Must(t, node.Admin.UpdateFeatures(t.Context(), update, false))
-	}
-	c, err := amqp10test.Dial(b.Address, o)
+	c, err := amqp10test.Dial(b.Address, amqp10test.Options{VHost: vhost})
 	testkit.Must(t, err)
 	defer c.Close()
 	for queue, want := range queueContents() {

@@ -18,7 +18,7 @@ func TestPrerequisites(t *testing.T) {
 
 func (c *cluster) upgrade() {
 	c.w.Step("%s is upgraded", c.name)
-	c.Nodes[0].UpgradeForTest(c.w.T)
+	harness.UpgradeForTest(c.w.T, c.Nodes[0])
 	c.older = false
 }
 
@@ -63,7 +63,7 @@ func (m *model) mustReverse() {
 // Each version copies from the other one, and drives a reversal with it.
 func TestUpgradeOfOneSideOfAMirror(t *testing.T) {
 	t.Parallel()
-	harness.FromEach(t, harness.StoreBaselines, testUpgradeOfOneSideOfAMirror)
+	harness.FromEach(t, []string{harness.LatestBaseline}, testUpgradeOfOneSideOfAMirror)
 }
 
 func testUpgradeOfOneSideOfAMirror(t *testing.T, binary string) {

@@ -108,9 +108,9 @@ var ofSleep = []removal{
 		"cluster", "TestRuleL6SleepingReplicasAreRepaired",
 	},
 	{
-		sl + 7, "nothing sleeps below the feature level", "cluster/sleep",
-		">= meta.LightLevel }", ">= 0 }",
-		"cluster", "TestRuleL7NothingSleepsBeforeTheUpgrade",
+		sl + 7, "a broker waits for the older ones that may still run", "cluster/meta",
+		"if !b.Fenced || running(id) {", "if false {",
+		"cluster/meta", "TestMigrationPassesAnOlderBrokerOnlyIfItIsDown",
 	},
 	{
 		sl + 8, "a replica votes for one change at a time", "partition",

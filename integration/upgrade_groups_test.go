@@ -10,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -20,22 +19,15 @@ import (
 	"github.com/balsa-broker/balsa/internal/testkit/streamstest"
 )
 
-// beforeStreams is the last baseline without streams groups.
-const beforeStreams = "2321b9d4"
-
-// Groups keep their members, epochs and offsets. Streams groups write nothing until the feature levels are raised.
-func TestUpgradeToStreamsGroups(t *testing.T) {
+// Groups keep their members, epochs and offsets through a rolling upgrade.
+func TestUpgradeKeepsGroups(t *testing.T) {
 	t.Parallel()
-	u := &upgrade{T: t, old: harness.BuildForTest(t, beforeStreams)}
-	var err error
-	u.new, err = harness.Build()
-	testkit.Must(t, err)
-	u.Cluster = harness.StartForTest(t, harness.Options{Nodes: 3, Binary: u.old, Set: []string{
+	u := newUpgrade(t, upgradeFrom(),
 		"offsets.topic.num.partitions=1", "group.initial.rebalance.delay.ms=0",
 		// The members send no heartbeats.
 		"group.consumer.session.timeout.ms=1800000", "group.consumer.max.session.timeout.ms=1800000",
 		"group.share.session.timeout.ms=1800000", "group.share.max.session.timeout.ms=1800000",
-	}})
+	)
 	ctx := deadline(t, 10*time.Minute)
 	testkit.Must(t, u.CreateTopic(ctx, "orders", 1, 3, nil))
 	cl := u.newClient()
@@ -59,35 +51,17 @@ func TestUpgradeToStreamsGroups(t *testing.T) {
 		}
 	}
 
-	for i, n := range u.Nodes {
-		if i == len(u.Nodes)-1 {
-			u.run("balsa feature upgrade") // one broker is still too old
-		}
-		n.UpgradeForTest(t)
+	for _, n := range u.Nodes {
+		harness.UpgradeForTest(t, n)
 		testkit.Must(t, u.WaitCaughtUp(ctx, "__consumer_offsets", 1))
 		unchanged(fmt.Sprintf("after the upgrade of broker %d", n.ID))
-		u.refusesStreams(u.Nodes[:i+1])
 	}
 
-	out, err := u.try("balsa feature upgrade")
-	testkit.Must(t, err)
-	for _, raised := range []string{`balsa\.version +15 +\d+`, `streams\.version +0 +1`} {
-		if !regexp.MustCompile(raised).MatchString(out) {
-			t.Errorf("balsa feature upgrade printed\n%swant a line like %s", out, raised)
-		}
-	}
+	u.run("balsa feature upgrade")
 	m := streamstest.New(t, u.newClient(), "app", "first", "orders")
 	streamstest.AwaitTasks(2, 0, m)
 	m.StartsAt("orders", 0, 1)
 	unchanged("with a streams group")
-}
-
-// newClient returns a client that has not yet learned which requests the brokers support.
-func (u *upgrade) newClient() *kgo.Client {
-	cl, err := u.Client()
-	testkit.Must(u.T, err)
-	u.Cleanup(cl.Close)
-	return cl
 }
 
 // joinOlderGroups gives the groups "classic", "consumer" and "share" a member each, which reads the topic "orders".
@@ -143,32 +117,4 @@ func (u *upgrade) describeOlderGroups() (out string) {
 		return nil
 	})
 	return regexp.MustCompile(`"coordinator": \d+`).ReplaceAllString(out, "")
-}
-
-// refusesStreams checks that these brokers refuse a member of a streams group, and that nothing is written for it.
-func (u *upgrade) refusesStreams(upgraded []*harness.Node) {
-	u.Helper()
-	cl := u.newClient()
-	ctx := deadline(u.T, time.Minute)
-	logEnd := func() int64 {
-		ends, err := kadm.NewClient(cl).ListEndOffsets(ctx, "__consumer_offsets")
-		testkit.Must(u.T, errors.Join(err, ends.Error()))
-		return ends["__consumer_offsets"][0].Offset
-	}
-	before := logEnd()
-
-	join := streamstest.New(u.T, cl, "app", "early", "orders").Join
-	for _, n := range upgraded {
-		resp, err := cl.Broker(n.ID).RetriableRequest(ctx, join)
-		testkit.Must(u.T, err)
-		if code := resp.(*kmsg.StreamsGroupHeartbeatResponse).ErrorCode; code != kerr.UnsupportedVersion.Code {
-			u.Errorf("broker %d answered a heartbeat with %v, want UNSUPPORTED_VERSION", n.ID, kerr.ErrorForCode(code))
-		}
-	}
-	if now := logEnd(); now != before {
-		u.Errorf("refused heartbeats moved the end of the groups' log from %d to %d, want no records", before, now)
-	}
-	if out, _ := u.try("balsa group describe nobody"); !strings.Contains(out, "there is no group nobody") {
-		u.Errorf("describing an unknown group printed %q, want that there is no such group", out)
-	}
 }
