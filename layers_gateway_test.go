@@ -27,7 +27,7 @@ import (
 // that a front end may use. A new method is thus closed until it is listed here. None of these may store or return a
 // message, or change the cluster for a client.
 var behindGateway = map[string]string{
-	"service/queue.Service": `BindingArguments Blocked BlockedChanged CheckLinkLevel CheckVHost CleanName Clock
+	"service/queue.Service": `BindingArguments Blocked BlockedChanged CheckVHost CleanName Clock
 		ConnectionClosed ConsumerTimeout CountDelivered Isolated MaxMessageBytes OnOwnerLost Policies Queue Reports
 		StartTime StreamLength TopicReports UsedReports VHosts`,
 

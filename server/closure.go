@@ -91,14 +91,11 @@ func (s *Server) settleClosure(node *cluster.Node) error {
 			return err
 		}
 
-		// A cluster at a low feature level has only the records of its brokers.
-		if img.Feature(meta.FeatureBalsa) >= meta.TrustLevel {
-			err = node.Admin.ChangeSecurity(s.ctx, func(stored *meta.Security) {
-				stored.Closed, stored.Logins = state.Closed, state.Logins
-				stored.DenyByDefault, stored.DryRunEnded = state.DenyByDefault, state.DryRunEnded
-			})
-			state.Epoch = max(state.Epoch, node.Image().Security().Epoch)
-		}
+		err = node.Admin.ChangeSecurity(s.ctx, func(stored *meta.Security) {
+			stored.Closed, stored.Logins = state.Closed, state.Logins
+			stored.DenyByDefault, stored.DryRunEnded = state.DenyByDefault, state.DryRunEnded
+		})
+		state.Epoch = max(state.Epoch, node.Image().Security().Epoch)
 		if err != nil {
 			s.o.Logger.Warn("the cluster's state of security is not stored yet", "err", err)
 			if err := backoff.Wait(s.ctx); err != nil {
@@ -180,10 +177,6 @@ func (s *Server) recordClosure(ctx context.Context, node *cluster.Node) (err err
 	state := img.Security()
 	if state.Epoch > s.record.Epoch {
 		err = s.record.save(state, s.record.OwnLogin)
-	}
-
-	if img.Feature(meta.FeatureBalsa) < meta.TrustLevel {
-		return err
 	}
 
 	// Removing a setting or a rule must not widen anybody's access later.

@@ -17,39 +17,13 @@ const (
 )
 
 // createFirstUsers creates the users in balsa.first.users.location, or the administrator of a shared secret, if the
-// cluster has never had a user. They can log in once it returns nil. If the cluster's feature level does not support
-// users yet, they are created in the background after the upgrade.
+// cluster has never had a user. They can log in once it returns nil.
 func (s *Server) createFirstUsers(ctx context.Context, node *cluster.Node) error {
 	file := s.o.Config.FirstUsers()
 	if file == "" && !s.derivesAdministrator() {
 		return nil
 	}
-	if err := node.Image().NeedsSecurityLevel(); err != nil {
-		s.o.Logger.Warn("the first users are created later", "file", file, "reason", err)
-		go s.createFirstUsersLater(ctx, node, file)
-		return nil
-	}
-	return s.createUsersOf(ctx, node, file)
-}
 
-func (s *Server) createFirstUsersLater(ctx context.Context, node *cluster.Node, file string) {
-	for {
-		changed := node.Changed() // get the channel before reading the metadata, so that no change is missed
-		if node.Image().NeedsSecurityLevel() == nil {
-			break
-		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return
-		}
-	}
-	if err := s.createUsersOf(ctx, node, file); err != nil && ctx.Err() == nil {
-		s.o.Logger.Error("the first users cannot be created", "err", err)
-	}
-}
-
-func (s *Server) createUsersOf(ctx context.Context, node *cluster.Node, file string) error {
 	timeout := time.NewTimer(firstUsersTime)
 	defer timeout.Stop()
 	for late := false; ; {

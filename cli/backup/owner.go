@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"net/http"
 	"strings"
 	"time"
 
@@ -56,7 +55,7 @@ func takeOver(c *cli.Context, client api.Client) (err error) {
 	effect := fmt.Sprintf("this lets the cluster delete the expired backups of cluster %s, by this cluster's retention "+
 		"and including the newest, and so all its topics and queues that were not restored", humanize.Name(other))
 	if c.Bool("dry-run") || base.ShouldPrompt(c) {
-		if plan, err = client.PlanTakeOver(c.Context, other, force); err != nil && !lacksRoute(err) {
+		if plan, err = client.PlanTakeOver(c.Context, other, force); err != nil {
 			return err
 		}
 		effect += " (" + takeOverText(plan) + ")"
@@ -71,15 +70,7 @@ func takeOver(c *cli.Context, client api.Client) (err error) {
 	return base.ShowLine(c, owner, "cluster %s now manages the objects of cluster %s", owner.Cluster, other)
 }
 
-// lacksRoute reports whether a request has failed because the broker is too old for it.
-func lacksRoute(err error) bool {
-	return api.HasStatus(err, http.StatusNotFound) || api.HasStatus(err, http.StatusMethodNotAllowed)
-}
-
 func takeOverText(p *api.TakeOverPlan) string {
-	if p == nil {
-		return "the broker is too old to check the request in advance"
-	}
 	objects := humanize.Plural(p.Objects, "tiered object")
 	if p.Partial {
 		objects = "at least " + objects
@@ -158,7 +149,7 @@ func withClaims(c *cli.Context, client api.Client, s *api.RemoteStatus) storeSta
 	ctx, cancel := context.WithTimeout(c.Context, claimsTimeout)
 	defer cancel()
 	claims, err := client.RemoteClaims(ctx)
-	if err != nil && !lacksRoute(err) {
+	if err != nil {
 		return storeStatus{RemoteStatus: s, ClaimsError: err.Error()}
 	}
 	return storeStatus{RemoteStatus: s, RemoteClaims: claims}

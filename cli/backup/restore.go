@@ -182,17 +182,13 @@ func restoreText(r *api.Restore) string {
 }
 
 func cancelRestore(c *cli.Context, client api.Client) error {
-	effect := "this ends any running restore, and deletes its topic or queue with all that clients have written to it"
 	plan, err := client.PlanCancel(c.Context)
-	if err == nil {
-		effect = strings.Join(append([]string{"this deletes " + operations.RestoreSubject(plan)}, plan.Notes...), ". ")
-	} else if !lacksRoute(err) {
+	if err != nil {
 		return err
-	} else if !base.ReportsEffects(c) {
-		base.Notef(c, "warning: the broker is too old to check for new records, so %s", effect)
 	}
+	effect := strings.Join(append([]string{"this deletes " + operations.RestoreSubject(plan)}, plan.Notes...), ". ")
 	if c.Bool("dry-run") {
-		result := map[string]any{"dry_run": true, "effect": effect, "validated": plan != nil}
+		result := map[string]any{"dry_run": true, "effect": effect, "validated": true}
 		return base.ShowLine(c, result, "nothing was changed; without --dry-run, %s", effect)
 	}
 	if ok, err := base.ConfirmEffects(c, effect); !ok {

@@ -11,7 +11,6 @@ import (
 	"runtime"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -227,23 +226,5 @@ func TestBackupWaitShowsProgressAndOutlivesTheController(t *testing.T) {
 	if code != base.ExitUnhealthy || !strings.Contains(squeezed(stdout), "orders 0 no leader") ||
 		!strings.Contains(stderr, "uploading: 1.0 KiB of 2.0 KiB, about 3s left") {
 		t.Errorf("exit code %d\n%s%s", code, stdout, stderr)
-	}
-}
-
-func TestCancelWarnsIfTheBrokerCannotCheckForNewRecords(t *testing.T) {
-	t.Parallel()
-	var cancelled atomic.Bool
-	older := http.NewServeMux()
-	older.HandleFunc("DELETE /v1/restore", func(w http.ResponseWriter, _ *http.Request) {
-		cancelled.Store(true)
-		fmt.Fprint(w, `{"topic": "orders"}`)
-	})
-	server := httptest.NewServer(older)
-	defer server.Close()
-	for _, flag := range []string{"--dry-run", "--yes"} {
-		code, stdout, stderr := commands{t: t}.run("backup restore --cancel " + flag + " --http " + server.URL)
-		if code != 0 || !strings.Contains(stdout+stderr, "clients have written") || cancelled.Load() != (flag == "--yes") {
-			t.Errorf("%s: exit code %d, cancelled = %t\n%s%s", flag, code, cancelled.Load(), stdout, stderr)
-		}
 	}
 }

@@ -122,31 +122,6 @@ func TestRule25CheckWithoutPermissionNeedsEvidence(t *testing.T) {
 	commands{t, new(fakePair).start(t)[0]}.ends("cluster status --check", base.ExitOK, "only on the in-sync sets")
 }
 
-func TestRule25DrainThroughAnOlderBroker(t *testing.T) {
-	t.Parallel()
-	for _, c := range []struct {
-		safety          any
-		underReplicated int
-		code            int
-		says            string
-	}{
-		{api.Safety{Brokers: []api.BrokerSafety{{ID: 1, CanStop: true}}}, 0, base.ExitOK, "it can stop"},
-		{api.Safety{Brokers: []api.BrokerSafety{{ID: 1}}}, 0, base.ExitFailed, "cannot stop yet"},
-		{nil, 0, base.ExitOK, "only on the in-sync sets"},
-		{nil, 1, base.ExitFailed, "under-replicated"},
-	} {
-		p := fakePair{routes: map[string]any{
-			"2/v1/safety":            c.safety,
-			"any/v1/brokers/1/drain": api.BrokerState{Broker: 1, Alive: true, State: api.StateDrained},
-			"any/v1/cluster": api.ClusterStatus{
-				Brokers:         []api.BrokerStatus{{ID: 1, Alive: true}, {ID: 2, Alive: true}},
-				UnderReplicated: api.AffectedPartitions{Count: c.underReplicated},
-			},
-		}}
-		commands{t, p.start(t)[0]}.ends("cluster drain 1 --wait --timeout 1ms", c.code, c.says)
-	}
-}
-
 func TestRule25CheckNeedsBrokersThatServeClients(t *testing.T) {
 	t.Parallel()
 	p := fakePair{routes: map[string]any{

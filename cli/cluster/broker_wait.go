@@ -62,13 +62,8 @@ func waitForBrokers(c *cli.Context, client api.Client, action api.BrokerAction, 
 	ctx, cancel := base.WithTimeLimit(c, "timeout")
 	defer cancel()
 	view := &brokerView{c: c, live: newLiveView(c), most: map[int32]int{}}
-	confirming, heard := c.Context, time.Now() // Even the shortest timeout allows one complete check.
+	heard := time.Now()
 	for {
-		if action == api.Drain && operations.ConfirmDrain(confirming, client, states[0]) && states[0].Done() {
-			view.clear()
-			fmt.Fprintln(c.App.ErrWriter, "balsa: warning: "+operations.OnlyInSyncSets)
-		}
-		confirming = ctx
 		pending := slices.DeleteFunc(slices.Clone(states), (*api.BrokerState).Done)
 		if len(pending) == 0 {
 			view.clear()

@@ -294,18 +294,11 @@ func (i *definitionsImport) sendList(ctx context.Context, list string, raw json.
 		if err != nil {
 			return err
 		}
-		if left == ignoredByOlderBroker {
-			i.Skipped = append(i.Skipped, fmt.Sprintf("%d %s: the broker's version does not import them", n, list))
-			left = n
-		}
 		i.Taken[list] += n - left
 		entries = entries[n:]
 	}
 	return nil
 }
-
-// ignoredByOlderBroker is the count that send returns if the broker silently ignored all entries.
-const ignoredByOlderBroker = -1
 
 // send imports one part of the file, and returns how many of its entries were not imported. The argument `first` is the
 // index that the part's first entry has in its list.
@@ -313,15 +306,7 @@ func (i *definitionsImport) send(ctx context.Context, first int, body map[string
 	var report management.ImportReport
 	path := fmt.Sprintf("%s?report=true&keep-vhosts=true&change-users=true&first-index=%d",
 		api.DefinitionsPath(i.vhost), first)
-	status, err := i.client.Do(ctx, http.MethodPost, path, body, &report)
-	// An older broker sends no report. It answers with 204, or with an error that lists the rejected entries.
-	if r, refused := errors.AsType[*api.Error](err); refused && len(r.NotTaken) > 0 {
-		report.NotTaken, err = r.NotTaken, nil
-	}
-	aboutUsers := body["users"] != nil || body["permissions"] != nil || body["topic_permissions"] != nil
-	if status == http.StatusNoContent && aboutUsers {
-		return ignoredByOlderBroker, nil
-	}
+	_, err = i.client.Do(ctx, http.MethodPost, path, body, &report)
 	i.NotTaken = append(i.NotTaken, report.NotTaken...)
 	maps.Copy(i.refused, report.Refused)
 	i.Skipped = append(i.Skipped, report.Skipped...)

@@ -149,7 +149,8 @@ type BackupStatus struct {
 	DamagedCount int            `json:"damaged_count,omitempty"`
 	Damaged      []BackupDamage `json:"damaged,omitempty"`
 
-	// Exclude is the value of balsa.backup.topics.exclude. ExcludeIgnored says why it has no effect yet.
+	// Exclude is the value of balsa.backup.topics.exclude. ExcludeIgnored says why it has no effect yet; only
+	// a broker of the oldest supported release sets it, at a low feature level.
 	Exclude        string `json:"exclude,omitempty"`
 	ExcludeIgnored string `json:"exclude_ignored,omitempty"`
 	// The limits of each broker, or 0 if there is none.

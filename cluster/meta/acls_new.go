@@ -48,13 +48,8 @@ func (a ACL) CheckNew() error {
 
 // NeedsLevelFor refuses a new rule that the brokers of an older version would not enforce.
 func (i *Image) NeedsLevelFor(a ACL) error {
-	switch {
-	case a.looksScoped():
+	if a.looksScoped() {
 		return i.NeedsLevel(ClosedLevel, "ACLs for queues, exchanges and virtual hosts")
-	case strings.Contains(a.Host, "/"):
-		return i.NeedsLevel(TrustLevel, "address ranges in ACLs")
-	case a.Operation == ACLOperationTwoPhaseCommit:
-		return i.NeedsLevel(TrustLevel, "ACLs for TWO_PHASE_COMMIT")
 	}
 	return nil
 }

@@ -31,11 +31,11 @@ func TestRulesThatMatchNothingAreRefusedButStillApplied(t *testing.T) {
 	}
 }
 
-func TestRangesAndTwoPhaseCommitNeedTheirLevel(t *testing.T) {
+func TestRangesAndTwoPhaseCommitAreAccepted(t *testing.T) {
 	twoPhase := denial("User:a", "*", ACLOperationTwoPhaseCommit)
 	for _, a := range []ACL{denial("User:CN=a,O=b", "10.0.0.0/8", kmsg.ACLOperationRead), twoPhase} {
-		if a.CheckNew() != nil || imageAtLevel(TrustLevel).NeedsLevelFor(a) != nil || imageAtLevel(TrustLevel-1).NeedsLevelFor(a) == nil {
-			t.Errorf("%s is to be accepted from level %d on", a, TrustLevel)
+		if err := a.CheckNew(); err != nil {
+			t.Errorf("checking %s returned %v, want no error", a, err)
 		}
 	}
 	if _, _, err := Apply(imageAtLevel(TrustLevel-1), 1, SetACLs{Add: []ACL{twoPhase}}); err == nil {

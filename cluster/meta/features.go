@@ -31,13 +31,13 @@ const (
 	//	9  see TrustLevel
 	//	10 see LightLevel and RocketMQLevel
 	//	11 see MirrorLevel and RemoteLevel
-	//	12 see EpochLevel
-	//	13 see SchemaLevel
-	//	14 see LinkLevel
-	//	15 see ZeroMQLevel
-	//	16 see IsolationLevel
-	//	17 see DistanceLevel
-	//	18 see StreamsLevel
+	//	12 see EpochLevel and MirrorGapsLevel; holds and exclusions of backups
+	//	13 the schema registry
+	//	14 AMQP 1.0, and random exchanges
+	//	15 ZeroMQ endpoints
+	//	16 the requests with which waiting and slow consumers need no memory
+	//	17 several polls in flight, and reads of streams that name the size of their answer
+	//	18 streams groups; see OldestLevel
 	//	19 see ClosedLevel
 	FeatureBalsa = "balsa.version"
 )
@@ -52,22 +52,6 @@ const KeptLevel = 19
 // virtual host and a kind of resource, and revocations. Older brokers would not enforce them.
 const ClosedLevel = 19
 
-// StreamsLevel is the balsa.version that adds the records of streams groups, which older brokers would ignore. Unlike
-// streams.version, it cannot be lowered again.
-const StreamsLevel = 18
-
-// DistanceLevel is the balsa.version from which several polls for deliveries may be in flight, and the read of a stream
-// may name the size of its answer. Older brokers would refuse these requests. It changes nothing that is stored.
-const DistanceLevel = 17
-
-// IsolationLevel is the balsa.version that adds the requests with which waiting and slow consumers need no memory.
-// Older brokers would refuse them. It changes nothing that is stored.
-const IsolationLevel = 16
-
-// LinkLevel is the balsa.version that adds AMQP 1.0 and random exchanges. Older brokers would stop at ledger commands
-// with credit or annotations.
-const LinkLevel = 14
-
 // EpochLevel is the balsa.version that adds leader epochs for stand-ins and for recreated topics. Older brokers would
 // elect leaders in terms that these epochs have taken.
 const EpochLevel = 12
@@ -78,10 +62,6 @@ const MirrorLevel = 11
 // RemoteLevel is the balsa.version that adds backups and tiered topics. Older brokers would take the first local
 // segment of a tiered partition for the start of its log.
 const RemoteLevel = 11
-
-// BackupExcludeLevel is the balsa.version from which backups can exclude topics. Older brokers would restore such a
-// backup without saying what it lacks.
-const BackupExcludeLevel = 12
 
 // LightLevel is the balsa.version that adds sleeping replicas, and temporary queues without a Raft group. Older brokers
 // would mistake a sleeping leader for a failed one.

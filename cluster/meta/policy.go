@@ -137,15 +137,6 @@ func (p *QueuePolicy) CheckLevel(img *Image) error {
 	if excluded, _ := splitLookaheads(p.Pattern); len(excluded) > 0 {
 		return img.NeedsLevel(KeptLevel, "patterns with a lookahead")
 	}
-	if p.ApplyTo == "streams" {
-		return img.NeedsLevel(TrustLevel, "policies for streams")
-	}
-	values, _ := definition(p.Definition)
-	for _, key := range []string{"consumer-timeout", "max-age", "stream-max-segment-size-bytes"} {
-		if values[key] != nil {
-			return img.NeedsLevel(TrustLevel, "policies with "+key)
-		}
-	}
 	return nil
 }
 

@@ -9,7 +9,7 @@ import (
 )
 
 // An operator policy puts upper bounds on queues, in addition to the one ordinary policy that matches each of them. It is
-// stored among the ordinary policies, with OperatorPrefix before its name. It needs TrustLevel.
+// stored among the ordinary policies, with OperatorPrefix before its name.
 
 // OperatorPrefix begins the stored name of an operator policy.
 const OperatorPrefix = "\x00operator\x00"
@@ -21,14 +21,14 @@ var operatorKeys = []string{
 }
 
 // CheckOperator rejects keys that are valid in an ordinary policy but not in an operator policy.
-func (p *QueuePolicy) CheckOperator(img *Image) error {
+func (p *QueuePolicy) CheckOperator() error {
 	values, _ := definition(p.Definition)
 	for _, key := range slices.Sorted(maps.Keys(values)) {
 		if !slices.Contains(operatorKeys, key) && !slices.Contains(ignoredPolicyKeys, key) {
 			return refuse(kerr.InvalidConfig, "an operator policy cannot set %.100q; it can set %s", key, strings.Join(operatorKeys, ", "))
 		}
 	}
-	return img.NeedsLevel(TrustLevel, "Operator policies")
+	return nil
 }
 
 // OperatorPolicyOf returns the name of the operator policy that matches a queue, or "".

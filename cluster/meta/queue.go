@@ -14,14 +14,6 @@ import (
 // QueuesLevel is the balsa.version at which a cluster may have queues, exchanges, bindings, policies and vhosts.
 const QueuesLevel = 5
 
-// PrioritiesLevel is the balsa.version at which queues may have message priorities, consumer priorities, delayed
-// messages and ordering by key.
-const PrioritiesLevel = 7
-
-// ShareLevel is the balsa.version at which a cluster may have share groups, half messages, retry schedules, queue
-// filters, and delayed messages for plain topics.
-const ShareLevel = 8
-
 // NeedsLevel returns an error while balsa.version is below the given level. The argument what names the feature for the
 // error message, in the plural.
 func (i *Image) NeedsLevel(level int16, what string) error {

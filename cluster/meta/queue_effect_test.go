@@ -51,12 +51,9 @@ func TestSegmentSizeOfAStreamIsClamped(t *testing.T) {
 }
 
 func TestPoliciesLimitDeclaredStreamsOnly(t *testing.T) {
-	for level, want := range map[int16]string{ShareLevel: "-1 1000", TrustLevel: "500 1000"} {
+	for level, want := range map[int16]string{TrustLevel - 1: "-1 1000", TrustLevel: "500 1000"} {
 		img := atLevel(t, level)
 		policy := QueuePolicy{ApplyTo: "queues", Definition: `{"max-length-bytes":500,"max-age":"1h"}`}
-		if err := policy.CheckLevel(img); (err == nil) != (level == TrustLevel) {
-			t.Errorf("level %d: %v", level, err)
-		}
 		img = applied(t, img, SetPolicy{Name: QueueName{"/", "cap"}, Policy: policy})
 		own := map[string]string{"retention.bytes": "-1", "retention.ms": "1000"}
 		img = applied(t, img, CreateTopic{ID: TopicID{1}, Name: "topic", Partitions: [][]int32{{0}}, Configs: maps.Clone(own)})

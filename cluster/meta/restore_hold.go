@@ -4,10 +4,6 @@ import (
 	"github.com/balsa-broker/balsa/config"
 )
 
-// RestoreHoldLevel is the balsa.version that adds the topic setting balsa.restore.hold, and restores that skip lost
-// objects or bring back the offsets of one topic. Older brokers would ignore the setting, and write different logs.
-const RestoreHoldLevel = 12
-
 // RestoreParameter is the component of the runtime parameters that describe the last restore. Their names begin with
 // its ID.
 const RestoreParameter = "restore"

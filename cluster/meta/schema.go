@@ -8,10 +8,6 @@ import (
 	"github.com/balsa-broker/balsa/config"
 )
 
-// SchemaLevel is the balsa.version that adds the schema registry and the validation of records. Older brokers would
-// ignore the settings, and let clients write anything to these topics.
-const SchemaLevel = 13
-
 // HoldsRegistry reports whether the topic is reserved for the built-in schema registry. t may be nil.
 func (t *Topic) HoldsRegistry() bool { return t != nil && t.Schema.Registry }
 

@@ -10,10 +10,6 @@ import (
 	"github.com/balsa-broker/balsa/config"
 )
 
-// ZeroMQLevel is the balsa.version that adds ZeroMQ endpoints. Older brokers would refuse all changes to a topic with
-// that setting.
-const ZeroMQLevel = 15
-
 // maxEndpoints limits the ZeroMQ endpoints of a cluster. Each takes a socket on every broker.
 const maxEndpoints = 1000
 
@@ -21,9 +17,6 @@ const maxEndpoints = 1000
 func (i *Image) CheckEndpoints(topic string, configs map[string]string) error {
 	if _, set := configs[config.ZeroMQEndpoints]; !set {
 		return nil
-	}
-	if err := i.NeedsLevel(ZeroMQLevel, "ZeroMQ endpoints"); err != nil {
-		return refuse(kerr.InvalidConfig, "%v", err)
 	}
 	owners := map[string]string{}
 	for t := range i.Topics() {

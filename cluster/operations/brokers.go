@@ -60,30 +60,3 @@ func WaitLine(s *api.BrokerState, i int) string {
 	}
 	return fmt.Sprintf("%s:%d %s", w.Topic, w.Partition, w.Reason)
 }
-
-// ConfirmDrain sets s.Safety if an older broker has reported a finished drain without it. It asks the other brokers.
-// If none can tell, it objects while any partition is under-replicated, and returns true.
-func ConfirmDrain(ctx context.Context, client api.Client, s *api.BrokerState) (onlyInSyncSets bool) {
-	if s.Safety != nil || s.State != api.StateDrained || !s.Alive {
-		return false
-	}
-	known, err := client.Cluster(ctx)
-	if err != nil {
-		s.Safety = &api.BrokerSafety{ID: s.Broker, Reason: err.Error()}
-		return false
-	}
-	var others []api.Client
-	for _, b := range known.Brokers {
-		if b.Alive && client.Root == "http://"+api.AnyHost { // only a tunnel reaches other brokers
-			others = append(others, client.At(b.ID))
-		}
-	}
-	if safety, _ := readSafety(ctx, others...); safety != nil {
-		s.Safety = new(safety.Of(s.Broker))
-		return false
-	}
-	if n := known.UnderReplicated.Count; n > 0 {
-		s.Safety = &api.BrokerSafety{ID: s.Broker, Reason: areText(n, "partition") + " under-replicated"}
-	}
-	return true
-}

@@ -100,12 +100,9 @@ func (r *Status) whyNotServing(ctx context.Context, client api.Client, id int32)
 	return ""
 }
 
-// whyNotInSync asks a broker's own probe, which needs no permission. An older broker has only /readyz.
+// whyNotInSync asks a broker's own probe, which needs no permission.
 func whyNotInSync(ctx context.Context, client api.Client, id int32) string {
 	err := client.Get(ctx, api.InSyncProbe, nil)
-	if api.HasStatus(err, http.StatusNotFound) {
-		err = client.Get(ctx, "/readyz", nil)
-	}
 	if err == nil || errors.Is(err, api.ErrDrained) {
 		return ""
 	}

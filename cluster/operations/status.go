@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"net"
-	"net/http"
 	"slices"
 	"strconv"
 	"sync"
@@ -146,14 +145,10 @@ func readQueues(ctx context.Context, adm Client) *QueueTotals {
 		Consumers int    `json:"consumers"`
 	}
 	err := adm.API().Get(ctx, "/api/queue-totals", &all)
-	if api.HasStatus(err, http.StatusNotFound) { // An older broker can only list each queue.
-		const columns = "type,messages_ready,messages_delayed,messages_unacknowledged,consumers"
-		err = adm.API().Get(ctx, "/api/queues?columns="+columns, &all)
-	}
 	t := &QueueTotals{}
 	for _, q := range all {
 		if q.Type != "stream" {
-			t.Queues += max(q.Queues, 1)
+			t.Queues += q.Queues
 			t.Ready += q.Ready
 			t.Delayed += q.Delayed
 			t.Held += q.Held

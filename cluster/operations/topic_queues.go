@@ -144,7 +144,7 @@ func queuesOfManyTopics(ctx context.Context, adm Client, topics []string) (map[s
 	return queues, true
 }
 
-// AddMessageTTLs completes a result of QueuesOfTopics. It ignores errors, and older brokers do not report the TTL.
+// AddMessageTTLs completes a result of QueuesOfTopics. It ignores errors.
 func AddMessageTTLs(ctx context.Context, adm Client, queues map[string]*TopicQueue) {
 	if len(queues) > describedAtOnce {
 		return // queuesOfManyTopics has set the TTLs.
@@ -164,7 +164,7 @@ func AddMessageTTLs(ctx context.Context, adm Client, queues map[string]*TopicQue
 }
 
 // ListQueues returns the comma-separated columns of the management API's list of queues, for the given topics. If there
-// are many topics, or if the broker has an older version, the result has all queues.
+// are many topics, the result has all queues.
 func ListQueues[Row any](ctx context.Context, adm Client, columns string, topics []string) (all []Row, err error) {
 	const maxQueryBytes = 12 << 10
 	path := "/api/queues?columns=" + columns
@@ -181,9 +181,6 @@ func ListQueues[Row any](ctx context.Context, adm Client, columns string, topics
 		var some []Row
 		if err := adm.API().Get(ctx, path+query.String(), &some); err != nil {
 			return all, err
-		}
-		if len(some) > asked { // The broker has ignored the parameter.
-			return some, nil
 		}
 		all, topics = append(all, some...), topics[asked:]
 	}

@@ -37,26 +37,20 @@ func SetEndpoint(ctx context.Context, adm Client, topic, name, replacement strin
 	if setting == nil {
 		return ErrNoZeroMQ
 	}
+
+	// Appending replaces the options in one step, so that the peers stay connected.
+	if replacement != "" {
+		return editEndpoints(ctx, adm, topic, kmsg.IncrementalAlterConfigOpAppend, replacement)
+	}
+
 	outdated := slices.DeleteFunc(config.SplitList(TextOf(setting.Value)), func(text string) bool {
 		e, _ := config.ParseEndpoint(text)
-		return e.Name() != name || text == replacement
+		return e.Name() != name
 	})
-
-	// Appending replaces the options in one step, so that the peers stay connected. An older broker refuses that.
-	if replacement != "" {
-		err = editEndpoints(ctx, adm, topic, kmsg.IncrementalAlterConfigOpAppend, replacement)
-		if err == nil || !strings.Contains(err.Error(), "already belongs to topic "+topic+".") {
-			return err
-		}
+	if len(outdated) == 0 {
+		return nil
 	}
-
-	if len(outdated) > 0 {
-		err = editEndpoints(ctx, adm, topic, kmsg.IncrementalAlterConfigOpSubtract, strings.Join(outdated, ","))
-	}
-	if err != nil || replacement == "" {
-		return err
-	}
-	return editEndpoints(ctx, adm, topic, kmsg.IncrementalAlterConfigOpAppend, replacement)
+	return editEndpoints(ctx, adm, topic, kmsg.IncrementalAlterConfigOpSubtract, strings.Join(outdated, ","))
 }
 
 // ErrNoZeroMQ means that a broker predates ZeroMQ endpoints.

@@ -73,7 +73,6 @@ type conn struct {
 
 // Engine is what AMQP 1.0 asks the queue engine, in addition to amqpconn.Queues.
 type Engine interface {
-	CheckLinkLevel() error
 	BindingArguments(queue.Binding) []fieldtable.Table
 }
 

@@ -106,9 +106,6 @@ func (c *conn) negotiate() (idle time.Duration, err error) {
 	case idle > 0 && idle < minIdleTimeout:
 		return 0, wire.Errorf(wire.InvalidField, "idle-time-out must be at least %v", minIdleTimeout)
 	}
-	if err := c.engine.CheckLinkLevel(); err != nil {
-		return 0, wire.Errorf(wire.NotImplemented, "%v", err)
-	}
 	if c.Properties, err = o.Properties.Table(); err != nil {
 		return 0, err
 	}

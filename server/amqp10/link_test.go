@@ -8,7 +8,6 @@ import (
 
 	client "github.com/Azure/go-amqp"
 
-	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	wire "github.com/balsa-broker/balsa/protocol/amqp10"
 	"github.com/balsa-broker/balsa/protocol/fieldtable"
@@ -165,12 +164,6 @@ func TestLimitsAffectOnlyTheirClient(t *testing.T) {
 		exceed(b.raw())
 		equal(t, other.publish(data("a")), wire.DescribesAccepted)
 	}
-}
-
-func TestClientsAreRefusedBelowTheFeatureLevel(t *testing.T) {
-	t.Parallel()
-	serve(t, queuetest.OneBroker(t, meta.LinkLevel-1)).dialRaw(wire.Open{}).
-		expectError(wire.DescribesClose, "need balsa.version 14: `balsa feature upgrade`")
 }
 
 func TestIdleClientGetsEmptyFrames(t *testing.T) {

@@ -8,7 +8,6 @@ package kafka
 
 import (
 	"context"
-	"errors"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -81,10 +80,7 @@ func handleCreateACLs(s *Server, r *requestContext, req *kmsg.CreateACLsRequest,
 	}
 
 	errs, refused := r.admin(req.Key(), false, nil).LoggedAs("CreateAcls").AddACLs(ctx, acls)
-	for i, err := range errs {
-		if acls[i].Malformed == nil && err != nil && errors.Is(err, s.node.Image().NeedsSecurityLevel()) {
-			err = s.withoutLevel(err)
-		}
+	for _, err := range errs {
 		result := kmsg.NewCreateACLsResponseResult()
 		result.ErrorCode, result.ErrorMessage = adminError(err)
 		resp.Results = append(resp.Results, result)
@@ -190,14 +186,4 @@ func (d *deletion) match(filter kmsg.DeleteACLsRequestFilter) ([]meta.ACL, error
 		}
 	}
 	return d.all[first:], nil
-}
-
-// withoutLevel converts the error for a cluster whose feature level is too low for ACLs. If there is no authorizer, it
-// returns SECURITY_DISABLED, which clients tolerate and also received before the upgrade. The message still names the
-// command that raises the level.
-func (s *Server) withoutLevel(err error) error {
-	if disabled := s.withoutACLs(); disabled != nil && s.node.Image().NeedsSecurityLevel() != nil {
-		return apiError(protocol.SecurityDisabled, disabled.Error()+". "+err.Error())
-	}
-	return err
 }

@@ -13,18 +13,13 @@ import (
 	"github.com/balsa-broker/balsa/protocol"
 )
 
-// Without an authorizer or ACLs, all three requests get Kafka's response. Clients that tolerate it then also work while
-// the cluster may have older brokers.
+// Without an authorizer or ACLs, a description and a deletion get Kafka's response.
 func TestACLsAreDisabled(t *testing.T) {
 	adm, _ := kadmClient(t)
 	acls := kadm.NewACLs().Topics("t").Allow("User:a").AllowHosts("*").Operations(kadm.OpRead)
 	described, err := adm.DescribeACLs(t.Context(), acls)
 	if err != nil || len(described) != 1 || !errors.Is(described[0].Err, kerr.SecurityDisabled) {
 		t.Errorf("described: %+v, %v", described, err)
-	}
-	created, err := adm.CreateACLs(t.Context(), acls)
-	if err != nil || len(created) != 1 || !errors.Is(created[0].Err, kerr.SecurityDisabled) || !strings.Contains(created[0].ErrMessage, "balsa feature upgrade") {
-		t.Errorf("created: %+v, %v", created, err)
 	}
 	deleted, err := adm.DeleteACLs(t.Context(), acls)
 	if err != nil || len(deleted) != 1 || !errors.Is(deleted[0].Err, kerr.SecurityDisabled) {

@@ -8,7 +8,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/memory"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
 	"github.com/balsa-broker/balsa/server/rocketmq/traffic"
@@ -117,9 +116,6 @@ func (c *conn) handle(frame []byte) error {
 func (s *Server) start(r *request) error {
 	if err := r.authenticate(); err != nil {
 		return err
-	}
-	if err := s.node.Image().NeedsLevel(meta.RocketMQLevel, "RocketMQ clients"); err != nil {
-		return refuse(wire.ServiceNotAvailable, "%v", err)
 	}
 	h := r.handler
 	switch {

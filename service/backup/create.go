@@ -229,7 +229,6 @@ func (a *attempt) takeMarks(ctx context.Context) error {
 // is used, so the backup then has the schemas of all its records.
 func (a *attempt) noteSchemasLast(ctx context.Context) error {
 	switch topic := a.env.node.Config().SchemaTopic(); {
-	case a.image.Feature(meta.FeatureBalsa) < meta.SchemaLevel:
 	case a.image.Topic(topic) != nil:
 		a.step(ctx, markTimeout, stepRequest{Step: stepLastSchemas, Topic: topic})
 	case a.env.node.Image().Topic(topic) != nil:

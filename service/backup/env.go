@@ -53,13 +53,13 @@ func (e *env) unavailable() error {
 	if e.store == nil {
 		return remote.ErrNotConfigured
 	}
-	// The metadata is current only once the broker has joined, so that is checked first.
-	notJoined := e.node.Joined()
-	err := e.node.Image().NeedsLevel(meta.RemoteLevel, "Backups")
-	if err != nil && notJoined != nil {
-		return fmt.Errorf("%w (%w)", errNoController, notJoined)
+	// A broker that has just started may have no metadata yet, or metadata that is not migrated.
+	if e.node.Image().Feature(meta.FeatureBalsa) < meta.OldestLevel {
+		if err := e.node.Joined(); err != nil {
+			return fmt.Errorf("%w (%w)", errNoController, err)
+		}
 	}
-	return err
+	return nil
 }
 
 // timeout returns a timeout of a backup's steps.

@@ -15,16 +15,12 @@ type exclusion struct {
 	Names    []string `json:"names"` // the first few
 }
 
-func mayExclude(img *meta.Image) error {
-	return img.NeedsLevel(meta.BackupExcludeLevel, "Exclusions from backups")
-}
-
 // omitExcluded removes the excluded topics and queues from the attempt's image. Restoring them empty instead would
 // leave their groups with offsets beyond the end, and these groups could skip new records.
 func (a *attempt) omitExcluded() error {
 	list := a.env.node.Config().BackupExclude()
-	if allowed := mayExclude(a.image) == nil; list == "" || !allowed {
-		return nil // the status reports a setting that has no effect
+	if list == "" {
+		return nil
 	}
 	patterns, err := config.CompilePatterns(list)
 	if err != nil {

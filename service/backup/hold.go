@@ -16,8 +16,6 @@ import (
 
 // This file decides which restored topics and queues are put on hold. See config.RestoreHold.
 
-func canHold(img *meta.Image) bool { return img.Feature(meta.FeatureBalsa) >= meta.RestoreHoldLevel }
-
 // deletedWhenUnused reports whether t is a queue that the absence of its clients can delete.
 func deletedWhenUnused(img *meta.Image, t *meta.Topic) bool {
 	return t.HasLedger() && (t.Queue.AutoDelete || img.MayExpire(t))
@@ -80,17 +78,12 @@ func (im *metadataImport) hold(t *meta.Topic, configs map[string]string) {
 	delete(configs, config.RestoreHold)
 	switch kind := im.holdFor(t, configs); {
 	case kind == config.HoldNone:
-	case canHold(im.target) && t.HasLedger():
+	case t.HasLedger():
 		// The original cluster's clock may have been ahead.
 		restored := max(im.started.UnixMilli(), im.manifest.Time.UnixMilli()+im.manifest.TookMillis)
 		configs[config.RestoreHold] = fmt.Sprintf("%s:%d", kind, restored)
-	case canHold(im.target):
-		configs[config.RestoreHold] = kind
-	case t.HasLedger():
-		im.unprotected = append(im.unprotected, t.Queue.Name)
 	default:
-		configs["retention.ms"], configs["retention.bytes"] = "-1", "-1"
-		im.unlimited = append(im.unlimited, t.Name)
+		configs[config.RestoreHold] = kind
 	}
 }
 

@@ -2,7 +2,6 @@ package backup
 
 import (
 	"fmt"
-	"maps"
 	"strings"
 	"testing"
 	"time"
@@ -114,21 +113,6 @@ func testCopyOfAQueueSendsNothing(t *testing.T) {
 	c.deleteTopic("dead")
 	if got := queueEffects(c.image(), c.image().Topic("wait"), heldCount{}); !strings.Contains(got[0], "not exist") {
 		t.Errorf("without its dead-letter queue, a resume has the effects %q", got)
-	}
-
-	// Older brokers would ignore a hold.
-	older := *c.image()
-	older.Features.Levels = map[string]int16{meta.FeatureBalsa: meta.RemoteLevel}
-	plain := &meta.Topic{Partitions: make([]meta.Partition, 1)}
-	logs := table{{}: {Last: 1}, {Topic: older.Topic("wait").ID}: {Last: 1}}
-	im := newImport(c.first().node, backupContents{&manifest{}, &older, logs}, importOptions{alone: true, holds: true})
-	im.target = &older
-	configs := map[string]string{}
-	im.hold(older.Topic("wait"), configs)
-	wantNote(t, &api.Restore{Notes: im.notes()}, "Warning")
-	im.hold(plain, configs)
-	if !maps.Equal(configs, map[string]string{"retention.ms": "-1", "retention.bytes": "-1"}) {
-		t.Errorf("a topic gets %v", configs)
 	}
 }
 

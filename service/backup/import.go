@@ -40,7 +40,6 @@ type metadataImport struct {
 
 	// These lists say how the result differs from the backup.
 	fewerReplicas, lowerMinimum, mirrored, keptSettings, withEndpoints []string
-	unprotected, unlimited                                             []string // for lack of holds
 	otherPolicy, limited                                               []string // see comparePolicies
 	keptDefaults                                                       map[string]bool
 }
@@ -222,10 +221,6 @@ func (im *metadataImport) notes() (notes []string) {
 		{im.otherPolicy, "Warning: another policy than in the backup applies to these queues: %s."},
 		{im.limited, "Warning: these queues have a lower length limit here, which drops or dead-letters their oldest " +
 			"messages unless they are on hold: %s. Correct the policy before `balsa backup resume --queue NAME`."},
-		{im.unprotected, "Warning: holds need a higher balsa.version, so these queues can expire, dead-letter or " +
-			"forward old messages at once, or be deleted if they are unused or auto-delete: %s."},
-		{im.unlimited, "Holds need a higher balsa.version, so these topics get retention.ms=-1 and " +
-			"retention.bytes=-1 instead: %s. Set their limits again with `balsa config set`."},
 	} {
 		if len(n.names) > 0 {
 			notes = append(notes, fmt.Sprintf(n.format, some(n.names)))

@@ -24,13 +24,12 @@ const (
 	actionCreate  = "create"
 	actionVerify  = "verify"
 	actionRestore = "restore"
-	actionCancel  = "cancel" // only from older brokers
 	actionDelete  = "delete"
-	// actionCommit goes from the controller to the coordinator of a group. It needs meta.RestoreHoldLevel.
+	// actionCommit goes from the controller to the coordinator of a group.
 	actionCommit = "commit"
-	// actionCountHeld goes to all brokers, and needs the same level.
+	// actionCountHeld goes to all brokers.
 	actionCountHeld    = "count-held"
-	actionCountWritten = "count-written" // goes to all brokers; older ones reject it
+	actionCountWritten = "count-written" // goes to all brokers
 )
 
 type request struct {
@@ -133,14 +132,13 @@ func (s *Service) ResumeRestored(ctx context.Context, r api.ResumeRequest) (*api
 
 var errNoController = errors.New(api.NoController)
 
-// awaitAvailable is unavailable, but gives a broker that has just started time to learn the feature levels.
+// awaitAvailable is unavailable, but gives a broker that has just started time to get its metadata.
 func (s *Service) awaitAvailable(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, s.env.timeout(controllerWait))
 	defer cancel()
 	for {
-		unknown := s.env.store != nil && s.env.node.Image().Features.Epoch == 0
 		err := s.env.unavailable()
-		if (!unknown && !errors.Is(err, errNoController)) || retry.Sleep(ctx, tick) != nil {
+		if !errors.Is(err, errNoController) || retry.Sleep(ctx, tick) != nil {
 			return err
 		}
 	}
@@ -198,8 +196,6 @@ func (s *Service) serveRequest(ctx context.Context, q request) (a answer, err er
 		}
 	case actionRestore:
 		a.Restore, err = s.restorer.begin(ctx, q.Restore)
-	case actionCancel:
-		a.Restore, err = s.CancelRestore(ctx)
 	case actionDelete:
 		a.Deleted, err = s.delete(ctx, q.Backup, q.DryRun)
 	default:
@@ -220,9 +216,6 @@ func (s *Service) newStatus() *api.BackupStatus {
 		IntervalMillis: millis(c.BackupInterval()), RetentionMillis: millis(c.BackupRetention()),
 		Jobs: []api.BackupJob{}, Exclude: c.BackupExclude(),
 		UploadRate: max(c.BackupUploadRate(), 0), DownloadRate: max(c.BackupDownloadRate(), 0),
-	}
-	if err := mayExclude(s.env.node.Image()); err != nil && status.Exclude != "" {
-		status.ExcludeIgnored = err.Error()
 	}
 	return status
 }

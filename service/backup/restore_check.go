@@ -43,8 +43,7 @@ func (p *restorePlan) checkMissing(allowed bool) error {
 
 // checkObjects returns an error if objects are missing, unless the restore may give them up (safety rule T10).
 func (pl *planner) checkObjects(ctx context.Context, p *restorePlan) error {
-	img := pl.env.node.Image()
-	p.record.FindingHoles = p.request.AllowPartial && canHold(img)
+	p.record.FindingHoles = p.request.AllowPartial
 	listCtx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
 	errs, err := pl.damage.findLost(listCtx, p.backupContents)
@@ -68,9 +67,6 @@ func (pl *planner) checkObjects(ctx context.Context, p *restorePlan) error {
 		other = "Try backup " + m.ID + ", which does not need them"
 	}
 	advice := other + ", or pass --allow-partial to restore everything else"
-	if err := img.NeedsLevel(meta.RestoreHoldLevel, "Restores without them"); err != nil {
-		advice = other + ". " + err.Error()
-	}
 	return fmt.Errorf("backup %s lacks objects of %s. %s", p.manifest.ID, some(lost), advice)
 }
 

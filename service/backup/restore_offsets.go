@@ -30,15 +30,13 @@ type offsetCommit struct {
 }
 
 // planOffsets decides whether the offsets are restored. Offsets for a copy would add lag to the original's groups.
-func (p *restorePlan) planOffsets(img *meta.Image) {
+func (p *restorePlan) planOffsets() {
 	switch {
 	case p.image.Topic(group.Topic) == nil:
 	case p.begin.Only == nil: // a whole cluster gets the log of the offsets
-		p.offsets = p.request.AllowPartial && canHold(img)
+		p.offsets = p.request.AllowPartial
 	case p.renames():
 		p.note("Groups have no offsets for the new name. A restore under the original name brings them back.")
-	case !canHold(img):
-		p.note("The offsets of groups are not restored, because that needs balsa.version %d.", meta.RestoreHoldLevel)
 	default:
 		p.offsets = true
 		p.note("Consumer groups continue from their offsets in the backup. Share groups start as in a new topic.")
@@ -46,8 +44,6 @@ func (p *restorePlan) planOffsets(img *meta.Image) {
 	if p.request.AllowPartial && p.offsets {
 		p.note("A group that is beyond the end of a restored partition is set back to that end. A group whose offsets " +
 			"are lost starts according to its auto.offset.reset.")
-	} else if p.request.AllowPartial && p.begin.Only == nil && !canHold(img) {
-		p.note("Warning: reset the groups of each missing partition, or they skip its new records.")
 	}
 }
 

@@ -142,7 +142,7 @@ func (pl *planner) planCluster(ctx context.Context, r api.RestoreRequest) (*rest
 	if err := cmp.Or(p.checkSecurity(img, im.config), p.planUsers(img)); err != nil {
 		return nil, err
 	}
-	p.planOffsets(img)
+	p.planOffsets()
 	p.noteMirrors(nil)
 	p.noteHold(nil)
 	return p, nil
@@ -217,7 +217,7 @@ func (p *restorePlan) planSurroundings(img *meta.Image, settings *config.Broker,
 	}
 	if !old.HasLedger() {
 		p.noteSettings(settings)
-		p.planOffsets(img)
+		p.planOffsets()
 	}
 	p.planACLs(img, settingsOf(settings), old, restored)
 	p.noteMirrors(old)

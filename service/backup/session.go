@@ -23,7 +23,7 @@ const (
 	stepMark         = "mark"          // note how far the records of ordinary topics and queues are consumed
 	stepMarkInternal = "mark-internal" // note the ends of the internal topics, which have the groups' offsets
 	stepLast         = "last"          // note the ends of all other logs
-	stepLastSchemas  = "last-schemas"  // note the end of the schemas' topic again; it needs meta.SchemaLevel
+	stepLastSchemas  = "last-schemas"  // note the end of the schemas' topic again
 	stepResume       = "resume"        // let transactions continue
 	stepConfirm      = "confirm"       // verify the leaderships, and report what was noted
 	stepUpload       = "upload"        // start to upload some partitions, and release the others

@@ -166,12 +166,9 @@ func (a *Admin) RemoveSigningSecret(ctx context.Context, user string) error {
 
 func (a *Admin) changeSigningSecret(ctx context.Context, did, user string, secret []byte, invalid error) error {
 	return a.asAdministrator(ctx, single{
-		validate: func() error {
-			level := a.s.g.o.Image().NeedsLevel(meta.RocketMQLevel, "Secrets for RocketMQ clients")
-			return cmp.Or(invalid, meta.CheckUserName(user), level)
-		},
-		commit: func() error { return a.s.g.o.Cluster.SetParameters(ctx, meta.SigningParameter(user, secret)) },
-		audit:  []string{fmt.Sprintf("%s the RocketMQ secret of user %s", did, user)},
+		validate: func() error { return cmp.Or(invalid, meta.CheckUserName(user)) },
+		commit:   func() error { return a.s.g.o.Cluster.SetParameters(ctx, meta.SigningParameter(user, secret)) },
+		audit:    []string{fmt.Sprintf("%s the RocketMQ secret of user %s", did, user)},
 	})
 }
 

@@ -25,9 +25,6 @@ var (
 // Create checks that the source can be reached, and creates a mirror. It runs on this broker, which repeats the
 // command if the controller fails.
 func (s *Service) Create(ctx context.Context, m api.NewMirror) (*api.Mirror, error) {
-	if err := s.node.Image().NeedsMirrorLevel(); err != nil {
-		return nil, err
-	}
 	addresses, err := s.createMirror(ctx, m, "", false)
 	if err != nil {
 		return nil, err
@@ -46,9 +43,6 @@ func (s *Service) Create(ctx context.Context, m api.NewMirror) (*api.Mirror, err
 func (s *Service) Change(
 	ctx context.Context, name string, do api.MirrorAction, change api.MirrorChange,
 ) (*api.MirrorResult, error) {
-	if err := s.node.Image().NeedsMirrorLevel(); err != nil {
-		return nil, err
-	}
 	req := changeRequest{Name: name, Do: do, MirrorChange: change}
 	return methodChange.CallController(ctx, peers{s.node}, electionWait, req, nil)
 }
@@ -71,9 +65,6 @@ func (s *Service) createMirror(ctx context.Context, m api.NewMirror, clusterID s
 		c.At = m.At
 	case old != nil && old.CreatedAt == m.At && maps.Equal(old.Settings, m.Settings): // the response was lost
 		c.At, c.SourceClusterID = m.At, old.SourceClusterID
-	}
-	if err := checkAcceptedLevel(s.node.Image(), m.Settings); err != nil {
-		return nil, err
 	}
 	if _, err := meta.NewDraft(s.node.Image()).Apply(c); err != nil {
 		return nil, err
@@ -200,9 +191,6 @@ func (s *Service) change(ctx context.Context, req changeRequest) (*api.MirrorRes
 func (s *Service) alter(ctx context.Context, a *action) error {
 	return s.apply(ctx, a, func(img *meta.Image, m *meta.Mirror, c *meta.UpdateMirror) error {
 		c.State.Settings = meta.Altered(m.Settings, a.Settings, false)
-		if err := checkAcceptedLevel(img, c.State.Settings); err != nil {
-			return err
-		}
 		if maps.Equal(connectionSettings(m.Settings), connectionSettings(c.State.Settings)) {
 			return config.ValidateMirror(c.State.Settings)
 		}

@@ -71,11 +71,7 @@ func finding(problem bool, remedy, format string, args ...any) api.CheckFinding 
 }
 
 func (c *checker) run(ctx context.Context, settings map[string]string, local *kgo.Client) {
-	err := c.img.NeedsMirrorLevel()
-	if err != nil {
-		c.problem("", "%v.", err)
-		return
-	}
+	var err error
 	if c.source, err = c.service.tryConnection(ctx, c.name, settings, ""); err != nil {
 		c.problem("", "The brokers cannot connect to the source: %v.", err)
 		return
@@ -193,7 +189,7 @@ func (c *checker) checkSettings(ctx context.Context) error {
 	var oldFormat, tiered []string
 	leftOut := map[string][]string{} // topics, by setting and reason
 	for _, name := range sortedKeys(settings) {
-		overrides, notices := usableSettings(c.img, settings[name], c.config, c.service.node.Config())
+		overrides, notices := usableSettings(settings[name], c.config, c.service.node.Config())
 		for _, n := range notices {
 			key := fmt.Sprintf("%s is not copied (%s)", humanize.Name(n.Name), n.Reason)
 			leftOut[key] = append(leftOut[key], name)

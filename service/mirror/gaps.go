@@ -87,18 +87,10 @@ func storedForm(notices []api.MirrorNotice) (entries []meta.MirrorGap) {
 
 func shorten(text string) string { return text[:min(len(text), maxNoticeText)] }
 
-// recorded returns the list from the metadata, or from memory if the metadata cannot hold it yet.
-func (v *view) recorded(m *meta.Mirror) meta.MirrorGaps {
-	if m.Gaps.IsZero() {
-		return v.unstored
-	}
-	return m.Gaps
-}
-
 // listed returns the names of the recorded entries of one kind.
 func (v *view) listed(m *meta.Mirror, kind string) map[string]bool {
 	names := map[string]bool{}
-	for _, g := range v.recorded(m).Entries {
+	for _, g := range m.Gaps.Entries {
 		if g.Kind == kind {
 			names[g.Name] = true
 		}
@@ -113,7 +105,7 @@ func (v *view) gaps(img *meta.Image, m *meta.Mirror) []api.MirrorNotice {
 
 // notices returns the recorded entries.
 func (v *view) notices(m *meta.Mirror) (notices []api.MirrorNotice) {
-	for _, g := range v.recorded(m).Entries {
+	for _, g := range m.Gaps.Entries {
 		notices = append(notices, api.MirrorNotice{Kind: g.Kind, Name: g.Name, Reason: g.Reason})
 	}
 	return notices
@@ -129,10 +121,6 @@ func (w *worker) recordGaps(ctx context.Context, included map[meta.TopicID]int32
 			return nil // the mirror has changed during the round, whose findings may result from that
 		}
 		next := v.nextGaps(img, m, included)
-		if img.Feature(meta.FeatureBalsa) < meta.MirrorGapsLevel {
-			w.publish(func(v *view) { v.unstored = next })
-			return nil
-		}
 		if next.Known == m.Gaps.Known && slices.Equal(next.Entries, m.Gaps.Entries) {
 			return nil
 		}
@@ -140,7 +128,6 @@ func (w *worker) recordGaps(ctx context.Context, included map[meta.TopicID]int32
 		if err != nil {
 			return fmt.Errorf("storing what the mirror lacks: %w", err)
 		}
-		w.publish(func(v *view) { v.unstored = meta.MirrorGaps{} })
 		return nil
 	})
 }
@@ -158,7 +145,7 @@ func (v *view) nextGaps(img *meta.Image, m *meta.Mirror, included map[meta.Topic
 			notices = append(notices, n)
 		}
 	}
-	return meta.MirrorGaps{Known: v.recorded(m).Known || (r.whole && !r.watches), Entries: storedForm(rank(notices, m))}
+	return meta.MirrorGaps{Known: m.Gaps.Known || (r.whole && !r.watches), Entries: storedForm(rank(notices, m))}
 }
 
 // rechecked reports whether the latest round would have found an entry again if it still applied.
@@ -237,12 +224,4 @@ func (v *view) concerns(n api.MirrorNotice, selected func(topic string) bool) bo
 		return slices.ContainsFunc(v.latest.groupTopics[n.Name], selected)
 	}
 	return n.Kind != api.NoticeSetting || slices.Contains(protections, n.Name)
-}
-
-// checkAcceptedLevel refuses the setting mirror.accepted while an older controller might ignore it.
-func checkAcceptedLevel(img *meta.Image, settings map[string]string) error {
-	if _, set := settings[config.MirrorAccepted]; !set {
-		return nil
-	}
-	return img.NeedsLevel(meta.MirrorGapsLevel, "Accepted entries (mirror.accepted)")
 }

@@ -91,7 +91,7 @@ func (w *worker) findMessages(ctx context.Context, r *round, m *meta.Mirror) err
 	queues := w.source.queues(ctx) // checkUnlistedQueues reports what is unknown
 	v, listed := w.snapshot(), map[string]bool{}
 	settled := v.listed(m, api.NoticeMessages) // after a reversal: those that it has reported
-	switched := r.watches && v.recorded(m).Known && !settled[othersName] && reversedAsPlanned(w.node.Image(), m)
+	switched := r.watches && m.Gaps.Known && !settled[othersName] && reversedAsPlanned(w.node.Image(), m)
 	for _, q := range queues {
 		if q.Type == "stream" || q.State != "running" || q.Total == nil {
 			continue

@@ -87,7 +87,7 @@ func TestRuleM15RevokedUserStaysRevoked(t *testing.T) {
 	_, err := second.api.ReverseMirror(t.Context(), api.MirrorReversal{ // as an older version switches back
 		ClusterID: second.node.ClusterID(), SourceClusterID: first.node.ClusterID(), Step: api.ReversalBegin,
 	})
-	failsWith(t, err, `for User:b from *", User:b. Delete`)
+	failsWith(t, err, "upgrade it before the reversal")
 	second.hire("newcomer")
 	first.do(api.MirrorResume, all)
 	first.awaitRound()

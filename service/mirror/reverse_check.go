@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/humanize"
@@ -168,29 +167,6 @@ func (s *Service) checkDifferences(ctx context.Context, a *action, src *source, 
 	case len(found) > 0:
 		return fmt.Errorf("a reversal could undo a revocation or delete data, because the clusters differ in %s. Make "+
 			"them equal, or add --force to let this cluster prevail", humanize.List(found, 10))
-	}
-	return err
-}
-
-// checkNoneReturns refuses a switch back to an older version that still has users, passwords or ACLs that were revoked
-// in this cluster. Such a version ignores changes to what it had as the primary, so they would be copied back.
-func (s *Service) checkNoneReturns(ctx context.Context, name string, req api.MirrorReversal) error {
-	img := s.node.Image()
-	m := img.Mirror(name)
-	if m == nil || m.Phase != meta.MirrorPromoted || countOwned(m) == 0 {
-		return nil
-	}
-	settings := meta.Altered(m.Settings, req.Settings, false) // a dry run has not stored them
-	src, err := s.connect(ctx, name, settings, m.SourceClusterID)
-	if err != nil {
-		return err
-	}
-	defer src.Close()
-	theirs, err := src.ruleSet(ctx, img)
-	copied := func(p permission) bool { return hasCopied(m, p.key) }
-	if kept := namesOf(theirs.beyond(ruleSetOf(img), config.ResolveMirror(nil)), copied); len(kept) > 0 {
-		return fmt.Errorf("the standby runs an older version, and has kept what was deleted or changed in the primary: "+
-			"%s. Delete these in the standby, or upgrade it", humanize.List(kept, 10))
 	}
 	return err
 }

@@ -3,6 +3,7 @@ package mirror
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -17,9 +18,6 @@ import (
 
 // Reverse runs a step of a reversal in this cluster, the former source.
 func (s *Service) Reverse(ctx context.Context, req api.MirrorReversal) (*api.MirrorReversalResult, error) {
-	if err := s.node.Image().NeedsMirrorLevel(); err != nil {
-		return nil, err
-	}
 	return methodReverse.CallController(ctx, peers{s.node}, electionWait, req, nil)
 }
 
@@ -32,12 +30,13 @@ func (s *Service) reverseHere(ctx context.Context, req api.MirrorReversal) (*api
 	name, err := req.Name, error(nil)
 	switch req.Step {
 	case api.ReversalBegin:
+		// Such a standby ignores changes to what it had as the primary, so revoked users would be copied back.
+		if !req.TakesOver {
+			return nil, errors.New("the standby runs a version older than 496b4d79: upgrade it before the reversal")
+		}
 		s.closing.Add(1)
 		defer s.closing.Add(-1)
 		name, err = s.mirrorForReversal(ctx, req)
-		if err == nil && !req.TakesOver {
-			err = s.checkNoneReturns(ctx, name, req)
-		}
 	case api.ReversalFence:
 		name, err = s.fenceHere(ctx, req)
 		return &api.MirrorReversalResult{Name: name}, err
@@ -83,7 +82,7 @@ func (s *Service) mirrorForReversal(ctx context.Context, req api.MirrorReversal)
 	if err != nil {
 		return "", err
 	}
-	changes := changesOfReversal(img, req)
+	changes := changesOfReversal(req)
 	if m != nil {
 		src, err := s.tryConnection(ctx, name, meta.Altered(m.Settings, changes, false), m.SourceClusterID)
 		if err != nil {
@@ -123,12 +122,12 @@ func findMirrorForReversal(img *meta.Image, req api.MirrorReversal) (string, *me
 
 // changesOfReversal returns the settings that even an existing mirror takes over. With other exclusions, it would copy
 // the standby's own retention.
-func changesOfReversal(img *meta.Image, req api.MirrorReversal) map[string]*string {
+func changesOfReversal(req api.MirrorReversal) map[string]*string {
 	changes := map[string]*string{}
 	if excluded, ok := req.Defaults[config.MirrorPropertiesExclude]; ok {
 		changes[config.MirrorPropertiesExclude] = &excluded
 	}
-	if req.Accepted != "" && img.Feature(meta.FeatureBalsa) >= meta.MirrorGapsLevel {
+	if req.Accepted != "" {
 		changes[config.MirrorAccepted] = &req.Accepted
 	}
 	maps.Copy(changes, req.Settings)

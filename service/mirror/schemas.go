@@ -10,24 +10,11 @@ import (
 	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
-// usableSettings is copySettings without the settings that this cluster's feature level lacks, so that they never
-// keep a topic from being copied.
+// usableSettings is copySettings with the cleanup.policy that the topic of a schema registry needs.
 func usableSettings(
-	img *meta.Image, source []sourceSetting, m *config.Mirror, b *config.Broker,
+	source []sourceSetting, m *config.Mirror, b *config.Broker,
 ) (overrides map[string]string, leftOut []api.MirrorNotice) {
 	overrides, leftOut = copySettings(source, m, b)
-	omit := func(unsupported error, names ...string) {
-		for _, name := range names {
-			if value, set := overrides[name]; set && unsupported != nil {
-				if value != config.InheritedByTopic(name, b) {
-					leftOut = append(leftOut, api.MirrorNotice{Kind: api.NoticeSetting, Name: name, Reason: unsupported.Error()})
-				}
-				delete(overrides, name)
-			}
-		}
-	}
-	omit(img.NeedsLevel(meta.SchemaLevel, "Schema settings"), config.SchemaSettings()...)
-	omit(img.NeedsLevel(meta.RestoreHoldLevel, "Holds"), config.RestoreHold)
 	if config.HoldsRegistry(overrides) { // even if the mirror excludes this setting
 		overrides["cleanup.policy"] = "compact"
 	}

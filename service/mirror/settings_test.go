@@ -6,7 +6,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 )
 
@@ -71,16 +70,7 @@ func TestCopyAcceptsTheTimestampsThatItsSourceAccepts(t *testing.T) {
 	}
 }
 
-// A cluster that is being upgraded would refuse the topic.
-func TestHoldIsNamedUntilTheClusterSupportsIt(t *testing.T) {
-	source := []sourceSetting{{Name: config.RestoreHold, Value: new(config.HoldExpiry)}}
-	overrides, leftOut := usableSettings(meta.NewImage(), source, config.ResolveMirror(nil), config.Default())
-	if overrides[config.RestoreHold] != "" || leftOut[len(leftOut)-1].Name != config.RestoreHold {
-		t.Errorf("the copy gets %v, and lacks %v", overrides, leftOut)
-	}
-}
-
-func TestSchemaSettingsAreCopiedOnceTheClusterSupportsThem(t *testing.T) {
+func TestSchemaSettingsAreCopied(t *testing.T) {
 	const own = kmsg.ConfigSourceDynamicTopicConfig
 	source := []sourceSetting{
 		{Name: config.SchemaRegistry, Value: new("true"), Source: own},
@@ -88,16 +78,10 @@ func TestSchemaSettingsAreCopiedOnceTheClusterSupportsThem(t *testing.T) {
 		{Name: config.KeyValidation, Value: new("false"), Source: own},
 	}
 	m := config.ResolveMirror(map[string]string{config.MirrorPropertiesExclude: "(cle|del|m|ret).*"})
-	for level, want := range map[int16]string{
-		meta.SchemaLevel - 1: "map[] 2",
-		meta.SchemaLevel: "map[balsa.schema.registry:true cleanup.policy:compact " +
-			"confluent.key.schema.validation:false confluent.value.schema.validation:true] 0",
-	} {
-		img := meta.NewImage()
-		img.Features.Levels = map[string]int16{meta.FeatureBalsa: level}
-		overrides, leftOut := usableSettings(img, source, m, config.Default())
-		if got := fmt.Sprint(overrides, len(leftOut)); got != want {
-			t.Errorf("level %d: got %s, want %s; left out: %v", level, got, want, leftOut)
-		}
+	const want = "map[balsa.schema.registry:true cleanup.policy:compact " +
+		"confluent.key.schema.validation:false confluent.value.schema.validation:true] 0"
+	overrides, leftOut := usableSettings(source, m, config.Default())
+	if got := fmt.Sprint(overrides, len(leftOut)); got != want {
+		t.Errorf("the copy gets %s, want %s; left out: %v", got, want, leftOut)
 	}
 }

@@ -33,9 +33,6 @@ var (
 // List returns a summary of each mirror as of its last round.
 func (s *Service) List(ctx context.Context) ([]api.Mirror, error) {
 	img := s.node.Image()
-	if img.Feature(meta.FeatureBalsa) < meta.MirrorLevel {
-		return []api.Mirror{}, nil // the controller may not know the call
-	}
 	if s.node.Controller() < 0 && len(img.MirrorNames()) == 0 {
 		return []api.Mirror{}, nil // the status of a cluster without mirrors need not wait for an election
 	}
@@ -44,10 +41,6 @@ func (s *Service) List(ctx context.Context) ([]api.Mirror, error) {
 
 // Status returns the status of a mirror with its topics and groups, and optionally with all its partitions.
 func (s *Service) Status(ctx context.Context, name string, partitions bool) (*api.Mirror, error) {
-	if img := s.node.Image(); img.NeedsMirrorLevel() != nil {
-		_, err := img.FindMirror(name)
-		return nil, err
-	}
 	req := statusRequest{Name: name, Partitions: partitions}
 	return methodStatus.CallController(ctx, peers{s.node}, electionWait, req, nil)
 }
@@ -106,7 +99,7 @@ func (v *view) describe(img *meta.Image, m *meta.Mirror, allPartitions bool) *ap
 		Name: m.Name, State: api.MirrorCopying, SourceClusterID: m.SourceClusterID, Settings: m.Settings,
 		Source:  cmp.Or(m.Settings[config.MirrorBootstrap], strings.Join(v.addresses, ",")),
 		Created: timeOf(m.CreatedAt), CompleteUpTo: timeOf(m.CompleteAt), Reversing: m.Reverse != "",
-		Definitions: countOwned(m), LeftMillis: -1, LeftOut: v.gaps(img, m), LeftOutKnown: v.recorded(m).Known,
+		Definitions: countOwned(m), LeftMillis: -1, LeftOut: v.gaps(img, m), LeftOutKnown: m.Gaps.Known,
 		Cancelled: v.cancelled,
 	}
 	for _, n := range out.LeftOut {

@@ -190,6 +190,7 @@ func TestTwoReversalsDoNotShareAMirror(t *testing.T) {
 	second.do(api.MirrorReverse, all)
 	_, err := first.api.ReverseMirror(t.Context(), api.MirrorReversal{
 		ClusterID: first.node.ClusterID(), SourceClusterID: second.node.ClusterID(), Step: api.ReversalBegin,
+		TakesOver: true,
 	})
 	failsWith(t, err, "--name")
 }

@@ -104,7 +104,7 @@ func (w *worker) create(ctx context.Context, r *round, names []string) error {
 			r.leaveOut("topic", name, cmp.Or(refused[name], errors.New("the source sent no settings")).Error())
 			continue
 		}
-		overrides, _ := usableSettings(w.node.Image(), settings[name], r.config, w.node.Config())
+		overrides, _ := usableSettings(settings[name], r.config, w.node.Config())
 		spec := cluster.TopicSpec{
 			Name: name, Partitions: int32(len(r.source[name].leaders)), ReplicationFactor: r.config.ReplicationFactor,
 			Configs: overrides,
@@ -297,7 +297,7 @@ func (w *worker) followSettings(ctx context.Context, r *round, topics []*meta.To
 func (w *worker) applySettings(
 	ctx context.Context, m *config.Mirror, t *meta.Topic, source []sourceSetting,
 ) ([]api.MirrorNotice, error) {
-	overrides, leftOut := usableSettings(w.node.Image(), source, m, w.node.Config())
+	overrides, leftOut := usableSettings(source, m, w.node.Config())
 	changes := settingChanges(t.Configs, overrides, hiddenSettings(source, m), m)
 	if t.Mirror.Adopted {
 		keepOwnSettings(changes, t.Configs, source, w.node.Config())

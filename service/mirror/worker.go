@@ -68,10 +68,9 @@ type view struct {
 	skipped    map[meta.TopicID]bool // the topics that the last finished round left out, at least in part
 	waiting    []string
 	samples    []sample
-	unstored   meta.MirrorGaps // what the mirror lacks, below meta.MirrorGapsLevel
-	attempted  time.Time       // when the last round began that has published its findings or has failed
-	forced     bool            // the last promotion was forced; a mirror without topics has no link that records this
-	cancelled  string          // see api.Mirror.Cancelled
+	attempted  time.Time // when the last round began that has published its findings or has failed
+	forced     bool      // the last promotion was forced; a mirror without topics has no link that records this
+	cancelled  string    // see api.Mirror.Cancelled
 }
 
 func (s *Service) startWorker(ctx context.Context, m *meta.Mirror) *worker {
@@ -222,10 +221,7 @@ func (w *worker) rest(ctx context.Context, m *meta.Mirror) {
 	progress := w.s.gather(ctx, w.name)
 	w.publish(func(v *view) {
 		if !m.Paused {
-			*v = view{addresses: v.addresses, unstored: v.unstored}
-		}
-		if !m.Paused && m.Phase.Copies() { // a reversal has closed the topics, so the list is that of an earlier copy
-			v.unstored = meta.MirrorGaps{}
+			*v = view{addresses: v.addresses}
 		}
 		v.progress, v.waiting, v.samples = progress, nil, nil
 	})

@@ -286,7 +286,6 @@ func TestConsistentHashExchangeIsChecked(t *testing.T) {
 	t.Parallel()
 	s, ctx := OneBroker(t, meta.BalsaLevel), t.Context()
 	x := Exchange{VHost: "/", Name: "hash", Type: meta.HashExchange}
-	WantRefusal(t, OneBroker(t, meta.ShareLevel).DeclareExchange(ctx, x), refusal.Invalid, "balsa.version 9")
 	for words, arguments := range map[string]fieldtable.Table{
 		"mutually exclusive":        {"hash-header": "a", "hash-property": "message_id"},
 		"unsupported hash-property": {"hash-property": "type"},

@@ -52,9 +52,6 @@ func (s *Service) whyReadOnly(t *meta.Topic) string {
 	switch state := stateOf(t); {
 	case state == api.RegistryMirrored:
 		return "the topic " + t.Name + " is a mirror of another cluster; make changes there, or promote the mirror"
-	case s.o.Node.Image().Feature(meta.FeatureBalsa) < meta.SchemaLevel:
-		return fmt.Sprintf("changes need balsa.version %d; run `balsa feature upgrade` once all brokers are upgraded",
-			meta.SchemaLevel)
 	case state == api.RegistryForeign:
 		return "the topic " + t.Name + " belongs to another registry; stop that registry, and run `balsa schema adopt`"
 	case state == api.RegistryUnused:

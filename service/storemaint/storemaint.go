@@ -95,9 +95,8 @@ func (k *Service) available() error {
 	if k.store.ClusterID() == "" {
 		return errors.New("the broker has not joined a cluster yet")
 	}
-	notJoined := k.node.Joined() // until the broker has joined, its feature levels may be outdated
-	if err := k.node.Image().NeedsLevel(meta.RemoteLevel, "Backups and tiered topics"); err != nil {
-		return cmp.Or(notJoined, err)
+	if k.node.Image().Feature(meta.FeatureBalsa) < meta.OldestLevel { // the metadata is not loaded or migrated yet
+		return k.node.Joined()
 	}
 	return nil
 }

@@ -217,7 +217,7 @@ var ofMirrors = []removal{
 	},
 	{
 		mi + 16, "what a mirror lacks is stored", "service/mirror",
-		"img.Feature(meta.FeatureBalsa) < meta.MirrorGapsLevel", "true",
+		"next.Known == m.Gaps.Known && slices.Equal(next.Entries, m.Gaps.Entries)", "true",
 		"service/mirror", "TestRuleM16FailoverNamesGapsAfterRestart",
 	},
 	{

@@ -23,11 +23,6 @@ var ofStopping = []removal{
 		"cli/clitest", "TestRule25CheckWithoutPermissionNeedsEvidence",
 	},
 	{
-		25, "a drain through an older broker asks the others", "cli/cluster",
-		"action == api.Drain && operations.ConfirmDrain(", "false && operations.ConfirmDrain(",
-		"cli/clitest", "TestRule25DrainThroughAnOlderBroker",
-	},
-	{
 		25, "a signalled broker waits until it can stop", "cluster/safety",
 		"own := safety.Of(g.self); !own.CanStop", "own := safety.Of(g.self); false",
 		"cluster", "TestRule25StopWaitsForAMissingBroker",

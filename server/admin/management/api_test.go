@@ -39,26 +39,18 @@ func startWith(t *testing.T, guard *auth.Guard) *httptest.Server {
 
 func startNode(t *testing.T, guard *auth.Guard) (*httptest.Server, *cluster.Node) {
 	t.Helper()
-	return startAtLevel(t, guard, meta.BalsaLevel)
+	return startQueues(t, queue.New(queue.Options{}), guard)
 }
 
-func startAtLevel(t *testing.T, guard *auth.Guard, level int16) (*httptest.Server, *cluster.Node) {
-	t.Helper()
-	return startQueues(t, queue.New(queue.Options{}), guard, level)
-}
-
-func startQueues(t *testing.T, queues *queue.Service, guard *auth.Guard, level int16) (*httptest.Server, *cluster.Node) {
+func startQueues(t *testing.T, queues *queue.Service, guard *auth.Guard) (*httptest.Server, *cluster.Node) {
 	t.Helper()
 	n := clustertest.Start(t, cluster.Options{
 		Listeners: []meta.Listener{{Name: "PLAINTEXT", Host: "127.0.0.1", Port: 9092}},
-		Features:  map[string]meta.FeatureRange{meta.FeatureBalsa: {Max: level}},
 		Machine:   func(t *meta.Topic, p int32) partition.StateMachine { return queues.Machine(t, p) },
 	})
 	queues.Start(n)
 	t.Cleanup(func() { n.Kill(); queues.Close() })
-	testkit.Until(t, "the cluster", func() bool {
-		return n.Ready() == nil && n.Image().Feature(meta.FeatureBalsa) >= meta.QueuesLevel
-	})
+	testkit.Until(t, "the cluster", func() bool { return n.Ready() == nil })
 	clients := []Connection{{
 		Name: "127.0.0.1:4000 -> 127.0.0.1:5672", Node: "balsa@1", VHost: "/", User: "guest", ClientProperties: map[string]any{"connection_name": "mine"},
 		Channels: 1, ChannelDetails: []Channel{{Number: 1, Consumers: 2, Consuming: []Consumer{{Tag: "a", Queue: "q", Prefetch: 5}, {Tag: "b", Queue: "orders"}}}},

@@ -41,9 +41,6 @@ var originFields = []string{
 // vhostFields are the top-level fields that describe the virtual host in an export of a single virtual host.
 var vhostFields = []string{"metadata", "description", "tags", "default_queue_type", "limits"}
 
-// needsUpgrade is the reason given for skipping entries that the cluster cannot store at its current feature level.
-var needsUpgrade = skip(fmt.Sprintf("this needs balsa.version %d; run `balsa feature upgrade` and import the file again", meta.TrustLevel))
-
 // importConcurrency is the number of entries of a list that are imported concurrently.
 const importConcurrency = 16
 
@@ -145,11 +142,6 @@ func (i *importer) run() error {
 		return err
 	}
 	importList(i, "vhosts", importConcurrency, i.virtualHost)
-	if i.a.Node.Image().Feature(meta.FeatureBalsa) < meta.TrustLevel {
-		for _, list := range []string{"users", "permissions", "topic_permissions"} {
-			importList(i, list, 1, func(*json.RawMessage) error { return needsUpgrade })
-		}
-	}
 	takeUser, takeTopicPermission, takePermission := i.user, i.topicPermission, i.permission
 	if i.atStartup {
 		takeUser, takeTopicPermission, takePermission = i.loadUser, i.loadTopicPermission, i.loadPermission
@@ -304,12 +296,8 @@ func (i *importer) virtualHost(v *virtualHost) error {
 	if err := i.checkConfined(v.Name); err != nil {
 		return err
 	}
-	skipped, err := i.a.setVHost(i.r, v)
-	if err != nil {
+	if err := i.a.setVHost(i.r, v); err != nil {
 		return err
-	}
-	if skipped {
-		i.add(&i.report.Notes, "vhosts "+v.Name+": its properties and limits are skipped: "+needsUpgrade.Error())
 	}
 	if v.Tracing {
 		i.add(&i.report.Notes, "vhosts "+v.Name+": tracing has no effect; `balsa queue trace` follows the messages of a queue")

@@ -7,7 +7,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
@@ -87,25 +86,6 @@ func TestFileThatRabbitMQ42ExportedIsImportedWhole(t *testing.T) {
 	}
 	j.permits("ann create shop jobs", "ann !create shop cl", "ann read shop jobs2", "ann !write / plain", "ann describe")
 	expect(t, server, `GET /api/queues/shop/jobs`, 200, `{"type": "quorum", "effective_policy_definition": {"max-length": 100, "message-ttl": 1000}}`)
-}
-
-func TestWhatNeedsAFeatureUpgradeIsSkipped(t *testing.T) {
-	server, _ := startAtLevel(t, nil, meta.TrustLevel-1)
-	expect(t, server, `PUT /api/vhosts/app {"description": "x", "tracing": true}`, 201, ``)
-	expect(t, server, `GET /api/vhosts/app`, 200, `{"description": ""}`)
-	const file = ` {"vhosts": [{"name": "plain"}, {"name": "shop", "metadata": {"description": "x"}, "limits": {"max-queues": 5}}],
-		"users": [{"name": "ann", "password": "secret"}],
-		"permissions": [{"user": "ann", "vhost": "shop", "configure": ".*", "write": ".*", "read": ".*"}],
-		"topic_permissions": [{"user": "ann", "vhost": "shop", "write": "^a", "read": "^a"}],
-		"queues": [{"name": "q", "vhost": "shop"}]}`
-	const why = ": this needs balsa.version 9; run `balsa feature upgrade` and import the file again"
-	expect(t, server, `POST /api/definitions?report=true`+file, 200, `{"not_taken": null,
-		"skipped": ["users ann`+why+`", "permissions ann in vhost shop`+why+`", "topic_permissions ann in vhost shop`+why+`"],
-		"notes": ["vhosts shop: its properties and limits are skipped`+why+`"]}`)
-	expect(t, server, `POST /api/definitions`+file, 204, ``)
-	expect(t, server, `POST /api/definitions {"original_vhost_name": "one", "description": "x", "queues": [{"name": "q"}]}`, 204, ``)
-	expect(t, server, `GET /api/queues`, 200, `[{"vhost": "one"}, {"vhost": "shop"}]`)
-	expect(t, server, `GET /api/users`, 200, `[]`)
 }
 
 func TestImportChangesOnlyTheVirtualHostInItsPath(t *testing.T) {

@@ -126,9 +126,6 @@ func (a *handlers) gainedTags(img *meta.Image, u *user) []string {
 // existing user or may give that user more access. It changes nothing. Malformed entries are left to the import.
 func (i *importer) review() []string {
 	img := i.a.Node.Image()
-	if img.Feature(meta.FeatureBalsa) < meta.TrustLevel {
-		return nil // these lists are skipped
-	}
 	reviewer := &importer{a: i.a, r: i.r, vhost: i.vhost, confined: i.confined, parts: maps.Clone(i.parts)}
 	reviewer.chooseVHost()
 

@@ -47,7 +47,7 @@ func TestLimitOfAPeekCoversAllPartitions(t *testing.T) {
 // Any number of peeks can make this request at once, because they have no reservation yet.
 func TestProbeOfAPeekCopiesNoLargeMessage(t *testing.T) {
 	queues := queue.New(queue.Options{})
-	server, _ := startQueues(t, queues, nil, meta.BalsaLevel)
+	server, _ := startQueues(t, queues, nil)
 	fill(t, server, `{}`, 1, `{}`, strings.Repeat("x", 1<<20))
 
 	key := meta.PartitionKey{Topic: queues.Node.Image().Queue("/", "q").ID}
@@ -76,7 +76,7 @@ func TestLimitOfAGetCoversHeaders(t *testing.T) {
 
 func TestOnlyLargeReadsWaitForMemory(t *testing.T) {
 	queues := queue.New(queue.Options{})
-	server, _ := startQueues(t, queues, nil, meta.BalsaLevel)
+	server, _ := startQueues(t, queues, nil)
 	fill(t, server, `{}`, 3, `{}`, strings.Repeat("x", 100_000))
 	pool := &queues.Memory.Responses
 

@@ -9,7 +9,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/service/queue"
 	"github.com/balsa-broker/balsa/service/queue/queuetest"
@@ -74,7 +73,7 @@ func TestPublishRefusesWhatAMQPRefuses(t *testing.T) {
 
 func TestGetThatFindsNoMemoryRemovesNoMessage(t *testing.T) {
 	queues := queue.New(queue.Options{})
-	server, _ := startQueues(t, queues, nil, meta.BalsaLevel)
+	server, _ := startQueues(t, queues, nil)
 	expect(t, server, `PUT /api/queues/%2F/q {}`, 201, ``)
 	for _, payload := range []string{"small", strings.Repeat("x", 200_000)} {
 		expect(t, server, `POST /api/exchanges/%2F/amq.default/publish {"routing_key": "q", "properties": {}, "payload": "`+payload+`"}`, 200, ``)

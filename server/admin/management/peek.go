@@ -89,7 +89,6 @@ func (a *handlers) peekPartition(r *http.Request, t *meta.Topic, i int32, limit 
 	if l.Node == a.Node.Self() {
 		return peekHere(r, t, i, limit)
 	}
-	// An older broker ignores the parameters bytes and cut, and stops at maxPeekBytes.
 	path := fmt.Sprintf("%s/%s/%d?count=%d&bytes=%d&cut=%t",
 		LocalQueues, t.Name, i, limit.Messages, limit.Bytes, limit.Cut)
 	return a.peekAt(r, l.Node, path)
@@ -128,8 +127,8 @@ func (a *handlers) peekOwn(r *http.Request) (any, error) {
 		return nil, err
 	}
 	bytes, err := strconv.Atoi(r.URL.Query().Get("bytes"))
-	if err != nil { // the request of an older broker
-		bytes = maxPeekBytes
+	if err != nil {
+		return nil, badRequest("the parameter bytes must be a number")
 	}
 	limit := queue.PeekLimit{Messages: n, Bytes: min(bytes, maxPeekBytes), Cut: r.URL.Query().Get("cut") == "true"}
 	list, err := peekHere(r, t, int32(partition), limit)

@@ -195,9 +195,6 @@ func (a *handlers) setUser(r *http.Request, u *user) error {
 	a.changingACLs.Lock()
 	defer a.changingACLs.Unlock()
 	img := a.Node.Image()
-	if err := img.NeedsLevel(meta.TrustLevel, "Changes of users through this API"); err != nil {
-		return err
-	}
 	if changes == nil && img.User(u.Name) == nil {
 		changes = withoutPassword(u.Name)
 	}

@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"maps"
 	"net/http"
-	"slices"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/humanize"
@@ -73,26 +72,22 @@ func settingsParameter(vhost string, s meta.VHostSettings) meta.Parameter {
 	return parameter(meta.ParameterKey{Component: meta.VHostMetadata, VHost: vhost}, s)
 }
 
-// setVHost creates a virtual host or changes its properties. Below the feature level meta.TrustLevel the cluster cannot
-// store properties and limits. They are then omitted, and the result skipped is true if v had any.
-func (a *handlers) setVHost(r *http.Request, v *virtualHost) (skipped bool, err error) {
+// setVHost creates a virtual host or changes its properties.
+func (a *handlers) setVHost(r *http.Request, v *virtualHost) error {
 	img := a.Node.Image()
 	settings, err := v.settings(img)
 	if err != nil {
-		return false, err
+		return err
 	}
 	parameters, err := vhostLimits.parameters(v.Name, v.Limits)
 	if err != nil {
-		return false, err
+		return err
 	}
 	if err := a.createVHost(r, v.Name); err != nil {
-		return false, err
+		return err
 	}
 	parameters = append(parameters, settingsParameter(v.Name, settings))
-	if img.Feature(meta.FeatureBalsa) < meta.TrustLevel {
-		return slices.ContainsFunc(parameters, func(p meta.Parameter) bool { return p.Value != "" }), nil
-	}
-	return false, a.setParameters(r.Context(), parameters...)
+	return a.setParameters(r.Context(), parameters...)
 }
 
 // vhostDefinition describes a virtual host without its state.
@@ -149,7 +144,7 @@ func (a *handlers) putVHost(r *http.Request) (any, error) {
 	}
 	v.Name = pathValue(r, "vhost")
 	_, missing := a.vhostOf(r)
-	_, err := a.setVHost(r, &v)
+	err := a.setVHost(r, &v)
 	return putStatus(missing != nil), err
 }
 

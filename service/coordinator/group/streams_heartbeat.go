@@ -60,9 +60,8 @@ func (c *Coordinator) checkStreamsGroups() error {
 	case !c.config().StreamsGroups():
 		return refuse(kerr.UnsupportedVersion,
 			"The streams group protocol is not enabled in group.coordinator.rebalance.protocols.")
-	case img.Feature(meta.FeatureStreams) < 1 || img.Feature(meta.FeatureBalsa) < meta.StreamsLevel:
-		return refuse(kerr.UnsupportedVersion,
-			"Streams groups need the features streams.version 1 and balsa.version %d.", meta.StreamsLevel)
+	case img.Feature(meta.FeatureStreams) < 1:
+		return refuse(kerr.UnsupportedVersion, "Streams groups need the feature streams.version 1.")
 	}
 	return nil
 }

@@ -321,23 +321,18 @@ func TestStreamsOffsetsExpireOnlyAfterTheLastMemberHasLeft(t *testing.T) {
 	})
 }
 
-func TestStreamsRecordsWaitForBothFeatures(t *testing.T) {
-	for _, levels := range []map[string]int16{
-		{meta.FeatureStreams: 1, meta.FeatureBalsa: meta.StreamsLevel - 1},
-		{meta.FeatureStreams: 0, meta.FeatureBalsa: meta.StreamsLevel},
-	} {
-		onStreamsStage(t, nil, func(w *stage) {
-			img := w.Image()
-			img.Features.Levels = levels
-			node := &consumerNode{}
-			node.img.Store(img)
-			w.c.node.Store(new(coordinator.Node(node)))
-			w.code(w.sendStreams(newThread("a").request()).ErrorCode, kerr.UnsupportedVersion)
-			if got := slices.Collect(w.c.Committed(nil)); len(got) != 0 {
-				t.Errorf("with the levels %v, the coordinator logged %v, want nothing", levels, got)
-			}
-		})
-	}
+func TestStreamsRecordsWaitForTheirFeature(t *testing.T) {
+	onStreamsStage(t, nil, func(w *stage) {
+		img := w.Image()
+		img.Features.Levels = map[string]int16{meta.FeatureStreams: 0}
+		node := &consumerNode{}
+		node.img.Store(img)
+		w.c.node.Store(new(coordinator.Node(node)))
+		w.code(w.sendStreams(newThread("a").request()).ErrorCode, kerr.UnsupportedVersion)
+		if got := slices.Collect(w.c.Committed(nil)); len(got) != 0 {
+			t.Errorf("without streams.version, the coordinator logged %v, want nothing", got)
+		}
+	})
 }
 
 // BenchmarkStreamsRebalance measures the coordinator's work when a member joins 199 others that run 10,000 tasks, half

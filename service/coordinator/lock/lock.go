@@ -20,7 +20,6 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/calls"
-	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/retry"
@@ -182,7 +181,7 @@ func (c *Coordinator) latestUnlock(r *Request) *uint64 {
 // Run sends the request to the group's coordinator, and retries until ctx ends. For a lock request it returns the
 // queues that the client now holds. The first call creates the internal topic.
 func (x Call) Run(ctx context.Context) (granted []Queue, err error) {
-	if err := cmp.Or(x.q.check(), x.c.node.Image().NeedsLevel(meta.RocketMQLevel, "queue locks")); err != nil {
+	if err := x.q.check(); err != nil {
 		return nil, err
 	}
 	if len(x.q.Queues) == 0 {

@@ -76,7 +76,7 @@ func (s *Consumers) Consume(ctx context.Context, o Consume) (Consumer, error) {
 	if o.Filter != nil {
 		return nil, refusal.Errorf(refusal.Unsupported, "'%s' is a queue, and only streams support filters", o.Queue)
 	}
-	parsed, err := options.ForQueueConsumer(s.Node.Image(), t, o.Arguments)
+	parsed, err := options.ForQueueConsumer(t, o.Arguments)
 	if err != nil {
 		return nil, err
 	}

@@ -131,9 +131,9 @@ func TestDistantConsumerOfAQueueGetsLargeAnswers(t *testing.T) {
 	})
 }
 
-// readDistantStream returns the bytes that the consumer of a stream gets in each round trip at a feature level.
-func readDistantStream(t *testing.T, level int16) int {
-	brokers := ClusterAt(t, 2, level)
+// readDistantStream returns the bytes that the consumer of a stream gets in each round trip.
+func readDistantStream(t *testing.T) int {
+	brokers := Cluster(t, 2)
 	leader, gateway := brokers[0], brokers[1]
 	s := newStream(t, leader.Service, gateway.Service, "events", 1)
 	for range distantMessages / 50 {
@@ -148,17 +148,8 @@ func readDistantStream(t *testing.T, level int16) int {
 
 func TestDistantConsumerOfAStreamGetsLargeAnswers(t *testing.T) {
 	testbed.Simulate(t, func(t *testing.T) {
-		if got, want := readDistantStream(t, meta.DistanceLevel), 10*rpc.MinAnswerBytes; got < want {
+		if got, want := readDistantStream(t), 10*rpc.MinAnswerBytes; got < want {
 			t.Errorf("the consumer got %d bytes in each round trip, want at least %d", got, want)
-		}
-	})
-}
-
-// An older leader would refuse a read that names the size of its answer.
-func TestStreamAsksForNoLargeAnswersBelowDistanceLevel(t *testing.T) {
-	testbed.Simulate(t, func(t *testing.T) {
-		if got, most := readDistantStream(t, meta.DistanceLevel-1), rpc.MinAnswerBytes+distantMessageBytes; got > most {
-			t.Errorf("the consumer got %d bytes in each round trip, want at most %d", got, most)
 		}
 	})
 }

@@ -3,9 +3,7 @@ package consumer
 import (
 	"context"
 
-	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/service/queue/ledger"
-	"github.com/balsa-broker/balsa/service/queue/refusal"
 )
 
 // Link is a Consumer that is limited by credit instead of a prefetch. Each delivery uses one credit, and settling
@@ -29,16 +27,8 @@ type Link interface {
 	Annotate(o Outcome, a ledger.Annotations, numbers ...uint64)
 }
 
-// CheckLinkLevel refuses AMQP 1.0 clients until all brokers support links.
-func (s *Consumers) CheckLinkLevel() error {
-	return refusal.Of(s.Node.Image().NeedsLevel(meta.LinkLevel, "AMQP 1.0 clients"))
-}
-
 // OpenLink is like Consume, but returns a Link without credit. It ignores o.Prefetch.
 func (s *Consumers) OpenLink(ctx context.Context, o Consume) (Link, error) {
-	if err := s.CheckLinkLevel(); err != nil {
-		return nil, err
-	}
 	o.link, o.Prefetch = true, 0
 	c, err := s.Consume(ctx, o)
 	if err != nil {

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/balsa-broker/balsa/cluster/meta"
 	clusterwire "github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/service/queue/host"
@@ -84,8 +83,7 @@ func (k *deliveryPoller) follow(ctx context.Context, pause *retry.Backoff) error
 // pollsAfter returns how many polls should be in flight. With several, the leader reads further messages while earlier
 // ones travel. They are worth their cost only for full answers that arrive quickly, and with memory to spare.
 func (k *deliveryPoller) pollsAfter(answer []byte) int {
-	if len(answer) < rpc.MinAnswerBytes || k.size.Slow() || k.s.window() < rpc.WindowBytes ||
-		k.s.Node.Image().Feature(meta.FeatureBalsa) < meta.DistanceLevel {
+	if len(answer) < rpc.MinAnswerBytes || k.size.Slow() || k.s.window() < rpc.WindowBytes {
 		return 1
 	}
 	return rpc.MaxPolls

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"time"
 
-	"github.com/balsa-broker/balsa/cluster/meta"
 	clusterwire "github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/service/queue/rpc"
@@ -63,7 +62,7 @@ func (p *partitionConsumer) checkBuffer() {
 	case len(p.buffer) == 0:
 	case w.touched:
 		p.watchBufferLocked(memory.Untouched)
-	case x.s.buffered.Crowded() && x.s.Node.Image().Feature(meta.FeatureBalsa) >= meta.IsolationLevel:
+	case x.s.buffered.Crowded():
 		p.freeBufferLocked()
 	default:
 		p.copyBufferLocked()

@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	. "github.com/balsa-broker/balsa/service/queue"
@@ -119,23 +118,5 @@ func TestClosingAConsumerRequeuesItsFreedMessages(t *testing.T) {
 		if got := fmt.Sprint(GetBodies(t, b.Service, "test", 2)); got != "[a b]" {
 			t.Errorf("the next consumer got %s, want [a b]", got)
 		}
-	})
-}
-
-// An older leader could not send the messages again.
-func TestMessagesAreKeptBelowTheFeatureLevel(t *testing.T) {
-	testbed.Simulate(t, func(t *testing.T) {
-		s := OneBroker(t, meta.IsolationLevel-1)
-		DeclareQueues(t, s, "test")
-		pool := &s.Memory.Deliveries
-		pool.Add(pool.Limit() / 2)
-		PublishBodies(t, s, "test", "", "kept")
-
-		c, _ := SubscribeAs(t.Context(), t, s, Consume{Queue: "test"})
-		time.Sleep(time.Minute)
-		if n := s.Buffered() - pool.Limit()/2; n < int64(len("kept")) {
-			t.Errorf("the consumer holds %d bytes, want its message", n)
-		}
-		c.Close()
 	})
 }

@@ -49,7 +49,7 @@ func (s *Consumers) consumeStream(ctx context.Context, o Consume, t *meta.Topic)
 	if o.Prefetch == 0 && !o.link {
 		return nil, refusal.Errorf(refusal.Invalid, "consumer prefetch count is not set for stream '%s'", o.Queue)
 	}
-	parsed, err := options.ForStreamConsumer(s.Node.Image(), t, o.Arguments)
+	parsed, err := options.ForStreamConsumer(t, o.Arguments)
 	if err != nil {
 		return nil, err
 	}

@@ -115,9 +115,8 @@ func (x *streamReads) admitLocked(l *streamLane) (_ streamCall, ok bool) {
 			continue
 		}
 
-		// Older leaders know only long polls.
 		hasRoom := l.polls < share/2 || (l.polls < share && !r.quiet)
-		polls := r.where != rpc.FromNext && (hasRoom || img.Feature(meta.FeatureBalsa) < meta.IsolationLevel)
+		polls := r.where != rpc.FromNext && hasRoom
 		c := streamCall{r, l, polls, l.size}
 		*c.count()++
 		return c, true

@@ -161,7 +161,7 @@ func (x *streamReads) ask(c streamCall) (a streamAnswer, changed context.Context
 	// Ask a distant leader for a larger answer, if there is room for it.
 	var size []byte
 	bytes := c.size.Bytes(windowIn(&x.Memory.Deliveries, rpc.MaxWindowBytes) / 2)
-	if bytes > rpc.MinAnswerBytes && x.Node.Image().Feature(meta.FeatureBalsa) >= meta.DistanceLevel {
+	if bytes > rpc.MinAnswerBytes {
 		where |= rpc.Sized
 		size = binary.AppendUvarint(nil, uint64(bytes))
 	}

@@ -77,7 +77,7 @@ func testStream(t *testing.T) {
 		f.Close()
 	}
 	for _, wrong := range []any{"tomorrow", int32(-1), "5x", "", true} {
-		if _, err := options.ForStreamConsumer(nil, topic, fieldtable.Table{"x-stream-offset": wrong}); err == nil {
+		if _, err := options.ForStreamConsumer(topic, fieldtable.Table{"x-stream-offset": wrong}); err == nil {
 			t.Errorf("x-stream-offset %v is taken", wrong)
 		}
 	}

@@ -124,20 +124,6 @@ func TestQuietStreamDeliversWithoutAFurtherRoundTrip(t *testing.T) {
 	})
 }
 
-func TestStreamWithManyPartitionsWorksBelowIsolationLevel(t *testing.T) {
-	testbed.Simulate(t, func(t *testing.T) {
-		const partitions = 300
-		b := OneBroker(t, meta.IsolationLevel-1)
-		s := newStream(t, b, b, "events", partitions)
-		c := s.subscribe(Consume{Prefetch: 10})
-		for partition := 0; partition < partitions; partition += 50 {
-			time.Sleep(2 * time.Second)
-			s.store(partition, 1, 0)
-			wantPrompt(t, fmt.Sprint("a delivery from partition ", partition), func() { c.read(1) })
-		}
-	})
-}
-
 func TestWaitingStreamConsumerFollowsANewLeader(t *testing.T) {
 	testbed.Simulate(t, func(t *testing.T) {
 		brokers := Cluster(t, 3)

@@ -60,15 +60,13 @@ func (s *Inspector) Find(ctx context.Context, o Search) (found Searched, err err
 
 // checkSearch checks a request, and returns its topic.
 func (s *Inspector) checkSearch(o *Search) (*meta.Topic, error) {
-	t, err := s.searchable(o.VHost, o.Queue, "searches for messages")
+	t, err := topology.Lookup(s.Node.Image(), o.VHost, o.Queue, "")
 	switch {
 	case err != nil:
 		return nil, err
 	case o.Trace && !t.HasLedger():
 		return nil, refusal.Errorf(refusal.Invalid,
 			"'%s' is a stream: the broker does not know who has read its messages", o.Queue)
-	case o.Uncommitted && s.Node.Image().Feature(meta.FeatureBalsa) < meta.RocketMQLevel: // older leaders ignore it
-		return nil, refusal.Of(s.Node.Image().NeedsLevel(meta.RocketMQLevel, "searches for uncommitted records"))
 	case o.Partition != nil && (*o.Partition < 0 || int(*o.Partition) >= len(t.Partitions)):
 		return nil, refusal.Errorf(refusal.Invalid, "'%s' has no partition %d", o.Queue, *o.Partition)
 	}

@@ -120,14 +120,3 @@ func testFindInTopic(t *testing.T) {
 	_, err := s.Find(t.Context(), Search{VHost: "/", Queue: "log", Trace: true})
 	WantRefusal(t, err, refusal.Invalid, "is a stream")
 }
-
-// Older brokers do not know the call, so nobody is asked before all have this version.
-func TestLookupsWaitForTheirLevel(t *testing.T) {
-	t.Parallel()
-	s := OneBroker(t, meta.ShareLevel-1)
-	DeclareQueues(t, s, "dead")
-	_, err := s.Find(t.Context(), Search{VHost: "/", Queue: "dead", Limit: 1})
-	WantRefusal(t, err, refusal.Invalid, "balsa.version 8")
-	_, err = s.Redrive(t.Context(), Redrive{VHost: "/", Queue: "dead"})
-	WantRefusal(t, err, refusal.Invalid, "balsa.version 8")
-}

@@ -114,16 +114,6 @@ func (s *Inspector) acquireSlot(ctx context.Context) error {
 
 func (s *Inspector) releaseSlot() { <-s.slots }
 
-// searchable returns the topic of a queue or stream if the cluster's feature level allows the request. The argument
-// `what` is a plural noun that names the feature in the error message.
-func (s *Inspector) searchable(vhost, name, what string) (*meta.Topic, error) {
-	t, err := topology.Lookup(s.Node.Image(), vhost, name, "")
-	if err != nil {
-		return nil, err
-	}
-	return t, refusal.Of(s.Node.Image().NeedsLevel(meta.ShareLevel, what))
-}
-
 // runStep runs one step on the leader of a partition.
 func (s *Inspector) runStep(ctx context.Context, key meta.PartitionKey, q stepRequest) (a stepResponse, err error) {
 	request, err := json.Marshal(q)

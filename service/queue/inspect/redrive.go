@@ -74,7 +74,7 @@ func (s *Inspector) Redrive(ctx context.Context, o Redrive) (api.RedriveResult, 
 
 // checkRedrive checks a request, and returns the dead-letter queue.
 func (s *Inspector) checkRedrive(o *Redrive) (*meta.Topic, error) {
-	t, err := s.searchable(o.VHost, o.Queue, "moves of dead letters")
+	t, err := topology.Lookup(s.Node.Image(), o.VHost, o.Queue, "")
 	if err != nil {
 		return nil, err
 	}

@@ -142,16 +142,6 @@ func testIndexFollowsItsSettingAndSurvivesAFailover(t *testing.T) {
 	testkit.Until(t, "the index is deleted", func() bool { return len(indexFiles(s)) == 0 })
 }
 
-func TestIndexWaitsForItsLevel(t *testing.T) {
-	t.Parallel()
-	s := queuetest.OneBroker(t, meta.RocketMQLevel-1)
-	fill(t, s, 1, 1)
-	if s.Node.Admin.AlterConfigs(t.Context(), cluster.ResourceTopic, "orders",
-		map[string]*string{config.KeyIndex: new("true")}, false) == nil {
-		t.Error("a cluster with older brokers accepts the setting")
-	}
-}
-
 var (
 	benchMessages   = flag.Int("messages", 1_000_000, "the number of messages in BenchmarkLookup")
 	benchPartitions = flag.Int("partitions", 4, "the number of partitions in BenchmarkLookup")

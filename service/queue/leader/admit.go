@@ -214,7 +214,7 @@ func (m *stored) admission(l *options.Queue, img *meta.Image) (a ledger.Admissio
 	}
 	if l.MaxPriority > 0 {
 		a.Priority = uint8(min(int64(m.message.Priority()), l.MaxPriority))
-	} else if l.TwoPriorities(img) && m.message.Priority() > options.NormalPriority {
+	} else if l.TwoPriorities() && m.message.Priority() > options.NormalPriority {
 		a.Priority = 1
 	}
 	a.Due = m.due(l)
@@ -309,12 +309,7 @@ var errOpenTransaction = errors.New("queue: a transaction is open")
 // returns false if this broker does not lead the partition.
 func (s *Leaders) ExpectAdmission(key meta.PartitionKey) bool {
 	l := s.LeadershipOf(key)
-	if l == nil {
-		return false
-	}
-	// Older brokers do not support admission. Until the feature level is raised, the queue behaves as it does on those
-	// brokers and delivers every record.
-	return s.Node.Image().Feature(meta.FeatureBalsa) < meta.PrioritiesLevel || l.RequireAdmission()
+	return l != nil && l.RequireAdmission()
 }
 
 // aborted reports whether a batch belongs to an aborted transaction. It returns errOpenTransaction while the outcome is

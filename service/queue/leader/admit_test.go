@@ -79,24 +79,6 @@ func testPrioritiesWithLimits(t *testing.T) {
 	}
 }
 
-// Below their level, ledgers of older brokers would not understand what is new.
-func TestNoPrioritiesBeforeTheirLevel(t *testing.T) {
-	t.Parallel()
-	s, ctx := OneBroker(t, meta.PrioritiesLevel-1), t.Context()
-	for _, arguments := range []fieldtable.Table{{"x-max-priority": int32(5)}, {"x-single-active-consumer": true}} {
-		_, err := s.DeclareQueue(ctx, Declare{VHost: "/", Name: "jobs", Durable: true, Arguments: arguments})
-		WantRefusal(t, err, refusal.Invalid, "`balsa feature upgrade`")
-	}
-	DeclareWithDLQ(t, s, "jobs", fieldtable.Table{})
-	_, err := s.Consume(ctx, Consume{VHost: "/", Queue: "jobs", Arguments: fieldtable.Table{"x-priority": int32(1)}, Wake: func() {}})
-	WantRefusal(t, err, refusal.Invalid, "`balsa feature upgrade`")
-	c, err := s.Consume(ctx, Consume{VHost: "/", Queue: "jobs", Arguments: fieldtable.Table{"x-priority": int32(0)}, Wake: func() {}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	c.Close()
-}
-
 // consuming adds a consumer with arguments, which takes one message at a time.
 func consuming(t *testing.T, s *Service, queue string, arguments fieldtable.Table) (Consumer, <-chan struct{}) {
 	t.Helper()
@@ -165,18 +147,4 @@ func TestLargeBatchIsScreenedInParts(t *testing.T) {
 		l.View(func(state *ledger.Ledger) { all = leader.Admitted(state) == count })
 		return all
 	})
-}
-
-// An older leader would ignore the priorities, so the order would depend on which broker leads.
-func TestScreenedQuorumQueueHasNoPrioritiesBeforeTheirLevel(t *testing.T) {
-	testbed.Simulate(t, testScreenedQuorumQueueHasNoPrioritiesBeforeTheirLevel)
-}
-
-func testScreenedQuorumQueueHasNoPrioritiesBeforeTheirLevel(t *testing.T) {
-	s := OneBroker(t, meta.TrustLevel-1)
-	DeclareWithDLQ(t, s, "jobs", fieldtable.Table{"x-queue-type": "quorum", "x-delayed": true})
-	prioritized(t, s, "jobs", 1, 9)
-	if list := GetBodies(t, s, "jobs", 2); !slices.Equal(list, []string{"1.0", "9.1"}) {
-		t.Error(list)
-	}
 }

@@ -91,7 +91,7 @@ func (s *Leaders) checkAndAppend(ctx context.Context, payload []byte, room *appe
 			return answer, nil
 		}
 	}
-	if flags&rpc.FlagHighPriority != 0 && l.limits().TwoPriorities(s.Node.Image()) && !l.RequireAdmission() {
+	if flags&rpc.FlagHighPriority != 0 && l.limits().TwoPriorities() && !l.RequireAdmission() {
 		return rpc.AppendNotStored.Answer(flags), nil
 	}
 	if flags&rpc.FlagDelayed != 0 {
@@ -305,10 +305,6 @@ func (s *Leaders) acceptsSize(id meta.TopicID, size, limit int) bool {
 	if size <= limit {
 		return true
 	}
-	img, largest := s.Node.Image(), rpc.MaxMessage
-	if img.Feature(meta.FeatureBalsa) >= meta.TrustLevel {
-		largest = maxMessageSetting
-	}
-	t := img.TopicByID(id)
-	return t != nil && t.Queue != nil && limit == rpc.MaxMessage && size <= largest+headerRoom
+	t := s.Node.Image().TopicByID(id)
+	return t != nil && t.Queue != nil && limit == rpc.MaxMessage && size <= maxMessageSetting+headerRoom
 }

@@ -8,7 +8,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/work"
 	"github.com/balsa-broker/balsa/service/queue/ledger"
 	"github.com/balsa-broker/balsa/service/queue/message"
@@ -48,9 +47,7 @@ type deliveryFeed struct {
 	// Only the poll whose turn it is uses the fields below.
 	queues  map[*Leadership]*feedState
 	scratch []assigned // reused by deliver
-	// knowsFull is set if the gateway's version answers rpc.ItemWindowFull with credit.
-	knowsFull bool
-	limit     int // the size at which no more deliveries are added to the current answer
+	limit   int        // the size at which no more deliveries are added to the current answer
 }
 
 // credit is a gateway's permission to send more deliveries to a consumer, starting after the last delivery that the
@@ -180,11 +177,6 @@ func appendSkipped(b []byte, a *assigned) []byte {
 	return binary.AppendUvarint(binary.AppendUvarint(append(b, rpc.ItemSkipped), a.consumer), a.Number)
 }
 
-// sendsSections reports whether all gateways can read Message.Sections. A mirror can bring such messages earlier.
-func (s *Leaders) sendsSections() bool {
-	return s.Node.Image().Feature(meta.FeatureBalsa) >= meta.LinkLevel
-}
-
 // deliver appends the unsent deliveries of one partition. The result `more` reports whether some deliveries did not
 // fit.
 func (w *deliveryFeed) deliver(b []byte, l *Leadership, window int) (_ []byte, more bool) {
@@ -244,7 +236,7 @@ func (w *deliveryFeed) deliver(b []byte, l *Leadership, window int) (_ []byte, m
 	}
 	start := len(b)
 	var skipped []ledger.Command
-	unreadable, sections := false, l.s.sendsSections()
+	unreadable := false
 	delivered := 0 // bytes
 	for _, id := range full {
 		b = t.appendFull(b, id, window)
@@ -266,7 +258,7 @@ func (w *deliveryFeed) deliver(b []byte, l *Leadership, window int) (_ []byte, m
 		}
 		m, err := l.messages.read(l, a.Offset, end)
 		expired := err == nil && l.expired(&a.Delivery, &m)
-		if expired && w.knowsFull && !t.sent[a.consumer].credited {
+		if expired && !t.sent[a.consumer].credited {
 			// An earlier feed may have delivered the message in time. The gateway's credit tells what it has received.
 			b = t.askForCredit(b, a.consumer)
 			continue
@@ -290,9 +282,6 @@ func (w *deliveryFeed) deliver(b []byte, l *Leadership, window int) (_ []byte, m
 			break
 		} else {
 			m.message.Annotate(a.annotations)
-			if !sections {
-				m.message.Sections = nil
-			}
 			b = reserve(b, &m.message, len(list)-i, min(w.limit-len(b), window))
 			b = rpc.AppendDelivery(b, a.consumer, &a.Delivery, &m.message)
 			delivered += m.message.Size()

@@ -39,7 +39,7 @@ func (s *Leaders) serveDeliver(ctx context.Context, from int32, request []byte) 
 		return nil, err
 	}
 	defer func() { w.turnOf(poll.Number + 1) <- struct{}{} }()
-	w.knowsFull, w.limit = poll.KnowsFull, s.answerLimit(poll.AnswerBytes)
+	w.limit = s.answerLimit(poll.AnswerBytes)
 
 	// Answer as soon as there is news.
 	for {

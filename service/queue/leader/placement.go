@@ -1,7 +1,6 @@
 package leader
 
 import (
-	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/service/queue/message"
 	"github.com/balsa-broker/balsa/service/queue/router"
 )
@@ -21,8 +20,8 @@ func (s *Leaders) namedTarget(m *message.Message) []router.Target {
 // is stored there. Otherwise its key chooses the partition.
 func (s *Leaders) sendForwarded(to []router.Target, key []byte, m *message.Message, c message.Confirmer) {
 	t := to[0].Topic
-	// A %DELAY% queue passes the headers on to the final target. An older leader would ignore them.
-	if len(to) > 1 || t.Queue.Forwards() || s.Node.Image().Feature(meta.FeatureBalsa) < meta.RocketMQLevel {
+	// A %DELAY% queue passes the headers on to the final target.
+	if len(to) > 1 || t.Queue.Forwards() {
 		s.publisher.Send(to, m, c, 0)
 		return
 	}

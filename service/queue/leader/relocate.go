@@ -7,7 +7,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/protocol/record"
 	"github.com/balsa-broker/balsa/service/queue/ledger"
 	"github.com/balsa-broker/balsa/service/queue/message"
@@ -89,7 +88,7 @@ func (m *stored) first() int64 {
 func (l *Leadership) replaces(c *stored, end int64) bool {
 	waits := false
 	l.View(func(state *ledger.Ledger) { waits = state.DelayedUntil(c.origin.offset, c.origin.due) })
-	if !waits || l.half || l.s.Node.Image().Feature(meta.FeatureBalsa) < meta.ShareLevel {
+	if !waits || l.half {
 		return false
 	}
 	old, err := l.messages.read(l, c.origin.offset, end)
@@ -127,8 +126,7 @@ func (l *Leadership) relocate() {
 	now, trusted := l.clock()
 	if !trusted || settings.RetentionTime < 0 ||
 		l.s.Node.Image().TopicByID(l.key.Topic).OnHold() || // a copy would look like a new message
-		l.log.Summary().Size < relocateGain*max(settings.SegmentBytes, x.copied) ||
-		l.s.Node.Image().Feature(meta.FeatureBalsa) < meta.ShareLevel {
+		l.log.Summary().Size < relocateGain*max(settings.SegmentBytes, x.copied) {
 		return
 	}
 	dues, start, end := l.pinningMessages(now + relocateBeyond.Milliseconds())

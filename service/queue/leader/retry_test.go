@@ -118,19 +118,6 @@ func TestFilterOfAQueue(t *testing.T) {
 	}
 }
 
-// What older brokers cannot do is refused until the feature level is raised.
-func TestShareLevel(t *testing.T) { testbed.Simulate(t, testShareLevel) }
-
-func testShareLevel(t *testing.T) {
-	s := OneBroker(t, meta.ShareLevel-1)
-	for _, arguments := range []fieldtable.Table{{"x-retries": int32(1)}, {"x-filter-tags": "a"}, {meta.ForwardExchange: "x"}, {"x-max-delayed": int32(5)}} {
-		_, err := s.DeclareQueue(t.Context(), Declare{VHost: "/", Name: "q", Durable: true, Arguments: arguments})
-		WantRefusal(t, err, refusal.Invalid, "balsa feature upgrade")
-	}
-	DeclareDurable(t, s, "audit", fieldtable.Table{"x-queue-type": "stream"})
-	WantRefusal(t, SendOne(t, s, "", "audit", "x", wire.Properties{Headers: fieldtable.Table{message.HeaderDelay: int32(500)}}), refusal.Invalid, "balsa feature upgrade")
-}
-
 // A queue that is full of delayed messages refuses more of them, and still delivers others.
 func TestMaxDelayed(t *testing.T) { testbed.Simulate(t, testMaxDelayed) }
 

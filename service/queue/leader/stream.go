@@ -72,7 +72,7 @@ func (s *Leaders) serveStream(ctx context.Context, gateway int32, request []byte
 	}
 	reader := streamReader{
 		batches: partition.BatchIterator{Log: p, ReadCommitted: true, NoWait: true},
-		parser:  message.Parser{Queue: t.Name, Partition: key.Partition}, next: offset, sections: s.sendsSections(),
+		parser:  message.Parser{Queue: t.Name, Partition: key.Partition}, next: offset,
 
 		partitioned: len(t.Partitions) > 1, limit: limit,
 	}
@@ -160,13 +160,12 @@ func ResolveStart(ctx context.Context, p *partition.Partition, where byte, at in
 
 // streamReader builds one answer from a log, skipping aborted transactions.
 type streamReader struct {
-	batches  partition.BatchIterator
-	parser   message.Parser
-	next     int64
-	out      []byte
-	limit    int          // the size at which no more messages are added to r.out
-	partial  record.Batch // a batch that was already read and contains the offset r.next, or nil
-	sections bool         // see sendsSections
+	batches partition.BatchIterator
+	parser  message.Parser
+	next    int64
+	out     []byte
+	limit   int          // the size at which no more messages are added to r.out
+	partial record.Batch // a batch that was already read and contains the offset r.next, or nil
 
 	partitioned bool // the stream has several partitions
 
@@ -211,9 +210,6 @@ func (r *streamReader) read(ctx context.Context) error {
 				m := r.parser.Parse(rec)
 				if r.filter != nil && !r.filter.Match(&m) {
 					return !r.filteredEnough(ctx)
-				}
-				if !r.sections {
-					m.Sections = nil
 				}
 				r.parser.AddStreamHeaders(&m, rec, r.partitioned)
 				r.out = reserve(r.out, &m, int(min(it.End-rec.Offset, deliverAtOnce)), r.limit-len(r.out))

@@ -24,7 +24,7 @@ type Consumer struct {
 }
 
 // ForQueueConsumer parses the arguments of a consumer of a queue.
-func ForQueueConsumer(img *meta.Image, t *meta.Topic, arguments fieldtable.Table) (c Consumer, err error) {
+func ForQueueConsumer(t *meta.Topic, arguments fieldtable.Table) (c Consumer, err error) {
 	priority := arguments["x-priority"]
 	if err := CheckConsumable(t, arguments); err != nil || priority == nil {
 		return c, err
@@ -34,14 +34,11 @@ func ForQueueConsumer(img *meta.Image, t *meta.Topic, arguments fieldtable.Table
 		return c, refusal.Errorf(refusal.Invalid,
 			"invalid arg 'x-priority' for a consumer of queue '%s': a whole number of 32 bits is expected", t.Queue.Name)
 	}
-	if n != 0 {
-		err = refusal.Of(img.NeedsLevel(meta.PrioritiesLevel, "consumers with x-priority"))
-	}
-	return Consumer{Priority: int32(n)}, err
+	return Consumer{Priority: int32(n)}, nil
 }
 
 // ForStreamConsumer parses the arguments of a consumer of a stream.
-func ForStreamConsumer(img *meta.Image, t *meta.Topic, arguments fieldtable.Table) (c Consumer, err error) {
+func ForStreamConsumer(t *meta.Topic, arguments fieldtable.Table) (c Consumer, err error) {
 	if c.From, c.At, err = streamOffset(arguments); err != nil {
 		return c, err
 	}
@@ -56,14 +53,8 @@ func ForStreamConsumer(img *meta.Image, t *meta.Topic, arguments fieldtable.Tabl
 				"partition with x-partition (AMQP 1.0: the filter balsa:stream-partition)", c.At, len(t.Partitions))
 	}
 
-	c.Filter, err = filterOf(img, arguments)
+	c.Filter, err = filterOf(arguments)
 	return c, err
-}
-
-// CheckFilterLevel refuses filters until the cluster's feature level supports them, because an older broker would
-// ignore a filter and let every message pass.
-func CheckFilterLevel(img *meta.Image) error {
-	return refusal.Of(img.NeedsLevel(meta.PrioritiesLevel, "Filters"))
 }
 
 // CheckConsumable refuses a consumer of a forwarding queue, and a consumer whose filter differs from the queue's. All
@@ -84,15 +75,12 @@ func CheckConsumable(t *meta.Topic, arguments fieldtable.Table) error {
 }
 
 // filterOf validates the filter arguments of a stream consumer, and encodes them for the leader.
-func filterOf(img *meta.Image, arguments fieldtable.Table) ([]byte, error) {
+func filterOf(arguments fieldtable.Table) ([]byte, error) {
 	if !router.Filters(arguments) {
 		return nil, nil
 	}
 	if _, err := router.NewFilter(arguments); err != nil {
 		return nil, refusal.Errorf(refusal.Invalid, "%v", err)
-	}
-	if err := CheckFilterLevel(img); err != nil {
-		return nil, err
 	}
 	wanted := fieldtable.Table{}
 	for _, name := range []string{router.SQLArgument, router.TagsArgument} {

@@ -374,11 +374,9 @@ func (l *Queue) Excess(counted int64) int64 {
 const NormalPriority = 4
 
 // TwoPriorities reports whether the queue delivers messages above NormalPriority first. Such a queue turns on admission
-// when the first of these messages arrives. The feature is off below the feature level meta.TrustLevel, because the
-// next leader may be an older broker that ignores these priorities.
-func (l *Queue) TwoPriorities(img *meta.Image) bool {
-	return l != nil && l.Quorum && l.MaxPriority < 0 && l.Forwarding == nil &&
-		img.Feature(meta.FeatureBalsa) >= meta.TrustLevel
+// when the first of these messages arrives.
+func (l *Queue) TwoPriorities() bool {
+	return l != nil && l.Quorum && l.MaxPriority < 0 && l.Forwarding == nil
 }
 
 // DeliveryLimit returns how many times a queue redelivers a failed message, according to the queue's arguments, policy

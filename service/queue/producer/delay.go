@@ -37,9 +37,6 @@ func (s *Producers) applyDelays(vhost string, m *message.Message, to []router.Ta
 		if version == nil || to[i].Refused != nil {
 			continue
 		}
-		if err := s.Node.Image().NeedsLevel(meta.PrioritiesLevel, "delayed messages"); err != nil {
-			return refusal.Of(err)
-		}
 		to[i].Message = version
 		if err := s.topology.RedirectDelayed(vhost, to[i:i+1]); err != nil {
 			return err
@@ -54,7 +51,7 @@ func (s *Producers) applyDelays(vhost string, m *message.Message, to []router.Ta
 func (s *Producers) delayDeadLetter(vhost string, m *message.Message, to []router.Target) {
 	delay := m.XDelay()
 	applies := delay > 0 && slices.ContainsFunc(to, func(t router.Target) bool { return t.Delays })
-	if !applies || s.Node.Image().Feature(meta.FeatureBalsa) < meta.TrustLevel {
+	if !applies {
 		return
 	}
 	now, _ := s.Clock()

@@ -32,35 +32,33 @@ func subscribers(t *testing.T, s *Service) (names []string) {
 // Rule Q7: messages for many queues and messages for one of them stay in the order of their publisher.
 func TestRuleQ7SharedAndSingleMessagesKeepTheirOrder(t *testing.T) {
 	t.Parallel()
-	for _, level := range []int16{meta.LightLevel - 1, meta.LightLevel} {
-		s := OneBroker(t, level)
-		names := subscribers(t, s)
-		const count = 400
-		var heard Confirms
-		want := map[string][]string{}
-		for i := range count {
-			m, targets := &message.Message{Exchange: "amq.fanout", Body: []byte(strconv.Itoa(i))}, names
-			if i%7 == 3 {
-				targets = names[i%5 : i%5+1]
-				m.Exchange, m.RoutingKey = "", targets[0]
-			}
-			_, err := s.Route("/", m, nil, &heard, uint64(i))
-			testkit.Must(t, err)
-			for _, name := range targets {
-				want[name] = append(want[name], string(m.Body))
-			}
+	s := OneBroker(t, meta.BalsaLevel)
+	names := subscribers(t, s)
+	const count = 400
+	var heard Confirms
+	want := map[string][]string{}
+	for i := range count {
+		m, targets := &message.Message{Exchange: "amq.fanout", Body: []byte(strconv.Itoa(i))}, names
+		if i%7 == 3 {
+			targets = names[i%5 : i%5+1]
+			m.Exchange, m.RoutingKey = "", targets[0]
 		}
-		testkit.Until(t, "all are confirmed", func() bool { return heard.Count() == count })
-		for _, name := range names {
-			WantStored(t, s, KeyOf(s, name), int64(len(want[name])))
-			c, wake := SubscribeAs(t.Context(), t, s, Consume{VHost: "/", Queue: name})
-			var got []string
-			for range want[name] {
-				got = append(got, string(TakeOne(t, c, wake).Message.Body))
-			}
-			if !slices.Equal(got, want[name]) {
-				t.Errorf("level %d: %s has %v, want %v", level, name, got, want[name])
-			}
+		_, err := s.Route("/", m, nil, &heard, uint64(i))
+		testkit.Must(t, err)
+		for _, name := range targets {
+			want[name] = append(want[name], string(m.Body))
+		}
+	}
+	testkit.Until(t, "all are confirmed", func() bool { return heard.Count() == count })
+	for _, name := range names {
+		WantStored(t, s, KeyOf(s, name), int64(len(want[name])))
+		c, wake := SubscribeAs(t.Context(), t, s, Consume{VHost: "/", Queue: name})
+		var got []string
+		for range want[name] {
+			got = append(got, string(TakeOne(t, c, wake).Message.Body))
+		}
+		if !slices.Equal(got, want[name]) {
+			t.Errorf("%s has %v, want %v", name, got, want[name])
 		}
 	}
 }

@@ -96,7 +96,7 @@ func CheckHalf(m *message.Message) (*message.Message, error) {
 // targets have answered (rule Q8).
 func (s *Producers) distribute(to []router.Target, m *message.Message, c message.Confirmer, tag uint64) {
 	var retried message.RetryConfirmer
-	many := len(to) >= FanoutTargets && s.Node.Image().Feature(meta.FeatureBalsa) >= meta.LightLevel
+	many := len(to) >= FanoutTargets
 	if len(to) > 1 {
 		retried, _ = c.(message.RetryConfirmer)
 		all := &fanoutConfirmer{c: c, tag: [1]uint64{tag}, memory: sharedMemory{s: s}}
@@ -213,13 +213,8 @@ func (s *fanoutConfirmer) Confirmed(tags []uint64, err error) {
 	s.c.Confirmed(s.tag[:], err)
 }
 
-// MaxMessageBytes returns the setting balsa.amqp.message.max.bytes, as far as the memory limit allows. The setting has
-// no effect below the feature level meta.TrustLevel, because older brokers refuse requests that are large enough for
-// such messages.
+// MaxMessageBytes returns the setting balsa.amqp.message.max.bytes, as far as the memory limit allows.
 func (s *Producers) MaxMessageBytes() int {
-	if s.Node.Image().Feature(meta.FeatureBalsa) < meta.TrustLevel {
-		return rpc.MaxMessage
-	}
 	return int(min(int64(s.Node.Config().AMQPMaxMessageBytes()), max(s.Memory.LargestMessage(), rpc.MaxMessage)))
 }
 

@@ -12,7 +12,7 @@ import (
 )
 
 // A gateway sends the batches of many partitions that have the same leader in one request. A record that is in several
-// batches is sent once, and the leader assembles the batches. The request needs meta.LightLevel.
+// batches is sent once, and the leader assembles the batches.
 //
 //	request: time in Unix ms (8), number of records (varint), the records, the batches, CRC-32C of all that (4)
 //	batch:   topic (16), partition (4), flags (1), producer ID (8), sequence (4), number of runs (varint), and for each

@@ -42,8 +42,7 @@ const (
 //	Skipped:     5, consumer, number (varints). The delivery has no message, for example because it expired.
 //	WindowFull:  6, consumer (varint). The leader has more for the consumer and waits for credit. A gateway
 //	             that has used up a window of at least WindowBytes grants credit without this item.
-//	Sections:    7, Message.Sections (with a varint length). It belongs to the Message before it, and needs
-//	             meta.LinkLevel.
+//	Sections:    7, Message.Sections (with a varint length). It belongs to the Message before it.
 const (
 	ItemLeader     = 1
 	ItemNotLeader  = 2
@@ -110,16 +109,15 @@ const (
 	FromLast   = 2 // from the last batch
 	FromNext   = 3 // from the end; the answer is immediate and contains only the offset
 	FromTime   = 4 // from the first record at or after this time in Unix ms
-	OnlyLength = 5 // the answer is only the number of retained offsets; needs meta.TrustLevel
+	OnlyLength = 5 // the answer is only the number of retained offsets
 	// SealIfEmpty is sent to any replica. If that has never had a record, it accepts none for SealTime, and answers
 	// with the byte Sealed. It needs meta.KeptLevel.
 	SealIfEmpty = 6
 
 	// NoWait may be added to a constant that reads messages. If there are none, the leader does not wait for PollTime.
-	// It answers at once, and wakes the gateway if the partition changes within WatchTime. It needs
-	// meta.IsolationLevel.
+	// It answers at once, and wakes the gateway if the partition changes within WatchTime.
 	NoWait = 0x80
-	// Sized may be added too, for an answer of more than MinAnswerBytes. It needs meta.DistanceLevel.
+	// Sized may be added too, for an answer of more than MinAnswerBytes.
 	Sized = 0x40
 )
 

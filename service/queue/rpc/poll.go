@@ -7,17 +7,16 @@ import (
 	"github.com/balsa-broker/balsa/internal/binfields"
 )
 
-// MaxPolls is how many polls of a feed may be in flight. More than one need meta.DistanceLevel.
+// MaxPolls is how many polls of a feed may be in flight.
 const MaxPolls = 4
 
 // Poll asks a leader for deliveries. It is encoded as incarnation (8), feed (8), and number, window and answer size
-// (varints). Older versions omit the last field, or the last two.
+// (varints).
 type Poll struct {
 	Incarnation, Feed, Number uint64
 
-	Window      int  // the bytes that may be buffered for one consumer
-	AnswerBytes int  // the size from which the answer should get no more messages
-	KnowsFull   bool // the sender answers ItemWindowFull with credit; set by ReadPoll
+	Window      int // the bytes that may be buffered for one consumer
+	AnswerBytes int // the size from which the answer should get no more messages
 }
 
 // Encode returns the request.
@@ -37,14 +36,7 @@ func ReadPoll(request []byte) (Poll, error) {
 	r := binfields.Reader{Rest: request[16:]}
 	p := Poll{
 		Incarnation: binary.BigEndian.Uint64(request), Feed: binary.BigEndian.Uint64(request[8:]), Number: r.Uvarint(),
-		Window: WindowBytes, AnswerBytes: MinAnswerBytes,
-	}
-
-	if len(r.Rest) > 0 {
-		p.Window, p.KnowsFull = int(min(r.Uvarint(), MaxWindowBytes)), true
-	}
-	if len(r.Rest) > 0 {
-		p.AnswerBytes = int(min(r.Uvarint(), MaxAnswerBytes))
+		Window: int(min(r.Uvarint(), MaxWindowBytes)), AnswerBytes: int(min(r.Uvarint(), MaxAnswerBytes)),
 	}
 	if r.Bad {
 		return Poll{}, clusterwire.ErrMalformed

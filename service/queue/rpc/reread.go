@@ -9,7 +9,7 @@ import (
 )
 
 // Reread asks for the messages of unacknowledged deliveries that a gateway has received and freed. It changes nothing
-// on the leader, and needs meta.IsolationLevel.
+// on the leader.
 //
 //	request: topic (16), partition (4), OpReread (1), the fields below (varints)
 //	answer:  the last delivery number that the answer covers (varint), then Message items in order

@@ -108,12 +108,9 @@ func (c *Session) ReadyElsewhere(within time.Duration) (ready <-chan struct{}, s
 	}
 }
 
-// peers returns the other brokers, or nil if the feature level is too low for KindShareWant and KindShareWake.
+// peers returns the other brokers.
 func (s *Service) peers() (nodes []int32) {
 	img := s.node.Image()
-	if img.Feature(meta.FeatureBalsa) < meta.TrustLevel {
-		return nil
-	}
 	for node := range img.Brokers {
 		if node != s.node.Self() {
 			nodes = append(nodes, node)

@@ -147,8 +147,9 @@ func (s *Service) lead(key meta.PartitionKey) (*leadership, error) {
 
 // Enabled returns an error if the cluster's feature levels do not allow share groups.
 func Enabled(img *meta.Image) error {
-	if img.Feature(meta.FeatureShare) < 1 || img.Feature(meta.FeatureBalsa) < meta.ShareLevel {
-		return fmt.Errorf("share groups need share.version 1 and balsa.version %d: `balsa feature upgrade` raises them when every broker has this version", meta.ShareLevel)
+	if img.Feature(meta.FeatureShare) < 1 {
+		return errors.New("share groups need share.version 1: `balsa feature upgrade` raises it when every broker " +
+			"supports it")
 	}
 	return nil
 }

@@ -105,11 +105,6 @@ func CheckSetting(name, value string, img *meta.Image, b *config.Broker) error {
 		if f != nil {
 			err = f.CheckCost()
 		}
-		if err == nil {
-			err = img.NeedsLevel(meta.ShareLevel, "Filters")
-		}
-	case config.GroupQueues:
-		err = img.NeedsLevel(meta.ShareLevel, "Share groups")
 	case config.DeadLetterTopic:
 		if value != "" {
 			_, err = letterTopic(value, img, b)

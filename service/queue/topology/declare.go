@@ -178,9 +178,6 @@ func (d *Declare) NewPartitions(img *meta.Image) int {
 // create creates the topic of a queue. See cluster.TopicSpec for needed.
 func (s *Topology) create(ctx context.Context, q *meta.Queue, needed bool) error {
 	img := s.Node.Image()
-	if img.Feature(meta.FeatureBalsa) < meta.QueuesLevel {
-		return refusal.Errorf(refusal.Invalid, "%s", meta.NoQueues)
-	}
 	spec := cluster.TopicSpec{
 		Name: img.NewTopicName(q.Key()), Partitions: q.Partitions(), ReplicationFactor: q.Factor(len(img.Brokers)), Configs: q.TopicConfigs(),
 	}
@@ -307,10 +304,6 @@ func (s *Topology) StreamLength(ctx context.Context, t *meta.Topic) int64 {
 
 // streamLength is like StreamLength, but also returns an error if the result is incomplete.
 func (s *Topology) streamLength(ctx context.Context, t *meta.Topic) (int64, error) {
-	if err := s.Node.Image().NeedsLevel(meta.TrustLevel, "the lengths of streams"); err != nil {
-		return 0, err
-	}
-
 	ctx, cancel := context.WithTimeout(ctx, lengthTimeout)
 	defer cancel()
 	var total atomic.Int64

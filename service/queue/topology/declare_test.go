@@ -152,20 +152,6 @@ func testStreams(t *testing.T) {
 	WantRefusal(t, err, refusal.Unsupported, "stream 'log'")
 }
 
-// Clients are told what to do in a cluster that was upgraded and is not raised yet.
-func TestNoQueuesBeforeTheirLevel(t *testing.T) {
-	t.Parallel()
-	s := OneBroker(t, meta.QueuesLevel-1)
-	_, err := s.DeclareQueue(t.Context(), Declare{VHost: "/", Name: "q", Durable: true})
-	WantRefusal(t, err, refusal.Invalid, "balsa feature upgrade")
-	_, errs := s.Node.Admin.CreateTopics(t.Context(), []cluster.TopicSpec{{Name: "q", Partitions: 1, ReplicationFactor: 1, Configs: map[string]string{
-		meta.QueueConfig: `{"durable":true}`, "message.timestamp.type": "LogAppendTime", "cleanup.policy": "delete",
-	}}}, false)
-	if !errors.Is(errs[0], meta.ErrUnsupported) {
-		t.Error(errs[0])
-	}
-}
-
 // Two clients that declare the same queue at once both succeed.
 func TestDeclareAtOnce(t *testing.T) {
 	t.Parallel()

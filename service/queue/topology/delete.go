@@ -220,9 +220,6 @@ func (s *Topology) CancelDelayed(
 	if t == nil {
 		return 0, refusal.NoQueue(vhost, queue)
 	}
-	if err := img.NeedsLevel(meta.PrioritiesLevel, "delayed messages"); err != nil {
-		return 0, refusal.Of(err)
-	}
 	if !t.HasLedger() {
 		if t = delayQueueOf(img, vhost, queue); t == nil {
 			return 0, nil // the stream never had a delayed message

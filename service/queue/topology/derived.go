@@ -58,9 +58,6 @@ func (s *Topology) ensure(d Declare) (*meta.Topic, error) {
 
 // delayQueue returns the queue in which the delayed messages of a stream or topic wait.
 func (s *Topology) delayQueue(vhost string, stream *meta.Topic) (*meta.Topic, error) {
-	if err := s.Node.Image().NeedsLevel(meta.ShareLevel, "delayed messages for streams and topics"); err != nil {
-		return nil, refusal.Of(err)
-	}
 	target := NameIn(vhost, stream)
 	arguments := map[string]any{meta.ForwardExchange: "", meta.ForwardKey: target}
 	t, err := s.Ensure(vhost, options.DerivedName(options.DelayPrefix, target), arguments)

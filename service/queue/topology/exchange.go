@@ -46,7 +46,7 @@ func (s *Topology) DeclareExchange(ctx context.Context, x Exchange) error {
 	case hasLineBreak(x.Name):
 		return lineBreakInName("exchange", x.Name)
 	}
-	if err := x.checkType(img); err != nil {
+	if err := x.checkType(); err != nil {
 		return err
 	}
 	arguments, err := encodeArguments(x.Arguments)
@@ -85,8 +85,8 @@ func (s *Topology) redeclareExchange(ctx context.Context, old *meta.Exchange, x 
 	return refusal.Of(s.awaitEffect(ctx, meta.SetExchange{Name: meta.QueueName{VHost: x.VHost, Name: x.Name}}))
 }
 
-// checkType refuses an exchange type that the cluster does not support, and arguments that are invalid for the type.
-func (x *Exchange) checkType(img *meta.Image) error {
+// checkType refuses an unknown exchange type, and arguments that are invalid for the type.
+func (x *Exchange) checkType() error {
 	kind, all := x.Type, strings.Join(exchangeTypes, ", ")
 	if x.Type == router.Delayed {
 		kind, _ = x.Arguments[router.DelayedTypeArgument].(string)
@@ -94,16 +94,10 @@ func (x *Exchange) checkType(img *meta.Image) error {
 			return refusal.Errorf(refusal.Invalid, "exchange '%s' of type %s needs the argument %s: one of %s", x.Name,
 				x.Type, router.DelayedTypeArgument, all)
 		}
-		if err := img.NeedsLevel(meta.PrioritiesLevel, "exchanges of type "+x.Type); err != nil {
-			return refusal.Of(err)
-		}
 	}
 	if !slices.Contains(exchangeTypes, kind) {
 		return refusal.Errorf(refusal.Invalid, "unknown exchange type '%s': this version has %s, %s", x.Type, all,
 			router.Delayed)
-	}
-	if kind == meta.RandomExchange {
-		return refusal.Of(img.NeedsLevel(meta.LinkLevel, "exchanges of type "+kind))
 	}
 	if kind != meta.HashExchange {
 		return nil
@@ -111,7 +105,7 @@ func (x *Exchange) checkType(img *meta.Image) error {
 	if err := router.CheckHashArguments(x.Arguments); err != nil {
 		return refusal.Errorf(refusal.Invalid, "exchange '%s' in vhost '%s': %v", x.Name, x.VHost, err)
 	}
-	return refusal.Of(img.NeedsLevel(meta.TrustLevel, "exchanges of type "+kind))
+	return nil
 }
 
 var errDefaultExchange = refusal.Errorf(refusal.Forbidden, "operation not permitted on the default exchange")
@@ -207,11 +201,6 @@ func (s *Topology) Bind(ctx context.Context, b Binding, owner string) error {
 	}
 	if err := cmp.Or(router.CheckKey(router.Kind(x), b.Key), router.CheckBinding(router.Kind(x), b.Arguments)); err != nil {
 		return refusal.Errorf(refusal.Invalid, "%v", err)
-	}
-	if router.Filters(b.Arguments) {
-		if err := options.CheckFilterLevel(s.Node.Image()); err != nil {
-			return err
-		}
 	}
 	if targetErr != nil {
 		return targetErr

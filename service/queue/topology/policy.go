@@ -45,7 +45,7 @@ func (p Policy) Command(img *meta.Image) (c meta.SetPolicy, err error) {
 		return c, refusal.Errorf(refusal.Invalid, "%q is not a valid name for a policy", p.Name)
 	}
 	if p.Operator {
-		if err := policy.CheckOperator(img); err != nil {
+		if err := policy.CheckOperator(); err != nil {
 			return c, refusal.Of(err)
 		}
 	}
@@ -62,15 +62,11 @@ func (s *Topology) SetPolicy(ctx context.Context, p Policy) error {
 }
 
 // SetPolicies applies results of Policy.Command with one change of the metadata, so that no queue ever has only some of
-// them. A cluster below meta.LightLevel applies them in order instead.
+// them.
 func (s *Topology) SetPolicies(ctx context.Context, policies []meta.SetPolicy) error {
 	var together meta.Sequence
 	for _, p := range policies {
-		if s.Node.Image().Feature(meta.FeatureBalsa) >= meta.LightLevel {
-			together.Commands = append(together.Commands, p)
-		} else if err := s.change(ctx, p); err != nil {
-			return err
-		}
+		together.Commands = append(together.Commands, p)
 	}
 	if len(together.Commands) == 0 {
 		return nil

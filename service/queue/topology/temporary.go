@@ -185,17 +185,12 @@ func (s *Topology) placeTemporary(q *meta.Queue, spec *cluster.TopicSpec) {
 	if q.Stream || q.Durable && !q.Exclusive {
 		return
 	}
-	img := s.Node.Image()
 	q.Broker, q.Run = s.Self, s.Node.Process()
-	q.InMemory = img.Feature(meta.FeatureBalsa) >= meta.LightLevel
+	q.InMemory = true
 	if q.Exclusive {
 		s.owners.add(q.Owner)
 	}
 	spec.Configs["flush.policy"] = "replicated" // the queue ends with the process, so nothing is synced
-	if img.Draining(s.Self) && !img.PlacesOnDrained() {
-		spec.ReplicationFactor = 1
-		return
-	}
 	spec.Temporary = true
 	spec.Assignment = make(map[int32][]int32, spec.Partitions)
 	for p := range spec.Partitions {

@@ -77,9 +77,6 @@ func (s *Topology) change(ctx context.Context, c meta.Command) error {
 
 // propose is like change, but returns the metadata's errors unconverted.
 func (s *Topology) propose(ctx context.Context, c meta.Command) error {
-	if s.Node.Image().Feature(meta.FeatureBalsa) < meta.QueuesLevel {
-		return refusal.Errorf(refusal.Invalid, "%s", meta.NoQueues) // an older broker could not read the command
-	}
 	if err := s.Node.Metadata.Change(ctx, c)[0]; err != nil {
 		return err
 	}
