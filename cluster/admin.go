@@ -126,13 +126,13 @@ func (d *newTopicsDraft) add(ctx context.Context, s TopicSpec) (meta.Command, *m
 			return nil, nil, err
 		}
 	}
-	if err := validateTopic(d.Image(), s.Configs, d.admin.metadata.Config()); err != nil {
+	if err := config.ValidateTopic(s.Configs, d.admin.metadata.Config()); err != nil {
 		return nil, nil, invalidConfig(err)
 	}
-	if err := validateTiering(d.Image(), s.Configs, d.admin.opt.Remote); err != nil {
+	if err := validateTiering(s.Configs, d.admin.opt.Remote); err != nil {
 		return nil, nil, invalidConfig(err)
 	}
-	if err := d.Image().CheckDeclared(s.Name, s.Configs); err != nil {
+	if err := meta.CheckDeclared(s.Name, s.Configs); err != nil {
 		return nil, nil, err
 	}
 	if err := d.Image().CheckEndpoints(s.Name, s.Configs); err != nil {
@@ -153,7 +153,7 @@ func (d *newTopicsDraft) add(ctx context.Context, s TopicSpec) (meta.Command, *m
 	}
 	create := meta.CreateTopic{
 		ID: d.ids.next(img), Name: s.Name, Internal: s.Internal, Partitions: nodes, Configs: s.Configs,
-		DefaultFactor: s.ReplicationFactor == -1 && len(s.Assignment) == 0 && img.Feature(meta.FeatureBalsa) > 0,
+		DefaultFactor: s.ReplicationFactor == -1 && len(s.Assignment) == 0,
 	}
 	if s.Automatic {
 		create.ID = create.ID.AsAutomatic()
@@ -272,7 +272,7 @@ func invalidConfig(err error) error {
 // AlterClientQuotas applies changes of different entities, and returns an error for each, nil on success.
 func (ad *Admin) AlterClientQuotas(ctx context.Context, changes []meta.SetClientQuotas, validateOnly bool) []error {
 	img := ad.metadata.Image()
-	if validateOnly || img.Features.Epoch == 0 {
+	if validateOnly {
 		errs := make([]error, len(changes))
 		for i, c := range changes {
 			_, _, errs[i] = meta.Apply(img, img.Version+1, c)
@@ -311,17 +311,9 @@ func keepHold(t *meta.Topic, set map[string]*string) map[string]*string {
 	return kept
 }
 
-// DeleteTogether deletes topics with as few commands as the cluster's feature level allows. Topics that do not exist
-// are ignored. After an error, some of the topics may have been deleted.
+// DeleteTogether deletes topics with as few commands as possible. Topics that do not exist are ignored. After an
+// error, some of the topics may have been deleted.
 func (ad *Admin) DeleteTogether(ctx context.Context, ids []meta.TopicID) error {
-	if ad.metadata.Image().Feature(meta.FeatureBalsa) < meta.LightLevel {
-		for i, err := range ad.DeleteTopics(ctx, ids) {
-			if err != nil && ad.metadata.Image().TopicByID(ids[i]) != nil {
-				return err
-			}
-		}
-		return nil
-	}
 	for some := range slices.Chunk(ids, meta.MaxDeletedTopics) {
 		if _, err := ad.ctl.Propose(ctx, meta.DeleteTopics{IDs: some}); err != nil {
 			return err
@@ -333,8 +325,5 @@ func (ad *Admin) DeleteTogether(ctx context.Context, ids []meta.TopicID) error {
 // SetParameters sets runtime parameters atomically. An empty value deletes a parameter. It returns when the change is
 // in effect on every broker.
 func (ad *Admin) SetParameters(ctx context.Context, changes ...meta.Parameter) error {
-	if err := ad.metadata.Image().NeedsLevel(meta.TrustLevel, "Runtime parameters"); err != nil {
-		return err // an older controller could not read the command
-	}
 	return ad.lease.ChangeEverywhere(ctx, meta.SetParameters{Changes: changes})
 }

@@ -112,7 +112,7 @@ func (ad *Admin) stateIn(img *meta.Image, node int32) (*api.BrokerState, error) 
 	b := img.Brokers[node]
 	if b == nil {
 		if metaclient.WasRetired(img, node) {
-			return ad.retiredState(img, node), nil
+			return ad.retiredState(node), nil
 		}
 		message := fmt.Sprintf("broker %d is not registered", node)
 		return nil, &meta.Error{Code: meta.ErrUnknownBroker.Code, Message: message}
@@ -163,9 +163,9 @@ func (ad *Admin) stateIn(img *meta.Image, node int32) (*api.BrokerState, error) 
 
 // retiredState returns the state of a broker that a decommission has removed. The decommission ends only with the
 // broker's metadata lease. If its machine were switched off earlier, changes on all other brokers would wait for that.
-func (ad *Admin) retiredState(img *meta.Image, node int32) *api.BrokerState {
+func (ad *Admin) retiredState(node int32) *api.BrokerState {
 	s := &api.BrokerState{Broker: node, State: api.StateDecommissioned, Alive: ad.peers.Alive(node)}
-	if ad.lease.AwaitsRemoved(img, node) {
+	if ad.lease.AwaitsRemoved(node) {
 		s.State = api.StateDecommissioning
 		s.Waits = []meta.Waiting{{Reason: "it has been removed, and its metadata lease ends in a few seconds"}}
 		s.Waiting = len(s.Waits)

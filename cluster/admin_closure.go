@@ -13,10 +13,6 @@ import (
 // is in effect on every broker.
 func (ad *Admin) ChangeSecurity(ctx context.Context, change func(*meta.Security), with ...meta.Parameter) error {
 	img := ad.metadata.Image()
-	if err := img.NeedsLevel(meta.TrustLevel, "Changes of the cluster's security"); err != nil {
-		return err
-	}
-
 	next := img.Security()
 	change(&next)
 	if next.Parameter() == img.Security().Parameter() && len(with) == 0 {

@@ -17,14 +17,6 @@ const aclBytes = meta.MaxCommand / 2
 // ChangeUsers changes credentials atomically. It returns when the change is in effect on every broker.
 func (ad *Admin) ChangeUsers(ctx context.Context, changes []meta.UserChange) error {
 	img := ad.metadata.Image()
-	if err := img.NeedsSecurityLevel(); err != nil {
-		return err // an older controller could not read the command
-	}
-	for _, c := range changes {
-		if err := img.CheckUserLevel(c); err != nil {
-			return err
-		}
-	}
 	cmd := meta.SetUsers{Changes: changes}
 	if img.Users == nil {
 		cmd.Secret = rand.Text()
@@ -69,9 +61,6 @@ func CheckNewACL(img *meta.Image, acl meta.ACL) error {
 // ChangeACLs removes ACLs and then adds others. A change of up to aclBytes is atomic. It returns when the change is in
 // effect on every broker.
 func (ad *Admin) ChangeACLs(ctx context.Context, remove, add []meta.ACL) error {
-	if err := ad.metadata.Image().NeedsSecurityLevel(); err != nil {
-		return err
-	}
 	return ad.lease.ChangeEverywhere(ctx, aclCommands(remove, add, aclBytes)...)
 }
 

@@ -158,10 +158,10 @@ func (r SettingsRules) topicCommand(
 	err = cmp.Or(
 		config.ValidateTierChange(t.Configs, next),
 		meta.CheckRegistryTopic(next, len(t.Partitions), t.Internal),
-		validateTopic(r.Image, next, r.Config),
+		config.ValidateTopic(next, r.Config),
 		meta.CheckQueueTopic(next),
 		r.Image.CheckEndpoints(t.Name, next),
-		validateTiering(r.Image, next, r.Remote),
+		validateTiering(next, r.Remote),
 	)
 	everywhere = config.SchemaRulesOf(next) != t.Schema ||
 		next[config.ZeroMQEndpoints] != t.Configs[config.ZeroMQEndpoints]
@@ -186,7 +186,7 @@ func (r SettingsRules) brokerCommand(name string, set map[string]*string, replac
 			return nil, err
 		}
 	}
-	if err := checkSchemaTopic(r.Image, node, set); err != nil {
+	if err := checkSchemaTopic(node, set); err != nil {
 		return nil, err
 	}
 

@@ -1,22 +1,16 @@
 package cluster
 
 import (
-	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/segment/remote"
 )
 
 // validateTiering checks that the cluster can tier a topic with the given settings.
-func validateTiering(img *meta.Image, configs map[string]string, store *remote.Client) error {
-	if !config.Tiered(configs) {
+func validateTiering(configs map[string]string, store *remote.Client) error {
+	if !config.Tiered(configs) || store != nil {
 		return nil
 	}
-	err := img.NeedsLevel(meta.RemoteLevel, "tiered topics") // rule T11
-	if err == nil && store == nil {
-		err = remote.ErrNotConfigured
+	return &config.Error{
+		Name: config.RemoteStorageEnable, Scope: config.ScopeTopic, Msg: remote.ErrNotConfigured.Error(),
 	}
-	if err != nil {
-		return &config.Error{Name: config.RemoteStorageEnable, Scope: config.ScopeTopic, Msg: err.Error()}
-	}
-	return nil
 }

@@ -5,11 +5,8 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strconv"
-	"strings"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
-	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
@@ -26,7 +23,7 @@ func (ad *Admin) UpdateFeatures(ctx context.Context, updates []meta.FeatureUpdat
 		return err
 	}
 	cmd := meta.UpdateFeatures{Updates: updates}
-	if validateOnly || img.Features.Epoch == 0 {
+	if validateOnly {
 		_, _, err := meta.Apply(img, img.Version+1, cmd)
 		return err
 	}
@@ -102,40 +99,4 @@ func raisesTo(img *meta.Image, updates []meta.FeatureUpdate, level int16) bool {
 func firstFew(items []string) string {
 	slices.Sort(items)
 	return humanize.List(items, 3)
-}
-
-// validateTopic checks a topic's settings, including whether every broker understands them. Brokers below balsa.version
-// 4 treat an empty cleanup.policy and a retention.bytes below -1 as invalid. Such a broker would use the default
-// instead, and as a leader it would delete records that should be kept.
-func validateTopic(img *meta.Image, configs map[string]string, b *config.Broker) error {
-	if _, set := configs[config.KeyIndex]; set {
-		if err := img.NeedsLevel(meta.RocketMQLevel, "key indexes"); err != nil {
-			return &config.Error{Name: config.KeyIndex, Scope: config.ScopeTopic, Msg: err.Error()}
-		}
-	}
-	if _, set := configs[config.RestoreHold]; set {
-		if err := img.NeedsLevel(meta.RestoreHoldLevel, "holds"); err != nil {
-			return &config.Error{Name: config.RestoreHold, Scope: config.ScopeTopic, Msg: err.Error()}
-		}
-	}
-	if err := checkSchemaLevel(img, configs); err != nil {
-		return err
-	}
-	if err := config.ValidateTopic(configs, b); err != nil || img.Feature(meta.FeatureBalsa) >= 4 {
-		return err
-	}
-	policy, has := configs["cleanup.policy"]
-	bytes, _ := strconv.ParseInt(strings.TrimSpace(configs["retention.bytes"]), 10, 64) // checked above; 0 if it is not set
-	name, instead := "", ""
-	switch {
-	case has && len(config.SplitList(policy)) == 0:
-		name, instead = "cleanup.policy", "retention.ms=-1 keeps records, too"
-	case bytes < -1:
-		name, instead = "retention.bytes", "-1 means the same"
-	default:
-		return nil
-	}
-	return &config.Error{Name: name, Scope: config.ScopeTopic, Msg: fmt.Sprintf(
-		"Invalid value %s for configuration %s: brokers of older versions would delete records. Upgrade them all, then run `balsa feature upgrade`; or %s",
-		configs[name], name, instead)}
 }

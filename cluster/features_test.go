@@ -7,8 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kerr"
-
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/internal/testkit"
@@ -150,34 +148,6 @@ func testFeaturesWaitForTheLastRunningBroker(t *testing.T) {
 	img := b.Image()
 	if img.Feature(meta.FeatureBalsa) != meta.OldestLevel || img.Feature(meta.FeatureTransaction) != 2 {
 		t.Errorf("with a broker down, the levels are %v, want those of the oldest release", img.Features.Levels)
-	}
-}
-
-// Brokers before balsa.version 4 take some values for wrong and go by the default. As leaders they would delete what the topic is to keep.
-func TestSettingsThatOlderBrokersMisread(t *testing.T) {
-	testbed.Simulate(t, testSettingsThatOlderBrokersMisread)
-}
-
-func testSettingsThatOlderBrokersMisread(t *testing.T) {
-	invalid := &meta.Error{Code: kerr.InvalidConfig.Code}
-	for level, want := range map[int16]error{3: invalid, 4: nil} {
-		n := featureNode(t, 1, t.TempDir(), 1, map[string]meta.FeatureRange{meta.FeatureBalsa: {Max: level}})
-		waitReady(t, n)
-		if _, errs := n.Admin.CreateTopics(ctxFor(t), []TopicSpec{{Name: "plain", Partitions: 1, ReplicationFactor: 1}}, false); errs[0] != nil {
-			t.Fatal(errs)
-		}
-		for name, value := range map[string]string{"cleanup.policy": " ", "retention.bytes": "-2"} {
-			spec := TopicSpec{Name: name, Partitions: 1, ReplicationFactor: 1, Configs: map[string]string{name: value}}
-			if _, errs := n.Admin.CreateTopics(ctxFor(t), []TopicSpec{spec}, false); !errors.Is(errs[0], want) {
-				t.Errorf("level %d, a topic with %s=%q: %v", level, name, value, errs[0])
-			}
-			if err := n.Admin.AlterConfigs(ctxFor(t), ResourceTopic, "plain", map[string]*string{name: &value}, false); !errors.Is(err, want) {
-				t.Errorf("level %d, %s=%q: %v", level, name, value, err)
-			}
-		}
-		if err := n.Admin.AlterConfigs(ctxFor(t), ResourceTopic, "plain", map[string]*string{"cleanup.policy": new("compact"), "retention.bytes": new("-1")}, false); err != nil {
-			t.Errorf("level %d: %v", level, err)
-		}
 	}
 }
 

@@ -233,7 +233,6 @@ func (n *Node) listen() error {
 		return err
 	}
 	n.announce = leaders.NewAnnouncer(n.ctx, n.mux, n.peers.Liveness(), n.leaders, n.self, n.timing, n.resigned, n.log)
-	n.announce.Incremental = func() bool { return sleep.Supported(n.Image()) }
 	n.registerHandlers()
 	return nil
 }

@@ -28,7 +28,7 @@ import (
 // assembleBase creates the parts that must exist before the transport and the controller group start.
 func (n *Node) assembleBase() {
 	n.Metadata = metaclient.New(metaclient.Options{
-		Self: n.self, ClusterID: n.identity.ClusterID, Version: n.opt.Version, Logger: n.log,
+		Self: n.self, ClusterID: n.identity.ClusterID, Logger: n.log,
 		Config: n.opt.Config, SecurityEpoch: n.opt.SecurityEpoch, OnClosure: n.opt.OnClosure,
 	})
 	minFree := func(total int64) int64 { return n.Config().DiskMinFree(total) }

@@ -70,18 +70,3 @@ func TestLargeChangesOfACLsAreSplit(t *testing.T) {
 		t.Errorf("%d and %d rules arrive", len(remove), len(add))
 	}
 }
-
-// A cluster that may have older brokers refuses at once, and names the command that helps.
-func TestSecurityNeedsItsLevel(t *testing.T) { testbed.Simulate(t, testSecurityNeedsItsLevel) }
-
-func testSecurityNeedsItsLevel(t *testing.T) {
-	n := featureNode(t, 1, t.TempDir(), 1, map[string]meta.FeatureRange{meta.FeatureBalsa: {Max: meta.SecurityLevel - 1}})
-	waitReady(t, n)
-	for _, err := range []error{
-		n.Admin.ChangeUsers(ctxFor(t), []meta.UserChange{sha256User("alice")}), n.Admin.ChangeACLs(ctxFor(t), nil, []meta.ACL{topicACL("t")}),
-	} {
-		if !errors.Is(err, meta.ErrUnsupported) || !strings.Contains(err.Error(), "balsa feature upgrade") {
-			t.Error(err)
-		}
-	}
-}

@@ -30,14 +30,14 @@ type tieredCluster struct {
 	want  []string // the values of partition 0
 }
 
-func newTieredCluster(t *testing.T, brokers int, features map[string]meta.FeatureRange) *tieredCluster {
+func newTieredCluster(t *testing.T, brokers int) *tieredCluster {
 	c := &tieredCluster{store: remotetest.NewFaulty(&remotetest.Memory{}), disk: &smallDisk{FS: vfs.OS()}}
 	c.disk.free.Store(muchRoom)
 	var id atomic.Value
 	id.Store("")
 	c.sleepyCluster = newSleepyCluster(t, brokers, func(o *Options) {
 		o.Remote = remote.NewClient(c.store, remote.Options{ClusterID: func() string { return id.Load().(string) }})
-		o.FS, o.Timing.Disk, o.Features = c.disk, 50*time.Millisecond, features
+		o.FS, o.Timing.Disk = c.disk, 50*time.Millisecond
 	})
 	id.Store(c.nodes[0].ClusterID())
 	testkit.Must(t, c.nodes[0].Remote().CreateMarker(t.Context()))
@@ -87,7 +87,7 @@ func TestTieredTopicSurvivesAnOutageAndMovesItsTail(t *testing.T) {
 }
 
 func testTieredTopicSurvivesAnOutageAndMovesItsTail(t *testing.T) {
-	c := newTieredCluster(t, 3, nil)
+	c := newTieredCluster(t, 3)
 	topic := createTopic(t, c.nodes[0], tieredSpec(1, 2))
 
 	c.store.Set(remotetest.Fault{Err: remote.ErrFull})
@@ -135,7 +135,7 @@ func TestSleepingTieredReplicasMakeRoomWithoutWaking(t *testing.T) {
 }
 
 func testSleepingTieredReplicasMakeRoomWithoutWaking(t *testing.T) {
-	c := newTieredCluster(t, 1, nil)
+	c := newTieredCluster(t, 1)
 	topic := createTopic(t, c.nodes[0], tieredSpec(1))
 	c.write(topic, 4)
 	c.untilReplicas(topic, "the segments are uploaded", func(s partition.Status) bool { return s.TieredEnd == 3 })
@@ -167,29 +167,13 @@ func TestFullDisksUploadTheirActiveSegments(t *testing.T) {
 }
 
 func testFullDisksUploadTheirActiveSegments(t *testing.T) {
-	c := newTieredCluster(t, 1, nil)
+	c := newTieredCluster(t, 1)
 	topic := createTopic(t, c.nodes[0], tieredSpec(1))
 	c.write(topic, 2)
 	c.untilReplicas(topic, "the segment is uploaded", func(s partition.Status) bool { return s.TieredEnd == 1 })
 	c.disk.free.Store(noRoom)
 	c.untilReplicas(topic, "all records are evicted", func(s partition.Status) bool { return s.LocalStart == 2 })
 	holds(t, c.nodes, topic, 0, c.want)
-}
-
-func TestRuleT11NoTieringBeforeTheFeatureLevel(t *testing.T) {
-	testbed.Simulate(t, testRuleT11NoTieringBeforeTheFeatureLevel)
-}
-
-func testRuleT11NoTieringBeforeTheFeatureLevel(t *testing.T) {
-	c := newTieredCluster(t, 1, map[string]meta.FeatureRange{meta.FeatureBalsa: {Max: meta.RemoteLevel - 1}})
-	_, errs := c.nodes[0].Admin.CreateTopics(ctxFor(t), []TopicSpec{tieredSpec(1)}, false)
-	placed(t, c.nodes[0], "plain", 1)
-	on := map[string]*string{config.RemoteStorageEnable: new("true")}
-	for _, err := range []error{errs[0], c.nodes[0].Admin.AlterConfigs(ctxFor(t), ResourceTopic, "plain", on, false)} {
-		if !strings.Contains(fmt.Sprint(err), "balsa feature upgrade") {
-			t.Errorf("the result is %v", err)
-		}
-	}
 }
 
 func TestTieringNeedsAnObjectStore(t *testing.T) {
@@ -209,7 +193,7 @@ func TestReplacedStoreIsFilledAgain(t *testing.T) {
 }
 
 func testReplacedStoreIsFilledAgain(t *testing.T) {
-	c := newTieredCluster(t, 1, nil)
+	c := newTieredCluster(t, 1)
 	n := c.nodes[0]
 	topic := createTopic(t, n, tieredSpec(1))
 	c.write(topic, 4)

@@ -130,9 +130,6 @@ func (n *Node) onAlive(node int32, alive bool) {
 	n.sleep.RecordOffer(node, locate.OfferNone) // it may come back as a new process
 	n.sleep.Refresh()
 	n.failover.NodeDown()
-	if n.ctx.Err() == nil && n.Metadata.MixedVersions() {
-		go n.duties.ReplaceController(node)
-	}
 }
 
 // onHealth is called when the state of a live broker changes.

@@ -24,11 +24,6 @@ const (
 	ValueStrategy   = "confluent.value.subject.name.strategy"
 )
 
-// SchemaSettings returns the names of all topic settings that concern schemas.
-func SchemaSettings() []string {
-	return []string{SchemaRegistry, KeyValidation, KeyStrategy, ValueValidation, ValueStrategy}
-}
-
 // SubjectStrategy says under which subject the schema of a key or value must be registered.
 type SubjectStrategy uint8
 

@@ -79,8 +79,8 @@ func (t *Tier) Check(ctx context.Context, suspects map[string]bool) error {
 
 // Repair uploads the damaged objects again whose records are local, and forgets damage that others have repaired.
 // An object keeps its name if this replica can reproduce its bytes, which also repairs the backups that refer to it.
-// Otherwise the leader replaces it, if mayReplace is set. Calls must not overlap.
-func (t *Tier) Repair(ctx context.Context, store remote.Store, cluster string, mayReplace bool) error {
+// Otherwise the leader replaces it. Calls must not overlap.
+func (t *Tier) Repair(ctx context.Context, store remote.Store, cluster string) error {
 	reader, err := t.openReader()
 	if err != nil {
 		return err
@@ -96,7 +96,7 @@ func (t *Tier) Repair(ctx context.Context, store remote.Store, cluster string, m
 	for i := range local {
 		d := &local[i]
 		if err = reader.Recheck(ctx, d); errors.Is(err, tiered.ErrDamaged) {
-			if err = t.uploadAgain(ctx, store, cluster, d.Object(), mayReplace); err == nil {
+			if err = t.uploadAgain(ctx, store, cluster, d.Object()); err == nil {
 				err = reader.Recheck(ctx, d)
 			}
 		}
@@ -117,13 +117,10 @@ func (t *Tier) Repair(ctx context.Context, store remote.Store, cluster string, m
 }
 
 // uploadAgain stores the local records of a lost object, unless only another replica can do so.
-func (t *Tier) uploadAgain(ctx context.Context, store remote.Store, cluster string, lost *tiered.Object,
-	mayReplace bool,
-) error {
+func (t *Tier) uploadAgain(ctx context.Context, store remote.Store, cluster string, lost *tiered.Object) error {
 	ctx, cancel := context.WithTimeout(ctx, remote.Grace/2) // as in Upload
 	defer cancel()
-	_, leads := t.replica.Leading()
-	mayReplace = mayReplace && leads
+	_, mayReplace := t.replica.Leading()
 	if lost.To > t.replica.LastStableOffset() || !slices.Contains(t.Objects(), *lost) ||
 		(t.differs[lost.Random] && !mayReplace) {
 		return nil

@@ -51,12 +51,11 @@ func TestRuleT3LostObjectKeepsItsSegments(t *testing.T) {
 			refused(tiered.ErrDamaged)
 			refused(nil) // the damage is known now
 
+			testkit.Must(t, l.p.Tier().Repair(t.Context(), s.faulty, "cluster"))
 			renamed := x.otherLeader || x.trimmed
-			testkit.Must(t, l.p.Tier().Repair(t.Context(), s.faulty, "cluster", false))
-			if d := l.p.Tier().Damage(); renamed != (len(d) == 1) || l.p.Tier().Objects()[0] != lost {
-				t.Fatalf("%+v: without a new name, the damage is %+v", x, d)
+			if got := l.p.Tier().Objects()[0]; (got != lost) != renamed {
+				t.Fatalf("%+v: the repair replaced %+v by %+v, want a new name: %t", x, lost, got, renamed)
 			}
-			testkit.Must(t, l.p.Tier().Repair(t.Context(), s.faulty, "cluster", true))
 			s.archive(l)
 			c.sameState()
 			if got := answers(t, l.p); !slices.Equal(got, want) || len(l.p.Tier().Damage()) > 0 {

@@ -149,7 +149,7 @@ func TestEntriesOfProposeAllAreLimited(t *testing.T) {
 		{[]meta.Command{large, large, large, huge, nil, small[0], large}, []int{2, 1, 1, 2}},
 	} {
 		var sizes []int
-		for _, share := range shareEntries(c.cmds, true) {
+		for _, share := range shareEntries(c.cmds) {
 			sizes = append(sizes, len(share))
 		}
 		if !slices.Equal(sizes, c.want) {

@@ -86,6 +86,9 @@ func TestLimitsCountEachPartitionOnce(t *testing.T) {
 	grow := func(from int32, more int) meta.Command {
 		return meta.CreatePartitions{Topic: first.ID, From: from, Partitions: wide("", more).Partitions}
 	}
+	l.propose(meta.FinalizeFeatures{
+		Levels: map[string]int16{meta.FeatureMetadata: meta.MetadataLevel, meta.FeatureBalsa: meta.OldestLevel},
+	})
 	l.propose(first)
 
 	// Retries add nothing, and a refusal does not stop the commands behind it.

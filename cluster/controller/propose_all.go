@@ -18,7 +18,7 @@ const (
 )
 
 // ProposeAll proposes commands whose order does not matter, and returns an error for each. A nil command is skipped.
-// From meta.LightLevel, the commands share entries of the log, so thousands of them cost one commit.
+// The commands share entries of the log, so thousands of them cost one commit.
 func (c *Controller) ProposeAll(ctx context.Context, cmds []meta.Command) []error {
 	// Each command is admitted by itself, so that a deletion passes beside a refused creation.
 	errs := make([]error, len(cmds))
@@ -32,7 +32,7 @@ func (c *Controller) ProposeAll(ctx context.Context, cmds []meta.Command) []erro
 		}
 	}
 
-	shares := shareEntries(cmds, c.Image().Feature(meta.FeatureBalsa) >= meta.LightLevel)
+	shares := shareEntries(cmds)
 	if len(shares) == 1 {
 		c.proposeShare(ctx, cmds, shares[0], errs)
 		return errs
@@ -50,13 +50,13 @@ func (c *Controller) ProposeAll(ctx context.Context, cmds []meta.Command) []erro
 }
 
 // shareEntries returns, for each entry of the log, the indexes of its commands.
-func shareEntries(cmds []meta.Command, sequences bool) (shares [][]int) {
+func shareEntries(cmds []meta.Command) (shares [][]int) {
 	room := 0 // the bytes that still fit into the last entry
 	for i, cmd := range cmds {
 		if cmd == nil {
 			continue
 		}
-		if !sequences || len(cmds) == 1 {
+		if len(cmds) == 1 {
 			shares = append(shares, []int{i})
 			continue
 		}

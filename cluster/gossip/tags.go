@@ -40,7 +40,7 @@ type Member struct {
 	HasState    bool   // has controller state, so will never bootstrap
 	Generation  uint8  // the generation of the broker's member of the controller group
 	Security    string // balsa.cluster.security; empty for plaintext and older versions
-	CachedName  bool   // the broker allows for DNS caches; false for older versions
+	CachedName  bool   // the broker allows for DNS caches; only 496b4d79 reads it
 	Alive       bool
 	Left        bool // the process has left on purpose
 }

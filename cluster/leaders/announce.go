@@ -18,10 +18,9 @@ import (
 // the previous one missed. It sends changes in batches within milliseconds. It pulls a peer's whole table on each new
 // connection. Every few seconds, it sends a digest for peers to compare with their tables.
 type Announcer struct {
-	// OnChange is called when another broker's announcement has changed the table. It must not block. Incremental
-	// reports whether all brokers answer wire.KindChanges. Both may be nil, and must be set before the first use.
-	OnChange    func(l *Leadership)
-	Incremental func() bool
+	// OnChange is called when another broker's announcement has changed the table. It must not block. It may be
+	// nil, and must be set before the first use.
+	OnChange func(l *Leadership)
 
 	run      uint64 // random; tells the versions of this table from those of an earlier process
 	net      caller
@@ -170,7 +169,8 @@ func (a *Announcer) Receive(payload []byte) ([]byte, error) {
 	return nil, err
 }
 
-// AnswerPull returns the entries of as many shards as fit, starting at the requested one.
+// AnswerPull returns the entries of as many shards as fit, starting at the requested one. Only 496b4d79 asks
+// for it, before it has its metadata.
 //
 //	request:  shard uvarint
 //	response: next shard uvarint | leaderships
@@ -254,31 +254,26 @@ func (a *Announcer) Pull(node int32) {
 	})
 }
 
-// pullAll fetches a peer's table or, if the peer supports that, the part that has changed since the last pull.
+// pullAll fetches the part of a peer's table that has changed since the last pull.
 func (a *Announcer) pullAll(node int32) error {
-	incremental := a.Incremental != nil && a.Incremental()
 	a.mu.Lock()
 	peer := a.peerLocked(node)
 	since := peer.cursor
 	a.mu.Unlock()
 	var reached pullCursor
 	for shard := uint64(0); shard < leaderShards; {
-		kind, request := wire.KindPull, binary.AppendUvarint(nil, shard)
-		if incremental {
-			kind = wire.KindChanges
-			request = binary.AppendUvarint(binary.AppendUvarint(request, since.run), since.version)
-		}
+		request := binary.AppendUvarint(nil, shard)
+		request = binary.AppendUvarint(binary.AppendUvarint(request, since.run), since.version)
 		ctx, cancel := context.WithTimeout(a.ctx, announceCall)
-		b, err := a.net.Call(ctx, node, kind, request)
+		b, err := a.net.Call(ctx, node, wire.KindChanges, request)
 		cancel()
 		if err != nil {
 			return err
 		}
 		r := wire.Reader{Rest: b}
-		if incremental {
-			if at := (pullCursor{r.Uvarint(), r.Uvarint()}); shard == 0 {
-				reached = at
-			}
+		at := pullCursor{r.Uvarint(), r.Uvarint()}
+		if shard == 0 {
+			reached = at
 		}
 		next := r.Uvarint()
 		if r.Bad || next <= shard {

@@ -25,7 +25,7 @@ func TestRule21LeadersAreOfATopicID(t *testing.T) {
 type pulledFrom struct{ *Announcer }
 
 func (h pulledFrom) Call(_ context.Context, _ int32, _ wire.Kind, payload []byte) ([]byte, error) {
-	return h.AnswerPull(payload)
+	return h.AnswerChanges(payload)
 }
 
 func (h pulledFrom) Peers() []int32 { return nil }

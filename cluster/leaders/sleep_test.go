@@ -68,7 +68,6 @@ func TestOnlyChangesArePulled(t *testing.T) {
 	}
 	from := changesFrom{pulledFrom{peer}, &bytes}
 	own := NewAnnouncer(t.Context(), from, from, NewTable(), 2, timing.Settings{}, nil, log)
-	own.Incremental = func() bool { return true }
 	compare := func() (equal bool) {
 		count, sum := peer.table.digest(1)
 		bytes = 0

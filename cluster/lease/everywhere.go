@@ -2,13 +2,10 @@ package lease
 
 import (
 	"context"
-	"encoding/binary"
 	"fmt"
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
-	"github.com/balsa-broker/balsa/cluster/metaclient"
-	"github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/internal/retry"
 )
 
@@ -53,10 +50,6 @@ func (l *Lease) Everywhere(ctx context.Context) error {
 	}
 	defer l.holders.beginCompleting(img.Version)()
 	l.applyChange(ctx)
-	if !metaclient.UsesLeases(img) {
-		l.notifyLiveBrokers(ctx, img)
-		return nil
-	}
 	if err := l.awaitLeaseExpiry(ctx, img); err != nil {
 		return fmt.Errorf("the change is stored, but may not be in effect on all brokers yet: %w", err)
 	}
@@ -87,16 +80,6 @@ func (l *Lease) followCompletion(ctx context.Context) {
 	})
 }
 
-// notifyLiveBrokers implements Everywhere for a cluster without leases. It cannot know whether a broker that does not
-// answer still serves clients.
-func (l *Lease) notifyLiveBrokers(ctx context.Context, img *meta.Image) {
-	questions := map[int32][]byte{}
-	for _, node := range l.peers.Liveness().Peers() {
-		questions[node] = binary.AppendUvarint(nil, img.Version)
-	}
-	l.peers.AskEach(ctx, l.timing.MetadataLease, wire.KindVersion, questions, func(int32, []byte) {})
-}
-
 // expiryWait is how long after its renewal another broker's lease has certainly expired. The margin covers clocks that
 // run at different rates.
 func (l *Lease) expiryWait() time.Duration { return l.timing.MetadataLease * 21 / 20 }
@@ -105,10 +88,8 @@ func (l *Lease) expiryWait() time.Duration { return l.timing.MetadataLease * 21 
 // its own next renewal.
 func (l *Lease) removalWait() time.Duration { return l.expiryWait() + l.timing.LeaseRenewal }
 
-// AwaitsRemoved reports whether changes may still wait for a broker that is no longer in img.
-func (l *Lease) AwaitsRemoved(img *meta.Image, node int32) bool {
-	return metaclient.UsesLeases(img) && l.holders.remembers(node)
-}
+// AwaitsRemoved reports whether changes may still wait for a broker that has been removed from the cluster.
+func (l *Lease) AwaitsRemoved(node int32) bool { return l.holders.remembers(node) }
 
 // awaitLeaseExpiry waits for all brokers to apply img. Once a majority of the voters has applied img, no broker can
 // renew its metadata lease without applying img too. The wait for unresponsive brokers therefore ends one lease period

@@ -129,7 +129,7 @@ func (l *Lease) Isolated() (isolated bool, changed <-chan struct{}) {
 // Leased reports whether this broker holds the metadata lease. If it does, an image that is read afterwards includes every change that was
 // complete before the call. It takes no lock.
 func (l *Lease) Leased() bool {
-	return l.valid() || (l.metadata.Registered() && !metaclient.UsesLeases(l.metadata.Image()))
+	return l.valid()
 }
 
 // AwaitLease waits until Leased is true. Once the broker has been without a lease for a few seconds, AwaitLease returns
@@ -177,7 +177,7 @@ func (l *Lease) Run(ctx context.Context) {
 					"err", ErrIsolated)
 			}
 		}
-		if l.metadata.Registered() && metaclient.UsesLeases(l.metadata.Image()) {
+		if l.metadata.Registered() {
 			// Each attempt has its own goroutine, so that a dead connection does not delay the next attempt.
 			l.tasks.Go(func() { l.renewLease(ctx) })
 			l.followCompletion(ctx)

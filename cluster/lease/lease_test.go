@@ -5,25 +5,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
-	"github.com/balsa-broker/balsa/cluster/metaclient"
 )
-
-// A broker that is cut off while the feature level is raised never sees the new level, so leases begin when all brokers support them.
-func TestLeasesBeginWhenAllBrokersSupportThem(t *testing.T) {
-	supporting := func(level int16) *meta.Broker {
-		return &meta.Broker{Features: map[string]meta.FeatureRange{meta.FeatureBalsa: {Max: level}}}
-	}
-	img := meta.NewImage()
-	img.Features.Levels = map[string]int16{meta.FeatureBalsa: meta.TrustLevel - 1}
-	img.Brokers = map[int32]*meta.Broker{1: supporting(meta.TrustLevel), 2: supporting(meta.TrustLevel - 1)}
-	if metaclient.UsesLeases(img) {
-		t.Error("leases are used beside an older broker")
-	}
-	img.Brokers[2] = supporting(meta.TrustLevel)
-	if !metaclient.UsesLeases(img) {
-		t.Error("leases are not used although all brokers support them")
-	}
-}
 
 // A call of Everywhere may rely on another call only if that call waits for the same version or a later one.
 func TestChangesShareOnlyARoundThatCoversThem(t *testing.T) {

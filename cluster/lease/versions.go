@@ -17,7 +17,7 @@ import (
 //	response: version uvarint | the names of the controller's voters, as the responding broker knows them
 //
 // A broker that has not registered since its start lists no voters, because its metadata may be older than a version
-// that it reported before the restart. Brokers that do not support balsa.version 9 send an empty response.
+// that it reported before the restart.
 
 // versionAnswer is the result of a KindVersion request.
 type versionAnswer struct {
@@ -31,7 +31,7 @@ type versionAnswer struct {
 func (l *Lease) askVersion(ctx context.Context, node int32, version uint64) versionAnswer {
 	b, err := l.peers.Call(ctx, node, wire.KindVersion, binary.AppendUvarint(nil, version))
 	a := versionAnswer{node: node, err: err, stopped: transport.NotListening(err)}
-	if err == nil && len(b) > 0 {
+	if err == nil {
 		r := wire.Reader{Rest: b}
 		a.version = r.Uvarint()
 		a.voters = string(r.Rest)

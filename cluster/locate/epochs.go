@@ -28,16 +28,12 @@ const (
 	deletionMargin = 10
 )
 
-func supportsAppointments(img *meta.Image) bool {
-	return img.Feature(meta.FeatureBalsa) >= meta.EpochLevel
-}
-
 // ClientLeader converts a result of Leader or Leadership to the leader and epoch that a Kafka client may be told (rule
 // E1). If the leader has no epoch of its own yet, ClientLeader returns its predecessor and false. The caller should then
 // ask again after some milliseconds. ClientLeader does not block.
 func (lc *Locator) ClientLeader(t *meta.Topic, p *meta.Partition, l Leader) (_ Leader, current bool) {
 	img, key := lc.metadata.Image(), meta.PartitionKey{Topic: t.ID, Partition: p.ID}
-	if l.Node < 0 || t.InMemory() || !supportsAppointments(img) {
+	if l.Node < 0 || t.InMemory() {
 		return l, true
 	}
 	entry, _ := lc.leaders.Get(key)
@@ -78,10 +74,10 @@ func lastElected(p *meta.Partition, entry *leaders.Leadership) Leader {
 }
 
 // LastEpoch returns an upper bound of the leader epochs that clients have seen in a topic that is being deleted (rule
-// E3). It returns 0 if the metadata cannot store that.
+// E3).
 func (lc *Locator) LastEpoch(img *meta.Image, id meta.TopicID) (epoch int32) {
 	t := img.TopicByID(id)
-	if t == nil || t.InMemory() || !supportsAppointments(img) {
+	if t == nil || t.InMemory() {
 		return 0
 	}
 	for i := range t.Partitions {

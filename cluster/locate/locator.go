@@ -240,7 +240,8 @@ func (lc *Locator) AwaitLeaders(ctx context.Context, topics []*meta.Topic) []err
 		if pause.Wait(ctx) != nil {
 			for i, t := range topics {
 				if slices.Contains(waiting, t) {
-					errs[i] = fmt.Errorf("cluster: topic %s was created, but only %d of its %d partitions have a leader: %w",
+					errs[i] = fmt.Errorf(
+						"cluster: topic %s was created, but only %d of its %d partitions have a leader: %w",
 						t.Name, lc.countKnownLeaders(t.ID, len(t.Partitions)), len(t.Partitions), ctx.Err())
 				}
 			}
@@ -285,24 +286,23 @@ func (lc *Locator) missingLeadersAt(ctx context.Context, node int32, topics []*m
 //
 //	request:  rows of: topic ID (16 bytes) | number of partitions (uvarint)
 //	response: rows of: number of partitions with a known leader (uvarint)
-//
-// Older brokers answer only the first row, so the request is repeated for the rest.
 func queryLeaders(topics []*meta.Topic, ask func([]byte) ([]byte, error)) (missing []*meta.Topic, err error) {
-	for len(topics) > 0 {
-		var question []byte
-		for _, t := range topics {
-			question = binary.AppendUvarint(append(question, t.ID[:]...), uint64(len(t.Partitions)))
-		}
-		answer, err := ask(question)
-		if err != nil {
-			return nil, err
-		}
-		r := wire.Reader{Rest: answer}
-		for first := true; len(topics) > 0 && (first || len(r.Rest) > 0); first = false {
-			if led := r.Uvarint(); r.Bad || led < uint64(len(topics[0].Partitions)) {
-				missing = append(missing, topics[0])
-			}
-			topics = topics[1:]
+	if len(topics) == 0 {
+		return nil, nil
+	}
+	var question []byte
+	for _, t := range topics {
+		question = binary.AppendUvarint(append(question, t.ID[:]...), uint64(len(t.Partitions)))
+	}
+	answer, err := ask(question)
+	if err != nil {
+		return nil, err
+	}
+
+	r := wire.Reader{Rest: answer}
+	for _, t := range topics {
+		if led := r.Uvarint(); r.Bad || led < uint64(len(t.Partitions)) {
+			missing = append(missing, t)
 		}
 	}
 	return missing, nil

@@ -68,11 +68,10 @@ func (cd *Duties) aliveMembers() []controller.Member {
 	return list
 }
 
-// ReplaceController is called when a broker is down or cannot replicate. If that broker is the controller, the
-// remaining voter with the lowest ID starts an election; brokers that are not drained are preferred. If the election
-// fails, Raft's timers start another after 2 s. This is a fallback for voters that are too old to answer the failover
-// driver's polls.
-func (cd *Duties) ReplaceController(gone int32) {
+// replaceController is called when a broker cannot replicate. If that broker is the controller, the remaining voter
+// with the lowest ID starts an election; brokers that are not drained are preferred. If the election fails, Raft's
+// timers start another after 2 s.
+func (cd *Duties) replaceController(gone int32) {
 	if id, ok := cd.ctl.Leader(); !ok || id != gone {
 		return
 	}
@@ -102,7 +101,7 @@ func (cd *Duties) Run(ctx context.Context) {
 			if id < 0 || cd.peers.Replicates(id) {
 				controllerFit = time.Now()
 			} else if lasted(controllerFit, cd.timing.FenceAfter) {
-				cd.ReplaceController(id)
+				cd.replaceController(id)
 			}
 			continue
 		}

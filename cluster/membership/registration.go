@@ -68,14 +68,11 @@ func (rg *Registrar) Run(ctx context.Context) {
 
 	pause, limit := retry.Backoff{Min: 50 * time.Millisecond, Max: 2 * time.Second}, registerLimit
 	last := ""
-	asked := false // true once the controller has required this broker's feature ranges
 	for {
 		img := rg.metadata.Image()
 		if b := img.Brokers[rg.self]; b == nil || !rg.registeredAs(b, img) || !rg.metadata.Registered() {
 			cmd := meta.RegisterBroker{Broker: rg.registration}
-			if asked || img.Features.Epoch > 0 {
-				cmd.Broker.Features = rg.features
-			}
+			cmd.Broker.Features = rg.features
 			err := rg.metadata.Propose(ctx, limit, cmd)
 			if err == nil {
 				err = rg.migrate(ctx, limit)
@@ -88,9 +85,6 @@ func (rg *Registrar) Run(ctx context.Context) {
 				limit, last = registerLimit, ""
 			case ctx.Err() != nil:
 				return
-			case errors.Is(err, meta.ErrUnsupported) && cmd.Broker.Features == nil:
-				asked = true // the local image predates the finalized features
-				continue
 			default:
 				if err.Error() != last {
 					last = err.Error()
@@ -145,7 +139,7 @@ func (rg *Registrar) migrate(ctx context.Context, limit time.Duration) error {
 }
 
 // registeredAs reports whether a registration matches this broker. Supported features are compared only once features
-// are finalized, because older brokers could not decode them.
+// are finalized, because the metadata cannot store them earlier.
 func (rg *Registrar) registeredAs(a *meta.Broker, img *meta.Image) bool {
 	b := &rg.registration
 	if img.Features.Epoch > 0 && !maps.Equal(a.Features, rg.features) {

@@ -28,8 +28,6 @@ type argument struct {
 	lenient bool
 	// forwarding is true if a queue that forwards its messages may have the argument.
 	forwarding bool
-	// level is the balsa.version that the argument needs.
-	level int16
 	// The field needs names another argument that this argument requires. The field excludes names an argument that
 	// conflicts with it.
 	needs, excludes string
@@ -53,45 +51,69 @@ const (
 // arguments lists the arguments that Balsa or RabbitMQ checks. Any other argument is stored and has no effect, as in
 // RabbitMQ.
 var arguments = map[string]argument{
-	"x-queue-type":                    {queue: true, stream: true, forwarding: true, check: oneOf("classic", "quorum", "stream")},
-	"x-message-ttl":                   {queue: true, policy: true, check: intRange(0, maxMillis)},
-	"x-expires":                       {queue: true, policy: true, check: intRange(1, maxMillis)},
-	"x-max-length":                    {queue: true, policy: true, check: intRange(0, math.MaxInt64)},
-	"x-max-length-bytes":              {queue: true, stream: true, policy: true, check: intRange(0, math.MaxInt64)},
-	"x-overflow":                      {queue: true, policy: true, check: oneOf("drop-head", "reject-publish", "reject-publish-dlx")},
-	"x-dead-letter-exchange":          {queue: true, policy: true, forwarding: true, check: text},
-	"x-dead-letter-routing-key":       {queue: true, policy: true, forwarding: true, needs: "x-dead-letter-exchange", check: text},
-	"x-dead-letter-strategy":          {queue: true, policy: true, check: oneOf("at-most-once", "at-least-once")},
-	"x-delivery-limit":                {queue: true, policy: true, check: intRange(math.MinInt32, math.MaxInt32)},
-	"x-delayed-retry-type":            {queue: true, policy: true, check: oneOf("disabled", "all", "failed", "returned")},
-	"x-delayed-retry-min":             {queue: true, policy: true, check: intRange(0, maxMillis)},
-	"x-delayed-retry-max":             {queue: true, policy: true, check: intRange(0, maxMillis)},
-	"x-max-priority":                  {queue: true, check: intRange(0, math.MaxUint8)},
-	"x-delayed":                       {queue: true, check: isBool},
-	"x-order-by-key":                  {queue: true, check: isBool},
-	"x-single-active-consumer":        {queue: true, check: isBool},
-	"x-max-delayed":                   {queue: true, policy: true, forwarding: true, check: intRange(1, maxDelayed)},
-	"x-retries":                       {queue: true, excludes: "x-delivery-limit", check: intRange(0, maxRetries)},
-	"x-filter-sql":                    {queue: true, excludes: "x-filter-tags", check: compiles(filter.SQL)},
-	"x-filter-tags":                   {queue: true, check: compiles(filter.Tags)},
-	ForwardExchange:                   {queue: true, forwarding: true, check: text},
-	ForwardKey:                        {queue: true, forwarding: true, needs: ForwardExchange, check: text},
-	HalfCheck:                         {queue: true, forwarding: true, needs: ForwardExchange, check: text},
-	"x-half-check-after":              {queue: true, forwarding: true, needs: HalfCheck, check: intRange(1, maxMillis)},
-	"x-half-check-interval":           {queue: true, forwarding: true, needs: HalfCheck, check: intRange(1, maxMillis)},
-	"x-half-check-limit":              {queue: true, forwarding: true, needs: HalfCheck, check: intRange(1, maxRetries)},
-	"x-partitions":                    {queue: true, stream: true, forwarding: true, check: intRange(1, maxQueuePartitions)},
+	"x-queue-type": {
+		queue: true, stream: true, forwarding: true, check: oneOf("classic", "quorum", "stream"),
+	},
+	"x-message-ttl":      {queue: true, policy: true, check: intRange(0, maxMillis)},
+	"x-expires":          {queue: true, policy: true, check: intRange(1, maxMillis)},
+	"x-max-length":       {queue: true, policy: true, check: intRange(0, math.MaxInt64)},
+	"x-max-length-bytes": {queue: true, stream: true, policy: true, check: intRange(0, math.MaxInt64)},
+	"x-overflow": {
+		queue: true, policy: true, check: oneOf("drop-head", "reject-publish", "reject-publish-dlx"),
+	},
+	"x-dead-letter-exchange": {queue: true, policy: true, forwarding: true, check: text},
+	"x-dead-letter-routing-key": {
+		queue: true, policy: true, forwarding: true, needs: "x-dead-letter-exchange", check: text,
+	},
+	"x-dead-letter-strategy": {queue: true, policy: true, check: oneOf("at-most-once", "at-least-once")},
+	"x-delivery-limit":       {queue: true, policy: true, check: intRange(math.MinInt32, math.MaxInt32)},
+	"x-delayed-retry-type":   {queue: true, policy: true, check: oneOf("disabled", "all", "failed", "returned")},
+	"x-delayed-retry-min":    {queue: true, policy: true, check: intRange(0, maxMillis)},
+	"x-delayed-retry-max":    {queue: true, policy: true, check: intRange(0, maxMillis)},
+
+	"x-max-priority":           {queue: true, check: intRange(0, math.MaxUint8)},
+	"x-delayed":                {queue: true, check: isBool},
+	"x-order-by-key":           {queue: true, check: isBool},
+	"x-single-active-consumer": {queue: true, check: isBool},
+	"x-max-delayed":            {queue: true, policy: true, forwarding: true, check: intRange(1, maxDelayed)},
+	"x-retries":                {queue: true, excludes: "x-delivery-limit", check: intRange(0, maxRetries)},
+	"x-filter-sql":             {queue: true, excludes: "x-filter-tags", check: compiles(filter.SQL)},
+	"x-filter-tags":            {queue: true, check: compiles(filter.Tags)},
+	ForwardExchange:            {queue: true, forwarding: true, check: text},
+	ForwardKey:                 {queue: true, forwarding: true, needs: ForwardExchange, check: text},
+	HalfCheck:                  {queue: true, forwarding: true, needs: ForwardExchange, check: text},
+	"x-half-check-after":       {queue: true, forwarding: true, needs: HalfCheck, check: intRange(1, maxMillis)},
+	"x-half-check-interval":    {queue: true, forwarding: true, needs: HalfCheck, check: intRange(1, maxMillis)},
+	"x-half-check-limit":       {queue: true, forwarding: true, needs: HalfCheck, check: intRange(1, maxRetries)},
+
+	"x-partitions": {
+		queue: true, stream: true, forwarding: true, check: intRange(1, maxQueuePartitions),
+	},
 	"x-quorum-initial-group-size":     {queue: true, initial: true, check: intRange(1, HardMaxReplicas)},
 	"x-initial-cluster-size":          {stream: true, initial: true, check: intRange(1, HardMaxReplicas)},
 	"x-max-age":                       {stream: true, policy: true, check: positiveAge},
 	"x-stream-max-segment-size-bytes": {stream: true, policy: true, check: intRange(0, math.MaxInt64)},
-	ConsumerTimeout:                   {queue: true, stream: true, policy: true, initial: true, lenient: true, check: intRange(1, math.MaxInt64)},
-	"x-max-in-memory-length":          {queue: true, policy: true, initial: true, ignored: true, check: intRange(0, math.MaxInt64)},
-	"x-max-in-memory-bytes":           {queue: true, policy: true, initial: true, ignored: true, check: intRange(0, math.MaxInt64)},
-	"x-queue-leader-locator":          {queue: true, stream: true, policy: true, initial: true, ignored: true, check: oneOf("client-local", "balanced", "random", "least-leaders")},
-	"x-queue-master-locator":          {queue: true, policy: true, initial: true, ignored: true, check: oneOf("client-local", "min-masters", "random")},
-	"x-queue-mode":                    {queue: true, policy: true, initial: true, ignored: true, check: oneOf("default", "lazy")},
-	"x-queue-version":                 {queue: true, policy: true, initial: true, ignored: true, check: intRange(1, 2)},
+	ConsumerTimeout: {
+		queue: true, stream: true, policy: true, initial: true, lenient: true, check: intRange(1, math.MaxInt64),
+	},
+	"x-max-in-memory-length": {
+		queue: true, policy: true, initial: true, ignored: true, check: intRange(0, math.MaxInt64),
+	},
+	"x-max-in-memory-bytes": {
+		queue: true, policy: true, initial: true, ignored: true, check: intRange(0, math.MaxInt64),
+	},
+	"x-queue-leader-locator": {
+		queue: true, stream: true, policy: true, initial: true, ignored: true,
+		check: oneOf("client-local", "balanced", "random", "least-leaders"),
+	},
+	"x-queue-master-locator": {
+		queue: true, policy: true, initial: true, ignored: true,
+		check: oneOf("client-local", "min-masters", "random"),
+	},
+	"x-queue-mode": {
+		queue: true, policy: true, initial: true, ignored: true, check: oneOf("default", "lazy"),
+	},
+	"x-queue-version": {queue: true, policy: true, initial: true, ignored: true, check: intRange(1, 2)},
 }
 
 // ArgumentStays reports whether a redeclaration of a queue must repeat the argument's value.
@@ -219,18 +241,13 @@ func (q *Queue) Check() error {
 }
 
 // CheckDeclared validates the queue or stream declaration in the settings of a new topic, if there is one.
-func (i *Image) CheckDeclared(topic string, configs map[string]string) error {
+func CheckDeclared(topic string, configs map[string]string) error {
 	q, err := ParseQueue(topic, configs)
 	if q == nil {
 		return err
 	}
 	if err := q.Check(); err != nil {
 		return err
-	}
-	for _, name := range slices.Sorted(maps.Keys(q.Arguments)) {
-		if err := i.NeedsLevel(arguments[name].level, "queues with "+name); err != nil {
-			return err
-		}
 	}
 	return CheckQueueTopic(configs)
 }

@@ -21,7 +21,6 @@ import (
 type Options struct {
 	Self      int32
 	ClusterID string // from the data directory; "" if the broker has not joined a cluster yet
-	Version   string // this broker's release
 	Logger    *slog.Logger
 
 	// Config is the static configuration, which dynamic settings override.
@@ -92,8 +91,7 @@ func (md *Client) CurrentImage() (*meta.Image, error) {
 	return md.Image(), nil
 }
 
-// LatestImage returns an image with every change that was committed before the call. It costs one commit, and needs
-// meta.LightLevel.
+// LatestImage returns an image with every change that was committed before the call. It costs one commit.
 func (md *Client) LatestImage(ctx context.Context) (*meta.Image, error) {
 	if _, err := md.ctl.Propose(ctx, meta.Sequence{}); err != nil {
 		return nil, err
@@ -130,7 +128,7 @@ func (md *Client) IsController() bool { return md.ctl.IsLeader() }
 var errNotTheController = errors.New("this broker is not the controller")
 
 // ConfirmController commits an empty change to prove that this broker is the controller, and returns its Raft term.
-// Image then includes every change that was committed before the call. It needs TrustLevel.
+// Image then includes every change that was committed before the call.
 func (md *Client) ConfirmController(ctx context.Context) (term uint64, err error) {
 	term = md.ctl.Raft().Term
 	if !md.ctl.IsLeader() {
@@ -176,16 +174,6 @@ func (md *Client) ControllerVoters(meets func(id int32) bool) (ids []int32, majo
 func (md *Client) Decommissioned() bool {
 	img := md.Image()
 	return img.Brokers[md.self] == nil && WasRetired(img, md.self)
-}
-
-// MixedVersions reports whether a broker runs another release, which may not answer polls about the controller group.
-func (md *Client) MixedVersions() bool {
-	for _, b := range md.Image().Brokers {
-		if b.Version != md.opt.Version {
-			return true
-		}
-	}
-	return false
 }
 
 // Config returns an immutable snapshot of the broker's configuration, including dynamic settings.
@@ -256,17 +244,4 @@ func (md *Client) FollowSettings() {
 // WasRetired reports whether a broker with this id was decommissioned.
 func WasRetired(img *meta.Image, node int32) bool {
 	return slices.ContainsFunc(img.Retired, func(d meta.Retired) bool { return d.Node == node })
-}
-
-// UsesLeases reports whether all brokers support metadata leases and relayed connections. Older brokers neither renew a
-// lease nor wait for a lease to expire. Leases are used even before the feature level is raised. Otherwise a broker
-// that is cut off during the upgrade would never learn that it needs a lease.
-func UsesLeases(img *meta.Image) bool {
-	for _, b := range img.Brokers {
-		if b.Features[meta.FeatureBalsa].Max < meta.TrustLevel {
-			// The first registration of an initial member lists no features, so use the cluster's feature level.
-			return img.Feature(meta.FeatureBalsa) >= meta.TrustLevel
-		}
-	}
-	return len(img.Brokers) > 0
 }

@@ -285,9 +285,6 @@ func (m *Reassigner) takeStep(
 		}
 		return err
 	case memberReport:
-		if m.Metadata.Image().Feature(meta.FeatureBalsa) < 2 {
-			s.epoch = 0 // older brokers could not decode the epoch
-		}
 		if len(s.added) > 0 {
 			return m.reports.propose(
 				meta.ReplicasAdded{Topic: r.Key.Topic, Partition: r.Key.Partition, IDs: s.added, Epoch: s.epoch})

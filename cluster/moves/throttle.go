@@ -300,8 +300,6 @@ func (t *throttle) ask(ctx context.Context, n int) (given int, wait time.Duratio
 	switch {
 	case ctx.Err() != nil:
 		return 0, 0, ctx.Err()
-	case errors.Is(err, transport.ErrNoHandler): // an older broker without throttling
-		return n, 0, nil
 	case err != nil: // the broker may be busy, so retry later
 		t.Log.Debug("Requesting throttle tokens", "peer", t.c.Node, "err", err)
 		return 0, throttlePause, nil

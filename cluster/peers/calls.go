@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/health"
-	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/internal/work"
@@ -65,9 +64,9 @@ func (pv *View) Resolve(node int32) (string, bool) {
 	return "", false
 }
 
-// MayRelay reports whether a relay is worth trying. Older brokers do not relay.
+// MayRelay reports whether a relay is worth trying.
 func (pv *View) MayRelay(node int32) bool {
-	return pv.IsStarted() && metaclient.UsesLeases(pv.metadata.Image()) && pv.Alive(node)
+	return pv.IsStarted() && len(pv.metadata.Image().Brokers) > 0 && pv.Alive(node)
 }
 
 // PingLoop periodically tells every known broker that this one is alive.
@@ -88,7 +87,7 @@ func (pv *View) pingAll() {
 }
 
 // Ping returns the payload of a ping: 1 if the disk is full, the offer to stand in, a health.Report, and the sizes of
-// the disk. Older brokers send and read only a prefix.
+// the disk.
 func (pv *View) Ping() []byte {
 	ping := []byte{0, byte(pv.offer.Load())}
 	if pv.disk.FoundFull() {

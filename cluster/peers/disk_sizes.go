@@ -7,8 +7,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/capacity"
 )
 
-// Every broker places new replicas, so each ping ends with the sizes of the sender's disk. Older brokers neither send
-// nor read them.
+// Every broker places new replicas, so each ping ends with the sizes of the sender's disk.
 //
 //	size 8 | free 8 | mark 8, in bytes, big endian
 const (

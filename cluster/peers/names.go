@@ -23,17 +23,9 @@ func (pv *View) NameMayBeStale(id int32) bool {
 }
 
 // AvoidsOwnName reports whether this broker asks the others to stand in for it, because clients may not reach it by
-// name yet. An older broker would not understand that, and would name another stand-in than the rest.
+// name yet.
 func (pv *View) AvoidsOwnName() bool {
-	if pv.opt.DNSCache == 0 || time.Since(pv.began) >= pv.opt.DNSCache+publishDelay {
-		return false
-	}
-	for id, m := range pv.KnownMembers() {
-		if pv.Alive(id) && !m.CachedName {
-			return false
-		}
-	}
-	return true
+	return pv.opt.DNSCache > 0 && time.Since(pv.began) < pv.opt.DNSCache+publishDelay
 }
 
 // Shortcut returns the cluster port of a broker at the IP address that gossip has for it, which is never cached.

@@ -2,7 +2,6 @@ package safety
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -16,7 +15,6 @@ import (
 	"github.com/balsa-broker/balsa/cluster/lease"
 	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/peers"
-	"github.com/balsa-broker/balsa/cluster/transport"
 	"github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/internal/retry"
 )
@@ -138,13 +136,9 @@ func (g *StopGate) askOthers(ctx context.Context) map[int32]stopIntent {
 	nodes := slices.DeleteFunc(g.peers.LiveBrokers(), func(id int32) bool { return id == g.self })
 	intents := map[int32]stopIntent{}
 	for _, o := range methodStopIntent.CallAll(ctx, g.peers, nodes, struct{}{}) {
-		switch {
-		case o.Err == nil:
+		intents[o.Node] = intentUnknown
+		if o.Err == nil {
 			intents[o.Node] = o.Result
-		case errors.Is(o.Err, transport.ErrNoHandler): // an older broker never waits
-			intents[o.Node] = intentNone
-		default:
-			intents[o.Node] = intentUnknown
 		}
 	}
 	return intents

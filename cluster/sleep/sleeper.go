@@ -159,12 +159,10 @@ func (s *Sleeper) Stopping() bool { return s.stopping.Load() }
 // AnyLeftBehind reports whether the group of a local replica sleeps without it.
 func (s *Sleeper) AnyLeftBehind() bool { return s.leftBehind.Len() > 0 }
 
-// Supported reports whether all brokers understand sleeping partitions (rule L7).
-func Supported(img *meta.Image) bool { return img.Feature(meta.FeatureBalsa) >= meta.LightLevel }
-
 // IdleTime returns how long a partition must be idle before it sleeps, or 0 if partitions do not sleep.
 func (s *Sleeper) IdleTime() time.Duration {
-	if !Supported(s.metadata.Image()) {
+	// The metadata of a starting broker may not be loaded or migrated yet (rule L7).
+	if s.metadata.Image().Feature(meta.FeatureBalsa) < meta.OldestLevel {
 		return 0
 	}
 	return s.metadata.Config().ReplicaSleep()
@@ -348,7 +346,7 @@ func (s *Sleeper) Settle(r *replica.Local) { s.replicas.Settle(r, s.settle) }
 func (s *Sleeper) settle(r *replica.Local) (load bool) {
 	state, img := s.replicas.StateOf(r), s.metadata.Image()
 	t, mp, ok := img.Lookup(r.Key.Topic, r.Key.Partition)
-	if !ok || state.Unwanted || !locate.MaySleep(t) || !Supported(img) {
+	if !ok || state.Unwanted || !locate.MaySleep(t) {
 		return false
 	}
 	p := r.Partition()

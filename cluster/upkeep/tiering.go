@@ -10,7 +10,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/peers"
 	"github.com/balsa-broker/balsa/cluster/replica"
@@ -101,9 +100,6 @@ func NewTierer(o Options) *Tierer {
 // Cache returns the cache of downloaded objects, or nil if the broker has no object store.
 func (t *Tierer) Cache() *tiered.Cache { return t.cache }
 
-// supportsTiering reports whether all brokers understand the list of objects (rule T11).
-func supportsTiering(img *meta.Image) bool { return img.Feature(meta.FeatureBalsa) >= meta.RemoteLevel }
-
 // Run uploads, evicts, audits and repairs until ctx ends.
 func (t *Tierer) Run(ctx context.Context) {
 	if t.store == nil {
@@ -124,7 +120,7 @@ func (t *Tierer) Run(ctx context.Context) {
 		}
 		wait := t.timing.Disk
 		// The settings of a topic may have changed while this broker was down.
-		if t.replicas.Current.Load() && supportsTiering(t.metadata.Image()) && t.pass(ctx) && t.disk.IsTight() {
+		if t.replicas.Current.Load() && t.pass(ctx) && t.disk.IsTight() {
 			wait /= tightPasses
 		}
 		timer.Reset(wait)

@@ -27,8 +27,6 @@ const (
 	auditBatch = 100_000
 	// Known damage is examined again after pauses between these limits.
 	minRepairPause, maxRepairPause = time.Second, time.Minute
-	// replacedObjectLevel is the balsa.version that adds the command which replaces an entry of a list of objects.
-	replacedObjectLevel = 12
 )
 
 var errNotLoaded = errors.New("a replica is not loaded yet")
@@ -137,7 +135,6 @@ func (t *Tierer) repair(ctx context.Context) bool {
 	case <-ctx.Done():
 		return true
 	}
-	mayReplace := t.metadata.Image().Feature(meta.FeatureBalsa) >= replacedObjectLevel
 	visited := map[*replica.Local]*partition.Partition{}
 	var group errgroup.Group
 	group.SetLimit(t.metadata.Config().RemoteUploads())
@@ -148,7 +145,7 @@ func (t *Tierer) repair(ctx context.Context) bool {
 		}
 		visited[r] = p
 		group.Go(func() error {
-			err := p.Tier().Repair(ctx, t.throttled, t.store.ClusterID(), mayReplace)
+			err := p.Tier().Repair(ctx, t.throttled, t.store.ClusterID())
 			if err != nil && ctx.Err() == nil && remote.CauseOf(err) == "" {
 				t.log.Warn("Cannot upload lost records again",
 					"topic", r.Topic, "partition", r.Key.Partition, "err", err)

@@ -60,7 +60,7 @@ func (s *Service) fenceHere(ctx context.Context, req api.MirrorReversal) (name s
 		return "", err
 	}
 	if m == nil {
-		c := newMirror(name, s.settingsForReversal(name, req, changesOfReversal(img, req)))
+		c := newMirror(name, s.settingsForReversal(name, req, changesOfReversal(req)))
 		c.SourceClusterID = req.SourceClusterID
 		if err := s.node.Metadata.Change(ctx, c)[0]; err != nil {
 			return "", fmt.Errorf("creating mirror %s for the other direction: %w", name, err)

@@ -155,7 +155,7 @@ var ofBackups = []removal{
 	},
 	{
 		ti + 17, "a restored cluster rewinds its groups", "service/backup",
-		"p.offsets = p.request.AllowPartial && canHold(img)", "",
+		"p.offsets = p.request.AllowPartial", "",
 		"service/backup", "TestRuleT17NoGroupIsAheadOfItsRestoredLog",
 	},
 	{

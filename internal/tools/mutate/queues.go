@@ -99,7 +99,7 @@ var ofQueues = []removal{
 	},
 	{
 		q + 9, "a broker routes only under a lease", "cluster/lease",
-		"return l.valid() || (", "return l.metadata.Registered() || (",
+		"return l.valid()\n", "return l.metadata.Registered() || l.valid()\n",
 		"integration/simulation", "TestRuleQ9NoBrokerRoutesByStaleMetadata",
 	},
 	{

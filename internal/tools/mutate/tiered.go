@@ -94,8 +94,8 @@ var ofTiering = []removal{
 		"partition", "TestRuleT7FollowerWithAnOldListDoesNotResetReaders",
 	},
 	{
-		ti + 11, "tiering needs the feature level", "cluster",
-		"img.NeedsLevel(meta.RemoteLevel,", "img.NeedsLevel(0,",
-		"cluster", "TestRuleT11NoTieringBeforeTheFeatureLevel",
+		ti + 11, "a broker of an older release is refused", "cluster/transport",
+		"h.features&requiredFeatures == requiredFeatures && ", "",
+		"cluster/transport", "TestBrokerOfAnOlderReleaseIsRefusedWithTheRemedy",
 	},
 }
