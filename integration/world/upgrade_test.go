@@ -134,8 +134,12 @@ func testUpgradeOfClustersThatShareAStore(t *testing.T, binary string) {
 		restored := m.clusters[1]
 		m.backUp(restored)
 
-		// Until the feature level is raised, the baseline restores the new backups, and sweeps beside the claims.
+		// The baseline sweeps beside the claims. Until the feature level is raised, the latest one also restores the
+		// new backups. Older ones lack the level to which the upgrade itself leads.
 		upgrade(restored)
+		if binary != harness.BuildForTest(t, harness.LatestBaseline) {
+			m.binary = ""
+		}
 		m.produce(restored, restored.topics.names()[0])
 		m.backUp(restored)
 		m.sweep(restored)
