@@ -111,3 +111,16 @@ func TestRetryIsRefusedWhileItsTopicIsMirrored(t *testing.T) {
 	at := c.Pull("g", "%RETRY%g", 0, 0)[0].Position
 	expectCode(t, sendBack(c, "g", "orders", at, 0, 16), wire.NoPermission, "read-only")
 }
+
+func TestDeletingARetryTopicDeletesTheWaitingRetries(t *testing.T) {
+	t.Parallel()
+	c := start(t, 1)[0].dial()
+	c.Send("orders", 0, "hard")
+	c.Join("member", "g", wire.Subscription{Topic: "orders"})
+	expectCode(t, sendBack(c, "g", "orders", c.Pull("g", "orders", 0, 0)[0].Position, 18, 16), wire.Success, "")
+	waiting := wire.Text("topic", "%DELAY%%RETRY%g")
+	c.Must(wire.GetRoute, nil, waiting)
+
+	c.Must(wire.DeleteTopicInBroker, nil, wire.Text("topic", "%RETRY%g"))
+	expectCode(t, c.Do(wire.GetRoute, nil, waiting), wire.TopicNotExist, "")
+}

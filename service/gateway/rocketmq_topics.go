@@ -45,23 +45,35 @@ func (s *Session) GrowRocketMQTopic(ctx context.Context, request, name string, t
 
 // DeleteRocketMQTopic deletes a topic, stream or queue. A missing topic is no error.
 func (s *Session) DeleteRocketMQTopic(ctx context.Context, request, name string) error {
-	var t *meta.Topic
+	var doomed []*meta.Topic
 	x := rocketMQChange(request, kmsg.ACLOperationDelete, name, 0)
 	x.check = func() error {
-		t = s.g.rocketMQTopic(name)
+		t := s.g.rocketMQTopic(name)
 		if t == nil {
 			return nil
 		}
 		x.partitions = len(t.Partitions)
-		x.audit = "deleted topic " + topology.Name(t)
-		return cmp.Or(s.g.checkDeletion(t), topology.CheckOwner(t, s.client.Owner))
+		doomed = []*meta.Topic{t}
+
+		// Delayed messages outlive their topic. A group's waiting retries do not, because they belong to the group.
+		delayed := s.g.rocketMQTopic(options.DerivedName(options.DelayPrefix, name))
+		forwardsHere := delayed != nil && delayed.Queue.Forwards() && delayed.Queue.Arguments[meta.ForwardKey] == name
+		if forwardsHere && strings.HasPrefix(name, wire.RetryPrefix) {
+			doomed = []*meta.Topic{delayed, t}
+		}
+
+		x.audit = "deleted topic " + strings.Join(mapped(doomed, topology.Name), ", ")
+		checkOwner := func(t *meta.Topic) error { return topology.CheckOwner(t, s.client.Owner) }
+		return cmp.Or(s.g.checkDeletion(t), cmp.Or(mapped(doomed, checkOwner)...))
 	}
 
-	return s.apply(ctx, x, func() (err error) {
-		if t != nil {
-			_, err = s.g.o.RocketMQ.Queues.DeleteTopic(ctx, t, false, false)
+	return s.apply(ctx, x, func() error {
+		for _, t := range doomed {
+			if _, err := s.g.o.RocketMQ.Queues.DeleteTopic(ctx, t, false, false); err != nil {
+				return err
+			}
 		}
-		return err
+		return nil
 	})
 }
 
