@@ -59,16 +59,17 @@ var gatewayOnly = map[string]string{
 	"cluster/metaclient.Client": `Change Propose`,
 }
 
-const adminType = "cluster.Admin"
+const adminType = "cluster/admin.Admin"
 
 // exemptions lists the functions of front ends that use one closed method, with the reason.
 var exemptions = map[string]string{
-	"server/rocketmq.indexIfKeyed uses cluster.Admin.AlterConfigs": "the broker's own change, for any sender of keys",
-	"server/zeromq.ServerKey uses cluster.Admin.InitCurveSecret":   "the broker's own change, at the first use",
+	"server/rocketmq.indexIfKeyed uses cluster/admin.Admin.AlterConfigs": "the broker's own change, for any sender " +
+		"of keys",
+	"server/zeromq.ServerKey uses cluster/admin.Admin.InitCurveSecret": "the broker's own change, at the first use",
 
-	"server/zeromq.RotateServerKey uses cluster.Admin.SetParameters": inOperation,
-	"server/zeromq.AddKey uses cluster.Admin.SetParameters":          inOperation,
-	"server/zeromq.RemoveKey uses cluster.Admin.SetParameters":       inOperation,
+	"server/zeromq.RotateServerKey uses cluster/admin.Admin.SetParameters": inOperation,
+	"server/zeromq.AddKey uses cluster/admin.Admin.SetParameters":          inOperation,
+	"server/zeromq.RemoveKey uses cluster/admin.Admin.SetParameters":       inOperation,
 
 	"server/admin/management.getMessages uses service/auth.Guard.Changed": "it logs a read that removes messages",
 	"server/console.execute uses service/auth.Guard.Changed":              "it logs actions of several requests",
@@ -117,7 +118,7 @@ func TestLayersKeepFrontEndsBehindTheGateway(t *testing.T) {
 		{"service/queue", `func f(s *queue.Service) any { return s.RPC }`},
 		{"cluster", `func f(n *cluster.Node) { n.Admin.DeleteTopics(nil, nil) }`},
 		{"cluster", `func f(n *cluster.Node) { n.Metadata.Change(nil) }`},
-		{"cluster", `type node interface { Self() int32; SettingsRules() cluster.SettingsRules }
+		{"cluster/admin", `type node interface { Self() int32; SettingsRules() admin.SettingsRules }
 			func f(n node) { n.SettingsRules() }`},
 	} {
 		file := c.parse("bypass.go", fmt.Sprintf("package p; import %q; %s", module+"/"+source[0], source[1]))
@@ -187,7 +188,9 @@ func (c *bypassCheck) close(owner string, names []string, listed bool) {
 
 	of := []types.Type{pointer}
 	if owner == adminType {
-		of = append(of, pkg.Scope().Lookup("NodeWithAdmin").Type())
+		root, err := c.importer.Import(module + "/cluster")
+		testkit.Must(c.t, err)
+		of = append(of, root.Scope().Lookup("NodeWithAdmin").Type())
 	}
 
 	members := map[string]types.Object{}

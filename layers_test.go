@@ -30,9 +30,8 @@ var layers = map[string]string{
 	"service/rocketmq": "search > reader > records",
 	"service/schema":   ". > rest > registry > topiclog > validate > store serde > parser > format frame",
 	"cluster": "clustertest > testbed > . operations > " +
-		"safety membership opener witness > upkeep sleep > locate > temporary lease clock > peers > metaclient " +
-		"storage > " +
-		"moves repair > replica > failover > leaders > gossip trust > " +
+		"admin safety membership opener witness > upkeep sleep > locate > temporary lease clock > peers > " +
+		"metaclient storage > moves repair > replica > failover > leaders > gossip trust > " +
 		"calls datadir health timing > controller > api > meta plan transport votes wire",
 	"segment": ". tiered > remote",
 }

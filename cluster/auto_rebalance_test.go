@@ -4,6 +4,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/internal/testkit"
@@ -41,7 +42,8 @@ func testEvenLoop(t *testing.T) {
 		t.Fatalf("moved without being asked: %v", h)
 	}
 	on := "true"
-	if err := n.Admin.AlterConfigs(ctxFor(t), ResourceBroker, "", map[string]*string{"balsa.rebalance.enable": &on}, false); err != nil {
+	if err := n.Admin.AlterConfigs(ctxFor(t), admin.ResourceBroker, "",
+		map[string]*string{"balsa.rebalance.enable": &on}, false); err != nil {
 		t.Fatal(err)
 	}
 	testkit.Until(t, "two hold about as much", func() bool { h := held(); return h[1] >= 4 && h[2] == 0 })

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/controller"
 	"github.com/balsa-broker/balsa/cluster/datadir"
@@ -196,5 +197,6 @@ func testControllerGoesOnWithoutItsMajority(t *testing.T) {
 // placed makes a topic of one partition on these brokers.
 func placed(t *testing.T, n *Node, name string, on ...int32) *meta.Topic {
 	t.Helper()
-	return createTopic(t, n, TopicSpec{Name: name, Partitions: -1, ReplicationFactor: -1, Assignment: map[int32][]int32{0: on}})
+	return createTopic(t, n,
+		admin.TopicSpec{Name: name, Partitions: -1, ReplicationFactor: -1, Assignment: map[int32][]int32{0: on}})
 }

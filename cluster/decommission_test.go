@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/testbed"
@@ -127,7 +128,7 @@ func testDecommissionDead(t *testing.T) {
 	}
 	nodes := startAll(t, dirs, 3)
 	testkit.Until(t, "all are registered", func() bool { return len(nodes[0].Image().Brokers) == 5 })
-	topic := createTopic(t, nodes[0], TopicSpec{
+	topic := createTopic(t, nodes[0], admin.TopicSpec{
 		Name: "t", Partitions: -1, ReplicationFactor: -1, Assignment: map[int32][]int32{0: {4, 1, 2}, 1: {1, 4, 2}, 2: {2, 1, 4}},
 	})
 	alone := placed(t, nodes[0], "alone", 4)

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/testbed"
@@ -61,7 +62,7 @@ func TestMoveWaitsUntilItsTargetHasRoom(t *testing.T) {
 
 		// A cancellation and another target take effect while a move waits.
 		for _, target := range [][]int32{{3}, nil, {2}} {
-			reassign(t, nodes[0], Reassignment{Topic: "t", Nodes: target}, false)
+			reassign(t, nodes[0], admin.Reassignment{Topic: "t", Nodes: target}, false)
 			time.Sleep(10 * time.Second) // simulated
 			for _, n := range nodes[1:] {
 				if p, ok := n.Partition(topic.ID, 0); ok && p.Status().Size > 250_000 {
@@ -119,7 +120,7 @@ func TestDecommissionCountsWhatIsOnItsWay(t *testing.T) {
 		rates(t, nodes, 0, 0)
 		setFree(t, nodes, disks, muchRoom, roomForOne, roomForNone)
 
-		reassign(t, nodes[0], Reassignment{Topic: "other", Nodes: []int32{2}}, false)
+		reassign(t, nodes[0], admin.Reassignment{Topic: "other", Nodes: []int32{2}}, false)
 		testkit.Must(t, nodes[0].Admin.Decommission(ctxFor(t), 1, false))
 		time.Sleep(10 * time.Second) // simulated
 		untilDecommissionWaits(t, nodes[1], "no broker has room")

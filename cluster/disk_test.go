@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/cluster/timing"
@@ -222,7 +223,7 @@ func TestRule14FullFollowerMakesRoom(t *testing.T) {
 
 func testRule14FullFollowerMakesRoom(t *testing.T) {
 	nodes, disks := smallDisks(t)
-	topic := createTopic(t, nodes[0], TopicSpec{
+	topic := createTopic(t, nodes[0], admin.TopicSpec{
 		Name: "t", Partitions: -1, ReplicationFactor: -1, Assignment: map[int32][]int32{0: {1, 2, 3}}, Configs: map[string]string{"segment.bytes": "1048576"},
 	})
 	want := produce(t, nodes, topic, 0, 12)

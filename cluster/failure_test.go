@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/datadir"
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
@@ -29,7 +30,7 @@ func TestFailedVotesEndTheBroker(t *testing.T) {
 	breakWrites(t, filepath.Join(dir, datadir.VotesFile))
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 	defer cancel()
-	_, _ = n.Admin.CreateTopics(ctx, []TopicSpec{{Name: "t", Partitions: 1, ReplicationFactor: 1}}, false)
+	_, _ = n.Admin.CreateTopics(ctx, []admin.TopicSpec{{Name: "t", Partitions: 1, ReplicationFactor: 1}}, false)
 	_, p := leaderOf(t, []*Node{n}, n.Image().Topic("t"), 0)
 	_ = p.Sleep().Wake(ctx) // its replica votes for itself
 	select {

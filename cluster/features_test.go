@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/internal/testkit"
@@ -165,7 +166,7 @@ func testStartRaisesTheLevelWhileAnOlderBrokerIsDown(t *testing.T) {
 
 	// The policy would limit the stream at the next level.
 	q := &meta.Queue{VHost: "/", Name: "events", Durable: true, Stream: true}
-	spec := TopicSpec{Name: q.Name, Partitions: 1, ReplicationFactor: 3, Configs: q.TopicConfigs()}
+	spec := admin.TopicSpec{Name: q.Name, Partitions: 1, ReplicationFactor: 3, Configs: q.TopicConfigs()}
 	key, value := q.Config()
 	spec.Configs[key] = value
 	stream := createTopic(t, nodes[0], spec)
@@ -206,10 +207,10 @@ func TestUpgradeIsRefusedWhileAQueueWouldSkipItsPolicy(t *testing.T) {
 	waitReady(t, n)
 	testkit.Until(t, "the level", func() bool { return n.Image().Feature(meta.FeatureBalsa) == meta.KeptLevel-1 })
 	q := &meta.Queue{VHost: "/", Name: "jobs", Durable: true}
-	spec := TopicSpec{Name: q.Name, Partitions: 1, ReplicationFactor: 1, Configs: q.TopicConfigs()}
+	spec := admin.TopicSpec{Name: q.Name, Partitions: 1, ReplicationFactor: 1, Configs: q.TopicConfigs()}
 	key, value := q.Config()
 	spec.Configs[key] = value
-	_, errs := n.Admin.CreateTopics(ctxFor(t), []TopicSpec{spec}, false)
+	_, errs := n.Admin.CreateTopics(ctxFor(t), []admin.TopicSpec{spec}, false)
 	testkit.Must(t, errs[0])
 
 	upgrade := []meta.FeatureUpdate{{Name: meta.FeatureBalsa, Level: meta.KeptLevel, Type: meta.Upgrade}}

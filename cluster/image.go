@@ -53,7 +53,7 @@ func (n *Node) imageLoop(ctx context.Context) {
 			n.replicas.Reconciled.Store(true)
 			if current {
 				n.replicas.Current.Store(true)
-				n.Admin.deleted.follow(seen, n.opt.Now())
+				n.Admin.NoteDeletions(seen)
 			}
 			n.balancer.WakeDrain(seen)
 		}

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/datadir"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/testbed"
@@ -94,7 +95,11 @@ func testRuleQ14FolderIsMarkedFirst(t *testing.T) {
 	n := queueNode(t, fsys, fsys.dir)
 	create(t, n, "plain", 1, 1)
 	format(datadir.FormatVersion)
-	queue := createTopic(t, n, TopicSpec{Name: "queue", Partitions: 1, ReplicationFactor: 1, Configs: map[string]string{"retention.ms": "0"}})
+	queue := createTopic(t, n,
+		admin.TopicSpec{
+			Name:       "queue",
+			Partitions: 1, ReplicationFactor: 1, Configs: map[string]string{"retention.ms": "0"},
+		})
 	wake(t, []*Node{n}, queue)
 	if at := fsys.queues.Load(); at != datadir.QueuesFormat {
 		t.Errorf("the first file of a queue was made in a folder of format %d", at)
@@ -113,7 +118,7 @@ func TestSettledSegmentsGoAtOnce(t *testing.T) { testbed.Simulate(t, testSettled
 
 func testSettledSegmentsGoAtOnce(t *testing.T) {
 	n := queueNode(t, vfs.OS(), t.TempDir())
-	queue := createTopic(t, n, TopicSpec{
+	queue := createTopic(t, n, admin.TopicSpec{
 		Name: "queue", Partitions: 1, ReplicationFactor: 1, Configs: map[string]string{"retention.ms": "0", "segment.bytes": "524288"},
 	})
 	p, ok := n.Partition(queue.ID, 0)

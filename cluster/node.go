@@ -12,6 +12,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/clock"
 	"github.com/balsa-broker/balsa/cluster/controller"
 	"github.com/balsa-broker/balsa/cluster/datadir"
@@ -46,7 +47,7 @@ import (
 // to it. There may be several in one process.
 type Node struct {
 	Metadata *metaclient.Client
-	Admin    *Admin
+	Admin    *admin.Admin
 	Lease    *lease.Lease
 	Surveys  *safety.Surveyor
 	Tiers    *upkeep.Tierer

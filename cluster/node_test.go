@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/datadir"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/testbed"
@@ -77,13 +78,13 @@ func ctxFor(t *testing.T) context.Context {
 
 func create(t *testing.T, n *Node, name string, partitions int32, factor int16) *meta.Topic {
 	t.Helper()
-	return createTopic(t, n, TopicSpec{Name: name, Partitions: partitions, ReplicationFactor: factor})
+	return createTopic(t, n, admin.TopicSpec{Name: name, Partitions: partitions, ReplicationFactor: factor})
 }
 
-func createTopic(t *testing.T, n *Node, spec TopicSpec) (topic *meta.Topic) {
+func createTopic(t *testing.T, n *Node, spec admin.TopicSpec) (topic *meta.Topic) {
 	t.Helper()
 	accepted(t, func() error {
-		topics, errs := n.Admin.CreateTopics(ctxFor(t), []TopicSpec{spec}, false)
+		topics, errs := n.Admin.CreateTopics(ctxFor(t), []admin.TopicSpec{spec}, false)
 		topic = topics[0]
 		return errs[0]
 	})
@@ -129,7 +130,11 @@ func TestSingleBroker(t *testing.T) {
 	if len(topic.Partitions) != 3 || len(topic.Partitions[0].Replicas) != 1 {
 		t.Fatalf("%+v", topic)
 	}
-	if _, errs := n.Admin.CreateTopics(ctxFor(t), []TopicSpec{{Name: "one", Partitions: 1, ReplicationFactor: 1}}, false); !errors.Is(errs[0], meta.ErrTopicExists) {
+	if _, errs := n.Admin.CreateTopics(ctxFor(t),
+		[]admin.TopicSpec{{
+			Name:       "one",
+			Partitions: 1, ReplicationFactor: 1,
+		}}, false); !errors.Is(errs[0], meta.ErrTopicExists) {
 		t.Fatal(errs)
 	}
 	if _, err := tryStart(t, Options{NodeID: 1, DataDir: dir}); !errors.Is(err, datadir.ErrLocked) {

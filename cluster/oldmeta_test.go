@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/controller"
 	"github.com/balsa-broker/balsa/cluster/meta"
@@ -19,7 +20,8 @@ import (
 // onOldMetadata starts three brokers, calls change, and restarts only the first broker. Its stored metadata predates
 // the change, and it cannot reach a controller. The topic has one partition, only on that broker.
 func onOldMetadata(
-	t *testing.T, state sleepState, spec TopicSpec, settings timing.Settings, change func(one *Node, topic *meta.Topic),
+	t *testing.T, state sleepState, spec admin.TopicSpec, settings timing.Settings,
+	change func(one *Node, topic *meta.Topic),
 ) (*Node, *meta.Topic) {
 	t.Helper()
 	settings.Controller = controller.Timing{SnapshotInterval: 20 * time.Millisecond, SnapshotThreshold: 100}
@@ -48,7 +50,7 @@ func TestOldMetadataTellsNoBrokerState(t *testing.T) {
 }
 
 func testOldMetadataTellsNoBrokerState(t *testing.T, state sleepState) {
-	one, _ := onOldMetadata(t, state, TopicSpec{}, timing.Settings{}, func(one *Node, _ *meta.Topic) {
+	one, _ := onOldMetadata(t, state, admin.TopicSpec{}, timing.Settings{}, func(one *Node, _ *meta.Topic) {
 		if err := one.Admin.Decommission(ctxFor(t), 3, false); err != nil {
 			t.Fatal(err)
 		}
@@ -75,9 +77,13 @@ func TestChangeBeforeTheRegistrationIsNotRefused(t *testing.T) {
 	waitReady(t, one, timedNode(t, 2, t.TempDir(), 0, timing.Settings{}, join))
 
 	// This client of the metadata never completes a registration.
-	starting := *one.Admin
-	starting.metadata = metaclient.New(metaclient.Options{Self: one.self, Logger: one.log, Config: one.Config()})
-	starting.metadata.Start(one.ctl)
+	md := metaclient.New(metaclient.Options{Self: one.self, Logger: one.log, Config: one.Config()})
+	md.Start(one.ctl)
+	starting := admin.New(one.ctx, admin.Options{
+		Self: one.self, Logger: one.log, Now: time.Now,
+		Metadata: md, Controller: one.ctl, Peers: one.peers, Lease: one.Lease, Locator: one.locator,
+		Planner: one.planner,
+	})
 	for _, step := range []struct {
 		do   api.BrokerAction
 		want string
@@ -98,7 +104,7 @@ func TestOldMetadataDeletesNothing(t *testing.T) {
 }
 
 func testOldMetadataDeletesNothing(t *testing.T, state sleepState) {
-	spec := TopicSpec{Configs: map[string]string{"retention.bytes": "1", "segment.bytes": "1048576"}}
+	spec := admin.TopicSpec{Configs: map[string]string{"retention.bytes": "1", "segment.bytes": "1048576"}}
 	often := timing.Settings{Retention: 10 * time.Millisecond}
 	one, topic := onOldMetadata(t, state, spec, often, func(one *Node, topic *meta.Topic) {
 		produce(t, []*Node{one}, topic, 0, 10)

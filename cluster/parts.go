@@ -3,6 +3,7 @@ package cluster
 import (
 	"path/filepath"
 
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/clock"
 	"github.com/balsa-broker/balsa/cluster/datadir"
 	"github.com/balsa-broker/balsa/cluster/failover"
@@ -99,7 +100,7 @@ func (n *Node) assembleCluster() {
 		Self: n.self, Logger: n.log, Timing: n.timing, Tasks: n.tasks,
 		Metadata: md, Controller: n.ctl, Peers: peers, Leaders: n.leaders, Temporary: n.temporary,
 	})
-	n.Admin = newAdmin(n.ctx, adminOptions{
+	n.Admin = admin.New(n.ctx, admin.Options{
 		Self: n.self, Logger: n.log, Now: n.opt.Now,
 		BootstrapExpect: n.opt.BootstrapExpect, Remote: n.opt.Remote, SecurityEpoch: n.opt.SecurityEpoch,
 		Metadata: md, Controller: n.ctl, Peers: peers, Lease: n.Lease, Locator: n.locator, Planner: n.planner,
@@ -155,7 +156,7 @@ func (n *Node) assembleReplicas() {
 	n.Repair.Env = repair.Env{
 		Self: n.self, Log: n.log, Timing: n.timing, Replicas: replicas, Metadata: md, Peers: peers,
 		Probe:  replica.Prober{Replicas: replicas, Peers: peers},
-		Leader: n.locator.LeaderNode, Operate: n.Admin.operate,
+		Leader: n.locator.LeaderNode, Operate: n.Admin.Operate,
 	}
 	n.Recovery = repair.NewRecoverer(n.Repair, n.ctl, n.leaders, n.opt.Now)
 

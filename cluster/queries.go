@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/clock"
 	"github.com/balsa-broker/balsa/cluster/controller"
@@ -319,7 +320,7 @@ func (n *Node) MedianTime() clock.TimeRange                   { return n.clock.M
 // NodeWithAdmin is for a consumer whose interface has methods of both a Node and its Admin.
 type NodeWithAdmin struct {
 	*Node
-	*Admin
+	*admin.Admin
 }
 
 // WithAdmin combines the node with its Admin.

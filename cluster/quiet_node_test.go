@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/datadir"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/replica"
@@ -56,7 +57,7 @@ func testRepeatedReassignmentTakesNoCommand(t *testing.T) {
 	create(t, n, "t", 1, 1)
 	over, cancel := context.WithCancel(t.Context())
 	cancel()
-	if err := n.Admin.Reassign(over, false, Reassignment{Topic: "t", Nodes: []int32{1}})[0]; err != nil {
+	if err := n.Admin.Reassign(over, false, admin.Reassignment{Topic: "t", Nodes: []int32{1}})[0]; err != nil {
 		t.Errorf("the same replicas again: %v", err)
 	}
 }
@@ -70,7 +71,8 @@ func TestServesWhileReplicasAreOpened(t *testing.T) {
 func testServesWhileReplicasAreOpened(t *testing.T) {
 	n := quietNode(t)
 	orders := create(t, n, "orders", 1, 1)
-	groups := createTopic(t, n, TopicSpec{Name: "__consumer_offsets", Partitions: 1, ReplicationFactor: 1, Internal: true})
+	groups := createTopic(t, n,
+		admin.TopicSpec{Name: "__consumer_offsets", Partitions: 1, ReplicationFactor: 1, Internal: true})
 	testkit.Until(t, "all replicas are open", func() bool { return n.Ready() == nil })
 	opened := openAgain(t, n, orders)
 	if n.Ready() == nil {

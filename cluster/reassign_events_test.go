@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/moves"
@@ -35,11 +36,11 @@ func TestMovesAreDrivenByEvents(t *testing.T) { awakeAndAsleep(t, testMovesAreDr
 func testMovesAreDrivenByEvents(t *testing.T, state sleepState) {
 	const partitions = 30
 	nodes := eventDrivenNodes(t, 4)
-	spec := TopicSpec{Name: "t", Partitions: -1, ReplicationFactor: -1, Assignment: map[int32][]int32{}}
-	var moves []Reassignment
+	spec := admin.TopicSpec{Name: "t", Partitions: -1, ReplicationFactor: -1, Assignment: map[int32][]int32{}}
+	var moves []admin.Reassignment
 	for p := range int32(partitions) {
 		spec.Assignment[p] = [][]int32{{1, 2, 3}, {2, 3, 1}}[p%2]
-		moves = append(moves, Reassignment{Topic: "t", Partition: p, Nodes: []int32{4, 2, 3}})
+		moves = append(moves, admin.Reassignment{Topic: "t", Partition: p, Nodes: []int32{4, 2, 3}})
 	}
 	topic := createTopic(t, nodes[0], spec)
 	want := produce(t, nodes, topic, 0, 3)
@@ -86,9 +87,9 @@ func testNewLeaderDoesNotUndoAMove(t *testing.T) {
 	nodes := eventDrivenNodes(t, 3)
 	topic := placed(t, nodes[0], "t", 1, 2, 3)
 	produce(t, nodes, topic, 0, 3)
-	reassign(t, nodes[0], Reassignment{Topic: "t", Nodes: []int32{1, 3, 2}}, false)
+	reassign(t, nodes[0], admin.Reassignment{Topic: "t", Nodes: []int32{1, 3, 2}}, false)
 	view := &laggingView{Client: nodes[1].Metadata, old: nodes[0].Image()}
-	reassign(t, nodes[0], Reassignment{Topic: "t", Nodes: []int32{2}}, true)
+	reassign(t, nodes[0], admin.Reassignment{Topic: "t", Nodes: []int32{2}}, true)
 	reassigned(t, nodes, topic, 0, 2)
 
 	n, env := nodes[1], nodes[1].envOfMoves()

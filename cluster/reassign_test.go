@@ -13,6 +13,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/controller"
 	"github.com/balsa-broker/balsa/cluster/datadir"
 	"github.com/balsa-broker/balsa/cluster/meta"
@@ -37,7 +38,7 @@ func replicaNodes(n *Node, topic *meta.Topic, part int32) []int32 {
 	return nodes
 }
 
-func reassign(t *testing.T, n *Node, r Reassignment, factorMayChange bool) {
+func reassign(t *testing.T, n *Node, r admin.Reassignment, factorMayChange bool) {
 	t.Helper()
 	accepted(t, func() error { return n.Admin.Reassign(ctxFor(t), factorMayChange, r)[0] })
 }
@@ -99,24 +100,24 @@ func testReassign(t *testing.T) {
 	want := produce(t, nodes, topic, 0, 20)
 
 	testkit.Until(t, "all know the topic", func() bool { return led(topic, nodes...) })
-	refusedAs := func(code *kerr.Error, r Reassignment, mayChange bool) {
+	refusedAs := func(code *kerr.Error, r admin.Reassignment, mayChange bool) {
 		t.Helper()
 		var e *meta.Error
 		if err := nodes[3].Admin.Reassign(ctxFor(t), mayChange, r)[0]; !errors.As(err, &e) || e.Code != code.Code {
 			t.Errorf("%+v: %v, want %v", r, err, code)
 		}
 	}
-	refusedAs(kerr.NoReassignmentInProgress, Reassignment{Topic: "t"}, true)
-	refusedAs(kerr.UnknownTopicOrPartition, Reassignment{Topic: "u", Nodes: []int32{1}}, true)
-	refusedAs(kerr.UnknownTopicOrPartition, Reassignment{Topic: "t", Partition: 1, Nodes: []int32{1}}, true)
-	refusedAs(kerr.InvalidReplicaAssignment, Reassignment{Topic: "t", Nodes: []int32{}}, true)
-	refusedAs(kerr.InvalidReplicaAssignment, Reassignment{Topic: "t", Nodes: []int32{1, 1, 2}}, true)
-	refusedAs(kerr.InvalidReplicaAssignment, Reassignment{Topic: "t", Nodes: []int32{1, 2, 9}}, true)
-	refusedAs(kerr.InvalidReplicationFactor, Reassignment{Topic: "t", Nodes: []int32{1, 2}}, false)
+	refusedAs(kerr.NoReassignmentInProgress, admin.Reassignment{Topic: "t"}, true)
+	refusedAs(kerr.UnknownTopicOrPartition, admin.Reassignment{Topic: "u", Nodes: []int32{1}}, true)
+	refusedAs(kerr.UnknownTopicOrPartition, admin.Reassignment{Topic: "t", Partition: 1, Nodes: []int32{1}}, true)
+	refusedAs(kerr.InvalidReplicaAssignment, admin.Reassignment{Topic: "t", Nodes: []int32{}}, true)
+	refusedAs(kerr.InvalidReplicaAssignment, admin.Reassignment{Topic: "t", Nodes: []int32{1, 1, 2}}, true)
+	refusedAs(kerr.InvalidReplicaAssignment, admin.Reassignment{Topic: "t", Nodes: []int32{1, 2, 9}}, true)
+	refusedAs(kerr.InvalidReplicationFactor, admin.Reassignment{Topic: "t", Nodes: []int32{1, 2}}, false)
 
 	setConfigs(t, nodes[0], "t", config.LeaderThrottledReplicas, "*")
 	rates(t, nodes, 0, 0) // pause the move until it has been checked
-	reassign(t, nodes[3], Reassignment{Topic: "t", Nodes: []int32{4, 5, 2}}, false)
+	reassign(t, nodes[3], admin.Reassignment{Topic: "t", Nodes: []int32{4, 5, 2}}, false)
 	_, mp, _ := nodes[3].Image().Lookup(topic.ID, 0)
 	if mp.Reassign == nil || !slices.Equal(mp.AddingNodes(), []int32{4, 5}) || !slices.Equal(mp.RemovingNodes(), []int32{1, 3}) {
 		t.Fatalf("%+v", mp)
@@ -140,10 +141,10 @@ func testReassign(t *testing.T) {
 	})
 
 	// Fewer replicas, and more again.
-	reassign(t, nodes[0], Reassignment{Topic: "t", Nodes: []int32{5}}, true)
+	reassign(t, nodes[0], admin.Reassignment{Topic: "t", Nodes: []int32{5}}, true)
 	reassigned(t, nodes, topic, 0, 5)
 	want = append(want, produce(t, nodes, topic, 0, 3)...)
-	reassign(t, nodes[0], Reassignment{Topic: "t", Nodes: []int32{1, 5, 3}}, true)
+	reassign(t, nodes[0], admin.Reassignment{Topic: "t", Nodes: []int32{1, 5, 3}}, true)
 	reassigned(t, nodes, topic, 0, 1, 5, 3)
 	sameFrames(t, []*Node{nodes[0], nodes[2], nodes[4]}, topic, 0)
 	holds(t, nodes, topic, 0, want)
@@ -161,7 +162,7 @@ func testReassignToTheDead(t *testing.T) {
 	want := produce(t, nodes, topic, 0, 3)
 	setConfigs(t, nodes[0], "t", config.LeaderThrottledReplicas, "*")
 	rates(t, nodes, 0, 0) // nothing has got there when they die
-	reassign(t, nodes[0], Reassignment{Topic: "t", Nodes: []int32{1, 4, 5}}, false)
+	reassign(t, nodes[0], admin.Reassignment{Topic: "t", Nodes: []int32{1, 4, 5}}, false)
 	nodes[3].Kill()
 	nodes[4].Kill()
 	living := nodes[:3]
@@ -176,7 +177,7 @@ func testReassignToTheDead(t *testing.T) {
 			t.Fatalf("broker %d was taken out of a partition that cannot do without it: %v", r, p.Status().Voters)
 		}
 	}
-	reassign(t, nodes[0], Reassignment{Topic: "t"}, false)
+	reassign(t, nodes[0], admin.Reassignment{Topic: "t"}, false)
 	reassigned(t, living, topic, 0, 1, 2, 3)
 	want = append(want, produce(t, living, topic, 0, 3)...)
 	holds(t, living, topic, 0, want)
@@ -195,7 +196,7 @@ func testElectionAfterAMoveInAbsence(t *testing.T) {
 	want := produce(t, nodes, topic, 0, 3)
 	nodes[1].Kill()
 	living := []*Node{nodes[0], nodes[2], nodes[3]}
-	reassign(t, nodes[0], Reassignment{Topic: "t", Nodes: []int32{1, 2, 4}}, false)
+	reassign(t, nodes[0], admin.Reassignment{Topic: "t", Nodes: []int32{1, 2, 4}}, false)
 	reassigned(t, living, topic, 0, 1, 2, 4)
 	want = append(want, produce(t, living, topic, 0, 3)...)
 	nodes[0].Kill()
@@ -221,7 +222,7 @@ func testMovedReplicaStaysGone(t *testing.T) {
 	waitReady(t, nodes...)
 	topic := placed(t, one, "t", 1)
 	snapshotted(t, one)
-	reassign(t, one, Reassignment{Topic: "t", Nodes: []int32{2}}, false)
+	reassign(t, one, admin.Reassignment{Topic: "t", Nodes: []int32{2}}, false)
 	reassigned(t, nodes, topic, 0, 2)
 	testkit.Until(t, "its folder is gone", func() bool {
 		e, err := os.ReadDir(filepath.Join(dirs[0], datadir.TopicsDir))
@@ -276,7 +277,7 @@ func TestReassignStepsAfterADeath(t *testing.T) {
 			})
 			r, _ := one.replicas.Find(meta.PartitionKey{Topic: topic.ID, Partition: 0})
 			p := r.Partition()
-			reassign(t, one, Reassignment{Topic: "t", Nodes: c.to}, true)
+			reassign(t, one, admin.Reassignment{Topic: "t", Nodes: c.to}, true)
 			testkit.Until(t, "it dies", func() bool {
 				_, mp, _ := one.Image().Lookup(topic.ID, 0)
 				added, s := replicaOn(mp, 3), p.Status()
@@ -330,7 +331,7 @@ func testReassignOfOneAndALostReplica(t *testing.T) {
 	waitReady(t, nodes...)
 	topic := placed(t, one, "t", 1)
 	want := produce(t, nodes, topic, 0, 3)
-	reassign(t, one, Reassignment{Topic: "t", Nodes: []int32{2}}, false)
+	reassign(t, one, admin.Reassignment{Topic: "t", Nodes: []int32{2}}, false)
 	testkit.Until(t, "the new replica has the log", func() bool {
 		p, ok := two.Partition(topic.ID, 0)
 		if ok && p.HighWatermark() == 3 {
@@ -401,7 +402,7 @@ func testOnlyLogIsLost(t *testing.T, state sleepState) {
 	nodes[1].Kill()
 	left := []*Node{nodes[0], nodes[2]}
 	testkit.Until(t, "broker 2 is missed", func() bool { return !nodes[0].Alive(2) })
-	reassign(t, nodes[0], Reassignment{Topic: "down", Nodes: []int32{3}}, true)
+	reassign(t, nodes[0], admin.Reassignment{Topic: "down", Nodes: []int32{3}}, true)
 	recovered := func(topic *meta.Topic, node int32) {
 		t.Helper()
 		testkit.Until(t, "an operator's word", func() bool {
@@ -524,10 +525,10 @@ func testOneHungChangeHoldsNobodyUp(t *testing.T) {
 	produceOne(t, nodes, stuck, 0, "wakes it")
 	gate.Lock()
 	defer gate.Unlock()
-	reassign(t, one, Reassignment{Topic: "hangs", Nodes: []int32{1, 3}}, true)
+	reassign(t, one, admin.Reassignment{Topic: "hangs", Nodes: []int32{1, 3}}, true)
 	_, r := leaderOf(t, nodes, stuck, 0)
 	testkit.Until(t, "the change has begun", func() bool { return len(r.Status().Learners) > 0 })
-	reassign(t, one, Reassignment{Topic: "moves", Nodes: []int32{3}}, true)
+	reassign(t, one, admin.Reassignment{Topic: "moves", Nodes: []int32{3}}, true)
 	reassigned(t, []*Node{nodes[0], nodes[2]}, moves, 0, 3)
 }
 
@@ -540,7 +541,7 @@ func testOneHungRetentionHoldsNobodyUp(t *testing.T) {
 	nodes, gate := hungCluster(t, timing.Settings{Retention: 50 * time.Millisecond})
 	one := nodes[0]
 	kept := func(name string, on ...int32) *meta.Topic { // from the first moment on
-		return createTopic(t, one, TopicSpec{
+		return createTopic(t, one, admin.TopicSpec{
 			Name: name, Partitions: -1, ReplicationFactor: -1, Assignment: map[int32][]int32{0: on}, Configs: map[string]string{"retention.ms": "-1"},
 		})
 	}

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/datadir"
 	"github.com/balsa-broker/balsa/cluster/meta"
@@ -190,7 +191,7 @@ func sameFrames(t *testing.T, nodes []*Node, topic *meta.Topic, part int32) {
 
 func createSmallSegments(t *testing.T, n *Node, name string, partitions int32, factor int16) *meta.Topic {
 	t.Helper()
-	return createTopic(t, n, TopicSpec{
+	return createTopic(t, n, admin.TopicSpec{
 		Name: name, Partitions: partitions, ReplicationFactor: factor, Configs: map[string]string{"segment.bytes": "1048576"},
 	})
 }

@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"testing"
 
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/internal/testkit"
@@ -91,7 +92,7 @@ func testRaiseFactors(t *testing.T) {
 
 	set := func(topic *meta.Topic, brokers ...int32) {
 		t.Helper()
-		reassign(t, nodes[0], Reassignment{Topic: topic.Name, Nodes: brokers}, true)
+		reassign(t, nodes[0], admin.Reassignment{Topic: topic.Name, Nodes: brokers}, true)
 		reassigned(t, nodes, topic, 0, brokers...)
 	}
 	set(asked, 2, 3)
@@ -115,7 +116,8 @@ func testRaiseFactorsOff(t *testing.T) {
 	waitReady(t, n)
 	off, on := "false", "true"
 	const setting = "balsa.replication.factor.raise.enable"
-	if err := n.Admin.AlterConfigs(ctxFor(t), ResourceBroker, "", map[string]*string{setting: &off}, false); err != nil {
+	if err := n.Admin.AlterConfigs(ctxFor(t), admin.ResourceBroker, "",
+		map[string]*string{setting: &off}, false); err != nil {
 		t.Fatal(err)
 	}
 	testkit.Until(t, "it is off", func() bool { return !n.Config().RaiseReplicationFactor() })
@@ -133,7 +135,8 @@ func testRaiseFactorsOff(t *testing.T) {
 	if f := factorOf(n, topic); f != 1 {
 		t.Fatalf("%d replicas", f)
 	}
-	if err := n.Admin.AlterConfigs(ctxFor(t), ResourceBroker, "", map[string]*string{setting: &on}, false); err != nil {
+	if err := n.Admin.AlterConfigs(ctxFor(t), admin.ResourceBroker, "",
+		map[string]*string{setting: &on}, false); err != nil {
 		t.Fatal(err)
 	}
 	testkit.Until(t, "three replicas", func() bool { return factorOf(n, topic) == 3 })
@@ -159,15 +162,15 @@ func TestInternalTopicsIgnoreLowDefaultFactor(t *testing.T) {
 			}
 			waitReady(t, nodes...)
 
-			check := func(spec TopicSpec, want int) {
+			check := func(spec admin.TopicSpec, want int) {
 				spec.Partitions = 1
 				if got := len(createTopic(t, nodes[0], spec).Partitions[0].Replicas); got != want {
 					t.Errorf("the topic %s was created with %d replicas, want %d", spec.Name, got, want)
 				}
 			}
-			check(TopicSpec{Name: "__internal", Internal: true, ReplicationFactor: -1}, c.want)
-			check(TopicSpec{Name: "__explicit", Internal: true, ReplicationFactor: 1}, 1)
-			check(TopicSpec{Name: "ordinary", ReplicationFactor: -1}, c.byDefault)
+			check(admin.TopicSpec{Name: "__internal", Internal: true, ReplicationFactor: -1}, c.want)
+			check(admin.TopicSpec{Name: "__explicit", Internal: true, ReplicationFactor: 1}, 1)
+			check(admin.TopicSpec{Name: "ordinary", ReplicationFactor: -1}, c.byDefault)
 		})
 	}
 }

@@ -5,13 +5,14 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 func setBrokerConfig(t *testing.T, n *Node, name, value string) {
 	t.Helper()
-	testkit.Must(t, n.Admin.AlterConfigs(ctxFor(t), ResourceBroker, "", map[string]*string{name: &value}, false))
+	testkit.Must(t, n.Admin.AlterConfigs(ctxFor(t), admin.ResourceBroker, "", map[string]*string{name: &value}, false))
 }
 
 func TestShorterScrubIntervalAppliesToTheCurrentWait(t *testing.T) {

@@ -3,7 +3,6 @@ package cluster
 import (
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"testing"
 
@@ -48,25 +47,5 @@ func testChangeUsersAndACLs(t *testing.T) {
 	if err := nodes[2].Admin.ChangeUsers(ctxFor(t), []meta.UserChange{user}); err != nil ||
 		nodes[0].Image().Users.ByName.Get("user0") != nil {
 		t.Fatal(err, nodes[0].Image().Users)
-	}
-}
-
-// Many rules come in several commands, each small enough for the controller's log.
-func TestLargeChangesOfACLsAreSplit(t *testing.T) {
-	t.Parallel()
-	var rules []meta.ACL
-	for i := range 1000 {
-		rules = append(rules, topicACL(fmt.Sprint(i, strings.Repeat("x", i))))
-	}
-	const limit = 5000
-	var remove, add []meta.ACL
-	for _, cmd := range aclCommands(rules[:500], rules[500:], limit) {
-		if n := len(meta.EncodeCommand(cmd)); n > limit {
-			t.Errorf("a command of %d bytes", n)
-		}
-		remove, add = append(remove, cmd.(meta.SetACLs).Remove...), append(add, cmd.(meta.SetACLs).Add...)
-	}
-	if !slices.Equal(remove, rules[:500]) || !slices.Equal(add, rules[500:]) {
-		t.Errorf("%d and %d rules arrive", len(remove), len(add))
 	}
 }

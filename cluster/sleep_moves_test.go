@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/moves"
 	"github.com/balsa-broker/balsa/cluster/replica"
@@ -43,7 +44,7 @@ func (c *sleepyCluster) withoutWakes(f func()) {
 // spread creates a topic on the given brokers, and writes a record to every second partition.
 func (c *sleepyCluster) spread(partitions int32, on ...int32) *meta.Topic {
 	c.t.Helper()
-	spec := TopicSpec{Name: "spread", Partitions: -1, ReplicationFactor: -1, Assignment: map[int32][]int32{}}
+	spec := admin.TopicSpec{Name: "spread", Partitions: -1, ReplicationFactor: -1, Assignment: map[int32][]int32{}}
 	for i := range partitions {
 		first := int(i) % len(on)
 		spec.Assignment[i] = slices.Concat(on[first:], on[:first])
@@ -73,7 +74,7 @@ func TestSleepingPartitionsMoveWithoutWaking(t *testing.T) {
 		c.withoutWakes(func() {
 			for _, to := range [][]int32{{4, 2, 3}, {4, 5, 1}, {2}, {3}, {1, 2, 3, 4, 5}, {5, 3, 1}} {
 				for i := range int32(2) {
-					reassign(t, c.nodes[0], Reassignment{Topic: topic.Name, Partition: i, Nodes: to}, true)
+					reassign(t, c.nodes[0], admin.Reassignment{Topic: topic.Name, Partition: i, Nodes: to}, true)
 					reassigned(t, c.nodes, topic, i, to...)
 				}
 				c.untilLedBy(topic, to[0])
@@ -136,7 +137,7 @@ func TestLongLogsWakeToMove(t *testing.T) {
 		produceOne(t, c.nodes, topic, 0, value)
 		produceOne(t, c.nodes, topic, 0, value)
 		c.untilAsleep(topic)
-		reassign(t, c.nodes[0], Reassignment{Topic: "t", Nodes: []int32{1, 2, 4}}, false)
+		reassign(t, c.nodes[0], admin.Reassignment{Topic: "t", Nodes: []int32{1, 2, 4}}, false)
 		reassigned(t, c.nodes, topic, 0, 1, 2, 4)
 		if moved := c.nodes[0].Status().MovedAsleep; moved != 0 {
 			t.Errorf("%d partitions were moved in one request", moved)
@@ -152,7 +153,7 @@ func TestSleepingMovesAreThrottled(t *testing.T) {
 			setConfigs(t, n, "t", side+".replication.throttled.replicas", "*")
 			rates(t, c.nodes, 1<<20, 1<<20)
 			c.withoutWakes(func() {
-				reassign(t, n, Reassignment{Topic: "t", Nodes: []int32{1, 2, 4}}, false)
+				reassign(t, n, admin.Reassignment{Topic: "t", Nodes: []int32{1, 2, 4}}, false)
 				reassigned(t, c.nodes, topic, 0, 1, 2, 4)
 			})
 			sent, _ := n.throttler.Granted()
@@ -161,7 +162,7 @@ func TestSleepingMovesAreThrottled(t *testing.T) {
 			}
 
 			rates(t, c.nodes, 0, 0)
-			reassign(t, n, Reassignment{Topic: "t", Nodes: []int32{1, 2, 3}}, false)
+			reassign(t, n, admin.Reassignment{Topic: "t", Nodes: []int32{1, 2, 3}}, false)
 			time.Sleep(30 * time.Second)
 			if p, ok := c.nodes[2].Partition(topic.ID, 0); ok && p.HighWatermark() > 0 {
 				t.Error("the log was copied at a rate of 0")
@@ -180,7 +181,7 @@ func (c *sleepyCluster) beginMove() (topic *meta.Topic, joiner *partition.Partit
 
 func (c *sleepyCluster) beginMoveOf(topic *meta.Topic, to ...int32) (_ *meta.Topic, joiner *partition.Partition) {
 	c.t.Helper()
-	reassign(c.t, c.nodes[0], Reassignment{Topic: topic.Name, Nodes: to}, false)
+	reassign(c.t, c.nodes[0], admin.Reassignment{Topic: topic.Name, Nodes: to}, false)
 	testkit.Until(c.t, "the log is copied", func() (ok bool) {
 		joiner, ok = c.nodes[3].Partition(topic.ID, 0)
 		return ok
@@ -263,7 +264,7 @@ func TestRuleL10SleepingMoveFollowsACancellation(t *testing.T) {
 		c := newSleepyCluster(t, 4, withRoundPause)
 		topic, joiner := c.beginMove()
 		copied := joiner.Group().LastIndex()
-		reassign(t, c.nodes[0], Reassignment{Topic: "t"}, false)
+		reassign(t, c.nodes[0], admin.Reassignment{Topic: "t"}, false)
 		reassigned(t, c.nodes, topic, 0, 1, 2, 3)
 		if joiner.Group().LastIndex() != copied {
 			t.Error("the replica was added after the cancellation")
@@ -293,7 +294,7 @@ func TestRuleL10SleepingMoveReadsMetadataAfterTheVotes(t *testing.T) {
 		topic, n := c.written("t"), c.nodes[0]
 		n.sleepMover.Metadata = changedDuringVote{n.sleepMover.Metadata, c.untilLedBy(topic, 1), n.Image()}
 
-		reassign(t, n, Reassignment{Topic: "t", Nodes: []int32{1, 2, 4}}, false)
+		reassign(t, n, admin.Reassignment{Topic: "t", Nodes: []int32{1, 2, 4}}, false)
 		reassigned(t, c.nodes, topic, 0, 1, 2, 4)
 		if n.Status().MovedAsleep != 0 {
 			t.Error("the steps were taken although the latest metadata had another target")
@@ -308,8 +309,8 @@ func TestCancelledSleepingMoveWakesNothing(t *testing.T) {
 		waiting := c.written("waiting")
 		first, _ := c.beginMove()
 		c.withoutWakes(func() {
-			reassign(t, c.nodes[0], Reassignment{Topic: "waiting", Nodes: []int32{1, 2, 4}}, false)
-			reassign(t, c.nodes[0], Reassignment{Topic: "waiting"}, false)
+			reassign(t, c.nodes[0], admin.Reassignment{Topic: "waiting", Nodes: []int32{1, 2, 4}}, false)
+			reassign(t, c.nodes[0], admin.Reassignment{Topic: "waiting"}, false)
 			reassigned(t, c.nodes, first, 0, 1, 2, 4)
 			reassigned(t, c.nodes, waiting, 0, 1, 2, 3)
 		})
@@ -345,8 +346,8 @@ func TestSlowBrokerEndsOnlyItsOwnSleepingMoves(t *testing.T) {
 		slow, healthy, n := c.written("slow"), c.written("healthy"), c.nodes[0]
 		c.beginMove() // the next two moves wait for this one, and so share a batch
 		hung.Lock()
-		reassign(t, n, Reassignment{Topic: "slow", Nodes: []int32{1, 2, 5}}, false)
-		reassign(t, n, Reassignment{Topic: "healthy", Nodes: []int32{1, 2, 4}}, false)
+		reassign(t, n, admin.Reassignment{Topic: "slow", Nodes: []int32{1, 2, 5}}, false)
+		reassign(t, n, admin.Reassignment{Topic: "healthy", Nodes: []int32{1, 2, 4}}, false)
 		reassigned(t, c.nodes[:4], healthy, 0, 1, 2, 4)
 		hung.Unlock()
 		reassigned(t, c.nodes, slow, 0, 1, 2, 5)

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/datadir"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/replica"
@@ -364,7 +365,7 @@ func testSleepingPartitionsAreReassigned(t *testing.T) {
 	produceOne(t, c.nodes, written, 0, "first")
 	c.untilAsleep(written)
 	for _, topic := range []*meta.Topic{written, unwritten} {
-		reassign(t, c.nodes[0], Reassignment{Topic: topic.Name, Nodes: []int32{3, 2}}, false)
+		reassign(t, c.nodes[0], admin.Reassignment{Topic: topic.Name, Nodes: []int32{3, 2}}, false)
 	}
 	for _, topic := range []*meta.Topic{written, unwritten} {
 		reassigned(t, c.nodes, topic, 0, 3, 2)
@@ -448,5 +449,5 @@ func turnSleepOff(t *testing.T, nodes []*Node) {
 func setSleepTime(t *testing.T, n *Node, d time.Duration) {
 	t.Helper()
 	setting := map[string]*string{"balsa.replica.sleep.ms": new(fmt.Sprint(d.Milliseconds()))}
-	testkit.Must(t, n.Admin.AlterConfigs(ctxFor(t), ResourceBroker, "", setting, false))
+	testkit.Must(t, n.Admin.AlterConfigs(ctxFor(t), admin.ResourceBroker, "", setting, false))
 }

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/cluster/timing"
 	"github.com/balsa-broker/balsa/internal/testkit"
@@ -28,7 +29,7 @@ func newStrictCluster(t *testing.T) *strictCluster {
 	c.start(3, c.dir)
 	waitReady(t, c.nodes...)
 
-	topic := createTopic(t, c.nodes[0], TopicSpec{
+	topic := createTopic(t, c.nodes[0], admin.TopicSpec{
 		Name: "strict", Partitions: -1, ReplicationFactor: -1, Assignment: map[int32][]int32{0: {1, 2, 3}},
 		Configs: map[string]string{"min.insync.replicas": "3"},
 	})

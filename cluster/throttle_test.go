@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/moves"
 	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/config"
@@ -73,7 +74,7 @@ func testThrottledReassignment(t *testing.T) {
 		rates(t, nodes, side.leader, side.follower) // waits until all follow them, and what was set before
 		sent, got := given()
 		began := time.Now()
-		reassign(t, nodes[0], Reassignment{Topic: "t", Nodes: side.to}, false)
+		reassign(t, nodes[0], admin.Reassignment{Topic: "t", Nodes: side.to}, false)
 		reassigned(t, nodes, topic, 0, side.to...)
 		took := time.Since(began)
 		nowSent, nowGot := given()
@@ -100,7 +101,7 @@ func testThrottledReassignment(t *testing.T) {
 	// Nothing may go to broker 3, and yet what is in sync is not held up; then the rate is raised.
 	setConfigs(t, nodes[0], "t", config.LeaderThrottledReplicas, "*", config.FollowerThrottledReplicas, "*")
 	rates(t, nodes, 0, 0)
-	reassign(t, nodes[0], Reassignment{Topic: "t", Nodes: []int32{1, 2, 3}}, false)
+	reassign(t, nodes[0], admin.Reassignment{Topic: "t", Nodes: []int32{1, 2, 3}}, false)
 	testkit.Until(t, "the learner is there", func() bool { _, has := nodes[2].Partition(topic.ID, 0); return has })
 	produce(t, nodes, topic, 0, 8) // what waited for the learner would not end
 	time.Sleep(time.Second)
@@ -139,7 +140,7 @@ func testThrottleOutlastsRetention(t *testing.T) {
 	setConfigs(t, nodes[0], "t", config.LeaderThrottledReplicas, "*", "segment.bytes", "1048576")
 	rates(t, nodes, 0, math.MaxInt64)
 	produce(t, nodes, topic, 0, 8)
-	reassign(t, nodes[0], Reassignment{Topic: "t", Nodes: []int32{2}}, false)
+	reassign(t, nodes[0], admin.Reassignment{Topic: "t", Nodes: []int32{2}}, false)
 	testkit.Until(t, "the learner is added", func() bool {
 		_, p := leaderOf(t, nodes, topic, 0)
 		return len(p.Configuration().Servers) == 2
@@ -168,7 +169,7 @@ func TestShortLogsAreThrottled(t *testing.T) {
 			for range 3 {
 				produceOne(t, nodes, topic, 0, strings.Repeat("v", 250_000))
 			}
-			reassign(t, nodes[0], Reassignment{Topic: "t", Nodes: []int32{2}}, false)
+			reassign(t, nodes[0], admin.Reassignment{Topic: "t", Nodes: []int32{2}}, false)
 			reassigned(t, nodes, topic, 0, 2)
 
 			sent, _ := nodes[0].throttler.Granted()

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/cluster/upkeep"
@@ -44,8 +45,8 @@ func newTieredCluster(t *testing.T, brokers int) *tieredCluster {
 	return c
 }
 
-func tieredSpec(on ...int32) TopicSpec {
-	return TopicSpec{
+func tieredSpec(on ...int32) admin.TopicSpec {
+	return admin.TopicSpec{
 		Name: "t", Partitions: -1, ReplicationFactor: -1, Assignment: map[int32][]int32{0: on},
 		Configs: map[string]string{config.RemoteStorageEnable: "true", "segment.bytes": "524288"},
 	}
@@ -122,7 +123,7 @@ func testTieredTopicSurvivesAnOutageAndMovesItsTail(t *testing.T) {
 			return !ok || len(p.Checkpoints()) < 4
 		})
 	})
-	reassign(t, c.nodes[0], Reassignment{Topic: "t", Nodes: []int32{3}}, true)
+	reassign(t, c.nodes[0], admin.Reassignment{Topic: "t", Nodes: []int32{3}}, true)
 	reassigned(t, c.nodes, topic, 0, 3)
 	if s := c.untilLedBy(topic, 3).Status(); s.LocalStart != 7 || s.LogStart != 0 {
 		t.Errorf("the new replica has copied more than the active segment: %+v", s)
@@ -152,7 +153,7 @@ func testSleepingTieredReplicasMakeRoomWithoutWaking(t *testing.T) {
 	}
 
 	off := map[string]*string{config.RemoteStorageEnable: new("false")}
-	if err := c.nodes[0].Admin.AlterConfigs(ctxFor(t), ResourceTopic, "t", off, false); err == nil {
+	if err := c.nodes[0].Admin.AlterConfigs(ctxFor(t), admin.ResourceTopic, "t", off, false); err == nil {
 		t.Error("tiering was disabled without a confirmation")
 	}
 	setConfigs(t, c.nodes[0], "t", config.RemoteStorageEnable, "false", "remote.log.delete.on.disable", "true")
@@ -182,7 +183,7 @@ func TestTieringNeedsAnObjectStore(t *testing.T) {
 
 func testTieringNeedsAnObjectStore(t *testing.T) {
 	c := newSleepyCluster(t, 1, nil)
-	_, errs := c.nodes[0].Admin.CreateTopics(ctxFor(t), []TopicSpec{tieredSpec(1)}, false)
+	_, errs := c.nodes[0].Admin.CreateTopics(ctxFor(t), []admin.TopicSpec{tieredSpec(1)}, false)
 	if _, ok := errors.AsType[*meta.Error](errs[0]); !ok || !strings.Contains(errs[0].Error(), "balsa.remote.url") {
 		t.Errorf("the result is %v", errs[0])
 	}

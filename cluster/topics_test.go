@@ -6,6 +6,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/internal/testkit"
@@ -16,9 +17,12 @@ func TestTopicsOfOneRequest(t *testing.T) { testbed.Simulate(t, testTopicsOfOneR
 
 func testTopicsOfOneRequest(t *testing.T) {
 	nodes, _ := testCluster(t)
-	specs := []TopicSpec{{Name: "twice", Partitions: 1, ReplicationFactor: 1}, {Name: "twice", Partitions: 1, ReplicationFactor: 1}}
+	specs := []admin.TopicSpec{
+		{Name: "twice", Partitions: 1, ReplicationFactor: 1},
+		{Name: "twice", Partitions: 1, ReplicationFactor: 1},
+	}
 	for i := range 9 {
-		specs = append(specs, TopicSpec{Name: fmt.Sprint("topic-", i), Partitions: 1, ReplicationFactor: 3})
+		specs = append(specs, admin.TopicSpec{Name: fmt.Sprint("topic-", i), Partitions: 1, ReplicationFactor: 3})
 	}
 	var topics []*meta.Topic
 	accepted(t, func() error {

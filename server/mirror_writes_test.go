@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/protocol/amqp10/amqp10test"
@@ -41,10 +41,10 @@ func newMirroredTopic(t *testing.T) *mirroredTopic {
 	testkit.UntilOK(t, "the mirror is created", func() error {
 		return s.node.Load().Metadata.Change(ctx, meta.CreateMirror{Name: "old", SourceClusterID: "source", At: 1})[0]
 	})
-	spec := cluster.TopicSpec{
+	spec := admin.TopicSpec{
 		Name: "orders", Partitions: 1, ReplicationFactor: 1, Origin: &meta.MirrorOrigin{Mirror: "old"},
 	}
-	made, errs := s.node.Load().Admin.CreateTopics(ctx, []cluster.TopicSpec{spec}, false)
+	made, errs := s.node.Load().Admin.CreateTopics(ctx, []admin.TopicSpec{spec}, false)
 	testkit.Must(t, errs[0])
 	return &mirroredTopic{t: t, s: s, address: address, id: made[0].ID, cl: client(t, address)}
 }

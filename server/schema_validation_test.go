@@ -16,7 +16,7 @@ import (
 	rabbit "github.com/rabbitmq/amqp091-go"
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/testkit"
@@ -267,7 +267,7 @@ func TestSchemaValidationOnAnotherBroker(t *testing.T) {
 	t.Parallel()
 	brokers := servertest.StartCluster(t, 3, func(int) map[string]string { return everyProtocol(t, nil) })
 	x, registry := publishersOf(t, brokers[0]), publishersOf(t, brokers[2])
-	_, errs := x.Services().Node.Admin.CreateTopics(t.Context(), []cluster.TopicSpec{{
+	_, errs := x.Services().Node.Admin.CreateTopics(t.Context(), []admin.TopicSpec{{
 		Name: "orders", Partitions: -1, ReplicationFactor: -1, Assignment: map[int32][]int32{0: {1}},
 		Configs: map[string]string{config.ValueValidation: "true", config.ValueStrategy: "RecordNameStrategy"},
 	}, {

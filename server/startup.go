@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
@@ -184,11 +185,11 @@ func (p *provisioner) create(ctx context.Context) error {
 }
 
 func (p *provisioner) createTopics(ctx context.Context) (failure error) {
-	var missing []cluster.TopicSpec
+	var missing []admin.TopicSpec
 	for _, t := range p.objects.topics {
 		existing := p.node.Image().Topic(t.Name)
 		if existing == nil {
-			missing = append(missing, cluster.TopicSpec{
+			missing = append(missing, admin.TopicSpec{
 				Name: t.Name, Partitions: t.Partitions, ReplicationFactor: t.Replicas, Configs: t.Configs,
 				Needed: true, // A refusal would keep the broker from starting.
 			})

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/clustertest"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/replica"
@@ -130,8 +131,8 @@ func (c *testCluster) sleeper() *sleep.Sleeper  { return c.nodes[0].Sleeper() }
 
 func (c *testCluster) create(name string, on ...int32) *meta.Topic {
 	c.t.Helper()
-	spec := cluster.TopicSpec{Name: name, Partitions: -1, ReplicationFactor: -1, Assignment: map[int32][]int32{0: on}}
-	topics, errs := c.nodes[0].Admin.CreateTopics(c.t.Context(), []cluster.TopicSpec{spec}, false)
+	spec := admin.TopicSpec{Name: name, Partitions: -1, ReplicationFactor: -1, Assignment: map[int32][]int32{0: on}}
+	topics, errs := c.nodes[0].Admin.CreateTopics(c.t.Context(), []admin.TopicSpec{spec}, false)
 	testkit.Must(c.t, errs[0])
 	return topics[0]
 }
@@ -139,7 +140,7 @@ func (c *testCluster) create(name string, on ...int32) *meta.Topic {
 func (c *testCluster) reassign(topic *meta.Topic, to ...int32) {
 	c.t.Helper()
 	testkit.UntilOK(c.t, "the reassignment is accepted", func() error {
-		return c.nodes[0].Admin.Reassign(c.t.Context(), true, cluster.Reassignment{Topic: topic.Name, Nodes: to})[0]
+		return c.nodes[0].Admin.Reassign(c.t.Context(), true, admin.Reassignment{Topic: topic.Name, Nodes: to})[0]
 	})
 }
 

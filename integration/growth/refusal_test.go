@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/internal/testkit"
@@ -124,7 +124,7 @@ func TestShortMemoryOfAnotherBrokerRefusesMetadata(t *testing.T) {
 	exchanges := creators[Exchanges]
 	testkit.Until(t, "exchanges can be declared", func() bool { return exchanges.create(c, "old") == nil })
 	testkit.Until(t, "the topic is created", func() bool {
-		_, errs := brokers[0].Services().Node.Admin.CreateTopics(t.Context(), []cluster.TopicSpec{{
+		_, errs := brokers[0].Services().Node.Admin.CreateTopics(t.Context(), []admin.TopicSpec{{
 			Name: baseTopic, Partitions: -1, ReplicationFactor: -1, Assignment: map[int32][]int32{0: {1}},
 		}}, false)
 		return errs[0] == nil || errors.Is(errs[0], meta.ErrTopicExists)

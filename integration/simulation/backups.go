@@ -8,7 +8,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/segment/remote"
 )
@@ -99,7 +99,7 @@ func (c *Cluster) SweepAndVerify(takeOver ...string) (swept remote.Swept, err er
 	}{
 		{"disable backups", func(ctx context.Context, p *Process) error {
 			never := map[string]*string{"balsa.backup.interval.ms": new("-1")}
-			return p.Node.Admin.AlterConfigs(ctx, cluster.ResourceBroker, "", never, false)
+			return p.Node.Admin.AlterConfigs(ctx, admin.ResourceBroker, "", never, false)
 		}},
 		{"back up", func(context.Context, *Process) (err error) {
 			if last, err = c.BackUp(); err == nil {

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 )
 
 // Rule 19: the clock of one broker after the other jumps by ten hours, on a topic that keeps an hour: nothing is deleted,
@@ -24,10 +24,11 @@ func TestRule19JumpedClockDeletesNothing(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), recoveryLimit)
 			defer cancel()
 			n := c.any()
-			if err := n.Admin.AlterConfigs(ctx, cluster.ResourceBroker, "", map[string]*string{"balsa.clock.max.offset.ms": &limit}, false); err != nil {
+			if err := n.Admin.AlterConfigs(ctx, admin.ResourceBroker, "",
+				map[string]*string{"balsa.clock.max.offset.ms": &limit}, false); err != nil {
 				t.Fatal(err)
 			}
-			topics, errs := n.Admin.CreateTopics(ctx, []cluster.TopicSpec{{
+			topics, errs := n.Admin.CreateTopics(ctx, []admin.TopicSpec{{
 				Name: "orders", Partitions: 3, ReplicationFactor: 3,
 				Configs: map[string]string{"segment.ms": "10000", "retention.ms": "3600000"},
 			}}, false)

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/timing"
 	"github.com/balsa-broker/balsa/internal/testkit/simnet"
@@ -191,7 +192,7 @@ func (c *Cluster) createTopic(
 	if n == nil {
 		return nil, errors.New("no broker runs")
 	}
-	spec := cluster.TopicSpec{Name: name, Partitions: partitions, ReplicationFactor: 3, Configs: configs}
-	topics, errs := n.Admin.CreateTopics(ctx, []cluster.TopicSpec{spec}, false)
+	spec := admin.TopicSpec{Name: name, Partitions: partitions, ReplicationFactor: 3, Configs: configs}
+	topics, errs := n.Admin.CreateTopics(ctx, []admin.TopicSpec{spec}, false)
 	return topics[0], errs[0]
 }

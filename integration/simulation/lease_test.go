@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/api"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/service/queue"
@@ -299,10 +300,10 @@ func TestQueuesAreDeclaredWhileABrokerIsDrained(t *testing.T) {
 func TestNobodyWaitsForADecommissionedBroker(t *testing.T) {
 	inScene(t, 3, func(s scene) {
 		controller, leaving, third := s.roles()
-		admin := nodeOf(controller).Admin
+		changes := nodeOf(controller).Admin
 		awake := map[string]*string{"balsa.replica.sleep.ms": new("0")} // so that new topics need elections
-		s.must(admin.AlterConfigs(s.t.Context(), cluster.ResourceBroker, "", awake, false))
-		s.must(admin.Decommission(s.t.Context(), leaving.ID, false))
+		s.must(changes.AlterConfigs(s.t.Context(), admin.ResourceBroker, "", awake, false))
+		s.must(changes.Decommission(s.t.Context(), leaving.ID, false))
 		reports := func(b *Broker) bool {
 			state, err := nodeOf(b).Admin.BrokerState(leaving.ID)
 			return err == nil && state.State == api.StateDecommissioned
@@ -322,8 +323,8 @@ func TestNobodyWaitsForADecommissionedBroker(t *testing.T) {
 		for _, b := range []*Broker{controller, third} {
 			s.within(500*time.Millisecond, "a declaration", func() { s.subscribe(b, fmt.Sprint("at ", b.ID), true) })
 			s.within(500*time.Millisecond, "a new topic", func() {
-				spec := cluster.TopicSpec{Name: fmt.Sprint("t", b.ID), Partitions: 2, ReplicationFactor: 2}
-				_, errs := nodeOf(b).Admin.CreateTopics(s.t.Context(), []cluster.TopicSpec{spec}, false)
+				spec := admin.TopicSpec{Name: fmt.Sprint("t", b.ID), Partitions: 2, ReplicationFactor: 2}
+				_, errs := nodeOf(b).Admin.CreateTopics(s.t.Context(), []admin.TopicSpec{spec}, false)
 				s.must(errs[0])
 			})
 		}
@@ -365,7 +366,7 @@ func TestBrokerSettingAppliesWhenItsRequestReturns(t *testing.T) {
 		controller, _, _ := s.roles()
 		for _, open := range []bool{true, false} {
 			set := map[string]*string{"allow.everyone.if.no.acl.found": new(fmt.Sprint(open))}
-			s.must(nodeOf(controller).Admin.AlterConfigs(s.t.Context(), cluster.ResourceBroker, "", set, false))
+			s.must(nodeOf(controller).Admin.AlterConfigs(s.t.Context(), admin.ResourceBroker, "", set, false))
 			for _, b := range s.Brokers {
 				if nodeOf(b).Config().AllowWithoutACL() != open {
 					s.t.Errorf("broker %d does not have the value %v yet", b.ID, open)

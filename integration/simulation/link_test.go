@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 )
 
 // Two brokers do not reach each other, and the controller reaches both: all live, topics are created through each, and
@@ -35,7 +35,8 @@ func TestCutLink(t *testing.T) {
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 			began := time.Now()
-			topics, errs := n.Admin.CreateTopics(ctx, []cluster.TopicSpec{{Name: fmt.Sprint("t", b.ID), Partitions: 6, ReplicationFactor: 3}}, false)
+			topics, errs := n.Admin.CreateTopics(ctx,
+				[]admin.TopicSpec{{Name: fmt.Sprint("t", b.ID), Partitions: 6, ReplicationFactor: 3}}, false)
 			cancel()
 			if errs[0] != nil {
 				t.Errorf("through broker %d after %v: %v", b.ID, time.Since(began), errs[0])

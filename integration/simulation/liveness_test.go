@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/protocol/record"
@@ -60,8 +60,8 @@ func (w *ward) create(name string) *meta.Topic {
 	ctx, cancel := context.WithTimeout(w.t.Context(), 2*time.Minute)
 	defer cancel()
 	size := len(w.Brokers)
-	spec := cluster.TopicSpec{Name: name, Partitions: int32(size), ReplicationFactor: int16(min(size, 3))}
-	topics, errs := nodeOf(w.asked).Admin.CreateTopics(ctx, []cluster.TopicSpec{spec}, false)
+	spec := admin.TopicSpec{Name: name, Partitions: int32(size), ReplicationFactor: int16(min(size, 3))}
+	topics, errs := nodeOf(w.asked).Admin.CreateTopics(ctx, []admin.TopicSpec{spec}, false)
 	w.must(errs[0])
 	return topics[0]
 }
@@ -371,8 +371,8 @@ func TestRule24SickBrokerGetsNoReplicas(t *testing.T) {
 func TestBrokersWorkWithoutAController(t *testing.T) {
 	inWard(t, "two of three lose power", 3, func(w *ward) {
 		n := nodeOf(w.asked)
-		spec := cluster.TopicSpec{Name: "t", Partitions: -1, ReplicationFactor: -1, Assignment: map[int32][]int32{0: {1}}}
-		topics, errs := n.Admin.CreateTopics(w.t.Context(), []cluster.TopicSpec{spec}, false)
+		spec := admin.TopicSpec{Name: "t", Partitions: -1, ReplicationFactor: -1, Assignment: map[int32][]int32{0: {1}}}
+		topics, errs := n.Admin.CreateTopics(w.t.Context(), []admin.TopicSpec{spec}, false)
 		w.must(errs[0])
 		for _, b := range w.Brokers[1:] {
 			w.must(b.Kill(true))

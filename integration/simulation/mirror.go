@@ -14,7 +14,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/testkit/simnet"
@@ -197,7 +197,7 @@ func RunMirror(plan Plan) (MirrorReport, error) {
 func (r *MirrorReport) run(p *Pair, plan Plan) error {
 	ctx, cancel := context.WithTimeout(context.Background(), recoveryLimit)
 	defer cancel()
-	topics, errs := p.Source.any().Admin.CreateTopics(ctx, []cluster.TopicSpec{
+	topics, errs := p.Source.any().Admin.CreateTopics(ctx, []admin.TopicSpec{
 		{Name: "orders", Partitions: plan.Partitions, ReplicationFactor: 3},
 		{Name: "accounts", Partitions: 2, ReplicationFactor: 3, Configs: map[string]string{
 			"cleanup.policy": "compact", "max.compaction.lag.ms": "10000", "min.cleanable.dirty.ratio": "0.01",

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
@@ -85,7 +85,8 @@ func (c *Cluster) moveUntil(t *testing.T, topic *meta.Topic, want moveState) (fr
 		from, to = leader.ID, c.Brokers[spare].ID
 		nodes[slices.Index(nodes, from)] = to
 		testkit.Must(t, c.wait(recoveryLimit, func() error {
-			return nodeOf(leader).Admin.Reassign(t.Context(), false, cluster.Reassignment{Topic: topic.Name, Nodes: nodes})[0]
+			return nodeOf(leader).Admin.Reassign(t.Context(), false,
+				admin.Reassignment{Topic: topic.Name, Nodes: nodes})[0]
 		}))
 		for began := time.Now(); c.isMoving(topic.ID) && time.Since(began) < recoveryLimit; {
 			if c.stateOfMove(topic.ID, from) == want {

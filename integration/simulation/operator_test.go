@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
@@ -24,7 +24,11 @@ func TestRule13OperatorDecides(t *testing.T) {
 		c := startCluster(t, Options{Seed: 5, Brokers: 5, Dir: dir, Policy: "fsync"})
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
-		topics, errs := c.any().Admin.CreateTopics(ctx, []cluster.TopicSpec{{Name: "orders", Partitions: -1, ReplicationFactor: -1, Assignment: map[int32][]int32{0: {5, 1, 4}}}}, false)
+		topics, errs := c.any().Admin.CreateTopics(ctx,
+			[]admin.TopicSpec{{
+				Name:       "orders",
+				Partitions: -1, ReplicationFactor: -1, Assignment: map[int32][]int32{0: {5, 1, 4}},
+			}}, false)
 		if errs[0] != nil {
 			t.Fatal(errs[0])
 		}
@@ -197,7 +201,8 @@ func choiceFalls(t *testing.T, to []int32) {
 		n, _ := c.Brokers[0].Node()
 		chosen := c.Brokers[1]
 		if to != nil {
-			if err := n.Admin.Reassign(t.Context(), false, cluster.Reassignment{Topic: "orders", Nodes: to})[0]; err != nil {
+			if err := n.Admin.Reassign(t.Context(), false,
+				admin.Reassignment{Topic: "orders", Nodes: to})[0]; err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -238,7 +243,11 @@ func partitionOfFive(t *testing.T, dir string) (*Cluster, *meta.Topic) {
 	t.Helper()
 	c := startCluster(t, Options{Seed: 5, Brokers: 7, Dir: dir, Policy: "fsync"})
 	time.Sleep(10 * time.Second) // the voters are chosen
-	topics, errs := c.any().Admin.CreateTopics(t.Context(), []cluster.TopicSpec{{Name: "orders", Partitions: -1, ReplicationFactor: -1, Assignment: map[int32][]int32{0: {1, 2, 3, 4, 5}}}}, false)
+	topics, errs := c.any().Admin.CreateTopics(t.Context(),
+		[]admin.TopicSpec{{
+			Name:       "orders",
+			Partitions: -1, ReplicationFactor: -1, Assignment: map[int32][]int32{0: {1, 2, 3, 4, 5}},
+		}}, false)
 	if errs[0] != nil {
 		t.Fatal(errs[0])
 	}

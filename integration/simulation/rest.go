@@ -10,7 +10,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/protocol/fieldtable"
 	"github.com/balsa-broker/balsa/protocol/record"
@@ -85,13 +85,13 @@ func (r *rest) prepare() error {
 		return err
 	}
 	r.queue = n.Image().Queue(vhost, name)
-	spec := func(name string, configs map[string]string) cluster.TopicSpec {
-		return cluster.TopicSpec{
+	spec := func(name string, configs map[string]string) admin.TopicSpec {
+		return admin.TopicSpec{
 			Name: churnPrefix + name, Partitions: -1, ReplicationFactor: -1, Configs: configs,
 			Assignment: map[int32][]int32{0: r.queue.Partitions[0].Members()},
 		}
 	}
-	topics, errs := n.Admin.CreateTopics(ctx, []cluster.TopicSpec{
+	topics, errs := n.Admin.CreateTopics(ctx, []admin.TopicSpec{
 		spec("kept", nil), spec("expiring", map[string]string{"retention.ms": fmt.Sprint(restLifetime.Milliseconds())}),
 	}, false)
 	if err := errors.Join(errs...); err != nil {
@@ -211,7 +211,7 @@ func (r *rest) flip() error {
 		ctx, cancel := context.WithTimeout(context.Background(), answerLimit)
 		defer cancel()
 		often := map[string]*string{"balsa.scrub.interval.ms": new("10000")}
-		return r.c.any().Admin.AlterConfigs(ctx, cluster.ResourceBroker, "", often, false)
+		return r.c.any().Admin.AlterConfigs(ctx, admin.ResourceBroker, "", often, false)
 	})
 	if err != nil {
 		return err

@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/protocol/record"
 )
 
@@ -35,7 +35,7 @@ func (c *Cluster) NewShareLoad(ctx context.Context) (*GroupLoad, error) {
 	// A record is dropped at the delivery limit, which the faults alone must not reach.
 	settings := map[string]*string{"share.auto.offset.reset": new("earliest"), "share.delivery.count.limit": new("10")}
 	for _, group := range []string{workers, auditors} {
-		if err := c.any().Admin.AlterConfigs(ctx, cluster.ResourceGroup, group, settings, false); err != nil {
+		if err := c.any().Admin.AlterConfigs(ctx, admin.ResourceGroup, group, settings, false); err != nil {
 			return nil, err
 		}
 		for i := range 2 * partitions {

@@ -15,7 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
@@ -110,7 +110,7 @@ func TestRule25RebuildHoldsTheNextStop(t *testing.T) {
 // The survivors of a failure stay in service, and also start without the failed broker, whatever their topics lack.
 func TestRule25ProbeIgnoresAFailedBroker(t *testing.T) {
 	withSignals(t, func(t *testing.T, o *impatientOperator) {
-		topics, errs := o.c.any().Admin.CreateTopics(t.Context(), []cluster.TopicSpec{
+		topics, errs := o.c.any().Admin.CreateTopics(t.Context(), []admin.TopicSpec{
 			{Name: "one", Partitions: 3, ReplicationFactor: 1},
 			{Name: "two", Partitions: 3, ReplicationFactor: 2},
 		}, false)
@@ -183,8 +183,8 @@ func TestRule25WakeKeepsFollowersInSync(t *testing.T) {
 
 func TestRule25LeaderlessPartitionHasNoInSyncReplicas(t *testing.T) {
 	withSignals(t, func(t *testing.T, o *impatientOperator) {
-		spec := cluster.TopicSpec{Name: "two", Partitions: 1, ReplicationFactor: 2}
-		topics, errs := o.c.any().Admin.CreateTopics(t.Context(), []cluster.TopicSpec{spec}, false)
+		spec := admin.TopicSpec{Name: "two", Partitions: 1, ReplicationFactor: 2}
+		topics, errs := o.c.any().Admin.CreateTopics(t.Context(), []admin.TopicSpec{spec}, false)
 		testkit.Must(t, errs[0])
 		testkit.Must(t, o.c.writeOne(topics[0]))
 		b := o.c.Brokers[topics[0].Partitions[0].Replicas[0].Node-1]

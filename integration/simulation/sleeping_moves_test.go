@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/partition"
@@ -141,13 +142,13 @@ func (s *sleepingMoves) describe(part int32) (text string) {
 // begin moves one replica of each partition to the spare broker. It returns the two brokers for partition 0.
 func (s *sleepingMoves) begin() (from, to int32) {
 	s.awaitRest()
-	var moves []cluster.Reassignment
+	var moves []admin.Reassignment
 	for _, mp := range slices.Backward(s.c.any().Image().TopicByID(s.topic.ID).Partitions) {
 		nodes, i := mp.Nodes(), s.c.intN(len(mp.Replicas))
 		spare := slices.IndexFunc(s.c.Brokers, func(b *Broker) bool { return !slices.Contains(nodes, b.ID) })
 		from, to = nodes[i], s.c.Brokers[spare].ID
 		nodes[i] = to
-		moves = append(moves, cluster.Reassignment{Topic: s.topic.Name, Partition: mp.ID, Nodes: nodes})
+		moves = append(moves, admin.Reassignment{Topic: s.topic.Name, Partition: mp.ID, Nodes: nodes})
 	}
 	testkit.Must(s.t, s.c.wait(recoveryLimit, func() error {
 		return errors.Join(s.c.any().Admin.Reassign(s.t.Context(), false, moves...)...)
@@ -221,7 +222,7 @@ func (s *sleepingMoves) disturb(what int, from, to int32) {
 	case onlyWrites:
 	case cancellation:
 		for i := range int32(len(s.writers)) { // The move may have ended, and a replaced disk cannot be cancelled.
-			_ = c.any().Admin.Reassign(ctx, false, cluster.Reassignment{Topic: s.topic.Name, Partition: i})
+			_ = c.any().Admin.Reassign(ctx, false, admin.Reassignment{Topic: s.topic.Name, Partition: i})
 		}
 	default:
 		standIn, _ := c.any().Leader(s.topic.ID, 0)

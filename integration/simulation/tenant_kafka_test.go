@@ -11,7 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/protocol/record"
 )
 
@@ -103,7 +103,7 @@ func (u *tenant) tieredTopic(name string) {
 	settings := map[string]*string{
 		"remote.storage.enable": new("true"), "local.retention.bytes": new("1"), "segment.ms": new("100"),
 	}
-	u.must(nodeOf(u.broker).Admin.AlterConfigs(u.t.Context(), cluster.ResourceTopic, name, settings, false))
+	u.must(nodeOf(u.broker).Admin.AlterConfigs(u.t.Context(), admin.ResourceTopic, name, settings, false))
 	u.produce(name)
 	time.Sleep(time.Second)
 	u.produce(name)
@@ -161,7 +161,7 @@ func (u *tenant) share(group, member, topic string, id [16]byte) {
 func (u *tenant) shareGroup(name string) {
 	setStart := func(value *string) {
 		change := map[string]*string{"share.auto.offset.reset": value}
-		u.must(nodeOf(u.broker).Admin.AlterConfigs(u.t.Context(), cluster.ResourceGroup, name, change, false))
+		u.must(nodeOf(u.broker).Admin.AlterConfigs(u.t.Context(), admin.ResourceGroup, name, change, false))
 	}
 	setStart(new("earliest"))
 	u.share(name, name, u.ownTopic, u.ownTopicID)

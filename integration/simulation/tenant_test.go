@@ -8,7 +8,7 @@ import (
 	"runtime"
 	"time"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/internal/testkit/simnet"
 )
@@ -41,8 +41,8 @@ func newTenant(s scene, source *Cluster, number int) *tenant {
 	u.ownTopicID = u.newTopic(u.ownTopic)
 	u.produce(u.ownTopic)
 	u.call(http.MethodPut, "/api/queues/%2F/"+u.ownQueue, object{"durable": true})
-	spec := cluster.TopicSpec{Name: u.ownSource, Partitions: 1, ReplicationFactor: 1}
-	_, errs := source.any().Admin.CreateTopics(s.t.Context(), []cluster.TopicSpec{spec}, false)
+	spec := admin.TopicSpec{Name: u.ownSource, Partitions: 1, ReplicationFactor: 1}
+	_, errs := source.any().Admin.CreateTopics(s.t.Context(), []admin.TopicSpec{spec}, false)
 	s.must(errs[0])
 	return u
 }

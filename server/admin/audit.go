@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"net/http"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 )
 
 // auditKey is the context key of the lines that describe the change of a request.
@@ -23,7 +23,7 @@ func auditURL(r *http.Request, err error) {
 	case r.Method == http.MethodGet, r.Method == http.MethodHead:
 	case err == nil:
 		audit(r, what)
-	case cluster.OutcomeUnknown(err):
+	case admin.OutcomeUnknown(err):
 		audit(r, what+" (outcome unknown)")
 	}
 }

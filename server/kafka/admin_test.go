@@ -14,7 +14,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/controller"
 	"github.com/balsa-broker/balsa/cluster/health"
@@ -101,7 +101,7 @@ func (n *metaNode) Leadership(*meta.Topic, *meta.Partition) (locate.Leader, []in
 func (n *metaNode) InSync(meta.TopicID, int32) []int32              { return nil }
 func (n *metaNode) ProducerIDs(context.Context) (int64, int, error) { return 0, 0, nil }
 
-func (n *metaNode) Reassign(_ context.Context, factorMayChange bool, moves ...cluster.Reassignment) (errs []error) {
+func (n *metaNode) Reassign(_ context.Context, factorMayChange bool, moves ...admin.Reassignment) (errs []error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, r := range moves {
@@ -120,7 +120,7 @@ func (n *metaNode) Forward(context.Context, int32, kmsg.Request) (kmsg.Response,
 	return nil, errors.New("nobody is there")
 }
 
-func (n *metaNode) Quorum(context.Context) cluster.Quorum {
+func (n *metaNode) Quorum(context.Context) admin.Quorum {
 	member := func(node int32, voter bool, applied uint64) controller.Progress {
 		p := controller.Progress{MemberStatus: controller.MemberStatus{Member: controller.Member{Node: node}, Voter: voter}, Applied: applied}
 		if applied > 0 {
@@ -128,7 +128,10 @@ func (n *metaNode) Quorum(context.Context) cluster.Quorum {
 		}
 		return p
 	}
-	return cluster.Quorum{Leader: n.controller, Term: 4, Committed: 90, Members: []controller.Progress{member(1, true, 80), member(2, true, 91), member(3, false, 0)}}
+	return admin.Quorum{
+		Leader: n.controller, Term: 4, Committed: 90,
+		Members: []controller.Progress{member(1, true, 80), member(2, true, 91), member(3, false, 0)},
+	}
 }
 
 func (n *metaNode) Decommission(_ context.Context, node int32, _ bool) error {
@@ -145,7 +148,9 @@ func (n *metaNode) wait(ctx context.Context) error {
 	return ctx.Err()
 }
 
-func (n *metaNode) CreateTopics(ctx context.Context, specs []cluster.TopicSpec, validateOnly bool) ([]*meta.Topic, []error) {
+func (n *metaNode) CreateTopics(
+	ctx context.Context, specs []admin.TopicSpec, validateOnly bool,
+) ([]*meta.Topic, []error) {
 	topics, errs := make([]*meta.Topic, len(specs)), make([]error, len(specs))
 	err := n.wait(ctx)
 	n.mu.Lock()
@@ -192,8 +197,8 @@ func (n *metaNode) CreatePartitions(ctx context.Context, topic string, count int
 	return err
 }
 
-func (n *metaNode) SettingsRules() cluster.SettingsRules {
-	return cluster.SettingsRules{Image: n.Image(), Self: n.Self()}
+func (n *metaNode) SettingsRules() admin.SettingsRules {
+	return admin.SettingsRules{Image: n.Image(), Self: n.Self()}
 }
 
 func (n *metaNode) AlterConfigs(_ context.Context, kind int8, name string, set map[string]*string, replaceAll bool) error {

@@ -1,26 +1,17 @@
 package kafka
 
-// AlterConfigs (key 33, versions 0 to 2) and IncrementalAlterConfigs (key 44, versions 0 to 1)
-//
-// AlterConfigs replaces all settings of a resource. IncrementalAlterConfigs sets, deletes, appends to or subtracts from
-// individual ones. A resource is a topic, a group or client metrics subscription (which need not exist), a broker id,
-// or "" for all brokers. Any broker serves any resource. For log levels, see loggers.go.
-//
-// Deviations from Kafka: unknown broker settings are rejected with INVALID_CONFIG. Only a placeholder is stored for a
-// secret. Append and subtract read this broker's metadata, so one of two concurrent changes to a list may be lost.
-
 import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/protocol"
 	"github.com/balsa-broker/balsa/service/gateway"
 )
 
 func handleAlterConfigs(s *Server, r *requestContext, req *kmsg.AlterConfigsRequest, resp *kmsg.AlterConfigsResponse) {
-	changes := make([]cluster.SettingsChange, len(req.Resources))
+	changes := make([]admin.SettingsChange, len(req.Resources))
 	for i, a := range req.Resources {
-		changes[i] = cluster.SettingsChange{Kind: a.ResourceType, Name: detach(a.ResourceName), ReplaceAll: true}
+		changes[i] = admin.SettingsChange{Kind: a.ResourceType, Name: detach(a.ResourceName), ReplaceAll: true}
 		for _, c := range a.Configs {
 			changes[i].Edits = append(changes[i].Edits, settingEdit(c.Name, kmsg.IncrementalAlterConfigOpSet, c.Value))
 		}
@@ -37,9 +28,9 @@ func handleAlterConfigs(s *Server, r *requestContext, req *kmsg.AlterConfigsRequ
 func handleIncrementalAlterConfigs(
 	s *Server, r *requestContext, req *kmsg.IncrementalAlterConfigsRequest, resp *kmsg.IncrementalAlterConfigsResponse,
 ) {
-	changes := make([]cluster.SettingsChange, len(req.Resources))
+	changes := make([]admin.SettingsChange, len(req.Resources))
 	for i, a := range req.Resources {
-		changes[i] = cluster.SettingsChange{Kind: a.ResourceType, Name: detach(a.ResourceName)}
+		changes[i] = admin.SettingsChange{Kind: a.ResourceType, Name: detach(a.ResourceName)}
 		for _, c := range a.Configs {
 			changes[i].Edits = append(changes[i].Edits, settingEdit(c.Name, c.Op, c.Value))
 		}
@@ -54,8 +45,8 @@ func handleIncrementalAlterConfigs(
 }
 
 // settingEdit copies an edit out of the request.
-func settingEdit(name string, op kmsg.IncrementalAlterConfigOp, value *string) cluster.SettingEdit {
-	e := cluster.SettingEdit{Name: detach(name), Op: op}
+func settingEdit(name string, op kmsg.IncrementalAlterConfigOp, value *string) admin.SettingEdit {
+	e := admin.SettingEdit{Name: detach(name), Op: op}
 	if value != nil {
 		e.Value = new(detach(*value))
 	}
@@ -68,10 +59,10 @@ type resource struct {
 }
 
 // changeSettings makes the changes in order, and returns an error for each.
-func (s *Server) changeSettings(r *requestContext, admin *gateway.Admin, changes []cluster.SettingsChange) []error {
+func (s *Server) changeSettings(r *requestContext, as *gateway.Admin, changes []admin.SettingsChange) []error {
 	ctx, cancel := r.adminTimeout(0)
 	defer cancel()
-	twice := duplicates(changes, func(c cluster.SettingsChange) resource { return resource{c.Kind, c.Name} })
+	twice := duplicates(changes, func(c admin.SettingsChange) resource { return resource{c.Kind, c.Name} })
 	topicsOfGroup := func(group string) ([]string, error) { return s.topicsOfShareGroup(r, group) }
 
 	errs := make([]error, len(changes))
@@ -86,9 +77,9 @@ func (s *Server) changeSettings(r *requestContext, admin *gateway.Admin, changes
 		}
 
 		if isLogger {
-			errs[i] = admin.ChangeLogLevels(ctx, change, func() { s.setLoggers(c.Edits) })
+			errs[i] = as.ChangeLogLevels(ctx, change, func() { s.setLoggers(c.Edits) })
 		} else {
-			errs[i] = admin.ChangeSettings(ctx, change)
+			errs[i] = as.ChangeSettings(ctx, change)
 		}
 	}
 	return errs

@@ -1,13 +1,9 @@
 package kafka
 
-// AlterPartitionReassignments (key 45, versions 0 to 1; KIP-455)
-//
-// The response is sent once the reassignment is recorded. ListPartitionReassignments shows its progress.
-
 import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/protocol"
 	"github.com/balsa-broker/balsa/service/gateway"
 )
@@ -28,7 +24,7 @@ func handleAlterPartitionReassignments(
 		rt.Partitions = make([]result, len(t.Partitions))
 		for k, p := range t.Partitions {
 			var move gateway.Move
-			move.Reassignment = cluster.Reassignment{Topic: rt.Topic, Partition: p.Partition, Nodes: p.Replicas}
+			move.Reassignment = admin.Reassignment{Topic: rt.Topic, Partition: p.Partition, Nodes: p.Replicas}
 			if named.again(topicPartition{rt.Topic, p.Partition}) {
 				move.Malformed = apiError(protocol.InvalidRequest, "Duplicate partition.")
 			}

@@ -1,20 +1,12 @@
 package kafka
 
-// CreateTopics (key 19, versions 2 to 7)
-//
-// The response is sent once all live brokers know a leader for every partition, so that the client can produce
-// immediately. After REQUEST_TIMED_OUT the topic may still appear.
-//
-// Deviations from Kafka: timeout_ms <= 0 waits 30 s. -1 selects the default partition count or replication factor in
-// every version. unclean.leader.election.enable=true is INVALID_CONFIG.
-
 import (
 	"fmt"
 	"maps"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/protocol"
@@ -99,8 +91,8 @@ func requestedPartitions(t *kmsg.CreateTopicsRequestTopic, c *config.Broker) int
 }
 
 // topicSpec copies a topic out of the request and checks its syntax. The name is set even after an error.
-func topicSpec(t *kmsg.CreateTopicsRequestTopic) (cluster.TopicSpec, error) {
-	spec := cluster.TopicSpec{Name: detach(t.Topic), Partitions: t.NumPartitions, ReplicationFactor: t.ReplicationFactor}
+func topicSpec(t *kmsg.CreateTopicsRequestTopic) (admin.TopicSpec, error) {
+	spec := admin.TopicSpec{Name: detach(t.Topic), Partitions: t.NumPartitions, ReplicationFactor: t.ReplicationFactor}
 	if err := meta.ValidateName(spec.Name); err != nil {
 		return spec, err
 	}
@@ -137,7 +129,9 @@ func topicSpec(t *kmsg.CreateTopicsRequestTopic) (cluster.TopicSpec, error) {
 }
 
 // createdTopic fills in the response for a topic that was created or validated, except for its settings.
-func (s *Server) createdTopic(rt *kmsg.CreateTopicsResponseTopic, spec *cluster.TopicSpec, t *meta.Topic, validateOnly bool) {
+func (s *Server) createdTopic(
+	rt *kmsg.CreateTopicsResponseTopic, spec *admin.TopicSpec, t *meta.Topic, validateOnly bool,
+) {
 	rt.NumPartitions, rt.ReplicationFactor = max(spec.Partitions, int32(len(spec.Assignment))), spec.ReplicationFactor
 	if t != nil && len(t.Partitions) > 0 {
 		rt.NumPartitions, rt.ReplicationFactor = int32(len(t.Partitions)), int16(len(t.Partitions[0].Replicas))

@@ -1,17 +1,12 @@
 package kafka
 
-// DeleteTopics (key 20, versions 1 to 6)
-//
-// Topics are given by name or, from version 6, by ID. They are removed from the metadata before the response, and the
-// brokers delete the files afterwards.
-
 import (
 	"errors"
 	"fmt"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/protocol"
 	"github.com/balsa-broker/balsa/service/gateway"
@@ -59,7 +54,7 @@ func handleDeleteTopics(s *Server, r *requestContext, req *kmsg.DeleteTopicsRequ
 		case a.Topic == nil && twice["id "+string(a.TopicID[:])]:
 			d.Malformed = apiError(protocol.InvalidRequest, "Duplicate topic id.")
 		case t == nil && a.Topic != nil:
-			d.Malformed = cluster.ErrNoSuchTopic
+			d.Malformed = admin.ErrNoSuchTopic
 		case t == nil:
 			message := fmt.Sprintf("There is no topic with ID %s.", meta.TopicID(a.TopicID))
 			d.Malformed = apiError(protocol.UnknownTopicID, message)
@@ -101,7 +96,7 @@ func deletionError(err error, version int16, byName bool) error {
 	case errors.Is(err, gateway.ErrDeletionDisabled):
 		return apiError(protocol.TopicDeletionDisabled, disabled)
 	case errors.Is(err, meta.ErrUnknownTopicID) && byName: // the topic was deleted meanwhile
-		return cluster.ErrNoSuchTopic
+		return admin.ErrNoSuchTopic
 	}
 	return err
 }

@@ -1,11 +1,5 @@
 package kafka
 
-// Loggers (resource type BROKER_LOGGER in DescribeConfigs and IncrementalAlterConfigs)
-//
-// There is one logger per component (internal/loglevel). A changed level lasts until the broker stops. As in Kafka, a
-// broker serves only its own loggers, AlterConfigs does not support them, and deleting a level makes the logger follow
-// the root again.
-
 import (
 	"fmt"
 	"slices"
@@ -13,7 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/loglevel"
 	"github.com/balsa-broker/balsa/protocol"
@@ -34,7 +28,7 @@ func (s *Server) describeLoggers() []config.Entry {
 }
 
 // checkLoggers validates a change of log levels.
-func (s *Server) checkLoggers(c cluster.SettingsChange) error {
+func (s *Server) checkLoggers(c admin.SettingsChange) error {
 	if c.ReplaceAll {
 		return apiError(protocol.InvalidRequest,
 			"AlterConfigs is deprecated and does not support the resource type BROKER_LOGGER.")
@@ -51,7 +45,7 @@ func (s *Server) checkLoggers(c cluster.SettingsChange) error {
 }
 
 // setLoggers applies valid edits.
-func (s *Server) setLoggers(edits []cluster.SettingEdit) {
+func (s *Server) setLoggers(edits []admin.SettingEdit) {
 	for _, op := range edits {
 		if op.Op == kmsg.IncrementalAlterConfigOpSet {
 			s.levels.Set(op.Name, *op.Value)
@@ -62,7 +56,7 @@ func (s *Server) setLoggers(edits []cluster.SettingEdit) {
 	}
 }
 
-func (s *Server) checkLogger(op cluster.SettingEdit) error {
+func (s *Server) checkLogger(op admin.SettingEdit) error {
 	switch op.Op {
 	case kmsg.IncrementalAlterConfigOpSet, kmsg.IncrementalAlterConfigOpDelete:
 	case kmsg.IncrementalAlterConfigOpAppend, kmsg.IncrementalAlterConfigOpSubtract:

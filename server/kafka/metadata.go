@@ -10,7 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/protocol"
 	"github.com/balsa-broker/balsa/service/gateway"
@@ -166,7 +166,7 @@ func (s *Server) autoCreate(r *requestContext, req *kmsg.MetadataRequest) map[st
 	for _, t := range req.Topics {
 		isMissing := t.Topic != nil && t.TopicID == (meta.TopicID{}) && img.Topic(*t.Topic) == nil
 		if isMissing && !asked.again(*t.Topic) {
-			spec := cluster.TopicSpec{Name: detach(*t.Topic), Partitions: -1, ReplicationFactor: -1, Automatic: true}
+			spec := admin.TopicSpec{Name: detach(*t.Topic), Partitions: -1, ReplicationFactor: -1, Automatic: true}
 			topics = append(topics, &gateway.NewTopic{TopicSpec: spec})
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/health"
 	"github.com/balsa-broker/balsa/cluster/locate"
@@ -58,7 +59,7 @@ type Node interface {
 	ProducerIDs(ctx context.Context) (first int64, count int, err error)
 	ElectPreferred(ctx context.Context, t *meta.Topic, p int32) error
 	Forward(ctx context.Context, node int32, req kmsg.Request) (kmsg.Response, error)
-	Quorum(ctx context.Context) cluster.Quorum
+	Quorum(ctx context.Context) admin.Quorum
 }
 
 var _ Node = cluster.NodeWithAdmin{}

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/protocol"
@@ -31,11 +32,11 @@ func newSleepyTopic(t *testing.T, partitions int32) *sleepyTopic {
 		img := x.nodes[0].Image()
 		return len(img.Brokers) == 3 && img.Feature(meta.FeatureBalsa) >= meta.LightLevel
 	})
-	spec := cluster.TopicSpec{Name: "t", Partitions: -1, ReplicationFactor: -1, Assignment: map[int32][]int32{}}
+	spec := admin.TopicSpec{Name: "t", Partitions: -1, ReplicationFactor: -1, Assignment: map[int32][]int32{}}
 	for p := range partitions {
 		x.all, spec.Assignment[p] = append(x.all, p), []int32{1, 2, 3}
 	}
-	made, errs := x.nodes[0].Admin.CreateTopics(x.ctx, []cluster.TopicSpec{spec}, false)
+	made, errs := x.nodes[0].Admin.CreateTopics(x.ctx, []admin.TopicSpec{spec}, false)
 	testkit.Must(t, errs[0])
 	x.id = made[0].ID
 	return x

@@ -19,7 +19,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/health"
 	"github.com/balsa-broker/balsa/cluster/locate"
@@ -168,7 +168,7 @@ func (n *soloNode) ProducerIDs(context.Context) (int64, int, error) {
 	return n.nextPID, 1000, nil
 }
 
-func (n *soloNode) CreateTopics(ctx context.Context, specs []cluster.TopicSpec, dry bool) ([]*meta.Topic, []error) {
+func (n *soloNode) CreateTopics(ctx context.Context, specs []admin.TopicSpec, dry bool) ([]*meta.Topic, []error) {
 	out, errs := make([]*meta.Topic, len(specs)), make([]error, len(specs))
 	if dry {
 		return out, errs
@@ -179,7 +179,7 @@ func (n *soloNode) CreateTopics(ctx context.Context, specs []cluster.TopicSpec, 
 	return out, errs
 }
 
-func (n *soloNode) create(ctx context.Context, s cluster.TopicSpec) (*meta.Topic, error) {
+func (n *soloNode) create(ctx context.Context, s admin.TopicSpec) (*meta.Topic, error) {
 	n.mu.Lock()
 	n.nextID++
 	t := &meta.Topic{ID: meta.TopicID{n.nextID}, Name: s.Name, Configs: s.Configs}
@@ -266,7 +266,7 @@ func (n *soloNode) topic(name string, partitions int32, configs map[string]strin
 	n.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	t, err := n.create(ctx, cluster.TopicSpec{Name: name, Partitions: partitions, Configs: configs})
+	t, err := n.create(ctx, admin.TopicSpec{Name: name, Partitions: partitions, Configs: configs})
 	if err != nil {
 		n.t.Fatal(err)
 	}

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
 	"github.com/balsa-broker/balsa/server/rocketmq/rocketmqtest"
@@ -112,9 +112,9 @@ func testLargeBody(t *testing.T, b *broker, c *rocketmqtest.Client) {
 }
 
 func testTopicParts(t *testing.T, b *broker, _ *rocketmqtest.Client) {
-	specs := make([]cluster.TopicSpec, 300)
+	specs := make([]admin.TopicSpec, 300)
 	for i := range specs {
-		specs[i] = cluster.TopicSpec{Name: fmt.Sprint("ids-", i), Partitions: 1, ReplicationFactor: 1}
+		specs[i] = admin.TopicSpec{Name: fmt.Sprint("ids-", i), Partitions: 1, ReplicationFactor: 1}
 	}
 	topics, errs := b.Services().Node.Admin.CreateTopics(t.Context(), specs, true)
 	testkit.Must(t, errors.Join(errs...))

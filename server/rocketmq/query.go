@@ -10,7 +10,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/memory"
@@ -46,7 +46,7 @@ func (s *Server) indexIfKeyed(t *meta.Topic, messages []wire.Message) {
 		ctx, cancel := context.WithTimeout(s.ctx, requestTime)
 		defer cancel()
 		change := map[string]*string{config.KeyIndex: new("true")}
-		if err := s.node.Admin.AlterConfigs(ctx, cluster.ResourceTopic, t.Name, change, false); err != nil {
+		if err := s.node.Admin.AlterConfigs(ctx, admin.ResourceTopic, t.Name, change, false); err != nil {
 			s.log.Warn("the key index of a topic was not enabled", "topic", t.Name, "err", err)
 		} else {
 			s.log.Info("enabled the key index of a topic, because a RocketMQ client has sent keys", "topic", t.Name)

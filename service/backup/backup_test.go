@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/testbed"
@@ -94,7 +95,7 @@ func TestAnotherLeaderContinuesTheBackup(t *testing.T) {
 
 func testAnotherLeaderContinuesTheBackup(t *testing.T) {
 	c := startCluster(t, &remotetest.Memory{}, 3)
-	_, errs := c.first().node.Admin.CreateTopics(t.Context(), []cluster.TopicSpec{{
+	_, errs := c.first().node.Admin.CreateTopics(t.Context(), []admin.TopicSpec{{
 		Name: "orders", Partitions: -1, ReplicationFactor: -1, Assignment: map[int32][]int32{0: {2, 3, 1}},
 	}}, false)
 	testkit.Must(t, errs[0])
@@ -248,7 +249,7 @@ func TestPartitionWithoutLeaderMakesTheBackupPartial(t *testing.T) {
 func testPartitionWithoutLeaderMakesTheBackupPartial(t *testing.T) {
 	store := &remotetest.Memory{}
 	c := startCluster(t, store, 2)
-	_, errs := c.first().node.Admin.CreateTopics(t.Context(), []cluster.TopicSpec{{
+	_, errs := c.first().node.Admin.CreateTopics(t.Context(), []admin.TopicSpec{{
 		Name: "orders", Partitions: -1, ReplicationFactor: -1, Assignment: map[int32][]int32{0: {1}, 1: {2}},
 	}}, false)
 	testkit.Must(t, errs[0])

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/clustertest"
 	"github.com/balsa-broker/balsa/cluster/meta"
@@ -171,13 +172,13 @@ func (c *testCluster) awaitBrokers() {
 // createTopic creates a topic with a replica on every broker. The settings are pairs of a name and a value.
 func (c *testCluster) createTopic(name string, partitions int32, settings ...string) {
 	c.t.Helper()
-	spec := cluster.TopicSpec{
+	spec := admin.TopicSpec{
 		Name: name, Partitions: partitions, ReplicationFactor: int16(len(c.brokers)), Configs: map[string]string{},
 	}
 	for pair := range slices.Chunk(settings, 2) {
 		spec.Configs[pair[0]] = pair[1]
 	}
-	_, errs := c.first().node.Admin.CreateTopics(c.t.Context(), []cluster.TopicSpec{spec}, false)
+	_, errs := c.first().node.Admin.CreateTopics(c.t.Context(), []admin.TopicSpec{spec}, false)
 	testkit.Must(c.t, errs[0])
 }
 

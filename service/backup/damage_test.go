@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/internal/testkit"
@@ -130,7 +130,7 @@ func testRuleT13UploadsMustBeInTheControllersStore(t *testing.T) {
 	c.boot(moved)
 	c.awaitBrokers()
 	testkit.Must(t, moved.store.CreateMarker(t.Context()))
-	_, errs := c.first().node.Admin.CreateTopics(t.Context(), []cluster.TopicSpec{{
+	_, errs := c.first().node.Admin.CreateTopics(t.Context(), []admin.TopicSpec{{
 		Name: "orders", Partitions: -1, ReplicationFactor: -1, Assignment: map[int32][]int32{0: {1}, 1: {2}},
 	}}, false)
 	testkit.Must(t, errs[0])

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/testbed"
@@ -155,7 +155,7 @@ func testApplicationsWorkWithoutAResume(t *testing.T) {
 		t.Errorf("compaction waits for %v, and keeps tombstones for %v", s.MinCompactionLag, s.DeleteRetention)
 	}
 	settings := map[string]*string{"cleanup.policy": new("compact")}
-	testkit.Must(t, r.first().node.Admin.AlterConfigs(t.Context(), cluster.ResourceTopic, "table", settings, true))
+	testkit.Must(t, r.first().node.Admin.AlterConfigs(t.Context(), admin.ResourceTopic, "table", settings, true))
 	if !r.image().Topic("table").OnHold() {
 		t.Error("replacing the settings has ended the hold")
 	}

@@ -8,7 +8,7 @@ import (
 
 	"github.com/google/uuid"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
@@ -158,7 +158,7 @@ func (pl *planner) planTopic(ctx context.Context, r api.RestoreRequest) (*restor
 	}
 	o := importOptions{alone: true, renamed: p.renames(), holds: p.record.Hold, started: pl.env.now()}
 	img, im := pl.env.node.Image(), newImport(pl.env.node, p.backupContents, o)
-	spec := cluster.TopicSpec{Name: cmp.Or(r.As, old.Name), Partitions: int32(len(old.Partitions))}
+	spec := admin.TopicSpec{Name: cmp.Or(r.As, old.Name), Partitions: int32(len(old.Partitions))}
 	spec.ReplicationFactor, spec.Configs = im.adapt(old)
 	if spec.Name != old.Name && spec.Name != pl.env.node.Config().SchemaTopic() {
 		delete(spec.Configs, config.SchemaRegistry) // The copy is an ordinary topic.
@@ -177,7 +177,7 @@ func (pl *planner) planTopic(ctx context.Context, r api.RestoreRequest) (*restor
 		return nil, fmt.Errorf("%q exists: delete it first, or restore under another name with --as",
 			cmp.Or(p.begin.Queue, spec.Name))
 	}
-	placed, errs := pl.env.node.Admin.CreateTopics(ctx, []cluster.TopicSpec{spec}, true)
+	placed, errs := pl.env.node.Admin.CreateTopics(ctx, []admin.TopicSpec{spec}, true)
 	if errs[0] != nil {
 		return nil, errs[0]
 	}

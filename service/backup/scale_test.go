@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/testkit"
@@ -27,13 +27,13 @@ var (
 func TestManyIdleQueues(t *testing.T) {
 	store := remotetest.NewFaulty(&remotetest.Memory{})
 	c := startCluster(t, store, *manyBrokers, "balsa.replica.sleep.ms", "200")
-	var specs []cluster.TopicSpec
+	var specs []admin.TopicSpec
 	for i := range *manyQueues {
 		q := meta.Queue{Name: fmt.Sprintf("device-%06d", i), VHost: "/", Durable: true}
 		configs := q.TopicConfigs()
 		setting, declaration := q.Config()
 		configs[setting] = declaration
-		specs = append(specs, cluster.TopicSpec{Name: q.Name, Partitions: 1, ReplicationFactor: -1, Configs: configs})
+		specs = append(specs, admin.TopicSpec{Name: q.Name, Partitions: 1, ReplicationFactor: -1, Configs: configs})
 	}
 	_, errs := c.first().node.Admin.CreateTopics(t.Context(), specs, false)
 	testkit.Must(t, errors.Join(errs...))

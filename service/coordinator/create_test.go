@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/locate"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/service/coordinator"
@@ -26,7 +26,7 @@ func (slowNode) Leader(meta.TopicID, int32) (locate.Leader, bool) {
 	return locate.Leader{}, false
 }
 
-func (n slowNode) CreateTopics(ctx context.Context, _ []cluster.TopicSpec, _ bool) ([]*meta.Topic, []error) {
+func (n slowNode) CreateTopics(ctx context.Context, _ []admin.TopicSpec, _ bool) ([]*meta.Topic, []error) {
 	n.begun <- struct{}{}
 	<-ctx.Done()
 	return []*meta.Topic{nil}, []error{ctx.Err()}

@@ -19,7 +19,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/locate"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/partition"
@@ -37,7 +37,7 @@ type Node interface {
 	Self() int32
 	Image() *meta.Image
 	Leader(t meta.TopicID, p int32) (locate.Leader, bool)
-	CreateTopics(ctx context.Context, specs []cluster.TopicSpec, validateOnly bool) ([]*meta.Topic, []error)
+	CreateTopics(ctx context.Context, specs []admin.TopicSpec, validateOnly bool) ([]*meta.Topic, []error)
 	// Offsets asks the leaders of partitions for their offsets. It omits the partitions whose leaders do not answer.
 	Offsets(ctx context.Context, parts []meta.PartitionKey) map[meta.PartitionKey]locate.Offsets
 	// Controller returns the ID of the controller, or -1 if this broker knows none.
@@ -79,7 +79,7 @@ type Options[S State] struct {
 	Topic string
 	// Spec returns the settings with which the topic is created on first use. Its Name and Internal are set by the
 	// Runtime.
-	Spec     func() cluster.TopicSpec
+	Spec     func() admin.TopicSpec
 	NewState func() S
 	// Begin is called when a local replica becomes leader, before it serves requests, and End when it stops leading.
 	// They manage the leader's in-memory state in Lead.Local, such as timers. The calls for one partition are
@@ -219,7 +219,7 @@ func (r *Runtime[S]) create(ctx context.Context) (*meta.Topic, error) {
 	defer cancel()
 	spec := r.o.Spec()
 	spec.Name, spec.Internal = r.o.Topic, true
-	topics, errs := r.node.CreateTopics(ctx, []cluster.TopicSpec{spec}, false)
+	topics, errs := r.node.CreateTopics(ctx, []admin.TopicSpec{spec}, false)
 	if err := errs[0]; err != nil {
 		if e, ok := errors.AsType[*meta.Error](err); !ok || e.Code != kerr.TopicAlreadyExists.Code {
 			r.o.Logger.Warn("Cannot create an internal topic", "topic", r.o.Topic, "err", err)

@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/clustertest"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/protocol/record"
@@ -84,8 +85,11 @@ type runtime = coordinator.Runtime[*counters]
 
 func newRuntime(o coordinator.Options[*counters]) *runtime {
 	o.Topic, o.NewState = "__sums", newCounters
-	o.Spec = func() cluster.TopicSpec {
-		return cluster.TopicSpec{Partitions: 3, ReplicationFactor: -1, Configs: map[string]string{"segment.bytes": "1048576"}}
+	o.Spec = func() admin.TopicSpec {
+		return admin.TopicSpec{
+			Partitions: 3, ReplicationFactor: -1,
+			Configs: map[string]string{"segment.bytes": "1048576"},
+		}
 	}
 	return coordinator.New(o)
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/health"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/service/auth"
@@ -23,10 +23,10 @@ import (
 // Cluster validates and makes changes of the metadata. It is a cluster.NodeWithAdmin, or a fake in the tests of a front
 // end.
 type Cluster interface {
-	CreateTopics(ctx context.Context, specs []cluster.TopicSpec, validateOnly bool) ([]*meta.Topic, []error)
+	CreateTopics(ctx context.Context, specs []admin.TopicSpec, validateOnly bool) ([]*meta.Topic, []error)
 	DeleteTopics(ctx context.Context, ids []meta.TopicID) []error
 	CreatePartitions(ctx context.Context, topic string, count int32, assignment [][]int32, validateOnly bool) error
-	SettingsRules() cluster.SettingsRules
+	SettingsRules() admin.SettingsRules
 	AlterConfigs(ctx context.Context, resourceType int8, resource string, set map[string]*string, replaceAll bool) error
 
 	CreateUsers(ctx context.Context, changes []meta.UserChange, local bool) error
@@ -35,7 +35,7 @@ type Cluster interface {
 	AlterClientQuotas(ctx context.Context, changes []meta.SetClientQuotas, validateOnly bool) []error
 	SetParameters(ctx context.Context, changes ...meta.Parameter) error
 
-	Reassign(ctx context.Context, factorMayChange bool, moves ...cluster.Reassignment) []error
+	Reassign(ctx context.Context, factorMayChange bool, moves ...admin.Reassignment) []error
 	UpdateFeatures(ctx context.Context, updates []meta.FeatureUpdate, validateOnly bool) error
 	Broker(id int32) health.Broker
 	Decommission(ctx context.Context, node int32, cancel bool) error

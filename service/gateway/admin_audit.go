@@ -7,7 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/humanize"
 )
@@ -93,7 +93,7 @@ var auditScopes = map[kmsg.ConfigResourceType]config.Scope{
 
 // settingText describes the change of a setting. It hides the values that may be secret: those of passwords and of
 // unknown settings, and URLs, which can contain credentials.
-func settingText(kind kmsg.ConfigResourceType, e cluster.SettingEdit) string {
+func settingText(kind kmsg.ConfigResourceType, e admin.SettingEdit) string {
 	sign := "="
 	switch {
 	case e.Value == nil || e.Op == kmsg.IncrementalAlterConfigOpDelete:

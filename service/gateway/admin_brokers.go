@@ -8,7 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/humanize"
 	"github.com/balsa-broker/balsa/internal/retry"
@@ -18,17 +18,17 @@ import (
 
 // Move starts or cancels the reassignment of a partition.
 type Move struct {
-	cluster.Reassignment
+	admin.Reassignment
 	Malformed error
 }
 
-// Reassign starts or cancels reassignments of distinct partitions. See cluster.Admin.Reassign.
+// Reassign starts or cancels reassignments of distinct partitions. See admin.Admin.Reassign.
 func (a *Admin) Reassign(ctx context.Context, factorMayChange bool, moves []Move) (errs []error, refused error) {
 	return administer(ctx, a, moves, steps[Move]{
 		permitRequest: a.permitAdministrator,
 		validate:      func(m Move) error { return m.Malformed },
 		commit: func(moves []Move) []error {
-			list := mapped(moves, func(m Move) cluster.Reassignment { return m.Reassignment })
+			list := mapped(moves, func(m Move) admin.Reassignment { return m.Reassignment })
 			return a.s.g.o.Cluster.Reassign(ctx, factorMayChange, list...)
 		},
 		audit: listedByName("reassigned partitions of topic", func(m Move) (topic, detail string) {

@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/partition"
@@ -65,9 +65,9 @@ func (d *RecordDeletion) check(img *meta.Image, settings *config.Broker) error {
 	t := img.Topic(d.Topic)
 	switch {
 	case !d.existsIn(img):
-		return cluster.ErrNoSuchTopic
+		return admin.ErrNoSuchTopic
 	case t.Internal:
-		return cluster.RefuseInternal(t.Name)
+		return admin.RefuseInternal(t.Name)
 	case isOnlyCompacted(t, settings):
 		return refuse(kerr.PolicyViolation, "The cleanup policy of the topic does not allow deletions.")
 	case d.Offset < -1:
@@ -130,7 +130,7 @@ func (a *Admin) EndTransactions(
 func (e TransactionEnd) check(img *meta.Image) error {
 	switch {
 	case !e.existsIn(img):
-		return cluster.ErrNoSuchTopic
+		return admin.ErrNoSuchTopic
 	case e.Marker.ProducerID < 0 || e.Marker.ProducerEpoch < 0:
 		return refuse(kerr.InvalidRequest, "The producer's ID or epoch is negative.")
 	}

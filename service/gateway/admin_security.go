@@ -11,7 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/service/auth"
 )
@@ -33,7 +33,7 @@ func (a *Admin) AddACLs(ctx context.Context, acls []NewACL) (errs []error, refus
 	rules := func(acls []NewACL) []meta.ACL { return mapped(acls, func(n NewACL) meta.ACL { return n.ACL }) }
 	return administer(ctx, a, acls, steps[NewACL]{
 		permitRequest: a.permitAdministrator,
-		validate:      func(n NewACL) error { return cmp.Or(n.Malformed, cluster.CheckNewACL(o.Image(), n.ACL)) },
+		validate:      func(n NewACL) error { return cmp.Or(n.Malformed, admin.CheckNewACL(o.Image(), n.ACL)) },
 		commit:        atomically(func(acls []NewACL) error { return o.Cluster.ChangeACLs(ctx, nil, rules(acls)) }),
 		audit:         func(done []NewACL) []string { return aclLines("added", rules(done)) },
 	})
@@ -42,7 +42,7 @@ func (a *Admin) AddACLs(ctx context.Context, acls []NewACL) (errs []error, refus
 // ReplaceACLs removes ACLs and adds others. If one of the new ones is invalid, nothing changes.
 func (a *Admin) ReplaceACLs(ctx context.Context, remove, add []meta.ACL) error {
 	o := &a.s.g.o
-	check := func(acl meta.ACL) error { return cluster.CheckNewACL(o.Image(), acl) }
+	check := func(acl meta.ACL) error { return admin.CheckNewACL(o.Image(), acl) }
 	return a.asAdministrator(ctx, single{
 		validate: func() error { return cmp.Or(mapped(add, check)...) },
 		commit:   func() error { return o.Cluster.ChangeACLs(ctx, remove, add) },
@@ -72,7 +72,7 @@ func (a *Admin) ChangeCredentials(
 	var kept []string // the audit line for an old password that stays valid
 	return administer(ctx, a, changes, steps[meta.UserChange]{
 		permitRequest: a.permitAdministrator,
-		validateAll:   func(changes []meta.UserChange) []error { return cluster.CheckUserChanges(o.Image(), changes) },
+		validateAll:   func(changes []meta.UserChange) []error { return admin.CheckUserChanges(o.Image(), changes) },
 		commit: atomically(func(changes []meta.UserChange) (err error) {
 			if rotation == nil {
 				err = a.s.g.endRotations(ctx, changes)

@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/service/auth"
@@ -19,7 +19,7 @@ import (
 
 // SettingsChange is a client's change of the settings of one resource.
 type SettingsChange struct {
-	cluster.SettingsChange
+	admin.SettingsChange
 	Malformed error
 	// TopicsOfGroup lists the topics that a share group has read. It is required for the settings of a group.
 	TopicsOfGroup func(group string) ([]string, error)
@@ -44,7 +44,7 @@ func (a *Admin) ChangeSettings(ctx context.Context, change SettingsChange) error
 			if c.Malformed != nil {
 				return c.Malformed
 			}
-			if slices.ContainsFunc(c.Edits, cluster.SettingEdit.EditsList) {
+			if slices.ContainsFunc(c.Edits, admin.SettingEdit.EditsList) {
 				g.listEdits.Lock()
 				locked = true
 			}
@@ -76,14 +76,14 @@ func auditSettings(replaceAll bool) func([]*SettingsChange) []string {
 		did = "replaced the settings of"
 	}
 	return listed(did, func(c *SettingsChange) subject {
-		details := mapped(c.Edits, func(e cluster.SettingEdit) string { return settingText(c.Kind, e) })
+		details := mapped(c.Edits, func(e admin.SettingEdit) string { return settingText(c.Kind, e) })
 		return subject{fmt.Sprintf("%v %s", c.Kind, c.Name), details}
 	})
 }
 
 // resolveSettings validates a change, and returns the values to store. It adds the checks that need a service to
 // those of package cluster.
-func (g *Gateway) resolveSettings(c cluster.SettingsChange) (map[string]*string, error) {
+func (g *Gateway) resolveSettings(c admin.SettingsChange) (map[string]*string, error) {
 	rules := g.o.Cluster.SettingsRules()
 	rules.Config = g.o.Config()
 	set, stored, err := rules.Resolve(c)
@@ -157,7 +157,7 @@ func (a *Admin) permitSettings(c *SettingsChange) error {
 // changesRegistryOwner reports whether the edits change config.SchemaRegistry of a topic, which may be nil. Tools
 // repeat the present value, and a request that omits the setting keeps it.
 func (c *SettingsChange) changesRegistryOwner(t *meta.Topic) bool {
-	return slices.ContainsFunc(c.Edits, func(e cluster.SettingEdit) bool {
+	return slices.ContainsFunc(c.Edits, func(e admin.SettingEdit) bool {
 		if e.Name != config.SchemaRegistry {
 			return false
 		}
@@ -170,7 +170,7 @@ func (c *SettingsChange) changesRegistryOwner(t *meta.Topic) bool {
 // changesEndpoints is like changesRegistryOwner for config.ZeroMQEndpoints. It removes an unchanged value from the
 // edits, because that value could undo a concurrent change.
 func (c *SettingsChange) changesEndpoints(t *meta.Topic) bool {
-	var others []cluster.SettingEdit
+	var others []admin.SettingEdit
 	for _, e := range c.Edits {
 		if e.Name != config.ZeroMQEndpoints {
 			others = append(others, e)
@@ -197,7 +197,7 @@ func (c *SettingsChange) changesPrivileges(img *meta.Image) bool {
 
 	return slices.ContainsFunc(config.PrivilegeSettings(), func(name string) bool {
 		_, isSet := current[name]
-		isNamed := slices.ContainsFunc(c.Edits, func(e cluster.SettingEdit) bool { return e.Name == name })
+		isNamed := slices.ContainsFunc(c.Edits, func(e admin.SettingEdit) bool { return e.Name == name })
 		return isNamed || (isSet && c.ReplaceAll)
 	})
 }

@@ -7,7 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/testkit"
@@ -25,7 +25,7 @@ func (w *world) admin(dryRun bool) *gateway.Admin {
 }
 
 func (w *world) createTopic(dryRun bool, name string, configs map[string]string) error {
-	spec := cluster.TopicSpec{Name: name, Partitions: 1, ReplicationFactor: 1, Configs: configs}
+	spec := admin.TopicSpec{Name: name, Partitions: 1, ReplicationFactor: 1, Configs: configs}
 	return w.admin(dryRun).CreateTopics(w.Context(), []*gateway.NewTopic{{TopicSpec: spec}})[0]
 }
 
@@ -61,14 +61,14 @@ func TestRuleA9DryRunRefusesWhatTheChangeRefuses(t *testing.T) {
 		testkit.Must(w, w.createTopic(false, "owner", map[string]string{config.ZeroMQEndpoints: endpoint}))
 		testkit.Must(w, w.createTopic(false, "t", nil))
 
-		for want, c := range map[string]cluster.SettingsChange{
+		for want, c := range map[string]admin.SettingsChange{
 			"already belongs to topic owner": {
 				Kind: kmsg.ConfigResourceTypeTopic, Name: "t",
-				Edits: []cluster.SettingEdit{{Name: config.ZeroMQEndpoints, Value: new(endpoint)}},
+				Edits: []admin.SettingEdit{{Name: config.ZeroMQEndpoints, Value: new(endpoint)}},
 			},
 			"no object store is configured": {
 				Kind: kmsg.ConfigResourceTypeTopic, Name: "t",
-				Edits: []cluster.SettingEdit{{Name: config.RemoteStorageEnable, Value: new("true")}},
+				Edits: []admin.SettingEdit{{Name: config.RemoteStorageEnable, Value: new("true")}},
 			},
 			"broker 7 is not registered": {Kind: kmsg.ConfigResourceTypeBroker, Name: "7"},
 		} {

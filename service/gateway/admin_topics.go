@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/service/auth"
@@ -31,7 +31,7 @@ var (
 
 // NewTopic is a topic to create.
 type NewTopic struct {
-	cluster.TopicSpec
+	admin.TopicSpec
 	Malformed error
 
 	// Result is set by CreateTopics. After a dry run, it is the topic as it would be.
@@ -43,7 +43,7 @@ func (a *Admin) CreateTopics(ctx context.Context, topics []*NewTopic) []error {
 	o := &a.s.g.o
 	create := func(dryRun bool) func([]*NewTopic) []error {
 		return func(topics []*NewTopic) []error {
-			specs := mapped(topics, func(t *NewTopic) cluster.TopicSpec { return t.TopicSpec })
+			specs := mapped(topics, func(t *NewTopic) admin.TopicSpec { return t.TopicSpec })
 			results, errs := o.Cluster.CreateTopics(ctx, specs, dryRun)
 			for i, result := range results {
 				topics[i].Result = result
@@ -134,7 +134,7 @@ func describeNewTopic(t *NewTopic) subject {
 		s.details = []string{fmt.Sprintf("partitions=%d, replicas=%d", len(partitions), len(partitions[0].Replicas))}
 	}
 	for _, name := range slices.Sorted(maps.Keys(t.Configs)) {
-		edit := cluster.SettingEdit{Name: name, Value: new(t.Configs[name])}
+		edit := admin.SettingEdit{Name: name, Value: new(t.Configs[name])}
 		s.details = append(s.details, settingText(kmsg.ConfigResourceTypeTopic, edit))
 	}
 	return s
@@ -178,7 +178,7 @@ func (g *Gateway) checkDeletion(t *meta.Topic) error {
 	case t == nil:
 		return nil
 	case t.Internal:
-		return refusal.Wrap(refusal.Forbidden, cluster.RefuseInternal(t.Name))
+		return refusal.Wrap(refusal.Forbidden, admin.RefuseInternal(t.Name))
 	}
 	if err := t.CheckDeletion(); err != nil {
 		return refusal.Wrap(refusal.Forbidden, err)
@@ -205,11 +205,11 @@ func (a *Admin) GrowTopic(ctx context.Context, growth Growth) error {
 			t := o.Image().Topic(g.Topic)
 			switch {
 			case t != nil && t.Internal:
-				return cluster.RefuseInternal(t.Name)
+				return admin.RefuseInternal(t.Name)
 			case g.Malformed != nil:
 				return g.Malformed
 			case t == nil:
-				return cluster.ErrNoSuchTopic
+				return admin.ErrNoSuchTopic
 			}
 			added = int(g.Count) - len(t.Partitions)
 			return cmp.Or(ctx.Err(), o.Cluster.CreatePartitions(ctx, g.Topic, g.Count, g.Assignment, true))

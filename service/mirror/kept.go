@@ -6,7 +6,7 @@ import (
 	"maps"
 	"strings"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 )
@@ -55,7 +55,7 @@ func (s *Service) keep(ctx context.Context, a *action, topics []*meta.Topic) err
 }
 
 // applyTo adds what is kept to a new copy, unless the source or the mirror decides it. The zero value adds nothing.
-func (k keptTopic) applyTo(spec *cluster.TopicSpec, img *meta.Image) {
+func (k keptTopic) applyTo(spec *admin.TopicSpec, img *meta.Image) {
 	for name, value := range k.Settings {
 		if _, copied := spec.Configs[name]; !copied {
 			spec.Configs[name] = value

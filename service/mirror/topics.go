@@ -13,7 +13,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
@@ -94,7 +94,7 @@ func (w *worker) create(ctx context.Context, r *round, names []string) error {
 	if err := cmp.Or(err, w.checkUnaltered()); err != nil {
 		return err
 	}
-	var specs []cluster.TopicSpec
+	var specs []admin.TopicSpec
 	kept := keptTopics(w.mirror(w.node.Image()))
 	for _, name := range names {
 		if errors.Is(refused[name], kerr.UnknownTopicOrPartition) { // it has just been deleted
@@ -105,7 +105,7 @@ func (w *worker) create(ctx context.Context, r *round, names []string) error {
 			continue
 		}
 		overrides, _ := usableSettings(settings[name], r.config, w.node.Config())
-		spec := cluster.TopicSpec{
+		spec := admin.TopicSpec{
 			Name: name, Partitions: int32(len(r.source[name].leaders)), ReplicationFactor: r.config.ReplicationFactor,
 			Configs: overrides,
 		}
@@ -317,7 +317,7 @@ func (w *worker) applySettings(
 	if now := w.node.Image().TopicByID(t.ID); len(changes) == 0 || now == nil || !now.Mirrored() {
 		return leftOut, nil
 	}
-	return leftOut, w.node.Admin.AlterConfigs(ctx, cluster.ResourceTopic, t.Name, changes, false)
+	return leftOut, w.node.Admin.AlterConfigs(ctx, admin.ResourceTopic, t.Name, changes, false)
 }
 
 // someNames returns a phrase such as "topics a, b, c and 7 more". It sorts the names.

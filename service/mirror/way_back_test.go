@@ -10,7 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/testkit"
@@ -35,13 +35,13 @@ func (b *broker) firstKey(topic string) string {
 func (b *broker) bind(topic string, port int) {
 	b.t.Helper()
 	set := map[string]*string{config.ZeroMQEndpoints: new(fmt.Sprint(port))}
-	testkit.Must(b.t, b.node.Admin.AlterConfigs(b.t.Context(), cluster.ResourceTopic, topic, set, false))
+	testkit.Must(b.t, b.node.Admin.AlterConfigs(b.t.Context(), admin.ResourceTopic, topic, set, false))
 }
 
 func (b *broker) setDefault(setting, value string) {
 	b.t.Helper()
 	set := map[string]*string{setting: &value}
-	testkit.Must(b.t, b.node.Admin.AlterConfigs(b.t.Context(), cluster.ResourceBroker, "", set, false))
+	testkit.Must(b.t, b.node.Admin.AlterConfigs(b.t.Context(), admin.ResourceBroker, "", set, false))
 }
 
 func TestRuleM6FormerPrimaryTrustsNoCompactionInItsAbsence(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
@@ -84,14 +84,14 @@ func (s *Service) ensureTopic(ctx context.Context) (*meta.Topic, error) {
 	if t != nil {
 		return t, nil
 	}
-	spec := cluster.TopicSpec{
+	spec := admin.TopicSpec{
 		Name: n.Config().SchemaTopic(), Partitions: 1, ReplicationFactor: -1, Configs: topicSettings(),
 	}
 	// Every record with a schema depends on this topic, so a low default for other topics does not apply.
 	if factor := n.Config().DefaultReplicationFactor(); factor > 0 {
 		spec.ReplicationFactor = max(factor, int16(min(minReplicas, len(n.Image().Brokers))))
 	}
-	topics, errs := n.Admin.CreateTopics(ctx, []cluster.TopicSpec{spec}, false)
+	topics, errs := n.Admin.CreateTopics(ctx, []admin.TopicSpec{spec}, false)
 	if errs[0] != nil { // If another request has created it, the next attempt finds it.
 		return nil, fmt.Errorf("creating the topic %s: %w", spec.Name, errs[0])
 	}
@@ -144,7 +144,7 @@ func (s *Service) takeOver(ctx context.Context, view *topiclog.View, group strin
 	for setting, value := range topicSettings() {
 		set[setting] = &value
 	}
-	err = s.o.Node.Admin.AlterConfigs(ctx, cluster.ResourceTopic, name, set, false)
+	err = s.o.Node.Admin.AlterConfigs(ctx, admin.ResourceTopic, name, set, false)
 	if refusal, ok := errors.AsType[*meta.Error](err); ok && !kerr.IsRetriable(kerr.ErrorForCode(refusal.Code)) {
 		return registry.NotPermitted.Errorf("The topic %s cannot be adopted: %v", name, err)
 	}

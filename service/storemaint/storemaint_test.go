@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/clustertest"
 	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/config"
@@ -206,7 +207,7 @@ func testRuleT4SweepNeedsTheControllerAndEveryPartition(t *testing.T) {
 			t.Fatalf("want %q, got %v and %v", why, err, store.Objects(orphan))
 		}
 	}
-	topics, errs := controller.node.Admin.CreateTopics(t.Context(), []cluster.TopicSpec{
+	topics, errs := controller.node.Admin.CreateTopics(t.Context(), []admin.TopicSpec{
 		{Name: "orders", Partitions: -1, ReplicationFactor: -1, Assignment: map[int32][]int32{0: {1}, 1: {2}}},
 	}, false)
 	testkit.Must(t, errs[0])
@@ -242,7 +243,7 @@ func TestRuleT4OnlyAConfirmedLeaderListsObjects(t *testing.T) {
 func testRuleT4OnlyAConfirmedLeaderListsObjects(t *testing.T) {
 	store := &remotetest.Memory{}
 	brokers := start(t, store, store)
-	topics, errs := brokers[0].node.Admin.CreateTopics(t.Context(), []cluster.TopicSpec{
+	topics, errs := brokers[0].node.Admin.CreateTopics(t.Context(), []admin.TopicSpec{
 		{Name: "orders", Partitions: -1, ReplicationFactor: -1, Assignment: map[int32][]int32{0: {1, 2}}},
 	}, false)
 	testkit.Must(t, errs[0])
@@ -266,7 +267,7 @@ func TestRuleT4SweepKeepsTheObjectsOfPartitions(t *testing.T) {
 func testRuleT4SweepKeepsTheObjectsOfPartitions(t *testing.T) {
 	store := &remotetest.Memory{}
 	brokers := start(t, store, store)
-	topics, errs := brokers[0].node.Admin.CreateTopics(t.Context(), []cluster.TopicSpec{{
+	topics, errs := brokers[0].node.Admin.CreateTopics(t.Context(), []admin.TopicSpec{{
 		Name: "orders", Partitions: -1, ReplicationFactor: -1, Assignment: map[int32][]int32{0: {2}},
 		Configs: map[string]string{config.RemoteStorageEnable: "true", "segment.bytes": "524288"},
 	}}, false)

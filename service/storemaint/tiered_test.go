@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/config"
@@ -18,7 +18,7 @@ import (
 // createTiered creates a tiered topic with one replica, which is on this broker.
 func (b *broker) createTiered(t *testing.T, localRetentionMillis string) *meta.Topic {
 	t.Helper()
-	topics, errs := b.node.Admin.CreateTopics(t.Context(), []cluster.TopicSpec{{
+	topics, errs := b.node.Admin.CreateTopics(t.Context(), []admin.TopicSpec{{
 		Name: "orders", Partitions: -1, ReplicationFactor: -1, Assignment: map[int32][]int32{0: {b.node.Self()}},
 		Configs: map[string]string{
 			config.RemoteStorageEnable: "true", "segment.bytes": "524288", "local.retention.ms": localRetentionMillis,

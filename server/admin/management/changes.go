@@ -8,7 +8,7 @@ import (
 	"strings"
 	"sync/atomic"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 )
 
 // auditBytes limits the URL and the settings in an audit line.
@@ -67,7 +67,7 @@ func describeChange(r *http.Request, pattern string, settings *object, err error
 	case imports && err == nil:
 	case imports && metadataChanged:
 		what += " (in part)"
-	case cluster.OutcomeUnknown(err):
+	case admin.OutcomeUnknown(err):
 		what += " (outcome unknown)"
 	case err != nil || (ownLines && adminOf(r.Context()).HasLogged()):
 		return nil

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
@@ -17,10 +17,10 @@ func TestExportLeavesOutTheQueuesOfBrokers(t *testing.T) {
 		Name: "%HALF%shop", Durable: true, BrokerOnly: true,
 		Arguments: map[string]any{meta.ForwardExchange: "", meta.HalfCheck: "%CHECK%shop"},
 	}
-	spec := cluster.TopicSpec{Name: "half", Partitions: 1, ReplicationFactor: -1, Configs: q.TopicConfigs()}
+	spec := admin.TopicSpec{Name: "half", Partitions: 1, ReplicationFactor: -1, Configs: q.TopicConfigs()}
 	name, value := q.Config()
 	spec.Configs[name] = value
-	_, errs := node.Admin.CreateTopics(t.Context(), []cluster.TopicSpec{spec}, false)
+	_, errs := node.Admin.CreateTopics(t.Context(), []admin.TopicSpec{spec}, false)
 	testkit.Must(t, errs[0])
 
 	_, exported := request(t, server, "GET /api/definitions")

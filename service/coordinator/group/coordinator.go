@@ -15,7 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"golang.org/x/sync/semaphore"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/loglevel"
@@ -143,9 +143,9 @@ func (c *Coordinator) image() *meta.Image {
 }
 
 // spec returns the settings with which the topic is created.
-func (c *Coordinator) spec() cluster.TopicSpec {
+func (c *Coordinator) spec() admin.TopicSpec {
 	b := c.config()
-	return cluster.TopicSpec{
+	return admin.TopicSpec{
 		Partitions: b.OffsetsTopicPartitions(), ReplicationFactor: b.OffsetsTopicReplicationFactor(),
 		Configs: map[string]string{
 			"cleanup.policy": "compact", "compression.type": "producer",

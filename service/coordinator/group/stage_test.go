@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/locate"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
@@ -100,7 +100,7 @@ func (w *stage) Controller() int32 { return 1 }
 
 func (w *stage) Leader(meta.TopicID, int32) (locate.Leader, bool) { return locate.Leader{}, false }
 
-func (w *stage) CreateTopics(context.Context, []cluster.TopicSpec, bool) ([]*meta.Topic, []error) {
+func (w *stage) CreateTopics(context.Context, []admin.TopicSpec, bool) ([]*meta.Topic, []error) {
 	return nil, []error{kerr.PolicyViolation}
 }
 

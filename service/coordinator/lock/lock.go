@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/calls"
 	"github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/config"
@@ -135,8 +136,8 @@ func New(o Options) *Coordinator {
 	return c
 }
 
-func (c *Coordinator) spec() cluster.TopicSpec {
-	return cluster.TopicSpec{
+func (c *Coordinator) spec() admin.TopicSpec {
+	return admin.TopicSpec{
 		Partitions: partitions, ReplicationFactor: c.o.Config().OffsetsTopicReplicationFactor(),
 		Configs: map[string]string{"cleanup.policy": "compact", "segment.bytes": "524288", "flush.policy": "fsync"},
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/locate"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
@@ -135,9 +136,9 @@ func newCoordinator(o Options) *Coordinator {
 }
 
 // spec returns the settings with which the topic is created, as in Kafka.
-func (c *Coordinator) spec() cluster.TopicSpec {
+func (c *Coordinator) spec() admin.TopicSpec {
 	b := c.config()
-	return cluster.TopicSpec{
+	return admin.TopicSpec{
 		Partitions: b.TransactionTopicPartitions(), ReplicationFactor: b.TransactionTopicReplicationFactor(),
 		Configs: map[string]string{
 			"cleanup.policy": "compact", "compression.type": "uncompressed",

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/clustertest"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/testbed"
@@ -52,8 +53,8 @@ func startBalsa(t *testing.T, partitions int32) (*cluster.Node, *meta.Topic, str
 		testkit.Must(t, s.Close(ctx))
 	})
 	clustertest.WaitReady(t, node)
-	spec := cluster.TopicSpec{Name: topicName, Partitions: partitions, ReplicationFactor: 1}
-	made, errs := node.Admin.CreateTopics(t.Context(), []cluster.TopicSpec{spec}, false)
+	spec := admin.TopicSpec{Name: topicName, Partitions: partitions, ReplicationFactor: 1}
+	made, errs := node.Admin.CreateTopics(t.Context(), []admin.TopicSpec{spec}, false)
 	testkit.Must(t, errs[0])
 	return node, made[0], socket.Addr().String()
 }

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/protocol/fieldtable"
@@ -30,11 +30,11 @@ func newRemoteStream(tb testing.TB, partitions int) *streamFixture {
 }
 
 func newStream(tb testing.TB, leader, gateway *Service, name string, partitions int) *streamFixture {
-	spec := cluster.TopicSpec{Name: name, Partitions: -1, ReplicationFactor: -1, Assignment: map[int32][]int32{}}
+	spec := admin.TopicSpec{Name: name, Partitions: -1, ReplicationFactor: -1, Assignment: map[int32][]int32{}}
 	for p := range int32(partitions) {
 		spec.Assignment[p] = []int32{leader.Self}
 	}
-	topics, errs := leader.Node.Admin.CreateTopics(tb.Context(), []cluster.TopicSpec{spec}, false)
+	topics, errs := leader.Node.Admin.CreateTopics(tb.Context(), []admin.TopicSpec{spec}, false)
 	testkit.Must(tb, errs[0])
 	testkit.Until(tb, "the gateway knows the stream", func() bool {
 		return gateway.Node.Image().TopicByID(topics[0].ID) != nil

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/testbed"
@@ -138,7 +138,7 @@ func testTraceOfEachEnd(t *testing.T) {
 		{
 			do: func(queue string) error {
 				// Without retention, a purge deletes the message together with its history.
-				testkit.Must(t, s.Node.Admin.AlterConfigs(t.Context(), cluster.ResourceTopic, queue,
+				testkit.Must(t, s.Node.Admin.AlterConfigs(t.Context(), admin.ResourceTopic, queue,
 					map[string]*string{"retention.ms": new("3600000")}, false))
 				testkit.Until(t, "the retention applies", func() bool {
 					p, ok := s.Node.Partition(s.Node.Image().Queue("/", queue).ID, 0)

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/config"
@@ -30,7 +30,7 @@ func idOf(n int) string  { return fmt.Sprintf("AC1100020001%020X", n) }
 // fill creates the topic "orders" without an index, and stores messages of 100 bytes with a key and an ID each.
 func fill(t testing.TB, s *queue.Service, partitions int32, messages int) {
 	topics, errs := s.Node.Admin.CreateTopics(t.Context(),
-		[]cluster.TopicSpec{{Name: "orders", Partitions: partitions, ReplicationFactor: -1}}, false)
+		[]admin.TopicSpec{{Name: "orders", Partitions: partitions, ReplicationFactor: -1}}, false)
 	testkit.Must(t, errs[0])
 	var b record.Builder
 	body, now := make([]byte, 100), time.Now().UnixMilli()
@@ -44,7 +44,7 @@ func fill(t testing.TB, s *queue.Service, partitions int32, messages int) {
 }
 
 func setIndex(t testing.TB, s *queue.Service, value *string) {
-	testkit.Must(t, s.Node.Admin.AlterConfigs(t.Context(), cluster.ResourceTopic, "orders",
+	testkit.Must(t, s.Node.Admin.AlterConfigs(t.Context(), admin.ResourceTopic, "orders",
 		map[string]*string{config.KeyIndex: value}, false))
 }
 

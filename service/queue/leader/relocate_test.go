@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/internal/testkit"
@@ -29,7 +29,11 @@ func smallSegments(t *testing.T) (*Service, *leader.Leadership) {
 	configs := q.TopicConfigs()
 	name, value := q.Config()
 	configs[name], configs["segment.bytes"] = value, "1048576"
-	if _, errs := s.Node.Admin.CreateTopics(t.Context(), []cluster.TopicSpec{{Name: "jobs", Partitions: 1, ReplicationFactor: 1, Configs: configs}}, false); errs[0] != nil {
+	if _, errs := s.Node.Admin.CreateTopics(t.Context(),
+		[]admin.TopicSpec{{
+			Name:       "jobs",
+			Partitions: 1, ReplicationFactor: 1, Configs: configs,
+		}}, false); errs[0] != nil {
 		t.Fatal(errs[0])
 	}
 	return s, LeadershipNamed(t, s, "jobs")

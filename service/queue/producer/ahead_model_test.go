@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/clustertest"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/testbed"
@@ -152,10 +153,10 @@ func producersFor(t *testing.T, l *unreliableLeader) (*Producers, meta.Partition
 	n := clustertest.Start(t, cluster.Options{})
 	clustertest.WaitReady(t, n)
 	n.OnCall(clusterwire.KindAppend, l.serve)
-	spec := cluster.TopicSpec{
+	spec := admin.TopicSpec{
 		Name: "t", Partitions: 1, ReplicationFactor: 1, Configs: map[string]string{"max.message.bytes": "1024"},
 	}
-	topics, errs := n.Admin.CreateTopics(t.Context(), []cluster.TopicSpec{spec}, false)
+	topics, errs := n.Admin.CreateTopics(t.Context(), []admin.TopicSpec{spec}, false)
 	testkit.Must(t, errs[0])
 
 	s := New(&rpc.Client{Host: host.New(nil, nil)}, nil)

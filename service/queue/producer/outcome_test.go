@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/clustertest"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	clusterwire "github.com/balsa-broker/balsa/cluster/wire"
@@ -19,8 +20,8 @@ func TestRule27RefusalAfterAnUncertainAttemptIsUnknown(t *testing.T) {
 	t.Parallel()
 	n := clustertest.Start(t, cluster.Options{})
 	clustertest.WaitReady(t, n)
-	spec := cluster.TopicSpec{Name: "t", Partitions: 1, ReplicationFactor: 1}
-	topics, errs := n.Admin.CreateTopics(t.Context(), []cluster.TopicSpec{spec}, false)
+	spec := admin.TopicSpec{Name: "t", Partitions: 1, ReplicationFactor: 1}
+	topics, errs := n.Admin.CreateTopics(t.Context(), []admin.TopicSpec{spec}, false)
 	testkit.Must(t, errs[0])
 	answers := make(chan rpc.AppendOutcome, 2)
 	n.OnCall(clusterwire.KindAppend, func(context.Context, int32, []byte) ([]byte, error) {

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/clustertest"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	clusterwire "github.com/balsa-broker/balsa/cluster/wire"
@@ -20,7 +21,8 @@ func TestPipeMarksOnlyABatchThatMayBeStored(t *testing.T) {
 	t.Parallel()
 	n := clustertest.Start(t, cluster.Options{})
 	clustertest.WaitReady(t, n)
-	topics, errs := n.Admin.CreateTopics(t.Context(), []cluster.TopicSpec{{Name: "t", Partitions: 1, ReplicationFactor: 1}}, false)
+	topics, errs := n.Admin.CreateTopics(t.Context(),
+		[]admin.TopicSpec{{Name: "t", Partitions: 1, ReplicationFactor: 1}}, false)
 	testkit.Must(t, errs[0])
 	outcomes := []rpc.AppendOutcome{rpc.AppendNotStored, rpc.AppendNotStored, rpc.AppendRetry, rpc.AppendNotStored, rpc.AppendStored}
 	marked := make(chan bool, len(outcomes))

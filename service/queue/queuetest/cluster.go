@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/clustertest"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/testbed"
@@ -195,7 +196,7 @@ func KeyOf(s *queue.Service, name string) meta.PartitionKey {
 // Configure changes a setting of a topic.
 func Configure(t *testing.T, s *queue.Service, topic, name, value string) {
 	t.Helper()
-	err := s.Node.Admin.AlterConfigs(t.Context(), cluster.ResourceTopic, topic, map[string]*string{name: &value}, false)
+	err := s.Node.Admin.AlterConfigs(t.Context(), admin.ResourceTopic, topic, map[string]*string{name: &value}, false)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/clustertest"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/testbed"
@@ -84,7 +85,11 @@ func (w *world) kill(i int) {
 
 func (w *world) createTopic(name string, configs map[string]string) meta.TopicID {
 	w.t.Helper()
-	made, errs := w.brokers[0].node.Admin.CreateTopics(w.ctx, []cluster.TopicSpec{{Name: name, Partitions: 1, ReplicationFactor: int16(len(w.brokers)), Configs: configs}}, false)
+	made, errs := w.brokers[0].node.Admin.CreateTopics(w.ctx,
+		[]admin.TopicSpec{{
+			Name: name, Partitions: 1, ReplicationFactor: int16(len(w.brokers)),
+			Configs: configs,
+		}}, false)
 	testkit.Must(w.t, errs[0])
 	return made[0].ID
 }
@@ -146,7 +151,7 @@ func (w *world) set(pairs ...string) {
 		set[pair[0]] = &pair[1]
 	}
 	n := w.leader().s.node
-	testkit.Must(w.t, n.Admin.AlterConfigs(w.ctx, cluster.ResourceGroup, "g", set, false))
+	testkit.Must(w.t, n.Admin.AlterConfigs(w.ctx, admin.ResourceGroup, "g", set, false))
 	n.Lease.Everywhere(w.ctx)
 }
 

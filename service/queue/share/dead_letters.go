@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/retry"
@@ -134,7 +134,7 @@ func (s *Service) findLetterTopic(ctx context.Context, name string) (*meta.Topic
 	if t != nil || err != nil {
 		return t, err
 	}
-	made, errs := s.node.Admin.CreateTopics(ctx, []cluster.TopicSpec{{
+	made, errs := s.node.Admin.CreateTopics(ctx, []admin.TopicSpec{{
 		Name: name, Partitions: -1, ReplicationFactor: -1, Needed: true,
 		Configs: map[string]string{takesLetters: "true", "cleanup.policy": "delete"},
 	}}, false)

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/testbed"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
@@ -17,8 +17,8 @@ import (
 func TestQueueDeletionSparesPlainTopics(t *testing.T) {
 	testbed.Simulate(t, func(t *testing.T) {
 		s := OneBroker(t, meta.BalsaLevel)
-		spec := cluster.TopicSpec{Name: "ledger", Partitions: 1, ReplicationFactor: 1}
-		_, errs := s.Node.Admin.CreateTopics(t.Context(), []cluster.TopicSpec{spec}, false)
+		spec := admin.TopicSpec{Name: "ledger", Partitions: 1, ReplicationFactor: 1}
+		_, errs := s.Node.Admin.CreateTopics(t.Context(), []admin.TopicSpec{spec}, false)
 		Succeeds(t, errs...)
 
 		for _, conditional := range []bool{true, false} {

@@ -16,7 +16,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	clusterwire "github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/protocol/fieldtable"
@@ -175,17 +175,17 @@ func (d *Declare) NewPartitions(img *meta.Image) int {
 	return int(q.Partitions())
 }
 
-// create creates the topic of a queue. See cluster.TopicSpec for needed.
+// create creates the topic of a queue. See admin.TopicSpec for needed.
 func (s *Topology) create(ctx context.Context, q *meta.Queue, needed bool) error {
 	img := s.Node.Image()
-	spec := cluster.TopicSpec{
+	spec := admin.TopicSpec{
 		Name: img.NewTopicName(q.Key()), Partitions: q.Partitions(), ReplicationFactor: q.Factor(len(img.Brokers)), Configs: q.TopicConfigs(),
 	}
 	spec.Needed = needed
 	s.placeTemporary(q, &spec)
 	name, value := q.Config()
 	spec.Configs[name] = value
-	topics, errs := s.Node.Admin.CreateTopics(ctx, []cluster.TopicSpec{spec}, false)
+	topics, errs := s.Node.Admin.CreateTopics(ctx, []admin.TopicSpec{spec}, false)
 	if errs[0] == nil {
 		s.track(topics[0])
 		if q.InMemory {

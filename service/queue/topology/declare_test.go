@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/internal/testkit"
@@ -122,7 +122,11 @@ func TestStreams(t *testing.T) { testbed.Simulate(t, testStreams) }
 
 func testStreams(t *testing.T) {
 	s, ctx := OneBroker(t, meta.BalsaLevel), t.Context()
-	if _, errs := s.Node.Admin.CreateTopics(ctx, []cluster.TopicSpec{{Name: "events", Partitions: 2, ReplicationFactor: 1, Configs: map[string]string{"retention.ms": "60000"}}}, false); errs[0] != nil {
+	if _, errs := s.Node.Admin.CreateTopics(ctx,
+		[]admin.TopicSpec{{
+			Name:       "events",
+			Partitions: 2, ReplicationFactor: 1, Configs: map[string]string{"retention.ms": "60000"},
+		}}, false); errs[0] != nil {
 		t.Fatal(errs)
 	}
 	declare := func(name string, args fieldtable.Table) error {

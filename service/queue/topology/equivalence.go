@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/humanize"
@@ -119,7 +119,7 @@ func (s *Topology) keepRecords(ctx context.Context, topic *meta.Topic, d Declare
 			strings.Join(slices.Sorted(maps.Keys(changes)), " and "))
 	}
 
-	if err := s.Node.Admin.AlterConfigs(ctx, cluster.ResourceTopic, topic.Name, changes, false); err != nil {
+	if err := s.Node.Admin.AlterConfigs(ctx, admin.ResourceTopic, topic.Name, changes, false); err != nil {
 		return refusal.Of(err)
 	}
 	s.Log.Info("A topic was declared as a stream, and now keeps its records without a limit", "topic", topic.Name)

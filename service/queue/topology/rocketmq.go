@@ -6,6 +6,7 @@ import (
 	"strconv"
 
 	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/service/queue/rpc"
 )
@@ -18,7 +19,7 @@ func EnsureTopic(ctx context.Context, node *cluster.Node, name string, partition
 			return nil
 		}
 		spec := rocketMQSpec(node.Image(), name, partitions)
-		_, errs := node.Admin.CreateTopics(ctx, []cluster.TopicSpec{spec}, false)
+		_, errs := node.Admin.CreateTopics(ctx, []admin.TopicSpec{spec}, false)
 		if !errors.Is(errs[0], meta.ErrTopicExists) {
 			return errs[0]
 		}
@@ -32,12 +33,12 @@ func EnsureTopic(ctx context.Context, node *cluster.Node, name string, partition
 
 // rocketMQSpec describes a plain topic if Kafka's rules allow the name, and otherwise a declared stream. Both have the
 // broker's retention.
-func rocketMQSpec(img *meta.Image, name string, partitions int32) cluster.TopicSpec {
+func rocketMQSpec(img *meta.Image, name string, partitions int32) admin.TopicSpec {
 	stream := meta.Queue{
 		Name: name, VHost: meta.DefaultVHost, Durable: true, Stream: true,
 		Arguments: map[string]any{"x-queue-type": "stream"},
 	}
-	spec := cluster.TopicSpec{
+	spec := admin.TopicSpec{
 		Name: img.NewTopicName(stream.Key()), Partitions: partitions, ReplicationFactor: -1,
 		Configs: map[string]string{"max.message.bytes": strconv.Itoa(rpc.MaxMessage)},
 	}

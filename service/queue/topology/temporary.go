@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
 
@@ -181,7 +181,7 @@ func (o *owners) prune() {
 
 // placeTemporary assigns a new temporary queue to this process, and sets the replica placement in spec. It ignores
 // other queues.
-func (s *Topology) placeTemporary(q *meta.Queue, spec *cluster.TopicSpec) {
+func (s *Topology) placeTemporary(q *meta.Queue, spec *admin.TopicSpec) {
 	if q.Stream || q.Durable && !q.Exclusive {
 		return
 	}

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/balsa-broker/balsa/cluster"
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/locate"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/binfields"
@@ -32,7 +32,7 @@ func newStage(t *testing.T, brokers int, replicas ...int32) *stage {
 		t.Cleanup(r.Close)
 		s.readers = append(s.readers, r)
 	}
-	topics, errs := s.brokers[0].Node.Admin.CreateTopics(t.Context(), []cluster.TopicSpec{
+	topics, errs := s.brokers[0].Node.Admin.CreateTopics(t.Context(), []admin.TopicSpec{
 		{Name: "orders", Partitions: -1, ReplicationFactor: -1, Assignment: map[int32][]int32{0: replicas}},
 	}, false)
 	testkit.Must(t, errs[0])

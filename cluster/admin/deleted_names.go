@@ -1,4 +1,4 @@
-package cluster
+package admin
 
 import (
 	"fmt"
@@ -92,6 +92,9 @@ func (d *deletedNames) differs(name string, partitions int, now time.Time) (diff
 	d.topics[name] = t
 	return true, first
 }
+
+// NoteDeletions must be called with each new image once the metadata is current, for CheckAutomaticTopic.
+func (ad *Admin) NoteDeletions(img *meta.Image) { ad.deleted.follow(img, ad.opt.Now()) }
 
 // CheckAutomaticTopic returns an error if a client's use of a missing topic must not create it with the given number of
 // partitions, because a different topic of that name has just been deleted.

@@ -1,4 +1,4 @@
-package cluster
+package admin
 
 import (
 	"context"
@@ -23,9 +23,9 @@ const maxWaits = 100
 // graceWithoutMajority is how long an operator's command waits for voters that may be about to return.
 const graceWithoutMajority = 3 * time.Second
 
-// operate proposes an operator's command. If too few voters are alive to commit it, it fails after graceWithoutMajority
+// Operate proposes an operator's command. If too few voters are alive to commit it, it fails after graceWithoutMajority
 // instead of waiting for ctx to end.
-func (ad *Admin) operate(ctx context.Context, cmd meta.Command) (any, error) {
+func (ad *Admin) Operate(ctx context.Context, cmd meta.Command) (any, error) {
 	lost := ad.peers.MajorityLost()
 	if lost != nil {
 		var cancel context.CancelFunc
@@ -65,7 +65,7 @@ func (ad *Admin) ActOnBroker(ctx context.Context, node int32, do api.BrokerActio
 
 // Drain marks a broker as drained, or removes the mark if on is false.
 func (ad *Admin) Drain(ctx context.Context, node int32, on bool) error {
-	_, err := ad.operate(ctx, meta.DrainBroker{ID: node, Drained: on})
+	_, err := ad.Operate(ctx, meta.DrainBroker{ID: node, Drained: on})
 	return err
 }
 
@@ -88,7 +88,7 @@ func (ad *Admin) Decommission(ctx context.Context, node int32, cancel bool) erro
 				node, w.Topic, w.Partition, len(ev.Nowhere))}
 		}
 	}
-	_, err = ad.operate(ctx, meta.DecommissionBroker{ID: node, Cancel: cancel})
+	_, err = ad.Operate(ctx, meta.DecommissionBroker{ID: node, Cancel: cancel})
 	if !cancel && errors.Is(err, meta.ErrUnknownBroker) && metaclient.WasRetired(ad.metadata.Image(), node) {
 		// The request was repeated. It was still proposed, because only the controller knows that the ID has not been
 		// reused.

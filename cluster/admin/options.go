@@ -1,4 +1,4 @@
-package cluster
+package admin
 
 import (
 	"context"
@@ -14,8 +14,8 @@ import (
 	"github.com/balsa-broker/balsa/segment/remote"
 )
 
-// adminOptions connects an Admin to its broker.
-type adminOptions struct {
+// Options connects an Admin to its broker.
+type Options struct {
 	Self   int32
 	Logger *slog.Logger
 	Now    func() time.Time // the wall clock
@@ -32,7 +32,8 @@ type adminOptions struct {
 	Planner    *moves.Planner
 }
 
-func newAdmin(ctx context.Context, o adminOptions) *Admin {
+// New returns an Admin whose background work ends with ctx.
+func New(ctx context.Context, o Options) *Admin {
 	return &Admin{
 		opt: o, self: o.Self, log: o.Logger, ctx: ctx,
 		metadata: o.Metadata, peers: o.Peers, lease: o.Lease, locator: o.Locator, ctl: o.Controller, planner: o.Planner,

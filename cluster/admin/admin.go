@@ -1,4 +1,6 @@
-package cluster
+// Package admin validates the changes of the metadata that clients and operators request, and proposes them to the
+// controller. Permissions, quotas and the audit log belong to service/gateway.
+package admin
 
 import (
 	"cmp"
@@ -24,7 +26,7 @@ import (
 // Admin validates and carries out requests that change the metadata: topics, settings, users, reassignments and the
 // states of brokers. It works on every broker.
 type Admin struct {
-	opt      adminOptions
+	opt      Options
 	self     int32
 	log      *slog.Logger
 	ctx      context.Context // ends when the broker stops
