@@ -12,8 +12,8 @@ const module = "github.com/balsa-broker/balsa"
 
 // chain orders the top-level directories. A package may import only what stands to the right of it. Directories
 // that share a position do not import each other. "." is the package in the directory itself, here main.
-const chain = "integration examples deploy > . > cli balsatest > server > service > cluster > partition > segment > " +
-	"protocol config > internal docs"
+const chain = "integration examples deploy > . > cli balsatest > server > service > client > cluster > partition > " +
+	"segment > protocol config > internal docs"
 
 // layers orders the contents of directories in the same way. Directories without an entry have no inner order.
 var layers = map[string]string{
@@ -29,7 +29,8 @@ var layers = map[string]string{
 	"service/gateway":  "gatewaytest > .",
 	"service/rocketmq": "search > reader > records",
 	"service/schema":   ". > rest > registry > topiclog > validate > store serde > parser > format frame",
-	"cluster": "clustertest > testbed > . operations > " +
+	"client":           "operations amqpclient",
+	"cluster": "clustertest > testbed > . > " +
 		"admin safety membership opener witness > upkeep sleep > locate > temporary lease clock > peers > " +
 		"metaclient storage > moves repair > replica > failover > leaders > gossip trust > " +
 		"calls datadir health timing > controller > api > meta plan transport votes wire",
@@ -47,8 +48,8 @@ var testExceptions = map[string][]string{
 	"docs/commandtest": {"internal/testkit"},
 }
 
-// forClients lists all that the client packages cluster/api and cluster/operations may import: data types and
-// algorithms, but no part of a running broker.
+// forClients lists all that cluster/api and the packages in client may import: data types and algorithms, but no part
+// of a running broker.
 var forClients = []string{"cluster/api", "cluster/meta", "cluster/plan", "config", "internal", "protocol"}
 
 // storeAMQP lists the packages of the queue engine that may import AMQP's codec, in which message properties are stored.
@@ -81,7 +82,7 @@ func TestLayers(t *testing.T) {
 
 func mayImport(from, to string) bool {
 	switch {
-	case within(from, "cluster/api", "cluster/operations") && !within(to, forClients...):
+	case within(from, "cluster/api", "client") && !within(to, forClients...):
 		return false
 	case isFrontEnd(from) && within(to, engineParts...):
 		return false
@@ -129,7 +130,7 @@ func TestLayersRefuse(t *testing.T) {
 		{"server/admin/management", "server/kafka"},
 		{"server/kafka", "service/queue/producer"},
 		{"cli/topic", "cli/queue"},
-		{"cluster/operations", "cluster"},
+		{"client/operations", "cluster"},
 		{"cluster/api", "partition"},
 		{"cluster/failover", "cluster"},
 		{"service/queue/topology", "protocol/amqp"},

@@ -31,7 +31,7 @@ import (
 	"github.com/balsa-broker/balsa/cli/serve"
 	"github.com/balsa-broker/balsa/cli/topic"
 	"github.com/balsa-broker/balsa/cli/zeromq"
-	"github.com/balsa-broker/balsa/cluster/operations"
+	"github.com/balsa-broker/balsa/client/operations"
 )
 
 // Version and Commit are set by the linker (-X). If they are not set, buildVersion reads them from the binary's build

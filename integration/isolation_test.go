@@ -11,20 +11,20 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/balsa-broker/balsa/client/amqpclient"
 	"github.com/balsa-broker/balsa/integration/harness"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
-	"github.com/balsa-broker/balsa/server/amqp/client"
 )
 
-func expectForcedClose(t *testing.T, c *client.Client) {
+func expectForcedClose(t *testing.T, c *amqpclient.Client) {
 	t.Helper()
 	select {
 	case <-c.Ended():
 	case <-deadline(t, time.Minute).Done():
 		t.Fatal("the connection stays open")
 	}
-	if e, ok := errors.AsType[*client.Error](c.Err()); !ok || e.Code != wire.ConnectionForced {
+	if e, ok := errors.AsType[*amqpclient.Error](c.Err()); !ok || e.Code != wire.ConnectionForced {
 		t.Errorf("the connection ended with %v, want CONNECTION_FORCED", c.Err())
 	}
 }
@@ -48,7 +48,7 @@ func TestIsolatedBrokerSendsItsClientsAway(t *testing.T) {
 		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "allow.everyone.if.no.acl.found=true",
 	}})
 	n := c.Nodes[0]
-	idle, err := c.DialAMQP(deadline(t, time.Minute), n, client.Options{})
+	idle, err := c.DialAMQP(deadline(t, time.Minute), n, amqpclient.Options{})
 	testkit.Must(t, err)
 	kafka, err := kgo.NewClient(kgo.SeedBrokers(n.KafkaAddr), kgo.RequestRetries(0))
 	testkit.Must(t, err)
@@ -56,7 +56,7 @@ func TestIsolatedBrokerSendsItsClientsAway(t *testing.T) {
 
 	testkit.Must(t, errors.Join(c.Nodes[1].Pause(), c.Nodes[2].Pause()))
 	expectForcedClose(t, idle)
-	if _, err := c.DialAMQP(deadline(t, time.Minute), n, client.Options{}); err == nil {
+	if _, err := c.DialAMQP(deadline(t, time.Minute), n, amqpclient.Options{}); err == nil {
 		t.Error("a new AMQP connection is accepted")
 	}
 	if err := kafka.Ping(deadline(t, time.Minute)); err == nil {
@@ -70,7 +70,7 @@ func TestIsolatedBrokerSendsItsClientsAway(t *testing.T) {
 
 	testkit.Must(t, errors.Join(c.Nodes[1].Resume(), c.Nodes[2].Resume()))
 	until(t, "the broker serves again", func(ctx context.Context) error {
-		again, err := c.DialAMQP(ctx, n, client.Options{})
+		again, err := c.DialAMQP(ctx, n, amqpclient.Options{})
 		if err != nil {
 			return err
 		}
@@ -84,18 +84,19 @@ func TestConnectionEndsWithItsLostExclusiveQueue(t *testing.T) {
 	t.Parallel()
 	c := harness.StartForTest(t, harness.Options{Nodes: 3})
 	paused, other := c.Nodes[0], c.Nodes[1]
-	owner, err := c.DialAMQP(deadline(t, time.Minute), paused, client.Options{})
+	owner, err := c.DialAMQP(deadline(t, time.Minute), paused, amqpclient.Options{})
 	testkit.Must(t, err)
-	_, err = client.Call[*wire.QueueDeclareOk](deadline(t, time.Minute), owner, &wire.QueueDeclare{Queue: "mine", Exclusive: true})
+	_, err = amqpclient.Call[*wire.QueueDeclareOk](deadline(t, time.Minute), owner,
+		&wire.QueueDeclare{Queue: "mine", Exclusive: true})
 	testkit.Must(t, err)
 	testkit.Must(t, paused.Pause())
 	until(t, "another client owns the queue", func(ctx context.Context) error {
-		next, err := c.DialAMQP(ctx, other, client.Options{})
+		next, err := c.DialAMQP(ctx, other, amqpclient.Options{})
 		if err != nil {
 			return err
 		}
 		defer next.Close(ctx)
-		_, err = client.Call[*wire.QueueDeclareOk](ctx, next, &wire.QueueDeclare{Queue: "mine", Exclusive: true})
+		_, err = amqpclient.Call[*wire.QueueDeclareOk](ctx, next, &wire.QueueDeclare{Queue: "mine", Exclusive: true})
 		return err
 	})
 	testkit.Must(t, paused.Resume())

@@ -9,8 +9,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/balsa-broker/balsa/client/operations"
 	"github.com/balsa-broker/balsa/cluster/api"
-	"github.com/balsa-broker/balsa/cluster/operations"
 )
 
 // selectedPermissions returns the permissions that a selection covers completely. That is so if it names nothing but a

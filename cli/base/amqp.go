@@ -9,8 +9,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/balsa-broker/balsa/client/amqpclient"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
-	"github.com/balsa-broker/balsa/server/amqp/client"
 )
 
 // Commands that publish or consume messages use AMQP on the same port as Kafka clients.
@@ -20,7 +20,7 @@ func VHostFlag() cli.Flag {
 }
 
 // ConnectAMQP opens an AMQP connection to the first reachable broker in --brokers. The caller closes the client.
-func ConnectAMQP(c *cli.Context, o client.Options) (*client.Client, error) {
+func ConnectAMQP(c *cli.Context, o amqpclient.Options) (*amqpclient.Client, error) {
 	a, err := ConnectorOf(c)
 	if err != nil {
 		return nil, err
@@ -41,7 +41,7 @@ func ConnectAMQP(c *cli.Context, o client.Options) (*client.Client, error) {
 		if c.Context.Err() != nil {
 			return nil, context.Cause(c.Context)
 		}
-		if _, refused := errors.AsType[*client.Error](err); refused {
+		if _, refused := errors.AsType[*amqpclient.Error](err); refused {
 			return nil, AMQPError(err)
 		}
 		last = err
@@ -58,7 +58,7 @@ func ConnectAMQP(c *cli.Context, o client.Options) (*client.Client, error) {
 }
 
 // setAMQPCredentials adds the user and password to o. AMQP does not support SCRAM, so the password itself is sent.
-func (a *Connector) setAMQPCredentials(o *client.Options) error {
+func (a *Connector) setAMQPCredentials(o *amqpclient.Options) error {
 	switch {
 	case !a.conf.LogsIn():
 	case !a.conf.UsesPassword():
@@ -72,18 +72,18 @@ func (a *Connector) setAMQPCredentials(o *client.Options) error {
 	return nil
 }
 
-func (a *Connector) dialAMQP(ctx context.Context, address string, o client.Options) (*client.Client, error) {
+func (a *Connector) dialAMQP(ctx context.Context, address string, o amqpclient.Options) (*amqpclient.Client, error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*dialTimeout)
 	defer cancel()
 	conn, err := a.open(ctx, address)
 	if err != nil {
 		return nil, err
 	}
-	return client.New(ctx, conn, o)
+	return amqpclient.New(ctx, conn, o)
 }
 
 // CloseAMQP closes a connection gracefully, which ensures that the broker has processed all acks.
-func CloseAMQP(cl *client.Client) error {
+func CloseAMQP(cl *amqpclient.Client) error {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
 	return AMQPError(cl.Close(ctx))
@@ -94,7 +94,7 @@ func AMQPError(err error) error {
 	if errors.Is(err, io.EOF) {
 		return Errorf(ExitCode(err), "the broker closed the connection")
 	}
-	refused, ok := errors.AsType[*client.Error](err)
+	refused, ok := errors.AsType[*amqpclient.Error](err)
 	if !ok {
 		return err
 	}
@@ -120,7 +120,7 @@ func AMQPError(err error) error {
 
 // CloseAfter closes the client after an operation that returned err. If err is not nil, it ignores any error from
 // closing, because that error would only repeat err.
-func CloseAfter(cl *client.Client, err error) error {
+func CloseAfter(cl *amqpclient.Client, err error) error {
 	if err == nil {
 		return CloseAMQP(cl)
 	}

@@ -5,7 +5,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/balsa-broker/balsa/cluster/operations"
+	"github.com/balsa-broker/balsa/client/operations"
 )
 
 // Preview is what a command asks the user to confirm.

@@ -13,11 +13,11 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/client/amqpclient"
 	"github.com/balsa-broker/balsa/internal/histogram"
 	"github.com/balsa-broker/balsa/internal/humanize"
 	"github.com/balsa-broker/balsa/internal/work"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
-	"github.com/balsa-broker/balsa/server/amqp/client"
 )
 
 func benchDeliverCommand() *cli.Command {
@@ -50,7 +50,7 @@ Examples:
 
 // deliverClient is one consuming client. Only the client's reader goroutine accesses it until the client is closed.
 type deliverClient struct {
-	client  *client.Client
+	client  *amqpclient.Client
 	total   *deliverTotal
 	last    uint64 // tag of the last delivery
 	n       int64
@@ -69,7 +69,7 @@ type deliverTotal struct {
 }
 
 // delivered counts a message. Those beyond the limit are not acknowledged, so they return to their queue.
-func (t *deliverClient) delivered(d *client.Delivery) {
+func (t *deliverClient) delivered(d *amqpclient.Delivery) {
 	if t.total.received.Add(1) > t.total.limit {
 		return
 	}
@@ -118,7 +118,7 @@ func runDeliver(c *cli.Context, values *payloads) (err error) {
 		if rate > 0 {
 			t.start = start
 		}
-		if t.client, err = base.ConnectAMQP(c, client.Options{Delivered: t.delivered, Read: t.read}); err != nil {
+		if t.client, err = base.ConnectAMQP(c, amqpclient.Options{Delivered: t.delivered, Read: t.read}); err != nil {
 			return err
 		}
 		takers[i] = t
@@ -127,9 +127,11 @@ func runDeliver(c *cli.Context, values *payloads) (err error) {
 		return err
 	}
 	for i, t := range takers {
-		_, err := client.Call[*wire.BasicQosOk](c.Context, t.client, &wire.BasicQos{PrefetchCount: uint16(c.Int("prefetch"))})
+		_, err := amqpclient.Call[*wire.BasicQosOk](c.Context, t.client,
+			&wire.BasicQos{PrefetchCount: uint16(c.Int("prefetch"))})
 		if err == nil {
-			_, err = client.Call[*wire.BasicConsumeOk](c.Context, t.client, &wire.BasicConsume{Queue: queues[i%len(queues)]})
+			_, err = amqpclient.Call[*wire.BasicConsumeOk](c.Context, t.client,
+				&wire.BasicConsume{Queue: queues[i%len(queues)]})
 		}
 		if err != nil {
 			return base.AMQPError(err)
@@ -162,10 +164,10 @@ func runDeliver(c *cli.Context, values *payloads) (err error) {
 
 // setLimit sets the number of messages to consume if --messages was not given. With --duration there is no limit.
 // Otherwise the limit is the number of messages that are ready now.
-func (d *deliverTotal) setLimit(c *cli.Context, cl *client.Client, queues []string) error {
+func (d *deliverTotal) setLimit(c *cli.Context, cl *amqpclient.Client, queues []string) error {
 	ready := int64(0)
 	for _, q := range queues {
-		info, err := client.Call[*wire.QueueDeclareOk](c.Context, cl, &wire.QueueDeclare{Queue: q, Passive: true})
+		info, err := amqpclient.Call[*wire.QueueDeclareOk](c.Context, cl, &wire.QueueDeclare{Queue: q, Passive: true})
 		if err != nil {
 			return base.AMQPError(err)
 		}

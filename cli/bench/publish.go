@@ -13,11 +13,11 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/client/amqpclient"
 	"github.com/balsa-broker/balsa/internal/histogram"
 	"github.com/balsa-broker/balsa/internal/openloop"
 	"github.com/balsa-broker/balsa/internal/work"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
-	"github.com/balsa-broker/balsa/server/amqp/client"
 )
 
 // queueBenchFlags returns the flags of bench publish and bench deliver, followed by the command's own.
@@ -128,7 +128,7 @@ func (r *benchReport) finish(c *cli.Context) error {
 // publishLoad is one publishing client. Until the client is closed, only its reader goroutine accesses the fields
 // latency and stored.
 type publishLoad struct {
-	client *client.Client
+	client *amqpclient.Client
 	queue  string
 	values *payloads
 	limit  int64
@@ -149,7 +149,7 @@ type publishLoad struct {
 
 func (l *publishLoad) connect(c *cli.Context, window int) (err error) {
 	l.due, l.progress, l.start = make([]atomic.Int64, window), make(chan struct{}, 1), time.Now()
-	if l.client, err = base.ConnectAMQP(c, client.Options{Confirmed: l.confirmed, Read: l.read}); err != nil {
+	if l.client, err = base.ConnectAMQP(c, amqpclient.Options{Confirmed: l.confirmed, Read: l.read}); err != nil {
 		return err
 	}
 	return l.client.Confirm(c.Context)

@@ -14,10 +14,10 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cli/base"
-	"github.com/balsa-broker/balsa/cluster/operations"
+	"github.com/balsa-broker/balsa/client/amqpclient"
+	"github.com/balsa-broker/balsa/client/operations"
 	"github.com/balsa-broker/balsa/internal/retry"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
-	"github.com/balsa-broker/balsa/server/amqp/client"
 )
 
 // confirmed wraps a benchmark that changes the topic or queues in the flag named target. It asks before the benchmark
@@ -188,12 +188,12 @@ func onQueues(c *cli.Context, run func(*cli.Context, *payloads) error) error {
 // forEachQueue returns an action that calls an AMQP method for each --queue.
 func forEachQueue(method func(queue string) any) cli.ActionFunc {
 	return func(c *cli.Context) error {
-		cl, err := base.ConnectAMQP(c, client.Options{})
+		cl, err := base.ConnectAMQP(c, amqpclient.Options{})
 		if err != nil {
 			return err
 		}
 		for _, q := range c.StringSlice("queue") {
-			if _, err = client.Call[any](c.Context, cl, method(q)); err != nil {
+			if _, err = amqpclient.Call[any](c.Context, cl, method(q)); err != nil {
 				break
 			}
 		}

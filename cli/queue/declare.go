@@ -15,12 +15,12 @@ import (
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cli/recordio"
 	"github.com/balsa-broker/balsa/cli/sender"
+	"github.com/balsa-broker/balsa/client/amqpclient"
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/humanize"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/protocol/rocketmq"
-	"github.com/balsa-broker/balsa/server/amqp/client"
 	"github.com/balsa-broker/balsa/service/queue/message"
 )
 
@@ -165,7 +165,11 @@ Examples:
 				return base.ReplaceNotFound(err, base.NoQueue(c, args[0]))
 			}
 			for _, m := range messages {
-				err = errors.Join(err, show(&client.Delivery{Exchange: []byte(m.Exchange), RoutingKey: []byte(m.RoutingKey), Properties: m.Properties, Body: m.Body}))
+				err = errors.Join(err,
+					show(&amqpclient.Delivery{
+						Exchange: []byte(m.Exchange), RoutingKey: []byte(m.RoutingKey),
+						Properties: m.Properties, Body: m.Body,
+					}))
 			}
 			return errors.Join(err, out.Flush())
 		},

@@ -17,9 +17,9 @@ import (
 
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cli/recordio"
+	"github.com/balsa-broker/balsa/client/amqpclient"
 	"github.com/balsa-broker/balsa/internal/humanize"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
-	"github.com/balsa-broker/balsa/server/amqp/client"
 	"github.com/balsa-broker/balsa/service/schema/frame"
 	"github.com/balsa-broker/balsa/service/schema/serde"
 )
@@ -103,12 +103,12 @@ func get(c *cli.Context) error {
 
 // messageOutput buffers messages, and counts those that have been written. It is not safe for concurrent use.
 type messageOutput struct {
-	show              func(*client.Delivery) error // writes to out
+	show              func(*amqpclient.Delivery) error // writes to out
 	out               *bufio.Writer
 	buffered, printed int
 }
 
-func (o *messageOutput) add(m *client.Delivery) error {
+func (o *messageOutput) add(m *amqpclient.Delivery) error {
 	err := o.show(m)
 	if err == nil {
 		o.buffered++
@@ -132,7 +132,7 @@ func pollQueue(c *cli.Context, queue string, output *messageOutput) (closed bool
 	if c.IsSet("prefetch") || c.IsSet("argument") {
 		return false, base.Usagef("--prefetch and --argument need --follow")
 	}
-	cl, err := base.ConnectAMQP(c, client.Options{})
+	cl, err := base.ConnectAMQP(c, amqpclient.Options{})
 	if err != nil {
 		return false, err
 	}
@@ -145,7 +145,7 @@ func pollQueue(c *cli.Context, queue string, output *messageOutput) (closed bool
 }
 
 // getMessages fetches and prints messages, and then acknowledges or requeues them.
-func getMessages(c *cli.Context, cl *client.Client, queue string, output *messageOutput) (n int, err error) {
+func getMessages(c *cli.Context, cl *amqpclient.Client, queue string, output *messageOutput) (n int, err error) {
 	var last uint64
 	acks := newAcknowledger(c, cl, pipeAckWindow)
 	defer func() {
@@ -165,12 +165,12 @@ func getMessages(c *cli.Context, cl *client.Client, queue string, output *messag
 		}
 		// An interrupted call would end the connection, and lose the acknowledgement of the previous message.
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(c.Context), c.Duration("timeout"))
-		answer, err := client.Call[any](ctx, cl, &wire.BasicGet{Queue: queue})
+		answer, err := amqpclient.Call[any](ctx, cl, &wire.BasicGet{Queue: queue})
 		cancel()
 		if err != nil {
 			return n, err
 		}
-		m, ok := answer.(*client.Get)
+		m, ok := answer.(*amqpclient.Get)
 		if !ok {
 			break // the queue is empty
 		}
@@ -188,7 +188,7 @@ func getMessages(c *cli.Context, cl *client.Client, queue string, output *messag
 
 // requeue returns all unacknowledged messages to their queue. Unlike basic.nack, basic.recover never counts as a failed
 // delivery, so only --fail sends the former, for the messages up to the tag printed.
-func requeue(c *cli.Context, cl *client.Client, printed uint64) {
+func requeue(c *cli.Context, cl *amqpclient.Client, printed uint64) {
 	if c.Bool("fail") && printed > 0 {
 		cl.Nack(printed, true)
 	}
@@ -196,12 +196,12 @@ func requeue(c *cli.Context, cl *client.Client, printed uint64) {
 	defer cancel()
 
 	// After an error, the end of the connection returns the messages.
-	_, _ = client.Call[*wire.BasicRecoverOk](ctx, cl, &wire.BasicRecover{Requeue: true})
+	_, _ = amqpclient.Call[*wire.BasicRecoverOk](ctx, cl, &wire.BasicRecover{Requeue: true})
 }
 
 // messagePrinter returns a function that prints a message according to --format, or as one line of JSON with -o json.
 func messagePrinter(c *cli.Context, out *bufio.Writer, decoder *recordio.Decoder,
-) (func(*client.Delivery) error, error) {
+) (func(*amqpclient.Delivery) error, error) {
 	show, err := recordio.RecordPrinter(c, out, nil)
 	if err != nil {
 		return nil, err
@@ -216,7 +216,7 @@ func messagePrinter(c *cli.Context, out *bufio.Writer, decoder *recordio.Decoder
 	if base.JSONOutput(c) {
 		e := json.NewEncoder(out)
 		e.SetEscapeHTML(false)
-		return func(d *client.Delivery) error {
+		return func(d *amqpclient.Delivery) error {
 			m, err := jsonMessage(d, decode)
 			if err != nil {
 				return err
@@ -224,7 +224,7 @@ func messagePrinter(c *cli.Context, out *bufio.Writer, decoder *recordio.Decoder
 			return e.Encode(m)
 		}, nil
 	}
-	return func(d *client.Delivery) error {
+	return func(d *amqpclient.Delivery) error {
 		p, err := wire.ReadProperties(d.Properties)
 		if err != nil {
 			return err
@@ -240,7 +240,7 @@ func messagePrinter(c *cli.Context, out *bufio.Writer, decoder *recordio.Decoder
 
 // jsonMessage returns a message and its properties as a JSON object. A body that is not valid UTF-8 is base64-encoded
 // in the field body_base64.
-func jsonMessage(d *client.Delivery, decode func([]byte, wire.Table) serde.Decoded) (map[string]any, error) {
+func jsonMessage(d *amqpclient.Delivery, decode func([]byte, wire.Table) serde.Decoded) (map[string]any, error) {
 	p, err := wire.ReadProperties(d.Properties)
 	if err != nil {
 		return nil, err
@@ -285,7 +285,7 @@ type queueFollower struct {
 	err    error
 }
 
-func (f *queueFollower) delivered(m *client.Delivery) {
+func (f *queueFollower) delivered(m *amqpclient.Delivery) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.last = m.Tag
@@ -379,7 +379,7 @@ func followQueue(c *cli.Context, queue string, output *messageOutput) (closed bo
 	case !f.ack:
 		prefetch = f.left
 	}
-	cl, err := base.ConnectAMQP(c, client.Options{Delivered: f.delivered, Read: f.flush})
+	cl, err := base.ConnectAMQP(c, amqpclient.Options{Delivered: f.delivered, Read: f.flush})
 	if err != nil {
 		return false, err
 	}
@@ -397,13 +397,14 @@ func followQueue(c *cli.Context, queue string, output *messageOutput) (closed bo
 	return closing == nil, cmp.Or(err, closing)
 }
 
-func (f *queueFollower) run(c *cli.Context, cl *client.Client, prefetch int, consume *wire.BasicConsume) error {
+func (f *queueFollower) run(c *cli.Context, cl *amqpclient.Client, prefetch int, consume *wire.BasicConsume) error {
 	ctx, cancel := context.WithTimeout(c.Context, c.Duration("timeout"))
 	defer cancel()
-	if _, err := client.Call[*wire.BasicQosOk](ctx, cl, &wire.BasicQos{PrefetchCount: uint16(prefetch)}); err != nil {
+	if _, err := amqpclient.Call[*wire.BasicQosOk](ctx, cl,
+		&wire.BasicQos{PrefetchCount: uint16(prefetch)}); err != nil {
 		return err
 	}
-	if _, err := client.Call[*wire.BasicConsumeOk](ctx, cl, consume); err != nil {
+	if _, err := amqpclient.Call[*wire.BasicConsumeOk](ctx, cl, consume); err != nil {
 		return err
 	}
 	select {
@@ -417,7 +418,7 @@ func (f *queueFollower) run(c *cli.Context, cl *client.Client, prefetch int, con
 	// before they are requeued.
 	ctx, cancel = context.WithTimeout(context.WithoutCancel(c.Context), c.Duration("timeout"))
 	defer cancel()
-	_, err := client.Call[*wire.BasicCancelOk](ctx, cl, &wire.BasicCancel{ConsumerTag: consume.ConsumerTag})
+	_, err := amqpclient.Call[*wire.BasicCancelOk](ctx, cl, &wire.BasicCancel{ConsumerTag: consume.ConsumerTag})
 	return err
 }
 

@@ -7,7 +7,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cli/base"
-	"github.com/balsa-broker/balsa/server/amqp/client"
+	"github.com/balsa-broker/balsa/client/amqpclient"
 )
 
 const (
@@ -22,7 +22,7 @@ const (
 // reader has taken them. It is safe for concurrent use.
 type acknowledger struct {
 	c      *cli.Context
-	client *client.Client
+	client *amqpclient.Client
 	piped  bool
 	window uint64 // the most messages that are gathered
 
@@ -32,7 +32,7 @@ type acknowledger struct {
 	err            error // why nothing more is acknowledged
 }
 
-func newAcknowledger(c *cli.Context, cl *client.Client, window int) *acknowledger {
+func newAcknowledger(c *cli.Context, cl *amqpclient.Client, window int) *acknowledger {
 	return &acknowledger{c: c, client: cl, piped: base.OutputPipe(c) != nil, window: uint64(window)}
 }
 

@@ -14,8 +14,8 @@ import (
 
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cli/sender"
+	"github.com/balsa-broker/balsa/client/amqpclient"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
-	"github.com/balsa-broker/balsa/server/amqp/client"
 )
 
 // publisher is the sender.Sink for AMQP. The key of a record is its routing key.
@@ -24,9 +24,9 @@ type publisher struct {
 	exchange   string
 	properties func(*kgo.Record) []byte
 
-	mu        sync.Mutex     // guards client, published, round and blocked
-	client    *client.Client // nil after a rejected message has closed the channel
-	published uint64         // the tag of the client's last message
+	mu        sync.Mutex         // guards client, published, round and blocked
+	client    *amqpclient.Client // nil after a rejected message has closed the channel
+	published uint64             // the tag of the client's last message
 	round     *confirmRound
 	blocked   string // the reason from connection.blocked; empty if not blocked
 }
@@ -62,11 +62,12 @@ var errRejected = errors.New("the message was rejected because a queue is full o
 var errPartlyRejected = fmt.Errorf("%w, but other queues of the exchange may have it", errRejected)
 
 // connect returns the open connection, or a new one.
-func (p *publisher) connect(ctx context.Context) (*client.Client, error) {
+func (p *publisher) connect(ctx context.Context) (*amqpclient.Client, error) {
 	if cl := p.current(); cl != nil {
 		return cl, cl.Err()
 	}
-	cl, err := base.ConnectAMQP(p.c, client.Options{Confirmed: p.confirmed, Returned: p.returned, Blocked: p.setBlocked})
+	cl, err := base.ConnectAMQP(p.c,
+		amqpclient.Options{Confirmed: p.confirmed, Returned: p.returned, Blocked: p.setBlocked})
 	if err != nil {
 		return nil, err
 	}
@@ -81,7 +82,7 @@ func (p *publisher) connect(ctx context.Context) (*client.Client, error) {
 	return cl, err
 }
 
-func (p *publisher) current() *client.Client {
+func (p *publisher) current() *amqpclient.Client {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.client
@@ -134,9 +135,9 @@ func (p *publisher) begin(records []*kgo.Record, answer func(int, sender.Result)
 	return p.round
 }
 
-func (p *publisher) await(ctx context.Context, cl *client.Client, round *confirmRound) error {
+func (p *publisher) await(ctx context.Context, cl *amqpclient.Client, round *confirmRound) error {
 	if p.c.Bool("no-confirm") { // The answer to any request follows the returns and errors of earlier messages.
-		_, err := client.Call[*wire.BasicQosOk](ctx, cl, &wire.BasicQos{})
+		_, err := amqpclient.Call[*wire.BasicQosOk](ctx, cl, &wire.BasicQos{})
 		return err
 	}
 	select {
@@ -153,7 +154,7 @@ func (p *publisher) end(sent int, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	outcome := sender.Unknown
-	switch refused, ok := errors.AsType[*client.Error](err); {
+	switch refused, ok := errors.AsType[*amqpclient.Error](err); {
 	case err == nil:
 		outcome = sender.Stored
 	case !ok || len(p.round.records) > 1 || !wire.ClosesChannel(refused.Code):
@@ -187,7 +188,7 @@ func (p *publisher) confirmed(tag uint64, ok bool) {
 }
 
 // returned handles basic.return. It carries no tag, but returns arrive in the order of their messages.
-func (p *publisher) returned(_ string, m *client.Delivery) {
+func (p *publisher) returned(_ string, m *amqpclient.Delivery) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for round := p.round; round != nil && round.returned < len(round.records); round.returned++ {

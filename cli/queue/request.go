@@ -14,8 +14,8 @@ import (
 
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cli/recordio"
+	"github.com/balsa-broker/balsa/client/amqpclient"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
-	"github.com/balsa-broker/balsa/server/amqp/client"
 	"github.com/balsa-broker/balsa/service/queue"
 )
 
@@ -71,17 +71,21 @@ func request(c *cli.Context) error {
 		return err
 	}
 	a := &requester{exchange: exchange, key: key, properties: p, replies: make(chan reply, 1), returned: make(chan struct{}, 1)}
-	a.client, err = base.ConnectAMQP(c, client.Options{Delivered: a.delivered, Returned: func(string, *client.Delivery) { a.returned <- struct{}{} }})
+	a.client, err = base.ConnectAMQP(c,
+		amqpclient.Options{
+			Delivered: a.delivered,
+			Returned:  func(string, *amqpclient.Delivery) { a.returned <- struct{}{} },
+		})
 	if err != nil {
 		return err
 	}
-	err = a.run(c, lines, func(m *client.Delivery) error { return errors.Join(show(m), out.Flush()) })
+	err = a.run(c, lines, func(m *amqpclient.Delivery) error { return errors.Join(show(m), out.Flush()) })
 	return base.AMQPError(errors.Join(err, base.CloseAfter(a.client, err)))
 }
 
 // requester sends requests one at a time and waits for each reply.
 type requester struct {
-	client        *client.Client
+	client        *amqpclient.Client
 	exchange, key string
 	properties    wire.Properties
 	replies       chan reply
@@ -90,12 +94,12 @@ type requester struct {
 
 type reply struct {
 	id      string // correlation ID
-	message client.Delivery
+	message amqpclient.Delivery
 }
 
 // delivered stores a copy of a reply. It replaces any unread reply, because that can only be a late reply to an earlier
 // request.
-func (a *requester) delivered(m *client.Delivery) {
+func (a *requester) delivered(m *amqpclient.Delivery) {
 	p, err := wire.ReadProperties(m.Properties)
 	if err != nil {
 		return
@@ -111,8 +115,9 @@ func (a *requester) delivered(m *client.Delivery) {
 	a.replies <- reply{p.CorrelationID, copied}
 }
 
-func (a *requester) run(c *cli.Context, lines recordio.Source, show func(*client.Delivery) error) error {
-	if _, err := client.Call[*wire.BasicConsumeOk](c.Context, a.client, &wire.BasicConsume{Queue: queue.ReplyTo, NoAck: true}); err != nil {
+func (a *requester) run(c *cli.Context, lines recordio.Source, show func(*amqpclient.Delivery) error) error {
+	if _, err := amqpclient.Call[*wire.BasicConsumeOk](c.Context, a.client,
+		&wire.BasicConsume{Queue: queue.ReplyTo, NoAck: true}); err != nil {
 		return err
 	}
 	if err := lines.Open(base.Interruptible(c.Context, c.App.Reader)); err != nil && !errors.Is(err, io.EOF) {
@@ -138,7 +143,9 @@ func (a *requester) run(c *cli.Context, lines recordio.Source, show func(*client
 
 // call sends a request and waits for the reply with the same correlation ID. It also accepts a reply without a
 // correlation ID.
-func (a *requester) call(ctx context.Context, id string, body []byte, timeout time.Duration) (*client.Delivery, error) {
+func (a *requester) call(
+	ctx context.Context, id string, body []byte, timeout time.Duration,
+) (*amqpclient.Delivery, error) {
 	a.properties.CorrelationID = id
 	if _, err := a.client.Publish(a.exchange, a.key, true, a.properties.Append(nil), body); err != nil {
 		return nil, err

@@ -10,7 +10,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cli/recordio"
-	"github.com/balsa-broker/balsa/cluster/operations"
+	"github.com/balsa-broker/balsa/client/operations"
 )
 
 // rejectFile is the file of --rejects. It is never truncated, so that a resumed command keeps the earlier entries.

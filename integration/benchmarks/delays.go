@@ -12,10 +12,10 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/balsa-broker/balsa/client/amqpclient"
 	"github.com/balsa-broker/balsa/integration/harness"
 	"github.com/balsa-broker/balsa/internal/retry"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
-	"github.com/balsa-broker/balsa/server/amqp/client"
 )
 
 const (
@@ -134,12 +134,12 @@ func (d *delayRun) restart(n *harness.Node) error {
 
 func (d *delayRun) publish() error {
 	ctx := d.timeout(5 * time.Minute)
-	declaring, err := d.c.DialAMQP(ctx, d.c.Nodes[0], client.Options{})
+	declaring, err := d.c.DialAMQP(ctx, d.c.Nodes[0], amqpclient.Options{})
 	if err != nil {
 		return err
 	}
 	declare := &wire.QueueDeclare{Queue: delayedQueue, Durable: true, Arguments: wire.Table{"x-max-delayed": int32(2_000_000)}}
-	_, err = client.Call[*wire.QueueDeclareOk](ctx, declaring, declare)
+	_, err = amqpclient.Call[*wire.QueueDeclareOk](ctx, declaring, declare)
 	if err := errors.Join(err, declaring.Close(ctx)); err != nil {
 		return err
 	}
@@ -148,7 +148,7 @@ func (d *delayRun) publish() error {
 		return err
 	}
 	var confirmed atomic.Int64
-	c, err := d.c.DialAMQP(ctx, other, client.Options{Confirmed: func(_ uint64, ok bool) {
+	c, err := d.c.DialAMQP(ctx, other, amqpclient.Options{Confirmed: func(_ uint64, ok bool) {
 		if ok {
 			confirmed.Add(1)
 		}
@@ -177,14 +177,14 @@ func (d *delayRun) publish() error {
 }
 
 // consume starts a consumer at a broker that does not lead the queue.
-func (d *delayRun) consume() (c *client.Client, at *harness.Node, err error) {
+func (d *delayRun) consume() (c *amqpclient.Client, at *harness.Node, err error) {
 	if _, at, err = d.leader(); err != nil {
 		return nil, nil, err
 	}
 	ctx := d.timeout(time.Minute)
 	var last, acked uint64
-	c, err = d.c.DialAMQP(ctx, at, client.Options{
-		Delivered: func(m *client.Delivery) {
+	c, err = d.c.DialAMQP(ctx, at, amqpclient.Options{
+		Delivered: func(m *amqpclient.Delivery) {
 			i := int(binary.BigEndian.Uint32(m.Body))
 			last = m.Tag
 			d.mu.Lock()
@@ -205,10 +205,10 @@ func (d *delayRun) consume() (c *client.Client, at *harness.Node, err error) {
 	})
 	if err == nil {
 		// A passive declaration returns only after the queue's leader has loaded the queue's state.
-		_, err = client.Call[*wire.QueueDeclareOk](ctx, c, &wire.QueueDeclare{Queue: delayedQueue, Passive: true})
+		_, err = amqpclient.Call[*wire.QueueDeclareOk](ctx, c, &wire.QueueDeclare{Queue: delayedQueue, Passive: true})
 	}
 	if err == nil {
-		_, err = client.Call[*wire.BasicConsumeOk](ctx, c, &wire.BasicConsume{Queue: delayedQueue})
+		_, err = amqpclient.Call[*wire.BasicConsumeOk](ctx, c, &wire.BasicConsume{Queue: delayedQueue})
 	}
 	return c, at, err
 }

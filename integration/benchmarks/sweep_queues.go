@@ -7,8 +7,8 @@ import (
 	"net"
 	"time"
 
+	"github.com/balsa-broker/balsa/client/amqpclient"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
-	"github.com/balsa-broker/balsa/server/amqp/client"
 )
 
 // emptyQueue declares a quorum queue that is deleted after the probe, and locates its leader.
@@ -64,7 +64,7 @@ func (p *probe) stream() (float64, error) {
 		return 0, err
 	}
 	messages := newTally(p.clients * p.backlog())
-	readers := make([]*client.Client, p.clients)
+	readers := make([]*amqpclient.Client, p.clients)
 	for i := range readers {
 		var err error
 		if readers[i], err = p.dialStreamReader(messages); err != nil {
@@ -76,7 +76,7 @@ func (p *probe) stream() (float64, error) {
 	start := time.Now()
 	consume := &wire.BasicConsume{Queue: p.topic.name, Arguments: wire.Table{"x-stream-offset": "first"}}
 	err := inParallel(p.clients, p.clients, func(i, _ int) error {
-		_, err := client.Call[*wire.BasicConsumeOk](p.ctx, readers[i], consume)
+		_, err := amqpclient.Call[*wire.BasicConsumeOk](p.ctx, readers[i], consume)
 		return err
 	})
 	if err != nil {
@@ -96,7 +96,7 @@ func (p *probe) stream() (float64, error) {
 }
 
 // dialStreamReader connects a client that counts its deliveries, and acknowledges those of each read together.
-func (p *probe) dialStreamReader(messages *tally) (*client.Client, error) {
+func (p *probe) dialStreamReader(messages *tally) (*amqpclient.Client, error) {
 	socket, err := new(net.Dialer).DialContext(p.ctx, "tcp", p.broker().KafkaAddr)
 	if err != nil {
 		return nil, err
@@ -104,10 +104,10 @@ func (p *probe) dialStreamReader(messages *tally) (*client.Client, error) {
 	p.cleanUps = append(p.cleanUps, func() { _ = socket.Close() })
 
 	// The callbacks run on one goroutine, and use the client only after basic.consume.
-	var reader *client.Client
+	var reader *amqpclient.Client
 	var lastTag, acknowledgedTag uint64
-	reader, err = client.New(p.ctx, socket, client.Options{
-		Delivered: func(d *client.Delivery) { lastTag = d.Tag },
+	reader, err = amqpclient.New(p.ctx, socket, amqpclient.Options{
+		Delivered: func(d *amqpclient.Delivery) { lastTag = d.Tag },
 		Read: func() {
 			if lastTag > acknowledgedTag {
 				reader.Ack(lastTag, true)
@@ -119,6 +119,6 @@ func (p *probe) dialStreamReader(messages *tally) (*client.Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	_, err = client.Call[*wire.BasicQosOk](p.ctx, reader, &wire.BasicQos{PrefetchCount: uint16(p.window())})
+	_, err = amqpclient.Call[*wire.BasicQosOk](p.ctx, reader, &wire.BasicQos{PrefetchCount: uint16(p.window())})
 	return reader, err
 }

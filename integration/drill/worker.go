@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"math/rand/v2"
 
+	"github.com/balsa-broker/balsa/client/amqpclient"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
-	"github.com/balsa-broker/balsa/server/amqp/client"
 )
 
 // message identifies a message. Each lane numbers its messages from 1.
@@ -25,7 +25,7 @@ func outbox(lane int) string { return fmt.Sprint("outbox-", lane) }
 
 // queueClient is an AMQP connection in confirm mode. It belongs to one goroutine.
 type queueClient struct {
-	*client.Client
+	*amqpclient.Client
 	confirms   chan bool
 	deliveries chan delivery
 }
@@ -47,9 +47,9 @@ func withQueues(ctx context.Context, c Cluster, rng *rand.Rand, prefetch int, f 
 	closed := make(chan struct{})
 	defer close(closed)
 	q := &queueClient{confirms: make(chan bool, backlog), deliveries: make(chan delivery, prefetch)}
-	q.Client, err = client.New(opening, conn, client.Options{
+	q.Client, err = amqpclient.New(opening, conn, amqpclient.Options{
 		Confirmed: func(_ uint64, ok bool) { q.confirms <- ok },
-		Delivered: func(d *client.Delivery) {
+		Delivered: func(d *amqpclient.Delivery) {
 			select {
 			case q.deliveries <- delivery{d.Tag, string(d.Body)}:
 			case <-closed:
@@ -62,7 +62,7 @@ func withQueues(ctx context.Context, c Cluster, rng *rand.Rand, prefetch int, f 
 	if err := q.Confirm(opening); err != nil {
 		return err
 	}
-	_, err = client.Call[*wire.BasicQosOk](opening, q.Client, &wire.BasicQos{PrefetchCount: uint16(prefetch)})
+	_, err = amqpclient.Call[*wire.BasicQosOk](opening, q.Client, &wire.BasicQos{PrefetchCount: uint16(prefetch)})
 	if err != nil {
 		return err
 	}
@@ -92,7 +92,7 @@ func (q *queueClient) publish(ctx context.Context, queue string, bodies ...strin
 }
 
 func (q *queueClient) consume(ctx context.Context, queue string) error {
-	_, err := client.Call[*wire.BasicConsumeOk](ctx, q.Client, &wire.BasicConsume{Queue: queue})
+	_, err := amqpclient.Call[*wire.BasicConsumeOk](ctx, q.Client, &wire.BasicConsume{Queue: queue})
 	return err
 }
 
@@ -114,7 +114,7 @@ func (d *Drill) declareQueues(ctx context.Context, c Cluster) error {
 			for i := range 2 * lanes {
 				name := []string{inbox(i / 2), outbox(i / 2)}[i%2]
 				declare := &wire.QueueDeclare{Queue: name, Durable: true}
-				if _, err := client.Call[*wire.QueueDeclareOk](ctx, q.Client, declare); err != nil {
+				if _, err := amqpclient.Call[*wire.QueueDeclareOk](ctx, q.Client, declare); err != nil {
 					return err
 				}
 			}

@@ -11,10 +11,10 @@ import (
 	"sync"
 	"time"
 
+	"github.com/balsa-broker/balsa/client/amqpclient"
 	"github.com/balsa-broker/balsa/integration/deliveries"
 	"github.com/balsa-broker/balsa/integration/history"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
-	"github.com/balsa-broker/balsa/server/amqp/client"
 )
 
 func value(publisher, seq, size int) []byte { return history.Value(publisher, seq, size) }
@@ -22,7 +22,7 @@ func value(publisher, seq, size int) []byte { return history.Value(publisher, se
 // queueConsumer is one connection that consumes.
 type queueConsumer struct {
 	mu      sync.Mutex
-	client  *client.Client
+	client  *amqpclient.Client
 	seen    *deliveries.Consumer
 	pending int    // the number of deliveries not yet acknowledged or requeued
 	last    uint64 // the tag of the last delivery
@@ -42,9 +42,9 @@ func (l *QueueLoad) consumeFrom(q *loadedQueue, index, prefetch int) {
 // messages are unacknowledged when a fault occurs.
 func (l *QueueLoad) consumeOnce(ctx context.Context, q *loadedQueue, name string, prefetch int, lazy bool) error {
 	k := &queueConsumer{}
-	c, n := l.connect(ctx, client.Options{
+	c, n := l.connect(ctx, amqpclient.Options{
 		Name: name,
-		Delivered: func(d *client.Delivery) {
+		Delivered: func(d *amqpclient.Delivery) {
 			k.delivered(d)
 			q.delivered.Store(time.Now().UnixNano())
 		},
@@ -61,9 +61,9 @@ func (l *QueueLoad) consumeOnce(ctx context.Context, q *loadedQueue, name string
 	k.client, k.seen = c, q.history.Consumer(name, n.ID, prefetch)
 	k.mu.Unlock()
 	begin, cancel := context.WithTimeout(ctx, 20*time.Second)
-	_, err := client.Call[*wire.BasicQosOk](begin, c, &wire.BasicQos{PrefetchCount: uint16(prefetch)})
+	_, err := amqpclient.Call[*wire.BasicQosOk](begin, c, &wire.BasicQos{PrefetchCount: uint16(prefetch)})
 	if err == nil {
-		_, err = client.Call[*wire.BasicConsumeOk](begin, c, &wire.BasicConsume{Queue: q.name})
+		_, err = amqpclient.Call[*wire.BasicConsumeOk](begin, c, &wire.BasicConsume{Queue: q.name})
 	}
 	cancel()
 	for err == nil {
@@ -79,7 +79,7 @@ func (l *QueueLoad) consumeOnce(ctx context.Context, q *loadedQueue, name string
 	return err
 }
 
-func (k *queueConsumer) delivered(d *client.Delivery) {
+func (k *queueConsumer) delivered(d *amqpclient.Delivery) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.seen.Delivered(d.Body, d.Redelivered)
@@ -144,8 +144,8 @@ func (l *QueueLoad) WaitProgress(ctx context.Context) error {
 
 // ready returns the number of ready messages in a queue.
 func (l *QueueLoad) ready(ctx context.Context, q *loadedQueue) (n uint32, err error) {
-	err = l.call(ctx, "count "+q.name, func(ctx context.Context, c *client.Client) error {
-		ok, err := client.Call[*wire.QueueDeclareOk](ctx, c, &wire.QueueDeclare{Queue: q.name, Passive: true})
+	err = l.call(ctx, "count "+q.name, func(ctx context.Context, c *amqpclient.Client) error {
+		ok, err := amqpclient.Call[*wire.QueueDeclareOk](ctx, c, &wire.QueueDeclare{Queue: q.name, Passive: true})
 		if err == nil {
 			n = ok.MessageCount
 		}
@@ -234,14 +234,14 @@ func (c *Cluster) silentBrokers(queue string, f func(broker int)) {
 
 // readRest fetches the messages that were still unacknowledged when the consumers stopped.
 func (l *QueueLoad) readRest(ctx context.Context, q *loadedQueue) error {
-	return l.call(ctx, "read the rest of "+q.name, func(ctx context.Context, c *client.Client) error {
+	return l.call(ctx, "read the rest of "+q.name, func(ctx context.Context, c *amqpclient.Client) error {
 		last := q.history.Consumer("the last reader", 0, 0)
 		for {
-			answer, err := client.Call[any](ctx, c, &wire.BasicGet{Queue: q.name})
+			answer, err := amqpclient.Call[any](ctx, c, &wire.BasicGet{Queue: q.name})
 			if err != nil {
 				return err
 			}
-			got, ok := answer.(*client.Get)
+			got, ok := answer.(*amqpclient.Get)
 			if !ok {
 				last.Closed()
 				return nil

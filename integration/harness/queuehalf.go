@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
+	"github.com/balsa-broker/balsa/client/amqpclient"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
-	"github.com/balsa-broker/balsa/server/amqp/client"
 )
 
 // decideFor publishes the commit and rollback decisions for a queue's half messages, and answers the broker's
@@ -20,11 +20,12 @@ func (l *QueueLoad) decideFor(q *loadedQueue) {
 // again if a decision is lost.
 func (l *QueueLoad) decideOnce(q *loadedQueue) error {
 	answers := make(chan []byte, 10_000)
-	c, _ := l.connect(l.consume, client.Options{Name: "sender of " + q.name, Delivered: func(d *client.Delivery) {
-		if answer := q.history.Answer(d.Body); answer != nil && len(answers) < cap(answers) {
-			answers <- answer
-		}
-	}})
+	c, _ := l.connect(l.consume,
+		amqpclient.Options{Name: "sender of " + q.name, Delivered: func(d *amqpclient.Delivery) {
+			if answer := q.history.Answer(d.Body); answer != nil && len(answers) < cap(answers) {
+				answers <- answer
+			}
+		}})
 	if c == nil {
 		return nil
 	}
@@ -34,7 +35,7 @@ func (l *QueueLoad) decideOnce(q *loadedQueue) error {
 		_ = c.Close(bye)
 	}()
 	begin, cancel := context.WithTimeout(l.consume, 20*time.Second)
-	_, err := client.Call[*wire.BasicConsumeOk](begin, c, &wire.BasicConsume{Queue: q.Questions, NoAck: true})
+	_, err := amqpclient.Call[*wire.BasicConsumeOk](begin, c, &wire.BasicConsume{Queue: q.Questions, NoAck: true})
 	cancel()
 	for err == nil {
 		var properties []byte

@@ -10,10 +10,10 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/balsa-broker/balsa/client/amqpclient"
 	"github.com/balsa-broker/balsa/integration/deliveries"
 	"github.com/balsa-broker/balsa/internal/retry"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
-	"github.com/balsa-broker/balsa/server/amqp/client"
 )
 
 // QueueLoad runs one publisher with confirms and two consumers with acknowledgements on each of several queues. A
@@ -97,23 +97,24 @@ func (c *Cluster) StartQueueLoad(ctx context.Context, o QueueLoadOptions) (*Queu
 	return l, nil
 }
 
-func (q *loadedQueue) declare(ctx context.Context, c *client.Client) error {
+func (q *loadedQueue) declare(ctx context.Context, c *amqpclient.Client) error {
 	for _, declare := range q.Queues {
-		if _, err := client.Call[*wire.QueueDeclareOk](ctx, c, declare); err != nil {
+		if _, err := amqpclient.Call[*wire.QueueDeclareOk](ctx, c, declare); err != nil {
 			return err
 		}
 	}
 	if q.Binding == nil {
 		return nil
 	}
-	_, err := client.Call[*wire.QueueBindOk](ctx, c, q.Binding)
+	_, err := amqpclient.Call[*wire.QueueBindOk](ctx, c, q.Binding)
 	return err
 }
 
 // delete deletes the queues in reverse order, so that a forwarding queue is deleted before its target.
-func (q *loadedQueue) delete(ctx context.Context, c *client.Client) error {
+func (q *loadedQueue) delete(ctx context.Context, c *amqpclient.Client) error {
 	for _, declared := range slices.Backward(q.Queues) {
-		if _, err := client.Call[*wire.QueueDeleteOk](ctx, c, &wire.QueueDelete{Queue: declared.Queue}); err != nil {
+		if _, err := amqpclient.Call[*wire.QueueDeleteOk](ctx, c,
+			&wire.QueueDelete{Queue: declared.Queue}); err != nil {
 			return err
 		}
 	}
@@ -121,7 +122,7 @@ func (q *loadedQueue) delete(ctx context.Context, c *client.Client) error {
 }
 
 // DialAMQP opens an AMQP connection to a broker's Kafka listener, which accepts both protocols.
-func (c *Cluster) DialAMQP(ctx context.Context, n *Node, o client.Options) (*client.Client, error) {
+func (c *Cluster) DialAMQP(ctx context.Context, n *Node, o amqpclient.Options) (*amqpclient.Client, error) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second) // A frozen broker accepts connections but never responds.
 	defer cancel()
 	conn, err := c.dial(ctx, "tcp", n.KafkaAddr)
@@ -129,11 +130,11 @@ func (c *Cluster) DialAMQP(ctx context.Context, n *Node, o client.Options) (*cli
 		return nil, err
 	}
 	keepAlive(conn)
-	return client.New(ctx, conn, o)
+	return amqpclient.New(ctx, conn, o)
 }
 
 // connect opens a connection to the next broker that answers. It returns nil when ctx has ended.
-func (l *QueueLoad) connect(ctx context.Context, o client.Options) (*client.Client, *Node) {
+func (l *QueueLoad) connect(ctx context.Context, o amqpclient.Options) (*amqpclient.Client, *Node) {
 	for ctx.Err() == nil {
 		n := l.c.Nodes[int(l.turn.Add(1))%len(l.c.Nodes)]
 		c, err := l.c.DialAMQP(ctx, n, o)
@@ -156,16 +157,16 @@ func keepAlive(conn net.Conn) {
 
 // unexpected records the first error that a client should not see: any error from the server other than its shutdown.
 func (l *QueueLoad) unexpected(err error) {
-	if refused, ok := errors.AsType[*client.Error](err); ok && refused.Code != wire.ConnectionForced {
+	if refused, ok := errors.AsType[*amqpclient.Error](err); ok && refused.Code != wire.ConnectionForced {
 		s := "a client was refused: " + refused.Error()
 		l.fault.CompareAndSwap(nil, &s)
 	}
 }
 
 // call runs f on a new connection, and retries until f succeeds.
-func (l *QueueLoad) call(ctx context.Context, what string, f func(context.Context, *client.Client) error) error {
+func (l *QueueLoad) call(ctx context.Context, what string, f func(context.Context, *amqpclient.Client) error) error {
 	return Until(ctx, 50*time.Millisecond, what, func() error {
-		c, _ := l.connect(ctx, client.Options{Name: what})
+		c, _ := l.connect(ctx, amqpclient.Options{Name: what})
 		if c == nil {
 			return ctx.Err()
 		}
@@ -181,7 +182,7 @@ func (l *QueueLoad) publishTo(q *loadedQueue) {
 	for l.publish.Err() == nil {
 		publisher := int(l.publishers.Add(1))
 		slots := make(chan struct{}, l.o.InFlight)
-		c, _ := l.connect(l.publish, client.Options{
+		c, _ := l.connect(l.publish, amqpclient.Options{
 			Name: fmt.Sprintf("publisher %d", publisher),
 			Confirmed: func(tag uint64, ok bool) {
 				if ok {
@@ -201,7 +202,7 @@ func (l *QueueLoad) publishTo(q *loadedQueue) {
 	}
 }
 
-func (l *QueueLoad) publishWith(c *client.Client, q *loadedQueue, publisher int, slots chan struct{}) error {
+func (l *QueueLoad) publishWith(c *amqpclient.Client, q *loadedQueue, publisher int, slots chan struct{}) error {
 	confirm, cancel := context.WithTimeout(l.publish, 20*time.Second)
 	err := c.Confirm(confirm)
 	cancel()
@@ -223,7 +224,7 @@ func (l *QueueLoad) publishWith(c *client.Client, q *loadedQueue, publisher int,
 }
 
 // lastConfirms waits for the outstanding confirms, so that the history records them.
-func (l *QueueLoad) lastConfirms(c *client.Client, slots chan struct{}) error {
+func (l *QueueLoad) lastConfirms(c *amqpclient.Client, slots chan struct{}) error {
 	for range cap(slots) {
 		select {
 		case slots <- struct{}{}:

@@ -7,9 +7,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/balsa-broker/balsa/client/amqpclient"
 	"github.com/balsa-broker/balsa/internal/retry"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
-	"github.com/balsa-broker/balsa/server/amqp/client"
 )
 
 // RoutingLoad checks that, under any fault, a confirmed message is routed by every binding that was confirmed (bind-ok)
@@ -71,31 +71,34 @@ func (l *RoutingLoad) subscribe(ctx context.Context, n *Node) error {
 			_ = p.Close(ctx)
 		}
 	}()
-	c, err := l.c.DialAMQP(ctx, n, client.Options{Name: name})
+	c, err := l.c.DialAMQP(ctx, n, amqpclient.Options{Name: name})
 	if err != nil {
 		return err
 	}
 	defer func() { _ = c.Close(ctx) }()
 	declare := &wire.QueueDeclare{Queue: name, Exclusive: true}
-	if _, err := client.Call[*wire.QueueDeclareOk](ctx, c, declare); err != nil {
+	if _, err := amqpclient.Call[*wire.QueueDeclareOk](ctx, c, declare); err != nil {
 		return err
 	}
-	if _, err := client.Call[*wire.QueueBindOk](ctx, c, &wire.QueueBind{Queue: name, Exchange: routingExchange, RoutingKey: name}); err != nil {
+	if _, err := amqpclient.Call[*wire.QueueBindOk](ctx, c,
+		&wire.QueueBind{Queue: name, Exchange: routingExchange, RoutingKey: name}); err != nil {
 		return err
 	}
 	confirmed := publishAtAll(ctx, publishers, name)
-	if _, err := client.Call[*wire.QueueUnbindOk](ctx, c, &wire.QueueUnbind{Queue: name, Exchange: routingExchange, RoutingKey: name}); err != nil {
+	if _, err := amqpclient.Call[*wire.QueueUnbindOk](ctx, c,
+		&wire.QueueUnbind{Queue: name, Exchange: routingExchange, RoutingKey: name}); err != nil {
 		return err
 	}
 	publishAtAll(ctx, publishers, name) // the binding is gone, so these messages must reach no queue
 	declare.Passive = true
-	ok, err := client.Call[*wire.QueueDeclareOk](ctx, c, declare)
+	ok, err := amqpclient.Call[*wire.QueueDeclareOk](ctx, c, declare)
 	if err != nil {
 		return err
 	}
 	// A broker that was frozen may not know yet that the queue was deleted, and would report a stale message count. If
 	// a new binding succeeds, the queue still exists.
-	if _, err := client.Call[*wire.QueueBindOk](ctx, c, &wire.QueueBind{Queue: name, Exchange: routingExchange}); err != nil {
+	if _, err := amqpclient.Call[*wire.QueueBindOk](ctx, c,
+		&wire.QueueBind{Queue: name, Exchange: routingExchange}); err != nil {
 		return err
 	}
 	if has := int(ok.MessageCount); has < confirmed || has > len(publishers) {
@@ -109,7 +112,7 @@ func (l *RoutingLoad) subscribe(ctx context.Context, n *Node) error {
 
 // routingPublisher is a connection in confirm mode with at most one unconfirmed message.
 type routingPublisher struct {
-	*client.Client
+	*amqpclient.Client
 	confirms chan bool
 }
 
@@ -122,7 +125,8 @@ func (l *RoutingLoad) connectAll(ctx context.Context) (all []routingPublisher) {
 	for _, n := range l.c.Nodes {
 		dials.Go(func() {
 			confirms := make(chan bool, 2) // a subscription publishes twice
-			c, err := l.c.DialAMQP(ctx, n, client.Options{Name: l.prefix, Confirmed: func(_ uint64, ok bool) { confirms <- ok }})
+			c, err := l.c.DialAMQP(ctx, n,
+				amqpclient.Options{Name: l.prefix, Confirmed: func(_ uint64, ok bool) { confirms <- ok }})
 			if err != nil {
 				return
 			}

@@ -9,9 +9,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"github.com/balsa-broker/balsa/client/amqpclient"
 	"github.com/balsa-broker/balsa/integration/history"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
-	"github.com/balsa-broker/balsa/server/amqp/client"
 )
 
 // transactionsQueue is the AMQP consumer of a run whose transactions go into a queue.
@@ -25,9 +25,9 @@ type transactionsQueue struct {
 // declareQueue creates the topic of the run as a queue. The queue keeps acknowledged records, so that the checks can read them.
 func (x *transactions) declareQueue(ctx context.Context) error {
 	x.queue = &transactionsQueue{load: QueueLoad{c: x.c}, delivered: map[string]bool{}}
-	err := x.queue.load.call(ctx, "declare "+txnTopic, func(ctx context.Context, c *client.Client) error {
+	err := x.queue.load.call(ctx, "declare "+txnTopic, func(ctx context.Context, c *amqpclient.Client) error {
 		declare := &wire.QueueDeclare{Queue: txnTopic, Durable: true, Arguments: wire.Table{"x-partitions": x.o.Partitions}}
-		_, err := client.Call[*wire.QueueDeclareOk](ctx, c, declare)
+		_, err := amqpclient.Call[*wire.QueueDeclareOk](ctx, c, declare)
 		return err
 	})
 	if err != nil {
@@ -51,8 +51,8 @@ func (x *transactions) declareQueue(ctx context.Context) error {
 // consume records and acknowledges every message until ctx ends.
 func (q *transactionsQueue) consume(ctx context.Context) {
 	for ctx.Err() == nil {
-		var c *client.Client
-		c, _ = q.load.connect(ctx, client.Options{Name: "consumer", Delivered: func(d *client.Delivery) {
+		var c *amqpclient.Client
+		c, _ = q.load.connect(ctx, amqpclient.Options{Name: "consumer", Delivered: func(d *amqpclient.Delivery) {
 			q.mu.Lock()
 			q.delivered[string(d.Body)] = true
 			q.mu.Unlock()
@@ -61,7 +61,7 @@ func (q *transactionsQueue) consume(ctx context.Context) {
 		if c == nil {
 			return
 		}
-		if _, err := client.Call[*wire.BasicConsumeOk](ctx, c, &wire.BasicConsume{Queue: txnTopic}); err == nil {
+		if _, err := amqpclient.Call[*wire.BasicConsumeOk](ctx, c, &wire.BasicConsume{Queue: txnTopic}); err == nil {
 			select {
 			case <-c.Ended():
 			case <-ctx.Done():

@@ -14,10 +14,10 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/balsa-broker/balsa/client/amqpclient"
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/integration/harness"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
-	"github.com/balsa-broker/balsa/server/amqp/client"
 )
 
 // usage is what all brokers of a cluster hold together, by resource.
@@ -73,7 +73,7 @@ func (e *environment) withoutLeaks(run func() error) error {
 // churn declares queues, publishes to them and deletes them.
 func (e *environment) churn(ctx context.Context, worker int) error {
 	confirms := make(chan bool, 1)
-	o := client.Options{Confirmed: func(_ uint64, ok bool) { confirms <- ok }}
+	o := amqpclient.Options{Confirmed: func(_ uint64, ok bool) { confirms <- ok }}
 	c, err := e.c.DialAMQP(ctx, e.c.Nodes[worker%brokers], o)
 	if err != nil {
 		return err
@@ -84,7 +84,7 @@ func (e *environment) churn(ctx context.Context, worker int) error {
 	}
 	for i := range churnQueues / e.clusters {
 		name := fmt.Sprintf("job-%d-%d", worker, i)
-		if _, err := client.Call[any](ctx, c, &wire.QueueDeclare{Queue: name, Durable: true}); err != nil {
+		if _, err := amqpclient.Call[any](ctx, c, &wire.QueueDeclare{Queue: name, Durable: true}); err != nil {
 			return err
 		}
 		_, _ = c.Publish("", name, false, (&wire.Properties{}).Append(nil), []byte(name)) // The next call fails too.
@@ -93,7 +93,7 @@ func (e *environment) churn(ctx context.Context, worker int) error {
 		case <-c.Ended():
 		case <-ctx.Done():
 		}
-		if _, err := client.Call[any](ctx, c, &wire.QueueDelete{Queue: name}); err != nil {
+		if _, err := amqpclient.Call[any](ctx, c, &wire.QueueDelete{Queue: name}); err != nil {
 			return err
 		}
 	}

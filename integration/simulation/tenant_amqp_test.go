@@ -8,14 +8,14 @@ import (
 	"sync"
 	"time"
 
+	"github.com/balsa-broker/balsa/client/amqpclient"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/protocol/amqp10/amqp10test"
-	"github.com/balsa-broker/balsa/server/amqp/client"
 )
 
 // amqpSession is an AMQP connection of a tenant.
 type amqpSession struct {
-	*client.Client
+	*amqpclient.Client
 	u         *tenant
 	delivered chan uint64 // delivery tags
 }
@@ -24,8 +24,8 @@ func (u *tenant) dialAMQP(vhost string) amqpSession {
 	conn, err := u.host.Dial(u.t.Context(), u.broker.kafkaAddress())
 	u.must(err)
 	s := amqpSession{u: u, delivered: make(chan uint64, 8)}
-	s.Client, err = client.New(u.t.Context(), conn, client.Options{
-		VHost: vhost, Delivered: func(d *client.Delivery) { s.delivered <- d.Tag },
+	s.Client, err = amqpclient.New(u.t.Context(), conn, amqpclient.Options{
+		VHost: vhost, Delivered: func(d *amqpclient.Delivery) { s.delivered <- d.Tag },
 	})
 	u.must(err)
 	s.do(&wire.BasicQos{PrefetchCount: 1})
@@ -36,13 +36,13 @@ func (u *tenant) dialAMQP(vhost string) amqpSession {
 func (u *tenant) logIn(user, password string) {
 	conn, err := u.host.Dial(u.t.Context(), u.broker.saslAddress())
 	u.must(err)
-	_, err = client.New(u.t.Context(), conn, client.Options{User: user, Password: password})
+	_, err = amqpclient.New(u.t.Context(), conn, amqpclient.Options{User: user, Password: password})
 	u.must(errors.Join(err, conn.Close()))
 }
 
 func (s amqpSession) do(method any) {
 	s.u.t.Helper()
-	_, err := client.Call[any](s.u.t.Context(), s.Client, method)
+	_, err := amqpclient.Call[any](s.u.t.Context(), s.Client, method)
 	s.u.must(err)
 }
 

@@ -11,8 +11,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	amqp "github.com/balsa-broker/balsa/client/amqpclient"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
-	amqp "github.com/balsa-broker/balsa/server/amqp/client"
 )
 
 // The additional content of baselines that have queues and users.

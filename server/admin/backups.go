@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"net/http"
 
+	"github.com/balsa-broker/balsa/client/operations"
 	"github.com/balsa-broker/balsa/cluster/api"
-	"github.com/balsa-broker/balsa/cluster/operations"
 	"github.com/balsa-broker/balsa/internal/humanize"
 )
 

@@ -12,8 +12,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/balsa-broker/balsa/client/operations"
 	"github.com/balsa-broker/balsa/cluster/api"
-	"github.com/balsa-broker/balsa/cluster/operations"
 	"github.com/balsa-broker/balsa/cluster/plan"
 	"github.com/balsa-broker/balsa/internal/humanize"
 )

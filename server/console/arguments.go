@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/balsa-broker/balsa/cluster/operations"
+	"github.com/balsa-broker/balsa/client/operations"
 )
 
 // Argument is an argument of a queue, an exchange or a binding, or a key of a policy, as the pages list it.

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/balsa-broker/balsa/client/operations"
 	"github.com/balsa-broker/balsa/cluster/api"
-	"github.com/balsa-broker/balsa/cluster/operations"
 )
 
 // OneBroker is a broker with its load and its memory.

@@ -14,8 +14,8 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/balsa-broker/balsa/client/operations"
 	"github.com/balsa-broker/balsa/cluster/meta"
-	"github.com/balsa-broker/balsa/cluster/operations"
 )
 
 // maxTickets limits the confirmation pages that a broker remembers. An older page asks again.

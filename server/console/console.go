@@ -13,8 +13,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/balsa-broker/balsa/client/operations"
 	"github.com/balsa-broker/balsa/cluster"
-	"github.com/balsa-broker/balsa/cluster/operations"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/docs"
 	"github.com/balsa-broker/balsa/internal/memory"

@@ -8,8 +8,8 @@ import (
 	"net/url"
 	"slices"
 
+	"github.com/balsa-broker/balsa/client/operations"
 	"github.com/balsa-broker/balsa/cluster/api"
-	"github.com/balsa-broker/balsa/cluster/operations"
 	"github.com/balsa-broker/balsa/service/auth"
 )
 

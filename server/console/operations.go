@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/balsa-broker/balsa/client/operations"
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
-	"github.com/balsa-broker/balsa/cluster/operations"
 	"github.com/balsa-broker/balsa/cluster/plan"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/retry"

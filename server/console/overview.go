@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/balsa-broker/balsa/client/operations"
 	"github.com/balsa-broker/balsa/cluster/api"
-	"github.com/balsa-broker/balsa/cluster/operations"
 )
 
 // maxTroubled bounds the unhealthy partitions and replicas that the overview lists.

@@ -3,8 +3,8 @@ package console
 import (
 	"strings"
 
+	"github.com/balsa-broker/balsa/client/operations"
 	"github.com/balsa-broker/balsa/cluster/meta"
-	"github.com/balsa-broker/balsa/cluster/operations"
 )
 
 // Policies is one page of the policies of a virtual host.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/balsa-broker/balsa/cluster/operations"
+	"github.com/balsa-broker/balsa/client/operations"
 )
 
 // A log can only be read forwards, and the newest records of a topic are spread over many partitions. To list the

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/balsa-broker/balsa/cluster/operations"
+	"github.com/balsa-broker/balsa/client/operations"
 	"github.com/balsa-broker/balsa/cluster/plan"
 )
 

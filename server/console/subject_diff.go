@@ -8,7 +8,7 @@ import (
 
 	"github.com/aymanbagabas/go-udiff/lcs"
 
-	"github.com/balsa-broker/balsa/cluster/operations"
+	"github.com/balsa-broker/balsa/client/operations"
 	"github.com/balsa-broker/balsa/service/schema/serde"
 )
 

@@ -12,8 +12,8 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/balsa-broker/balsa/client/operations"
 	"github.com/balsa-broker/balsa/cluster/api"
-	"github.com/balsa-broker/balsa/cluster/operations"
 	"github.com/balsa-broker/balsa/service/schema/serde"
 )
 

@@ -1,6 +1,6 @@
 package console
 
-import "github.com/balsa-broker/balsa/cluster/operations"
+import "github.com/balsa-broker/balsa/client/operations"
 
 // TopicGroups is one page of the groups that read a topic.
 type TopicGroups struct {

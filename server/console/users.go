@@ -5,8 +5,8 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/balsa-broker/balsa/client/operations"
 	"github.com/balsa-broker/balsa/cluster/api"
-	"github.com/balsa-broker/balsa/cluster/operations"
 	"github.com/balsa-broker/balsa/service/auth"
 )
 

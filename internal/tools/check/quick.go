@@ -12,7 +12,7 @@ import (
 // product's code in them is also run by the tests of the packages above them.
 var notQuick = []string{
 	"cli/access", "cli/base", "cli/cluster", "cli/recordio", "cli/records", "cli/sender", "cli/serve", "cli/topic",
-	"cluster/operations", "docs/commandtest",
+	"client/operations", "docs/commandtest",
 	"integration/benchmarks/report", "integration/drill", "integration/harness", "integration/peers",
 	"integration/stored", "server", "service/rocketmq/reader",
 	"service/coordinator", "service/coordinator/lock", "service/mirror", "service/mirror/verify",

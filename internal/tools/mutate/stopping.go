@@ -13,12 +13,12 @@ var ofStopping = []removal{
 		"integration/simulation", "TestImpatientOperator|TestRule25NewDiskHoldsTheNextStop",
 	},
 	{
-		25, "the check needs confirmed positions", "cluster/operations",
+		25, "the check needs confirmed positions", "client/operations",
 		"r.AskSafety(ctx, clients...)", "_ = clients",
 		"integration/simulation", "TestRule25CheckNeedsPositions",
 	},
 	{
-		25, "a check without the permission asks the probes", "cluster/operations",
+		25, "a check without the permission asks the probes", "client/operations",
 		"probeEach(ctx, adm, brokers, whyNotInSync)", "\"\"",
 		"cli/clitest", "TestRule25CheckWithoutPermissionNeedsEvidence",
 	},

@@ -1,6 +1,6 @@
-// Package client is a small AMQP 0-9-1 client for Balsa's own commands and benchmarks. It has one channel per connection, and writes many
-// messages with one system call.
-package client
+// Package amqpclient is a small AMQP 0-9-1 client for Balsa's own commands and benchmarks. It has one channel per
+// connection, and writes many messages with one system call.
+package amqpclient
 
 import (
 	"context"
