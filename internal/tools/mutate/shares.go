@@ -29,7 +29,7 @@ var ofShares = []removal{
 	},
 	{
 		sh + 2, "the books are made anew after a frame has failed", "service/queue/share",
-		"l.end()\nl.s.spawn(l.recover)", "",
+		"l.end()\nl.s.tasks.Go(l.recover)", "",
 		"service/queue/share", "TestRuleS2BooksAreMadeAnew",
 	},
 	{
