@@ -100,7 +100,19 @@ func (v *view) listed(m *meta.Mirror, kind string) map[string]bool {
 
 // gaps returns what a mirror lacks, the most severe first.
 func (v *view) gaps(img *meta.Image, m *meta.Mirror) []api.MirrorNotice {
-	return rank(append(v.notices(m), deletedCopies(img, m, v.listed(m, api.NoticeTopic))...), m)
+	deleted := deletedCopies(img, m, v.listed(m, api.NoticeTopic))
+	return rank(slices.Concat(v.notices(m), deleted, stoppedCopies(img, m)), m)
+}
+
+// stoppedCopies returns a notice for each topic that the metadata has stopped. The recorded list follows only with a
+// later round, which never comes if the source is lost.
+func stoppedCopies(img *meta.Image, m *meta.Mirror) (notices []api.MirrorNotice) {
+	for t := range img.MirrorTopics(m.Name) {
+		if reason := t.Mirror.Stopped; reason != "" && t.Mirrored() && len(notices) < maxNotices {
+			notices = append(notices, api.MirrorNotice{Kind: api.NoticeRecords, Name: t.Name, Reason: shorten(reason)})
+		}
+	}
+	return notices
 }
 
 // notices returns the recorded entries.
