@@ -29,7 +29,7 @@ var boundedFields = map[string]string{
 	"controller.deletions.recent":    "20,000 topic IDs",
 	"controller.deletions.earlier":   "20,000 topic IDs",
 	"meta.epochTable.deleted":        "20,000 topic names",
-	"cluster.deletedNames.topics":    "10,000 topic names",
+	"admin.deletedNames.topics":      "10,000 topic names",
 	"meta.topicTable.journal":        "8,192 topic IDs",
 	"consumer.clientNames.consumers": "20,000 consumers",
 	"consumer.deliveryPoller.names":  "10,000 routing keys",
