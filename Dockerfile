@@ -1,5 +1,5 @@
 # docs/image.md describes the image. This file also works with the classic builder, so it uses no syntax of BuildKit.
-FROM golang:1.26 AS build
+FROM golang:1.27 AS build
 WORKDIR /src
 COPY go.mod go.sum ./
 RUN go mod download

@@ -1,17 +1,16 @@
 module github.com/balsa-broker/balsa/deploy/compose
 
-go 1.26.0
+go 1.27.0
 
 require (
 	github.com/balsa-broker/balsa v0.0.0
-	github.com/compose-spec/compose-go/v2 v2.16.2
+	github.com/compose-spec/compose-go/v2 v2.18.0
 	go.yaml.in/yaml/v4 v4.0.0
 )
 
 require (
 	github.com/distribution/reference v0.5.0 // indirect
 	github.com/docker/go-connections v0.4.0 // indirect
-	github.com/docker/go-units v0.5.0 // indirect
 	github.com/go-viper/mapstructure/v2 v2.4.0 // indirect
 	github.com/gofrs/flock v0.13.2 // indirect
 	github.com/mattn/go-shellwords v1.0.12 // indirect

@@ -112,7 +112,7 @@ func (v *tour) repeatedConfirmation() {
 	v.shows(".note.good", "at offset 0")
 
 	// Back shows the form, and not the browser's page about sending it again.
-	v.arrived(v.navigate(chromedp.Evaluate("history.back()", nil)))
+	v.arrived(v.navigate(chromedp.Evaluate[chromedp.Void]("history.back()")))
 	v.shows("h1", "^Produce a message$")
 	v.c.shows("balsa consume once 2>/dev/null", "^single\n$")
 }
@@ -276,8 +276,7 @@ func (v *tour) fewPermissions() {
 	reader.open("/console/topics")
 	v.c.run("echo another-long-password > reader; balsa user password reader --password-file reader")
 	until(v.t, "the open page asks for a login", func() error {
-		var title string
-		if err := reader.try(chromedp.Title(&title)); err != nil || !strings.HasPrefix(title, "Log in") {
+		if title, err := reader.try(chromedp.Title()); err != nil || !strings.HasPrefix(title, "Log in") {
 			return fmt.Errorf("it has the title %q: %w", title, err)
 		}
 		return nil

@@ -73,7 +73,8 @@ func timePage(b *testing.B, window *tab, name, path, shows string) {
 			window.run(chromedp.Navigate("data:,"))
 			began := time.Now()
 			window.open(path)
-			window.run(chromedp.PollFunction(`text => document.querySelector("main, #main")?.textContent.includes(text)`, nil,
+			const hasText = `text => document.querySelector("main, #main")?.textContent.includes(text)`
+			window.get(chromedp.PollFunction[bool](hasText,
 				chromedp.WithPollingMutation(), chromedp.WithPollingArgs(shows)))
 			times = append(times, time.Since(began))
 		}

@@ -50,8 +50,7 @@ func TestPictureOfTheReadme(t *testing.T) {
 	if eval[bool](b, `() => [...document.querySelectorAll(".scroll")].some(e => e.scrollWidth > e.clientWidth)`) {
 		t.Error("the picture cuts off a table: widen its window")
 	}
-	var shot []byte
-	b.run(chromedp.CaptureScreenshot(&shot))
+	shot := b.get(chromedp.CaptureScreenshot())
 	picture, err := png.Decode(bytes.NewReader(shot))
 	testkit.Must(t, err)
 	var small bytes.Buffer

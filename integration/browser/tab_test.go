@@ -31,7 +31,7 @@ var closeChromium = func() {}
 // chromium starts the one browser of all tests. It can resolve no name, so it talks only to the brokers.
 var chromium = sync.OnceValues(func() (context.Context, error) {
 	allocator, stop := chromedp.NewExecAllocator(context.Background(), append(chromedp.DefaultExecAllocatorOptions[:],
-		chromedp.ExecPath("chromium"), chromedp.NoSandbox, chromedp.DisableGPU, chromedp.WSURLReadTimeout(patience),
+		chromedp.ExecPath("chromium"), chromedp.NoSandbox, chromedp.DisableGPU, chromedp.StartTimeout(patience),
 		chromedp.IgnoreCertErrors, // the secured cluster has an authority of its own
 		chromedp.Flag("disable-background-networking", true), chromedp.Flag("disable-component-update", true), chromedp.Flag("no-proxy-server", true),
 		chromedp.Flag("host-resolver-rules", "MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"),
@@ -39,7 +39,7 @@ var chromium = sync.OnceValues(func() (context.Context, error) {
 	// The driver logs events of newer browsers that it does not know.
 	ctx, cancel := chromedp.NewContext(allocator, chromedp.WithErrorf(func(string, ...any) {}))
 	closeChromium = func() { cancel(); stop() }
-	return ctx, chromedp.Run(ctx)
+	return ctx, chromedp.Do(ctx)
 })
 
 // look is how a visitor sees the pages.
@@ -75,13 +75,15 @@ func newTab(t testing.TB, root string, l look) *tab {
 	}
 	browser, err := chromium()
 	testkit.Must(t, err)
-	executor := cdp.WithExecutor(browser, chromedp.FromContext(browser).Browser)
-	profile, err := target.CreateBrowserContext().Do(executor)
+	profile, err := chromedp.CallBrowser(browser, target.CreateBrowserContext, target.CreateBrowserContextParams{})
 	testkit.Must(t, err)
-	window, err := target.CreateTarget("about:blank").WithBrowserContextID(profile).WithNewWindow(true).Do(executor)
+	window, err := chromedp.CallBrowser(browser, target.CreateTarget, target.CreateTargetParams{
+		URL: "about:blank", BrowserContextID: profile.BrowserContextID, NewWindow: new(true),
+	})
 	testkit.Must(t, err)
-	ctx, cancel := chromedp.NewContext(browser, chromedp.WithTargetID(window))
-	b := &tab{t: t, ctx: ctx, root: root}
+	b := &tab{t: t, root: root}
+	ctx, cancel := chromedp.NewContext(browser, chromedp.WithTargetID(window.TargetID), chromedp.WithListener(b.listen))
+	b.ctx = ctx
 	t.Cleanup(func() {
 		if t.Failed() {
 			b.picture("failed")
@@ -93,8 +95,8 @@ func newTab(t testing.TB, root string, l look) *tab {
 			t.Error(fault)
 		}
 	})
-	chromedp.ListenTarget(ctx, b.listen)
-	testkit.Must(t, chromedp.Run(ctx, emulation.SetFocusEmulationEnabled(true)))
+	focus := send(emulation.SetFocusEmulationEnabled, emulation.SetFocusEmulationEnabledParams{Enabled: true})
+	testkit.Must(t, chromedp.Do(ctx, focus))
 	b.setLook(l)
 	return b
 }
@@ -103,10 +105,10 @@ func (b *tab) listen(event any) {
 	fault := ""
 	switch e := event.(type) {
 	case *runtime.EventExceptionThrown:
-		fault = "a script threw " + e.ExceptionDetails.Error()
+		fault = "a script threw " + (&chromedp.ExceptionError{ExceptionDetails: e.ExceptionDetails}).Error()
 	case *page.EventJavascriptDialogOpening:
 		fault = "a dialog says " + e.Message
-		go chromedp.Run(b.ctx, page.HandleJavaScriptDialog(false))
+		go chromedp.Do(b.ctx, send(page.HandleJavaScriptDialog, page.HandleJavaScriptDialogParams{}))
 	case *cdplog.EventEntryAdded:
 		if strings.Contains(e.Entry.Text, "Content Security Policy") {
 			fault = e.Entry.Text
@@ -123,35 +125,55 @@ func (b *tab) listen(event any) {
 	}
 }
 
-func (b *tab) try(actions ...chromedp.Action) error {
-	ctx, cancel := context.WithTimeout(b.ctx, patience)
-	defer cancel()
-	return chromedp.Run(ctx, actions...)
+// step is an action without a result.
+type step = chromedp.Action[chromedp.Void]
+
+// send returns a step that sends a command of the browser's protocol.
+func send[P, R any](command cdp.Command[P, R], params P) step {
+	return chromedp.Func(func(ctx context.Context, t *chromedp.Target) error {
+		_, err := cdp.Call(ctx, t, command, params)
+		return err
+	})
 }
 
-func (b *tab) run(actions ...chromedp.Action) {
+func (b *tab) try[T any](action chromedp.Action[T]) (T, error) {
+	ctx, cancel := context.WithTimeout(b.ctx, patience)
+	defer cancel()
+	return chromedp.Run(ctx, action)
+}
+
+func (b *tab) get[T any](action chromedp.Action[T]) T {
 	b.t.Helper()
-	testkit.Must(b.t, b.try(actions...))
+	result, err := b.try(action)
+	testkit.Must(b.t, err)
+	return result
+}
+
+func (b *tab) run(steps ...step) {
+	b.t.Helper()
+	b.get(chromedp.Steps(steps...))
 }
 
 func (b *tab) setLook(l look) {
 	b.t.Helper()
 	b.look = l
-	b.run(emulation.SetDeviceMetricsOverride(l.width, l.height, 1, false),
-		emulation.SetEmulatedMedia().WithFeatures([]*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: l.scheme}}))
+	size := emulation.SetDeviceMetricsOverrideParams{Width: l.width, Height: l.height, DeviceScaleFactor: 1}
+	media := emulation.SetEmulatedMediaParams{
+		Features: []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: l.scheme}},
+	}
+	b.run(send(emulation.SetDeviceMetricsOverride, size), send(emulation.SetEmulatedMedia, media))
 }
 
 // eval calls a function of JavaScript. It works while the scripts of pages are switched off.
-func eval[T any](b *tab, function string, args ...any) (result T) {
+func eval[T any](b *tab, function string, args ...any) T {
 	b.t.Helper()
 	j, err := json.Marshal(append([]any{}, args...))
 	testkit.Must(b.t, err)
-	b.run(chromedp.Evaluate(fmt.Sprintf("(%s)(...%s)", function, j), &result))
-	return result
+	return b.get(chromedp.Evaluate[T](fmt.Sprintf("(%s)(...%s)", function, j)))
 }
 
 // navigate does something that leads to another page, and returns the status of that page when it has loaded.
-func (b *tab) navigate(action chromedp.Action) int64 {
+func (b *tab) navigate(action step) int64 {
 	b.t.Helper()
 	ctx, cancel := context.WithTimeout(b.ctx, patience)
 	defer cancel()
@@ -176,7 +198,7 @@ func (b *tab) open(path string) {
 // and clicks it, so no update of the page comes between.
 func (b *tab) press(selector, text string) int64 {
 	b.t.Helper()
-	return b.navigate(chromedp.ActionFunc(func(context.Context) error {
+	return b.navigate(chromedp.Func(func(context.Context, *chromedp.Target) error {
 		if !eval[bool](b, `(selector, text) => {
 			const found = [...document.querySelectorAll(selector)].flatMap(e => [...e.querySelectorAll("a, button")]).find(e => e.textContent.trim() === text);
 			found?.scrollIntoView({block: "center", inline: "center"});
@@ -266,11 +288,13 @@ func (b *tab) picture(name string) {
 	if *pictures == "" {
 		return
 	}
-	var png []byte
-	err := b.try(chromedp.Evaluate("scrollTo(0, 0)", nil), chromedp.ActionFunc(func(ctx context.Context) (err error) {
-		png, err = page.CaptureScreenshot().WithOptimizeForSpeed(true).Do(ctx)
-		return err
-	}))
+	png, err := b.try(func(ctx context.Context, t *chromedp.Target) ([]byte, error) {
+		if _, err := chromedp.Evaluate[chromedp.Void]("scrollTo(0, 0)")(ctx, t); err != nil {
+			return nil, err
+		}
+		shot, err := cdp.Call(ctx, t, page.CaptureScreenshot, page.CaptureScreenshotParams{OptimizeForSpeed: new(true)})
+		return shot.Data, err
+	})
 	folder := filepath.Join(*pictures, strings.ReplaceAll(strings.TrimPrefix(b.t.Name(), "Test"), "/", "-"))
 	if err = errors.Join(err, os.MkdirAll(folder, 0o755), os.WriteFile(filepath.Join(folder, name+"."+b.look.name+".png"), png, 0o644)); err != nil {
 		b.t.Error(err)

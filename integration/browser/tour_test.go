@@ -348,7 +348,7 @@ func (v *tour) contents() {
 		v.arrived(v.press(list, "Console"))
 		unfold()
 		v.shows(list+" [aria-current]", "^Console$")
-		v.run(chromedp.Click(list+` [href="#who-may-do-what"]`, chromedp.ByQuery))
+		v.run(chromedp.Click(chromedp.CSS(list + ` [href="#who-may-do-what"]`)))
 		v.shows(":target", "^Who may do what$")
 		unfold()
 	}
@@ -356,8 +356,8 @@ func (v *tour) contents() {
 
 // withoutScripts reads and produces with JavaScript switched off. It finds its way with the keyboard.
 func (v *tour) withoutScripts() {
-	v.run(emulation.SetScriptExecutionDisabled(true))
-	defer v.run(emulation.SetScriptExecutionDisabled(false))
+	v.run(send(emulation.SetScriptExecutionDisabled, emulation.SetScriptExecutionDisabledParams{Value: true}))
+	defer v.run(send(emulation.SetScriptExecutionDisabled, emulation.SetScriptExecutionDisabledParams{Value: false}))
 	v.open("/console/overview")
 	v.shows("html:not(.script) #brokers", "controller")
 	for _, text := range []string{"Topics", "orders", "Produce a message"} {

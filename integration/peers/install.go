@@ -60,13 +60,13 @@ func InstallJars(ctx context.Context, name string, artifacts ...string) (string,
 	return classPath, os.Rename(partial, lib)
 }
 
-// InstallWheel installs a binary package from PyPI for python3, and returns the directory for PYTHONPATH. Each pin,
-// such as "protobuf==4.25.8", selects the version of a dependency.
-func InstallWheel(ctx context.Context, name, version string, pins ...string) (string, error) {
-	return installPython(ctx, name, version, pins, "python3", "-m", "pip", "install", "--only-binary=:all:")
+// InstallWheel installs a binary package from PyPI for an interpreter, and returns the directory for PYTHONPATH. Each
+// pin, such as "protobuf==4.25.8", selects the version of a dependency.
+func InstallWheel(ctx context.Context, python, name, version string, pins ...string) (string, error) {
+	return installPython(ctx, python, name, version, pins, python, "-m", "pip", "install", "--only-binary=:all:")
 }
 
-// BuildWheel is like InstallWheel, but compiles the packages that PyPI has only as source code.
+// BuildWheel is like InstallWheel for python3, but compiles the packages that PyPI has only as source code.
 func BuildWheel(ctx context.Context, name, version string, pins ...string) (string, error) {
 	if err := install.RequireTool("gcc", "Debian: apt-get install gcc"); err != nil {
 		return "", err
@@ -76,13 +76,14 @@ func BuildWheel(ctx context.Context, name, version string, pins ...string) (stri
 		return "", fmt.Errorf("%w: Python.h is not installed (Debian: apt-get install python3-dev)", ErrUnavailable)
 	}
 	// Optimizing would take most of the time of the build.
-	return installPython(ctx, name, version, pins, "env", "CFLAGS=-O0 -g0", "python3", "-m", "pip", "install")
+	return installPython(ctx, "python3", name, version, pins,
+		"env", "CFLAGS=-O0 -g0", "python3", "-m", "pip", "install")
 }
 
 // installPython installs a package with the command pip, unless it is already installed.
-func installPython(ctx context.Context, name, version string, pins []string, pip ...string) (string, error) {
+func installPython(ctx context.Context, python, name, version string, pins []string, pip ...string) (string, error) {
 	const printTag = "import pip, sys; print(sys.implementation.cache_tag)"
-	tag, err := exec.CommandContext(ctx, "python3", "-c", printTag).Output()
+	tag, err := exec.CommandContext(ctx, python, "-c", printTag).Output()
 	if err != nil {
 		return "", fmt.Errorf("%w: pip is not installed (Debian: apt-get install python3-pip): %w", ErrUnavailable, err)
 	}

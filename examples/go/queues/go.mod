@@ -1,5 +1,5 @@
 module github.com/balsa-broker/balsa/examples/go/queues
 
-go 1.26
+go 1.27
 
 require github.com/rabbitmq/amqp091-go v1.17.0

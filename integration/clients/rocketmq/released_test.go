@@ -31,7 +31,7 @@ func installReleased(ctx context.Context, dir string) (variable string, err erro
 	if runtime.GOARCH != "amd64" {
 		return noPythonEnv + "=the Python package rocketmq exists only for amd64", nil
 	}
-	path, err := peers.InstallWheel(ctx, "rocketmq", "0.4.4")
+	path, err := peers.InstallWheel(ctx, "python3", "rocketmq", "0.4.4")
 	if errors.Is(err, peers.ErrUnavailable) {
 		return noPythonEnv + "=" + err.Error(), nil
 	}

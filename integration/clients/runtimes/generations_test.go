@@ -32,7 +32,7 @@ const (
 var (
 	javaVersions = []string{"2.8.2", peers.OldKafkaVersion, peers.KafkaVersion}
 	// librdkafka 2.4.0 to 2.6.1 follows a new leader only if it has a higher epoch.
-	librdkafkaVersions = []string{"2.4.0", "2.6.1", "2.16.1"}
+	librdkafkaVersions = []string{"2.4.0", "2.6.1", "2.16.2"}
 )
 
 // Idle producers and consumers of several client generations see no error when their sleeping or unwritten partitions
@@ -192,13 +192,19 @@ func installPythonEcho(t *testing.T, version string) (command []string) {
 // installPython installs confluent-kafka, whose name may have extras, and returns the command that runs Python with it.
 func installPython(t *testing.T, name, version string, pins ...string) (command []string) {
 	need(t, "python3-pip", "python3")
-	old := version != librdkafkaVersions[len(librdkafkaVersions)-1]
-	if old && exec.Command("python3", "-c", "import sys; sys.exit(sys.version_info >= (3, 13))").Run() != nil {
-		t.Skip("the old releases of confluent-kafka are tested only with Python 3.12 or earlier")
+	python := "python3"
+
+	// The old releases have no wheels for a recent Python, but Debian's own interpreter may be old enough.
+	if version != librdkafkaVersions[len(librdkafkaVersions)-1] {
+		python = "/usr/bin/python3"
+		if exec.Command(python, "-c", "import sys; sys.exit(sys.version_info >= (3, 13))").Run() != nil {
+			t.Skip("the old releases of confluent-kafka are tested only with Python 3.12 or earlier")
+		}
 	}
-	path, err := peers.InstallWheel(t.Context(), name, version, pins...)
+
+	path, err := peers.InstallWheel(t.Context(), python, name, version, pins...)
 	skipIfUnavailable(t, err)
-	return []string{"env", "PYTHONPATH=" + path, "python3"}
+	return []string{"env", "PYTHONPATH=" + path, python}
 }
 
 func skipIfUnavailable(t *testing.T, err error) {

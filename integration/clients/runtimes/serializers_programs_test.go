@@ -45,7 +45,7 @@ func installSerializers(t *testing.T) map[string]serializer {
 
 func installPythonSerializers(t *testing.T) (command []string) {
 	return installPython(t, pythonSerializers, librdkafkaVersions[len(librdkafkaVersions)-1],
-		"fastavro==1.13.1", "jsonschema==4.26.0", "protobuf==7.36.2")
+		"fastavro==1.16.0", "jsonschema==4.26.0", "protobuf==7.37.1")
 }
 
 // installNodeSerializers keeps its installation between runs, because Confluent's package needs hundreds of others.

@@ -35,7 +35,7 @@ func installZeroMQ(t *testing.T) {
 
 // installPyzmq returns the command that runs Python with pyzmq from PyPI.
 func installPyzmq(t *testing.T) []string {
-	dir, err := peers.InstallWheel(t.Context(), "pyzmq", pyzmqVersion)
+	dir, err := peers.InstallWheel(t.Context(), "python3", "pyzmq", pyzmqVersion)
 	skipIfUnavailable(t, err)
 	return []string{"env", "PYTHONPATH=" + dir, "python3"}
 }

@@ -1,6 +1,6 @@
 module github.com/balsa-broker/balsa/integration/harness/oldfranz
 
-go 1.26.0
+go 1.27.0
 
 // Do not update: from 1.22 on, franz-go does not reuse the sequence numbers of a failed batch.
 require github.com/twmb/franz-go v1.21.5

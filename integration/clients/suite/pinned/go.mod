@@ -1,6 +1,6 @@
 module github.com/balsa-broker/balsa/integration/clients/suite/pinned
 
-go 1.26.0
+go 1.27.0
 
 require (
 	github.com/ThreeDotsLabs/watermill-amqp/v3 v3.0.2
