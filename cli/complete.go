@@ -274,11 +274,9 @@ func clusterLookup(ctx context.Context) nameLookup {
 		noQuestion := func(string) (string, error) { return "", errNoPrompt }
 		target, err := base.Target{
 			Profile: lastValue(given["profile"]), Direct: len(given["http"]) > 0,
-			ConnectorOptions: base.ConnectorOptions{
-				Brokers: given["brokers"], Config: lastValue(given["client-config"]),
-				User: lastValue(given["user"]), PasswordFile: lastValue(given["password-file"]),
-				CaFile: lastValue(given["ca-file"]), Properties: given["client-property"], AskPassword: noQuestion,
-			},
+			Brokers: given["brokers"], Config: lastValue(given["client-config"]),
+			User: lastValue(given["user"]), PasswordFile: lastValue(given["password-file"]),
+			CaFile: lastValue(given["ca-file"]), Properties: given["client-property"], AskPassword: noQuestion,
 		}.Resolve()
 		if err != nil {
 			return nil

@@ -142,7 +142,7 @@ func TestRuleE2LateAppointmentIsOvertaken(t *testing.T) {
 			late := meta.Appointment{Node: l.Node%3 + 1, Epoch: l.Epoch + ahead}
 			testkit.Must(t,
 				c.nodes[0].Lease.ChangeEverywhere(ctxFor(t), meta.Appoint{Partitions: []meta.PartitionAppointment{
-					{PartitionKey: meta.PartitionKey{Topic: topic.ID}, Appointment: late},
+					{Topic: topic.ID, Appointment: late},
 				}}))
 			c.seen[locate.Leader(late)] = true
 		}

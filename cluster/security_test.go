@@ -14,8 +14,8 @@ import (
 
 func topicACL(name string) meta.ACL {
 	return meta.ACL{
-		ACLResource: meta.ACLResource{Type: kmsg.ACLResourceTypeTopic, Name: name},
-		ACLRule:     meta.ACLRule{Principal: "User:alice", Host: "*", Operation: kmsg.ACLOperationRead, Allow: true},
+		Type: kmsg.ACLResourceTypeTopic, Name: name,
+		Principal: "User:alice", Host: "*", Operation: kmsg.ACLOperationRead, Allow: true,
 	}
 }
 

@@ -32,7 +32,7 @@ type guarded interface {
 }
 
 func guardTransport(p *Partition, t raft.Transport) guarded {
-	g := &guardedTransport{Transport: t, p: p, resender: resender{closed: make(chan struct{})}}
+	g := &guardedTransport{Transport: t, p: p, closed: make(chan struct{})}
 	if pre, ok := t.(raft.WithPreVote); ok {
 		return &guardedPreVote{g, pre}
 	}

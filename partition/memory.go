@@ -33,7 +33,7 @@ func OpenMemory(o Options, pool *MemoryPool) *Partition {
 	o.setDefaults()
 	log := newMemoryLog(pool)
 	p := &Partition{
-		env: env{o: o, logger: o.Logger, ledger: o.Machine.(Ledger), records: log},
+		o: o, logger: o.Logger, ledger: o.Machine.(Ledger), records: log,
 	}
 	p.assemble(&memoryEngine{p, log})
 	p.leadership.begin(MemoryEpoch, o.Now())

@@ -30,7 +30,7 @@ func newPartition(o Options) *Partition {
 	o.setDefaults()
 	logger := loglevel.For(o.Logger, loglevel.Partition)
 	p := &Partition{
-		env: env{o: o, logger: logger.With("topic", o.Topic, "partition", o.ID, "replica", o.Self.String())},
+		o: o, logger: logger.With("topic", o.Topic, "partition", o.ID, "replica", o.Self.String()),
 	}
 	p.assemble(raftEngine{p})
 	p.checkpoints.reset()

@@ -457,7 +457,7 @@ func TestRule16StaleLeaderJudgesNoProducer(t *testing.T) {
 			}
 		}
 		c.net.nodes[raft.ServerAddress(others[0].r.String())].ch <- raft.RPC{
-			Command:  &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}},
+			Command:  &raft.TimeoutNowRequest{ProtocolVersion: raft.ProtocolVersionMax},
 			RespChan: make(chan raft.RPCResponse, 1),
 		}
 		c.fill(c.leader(others...), 1, 5, 5)

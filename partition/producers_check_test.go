@@ -8,7 +8,7 @@ import (
 func TestCheckingAKnownProducerDoesNotAllocate(t *testing.T) {
 	known := newProducer()
 	known.apply(0, seqBatch{})
-	p := &Partition{env: env{o: Options{MaxProducers: 1, Now: time.Now}}}
+	p := &Partition{o: Options{MaxProducers: 1, Now: time.Now}}
 	p.producers.load(map[int64]*producer{7: known}, txnState{})
 	o := &proposal{producerID: 7, seq: seqBatch{first: 1, last: 1}}
 	allocations := testing.AllocsPerRun(100, func() {

@@ -104,7 +104,7 @@ func startBareGroup(b *testing.B) *raft.Raft {
 		b.Cleanup(func() { r.Shutdown() })
 		last = r
 	}
-	campaign := &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}}
+	campaign := &raft.TimeoutNowRequest{ProtocolVersion: raft.ProtocolVersionMax}
 	testkit.Must(b, transports[0].TimeoutNow("2", "2", campaign, &raft.TimeoutNowResponse{}))
 	<-last.LeaderCh()
 	testkit.Must(b, last.Apply(nil, 0).Error())

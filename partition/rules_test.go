@@ -240,7 +240,7 @@ func TestRule16NotServingBeforeTheBarrier(t *testing.T) {
 		c.net.mu.Lock()
 		e := c.net.nodes[raft.ServerAddress(n.r.String())]
 		c.net.mu.Unlock()
-		e.ch <- raft.RPC{Command: &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: 3}}, RespChan: make(chan raft.RPCResponse, 1)}
+		e.ch <- raft.RPC{Command: &raft.TimeoutNowRequest{ProtocolVersion: 3}, RespChan: make(chan raft.RPCResponse, 1)}
 		c.until("the election", func() bool { return n.p.Group().Raft().State() == raft.Leader })
 		time.Sleep(100 * time.Millisecond)
 		if _, ok := n.p.Leading(); ok {

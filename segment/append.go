@@ -182,10 +182,11 @@ func (l *Log) openActive(firstIndex uint64) error {
 // create durably creates the empty file of a new active segment. The header is written with the first entry.
 func (l *Log) create(firstIndex uint64) error {
 	now, offset := l.o.Now().UnixMilli(), l.view.next().offset
-	s := &seg{dir: l.o.Dir, segInfo: segInfo{
+	s := &seg{
+		dir:        l.o.Dir,
 		baseOffset: offset, firstIndex: firstIndex, prevTerm: l.view.lastTerm(), id: rand.Uint64(), created: now,
 		nextOffset: offset, nextIndex: firstIndex, maxTS: -1, maxTSOffset: -1,
-	}}
+	}
 	s.headerSize = int64(len(l.header(s, firstIndex)))
 	if err := l.file.create(s); err != nil {
 		return err

@@ -537,7 +537,7 @@ func (s *state) mergedAway(base int64) bool {
 
 // renameCleaned durably renames the compacted file of the segment with this base offset to the segment's name.
 func (e *env) renameCleaned(base int64) error {
-	s := &seg{dir: e.o.Dir, segInfo: segInfo{baseOffset: base}}
+	s := &seg{dir: e.o.Dir, baseOffset: base}
 	if err := e.o.FS.Rename(s.logPath()+cleanedSuffix, s.logPath()); err != nil {
 		return err
 	}

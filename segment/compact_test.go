@@ -376,7 +376,7 @@ func (m *compacted) restart(t *rapid.T, o Options, appended, done, rolls int, wh
 		have = m.holds(last) + 1
 	}
 	whole := *m
-	part := compacted{frames: frames{es: m.es[:have], bytes: m.bytes[:have]}, seed: m.seed, forms: m.forms}
+	part := compacted{es: m.es[:have], bytes: m.bytes[:have], seed: m.seed, forms: m.forms}
 	if have > 0 {
 		part.check(t, l, 0, 4)
 		if n := len(m.es) * done / rolls; n > 0 { // the result of a finished round is durable

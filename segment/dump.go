@@ -74,7 +74,7 @@ func Dump(w io.Writer, fsys vfs.FS, path string, asJSON bool) (sound bool, err e
 		return false, fmt.Errorf("segment: dump %s: the name of a segment file is its base offset and %s", path, logSuffix)
 	}
 	d := &dumper{w: bufio.NewWriter(w), json: asJSON, fs: fsys}
-	d.s = &seg{dir: filepath.Dir(path), segInfo: segInfo{baseOffset: base, maxTS: -1, maxTSOffset: -1}}
+	d.s = &seg{dir: filepath.Dir(path), baseOffset: base, maxTS: -1, maxTSOffset: -1}
 	f, err := fsys.OpenFile(path, os.O_RDONLY, 0)
 	if err != nil {
 		return false, fmt.Errorf("segment: dump: %w", err)

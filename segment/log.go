@@ -34,7 +34,7 @@ type Log struct {
 
 // newLog returns an empty log whose parts are connected. It does no I/O.
 func newLog(o Options) *Log {
-	l := &Log{env: env{o: o.withDefaults()}}
+	l := &Log{o: o.withDefaults()}
 	l.name = l.journalName()
 	l.file = activeFile{env: &l.env, log: l}
 	l.state = stateFile{env: &l.env}

@@ -195,7 +195,7 @@ func (rc *recovery) recoverSegments(st *state, bases []int64) error {
 		if i < covered {
 			s = known[i]
 		} else {
-			s = &seg{dir: rc.o.Dir, segInfo: segInfo{baseOffset: bases[i], maxTS: -1, maxTSOffset: -1}}
+			s = &seg{dir: rc.o.Dir, baseOffset: bases[i], maxTS: -1, maxTSOffset: -1}
 		}
 		if err := rc.recoverSegment(s, i < covered, last); err != nil {
 			return fmt.Errorf("segment %d: %w", s.baseOffset, err)

@@ -98,7 +98,7 @@ func (rc *recovery) listFiles(st *state, stateErr error) ([]int64, error) {
 // removes the others.
 func (rc *recovery) finishSwaps(st *state, bases []int64) error {
 	for _, base := range bases {
-		s := &seg{dir: rc.o.Dir, segInfo: segInfo{baseOffset: base}}
+		s := &seg{dir: rc.o.Dir, baseOffset: base}
 		name := s.logPath() + cleanedSuffix
 		h, err := rc.headerOf(name)
 		if err == nil && st != nil && st.names(h.id) && h.baseOffset == base {

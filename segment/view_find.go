@@ -320,10 +320,11 @@ func (v *view) visitRecent(c cursor, f func(*head) bool) (to cursor, end int64, 
 
 	for i := int(c.index - r.first); i < r.n; i++ {
 		e, index := r.at(i), r.first+uint64(i)
-		h := head{at: e.cursor(c.s, index), Entry: Entry{
+		h := head{
+			at:    e.cursor(c.s, index),
 			Index: index, Term: e.term, Type: e.typ, BaseOffset: e.baseOffset, NextOffset: e.nextOffset,
 			Size: int(e.size),
-		}}
+		}
 		if e.typ == Batch {
 			h.Header = e.header[:]
 		}

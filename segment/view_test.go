@@ -32,10 +32,10 @@ func newViewWriter(seed uint64) *viewWriter {
 
 func (w *viewWriter) roll() {
 	next := w.next()
-	w.addSegment(&seg{segInfo: segInfo{
+	w.addSegment(&seg{
 		baseOffset: next.offset, firstIndex: next.index, prevTerm: w.lastTerm(), headerSize: testHeaderSize,
 		nextOffset: next.offset, nextIndex: next.index, maxTS: -1, maxTSOffset: -1,
-	}})
+	})
 }
 
 // appendEntry publishes a batch, or a no-op that begins a term.
@@ -108,7 +108,7 @@ func TestViewAgreesWithItsModel(t *testing.T) {
 
 func TestViewChecksItsChanges(t *testing.T) {
 	mustViolate(t, "a segment after a hole", func() {
-		newViewWriter(1).addSegment(&seg{segInfo: segInfo{firstIndex: 2}})
+		newViewWriter(1).addSegment(&seg{firstIndex: 2})
 	})
 	mustViolate(t, "a frame that was not written", func() {
 		newViewWriter(1).publish(Config{}, []NewEntry{{Index: 1, Term: 1, Type: Noop}}, testHeaderSize)

@@ -165,7 +165,7 @@ func (s *Server) groupSamples(n *cluster.Node) iter.Seq[admin.GroupSample] {
 				lag = max(0, log.HighWatermark-max(offset, log.Start))
 			}
 			sample.Partitions = append(sample.Partitions, admin.PartitionSample{
-				GroupPartition: admin.GroupPartition{Topic: p.Topic, Partition: p.ID}, Committed: offset, Lag: lag,
+				Topic: p.Topic, Partition: p.ID, Committed: offset, Lag: lag,
 			})
 		}
 		behind := slices.ContainsFunc(sample.Partitions, func(p admin.PartitionSample) bool { return p.Lag > 0 })
@@ -198,7 +198,7 @@ func (s *Server) shareSamples() map[string][]admin.PartitionSample {
 			for _, p := range t.Partitions {
 				if p.StartOffset >= 0 || p.ErrorCode != 0 {
 					samples[g.GroupID] = append(samples[g.GroupID], admin.PartitionSample{
-						GroupPartition: admin.GroupPartition{Topic: t.Topic, Partition: p.Partition}, Committed: p.StartOffset, Lag: p.Lag,
+						Topic: t.Topic, Partition: p.Partition, Committed: p.StartOffset, Lag: p.Lag,
 					})
 				}
 			}

@@ -113,7 +113,7 @@ func (s *Server) serveRocketMQ(node *cluster.Node) error {
 		Node: node, Queues: s.queues, FindCoordinator: s.groups.Find, Gateway: s.gateway,
 		Logs: s.rocketMQServices.Reader, Searches: s.rocketMQServices.Search.Handler(),
 		Gateways: ports.gateways, Logger: s.o.Logger, Registry: s.registry,
-		FeatureOptions: rocketmq.FeatureOptions{Locks: s.locks, Committed: s.groups.Committed},
+		Locks: s.locks, Committed: s.groups.Committed,
 	})
 	if err != nil {
 		ports.close()

@@ -101,12 +101,10 @@ func targetOf(c *cli.Context) (Target, error) {
 func readTarget(c *cli.Context) (Target, error) {
 	t := Target{
 		Profile: connectFlagValue(c, "profile"), Direct: c.IsSet("http"),
-		ConnectorOptions: ConnectorOptions{
-			Brokers: c.StringSlice("brokers"), Properties: c.StringSlice("client-property"),
-			Config: connectFlagValue(c, "client-config"), CaFile: connectFlagValue(c, "ca-file"),
-			User: connectFlagValue(c, "user"), PasswordFile: connectFlagValue(c, "password-file"),
-			AskPassword: func(user string) (string, error) { return askPassword(c, user) },
-		},
+		Brokers: c.StringSlice("brokers"), Properties: c.StringSlice("client-property"),
+		Config: connectFlagValue(c, "client-config"), CaFile: connectFlagValue(c, "ca-file"),
+		User: connectFlagValue(c, "user"), PasswordFile: connectFlagValue(c, "password-file"),
+		AskPassword: func(user string) (string, error) { return askPassword(c, user) },
 	}
 	if c.IsSet("profile") && t.Profile == "" {
 		return t, Usagef("--profile is empty; check whether a shell variable is unset")

@@ -58,7 +58,7 @@ const stagePassword = "secret"
 
 func newACLStage(t *testing.T) *aclStage {
 	t.Helper()
-	s := &aclStage{commands: commands{t: t}, kafka: map[string]*kgo.Client{}, amqp: map[string]*amqp.Connection{}}
+	s := &aclStage{t: t, kafka: map[string]*kgo.Client{}, amqp: map[string]*amqp.Connection{}}
 	from, until := time.Now().Add(-time.Hour), time.Now().Add(time.Hour)
 	ca, err := certs.NewAuthority("test", from, until.Add(time.Hour))
 	s.check(err)

@@ -15,7 +15,6 @@ import (
 
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/client/operations"
-	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/internal/retry"
 )
 
@@ -65,10 +64,8 @@ func readNodes(ctx context.Context, c *cli.Context) (nodes []operations.Node, er
 	for _, b := range s.Brokers {
 		nodes = append(nodes, operations.Node{
 			ID: b.ID, Address: operations.KafkaAddress(&b), Rack: b.Rack, Up: b.Alive, Leads: b.Leads, Replicas: b.Replicas,
-			NodeInfo: api.NodeInfo{
-				Version: b.Version, Drained: b.Drained, Leaving: b.Leaving, Voter: b.Voter,
-				DiskFull: b.DiskFull,
-			},
+			Version: b.Version, Drained: b.Drained, Leaving: b.Leaving, Voter: b.Voter,
+			DiskFull: b.DiskFull,
 		})
 	}
 	return nodes, nil

@@ -10,7 +10,6 @@ import (
 
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/client/operations"
-	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/internal/humanize"
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
@@ -19,7 +18,7 @@ import (
 // reassign can read the plan's file.
 func TestPlanOfView(t *testing.T) {
 	node := func(id int32, up, drained, leaving bool) operations.Node {
-		return operations.Node{ID: id, Up: up, NodeInfo: api.NodeInfo{Drained: drained, Leaving: leaving}}
+		return operations.Node{ID: id, Up: up, Drained: drained, Leaving: leaving}
 	}
 	v := &operations.View{
 		Nodes: []operations.Node{node(1, true, false, false), node(2, true, false, false), node(3, true, true, false), node(4, true, false, true), node(5, false, false, false)},

@@ -18,8 +18,11 @@ func TestPrintNodes(t *testing.T) {
 	size := int64(2048)
 	var out bytes.Buffer
 	err := printNodes(&out, []operations.Node{
-		{ID: 1, Address: "a:9092", Rack: "r1", Up: true, NodeInfo: api.NodeInfo{Version: "1.2", Drained: true}, Leads: 3, Replicas: 4, Bytes: &size},
-		{ID: 2, Address: "b:9092", NodeInfo: api.NodeInfo{Down: now.Add(-90 * time.Second)}},
+		{
+			ID: 1, Address: "a:9092", Rack: "r1", Up: true, Version: "1.2", Drained: true, Leads: 3, Replicas: 4,
+			Bytes: &size,
+		},
+		{ID: 2, Address: "b:9092", Down: now.Add(-90 * time.Second)},
 	}, now)
 	want := "BROKER ADDRESS RACK VERSION STATE LEADS REPLICAS BYTES FREE 1 a:9092 r1 1.2 up, drained 3 4 2.0 KiB - 2 b:9092 - - down, for 1m30s 0 0 - -"
 	if got := strings.Join(strings.Fields(out.String()), " "); err != nil || got != want {

@@ -66,8 +66,8 @@ func (b Brokers) OwnPort(port int) (own bool) {
 	}
 
 	// A table is missing if its protocol is disabled.
-	v4, _ := proc.NetTCP()
-	v6, _ := proc.NetTCP6()
+	v4, _ := proc.NetTCP()  //nolint:staticcheck // netlink would need another library for one lookup
+	v6, _ := proc.NetTCP6() //nolint:staticcheck // netlink would need another library for one lookup
 	for _, socket := range slices.Concat(v4, v6) {
 		if socket.St != listening || int(socket.LocalPort) != port {
 			continue

@@ -116,7 +116,7 @@ type definitionsImport struct {
 func importDefinitions(c *cli.Context, parts management.Definitions) error {
 	i := &definitionsImport{
 		vhost: c.String("vhost"), Taken: map[string]int{}, refused: management.Refused{}, noted: map[string]bool{},
-		ImportReport: management.ImportReport{NotTaken: []string{}, Skipped: []string{}, Notes: []string{}},
+		NotTaken: []string{}, Skipped: []string{}, Notes: []string{},
 	}
 	proceed := false
 	err := base.WithAPI(c, func(o api.Client) (err error) {

@@ -14,7 +14,6 @@ import (
 
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cluster/datadir"
-	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/internal/testkit/loopback"
@@ -81,7 +80,7 @@ func TestDevStaysSecuredUntilItIsOpened(t *testing.T) {
 	plan, err := planDev(t, io.Discard, "--port-offset=1", "--secure")
 	testkit.Must(t, err)
 	testkit.Must(t, os.MkdirAll(plan.brokerDir(1), 0o700))
-	closed := datadir.Security{Security: meta.Security{Closed: true}, OwnLogin: true}
+	closed := datadir.Security{Closed: true, OwnLogin: true}
 	testkit.Must(t, closed.Save(vfs.OS(), plan.brokerDir(1)))
 
 	for args, want := range map[string]string{"": "SASL_SSL://", "--secure=false": "PLAINTEXT://"} {

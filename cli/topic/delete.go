@@ -180,8 +180,10 @@ func planDeletion(ctx context.Context, adm operations.Client, topics []string) (
 	ends, _ := adm.ListEndOffsets(ctx, topics...)
 	var plan []deletedTopic
 	for _, d := range details.Sorted() {
-		t := deletedTopic{Topic: d.Topic, Status: "would be deleted", Queue: queues[d.Topic]}
-		t.ID = d.ID.String()
+		t := deletedTopic{
+			Topic: d.Topic, Status: "would be deleted", Queue: queues[d.Topic],
+			ID: d.ID.String(),
+		}
 		switch {
 		case d.Err != nil:
 			t.err = operations.BrokerError(d.Topic, d.Err, "")

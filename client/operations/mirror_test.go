@@ -45,7 +45,7 @@ func TestDiagnosisOfMirrors(t *testing.T) {
 	} {
 		m := api.Mirror{
 			Name: "old", State: api.MirrorCopying, CompleteUpTo: now, Observed: now,
-			MirrorCounts: api.MirrorCounts{Partitions: 2, Total: 1000},
+			Partitions: 2, Total: 1000,
 		}
 		c.change(&m)
 		status := Status{Controller: 1, Brokers: []Broker{{ID: 1, Up: true}}, Mirrors: []api.Mirror{m}}
@@ -66,15 +66,15 @@ func TestDiagnosisOfMirrors(t *testing.T) {
 func TestLagThatIsNotMeasuredIsUnknown(t *testing.T) {
 	now := time.Now()
 	for want, mirrors := range map[string][]api.Mirror{
-		"0": {{Observed: now, CompleteUpTo: now}, {Observed: now, MirrorCounts: api.MirrorCounts{Total: 3}}},
+		"0": {{Observed: now, CompleteUpTo: now}, {Observed: now, Total: 3}},
 		"-": {
 			{},
 			{Observed: now}, // No topic has been read.
-			{Observed: now, MirrorCounts: api.MirrorCounts{Unmeasured: 1, Total: 3}},
-			{Observed: now, MirrorCounts: api.MirrorCounts{Stopped: 1, Total: 3}},
+			{Observed: now, Unmeasured: 1, Total: 3},
+			{Observed: now, Stopped: 1, Total: 3},
 			{Observed: now, State: api.MirrorPaused},
 			{Observed: now, Error: "no broker answers"},
-			{Observed: now, MirrorCounts: api.MirrorCounts{Stopped: 1}},
+			{Observed: now, Stopped: 1},
 		},
 	} {
 		for _, m := range mirrors {

@@ -14,7 +14,7 @@ import (
 const testMark = 1000
 
 func nodeWithDisk(id int32, size, free int64) Node {
-	n := Node{ID: id, Up: true, DiskSpace: DiskSpace{FreeBytes: &free, DiskBytes: &size}}
+	n := Node{ID: id, Up: true, FreeBytes: &free, DiskBytes: &size}
 	n.NodeInfo = api.NodeInfo{Version: "1", MinFreeBytes: new(int64(testMark)), DiskFull: free < testMark}
 	n.RoomBytes = new(n.disk().RoomBytes())
 	return n
@@ -56,7 +56,7 @@ func drawView(r *rand.Rand) *View {
 func plansFor(t *testing.T, v *View) map[string][]Move {
 	plans := map[string][]Move{"rebalance": movesOf(new(PlanOptions).planExisting(v).Moves)}
 
-	d := &Decommission{MovePlan: MovePlan{Throttler: Throttler{removes: []int32{0}}}}
+	d := &Decommission{Throttler: Throttler{removes: []int32{0}}}
 	d.predict(v)
 	plans["decommission"] = d.Moves
 

@@ -4,8 +4,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/balsa-broker/balsa/cluster/api"
 )
 
 func diskWith(free int64) DiskSpace { return DiskSpace{FreeBytes: &free, DiskBytes: new(int64(400))} }
@@ -13,9 +11,9 @@ func diskWith(free int64) DiskSpace { return DiskSpace{FreeBytes: &free, DiskByt
 func TestPlanIsCheckedAgainstBrokersAndDisks(t *testing.T) {
 	v := &View{
 		Nodes: []Node{
-			{ID: 1, NodeInfo: api.NodeInfo{Version: "1"}},
+			{ID: 1, Version: "1"},
 			{ID: 2, Up: true, DiskSpace: diskWith(150)},
-			{ID: 3, Up: true, NodeInfo: api.NodeInfo{Drained: true}},
+			{ID: 3, Up: true, Drained: true},
 			{ID: 4},
 			{ID: 5, Up: true},
 		},
@@ -87,7 +85,7 @@ func TestPollsSlowDownForLongMovesAndLargeClusters(t *testing.T) {
 
 func TestPlanNamesKeptBrokersThatAreDownOrLeaving(t *testing.T) {
 	v := &View{
-		Nodes:      []Node{{ID: 1}, {ID: 2, Up: true, NodeInfo: api.NodeInfo{Leaving: true}}},
+		Nodes:      []Node{{ID: 1}, {ID: 2, Up: true, Leaving: true}},
 		Partitions: []PartitionState{{Replicas: []int32{1, 2}}},
 	}
 	for id, want := range map[int32]string{1: "broker 1 is down", 2: "decommission 2 --throttle"} {
@@ -119,10 +117,10 @@ func TestRevertingAMoveIsNotAChangeOfOrder(t *testing.T) {
 
 func TestThrottleOutlastsTheFirstOfTwoEvacuations(t *testing.T) {
 	v := &View{
-		Nodes:      []Node{{ID: 1, Up: true}, {ID: 2, NodeInfo: api.NodeInfo{Leaving: true}}, {ID: 3, Up: true}},
+		Nodes:      []Node{{ID: 1, Up: true}, {ID: 2, Leaving: true}, {ID: 3, Up: true}},
 		Partitions: []PartitionState{{Topic: "t", Replicas: []int32{1, 2}}},
 	}
-	d := &Decommission{MovePlan: MovePlan{candidates: []int32{3}, Throttler: Throttler{removes: []int32{1}}}}
+	d := &Decommission{candidates: []int32{3}, Throttler: Throttler{removes: []int32{1}}}
 	d.predict(v)
 	if err := d.check(v); err != nil || !ThrottleOf(d.throttled(), nil).whole["t"] {
 		t.Errorf("the throttle ends with the first move (%v)", err)

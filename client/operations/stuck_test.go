@@ -11,9 +11,9 @@ import (
 // Stuck consumers are listed before the finding that the brokers are healthy, and do not make a restart unsafe.
 func TestDiagnosisOfStuckConsumers(t *testing.T) {
 	stuck := func(name string, state *GroupState) StuckGroup {
-		g := StuckGroup{StuckGroup: api.StuckGroup{Group: name, Members: 1, Partitions: []api.StuckPartition{
+		g := StuckGroup{Group: name, Members: 1, Partitions: []api.StuckPartition{
 			{Topic: "earlier", Lag: 900, Seconds: 600}, {Topic: "orders", Partition: 2, Committed: 7, Lag: 40, Seconds: 70},
-		}}}
+		}}
 		g.keepAssigned(state)
 		return g
 	}

@@ -18,11 +18,9 @@ func TestLargeChangesOfACLsAreSplit(t *testing.T) {
 	for i := range 1000 {
 		name := fmt.Sprint(i, strings.Repeat("x", i))
 		rules = append(rules, meta.ACL{
-			ACLResource: meta.ACLResource{Type: kmsg.ACLResourceTypeTopic, Name: name},
-			ACLRule: meta.ACLRule{
-				Principal: "User:alice", Host: "*",
-				Operation: kmsg.ACLOperationRead, Allow: true,
-			},
+			Type: kmsg.ACLResourceTypeTopic, Name: name,
+			Principal: "User:alice", Host: "*",
+			Operation: kmsg.ACLOperationRead, Allow: true,
 		})
 	}
 	const limit = 5000

@@ -203,8 +203,9 @@ func TestReplicaThatStoresNothingIsNoCandidate(t *testing.T) {
 				last := p.Group().LastIndex()
 				term, _ := p.Group().Term(last)
 				q := &raft.AppendEntriesRequest{
-					RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(r2.ServerID()), Addr: []byte(r2.String())},
-					Term:      term + 1, PrevLogEntry: last, PrevLogTerm: term, Entries: []*raft.Log{{Index: last + 1, Term: term + 1, Type: raft.LogNoop}},
+					ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(r2.ServerID()), Addr: []byte(r2.String()),
+					Term: term + 1, PrevLogEntry: last, PrevLogTerm: term,
+					Entries: []*raft.Log{{Index: last + 1, Term: term + 1, Type: raft.LogNoop}},
 				}
 				var answer raft.AppendEntriesResponse
 				if err := leader.AppendEntries(r1.ServerID(), trans.LocalAddr(), q, &answer); err == nil && answer.Success {

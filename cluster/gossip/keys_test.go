@@ -230,7 +230,7 @@ func TestRotateKeys(t *testing.T) {
 func TestStartWithoutKeys(t *testing.T) {
 	_, err := Start(t.Context(), Options{
 		Self: Member{Node: 1}, Listen: loopback.Any(t), Timing: timing.Settings{}.WithDefaults(), Logger: slog.New(slog.DiscardHandler),
-		Encryption: Encryption{KeyFile: filepath.Join(t.TempDir(), "absent"), Send: true},
+		KeyFile: filepath.Join(t.TempDir(), "absent"), Send: true,
 	})
 	if !errors.Is(err, os.ErrNotExist) || !strings.Contains(err.Error(), "balsa.gossip.keys.location") {
 		t.Errorf("got %v", err)

@@ -97,7 +97,7 @@ type reader struct {
 	laterBytes int
 }
 
-func newReader(b []byte) *reader { return &reader{Reader: binfields.Reader{Rest: b}} }
+func newReader(b []byte) *reader { return &reader{Rest: b} }
 
 func (r *reader) fail(what string) {
 	r.what = cmp.Or(r.what, what)

@@ -21,7 +21,7 @@ type CurveKey struct{ User, Key string }
 
 // Parameter returns the change that adds or removes the key.
 func (k CurveKey) Parameter(exists bool) Parameter {
-	p := Parameter{ParameterKey: ParameterKey{Component: curveKeyComponent, User: k.User, Name: k.Key}}
+	p := Parameter{Component: curveKeyComponent, User: k.User, Name: k.Key}
 	if exists {
 		p.Value = "true"
 	}

@@ -113,7 +113,7 @@ func (c CreateMirror) apply(e *edit) (any, error) {
 	img.NextProducerID += c.SkipProducerBlocks * ProducerIDBlock
 	e.putMirror(Mirror{
 		Name: c.Name, SourceClusterID: c.SourceClusterID, CreatedAt: c.At,
-		MirrorState: MirrorState{Settings: cloneMap(c.Settings)},
+		Settings: cloneMap(c.Settings),
 	})
 	return nil, nil
 }

@@ -42,7 +42,7 @@ func TestRestoreOfACluster(t *testing.T) {
 	w := restoreWorld(t)
 	w.must(CreateTopic{ID: TopicID{9}, Name: "__offsets", Internal: true, Partitions: [][]int32{{1}}})
 	begin := BeginRestore{
-		RestoreInfo:   RestoreInfo{ID: "r", Cluster: "old", Backup: "b", BackupTime: 1, Started: 2},
+		ID: "r", Cluster: "old", Backup: "b", BackupTime: 1, Started: 2,
 		NextReplicaID: 1000, NextProducerID: 2000,
 	}
 	w.survives(begin)
@@ -86,7 +86,7 @@ func TestRestoreOfACluster(t *testing.T) {
 
 func TestRestoreOfOneTopic(t *testing.T) {
 	begin := BeginRestore{
-		RestoreInfo: RestoreInfo{ID: "r", Cluster: "c", Topic: "orders"}, NextReplicaID: 1000,
+		ID: "r", Cluster: "c", Topic: "orders", NextReplicaID: 1000,
 		Only: new(restoredTopic(1, "orders")),
 	}
 	newWorld(t, "", "").refused(begin, ErrUnsupported)

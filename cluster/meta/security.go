@@ -56,7 +56,7 @@ func (i *Image) Security() (s Security) {
 // Parameter returns the change that stores s.
 func (s Security) Parameter() Parameter {
 	value, _ := json.Marshal(s) // cannot fail for these types
-	return Parameter{ParameterKey: ParameterKey{Component: securityComponent}, Value: string(value)}
+	return Parameter{Component: securityComponent, Value: string(value)}
 }
 
 // Opened returns the state after the cluster is opened again. Its administrators stay, because a broker's own settings
@@ -72,13 +72,13 @@ func (s Security) Opened() Security {
 
 // AdministratorParameter returns the change that must accompany a new name in Security.Administrators.
 func AdministratorParameter(user string) Parameter {
-	return Parameter{ParameterKey: ParameterKey{Component: administratorComponent, User: user}, Value: "true"}
+	return Parameter{Component: administratorComponent, User: user, Value: "true"}
 }
 
 // RestrictedParameter returns the change that records that a principal has had an allow rule. In a cluster that does
 // not deny by default, removing its last rule would otherwise let it do everything.
 func RestrictedParameter(principal string) Parameter {
-	return Parameter{ParameterKey: ParameterKey{Component: securityComponent, Name: principal}, Value: "true"}
+	return Parameter{Component: securityComponent, Name: principal, Value: "true"}
 }
 
 // IsRestricted reports whether RestrictedParameter was stored for a principal.

@@ -33,7 +33,7 @@ func CheckSigningSecret(secret []byte) error {
 
 // SigningParameter returns the change that sets a user's secret. An empty secret removes it.
 func SigningParameter(user string, secret []byte) Parameter {
-	p := Parameter{ParameterKey: ParameterKey{Component: signingComponent, User: user}}
+	p := Parameter{Component: signingComponent, User: user}
 	if len(secret) > 0 {
 		p.Value = `"` + base64.StdEncoding.EncodeToString(secret) + `"`
 	}

@@ -11,8 +11,8 @@ func TestAllowRulesAreDeletedWithTheirUser(t *testing.T) {
 	remove := UserChange{"alice", ScramSHA256, nil}
 	rule := func(principal string, allow bool) ACL {
 		return ACL{
-			ACLResource: ACLResource{Type: kmsg.ACLResourceTypeTopic, Name: "orders"},
-			ACLRule:     ACLRule{Principal: principal, Host: "*", Operation: kmsg.ACLOperationRead, Allow: allow},
+			Type: kmsg.ACLResourceTypeTopic, Name: "orders",
+			Principal: principal, Host: "*", Operation: kmsg.ACLOperationRead, Allow: allow,
 		}
 	}
 	for _, c := range []struct {

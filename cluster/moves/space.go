@@ -97,7 +97,7 @@ func (pl *Planner) measure(ctx context.Context, wanted []meta.PartitionKey) surv
 	disks, logs := pl.askForSpace(ctx, img, slices.Concat(wanted, running))
 
 	s := survey{
-		Space:  meta.Space{Disks: maps.Clone(disks), Sizes: map[meta.PartitionKey]int64{}},
+		Disks: maps.Clone(disks), Sizes: map[meta.PartitionKey]int64{},
 		paused: map[meta.PartitionKey]int32{},
 	}
 	for key, log := range logs {

@@ -85,7 +85,7 @@ func newState(brokers []Broker, partitions []Partition, o Options) *state {
 			if !ok {
 				b = len(s.brokers)
 				at[id] = b
-				s.brokers = append(s.brokers, broker{Broker: Broker{ID: id}, rack: -1})
+				s.brokers = append(s.brokers, broker{ID: id, rack: -1})
 			}
 			p.home = append(p.home, b)
 			s.brokers[b].load++

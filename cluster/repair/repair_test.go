@@ -49,9 +49,11 @@ func TestRule13Judge(t *testing.T) {
 		if voters == nil {
 			voters = three
 		}
-		return replica.Report{State: state, LogPosition: partition.LogPosition{
-			Term: term + 1, LastTerm: term, LastIndex: index, LogEnd: int64(index), Known: int64(index), Flushed: time.UnixMilli(int64(index)), Voters: voters,
-		}}
+		return replica.Report{
+			State: state,
+			Term:  term + 1, LastTerm: term, LastIndex: index, LogEnd: int64(index), Known: int64(index),
+			Flushed: time.UnixMilli(int64(index)), Voters: voters,
+		}
 	}
 	for _, c := range []struct {
 		what    string
@@ -126,7 +128,10 @@ func TestRule13FormerDiskIsPresent(t *testing.T) {
 func TestRule13LossIsBounded(t *testing.T) {
 	three := []partition.Replica{r1, r2, r3}
 	s := func(end, known, flushed int64) replica.Report {
-		x := replica.Report{State: replica.ReportUnclean, LogPosition: partition.LogPosition{Term: 6, LastTerm: 5, LastIndex: uint64(end), LogEnd: end, Known: known, Voters: three}}
+		x := replica.Report{
+			State: replica.ReportUnclean, Term: 6, LastTerm: 5, LastIndex: uint64(end), LogEnd: end,
+			Known: known, Voters: three,
+		}
 		if flushed > 0 {
 			x.Flushed = time.UnixMilli(flushed)
 		}
@@ -153,10 +158,12 @@ func TestRule13LossIsBounded(t *testing.T) {
 func TestStandsOnTheWire(t *testing.T) {
 	in := []replica.Report{
 		{},
-		{State: replica.ReportClean, LogPosition: partition.LogPosition{Known: -1}},
-		{State: replica.ReportUnclean, LogPosition: partition.LogPosition{
-			Term: 9, LastTerm: 8, LastIndex: 300, LogEnd: 200, Known: 250, Flushed: time.UnixMilli(1234), Voters: []partition.Replica{r1, {Node: 7, ID: 1 << 40}},
-		}},
+		{State: replica.ReportClean, Known: -1},
+		{
+			State: replica.ReportUnclean,
+			Term:  9, LastTerm: 8, LastIndex: 300, LogEnd: 200, Known: 250, Flushed: time.UnixMilli(1234),
+			Voters: []partition.Replica{r1, {Node: 7, ID: 1 << 40}},
+		},
 	}
 	var b []byte
 	for _, s := range in {

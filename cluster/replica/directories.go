@@ -37,12 +37,9 @@ func DirName(topic string, part int32, id uint64) string {
 // splitDirName splits the name of a replica's directory into the part that all replicas of the partition share, and
 // the replica's ID.
 func splitDirName(name string) (partition string, id uint64, ok bool) {
-	i := strings.LastIndexByte(name, '-')
-	id, err := strconv.ParseUint(name[i+1:], 10, 64)
-	if i < 0 || err != nil {
-		return "", 0, false
-	}
-	return name[:i], id, true
+	partition, digits, _ := strings.CutLast(name, "-")
+	id, err := strconv.ParseUint(digits, 10, 64)
+	return partition, id, err == nil
 }
 
 // Remains deletes what a replica stores outside its directory.

@@ -149,7 +149,7 @@ func TestEveryReachableStateIsValid(t *testing.T) {
 		return fmt.Sprint(w.phase, w.rest, w.classified, w.unwanted, w.found, w.old, w.refused, w.cause, w.waits,
 			w.retryAt.After(past), w.hasPartition, w.operation)
 	}
-	todo := []walker{{}, {lifecycle: lifecycle{found: true}}}
+	todo := []walker{{}, {found: true}}
 	seen, phases := map[string]bool{}, map[phase]bool{}
 
 	for ; len(todo) > 0; todo = todo[1:] {

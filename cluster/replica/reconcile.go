@@ -4,7 +4,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/balsa-broker/balsa/cluster/failover"
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
 
@@ -115,8 +114,8 @@ func (rs *Table) wantLocked(t *meta.Topic, p *meta.Partition, mr meta.Replica, n
 	r := rs.byID[mr.ID]
 	if r == nil {
 		r = &Local{
-			Replica: failover.Replica{Self: InRaft(mr)},
-			Key:     meta.PartitionKey{Topic: t.ID, Partition: p.ID}, Topic: t.Name,
+			Self: InRaft(mr),
+			Key:  meta.PartitionKey{Topic: t.ID, Partition: p.ID}, Topic: t.Name,
 			Dir: rs.dirs.path(DirName(t.Name, p.ID, mr.ID)), hasLedger: t.HasLedger(), internal: t.Internal,
 		}
 		r.life.found = rs.dirs.claim(mr.ID) // the directory is now deleted only after the replica has been closed

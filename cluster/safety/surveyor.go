@@ -76,7 +76,7 @@ type surveyRun struct {
 }
 
 func unknownVerdict(reason string) *verdict {
-	return &verdict{Safety: api.Safety{Unknown: reason}, unproven: reason}
+	return &verdict{Unknown: reason, unproven: reason}
 }
 
 // verdict returns the result of the next survey, or of the last one if it is younger than reuse for each partition.

@@ -49,7 +49,7 @@ func newStopTally(
 		img: img, config: c, self: self, brokers: map[int32]*brokerTally{}, minInSync: usual.MinInsyncReplicas,
 	}
 	for id := range img.Brokers {
-		t.brokers[id] = &brokerTally{BrokerSafety: api.BrokerSafety{ID: id, Up: working[id]}, full: full(id)}
+		t.brokers[id] = &brokerTally{ID: id, Up: working[id], full: full(id)}
 	}
 	return t
 }

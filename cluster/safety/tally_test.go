@@ -121,7 +121,7 @@ func TestRule25ControllerNeedsItsVoters(t *testing.T) {
 		var members []controller.MemberStatus
 		confirmed := map[int32]bool{}
 		for i, letter := range c.members {
-			m := controller.MemberStatus{Member: controller.Member{Node: int32(i + 1)}, Voter: letter != 'l'}
+			m := controller.MemberStatus{Node: int32(i + 1), Voter: letter != 'l'}
 			members, confirmed[m.Node] = append(members, m), letter == 'v' || letter == 'l'
 		}
 		tally := tallyFor(t, c.members)

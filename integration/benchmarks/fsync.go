@@ -167,11 +167,11 @@ var (
 
 // callSeconds returns the duration of a system call, which strace -T prints at the end of the line.
 func callSeconds(line string) float64 {
-	i := strings.LastIndexByte(line, '<')
-	if i < 0 {
+	_, after, ok := strings.CutLast(line, "<")
+	if !ok {
 		return 0
 	}
-	d, _ := strconv.ParseFloat(strings.TrimSuffix(line[i+1:], ">"), 64)
+	d, _ := strconv.ParseFloat(strings.TrimSuffix(after, ">"), 64)
 	return d
 }
 

@@ -211,8 +211,8 @@ func (n *Node) Metrics(ctx context.Context) (map[string]float64, error) {
 }
 
 func cutLast(s, sep string) (before, after string, found bool) {
-	if i := strings.LastIndex(s, sep); i >= 0 {
-		return s[:i], s[i+len(sep):], true
+	if before, after, ok := strings.CutLast(s, sep); ok {
+		return before, after, true
 	}
 	return s, "", false
 }

@@ -87,7 +87,7 @@ type classicMember struct {
 }
 
 func (s *scene) classic(alias string, instance *string) *classicMember {
-	return &classicMember{member: member{id: alias, instance: instance}}
+	return &classicMember{id: alias, instance: instance}
 }
 
 // joinClassic sends JoinGroup, again if the broker first hands out a member ID. It must not have to wait for others.

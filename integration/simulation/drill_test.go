@@ -51,7 +51,7 @@ func TestDrill(t *testing.T) {
 			length = 8 * time.Second
 		}
 		p := DrillPlan{
-			Options: Options{Seed: seed, Brokers: 3}, Length: length, Pace: 150 * time.Millisecond,
+			Seed: seed, Brokers: 3, Length: length, Pace: 150 * time.Millisecond,
 			RestoreOn: [][]int{{1, 4}, {2, 5}, {4, 1}}[seed%3], RestoreFaults: true,
 		}
 		if seed%4 == 3 {
@@ -72,7 +72,7 @@ func TestRulesT8AndT9SlowLinks(t *testing.T) {
 	wholeOnly(t)
 	const turn = 4 * time.Second
 	p := DrillPlan{
-		Options: Options{Seed: 1, Brokers: 3}, Length: 3 * turn, Pace: 40 * time.Millisecond,
+		Seed: 1, Brokers: 3, Length: 3 * turn, Pace: 40 * time.Millisecond,
 		RestoreOn: []int{1, 1, 1, 1, 1, 1},
 	}
 	for slow := range 3 {

@@ -182,7 +182,7 @@ type MirrorReport struct {
 // RunMirror injects the faults of a plan into two clusters and the links between them, while one mirrors the other. It
 // then compares the clusters, and promotes the mirror under further faults. It must be called inside a synctest bubble.
 func RunMirror(plan Plan) (MirrorReport, error) {
-	r := MirrorReport{Report: Report{Seed: plan.Seed, Policy: plan.Policy, Faults: map[Kind]int{}}}
+	r := MirrorReport{Seed: plan.Seed, Policy: plan.Policy, Faults: map[Kind]int{}}
 	p, err := NewPair(plan.Options)
 	if err != nil {
 		return r, err

@@ -143,7 +143,7 @@ func (l *RoutingLoad) acl(ctx context.Context, s session, name string) {
 	resource := meta.ACLResource{Type: kmsg.ACLResourceTypeTopic, Name: name}
 	rules := []meta.ACL{{
 		ACLResource: resource,
-		ACLRule:     meta.ACLRule{Principal: "User:alice", Host: "*", Operation: kmsg.ACLOperationWrite, Allow: true},
+		Principal:   "User:alice", Host: "*", Operation: kmsg.ACLOperationWrite, Allow: true,
 	}}
 	exists := func(img *meta.Image) bool { return img.ACLs != nil && len(img.ACLs.ByResource.Get(resource)) > 0 }
 	n, _ := s.broker.Node()

@@ -19,8 +19,8 @@ func TestRuleQ9NoBrokerRoutesByStaleMetadata(t *testing.T) {
 		}
 	}
 	r := sound(t, Plan{
-		Options: Options{Seed: 9, Brokers: 3, Policy: "fsync", Latency: time.Millisecond},
-		Length:  200 * time.Second, Partitions: 1, Pace: 2 * time.Second, Schedule: schedule,
+		Seed: 9, Brokers: 3, Policy: "fsync", Latency: time.Millisecond,
+		Length: 200 * time.Second, Partitions: 1, Pace: 2 * time.Second, Schedule: schedule,
 	})
 	if r.Changes < 200 {
 		t.Errorf("only %d changes were checked", r.Changes)

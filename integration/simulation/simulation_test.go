@@ -145,7 +145,10 @@ func sound(t *testing.T, p Plan) Report {
 
 // Without faults everything is acknowledged and read.
 func TestCalm(t *testing.T) {
-	r := sound(t, Plan{Options: Options{Seed: 1, Brokers: 3, Policy: "fsync"}, Length: time.Minute, MeanGap: time.Hour, Partitions: 4, Pace: time.Second})
+	r := sound(t, Plan{
+		Seed: 1, Brokers: 3, Policy: "fsync", Length: time.Minute, MeanGap: time.Hour, Partitions: 4,
+		Pace: time.Second,
+	})
 	if r.Acked < 100 || r.Commits < 8 || r.Fetches < 4 || r.Changes < 100 || r.Gets < 10 {
 		t.Fatalf("%d records acknowledged, %d offsets committed, %d fetched, %d changes and %d gets checked", r.Acked,
 			r.Commits, r.Fetches, r.Changes, r.Gets)
@@ -155,8 +158,9 @@ func TestCalm(t *testing.T) {
 // Disks that say "synced" and are not lose acknowledged records when the power of all goes: the simulation must see it.
 func TestLyingDisksAreFound(t *testing.T) {
 	r := simulate(t, Plan{
-		Options: Options{Seed: 7, Brokers: 3, Policy: "fsync", Disk: func(f vfs.FS) vfs.FS { return lyingFS{f} }},
-		Length:  time.Minute, Partitions: 2, Pace: time.Second, Schedule: []Fault{{At: 30 * time.Second, For: time.Second, Kind: PowerAll}},
+		Seed: 7, Brokers: 3, Policy: "fsync", Disk: func(f vfs.FS) vfs.FS { return lyingFS{f} },
+		Length: time.Minute, Partitions: 2, Pace: time.Second,
+		Schedule: []Fault{{At: 30 * time.Second, For: time.Second, Kind: PowerAll}},
 	})
 	if len(r.Bad) == 0 {
 		t.Fatal("no violation")
@@ -233,8 +237,8 @@ func planOf(seed uint64, length time.Duration) Plan {
 	rng := rand.New(rand.NewPCG(seed, 5))
 	shape := shapes[rng.IntN(len(shapes))]
 	p := Plan{
-		Options: Options{Seed: seed, Brokers: 3, Policy: "fsync", Latency: time.Duration(rng.Int64N(int64(2 * time.Millisecond)))},
-		Length:  length, MeanGap: shape.gap, MeanFor: shape.long, Partitions: 1 + rng.Int32N(4), Pace: 7 * time.Second,
+		Seed: seed, Brokers: 3, Policy: "fsync", Latency: time.Duration(rng.Int64N(int64(2 * time.Millisecond))),
+		Length: length, MeanGap: shape.gap, MeanFor: shape.long, Partitions: 1 + rng.Int32N(4), Pace: 7 * time.Second,
 	}
 	if rng.IntN(4) > 0 {
 		p.SyncTime = time.Duration(rng.Int64N(int64(8 * time.Millisecond)))

@@ -67,7 +67,7 @@ func TestRecordsOfOthersDoNotHideUnreadOnes(t *testing.T) {
 }
 
 func TestRecordsShareTheirAllocations(t *testing.T) {
-	r := &run{Options: Options{Partitions: 10, Payload: make([]byte, 2048), RecordSize: 1024}}
+	r := &run{Partitions: 10, Payload: make([]byte, 2048), RecordSize: 1024}
 	var b block
 	if n := testing.AllocsPerRun(1000, func() { r.answered(b.next(r, r.start), nil) }); n != 0 {
 		t.Errorf("%v allocations per record", n)

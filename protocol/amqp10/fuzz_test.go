@@ -115,7 +115,7 @@ func FuzzStored(f *testing.F) {
 func TestSectionsCannotReplaceTheBody(t *testing.T) {
 	forged := appendPiece(appendPiece(nil, nil, nil), Append(nil, Described{DescribesData, []byte("forged")}), nil)
 	var m Message
-	testkit.Must(t, m.Read((&Delivery{Stored: Stored{Body: []byte("checked"), Sections: forged}}).Append(nil)))
+	testkit.Must(t, m.Read((&Delivery{Body: []byte("checked"), Sections: forged}).Append(nil)))
 	if got := m.Value().Text(); got != "checked" {
 		t.Errorf("the body is %q", got)
 	}

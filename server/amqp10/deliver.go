@@ -167,7 +167,7 @@ func (o *outgoing) encode(d *queue.Delivery) []byte {
 func appendMessage(dst []byte, d *queue.Delivery) []byte {
 	m := &d.Message
 	converted := wire.Delivery{
-		Stored:   wire.Stored{Properties: m.Properties, Body: m.Body, Sections: m.Sections},
+		Properties: m.Properties, Body: m.Body, Sections: m.Sections,
 		Exchange: m.Exchange, RoutingKey: m.RoutingKey, Redelivered: d.Count > 1, Failures: d.Failed,
 	}
 	return converted.Append(dst)

@@ -101,7 +101,7 @@ func readConnection(v *visit) (*OneConnection, error) {
 	if err != nil {
 		return nil, err
 	}
-	out := &OneConnection{Connection: c, Paging: Paging{Page: 1, Pages: 1}}
+	out := &OneConnection{Connection: c, Page: 1, Pages: 1}
 	if c.Protocol != api.ProtocolAMQP {
 		return out, nil
 	}

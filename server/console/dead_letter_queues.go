@@ -59,7 +59,7 @@ func (v *visit) addDeadLetterQueues(out *DeadLetters, source QueueRow, count int
 }
 
 func (v *visit) deadLetterQueue(of *DeadLetters, q QueueRow, count int64) DeadLetterQueue {
-	out := DeadLetterQueue{DeadLetterList: DeadLetterList{Queue: q.Name, Letters: []DeadLetter{}}}
+	out := DeadLetterQueue{Queue: q.Name, Letters: []DeadLetter{}}
 	if q.Ready == nil {
 		out.Stream = q.Topic
 		return out

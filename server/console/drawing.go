@@ -41,7 +41,7 @@ type arrow struct {
 // Drawing lays out the queues of the page that have a binding or take part in dead-lettering. It returns nil if there
 // are none.
 func (out *Queues) Drawing() *drawing {
-	l := layout{of: out, drawing: drawing{Width: drawingWidth}, exchanges: map[string]*box{}, queues: map[string]*box{}}
+	l := layout{of: out, Width: drawingWidth, exchanges: map[string]*box{}, queues: map[string]*box{}}
 	type pair struct{ from, to *box }
 	keys := map[pair][]string{}
 	var pairs []pair

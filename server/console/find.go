@@ -170,10 +170,8 @@ func readFind(v *visit) (*Found, error) {
 		_ = json.Unmarshal(m.Properties["headers"], &headers) // the headers may be absent
 		delete(m.Properties, "headers")
 		found := FoundMessage{
-			QueueMessage: QueueMessage{
-				Offset: m.Offset, Exchange: m.Exchange, RoutingKey: m.RoutingKey, Body: body,
-				Properties: headersOf(decoded(m.Properties), limit), Headers: headersOf(decoded(headers), limit),
-			},
+			Offset: m.Offset, Exchange: m.Exchange, RoutingKey: m.RoutingKey, Body: body,
+			Properties: headersOf(decoded(m.Properties), limit), Headers: headersOf(decoded(headers), limit),
 			Partition: m.Partition, Time: timeOf(m.Time), State: m.State, Incomplete: m.Complete != nil && !*m.Complete,
 		}
 		found.Body.Size = m.Size

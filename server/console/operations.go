@@ -60,8 +60,10 @@ func readOperations(v *visit) (*Operations, error) {
 	out := &Operations{Rebalance: v.c.moves.rebalance(), Throttled: hasThrottle(v.c.o.Node().Image())}
 	out.Hidden = v.hidesTopics()
 	for _, n := range view.Nodes {
-		b := BrokerChange{Address: n.Address, Drained: n.Drained, Leaving: n.Leaving}
-		b.Broker = n.ID
+		b := BrokerChange{
+			Address: n.Address, Drained: n.Drained, Leaving: n.Leaving,
+			Broker: n.ID,
+		}
 		out.note(v.local(fmt.Sprintf("/v1/brokers/%d", n.ID), &b.BrokerState))
 		out.Brokers = append(out.Brokers, b)
 	}

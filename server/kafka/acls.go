@@ -91,10 +91,10 @@ func handleCreateACLs(s *Server, r *requestContext, req *kmsg.CreateACLsRequest,
 // newACL copies a rule out of the request.
 func newACL(c kmsg.CreateACLsRequestCreation) (meta.ACL, error) {
 	a := meta.ACL{
-		ACLResource: meta.ACLResource{Type: c.ResourceType, Name: detach(c.ResourceName), Prefixed: c.ResourcePatternType == kmsg.ACLResourcePatternTypePrefixed},
-		ACLRule: meta.ACLRule{
-			Principal: detach(c.Principal), Host: detach(auth.NormalHost(c.Host)), Operation: c.Operation, Allow: c.PermissionType == kmsg.ACLPermissionTypeAllow,
-		},
+		Type: c.ResourceType, Name: detach(c.ResourceName),
+		Prefixed:  c.ResourcePatternType == kmsg.ACLResourcePatternTypePrefixed,
+		Principal: detach(c.Principal), Host: detach(auth.NormalHost(c.Host)), Operation: c.Operation,
+		Allow: c.PermissionType == kmsg.ACLPermissionTypeAllow,
 	}
 	if !a.Prefixed && c.ResourcePatternType != kmsg.ACLResourcePatternTypeLiteral {
 		return a, apiError(protocol.InvalidRequest, "Invalid patternType: an ACL is LITERAL or PREFIXED")

@@ -122,7 +122,7 @@ func (n *metaNode) Forward(context.Context, int32, kmsg.Request) (kmsg.Response,
 
 func (n *metaNode) Quorum(context.Context) admin.Quorum {
 	member := func(node int32, voter bool, applied uint64) controller.Progress {
-		p := controller.Progress{MemberStatus: controller.MemberStatus{Member: controller.Member{Node: node}, Voter: voter}, Applied: applied}
+		p := controller.Progress{Node: node, Voter: voter, Applied: applied}
 		if applied > 0 {
 			p.At = time.UnixMilli(5000)
 		}

@@ -200,7 +200,7 @@ func TestFetchResponseAgainstKmsg(t *testing.T) {
 				want = append(want, all)
 				c.results = append(c.results, r)
 			}
-			req := &request{requestContext: requestContext{header: protocol.Header{Key: protocol.Fetch, Version: version, CorrelationID: 77}}}
+			req := &request{header: protocol.Header{Key: protocol.Fetch, Version: version, CorrelationID: 77}}
 			sent := make(chan error, 1)
 			go func() { sent <- k.sendFetch(req, c) }()
 			rc := &rawConn{t: t, Conn: client}

@@ -11,7 +11,7 @@ import (
 func sessionParts(n int) []fetchPart {
 	out := make([]fetchPart, n)
 	for i := range out {
-		out[i] = fetchPart{fetchKey: fetchKey{name: fmt.Sprint("t", i)}, offset: int64(i)}
+		out[i] = fetchPart{name: fmt.Sprint("t", i), offset: int64(i)}
 	}
 	return out
 }
@@ -43,7 +43,7 @@ func TestFetchSessions(t *testing.T) {
 	}
 	// Changes are applied: one partition is added, one updated and one removed.
 	f := &fetchRequest{sessionID: a.id, sessionEpoch: 1, parts: []fetchPart{
-		{fetchKey: fetchKey{name: "new"}, offset: 5}, {fetchKey: fetchKey{name: "t1"}, offset: 99},
+		{name: "new", offset: 5}, {name: "t1", offset: 99},
 	}, forgotten: []fetchKey{{name: "t0"}, {name: "never"}}}
 	s, code := c.use(f, false, now)
 	if code != 0 || s != a || len(s.parts) != 3 || len(s.due) != 3 || s.parts[fetchKey{name: "t1"}].offset != 99 || s.epoch != 2 || c.parts != 3 {

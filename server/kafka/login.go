@@ -158,7 +158,7 @@ func (k *conn) readLogin() (*loginRequest, error) {
 	if err != nil {
 		return nil, err
 	}
-	l := &loginRequest{request: request{firstByte: time.Now()}}
+	l := &loginRequest{firstByte: time.Now()}
 	l.start = l.firstByte
 	l.header = hd
 	switch hd.Key {
@@ -365,7 +365,7 @@ func (k *conn) rawStep(ctx context.Context, login *auth.Login) error {
 	if err != nil {
 		return err
 	}
-	l := &loginRequest{request: request{start: time.Now()}}
+	l := &loginRequest{start: time.Now()}
 	l.header.Key = protocol.SaslAuthenticate
 	answer, err := k.stepLogin(ctx, login, message)
 	if err != nil {

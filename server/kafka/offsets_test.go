@@ -345,7 +345,7 @@ type cutOff struct {
 
 func (n cutOff) Broker(id int32) health.Broker {
 	silent := slices.Contains(n.unheard, id)
-	return health.Broker{Presence: health.Presence{Alive: id%2 == 0 || !silent, Silent: silent}}
+	return health.Broker{Alive: id%2 == 0 || !silent, Silent: silent}
 }
 
 func (n cutOff) Leader(meta.TopicID, int32) (locate.Leader, bool) {

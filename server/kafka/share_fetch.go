@@ -349,7 +349,7 @@ func (c *shareFetchCall) appendPartition(e *encoder, p *sharePart, pieces []piec
 	e.bytesLen(d.Bytes)
 	if d.Bytes > 0 {
 		pieces = append(pieces, piece{upTo: len(e.b), ranges: d.Batches})
-		c.s.countFetched(&fetchPart{fetchKey: fetchKey{id: p.key.Topic, partition: p.key.Partition}}, d.Bytes)
+		c.s.countFetched(&fetchPart{id: p.key.Topic, partition: p.key.Partition}, d.Bytes)
 	}
 	e.array(len(d.Acquired))
 	for _, a := range d.Acquired {

@@ -115,7 +115,7 @@ func (n *soloNode) Offsets(context.Context, []meta.PartitionKey) map[meta.Partit
 }
 
 func (n *soloNode) Broker(int32) health.Broker {
-	return health.Broker{Presence: health.Presence{Alive: true, Silent: n.silent.Load()}}
+	return health.Broker{Alive: true, Silent: n.silent.Load()}
 }
 
 func (n *soloNode) Security(int32) api.Security { return api.Security{} }

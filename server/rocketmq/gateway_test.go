@@ -34,7 +34,7 @@ func TestSendsAndPullsHaveOneLeaseRule(t *testing.T) {
 
 		for code, name := range Requests() {
 			want := x.exempt && (name == "SendMessage" || name == "SendBatchMessage" || name == "PullMessage")
-			r := &request{conn: c, Command: wire.Command{Code: code}}
+			r := &request{conn: c, Code: code}
 			if err := r.awaitLease(); (err == nil) != want {
 				t.Errorf("%s of %s without a lease: %v, want served = %v", name, x.client, err, want)
 			}

@@ -53,7 +53,7 @@ var (
 )
 
 func newEndpoint(s *Server, t *meta.Topic, setting config.Endpoint) *endpoint {
-	e := &endpoint{Endpoint: config.Endpoint{Host: setting.Host, Port: setting.Port}, s: s, topicID: t.ID}
+	e := &endpoint{Host: setting.Host, Port: setting.Port, s: s, topicID: t.ID}
 	e.queue = meta.QueueName{VHost: meta.DefaultVHost, Name: t.Name}
 	if t.Queue != nil {
 		e.queue = t.Queue.Key()

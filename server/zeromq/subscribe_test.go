@@ -54,8 +54,8 @@ func TestStatusNamesALaggingSubscriber(t *testing.T) {
 		name := peer.LocalAddr().String() + " -> " + peer.RemoteAddr().String()
 		board.AddSource(func() []holdup.Entry {
 			return []holdup.Entry{
-				{Holdup: holdup.Holdup{Client: name, Reason: holdup.NotReading}, Since: time.Now().Add(-time.Minute)},
-				{Holdup: holdup.Holdup{Client: name, Reason: holdup.Memory}, Since: time.Now().Add(-time.Second)},
+				{Client: name, Reason: holdup.NotReading, Since: time.Now().Add(-time.Minute)},
+				{Client: name, Reason: holdup.Memory, Since: time.Now().Add(-time.Second)},
 			}
 		})
 	}

@@ -33,8 +33,8 @@ func rule(t testing.TB, text string) meta.ACL {
 		t.Fatal(err)
 	}
 	return meta.ACL{
-		ACLResource: meta.ACLResource{Type: topic, Name: name, Prefixed: prefixed},
-		ACLRule:     meta.ACLRule{Principal: "User:" + f[1], Host: host, Operation: op, Allow: f[0] == "allow"},
+		Type: topic, Name: name, Prefixed: prefixed,
+		Principal: "User:" + f[1], Host: host, Operation: op, Allow: f[0] == "allow",
 	}
 }
 

@@ -31,7 +31,7 @@ func newScramExchange(mechanism int8, users *meta.Users, nonce scram.NonceGenera
 	t := &scramExchange{mechanism: mechanism}
 	server, err := hashes[mechanism].NewServer(func(name string) (scram.StoredCredentials, error) {
 		t.credential, t.known = credential(users, name, mechanism)
-		return scram.StoredCredentials{KeyFactors: scram.KeyFactors{Salt: t.credential.Salt, Iters: int(t.credential.Iterations)}}, nil
+		return scram.StoredCredentials{Salt: t.credential.Salt, Iters: int(t.credential.Iterations)}, nil
 	})
 	if err != nil {
 		panic(err) // the library never returns an error here

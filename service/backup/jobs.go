@@ -67,10 +67,11 @@ func (l *jobList) queue(kind string, m *manifest) *api.BackupJob {
 	if !l.leading.Load() || queued == maxQueuedJobs {
 		return nil
 	}
-	j := &job{manifest: m, BackupJob: api.BackupJob{
-		ID: fmt.Sprintf("%016x", remote.Random()), Kind: kind, State: api.JobQueued, Backup: m.describe(),
+	j := &job{
+		manifest: m,
+		ID:       fmt.Sprintf("%016x", remote.Random()), Kind: kind, State: api.JobQueued, Backup: m.describe(),
 		Progress: api.BackupProgress{Step: "waiting", LeftMillis: -1},
-	}}
+	}
 	l.jobs = append(l.jobs, j)
 	return new(j.BackupJob)
 }

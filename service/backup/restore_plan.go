@@ -112,7 +112,7 @@ func (pl *planner) plan(ctx context.Context, r api.RestoreRequest) (*restorePlan
 func (pl *planner) planCluster(ctx context.Context, r api.RestoreRequest) (*restorePlan, error) {
 	// The state of this cluster is checked first, because it is the most likely mistake.
 	img := pl.env.node.Image()
-	trial := meta.BeginRestore{RestoreInfo: meta.RestoreInfo{ID: "check"}}
+	trial := meta.BeginRestore{ID: "check"}
 	if _, _, err := meta.Apply(img, img.Version+1, trial); err != nil {
 		return nil, err
 	}

@@ -51,8 +51,8 @@ func testRestoreKeepsTheEffectiveSettings(t *testing.T) {
 
 func readRule(topic, user string, allow bool) meta.ACL {
 	return meta.ACL{
-		ACLResource: meta.ACLResource{Type: kmsg.ACLResourceTypeTopic, Name: topic},
-		ACLRule:     meta.ACLRule{Principal: "User:" + user, Host: "*", Operation: kmsg.ACLOperationRead, Allow: allow},
+		Type: kmsg.ACLResourceTypeTopic, Name: topic,
+		Principal: "User:" + user, Host: "*", Operation: kmsg.ACLOperationRead, Allow: allow,
 	}
 }
 

@@ -62,10 +62,8 @@ func testClusterIsRestoredOnAnyNumberOfBrokers(t *testing.T) {
 		meta.SetExchange{Name: events, Exchange: meta.Exchange{Type: "fanout", Durable: true}},
 		meta.Bind{Source: events, Binding: meta.Binding{Topic: c.image().Topic("jobs").ID}},
 		meta.SetACLs{Add: []meta.ACL{{
-			ACLResource: meta.ACLResource{Type: kmsg.ACLResourceTypeTopic, Name: "orders"},
-			ACLRule: meta.ACLRule{
-				Principal: "User:alice", Host: "*", Operation: kmsg.ACLOperationRead, Allow: true,
-			},
+			Type: kmsg.ACLResourceTypeTopic, Name: "orders",
+			Principal: "User:alice", Host: "*", Operation: kmsg.ACLOperationRead, Allow: true,
 		}}},
 		meta.SetGroupConfigs{Group: "billing", Set: map[string]*string{"consumer.session.timeout.ms": new("50000")}},
 		meta.SetBrokerConfigs{Node: -1, Set: map[string]*string{"log.retention.ms": new("86400000")}},

@@ -173,7 +173,7 @@ var errBadTable = errors.New("the table of partitions is invalid")
 
 // decodeTable is the inverse of table.encode. It does not check that the entries are whole.
 func decodeTable(b []byte) (table, error) {
-	r := tableReader{Reader: binfields.Reader{Rest: b}}
+	r := tableReader{Rest: b}
 	if version := r.Uvarint(); version != tableVersion {
 		return nil, fmt.Errorf("%w: it has the format version %d", errBadTable, version)
 	}

@@ -39,6 +39,6 @@ func (vr *verifier) verifyPart(ctx context.Context, turn uint64) (done bool) {
 		return false
 	}
 	// The verification logs its error, and records any damage.
-	_ = vr.verify(ctx, &job{BackupJob: api.BackupJob{Kind: api.JobVerify}, manifest: m}, part{rounds, turn})
+	_ = vr.verify(ctx, &job{Kind: api.JobVerify, manifest: m}, part{rounds, turn})
 	return true
 }

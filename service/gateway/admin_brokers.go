@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -64,10 +65,11 @@ func (a *Admin) ElectLeaders(ctx context.Context, elect func() []TopicPartition)
 // UpdateFeatures changes the finalized feature levels atomically.
 func (a *Admin) UpdateFeatures(ctx context.Context, updates []meta.FeatureUpdate, malformed error) error {
 	o := &a.s.g.o
-	line := "changed feature levels"
+	var line strings.Builder
+	line.WriteString("changed feature levels")
 	for _, u := range updates {
-		line += fmt.Sprintf(" %.300s %d", u.Name, u.Level)
-		if len(line) > bytesInLine { // So many features do not exist.
+		fmt.Fprintf(&line, " %.300s %d", u.Name, u.Level)
+		if line.Len() > bytesInLine { // So many features do not exist.
 			break
 		}
 	}
@@ -80,7 +82,7 @@ func (a *Admin) UpdateFeatures(ctx context.Context, updates []meta.FeatureUpdate
 			return o.Cluster.UpdateFeatures(ctx, updates, true)
 		},
 		commit: func() error { return o.Cluster.UpdateFeatures(ctx, updates, false) },
-		audit:  []string{line},
+		audit:  []string{line.String()},
 	})
 }
 

@@ -65,10 +65,11 @@ func (s *source) acls(ctx context.Context, m *config.Mirror) (acls aclSet, leftO
 			if !m.CopiesACL(byTopicName(meta.ACL{ACLResource: resource}).Name, rule.Principal) {
 				continue
 			}
-			a := meta.ACL{ACLResource: resource, ACLRule: meta.ACLRule{
-				Principal: rule.Principal, Host: rule.Host, Operation: rule.Operation,
+			a := meta.ACL{
+				ACLResource: resource,
+				Principal:   rule.Principal, Host: rule.Host, Operation: rule.Operation,
 				Allow: rule.PermissionType == kmsg.ACLPermissionTypeAllow,
-			}}
+			}
 			if err := a.CheckNew(); err != nil {
 				leftOut = append(leftOut, api.MirrorNotice{Kind: "acl", Name: a.String(), Reason: err.Error()})
 				continue

@@ -29,8 +29,8 @@ func imageWithCopy(t *testing.T, id meta.TopicID) func(reverse string, change fu
 	}}})
 	apply(meta.CreateMirror{Name: "old", SourceClusterID: "source"})
 	apply(meta.CreateMirroredTopic{
-		CreateTopic:  meta.CreateTopic{ID: id, Name: "orders", Partitions: [][]int32{{0}}},
-		MirrorOrigin: meta.MirrorOrigin{Mirror: "old"},
+		ID: id, Name: "orders", Partitions: [][]int32{{0}},
+		Mirror: "old",
 	})
 	return update
 }

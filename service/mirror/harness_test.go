@@ -183,7 +183,7 @@ func startBroker(t *testing.T, set ...string) *broker {
 	for i := 0; i < len(set); i += 2 {
 		settings[set[i]] = set[i+1]
 	}
-	b := &broker{side: side{t: t}, settings: settings}
+	b := &broker{t: t, settings: settings}
 	b.start()
 	return b
 }

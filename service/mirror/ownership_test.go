@@ -114,8 +114,8 @@ func TestRuleM15RevokedUserStaysRevoked(t *testing.T) {
 
 func rule(user string, allow bool, kind kmsg.ACLResourceType, resource string) meta.ACL {
 	return meta.ACL{
-		ACLResource: meta.ACLResource{Type: kind, Name: resource},
-		ACLRule:     meta.ACLRule{Principal: "User:" + user, Host: "*", Operation: kmsg.ACLOperationAll, Allow: allow},
+		Type: kind, Name: resource,
+		Principal: "User:" + user, Host: "*", Operation: kmsg.ACLOperationAll, Allow: allow,
 	}
 }
 

@@ -90,7 +90,7 @@ func (s *Service) mirrorForReversal(ctx context.Context, req api.MirrorReversal)
 		}
 		src.Close()
 		change := api.MirrorChange{Settings: changes, DryRun: req.DryRun}
-		return name, s.alter(ctx, &action{changeRequest: changeRequest{Name: name, MirrorChange: change}})
+		return name, s.alter(ctx, &action{Name: name, MirrorChange: change})
 	}
 	settings := s.settingsForReversal(name, req, changes)
 	_, err = s.createMirror(ctx, api.NewMirror{Name: name, Settings: settings}, req.SourceClusterID, req.DryRun)

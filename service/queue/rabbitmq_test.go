@@ -194,7 +194,7 @@ func TestDefaultQueueType(t *testing.T) {
 	expect(Declare{Name: "old", Durable: true}, "classic")
 	expect(Declare{Name: "log", Durable: true}, "stream")
 	Succeeds(t, s.Node.Admin.SetParameters(t.Context(), meta.Parameter{
-		ParameterKey: meta.ParameterKey{Component: meta.VHostMetadata, VHost: "/"}, Value: `{"default_queue_type":"quorum"}`,
+		Component: meta.VHostMetadata, VHost: "/", Value: `{"default_queue_type":"quorum"}`,
 	}))
 	expect(Declare{Name: "new", Durable: true}, "quorum")
 	_, err := s.DeclareQueue(t.Context(), Declare{VHost: "/", Name: "log", Durable: true})

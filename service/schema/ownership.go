@@ -49,12 +49,12 @@ func stateOf(t *meta.Topic) string {
 
 // whyReadOnly returns the reason why the brokers may not write to the topic (rule G6), or the empty string.
 func (s *Service) whyReadOnly(t *meta.Topic) string {
-	switch state := stateOf(t); {
-	case state == api.RegistryMirrored:
+	switch state := stateOf(t); state {
+	case api.RegistryMirrored:
 		return "the topic " + t.Name + " is a mirror of another cluster; make changes there, or promote the mirror"
-	case state == api.RegistryForeign:
+	case api.RegistryForeign:
 		return "the topic " + t.Name + " belongs to another registry; stop that registry, and run `balsa schema adopt`"
-	case state == api.RegistryUnused:
+	case api.RegistryUnused:
 		return s.whyNotCreate()
 	}
 	return ""

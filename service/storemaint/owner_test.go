@@ -57,7 +57,7 @@ func testRuleT5ClusterOwnsOnlyWhatItHasReplaced(t *testing.T) {
 
 	// A restore by an earlier version has left no claim.
 	for _, command := range []meta.Command{
-		meta.BeginRestore{RestoreInfo: meta.RestoreInfo{ID: "1", Cluster: "other"}},
+		meta.BeginRestore{ID: "1", Cluster: "other"},
 		meta.AdvanceRestore{ID: "1", State: meta.RestoreDone},
 	} {
 		testkit.Must(t, b.node.Metadata.Change(t.Context(), command)[0])

@@ -10,7 +10,7 @@ import (
 )
 
 func cloudResults() *Results {
-	return &Results{Setup: Setup{Profile: "cloud"}, Emulation: &Emulation{
+	return &Results{Profile: "cloud", Emulation: &Emulation{
 		BrokerRoundTrip: Delay{2, 2.13}, Syncs: []Delay{{1, 1.4}, {1.25, 1.6}, {2, 2.4}},
 	}}
 }

@@ -111,7 +111,7 @@ func TestChartExistsWithoutFigures(t *testing.T) {
 }
 
 func TestOnlyACompleteRunReplacesTheFiguresOfAnotherCommit(t *testing.T) {
-	r := &Results{Setup: Setup{Commit: "a"}, Sections: map[string]*Result{"ready": {}}}
+	r := &Results{Commit: "a", Sections: map[string]*Result{"ready": {}}}
 	testkit.Must(t, r.Begin(Setup{Commit: "a"}, false))
 	if err := r.Begin(Setup{Commit: "b"}, false); err == nil || len(r.Sections) != 1 {
 		t.Errorf("one section of another commit: %v, %d sections remain", err, len(r.Sections))

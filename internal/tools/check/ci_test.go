@@ -59,7 +59,7 @@ func (s sandbox) expect(kind string, o ciOptions, wantOK bool, wantSuites ...str
 	}
 
 	var output strings.Builder
-	e := &execution{planner: planner{bin: s.outside}, suites: all, began: time.Now().Add(-s.elapsed), out: &output}
+	e := &execution{bin: s.outside, suites: all, began: time.Now().Add(-s.elapsed), out: &output}
 	o.historyFile = filepath.Join(s.outside, "history.json")
 	ok, err := e.check(s.Context(), []string{kind}, o)
 	must(s.T, err)

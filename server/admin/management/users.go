@@ -106,7 +106,7 @@ func withoutPassword(name string) []meta.UserChange {
 
 func clusterRule(user string, op kmsg.ACLOperation) meta.ACL {
 	return meta.ACL{
-		ACLResource: meta.ACLResource{Type: kmsg.ACLResourceTypeCluster, Name: auth.ClusterName}, ACLRule: ruleFor(user, op, true),
+		Type: kmsg.ACLResourceTypeCluster, Name: auth.ClusterName, ACLRule: ruleFor(user, op, true),
 	}
 }
 

@@ -67,7 +67,7 @@ func (r *Rights) Only(t testing.TB, rights ...string) {
 		}
 		rules = append(rules, meta.ACL{
 			ACLResource: resource(t, f[1], f[2]),
-			ACLRule:     meta.ACLRule{Principal: auth.Anonymous, Host: "*", Operation: op, Allow: !denies},
+			Principal:   auth.Anonymous, Host: "*", Operation: op, Allow: !denies,
 		})
 	}
 	img := meta.NewImage()

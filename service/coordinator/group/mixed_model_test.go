@@ -351,15 +351,14 @@ type mixedStep struct {
 func drawMixedSteps(t *rapid.T) []mixedStep {
 	return rapid.SliceOfN(rapid.Custom(func(t *rapid.T) mixedStep {
 		return mixedStep{
-			modelStep: modelStep{
-				kind: rapid.SampledFrom([]string{
-					"start", "start", "leave", "crash", "swap", "swap", "swap", "swap", "freeze", "failover", "failover", "slow", "fail", "wait",
-					"commit", "transact", "end", "forget", "delete",
-				}).Draw(t, "kind"),
-				who:   rapid.IntRange(0, 4).Draw(t, "who"),
-				sleep: time.Duration(rapid.SampledFrom([]int{0, 1, 30, 200, 750, 4000, 15_000, 70_000}).Draw(t, "sleep")) * time.Millisecond,
-				keep:  rapid.IntRange(0, 3).Draw(t, "keep"),
-			},
+			kind: rapid.SampledFrom([]string{
+				"start", "start", "leave", "crash", "swap", "swap", "swap", "swap", "freeze", "failover",
+				"failover", "slow", "fail", "wait", "commit", "transact", "end", "forget", "delete",
+			}).Draw(t, "kind"),
+			who: rapid.IntRange(0, 4).Draw(t, "who"),
+			sleep: time.Millisecond *
+				time.Duration(rapid.SampledFrom([]int{0, 1, 30, 200, 750, 4000, 15_000, 70_000}).Draw(t, "sleep")),
+			keep:   rapid.IntRange(0, 3).Draw(t, "keep"),
 			modern: rapid.Bool().Draw(t, "KIP-848"),
 			commit: rapid.Bool().Draw(t, "commit"),
 		}

@@ -216,7 +216,7 @@ func (w *deliveryFeed) deliver(b []byte, l *Leadership, window int) (_ []byte, m
 				full = append(full, id)
 				continue // the window is full; a credit puts the consumer back in t.pending
 			}
-			consumer := ledger.Consumer{Session: ledger.Session{Broker: w.broker, Number: session}, ID: id}
+			consumer := ledger.Consumer{Broker: w.broker, Number: session, ID: id}
 			list = t.appendUnsent(list, state, consumer)
 		}
 	})

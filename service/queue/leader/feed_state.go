@@ -118,7 +118,7 @@ func (t *feedState) appendUnsent(list []assigned, state *ledger.Ledger, c ledger
 	})
 	// A delivery that has ended unseen has still used credit, which the gateway must grant again (rule Q23).
 	if used := state.CreditUsed(c); used > last && !t.isPending[c.ID] {
-		list = append(list, assigned{consumer: c.ID, Delivery: ledger.Delivery{Number: used}, ended: true})
+		list = append(list, assigned{consumer: c.ID, Number: used, ended: true})
 	}
 	return list
 }

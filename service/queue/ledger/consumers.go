@@ -123,7 +123,7 @@ func (r *ranked) push(c *consumer) {
 	}
 	i, found := r.find(c.priority)
 	if !found {
-		r.levels = slices.Insert(r.levels, i, level{priority: c.priority, list: list{kind: r.kind}})
+		r.levels = slices.Insert(r.levels, i, level{priority: c.priority, kind: r.kind})
 	}
 	r.levels[i].push(c)
 }

@@ -228,7 +228,7 @@ func (l *Ledger) Restore(b []byte) error {
 	if b[0] == 0 || b[0] > snapshotVersion {
 		return fmt.Errorf("%w: a snapshot of version %d", ErrCorrupt, b[0])
 	}
-	r := reader{Reader: binfields.Reader{Rest: b[1:]}, l: New(), extended: b[0] >= 2}
+	r := reader{Rest: b[1:], l: New(), extended: b[0] >= 2}
 	r.l.linked = b[0] >= 3
 	r.all()
 	if b[0] >= 4 {

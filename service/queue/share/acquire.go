@@ -92,11 +92,13 @@ func (b *sharePartition) acquire(c *Session, limits Limits) (Delivery, error) {
 	if set.err != nil {
 		return Delivery{}, set.err
 	}
-	a := acquisition{b: b, holder: c, limits: limits, set: set, until: time.Now().Add(set.LockDuration)}
-	// Get the channels before reading the end offset, so that no record is missed.
-	a.Changed = [2]<-chan struct{}{b.l.log.Changed(), b.changes()}
-	a.batches = partition.BatchIterator{
-		Log: b.l.log, End: b.end(set), ReadCommitted: set.ReadCommitted, HeadersOnly: true, NoWait: true,
+	a := acquisition{
+		b: b, holder: c, limits: limits, set: set, until: time.Now().Add(set.LockDuration),
+		// Get the channels before reading the end offset, so that no record is missed.
+		Changed: [2]<-chan struct{}{b.l.log.Changed(), b.changes()},
+		batches: partition.BatchIterator{
+			Log: b.l.log, End: b.end(set), ReadCommitted: set.ReadCommitted, HeadersOnly: true, NoWait: true,
+		},
 	}
 	err := a.run()
 	a.Wait = b.flush().wait
@@ -175,7 +177,7 @@ func (a *acquisition) candidate(at int64) (span, bool) {
 			return want, want.first <= want.last
 		}
 	}
-	fresh := span{first: ledger.next, last: a.batches.End - 1, state: state{status: open}}
+	fresh := span{first: ledger.next, last: a.batches.End - 1, status: open}
 	return fresh, fresh.first <= fresh.last && ledger.unsettled < a.set.MaxLocks
 }
 

@@ -30,7 +30,7 @@ func checkShape(t testing.TB, l *ledger) {
 }
 
 func randomSpan(rnd *rand.Rand) span {
-	s := span{first: rnd.Int64N(60), state: state{status: status(rnd.IntN(4))}}
+	s := span{first: rnd.Int64N(60), status: status(rnd.IntN(4))}
 	s.last = s.first + rnd.Int64N(8)
 	if s.status != settled {
 		s.deliveries, s.failures = uint16(rnd.IntN(2)), uint16(rnd.IntN(2))

@@ -113,7 +113,7 @@ func (d *Decoder) Decode(ctx context.Context, use frame.Use, header, data []byte
 	}
 	s, err := d.schema(ctx, lookup{use.Topic, use.Key, ref}, inHeader)
 	if err != nil {
-		return Decoded{Info: Info{Ref: ref}, Err: err}
+		return Decoded{Ref: ref, Err: err}
 	}
 	decoded := s.decode(ref, rest, data, inHeader)
 	if decoded.Err != nil && s.Type == format.Protobuf && !inHeader && len(rest) > 0 {

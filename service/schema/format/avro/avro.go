@@ -44,8 +44,8 @@ type name struct{ space, short string }
 
 // qualify interprets a name that occurs in the given namespace.
 func qualify(text, space string) name {
-	if i := strings.LastIndexByte(text, '.'); i >= 0 {
-		return name{text[:i], text[i+1:]}
+	if space, last, ok := strings.CutLast(text, "."); ok {
+		return name{space, last}
 	}
 	return name{space, text}
 }
