@@ -486,10 +486,11 @@ func testUnusedTemporaryQueueBecomesIdle(t *testing.T) {
 
 // A replica that was busy and has a waiting consumer needs little memory once it sleeps.
 func TestIdleReplicaIsSmall(t *testing.T) {
-	const replicas, messages, limit = 500, 1000, 1800
+	const replicas, messages, limit = 2000, 1000, 1800
 	heap := func() int64 {
 		var m runtime.MemStats
 		runtime.GC()
+		runtime.GC() // a sync.Pool keeps its objects through one collection
 		runtime.ReadMemStats(&m)
 		return int64(m.HeapAlloc)
 	}

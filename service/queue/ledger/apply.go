@@ -32,7 +32,10 @@ func (l *Ledger) Skip(end int64) {
 // Apply applies one frame of commands, and assigns ready records to consumers. It returns the number of records that
 // the commands removed. After an error the ledger must not be used.
 func (l *Ledger) Apply(frame []byte) (removed int64, err error) {
-	d := &l.decoder
+	if l.decoder == nil {
+		l.decoder = new(decoder)
+	}
+	d := l.decoder
 	*d = decoder{r: binfields.Reader{Rest: frame}, ranges: d.ranges}
 	if v := d.r.Byte(); v != version {
 		return 0, fmt.Errorf("%w: version %d", ErrCorrupt, v)

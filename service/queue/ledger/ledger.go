@@ -77,7 +77,7 @@ type Ledger struct {
 	ended    []record    // scratch space for l.settle
 	removed  int64       // records removed by the current frame
 	stored   int64       // the first offset of the records being added; see Delivery.Immediate
-	decoder  decoder
+	decoder  *decoder
 	frames   uint64 // number of frames that this replica has encoded
 	closedBy int64  // see ClosedBy
 	traffic  struct{ delivered, redelivered, done uint64 }

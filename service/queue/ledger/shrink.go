@@ -5,7 +5,7 @@ import "maps"
 // Shrink releases the spare capacity that a busy period has left behind. It does not change the ledger's state.
 // Lists that are not empty keep their capacity.
 func (l *Ledger) Shrink() {
-	l.decoder, l.once, l.ended = decoder{}, nil, nil
+	l.decoder, l.once, l.ended = nil, nil, nil
 	l.ready.shrink()
 	l.delayed.shrink()
 	l.unsettled.shrink()
