@@ -6,9 +6,7 @@
 package jsonschema
 
 import (
-	"bytes"
 	"cmp"
-	"encoding/json"
 	"fmt"
 	"slices"
 	"strconv"
@@ -90,9 +88,8 @@ func (s *schema) Encode(text []byte, _ string) ([]byte, []int, error) {
 	case fault != nil:
 		return nil, nil, fault
 	}
-	out := bytes.NewBuffer(make([]byte, 0, len(text)))
-	err = json.Compact(out, text)
-	return out.Bytes(), nil, err
+	out, err := jsontree.StripSpace(text)
+	return out, nil, err
 }
 
 // javaNumber prints a number as Java's BigDecimal does. Numbers beyond Java's limits keep their spelling.

@@ -5,6 +5,7 @@ package jsontree
 import (
 	"bytes"
 	"encoding/json"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"hash/maphash"
@@ -106,6 +107,17 @@ func blankComments(data []byte, text string) (found bool) {
 	return found
 }
 
+// StripSpace returns a copy of a value without its whitespace. json.Compact would allocate six times the size of a
+// large value, because it grows a buffer of its own.
+func StripSpace(data []byte) ([]byte, error) {
+	// The encoder writes into the buffer, adds a newline, and enlarges the buffer unless a fifth of it is left.
+	out := bytes.NewBuffer(make([]byte, 0, len(data)+len(data)/4+2))
+	err := jsontext.NewEncoder(out,
+		jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true), jsontext.PreserveRawStrings(true),
+	).WriteValue(data)
+	return bytes.TrimSuffix(out.Bytes(), []byte("\n")), err
+}
+
 // Compact checks a value and removes its whitespace. It escapes the characters that could control a terminal.
 func Compact(data []byte) ([]byte, error) {
 	if len(data) > format.MaxDecodedBytes {
@@ -115,15 +127,12 @@ func Compact(data []byte) ([]byte, error) {
 	if _, err := check(data, text); err != nil {
 		return nil, err
 	}
-	compact := bytes.NewBuffer(make([]byte, 0, len(data)))
-	if err := json.Compact(compact, data); err != nil {
-		return nil, err
+	compact, err := StripSpace(data)
+	if err != nil || !bytes.ContainsFunc(compact, isControl) {
+		return compact, err
 	}
-	if !bytes.ContainsFunc(compact.Bytes(), isControl) {
-		return compact.Bytes(), nil
-	}
-	out := make([]byte, 0, min(6*compact.Len(), format.MaxDecodedBytes+6))
-	for _, r := range compact.String() {
+	out := make([]byte, 0, min(6*len(compact), format.MaxDecodedBytes+6))
+	for _, r := range string(compact) {
 		if isControl(r) {
 			out = AppendRune(out, r)
 		} else {
