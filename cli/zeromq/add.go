@@ -146,9 +146,6 @@ func destination(ctx context.Context, c *cli.Context, adm operations.Client, e c
 // create creates a destination, unless the endpoint is going to be refused.
 func create(ctx context.Context, c *cli.Context, adm operations.Client, name meta.QueueName, e config.Endpoint) error {
 	all, err := adm.API().ZeroMQ(ctx)
-	if api.HasStatus(err, http.StatusNotFound) {
-		return operations.ErrNoZeroMQ
-	}
 	if i := slices.IndexFunc(all, func(o api.Endpoint) bool { return o.Endpoint == e.Name() }); i >= 0 {
 		return fmt.Errorf("the endpoint %s already belongs to topic %s", e.Name(), all[i].Topic)
 	}

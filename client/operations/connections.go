@@ -47,8 +47,6 @@ func fromAllBrokers[T any](
 		switch {
 		case api.HasStatus(err, http.StatusForbidden): // every broker would return the same error
 			return all, err
-		case api.HasStatus(err, http.StatusNotFound):
-			failures[i] = fmt.Errorf("broker %d has an older version, which does not list its %s", ids[i], what)
 		case err != nil:
 			failures[i] = fmt.Errorf("the %s of broker %d are missing: %w", what, ids[i], err)
 		}

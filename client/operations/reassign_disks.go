@@ -3,15 +3,13 @@ package operations
 import (
 	"fmt"
 
-	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/capacity"
 	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
 // This file relates a plan to the brokers' disks.
 
-// disk returns what a broker has reported about its disk. An older broker is assumed to have the default mark, and
-// Apache Kafka has none.
+// disk returns what a broker has reported about its disk. Apache Kafka has no mark.
 func (n *Node) disk() capacity.Disk {
 	disk := capacity.Disk{Full: n.DiskFull}
 	if n.FreeBytes == nil || n.DiskBytes == nil {
@@ -19,11 +17,8 @@ func (n *Node) disk() capacity.Disk {
 	}
 	disk.SizeBytes = *n.DiskBytes
 	disk.FreeBytes = *n.FreeBytes
-	switch {
-	case n.MinFreeBytes != nil:
+	if n.MinFreeBytes != nil {
 		disk.MarkBytes = *n.MinFreeBytes
-	case n.Version != "":
-		disk.MarkBytes = config.Default().DiskMinFree(disk.SizeBytes)
 	}
 	return disk
 }

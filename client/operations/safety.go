@@ -14,8 +14,8 @@ import (
 	"github.com/balsa-broker/balsa/internal/work"
 )
 
-// OnlyInSyncSets is the warning for a result that no broker could base on confirmed positions.
-const OnlyInSyncSets = "The brokers that were asked cannot confirm the replicas' positions, so this result relies " +
+// onlyInSyncSets is the warning for brokers that cannot confirm positions, such as Apache Kafka's.
+const onlyInSyncSets = "The brokers that were asked cannot confirm the replicas' positions, so this result relies " +
 	"only on the in-sync sets, which can be out of date."
 
 const onlyProbes = "This user lacks Describe on the cluster, so this result relies only on the brokers' readiness " +
@@ -48,7 +48,7 @@ func (r *Status) AskSafety(ctx context.Context, clients ...api.Client) {
 	if forbidden {
 		r.WeakEvidence, r.unproven = onlyProbes, "It is not known whether all brokers are in sync."
 	} else if r.Safety == nil {
-		r.WeakEvidence = OnlyInSyncSets
+		r.WeakEvidence = onlyInSyncSets
 	}
 }
 

@@ -79,7 +79,7 @@ func (r *Status) takeCounts(s *api.ClusterStatus) bool {
 		r.Brokers[i].Replicas, r.Brokers[i].Leads = b.Replicas, b.Leads
 	}
 	r.Topics, r.Partitions, r.Damaged = s.Topics, s.Partitions, DamagedReplicas(s)
-	r.takeUnderMinISR(s) // An older broker does not cap the minimum.
+	r.takeUnderMinISR(s)
 	return true
 }
 

@@ -35,7 +35,7 @@ func SetEndpoint(ctx context.Context, adm Client, topic, name, replacement strin
 	}
 	setting := described[0].Find(config.ZeroMQEndpoints)
 	if setting == nil {
-		return ErrNoZeroMQ
+		return api.ErrUnsupported
 	}
 
 	// Appending replaces the options in one step, so that the peers stay connected.
@@ -52,9 +52,6 @@ func SetEndpoint(ctx context.Context, adm Client, topic, name, replacement strin
 	}
 	return editEndpoints(ctx, adm, topic, kmsg.IncrementalAlterConfigOpSubtract, strings.Join(outdated, ","))
 }
-
-// ErrNoZeroMQ means that a broker predates ZeroMQ endpoints.
-var ErrNoZeroMQ = errors.New("a broker has an older version, which does not support ZeroMQ")
 
 // editEndpoints sends all edits to the controller, because a broker orders only the edits that it receives itself.
 func editEndpoints(ctx context.Context, adm Client, topic string, op kmsg.IncrementalAlterConfigOp, text string) error {

@@ -94,8 +94,5 @@ func readBroker(v *visit) (*OneBroker, error) {
 	p := pulses[0]
 	out.Rates, out.Connections = &p.Rates, p.Connections
 	out.Curves, out.Memory = p.Curves, p.Memory
-	if p.Memory == nil {
-		out.note(fmt.Errorf("broker %d has an older version, which does not report its memory", id))
-	}
 	return out, nil
 }

@@ -3,7 +3,6 @@ package console
 import (
 	"fmt"
 	"math"
-	"net/http"
 	"net/url"
 	"slices"
 
@@ -68,9 +67,6 @@ func (v *visit) connectionOf(in url.Values) (c api.Connection, err error) {
 		return c, operations.Missing("broker %d is down, so its connections have ended", id)
 	}
 	all, err := v.adm.API().At(id).Connections(v.ctx)
-	if api.HasStatus(err, http.StatusNotFound) {
-		return c, fmt.Errorf("broker %d has an older version, which does not list its connections", id)
-	}
 	if err != nil {
 		return c, err
 	}
