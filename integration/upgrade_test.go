@@ -149,7 +149,26 @@ func (u *upgrade) upgradeAndDowngrade() {
 	u.readBacklog()
 	_, err = queues.Finish(ctx)
 	testkit.Must(u.T, err)
+	u.downgradeTooLate()
 	u.finish()
+}
+
+// downgradeTooLate starts the older version after the feature level was raised, and then undoes that mistake.
+func (u *upgrade) downgradeTooLate() {
+	n := u.Nodes[2]
+	testkit.Must(u.T, n.Stop())
+	n.Binary = u.old
+	testkit.Must(u.T, n.Start())
+
+	const cause = "does not support the cluster's balsa.version"
+	until(u.T, "the others refuse the broker, and both sides name the cause", func(ctx context.Context) error {
+		safety, err := api.Client{Root: "http://" + u.Nodes[0].HTTPAddr}.Safety(ctx)
+		if err == nil && (!strings.Contains(safety.Of(n.ID).Fault, cause) || !n.Printed(cause)) {
+			err = fmt.Errorf("the others report %+v, and the broker logs\n%s", safety.Of(n.ID), n.Tail(1000))
+		}
+		return err
+	})
+	u.restart(n, u.new)
 }
 
 // A broker does not serve beside brokers that are older than the latest baseline, and names the remedy. Once they are

@@ -21,6 +21,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/controller"
 	"github.com/balsa-broker/balsa/cluster/datadir"
 	"github.com/balsa-broker/balsa/cluster/lease"
+	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/metaclient"
 	"github.com/balsa-broker/balsa/cluster/peers"
 	"github.com/balsa-broker/balsa/cluster/timing"
@@ -100,6 +101,7 @@ type Witness struct {
 	history    datadir.History
 	live       map[uint64]bool     // the disks of which this process has seen a mark
 	heard      map[int32]testimony // the last one of each broker; older versions give none
+	tooOld     map[int32]bool      // the brokers whose last handshake checkSilentPeer has refused
 	restoredAt time.Time
 }
 
@@ -111,7 +113,7 @@ func Open(ctx context.Context, o Options) (*Witness, error) {
 		log: o.Logger, timing: o.Timing, ctx: ctx, tasks: o.Tasks, metadata: o.Metadata, peers: o.Peers,
 		objected: make(chan struct{}, 1), trusted: make(chan struct{}),
 		marks: markState{run: rand.Uint64(), wake: make(chan struct{}, 1), urgent: make(chan struct{}, 1)},
-		live:  map[uint64]bool{}, heard: map[int32]testimony{},
+		live:  map[uint64]bool{}, heard: map[int32]testimony{}, tooOld: map[int32]bool{},
 	}
 
 	var err error
@@ -215,8 +217,12 @@ func (w *Witness) Admit(peer int32, text string) error {
 		o.Tick = max(o.Tick, s.Tick)
 		o.Certain = o.Certain || slices.Contains(t.Live, s.Disk)
 	}
+	delete(w.tooOld, peer)
 	if !testifies {
 		delete(w.heard, peer)
+		if err := w.checkSilentPeer(peer); err != nil {
+			return err
+		}
 	} else if _, known := w.heard[peer]; known || len(w.heard) < maxTestimonies {
 		w.heard[peer] = t
 	}
@@ -231,6 +237,21 @@ func (w *Witness) Admit(peer int32, text string) error {
 		return forkError(w.self, peer, *t.found)
 	}
 	return nil
+}
+
+const tooOldFault = "its version does not support the cluster's balsa.version, so upgrade it again"
+
+// checkSilentPeer refuses a broker that gives no testimony, once the cluster's level is beyond that release. Such a
+// broker cannot register, but it would replicate with its earlier registration, and take new entries for damage. The
+// caller holds w.mu.
+func (w *Witness) checkSilentPeer(peer int32) error {
+	if !w.peers.IsStarted() || w.metadata.Image().Feature(meta.FeatureBalsa) <= meta.OldestLevel {
+		return nil
+	}
+	if len(w.tooOld) < maxTestimonies {
+		w.tooOld[peer] = true
+	}
+	return fmt.Errorf("broker %d: %s", peer, tooOldFault)
 }
 
 // Claimed implements transport.Witness. Only a broker that bootstraps a cluster without asking anybody yields to a
@@ -313,7 +334,13 @@ func (w *Witness) objection(h datadir.History) error {
 
 // FaultOf returns why another broker takes no part although it runs, or "".
 func (w *Witness) FaultOf(id int32) string {
+	w.mu.Lock()
+	tooOld := w.tooOld[id]
+	w.mu.Unlock()
+
 	switch t := w.recent()[id]; {
+	case tooOld:
+		return tooOldFault
 	case t.Outdated:
 		return outdatedFault
 	case t.fork() != nil:
