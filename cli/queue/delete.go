@@ -29,7 +29,7 @@ Examples:
 		Action: func(c *cli.Context) error {
 			only := api.Conditions{IfEmpty: c.Bool("if-empty"), IfUnused: c.Bool("if-unused")}
 			return removal{
-				noun: "queue", done: "deleted",
+				noun: "queue", done: "deleted", kind: api.DeletableQueue,
 				inspect: func(name string) (base.Contents, error) { return queueContents(c, name) },
 				remove: func(name string) (base.Contents, error) {
 					n, err := base.CallAPI(c, func(client api.Client) (*int64, error) {
@@ -84,7 +84,7 @@ Examples:
 		Flags: managementFlags(base.RemovalFlags()...),
 		Action: func(c *cli.Context) error {
 			return removal{
-				noun: "queue", done: "purged",
+				noun: "queue", done: "purged", kind: api.DeletableContents,
 				inspect: func(name string) (base.Contents, error) {
 					q, err := readQueue(c, name)
 					if err != nil {
@@ -121,6 +121,8 @@ func missingQueue(c *cli.Context, name string, err error) error {
 type removal struct {
 	noun string // such as "queue"
 	done string // such as "deleted"
+	// kind, if it is set, makes a dry run ask the broker whether it would refuse.
+	kind api.Deletable
 	// inspect returns what would be removed with an object. It fails if the object does not exist, or if a flag forbids
 	// its removal.
 	inspect func(name string) (base.Contents, error)
@@ -151,7 +153,8 @@ func (r removal) run(c *cli.Context) error {
 	}
 	do, status := r.remove, r.done
 	if c.Bool("dry-run") {
-		do, status = r.inspect, "would be "+r.done
+		do = func(name string) (base.Contents, error) { return r.dryRun(c, name) }
+		status = "would be " + r.done
 	}
 	results := []removed{}
 	var failures []error
@@ -166,6 +169,17 @@ func (r removal) run(c *cli.Context) error {
 		}
 	}
 	return errors.Join(append(failures, base.ShowLines(c, results, removed.line))...)
+}
+
+// dryRun returns what would be removed with an object, or why its removal would fail.
+func (r removal) dryRun(c *cli.Context, name string) (base.Contents, error) {
+	n, err := r.inspect(name)
+	if err != nil || r.kind == "" {
+		return n, err
+	}
+	return n, base.WithAPI(c, func(client api.Client) error {
+		return client.CheckDeletion(c.Context, r.kind, c.String("vhost"), name)
+	})
 }
 
 func (r removal) confirm(c *cli.Context, names []string) (bool, error) {

@@ -109,14 +109,17 @@ Examples:
 		)...),
 		Action: func(c *cli.Context) error {
 			look := func(name string) (base.Contents, error) { return exchangeContents(c, name) }
-			return removal{noun: "exchange", done: "deleted", inspect: look, remove: func(name string) (base.Contents, error) {
-				n, _ := look(name) // Ignore the error; the deletion below reports it.
-				only := api.Conditions{IfUnused: c.Bool("if-unused")}
-				err := base.WithAPI(c, func(client api.Client) error {
-					return client.DeleteExchange(c.Context, c.String("vhost"), name, only)
-				})
-				return n, base.ReplaceNotFound(err, noExchange(c, name))
-			}}.run(c)
+			return removal{
+				noun: "exchange", done: "deleted", inspect: look, kind: api.DeletableExchange,
+				remove: func(name string) (base.Contents, error) {
+					n, _ := look(name) // Ignore the error; the deletion below reports it.
+					only := api.Conditions{IfUnused: c.Bool("if-unused")}
+					err := base.WithAPI(c, func(client api.Client) error {
+						return client.DeleteExchange(c.Context, c.String("vhost"), name, only)
+					})
+					return n, base.ReplaceNotFound(err, noExchange(c, name))
+				},
+			}.run(c)
 		},
 	}
 }

@@ -81,11 +81,14 @@ Examples:
 			noteRemainingTopics(c)
 			noteRemainingSubjects(c)
 			look := func(name string) (base.Contents, error) { return vhostContents(c, name) }
-			return removal{noun: "virtual host", done: "deleted", alwaysConfirm: true, inspect: look, remove: func(name string) (base.Contents, error) {
-				n, _ := look(name) // Ignore the error; the deletion below reports it.
-				err := base.WithAPI(c, func(client api.Client) error { return client.DeleteVHost(c.Context, name) })
-				return n, base.ReplaceNotFound(err, "there is no virtual host "+name)
-			}}.run(c)
+			return removal{
+				noun: "virtual host", done: "deleted", alwaysConfirm: true, inspect: look, kind: api.DeletableVHost,
+				remove: func(name string) (base.Contents, error) {
+					n, _ := look(name) // Ignore the error; the deletion below reports it.
+					err := base.WithAPI(c, func(client api.Client) error { return client.DeleteVHost(c.Context, name) })
+					return n, base.ReplaceNotFound(err, "there is no virtual host "+name)
+				},
+			}.run(c)
 		},
 	}
 }

@@ -90,7 +90,7 @@ func topicDelete(c *cli.Context) error {
 		return err
 	}
 	if c.Bool("dry-run") {
-		return printDeletions(c, plan)
+		return errors.Join(checkDeletions(c, plan), printDeletions(c, plan))
 	}
 	if names.HasPatterns() && !base.ShouldPrompt(c) {
 		effect := selectedTopicsText(plannedTopics(plan), "would be deleted with all records")
@@ -119,6 +119,22 @@ func topicDelete(c *cli.Context) error {
 			}
 		}
 		return errors.Join(err, printDeletions(c, plan))
+	})
+}
+
+// checkDeletions asks the broker about each topic of a plan, and records the deletions that it would refuse.
+func checkDeletions(c *cli.Context, plan []deletedTopic) error {
+	return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
+		for i := range plan {
+			t := &plan[i]
+			if t.err != nil {
+				continue
+			}
+			if err := adm.API().CheckDeletion(ctx, api.DeletableTopic, "", t.Topic); err != nil {
+				t.Status, t.err = "would not be deleted", fmt.Errorf("%s: %w", t.Topic, err)
+			}
+		}
+		return nil
 	})
 }
 

@@ -105,6 +105,8 @@ func statusOf(err error) int {
 		return http.StatusNotFound
 	case errors.Is(err, operations.ErrInvalid):
 		return http.StatusBadRequest
+	case errors.Is(err, kerr.ThrottlingQuotaExceeded):
+		return http.StatusTooManyRequests
 	case errors.Is(err, operations.ErrUnreachable), errors.Is(err, context.DeadlineExceeded), isAnswer && answered.Retriable:
 		return http.StatusServiceUnavailable
 	}

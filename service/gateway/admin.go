@@ -77,6 +77,7 @@ type progress struct {
 
 // Admin returns the administration for one request of the session's client.
 func (s *Session) Admin(r Request) *Admin {
+	r.DryRun = r.DryRun || s.dryRun
 	return &Admin{s: s, r: r, loggedAs: r.Name, progress: new(progress)}
 }
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -120,6 +121,9 @@ func (n *topicAdmission) admit(img *meta.Image, settings *config.Broker, t *NewT
 	if q == nil || img.Topic(t.Name) != nil {
 		return nil
 	}
+	if strings.HasPrefix(q.Name, meta.ReservedPrefix) {
+		return refuse(kerr.PolicyViolation, "the names of queues and streams cannot begin with %s", meta.ReservedPrefix)
+	}
 	if err := topology.CheckNewQueue(img, q, n.queues[q.VHost]); err != nil {
 		return refuse(kerr.PolicyViolation, "%v", err)
 	}
@@ -144,7 +148,7 @@ func describeNewTopic(t *NewTopic) subject {
 type TopicDeletion struct {
 	// Name is nil if the client has given the ID of a topic that does not exist.
 	Name *string
-	// Topic may be nil only if Malformed is set.
+	// Topic may be nil only if Malformed is set, or in a dry run.
 	Topic     *meta.Topic
 	Malformed error
 }

@@ -45,6 +45,7 @@ type Session struct {
 	clientID           string
 	produced, consumed *quota.Account
 	administers        bool // see Administer
+	dryRun             bool // see DryRun
 
 	paced    atomic.Bool // the front end calls Received
 	writes   atomic.Bool // the client has tried to write

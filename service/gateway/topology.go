@@ -39,6 +39,9 @@ type change struct {
 // overlap with other calls.
 func (s *Session) Administer() { s.administers = true }
 
+// DryRun ends all later changes of the session after their validation. It must not overlap with other calls.
+func (s *Session) DryRun() { s.dryRun = true }
+
 // apply passes a change to administer, and makes it with the function run.
 func (s *Session) apply(ctx context.Context, x *change, run func() error) error {
 	if s.administers {

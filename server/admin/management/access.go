@@ -89,6 +89,9 @@ var routePermissions = func() map[string]permissionFunc {
 
 		"POST " + policyPreviewPath: onCluster(describe),
 
+		// The gateway checks the permissions of the deletion.
+		"GET /api/deletion-check": noPermission,
+
 		// Brokers use these routes among themselves.
 		"GET " + LocalQueues: onCluster(kmsg.ACLOperationClusterAction), "GET " + LocalQueues + "/{topic}/{partition}": onCluster(kmsg.ACLOperationClusterAction),
 		"GET " + LocalQueues + "/{topic}/drops": onCluster(kmsg.ACLOperationClusterAction),

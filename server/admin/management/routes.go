@@ -61,6 +61,7 @@ func (a *handlers) routes(add func(pattern string, f func(*http.Request) (any, e
 		"DELETE /api/policies/{vhost}/{name}": a.deletePolicy,
 
 		"POST " + policyPreviewPath: a.inVHost(a.previewPolicies),
+		"GET /api/deletion-check":   a.checkDeletion,
 
 		"GET /api/connections":                a.inVHost(a.listConnections),
 		"GET /api/connections/{name}":         a.getConnection,

@@ -1,0 +1,36 @@
+package management
+
+import (
+	"net/http"
+
+	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/service/gateway"
+)
+
+// checkDeletion makes the dry run of a deletion, which neither Kafka's nor RabbitMQ's API has. It is a GET of its own,
+// because a broker that does not know a parameter would ignore it, and delete the object.
+func (a *handlers) checkDeletion(r *http.Request) (any, error) {
+	ctx, query := r.Context(), r.URL.Query()
+	vhost, name := query.Get("vhost"), query.Get("name")
+	session := sessionOf(ctx)
+	session.DryRun()
+
+	var err error
+	switch api.Deletable(query.Get("kind")) {
+	case api.DeletableTopic:
+		deletion := gateway.TopicDeletion{Name: &name, Topic: a.Node.Image().Topic(name)}
+		admin := session.Admin(gateway.Request{Name: requestName(r)})
+		err = admin.DeleteTopics(ctx, []gateway.TopicDeletion{deletion})[0]
+	case api.DeletableQueue:
+		_, err = session.DeleteQueue(ctx, vhost, name, false, false)
+	case api.DeletableContents:
+		_, err = session.PurgeQueue(ctx, vhost, name)
+	case api.DeletableExchange:
+		err = session.DeleteExchange(ctx, vhost, name, false)
+	case api.DeletableVHost:
+		err = session.DeleteVHost(ctx, name)
+	default:
+		err = badRequest("the kind must be topic, queue, contents, exchange or vhost")
+	}
+	return noBody, err
+}
