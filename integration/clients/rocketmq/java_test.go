@@ -91,6 +91,9 @@ func (l *library) compile(ctx context.Context) (string, error) {
 	}
 	classes := filepath.Join(os.Getenv(scratchEnv), l.version)
 	args := []string{"-proc:none", "-nowarn", "-cp", jars, "-d", classes}
+	if l == spring { // The starter brings Spring Boot 2.7, which cannot scan the classes of Java 25.
+		args = append(args, "--release", "17")
+	}
 	for _, flag := range quickJVM {
 		args = append(args, "-J"+flag)
 	}
