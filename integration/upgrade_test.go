@@ -163,8 +163,8 @@ func (u *upgrade) downgradeTooLate() {
 	const cause = "does not support the cluster's balsa.version"
 	until(u.T, "the others refuse the broker, and both sides name the cause", func(ctx context.Context) error {
 		safety, err := api.Client{Root: "http://" + u.Nodes[0].HTTPAddr}.Safety(ctx)
-		if err == nil && (!strings.Contains(safety.Of(n.ID).Fault, cause) || !n.Printed(cause)) {
-			err = fmt.Errorf("the others report %+v, and the broker logs\n%s", safety.Of(n.ID), n.Tail(1000))
+		if err == nil && (!strings.Contains(safety.Of(int32(n.ID)).Fault, cause) || !n.Printed(cause)) {
+			err = fmt.Errorf("the others report %+v, and the broker logs\n%s", safety.Of(int32(n.ID)), n.Tail(1000))
 		}
 		return err
 	})
