@@ -7,15 +7,16 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
 const testMark = 1000
 
 func nodeWithDisk(id int32, size, free int64) Node {
-	n := Node{ID: id, Up: true, FreeBytes: &free, DiskBytes: &size}
-	n.NodeInfo = api.NodeInfo{Version: "1", MinFreeBytes: new(int64(testMark)), DiskFull: free < testMark}
+	n := Node{
+		ID: id, Up: true, FreeBytes: &free, DiskBytes: &size,
+		Version: "1", MinFreeBytes: new(int64(testMark)), DiskFull: free < testMark,
+	}
 	n.RoomBytes = new(n.disk().RoomBytes())
 	return n
 }

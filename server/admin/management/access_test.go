@@ -50,12 +50,21 @@ func TestStranger(t *testing.T) {
 		}
 		method, path, _ := strings.Cut(pattern, " ")
 		path = regexp.MustCompile(`\{\w+\}`).ReplaceAllString(values.Replace(path), "secret")
+		if path == "/api/deletion-check" {
+			path += "?kind=topic&name=secret"
+		}
 		status, body := ask(t, server, method, path, `{"routing_key": "secret", "payload": "x"}`)
 		open := status == http.StatusOK && (pattern == "GET /api/whoami" || method == http.MethodGet && strings.HasPrefix(body, "["))
 		if status != http.StatusForbidden && !open || strings.Contains(body, "secret") || strings.Contains(body, "orders") {
 			t.Errorf("%s: %d %s", pattern, status, body)
 		}
 	})
+	for _, kind := range []string{"queue", "contents", "exchange", "vhost"} {
+		status, body := ask(t, server, http.MethodGet, "/api/deletion-check?vhost=%2F&name=secret&kind="+kind, "")
+		if status != http.StatusForbidden {
+			t.Errorf("checking the deletion of a %s returned %d %s, want 403", kind, status, body)
+		}
+	}
 	if status, body := ask(t, server, http.MethodPost, "/api/exchanges/%2F/amq.default/publish", `{"routing_key": "secret", "payload": "x"}`); status != http.StatusForbidden {
 		t.Errorf("publishing to a queue: %d %s", status, body)
 	}
