@@ -1,8 +1,6 @@
 package protobuf
 
 import (
-	"bytes"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -14,6 +12,7 @@ import (
 	"google.golang.org/protobuf/types/dynamicpb"
 
 	"github.com/balsa-broker/balsa/service/schema/format"
+	"github.com/balsa-broker/balsa/service/schema/format/internal/jsontree"
 )
 
 // Decode uses Protobuf's JSON mapping with the field names of the .proto file. No indexes mean the first message.
@@ -61,14 +60,14 @@ func toJSON(value *dynamicpb.Message, types *anyTypes, textBytes int) (v format.
 		}
 		v.Warnings = []string{"a Timestamp, Duration, Value or FieldMask has no JSON form, so its fields are shown"}
 	}
-	var line bytes.Buffer // protojson adds spaces that vary between builds
-	if err := json.Compact(&line, spaced); err != nil {
+	line, err := jsontree.StripSpace(spaced) // protojson adds spaces that vary between builds
+	if err != nil {
 		return v, err
 	}
-	if line.Len() > format.MaxDecodedBytes {
+	if len(line) > format.MaxDecodedBytes {
 		return v, errValueSize
 	}
-	v.JSON = line.Bytes()
+	v.JSON = line
 	return v, nil
 }
 
