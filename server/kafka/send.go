@@ -10,6 +10,7 @@ import (
 
 	"github.com/balsa-broker/balsa/internal/buffers"
 	"github.com/balsa-broker/balsa/segment"
+	"github.com/balsa-broker/balsa/server/listener"
 )
 
 // piece is a list of file ranges to insert into a response, at the byte position upTo.
@@ -115,7 +116,7 @@ func (k *conn) keep(b []byte) {
 // sendRange sends a range with sendfile if possible, and otherwise through a buffer.
 func (k *conn) sendRange(r segment.Range) {
 	if f := r.File.OS(); f != nil && canSendfile {
-		if tc, ok := k.nc.(*net.TCPConn); ok {
+		if tc, ok := listener.TCPSocket(k.nc); ok {
 			sent, err := k.sendfile(tc, f, r.Pos, r.Len)
 			if err == nil {
 				return

@@ -69,14 +69,17 @@ func (p *Port) Close() {
 	p.busy.Wait()
 }
 
-// accept calls admit for each new connection, until the socket is closed or ctx ends.
+// accept calls admit for each new connection, until the socket is closed or ctx ends. The calls may overlap.
 func (s *Server) accept(ctx context.Context, socket net.Listener, name string, admit func(net.Conn)) {
+	gate := s.newProxyGate(name, admit)
+	defer gate.close()
+
 	backoff := retry.Backoff{Min: time.Millisecond, Max: time.Second}
 	for {
 		nc, err := socket.Accept()
 		if err == nil {
 			backoff.Reset()
-			admit(nc)
+			gate.enter(nc)
 			continue
 		}
 		if errors.Is(err, net.ErrClosed) {

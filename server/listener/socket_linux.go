@@ -13,7 +13,7 @@ type linuxSocket struct{ raw syscall.RawConn }
 
 // kernelSocketOf returns nil unless nc is a TCP socket.
 func kernelSocketOf(nc net.Conn) kernelSocket {
-	tcp, ok := nc.(*net.TCPConn)
+	tcp, ok := TCPSocket(nc)
 	if !ok {
 		return nil
 	}

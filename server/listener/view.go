@@ -22,6 +22,9 @@ func (s *Server) viewOf(nc net.Conn) *View {
 	if mode == config.AdvertiseFixed {
 		return nil
 	}
+	if socket, ok := TCPSocket(nc); ok {
+		nc = socket // The routes that matter are those of the load balancer.
+	}
 	to, _ := nc.LocalAddr().(*net.TCPAddr)
 	from, _ := nc.RemoteAddr().(*net.TCPAddr)
 	if to == nil || from == nil || from.IP.IsLoopback() {

@@ -3,11 +3,11 @@ package zeromq
 import (
 	"encoding/binary"
 	"errors"
-	"net"
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/protocol/zmtp"
+	"github.com/balsa-broker/balsa/server/listener"
 	"github.com/balsa-broker/balsa/service/queue"
 )
 
@@ -55,7 +55,7 @@ func openPuller(c *conn, t *meta.Topic) (role, error) {
 	}
 
 	p := &puller{receipts: c.greeting.Minor > 0, period: time.Now()}
-	if socket, ok := c.link.Socket.(*net.TCPConn); ok && !p.receipts {
+	if socket, ok := listener.TCPSocket(c.link.Socket); ok && !p.receipts {
 		_ = socket.SetWriteBuffer(blindBuffer)
 	}
 	return p, p.open(c, t)
