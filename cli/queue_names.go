@@ -192,7 +192,7 @@ func topicOfName(c *cli.Context, name string) (string, error) {
 	vhost := c.String("vhost")
 	elsewhere := vhost != meta.DefaultVHost
 	pattern := c.Bool("regex") || operations.IsPattern(name)
-	ordinary := meta.ValidateName(name) == nil && !strings.HasPrefix(name, "__")
+	ordinary := meta.ValidateStoredName(name) == nil && !strings.HasPrefix(name, "__")
 	if name == "" || (!elsewhere && (pattern || ordinary || name == "__consumer_offsets" || name == "__transaction_state")) {
 		return name, nil
 	}
@@ -208,7 +208,7 @@ func topicOfName(c *cli.Context, name string) (string, error) {
 		}
 	}
 	switch {
-	case err == nil && !elsewhere && q.Topic != name && meta.ValidateName(name) == nil:
+	case err == nil && !elsewhere && q.Topic != name && meta.ValidateStoredName(name) == nil:
 		return topicIfExists(c, name, q.Topic)
 	case err == nil:
 		return q.Topic, nil
@@ -223,7 +223,7 @@ func topicOfName(c *cli.Context, name string) (string, error) {
 		return "", base.ReplaceNotFound(err, base.NoQueue(c, name))
 	case elsewhere:
 		return "", base.ReplaceNotFound(err, base.NoQueue(c, name))
-	case api.HasStatus(err, http.StatusForbidden) && meta.ValidateName(name) != nil:
+	case api.HasStatus(err, http.StatusForbidden) && meta.ValidateStoredName(name) != nil:
 		return "", err
 	}
 	return name, nil // The command itself reports an invalid name or a failed connection.

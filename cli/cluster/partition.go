@@ -88,7 +88,7 @@ func partitionArgument(c *cli.Context) (topic string, partition int32, err error
 // checkTopicName rejects invalid topic names. A name such as "." would change the URL path of the request, possibly to
 // the path that selects all partitions.
 func checkTopicName(topic string) error {
-	if err := meta.ValidateName(topic); err != nil {
+	if err := meta.ValidateStoredName(topic); err != nil {
 		return base.Usagef("%v", err)
 	}
 	return nil

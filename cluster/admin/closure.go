@@ -43,7 +43,8 @@ func (ad *Admin) CreateUsers(ctx context.Context, changes []meta.UserChange, loc
 	first := changes[0]
 	isVacant := settings.Closure().DenyByDefault && len(settings.SuperUsers()) == 0
 	returns := local && slices.Contains(img.Security().Administrators, first.Name)
-	if !isVacant || first.Credential == nil || (img.Users != nil && !returns) {
+	isMember := meta.QualifierOf(first.Name) != meta.DefaultVHost
+	if !isVacant || isMember || first.Credential == nil || (img.Users != nil && !returns) {
 		return nil
 	}
 	ad.log.Info("A user becomes the administrator of the cluster", "user", first.Name)

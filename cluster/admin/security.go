@@ -41,6 +41,8 @@ func CheckUserChanges(img *meta.Image, changes []meta.UserChange) []error {
 			err = refuse(kerr.DuplicateResource, "A user credential cannot be altered twice in the same request")
 		case c.Credential == nil && img.User(c.Name)[c.Mechanism] == meta.Credential{}:
 			err = refuse(kerr.ResourceNotFound, "Attempt to delete a user credential that does not exist")
+		case c.Credential != nil:
+			err = img.CheckNewLogin(c.Name)
 		}
 		named[credential{c.Name, c.Mechanism}] = true
 		byUser[c.Name] = cmp.Or(byUser[c.Name], err)

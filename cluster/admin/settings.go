@@ -267,7 +267,7 @@ type settingsTarget struct {
 func (r SettingsRules) target(kind kmsg.ConfigResourceType, name string) (t settingsTarget, err error) {
 	switch kind {
 	case kmsg.ConfigResourceTypeTopic:
-		if err := meta.ValidateName(name); err != nil {
+		if err := meta.ValidateStoredName(name); err != nil {
 			return t, err
 		}
 		topic := r.Image.Topic(name)

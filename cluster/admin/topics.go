@@ -28,7 +28,7 @@ func (s *TopicSpec) CheckForClient(img *meta.Image, b *config.Broker) error {
 	if meta.IsInternalTopic(s.Name) {
 		return RefuseInternal(s.Name)
 	}
-	if err := meta.ValidateName(s.Name); err != nil {
+	if err := meta.ValidateStoredName(s.Name); err != nil {
 		return err
 	}
 	if err := config.ValidateTopic(s.Configs, b); err != nil {

@@ -67,6 +67,8 @@ type ACLs struct {
 	scopePrefixes []PrefixLength
 	// scopesByVHost has the number of scopes, which saves the lookups in a virtual host without any.
 	scopesByVHost persistent.Map[string, int]
+	// qualified is the same for the resources with qualified names.
+	qualified persistent.Map[string, int]
 }
 
 // PrefixLength counts the Prefixed resources of a type whose names have this length.
@@ -186,6 +188,7 @@ func (a *ACLs) note(s ACLResource, by int) {
 	}
 
 	if !scoped {
+		a.noteQualified(s, by)
 		return
 	}
 
@@ -290,6 +293,7 @@ func (a *ACLs) fork() *ACLs {
 	return &ACLs{
 		ByResource: a.ByResource.Fork(), Count: a.Count, Prefixes: slices.Clone(a.Prefixes),
 		scopes: a.scopes.Fork(), scopePrefixes: slices.Clone(a.scopePrefixes), scopesByVHost: a.scopesByVHost.Fork(),
+		qualified: a.qualified.Fork(),
 	}
 }
 
@@ -345,7 +349,7 @@ func (a ACL) Check() error {
 		return refuse(kerr.InvalidRequest, "Invalid resource type")
 	case a.Name == "" || len(a.Name) > maxStringLength:
 		return refuse(kerr.InvalidRequest, "Resource name should not be empty, and has at most %d bytes", maxStringLength)
-	case a.Type == kmsg.ACLResourceTypeCluster && a.Name != ACLClusterName:
+	case a.Type == kmsg.ACLResourceTypeCluster && a.Name != ACLClusterName && !isTeamCluster(a.Name):
 		return refuse(kerr.InvalidRequest, "The only valid name for the CLUSTER resource is kafka-cluster")
 	case !ok || kind != "User" || name == "" || len(name) > maxStringLength:
 		return refuse(kerr.InvalidRequest, "Could not parse principal from `%.100s` (User:NAME is expected)", a.Principal)

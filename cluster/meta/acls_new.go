@@ -46,8 +46,12 @@ func (a ACL) CheckNew() error {
 		"The host `%.100s` matches no client; use an IP address such as 127.0.0.1, a CIDR range such as 10.0.0.0/8, or *", a.Host)
 }
 
-// NeedsLevelFor refuses a new rule that the brokers of an older version would not enforce.
+// NeedsLevelFor refuses a new rule that the brokers of an older version would not enforce, or that names a missing
+// team.
 func (i *Image) NeedsLevelFor(a ACL) error {
+	if err := i.checkTeamRule(a); err != nil {
+		return err
+	}
 	if a.looksScoped() {
 		return i.NeedsLevel(ClosedLevel, "ACLs for queues, exchanges and virtual hosts")
 	}

@@ -13,7 +13,7 @@ type ScopeKind string
 const (
 	ScopeQueue    ScopeKind = "queue" // queues and declared streams
 	ScopeExchange ScopeKind = "exchange"
-	ScopeVHost    ScopeKind = "vhost" // all queues, declared streams and exchanges
+	ScopeVHost    ScopeKind = "vhost" // all queues, streams and exchanges, and all that has the qualifier
 )
 
 // Scope is the resource pattern of a rule for queues or exchanges. Kafka's protocol has no such resource types, so a
@@ -135,6 +135,20 @@ func (a *ACLs) InVHost(kind ScopeKind, name QueueName) iter.Seq[ACLResource] {
 		}
 		for _, p := range a.scopePrefixes {
 			if p.Length > len(name.Name) || !try(Scope{kind, name.VHost, name.Name[:p.Length], true}) {
+				return
+			}
+		}
+	}
+}
+
+// WholeVHosts yields the resources with rules whose scopes cover everything in a virtual host.
+func (a *ACLs) WholeVHosts(vhost string) iter.Seq[ACLResource] {
+	return func(yield func(ACLResource) bool) {
+		if a == nil || a.scopes.Len() == 0 {
+			return
+		}
+		for _, name := range [...]string{EveryVHost, vhost} {
+			if r := a.scopes.Get(WholeVHost(name)); r != (ACLResource{}) && !yield(r) {
 				return
 			}
 		}

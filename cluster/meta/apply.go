@@ -252,6 +252,7 @@ func (e *edit) dropTopic(t *Topic) {
 	e.img.topics.drop(t)
 	e.img.epochs.forget(t.ID)
 	e.forgetOwnFactor(t)
+	e.endShares(t)
 	e.img.PartitionCount -= len(t.Partitions)
 	e.unbindTarget(target{topic: t.ID})
 }

@@ -39,11 +39,12 @@ const (
 	//	17 several polls in flight, and reads of streams that name the size of their answer
 	//	18 streams groups; see OldestLevel
 	//	19 see ClosedLevel
+	//	20 see TeamsLevel
 	FeatureBalsa = "balsa.version"
 )
 
 // BalsaLevel is the balsa.version of this version of Balsa.
-const BalsaLevel = 19
+const BalsaLevel = 20
 
 // KeptLevel is the balsa.version from which a cluster keeps the messages that older brokers drop by default.
 const KeptLevel = 19

@@ -29,8 +29,12 @@ func ValidateName(name string) error {
 	return nil
 }
 
-// folded returns a name with '_' in place of '.', which metric names do not distinguish.
-func folded(name string) string { return strings.ReplaceAll(name, ".", "_") }
+// folded returns a name with '_' in place of '.', which metric names do not distinguish. A qualifier is
+// left unchanged, so that the topics of two virtual hosts never collide.
+func folded(stored string) string {
+	vhost, name := SplitQualified(stored)
+	return Qualify(vhost, strings.ReplaceAll(name, ".", "_"))
+}
 
 // collision finds a topic with another name that has the same folded form.
 func (i *Image) collision(name string) (string, bool) {
@@ -44,8 +48,13 @@ func (i *Image) collision(name string) (string, bool) {
 
 // checkNewName checks that a name is valid, and neither exists nor collides with an existing one.
 func (i *Image) checkNewName(name string) error {
-	if err := ValidateName(name); err != nil {
+	if err := ValidateStoredName(name); err != nil {
 		return err
+	}
+	if vhost, local := SplitQualified(name); vhost != DefaultVHost {
+		if err := i.checkTeamTopic(vhost, local); err != nil {
+			return err
+		}
 	}
 	if i.Topic(name) != nil {
 		return refuse(kerr.TopicAlreadyExists, "Topic '%s' already exists.", name)

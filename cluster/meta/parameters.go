@@ -39,6 +39,7 @@ type Parameters struct {
 	values     persistent.Map[ParameterKey, string]
 	bytes      int // the sum of Parameter.size
 	ownFactors int // the number of parameters in ownFactorComponent
+	offers     int // the same for offerComponent
 }
 
 // fork returns a copy that may be changed.
@@ -46,7 +47,7 @@ func (p *Parameters) fork() *Parameters {
 	if p == nil {
 		return &Parameters{}
 	}
-	return &Parameters{p.values.Fork(), p.bytes, p.ownFactors}
+	return &Parameters{p.values.Fork(), p.bytes, p.ownFactors, p.offers}
 }
 
 // set sets a parameter, or deletes it if its value is empty. The parameters must not have been published.
@@ -64,8 +65,11 @@ func (p *Parameters) set(to Parameter) {
 
 func (p *Parameters) count(one Parameter, by int) {
 	p.bytes += by * one.size()
-	if one.Component == ownFactorComponent {
+	switch one.Component {
+	case ownFactorComponent:
 		p.ownFactors += by
+	case offerComponent:
+		p.offers += by
 	}
 }
 

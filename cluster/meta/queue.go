@@ -2,6 +2,7 @@ package meta
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"io"
@@ -116,11 +117,15 @@ func ParseQueue(topic string, configs map[string]string) (*Queue, error) {
 	if _, err := d.Token(); !errors.Is(err, io.EOF) {
 		return no("something follows the JSON")
 	}
-	if q.Name == "" || q.Name == topic { // sharing the string saves memory
-		q.Name = topic
+	vhost, local := SplitQualified(topic)
+	if q.Name == "" || q.Name == local { // sharing the string saves memory
+		q.Name = local
 	}
 	if q.VHost == "" {
-		q.VHost = DefaultVHost
+		q.VHost = vhost
+	}
+	if vhost != DefaultVHost && q.Key() != (QueueName{vhost, local}) {
+		return no("it must have the topic's name and virtual host")
 	}
 	if len(q.Name) > MaxQueueName || len(q.VHost) > MaxQueueName {
 		return no("a name is longer than 255 bytes")
@@ -172,19 +177,32 @@ func plainJSON(v any) (any, bool) {
 }
 
 // Queue returns the topic of a queue or stream by its AMQP name, or nil. A plain topic appears as a stream of the same
-// name in the default vhost. Another vhost sees the plain topics whose names begin with the vhost's name and a dot.
+// name in the vhost that owns it. Another vhost than the default one also sees the plain topics of the default vhost
+// whose names begin with its own name and a dot.
 func (i *Image) Queue(vhost, name string) *Topic {
 	if t := i.DeclaredQueue(QueueName{vhost, name}); t != nil {
 		return t
 	}
 	topic := name
 	if vhost != DefaultVHost {
+		if t := i.Topic(Qualify(vhost, name)); t != nil {
+			return t
+		}
 		topic = vhost + "." + name
 	}
-	if t := i.Topic(topic); t != nil && t.Queue == nil && !t.Internal {
+	if t := i.Topic(topic); t != nil && t.Queue == nil && !t.Internal && t.VHost() == DefaultVHost {
 		return t
 	}
 	return nil
+}
+
+// Readable is Queue for a client that only reads. It also finds the topics that are shared with the virtual host.
+func (i *Image) Readable(vhost, name string) *Topic {
+	t := i.Queue(vhost, name)
+	if t != nil && t.VHost() == vhost {
+		return t
+	}
+	return cmp.Or(i.SharedTopic(vhost, name), t)
 }
 
 // HasLedger reports whether the topic is a queue. AMQP clients see all other topics as streams.
@@ -207,6 +225,9 @@ func (t *Topic) declare(img *Image) error {
 	}
 	if other := img.DeclaredQueue(q.Key()); other != nil {
 		return refuse(kerr.TopicAlreadyExists, "queue '%s' in vhost '%s' already exists: topic %s", q.Name, q.VHost, other.Name)
+	}
+	if q.VHost != DefaultVHost && cmp.Or(img.Topic(Qualify(q.VHost, q.Name)), img.SharedTopic(q.VHost, q.Name)) != nil {
+		return refuse(kerr.TopicAlreadyExists, "vhost '%s' has a topic '%s'", q.VHost, q.Name)
 	}
 	t.Queue = q
 	return nil

@@ -90,16 +90,30 @@ func (q QueueName) Resource() string {
 // topic name. Otherwise it replaces invalid characters and appends a hash.
 func (i *Image) NewTopicName(q QueueName) string {
 	name := q.Resource()
-	if !strings.HasPrefix(name, "__") && i.checkNewName(name) == nil { // this prefix is reserved for internal topics
+	isInternal := strings.HasPrefix(name, "__")
+	if !isInternal && ValidateName(name) == nil && i.checkNewName(name) == nil {
 		return name
 	}
+
 	sum := sha256.Sum256([]byte(q.VHost + "\x00" + q.Name))
-	clean := strings.Map(func(r rune) rune {
+	clean := addressOf(q)
+	return clean[:min(len(clean), MaxTopicName-hashDigits-1)] + "-" + hex.EncodeToString(sum[:hashDigits/2])
+}
+
+// hashDigits is the length of the hash in a name from NewTopicName.
+const hashDigits = 12
+
+// hasHashSuffix reports whether a name may end with such a hash.
+func hasHashSuffix(name string) bool {
+	return len(name) > hashDigits && name[len(name)-hashDigits-1] == '-'
+}
+
+// addressOf returns q.Resource() with a hyphen in place of each character that Kafka does not allow.
+func addressOf(q QueueName) string {
+	return strings.Map(func(r rune) rune {
 		if r < 0x80 && ValidateName(string(r)+"a") == nil {
 			return r
 		}
 		return '-'
-	}, name)
-	const hash = 12 // hexadecimal digits
-	return clean[:min(len(clean), MaxTopicName-hash-1)] + "-" + hex.EncodeToString(sum[:hash/2])
+	}, q.Resource())
 }

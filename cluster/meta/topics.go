@@ -2,7 +2,6 @@ package meta
 
 import (
 	"iter"
-	"strings"
 
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/persistent"
@@ -56,7 +55,7 @@ func (s *topicTable) put(t *Topic) (old *Topic) {
 	if t.Temporary() {
 		s.temporary.Set(t.Name, t)
 	}
-	if old == nil && strings.Contains(t.Name, ".") {
+	if old == nil && folded(t.Name) != t.Name {
 		s.dotted.Set(folded(t.Name), t.Name)
 	}
 	s.record(TopicChange{old, t})
@@ -81,7 +80,7 @@ func (s *topicTable) drop(t *Topic) {
 	if t.Temporary() {
 		s.temporary.Delete(t.Name)
 	}
-	if strings.Contains(t.Name, ".") {
+	if folded(t.Name) != t.Name {
 		s.dotted.Delete(folded(t.Name))
 	}
 	s.record(TopicChange{Old: t})

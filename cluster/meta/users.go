@@ -49,7 +49,8 @@ type Users struct {
 	// Secret is used to derive fake salts for unknown user names. The first SetUsers command sets it.
 	Secret string
 
-	since persistent.Map[string, uint64] // not encoded; see Since
+	since   persistent.Map[string, uint64] // not encoded; see Since
+	members persistent.Map[string, string] // not encoded; the stored names of the members of teams, by their logins
 }
 
 // Since returns the metadata version from which a user is known to have existed without interruption. That is the
@@ -142,8 +143,9 @@ func (r *reader) users(version uint64) *Users {
 		return user
 	})
 	u.ByName = persistent.MapOf(users)
-	for name := range users {
+	for _, name := range slices.Sorted(maps.Keys(users)) {
 		u.since.Set(name, version)
+		u.noteMember(name)
 	}
 	if u.Secret == "" {
 		if len(users) > 0 {
@@ -180,7 +182,7 @@ func (c SetUsers) apply(e *edit) (any, error) {
 	if old.Secret == "" {
 		return nil, refuse(kerr.InvalidRequest, "the first users come with a secret")
 	}
-	next := &Users{ByName: old.ByName.Fork(), Secret: old.Secret, since: old.since.Fork()}
+	next := &Users{ByName: old.ByName.Fork(), Secret: old.Secret, since: old.since.Fork(), members: old.members.Fork()}
 	for _, u := range c.Changes {
 		if err := u.Check(); err != nil {
 			return nil, err
@@ -188,11 +190,17 @@ func (c SetUsers) apply(e *edit) (any, error) {
 		if err := e.img.CheckUserLevel(u); err != nil {
 			return nil, err
 		}
+		if u.Credential != nil && e.img.Feature(FeatureBalsa) >= TeamsLevel {
+			if err := e.img.checkNewLogin(next, u.Name); err != nil {
+				return nil, err
+			}
+		}
 		if user := next.ByName.Get(u.Name).with(u); len(user) > 0 {
 			next.ByName.Set(u.Name, user)
 		} else {
 			next.ByName.Delete(u.Name)
 		}
+		next.noteMember(u.Name)
 	}
 	if next.ByName.Len() > HardMaxUsers {
 		return nil, refuse(kerr.PolicyViolation, "the cluster has %d users, the limit is %d",

@@ -12,7 +12,7 @@ import (
 const MaxVHosts = 10_000
 
 // SetVHost creates a vhost, or deletes one with its queues, declared streams, exchanges, bindings, policies,
-// permissions and allow rules. It is idempotent.
+// permissions and allow rules, and with everything that has its qualifier. It is idempotent.
 type SetVHost struct {
 	Name   string
 	Exists bool
@@ -79,6 +79,7 @@ func (c SetVHost) apply(e *edit) (any, error) {
 	}
 	img.removed = img.Version
 	e.emptyVHost(c.Name)
+	e.dropTeam(c.Name)
 	img.Parameters = img.Parameters.without(func(key ParameterKey) bool { return key.VHost == c.Name })
 	if rules := img.ACLs.allowedIn(c.Name); len(rules) > 0 && img.HasScopes() {
 		img.ACLs = img.ACLs.changed(SetACLs{Remove: rules}) // they must not open a later vhost of the same name

@@ -93,7 +93,7 @@ func requestedPartitions(t *kmsg.CreateTopicsRequestTopic, c *config.Broker) int
 // topicSpec copies a topic out of the request and checks its syntax. The name is set even after an error.
 func topicSpec(t *kmsg.CreateTopicsRequestTopic) (admin.TopicSpec, error) {
 	spec := admin.TopicSpec{Name: detach(t.Topic), Partitions: t.NumPartitions, ReplicationFactor: t.ReplicationFactor}
-	if err := meta.ValidateName(spec.Name); err != nil {
+	if err := meta.ValidateStoredName(spec.Name); err != nil {
 		return spec, err
 	}
 	if len(t.ReplicaAssignment) > 0 {

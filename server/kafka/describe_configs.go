@@ -55,7 +55,7 @@ func (s *Server) describe(t kmsg.ConfigResourceType, name string) ([]config.Entr
 	img := s.node.Image()
 	switch t {
 	case kmsg.ConfigResourceTypeTopic:
-		if err := meta.ValidateName(name); err != nil {
+		if err := meta.ValidateStoredName(name); err != nil {
 			return nil, err
 		}
 		topic := img.Topic(name)

@@ -149,7 +149,7 @@ func (a *metadataAnswer) requested(rt *kmsg.MetadataRequestTopic) kmsg.MetadataR
 	switch code, tried := a.created[name]; {
 	case tried:
 		out.ErrorCode = code
-	case meta.ValidateName(name) != nil:
+	case meta.ValidateStoredName(name) != nil:
 		out.ErrorCode = protocol.InvalidTopicException
 	default:
 		out.ErrorCode = protocol.UnknownTopicOrPartition
@@ -196,7 +196,7 @@ func (s *Server) autoCreationCode(name string, err error) int16 {
 		return protocol.TopicAuthorizationFailed
 	case meta.IsInternalTopic(name):
 		return protocol.UnknownTopicOrPartition
-	case meta.ValidateName(name) != nil:
+	case meta.ValidateStoredName(name) != nil:
 		return protocol.InvalidTopicException
 	case refusal.KindOf(err) == refusal.Throttled:
 	case !isRefused:

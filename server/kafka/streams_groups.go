@@ -63,7 +63,7 @@ func checkTopicNames(topics []string) string {
 	for _, name := range topics {
 		if meta.IsInternalTopic(name) {
 			internal = append(internal, name)
-		} else if meta.ValidateName(name) != nil {
+		} else if meta.ValidateStoredName(name) != nil {
 			invalid = append(invalid, name)
 		}
 	}

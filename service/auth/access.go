@@ -59,7 +59,7 @@ func (g *Guard) Allowed(id Identity, t kmsg.ACLResourceType, name string) Operat
 func (g *Guard) byRules(id Identity, t kmsg.ACLResourceType, name string) (allowed Operations) {
 	q := g.evaluatorFor(id)
 	for op := kmsg.ACLOperationRead; op <= meta.ACLOperationTwoPhaseCommit; op++ {
-		if q.decide(Right{Operation: op, Type: t, Name: name, contents: true}).allows() {
+		if g.lets(q.decide(Right{Operation: op, Type: t, Name: name, contents: true})) {
 			allowed |= 1 << op
 		}
 	}
@@ -68,7 +68,16 @@ func (g *Guard) byRules(id Identity, t kmsg.ACLResourceType, name string) (allow
 
 // Permits reports whether a client has a permission, without logging a denial. Use it to filter listings.
 func (g *Guard) Permits(id Identity, r Right) bool {
-	return g.Everything(id) || g.evaluatorFor(id).decide(r).allows()
+	return g.Everything(id) || g.lets(g.evaluatorFor(id).decide(r))
+}
+
+// lets reports whether a client may continue after a verdict. A dry run does not open the walls between teams.
+func (g *Guard) lets(v verdict) bool {
+	if v.allows() {
+		return true
+	}
+	_, dryRun := g.o.Config().Authorizer()
+	return dryRun && v.ground != outsideHome
 }
 
 // Denies reports whether a deny rule refuses a permission, even in dry-run mode. It logs nothing.
@@ -100,11 +109,11 @@ func (g *Guard) AllowsSome(id Identity, op kmsg.ACLOperation, t kmsg.ACLResource
 func (g *Guard) allowsSome(id Identity, op kmsg.ACLOperation, t kmsg.ACLResourceType) bool {
 	q := g.evaluatorFor(id)
 	hasPermission := t == kmsg.ACLResourceTypeTopic && g.permitted.of(q.img).principals[id.Principal]
-	if hasPermission || q.allowsSomeWith(op, t, "") {
+	if hasPermission || q.allowsSomeWith(op, t, meta.Qualify(q.home, "")) {
 		return true
 	}
 	index := g.granted.of(q.img.ACLs)
-	for _, principal := range []string{id.Principal, everybody} {
+	for _, principal := range q.principals {
 		for _, s := range index.byPrincipal[principal] {
 			switch {
 			case s.Type != t || s.scope.Kind == meta.ScopeExchange:
@@ -123,11 +132,11 @@ func (g *Guard) allowsSome(id Identity, op kmsg.ACLOperation, t kmsg.ACLResource
 // allowsSomeWith evaluates op for a hypothetical name that starts with prefix and has no ACLs of its own.
 func (q evaluator) allowsSomeWith(op kmsg.ACLOperation, t kmsg.ACLResourceType, prefix string) bool {
 	var v verdict
-	for s := range q.img.ACLs.About(t, prefix) {
-		if s.Prefixed || s.Name == "*" {
+	resource{t: t, name: prefix}.eachACL(q.img, func(s meta.ACLResource, _ bool) {
+		if s.Prefixed || s.Name != prefix || s.Name == "*" {
 			q.applyACLs(&v, op, s)
 		}
-	}
+	})
 	return v.allows() || (v.ground == noRules && q.open) || (q.lenient && !v.denies())
 }
 
@@ -143,7 +152,8 @@ type grants struct {
 	denied       map[string]bool              // the principals that have deny rules
 	byPrincipal  map[string][]grantedResource // the resources that have allow rules
 	writeDenials map[string][]meta.ACL        // the rules that can deny Write on topics and queues
-	readDenials  map[string]bool              // the principals that are denied Read on a topic, or a queue in /
+	readDenials  map[string]bool              // the principals that are denied Read on a topic or queue at home
+	wildcards    map[string]string            // User:@VHOST@* by virtual host, if a rule names it
 }
 
 // grantedResource is a resource pattern with its scope, which is empty if it has none.
@@ -173,14 +183,17 @@ func (g *granted) of(acls *meta.ACLs) *grants {
 func newGrants(acls *meta.ACLs) *grants {
 	g := &grants{
 		acls: acls, byPrincipal: map[string][]grantedResource{}, writeDenials: map[string][]meta.ACL{},
-		readDenials: map[string]bool{}, denied: map[string]bool{},
+		readDenials: map[string]bool{}, denied: map[string]bool{}, wildcards: map[string]string{},
 	}
 	for s, rules := range acls.ByResource.All() {
 		scope, scoped := s.Scope()
 		stores := scope.Kind != meta.ScopeExchange
-		inDefault := stores && s.Type == kmsg.ACLResourceTypeTopic && (!scoped || scope.In(meta.DefaultVHost))
 		last := ""
 		for _, r := range rules {
+			home := meta.HomeOf(r.Principal)
+			if home != meta.DefaultVHost && meta.LocalPrincipal(r.Principal) == everybody {
+				g.wildcards[home] = r.Principal
+			}
 			if r.Allow && r.Principal != last {
 				last = r.Principal
 				g.byPrincipal[last] = append(g.byPrincipal[last], grantedResource{s, scope})
@@ -191,7 +204,8 @@ func newGrants(acls *meta.ACLs) *grants {
 			if stores && deniesWrites(s, r) {
 				g.writeDenials[r.Principal] = append(g.writeDenials[r.Principal], meta.ACL{ACLResource: s, ACLRule: r})
 			}
-			if inDefault && !r.Allow && implied(r.Operation).Has(kmsg.ACLOperationRead) {
+			atHome := stores && s.Type == kmsg.ACLResourceTypeTopic && (!scoped || scope.In(home))
+			if atHome && !r.Allow && implied(r.Operation).Has(kmsg.ACLOperationRead) {
 				g.readDenials[r.Principal] = true
 			}
 		}

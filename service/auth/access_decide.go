@@ -23,15 +23,34 @@ type evaluator struct {
 	g               *Guard
 	img             *meta.Image
 	principal, host string
-	open            bool // allow.everyone.if.no.acl.found
-	lenient         bool // the client needs no allow rule, so only deny rules count
+	home            string // see Identity.Home
+	// principals are the names under which rules can refer to the client. Unused entries are empty.
+	principals [3]string
+	open       bool // allow.everyone.if.no.acl.found
+	lenient    bool // the client needs no allow rule, so only deny rules count
 }
 
 func (g *Guard) evaluatorFor(id Identity) evaluator {
-	return evaluator{
-		g: g, img: g.o.Image(), principal: id.Principal, host: id.Host,
-		open: g.o.Config().AllowWithoutACL(), lenient: !g.needsAllowRule(id),
+	q := g.strictEvaluator(g.o.Image(), id)
+	q.open = g.o.Config().AllowWithoutACL()
+	q.lenient = !g.needsAllowRule(id)
+	return q
+}
+
+// strictEvaluator returns an evaluator for which only an allow rule grants a permission.
+func (g *Guard) strictEvaluator(img *meta.Image, id Identity) evaluator {
+	q := evaluator{g: g, img: img, principal: id.Principal, host: id.Host, home: id.Home()}
+	q.principals = g.principalsOf(img, id)
+	return q
+}
+
+// principalsOf returns evaluator.principals.
+func (g *Guard) principalsOf(img *meta.Image, id Identity) [3]string {
+	all := [3]string{id.Principal, everybody}
+	if home := id.Home(); home != meta.DefaultVHost {
+		all[2] = g.granted.of(img.ACLs).wildcards[home]
 	}
+	return all
 }
 
 // ground is the reason for a verdict.
@@ -42,6 +61,7 @@ const (
 	notAllowed                     // the resource has ACLs, but none allows the operation
 	keyNotPermitted                // a topic permission does not match the routing key
 	targetNotAllowed               // a message could reach verdict.target by a detour, and no rule allows that
+	outsideHome                    // the client is a member of a team that does not own the resource
 	deniedByRule                   // verdict.rule denies the operation
 	// The following grounds allow the operation.
 	allowedByRule       // verdict.rule allows the operation
@@ -60,13 +80,16 @@ type verdict struct {
 }
 
 func (v verdict) allows() bool { return v.ground >= allowedByRule }
-func (v verdict) denies() bool { return v.ground == deniedByRule || v.ground == targetNotAllowed }
+func (v verdict) denies() bool { return v.ground >= targetNotAllowed && !v.allows() }
 
 // decide evaluates one permission. A deny rule always wins.
 func (q evaluator) decide(r Right) verdict {
-	res := r.resolve(q.img)
-	if r.kind == queueName && res.topic == nil && isReplyName(r) {
+	res := q.asShared(r, r.resolve(q.img))
+	if r.kind == queueName && res.topic == nil && isReplyName(r) && !q.isOutside(res) {
 		return verdict{ground: noResource}
+	}
+	if q.isOutside(res) {
+		return verdict{ground: outsideHome}
 	}
 	var v verdict
 	if r.kind == exchangeName && r.Name == DefaultExchange && r.Operation == kmsg.ACLOperationWrite {
@@ -95,7 +118,7 @@ func (q evaluator) decide(r Right) verdict {
 		}
 	}
 	if !v.allows() && !v.denies() && r.retriesOf == "" {
-		if c := q.byCluster(r); c.allows() {
+		if c := q.byCluster(r, res); c.allows() {
 			v = c
 		}
 	}
@@ -122,10 +145,21 @@ func isReplyName(r Right) bool {
 }
 
 // byCluster returns the verdict of the ACLs on the cluster resource. They can grant some operations on every topic,
-// queue and exchange.
-func (q evaluator) byCluster(r Right) verdict {
-	cluster := resource{t: kmsg.ACLResourceTypeCluster, name: ClusterName}
+// queue and exchange. Those on a team's cluster resource do the same in its virtual host.
+func (q evaluator) byCluster(r Right, res resource) verdict {
+	if vhost := res.vhost(q.img); vhost != q.home && q.img.ACLs.HasQualified(vhost) {
+		if v := q.byClusterOf(vhost, r); v.allows() {
+			return v
+		}
+	}
+	return q.byClusterOf(q.home, r)
+}
+
+func (q evaluator) byClusterOf(vhost string, r Right) verdict {
+	cluster := resource{t: kmsg.ACLResourceTypeCluster, name: meta.Qualify(vhost, ClusterName)}
 	switch {
+	case r.Type == kmsg.ACLResourceTypeCluster && r.Name != cluster.name:
+		return q.onResource(r.Operation, cluster)
 	case r.Type != kmsg.ACLResourceTypeTopic || r.contents:
 	case r.Operation == kmsg.ACLOperationCreate || r.Operation == kmsg.ACLOperationDelete:
 		return q.onResource(r.Operation, cluster)
@@ -174,7 +208,8 @@ func (q evaluator) onNames(op kmsg.ACLOperation, res resource) verdict {
 			v = verdict{ground: notAllowed}
 		}
 	})
-	if v.ground == noRules && q.open {
+	// What has a qualifier is open only to the members of its team.
+	if v.ground == noRules && q.open && (res.kind != "" || res.vhost(q.img) == q.home) {
 		v.ground = openToAll
 	}
 	return v
@@ -211,7 +246,7 @@ func (q evaluator) applyACLs(v *verdict, op kmsg.ACLOperation, s meta.ACLResourc
 	if len(rules) > 0 && v.ground == noRules {
 		v.ground = notAllowed
 	}
-	for _, principal := range [...]string{q.principal, everybody} {
+	for _, principal := range q.principals {
 		for _, r := range rulesFor(rules, principal) {
 			switch {
 			case !hostMatches(r.Host, q.host):

@@ -118,6 +118,10 @@ func (d *denials) match(img *meta.Image, t *meta.Topic, found func(vhosts map[st
 		eachOwnerACL(img, res.queue, visit)
 	}
 	res := topicResource(t)
+	if t.Queue == nil && t.VHost() != meta.DefaultVHost {
+		try(t.VHost(), res)
+		return
+	}
 	if t.Queue == nil {
 		try(meta.DefaultVHost, res)
 		for i := range len(t.Name) {

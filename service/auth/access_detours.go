@@ -70,16 +70,21 @@ func newDetours(img *meta.Image, previous *detours) *detours {
 
 // mayMisuseDetour reports whether the virtual host has a detour, and the client may not write to every topic.
 func (q evaluator) mayMisuseDetour(vhost string) bool {
-	if q.lenient || !q.img.HasScopes() || !q.g.detours.has(q.img, vhost) {
+	isMember := q.home != meta.DefaultVHost
+	if (q.lenient && !isMember) || !q.img.HasScopes() || !q.g.detours.has(q.img, vhost) {
 		return false
 	}
-	return q.open || !q.allowsSomeWith(kmsg.ACLOperationWrite, kmsg.ACLResourceTypeTopic, "")
+	return isMember || q.open || !q.allowsSomeWith(kmsg.ACLOperationWrite, kmsg.ACLResourceTypeTopic, "")
 }
 
 // checkDetour checks a message that reaches a topic or queue through the default exchange.
 func (w *walk) checkDetour(t *meta.Topic) {
 	res := topicResource(t)
 	if w.found.denies() || !w.q.img.HasScopes() || !res.isForeign(w.q.img) {
+		return
+	}
+	if w.q.isOutside(res) {
+		w.found = verdict{ground: targetNotAllowed, target: res.ruleName()}
 		return
 	}
 	q := w.q.g.evaluatorFor(Identity{Principal: w.q.principal, Host: w.q.host}) // w.q may lack the settings

@@ -12,19 +12,19 @@ import (
 )
 
 // Checks reports whether a client's ACLs are evaluated, possibly in dry-run mode. That is so for every client that
-// needs an allow rule or has a deny rule, except for super users.
+// needs an allow rule or has a deny rule, except for super users, and for every member of a team.
 func (g *Guard) Checks(id Identity) bool {
-	return (g.needsAllowRule(id) || g.hasDenyRules(id.Principal)) && !g.super(id)
+	return (g.needsAllowRule(id) || g.hasDenyRules(id.Principal) || id.IsMember()) && !g.super(id)
 }
 
 // Everything reports whether a client may do everything, because no rule restricts it or because of a dry run.
 func (g *Guard) Everything(id Identity) bool {
 	_, dryRun := g.o.Config().Authorizer()
-	return dryRun || !g.Checks(id)
+	return (dryRun && !id.IsMember()) || !g.Checks(id)
 }
 
 func (g *Guard) super(id Identity) bool {
-	return id.Operator || slices.Contains(g.o.Config().SuperUsers(), id.Principal)
+	return id.Operator || (slices.Contains(g.o.Config().SuperUsers(), id.Principal) && !id.IsMember())
 }
 
 // needsAllowRule reports whether a client is denied what no rule allows. Even in a cluster that does not deny by
@@ -44,15 +44,14 @@ func (g *Guard) needsAllowRule(id Identity) bool {
 	}
 
 	// A user who may change the rules could allow itself everything. Older versions gave administrators only that rule.
-	byRules := evaluator{g: g, img: img, principal: id.Principal, host: id.Host}
-	return !byRules.decide(OnCluster(kmsg.ACLOperationAlter)).allows()
+	return !g.strictEvaluator(img, id).decide(OnVHost(kmsg.ACLOperationAlter, id.Home())).allows()
 }
 
 // NewlyRestricted returns the changes that record each user whom an allow rule names, unless that is recorded already.
 func (g *Guard) NewlyRestricted(img *meta.Image) (changes []meta.Parameter) {
 	named := slices.Collect(maps.Keys(g.granted.of(img.ACLs).byPrincipal))
 	for _, principal := range slices.AppendSeq(named, maps.Keys(g.permitted.of(img).principals)) {
-		if principal != everybody && principal != Anonymous && !img.IsRestricted(principal) {
+		if meta.LocalPrincipal(principal) != everybody && principal != Anonymous && !img.IsRestricted(principal) {
 			changes = append(changes, meta.RestrictedParameter(principal))
 		}
 	}

@@ -54,6 +54,8 @@ func (v verdict) decision() Decision {
 		d.Reason = "there is no rule about it"
 	case notAllowed:
 		d.Reason = "there are rules about it, and none allows it"
+	case outsideHome:
+		d.Reason = "the user belongs to a virtual host, and this is outside of it"
 	case deniedByRule:
 		d.Rule, d.Reason = &v.rule, "this rule denies it, and no other rule can allow what one denies"
 		if v.target != "" {

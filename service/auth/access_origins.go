@@ -69,9 +69,18 @@ func (r resource) eachACL(img *meta.Image, visit func(s meta.ACLResource, onlyDe
 			visit(s, false)
 		}
 	}
-	if r.kind == "" {
+	vhost := r.vhost(img)
+	if r.kind == "" && vhost == meta.DefaultVHost {
 		byName(r.name)
 		return
+	}
+	if r.kind == "" {
+		eachTeamACL(img, r.t, r.name, visit)
+		eachWholeVHostACL(img, r, vhost, visit)
+		return
+	}
+	if r.kind == meta.ScopeQueue && img.ACLs.HasQualified(vhost) {
+		eachTeamACL(img, r.t, meta.Qualify(vhost, r.scoped.Name), visit)
 	}
 
 	// The queues of the default virtual host share their names with topics, so rules for topics cover them.
@@ -92,7 +101,12 @@ func (r resource) eachACL(img *meta.Image, visit func(s meta.ACLResource, onlyDe
 	}
 
 	for s := range img.ACLs.InVHost(r.kind, r.scoped) {
-		visit(s, strings.HasSuffix(s.Name, ":*") && r.isForeign(img))
+		onlyDeny := strings.HasSuffix(s.Name, ":*") && r.isForeign(img)
+		if onlyDeny && r.isOfTeam(img) {
+			scope, _ := s.Scope()
+			onlyDeny = scope.Kind != meta.ScopeVHost
+		}
+		visit(s, onlyDeny)
 	}
 }
 

@@ -2,7 +2,6 @@ package auth
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -42,13 +41,12 @@ func (g *Guard) MayPublish(id Identity, vhost string, m *message.Message) bool {
 		return true
 	}
 	_, v := new(Publisher).decide(g, id, vhost, m)
-	_, dryRun := g.o.Config().Authorizer()
-	return v.allows() || dryRun
+	return g.lets(v)
 }
 
 func (p *Publisher) decide(g *Guard, id Identity, vhost string, m *message.Message) (Right, verdict) {
 	settings, img := g.o.Config(), g.o.Image()
-	q := evaluator{g: g, img: img, principal: id.Principal, host: id.Host}
+	q := g.strictEvaluator(img, id)
 	decide := func(r Right) verdict { // The settings are read only if the cached decision does not apply.
 		q.open, q.lenient = settings.AllowWithoutACL(), !p.strict && !g.needsAllowRule(id)
 		return q.decide(r)
@@ -161,7 +159,7 @@ func (g *Guard) MayClaim(id Identity, user string) bool {
 		return true
 	}
 	if id.Principal != Anonymous {
-		return strings.TrimPrefix(id.Principal, "User:") == user
+		return id.LocalName() == user
 	}
 	settings := g.o.Config()
 	if !slices.ContainsFunc(settings.ClientListeners(), settings.IsOpen) {
@@ -170,8 +168,8 @@ func (g *Guard) MayClaim(id Identity, user string) bool {
 	if g.Everything(id) {
 		return true
 	}
-	users := g.o.Image().Users
-	return !g.super(Identity{Principal: "User:" + user}) && (users == nil || users.ByName.Get(user) == nil)
+	img := g.o.Image()
+	return !g.super(Identity{Principal: "User:" + user}) && img.User(img.StoredUser(user)) == nil
 }
 
 // MayCopy reports whether a client may write records with other users' names in user_id, as a tool that mirrors topics

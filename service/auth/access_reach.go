@@ -5,6 +5,7 @@ package auth
 // message is published.
 
 import (
+	"slices"
 	"strings"
 	"sync"
 
@@ -19,13 +20,18 @@ import (
 // hasWriteDenials reports whether any rule denies the client Write on a topic.
 func (q evaluator) hasWriteDenials() bool {
 	index := q.g.granted.of(q.img.ACLs)
-	return len(index.writeDenials[q.principal]) > 0 || len(index.writeDenials[everybody]) > 0
+	return q.anyPrincipal(func(p string) bool { return len(index.writeDenials[p]) > 0 })
 }
 
 // hasReadDenials reports whether any rule denies the client Read on a topic.
 func (q evaluator) hasReadDenials() bool {
 	index := q.g.granted.of(q.img.ACLs)
-	return index.readDenials[q.principal] || index.readDenials[everybody]
+	return q.anyPrincipal(func(p string) bool { return index.readDenials[p] })
+}
+
+// anyPrincipal reports whether a condition holds for one of the client's principals.
+func (q evaluator) anyPrincipal(holds func(principal string) bool) bool {
+	return slices.ContainsFunc(q.principals[:], holds)
 }
 
 // restricted reports whether a rule denies the client Write on an existing queue or topic of a virtual host, or a
@@ -38,7 +44,7 @@ func (q evaluator) restricted(vhost string) bool {
 		return false
 	}
 	d := q.g.denied.of(q.img, q.g.granted.of(q.img.ACLs))
-	return d.restricted[principalInVHost{q.principal, vhost}] || d.restricted[principalInVHost{everybody, vhost}]
+	return q.anyPrincipal(func(p string) bool { return d.restricted[principalInVHost{p, vhost}] })
 }
 
 // beyond looks for a rule that denies Write on a queue to which messages can be routed from the resource res.
@@ -172,12 +178,14 @@ func (w *walk) anyQueue() {
 	prefix := meta.QueueName{VHost: w.vhost}.Resource()
 	index := w.q.g.granted.of(w.q.img.ACLs)
 	existing := w.q.g.denied.of(w.q.img, index)
-	for _, principal := range [...]string{w.q.principal, everybody} {
+	for _, principal := range w.q.principals {
 		for _, rule := range index.writeDenials[principal] {
 			coversVHost := rule.Name == "*" || (rule.Prefixed && strings.HasPrefix(prefix, rule.Name))
 			named := coversVHost || w.q.img.OwnerOf(rule.Name).VHost == w.vhost
 			if scope, ok := rule.Scope(); ok {
 				named = scope.In(w.vhost)
+			} else if owner := w.q.img.VHostOfName(rule.Name); owner != meta.DefaultVHost {
+				named = owner == w.vhost
 			}
 			inVHost := (named && rule.Type == kmsg.ACLResourceTypeTopic) || existing.vhosts[rule.ACLResource][w.vhost]
 			if inVHost && hostMatches(rule.Host, w.q.host) && !w.found.denies() {

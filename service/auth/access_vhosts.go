@@ -14,6 +14,9 @@ func (g *Guard) MayEnter(id Identity, vhost string) bool {
 		return true
 	}
 	q := g.evaluatorFor(id)
+	if q.home != meta.DefaultVHost {
+		return vhost == q.home
+	}
 	if q.open || q.lenient || g.permitted.of(q.img).byVHost[vhost][id.Principal] != nil {
 		return true
 	}
@@ -27,7 +30,7 @@ func (g *Guard) MayEnter(id Identity, vhost string) bool {
 	}
 
 	index := g.granted.of(q.img.ACLs)
-	for _, principal := range [...]string{id.Principal, everybody} {
+	for _, principal := range q.principals {
 		for _, s := range index.byPrincipal[principal] {
 			if !q.reaches(s, vhost) {
 				continue
@@ -47,6 +50,8 @@ func (q evaluator) reaches(s grantedResource, vhost string) bool {
 	switch {
 	case s.scope.Kind != "":
 		return s.scope.In(vhost)
+	case q.img.VHostOfName(s.Name) != meta.DefaultVHost:
+		return meta.QualifierOf(s.Name) == vhost
 	case s.Type != kmsg.ACLResourceTypeTopic:
 		return false
 	case vhost == meta.DefaultVHost:

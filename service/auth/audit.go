@@ -48,7 +48,7 @@ func (g *Guard) enforce(id Identity, api string, r Right, v verdict) bool {
 	if v.allows() {
 		return true
 	}
-	_, dryRun := g.o.Config().Authorizer()
+	dryRun := g.lets(v)
 	name := cmp.Or(v.target, r.resourceName())
 	g.audit.denied(g.log, refusal{principal: id.Principal, host: id.Host, api: api, op: r.Operation, t: r.Type, name: name, dryRun: dryRun})
 	return dryRun

@@ -75,7 +75,7 @@ func decoyCredential(users *meta.Users, name string, mechanism int8) meta.Creden
 // credential returns a user's credential for a mechanism, or a decoy.
 func credential(users *meta.Users, name string, mechanism int8) (c meta.Credential, known bool) {
 	if users != nil {
-		if c, known = users.ByName.Get(name)[mechanism]; known {
+		if c, known = users.ByName.Get(users.Stored(name))[mechanism]; known {
 			return c, true
 		}
 	}
@@ -98,6 +98,7 @@ func (g *Guard) PasswordOn(ctx context.Context, listener, host, name, password s
 }
 
 func (g *Guard) login(ctx context.Context, a attempt, password string) (Identity, error) {
+	a.name = g.o.Image().StoredUser(a.name)
 	matched, err := g.checkPassword(ctx, a.name, password)
 	if err != nil {
 		return Identity{}, g.failed(ctx, a, err)

@@ -70,6 +70,7 @@ var (
 func (g *Guard) Signature(
 	ctx context.Context, id Identity, user string, signedWith func(secret []byte) bool,
 ) (Identity, error) {
+	user = g.o.Image().StoredUser(user)
 	a := attempt{user, id.Host, "signature"}
 	secret := g.o.Image().SigningSecret(user)
 	valid := signedWith(secret) // also without a secret, so that the time does not reveal which users have one

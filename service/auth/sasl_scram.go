@@ -103,7 +103,7 @@ func (l *Login) scram(mechanism int8) func(context.Context, []byte) ([]byte, err
 	t := newScramExchange(mechanism, l.g.o.Image().Users, nil)
 	return func(ctx context.Context, response []byte) ([]byte, error) {
 		img := l.g.o.Image()
-		if old, until := img.OldPassword(t.first.Username()); time.Now().Before(until) {
+		if old, until := img.OldPassword(img.StoredUser(t.first.Username())); time.Now().Before(until) {
 			t.old = old[mechanism]
 		}
 		answer, done, err := t.step(string(response))
@@ -111,6 +111,7 @@ func (l *Login) scram(mechanism int8) func(context.Context, []byte) ([]byte, err
 		if as := t.first.AuthzID(); err == nil && as != "" && as != name {
 			err = errOtherUser
 		}
+		name = img.StoredUser(name)
 		if errors.Is(err, errWrongPassword) && !t.known {
 			err = l.missing(name)
 		}

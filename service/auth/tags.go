@@ -21,6 +21,9 @@ func TagsKey(user string) meta.ParameterKey {
 
 // HasTag reports whether the client's user has a tag. It parses JSON, so callers on a message's path cache the result.
 func (g *Guard) HasTag(id Identity, tag string) bool {
+	if tag == MonitoringTag && id.IsMember() { // it would reveal other virtual hosts
+		return false
+	}
 	value := g.o.Image().Parameters.Get(TagsKey(strings.TrimPrefix(id.Principal, userPrefix)))
 	var tags []string
 	return value != "" && json.Unmarshal([]byte(value), &tags) == nil && slices.Contains(tags, tag)

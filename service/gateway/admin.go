@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync"
 	"sync/atomic"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -52,6 +53,8 @@ type Request struct {
 	Quota *quota.Mutations
 	// Forwarded marks a request of another broker, which has already charged and logged the client's change.
 	Forwarded bool
+	// VHost is the virtual host whose administrators may make the request. The default is the client's home.
+	VHost string
 }
 
 // ErrOverChangeQuota refuses a change that exceeds Request.Quota.
@@ -72,6 +75,7 @@ type Admin struct {
 
 type progress struct {
 	isAdministrator atomic.Bool // see permitAdministrator
+	administersTeam sync.Map    // the same for teams, by virtual host
 	hasLogged       atomic.Bool
 }
 
@@ -86,6 +90,7 @@ func (s *Session) Admin(r Request) *Admin {
 func OperatorAdmin(guard *auth.Guard, id auth.Identity, request string) *Admin {
 	g := &Gateway{o: Options{Guard: guard, Lease: guard.AwaitLease}}
 	s := &Session{g: g, client: Client{FrontEnd: HTTP, Identity: id}, traits: frontEnds[HTTP]}
+	s.space = g.SpaceOf(id.Home())
 	return s.Admin(Request{Name: request})
 }
 

@@ -18,8 +18,12 @@ type single struct {
 
 // asAdministrator makes a change that needs Alter on the cluster.
 func (a *Admin) asAdministrator(ctx context.Context, change single) error {
+	return a.makeSingle(ctx, a.permitAdministrator, change)
+}
+
+func (a *Admin) makeSingle(ctx context.Context, permit func() error, change single) error {
 	return administerOne(ctx, a, change, steps[single]{
-		permitRequest: a.permitAdministrator,
+		permitRequest: permit,
 		validate: func(c single) error {
 			if c.validate == nil {
 				return nil

@@ -32,7 +32,8 @@ func (a *Admin) AddACLs(ctx context.Context, acls []NewACL) (errs []error, refus
 	o := &a.s.g.o
 	rules := func(acls []NewACL) []meta.ACL { return mapped(acls, func(n NewACL) meta.ACL { return n.ACL }) }
 	return administer(ctx, a, acls, steps[NewACL]{
-		permitRequest: a.permitAdministrator,
+		permitRequest: a.permitTeamAdministrator,
+		permit:        func(n NewACL) error { return a.permitEntryOf(n.Team()) },
 		validate:      func(n NewACL) error { return cmp.Or(n.Malformed, admin.CheckNewACL(o.Image(), n.ACL)) },
 		commit:        atomically(func(acls []NewACL) error { return o.Cluster.ChangeACLs(ctx, nil, rules(acls)) }),
 		audit:         func(done []NewACL) []string { return aclLines("added", rules(done)) },
@@ -43,7 +44,15 @@ func (a *Admin) AddACLs(ctx context.Context, acls []NewACL) (errs []error, refus
 func (a *Admin) ReplaceACLs(ctx context.Context, remove, add []meta.ACL) error {
 	o := &a.s.g.o
 	check := func(acl meta.ACL) error { return admin.CheckNewACL(o.Image(), acl) }
-	return a.asAdministrator(ctx, single{
+	permit := func() error {
+		for _, acl := range slices.Concat(remove, add) {
+			if err := a.permitEntryOf(acl.Team()); err != nil {
+				return err
+			}
+		}
+		return a.permitTeamAdministrator()
+	}
+	return a.makeSingle(ctx, permit, single{
 		validate: func() error { return cmp.Or(mapped(add, check)...) },
 		commit:   func() error { return o.Cluster.ChangeACLs(ctx, remove, add) },
 		audit:    slices.Concat(aclLines("removed", remove), aclLines("added", add)),
@@ -71,7 +80,8 @@ func (a *Admin) ChangeCredentials(
 	o := &a.s.g.o
 	var kept []string // the audit line for an old password that stays valid
 	return administer(ctx, a, changes, steps[meta.UserChange]{
-		permitRequest: a.permitAdministrator,
+		permitRequest: a.permitTeamAdministrator,
+		permit:        func(c meta.UserChange) error { return a.permitEntryOf(meta.QualifierOf(c.Name)) },
 		validateAll:   func(changes []meta.UserChange) []error { return admin.CheckUserChanges(o.Image(), changes) },
 		commit: atomically(func(changes []meta.UserChange) (err error) {
 			if rotation == nil {
@@ -129,8 +139,8 @@ func (g *Gateway) beginRotation(ctx context.Context, changes []meta.UserChange, 
 
 // SetPassword creates a user or replaces its password, with the credentials that the caller has derived.
 func (a *Admin) SetPassword(ctx context.Context, user string, credentials []meta.UserChange) error {
-	return a.asAdministrator(ctx, single{
-		validate: func() error { return meta.CheckUserName(user) },
+	return a.asAdministratorOf(ctx, meta.QualifierOf(user), single{
+		validate: func() error { return cmp.Or(meta.CheckUserName(user), a.s.g.o.Image().CheckNewLogin(user)) },
 		commit:   func() error { return a.s.g.o.Cluster.ChangeUsers(ctx, credentials) },
 		audit:    []string{"set the password of user " + user},
 	})
@@ -139,7 +149,7 @@ func (a *Admin) SetPassword(ctx context.Context, user string, credentials []meta
 // DeleteUser removes all credentials of a user.
 func (a *Admin) DeleteUser(ctx context.Context, user string) error {
 	o := &a.s.g.o
-	return a.asAdministrator(ctx, single{
+	return a.asAdministratorOf(ctx, meta.QualifierOf(user), single{
 		commit: func() error {
 			var changes []meta.UserChange
 			for mechanism := range o.Image().User(user) {
@@ -165,7 +175,7 @@ func (a *Admin) RemoveSigningSecret(ctx context.Context, user string) error {
 }
 
 func (a *Admin) changeSigningSecret(ctx context.Context, did, user string, secret []byte, invalid error) error {
-	return a.asAdministrator(ctx, single{
+	return a.asAdministratorOf(ctx, meta.QualifierOf(user), single{
 		validate: func() error { return cmp.Or(invalid, meta.CheckUserName(user)) },
 		commit:   func() error { return a.s.g.o.Cluster.SetParameters(ctx, meta.SigningParameter(user, secret)) },
 		audit:    []string{fmt.Sprintf("%s the RocketMQ secret of user %s", did, user)},

@@ -25,13 +25,13 @@ func (c *claim) check(s *Session, user []byte) error {
 
 	hasLogin := s.client.Login != ""
 	switch {
-	case hasLogin && now.user != s.User():
+	case hasLogin && s.space.Name(now.user) != s.User():
 		if !guard.HasTag(id, auth.ImpersonatorTag) {
-			return wrongUser(now.user, s.User())
+			return wrongUser(now.user, s.space.Text(s.User()))
 		}
 	case !hasLogin && (now.user == "" || guard.MayCopy(id)): // A tool that mirrors topics keeps the users' names.
 	case !guard.MayClaim(id, now.user):
-		return wrongUser(now.user, s.principalName())
+		return wrongUser(now.user, s.client.Identity.LocalName())
 	}
 	*c = now
 	return nil

@@ -41,6 +41,7 @@ type Session struct {
 	g      *Gateway
 	client Client
 	traits traits
+	space  Space // of the client's home
 
 	clientID           string
 	produced, consumed *quota.Account
@@ -62,6 +63,7 @@ func (g *Gateway) Open(c Client) *Session {
 	}
 
 	s := &Session{g: g, client: c, traits: traits, unstored: new(unstored)}
+	s.space = g.SpaceOf(c.Identity.Home())
 	s.SetClientID("")
 	if c.Revoked != nil {
 		s.forget = g.o.Guard.Watch(c.Identity, c.Revoked)
@@ -139,5 +141,5 @@ func (d *Denial) Error() string {
 }
 
 func (s *Session) denied(missing auth.Right) error {
-	return refusal.Wrap(refusal.Denied, &Denial{User: s.principalName(), Missing: missing})
+	return refusal.Wrap(refusal.Denied, &Denial{User: s.client.Identity.LocalName(), Missing: missing})
 }

@@ -128,7 +128,7 @@ func letterTopic(name string, img *meta.Image, b *config.Broker) (*meta.Topic, e
 	case !strings.HasPrefix(name, b.DeadLetterPrefix()):
 		return nil, fmt.Errorf("the name must begin with %q (errors.deadletterqueue.topic.name.prefix)", b.DeadLetterPrefix())
 	case t == nil && b.CreateDeadLetterTopics():
-		return nil, meta.ValidateName(name)
+		return nil, meta.ValidateStoredName(name)
 	case t == nil:
 		return nil, errors.New("there is no such topic; create it with " + takesLetters + "=true")
 	case !strings.EqualFold(strings.TrimSpace(t.Configs[takesLetters]), "true"):

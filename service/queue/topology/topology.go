@@ -140,6 +140,9 @@ func NameIn(vhost string, t *meta.Topic) string {
 		return ""
 	case t.Queue != nil:
 		return t.Queue.Name
+	case t.VHost() != meta.DefaultVHost:
+		_, name := meta.SplitQualified(t.Name)
+		return name
 	case vhost != meta.DefaultVHost:
 		return strings.TrimPrefix(t.Name, vhost+".")
 	}
