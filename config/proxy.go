@@ -13,7 +13,7 @@ const TrustedProxiesSetting = "balsa.proxy.protocol.addresses"
 var proxySettings = []*Setting{
 	brokerRow(TrustedProxiesSetting, List, ReadOnly, "",
 		"The IP addresses or networks of load balancers that use the PROXY protocol. Their connections to a client "+
-			"port must begin with its header, which names the client. The header of any other address is not accepted.").
+			"port must begin with its header, which names the client. A header from any other address is refused.").
 		with(networks()).perListener(),
 }
 

@@ -279,6 +279,9 @@ func (b *Broker) checkSecurity() *Error {
 			return bad("balsa.cluster.security", "gossip is encrypted, too, so balsa.gossip.keys.location is needed")
 		}
 	}
+	if e := b.checkSingleSignOn(); e != nil {
+		return e
+	}
 	tls, login := b.ownHTTPSecurity()
 	if e := b.checkForeignSettings(HTTPName, tls, login); e != nil {
 		return e

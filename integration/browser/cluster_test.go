@@ -36,9 +36,11 @@ func TestMain(m *testing.M) {
 		fmt.Fprintln(os.Stderr, "BALSA_BIN is the binary under test, called balsa: make browser builds and names it")
 		os.Exit(1)
 	}
+	removeProvider := installProvider()
 	enterOwnNetwork()
 	code := m.Run()
 	closeChromium()
+	removeProvider()
 	os.Exit(code)
 }
 

@@ -34,7 +34,7 @@ var chromium = sync.OnceValues(func() (context.Context, error) {
 		chromedp.ExecPath("chromium"), chromedp.NoSandbox, chromedp.DisableGPU, chromedp.StartTimeout(patience),
 		chromedp.IgnoreCertErrors, // the secured cluster has an authority of its own
 		chromedp.Flag("disable-background-networking", true), chromedp.Flag("disable-component-update", true), chromedp.Flag("no-proxy-server", true),
-		chromedp.Flag("host-resolver-rules", "MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"),
+		chromedp.Flag("host-resolver-rules", "MAP * ~NOTFOUND, EXCLUDE 127.0.0.1, EXCLUDE "+providerHost),
 	)...)
 	// The driver logs events of newer browsers that it does not know.
 	ctx, cancel := chromedp.NewContext(allocator, chromedp.WithErrorf(func(string, ...any) {}))
@@ -64,6 +64,20 @@ type tab struct {
 
 	mu     sync.Mutex
 	faults []string
+	other  string // the root of another site that the tab may ask
+}
+
+// visits lets the tab ask one other site.
+func (b *tab) visits(root string) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.other = root
+}
+
+func (b *tab) mayAsk(url string) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return strings.HasPrefix(url, b.root+"/") || strings.HasPrefix(url, b.other+"/") || strings.HasPrefix(url, "data:")
 }
 
 func newTab(t testing.TB, root string, l look) *tab {
@@ -114,7 +128,7 @@ func (b *tab) listen(event any) {
 			fault = e.Entry.Text
 		}
 	case *network.EventRequestWillBeSent:
-		if !strings.HasPrefix(e.Request.URL, b.root+"/") && !strings.HasPrefix(e.Request.URL, "data:") {
+		if !b.mayAsk(e.Request.URL) {
 			fault = "a request for " + e.Request.URL
 		}
 	}

@@ -57,6 +57,7 @@ type Console struct {
 	schemas  schemaGate
 	visits   chan struct{} // a semaphore for running views and actions
 	streams  chan struct{} // a semaphore for open event streams
+	signOns  chan struct{} // a semaphore for requests to the identity provider
 	reads    *memory.Pool  // the pages that read messages
 }
 
@@ -65,6 +66,7 @@ func New(o Options) *Console {
 	return &Console{
 		o: o, key: []byte(rand.Text()), schemas: newSchemaGate(), reads: memory.NewPool(readBytes),
 		visits: make(chan struct{}, maxVisits), streams: make(chan struct{}, maxStreams),
+		signOns: make(chan struct{}, maxSignOns),
 	}
 }
 
@@ -107,6 +109,8 @@ func (c *Console) routes() http.Handler {
 	mux.HandleFunc("GET "+pageRoot+"static/{file}", serveStatic)
 	mux.HandleFunc("GET "+pageRoot+"login", c.loginPage)
 	mux.HandleFunc("POST "+pageRoot+"login", c.login)
+	mux.Handle("GET "+signOnPath, c.signOnStep(c.beginSignOn))
+	mux.Handle("GET "+callbackPath, c.signOnStep(c.endSignOn))
 	mux.Handle("POST "+pageRoot+"logout", c.handle(c.logout))
 	mux.Handle("GET /docs", c.handle(c.manual))
 	mux.Handle("GET /docs/{page...}", c.handle(c.manual))

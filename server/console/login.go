@@ -23,7 +23,7 @@ func (c *Console) cookieName() string { return fmt.Sprintf("balsa-session-%d", c
 func (c *Console) setCookie(w http.ResponseWriter, r *http.Request, value string, age time.Duration) {
 	http.SetCookie(w, &http.Cookie{
 		Name: c.cookieName(), Value: value, Path: "/", MaxAge: int(age.Seconds()), HttpOnly: true,
-		Secure: r.TLS != nil, SameSite: http.SameSiteStrictMode,
+		Secure: usesHTTPS(r), SameSite: http.SameSiteStrictMode,
 	})
 }
 
@@ -48,7 +48,15 @@ func afterLogin(next string) string {
 	return u.RequestURI()
 }
 
-type loginForm struct{ Next, User, Error string }
+type loginForm struct {
+	Next, User, Error string
+	SignOn            bool // the page offers single sign-on
+}
+
+func (v *visit) showLogin(w http.ResponseWriter, status int, form loginForm) {
+	form.SignOn = v.c.offersSignOn()
+	v.render(w, status, &page{Template: "login", Title: "Log in", D: form})
+}
 
 func (c *Console) loginPage(w http.ResponseWriter, r *http.Request) {
 	v := &visit{c: c, r: r, query: r.URL.Query()}
@@ -60,7 +68,7 @@ func (c *Console) loginPage(w http.ResponseWriter, r *http.Request) {
 	if err := v.checkHost(); err != nil {
 		form.Error = sentence(err.Error())
 	}
-	v.render(w, http.StatusOK, &page{Template: "login", Title: "Log in", D: form})
+	v.showLogin(w, http.StatusOK, form)
 }
 
 func (c *Console) login(w http.ResponseWriter, r *http.Request) {
@@ -79,18 +87,25 @@ func (c *Console) login(w http.ResponseWriter, r *http.Request) {
 		if errors.Is(err, auth.ErrLogin) {
 			err = errors.New("the name or the password is wrong")
 		}
-		v.render(w, http.StatusForbidden, &page{Template: "login", Title: "Log in", D: loginForm{r.PostForm.Get("next"), r.PostForm.Get("user"), sentence(err.Error())}})
+		form := loginForm{Next: r.PostForm.Get("next"), User: r.PostForm.Get("user"), Error: sentence(err.Error())}
+		v.showLogin(w, http.StatusForbidden, form)
 		return
 	}
-	age := c.o.Config().ConsoleSession()
-	c.setCookie(w, r, c.sessions.begin(id, time.Now().Add(age), c.o.Security.Guard.Watch), age)
+	redirect(w, r, v.beginSession(w, id, c.o.Config().ConsoleSession(), r.PostForm.Get("next")), http.StatusSeeOther)
+}
+
+// beginSession logs a user in, and returns the page to open. The argument next is the page that the user has asked for.
+func (v *visit) beginSession(w http.ResponseWriter, id auth.Identity, age time.Duration, next string) string {
+	c := v.c
+	c.setCookie(w, v.r, c.sessions.begin(id, time.Now().Add(age), c.o.Security.Guard.Watch), age)
 	c.o.Logger.Info("A user has logged in to the console", "user", id.Principal, "host", id.Host)
-	next := afterLogin(r.PostForm.Get("next"))
+
+	next = afterLogin(next)
 	if next == link("overview") {
 		v.id = id
 		next = v.home()
 	}
-	redirect(w, r, next, http.StatusSeeOther)
+	return next
 }
 
 func (c *Console) logout(w http.ResponseWriter, v *visit) error {

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/coreos/go-oidc/v3/oidc"
@@ -24,6 +25,8 @@ var algorithms = []string{
 
 // tokens holds the issuer's keys for each distinct listener configuration.
 type tokens struct {
+	provider atomic.Pointer[provider] // of single sign-on; nil until it has been discovered
+
 	mu        sync.Mutex // guards the fields below
 	bySetting map[config.OAuth]*issuerKeys
 	follow    func(*issuerKeys) // starts the periodic fetches; nil before FollowKeys
@@ -95,54 +98,64 @@ func (g *Guard) Token(ctx context.Context, listener, token string) (Identity, ti
 // token is like Token, but takes the client's address as host. The argument as is the client's authorization id. If it
 // is not empty, it must equal the token's user.
 func (g *Guard) token(ctx context.Context, host, as, listener, token string) (Identity, time.Time, error) {
-	name, signed, err := g.checkToken(ctx, g.o.Config().OAuth(listener), token)
-	a := attempt{name, host, oauthBearer}
-	if err == nil && as != "" && as != name {
+	t, err := g.checkToken(ctx, g.o.Config().OAuth(listener), token)
+	a := attempt{t.name, host, oauthBearer}
+	if err == nil && as != "" && as != t.name {
 		err = errOtherUser
 	}
 	if err != nil {
 		return Identity{}, time.Time{}, g.failed(ctx, a, err)
 	}
 	g.succeeded(a)
-	return provenIdentity(name, host, signed), signed.until, nil
+	return t.identity(host), t.signed.until, nil
 }
 
-func (g *Guard) checkToken(ctx context.Context, o config.OAuth, token string) (name string, _ *signedToken, _ error) {
+// checkedToken is a token with a valid signature. If it is refused for another reason, only its name may be set.
+type checkedToken struct {
+	name   string
+	claims map[string]any
+	signed *signedToken
+}
+
+func (t checkedToken) identity(host string) Identity { return provenIdentity(t.name, host, t.signed) }
+
+func (g *Guard) checkToken(ctx context.Context, o config.OAuth, token string) (checkedToken, error) {
 	if o.Keys == "" {
-		return "", nil, errors.New("sasl.oauthbearer.jwks.endpoint.url is not set, so no token can be checked")
+		return checkedToken{}, errors.New("sasl.oauthbearer.jwks.endpoint.url is not set, so no token can be checked")
 	}
 	if setting := o.Missing(); setting != "" { // possible if OAUTHBEARER was enabled at run time
-		return "", nil, fmt.Errorf("%s is not set, so no token is accepted", setting)
+		return checkedToken{}, fmt.Errorf("%s is not set, so no token is accepted", setting)
 	}
 
 	// Check the signature first, and then the claims.
 	keys := g.keysFor(o)
 	payload, signer, err := keys.verify(ctx, token)
 	if err != nil {
-		return "", nil, err
+		return checkedToken{}, err
 	}
 	t, err := oidc.NewVerifier(o.Issuer, verifiedPayload(payload), &oidc.Config{
 		SkipClientIDCheck: true, SkipIssuerCheck: o.Issuer == "", SupportedSigningAlgs: algorithms,
 		SkipExpiryCheck: true, // checkTimes applies the configured clock skew in both directions
 	}).Verify(ctx, token)
 	if err != nil {
-		return "", nil, err
+		return checkedToken{}, err
 	}
 	if err := checkTimes(t, o.Skew); err != nil {
-		return "", nil, err
+		return checkedToken{}, err
 	}
 	claims := map[string]any{}
 	if err := t.Claims(&claims); err != nil {
-		return "", nil, err
+		return checkedToken{}, err
 	}
-	name, _ = claims[o.PrincipalClaim].(string)
+	name, _ := claims[o.PrincipalClaim].(string)
 	if err := meta.CheckUserName(name); err != nil {
-		return "", nil, fmt.Errorf("the claim %s names no user: %w", o.PrincipalClaim, err)
+		return checkedToken{}, fmt.Errorf("the claim %s names no user: %w", o.PrincipalClaim, err)
 	}
 	if wanted := config.SplitList(o.Audience); len(wanted) > 0 && !slices.ContainsFunc(wanted, func(a string) bool { return slices.Contains(t.Audience, a) }) {
-		return name, nil, fmt.Errorf("the token is for %s, not for %s", strings.Join(t.Audience, ", "), o.Audience)
+		audience := strings.Join(t.Audience, ", ")
+		return checkedToken{name: name}, fmt.Errorf("the token is for %s, not for %s", audience, o.Audience)
 	}
-	return name, &signedToken{keys, signer, t.Expiry.Add(o.Skew)}, nil
+	return checkedToken{name, claims, &signedToken{keys, signer, t.Expiry.Add(o.Skew)}}, nil
 }
 
 // checkTimes refuses a token that has expired or is not valid yet, if the difference is more than the clock skew.
