@@ -51,6 +51,7 @@ func (s *Server) partitionOwners(group string) map[admin.GroupPartition]string {
 	if len(owners) > 0 {
 		return owners
 	}
+	img := s.node.Load().Image() // A classic assignment has the names of the group's team.
 	for _, g := range s.groups.DescribeGroups(ctx, &kmsg.DescribeGroupsRequest{Groups: []string{group}}).Groups {
 		for _, m := range g.Members {
 			var a kmsg.ConsumerMemberAssignment
@@ -58,7 +59,7 @@ func (s *Server) partitionOwners(group string) map[admin.GroupPartition]string {
 				continue
 			}
 			for _, t := range a.Topics {
-				assign(m.MemberID, t.Topic, t.Partitions)
+				assign(m.MemberID, img.StoredTopicName(img.VHostOfName(group), t.Topic), t.Partitions)
 			}
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
@@ -186,7 +187,8 @@ func classicGroup(g kadm.DescribedGroup) *GroupState {
 		out.Instance = TextOf(m.InstanceID)
 		if a, ok := m.Assigned.AsConsumer(); ok {
 			for _, t := range a.Topics {
-				out.Partitions[t.Topic] = slices.Sorted(slices.Values(t.Partitions))
+				topic := meta.Qualify(meta.QualifierOf(g.Group), t.Topic) // a team's members use its own names
+				out.Partitions[topic] = slices.Sorted(slices.Values(t.Partitions))
 			}
 		}
 		s.Members = append(s.Members, out)

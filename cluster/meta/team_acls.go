@@ -75,6 +75,15 @@ func (a ACL) Team() string {
 	return DefaultVHost
 }
 
+// OfTeam returns a team's rules in their local form, or nil. It visits all rules.
+func (a *ACLs) OfTeam(vhost string) *ACLs {
+	rules := a.matching(func(rule ACL) bool { return rule.Team() == vhost })
+	for i := range rules {
+		rules[i] = rules[i].Local()
+	}
+	return new(ACLs).changed(SetACLs{Add: rules})
+}
+
 // HasQualified reports whether any rule names a resource with the qualifier of a virtual host.
 func (a *ACLs) HasQualified(vhost string) bool { return a != nil && a.qualified.Get(vhost) > 0 }
 

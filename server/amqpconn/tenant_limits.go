@@ -11,6 +11,11 @@ import (
 // Enter selects the virtual host. It refuses a client without permissions there, and a connection that would exceed
 // the limit of that host or of its user.
 func (c *Conn) Enter(vhost string) error {
+	// A member's program need not know the name of its home.
+	if vhost == meta.DefaultVHost {
+		vhost = c.Session.Space().VHost()
+	}
+
 	// The permission is checked first, so that a stranger does not learn which virtual hosts exist.
 	if !c.s.guard.MayEnter(c.identity, vhost) {
 		return wire.Errorf(wire.NotAllowed, "access to vhost '%s' refused for user '%s'", vhost, c.user())

@@ -8,7 +8,6 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/protocol"
-	"github.com/balsa-broker/balsa/service/auth"
 )
 
 // Authorization checks that are specific to one API.
@@ -61,7 +60,8 @@ func checkInitProducerID(q *accessCheck) {
 	switch {
 	case id != nil && !q.may(opWrite, aTxn, *id):
 		q.refuse(protocol.TransactionalIDAuthorizationFailed)
-	case id == nil && !q.s.guard.AllowsSome(q.r.identity, opWrite, aTopic) && !q.may(opIdempotentWrite, aCluster, auth.ClusterName):
+	case id == nil && !q.s.guard.AllowsSome(q.r.identity, opWrite, aTopic) &&
+		!q.may(opIdempotentWrite, aCluster, q.r.ownCluster()):
 		q.refuse(protocol.ClusterAuthorizationFailed)
 	}
 }
@@ -117,7 +117,7 @@ func hideTransactions(q *accessCheck) {
 
 func hideGroups(q *accessCheck) {
 	editResponse(q, func(resp *kmsg.ListGroupsResponse) {
-		if !q.canDescribe(aCluster, auth.ClusterName) {
+		if !q.canDescribe(aCluster, q.r.ownCluster()) {
 			resp.Groups = slices.DeleteFunc(resp.Groups, func(g kmsg.ListGroupsResponseGroup) bool { return !q.canDescribe(aGroup, g.Group) })
 		}
 	})

@@ -93,10 +93,10 @@ var accessOf = map[int16][]accessRule{
 	protocol.AlterConfigs:            toChangeSettings,
 	protocol.IncrementalAlterConfigs: toChangeSettings,
 
-	protocol.DescribeACLs:         {onCluster(opDescribe)},
+	protocol.DescribeACLs:         {onOwnCluster(opDescribe)},
 	protocol.CreateACLs:           {inGateway("Alter on the cluster")},
 	protocol.DeleteACLs:           {inGateway("Alter on the cluster")},
-	protocol.DescribeUserSCRAM:    {onCluster(opDescribe)},
+	protocol.DescribeUserSCRAM:    {onOwnCluster(opDescribe)},
 	protocol.AlterUserSCRAM:       {inGateway("Alter on the cluster")},
 	protocol.DescribeClientQuotas: {onCluster(opDescribeConfigs)},
 	protocol.AlterClientQuotas:    {inGateway("AlterConfigs on the cluster")},
@@ -104,11 +104,11 @@ var accessOf = map[int16][]accessRule{
 	protocol.UnregisterBroker:     {inGateway("Alter on the cluster")},
 	protocol.UpdateFeatures:       {inGateway("Alter on the cluster")},
 	protocol.DescribeCluster:      {inHandler("none; Describe on the cluster for Balsa's extra broker details")},
-	protocol.DescribeLogDirs:      {onCluster(opDescribe)},
+	protocol.DescribeLogDirs:      {onOwnCluster(opDescribe)},
 	protocol.AlterReassignments:   {inGateway("Alter on the cluster")},
-	protocol.ListReassignments:    {onCluster(opDescribe)},
+	protocol.ListReassignments:    {onOwnCluster(opDescribe)},
 	protocol.ElectLeaders:         {inGateway("Alter on the cluster")},
-	protocol.ListConfigResources:  {onCluster(opDescribeConfigs)},
+	protocol.ListConfigResources:  {onOwnCluster(opDescribeConfigs)},
 	protocol.AlterReplicaLogDirs:  {{"Alter on the cluster", checkAlterReplicaLogDirs}},
 
 	protocol.CreateDelegationToken:   {},
@@ -151,6 +151,19 @@ func onCluster(ops ...kmsg.ACLOperation) accessRule {
 		}
 	}}
 }
+
+// onOwnCluster is onCluster for an API whose response is limited to the request's virtual host. The permission on a
+// team's cluster is then enough.
+func onOwnCluster(op kmsg.ACLOperation) accessRule {
+	return accessRule{opName(op) + " on the cluster", func(q *accessCheck) {
+		if !q.may(op, aCluster, q.r.ownCluster()) {
+			q.refuse(protocol.ClusterAuthorizationFailed)
+		}
+	}}
+}
+
+// ownCluster returns the name of the cluster resource in the request's virtual host.
+func (r *requestContext) ownCluster() string { return r.space.Name(auth.ClusterName) }
 
 // onOne requires op on the resource that a field of the request names.
 func onOne(field, what string, t kmsg.ACLResourceType, op kmsg.ACLOperation) accessRule {

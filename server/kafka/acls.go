@@ -20,26 +20,26 @@ import (
 const noAuthorizer = "No Authorizer is configured on the broker"
 
 // withoutACLs returns SECURITY_DISABLED if the broker has neither an authorizer nor ACLs.
-func (s *Server) withoutACLs() error {
-	if on, _ := s.config().Authorizer(); on || s.node.Image().ACLs != nil {
+func (s *Server) withoutACLs(acls *meta.ACLs) error {
+	if on, _ := s.config().Authorizer(); on || acls != nil {
 		return nil
 	}
 	return apiError(protocol.SecurityDisabled, noAuthorizer)
 }
 
-func handleDescribeACLs(s *Server, _ *requestContext, req *kmsg.DescribeACLsRequest, resp *kmsg.DescribeACLsResponse) {
+func handleDescribeACLs(s *Server, r *requestContext, req *kmsg.DescribeACLsRequest, resp *kmsg.DescribeACLsResponse) {
 	f, err := newACLFilter(kmsg.DeleteACLsRequestFilter{
 		ResourceType: req.ResourceType, ResourceName: req.ResourceName, ResourcePatternType: req.ResourcePatternType,
 		Principal: req.Principal, Host: req.Host, Operation: req.Operation, PermissionType: req.PermissionType,
 	})
-	if disabled := s.withoutACLs(); disabled != nil {
+	acls := r.space.ACLs(s.node.Image())
+	if disabled := s.withoutACLs(acls); disabled != nil {
 		err = disabled
 	}
 	if err != nil {
 		resp.ErrorCode, resp.ErrorMessage = adminError(err)
 		return
 	}
-	acls := s.node.Image().ACLs
 	for _, resource := range f.resources(acls) {
 		out := kmsg.NewDescribeACLsResponseResource()
 		out.ResourceType, out.ResourceName, out.ResourcePatternType = resource.Type, resource.Name, patternOf(resource)
@@ -77,6 +77,7 @@ func handleCreateACLs(s *Server, r *requestContext, req *kmsg.CreateACLsRequest,
 	acls := make([]gateway.NewACL, len(req.Creations))
 	for i, c := range req.Creations {
 		acls[i].ACL, acls[i].Malformed = newACL(c)
+		acls[i].ACL = r.space.ACL(acls[i].ACL)
 	}
 
 	errs, refused := r.admin(req.Key(), false, nil).LoggedAs("CreateAcls").AddACLs(ctx, acls)
@@ -111,17 +112,18 @@ func handleDeleteACLs(s *Server, r *requestContext, req *kmsg.DeleteACLsRequest,
 
 	// Matching the filters is costly, so the permission comes first.
 	admin := r.admin(req.Key(), false, nil).LoggedAs("DeleteAcls")
-	return admin.Operate(ctx, func() ([]string, error) {
-		s.deleteACLs(ctx, admin, req, resp)
+	return admin.OperateInTeam(ctx, func() ([]string, error) {
+		s.deleteACLs(ctx, admin, r.space, req, resp)
 		return nil, nil
 	})
 }
 
 func (s *Server) deleteACLs(
-	ctx context.Context, admin *gateway.Admin, req *kmsg.DeleteACLsRequest, resp *kmsg.DeleteACLsResponse,
+	ctx context.Context, admin *gateway.Admin, space gateway.Space,
+	req *kmsg.DeleteACLsRequest, resp *kmsg.DeleteACLsResponse,
 ) {
-	disabled := s.withoutACLs()
-	d := deletion{acls: s.node.Image().ACLs, claimed: map[meta.ACL]bool{}}
+	d := deletion{acls: space.ACLs(s.node.Image()), claimed: map[meta.ACL]bool{}}
+	disabled := s.withoutACLs(d.acls)
 	found := make([][]meta.ACL, len(req.Filters))
 	errs := make([]error, len(req.Filters))
 	for i := range req.Filters {
@@ -131,7 +133,11 @@ func (s *Server) deleteACLs(
 	}
 	var err error
 	if len(d.all) > 0 {
-		err = admin.ReplaceACLs(ctx, d.all, nil)
+		stored := make([]meta.ACL, len(d.all))
+		for i, a := range d.all {
+			stored[i] = space.ACL(a)
+		}
+		err = admin.ReplaceACLs(ctx, stored, nil)
 	}
 	for i := range errs {
 		if errs[i] == nil {

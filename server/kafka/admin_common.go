@@ -40,6 +40,7 @@ func (r *requestContext) adminTimeout(timeoutMillis int32) (context.Context, con
 // admin returns the administration for a request. The quota may be nil if the request changes no partitions.
 func (r *requestContext) admin(key int16, dryRun bool, mutations *quota.Mutations) *gateway.Admin {
 	request := gateway.Request{Name: kmsg.NameForKey(key), DryRun: dryRun, Quota: mutations, Forwarded: r.forwarded}
+	request.VHost = r.space.VHost()
 	return r.client.Admin(request)
 }
 

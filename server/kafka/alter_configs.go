@@ -13,7 +13,8 @@ func handleAlterConfigs(s *Server, r *requestContext, req *kmsg.AlterConfigsRequ
 	for i, a := range req.Resources {
 		changes[i] = admin.SettingsChange{Kind: a.ResourceType, Name: detach(a.ResourceName), ReplaceAll: true}
 		for _, c := range a.Configs {
-			changes[i].Edits = append(changes[i].Edits, settingEdit(c.Name, kmsg.IncrementalAlterConfigOpSet, c.Value))
+			value := renaming{space: r.space}.setting(a.ResourceType, c.Name, c.Value)
+			changes[i].Edits = append(changes[i].Edits, settingEdit(c.Name, kmsg.IncrementalAlterConfigOpSet, value))
 		}
 	}
 
@@ -32,7 +33,8 @@ func handleIncrementalAlterConfigs(
 	for i, a := range req.Resources {
 		changes[i] = admin.SettingsChange{Kind: a.ResourceType, Name: detach(a.ResourceName)}
 		for _, c := range a.Configs {
-			changes[i].Edits = append(changes[i].Edits, settingEdit(c.Name, c.Op, c.Value))
+			value := renaming{space: r.space}.setting(a.ResourceType, c.Name, c.Value)
+			changes[i].Edits = append(changes[i].Edits, settingEdit(c.Name, c.Op, value))
 		}
 	}
 

@@ -25,7 +25,8 @@ type requestContext struct {
 	view      *listener.View
 	identity  auth.Identity
 	client    *gateway.Session
-	forwarded bool // sent by another broker
+	space     gateway.Space // in which the request names things; see names.go
+	forwarded bool          // sent by another broker
 	// release returns the request's frame and memory budget before a long wait. The handler must not keep anything that
 	// aliases the frame. It is nil if the request holds no memory.
 	release func()

@@ -42,7 +42,7 @@ func (s *Server) operations(r *requestContext, t kmsg.ACLResourceType, name stri
 }
 
 func (s *Server) addOperations(r *requestContext, req kmsg.Request, resp kmsg.Response) {
-	cluster := func() int32 { return s.operations(r, aCluster, auth.ClusterName, clusterOperations) }
+	cluster := func() int32 { return s.operations(r, aCluster, r.ownCluster(), clusterOperations) }
 	switch resp := resp.(type) {
 	case *kmsg.MetadataResponse:
 		req := req.(*kmsg.MetadataRequest)

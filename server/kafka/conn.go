@@ -369,7 +369,8 @@ func (k *conn) readRequest() (*request, error) {
 		r.header, r.body, err = protocol.ParseHeader(frame.B, flexibleRequest(hd.Key, hd.Version))
 	}
 	if err == nil {
-		err = k.checkAdmission(r.header.ClientID)
+		r.space = k.client.SpaceFor(r.header.ClientID)
+		err = k.checkAdmission(r.space.Text(r.header.ClientID))
 	}
 	if err != nil {
 		k.finish(r, true)
@@ -565,6 +566,7 @@ func (k *conn) handle(r *request) {
 		r.release = func() { k.finish(r, true) }
 		var resp kmsg.Response
 		began := time.Now()
+		storeNames(r.space, req)
 		resp, err = k.dispatchOrRedirect(r, req)
 		if ends, ok := resp.(*kmsg.OffsetForLeaderEpochResponse); ok {
 			k.extendOvertaken(ends)
@@ -572,6 +574,7 @@ func (k *conn) handle(r *request) {
 		if err != nil {
 			break
 		}
+		showNames(r.space, resp)
 		throttle := k.throttled(r, time.Since(began))
 		if resp != nil {
 			setThrottle(resp, throttle)

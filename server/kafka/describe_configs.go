@@ -25,7 +25,9 @@ import (
 // topic.
 const maxDescribedBytes = 64 << 20
 
-func handleDescribeConfigs(s *Server, _ *requestContext, req *kmsg.DescribeConfigsRequest, resp *kmsg.DescribeConfigsResponse) {
+func handleDescribeConfigs(
+	s *Server, r *requestContext, req *kmsg.DescribeConfigsRequest, resp *kmsg.DescribeConfigsResponse,
+) {
 	req.Resources = dedupe(req.Resources, func(r kmsg.DescribeConfigsRequestResource) resource { return resource{r.ResourceType, r.ResourceName} })
 	size := 0
 	for i := range req.Resources {
@@ -44,6 +46,7 @@ func handleDescribeConfigs(s *Server, _ *requestContext, req *kmsg.DescribeConfi
 				continue
 			}
 			c, n := describedConfig(&entries[j], req.IncludeSynonyms, req.IncludeDocumentation)
+			showTopicsInSetting(r.space, rr.ResourceType, &c)
 			rr.Configs = append(rr.Configs, c)
 			size += n
 		}

@@ -40,13 +40,15 @@ func (s *Server) logDir() string {
 	return dir
 }
 
-func handleDescribeLogDirs(s *Server, _ *requestContext, req *kmsg.DescribeLogDirsRequest, resp *kmsg.DescribeLogDirsResponse) {
+func handleDescribeLogDirs(
+	s *Server, r *requestContext, req *kmsg.DescribeLogDirsRequest, resp *kmsg.DescribeLogDirsResponse,
+) {
 	dir := kmsg.NewDescribeLogDirsResponseDir()
 	dir.Dir = s.logDir()
 	if free, total, err := vfs.OS().Free(dir.Dir); err != nil {
 		s.log.Warn("cannot tell how full the disk is", "dir", dir.Dir, "error", err)
 		dir.ErrorCode = protocol.KafkaStorageError
-	} else {
+	} else if !r.identity.IsMember() { // the disk's use includes that of other teams
 		dir.TotalBytes, dir.UsableBytes = int64(total), int64(free)
 	}
 	traffic := api.TagValue(&req.UnknownTags, api.TrafficTag) != nil
@@ -56,7 +58,9 @@ func handleDescribeLogDirs(s *Server, _ *requestContext, req *kmsg.DescribeLogDi
 	img := s.node.Image()
 	if req.Topics == nil {
 		for t := range img.Topics() {
-			dir.Topics = s.addReplicas(dir.Topics, t, nil, traffic)
+			if r.space.Shows(t) {
+				dir.Topics = s.addReplicas(dir.Topics, t, nil, traffic)
+			}
 		}
 	} else {
 		named := seen[string]{}

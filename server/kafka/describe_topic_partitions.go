@@ -110,7 +110,8 @@ func (s *Server) describedTopics(
 		all := s.guard.Everything(r.identity)
 		for t := range img.TopicsFrom(first) {
 			// Filter before paging, so that pages are full and the cursor reveals no hidden topic.
-			if (all || s.guard.Allows(r.identity, opDescribe, aTopic, t.Name)) && !yield(t.Name) {
+			shown := r.space.Shows(t) && (all || s.guard.Allows(r.identity, opDescribe, aTopic, t.Name))
+			if shown && !yield(t.Name) {
 				return
 			}
 		}

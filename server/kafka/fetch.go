@@ -90,7 +90,9 @@ func (k *conn) serveFetch(r *request) error {
 		maxBytes: int(min(max(req.maxBytes, 0), int32(k.s.config().FetchMaxBytes()))),
 		hints:    hintSet{s: k.s, listener: r.listener, view: r.view, on: r.header.Version >= 16},
 	}
-	c.ownClient = r.clientID == "balsa" || strings.HasPrefix(r.clientID, "balsa-")
+	req.space = r.space
+	program := r.space.Text(r.clientID)
+	c.ownClient = program == "balsa" || strings.HasPrefix(program, "balsa-")
 	c.racks = c.version >= 11 && req.rack != "" && k.s.config().ReadFromFollowers()
 	defer func() {
 		c.close()
@@ -157,6 +159,9 @@ func (c *fetchCall) openSession() {
 		}
 		if f.sessionEpoch == initialEpoch {
 			c.session = c.s.sessions.create(f.parts, byID, c.s.now())
+		}
+		if c.session != nil {
+			c.session.vhost = f.space.VHost()
 		}
 	default:
 		c.full = false
@@ -271,13 +276,14 @@ func (c *fetchCall) readChanged() (bytes int, answer bool) {
 
 // openLog opens a partition in the gateway, or returns an error code.
 func (c *fetchCall) openLog(img *meta.Image, p *fetchPart) (t *meta.Topic, log gateway.BatchLog, code int16) {
+	name := c.req.space.Topic(p.name)
 	if c.version < 13 {
-		t = img.Topic(p.name)
+		t = img.Topic(name)
 	} else if t = img.TopicByID(p.id); t == nil {
 		return nil, log, protocol.UnknownTopicID
 	}
 
-	log, err := c.k.client.OpenLog(c.k.waitCtx, "Fetch", t, p.name, p.partition)
+	log, err := c.k.client.OpenLog(c.k.waitCtx, "Fetch", t, name, p.partition)
 	return t, log, gatewayCode(err)
 }
 
@@ -328,7 +334,7 @@ func (c *fetchCall) skipsUnwritten(img *meta.Image, p *fetchPart) bool {
 	if p.offset != 0 || p.lastFetchedEpoch > partition.UnwrittenEpoch || c.s.node.MayLoadUnwritten() {
 		return false
 	}
-	t := img.Topic(p.name)
+	t := img.Topic(c.req.space.Topic(p.name))
 	if c.version >= 13 {
 		t = img.TopicByID(p.id)
 	}

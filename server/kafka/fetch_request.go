@@ -6,6 +6,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/protocol"
+	"github.com/balsa-broker/balsa/service/gateway"
 )
 
 // maxFetchParts bounds the partitions of one request.
@@ -18,7 +19,8 @@ type fetchRequest struct {
 	sessionID, sessionEpoch           int32
 	parts                             []fetchPart
 	forgotten                         []fetchKey
-	rack                              string // the client's rack, if given
+	rack                              string        // the client's rack, if given
+	space                             gateway.Space // of the names; set by the caller of decodeFetch
 }
 
 // fetchKey identifies a partition as the request did: by topic id from version 13, and by topic name in earlier

@@ -52,7 +52,8 @@ type fetchSession struct {
 	lru  *list.Element
 
 	mu    sync.Mutex
-	epoch int32 // the epoch that the next request must have
+	vhost string // of the client that has created it, or empty
+	epoch int32  // the epoch that the next request must have
 	parts map[fetchKey]*sessionPart
 	size  int    // len(parts) as counted by the cache
 	turns uint64 // the highest sessionPart.turn
@@ -202,6 +203,10 @@ func (c *sessionCache) use(f *fetchRequest, byID bool, now time.Time) (*fetchSes
 	}
 	if !s.mu.TryLock() {
 		return nil, protocol.InvalidFetchSessionEpoch
+	}
+	if s.vhost != "" && s.vhost != f.space.VHost() {
+		s.mu.Unlock()
+		return nil, protocol.FetchSessionIDNotFound
 	}
 	if s.epoch != f.sessionEpoch {
 		s.mu.Unlock()

@@ -9,6 +9,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/pattern"
 	"github.com/balsa-broker/balsa/protocol"
 	"github.com/balsa-broker/balsa/service/coordinator/txn"
+	"github.com/balsa-broker/balsa/service/gateway"
 )
 
 // ListTransactions (key 66, versions 0 to 2) and DescribeTransactions (key 65, version 0)
@@ -54,7 +55,7 @@ func handleListTransactions(s *Server, r *requestContext, req *kmsg.ListTransact
 		case len(req.StateFilters) > 0 && !states[t.Status],
 			len(req.ProducerIDFilters) > 0 && !slices.Contains(req.ProducerIDFilters, t.Producer.ID),
 			longer >= 0 && (t.Started < 0 || now-t.Started <= longer),
-			ids != nil && !ids.MatchString(t.ID):
+			ids != nil && !matchesLocally(ids, r.space, t.ID):
 			return false
 		}
 		return true
@@ -66,6 +67,12 @@ func handleListTransactions(s *Server, r *requestContext, req *kmsg.ListTransact
 	}
 	resp.ErrorCode = code
 	s.m.failed(code)
+}
+
+// matchesLocally reports whether a pattern matches the name that the client has for a transactional ID.
+func matchesLocally(ids *regexp.Regexp, space gateway.Space, stored string) bool {
+	name, shown := space.LocalName(stored)
+	return shown && ids.MatchString(name)
 }
 
 func handleDescribeTransactions(s *Server, r *requestContext, req *kmsg.DescribeTransactionsRequest, resp *kmsg.DescribeTransactionsResponse) {

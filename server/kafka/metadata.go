@@ -92,10 +92,14 @@ func handleMetadata(s *Server, r *requestContext, req *kmsg.MetadataRequest, res
 			}
 		}
 		a := metadataAnswer{leaderships: s.leaderships(img, r.listener), version: req.Version, created: created}
-		if all {
+		if all && !r.space.IsTeam() {
 			resp.Topics = make([]kmsg.MetadataResponseTopic, 0, img.TopicCount())
+		}
+		if all {
 			for t := range img.Topics() {
-				resp.Topics = append(resp.Topics, a.topic(t))
+				if r.space.Shows(t) {
+					resp.Topics = append(resp.Topics, a.topic(t))
+				}
 			}
 		}
 		for i := range req.Topics {

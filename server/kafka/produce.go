@@ -49,7 +49,7 @@ type produceCall struct {
 }
 
 type producedTopic struct {
-	name  string
+	name  string // as the client knows it
 	id    meta.TopicID
 	parts int // the number of this topic's entries in produceCall.parts
 
@@ -83,7 +83,7 @@ func (k *conn) startProduce(r *request) (*produceCall, error) {
 	c.Sender = &k.sender
 
 	// Check the topics, and then the request as a whole, whose error replaces theirs.
-	k.openTopics(c, r.header.Version)
+	k.openTopics(c, r)
 	code, message := k.checkTransactional(txnID, c.parts)
 	if c.Acks < -1 || c.Acks > 1 {
 		code = protocol.InvalidRequiredAcks
@@ -139,6 +139,9 @@ func decodeProduce(r *request, img *meta.Image) (c *produceCall, txnID []byte, e
 	}
 
 	txnID = b.String(flex)
+	if r.space.IsTeam() && txnID != nil {
+		txnID = []byte(r.space.Name(string(txnID)))
+	}
 	c = &produceCall{}
 	c.NoZstd = version < firstProduceZstd
 	c.Acks = b.Int16()
@@ -151,6 +154,9 @@ func decodeProduce(r *request, img *meta.Image) (c *produceCall, txnID []byte, e
 		if version >= firstProduceByID {
 			t.id = b.UUID()
 			t.found = img.TopicByID(t.id)
+		} else if r.space.IsTeam() {
+			t.name = string(b.String(flex))
+			t.found = img.Topic(r.space.Topic(t.name))
 		} else {
 			t.found, t.name = topicNamed(img, b.String(flex))
 		}
@@ -198,16 +204,16 @@ func produceTimeout(acks int16, askedMillis int32) time.Duration {
 }
 
 // openTopics opens each topic once, and gives its partitions the result.
-func (k *conn) openTopics(c *produceCall, version int16) {
+func (k *conn) openTopics(c *produceCall, r *request) {
 	parts := c.parts
 	for i := range c.topics {
 		t := &c.topics[i]
 
 		// An unknown ID has no name for which a permission could be checked.
 		code := protocol.UnknownTopicID
-		if t.found != nil || version < firstProduceByID {
+		if t.found != nil || r.header.Version < firstProduceByID {
 			var err error
-			t.opened, err = k.batches.OpenTopic(t.found, t.name)
+			t.opened, err = k.batches.OpenTopic(t.found, r.space.Topic(t.name))
 			code = gatewayCode(err)
 		}
 
@@ -282,6 +288,7 @@ func (k *conn) serveProduce(r *request) error {
 		failed = p.code
 		k.s.m.failed(p.code)
 		if p.message != "" {
+			p.message = r.space.Text(p.message)
 			out.ErrorMessage = &p.message
 		}
 		for j := range p.faults {

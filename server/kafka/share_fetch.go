@@ -56,6 +56,9 @@ func (k *conn) serveShareFetch(r *request) error {
 	if err := req.ReadFrom(r.body); err != nil {
 		return fmt.Errorf("%w: %w", protocol.ErrMalformed, err)
 	}
+	if req.GroupID != nil {
+		req.GroupID = new(r.space.Name(*req.GroupID))
+	}
 	c := &shareFetchCall{shareCall: newShareCall(k.s, &r.requestContext, req.IsRenewAck), k: k}
 	defer func() {
 		for _, p := range c.parts {

@@ -71,7 +71,7 @@ func handleAlterUserScramCredentials(
 
 	// The request can make several changes, which are permitted or refused together.
 	admin := r.admin(req.Key(), false, nil).LoggedAs("AlterUserScramCredentials")
-	return admin.Operate(ctx, func() ([]string, error) {
+	return admin.OperateInTeam(ctx, func() ([]string, error) {
 		defer s.guard.Postpone(r.identity)()
 		alterSigningSecrets(ctx, admin, req, report)
 		changes := userChanges(req)

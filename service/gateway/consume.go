@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
@@ -41,12 +42,13 @@ func (s *Session) Consume(ctx context.Context, request string, o queue.Consume) 
 		return nil, err
 	}
 	o.Owner = s.client.Owner
+	shared := s.g.o.Image().SharedTopic(o.VHost, o.Queue)
 	c, err := s.g.o.Queues.Consume(s.traced(ctx), o)
 	if err != nil {
 		return nil, err
 	}
 
-	return &Consumer{c, s.subscribe(request, &o, func(refused error) {
+	return &Consumer{c, s.subscribe(request, &o, shared, func(refused error) {
 		_ = c.Cancel(expired) // The engine retries until the cancellation is stored.
 		o.Cancelled(refused)
 	})}, nil
@@ -61,13 +63,14 @@ func (s *Session) OpenLink(ctx context.Context, request string, o queue.Consume)
 		return nil, err
 	}
 	o.Owner = s.client.Owner
+	shared := s.g.o.Image().SharedTopic(o.VHost, o.Queue)
 	l, err := s.g.o.Queues.OpenLink(s.traced(ctx), o)
 	if err != nil {
 		return nil, err
 	}
 
 	name := meta.QueueName{VHost: o.VHost, Name: o.Queue}
-	return &Link{engineLink: l, subscription: s.subscribe(request, &o, o.Cancelled), queue: name}, nil
+	return &Link{engineLink: l, subscription: s.subscribe(request, &o, shared, o.Cancelled), queue: name}, nil
 }
 
 // toConsume returns the permissions of a consumer. A mailbox for direct replies needs none.
@@ -78,9 +81,17 @@ func toConsume(o *queue.Consume) []auth.Right {
 	return []auth.Right{toRead(o.VHost, o.Queue)}
 }
 
-func (s *Session) subscribe(request string, o *queue.Consume, revoked func(error)) *subscription {
-	rights := toConsume(o)
-	watch := s.Watch(func() error { return s.Authorize(request, rights...) }, revoked)
+// subscribe watches the permissions of a consumer. If it reads a shared topic, it also ends with the share. The
+// argument shared is that topic as it was before the consumer was added, or nil.
+func (s *Session) subscribe(request string, o *queue.Consume, shared *meta.Topic, revoked func(error)) *subscription {
+	rights, vhost, name := toConsume(o), o.VHost, o.Queue
+	shared = cmp.Or(shared, s.g.o.Image().SharedTopic(vhost, name))
+	watch := s.Watch(func() error {
+		if shared != nil && s.g.o.Image().SharedAs(shared, vhost) != name {
+			return refusal.Errorf(refusal.Denied, "'%s' is no longer shared with vhost '%s'", name, vhost)
+		}
+		return s.Authorize(request, rights...)
+	}, revoked)
 	return &subscription{s: s, watch: watch, wake: o.Wake}
 }
 

@@ -86,6 +86,9 @@ func (s Space) Shows(t *meta.Topic) bool {
 	if !s.IsTeam() {
 		return true
 	}
+	if t.VHost() != s.vhost {
+		return s.image().SharedAs(t, s.vhost) != ""
+	}
 	_, ok := s.LocalTopic(t.Name)
 	return ok
 }
@@ -99,6 +102,14 @@ func (s Space) LocalACL(stored meta.ACL) (meta.ACL, bool) {
 		return stored, true
 	}
 	return stored.Local(), stored.Team() == s.vhost
+}
+
+// ACLs returns the rules of an image that the space shows, under its names, or nil.
+func (s Space) ACLs(img *meta.Image) *meta.ACLs {
+	if !s.IsTeam() {
+		return img.ACLs
+	}
+	return img.ACLs.OfTeam(s.vhost)
 }
 
 // Text removes the qualifiers from a message for the client.

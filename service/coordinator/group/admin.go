@@ -340,7 +340,8 @@ func (s *shard) subscribed(g *group, r *Group, topic string) bool {
 	if r.Consumer != nil && g.classic.idle() {
 		return r.Consumer.subscribes(topic)
 	}
-	return g.classic.phase != phaseEmpty && g.classic.subscribes(topic)
+	name, _ := localTopic(s.c.image(), g.id, topic)
+	return g.classic.phase != phaseEmpty && g.classic.subscribes(name)
 }
 
 // code is the Kafka error code of an error.

@@ -41,7 +41,7 @@ func (d *draft) adoptClassicMembers(k *classic) error {
 	has := make([]partitionEpochs, len(k.order))
 	taken := map[topicPartition]bool{}
 	take := func(i int, name string, partitions []int32) {
-		topic := d.image.Topic(name)
+		topic := d.image.Topic(d.storedTopic(name))
 		if topic == nil {
 			return
 		}
@@ -65,7 +65,7 @@ func (d *draft) adoptClassicMembers(k *classic) error {
 		if len(m.assignment) > 0 && (a.ReadFrom(m.assignment) != nil || len(a.UserData) > 0) {
 			return custom
 		}
-		told[i] = classicMember(sub, m.protocols, int32(m.session.Milliseconds()), int32(m.rebalance.Milliseconds()))
+		told[i] = d.classicMember(sub, m.protocols, int32(m.session.Milliseconds()), int32(m.rebalance.Milliseconds()))
 		told[i].InstanceID, told[i].ClientID, told[i].ClientHost = m.instance, m.clientID, m.clientHost
 		has[i] = partitionEpochs{}
 		for _, t := range a.Topics {
@@ -103,10 +103,12 @@ func (m *member) subscription(protocol string) []byte {
 }
 
 // classicMember converts a classic member's subscription to KIP-848 member metadata.
-func classicMember(sub *kmsg.ConsumerMemberMetadata, protocols []kmsg.JoinGroupRequestProtocol, session, rebalance int32) memberMetadata {
+func (d *draft) classicMember(
+	sub *kmsg.ConsumerMemberMetadata, protocols []kmsg.JoinGroupRequestProtocol, session, rebalance int32,
+) memberMetadata {
 	m := memberMetadata{
 		RackID: sub.Rack, RebalanceTimeoutMillis: rebalance,
-		Topics:  slices.Compact(slices.Sorted(slices.Values(sub.Topics))),
+		Topics:  d.storedTopics(sub.Topics),
 		Classic: &classicMetadata{SessionTimeoutMillis: session},
 	}
 	for _, p := range protocols {
@@ -158,8 +160,12 @@ func (d *draft) downgrade() bool {
 func (d *draft) named(p assignor.Partitions) []kmsg.ConsumerMemberAssignmentTopic {
 	var topics []kmsg.ConsumerMemberAssignmentTopic
 	for _, id := range sortedTopics(p) {
-		if t := d.image.TopicByID(meta.TopicID(id)); t != nil {
-			topics = append(topics, kmsg.ConsumerMemberAssignmentTopic{Topic: t.Name, Partitions: p[id]})
+		t := d.image.TopicByID(meta.TopicID(id))
+		if t == nil {
+			continue
+		}
+		if name, ok := localTopic(d.image, d.id, t.Name); ok {
+			topics = append(topics, kmsg.ConsumerMemberAssignmentTopic{Topic: name, Partitions: p[id]})
 		}
 	}
 	return topics
@@ -268,7 +274,7 @@ func (d *draft) joinClassic(id string, client Client, req *kmsg.JoinGroupRequest
 			d.removed = true
 		}
 	}
-	told := classicMember(&sub, req.Protocols, req.SessionTimeoutMillis, req.RebalanceTimeoutMillis)
+	told := d.classicMember(&sub, req.Protocols, req.SessionTimeoutMillis, req.RebalanceTimeoutMillis)
 	told.InstanceID, told.ClientID, told.ClientHost = req.InstanceID, client.ID, client.Host
 	if m != nil {
 		told.Assignor = m.Assignor // as in Kafka; losing the member's vote could cause a rebalance
@@ -277,7 +283,7 @@ func (d *draft) joinClassic(id string, client Client, req *kmsg.JoinGroupRequest
 	d.updateTarget()
 	owned := assignor.Partitions{}
 	for _, t := range sub.OwnedPartitions {
-		if topic := d.image.Topic(t.Topic); topic != nil && len(t.Partitions) > 0 {
+		if topic := d.image.Topic(d.storedTopic(t.Topic)); topic != nil && len(t.Partitions) > 0 {
 			owned[assignor.TopicID(topic.ID)] = slices.Sorted(slices.Values(t.Partitions))
 		}
 	}

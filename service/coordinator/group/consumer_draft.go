@@ -174,7 +174,7 @@ func (d *draft) resolve() (changed bool) {
 				// pattern.
 				continue
 			}
-			m = &regexMatches{matches: re.MatchString}
+			m = &regexMatches{matches: re.MatchString, group: d.id}
 			if d.matched != nil {
 				d.matched[regex] = m
 			}

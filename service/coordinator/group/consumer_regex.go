@@ -9,6 +9,7 @@ import (
 // regexMatches holds the topics that a subscribed regular expression matches in one version of the metadata.
 type regexMatches struct {
 	matches func(topic string) bool
+	group   string // whose names of the topics are matched
 	image   *meta.Image
 	topics  []string // sorted
 }
@@ -16,6 +17,13 @@ type regexMatches struct {
 // update returns the sorted names of the matching topics, which are valid until the next call. It tests only the topics
 // that have changed since the last call.
 func (m *regexMatches) update(img *meta.Image) []string {
+	// A team's names for shared topics are in the parameters.
+	isTeam := meta.QualifierOf(m.group) != meta.DefaultVHost
+	if isTeam && m.image != nil && m.image.Parameters != img.Parameters {
+		m.image = nil
+		m.topics = nil
+	}
+
 	removed := map[string]bool{}
 	var added []string
 	for _, c := range img.TopicChanges(m.image) {
@@ -25,7 +33,10 @@ func (m *regexMatches) update(img *meta.Image) []string {
 		if c.Old != nil {
 			removed[c.Old.Name] = true
 		}
-		if c.New != nil && m.matches(c.New.Name) {
+		if c.New == nil {
+			continue
+		}
+		if name, ok := localTopic(img, m.group, c.New.Name); ok && m.matches(name) {
 			added = append(added, c.New.Name)
 		}
 	}

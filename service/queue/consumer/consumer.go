@@ -66,7 +66,7 @@ func (s *Consumers) Consume(ctx context.Context, o Consume) (Consumer, error) {
 	if o.Queue == message.ReplyTo {
 		return s.openMailbox(o)
 	}
-	t, err := topology.Lookup(s.Node.Image(), o.VHost, o.Queue, o.Owner)
+	t, err := topology.LookupReadable(s.Node.Image(), o.VHost, o.Queue, o.Owner)
 	if err != nil {
 		return nil, err
 	}

@@ -60,7 +60,7 @@ func (s *Inspector) Find(ctx context.Context, o Search) (found Searched, err err
 
 // checkSearch checks a request, and returns its topic.
 func (s *Inspector) checkSearch(o *Search) (*meta.Topic, error) {
-	t, err := topology.Lookup(s.Node.Image(), o.VHost, o.Queue, "")
+	t, err := topology.LookupReadable(s.Node.Image(), o.VHost, o.Queue, "")
 	switch {
 	case err != nil:
 		return nil, err

@@ -14,6 +14,7 @@ import (
 	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/protocol/record"
 	"github.com/balsa-broker/balsa/service/queue/options"
+	"github.com/balsa-broker/balsa/service/queue/topology"
 )
 
 // A record that was rejected or has reached the delivery limit stays in the ledger until it is committed to the
@@ -120,9 +121,12 @@ func (b *sharePartition) destination(ctx context.Context, set *settings) (*meta.
 	if from == nil || s.queues == nil {
 		return nil, errors.New("the topic is deleted, or the broker has no queues")
 	}
-	name := meta.QueueName{VHost: meta.DefaultVHost, Name: from.Name}
-	if from.Queue != nil {
-		name = from.Queue.Key()
+	name := meta.QueueName{VHost: from.VHost(), Name: topology.Name(from)}
+
+	// A team that reads a shared topic creates nothing in the owner's virtual host.
+	taker := meta.QualifierOf(b.group)
+	if shared := s.node.Image().SharedAs(from, taker); shared != "" {
+		name = meta.QueueName{VHost: taker, Name: shared}
 	}
 	return s.queues.Ensure(name.VHost, options.DerivedName(options.FailedPrefix, name.Name), nil)
 }

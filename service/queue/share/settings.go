@@ -122,10 +122,11 @@ const takesLetters = "errors.deadletterqueue.group.enable"
 // letterTopic validates and returns a dead-letter topic. It returns nil, nil if the topic should be created.
 func letterTopic(name string, img *meta.Image, b *config.Broker) (*meta.Topic, error) {
 	t := img.Topic(name)
+	_, local := meta.SplitQualified(name)
 	switch {
-	case strings.HasPrefix(name, "__"):
+	case strings.HasPrefix(local, "__"):
 		return nil, errors.New("names that begin with __ are for internal topics")
-	case !strings.HasPrefix(name, b.DeadLetterPrefix()):
+	case !strings.HasPrefix(local, b.DeadLetterPrefix()):
 		return nil, fmt.Errorf("the name must begin with %q (errors.deadletterqueue.topic.name.prefix)", b.DeadLetterPrefix())
 	case t == nil && b.CreateDeadLetterTopics():
 		return nil, meta.ValidateStoredName(name)

@@ -72,6 +72,9 @@ func (s *Topology) DeclareQueue(ctx context.Context, d Declare) (Info, error) {
 		}
 		return Info{Name: d.Name, Consumers: 1}, err
 	}
+	if t := s.Node.Image().SharedTopic(d.VHost, d.Name); t != nil {
+		return s.declareShared(ctx, d, t)
+	}
 	s.displaceUnused(ctx, d)
 	if !d.Passive && d.Name == "" {
 		d.Name = serverNamed()
@@ -128,6 +131,15 @@ func (s *Topology) DeclareQueue(ctx context.Context, d Declare) (Info, error) {
 			return Info{}, refusal.Of(ctx.Err())
 		}
 	}
+}
+
+// declareShared answers a declaration of a topic that another virtual host shares. Consumers often declare their stream
+// first, so that succeeds, and changes nothing.
+func (s *Topology) declareShared(ctx context.Context, d Declare, t *meta.Topic) (Info, error) {
+	if !d.Passive && d.Arguments["x-queue-type"] != "stream" {
+		return Info{}, refusal.Errorf(refusal.Invalid, "'%s' is a stream that another vhost shares", d.Name)
+	}
+	return Info{Name: d.Name, Messages: s.StreamLength(ctx, t)}, nil
 }
 
 // serverNamed generates a name for a queue that was declared without one.

@@ -45,13 +45,22 @@ func Lookup(img *meta.Image, vhost, name, owner string) (*meta.Topic, error) {
 	return t, CheckOwner(t, owner)
 }
 
+// LookupReadable is Lookup for a request that only reads. It also finds a topic that is shared with the virtual host.
+func LookupReadable(img *meta.Image, vhost, name, owner string) (*meta.Topic, error) {
+	t := img.Readable(vhost, name)
+	if t == nil {
+		return nil, refusal.NoQueue(vhost, name)
+	}
+	return t, CheckOwner(t, owner)
+}
+
 // CreateVHost creates a virtual host unless it exists.
 func (s *Topology) CreateVHost(ctx context.Context, name string) error {
 	return s.change(ctx, meta.SetVHost{Name: name, Exists: true})
 }
 
-// DeleteVHost deletes a virtual host with its queues, declared streams, exchanges, bindings and policies. Kafka topics
-// that were not declared as streams are kept.
+// DeleteVHost deletes a virtual host with its queues, declared streams, exchanges, bindings and policies, and
+// with what its team owns. Topics of the default virtual host are kept, whatever their names.
 func (s *Topology) DeleteVHost(ctx context.Context, name string) error {
 	if err := s.CheckVHost(name); err != nil {
 		return err
@@ -118,6 +127,9 @@ type Declared struct {
 // Queue returns a queue or stream, or false if it does not exist.
 func (s *Topology) Queue(vhost, name string) (Declared, bool) {
 	img := s.Node.Image()
+	if t := img.SharedTopic(vhost, name); t != nil {
+		return Declared{VHost: vhost, Name: name, Type: "stream", Durable: true, Topic: t}, true
+	}
 	t := img.Queue(vhost, name)
 	if t == nil {
 		return Declared{}, false
