@@ -139,7 +139,7 @@ var ofRocketMQ = []removal{
 	},
 	{
 		rq + 10, "a Kafka client does not write to a queue of the brokers", "service/gateway",
-		"if refusal.KindOf(err) == refusal.ReadOnly &&", "if refusal.KindOf(err) != refusal.Forbidden &&",
+		"if refusal.KindOf(err) == refusal.ReadOnly && !p.topic().HasLedger() {", "if err != nil {",
 		"server/rocketmq", "TestRuleR10ClientsCannotReachAnotherTopicThroughAHalfQueue",
 	},
 	{
