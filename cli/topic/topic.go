@@ -26,6 +26,7 @@ func Command() *cli.Command {
 		Subcommands: []*cli.Command{
 			topicCreateCommand(), topicListCommand(), topicDescribeCommand(), topicAlterCommand(),
 			topicApplyCommand(), topicExportCommand(), topicEmptyCommand(), topicTrimCommand(), topicDeleteCommand(),
+			topicShareCommand(), topicTakeCommand(), topicUnshareCommand(), topicSharesCommand(),
 		},
 	}
 }

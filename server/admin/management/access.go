@@ -92,6 +92,10 @@ var routePermissions = func() map[string]permissionFunc {
 		// The gateway checks the permissions of the deletion.
 		"GET /api/deletion-check": noPermission,
 
+		// So it does for shares, whose list has only those that the client may see.
+		"GET /api/shares": noPermission, "GET " + sharePath + "/check": noPermission,
+		"PUT " + sharePath: noPermission, "DELETE " + sharePath: noPermission,
+
 		// Brokers use these routes among themselves.
 		"GET " + LocalQueues: onCluster(kmsg.ACLOperationClusterAction), "GET " + LocalQueues + "/{topic}/{partition}": onCluster(kmsg.ACLOperationClusterAction),
 		"GET " + LocalQueues + "/{topic}/drops": onCluster(kmsg.ACLOperationClusterAction),

@@ -90,6 +90,11 @@ func (a *handlers) routes(add func(pattern string, f func(*http.Request) (any, e
 		"GET /api/aliveness-test/{vhost}":                     a.checkAlive,
 
 		"GET /api/whoami": a.whoami,
+
+		"GET /api/shares":             a.listShares,
+		"PUT " + sharePath:            a.changeShare,
+		"GET " + sharePath + "/check": a.changeShare,
+		"DELETE " + sharePath:         a.changeShare,
 	} {
 		add(pattern, f)
 	}
