@@ -233,11 +233,21 @@ func (d *diagnosis) leaderless() {
 	if len(others) > 0 {
 		first := fewNames(usersFirst(others)[:1])
 		next := []string{d.command("partition describe " + first)}
-		if !d.noQuorum && d.r.Controller >= 0 {
+		if !d.noQuorum && d.r.Controller >= 0 && !d.hasOnlyDamagedReplicas(usersFirst(others)[0]) {
 			next = append(next, "if it stays so, see what recovery would lose: "+d.command("partition recover "+first))
 		}
 		d.trouble(fmt.Sprintf("%s no leader, though enough replicas are up: %s.", hasText(len(others), "partition"), fewNames(others)), next...)
 	}
+}
+
+// hasOnlyDamagedReplicas reports whether a recovery of the partition would have no log to choose.
+func (d *diagnosis) hasOnlyDamagedReplicas(p Partition) bool {
+	intact := func(broker int32) bool {
+		return !slices.ContainsFunc(d.r.Damaged, func(r DamagedReplica) bool {
+			return r.Damaged && r.Broker == broker && r.Topic == p.Topic && r.Partition == p.Partition
+		})
+	}
+	return !slices.ContainsFunc(p.Replicas, intact)
 }
 
 func (d *diagnosis) damaged() {

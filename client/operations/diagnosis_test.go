@@ -142,6 +142,14 @@ func TestDiagnosis(t *testing.T) {
 			"1 partition has no leader, though enough replicas are up: orders:4. -> balsa partition describe orders:4" +
 				" -> if it stays so, see what recovery would lose: balsa partition recover orders:4",
 		}},
+		"the only replica is damaged": {Status{
+			Controller: 1, Brokers: brokers(nil),
+			Leaderless: []Partition{{Topic: "orders", Partition: 4, Leader: -1, Replicas: []int32{1}}},
+			Damaged:    []DamagedReplica{{Broker: 1, Topic: "orders", Partition: 4, Damaged: true}},
+		}, false, []string{
+			"1 partition has no leader, though enough replicas are up: orders:4. -> balsa partition describe orders:4",
+			"1 replica is out of service; the list below says what each waits for. -> balsa cluster status --watch",
+		}},
 		"damaged": {Status{Controller: 1, Brokers: brokers(nil), Damaged: make([]DamagedReplica, 2)}, false, []string{
 			"2 replicas are out of service; the list below says what each waits for. -> balsa cluster status --watch",
 		}},
