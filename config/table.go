@@ -20,7 +20,7 @@ var (
 
 func init() {
 	brokerSettings = slices.Concat(brokerSettings, startupSettings, securitySettings, coordinatorSettings,
-		remoteSettings, tierSettings, schemaSettings, zeroMQSettings, proxySettings, singleSignOnSettings)
+		remoteSettings, tierSettings, schemaSettings, zeroMQSettings, teamSettings, proxySettings, singleSignOnSettings)
 	for _, t := range slices.Concat(unusedSettings, unusedSecurity, unusedGroups, unusedRemote) {
 		for _, s := range t.rows {
 			s.Doc = t.doc

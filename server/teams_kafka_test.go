@@ -28,16 +28,23 @@ type company struct {
 	logins string
 }
 
-func startCompany(t *testing.T, teams ...string) company {
+func startCompany(t *testing.T, teams ...string) company { return startCompanyWith(t, nil, teams...) }
+
+// startCompanyWith lets the caller edit the broker's settings.
+func startCompanyWith(t *testing.T, edit func(settings map[string]string), teams ...string) company {
 	logins := loopback.Fixed(t)
-	b := servertest.Start(t, map[string]string{
+	settings := map[string]string{
 		"balsa.http.listen": loopback.Any(t), "balsa.http.security": "plaintext",
 		"listeners":             "PLAINTEXT://" + loopback.Fixed(t) + ",SASL_PLAINTEXT://" + logins,
 		"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
 		"super.users":           "User:ANONYMOUS", "sasl.enabled.mechanisms": "PLAIN,SCRAM-SHA-256",
 		"connection.failed.authentication.delay.ms": "0", "group.initial.rebalance.delay.ms": "0",
-	})
-	c := company{managed{b, t}, logins}
+	}
+	if edit != nil {
+		edit(settings)
+	}
+
+	c := company{managed{servertest.Start(t, settings), t}, logins}
 	for _, team := range teams {
 		c.manage(http.MethodPut, "vhosts/"+team, nil)
 		inside := kadm.NewClient(c.operator(kgo.ClientID("@" + team + "@test")))
@@ -237,6 +244,41 @@ func TestATeamHasOneSetOfNamesInKafkaAndAMQP(t *testing.T) {
 	if conn, err := amqp.Dial("amqp://a-lead:secret@" + c.logins + "/b"); err == nil {
 		_ = conn.Close()
 		t.Error("a member has entered another virtual host")
+	}
+}
+
+func TestATiedListenerAdmitsOnlyItsTeam(t *testing.T) {
+	t.Parallel()
+	open := loopback.Fixed(t)
+	c := startCompanyWith(t, func(settings map[string]string) {
+		settings["listeners"] += ",SHOP://" + open
+		settings["listener.security.protocol.map"] = "PLAINTEXT:PLAINTEXT,SASL_PLAINTEXT:SASL_PLAINTEXT,SHOP:PLAINTEXT"
+		settings["listener.name.shop.balsa.vhost"] = "shop"
+		settings["listener.name.sasl_plaintext.balsa.vhost"] = "shop"
+	}, "shop", "other")
+	c.fill(c.operator(), "default", "default")
+	c.fill(c.as("shop-lead"), "orders", "shop")
+	c.addUser(kadm.NewClient(c.operator()), "outsider")
+
+	// Anonymous clients are super users elsewhere. Here they need the team's rules, and cannot enter another team.
+	topicsOfAnonymous := func() string {
+		anonymous := c.client(kgo.SeedBrokers(open), kgo.ClientID("@other@test"))
+		topics, err := kadm.NewClient(anonymous).ListTopics(c.context())
+		testkit.Must(t, err)
+		return fmt.Sprint(topics.Names())
+	}
+	c.expect("the topics without a rule", topicsOfAnonymous(), "[]")
+	c.addRules(kadm.NewClient(c.as("shop-lead")), everything().Allow("User:ANONYMOUS"))
+	c.expect("the topics with a rule", topicsOfAnonymous(), "[orders]")
+
+	for _, user := range []string{"other-lead", "outsider"} {
+		if err := c.as(user).Ping(c.context()); !errors.Is(err, kerr.SaslAuthenticationFailed) {
+			t.Errorf("the Kafka login of %s gave %v, want a refusal", user, err)
+		}
+		if conn, err := amqp.Dial("amqp://" + user + ":secret@" + c.logins + "/other"); err == nil {
+			_ = conn.Close()
+			t.Errorf("%s has logged in over AMQP", user)
+		}
 	}
 }
 

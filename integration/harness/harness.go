@@ -269,7 +269,10 @@ func (c *Cluster) Start(ctx context.Context) error {
 			return err
 		}
 	}
-	return c.WaitReady(ctx)
+	if err := c.WaitReady(ctx); err != nil {
+		return err
+	}
+	return c.createTeam(ctx)
 }
 
 // WaitReady waits until every running broker is ready.

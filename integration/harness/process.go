@@ -34,7 +34,8 @@ func (n *Node) Start() error {
 		"--gossip-listen", n.GossipAddr, "--http-listen", n.HTTPAddr,
 	}
 	args = append(args, n.args...)
-	for _, s := range slices.Concat(strings.Fields(os.Getenv("BALSA_SET")), n.rocketMQSettings(), n.c.o.Set, n.Set) {
+	fromEnvironment := append(strings.Fields(os.Getenv("BALSA_SET")), teamSettings()...)
+	for _, s := range slices.Concat(fromEnvironment, n.rocketMQSettings(), n.c.o.Set, n.Set) {
 		args = append(args, "--set", s)
 	}
 	args = append(append([]string{}, n.Wrap...), args...)

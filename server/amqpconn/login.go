@@ -129,12 +129,16 @@ func (c *Conn) kindOf(secret string) secretKind {
 }
 
 // checkSecret authenticates a password or a token. A token names its user itself.
-func (c *Conn) checkSecret(user, secret string) (auth.Identity, error) {
+func (c *Conn) checkSecret(user, secret string) (id auth.Identity, err error) {
 	if c.kindOf(secret) == tokenSecret {
-		id, _, err := c.s.guard.Token(auth.WithIdentity(c.Ctx, c.identity), c.Net.Listener, secret)
+		id, _, err = c.s.guard.Token(auth.WithIdentity(c.Ctx, c.identity), c.Net.Listener, secret)
+	} else {
+		id, err = c.s.guard.PasswordOn(c.Ctx, c.Net.Listener, c.Net.RemoteAddr().String(), user, secret)
+	}
+	if err != nil {
 		return id, err
 	}
-	return c.s.guard.PasswordOn(c.Ctx, c.Net.Listener, c.Net.RemoteAddr().String(), user, secret)
+	return id, c.s.guard.AdmitOn(c.Ctx, c.Net.Listener, id)
 }
 
 var errSecret = wire.Errorf(wire.NotAllowed, "New secret was refused. For details see the broker logfile.")

@@ -258,6 +258,11 @@ func (p *Port) prepare(c *Conn) (_ *Protocol, err error) {
 			c.Login = config.Never
 			mustLogIn = p.protocols[0].Login
 		}
+		if c.Identity.Principal != auth.Anonymous {
+			if c.Identity, err = s.o.Guard.OnListener(p.name, c.Identity); err != nil {
+				return nil, err
+			}
+		}
 		if state := tc.ConnectionState(); len(state.PeerCertificates) > 0 {
 			c.Identity = c.Identity.WithCertificate(state)
 			c.certified = new(c.Identity)
@@ -265,6 +270,9 @@ func (p *Port) prepare(c *Conn) (_ *Protocol, err error) {
 	}
 
 	if !mustLogIn {
+		if c.Identity, err = s.o.Guard.OnListener(p.name, c.Identity); err != nil {
+			return nil, err
+		}
 		if err := c.EndLogin(); err != nil {
 			return nil, err
 		}

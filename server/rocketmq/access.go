@@ -72,6 +72,9 @@ func (c *conn) awaitsLogin() bool { return c.signed && !c.loggedIn }
 func (r *request) checkSignature(user string) error {
 	c := r.conn
 	id, err := c.s.guard.Signature(c.ctx, c.identity, user, r.SignedWith)
+	if err == nil {
+		err = c.s.guard.AdmitOn(c.ctx, c.nc.Listener, id)
+	}
 	switch {
 	case err != nil && user == "" && asksNameServer(r.Code):
 		return refuse(wire.NoPermission, "this listener requires an AccessKey and a signature; "+

@@ -68,6 +68,11 @@ func (l *Login) Step(ctx context.Context, response []byte) (challenge []byte, er
 		return nil, errors.New("the login is over")
 	}
 	challenge, err = l.step(ctx, response)
+	if err == nil && l.id.Principal != "" {
+		if err = l.g.AdmitOn(ctx, l.listener, l.id); err != nil {
+			challenge = nil
+		}
+	}
 	if err != nil {
 		l.done, l.id = true, Identity{}
 	}
