@@ -81,6 +81,26 @@ func TestATeamsAdministratorGainsNothingOutside(t *testing.T) {
 	c.expect(fmt.Sprint("what others own after seed ", *teamSeed), c.outsideOf("a"), before)
 }
 
+// A topic's ID is the one name that is not translated.
+func TestNoRuleTakesAMemberOutside(t *testing.T) {
+	t.Parallel()
+	c := startCompanyWith(t, func(settings map[string]string) {
+		settings["super.users"] += ";User:@a@a-lead"
+		settings["allow.everyone.if.no.acl.found"] = "true"
+		settings["balsa.authorizer.dry.run"] = "true"
+	}, "a")
+	c.fill(c.operator(), "orders", "hidden")
+	c.addRules(kadm.NewClient(c.operator()), everything().Allow("User:*").Clusters())
+
+	id := c.Services().Node.Image().Topic("orders").ID
+	req := &kmsg.DeleteTopicsRequest{Topics: []kmsg.DeleteTopicsRequestTopic{{TopicID: id}}}
+	resp, err := req.RequestWith(c.context(), c.as("a-lead"))
+	testkit.Must(t, err)
+	if len(resp.Topics) != 1 || resp.Topics[0].ErrorCode != protocol.TopicAuthorizationFailed {
+		t.Errorf("deleting a topic of / by its ID gave %+v, want a denial", resp.Topics)
+	}
+}
+
 // restoreLead replaces the rules of a team with those of its administrator.
 func (c company) restoreLead(team string) {
 	inside := c.operator(kgo.ClientID("@" + team + "@test"))

@@ -117,4 +117,24 @@ var ofGateway = []removal{
 		"b.each(k.validate)", "",
 		"service/gateway", "TestRuleA9DryRunRefusesWhatTheChangeRefuses",
 	},
+	{
+		ac + 10, "a team changes only what is its own", "service/gateway:permitEntryOf",
+		"if vhost == a.VHost() {", "if vhost = a.VHost(); true {",
+		"server", "TestATeamsAdministratorGainsNothingOutside",
+	},
+	{
+		ac + 10, "a team's responses name nothing of others", "server/kafka:showNames",
+		"if space.IsTeam() && resp != nil {", "if false {",
+		"server", "TestATeamsAdministratorGainsNothingOutside",
+	},
+	{
+		ac + 10, "no rule takes a member outside", "service/auth:isOutside",
+		"return q.home != meta.DefaultVHost &&", "return false &&",
+		"server", "TestNoRuleTakesAMemberOutside",
+	},
+	{
+		ac + 10, "a shared topic is only read", "service/auth:asShared",
+		"if !reads ||", "if (!reads && false) ||",
+		"server", "TestASharedTopicIsReadUnderTheTakersNameAndNeverChanged",
+	},
 }
