@@ -156,7 +156,7 @@ func NewApp(stdin io.Reader, stdout, stderr io.Writer) *cli.App {
 		OnUsageError:   onUsageError,
 	}
 	prepareCommands(app.Commands)
-	acceptQueueNames(app.Commands)
+	acceptVHosts(app.Commands)
 	return app
 }
 

@@ -131,7 +131,7 @@ func suggestTopic(c *cli.Context, in topicInput, err error) error {
 // withTopicNames returns a child context of c in which the arguments and the flag hold topic names instead of
 // queue names.
 func withTopicNames(c *cli.Context, in topicInput) (*cli.Context, error) {
-	if c.Bool("regex") && c.String("vhost") != meta.DefaultVHost {
+	if c.Bool("regex") && locatesQueues(c) {
 		return nil, base.Usagef("--regex and --vhost cannot be combined: --regex matches the names of topics, and --vhost needs the name of a queue")
 	}
 	set := flag.NewFlagSet(c.Command.Name, flag.ContinueOnError)
@@ -190,7 +190,7 @@ func topicsOfNames(c *cli.Context, names []string, withPartitions bool) ([]strin
 // the name unchanged. It asks the broker only if the queue and its topic could have different names.
 func topicOfName(c *cli.Context, name string) (string, error) {
 	vhost := c.String("vhost")
-	elsewhere := vhost != meta.DefaultVHost
+	elsewhere := locatesQueues(c)
 	pattern := c.Bool("regex") || operations.IsPattern(name)
 	ordinary := meta.ValidateStoredName(name) == nil && !strings.HasPrefix(name, "__")
 	if name == "" || (!elsewhere && (pattern || ordinary || name == "__consumer_offsets" || name == "__transaction_state")) {
@@ -208,6 +208,7 @@ func topicOfName(c *cli.Context, name string) (string, error) {
 		}
 	}
 	switch {
+	case err == nil && q.Topic == "": // The virtual host has no name for the topic.
 	case err == nil && !elsewhere && q.Topic != name && meta.ValidateStoredName(name) == nil:
 		return topicIfExists(c, name, q.Topic)
 	case err == nil:
@@ -249,4 +250,9 @@ func topicIfExists(c *cli.Context, name, fallback string) (string, error) {
 		return err
 	})
 	return topic, err
+}
+
+// locatesQueues reports whether the names in a command are those of queues in another virtual host than its own.
+func locatesQueues(c *cli.Context) bool {
+	return c.String("vhost") != meta.DefaultVHost && base.EnteredVHost(c) == ""
 }

@@ -4,6 +4,7 @@ package access
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/urfave/cli/v2"
@@ -31,7 +32,7 @@ func resourceFlags() []cli.Flag {
 		&cli.StringSliceFlag{Name: "exchange", Usage: "`EXCHANGE` name; the default exchange is amq.default"},
 		&cli.StringFlag{
 			Name:        "vhost",
-			Usage:       "`VHOST` of --queue and --exchange; alone, all its queues and exchanges (*: of every one)",
+			Usage:       "`VHOST` of --queue, --exchange or --topic; alone, all that it has (*: every one)",
 			DefaultText: "/",
 		},
 		&cli.StringSliceFlag{Name: "group", Usage: "consumer `GROUP` that the ACL applies to"},
@@ -71,7 +72,9 @@ func aclSelection(c *cli.Context) (s operations.ACLSelection, err error) {
 	if c.Args().Present() {
 		s.User = new(c.Args().First())
 	}
-	s.Operations, err = operations.ParseOperations(c.Args().Tail())
+	words := slices.DeleteFunc(c.Args().Tail(), func(word string) bool { return word == operations.AdminWord })
+	s.Administrator = len(words) < len(c.Args().Tail())
+	s.Operations, err = operations.ParseOperations(words)
 	return s, err
 }
 
@@ -85,11 +88,11 @@ func aclAddCommand(name string, allow bool) *cli.Command {
 			if err != nil {
 				return err
 			}
-			rules, err := s.NewRules(allow, func(warning string) { fmt.Fprintln(c.App.ErrWriter, "balsa: "+warning) })
-			if err != nil {
+			// Report a mistake without a connection. Only the brokers know the virtual host of an administrator.
+			if _, err := s.NewRules(allow, func(string) {}); err != nil && !s.Administrator {
 				return err
 			}
-			return addRules(c, rules)
+			return addRules(c, s, allow)
 		},
 	}
 	if allow {
@@ -98,7 +101,8 @@ func aclAddCommand(name string, allow bool) *cli.Command {
 The user * matches all users.
 
 An ACL for a queue or an exchange applies only to that kind of resource, in one virtual host. An ACL for a topic also
-applies to a queue of that name in the virtual host /.
+applies to a queue of that name in the virtual host /. If the user belongs to a virtual host, all names are in that one.
+In place of the operations, admin makes the user an administrator of --vhost, with access to all that it has.
 
 Examples:
   balsa acl allow shop --producer --topic orders
@@ -107,6 +111,7 @@ Examples:
   balsa acl allow mailer read --queue mails --vhost shop
   balsa acl allow shop write --exchange orders
   balsa acl allow shop all --vhost shop
+  balsa acl allow shop-lead admin --vhost shop
   balsa acl allow '*' describe --topic '*'
   balsa acl allow ops alter,alter-configs --cluster --host 10.0.0.7`
 	} else {
@@ -149,11 +154,22 @@ func showRules(c *cli.Context, rules []meta.ACL, status string, permissions ...a
 	return base.Show(c, rows, header, table)
 }
 
-func addRules(c *cli.Context, rules []meta.ACL) error {
-	if c.Bool("dry-run") {
-		return showRules(c, rules, "would be added")
-	}
+func addRules(c *cli.Context, s operations.ACLSelection, allow bool) error {
 	return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
+		if err := s.Resolve(ctx, adm); err != nil {
+			return err
+		}
+		rules, err := s.NewRules(allow, func(warning string) { fmt.Fprintln(c.App.ErrWriter, "balsa: "+warning) })
+		if err != nil {
+			return err
+		}
+
+		if c.Bool("dry-run") {
+			if err := adm.API().CheckACLs(ctx, rules); err != nil {
+				return err
+			}
+			return showRules(c, rules, "would be added")
+		}
 		if err := operations.AddACLs(ctx, adm, rules); err != nil {
 			return err
 		}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/netip"
 	"net/url"
+	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -13,6 +14,7 @@ import (
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/client/operations"
 	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/service/auth"
 )
 
@@ -39,12 +41,11 @@ Examples:
 			if err != nil {
 				return err
 			}
-			filters, err := s.ListFilters()
-			if err != nil {
+			if _, err := s.ListFilters(); err != nil {
 				return err
 			}
 			return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
-				rules, err := operations.ListACLs(ctx, adm, filters)
+				rules, err := listSelected(ctx, adm, &s)
 				if err != nil {
 					return err
 				}
@@ -52,6 +53,25 @@ Examples:
 			})
 		},
 	}
+}
+
+// listSelected resolves a selection, and lists the rules that apply to it.
+func listSelected(ctx context.Context, adm operations.Client, s *operations.ACLSelection) ([]meta.ACL, error) {
+	if err := s.Resolve(ctx, adm); err != nil {
+		return nil, err
+	}
+	filters, err := s.ListFilters()
+	if err != nil {
+		return nil, err
+	}
+	rules, err := operations.ListACLs(ctx, adm, filters)
+	if err != nil {
+		return nil, err
+	}
+
+	further, err := s.TeamRules(ctx, adm)
+	further = slices.DeleteFunc(further, func(a meta.ACL) bool { return slices.Contains(rules, a) })
+	return append(rules, further...), err
 }
 
 func aclRemoveCommand() *cli.Command {
@@ -75,6 +95,13 @@ Examples:
 
 func aclRemove(c *cli.Context) error {
 	s, err := aclSelection(c)
+	if err != nil {
+		return err
+	}
+	if _, err := s.RemovalFilters(); err != nil && !s.Administrator { // as in aclAddCommand
+		return err
+	}
+	err = base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error { return s.Resolve(ctx, adm) })
 	if err != nil {
 		return err
 	}
@@ -149,7 +176,7 @@ Examples:
 			&cli.StringFlag{
 				Name: "host", Usage: "IP `ADDRESS` of the client; without it, only ACLs for all addresses apply",
 			},
-			&cli.StringFlag{Name: "vhost", Usage: "`VHOST` of the queue or exchange", DefaultText: "/"},
+			&cli.StringFlag{Name: "vhost", Usage: "`VHOST` of the resource", DefaultText: "that of USER"},
 			&cli.StringFlag{Name: "routing-key", Usage: "routing `KEY` of a message published to the exchange"},
 			base.OutputFlag()),
 		Action: aclExplain,
@@ -169,13 +196,16 @@ func aclExplain(c *cli.Context) error {
 	switch {
 	case err != nil:
 		return err
-	case c.IsSet("vhost") && kind != "queue" && kind != "exchange":
-		return base.Usagef("--vhost applies to queue:NAME and exchange:NAME")
 	case c.IsSet("routing-key") && (kind != "exchange" || ops[0] != kmsg.ACLOperationWrite):
 		return base.Usagef("--routing-key applies to write exchange:NAME")
 	}
 	if _, err := netip.ParseAddr(c.String("host")); err != nil && c.String("host") != "" && c.String("host") != "*" {
 		return base.Usagef("--host must be the IP address of one client, such as 127.0.0.1")
+	}
+	if c.IsSet("vhost") && kind != "queue" && kind != "exchange" {
+		if _, err := base.LookUpVHost(c); err != nil {
+			return err
+		}
 	}
 	user, op := strings.TrimPrefix(args[0], "User:"), api.EnumName(ops[0])
 	query := url.Values{"user": {user}, "operation": {op}, "resource": {kind}, "name": {name}, "host": {c.String("host")}}

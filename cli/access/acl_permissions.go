@@ -16,7 +16,8 @@ import (
 // selectedPermissions returns the permissions that a selection covers completely. That is so if it names nothing but a
 // user and a virtual host.
 func selectedPermissions(ctx context.Context, adm operations.Client, s operations.ACLSelection) []api.Permission {
-	narrower := s.Cluster || s.Producer || s.Consumer || (s.Deny && !s.Allow) || len(s.Operations)+len(s.Hosts) > 0
+	narrower := s.Administrator || s.Cluster || s.Producer || s.Consumer || (s.Deny && !s.Allow) ||
+		len(s.Operations)+len(s.Hosts) > 0
 	for _, names := range s.Names {
 		narrower = narrower || len(names) > 0
 	}

@@ -41,6 +41,7 @@ If the cluster requires authentication and has no user yet, run this command wit
 Examples:
   balsa user create admin --local
   balsa user create billing --generate
+  balsa user create shop-app --vhost shop  # sees only that virtual host
   pass show kafka/billing | balsa user create billing --password-file -
   balsa user create admin --print >> users  # for balsa.first.users.location`,
 		Flags: base.ClientFlags(append(passwordFlags(),
@@ -55,12 +56,15 @@ Examples:
 
 func userPasswordCommand() *cli.Command {
 	return &cli.Command{
-		Name: "password", Aliases: []string{"passwd"}, Usage: "change a user's password", ArgsUsage: "USER",
-		Description: `Closes the connections and console sessions that use the old password. With --keep-old, both
+		Name: "password", Aliases: []string{"passwd"}, Usage: "change a user's password", ArgsUsage: "[USER]",
+		Description: `Without USER, changes the password with which you log in, which needs no permission.
+
+Closes the connections and console sessions that use the old password. With --keep-old, both
 passwords are valid for that long, so you can update clients one at a time. To end the period early, set the new
 password again without --keep-old. With --mechanism, the other mechanism keeps the old password.
 
 Examples:
+  balsa user password
   balsa user password billing
   balsa user password billing --keep-old 1h
   balsa user password billing --generate -o json | jq -r '.[].password'`,
@@ -68,6 +72,9 @@ Examples:
 			&cli.DurationFlag{Name: "keep-old", Usage: "how long the old password stays valid, at most 720h"},
 			base.LocalFlag(), base.DataDirFlag(), base.OutputFlag())...),
 		Action: func(c *cli.Context) error {
+			if !c.Args().Present() {
+				return changeOwnPassword(c)
+			}
 			name, chosen, err := userArguments(c)
 			if err != nil {
 				return err
@@ -76,6 +83,7 @@ Examples:
 				return base.Usagef("--keep-old must be between 0 and 720h")
 			}
 			return withUsers(c, func(ctx context.Context, adm operations.Client) error {
+				name := operations.StoredUser(ctx, adm, name)
 				users, err := operations.DescribeUsers(ctx, adm, name)
 				if err != nil {
 					return err

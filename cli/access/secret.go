@@ -73,7 +73,7 @@ func userSecret(c *cli.Context) error {
 		}
 	}
 	err := withUsers(c, func(ctx context.Context, adm operations.Client) error {
-		return operations.SetSigningSecret(ctx, adm, name, secret)
+		return operations.SetSigningSecret(ctx, adm, operations.StoredUser(ctx, adm, name), secret)
 	})
 	if err != nil {
 		return err

@@ -13,12 +13,15 @@ import (
 )
 
 func UserCommand() *cli.Command {
+	commands := []*cli.Command{
+		userCreateCommand(), userListCommand(), userPasswordCommand(), userSecretCommand(), userDeleteCommand(),
+	}
+	for _, command := range commands {
+		acceptHome(command)
+	}
 	return &cli.Command{
 		Name: "user", Aliases: []string{"users"}, Usage: "manage users and their passwords",
-		Subcommands: []*cli.Command{
-			userCreateCommand(), userListCommand(), userPasswordCommand(), userSecretCommand(), userDeleteCommand(),
-			userFirstPasswordCommand(),
-		},
+		Subcommands: append(commands, userFirstPasswordCommand()),
 	}
 }
 
@@ -55,6 +58,9 @@ func userListCommand() *cli.Command {
 		Action: func(c *cli.Context) error {
 			names := c.Args().Slice()
 			return withUsers(c, func(ctx context.Context, adm operations.Client) error {
+				for i, name := range names {
+					names[i] = operations.StoredUser(ctx, adm, name)
+				}
 				users, err := operations.DescribeUsers(ctx, adm, names...)
 				if err != nil {
 					return err
@@ -124,6 +130,7 @@ func deleteUsers(ctx context.Context, c *cli.Context, adm operations.Client, nam
 	}
 	rows := []UserRow{}
 	for _, name := range names {
+		name = all.Stored(name)
 		row := userRow(name, all[name], status)
 		switch {
 		case all[name] == nil && c.Bool("if-exists"):

@@ -192,6 +192,11 @@ type apiTransport struct {
 
 func (t apiTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	response, err := t.send(r)
+	if err == nil && response.StatusCode == http.StatusUnauthorized && t.withholdsLogin(r) {
+		_ = response.Body.Close()
+		return nil, Errorf(ExitRefused, "%s asks for a login, but the command sends credentials only over HTTPS; "+
+			"omit --http to use the Kafka port, or give the HTTP port a certificate", r.URL.Host)
+	}
 	if err == nil || errors.Is(err, api.ErrUnsupported) {
 		return response, err
 	}
@@ -206,6 +211,11 @@ func (t apiTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 		return nil, Errorf(ExitRefused, "%s: %w%s", root, e, t.connector.tlsAdvice(e.Fault))
 	}
 	return nil, Errorf(ExitUnreachable, "no broker answers at %s (%w)", root, neterr.Cause(err))
+}
+
+// withholdsLogin reports whether the command has credentials that send omits from a request.
+func (t apiTransport) withholdsLogin(r *http.Request) bool {
+	return t.connector != nil && t.connector.conf.LogsIn() && r.URL.Scheme != "https"
 }
 
 func (t apiTransport) send(r *http.Request) (*http.Response, error) {

@@ -1,7 +1,6 @@
 package base
 
 import (
-	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -104,7 +103,7 @@ func (a *Connector) Dial(ctx context.Context, timeout time.Duration, opts ...kgo
 	}
 	dialer := &brokerDialer{connector: a}
 	opts = append(append(a.kafkaOptions(),
-		kgo.ClientID(cmp.Or(a.clientID, "balsa")),
+		clientIDIn(a.entered, a.clientID),
 		kgo.SoftwareNameAndVersion("balsa", strings.ReplaceAll(Version, "+", "-")), // brokers reject Go's "+dirty"
 		kgo.Dialer(dialer.dial),
 		kgo.RetryTimeout(timeout),

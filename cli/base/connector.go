@@ -21,6 +21,7 @@ type Connector struct {
 	byDefault bool              // the user gave no address
 	routes    map[string]string // the local address for each one that a broker of this container advertises
 	clientID  string
+	entered   string // see EnterVHost
 	conf      *clientconf.Config
 	tls       *tls.Config // nil if connections are not encrypted
 
@@ -103,6 +104,7 @@ type connectorCache struct {
 	once      sync.Once
 	connector *Connector
 	err       error
+	entered   string // see EnterVHost
 
 	targetOnce sync.Once
 	target     Target

@@ -68,6 +68,9 @@ func answeringProtocol(err error) string {
 	return ""
 }
 
+// suspensionText finds an auth.SuspensionError in a broker's message. Kafka's protocol has no code for it.
+var suspensionText = regexp.MustCompile(`vhost '.*' is suspended`)
+
 // explainSecurityError describes a TLS or authentication failure and how to fix it. It returns "" for other errors.
 func (a *Connector) explainSecurityError(ctx context.Context, err error) string {
 	if e, ok := errors.AsType[*neterr.TLSError](neterr.Cause(err)); ok {
@@ -78,6 +81,9 @@ func (a *Connector) explainSecurityError(ctx context.Context, err error) string 
 		return fmt.Sprintf("the broker does not support %s%s; set sasl.mechanism in the --client-config file",
 			cmp.Or(a.conf.Mechanism, "SCRAM"), a.offeredMechanisms(ctx))
 	case errors.Is(err, kerr.SaslAuthenticationFailed):
+		if reason := suspensionText.FindString(err.Error()); reason != "" {
+			return fmt.Sprintf("the broker refuses the login of %s: %s", a.identity(), reason)
+		}
 		return fmt.Sprintf("the broker refuses the login of %s: wrong user or password", a.identity())
 	case isClosed(err):
 		return a.explainClose(ctx, err)

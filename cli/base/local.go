@@ -55,7 +55,7 @@ func ConnectLocal(c *cli.Context, timeout time.Duration) (*kgo.Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	return DialLocal(c.Context, socket, timeout)
+	return dialLocal(c.Context, socket, EnteredVHost(c), timeout)
 }
 
 // CallAPIOrLocal is CallAPI for a command that has LocalFlag and DataDirFlag.
@@ -101,7 +101,11 @@ func FindSocket(dir string) (string, error) {
 // DialLocal connects to a broker's local socket. The client dials that socket for every broker address, so this broker
 // receives all requests.
 func DialLocal(ctx context.Context, socket string, timeout time.Duration) (*kgo.Client, error) {
-	a := &Connector{seeds: []string{socket}, conf: &clientconf.Config{}}
+	return dialLocal(ctx, socket, "", timeout)
+}
+
+func dialLocal(ctx context.Context, socket, vhost string, timeout time.Duration) (*kgo.Client, error) {
+	a := &Connector{seeds: []string{socket}, conf: &clientconf.Config{}, entered: vhost}
 	cl, err := a.Dial(ctx, timeout, kgo.SeedBrokers(DefaultBrokers), kgo.Dialer(func(ctx context.Context, _, _ string) (net.Conn, error) {
 		ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 		defer cancel()

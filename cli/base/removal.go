@@ -41,6 +41,9 @@ type Contents struct {
 	// ID tells the object from an earlier one of the same name, if it has one.
 	ID string `json:"-"`
 
+	Topics    *int64 `json:"topics,omitempty"`
+	Users     *int64 `json:"users,omitempty"`
+	Groups    *int64 `json:"groups,omitempty"`
 	Queues    *int64 `json:"queues,omitempty"`
 	Exchanges *int64 `json:"exchanges,omitempty"`
 	Messages  *int64 `json:"messages,omitempty"`
@@ -59,6 +62,9 @@ func (n Contents) Text() string {
 		count *int64
 		noun  string
 	}{
+		{n.Topics, "topic"},
+		{n.Users, "user"},
+		{n.Groups, "group"},
 		{n.Queues, "queue"},
 		{n.Exchanges, "exchange"},
 		{n.Messages, "message"},

@@ -168,6 +168,7 @@ func repeatConnectFlags(c *cli.Context) string {
 			fmt.Fprintf(&b, " %s %s", flag, humanize.Shell(value))
 		}
 	}
+	add("--vhost", EnteredVHost(c))
 	add("--profile", ProfileName(c))
 	add("--brokers", strings.Join(c.StringSlice("brokers"), ","))
 	for _, name := range []string{"client-config", "user", "password-file", "ca-file"} {

@@ -70,8 +70,6 @@ func TestWrongACLs(t *testing.T) {
 		"acl explain alice read":                           "RESOURCE",
 		"acl explain alice all t":                          "one operation at a time",
 		"acl explain alice read table:x":                   "is not a resource",
-		"acl explain alice read t --vhost v":               "--vhost applies to queue:NAME",
-		"acl allow alice read --topic t --vhost v":         "has no virtual host",
 		"acl allow alice read --queue q --vhost *":         "names one virtual host",
 		"acl deny alice read --topic t --host localhost":   "127.0.0.1",
 		"acl deny alice read --topic t --host 10.0.0.0/33": "CIDR range",

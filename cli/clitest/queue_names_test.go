@@ -46,9 +46,10 @@ func TestQueueNameNeverSelectsAnUnrelatedTopic(t *testing.T) {
 	t.Parallel()
 	c := commands{t, testBroker(t, nil)}
 	c.must("topic create shop.orders shop-orders -p 1")
-	for _, command := range []string{"topic delete", "topic empty", "topic describe", "queue delete"} {
-		c.fails(command+" orders --vhost shop", base.ExitNotFound, "there is no queue orders in virtual host shop")
+	for _, command := range []string{"topic delete", "topic empty", "topic describe"} {
+		c.fails(command+" orders --vhost shop", base.ExitNotFound, "there is no virtual host shop")
 	}
+	c.fails("queue delete orders --vhost shop", base.ExitNotFound, "there is no queue orders in virtual host shop")
 	c.must("topic delete orders --vhost shop --if-exists", "not there")
 
 	c.must("vhost create shop")

@@ -18,6 +18,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/testkit"
+	"github.com/balsa-broker/balsa/service/auth"
 )
 
 // snapshot maps each object that a command could change to its state. A missing key means that something was removed.
@@ -150,7 +151,7 @@ func (r *clusterReader) readMetadata() {
 		r.add(state, "mirror %s", name)
 	}
 	for _, vhost := range img.VHostNames() {
-		r.add(img.VHostSettings(vhost), "virtual host %s", vhost)
+		r.add([]any{img.VHostSettings(vhost), auth.IsSuspended(img, vhost)}, "virtual host %s", vhost)
 		for _, name := range img.ExchangeNames(vhost) {
 			r.add(true, "exchange %s %s", vhost, name)
 		}

@@ -18,6 +18,7 @@ import (
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/client/operations"
 	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
@@ -45,7 +46,7 @@ func connectionFlags(own ...cli.Flag) []cli.Flag {
 		&cli.StringFlag{Name: "of-user", Usage: "only the connections of this `USER` (--user is your own login)"},
 		&cli.StringFlag{Name: "client", Usage: "only connections with this client `ID` or AMQP connection name"},
 		&cli.StringFlag{Name: "host", Usage: "only connections from this IP `ADDRESS`"},
-		&cli.StringFlag{Name: "vhost", Usage: "only AMQP connections to this `VHOST`"},
+		&cli.StringFlag{Name: "vhost", Usage: "only connections to this `VHOST`, or of its users"},
 		&cli.IntFlag{Name: "broker", Usage: "only connections to the broker with this `ID`", DefaultText: "all"},
 	}, append(own, base.HTTPFlag(), base.OutputFlag())...)...)
 }
@@ -53,12 +54,19 @@ func connectionFlags(own ...cli.Flag) []cli.Flag {
 // selectedConnection reports whether a connection passes the filters on the command line.
 func selectedConnection(c *cli.Context, k api.Connection) bool {
 	host, _, _ := net.SplitHostPort(k.Peer)
+	home, login := meta.SplitQualified(k.User)
+	if home != meta.DefaultVHost {
+		k.VHost = home
+	}
+	if login == c.String("of-user") {
+		k.User = login
+	}
 	for flag, value := range map[string]string{"protocol": k.Protocol, "of-user": k.User, "client": k.Client, "host": host, "vhost": k.VHost} {
 		if c.IsSet(flag) && c.String(flag) != value {
 			return false
 		}
 	}
-	if c.IsSet("vhost") && k.Protocol != api.ProtocolAMQP {
+	if c.IsSet("vhost") && k.Protocol != api.ProtocolAMQP && home == meta.DefaultVHost {
 		return false
 	}
 	return !c.IsSet("broker") || c.Int("broker") == int(k.Broker)

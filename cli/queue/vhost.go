@@ -2,6 +2,7 @@ package queue
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -16,7 +17,10 @@ import (
 func VHostCommand() *cli.Command {
 	return &cli.Command{
 		Name: "vhost", Usage: "manage virtual hosts, each with its own queues and exchanges",
-		Subcommands: []*cli.Command{vhostListCommand(), vhostCreateCommand(), vhostDeleteCommand()},
+		Subcommands: []*cli.Command{
+			vhostListCommand(), vhostDescribeCommand(), vhostCreateCommand(), vhostSuspendCommand(),
+			vhostResumeCommand(), vhostDeleteCommand(),
+		},
 	}
 }
 
@@ -66,26 +70,35 @@ Examples:
 
 func vhostDeleteCommand() *cli.Command {
 	return &cli.Command{
-		Name: "delete", Aliases: []string{"rm"}, Usage: "delete virtual hosts with all their queues and exchanges", ArgsUsage: "VHOST...",
+		Name: "delete", Aliases: []string{"rm"}, Usage: "delete virtual hosts with all that they have",
+		ArgsUsage: "VHOST...",
 		Description: `The command shows what would be deleted and asks for confirmation. In a script, --yes is
-required. The permissions and allow rules of the virtual host are deleted too. Kafka topics stay. The schemas of
-its queues must be deleted first.
+required. The permissions and allow rules of the virtual host are deleted too. If it has topics, users or groups
+of its own, --everything is required, and its groups must have no members. Topics of the virtual host / stay.
 
 Examples:
   balsa vhost delete app --dry-run
-  balsa vhost delete app --yes`,
+  balsa vhost delete app --yes
+  balsa vhost delete app --everything --dry-run`,
 		Flags: base.APIFlags(base.RemovalFlags(&cli.BoolFlag{
 			Name: "if-exists", Usage: "succeed even if a virtual host does not exist",
+		}, &cli.BoolFlag{
+			Name: "everything", Usage: "also delete the topics, users and groups of the virtual host",
 		})...),
 		Action: func(c *cli.Context) error {
 			noteRemainingTopics(c)
 			noteRemainingSubjects(c)
-			look := func(name string) (base.Contents, error) { return vhostContents(c, name) }
 			return removal{
-				noun: "virtual host", done: "deleted", alwaysConfirm: true, inspect: look, kind: api.DeletableVHost,
+				noun: "virtual host", done: "deleted", alwaysConfirm: true,
+				inspect: func(name string) (base.Contents, error) { return inspectVHost(c, name) },
+				effects: func() base.Preview { return vhostLosses(c) },
 				remove: func(name string) (base.Contents, error) {
-					n, _ := look(name) // Ignore the error; the deletion below reports it.
-					err := base.WithAPI(c, func(client api.Client) error { return client.DeleteVHost(c.Context, name) })
+					n, _ := vhostContents(c, name) // Ignore the error; the deletion below reports it.
+					remove := api.Client.DeleteVHost
+					if c.Bool("everything") {
+						remove = api.Client.DeleteTeam
+					}
+					err := base.WithAPI(c, func(client api.Client) error { return remove(client, c.Context, name) })
 					return n, base.ReplaceNotFound(err, "there is no virtual host "+name)
 				},
 			}.run(c)
@@ -130,7 +143,7 @@ func noteRemainingSubjects(c *cli.Context) {
 func vhostContents(c *cli.Context, name string) (base.Contents, error) {
 	var queues []api.Queue
 	exchanges, err := base.CallAPI(c, func(client api.Client) (_ []api.Exchange, err error) {
-		const columns = "name,messages_ready,messages_delayed,messages_unacknowledged"
+		const columns = "name,declared,messages_ready,messages_delayed,messages_unacknowledged"
 		if queues, err = client.Queues(c.Context, name, columns); err != nil {
 			return nil, err
 		}
@@ -139,7 +152,13 @@ func vhostContents(c *cli.Context, name string) (base.Contents, error) {
 	if err != nil {
 		return base.Contents{}, base.ReplaceNotFound(err, noVHost(name))
 	}
+	queues = slices.DeleteFunc(queues, func(q api.Queue) bool { return q.Declared != nil && !*q.Declared })
 	n := base.Contents{Queues: base.CountOf(queues), Exchanges: new(int64), Messages: new(int64)}
+	if own, err := readVHost(c, name); err == nil && hasOwnNames(own) { // An older broker cannot tell.
+		n.Topics = base.CountOf(own.Topics)
+		n.Users = base.CountOf(own.Users)
+		n.Groups = base.CountOf(own.Groups)
+	}
 	for _, q := range queues {
 		*n.Messages += q.Waiting() + base.OrZero(q.Held)
 	}

@@ -1,6 +1,7 @@
 package operations
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -14,6 +15,14 @@ import (
 // NewRules validates the selection and returns the ACLs to add. It calls warn for input that is valid but probably a
 // mistake.
 func (s ACLSelection) NewRules(allow bool, warn func(string)) ([]meta.ACL, error) {
+	if s.Administrator {
+		if !allow {
+			return nil, Invalid("%s can only be allowed; to end it, use balsa acl remove", AdminWord)
+		}
+		rules, err := s.administratorRules()
+		return rules, cmp.Or(err, s.checkNewRules(rules, warn))
+	}
+
 	user := TextOf(s.User)
 	about, err := s.resources()
 	switch {

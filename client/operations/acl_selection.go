@@ -24,6 +24,11 @@ type ACLSelection struct {
 	Hosts              []string // empty means any host
 	Allow, Deny        bool     // filters select only rules with this permission; neither means both
 	Form               bool     // errors refer to the fields of the console's form instead of flags
+	Administrator      bool     // the rules that make the user an administrator of VHost
+
+	// Resolve sets these fields.
+	home     string // the virtual host of the client or of User, if either is a member of one
+	isInside bool   // the client is a member, so the brokers qualify its names
 }
 
 // ACLNameKinds lists the kinds of resources that have names. Queues and exchanges are stored as a meta.Scope.
@@ -60,7 +65,7 @@ func (s ACLSelection) wording(command, form string) string {
 
 // resources validates and returns the selected resources.
 func (s ACLSelection) resources() (out []meta.ACLResource, err error) {
-	vhost := cmp.Or(TextOf(s.VHost), meta.DefaultVHost)
+	vhost := cmp.Or(s.home, TextOf(s.VHost), meta.DefaultVHost)
 	for _, named := range ACLNameKinds {
 		for _, name := range s.Names[named.Kind] {
 			switch prefix, starred := strings.CutSuffix(name, "*"); {
@@ -80,22 +85,21 @@ func (s ACLSelection) resources() (out []meta.ACLResource, err error) {
 				out = append(out, scope.Resource())
 				continue
 			}
-			out = append(out, meta.ACLResource{Type: named.t, Name: name, Prefixed: s.Prefix})
+			out = append(out, s.inTeam(meta.ACLResource{Type: named.t, Name: name, Prefixed: s.Prefix}))
 		}
 	}
-	if s.VHost != nil && len(s.Names["queue"])+len(s.Names["exchange"]) == 0 {
+	onlyLocates := s.team() != "" && (len(out) > 0 || s.Cluster) // The virtual host is then no resource itself.
+	if s.VHost != nil && len(s.Names["queue"])+len(s.Names["exchange"]) == 0 && !onlyLocates {
 		switch {
 		case *s.VHost == "":
 			return nil, Invalid("%s is empty", s.wording("--vhost", "the resource name"))
-		case len(s.Names["topic"]) > 0 && vhost != "*":
-			return nil, Invalid("--vhost applies to --queue and --exchange; a --topic has no virtual host")
 		case vhost == "*":
 			vhost = meta.EveryVHost
 		}
 		out = append(out, meta.WholeVHost(vhost).Resource())
 	}
 	if s.Cluster {
-		out = append(out, meta.ACLResource{Type: kmsg.ACLResourceTypeCluster, Name: meta.ACLClusterName})
+		out = append(out, s.inTeam(meta.ACLResource{Type: kmsg.ACLResourceTypeCluster, Name: meta.ACLClusterName}))
 	}
 	if len(out) == 0 && s.Prefix {
 		return nil, Invalid("--prefix needs --topic, --queue, --exchange, --group or --transactional-id")
@@ -193,6 +197,14 @@ func (s ACLSelection) ListFilters() ([]ACLFilter, error) {
 
 // RemovalFilters returns one filter for each selected resource, operation and host. It refuses to select all ACLs.
 func (s ACLSelection) RemovalFilters() (out []ACLFilter, err error) {
+	if s.Administrator {
+		rules, err := s.administratorRules()
+		for _, rule := range rules {
+			out = append(out, FilterOf(rule))
+		}
+		return out, err
+	}
+
 	about, err := s.resources()
 	switch {
 	case err != nil:

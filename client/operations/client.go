@@ -97,13 +97,13 @@ func NewClient(cl *kgo.Client) Client { return Client{Client: kadm.NewClient(cl)
 
 // API returns a client for the HTTP API that sends its requests on the Kafka connection.
 func (a Client) API() api.Client {
-	return api.Tunnel(func(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
+	return a.withClientID(api.Tunnel(func(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
 		req = AnyBroker{Request: req, Within: api.Timeout}
 		if a.seedOnly {
 			return a.Kafka.SeedBrokers()[0].RetriableRequest(ctx, req)
 		}
 		return a.Kafka.Request(ctx, req)
-	}).Client()
+	}).Client())
 }
 
 // APIAt is like API().At, but uses the broker's own connection if it can. A connection delivers its responses in order,

@@ -2,7 +2,6 @@ package api
 
 import (
 	"context"
-	"errors"
 	"net/http"
 	"net/url"
 )
@@ -24,8 +23,5 @@ const (
 func (c Client) CheckDeletion(ctx context.Context, kind Deletable, vhost, name string) error {
 	query := url.Values{"kind": {string(kind)}, "vhost": {vhost}, "name": {name}}
 	_, err := c.Do(ctx, http.MethodGet, Path("deletion-check")+"?"+query.Encode(), nil, nil)
-	if HasStatus(err, http.StatusNotFound) || errors.Is(err, ErrUnsupported) {
-		return nil
-	}
-	return err
+	return unlessUnknown(err)
 }

@@ -120,9 +120,11 @@ var Management = Requests{
 			PUT /api/topic-permissions/{vhost}/{user}, POST /api/vhosts/{vhost}/deletion/protection`,
 	},
 	Bounded: `POST /api/exchanges/{vhost}/{name}/publish, POST /api/queues/{vhost}/{name}/redrive,
-		PUT /api/vhost-limits/{vhost}/{name}, PUT /api/user-limits/{user}/{name}, PUT /api/cluster-name`,
+		PUT /api/vhost-limits/{vhost}/{name}, PUT /api/user-limits/{user}/{name}, PUT /api/cluster-name,
+		PUT /api/vhosts/{vhost}/suspension`,
 	Other: `POST /api/queues/{vhost}/{name}/get, POST /api/users/bulk-delete, PUT /api/feature-flags/{name}/enable,
 		POST /api/import-review, POST /api/import-review/{vhost}, POST /api/policy-preview/{vhost},
+		POST /api/acl-check, PUT /api/whoami/password,
 		PUT /api/parameters/{component}/{vhost}/{name}`,
 }
 

@@ -63,12 +63,23 @@ var routePermissions = map[string]kmsg.ACLOperation{
 
 // authorizingMux is an http.ServeMux that checks routePermissions, and passes changes through the gateway.
 type authorizingMux struct {
-	mux      *http.ServeMux
-	guard    *auth.Guard
-	patterns []string
+	mux        *http.ServeMux
+	guard      *auth.Guard
+	patterns   []string
+	forMembers map[string]http.HandlerFunc // by pattern; see HandleWithTeams
 }
 
 func (m *authorizingMux) HandleFunc(pattern string, h http.HandlerFunc) { m.Handle(pattern, h) }
+
+// HandleWithTeams adds a route that only reads, with another handler for the members of teams. That handler checks
+// their permissions itself.
+func (m *authorizingMux) HandleWithTeams(pattern string, h, forMembers http.HandlerFunc) {
+	if m.forMembers == nil {
+		m.forMembers = map[string]http.HandlerFunc{}
+	}
+	m.forMembers[pattern] = forMembers
+	m.Handle(pattern, h)
+}
 
 func (m *authorizingMux) Handle(pattern string, h http.Handler) {
 	m.patterns = append(m.patterns, pattern)
@@ -83,7 +94,15 @@ func (m *authorizingMux) Handle(pattern string, h http.Handler) {
 		return
 	}
 	m.mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
-		id := auth.IdentityOfRequest(r)
+		id, cluster := auth.IdentityOfRequest(r), auth.ClusterName
+		if own := m.forMembers[pattern]; own != nil && id.IsMember() {
+			own(w, r)
+			return
+		}
+		if teamRoutes[pattern] {
+			cluster = auth.OnVHost(op, id.Home()).Name
+		}
+
 		// A GET route that needs Alter returns secrets or details of records, and ACLs alone do not protect those.
 		if op == kmsg.ACLOperationAlter {
 			if err := m.guard.AdmitHTTP(r, id, auth.Tools); err != nil {
@@ -91,7 +110,7 @@ func (m *authorizingMux) Handle(pattern string, h http.Handler) {
 				return
 			}
 		}
-		if m.guard.Checks(id) && (!known || !m.guard.Check(id, pattern, op, kmsg.ACLResourceTypeCluster, auth.ClusterName)) {
+		if m.guard.Checks(id) && (!known || !m.guard.Check(id, pattern, op, kmsg.ACLResourceTypeCluster, cluster)) {
 			writeDenial(w, id, op)
 			return
 		}
@@ -109,7 +128,13 @@ func isChange(pattern string) bool {
 func (m *authorizingMux) administered(pattern string, h http.Handler) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		id := auth.IdentityOfRequest(r)
-		err := gateway.OperatorAdmin(m.guard, id, pattern).Operate(r.Context(), func() (lines []string, _ error) {
+		admin := gateway.OperatorAdmin(m.guard, id, pattern)
+		operate := admin.Operate
+		if teamRoutes[pattern] {
+			operate = admin.OperateInTeam
+		}
+
+		err := operate(r.Context(), func() (lines []string, _ error) {
 			h.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), auditKey{}, &lines)))
 			return lines, nil
 		})
@@ -123,6 +148,6 @@ func (m *authorizingMux) administered(pattern string, h http.Handler) http.Handl
 }
 
 func writeDenial(w http.ResponseWriter, id auth.Identity, needed kmsg.ACLOperation) {
-	user := strings.TrimPrefix(id.Principal, "User:")
+	user := id.LocalName()
 	writeText(w, http.StatusForbidden, user+" may not do this; it needs "+api.EnumName(needed)+" on the cluster\n")
 }

@@ -5,6 +5,7 @@ import (
 	"net/http"
 
 	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/service/auth"
 )
 
 // maxCloseReason bounds the reason for closing a connection. AMQP sends the reason after a prefix, in a string of at
@@ -18,8 +19,8 @@ type Clients interface {
 	Close(name, reason string) bool
 }
 
-func (s *Server) listClients(w http.ResponseWriter, _ *http.Request) {
-	writeCompact(w, s.o.Clients.Connections())
+func (s *Server) listClients(w http.ResponseWriter, r *http.Request) {
+	writeCompact(w, s.connectionsFor(auth.IdentityOfRequest(r)))
 }
 
 func (s *Server) closeClient(w http.ResponseWriter, r *http.Request) {
@@ -29,7 +30,7 @@ func (s *Server) closeClient(w http.ResponseWriter, r *http.Request) {
 		writeText(w, http.StatusForbidden, "the header "+api.BrokerHeader+": yes is missing\n")
 	case len(reason) > maxCloseReason:
 		writeText(w, http.StatusBadRequest, "the reason is longer than 200 bytes\n")
-	case !s.o.Clients.Close(name, reason):
+	case !s.mayClose(auth.IdentityOfRequest(r), name) || !s.o.Clients.Close(name, reason):
 		writeText(w, http.StatusNotFound, "this broker has no such connection\n")
 	default:
 		audit(r, "closed the connection "+name+": "+reason)

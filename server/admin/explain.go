@@ -31,6 +31,12 @@ func (s *Server) access(w http.ResponseWriter, r *http.Request) {
 		writeResult(w, status, nil)
 		return
 	}
+	s.writeExplanation(w, query, meta.DefaultVHost)
+}
+
+// writeExplanation answers a question of a client with the given home.
+func (s *Server) writeExplanation(w http.ResponseWriter, query url.Values, home string) {
+	inStoredNames(s.o.Guard.Metadata(), query)
 	op, err := api.ParseOperation(query.Get("operation"))
 	if err != nil || op <= kmsg.ACLOperationAll {
 		writeText(w, http.StatusBadRequest, "operation is one of Kafka's, such as read or alter-configs\n")
@@ -44,8 +50,17 @@ func (s *Server) access(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	out := api.Explanation{Allowed: d.Allowed, Reason: d.Reason, Authorizer: accessStatus(s.o.Guard).Authorizer}
-	if d.Rule != nil {
+	switch {
+	case d.Rule == nil:
+	case home == meta.DefaultVHost:
 		out.Rule = new(api.DescribeACL(*d.Rule))
+	case d.Rule.Team() == home:
+		out.Rule = new(api.DescribeACL(d.Rule.Local()))
+	default:
+		out.Reason += " (it is a rule of the cluster's administrators)"
+	}
+	if err := s.o.Guard.CheckSuspension(id); err != nil {
+		out.Reason = err.Error()
 	}
 	writeResult(w, out, nil)
 }

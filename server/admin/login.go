@@ -55,6 +55,10 @@ func (s Security) authenticate(next http.Handler, log *slog.Logger) http.Handler
 			refuse(w, r, http.StatusServiceUnavailable, err.Error())
 			return
 		}
+		if suspension, ok := errors.AsType[*auth.SuspensionError](cmp.Or(err, s.Guard.CheckSuspension(id))); ok {
+			writeForbidden(w, r, suspension)
+			return
+		}
 		if err != nil {
 			log.Debug("refusing a request", "remote", r.RemoteAddr, "path", r.URL.Path, "err", err)
 			s.Challenge(w)
@@ -83,7 +87,9 @@ func (s Security) authenticate(next http.Handler, log *slog.Logger) http.Handler
 }
 
 // credentialPaths begin the paths at which a client may revoke its own credential.
-var credentialPaths = []string{"/api/users", "/api/definitions", "/api/all-configuration", api.RevocationsPath}
+var credentialPaths = []string{
+	"/api/users", "/api/whoami", "/api/definitions", "/api/all-configuration", api.RevocationsPath,
+}
 
 // changesCredentials reports whether a request must be answered even if it ends its sender's session.
 func changesCredentials(r *http.Request) bool {

@@ -26,7 +26,7 @@ func (s *Server) rocketMQGroups(w http.ResponseWriter, r *http.Request) {
 	groups = slices.DeleteFunc(groups, func(group api.RocketMQGroup) bool {
 		return !g.Allows(id, kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeGroup, group.Group)
 	})
-	writeCompact(w, groups)
+	writeCompact(w, groupsIn(spaceOf(r), groups))
 }
 
 var (

@@ -257,7 +257,7 @@ func (s *Server) routes() http.Handler {
 	if s.o.MirrorChecks != nil {
 		s.mirrorCheckRoutes(mux)
 	}
-	mux.HandleFunc("GET /v1/access", s.access)
+	mux.HandleWithTeams("GET /v1/access", s.access, s.explainInTeam)
 	if s.o.Log != nil {
 		mux.HandleFunc("GET /v1/log", s.log)
 	}

@@ -28,6 +28,9 @@ func (c *conn) login() error {
 	if told, _ := c.capabilities["authentication_failure_close"].(bool); !told {
 		return io.ErrUnexpectedEOF
 	}
+	if suspension, ok := errors.AsType[*auth.SuspensionError](err); ok {
+		return wire.Errorf(wire.AccessRefused, "Login was refused: %v", suspension)
+	}
 	return wire.Errorf(wire.AccessRefused,
 		"Login was refused using authentication mechanism %s. For details see the broker logfile.", m.Mechanism)
 }

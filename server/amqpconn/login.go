@@ -84,6 +84,9 @@ func (c *Conn) Login(mechanism string, response []byte) error {
 	}
 
 	id, err := c.checkSecret(user, secret)
+	if suspension, ok := errors.AsType[*auth.SuspensionError](err); ok {
+		return suspension
+	}
 	if errors.Is(err, auth.ErrLogin) && offered { // Any password has worked here so far.
 		c.openSession(user, nil)
 		return nil

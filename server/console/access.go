@@ -46,7 +46,7 @@ func (v *visit) mayRead() error {
 // permits reports whether the visitor has a permission, without logging a denial. It decides what a page leaves out.
 func (v *visit) permits(r auth.Right) bool {
 	guard := v.c.o.Security.Guard
-	return !guard.Checks(v.id) || guard.Permits(v.id, r)
+	return !guard.Checks(v.id) || guard.Permits(v.id, v.stored(r))
 }
 
 // require returns an error, and logs the denial, unless the visitor has the permission that an action needs. The
@@ -56,7 +56,7 @@ func (v *visit) require(action string, r auth.Right) error {
 	if !guard.Checks(v.id) {
 		return nil
 	}
-	if _, ok := guard.Authorize(v.id, "console "+action, r); ok {
+	if _, ok := guard.Authorize(v.id, "console "+action, v.stored(r)); ok {
 		return nil
 	}
 	resource := "the " + api.EnumName(r.Type) + " " + humanize.Name(r.Name)

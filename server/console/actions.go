@@ -12,6 +12,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
+
 	"github.com/balsa-broker/balsa/client/operations"
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/plan"
@@ -144,11 +146,14 @@ func (a *action) execute(v *visit, in url.Values, do bool) (c *Change, err error
 			in.Set(f.name, f.choices[0])
 		}
 	}
+	if err := v.confine("do/"+a.name, a.fields, in); err != nil {
+		return nil, err
+	}
 	err = v.run(actionTime, func() error {
 		if !v.serves() {
 			return errStarting
 		}
-		if right, known := neededFor("do/"+a.name, in); known && !do {
+		if right, known := v.needs("do/"+a.name, in); known && !do {
 			if err := v.require(a.name, right); err != nil {
 				return err
 			}
@@ -157,7 +162,7 @@ func (a *action) execute(v *visit, in url.Values, do bool) (c *Change, err error
 			return err
 		}
 
-		c.completeScope(v.c.o.Node().Image(), in)
+		c.completeScope(v, in)
 		switch {
 		case !do:
 			return nil
@@ -174,7 +179,19 @@ func (a *action) execute(v *visit, in url.Values, do bool) (c *Change, err error
 		}
 		return nil
 	})
-	return c, err
+	return c, v.blameIsolation(err)
+}
+
+// blameIsolation replaces a refusal by a broker that is cut off. Such a broker sees too few others for a new topic, for
+// example, although the same change would succeed elsewhere.
+func (v *visit) blameIsolation(err error) error {
+	if _, byBroker := errors.AsType[*kerr.Error](err); !byBroker || statusOf(err) != http.StatusConflict {
+		return err
+	}
+	if v.c.o.Node().Controller() < 0 || v.c.o.Security.Guard.AwaitLease(v.r.Context()) != nil {
+		return &statusError{http.StatusServiceUnavailable, "this broker is cut off from the controller: " + err.Error()}
+	}
+	return err
 }
 
 // unknownOutcome is the failure of a change that may have taken effect all the same.

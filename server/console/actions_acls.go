@@ -114,9 +114,15 @@ func addACLs(v *visit, in url.Values) (*Change, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := s.Resolve(v.ctx, v.adm); err != nil {
+		return nil, err
+	}
 	var warnings string
 	rules, err := s.NewRules(in.Get("permission") == "allow", func(text string) { warnings += " " + sentence(text) })
 	if err != nil {
+		return nil, err
+	}
+	if err := v.adm.API().CheckACLs(v.ctx, rules); err != nil {
 		return nil, err
 	}
 	c := &Change{Columns: []string{"User", "Permission", "Operation", "Resource", "Name", "Pattern", "Host"}, back: link("acls")}

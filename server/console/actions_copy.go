@@ -101,7 +101,7 @@ func (v *visit) checkCopy(r *kgo.Record) (warnings []string, err error) {
 		return nil, err
 	}
 	node := v.c.o.Node()
-	t := node.Image().Topic(r.Topic)
+	t := v.topic(r.Topic)
 	if t == nil {
 		return nil, operations.Missing("there is no topic %s", humanize.Name(r.Topic))
 	}

@@ -236,6 +236,9 @@ func deleteQueue(v *visit, in url.Values) (*Change, error) {
 	if q.Declared != nil && !*q.Declared {
 		return nil, operations.Invalid("%s is a Kafka topic, not a declared queue; delete it on its own page", q.Topic)
 	}
+	if err := v.adm.API().CheckDeletion(v.ctx, api.DeletableQueue, vhost, name); err != nil {
+		return nil, err
+	}
 
 	what := humanize.Name(name) + inVHost(vhost)
 	c := &Change{

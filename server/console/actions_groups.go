@@ -140,7 +140,7 @@ func resetOffsets(v *visit, in url.Values) (*Change, error) {
 	}
 	var again, skipped int64
 	for _, m := range moves {
-		if t := v.c.o.Node().Image().Topic(m.Topic); t != nil {
+		if t := v.topic(m.Topic); t != nil {
 			c.dependsOn(t.ID, m.Partition, orZero(m.From), m.To)
 		}
 		switch by := m.To - orZero(m.From); {

@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/balsa-broker/balsa/client/operations"
+	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/humanize"
 )
@@ -130,7 +131,7 @@ func deleteTopic(v *visit, in url.Values) (*Change, error) {
 		return nil, err
 	}
 	stored, err := v.storedQueueText(name)
-	if err != nil {
+	if err := cmp.Or(err, v.adm.API().CheckDeletion(v.ctx, api.DeletableTopic, "", name)); err != nil {
 		return nil, err
 	}
 

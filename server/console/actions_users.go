@@ -57,6 +57,9 @@ func createUser(v *visit, in url.Values) (*Change, error) {
 	} else if err != nil {
 		return nil, err
 	}
+	if err := v.c.o.Node().Image().CheckNewLogin(v.space().Name(user)); err != nil {
+		return nil, &statusError{http.StatusConflict, err.Error()}
+	}
 	return &Change{
 		Says: "Create the user " + humanize.Name(user) + ".", Command: v.command("user create", []string{user}), back: link("users"),
 		do: func() (string, error) {
@@ -89,7 +92,7 @@ func deleteUser(v *visit, in url.Values) (*Change, error) {
 		return nil, err
 	}
 	says := "Delete the user " + humanize.Name(user) + " with its allow rules, and close the user's connections."
-	if v.id.Principal == "User:"+user {
+	if v.id.Principal == "User:"+v.space().Name(user) {
 		says += " You are logged in as this user."
 	}
 	return &Change{

@@ -151,11 +151,12 @@ func (c *Change) deletes(messages int64) {
 }
 
 // completeScope adds what every confirmation depends on. A topic or queue of the same name is not the same one.
-func (c *Change) completeScope(img *meta.Image, in url.Values) {
+func (c *Change) completeScope(v *visit, in url.Values) {
 	if !c.ownScope {
 		c.scope.Depends(c.Says, c.Rows, c.More)
 	}
-	topic, queue := img.Topic(strings.TrimSpace(in.Get("topic"))), img.Queue(vhostOf(in), in.Get("queue"))
+	topic := v.topic(strings.TrimSpace(in.Get("topic")))
+	queue := v.c.o.Node().Image().Queue(vhostOf(in), in.Get("queue"))
 	for _, t := range []*meta.Topic{topic, queue} {
 		if t != nil {
 			c.scope.Depends(t.ID)

@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"net/url"
@@ -59,7 +60,7 @@ func (*AMQPDetails) Unlisted(ch management.Channel) int {
 // connectionOf finds the connection that the parameters connection and broker name.
 func (v *visit) connectionOf(in url.Values) (c api.Connection, err error) {
 	name := in.Get("connection")
-	id, err := v.brokerOf(in)
+	id, err := v.brokerOfConnection(in)
 	if err != nil {
 		return c, err
 	}
@@ -125,4 +126,13 @@ func readConnection(v *visit) (*OneConnection, error) {
 		ch.Consuming = ch.Consuming[:min(len(ch.Consuming), maxChannelConsumers)]
 	}
 	return out, nil
+}
+
+// brokerOfConnection is brokerOf, but also accepts the administrators of a team, who have connections on any broker.
+func (v *visit) brokerOfConnection(in url.Values) (int32, error) {
+	if !v.id.IsMember() {
+		return v.brokerOf(in)
+	}
+	id, err := number(in, "broker", 0, 0, math.MaxInt32)
+	return int32(id), cmp.Or(err, v.require("connection", v.onHome(kmsg.ACLOperationDescribe)))
 }

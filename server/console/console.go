@@ -20,6 +20,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/memory"
 	"github.com/balsa-broker/balsa/server/admin"
 	"github.com/balsa-broker/balsa/server/kafka"
+	"github.com/balsa-broker/balsa/service/gateway"
 )
 
 const (
@@ -38,6 +39,8 @@ type Options struct {
 	// controller for the first time.
 	Node  func() *cluster.Node
 	Kafka func() *kafka.Server
+	// Space translates the names of a virtual host. It is called only after Kafka has returned a server.
+	Space func(vhost string) gateway.Space
 	// API is the HTTP API of this broker. It reads the client's identity from the request context.
 	API      http.Handler
 	Stopping context.Context // ends when the broker stops

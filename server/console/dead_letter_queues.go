@@ -29,7 +29,9 @@ type DeadLetterQueue struct {
 // addDeadLetterQueues looks for the dead letters of a queue in the queues to which it sends them.
 func (v *visit) addDeadLetterQueues(out *DeadLetters, source QueueRow, count int64) {
 	// The list of queues omits those that the visitor may not see.
+	source.Topic = v.space().Topic(source.Topic)
 	expected, possible := deadLetterTopics(v.c.o.Node().Image(), out.VHost, source)
+	expected, possible = v.localTopics(expected), v.localTopics(possible)
 	topics := slices.Concat(expected, possible)
 	const columns = "name,topic,messages_ready,messages_unacknowledged,messages_delayed"
 	rows, err := operations.ListQueues[QueueRow](v.ctx, v.adm, columns, topics)

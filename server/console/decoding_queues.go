@@ -17,7 +17,7 @@ import (
 // queueDecoder returns the decoder for the topic that stores a queue or a stream.
 func (v *visit) queueDecoder(vhost, name string) *decoder {
 	if t := v.c.o.Node().Image().Queue(vhost, name); t != nil {
-		name = t.Name
+		name, _ = v.space().LocalTopic(t.Name)
 	}
 	return v.decoder(name)
 }

@@ -83,7 +83,7 @@ func (v *visit) encode(
 
 // validates reports whether the brokers require registered schemas in a topic.
 func (v *visit) validates(topic string) bool {
-	t := v.c.o.Node().Image().Topic(topic)
+	t := v.topic(topic)
 	return t != nil && t.Schema.Validates()
 }
 

@@ -189,8 +189,9 @@ func (v *visit) addLagHistory(g *Group, visible int) error {
 		return err
 	}
 	defer adm.Close()
-	query := url.Values{"group": {g.Group}}
-	name := func(p GroupPartition) string { return fmt.Sprintf("%s:%d", p.Topic, p.Partition) }
+	space := v.space() // The broker's identity needs stored names.
+	query := url.Values{"group": {space.Name(g.Group)}}
+	name := func(p GroupPartition) string { return fmt.Sprintf("%s:%d", space.Topic(p.Topic), p.Partition) }
 	for _, p := range g.Partitions {
 		query.Add("partition", name(p))
 	}

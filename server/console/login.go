@@ -84,7 +84,7 @@ func (c *Console) login(w http.ResponseWriter, r *http.Request) {
 		id, err = c.o.Security.Guard.PasswordOn(r.Context(), config.HTTPName, r.RemoteAddr, user, password)
 	}
 	if err != nil {
-		if errors.Is(err, auth.ErrLogin) {
+		if _, suspended := errors.AsType[*auth.SuspensionError](err); !suspended && errors.Is(err, auth.ErrLogin) {
 			err = errors.New("the name or the password is wrong")
 		}
 		form := loginForm{Next: r.PostForm.Get("next"), User: r.PostForm.Get("user"), Error: sentence(err.Error())}

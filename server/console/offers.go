@@ -5,12 +5,14 @@ package console
 
 import (
 	"html"
+	"maps"
 	"net/url"
 	"regexp"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/service/auth"
 	"github.com/balsa-broker/balsa/service/schema/registry"
 )
@@ -74,7 +76,11 @@ func neededFor(page string, in url.Values) (auth.Right, bool) {
 
 // offers reports whether a page shows a link to a view or an action.
 func (v *visit) offers(page string, in url.Values) bool {
-	if right, known := neededFor(page, in); known {
+	if v.id.IsMember() && vhostOf(in) == meta.DefaultVHost {
+		in = maps.Collect(maps.All(in)) // a copy that is never nil
+		in.Set("vhost", v.id.Home())
+	}
+	if right, known := v.needs(page, in); known {
 		return v.permits(right)
 	}
 
@@ -84,13 +90,13 @@ func (v *visit) offers(page string, in url.Values) bool {
 	some := func(op kmsg.ACLOperation) bool { return guard.AllowsSome(v.id, op, kmsg.ACLResourceTypeTopic) }
 	switch page {
 	case "do/create-topic", "do/declare-queue":
-		return some(kmsg.ACLOperationCreate) || v.permits(auth.OnCluster(kmsg.ACLOperationCreate))
+		return some(kmsg.ACLOperationCreate) || v.permits(v.onHome(kmsg.ACLOperationCreate))
 	case "do/copy-message", "do/register-schema":
 		return some(kmsg.ACLOperationWrite)
 	case "do/publish":
 		return some(kmsg.ACLOperationWrite) || v.seesAnExchange(vhostOf(in))
 	case "do/declare-exchange":
-		return some(kmsg.ACLOperationCreate) || v.permits(auth.OnCluster(kmsg.ACLOperationCreate)) ||
+		return some(kmsg.ACLOperationCreate) || v.permits(v.onHome(kmsg.ACLOperationCreate)) ||
 			v.seesAnExchange(vhostOf(in))
 	case "do/bind", "do/unbind":
 		return v.seesAnExchange(vhostOf(in))
@@ -152,10 +158,11 @@ func (v *visit) home() string {
 	}
 	var topics []string
 	for t := range node.Image().Topics() {
-		if t.Queue != nil || t.Internal || !v.describes(t.Name) {
+		name, isOwn := v.space().LocalTopic(t.Name)
+		if t.Queue != nil || t.Internal || !isOwn || !v.describes(name) {
 			continue
 		}
-		topics = append(topics, t.Name)
+		topics = append(topics, name)
 		if len(topics) > 1 {
 			return link("topics")
 		}
@@ -179,7 +186,7 @@ func (v *visit) hidesTopics() bool {
 		return false
 	}
 	for t := range v.c.o.Node().Image().Topics() {
-		if !v.describes(t.Name) {
+		if name, isOwn := v.space().LocalTopic(t.Name); isOwn && !v.describes(name) {
 			return true
 		}
 	}

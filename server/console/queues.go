@@ -254,7 +254,7 @@ func readQueue(v *visit) (*Queue, error) {
 	out.Clients, out.Bindings = out.Clients[:min(len(out.Clients), maxMembers)], out.Bindings[:min(len(out.Bindings), maxBindings)]
 
 	// The name of a connection, and the link to its page, need the permission for that page.
-	if !v.permits(auth.OnCluster(kmsg.ACLOperationDescribe)) {
+	if !v.permits(v.onHome(kmsg.ACLOperationDescribe)) {
 		for i := range out.Clients {
 			out.Clients[i].Channel.Name = ""
 			out.Clients[i].Channel.Node = ""
@@ -329,18 +329,19 @@ func (v *visit) addQueueHistory(q *Queue) error {
 		return err
 	}
 	defer adm.Close()
-	m, err := adm.Metadata(v.ctx, q.Topic)
+	topic := v.space().Topic(q.Topic) // The broker's identity needs the stored name.
+	m, err := adm.Metadata(v.ctx, topic)
 	if err != nil {
 		return fmt.Errorf("the charts are missing: %w", err)
 	}
 	var leaders []int32
-	for _, p := range m.Topics[q.Topic].Partitions {
+	for _, p := range m.Topics[topic].Partitions {
 		if p.Leader >= 0 && !slices.Contains(leaders, p.Leader) {
 			leaders = append(leaders, p.Leader)
 		}
 	}
 	hasOlderLeader := false
-	for _, p := range operations.Pulses(v.ctx, adm, leaders, url.Values{"queue": {q.Topic}}.Encode()) {
+	for _, p := range operations.Pulses(v.ctx, adm, leaders, url.Values{"queue": {topic}}.Encode()) {
 		sum, c := q.Curves, orZero(p.Queue)
 		q.Curves = api.QueueHistory{
 			Ready: addSeries(sum.Ready, c.Ready), Unacknowledged: addSeries(sum.Unacknowledged, c.Unacknowledged),
@@ -370,12 +371,20 @@ func (v *visit) addHoldups(q *Queue) error {
 		return err
 	}
 	defer adm.Close()
-	holdups := operations.ReadHoldups(v.ctx, adm, v.c.o.Node().LiveBrokers(), q.Topic)
+	holdups := operations.ReadHoldups(v.ctx, adm, v.c.o.Node().LiveBrokers(), v.space().Topic(q.Topic))
 
 	// The addresses of clients need the same permission as the list of connections.
 	if len(holdups) > 0 && v.mayDescribe() != nil {
 		for i := range holdups {
 			holdups[i].Clients = nil
+		}
+	}
+	if v.id.IsMember() {
+		for i := range holdups {
+			holdups[i].Detail = "" // It describes the memory of the whole broker.
+			for j, held := range holdups[i].Queues {
+				holdups[i].Queues[j].Name = v.space().Text(held.Name)
+			}
 		}
 	}
 	q.HeldBack = operations.HoldupFindings(holdups, v.complete)

@@ -47,7 +47,7 @@ func (p *page) User() string {
 	if p.v.anonymous() {
 		return ""
 	}
-	return strings.TrimPrefix(p.v.id.Principal, "User:")
+	return p.v.id.LocalName()
 }
 
 // With returns the URL of this page with some parameters changed.

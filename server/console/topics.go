@@ -59,9 +59,9 @@ func readTopics(v *visit) (*Topics, error) {
 	if err != nil {
 		return nil, err
 	}
-	img, hidesQueues := v.c.o.Node().Image(), v.query.Get("hide-queues") == "true"
+	hidesQueues := v.query.Get("hide-queues") == "true"
 	m.Topics = slices.DeleteFunc(m.Topics, func(t kmsg.MetadataResponseTopic) bool {
-		if known := img.Topic(operations.TextOf(t.Topic)); hidesQueues && known != nil && known.HasLedger() {
+		if known := v.topic(operations.TextOf(t.Topic)); hidesQueues && known != nil && known.HasLedger() {
 			return true
 		}
 		return !v.matchesFilter(operations.TextOf(t.Topic)) || (t.IsInternal && v.query.Get("internal") != "true")
@@ -130,9 +130,8 @@ func (v *visit) topicRows(m *kmsg.MetadataResponse) []TopicRow {
 // reassignmentsOf lists the reassignments, if the visitor may see them. It asks only if one of the topics is moving,
 // because every refusal is logged.
 func (v *visit) reassignmentsOf(m *kmsg.MetadataResponse) operations.Reassignments {
-	img := v.c.o.Node().Image()
 	for i := range m.Topics {
-		t := img.Topic(operations.TextOf(m.Topics[i].Topic))
+		t := v.topic(operations.TextOf(m.Topics[i].Topic))
 		if t != nil && slices.ContainsFunc(t.Partitions, func(p meta.Partition) bool { return p.Reassign != nil }) {
 			moves, _ := operations.ListReassignments(v.ctx, v.adm)
 			return moves

@@ -80,7 +80,9 @@ func readACLs(v *visit) (*ACLs, error) {
 	}
 	out := &ACLs{}
 	var status api.AccessStatus
-	out.note(v.local("/v1/access", &status))
+	if !v.id.IsMember() {
+		out.note(v.local("/v1/access", &status))
+	}
 	out.Authorizer = status.Authorizer
 	user := v.query.Get("user")
 	all = slices.DeleteFunc(all, func(a api.ACL) bool {

@@ -174,6 +174,9 @@ func (w *view) load(v *visit) (data any, err error) {
 	if err := checkFields(w.params, v.query); err != nil {
 		return nil, err
 	}
+	if err := v.confine(w.name, w.params, v.query); err != nil {
+		return nil, err
+	}
 	if w.records {
 		if err := v.mayRead(); err != nil {
 			return nil, err

@@ -75,6 +75,9 @@ func (r *request) checkSignature(user string) error {
 	if err == nil {
 		err = c.s.guard.AdmitOn(c.ctx, c.nc.Listener, id)
 	}
+	if suspension, ok := errors.AsType[*auth.SuspensionError](err); ok {
+		return refuse(wire.NoPermission, "%v", suspension)
+	}
 	switch {
 	case err != nil && user == "" && asksNameServer(r.Code):
 		return refuse(wire.NoPermission, "this listener requires an AccessKey and a signature; "+

@@ -15,7 +15,7 @@ func (g *Guard) MayEnter(id Identity, vhost string) bool {
 	}
 	q := g.evaluatorFor(id)
 	if q.home != meta.DefaultVHost {
-		return vhost == q.home
+		return vhost == q.home && !IsSuspended(q.img, vhost)
 	}
 	if q.open || q.lenient || g.permitted.of(q.img).byVHost[vhost][id.Principal] != nil {
 		return true

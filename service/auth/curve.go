@@ -27,6 +27,8 @@ func (g *Guard) CurveKey(ctx context.Context, host, key string, owners []string)
 		return Identity{}, g.failed(ctx, a, errors.New("the public key belongs to no user, or to several"))
 	}
 	a.name = owners[0]
-	g.succeeded(a)
+	if err := g.admit(ctx, a); err != nil {
+		return Identity{}, err
+	}
 	return provenIdentity(a.name, a.host, curveKey{User: a.name, Key: key}), nil
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/retry"
 )
 
@@ -38,9 +39,16 @@ func (g *Guard) logFailure(a attempt, reason error) {
 	g.failures.denied(g.log, refusal{principal: userPrefix + clip(a.name), host: a.host, api: clip(a.mechanism), name: reason.Error(), login: true})
 }
 
-func (g *Guard) succeeded(a attempt) {
+// admit ends an authentication whose credential is valid. Only such a client learns that its team is suspended.
+func (g *Guard) admit(ctx context.Context, a attempt) error {
+	if err := checkSuspension(g.o.Image(), meta.QualifierOf(a.name)); err != nil {
+		_ = g.failed(ctx, a, err) // for the log and the delay
+		return err
+	}
+
 	g.logins.WithLabelValues("ok").Inc()
 	g.log.Debug("security", "audit", "login", "user", userPrefix+a.name, "host", a.host, "mechanism", a.mechanism)
+	return nil
 }
 
 func newLoginCounter() *prometheus.CounterVec {

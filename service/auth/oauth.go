@@ -106,7 +106,9 @@ func (g *Guard) token(ctx context.Context, host, as, listener, token string) (Id
 	if err != nil {
 		return Identity{}, time.Time{}, g.failed(ctx, a, err)
 	}
-	g.succeeded(a)
+	if err := g.admit(ctx, a); err != nil {
+		return Identity{}, time.Time{}, err
+	}
 	return t.identity(host), t.signed.until, nil
 }
 

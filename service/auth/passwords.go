@@ -103,7 +103,9 @@ func (g *Guard) login(ctx context.Context, a attempt, password string) (Identity
 	if err != nil {
 		return Identity{}, g.failed(ctx, a, err)
 	}
-	g.succeeded(a)
+	if err := g.admit(ctx, a); err != nil {
+		return Identity{}, err
+	}
 	return provenIdentity(a.name, a.host, matched), nil
 }
 

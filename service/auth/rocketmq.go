@@ -85,7 +85,9 @@ func (g *Guard) Signature(
 	if id.name() == user && shows[*knownSecret](g, id) {
 		return id, nil
 	}
-	g.succeeded(a)
+	if err := g.admit(ctx, a); err != nil {
+		return Identity{}, err
+	}
 	return provenIdentity(user, id.Host, &knownSecret{user, secret}), nil
 }
 

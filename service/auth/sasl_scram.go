@@ -125,7 +125,9 @@ func (l *Login) scram(mechanism int8) func(context.Context, []byte) ([]byte, err
 			return nil, l.g.failed(ctx, l.attempt(name), err)
 		}
 		if done {
-			l.g.succeeded(l.attempt(name))
+			if err := l.g.admit(ctx, l.attempt(name)); err != nil {
+				return nil, err
+			}
 			l.succeed(provenIdentity(name, l.host, matched), time.Time{})
 		}
 		return []byte(answer), nil

@@ -1,6 +1,7 @@
 package auth
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"sync"
@@ -22,6 +23,7 @@ type evidence interface {
 // proof is one authentication. All copies of an Identity share it. sessions.mu guards its fields.
 type proof struct {
 	evidence  evidence
+	home      string         // of the client, once a session relies on the proof
 	ends      []*func(error) // of the sessions that rely on it
 	expiry    *time.Timer    // nil unless there are sessions and the evidence expires
 	postponed int            // the number of calls of Postpone that are in effect
@@ -57,6 +59,7 @@ func (g *Guard) Watch(id Identity, end func(reason error)) (forget func()) {
 			s.watched = map[*proof]struct{}{}
 		}
 		s.watched[p] = struct{}{}
+		p.home = id.Home()
 		p.ends = append(p.ends, &end)
 	})
 	return func() {
@@ -155,6 +158,7 @@ func (g *Guard) judge(p *proof, img *meta.Image, now time.Time) (end func()) {
 	}
 
 	until, reason := p.evidence.check(img, now)
+	reason = cmp.Or(reason, checkSuspension(img, p.home))
 	if reason == nil {
 		p.stopTimer()
 		if !until.IsZero() {

@@ -57,7 +57,9 @@ func (g *Guard) EndSignOn(ctx context.Context, host string, s SignOn, code strin
 	if err != nil {
 		return Identity{}, time.Time{}, g.failed(ctx, a, err)
 	}
-	g.succeeded(a)
+	if err := g.admit(ctx, a); err != nil {
+		return Identity{}, time.Time{}, err
+	}
 	return t.identity(host), t.signed.until, nil
 }
 

@@ -20,7 +20,10 @@ func (a *Admin) CreateVHost(ctx context.Context, name string) error {
 // SetPolicy creates or replaces a policy.
 func (a *Admin) SetPolicy(ctx context.Context, p queue.Policy) error {
 	o := &a.s.g.o
-	return a.asAdministrator(ctx, single{commit: func() error { return o.Queues.SetPolicy(ctx, p) }})
+	return a.asAdministratorOf(ctx, ownerOfPolicy(p), single{
+		validate: func() error { return a.s.checkPolicy(p) },
+		commit:   func() error { return o.Queues.SetPolicy(ctx, p) },
+	})
 }
 
 // SetPolicies stores policies that have been checked, so that they take effect together.
@@ -31,12 +34,16 @@ func (a *Admin) SetPolicies(ctx context.Context, policies []meta.SetPolicy) erro
 
 // DeletePolicy deletes a policy or an operator policy.
 func (a *Admin) DeletePolicy(ctx context.Context, vhost, name string, operator bool) error {
-	return a.asAdministrator(ctx, single{commit: func() error {
-		if operator {
-			return a.s.g.o.Queues.DeleteOperatorPolicy(ctx, vhost, name)
-		}
-		return a.s.g.o.Queues.DeletePolicy(ctx, vhost, name)
-	}})
+	p := queue.Policy{VHost: vhost, Name: name, Operator: operator}
+	return a.asAdministratorOf(ctx, ownerOfPolicy(p), single{
+		validate: func() error { return a.s.checkPolicyDeletion(p) },
+		commit: func() error {
+			if operator {
+				return a.s.g.o.Queues.DeleteOperatorPolicy(ctx, vhost, name)
+			}
+			return a.s.g.o.Queues.DeletePolicy(ctx, vhost, name)
+		},
+	})
 }
 
 // parametersAtOnce is how many parameters of the maximum size fit into one command.
@@ -46,7 +53,8 @@ const parametersAtOnce = 200
 // RabbitMQ's permissions, among others. The argument audit has further lines for the audit log.
 func (a *Admin) SetParameters(ctx context.Context, list []meta.Parameter, audit ...string) error {
 	o := &a.s.g.o
-	return a.asAdministrator(ctx, single{audit: audit, commit: func() error {
+	permit := func() error { return a.permitParameters(list) }
+	return a.makeSingle(ctx, permit, single{audit: audit, commit: func() error {
 		stored := o.Image().Parameters
 		isStored := func(p meta.Parameter) bool { return stored.Get(p.ParameterKey) == p.Value }
 		for some := range slices.Chunk(slices.DeleteFunc(slices.Clone(list), isStored), parametersAtOnce) {

@@ -132,14 +132,20 @@ func (s *Session) Authorize(request string, rights ...auth.Right) error {
 
 // Denial is the cause of a refusal for a missing permission.
 type Denial struct {
-	User    string
-	Missing auth.Right
+	User       string
+	Missing    auth.Right
+	Suspension error // set if the reason is that the user's team is suspended
 }
 
 func (d *Denial) Error() string {
+	if d.Suspension != nil {
+		return d.Suspension.Error()
+	}
 	return fmt.Sprintf("user %q lacks the permission %s (see balsa acl explain)", d.User, d.Missing.Describe())
 }
 
 func (s *Session) denied(missing auth.Right) error {
-	return refusal.Wrap(refusal.Denied, &Denial{User: s.client.Identity.LocalName(), Missing: missing})
+	id := s.client.Identity
+	denial := &Denial{User: id.LocalName(), Missing: missing, Suspension: s.g.o.Guard.CheckSuspension(id)}
+	return refusal.Wrap(refusal.Denied, denial)
 }

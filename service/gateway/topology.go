@@ -109,6 +109,7 @@ func (s *Session) DeclareQueue(ctx context.Context, d queue.Declare) (info queue
 	if !d.Passive {
 		x.rights = auth.ToDeclareQueue(d.VHost, cmp.Or(d.Name, auth.ServerNamedQueue), options.PlainTable(d.Arguments))
 		x.partitions = d.NewPartitions(s.g.o.Image())
+		x.check = func() error { return s.checkRoutingKeys(d) }
 	}
 
 	err = s.apply(ctx, x, func() error {
@@ -150,24 +151,31 @@ func (s *Session) DeleteQueue(ctx context.Context, vhost, name string, ifUnused,
 	return n, err
 }
 
-// DeleteVHost deletes a virtual host with all its queues, each of which counts as one partition.
+// DeleteVHost deletes a virtual host with all that it owns. Each of its queues counts as one partition.
 func (s *Session) DeleteVHost(ctx context.Context, name string) error {
+	return s.apply(ctx, s.vhostDeletion(name), func() error { return s.g.o.Queues.DeleteVHost(ctx, name) })
+}
+
+// CheckVHostDeletion is the dry run of DeleteVHost.
+func (s *Session) CheckVHostDeletion(ctx context.Context, name string) error {
+	x := s.vhostDeletion(name)
+	return s.Admin(Request{Name: x.request, DryRun: true}).asAdministrator(ctx, single{validate: x.check})
+}
+
+func (s *Session) vhostDeletion(name string) *change {
 	x := &change{
 		request: "vhost.delete", rights: []auth.Right{alterCluster},
 		vhost: name, partitions: s.g.o.Image().QueueCountIn(name), audit: "deleted everything",
 	}
 	x.check = func() error {
-		for t := range s.g.o.Image().Queues() {
-			if t.Queue.VHost != name {
-				continue
-			}
-			if err := s.g.checkStreamDeletion(t); err != nil {
-				return err
+		for t := range s.g.o.Image().TopicsIn(name) {
+			if !t.HasLedger() && !s.g.o.Config().DeleteTopics() {
+				return ErrDeletionDisabled
 			}
 		}
 		return nil
 	}
-	return s.apply(ctx, x, func() error { return s.g.o.Queues.DeleteVHost(ctx, name) })
+	return x
 }
 
 // checkStreamDeletion refuses to delete a declared stream while topics cannot be deleted. The topic may be nil. Queues

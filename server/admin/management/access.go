@@ -89,6 +89,9 @@ var routePermissions = func() map[string]permissionFunc {
 
 		"POST " + policyPreviewPath: onCluster(describe),
 
+		"POST " + aclCheckPath: onHome(alter),
+		// These handlers have their own conditions.
+		"PUT /api/whoami/password": noPermission, "GET /api/vhosts/{vhost}/entry": noPermission,
 		// The gateway checks the permissions of the deletion.
 		"GET /api/deletion-check": noPermission,
 
@@ -117,6 +120,11 @@ var routePermissions = func() map[string]permissionFunc {
 	for pattern := range new(handlers).clusterRoutes() {
 		if strings.HasPrefix(pattern, "GET ") {
 			all[pattern] = onCluster(describe)
+		}
+	}
+	for pattern := range teamRoutes {
+		if !isChange(pattern) {
+			all[pattern] = onHome(describe)
 		}
 	}
 	return all
@@ -200,7 +208,10 @@ func (a *handlers) visibility(r *http.Request) func(on resourceRight, vhost, nam
 func (a *handlers) monitors(r *http.Request) bool {
 	id := auth.IdentityOfRequest(r)
 	tagged := a.Guard.HasTag(id, auth.MonitoringTag) || a.Guard.HasTag(id, administratorTag)
-	return tagged && a.Guard.Permits(id, auth.OnCluster(describe))
+	if id.IsMember() && !tagged { // For a member, the tag covers its virtual host.
+		tagged = slices.Contains(parameterValue[[]string](a.Node.Image(), auth.TagsKey(userOf(r))), auth.MonitoringTag)
+	}
+	return tagged && a.Guard.Permits(id, auth.OnVHost(describe, id.Home()))
 }
 
 // resourceRight is the type of auth.OnQueue and auth.OnExchange.
@@ -242,6 +253,14 @@ func (a *handlers) whoami(r *http.Request) (any, error) {
 	if userOf(r) == "" {
 		return guest, nil
 	}
+	if id := auth.IdentityOfRequest(r); id.IsMember() {
+		tags := []string{"management"}
+		if a.Guard.Permits(id, auth.OnVHost(alter, id.Home())) {
+			tags = []string{administratorTag}
+		}
+		return object{"name": id.LocalName(), "vhost": id.Home(), "tags": tags}, nil
+	}
+
 	tag := "administrator"
 	if a.Guard.Checks(auth.IdentityOfRequest(r)) {
 		tag = "management"

@@ -47,6 +47,8 @@ type Options struct {
 	Listeners func() []Listener
 	// Subjects lists the schema registry's subjects that belong to some topics.
 	Subjects func(ctx context.Context, topics []string) ([]string, error)
+	// Groups reaches the groups of virtual hosts. If it is nil, they have none.
+	Groups Groups
 	// Peer returns a client for the HTTP API of another broker.
 	Peer    func(node int32) api.Client
 	Version string
@@ -97,7 +99,7 @@ func New(o Options) (*API, error) {
 	a := &handlers{Options: o, Guard: o.Gateway.Guard(), slots: make(chan struct{}, maxRequests)}
 	mux := http.NewServeMux()
 	a.routes(func(pattern string, f func(*http.Request) (any, error)) {
-		mux.Handle(pattern, a.handler(a.authorized(pattern, f)))
+		mux.Handle(pattern, a.handler(confined(pattern, a.authorized(pattern, f))))
 	})
 	mux.Handle("/", a.handler(func(r *http.Request) (any, error) {
 		return nil, &httpError{http.StatusNotFound, "Balsa does not have " + r.Method + " " + r.URL.Path}
@@ -240,6 +242,7 @@ func (a *handlers) writeError(w http.ResponseWriter, r *http.Request, err error)
 	} else if q, ok := errors.AsType[*refusal.Error](err); ok {
 		code, reason = describeRefusal(w, q, reason)
 	}
+	reason = homeOf(r.Context()).Text(reason)
 	names := map[int]string{http.StatusNotFound: "Object Not Found", http.StatusBadRequest: "bad_request"}
 	answer := object{"error": names[code], "reason": reason}
 	if names[code] == "" {

@@ -139,8 +139,11 @@ func compareBindings(a, b *binding) int {
 // filterBindings lists the bindings of a virtual host that the client may see, and for which keep returns true.
 func (a *handlers) filterBindings(r *http.Request, vhost string, keep func(bindingRow) bool) *largeList[bindingRow] {
 	list := &largeList[bindingRow]{columns: bindingColumns()}
-	sees := a.visibility(r)
+	sees, img := a.visibility(r), a.Node.Image()
 	a.bindings(vhost, func(b bindingRow) {
+		if !showsTarget(r.Context(), img, b.Binding) {
+			return
+		}
 		onTarget := auth.OnQueue
 		if b.Exchange != "" {
 			onTarget = auth.OnExchange
@@ -164,6 +167,9 @@ func (a *handlers) listBindings(r *http.Request, vhost string) (any, error) {
 func (a *handlers) countBindings(r *http.Request, img *meta.Image, vhost string, x *meta.Exchange) (n int) {
 	sees := a.visibility(r)
 	for b := range x.Bindings.All() {
+		if !showsTarget(r.Context(), img, b) {
+			continue
+		}
 		if b.Exchange != "" {
 			if sees(auth.OnExchange, vhost, b.Exchange) {
 				n++

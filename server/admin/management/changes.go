@@ -3,12 +3,15 @@ package management
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"strings"
 	"sync/atomic"
 
 	"github.com/balsa-broker/balsa/cluster/admin"
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/service/queue/refusal"
 )
 
 // auditBytes limits the URL and the settings in an audit line.
@@ -28,7 +31,7 @@ func auditSettings(ctx context.Context, settings map[string]any) {
 // isChange reports whether a route makes administrative changes. Publishing and getting messages do not count.
 func isChange(pattern string) bool {
 	onlyReads := strings.HasPrefix(pattern, "GET ") || strings.Contains(pattern, ReviewPath) ||
-		strings.HasSuffix(pattern, policyPreviewPath)
+		strings.HasSuffix(pattern, policyPreviewPath) || strings.HasSuffix(pattern, aclCheckPath)
 	movesMessages := strings.HasSuffix(pattern, "/publish") || strings.HasSuffix(pattern, "/get")
 	return strings.Contains(pattern, " /api/") && !onlyReads && !movesMessages
 }
@@ -47,20 +50,35 @@ func (a *handlers) administered(
 		}
 
 		admin := adminOf(r.Context()).LoggedAs("HTTP")
-		if rights == nil {
+		switch _, forTeams := teamRoutes[pattern]; {
+		case forTeams:
+			err = admin.OperateInTeam(r.Context(), operation)
+		case rights == nil:
 			err = admin.Operate(r.Context(), operation)
-		} else {
+		default:
 			err = admin.OperateWith(r.Context(), rights(r), operation)
 		}
-		return result, err
+		return result, a.blameIsolation(r.Context(), err)
 	}
+}
+
+// blameIsolation replaces the error of an invalid change if this broker is cut off from the controller. It then sees
+// too few brokers for a new queue, for example, although the request may succeed later or at another broker.
+func (a *handlers) blameIsolation(ctx context.Context, err error) error {
+	_, byMetadata := errors.AsType[*meta.Error](err)
+	isInvalid := byMetadata || refusal.KindOf(err) == refusal.Invalid
+	if isInvalid && (a.Node.Controller() < 0 || a.Gateway.AwaitLease(ctx) != nil) {
+		return unavailable("this broker is cut off from the controller: " + err.Error())
+	}
+	return err
 }
 
 // describeChange returns the audit line of a request that has ended with err, if it needs one.
 func describeChange(r *http.Request, pattern string, settings *object, err error, metadataChanged bool) []string {
 	imports := strings.Contains(pattern, "/definitions")
 	// The lines for changes of users and permissions already name the request.
-	ownLines := strings.Contains(pattern, "/users/") || strings.Contains(pattern, "permissions/")
+	ownLines := strings.Contains(pattern, "/users/") || strings.Contains(pattern, "permissions/") ||
+		strings.Contains(pattern, "/whoami/")
 
 	what := fmt.Sprintf("%s %.*s", r.Method, auditBytes, strings.TrimSuffix(r.URL.Path+"?"+r.URL.RawQuery, "?"))
 	switch {

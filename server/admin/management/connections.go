@@ -26,7 +26,7 @@ func toObject(v any) (object, error) {
 func (a *handlers) listConnections(r *http.Request, vhost string) (any, error) {
 	list := []object{}
 	for _, c := range a.connections(r.Context()) {
-		if user := pathValue(r, "user"); (vhost == "" || c.VHost == vhost) && (user == "" || c.User == user) {
+		if user := userInPath(r); (vhost == "" || c.VHost == vhost) && (user == "" || c.User == user) {
 			o, err := toObject(c)
 			if err != nil {
 				return nil, err
@@ -64,7 +64,7 @@ func (a *handlers) closeConnection(r *http.Request) (any, error) {
 
 func (a *handlers) closeConnectionsOfUser(r *http.Request) (any, error) {
 	for _, c := range a.connections(r.Context()) {
-		if c.User != pathValue(r, "user") {
+		if c.User != userInPath(r) {
 			continue
 		}
 		if err := a.disconnect(r, &c); err != nil {
@@ -159,7 +159,7 @@ func (c *Connection) providedName() string {
 // The name that a client has given its connection needs the same permission as the list of connections.
 func (a *handlers) consumers(r *http.Request, vhost string) []object {
 	id := auth.IdentityOfRequest(r)
-	seesNames := !a.Guard.Checks(id) || a.Guard.Permits(id, auth.OnCluster(describe))
+	seesNames := !a.Guard.Checks(id) || a.Guard.Permits(id, auth.OnVHost(describe, id.Home()))
 	list := []object{}
 	for _, c := range a.connections(r.Context()) {
 		if vhost != "" && c.VHost != vhost {

@@ -11,13 +11,17 @@ import (
 // because a broker that does not know a parameter would ignore it, and delete the object.
 func (a *handlers) checkDeletion(r *http.Request) (any, error) {
 	ctx, query := r.Context(), r.URL.Query()
-	vhost, name := query.Get("vhost"), query.Get("name")
+	name := query.Get("name")
+	vhost, err := ownVHost(ctx, query.Get("vhost"))
+	if err != nil {
+		return nil, err
+	}
 	session := sessionOf(ctx)
 	session.DryRun()
 
-	var err error
 	switch api.Deletable(query.Get("kind")) {
 	case api.DeletableTopic:
+		name = topicsOf(r).Topic(name)
 		deletion := gateway.TopicDeletion{Name: &name, Topic: a.Node.Image().Topic(name)}
 		admin := session.Admin(gateway.Request{Name: requestName(r)})
 		err = admin.DeleteTopics(ctx, []gateway.TopicDeletion{deletion})[0]
@@ -28,7 +32,7 @@ func (a *handlers) checkDeletion(r *http.Request) (any, error) {
 	case api.DeletableExchange:
 		err = session.DeleteExchange(ctx, vhost, name, false)
 	case api.DeletableVHost:
-		err = session.DeleteVHost(ctx, name)
+		_, err = a.checkVHostDeletion(r, name)
 	default:
 		err = badRequest("the kind must be topic, queue, contents, exchange or vhost")
 	}

@@ -25,28 +25,40 @@ func (a *handlers) overview(r *http.Request) (any, error) {
 	var all queueTotals
 	var channels, exchanges int
 	for t := range img.Queues() {
-		all.add(reports.of(t))
+		if showsVHost(r.Context(), t.Queue.VHost) {
+			all.add(reports.of(t))
+		}
 	}
 	for _, c := range connections {
 		channels += c.Channels
 	}
 	for _, vhost := range img.VHostNames() {
-		exchanges += len(img.ExchangeNames(vhost))
+		if showsVHost(r.Context(), vhost) {
+			exchanges += len(img.ExchangeNames(vhost))
+		}
+	}
+	listeners := a.listeners()
+	if homeOf(r.Context()).IsTeam() { // They include addresses that are not meant for the team.
+		listeners = []object{}
 	}
 	return object{
 		"management_version": wire.RabbitMQVersion, "rabbitmq_version": wire.RabbitMQVersion, "product_name": "Balsa", "product_version": a.Version,
 		"disable_stats": false, "enable_queue_totals": false, "is_op_policy_updating_enabled": true,
 		"cluster_name": img.ClusterName(), "node": nodeName(a.Node.Self()), "exchange_types": exchangeTypes, "rates_mode": "basic",
-		"statistics_db_event_queue": 0, "message_stats": messageStats(all.total, all.perSecond), "churn_rates": object{}, "listeners": a.listeners(), "contexts": []object{},
-		"queue_totals":  all.counts(),
-		"object_totals": object{"queues": a.countQueues(), "exchanges": exchanges, "connections": len(connections), "channels": channels, "consumers": all.consumers},
+		"statistics_db_event_queue": 0, "message_stats": messageStats(all.total, all.perSecond),
+		"churn_rates": object{}, "listeners": listeners, "contexts": []object{},
+		"queue_totals": all.counts(),
+		"object_totals": object{
+			"queues": a.countQueues(r.Context()), "exchanges": exchanges, "connections": len(connections),
+			"channels": channels, "consumers": all.consumers,
+		},
 	}, nil
 }
 
 // countQueues counts queues and streams.
-func (a *handlers) countQueues() (n int) {
+func (a *handlers) countQueues(ctx context.Context) (n int) {
 	for t := range a.Node.Image().Topics() {
-		if !t.Internal {
+		if !t.Internal && showsVHost(ctx, t.VHost()) {
 			n++
 		}
 	}

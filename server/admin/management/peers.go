@@ -226,9 +226,9 @@ func messageStats(total, perSecond queue.Traffic) object {
 	}
 }
 
-// connections returns the AMQP connections of all brokers, sorted by name.
+// connections returns the AMQP connections of all brokers, sorted by name. A member gets those of its team.
 func (a *handlers) connections(ctx context.Context) []Connection {
-	all := gather(ctx, a, LocalConnections, a.ownConnections)
+	all := connectionsIn(homeOf(ctx), gather(ctx, a, LocalConnections, a.ownConnections))
 	slices.SortFunc(all, func(a, b Connection) int { return compare(a.Name, b.Name) })
 	return all
 }

@@ -79,6 +79,9 @@ func (a *handlers) previewPolicies(r *http.Request, vhost string) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := checkPoliciesOfMember(r, vhost, change.Set, change.Delete); err != nil {
+		return nil, err
+	}
 
 	// Find the queues that the change concerns. Patterns can be slow, so none is evaluated after the request has ended.
 	ctx, sees := r.Context(), a.visibility(r)
@@ -204,4 +207,27 @@ func (a *handlers) hasLeaders(t *meta.Topic) bool {
 		}
 	}
 	return true
+}
+
+// checkPoliciesOfMember returns the error with which a member's change of policies would be refused.
+func checkPoliciesOfMember(r *http.Request, vhost string, set *policy, deleted []api.Policy) error {
+	ctx := r.Context()
+	if !homeOf(ctx).IsTeam() {
+		return nil
+	}
+
+	admin := adminOf(ctx).DryRun()
+	for _, p := range deleted {
+		if err := admin.DeletePolicy(ctx, vhost, p.Name, p.Operator); err != nil {
+			return err
+		}
+	}
+	if set == nil {
+		return nil
+	}
+	p, err := set.parse()
+	if err != nil {
+		return err
+	}
+	return admin.SetPolicy(ctx, p)
 }

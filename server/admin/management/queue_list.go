@@ -10,6 +10,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/service/auth"
+	"github.com/balsa-broker/balsa/service/gateway"
 	"github.com/balsa-broker/balsa/service/queue/options"
 )
 
@@ -17,9 +18,10 @@ import (
 // request selects a field that needs it.
 type queueList struct {
 	largeList[queueRow]
-	a   *handlers
-	r   *http.Request
-	img *meta.Image
+	a     *handlers
+	r     *http.Request
+	img   *meta.Image
+	space gateway.Space // in which the client names topics
 
 	reports  reportsByTopic              // nil until a field needs them
 	bindings map[meta.TopicID][]*binding // nil until a field needs them
@@ -33,7 +35,7 @@ type queueRow struct {
 }
 
 func (a *handlers) newQueueList(r *http.Request) *queueList {
-	l := &queueList{a: a, r: r, img: a.Node.Image(), names: map[int32]string{}}
+	l := &queueList{a: a, r: r, img: a.Node.Image(), space: topicsOf(r), names: map[int32]string{}}
 	l.columns = slices.Concat(l.declarationColumns(), l.replicaColumns(), l.stateColumns())
 	slices.SortFunc(l.columns, func(a, b column[queueRow]) int { return strings.Compare(a.name, b.name) })
 	return l
@@ -48,7 +50,7 @@ func (a *handlers) listQueues(r *http.Request, vhost string) (any, error) {
 	if query.Has("topic") {
 		var named []*meta.Topic
 		for _, name := range slices.Compact(slices.Sorted(slices.Values(query["topic"]))) {
-			if t := l.img.Topic(name); t != nil {
+			if t := l.img.Topic(l.space.Topic(name)); t != nil {
 				named = append(named, t)
 			}
 		}
@@ -109,7 +111,10 @@ func (l *queueList) declarationColumns() []column[queueRow] {
 		{name: "auto_delete", value: func(q queueRow) any { return q.AutoDelete }},
 		{name: "exclusive", value: func(q queueRow) any { return q.Exclusive }},
 		{name: "arguments", value: func(q queueRow) any { return arguments(q.Arguments) }},
-		{name: "topic", value: func(q queueRow) any { return q.topic.Name }},
+		{name: "topic", value: func(q queueRow) any {
+			name, hasName := l.space.LocalTopic(q.topic.Name)
+			return valueIf(hasName, name)
+		}},
 		{name: "partitions", value: func(q queueRow) any { return len(q.topic.Partitions) }},
 		{name: "temporary", optional: true, value: func(q queueRow) any { return valueIf(q.Run != 0, true) }},
 		{name: "declared", optional: true, value: func(q queueRow) any { return q.topic.Queue != nil }},

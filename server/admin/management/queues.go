@@ -49,7 +49,8 @@ func declared(t *meta.Topic) *meta.Queue {
 	if t.Queue != nil {
 		return t.Queue
 	}
-	return &meta.Queue{Name: t.Name, VHost: meta.DefaultVHost, Durable: true, Stream: true}
+	vhost, name := meta.SplitQualified(t.Name)
+	return &meta.Queue{Name: name, VHost: vhost, Durable: true, Stream: true}
 }
 
 // sortBy sorts objects by the given fields.

@@ -89,12 +89,19 @@ func (a *handlers) routes(add func(pattern string, f func(*http.Request) (any, e
 		"GET /api/healthchecks/node/{name}":                   a.checkReady,
 		"GET /api/aliveness-test/{vhost}":                     a.checkAlive,
 
-		"GET /api/whoami": a.whoami,
-
 		"GET /api/shares":             a.listShares,
 		"PUT " + sharePath:            a.changeShare,
 		"GET " + sharePath + "/check": a.changeShare,
 		"DELETE " + sharePath:         a.changeShare,
+
+		"GET /api/whoami":          a.whoami,
+		"PUT /api/whoami/password": a.putOwnPassword,
+		"POST " + aclCheckPath:     a.checkACLs,
+
+		"GET /api/vhosts/{vhost}/entry":         a.getEntry,
+		"GET /api/vhosts/{vhost}/contents":      a.inVHost(a.getContents),
+		"PUT /api/vhosts/{vhost}/suspension":    a.inVHost(a.setSuspension),
+		"DELETE /api/vhosts/{vhost}/suspension": a.inVHost(a.setSuspension),
 	} {
 		add(pattern, f)
 	}

@@ -1,6 +1,7 @@
 package management
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"maps"
@@ -104,10 +105,10 @@ func withoutPassword(name string) []meta.UserChange {
 	return []meta.UserChange{{Name: name, Mechanism: meta.PlainOnly, Credential: new(auth.NoPassword())}}
 }
 
+// clusterRule returns a rule for the cluster as a user sees it, which for a member is its virtual host.
 func clusterRule(user string, op kmsg.ACLOperation) meta.ACL {
-	return meta.ACL{
-		Type: kmsg.ACLResourceTypeCluster, Name: auth.ClusterName, ACLRule: ruleFor(user, op, true),
-	}
+	cluster := auth.OnVHost(op, meta.QualifierOf(user))
+	return meta.ACL{Type: cluster.Type, Name: cluster.Name, ACLRule: ruleFor(user, op, true)}
 }
 
 // tagsOf returns the stored tags of a user. It adds or removes the tags in tagOperations so that they agree with the
@@ -198,6 +199,13 @@ func (a *handlers) setUser(r *http.Request, u *user) error {
 	if changes == nil && img.User(u.Name) == nil {
 		changes = withoutPassword(u.Name)
 	}
+	if err := checkTagsOfMember(r.Context(), img, u); err != nil {
+		return err
+	}
+	if homeOf(r.Context()).IsTeam() { // Tools repeat the limits, which a team's administrator cannot change.
+		isStored := func(p meta.Parameter) bool { return img.Parameters.Get(p.ParameterKey) == p.Value }
+		parameters = slices.DeleteFunc(parameters, isStored)
+	}
 	c := newACLChange(img)
 	if u.Tags != nil {
 		parameters = append(parameters, parameter(auth.TagsKey(u.Name), *u.Tags))
@@ -207,7 +215,7 @@ func (a *handlers) setUser(r *http.Request, u *user) error {
 		c.add = append(c.add, fullAccess(img, u.Name, a.Node.Config())...)
 	}
 	ctx, admin := r.Context(), adminOf(r.Context())
-	if err := c.commit(ctx, admin.DryRun()); err != nil {
+	if err := cmp.Or(c.commit(ctx, admin.DryRun()), admin.DryRun().SetParameters(ctx, parameters)); err != nil {
 		return err
 	}
 
@@ -271,7 +279,7 @@ func (c *aclChange) setTags(user string, list []string) {
 	// A former administrator may be the broker's account. Any other user keeps its rules for all topics or groups.
 	switch {
 	case slices.Contains(list, administratorTag):
-	case wasAdministrator:
+	case wasAdministrator && meta.QualifierOf(user) == meta.DefaultVHost:
 		for _, resource := range allResources(c.img) {
 			all := ruleFor(user, kmsg.ACLOperationAll, true)
 			c.remove = append(c.remove, meta.ACL{ACLResource: resource, ACLRule: all})
@@ -293,7 +301,7 @@ func (a *handlers) deleteUsers(r *http.Request) (any, error) {
 		return nil, err
 	}
 	for _, name := range body.Users {
-		if err := a.removeUser(r, name); err != nil && !errors.Is(err, errNotFound) {
+		if err := a.removeUser(r, homeOf(r.Context()).Name(name)); err != nil && !errors.Is(err, errNotFound) {
 			return nil, err
 		}
 	}
@@ -307,8 +315,12 @@ func (a *handlers) removeUser(r *http.Request, name string) error {
 	if len(a.Node.Image().User(name)) == 0 {
 		return errNotFound
 	}
-	if err := a.revokeAll(r, name); err != nil {
-		return err
+
+	// The deletion itself removes the rules of a member, including those that only the cluster's administrators may.
+	if meta.QualifierOf(name) == meta.DefaultVHost {
+		if err := a.revokeAll(r, name); err != nil {
+			return err
+		}
 	}
 	return adminOf(r.Context()).DeleteUser(r.Context(), name)
 }

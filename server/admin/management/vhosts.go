@@ -9,6 +9,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/humanize"
+	"github.com/balsa-broker/balsa/service/auth"
 )
 
 // noDefaultType is RabbitMQ's default_queue_type for a virtual host that has none of its own.
@@ -121,6 +122,9 @@ func (a *handlers) describeVHost(name string, reports reportsByTopic) object {
 	o := vhostDefinition(img, name)
 	o["tracing"], o["cluster_state"], o["message_stats"] = false, states, messageStats(all.total, all.perSecond)
 	maps.Copy(o, all.counts())
+	if auth.IsSuspended(img, name) {
+		o["suspended"] = true
+	}
 	return o
 }
 
@@ -128,7 +132,9 @@ func (a *handlers) listVHosts(r *http.Request) (any, error) {
 	list := []object{}
 	reports := a.reports(r.Context())
 	for _, name := range a.Node.Image().VHostNames() {
-		list = append(list, a.describeVHost(name, reports))
+		if showsVHost(r.Context(), name) {
+			list = append(list, a.describeVHost(name, reports))
+		}
 	}
 	return list, nil
 }
@@ -146,19 +152,6 @@ func (a *handlers) putVHost(r *http.Request) (any, error) {
 	_, missing := a.vhostOf(r)
 	err := a.setVHost(r, &v)
 	return putStatus(missing != nil), err
-}
-
-func (a *handlers) deleteVHost(r *http.Request, name string) (any, error) {
-	if a.Node.Image().VHostSettings(name).Protected {
-		return nil, &httpError{http.StatusPreconditionFailed, "virtual host '" + name + "' is protected from deletion"}
-	}
-	if err := checkVHostChange(a.Node.Image()); err != nil {
-		return nil, err
-	}
-	if err := a.checkNoSchemas(r.Context(), name); err != nil {
-		return nil, err
-	}
-	return noBody, sessionOf(r.Context()).DeleteVHost(r.Context(), name)
 }
 
 // checkNoSchemas refuses to delete a virtual host whose queues have schemas. Without their queues, these would fall
