@@ -2,21 +2,52 @@ package base
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
+	"strings"
+	"sync"
 
 	"github.com/twmb/franz-go/pkg/sr"
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/service/schema/serde"
 )
 
 // Registry returns a client for the schema registry of a broker. --timeout limits each request.
 func Registry(c *cli.Context, client api.Client) *sr.Client {
+	client = ForRegistry(c, client)
 	return serde.NewClient(client.Transport, client.Root+api.RegistryPath, cmp.Or(c.Duration("timeout"), api.Timeout))
+}
+
+// ForRegistry returns a client whose requests to the schema registry go to that of RegistryVHost.
+func ForRegistry(c *cli.Context, client api.Client) api.Client {
+	redirected := client
+	vhost := sync.OnceValues(func() (string, error) { return RegistryVHost(c, client) })
+	redirected.Transport = serde.InVHost(cmp.Or(client.Transport, http.DefaultTransport), vhost)
+	return redirected
+}
+
+// RegistryVHost returns the virtual host whose registry a command uses, which is usually that of --vhost. Queues used
+// the cluster's registry before there were teams, so commands for messages keep it until the team has its own.
+func RegistryVHost(c *cli.Context, client api.Client) (string, error) {
+	vhost := cmp.Or(c.String("vhost"), meta.DefaultVHost)
+	if vhost == meta.DefaultVHost || strings.HasPrefix(CommandPath(c), "schema ") {
+		return vhost, nil
+	}
+
+	// An older broker does not know the path, and a user of the cluster's registry may have no access to the team's.
+	var status api.RegistryStatus
+	err := client.Get(context.WithoutCancel(c.Context), api.RegistryPathOf(vhost)+"/balsa/status", &status)
+	refused := api.HasStatus(err, http.StatusNotFound) || api.HasStatus(err, http.StatusForbidden)
+	if refused || errors.Is(err, api.ErrUnsupported) || status.State == api.RegistryUnused {
+		return meta.DefaultVHost, nil
+	}
+	return vhost, err
 }
 
 // WithRegistry runs f with a client for the schema registry at --http or --brokers.

@@ -12,6 +12,7 @@ import (
 	"github.com/balsa-broker/balsa/cli/recordio"
 	"github.com/balsa-broker/balsa/cli/sender"
 	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/humanize"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/service/queue/message"
@@ -94,7 +95,13 @@ func messageSource(c *cli.Context, template kgo.Record) (recordio.Source, error)
 		if err != nil {
 			return nil, base.ReplaceNotFound(err, base.NoQueue(c, topic))
 		}
-		topic = q.Topic
+		vhost, err := base.CallAPI(c, func(client api.Client) (string, error) { return base.RegistryVHost(c, client) })
+		if err != nil {
+			return nil, err
+		}
+		if vhost == meta.DefaultVHost { // A team's subjects have the queue's own name.
+			topic = q.Topic
+		}
 	}
 	encoders, err := recordio.NewEncoders(c, topic)
 	if err != nil {

@@ -21,7 +21,8 @@ orders-value, and its keys use orders-key. Applications find the registry at /re
 Examples:
   balsa schema register orders-value order.avsc
   echo '{"id":7}' | balsa produce orders --value-schema latest
-  balsa consume orders --decode`,
+  balsa consume orders --decode
+  balsa schema list --vhost shop`,
 		Subcommands: []*cli.Command{
 			listCommand(), getCommand(), registerCommand(), checkCommand(), deleteCommand(), configCommand(),
 			adoptCommand(), exportCommand(), importCommand(),
@@ -30,7 +31,9 @@ Examples:
 }
 
 // flags appends the connection flags to a command's own.
-func flags(own ...cli.Flag) []cli.Flag { return append(base.ClientFlags(own...), base.HTTPFlag()) }
+func flags(own ...cli.Flag) []cli.Flag {
+	return append(base.ClientFlags(append(own, base.VHostFlag())...), base.HTTPFlag())
+}
 
 // choice returns the value of a flag as the registry spells it, or "" if the flag is not given.
 func choice(c *cli.Context, flag string, allowed ...string) (string, error) {
@@ -50,7 +53,7 @@ registry or promote the mirror first.
 
 Examples:
   balsa schema adopt`,
-		Flags: base.APIFlags(append(base.RemovalFlags(), &cli.StringFlag{
+		Flags: base.APIFlags(append(base.RemovalFlags(), base.VHostFlag(), &cli.StringFlag{
 			Name: "registry-group", Value: "schema-registry",
 			Usage: "`GROUP` of the other registry, which must be empty",
 		})...),
@@ -74,7 +77,7 @@ func adopt(c *cli.Context, client api.Client) error {
 	if !ok {
 		return err
 	}
-	if status, err = client.AdoptRegistry(c.Context, c.String("registry-group")); err != nil {
+	if status, err = base.ForRegistry(c, client).AdoptRegistry(c.Context, c.String("registry-group")); err != nil {
 		return err
 	}
 	return base.ShowLine(c, status, "%s: adopted", status.Topic)

@@ -6,10 +6,16 @@ import (
 	"errors"
 	"net/http"
 	"net/url"
+	"strings"
 )
 
 // RegistryPath is the root of the schema registry, which has Confluent's REST API.
 const RegistryPath = "/registry"
+
+// RegistryPathOf returns the root of a team's schema registry, for clients that are not its members. It is escaped.
+func RegistryPathOf(vhost string) string {
+	return RegistryPath + "/vhosts/" + strings.ReplaceAll(url.PathEscape(vhost), ".", "%2E") // It may be called "..".
+}
 
 // RegistryMediaType is the content type of the registry's responses.
 const RegistryMediaType = "application/vnd.schemaregistry.v1+json"

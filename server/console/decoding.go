@@ -99,7 +99,8 @@ type decoder struct {
 
 // decoder returns nil if the cluster has no schemas, or if the visitor has asked for bytes.
 func (v *visit) decoder(topic string) *decoder {
-	if v.query.Get("bytes") == "true" || !v.hasRegistry() {
+	topic, hasRegistry := v.schemaTopic(topic)
+	if v.query.Get("bytes") == "true" || !hasRegistry {
 		return nil
 	}
 	return &decoder{v: v, topic: topic}

@@ -44,7 +44,8 @@ func (v *visit) encodeRecord(c *Change, typed kgo.Record, in url.Values) (r *kgo
 		if slices.ContainsFunc(r.Headers, func(h kgo.RecordHeader) bool { return h.Key == part.header }) {
 			return nil, operations.Invalid("the header %s would override the %s schema", part.header, part.name)
 		}
-		use := frame.Use{Topic: r.Topic, Key: part.name == "key"}
+		use := frame.Use{Key: part.name == "key"}
+		use.Topic, _ = v.schemaTopic(r.Topic)
 		var s *serde.Encoder
 		if *part.data, s, err = v.encode(use, selector, part.message, *part.data); err != nil {
 			return nil, fmt.Errorf("cannot encode the %s: %w", part.name, err)

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sr"
 
 	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/service/schema/serde"
 )
 
@@ -77,9 +78,28 @@ func (v *visit) convert(f func() error) error {
 	return f()
 }
 
-// hasRegistry reports whether the registry's topic exists. It sends no request.
-func (v *visit) hasRegistry() bool {
-	return v.c.o.Node().Image().Topic(v.c.o.Config().SchemaTopic()) != nil
+// schemaTopic returns the name with which decoders and encoders find the registry and the subjects of a topic, and
+// whether that registry has a topic. It sends no request.
+func (v *visit) schemaTopic(topic string) (name string, hasRegistry bool) {
+	img, home := v.c.o.Node().Image(), v.id.Home()
+	exists := func(vhost string) bool { return img.Topic(meta.Qualify(vhost, v.c.o.Config().SchemaTopic())) != nil }
+
+	// A member may have given the topic's plain name.
+	t := img.Topic(topic)
+	if _, visible := img.LocalTopicName(home, topic); !visible {
+		t = img.Topic(img.StoredTopicName(home, topic))
+	}
+	switch {
+	case t == nil:
+		return topic, exists(home)
+	case home != meta.DefaultVHost: // The team's registry also answers for the topics that it has taken.
+		name, _ = img.LocalTopicName(home, t.Name)
+		return name, exists(t.VHost())
+	case t.Queue != nil && !exists(t.VHost()): // A queue uses the cluster's registry until its team has one.
+		return topic, exists(home)
+	}
+	name, _ = img.LocalTopicName(t.VHost(), t.Name)
+	return meta.Qualify(t.VHost(), name), exists(t.VHost())
 }
 
 // registry returns a client with the visitor's identity. The registry cannot see that a tunneled request comes from a

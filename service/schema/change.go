@@ -29,7 +29,7 @@ type outcome struct {
 }
 
 // forward runs a call on the leader of the topic, and repeats it for as long as that is safe.
-func (s *Service) forward(ctx context.Context, c *call) (any, error) {
+func (s *instance) forward(ctx context.Context, c *call) (any, error) {
 	backoff := retry.Backoff{Min: 10 * time.Millisecond, Max: 500 * time.Millisecond}
 	var unknown error // of an attempt that may have been stored
 	for {
@@ -57,7 +57,7 @@ func (s *Service) forward(ctx context.Context, c *call) (any, error) {
 	}
 }
 
-func (s *Service) attempt(ctx context.Context, c *call) (rest.Encoded, error) {
+func (s *instance) attempt(ctx context.Context, c *call) (rest.Encoded, error) {
 	t, err := s.ensureTopic(ctx)
 	if err != nil {
 		return "", err
@@ -80,8 +80,17 @@ func (s *Service) attempt(ctx context.Context, c *call) (rest.Encoded, error) {
 	return result.Response, nil
 }
 
+// serveForwarded serves the change that another broker, or this one, has passed to the leader of the topic.
+func (s *Service) serveForwarded(ctx context.Context, c *call) (outcome, error) {
+	in := s.in(c.VHost)
+	if in == nil {
+		return outcome{NotStored: "the leader does not know the virtual host"}, nil
+	}
+	return in.serveChange(ctx, c)
+}
+
 // serveChange decides a call again on the leader, where no other change can intervene, and stores its records.
-func (s *Service) serveChange(ctx context.Context, c *call) (outcome, error) {
+func (s *instance) serveChange(ctx context.Context, c *call) (outcome, error) {
 	if err := c.match(); err != nil {
 		return outcome{}, err
 	}
@@ -109,7 +118,10 @@ func (s *Service) serveChange(ctx context.Context, c *call) (outcome, error) {
 	return outcome{NotStored: err.Error()}, nil
 }
 
-func (s *Service) audit(c *call, remark string) {
+func (s *instance) audit(c *call, remark string) {
 	what := strings.TrimSuffix(c.Path+"?"+c.Query, "?")
+	if c.VHost != "" {
+		remark = " in vhost " + c.VHost + remark
+	}
 	s.o.Guard.Changed(c.Client, c.route(), fmt.Sprintf("%.1000s%s", what, remark))
 }

@@ -20,11 +20,13 @@ var crossOrigin = http.NewCrossOriginProtection()
 // call is a client's request. Its exported fields are sent to the leader of the topic if it makes a change.
 type call struct {
 	Method string        `json:"method"`
-	Path   string        `json:"path"` // escaped, and without api.RegistryPath
+	Path   string        `json:"path"` // escaped, and without api.RegistryPath and the prefixes of call.address
 	Query  string        `json:"query"`
 	Body   []byte        `json:"body"`
 	Client auth.Identity `json:"client"`
+	VHost  string        `json:"vhost,omitempty"` // empty for the default virtual host
 
+	share   string        // the shared topic that the path has named, if any
 	request *rest.Request // set by match
 }
 
@@ -49,10 +51,19 @@ func (s *Service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 	defer cancel()
+	in, err := s.enter(ctx, c)
+	if err != nil {
+		rest.Respond(w, nil, err)
+		return
+	}
+	in.serve(ctx, w, c)
+}
+
+func (s *instance) serve(ctx context.Context, w http.ResponseWriter, c *call) {
 	// Each kind of request has its own slots, so that waiting for a leader or a parser delays no other kind.
 	slots := s.slots[c.request.Kind]
-	view := s.follower.Recent()
-	known := s.suffices(view, c)
+	view, shared := s.follower.Recent(), s.sharedTopic(c)
+	known := shared == "" && s.suffices(view, c)
 	if known {
 		slots = s.slots[rest.Static]
 	}
@@ -66,9 +77,13 @@ func (s *Service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	release := sync.OnceFunc(func() { <-slots })
 	defer release()
 	var value any
-	if known {
+	var err error
+	switch {
+	case known:
 		value, err = s.run(ctx, s.session(view, c), c)
-	} else {
+	case shared != "":
+		value, err = s.answerShared(ctx, c, shared)
+	default:
 		value, err = s.answer(ctx, c)
 	}
 	if c.request.Kind != rest.Bulk {
@@ -95,18 +110,21 @@ func (s *Service) receive(r *http.Request) (*call, error) {
 	if len(c.Body) > rest.MaxBodyBytes {
 		return nil, registry.TooLarge.Errorf("The request is larger than the limit of %d MiB.", rest.MaxBodyBytes>>20)
 	}
+	if err := c.address(); err != nil {
+		return nil, err
+	}
 	return c, c.match()
 }
 
 // suffices reports whether a view that may be outdated or nil gives the right answer to a call (rule G2).
-func (s *Service) suffices(view *topiclog.View, c *call) bool {
+func (s *instance) suffices(view *topiclog.View, c *call) bool {
 	return c.request.Kind == rest.Static ||
 		(c.request.Kind == rest.ByID && view != nil && c.request.Known(s.session(view, c)))
 }
 
 // answer runs a call on the current state. Only a call that turns out to change something goes on to the leader, so
 // refusals and repeated registrations neither wait for other changes nor create the topic.
-func (s *Service) answer(ctx context.Context, c *call) (any, error) {
+func (s *instance) answer(ctx context.Context, c *call) (any, error) {
 	if c.request.Kind == rest.Cluster {
 		return s.answerAboutCluster(ctx, c)
 	}
@@ -124,7 +142,7 @@ func (s *Service) answer(ctx context.Context, c *call) (any, error) {
 
 // viewFor catches up. For an ID that is known, but not under the client's subject, that only rules out the same ID in
 // another context. A registry without other contexts therefore serves the ID even if the leader does not respond.
-func (s *Service) viewFor(ctx context.Context, c *call) (*topiclog.View, error) {
+func (s *instance) viewFor(ctx context.Context, c *call) (*topiclog.View, error) {
 	recent := s.follower.Recent()
 	if c.request.Kind != rest.ByID || recent == nil || len(recent.State.Contexts()) > 0 ||
 		c.request.Find(s.session(recent, c)) == nil {
@@ -139,8 +157,8 @@ func (s *Service) viewFor(ctx context.Context, c *call) (*topiclog.View, error) 
 }
 
 // session returns a session on a view. If the view is nil, the session can only check permissions.
-func (s *Service) session(view *topiclog.View, c *call) *registry.Session {
-	session := &registry.Session{Guard: s.o.Guard, Client: c.Client, Route: c.route()}
+func (s *instance) session(view *topiclog.View, c *call) *registry.Session {
+	session := &registry.Session{Guard: s.o.Guard, Client: c.Client, VHost: s.vhost, Route: c.route()}
 	if view != nil {
 		session.State, session.ReadOnly = view.State, s.whyReadOnly(view.Topic)
 		session.NoRoom = s.o.Node.CheckRoom()
@@ -148,7 +166,7 @@ func (s *Service) session(view *topiclog.View, c *call) *registry.Session {
 	return session
 }
 
-func (s *Service) run(ctx context.Context, session *registry.Session, c *call) (value any, err error) {
+func (s *instance) run(ctx context.Context, session *registry.Session, c *call) (value any, err error) {
 	err = session.Run(ctx, s.limiter, func() (err error) {
 		value, err = c.request.Handle(session)
 		return err

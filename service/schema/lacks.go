@@ -19,7 +19,7 @@ func (s *Service) Lacks(ctx context.Context, topic string, log iter.Seq2[record.
 	if err != nil {
 		return nil, err
 	}
-	view, err := s.catchUp(ctx)
+	view, err := s.root.catchUp(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -48,12 +48,13 @@ func stateOf(t *meta.Topic) string {
 }
 
 // whyReadOnly returns the reason why the brokers may not write to the topic (rule G6), or the empty string.
-func (s *Service) whyReadOnly(t *meta.Topic) string {
+func (s *instance) whyReadOnly(t *meta.Topic) string {
+	name := s.o.Node.Config().SchemaTopic() // as the clients of the virtual host know it
 	switch state := stateOf(t); state {
 	case api.RegistryMirrored:
-		return "the topic " + t.Name + " is a mirror of another cluster; make changes there, or promote the mirror"
+		return "the topic " + name + " is a mirror of another cluster; make changes there, or promote the mirror"
 	case api.RegistryForeign:
-		return "the topic " + t.Name + " belongs to another registry; stop that registry, and run `balsa schema adopt`"
+		return "the topic " + name + " belongs to another registry; stop that registry, and run `balsa schema adopt`"
 	case api.RegistryUnused:
 		return s.whyNotCreate()
 	}
@@ -62,8 +63,8 @@ func (s *Service) whyReadOnly(t *meta.Topic) string {
 
 // whyNotCreate names a mirror that would copy the topic. With a topic of its own, this cluster would assign the IDs of
 // the copied records to other schemas.
-func (s *Service) whyNotCreate() string {
-	img, topic := s.o.Node.Image(), s.o.Node.Config().SchemaTopic()
+func (s *instance) whyNotCreate() string {
+	img, topic := s.o.Node.Image(), s.follower.TopicName()
 	for _, name := range img.MirrorNames() {
 		if m := img.Mirror(name); m.Phase.Copies() && config.ResolveMirror(m.Settings).CopiesTopic(topic) {
 			return fmt.Sprintf("the mirror %s copies the topic %s as soon as its source has it; to keep "+
@@ -75,9 +76,9 @@ func (s *Service) whyNotCreate() string {
 }
 
 // ensureTopic returns the topic if the registry owns it, and creates it if there is none.
-func (s *Service) ensureTopic(ctx context.Context) (*meta.Topic, error) {
+func (s *instance) ensureTopic(ctx context.Context) (*meta.Topic, error) {
 	n := s.o.Node
-	t := topiclog.Topic(n)
+	t := s.follower.Topic()
 	if reason := s.whyReadOnly(t); reason != "" {
 		return nil, registry.ReadOnlyError(reason)
 	}
@@ -85,24 +86,32 @@ func (s *Service) ensureTopic(ctx context.Context) (*meta.Topic, error) {
 		return t, nil
 	}
 	spec := admin.TopicSpec{
-		Name: n.Config().SchemaTopic(), Partitions: 1, ReplicationFactor: -1, Configs: topicSettings(),
+		Name: s.follower.TopicName(), Partitions: 1, ReplicationFactor: -1, Configs: topicSettings(),
 	}
 	// Every record with a schema depends on this topic, so a low default for other topics does not apply.
 	if factor := n.Config().DefaultReplicationFactor(); factor > 0 {
 		spec.ReplicationFactor = max(factor, int16(min(minReplicas, len(n.Image().Brokers))))
 	}
 	topics, errs := n.Admin.CreateTopics(ctx, []admin.TopicSpec{spec}, false)
+	if refusal, ok := errors.AsType[*meta.Error](errs[0]); ok && s.vhost != meta.DefaultVHost && isFinal(refusal) {
+		return nil, registry.NotPermitted.Errorf("The registry's topic cannot be created: %v", refusal)
+	}
 	if errs[0] != nil { // If another request has created it, the next attempt finds it.
 		return nil, fmt.Errorf("creating the topic %s: %w", spec.Name, errs[0])
 	}
 	return topics[0], nil
 }
 
+// isFinal reports whether the creation of a team's topic was refused by a limit or by the feature level.
+func isFinal(refusal *meta.Error) bool {
+	return refusal.Code == kerr.PolicyViolation.Code || refusal.Code == kerr.UnsupportedVersion.Code
+}
+
 // adopt takes the topic over from another registry, whose servers are the members of a group. It may be repeated.
-func (s *Service) adopt(ctx context.Context, c *call, group string) error {
+func (s *instance) adopt(ctx context.Context, c *call, group string) error {
 	name := s.o.Node.Config().SchemaTopic()
-	err := s.session(nil, c).Require(auth.OnCluster(kmsg.ACLOperationAlter),
-		auth.OnRecords(kmsg.ACLOperationAlterConfigs, name))
+	err := s.session(nil, c).Require(auth.OnVHost(kmsg.ACLOperationAlter, s.vhost),
+		auth.OnRecords(kmsg.ACLOperationAlterConfigs, s.follower.TopicName()))
 	if err != nil {
 		return err
 	}
@@ -122,8 +131,8 @@ func (s *Service) adopt(ctx context.Context, c *call, group string) error {
 	return err
 }
 
-func (s *Service) takeOver(ctx context.Context, view *topiclog.View, group string) error {
-	name := view.Topic.Name
+func (s *instance) takeOver(ctx context.Context, view *topiclog.View, group string) error {
+	name := s.o.Node.Config().SchemaTopic()
 	if view.State.Unreadable > 0 && view.State.Len() == 0 {
 		return registry.NotPermitted.Errorf("The topic %s has no schemas, but %d other records, which compaction could "+
 			"delete. Set balsa.schema.topic to another name.", name, view.State.Unreadable)
@@ -144,14 +153,15 @@ func (s *Service) takeOver(ctx context.Context, view *topiclog.View, group strin
 	for setting, value := range topicSettings() {
 		set[setting] = &value
 	}
-	err = s.o.Node.Admin.AlterConfigs(ctx, admin.ResourceTopic, name, set, false)
+	err = s.o.Node.Admin.AlterConfigs(ctx, admin.ResourceTopic, view.Topic.Name, set, false)
 	if refusal, ok := errors.AsType[*meta.Error](err); ok && !kerr.IsRetriable(kerr.ErrorForCode(refusal.Code)) {
 		return registry.NotPermitted.Errorf("The topic %s cannot be adopted: %v", name, err)
 	}
 	return err
 }
 
-func (s *Service) countMembers(ctx context.Context, group string) (int, error) {
+func (s *instance) countMembers(ctx context.Context, group string) (int, error) {
+	group = meta.Qualify(s.vhost, group)
 	coordinator, err := s.o.FindCoordinator(ctx, group)
 	if err != nil {
 		return 0, err

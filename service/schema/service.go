@@ -4,16 +4,16 @@ package schema
 
 import (
 	"context"
-	"fmt"
 	"log/slog"
+	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/calls"
+	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/service/auth"
-	"github.com/balsa-broker/balsa/service/schema/frame"
 	"github.com/balsa-broker/balsa/service/schema/registry"
 	"github.com/balsa-broker/balsa/service/schema/rest"
 	"github.com/balsa-broker/balsa/service/schema/store"
@@ -47,70 +47,72 @@ type Options struct {
 	Acquire func(ctx context.Context, semaphore chan<- struct{}) error
 }
 
-// Service is the registry on one broker. Until its first use it has no goroutine and no topic. It is safe for
-// concurrent use.
+// Service has the registries of one broker: that of the cluster, and one for each team. Until its first use, a registry
+// has no goroutine and no topic. It is safe for concurrent use.
 type Service struct {
-	o        Options
-	follower *topiclog.Follower
-	writer   *topiclog.Writer
-	limiter  *registry.Limiter
-	twins    registry.Twins // used only within Writer.Change
+	o       Options
+	ctx     context.Context
+	limiter *registry.Limiter
 
 	slots      map[rest.Kind]chan struct{} // semaphores for maxRequests
 	converting chan struct{}               // a semaphore for the known IDs that must be parsed
+
+	root     *instance  // of the default virtual host
+	teams    sync.Map   // the other instances, by virtual host
+	changing sync.Mutex // held while teams changes
+}
+
+// instance is the registry of one virtual host.
+type instance struct {
+	*Service
+	vhost    string
+	follower *topiclog.Follower
+	writer   *topiclog.Writer
+	twins    registry.Twins // used only within Writer.Change
+	stop     context.CancelFunc
 }
 
 // New returns a Service that works until ctx ends.
 func New(ctx context.Context, o Options) *Service {
-	follower := topiclog.NewFollower(ctx, o.Node, o.Logger)
 	s := &Service{
-		o: o, follower: follower, writer: topiclog.NewWriter(follower), limiter: registry.NewLimiter(),
+		o: o, ctx: ctx, limiter: registry.NewLimiter(),
 		slots: map[rest.Kind]chan struct{}{}, converting: make(chan struct{}, maxConversions),
 	}
 	for kind, limit := range maxRequests {
 		s.slots[kind] = make(chan struct{}, limit)
 	}
-	calls.Serve(o.Node, changeCall.Handler(s.serveChange))
+	s.root = s.newInstance(meta.DefaultVHost, 0)
+	topiclog.Serve(o.Node)
+	calls.Serve(o.Node, changeCall.Handler(s.serveForwarded))
 	return s
 }
 
-func (s *Service) catchUp(ctx context.Context) (*topiclog.View, error) {
+func (s *Service) newInstance(vhost string, idleTime time.Duration) *instance {
+	ctx, stop := context.WithCancel(s.ctx)
+	follower := topiclog.NewFollower(ctx, topiclog.FollowerOptions{
+		Node: s.o.Node, Logger: s.o.Logger, VHost: vhost, IdleTime: idleTime,
+	})
+	return &instance{Service: s, vhost: vhost, follower: follower, writer: topiclog.NewWriter(follower), stop: stop}
+}
+
+func (s *instance) catchUp(ctx context.Context) (*topiclog.View, error) {
 	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
 	return s.follower.CatchUp(ctx)
 }
 
-// Known reports whether this broker already knows that a schema is registered for a use. It does not block.
-func (s *Service) Known(ref frame.Ref, use frame.Use) bool {
-	view := s.follower.Recent()
-	return view != nil && registry.Known(view.State, ref, use)
-}
-
-// CheckUse returns nil if a schema is registered for a use, and frame.ErrNotRegistered if it certainly is not. After
-// any other error, the caller may try again.
-func (s *Service) CheckUse(ctx context.Context, ref frame.Ref, use frame.Use) error {
-	if s.Known(ref, use) {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
-	defer cancel()
-	view, err := s.follower.CatchUp(ctx)
-	if err != nil {
-		return fmt.Errorf("the schema registry is unavailable: %w", err)
-	}
-	session := &registry.Session{State: view.State}
-	return session.Run(ctx, s.limiter, func() error { return session.CheckUse(ref, use) })
-}
-
-// Collectors returns the metrics of the registry. A scrape does not load the topic.
+// Collectors returns the metrics of all registries together. A scrape loads no topic.
 func (s *Service) Collectors() []prometheus.Collector {
 	gauge := func(name, help string, of func(*store.State) int64) prometheus.Collector {
 		opts := prometheus.GaugeOpts{Name: "balsa_schema_" + name, Help: help}
 		return prometheus.NewGaugeFunc(opts, func() float64 {
-			if view := s.follower.Recent(); view != nil {
-				return float64(of(view.State))
+			var sum int64
+			for in := range s.instances {
+				if view := in.follower.Peek(); view != nil {
+					sum += of(view.State)
+				}
 			}
-			return 0
+			return float64(sum)
 		})
 	}
 	return []prometheus.Collector{
@@ -124,9 +126,12 @@ func (s *Service) Collectors() []prometheus.Collector {
 }
 
 // Bytes returns the approximate memory of the schemas on this broker. The receiver may be nil.
-func (s *Service) Bytes() int64 {
+func (s *Service) Bytes() (sum int64) {
 	if s == nil {
 		return 0
 	}
-	return s.follower.Bytes()
+	for in := range s.instances {
+		sum += in.follower.Bytes()
+	}
+	return sum
 }

@@ -9,7 +9,7 @@ import (
 )
 
 // answerAboutCluster handles the routes of kind rest.Cluster.
-func (s *Service) answerAboutCluster(ctx context.Context, c *call) (any, error) {
+func (s *instance) answerAboutCluster(ctx context.Context, c *call) (any, error) {
 	if err := s.session(nil, c).RequireUser(); err != nil {
 		return nil, err
 	}

@@ -11,7 +11,7 @@ func (s *Service) SubjectsOf(ctx context.Context, topics []string) ([]string, er
 	if len(topics) == 0 || s.o.Node.Image().Topic(s.o.Node.Config().SchemaTopic()) == nil {
 		return nil, nil
 	}
-	view, err := s.catchUp(ctx)
+	view, err := s.root.catchUp(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -74,7 +74,15 @@ type Use struct {
 	Topic    string
 	Key      bool // the key of the record, and not its value
 	Strategy Strategy
+
+	// VHost is the virtual host that knows the topic by this name. It is empty for the default one.
+	VHost string
+	// Former is set for a queue of another virtual host. It is the name that the cluster's registry has for the queue.
+	Former string
 }
+
+// InCluster returns the same use under its former name.
+func (u Use) InCluster() Use { return Use{Topic: u.Former, Key: u.Key, Strategy: u.Strategy} }
 
 // Subject returns the subject of a record with the given full name. The strategy TopicName ignores the name.
 func (u Use) Subject(record string) string {

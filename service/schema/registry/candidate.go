@@ -108,7 +108,8 @@ func (s *Session) pinReferences(c *candidate) error {
 		target := store.ParseSubject(r.Subject, c.subject.Context)
 		v, err := s.Version(target, r.Version, r.Version != Latest)
 		if err != nil {
-			return cmp.Or(s.Require(on(opRead, target)), InvalidSchema.Errorf("Invalid reference %q: %v", r.Name, err))
+			invalid := InvalidSchema.Errorf("Invalid reference %q: %v", r.Name, err)
+			return cmp.Or(s.Require(s.on(opRead, target)), invalid)
 		}
 		r.Version = v.Number
 	}

@@ -32,7 +32,7 @@ var levels = map[string]level{
 // Test lists the reasons why a schema is incompatible with a version of a subject. With the number 0, it compares with
 // the versions that a registration would.
 func (s *Session) Test(subject store.Subject, number int32, in Submission) (reasons []string, err error) {
-	if err := s.Require(on(opRead, subject)); err != nil {
+	if err := s.Require(s.on(opRead, subject)); err != nil {
 		return nil, err
 	}
 	c, err := s.prepare(subject, in)

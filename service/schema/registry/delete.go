@@ -9,7 +9,7 @@ import (
 
 // DeleteVersion soft-deletes a version, or removes a soft-deleted one permanently.
 func (s *Session) DeleteVersion(subject store.Subject, number int32, permanent bool) (*store.Version, error) {
-	if err := cmp.Or(s.Require(on(opDelete, subject)), s.checkWritable(subject)); err != nil {
+	if err := cmp.Or(s.Require(s.on(opDelete, subject)), s.checkWritable(subject)); err != nil {
 		return nil, err
 	}
 	v, err := s.version(subject, number, permanent || number != Latest)
@@ -41,7 +41,7 @@ func (s *Session) DeleteVersion(subject store.Subject, number int32, permanent b
 
 // DeleteSubject is DeleteVersion for all versions of a subject.
 func (s *Session) DeleteSubject(subject store.Subject, permanent bool) ([]*store.Version, error) {
-	if err := cmp.Or(s.Require(on(opDelete, subject)), s.checkWritable(subject)); err != nil {
+	if err := cmp.Or(s.Require(s.on(opDelete, subject)), s.checkWritable(subject)); err != nil {
 		return nil, err
 	}
 	last := s.State.Latest(subject, true)
@@ -71,7 +71,7 @@ func (s *Session) DeleteSubject(subject store.Subject, permanent bool) ([]*store
 // DeleteContext removes a context that has no subjects.
 func (s *Session) DeleteContext(context string) error {
 	scope := store.Subject{Context: context}
-	if err := cmp.Or(s.Require(administer), s.checkWritable(scope)); err != nil {
+	if err := cmp.Or(s.Require(s.onHome(opAdminister)), s.checkWritable(scope)); err != nil {
 		return err
 	}
 	for range s.State.Within(scope) {

@@ -12,7 +12,8 @@ import (
 // ReserveIDs keeps registrations from taking the IDs that an import is about to use. It returns the highest ID of the
 // context.
 func (s *Session) ReserveIDs(context string, highest int32) (int32, error) {
-	err := cmp.Or(s.Require(administer), s.checkOwned(), checkName(store.Subject{Context: context}), s.checkRoom())
+	err := cmp.Or(s.Require(s.onHome(opAdminister)), s.checkOwned(),
+		checkName(store.Subject{Context: context}), s.checkRoom())
 	if err != nil {
 		return 0, err
 	}
@@ -23,7 +24,7 @@ func (s *Session) ReserveIDs(context string, highest int32) (int32, error) {
 // importVersion stores a schema with the ID, and optionally the version, that it had in another registry. It keeps the
 // text and the metadata as they are, because they determine the GUID.
 func (s *Session) importVersion(c *candidate, in Submission) (*store.Version, error) {
-	if err := s.Require(administer); err != nil {
+	if err := s.Require(s.onHome(opAdminister)); err != nil {
 		return nil, err
 	}
 	c.Metadata, c.normalize = in.Metadata, false

@@ -81,7 +81,7 @@ func (s *Session) SetMode(scope store.Subject, m store.Mode, force bool) (store.
 }
 
 func (s *Session) beginImport(scope store.Subject, force bool) error {
-	if err := s.Require(administer); err != nil || force || s.effectiveMode(scope) == store.Import {
+	if err := s.Require(s.onHome(opAdminister)); err != nil || force || s.effectiveMode(scope) == store.Import {
 		return err
 	}
 	versions := slices.Collect(s.State.Within(scope))
@@ -89,7 +89,7 @@ func (s *Session) beginImport(scope store.Subject, force bool) error {
 		return NotPermitted.Errorf("Cannot import, because schemas exist. Set force=true to import beside them.")
 	}
 	for _, v := range versions {
-		if err := s.Require(on(opDelete, v.Subject)); err != nil {
+		if err := s.Require(s.on(opDelete, v.Subject)); err != nil {
 			return err
 		}
 	}

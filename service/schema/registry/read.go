@@ -8,7 +8,6 @@ import (
 
 	"github.com/google/uuid"
 
-	"github.com/balsa-broker/balsa/service/auth"
 	"github.com/balsa-broker/balsa/service/schema/frame"
 	"github.com/balsa-broker/balsa/service/schema/store"
 )
@@ -55,7 +54,7 @@ func (s *Session) List(f Filter) []*store.Version {
 // Contexts lists the default context, and those in which the client may read a subject.
 func (s *Session) Contexts() []string {
 	names := s.State.Contexts()
-	if len(names) > 0 && !s.permits(auth.OnCluster(opRead)) {
+	if len(names) > 0 && !s.permits(s.onHome(opRead)) {
 		visible := map[string]bool{}
 		for _, v := range s.List(Filter{Prefix: store.Subject{Context: AnyContext}, Deleted: true, LatestOnly: true}) {
 			visible[v.Subject.Context] = true
@@ -67,7 +66,7 @@ func (s *Session) Contexts() []string {
 
 // Versions returns the versions of a subject, the oldest first.
 func (s *Session) Versions(subject store.Subject, deleted bool) ([]*store.Version, error) {
-	if err := s.Require(on(opRead, subject)); err != nil {
+	if err := s.Require(s.on(opRead, subject)); err != nil {
 		return nil, err
 	}
 	list := s.oldestFirst(subject, deleted)
@@ -93,7 +92,7 @@ func (s *Session) Version(subject store.Subject, number int32, deleted bool) (*s
 	if err == nil && number != Latest && !s.sees(subject) && s.needs(v, map[*store.Version]bool{}) {
 		return v, nil
 	}
-	if denied := s.Require(on(opRead, subject)); denied != nil {
+	if denied := s.Require(s.on(opRead, subject)); denied != nil {
 		return nil, denied
 	}
 	return v, err
@@ -185,7 +184,7 @@ func (s *Session) Schema(ref frame.Ref, hint store.Subject) (*store.Version, err
 		return v, nil
 	}
 	if v := (&Session{State: s.State}).Readable(ref, hint); v != nil {
-		_ = s.Require(on(opRead, v.Subject)) // It logs the denial, but its error would reveal the subject.
+		_ = s.Require(s.on(opRead, v.Subject)) // It logs the denial, but its error would reveal the subject.
 		return nil, Forbidden.Errorf("Reading schema %s needs the permission to describe one of its topics.", ref)
 	}
 	return nil, cmp.Or(s.RequireUser(), SchemaNotFound.Errorf("Schema %s not found", ref))

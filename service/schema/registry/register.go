@@ -33,7 +33,7 @@ func (s *Session) Lookup(subject store.Subject, in Submission, deleted bool) (*s
 
 // Register returns the version of a subject that equals a schema, and adds one if there is none.
 func (s *Session) Register(subject store.Subject, in Submission) (*store.Version, error) {
-	if err := s.Require(on(opRegister, subject)); err != nil {
+	if err := s.Require(s.on(opRegister, subject)); err != nil {
 		return nil, err
 	}
 	c, err := s.prepare(subject, in)
@@ -79,13 +79,13 @@ func (s *Session) checkAddition(c *candidate) error {
 	}
 	// A new context would escape the defaults that an administrator has set for the others.
 	if !s.State.KnowsContext(c.subject.Context) {
-		if err := s.Require(administer); err != nil {
+		if err := s.Require(s.onHome(opAdminister)); err != nil {
 			return Forbidden.Errorf("The context %s is new. %v", c.subject.Context, err)
 		}
 	}
 	// A reference lets everybody who reads this subject read the referenced version.
 	for _, r := range c.References {
-		if err := s.Require(on(opRead, store.ParseSubject(r.Subject, c.subject.Context))); err != nil {
+		if err := s.Require(s.on(opRead, store.ParseSubject(r.Subject, c.subject.Context))); err != nil {
 			return err
 		}
 	}

@@ -18,6 +18,8 @@ type Session struct {
 	// Guard checks the permissions of Client. If it is nil, everything is allowed.
 	Guard  *auth.Guard
 	Client auth.Identity
+	// VHost owns the registry, and the topics whose permissions apply. Empty means the default virtual host.
+	VHost string
 	// Route names the request in the audit log.
 	Route string
 	// ReadOnly is the reason why the whole registry accepts no changes, or empty.

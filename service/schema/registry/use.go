@@ -27,6 +27,18 @@ func Known(state *store.State, ref frame.Ref, use frame.Use) bool {
 	return false
 }
 
+// Covers reports whether a state has any subject that a use could name. Soft-deleted versions count.
+func Covers(state *store.State, use frame.Use) bool {
+	prefix := use.Subject("")
+	for v := range state.WithPrefix(prefix, true) { // The subject with exactly this name comes first.
+		if use.Strategy != frame.TopicName || v.Subject.Name == prefix {
+			return true
+		}
+		break
+	}
+	return use.Strategy == frame.TopicName && state.Config(store.Subject{Name: prefix}) != nil // It may be an alias.
+}
+
 // has reports whether a subject has a schema. For a subject of the default context, a namesake may apply instead.
 func has(state *store.State, subject store.Subject, ref frame.Ref) bool {
 	for v := range state.Uses(ref, subject.Name) {

@@ -4,6 +4,7 @@ package rest
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"net/http"
@@ -76,6 +77,11 @@ func (r *Request) flag(name string) bool { return strings.EqualFold(r.query.Get(
 
 // scope returns the subject in the path, or else the context.
 func (r *Request) scope() store.Subject { return store.ParseSubject(r.path["subject"], r.context) }
+
+// Subject returns the subject that the request names in its path or in the parameter subject. Its name may be empty.
+func (r *Request) Subject() store.Subject {
+	return store.ParseSubject(cmp.Or(r.path["subject"], r.query.Get("subject")), r.context)
+}
 
 // subject returns the subject in the path, or the one for which it is an alias.
 func (r *Request) subject(s *registry.Session) store.Subject { return s.Unalias(r.scope()) }

@@ -58,6 +58,9 @@ func (t retrying) RoundTrip(r *http.Request) (*http.Response, error) {
 
 // attempt reads the whole response, so that its body outlives the context of the request.
 func (t retrying) attempt(r *http.Request) (_ *http.Response, err error) {
+	if vhost, ok := r.Context().Value(vhostKey{}).(string); ok {
+		redirect(r.URL, vhost)
+	}
 	if r.GetBody != nil {
 		if r.Body, err = r.GetBody(); err != nil {
 			return nil, err

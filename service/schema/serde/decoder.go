@@ -36,8 +36,8 @@ type Options struct {
 type Decoder struct {
 	client   *sr.Client
 	options  Options
-	turn     chan struct{} // held during a lookup, so that concurrent callers share its result
-	contexts contexts      // guarded by turn
+	turn     chan struct{}        // held during a lookup, so that concurrent callers share its result
+	contexts map[string]*contexts // by virtual host; guarded by turn
 
 	mu       sync.Mutex // guards schemas, failures, outage and misses
 	schemas  *cache[*loaded]
@@ -52,7 +52,7 @@ func NewDecoder(client *sr.Client, o Options) *Decoder {
 	return &Decoder{
 		client: client, options: o, turn: make(chan struct{}, 1),
 		schemas: newCache[*loaded](cmp.Or(o.CacheBytes, 32<<20)), failures: newCache[failure](failureCacheBytes),
-		misses: map[missClass]*rate.Limiter{},
+		misses: map[missClass]*rate.Limiter{}, contexts: map[string]*contexts{},
 	}
 }
 

@@ -38,6 +38,7 @@ func (e MessageError) Error() string { return string(e) }
 // of the subject TOPIC-key or TOPIC-value. The message names a Protobuf message, and is empty for the first one.
 // A refusal of the registry is a *sr.ResponseError.
 func NewEncoder(ctx context.Context, client *sr.Client, use frame.Use, selector, message string) (*Encoder, error) {
+	ctx, _, use.Topic = forTopic(ctx, use.Topic)
 	found, err := find(ctx, client, use.Subject(""), selector)
 	if err != nil {
 		return nil, err

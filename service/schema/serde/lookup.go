@@ -110,7 +110,8 @@ func (d *Decoder) recall(l lookup, class missClass) (*loaded, error) {
 func (d *Decoder) request(ctx context.Context, l lookup) (*loaded, error) {
 	ctx, cancel := context.WithTimeout(ctx, d.options.Timeout)
 	defer cancel()
-	subject := frame.Use{Topic: l.topic, Key: l.key}.Subject("")
+	ctx, vhost, topic := forTopic(ctx, l.topic)
+	subject := frame.Use{Topic: topic, Key: l.key}.Subject("")
 	find := fetch
 	if name := d.options.Context; name != "" {
 		find, subject = fetchInContext, inContext(name, subject)
@@ -124,7 +125,10 @@ func (d *Decoder) request(ctx context.Context, l lookup) (*loaded, error) {
 	}
 	result, err := load(ctx, d.client, l.ref, s)
 	if err == nil && d.options.Context == "" && l.ref.ID != 0 {
-		result.ambiguity = d.contexts.ambiguity(ctx, d.client, result.Info, subject)
+		if d.contexts[vhost] == nil {
+			d.contexts[vhost] = new(contexts)
+		}
+		result.ambiguity = d.contexts[vhost].ambiguity(ctx, d.client, result.Info, subject)
 	}
 	return result, err
 }

@@ -33,12 +33,28 @@ type View struct {
 	Topic *meta.Topic // nil if it does not exist
 }
 
+// FollowerOptions configure a Follower.
+type FollowerOptions struct {
+	Node   *cluster.Node
+	Logger *slog.Logger
+	VHost  string // whose registry it follows
+	// IdleTime is how long an unused Follower keeps its goroutine and its view. Zero means forever.
+	IdleTime time.Duration
+}
+
 // Follower keeps the topic in memory. It does nothing until the first call of CatchUp. It is safe for concurrent use.
 type Follower struct {
-	ctx    context.Context // ends when the broker stops
-	node   *cluster.Node
-	log    *slog.Logger
-	start  sync.Once
+	ctx      context.Context // ends when the broker stops, or the virtual host is deleted
+	node     *cluster.Node
+	log      *slog.Logger
+	vhost    string
+	idleTime time.Duration
+	name     atomic.Pointer[topicName] // saves Recent an allocation
+
+	mu      sync.Mutex  // guards running
+	running bool        // the goroutine of run exists
+	used    atomic.Bool // there was a caller since the last check for idleness
+
 	wanted chan struct{}         // signals that a caller waits for the next round
 	next   atomic.Pointer[round] // the round that has not begun yet
 	view   atomic.Pointer[View]
@@ -53,19 +69,49 @@ type round struct {
 	err  error
 }
 
-// NewFollower returns the broker's Follower, and lets the broker serve the Followers of the cluster.
-func NewFollower(ctx context.Context, n *cluster.Node, log *slog.Logger) *Follower {
+type topicName struct{ setting, stored string }
+
+// Serve lets the broker serve the Followers of the cluster.
+func Serve(n *cluster.Node) {
 	n.OnCall(wire.KindSchemaRead, func(ctx context.Context, _ int32, request []byte) ([]byte, error) {
 		return servePage(ctx, n, request)
 	})
-	f := &Follower{ctx: ctx, node: n, log: log, wanted: make(chan struct{}, 1), replay: newReplay(lineage{})}
+}
+
+// NewFollower returns a Follower that works until ctx ends.
+func NewFollower(ctx context.Context, o FollowerOptions) *Follower {
+	f := &Follower{
+		ctx: ctx, node: o.Node, log: o.Logger, vhost: o.VHost, idleTime: o.IdleTime,
+		wanted: make(chan struct{}, 1), replay: newReplay(lineage{}),
+	}
 	f.next.Store(&round{done: make(chan struct{})})
 	return f
 }
 
+// TopicName returns the stored name of the registry's topic.
+func (f *Follower) TopicName() string {
+	setting, name := f.node.Config().SchemaTopic(), f.name.Load()
+	if name == nil || name.setting != setting {
+		name = &topicName{setting, meta.Qualify(f.vhost, setting)}
+		f.name.Store(name)
+	}
+	return name.stored
+}
+
+// Topic returns the registry's topic in the broker's metadata, or nil.
+func (f *Follower) Topic() *meta.Topic { return f.node.Image().Topic(f.TopicName()) }
+
 // Recent returns the last view, which may lack the latest changes, or nil. It does not block.
 func (f *Follower) Recent() *View {
-	if v := f.view.Load(); v != nil && lineageOf(v.Topic) == lineageOf(Topic(f.node)) {
+	if !f.used.Load() { // Every validated batch comes here, so avoid the write.
+		f.used.Store(true)
+	}
+	return f.Peek()
+}
+
+// Peek is like Recent, but does not count as a use.
+func (f *Follower) Peek() *View {
+	if v := f.view.Load(); v != nil && lineageOf(v.Topic) == lineageOf(f.Topic()) {
 		return v
 	}
 	return nil
@@ -74,18 +120,17 @@ func (f *Follower) Recent() *View {
 // CatchUp returns a view with every change that was acknowledged before the call. It tries until ctx ends, and then
 // returns the last reason for its failure.
 func (f *Follower) CatchUp(ctx context.Context) (*View, error) {
-	f.start.Do(func() { go f.run() })
 	backoff := retry.Backoff{Min: 10 * time.Millisecond, Max: 200 * time.Millisecond}
 	for err := errLoading; ; {
 		r := f.next.Load()
-		work.Signal(f.wanted)
+		f.wake()
 		select {
 		case <-r.done:
 			err = r.err
 		case <-ctx.Done():
 			return nil, err
 		case <-f.ctx.Done():
-			return nil, errors.New("the broker is stopping")
+			return nil, errors.New("the broker is stopping, or the virtual host was deleted")
 		}
 		if err == nil || errors.Is(err, errTooLarge) || backoff.Wait(ctx) != nil {
 			return r.view, err
@@ -93,12 +138,49 @@ func (f *Follower) CatchUp(ctx context.Context) (*View, error) {
 	}
 }
 
+// wake asks for a round, and starts the goroutine if necessary.
+func (f *Follower) wake() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.used.Store(true)
+	work.Signal(f.wanted)
+	if !f.running {
+		f.running = true
+		go f.run()
+	}
+}
+
+// retire forgets the topic unless there was a caller since the last call. If it returns true, run must end.
+func (f *Follower) retire() bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.used.Swap(false) || len(f.wanted) > 0 {
+		return false
+	}
+
+	// The view must go too, because nothing would remove a permanently deleted ID from it.
+	f.view.Store(nil)
+	f.replay = newReplay(lineage{})
+	f.running = false
+	return true
+}
+
 func (f *Follower) run() {
-	var again <-chan time.Time
-	for {
+	var again, idle <-chan time.Time
+	if f.idleTime > 0 {
+		ticker := time.NewTicker(f.idleTime)
+		defer ticker.Stop()
+		idle = ticker.C
+	}
+	for f.ctx.Err() == nil {
 		select {
 		case <-f.wanted:
 		case <-again:
+		case <-idle:
+			if f.retire() {
+				return
+			}
+			continue
 		case <-f.ctx.Done():
 			return
 		}
@@ -129,7 +211,7 @@ func (f *Follower) readToEnd() (*View, error) {
 		return nil, err
 	}
 	restoring := f.node.Image().Restore.Running()
-	t := Topic(f.node)
+	t := f.Topic()
 	if l := lineageOf(t); l != f.replay.lineage {
 		f.view.Store(nil)
 		f.replay = newReplay(l)

@@ -19,9 +19,6 @@ const leaderPoll = 100 * time.Millisecond
 // ErrNoLeader means that a request has not reached the leader of the topic, and has had no effect.
 var ErrNoLeader = errors.New("the registry's topic has no leader")
 
-// Topic returns the registry's topic in the broker's metadata, or nil.
-func Topic(n *cluster.Node) *meta.Topic { return n.Image().Topic(n.Config().SchemaTopic()) }
-
 // lineage identifies a log that only grows. It changes with every event after which the topic may lack records that
 // some registry has acknowledged: a restore, a mirror, or a recovery that accepted a loss.
 type lineage struct {

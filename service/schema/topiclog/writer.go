@@ -40,7 +40,7 @@ type Writer struct {
 	last     *partition.Pending // the last append, until its outcome is known
 }
 
-// NewWriter returns the broker's Writer.
+// NewWriter returns the only Writer of a Follower's topic on this broker.
 func NewWriter(f *Follower) *Writer { return &Writer{follower: f, turn: make(chan struct{}, 1)} }
 
 // Change calls decide with the whole topic, and stores the returned records directly after it, in one batch (rule G1).
@@ -55,7 +55,7 @@ func (w *Writer) Change(ctx context.Context, decide func(*View) ([]store.Record,
 	if w.last != nil && !w.settle(ctx) {
 		return errors.New("an earlier change has not been committed yet")
 	}
-	t := Topic(w.follower.node)
+	t := w.follower.Topic()
 	if t == nil {
 		return errNotOwned
 	}

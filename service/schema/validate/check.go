@@ -86,16 +86,32 @@ func (v *Validator) Begin(img *meta.Image, t *meta.Topic) (c Check) {
 	c.v, c.half = v, t.Queue.Half()
 	for _, t := range [...]*meta.Topic{t, FixedTarget(img, t)} {
 		if t != nil {
-			c.require(t.Name, true, t.Schema.Key)
-			c.require(t.Name, false, t.Schema.Value)
+			use := useOf(img, t)
+			c.require(use, true, t.Schema.Key)
+			c.require(use, false, t.Schema.Value)
 		}
 	}
 	return c
 }
 
-func (c *Check) require(topic string, key bool, s config.SubjectStrategy) {
+// useOf returns the names that a topic has in the subjects of its virtual host.
+func useOf(img *meta.Image, t *meta.Topic) frame.Use {
+	vhost, name := meta.SplitQualified(t.Name)
+	switch {
+	case vhost != meta.DefaultVHost:
+		return frame.Use{VHost: vhost, Topic: name}
+	case t.VHost() == meta.DefaultVHost:
+		return frame.Use{Topic: name}
+	}
+	local, _ := img.LocalTopicName(t.VHost(), t.Name)
+	return frame.Use{VHost: t.VHost(), Topic: local, Former: t.Name}
+}
+
+func (c *Check) require(use frame.Use, key bool, s config.SubjectStrategy) {
 	if s != config.NotValidated {
-		c.rules[c.used].use = frame.Use{Topic: topic, Key: key, Strategy: strategies[s]}
+		use.Key = key
+		use.Strategy = strategies[s]
+		c.rules[c.used].use = use
 		c.used++
 	}
 }
