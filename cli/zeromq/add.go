@@ -103,23 +103,29 @@ func add(c *cli.Context) error {
 	})
 }
 
-// canRefusePull reports whether all brokers know the option that refuses PULL sockets.
-func canRefusePull(ctx context.Context, c *cli.Context, adm operations.Client) (bool, error) {
+// hasLevel reports whether the cluster has reached a balsa.version.
+func hasLevel(ctx context.Context, adm operations.Client, level int16) (bool, error) {
 	brokers, err := adm.ApiVersions(ctx)
 	for _, b := range brokers {
 		if b.Err != nil {
 			continue
 		}
 		for _, f := range b.Raw().FinalizedFeatures {
-			if f.Name == meta.FeatureBalsa && f.MaxVersionLevel >= meta.KeptLevel {
+			if f.Name == meta.FeatureBalsa && f.MaxVersionLevel >= level {
 				return true, nil
 			}
 		}
 	}
-	if err == nil {
+	return false, err
+}
+
+// canRefusePull reports whether all brokers know the option that refuses PULL sockets.
+func canRefusePull(ctx context.Context, c *cli.Context, adm operations.Client) (bool, error) {
+	can, err := hasLevel(ctx, adm, meta.KeptLevel)
+	if !can && err == nil {
 		base.Notef(c, "the endpoint allows PULL sockets; to refuse them, repeat this after `balsa feature upgrade`")
 	}
-	return false, err
+	return can, err
 }
 
 // destination returns the topic of the queue or stream, which it creates if necessary.
@@ -190,11 +196,21 @@ func createStream(ctx context.Context, c *cli.Context, adm operations.Client, na
 	for _, setting := range []string{"max.message.bytes", "retention.ms", "retention.bytes"} {
 		configs[setting] = new(declared[setting])
 	}
-	if _, err := adm.CreateTopic(ctx, 1, -1, configs, name.Resource()); err != nil {
+
+	// The topic belongs to the virtual host, so that its members can use it. Older clusters have no such topics.
+	topic := name.Resource()
+	hasTeams, err := hasLevel(ctx, adm, meta.TeamsLevel)
+	if err != nil {
+		return err
+	}
+	if hasTeams {
+		topic = meta.Qualify(name.VHost, name.Name)
+	}
+	if _, err := adm.CreateTopic(ctx, 1, -1, configs, topic); err != nil {
 		return err
 	}
 
 	base.Notef(c, "created %q; it keeps all messages until you set retention.ms on the topic %s",
-		name.Name, name.Resource())
+		name.Name, topic)
 	return nil
 }

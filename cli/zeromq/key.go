@@ -12,6 +12,7 @@ import (
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/client/operations"
 	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/protocol/zmtp"
 )
 
@@ -140,7 +141,11 @@ func removeKey(c *cli.Context) error {
 	}
 	err = base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
 		keys, err := adm.API().CurveKeys(ctx)
-		if err == nil && !slices.Contains(keys, k) {
+		matches := func(stored api.CurveKey) bool {
+			_, login := meta.SplitQualified(stored.User)
+			return stored.Key == k.Key && (stored.User == k.User || login == k.User)
+		}
+		if err == nil && !slices.ContainsFunc(keys, matches) {
 			return operations.Missing("user %q does not have this key; balsa zeromq key list shows the keys", k.User)
 		}
 		return err

@@ -21,12 +21,15 @@ func (e *edit) endAccess(principals map[string]bool) error {
 	var changed []*Topic
 	for t := range e.img.Topics() {
 		endpoints := config.EndpointsOf(t.Configs)
-		if !slices.ContainsFunc(endpoints, func(p config.Endpoint) bool { return principals["User:"+p.User] }) {
+		namesDeleted := func(p config.Endpoint) bool { // A team's endpoint may name a member by its login.
+			return principals["User:"+p.User] || principals["User:"+Qualify(t.VHost(), p.User)]
+		}
+		if !slices.ContainsFunc(endpoints, namesDeleted) {
 			continue
 		}
 		var list []string
 		for _, p := range endpoints {
-			if principals["User:"+p.User] {
+			if namesDeleted(p) {
 				p.User = ""
 			}
 			list = append(list, p.String())

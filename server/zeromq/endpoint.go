@@ -54,7 +54,7 @@ var (
 
 func newEndpoint(s *Server, t *meta.Topic, setting config.Endpoint) *endpoint {
 	e := &endpoint{Host: setting.Host, Port: setting.Port, s: s, topicID: t.ID}
-	e.queue = meta.QueueName{VHost: meta.DefaultVHost, Name: t.Name}
+	e.queue.VHost, e.queue.Name = meta.SplitQualified(t.Name)
 	if t.Queue != nil {
 		e.queue = t.Queue.Key()
 	}
@@ -86,6 +86,15 @@ func (e *endpoint) topic() (*meta.Topic, error) {
 		return nil, errNoTopic
 	}
 	return t, nil
+}
+
+// principalOf returns the principal of the user that the endpoint names. That can be the login of a member of the team
+// that owns the destination. The members of other teams are not considered, because they have no access to it.
+func (e *endpoint) principalOf(user string) string {
+	if member := meta.Qualify(e.queue.VHost, user); e.s.Node.Image().User(member) != nil {
+		user = member
+	}
+	return "User:" + user
 }
 
 // maintain starts or stops listening or dialling. Concurrent changes can give two topics the same endpoint. Neither is

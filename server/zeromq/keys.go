@@ -80,6 +80,12 @@ func (s *Server) AddKey(ctx context.Context, k api.CurveKey) error {
 	if k.User == "" {
 		return errors.New("the name of the user is missing")
 	}
+
+	// A member's keys are deleted with it, so that they never pass to a later team of the same name.
+	k.User = img.StoredUser(k.User)
+	if meta.QualifierOf(k.User) != meta.DefaultVHost && img.User(k.User) == nil {
+		return fmt.Errorf("there is no user %q", k.User)
+	}
 	for _, owner := range s.keys.ownersOf(img, k.Key) {
 		if owner != k.User {
 			return fmt.Errorf("the key already belongs to user %q", owner)
@@ -90,5 +96,8 @@ func (s *Server) AddKey(ctx context.Context, k api.CurveKey) error {
 
 // RemoveKey takes a public key from a user. Each broker then ends the connections that use it.
 func (s *Server) RemoveKey(ctx context.Context, k api.CurveKey) error {
+	if img := s.Node.Image(); !img.HasCurveKey(meta.CurveKey(k)) {
+		k.User = img.StoredUser(k.User)
+	}
 	return s.Node.Admin.SetParameters(ctx, meta.CurveKey(k).Parameter(false))
 }

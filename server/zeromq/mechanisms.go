@@ -23,7 +23,7 @@ var (
 func (c *conn) authenticate() (metadata zmtp.Command, err error) {
 	c.identity = c.link.Identity
 	if c.options.user != "" {
-		c.identity.Principal = "User:" + c.options.user
+		c.identity.Principal = c.e.principalOf(c.options.user)
 	}
 	img, settings := c.s.Node.Image(), c.s.Node.Config()
 	required := requiresLogin(img, settings)

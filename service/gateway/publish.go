@@ -66,7 +66,8 @@ func nameOf(t *meta.Topic) meta.QueueName {
 	if t.Queue != nil {
 		return t.Queue.Key()
 	}
-	return meta.QueueName{VHost: meta.DefaultVHost, Name: t.Name}
+	vhost, name := meta.SplitQualified(t.Name)
+	return meta.QueueName{VHost: vhost, Name: name}
 }
 
 // Check returns the error that the rules would now cause in Publish, and stores nothing.
