@@ -61,23 +61,23 @@ func (r rocketMQGroups) Backlogs() map[string]api.GroupBacklog {
 }
 
 // groupQueues yields the queues with the waiting retries and the dead letters of RocketMQ consumer groups, each with its
-// group's name.
+// group's stored name.
 func groupQueues(img *meta.Image) iter.Seq2[string, *meta.Topic] {
 	return func(yield func(string, *meta.Topic) bool) {
 		for t := range img.Queues() {
-			if t.Queue.VHost != meta.DefaultVHost {
-				continue
-			}
+			vhost := t.Queue.VHost
 			name, ok := strings.CutPrefix(t.Queue.Name, api.RetryDelayPrefix)
 			if !ok {
 				name, ok = strings.CutPrefix(t.Queue.Name, api.DeadLetterPrefix)
 				// The dead-letter queues of other queues have the same prefix.
 				if ok {
-					source := img.Queue(meta.DefaultVHost, name)
+					source := img.Queue(vhost, name)
 					ok = source == nil || !source.HasLedger()
 				}
 			}
-			if ok && !yield(name, t) {
+			// Other virtual hosts may have such queues without any RocketMQ client.
+			ok = ok && (vhost == meta.DefaultVHost || img.HasRetryTopic(vhost, name))
+			if ok && !yield(meta.Qualify(vhost, name), t) {
 				return
 			}
 		}

@@ -2,7 +2,7 @@ package api
 
 import "context"
 
-// The queues of a RocketMQ consumer group have these prefixes before the group's name, in the default virtual host.
+// The queues of a RocketMQ consumer group have these prefixes before the group's name, in the group's virtual host.
 const (
 	RetryPrefix      = "%RETRY%"               // the stream from which the group reads messages again
 	RetryDelayPrefix = "%DELAY%" + RetryPrefix // the queue in which these messages wait until they are due

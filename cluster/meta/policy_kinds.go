@@ -60,7 +60,7 @@ func (i *Image) PolicyLostAtKeptLevel(t *Topic) string {
 	if !ok {
 		return ""
 	}
-	s.rocketMQ = i.servesRocketMQ(t.Queue) // as at that level
+	s.rocketMQ = i.servesRocketMQ(t) // as at that level
 	s.typed = false
 	before := i.Policies.of(s)
 	s.typed = true

@@ -49,7 +49,7 @@ func (i *Image) subjectOf(t *Topic) (subject, bool) {
 	default:
 		kind = "classic_queues"
 	}
-	rocketMQ := i.Policies != nil && i.servesRocketMQ(t.Queue) && i.Feature(FeatureBalsa) >= ClosedLevel
+	rocketMQ := i.Policies != nil && i.servesRocketMQ(t) && i.Feature(FeatureBalsa) >= ClosedLevel
 	return subject{t.Queue.Key(), "queues", kind, rocketMQ, i.Feature(FeatureBalsa) >= KeptLevel}, true
 }
 

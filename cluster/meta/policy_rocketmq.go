@@ -2,7 +2,7 @@ package meta
 
 import "strings"
 
-// The queues and streams of RocketMQ clients are in the default virtual host, but RabbitMQ's policies were not written
+// The queues and streams of RocketMQ clients are in their users' virtual host, but RabbitMQ's policies were not written
 // for them. From ClosedLevel on, a policy applies to them only if its pattern spells out a character of their names.
 
 // rocketMQCharacters are the characters that RocketMQ allows in a name, and Kafka does not. A RocketMQ topic is stored
@@ -10,9 +10,13 @@ import "strings"
 const rocketMQCharacters = "%|"
 
 // servesRocketMQ reports whether a queue or stream holds the messages of RocketMQ clients.
-func (i *Image) servesRocketMQ(q *Queue) bool {
-	if q.VHost != DefaultVHost || !strings.ContainsAny(q.Name, rocketMQCharacters) {
+func (i *Image) servesRocketMQ(t *Topic) bool {
+	q := t.Queue
+	if !strings.ContainsAny(q.Name, rocketMQCharacters) {
 		return false
+	}
+	if q.VHost != DefaultVHost {
+		return i.servesRocketMQInTeam(t)
 	}
 	if group, ok := strings.CutPrefix(q.Name, DLQPrefix); ok {
 		own := i.Queue(DefaultVHost, group)
@@ -20,7 +24,7 @@ func (i *Image) servesRocketMQ(q *Queue) bool {
 	}
 	if target, ok := strings.CutPrefix(q.Name, DelayPrefix); ok {
 		t := i.Queue(DefaultVHost, target)
-		return t != nil && (t.Queue == nil || i.servesRocketMQ(t.Queue)) // policies spare Kafka topics too
+		return t != nil && (t.Queue == nil || i.servesRocketMQ(t)) // policies spare Kafka topics too
 	}
 	if strings.HasPrefix(q.Name, FailedPrefix) && i.Feature(FeatureBalsa) >= KeptLevel {
 		return true // it has copies of Kafka records, which a dead-letter exchange would show to other users

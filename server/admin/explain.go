@@ -72,7 +72,7 @@ func explain(g *auth.Guard, id auth.Identity, op kmsg.ACLOperation, query url.Va
 	publishes := op == kmsg.ACLOperationWrite
 	switch resource := query.Get("resource"); {
 	case resource == "rocketmq-topic":
-		return g.Explain(id, auth.OnRocketMQTopic(op, name)), true
+		return g.Explain(id, auth.OnRocketMQTopic(op, vhost, name)), true
 	case resource == "queue" && publishes:
 		return g.ExplainPublish(id, vhost, "", name), true
 	case resource == "queue":

@@ -21,15 +21,11 @@ const (
 // maxGroup limits the name of a group, as in RocketMQ's clients.
 const maxGroup = 255
 
-func onGroup(op kmsg.ACLOperation, group string) auth.Right {
-	return auth.Right{Operation: op, Type: kmsg.ACLResourceTypeGroup, Name: group}
-}
-
 func checkGroup(name string) error {
 	if name == "" || len(name) > maxGroup {
 		return refuse(wire.SystemError, "the name of a group must have 1 to %d bytes", maxGroup)
 	}
-	return nil
+	return checkPlain("name of a group", name)
 }
 
 // authenticate sets r.identity. On a listener with SASL it checks the signature, which every request carries. A

@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
-	"github.com/balsa-broker/balsa/service/auth"
 )
 
 // connection describes a client in the responses to GetConsumerConnections and GetProducerConnections.
@@ -49,17 +48,17 @@ func describeSubscription(sub wire.Subscription) map[string]any {
 // consumerConns serves GetConsumerConnections.
 func (s *Server) consumerConns(r *request) (reply, error) {
 	group := r.Text("consumerGroup")
-	if err := cmp.Or(checkGroup(group), r.authorize(onGroup(opDescribe, group))); err != nil {
+	if err := cmp.Or(checkGroup(group), r.authorize(r.onGroup(opDescribe, group))); err != nil {
 		return reply{}, err
 	}
-	members := s.consumersOf(r.ctx, group)
+	members := s.consumersOf(r.ctx, r.stored(group))
 	if len(members) == 0 {
 		return reply{}, refuse(wire.ConsumerNotOnline, "the consumer group %q is not online", group)
 	}
 	var connections []connection
 	subscriptions := map[string]any{}
 	for _, m := range members {
-		connections = append(connections, connection{m.Address, m.ClientID, m.Language.String(), m.Version})
+		connections = append(connections, connection{m.Address, plain(m.ClientID), m.Language.String(), m.Version})
 		for _, sub := range m.Subscriptions {
 			subscriptions[sub.Topic] = describeSubscription(sub)
 		}
@@ -81,7 +80,7 @@ func (s *Server) ownProducers(_ context.Context, group string) (list []connectio
 	for _, c := range s.members.Producers(group) {
 		if id := s.members.ClientID(c); id != "" {
 			_, client := c.who()
-			list = append(list, connection{c.remote.String(), id, client.language.String(), client.version})
+			list = append(list, connection{c.remote.String(), plain(id), client.language.String(), client.version})
 		}
 	}
 	return list, nil
@@ -91,11 +90,11 @@ func (s *Server) ownProducers(_ context.Context, group string) (list []connectio
 // cluster.
 func (s *Server) producerConns(r *request) (reply, error) {
 	group := r.Text("producerGroup")
-	if err := cmp.Or(checkGroup(group), r.authorize(auth.OnCluster(opDescribe))); err != nil {
+	if err := cmp.Or(checkGroup(group), r.authorize(r.onHome(opDescribe))); err != nil {
 		return reply{}, err
 	}
 	var all []connection
-	for _, some := range callAll(r.ctx, s, methodProducers, group) {
+	for _, some := range callAll(r.ctx, s, methodProducers, r.stored(group)) {
 		all = append(all, some...)
 	}
 	if len(all) == 0 {
@@ -108,14 +107,17 @@ func (s *Server) producerConns(r *request) (reply, error) {
 
 // allProducers serves GetAllProducers, with the producers that send heartbeats to this broker.
 func (s *Server) allProducers(r *request) (reply, error) {
-	if err := r.authorize(auth.OnCluster(opDescribe)); err != nil {
+	if err := r.authorize(r.onHome(opDescribe)); err != nil {
 		return reply{}, err
 	}
 	groups := map[string][]map[string]any{}
 	for _, p := range s.members.AllProducers() {
+		if !r.owns(p.Group) {
+			continue
+		}
 		_, client := p.Conn.who()
-		groups[p.Group] = append(groups[p.Group], map[string]any{
-			"clientId": p.ClientID, "remoteIP": p.Conn.remote.String(), "language": client.language.String(),
+		groups[plain(p.Group)] = append(groups[plain(p.Group)], map[string]any{
+			"clientId": plain(p.ClientID), "remoteIP": p.Conn.remote.String(), "language": client.language.String(),
 			"version": client.version, "lastUpdateTimestamp": p.Heard.UnixMilli(),
 		})
 	}
@@ -126,7 +128,7 @@ func (s *Server) allProducers(r *request) (reply, error) {
 // consumer's settings and stack traces, so it needs more than the permission Describe.
 func (s *Server) runningInfo(r *request) (reply, error) {
 	group := r.Text("consumerGroup")
-	if err := cmp.Or(checkGroup(group), r.authorize(onGroup(opRead, group))); err != nil {
+	if err := cmp.Or(checkGroup(group), r.authorize(r.onGroup(opRead, group))); err != nil {
 		return reply{}, err
 	}
 	return s.askMember(r, nil, wire.Text("jstackEnable", cmp.Or(r.Text("jstackEnable"), "false")))
@@ -137,7 +139,7 @@ func (s *Server) runningInfo(r *request) (reply, error) {
 func (s *Server) consumeDirectly(r *request) (reply, error) {
 	group, id := r.Text("consumerGroup"), r.Text("msgId")
 	_, position, invalid := wire.ParseMessageID(id)
-	err := cmp.Or(checkGroup(group), r.authorize(auth.OnRocketMQTopic(opWrite, wire.RetryPrefix+group)), invalid)
+	err := cmp.Or(checkGroup(group), r.authorize(r.onTopic(opWrite, wire.RetryPrefix+group)), invalid)
 	if err != nil {
 		return reply{}, err
 	}
@@ -153,7 +155,7 @@ func (s *Server) consumeDirectly(r *request) (reply, error) {
 func (s *Server) askMember(r *request, body []byte, fields ...wire.Field) (reply, error) {
 	group, id := r.Text("consumerGroup"), r.Text("clientId")
 	answer, err := s.askClient(r.ctx, clientRequest{
-		ClientID: id, Group: group, Code: r.Code, Body: body,
+		ClientID: r.stored(id), Group: r.stored(group), Code: r.Code, Body: body,
 		Fields: append(fields, wire.Text("consumerGroup", group), wire.Text("clientId", id)),
 	})
 	if err == nil && answer.Code != wire.Success {

@@ -9,7 +9,6 @@ import (
 
 	"github.com/balsa-broker/balsa/config"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
-	"github.com/balsa-broker/balsa/service/auth"
 	"github.com/balsa-broker/balsa/service/queue/message"
 )
 
@@ -32,7 +31,7 @@ func (s *Server) clusterInfo(r *request) (reply, error) {
 // brokerConfig serves GetBrokerConfig and GetNameServerConfig. It lists, under RocketMQ's names, the settings that have
 // a counterpart in Balsa.
 func (s *Server) brokerConfig(r *request) (reply, error) {
-	if err := r.authorize(auth.OnCluster(kmsg.ACLOperationDescribeConfigs)); err != nil {
+	if err := r.authorize(r.onHome(kmsg.ACLOperationDescribeConfigs)); err != nil {
 		return reply{}, err
 	}
 	settings := map[string]any{"listenPort": addressOf(r.conn.nc.LocalAddr()).Port(), "orderMessageEnable": false}
@@ -72,7 +71,7 @@ func (s *Server) ownName(r *request) string {
 // nameServerSetting serves PutKVConfig, GetKVConfig and DeleteKVConfig. mqadmin uses them to keep the broker names of
 // an ordered topic fixed. The queues in Balsa's routes never change their names, so nothing is stored.
 func (s *Server) nameServerSetting(r *request) (reply, error) {
-	if err := r.authorize(auth.OnRocketMQTopic(opDescribe, r.Text("key"))); err != nil {
+	if err := r.authorize(r.onTopic(opDescribe, r.Text("key"))); err != nil {
 		return reply{}, err
 	}
 	switch {

@@ -13,14 +13,15 @@ import (
 
 	"github.com/balsa-broker/balsa/internal/retry"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
-	"github.com/balsa-broker/balsa/service/auth"
 	"github.com/balsa-broker/balsa/service/gateway"
 	"github.com/balsa-broker/balsa/service/queue/topology"
 )
 
 // ownGroups returns the consumer groups that are connected to this broker, and those that it coordinates and that have
-// no Kafka members. If the name of a topic is given, it returns only the groups that read this topic.
-func (s *Server) ownGroups(_ context.Context, name string) (groups []string, _ error) {
+// no Kafka members. If the name of a topic is given, it returns only the groups that read this topic. The name has the
+// qualifier of the client's space. The result may have the groups of other spaces.
+func (s *Server) ownGroups(_ context.Context, topic string) (groups []string, _ error) {
+	space, name := s.spaceOf(topic)
 	subscribes := func(sub wire.Subscription) bool { return sub.Topic == name }
 	for _, group := range s.members.ConsumerGroups() {
 		for _, m := range s.members.Consumers(group) {
@@ -30,7 +31,7 @@ func (s *Server) ownGroups(_ context.Context, name string) (groups []string, _ e
 			}
 		}
 	}
-	t := s.topic(name)
+	t := space.RocketMQTopic(s.node.Image(), name)
 	for g := range s.o.Committed(nil) {
 		for p := range g.Offsets {
 			if g.Members == 0 && (name == "" || (t != nil && p.Topic == t.Name)) {
@@ -45,19 +46,23 @@ func (s *Server) ownGroups(_ context.Context, name string) (groups []string, _ e
 // groupNames joins ownGroups of all brokers, and leaves out the groups that the client may not see.
 func (s *Server) groupNames(r *request, topic string) []string {
 	groups := []string{}
-	for _, some := range callAll(r.ctx, s, methodGroups, topic) {
-		groups = append(groups, some...)
+	for _, some := range callAll(r.ctx, s, methodGroups, r.stored(topic)) {
+		for _, group := range some {
+			if r.owns(group) {
+				groups = append(groups, plain(group))
+			}
+		}
 	}
 	if topic == "" { // a group that an administrator has created has only its retry topic
 		for t := range s.node.Image().Topics() {
-			if name := topology.Name(t); isRetryTopic(t) && s.topic(name) == t {
+			if name := topology.Name(t); isRetryTopic(t) && r.topic(name) == t {
 				groups = append(groups, strings.TrimPrefix(name, wire.RetryPrefix))
 			}
 		}
 	}
 	slices.Sort(groups)
 	return slices.DeleteFunc(slices.Compact(groups), func(group string) bool {
-		return !s.guard.Permits(r.identity, onGroup(opDescribe, group))
+		return !s.guard.Permits(r.identity, r.onGroup(opDescribe, group))
 	})
 }
 
@@ -76,7 +81,7 @@ var noDataVersion = map[string]int{"counter": 0, "timestamp": 0}
 // groupConfig serves GetSubscriptionGroup. Groups need no creation, so every name has the default settings.
 func (s *Server) groupConfig(r *request) (reply, error) {
 	group := r.Text("group")
-	err := cmp.Or(checkGroup(group), r.authorize(onGroup(opDescribe, group)))
+	err := cmp.Or(checkGroup(group), r.authorize(r.onGroup(opDescribe, group)))
 	return reply{body: wire.JSON(wire.DefaultGroupConfig(group))}, err
 }
 
@@ -97,7 +102,7 @@ func (s *Server) updateGroup(r *request) (reply, error) {
 	if err := wire.ReadJSON(r.Body, &c); err != nil {
 		return reply{}, err
 	}
-	if err := cmp.Or(checkGroup(c.Name), r.authorize(onGroup(opRead, c.Name))); err != nil {
+	if err := cmp.Or(checkGroup(c.Name), r.authorize(r.onGroup(opRead, c.Name))); err != nil {
 		return reply{}, err
 	}
 	if !c.Consumes || !c.NotifyMembers || c.RetryQueues != want.RetryQueues || c.MaxRetries != want.MaxRetries {
@@ -105,7 +110,7 @@ func (s *Server) updateGroup(r *request) (reply, error) {
 			"notifyConsumerIdsChangedEnable, retryQueueNums and retryMaxTimes; "+
 			"consumers set their own maxReconsumeTimes")
 	}
-	retries := auth.OnRocketMQTopic(opWrite, wire.RetryPrefix+c.Name)
+	retries := r.onTopic(opWrite, wire.RetryPrefix+c.Name)
 	valid := checkOwner(c.Name) == nil && len(retries.Name) <= wire.MaxTopic
 	if !valid || !s.guard.Permits(r.identity, retries) {
 		return reply{}, nil // the group can still consume
@@ -145,9 +150,9 @@ func (s *Server) deleteGroup(r *request) (reply, error) {
 	// Without one of these fields, which are its names in versions 5 and 4, the request changes nothing.
 	deletes := r.Bool("cleanOffset") || r.Bool("removeOffset")
 	admin := r.session.Admin(gateway.Request{Name: r.handler.name, DryRun: !deletes})
-	err := admin.DeleteGroups(r.ctx, []string{group}, func(groups []string) []error {
+	err := admin.DeleteGroups(r.ctx, []string{r.stored(group)}, func(groups []string) []error {
 		request := &kmsg.DeleteGroupsRequest{Version: 2, Groups: groups}
-		_, err := askGroup(r.ctx, s, group, request, func(deleted *kmsg.DeleteGroupsResponse) int16 {
+		_, err := askGroup(r.ctx, s, groups[0], request, func(deleted *kmsg.DeleteGroupsResponse) int16 {
 			if len(deleted.Groups) != 1 {
 				return kerr.UnknownServerError.Code
 			}
@@ -166,8 +171,9 @@ func (s *Server) deleteGroup(r *request) (reply, error) {
 }
 
 // committedOffsets returns all offsets of a group, by the names that clients use for the topics.
-func (s *Server) committedOffsets(ctx context.Context, group string) (map[string]map[int32]int64, error) {
-	fetched, err := askGroup(ctx, s, group, &kmsg.OffsetFetchRequest{Version: 7, Group: group},
+func (s *Server) committedOffsets(r *request, group string) (map[string]map[int32]int64, error) {
+	stored := r.stored(group)
+	fetched, err := askGroup(r.ctx, s, stored, &kmsg.OffsetFetchRequest{Version: 7, Group: stored},
 		func(fetched *kmsg.OffsetFetchResponse) int16 { return fetched.ErrorCode })
 	if err != nil {
 		return nil, err
@@ -175,7 +181,11 @@ func (s *Server) committedOffsets(ctx context.Context, group string) (map[string
 	all := map[string]map[int32]int64{}
 	for _, topic := range fetched.Topics {
 		t := s.node.Image().Topic(topic.Topic)
-		if t == nil || s.topic(topology.Name(t)) == nil || s.topic(topology.Name(t)).ID != t.ID {
+		if t == nil {
+			continue
+		}
+		name, visible := r.nameOf(t)
+		if !visible {
 			continue
 		}
 		offsets := map[int32]int64{}
@@ -184,7 +194,7 @@ func (s *Server) committedOffsets(ctx context.Context, group string) (map[string
 				offsets[p.Partition] = p.Offset
 			}
 		}
-		all[topology.Name(t)] = offsets
+		all[name] = offsets
 	}
 	return all, nil
 }

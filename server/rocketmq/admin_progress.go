@@ -10,7 +10,6 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
 	"github.com/balsa-broker/balsa/server/rocketmq/traffic"
-	"github.com/balsa-broker/balsa/service/auth"
 )
 
 // progress is what a group has consumed.
@@ -27,7 +26,7 @@ func (p progress) describe() wire.Object {
 // groupProgress serves GetConsumeStats.
 func (s *Server) groupProgress(r *request) (reply, error) {
 	group := r.Text("consumerGroup")
-	if err := cmp.Or(checkGroup(group), r.authorize(onGroup(opDescribe, group))); err != nil {
+	if err := cmp.Or(checkGroup(group), r.authorize(r.onGroup(opDescribe, group))); err != nil {
 		return reply{}, err
 	}
 	names := strings.FieldsFunc(r.Text("topic")+";"+r.Text("topicList"), func(c rune) bool { return c == ';' })
@@ -58,13 +57,13 @@ func (s *Server) allProgress(r *request) (reply, error) {
 
 // progressOf describes a group in the named topics, or else in those for which it has offsets or subscriptions.
 func (s *Server) progressOf(r *request, group string, names []string) (p progress, _ error) {
-	committed, err := s.committedOffsets(r.ctx, group)
+	committed, err := s.committedOffsets(r, group)
 	if err != nil {
 		return p, err
 	}
 	if len(names) == 0 {
 		names = slices.Collect(maps.Keys(committed))
-		for _, member := range s.consumersOf(r.ctx, group) {
+		for _, member := range s.consumersOf(r.ctx, r.stored(group)) {
 			for _, sub := range member.Subscriptions {
 				if !member.Broadcasts() { // such consumers keep their own offsets
 					names = append(names, sub.Topic)
@@ -74,8 +73,8 @@ func (s *Server) progressOf(r *request, group string, names []string) (p progres
 	}
 	slices.Sort(names)
 	for _, name := range slices.Compact(names) {
-		t := s.topic(name)
-		if t == nil || !s.guard.Permits(r.identity, auth.OnRocketMQTopic(opDescribe, name)) {
+		t := r.topic(name)
+		if t == nil || !s.guard.Permits(r.identity, r.onTopic(opDescribe, name)) {
 			continue
 		}
 		rows, err := queueTable(r.ctx, name, len(t.Partitions),
@@ -89,7 +88,7 @@ func (s *Server) progressOf(r *request, group string, names []string) (p progres
 			offsets := row.Value.(map[string]int64)
 			p.lag += max(offsets["brokerOffset"]-offsets["consumerOffset"], 0)
 		}
-		pulled, _ := s.traffic.Read(traffic.Key{Kind: traffic.Pulls, Topic: name, Group: group})
+		pulled, _ := s.traffic.Read(traffic.Key{Kind: traffic.Pulls, Topic: r.stored(name), Group: group})
 		p.queues, p.rate = append(p.queues, rows...), p.rate+pulled.Minute.PerSecond(pulled.Minute.Messages)
 	}
 	return p, nil

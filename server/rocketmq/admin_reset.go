@@ -35,7 +35,7 @@ func (s *Server) resetOffsets(r *request) (reply, error) {
 	committed := false
 	admin := r.session.Admin(gateway.Request{Name: r.handler.name})
 	err := admin.ResetRocketMQOffsets(r.ctx, call.Group, call.Topic, func() (_ bool, err error) {
-		if !s.awaitsFirstRetry(call.Topic, 0) {
+		if !r.awaitsFirstRetry(call.Topic, 0) {
 			err = s.commitReset(r, &call, only, exact)
 			committed = err == nil
 		}
@@ -47,6 +47,7 @@ func (s *Server) resetOffsets(r *request) (reply, error) {
 	case !committed:
 		return reply{body: offsetTable(wire.Object{})}, nil
 	}
+	call.Group = r.stored(call.Group)
 	return reply{body: call.Body}, s.announceReset(r.ctx, call)
 }
 
@@ -54,15 +55,16 @@ func (s *Server) resetOffsets(r *request) (reply, error) {
 // partition to reset, and exact may be its offset.
 func (s *Server) commitReset(r *request, call *resetCall, only, exact int64) error {
 	group, name := call.Group, call.Topic
-	t, _, err := s.partition(name, max(only, 0))
+	stored := r.stored(group)
+	t, _, err := r.partition(name, max(only, 0))
 	if err != nil {
 		return err
 	}
-	committed, err := s.committedOffsets(r.ctx, group)
+	committed, err := s.committedOffsets(r, group)
 	if err != nil {
 		return err
 	}
-	if len(committed) == 0 && s.topic(wire.RetryPrefix+group) == nil && len(s.consumersOf(r.ctx, group)) == 0 {
+	if len(committed) == 0 && r.topic(wire.RetryPrefix+group) == nil && len(s.consumersOf(r.ctx, stored)) == 0 {
 		return refuse(wire.SubscriptionGroupNotExist,
 			"the group %q does not exist; check its name, or create it with updateSubGroup", group)
 	}
@@ -89,8 +91,8 @@ func (s *Server) commitReset(r *request, call *resetCall, only, exact int64) err
 	list := make([]queueOffset, len(table))
 	for i, m := range table {
 		list[i] = queueOffset{m.Key.(wire.MessageQueue), m.Value.(int64)}
-		s.owed.cancel(owedIn(group, t, list[i].QueueID))
-		rounds[i] = s.offsets.Commit(group, t, list[i].QueueID, list[i].Offset)
+		s.owed.cancel(owedIn(stored, t, list[i].QueueID))
+		rounds[i] = s.offsets.Commit(stored, t, list[i].QueueID, list[i].Offset)
 	}
 	for _, round := range rounds {
 		if err := round.Wait(r.ctx); err != nil {
@@ -164,7 +166,8 @@ func (s *Server) notifyReset(_ context.Context, q resetCall) (struct{}, error) {
 			body = wire.JSON(map[string]any{"offsetTable": q.Offsets})
 		}
 		if slices.Contains(q.ClientIDs, m.ClientID) && s.features.resets.add(q.Group, m.ClientID, body) {
-			m.Conn.notify(wire.ResetConsumerOffset, body, wire.Text("group", q.Group), wire.Text("topic", q.Topic),
+			m.Conn.notify(wire.ResetConsumerOffset, body,
+				wire.Text("group", plain(q.Group)), wire.Text("topic", q.Topic),
 				wire.Int("timestamp", q.Millis), wire.Text("isForce", strconv.FormatBool(q.Force)))
 		}
 	}

@@ -29,15 +29,16 @@ func (s *Server) brokerStats(r *request) (reply, error) {
 	case !known || strings.HasPrefix(name, "BROKER_"):
 	case kind == traffic.Sends:
 		key.Topic = r.Text("statsKey")
-		rights, known = []auth.Right{auth.OnRocketMQTopic(opDescribe, key.Topic)}, key.Topic != ""
+		rights, known = []auth.Right{r.onTopic(opDescribe, key.Topic)}, key.Topic != ""
 	default:
 		key.Topic, key.Group, _ = strings.Cut(r.Text("statsKey"), "@")
-		rights = []auth.Right{auth.OnRocketMQTopic(opDescribe, key.Topic), onGroup(opDescribe, key.Group)}
+		rights = []auth.Right{r.onTopic(opDescribe, key.Topic), r.onGroup(opDescribe, key.Group)}
 		known = key.Topic != ""
 	}
 	if err := r.authorize(rights...); err != nil {
 		return reply{}, err
 	}
+	key.Topic = r.stored(key.Topic)
 	stats, counted := s.traffic.Read(key)
 	if !known || !counted {
 		return reply{}, refuse(wire.SystemError, "the broker does not keep the statistic %.100q for %.400q",

@@ -11,8 +11,6 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
-	"github.com/balsa-broker/balsa/service/auth"
-	"github.com/balsa-broker/balsa/service/queue/topology"
 )
 
 const (
@@ -46,8 +44,8 @@ func checkTopicSettings(read, write, perm int64, attributes string) error {
 func (s *Server) updateTopic(r *request) (reply, error) {
 	name, queues := r.Text("topic"), r.Int("writeQueueNums")
 	invalid := checkTopicSettings(r.Int("readQueueNums"), queues, r.IntOr("perm", 6), r.Text("attributes"))
-	t := s.topic(name)
-	right := auth.OnRocketMQTopic(opCreate, name)
+	t := r.topic(name)
+	right := r.onTopic(opCreate, name)
 	if t != nil && int(queues) > len(t.Partitions) {
 		right.Operation = opAlter
 	}
@@ -56,7 +54,7 @@ func (s *Server) updateTopic(r *request) (reply, error) {
 	if t == nil && strings.HasPrefix(name, wire.DLQPrefix) {
 		queues = 1
 	} else if derived {
-		right = auth.OnRocketMQTopic(opDescribe, name)
+		right = r.onTopic(opDescribe, name)
 	}
 	if err := cmp.Or(r.Err(), r.authorize(right), invalid); err != nil {
 		return reply{}, err
@@ -88,15 +86,15 @@ func (s *Server) deleteTopic(r *request) (reply, error) {
 
 // deleteRoute serves DeleteTopicInNameServer. It does nothing, because a route ends with its topic.
 func (s *Server) deleteRoute(r *request) (reply, error) {
-	return reply{}, r.authorize(auth.OnRocketMQTopic(opDelete, r.Text("topic")))
+	return reply{}, r.authorize(r.onTopic(opDelete, r.Text("topic")))
 }
 
 // describedTopic returns the topic that a request describes. It is nil for a retry topic that does not exist yet.
 func (s *Server) describedTopic(r *request, name string) (t *meta.Topic, queues int, err error) {
-	if err := r.authorize(auth.OnRocketMQTopic(opDescribe, name)); err != nil {
+	if err := r.authorize(r.onTopic(opDescribe, name)); err != nil {
 		return nil, 0, err
 	}
-	if t = s.topic(name); t != nil {
+	if t = r.topic(name); t != nil {
 		return t, len(t.Partitions), nil
 	}
 	if strings.HasPrefix(name, wire.RetryPrefix) {
@@ -124,7 +122,7 @@ func (s *Server) topicConfigs(r *request) (reply, error) {
 	table := map[string]any{}
 	for _, name := range s.topicNames(r) {
 		queues := 1
-		if t := s.topic(name); t != nil {
+		if t := r.topic(name); t != nil {
 			queues = len(t.Partitions)
 		}
 		table[name] = describeTopic(name, queues)
@@ -152,8 +150,8 @@ func (s *Server) topicList(r *request) (reply, error) {
 func (s *Server) topicNames(r *request) []string {
 	names := []string{}
 	for t := range s.node.Image().Topics() {
-		name := topology.Name(t)
-		if s.topic(name) == t && len(name) <= wire.MaxTopic && !t.Temporary() && !t.Queue.Forwards() &&
+		name, visible := r.nameOf(t)
+		if visible && len(name) <= wire.MaxTopic && !t.Temporary() && !t.Queue.Forwards() &&
 			!t.Queue.RefusesClients() {
 			names = append(names, name)
 		}
@@ -164,7 +162,7 @@ func (s *Server) topicNames(r *request) []string {
 		}
 	}
 	names = slices.DeleteFunc(names, func(name string) bool {
-		return !r.public && !s.guard.Permits(r.identity, auth.OnRocketMQTopic(opDescribe, name))
+		return !r.public && !s.guard.Permits(r.identity, r.onTopic(opDescribe, name))
 	})
 	slices.Sort(names)
 	return slices.Compact(names)

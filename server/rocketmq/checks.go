@@ -63,7 +63,8 @@ func (s *Server) runCheckers() {
 			metadata = s.node.Changed()
 		}
 		for group, stop := range groups {
-			t := s.topic(gateway.HalfQueueName(group))
+			space, name := s.spaceOf(group)
+			t := space.RocketMQTopic(s.node.Image(), gateway.HalfQueueName(name))
 			wanted := t != nil && t.Queue.RefusesClients() && len(s.checkable(group)) > 0
 			switch {
 			case wanted && stop == nil:
@@ -93,7 +94,7 @@ func (s *Server) checkable(group string) (list []gateway.CheckReceiver) {
 		c.mu.Lock()
 		session := c.session
 		c.mu.Unlock()
-		if session.MayReceiveChecks(group) {
+		if session.MayReceiveChecks(plain(group)) {
 			list = append(list, gateway.CheckReceiver{Session: session, Host: c.gateway, Ask: c.askForDecision})
 		}
 	}
@@ -102,9 +103,11 @@ func (s *Server) checkable(group string) (list []gateway.CheckReceiver) {
 
 func (s *Server) startChecker(group string) context.CancelFunc {
 	ctx, stop := context.WithCancel(s.ctx)
+	space, name := s.spaceOf(group)
+	producers := func() []gateway.CheckReceiver { return s.checkable(group) }
 	s.spawn(func() {
 		for {
-			err := s.o.Gateway.PassChecks(ctx, group, s.checkable)
+			err := s.o.Gateway.PassChecks(ctx, space, name, producers)
 			if retry.Sleep(ctx, checkerRetry) != nil {
 				return
 			}

@@ -24,7 +24,10 @@ func (s *Server) checkClientID(r *request, id string) error {
 	if id == "" || len(id) > maxClientID {
 		return refuse(wire.SystemError, "a client ID must have 1 to %d bytes", maxClientID)
 	}
-	if owner, ok := s.members.Owner(id); ok && owner != r.identity.Principal {
+	if err := checkPlain("client ID", id); err != nil {
+		return err
+	}
+	if owner, ok := s.members.Owner(r.stored(id)); ok && owner != r.identity.Principal {
 		return foreignClientID(id)
 	}
 	return nil
@@ -32,7 +35,7 @@ func (s *Server) checkClientID(r *request, id string) error {
 
 // checkClientIDInCluster refuses an ID that is new to this broker, and that another user has announced to another one.
 func (s *Server) checkClientIDInCluster(r *request, id string) error {
-	if _, known := s.members.Owner(id); known {
+	if _, known := s.members.Owner(r.stored(id)); known {
 		return nil
 	}
 	settings := s.node.Config()
@@ -40,7 +43,7 @@ func (s *Server) checkClientIDInCluster(r *request, id string) error {
 	if r.identity.Principal == auth.Anonymous && !slices.ContainsFunc(settings.ClientListeners(), authenticates) {
 		return nil // there is only one user
 	}
-	owners, err := callEvery(r.ctx, s, methodClientOwner, id)
+	owners, err := callEvery(r.ctx, s, methodClientOwner, r.stored(id))
 	for _, owner := range owners {
 		if owner != "" && owner != r.identity.Principal {
 			return foreignClientID(id)

@@ -61,7 +61,7 @@ type conn struct {
 
 	received, sent atomic.Int64 // bytes
 	pullSlots      chan struct{}
-	replyTo        atomic.Pointer[string] // the client ID in the last message that has asked for a reply
+	replyTo        atomic.Pointer[string] // the stored client ID in the last message that has asked for a reply
 
 	mu sync.Mutex // guards the fields below; the reader goroutine may read identity, session and client without it
 	// changed is signalled when pending requests or output shrink, and when the connection stops.
@@ -279,7 +279,8 @@ func (c *conn) awaitRoomFor(size int) {
 		return
 	}
 
-	_ = c.writer.AwaitRoomIn(c.ctx, c.s.topic(send.Text(sendFieldsOf(&send).topic)), size)
+	t := c.session.Space().RocketMQTopic(c.s.node.Image(), send.Text(sendFieldsOf(&send).topic))
+	_ = c.writer.AwaitRoomIn(c.ctx, t, size)
 }
 
 // stop makes the connection read no more requests. It is closed when those in progress are answered.

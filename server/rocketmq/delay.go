@@ -10,7 +10,6 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/protocol/record"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
-	"github.com/balsa-broker/balsa/service/auth"
 	"github.com/balsa-broker/balsa/service/gateway"
 	"github.com/balsa-broker/balsa/service/queue/message"
 	"github.com/balsa-broker/balsa/service/queue/topology"
@@ -171,11 +170,11 @@ func (s *Server) placeDelayed(r *request, m *send, t *meta.Topic, delay *delayPr
 // which other producers do not know.
 func (s *Server) recall(r *request) (reply, error) {
 	name := r.Text("topic")
-	if err := r.authorize(auth.OnRocketMQTopic(opWrite, name)); err != nil {
+	if err := r.authorize(r.onTopic(opWrite, name)); err != nil {
 		return reply{}, err
 	}
 	h, err := wire.ParseRecallHandle(r.Text("recallHandle"))
-	t := s.topic(name)
+	t := r.topic(name)
 	switch {
 	case t == nil:
 		return reply{}, noTopic(name)

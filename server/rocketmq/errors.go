@@ -38,6 +38,9 @@ func noTopic(name string) error {
 func (r *request) refused(err error) reply {
 	err = translate(err)
 	s, text := r.conn.s, err.Error()
+	if r.session != nil {
+		text = r.space().Text(text)
+	}
 	if errors.Is(err, context.DeadlineExceeded) {
 		text = "the cluster did not respond in time"
 	}

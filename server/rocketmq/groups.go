@@ -34,14 +34,22 @@ func (s *Server) heartbeat(r *request) error {
 	}
 	var refused error
 	h.Consumers = slices.DeleteFunc(h.Consumers, func(c wire.Consumer) bool {
-		err := cmp.Or(checkGroup(c.Group), r.authorize(onGroup(opRead, c.Group)))
+		err := cmp.Or(checkGroup(c.Group), r.authorize(r.onGroup(opRead, c.Group)))
 		refused = cmp.Or(refused, err)
 		return err != nil
 	})
 	// Every producer names a group, but only transactions need a permission for it.
 	h.Producers = slices.DeleteFunc(h.Producers, func(p wire.Producer) bool { return checkGroup(p.Group) != nil })
+
+	h.ClientID = r.stored(h.ClientID)
+	for i := range h.Consumers {
+		h.Consumers[i].Group = r.stored(h.Consumers[i].Group)
+	}
+	for i := range h.Producers {
+		h.Producers[i].Group = r.stored(h.Producers[i].Group)
+	}
 	if !s.members.Heartbeat(r.conn, r.identity.Principal, &h) {
-		return foreignClientID(h.ClientID)
+		return foreignClientID(plain(h.ClientID))
 	}
 	r.answer(reply{}, refused)
 	return nil
@@ -49,14 +57,14 @@ func (s *Server) heartbeat(r *request) error {
 
 // unregister serves UnregisterClient. It affects only the request's own connection, so it needs no permission.
 func (s *Server) unregister(r *request) (reply, error) {
-	group := r.Text("consumerGroup")
+	group := r.stored(r.Text("consumerGroup"))
 	if s.members.Consumes(r.conn, group) {
 		// The other members take over at once, possibly through other gateways.
 		ctx, cancel := context.WithTimeout(r.ctx, leaveTime)
 		defer cancel()
 		_ = s.offsets.Flush(ctx, group) // at worst, they repeat some messages
 	}
-	s.members.Leave(r.conn, group, r.Text("producerGroup"))
+	s.members.Leave(r.conn, group, r.stored(r.Text("producerGroup")))
 	return reply{}, nil
 }
 
@@ -67,7 +75,7 @@ func (s *Server) membersChanged(change members.Change) {
 	}
 	for _, group := range change.ConsumerGroups {
 		for _, m := range s.members.Consumers(group) {
-			m.Conn.notify(wire.NotifyConsumersChanged, nil, wire.Text("consumerGroup", group))
+			m.Conn.notify(wire.NotifyConsumersChanged, nil, wire.Text("consumerGroup", plain(group)))
 		}
 	}
 	for _, group := range change.ProducerGroups {
@@ -78,11 +86,11 @@ func (s *Server) membersChanged(change members.Change) {
 // consumerList serves GetConsumerList with the members that any broker knows.
 func (s *Server) consumerList(r *request) (reply, error) {
 	group := r.Text("consumerGroup")
-	if err := cmp.Or(checkGroup(group), r.authorize(onGroup(opDescribe, group))); err != nil {
+	if err := cmp.Or(checkGroup(group), r.authorize(r.onGroup(opDescribe, group))); err != nil {
 		return reply{}, err
 	}
-	ids, _ := s.ownClientIDs(r.ctx, group)
-	for _, known := range callAll(r.ctx, s, methodClientIDs, group) {
+	ids, _ := s.ownClientIDs(r.ctx, r.stored(group))
+	for _, known := range callAll(r.ctx, s, methodClientIDs, r.stored(group)) {
 		ids = append(ids, known...)
 	}
 	if len(ids) == 0 { // as in RocketMQ; Java's client then keeps its queues
@@ -94,7 +102,7 @@ func (s *Server) consumerList(r *request) (reply, error) {
 
 func (s *Server) ownClientIDs(_ context.Context, group string) (ids []string, _ error) {
 	for _, m := range s.members.Consumers(group) {
-		ids = append(ids, m.ClientID)
+		ids = append(ids, plain(m.ClientID))
 	}
 	return ids, nil
 }
@@ -105,7 +113,7 @@ func (s *Server) checkSubscription(r *request) (reply, error) {
 	if err := wire.ReadJSON(r.Body, &c); err != nil {
 		return reply{}, err
 	}
-	if err := r.authorize(onGroup(opRead, c.Group)); err != nil {
+	if err := r.authorize(r.onGroup(opRead, c.Group)); err != nil {
 		return reply{}, err
 	}
 	_, err := s.filterOf(&c.Subscription)

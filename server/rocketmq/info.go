@@ -28,7 +28,8 @@ func (s *Server) Connections() (list []ConnectionInfo) {
 		id, client := c.who()
 		info := ConnectionInfo{
 			Name: c.name(), Peer: c.nc.RemoteAddr().String(), User: strings.TrimPrefix(id.Principal, "User:"),
-			ClientID: s.members.ClientID(c), Connected: c.started, Received: c.received.Load(), Sent: c.sent.Load(),
+			ClientID: plain(s.members.ClientID(c)), Connected: c.started,
+			Received: c.received.Load(), Sent: c.sent.Load(),
 		}
 		if client.known {
 			info.Software = wire.Software(client.language, client.version)
@@ -70,14 +71,14 @@ type MemberInfo struct {
 	Topics         []string // sorted, including the group's retry topic
 }
 
-// Groups lists the consumer groups of the whole cluster, sorted by name. It leaves out the members that only
-// unresponsive brokers know.
+// Groups lists the consumer groups of the whole cluster, sorted by their stored names. It leaves out the members that
+// only unresponsive brokers know.
 func (s *Server) Groups(ctx context.Context) (groups []GroupInfo) {
 	for _, c := range s.consumersOf(ctx, "") {
 		if len(groups) == 0 || groups[len(groups)-1].Name != c.Group {
 			groups = append(groups, GroupInfo{Name: c.Group, Broadcast: c.Broadcasts()})
 		}
-		member := MemberInfo{ClientID: c.ClientID}
+		member := MemberInfo{ClientID: plain(c.ClientID)}
 		member.Host, _, _ = net.SplitHostPort(c.Address)
 		for _, subscription := range c.Subscriptions {
 			member.Topics = append(member.Topics, subscription.Topic)

@@ -5,7 +5,6 @@ import (
 	"errors"
 
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
-	"github.com/balsa-broker/balsa/service/auth"
 	"github.com/balsa-broker/balsa/service/coordinator/lock"
 )
 
@@ -14,7 +13,7 @@ func readLockRequest(r *request) (body wire.LockRequest, err error) {
 	if err := wire.ReadJSON(r.Body, &body); err != nil {
 		return body, err
 	}
-	if err := cmp.Or(checkGroup(body.Group), r.authorize(onGroup(opRead, body.Group))); err != nil {
+	if err := cmp.Or(checkGroup(body.Group), r.authorize(r.onGroup(opRead, body.Group))); err != nil {
 		return body, err
 	}
 	r.charge(r.Size() + cap(body.Queues)*queueBytes)
@@ -40,14 +39,14 @@ func (s *Server) startLock(r *request) error {
 	if err != nil {
 		return err
 	}
-	wanted := lock.Request{Group: body.Group, Client: body.ClientID}
+	wanted := lock.Request{Group: r.stored(body.Group), Client: body.ClientID}
 	var denied error
 	for _, q := range body.Queues {
-		if err := r.authorize(auth.OnRocketMQTopic(opRead, q.Topic)); err != nil {
+		if err := r.authorize(r.onTopic(opRead, q.Topic)); err != nil {
 			denied = err
 			continue
 		}
-		_, _, missing := s.partition(q.Topic, int64(q.QueueID))
+		_, _, missing := r.partition(q.Topic, int64(q.QueueID))
 		if missing == nil || (q.Topic == wire.RetryPrefix+body.Group && q.QueueID == 0) {
 			wanted.Queues = append(wanted.Queues, lockOf(q))
 		}
@@ -79,13 +78,13 @@ func (s *Server) startUnlock(r *request) error {
 	if err != nil {
 		return err
 	}
-	held := lock.Request{Group: body.Group, Client: body.ClientID}
+	held := lock.Request{Group: r.stored(body.Group), Client: body.ClientID}
 	for _, q := range body.Queues {
 		held.Queues = append(held.Queues, lockOf(q))
 	}
 	call := s.o.Locks.Unlock(held)
 	r.later(func() (reply, error) {
-		if err := s.offsets.Flush(r.ctx, body.Group); err != nil { // the next holder starts at these offsets (rule R8)
+		if err := s.offsets.Flush(r.ctx, held.Group); err != nil { // the next holder starts at these offsets (rule R8)
 			return reply{}, err
 		}
 		_, err := call.Run(r.ctx)

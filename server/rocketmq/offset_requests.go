@@ -5,7 +5,6 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
-	"github.com/balsa-broker/balsa/service/auth"
 	"github.com/balsa-broker/balsa/service/rocketmq/reader"
 )
 
@@ -20,19 +19,19 @@ func offsetReply(offset int64) reply { return reply{fields: []wire.Field{wire.In
 func (s *Server) committedOffset(r *request) (reply, error) {
 	group, name, number := r.Text("consumerGroup"), r.Text("topic"), r.Int("queueId")
 	err := cmp.Or(r.Err(), checkGroup(group),
-		r.authorize(onGroup(opDescribe, group), auth.OnRocketMQTopic(opDescribe, name)))
+		r.authorize(r.onGroup(opDescribe, group), r.onTopic(opDescribe, name)))
 	if err != nil {
 		return reply{}, err
 	}
-	if s.awaitsFirstRetry(name, number) {
+	if r.awaitsFirstRetry(name, number) {
 		return offsetReply(0), nil
 	}
 	notFound := reply{code: wire.QueryNotFound, remark: "the group has no offset for this queue"}
-	t := s.topic(name)
+	t := r.topic(name)
 	if t == nil || number < 0 || number >= int64(len(t.Partitions)) {
 		return notFound, nil
 	}
-	offset, found, err := s.offsets.Fetch(r.ctx, group, t, int32(number))
+	offset, found, err := s.offsets.Fetch(r.ctx, r.stored(group), t, int32(number))
 	if found || err != nil {
 		return offsetReply(offset), err
 	}
@@ -50,18 +49,19 @@ func (s *Server) committedOffset(r *request) (reply, error) {
 func (s *Server) startCommit(r *request) error {
 	group, name, number, offset := r.Text("consumerGroup"), r.Text("topic"), r.Int("queueId"), r.Int("commitOffset")
 	err := cmp.Or(r.Err(), checkGroup(group),
-		r.authorize(onGroup(opRead, group), auth.OnRocketMQTopic(opRead, name)))
+		r.authorize(r.onGroup(opRead, group), r.onTopic(opRead, name)))
 	if err != nil {
 		return err
 	}
-	if offset < 0 || s.awaitsFirstRetry(name, number) { // clients commit -1 for a queue that they have not read yet
+	if offset < 0 || r.awaitsFirstRetry(name, number) { // clients commit -1 for a queue that they have not read yet
 		r.answer(reply{}, nil)
 		return nil
 	}
-	t, key, err := s.partition(name, number)
+	t, key, err := r.partition(name, number)
 	if err != nil {
 		return err
 	}
+	group = r.stored(group)
 	commit := s.offsets.Commit // for an administrator, who may be undoing what another gateway has committed
 	if r.IsOneWay() || s.members.Consumes(r.conn, group) {
 		commit = s.offsets.Update
@@ -79,13 +79,13 @@ func (s *Server) startCommit(r *request) error {
 // describedQueue returns the partition of a request about offsets. empty is set for a retry topic that does not exist.
 func (s *Server) describedQueue(r *request) (key meta.PartitionKey, empty bool, err error) {
 	name, number := r.Text("topic"), r.Int("queueId")
-	if err := cmp.Or(r.Err(), r.authorize(auth.OnRocketMQTopic(opDescribe, name))); err != nil {
+	if err := cmp.Or(r.Err(), r.authorize(r.onTopic(opDescribe, name))); err != nil {
 		return key, false, err
 	}
-	if s.awaitsFirstRetry(name, number) {
+	if r.awaitsFirstRetry(name, number) {
 		return key, true, nil
 	}
-	_, key, err = s.partition(name, number)
+	_, key, err = r.partition(name, number)
 	return key, false, err
 }
 

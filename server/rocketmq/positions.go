@@ -8,16 +8,18 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
 	"github.com/balsa-broker/balsa/service/queue/refusal"
-	"github.com/balsa-broker/balsa/service/queue/topology"
 	"github.com/balsa-broker/balsa/service/rocketmq/reader"
 )
 
 // A position holds only a part of its topic's ID, so several topics can have a message at the same position.
 
-// topicsAt returns all topics to which a position can refer.
-func (s *Server) topicsAt(p wire.Position) (topics []*meta.Topic) {
-	for t := range s.node.Image().Topics() {
-		if canHold(t, p) && s.topic(topology.Name(t)) == t {
+// topicsAt returns all of the client's topics to which a position can refer.
+func (r *request) topicsAt(p wire.Position) (topics []*meta.Topic) {
+	for t := range r.conn.s.node.Image().Topics() {
+		if !canHold(t, p) {
+			continue
+		}
+		if _, visible := r.nameOf(t); visible {
 			topics = append(topics, t)
 		}
 	}
@@ -37,7 +39,7 @@ func (r *request) messageIn(view viewer, topics []*meta.Topic, p wire.Position, 
 		switch {
 		case refusal.KindOf(err) == refusal.Denied:
 			missing = refuse(wire.NoPermission, "the user may not read the topic of this message")
-			if topology.Name(t) == r.Text("originTopic") { // the error reveals no name
+			if name, _ := r.nameOf(t); name == r.Text("originTopic") { // the error reveals no name
 				missing = err
 			}
 		case errors.Is(err, reader.ErrNoMessage):

@@ -29,6 +29,7 @@ type pull struct {
 	*request
 	s         *Server
 	group     string
+	groupKey  string // the stored name of the group
 	partition int64
 	read      reader.Request
 	until     time.Time // the end of the wait for messages
@@ -55,6 +56,7 @@ func (s *Server) startPull(r *request) error {
 		subscription: wire.Subscription{Type: r.Text("expressionType"), Version: wire.Number(r.IntOr("subVersion", 0))},
 		inline:       flags&wire.PullHasSubscription != 0,
 	}
+	p.groupKey = r.stored(p.group)
 	if p.read.MaxBytes <= 0 {
 		p.read.MaxBytes = maxPullBytes
 	}
@@ -70,15 +72,16 @@ func (s *Server) startPull(r *request) error {
 		return err
 	}
 	r.session = r.session.ForGroup(p.group)
-	if _, err := s.currentTopic(r.conn.ctx, p.read.Topic, p.partition); err != nil {
+	if _, err := r.currentTopic(r.conn.ctx, p.read.Topic, p.partition); err != nil {
 		return err
 	}
 	if flags&wire.PullHasClassFilter != 0 {
 		return refuse(wire.SubscriptionParseFailed, "Balsa does not support filter classes")
 	}
 	if flags&wire.PullCommits != 0 && committed >= 0 {
-		if t, key, err := s.partition(p.read.Topic, p.partition); err == nil {
-			s.offsets.Note(p.group, t, key.Partition, s.owed.limit(owedIn(p.group, t, key.Partition), committed))
+		if t, key, err := r.partition(p.read.Topic, p.partition); err == nil {
+			committed = s.owed.limit(owedIn(p.groupKey, t, key.Partition), committed)
+			s.offsets.Note(p.groupKey, t, key.Partition, committed)
 		}
 	}
 	r.Fields, r.Body = nil, nil
@@ -168,7 +171,7 @@ func (p *pull) attempt(ctx context.Context) (res reader.Result, sent bool, err e
 	case <-ctx.Done():
 		return res, false, ctx.Err()
 	}
-	release, err := p.s.o.Gateway.ReservePull(ctx, p.s.topic(p.read.Topic))
+	release, err := p.s.o.Gateway.ReservePull(ctx, p.topic(p.read.Topic))
 	if err != nil {
 		return res, false, err
 	}
@@ -209,16 +212,16 @@ func (p *pull) attempt(ctx context.Context) (res reader.Result, sent bool, err e
 func (p *pull) readOnce(ctx context.Context, buf []byte) (res reader.Result, err error) {
 	s, q := p.s, &p.read
 	p.repaid = nil
-	if s.topic(q.Topic) == nil {
+	if p.topic(q.Topic) == nil {
 		changed := s.node.Changed()
-		if s.awaitsFirstRetry(q.Topic, p.partition) {
+		if p.awaitsFirstRetry(q.Topic, p.partition) {
 			if q.Offset != 0 { // the topic was deleted, and will start at 0 again
 				return reader.Result{Status: reader.OutOfRange}, nil
 			}
 			return reader.Result{Status: reader.NoNews, Changed: changed}, nil
 		}
 	}
-	t, key, err := s.partition(q.Topic, p.partition)
+	t, key, err := p.request.partition(q.Topic, p.partition)
 	if err != nil {
 		return res, err
 	}
@@ -237,7 +240,7 @@ func (p *pull) readOnce(ctx context.Context, buf []byte) (res reader.Result, err
 		}
 		return res, err
 	}
-	if res, p.repaid, err = s.owed.read(owedIn(p.group, t, key.Partition), q, read); err != nil || res.Count > 0 {
+	if res, p.repaid, err = s.owed.read(owedIn(p.groupKey, t, key.Partition), q, read); err != nil || res.Count > 0 {
 		return res, err
 	}
 	return read(q)
@@ -249,7 +252,7 @@ func (p *pull) filter() (reader.Filter, error) {
 	if p.inline {
 		return p.s.filterOf(&p.subscription)
 	}
-	announced, ok := p.s.members.Subscription(p.conn, p.group, p.read.Topic)
+	announced, ok := p.s.members.Subscription(p.conn, p.groupKey, p.read.Topic)
 	switch {
 	case ok && announced.Version >= p.subscription.Version:
 		return p.s.filterOf(&announced)
@@ -279,7 +282,7 @@ var pullCodes = [...]wire.Code{
 // send writes the response. It writes to the socket itself, so that the messages are not copied again, and so that they
 // count against pullsAtOnce until the client has read them.
 func (p *pull) send(res *reader.Result) {
-	p.s.traffic.Pulled(p.read.Topic, p.group, res.Count, len(res.Body), p.readTime)
+	p.s.traffic.Pulled(p.stored(p.read.Topic), p.group, res.Count, len(res.Body), p.readTime)
 	if res.Count > 0 {
 		p.s.m.pulled.Add(float64(res.Count))
 		p.s.queues.CountDelivered(p.read.Key, len(res.Body))

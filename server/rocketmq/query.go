@@ -15,7 +15,6 @@ import (
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/memory"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
-	"github.com/balsa-broker/balsa/service/auth"
 	"github.com/balsa-broker/balsa/service/rocketmq/reader"
 	"github.com/balsa-broker/balsa/service/rocketmq/search"
 )
@@ -98,10 +97,10 @@ func (s *Server) query(r *request) (reply, error) {
 		Name: name, Term: r.Bytes("key"), Limit: int(min(max(r.IntOr("maxNum", 32), 1), maxQueried)),
 		Begin: r.IntOr("beginTimestamp", 0), End: r.IntOr("endTimestamp", math.MaxInt64),
 	}
-	if err := cmp.Or(r.Err(), r.authorize(auth.OnRocketMQTopic(opRead, name))); err != nil {
+	if err := cmp.Or(r.Err(), r.authorize(r.onTopic(opRead, name))); err != nil {
 		return reply{}, err
 	}
-	t := s.topic(name)
+	t := r.topic(name)
 	switch {
 	case len(q.Term) == 0 || len(q.Term) > wire.MaxProperties || len(name) > wire.MaxTopic:
 		return reply{}, refuse(wire.SystemError, "a query needs a key of 1 to %d bytes, and a topic of at most %d",
@@ -161,9 +160,9 @@ func (s *Server) view(r *request) (reply, error) {
 // viewAt returns the encoded message at a position.
 func (s *Server) viewAt(r *request, position wire.Position) ([]byte, error) {
 	s.countWait(r.session.ReadPause())
-	topics := []*meta.Topic{s.topic(r.Text("topic"))}
+	topics := []*meta.Topic{r.topic(r.Text("topic"))}
 	if topics[0] == nil || !canHold(topics[0], position) { // the ID from a delayed send belongs to another topic
-		topics = s.topicsAt(position)
+		topics = r.topicsAt(position)
 	}
 	m, err := r.messageIn(r.session.View, topics, position, "")
 	if errors.Is(err, reader.ErrNoMessage) {

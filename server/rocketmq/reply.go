@@ -28,9 +28,12 @@ func (s *Server) passReply(r *request, m *send) error {
 	if to == "" || m.batch {
 		return refuse(wire.MessageIllegal, "a reply is a single message with the property %s", wire.PropertyReplyTo)
 	}
+	if err := checkPlain("client ID", to); err != nil {
+		return err
+	}
 
 	push := clientRequest{
-		ClientID: to, Code: wire.PushReplyMessage, Body: bytes.Clone(first.Body),
+		ClientID: r.stored(to), Code: wire.PushReplyMessage, Body: bytes.Clone(first.Body),
 		Fields: []wire.Field{
 			wire.Text("producerGroup", m.group), wire.Text("topic", m.topic), wire.Int("queueId", m.partition),
 			wire.Text("defaultTopic", wire.DefaultTopic), wire.Int("defaultTopicQueueNums", m.newPartitions),
@@ -56,11 +59,13 @@ func (s *Server) passReply(r *request, m *send) error {
 }
 
 // expectReply remembers the client ID of a message that asks for a reply.
-func (c *conn) expectReply(m *wire.Message) {
+func (r *request) expectReply(m *wire.Message) {
 	id := m.Properties.Get(wire.PropertyReplyTo)
-	if last := c.replyTo.Load(); len(id) > 0 && len(id) <= maxClientID && (last == nil || *last != string(id)) {
-		text := string(id)
-		c.replyTo.Store(&text)
+	if len(id) == 0 || len(id) > maxClientID {
+		return
+	}
+	if text := string(id); checkPlain("client ID", text) == nil {
+		r.conn.replyTo.Store(new(r.stored(text)))
 	}
 }
 
@@ -166,7 +171,7 @@ func (s *Server) askClient(ctx context.Context, q clientRequest) (clientResponse
 		return clientResponse{}, err
 	}
 	if !ok {
-		return clientResponse{}, refuse(wire.SystemError, "the client %.200q is not connected", q.ClientID)
+		return clientResponse{}, refuse(wire.SystemError, "the client %.200q is not connected", plain(q.ClientID))
 	}
 	return s.askClientOf(ctx, node, q)
 }

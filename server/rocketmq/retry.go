@@ -9,7 +9,6 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
-	"github.com/balsa-broker/balsa/service/auth"
 	"github.com/balsa-broker/balsa/service/gateway"
 	"github.com/balsa-broker/balsa/service/queue/options"
 )
@@ -88,7 +87,7 @@ func (f *failedMessage) Place(t *meta.Topic) (gateway.Placement, error) {
 // sendToRetryTopic serves a send to a retry topic. Orderly consumers send one when they give up on a message, and other
 // consumers when a send-back has failed.
 func sendToRetryTopic(r *request, w *gateway.Writer, m *send) error {
-	r.conn.expectReply(&m.messages[0])
+	r.expectReply(&m.messages[0])
 	group := strings.TrimPrefix(m.topic, wire.RetryPrefix)
 	if err := checkOwner(group); err != nil {
 		return err
@@ -102,7 +101,7 @@ func sendToRetryTopic(r *request, w *gateway.Writer, m *send) error {
 	}
 	first := m.messages[0]
 	// Consumers present the message as one of this topic.
-	origin := auth.OnRocketMQTopic(opRead, first.Properties.Text(wire.PropertyRetryTopic))
+	origin := r.onTopic(opRead, first.Properties.Text(wire.PropertyRetryTopic))
 	if err := r.session.UnlessDenied(r.handler.name, origin); err != nil {
 		return err
 	}

@@ -16,7 +16,6 @@ import (
 
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
 	"github.com/balsa-broker/balsa/server/listener"
-	"github.com/balsa-broker/balsa/service/auth"
 )
 
 const (
@@ -178,10 +177,10 @@ func (s *Server) queuesOf(r *request, name string) (int, error) {
 	case wire.ReplyTopic, wire.Cluster: // clients use these routes only to find the brokers
 		return 1, nil
 	}
-	if err := r.authorize(auth.OnRocketMQTopic(opDescribe, name)); err != nil {
+	if err := r.authorize(r.onTopic(opDescribe, name)); err != nil {
 		return 0, err
 	}
-	switch t := s.topic(name); {
+	switch t := r.topic(name); {
 	case t == nil && strings.HasPrefix(name, wire.RetryPrefix): // it reads as empty until its first message
 		return 1, nil
 	case t == nil:

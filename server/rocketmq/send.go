@@ -80,7 +80,7 @@ func (s *Server) parseSend(r *request) (*send, error) {
 
 	// A decoded batch can be much larger than its frame, so it should not have to wait for memory.
 	if r.Code == wire.SendBatchMessage || r.Bool(names.batch) {
-		if err := c.writer.AwaitRoomIn(c.ctx, s.topic(r.Text(names.topic)), len(r.Body)); err != nil {
+		if err := c.writer.AwaitRoomIn(c.ctx, r.topic(r.Text(names.topic)), len(r.Body)); err != nil {
 			return nil, err
 		}
 	}
@@ -142,7 +142,7 @@ func (s *Server) startSend(r *request) error {
 	defer m.release()
 	w := r.writerFor(m.group)
 	defer w.Unload()
-	t, err := s.currentTopic(r.conn.ctx, m.topic, int64(m.partition))
+	t, err := r.currentTopic(r.conn.ctx, m.topic, int64(m.partition))
 	if err != nil {
 		return err
 	}
@@ -158,7 +158,7 @@ func (s *Server) startSend(r *request) error {
 			return err
 		}
 	}
-	r.send = traffic.Send{Topic: m.topic, Messages: len(m.messages), Bytes: m.size(), Began: time.Now()}
+	r.send = traffic.Send{Topic: r.stored(m.topic), Messages: len(m.messages), Bytes: m.size(), Began: time.Now()}
 	r.Body = nil // the request must not keep a large frame alive while it waits
 	if retried {
 		return sendToRetryTopic(r, w, m)
@@ -177,7 +177,7 @@ func (s *Server) startSend(r *request) error {
 
 	err = w.AppendRecords(r.conn.ctx, gateway.Records{Topic: m.topic, Messages: m.messages, Placer: m})
 	if err == nil && m.half {
-		s.members.AddProducer(r.conn, m.group) // its first heartbeat may come later than the first check
+		s.members.AddProducer(r.conn, r.stored(m.group)) // its first heartbeat may come later than the first check
 	}
 	return refusedByTopic(m.topic, err)
 }
@@ -185,7 +185,7 @@ func (s *Server) startSend(r *request) error {
 // Place implements gateway.Placer.
 func (m *send) Place(t *meta.Topic) (gateway.Placement, error) {
 	r, s := m.r, m.r.conn.s
-	r.conn.expectReply(&m.messages[0])
+	r.expectReply(&m.messages[0])
 	s.indexIfKeyed(t, m.messages)
 
 	// As in RocketMQ, the messages of a batch are never delayed.
@@ -230,7 +230,7 @@ func (m *send) inflate(w *gateway.Writer, maxBytes int) error {
 	}
 
 	first := &m.messages[0]
-	body, err := gateway.Load(m.r.conn.ctx, w, m.r.conn.s.topic(m.topic), func() ([]byte, int, error) {
+	body, err := gateway.Load(m.r.conn.ctx, w, m.r.topic(m.topic), func() ([]byte, int, error) {
 		body, err := wire.Inflate(first.Body, m.sysFlag, maxBytes)
 		return body, cap(body), err
 	})
@@ -253,7 +253,7 @@ func tooLargeFor(topic string) error {
 
 // createForSend creates the topic of a send. The connection's later requests wait, so that its sends keep their order.
 func (s *Server) createForSend(r *request, m *send) error {
-	if s.topic(m.topic) != nil {
+	if r.topic(m.topic) != nil {
 		return nil
 	}
 	if !s.node.Config().AutoCreateTopics() {
@@ -263,7 +263,7 @@ func (s *Server) createForSend(r *request, m *send) error {
 	if err := checkNewTopic(m.topic); err != nil {
 		return err
 	}
-	if err := s.node.Admin.CheckAutomaticTopic(m.topic, m.newPartitions); err != nil {
+	if err := s.node.Admin.CheckAutomaticTopic(r.stored(m.topic), m.newPartitions); err != nil {
 		return refuse(wire.TopicNotExist, "%v", err)
 	}
 	return r.session.CreateRocketMQTopic(r.conn.ctx, r.handler.name, m.topic, m.newPartitions)

@@ -9,9 +9,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
-	"github.com/balsa-broker/balsa/service/auth"
 	"github.com/balsa-broker/balsa/service/gateway"
-	"github.com/balsa-broker/balsa/service/queue/topology"
 	"github.com/balsa-broker/balsa/service/rocketmq/reader"
 )
 
@@ -20,7 +18,7 @@ import (
 func (s *Server) sendBack(r *request) (reply, error) {
 	group, position := r.Text("group"), wire.Position(r.Int("offset"))
 	level, limit := r.IntOr("delayLevel", 0), r.IntOr("maxReconsumeTimes", defaultRetries)
-	if err := cmp.Or(r.Err(), checkOwner(group), r.authorize(onGroup(opRead, group))); err != nil {
+	if err := cmp.Or(r.Err(), checkOwner(group), r.authorize(r.onGroup(opRead, group))); err != nil {
 		return reply{}, err
 	}
 	err := s.copyFailed(r, group, position, level, limit)
@@ -28,10 +26,10 @@ func (s *Server) sendBack(r *request) (reply, error) {
 		return reply{}, refuse(wire.SystemError, "the broker has no message at the position %d", position)
 	}
 	if err != nil && !r.Has("originTopic") { // the clients that omit this field also ignore the response
-		owed := s.owed.add(group, position)
-		if s.unheard.Add(group+" "+r.handler.name, "") {
+		owed := s.owed.add(r.stored(group), position)
+		if s.unheard.Add(r.stored(group)+" "+r.handler.name, "") {
 			s.log.Warn("a message that a RocketMQ consumer has sent back may not be stored for a retry",
-				"group", group, "remote", r.conn.remote, "delivered_again", owed, "err", err)
+				"group", r.stored(group), "remote", r.conn.remote, "delivered_again", owed, "err", err)
 		}
 	}
 	return reply{}, err
@@ -43,7 +41,7 @@ func (s *Server) copyFailed(r *request, group string, position wire.Position, le
 	s.countWait(r.session.SendPause())
 	w := r.session.BackgroundWriter(r.handler.name)
 	defer w.Unload()
-	m, err := gateway.Load(r.ctx, w, s.topic(wire.RetryPrefix+group), func() (wire.Message, int, error) {
+	m, err := gateway.Load(r.ctx, w, r.topic(wire.RetryPrefix+group), func() (wire.Message, int, error) {
 		m, err := r.messageIn(r.session.ViewToCopy, s.sourcesOf(r, group, position), position, r.Text("originMsgId"))
 		return m, len(m.Body) + len(m.Properties), err
 	})
@@ -75,8 +73,8 @@ func (s *Server) copyFailed(r *request, group string, position wire.Position, le
 	}
 	select {
 	case err := <-stored:
-		if err == nil && s.topic(first) != nil {
-			s.traffic.SentBack(first, group, size)
+		if err == nil && r.topic(first) != nil {
+			s.traffic.SentBack(r.stored(first), group, size)
 		}
 		return err
 	case <-r.ctx.Done():
@@ -88,7 +86,7 @@ func (s *Server) copyFailed(r *request, group string, position wire.Position, le
 // is only a hint: some clients omit it, and others send whatever the application has left in the message.
 func (s *Server) sourcesOf(r *request, group string, p wire.Position) (sources []*meta.Topic) {
 	add := func(name string) {
-		if t := s.topic(name); t != nil && canHold(t, p) && !slices.Contains(sources, t) {
+		if t := r.topic(name); t != nil && canHold(t, p) && !slices.Contains(sources, t) {
 			sources = append(sources, t)
 		}
 	}
@@ -97,7 +95,7 @@ func (s *Server) sourcesOf(r *request, group string, p wire.Position) (sources [
 	if len(sources) > 0 {
 		return sources
 	}
-	for _, member := range s.members.Consumers(group) {
+	for _, member := range s.members.Consumers(r.stored(group)) {
 		for _, subscription := range member.Subscriptions {
 			add(subscription.Topic)
 		}
@@ -105,7 +103,8 @@ func (s *Server) sourcesOf(r *request, group string, p wire.Position) (sources [
 	if len(sources) > 0 {
 		return sources
 	}
-	return slices.DeleteFunc(s.topicsAt(p), func(t *meta.Topic) bool { // the first heartbeat may not have arrived yet
-		return !s.guard.Permits(r.identity, auth.OnRocketMQTopic(opRead, topology.Name(t)))
+	return slices.DeleteFunc(r.topicsAt(p), func(t *meta.Topic) bool { // the first heartbeat may not have arrived yet
+		name, _ := r.nameOf(t)
+		return !s.guard.Permits(r.identity, r.onTopic(opRead, name))
 	})
 }

@@ -13,7 +13,10 @@ const sweepInterval = time.Minute
 // sweep periodically drops the statistics and the cached offsets of deleted topics, until the server closes.
 func (s *Server) sweep() {
 	for retry.Sleep(s.ctx, sweepInterval) == nil {
-		s.traffic.Sweep(func(topic string) bool { return s.topic(topic) == nil })
+		s.traffic.Sweep(func(topic string) bool {
+			space, name := s.spaceOf(topic)
+			return space.RocketMQTopic(s.node.Image(), name) == nil
+		})
 		s.offsets.Sweep(func(topic meta.TopicID) bool { return s.node.Image().TopicByID(topic) == nil })
 	}
 }

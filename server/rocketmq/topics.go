@@ -8,13 +8,20 @@ import (
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
 )
 
-// topic returns the topic, stream or queue that clients know by a name, or nil. The names are those of the default
-// virtual host, which may contain the characters % and |.
-func (s *Server) topic(name string) *meta.Topic { return s.node.Image().Queue(meta.DefaultVHost, name) }
+// topic returns the topic, stream or queue that the client knows by a name, or nil. The names are those of its virtual
+// host, which may contain the characters % and |.
+func (r *request) topic(name string) *meta.Topic {
+	return r.space().RocketMQTopic(r.conn.s.node.Image(), name)
+}
+
+// nameOf is the inverse of topic. It returns false if the client has no name for the topic.
+func (r *request) nameOf(t *meta.Topic) (string, bool) {
+	return r.space().RocketMQName(r.conn.s.node.Image(), t)
+}
 
 // partition returns a partition that a request names.
-func (s *Server) partition(name string, number int64) (*meta.Topic, meta.PartitionKey, error) {
-	t := s.topic(name)
+func (r *request) partition(name string, number int64) (*meta.Topic, meta.PartitionKey, error) {
+	t := r.topic(name)
 	switch {
 	case t == nil:
 		return nil, meta.PartitionKey{}, noTopic(name)
@@ -26,8 +33,8 @@ func (s *Server) partition(name string, number int64) (*meta.Topic, meta.Partiti
 
 // awaitsFirstRetry reports whether a request names the queue of a retry topic that does not exist yet. Such a queue
 // reads as empty.
-func (s *Server) awaitsFirstRetry(name string, number int64) bool {
-	return number == 0 && strings.HasPrefix(name, wire.RetryPrefix) && s.topic(name) == nil
+func (r *request) awaitsFirstRetry(name string, number int64) bool {
+	return number == 0 && strings.HasPrefix(name, wire.RetryPrefix) && r.topic(name) == nil
 }
 
 // checkNewTopic refuses a name that a client may not give to a new topic.
@@ -48,10 +55,10 @@ func checkNewTopic(name string) error {
 
 // currentTopic is like topic for a send or a pull, which may run without the metadata lease. It waits for the lease if
 // the partition is unknown, because a client that is told so resets its offset or creates the topic.
-func (s *Server) currentTopic(ctx context.Context, name string, partition int64) (*meta.Topic, error) {
-	if t := s.topic(name); t != nil && partition < int64(len(t.Partitions)) {
+func (r *request) currentTopic(ctx context.Context, name string, partition int64) (*meta.Topic, error) {
+	if t := r.topic(name); t != nil && partition < int64(len(t.Partitions)) {
 		return t, nil
 	}
-	err := s.o.Gateway.AwaitLease(ctx)
-	return s.topic(name), err
+	err := r.conn.s.o.Gateway.AwaitLease(ctx)
+	return r.topic(name), err
 }

@@ -36,7 +36,7 @@ func (s *Server) placeHalf(
 	half := &m.messages[0]
 	id := half.Properties.Text(wire.PropertyID)
 	partition, err := partitionFor(m, t)
-	if err := cmp.Or(r.authorize(gateway.OnProducerGroup(m.group)), checkOwner(m.group), err, checkHalfID(id),
+	if err := cmp.Or(r.authorize(r.space().OnProducerGroup(m.group)), checkOwner(m.group), err, checkHalfID(id),
 		checkQueuedProperties(half)); err != nil {
 		return at, err
 	}
@@ -80,7 +80,7 @@ func (s *Server) placeHalf(
 // endTransaction serves EndTransaction. If a decision is lost, the producer is asked for it again.
 func (s *Server) endTransaction(r *request) error {
 	group, id, outcome := r.Text("producerGroup"), r.Text("msgId"), r.Int("commitOrRollback")
-	denied := r.authorize(gateway.OnProducerGroup(group))
+	denied := r.authorize(r.space().OnProducerGroup(group))
 	if err := cmp.Or(r.Err(), checkGroup(group), denied, checkHalfID(id)); err != nil {
 		return err
 	}
@@ -96,13 +96,13 @@ func (s *Server) endTransaction(r *request) error {
 	default:
 		return refuse(wire.SystemError, "commitOrRollback must be 0, %d or %d", wire.SysCommit, wire.SysRollback)
 	}
-	halves := s.topic(gateway.HalfQueueName(group))
+	halves := r.topic(gateway.HalfQueueName(group))
 	if halves == nil || !halves.Queue.RefusesClients() {
 		return refuse(wire.SystemError, "the producer group %q has no half messages", group)
 	}
 	d := gateway.Decision{
 		Group: group, ID: id, Outcome: decision, Bytes: r.Size(),
-		Offset:  decidedOffset(r, halves, s.topic(gateway.CheckQueueName(group))),
+		Offset:  decidedOffset(r, halves, r.topic(gateway.CheckQueueName(group))),
 		Receipt: r.receipt(func(_ wire.Position, _ int64, err error) { r.answer(reply{}, err) }),
 	}
 	if err := r.Err(); err != nil {

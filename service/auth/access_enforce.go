@@ -84,7 +84,8 @@ func (g *Guard) Closed() bool {
 // HasUser reports whether the cluster stores a user of this name.
 func (g *Guard) HasUser(name string) bool { return len(g.o.Image().User(name)) > 0 }
 
-// HasSigningSecret reports whether a user can sign RocketMQ's requests.
+// HasSigningSecret reports whether a user can sign RocketMQ's requests. The name may be a member's login.
 func (g *Guard) HasSigningSecret(name string) bool {
-	return name != "" && len(g.o.Image().SigningSecret(name)) > 0
+	img := g.o.Image()
+	return name != "" && len(img.SigningSecret(img.StoredUser(name))) > 0
 }

@@ -45,7 +45,7 @@ func (r resource) isForeign(img *meta.Image) bool {
 	for from, more := r, true; more; from, more = from.origin(img) {
 		name := from.queue.Name
 		switch {
-		case from.topic != nil && (from.topic.Queue == nil || isRocketMQTopic(from.topic)), hasOwner(img, from.queue):
+		case from.topic != nil && (from.topic.Queue == nil || from.topic.IsRocketMQStream()), hasOwner(img, from.queue):
 			return true
 		case from.queue.VHost == meta.DefaultVHost && strings.HasPrefix(name, options.FailedPrefix):
 			return true

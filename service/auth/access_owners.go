@@ -28,7 +28,7 @@ var ownedQueues = [...]struct {
 // eachOwnerACL calls visit with each name or prefix whose ACLs apply to the owner of a queue, if it has an owner.
 func eachOwnerACL(img *meta.Image, queue meta.QueueName, visit func(meta.ACLResource)) {
 	acls := img.ACLs
-	if acls == nil || queue.VHost != meta.DefaultVHost {
+	if acls == nil || !strings.HasPrefix(queue.Name, "%") {
 		return
 	}
 	for _, kind := range ownedQueues {
@@ -36,15 +36,19 @@ func eachOwnerACL(img *meta.Image, queue meta.QueueName, visit func(meta.ACLReso
 		if !ok {
 			continue
 		}
-		for s := range acls.About(kind.owner, name) {
-			if s.Name != "*" || kind.prefix != rocketmq.DLQPrefix || !isOnlyAQueue(img, name) {
+		for s := range acls.About(kind.owner, meta.Qualify(queue.VHost, name)) {
+			if queue.VHost != meta.DefaultVHost && meta.QualifierOf(s.Name) != queue.VHost {
+				continue // Wider patterns belong to the default virtual host.
+			}
+			if s.Local().Name != "*" || kind.prefix != rocketmq.DLQPrefix || !isOnlyAQueue(img, queue.VHost, name) {
 				visit(s)
 			}
 		}
 		// Groups are not in the metadata, so a truncated name stands for all names that start alike.
 		if kept, truncated := options.Truncated(queue.Name); truncated {
+			start := meta.Qualify(queue.VHost, kept[len(kind.prefix):])
 			for s := range acls.ByResource.Keys() {
-				if s.Type == kind.owner && strings.HasPrefix(s.Name, kept[len(kind.prefix):]) {
+				if s.Type == kind.owner && strings.HasPrefix(s.Name, start) {
 					visit(s)
 				}
 			}
@@ -54,8 +58,11 @@ func eachOwnerACL(img *meta.Image, queue meta.QueueName, visit func(meta.ACLReso
 
 // hasOwner reports whether the broker keeps a queue for a RocketMQ group.
 func hasOwner(img *meta.Image, queue meta.QueueName) bool {
-	if queue.VHost != meta.DefaultVHost || !strings.HasPrefix(queue.Name, "%") {
+	if !strings.HasPrefix(queue.Name, "%") {
 		return false
+	}
+	if queue.VHost != meta.DefaultVHost {
+		return hasOwnerInTeam(img, queue)
 	}
 	if name, ok := strings.CutPrefix(queue.Name, rocketmq.DLQPrefix); ok {
 		retries := rocketmq.RetryPrefix + name
@@ -73,17 +80,22 @@ func hasOwner(img *meta.Image, queue meta.QueueName) bool {
 	return false
 }
 
-// isRocketMQTopic reports whether a declared stream stores a RocketMQ topic whose name Kafka does not allow. A stream
-// that an AMQP client declares always has its own retention.
-func isRocketMQTopic(t *meta.Topic) bool {
-	_, hasRetention := t.Configs["cleanup.policy"]
-	q := t.Queue
-	return q.Stream && q.VHost == meta.DefaultVHost && strings.ContainsAny(q.Name, "%|") && !hasRetention
+// hasOwnerInTeam is hasOwner outside the default virtual host. AMQP clients may have used any name there before there
+// were teams, so the name alone does not decide.
+func hasOwnerInTeam(img *meta.Image, queue meta.QueueName) bool {
+	if group, ok := strings.CutPrefix(queue.Name, rocketmq.DLQPrefix); ok {
+		return img.HasRetryTopic(queue.VHost, group)
+	}
+	if group, ok := strings.CutPrefix(queue.Name, rocketmq.RetryPrefix); ok {
+		return img.HasRetryTopic(queue.VHost, group)
+	}
+	t := img.DeclaredQueue(queue)
+	return t != nil && t.Queue.BrokerOnly
 }
 
 // namesOwner reports whether a resource pattern that matches the queue of a group is specific to some groups.
 func namesOwner(s meta.ACLResource) bool {
-	name := s.Name
+	name := s.Local().Name
 	if scope, ok := s.Scope(); ok {
 		name = scope.Name
 	}
@@ -93,15 +105,15 @@ func namesOwner(s meta.ACLResource) bool {
 // isOnlyAQueue reports whether a name is that of a queue, and not also that of a group with dead letters. %DLQ%name can
 // belong to either, and rules for all groups must not lock applications out of their own queue's dead letters. A group
 // is recognized by its retry topic, which it has unless its name is too long for one.
-func isOnlyAQueue(img *meta.Image, name string) bool {
-	t, retries := img.Queue(meta.DefaultVHost, name), rocketmq.RetryPrefix+name
-	return t != nil && t.HasLedger() && len(retries) <= rocketmq.MaxTopic && img.Queue(meta.DefaultVHost, retries) == nil
+func isOnlyAQueue(img *meta.Image, vhost, name string) bool {
+	t, retries := img.Queue(vhost, name), rocketmq.RetryPrefix+name
+	return t != nil && t.HasLedger() && len(retries) <= rocketmq.MaxTopic && !img.HasRetryTopic(vhost, name)
 }
 
 // decidesOwner reports whether creating or deleting a queue can change the owner of an existing dead-letter queue.
 func decidesOwner(img *meta.Image, queue meta.QueueName) bool {
 	deadLetters := rocketmq.DLQPrefix + strings.TrimPrefix(queue.Name, rocketmq.RetryPrefix)
-	return queue.VHost == meta.DefaultVHost && img.Queue(queue.VHost, deadLetters) != nil
+	return img.DeclaredQueue(meta.QueueName{VHost: queue.VHost, Name: deadLetters}) != nil
 }
 
 // ownerOperation returns the operation on an owner that stands for an operation on one of its queues. Consumers use
@@ -121,8 +133,8 @@ func (q evaluator) onOwner(op kmsg.ACLOperation, queue meta.QueueName) (v verdic
 	eachOwnerACL(q.img, queue, func(s meta.ACLResource) {
 		q.applyACLs(&v, ownerOperation(s.Type, op), s)
 		// Otherwise the client could make a group's dead letters look like those of a queue, and then read them.
-		if op == kmsg.ACLOperationDelete && s.Name == "*" && strings.HasPrefix(queue.Name, rocketmq.RetryPrefix) &&
-			decidesOwner(q.img, queue) {
+		deletesRetries := op == kmsg.ACLOperationDelete && strings.HasPrefix(queue.Name, rocketmq.RetryPrefix)
+		if deletesRetries && s.Local().Name == "*" && decidesOwner(q.img, queue) {
 			q.applyACLs(&v, kmsg.ACLOperationRead, s)
 		}
 	})

@@ -35,7 +35,7 @@ type Right struct {
 	route *options.Route
 	// administrative is set if an allow rule for Alter on the cluster grants the permission, too.
 	administrative bool
-	// retriesOf is the group whose retry topic a RocketMQ client names.
+	// retriesOf is the stored name of the group whose retry topic a RocketMQ client names.
 	retriesOf string
 }
 
@@ -184,8 +184,8 @@ func (r Right) resolve(img *meta.Image) resource {
 		return resource{t: r.Type, kind: meta.ScopeExchange, scoped: local}
 	case r.kind == queueName:
 		res := queueResource(img, local)
-		if r.asTopic && res.topic == nil {
-			return resource{t: r.Type, name: r.Name, queue: local}
+		if r.asTopic && (res.topic == nil || res.topic.VHost() != r.vhost) {
+			return resource{t: r.Type, name: meta.Qualify(r.vhost, r.Name), queue: local}
 		}
 		return res
 	}

@@ -91,12 +91,15 @@ func eachWholeVHostACL(img *meta.Image, r resource, vhost string, visit func(met
 	}
 }
 
-// isOfTeam reports whether a queue is derived from a topic that its own virtual host owns.
+// isOfTeam reports whether a queue is derived from a topic or a RocketMQ group that its own virtual host owns.
 func (r resource) isOfTeam(img *meta.Image) bool {
 	if r.scoped.VHost == meta.DefaultVHost {
 		return false
 	}
 	for from := range r.withOrigins(img) {
+		if from.topic.IsRocketMQStream() || hasOwner(img, from.queue) {
+			return true
+		}
 		if from.topic != nil && strings.HasPrefix(from.topic.Name, meta.Qualify(r.scoped.VHost, "")) {
 			return true
 		}

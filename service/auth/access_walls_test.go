@@ -84,7 +84,7 @@ func checkClaims(t *testing.T, g *Guard, given any, claims string) {
 		case f[1] == "topic":
 			got = g.Permits(ann, OnRecords(op, f[2]))
 		case f[1] == "rocketmq":
-			got = g.Permits(ann, OnRocketMQTopic(op, f[2]))
+			got = g.Permits(ann, OnRocketMQTopic(op, meta.DefaultVHost, f[2]))
 		case f[1] == "queue":
 			got = g.Permits(ann, OnQueue(op, f[2], f[3]))
 		default:

@@ -16,18 +16,17 @@ import (
 	"github.com/balsa-broker/balsa/service/queue/options"
 )
 
-// OnRocketMQTopic is the permission for an operation on a topic that a RocketMQ client names. Such names are those of
-// the default virtual host.
+// OnRocketMQTopic is the permission for an operation on a topic that a RocketMQ client names in its virtual host.
 //
 // A group's retry topic belongs to the group. Its members read it, and write to it when a send-back fails, so Read on
 // the group takes the place of the usual allow rules.
-func OnRocketMQTopic(op kmsg.ACLOperation, name string) Right {
-	r := OnQueue(op, meta.DefaultVHost, name)
+func OnRocketMQTopic(op kmsg.ACLOperation, vhost, name string) Right {
+	r := OnQueue(op, vhost, name)
 	r.asTopic = true
 	switch op {
 	case kmsg.ACLOperationRead, kmsg.ACLOperationWrite, kmsg.ACLOperationCreate, kmsg.ACLOperationDescribe:
-		if group, ok := strings.CutPrefix(name, rocketmq.RetryPrefix); ok {
-			r.retriesOf = group
+		if group, ok := strings.CutPrefix(name, rocketmq.RetryPrefix); ok && group != "" {
+			r.retriesOf = meta.Qualify(vhost, group)
 		}
 	}
 	return r
@@ -35,9 +34,9 @@ func OnRocketMQTopic(op kmsg.ACLOperation, name string) Right {
 
 // OnRocketMQDeadLetters is the permission to write to the dead-letter queue of a consumer group. As for the retry
 // topic, Read on the group takes the place of the allow rules, and deny rules apply.
-func OnRocketMQDeadLetters(group string) Right {
-	r := OnQueue(kmsg.ACLOperationWrite, meta.DefaultVHost, options.DerivedName(rocketmq.DLQPrefix, group))
-	r.retriesOf = group
+func OnRocketMQDeadLetters(vhost, group string) Right {
+	r := OnQueue(kmsg.ACLOperationWrite, vhost, options.DerivedName(rocketmq.DLQPrefix, group))
+	r.retriesOf = meta.Qualify(vhost, group)
 	return r
 }
 

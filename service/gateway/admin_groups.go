@@ -55,11 +55,11 @@ func (a *Admin) ChangeOffsets(ctx context.Context, c OffsetChange) (errs []error
 // ResetRocketMQOffsets sets the offsets of a group in one topic with the function reset, which reports whether there
 // were any to set.
 func (a *Admin) ResetRocketMQOffsets(ctx context.Context, group, topic string, reset func() (bool, error)) error {
-	needed := []auth.Right{onGroup(kmsg.ACLOperationRead, group), toPull(topic)}
+	needed := []auth.Right{onGroup(kmsg.ACLOperationRead, a.s.space.Name(group)), a.s.toPull(topic)}
 	return a.OperateWith(ctx, needed, func() ([]string, error) {
 		if changed, err := reset(); err != nil || !changed {
 			return nil, err
 		}
-		return []string{fmt.Sprintf("reset the offsets of group %s for topic %s", group, topic)}, nil
+		return []string{fmt.Sprintf("reset the offsets of group %s for topic %s", a.s.space.Name(group), topic)}, nil
 	})
 }

@@ -7,7 +7,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sync/singleflight"
 
-	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/service/auth"
 	"github.com/balsa-broker/balsa/service/queue"
 	"github.com/balsa-broker/balsa/service/queue/refusal"
@@ -21,24 +20,24 @@ type RocketMQServices struct {
 	Reader *reader.Reader
 	Search *search.Service
 
-	creating singleflight.Group // by the name of the topic
+	creating singleflight.Group // by the qualified name of the topic
 	metering sync.Mutex         // makes the check of a pull's quota and the counting of its bytes one step
 }
 
 // rocketMQTime limits the work that no request's context limits.
 const rocketMQTime = 30 * time.Second
 
-// rocketMQTopic returns the topic, stream or queue that RocketMQ clients know by a name, or nil.
-func (g *Gateway) rocketMQTopic(name string) *meta.Topic {
-	return g.o.Image().Queue(meta.DefaultVHost, name)
-}
-
 func noRocketMQTopic(name string) error {
 	return refusal.Errorf(refusal.NotFound, "the topic %.200q does not exist", name)
 }
 
-func toSend(topic string) auth.Right { return auth.OnRocketMQTopic(kmsg.ACLOperationWrite, topic) }
-func toPull(topic string) auth.Right { return auth.OnRocketMQTopic(kmsg.ACLOperationRead, topic) }
+func (s *Session) toSend(topic string) auth.Right {
+	return s.space.OnRocketMQTopic(kmsg.ACLOperationWrite, topic)
+}
+
+func (s *Session) toPull(topic string) auth.Right {
+	return s.space.OnRocketMQTopic(kmsg.ACLOperationRead, topic)
+}
 
 // These limit what a session remembers of its groups.
 const maxGroupSessions, maxGroupBytes = 256, 255
@@ -58,7 +57,7 @@ func (s *Session) ForGroup(group string) *Session {
 		return view
 	}
 
-	view := &Session{g: s.g, client: s.client, traits: s.traits, unstored: s.unstored}
+	view := &Session{g: s.g, client: s.client, traits: s.traits, space: s.space, unstored: s.unstored}
 	view.SetClientID(group)
 
 	// A view that is forgotten loses little, because its successor begins with the pause that the quota asks for.

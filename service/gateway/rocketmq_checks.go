@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/work"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
 	"github.com/balsa-broker/balsa/service/queue"
@@ -32,13 +31,14 @@ type CheckReceiver struct {
 // MayReceiveChecks reports whether the client has the permission for a producer group. Any client can claim to be in a
 // group, and a check contains the half message (rule R10).
 func (s *Session) MayReceiveChecks(group string) bool {
-	return s.g.o.Guard.Permits(s.client.Identity, OnProducerGroup(group))
+	return s.g.o.Guard.Permits(s.client.Identity, s.space.OnProducerGroup(group))
 }
 
 // PassChecks consumes the check queue of a group until ctx ends or an error occurs. The checks that it has not passed
-// on then go to other brokers.
-func (g *Gateway) PassChecks(ctx context.Context, group string, producers func(group string) []CheckReceiver) error {
-	if err := g.ensureCheckQueue(group); err != nil { // without it, half messages use up their checks unseen
+// on then go to other brokers. The group has its plain name in the given space.
+func (g *Gateway) PassChecks(ctx context.Context, in Space, group string, producers func() []CheckReceiver) error {
+	// Without the queue, half messages use up their checks unseen.
+	if err := g.ensureCheckQueue(in.VHost(), group); err != nil {
 		return err
 	}
 
@@ -49,7 +49,7 @@ func (g *Gateway) PassChecks(ctx context.Context, group string, producers func(g
 		work.Signal(arrived)
 	}
 	consumer, err := g.o.Queues.Consume(ctx, queue.Consume{
-		VHost: meta.DefaultVHost, Queue: CheckQueueName(group), Tag: "rocketmq-transaction-checks",
+		VHost: in.VHost(), Queue: CheckQueueName(group), Tag: "rocketmq-transaction-checks",
 		Prefetch: checksAtOnce, Wake: wake, Cancelled: func(err error) { cancel(err) },
 	})
 	if err != nil {
@@ -67,7 +67,7 @@ func (g *Gateway) PassChecks(ctx context.Context, group string, producers func(g
 				return context.Cause(ctx)
 			}
 		}
-		if err := g.passCheck(ctx, group, producers(group), &list[0].Message); err != nil {
+		if err := g.passCheck(ctx, in.VHost(), group, producers(), &list[0].Message); err != nil {
 			return err
 		}
 		consumer.Settle(queue.Acked, list[0].Number)
@@ -76,7 +76,7 @@ func (g *Gateway) PassChecks(ctx context.Context, group string, producers func(g
 
 // passCheck sends a check to one producer of the group.
 func (g *Gateway) passCheck(
-	ctx context.Context, group string, producers []CheckReceiver, check *message.Message,
+	ctx context.Context, vhost, group string, producers []CheckReceiver, check *message.Message,
 ) error {
 	ctx, cancel := context.WithTimeout(ctx, rocketMQTime)
 	defer cancel()
@@ -85,8 +85,10 @@ func (g *Gateway) passCheck(
 	if err := g.o.Lease(ctx); err != nil {
 		return err
 	}
-	producers = slices.DeleteFunc(producers, func(c CheckReceiver) bool { return !c.Session.MayReceiveChecks(group) })
-	from := g.rocketMQTopic(CheckQueueName(group))
+	producers = slices.DeleteFunc(producers, func(c CheckReceiver) bool {
+		return c.Session.space.VHost() != vhost || !c.Session.MayReceiveChecks(group)
+	})
+	from := g.o.Image().RocketMQTopic(vhost, CheckQueueName(group))
 	if len(producers) == 0 || from == nil {
 		return errNoProducer
 	}
@@ -98,7 +100,7 @@ func (g *Gateway) passCheck(
 	}
 	producers = slices.DeleteFunc(producers, func(c CheckReceiver) bool {
 		id := c.Session.client.Identity
-		return !g.o.Guard.Everything(id) && g.o.Guard.Denies(id, toSend(topology.Name(target)))
+		return !g.o.Guard.Everything(id) && g.o.Guard.Denies(id, c.Session.toSend(topology.Name(target)))
 	})
 	if len(producers) == 0 {
 		return nil // keeping this check would hold up those for other topics
@@ -115,7 +117,7 @@ func (g *Gateway) passCheck(
 
 	// Present it as a message of its topic.
 	if at, ok := check.HalfOffset(); ok { // the producer repeats this place in its decision
-		halves := g.rocketMQTopic(HalfQueueName(group))
+		halves := g.o.Image().RocketMQTopic(vhost, HalfQueueName(group))
 		if halves == nil {
 			return nil
 		}

@@ -12,9 +12,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/memory"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
-	"github.com/balsa-broker/balsa/service/auth"
 	"github.com/balsa-broker/balsa/service/queue/refusal"
-	"github.com/balsa-broker/balsa/service/queue/topology"
 	"github.com/balsa-broker/balsa/service/rocketmq/reader"
 	"github.com/balsa-broker/balsa/service/rocketmq/search"
 )
@@ -23,8 +21,7 @@ import (
 
 // PermitPull checks the permissions of a pull without reading, before it commits an offset or continues to wait.
 func (s *Session) PermitPull(ctx context.Context, request, group, topic string) error {
-	onGroup := auth.Right{Operation: kmsg.ACLOperationRead, Type: kmsg.ACLResourceTypeGroup, Name: group}
-	return s.permit(ctx, request, onGroup, toPull(topic))
+	return s.permit(ctx, request, onGroup(kmsg.ACLOperationRead, s.space.Name(group)), s.toPull(topic))
 }
 
 // Pull makes one attempt to read a partition, and returns the pause that its messages have caused. It does not wait for
@@ -67,7 +64,7 @@ func (s *Session) Query(
 	ctx context.Context, request string, t *meta.Topic, partitions []int32, q search.Query, deadline time.Time,
 	use func(*search.Result),
 ) error {
-	return s.Read(ctx, request, toPull(q.Name), func() (int, error) {
+	return s.Read(ctx, request, s.toPull(q.Name), func() (int, error) {
 		found, release := s.g.o.RocketMQ.Search.Search(ctx, t, partitions, q, deadline)
 		defer release()
 		for _, m := range found.Messages {
@@ -84,11 +81,15 @@ func (s *Session) Query(
 func (s *Session) View(
 	ctx context.Context, request string, t *meta.Topic, p wire.Position, host netip.AddrPort,
 ) (m wire.Message, err error) {
-	err = s.Read(ctx, request, toPull(topology.Name(t)), func() (int, error) {
-		if m, err = s.g.messageAt(ctx, t, p, host); err != nil {
+	name, err := s.nameToRead(t)
+	if err != nil {
+		return m, err
+	}
+	err = s.Read(ctx, request, s.toPull(name), func() (int, error) {
+		if m, err = s.g.messageAt(ctx, t, name, p, host); err != nil {
 			return 0, err
 		}
-		return len(m.Body) + len(m.Properties) + recordOverhead, s.permitCopy(request, topology.Name(t), &m)
+		return len(m.Body) + len(m.Properties) + recordOverhead, s.permitCopy(request, name, &m)
 	})
 	return m, err
 }
@@ -118,7 +119,7 @@ func (s *Session) permitCopy(request, topic string, m *wire.Message) error {
 	if origin == "" || !holdsCopies(topic) {
 		return nil
 	}
-	return s.UnlessDenied(request, toPull(origin))
+	return s.UnlessDenied(request, s.toPull(origin))
 }
 
 func holdsCopies(topic string) bool {
@@ -130,14 +131,19 @@ func holdsCopies(topic string) bool {
 func (s *Session) ViewToCopy(
 	ctx context.Context, request string, source *meta.Topic, p wire.Position, host netip.AddrPort,
 ) (wire.Message, error) {
-	if err := s.permit(ctx, request, toPull(topology.Name(source))); err != nil {
+	sourceName, err := s.nameToRead(source)
+	if err != nil {
 		return wire.Message{}, err
 	}
-	return s.g.messageAt(ctx, source, p, host)
+	if err := s.permit(ctx, request, s.toPull(sourceName)); err != nil {
+		return wire.Message{}, err
+	}
+	return s.g.messageAt(ctx, source, sourceName, p, host)
 }
 
+// messageAt reads a message of the topic t, which the client knows by the given name.
 func (g *Gateway) messageAt(
-	ctx context.Context, t *meta.Topic, p wire.Position, host netip.AddrPort,
+	ctx context.Context, t *meta.Topic, name string, p wire.Position, host netip.AddrPort,
 ) (wire.Message, error) {
 	// A position has only the lowest bits of its offset.
 	log, err := g.o.RocketMQ.Reader.Range(ctx, meta.PartitionKey{Topic: t.ID, Partition: p.Partition()})
@@ -154,7 +160,9 @@ func (g *Gateway) messageAt(
 		return wire.Message{}, err
 	}
 	defer release()
-	return g.o.RocketMQ.Reader.Message(ctx, t, p.Partition(), offset, host)
+	m, err := g.o.RocketMQ.Reader.Message(ctx, t, p.Partition(), offset, host)
+	m.Topic = name[:min(len(name), wire.MaxTopic)]
+	return m, err
 }
 
 // pullReservation limits how long a read keeps memory reserved, so that a slow leader does not stop all consumers.

@@ -121,15 +121,15 @@ func (p *sentRecords) authorize() error {
 	case p.DeadLettersOf != "":
 		return s.authorizeDeadLetters(request, p.DeadLettersOf)
 	case strings.HasPrefix(p.Topic, options.DelayPrefix+wire.RetryPrefix): // The message would reach the group.
-		return s.Authorize(request, toSend(p.Topic), toSend(p.Topic[len(options.DelayPrefix):]))
+		return s.Authorize(request, s.toSend(p.Topic), s.toSend(p.Topic[len(options.DelayPrefix):]))
 	}
-	return s.Authorize(request, toSend(p.Topic))
+	return s.Authorize(request, s.toSend(p.Topic))
 }
 
 func (p *sentRecords) targets() ([]router.Target, error) {
-	p.to[0].Topic = p.w.s.g.rocketMQTopic(p.Topic)
+	p.to[0].Topic = p.w.s.rocketMQTopic(p.Topic)
 	if p.to[0].Topic == nil {
-		return nil, nil
+		return nil, p.w.s.checkNotShared(p.Topic)
 	}
 	return p.to[:], nil
 }

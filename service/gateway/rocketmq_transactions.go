@@ -6,8 +6,6 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kmsg"
-
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/protocol/record"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
@@ -41,21 +39,16 @@ func HalfQueueName(group string) string { return options.DerivedName(wire.HalfPr
 // CheckQueueName returns the name of a producer group's check queue.
 func CheckQueueName(group string) string { return options.DerivedName(wire.CheckPrefix, group) }
 
-// OnProducerGroup is the permission to take part in the transactions of a producer group.
-func OnProducerGroup(group string) auth.Right {
-	return auth.Right{Operation: kmsg.ACLOperationWrite, Type: kmsg.ACLResourceTypeTransactionalId, Name: group}
-}
-
-func (g *Gateway) ensureCheckQueue(group string) error {
+func (g *Gateway) ensureCheckQueue(vhost, group string) error {
 	arguments := map[string]any{"x-message-ttl": checkLifetime.Milliseconds()}
-	_, err := g.o.RocketMQ.Queues.EnsureBrokerOnly(meta.DefaultVHost, CheckQueueName(group), arguments)
+	_, err := g.o.RocketMQ.Queues.EnsureBrokerOnly(vhost, CheckQueueName(group), arguments)
 	return err
 }
 
 // enqueueHalf stores a half message that has passed the rules of its topic.
 func (p *sentRecords) enqueueHalf(at *Placement) error {
 	s, group := p.w.s, at.HalfOf
-	if err := s.Authorize(p.w.request, OnProducerGroup(group)); err != nil {
+	if err := s.Authorize(p.w.request, s.space.OnProducerGroup(group)); err != nil {
 		return err
 	}
 
@@ -64,11 +57,11 @@ func (p *sentRecords) enqueueHalf(at *Placement) error {
 	if err := s.chargeIfMissing(p.ctx, name, 2); err != nil {
 		return err
 	}
-	if err := s.g.ensureCheckQueue(group); err != nil {
+	if err := s.g.ensureCheckQueue(s.space.VHost(), group); err != nil {
 		return err
 	}
 	arguments := map[string]any{meta.ForwardExchange: "", meta.HalfCheck: CheckQueueName(group)}
-	halves, err := s.g.o.RocketMQ.Queues.EnsureBrokerOnly(meta.DefaultVHost, name, arguments)
+	halves, err := s.g.o.RocketMQ.Queues.EnsureBrokerOnly(s.space.VHost(), name, arguments)
 	if err != nil {
 		return err
 	}
@@ -122,7 +115,7 @@ func (p *decided) refusedBy(_ *router.Target, err error) error      { return err
 
 func (p *decided) authorize() error {
 	s := p.w.s
-	if err := s.Authorize(p.w.request, OnProducerGroup(p.Group)); err != nil {
+	if err := s.Authorize(p.w.request, s.space.OnProducerGroup(p.Group)); err != nil {
 		return err
 	}
 	if !s.DecidesSlowly() {
@@ -131,7 +124,7 @@ func (p *decided) authorize() error {
 
 	// A client decides nothing for a topic on which it is denied Write (rule R13).
 	halves, err := s.g.o.Queues.Find(p.ctx, queue.Search{
-		VHost: meta.DefaultVHost, Queue: HalfQueueName(p.Group), Offset: p.Offset, Limit: maxDecided,
+		VHost: s.space.VHost(), Queue: HalfQueueName(p.Group), Offset: p.Offset, Limit: maxDecided,
 		Selection: queue.Selection{MessageIDs: []string{p.ID}},
 	})
 	if err != nil {
@@ -143,7 +136,7 @@ func (p *decided) authorize() error {
 	for _, half := range halves.Found {
 		topicID, _ := (&message.Message{Properties: half.Properties}).TargetTopic()
 		if t := s.g.o.Image().TopicByID(topicID); t != nil {
-			if err := s.UnlessDenied(p.w.request, toSend(topology.Name(t))); err != nil {
+			if err := s.UnlessDenied(p.w.request, s.toSend(topology.Name(t))); err != nil {
 				return err
 			}
 		}
@@ -160,7 +153,7 @@ func (s *Session) UnlessDenied(request string, right auth.Right) error {
 }
 
 func (p *decided) targets() ([]router.Target, error) {
-	halves := p.w.s.g.rocketMQTopic(HalfQueueName(p.Group))
+	halves := p.w.s.rocketMQTopic(HalfQueueName(p.Group))
 	if halves == nil || !halves.Queue.RefusesClients() {
 		return nil, ErrNoHalf
 	}

@@ -79,7 +79,7 @@ func (x *change) auditLines(before, after *meta.Image) []string {
 	switch {
 	case !changed || private:
 		return nil
-	case x.vhost == "": // RocketMQ has no virtual hosts.
+	case x.vhost == "": // The lines of RocketMQ have qualified names.
 		return []string{x.audit}
 	}
 	return []string{x.audit + " in vhost " + x.vhost}

@@ -109,7 +109,7 @@ var ofRocketMQ = []removal{
 	},
 	{
 		rq + 8, "an unlock waits for earlier commits", "server/rocketmq",
-		"s.offsets.Flush(r.ctx, body.Group)", "r.ctx.Err()",
+		"s.offsets.Flush(r.ctx, held.Group)", "r.ctx.Err()",
 		"server/rocketmq", "TestRuleR8UnlockWaitsForEarlierCommits",
 	},
 	{
@@ -144,12 +144,12 @@ var ofRocketMQ = []removal{
 	},
 	{
 		rq + 10, "a check goes only to a client with the permission", "service/gateway",
-		"return s.g.o.Guard.Permits(s.client.Identity, OnProducerGroup(group))", "return true",
+		"return s.g.o.Guard.Permits(s.client.Identity, s.space.OnProducerGroup(group))", "return true",
 		"server/rocketmq", "TestRuleR10ClientsCannotReachAnotherTopicThroughAHalfQueue",
 	},
 	{
 		rq + 11, "a send-back needs the permission to read its topic", "service/gateway",
-		"toPull(topology.Name(source))", "toPull(\"public\")",
+		"toPull(sourceName)", "toPull(\"public\")",
 		"server/rocketmq", "TestRuleR11SendBackCopiesOnlyWhatTheClientMayRead",
 	},
 	{
@@ -184,7 +184,7 @@ var ofRocketMQ = []removal{
 	},
 	{
 		rq + 14, "the offset does not pass an owed message", "server/rocketmq",
-		"s.owed.add(group, position)", "false",
+		"s.owed.add(r.stored(group), position)", "false",
 		"server/rocketmq", "TestRuleR14RefusedSendBackLosesNothing",
 	},
 }

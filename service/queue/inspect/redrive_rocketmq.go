@@ -23,8 +23,11 @@ func (m *mover) reviveRocketMQ(f *Found, letter *moving) (toGroup bool) {
 	retried := m.restoreRecord(f.Properties, letter)
 	group, ok := strings.CutPrefix(topology.Name(m.topic), rocketmq.DLQPrefix)
 	target := rocketmq.RetryPrefix + group
-	if !ok || !retried || letter.target != "" || m.o.VHost != meta.DefaultVHost || len(target) > rocketmq.MaxTopic {
+	if !ok || !retried || letter.target != "" || len(target) > rocketmq.MaxTopic {
 		return false
+	}
+	if vhost := m.o.VHost; vhost != meta.DefaultVHost && !m.s.Node.Image().HasRetryTopic(vhost, group) {
+		return false // Only its retry topic shows that the queue belongs to a group of this virtual host.
 	}
 	letter.target = target
 	return true
@@ -86,7 +89,7 @@ func (m *mover) ensureRetryTopic(name string) {
 	}
 	ctx, cancel := context.WithTimeout(m.s.Ctx, lookupTimeout)
 	defer cancel()
-	if err := topology.EnsureTopic(ctx, m.s.Node, name, 1); err != nil {
+	if err := topology.EnsureTopic(ctx, m.s.Node, m.o.VHost, name, 1); err != nil {
 		m.refusing[name] = true
 		m.s.Log.Warn("A retry topic cannot be created", "topic", name, "err", err)
 	}

@@ -4,7 +4,6 @@ import (
 	"sync"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
-	"github.com/balsa-broker/balsa/protocol/rocketmq"
 	"github.com/balsa-broker/balsa/service/queue/options"
 	"github.com/balsa-broker/balsa/service/queue/refusal"
 )
@@ -20,7 +19,7 @@ func CheckNewQueue(img *meta.Image, q *meta.Queue, pending int) error {
 	}
 
 	// A group has a retry topic from its first failed message on.
-	if q.VHost == meta.DefaultVHost && !q.Stream && img.Queue(q.VHost, rocketmq.RetryPrefix+q.Name) != nil {
+	if !q.Stream && img.HasRetryTopic(q.VHost, q.Name) {
 		return refusal.Errorf(refusal.Invalid, "cannot declare queue '%s': a RocketMQ consumer group has this name, "+
 			"and both would dead-letter to '%s'", q.Name, options.DerivedName(options.DLQPrefix, q.Name))
 	}

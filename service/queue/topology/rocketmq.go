@@ -11,14 +11,14 @@ import (
 	"github.com/balsa-broker/balsa/service/queue/rpc"
 )
 
-// EnsureTopic creates a topic for RocketMQ clients in the default virtual host, unless its name exists there.
-func EnsureTopic(ctx context.Context, node *cluster.Node, name string, partitions int32) error {
+// EnsureTopic creates a topic for RocketMQ clients in a virtual host, unless its name exists there.
+func EnsureTopic(ctx context.Context, node *cluster.Node, vhost, name string, partitions int32) error {
 	for {
 		changed := node.Changed()
-		if node.Image().Queue(meta.DefaultVHost, name) != nil {
+		if node.Image().RocketMQTopic(vhost, name) != nil {
 			return nil
 		}
-		spec := rocketMQSpec(node.Image(), name, partitions)
+		spec := rocketMQSpec(node.Image(), vhost, name, partitions)
 		_, errs := node.Admin.CreateTopics(ctx, []admin.TopicSpec{spec}, false)
 		if !errors.Is(errs[0], meta.ErrTopicExists) {
 			return errs[0]
@@ -33,16 +33,20 @@ func EnsureTopic(ctx context.Context, node *cluster.Node, name string, partition
 
 // rocketMQSpec describes a plain topic if Kafka's rules allow the name, and otherwise a declared stream. Both have the
 // broker's retention.
-func rocketMQSpec(img *meta.Image, name string, partitions int32) admin.TopicSpec {
+func rocketMQSpec(img *meta.Image, vhost, name string, partitions int32) admin.TopicSpec {
 	stream := meta.Queue{
-		Name: name, VHost: meta.DefaultVHost, Durable: true, Stream: true,
+		Name: name, VHost: vhost, Durable: true, Stream: true,
 		Arguments: map[string]any{"x-queue-type": "stream"},
 	}
 	spec := admin.TopicSpec{
 		Name: img.NewTopicName(stream.Key()), Partitions: partitions, ReplicationFactor: -1,
 		Configs: map[string]string{"max.message.bytes": strconv.Itoa(rpc.MaxMessage)},
 	}
-	if spec.Name != name {
+	plain := meta.Qualify(vhost, name)
+	if vhost != meta.DefaultVHost && meta.ValidateName(name) == nil {
+		spec.Name = plain
+	}
+	if spec.Name != plain {
 		if partitions > 1 {
 			stream.Arguments["x-partitions"] = int64(partitions)
 		}
