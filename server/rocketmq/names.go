@@ -13,7 +13,16 @@ import (
 // names. What all connections share has the stored names of groups and client IDs: the members, offsets, locks, debts,
 // statistics, and the calls between brokers. A topic inside a group, as in a subscription, keeps its plain name.
 
-func (r *request) space() gateway.Space { return r.session.Space() }
+// space returns the client's space. An unsigned request names no user, so only its listener can select a team.
+func (r *request) space() gateway.Space {
+	if r.public {
+		s := r.conn.s
+		if vhost := s.node.Config().ListenerVHost(r.conn.nc.Listener); vhost != "" {
+			return s.o.Gateway.SpaceOf(vhost)
+		}
+	}
+	return r.session.Space()
+}
 
 // stored returns the stored form of a group's name, a client ID, or a topic's name in the statistics.
 func (r *request) stored(name string) string { return r.space().Name(name) }

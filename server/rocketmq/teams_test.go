@@ -199,3 +199,12 @@ func TestASharedTopicCanOnlyBeRead(t *testing.T) {
 	pulled := pay.Do(wire.PullMessage, nil, rocketmqtest.PullFields("g", "visits", 0, 0)...)
 	expectCode(t, pulled, wire.TopicNotExist, "")
 }
+
+func TestUnsignedRoutesAreThoseOfTheListenersTeam(t *testing.T) {
+	t.Parallel()
+	b := startSecured(t, "balsa.rocketmq.unsigned.routes.enable=true", "listener.name.sasl_plaintext.balsa.vhost=shop")
+	b.createTopic("outside", 1)
+	b.member("shop").Send("orders", 0, "order")
+	expectText(t, string(b.dial().Must(wire.GetAllTopics, nil).Body), `{"topicList":["orders"]}`)
+	expectText(t, routeOf(t, b.dial(), "orders"), "[balsa 4 4 6]")
+}
