@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/twmb/franz-go/pkg/kgo"
+
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
@@ -90,10 +92,16 @@ func AddBacklog(ctx context.Context, adm Client, s *GroupState) error {
 	if s.Type != TypeRocketMQ {
 		return nil
 	}
+
+	// The queues are in the virtual host that the client has entered, or else in that of the group's stored name.
+	vhost, group := meta.SplitQualified(s.Group)
+	if id, _ := adm.Kafka.OptValue(kgo.ClientID).(string); vhost == meta.DefaultVHost {
+		vhost = meta.QualifierOf(id)
+	}
 	var b api.GroupBacklog
 	for prefix, count := range map[string]*int64{api.RetryDelayPrefix: &b.Retrying, api.DeadLetterPrefix: &b.DeadLetters} {
 		var queue struct{ Messages int64 }
-		switch err := adm.API().Get(ctx, api.Path("queues", meta.DefaultVHost, prefix+s.Group), &queue); {
+		switch err := adm.API().Get(ctx, api.Path("queues", vhost, prefix+group), &queue); {
 		case api.HasStatus(err, http.StatusUnauthorized), api.HasStatus(err, http.StatusForbidden):
 			return nil
 		case err != nil && !api.HasStatus(err, http.StatusNotFound): // A queue exists only after its first message.
