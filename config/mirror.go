@@ -87,6 +87,12 @@ var mirrorSettings = []*Setting{
 		with(atLeast(1)),
 	mirrorRow(MirrorFactor, Short, "-1", "The replication factor of new copies. -1 selects this cluster's default.").
 		with(replicationFactor()),
+	mirrorRow(MirrorVHost, String, defaultVHost, "The virtual host that receives the copies.").
+		with(checkMirrorVHost, "a name"),
+	mirrorRow(MirrorSourceVHost, String, defaultVHost, "The virtual host of a Balsa source that is copied.").
+		with(checkMirrorVHost, "a name"),
+	mirrorRow(MirrorUserPrefix, String, "", "The prefix that the users of copied ACLs have in the virtual host.").
+		with(checkUserPrefix, "a prefix"),
 	mirrorRow(MirrorAccepted, String, "",
 		"What the mirror may lack without failing a check or a promotion, such as `group:billing`.").
 		with(checkPatterns, patternsText),
@@ -108,10 +114,18 @@ func checkSourceAddress(address string) error {
 }
 
 // Patterns matches whole names against a list of regular expressions. The zero value matches nothing.
-type Patterns struct{ re *regexp.Regexp }
+type Patterns struct {
+	re        *regexp.Regexp
+	qualifier string // a name also matches if it does so without this prefix
+}
 
 // Match reports whether one of the expressions matches the name.
-func (p Patterns) Match(name string) bool { return p.re != nil && p.re.MatchString(name) }
+func (p Patterns) Match(name string) bool {
+	if p.re == nil {
+		return false
+	}
+	return p.re.MatchString(name) || (p.qualifier != "" && p.re.MatchString(strings.TrimPrefix(name, p.qualifier)))
+}
 
 // CompilePatterns compiles regular expressions that are separated by commas. A comma within braces or brackets belongs
 // to its expression. A single asterisk matches every name.
@@ -142,7 +156,7 @@ func CompilePatterns(list string) (Patterns, error) {
 		return Patterns{}, nil
 	}
 	re, err := pattern.Compile(strings.Join(parts, "|"))
-	return Patterns{re}, err
+	return Patterns{re: re}, err
 }
 
 // Mirror is a mirror's configuration with every default resolved, except for the connection. It is immutable.
@@ -153,20 +167,29 @@ type Mirror struct {
 	Definitions       bool
 	Tiering           bool
 
+	VHost, SourceVHost string
+	UserPrefix         string
+	renames            bool
+	qualifier          string // of VHost
+
 	topics, notTopics, groups, notGroups, acls, notProperties, accepted Patterns
 }
 
 // Accepts reports whether the operator has accepted that the mirror lacks something; see api.MirrorNotice.ID.
-func (m *Mirror) Accepts(id string) bool { return m.accepted.Match(id) }
+func (m *Mirror) Accepts(id string) bool {
+	return m.accepted.Match(id) || (m.qualifier != "" && m.accepted.Match(strings.ReplaceAll(id, m.qualifier, "")))
+}
 
-// CopiesTopic reports whether the patterns select a topic.
+// CopiesTopic reports whether the patterns select a topic, by its stored name in this cluster.
 func (m *Mirror) CopiesTopic(name string) bool {
-	return m.topics.Match(name) && !m.notTopics.Match(name)
+	name, inside := m.plain(name)
+	return inside && m.topics.Match(name) && !m.notTopics.Match(name)
 }
 
 // CopiesGroup reports whether the patterns select a group.
 func (m *Mirror) CopiesGroup(name string) bool {
-	return m.groups.Match(name) && !m.notGroups.Match(name)
+	name, inside := m.plain(name)
+	return inside && m.groups.Match(name) && !m.notGroups.Match(name)
 }
 
 // CopiesGroups is false if no group can be selected.
@@ -230,7 +253,11 @@ func ResolveMirror(settings map[string]string) *Mirror {
 		groups: compile(MirrorGroupsInclude), notGroups: compile(MirrorGroupsExclude),
 		acls: compile(MirrorACLInclude), notProperties: compile(MirrorPropertiesExclude),
 		accepted: compile(MirrorAccepted),
+		VHost:    v[MirrorVHost], SourceVHost: v[MirrorSourceVHost], UserPrefix: v[MirrorUserPrefix],
 	}
+	m.qualifier = qualifierOf(m.VHost)
+	m.renames = m.VHost != defaultVHost || m.SourceVHost != defaultVHost
+	m.Definitions = m.Definitions && !m.renames // they describe a whole cluster
 	if rate := v.long(MirrorThrottledRate); rate != math.MaxInt64 {
 		m.ThrottledRate = rate
 	}

@@ -46,17 +46,27 @@ With --wait, the command exits with 6 if the backup is partial: a partition had 
 object. The setting balsa.backup.topics.exclude leaves topics and queues out.
 
 Examples:
-   balsa backup create --wait`,
-		Flags: base.APIFlags(waitFlag(), timeoutFlag(), base.OutputFlag()),
+   balsa backup create --wait
+   balsa backup create --vhost shop --wait`,
+		Flags: base.APIFlags(
+			&cli.StringFlag{Name: "vhost", Usage: "back up only the topics and queues of `VHOST`"},
+			waitFlag(), timeoutFlag(), base.OutputFlag(),
+		),
 		Action: withAPI(func(c *cli.Context, client api.Client) error {
+			create := client.CreateBackup
+			if c.IsSet("vhost") {
+				create = func(ctx context.Context) (*api.BackupJob, error) {
+					return client.CreateVHostBackup(ctx, c.String("vhost"))
+				}
+			}
 			if !c.Bool("wait") {
-				job, err := client.CreateBackup(c.Context)
+				job, err := create(c.Context)
 				if err != nil {
 					return err
 				}
 				return base.ShowLine(c, job, "the backup has started; follow it with %s", followCommand(c))
 			}
-			job, err := runJob(c, client, client.CreateBackup)
+			job, err := runJob(c, client, create)
 			if err != nil {
 				return err
 			}
@@ -71,7 +81,8 @@ func showCreated(c *cli.Context, job *api.BackupJob) error {
 		return showFailure(c, job, fmt.Errorf("the backup failed: %s", cmp.Or(job.Error, job.State)))
 	}
 	err := base.ShowText(c, job, func(w io.Writer) error {
-		fmt.Fprintf(w, "backup %s is %s: %s, %s, %s (%s uploaded)\n", b.ID, operations.BackupState(b),
+		fmt.Fprintf(w, "backup %s is %s: %s, %s, %s (%s uploaded)\n",
+			b.ID+operations.BackupScope(b), operations.BackupState(b),
 			humanize.Plural(b.Topics, "topic"), humanize.Plural(b.Queues, "queue"),
 			humanize.Bytes(b.Bytes), humanize.Bytes(b.Uploaded))
 		if b.ExcludedCount > 0 {
@@ -122,7 +133,8 @@ Examples:
 			var rows [][]string
 			for _, b := range list.Backups {
 				rows = append(rows, []string{
-					b.ID, timeText(b.Time), operations.BackupState(&b), strconv.Itoa(b.Topics), strconv.Itoa(b.Queues),
+					b.ID, timeText(b.Time), operations.BackupState(&b) + operations.BackupScope(&b),
+					strconv.Itoa(b.Topics), strconv.Itoa(b.Queues),
 					humanize.Bytes(b.Bytes), humanize.Bytes(b.Uploaded), b.Cluster,
 				})
 			}

@@ -17,10 +17,14 @@ import (
 
 func restoreCommand() *cli.Command {
 	return &cli.Command{
-		Name: "restore", Usage: "restore a whole cluster, a topic or a queue from a backup", ArgsUsage: "[BACKUP]",
-		Description: `Without --topic or --queue, it restores everything into an empty cluster of any size. Start that
+		Name: "restore", Usage: "restore a cluster, a virtual host, a topic or a queue from a backup",
+		ArgsUsage: "[BACKUP]",
+		Description: `Without a selection, it restores everything into an empty cluster of any size. Start that
 cluster with the balsa.remote.url of the original one. With --topic or --queue, it restores one topic or queue into the
 running cluster. A restore never overwrites anything: use --as if the name is taken.
+
+With only --vhost, it restores that virtual host into the running cluster: its topics, queues, exchanges, schemas and
+group offsets. If it is missing or empty, its users, ACLs, quotas and policies return too.
 
 BACKUP is an ID from balsa backup list. The default is the newest suitable backup, or with --at the newest one that is
 not newer than that time. A restore continues after restarts of the brokers.
@@ -39,13 +43,14 @@ Examples:
    balsa backup restore --at 2h --wait
    balsa backup restore --topic orders --as orders-old --wait
    balsa backup restore --queue mails --vhost shop --wait
+   balsa backup restore --vhost shop --dry-run
    balsa backup restore --cancel`,
 		Flags: base.APIFlags(
 			&cli.StringFlag{Name: "at", Usage: "use the state at `TIME`, such as 2h (ago) or 2026-01-31T12:00:00Z"},
 			&cli.StringFlag{Name: "cluster", Usage: "use a backup of the cluster with this `ID`"},
 			&cli.StringFlag{Name: "topic", Usage: "restore only the topic with this `NAME`"},
 			&cli.StringFlag{Name: "queue", Usage: "restore only the queue with this `NAME`"},
-			&cli.StringFlag{Name: "vhost", Usage: "`VHOST` of the queue; the default is /"},
+			&cli.StringFlag{Name: "vhost", Usage: "restore only `VHOST`, or the topic or queue in it"},
 			&cli.StringFlag{Name: "as", Usage: "give the topic or queue another `NAME`"},
 			&cli.BoolFlag{Name: "allow-partial", Usage: "restore what is left of a partial or damaged backup"},
 			&cli.BoolFlag{Name: "allow-weaker-security", Usage: "restore even if more clients can read the records"},
@@ -95,8 +100,6 @@ func restoreRequest(c *cli.Context) (r api.RestoreRequest, err error) {
 		return r, base.Usagef("--as needs --topic or --queue")
 	case r.Passwords != "" && r.Passwords != api.PasswordsOfBackup && r.Passwords != api.PasswordsOfCluster:
 		return r, base.Usagef("--passwords is %s or %s", api.PasswordsOfBackup, api.PasswordsOfCluster)
-	case r.VHost != "" && r.Queue == "":
-		return r, base.Usagef("--vhost needs --queue")
 	case c.IsSet("at") && r.Backup != "" && r.Backup != api.LatestBackup:
 		return r, base.Usagef("--at and a backup's ID cannot be combined")
 	case c.IsSet("at"):

@@ -30,7 +30,7 @@ Examples:
 		Flags: base.APIFlags(
 			&cli.StringFlag{Name: "topic", Usage: "resume only the topic with this `NAME`"},
 			&cli.StringFlag{Name: "queue", Usage: "resume only the queue with this `NAME`"},
-			&cli.StringFlag{Name: "vhost", Usage: "`VHOST` of the queue; the default is /"},
+			&cli.StringFlag{Name: "vhost", Usage: "resume only `VHOST`, or the topic or queue in it"},
 			base.YesFlag(), base.DryRunFlag(), base.OutputFlag(),
 		),
 		Action: resume,

@@ -187,7 +187,8 @@ func TestBackupCommandsWithoutAStore(t *testing.T) {
 		t.Errorf("got %s", out)
 	}
 	for _, flags := range []string{
-		"--topic a --queue b", "--as b", "--vhost v", "--topic=", "some-id --at 2h", "s3://acme/balsa", "--cancel --topic a",
+		"--topic a --queue b", "--as b", "--vhost v --as copy", "--topic=", "some-id --at 2h",
+		"s3://acme/balsa", "--cancel --topic a",
 	} {
 		c.fails("backup restore "+flags, base.ExitUsage, "")
 	}

@@ -26,7 +26,7 @@ exits with 6 if the mirror would fail or be incomplete.
 Examples:
   balsa mirror check --from old-1:9092
   balsa mirror check old --topics 'orders.*'  # with old.properties on the brokers`,
-		Flags:  settingFlags(acceptFlag()),
+		Flags:  creationFlags(acceptFlag()),
 		Action: check,
 	}
 }

@@ -23,13 +23,17 @@ queues are not copied, so the command asks for confirmation if the source has qu
 If this cluster requires no login or enforces less than the source, the mirror needs --accept security. ACLs that
 apply to more than the mirror's topics are copied only if mirror.acl.include is set. --dry-run runs balsa mirror check.
 
+With --into-vhost, the copies belong to that virtual host, whose clients see the source's names. The mirror creates
+nothing outside it, so several clusters with the same names can be merged.
+
 ` + sourceHelp + `
 
 Examples:
   balsa mirror create old --from old-1:9092 --wait
   balsa mirror create old --from old-1:9092 --topics 'orders.*' --throttle 50MB
+  balsa mirror create a --from old-1:9092 --into-vhost team-a
   balsa mirror create old  # with old.properties on the brokers`,
-		Flags: settingFlags(append(waitFlags("the first copy is complete"),
+		Flags: creationFlags(append(waitFlags("the first copy is complete"),
 			acceptFlag(), base.YesFlag(), base.DryRunFlag(),
 		)...),
 		Action: create,

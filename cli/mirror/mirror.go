@@ -46,6 +46,22 @@ var patternFlags = []struct{ flag, setting, usage string }{
 	{"exclude-groups", config.MirrorGroupsExclude, "do not copy the offsets of the groups that match `PATTERN,...`"},
 }
 
+// renamingFlags maps the flags that decide about the names of a new mirror's copies to their settings.
+var renamingFlags = []struct{ flag, setting, usage string }{
+	{"into-vhost", config.MirrorVHost, "copy into the existing virtual host `VHOST`"},
+	{"from-vhost", config.MirrorSourceVHost, "copy only the topics, groups and ACLs of `VHOST` in a Balsa source"},
+	{"user-prefix", config.MirrorUserPrefix, "put `PREFIX` before the user names in the ACLs that a vhost receives"},
+}
+
+// creationFlags is settingFlags for the commands that describe a new mirror.
+func creationFlags(own ...cli.Flag) []cli.Flag {
+	var flags []cli.Flag
+	for _, f := range renamingFlags {
+		flags = append(flags, &cli.StringFlag{Name: f.flag, Usage: f.usage})
+	}
+	return settingFlags(append(flags, own...)...)
+}
+
 // settingFlags returns the flags that settingsOf reads, followed by a command's own flags.
 func settingFlags(own ...cli.Flag) []cli.Flag {
 	flags := []cli.Flag{&cli.StringFlag{Name: "from", Usage: "brokers of the source: `HOST:PORT,...`"}}
@@ -79,6 +95,11 @@ func settingsOf(c *cli.Context) (map[string]string, error) {
 	for _, p := range patternFlags {
 		if c.IsSet(p.flag) {
 			settings[p.setting] = strings.Join(c.StringSlice(p.flag), ",")
+		}
+	}
+	for _, f := range renamingFlags {
+		if c.IsSet(f.flag) {
+			settings[f.setting] = c.String(f.flag)
 		}
 	}
 	if c.IsSet("exclude-topics") { // The flag adds to the default, so that it never makes the mirror copy more.

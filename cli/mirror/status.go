@@ -14,6 +14,8 @@ import (
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/client/operations"
 	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
 // maxListed limits the rows of a list in the text output. -o json lists all.
@@ -124,6 +126,10 @@ func showStatus(c *cli.Context, m *api.Mirror) error {
 	}
 	return base.ShowText(c, m, func(w io.Writer) error {
 		fmt.Fprintf(w, "mirror %s  %s  source %s\n", m.Name, m.State, m.Source)
+		if names := config.ResolveMirror(m.Settings); names.Renames() {
+			fmt.Fprintf(w, "from vhost %s into vhost %s\n",
+				humanize.Name(names.SourceVHost), humanize.Name(names.VHost))
+		}
 		if m.State != api.MirrorPromoted {
 			fmt.Fprintf(w, "%s\nlag %s  complete up to %s\n", progressText(m),
 				operations.MirrorLag(m), timeText(m.CompleteUpTo))

@@ -62,16 +62,25 @@ If an entry cannot be imported, the command reports it, imports the rest, and ex
 
 Users keep their RabbitMQ passwords for the PLAIN mechanism, and their permissions still apply. If the file would
 replace the password of an existing user, give that user more access, or delete messages through a policy, the command
-asks before it imports anything. --dry-run lists these changes. It does not validate the other entries.
+asks before it imports anything. --dry-run lists these changes, and the names that are in use. It does not validate the
+other entries.
+
+To import beside what is there, use --rename-vhost and --user-prefix. With --members-of, the users can use only that
+virtual host, and the tag administrator lets them administer only that one.
 
 Examples:
   balsa definitions import definitions.json --dry-run
   balsa definitions import definitions.json
-  balsa definitions import app.json --vhost app`,
+  balsa definitions import app.json --vhost app
+  balsa definitions import b.json --rename-vhost /=team-b --user-prefix b- --members-of team-b --dry-run`,
 		Flags: base.APIFlags(&cli.StringFlag{
 			Name: "vhost", Aliases: []string{"V"}, Usage: "`VHOST` for entries that specify none",
 			DefaultText: "the one that the file was exported from, or /",
-		}, base.YesFlag(), base.DryRunFlag(), base.OutputFlag()),
+		},
+			&cli.StringSliceFlag{Name: "rename-vhost", Usage: "import a virtual host under another name: `OLD=NEW`"},
+			&cli.StringFlag{Name: "user-prefix", Usage: "put `PREFIX` before the name of each user"},
+			&cli.StringFlag{Name: "members-of", Usage: "make the users members of `VHOST`, given by its new name"},
+			base.YesFlag(), base.DryRunFlag(), base.OutputFlag()),
 		Action: func(c *cli.Context) error {
 			parts, err := readDefinitions(c, c.Args().First())
 			if err != nil {
@@ -108,6 +117,7 @@ type definitionsImport struct {
 
 	refused management.Refused
 	noted   map[string]bool
+	renames bool
 
 	Taken map[string]int `json:"taken"` // number of imported entries, by list
 	management.ImportReport
@@ -118,8 +128,12 @@ func importDefinitions(c *cli.Context, parts management.Definitions) error {
 		vhost: c.String("vhost"), Taken: map[string]int{}, refused: management.Refused{}, noted: map[string]bool{},
 		NotTaken: []string{}, Skipped: []string{}, Notes: []string{},
 	}
+	parts, err := i.rename(c, parts)
+	if err != nil {
+		return err
+	}
 	proceed := false
-	err := base.WithAPI(c, func(o api.Client) (err error) {
+	err = base.WithAPI(c, func(o api.Client) (err error) {
 		i.client = o
 		if proceed, err = i.confirm(c, parts); !proceed {
 			return err

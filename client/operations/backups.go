@@ -69,6 +69,14 @@ func BackupState(b *api.Backup) string {
 	return "complete"
 }
 
+// BackupScope returns the words that follow the ID of a backup if it has only one virtual host.
+func BackupScope(b *api.Backup) string {
+	if b.VHost == "" {
+		return ""
+	}
+	return " (only vhost " + humanize.Name(b.VHost) + ")"
+}
+
 // BackupDamageText describes the known damage in one sentence. s.Damaged must not be empty.
 func BackupDamageText(s *api.BackupStatus) string {
 	d := s.Damaged[0]
@@ -86,6 +94,8 @@ func BackupDamageText(s *api.BackupStatus) string {
 // RestoreSubject names what a restore brings back.
 func RestoreSubject(r *api.Restore) string {
 	switch {
+	case r.VHost != "":
+		return "virtual host " + humanize.Name(r.VHost)
 	case r.Queue != "":
 		return "queue " + humanize.Name(r.Queue)
 	case r.Topic != "":

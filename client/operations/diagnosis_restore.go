@@ -3,8 +3,10 @@ package operations
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/cluster/meta"
 )
 
 // runningRestore returns nil if no restore is known to run.
@@ -18,17 +20,25 @@ func (d *diagnosis) runningRestore() *api.Restore {
 // leaderlessInRestore reports those of some partitions without a leader that are being restored, and returns the rest.
 func (d *diagnosis) leaderlessInRestore(all []Partition) []Partition {
 	r := d.runningRestore()
-	rest := slices.DeleteFunc(all, func(p Partition) bool { return r != nil && (r.Topic == "" || r.Topic == p.Topic) })
+	rest := slices.DeleteFunc(all, func(p Partition) bool { return r != nil && restores(r, p.Topic) })
 	if n := len(all) - len(rest); n > 0 {
 		d.trouble(areText(n, "partition") + " being restored, and cannot be used yet.")
 	}
 	return rest
 }
 
+// restores reports whether a topic may be a part of a restore.
+func restores(r *api.Restore, topic string) bool {
+	if r.VHost != "" {
+		return meta.QualifierOf(topic) == r.VHost || strings.HasPrefix(topic, meta.QueueName{VHost: r.VHost}.Resource())
+	}
+	return r.Topic == "" || r.Topic == topic
+}
+
 // backupAfterRestore warns while the last backup is that of the empty cluster.
 func (d *diagnosis) backupAfterRestore(s *api.BackupStatus) {
 	r, b := s.Restore, s.LastComplete
-	if r != nil && r.Topic == "" && b != nil && b.Topics+b.Queues == 0 && b.Time.Before(r.Finished) {
+	if r != nil && r.Topic+r.VHost == "" && b != nil && b.Topics+b.Queues == 0 && b.Time.Before(r.Finished) {
 		d.warnRemote("The last complete backup is empty, because it is from before the restore.",
 			d.command("backup create --wait"))
 	}

@@ -41,6 +41,11 @@ func (c Client) CreateBackup(ctx context.Context) (*BackupJob, error) {
 	return fetch[BackupJob](ctx, c, http.MethodPost, "/v1/backups", BackupHeader)
 }
 
+// CreateVHostBackup is CreateBackup for the topics and queues of one virtual host.
+func (c Client) CreateVHostBackup(ctx context.Context, vhost string) (*BackupJob, error) {
+	return fetch[BackupJob](ctx, c, http.MethodPost, "/v1/backups?vhost="+url.QueryEscape(vhost), BackupHeader)
+}
+
 // VerifyBackup starts to download and check everything that a backup needs, and returns without waiting. The argument
 // backup is an ID or LatestBackup. BackupStatus.Jobs has the progress and the result.
 func (c Client) VerifyBackup(ctx context.Context, backup string) (*BackupJob, error) {
@@ -91,6 +96,8 @@ type Backup struct {
 	Cluster string    `json:"cluster"` // the ID of the cluster that made it
 	Time    time.Time `json:"time"`    // it contains everything that was acknowledged before this time
 	Version string    `json:"version"` // of Balsa
+	// VHost is set if the backup has only the topics and queues of this virtual host.
+	VHost string `json:"vhost,omitempty"`
 
 	Topics      int   `json:"topics"` // without queues and internal topics
 	Queues      int   `json:"queues"`
@@ -230,8 +237,9 @@ type BackupProblem struct {
 	Problem   string `json:"problem"` // names the object, if one is missing or damaged
 }
 
-// RestoreRequest selects a backup, and what to restore from it. Without Topic and Queue, it restores the whole cluster,
-// which must have no topics. Backups are always read from the cluster's own object store (balsa.remote.url).
+// RestoreRequest selects a backup, and what to restore from it. Without Topic and Queue, it restores the virtual host
+// VHost, or else the whole cluster, which must have no topics. Backups are always read from the cluster's own object
+// store (balsa.remote.url).
 type RestoreRequest struct {
 	// Backup is a backup's ID. If it is empty or LatestBackup, the newest suitable backup is used that is not newer
 	// than At. For one topic or queue, a backup is suitable if it contains that topic or queue.
@@ -243,7 +251,7 @@ type RestoreRequest struct {
 
 	Topic string `json:"topic,omitempty"`
 	Queue string `json:"queue,omitempty"`
-	VHost string `json:"vhost,omitempty"` // of Queue; the default is "/"
+	VHost string `json:"vhost,omitempty"` // of Topic or Queue, or else the selection itself
 	As    string `json:"as,omitempty"`    // another name for the restored topic or queue
 
 	// AllowPartial accepts a partial backup. The partitions that it lacks are created empty. It also gives up the
@@ -276,6 +284,7 @@ type Restore struct {
 	// Topic names the one topic that is restored, or is empty for a whole cluster. For a queue, Queue is its name.
 	Topic string `json:"topic,omitempty"`
 	Queue string `json:"queue,omitempty"`
+	VHost string `json:"vhost,omitempty"` // set instead of Topic if a whole virtual host is restored
 
 	BackupTime time.Time      `json:"backup_time"`
 	Started    time.Time      `json:"started,omitzero"`
@@ -297,7 +306,7 @@ type Restore struct {
 type ResumeRequest struct {
 	Topic  string `json:"topic,omitempty"`
 	Queue  string `json:"queue,omitempty"`
-	VHost  string `json:"vhost,omitempty"` // of Queue; the default is "/"
+	VHost  string `json:"vhost,omitempty"` // of Topic or Queue, or else the selection itself
 	DryRun bool   `json:"dry_run,omitempty"`
 }
 

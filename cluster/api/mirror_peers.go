@@ -17,6 +17,19 @@ func (c Client) MirrorDefinitions(ctx context.Context, since uint64) (*MirrorDef
 	return fetch[MirrorDefinitions](ctx, c, http.MethodGet, path, "")
 }
 
+// MirrorTeamTopics names the topics that belong to teams, which a mirror's user may be unable to list. If the cluster's
+// metadata still has the version since, the result has no topics.
+func (c Client) MirrorTeamTopics(ctx context.Context, since uint64) (*MirrorTeamTopics, error) {
+	path := "/v1/mirror-team-topics?since=" + strconv.FormatUint(since, 10)
+	return fetch[MirrorTeamTopics](ctx, c, http.MethodGet, path, "")
+}
+
+// MirrorTeamTopics is the response of GET /v1/mirror-team-topics.
+type MirrorTeamTopics struct {
+	Version uint64   `json:"version"`
+	Topics  []string `json:"topics"`
+}
+
 // MirrorCopied returns only what the cluster has copied from another one.
 func (c Client) MirrorCopied(ctx context.Context, clusterID string) (*MirrorDefinitions, error) {
 	query := url.Values{"since": {strconv.FormatUint(math.MaxUint64, 10)}, "copied_from": {clusterID}}

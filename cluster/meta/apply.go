@@ -151,7 +151,7 @@ func (c SetClusterID) apply(e *edit) (any, error) {
 }
 
 func (c CreateTopic) apply(e *edit) (any, error) {
-	if err := e.img.checkNotImporting(); err != nil {
+	if err := e.img.checkNotImporting(c); err != nil {
 		return nil, err
 	}
 	return c.create(e)

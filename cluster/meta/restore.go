@@ -25,7 +25,7 @@ type RestoreInfo struct {
 	Cluster, Backup     string // the cluster that made the backup, and the backup's ID
 	BackupTime, Started int64
 	// Topic is the name of the one topic that is restored, and Queue its name as a queue. Topic is empty if a whole
-	// cluster is restored.
+	// cluster is restored. For a whole virtual host, it is only the qualifier; see Team.
 	Topic, Queue string
 }
 
@@ -70,7 +70,8 @@ func (r *Restore) Fills(key PartitionKey, replica uint64) bool {
 
 // BeginRestore starts a restore. It needs RemoteLevel, and is rejected while another restore is running. If Only is
 // nil, it restores a whole cluster, which must have no topics except internal ones. RestoreTopic then creates the
-// topics, and no other topic can be created until the state is RestoreLoading.
+// topics, and no other topic can be created until the state is RestoreLoading. The restore of a virtual host has no
+// Only either. It needs TeamsLevel, and holds up only the new topics of that virtual host.
 type BeginRestore struct {
 	RestoreInfo
 	// The counters are raised to at least these values (safety rule T10).
@@ -108,7 +109,7 @@ func (c BeginRestore) apply(e *edit) (any, error) {
 		return nil, err
 	}
 	next := &Restore{RestoreInfo: c.RestoreInfo, State: RestoreImporting}
-	next.ClusterRestored = c.Only == nil || (old != nil && old.ClusterRestored)
+	next.ClusterRestored = c.Topic == "" || (old != nil && old.ClusterRestored)
 	replicaID := img.NextReplicaID
 	img.NextReplicaID = max(replicaID, c.NextReplicaID)
 	if c.Only != nil {
@@ -128,7 +129,7 @@ func (c BeginRestore) check(img *Image) error {
 	}
 	longest := max(len(c.ID), len(c.Cluster), len(c.Backup), len(c.Topic), len(c.Queue))
 	switch {
-	case c.ID == "" || longest > maxStringLength || (c.Topic == "") != (c.Only == nil),
+	case c.ID == "" || longest > maxStringLength || (c.Topic == "" || c.Team() != "") != (c.Only == nil),
 		c.Only != nil && c.Only.Topic.Internal,
 		c.NextReplicaID > maxRestoredCounter || c.NextProducerID > maxRestoredCounter:
 		return refuse(kerr.InvalidRequest, "the description of the restore is invalid")
@@ -136,6 +137,8 @@ func (c BeginRestore) check(img *Image) error {
 		return refuse(kerr.PolicyViolation, "another restore is running, from backup %s", img.Restore.Backup)
 	case c.Only != nil:
 		return nil
+	case c.Team() != "":
+		return img.NeedsLevel(TeamsLevel, "Restores of a virtual host")
 	case c.Cluster == img.ClusterID, img.Restore != nil && img.Restore.ClusterRestored:
 		return refuse(kerr.PolicyViolation, "a whole backup can be restored only into a new cluster: start brokers "+
 			"with empty data directories, or restore single topics and queues")
@@ -208,11 +211,14 @@ func (c AdvanceRestore) apply(e *edit) (any, error) {
 	case c.State == RestoreCancelled && old.Topic == "":
 		return nil, refuse(kerr.PolicyViolation, "the restore of a whole cluster cannot be cancelled: delete the "+
 			"topics that cannot be restored, or start again with empty data directories")
+	case c.State == RestoreCancelled && e.img.HasVHost(old.Team()):
+		return nil, refuse(kerr.PolicyViolation, "the restore of a virtual host cannot be cancelled: delete the "+
+			"topics that cannot be restored, or the virtual host")
 	}
 	next := *old
 	next.State = c.State
 	if c.State == RestoreCancelled {
-		for id := range old.Topics() { // there is only one, so the order does not matter
+		for id := range old.Topics() { // at most one exists, so the order does not matter
 			if t := e.img.TopicByID(id); t != nil {
 				e.dropTopic(t)
 			}
@@ -226,9 +232,13 @@ func (c AdvanceRestore) apply(e *edit) (any, error) {
 }
 
 // checkNotImporting rejects a new topic that could take the name of a topic that is about to be restored.
-func (i *Image) checkNotImporting() error {
-	if i.Restore != nil && i.Restore.State == RestoreImporting {
+func (i *Image) checkNotImporting(c CreateTopic) error {
+	switch r := i.Restore; {
+	case r == nil || r.State != RestoreImporting:
+	case r.Team() == "":
 		return refuse(kerr.PolicyViolation, "the cluster is being restored from a backup: try again in a moment")
+	case r.Team() == c.vhost():
+		return refuse(kerr.PolicyViolation, "the vhost is being restored from a backup: try again in a moment")
 	}
 	return nil
 }

@@ -15,8 +15,9 @@ func (i *Image) Definitions(target *Image, except string) (steps [][]Command) {
 	if target.HasScopes() {
 		i = i.withScopes()
 	}
-	first, second := i.BasicDefinitions(target)
-	first = slices.Concat(i.userCommands(target), i.aclCommands(), first)
+	// The members of a team need their virtual host.
+	owners, second := i.BasicDefinitions(target)
+	first := slices.Concat(i.userCommands(target), i.aclCommands())
 	for group, configs := range i.groupConfigs.All() {
 		first = append(first, SetGroupConfigs{Group: group, Set: AsChanges(configs)})
 	}
@@ -32,7 +33,7 @@ func (i *Image) Definitions(target *Image, except string) (steps [][]Command) {
 	for _, some := range ChunksBySize(parameters, MaxCommand/8, Parameter.size) {
 		second = append(second, SetParameters{Changes: some})
 	}
-	return [][]Command{first, second}
+	return [][]Command{owners, first, second}
 }
 
 // BasicDefinitions is the part of Definitions with one command for each virtual host, quota, exchange and policy.

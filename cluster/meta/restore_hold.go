@@ -17,8 +17,12 @@ func PendingOffsetsKey(restore string) ParameterKey {
 // cluster changes an offset that is already committed.
 func (i *Image) AwaitsOffsets(topic string, committed bool) bool {
 	r := i.Restore
-	return r.Running() && (r.Topic == "" || (r.Topic == topic && !committed)) &&
-		i.Parameters.Get(PendingOffsetsKey(r.ID)) != ""
+	if !r.Running() || i.Parameters.Get(PendingOffsetsKey(r.ID)) == "" {
+		return false
+	}
+	t := i.Topic(topic)
+	restored := r.Topic == topic || (t != nil && r.Created(t.ID))
+	return r.Topic == "" || (restored && !committed)
 }
 
 // Hold returns the kind of the topic's config.RestoreHold. t may be nil.

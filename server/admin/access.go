@@ -56,6 +56,7 @@ var routePermissions = map[string]kmsg.ACLOperation{
 	"GET /v1/mirrors": kmsg.ACLOperationDescribe, "GET /v1/mirrors/{name}": kmsg.ACLOperationDescribe,
 	// The definitions include the users' SCRAM keys, so reading them needs the permission to change users.
 	"GET /v1/mirror-definitions":        kmsg.ACLOperationAlter,
+	"GET /v1/mirror-team-topics":        kmsg.ACLOperationDescribe,
 	"GET /v1/mirror-verifications/{id}": kmsg.ACLOperationAlter,
 
 	"/api/": 0, management.LocalQueues: 0, management.LocalQueues + "/": 0, management.LocalConnections: 0, management.LocalConnections + "/": 0,

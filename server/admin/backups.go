@@ -18,6 +18,7 @@ type Backups interface {
 	List(ctx context.Context, cluster string) (*api.BackupList, error)
 	Status(ctx context.Context) (*api.BackupStatus, error)
 	Create(ctx context.Context) (*api.BackupJob, error)
+	CreateOfVHost(ctx context.Context, vhost string) (*api.BackupJob, error)
 	Verify(ctx context.Context, backup string) (*api.BackupJob, error)
 	Restore(ctx context.Context, r api.RestoreRequest) (*api.Restore, error)
 	CancelRestore(ctx context.Context) (*api.Restore, error)
@@ -33,7 +34,7 @@ func (s *Server) backupRoutes(mux *authorizingMux) {
 		return b.List(r.Context(), r.URL.Query().Get("cluster"))
 	})))
 	mux.HandleFunc("GET /v1/backups/status", s.backups(withoutArguments(Backups.Status)))
-	mux.HandleFunc("POST /v1/backups", s.backups(auditedByURL(withoutArguments(Backups.Create))))
+	mux.HandleFunc("POST /v1/backups", s.backups(auditedByURL(createBackup)))
 	verify := func(b Backups, r *http.Request) (any, error) { return b.Verify(r.Context(), r.PathValue("backup")) }
 	mux.HandleFunc("POST /v1/backups/{backup}/verify", limited(s.backups(auditedByURL(verify))))
 	remove := withArguments("backup", "dry_run", Backups.Delete)
@@ -49,6 +50,13 @@ func (s *Server) backupRoutes(mux *authorizingMux) {
 		}
 		return result, err
 	}))
+}
+
+func createBackup(b Backups, r *http.Request) (any, error) {
+	if query := r.URL.Query(); query.Has("vhost") {
+		return b.CreateOfVHost(r.Context(), query.Get("vhost"))
+	}
+	return b.Create(r.Context())
 }
 
 // backups responds with the result of an operation.

@@ -32,6 +32,7 @@ type Mirrors interface {
 	Change(ctx context.Context, name string, do api.MirrorAction, change api.MirrorChange) (*api.MirrorResult, error)
 	Reverse(ctx context.Context, r api.MirrorReversal) (*api.MirrorReversalResult, error)
 	Definitions(since uint64, asker string) *api.MirrorDefinitions
+	TeamTopics(since uint64) *api.MirrorTeamTopics
 }
 
 func (s *Server) mirrorRoutes(mux *authorizingMux) {
@@ -52,6 +53,10 @@ func (s *Server) mirrorRoutes(mux *authorizingMux) {
 	mux.Handle("GET /v1/mirror-definitions", s.mirrorRoute(func(r *http.Request, m Mirrors) (any, error) {
 		since, _ := strconv.ParseUint(r.URL.Query().Get("since"), 10, 64) // without a version, all are returned
 		return m.Definitions(since, r.URL.Query().Get("copied_from")), nil
+	}))
+	mux.Handle("GET /v1/mirror-team-topics", s.mirrorRoute(func(r *http.Request, m Mirrors) (any, error) {
+		since, _ := strconv.ParseUint(r.URL.Query().Get("since"), 10, 64) // without a version, all are returned
+		return m.TeamTopics(since), nil
 	}))
 }
 

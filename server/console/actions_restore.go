@@ -22,10 +22,10 @@ func restoreActions() []*action {
 				{name: "cluster", label: "Cluster that made it", help: "Needed only for the backup of another cluster."},
 				{
 					name: "topic", label: "Only the topic",
-					help: "Without a topic or a queue, everything is restored into this cluster, which must be empty.",
+					help: "Without a selection, everything is restored into this cluster, which must be empty.",
 				},
 				{name: "queue", label: "Only the queue"},
-				{name: "vhost", label: "Virtual host of the queue", help: "Empty: /."},
+				{name: "vhost", label: "Virtual host", help: "Of the topic or queue. Alone: all that it has."},
 				{name: "as", label: "New name", help: "Empty: the original name, which must not be in use."},
 				{
 					name: "allow-partial", label: "Accept losses", choices: []string{"no", "yes"},
@@ -43,7 +43,7 @@ func restoreActions() []*action {
 			fields: []field{
 				{name: "topic", label: "Only the topic", help: "Without a topic or a queue, all are resumed."},
 				{name: "queue", label: "Only the queue"},
-				{name: "vhost", label: "Virtual host of the queue", help: "Empty: /."},
+				{name: "vhost", label: "Virtual host", help: "Of the topic or queue. Alone: all that it has."},
 			},
 		},
 	}

@@ -112,6 +112,7 @@ func backupActions() []*action {
 		{
 			name: "create-backup", section: section, list: list, title: "Back up the cluster", verb: "Back up",
 			prepare: createBackup,
+			fields:  []field{{name: "vhost", label: "Only the virtual host", help: "Empty: the whole cluster."}},
 		},
 		{
 			name: "verify-backup", section: section, list: list, title: "Verify a backup", verb: "Verify",
@@ -125,7 +126,17 @@ func backupActions() []*action {
 	}
 }
 
-func createBackup(v *visit, _ url.Values) (*Change, error) {
+func createBackup(v *visit, in url.Values) (*Change, error) {
+	if vhost := in.Get("vhost"); vhost != "" {
+		return &Change{
+			Says:    fmt.Sprintf("Back up the virtual host %s now. Clients are not interrupted.", humanize.Name(vhost)),
+			Command: v.command("backup create", nil, append(flagsOf(in, "vhost"), "--wait")...), back: link("backups"),
+			do: func() (string, error) {
+				_, err := v.adm.API().CreateVHostBackup(v.ctx, vhost)
+				return "The backup has started.", err
+			},
+		}, nil
+	}
 	return &Change{
 		Says:    "Back up all topics, queues, group offsets, users and settings now. Clients are not interrupted.",
 		Command: v.command("backup create", nil, "--wait"), back: link("backups"),

@@ -158,10 +158,14 @@ func brokerOperations() []operation {
 	all = append(all,
 		operation{pattern: "GET /v1/backups", about: "The backups in the object store, newest first.", answers: answer[api.BackupList](), query: query("cluster")},
 		operation{pattern: "GET /v1/backups/status", about: "The schedule, the last backup, and the progress of jobs and restores.", answers: answer[api.BackupStatus]()},
-		operation{pattern: "POST /v1/backups", about: "Start a backup.", answers: answer[api.BackupJob](), consent: api.BackupHeader},
+		operation{
+			pattern: "POST /v1/backups", about: "Start a backup of the cluster, or of one virtual host.",
+			answers: answer[api.BackupJob](), consent: api.BackupHeader, query: query("vhost"),
+		},
 		operation{pattern: "POST /v1/backups/{backup}/verify", about: "Start to verify a backup.", answers: answer[api.BackupJob](), consent: api.BackupHeader},
 		operation{
-			pattern: "POST /v1/restore", about: "Start or plan a restore of the cluster, a topic or a queue.", answers: answer[api.Restore](),
+			pattern: "POST /v1/restore", answers: answer[api.Restore](),
+			about:   "Start or plan a restore of the cluster, a virtual host, a topic or a queue.",
 			consent: api.BackupHeader, request: reflect.TypeFor[api.RestoreRequest](),
 		},
 		operation{
@@ -256,6 +260,9 @@ func mirrorOperations() []operation {
 		pattern: "GET /v1/mirror-definitions", answers: answer[api.MirrorDefinitions](),
 		query: query("since", "copied_from"),
 		about: "For a mirror in another cluster: the users, quotas, exchanges and policies of this one.",
+	}, operation{
+		pattern: "GET /v1/mirror-team-topics", answers: answer[api.MirrorTeamTopics](), query: query("since"),
+		about: "For a mirror in another cluster: the names of the topics that belong to teams.",
 	}, operation{
 		pattern: "POST /v1/mirror-reversal", answers: answer[api.MirrorReversalResult](),
 		about:   "For a mirror in another cluster: close the topics of this one, or begin to copy them.",

@@ -162,13 +162,17 @@ func (c *catalog) open(ctx context.Context, cluster, id string) (*manifest, erro
 	return m, m.err
 }
 
-// newest returns the first of some manifests, and the first for which accept returns true. Each may be nil.
+// newest returns the first of some manifests, and the first for which accept returns true. Each may be nil. It
+// skips the backups of single virtual hosts.
 func (c *catalog) newest(
 	ctx context.Context, objects []remote.Object, accept func(*manifest) bool,
 ) (last, accepted *manifest, _ error) {
 	for m, err := range c.readManifests(ctx, objects) {
 		if err != nil {
 			return nil, nil, err
+		}
+		if m.VHost != "" {
+			continue
 		}
 		last = cmp.Or(last, m)
 		if accept(m) {

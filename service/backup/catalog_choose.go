@@ -97,7 +97,7 @@ func (c *catalog) newestUsable(ctx context.Context, objects []remote.Object, r a
 			return nil, err
 		case m.err != nil:
 			return nil, unreadable(m)
-		case tooLate(m, r):
+		case tooLate(m, r), m.VHost != "":
 		case m.complete() || r.AllowPartial:
 			return m, nil
 		default:

@@ -60,8 +60,8 @@ func (c *Claims) Referenced(ctx context.Context, clusters []string, keep func(na
 func (c *Claims) chooseKept(
 	ctx context.Context, manifests []remote.Object, expired func(remote.Object) bool, superseded bool,
 ) (kept []*manifest, intact bool, _ error) {
-	haveComplete := false
-	for n, o := range manifests {
+	haveNewest, haveComplete := false, false
+	for _, o := range manifests {
 		if superseded && expired(o) {
 			continue
 		}
@@ -72,10 +72,17 @@ func (c *Claims) chooseKept(
 		if err != nil {
 			return nil, false, c.stopSweep(o.Name, err)
 		}
+		if m.VHost != "" { // it supersedes nothing, and simply expires
+			if !expired(o) {
+				kept = append(kept, m)
+			}
+			continue
+		}
 		restorable := c.damage.intact(m)
-		if n == 0 || !expired(o) || restorable || (m.complete() && !haveComplete) {
+		if !haveNewest || !expired(o) || restorable || (m.complete() && !haveComplete) {
 			kept = append(kept, m)
 		}
+		haveNewest = true
 		haveComplete = haveComplete || m.complete()
 		if restorable {
 			superseded, intact = true, intact || !m.empty()

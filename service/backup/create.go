@@ -47,6 +47,7 @@ type creator struct {
 type creation struct {
 	*creator
 	report func(api.BackupProgress)
+	vhost  string // the only one to back up, or ""
 
 	after  string    // the ID of the newest backup, if there is one
 	before *manifest // the newest readable backup; empty if there is none
@@ -84,13 +85,13 @@ type attempt struct {
 }
 
 // create makes a backup. If it fails, the next backup continues its uploads.
-func (cr *creator) create(ctx context.Context, report func(api.BackupProgress)) (*manifest, error) {
+func (cr *creator) create(ctx context.Context, vhost string, report func(api.BackupProgress)) (*manifest, error) {
 	if err := cr.sweeps.share(ctx); err != nil {
 		return nil, err
 	}
 	defer cr.sweeps.release()
 	began := time.Now()
-	c := &creation{creator: cr, report: report, before: &manifest{}, reusable: table{}, drafted: table{}}
+	c := &creation{creator: cr, report: report, vhost: vhost, before: &manifest{}, reusable: table{}, drafted: table{}}
 	report(api.BackupProgress{Step: "reading the previous backup", LeftMillis: -1})
 	if err := c.loadEarlier(ctx); err != nil {
 		return nil, err
@@ -100,7 +101,9 @@ func (cr *creator) create(ctx context.Context, report func(api.BackupProgress)) 
 		c.saveDraft(ctx)
 		return nil, err
 	}
-	cr.drafts.drop(ctx)
+	if vhost == "" { // otherwise the next backup of the cluster still needs it
+		cr.drafts.drop(ctx)
+	}
 	return m, nil
 }
 
@@ -141,6 +144,9 @@ func (a *attempt) run(ctx context.Context) error {
 	a.report(api.BackupProgress{Step: "marking the partitions", LeftMillis: -1})
 	defer a.end()
 	if err := a.takeMarks(ctx); err != nil {
+		return err
+	}
+	if err := a.omitOtherVHosts(); err != nil {
 		return err
 	}
 	if err := a.omitExcluded(); err != nil {
@@ -225,14 +231,17 @@ func (a *attempt) takeMarks(ctx context.Context) error {
 	return nil
 }
 
-// noteSchemasLast notes the end of the schema registry's topic after all other ends. A schema is registered before it
-// is used, so the backup then has the schemas of all its records.
+// noteSchemasLast notes the ends of the schema registries' topics after all other ends. A schema is registered before
+// it is used, so the backup then has the schemas of all its records.
 func (a *attempt) noteSchemasLast(ctx context.Context) error {
-	switch topic := a.env.node.Config().SchemaTopic(); {
-	case a.image.Topic(topic) != nil:
+	topic := a.env.node.Config().SchemaTopic()
+	for _, t := range registries(a.env.node.Image(), topic) {
+		if a.image.Topic(t.Name) == nil {
+			return errors.New("the first schema was registered while the backup took its marks")
+		}
+	}
+	if len(registries(a.image, topic)) > 0 {
 		a.step(ctx, markTimeout, stepRequest{Step: stepLastSchemas, Topic: topic})
-	case a.env.node.Image().Topic(topic) != nil:
-		return errors.New("the first schema was registered while the backup took its marks")
 	}
 	return nil
 }

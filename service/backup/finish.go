@@ -22,7 +22,7 @@ func (a *attempt) finish(ctx context.Context, began time.Time) (*manifest, error
 	m := &manifest{
 		ID: newID(a.time), Cluster: a.image.ClusterID, Time: a.time, Version: a.version,
 		Committing: slices.Compact(a.committing), PauseMillis: a.pause.Milliseconds(),
-		Excluded: a.excluded,
+		Excluded: a.excluded, VHost: a.vhost,
 	}
 	a.noteMissing(m)
 	m.Settings = settingsOf(a.env.node.Config())

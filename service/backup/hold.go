@@ -67,7 +67,7 @@ func (im *metadataImport) holdFor(t *meta.Topic, configs map[string]string) stri
 		return config.HoldAll
 	case !im.holds || !im.mayExpire(t, configs):
 		return config.HoldNone
-	case drops || im.renamed || (im.alone && t.Queue.Forwards()):
+	case drops || im.renamed || (im.alone && !im.wholeTeam && t.Queue.Forwards()):
 		return config.HoldAll
 	}
 	return config.HoldExpiry
@@ -101,9 +101,13 @@ func (p *restorePlan) noteHold(only *meta.Topic) {
 	switch {
 	case len(held) == 0:
 	case only == nil:
+		command := "balsa backup resume"
+		if vhost := p.begin.Team(); vhost != "" {
+			command += " --vhost " + humanize.Shell(vhost)
+		}
 		p.note("These topics and queues are on hold: %s. Retention is suspended, and restored messages, group offsets "+
-			"and unused or auto-delete queues do not expire. When the clients are back, run `balsa backup resume`.",
-			someDistinct(held))
+			"and unused or auto-delete queues do not expire. When the clients are back, run `%s`.",
+			someDistinct(held), command)
 	case only.HasLedger():
 		p.noteQueueHold(only.Queue)
 	default:

@@ -45,6 +45,8 @@ func (h *holds) resume(ctx context.Context, r api.ResumeRequest) (*api.Resumed, 
 	switch {
 	case named == nil && r.Topic+r.Queue != "":
 		return nil, fmt.Errorf("%q does not exist", r.Topic+r.Queue)
+	case r.VHost != "" && !img.HasVHost(r.VHost):
+		return nil, fmt.Errorf("the virtual host %q does not exist", r.VHost)
 	case named == nil && img.Restore.Running():
 		return nil, errors.New("a restore is running: wait for it with `balsa backup status --wait`, or name a topic")
 	}
@@ -52,6 +54,7 @@ func (h *holds) resume(ctx context.Context, r api.ResumeRequest) (*api.Resumed, 
 	var selected []*meta.Topic
 	for _, t := range heldTopics(img) {
 		switch {
+		case named == nil && r.VHost != "" && t.VHost() != r.VHost:
 		case named == nil && t.HasLedger() && t.Hold() == config.HoldAll:
 			result.Skipped = append(result.Skipped, t.Name)
 		case named == nil || named.ID == t.ID:

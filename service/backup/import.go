@@ -45,10 +45,11 @@ type metadataImport struct {
 }
 
 type importOptions struct {
-	alone   bool // one topic is restored, and not a whole cluster
-	renamed bool
-	holds   bool
-	started time.Time
+	alone     bool // one topic or virtual host is restored, and not a whole cluster
+	wholeTeam bool // see restoreRecord.WholeTeam
+	renamed   bool
+	holds     bool
+	started   time.Time
 }
 
 func newImport(node *cluster.Node, b backupContents, o importOptions) *metadataImport {

@@ -23,6 +23,7 @@ const (
 type job struct {
 	api.BackupJob
 	manifest *manifest // the backup to verify
+	vhost    string    // the only one to back up, or ""
 }
 
 // jobList is what the controller knows about backups. It is empty on other brokers.
@@ -52,28 +53,43 @@ func (l *jobList) end() {
 // queue adds a job, or returns an equal job that has not started yet. It returns nil if the queue is full, or if this
 // broker is not the controller.
 func (l *jobList) queue(kind string, m *manifest) *api.BackupJob {
+	return l.add(&job{Kind: kind, manifest: m})
+}
+
+// add is queue for a job that has its kind and its subject.
+func (l *jobList) add(next *job) *api.BackupJob {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	queued := 0
 	for _, j := range l.jobs {
-		if j.State != api.JobQueued || j.Kind != kind {
+		if j.State != api.JobQueued || j.Kind != next.Kind {
 			continue
 		}
-		if m == nil || j.manifest.name() == m.name() {
+		if m := next.manifest; j.vhost == next.vhost && (m == nil || j.manifest.name() == m.name()) {
 			return new(j.BackupJob)
 		}
 		queued++
 	}
-	if !l.leading.Load() || queued == maxQueuedJobs {
+	ofCluster := next.Kind == api.JobBackup && next.vhost == "" // there is always room for one
+	if !l.leading.Load() || (queued >= maxQueuedJobs && !ofCluster) {
 		return nil
 	}
-	j := &job{
-		manifest: m,
-		ID:       fmt.Sprintf("%016x", remote.Random()), Kind: kind, State: api.JobQueued, Backup: m.describe(),
-		Progress: api.BackupProgress{Step: "waiting", LeftMillis: -1},
+	next.BackupJob = api.BackupJob{
+		ID: fmt.Sprintf("%016x", remote.Random()), Kind: next.Kind, State: api.JobQueued,
+		Backup: next.manifest.describe(), Progress: api.BackupProgress{Step: "waiting", LeftMillis: -1},
 	}
-	l.jobs = append(l.jobs, j)
-	return new(j.BackupJob)
+	l.jobs = append(l.jobs, next)
+	return new(next.BackupJob)
+}
+
+// noteBackup records the backup that a job has made.
+func (l *jobList) noteBackup(j *job, m *manifest) {
+	l.update(j, func(j *api.BackupJob) {
+		j.Backup = m.describe()
+		j.Progress = api.BackupProgress{
+			Partitions: m.Partitions, PartitionsDone: m.Partitions, Bytes: m.Uploaded, BytesDone: m.Uploaded,
+		}
+	})
 }
 
 // start returns the oldest queued job of a kind as running, or nil.

@@ -37,6 +37,8 @@ type manifest struct {
 	Settings *brokerSettings `json:"settings,omitempty"`
 	// WithoutSecret lists the users whose secret for RocketMQ clients is omitted from the image.
 	WithoutSecret []string `json:"without_secret,omitempty"`
+	// VHost is set if the backup has only the topics and queues of this virtual host. It needs meta.TeamsLevel.
+	VHost string `json:"vhost,omitempty"`
 
 	// The remaining fields only describe the backup. See api.Backup.
 	Topics       int                    `json:"topics"`
@@ -115,7 +117,7 @@ func (m *manifest) describe() *api.Backup {
 		ID: m.ID, Cluster: m.Cluster, Time: m.Time, Version: m.Version, Topics: m.Topics, Queues: m.Queues,
 		Partitions: m.Partitions, Bytes: m.Bytes, Uploaded: m.Uploaded, TookMillis: m.TookMillis,
 		PauseMillis: m.PauseMillis, MissingCount: m.MissingCount, Missing: m.Missing,
-		ExcludedCount: m.Excluded.Count, Excluded: m.Excluded.Names,
+		ExcludedCount: m.Excluded.Count, Excluded: m.Excluded.Names, VHost: m.VHost,
 	}
 	if m.err != nil {
 		b.Error = m.err.Error()

@@ -25,6 +25,8 @@ const (
 	actionVerify  = "verify"
 	actionRestore = "restore"
 	actionDelete  = "delete"
+	// actionCreateOfVHost is separate, so that an older controller refuses it.
+	actionCreateOfVHost = "create-of-vhost"
 	// actionCommit goes from the controller to the coordinator of a group.
 	actionCommit = "commit"
 	// actionCountHeld goes to all brokers.
@@ -35,6 +37,7 @@ const (
 type request struct {
 	Action  string             `json:"action"`
 	Backup  string             `json:"backup,omitempty"`
+	VHost   string             `json:"vhost,omitempty"`
 	Restore api.RestoreRequest `json:"restore,omitzero"`
 	Commit  offsetCommit       `json:"commit,omitzero"`
 	DryRun  bool               `json:"dry_run,omitempty"`
@@ -189,6 +192,8 @@ func (s *Service) serveRequest(ctx context.Context, q request) (a answer, err er
 	case actionCreate:
 		a.Job = s.jobs.queue(api.JobBackup, nil)
 		a.NotController = a.Job == nil
+	case actionCreateOfVHost:
+		a.Job, err = s.queueOfVHost(q.VHost)
 	case actionVerify:
 		a.Job, err = s.verifier.queue(ctx, q.Backup)
 		if err != nil && s.env.ctx.Err() != nil {

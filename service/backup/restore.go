@@ -34,7 +34,7 @@ func (rs *restorer) begin(ctx context.Context, r api.RestoreRequest) (*api.Resto
 		return nil, err
 	}
 	defer rs.sweeps.release()
-	plan, err := rs.planner.plan(ctx, r)
+	plan, err := rs.planner.plan(ctx, withStoredNames(r))
 	if err != nil {
 		return nil, err
 	}
@@ -72,6 +72,11 @@ func (rs *restorer) start(ctx context.Context, p *restorePlan) error {
 	if _, _, err := meta.Apply(img, img.Version+1, p.begin); err != nil {
 		return err
 	}
+	if vhost := p.begin.Team(); vhost != "" { // the restore ends when its virtual host is missing
+		if err := rs.env.node.Metadata.Change(ctx, meta.SetVHost{Name: vhost, Exists: true})[0]; err != nil {
+			return err
+		}
+	}
 	changes := img.Parameters.Of(meta.RestoreParameter)
 	for i := range changes {
 		changes[i].Value = "" // they belong to earlier restores
@@ -100,8 +105,8 @@ func checkRequest(r api.RestoreRequest) error {
 		return fmt.Errorf("a name has at most %d bytes", meta.MaxQueueName)
 	case r.Topic != "" && r.Queue != "":
 		return errors.New("name either a topic or a queue")
-	case r.VHost != "" && r.Queue == "":
-		return errors.New("a virtual host applies only to a queue")
+	case r.VHost == meta.DefaultVHost && r.Topic == "" && r.Queue == "":
+		return errDefaultVHost
 	case r.As != "" && r.Topic == "" && r.Queue == "":
 		return errors.New("only one topic or queue can be restored under another name")
 	case r.Passwords != "" && r.Passwords != api.PasswordsOfBackup && r.Passwords != api.PasswordsOfCluster:

@@ -57,7 +57,7 @@ func (pl *planner) findTopic(ctx context.Context, r api.RestoreRequest) (*restor
 		if p.table, err = m.readTable(ctx, pl.env.store); err != nil {
 			return nil, nil, err
 		}
-		registry := p.registryTopic(pl.env.node.Config().SchemaTopic())
+		registry := p.registryTopic(meta.Qualify(meta.QualifierOf(t.Name), pl.env.node.Config().SchemaTopic()))
 		if whole := p.restrictTo(t, registry); whole || r.AllowPartial || byID(r) {
 			if excluded != "" {
 				p.note("An older backup is used, because %s.", excluded)
@@ -104,7 +104,7 @@ func findNamed(img *meta.Image, topic, vhost, queue string) *meta.Topic {
 	if queue != "" {
 		return img.Queue(cmp.Or(vhost, meta.DefaultVHost), queue)
 	}
-	return img.Topic(topic)
+	return img.Topic(meta.Qualify(cmp.Or(vhost, meta.DefaultVHost), topic))
 }
 
 // notePredecessor mentions a deleted topic with the name of t. A producer may have created t automatically, and the
@@ -157,7 +157,7 @@ func (pl *planner) noteNewer(ctx context.Context, p *restorePlan) {
 	if err != nil || len(objects) == 0 || objects[0].Name == p.manifest.name() {
 		return
 	}
-	if m, err := pl.env.catalog.readManifest(ctx, objects[0]); err == nil && m.MissingCount > 0 {
+	if m, err := pl.env.catalog.readManifest(ctx, objects[0]); err == nil && m.MissingCount > 0 && m.VHost == "" {
 		p.note("Backup %s is newer, but partial. With --allow-partial, such backups are used too.", m.ID)
 	}
 }

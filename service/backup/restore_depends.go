@@ -48,8 +48,9 @@ func (p *restorePlan) noteMirrors(only *meta.Topic) {
 
 // registryTopic returns the topic of the backup's schemas, or nil. This cluster serves its own from the named topic.
 func (p *restorePlan) registryTopic(served string) *meta.Topic {
-	theirs := cmp.Or(p.image.Topic(served), p.image.Topic(config.Default().SchemaTopic()))
-	for t := range p.image.Topics() {
+	vhost := meta.QualifierOf(served)
+	theirs := cmp.Or(p.image.Topic(served), p.image.Topic(meta.Qualify(vhost, config.Default().SchemaTopic())))
+	for t := range p.image.TopicsIn(vhost) {
 		if t.HoldsRegistry() && !theirs.HoldsRegistry() {
 			theirs = t
 		}

@@ -89,7 +89,8 @@ func (rs *restorer) restoreOffsets(ctx context.Context, img *meta.Image) error {
 			if r.Topic == "" && !shortened[id] {
 				continue
 			}
-			if err := rs.commitOffsets(ctx, img, id, t, ends, state.OffsetsOf(b.image.TopicByID(t.From))); err != nil {
+			groups := ownGroups(img, state.OffsetsOf(b.image.TopicByID(t.From)))
+			if err := rs.commitOffsets(ctx, img, id, t, ends, groups); err != nil {
 				return err
 			}
 		}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/google/uuid"
 
@@ -73,6 +74,8 @@ func (pl *planner) plan(ctx context.Context, r api.RestoreRequest) (*restorePlan
 	build := pl.planCluster
 	if r.Topic != "" || r.Queue != "" {
 		build = pl.planTopic
+	} else if r.VHost != "" {
+		build = pl.planTeam
 	}
 	plan, err := build(ctx, r)
 	if err != nil {
@@ -120,6 +123,9 @@ func (pl *planner) planCluster(ctx context.Context, r api.RestoreRequest) (*rest
 	if err != nil {
 		return nil, err
 	}
+	if m.VHost != "" {
+		return nil, fmt.Errorf("backup %s has only one virtual host: add --vhost %s", m.ID, humanize.Shell(m.VHost))
+	}
 	b, err := pl.env.catalog.readContents(ctx, m)
 	if err != nil {
 		return nil, err
@@ -139,7 +145,7 @@ func (pl *planner) planCluster(ctx context.Context, r api.RestoreRequest) (*rest
 	}
 	p.notes = append(p.notes, im.clusterNotes()...)
 	p.noteSettings(im.config)
-	if err := cmp.Or(p.checkSecurity(img, im.config), p.planUsers(img)); err != nil {
+	if err := cmp.Or(p.checkSecurity(img, im.config), p.checkLogins(img), p.planUsers(img)); err != nil {
 		return nil, err
 	}
 	p.planOffsets()
@@ -160,7 +166,7 @@ func (pl *planner) planTopic(ctx context.Context, r api.RestoreRequest) (*restor
 	img, im := pl.env.node.Image(), newImport(pl.env.node, p.backupContents, o)
 	spec := admin.TopicSpec{Name: cmp.Or(r.As, old.Name), Partitions: int32(len(old.Partitions))}
 	spec.ReplicationFactor, spec.Configs = im.adapt(old)
-	if spec.Name != old.Name && spec.Name != pl.env.node.Config().SchemaTopic() {
+	if _, name := meta.SplitQualified(spec.Name); spec.Name != old.Name && name != im.config.SchemaTopic() {
 		delete(spec.Configs, config.SchemaRegistry) // The copy is an ordinary topic.
 	}
 	restored := &meta.Topic{ID: meta.TopicID(uuid.New()), Name: spec.Name}
@@ -168,6 +174,9 @@ func (pl *planner) planTopic(ctx context.Context, r api.RestoreRequest) (*restor
 	if old.Queue != nil {
 		q := *old.Queue
 		q.Name = cmp.Or(r.As, q.Name)
+		if r.Topic != "" { // then As is a stored name
+			q.Name = strings.TrimPrefix(q.Name, meta.Qualify(q.VHost, ""))
+		}
 		setting, declaration := q.Config()
 		spec.Name, spec.Configs[setting] = img.NewTopicName(q.Key()), declaration
 		taken, p.begin.Queue = img.Queue(q.VHost, q.Name) != nil, q.Name
@@ -196,7 +205,8 @@ func (pl *planner) planTopic(ctx context.Context, r api.RestoreRequest) (*restor
 		}
 	}
 	p.planSurroundings(img, im.config, old, restored)
-	if shared := p.checkSchemas(img, im.config.SchemaTopic(), old); shared != nil {
+	served := meta.Qualify(meta.QualifierOf(old.Name), im.config.SchemaTopic())
+	if shared := p.checkSchemas(img, served, old); shared != nil {
 		pl.noteDeletedSchemas(ctx, p, shared, old)
 	}
 	return p, nil

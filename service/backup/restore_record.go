@@ -14,6 +14,8 @@ type restoreRecord struct {
 	Hold bool `json:"hold,omitempty"`
 	// ReplacesPasswords means that existing users get the credentials of the backup.
 	ReplacesPasswords bool `json:"replaces_passwords,omitempty"`
+	// WholeTeam means that a restored virtual host was vacant, and gets its users, permissions and policies too.
+	WholeTeam bool `json:"whole_team,omitempty"`
 	// Selection has the flags that restore the same copy again. It is empty if the name is the original one.
 	Selection string `json:"selection,omitempty"`
 	// Unchecked means that the plan had no time to list the objects. The restore lists them before it ends.

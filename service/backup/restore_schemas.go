@@ -18,9 +18,10 @@ type Registry interface {
 	Lacks(ctx context.Context, topic string, log iter.Seq2[record.Batch, error]) ([]string, error)
 }
 
-// noteDeletedSchemas compares the registry in the backup, which is its topic theirs, with this cluster's.
+// noteDeletedSchemas compares the registry in the backup, which is its topic theirs, with this cluster's. The
+// registries of teams are not compared.
 func (pl *planner) noteDeletedSchemas(ctx context.Context, p *restorePlan, theirs, old *meta.Topic) {
-	if p.schemaLog == nil || pl.registry == nil {
+	if p.schemaLog == nil || pl.registry == nil || meta.QualifierOf(theirs.Name) != meta.DefaultVHost {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, historyTimeout)

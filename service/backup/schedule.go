@@ -65,7 +65,9 @@ func (s *Service) runBackups(ctx context.Context) {
 		if due {
 			s.jobs.queue(api.JobBackup, nil)
 		}
-		if j := s.jobs.start(api.JobBackup, s.env.now()); j != nil {
+		if j := s.jobs.start(api.JobBackup, s.env.now()); j != nil && j.vhost != "" {
+			s.runVHostBackup(ctx, j)
+		} else if j != nil {
 			m := s.runBackup(ctx, j, &plan)
 			if due {
 				s.verifier.scheduled.Store(m)
@@ -93,7 +95,7 @@ func (s *Service) loadNewest(ctx context.Context, plan *schedule) bool {
 // runBackup returns the manifest of the new backup, or nil if it has failed.
 func (s *Service) runBackup(ctx context.Context, j *job, plan *schedule) *manifest {
 	began := time.Now()
-	m, err := s.creator.create(ctx, func(p api.BackupProgress) {
+	m, err := s.creator.create(ctx, "", func(p api.BackupProgress) {
 		s.jobs.update(j, func(j *api.BackupJob) { j.Progress = p })
 	})
 	err = interruption(ctx, err)
@@ -119,12 +121,7 @@ func (s *Service) runBackup(ctx context.Context, j *job, plan *schedule) *manife
 		plan.complete, plan.failed = began, time.Time{}
 	}
 	if err == nil {
-		s.jobs.update(j, func(j *api.BackupJob) {
-			j.Backup = m.describe()
-			j.Progress = api.BackupProgress{
-				Partitions: m.Partitions, PartitionsDone: m.Partitions, Bytes: m.Uploaded, BytesDone: m.Uploaded,
-			}
-		})
+		s.jobs.noteBackup(j, m)
 	}
 	s.jobs.finish(j, s.env.now(), err)
 	return m

@@ -47,7 +47,7 @@ type stepRequest struct {
 	Step    string `json:"step"`
 	// Version is the version of the metadata that the broker needs for stepHold and stepLast.
 	Version uint64 `json:"version,omitempty"`
-	// Topic is the name of the topic for stepLastSchemas.
+	// Topic is the name of the topic for stepLastSchemas, in each virtual host.
 	Topic string `json:"topic,omitempty"`
 	// Table has the partitions for stepUpload, each with its entry in an earlier backup, which may be empty.
 	Table []byte `json:"table,omitempty"`
@@ -322,13 +322,12 @@ func (x *session) noteLasts() {
 
 // noteLastAgain moves the end of an ordinary topic past the ends that all brokers have noted for the other logs.
 func (x *session) noteLastAgain(topic string) {
-	t := x.env.node.Image().Topic(topic)
-	if t == nil {
-		return
-	}
-	x.logs = slices.DeleteFunc(x.logs, func(l *ledLog) bool { return l.key.Topic == t.ID && !x.holdIfWritten(l) })
+	topics := registries(x.env.node.Image(), topic)
+	x.logs = slices.DeleteFunc(x.logs, func(l *ledLog) bool {
+		return topics[l.key.Topic] != nil && !x.holdIfWritten(l)
+	})
 	for _, l := range x.logs {
-		if l.key.Topic == t.ID && l.hold != nil {
+		if topics[l.key.Topic] != nil && l.hold != nil {
 			l.last = l.hold.Partition().Applied()
 		}
 	}

@@ -36,6 +36,9 @@ func (w *restoreWatch) describe(r *meta.Restore) *api.Restore {
 		BackupTime: time.UnixMilli(r.BackupTime).UTC(), Started: time.UnixMilli(r.Started).UTC(),
 		Progress: api.BackupProgress{Step: "starting", LeftMillis: -1},
 	}
+	if vhost := r.Team(); vhost != "" {
+		out.Topic, out.VHost = "", vhost
+	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.id == r.ID {
@@ -111,10 +114,14 @@ func (e *env) isRunning(r *meta.Restore) bool {
 // continueRestore takes the next step of the running restore.
 func (rs *restorer) continueRestore(ctx context.Context, img *meta.Image) error {
 	r := img.Restore
-	if t := img.Topic(r.Topic); r.Topic != "" && (t == nil || !r.Created(t.ID)) {
-		return rs.advance(ctx, r, meta.RestoreCancelled) // a user has deleted the topic
+	t := img.Topic(r.Topic)
+	exists := r.Topic == "" || img.HasVHost(r.Team()) || (t != nil && r.Created(t.ID))
+	if !exists {
+		return rs.advance(ctx, r, meta.RestoreCancelled) // a user has deleted the topic or the virtual host
 	}
 	switch state := recordOf(img, r.ID); {
+	case r.State == meta.RestoreImporting && r.Team() != "":
+		return rs.runStep(ctx, img, "restoring the metadata", rs.importTeam)
 	case r.State == meta.RestoreImporting:
 		return rs.runStep(ctx, img, "restoring the metadata", rs.importMetadata)
 	case state.FindingHoles:

@@ -62,14 +62,20 @@ func (s *source) acls(ctx context.Context, m *config.Mirror) (acls aclSet, leftO
 			Type: r.ResourceType, Name: r.ResourceName, Prefixed: r.ResourcePatternType == kmsg.ACLResourcePatternTypePrefixed,
 		}
 		for _, rule := range r.ACLs {
-			if !m.CopiesACL(byTopicName(meta.ACL{ACLResource: resource}).Name, rule.Principal) {
-				continue
-			}
 			a := meta.ACL{
 				ACLResource: resource,
 				Principal:   rule.Principal, Host: rule.Host, Operation: rule.Operation,
 				Allow: rule.PermissionType == kmsg.ACLPermissionTypeAllow,
 			}
+			plain, translatable := s.names.plainACL(a, s.names.from)
+			if !m.CopiesACL(byTopicName(plain).Name, plain.Principal) {
+				continue
+			}
+			if !translatable {
+				leftOut = append(leftOut, s.names.untranslatable(a)...)
+				continue
+			}
+			a = s.names.localACL(plain)
 			if err := a.CheckNew(); err != nil {
 				leftOut = append(leftOut, api.MirrorNotice{Kind: "acl", Name: a.String(), Reason: err.Error()})
 				continue
@@ -124,12 +130,24 @@ type topicNames []string
 
 // coveredBy returns the first name to which an ACL applies, or "".
 func (names topicNames) coveredBy(a meta.ACL) string {
+	if s, _ := a.Scope(); s.Kind == meta.ScopeVHost && s.VHost != meta.DefaultVHost { // it covers teams' topics too
+		for _, name := range names {
+			if owner := meta.QualifierOf(name); owner != meta.DefaultVHost && s.In(owner) {
+				return name
+			}
+		}
+	}
 	a = byTopicName(a)
-	if a.Type != kmsg.ACLResourceTypeTopic || len(names) == 0 {
+	if a.Type != kmsg.ACLResourceTypeTopic {
 		return ""
 	}
 	if a.Name == "*" && !a.Prefixed {
-		return names[0]
+		for _, name := range names {
+			if meta.QualifierOf(name) == meta.DefaultVHost {
+				return name
+			}
+		}
+		return ""
 	}
 	at, found := slices.BinarySearch(names, a.Name)
 	if found || (a.Prefixed && at < len(names) && strings.HasPrefix(names[at], a.Name)) {
@@ -173,7 +191,7 @@ func newACLScope(img *meta.Image, m *meta.Mirror, r *round, here, source aclSet)
 		}
 	}
 	for _, a := range here {
-		if a.Allow && a.Principal != "User:*" && s.moved.coveredBy(a) != "" {
+		if a.Allow && meta.LocalPrincipal(a.Principal) != "User:*" && s.moved.coveredBy(a) != "" {
 			s.movedUsers[a.Principal] = true
 		}
 	}

@@ -14,7 +14,7 @@ import (
 // migrateACLs returns the ACLs that mean in this cluster what acls mean in the source. They differ if the source is a
 // Balsa cluster whose rules for topics still cover exchanges and virtual hosts.
 func (s *source) migrateACLs(ctx context.Context, img *meta.Image, acls aclSet) (aclSet, error) {
-	if !s.balsa || s.hasScopes || !img.HasScopes() || len(acls) == 0 {
+	if !s.balsa || s.names.renames() || s.hasScopes || !img.HasScopes() || len(acls) == 0 {
 		return acls, nil
 	}
 
@@ -40,9 +40,10 @@ func (s *source) migrateACLs(ctx context.Context, img *meta.Image, acls aclSet) 
 	return migrated, nil
 }
 
-// selectsACL reports whether a mirror's patterns for resources and principals match a rule.
+// selectsACL reports whether a mirror's patterns for resources and principals match a rule of this cluster.
 func selectsACL(m *config.Mirror, a meta.ACL) bool {
-	return m.CopiesACL(byTopicName(a).Name, a.Principal)
+	a, translatable := renamingOf(m).plainACL(a, m.VHost)
+	return translatable && m.CopiesACL(byTopicName(a).Name, a.Principal)
 }
 
 // byTopicName returns a rule for the topics that store the queues, or have the names of the exchanges, that a rule

@@ -35,7 +35,7 @@ type aclReach struct {
 	partial  bool            // the mirror selects only some topics
 	selected topicNames      // the source's topics that the mirror selects
 	own      topicNames      // this cluster's topics and queues that do not come from the source
-	ownHosts map[string]bool // the virtual hosts of those queues
+	ownHosts map[string]bool // the virtual hosts of those queues, and of those topics that belong to teams
 }
 
 // newACLReach takes the settings of a mirror, the ID of its source, and the topics there.
@@ -56,11 +56,12 @@ func newACLReach(
 		_, selected := slices.BinarySearch(r.selected, t.Name)
 		switch {
 		case t.Internal, t.Temporary(), t.HasLedger() && selected: // the copy of a queue has no link
+		case resolved.VHost != meta.DefaultVHost && t.VHost() != resolved.VHost: // no copied rule leaves the team
 		case t.Mirror != nil && sameSource(img.Mirror(t.Mirror.Name), &meta.Mirror{SourceClusterID: id}):
 		default:
 			r.own = append(r.own, t.Name)
-			if t.Queue != nil {
-				r.ownHosts[t.Queue.VHost] = true
+			if t.Queue != nil || t.VHost() != meta.DefaultVHost {
+				r.ownHosts[t.VHost()] = true
 			}
 		}
 	}
@@ -71,17 +72,31 @@ func newACLReach(
 // of the whole source, or the operator has consented.
 func (r *aclReach) restricts() bool { return !r.chosen && (r.partial || len(r.own) > 0) }
 
+// copiesTeam reports whether the mirror selects all topics and queues of a virtual host, which has no others here.
+func (r *aclReach) copiesTeam(vhost string) bool {
+	const anyName = "~0 a"
+	if vhost == meta.DefaultVHost || vhost == meta.EveryVHost || r.ownHosts[vhost] {
+		return false
+	}
+	queue := meta.QueueName{VHost: vhost, Name: anyName}.Resource()
+	return r.config.CopiesTopic(meta.Qualify(vhost, anyName)) && r.config.CopiesTopic(queue)
+}
+
 func (r *aclReach) of(a meta.ACL) reach {
 	if !r.restricts() {
 		return withinMirror
 	}
 
+	if r.copiesTeam(a.VHost()) {
+		return withinMirror
+	}
+
 	// A deny rule for one user grants nothing, and without it the user could keep a revoked access to the copies.
 	wide := beyondMirror
-	if !a.Allow && a.Principal != "User:*" {
+	if !a.Allow && meta.LocalPrincipal(a.Principal) != "User:*" {
 		wide = withinMirror
 	}
-	everything := a.Name == "*" && !a.Prefixed
+	everything := a.Local().Name == "*" && !a.Local().Prefixed
 	switch a.Type {
 	case kmsg.ACLResourceTypeTopic:
 	case kmsg.ACLResourceTypeGroup, kmsg.ACLResourceTypeTransactionalId:

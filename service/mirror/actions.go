@@ -96,6 +96,9 @@ func (s *Service) tryConnection(
 	if err := config.ValidateMirror(settings); err != nil {
 		return nil, err
 	}
+	if err := checkRenaming(s.node.Image(), settings); err != nil {
+		return nil, err
+	}
 	if err := s.checkFiles(ctx, name, settings); err != nil {
 		return nil, err
 	}
@@ -111,6 +114,7 @@ type changeRequest struct {
 // action is a changeRequest in progress.
 type action struct {
 	changeRequest
+	config *config.Mirror // of the mirror when the action began
 	result api.MirrorResult
 }
 
@@ -120,7 +124,7 @@ func (a *action) whole() bool { return a.Topics == "" }
 // selectTopics returns the mirror's topics that match the action's pattern and are eligible, and notes them in the
 // result. A pattern that matches none of the mirror's topics is an error.
 func (a *action) selectTopics(img *meta.Image, eligible func(*meta.Topic) bool) (topics []*meta.Topic, err error) {
-	patterns, err := config.CompilePatterns(cmp.Or(a.Topics, ".*"))
+	patterns, err := a.config.CompilePatterns(cmp.Or(a.Topics, ".*"))
 	if err != nil {
 		return nil, err
 	}
@@ -165,14 +169,19 @@ func (s *Service) change(ctx context.Context, req changeRequest) (*api.MirrorRes
 	if run == nil {
 		return nil, fmt.Errorf("a mirror has no action %.100q", req.Do)
 	}
-	if _, err := s.node.Image().FindMirror(req.Name); err != nil {
+	m, err := s.node.Image().FindMirror(req.Name)
+	if err != nil {
+		return nil, err
+	}
+	if err := checkSameNames(m, req); err != nil {
 		return nil, err
 	}
 	selects := []api.MirrorAction{api.MirrorPromote, api.MirrorCancel, api.MirrorFailover, api.MirrorReset}
 	if req.Topics != "" && !slices.Contains(selects, req.Do) {
 		return nil, fmt.Errorf("%s applies to the whole mirror, so it accepts no --topics", req.Do)
 	}
-	a := &action{changeRequest: req, result: api.MirrorResult{Topics: []string{}}}
+	a := &action{changeRequest: req, config: config.ResolveMirror(m.Settings)}
+	a.result.Topics = []string{}
 	if err := run(ctx, a); err != nil {
 		return nil, err
 	}

@@ -47,6 +47,9 @@ func (s *Service) Check(ctx context.Context, r api.MirrorCheckRequest, local *kg
 	if err := errors.Join(meta.CheckMirrorName(r.Name), config.ValidateMirror(r.Settings)); err != nil {
 		return nil, err
 	}
+	if err := checkRenaming(s.node.Image(), r.Settings); err != nil {
+		return nil, err
+	}
 	c := &checker{
 		service: s, img: s.node.Image(), config: config.ResolveMirror(r.Settings), name: r.Name,
 		given: r.Settings, oldest: map[int32][]probe{},
@@ -150,7 +153,7 @@ func (c *checker) checkReading(ctx context.Context) error {
 	for _, t := range c.topics {
 		if len(t.leaders) > 0 && t.leaders[0] >= 0 {
 			byLeader[t.leaders[0]] = append(byLeader[t.leaders[0]], probe{topic: t})
-			names[t.id] = t.name
+			names[t.id] = t.inSource
 		}
 	}
 	var refused []string
@@ -266,11 +269,15 @@ func (c *checker) checkAccess(ctx context.Context) error {
 		c.problem("", "%s", sentence(err))
 	}
 	unlisted := unlistedNames(c.config, c.given[config.MirrorTopicsInclude], acls, c.all)
-	hidden, err := c.source.hiddenTopics(ctx, unlisted)
+	known, err := c.source.unlistedTeamTopics(ctx, c.config, c.all)
 	if err != nil {
 		return err
 	}
-	c.reportGaps(hidden)
+	hidden, err := c.source.hiddenTopics(ctx, union(unlisted, known))
+	if err != nil {
+		return err
+	}
+	c.reportGaps(withKnownTopics(hidden, known))
 	if len(leftOut) > 0 {
 		c.warn("", "%s would not be copied. The first is %s: %s.",
 			humanize.Plural(len(leftOut), "ACL"), leftOut[0].Name, leftOut[0].Reason)
@@ -295,18 +302,27 @@ func (c *checker) checkAccess(ctx context.Context) error {
 func (c *checker) findUsers(ctx context.Context, acls aclSet) error {
 	users := map[string]bool{}
 	for _, a := range acls {
-		if name, ok := strings.CutPrefix(a.Principal, "User:"); ok && name != "*" && name != "ANONYMOUS" {
+		name, ok := strings.CutPrefix(a.Principal, "User:")
+		if _, login := meta.SplitQualified(name); ok && login != "*" && login != c.source.names.login("ANONYMOUS") {
 			users[name] = true
 		}
 	}
 	// A source before Kafka 2.7 cannot list its users, so only those in ACLs are found.
 	if resp, err := c.source.askAny(ctx, kmsg.NewPtrDescribeUserSCRAMCredentialsRequest()); err == nil {
 		for _, u := range resp.(*kmsg.DescribeUserSCRAMCredentialsResponse).Results {
-			users[u.User] = true
+			// A user has the name that a rule for it would have.
+			rule := meta.ACL{Name: meta.Qualify(c.config.SourceVHost, "*"), Principal: "User:" + u.User}
+			if plain, ok := c.source.names.plainACL(rule, c.config.SourceVHost); ok {
+				users[strings.TrimPrefix(c.source.names.localACL(plain).Principal, "User:")] = true
+			}
 		}
 	}
 	if here := c.img.Users; here != nil {
 		maps.DeleteFunc(users, func(name string, _ bool) bool { return here.ByName.Get(name) != nil })
+	}
+	if c.config.Renames() {
+		c.checkLogins(sortedKeys(users))
+		return ctx.Err()
 	}
 	c.report.Users = append(c.report.Users, sortedKeys(users)...)
 	if len(c.report.Users) > 0 {

@@ -25,9 +25,10 @@ func (c *checker) measure(ctx context.Context) error {
 		}
 		for _, dir := range resp.Dirs {
 			for _, t := range dir.Topics {
+				name, visible := c.source.names.localTopic(t.Topic)
 				for _, p := range t.Partitions {
-					if !p.IsFuture && c.all[t.Topic].isLeader(p.Partition, o.Node) {
-						sizes[t.Topic] += p.Size
+					if visible && !p.IsFuture && c.all[name].isLeader(p.Partition, o.Node) {
+						sizes[name] += p.Size
 					}
 				}
 			}

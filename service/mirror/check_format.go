@@ -87,7 +87,7 @@ func probeRequest(probes []probe, size, waitMillis int32) *kmsg.FetchRequest {
 	req.MinBytes, req.MaxWaitMillis = 1, waitMillis
 	for i, p := range probes {
 		if i == 0 || p.topic != probes[i-1].topic {
-			req.Topics = append(req.Topics, kmsg.FetchRequestTopic{Topic: p.topic.name, TopicID: p.topic.id})
+			req.Topics = append(req.Topics, kmsg.FetchRequestTopic{Topic: p.topic.inSource, TopicID: p.topic.id})
 		}
 		rp := kmsg.NewFetchRequestTopicPartition()
 		rp.Partition, rp.FetchOffset, rp.PartitionMaxBytes = p.partition, p.offset, size
@@ -99,7 +99,7 @@ func probeRequest(probes []probe, size, waitMillis int32) *kmsg.FetchRequest {
 
 func (p probe) recordsIn(resp *kmsg.FetchResponse) []byte {
 	for _, t := range resp.Topics {
-		same := t.Topic == p.topic.name || (t.Topic == "" && t.TopicID == p.topic.id)
+		same := t.Topic == p.topic.inSource || (t.Topic == "" && t.TopicID == p.topic.id)
 		for i := 0; same && i < len(t.Partitions); i++ {
 			if t.Partitions[i].Partition == p.partition {
 				return t.Partitions[i].RecordBatches

@@ -10,6 +10,7 @@ import (
 	"maps"
 	"net/http"
 	"slices"
+	"strings"
 
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
@@ -18,7 +19,8 @@ import (
 
 // The stages in which definitions are created. A definition depends only on those of earlier stages.
 const (
-	stageOwners = iota // virtual hosts and users
+	stageVHosts = iota
+	stageUsers
 	stageContents
 	stageBindings
 	stages
@@ -31,7 +33,7 @@ type definition struct {
 	create    meta.Command
 	remove    meta.Command // nil if it is never removed
 	recreate  bool         // a change needs remove before create
-	topic     string       // the target of a binding
+	topic     string       // the target of a binding, or the topic of a share
 	user      string       // the user that a parameter belongs to
 }
 
@@ -45,7 +47,7 @@ func define(c meta.Command, topic string) (d definition, ok bool) {
 	switch c := c.(type) {
 	case meta.SetVHost: // never removed, because its queues would be deleted with it (rule M13)
 		identify("vhost", c.Name)
-		d.stage = stageOwners
+		d.stage = stageVHosts
 		return d, c.Exists
 	case meta.SetUsers:
 		if len(c.Changes) == 0 {
@@ -53,7 +55,7 @@ func define(c meta.Command, topic string) (d definition, ok bool) {
 		}
 		name := c.Changes[0].Name
 		identify("user", name)
-		d.stage, d.remove = stageOwners, setUser(name, nil)
+		d.stage, d.remove = stageUsers, setUser(name, nil)
 		return d, !slices.ContainsFunc(c.Changes, func(u meta.UserChange) bool { return u.Name != name })
 	case meta.SetClientQuotas:
 		e := c.Entity
@@ -76,6 +78,10 @@ func define(c meta.Command, topic string) (d definition, ok bool) {
 		}
 		p := c.Changes[0].ParameterKey
 		identify("parameter", p.Component, p.VHost, p.User, p.Name)
+		if share, isShare := c.Changes[0].ForTopic(meta.TopicID{}); isShare { // each cluster has its own topic IDs
+			identify("share", topic, p.Component, p.VHost, strings.TrimPrefix(share.Name, meta.TopicID{}.String()))
+			d.stage, d.topic = stageBindings, topic
+		}
 		d.user = cmp.Or(p.User, p.PermissionOf())
 		d.remove = meta.SetParameters{Changes: []meta.Parameter{{ParameterKey: p}}}
 		if p.Component == meta.RevokedCertificate { // a failover must not readmit a certificate
@@ -122,7 +128,12 @@ func definitionsOf(img *meta.Image) map[string]definition {
 		}
 	}
 	for _, p := range img.Parameters.All() {
-		add(meta.SetParameters{Changes: []meta.Parameter{p}}, "")
+		c := meta.SetParameters{Changes: []meta.Parameter{p}}
+		if t, isShare := img.SharedTopicOf(p); !isShare {
+			add(c, "")
+		} else if t != nil {
+			add(c, t.Name)
+		}
 	}
 	for _, bind := range img.AllBindings() {
 		if t := img.TopicByID(bind.Binding.Topic); t == nil {
@@ -247,6 +258,10 @@ func decodeDefinitions(img *meta.Image, source []api.MirrorDefinition) (wanted m
 			}
 			bind.Binding.Topic = t.ID
 			c = bind
+		}
+		c, hasTopic := shareFor(img, c, from.Topic)
+		if !hasTopic {
+			continue
 		}
 		d, ok := define(c, from.Topic)
 		if err != nil || !ok {

@@ -18,7 +18,7 @@ func (s *Service) reset(ctx context.Context, a *action) error {
 	if a.whole() {
 		return errors.New("name the topics to copy again with --topics; '.*' selects all")
 	}
-	patterns, err := config.CompilePatterns(a.Topics)
+	patterns, err := a.config.CompilePatterns(a.Topics)
 	if err != nil {
 		return err
 	}

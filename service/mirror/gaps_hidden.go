@@ -39,10 +39,13 @@ func unlistedNames(settings *config.Mirror, include string, acls aclSet, listed 
 			names[name] = true
 		}
 	}
-	add("", false)
+	qualify := renamingOf(settings).qualify
+	add(qualify(""), false)
 	for pattern := range strings.SplitSeq(include, ",") {
 		if re, err := regexp.Compile(strings.TrimSpace(pattern)); err == nil {
-			add(re.LiteralPrefix())
+			if prefix, whole := re.LiteralPrefix(); prefix != "" {
+				add(qualify(prefix), whole)
+			}
 		}
 	}
 	for _, a := range acls {
@@ -83,7 +86,11 @@ type hiddenMemory struct {
 
 // findHiddenTopics lists the selected topics that the source would not show.
 func (w *worker) findHiddenTopics(ctx context.Context, r *round, m *meta.Mirror) error {
-	names := unlistedNames(r.config, m.Settings[config.MirrorTopicsInclude], r.acls, r.source)
+	known, err := w.source.unlistedTeamTopics(ctx, r.config, r.source)
+	if err != nil {
+		return err
+	}
+	names := union(unlistedNames(r.config, m.Settings[config.MirrorTopicsInclude], r.acls, r.source), known)
 	last := &w.source.hidden
 	if r.began.Sub(last.asked) >= hiddenPause || !slices.Equal(names, last.names) || !maps.Equal(r.acls, last.acls) {
 		notices, err := w.source.hiddenTopics(ctx, names)
@@ -92,6 +99,6 @@ func (w *worker) findHiddenTopics(ctx context.Context, r *round, m *meta.Mirror)
 		}
 		*last = hiddenMemory{asked: r.began, names: names, acls: r.acls, notices: notices}
 	}
-	r.leftOut = append(r.leftOut, last.notices...)
+	r.leftOut = append(r.leftOut, withKnownTopics(last.notices, known)...)
 	return nil
 }

@@ -100,7 +100,8 @@ func (w *worker) findMessages(ctx context.Context, r *round, m *meta.Mirror) err
 		// A queue that forwards its messages matters if they may be meant for a selected topic.
 		exchange, forwards := q.Arguments[meta.ForwardExchange].(string)
 		key, _ := q.Arguments[meta.ForwardKey].(string)
-		matters := r.config.CopiesTopic(q.Topic) || (forwards && (exchange != "" || key == "" || r.selects(key))) ||
+		target := w.source.names.qualify(key)
+		matters := r.config.CopiesTopic(q.Topic) || (forwards && (exchange != "" || key == "" || r.selects(target))) ||
 			(strings.HasPrefix(q.Name, api.RetryDelayPrefix) && r.groups[q.Name[len(api.RetryDelayPrefix):]] != nil)
 		switch {
 		case !matters, !q.Durable, q.Exclusive, *q.Total == 0:
@@ -119,7 +120,15 @@ func (w *worker) findMessages(ctx context.Context, r *round, m *meta.Mirror) err
 func (s *source) queues(ctx context.Context) (queues []api.Queue) {
 	const query = "?plain_topics=false&columns=name,topic,type,state,durable,exclusive,arguments,messages"
 	_ = s.api().Get(ctx, api.Path("queues")+query, &queues)
-	return queues
+
+	var visible []api.Queue
+	for _, q := range queues {
+		if topic, ok := s.names.local(q.Topic); ok {
+			q.Topic = topic
+			visible = append(visible, q)
+		}
+	}
+	return visible
 }
 
 // reversedAsPlanned reports whether the source has become the standby without a failover.

@@ -25,7 +25,9 @@ func (s *Service) fetcherMirrors(img *meta.Image, linked map[meta.TopicID]*meta.
 		out := fetcher.Mirror{Name: name, Topics: topics[name]}
 		if m := img.Mirror(name); m != nil {
 			out.ClusterID, out.Paused = m.SourceClusterID, m.Paused
-			out.RateBytes = config.ResolveMirror(m.Settings).ThrottledRate
+			settings := config.ResolveMirror(m.Settings)
+			out.RateBytes = settings.ThrottledRate
+			out.SourceName = renamingOf(settings).sourceTopic
 			out.OwnRetention = metaclient.HasOwnRetention(m)
 			version := fnv.New64a()
 			fmt.Fprint(version, m.CreatedAt, connectionSettings(m.Settings)) // maps are printed in order

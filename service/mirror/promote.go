@@ -11,7 +11,6 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
-	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/retry"
 )
 
@@ -198,7 +197,7 @@ func (s *Service) checkGaps(a *action, img *meta.Image, m *meta.Mirror) error {
 		return nil
 	}
 	v, dead := w.snapshot(), deadLetterQueues(img)
-	patterns, _ := config.CompilePatterns(a.Topics) // selectTopics has checked them
+	patterns, _ := a.config.CompilePatterns(a.Topics) // selectTopics has checked them
 	return v.checkNothingLacks(img, m, func(n api.MirrorNotice) bool {
 		if a.Do == api.MirrorReverse {
 			return n.Kind != api.NoticeMessages || !dead[n.Name]

@@ -130,6 +130,7 @@ func (s *source) reverse(ctx context.Context, req api.MirrorReversal) (*api.Mirr
 func reverseDefaults(img *meta.Image, m *meta.Mirror) map[string]string {
 	settings := maps.Clone(m.Settings)
 	maps.DeleteFunc(settings, func(name, _ string) bool { return !slices.Contains(inheritedSettings, name) })
+	reverseRenaming(settings, m)
 	var addresses []string
 	for _, id := range slices.Sorted(maps.Keys(img.Brokers)) {
 		if listeners := img.Brokers[id].Listeners; len(listeners) > 0 {
@@ -160,7 +161,8 @@ func (w *worker) continueReversal(ctx context.Context, r *round) error {
 	w.log.Info("A mirror is reversed", "following", len(result.Following), "topics", len(req.Topics))
 	return w.update(ctx, func(img *meta.Image, _ *meta.Mirror, c *meta.UpdateMirror) error {
 		for _, name := range result.Following {
-			if t := img.Topic(name); t != nil && t.Mirror != nil && t.Mirror.Name == w.name {
+			local, _ := w.source.names.local(name)
+			if t := img.Topic(local); t != nil && t.Mirror != nil && t.Mirror.Name == w.name {
 				relink(c, t, func(link *meta.TopicMirror) { link.Reversed = true })
 			}
 		}

@@ -36,6 +36,9 @@ func (s *source) ruleSet(ctx context.Context, img *meta.Image) (p ruleSet, err e
 	if p.acls, err = s.migrateACLs(ctx, img, p.acls); err != nil {
 		return p, s.explain(err)
 	}
+	if s.names.renames() { // such a mirror copies no definitions
+		return p, nil
+	}
 	switch read, err := s.api().MirrorDefinitions(ctx, 0); {
 	case err == nil:
 		p.definitions, _ = decodeDefinitions(img, read.Definitions)

@@ -104,7 +104,8 @@ func (s *Service) mirrorForReversal(ctx context.Context, req api.MirrorReversal)
 func findMirrorForReversal(img *meta.Image, req api.MirrorReversal) (string, *meta.Mirror, error) {
 	name := req.Name
 	for _, existing := range img.MirrorNames() {
-		if name == "" && img.Mirror(existing).SourceClusterID == req.SourceClusterID {
+		m := img.Mirror(existing)
+		if name == "" && m.SourceClusterID == req.SourceClusterID && sameRenaming(m.Settings, req.Defaults) {
 			name = existing
 		}
 	}
@@ -113,6 +114,8 @@ func findMirrorForReversal(img *meta.Image, req api.MirrorReversal) (string, *me
 	switch {
 	case m != nil && m.SourceClusterID != req.SourceClusterID:
 		return "", nil, fmt.Errorf("mirror %s copies a third cluster; choose another name with --name", name)
+	case m != nil && !sameRenaming(m.Settings, req.Defaults):
+		return "", nil, fmt.Errorf("mirror %s copies another virtual host; choose another name with --name", name)
 	case m != nil && copiesOtherTopics(img, name, req):
 		return "", nil, fmt.Errorf("mirror %s is copying other topics, which a cancelled reversal would fail over; "+
 			"choose another name with --name", name)

@@ -97,6 +97,9 @@ func (r *round) isComplete() bool {
 func (w *worker) read(ctx context.Context, m *meta.Mirror, settings *config.Mirror) (*round, error) {
 	r := newRound(settings, w.snapshot().latest)
 	r.promotesAll, r.watches = m.Phase == meta.MirrorPromoting, !m.Phase.Copies()
+	if err := renamingOf(settings).check(w.node.Image()); err != nil && m.Phase.Copies() {
+		return nil, err // the virtual host was deleted, and no rule may be left for a later one
+	}
 	err := w.connect(ctx, m)
 	if err != nil {
 		return nil, err

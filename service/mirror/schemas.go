@@ -39,8 +39,9 @@ func (r *round) noteOmittedSchemas(img *meta.Image, topic string) {
 
 // checkSchemas warns if the copied records would arrive without their schemas.
 func (c *checker) checkSchemas() {
-	served := c.service.node.Config().SchemaTopic()
-	names := append([]string{served, config.Default().SchemaTopic()}, c.registries...)
+	qualify := c.source.names.qualify
+	served := qualify(c.service.node.Config().SchemaTopic())
+	names := append([]string{served, qualify(config.Default().SchemaTopic())}, c.registries...)
 	slices.Sort(names)
 	for _, name := range slices.Compact(names) {
 		switch local := c.img.Topic(name); {
@@ -54,7 +55,7 @@ func (c *checker) checkSchemas() {
 			c.warn(fmt.Sprintf("Select %s with --topics, and do not exclude it.", humanize.Name(name)),
 				"The source's schemas in the topic %s would not be copied, so this cluster's registry could not "+
 					"resolve the schema IDs in the copied records.", humanize.Name(name))
-		case name != served && c.all[served] == nil:
+		case name != served && c.all[served] == nil && meta.QualifierOf(name) == c.config.VHost:
 			c.warn(fmt.Sprintf("Set %s=%s for this cluster.", config.SchemaTopicSetting, humanize.Name(name)),
 				"The source's schemas are in the topic %s, but this cluster's registry reads %s.",
 				humanize.Name(name), served)

@@ -20,6 +20,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/neterr"
 )
 
@@ -40,11 +41,13 @@ type source struct {
 	fileTip string // where the file of client properties belongs
 
 	openedWith map[string]string // the settings of the mirror
+	names      renaming          // the methods of a source accept and return local names
 
 	listsACLs         bool // it supports DescribeAcls
 	hasScopes         bool // it is known to have reached meta.ClosedLevel
 	hidesCoordinators bool // its user may not describe __consumer_offsets
 	hidden            hiddenMemory
+	teamTopics        api.MirrorTeamTopics // the newest that were read
 
 	brokers []int32 // from the last metadata
 	any     int32   // the broker that answers requests for which any broker will do
@@ -66,6 +69,7 @@ func (s *Service) connect(
 	src := &source{
 		connection: c, id: clusterID, openedWith: settings, opened: map[int32]int{}, checked: map[int32]int{},
 		fileTip: cmp.Or(fileOf(s.node.Config().MirrorDir(), name), name+".properties in balsa.mirror.dir"),
+		names:   renamingOf(config.ResolveMirror(settings)),
 	}
 	versions := kversion.Stable()
 	versions.SetMaxKeyVersion(int16(kmsg.OffsetFetch), 9) // later versions name topics by ID

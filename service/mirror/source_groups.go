@@ -53,7 +53,10 @@ func (s *source) groups(ctx context.Context, selected func(string) bool) (map[st
 	var mu sync.Mutex
 	all := map[string]*sourceGroup{}
 	err = eachBroker(s.brokers, func(broker int32) error {
-		groups, err := s.listGroups(ctx, broker, selected)
+		groups, err := s.listGroups(ctx, broker, func(name string) bool {
+			local, visible := s.names.local(name)
+			return visible && selected(local)
+		})
 		if err != nil {
 			return err
 		}
@@ -72,6 +75,7 @@ func (s *source) groups(ctx context.Context, selected func(string) bool) (map[st
 		defer mu.Unlock()
 		for _, g := range groups {
 			g.active = g.active || rocketMQ[g.name]
+			s.names.localGroup(g)
 			if all[g.name] == nil || g.err == nil { // two brokers list a group whose coordinator is moving
 				all[g.name] = g
 			}

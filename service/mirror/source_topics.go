@@ -24,7 +24,8 @@ const settingsPerRequest = 200
 
 // sourceTopic is a topic as the source's metadata describes it.
 type sourceTopic struct {
-	name     string
+	name     string // of its copy
+	inSource string
 	id       meta.TopicID // zero before Kafka 2.8
 	internal bool
 	leaders  []int32 // by partition; -1 if there is none
@@ -45,7 +46,7 @@ func (s *source) topics(ctx context.Context) (map[string]*sourceTopic, error) {
 
 // describe returns the named topics, or all if names is nil.
 func (s *source) describe(ctx context.Context, names []string) (map[string]*sourceTopic, error) {
-	answer, err := s.askAny(ctx, metadataRequest(names))
+	answer, err := s.askAny(ctx, metadataRequest(s.names.sourceTopics(names)))
 	if err != nil {
 		return nil, err
 	}
@@ -59,8 +60,13 @@ func (s *source) describe(ctx context.Context, names []string) (map[string]*sour
 		if rt.Topic == nil {
 			continue
 		}
+		name, visible := s.names.localTopic(*rt.Topic)
+		if !visible {
+			continue
+		}
 		t := &sourceTopic{
-			name: *rt.Topic, id: rt.TopicID, internal: rt.IsInternal, err: kerr.ErrorForCode(rt.ErrorCode),
+			name: name, inSource: *rt.Topic, id: rt.TopicID, internal: rt.IsInternal,
+			err:     kerr.ErrorForCode(rt.ErrorCode),
 			leaders: slices.Repeat([]int32{-1}, len(rt.Partitions)),
 		}
 		for _, p := range rt.Partitions {
@@ -78,7 +84,7 @@ func (s *source) settings(
 	ctx context.Context, names []string,
 ) (settings map[string][]sourceSetting, refused map[string]error, err error) {
 	settings, refused = map[string][]sourceSetting{}, map[string]error{}
-	for some := range slices.Chunk(names, settingsPerRequest) {
+	for some := range slices.Chunk(s.names.sourceTopics(names), settingsPerRequest) {
 		req := kmsg.NewPtrDescribeConfigsRequest()
 		for _, name := range some {
 			req.Resources = append(req.Resources,
@@ -89,13 +95,14 @@ func (s *source) settings(
 			return nil, nil, err
 		}
 		for _, r := range resp.(*kmsg.DescribeConfigsResponse).Resources {
+			name, _ := s.names.localTopic(r.ResourceName)
 			switch err := kerr.ErrorForCode(r.ErrorCode); {
 			case r.ErrorCode == kerr.TopicAuthorizationFailed.Code:
-				refused[r.ResourceName] = fmt.Errorf("the source's user needs DESCRIBE_CONFIGS on the topic: %w", err)
+				refused[name] = fmt.Errorf("the source's user needs DESCRIBE_CONFIGS on the topic: %w", err)
 			case err != nil:
-				refused[r.ResourceName] = fmt.Errorf("the source does not describe its settings: %w", err)
+				refused[name] = fmt.Errorf("the source does not describe its settings: %w", err)
 			default:
-				settings[r.ResourceName] = r.Configs
+				settings[name] = r.Configs
 			}
 		}
 	}
@@ -109,7 +116,8 @@ func (s *source) offsets(ctx context.Context, topics []*sourceTopic, which int64
 	requests := map[int32]*kmsg.ListOffsetsRequest{}
 	byName := map[string]*sourceTopic{}
 	for _, t := range topics {
-		byName[t.name], offsets[t.name] = t, slices.Repeat([]int64{-1}, len(t.leaders))
+		inSource := s.names.sourceTopic(t.name)
+		byName[inSource], offsets[t.name] = t, slices.Repeat([]int64{-1}, len(t.leaders))
 		for p, leader := range t.leaders {
 			if leader < 0 {
 				continue
@@ -118,8 +126,8 @@ func (s *source) offsets(ctx context.Context, topics []*sourceTopic, which int64
 				requests[leader] = kmsg.NewPtrListOffsetsRequest()
 			}
 			req := requests[leader]
-			if len(req.Topics) == 0 || req.Topics[len(req.Topics)-1].Topic != t.name {
-				req.Topics = append(req.Topics, kmsg.ListOffsetsRequestTopic{Topic: t.name})
+			if len(req.Topics) == 0 || req.Topics[len(req.Topics)-1].Topic != inSource {
+				req.Topics = append(req.Topics, kmsg.ListOffsetsRequestTopic{Topic: inSource})
 			}
 			rp := kmsg.NewListOffsetsRequestTopicPartition()
 			rp.Partition, rp.Timestamp = int32(p), which
@@ -142,7 +150,7 @@ func (s *source) offsets(ctx context.Context, topics []*sourceTopic, which int64
 					err = cmp.Or(err, fmt.Errorf("partition %s: %w", partitionName(rt.Topic, rp.Partition), refused))
 					continue
 				}
-				offsets[rt.Topic][rp.Partition] = max(rp.Offset, -1)
+				offsets[byName[rt.Topic].name][rp.Partition] = max(rp.Offset, -1)
 			}
 		}
 		return err

@@ -52,7 +52,7 @@ func (r *round) selects(name string) bool {
 // createTopics creates the copies of the source's new topics. A queue is created empty, and is not linked.
 func (w *worker) createTopics(ctx context.Context, r *round) error {
 	img := w.node.Image()
-	r.noteOmittedSchemas(img, w.node.Config().SchemaTopic())
+	r.noteOmittedSchemas(img, w.source.names.qualify(w.node.Config().SchemaTopic()))
 	var names []string
 	room := meta.MaxMirrorTopics - len(slices.Collect(img.MirrorTopics(w.name)))
 	temporary := w.temporary
@@ -71,6 +71,9 @@ func (w *worker) createTopics(ctx context.Context, r *round) error {
 		case t != nil: // rule M13
 			r.leaveOut("topic", name, fmt.Sprintf("this cluster already has a topic of that name. Save its records if "+
 				"they are needed, and replace it with `balsa mirror reset %s --topics %s --force`", w.name, only(name)))
+		case r.config.Renames() && meta.QualifierOf(from.inSource) != r.config.SourceVHost:
+			r.leaveOut("topic", name, "it belongs to a team of the source. Exclude it, and copy that team with a "+
+				"mirror of its own, which has --from-vhost")
 		case len(from.leaders) == 0:
 			r.leaveOut("topic", name, fmt.Sprintf("the source does not list its partitions: %v", from.err))
 		case r.exposes:
@@ -109,9 +112,13 @@ func (w *worker) create(ctx context.Context, r *round, names []string) error {
 			Name: name, Partitions: int32(len(r.source[name].leaders)), ReplicationFactor: r.config.ReplicationFactor,
 			Configs: overrides,
 		}
-		switch queue, _ := meta.ParseQueue(name, overrides); { // CreateTopics rejects an invalid declaration
+		queue, invalid := meta.ParseQueue(name, overrides) // CreateTopics rejects an invalid declaration
+		switch refusal := w.source.names.refusesQueue(queue, invalid); {
 		case queue != nil && (queue.Run != 0 || queue.Exclusive): // it belongs to a connection or a process of the source
 			w.temporary[r.source[name].id] = true
+			continue
+		case refusal != "":
+			r.leaveOut("topic", name, refusal)
 			continue
 		case queue == nil || queue.Stream:
 			spec.Origin = &meta.MirrorOrigin{Mirror: w.name, SourceID: r.source[name].id, At: time.Now().UnixMilli()}

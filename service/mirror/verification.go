@@ -25,7 +25,8 @@ func (s *Service) Verification(
 	if err != nil {
 		return nil, err
 	}
-	patterns, err := config.CompilePatterns(topics)
+	settings := config.ResolveMirror(m.Settings)
+	patterns, err := settings.CompilePatterns(topics)
 	if err != nil {
 		return nil, err
 	}
@@ -70,6 +71,9 @@ func (s *Service) Verification(
 	src, err := s.connect(ctx, name, m.Settings, m.SourceClusterID)
 	if err != nil {
 		return nil, err
+	}
+	for i, p := range partitions {
+		partitions[i].SourceTopic = src.names.sourceTopic(p.Topic)
 	}
 	state := api.Verification{Broker: s.node.Self(), LeftOut: leftOut, LeftOutKnown: status.LeftOutKnown}
 	return verify.New(src.Client, local, partitions, state), nil

@@ -174,6 +174,11 @@ var ofBackups = []removal{
 		"service/backup", "TestRuleT18CancellingDeletesNoNewRecord",
 	},
 	{
+		ti + 20, "a team in use gets no revoked permission", "service/backup",
+		"img.IsVacant(r.VHost)", "true",
+		"service/backup", "TestRuleT20TeamInUseGetsOnlyWhatItLacks",
+	},
+	{
 		ti + 19, "no backup is deleted during a restore", "service/backup:Exclusive",
 		"if img.Restore.Running() {", "if img == nil {",
 		"service/backup", "TestRuleT19DeletionHarmsNothingElse",

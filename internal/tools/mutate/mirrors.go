@@ -270,4 +270,9 @@ var ofMirrors = []removal{
 		"return refusal.IfClosed(img, t)", "return nil",
 		"service/mirror", "TestRuleM20SourceWithOnlyQueuesIsClosed",
 	},
+	{
+		mi + 21, "a mirror into a team copies no ACL that reaches beyond it", "service/mirror",
+		"if !translatable {", "if false && !translatable {",
+		"service/mirror", "TestRuleM21MirrorCreatesNothingOutsideItsTeam",
+	},
 }

@@ -56,6 +56,8 @@ type ImportReport struct {
 // ImportReview is the response to POST ReviewPath.
 type ImportReview struct {
 	Changes []string `json:"changes"` // one line for each change that needs the operator's consent
+	// Collisions has one line for each entry whose name is in use. It needs the parameter collisions=true.
+	Collisions []string `json:"collisions,omitempty"`
 }
 
 // ReviewPath takes the same requests as /api/definitions, and returns an ImportReview without importing anything.
@@ -74,7 +76,15 @@ func (a *handlers) newImporter(r *http.Request, vhost string) (*importer, error)
 	if err != nil {
 		return nil, badRequest("first-index must be a whole number from 0 to 1073741823")
 	}
-	i := &importer{a: a, r: r, vhost: vhost, parts: parts, first: int(first)}
+	renaming, err := renamingOf(r.URL.Query())
+	if err != nil {
+		return nil, badRequest(err.Error())
+	}
+
+	i := &importer{a: a, r: r, vhost: vhost, first: int(first)}
+	if i.parts, i.report.Skipped, err = renaming.Apply(parts, vhost); err != nil {
+		return nil, badRequest(err.Error())
+	}
 	i.confined = vhost != "" && r.URL.Query().Get("keep-vhosts") != "true"
 	return i, nil
 }
@@ -84,8 +94,12 @@ func (a *handlers) reviewDefinitions(r *http.Request, vhost string) (any, error)
 	if err != nil {
 		return nil, err
 	}
-	changes := i.review()
-	return &ImportReview{Changes: append(changes, i.reviewPolicies()...)}, nil
+	review := &ImportReview{Changes: i.review()}
+	if r.URL.Query().Get("collisions") == "true" {
+		review.Collisions = i.collisions()
+	}
+	review.Changes = append(review.Changes, i.reviewPolicies()...)
+	return review, nil
 }
 
 // importDefinitions declares everything in a definitions file. An entry that fails does not stop the others.

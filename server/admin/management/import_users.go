@@ -3,6 +3,7 @@ package management
 // This file imports users, and finds the entries that would change the access of existing ones.
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -20,13 +21,21 @@ var tagNotes = map[string]string{
 	"policymaker":      "grants nothing; only an administrator can set policies",
 }
 
+// memberTagNotes replaces entries of tagNotes for a member of a team.
+var memberTagNotes = map[string]string{
+	administratorTag:   "lets the user administer only its own virtual host",
+	auth.MonitoringTag: "shows the user only its own virtual host",
+}
+
+const defaultGuestReason = "the password is guest, which RabbitMQ accepts only from localhost and Balsa would accept " +
+	"from anywhere"
+
 // user creates a user, or makes an existing one match the entry.
 func (i *importer) user(u *user) error {
 	img := i.a.Node.Image()
 	exists := img.User(u.Name) != nil
 	if !exists && u.isDefaultGuest() {
-		return skip("the password is guest, which RabbitMQ accepts only from localhost and Balsa would accept " +
-			"from anywhere")
+		return skip(defaultGuestReason)
 	}
 	if exists {
 		u = i.a.changedPart(img, u)
@@ -50,7 +59,11 @@ func (i *importer) user(u *user) error {
 		note("the file has no password for this user; `balsa user password` sets one")
 	}
 	for _, tag := range gained {
-		if text := tagNotes[tag]; text != "" {
+		text := tagNotes[tag]
+		if meta.QualifierOf(u.Name) != meta.DefaultVHost {
+			text = cmp.Or(memberTagNotes[tag], text)
+		}
+		if text != "" {
 			note("the tag " + tag + " " + text)
 		}
 	}
@@ -69,8 +82,8 @@ func (i *importer) checkChangeable(u *user) error {
 }
 
 func (u *user) isDefaultGuest() bool {
-	switch {
-	case u.Name != "guest":
+	switch _, login := meta.SplitQualified(u.Name); {
+	case login != "guest":
 		return false
 	case u.Password != nil && *u.Password != "":
 		return *u.Password == "guest"

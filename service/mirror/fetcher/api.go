@@ -41,6 +41,15 @@ type Mirror struct {
 	Connect func() ([]kgo.Opt, error)
 	Version uint64
 	Topics  []*meta.Topic
+	// SourceName returns the name that a topic has in the source. If it is nil, that is the topic's own name.
+	SourceName func(topic string) string
+}
+
+func (m *Mirror) sourceName(t *meta.Topic) string {
+	if m.SourceName == nil {
+		return t.Name
+	}
+	return m.SourceName(t.Name)
 }
 
 // Status describes a partition that this broker leads. Brokers of different versions exchange it as JSON.

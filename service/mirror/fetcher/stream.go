@@ -76,7 +76,7 @@ func (s *source) startStream(pt *part) {
 	}
 	st := &stream{
 		part: pt, source: s, copier: copier, pause: retry.Backoff{Min: minLookupPause, Max: maxLookupPause},
-		topic: pt.topic.Name, sourceID: pt.topic.Mirror.SourceID, partition: pt.key.Partition,
+		topic: s.mirror.sourceName(pt.topic), sourceID: pt.topic.Mirror.SourceID, partition: pt.key.Partition,
 		start: status.Start, end: status.End, offset: status.End, epoch: status.SourceEpoch,
 		complete: status.Complete, incomplete: status.IncompleteFrom >= 0, lastRecords: time.Now(),
 	}

@@ -28,6 +28,8 @@ const (
 type Partition struct {
 	Topic     string
 	Partition int32
+	// SourceTopic is the name of the topic in the source. The default is Topic.
+	SourceTopic string
 	// PromotedAt is the offset from which the two sides are independent. It is nil unless the partition is promoted.
 	PromotedAt *int64
 	// FollowsStart means that the mirror may delete only the records that the source has deleted.
@@ -35,6 +37,8 @@ type Partition struct {
 	// Stopped means that the records beyond the end of the copy will not arrive.
 	Stopped bool
 }
+
+func (p Partition) sourceTopic() string { return cmp.Or(p.SourceTopic, p.Topic) }
 
 // Verification is one comparison of two clusters. Its methods may be called concurrently.
 type Verification struct {
@@ -81,14 +85,16 @@ func (v *Verification) update(change func(*api.Verification)) {
 
 // Run compares the records that both sides have now. If ctx ends, the remaining partitions count as errors.
 func (v *Verification) Run(ctx context.Context) {
-	var topics []string
+	var topics, sources []string
 	for _, p := range v.partitions {
 		topics = append(topics, p.Topic)
+		sources = append(sources, p.sourceTopic())
 	}
 	topics = slices.Compact(slices.Sorted(slices.Values(topics)))
+	sources = slices.Compact(slices.Sorted(slices.Values(sources)))
 	// The mirror's offsets are read first, so they are beyond the source's only if the source has lost records.
 	v.mirror.describe(ctx, topics)
-	v.source.describe(ctx, topics)
+	v.source.describe(ctx, sources)
 
 	comparisons := make([]*comparison, len(v.partitions))
 	v.eachPartition(func(i int) (err error) {
@@ -131,7 +137,7 @@ func (v *Verification) fail(p Partition, err error) {
 
 // plan finds the offsets of a partition that can be compared, and counts the others.
 func (v *Verification) plan(ctx context.Context, p Partition) (*comparison, error) {
-	source, mirror := v.source.open(p.Topic, p.Partition), v.mirror.open(p.Topic, p.Partition)
+	source, mirror := v.source.open(p.sourceTopic(), p.Partition), v.mirror.open(p.Topic, p.Partition)
 	m, err := mirror.bounds(ctx)
 	if err != nil {
 		return nil, err
@@ -148,7 +154,7 @@ func (v *Verification) plan(ctx context.Context, p Partition) (*comparison, erro
 		source: source, mirror: mirror, from: min(max(s.start, m.start), end), until: min(s.stable, m.stable, end),
 		maxSuspects: defaultMaxSuspects, report: v.add, differs: v.differencesOf(p),
 		// If a side has not answered, the other one decides, which can only make the comparison stricter.
-		compacted: source.compacted[p.Topic] || mirror.compacted[p.Topic],
+		compacted: source.compacted[p.sourceTopic()] || mirror.compacted[p.Topic],
 	}
 	c.until = max(c.until, c.from)
 	if p.FollowsStart && c.from > s.start {
