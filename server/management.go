@@ -23,7 +23,8 @@ func (s *Server) serveManagement(node *cluster.Node) error {
 			clients := s.amqpClients()
 			return clients != nil && clients.CloseConnection(name, reason)
 		},
-		Groups: teamGroups{s}, Peer: s.peer, Subjects: s.schemas.Load().SubjectsOf,
+		Groups: teamGroups{s}, TeamSubjects: s.schemas.Load().SubjectsIn,
+		Peer: s.peer, Subjects: s.schemas.Load().SubjectsOf,
 	})
 	s.management.Store(h)
 	return err

@@ -189,16 +189,18 @@ func TestTeamIsDeletedOnlyWithConsent(t *testing.T) {
 	c.must("topic create orders -p 1" + root)
 	c.must("group reset-offsets billing --topic orders --to-start --execute" + root)
 
+	c.must("schema register orders-value " + writeFile(t, `{"type": "string"}`) + " --type avro" + lead)
+
 	code, stdout, stderr := c.run("vhost delete shop --everything --dry-run" + root)
 	for _, says := range []string{
-		"would be deleted (1 topic, 2 users, 1 group", "topics: orders", "groups: billing",
-		"users: shop-app, shop-lead", "ACLs: allow @shop@shop-lead",
+		"would be deleted (2 topics, 2 users, 1 group", "topics: _schemas, orders", "groups: billing",
+		"users: shop-app, shop-lead", "ACLs: allow @shop@shop-lead", "subjects: orders-value",
 	} {
 		if code != 0 || !strings.Contains(stdout+stderr, says) {
 			t.Errorf("the dry run exits with %d and prints\n%s%s\nwant %q", code, stdout, stderr, says)
 		}
 	}
-	c.fails("vhost delete shop --yes"+root, base.ExitFailed, "1 topic, 2 users and 1 group")
+	c.fails("vhost delete shop --yes"+root, base.ExitFailed, "2 topics, 2 users and 1 group")
 
 	// A group with a member stops the deletion before it has removed anything.
 	member := c.client(kgo.SASL(plain.Auth{User: "shop-lead", Pass: "right"}.AsMechanism()),

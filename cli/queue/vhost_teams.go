@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"net/http"
 	"strconv"
 	"strings"
 
@@ -108,7 +109,10 @@ func inspectVHost(c *cli.Context, name string) (base.Contents, error) {
 func vhostLosses(c *cli.Context) (p base.Preview) {
 	for _, name := range c.Args().Slice() {
 		all, err := readVHost(c, name)
-		if err != nil || !hasOwnNames(all) { // The deletion reports the error.
+		if api.HasStatus(err, http.StatusServiceUnavailable) {
+			p.Lines = append(p.Lines, fmt.Sprintf("what %s has cannot be listed: %v", name, err))
+		}
+		if err != nil || !hasOwnNames(all) { // The deletion reports any other error.
 			continue
 		}
 		for _, part := range vhostParts(all) {

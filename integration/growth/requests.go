@@ -121,7 +121,7 @@ var Management = Requests{
 	},
 	Bounded: `POST /api/exchanges/{vhost}/{name}/publish, POST /api/queues/{vhost}/{name}/redrive,
 		PUT /api/vhost-limits/{vhost}/{name}, PUT /api/user-limits/{user}/{name}, PUT /api/cluster-name,
-		PUT /api/vhosts/{vhost}/suspension`,
+		PUT /api/vhosts/{vhost}/suspension, PUT /api/shares/{owner}/{topic}/{taker}`,
 	Other: `POST /api/queues/{vhost}/{name}/get, POST /api/users/bulk-delete, PUT /api/feature-flags/{name}/enable,
 		POST /api/import-review, POST /api/import-review/{vhost}, POST /api/policy-preview/{vhost},
 		POST /api/acl-check, PUT /api/whoami/password,

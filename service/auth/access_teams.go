@@ -40,10 +40,8 @@ func (r resource) vhost(img *meta.Image) string {
 // isOutside reports whether the client is a member of a team that does not own the resource. A suspended team
 // has nothing inside.
 func (q evaluator) isOutside(res resource) bool {
-	if q.home == meta.DefaultVHost {
-		return false
-	}
-	return res.vhost(q.img) != q.home || !q.img.HasVHost(q.home) || IsSuspended(q.img, q.home)
+	return q.home != meta.DefaultVHost &&
+		(res.vhost(q.img) != q.home || !q.img.HasVHost(q.home) || IsSuspended(q.img, q.home))
 }
 
 // asShared returns the resource whose rules decide about reading a shared topic: the taker's own name for it. Any other

@@ -47,6 +47,8 @@ type Options struct {
 	Listeners func() []Listener
 	// Subjects lists the schema registry's subjects that belong to some topics.
 	Subjects func(ctx context.Context, topics []string) ([]string, error)
+	// TeamSubjects lists the subjects in the registry of a virtual host. If it is nil, there are none.
+	TeamSubjects func(ctx context.Context, vhost string) ([]string, error)
 	// Groups reaches the groups of virtual hosts. If it is nil, they have none.
 	Groups Groups
 	// Peer returns a client for the HTTP API of another broker.

@@ -93,6 +93,14 @@ func (a *handlers) getContents(r *http.Request, vhost string) (any, error) {
 		all.Policies = append(all.Policies, p.Name)
 	}
 
+	if a.TeamSubjects != nil {
+		subjects, err := a.TeamSubjects(r.Context(), vhost)
+		if err != nil {
+			return nil, unavailable("the schema registry is unavailable: " + err.Error())
+		}
+		all.Subjects = append(all.Subjects, subjects...)
+	}
+
 	// The names of queues and exchanges need the same permissions as in their own lists.
 	sees := a.visibility(r)
 	for t := range img.TopicsIn(vhost) {
