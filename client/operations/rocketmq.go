@@ -95,7 +95,8 @@ func AddBacklog(ctx context.Context, adm Client, s *GroupState) error {
 
 	// The queues are in the virtual host that the client has entered, or else in that of the group's stored name.
 	vhost, group := meta.SplitQualified(s.Group)
-	if id, _ := adm.Kafka.OptValue(kgo.ClientID).(string); vhost == meta.DefaultVHost {
+	if vhost == meta.DefaultVHost && adm.Kafka != nil {
+		id, _ := adm.Kafka.OptValue(kgo.ClientID).(string)
 		vhost = meta.QualifierOf(id)
 	}
 	var b api.GroupBacklog
