@@ -12,7 +12,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/balsa-broker/balsa/client/operations"
 	"github.com/balsa-broker/balsa/cluster/api"
@@ -185,7 +184,9 @@ func (a *action) execute(v *visit, in url.Values, do bool) (c *Change, err error
 // blameIsolation replaces a refusal by a broker that is cut off. Such a broker sees too few others for a new topic, for
 // example, although the same change would succeed elsewhere.
 func (v *visit) blameIsolation(err error) error {
-	if _, byBroker := errors.AsType[*kerr.Error](err); !byBroker || statusOf(err) != http.StatusConflict {
+	// statusOf gives this status to every error of the Kafka client that it does not know.
+	_, isOwn := errors.AsType[*statusError](err)
+	if err == nil || isOwn || errors.Is(err, errOutdated) || statusOf(err) != http.StatusConflict || !v.serves() {
 		return err
 	}
 	if v.c.o.Node().Controller() < 0 || v.c.o.Security.Guard.AwaitLease(v.r.Context()) != nil {
