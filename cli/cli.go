@@ -139,7 +139,7 @@ func NewApp(stdin io.Reader, stdout, stderr io.Writer) *cli.App {
 			cluster.Command(), cluster.PartitionCommand(), cluster.ConfigCommand(serve.ConfigCommands()...),
 			backup.Command(), backup.RemoteCommand(),
 			mirror.Command(),
-			access.QuotaCommand(), access.UserCommand(), access.ACLCommand(),
+			access.QuotaCommand(), access.UsageCommand(), access.UserCommand(), access.ACLCommand(),
 			cluster.FeatureCommand(), cluster.LogLevelCommand(), bench.Command(), cluster.SegmentCommand(),
 			serve.CertCommand(access.RevocationCommands()...),
 			cluster.TopCommand(), cluster.HealthCommand(), cluster.DebugCommand(),

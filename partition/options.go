@@ -19,7 +19,8 @@ import (
 type Options struct {
 	Topic   string
 	TopicID [16]byte
-	ID      int32 // partition number
+	Team    string // the virtual host that owns the topic; see Scheduler
+	ID      int32  // partition number
 	Self    Replica
 	// Bootstrap lists the voters of a partition that is being created, including Self. It is nil if the replica already
 	// exists or joins later as a learner (safety rule 1).

@@ -18,7 +18,7 @@ func (p *Partition) dueRound() []*proposal {
 	if p.pipeline.isQueued() {
 		return nil
 	}
-	if x := p.o.Scheduler.begin(p.o.Topic, p.takeTurn); x != nil {
+	if x := p.o.Scheduler.begin(p.o.Team, p.o.Topic, p.takeTurn); x != nil {
 		return p.useSlot(x)
 	}
 	p.pipeline.setQueued(true)

@@ -50,13 +50,13 @@ type slot struct {
 }
 
 // begin returns a slot if the limit allows it. Otherwise it returns nil, and later calls turn on a new goroutine.
-func (s *Scheduler) begin(topic string, turn func(*slot)) *slot {
+func (s *Scheduler) begin(team, topic string, turn func(*slot)) *slot {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.waiting.len == 0 && s.open.Len() < max(s.limit, minRounds) {
 		return s.newSlot()
 	}
-	s.waiting.push(topic, turn)
+	s.waiting.push(team, topic, turn)
 	s.peak = max(s.peak, s.waiting.len)
 	s.admit()
 	return nil
@@ -135,35 +135,59 @@ func (s *Scheduler) checkProgress() {
 	s.admit()
 }
 
-// turnQueue holds the waiting partitions. Topics take turns, so that a topic with thousands of busy partitions does
-// not delay the others.
+// turnQueue holds the waiting partitions. Teams take turns, and so do the topics of each, so that a team with thousands
+// of busy queues or a topic with thousands of busy partitions does not delay the others.
 type turnQueue struct {
 	len    int
+	teams  []*teamTurns
+	byTeam map[string]*teamTurns
+}
+
+// teamTurns holds the waiting partitions of one team.
+type teamTurns struct {
+	name   string
 	topics []string
 	turns  map[string][]func(*slot)
 }
 
-func (q *turnQueue) push(topic string, turn func(*slot)) {
-	if q.turns == nil {
-		q.turns = map[string][]func(*slot){}
+func (q *turnQueue) push(team, topic string, turn func(*slot)) {
+	t := q.byTeam[team]
+	if t == nil {
+		if q.byTeam == nil {
+			q.byTeam = map[string]*teamTurns{}
+		}
+		t = &teamTurns{name: team, turns: map[string][]func(*slot){}}
+		q.byTeam[team] = t
+		q.teams = append(q.teams, t)
 	}
-	if len(q.turns[topic]) == 0 {
-		q.topics = append(q.topics, topic)
+
+	if len(t.turns[topic]) == 0 {
+		t.topics = append(t.topics, topic)
 	}
-	q.turns[topic] = append(q.turns[topic], turn)
+	t.turns[topic] = append(t.turns[topic], turn)
 	q.len++
 }
 
 func (q *turnQueue) pop() func(*slot) {
-	topic := q.topics[0]
-	turns := q.turns[topic]
-	q.topics = q.topics[1:]
-	if len(turns) == 1 {
-		delete(q.turns, topic)
-	} else {
-		q.turns[topic], q.topics = turns[1:], append(q.topics, topic)
-	}
+	t := q.teams[0]
+	topic := t.topics[0]
+	turns := t.turns[topic]
+	q.teams = q.teams[1:]
+	t.topics = t.topics[1:]
 	q.len--
+
+	// The topic and its team go to the end of their lines, unless nothing of theirs waits.
+	if len(turns) == 1 {
+		delete(t.turns, topic)
+	} else {
+		t.turns[topic] = turns[1:]
+		t.topics = append(t.topics, topic)
+	}
+	if len(t.topics) == 0 {
+		delete(q.byTeam, t.name)
+	} else {
+		q.teams = append(q.teams, t)
+	}
 	return turns[0]
 }
 

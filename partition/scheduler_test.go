@@ -2,6 +2,7 @@ package partition
 
 import (
 	"errors"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -12,7 +13,7 @@ import (
 // exhaust opens as many rounds as a new Scheduler allows.
 func exhaust(s *Scheduler) (last *slot) {
 	for range minRounds {
-		last = s.begin("other", nil)
+		last = s.begin("", "other", nil)
 	}
 	return last
 }
@@ -27,7 +28,7 @@ func openRounds(s *Scheduler) int {
 // runRound waits for a turn, and then does the work of a round. It returns how long it waited.
 func runRound(s *Scheduler, topic string, work func()) time.Duration {
 	asked, turn := time.Now(), make(chan *slot)
-	x := s.begin(topic, func(x *slot) { turn <- x })
+	x := s.begin("", topic, func(x *slot) { turn <- x })
 	if x == nil {
 		x = <-turn
 	}
@@ -89,7 +90,7 @@ func TestRoundsThatNeverEndDoNotBlockOthers(t *testing.T) {
 		var begun atomic.Int32
 		exhaust(&s)
 		for range 10_000 {
-			s.begin("wide", func(*slot) { begun.Add(1) })
+			s.begin("", "wide", func(*slot) { begun.Add(1) })
 		}
 		if waited := runRound(&s, "wide", func() {}); waited > time.Second {
 			t.Errorf("waited for %v behind %d rounds", waited, begun.Load())
@@ -177,4 +178,22 @@ func TestFailedProposalsEndTheirRounds(t *testing.T) {
 			t.Errorf("%d rounds are open", n)
 		}
 	})
+}
+
+func TestTeamsTakeTurnsBeforeTheirTopics(t *testing.T) {
+	var q turnQueue
+	served := ""
+	for i := range 1000 {
+		q.push("flood", strconv.Itoa(i), func(*slot) { served += "f" })
+	}
+	for range 2 {
+		q.push("bystander", "orders", func(*slot) { served += "b" })
+	}
+
+	for range 6 {
+		q.pop()(nil)
+	}
+	if want := "fbfbff"; served != want {
+		t.Errorf("beside a team with 1,000 waiting topics, the turns were %s, want %s", served, want)
+	}
 }

@@ -22,7 +22,7 @@ func (s *Server) openGateway(node *cluster.Node) (err error) {
 	}
 	s.gateway, err = gateway.New(gateway.Options{
 		Guard: s.guard, Quotas: s.listener.Quotas(), Memory: s.memory, Schemas: s.queues.Schemas,
-		Drops: s.queues.Drops,
+		Drops: s.queues.Drops, Usage: s.usage.Load(),
 		Batches: gateway.BatchOptions{
 			Replica: node.Partition, Shares: s.shares, Now: now, QueueTime: node.MedianTime,
 			PrepareQueue: s.queues.PrepareAppend, ExpectAdmission: s.queues.ExpectAdmission,

@@ -43,6 +43,7 @@ func (s *Server) startHTTP() error {
 		Memory:   s.memoryStatus,
 		Holdups:  &s.memory.Holdups,
 		Drops:    s.drops,
+		Usage:    s.usage.Load,
 		RocketMQ: rocketMQGroups{s},
 		ZeroMQ:   s.zeroMQEndpoints,
 		Mirrors:  s.mirrorService,

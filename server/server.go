@@ -47,6 +47,7 @@ import (
 	"github.com/balsa-broker/balsa/service/schema"
 	"github.com/balsa-broker/balsa/service/schema/validate"
 	"github.com/balsa-broker/balsa/service/storemaint"
+	"github.com/balsa-broker/balsa/service/usage"
 )
 
 const (
@@ -106,6 +107,7 @@ type Server struct {
 	backups          atomic.Pointer[backup.Service]     // nil until the node has started
 	schemas          atomic.Pointer[schema.Service]     // nil until the node has started
 	zeroMQ           atomic.Pointer[zeromq.Server]      // nil until clients are served
+	usage            atomic.Pointer[usage.Service]      // nil until the node has started
 	guard            *auth.Guard
 	keeper           *trust.Keeper
 	gateway          *gateway.Gateway          // set while the node starts
@@ -315,6 +317,7 @@ func (s *Server) startNode(ctx context.Context, advertised []meta.Listener) erro
 	s.registry.MustRegister(s.shares.Collector())
 	s.registry.MustRegister(s.queues.Collector())
 	s.startRemote(node)
+	s.startUsage(node)
 	if err := s.openGateway(node); err != nil {
 		return err
 	}
@@ -403,6 +406,9 @@ func (s *Server) serveClients(objects startupObjects) (err error) {
 	})
 	if err != nil {
 		return err
+	}
+	if u := s.usage.Load(); u != nil {
+		s.kafka.Traffic().ObserveIn(u.CountStored)
 	}
 	if err := s.serveRocketMQ(node); err != nil {
 		return err
@@ -518,6 +524,9 @@ func (s *Server) Stop() error {
 // for no request. It is for tests, and is not public API.
 func (s *Server) Kill() {
 	s.cancel()
+	if u := s.usage.Swap(nil); u != nil {
+		u.Kill()
+	}
 	s.node.Load().Kill()
 	_ = s.stop(s.ctx)
 }
@@ -558,6 +567,9 @@ func (s *Server) stop(ctx context.Context) error {
 		m.Close()
 	}
 	s.closeRemote()
+	if u := s.usage.Load(); u != nil {
+		u.Close()
+	}
 	if s.txn != nil {
 		s.txn.Close()
 	}

@@ -15,7 +15,7 @@ import (
 
 func QuotaCommand() *cli.Command {
 	return &cli.Command{
-		Name: "quota", Aliases: []string{"quotas"}, Usage: "manage quotas for users, client IDs and IP addresses",
+		Name: "quota", Aliases: []string{"quotas"}, Usage: "manage quotas for users, clients, addresses and vhosts",
 		Subcommands: []*cli.Command{quotaListCommand(), quotaSetCommand(), quotaRemoveCommand()},
 	}
 }
@@ -31,6 +31,7 @@ func quotaFlags() []cli.Flag {
 		&cli.BoolFlag{Name: "user-defaults", Usage: "the default for users without their own quota"},
 		&cli.BoolFlag{Name: "client-defaults", Usage: "the default for client IDs without their own quota"},
 		&cli.BoolFlag{Name: "ip-defaults", Usage: "the default for addresses without their own quota"},
+		base.TeamFlag("alone: the limits of `VHOST`; with a user or client: a quota in it"),
 	}
 }
 
@@ -58,7 +59,7 @@ func quotaEntity(c *cli.Context) (kadm.ClientQuotaEntity, error) {
 
 // quotaRow is the JSON form of one quota. A null name in Entity means the default quota for that entity type.
 type quotaRow struct {
-	Entity map[string]*string `json:"entity"` // keyed by user, client-id or ip
+	Entity map[string]*string `json:"entity"` // keyed by user, client-id, ip or vhost
 	Quota  string             `json:"quota"`
 	Value  *float64           `json:"value"` // null if removed
 	Status string             `json:"status,omitempty"`
@@ -82,28 +83,30 @@ func quotaListCommand() *cli.Command {
 Examples:
   balsa quota list
   balsa quota list --client billing -o json`,
-		Flags: base.ClientFlags(append(quotaFlags(), base.OutputFlag())...),
-		Action: func(c *cli.Context) error {
-			entity, err := quotaEntity(c)
-			if err != nil {
-				return err
-			}
-			return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
-				quotas, err := operations.DescribeQuotas(ctx, adm.Client, entity, false)
-				if err != nil {
-					return err
-				}
-				rows, table := []quotaRow{}, [][]string(nil)
-				for _, q := range quotas {
-					for _, v := range q.Values {
-						rows = append(rows, newQuotaRow(q.Entity, v.Key, &v.Value, ""))
-						table = append(table, []string{operations.QuotaText(q.Entity), v.Key, formatNumber(v.Value)})
-					}
-				}
-				return base.Show(c, rows, []string{"FOR", "QUOTA", "VALUE"}, table)
-			})
-		},
+		Flags:  base.ClientFlags(append(quotaFlags(), base.OutputFlag())...),
+		Action: inTeam(listLimits, func(c *cli.Context) error { return listQuotas(c, []quotaRow{}, nil) }),
 	}
+}
+
+// listQuotas shows the client quotas after the given rows.
+func listQuotas(c *cli.Context, rows []quotaRow, table [][]string) error {
+	entity, err := quotaEntity(c)
+	if err != nil {
+		return err
+	}
+	return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
+		quotas, err := operations.DescribeQuotas(ctx, adm.Client, entity, false)
+		if err != nil {
+			return err
+		}
+		for _, q := range quotas {
+			for _, v := range q.Values {
+				rows = append(rows, newQuotaRow(q.Entity, v.Key, &v.Value, ""))
+				table = append(table, []string{operations.QuotaText(q.Entity), v.Key, formatNumber(v.Value)})
+			}
+		}
+		return base.Show(c, rows, []string{"FOR", "QUOTA", "VALUE"}, table)
+	})
 }
 
 func quotaSetCommand() *cli.Command {
@@ -117,12 +120,16 @@ func quotaSetCommand() *cli.Command {
   controller_mutation_rate  partitions per second
   connection_creation_rate  connections per second, for addresses only
 
+With only --vhost, it sets the limits of that virtual host for the whole cluster: storage, partitions, connections,
+producer_byte_rate and consumer_byte_rate.
+
 Examples:
   balsa quota set producer_byte_rate=10MB --client billing
   balsa quota set consumer_byte_rate=50MB --client-defaults --dry-run
-  balsa quota set connection_creation_rate=20 --ip 10.0.0.7`,
+  balsa quota set connection_creation_rate=20 --ip 10.0.0.7
+  balsa quota set storage=500GB partitions=200 --vhost shop`,
 		Flags: base.ClientFlags(append(quotaFlags(), base.DryRunFlag(), base.OutputFlag())...),
-		Action: func(c *cli.Context) error {
+		Action: inTeam(setLimits, func(c *cli.Context) error {
 			var ops []kadm.AlterClientQuotaOp
 			for _, a := range c.Args().Slice() {
 				key, text, ok := strings.Cut(a, "=")
@@ -136,7 +143,7 @@ Examples:
 				ops = append(ops, kadm.AlterClientQuotaOp{Key: key, Value: value})
 			}
 			return changeQuotas(c, ops)
-		},
+		}),
 	}
 }
 
@@ -150,13 +157,13 @@ Examples:
   balsa quota remove --client billing
   balsa quota remove producer_byte_rate --client billing --dry-run`,
 		Flags: base.ClientFlags(append(quotaFlags(), base.YesFlag(), base.DryRunFlag(), base.OutputFlag())...),
-		Action: func(c *cli.Context) error {
+		Action: inTeam(removeLimits, func(c *cli.Context) error {
 			var ops []kadm.AlterClientQuotaOp
 			for _, key := range c.Args().Slice() {
 				ops = append(ops, kadm.AlterClientQuotaOp{Key: key, Remove: true})
 			}
 			return changeQuotas(c, ops)
-		},
+		}),
 	}
 }
 

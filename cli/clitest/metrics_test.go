@@ -114,6 +114,9 @@ func exercised(t *testing.T) string {
 	c.must("consume orders --group next --group-protocol consumer")
 	c.must("queue declare %DLQ%billing")
 	c.must("mirror create old --wait --from " + testBroker(t, nil))
+	c.must("vhost create shop")
+	c.must("quota set storage=1GB --vhost shop")
+	c.must("usage")
 	c.fails("topic describe nothing", base.ExitNotFound, "nothing")
 	return "http://" + r.HTTPAddress()
 }
@@ -159,6 +162,7 @@ func TestMetricsPage(t *testing.T) {
 		{"Kafka clients", "balsa_kafka_"},
 		{"Groups and transactions", "balsa_(group|share|txn)_"},
 		{"Queues", "balsa_(queue|dropped)_"},
+		{"Virtual hosts", "balsa_vhost_"},
 		{"AMQP, RocketMQ and ZeroMQ clients", "balsa_(amqp|rocketmq|zeromq)_"},
 		{"Other metrics", "balsa_"},
 	} {

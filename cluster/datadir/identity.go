@@ -28,6 +28,7 @@ import (
 //	<data>/controller/                             the controller group's log, votes and checkpoints
 //	<data>/votes.db                                votes and terms of every partition replica
 //	<data>/topics/<topic>-<partition>-<replica>/   one partition replica
+//	<data>/usage/                                  the use of virtual hosts, by day
 //	<data>/temporary/                              what temporary queues cannot keep in memory; removed at each start
 const (
 	MetaFile       = "balsa.meta"
@@ -42,6 +43,7 @@ const (
 	JournalDir     = "journal"
 	TopicsDir      = "topics"
 	TemporaryDir   = "temporary"
+	UsageDir       = "usage"
 	maxMetaSize    = 1 << 20
 	incarnationMax = 1<<54 - 1
 )

@@ -193,6 +193,9 @@ func (c CreateTopic) create(e *edit) (any, error) {
 	if err := t.declare(img); err != nil {
 		return nil, err
 	}
+	if err := img.checkTeamPartitions(t, len(c.Partitions)); err != nil {
+		return nil, err
+	}
 	for i, nodes := range c.Partitions {
 		t.Partitions[i] = e.newPartition(int32(i), nodes)
 	}
@@ -279,6 +282,9 @@ func (c CreatePartitions) apply(e *edit) (any, error) {
 		if err := e.img.checkNewNodes(nodes); err != nil {
 			return nil, err
 		}
+	}
+	if err := e.img.checkTeamPartitions(t, len(c.Partitions)); err != nil {
+		return nil, err
 	}
 	next := *t
 	next.Partitions = slices.Grow(slices.Clone(t.Partitions), len(c.Partitions))

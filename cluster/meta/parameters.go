@@ -168,7 +168,7 @@ func (i *Image) checkParameter(p Parameter) error {
 	case p.User != "" && (i.Users == nil || i.Users.ByName.Get(p.User) == nil):
 		return refuse(kerr.ResourceNotFound, "there is no user '%s'", p.User)
 	}
-	return nil
+	return i.checkTeamLimit(p)
 }
 
 // parameters writes the number of parameters, and then the component, virtual host, user, name and value of each.

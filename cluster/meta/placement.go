@@ -173,6 +173,9 @@ func ValidateGrow(img *Image, topic string, count int32, assignment [][]int32, a
 	if err := img.checkGrowth(topic, have, more, policy.MaxPartitionsPerTopic, policy.MaxPartitions); err != nil {
 		return nil, err
 	}
+	if err := img.checkTeamPartitions(t, more); err != nil {
+		return nil, err
+	}
 	factor := len(t.Partitions[0].Replicas)
 	if assignment == nil {
 		return place(img, t.Partitions, more, factor, alive, policy.Disks)

@@ -18,6 +18,8 @@ type topicTable struct {
 	inVHost   persistent.Sorted[int]            // the number of queues in each virtual host
 	onBroker  persistent.Map[int32, ReplicaCounts]
 	journal   persistent.Journal[TopicID]
+	// partitionsIn has the number of partitions in each virtual host, without those of internal topics.
+	partitionsIn persistent.Sorted[int]
 	// defaultFactors counts the partitions of topics with DefaultFactor by their number of replicas.
 	defaultFactors [HardMaxReplicas + 1]int
 }
@@ -37,7 +39,7 @@ func (s *topicTable) fork() topicTable {
 	return topicTable{
 		byName: s.byName.Fork(), byID: s.byID.Fork(), queues: s.queues.Fork(), temporary: s.temporary.Fork(),
 		dotted: s.dotted.Fork(), inVHost: s.inVHost.Fork(), onBroker: s.onBroker.Fork(), journal: s.journal,
-		defaultFactors: s.defaultFactors,
+		partitionsIn: s.partitionsIn.Fork(), defaultFactors: s.defaultFactors,
 	}
 }
 
@@ -91,6 +93,10 @@ func (s *topicTable) record(c TopicChange) {
 	s.journal = s.journal.With(c.ID(), maxJournal)
 	s.countQueue(c.Old, -1)
 	s.countQueue(c.New, +1)
+	if len(c.Old.partitions()) != len(c.New.partitions()) {
+		s.countPartitions(c.Old, -1)
+		s.countPartitions(c.New, +1)
+	}
 	steps := []TopicChange{c}
 	if c.Old != nil && c.New != nil && c.Old.DefaultFactor != c.New.DefaultFactor {
 		steps = []TopicChange{{Old: c.Old}, {New: c.New}} // this affects the unchanged partitions too

@@ -227,7 +227,7 @@ func (op *Opener) partitionOptions(
 		Sync: op.store.Syncer(), Scheduler: op.store.Scheduler(), Votes: op.store.Votes().Replica(r.Self.ID),
 		VotesLost: r.Self.ID < op.store.Votes().ForgottenBelow(), Config: cfg, ClockTrusted: op.clock.Trusted,
 		DiskFull: func() error { return op.peers.CheckDisks(r) }, DiskTight: op.disk.IsTight, Overruled: &r.Overruled,
-		Memory:    op.opt.Memory,
+		Memory: op.opt.Memory, Team: t.VHost(),
 		CheckRoom: func(from memory.Pressure) error { return op.peers.CheckReplicaRoom(from, r.Key) },
 		ReplicationFactor: func() int {
 			if _, p, ok := op.metadata.Image().Lookup(r.Key.Topic, r.Key.Partition); ok {

@@ -31,6 +31,9 @@ type Local struct {
 	Elected   atomic.Pointer[Election]           // by the publisher of leaders: the last election, or nil
 	Hold      atomic.Pointer[Hold]               // by the moves of sleeping partitions; may be nil
 
+	// RestingBytes caches the size of the files while the replica is RestStored, or is 0.
+	RestingBytes atomic.Int64
+
 	// settling serializes Table.Settle with the loading and removal of the replica. It is taken before Table.mu.
 	settling iolock.Mutex
 

@@ -145,7 +145,7 @@ func (p *Pool) OwnerOf(topic [16]byte) *Owner {
 		time.AfterFunc(Patience, t.forgetIdle)
 	}
 	if t.owners[topic] == nil {
-		t.owners[topic] = p.NewOwner()
+		t.owners[topic] = p.newOwnerOf(topic)
 		t.owners[topic].began.Store(now()) // so that it is not forgotten before its first use
 	}
 	return t.owners[topic]

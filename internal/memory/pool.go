@@ -25,6 +25,7 @@ type Pool struct {
 	waits   atomic.Int64
 	starved atomic.Int64 // since when owners that hold nothing have waited without any being admitted, or 0
 	topics  topicOwners
+	teams   teamTable
 	writes  bool // the bytes of stalled owners are set aside (stall.go); constant
 
 	mu             sync.Mutex // guards the fields below, and the waiting requests of all owners
@@ -175,6 +176,9 @@ func (p *Pool) admits(o *Owner, used, bytes int64) bool {
 	case o.Stuck():
 		return false
 
+	case p.teamIsFull(o, used, bytes):
+		return false
+
 	// Small requests pass a full pool, up to twice its size.
 	case bytes <= Small && o != &p.broker:
 		return (held == 0 && used < 2*limit) || held < max(limit-used, p.smallShare(used))
@@ -237,7 +241,7 @@ func (p *Pool) admitLocked() {
 	served, starving := false, false
 	for place := p.turns.Front(); place != nil; {
 		o, before := place.Value.(*Owner), place.Prev()
-		empty := o.Held() == 0
+		empty := o.Held() == 0 && o.team.bytes() <= 0
 		switch {
 		case p.admitFirstLocked(o):
 			served = served || empty

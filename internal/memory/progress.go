@@ -11,6 +11,7 @@ type Progress struct {
 	held  atomic.Int64
 	began atomic.Int64 // when held last rose from 0
 	done  atomic.Int64 // when Done was last called
+	team  *team        // also counts the bytes; may be nil; constant
 }
 
 // A step of this clock misjudges an owner only until its next release.
@@ -27,13 +28,20 @@ func (p *Progress) Hold(bytes int64) {
 	if bytes > 0 && p.held.Load() == 0 {
 		p.began.Store(now())
 	}
+	p.add(bytes)
+}
+
+func (p *Progress) add(bytes int64) {
 	p.held.Add(bytes)
+	if p.team != nil {
+		p.team.held.Add(bytes)
+	}
 }
 
 // Done subtracts bytes whose work is finished.
 func (p *Progress) Done(bytes int64) {
 	p.done.Store(now())
-	p.held.Add(-bytes)
+	p.add(-bytes)
 }
 
 // Stuck reports whether bytes wait, and none were finished within Patience. That is also so while the first request is

@@ -53,4 +53,7 @@ func (o *Owner) setAsideLocked(bytes int64) {
 	change := bytes - o.stall.aside.Swap(bytes)
 	o.pool.aside.Add(change)
 	o.pool.used.Add(-change)
+	if o.team != nil {
+		o.team.aside.Add(change)
+	}
 }

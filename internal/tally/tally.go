@@ -22,6 +22,8 @@ type Topics[K comparable] struct {
 	all  sync.Map     // K -> *counters
 	size atomic.Int64 // the number of entries in all
 
+	observer atomic.Pointer[func(topic K, records, bytes int)]
+
 	mu     sync.Mutex // guards the fields below, and the fields of counters that are not atomic
 	recent map[K]*counters
 	pruned int64 // the size after the last removal of all deleted topics
@@ -46,7 +48,13 @@ func (t *Topics[K]) In(topic K, records, bytes int) {
 	c.recordsIn.Add(int64(records))
 	c.bytesIn.Add(int64(bytes))
 	t.touch(topic, c)
+	if observe := t.observer.Load(); observe != nil {
+		(*observe)(topic, records, bytes)
+	}
 }
+
+// ObserveIn passes each later call of In to f, which must not block.
+func (t *Topics[K]) ObserveIn(f func(topic K, records, bytes int)) { t.observer.Store(&f) }
 
 // Out counts bytes that clients have read.
 func (t *Topics[K]) Out(topic K, bytes int) {

@@ -46,6 +46,8 @@ var routePermissions = map[string]kmsg.ACLOperation{
 	"GET /v1/rocketmq/groups": 0, "GET /v1/zeromq": kmsg.ACLOperationDescribe,
 	"GET /v1/holdups": kmsg.ACLOperationDescribe, "GET /v1/drops": kmsg.ACLOperationDescribe,
 
+	"GET " + api.UsagePath: 0, "GET " + api.LimitCheckPath: kmsg.ACLOperationAlter,
+
 	"GET /v1/zeromq/server-key":  0,
 	"GET /v1/zeromq/keys":        kmsg.ACLOperationDescribe,
 	"GET /v1/ca":                 kmsg.ACLOperationDescribe,

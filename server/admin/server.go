@@ -27,6 +27,7 @@ import (
 	"github.com/balsa-broker/balsa/server/listener"
 	"github.com/balsa-broker/balsa/service/auth"
 	"github.com/balsa-broker/balsa/service/storemaint"
+	"github.com/balsa-broker/balsa/service/usage"
 )
 
 // Limits of the server. A client that exceeds one gets an error or is disconnected.
@@ -91,6 +92,8 @@ type Options struct {
 	Holdups *holdup.Board
 	// Drops provides /v1/drops.
 	Drops *drops.Counter
+	// Usage provides /v1/usage. It returns nil while the broker is starting.
+	Usage func() *usage.Service
 	// Clients provides /v1/clients.
 	Clients Clients
 	// Doors provides /v1/closure, and the open doors in /v1/access.
@@ -244,6 +247,10 @@ func (s *Server) routes() http.Handler {
 	}
 	if s.o.Drops != nil {
 		mux.HandleFunc("GET /v1/drops", s.listDrops)
+	}
+	if s.o.Usage != nil {
+		mux.HandleFunc("GET "+api.UsagePath, limiter("usage reports")(s.reportUsage))
+		mux.HandleFunc("GET "+api.LimitCheckPath, s.checkLimit)
 	}
 	if s.o.ZeroMQ != nil {
 		mux.HandleFunc("GET /v1/zeromq", s.listEndpoints)

@@ -7,6 +7,7 @@ import (
 	amqp091 "github.com/balsa-broker/balsa/protocol/amqp"
 	wire "github.com/balsa-broker/balsa/protocol/amqp10"
 	"github.com/balsa-broker/balsa/server/amqpconn"
+	"github.com/balsa-broker/balsa/service/gateway"
 	"github.com/balsa-broker/balsa/service/queue/rpc"
 )
 
@@ -50,6 +51,8 @@ func (c *conn) errorOf(err error) *wire.Error {
 	switch {
 	case isOwn:
 		condition = own.Condition
+	case gateway.IsStorageFull(err):
+		condition = wire.ResourceLimitExceeded
 	case errors.Is(err, rpc.ErrDeleted):
 		condition = wire.ResourceDeleted
 	case code == amqp091.ConnectionForced:

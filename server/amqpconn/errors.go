@@ -44,6 +44,8 @@ func Classify(err error) (code uint16, text string) {
 	switch {
 	case isProtocol:
 		code, text = protocolErr.Code, protocolErr.Text
+	case gateway.IsStorageFull(err): // The code means "try again later", and leaves the other channels open.
+		code, text = wire.ContentTooLarge, err.Error()
 	case isRefused:
 		code, text = cmp.Or(replyCodes[refused.Kind], wire.InternalError), textOf(refused)
 	case errors.Is(err, ErrClosedByClient), errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF),

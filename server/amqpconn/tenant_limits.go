@@ -6,7 +6,8 @@ import (
 )
 
 // This file enforces the limits of virtual hosts and users that are set through RabbitMQ's management API. Each broker
-// counts only its own clients, and only while a limit is set.
+// counts only its own clients, and only while a limit is set. The gateway also counts the connections of a virtual host
+// in the whole cluster.
 
 // Enter selects the virtual host. It refuses a client without permissions there, and a connection that would exceed
 // the limit of that host or of its user.
@@ -27,6 +28,10 @@ func (c *Conn) Enter(vhost string) error {
 		c.s.m.refused.Inc()
 		return wire.Errorf(wire.NotAllowed, "%v", err)
 	}
+	if err := c.Session.Connect(c.Ctx, vhost); err != nil {
+		limit, _ := c.s.o.Image().VHostLimit(vhost, meta.MaxConnectionsLimit)
+		return c.connectionLimitReached(vhost, limit)
+	}
 	c.VHost = vhost
 	name, _ := c.Properties["connection_name"].(string)
 	c.Session.SetClientID(name)
@@ -39,9 +44,7 @@ func (c *Conn) Enter(vhost string) error {
 	}
 	if limit, ok := img.VHostLimit(c.VHost, meta.MaxConnectionsLimit); ok {
 		if open, _ := s.count(func(o *Conn) bool { return o.VHost == c.VHost }); open >= limit {
-			return wire.Errorf(wire.NotAllowed,
-				"access to vhost '%s' refused for user '%s': connection limit (%d) is reached",
-				c.VHost, c.user(), limit)
+			return c.connectionLimitReached(vhost, limit)
 		}
 	}
 	if limit, ok := img.UserLimit(c.user(), meta.MaxConnectionsLimit); ok {
@@ -53,6 +56,11 @@ func (c *Conn) Enter(vhost string) error {
 	c.admitted = true
 	s.entered[vhost] = true
 	return nil
+}
+
+func (c *Conn) connectionLimitReached(vhost string, limit int) error {
+	return wire.Errorf(wire.NotAllowed, "access to vhost '%s' refused for user '%s': connection limit (%d) is reached",
+		vhost, c.user(), limit)
 }
 
 // AddChannel calls add with the lock, unless the user has reached the channel limit.

@@ -26,7 +26,8 @@ func neededFor(page string, in url.Values) (auth.Right, bool) {
 	const onTopic, onGroup = kmsg.ACLResourceTypeTopic, kmsg.ACLResourceTypeGroup
 	topic, queue, exchange, vhost := in.Get("topic"), in.Get("queue"), in.Get("exchange"), vhostOf(in)
 	switch page {
-	case "overview", "operations", "plan", "broker", "backups", "mirrors", "connections", "users", "acls", "policies":
+	case "overview", "operations", "plan", "broker", "backups", "mirrors", "connections", "users", "acls", "policies",
+		"usage":
 		return auth.OnCluster(kmsg.ACLOperationDescribe), true
 	case "quotas":
 		return auth.OnCluster(kmsg.ACLOperationDescribeConfigs), true

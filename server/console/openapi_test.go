@@ -80,6 +80,14 @@ func brokerOperations() []operation {
 			answers: answer[[]api.Dropped](),
 		},
 		{
+			pattern: "GET /v1/usage", about: "The storage and traffic of the virtual hosts that the user may describe.",
+			answers: answer[api.Usage](), query: query("vhost", "since", "until", "daily"),
+		},
+		{
+			pattern: "GET /v1/usage/limit-check", about: "The dry run of a change of a virtual host's limit.",
+			query: query("vhost", "name", "value"),
+		},
+		{
 			pattern: "GET /v1/checklist", about: "This broker's results for the production checklist.",
 			answers: answer[[]api.Check](),
 		},

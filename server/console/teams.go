@@ -24,6 +24,7 @@ var teamPages = []string{
 	"users", "do/create-user", "do/set-password", "do/delete-user",
 	"acls", "do/add-acl", "do/remove-acl",
 	"policies", "do/set-policy", "do/delete-policy",
+	"usage",
 }
 
 // space returns the space of the visitor's home. A broker that serves no clients yet shows a member nothing.

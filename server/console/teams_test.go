@@ -53,7 +53,7 @@ func TestAdministratorOfATeamIsAStrangerOutsideIt(t *testing.T) {
 	}
 
 	// Only these pages work without an object of the team. A new page about the cluster must be refused.
-	lists := strings.Fields(`topics groups queues exchanges policies connections users acls search subjects`)
+	lists := strings.Fields(`topics groups queues exchanges policies connections users acls search subjects usage`)
 	creations := strings.Fields(`create-topic declare-queue declare-exchange register-schema`)
 	for _, view := range console.Views() {
 		query := url.Values{}
@@ -131,4 +131,16 @@ func TestConsoleShowsAMemberItsOwnObjects(t *testing.T) {
 	b.call("PUT", nil, "vhosts", "shop", "suspension")
 	b.expect("the console", lead.send("GET", "/v1/console/topics", ""), http.StatusUnauthorized, "is suspended")
 	b.expect("the API", lead.send("GET", "/api/queues", ""), http.StatusForbidden, "is suspended")
+}
+
+func TestUsagePageComparesUseWithLimits(t *testing.T) {
+	t.Parallel()
+	b, lead := startTeam(t)
+	b.call("PUT", object{"value": 200}, "vhost-limits", "shop", "max-partitions")
+	b.call("PUT", object{"value": 1 << 20}, "vhost-limits", "shop", "max-producer-byte-rate")
+
+	for _, want := range []string{"of 200 (0 %)", "at most 1"} {
+		b.expect("the usage page", lead.send("GET", "/console/usage?days=7", ""), http.StatusOK, want)
+	}
+	b.expect("an invalid period", lead.send("GET", "/console/usage?days=0", ""), http.StatusBadRequest, "days")
 }

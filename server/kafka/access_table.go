@@ -98,7 +98,7 @@ var accessOf = map[int16][]accessRule{
 	protocol.DeleteACLs:           {inGateway("Alter on the cluster")},
 	protocol.DescribeUserSCRAM:    {onOwnCluster(opDescribe)},
 	protocol.AlterUserSCRAM:       {inGateway("Alter on the cluster")},
-	protocol.DescribeClientQuotas: {onCluster(opDescribeConfigs)},
+	protocol.DescribeClientQuotas: {onOwnCluster(opDescribeConfigs)},
 	protocol.AlterClientQuotas:    {inGateway("AlterConfigs on the cluster")},
 	protocol.DescribeQuorum:       {onCluster(opDescribe)},
 	protocol.UnregisterBroker:     {inGateway("Alter on the cluster")},

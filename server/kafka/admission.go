@@ -14,6 +14,9 @@ func (k *conn) checkAdmission(clientID string) error {
 	command := strings.HasPrefix(clientID+"-", "balsa-") && !strings.HasPrefix(clientID, "balsa-mirror-")
 	err := k.link.CheckAdmission(command)
 	if err == nil {
+		err = k.client.Connect(k.ctx, k.client.Space().VHost())
+	}
+	if err == nil {
 		return nil
 	}
 	k.log.Warn("connection refused", "err", err)

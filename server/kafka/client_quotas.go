@@ -39,7 +39,9 @@ func component(e *meta.QuotaEntity, kind string) *meta.QuotaName {
 
 var entityTypes = []string{entityUser, entityClientID, entityIP}
 
-func handleDescribeClientQuotas(s *Server, _ *requestContext, req *kmsg.DescribeClientQuotasRequest, resp *kmsg.DescribeClientQuotasResponse) {
+func handleDescribeClientQuotas(
+	s *Server, r *requestContext, req *kmsg.DescribeClientQuotasRequest, resp *kmsg.DescribeClientQuotasResponse,
+) {
 	filter, err := newQuotaFilter(req)
 	if err != nil {
 		resp.ErrorCode, resp.ErrorMessage = adminError(err)
@@ -50,8 +52,10 @@ func handleDescribeClientQuotas(s *Server, _ *requestContext, req *kmsg.Describe
 	if quotas == nil {
 		return
 	}
-	for _, e := range slices.SortedFunc(quotas.Values.Keys(), meta.CompareQuotaEntities) {
-		if !filter.matches(e) {
+	space := r.client.SpaceFor(r.clientID)
+	for _, stored := range slices.SortedFunc(quotas.Values.Keys(), meta.CompareQuotaEntities) {
+		e, visible := space.LocalQuotaEntity(stored)
+		if !visible || !filter.matches(e) {
 			continue
 		}
 		entry := kmsg.NewDescribeClientQuotasResponseEntry()
@@ -67,7 +71,7 @@ func handleDescribeClientQuotas(s *Server, _ *requestContext, req *kmsg.Describe
 			}
 			entry.Entity = append(entry.Entity, c)
 		}
-		values := quotas.Values.Get(e)
+		values := quotas.Values.Get(stored)
 		for _, k := range slices.Sorted(maps.Keys(values)) {
 			v := kmsg.NewDescribeClientQuotasResponseEntryValue()
 			v.Key, v.Value = k, values[k]
@@ -142,16 +146,19 @@ func handleAlterClientQuotas(
 	ctx, cancel := r.adminTimeout(0)
 	defer cancel()
 	changes := make([]gateway.QuotaChange, len(req.Entries))
-	named := seen[meta.QuotaEntity]{}
+	named, space := seen[meta.QuotaEntity]{}, r.client.SpaceFor(r.clientID)
 	for i := range req.Entries {
 		c := &changes[i]
 		c.SetClientQuotas, c.Malformed = quotaChange(&req.Entries[i])
+		if c.Malformed == nil {
+			c.Entity, c.Malformed = space.QuotaEntity(c.Entity)
+		}
 		if c.Malformed == nil && named.again(c.Entity) {
 			c.Malformed = apiError(protocol.InvalidRequest, "An entity is named twice.")
 		}
 	}
 
-	errs, refused := r.admin(req.Key(), req.ValidateOnly, nil).ChangeQuotas(ctx, changes)
+	errs, refused := r.admin(req.Key(), req.ValidateOnly, nil).In(space.VHost()).ChangeQuotas(ctx, changes)
 	for i, err := range errs {
 		out := kmsg.NewAlterClientQuotasResponseEntry()
 		for _, e := range req.Entries[i].Entity {

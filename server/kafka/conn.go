@@ -125,6 +125,12 @@ func newConn(s *Server, c *listener.Conn) *conn {
 func (k *conn) openGateway(revoked func(error)) {
 	k.client = k.s.gateway.Open(gateway.Client{FrontEnd: gateway.Kafka, Identity: k.identity, Revoked: revoked})
 	k.batches = k.client.Writer("Produce")
+
+	// The connections of a team share its part of the memory.
+	if space := k.client.Space(); space.IsTeam() {
+		k.producing = k.s.produceBudget.NewOwnerIn(space.VHost())
+		k.requesting = k.s.otherBudget.NewOwnerIn(space.VHost())
+	}
 }
 
 // serve runs the connection. When it returns, both goroutines have ended and the socket is closed.

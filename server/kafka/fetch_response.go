@@ -108,6 +108,7 @@ func (k *conn) sendFetch(r *request, c *fetchCall) error {
 			e.bytesLen(res.read.Bytes)
 			if res.read.Bytes > 0 {
 				k.s.countFetched(res.part, res.read.Bytes)
+				k.client.CountFetched(res.records(), res.read.Bytes)
 			}
 			if copied {
 				e.b = append(e.b, res.copied...)

@@ -298,6 +298,7 @@ func (c *shareFetchCall) send(r *request, refused error, work time.Duration) {
 	}
 	for _, p := range included {
 		bytes += p.delivery.Bytes
+		r.client.CountFetched(int(p.delivery.Records), p.delivery.Bytes)
 	}
 	r.throttle = r.client.ChargeAcquiredFor(r.clientID, bytes)
 	c.s.m.throttled(throttleFetch, r.throttle)

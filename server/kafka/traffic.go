@@ -34,3 +34,11 @@ func (s *Server) countFetched(p *fetchPart, bytes int) {
 		local.Traffic().Read.Add(int64(bytes))
 	}
 }
+
+// records returns how many offsets a result covers. That includes transaction markers and the gaps of compaction.
+func (r *fetchResult) records() int {
+	if len(r.read.Ranges) == 0 {
+		return 0
+	}
+	return int(max(r.read.Ranges[len(r.read.Ranges)-1].NextOffset-r.part.offset, 0))
+}

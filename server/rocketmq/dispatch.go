@@ -117,6 +117,10 @@ func (s *Server) start(r *request) error {
 	if err := r.authenticate(); err != nil {
 		return err
 	}
+	if err := r.session.Connect(r.conn.ctx, r.session.Space().VHost()); err != nil {
+		r.conn.stop() // the refusal is still written
+		return err
+	}
 	h := r.handler
 	switch {
 	case len(r.Body) > maxPlainBody && !carriesMessages(r.Code):

@@ -80,6 +80,9 @@ func (c *conn) openRole() error {
 	if err := c.admit(); err != nil {
 		return err
 	}
+	if err := c.session.Connect(c.ctx, t.VHost()); err != nil {
+		return err
+	}
 	r, err := c.socketType.open(c, t)
 	if err == nil {
 		c.role = r

@@ -3,6 +3,7 @@ package zeromq
 import (
 	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/protocol/zmtp"
+	"github.com/balsa-broker/balsa/service/gateway"
 	"github.com/balsa-broker/balsa/service/queue"
 	"github.com/balsa-broker/balsa/service/queue/refusal"
 )
@@ -48,13 +49,19 @@ var reactions = map[refusal.Kind]reaction{
 // publish repeats a write for as long as its refusal is transient, for example while the schema registry is down.
 func (c *conn) publish(write func() error) error {
 	refused := write()
-	for refused != nil && reactions[refusal.KindOf(refused)] == tryAgain && retry.Sleep(c.ctx, checkInterval) == nil {
+	for refused != nil && c.isTransient(refused) && retry.Sleep(c.ctx, checkInterval) == nil {
 		if t, err := c.e.topic(); err == nil { // An operator may have turned the validation off.
 			c.destination = t
 		}
 		refused = write()
 	}
 	return refused
+}
+
+// isTransient reports whether a refused message is kept. At its team's storage limit, a sender that gets no answer
+// would lose the message otherwise.
+func (c *conn) isTransient(refused error) bool {
+	return reactions[refusal.KindOf(refused)] == tryAgain || (c.socketType.unanswered && gateway.IsStorageFull(refused))
 }
 
 // Confirmed implements queue.Confirmer.

@@ -198,8 +198,9 @@ func (a *Admin) ChangeQuotas(ctx context.Context, changes []QuotaChange) (errs [
 	}
 
 	k := steps[QuotaChange]{
-		permitRequest: func() error { return a.authorize(auth.OnCluster(kmsg.ACLOperationAlterConfigs)) },
-		validate:      func(c QuotaChange) error { return c.Malformed },
+		permitRequest: func() error { return a.authorize(auth.OnVHost(kmsg.ACLOperationAlterConfigs, a.VHost())) },
+		permit:        a.permitQuota,
+		validate:      a.validateQuota,
 		commit:        alter(false),
 		audit:         listed("changed the quotas of", describeQuotas),
 	}
@@ -207,6 +208,23 @@ func (a *Admin) ChangeQuotas(ctx context.Context, changes []QuotaChange) (errs [
 		k.validateAll = alter(true)
 	}
 	return administer(ctx, a, changes, k)
+}
+
+// permitQuota keeps a team's request to its own entities. Those of addresses belong to the cluster.
+func (a *Admin) permitQuota(c QuotaChange) error {
+	isOwn := c.Entity.VHost() == a.VHost() && c.Entity.IP.Kind == meta.Absent
+	if isOwn || c.Malformed != nil {
+		return nil
+	}
+	return a.authorize(auth.OnCluster(kmsg.ACLOperationAlterConfigs))
+}
+
+func (a *Admin) validateQuota(c QuotaChange) error {
+	sets := slices.ContainsFunc(slices.Collect(maps.Values(c.Set)), func(v *float64) bool { return v != nil })
+	if vhost := c.Entity.VHost(); c.Malformed == nil && sets && vhost != meta.DefaultVHost {
+		return a.s.g.o.Image().CheckTeam(vhost)
+	}
+	return c.Malformed
 }
 
 func describeQuotas(c QuotaChange) subject {

@@ -22,6 +22,7 @@ import (
 	"github.com/balsa-broker/balsa/service/queue/router"
 	"github.com/balsa-broker/balsa/service/quota"
 	"github.com/balsa-broker/balsa/service/schema/validate"
+	"github.com/balsa-broker/balsa/service/usage"
 )
 
 // Options configure a Gateway. There are no defaults, because a missing part would turn a rule off.
@@ -38,6 +39,9 @@ type Options struct {
 	Batches BatchOptions
 	// Schemas may be nil. Topics that validate their records then refuse all of them.
 	Schemas *validate.Validator
+
+	// Usage may be nil. Teams then have no limits of storage, connections or rates.
+	Usage *usage.Service
 
 	Queues Queues
 	// Cluster is needed only for Session.Admin.

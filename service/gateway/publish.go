@@ -78,7 +78,10 @@ func (w *Writer) Check(ctx context.Context, vhost string, m *message.Message) er
 	if err := w.begin(ctx); err != nil {
 		return err
 	}
-	_, err := w.admit(ctx, p)
+	to, err := w.admit(ctx, p)
+	if w.commits {
+		w.storage.checked += storedSize(p, to)
+	}
 	return err
 }
 

@@ -29,6 +29,7 @@ func (s *Session) Read(ctx context.Context, request string, right auth.Right, re
 	}
 
 	bytes, err := read()
+	s.team.CountRead(0, bytes)
 	s.consumed.Charge(bytes)
 	return err
 }
@@ -61,6 +62,9 @@ func (s *Session) Get(
 		}
 		return sizeOf(&d.Message), err
 	})
+	if d != nil {
+		s.team.CountRead(1, 0)
+	}
 	return d, c, ready, err
 }
 
@@ -133,6 +137,7 @@ func (b *subscription) take(from func(limit int) []queue.Delivery, limit int) []
 		bytes += sizeOf(&list[i].Message)
 	}
 	if bytes > 0 {
+		s.team.CountRead(len(list), bytes)
 		s.consumed.Charge(bytes)
 	}
 	return list

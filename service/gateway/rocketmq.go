@@ -58,6 +58,7 @@ func (s *Session) ForGroup(group string) *Session {
 	}
 
 	view := &Session{g: s.g, client: s.client, traits: s.traits, space: s.space, unstored: s.unstored}
+	view.team = s.team
 	view.SetClientID(group)
 
 	// A view that is forgotten loses little, because its successor begins with the pause that the quota asks for.

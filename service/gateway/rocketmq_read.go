@@ -40,7 +40,8 @@ func (s *Session) Pull(
 	if err := s.permitCopies(request, q.Topic, res.Body); err != nil {
 		return reader.Result{}, 0, err
 	}
-	if s.g.o.Quotas.None() {
+	if !s.Metered() {
+		s.team.CountRead(int(res.Count), len(res.Body))
 		return res, 0, nil
 	}
 
@@ -51,6 +52,7 @@ func (s *Session) Pull(
 		over := &OverQuota{Quota: meta.QuotaConsumerRate, Pause: left}
 		return reader.Result{}, 0, refusal.Wrap(refusal.Throttled, over)
 	}
+	s.team.CountRead(int(res.Count), len(res.Body))
 	return res, s.consumed.Charge(len(res.Body)), nil
 }
 

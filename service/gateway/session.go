@@ -11,6 +11,7 @@ import (
 	"github.com/balsa-broker/balsa/service/auth"
 	"github.com/balsa-broker/balsa/service/queue/refusal"
 	"github.com/balsa-broker/balsa/service/quota"
+	"github.com/balsa-broker/balsa/service/usage"
 )
 
 // Client describes a client whose authentication has ended.
@@ -43,8 +44,11 @@ type Session struct {
 	traits traits
 	space  Space // of the client's home
 
+	team     *usage.Team // of the home, or of the virtual host given to Connect
+	presence presence
+
 	clientID           string
-	produced, consumed *quota.Account
+	produced, consumed *rateAccount
 	administers        bool // see Administer
 	dryRun             bool // see DryRun
 
@@ -64,6 +68,7 @@ func (g *Gateway) Open(c Client) *Session {
 
 	s := &Session{g: g, client: c, traits: traits, unstored: new(unstored)}
 	s.space = g.SpaceOf(c.Identity.Home())
+	s.team = g.o.Usage.Team(s.space.VHost())
 	s.SetClientID("")
 	if c.Revoked != nil {
 		s.forget = g.o.Guard.Watch(c.Identity, c.Revoked)
@@ -73,6 +78,7 @@ func (g *Gateway) Open(c Client) *Session {
 
 // Close ends the session, and must be called only once. Messages that it has accepted are still stored and confirmed.
 func (s *Session) Close() {
+	s.presence.end()
 	if s.forget != nil {
 		s.forget()
 	}
@@ -82,8 +88,8 @@ func (s *Session) Close() {
 // It must not overlap with other calls.
 func (s *Session) SetClientID(id string) {
 	s.clientID = id
-	s.produced = s.g.o.Quotas.Account(meta.QuotaProducerRate, s.quotaClient())
-	s.consumed = s.g.o.Quotas.Account(meta.QuotaConsumerRate, s.quotaClient())
+	s.produced = s.newRateAccount(meta.QuotaProducerRate, usage.Produced)
+	s.consumed = s.newRateAccount(meta.QuotaConsumerRate, usage.Consumed)
 }
 
 func (s *Session) quotaClient() quota.Client {

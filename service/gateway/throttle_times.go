@@ -5,6 +5,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/service/quota"
+	"github.com/balsa-broker/balsa/service/usage"
 )
 
 // This file has the quotas of a front end with the trait sendsThrottleTimes. It charges each request once, when it
@@ -15,27 +16,39 @@ func (s *Session) quotaClientFor(clientID string) quota.Client {
 }
 
 // Metered reports whether any quota is set. If not, the front end need not measure its requests.
-func (s *Session) Metered() bool { return !s.g.o.Quotas.None() }
+func (s *Session) Metered() bool {
+	return !s.g.o.Quotas.None() || s.team.Rate(usage.Produced) != meta.NoLimit ||
+		s.team.Rate(usage.Consumed) != meta.NoLimit
+}
 
 // ChargeProducedFor counts a request that writes, whether or not it was refused.
 func (s *Session) ChargeProducedFor(clientID string, bytes int) time.Duration {
-	return s.g.o.Quotas.Record(meta.QuotaProducerRate, s.quotaClientFor(clientID), float64(bytes))
+	pause := s.g.o.Quotas.Record(meta.QuotaProducerRate, s.quotaClientFor(clientID), float64(bytes))
+	return max(pause, s.team.Charge(usage.Produced, bytes))
 }
 
 // FetchBytesFor limits the size of a response to what is left of the consumer quota.
 func (s *Session) FetchBytesFor(clientID string, asked int) int {
+	if rate := s.team.Rate(usage.Consumed); rate != meta.NoLimit {
+		asked = int(min(int64(asked), rate)) // what one second allows
+	}
 	return s.g.o.Quotas.FetchBytes(s.quotaClientFor(clientID), asked)
 }
 
 // ChargeFetchFor counts records that the client can fetch again. If send is false, they were not counted, and must be
 // left out of the response.
 func (s *Session) ChargeFetchFor(clientID string, bytes int) (send bool, pause time.Duration) {
-	return s.g.o.Quotas.RecordFetch(s.quotaClientFor(clientID), bytes)
+	send, pause = s.g.o.Quotas.RecordFetch(s.quotaClientFor(clientID), bytes)
+	if send && bytes > 0 {
+		pause = max(pause, s.team.Charge(usage.Consumed, bytes))
+	}
+	return send, pause
 }
 
 // ChargeAcquiredFor counts records that are sent in any case, because they are already locked for the client.
 func (s *Session) ChargeAcquiredFor(clientID string, bytes int) time.Duration {
-	return s.g.o.Quotas.Record(meta.QuotaConsumerRate, s.quotaClientFor(clientID), float64(bytes))
+	pause := s.g.o.Quotas.Record(meta.QuotaConsumerRate, s.quotaClientFor(clientID), float64(bytes))
+	return max(pause, s.team.Charge(usage.Consumed, bytes))
 }
 
 // ChargeWorkFor counts the time spent on a request. As in Kafka, the pause is at most one sample of the quota.

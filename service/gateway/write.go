@@ -65,6 +65,7 @@ type Writer struct {
 	records rules.Records
 	claim   claim
 	trickle memory.Trickle
+	storage storageClaim
 
 	ahead  *reservation               // what Load or AwaitRoom has reserved for the next write, or nil
 	last   atomic.Pointer[meta.Topic] // a target of the last write, or nil
@@ -121,7 +122,7 @@ func (w *Writer) write(ctx context.Context, p payload) error {
 		if len(to) > 0 && w.last.Load() != to[0].Topic {
 			w.last.Store(to[0].Topic)
 		}
-		err = p.store(to)
+		err = w.storeWithinLimit(ctx, p, to)
 	}
 
 	// 4. Charge the quota, which delays the next write. Refused bytes count too, unless the broker is at fault.

@@ -13,6 +13,7 @@ type Account struct {
 	quotas *Quotas
 	name   string
 	client Client
+	ofTeam *Account // nil unless the client is a member of a team
 
 	exempt atomic.Pointer[meta.Quotas] // the version of the quotas that has none for the client
 	pause  atomic.Pointer[pause]       // the result of the last charge, or nil before the first
@@ -26,26 +27,21 @@ type pause struct {
 
 var noPause = &pause{}
 
-// Account returns a new account for the quota with the given name.
-func (q *Quotas) Account(name string, client Client) *Account {
-	return &Account{quotas: q, name: name, client: client}
-}
-
 // limit returns the client's quota, or false if it has none.
 func (a *Account) limit() (limit float64, key meterKey, ok bool) {
 	set := a.quotas.image().ClientQuotas
 	if set == nil || set == a.exempt.Load() || a.client.Principal == "" { // The broker itself has no principal.
 		return 0, key, false
 	}
-	limit, key, ok = a.quotas.limit(a.name, quotaUser(a.client.Principal), a.client.ID)
+	limit, key, ok = a.quotas.limit(a.name, a.client)
 	if !ok {
 		a.exempt.Store(set)
 	}
 	return limit, key, ok
 }
 
-// Charge counts bytes, and returns how long the client must now pause.
-func (a *Account) Charge(bytes int) time.Duration {
+// charge is Charge for one meter.
+func (a *Account) charge(bytes int) time.Duration {
 	limit, key, ok := a.limit()
 	if !ok {
 		return 0
@@ -76,9 +72,8 @@ func (a *Account) Charge(bytes int) time.Duration {
 	return wait
 }
 
-// Pause returns what is left of the client's pause. A new account begins with the pause that other connections have
-// caused, so that a client gains nothing by reconnecting.
-func (a *Account) Pause() time.Duration {
+// remaining is Pause for one meter.
+func (a *Account) remaining() time.Duration {
 	last := a.pause.Load()
 	if last == noPause {
 		return 0
@@ -88,7 +83,7 @@ func (a *Account) Pause() time.Duration {
 	case !ok:
 		return 0
 	case last == nil || last.limit != limit:
-		return a.Charge(0)
+		return a.charge(0)
 	}
 	return max(last.until.Sub(a.quotas.now()), 0)
 }

@@ -35,8 +35,11 @@ const maxMeters = 20_000
 
 // meterKey identifies a meter by quota name, user and client ID. A user quota has one meter for all clients of that
 // user. A client ID quota has one meter for that ID, whatever the user. A default quota gives each user or client ID
-// its own meter.
-type meterKey struct{ quota, user, client string }
+// its own meter. Teams share no meter, even if their clients have the same ID.
+type meterKey struct {
+	quota, user, client, home string
+	ofTeam                    bool
+}
 
 // New returns quotas that follow the metadata. log may be nil.
 func New(image func() *meta.Image, config func() *config.Broker, now func() time.Time, log *slog.Logger) *Quotas {
@@ -47,6 +50,8 @@ func New(image func() *meta.Image, config func() *config.Broker, now func() time
 type Client struct {
 	Principal string // User:NAME
 	ID        string // Kafka's client.id, or the connection_name of an AMQP client
+
+	ofTeam bool // selects the quotas of the client's team instead of the operator's; see teams.go
 }
 
 // None reports whether no quota is set.
@@ -54,29 +59,42 @@ func (q *Quotas) None() bool { return q.image().ClientQuotas == nil }
 
 // limit finds the quota that applies, in Kafka's order of precedence. It tries the named user, then the default user,
 // then no user. For each of these it tries the named client ID, then the default client ID, then no client ID.
-func (q *Quotas) limit(quota, user, client string) (limit float64, key meterKey, ok bool) {
+func (q *Quotas) limit(quota string, r Client) (limit float64, key meterKey, ok bool) {
 	set := q.image().ClientQuotas
 	if set == nil {
 		return 0, key, false
 	}
+	user, client, home := quotaUser(r.Principal), r.ID, meta.HomeOf(r.Principal)
+	_, localUser := meta.SplitQualified(user)
 	const absent = meta.Absent
 	named := func(s string) meta.QuotaName { return meta.QuotaName{Kind: meta.Named, Name: s} }
 	deflt := meta.QuotaName{Kind: meta.DefaultName}
 	none := meta.QuotaName{Kind: absent}
 	for _, e := range [...]meta.QuotaEntity{
-		{User: named(user), ClientID: named(client)},
-		{User: named(user), ClientID: deflt},
-		{User: named(user), ClientID: none},
+		{User: named(localUser), ClientID: named(client)},
+		{User: named(localUser), ClientID: deflt},
+		{User: named(localUser), ClientID: none},
 		{User: deflt, ClientID: named(client)},
 		{User: deflt, ClientID: deflt},
 		{User: deflt, ClientID: none},
 		{User: none, ClientID: named(client)},
 		{User: none, ClientID: deflt},
 	} {
-		if limit = q.of(set, e, quota); limit == 0 {
+		// The quota of a named member belongs to its team.
+		stored := e
+		if r.ofTeam {
+			stored = e.Qualified(home)
+		} else if home != meta.DefaultVHost && e.User.Kind == meta.Named {
 			continue
 		}
-		key = meterKey{quota: quota}
+		if limit = q.of(set, stored, quota); limit == 0 {
+			continue
+		}
+
+		key = meterKey{quota: quota, ofTeam: r.ofTeam}
+		if home != meta.DefaultVHost {
+			key.home = home
+		}
 		if e.User.Kind != absent {
 			key.user = "u" + user
 		}
@@ -100,12 +118,9 @@ func (q *Quotas) of(set *meta.Quotas, e meta.QuotaEntity, quota string) float64 
 // quotaUser returns the user name under which the quotas of a principal are stored.
 func quotaUser(principal string) string { return strings.TrimPrefix(principal, "User:") }
 
-// Record adds an amount to a client's meter, and returns how long the client must be throttled.
-func (q *Quotas) Record(quota string, r Client, amount float64) time.Duration {
-	if q.None() {
-		return 0
-	}
-	limit, key, ok := q.limit(quota, quotaUser(r.Principal), r.ID)
+// record is Record for one meter.
+func (q *Quotas) record(quota string, r Client, amount float64) time.Duration {
+	limit, key, ok := q.limit(quota, r)
 	if !ok {
 		return 0
 	}
@@ -114,14 +129,9 @@ func (q *Quotas) Record(quota string, r Client, amount float64) time.Duration {
 	return q.meter(key, now, num, size).record(now, amount, limit, num, size)
 }
 
-// RecordFetch is Record for the bytes of a fetch response. If send is false, the bytes are not counted and the client
-// must fetch again. The first response after an idle window is always sent, so that a batch larger than the whole quota
-// can be delivered.
-func (q *Quotas) RecordFetch(r Client, bytes int) (send bool, throttle time.Duration) {
-	if q.None() {
-		return true, 0
-	}
-	limit, key, ok := q.limit(meta.QuotaConsumerRate, quotaUser(r.Principal), r.ID)
+// recordFetch is RecordFetch for one meter.
+func (q *Quotas) recordFetch(r Client, bytes int) (send bool, throttle time.Duration) {
+	limit, key, ok := q.limit(meta.QuotaConsumerRate, r)
 	if !ok {
 		return true, 0
 	}
@@ -139,12 +149,9 @@ func (q *Quotas) RecordFetch(r Client, bytes int) (send bool, throttle time.Dura
 	return true, throttle
 }
 
-// FetchBytes limits the size of a fetch response to what is left of the client's quota in the current window.
-func (q *Quotas) FetchBytes(r Client, asked int) int {
-	if q.None() {
-		return asked
-	}
-	limit, key, ok := q.limit(meta.QuotaConsumerRate, quotaUser(r.Principal), r.ID)
+// fetchBytes is FetchBytes for one meter.
+func (q *Quotas) fetchBytes(r Client, asked int) int {
+	limit, key, ok := q.limit(meta.QuotaConsumerRate, r)
 	if !ok {
 		return asked
 	}
@@ -300,16 +307,16 @@ type Mutations struct {
 	now    time.Time
 	strict bool // refuse mutations over the quota, instead of only throttling the client
 	over   bool
+	ofTeam *Mutations // nil unless the client is a member of a team
 }
 
-// Mutations returns the quota of a request that creates or deletes partitions. The argument strict must be false for
-// request versions before KIP-599, whose clients do not know THROTTLING_QUOTA_EXCEEDED.
-func (q *Quotas) Mutations(r Client, strict bool) *Mutations {
+// mutations is Mutations for one meter.
+func (q *Quotas) mutations(r Client, strict bool) *Mutations {
 	c := &Mutations{strict: strict}
 	if q.None() {
 		return c
 	}
-	limit, key, ok := q.limit(meta.QuotaMutationRate, quotaUser(r.Principal), r.ID)
+	limit, key, ok := q.limit(meta.QuotaMutationRate, r)
 	if !ok {
 		return c
 	}
@@ -319,9 +326,8 @@ func (q *Quotas) Mutations(r Client, strict bool) *Mutations {
 	return c
 }
 
-// Take takes n tokens, and returns false if the mutation is refused. As in Kafka, the last accepted mutation may
-// overdraw the bucket.
-func (c *Mutations) Take(n int) bool {
+// take is Take for one bucket.
+func (c *Mutations) take(n int) bool {
 	if c.m == nil {
 		return true
 	}
@@ -346,9 +352,8 @@ func (c *Mutations) refill() {
 	c.m.filled = c.now
 }
 
-// Throttle returns the time until the bucket is no longer overdrawn. A strict request is throttled only if one of its
-// mutations was refused.
-func (c *Mutations) Throttle() time.Duration {
+// throttle is Throttle for one bucket.
+func (c *Mutations) throttle() time.Duration {
 	if c.m == nil || c.strict && !c.over {
 		return 0
 	}

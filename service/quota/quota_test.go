@@ -64,7 +64,7 @@ func TestQuotaPrecedence(t *testing.T) {
 	}
 	q := quotasOf(newHandClock(), set)
 	for i, o := range order {
-		limit, key, ok := q.limit(meta.QuotaProducerRate, "u", "c")
+		limit, key, ok := q.limit(meta.QuotaProducerRate, Client{Principal: "u", ID: "c"})
 		key.quota = ""
 		if !ok || limit != float64(i+1) || key != shared[i] {
 			t.Errorf("%d: %v %+v %v", i, limit, key, ok)
@@ -73,14 +73,14 @@ func TestQuotaPrecedence(t *testing.T) {
 		set[entity(o.user, o.client)] = map[string]float64{meta.QuotaConsumerRate: 1, meta.QuotaProducerRate: 0}
 		q = quotasOf(newHandClock(), set)
 	}
-	if _, _, ok := q.limit(meta.QuotaProducerRate, "u", "c"); ok {
+	if _, _, ok := q.limit(meta.QuotaProducerRate, Client{Principal: "u", ID: "c"}); ok {
 		t.Error("there is no quota left")
 	}
 	// Two clients of a default have one each.
 	set[entity("", "*")] = map[string]float64{meta.QuotaProducerRate: 1}
 	q = quotasOf(newHandClock(), set)
-	_, a, _ := q.limit(meta.QuotaProducerRate, "u", "a")
-	_, b, _ := q.limit(meta.QuotaProducerRate, "u", "b")
+	_, a, _ := q.limit(meta.QuotaProducerRate, Client{Principal: "u", ID: "a"})
+	_, b, _ := q.limit(meta.QuotaProducerRate, Client{Principal: "u", ID: "b"})
 	if a == b {
 		t.Error("two clients share a default")
 	}

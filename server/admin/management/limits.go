@@ -20,8 +20,11 @@ type limitKind struct {
 }
 
 var (
-	vhostLimits = limitKind{meta.VHostLimit, "vhost", []string{meta.MaxConnectionsLimit, meta.MaxQueuesLimit}}
-	userLimits  = limitKind{meta.UserLimit, "user", []string{meta.MaxConnectionsLimit, meta.MaxChannelsLimit}}
+	vhostLimits = limitKind{meta.VHostLimit, "vhost", []string{
+		meta.MaxConnectionsLimit, meta.MaxQueuesLimit, meta.MaxStorageLimit, meta.MaxPartitionsLimit,
+		meta.MaxProducerRateLimit, meta.MaxConsumerRateLimit,
+	}}
+	userLimits = limitKind{meta.UserLimit, "user", []string{meta.MaxConnectionsLimit, meta.MaxChannelsLimit}}
 )
 
 func (k limitKind) key(owner, name string) meta.ParameterKey {
@@ -46,19 +49,34 @@ func (k limitKind) values(img *meta.Image, owner string) object {
 func (k limitKind) parameters(owner string, values fields) (list []meta.Parameter, err error) {
 	for _, name := range slices.Sorted(maps.Keys(values)) {
 		if !slices.Contains(k.names, name) {
-			return nil, badRequest(fmt.Sprintf("a %s has the limits %s, and not %.100q", k.owner, strings.Join(k.names, " and "), name))
+			return nil, badRequest(fmt.Sprintf("a %s has the limits %s, and not %.100q",
+				k.owner, strings.Join(k.names, ", "), name))
 		}
-		n, ok := wholeNumber(values[name])
-		if !ok {
-			return nil, badRequest(fmt.Sprintf("the limit %s must be a whole number of at most %d", name, math.MaxInt32))
+		n, err := limitValue(name, values[name])
+		if err != nil {
+			return nil, err
 		}
 		p := meta.Parameter{ParameterKey: k.key(owner, name)}
 		if n >= 0 {
-			p.Value = strconv.Itoa(int(n))
+			p.Value = strconv.FormatInt(n, 10)
 		}
 		list = append(list, p)
 	}
 	return list, nil
+}
+
+// limitValue parses a limit. One in bytes may be as large as a number in JSON can be without losing digits.
+func limitValue(name string, value any) (int64, error) {
+	largest := int64(math.MaxInt32)
+	if strings.Contains(name, "-byte") {
+		largest = 1 << 53
+	}
+
+	n, err := strconv.ParseFloat(fmt.Sprint(value), 64)
+	if err != nil || n != math.Trunc(n) || n < math.MinInt32 || n > float64(largest) {
+		return 0, badRequest(fmt.Sprintf("the limit %s must be a whole number of at most %d", name, largest))
+	}
+	return int64(n), nil
 }
 
 // list returns the limits of the virtual host or user named by the argument `only`. If that is empty, it returns the

@@ -64,6 +64,9 @@ func describeRefusal(w http.ResponseWriter, refused *refusal.Error, text string)
 	if over, ok := errors.AsType[*gateway.OverQuota](refused); ok {
 		w.Header().Set("Retry-After", strconv.Itoa(int(math.Ceil(over.Pause.Seconds()))))
 	}
+	if gateway.IsStorageFull(refused) {
+		return http.StatusInsufficientStorage, text
+	}
 	if denial, ok := errors.AsType[*gateway.Denial](refused); ok {
 		text = "access refused for user '" + denial.User + "'"
 	}
