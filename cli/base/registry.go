@@ -20,7 +20,10 @@ import (
 
 // Registry returns a client for the schema registry of a broker. --timeout limits each request.
 func Registry(c *cli.Context, client api.Client) *sr.Client {
-	client = ForRegistry(c, client)
+	return registryAt(c, ForRegistry(c, client))
+}
+
+func registryAt(c *cli.Context, client api.Client) *sr.Client {
 	return serde.NewClient(client.Transport, client.Root+api.RegistryPath, cmp.Or(c.Duration("timeout"), api.Timeout))
 }
 
@@ -33,7 +36,8 @@ func ForRegistry(c *cli.Context, client api.Client) api.Client {
 }
 
 // RegistryVHost returns the virtual host whose registry a command uses, which is usually that of --vhost. Queues used
-// the cluster's registry before there were teams, so commands for messages keep it until the team has its own.
+// the cluster's registry before there were teams, so commands for messages keep it until the team has a subject for
+// their queue.
 func RegistryVHost(c *cli.Context, client api.Client) (string, error) {
 	vhost := cmp.Or(c.String("vhost"), meta.DefaultVHost)
 	if vhost == meta.DefaultVHost || strings.HasPrefix(CommandPath(c), "schema ") {
@@ -45,6 +49,15 @@ func RegistryVHost(c *cli.Context, client api.Client) (string, error) {
 	err := client.Get(context.WithoutCancel(c.Context), api.RegistryPathOf(vhost)+"/balsa/status", &status)
 	refused := api.HasStatus(err, http.StatusNotFound) || api.HasStatus(err, http.StatusForbidden)
 	if refused || errors.Is(err, api.ErrUnsupported) || status.State == api.RegistryUnused {
+		return meta.DefaultVHost, nil
+	}
+	if err != nil {
+		return "", err
+	}
+
+	queue := meta.QueueName{VHost: vhost, Name: cmp.Or(c.String("queue"), c.Args().First())}
+	stays, err := serde.StaysInCluster(context.WithoutCancel(c.Context), registryAt(c, client), queue)
+	if stays {
 		return meta.DefaultVHost, nil
 	}
 	return vhost, err

@@ -10,7 +10,7 @@ func TestCommandsUseTheRegistryOfTheTeam(t *testing.T) {
 		return `{"type":"record","name":"R","fields":[{"name":"` + field + `","type":"int"}]}`
 	}
 
-	// A queue uses the cluster's registry while its team has none.
+	// A queue uses the cluster's registry while its team has no subject for it.
 	c.must("queue declare jobs" + inShop)
 	c.answers(recordOf("cluster"), "schema register shop.jobs-value"+root, 0, "ID 1")
 	c.answers(`{"cluster":1}`, "publish --queue jobs --value-schema latest"+inShop, 0)
@@ -29,4 +29,7 @@ func TestCommandsUseTheRegistryOfTheTeam(t *testing.T) {
 	c.must("queue declare later" + inShop)
 	c.answers(`{"job":3}`, "publish --queue later --value-schema latest"+inShop, 0)
 	c.must("get later --decode"+inShop, `{"job":3}`)
+
+	// The first queue still has the cluster's schema 1, as it does for validation.
+	c.must("get jobs --decode"+inShop, `{"cluster":1}`)
 }

@@ -79,7 +79,7 @@ func (v *visit) convert(f func() error) error {
 }
 
 // schemaTopic returns the name with which decoders and encoders find the registry and the subjects of a topic, and
-// whether that registry has a topic. It sends no request.
+// whether that registry has a topic.
 func (v *visit) schemaTopic(topic string) (name string, hasRegistry bool) {
 	img, home := v.c.o.Node().Image(), v.id.Home()
 	exists := func(vhost string) bool { return img.Topic(meta.Qualify(vhost, v.c.o.Config().SchemaTopic())) != nil }
@@ -95,11 +95,20 @@ func (v *visit) schemaTopic(topic string) (name string, hasRegistry bool) {
 	case home != meta.DefaultVHost: // The team's registry also answers for the topics that it has taken.
 		name, _ = img.LocalTopicName(home, t.Name)
 		return name, exists(t.VHost())
-	case t.Queue != nil && !exists(t.VHost()): // A queue uses the cluster's registry until its team has one.
+	case t.Queue != nil && (!exists(t.VHost()) || v.staysInCluster(t.Queue)):
 		return topic, exists(home)
 	}
 	name, _ = img.LocalTopicName(t.VHost(), t.Name)
 	return meta.Qualify(t.VHost(), name), exists(t.VHost())
+}
+
+// staysInCluster is serde.StaysInCluster. After an error, the lookup of a schema fails too, and reports it.
+func (v *visit) staysInCluster(q *meta.Queue) bool {
+	if q.VHost == meta.DefaultVHost {
+		return true
+	}
+	stays, _ := serde.StaysInCluster(v.ctx, v.registry(), q.Key())
+	return stays
 }
 
 // registry returns a client with the visitor's identity. The registry cannot see that a tunneled request comes from a

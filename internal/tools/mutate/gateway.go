@@ -129,7 +129,7 @@ var ofGateway = []removal{
 	},
 	{
 		ac + 10, "no rule takes a member outside", "service/auth:isOutside",
-		"return q.home != meta.DefaultVHost &&", "return false &&",
+		"if q.home == meta.DefaultVHost {", "if true {",
 		"server", "TestNoRuleTakesAMemberOutside",
 	},
 	{

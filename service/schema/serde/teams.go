@@ -4,7 +4,10 @@ import (
 	"context"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
+
+	"github.com/twmb/franz-go/pkg/sr"
 
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
@@ -22,6 +25,21 @@ func forTopic(ctx context.Context, topic string) (_ context.Context, vhost, name
 		ctx = context.WithValue(ctx, vhostKey{}, vhost)
 	}
 	return ctx, vhost, name
+}
+
+// StaysInCluster reports whether a queue of a team uses the cluster's registry: that has a subject for the queue's
+// former name, and the team's registry has none. The client must address the cluster's registry.
+func StaysInCluster(ctx context.Context, client *sr.Client, queue meta.QueueName) (bool, error) {
+	hasSubject := func(stored string) (bool, error) {
+		ctx, _, name := forTopic(ctx, stored)
+		subjects, err := client.Subjects(sr.WithParams(ctx, sr.SubjectPrefix(name+"-")))
+		return slices.Contains(subjects, name+"-value") || slices.Contains(subjects, name+"-key"), err
+	}
+
+	if inTeam, err := hasSubject(meta.Qualify(queue.VHost, queue.Name)); inTeam || err != nil {
+		return false, err
+	}
+	return hasSubject(queue.Resource())
 }
 
 // InVHost returns a transport that sends the requests for the registry to that of a virtual host. The function vhost
