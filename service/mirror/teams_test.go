@@ -1,6 +1,7 @@
 package mirror_test
 
 import (
+	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -10,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/sr"
 
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
@@ -334,4 +336,27 @@ func TestStandbyOfOneTeamGetsItsRules(t *testing.T) {
 	second.create(first.address, 1, config.MirrorTopicsInclude, `@shop@.*,shop\..*`)
 	second.awaitRound()
 	second.hasRules("@shop@kafka-cluster User:@shop@lead", "balsa:vhost:shop:* User:@shop@app")
+}
+
+func TestMergedTeamsKeepTheirSchemaIDs(t *testing.T) {
+	t.Parallel()
+	merged := startBroker(t)
+	own := merged.register("own")
+	for _, vhost := range []string{"a", "b"} {
+		src := startBroker(t)
+		id := src.register("orders_of_" + vhost)
+		testkit.Must(t, equal(id, own))
+
+		merged.createVHosts(vhost)
+		settings := map[string]string{config.MirrorBootstrap: src.address, config.MirrorVHost: vhost}
+		_, err := merged.api.CreateMirror(t.Context(), api.NewMirror{Name: vhost, Settings: settings})
+		testkit.Must(t, err)
+		registry, err := sr.NewClient(sr.URLs(merged.api.Root + api.RegistryPathOf(vhost)))
+		testkit.Must(t, err)
+		testkit.UntilOK(t, "the schema of "+vhost, func() error {
+			s, err := registry.SchemaByID(t.Context(), id)
+			return errors.Join(err, equal(strings.Contains(s.Schema, "orders_of_"+vhost), true))
+		})
+	}
+	merged.awaitSchema(own, "own")
 }
