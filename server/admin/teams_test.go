@@ -85,7 +85,7 @@ func TestAdministratorOfATeamIsAStrangerToTheCluster(t *testing.T) {
 	open := map[string]int{
 		"GET /{$}": 200, "GET /healthz": 200, "GET /readyz": 200, "GET " + api.InSyncProbe: 200,
 		"GET /v1/clients": 200, "DELETE /v1/clients/{name}": 404, "GET /v1/rocketmq/groups": 200,
-		"GET /v1/zeromq/server-key": http.StatusServiceUnavailable,
+		"GET /v1/zeromq/server-key": http.StatusServiceUnavailable, "GET /v1/usage": http.StatusServiceUnavailable,
 	}
 
 	// Every option is set, so that every route exists. A handler that is reached by mistake may panic.
