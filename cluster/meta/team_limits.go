@@ -84,8 +84,8 @@ func (i *Image) checkTeamPartitions(t *Topic, more int) error {
 	vhost := t.VHost()
 	limit := i.TeamLimits(vhost).Partitions
 
-	// The backup of a whole cluster may have a limit that was lowered below the use.
-	if limit == NoLimit || i.checkNotImporting() != nil {
+	// A backup may have a limit that was lowered below the use.
+	if limit == NoLimit || i.checkNotImporting(CreateTopic{Name: t.Name, Configs: t.Configs}) != nil {
 		return nil
 	}
 	if have := i.PartitionCountIn(vhost); int64(have+more) > limit {
