@@ -117,6 +117,15 @@ var fixtures = map[string]fixture{
 		},
 		after: []string{"! echo tea | balsa produce purchases"},
 	},
+	"teams.md": {
+		other: "old-1:9092",
+		setup: []string{
+			`echo '{"vhosts": [{"name": "/"}], "queues": [{"name": "jobs", "vhost": "/", "durable": true}]}' > b.json`,
+			"balsa topic create orders --brokers old-1:9092",
+			"echo tea | balsa produce orders --brokers old-1:9092",
+		},
+		after: []string{`test "$(balsa consume orders --vhost a)" = tea`, "balsa queue describe jobs --vhost b"},
+	},
 	"tiered.md": {store: true},
 	"troubleshooting.md": {setup: []string{
 		"balsa topic create orders", "echo tea | balsa produce orders", "balsa consume orders --group billing",
