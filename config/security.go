@@ -77,6 +77,8 @@ type OAuth struct {
 	Issuer         string // empty accepts any issuer
 	Audience       string // a list; empty accepts any audience
 	PrincipalClaim string
+	// VHostClaim and GroupsClaim name the claims that hold the client's home and its groups. They may be empty.
+	VHostClaim, GroupsClaim string
 	// AnyIssuer and AnyAudience allow Issuer and Audience to be empty.
 	AnyIssuer, AnyAudience bool
 }
@@ -111,7 +113,10 @@ func (b *Broker) OAuthListeners() []string {
 func (b *Broker) OAuth(listener string) OAuth {
 	of := func(name string) string { return b.ofMechanism(listener, "OAUTHBEARER", "sasl.oauthbearer."+name) }
 	number := func(name string) int64 { return values{name: of(name)}.long(name) }
+	vhostClaim, _ := b.of(listener, vhostClaimSetting)
+	groupsClaim, _ := b.of(listener, groupsClaimSetting)
 	return OAuth{
+		VHostClaim: vhostClaim, GroupsClaim: groupsClaim,
 		Keys: of("jwks.endpoint.url"), Refresh: max(millis(number("jwks.endpoint.refresh.ms")), time.Second), Skew: time.Duration(max(number("clock.skew.seconds"), 0)) * time.Second,
 		Issuer: of("expected.issuer"), Audience: of("expected.audience"), PrincipalClaim: of("sub.claim.name"),
 		AnyIssuer: of("allow.unverified.issuer") == "true", AnyAudience: of("allow.unverified.audience") == "true",

@@ -13,6 +13,9 @@ const (
 	oidcClient = "balsa.console.oidc.client.id"
 	oidcSecret = "balsa.console.oidc.client.secret"
 	oidcScopes = "balsa.console.oidc.scopes"
+
+	vhostClaimSetting  = "balsa.oauth.vhost.claim"
+	groupsClaimSetting = "balsa.oauth.groups.claim"
 )
 
 var singleSignOnSettings = []*Setting{
@@ -23,6 +26,12 @@ var singleSignOnSettings = []*Setting{
 	secretRow(oidcSecret, "The secret of that client. A public client has none."),
 	brokerRow(oidcScopes, List, ReadOnly, "profile,email",
 		"The scopes that the console requests in addition to `openid`.").any(),
+
+	nullRow(vhostClaimSetting, String, ReadOnly,
+		"The token claim that names the user's virtual host. If it is set, a token is refused unless the claim "+
+			"names an existing virtual host or `/`.").any().perListener(),
+	nullRow(groupsClaimSetting, String, ReadOnly,
+		"The token claim that lists the user's groups, which ACLs can name as `Group:NAME`.").any().perListener(),
 }
 
 // secretRow defines a static setting whose value is never shown.

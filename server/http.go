@@ -58,6 +58,7 @@ func (s *Server) startHTTP() error {
 		CurveKeys:    s.curveKeys,
 		Credentials:  brokerCredentials{s},
 		Revocations:  s.revocations,
+		Gateway:      s.startedGateway,
 		MirrorChecks: &mirrorChecks{s: s, console: console},
 		Management: func() http.Handler {
 			if h := s.management.Load(); h != nil {

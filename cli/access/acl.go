@@ -98,7 +98,8 @@ func aclAddCommand(name string, allow bool) *cli.Command {
 	if allow {
 		cmd.Aliases, cmd.Usage = []string{"add"}, "add ACLs that allow operations"
 		cmd.Description = "The operations are those of Kafka: " + strings.Join(operations.OperationWords(), ", ") + `.
-The user * matches all users.
+The user * matches all users. Role:NAME matches the members of a role, and Group:NAME the users whose tokens list
+that group.
 
 An ACL for a queue or an exchange applies only to that kind of resource, in one virtual host. An ACL for a topic also
 applies to a queue of that name in the virtual host /. If the user belongs to a virtual host, all names are in that one.

@@ -171,6 +171,7 @@ Examples:
   balsa acl explain billing read group:billing --host 10.0.0.7
   balsa acl explain shop write exchange:orders --routing-key eu.new --vhost shop
   balsa acl explain billing write rocketmq-topic:%RETRY%billing
+  balsa acl explain alice read orders --token-group developers
   balsa acl explain ops alter cluster -o json | jq .allowed`,
 		Flags: base.APIFlags(
 			&cli.StringFlag{
@@ -178,6 +179,7 @@ Examples:
 			},
 			&cli.StringFlag{Name: "vhost", Usage: "`VHOST` of the resource", DefaultText: "that of USER"},
 			&cli.StringFlag{Name: "routing-key", Usage: "routing `KEY` of a message published to the exchange"},
+			&cli.StringSliceFlag{Name: "token-group", Usage: "`GROUP` that the user's token lists; may be repeated"},
 			base.OutputFlag()),
 		Action: aclExplain,
 	}
@@ -196,6 +198,8 @@ func aclExplain(c *cli.Context) error {
 	switch {
 	case err != nil:
 		return err
+	case meta.IsCollective(args[0]):
+		return base.Usagef("name a user; its roles apply, and --token-group adds the groups of its token")
 	case c.IsSet("routing-key") && (kind != "exchange" || ops[0] != kmsg.ACLOperationWrite):
 		return base.Usagef("--routing-key applies to write exchange:NAME")
 	}
@@ -210,6 +214,7 @@ func aclExplain(c *cli.Context) error {
 	user, op := strings.TrimPrefix(args[0], "User:"), api.EnumName(ops[0])
 	query := url.Values{"user": {user}, "operation": {op}, "resource": {kind}, "name": {name}, "host": {c.String("host")}}
 	query.Set("vhost", c.String("vhost"))
+	query["token_group"] = c.StringSlice("token-group")
 	query.Set("key", c.String("routing-key"))
 	e, err := base.CallAPI(c,
 		func(client api.Client) (*api.Explanation, error) { return client.Explain(c.Context, query) })

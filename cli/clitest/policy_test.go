@@ -46,5 +46,5 @@ func TestPrincipalsAreUnderstoodAsOtherToolsWriteThem(t *testing.T) {
 	c.must("quota set producer_byte_rate=50000 --user User:billing", "user billing")
 	c.must("quota set producer_byte_rate=50000 --client <default>", "each client")
 	c.must("quota remove --user billing", "removed")
-	c.fails("acl deny Group:devs read --topic pay", base.ExitUsage, "no groups of users")
+	c.fails("acl deny group:devs read --topic pay", base.ExitUsage, "write Group:devs")
 }

@@ -96,12 +96,11 @@ func (s ACLSelection) checkNewRules(rules []meta.ACL, warn func(string)) error {
 func checkRuleUser(user string) error {
 	kind, name, _ := strings.Cut(user, ":")
 	switch {
-	case kind == "User" || user == "*":
+	case kind == "User" || user == "*" || meta.IsCollective(user):
 	case strings.EqualFold(kind, "user") && name != "":
 		return Invalid("%s matches no user; write %s or User:%s", user, name, name)
-	case strings.EqualFold(kind, "group") && name != "":
-		return Invalid("a rule is for one user, because Balsa has no groups of users; if a user has the name %q, "+
-			"write %q", user, "User:"+user)
+	case (strings.EqualFold(kind, "group") || strings.EqualFold(kind, "role")) && name != "":
+		return Invalid("write Group:%s or Role:%[1]s; if a user has the name %q, write %q", name, user, "User:"+user)
 	case strings.Contains(user, "*") || (strings.Contains(user, ",") && !strings.Contains(user, "=")) ||
 		strings.TrimSpace(user) != user:
 		return Invalid("a rule is for one user, or * for all users; if a user has the name %q, write %q",

@@ -52,8 +52,14 @@ var (
 	consumerGroups = []kmsg.ACLOperation{kmsg.ACLOperationRead}
 )
 
-// principal returns the Kafka principal of a user. It accepts both alice and User:alice.
-func principal(user string) string { return "User:" + strings.TrimPrefix(user, "User:") }
+// principal returns the Kafka principal of a user. It accepts both alice and User:alice, and also Group:NAME and
+// Role:NAME.
+func principal(user string) string {
+	if meta.IsCollective(user) {
+		return user
+	}
+	return "User:" + strings.TrimPrefix(user, "User:")
+}
 
 // wording chooses between the text for the command line and the text for a form.
 func (s ACLSelection) wording(command, form string) string {

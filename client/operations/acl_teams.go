@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
 
@@ -23,7 +24,10 @@ func (s *ACLSelection) Resolve(ctx context.Context, adm Client) error {
 
 	if !s.isInside && s.User != nil {
 		who = *s.User
-		if who != "*" && !strings.HasPrefix(who, "User:") { // A principal is meant as it is written.
+		switch {
+		case meta.IsCollective(who):
+			s.User = new(storedRole(ctx, adm, who, TextOf(s.VHost)))
+		case who != "*" && !strings.HasPrefix(who, "User:"): // A principal is meant as it is written.
 			s.User = new(StoredUser(ctx, adm, who))
 		}
 		home = meta.HomeOf(principal(*s.User))
@@ -37,6 +41,19 @@ func (s *ACLSelection) Resolve(ctx context.Context, adm Client) error {
 		return Invalid("user %s belongs to the virtual host %s, and has no access to %s", who, home, named)
 	}
 	return nil
+}
+
+// storedRole qualifies the principal of a role that the named virtual host has, and the default one has not. It returns
+// any other principal unchanged.
+func storedRole(ctx context.Context, adm Client, principal, vhost string) string {
+	isIn := func(vhost string) bool {
+		roles, _ := adm.API().Roles(ctx, vhost) // A request for the rules reports any failure.
+		return slices.ContainsFunc(roles, func(r api.Role) bool { return meta.RolePrefix+r.Name == principal })
+	}
+	if vhost != "" && vhost != "*" && isIn(vhost) && !isIn(meta.DefaultVHost) {
+		return meta.QualifyPrincipal(vhost, principal)
+	}
+	return principal
 }
 
 // team returns the virtual host that has all resources of the selection, or "" if only its queues and exchanges are in

@@ -83,7 +83,7 @@ type Explanation struct {
 
 // ACL is an access control entry in the notation of the command line.
 type ACL struct {
-	User       string `json:"user"`       // * matches every user
+	User       string `json:"user"`       // or Group:NAME or Role:NAME; * matches every user
 	Permission string `json:"permission"` // allow or deny
 	Operation  string `json:"operation"`
 	Resource   string `json:"resource"` // topic, queue, exchange, vhost, group, cluster, transactional-id, ...
@@ -98,6 +98,9 @@ func DescribeACL(a meta.ACL) ACL {
 	out := ACL{
 		User: strings.TrimPrefix(a.Principal, "User:"), Permission: "deny", Operation: EnumName(a.Operation),
 		Resource: EnumName(a.Type), Name: a.Name, Pattern: "literal", Host: a.Host,
+	}
+	if meta.IsCollective(out.User) { // A user's name can look like a group or a role.
+		out.User = a.Principal
 	}
 	if a.Allow {
 		out.Permission = "allow"

@@ -276,6 +276,9 @@ func (c SetACLs) apply(e *edit) (any, error) {
 		if a.Operation == ACLOperationTwoPhaseCommit && e.img.Feature(FeatureBalsa) < TrustLevel {
 			return nil, refuse(kerr.InvalidRequest, "Invalid operation") // the same error that older versions return
 		}
+		if IsCollective(a.Principal) && e.img.Feature(FeatureBalsa) < TeamsLevel {
+			return nil, e.img.NeedsRolesLevel()
+		}
 	}
 	next := e.img.ACLs.changed(c)
 	if next != nil && next.Count > HardMaxACLs {
@@ -351,7 +354,7 @@ func (a ACL) Check() error {
 		return refuse(kerr.InvalidRequest, "Resource name should not be empty, and has at most %d bytes", maxStringLength)
 	case a.Type == kmsg.ACLResourceTypeCluster && a.Name != ACLClusterName && !isTeamCluster(a.Name):
 		return refuse(kerr.InvalidRequest, "The only valid name for the CLUSTER resource is kafka-cluster")
-	case !ok || kind != "User" || name == "" || len(name) > maxStringLength:
+	case !ok || (kind != "User" && !IsCollective(a.Principal)) || name == "" || len(name) > maxStringLength:
 		return refuse(kerr.InvalidRequest, "Could not parse principal from `%.100s` (User:NAME is expected)", a.Principal)
 	case a.Host == "" || len(a.Host) > maxStringLength:
 		return refuse(kerr.InvalidRequest, "The host should be an address or *")

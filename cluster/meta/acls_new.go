@@ -29,6 +29,12 @@ func (a ACL) CheckNew() error {
 	if strings.Contains(a.Principal, ",User:") || strings.Contains(a.Principal, ";User:") {
 		return refuse(kerr.InvalidRequest, "The principal `%.100s` names several users; create one rule for each", a.Principal)
 	}
+	if IsCollective(a.Principal) {
+		_, name, _ := strings.Cut(LocalPrincipal(a.Principal), ":")
+		if err := CheckCollectiveName(name); err != nil {
+			return err
+		}
+	}
 	if _, valid := a.Scope(); a.looksScoped() && !valid {
 		return refuse(kerr.InvalidRequest, "The name `%.100s` is malformed; use balsa:queue:VHOST:NAME, "+
 			"balsa:exchange:VHOST:NAME or balsa:vhost:VHOST:*", a.Name)
@@ -51,6 +57,9 @@ func (a ACL) CheckNew() error {
 func (i *Image) NeedsLevelFor(a ACL) error {
 	if err := i.checkTeamRule(a); err != nil {
 		return err
+	}
+	if IsCollective(a.Principal) {
+		return i.NeedsRolesLevel()
 	}
 	if a.looksScoped() {
 		return i.NeedsLevel(ClosedLevel, "ACLs for queues, exchanges and virtual hosts")

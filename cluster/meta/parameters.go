@@ -155,6 +155,7 @@ func (c SetParameters) apply(e *edit) (any, error) {
 			MaxParameters, MaxParameterBytes)
 	}
 	img.Parameters = next.orNil()
+	e.dropRoles(c.Changes)
 	return nil, nil
 }
 

@@ -95,7 +95,7 @@ func (i *Image) TeamDefinitions(target *Image, vhost string, admits func(princip
 		return belongs && !key.isShare() && target.Parameters.Get(key) == ""
 	})
 	for _, p := range parameters {
-		if user := p.PermissionOf(); user == "" || isWelcome("User:"+user) {
+		if user := p.Grantee(); user == "" || isWelcome("User:"+user) {
 			commands = append(commands, SetParameters{Changes: []Parameter{p}})
 		}
 	}

@@ -8,9 +8,9 @@ import (
 	"github.com/balsa-broker/balsa/config"
 )
 
-// endAccess removes what gives access under the names of deleted users: their allow rules and permissions, and their
-// names in ZeroMQ endpoints. Deny rules stay, because a certificate or a token may have the same name. The argument
-// principals holds User:NAME for each user.
+// endAccess removes what gives access under the names of deleted users: their allow rules, permissions and roles, and
+// their names in ZeroMQ endpoints. Deny rules stay, because a certificate or a token may have the same name. The
+// argument principals holds User:NAME for each user.
 func (e *edit) endAccess(principals map[string]bool) error {
 	// Older brokers keep them, and every broker must get the same result.
 	if e.img.Feature(FeatureBalsa) < ClosedLevel {
@@ -44,7 +44,7 @@ func (e *edit) endAccess(principals map[string]bool) error {
 	}
 
 	e.img.Parameters = e.img.Parameters.without(func(key ParameterKey) bool {
-		return principals["User:"+key.PermissionOf()]
+		return principals["User:"+key.Grantee()]
 	})
 	rules := e.img.ACLs.matching(func(a ACL) bool { return a.Allow && principals[a.Principal] })
 	if len(rules) == 0 {

@@ -58,9 +58,11 @@ func TestSingleSignOn(t *testing.T) {
 	testkit.Must(t, err)
 	address := net.JoinHostPort(providerHost, fmt.Sprint(ports[0]))
 	c := start(t, true, nil, "balsa.console.oidc.issuer=http://"+address, "balsa.console.oidc.client.id=console",
-		"balsa.console.oidc.client.secret=hush", "listener.name.http.sasl.oauthbearer.sub.claim.name=email")
+		"balsa.console.oidc.client.secret=hush", "listener.name.http.sasl.oauthbearer.sub.claim.name=email",
+		"balsa.oauth.groups.claim=groups")
 	c.run(`balsa topic create orders -p 1; balsa topic create salaries -p 1
-		balsa acl allow alice@example.org read,write --topic orders`)
+		balsa role create staff; balsa role add staff Group:dev
+		balsa acl allow Role:staff read,write --topic orders`)
 
 	// The brokers have started without their provider.
 	v := &tour{tab: newTab(t, c.console(1), lightWide), c: c}

@@ -145,7 +145,7 @@ var Operator = Requests{
 		Parameters: "POST /v1/zeromq/keys",
 	},
 	Bounded: `POST /v1/join-tokens, POST /v1/mirror-verifications, POST /v1/mirrors/{name}/alter,
-		PUT /v1/revoked-certificates/{id}`,
+		PUT /v1/revoked-certificates/{id}, PUT /v1/roles/{role}, PUT /v1/roles/{role}/members/{member}`,
 	Other: `POST /v1/remote/check, POST /v1/remote/marker, POST /v1/remote/take-over/{cluster}, POST /v1/recovery,
 		POST /v1/recovery/{topic}, POST /v1/recovery/{topic}/{partition}, POST /v1/rebuild/{topic}/{partition}/{node},
 		POST /v1/brokers/{node}/drain, POST /v1/brokers/{node}/decommission, POST /v1/closure, POST /v1/backups,

@@ -54,6 +54,7 @@ var routePermissions = map[string]kmsg.ACLOperation{
 	"GET /v1/broker-credentials": kmsg.ACLOperationDescribe,
 
 	"GET " + api.RevocationsPath: kmsg.ACLOperationDescribe,
+	"GET " + api.RolesPath:       0,
 
 	"GET /v1/mirrors": kmsg.ACLOperationDescribe, "GET /v1/mirrors/{name}": kmsg.ACLOperationDescribe,
 	// The definitions include the users' SCRAM keys, so reading them needs the permission to change users.

@@ -17,7 +17,8 @@ import (
 // name, it instead explains whether that user is allowed the operation.
 //
 // The optional parameter host is the client's address; without it, only ACLs for all hosts apply. The parameter vhost
-// applies to queues and exchanges, and key is the routing key of a write to an exchange.
+// applies to queues and exchanges, and key is the routing key of a write to an exchange. Each token_group is a group
+// that the user's token lists.
 func (s *Server) access(w http.ResponseWriter, r *http.Request) {
 	query := r.URL.Query()
 	if !query.Has("user") {
@@ -43,7 +44,7 @@ func (s *Server) writeExplanation(w http.ResponseWriter, query url.Values, home 
 		return
 	}
 	id := auth.Identity{Principal: "User:" + query.Get("user"), Host: auth.NormalHost(query.Get("host"))}
-	d, ok := explain(s.o.Guard, id, op, query)
+	d, ok := explain(s.o.Guard, id.WithGroups(query["token_group"]), op, query)
 	if !ok {
 		writeText(w, http.StatusBadRequest,
 			"resource is topic, queue, exchange, rocketmq-topic, group, cluster, transactional-id, delegation-token or user\n")

@@ -12,6 +12,7 @@ import (
 	"github.com/balsa-broker/balsa/integration/growth"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/service/auth"
+	"github.com/balsa-broker/balsa/service/gateway"
 	"github.com/balsa-broker/balsa/service/storemaint"
 )
 
@@ -23,6 +24,7 @@ func TestEveryRouteSaysWhatStateItAdds(t *testing.T) {
 		Mirrors: func() Mirrors { return nil }, Backups: func() Backups { return nil },
 		CurveKeys: func() CurveKeys { return nil }, Revocations: func() *Revocations { return nil },
 		Remote:   func() *storemaint.Service { return nil },
+		Gateway:  func() *gateway.Gateway { return nil },
 		Recovery: func(context.Context, string, int32, int32, bool) (any, error) { return nil, nil },
 		Rebuild:  func(context.Context, string, int32, int32, bool) (any, error) { return nil, nil },
 		Broker:   func(context.Context, int32, api.BrokerAction) (any, error) { return nil, nil },

@@ -26,6 +26,7 @@ import (
 	"github.com/balsa-broker/balsa/server/admin/management"
 	"github.com/balsa-broker/balsa/server/listener"
 	"github.com/balsa-broker/balsa/service/auth"
+	"github.com/balsa-broker/balsa/service/gateway"
 	"github.com/balsa-broker/balsa/service/storemaint"
 	"github.com/balsa-broker/balsa/service/usage"
 )
@@ -73,6 +74,8 @@ type Options struct {
 	Remote func() *storemaint.Service
 	// Revocations provides api.RevocationsPath. It returns nil while the broker is starting.
 	Revocations func() *Revocations
+	// Gateway provides api.RolesPath. It returns nil while the broker is starting.
+	Gateway func() *gateway.Gateway
 	// Kafka provides the node and the groups for /metrics/kafka. ok is false while the broker is starting.
 	Kafka func() (n KafkaNode, groups Committed, ok bool)
 	// Metadata, Raft and Log provide /v1/metadata, /v1/raft and /v1/log. Log writes the last lines of the broker's log.
@@ -278,6 +281,7 @@ func (s *Server) routes() http.Handler {
 	s.remoteRoutes(mux)
 	s.curveKeyRoutes(mux)
 	s.revocationRoutes(mux)
+	s.roleRoutes(mux)
 	if s.o.Rebuild != nil {
 		mux.HandleFunc("GET /v1/rebuild/{topic}/{partition}/{node}", s.rebuild)
 		mux.HandleFunc("POST /v1/rebuild/{topic}/{partition}/{node}", s.rebuild)

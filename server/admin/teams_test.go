@@ -88,6 +88,14 @@ func TestAdministratorOfATeamIsAStrangerToTheCluster(t *testing.T) {
 		"GET /v1/zeromq/server-key": http.StatusServiceUnavailable, "GET /v1/usage": http.StatusServiceUnavailable,
 	}
 
+	// The routes of roles act in the client's home, with a gateway that this server lacks.
+	const role, member = api.RolesPath + "/{role}", api.RolesPath + "/{role}/members/{member}"
+	for _, pattern := range []string{
+		"GET " + api.RolesPath, "PUT " + role, "DELETE " + role, "PUT " + member, "DELETE " + member,
+	} {
+		open[pattern] = http.StatusServiceUnavailable
+	}
+
 	// Every option is set, so that every route exists. A handler that is reached by mistake may panic.
 	clients := &listedClients{all: []api.Connection{{Name: "1", User: "secret", VHost: "shop"}, {User: "@secret@lead"}}}
 	o := Options{

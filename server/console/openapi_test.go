@@ -69,7 +69,7 @@ func brokerOperations() []operation {
 		{
 			pattern: "GET /v1/access", about: "Whether ACLs are enforced. With a user: whether that user is allowed an operation, and why.",
 			answers: append(answer[api.AccessStatus](), answer[api.Explanation]()...),
-			query:   query("user", "operation", "resource", "name", "host", "vhost", "key", "upgrade"),
+			query:   query("user", "operation", "resource", "name", "host", "vhost", "key", "token_group", "upgrade"),
 		},
 		{
 			pattern: "GET /v1/holdups", about: "The queues and clients that this broker is holding back, by reason.",
@@ -150,6 +150,26 @@ func brokerOperations() []operation {
 		{
 			pattern: "DELETE " + api.RevocationsPath + "/{id}", about: "Undo the revocation of a certificate.",
 			answers: answer[api.Revocation](), consent: api.BrokerHeader,
+		},
+		{
+			pattern: "GET " + api.RolesPath, about: "The roles of a virtual host.",
+			answers: answer[[]api.Role](), query: query("vhost"),
+		},
+		{
+			pattern: "PUT " + api.RolesPath + "/{role}", about: "Create a role unless it exists.",
+			answers: answer[api.Role](), query: query("vhost"), consent: api.BrokerHeader,
+		},
+		{
+			pattern: "DELETE " + api.RolesPath + "/{role}", about: "Delete a role and its ACLs.",
+			answers: answer[api.Role](), query: query("vhost"), consent: api.BrokerHeader,
+		},
+		{
+			pattern: "PUT " + api.RolesPath + "/{role}/members/{member}", about: "Add a user or a group to a role.",
+			answers: answer[api.Role](), query: query("vhost"), consent: api.BrokerHeader,
+		},
+		{
+			pattern: "DELETE " + api.RolesPath + "/{role}/members/{member}", about: "Remove a member from a role.",
+			answers: answer[api.Role](), query: query("vhost"), consent: api.BrokerHeader,
 		},
 		{pattern: "GET /v1/log", about: "The end of the log, as text."},
 		{pattern: "GET /v1/goroutines", about: "The stacks of all goroutines, as text."},

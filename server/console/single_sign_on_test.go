@@ -17,8 +17,11 @@ import (
 	"time"
 
 	"github.com/go-jose/go-jose/v4"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
 	"golang.org/x/oauth2"
 
+	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
@@ -229,4 +232,30 @@ func TestSingleSignOnSessionEndsWithItsToken(t *testing.T) {
 
 	p.replaceKey()
 	testkit.Until(t, "the session ends with the provider's key", func() bool { return !lasting.hasSession() })
+}
+
+func TestSingleSignOnSelectsTheTeamAndTheGroups(t *testing.T) {
+	t.Parallel()
+	p := newProvider(t)
+	b := p.startWith("balsa.oauth.vhost.claim", "team", "balsa.oauth.groups.claim", "groups")
+	_, err := api.Tunnel(b.kafka.Request).Client().Do(t.Context(), http.MethodPut, "/api/vhosts/shop", nil, nil)
+	testkit.Must(t, err)
+	shop := kadm.NewClient(b.client(kgo.ClientID("@shop@test")))
+	_, err = shop.CreateTopic(t.Context(), 1, 1, nil, "orders")
+	testkit.Must(t, err)
+	_, err = shop.CreateACLs(t.Context(), kadm.NewACLs().Allow("Group:dev").Topics("*").Operations(kadm.OpAll))
+	testkit.Must(t, err)
+	b.createTopic("salaries", 1)
+
+	for group, seesOrders := range map[string]bool{"dev": true, "sales": false} {
+		got := p.logIn(b, object{"team": "shop", "groups": []string{group}}).send("GET", "/v1/console/topics", "")
+		if got.status != http.StatusOK || strings.Contains(got.body, `"orders"`) != seesOrders ||
+			strings.Contains(got.body, "salaries") {
+			t.Errorf("the group %s gets %d %s, want orders=%v and no other topic",
+				group, got.status, got.body, seesOrders)
+		}
+	}
+	if _, visitor := p.grant(b, "", object{"team": "missing"}).finish(); visitor != nil {
+		t.Error("a token of an unknown team has begun a session, want a refusal")
+	}
 }

@@ -113,7 +113,7 @@ func (g *Guard) allowsSome(id Identity, op kmsg.ACLOperation, t kmsg.ACLResource
 		return true
 	}
 	index := g.granted.of(q.img.ACLs)
-	for _, principal := range q.principals {
+	for principal := range q.principals {
 		for _, s := range index.byPrincipal[principal] {
 			switch {
 			case s.Type != t || s.scope.Kind == meta.ScopeExchange:

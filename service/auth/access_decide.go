@@ -23,11 +23,14 @@ type evaluator struct {
 	g               *Guard
 	img             *meta.Image
 	principal, host string
+	id              Identity
 	home            string // see Identity.Home
-	// principals are the names under which rules can refer to the client. Unused entries are empty.
-	principals [3]string
-	open       bool // allow.everyone.if.no.acl.found
-	lenient    bool // the client needs no allow rule, so only deny rules count
+	// direct has the client's user and the wildcards that cover it. Unused entries are empty.
+	direct [3]string
+	// memberships are the principals of the client's roles and groups.
+	memberships []string
+	open        bool // allow.everyone.if.no.acl.found
+	lenient     bool // the client needs no allow rule, so only deny rules count
 }
 
 func (g *Guard) evaluatorFor(id Identity) evaluator {
@@ -39,12 +42,13 @@ func (g *Guard) evaluatorFor(id Identity) evaluator {
 
 // strictEvaluator returns an evaluator for which only an allow rule grants a permission.
 func (g *Guard) strictEvaluator(img *meta.Image, id Identity) evaluator {
-	q := evaluator{g: g, img: img, principal: id.Principal, host: id.Host, home: id.Home()}
-	q.principals = g.principalsOf(img, id)
+	q := evaluator{g: g, img: img, id: id, principal: id.Principal, host: id.Host, home: id.Home()}
+	q.direct = g.principalsOf(img, id)
+	q.memberships = g.membershipsOf(img, id)
 	return q
 }
 
-// principalsOf returns evaluator.principals.
+// principalsOf returns evaluator.direct.
 func (g *Guard) principalsOf(img *meta.Image, id Identity) [3]string {
 	all := [3]string{id.Principal, everybody}
 	if home := id.Home(); home != meta.DefaultVHost {
@@ -246,7 +250,7 @@ func (q evaluator) applyACLs(v *verdict, op kmsg.ACLOperation, s meta.ACLResourc
 	if len(rules) > 0 && v.ground == noRules {
 		v.ground = notAllowed
 	}
-	for _, principal := range q.principals {
+	for principal := range q.principals {
 		for _, r := range rulesFor(rules, principal) {
 			switch {
 			case !hostMatches(r.Host, q.host):

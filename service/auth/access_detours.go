@@ -87,7 +87,7 @@ func (w *walk) checkDetour(t *meta.Topic) {
 		w.found = verdict{ground: targetNotAllowed, target: res.ruleName()}
 		return
 	}
-	q := w.q.g.evaluatorFor(Identity{Principal: w.q.principal, Host: w.q.host}) // w.q may lack the settings
+	q := w.q.g.evaluatorFor(w.q.id) // w.q may lack the settings
 	q.img = w.q.img
 	if v := q.onResource(kmsg.ACLOperationWrite, res); !q.lenient && !v.allows() && !v.denies() {
 		w.found = verdict{ground: targetNotAllowed, target: res.ruleName()}

@@ -14,7 +14,7 @@ import (
 // Checks reports whether a client's ACLs are evaluated, possibly in dry-run mode. That is so for every client that
 // needs an allow rule or has a deny rule, except for super users, and for every member of a team.
 func (g *Guard) Checks(id Identity) bool {
-	return (g.needsAllowRule(id) || g.hasDenyRules(id.Principal) || id.IsMember()) && !g.super(id)
+	return (g.needsAllowRule(id) || g.hasDenyRules(id) || id.IsMember()) && !g.super(id)
 }
 
 // Everything reports whether a client may do everything, because no rule restricts it or because of a dry run.
@@ -35,11 +35,11 @@ func (g *Guard) needsAllowRule(id Identity) bool {
 		return settings.RestrictsAnonymous()
 	}
 	denies, _ := settings.Authorizer()
-	if denies {
+	if denies || id.NeedsRules {
 		return true
 	}
 	img := g.o.Image()
-	if !g.hasAllowRules(img, id.Principal) && !img.IsRestricted(id.Principal) {
+	if !g.isLimited(img, id) {
 		return false
 	}
 
@@ -50,6 +50,7 @@ func (g *Guard) needsAllowRule(id Identity) bool {
 // NewlyRestricted returns the changes that record each user whom an allow rule names, unless that is recorded already.
 func (g *Guard) NewlyRestricted(img *meta.Image) (changes []meta.Parameter) {
 	named := slices.Collect(maps.Keys(g.granted.of(img.ACLs).byPrincipal))
+	named = append(named, g.limitedByRoles(img)...)
 	for _, principal := range slices.AppendSeq(named, maps.Keys(g.permitted.of(img).principals)) {
 		if meta.LocalPrincipal(principal) != everybody && principal != Anonymous && !img.IsRestricted(principal) {
 			changes = append(changes, meta.RestrictedParameter(principal))
@@ -63,10 +64,11 @@ func (g *Guard) hasAllowRules(img *meta.Image, principal string) bool {
 	return len(g.granted.of(img.ACLs).byPrincipal[principal]) > 0 || g.permitted.of(img).principals[principal]
 }
 
-func (g *Guard) hasDenyRules(principal string) bool {
+func (g *Guard) hasDenyRules(id Identity) bool {
 	img := g.o.Image()
 	denied := g.granted.of(img.ACLs).denied
-	return denied[principal] || denied[everybody] || g.permitted.of(img).limited[principal]
+	return denied[id.Principal] || denied[everybody] || g.permitted.of(img).limited[id.Principal] ||
+		slices.ContainsFunc(g.membershipsOf(img, id), func(p string) bool { return denied[p] })
 }
 
 // IsProvidedFor reports whether denying by default would leave a user's access as the rules describe it.

@@ -37,7 +37,8 @@ type permissions struct {
 	byVHost    map[string]map[string]*permission // by virtual host and principal
 	principals map[string]bool                   // those in byVHost
 	topics     map[principalOnExchange]topicPermission
-	limited    map[string]bool        // the principals in topics
+	limited    map[string]bool // the principals in topics
+	roles      roleIndex
 	compiled   map[string]namePattern // by their text, for the next version
 }
 
@@ -70,7 +71,7 @@ func newPermissions(img *meta.Image, previous *permissions) *permissions {
 	all := &permissions{
 		parameters: img.Parameters, byVHost: map[string]map[string]*permission{}, principals: map[string]bool{},
 		topics: map[principalOnExchange]topicPermission{}, limited: map[string]bool{},
-		compiled: map[string]namePattern{},
+		compiled: map[string]namePattern{}, roles: newRoleIndex(img),
 	}
 	compile := func(text string) namePattern {
 		p, known := all.compiled[text]

@@ -31,7 +31,7 @@ func (q evaluator) hasReadDenials() bool {
 
 // anyPrincipal reports whether a condition holds for one of the client's principals.
 func (q evaluator) anyPrincipal(holds func(principal string) bool) bool {
-	return slices.ContainsFunc(q.principals[:], holds)
+	return slices.ContainsFunc(q.direct[:], holds) || slices.ContainsFunc(q.memberships, holds)
 }
 
 // restricted reports whether a rule denies the client Write on an existing queue or topic of a virtual host, or a
@@ -178,7 +178,7 @@ func (w *walk) anyQueue() {
 	prefix := meta.QueueName{VHost: w.vhost}.Resource()
 	index := w.q.g.granted.of(w.q.img.ACLs)
 	existing := w.q.g.denied.of(w.q.img, index)
-	for _, principal := range w.q.principals {
+	for principal := range w.q.principals {
 		for _, rule := range index.writeDenials[principal] {
 			coversVHost := rule.Name == "*" || (rule.Prefixed && strings.HasPrefix(prefix, rule.Name))
 			named := coversVHost || w.q.img.OwnerOf(rule.Name).VHost == w.vhost

@@ -30,7 +30,7 @@ func (g *Guard) MayEnter(id Identity, vhost string) bool {
 	}
 
 	index := g.granted.of(q.img.ACLs)
-	for _, principal := range q.principals {
+	for principal := range q.principals {
 		for _, s := range index.byPrincipal[principal] {
 			if !q.reaches(s, vhost) {
 				continue

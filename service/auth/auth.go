@@ -24,6 +24,11 @@ type Identity struct {
 	// Operator grants all permissions, regardless of Principal. It is set for brokers and for clients of the local
 	// socket.
 	Operator bool
+	// Groups has the groups of the client's token, as sorted principals with line breaks between them. It is a string
+	// so that identities can be compared. See WithGroups.
+	Groups string `json:",omitempty"`
+	// NeedsRules denies the client what no rule allows, even if the cluster does not deny by default.
+	NeedsRules bool `json:",omitempty"`
 
 	// proof is how the client has authenticated, for Guard.Watch. It is nil if the client has not, or did so at another
 	// broker.

@@ -71,14 +71,17 @@ type signedToken struct {
 	keys   *issuerKeys
 	signer string // the thumbprint of the key
 	until  time.Time
+	home   string // the virtual host of a team's member, or empty
 }
 
-func (t *signedToken) check(_ *meta.Image, now time.Time) (time.Time, error) {
+func (t *signedToken) check(img *meta.Image, now time.Time) (time.Time, error) {
 	switch {
 	case !now.Before(t.until):
 		return time.Time{}, errors.New("credential expired")
 	case !t.keys.publishes(t.signer):
 		return time.Time{}, errors.New("the issuer has withdrawn the key that signed the token")
+	case t.home != "" && !img.HasVHost(t.home):
+		return time.Time{}, fmt.Errorf("vhost '%s' was deleted", t.home)
 	}
 	return t.until, nil
 }
@@ -100,7 +103,7 @@ func (g *Guard) Token(ctx context.Context, listener, token string) (Identity, ti
 func (g *Guard) token(ctx context.Context, host, as, listener, token string) (Identity, time.Time, error) {
 	t, err := g.checkToken(ctx, g.o.Config().OAuth(listener), token)
 	a := attempt{t.name, host, oauthBearer}
-	if err == nil && as != "" && as != t.name {
+	if err == nil && as != "" && as != t.name && as != t.identity(host).LocalName() {
 		err = errOtherUser
 	}
 	if err != nil {
@@ -114,12 +117,18 @@ func (g *Guard) token(ctx context.Context, host, as, listener, token string) (Id
 
 // checkedToken is a token with a valid signature. If it is refused for another reason, only its name may be set.
 type checkedToken struct {
-	name   string
-	claims map[string]any
-	signed *signedToken
+	name       string // qualified for the member of a team
+	claims     map[string]any
+	signed     *signedToken
+	groups     []string
+	needsRules bool // see Identity
 }
 
-func (t checkedToken) identity(host string) Identity { return provenIdentity(t.name, host, t.signed) }
+func (t checkedToken) identity(host string) Identity {
+	id := provenIdentity(t.name, host, t.signed).WithGroups(t.groups)
+	id.NeedsRules = t.needsRules
+	return id
+}
 
 func (g *Guard) checkToken(ctx context.Context, o config.OAuth, token string) (checkedToken, error) {
 	if o.Keys == "" {
@@ -157,7 +166,13 @@ func (g *Guard) checkToken(ctx context.Context, o config.OAuth, token string) (c
 		audience := strings.Join(t.Audience, ", ")
 		return checkedToken{name: name}, fmt.Errorf("the token is for %s, not for %s", audience, o.Audience)
 	}
-	return checkedToken{name, claims, &signedToken{keys, signer, t.Expiry.Add(o.Skew)}}, nil
+
+	signed := &signedToken{keys: keys, signer: signer, until: t.Expiry.Add(o.Skew)}
+	checked := checkedToken{name: name, claims: claims, signed: signed}
+	if err := g.readClaims(o, &checked); err != nil {
+		return checkedToken{name: name}, err
+	}
+	return checked, nil
 }
 
 // checkTimes refuses a token that has expired or is not valid yet, if the difference is more than the clock skew.

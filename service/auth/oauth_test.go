@@ -309,7 +309,8 @@ func TestTokenClaimsAreChecked(t *testing.T) {
 		{needsAudience, 0, 3600, "sasl.oauthbearer.expected.audience"},
 		{needsIssuer, 0, 3600, "sasl.oauthbearer.expected.issuer"},
 	} {
-		_, err := g.checkToken(t.Context(), c.o, us.sign(map[string]any{"sub": "alice", "nbf": now + c.nbf, "exp": now + c.exp}))
+		token := us.sign(map[string]any{"sub": "alice", "nbf": now + c.nbf, "exp": now + c.exp})
+		_, err := g.checkToken(t.Context(), c.o, token)
 		if (err == nil) != (c.want == "") || (err != nil && !strings.Contains(err.Error(), c.want)) {
 			t.Errorf("%+v: %v", c, err)
 		}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
@@ -27,6 +28,8 @@ type proof struct {
 	ends      []*func(error) // of the sessions that rely on it
 	expiry    *time.Timer    // nil unless there are sessions and the evidence expires
 	postponed int            // the number of calls of Postpone that are in effect
+
+	memberships atomic.Pointer[knownMemberships] // needs no lock
 }
 
 // sessions ends the sessions whose evidence is no longer valid. Each is checked when it begins, when the users or the
@@ -42,6 +45,11 @@ type sessions struct {
 type revocable struct {
 	users      *meta.Users
 	parameters *meta.Parameters
+	vhosts     int
+}
+
+func revocableOf(img *meta.Image) revocable {
+	return revocable{img.Users, img.Parameters, len(img.VHosts)}
 }
 
 // Watch calls end with the reason when the credential of a client is revoked or expires, or immediately if that has
@@ -72,8 +80,13 @@ func (g *Guard) Watch(id Identity, end func(reason error)) (forget func()) {
 }
 
 // Renew makes the sessions of id depend on the credential of next, with which the same client has authenticated again.
+// If the groups differ, the sessions end instead.
 func (g *Guard) Renew(id, next Identity) {
-	if id.proof != nil && next.proof != nil {
+	switch {
+	case id.proof == nil || next.proof == nil:
+	case id.Groups != next.Groups || id.NeedsRules != next.NeedsRules:
+		g.review(id.proof, func() { id.proof.evidence = otherGroups{} })
+	default:
 		g.review(id.proof, func() { id.proof.evidence = next.proof.evidence })
 	}
 }
@@ -117,7 +130,7 @@ func (g *Guard) review(p *proof, change func()) {
 	s.mu.Lock()
 	change()
 	img := g.o.Image()
-	if s.checked != nil && *s.checked != (revocable{img.Users, img.Parameters}) {
+	if s.checked != nil && *s.checked != revocableOf(img) {
 		s.checked = nil
 	}
 	end := g.judge(p, img, time.Now())
@@ -134,7 +147,7 @@ func (g *Guard) reviewAll(always bool) {
 	var ends []func()
 	s.mu.Lock()
 	img := g.o.Image() // Metadata from before the lock could lack a new user who has logged in since.
-	if current := (revocable{img.Users, img.Parameters}); always || s.checked == nil || *s.checked != current {
+	if current := revocableOf(img); always || s.checked == nil || *s.checked != current {
 		s.checked = &current
 		now := time.Now()
 		for p := range s.watched {

@@ -100,6 +100,9 @@ func (g *Guard) redeem(ctx context.Context, p *provider, s SignOn, code string) 
 	case rules.PrincipalClaim == "email" && hasVerified && verified != true && verified != "true":
 		return t, errors.New("the provider has not verified the user's email address")
 	}
+
+	// The provider may know everybody in the company.
+	t.needsRules = true
 	return t, nil
 }
 

@@ -82,7 +82,7 @@ func define(c meta.Command, topic string) (d definition, ok bool) {
 			identify("share", topic, p.Component, p.VHost, strings.TrimPrefix(share.Name, meta.TopicID{}.String()))
 			d.stage, d.topic = stageBindings, topic
 		}
-		d.user = cmp.Or(p.User, p.PermissionOf())
+		d.user = cmp.Or(p.User, p.Grantee())
 		d.remove = meta.SetParameters{Changes: []meta.Parameter{{ParameterKey: p}}}
 		if p.Component == meta.RevokedCertificate { // a failover must not readmit a certificate
 			return d, true
