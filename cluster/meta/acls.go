@@ -277,7 +277,7 @@ func (c SetACLs) apply(e *edit) (any, error) {
 			return nil, refuse(kerr.InvalidRequest, "Invalid operation") // the same error that older versions return
 		}
 		if IsCollective(a.Principal) && e.img.Feature(FeatureBalsa) < TeamsLevel {
-			return nil, e.img.NeedsRolesLevel()
+			return nil, refuse(kerr.InvalidRequest, "%v", e.img.NeedsRolesLevel()) // as older versions do
 		}
 	}
 	next := e.img.ACLs.changed(c)
