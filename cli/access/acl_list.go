@@ -215,6 +215,9 @@ func aclExplain(c *cli.Context) error {
 	query := url.Values{"user": {user}, "operation": {op}, "resource": {kind}, "name": {name}, "host": {c.String("host")}}
 	query.Set("vhost", c.String("vhost"))
 	query["token_group"] = c.StringSlice("token-group")
+	if c.IsSet("vhost") {
+		query.Set("enter", "true")
+	}
 	query.Set("key", c.String("routing-key"))
 	e, err := base.CallAPI(c,
 		func(client api.Client) (*api.Explanation, error) { return client.Explain(c.Context, query) })

@@ -215,7 +215,8 @@ func (t apiTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 
 // withholdsLogin reports whether the command has credentials that send omits from a request.
 func (t apiTransport) withholdsLogin(r *http.Request) bool {
-	return t.connector != nil && t.connector.conf.LogsIn() && r.URL.Scheme != "https"
+	isProbe := r.URL.Path == "/healthz" || strings.HasPrefix(r.URL.Path, "/readyz") // They need no login.
+	return !isProbe && t.connector != nil && t.connector.conf.LogsIn() && r.URL.Scheme != "https"
 }
 
 func (t apiTransport) send(r *http.Request) (*http.Response, error) {

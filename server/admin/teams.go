@@ -65,7 +65,8 @@ func (s *Server) explainInTeam(w http.ResponseWriter, r *http.Request) {
 }
 
 // inStoredNames rewrites a question to /v1/access. A member's login stands for its stored name, and the resource is
-// in the member's home unless the question has another virtual host or a qualified name.
+// in the member's home unless the question has another virtual host or a qualified name. For other users, the
+// virtual host applies to topics and groups only with enter=true.
 func inStoredNames(img *meta.Image, query url.Values) {
 	user, name := img.StoredUser(query.Get("user")), query.Get("name")
 	vhost := cmp.Or(query.Get("vhost"), meta.QualifierOf(user))
@@ -75,6 +76,7 @@ func inStoredNames(img *meta.Image, query url.Values) {
 	switch resource := query.Get("resource"); {
 	case resource == "queue", resource == "exchange", resource == "rocketmq-topic":
 	case meta.QualifierOf(name) != meta.DefaultVHost:
+	case meta.QualifierOf(user) == meta.DefaultVHost && query.Get("enter") != "true": // It uses stored names.
 	case resource == "topic":
 		query.Set("name", img.StoredTopicName(vhost, name))
 	default:
