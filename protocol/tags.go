@@ -180,6 +180,14 @@ func answerLayout(key, version int16) (string, bool) {
 			return "4[s[s[484s2]]2]", true
 		}
 		return "4[s[u[484s2]]2]", true
+	case ListGroups:
+		switch version {
+		case 3:
+			return "42[ss]", true
+		case 4:
+			return "42[sss]", true
+		}
+		return "42[ssss]", true
 	case DeleteGroups:
 		if version < 3 {
 			return "4[s2]", true

@@ -241,6 +241,10 @@ func TestATeamHasOneSetOfNamesInKafkaAndAMQP(t *testing.T) {
 	testkit.Must(t, err)
 	c.expect("the topic as a stream", string((<-deliveries).Body), "from kafka")
 
+	// The response names the queue, although its topic no longer exists.
+	_, err = kadm.NewClient(c.as("a-lead")).DeleteTopic(c.context(), "jobs")
+	testkit.Must(t, err)
+
 	if conn, err := amqp.Dial("amqp://a-lead:secret@" + c.logins + "/b"); err == nil {
 		_ = conn.Close()
 		t.Error("a member has entered another virtual host")

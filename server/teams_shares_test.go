@@ -65,6 +65,14 @@ func TestASharedTopicIsReadUnderTheTakersNameAndNeverChanged(t *testing.T) {
 	if !errors.Is(written, kerr.TopicAuthorizationFailed) || !errors.Is(deleted, kerr.TopicAuthorizationFailed) {
 		t.Errorf("a write gave %v and a deletion %v, want both denied", written, deleted)
 	}
+
+	// Nor does a super user who has entered the taker's virtual host.
+	entered := c.operator(kgo.ClientID("@shop@test"))
+	written = entered.ProduceSync(c.context(), &kgo.Record{Topic: "theirs"}).FirstErr()
+	_, deleted = kadm.NewClient(entered).DeleteTopic(c.context(), "theirs")
+	if !errors.Is(written, kerr.TopicAuthorizationFailed) || !errors.Is(deleted, kerr.PolicyViolation) {
+		t.Fatalf("the operator's write gave %v and its deletion %v, want both refused", written, deleted)
+	}
 	testkit.Must(t, c.amqpAs("shop-lead").Publish("", "theirs", false, false, amqp.Publishing{Body: []byte("forged")}))
 
 	// The end of the share stops its consumers.

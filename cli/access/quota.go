@@ -57,6 +57,15 @@ func quotaEntity(c *cli.Context) (kadm.ClientQuotaEntity, error) {
 	return e, nil
 }
 
+// resolveMember replaces the login of a team's member by its stored name, to which alone a quota applies.
+func resolveMember(ctx context.Context, adm operations.Client, entity kadm.ClientQuotaEntity) {
+	for i, part := range entity {
+		if part.Type == "user" && part.Name != nil {
+			entity[i].Name = new(operations.StoredUser(ctx, adm, *part.Name))
+		}
+	}
+}
+
 // quotaRow is the JSON form of one quota. A null name in Entity means the default quota for that entity type.
 type quotaRow struct {
 	Entity map[string]*string `json:"entity"` // keyed by user, client-id, ip or vhost
@@ -95,6 +104,7 @@ func listQuotas(c *cli.Context, rows []quotaRow, table [][]string) error {
 		return err
 	}
 	return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
+		resolveMember(ctx, adm, entity)
 		quotas, err := operations.DescribeQuotas(ctx, adm.Client, entity, false)
 		if err != nil {
 			return err
@@ -190,6 +200,7 @@ func changeQuotas(c *cli.Context, ops []kadm.AlterClientQuotaOp) error {
 		return err
 	}
 	return base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
+		resolveMember(ctx, adm, entity)
 		quotas, err := operations.DescribeQuotas(ctx, adm.Client, entity, true)
 		if err != nil {
 			return err

@@ -115,8 +115,8 @@ func (a *Connector) explainClose(ctx context.Context, err error) string {
 		}
 	case a.conf.LogsIn():
 		return fmt.Sprintf("the broker closed the connection while authenticating %s: wrong user or password, or "+
-			"this port does not use SASL, or the broker is cut off from its cluster and cannot check passwords; "+
-			"balsa health --http shows the broker's state", a.identity())
+			"this port does not use SASL, or a connection limit is reached, or the broker is cut off from its "+
+			"cluster and cannot check passwords; balsa health --http shows the broker's state", a.identity())
 	case first:
 		return "the broker closed the connection at the first request, so it probably requires authentication; use " +
 			"--user or --client-config"

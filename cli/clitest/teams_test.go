@@ -111,6 +111,28 @@ func TestOperatorNamesMembersByTheirLogins(t *testing.T) {
 	c.must("user delete shop-app"+root, "@shop@shop-app")
 }
 
+func TestQuotaOfAMemberIsStoredUnderItsQualifiedName(t *testing.T) {
+	t.Parallel()
+	c, root := startTeamCluster(t, nil)
+	c.must("quota set producer_byte_rate=20KB --user shop-app"+root, "@shop@shop-app")
+	c.must("quota list --vhost shop"+root, "shop-app", "producer_byte_rate")
+}
+
+func TestOperatorCannotChangeATopicUnderItsSharedName(t *testing.T) {
+	t.Parallel()
+	c, root := startTeamCluster(t, nil)
+	inShop := " --vhost shop" + root
+	c.must("topic create clicks" + root)
+	c.must("topic create own" + inShop)
+	c.must("topic share clicks --with-vhost shop --as theirs" + root)
+
+	for _, command := range []string{"delete theirs --dry-run", "delete theirs --yes", "alter theirs -p 2"} {
+		c.answers("", "topic "+command+inShop, 1, "unshare")
+	}
+	c.prints("topic export"+inShop, "own", "name: theirs")
+	c.must("topic describe clicks" + root)
+}
+
 func TestMemberNeedsNoVHostFlag(t *testing.T) {
 	t.Parallel()
 	c, root := startTeamCluster(t, nil)

@@ -171,6 +171,9 @@ func (t *producedTopic) timeoutError(timeout time.Duration, refusal string) erro
 	if strings.HasPrefix(refusal, kerr.NotEnoughReplicas.Message) && len(t.validates) > 0 {
 		text += "; the topic also needs the schema registry, see balsa schema list"
 	}
+	if strings.HasPrefix(refusal, kerr.NotEnoughReplicas.Message) {
+		text += "; its virtual host may be at a storage limit, see balsa usage"
+	}
 	if strings.HasPrefix(refusal, kerr.KafkaStorageError.Message) {
 		text += "; its disk may be full, see balsa cluster status"
 	}

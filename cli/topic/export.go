@@ -44,11 +44,12 @@ func topicExport(c *cli.Context) error {
 	}
 	var names []string
 	var existing map[string]*existingTopic
-	var unchosen map[string]bool
+	var unchosen, shared map[string]bool
 	err = base.WithAdmin(c, func(ctx context.Context, adm operations.Client) (err error) {
 		if names, err = selector.Resolve(ctx, adm.Kafka); err == nil {
 			existing, err = readTopics(c, adm, names)
 			unchosen = defaultFactors(ctx, adm)
+			shared = takenTopics(ctx, c, adm.API())
 		}
 		return err
 	})
@@ -64,7 +65,9 @@ func topicExport(c *cli.Context) error {
 		if unchosen[name] {
 			d.Factor = 0
 		}
-		if !existing[name].internal && d.Config["balsa.queue"] == nil && d.Config["balsa.stream"] == nil {
+		if shared[name] {
+			fmt.Fprintf(c.App.ErrWriter, "balsa: skipped %s, which another virtual host shares\n", name)
+		} else if !existing[name].internal && d.Config["balsa.queue"] == nil && d.Config["balsa.stream"] == nil {
 			topics = append(topics, d)
 		} else if c.Args().Present() {
 			fmt.Fprintf(c.App.ErrWriter, "balsa: skipped %s, which is internal, a queue or a declared stream\n", name)

@@ -2,6 +2,7 @@ package topic
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 
 	"github.com/urfave/cli/v2"
@@ -20,7 +21,7 @@ func fromVHostFlag() cli.Flag {
 
 func topicShareCommand() *cli.Command {
 	return &cli.Command{
-		Name: "share", Usage: "offer a topic or stream to another virtual host, for reading", ArgsUsage: "TOPIC",
+		Name: "share", Usage: "offer a topic or stream to another virtual host, for reading", ArgsUsage: "NAME",
 		Description: `The other side accepts the offer with balsa topic take. It then reads the one stored copy,
 with its own groups and ACLs. An administrator of both sides can do both steps with --as.
 
@@ -43,7 +44,7 @@ Examples:
 
 func topicTakeCommand() *cli.Command {
 	return &cli.Command{
-		Name: "take", Usage: "accept a topic or stream that another virtual host offers", ArgsUsage: "TOPIC",
+		Name: "take", Usage: "accept a topic or stream that another virtual host offers", ArgsUsage: "NAME",
 		Description: `Examples:
   balsa topic take clicks --from-vhost web --as web-clicks`,
 		Flags: base.APIFlags(
@@ -63,8 +64,8 @@ func topicTakeCommand() *cli.Command {
 
 func topicUnshareCommand() *cli.Command {
 	return &cli.Command{
-		Name: "unshare", Usage: "end the share of a topic or stream, from either side", ArgsUsage: "TOPIC",
-		Description: `TOPIC is the owner's name. The consumers of the other side stop, and no record is deleted.
+		Name: "unshare", Usage: "end the share of a topic or stream, from either side", ArgsUsage: "NAME",
+		Description: `NAME is the owner's name for the topic. The reader's consumers stop, and no record is deleted.
 
 Examples:
   balsa topic unshare clicks --with-vhost shop    # as the owner
@@ -106,6 +107,24 @@ func topicSharesCommand() *cli.Command {
 			return base.Show(c, all, []string{"OWNER", "TOPIC", "SHARED WITH", "AS"}, rows)
 		},
 	}
+}
+
+// takenTopics returns the names that the command's virtual host has given to shared topics. It is empty for Apache
+// Kafka, for an older broker, and without Describe on the virtual host.
+func takenTopics(ctx context.Context, c *cli.Context, client api.Client) map[string]bool {
+	shares, _ := client.Shares(ctx)
+	if len(shares) == 0 {
+		return nil
+	}
+
+	user, _ := client.WhoAmI(ctx)
+	taken := map[string]bool{}
+	for _, s := range shares {
+		if s.Taker == cmp.Or(user.Home, base.EnteredVHost(c)) {
+			taken[s.As] = true
+		}
+	}
+	return taken
 }
 
 // shareOf returns the share that a command line names. One flag names the other side, and --vhost this one.

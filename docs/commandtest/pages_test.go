@@ -22,6 +22,9 @@ var backups = fixture{store: true, setup: []string{
 	"until balsa remote check; do sleep 0.1; done", // a new cluster must first create its marker
 	"balsa topic create orders", "echo tea | balsa produce orders", "balsa consume orders --group billing",
 	"balsa queue declare mails", "echo tea | balsa publish --queue mails",
+	"balsa vhost create shop", "balsa topic create carts --vhost shop",
+}, before: map[string]string{
+	"restore --vhost shop --dry-run": "balsa vhost delete shop --everything --yes",
 }}
 
 var fixtures = map[string]fixture{
@@ -45,6 +48,9 @@ var fixtures = map[string]fixture{
 		after: []string{"balsa mirror status primary --wait --check --brokers west-1:9092"},
 	},
 	"local.md": {other: "127.0.0.1:10092"},
+	"management-api.md": {setup: []string{
+		`echo '{"queues": [{"name": "jobs", "vhost": "/", "durable": true}]}' > b.json`,
+	}},
 	"migrating.md": {
 		other: "old-1:9092",
 		setup: []string{

@@ -41,6 +41,8 @@ var boundedFields = map[string]string{
 	"auth.passwords.right":           "the users of two minutes",
 	"partition.producerTable.byID":   "100 expired producers for each partition",
 	"partition.Sender.failed":        "1,000 producers for each connection",
+	"memory.teamTable.byName":        "the teams that the next garbage collection finds unused",
+	"usage.sheet.VHosts":             "400 days",
 	"remotetest.Memory.objects":      "the object store's grace period",
 
 	// These describe the history of objects that still exist.

@@ -572,7 +572,8 @@ func (k *conn) handle(r *request) {
 		r.release = func() { k.finish(r, true) }
 		var resp kmsg.Response
 		began := time.Now()
-		storeNames(r.space, req)
+		before := r.space.Fixed()
+		storeNames(before, req)
 		resp, err = k.dispatchOrRedirect(r, req)
 		if ends, ok := resp.(*kmsg.OffsetForLeaderEpochResponse); ok {
 			k.extendOvertaken(ends)
@@ -580,7 +581,7 @@ func (k *conn) handle(r *request) {
 		if err != nil {
 			break
 		}
-		showNames(r.space, resp)
+		showNames(r.space, before, resp)
 		throttle := k.throttled(r, time.Since(began))
 		if resp != nil {
 			setThrottle(resp, throttle)

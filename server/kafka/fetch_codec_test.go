@@ -157,6 +157,8 @@ func TestFetchResponseAgainstKmsg(t *testing.T) {
 
 	server, client := tcpPair(t)
 	k := adopt(s, server)
+	k.openGateway(nil)
+	defer k.client.Close()
 	defer k.kill()
 	rack := "r1"
 	for _, size := range []int{100, 10_000, 1 << 20} {

@@ -52,6 +52,8 @@ var nameFields = map[string]nameKind{
 type renaming struct {
 	space    gateway.Space
 	toClient bool
+	// before is the space when the request arrived. Only it has a name for a queue that the request has deleted.
+	before gateway.Space
 }
 
 // storeNames gives a team's request the stored names.
@@ -62,9 +64,9 @@ func storeNames(space gateway.Space, req kmsg.Request) {
 }
 
 // showNames gives a response the names of a team, and removes the entries for which it has none. resp may be nil.
-func showNames(space gateway.Space, resp kmsg.Response) {
+func showNames(space, before gateway.Space, resp kmsg.Response) {
 	if space.IsTeam() && resp != nil {
-		renaming{space: space, toClient: true}.value(reflect.ValueOf(resp).Elem(), noName)
+		renaming{space: space, before: before, toClient: true}.value(reflect.ValueOf(resp).Elem(), noName)
 	}
 }
 
@@ -72,7 +74,10 @@ func showNames(space gateway.Space, resp kmsg.Response) {
 func (n renaming) name(kind nameKind, name string) (string, bool) {
 	switch {
 	case kind == nameOfTopic && n.toClient:
-		return n.space.LocalTopic(name)
+		if local, ok := n.space.LocalTopic(name); ok {
+			return local, true
+		}
+		return n.before.LocalTopic(name)
 	case kind == nameOfTopic:
 		return n.space.Topic(name), true
 	case kind == nameOfOther && n.toClient:
@@ -190,7 +195,7 @@ func (n renaming) setting(t kmsg.ConfigResourceType, name string, value *string)
 func showTopicsInSetting(
 	space gateway.Space, t kmsg.ConfigResourceType, c *kmsg.DescribeConfigsResponseResourceConfig,
 ) {
-	n := renaming{space: space, toClient: true}
+	n := renaming{space: space, before: space, toClient: true}
 	c.Value = n.setting(t, c.Name, c.Value)
 	for i := range c.ConfigSynonyms {
 		synonym := &c.ConfigSynonyms[i]

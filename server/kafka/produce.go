@@ -216,6 +216,9 @@ func (k *conn) openTopics(c *produceCall, r *request) {
 			t.opened, err = k.batches.OpenTopic(t.found, r.space.Topic(t.name))
 			code = gatewayCode(err)
 		}
+		if code == 0 && r.space.CheckOwner(t.found) != nil {
+			code = protocol.TopicAuthorizationFailed
+		}
 
 		for j := range t.parts {
 			parts[j].topic = t

@@ -117,7 +117,7 @@ func TestTagsOfAnswersBetweenBrokers(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	for _, key := range []int16{
 		protocol.AddPartitionsToTxn, protocol.WriteTxnMarkers, protocol.ElectLeaders, protocol.DescribeCluster,
-		protocol.OffsetCommit, protocol.OffsetFetch, protocol.DeleteGroups,
+		protocol.OffsetCommit, protocol.OffsetFetch, protocol.DeleteGroups, protocol.ListGroups,
 	} {
 		for version := handlers[key].min; version <= handlers[key].max; version++ {
 			if !flexibleRequest(key, version) {

@@ -206,7 +206,12 @@ func (a *Admin) charge(ctx context.Context, partitions int) error {
 }
 
 // authorize refuses unless the client has all the permissions.
-func (a *Admin) authorize(rights ...auth.Right) error { return a.s.Authorize(a.r.Name, rights...) }
+func (a *Admin) authorize(rights ...auth.Right) error {
+	if err := a.s.Authorize(a.r.Name, rights...); err != nil {
+		return err
+	}
+	return a.checkOwnTopics(rights)
+}
 
 // isChecked reports whether any rule restricts the client. If not, costly checks of permissions can be skipped.
 func (a *Admin) isChecked() bool { return a.s.g.o.Guard.Checks(a.s.client.Identity) }

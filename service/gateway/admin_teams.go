@@ -41,6 +41,22 @@ func (a *Admin) permitTeamAdministrator() error {
 	return nil
 }
 
+// checkOwnTopics refuses a change of a topic that the request's virtual host does not own. A member lacks the
+// permission anyway, but an operator who has entered the team would change a shared topic under the taker's name.
+func (a *Admin) checkOwnTopics(rights []auth.Right) error {
+	space := a.s.g.SpaceOf(a.VHost())
+	for _, r := range rights {
+		changesTopic := r.Type == kmsg.ACLResourceTypeTopic && r.VHost() == "" && r.Operation != kmsg.ACLOperationRead
+		if !changesTopic || !space.IsTeam() {
+			continue
+		}
+		if err := space.CheckOwner(a.s.g.o.Image().Topic(r.Name)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // permitEntryOf authorizes a change of something that belongs to a virtual host.
 func (a *Admin) permitEntryOf(vhost string) error {
 	if vhost == a.VHost() {

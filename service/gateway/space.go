@@ -3,6 +3,8 @@ package gateway
 import (
 	"strings"
 
+	"github.com/twmb/franz-go/pkg/kerr"
+
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
 
@@ -91,6 +93,24 @@ func (s Space) Shows(t *meta.Topic) bool {
 	}
 	_, ok := s.LocalTopic(t.Name)
 	return ok
+}
+
+// CheckOwner refuses a topic, which may be nil, unless it may be changed from this space.
+func (s Space) CheckOwner(t *meta.Topic) error {
+	if !s.IsTeam() || t == nil || t.VHost() == s.vhost {
+		return nil
+	}
+	return refuse(kerr.PolicyViolation,
+		"the topic belongs to vhost '%s', and can only be read here; balsa topic unshare ends the share", t.VHost())
+}
+
+// Fixed returns the space as it is now. It keeps the names of topics that are deleted later.
+func (s Space) Fixed() Space {
+	if s.IsTeam() {
+		img := s.image()
+		s.image = func() *meta.Image { return img }
+	}
+	return s
 }
 
 // ACL returns the stored form of a rule.

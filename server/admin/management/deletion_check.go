@@ -23,7 +23,7 @@ func (a *handlers) checkDeletion(r *http.Request) (any, error) {
 	case api.DeletableTopic:
 		name = topicsOf(r).Topic(name)
 		deletion := gateway.TopicDeletion{Name: &name, Topic: a.Node.Image().Topic(name)}
-		admin := session.Admin(gateway.Request{Name: requestName(r)})
+		admin := session.Admin(gateway.Request{Name: requestName(r), VHost: topicsOf(r).VHost()})
 		err = admin.DeleteTopics(ctx, []gateway.TopicDeletion{deletion})[0]
 	case api.DeletableQueue:
 		_, err = session.DeleteQueue(ctx, vhost, name, false, false)
