@@ -197,13 +197,13 @@ func createStream(ctx context.Context, c *cli.Context, adm operations.Client, na
 		configs[setting] = new(declared[setting])
 	}
 
-	// The topic belongs to the virtual host, so that its members can use it. Older clusters have no such topics.
+	// The topic of a team must belong to it, so that its members can use it. Older brokers do not know the request.
 	topic := name.Resource()
-	hasTeams, err := hasLevel(ctx, adm, meta.TeamsLevel)
-	if err != nil {
+	entry, err := adm.API().EnterVHost(ctx, name.VHost)
+	if err != nil && !api.HasStatus(err, http.StatusNotFound) && !errors.Is(err, api.ErrUnsupported) {
 		return err
 	}
-	if hasTeams {
+	if entry.IsTeam {
 		topic = meta.Qualify(name.VHost, name.Name)
 	}
 	if _, err := adm.CreateTopic(ctx, 1, -1, configs, topic); err != nil {
