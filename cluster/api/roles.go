@@ -20,7 +20,7 @@ type Role struct {
 func rolePath(vhost string, parts ...string) string {
 	path := RolesPath
 	for _, part := range parts {
-		path += "/" + url.PathEscape(part)
+		path += "/" + url.PathEscape(part) //nolint:modernize // a path has at most three parts
 	}
 	return path + "?vhost=" + url.QueryEscape(vhost)
 }

@@ -86,7 +86,7 @@ func (i *Image) checkTeamPartitions(t *Topic, more int) error {
 
 	// A backup may have a limit that was lowered below the use.
 	if limit == NoLimit || i.checkNotImporting(CreateTopic{Name: t.Name, Configs: t.Configs}) != nil {
-		return nil
+		return nil //nolint:nilerr // the error only says that a restore is creating the topic
 	}
 	if have := i.PartitionCountIn(vhost); int64(have+more) > limit {
 		return refuse(kerr.PolicyViolation, "vhost '%s' has %s, %d more would exceed its limit of %d (%s)",

@@ -12,7 +12,6 @@ import (
 	"strings"
 	"time"
 
-
 	"github.com/balsa-broker/balsa/client/operations"
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/plan"

@@ -142,8 +142,9 @@ func TestTeamsHaveTheirOwnRetriesDelaysAndTransactions(t *testing.T) {
 	}
 
 	// A deny rule for the group covers its queues in the team, and nowhere else.
-	deny := meta.ACL{Type: kmsg.ACLResourceTypeGroup, Name: "g", Principal: "User:*", Host: "*"}
-	deny.Operation = kmsg.ACLOperationRead
+	deny := meta.ACL{
+		Type: kmsg.ACLResourceTypeGroup, Name: "g", Principal: "User:*", Host: "*", Operation: kmsg.ACLOperationRead,
+	}
 	b.change(meta.SetACLs{Add: []meta.ACL{deny.Qualified("shop")}})
 	pullDead := rocketmqtest.PullFields("other", "%DLQ%g", 0, 0)
 	expectCode(t, clients["shop"].Do(wire.PullMessage, nil, pullDead...), wire.NoPermission, `"%DLQ%g"`)

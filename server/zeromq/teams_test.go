@@ -22,8 +22,10 @@ func (b *broker) addTeam(team string) {
 	}})
 	testkit.Must(b.t, errors.Join(err, done.Error()))
 
-	rule := meta.ACL{Type: kmsg.ACLResourceTypeTopic, Name: "*", Principal: "User:" + team, Host: "*", Allow: true}
-	rule.Operation = kmsg.ACLOperationAll
+	rule := meta.ACL{
+		Type: kmsg.ACLResourceTypeTopic, Name: "*",
+		Principal: "User:" + team, Host: "*", Operation: kmsg.ACLOperationAll, Allow: true,
+	}
 	change := meta.SetACLs{Add: []meta.ACL{rule.Qualified(team)}}
 	testkit.Must(b.t, b.Services().Node.Metadata.Change(b.t.Context(), change)[0])
 }

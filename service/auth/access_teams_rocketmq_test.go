@@ -15,13 +15,13 @@ func TestOnlyTheBrokersQueuesBelongToRocketMQInATeam(t *testing.T) {
 		configs map[string]string
 		foreign bool
 	}{
-		{Queue: meta.Queue{Name: "%RETRY%group", Stream: true}, foreign: true},
-		{Queue: meta.Queue{Name: "%DLQ%group"}, foreign: true},
-		{Queue: meta.Queue{Name: "%HALF%producers", BrokerOnly: true}, foreign: true},
-		{Queue: meta.Queue{Name: "%RETRY%jobs"}},
-		{Queue: meta.Queue{Name: "%DLQ%jobs"}},
-		{Queue: meta.Queue{Name: "%HALF%declared"}},
-		{Queue: meta.Queue{Name: "a%b", Stream: true}, configs: retention},
+		{Name: "%RETRY%group", Stream: true, foreign: true},
+		{Name: "%DLQ%group", foreign: true},
+		{Name: "%HALF%producers", BrokerOnly: true, foreign: true},
+		{Name: "%RETRY%jobs"},
+		{Name: "%DLQ%jobs"},
+		{Name: "%HALF%declared"},
+		{Name: "a%b", Stream: true, configs: retention},
 	}
 	img := meta.NewImage()
 	img.VHosts = map[string]struct{}{"shop": {}}

@@ -214,7 +214,7 @@ func (a *Admin) ChangeQuotas(ctx context.Context, changes []QuotaChange) (errs [
 func (a *Admin) permitQuota(c QuotaChange) error {
 	isOwn := c.Entity.VHost() == a.VHost() && c.Entity.IP.Kind == meta.Absent
 	if isOwn || c.Malformed != nil {
-		return nil
+		return nil //nolint:nilerr // the validation reports it
 	}
 	return a.authorize(auth.OnCluster(kmsg.ACLOperationAlterConfigs))
 }

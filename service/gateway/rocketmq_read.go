@@ -41,7 +41,7 @@ func (s *Session) Pull(
 		return reader.Result{}, 0, err
 	}
 	if !s.Metered() {
-		s.team.CountRead(int(res.Count), len(res.Body))
+		s.team.CountRead(res.Count, len(res.Body))
 		return res, 0, nil
 	}
 
@@ -52,7 +52,7 @@ func (s *Session) Pull(
 		over := &OverQuota{Quota: meta.QuotaConsumerRate, Pause: left}
 		return reader.Result{}, 0, refusal.Wrap(refusal.Throttled, over)
 	}
-	s.team.CountRead(int(res.Count), len(res.Body))
+	s.team.CountRead(res.Count, len(res.Body))
 	return res, s.consumed.Charge(len(res.Body)), nil
 }
 

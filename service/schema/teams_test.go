@@ -65,8 +65,9 @@ func (s shared) user(vhost, login, topic string) client {
 
 func (s shared) allow(vhost, login string, kind kmsg.ACLResourceType, name string) {
 	s.t.Helper()
-	rule := meta.ACL{Type: kind, Name: name, Principal: "User:" + login, Host: "*", Allow: true}
-	rule.Operation = kmsg.ACLOperationAll
+	rule := meta.ACL{
+		Type: kind, Name: name, Principal: "User:" + login, Host: "*", Operation: kmsg.ACLOperationAll, Allow: true,
+	}
 	s.change(meta.SetACLs{Add: []meta.ACL{rule.Qualified(vhost)}})
 }
 
