@@ -41,6 +41,7 @@ func TestTour(t *testing.T) {
 			for _, part := range []func(){
 				v.firstMessage, v.topics, v.copies, v.groups, v.queues, v.settings, v.moves, v.curves,
 				v.declarations, v.usersAndACLs, v.topicAdministration, v.brokers, v.manual, v.withoutScripts,
+				v.usage,
 			} {
 				part()
 			}
@@ -306,6 +307,20 @@ func (v *tour) settings() {
 	v.click("Remove")
 	v.act()
 	v.c.shows("balsa quota list -o json", `^\[\]`)
+}
+
+// usage comes last, because the pages of a cluster with virtual hosts have more choices.
+func (v *tour) usage() {
+	v.open("/console/overview")
+	v.section("Operations", "Usage")
+	v.shows(".empty", "once the cluster has a virtual host")
+
+	v.c.run(`balsa vhost create finance; balsa topic create ledger --vhost finance --partitions 1
+		seq 5 | balsa produce ledger --vhost finance`)
+	v.c.shows("balsa usage -o json", `"messages_in": ?5\b`)
+	v.section("Operations", "Usage", "Today")
+	v.shows("#totals tbody", `(?m)^finance\s+\d+ B\s+0 B\s+5\s+0\s`)
+	v.page("usage")
 }
 
 // rights has a user who may read one topic.
