@@ -81,7 +81,7 @@ func TestATeamsAdministratorGainsNothingOutside(t *testing.T) {
 	c.expect(fmt.Sprint("what others own after seed ", *teamSeed), c.outsideOf("a"), before)
 }
 
-// A topic's ID is the one name that is not translated.
+// A topic's ID is not translated, so only the authorization keeps a member from it.
 func TestNoRuleTakesAMemberOutside(t *testing.T) {
 	t.Parallel()
 	c := startCompanyWith(t, func(settings map[string]string) {
@@ -98,6 +98,13 @@ func TestNoRuleTakesAMemberOutside(t *testing.T) {
 	testkit.Must(t, err)
 	if len(resp.Topics) != 1 || resp.Topics[0].ErrorCode != protocol.TopicAuthorizationFailed {
 		t.Errorf("deleting a topic of / by its ID gave %+v, want a denial", resp.Topics)
+	}
+
+	// The name of a scope is not translated either.
+	everywhere := kadm.NewACLs().Allow("User:a-lead").Topics("balsa:vhost:*:*").Operations(kadm.OpAll)
+	results, err := kadm.NewClient(c.as("a-lead")).CreateACLs(c.context(), everywhere)
+	if err != nil || len(results) != 1 || results[0].Err == nil {
+		t.Errorf("a rule for all virtual hosts gave %+v (%v), want a denial", results, err)
 	}
 }
 

@@ -120,7 +120,7 @@ var ofGateway = []removal{
 	{
 		ac + 10, "a team changes only what is its own", "service/gateway:permitEntryOf",
 		"if vhost == a.VHost() {", "if vhost = a.VHost(); true {",
-		"server", "TestATeamsAdministratorGainsNothingOutside",
+		"server", "TestNoRuleTakesAMemberOutside",
 	},
 	{
 		ac + 10, "a team's responses name nothing of others", "server/kafka:showNames",
