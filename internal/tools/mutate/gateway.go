@@ -129,7 +129,7 @@ var ofGateway = []removal{
 	},
 	{
 		ac + 10, "no rule takes a member outside", "service/auth:isOutside",
-		"if q.home == meta.DefaultVHost {", "if true {",
+		"q.home != meta.DefaultVHost &&", "false &&",
 		"server", "TestNoRuleTakesAMemberOutside",
 	},
 	{
