@@ -19,7 +19,7 @@ import (
 const (
 	journalFile = "journal"
 	// journalEvery bounds the traffic that a killed process leaves uncounted.
-	journalEvery = 50 * time.Millisecond
+	journalEvery = 5 * time.Millisecond
 	// maxJournalBytes is the size at which the journal is replaced by a checkpoint.
 	maxJournalBytes = 4 << 20
 )
