@@ -64,6 +64,11 @@ func (r *request) expectReply(m *wire.Message) {
 	if len(id) == 0 || len(id) > maxClientID {
 		return
 	}
+
+	// A client repeats its ID in every request.
+	if last := r.conn.replyTo.Load(); last != nil && plain(*last) == string(id) && r.owns(*last) {
+		return
+	}
 	if text := string(id); checkPlain("client ID", text) == nil {
 		r.conn.replyTo.Store(new(r.stored(text)))
 	}
