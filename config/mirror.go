@@ -255,7 +255,7 @@ func ResolveMirror(settings map[string]string) *Mirror {
 		accepted: compile(MirrorAccepted),
 		VHost:    v[MirrorVHost], SourceVHost: v[MirrorSourceVHost], UserPrefix: v[MirrorUserPrefix],
 	}
-	m.qualifier = qualifierOf(m.VHost)
+	m.qualifier = Qualifier(m.VHost)
 	m.renames = m.VHost != defaultVHost || m.SourceVHost != defaultVHost
 	m.Definitions = m.Definitions && !m.renames // they describe a whole cluster
 	if rate := v.long(MirrorThrottledRate); rate != math.MaxInt64 {

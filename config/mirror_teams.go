@@ -36,8 +36,8 @@ func checkUserPrefix(prefix string) error {
 	return nil
 }
 
-// qualifierOf is meta.Qualify for the empty name. That package depends on this one.
-func qualifierOf(vhost string) string {
+// Qualifier returns the prefix of the stored names of a virtual host. See meta.Qualify.
+func Qualifier(vhost string) string {
 	if vhost == defaultVHost {
 		return ""
 	}

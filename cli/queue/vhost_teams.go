@@ -97,12 +97,11 @@ func inspectVHost(c *cli.Context, name string) (base.Contents, error) {
 	if err != nil {
 		return n, err
 	}
-	return n, base.WithAPI(c, func(client api.Client) error {
-		if c.Bool("everything") {
-			return client.CheckTeamDeletion(c.Context, name)
-		}
-		return client.CheckDeletion(c.Context, api.DeletableVHost, "", name)
-	})
+	kind := api.DeletableVHost
+	if c.Bool("everything") {
+		kind = api.DeletableTeam
+	}
+	return n, base.WithAPI(c, func(client api.Client) error { return client.CheckDeletion(c.Context, kind, "", name) })
 }
 
 // vhostLosses names every object that the deletion of a team removes. For other virtual hosts, the counts are enough.

@@ -142,8 +142,7 @@ func removeKey(c *cli.Context) error {
 	err = base.WithAdmin(c, func(ctx context.Context, adm operations.Client) error {
 		keys, err := adm.API().CurveKeys(ctx)
 		matches := func(stored api.CurveKey) bool {
-			_, login := meta.SplitQualified(stored.User)
-			return stored.Key == k.Key && (stored.User == k.User || login == k.User)
+			return stored.Key == k.Key && (stored.User == k.User || meta.PlainName(stored.User) == k.User)
 		}
 		if err == nil && !slices.ContainsFunc(keys, matches) {
 			return operations.Missing("user %q does not have this key; balsa zeromq key list shows the keys", k.User)

@@ -40,7 +40,7 @@ func (u Users) Stored(login string) string {
 		return login
 	}
 	for stored := range u {
-		if _, name := meta.SplitQualified(stored); name == login {
+		if meta.PlainName(stored) == login {
 			return stored
 		}
 	}

@@ -113,8 +113,7 @@ func addListedQueues(ctx context.Context, adm Client, topics map[string]bool, qu
 	}
 	_ = adm.API().Get(ctx, "/api/queues?columns=name,vhost,type,topic", &all) // Apache Kafka has neither this API nor queues
 	for _, q := range all {
-		_, local := meta.SplitQualified(q.Topic)
-		if plain := q.Stream() && q.Name == local; topics[q.Topic] && !plain {
+		if plain := q.Stream() && q.Name == meta.PlainName(q.Topic); topics[q.Topic] && !plain {
 			queues[q.Topic] = &q.TopicQueue
 		}
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"net/http"
-	"net/url"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -84,13 +83,6 @@ func (c Client) ResumeVHost(ctx context.Context, name string) error {
 // DeleteTeam is DeleteVHost with the consent to delete the topics, users and groups of the virtual host.
 func (c Client) DeleteTeam(ctx context.Context, name string) error {
 	return c.delete(ctx, Path("vhosts", name)+"?everything=true")
-}
-
-// CheckTeamDeletion is CheckDeletion for DeleteTeam.
-func (c Client) CheckTeamDeletion(ctx context.Context, name string) error {
-	query := url.Values{"kind": {string(DeletableVHost)}, "name": {name}, "everything": {"true"}}
-	_, err := c.Do(ctx, http.MethodGet, Path("deletion-check")+"?"+query.Encode(), nil, nil)
-	return unlessUnknown(err)
 }
 
 // Rule is a meta.ACL with the numbers of Kafka's protocol, which has operations that package kmsg cannot name.

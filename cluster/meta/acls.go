@@ -69,6 +69,7 @@ type ACLs struct {
 	scopesByVHost persistent.Map[string, int]
 	// qualified is the same for the resources with qualified names.
 	qualified persistent.Map[string, int]
+	tally     tally
 }
 
 // PrefixLength counts the Prefixed resources of a type whose names have this length.
@@ -251,6 +252,7 @@ func (r *reader) allACLs() *ACLs {
 		rules := make([]ACLRule, r.count(4))
 		for k := range rules {
 			rules[k] = r.aclRule()
+			a.count(s, rules[k], +1)
 			if k > 0 && compareRules(rules[k-1], rules[k]) >= 0 {
 				r.fail("order of rules")
 			}
@@ -281,8 +283,8 @@ func (c SetACLs) apply(e *edit) (any, error) {
 		}
 	}
 	next := e.img.ACLs.changed(c)
-	if next != nil && next.Count > HardMaxACLs {
-		return nil, refuse(kerr.PolicyViolation, "there would be %d ACLs, the limit is %d", next.Count, HardMaxACLs)
+	if err := e.img.checkRoomForACLs(next, c.Add); err != nil {
+		return nil, err
 	}
 	e.img.ACLs = next
 	return nil, nil
@@ -296,7 +298,7 @@ func (a *ACLs) fork() *ACLs {
 	return &ACLs{
 		ByResource: a.ByResource.Fork(), Count: a.Count, Prefixes: slices.Clone(a.Prefixes),
 		scopes: a.scopes.Fork(), scopePrefixes: slices.Clone(a.scopePrefixes), scopesByVHost: a.scopesByVHost.Fork(),
-		qualified: a.qualified.Fork(),
+		qualified: a.qualified.Fork(), tally: a.tally.fork(),
 	}
 }
 
@@ -314,12 +316,14 @@ func (a *ACLs) changed(c SetACLs) *ACLs {
 		rules := list(a.ACLResource)
 		if i, ok := slices.BinarySearchFunc(rules, a.ACLRule, compareRules); ok {
 			copies[a.ACLResource] = slices.Delete(rules, i, i+1)
+			next.count(a.ACLResource, a.ACLRule, -1)
 		}
 	}
 	for _, a := range c.Add {
 		rules := list(a.ACLResource)
 		if i, ok := slices.BinarySearchFunc(rules, a.ACLRule, compareRules); !ok {
 			copies[a.ACLResource] = slices.Insert(rules, i, a.ACLRule)
+			next.count(a.ACLResource, a.ACLRule, +1)
 		}
 	}
 

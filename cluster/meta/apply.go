@@ -67,7 +67,7 @@ func newEdit(img *Image) *edit {
 	next := *img
 	next.topics, next.groupConfigs = img.topics.fork(), img.groupConfigs.Fork()
 	next.exchanges, next.sources = img.exchanges.Fork(), img.sources.Fork()
-	next.epochs = img.epochs.fork()
+	next.epochs, next.tallies = img.epochs.fork(), img.tallies.fork()
 	return &edit{img: &next}
 }
 
@@ -194,6 +194,9 @@ func (c CreateTopic) create(e *edit) (any, error) {
 		return nil, err
 	}
 	if err := img.checkTeamPartitions(t, len(c.Partitions)); err != nil {
+		return nil, err
+	}
+	if err := img.checkRoom(stockTopics, t.VHost(), amount{1, settingsBytes(t.Configs)}); err != nil {
 		return nil, err
 	}
 	for i, nodes := range c.Partitions {
@@ -377,6 +380,10 @@ func (c SetTopicConfigs) apply(e *edit) (any, error) {
 	c.keepEndpoints(t, configs)
 	if err := CheckRegistryTopic(configs, len(t.Partitions), t.Internal); err != nil {
 		return nil, err
+	}
+	more := amount{bytes: settingsBytes(configs) - settingsBytes(t.Configs)}
+	if err := e.img.checkRoom(stockTopics, t.VHost(), more); err != nil && settingsBytes(configs) > smallValue {
+		return nil, err // A full team can still shorten a retention.
 	}
 	if !maps.Equal(configs, t.Configs) {
 		next := *t

@@ -133,15 +133,16 @@ func (r *reader) amqp(img *Image) {
 			}
 			x.Bindings.add(&b)
 			e.noteSource(name, &b)
+			img.countBinding(name, &b, +1)
 			last = &b
 		}
-		img.BindingCount += x.Bindings.Len()
 		e.putExchange(name, &x)
 	}
 	policies := &Policies{byName: map[QueueName]*QueuePolicy{}}
 	for n := r.count(6); n > 0 && !r.Bad; n-- {
 		name, p := r.queueName(), r.policy()
 		policies.byName[name] = p.parsed()
+		policies.count(name, &p, +1)
 	}
 	if len(policies.byName) > 0 {
 		img.Policies = policies

@@ -150,8 +150,11 @@ func (c SetExchange) apply(e *edit) (any, error) {
 	if len(c.Name.Name) > MaxQueueName || len(c.Exchange.Type) > MaxQueueName || len(c.Exchange.Arguments) > MaxArguments {
 		return nil, refuse(kerr.InvalidRequest, "a name of an exchange has up to %d bytes, its arguments up to %d", MaxQueueName, MaxArguments)
 	}
-	if img.exchanges.Len() >= MaxExchanges {
+	if img.inCluster(img.exchanges.Len(), img.tallies.exchanges.all.count) >= MaxExchanges {
 		return nil, refuse(kerr.PolicyViolation, "the cluster has %d exchanges, which is the limit", MaxExchanges)
+	}
+	if err := img.checkRoom(stockExchanges, c.Name.VHost, amount{1, c.Exchange.bytes(c.Name.Name)}); err != nil {
+		return nil, err
 	}
 	x := c.Exchange
 	x.Bindings = Bindings{}
@@ -198,12 +201,15 @@ func (c Bind) apply(e *edit) (any, error) {
 	if next.Bindings = x.Bindings.with(&b); next.Bindings.Len() == x.Bindings.Len() {
 		return nil, nil
 	}
-	if img.BindingCount >= MaxBindings {
+	if img.inCluster(img.BindingCount, img.tallies.bindings.all.count) >= MaxBindings {
 		return nil, refuse(kerr.PolicyViolation, "the cluster has %d bindings, which is the limit", MaxBindings)
+	}
+	if err := img.checkRoom(stockBindings, c.Source.VHost, amount{1, b.bytes()}); err != nil {
+		return nil, err
 	}
 	e.putExchange(c.Source, &next)
 	e.noteSource(c.Source, &b)
-	img.BindingCount++
+	img.countBinding(c.Source, &b, +1)
 	return nil, nil
 }
 
@@ -250,6 +256,9 @@ func (e *edit) forgetSource(source QueueName, b *Binding) {
 }
 
 func (e *edit) putExchange(name QueueName, x *Exchange) {
+	if old := e.img.exchanges.Get(name); old != nil {
+		e.img.tallies.exchanges.add(name.VHost, old.bytes(name.Name), -1)
+	}
 	if x == nil || predeclared[name.Name] != nil && x.Bindings.Len() == 0 {
 		e.img.exchanges.Delete(name)
 		return
@@ -261,6 +270,7 @@ func (e *edit) putExchange(name QueueName, x *Exchange) {
 		x.created = e.img.Version
 	}
 	e.img.exchanges.Set(name, x)
+	e.img.tallies.exchanges.add(name.VHost, x.bytes(name.Name), +1)
 }
 
 // unbind removes bindings of an exchange (see Bindings.without). An auto-delete exchange is deleted with its last
@@ -275,7 +285,9 @@ func (e *edit) unbind(source QueueName, from *Binding, remove func(*Binding) boo
 	if next.Bindings, gone = x.Bindings.without(from, remove); len(gone) == 0 {
 		return
 	}
-	e.img.BindingCount -= len(gone)
+	for _, b := range gone {
+		e.img.countBinding(source, b, -1)
+	}
 	e.putExchange(source, &next)
 	e.forgetSource(source, gone[0]) // all removed bindings have the same target
 	if next.AutoDelete && next.Bindings.Len() == 0 {
@@ -287,10 +299,10 @@ func (e *edit) unbind(source QueueName, from *Binding, remove func(*Binding) boo
 func (e *edit) dropExchange(name QueueName) {
 	x := e.img.exchanges.Get(name)
 	e.img.removed = e.img.Version
-	e.img.BindingCount -= x.Bindings.Len()
 	e.putExchange(name, nil)
 	for b := range x.Bindings.All() {
 		e.forgetSource(name, b)
+		e.img.countBinding(name, b, -1)
 	}
 	e.unbindTarget(target{exchange: name})
 }

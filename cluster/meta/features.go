@@ -40,11 +40,12 @@ const (
 	//	18 streams groups; see OldestLevel
 	//	19 see ClosedLevel
 	//	20 see TeamsLevel
+	//	21 see BoundsLevel
 	FeatureBalsa = "balsa.version"
 )
 
 // BalsaLevel is the balsa.version of this version of Balsa.
-const BalsaLevel = 20
+const BalsaLevel = 21
 
 // KeptLevel is the balsa.version from which a cluster keeps the messages that older brokers drop by default.
 const KeptLevel = 19
@@ -220,7 +221,7 @@ func (c UpdateFeatures) apply(e *edit) (any, error) {
 	if !maps.Equal(levels, img.Features.Levels) {
 		img.Features = Features{Epoch: img.Version, Levels: levels}
 		if img.Policies != nil { // The level decides what they apply to, and queues only compare the pointer.
-			img.Policies = &Policies{byName: img.Policies.byName}
+			img.Policies = &Policies{byName: img.Policies.byName, tally: img.Policies.tally.fork()}
 		}
 	}
 	return nil, nil

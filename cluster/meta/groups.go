@@ -63,7 +63,7 @@ func (w *writer) groupConfigs(img *Image) {
 
 func (r *reader) groupConfigs(img *Image) {
 	for group, configs := range readMap(r, 2, r.strings) {
-		img.groupConfigs.Set(group, configs)
+		img.putGroupConfigs(group, configs)
 	}
 }
 
@@ -78,16 +78,21 @@ func (c SetGroupConfigs) apply(e *edit) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	groups := &e.img.groupConfigs
-	switch old := groups.Get(c.Group); {
-	case maps.Equal(configs, old):
-	case len(configs) == 0:
-		groups.Delete(c.Group)
-	case old == nil && groups.Len() >= HardMaxGroupConfigs:
-		return nil, refuse(kerr.PolicyViolation, "%d groups have settings, the limit is %d", groups.Len(),
-			HardMaxGroupConfigs)
-	default:
-		groups.Set(c.Group, configs)
+	img, old := e.img, e.img.GroupConfig(c.Group)
+	if maps.Equal(configs, old) {
+		return nil, nil
 	}
+
+	more := amount{bytes: settingsBytes(configs) - settingsBytes(old)}
+	if old == nil {
+		if n := img.inCluster(img.groupConfigs.Len(), img.tallies.groups.all.count); n >= HardMaxGroupConfigs {
+			return nil, refuse(kerr.PolicyViolation, "%d groups have settings, the limit is %d", n, HardMaxGroupConfigs)
+		}
+		more = amount{1, len(c.Group) + more.bytes}
+	}
+	if err := img.checkRoom(stockGroups, QualifierOf(c.Group), more); err != nil {
+		return nil, err
+	}
+	img.putGroupConfigs(c.Group, configs)
 	return nil, nil
 }

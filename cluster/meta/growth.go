@@ -32,7 +32,7 @@ func (i *Image) Grows(c Command) (grows bool, only []int32) {
 			return grows
 		}), nil
 	}
-	return !i.updates(c), nil
+	return !i.updates(c) && !i.isOperatorsAccess(c), nil
 }
 
 // updates reports whether a command repeats, changes or removes an object that exists.
@@ -78,6 +78,7 @@ func (i *Image) updates(c Command) bool {
 // records, which backups, mirrors and security depend on.
 var clientComponents = []string{
 	GlobalParameter, VHostMetadata, PermissionComponent, TopicPermissionComponent, curveKeyComponent,
+	roleComponent, roleMemberComponent, offerComponent, takenComponent, takenByIDComponent,
 }
 
 func (i *Image) parameterGrows(p Parameter) bool {

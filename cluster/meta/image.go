@@ -275,6 +275,8 @@ type Image struct {
 	groupConfigs persistent.Sorted[map[string]string]
 	exchanges    persistent.Map[QueueName, *Exchange] // omits predeclared exchanges without bindings
 	sources      persistent.Map[target, []QueueName]  // the exchanges that have bindings to each target
+	tallies      tallies
+	unlimited    bool // see Draft.Unlimited
 
 	// removed is the last version that deleted an exchange or a vhost, or removed a binding with Unbind. It is not
 	// stored, so a decoded image assumes its own version. See Unchanged.

@@ -40,6 +40,7 @@ type Parameters struct {
 	bytes      int // the sum of Parameter.size
 	ownFactors int // the number of parameters in ownFactorComponent
 	offers     int // the same for offerComponent
+	tally      tally
 }
 
 // fork returns a copy that may be changed.
@@ -47,7 +48,7 @@ func (p *Parameters) fork() *Parameters {
 	if p == nil {
 		return &Parameters{}
 	}
-	return &Parameters{p.values.Fork(), p.bytes, p.ownFactors, p.offers}
+	return &Parameters{p.values.Fork(), p.bytes, p.ownFactors, p.offers, p.tally.fork()}
 }
 
 // set sets a parameter, or deletes it if its value is empty. The parameters must not have been published.
@@ -65,6 +66,7 @@ func (p *Parameters) set(to Parameter) {
 
 func (p *Parameters) count(one Parameter, by int) {
 	p.bytes += by * one.size()
+	p.tally.add(one.team(), one.size(), by)
 	switch one.Component {
 	case ownFactorComponent:
 		p.ownFactors += by
@@ -150,9 +152,8 @@ func (c SetParameters) apply(e *edit) (any, error) {
 		}
 		next.set(p)
 	}
-	if next.values.Len() > MaxParameters || next.bytes > MaxParameterBytes {
-		return nil, refuse(kerr.PolicyViolation, "a cluster can have at most %d runtime parameters with %d bytes in total",
-			MaxParameters, MaxParameterBytes)
+	if err := img.checkRoomForParameters(next, c.Changes); err != nil {
+		return nil, err
 	}
 	img.Parameters = next.orNil()
 	e.dropRoles(c.Changes)

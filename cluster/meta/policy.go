@@ -37,6 +37,7 @@ func (p *QueuePolicy) Values() map[string]any { return p.values }
 type Policies struct {
 	byName  map[QueueName]*QueuePolicy
 	matched matchCache
+	tally   tally
 }
 
 // Get returns a policy, or nil.
@@ -60,7 +61,10 @@ func (p *Policies) with(name QueueName, policy *QueuePolicy) *Policies {
 	next := &Policies{byName: map[QueueName]*QueuePolicy{}}
 	if p != nil {
 		maps.Copy(next.byName, p.byName)
+		next.tally = p.tally.fork()
 	}
+	next.count(name, p.Get(name), -1)
+	next.count(name, policy, +1)
 	if policy != nil {
 		next.byName[name] = policy.parsed()
 	} else {
@@ -157,9 +161,15 @@ func (c SetPolicy) apply(e *edit) (any, error) {
 		return nil, nil
 	case old != nil && old.Pattern == p.Pattern && old.ApplyTo == p.ApplyTo && old.Priority == p.Priority && old.Definition == p.Definition:
 		return nil, nil
-	case old == nil && img.Policies != nil && len(img.Policies.byName) >= MaxPolicies:
+	case old == nil && img.Policies != nil &&
+		img.inCluster(len(img.Policies.byName), img.Policies.tally.all.count) >= MaxPolicies:
 		return nil, refuse(kerr.PolicyViolation, "the cluster has %d policies, which is the limit", MaxPolicies)
 	}
-	img.Policies = img.Policies.with(c.Name, &p)
+
+	next := img.Policies.with(c.Name, &p)
+	if err := img.checkRoomAfter(stockPolicies, &next.tally, []string{c.Name.VHost}); err != nil {
+		return nil, err
+	}
+	img.Policies = next
 	return nil, nil
 }

@@ -178,7 +178,7 @@ func plainJSON(v any) (any, bool) {
 
 // Queue returns the topic of a queue or stream by its AMQP name, or nil. A plain topic appears as a stream of the same
 // name in the vhost that owns it. Another vhost than the default one also sees the plain topics of the default vhost
-// whose names begin with its own name and a dot.
+// whose names begin with its own name and a dot, unless it has a Wall against them.
 func (i *Image) Queue(vhost, name string) *Topic {
 	if t := i.DeclaredQueue(QueueName{vhost, name}); t != nil {
 		return t
@@ -190,7 +190,7 @@ func (i *Image) Queue(vhost, name string) *Topic {
 		}
 		topic = vhost + "." + name
 	}
-	if t := i.Topic(topic); t != nil && t.Queue == nil && !t.Internal && t.VHost() == DefaultVHost {
+	if t := i.Topic(topic); t != nil && t.isOfDefaultVHost() && !i.isBehindWall(vhost, name) {
 		return t
 	}
 	return nil

@@ -47,6 +47,8 @@ const HardMaxQuotas = 50_000
 // Quotas holds the quota values by entity and key. It is immutable.
 type Quotas struct {
 	Values persistent.Map[QuotaEntity, map[string]float64]
+
+	tally tally
 }
 
 // SetClientQuotas changes the quotas of one entity. A nil value removes a key.
@@ -118,6 +120,7 @@ func (r *reader) quotas() *Quotas {
 		}
 		last = e
 		q.Values.Set(e, readMap(r, 9, r.float64))
+		q.count(e, +1)
 	}
 	return q
 }
@@ -144,15 +147,21 @@ func (c SetClientQuotas) apply(e *edit) (any, error) {
 		return nil, nil
 	}
 
-	next := &Quotas{Values: old.Values.Fork()}
-	if len(values) == 0 {
+	next := &Quotas{old.Values.Fork(), old.tally.fork()}
+	if old.Values.Get(c.Entity) != nil {
 		next.Values.Delete(c.Entity)
-	} else {
-		next.Values.Set(c.Entity, values)
+		next.count(c.Entity, -1)
 	}
-	if next.Values.Len() > HardMaxQuotas {
+	if len(values) > 0 {
+		next.Values.Set(c.Entity, values)
+		next.count(c.Entity, +1)
+	}
+	if e.img.inCluster(next.Values.Len(), next.tally.all.count) > HardMaxQuotas {
 		return nil, refuse(kerr.PolicyViolation, "the cluster has quotas for %d entities, the limit is %d",
-			old.Values.Len(), HardMaxQuotas)
+			e.img.inCluster(old.Values.Len(), old.tally.all.count), HardMaxQuotas)
+	}
+	if err := e.img.checkRoomAfter(stockQuotas, &next.tally, []string{c.Entity.VHost()}); err != nil {
+		return nil, err
 	}
 	e.img.ClientQuotas = nil
 	if next.Values.Len() > 0 {

@@ -123,6 +123,5 @@ func (i *Image) checkTeamRule(a ACL) error {
 
 // isTeamCluster reports whether a name is that of the cluster as a team sees it.
 func isTeamCluster(stored string) bool {
-	_, name := SplitQualified(stored)
-	return name == ACLClusterName && strings.HasPrefix(stored, qualifierMark)
+	return PlainName(stored) == ACLClusterName && strings.HasPrefix(stored, qualifierMark)
 }

@@ -22,20 +22,15 @@ func (e *edit) dropTeam(vhost string) {
 	groups, _ := img.ConfiguredGroups()
 	for _, group := range groups {
 		if owned(group) {
-			img.groupConfigs.Delete(group)
+			img.putGroupConfigs(group, nil)
 		}
 	}
 
 	// Delete the members. Removing a credential cannot fail.
 	var removals []UserChange
-	if img.Users != nil {
-		for _, name := range slices.Sorted(img.Users.ByName.Keys()) {
-			if !owned(name) {
-				continue
-			}
-			for _, mechanism := range slices.Sorted(maps.Keys(img.User(name))) {
-				removals = append(removals, UserChange{Name: name, Mechanism: mechanism})
-			}
+	for _, name := range img.Members(vhost) {
+		for _, mechanism := range slices.Sorted(maps.Keys(img.User(name))) {
+			removals = append(removals, UserChange{Name: name, Mechanism: mechanism})
 		}
 	}
 	if len(removals) > 0 {
@@ -58,10 +53,11 @@ func (q *Quotas) without(deleted func(QuotaEntity) bool) *Quotas {
 	if q == nil {
 		return nil
 	}
-	next := &Quotas{Values: q.Values.Fork()}
+	next := &Quotas{q.Values.Fork(), q.tally.fork()}
 	for entity := range q.Values.Keys() {
 		if deleted(entity) {
 			next.Values.Delete(entity)
+			next.count(entity, -1)
 		}
 	}
 

@@ -1,6 +1,7 @@
 package meta
 
 import (
+	"slices"
 	"strconv"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -53,6 +54,9 @@ func (i *Image) TeamLimits(vhost string) TeamLimits {
 func (i *Image) checkTeamLimit(p Parameter) error {
 	isRate := p.Name == MaxProducerRateLimit || p.Name == MaxConsumerRateLimit
 	switch {
+	case p.Component == VHostLimit && i.Feature(FeatureBalsa) >= BoundsLevel && p.VHost == DefaultVHost &&
+		slices.Contains(MetadataLimits(), p.Name):
+		return refuse(kerr.InvalidRequest, "vhost '%s' cannot have the limit %s", DefaultVHost, p.Name)
 	case p.Component != VHostLimit || (!isRate && p.Name != MaxStorageLimit && p.Name != MaxPartitionsLimit):
 		return nil
 	case p.VHost == DefaultVHost:
@@ -83,10 +87,11 @@ func (s *topicTable) countPartitions(t *Topic, by int) {
 func (i *Image) checkTeamPartitions(t *Topic, more int) error {
 	vhost := t.VHost()
 	limit := i.TeamLimits(vhost).Partitions
-
-	// A backup may have a limit that was lowered below the use.
-	if limit == NoLimit || i.checkNotImporting(CreateTopic{Name: t.Name, Configs: t.Configs}) != nil {
-		return nil //nolint:nilerr // the error only says that a restore is creating the topic
+	if limit == NoLimit && vhost != DefaultVHost && i.Feature(FeatureBalsa) >= BoundsLevel {
+		limit = int64(i.boundOf(vhost, MaxPartitionsLimit, defaultTeamPartitions))
+	}
+	if limit == NoLimit || i.isRestoring(vhost) {
+		return nil
 	}
 	if have := i.PartitionCountIn(vhost); int64(have+more) > limit {
 		return refuse(kerr.PolicyViolation, "vhost '%s' has %s, %d more would exceed its limit of %d (%s)",

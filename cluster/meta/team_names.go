@@ -6,6 +6,8 @@ import (
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/balsa-broker/balsa/config"
 )
 
 // A virtual host is also the space of a team. The topics, groups, transactional IDs and users that belong to it are
@@ -22,12 +24,7 @@ const TeamsLevel = 20
 const qualifierMark = "@"
 
 // Qualify returns the stored form of a name in a virtual host. For the empty name, that is the prefix of all its names.
-func Qualify(vhost, name string) string {
-	if vhost == DefaultVHost {
-		return name
-	}
-	return qualifierMark + url.QueryEscape(vhost) + qualifierMark + name
-}
+func Qualify(vhost, name string) string { return config.Qualifier(vhost) + name }
 
 // SplitQualified is the inverse of Qualify. Any other name belongs to DefaultVHost. The virtual host need not exist.
 func SplitQualified(stored string) (vhost, name string) {
@@ -49,6 +46,12 @@ func SplitQualified(stored string) (vhost, name string) {
 func QualifierOf(stored string) string {
 	vhost, _ := SplitQualified(stored)
 	return vhost
+}
+
+// PlainName returns a stored name without its qualifier.
+func PlainName(stored string) string {
+	_, name := SplitQualified(stored)
+	return name
 }
 
 // QualifyPrincipal is Qualify for a principal such as User:alice, which becomes User:@shop@alice.
@@ -157,8 +160,7 @@ func (i *Image) LocalTopicName(vhost, stored string) (string, bool) {
 
 // ValidateStoredName is ValidateName for a name that may be qualified.
 func ValidateStoredName(stored string) error {
-	_, name := SplitQualified(stored)
-	return ValidateName(name)
+	return ValidateName(PlainName(stored))
 }
 
 // CheckTeam returns an error unless things may be created in a virtual host under qualified names.

@@ -31,16 +31,13 @@ func (i *Image) IsVacant(vhost string) bool {
 		return false
 	}
 	rules := i.ACLs.matching(func(a ACL) bool { return HomeOf(a.Principal) == vhost })
-	return len(rules) == 0 && len(i.memberCommands(NewImage(), vhost)) == 0
+	return len(rules) == 0 && len(i.Members(vhost)) == 0
 }
 
 // memberCommands returns a command for each member of a team that target lacks.
 func (i *Image) memberCommands(target *Image, vhost string) (commands []Command) {
-	if i.Users == nil {
-		return nil
-	}
-	for _, name := range slices.Sorted(i.Users.ByName.Keys()) {
-		if QualifierOf(name) != vhost || target.User(name) != nil {
+	for _, name := range i.Members(vhost) {
+		if target.User(name) != nil {
 			continue
 		}
 		c, user := SetUsers{Secret: i.Users.Secret}, i.User(name)
@@ -54,7 +51,7 @@ func (i *Image) memberCommands(target *Image, vhost string) (commands []Command)
 }
 
 // TeamDefinitions is Definitions for one virtual host, which must exist. The commands must be applied in order, and
-// replace nothing. They omit shares, which involve other teams. A principal that is no member gets its permissions in
+// replace nothing. They omit shares, which need the topics. A principal that is no member gets its permissions in
 // the virtual host only if admits returns true for it.
 func (i *Image) TeamDefinitions(target *Image, vhost string, admits func(principal string) bool) []Command {
 	commands := i.memberCommands(target, vhost)
@@ -62,8 +59,7 @@ func (i *Image) TeamDefinitions(target *Image, vhost string, admits func(princip
 
 	// Add the rules, quotas and group settings.
 	rules := i.ACLs.matching(func(a ACL) bool {
-		belongs := a.VHost() == vhost || HomeOf(a.Principal) == vhost
-		return belongs && (!a.Allow || isWelcome(a.Principal))
+		return a.concerns(vhost) && (!a.Allow || isWelcome(a.Principal))
 	})
 	size := func(a ACL) int { return len(EncodeCommand(SetACLs{Add: []ACL{a}})) }
 	for _, some := range ChunksBySize(rules, MaxCommand/8, size) {
@@ -90,9 +86,7 @@ func (i *Image) TeamDefinitions(target *Image, vhost string, admits func(princip
 		}
 	}
 	parameters := i.Parameters.list(func(key ParameterKey) bool {
-		isRevocation := key.Component == securityComponent && HomeOf(key.Name) == vhost
-		belongs := key.VHost == vhost || QualifierOf(key.User) == vhost || isRevocation
-		return belongs && !key.isShare() && target.Parameters.Get(key) == ""
+		return key.concerns(vhost) && !key.isShare() && target.Parameters.Get(key) == ""
 	})
 	for _, p := range parameters {
 		if user := p.Grantee(); user == "" || isWelcome("User:"+user) {
@@ -100,6 +94,26 @@ func (i *Image) TeamDefinitions(target *Image, vhost string, admits func(princip
 		}
 	}
 	return commands
+}
+
+// concerns reports whether a rule names a resource or a member of a virtual host.
+func (a ACL) concerns(vhost string) bool { return a.VHost() == vhost || HomeOf(a.Principal) == vhost }
+
+// concerns reports whether a parameter belongs to a virtual host or to one of its members.
+func (k ParameterKey) concerns(vhost string) bool {
+	isRestriction := k.Component == securityComponent && HomeOf(k.Name) == vhost
+	return k.VHost == vhost || QualifierOf(k.User) == vhost || isRestriction
+}
+
+// TakenBy returns the IDs of the topics that a team has taken, by its names for them. The topics need not exist.
+func (i *Image) TakenBy(taker string) map[string]TopicID {
+	taken := map[string]TopicID{}
+	for _, p := range i.Parameters.Of(takenComponent) {
+		if p.VHost == taker {
+			taken[p.Name] = i.topicInParameter(p.ParameterKey)
+		}
+	}
+	return taken
 }
 
 // TeamExchanges returns the commands that create the exchanges of a virtual host which target lacks.

@@ -1,6 +1,10 @@
 package meta
 
-import "github.com/twmb/franz-go/pkg/kerr"
+import (
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+)
 
 // A member of a team is stored under a qualified name, and logs in with the plain one. The login selects the team, so
 // plain names are unique in the cluster.
@@ -20,16 +24,39 @@ func (u *Users) Stored(login string) string {
 	return login
 }
 
-// noteMember updates the index of logins after a user was set or deleted.
-func (u *Users) noteMember(stored string) {
+// put sets a user, or deletes it if it has no credentials. The users must not have been published.
+func (u *Users) put(stored string, user User) {
 	vhost, login := SplitQualified(stored)
-	switch {
-	case vhost == DefaultVHost:
-	case u.ByName.Get(stored) != nil:
-		u.members.Set(login, stored)
-	case u.members.Get(login) == stored:
-		u.members.Delete(login)
+	if u.ByName.Get(stored) != nil {
+		u.tally.add(vhost, len(stored), -1)
 	}
+
+	if len(user) == 0 {
+		u.ByName.Delete(stored)
+		if u.members.Get(login) == stored {
+			u.members.Delete(login)
+		}
+		return
+	}
+	u.ByName.Set(stored, user)
+	u.tally.add(vhost, len(stored), +1)
+	if vhost != DefaultVHost {
+		u.members.Set(login, stored)
+	}
+}
+
+// Members returns the sorted stored names of the users of a team. It visits all users.
+func (i *Image) Members(vhost string) (names []string) {
+	if i.Users == nil || vhost == DefaultVHost {
+		return nil
+	}
+	for name := range i.Users.ByName.Keys() {
+		if QualifierOf(name) == vhost {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return names
 }
 
 // CheckNewLogin refuses a user that does not exist yet if its login or its virtual host is not available.

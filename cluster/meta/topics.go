@@ -20,6 +20,7 @@ type topicTable struct {
 	journal   persistent.Journal[TopicID]
 	// partitionsIn has the number of partitions in each virtual host, without those of internal topics.
 	partitionsIn persistent.Sorted[int]
+	tally        tally
 	// defaultFactors counts the partitions of topics with DefaultFactor by their number of replicas.
 	defaultFactors [HardMaxReplicas + 1]int
 }
@@ -39,7 +40,7 @@ func (s *topicTable) fork() topicTable {
 	return topicTable{
 		byName: s.byName.Fork(), byID: s.byID.Fork(), queues: s.queues.Fork(), temporary: s.temporary.Fork(),
 		dotted: s.dotted.Fork(), inVHost: s.inVHost.Fork(), onBroker: s.onBroker.Fork(), journal: s.journal,
-		partitionsIn: s.partitionsIn.Fork(), defaultFactors: s.defaultFactors,
+		partitionsIn: s.partitionsIn.Fork(), tally: s.tally.fork(), defaultFactors: s.defaultFactors,
 	}
 }
 
@@ -93,6 +94,8 @@ func (s *topicTable) record(c TopicChange) {
 	s.journal = s.journal.With(c.ID(), maxJournal)
 	s.countQueue(c.Old, -1)
 	s.countQueue(c.New, +1)
+	s.countSettings(c.Old, -1)
+	s.countSettings(c.New, +1)
 	if len(c.Old.partitions()) != len(c.New.partitions()) {
 		s.countPartitions(c.Old, -1)
 		s.countPartitions(c.New, +1)

@@ -51,6 +51,7 @@ type Users struct {
 
 	since   persistent.Map[string, uint64] // not encoded; see Since
 	members persistent.Map[string, string] // not encoded; the stored names of the members of teams, by their logins
+	tally   tally
 }
 
 // Since returns the metadata version from which a user is known to have existed without interruption. That is the
@@ -142,10 +143,9 @@ func (r *reader) users(version uint64) *Users {
 		}
 		return user
 	})
-	u.ByName = persistent.MapOf(users)
 	for _, name := range slices.Sorted(maps.Keys(users)) {
 		u.since.Set(name, version)
-		u.noteMember(name)
+		u.put(name, users[name])
 	}
 	if u.Secret == "" {
 		if len(users) > 0 {
@@ -183,6 +183,8 @@ func (c SetUsers) apply(e *edit) (any, error) {
 		return nil, refuse(kerr.InvalidRequest, "the first users come with a secret")
 	}
 	next := &Users{ByName: old.ByName.Fork(), Secret: old.Secret, since: old.since.Fork(), members: old.members.Fork()}
+	next.tally = old.tally.fork()
+	var homes []string
 	for _, u := range c.Changes {
 		if err := u.Check(); err != nil {
 			return nil, err
@@ -195,16 +197,15 @@ func (c SetUsers) apply(e *edit) (any, error) {
 				return nil, err
 			}
 		}
-		if user := next.ByName.Get(u.Name).with(u); len(user) > 0 {
-			next.ByName.Set(u.Name, user)
-		} else {
-			next.ByName.Delete(u.Name)
-		}
-		next.noteMember(u.Name)
+		next.put(u.Name, next.ByName.Get(u.Name).with(u))
+		homes = append(homes, QualifierOf(u.Name))
 	}
-	if next.ByName.Len() > HardMaxUsers {
+	if e.img.inCluster(next.ByName.Len(), next.tally.all.count) > HardMaxUsers {
 		return nil, refuse(kerr.PolicyViolation, "the cluster has %d users, the limit is %d",
-			old.ByName.Len(), HardMaxUsers)
+			e.img.inCluster(old.ByName.Len(), old.tally.all.count), HardMaxUsers)
+	}
+	if err := e.img.checkRoomAfter(stockUsers, &next.tally, homes); err != nil {
+		return nil, err
 	}
 	e.img.Users = next
 

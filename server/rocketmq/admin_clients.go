@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/balsa-broker/balsa/cluster/meta"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
 )
 
@@ -58,7 +59,8 @@ func (s *Server) consumerConns(r *request) (reply, error) {
 	var connections []connection
 	subscriptions := map[string]any{}
 	for _, m := range members {
-		connections = append(connections, connection{m.Address, plain(m.ClientID), m.Language.String(), m.Version})
+		id := meta.PlainName(m.ClientID)
+		connections = append(connections, connection{m.Address, id, m.Language.String(), m.Version})
 		for _, sub := range m.Subscriptions {
 			subscriptions[sub.Topic] = describeSubscription(sub)
 		}
@@ -80,7 +82,8 @@ func (s *Server) ownProducers(_ context.Context, group string) (list []connectio
 	for _, c := range s.members.Producers(group) {
 		if id := s.members.ClientID(c); id != "" {
 			_, client := c.who()
-			list = append(list, connection{c.remote.String(), plain(id), client.language.String(), client.version})
+			list = append(list,
+				connection{c.remote.String(), meta.PlainName(id), client.language.String(), client.version})
 		}
 	}
 	return list, nil
@@ -116,9 +119,9 @@ func (s *Server) allProducers(r *request) (reply, error) {
 			continue
 		}
 		_, client := p.Conn.who()
-		groups[plain(p.Group)] = append(groups[plain(p.Group)], map[string]any{
-			"clientId": plain(p.ClientID), "remoteIP": p.Conn.remote.String(), "language": client.language.String(),
-			"version": client.version, "lastUpdateTimestamp": p.Heard.UnixMilli(),
+		groups[meta.PlainName(p.Group)] = append(groups[meta.PlainName(p.Group)], map[string]any{
+			"clientId": meta.PlainName(p.ClientID), "remoteIP": p.Conn.remote.String(),
+			"language": client.language.String(), "version": client.version, "lastUpdateTimestamp": p.Heard.UnixMilli(),
 		})
 	}
 	return reply{body: wire.JSON(map[string]any{"data": groups})}, nil

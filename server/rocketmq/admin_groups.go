@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/retry"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
 	"github.com/balsa-broker/balsa/service/gateway"
@@ -49,7 +50,7 @@ func (s *Server) groupNames(r *request, topic string) []string {
 	for _, some := range callAll(r.ctx, s, methodGroups, r.stored(topic)) {
 		for _, group := range some {
 			if r.owns(group) {
-				groups = append(groups, plain(group))
+				groups = append(groups, meta.PlainName(group))
 			}
 		}
 	}

@@ -167,7 +167,7 @@ func (s *Server) notifyReset(_ context.Context, q resetCall) (struct{}, error) {
 		}
 		if slices.Contains(q.ClientIDs, m.ClientID) && s.features.resets.add(q.Group, m.ClientID, body) {
 			m.Conn.notify(wire.ResetConsumerOffset, body,
-				wire.Text("group", plain(q.Group)), wire.Text("topic", q.Topic),
+				wire.Text("group", meta.PlainName(q.Group)), wire.Text("topic", q.Topic),
 				wire.Int("timestamp", q.Millis), wire.Text("isForce", strconv.FormatBool(q.Force)))
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/internal/work"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
@@ -94,7 +95,7 @@ func (s *Server) checkable(group string) (list []gateway.CheckReceiver) {
 		c.mu.Lock()
 		session := c.session
 		c.mu.Unlock()
-		if session.MayReceiveChecks(plain(group)) {
+		if session.MayReceiveChecks(meta.PlainName(group)) {
 			list = append(list, gateway.CheckReceiver{Session: session, Host: c.gateway, Ask: c.askForDecision})
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/balsa-broker/balsa/cluster/meta"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
 	"github.com/balsa-broker/balsa/server/rocketmq/members"
 )
@@ -49,7 +50,7 @@ func (s *Server) heartbeat(r *request) error {
 		h.Producers[i].Group = r.stored(h.Producers[i].Group)
 	}
 	if !s.members.Heartbeat(r.conn, r.identity.Principal, &h) {
-		return foreignClientID(plain(h.ClientID))
+		return foreignClientID(meta.PlainName(h.ClientID))
 	}
 	r.answer(reply{}, refused)
 	return nil
@@ -75,7 +76,7 @@ func (s *Server) membersChanged(change members.Change) {
 	}
 	for _, group := range change.ConsumerGroups {
 		for _, m := range s.members.Consumers(group) {
-			m.Conn.notify(wire.NotifyConsumersChanged, nil, wire.Text("consumerGroup", plain(group)))
+			m.Conn.notify(wire.NotifyConsumersChanged, nil, wire.Text("consumerGroup", meta.PlainName(group)))
 		}
 	}
 	for _, group := range change.ProducerGroups {
@@ -102,7 +103,7 @@ func (s *Server) consumerList(r *request) (reply, error) {
 
 func (s *Server) ownClientIDs(_ context.Context, group string) (ids []string, _ error) {
 	for _, m := range s.members.Consumers(group) {
-		ids = append(ids, plain(m.ClientID))
+		ids = append(ids, meta.PlainName(m.ClientID))
 	}
 	return ids, nil
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/balsa-broker/balsa/cluster/meta"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
 )
 
@@ -28,7 +29,7 @@ func (s *Server) Connections() (list []ConnectionInfo) {
 		id, client := c.who()
 		info := ConnectionInfo{
 			Name: c.name(), Peer: c.nc.RemoteAddr().String(), User: strings.TrimPrefix(id.Principal, "User:"),
-			ClientID: plain(s.members.ClientID(c)), Connected: c.started,
+			ClientID: meta.PlainName(s.members.ClientID(c)), Connected: c.started,
 			Received: c.received.Load(), Sent: c.sent.Load(),
 		}
 		if client.known {
@@ -78,7 +79,7 @@ func (s *Server) Groups(ctx context.Context) (groups []GroupInfo) {
 		if len(groups) == 0 || groups[len(groups)-1].Name != c.Group {
 			groups = append(groups, GroupInfo{Name: c.Group, Broadcast: c.Broadcasts()})
 		}
-		member := MemberInfo{ClientID: plain(c.ClientID)}
+		member := MemberInfo{ClientID: meta.PlainName(c.ClientID)}
 		member.Host, _, _ = net.SplitHostPort(c.Address)
 		for _, subscription := range c.Subscriptions {
 			member.Topics = append(member.Topics, subscription.Topic)

@@ -33,12 +33,6 @@ func (s *Server) spaceOf(stored string) (gateway.Space, string) {
 	return s.o.Gateway.SpaceOf(vhost), name
 }
 
-// plain is the inverse of request.stored. The name must belong to the space of the client that will receive it.
-func plain(stored string) string {
-	_, name := meta.SplitQualified(stored)
-	return name
-}
-
 // owns reports whether a stored name belongs to the client's space.
 func (r *request) owns(stored string) bool { return meta.QualifierOf(stored) == r.space().VHost() }
 

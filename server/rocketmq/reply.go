@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/balsa-broker/balsa/cluster/meta"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
 )
 
@@ -66,7 +67,7 @@ func (r *request) expectReply(m *wire.Message) {
 	}
 
 	// A client repeats its ID in every request.
-	if last := r.conn.replyTo.Load(); last != nil && plain(*last) == string(id) && r.owns(*last) {
+	if last := r.conn.replyTo.Load(); last != nil && meta.PlainName(*last) == string(id) && r.owns(*last) {
 		return
 	}
 	if text := string(id); checkPlain("client ID", text) == nil {
@@ -176,7 +177,8 @@ func (s *Server) askClient(ctx context.Context, q clientRequest) (clientResponse
 		return clientResponse{}, err
 	}
 	if !ok {
-		return clientResponse{}, refuse(wire.SystemError, "the client %.200q is not connected", plain(q.ClientID))
+		return clientResponse{}, refuse(wire.SystemError, "the client %.200q is not connected",
+			meta.PlainName(q.ClientID))
 	}
 	return s.askClientOf(ctx, node, q)
 }

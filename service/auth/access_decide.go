@@ -89,11 +89,11 @@ func (v verdict) denies() bool { return v.ground >= targetNotAllowed && !v.allow
 // decide evaluates one permission. A deny rule always wins.
 func (q evaluator) decide(r Right) verdict {
 	res := q.asShared(r, r.resolve(q.img))
-	if r.kind == queueName && res.topic == nil && isReplyName(r) && !q.isOutside(res) {
-		return verdict{ground: noResource}
-	}
 	if q.isOutside(res) {
 		return verdict{ground: outsideHome}
+	}
+	if r.kind == queueName && res.topic == nil && isReplyName(r) {
+		return verdict{ground: noResource}
 	}
 	var v verdict
 	if r.kind == exchangeName && r.Name == DefaultExchange && r.Operation == kmsg.ACLOperationWrite {

@@ -18,10 +18,7 @@ func (id Identity) Home() string { return meta.HomeOf(id.Principal) }
 func (id Identity) IsMember() bool { return id.Home() != meta.DefaultVHost }
 
 // LocalName returns the client's user name without a qualifier, as its team knows it.
-func (id Identity) LocalName() string {
-	_, name := meta.SplitQualified(id.name())
-	return name
-}
+func (id Identity) LocalName() string { return meta.PlainName(id.name()) }
 
 // OnVHost is the permission for an operation on the cluster as the clients of a virtual host see it. Alter makes a
 // client an administrator of that team. The same permission on the real cluster implies it.

@@ -166,7 +166,7 @@ func (pl *planner) planTopic(ctx context.Context, r api.RestoreRequest) (*restor
 	img, im := pl.env.node.Image(), newImport(pl.env.node, p.backupContents, o)
 	spec := admin.TopicSpec{Name: cmp.Or(r.As, old.Name), Partitions: int32(len(old.Partitions))}
 	spec.ReplicationFactor, spec.Configs = im.adapt(old)
-	if _, name := meta.SplitQualified(spec.Name); spec.Name != old.Name && name != im.config.SchemaTopic() {
+	if spec.Name != old.Name && meta.PlainName(spec.Name) != im.config.SchemaTopic() {
 		delete(spec.Configs, config.SchemaRegistry) // The copy is an ordinary topic.
 	}
 	restored := &meta.Topic{ID: meta.TopicID(uuid.New()), Name: spec.Name}

@@ -362,14 +362,14 @@ func (p *restorePlan) noteTeam(im *teamImport, definitions []meta.Command) {
 		if old := p.image.TopicByID(t.From); old.Queue != nil {
 			names["queues and streams"] = append(names["queues and streams"], old.Queue.Name)
 		} else {
-			_, name := meta.SplitQualified(old.Name)
+			name := meta.PlainName(old.Name)
 			names["topics"] = append(names["topics"], name)
 		}
 	}
 	for _, c := range definitions {
 		switch c := c.(type) {
 		case meta.SetUsers:
-			_, login := meta.SplitQualified(c.Changes[0].Name)
+			login := meta.PlainName(c.Changes[0].Name)
 			names["users"] = append(names["users"], login)
 		case meta.SetExchange:
 			names["exchanges"] = append(names["exchanges"], c.Name.Name)

@@ -108,7 +108,7 @@ func withStoredNames(r api.RestoreRequest) api.RestoreRequest {
 func (p *restorePlan) checkLogins(target *meta.Image) error {
 	var taken []string
 	for _, name := range usersOf(p.image) {
-		_, login := meta.SplitQualified(name)
+		login := meta.PlainName(name)
 		if other := target.StoredUser(login); target.User(name) == nil && target.User(other) != nil {
 			taken = append(taken, login)
 		}

@@ -12,9 +12,6 @@ import (
 
 // This file has the changes of roles. Each acts in the virtual host of the request, and needs Alter there.
 
-// maxTeamRoleEntries limits the roles and members of one team together, because all teams share the runtime parameters.
-const maxTeamRoleEntries = 2000
-
 // CreateRole creates a role unless it exists, and returns it.
 func (a *Admin) CreateRole(ctx context.Context, name string) (role meta.Role, err error) {
 	err = a.changeRole(ctx, "created role "+a.roleName(name), func(img *meta.Image) ([]meta.Parameter, error) {
@@ -25,7 +22,7 @@ func (a *Admin) CreateRole(ctx context.Context, name string) (role meta.Role, er
 		if role, missing = a.findRole(img, name); missing == nil {
 			return []meta.Parameter{role.Parameter(true)}, nil
 		}
-		return img.RoleCreation(role), a.checkRoomForRoles(img)
+		return img.RoleCreation(role), nil
 	})
 	return role, err
 }
@@ -53,9 +50,8 @@ func (a *Admin) AddRoleMember(ctx context.Context, name, member string) (role me
 		}
 		if at, isMember := slices.BinarySearch(role.Members, member); !isMember {
 			role.Members = slices.Insert(role.Members, at, member)
-			err = a.checkRoomForRoles(img)
 		}
-		return []meta.Parameter{role.MemberParameter(member, true)}, err
+		return []meta.Parameter{role.MemberParameter(member, true)}, nil
 	})
 	return role, err
 }
@@ -118,18 +114,4 @@ func (a *Admin) checkRoleMember(img *meta.Image, member string) error {
 		return refusal.Errorf(refusal.Invalid, "%s belongs to vhost '%s', and can have only its roles", login, home)
 	}
 	return meta.CheckRoleMember(member)
-}
-
-func (a *Admin) checkRoomForRoles(img *meta.Image) error {
-	entries := 0
-	for _, role := range img.Roles() {
-		if role.VHost == a.VHost() {
-			entries += 1 + len(role.Members)
-		}
-	}
-	if entries >= maxTeamRoleEntries && a.VHost() != meta.DefaultVHost {
-		return refusal.Errorf(refusal.Invalid, "a vhost can have at most %d roles and members together",
-			maxTeamRoleEntries)
-	}
-	return nil
 }

@@ -303,7 +303,7 @@ func (c *checker) findUsers(ctx context.Context, acls aclSet) error {
 	users := map[string]bool{}
 	for _, a := range acls {
 		name, ok := strings.CutPrefix(a.Principal, "User:")
-		if _, login := meta.SplitQualified(name); ok && login != "*" && login != c.source.names.login("ANONYMOUS") {
+		if login := meta.PlainName(name); ok && login != "*" && login != c.source.names.login("ANONYMOUS") {
 			users[name] = true
 		}
 	}

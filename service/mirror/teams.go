@@ -289,7 +289,7 @@ func shareFor(img *meta.Image, c meta.Command, topic string) (meta.Command, bool
 func (c *checker) checkLogins(missing []string) {
 	var taken []string
 	for _, stored := range missing {
-		_, login := meta.SplitQualified(stored)
+		login := meta.PlainName(stored)
 		c.report.Users = append(c.report.Users, login)
 		if c.img.User(c.img.StoredUser(login)) != nil {
 			taken = append(taken, login)

@@ -65,7 +65,7 @@ func (q *Quotas) limit(quota string, r Client) (limit float64, key meterKey, ok 
 		return 0, key, false
 	}
 	user, client, home := quotaUser(r.Principal), r.ID, meta.HomeOf(r.Principal)
-	_, localUser := meta.SplitQualified(user)
+	localUser := meta.PlainName(user)
 	const absent = meta.Absent
 	named := func(s string) meta.QuotaName { return meta.QuotaName{Kind: meta.Named, Name: s} }
 	deflt := meta.QuotaName{Kind: meta.DefaultName}

@@ -211,7 +211,7 @@ func (i *importer) collisions() (lines []string) {
 // collision says what the import does about the present owner of a name, or returns "" if the name is free.
 func collision(img *meta.Image, list string, name meta.QueueName) string {
 	const shared = "it exists, so both would use the same one; the import fails if they differ"
-	_, login := meta.SplitQualified(name.Name)
+	login := meta.PlainName(name.Name)
 	switch {
 	case list == "users" && img.User(name.Name) != nil:
 		return "it exists, so both would be the same user"

@@ -82,7 +82,7 @@ func (i *importer) checkChangeable(u *user) error {
 }
 
 func (u *user) isDefaultGuest() bool {
-	switch _, login := meta.SplitQualified(u.Name); {
+	switch login := meta.PlainName(u.Name); {
 	case login != "guest":
 		return false
 	case u.Password != nil && *u.Password != "":

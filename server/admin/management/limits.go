@@ -20,10 +20,10 @@ type limitKind struct {
 }
 
 var (
-	vhostLimits = limitKind{meta.VHostLimit, "vhost", []string{
+	vhostLimits = limitKind{meta.VHostLimit, "vhost", append([]string{
 		meta.MaxConnectionsLimit, meta.MaxQueuesLimit, meta.MaxStorageLimit, meta.MaxPartitionsLimit,
 		meta.MaxProducerRateLimit, meta.MaxConsumerRateLimit,
-	}}
+	}, meta.MetadataLimits()...)}
 	userLimits = limitKind{meta.UserLimit, "user", []string{meta.MaxConnectionsLimit, meta.MaxChannelsLimit}}
 )
 

@@ -26,24 +26,12 @@ type Groups interface {
 	Delete(ctx context.Context, groups []Group) []error
 }
 
-// localName removes the qualifier from a stored name.
-func localName(stored string) string {
-	_, name := meta.SplitQualified(stored)
-	return name
-}
-
 // membersOf returns the plain names of the users who belong to a virtual host other than the default one.
 func membersOf(img *meta.Image, vhost string) []string {
 	names := []string{}
-	if img.Users == nil || vhost == meta.DefaultVHost {
-		return names
+	for _, stored := range img.Members(vhost) {
+		names = append(names, meta.PlainName(stored))
 	}
-	for stored := range img.Users.ByName.Keys() {
-		if meta.QualifierOf(stored) == vhost {
-			names = append(names, localName(stored))
-		}
-	}
-	slices.Sort(names)
 	return names
 }
 
@@ -52,7 +40,7 @@ func plainTopicsOf(img *meta.Image, vhost string) []string {
 	names := []string{}
 	for t := range img.TopicsIn(vhost) {
 		if t.Queue == nil && !t.Internal && vhost != meta.DefaultVHost {
-			names = append(names, localName(t.Name))
+			names = append(names, meta.PlainName(t.Name))
 		}
 	}
 	return names
@@ -87,7 +75,7 @@ func (a *handlers) getContents(r *http.Request, vhost string) (any, error) {
 		Queues: []string{}, Exchanges: []string{}, Policies: []string{}, Groups: []string{}, Subjects: []string{},
 	}
 	for _, g := range groups {
-		all.Groups = append(all.Groups, localName(g.Name))
+		all.Groups = append(all.Groups, meta.PlainName(g.Name))
 	}
 	for _, p := range a.Queues.Policies(vhost) {
 		all.Policies = append(all.Policies, p.Name)

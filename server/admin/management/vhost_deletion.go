@@ -63,7 +63,7 @@ func (a *handlers) checkVHostDeletion(r *http.Request, name string) ([]Group, er
 		if g.HasMembers {
 			return nil, &httpError{http.StatusPreconditionFailed, fmt.Sprintf("group '%s' of virtual host '%s' has "+
 				"members; stop them, or run `balsa vhost suspend` and wait until their sessions have expired",
-				localName(g.Name), name)}
+				meta.PlainName(g.Name), name)}
 		}
 	}
 	return groups, nil

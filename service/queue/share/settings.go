@@ -122,7 +122,7 @@ const takesLetters = "errors.deadletterqueue.group.enable"
 // letterTopic validates and returns a dead-letter topic. It returns nil, nil if the topic should be created.
 func letterTopic(name string, img *meta.Image, b *config.Broker) (*meta.Topic, error) {
 	t := img.Topic(name)
-	_, local := meta.SplitQualified(name)
+	local := meta.PlainName(name)
 	switch {
 	case strings.HasPrefix(local, "__"):
 		return nil, errors.New("names that begin with __ are for internal topics")

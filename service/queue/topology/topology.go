@@ -38,16 +38,16 @@ func (s *Topology) Start() { s.Go(s.watchOrphans) }
 // Lookup returns the topic of a queue or stream. It refuses an exclusive queue unless the argument `owner` identifies
 // the connection that owns the queue.
 func Lookup(img *meta.Image, vhost, name, owner string) (*meta.Topic, error) {
-	t := img.Queue(vhost, name)
-	if t == nil {
-		return nil, refusal.NoQueue(vhost, name)
-	}
-	return t, CheckOwner(t, owner)
+	return found(img.Queue(vhost, name), vhost, name, owner)
 }
 
 // LookupReadable is Lookup for a request that only reads. It also finds a topic that is shared with the virtual host.
 func LookupReadable(img *meta.Image, vhost, name, owner string) (*meta.Topic, error) {
-	t := img.Readable(vhost, name)
+	return found(img.Readable(vhost, name), vhost, name, owner)
+}
+
+// found completes a lookup whose result is t, which may be nil.
+func found(t *meta.Topic, vhost, name, owner string) (*meta.Topic, error) {
 	if t == nil {
 		return nil, refusal.NoQueue(vhost, name)
 	}
@@ -153,8 +153,7 @@ func NameIn(vhost string, t *meta.Topic) string {
 	case t.Queue != nil:
 		return t.Queue.Name
 	case t.VHost() != meta.DefaultVHost:
-		_, name := meta.SplitQualified(t.Name)
-		return name
+		return meta.PlainName(t.Name)
 	case vhost != meta.DefaultVHost:
 		return strings.TrimPrefix(t.Name, vhost+".")
 	}
