@@ -524,10 +524,10 @@ func (s *Server) Stop() error {
 // for no request. It is for tests, and is not public API.
 func (s *Server) Kill() {
 	s.cancel()
-	if u := s.usage.Swap(nil); u != nil {
-		u.Kill()
-	}
 	s.node.Load().Kill()
+	if u := s.usage.Swap(nil); u != nil {
+		u.Kill() // after the node, because a killed process acknowledges nothing once its counting has ended
+	}
 	_ = s.stop(s.ctx)
 }
 

@@ -293,14 +293,13 @@ func TestStorageLimitAndUsageHoldAcrossAKill(t *testing.T) {
 	producer := c.client(
 		kgo.SeedBrokers(c.brokers[0].Address, c.brokers[1].Address), kgo.ClientID("@shop@load"),
 		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ProducerBatchMaxBytes(128<<10),
-		kgo.RecordPartitioner(kgo.RoundRobinPartitioner()), kgo.MaxBufferedRecords(20),
+		kgo.RecordPartitioner(kgo.RoundRobinPartitioner()), kgo.MaxBufferedRecords(100),
 		kgo.MetadataMinAge(100*time.Millisecond),
 	)
 	_, err := kadm.NewClient(producer).CreateTopic(c.context(), 6, 3, nil, "orders")
 	testkit.Must(t, err)
 
-	// The load writes at full speed, and tries again for ever. A killed broker does not count the records that it had
-	// not yet acknowledged, so the load keeps less than 1 % of the limit in flight.
+	// The load writes at full speed, and tries again for ever.
 	var acked atomic.Int64
 	var load sync.WaitGroup
 	ctx, stop := context.WithCancel(t.Context())
