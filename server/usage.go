@@ -12,10 +12,14 @@ import (
 
 // startUsage starts to measure and limit the virtual hosts. The queue service must have started.
 func (s *Server) startUsage(node *cluster.Node) {
-	service := usage.Start(usage.Options{
+	o := usage.Options{
 		Node: node, FS: s.env.fileSystem(), Dir: filepath.Join(s.o.Config.DataDir(), datadir.UsageDir),
 		Logger: loglevel.For(s.o.Logger, loglevel.Broker),
-	})
+	}
+	if s.o.Memory != nil { // Otherwise the broker shares its process, whose load says nothing about the broker's.
+		o.CPUWait = new(cpuWaits).mean
+	}
+	service := usage.Start(o)
 	s.usage.Store(service)
 	s.registry.MustRegister(service)
 	s.queues.Volumes().ObserveIn(service.CountStored)

@@ -74,6 +74,7 @@ type rateAccount struct {
 	team      *usage.Team
 	direction usage.Direction
 	pause     atomic.Pointer[teamPause] // the result of the last charge, or nil before the first
+	pace      usage.Pace                // only for writes
 }
 
 // teamPause applies only while the team has the same rate. It is fixed when the client is charged, so that the team's
@@ -89,7 +90,11 @@ func (s *Session) newRateAccount(name string, d usage.Direction) *rateAccount {
 
 // Charge is quota.Account.Charge.
 func (a *rateAccount) Charge(bytes int) time.Duration {
-	return max(a.client.Charge(bytes), a.chargeTeam(bytes))
+	pause := max(a.client.Charge(bytes), a.chargeTeam(bytes))
+	if a.direction == usage.Produced {
+		pause = max(pause, a.pace.Charge(a.team, bytes+usage.MessageLoad))
+	}
+	return pause
 }
 
 func (a *rateAccount) chargeTeam(bytes int) time.Duration {
@@ -107,7 +112,7 @@ func (a *rateAccount) chargeTeam(bytes int) time.Duration {
 
 // Pause is quota.Account.Pause.
 func (a *rateAccount) Pause() time.Duration {
-	pause, rate := a.client.Pause(), a.team.Rate(a.direction)
+	pause, rate := max(a.client.Pause(), a.pace.Pause()), a.team.Rate(a.direction)
 	if rate == meta.NoLimit {
 		return pause
 	}

@@ -18,13 +18,13 @@ func (s *Session) quotaClientFor(clientID string) quota.Client {
 // Metered reports whether any quota is set. If not, the front end need not measure its requests.
 func (s *Session) Metered() bool {
 	return !s.g.o.Quotas.None() || s.team.Rate(usage.Produced) != meta.NoLimit ||
-		s.team.Rate(usage.Consumed) != meta.NoLimit
+		s.team.Rate(usage.Consumed) != meta.NoLimit || s.team.MayPause()
 }
 
 // ChargeProducedFor counts a request that writes, whether or not it was refused.
 func (s *Session) ChargeProducedFor(clientID string, bytes int) time.Duration {
 	pause := s.g.o.Quotas.Record(meta.QuotaProducerRate, s.quotaClientFor(clientID), float64(bytes))
-	return max(pause, s.team.Charge(usage.Produced, bytes))
+	return max(pause, s.team.Charge(usage.Produced, bytes), s.produced.pace.Charge(s.team, bytes+usage.RequestLoad))
 }
 
 // FetchBytesFor limits the size of a response to what is left of the consumer quota.

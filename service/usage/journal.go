@@ -8,12 +8,14 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"sync"
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/internal/iolock"
 	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/internal/vfs"
+	"github.com/balsa-broker/balsa/internal/work"
 )
 
 const (
@@ -31,8 +33,7 @@ type journal struct {
 
 	mu      iolock.Mutex // guards the fields below
 	own     sheet
-	counted map[*Team]api.UsageTotals // the part of each team's traffic that is in a sheet
-	file    vfs.File                  // nil until the first line
+	file    vfs.File // nil until the first line
 	size    int64
 	closed  bool
 	failing bool // the last write has failed, which was logged
@@ -88,6 +89,40 @@ func (t *Team) traffic() api.UsageTotals {
 	}
 }
 
+// changedTeams lists the teams with traffic that is not in the journal, so that idle ones cost nothing.
+type changedTeams struct {
+	signal chan struct{}
+
+	mu    sync.Mutex // guards teams
+	teams []*Team
+}
+
+// noteTraffic must follow each change of the team's counters.
+func (t *Team) noteTraffic() {
+	t.load.markActive()
+	if t.changed.Load() || t.changed.Swap(true) {
+		return
+	}
+
+	c := &t.s.changed
+	c.mu.Lock()
+	c.teams = append(c.teams, t)
+	c.mu.Unlock()
+	work.Signal(c.signal)
+}
+
+// take empties the list. The caller reads the counters afterwards, so that it misses no change.
+func (c *changedTeams) take() []*Team {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	teams := c.teams
+	c.teams = nil
+	for _, t := range teams {
+		t.changed.Store(false)
+	}
+	return teams
+}
+
 // record adds the new traffic of the teams, and further totals, to the sheet of the day.
 func (j *journal) record(now time.Time, teams func() []*Team, more map[string]api.UsageTotals) {
 	j.mu.Lock()
@@ -96,14 +131,11 @@ func (j *journal) record(now time.Time, teams func() []*Team, more map[string]ap
 	added := map[string]api.UsageTotals{}
 	maps.Copy(added, more)
 	for _, t := range teams() {
-		all, old := t.traffic(), j.counted[t]
+		all, old := t.traffic(), t.counted
 		if all == old {
 			continue
 		}
-		if j.counted == nil {
-			j.counted = map[*Team]api.UsageTotals{}
-		}
-		j.counted[t] = all
+		t.counted = all
 		added[t.name] = added[t.name].Plus(api.UsageTotals{
 			BytesIn: all.BytesIn - old.BytesIn, BytesOut: all.BytesOut - old.BytesOut,
 			MessagesIn: all.MessagesIn - old.MessagesIn, MessagesOut: all.MessagesOut - old.MessagesOut,
@@ -153,19 +185,11 @@ func (j *journal) append(change *sheet) (err error) {
 	return nil
 }
 
-// checkpoint moves the sheet into the archive, and forgets the accounts that are not in the list.
-func (j *journal) checkpoint(teams func() []*Team) {
+// checkpoint moves the sheet into the archive.
+func (j *journal) checkpoint() {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.checkpointLocked()
-
-	kept := map[*Team]api.UsageTotals{}
-	for _, t := range teams() {
-		if counted, ok := j.counted[t]; ok {
-			kept[t] = counted
-		}
-	}
-	j.counted = kept
 }
 
 // checkpointLocked reports whether the sheet is durable. The next line then begins a new journal.
@@ -198,14 +222,18 @@ func (j *journal) close() {
 
 func (s *Service) journalLoop(ctx context.Context) {
 	for s.awaitActive(ctx) && retry.Sleep(ctx, journalEvery) == nil {
-		s.journal.record(time.Now(), s.allTeams, nil)
+		select {
+		case <-s.changed.signal:
+			s.journal.record(time.Now(), s.changed.take, nil)
+		case <-ctx.Done():
+		}
 	}
 }
 
 // checkpoint makes everything durable that this broker has counted.
 func (s *Service) checkpoint() {
 	now := time.Now()
-	s.journal.record(now, s.allTeams, s.ledger.sample(now))
+	s.journal.record(now, s.changed.take, s.ledger.sample(now))
 	s.forgetDeleted()
-	s.journal.checkpoint(s.allTeams)
+	s.journal.checkpoint()
 }

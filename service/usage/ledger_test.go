@@ -113,7 +113,7 @@ func TestJournalOutlastsAKillAndATornLine(t *testing.T) {
 	}
 	count(1, 1)
 	count(2, 10)
-	j.checkpoint(teams)
+	j.checkpoint()
 	count(2, 100)
 	count(2, 1000)
 	j.close()

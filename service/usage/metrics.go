@@ -1,6 +1,10 @@
 package usage
 
-import "github.com/prometheus/client_golang/prometheus"
+import (
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+)
 
 func describe(name, help string, labels ...string) *prometheus.Desc {
 	return prometheus.NewDesc("balsa_vhost_"+name, help, append([]string{"vhost"}, labels...), nil)
@@ -11,6 +15,8 @@ var (
 		"Bytes that this broker has stored for a virtual host (in), or sent to its consumers (out).", "direction")
 	messagesDesc = describe("messages_total",
 		"Messages that this broker has stored for a virtual host (in), or sent to its consumers (out).", "direction")
+	slowedDesc = describe("slowed_seconds_total",
+		"Time for which this broker has paused the writers of a virtual host, to leave CPU time to others.")
 	storedDesc = describe("stored_bytes",
 		"Bytes in one replica of each partition of a virtual host. Only the controller reports it.")
 	partitionsDesc = describe("partitions",
@@ -24,7 +30,7 @@ var (
 // Describe implements prometheus.Collector.
 func (s *Service) Describe(to chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
-		bytesDesc, messagesDesc, storedDesc, partitionsDesc, connectionsDesc, limitDesc,
+		bytesDesc, messagesDesc, slowedDesc, storedDesc, partitionsDesc, connectionsDesc, limitDesc,
 	} {
 		to <- d
 	}
@@ -36,9 +42,9 @@ func (s *Service) Collect(to chan<- prometheus.Metric) {
 	if !isActive(img) {
 		return
 	}
-	add := func(d *prometheus.Desc, kind prometheus.ValueType, value int64, labels ...string) {
+	add := func(d *prometheus.Desc, kind prometheus.ValueType, value float64, labels ...string) {
 		// A virtual host whose name is not UTF-8 has no series.
-		if m, err := prometheus.NewConstMetric(d, kind, float64(value), labels...); err == nil {
+		if m, err := prometheus.NewConstMetric(d, kind, value, labels...); err == nil {
 			to <- m
 		}
 	}
@@ -46,21 +52,22 @@ func (s *Service) Collect(to chan<- prometheus.Metric) {
 	for _, t := range s.allTeams() {
 		if img.HasVHost(t.name) {
 			traffic := t.traffic()
-			add(bytesDesc, prometheus.CounterValue, traffic.BytesIn, t.name, "in")
-			add(bytesDesc, prometheus.CounterValue, traffic.BytesOut, t.name, "out")
-			add(messagesDesc, prometheus.CounterValue, traffic.MessagesIn, t.name, "in")
-			add(messagesDesc, prometheus.CounterValue, traffic.MessagesOut, t.name, "out")
+			add(bytesDesc, prometheus.CounterValue, float64(traffic.BytesIn), t.name, "in")
+			add(bytesDesc, prometheus.CounterValue, float64(traffic.BytesOut), t.name, "out")
+			add(messagesDesc, prometheus.CounterValue, float64(traffic.MessagesIn), t.name, "in")
+			add(messagesDesc, prometheus.CounterValue, float64(traffic.MessagesOut), t.name, "out")
+			add(slowedDesc, prometheus.CounterValue, time.Duration(t.load.paused.Load()).Seconds(), t.name)
 		}
 	}
 	for vhost, now := range s.ledger.now() {
 		if !img.HasVHost(vhost) {
 			continue
 		}
-		add(storedDesc, prometheus.GaugeValue, now.StoredBytes, vhost)
-		add(partitionsDesc, prometheus.GaugeValue, now.Partitions, vhost)
-		add(connectionsDesc, prometheus.GaugeValue, now.Connections, vhost)
+		add(storedDesc, prometheus.GaugeValue, float64(now.StoredBytes), vhost)
+		add(partitionsDesc, prometheus.GaugeValue, float64(now.Partitions), vhost)
+		add(connectionsDesc, prometheus.GaugeValue, float64(now.Connections), vhost)
 		for name, value := range limitsByName(img, vhost) {
-			add(limitDesc, prometheus.GaugeValue, value, vhost, name)
+			add(limitDesc, prometheus.GaugeValue, float64(value), vhost, name)
 		}
 	}
 }

@@ -3,6 +3,7 @@
 // Each broker reports to a ledger on the controller (exchange.go, ledger.go), which leases it a part of the room that
 // each team has left (team.go, rate.go). The ledger is only in memory, and the brokers rebuild it for a new controller.
 // Traffic is recorded by the broker that has served it, and copied to all others (journal.go, archive.go, report.go).
+// A saturated broker slows the team that crowds out the others (pace.go).
 //
 // A cluster without virtual hosts does none of this. docs/design/usage.md explains the design.
 package usage
@@ -13,6 +14,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/calls"
@@ -31,12 +33,15 @@ type Node interface {
 	ReplicaSize(meta.PartitionKey) (cluster.ReplicaSize, bool)
 }
 
-// Options configure a Service. All are required.
+// Options configure a Service. All but CPUWait are required.
 type Options struct {
 	Node   Node
 	FS     vfs.FS
 	Dir    string // created with the first record
 	Logger *slog.Logger
+	// CPUWait returns how long goroutines have waited for a CPU on average since its last call. Without it, no team is
+	// slowed for the sake of others.
+	CPUWait func() time.Duration
 }
 
 // Service is one broker's part. Its methods may be called concurrently.
@@ -47,6 +52,8 @@ type Service struct {
 	archive  *archive
 	journal  *journal
 	refresh  refresher
+	changed  changedTeams
+	pacer    pacer
 
 	cancel context.CancelFunc
 	tasks  sync.WaitGroup
@@ -60,6 +67,8 @@ func Start(o Options) *Service {
 	s := &Service{o: o, teams: map[string]*Team{}}
 	s.exchange.init()
 	s.refresh.turn = make(chan struct{}, 1)
+	s.changed.signal = make(chan struct{}, 1)
+	s.pacer.loaded = make(chan struct{}, 1)
 	s.archive = openArchive(o.FS, o.Dir, o.Logger)
 	s.journal = openJournal(s.archive)
 	calls.Serve(o.Node,
@@ -67,7 +76,7 @@ func Start(o Options) *Service {
 
 	ctx, cancel := context.WithCancel(context.Background())
 	s.cancel = cancel
-	for _, loop := range []func(context.Context){s.exchangeLoop, s.journalLoop, s.archiveLoop} {
+	for _, loop := range []func(context.Context){s.exchangeLoop, s.journalLoop, s.archiveLoop, s.paceLoop} {
 		s.tasks.Go(func() { loop(ctx) })
 	}
 	return s
@@ -150,5 +159,6 @@ func (s *Service) CountStored(topic meta.TopicID, messages, bytes int) {
 		team := s.Team(t.VHost())
 		team.messagesIn.Add(int64(messages))
 		team.bytesIn.Add(int64(bytes))
+		team.noteTraffic()
 	}
 }

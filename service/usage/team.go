@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/humanize"
 	"github.com/balsa-broker/balsa/internal/retry"
@@ -28,6 +29,10 @@ type Team struct {
 
 	// The traffic since the broker started.
 	bytesIn, bytesOut, messagesIn, messagesOut atomic.Int64
+
+	changed atomic.Bool     // the team is in Service.changed
+	counted api.UsageTotals // the part of its traffic that is in a sheet; guarded by journal.mu
+	load    teamLoad
 
 	mu          sync.Mutex // guards the fields below
 	grant       grant      // the ledger's last answer
@@ -64,11 +69,15 @@ func (t *Team) limits() *meta.TeamLimits {
 	return &cached.TeamLimits
 }
 
+// isMeasured is false in a cluster without virtual hosts.
+func (t *Team) isMeasured() bool { return t != nil && len(t.s.o.Node.Image().VHosts) > 0 }
+
 // CountRead counts messages that a client of the team has received.
 func (t *Team) CountRead(messages, bytes int) {
-	if t != nil && len(t.s.o.Node.Image().VHosts) > 0 {
+	if t.isMeasured() && (messages > 0 || bytes > 0) {
 		t.messagesOut.Add(int64(messages))
 		t.bytesOut.Add(int64(bytes))
+		t.noteTraffic()
 	}
 }
 
