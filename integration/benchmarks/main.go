@@ -100,6 +100,11 @@ var sections = slices.Concat(figureSections, []section{
 	check("slowdisk", "A leader whose every fsync takes 2 s longer", 120, slowDisk),
 	check("queues", "Throughput of a queue with `balsa bench`", 70, queues),
 	check("tls", "The cost of TLS for clients", 135, tlsCost),
+	check("team-overhead", "A team's clients, compared with those of the default virtual host", 150,
+		withTeams(teamOverhead)),
+	check("team-neighbors", "A team beside one with 100 times as many clients", 120, withTeams(teamNeighbors)),
+	check("team-kills", "The usage report and the storage limit while brokers are killed", 80, withTeams(teamKills)),
+	check("teams", "1,000 teams on brokers of 1 GiB", 170, manyTeams),
 	check("journal", "Small batches to 1,000 partitions, with and without the journal", 155, journal),
 	check("delays", "A million delayed messages while brokers are killed", 265, delays),
 	check("memory", "Memory of a single broker as its log grows", 125, memory),
@@ -152,7 +157,8 @@ func main() {
 	flag.BoolVar(&o.short, "short", false, "a trial run with fewer rounds and less data")
 	flag.IntVar(&o.size, "size", 0,
 		"number of queues, partitions or clients for the sections sizing, shapes, create, sleeping, overload, "+
-			"fleet, standby, moves, rebuild, backup and restore, of messages for the section zeromq, "+
+			"fleet, standby, moves, rebuild, backup and restore, of teams for the section teams, "+
+			"of messages for the section zeromq, "+
 			"or of MiB of memory for the sections of bystanders")
 	flag.StringVar(&o.troubles, "troubles", "",
 		"comma-separated troubles for the sections of bystanders; a+b runs two at once (default: all)")
