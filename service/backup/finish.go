@@ -30,13 +30,17 @@ func (a *attempt) finish(ctx context.Context, began time.Time) (*manifest, error
 	if err != nil {
 		return nil, err
 	}
+
+	k := a.writer.newPacker(ctx)
+	defer k.fail(nil) // releases its context
+	if err := a.omitOtherGroups(ctx, k); err != nil {
+		return nil, err
+	}
 	maps.DeleteFunc(a.entries, func(_ meta.PartitionKey, e *entry) bool { return e.Last == 0 && e.Missing == "" })
 	for _, e := range a.entries {
 		m.Bytes += e.size()
 	}
 
-	k := a.writer.newPacker(ctx)
-	defer k.fail(nil) // releases its context
 	err = a.repack(ctx, k)
 	if err == nil {
 		m.Image, err = a.storeDocument(ctx, k, meta.EncodeImage(img), a.before.Image)

@@ -37,7 +37,7 @@ type manifest struct {
 	Settings *brokerSettings `json:"settings,omitempty"`
 	// WithoutSecret lists the users whose secret for RocketMQ clients is omitted from the image.
 	WithoutSecret []string `json:"without_secret,omitempty"`
-	// VHost is set if the backup has only the topics and queues of this virtual host. It needs meta.TeamsLevel.
+	// VHost is set if the backup has only this virtual host. It needs meta.TeamsLevel.
 	VHost string `json:"vhost,omitempty"`
 
 	// The remaining fields only describe the backup. See api.Backup.

@@ -73,8 +73,9 @@ func (rs *restorer) restoreOffsets(ctx context.Context, img *meta.Image) error {
 	var lost []api.BackupProblem
 	ends, shortened := shortenedLogs(img, b.table)
 	log := b.image.Topic(group.Topic)
+	read := func(x extent) ([]byte, error) { return rs.readOrConfirmLoss(ctx, r, x) }
 	for i := range int32(len(log.Partitions)) {
-		state, damage, err := rs.readGroups(ctx, r, b.table[meta.PartitionKey{Topic: log.ID, Partition: i}])
+		state, damage, err := replayGroups(b.table[meta.PartitionKey{Topic: log.ID, Partition: i}], read)
 		if err != nil {
 			return err
 		}
@@ -100,18 +101,16 @@ func (rs *restorer) restoreOffsets(ctx context.Context, img *meta.Image) error {
 	return rs.env.changeParameters(ctx, recordOf(img, r.ID).with(r.ID, lost...), done)
 }
 
-// readGroups replays a partition of __consumer_offsets, whose entry may be nil. It skips lost parts, and describes the
-// first in the result damage.
-func (rs *restorer) readGroups(
-	ctx context.Context, r *meta.Restore, e *entry,
-) (_ *group.State, damage string, _ error) {
+// replayGroups replays a partition of __consumer_offsets, whose entry may be nil. It skips lost parts, and describes
+// the first in the result damage.
+func replayGroups(e *entry, read func(extent) ([]byte, error)) (_ *group.State, damage string, _ error) {
 	state := group.NewState()
 	if e == nil {
 		return state, "", nil
 	}
 	damage = e.Missing
 	for _, p := range e.parts() {
-		content, err := rs.readOrConfirmLoss(ctx, r, p.extent)
+		content, err := read(p.extent)
 		switch {
 		case isLoss(err):
 			damage, err = cmp.Or(damage, err.Error()), nil

@@ -43,16 +43,17 @@ func (e *env) newTeamImport(b backupContents, vhost string, record restoreRecord
 	private := im.target.WithTopics()
 	private.Restore = nil
 	im.draft = meta.NewDraft(private)
+	im.draft.Unlimited()
 	return im
 }
 
 // admits reports whether a principal that is no member of the team is known to be the same one as in the backup.
 func (im *teamImport) admits(principal string) bool {
-	var was, now meta.User
+	same := im.manifest.Cluster == im.target.ClusterID
 	if name, isUser := strings.CutPrefix(principal, "User:"); isUser {
-		was, now = im.backup.User(name), im.target.User(name)
+		known, unchanged := im.backup.CompareUser(name, im.target.User(name))
+		same = unchanged || (same && !known && im.target.User(name) == nil)
 	}
-	same := maps.Equal(was, now) && (was != nil || im.manifest.Cluster == im.target.ClusterID)
 	if !same {
 		im.strangers = append(im.strangers, principal)
 	}
@@ -76,6 +77,9 @@ func (im *teamImport) definitions() (accepted []meta.Command) {
 	}
 	return accepted
 }
+
+// plannedRestore stands for the ID of a restore in its plan.
+const plannedRestore = "plan"
 
 // restoredID returns the ID that a restore gives a topic. The next controller derives the same one.
 func restoredID(restore string, from meta.TopicID) meta.TopicID {
@@ -188,6 +192,10 @@ func (rs *restorer) importTeam(ctx context.Context, target *meta.Image) error {
 			return err
 		}
 	}
+	shares := im.shares(rs.env.node.Image(), r.ID)
+	if err := cmp.Or(rs.env.node.Metadata.Change(ctx, shares.commands...)...); err != nil {
+		return err
+	}
 	if err := rs.env.node.Lease.Everywhere(ctx); err != nil {
 		return err
 	}
@@ -285,7 +293,7 @@ func (pl *planner) planTeam(ctx context.Context, r api.RestoreRequest) (*restore
 		return nil, err
 	}
 	definitions := im.definitions()
-	if p.topics, err = im.topics("plan"); err != nil {
+	if p.topics, err = im.topics(plannedRestore); err != nil {
 		return nil, err
 	}
 	if len(p.topics)+len(definitions) == 0 && img.HasVHost(r.VHost) {
@@ -362,15 +370,13 @@ func (p *restorePlan) noteTeam(im *teamImport, definitions []meta.Command) {
 		if old := p.image.TopicByID(t.From); old.Queue != nil {
 			names["queues and streams"] = append(names["queues and streams"], old.Queue.Name)
 		} else {
-			name := meta.PlainName(old.Name)
-			names["topics"] = append(names["topics"], name)
+			names["topics"] = append(names["topics"], meta.PlainName(old.Name))
 		}
 	}
 	for _, c := range definitions {
 		switch c := c.(type) {
 		case meta.SetUsers:
-			login := meta.PlainName(c.Changes[0].Name)
-			names["users"] = append(names["users"], login)
+			names["users"] = append(names["users"], meta.PlainName(c.Changes[0].Name))
 		case meta.SetExchange:
 			names["exchanges"] = append(names["exchanges"], c.Name.Name)
 		case meta.SetPolicy:
@@ -387,6 +393,10 @@ func (p *restorePlan) noteTeam(im *teamImport, definitions []meta.Command) {
 		p.note("It creates %s. Users and permissions that were revoked after the backup return.",
 			humanize.Plural(rules, "ACL"))
 	}
+	shares := im.shares(im.draft.Image(), plannedRestore)
+	if len(shares.restored) > 0 {
+		p.note("It restores these shares: %s.", humanize.List(shares.restored, 10))
+	}
 	if p.offsets {
 		p.note("Consumer groups continue from their offsets in the backup. Share groups start as in a new topic.")
 	}
@@ -395,13 +405,7 @@ func (p *restorePlan) noteTeam(im *teamImport, definitions []meta.Command) {
 	if !im.wholeTeam {
 		p.note("The virtual host is in use, so it keeps its users, permissions, policies and limits.")
 	}
-	var shares, secrets []string
-	for _, s := range p.image.Shares() {
-		isRestored := slices.ContainsFunc(p.topics, func(t meta.RestoreTopic) bool { return t.From == s.Topic.ID })
-		if isRestored || (im.wholeTeam && s.Taker == im.vhost) {
-			shares = append(shares, s.Topic.Name+" with "+s.Taker)
-		}
-	}
+	var secrets []string
 	for _, user := range p.manifest.WithoutSecret {
 		if im.wholeTeam && meta.QualifierOf(user) == im.vhost {
 			secrets = append(secrets, user)
@@ -414,7 +418,7 @@ func (p *restorePlan) noteTeam(im *teamImport, definitions []meta.Command) {
 		{im.existing, "These topics and queues exist, and stay as they are: %s."},
 		{im.refused, "Warning: some definitions are not restored: %s"},
 		{im.strangers, "These users are no members, and may not be the same here, so they get no permissions: %s."},
-		{shares, "Shares are not restored, because they involve other teams: %s."},
+		{shares.omitted, "These shares are not restored: %s."},
 		{secrets, "Warning: backups contain no RocketMQ secrets. Set them again with `balsa user secret` for: %s."},
 	} {
 		if len(n.names) > 0 {

@@ -15,7 +15,7 @@ import (
 
 var errDefaultVHost = errors.New("the virtual host / is backed up and restored with the whole cluster")
 
-// CreateOfVHost queues a backup that has only the topics and queues of one virtual host.
+// CreateOfVHost queues a backup that has only one virtual host.
 func (s *Service) CreateOfVHost(ctx context.Context, vhost string) (*api.BackupJob, error) {
 	a, err := s.askController(ctx, request{Action: actionCreateOfVHost, VHost: vhost})
 	return a.Job, err
@@ -54,7 +54,7 @@ func (s *Service) runVHostBackup(ctx context.Context, j *job) {
 	s.jobs.finish(j, s.env.now(), err)
 }
 
-// omitOtherVHosts removes the topics and queues that the backup of one virtual host does not need from the image.
+// omitOtherVHosts removes everything that the backup of one virtual host does not need from the image.
 func (a *attempt) omitOtherVHosts() error {
 	if a.vhost == "" {
 		return nil
@@ -62,15 +62,7 @@ func (a *attempt) omitOtherVHosts() error {
 	if err := a.image.CheckTeam(a.vhost); err != nil {
 		return err
 	}
-
-	// The internal topics have the offsets of its groups, and the state of its transactions.
-	var others []meta.TopicID
-	for t := range a.image.Topics() {
-		if !t.Internal && t.VHost() != a.vhost {
-			others = append(others, t.ID)
-		}
-	}
-	a.image = a.image.WithoutTopics(others...)
+	a.image = a.image.OnlyTeam(a.vhost)
 	return nil
 }
 

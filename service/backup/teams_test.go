@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"bytes"
 	"fmt"
 	"slices"
 	"testing"
@@ -160,6 +161,7 @@ func testRuleT20DeletedTeamComesBackAlone(t *testing.T) {
 	c.settle("shop")
 	c.settle("pay")
 	c.share("@shop@orders", "pay", "sales")
+	c.share("@pay@orders", "shop", "payments")
 	c.commitOffset("@pay@reader", "@shop@orders", 2)
 	c.change(newUser("operator", "salt"), newUser("leaver", "salt"))
 	c.change(meta.SetACLs{Add: []meta.ACL{
@@ -178,7 +180,10 @@ func testRuleT20DeletedTeamComesBackAlone(t *testing.T) {
 	before := c.image()
 	plan, err := c.first().Restore(t.Context(), api.RestoreRequest{VHost: "shop", DryRun: true})
 	testkit.Must(t, err)
-	for _, text := range []string{"topics: _schemas", "users: shop-app", "User:leaver", "@shop@orders with pay"} {
+	for _, text := range []string{
+		"topics: _schemas", "users: shop-app", "User:leaver", "restores these shares: @shop@orders with pay",
+		"@shop@payments (its owner must offer @pay@orders again)",
+	} {
 		wantNote(t, plan, text)
 	}
 	if plan.VHost != "shop" || plan.Progress.Partitions != 3 || c.image().Version != before.Version {
@@ -213,9 +218,12 @@ func testRuleT20DeletedTeamComesBackAlone(t *testing.T) {
 	if got := fmt.Sprint(slices.Sorted(slices.Values(principals))); got != "[User:@shop@shop-app User:operator]" {
 		t.Errorf("the ACLs name %s, want only the member and the operator", got)
 	}
-	if img.Queue("pay", "jobs") != nil || len(img.Shares()) > 0 || img.Restore.ClusterRestored ||
+	if img.Queue("pay", "jobs") != nil || len(img.Shares()) != 1 || img.Restore.ClusterRestored ||
 		img.Topic("shop.jobs").ID != before.Topic("shop.jobs").ID {
 		t.Error("the restore has changed something outside the virtual host")
+	}
+	if got := img.SharedTopic("pay", "sales"); got != img.Topic("@shop@orders") {
+		t.Errorf("the share of the restored topic names %v, want @shop@orders", got)
 	}
 	if held := c.resume(api.ResumeRequest{VHost: "pay"}).Topics; len(held) > 0 {
 		t.Errorf("resuming another virtual host affects %v", held)
@@ -308,6 +316,59 @@ func TestBackupOfOneTeamReplacesNoBackupOfTheCluster(t *testing.T) {
 		r.restore(api.RestoreRequest{VHost: "shop", Cluster: team.Cluster})
 		r.wantSettled("shop")
 		r.wantSettled("pay")
+	})
+}
+
+func TestBackupOfOneTeamHasNothingOfOthers(t *testing.T) {
+	testbed.Simulate(t, func(t *testing.T) {
+		c := startCluster(t, &remotetest.Memory{}, 1)
+		for _, vhost := range []string{"shop", "hidden", "web"} {
+			c.settle(vhost)
+		}
+		c.share("@shop@orders", "web", "sales")
+		c.share("@web@orders", "shop", "clicks")
+		c.commitOffset("auditor", "@shop@orders", 2)
+		c.commitOffset("hidden", "@hidden@orders", 2)
+		c.change(newUser("hidden", "salt"), newUser("guest", "hidden"), newUser("leaver", "hidden"))
+		guest := readRule("@shop@orders", "guest", true)
+		c.change(meta.SetACLs{Add: []meta.ACL{guest, readRule("@shop@orders", "leaver", true)}})
+		c.backUp() // its logs can be reused
+		team := c.await(c.first().CreateOfVHost(t.Context(), "shop")).Backup
+
+		// Read everything to which its manifest leads.
+		env := c.first().env
+		b, err := env.catalog.openContents(t.Context(), &meta.Restore{Cluster: team.Cluster, Backup: team.ID})
+		testkit.Must(t, err)
+		all := meta.EncodeImage(b.image)
+		for _, e := range b.table {
+			for x := range e.extents() {
+				content, err := x.read(t.Context(), env.store)
+				testkit.Must(t, err)
+				all = append(all, content...)
+			}
+		}
+		if at := bytes.Index(all, []byte("hidden")); at >= 0 {
+			t.Errorf("the backup of shop contains %q", all[max(at-20, 0):min(at+20, len(all))])
+		}
+
+		// The team comes back with a limit below its use, and takes the topic that is offered again.
+		c.change(meta.SetVHost{Name: "shop"})
+		c.change(meta.SetUsers{Changes: []meta.UserChange{{Name: "leaver", Mechanism: meta.ScramSHA256}}})
+		c.change(meta.SetVHost{Name: "shop", Exists: true})
+		limit := meta.ParameterKey{Component: meta.VHostLimit, VHost: "shop", Name: meta.MaxPartitionsLimit}
+		offer := meta.Share{Topic: c.image().Topic("@web@orders"), Taker: "shop"}.Offer()
+		c.change(meta.SetParameters{Changes: append(offer, meta.Parameter{ParameterKey: limit, Value: "1"})})
+		wantNote(t, c.restore(api.RestoreRequest{VHost: "shop", Backup: team.ID}), "no permissions: User:leaver.")
+		c.wantSettled("shop")
+		c.wantOffset("auditor", "@shop@orders", 2)
+		img := c.image()
+		if !img.ACLs.Has(guest) || img.SharedTopic("web", "sales") == nil || img.SharedTopic("shop", "clicks") == nil {
+			t.Errorf("the ACLs are %v and the shares %v, want the guest and both shares", img.AllACLs(), img.Shares())
+		}
+
+		// A backup of the cluster that follows one of a team has all offsets again.
+		c.await(c.first().CreateOfVHost(t.Context(), "shop"))
+		c.restoredFrom(&api.BackupJob{State: api.JobDone, Backup: c.backUp()}).wantOffset("hidden", "@hidden@orders", 2)
 	})
 }
 

@@ -2,6 +2,8 @@ package group
 
 import (
 	"context"
+	"maps"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
@@ -27,6 +29,19 @@ func (s *State) OffsetsOf(t *meta.Topic) map[string][]RestoredOffset {
 		}
 	}
 	return offsets
+}
+
+// OffsetRecords returns the records of the committed offsets for which keep returns true.
+func (s *State) OffsetRecords(keep func(group, topic string) bool) (records []Record) {
+	for _, id := range slices.Sorted(maps.Keys(s.groups)) {
+		offsets := s.groups[id].Offsets
+		for _, p := range sortedPartitions(offsets) {
+			if keep(id, p.Topic) {
+				records = append(records, offsetRecord(id, p, offsets[p]))
+			}
+		}
+	}
+	return records
 }
 
 // CommitRestored commits a group's offsets for a restored topic, even if the group has members. It replaces an
