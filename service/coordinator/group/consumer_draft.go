@@ -36,8 +36,8 @@ type draftInput struct {
 	now       time.Time
 	assignors []string // the first is the default
 	maxSize   int
-	groups    int  // number of groups in this partition of __consumer_offsets
-	share     bool // the group id belongs to a share group
+	groups    census // of this partition of __consumer_offsets
+	share     bool   // the group id belongs to a share group
 	group     config.Group
 	// noRoom is set while memory is too short for a new group, and noMember is the refusal of a new member.
 	noRoom, noMember error

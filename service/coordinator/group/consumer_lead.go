@@ -184,7 +184,7 @@ func (s *shard) draft(g *group, beats []*heartbeat, f func(*draft)) (*draft, err
 		if c == nil && (in != nil && in.Classic != nil || !g.classic.idle()) {
 			w.classic = g.classic
 		}
-		w.groups, w.share = st.Len(), in != nil && in.Share != nil
+		w.groups, w.share = st.census(g.id), in != nil && in.Share != nil
 		d = newDraft(w, g.id, c)
 		f(d)
 		for _, h := range beats {

@@ -487,13 +487,36 @@ func TestConsumersInPortions(t *testing.T) {
 
 func TestConsumerGroupsHaveALimit(t *testing.T) {
 	for _, c := range []struct {
-		groups int
+		groups census
 		want   error
-	}{{maxGroups - 1, nil}, {maxGroups, kerr.PolicyViolation}} {
+	}{
+		{census{maxGroups - 1, maxTeamGroups - 1}, nil},
+		{census{all: maxGroups}, kerr.PolicyViolation},
+		{census{maxTeamGroups, maxTeamGroups}, kerr.PolicyViolation},
+	} {
 		d := newDraft(draftInput{image: testImage(nil, nil), groups: c.groups, maxSize: 1, assignors: []string{"uniform"}}, "g", nil)
 		h := &heartbeat{req: join("m", "a")}
 		if d.handleHeartbeats([]*heartbeat{h}); !errors.Is(h.err, c.want) {
-			t.Errorf("%d groups: %v", c.groups, h.err)
+			t.Errorf("with %+v groups, a join returns %v, want %v", c.groups, h.err, c.want)
+		}
+	}
+}
+
+func TestGroupsAreCountedByTeam(t *testing.T) {
+	s := NewState()
+	orders := Partition{Topic: "orders"}
+	for _, id := range []string{"@a@1", "@a@2", "@a@2", "@a@3", "@b@1", "1"} {
+		s.Replay(offsetRecord(id, orders, Offset{}), Position{ProducerID: -1})
+	}
+	s.Replay(Record{Key: offsetRecord("@a@3", orders, Offset{}).Key}, Position{ProducerID: -1})
+
+	loaded := NewState()
+	if err := loaded.Restore(s.Snapshot()); err != nil {
+		t.Fatal(err)
+	}
+	for id, want := range map[string]census{"@a@new": {4, 2}, "@c@new": {4, 0}, "new": {4, 0}} {
+		if s.census(id) != want || loaded.census(id) != want {
+			t.Errorf("%s meets %+v, and %+v after a snapshot; want %+v", id, s.census(id), loaded.census(id), want)
 		}
 	}
 }

@@ -27,6 +27,8 @@ const (
 	newMemberTimeout = 5 * time.Minute
 	// maxGroups limits the groups in one partition of __consumer_offsets.
 	maxGroups = 100_000
+	// maxTeamGroups limits those of them that belong to one team.
+	maxTeamGroups = 10_000
 )
 
 // JoinGroup (versions 0-9) adds the client to the group's next generation. It waits until that generation starts, ctx
@@ -91,9 +93,9 @@ func (s *shard) join(g *group, client Client, req *kmsg.JoinGroupRequest, wait c
 	refuse := func(memberID string, err error) { wait <- joinError(memberID, err) }
 	var records []Record
 	streaming := false // it is a streams group with members
-	exists, groups := s.exists(g), 0
+	exists, groups := s.exists(g), census{}
 	s.lead.View(func(st *State) {
-		groups = st.Len()
+		groups = st.census(g.id)
 		if r := st.Group(g.id); r != nil && r.Consumer != nil {
 			if r.Consumer.memberCount() == 0 {
 				records = r.Consumer.tombstones(g.id)

@@ -79,7 +79,7 @@ func awaitedOffsets(img *meta.Image, g *Group, offsets []MirroredOffset) []Mirro
 
 func (c *Coordinator) mirroredRecords(st *State, id string, offsets []MirroredOffset, readAt int64) ([]Record, error) {
 	g := st.Group(id)
-	if g == nil && st.Len() >= maxGroups {
+	if g == nil && checkNewGroup(st.census(id), nil) != nil {
 		return nil, kerr.PolicyViolation
 	}
 	if g == nil {

@@ -156,10 +156,10 @@ func (s *shard) checkCommit(g *group, by Committer, txn bool) error {
 	k := g.classic
 	var consumers bool
 	var refused error
-	groups, exists := 0, !k.idle()
+	groups, exists := census{}, !k.idle()
 	knowsEpochs := by.knowsEpochs(txn)
 	s.lead.View(func(st *State) {
-		groups = st.Len()
+		groups = st.census(g.id)
 		r := st.Group(g.id)
 		if r == nil {
 			return
@@ -195,7 +195,7 @@ func (s *shard) checkCommit(g *group, by Committer, txn bool) error {
 			return kerr.GroupIDNotFound
 		}
 		return kerr.IllegalGeneration
-	case !exists && groups >= maxGroups:
+	case !exists && checkNewGroup(groups, nil) != nil:
 		return kerr.PolicyViolation
 	case by.Generation < 0 && k.phase == phaseEmpty:
 		return nil // an administrator, or a client that assigns partitions manually

@@ -11,16 +11,24 @@ import (
 // This file refuses new groups, members and offsets for which a replica has no memory. Updates and deletions always
 // pass. Most of these responses have only an error code, so the status names the cause.
 
+// census counts the groups of a shard: all, and those of the team to which a new group would belong.
+type census struct{ all, inTeam int }
+
+func (s *State) census(newGroup string) census { return census{s.Len(), s.teams.Beside(newGroup)} }
+
 // checkNewGroup returns POLICY_VIOLATION unless a shard with so many groups has room for another.
-func (s *shard) checkNewGroup(groups int) error {
+func (s *shard) checkNewGroup(groups census) error {
 	return checkNewGroup(groups, s.lead.CheckRoom(memory.Short))
 }
 
 // checkNewGroup is the method of that name for a decision without a shard. noRoom is the result of CheckRoom.
-func checkNewGroup(groups int, noRoom error) error {
+func checkNewGroup(groups census, noRoom error) error {
 	switch {
-	case groups >= maxGroups:
+	case groups.all >= maxGroups:
 		return refuse(kerr.PolicyViolation, "The coordinator has its maximum of %d groups.", maxGroups)
+	case groups.inTeam >= maxTeamGroups:
+		return refuse(kerr.PolicyViolation, "The coordinator has its maximum of %d groups for one virtual host.",
+			maxTeamGroups)
 	case noRoom != nil:
 		return refuse(kerr.PolicyViolation, "The group cannot be created: %v.", noRoom)
 	}

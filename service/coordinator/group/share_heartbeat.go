@@ -65,7 +65,7 @@ func (s *shard) shareGroup(g *group) (*ShareGroup, error) {
 	s.lead.View(func(st *State) {
 		switch in := st.Group(g.id); {
 		case in == nil:
-			noRoom = s.checkNewGroup(st.Len())
+			noRoom = s.checkNewGroup(st.census(g.id))
 		case in.Share == nil:
 			other = true
 		default:

@@ -6,6 +6,8 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+
+	"github.com/balsa-broker/balsa/service/coordinator"
 )
 
 // Partition identifies a partition by topic name, as the records of __consumer_offsets do.
@@ -74,6 +76,7 @@ func (g *Group) isStreams() bool { return g != nil && g.Consumer != nil && g.Con
 type State struct {
 	groups map[string]*Group
 	open   map[int64]map[string]struct{} // groups in which a producer's transaction has pending offsets
+	teams  coordinator.TeamCounts
 	// ignored counts the records that could not be decoded, such as those of later versions.
 	ignored uint64
 }
@@ -126,6 +129,7 @@ func (s *State) edit(id string) *Group {
 	if g == nil {
 		g = &Group{ID: id}
 		s.groups[id] = g
+		s.teams.Add(id, +1)
 	}
 	return g
 }
@@ -134,6 +138,7 @@ func (s *State) edit(id string) *Group {
 func (s *State) trim(id string) {
 	if g := s.groups[id]; g != nil && g.empty() {
 		delete(s.groups, id)
+		s.teams.Add(id, -1)
 	}
 }
 

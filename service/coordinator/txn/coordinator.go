@@ -324,6 +324,8 @@ const (
 	maxTxnBytes = 900 << 10
 	// maxIDs limits the transactional ids in one partition of __transaction_state.
 	maxIDs = 200_000
+	// maxTeamIDs limits those of them that belong to one team.
+	maxTeamIDs = 20_000
 )
 
 // decide makes a decision about a transactional id and returns once the decision is applied. It calls f with the id's
@@ -406,10 +408,11 @@ func (l *Lead) append(t *Txn, d *decision) error {
 	}
 	if t == nil {
 		full := false
-		l.View(func(s *State) { full = s.Len() >= maxIDs })
+		l.View(func(s *State) { full = s.isFull(d.next.ID) })
 		if full {
 			*d = refuse(protocol.PolicyViolation)
-			l.c.log.Warn("Too many transactional ids", "limit", maxIDs)
+			l.c.log.Warn("Too many transactional ids", "transactional_id", d.next.ID, "limit", maxIDs,
+				"limit_per_vhost", maxTeamIDs)
 			return nil
 		}
 		if l.CheckRoom(memory.Short) != nil {

@@ -16,8 +16,9 @@ var _ coordinator.State = (*State)(nil)
 // State is the replicated state of one partition of __transaction_state: the last record of each transactional id. The
 // runtime serializes the calls. A Txn is immutable, so readers may keep it without copying.
 type State struct {
-	txns map[string]*Txn
-	open map[string]*Txn // the ids with an ongoing or prepared transaction
+	txns  map[string]*Txn
+	open  map[string]*Txn // the ids with an ongoing or prepared transaction
+	teams coordinator.TeamCounts
 }
 
 // NewState is the state of an empty partition.
@@ -31,14 +32,21 @@ func (s *State) Get(id string) *Txn { return s.txns[id] }
 // Len is the number of ids.
 func (s *State) Len() int { return len(s.txns) }
 
+// isFull reports whether a limit forbids a new id.
+func (s *State) isFull(id string) bool { return s.Len() >= maxIDs || s.teams.Beside(id) >= maxTeamIDs }
+
 // put stores t, or deletes the id if t is nil.
 func (s *State) put(id string, t *Txn) {
 	delete(s.open, id)
+	if s.txns[id] != nil {
+		s.teams.Add(id, -1)
+	}
 	if t == nil {
 		delete(s.txns, id)
 		return
 	}
 	s.txns[id] = t
+	s.teams.Add(id, +1)
 	if t.open() {
 		s.open[id] = t
 	}
