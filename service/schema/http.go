@@ -62,7 +62,8 @@ func (s *Service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func (s *instance) serve(ctx context.Context, w http.ResponseWriter, c *call) {
 	// Each kind of request has its own slots, so that waiting for a leader or a parser delays no other kind.
 	slots := s.slots[c.request.Kind]
-	view, shared := s.follower.Recent(), s.sharedTopic(c)
+	view := s.follower.Recent()
+	shared := s.sharedTopic(view, c)
 	known := shared == "" && s.suffices(view, c)
 	if known {
 		slots = s.slots[rest.Static]

@@ -4,6 +4,7 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"net/http"
 	"strings"
 	"testing"
@@ -16,6 +17,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/server/servertest"
 	"github.com/balsa-broker/balsa/service/schema/frame"
@@ -216,6 +218,52 @@ func TestASharedTopicBringsOnlyItsOwnSchemas(t *testing.T) {
 
 	s.change(meta.SetParameters{Changes: share.End()})
 	taker.expect("GET /subjects/visits-value/versions/latest", "", "40401")
+}
+
+func TestASharedTopicBringsTheSubjectsOfItsRecords(t *testing.T) {
+	s := startShared(t)
+	owner, taker := s.user("shop", "ann", "*"), s.user("pay", "bob", "*")
+	subjects := []string{"com.shop.Order", "plain-com.shop.Order", "other-com.shop.Order", "other-value"}
+	for n, subject := range subjects {
+		owner.expect("POST /subjects/"+subject+"/versions", recordWith(fmt.Sprint("f", n)), `"id":`)
+	}
+
+	byRecord := map[string]*string{config.ValueStrategy: new("RecordNameStrategy")}
+	for topic, readable := range map[string]int32{"mixed": 1, "plain": 2} {
+		settings := map[string]map[string]*string{"mixed": byRecord}[topic]
+		share := meta.Share{Topic: s.createTopic("@shop@"+topic, settings), Taker: "pay", Name: "their-" + topic}
+		s.change(meta.SetParameters{Changes: append(share.Offer(), share.Take()...)})
+		for id := int32(1); int(id) <= len(subjects); id++ {
+			if got := taker.decode(share.Name, id); (got.JSON != nil) != (id == readable) {
+				t.Errorf("ID %d in %s is decoded as %s (%v), want only ID %d", id, topic, got.JSON, got.Err, readable)
+			}
+		}
+	}
+}
+
+func TestMembersDecodeAQueueThatUsesTheRegistryOfTheCluster(t *testing.T) {
+	s := startShared(t)
+	shop, operator := s.user("shop", "ann", "*"), s.operator()
+	for _, name := range []string{"jobs", "new"} {
+		declaration := `{"name":"` + name + `","vhost":"shop","durable":true}`
+		s.createTopic("shop."+name, map[string]*string{"balsa.stream": new(declaration)})
+	}
+	operator.expect("POST /subjects/shop.jobs-value/versions", recordWith("root"), `"id":1,`)
+	operator.expect("POST /subjects/secret-value/versions", recordWith("secret"), `"id":2,`)
+	shop.expect("POST /subjects/orders-value/versions", recordWith("team"), `"id":1,`)
+
+	for topic, want := range map[string]string{"jobs": `{"root":7}`, "new": `{"team":7}`} {
+		if got := shop.decode(topic, 1); string(got.JSON) != want {
+			t.Errorf("a member decodes a message of %s as %s (%v), want %s", topic, got.JSON, got.Err, want)
+		}
+	}
+	shop.expect("GET /schemas/ids/2?subject=jobs-value", "", "40301")
+	s.user("shop", "carl", "other").expect("GET /schemas/ids/1?subject=jobs-value", "", "on the topic jobs")
+
+	// Once the team has its own subject, the older messages need the prefix.
+	shop.expect("POST /subjects/jobs-value/versions", recordWith("own"), `"id":2,`)
+	shop.expect("GET /schemas/ids/2?subject=jobs-value", "", `\"own\"`)
+	shop.expect("GET /shares/jobs/schemas/ids/1", "", `\"root\"`)
 }
 
 func TestAnIdleFollowerForgetsItsTopicAndReturns(t *testing.T) {

@@ -24,7 +24,7 @@ const maxResponseBytes = 256 << 20
 // registry answers 503, until the timeout passes or the context ends. It follows no redirects.
 func NewClient(transport http.RoundTripper, root string, timeout time.Duration, opts ...sr.ClientOpt) *sr.Client {
 	opts = append(slices.Clip(opts), sr.URLs(root), sr.UserAgent("balsa"), sr.HTTPClient(&http.Client{
-		Transport:     retrying{transport, timeout},
+		Transport:     inVHost{retrying{transport, timeout}, vhostOfTopic},
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}))
 	client, err := sr.NewClient(opts...)
@@ -58,9 +58,6 @@ func (t retrying) RoundTrip(r *http.Request) (*http.Response, error) {
 
 // attempt reads the whole response, so that its body outlives the context of the request.
 func (t retrying) attempt(r *http.Request) (_ *http.Response, err error) {
-	if vhost, ok := r.Context().Value(vhostKey{}).(string); ok {
-		redirect(r.URL, vhost)
-	}
 	if r.GetBody != nil {
 		if r.Body, err = r.GetBody(); err != nil {
 			return nil, err

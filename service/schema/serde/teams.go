@@ -45,16 +45,22 @@ func StaysInCluster(ctx context.Context, client *sr.Client, queue meta.QueueName
 // InVHost returns a transport that sends the requests for the registry to that of a virtual host. The function vhost
 // is called for each request. If it returns the default virtual host, the broker chooses the client's home.
 func InVHost(next http.RoundTripper, vhost func() (string, error)) http.RoundTripper {
-	return inVHost{next, vhost}
+	return inVHost{next, func(*http.Request) (string, error) { return vhost() }}
+}
+
+// vhostOfTopic returns the virtual host that forTopic has chosen for a request, or "".
+func vhostOfTopic(r *http.Request) (string, error) {
+	vhost, _ := r.Context().Value(vhostKey{}).(string)
+	return vhost, nil
 }
 
 type inVHost struct {
 	next  http.RoundTripper
-	vhost func() (string, error)
+	vhost func(*http.Request) (string, error)
 }
 
 func (t inVHost) RoundTrip(r *http.Request) (*http.Response, error) {
-	vhost, err := t.vhost()
+	vhost, err := t.vhost(r)
 	if err != nil {
 		return nil, err
 	}
