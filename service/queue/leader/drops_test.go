@@ -48,6 +48,26 @@ func TestDeletedQueueIsCountedOnceWithOrWithoutALeader(t *testing.T) {
 	}
 }
 
+// The leader routes dead-lettered and forwarded messages in the virtual host of this name.
+func TestDeletedQueueStaysInItsVirtualHost(t *testing.T) {
+	testbed.Simulate(t, func(t *testing.T) {
+		brokers := Cluster(t, 1)
+		s, want := brokers[0], meta.QueueName{VHost: "shop", Name: "work"}
+		Succeeds(t, s.CreateVHost(t.Context(), want.VHost))
+		_, err := s.DeclareQueue(t.Context(), Declare{VHost: want.VHost, Name: want.Name, Durable: true})
+		testkit.Must(t, err)
+		key := meta.PartitionKey{Topic: s.Node.Image().Queue(want.VHost, want.Name).ID}
+		_, err = s.Route(want.VHost, &message.Message{RoutingKey: want.Name}, nil, make(ConfirmChan, 1), 0)
+		testkit.Must(t, err)
+		l := LeaderOf(t, brokers, key).LeadershipOf(key)
+
+		Succeeds(t, s.Node.Admin.DeleteTopics(t.Context(), []meta.TopicID{key.Topic})...)
+		if got := l.Name(); got != want {
+			t.Errorf("after its deletion, the queue republishes as %v, want %v", got, want)
+		}
+	})
+}
+
 func TestLostReplyIsCountedInItsVirtualHost(t *testing.T) {
 	testbed.Simulate(t, func(t *testing.T) {
 		brokers := Cluster(t, 2)

@@ -61,6 +61,7 @@ func (s *Leaders) PartialBytes() int {
 func (l *Leadership) Leaders() *Leaders                            { return l.s }
 func (l *Leadership) Key() meta.PartitionKey                       { return l.key }
 func (l *Leadership) Log() *partition.Partition                    { return l.log }
+func (l *Leadership) Name() meta.QueueName                         { return l.name() }
 func (l *Leadership) Epoch() int32                                 { return l.epoch }
 func (l *Leadership) Maintain()                                    { l.maintain() }
 func (l *Leadership) MaintainOnce()                                { l.maintainOnce() }

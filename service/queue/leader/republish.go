@@ -230,10 +230,11 @@ type refusedConfirmer struct {
 
 func (r refusedConfirmer) Confirmed([]uint64, error) { r.republisher.bytes.Done(r.bytes) }
 
-// name returns the virtual host and the name of the queue.
+// name returns the virtual host and the name of the queue. It does not ask the metadata, because messages may still be
+// on their way when the queue is deleted.
 func (l *Leadership) name() meta.QueueName {
-	if t := l.s.Node.Image().TopicByID(l.key.Topic); t != nil && t.Queue != nil {
-		return t.Queue.Key()
+	if l.declared != nil {
+		return l.declared.Key()
 	}
 	return meta.QueueName{VHost: meta.DefaultVHost, Name: l.queue}
 }
