@@ -1,14 +1,10 @@
 package server_test
 
 import (
-	"bytes"
 	"context"
-	"flag"
-	"fmt"
 	"math/rand/v2"
 	"reflect"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -21,64 +17,23 @@ import (
 	"github.com/balsa-broker/balsa/protocol"
 )
 
-var (
-	teamSeed     = flag.Uint64("teams.seed", 1, "the seed of the requests of a team's administrator")
-	teamRequests = flag.Int("teams.requests", 3000, "the number of those requests")
-)
-
-// The administrator of team a sends random requests of every API. They are full of the names and IDs of what others
-// own, in every spelling. Two things must hold:
-//
-//   - No response has the word "hidden", which only the names and values of others contain, and which is never sent.
-//   - The metadata, records and offsets of others do not change.
+// This test sends requests of every Kafka API. See teams_neighbours_test.go for what it asserts.
 func TestATeamsAdministratorGainsNothingOutside(t *testing.T) {
-	t.Parallel()
-	c := startCompany(t, "a", "b")
-	for _, other := range []*kgo.Client{c.operator(), c.as("b-lead")} {
-		adm := kadm.NewClient(other)
-		for _, topic := range []string{"orders", "a.jobs", "hidden"} {
-			c.fill(other, topic, "hidden")
-		}
-		for _, group := range []string{"billing", "hidden"} {
-			offsets := kadm.Offsets{}
-			offsets.Add(kadm.Offset{Topic: "orders", At: 1, LeaderEpoch: -1, Metadata: "hidden"})
-			testkit.Must(t, adm.CommitAllOffsets(c.context(), group, offsets))
-		}
-	}
-	c.addUser(kadm.NewClient(c.operator()), "outsider")
-	c.addUser(kadm.NewClient(c.as("b-lead")), "hidden")
-	before := c.outsideOf("a")
-
-	g := requestGenerator{Rand: rand.New(rand.NewPCG(*teamSeed, 0))}
-	for topic := range c.Services().Node.Image().Topics() {
+	n := startNeighbours(t)
+	g := requestGenerator{Rand: n.Rand}
+	for topic := range n.image().Topics() {
 		g.ids = append(g.ids, topic.ID)
 	}
-	broker := c.as("a-lead", kgo.RequestRetries(0)).SeedBrokers()[0]
-	answered := map[int16]int{}
-	for range *teamRequests {
+
+	broker := n.as("a-lead", kgo.RequestRetries(0)).SeedBrokers()[0]
+	n.run(len(protocol.Versions)-len(unsentAPIs)-2, func() {
 		req := g.request()
 		ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond) // some requests wait for other members
-		resp, err := broker.Request(ctx, req)
-		cancel()
-		if err != nil {
-			continue
+		defer cancel()
+		if resp, err := broker.Request(ctx, req); err == nil {
+			n.check(kmsg.NameForKey(req.Key()), true, req, resp.AppendTo(nil))
 		}
-		answered[req.Key()]++
-		if bytes.Contains(resp.AppendTo(nil), []byte("hidden")) {
-			t.Fatalf("seed %d: the request %+v has revealed %+v", *teamSeed, req, resp)
-		}
-
-		// The administrator may have locked itself out, which would make all further requests harmless.
-		switch req.(type) {
-		case *kmsg.CreateACLsRequest, *kmsg.DeleteACLsRequest:
-			c.restoreLead("a")
-		}
-	}
-
-	if len(answered) < len(protocol.Versions)-len(unsentAPIs)-2 {
-		t.Errorf("only these APIs were answered, so the test proves too little: %v", answered)
-	}
-	c.expect(fmt.Sprint("what others own after seed ", *teamSeed), c.outsideOf("a"), before)
+	})
 }
 
 // A topic's ID is not translated, so only the authorization keeps a member from it.
@@ -108,69 +63,6 @@ func TestNoRuleTakesAMemberOutside(t *testing.T) {
 	}
 }
 
-// restoreLead replaces the rules of a team with those of its administrator.
-func (c company) restoreLead(team string) {
-	inside := c.operator(kgo.ClientID("@" + team + "@test"))
-	defer inside.Close()
-	denials := kadm.NewACLs().AnyResource().Deny().DenyHosts().Operations(kadm.OpAny).
-		ResourcePatternType(kadm.ACLPatternAny)
-	_, err := kadm.NewClient(inside).DeleteACLs(c.context(), denials)
-	testkit.Must(c.t, err)
-	c.addRules(kadm.NewClient(inside), everything().Allow("User:"+team+"-lead").Clusters())
-}
-
-// outsideOf describes everything that does not belong to a team.
-func (c company) outsideOf(team string) string {
-	img, adm := c.Services().Node.Image(), kadm.NewClient(c.operator())
-	lines := []string{fmt.Sprint(img.ClusterConfig, img.BrokerConfig, img.Features, img.VHosts, *img.Brokers[1])}
-	add := func(owner string, what ...any) {
-		if owner != team {
-			lines = append(lines, fmt.Sprint(what...))
-		}
-	}
-
-	starts, err := adm.ListStartOffsets(c.context())
-	testkit.Must(c.t, err)
-	ends, err := adm.ListEndOffsets(c.context())
-	testkit.Must(c.t, err)
-	for t := range img.Topics() {
-		if !t.Internal {
-			add(t.VHost(), t.Name, t.ID, t.Configs, len(t.Partitions), starts[t.Name][0].Offset, ends[t.Name][0].Offset)
-		}
-	}
-
-	groups, err := adm.ListGroups(c.context())
-	testkit.Must(c.t, err)
-	for _, group := range groups.Groups() {
-		if meta.QualifierOf(group) != team {
-			offsets, err := adm.FetchOffsets(c.context(), group)
-			testkit.Must(c.t, err)
-			add("", group, offsets.Sorted())
-		}
-	}
-	configured, subscriptions := img.ConfiguredGroups()
-	for _, group := range append(configured, subscriptions...) {
-		add(meta.QualifierOf(group), group, img.GroupConfig(group))
-	}
-
-	for name, user := range img.Users.ByName.All() {
-		add(meta.QualifierOf(name), name, fmt.Sprintf("%x", fmt.Sprint(user)))
-	}
-	for resource, rules := range img.ACLs.ByResource.All() {
-		for _, rule := range rules {
-			acl := meta.ACL{ACLResource: resource, ACLRule: rule}
-			add(acl.Team(), acl)
-		}
-	}
-	if img.ClientQuotas != nil {
-		for entity, values := range img.ClientQuotas.Values.All() {
-			add(meta.QualifierOf(entity.User.Name), entity, values)
-		}
-	}
-	slices.Sort(lines)
-	return strings.Join(lines, "\n")
-}
-
 // requestGenerator fills requests with values that are likely to be accepted.
 type requestGenerator struct {
 	*rand.Rand
@@ -179,12 +71,6 @@ type requestGenerator struct {
 
 // unsentAPIs are those of the login.
 var unsentAPIs = []int16{protocol.SaslHandshake, protocol.SaslAuthenticate, protocol.ApiVersions}
-
-var confusableNames = []string{
-	"orders", "billing", "jobs", "a.jobs", "@b@orders", "@b@billing", "@a@orders", "@%2F@orders", "", "*", "@", "@b@",
-	"b-lead", "@b@b-lead", "outsider", "kafka-cluster", "@b@kafka-cluster", "1", "__consumer_offsets",
-	"balsa:vhost:*:*", "balsa:vhost:b:*", "balsa:vhost:/:*", "balsa:queue:/:orders", "balsa:queue:a:jobs",
-}
 
 // plausibleStrings has the values of the fields that are refused unless they have a certain form.
 var plausibleStrings = map[string][]string{

@@ -110,6 +110,14 @@ func (a *handlers) routes(add func(pattern string, f func(*http.Request) (any, e
 	}
 }
 
+// Patterns lists the routes as http.ServeMux patterns.
+func Patterns() (patterns []string) {
+	new(handlers).routes(func(pattern string, _ func(*http.Request) (any, error)) {
+		patterns = append(patterns, pattern)
+	})
+	return patterns
+}
+
 // clusterRoutes are the paths that need Describe on the cluster for GET, and Alter on the cluster for all other methods.
 func (a *handlers) clusterRoutes() map[string]func(*http.Request) (any, error) {
 	all := map[string]func(*http.Request) (any, error){
