@@ -44,6 +44,9 @@ func (a *Admin) CreateTopics(ctx context.Context, topics []*NewTopic) []error {
 	o := &a.s.g.o
 	create := func(dryRun bool) func([]*NewTopic) []error {
 		return func(topics []*NewTopic) []error {
+			if err := a.buildWalls(ctx, topics, dryRun); err != nil {
+				return slices.Repeat([]error{err}, len(topics))
+			}
 			specs := mapped(topics, func(t *NewTopic) admin.TopicSpec { return t.TopicSpec })
 			results, errs := o.Cluster.CreateTopics(ctx, specs, dryRun)
 			for i, result := range results {
@@ -55,8 +58,13 @@ func (a *Admin) CreateTopics(ctx context.Context, topics []*NewTopic) []error {
 
 	admitted := topicAdmission{queues: map[string]int{}}
 	k := steps[*NewTopic]{
-		permit:     a.permitNewTopic,
-		validate:   func(t *NewTopic) error { return admitted.admit(o.Image(), o.Config(), t) },
+		permit: a.permitNewTopic,
+		validate: func(t *NewTopic) error {
+			if err := admitted.admit(o.Image(), o.Config(), t); err != nil {
+				return err
+			}
+			return a.s.checkRoutingKeys(t.queueArguments())
+		},
 		partitions: func(t *NewTopic) int { return int(t.PartitionCount(o.Config())) },
 		commit:     create(false),
 		audit:      listed("created topic", describeNewTopic),
@@ -69,6 +77,27 @@ func (a *Admin) CreateTopics(ctx context.Context, topics []*NewTopic) []error {
 	}
 	errs, _ := administer(ctx, a, topics, k)
 	return errs
+}
+
+// queueArguments returns the virtual host and the arguments of the queue or stream that the topic declares, if any.
+func (t *NewTopic) queueArguments() (vhost string, arguments map[string]any) {
+	if q, _ := meta.ParseQueue(t.Name, t.Configs); q != nil { // a malformed setting is refused with the creation
+		return q.VHost, q.Arguments
+	}
+	return "", nil
+}
+
+func (a *Admin) buildWalls(ctx context.Context, topics []*NewTopic, dryRun bool) error {
+	if dryRun {
+		return nil
+	}
+	for _, t := range topics {
+		vhost, arguments := t.queueArguments()
+		if err := a.s.buildWallFor(ctx, vhost, arguments); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (a *Admin) permitNewTopic(t *NewTopic) error {

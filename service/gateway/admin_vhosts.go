@@ -20,9 +20,15 @@ func (a *Admin) CreateVHost(ctx context.Context, name string) error {
 // SetPolicy creates or replaces a policy.
 func (a *Admin) SetPolicy(ctx context.Context, p queue.Policy) error {
 	o := &a.s.g.o
+	check := func() error { return a.s.checkPolicy(p) }
 	return a.asAdministratorOf(ctx, ownerOfPolicy(p), single{
-		validate: func() error { return a.s.checkPolicy(p) },
-		commit:   func() error { return o.Queues.SetPolicy(ctx, p) },
+		validate: check,
+		commit: func() error {
+			if err := a.s.buildWall(ctx, p.VHost, check); err != nil {
+				return err
+			}
+			return o.Queues.SetPolicy(ctx, p)
+		},
 	})
 }
 
@@ -35,9 +41,13 @@ func (a *Admin) SetPolicies(ctx context.Context, policies []meta.SetPolicy) erro
 // DeletePolicy deletes a policy or an operator policy.
 func (a *Admin) DeletePolicy(ctx context.Context, vhost, name string, operator bool) error {
 	p := queue.Policy{VHost: vhost, Name: name, Operator: operator}
+	check := func() error { return a.s.checkPolicyDeletion(p) }
 	return a.asAdministratorOf(ctx, ownerOfPolicy(p), single{
-		validate: func() error { return a.s.checkPolicyDeletion(p) },
+		validate: check,
 		commit: func() error {
+			if err := a.s.buildWall(ctx, vhost, check); err != nil {
+				return err
+			}
 			if operator {
 				return a.s.g.o.Queues.DeleteOperatorPolicy(ctx, vhost, name)
 			}

@@ -1,8 +1,8 @@
 package gateway
 
 import (
+	"context"
 	"slices"
-	"strings"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/service/queue"
@@ -12,7 +12,8 @@ import (
 
 // The default exchange of the virtual host shop also reaches the topics of the default virtual host that are named
 // shop.NAME (meta.Image.Queue). They are not the team's. The broker dead-letters and forwards without a client, so a
-// member must not set up a route that can lead to one.
+// member must not set up a route that can lead to one. The checks use the virtual host's wall (meta.Image.Wall), which
+// keeps later topics out of reach.
 
 // routeKeys are the keys of a policy that name a routing key. The arguments of a queue have the prefix x-.
 var routeKeys = []string{"dead-letter-routing-key", "forward-routing-key", "half-check"}
@@ -33,7 +34,8 @@ func ownerOfPolicy(p queue.Policy) string {
 // checkPolicy refuses a member's policy that could route messages out of the team.
 func (s *Session) checkPolicy(p queue.Policy) error {
 	img := s.g.o.Image()
-	if !s.space.IsTeam() || !seesForeignTopics(img, p.VHost) {
+	wall := img.Wall(p.VHost)
+	if !s.space.IsTeam() || !wall.AdmitsAny() {
 		return nil
 	}
 
@@ -42,8 +44,8 @@ func (s *Session) checkPolicy(p queue.Policy) error {
 	for key, value := range p.Definition {
 		arguments["x-"+key] = value
 	}
-	leaves := func(r options.Route) bool { return leavesTeam(img, p.VHost, r) }
-	if p.Definition["alternate-exchange"] == "" || namesForeignTopic(img, p.VHost, arguments) ||
+	leaves := func(r options.Route) bool { return leavesTeam(wall, r) }
+	if p.Definition["alternate-exchange"] == "" || namesForeignTopic(wall, arguments) ||
 		slices.ContainsFunc(options.DeclaredRoutes(arguments), leaves) {
 		return errLeavesTeam(p.VHost)
 	}
@@ -58,18 +60,49 @@ func (s *Session) checkPolicy(p queue.Policy) error {
 // checkPolicyDeletion is checkPolicy for a deletion, which can remove a routing key or uncover another policy.
 func (s *Session) checkPolicyDeletion(p queue.Policy) error {
 	img := s.g.o.Image()
-	if !s.space.IsTeam() || !seesForeignTopics(img, p.VHost) {
+	if !s.space.IsTeam() || !img.Wall(p.VHost).AdmitsAny() {
 		return nil
 	}
 	return checkNewRoutes(img, meta.SetPolicy{Name: p.Key()})
 }
 
 // checkRoutingKeys refuses a member's queue with a routing key that a policy could complete to a route out of the team.
-func (s *Session) checkRoutingKeys(d queue.Declare) error {
-	if s.space.IsTeam() && namesForeignTopic(s.g.o.Image(), d.VHost, options.PlainTable(d.Arguments)) {
-		return errLeavesTeam(d.VHost)
+func (s *Session) checkRoutingKeys(vhost string, arguments map[string]any) error {
+	if s.space.IsTeam() && hasRoutingArguments(arguments) && namesForeignTopic(s.g.o.Image().Wall(vhost), arguments) {
+		return errLeavesTeam(vhost)
 	}
 	return nil
+}
+
+func hasRoutingArguments(arguments map[string]any) bool {
+	isSet := func(key string) bool { return arguments["x-"+key] != nil }
+	return slices.ContainsFunc(routeKeys, isSet) || len(options.DeclaredRoutes(arguments)) > 0
+}
+
+// buildWall must precede a member's change of routes. It then repeats the check of that change, because the wall may
+// admit a topic that was created meanwhile.
+func (s *Session) buildWall(ctx context.Context, vhost string, check func() error) error {
+	img := s.g.o.Image()
+	if !s.space.IsTeam() || img.HasWall(vhost) {
+		return nil
+	}
+	wall := img.Wall(vhost)
+	if len(wall.Value) > meta.MaxArguments {
+		return refusal.Errorf(refusal.Invalid, "too many topics of vhost '/' begin with '%s.', so only the "+
+			"administrators of the cluster can set policies and routes in vhost '%[1]s'", vhost)
+	}
+	if err := s.g.o.Cluster.SetParameters(ctx, wall); err != nil {
+		return err
+	}
+	return check()
+}
+
+// buildWallFor is buildWall for a new queue.
+func (s *Session) buildWallFor(ctx context.Context, vhost string, arguments map[string]any) error {
+	if !hasRoutingArguments(arguments) {
+		return nil
+	}
+	return s.buildWall(ctx, vhost, func() error { return s.checkRoutingKeys(vhost, arguments) })
 }
 
 // checkNewRoutes refuses a change of policies that gives an existing queue a route out of its team.
@@ -80,10 +113,11 @@ func checkNewRoutes(before *meta.Image, change meta.SetPolicy) error {
 	}
 
 	vhost := change.Name.VHost
+	wall := before.Wall(vhost)
 	for t := range before.TopicsIn(vhost) {
 		old := options.Routes(before, t)
 		for _, route := range options.Routes(after, t) {
-			if leavesTeam(after, vhost, route) && !slices.Contains(old, route) {
+			if leavesTeam(wall, route) && !slices.Contains(old, route) {
 				return errLeavesTeam(vhost)
 			}
 		}
@@ -91,34 +125,15 @@ func checkNewRoutes(before *meta.Image, change meta.SetPolicy) error {
 	return nil
 }
 
-// leavesTeam reports whether a route can reach a foreign topic, given that the virtual host sees one.
-func leavesTeam(img *meta.Image, vhost string, r options.Route) bool {
-	return r.Exchange == "" && (r.KeepsKey || hasForeignTopic(img, vhost, r.Key))
+// leavesTeam reports whether a route can reach a foreign topic, given that the virtual host sees one. It ignores
+// whether a queue of the team hides the topic, because the team can delete that queue.
+func leavesTeam(wall meta.Parameter, r options.Route) bool {
+	return r.Exchange == "" && (r.KeepsKey || wall.Admits(r.Key))
 }
 
-func namesForeignTopic(img *meta.Image, vhost string, arguments map[string]any) bool {
+func namesForeignTopic(wall meta.Parameter, arguments map[string]any) bool {
 	return slices.ContainsFunc(routeKeys, func(name string) bool {
 		key, isSet := arguments["x-"+name].(string)
-		return isSet && hasForeignTopic(img, vhost, key)
+		return isSet && wall.Admits(key)
 	})
-}
-
-// hasForeignTopic ignores whether a queue of the team hides the topic, because the team can delete that queue.
-func hasForeignTopic(img *meta.Image, vhost, key string) bool {
-	t := img.Topic(meta.QueueName{VHost: vhost, Name: key}.Resource())
-	return t != nil && t.Queue == nil && t.VHost() != vhost
-}
-
-func seesForeignTopics(img *meta.Image, vhost string) bool {
-	prefix := meta.QueueName{VHost: vhost}.Resource()
-	for t := range img.TopicsFrom(prefix) {
-		key, matches := strings.CutPrefix(t.Name, prefix)
-		if !matches {
-			break
-		}
-		if hasForeignTopic(img, vhost, key) {
-			return true
-		}
-	}
-	return false
 }

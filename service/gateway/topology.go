@@ -106,13 +106,18 @@ func exchangeChange(request, vhost, name string, rights ...auth.Right) *change {
 func (s *Session) DeclareQueue(ctx context.Context, d queue.Declare) (info queue.Info, err error) {
 	d.Owner = s.client.Owner
 	x := queueChange("queue.declare", kmsg.ACLOperationDescribe, d.VHost, d.Name)
+	var arguments map[string]any
 	if !d.Passive {
-		x.rights = auth.ToDeclareQueue(d.VHost, cmp.Or(d.Name, auth.ServerNamedQueue), options.PlainTable(d.Arguments))
+		arguments = options.PlainTable(d.Arguments)
+		x.rights = auth.ToDeclareQueue(d.VHost, cmp.Or(d.Name, auth.ServerNamedQueue), arguments)
 		x.partitions = d.NewPartitions(s.g.o.Image())
-		x.check = func() error { return s.checkRoutingKeys(d) }
+		x.check = func() error { return s.checkRoutingKeys(d.VHost, arguments) }
 	}
 
 	err = s.apply(ctx, x, func() error {
+		if err := s.buildWallFor(ctx, d.VHost, arguments); err != nil {
+			return err
+		}
 		if x.partitions > 0 && (d.Exclusive || !d.Durable) { // a new temporary queue
 			if err := s.AdmitState(); err != nil {
 				return err
