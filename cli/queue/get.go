@@ -214,14 +214,17 @@ func messagePrinter(c *cli.Context, out *bufio.Writer, decoder *recordio.Decoder
 		return decoder.Value(r)
 	}
 	if base.JSONOutput(c) {
-		e := json.NewEncoder(out)
-		e.SetEscapeHTML(false)
+		var line recordio.JSONLine
 		return func(d *amqpclient.Delivery) error {
-			m, err := jsonMessage(d, decode)
+			p, err := wire.ReadProperties(d.Properties)
 			if err != nil {
 				return err
 			}
-			return e.Encode(m)
+			if d.Body == nil {
+				d.Body = []byte{}
+			}
+			addMessage(&line, d, &p, decode(d.Body, p.Headers))
+			return line.End(out)
 		}, nil
 	}
 	return func(d *amqpclient.Delivery) error {
@@ -238,36 +241,30 @@ func messagePrinter(c *cli.Context, out *bufio.Writer, decoder *recordio.Decoder
 	}, nil
 }
 
-// jsonMessage returns a message and its properties as a JSON object. A body that is not valid UTF-8 is base64-encoded
-// in the field body_base64.
-func jsonMessage(d *amqpclient.Delivery, decode func([]byte, wire.Table) serde.Decoded) (map[string]any, error) {
-	p, err := wire.ReadProperties(d.Properties)
-	if err != nil {
-		return nil, err
-	}
-	m := map[string]any{"exchange": string(d.Exchange), "routing_key": string(d.RoutingKey), "redelivered": d.Redelivered}
-	if d.Body == nil {
-		d.Body = []byte{}
-	}
-	recordio.PutDecoded(m, "body", d.Body, decode(d.Body, p.Headers))
-	for name, value := range map[string]string{
-		"content_type": p.ContentType, "content_encoding": p.ContentEncoding, "correlation_id": p.CorrelationID, "reply_to": p.ReplyTo,
-		"expiration": p.Expiration, "message_id": p.MessageID, "type": p.Type, "user_id": p.UserID, "app_id": p.AppID,
-	} {
-		if value != "" {
-			m[name] = value
-		}
-	}
-	if p.Priority > 0 {
-		m["priority"] = p.Priority
-	}
-	if !p.Timestamp.IsZero() {
-		m["timestamp"] = p.Timestamp
-	}
+// addMessage adds a message and its properties to a JSON object, in alphabetical order.
+func addMessage(l *recordio.JSONLine, d *amqpclient.Delivery, p *wire.Properties, body serde.Decoded) {
+	l.OptionalText("app_id", p.AppID)
+	l.Decoded("body", d.Body, body)
+	l.OptionalText("content_encoding", p.ContentEncoding)
+	l.OptionalText("content_type", p.ContentType)
+	l.OptionalText("correlation_id", p.CorrelationID)
+	l.Text("exchange", string(d.Exchange))
+	l.OptionalText("expiration", p.Expiration)
 	if len(p.Headers) > 0 {
-		m["headers"] = p.Headers
+		l.Any("headers", p.Headers)
 	}
-	return m, nil
+	l.OptionalText("message_id", p.MessageID)
+	if p.Priority > 0 {
+		l.Int("priority", int64(p.Priority))
+	}
+	l.Bool("redelivered", d.Redelivered)
+	l.OptionalText("reply_to", p.ReplyTo)
+	l.Text("routing_key", string(d.RoutingKey))
+	if !p.Timestamp.IsZero() {
+		l.Any("timestamp", p.Timestamp)
+	}
+	l.OptionalText("type", p.Type)
+	l.OptionalText("user_id", p.UserID)
 }
 
 // queueFollower prints what the broker pushes to a consumer. It writes and acknowledges the messages that arrive

@@ -2,7 +2,6 @@ package recordio
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"net/http"
 	"regexp"
@@ -143,19 +142,6 @@ func (d *Decoder) noteMessage(part, topic, message string) {
 		base.Notef(d.c, "the %ss have several types, such as %q and %q; --decode -o json names the type of each",
 			part, first, message)
 	}
-}
-
-// PutDecoded is like PutBytes, but embeds decoded data as JSON, with its origin in the field NAME_schema. For bytes
-// that could not be decoded, the field NAME_error has the reason.
-func PutDecoded(m map[string]any, name string, raw []byte, d serde.Decoded) {
-	if d.JSON == nil {
-		PutBytes(m, name, raw)
-		if d.Err != nil {
-			m[name+"_error"] = d.Err.Error()
-		}
-		return
-	}
-	m[name], m[name+"_schema"] = json.RawMessage(d.JSON), d.Origin(name == "key")
 }
 
 // lazyTunnel connects at its first request, so that records without schemas cost nothing.

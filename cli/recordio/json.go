@@ -18,7 +18,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/units"
 )
 
-// jsonSource makes a record of each JSON object. It is the inverse of jsonRecord, and also reads the output of
+// jsonSource makes a record of each JSON object. It is the inverse of jsonPrinter, and also reads the output of
 // kcat -J and rpk.
 type jsonSource struct {
 	template kgo.Record
@@ -51,7 +51,7 @@ type recordInput struct {
 	Partition   *int32          `json:"partition"`
 	Timestamp   json.RawMessage `json:"timestamp"`
 
-	// consume --decode adds these fields; see PutDecoded.
+	// consume --decode adds these fields; see JSONLine.Decoded.
 	KeySchema   json.RawMessage `json:"key_schema"`
 	KeyError    json.RawMessage `json:"key_error"`
 	ValueSchema json.RawMessage `json:"value_schema"`

@@ -3,10 +3,9 @@ package recordio
 import (
 	"bufio"
 	"bytes"
-	"encoding/json"
 	"io"
 	"strings"
-	"unicode/utf8"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/urfave/cli/v2"
@@ -51,9 +50,7 @@ func RecordPrinter(c *cli.Context, out *bufio.Writer, decoder *Decoder) (func(*k
 		return nil, err
 	}
 	if base.JSONOutput(c) {
-		e := json.NewEncoder(out)
-		e.SetEscapeHTML(false)
-		return func(r *kgo.Record) error { return e.Encode(jsonRecord(r, decoder)) }, nil
+		return (&jsonPrinter{out: out, decoder: decoder}).print, nil
 	}
 	format, err := formatter(c)
 	if err != nil {
@@ -94,35 +91,37 @@ func shows(c *cli.Context, r *kgo.Record) bool {
 	return err == nil && !bytes.Equal(format(nil, r), format(nil, &kgo.Record{}))
 }
 
-// jsonRecord returns a record in the form that balsa produce --input json reads. A key or value that is not valid UTF-8
-// is base64-encoded in the field key_base64 or value_base64. A null key or value stays null.
-func jsonRecord(r *kgo.Record, decoder *Decoder) map[string]any {
-	m := map[string]any{
-		"topic": r.Topic, "partition": r.Partition, "offset": r.Offset, "leader_epoch": r.LeaderEpoch,
-		"timestamp": r.Timestamp.UTC().Format("2006-01-02T15:04:05.000Z"),
-	}
-	PutDecoded(m, "key", r.Key, decoder.Key(r))
-	PutDecoded(m, "value", r.Value, decoder.Value(r))
-	if len(r.Headers) > 0 {
-		headers := make([]map[string]any, 0, len(r.Headers))
-		for _, h := range r.Headers {
-			own := map[string]any{}
-			PutBytes(own, "key", []byte(h.Key))
-			PutBytes(own, "value", h.Value)
-			headers = append(headers, own)
-		}
-		m["headers"] = headers
-	}
-	return m
+// jsonPrinter prints records in the form that balsa produce --input json reads. It is not safe for concurrent use.
+type jsonPrinter struct {
+	out     io.Writer
+	decoder *Decoder
+	line    JSONLine
+
+	// Consecutive records often have the same timestamp, and formatting it costs as much as the rest of a short one.
+	time     time.Time
+	timeText []byte
 }
 
-func PutBytes(m map[string]any, name string, b []byte) {
-	switch {
-	case b == nil:
-		m[name] = nil
-	case utf8.Valid(b):
-		m[name] = string(b)
-	default:
-		m[name+"_base64"] = b
+func (p *jsonPrinter) print(r *kgo.Record) error {
+	if p.timeText == nil || !r.Timestamp.Equal(p.time) {
+		p.time = r.Timestamp
+		p.timeText = r.Timestamp.UTC().AppendFormat(p.timeText[:0], "2006-01-02T15:04:05.000Z")
 	}
+
+	// The fields are in alphabetical order.
+	l := &p.line
+	if len(r.Headers) > 0 {
+		l.objects("headers", len(r.Headers), func(i int) {
+			l.Bytes("key", []byte(r.Headers[i].Key))
+			l.Bytes("value", r.Headers[i].Value)
+		})
+	}
+	l.Decoded("key", r.Key, p.decoder.Key(r))
+	l.Int("leader_epoch", int64(r.LeaderEpoch))
+	l.Int("offset", r.Offset)
+	l.Int("partition", int64(r.Partition))
+	l.Bytes("timestamp", p.timeText)
+	l.Text("topic", r.Topic)
+	l.Decoded("value", r.Value, p.decoder.Value(r))
+	return l.End(p.out)
 }

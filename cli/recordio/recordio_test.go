@@ -7,7 +7,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kgo"
 )
 
 // The error says that a partition has no leader, instead of naming a failed shard of the request.
@@ -33,12 +32,5 @@ func TestParseFrom(t *testing.T) {
 		if got, err := parsePosition(s, now); err == nil {
 			t.Errorf("%q was taken as %v", s, got)
 		}
-	}
-}
-
-func TestJSONRecord(t *testing.T) {
-	r := jsonRecord(&kgo.Record{Value: []byte{0xff, 0x00}, Headers: []kgo.RecordHeader{{Key: "h", Value: []byte("v")}}}, nil)
-	if r["key"] != nil || r["value_base64"] == nil || r["headers"] == nil {
-		t.Fatalf("%v", r)
 	}
 }

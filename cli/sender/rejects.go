@@ -2,7 +2,6 @@ package sender
 
 import (
 	"bytes"
-	"encoding/json"
 	"fmt"
 	"os"
 
@@ -48,19 +47,20 @@ func openRejects(c *cli.Context, source recordio.Source, inputs []string) (*reje
 // write appends a line of JSON for each entry. They are durable on return, because a pipe keeps no other copy.
 func (r *rejectFile) write(entries []entry) error {
 	var b bytes.Buffer
-	out := json.NewEncoder(&b)
-	out.SetEscapeHTML(false)
+	var line recordio.JSONLine
 	for _, e := range entries {
-		m := map[string]any{"line": e.At.Line, "reason": operations.ErrorText(e.Err)}
 		if len(r.inputs) > 0 {
-			m["file"] = r.inputs[e.At.Line-1]
-		} else {
-			recordio.PutBytes(m, "input", e.Text)
+			line.Text("file", r.inputs[e.At.Line-1])
 		}
 		if table, ok := r.source.(recordio.Table); ok {
-			m["header"] = table.Header()
+			line.Any("header", table.Header())
 		}
-		_ = out.Encode(m)
+		if len(r.inputs) == 0 {
+			line.Bytes("input", e.Text)
+		}
+		line.Int("line", int64(e.At.Line))
+		line.Text("reason", operations.ErrorText(e.Err))
+		_ = line.End(&b) // Strings and a buffer cannot fail.
 	}
 	_, err := r.file.Write(b.Bytes())
 	if err == nil && r.regular {
