@@ -126,66 +126,6 @@ func (o *messageOutput) flush() error {
 	return err
 }
 
-// pollQueue prints the messages that are ready. It reports whether the broker has confirmed the end of the connection,
-// and thereby the acknowledgements.
-func pollQueue(c *cli.Context, queue string, output *messageOutput) (closed bool, err error) {
-	if c.IsSet("prefetch") || c.IsSet("argument") {
-		return false, base.Usagef("--prefetch and --argument need --follow")
-	}
-	cl, err := base.ConnectAMQP(c, amqpclient.Options{})
-	if err != nil {
-		return false, err
-	}
-	n, err := getMessages(c, cl, queue, output)
-	if n == 0 && err == nil {
-		base.Notef(c, "queue %s has no message that is ready", queue)
-	}
-	closing := base.CloseAMQP(cl)
-	return closing == nil, cmp.Or(err, closing)
-}
-
-// getMessages fetches and prints messages, and then acknowledges or requeues them.
-func getMessages(c *cli.Context, cl *amqpclient.Client, queue string, output *messageOutput) (n int, err error) {
-	var last uint64
-	acks := newAcknowledger(c, cl, pipeAckWindow)
-	defer func() {
-		acked, failed := acks.settle()
-		if last > acked {
-			requeue(c, cl, last)
-		}
-		if failed != nil {
-			output.printed = int(acked)
-		}
-		err = cmp.Or(err, failed)
-	}()
-
-	for ; c.Bool("all") || n < c.Int("count"); n++ {
-		if err = context.Cause(c.Context); err != nil {
-			break
-		}
-		// An interrupted call would end the connection, and lose the acknowledgement of the previous message.
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(c.Context), c.Duration("timeout"))
-		answer, err := amqpclient.Call[any](ctx, cl, &wire.BasicGet{Queue: queue})
-		cancel()
-		if err != nil {
-			return n, err
-		}
-		m, ok := answer.(*amqpclient.Get)
-		if !ok {
-			break // the queue is empty
-		}
-		last = m.Tag
-		err = cmp.Or(output.add(&m.Delivery), output.flush())
-		if err == nil && c.Bool("ack") {
-			err = acks.wrote(last)
-		}
-		if err != nil {
-			return n, err
-		}
-	}
-	return n, err
-}
-
 // requeue returns all unacknowledged messages to their queue. Unlike basic.nack, basic.recover never counts as a failed
 // delivery, so only --fail sends the former, for the messages up to the tag printed.
 func requeue(c *cli.Context, cl *amqpclient.Client, printed uint64) {

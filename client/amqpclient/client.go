@@ -3,10 +3,13 @@
 package amqpclient
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"net"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 )
@@ -53,7 +56,8 @@ type Client struct {
 	replies chan any      // the server's responses to Call
 	ended   chan struct{} // closed after err is set
 
-	calling sync.Mutex // serializes calls, because AMQP responses carry no request ID
+	calling sync.Mutex  // serializes calls, because AMQP responses carry no request ID
+	getting atomic.Bool // GetEach awaits several responses
 
 	mu        sync.Mutex
 	changed   sync.Cond // signalled when c.out or c.err changes
@@ -150,6 +154,32 @@ func reply[M any](ctx context.Context, c *Client) (M, error) {
 	err := fmt.Errorf("the server answers with %T, not %T", m, none)
 	c.fail(err)
 	return none, err
+}
+
+// GetEach sends a number of basic.get methods at once, and calls f for each message. The timeout applies to each
+// answer, and ends the connection.
+func (c *Client) GetEach(queue string, count int, timeout time.Duration, f func(*Get)) error {
+	c.calling.Lock()
+	defer c.calling.Unlock()
+	c.getting.Store(true)
+	defer c.getting.Store(false)
+	get := wire.AppendMethod(nil, channel, &wire.BasicGet{Queue: queue})
+	c.send(func(b []byte) []byte { return append(b, bytes.Repeat(get, count)...) })
+
+	late := time.AfterFunc(timeout, func() { c.fail(context.DeadlineExceeded) })
+	defer late.Stop()
+	for range count {
+		late.Reset(timeout)
+		answer, err := reply[any](context.Background(), c)
+		if err != nil {
+			return err
+		}
+		late.Stop()
+		if m, ok := answer.(*Get); ok {
+			f(m)
+		}
+	}
+	return nil
 }
 
 // Confirm enables publisher confirms. Options.Confirmed is then called for every message that is published.

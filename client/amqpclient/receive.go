@@ -82,6 +82,14 @@ func (c *Client) receive(f wire.Frame, m *content) error {
 
 // answer passes a method to the Call that waits for it.
 func (c *Client) answer(method any) {
+	if c.getting.Load() {
+		select {
+		case c.replies <- method:
+		case <-c.ended:
+		}
+		return
+	}
+
 	select {
 	case c.replies <- method:
 	default:

@@ -309,7 +309,7 @@ func (ch *channel) handleMethod(id wire.MethodID, arguments, payload []byte) err
 	case *wire.BasicCancel:
 		ch.cancel(id, m)
 	case *wire.BasicGet:
-		return ch.get(id, m)
+		return ch.get(id, m, payload)
 	case *wire.BasicRecover:
 		return ch.recover(m.Requeue, &wire.BasicRecoverOk{})
 	case *wire.BasicRecoverAsync:

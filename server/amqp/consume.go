@@ -15,8 +15,8 @@ import (
 	"github.com/balsa-broker/balsa/service/queue/options"
 )
 
-// consumer is the state of a basic.consume, or of a basic.get that found a message. The connection's lock guards the
-// fields below the field `get`.
+// consumer is the state of a basic.consume, or of basic.get methods that found messages. The connection's lock guards
+// the fields below the field `get`.
 type consumer struct {
 	ch        *channel
 	tag       string

@@ -24,12 +24,7 @@ type noAckRun struct {
 // scheduled again if it may have more deliveries, or if the buffer was full before its turn.
 func (r *writerRound) appendDeliveries(c *conn, b []byte) []byte {
 	for i := range r.gets {
-		g := &r.gets[i]
-		if tag := r.assignTags(g.consumer, []queue.Delivery{g.delivery}); tag != 0 {
-			m := &g.delivery.Message
-			b = wire.AppendGetOk(b, g.consumer.ch.id, tag, g.delivery.Count > 1, m.Exchange, m.RoutingKey, g.ready)
-			b = wire.AppendContent(b, g.consumer.ch.id, g.consumer.properties(&g.delivery), m.Body, c.FrameMax)
-		}
+		b = r.appendGot(b, &r.gets[i])
 	}
 	clear(r.gets)
 	for i, k := range r.awake {
@@ -42,6 +37,24 @@ func (r *writerRound) appendDeliveries(c *conn, b []byte) []byte {
 		b = r.take(k, b)
 	}
 	clear(r.awake)
+	return b
+}
+
+// appendGot appends the responses to consecutive basic.get methods.
+func (r *writerRound) appendGot(b []byte, g *getReply) []byte {
+	k := g.consumer
+	defer k.taken()
+	tag := r.assignTags(k, g.List)
+	if tag == 0 {
+		return b
+	}
+
+	for i := range g.List {
+		d := &g.List[i]
+		ready := uint32(g.Ready) + uint32(len(g.List)-1-i)
+		b = wire.AppendGetOk(b, k.ch.id, tag+uint64(i), d.Count > 1, d.Message.Exchange, d.Message.RoutingKey, ready)
+		b = wire.AppendContent(b, k.ch.id, k.properties(d), d.Message.Body, k.ch.c.FrameMax)
+	}
 	return b
 }
 
@@ -78,7 +91,7 @@ func (r *writerRound) take(k *consumer, b []byte) []byte {
 	return b
 }
 
-// taken undoes the increment of k.unsettled in writerRound.take.
+// taken undoes an increment of k.unsettled that has kept the consumer open, as in writerRound.take.
 func (k *consumer) taken() {
 	k.ch.c.Mu.Lock()
 	k.unsettled--

@@ -1,6 +1,8 @@
 package amqp
 
 import (
+	"bytes"
+	"errors"
 	"time"
 
 	"github.com/balsa-broker/balsa/internal/retry"
@@ -42,62 +44,136 @@ func (p *polling) foundEmpty(name string) (until time.Time) {
 	return time.Time{}
 }
 
-// takeOne takes a message from a queue for basic.get. A lingering get ends when another frame arrives for the channel.
-func (ch *channel) takeOne(name string) (d *queue.Delivery, from queue.Consumer, ready int64, err error) {
-	c := ch.c
-	var until time.Time
-	for first := true; ; first = false {
-		if d, from, ready, err = c.Session.Get(c.Ctx, "basic.get", c.VHost, name); d != nil || err != nil {
-			ch.polling.expects = false
-			return d, from, ready, err
-		}
-		if first {
-			until = ch.polling.foundEmpty(name)
-		}
-		if !time.Now().Before(until) || ch.hasPending() {
-			return nil, nil, 0, nil
-		}
-		if err := retry.Sleep(c.Ctx, lingerStep); err != nil {
-			return nil, nil, 0, err
-		}
-	}
-}
-
-// get handles basic.get.
-func (ch *channel) get(id wire.MethodID, m *wire.BasicGet) error {
+// get handles a basic.get, together with the equal ones that directly follow it. A client that does not wait for each
+// answer thus gets many messages for one commit.
+func (ch *channel) get(id wire.MethodID, m *wire.BasicGet, payload []byte) error {
 	name, err := ch.queueName(m.Queue)
 	if err != nil {
 		return err
 	}
-	ch.runAsync(id, func() error {
-		// A client that does not read must not collect messages in the broker's memory.
-		c := ch.c
-		c.Mu.Lock()
-		for len(c.gets) > 0 && !c.Gone() && c.WaitCtx.Err() == nil {
-			c.Changed.Wait()
-		}
-		c.Mu.Unlock()
 
-		d, from, ready, err := ch.takeOne(name)
+	run := &getRun{ch: ch, name: name, noAck: m.NoAck, left: 1}
+	for ch.pending.Len() > 0 && isMethod(ch.pending.List()[0], payload) {
+		ch.dequeue()
+		run.left++
+	}
+	ch.runAsync(id, run.answer)
+	return nil
+}
+
+func isMethod(f wire.Frame, payload []byte) bool {
+	return f.Kind == wire.FrameMethod && bytes.Equal(f.Payload, payload)
+}
+
+// errNoReader ends a get whose connection is ending.
+var errNoReader = errors.New("the client reads no more messages")
+
+// getRun is a series of equal basic.get methods. It belongs to the channel's asynchronous method.
+type getRun struct {
+	ch    *channel
+	name  string
+	noAck bool
+	left  int // the methods that have no answer yet
+}
+
+// answer answers all methods of the run.
+func (r *getRun) answer() error {
+	c := r.ch.c
+	for r.left > 0 {
+		if !c.awaitGetReplies() {
+			return nil
+		}
+		found, err := r.takeOrLinger()
 		if err != nil {
 			return err
 		}
-		if d == nil {
-			c.send(ch.id, &wire.BasicGetEmpty{})
-			return nil
+
+		// All methods had arrived when the queue was found empty.
+		for ; !found && r.left > 0; r.left-- {
+			c.send(r.ch.id, &wire.BasicGetEmpty{})
 		}
-		k := &consumer{
-			ch: ch, queue: from, name: name, noAck: m.NoAck, get: true, stopped: true,
-			addsDeliveryCount: c.countsFailures(name),
+	}
+	return nil
+}
+
+// takeOrLinger is like take, but may linger. That ends when another frame arrives for the channel.
+func (r *getRun) takeOrLinger() (found bool, err error) {
+	ch := r.ch
+	var until time.Time
+	for first := true; ; first = false {
+		if found, err = r.take(); found || err != nil {
+			ch.polling.expects = false
+			return found, err
 		}
-		k.refreshTimeout()
-		ch.lastGet = k
+		if first {
+			until = ch.polling.foundEmpty(r.name)
+		}
+		if !time.Now().Before(until) || r.left > 1 || ch.hasPending() {
+			return false, nil
+		}
+		if err := retry.Sleep(ch.c.Ctx, lingerStep); err != nil {
+			return false, err
+		}
+	}
+}
+
+// take answers as many methods as one request to the queue yields messages.
+func (r *getRun) take() (found bool, err error) {
+	c := r.ch.c
+	var k *consumer
+	err = c.Session.GetUpTo(c.Ctx, "basic.get", c.VHost, r.name, r.left, func(got queue.Got) error {
+		if k == nil {
+			k = r.open(got.From)
+		}
+		r.left -= len(got.List)
+
+		// The reply keeps the consumer open until it is written.
 		c.Mu.Lock()
-		ch.open[k] = struct{}{}
-		c.gets = append(c.gets, getReply{k, *d, uint32(ready)})
+		k.unsettled++
+		c.gets = append(c.gets, getReply{k, got})
 		c.StartWriter()
 		c.Mu.Unlock()
+
+		if got.More && !c.awaitGetReplies() {
+			return errNoReader
+		}
 		return nil
 	})
-	return nil
+	if errors.Is(err, errNoReader) {
+		err = nil
+	}
+	if k != nil {
+		k.taken()
+	}
+	return k != nil, err
+}
+
+// open adds the consumer of a get to the channel. It stays open at least until the caller calls taken.
+func (r *getRun) open(from queue.Consumer) *consumer {
+	ch := r.ch
+	k := &consumer{
+		ch: ch, queue: from, name: r.name, noAck: r.noAck, get: true, stopped: true, unsettled: 1,
+		addsDeliveryCount: ch.c.countsFailures(r.name),
+	}
+	k.refreshTimeout()
+	ch.lastGet = k
+
+	ch.c.Mu.Lock()
+	defer ch.c.Mu.Unlock()
+	ch.open[k] = struct{}{}
+	return k
+}
+
+// awaitGetReplies waits until the writer has taken the earlier messages, because a client that does not read must not
+// collect them in the broker's memory. It returns false if the connection ends first.
+func (c *conn) awaitGetReplies() bool {
+	c.Mu.Lock()
+	defer c.Mu.Unlock()
+	for len(c.gets) > 0 {
+		if c.Gone() || c.WaitCtx.Err() != nil {
+			return false
+		}
+		c.Changed.Wait()
+	}
+	return true
 }

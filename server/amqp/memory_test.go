@@ -147,21 +147,28 @@ func (m *memoryQueues) Consume(_ context.Context, c queue.Consume) (queue.Consum
 	return k, nil
 }
 
-func (m *memoryQueues) Get(ctx context.Context, _, name, owner string) (*queue.Delivery, queue.Consumer, int64, error) {
+func (m *memoryQueues) GetUpTo(ctx context.Context, _, name, owner string, most int, each func(queue.Got) error) error {
 	if m.onGet != nil {
 		if err := m.onGet(ctx); err != nil {
-			return nil, nil, 0, err
+			return err
 		}
 	}
+
 	m.mu.Lock()
-	defer m.mu.Unlock()
 	q, err := m.find(name, owner)
-	if err != nil || len(q.ready) == 0 {
-		return nil, nil, 0, err
-	}
 	k := &memoryConsumer{m: m, q: q, held: map[uint64]memoryMessage{}}
-	d := k.take()
-	return &d, k, int64(len(q.ready)), nil
+	var parts []queue.Got
+	for err == nil && len(q.ready) > 0 && len(parts) < most {
+		list := []queue.Delivery{k.take()}
+		more := len(q.ready) > 0 && len(parts)+1 < most
+		parts = append(parts, queue.Got{List: list, From: k, Ready: int64(len(q.ready)), More: more})
+	}
+	m.mu.Unlock()
+
+	for i := 0; i < len(parts) && err == nil; i++ {
+		err = each(parts[i])
+	}
+	return err
 }
 
 func (k *memoryConsumer) take() queue.Delivery {

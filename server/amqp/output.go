@@ -13,11 +13,10 @@ type output struct {
 	round   writerRound // belongs to the writer goroutine
 }
 
-// getReply is the answer to a basic.get.
+// getReply has the answers to consecutive basic.get methods.
 type getReply struct {
 	consumer *consumer
-	delivery queue.Delivery
-	ready    uint32
+	queue.Got
 }
 
 // send queues a method. It waits while too much output is pending, so only the reader and asynchronous methods may call

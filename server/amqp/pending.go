@@ -35,6 +35,15 @@ func (ch *channel) enqueue(f wire.Frame) bool {
 	return true
 }
 
+// dequeue removes the first queued frame of a channel that is not busy.
+func (ch *channel) dequeue() wire.Frame {
+	f := ch.pending.List()[0]
+	ch.pending.Drop(1)
+	ch.c.pending -= len(f.Payload) + amqpconn.MessageCost
+	ch.c.Net.Memory.Release(len(f.Payload) + amqpconn.MessageCost)
+	return f
+}
+
 // hasPending reports whether frames are waiting for the channel's asynchronous method.
 func (ch *channel) hasPending() bool {
 	ch.c.Mu.Lock()
@@ -50,10 +59,7 @@ func (ch *channel) catchUp() error {
 	}
 	ch.busy = nil
 	for ch.busy == nil && ch.pending.Len() > 0 {
-		f := ch.pending.List()[0]
-		ch.pending.Drop(1)
-		ch.c.pending -= len(f.Payload) + amqpconn.MessageCost
-		ch.c.Net.Memory.Release(len(f.Payload) + amqpconn.MessageCost)
+		f := ch.dequeue()
 		if err := ch.c.handle(f); err != nil { // the frame may belong to a reopened channel with the same number
 			return err
 		}

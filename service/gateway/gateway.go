@@ -95,7 +95,7 @@ type Queues interface {
 
 	Consume(context.Context, queue.Consume) (queue.Consumer, error)
 	OpenLink(context.Context, queue.Consume) (queue.Link, error)
-	Get(ctx context.Context, vhost, name, owner string) (d *queue.Delivery, c queue.Consumer, ready int64, err error)
+	GetUpTo(ctx context.Context, vhost, name, owner string, most int, each func(queue.Got) error) error
 	Peek(key meta.PartitionKey, limit queue.PeekLimit) (list []queue.Peeked, led bool, err error)
 	Find(context.Context, queue.Search) (queue.Searched, error)
 

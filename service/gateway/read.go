@@ -21,10 +21,7 @@ func toRead(vhost, name string) auth.Right { return auth.OnQueue(kmsg.ACLOperati
 
 // Read applies the rules to one request. The function `read` fetches the messages, and returns their size.
 func (s *Session) Read(ctx context.Context, request string, right auth.Right, read func() (int, error)) error {
-	if err := s.awaitQuota(ctx, meta.QuotaConsumerRate, s.consumed.Pause); err != nil {
-		return err
-	}
-	if err := s.permit(ctx, request, right); err != nil {
+	if err := s.admitRead(ctx, request, right); err != nil {
 		return err
 	}
 
@@ -32,6 +29,26 @@ func (s *Session) Read(ctx context.Context, request string, right auth.Right, re
 	s.team.CountRead(0, bytes)
 	s.consumed.Charge(bytes)
 	return err
+}
+
+// admitRead waits until the rules allow a read.
+func (s *Session) admitRead(ctx context.Context, request string, right auth.Right) error {
+	if err := s.awaitQuota(ctx, meta.QuotaConsumerRate, s.consumed.Pause); err != nil {
+		return err
+	}
+	return s.permit(ctx, request, right)
+}
+
+// chargeDeliveries counts messages that the client is about to receive.
+func (s *Session) chargeDeliveries(list []queue.Delivery) {
+	bytes := 0
+	for i := range list {
+		bytes += sizeOf(&list[i].Message)
+	}
+	if bytes > 0 {
+		s.team.CountRead(len(list), bytes)
+		s.consumed.Charge(bytes)
+	}
 }
 
 // permit checks permissions against current metadata. A read that has waited must call it again.
@@ -55,17 +72,29 @@ func (s *Session) traced(ctx context.Context) context.Context {
 func (s *Session) Get(
 	ctx context.Context, request, vhost, name string,
 ) (d *queue.Delivery, c queue.Consumer, ready int64, err error) {
-	err = s.Read(ctx, request, toRead(vhost, name), func() (int, error) {
-		d, c, ready, err = s.g.o.Queues.Get(s.traced(ctx), vhost, name, s.client.Owner)
-		if d == nil {
-			return 0, err
-		}
-		return sizeOf(&d.Message), err
+	err = s.GetUpTo(ctx, request, vhost, name, 1, func(got queue.Got) error {
+		d, c, ready = &got.List[0], got.From, got.Ready
+		return nil
 	})
-	if d != nil {
-		s.team.CountRead(1, 0)
-	}
 	return d, c, ready, err
+}
+
+// GetUpTo takes messages from a queue, as queue.Service.GetUpTo does. Each part passes the rules, so the function
+// `each` should return only when the client is ready for the next one.
+func (s *Session) GetUpTo(
+	ctx context.Context, request, vhost, name string, most int, each func(queue.Got) error,
+) error {
+	right := toRead(vhost, name)
+	if err := s.admitRead(ctx, request, right); err != nil {
+		return err
+	}
+	return s.g.o.Queues.GetUpTo(s.traced(ctx), vhost, name, s.client.Owner, most, func(got queue.Got) error {
+		s.chargeDeliveries(got.List)
+		if err := each(got); err != nil || !got.More {
+			return err
+		}
+		return s.admitRead(ctx, request, right)
+	})
 }
 
 // Peek returns the next messages of a partition without removing them, or false if this broker does not lead it.
@@ -132,14 +161,7 @@ func (b *subscription) take(from func(limit int) []queue.Delivery, limit int) []
 	}
 
 	list := from(limit)
-	bytes := 0
-	for i := range list {
-		bytes += sizeOf(&list[i].Message)
-	}
-	if bytes > 0 {
-		s.team.CountRead(len(list), bytes)
-		s.consumed.Charge(bytes)
-	}
+	s.chargeDeliveries(list)
 	return list
 }
 

@@ -119,6 +119,7 @@ type (
 
 	Consume        = consumer.Consume
 	Consumer       = consumer.Consumer
+	Got            = consumer.Got
 	Link           = consumer.Link
 	Outcome        = consumer.Outcome
 	Mailbox        = consumer.Mailbox

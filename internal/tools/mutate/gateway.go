@@ -78,7 +78,7 @@ var ofGateway = []removal{
 		"service/gateway", "TestRuleA6ProducerQuota",
 	},
 	{
-		ac + 6, "a delivery is charged", "service/gateway:take",
+		ac + 6, "a delivery is charged", "service/gateway:chargeDeliveries",
 		"s.consumed.Charge(bytes)", "",
 		"service/gateway", "TestRuleA6ConsumerQuota",
 	},

@@ -96,8 +96,8 @@ func (s *Consumers) Consume(ctx context.Context, o Consume) (Consumer, error) {
 	return c, nil
 }
 
-// attach attaches c to the given partitions and waits for the commit. If the argument `once` is set, c receives a
-// single message, as basic.get does.
+// attach attaches c to the given partitions and waits for the commit. If the argument `once` is set, c receives only
+// messages that are ready now, up to its prefetch, as basic.get does.
 func (s *Consumers) attach(ctx context.Context, c *queueConsumer, keys []meta.PartitionKey, once bool) (err error) {
 	c.prefetch.Store(int64(c.o.Prefetch))
 	waits := make([]<-chan error, len(keys))
@@ -118,6 +118,7 @@ func (s *Consumers) attach(ctx context.Context, c *queueConsumer, keys []meta.Pa
 		x.parts[p.id] = p
 		s.rememberClient(ctx, p)
 		if once {
+			p.assigned = uint64(c.o.Prefetch)
 			p.looping = x.pollsInLoop()
 			x.takeSettledLocked() // an acknowledgement may release the next message of its key
 		}

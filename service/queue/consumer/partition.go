@@ -13,8 +13,13 @@ type partitionConsumer struct {
 	consumer *queueConsumer
 	index    int // in queueConsumer.parts
 	id       uint64
-	once     bool // the consumer is a get of a single message
+	once     bool // the consumer is a get, whose prefetch is the most messages that it takes
 	looping  bool // the get is part of a polling loop, so another one is likely to follow its acknowledgement
+
+	// assigned is the number of a get's last delivery. Until the leader has reported it, it is the highest possible
+	// one.
+	assigned uint64
+	counted  bool // the leader has reported it
 
 	attachedIn uint64 // the number of the session in which the consumer was last attached
 	base       uint64 // added to the ledger's delivery numbers, which restart with each session
@@ -56,14 +61,10 @@ func (p *partitionConsumer) refusal() error {
 }
 
 func (p *partitionConsumer) attachCommand() ledger.Command {
-	c := ledger.Command{
+	return ledger.Command{
 		Kind: ledger.Attach, Consumer: p.id, Prefetch: uint32(max(p.prefetch(), 1)),
-		Exclusive: p.consumer.o.Exclusive, Priority: p.consumer.priority,
+		Exclusive: p.consumer.o.Exclusive, Priority: p.consumer.priority, Once: p.once,
 	}
-	if p.once {
-		c.Once, c.Prefetch = true, 1
-	}
-	return c
 }
 
 // attachLocked attaches the consumer in the current session, and opens a session if there is none.
@@ -193,7 +194,7 @@ func (p *partitionConsumer) lazy() bool { return p.session.temporary || p.consum
 
 // forgetLocked removes a consumer from its session once it gets no more deliveries and has none to settle.
 func (p *partitionConsumer) forgetLocked() {
-	if (p.once || p.cancelled) && p.unsettled == 0 {
+	if (p.cancelled || (p.once && p.received >= p.assigned)) && p.unsettled == 0 {
 		delete(p.session.parts, p.id)
 	}
 }
@@ -249,7 +250,7 @@ func (p *partitionConsumer) restartLocked() bool {
 	clear(p.settled[:])
 	if p.once {
 		p.refused = rpc.ErrSessionEnded
-		p.consumer.o.Wake() // safe under the lock, because the callback that getFrom has set takes no lock
+		p.consumer.o.Wake() // safe under the lock, because the callback that newGet has set takes no lock
 	}
 	if p.once || p.cancelled {
 		return false

@@ -219,8 +219,7 @@ func (x *session) skipLocked(id, number uint64) *queueConsumer {
 	if !p.once {
 		return nil
 	}
-	p.refused = rpc.ErrNoMessage
-	delete(x.parts, id)
+	p.forgetLocked()
 	return p.consumer
 }
 

@@ -108,8 +108,8 @@ func (c *queueConsumer) released(n int) {
 	}
 }
 
-func (c *queueConsumer) Cancel(ctx context.Context) error {
-	var waits []<-chan error
+// stop ends the deliveries, and requeues the messages that were not taken. The channels report the commits.
+func (c *queueConsumer) stop() (waits []<-chan error) {
 	for _, p := range c.parts {
 		x := p.session
 		x.mu.Lock()
@@ -126,7 +126,11 @@ func (c *queueConsumer) Cancel(ctx context.Context) error {
 		}
 		x.mu.Unlock()
 	}
-	for _, w := range waits {
+	return waits
+}
+
+func (c *queueConsumer) Cancel(ctx context.Context) error {
+	for _, w := range c.stop() {
 		select {
 		case err := <-w:
 			if err != nil {

@@ -134,10 +134,14 @@ func (p *partitionConsumer) addCreditLocked(c ledger.Command) {
 	}
 }
 
-// noteDrainsLocked records how far committed drains have got.
+// noteDrainsLocked records how far committed drains and gets have got.
 func (x *session) noteDrainsLocked(drains []rpc.Drain) {
 	for _, d := range drains {
-		if p := x.parts[d.Consumer]; p != nil && p.credit.drainSeq == d.Seq {
+		switch p := x.parts[d.Consumer]; {
+		case p == nil:
+		case p.once:
+			p.noteAssignedLocked(d.Last)
+		case p.credit.drainSeq == d.Seq:
 			p.credit.drainSeq, p.credit.limit = 0, d.Last
 			p.recallLocked()
 			x.s.Go(p.consumer.o.Wake)

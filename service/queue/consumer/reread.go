@@ -35,9 +35,10 @@ type bufferWatch struct {
 func isFreed(d *rpc.Delivery) bool { return d.Count == 0 }
 
 // watchBufferLocked is called when messages have arrived. A busy consumer arms the timer five times a second.
+// A get of one message takes it at once.
 func (p *partitionConsumer) watchBufferLocked(after time.Duration) {
 	w := &p.watch
-	if w.armed || p.once {
+	if w.armed || p.assigned == 1 {
 		return
 	}
 

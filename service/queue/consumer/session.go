@@ -54,6 +54,7 @@ type session struct {
 	asking   bool // the goroutine session.askLeader is running
 	lazy     bool // session.send is waiting for gatherLazyAcks
 
+	countsGets  bool             // the leader reports the last delivery of a get, which older brokers do not
 	annotated   int              // the size of the annotations in x.commands
 	gotSettled  time.Time        // when the message of a get was last settled
 	commitTimes [2]time.Duration // how long the last two successful requests took

@@ -132,7 +132,7 @@ func TestGetThatWaits(t *testing.T) {
 			defer cancel()
 			got := make(chan error, 1)
 			go func() {
-				_, _, err := s.getFrom(ctx, "test", key)
+				_, err := newGet("test", 1, false).begin(ctx, s, key)
 				got <- err
 			}()
 			testkit.Until(t, "the command waits", func() bool { x.mu.Lock(); defer x.mu.Unlock(); return len(x.waiters) > 0 })
@@ -144,6 +144,35 @@ func TestGetThatWaits(t *testing.T) {
 				t.Fatal(err)
 			}
 		})
+	}
+}
+
+// An older leader does not report how many messages a get has taken.
+func TestGetOfManyMessagesStartsAgainUnderAnOlderLeader(t *testing.T) {
+	s := detached()
+	defer s.Stop()
+	x := newSession(s, meta.PartitionKey{})
+	x.sending = true // nothing is sent
+	x.countsGets = true
+	s.sessions[x.key] = x
+	got := make(chan error, 1)
+	go func() {
+		_, err := newGet("test", x.mostForGet(), false).begin(t.Context(), s, x.key)
+		got <- err
+	}()
+
+	testkit.Until(t, "the command is committed", func() bool {
+		x.mu.Lock()
+		defer x.mu.Unlock()
+		waits := len(x.waiters) > 0
+		x.commitLocked(x.last)
+		return waits
+	})
+	if err := <-got; !endedEarly(err) || x.mostForGet() != 1 {
+		t.Fatalf("the get returned %v, and the next may take %d; want another attempt for 1", err, x.mostForGet())
+	}
+	if last := x.commands[len(x.commands)-1]; last.Outcome != ledger.Released || last.Ranges[0].First != 1 {
+		t.Errorf("the last command is %+v, want one that releases all messages", last)
 	}
 }
 

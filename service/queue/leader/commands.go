@@ -39,7 +39,7 @@ func (s *Leaders) serveLedger(ctx context.Context, from int32, payload []byte) (
 			if !l.prepareCommands() {
 				return nil, rpc.ErrNotLeader
 			}
-			if slices.ContainsFunc(commands, func(c ledger.Command) bool { return c.Drain || (c.Once && c.Prefetch > 0) }) {
+			if slices.ContainsFunc(commands, func(c ledger.Command) bool { return c.Drain || isGet(c) }) {
 				l.AwaitAdmitted(ctx)
 			}
 			if err := l.propose(&proposal{commands: commands}); err != nil {
@@ -117,16 +117,29 @@ func refusals(state *ledger.Ledger, commands []ledger.Command) (list []rpc.Attac
 	return list
 }
 
-// drains lists the results of the commands with Drain.
+// drains lists the results of the commands with Drain, and of the gets.
 func drains(state *ledger.Ledger, commands []ledger.Command) (list []rpc.Drain) {
 	for i := range commands {
-		if c := &commands[i]; c.Drain {
-			last := state.CreditUsed(ledger.Consumer{Session: c.Session, ID: c.Consumer})
-			list = append(list, rpc.Drain{Consumer: c.Consumer, Seq: c.Seq, Last: last})
+		c := &commands[i]
+		who := ledger.Consumer{Session: c.Session, ID: c.Consumer}
+		result := rpc.Drain{Consumer: c.Consumer, Seq: c.Seq}
+		switch {
+		case c.Drain:
+			result.Last = state.CreditUsed(who)
+		case isGet(*c):
+			state.EachUnacked(who, 0, func(d ledger.Delivery) bool {
+				result.Last = d.Number
+				return true
+			})
+		default:
+			continue
 		}
+		list = append(list, result)
 	}
 	return list
 }
+
+func isGet(c ledger.Command) bool { return c.Once && c.Prefetch > 0 }
 
 // cancelDelayed removes the delayed message that was published at the given offset. If the offset is negative, it
 // removes all delayed messages with the given message ID. If both are given, the message must match both.

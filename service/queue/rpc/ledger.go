@@ -46,7 +46,7 @@ type Status struct {
 	Drains      []Drain // absent from the encoding if there are none
 }
 
-// Drain is the result of an Attach command with Drain.
+// Drain is the result of an Attach command with Drain, or of a get. Older leaders report none for a get.
 type Drain struct {
 	Consumer, Seq uint64
 	Last          uint64 // the number of the consumer's last delivery
