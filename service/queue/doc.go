@@ -58,4 +58,5 @@
 //
 // A stream has no ledger. Its consumer's gateway runs consumer.streamReads.run, which asks
 // leader.Leaders.serveStream for the messages from an offset on, and passes them to consumer.streamCursor.receive.
+// A gateway that has a follower first tries leader.Leaders.ReadOwnReplica.
 package queue

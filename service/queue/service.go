@@ -65,7 +65,7 @@ func New(o Options) *Service {
 	s.Topology = topology.New(s.RPC)
 	s.Producers = producer.New(s.RPC, s.Topology)
 	s.Leaders = leader.New(s.Host, s.Producers, s.Topology, s.Waker, o.ReopenAfter)
-	s.Consumers = consumer.New(s.RPC, s.Waker, s.Producers.AwaitPublishes, s.Leaders.CountDelivered)
+	s.Consumers = consumer.New(s.RPC, s.Waker, s.Producers.AwaitPublishes, s.Leaders)
 	s.Inspector = inspect.New(s.RPC, s.Producers, s.Consumers, s.Leaders, o.SearchTime)
 	return s
 }

@@ -52,17 +52,24 @@ type Consumers struct {
 	stale     map[*session]int32 // sessions that wait for their leader to answer a poll, with that leader's ID
 }
 
+// Replicas is what the consumers of streams need of this broker's replicas. leader.Leaders implements it.
+type Replicas interface {
+	// CountDelivered adds bytes to the traffic of a partition.
+	CountDelivered(key meta.PartitionKey, bytes int)
+	// ReadOwnReplica returns the answer to a read of a stream, or false if the leader must be asked.
+	ReadOwnReplica(ctx context.Context, key meta.PartitionKey, offset int64, filter []byte) ([]byte, bool)
+}
+
 // New returns the consumers of a broker. awaitPublishes waits until this broker's pending publishes to a partition are
-// stored. countDelivered adds bytes to the traffic of a partition.
+// stored.
 func New(
-	c *rpc.Client, waker *wake.Waker, awaitPublishes func(context.Context, meta.PartitionKey),
-	countDelivered func(meta.PartitionKey, int),
+	c *rpc.Client, waker *wake.Waker, awaitPublishes func(context.Context, meta.PartitionKey), replicas Replicas,
 ) *Consumers {
 	return &Consumers{
 		Host: c.Host, rpc: c, awaitPublishes: awaitPublishes, buffered: &c.Memory.Deliveries,
 		sessions: map[meta.PartitionKey]*session{}, pollers: map[int32]*deliveryPoller{},
 		lastPolls: map[int32]lastPoll{}, stale: map[*session]int32{},
-		streams: newStreams(c, waker, countDelivered),
+		streams: newStreams(c, waker, replicas),
 	}
 }
 

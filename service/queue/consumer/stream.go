@@ -34,6 +34,7 @@ type streamConsumer struct {
 	buffer  streamBuffer
 	moved   time.Time // when the client last took a message, or the buffer ceased to be empty
 	taken   int       // deliveries that the client has not acknowledged
+	answer  int       // the size of the last answer
 	drops   int       // how often the buffer was dropped since the client last took a message
 	paused  bool      // messages were dropped, and nothing is read until the client asks for them
 	starved bool      // awaitMemory is running

@@ -74,6 +74,7 @@ func (c *streamCursor) receive(from *streamRead, a *streamAnswer) (buffered int)
 
 	// Whatever the answer is, the message that the cursor needed memory for is no longer known to be next.
 	c.need = 0
+	f.answer = a.bytes
 	if a.err == nil {
 		c.moveTo(a.next)
 	}

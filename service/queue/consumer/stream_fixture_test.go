@@ -15,7 +15,7 @@ import (
 	. "github.com/balsa-broker/balsa/service/queue/queuetest"
 )
 
-// streamFixture is a topic whose only replicas are on one broker. Its consumers use the gateway.
+// streamFixture is a topic that one broker leads, by default without followers. Its consumers use the gateway.
 type streamFixture struct {
 	tb              testing.TB
 	leader, gateway *Service
@@ -29,10 +29,12 @@ func newRemoteStream(tb testing.TB, partitions int) *streamFixture {
 	return newStream(tb, brokers[0].Service, brokers[1].Service, "events", partitions)
 }
 
-func newStream(tb testing.TB, leader, gateway *Service, name string, partitions int) *streamFixture {
+func newStream(
+	tb testing.TB, leader, gateway *Service, name string, partitions int, followers ...int32,
+) *streamFixture {
 	spec := admin.TopicSpec{Name: name, Partitions: -1, ReplicationFactor: -1, Assignment: map[int32][]int32{}}
 	for p := range int32(partitions) {
-		spec.Assignment[p] = []int32{leader.Self}
+		spec.Assignment[p] = append([]int32{leader.Self}, followers...)
 	}
 	topics, errs := leader.Node.Admin.CreateTopics(tb.Context(), []admin.TopicSpec{spec}, false)
 	testkit.Must(tb, errs[0])

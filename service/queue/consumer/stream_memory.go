@@ -53,9 +53,16 @@ func (f *streamConsumer) wantsLocked() bool {
 	return f.taken+f.buffer.len() < f.o.Prefetch || !f.s.buffered.Crowded()
 }
 
+// windowLocked returns the size of the buffer up to which the consumer reads. It has room for two of the large answers
+// of a distant leader, so that one travels while the client takes the other.
+func (f *streamConsumer) windowLocked() int64 {
+	wanted := min(max(2*f.answer, rpc.WindowBytes), rpc.MaxWindowBytes)
+	return int64(max(windowIn(f.s.buffered, wanted), 1))
+}
+
 // readLocked lets idle cursors read, in turn, while the consumer has room.
 func (f *streamConsumer) readLocked() {
-	for len(f.idle) > 0 && !f.starved && f.wantsLocked() && f.owner.Held() < int64(max(f.s.window(), 1)) {
+	for len(f.idle) > 0 && !f.starved && f.wantsLocked() && f.owner.Held() < f.windowLocked() {
 		need := f.idle[0].need
 		if need == 0 || f.owner.TryAcquire(need) {
 			f.readFirstLocked(need)

@@ -20,8 +20,8 @@ import (
 // methods may be called concurrently, and join and leave also under a consumer's lock.
 type streamReads struct {
 	*rpc.Client
-	waker          *wake.Waker
-	countDelivered func(meta.PartitionKey, int)
+	waker    *wake.Waker
+	replicas Replicas
 
 	mu    sync.Mutex                     // guards the maps, the lanes and the reads
 	open  map[streamPosition]*streamRead // the reads that accept members
@@ -120,13 +120,13 @@ func (x *streamReads) run(c streamCall) *streamRead {
 	next, isNew := x.openLocked(following)
 	x.mu.Unlock()
 
-	// The leader has counted the traffic of one member.
+	// The replica has counted the traffic of one member.
 	kept := 0
 	for m := range members {
 		kept += m.receive(r, &a)
 	}
 	if kept > len(a.list) {
-		x.countDelivered(r.key, (kept-len(a.list))*a.bytes/len(a.list))
+		x.replicas.CountDelivered(r.key, (kept-len(a.list))*a.bytes/len(a.list))
 	}
 	if !isNew {
 		return nil
@@ -149,8 +149,20 @@ func (x *streamReads) run(c streamCall) *streamRead {
 	return nil
 }
 
-// ask sends a request. Unless it is a long poll, the context ends when a read without news should be repeated.
+// ask gets the answer of a read, if possible from this broker's replica. If the context is not nil, it ends when a read
+// without news should be repeated.
 func (x *streamReads) ask(c streamCall) (a streamAnswer, changed context.Context) {
+	// Only the leader knows where a consumer starts, and has news before any follower.
+	if c.where == rpc.FromOffset && !c.quiet {
+		if response, ok := x.replicas.ReadOwnReplica(x.Ctx, c.key, c.at, []byte(c.filter)); ok {
+			return x.decode(c.key, response), nil
+		}
+	}
+	return x.askLeader(c)
+}
+
+// askLeader sends a request. It returns a context unless the request is a long poll.
+func (x *streamReads) askLeader(c streamCall) (a streamAnswer, changed context.Context) {
 	r, where := c.streamRead, c.where
 	leader, _ := x.Node.Leader(r.key.Topic, r.key.Partition)
 	if !c.polls && where != rpc.FromNext {
@@ -173,16 +185,19 @@ func (x *streamReads) ask(c streamCall) (a streamAnswer, changed context.Context
 	if err != nil {
 		return streamAnswer{err: err}, nil
 	}
+	return x.decode(r.key, response), changed
+}
 
+func (x *streamReads) decode(key meta.PartitionKey, response []byte) streamAnswer {
 	in := binfields.Reader{Rest: response}
-	a.next = int64(in.Uvarint())
-	a.bytes = len(in.Rest)
-	a.list, err = rpc.ReadDeliveries(&in)
+	next := int64(in.Uvarint())
+	bytes := len(in.Rest)
+	list, err := rpc.ReadDeliveries(&in)
 	if err != nil || in.Bad {
-		x.Log.Error("A stream cannot be read", "topic_id", r.key.Topic, "partition", r.key.Partition, "err", err)
-		return streamAnswer{err: clusterwire.ErrMalformed}, nil
+		x.Log.Error("A stream cannot be read", "topic_id", key.Topic, "partition", key.Partition, "err", err)
+		return streamAnswer{err: clusterwire.ErrMalformed}
 	}
-	return a, changed
+	return streamAnswer{next: next, list: list, bytes: bytes}
 }
 
 // waitLocked queues a read when changed ends, or at the latest after the given time.

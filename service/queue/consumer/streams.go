@@ -32,11 +32,11 @@ type consumedStream struct {
 	partitions int // how many it had at the last visit
 }
 
-func newStreams(c *rpc.Client, waker *wake.Waker, countDelivered func(meta.PartitionKey, int)) *streams {
+func newStreams(c *rpc.Client, waker *wake.Waker, replicas Replicas) *streams {
 	return &streams{
 		Host: c.Host, byTopic: map[meta.TopicID]*consumedStream{},
 		reads: &streamReads{
-			Client: c, waker: waker, countDelivered: countDelivered,
+			Client: c, waker: waker, replicas: replicas,
 			open: map[streamPosition]*streamRead{}, lanes: map[int32]*streamLane{},
 		},
 	}

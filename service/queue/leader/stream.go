@@ -66,29 +66,11 @@ func (s *Leaders) serveStream(ctx context.Context, gateway int32, request []byte
 	if where == rpc.FromNext {
 		return binary.AppendUvarint(nil, uint64(offset)), nil
 	}
-	t := s.Node.Image().TopicByID(key.Topic)
-	if t == nil {
-		return nil, rpc.ErrDeleted
-	}
-	reader := streamReader{
-		batches: partition.BatchIterator{Log: p, ReadCommitted: true, NoWait: true},
-		parser:  message.Parser{Queue: t.Name, Partition: key.Partition}, next: offset,
-
-		partitioned: len(t.Partitions) > 1, limit: limit,
-	}
-	if len(r.Rest) > 0 {
-		arguments, _, err := fieldtable.Read(r.Rest)
-		if err != nil {
-			return nil, clusterwire.ErrMalformed
-		}
-		f, err := router.CompileFilter(arguments) // the gateway has already checked that the filter is not too expensive
-		if err != nil {
-			return nil, err
-		}
-		reader.filter = router.Matcher(f)
-	}
 	epoch, _ := p.Leading()
-	reader.partial = s.partialBatches.take(streamPosition{key, epoch, offset})
+	reader, err := s.openStream(p, streamPosition{key, epoch, offset}, limit, r.Rest)
+	if err != nil {
+		return nil, err
+	}
 	timer := time.NewTimer(rpc.PollTime)
 	defer timer.Stop()
 	reserved := memory.ReadEstimate + int64(limit-rpc.MinAnswerBytes)
@@ -122,11 +104,47 @@ func (s *Leaders) serveStream(ctx context.Context, gateway int32, request []byte
 		}
 		break
 	}
-	s.CountDelivered(key, len(reader.out))
-	if reader.partial != nil {
-		s.partialBatches.keep(streamPosition{key, epoch, reader.next}, reader.partial)
+	return s.finishStream(reader), nil
+}
+
+// openStream returns a reader for one answer. The filter is an encoded table of arguments, or empty.
+func (s *Leaders) openStream(
+	p *partition.Partition, at streamPosition, limit int, filter []byte,
+) (*streamReader, error) {
+	t := s.Node.Image().TopicByID(at.key.Topic)
+	if t == nil {
+		return nil, rpc.ErrDeleted
 	}
-	return append(binary.AppendUvarint(nil, uint64(reader.next)), reader.out...), nil
+	reader := &streamReader{
+		batches: partition.BatchIterator{Log: p, ReadCommitted: true, NoWait: true},
+		parser:  message.Parser{Queue: t.Name, Partition: at.key.Partition}, start: at, next: at.offset,
+
+		partitioned: len(t.Partitions) > 1, limit: limit,
+	}
+
+	if len(filter) > 0 {
+		arguments, _, err := fieldtable.Read(filter)
+		if err != nil {
+			return nil, clusterwire.ErrMalformed
+		}
+		f, err := router.CompileFilter(arguments) // the gateway has already checked that it is not too expensive
+		if err != nil {
+			return nil, err
+		}
+		reader.filter = router.Matcher(f)
+	}
+
+	reader.partial = s.partialBatches.take(at)
+	return reader, nil
+}
+
+// finishStream returns a reader's answer, and caches the batch in which the next read begins.
+func (s *Leaders) finishStream(r *streamReader) []byte {
+	s.CountDelivered(r.start.key, len(r.out))
+	if r.partial != nil {
+		s.partialBatches.keep(streamPosition{r.start.key, r.start.epoch, r.next}, r.partial)
+	}
+	return append(binary.AppendUvarint(nil, uint64(r.next)), r.out...)
 }
 
 // ResolveStart converts one of the rpc.From constants and its argument to an offset.
@@ -162,12 +180,14 @@ func ResolveStart(ctx context.Context, p *partition.Partition, where byte, at in
 type streamReader struct {
 	batches partition.BatchIterator
 	parser  message.Parser
+	start   streamPosition
 	next    int64
 	out     []byte
 	limit   int          // the size at which no more messages are added to r.out
 	partial record.Batch // a batch that was already read and contains the offset r.next, or nil
 
 	partitioned bool // the stream has several partitions
+	follower    bool // the log is a follower's; see ReadOwnReplica
 
 	filter  *router.Filter // nil if all messages pass
 	due     time.Time      // when filtering stops, so that the answer arrives before the gateway times out
@@ -187,6 +207,8 @@ func (r *streamReader) read(ctx context.Context) error {
 	for r.next < it.End && len(r.out) < r.limit && r.skipped < skippedBytes {
 		b, err := it.Seek(ctx, r.next)
 		switch {
+		case r.follower && (err != nil || b == nil || b.First > r.next || b.Data.Transactional()):
+			return nil //nolint:nilerr // the leader continues from here
 		case errors.Is(err, partition.ErrOffsetOutOfRange):
 			r.next = max(r.next, it.Log.LogStart()) // retention has deleted the offset
 			continue

@@ -97,8 +97,8 @@ func ReadDelivery(r *binfields.Reader, name func([]byte) string) (consumer uint6
 	return consumer, d
 }
 
-// A gateway reads a stream from the leader of each partition. The request has all that is needed, so the leader keeps
-// no state for readers other than a cache.
+// A gateway reads a stream from its own follower, or from the leader of each partition. The request has all that is
+// needed, so the leader keeps no state for readers other than a cache.
 //
 //	request: topic (16), partition (4), one of these constants (1), offset or time (signed varint),
 //	         with Sized the size of the answer (varint), and optionally a table with the filter arguments
