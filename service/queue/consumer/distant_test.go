@@ -131,6 +131,34 @@ func TestDistantConsumerOfAQueueGetsLargeAnswers(t *testing.T) {
 	})
 }
 
+// If acknowledgements waited for the answer to earlier ones, a prefetch would take two round trips.
+func TestAcksOfADistantConsumerAreSentAhead(t *testing.T) {
+	testbed.Simulate(t, func(t *testing.T) {
+		const prefetch = 40
+		brokers, key := distantBacklog(t)
+		c, wake := Subscribe(t, brokers[0], key, prefetch)
+		defer c.Close()
+
+		// The client could work through its prefetch in one round trip.
+		began := time.Now()
+		for next := range distantMessages {
+			d := TakeOne(t, c, wake)
+			if _, number := placeOf(d.Message.Body); number != next || d.Count != 1 {
+				t.Fatalf("got delivery %d of message %d, want the first of %d", d.Count, number, next)
+			}
+			time.Sleep(distantRoundTrip / prefetch)
+			c.Settle(Acked, d.Number)
+		}
+
+		got := distantMessages / int(time.Since(began)/distantRoundTrip)
+		t.Logf("the consumer got %d messages in each round trip", got)
+		if want := prefetch * 3 / 5; got < want {
+			t.Errorf("the consumer got %d messages in each round trip, want at least %d", got, want)
+		}
+		AwaitDrained(t, brokers[1].Service, "work")
+	})
+}
+
 // readDistantStream returns the bytes that the consumer of a stream gets in each round trip.
 func readDistantStream(t *testing.T) int {
 	brokers := Cluster(t, 2)

@@ -150,7 +150,7 @@ func (p *partitionConsumer) settle(stored ledger.Outcome, a ledger.Annotations, 
 	if x.parts[p.id] != p {
 		return
 	}
-	urgent := 2*(p.unsettled+p.gathered) >= p.prefetch() // the ledger counts both against the prefetch
+	urgent := p.usesHalfOfPrefetchLocked(0)
 	if p.once {
 		urgent, x.gotSettled = !p.looping, time.Now()
 	}
@@ -178,6 +178,12 @@ func (p *partitionConsumer) settle(stored ledger.Outcome, a ledger.Annotations, 
 	p.listLocked()
 	p.forgetLocked()
 	x.sendLocked(urgent || stored != ledger.Acked || (x.lazy && !p.lazy()))
+}
+
+// usesHalfOfPrefetchLocked counts, as the ledger does, the unsettled deliveries and those whose outcomes are still
+// collected. It adds the given number.
+func (p *partitionConsumer) usesHalfOfPrefetchLocked(others int) bool {
+	return 2*(p.unsettled+p.gathered+others) >= p.prefetch()
 }
 
 // listLocked makes the session call takeSettledLocked before its next request.

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
-	clusterwire "github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/internal/work"
 	"github.com/balsa-broker/balsa/service/queue/host"
 	"github.com/balsa-broker/balsa/service/queue/ledger"
@@ -175,10 +174,11 @@ func (x *session) send() {
 		some := x.nextCommandsLocked()
 		payload := rpc.Request(x.key, rpc.OpCommands)
 		payload = ledger.AppendCommands(payload, some)
+		aheadInterval := x.aheadIntervalLocked()
 		x.mu.Unlock()
 
 		sent := time.Now()
-		answer, err := x.s.rpc.Ask(x.s.Ctx, clusterwire.KindLedger, payload, rpc.Once)
+		answer, err := x.ask(payload, aheadInterval)
 		if errors.Is(err, rpc.ErrDeleted) {
 			x.end()
 			return
