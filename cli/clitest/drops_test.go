@@ -110,6 +110,7 @@ func TestLookingAtAMessageIsNoFailedDelivery(t *testing.T) {
 	c.feed("publish --queue once", "a\n")
 	c.must("get once --fail", "a")
 	c.must("get once --fail --follow --count 1", "a")
+	c.awaits("queue list", "%DLQ%once") // The first dead-lettered message creates it.
 	c.awaits("queue peek %DLQ%once", "a")
 }
 
