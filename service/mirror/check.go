@@ -94,6 +94,7 @@ func (c *checker) run(ctx context.Context, settings map[string]string, local *kg
 		}
 	}
 	c.checkNames()
+	c.checkTeamPartitions()
 	c.checkSchemas()
 	c.checkCapacity(ctx, local)
 	c.checkFormats(ctx)
@@ -114,14 +115,23 @@ func (c *checker) selectTopics(ctx context.Context) error {
 		return err
 	}
 	c.all = all
+	var gaps []api.MirrorNotice
 	for _, name := range sortedKeys(all) {
-		if t := all[name]; !t.internal && c.config.CopiesTopic(name) {
-			c.topics = append(c.topics, t)
-			c.report.Topics = append(c.report.Topics, api.CheckedTopic{Topic: name, Partitions: len(t.leaders)})
-			c.report.Partitions += len(t.leaders)
+		t := all[name]
+		if t.internal || !c.config.CopiesTopic(name) {
+			continue
 		}
+		if reason := c.source.names.refusesTopic(t.inSource); reason != "" {
+			gaps = append(gaps, api.MirrorNotice{Kind: api.NoticeTopic, Name: name, Reason: reason})
+			continue
+		}
+		c.topics = append(c.topics, t)
+		c.report.Topics = append(c.report.Topics, api.CheckedTopic{Topic: name, Partitions: len(t.leaders)})
+		c.report.Partitions += len(t.leaders)
 	}
-	if len(c.topics) == 0 {
+
+	c.reportGaps(gaps)
+	if len(c.topics)+len(gaps) == 0 {
 		c.warn("Check the patterns. The source lists only the topics on which its user has a permission.",
 			"No topic matches, so the mirror would copy only topics that are created later.")
 	}
@@ -190,6 +200,7 @@ func (c *checker) checkSettings(ctx context.Context) error {
 			firstNames(unknown), refused[unknown[0]])
 	}
 	var oldFormat, tiered []string
+	var gaps []api.MirrorNotice
 	leftOut := map[string][]string{} // topics, by setting and reason
 	for _, name := range sortedKeys(settings) {
 		overrides, notices := usableSettings(settings[name], c.config, c.service.node.Config())
@@ -200,7 +211,10 @@ func (c *checker) checkSettings(ctx context.Context) error {
 		if config.HoldsRegistry(overrides) {
 			c.registries = append(c.registries, name)
 		}
-		if _, isQueue := overrides[meta.QueueConfig]; isQueue {
+		queue, invalid := meta.ParseQueue(name, overrides)
+		if reason := c.source.names.refusesQueue(queue, invalid); reason != "" && !isTemporary(queue) {
+			gaps = append(gaps, api.MirrorNotice{Kind: api.NoticeTopic, Name: name, Reason: reason})
+		} else if _, isQueue := overrides[meta.QueueConfig]; isQueue {
 			c.queues = append(c.queues, name)
 		}
 		if version := valueOf(settings[name], "message.format.version"); isOldFormat(version) {
@@ -210,6 +224,7 @@ func (c *checker) checkSettings(ctx context.Context) error {
 			tiered = append(tiered, name)
 		}
 	}
+	c.reportGaps(gaps)
 	for _, what := range sortedKeys(leftOut) {
 		c.warn("", "The setting %s. This affects %s.", what, firstNames(leftOut[what]))
 	}
@@ -295,6 +310,7 @@ func (c *checker) checkAccess(ctx context.Context) error {
 		c.warn("Allow the source's user ALTER on the cluster, or set mirror.definitions.enable=false.",
 			"Users, quotas and exchanges would not be copied: %v.", err)
 	}
+	c.checkOwners()
 	c.checkQuotas(ctx)
 	return c.findUsers(ctx, acls)
 }

@@ -149,6 +149,15 @@ func (n renaming) untranslatable(a meta.ACL) []api.MirrorNotice {
 	return []api.MirrorNotice{notice}
 }
 
+// refusesTopic returns why a topic cannot be copied, or "". The argument is its name in the source.
+func (n renaming) refusesTopic(inSource string) string {
+	if !n.renames() || meta.QualifierOf(inSource) == n.from {
+		return ""
+	}
+	return "it belongs to a team of the source. Exclude it, and copy that team with a mirror of its own, which has " +
+		"--from-vhost"
+}
+
 // refusesQueue returns why the declaration of a topic cannot be copied, or "". The queue may be nil.
 func (n renaming) refusesQueue(q *meta.Queue, invalid error) string {
 	if !n.renames() || (invalid == nil && (q == nil || (q.Stream && q.VHost == n.into))) {

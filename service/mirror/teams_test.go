@@ -360,3 +360,40 @@ func TestMergedTeamsKeepTheirSchemaIDs(t *testing.T) {
 	}
 	merged.awaitSchema(own, "own")
 }
+
+func TestCheckNamesWhatATeamWouldNotReceive(t *testing.T) {
+	t.Parallel()
+	src, b := startBroker(t), startBroker(t)
+	src.createVHosts("other")
+	src.createTopic("orders", 2, nil)
+	src.createTopic("@other@secrets", 1, nil)
+	src.declareJobs()
+	b.createVHosts("team")
+	b.change(meta.SetParameters{Changes: []meta.Parameter{
+		{Component: meta.VHostLimit, VHost: "team", Name: meta.MaxPartitionsLimit, Value: "1"},
+	}})
+
+	for _, c := range []struct {
+		setting, value string
+		problems       []string
+	}{
+		{config.MirrorVHost, "team", []string{"secrets: it belongs to a team", "jobs: a mirror", "max-partitions"}},
+		{"mirror.definitions.enable", "false", []string{"would not be copied: @other@secrets"}},
+		{"mirror.definitions.enable", "true", nil},
+	} {
+		settings := map[string]string{config.MirrorBootstrap: src.address, c.setting: c.value}
+		check, err := b.api.CheckMirror(t.Context(), api.MirrorCheckRequest{Settings: settings})
+		testkit.Must(t, err)
+
+		var found []string
+		for _, f := range check.Findings {
+			if f.Problem {
+				found = append(found, f.Says)
+			}
+		}
+		isMissing := func(text string) bool { return !strings.Contains(strings.Join(found, "\n"), text) }
+		if len(found) != len(c.problems) || slices.ContainsFunc(c.problems, isMissing) {
+			t.Errorf("with %s=%s, the check has found the problems %q, want %q", c.setting, c.value, found, c.problems)
+		}
+	}
+}

@@ -71,9 +71,8 @@ func (w *worker) createTopics(ctx context.Context, r *round) error {
 		case t != nil: // rule M13
 			r.leaveOut("topic", name, fmt.Sprintf("this cluster already has a topic of that name. Save its records if "+
 				"they are needed, and replace it with `balsa mirror reset %s --topics %s --force`", w.name, only(name)))
-		case r.config.Renames() && meta.QualifierOf(from.inSource) != r.config.SourceVHost:
-			r.leaveOut("topic", name, "it belongs to a team of the source. Exclude it, and copy that team with a "+
-				"mirror of its own, which has --from-vhost")
+		case renamingOf(r.config).refusesTopic(from.inSource) != "":
+			r.leaveOut("topic", name, renamingOf(r.config).refusesTopic(from.inSource))
 		case len(from.leaders) == 0:
 			r.leaveOut("topic", name, fmt.Sprintf("the source does not list its partitions: %v", from.err))
 		case r.exposes:
@@ -114,7 +113,7 @@ func (w *worker) create(ctx context.Context, r *round, names []string) error {
 		}
 		queue, invalid := meta.ParseQueue(name, overrides) // CreateTopics rejects an invalid declaration
 		switch refusal := w.source.names.refusesQueue(queue, invalid); {
-		case queue != nil && (queue.Run != 0 || queue.Exclusive): // it belongs to a connection or a process of the source
+		case isTemporary(queue):
 			w.temporary[r.source[name].id] = true
 			continue
 		case refusal != "":
@@ -146,6 +145,9 @@ func (w *worker) create(ctx context.Context, r *round, names []string) error {
 	}
 	return nil
 }
+
+// isTemporary reports whether a queue, which may be nil, belongs to a connection or a process of the source.
+func isTemporary(q *meta.Queue) bool { return q != nil && (q.Run != 0 || q.Exclusive) }
 
 // followTopics finds the source of each linked topic, and copies new partitions and changed settings.
 func (w *worker) followTopics(ctx context.Context, r *round) error {
