@@ -33,6 +33,9 @@ func (a *Connector) connectError(ctx context.Context, err error) error {
 	if text := a.explainSecurityError(ctx, err); text != "" {
 		return Errorf(ExitRefused, "%s: %s", at, text)
 	}
+	if reason := connectionLimitText.FindString(err.Error()); reason != "" {
+		return Errorf(ExitUnreachable, "%s refuses the connection: %s", at, reason)
+	}
 	if protocol := answeringProtocol(err); protocol != "" {
 		return Errorf(ExitUnreachable, "%s answers with %s, but --brokers needs the Kafka port", at, protocol)
 	}
@@ -48,6 +51,9 @@ func (a *Connector) connectError(ctx context.Context, err error) error {
 	return Errorf(ExitUnreachable, "no broker answers at %s (%w); check that it is running, or use --brokers",
 		at, neterr.Cause(err))
 }
+
+// connectionLimitText finds a usage.TooManyConnections in a broker's message.
+var connectionLimitText = regexp.MustCompile(`vhost '.*' has reached its limit of .*`)
 
 // invalidSize matches the Kafka client's error for a response whose first four bytes are no possible size.
 var invalidSize = regexp.MustCompile(`invalid (?:large|negative) response size (-?\d+)`)

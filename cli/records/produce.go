@@ -2,11 +2,14 @@
 package records
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
 	"math"
 	"slices"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/urfave/cli/v2"
 
@@ -194,6 +197,9 @@ func sendInput(c *cli.Context, s *sender.Sender, source recordio.Source, sink *t
 	records, bytes := s.Stored()
 	if sink.topic.missing && records > 0 && !c.Bool("quiet") {
 		base.Notef(c, "topic %s did not exist, and was created", sink.topic.name)
+	}
+	if sink.topic.missing && records == 0 && errors.Is(err, kerr.PolicyViolation) {
+		return cmp.Or(whyNotCreated(c, sink.client, sink.topic.name), err)
 	}
 	if err != nil {
 		return err

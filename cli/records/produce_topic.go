@@ -203,3 +203,15 @@ func (t *producedTopic) cause(r *kgo.Record, err error) string {
 	}
 	return ""
 }
+
+// whyNotCreated returns the reason why a topic was not created automatically, or nil if that is unknown. The metadata
+// has only an error code, whereas the dry run of a creation has a message that names the limit.
+func whyNotCreated(c *cli.Context, cl *kgo.Client, topic string) error {
+	ctx, cancel := context.WithTimeout(c.Context, c.Duration("timeout"))
+	defer cancel()
+	answers, _ := kadm.NewClient(cl).ValidateCreateTopics(ctx, -1, -1, nil, topic)
+	if answer := answers[topic]; errors.Is(answer.Err, kerr.PolicyViolation) {
+		return operations.BrokerError(topic+" does not exist, and cannot be created", answer.Err, answer.ErrMessage)
+	}
+	return nil
+}

@@ -50,6 +50,7 @@ type conn struct {
 	nc       net.Conn // k.socket or its TLS wrapper; used only by the reader and the writer
 	listener string
 	identity auth.Identity // constant once requests are being read
+	relayed  bool          // it serves one request of the console (relay.go)
 	session  session
 	client   *gateway.Session // nil until the client has authenticated
 	activity activity

@@ -276,14 +276,14 @@ func (k *conn) authenticate(ctx context.Context, l *loginRequest, req *kmsg.SASL
 		if err := step(ctx, login); err != nil {
 			return err
 		}
-		if id, until, ok := login.Identity(); ok {
-			return k.loggedIn(login, id, until)
+		if _, _, done := login.Identity(); done {
+			return k.ctx.Err() // the credential may have been revoked meanwhile
 		}
 	}
 }
 
 // loggedIn starts the session or extends it.
-func (k *conn) loggedIn(login *auth.Login, id auth.Identity, until time.Time) error {
+func (k *conn) loggedIn(login *auth.Login, id auth.Identity, until time.Time) {
 	if k.session.mechanism == "" {
 		k.identity = id
 		k.session.mechanism = login.Mechanism()
@@ -296,7 +296,6 @@ func (k *conn) loggedIn(login *auth.Login, id auth.Identity, until time.Time) er
 	}
 
 	k.session.until = until
-	return k.ctx.Err() // the credential may have been revoked meanwhile
 }
 
 // step handles one SaslAuthenticate request.
@@ -332,7 +331,17 @@ func (k *conn) answerStep(ctx context.Context, l *loginRequest, login *auth.Logi
 		_ = k.reply(l, resp, l.header.Version)
 		return err
 	}
-	if _, until, ok := login.Identity(); ok && !until.IsZero() {
+
+	_, until, done := login.Identity()
+	if done && k.retriesRefusedLogin(l) {
+		if err := k.joinTeam(); err != nil {
+			resp.ErrorCode, resp.SASLAuthBytes = protocol.ThrottlingQuotaExceeded, nil
+			resp.ErrorMessage = new(err.Error())
+			_ = k.reply(l, resp, l.header.Version)
+			return k.refuse(err)
+		}
+	}
+	if done && !until.IsZero() {
 		resp.SessionLifetimeMillis = max(time.Until(until).Milliseconds(), 1)
 	}
 	return k.reply(l, resp, l.header.Version)
@@ -346,7 +355,7 @@ func (k *conn) stepLogin(ctx context.Context, login *auth.Login, message []byte)
 		k.session.unleased = true
 	}
 	answer, err := login.Step(ctx, message)
-	id, _, done := login.Identity()
+	id, until, done := login.Identity()
 	if errors.Is(err, auth.ErrUnavailable) {
 		return nil, net.ErrClosed
 	}
@@ -356,7 +365,15 @@ func (k *conn) stepLogin(ctx context.Context, login *auth.Login, message []byte)
 	if err != nil {
 		return nil, err
 	}
-	return answer, k.sameUser(login)
+	if err := k.sameUser(login); err != nil {
+		return nil, err
+	}
+
+	// The session begins before the response, which can then report that the client's team has no room for it.
+	if done {
+		k.loggedIn(login, id, until)
+	}
+	return answer, nil
 }
 
 // rawStep exchanges one SASL message without Kafka headers. It reports a failure by closing the connection.

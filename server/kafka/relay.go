@@ -101,6 +101,7 @@ func (s *Server) serveRelayed(ctx context.Context, from Relayed, frame []byte) (
 
 	nc := &memoryConn{remote: &net.TCPAddr{IP: net.ParseIP(from.Client.Host)}}
 	k := newConn(s, s.listener.Adopt(nc, from.Listener, from.Client))
+	k.relayed = true
 	k.openGateway(nil) // The console ends its own sessions with their users.
 	defer k.client.Close()
 	defer k.cancel()

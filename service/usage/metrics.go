@@ -23,6 +23,8 @@ var (
 		"Partitions of a virtual host's topics and queues. Only the controller reports it.")
 	connectionsDesc = describe("connections",
 		"Connections of a virtual host to all brokers. Only the controller reports it.")
+	refusedDesc = describe("refused_connections_total",
+		"Connections that this broker has refused because their virtual host was at its limit.")
 	limitDesc = describe("limit",
 		"The limits that are set for a virtual host. Only the controller reports it.", "limit")
 )
@@ -30,7 +32,7 @@ var (
 // Describe implements prometheus.Collector.
 func (s *Service) Describe(to chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
-		bytesDesc, messagesDesc, slowedDesc, storedDesc, partitionsDesc, connectionsDesc, limitDesc,
+		bytesDesc, messagesDesc, slowedDesc, storedDesc, partitionsDesc, connectionsDesc, refusedDesc, limitDesc,
 	} {
 		to <- d
 	}
@@ -57,6 +59,7 @@ func (s *Service) Collect(to chan<- prometheus.Metric) {
 			add(messagesDesc, prometheus.CounterValue, float64(traffic.MessagesIn), t.name, "in")
 			add(messagesDesc, prometheus.CounterValue, float64(traffic.MessagesOut), t.name, "out")
 			add(slowedDesc, prometheus.CounterValue, time.Duration(t.load.paused.Load()).Seconds(), t.name)
+			add(refusedDesc, prometheus.CounterValue, float64(t.refusedConnections.Load()), t.name)
 		}
 	}
 	for vhost, now := range s.ledger.now() {

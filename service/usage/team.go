@@ -30,6 +30,8 @@ type Team struct {
 	// The traffic since the broker started.
 	bytesIn, bytesOut, messagesIn, messagesOut atomic.Int64
 
+	refusedConnections atomic.Int64 // since the broker started
+
 	changed atomic.Bool     // the team is in Service.changed
 	counted api.UsageTotals // the part of its traffic that is in a sheet; guarded by journal.mu
 	load    teamLoad
@@ -228,6 +230,7 @@ func (t *Team) Join(ctx context.Context, unstored func() int64) (leave func(), _
 			t.mu.Lock()
 			t.joining--
 			t.mu.Unlock()
+			t.refusedConnections.Add(1)
 			return nil, &TooManyConnections{VHost: t.name, Limit: limit}
 		}
 	}

@@ -2,6 +2,7 @@ package leader
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"sync"
@@ -160,9 +161,9 @@ func (l *Leadership) republish(limits *options.Queue, confirm *republication) {
 		return
 	}
 	vhost := l.name().VHost
-	publish := func() {
+	publish := func(ifUnrouted error) {
 		letter, err := l.deadLetter(&m.message, d.Reason, limits)
-		routed, cause := false, errNoRoute
+		routed, cause := false, ifUnrouted
 		cycles := func(queue string) bool {
 			if !letter.Cycles(queue) {
 				return false
@@ -184,14 +185,15 @@ func (l *Leadership) republish(limits *options.Queue, confirm *republication) {
 		}
 	}
 	if !limits.OwnDLQ || l.s.Node.Image().Queue(vhost, *limits.DeadLetterKey) != nil {
-		publish()
+		publish(errNoRoute)
 		return
 	}
 	l.s.Go(func() { // the declaration may be slow, and must not block the queue's other work
+		ifUnrouted := errNoRoute
 		if _, err := l.s.topology.Ensure(vhost, *limits.DeadLetterKey, nil); err != nil {
-			l.s.Log.Debug("A dead-letter queue cannot be declared", "queue", *limits.DeadLetterKey, "err", err)
+			ifUnrouted = fmt.Errorf("the dead-letter queue '%s' cannot be declared: %w", *limits.DeadLetterKey, err)
 		}
-		publish()
+		publish(ifUnrouted)
 	})
 }
 

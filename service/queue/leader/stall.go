@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/internal/holdup"
+	"github.com/balsa-broker/balsa/service/queue/refusal"
 	"github.com/balsa-broker/balsa/service/queue/rpc"
 	"github.com/balsa-broker/balsa/service/queue/rules"
 )
@@ -28,7 +29,8 @@ func (c *republication) noteStall(err error) {
 	}
 
 	// Only these errors certainly need an operator. A full target, for example, is ordinary back-pressure.
-	if !errors.Is(err, rpc.ErrTooLarge) && !errors.Is(err, rules.ErrNoKey) {
+	// A dead-letter queue is invalid if it would exceed a limit on partitions.
+	if !errors.Is(err, rpc.ErrTooLarge) && !errors.Is(err, rules.ErrNoKey) && refusal.KindOf(err) != refusal.Invalid {
 		return
 	}
 	if last := b.warnedOfStall.Load(); last == nil || time.Since(*last) > stallWarningPause {
