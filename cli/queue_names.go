@@ -83,11 +83,11 @@ func acceptQueueNames(commands []*cli.Command) {
 		if base.FindFlag(command.Flags, "vhost") == nil {
 			command.Flags = append(command.Flags, &cli.StringFlag{
 				Name: "vhost", Value: meta.DefaultVHost,
-				Usage: "`VHOST` of the queue, if TOPIC is a queue name such as %DLQ%mails",
+				Usage: "`VHOST` that has the topics or queues",
 			})
 		}
 		action := command.Action
-		command.Action = func(c *cli.Context) error {
+		translated := func(c *cli.Context) error {
 			renamed, err := withTopicNames(c, in)
 			if err != nil {
 				return err
@@ -97,6 +97,12 @@ func acceptQueueNames(commands []*cli.Command) {
 				return err
 			}
 			return suggestTopic(renamed, in, err)
+		}
+		command.Action = func(c *cli.Context) error {
+			if namesGroups(path, c) {
+				return inVHost(in, translated)(c)
+			}
+			return translated(c)
 		}
 	}
 }
@@ -135,6 +141,21 @@ func withTopicNames(c *cli.Context, in topicInput) (*cli.Context, error) {
 		return nil, base.Usagef("--regex and --vhost cannot be combined: --regex matches the names of topics, and --vhost needs the name of a queue")
 	}
 	set := flag.NewFlagSet(c.Command.Name, flag.ContinueOnError)
+	renamed := cli.NewContext(c.App, set, c)
+	renamed.Command = c.Command
+
+	// Without a name, --vhost selects all topics of the virtual host.
+	if locatesQueues(c) && !in.namesTopics(c) {
+		topics, err := topicsOfVHost(c)
+		switch {
+		case err != nil:
+			return nil, err
+		case in.flag == "":
+			return renamed, set.Parse(append([]string{"--"}, topics...))
+		}
+		return renamed, errors.Join(setRepeated(set, in.flag, topics), set.Parse(nil))
+	}
+
 	if name := in.flag; name != "" && c.IsSet(name) {
 		_, repeated := base.FindFlag(c.Command.Flags, name).(*cli.StringSliceFlag)
 		given := []string{c.String(name)}
@@ -146,8 +167,7 @@ func withTopicNames(c *cli.Context, in topicInput) (*cli.Context, error) {
 			return nil, err
 		}
 		if repeated {
-			set.Var(cli.NewStringSlice(), name, "")
-			err = set.Set(name, cli.NewStringSlice(topics...).Serialize())
+			err = setRepeated(set, name, topics)
 		} else {
 			set.String(name, "", "")
 			err = set.Set(name, topics[0])
@@ -162,9 +182,13 @@ func withTopicNames(c *cli.Context, in topicInput) (*cli.Context, error) {
 	if err != nil {
 		return nil, err
 	}
-	renamed := cli.NewContext(c.App, set, c)
-	renamed.Command = c.Command
 	return renamed, set.Parse(slices.Concat([]string{"--"}, topics, args[n:]))
+}
+
+// setRepeated defines a flag that can be repeated, and gives it values.
+func setRepeated(set *flag.FlagSet, name string, values []string) error {
+	set.Var(cli.NewStringSlice(), name, "")
+	return set.Set(name, cli.NewStringSlice(values...).Serialize())
 }
 
 var partitionSuffix = regexp.MustCompile(`:[0-9]+(,[0-9]+)*$`)

@@ -52,7 +52,7 @@ func inVHost(in topicInput, action cli.ActionFunc) cli.ActionFunc {
 
 		// In a virtual host without users and topics of its own, the flag only locates the queues that a command names.
 		// The command's groups are then those of the default virtual host.
-		namesQueues := !in.literal && ((in.args > 0 && c.Args().Present()) || (in.flag != "" && c.IsSet(in.flag)))
+		namesQueues := !in.literal && in.namesTopics(c)
 		entry, err := base.LookUpVHost(c)
 		isAbsent := base.ExitCode(err) == base.ExitNotFound && c.Bool("if-exists")
 		switch {

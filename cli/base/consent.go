@@ -58,7 +58,7 @@ func ConfirmPreviewedEffects(c *cli.Context, look func() (Preview, error)) (bool
 
 // AddTo adds an object with these contents to the scope of a question.
 func (n Contents) AddTo(s *operations.Scope, name string) {
-	s.Depends(name, n.ID, OrZero(n.Queues), OrZero(n.Exchanges), OrZero(n.Bindings))
+	s.Depends(name, n.ID, OrZero(n.Queues), OrZero(n.Exchanges), OrZero(n.Bindings), n.Shares)
 	if n.Messages != nil || n.Records != nil {
 		s.Deletes(name, OrZero(n.Messages)+OrZero(n.Records))
 	}

@@ -6,6 +6,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/balsa-broker/balsa/client/operations"
+	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
@@ -53,6 +55,8 @@ type Contents struct {
 	Offsets   *int64 `json:"offsets,omitempty"`
 	// Affected names the queues to which a policy applies. They lose its settings, but are not removed.
 	Affected []string `json:"applies_to,omitempty"`
+	// Shares end with the object.
+	Shares []api.Share `json:"shares,omitempty"`
 }
 
 // Text formats the counts as " (3 messages, 1 consumer)". It returns "" if no count is known.
@@ -79,6 +83,13 @@ func (n Contents) Text() string {
 	}
 	if len(n.Affected) > 0 {
 		parts = append(parts, "it applies to "+humanize.Plural(len(n.Affected), "queue")+": "+ShortList(n.Affected))
+	}
+	if len(n.Shares) > 0 {
+		var shares []string
+		for _, s := range n.Shares {
+			shares = append(shares, operations.ShareText(s))
+		}
+		parts = append(parts, "ending "+humanize.Plural(len(shares), "share")+": "+ShortList(shares))
 	}
 	if len(parts) == 0 {
 		return ""

@@ -66,7 +66,7 @@ func selectedConnection(c *cli.Context, k api.Connection) bool {
 			return false
 		}
 	}
-	if c.IsSet("vhost") && k.Protocol != api.ProtocolAMQP && home == meta.DefaultVHost {
+	if c.IsSet("vhost") && k.Protocol != api.ProtocolAMQP && (k.VHost == "" || k.VHost == meta.DefaultVHost) {
 		return false
 	}
 	return !c.IsSet("broker") || c.Int("broker") == int(k.Broker)

@@ -8,6 +8,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/client/operations"
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/internal/humanize"
 )
@@ -44,8 +45,14 @@ Examples:
 
 func queueContents(c *cli.Context, name string) (base.Contents, error) {
 	q, err := readQueue(c, name)
-	if err != nil || q.Ready == nil { // a stream reports only its total number of messages
-		return base.Contents{ID: q.TopicID, Messages: q.Total}, cmp.Or(err, checkStream(c, &q))
+	if err != nil {
+		return base.Contents{}, err
+	}
+	if q.Ready == nil { // a stream reports only its total number of messages
+		shares, err := base.CallAPI(c, func(client api.Client) ([]api.Share, error) {
+			return operations.SharesOfStream(c.Context, client, q.VHost, q.Name), nil
+		})
+		return base.Contents{ID: q.TopicID, Messages: q.Total, Shares: shares}, cmp.Or(err, checkStream(c, &q))
 	}
 	n := base.Contents{ID: q.TopicID, Messages: new(q.Waiting() + base.OrZero(q.Held)), Consumers: q.Consumers}
 	switch {

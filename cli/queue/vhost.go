@@ -10,6 +10,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/client/operations"
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/internal/humanize"
 )
@@ -31,17 +32,19 @@ func vhostListCommand() *cli.Command {
   balsa vhost list`,
 		Flags: base.APIFlags(base.OutputFlag()),
 		Action: func(c *cli.Context) error {
-			all, err := base.CallAPI(c, func(client api.Client) ([]api.VHost, error) {
-				return client.VHosts(c.Context)
+			all, err := base.CallAPI(c, func(client api.Client) ([]operations.VHostStatus, error) {
+				return operations.ListVHosts(c.Context, client)
 			})
 			if err != nil {
 				return err
 			}
 			var rows [][]string
 			for _, v := range all {
-				rows = append(rows, []string{v.Name, strconv.FormatInt(v.Ready, 10), strconv.FormatInt(v.Held, 10)})
+				rows = append(rows, []string{
+					v.Name, strconv.FormatInt(v.Ready, 10), strconv.FormatInt(v.Held, 10), v.State(),
+				})
 			}
-			return base.Show(c, all, []string{"VHOST", "READY", "UNACKNOWLEDGED"}, rows)
+			return base.Show(c, all, []string{"VHOST", "READY", "UNACKNOWLEDGED", "STATE"}, rows)
 		},
 	}
 }
@@ -142,18 +145,20 @@ func noteRemainingSubjects(c *cli.Context) {
 // vhostContents counts the queues of a virtual host, their messages, and the exchanges that clients have declared.
 func vhostContents(c *cli.Context, name string) (base.Contents, error) {
 	var queues []api.Queue
+	var shares []api.Share
 	exchanges, err := base.CallAPI(c, func(client api.Client) (_ []api.Exchange, err error) {
 		const columns = "name,declared,messages_ready,messages_delayed,messages_unacknowledged"
 		if queues, err = client.Queues(c.Context, name, columns); err != nil {
 			return nil, err
 		}
+		shares = operations.SharesOfVHost(c.Context, client, name)
 		return client.Exchanges(c.Context, name)
 	})
 	if err != nil {
 		return base.Contents{}, base.ReplaceNotFound(err, noVHost(name))
 	}
 	queues = slices.DeleteFunc(queues, func(q api.Queue) bool { return q.Declared != nil && !*q.Declared })
-	n := base.Contents{Queues: base.CountOf(queues), Exchanges: new(int64), Messages: new(int64)}
+	n := base.Contents{Queues: base.CountOf(queues), Exchanges: new(int64), Messages: new(int64), Shares: shares}
 	if own, err := readVHost(c, name); err == nil && hasOwnNames(own) { // An older broker cannot tell.
 		n.Topics = base.CountOf(own.Topics)
 		n.Users = base.CountOf(own.Users)

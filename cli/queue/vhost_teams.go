@@ -11,6 +11,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/client/operations"
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/humanize"
@@ -45,33 +46,6 @@ func readVHost(c *cli.Context, name string) (api.VHostContents, error) {
 // hasOwnNames reports whether a virtual host has more than AMQP's objects.
 func hasOwnNames(v api.VHostContents) bool { return len(v.Topics)+len(v.Users)+len(v.Groups) > 0 }
 
-// vhostPart is the objects of one kind in a virtual host.
-type vhostPart struct {
-	kinds string
-	names []string
-}
-
-func vhostParts(v api.VHostContents) []vhostPart {
-	var rules []string
-	for _, a := range v.ACLs {
-		name := a.Name
-		if a.Pattern == "prefixed" {
-			name += "*"
-		}
-		rules = append(rules, strings.Join([]string{a.Permission, a.User, a.Operation, "on", a.Resource, name}, " "))
-	}
-	return []vhostPart{
-		{"topics", v.Topics},
-		{"queues", v.Queues},
-		{"exchanges", v.Exchanges},
-		{"policies", v.Policies},
-		{"groups", v.Groups},
-		{"subjects", v.Subjects},
-		{"users", v.Users},
-		{"ACLs", rules},
-	}
-}
-
 func printVHost(w io.Writer, v api.VHostContents) error {
 	state := "virtual host " + v.Name
 	if v.Suspended {
@@ -84,9 +58,9 @@ func printVHost(w io.Writer, v api.VHostContents) error {
 
 	const listed = 10 // -o json has all
 	var rows [][]string
-	for _, part := range vhostParts(v) {
-		names := cmp.Or(humanize.List(part.names, listed), "-")
-		rows = append(rows, []string{part.kinds, strconv.Itoa(len(part.names)), names})
+	for _, part := range operations.VHostParts(v) {
+		names := cmp.Or(humanize.List(part.Names, listed), "-")
+		rows = append(rows, []string{part.Kinds, strconv.Itoa(len(part.Names)), names})
 	}
 	return base.PrintTable(w, []string{"KIND", "COUNT", "NAMES"}, rows)
 }
@@ -114,11 +88,11 @@ func vhostLosses(c *cli.Context) (p base.Preview) {
 		if err != nil || !hasOwnNames(all) { // The deletion reports any other error.
 			continue
 		}
-		for _, part := range vhostParts(all) {
-			if len(part.names) > 0 {
-				list := strings.Join(part.names, ", ")
-				p.Lines = append(p.Lines, fmt.Sprintf("deleting %s removes these %s: %s", name, part.kinds, list))
-				p.Depends(name, part.kinds, list)
+		for _, part := range operations.VHostParts(all) {
+			if len(part.Names) > 0 {
+				list := strings.Join(part.Names, ", ")
+				p.Lines = append(p.Lines, fmt.Sprintf("deleting %s removes these %s: %s", name, part.Kinds, list))
+				p.Depends(name, part.Kinds, list)
 			}
 		}
 	}

@@ -191,6 +191,7 @@ func planDeletion(ctx context.Context, adm operations.Client, topics []string) (
 	defer cancel()
 	queues, _ := operations.QueuesOfTopics(ctx, adm, topics...)
 	refusals := registryRefusals(ctx, adm, topics)
+	shares := operations.SharesOfTopics(ctx, adm, queues, topics...)
 	messages := queueMessages(ctx, adm, queues)
 	starts, _ := adm.ListStartOffsets(ctx, topics...)
 	ends, _ := adm.ListEndOffsets(ctx, topics...)
@@ -209,6 +210,7 @@ func planDeletion(ctx context.Context, adm operations.Client, topics []string) (
 			t.Messages = messages[d.Topic]
 		default:
 			t.Records = recordsOf(d, starts, ends)
+			t.Shares = shares[d.Topic]
 		}
 		plan = append(plan, t)
 	}

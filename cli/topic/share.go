@@ -77,7 +77,9 @@ Examples:
 				return err
 			}
 			if base.ShouldPrompt(c) {
-				if ok, err := base.ConfirmRemoval(c, []string{"the share of topic " + share.Topic}); !ok {
+				question := fmt.Sprintf("topic %s of vhost %s would be unshared, which stops its consumers in vhost %s",
+					share.Topic, share.Owner, share.Taker)
+				if ok, err := base.ConfirmRemoval(c, []string{question}); !ok {
 					return err
 				}
 			}

@@ -30,6 +30,7 @@ func (s *Server) connectionsFor(id auth.Identity) []api.Connection {
 	for _, c := range all {
 		if home, user := meta.SplitQualified(c.User); home == id.Home() {
 			c.User = user
+			c.VHost = home
 			own = append(own, c)
 		}
 	}
