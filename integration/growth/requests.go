@@ -125,6 +125,8 @@ var Management = Requests{
 	Other: `POST /api/queues/{vhost}/{name}/get, POST /api/users/bulk-delete, PUT /api/feature-flags/{name}/enable,
 		POST /api/import-review, POST /api/import-review/{vhost}, POST /api/policy-preview/{vhost},
 		POST /api/acl-check, PUT /api/whoami/password,
+		POST /api/queues/{vhost}/{name}/check, POST /api/exchanges/{vhost}/{name}/check,
+		POST /api/bindings/{vhost}/e/{source}/{kind}/{target}/check,
 		PUT /api/parameters/{component}/{vhost}/{name}`,
 }
 

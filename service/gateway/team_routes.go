@@ -91,6 +91,9 @@ func (s *Session) buildWall(ctx context.Context, vhost string, check func() erro
 		return refusal.Errorf(refusal.Invalid, "too many topics of vhost '/' begin with '%s.', so only the "+
 			"administrators of the cluster can set policies and routes in vhost '%[1]s'", vhost)
 	}
+	if s.dryRun {
+		return nil
+	}
 	if err := s.g.o.Cluster.SetParameters(ctx, wall); err != nil {
 		return err
 	}

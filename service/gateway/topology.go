@@ -26,6 +26,7 @@ type change struct {
 	request      string
 	rights       []auth.Right
 	check        func() error // may be nil; the queue engine validates the rest
+	canRehearse  bool         // the function run has passed Session.dryRun to the queue engine
 	partitions   int          // how many it creates or deletes
 	vhost, queue string       // queue is empty if none is concerned
 	audit        string       // the text of the audit line, or empty if nothing changes
@@ -52,10 +53,15 @@ func (s *Session) apply(ctx context.Context, x *change, run func() error) error 
 	return administerOne(ctx, s.Admin(Request{Name: x.request}), x, steps[*change]{
 		permit: func(x *change) error { return s.Authorize(x.request, x.rights...) },
 		validate: func(x *change) error {
-			if x.check == nil {
-				return nil
+			if x.check != nil {
+				if err := x.check(); err != nil {
+					return err
+				}
 			}
-			return x.check()
+			if s.dryRun && x.canRehearse {
+				return run()
+			}
+			return nil
 		},
 		partitions: func(x *change) int { return x.partitions },
 		commit: oneByOne(func(*change) error {
@@ -105,7 +111,9 @@ func exchangeChange(request, vhost, name string, rights ...auth.Right) *change {
 // DeclareQueue declares a queue or stream.
 func (s *Session) DeclareQueue(ctx context.Context, d queue.Declare) (info queue.Info, err error) {
 	d.Owner = s.client.Owner
+	d.DryRun = s.dryRun
 	x := queueChange("queue.declare", kmsg.ACLOperationDescribe, d.VHost, d.Name)
+	x.canRehearse = true
 	var arguments map[string]any
 	if !d.Passive {
 		arguments = options.PlainTable(d.Arguments)
@@ -238,6 +246,8 @@ func (s *Session) DeclareExchange(ctx context.Context, e queue.Exchange) error {
 	describe := auth.OnExchange(kmsg.ACLOperationDescribe, e.VHost, e.Name)
 	x := exchangeChange("exchange.declare", e.VHost, e.Name, describe)
 	x.watched = func(img *meta.Image) any { return img.Exchange(e.VHost, e.Name) != nil }
+	x.canRehearse = true
+	e.DryRun = s.dryRun
 	if !e.Passive {
 		x.rights = auth.ToDeclareExchange(e.VHost, e.Name, options.PlainTable(e.Arguments))
 		x.audit = "declared exchange " + e.Name
@@ -256,6 +266,8 @@ func (s *Session) DeleteExchange(ctx context.Context, vhost, name string, ifUnus
 func (s *Session) Bind(ctx context.Context, b queue.Binding) error {
 	x, kind := bindingChange("bind", &b, auth.ToBind(b.VHost, b.Source, b.Target, b.ToExchange))
 	x.audit = fmt.Sprintf("bound %s %s to exchange %s with key %s", kind, b.Target, b.Source, b.Key)
+	x.canRehearse = true
+	b.DryRun = s.dryRun
 	return s.apply(ctx, x, func() error { return s.g.o.Queues.Bind(ctx, b, s.client.Owner) })
 }
 

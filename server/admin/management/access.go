@@ -108,6 +108,10 @@ var routePermissions = func() map[string]permissionFunc {
 	const binding = " /api/bindings/{vhost}/e/{source}/{kind}/{target}"
 	all["GET"+binding], all["GET"+binding+"/{props}"] = both(on(describe, "source"), on(describe, "target")), both(on(describe, "source"), on(describe, "target"))
 	all["POST"+binding], all["DELETE"+binding+"/{props}"] = onBinding(auth.ToBind), onBinding(auth.ToUnbind)
+	all["POST"+binding+checkSuffix] = all["POST"+binding]
+	for _, path := range []string{" /api/queues/{vhost}/{name}", " /api/exchanges/{vhost}/{name}"} {
+		all["POST"+path+checkSuffix] = all["PUT"+path]
+	}
 	for _, path := range []string{
 		"overview", "cluster-name", "nodes", "nodes/{name}", "vhosts", "vhosts/{vhost}", "policies", "policies/{vhost}", "policies/{vhost}/{name}",
 		"connections", "connections/{name}", "vhosts/{vhost}/connections", "channels", "definitions", "definitions/{vhost}",

@@ -11,6 +11,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/service/gateway"
 	"github.com/balsa-broker/balsa/service/queue/refusal"
 )
 
@@ -31,7 +32,8 @@ func auditSettings(ctx context.Context, settings map[string]any) {
 // isChange reports whether a route makes administrative changes. Publishing and getting messages do not count.
 func isChange(pattern string) bool {
 	onlyReads := strings.HasPrefix(pattern, "GET ") || strings.Contains(pattern, ReviewPath) ||
-		strings.HasSuffix(pattern, policyPreviewPath) || strings.HasSuffix(pattern, aclCheckPath)
+		strings.HasSuffix(pattern, policyPreviewPath) || strings.HasSuffix(pattern, aclCheckPath) ||
+		strings.HasSuffix(pattern, checkSuffix)
 	movesMessages := strings.HasSuffix(pattern, "/publish") || strings.HasSuffix(pattern, "/get")
 	return strings.Contains(pattern, " /api/") && !onlyReads && !movesMessages
 }
@@ -58,17 +60,14 @@ func (a *handlers) administered(
 		default:
 			err = admin.OperateWith(r.Context(), rights(r), operation)
 		}
-		return result, a.blameIsolation(r.Context(), err)
+		return result, a.unlessCutOff(r.Context(), err)
 	}
 }
 
-// blameIsolation replaces the error of an invalid change if this broker is cut off from the controller. It then sees
-// too few brokers for a new queue, for example, although the request may succeed later or at another broker.
-func (a *handlers) blameIsolation(ctx context.Context, err error) error {
-	_, byMetadata := errors.AsType[*meta.Error](err)
-	isInvalid := byMetadata || refusal.KindOf(err) == refusal.Invalid
-	if isInvalid && (a.Node.Controller() < 0 || a.Gateway.AwaitLease(ctx) != nil) {
-		return unavailable("this broker is cut off from the controller: " + err.Error())
+// unlessCutOff passes the error of an invalid change to gateway.BlameIsolation.
+func (a *handlers) unlessCutOff(ctx context.Context, err error) error {
+	if _, byMetadata := errors.AsType[*meta.Error](err); byMetadata || refusal.KindOf(err) == refusal.Invalid {
+		return gateway.BlameIsolation(ctx, a.Node, err)
 	}
 	return err
 }

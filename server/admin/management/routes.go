@@ -63,6 +63,10 @@ func (a *handlers) routes(add func(pattern string, f func(*http.Request) (any, e
 		"POST " + policyPreviewPath: a.inVHost(a.previewPolicies),
 		"GET /api/deletion-check":   a.checkDeletion,
 
+		"POST /api/queues/{vhost}/{name}" + checkSuffix:                       a.dryRunOf(a.putQueue),
+		"POST /api/exchanges/{vhost}/{name}" + checkSuffix:                    a.dryRunOf(a.putExchange),
+		"POST /api/bindings/{vhost}/e/{source}/{kind}/{target}" + checkSuffix: a.dryRunOf(a.bind),
+
 		"GET /api/connections":                a.inVHost(a.listConnections),
 		"GET /api/connections/{name}":         a.getConnection,
 		"DELETE /api/connections/{name}":      a.closeConnection,

@@ -37,6 +37,8 @@ type Declare struct {
 	KeepsSettings bool
 	// MayDisplace is set if the client may delete the Kafka topic that has this name. See displaceUnused.
 	MayDisplace bool
+	// DryRun ends the declaration after its validation.
+	DryRun bool
 
 	// byBroker is set for a %DLQ% or %DELAY% queue that the broker declares. The default queue type and the limit on
 	// the number of queues do not apply to it.
@@ -75,7 +77,11 @@ func (s *Topology) DeclareQueue(ctx context.Context, d Declare) (Info, error) {
 	if t := s.Node.Image().SharedTopic(d.VHost, d.Name); t != nil {
 		return s.declareShared(ctx, d, t)
 	}
-	s.displaceUnused(ctx, d)
+	if !d.DryRun {
+		s.displaceUnused(ctx, d)
+	} else if t := s.displaceable(d); t != nil && s.StreamLength(ctx, t) == 0 {
+		return Info{Name: d.Name}, nil
+	}
 	if !d.Passive && d.Name == "" {
 		d.Name = serverNamed()
 	} else if info, exists, err := s.declareExisting(ctx, d); exists {
@@ -98,7 +104,7 @@ func (s *Topology) DeclareQueue(ctx context.Context, d Declare) (Info, error) {
 	}
 	for began := time.Now(); ; {
 		changed := s.Node.Changed()
-		err := s.create(ctx, q, d.byBroker)
+		err := s.create(ctx, q, d)
 		if err == nil {
 			return Info{Name: d.Name}, nil
 		}
@@ -121,6 +127,9 @@ func (s *Topology) DeclareQueue(ctx context.Context, d Declare) (Info, error) {
 
 		// Only an abandoned queue is replaced. Any other topic has reached this broker's metadata just now.
 		if topic := s.Node.Image().Queue(d.VHost, d.Name); topic != nil && s.abandoned(topic) {
+			if d.DryRun {
+				return Info{Name: d.Name}, nil
+			}
 			if err := s.Node.Admin.DeleteTopics(ctx, []meta.TopicID{topic.ID})[0]; err == nil {
 				continue
 			}
@@ -187,18 +196,18 @@ func (d *Declare) NewPartitions(img *meta.Image) int {
 	return int(q.Partitions())
 }
 
-// create creates the topic of a queue. See admin.TopicSpec for needed.
-func (s *Topology) create(ctx context.Context, q *meta.Queue, needed bool) error {
+// create creates the topic of the queue that a declaration describes.
+func (s *Topology) create(ctx context.Context, q *meta.Queue, d Declare) error {
 	img := s.Node.Image()
 	spec := admin.TopicSpec{
 		Name: img.NewTopicName(q.Key()), Partitions: q.Partitions(), ReplicationFactor: q.Factor(len(img.Brokers)), Configs: q.TopicConfigs(),
 	}
-	spec.Needed = needed
+	spec.Needed = d.byBroker
 	s.placeTemporary(q, &spec)
 	name, value := q.Config()
 	spec.Configs[name] = value
-	topics, errs := s.Node.Admin.CreateTopics(ctx, []admin.TopicSpec{spec}, false)
-	if errs[0] == nil {
+	topics, errs := s.Node.Admin.CreateTopics(ctx, []admin.TopicSpec{spec}, d.DryRun)
+	if errs[0] == nil && !d.DryRun {
 		s.track(topics[0])
 		if q.InMemory {
 			s.Node.Partition(topics[0].ID, 0) // opens the queue before the client uses it

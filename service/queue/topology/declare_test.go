@@ -294,7 +294,7 @@ func TestNamesWithLineBreaks(t *testing.T) {
 	WantRefusal(t, err, refusal.Invalid, "line break")
 	WantRefusal(t, s.DeclareExchange(ctx, Exchange{VHost: "/", Name: "orders\n", Type: "topic"}), refusal.Invalid, "line break")
 	old := &meta.Queue{VHost: "/", Name: "old\n", Durable: true} // as an older version created it
-	Succeeds(t, topology.Create(s.Topology, ctx, old, false))
+	Succeeds(t, topology.Create(s.Topology, ctx, old, Declare{}))
 	for name, want := range map[string]string{"or\r\nders\n": "orders", "old\n": "old\n"} {
 		if got := s.CleanName("/", name); got != want {
 			t.Errorf("%q becomes %q, want %q", name, got, want)

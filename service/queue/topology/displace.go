@@ -14,13 +14,8 @@ import (
 // has asked for its metadata: it was created automatically, and nobody has written to it, changed it or bound it.
 // Otherwise, and after any failure, the topic stays, and the declaration is refused because of it.
 func (s *Topology) displaceUnused(ctx context.Context, d Declare) {
-	// Only a valid declaration of a queue needs the name. A stream uses the topic.
-	img := s.Node.Image()
-	t := img.Queue(d.VHost, d.Name)
-	if t == nil || !d.MayDisplace || d.Passive || !s.isUnclaimed(img, t) {
-		return
-	}
-	if q, err := d.queue(); err != nil || q.Stream {
+	t := s.displaceable(d)
+	if t == nil {
 		return
 	}
 
@@ -39,12 +34,27 @@ func (s *Topology) displaceUnused(ctx context.Context, d Declare) {
 	}
 
 	// A change of the topic meanwhile, such as a new partition or a move, may have added replicas without a seal.
-	if img = s.Node.Image(); img.TopicByID(t.ID) != t || !s.isUnclaimed(img, t) {
+	if img := s.Node.Image(); img.TopicByID(t.ID) != t || !s.isUnclaimed(img, t) {
 		return
 	}
 	if err := s.Node.Admin.DeleteTopics(ctx, []meta.TopicID{t.ID})[0]; err == nil {
 		s.Log.Info("An empty topic that was created automatically gives way to a queue", "topic", t.Name)
 	}
+}
+
+// displaceable returns the topic that gives way to a declaration if it has no records, or nil.
+func (s *Topology) displaceable(d Declare) *meta.Topic {
+	img := s.Node.Image()
+	t := img.Queue(d.VHost, d.Name)
+	if t == nil || !d.MayDisplace || d.Passive || !s.isUnclaimed(img, t) {
+		return nil
+	}
+
+	// Only a valid declaration of a queue needs the name. A stream uses the topic.
+	if q, err := d.queue(); err != nil || q.Stream {
+		return nil
+	}
+	return t
 }
 
 // isUnclaimed reports whether the metadata shows no use of an automatically created topic.

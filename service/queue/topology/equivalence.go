@@ -118,6 +118,9 @@ func (s *Topology) keepRecords(ctx context.Context, topic *meta.Topic, d Declare
 			"on it can declare it as a stream without a limit: declare it passively, or set its %s", topic.Name,
 			strings.Join(slices.Sorted(maps.Keys(changes)), " and "))
 	}
+	if d.DryRun {
+		return nil
+	}
 
 	if err := s.Node.Admin.AlterConfigs(ctx, admin.ResourceTopic, topic.Name, changes, false); err != nil {
 		return refusal.Of(err)

@@ -21,6 +21,8 @@ type Exchange struct {
 	// Passive only checks that the exchange exists.
 	Passive, Durable, AutoDelete, Internal bool
 	Arguments                              fieldtable.Table
+	// DryRun ends the declaration after its validation.
+	DryRun bool
 }
 
 var exchangeTypes = []string{"direct", "fanout", "topic", "headers", meta.HashExchange, meta.RandomExchange}
@@ -59,9 +61,14 @@ func (s *Topology) DeclareExchange(ctx context.Context, x Exchange) error {
 				alternateExchange, x.Name, x.VHost)
 		}
 	}
-	err = s.propose(ctx, meta.SetExchange{Name: meta.QueueName{VHost: x.VHost, Name: x.Name}, Exchange: meta.Exchange{
+	command := meta.SetExchange{Name: meta.QueueName{VHost: x.VHost, Name: x.Name}, Exchange: meta.Exchange{
 		Type: x.Type, Durable: x.Durable, AutoDelete: x.AutoDelete, Internal: x.Internal, Arguments: arguments,
-	}})
+	}}
+	if x.DryRun {
+		return checkCommand(img, command)
+	}
+
+	err = s.propose(ctx, command)
 	// Another client has just created the exchange. Wait until this broker's metadata shows it.
 	for errors.Is(err, meta.ErrExists) {
 		changed := s.Node.Changed()
@@ -177,6 +184,8 @@ type Binding struct {
 	ToExchange            bool
 	Key                   string
 	Arguments             fieldtable.Table
+	// DryRun ends Bind after its validation.
+	DryRun bool
 }
 
 // Bind creates a binding unless it exists. It returns when the binding is in effect on every broker (rule Q9). The
@@ -207,6 +216,9 @@ func (s *Topology) Bind(ctx context.Context, b Binding, owner string) error {
 	}
 	if t := img.TopicByID(binding.Topic); t.HoldsRegistry() {
 		return refusal.IfReadOnly(t)
+	}
+	if b.DryRun {
+		return checkCommand(img, command)
 	}
 	return s.change(ctx, command)
 }

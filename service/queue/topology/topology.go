@@ -84,6 +84,12 @@ func (s *Topology) change(ctx context.Context, c meta.Command) error {
 	return refusal.Of(s.propose(ctx, c))
 }
 
+// checkCommand is the dry run of change.
+func checkCommand(img *meta.Image, c meta.Command) error {
+	_, err := meta.NewDraft(img).Apply(c)
+	return refusal.Of(err)
+}
+
 // propose is like change, but returns the metadata's errors unconverted.
 func (s *Topology) propose(ctx context.Context, c meta.Command) error {
 	if err := s.Node.Metadata.Change(ctx, c)[0]; err != nil {
