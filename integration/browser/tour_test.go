@@ -105,7 +105,7 @@ func (v *tour) auditedChanges() (count int) {
 // checkComplete compares what was used with the description that the broker serves. The pages and actions of mirrors
 // have their own test.
 func (v *tour) checkComplete(mirrors bool) {
-	for _, name := range slices.Concat(backupPages, schemaPages) { // TestBackups and TestSchemas use them
+	for _, name := range slices.Concat(backupPages, schemaPages, teamPages) { // Their own tests use them.
 		v.used[name] = true
 	}
 	v.open("/v1/console/openapi.json")

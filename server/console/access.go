@@ -12,6 +12,7 @@ import (
 
 	"github.com/balsa-broker/balsa/client/operations"
 	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/hostaddr"
 	"github.com/balsa-broker/balsa/internal/humanize"
 	"github.com/balsa-broker/balsa/service/auth"
@@ -62,6 +63,9 @@ func (v *visit) require(action string, r auth.Right) error {
 	resource := "the " + api.EnumName(r.Type) + " " + humanize.Name(r.Name)
 	if r.Type == kmsg.ACLResourceTypeCluster {
 		resource = "the cluster"
+		if vhost := meta.QualifierOf(r.Name); vhost != meta.DefaultVHost {
+			resource = "the cluster resource of the virtual host " + humanize.Name(vhost)
+		}
 	}
 	return forbidden("you may not do this; it needs %s on %s", api.EnumName(r.Operation), resource)
 }

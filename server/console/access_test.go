@@ -17,6 +17,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"github.com/balsa-broker/balsa/client/operations"
 	"github.com/balsa-broker/balsa/internal/certs"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/server/console"
@@ -207,7 +208,15 @@ func TestRightsAreThoseOfClients(t *testing.T) {
 		"exchange": "jobs", "destination": "jobs", "binding": "a-secret", "policy": "jobs", "pattern": "literal", "definition": "max-length=1",
 		"backup": "latest", "mirror": "old", "user": "shop", "operations": "all", "schema": orderV1,
 		"connection": b.connect("bystander").Name,
+
+		"vhost": "web", "owner": "/", "taker": "web", "role": "readers", "member": "User:ann", "limit": "partitions",
 	}
+	b.call("PUT", object{"limits": object{"max-partitions": 9}}, "vhosts", "web")
+	client := operations.NewClient(b.kafka).API()
+	_, err := client.CreateRole(t.Context(), "/", "readers")
+	testkit.Must(t, err)
+	_, err = client.AddRoleMember(t.Context(), "/", "readers", "ann")
+	testkit.Must(t, err)
 	for _, w := range console.Views() {
 		query := required(w.Fields, values)
 		got := shop.send("GET", "/v1/console/"+w.Name+query, "")
@@ -220,7 +229,8 @@ func TestRightsAreThoseOfClients(t *testing.T) {
 		"publish": {"key", "jobs"}, "set-setting": {"name", "log.retention.ms", "value", "5"}, "unset-setting": {"topic", "orders"}, "set-topic-setting": {"value", "5"},
 		"set-quota": {"client", "c"}, "remove-quota": {"client", "c"}, "create-topic": {"topic", "more"},
 		"add-partitions": {"partitions", "3"}, "create-user": {"user", "more", "password", "p"}, "set-password": {"password", "p"}, "add-acl": {"name", "*"},
-		"reassign":   {"to", "1"},
+		"reassign":     {"to", "1"},
+		"create-vhost": {"vhost", "more"}, "create-role": {"role", "more"}, "take-share": {"vhost", "web"},
 		"remove-acl": {"permission", "allow", "operation", "describe", "resource", "topic", "name", "orders", "host", "127.0.0.1"},
 	}
 	tryAll := func(user string) {

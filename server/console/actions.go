@@ -16,6 +16,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/plan"
 	"github.com/balsa-broker/balsa/internal/humanize"
+	"github.com/balsa-broker/balsa/service/gateway"
 )
 
 const (
@@ -107,6 +108,7 @@ func actions() []*action {
 		topicActions(), partitionActions(), groupActions(), queueActions(), declareActions(), bindingActions(), policyActions(),
 		connectionActions(), userActions(), aclActions(), clusterActions(), settingActions(),
 		backupActions(), restoreActions(), mirrorActions(), copyActions(), schemaActions(),
+		shareActions(), roleActions(), vhostActions(),
 	)
 }
 
@@ -177,21 +179,17 @@ func (a *action) execute(v *visit, in url.Values, do bool) (c *Change, err error
 		}
 		return nil
 	})
-	return c, v.blameIsolation(err)
+	if isBrokersRefusal(err) && v.serves() {
+		err = gateway.BlameIsolation(v.r.Context(), v.c.o.Node(), err)
+	}
+	return c, err
 }
 
-// blameIsolation replaces a refusal by a broker that is cut off. Such a broker sees too few others for a new topic, for
-// example, although the same change would succeed elsewhere.
-func (v *visit) blameIsolation(err error) error {
+// isBrokersRefusal reports whether a broker has answered a Kafka request with an error that blames the request.
+func isBrokersRefusal(err error) bool {
 	// statusOf gives this status to every error of the Kafka client that it does not know.
 	_, isOwn := errors.AsType[*statusError](err)
-	if err == nil || isOwn || errors.Is(err, errOutdated) || statusOf(err) != http.StatusConflict || !v.serves() {
-		return err
-	}
-	if v.c.o.Node().Controller() < 0 || v.c.o.Security.Guard.AwaitLease(v.r.Context()) != nil {
-		return &statusError{http.StatusServiceUnavailable, "this broker is cut off from the controller: " + err.Error()}
-	}
-	return err
+	return err != nil && !isOwn && !errors.Is(err, errOutdated) && statusOf(err) == http.StatusConflict
 }
 
 // unknownOutcome is the failure of a change that may have taken effect all the same.

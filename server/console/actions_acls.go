@@ -18,7 +18,7 @@ func aclActions() []*action {
 		{
 			name: "add-acl", section: "clients", list: "acls", title: "Add ACLs", verb: "Add", prepare: addACLs,
 			fields: []field{
-				{name: "user", label: "User", required: true, isName: true, help: "* is every user."},
+				{name: "user", label: "User", required: true, isName: true, help: "Or Role:NAME. * is every user."},
 				{name: "permission", label: "Permission", choices: []string{"allow", "deny"}, help: "A rule that denies overrides all rules that allow."},
 				{
 					name: "operations", label: "Operations", required: true,
@@ -89,8 +89,11 @@ func aclFlags(a api.ACL) []string {
 // aclText describes the user, operations and resource of rules that differ only in their operations.
 func aclText(a api.ACL, operationNames string) string {
 	who, what := "the user "+humanize.Name(a.User), "the "+a.Resource+" "+humanize.Name(a.Name)
-	if a.User == "*" {
+	switch {
+	case a.User == "*":
 		who = "every user"
+	case meta.IsCollective(a.User):
+		who = humanize.Name(a.User)
 	}
 	switch {
 	case a.Resource == "cluster":
@@ -114,31 +117,45 @@ func addACLs(v *visit, in url.Values) (*Change, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := s.Resolve(v.ctx, v.adm); err != nil {
-		return nil, err
-	}
-	var warnings string
-	rules, err := s.NewRules(in.Get("permission") == "allow", func(text string) { warnings += " " + sentence(text) })
+	c, rules, err := v.addRules(s, in.Get("permission") == "allow")
 	if err != nil {
 		return nil, err
 	}
-	if err := v.adm.API().CheckACLs(v.ctx, rules); err != nil {
-		return nil, err
-	}
-	c := &Change{Columns: []string{"User", "Permission", "Operation", "Resource", "Name", "Pattern", "Host"}, back: link("acls")}
+
 	var names []string
+	for _, r := range rules {
+		names = append(names, api.EnumName(r.Operation))
+	}
+	first := api.DescribeACL(rules[0])
+	c.Says = sentence(first.Permission+" "+aclText(first, strings.Join(names, ", "))) + c.Says
+	c.Command = v.command("acl "+first.Permission, []string{*s.User, strings.Join(names, ",")}, flags...)
+	return c, nil
+}
+
+// addRules returns the change that adds the rules of a selection, and those rules. The change has no command, and its
+// sentence has only the warnings, each after a space.
+func (v *visit) addRules(s operations.ACLSelection, allow bool) (*Change, []meta.ACL, error) {
+	if err := s.Resolve(v.ctx, v.adm); err != nil {
+		return nil, nil, err
+	}
+	c := &Change{back: link("acls")}
+	rules, err := s.NewRules(allow, func(text string) { c.Says += " " + sentence(text) })
+	if err != nil {
+		return nil, nil, err
+	}
+	if err := v.adm.API().CheckACLs(v.ctx, rules); err != nil {
+		return nil, nil, err
+	}
+
+	c.Columns = []string{"User", "Permission", "Operation", "Resource", "Name", "Pattern", "Host"}
 	for _, r := range rules {
 		a := api.DescribeACL(r)
 		c.row(a.User, a.Permission, a.Operation, a.Resource, a.FullName(), a.Pattern, a.Host)
-		names = append(names, a.Operation)
 	}
-	first := api.DescribeACL(rules[0])
-	c.Says = sentence(first.Permission+" "+aclText(first, strings.Join(names, ", "))) + warnings
-	c.Command = v.command("acl "+first.Permission, []string{*s.User, strings.Join(names, ",")}, flags...)
 	c.do = func() (string, error) {
 		return "Added " + humanize.Plural(len(rules), "ACL") + ".", operations.AddACLs(v.ctx, v.adm, rules)
 	}
-	return c, nil
+	return c, rules, nil
 }
 
 func removeACL(v *visit, in url.Values) (*Change, error) {

@@ -89,11 +89,15 @@ func bind(v *visit, in url.Values) (*Change, error) {
 	if _, err := ends.existing(v); err != nil {
 		return nil, err
 	}
+	ends.Key, ends.Arguments = key, arguments
+	if err := operations.CheckBinding(v.ctx, v.adm.API(), ends.vhost, ends.Binding); err != nil {
+		return nil, err
+	}
+
 	c := ends.change(v, "bind", key, flags)
 	c.Says = "Add a binding " + ends.text(key) + "."
 	c.argumentRows(arguments, nil)
 	c.do = func() (string, error) {
-		ends.Key, ends.Arguments = key, arguments
 		return "The binding was added.", v.adm.API().Bind(v.ctx, ends.vhost, ends.Binding)
 	}
 	return c, nil

@@ -84,14 +84,18 @@ func nameOf(in url.Values, field string) (string, error) {
 
 // declare fills in the remaining fields of c, a Change that declares a queue or an exchange. The kind is "queue" or
 // "exchange".
-func (v *visit) declare(c *Change, kind, vhost string, d api.Declaration) *Change {
+func (v *visit) declare(c *Change, kind, vhost string, d api.Declaration) (*Change, error) {
+	if err := operations.CheckDeclaration(v.ctx, v.adm.API(), kind, vhost, d); err != nil {
+		return nil, missingVHost(err, vhost)
+	}
+
 	name, send := d.Name, v.adm.API().DeclareQueue
 	if kind == "exchange" {
 		send = v.adm.API().DeclareExchange
 	}
 	done := fmt.Sprintf("The %s %s was declared.", kind, humanize.Name(name))
 	if v.adm.API().Get(v.ctx, api.Path(kind+"s", vhost, name), nil) == nil {
-		c.Says += " It exists already: nothing changes, and a declaration that differs is refused."
+		c.Says += " It exists already with this declaration, so nothing changes."
 		done = fmt.Sprintf("The %s %s exists already with this declaration.", kind, humanize.Name(name))
 	}
 	c.back = link(kind, "vhost", vhost, kind, name)
@@ -99,7 +103,7 @@ func (v *visit) declare(c *Change, kind, vhost string, d api.Declaration) *Chang
 		_, err := send(v.ctx, vhost, d)
 		return done, missingVHost(err, vhost)
 	}
-	return c
+	return c, nil
 }
 
 func declareQueue(v *visit, in url.Values) (*Change, error) {
@@ -127,7 +131,7 @@ func declareQueue(v *visit, in url.Values) (*Change, error) {
 	}
 	c.argumentRows(arguments, queueNoEffect(name, arguments))
 	c.warn(v.deadLetterWarning(vhost, QueueRow{Name: name, Durable: durable, Arguments: arguments}))
-	return v.declare(c, "queue", vhost, api.Declaration{Name: name, Durable: durable, Arguments: arguments}), nil
+	return v.declare(c, "queue", vhost, api.Declaration{Name: name, Durable: durable, Arguments: arguments})
 }
 
 // queueNoEffect lists the arguments that would have no effect on a new queue, including misspelled ones.
@@ -161,7 +165,7 @@ func declareExchange(v *visit, in url.Values) (*Change, error) {
 	}
 	c.argumentRows(arguments, meta.ExchangeNoEffect(kind, arguments))
 	d := api.Declaration{Name: name, Type: kind, Durable: true, Internal: internal, Arguments: arguments}
-	return v.declare(c, "exchange", vhost, d), nil
+	return v.declare(c, "exchange", vhost, d)
 }
 
 // messagesText returns a text such as "1,200 messages". The count is unknown while the queue has no leader.
@@ -250,6 +254,9 @@ func deleteQueue(v *visit, in url.Values) (*Change, error) {
 		},
 	}
 	c.deletes(q.known(max(q.length(), orZero(q.Total))))
+	if q.Ready == nil {
+		c.endsShares(operations.SharesOfStream(v.ctx, v.adm.API(), vhost, name))
+	}
 	return c, nil
 }
 

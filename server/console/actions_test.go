@@ -92,7 +92,8 @@ func TestPasswordIsInNoPageAndNoLog(t *testing.T) {
 	}
 	mistyped := confirm(question, "other")
 	b.expect("a mistyped password", mistyped, http.StatusBadRequest, "passwords differ")
-	if decoded, _ := base64.RawURLEncoding.DecodeString(request); string(decoded) != "user=ann" || hidden(t, mistyped, "request") != request {
+	decoded, _ := base64.RawURLEncoding.DecodeString(request)
+	if string(decoded) != "user=ann&vhost=" || hidden(t, mistyped, "request") != request {
 		t.Errorf("the question carries %q", decoded)
 	}
 	b.expect("before", b.as("ann", password).send("GET", "/v1/console/topics", ""), http.StatusUnauthorized, "")

@@ -158,6 +158,8 @@ func deleteTopic(v *visit, in url.Values) (*Change, error) {
 		},
 	}
 	c.deletes(records)
+	queues, _ := operations.QueuesOfTopics(v.ctx, v.adm, name) // storedQueueText has returned any error
+	c.endsShares(operations.SharesOfTopics(v.ctx, v.adm, queues, name)[name])
 	return c, nil
 }
 

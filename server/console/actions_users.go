@@ -17,6 +17,7 @@ func userActions() []*action {
 		{
 			name: "create-user", section: "clients", list: "users", title: "Create a user", verb: "Create", prepare: createUser,
 			fields: []field{
+				vhostParam,
 				{
 					name: "user", label: "Name", required: true, isName: true,
 					help: "The next page asks for the password.",
@@ -45,13 +46,16 @@ func (v *visit) storePassword(user string, mechanisms []int8, in url.Values) err
 }
 
 func createUser(v *visit, in url.Values) (*Change, error) {
-	user, err := nameOf(in, "user")
+	login, err := nameOf(in, "user")
 	if err != nil {
 		return nil, err
 	}
-	if err := operations.CheckUserName(user); err != nil {
+	if err := operations.CheckUserName(login); err != nil {
 		return nil, err
 	}
+
+	vhost := vhostOf(in)
+	user := v.nameIn(vhost, login)
 	if exists, err := operations.UserExists(v.ctx, v.adm, user); exists {
 		return nil, &statusError{http.StatusConflict, fmt.Sprintf("the user %s exists already", humanize.Name(user))}
 	} else if err != nil {
@@ -60,11 +64,17 @@ func createUser(v *visit, in url.Values) (*Change, error) {
 	if err := v.c.o.Node().Image().CheckNewLogin(v.space().Name(user)); err != nil {
 		return nil, &statusError{http.StatusConflict, err.Error()}
 	}
+
+	back := link("users")
+	if user != login { // The operator continues with the virtual host.
+		back = link("vhost", "vhost", vhost)
+	}
 	return &Change{
-		Says: "Create the user " + humanize.Name(user) + ".", Command: v.command("user create", []string{user}), back: link("users"),
+		Says:    "Create the user " + humanize.Name(login) + inVHost(vhost) + ".",
+		Command: v.command("user create", []string{login}, vhostFlags(vhost)...), back: back,
 		do: func() (string, error) {
 			err := v.storePassword(user, operations.ScramMechanisms(), in)
-			return "The user " + humanize.Name(user) + " was created. ACLs decide what this user may do.", err
+			return "The user " + humanize.Name(login) + " was created. ACLs decide what this user may do.", err
 		},
 	}, nil
 }

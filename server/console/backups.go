@@ -9,6 +9,7 @@ import (
 
 	"github.com/balsa-broker/balsa/client/operations"
 	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
@@ -128,14 +129,7 @@ func backupActions() []*action {
 
 func createBackup(v *visit, in url.Values) (*Change, error) {
 	if vhost := in.Get("vhost"); vhost != "" {
-		return &Change{
-			Says:    fmt.Sprintf("Back up the virtual host %s now. Clients are not interrupted.", humanize.Name(vhost)),
-			Command: v.command("backup create", nil, append(flagsOf(in, "vhost"), "--wait")...), back: link("backups"),
-			do: func() (string, error) {
-				_, err := v.adm.API().CreateVHostBackup(v.ctx, vhost)
-				return "The backup has started.", err
-			},
-		}, nil
+		return createVHostBackup(v, vhost)
 	}
 	return &Change{
 		Says:    "Back up all topics, queues, group offsets, users and settings now. Clients are not interrupted.",
@@ -145,6 +139,26 @@ func createBackup(v *visit, in url.Values) (*Change, error) {
 			return "The backup has started.", err
 		},
 	}, nil
+}
+
+func createVHostBackup(v *visit, vhost string) (*Change, error) {
+	c := &Change{
+		Says:    fmt.Sprintf("Back up the virtual host %s now. Clients are not interrupted.", humanize.Name(vhost)),
+		Command: v.command("backup create", nil, "--vhost", vhost, "--wait"), back: link("backups"),
+		do: func() (string, error) {
+			_, err := v.adm.API().CreateVHostBackup(v.ctx, vhost)
+			return "The backup has started.", err
+		},
+	}
+	if vhost == meta.DefaultVHost { // It has no list of contents.
+		return c, nil
+	}
+
+	// A backup loses nothing, so its confirmation also covers objects that appear after the preview.
+	contents, err := v.contentsOf(vhost)
+	c.dependsOn(vhost)
+	c.listContents(contents)
+	return c, err
 }
 
 func verifyBackup(v *visit, in url.Values) (*Change, error) {

@@ -122,6 +122,7 @@ func mirrorActions() []*action {
 		help: "Regular expressions, separated by commas. Empty: all topics.",
 	}
 	return []*action{
+		createMirrorAction(),
 		{
 			name: "pause-mirror", section: "operations", list: "mirrors", title: "Pause a mirror", verb: "Pause",
 			fields: []field{mirrorParam},

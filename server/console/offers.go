@@ -27,8 +27,13 @@ func neededFor(page string, in url.Values) (auth.Right, bool) {
 	topic, queue, exchange, vhost := in.Get("topic"), in.Get("queue"), in.Get("exchange"), vhostOf(in)
 	switch page {
 	case "overview", "operations", "plan", "broker", "backups", "mirrors", "connections", "users", "acls", "policies",
-		"usage":
+		"usage", "vhosts", "vhost":
 		return auth.OnCluster(kmsg.ACLOperationDescribe), true
+	case "shares", "roles":
+		return auth.OnVHost(kmsg.ACLOperationDescribe, vhost), true
+	case "do/offer-share", "do/take-share", "do/end-share", "do/create-role", "do/delete-role", "do/add-role-member",
+		"do/remove-role-member":
+		return auth.OnVHost(kmsg.ACLOperationAlter, vhost), true
 	case "quotas":
 		return auth.OnCluster(kmsg.ACLOperationDescribeConfigs), true
 	case "settings":

@@ -498,6 +498,8 @@ func TestAnswersFitOpenAPI(t *testing.T) {
 	values := map[string]string{"topic": "orders", "group": "billing", "queue": "jobs", "exchange": "jobs", "partition": "0", "offset": "0"}
 	b.register("orders-value", object{"schema": orderV1})
 	values["mirror"], values["subject"] = "old", "orders-value"
+	b.call("PUT", nil, "vhosts", "shop")
+	values["vhost"] = "shop"
 	values["broker"], values["connection"] = "1", b.connect("bystander").Name
 	verification := b.verifiedMirror("old")
 	for _, o := range viewOperations() {

@@ -50,3 +50,47 @@ func TestBrokerThatIsCutOffAnswersADeclarationWith503(t *testing.T) {
 	b.expect("a queue", b.send("PUT", "/api/queues/%2F/jobs", "{}"), unavailable, "")
 	b.expect("a topic in the console", b.try("create-topic", "topic", "t", "replication-factor", "3"), unavailable, "")
 }
+
+func TestPreviewOfADeclarationRunsItsValidation(t *testing.T) {
+	t.Parallel()
+	b := start(t)
+	b.createTopic("orders", 1)
+	b.declare("jobs", object{"x-message-ttl": 5})
+	b.act("declare-exchange", "", "exchange", "hashed", "type", "x-consistent-hash")
+
+	for says, step := range map[string][]string{
+		"the most is 255":         {"declare-queue", "queue", "q", "arguments", "x-max-priority=256"},
+		"a stream does not have":  {"declare-queue", "queue", "q", "type", "stream", "arguments", "x-message-ttl=1"},
+		"reserved prefix":         {"declare-queue", "queue", "amq.mine"},
+		"inequivalent arg 'x-mes": {"declare-queue", "queue", "jobs"},
+		"already the Kafka topic": {"declare-queue", "queue", "orders"},
+		"needs the argument":      {"declare-exchange", "exchange", "x", "type", "x-delayed-message"},
+		"invalid arg 'alternate":  {"declare-exchange", "exchange", "x", "arguments", "alternate-exchange=5"},
+		"inequivalent arg 'type'": {"declare-exchange", "exchange", "hashed"},
+		"not-a-weight":            {"bind", "exchange", "hashed", "destination", "jobs", "key", "not-a-weight"},
+	} {
+		b.refuses(step[0], http.StatusBadRequest, says, step[1:]...)
+	}
+	b.refuses("declare-queue", http.StatusNotFound, "no virtual host", "vhost", "none", "queue", "q")
+
+	// A valid preview changes nothing, although a declaration as a stream would lift the topic's retention.
+	b.act("create-topic", "", "topic", "events")
+	before := b.server.Services().Node.Image().Version
+	b.act("declare-queue?preview=true", "", "queue", "q")
+	b.act("declare-queue?preview=true", "", "queue", "events", "type", "stream")
+	b.act("declare-exchange?preview=true", "", "exchange", "x")
+	b.act("bind?preview=true", "", "exchange", "hashed", "destination", "jobs", "key", "1")
+	if after := b.server.Services().Node.Image().Version; after != before {
+		t.Errorf("the previews have changed the metadata from version %d to %d", before, after)
+	}
+}
+
+// The first route of a member stores its team's wall.
+func TestPreviewOfAMembersRouteStoresNothing(t *testing.T) {
+	t.Parallel()
+	b, lead := startTeam(t)
+	lead.act("declare-queue?preview=true", "", "queue", "jobs", "arguments", "x-dead-letter-exchange=failures")
+	if b.server.Services().Node.Image().HasWall("shop") {
+		t.Error("the preview has stored the wall of the team")
+	}
+}

@@ -24,7 +24,7 @@ var teamPages = []string{
 	"users", "do/create-user", "do/set-password", "do/delete-user",
 	"acls", "do/add-acl", "do/remove-acl",
 	"policies", "do/set-policy", "do/delete-policy",
-	"usage",
+	"usage", "quotas", "do/set-quota", "do/remove-quota",
 }
 
 // space returns the space of the visitor's home. A broker that serves no clients yet shows a member nothing.
@@ -49,6 +49,14 @@ func (v *visit) localTopics(stored []string) (names []string) {
 		}
 	}
 	return names
+}
+
+// nameIn returns the visitor's name for a user or a role of a virtual host. A member names only those of its home.
+func (v *visit) nameIn(vhost, name string) string {
+	if v.id.IsMember() {
+		return name
+	}
+	return meta.Qualify(vhost, name)
 }
 
 // stored translates the name in a permission. Queues and exchanges have the same names for all visitors.

@@ -53,8 +53,9 @@ func TestAdministratorOfATeamIsAStrangerOutsideIt(t *testing.T) {
 	}
 
 	// Only these pages work without an object of the team. A new page about the cluster must be refused.
-	lists := strings.Fields(`topics groups queues exchanges policies connections users acls search subjects usage`)
-	creations := strings.Fields(`create-topic declare-queue declare-exchange register-schema`)
+	lists := strings.Fields(`topics groups queues exchanges policies connections users acls search subjects usage
+		shares roles quotas`)
+	creations := strings.Fields(`create-topic declare-queue declare-exchange register-schema create-role`)
 	for _, view := range console.Views() {
 		query := url.Values{}
 		for _, f := range view.Fields {

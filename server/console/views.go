@@ -165,9 +165,9 @@ func views() []*view {
 			},
 		},
 		{name: "quotas", section: "operations", title: "Quotas", about: "The quotas of users, clients and addresses.", reader: reads(readQuotas), params: []field{pageParam}},
-		usageView(),
+		usageView(), sharesView(), rolesView(),
 		{name: "search", section: "manual", title: "Search", about: "The sections of the manual that match a search.", always: true, reader: reads(readSearch), params: []field{{name: "q", help: "The words to search for."}}},
-	}, schemaViews()...)
+	}, slices.Concat(vhostViews(), schemaViews())...)
 }
 
 // load checks the request and reads the data of the view.

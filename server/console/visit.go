@@ -20,6 +20,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/server/listener"
 	"github.com/balsa-broker/balsa/service/auth"
+	"github.com/balsa-broker/balsa/service/queue/refusal"
 )
 
 // visit is one request from an identified visitor: a user, or an anonymous client of a port without authentication. It
@@ -105,6 +106,8 @@ func statusOf(err error) int {
 		return http.StatusNotFound
 	case errors.Is(err, operations.ErrInvalid):
 		return http.StatusBadRequest
+	case refusal.KindOf(err) == refusal.Unavailable:
+		return http.StatusServiceUnavailable
 	case errors.Is(err, kerr.ThrottlingQuotaExceeded):
 		return http.StatusTooManyRequests
 	case errors.Is(err, operations.ErrUnreachable), errors.Is(err, context.DeadlineExceeded), isAnswer && answered.Retriable:

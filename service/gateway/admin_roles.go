@@ -45,7 +45,7 @@ func (a *Admin) AddRoleMember(ctx context.Context, name, member string) (role me
 		if role, err = a.findRole(img, name); err != nil {
 			return nil, err
 		}
-		if err := a.checkRoleMember(img, member); err != nil {
+		if err := CheckRoleMember(img, a.VHost(), member); err != nil {
 			return nil, err
 		}
 		if at, isMember := slices.BinarySearch(role.Members, member); !isMember {
@@ -106,11 +106,12 @@ func (a *Admin) findRole(img *meta.Image, name string) (meta.Role, error) {
 	return meta.Role{VHost: a.VHost(), Name: name}, refusal.Errorf(refusal.NotFound, "there is no role %.300s", name)
 }
 
-func (a *Admin) checkRoleMember(img *meta.Image, member string) error {
+// CheckRoleMember refuses a principal that cannot be a member of a role in a virtual host.
+func CheckRoleMember(img *meta.Image, vhost, member string) error {
 	// The login of a team's member does not name that member outside the team, so the role would never apply.
 	login, isUser := strings.CutPrefix(member, "User:")
 	home := meta.QualifierOf(img.StoredUser(login))
-	if isUser && a.VHost() == meta.DefaultVHost && home != meta.DefaultVHost {
+	if isUser && vhost == meta.DefaultVHost && home != meta.DefaultVHost {
 		return refusal.Errorf(refusal.Invalid, "%s belongs to vhost '%s', and can have only its roles", login, home)
 	}
 	return meta.CheckRoleMember(member)
