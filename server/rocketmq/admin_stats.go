@@ -1,6 +1,7 @@
 package rocketmq
 
 import (
+	"cmp"
 	"fmt"
 	"strconv"
 	"strings"
@@ -12,7 +13,8 @@ import (
 	"github.com/balsa-broker/balsa/service/auth"
 )
 
-// Tools add up the statistics of all brokers, so each broker reports only the traffic of its own connections.
+// Tools add up the statistics of all brokers, so each broker reports only the traffic of its own connections. A member
+// of a team gets only that of its team.
 
 // statisticKinds lists the statistics of ViewBrokerStats, without their suffixes _NUMS and _SIZE.
 var statisticKinds = map[string]traffic.Kind{
@@ -24,7 +26,7 @@ var statisticKinds = map[string]traffic.Kind{
 func (s *Server) brokerStats(r *request) (reply, error) {
 	name, inBytes := strings.CutSuffix(r.Text("statsName"), "_SIZE")
 	kind, known := statisticKinds[strings.TrimSuffix(name, "_NUMS")]
-	key, rights := traffic.Key{Kind: kind}, []auth.Right{auth.OnCluster(opDescribe)}
+	key, rights := traffic.Key{Kind: kind}, []auth.Right{r.onHome(opDescribe)}
 	switch {
 	case !known || strings.HasPrefix(name, "BROKER_"):
 	case kind == traffic.Sends:
@@ -38,8 +40,13 @@ func (s *Server) brokerStats(r *request) (reply, error) {
 	if err := r.authorize(rights...); err != nil {
 		return reply{}, err
 	}
-	key.Topic = r.stored(key.Topic)
-	stats, counted := s.traffic.Read(key)
+	stats, counted := traffic.Stats{}, true
+	if known && key.Topic == "" {
+		stats = s.traffic.ReadAll(r.space().VHost(), kind)
+	} else {
+		key.Topic = r.stored(key.Topic)
+		stats, counted = s.traffic.Read(key)
+	}
 	if !known || !counted {
 		return reply{}, refuse(wire.SystemError, "the broker does not keep the statistic %.100q for %.400q",
 			r.Text("statsName"), r.Text("statsKey"))
@@ -68,29 +75,48 @@ var absentParts = strings.Fields(`
 
 // runtimeInfo serves GetBrokerRuntimeInfo. rocketmq-exporter depends on the exact formats.
 func (s *Server) runtimeInfo(r *request) (reply, error) {
-	if err := r.authorize(auth.OnCluster(opDescribe)); err != nil {
+	if err := r.authorize(r.onHome(opDescribe)); err != nil {
 		return reply{}, err
 	}
-	free, total, err := vfs.OS().Free(s.node.Config().DataDir())
-	if err != nil {
-		return reply{}, err
+
+	// The disk is shared by all teams, so a member gets the figures of an empty one.
+	disk := diskInfo{oldestMillis: time.Now().UnixMilli()}
+	if !r.space().IsTeam() {
+		var err error
+		if disk, err = s.diskInfo(); err != nil {
+			return reply{}, err
+		}
 	}
-	used := fmt.Sprintf("%.4f", float64(total-free)/float64(max(total, 1)))
+
+	used := fmt.Sprintf("%.4f", (disk.totalGiB-disk.freeGiB)/cmp.Or(disk.totalGiB, 1))
 	table := map[string]string{
 		"brokerActive": "true", "brokerVersion": strconv.Itoa(wire.BrokerVersion), "brokerVersionDesc": "V5_3_3",
 		"commitLogDiskRatio": used, "consumeQueueDiskRatio": used,
-		"commitLogDirCapacity": fmt.Sprintf("Total : %.1f GiB, Free : %.1f GiB.", float64(total)/(1<<30),
-			float64(free)/(1<<30)),
-		"remainHowManyDataToFlush": fmt.Sprint(s.backlog.size(), " B"),
-		"earliestMessageTimeStamp": strconv.FormatInt(s.features.oldest.time(s.userPartitions, s.logs.FirstTime), 10),
+		"commitLogDirCapacity":     fmt.Sprintf("Total : %.1f GiB, Free : %.1f GiB.", disk.totalGiB, disk.freeGiB),
+		"remainHowManyDataToFlush": fmt.Sprint(disk.backlogBytes, " B"),
+		"earliestMessageTimeStamp": strconv.FormatInt(disk.oldestMillis, 10),
 	}
 	for _, name := range absentParts {
 		table[name] = "0"
 	}
-	for name, value := range describeTraffic(s.traffic.Broker()) {
+	for name, value := range describeTraffic(s.traffic.Broker(r.space().VHost())) {
 		table[name] = fmt.Sprint(value)
 	}
 	return reply{body: wire.JSON(map[string]any{"table": table})}, nil
+}
+
+// diskInfo describes the data of all clients of this broker.
+type diskInfo struct {
+	totalGiB, freeGiB          float64
+	backlogBytes, oldestMillis int64
+}
+
+func (s *Server) diskInfo() (diskInfo, error) {
+	free, total, err := vfs.OS().Free(s.node.Config().DataDir())
+	return diskInfo{
+		totalGiB: float64(total) / (1 << 30), freeGiB: float64(free) / (1 << 30), backlogBytes: int64(s.backlog.size()),
+		oldestMillis: s.features.oldest.time(s.userPartitions, s.logs.FirstTime),
+	}, err
 }
 
 func describeTraffic(b traffic.Broker) map[string]any {

@@ -16,7 +16,7 @@ func (s *Server) sweep() {
 		s.traffic.Sweep(func(topic string) bool {
 			space, name := s.spaceOf(topic)
 			return space.RocketMQTopic(s.node.Image(), name) == nil
-		})
+		}, func(team string) bool { return !s.node.Image().HasVHost(team) })
 		s.offsets.Sweep(func(topic meta.TopicID) bool { return s.node.Image().TopicByID(topic) == nil })
 	}
 }

@@ -96,7 +96,6 @@ func TestTeamsHaveTheirOwnTopicsGroupsAndOffsets(t *testing.T) {
 	shop.Must(wire.DeleteTopicInBroker, nil, topic)
 	expectCode(t, shop.Do(wire.GetRoute, nil, topic), wire.TopicNotExist, `"orders"`)
 	expectBody(t, pay.Must(wire.GetConsumeStats, nil, group), `"consumerOffset":2`)
-	expectCode(t, shop.Do(wire.GetBrokerRuntimeInfo, nil), wire.NoPermission, "the user shop lacks")
 
 	// A third team sees nothing, and neither does a client that does not sign.
 	third, position := b.member("third"), pay.Pull("g", "orders", 0, 0)[0].Position
@@ -208,4 +207,31 @@ func TestUnsignedRoutesAreThoseOfTheListenersTeam(t *testing.T) {
 	b.member("shop").Send("orders", 0, "order")
 	expectText(t, string(b.dial().Must(wire.GetAllTopics, nil).Body), `{"topicList":["orders"]}`)
 	expectText(t, routeOf(t, b.dial(), "orders"), "[balsa 4 4 6]")
+}
+
+// mqadmin's clusterList and the monitoring tools fail without the statistics of a whole broker.
+func TestATeamsBrokerStatisticsCountOnlyItsOwnTraffic(t *testing.T) {
+	b, clients := startTeams(t)
+	clients["idle"] = b.member("idle")
+	for _, team := range []string{"shop", "pay", "pay", "root"} {
+		clients[team].Send("orders", 0, team)
+	}
+	clients["shop"].Pull("g", "orders", 0, 0)
+
+	for team, want := range map[string]struct{ sent, pulled int }{
+		"shop": {1, 1}, "pay": {2, 0}, "idle": {0, 0}, "root": {4, 1},
+	} {
+		c := clients[team]
+		info := c.Must(wire.GetBrokerRuntimeInfo, nil)
+		expectBody(t, info, fmt.Sprintf(`"msgPutTotalTodayNow":"%d"`, want.sent))
+		expectBody(t, info, fmt.Sprintf(`"msgGetTotalTodayNow":"%d"`, want.pulled))
+		for name, sum := range map[string]int{"BROKER_PUT_NUMS": want.sent, "BROKER_GET_NUMS": want.pulled} {
+			key := wire.Text("statsKey", wire.Cluster)
+			stats := c.Must(wire.ViewBrokerStats, nil, wire.Text("statsName", name), key)
+			expectBody(t, stats, fmt.Sprintf(`"sum":%d`, sum))
+		}
+		if hidesDisk := strings.Contains(string(info.Body), "Total : 0.0 GiB"); hidesDisk != (team != "root") {
+			t.Errorf("%s got the runtime information %s, want the disk's size only outside a team", team, info.Body)
+		}
+	}
 }

@@ -7,6 +7,8 @@ import (
 	"math"
 	"sync"
 	"time"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
 )
 
 const (
@@ -24,7 +26,7 @@ const (
 	SendBacks
 )
 
-// Key selects traffic. Sends have no group. A key without a topic stands for all sends or pulls of the broker.
+// Key selects traffic. Sends have no group. The topic of a team has a qualified name.
 type Key struct {
 	Kind         Kind
 	Topic, Group string
@@ -60,7 +62,7 @@ type Totals struct {
 	Recent                       [3]Sum // ten seconds, one minute and ten minutes
 }
 
-// Broker is the traffic of the whole broker.
+// Broker is the traffic of the whole broker, or a team's part of it.
 type Broker struct {
 	Started                  time.Time
 	Sends, Pulls             Totals
@@ -71,40 +73,36 @@ type Broker struct {
 
 // Meter counts traffic. Its methods may be called concurrently.
 type Meter struct {
-	mu                       sync.Mutex // guards the fields below
-	broker                   Broker     // without the fields that come from windows
-	midnight                 time.Time  // the next one
-	sends, pulls, emptyPulls windows
-	latencies                [len(LatencyClasses)]window
-	keys                     map[Key]*windows
-	overflow                 time.Time // when a key was last left out
+	mu       sync.Mutex // guards the fields below
+	started  time.Time
+	midnight time.Time // the next one
+	all      *tally
+	teams    map[string]*tally // by virtual host, from its first traffic on
+	keys     map[Key]*windows
+	overflow time.Time // when a key was last left out
 }
 
 func newSeries() *windows { return &windows{{length: time.Minute}, {length: time.Hour}, {length: day}} }
 
 // New returns a Meter that starts now.
 func New() *Meter {
-	now, recent := time.Now(), windows{{length: 10 * time.Second}, {length: time.Minute}, {length: 10 * time.Minute}}
-	m := &Meter{
-		broker: Broker{Started: now}, sends: recent, pulls: recent, emptyPulls: recent,
-		midnight: time.Date(now.Year(), now.Month(), now.Day()+1, 0, 0, 0, 0, now.Location()),
-		keys:     map[Key]*windows{{Kind: Sends}: newSeries(), {Kind: Pulls}: newSeries()},
+	now := time.Now()
+	return &Meter{
+		started: now, midnight: time.Date(now.Year(), now.Month(), now.Day()+1, 0, 0, 0, 0, now.Location()),
+		all: newTally(), teams: map[string]*tally{}, keys: map[Key]*windows{},
 	}
-	for i := range m.latencies {
-		m.latencies[i].length = time.Minute
-	}
-	return m
 }
 
 // advanceLocked returns the time since the start. After midnight it begins a new day, and forgets the idle keys.
 func (m *Meter) advanceLocked() time.Duration {
 	clock := time.Now()
-	now := clock.Sub(m.broker.Started)
+	now := clock.Sub(m.started)
 	for ; !clock.Before(m.midnight); m.midnight = m.midnight.AddDate(0, 0, 1) {
-		for _, t := range []*Totals{&m.broker.Sends, &m.broker.Pulls} {
-			t.BeforeYesterday, t.BeforeToday = t.BeforeToday, t.Total.Messages
+		m.all.beginDay()
+		for _, t := range m.teams {
+			t.beginDay()
 		}
-		maps.DeleteFunc(m.keys, func(k Key, x *windows) bool { return k.Topic != "" && x[2].sum(now).Requests == 0 })
+		maps.DeleteFunc(m.keys, func(_ Key, x *windows) bool { return x[2].sum(now).Requests == 0 })
 	}
 	return now
 }
@@ -122,12 +120,37 @@ func (m *Meter) addLocked(now time.Duration, key Key, c counts) {
 	x.add(now, c)
 }
 
-// Sweep forgets the traffic of deleted topics. Call it periodically.
-func (m *Meter) Sweep(deleted func(topic string) bool) {
+// talliesLocked calls add for each tally that includes the traffic of a topic.
+func (m *Meter) talliesLocked(topic string, add func(*tally)) {
+	add(m.all)
+	team := meta.QualifierOf(topic)
+	if team == meta.DefaultVHost {
+		return
+	}
+	if m.teams[team] == nil {
+		m.teams[team] = newTally()
+	}
+	add(m.teams[team])
+}
+
+// tallyLocked returns the traffic that the clients of a virtual host see. Those of the default one see all.
+func (m *Meter) tallyLocked(vhost string) *tally {
+	if vhost == meta.DefaultVHost {
+		return m.all
+	}
+	if t := m.teams[vhost]; t != nil {
+		return t
+	}
+	return newTally()
+}
+
+// Sweep forgets the traffic of deleted topics and teams. Call it periodically.
+func (m *Meter) Sweep(deletedTopic, deletedTeam func(name string) bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.advanceLocked()
-	maps.DeleteFunc(m.keys, func(k Key, _ *windows) bool { return k.Topic != "" && deleted(k.Topic) })
+	maps.DeleteFunc(m.keys, func(k Key, _ *windows) bool { return deletedTopic(k.Topic) })
+	maps.DeleteFunc(m.teams, func(team string, _ *tally) bool { return deletedTeam(team) })
 }
 
 // Send describes a request that stores messages.
@@ -143,33 +166,21 @@ func (m *Meter) Stored(s Send) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	now := m.advanceLocked()
-	m.addLocked(now, Key{Kind: Sends}, c)
 	m.addLocked(now, Key{Kind: Sends, Topic: s.Topic}, c)
-	m.sends.add(now, c)
-	m.broker.Sends.Total.add(c)
-	took, class := now-s.Began.Sub(m.broker.Started), 0
-	for took.Milliseconds() >= LatencyClasses[class].belowMillis {
-		class++
-	}
-	m.latencies[class].add(now, c)
-	m.broker.SlowestSend = max(m.broker.SlowestSend, took)
+	took := now - s.Began.Sub(m.started)
+	m.talliesLocked(s.Topic, func(t *tally) { t.stored(now, c, took) })
 }
 
 // Pulled counts the response to a pull, which may have no messages.
 func (m *Meter) Pulled(topic, group string, messages, bytes int, readTime time.Duration) {
+	c := counts{1, int64(messages), int64(bytes)}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	now := m.advanceLocked()
-	m.broker.SlowestRead = max(m.broker.SlowestRead, readTime)
-	if messages == 0 {
-		m.emptyPulls.add(now, counts{1, 1, 0})
-		return
+	if messages > 0 {
+		m.addLocked(now, Key{Pulls, topic, group}, c)
 	}
-	c := counts{1, int64(messages), int64(bytes)}
-	m.addLocked(now, Key{Kind: Pulls}, c)
-	m.addLocked(now, Key{Pulls, topic, group}, c)
-	m.pulls.add(now, c)
-	m.broker.Pulls.Total.add(c)
+	m.talliesLocked(topic, func(t *tally) { t.pulled(now, c, readTime) })
 }
 
 // SentBack counts a message of a topic that a group has failed to process.
@@ -188,19 +199,27 @@ func (m *Meter) Read(key Key) (stats Stats, counted bool) {
 	if x == nil {
 		return Stats{}, time.Since(m.overflow) > day
 	}
-	sums := x.sums(now)
-	return Stats{sums[0], sums[1], sums[2]}, true
+	return statsOf(x, now), true
 }
 
-// Broker returns the traffic of the whole broker.
-func (m *Meter) Broker() Broker {
+// ReadAll returns all sends or all pulls that the clients of a virtual host see.
+func (m *Meter) ReadAll(vhost string, kind Kind) Stats {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return statsOf(m.tallyLocked(vhost).series[kind], m.advanceLocked())
+}
+
+func statsOf(x *windows, now time.Duration) Stats {
+	sums := x.sums(now)
+	return Stats{sums[0], sums[1], sums[2]}
+}
+
+// Broker returns the traffic of the broker as the clients of a virtual host see it.
+func (m *Meter) Broker(vhost string) Broker {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	now := m.advanceLocked()
-	b := m.broker
-	b.Sends.Recent, b.Pulls.Recent, b.EmptyPulls = m.sends.sums(now), m.pulls.sums(now), m.emptyPulls.sums(now)
-	for i := range m.latencies {
-		b.Latencies[i] = m.latencies[i].sum(now).Requests
-	}
+	b := m.tallyLocked(vhost).read(now)
+	b.Started = m.started
 	return b
 }

@@ -19,7 +19,7 @@ func TestTrafficLeavesItsWindows(t *testing.T) {
 			t.Helper()
 			s, _ := m.Read(Key{Kind: Sends, Topic: "orders"})
 			got := fmt.Sprint(s.Minute.PerSecond(s.Minute.Messages), s.Hour.Bytes, s.Day.Messages,
-				m.Broker().Latencies[2])
+				m.Broker("/").Latencies[2])
 			if got != want {
 				t.Errorf("got %s, want %s", got, want)
 			}
@@ -29,7 +29,7 @@ func TestTrafficLeavesItsWindows(t *testing.T) {
 		expect("0 0 360 0")
 		time.Sleep(3 * day)
 		expect("0 0 0 0")
-		if sends := m.Broker().Sends; sends.BeforeYesterday != 360 || len(m.keys) != 2 {
+		if sends := m.Broker("/").Sends; sends.BeforeYesterday != 360 || len(m.keys) != 0 {
 			t.Errorf("%+v, with %d keys", sends, len(m.keys))
 		}
 	})
@@ -37,11 +37,23 @@ func TestTrafficLeavesItsWindows(t *testing.T) {
 
 func TestUncountedTrafficIsNotZero(t *testing.T) {
 	m := New()
-	for i := range maxKeys {
+	for i := range maxKeys + 1 {
 		m.Pulled("orders", strconv.Itoa(i), 1, 1, 0)
 	}
-	if _, counted := m.Read(Key{Pulls, "orders", strconv.Itoa(maxKeys - 1)}); counted {
+	if _, counted := m.Read(Key{Pulls, "orders", strconv.Itoa(maxKeys)}); counted {
 		t.Error("a key above the limit is reported as counted")
+	}
+}
+
+func TestADeletedTeamLeavesNoTraffic(t *testing.T) {
+	m := New()
+	m.Stored(Send{Topic: "@shop@orders", Messages: 1, Began: time.Now()})
+	m.Stored(Send{Topic: "@pay@orders", Messages: 2, Began: time.Now()})
+	m.Sweep(func(string) bool { return false }, func(team string) bool { return team == "shop" })
+	for vhost, want := range map[string]int64{"shop": 0, "pay": 2, "/": 3} {
+		if got := m.Broker(vhost).Sends.Total.Messages; got != want {
+			t.Errorf("after the sweep, %s has sent %d messages, want %d", vhost, got, want)
+		}
 	}
 }
 
