@@ -13,6 +13,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/boolean"
 	"github.com/balsa-broker/balsa/internal/pattern"
+	"github.com/balsa-broker/balsa/service/auth"
 	"github.com/balsa-broker/balsa/service/coordinator/group"
 )
 
@@ -42,11 +43,12 @@ const (
 type kafkaMetrics struct {
 	source   func() (n KafkaNode, groups Committed, ok bool)
 	rocketMQ RocketMQ // may be nil
-	slots    chan struct{}
+	// Members have their own slots, so that they cannot keep the operator from scraping.
+	slots, memberSlots chan struct{}
 }
 
 func newKafkaMetrics(source func() (n KafkaNode, groups Committed, ok bool), rocketMQ RocketMQ) *kafkaMetrics {
-	return &kafkaMetrics{source, rocketMQ, make(chan struct{}, maxKafkaScrapes)}
+	return &kafkaMetrics{source, rocketMQ, make(chan struct{}, maxKafkaScrapes), make(chan struct{}, maxKafkaScrapes)}
 }
 
 func (k *kafkaMetrics) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -59,9 +61,13 @@ func (k *kafkaMetrics) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		writeText(w, http.StatusBadRequest, err.Error()+"\n")
 		return
 	}
+	id, slots := auth.IdentityOfRequest(r), k.slots
+	if id.IsMember() {
+		slots = k.memberSlots
+	}
 	select {
-	case k.slots <- struct{}{}:
-		defer func() { <-k.slots }()
+	case slots <- struct{}{}:
+		defer func() { <-slots }()
 	default:
 		writeText(w, http.StatusServiceUnavailable, "too many scrapes at once\n")
 		return
@@ -72,6 +78,12 @@ func (k *kafkaMetrics) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	c := &kafkaCollector{node: node, topics: topics}
+	if id.IsMember() {
+		names := teamNames{node.Image(), id.Home()}
+		c.topics = names.filter(topicLabel, topics)
+		groups = names.filter(groupLabel, groups)
+		c.rename = names.local
+	}
 	c.collect(r.Context(), committed(groups))
 	if k.rocketMQ != nil {
 		c.backlogs(k.rocketMQ.Backlogs(), groups)

@@ -45,6 +45,8 @@ type kafkaSample struct {
 type kafkaSeries struct {
 	families map[*kafkaFamily][]kafkaSample
 	count    int // including those beyond maxKafkaSeries, which are not kept
+	// rename, if set, translates the value of a label.
+	rename func(label, value string) (string, bool)
 }
 
 // gauge adds a series.
@@ -56,10 +58,14 @@ func (s *kafkaSeries) gauge(f *kafkaFamily, value int64, labels ...string) {
 
 	sample := kafkaSample{value: value}
 	for i, from := range f.order {
-		sample.labels[i] = labels[from]
-		if !utf8.ValidString(labels[from]) { // A group ID may be any bytes, but a label must be UTF-8.
-			sample.labels[i] = strconv.Quote(labels[from])
+		text := labels[from]
+		if s.rename != nil {
+			text, _ = s.rename(f.labels[from], text) // The collector has skipped the names without a translation.
 		}
+		if !utf8.ValidString(text) { // A group ID may be any bytes, but a label must be UTF-8.
+			text = strconv.Quote(text)
+		}
+		sample.labels[i] = text
 	}
 	if s.families == nil {
 		s.families = map[*kafkaFamily][]kafkaSample{}

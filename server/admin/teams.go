@@ -17,7 +17,9 @@ import (
 // teamRoutes are the routes for which the member of a team needs the permission on its virtual host instead of on the
 // cluster. Their handlers show and change only what belongs to that team. Any other route that needs a permission is
 // closed to members.
-var teamRoutes = map[string]bool{"GET /v1/clients": true, "DELETE /v1/clients/{name}": true}
+var teamRoutes = map[string]bool{
+	"GET /v1/clients": true, "DELETE /v1/clients/{name}": true, "GET /metrics/kafka": true,
+}
 
 // connectionsFor returns the connections that a client may see. For a member, those are the ones of its team.
 func (s *Server) connectionsFor(id auth.Identity) []api.Connection {

@@ -86,6 +86,7 @@ func TestAdministratorOfATeamIsAStrangerToTheCluster(t *testing.T) {
 		"GET /{$}": 200, "GET /healthz": 200, "GET /readyz": 200, "GET " + api.InSyncProbe: 200,
 		"GET /v1/clients": 200, "DELETE /v1/clients/{name}": 404, "GET /v1/rocketmq/groups": 200,
 		"GET /v1/zeromq/server-key": http.StatusServiceUnavailable, "GET /v1/usage": http.StatusServiceUnavailable,
+		"GET /metrics/kafka": http.StatusServiceUnavailable,
 	}
 
 	// The routes of roles act in the client's home, with a gateway that this server lacks.
