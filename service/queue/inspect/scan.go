@@ -17,6 +17,7 @@ import (
 	"github.com/balsa-broker/balsa/service/queue/refusal"
 	"github.com/balsa-broker/balsa/service/queue/router"
 	"github.com/balsa-broker/balsa/service/queue/rpc"
+	"github.com/balsa-broker/balsa/service/queue/topology"
 )
 
 // Selection selects messages. A message must match every field that is set.
@@ -151,7 +152,8 @@ func (at *localPartition) scan(ctx context.Context, q *scanRequest) (scanRespons
 	if err != nil {
 		return scanResponse{}, err
 	}
-	r := &scanner{log: at.log, q: q, selector: selector, parser: message.Parser{Queue: at.topic.Name, Partition: at.key.Partition}}
+	parser := message.Parser{Queue: topology.Name(at.topic), Partition: at.key.Partition}
+	r := &scanner{log: at.log, q: q, selector: selector, parser: parser}
 	r.Next, r.below = max(q.From, 0), min(q.Below, at.end(q.Uncommitted))
 	rest := q.Below // where the next step begins if this one reaches r.below
 	if q.Waiting {

@@ -221,7 +221,7 @@ func (l *Leadership) eachStored(offsets []int64, end int64, f func(*stored, *rec
 
 // parser returns a parser for the records of this queue.
 func (l *Leadership) parser() message.Parser {
-	return message.Parser{Queue: l.queue, Partition: l.key.Partition, KeepKafka: l.forwards}
+	return message.Parser{Queue: l.routingKey, Partition: l.key.Partition, KeepKafka: l.forwards}
 }
 
 // evictIdle empties the cache if it was not used since the previous call. It may wait for a disk read.

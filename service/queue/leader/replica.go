@@ -12,14 +12,16 @@ import (
 	"github.com/balsa-broker/balsa/protocol/record"
 	"github.com/balsa-broker/balsa/segment"
 	"github.com/balsa-broker/balsa/service/queue/ledger"
+	"github.com/balsa-broker/balsa/service/queue/topology"
 )
 
 // Replica is the Raft state machine of one partition of a queue, and holds this replica's ledger. The partition applies
 // entries on one goroutine. While the replica leads, its Leadership reads the ledger concurrently.
 type Replica struct {
-	s     *Leaders
-	key   meta.PartitionKey
-	queue string // the topic's name
+	s          *Leaders
+	key        meta.PartitionKey
+	queue      string // the topic's name
+	routingKey string // of the records that Kafka clients write
 
 	declared *meta.Queue
 
@@ -57,7 +59,8 @@ var (
 
 func NewReplica(s *Leaders, t *meta.Topic, p int32) *Replica {
 	return &Replica{
-		s: s, key: meta.PartitionKey{Topic: t.ID, Partition: p}, queue: t.Name, ledger: ledger.New(), autoDelete: t.Queue != nil && t.Queue.AutoDelete,
+		s: s, key: meta.PartitionKey{Topic: t.ID, Partition: p}, queue: t.Name, routingKey: topology.Name(t),
+		ledger: ledger.New(), autoDelete: t.Queue != nil && t.Queue.AutoDelete,
 		forwards: t.Queue.Forwards(), half: t.Queue.Half(), temporary: t.Temporary(),
 		declared:   t.Queue,
 		brokerOnly: t.Queue.RefusesClients(),

@@ -18,6 +18,7 @@ import (
 	"github.com/balsa-broker/balsa/service/queue/message"
 	"github.com/balsa-broker/balsa/service/queue/router"
 	"github.com/balsa-broker/balsa/service/queue/rpc"
+	"github.com/balsa-broker/balsa/service/queue/topology"
 )
 
 // serveStream returns the next messages of a stream. If there are none, it waits for up to rpc.PollTime, or with
@@ -117,7 +118,7 @@ func (s *Leaders) openStream(
 	}
 	reader := &streamReader{
 		batches: partition.BatchIterator{Log: p, ReadCommitted: true, NoWait: true},
-		parser:  message.Parser{Queue: t.Name, Partition: at.key.Partition}, start: at, next: at.offset,
+		parser:  message.Parser{Queue: topology.Name(t), Partition: at.key.Partition}, start: at, next: at.offset,
 
 		partitioned: len(t.Partitions) > 1, limit: limit,
 	}

@@ -148,7 +148,8 @@ func (s *Topology) Queue(vhost, name string) (Declared, bool) {
 	return d, true
 }
 
-// Name returns the name of a queue, stream or topic, for error messages.
+// Name returns the name of a queue, stream or topic in its virtual host. It is also the routing key of the
+// records that Kafka clients write.
 func Name(t *meta.Topic) string { return NameIn(meta.DefaultVHost, t) }
 
 // NameIn returns the name by which the clients of a virtual host know the queue or stream of a topic.
