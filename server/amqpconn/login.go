@@ -49,7 +49,7 @@ func (c *Conn) Mechanisms() (list []string) {
 	if c.Net.Encrypted || !sasl || imposed || slices.Contains(c.s.guard.Mechanisms(c.Net.Listener), Plain) {
 		list = append(list, amqPlain, Plain)
 	}
-	if p := c.identity.Principal; p != "" && p != auth.Anonymous {
+	if c.identity.Principal != "" && !c.identity.IsAnonymous() {
 		list = append(list, External)
 	}
 	if !sasl {

@@ -12,12 +12,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/protocol"
-	"github.com/balsa-broker/balsa/service/auth"
 )
 
 func handleDelegationToken(_ *Server, r *requestContext, req kmsg.Request) (kmsg.Response, error) {
 	code := protocol.DelegationTokenAuthDisabled
-	if r.identity.Principal == auth.Anonymous {
+	if r.identity.IsAnonymous() {
 		code = protocol.DelegationTokenRequestNotAllowed
 	}
 	resp := errorResponse(req, code)

@@ -158,7 +158,7 @@ func (g *Guard) MayClaim(id Identity, user string) bool {
 	if id.Operator {
 		return true
 	}
-	if id.Principal != Anonymous {
+	if !id.IsAnonymous() {
 		return id.LocalName() == user
 	}
 	settings := g.o.Config()

@@ -59,3 +59,12 @@ func TestAnonymousClientsCannotClaimRealUsers(t *testing.T) {
 		t.Error("with an authorizer, exactly the names of real users are to be refused")
 	}
 }
+
+func TestAnAnonymousMemberClaimsNamesLikeAnyAnonymousClient(t *testing.T) {
+	g, member := guard(t, enforcing), Identity{Principal: "User:@shop@ANONYMOUS"}
+	for user, want := range map[string]bool{"guest": true, "root": false} {
+		if got := g.MayClaim(member, user); got != want {
+			t.Errorf("MayClaim for %s returned %v, want %v", user, got, want)
+		}
+	}
+}

@@ -9,6 +9,9 @@ import (
 
 // A listener can be tied to a virtual host. Everybody who uses it is then a member of that team.
 
+// IsAnonymous reports whether a client has not authenticated. On a team's listener, such a client is a member.
+func (id Identity) IsAnonymous() bool { return meta.LocalPrincipal(id.Principal) == Anonymous }
+
 // OnListener returns the identity of a client that is anonymous or has shown a certificate, as a member of the
 // listener's team if it has one.
 func (g *Guard) OnListener(listener string, id Identity) (Identity, error) {

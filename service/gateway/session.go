@@ -99,8 +99,8 @@ func (s *Session) quotaClient() quota.Client {
 // User returns the name under which the client is listed and limited. An authenticated client, such as one with a
 // certificate, has its verified name, whatever its login says.
 func (s *Session) User() string {
-	if id := s.client.Identity; id.Principal == auth.Anonymous || id.Operator {
-		return cmp.Or(s.client.Login, s.principalName())
+	if id := s.client.Identity; id.IsAnonymous() || id.Operator {
+		return cmp.Or(s.space.Name(s.client.Login), s.principalName())
 	}
 	return s.principalName()
 }

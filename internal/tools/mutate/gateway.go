@@ -54,7 +54,7 @@ var ofGateway = []removal{
 	},
 	{
 		ac + 4, "a login does not replace a verified name", "service/gateway:User",
-		"id.Principal == auth.Anonymous ||", "true ||",
+		"id.IsAnonymous() ||", "true ||",
 		"service/gateway", "TestRuleA4UserIDIsTheVerifiedName",
 	},
 	{
