@@ -179,8 +179,10 @@ func checkFindCoordinator(q *accessCheck) {
 	case coordinatorOfGroup:
 	case coordinatorOfTxn:
 		t = aTxn
-	default:
+	case coordinatorOfShare:
 		onCluster(opClusterAction).check(q)
+		return
+	default: // The handler refuses an unknown type, whatever its keys are.
 		return
 	}
 	if req.Version >= 4 {

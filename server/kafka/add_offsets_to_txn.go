@@ -25,7 +25,7 @@ func handleAddOffsetsToTxn(s *Server, r *requestContext, req *kmsg.AddOffsetsToT
 	switch {
 	case req.TransactionalID == "":
 		resp.ErrorCode = protocol.InvalidRequest
-	case req.Group == "":
+	case group.PlainID(req.Group) == "":
 		resp.ErrorCode = protocol.InvalidGroupID
 	case s.txn == nil || !ok:
 		resp.ErrorCode = protocol.CoordinatorNotAvailable

@@ -25,6 +25,7 @@ import (
 const (
 	coordinatorOfGroup = 0
 	coordinatorOfTxn   = 1
+	coordinatorOfShare = 2 // only Kafka's own brokers ask for it
 )
 
 // coordinatorWait limits the wait for a coordinator; a failover usually takes less time. Waiting is better than

@@ -15,6 +15,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/service/gateway"
 )
@@ -25,7 +26,8 @@ type nameKind uint8
 const (
 	noName      nameKind = iota
 	nameOfTopic          // of a topic
-	nameOfOther          // of a group, a transactional ID or a user
+	nameOfOther          // of a transactional ID or a user, or of a group in its settings
+	nameOfGroup          // like nameOfOther, but the empty name is valid
 	freeText             // a message that can mention names
 )
 
@@ -36,9 +38,9 @@ var nameFields = map[string]nameKind{
 	"SubscribedTopics": nameOfTopic, "SourceTopics": nameOfTopic, "RepartitionSinkTopics": nameOfTopic,
 	"SinkTopic": nameOfTopic,
 
-	"Group": nameOfOther, "Groups": nameOfOther, "GroupID": nameOfOther, "GroupIDs": nameOfOther,
-	"TransactionalID": nameOfOther, "TransactionalIDs": nameOfOther,
-	"CoordinatorKey": nameOfOther, "CoordinatorKeys": nameOfOther, "User": nameOfOther,
+	"Group": nameOfGroup, "Groups": nameOfGroup, "GroupID": nameOfGroup, "GroupIDs": nameOfGroup,
+	"CoordinatorKey": nameOfGroup, "CoordinatorKeys": nameOfGroup,
+	"TransactionalID": nameOfOther, "TransactionalIDs": nameOfOther, "User": nameOfOther,
 
 	"FindCoordinatorResponseCoordinator.Key":         nameOfOther,
 	"DescribeUserSCRAMCredentialsRequestUser.Name":   nameOfOther,
@@ -80,8 +82,10 @@ func (n renaming) name(kind nameKind, name string) (string, bool) {
 		return n.before.LocalTopic(name)
 	case kind == nameOfTopic:
 		return n.space.Topic(name), true
-	case kind == nameOfOther && n.toClient:
+	case (kind == nameOfOther || kind == nameOfGroup) && n.toClient:
 		return n.space.LocalName(name)
+	case kind == nameOfGroup:
+		return meta.Qualify(n.space.VHost(), name), true
 	case kind == nameOfOther:
 		return n.space.Name(name), true
 	case kind == freeText:

@@ -278,7 +278,7 @@ func (s *shard) appendAll(records []Record) error {
 // OffsetDelete (version 0) deletes committed offsets of topics that the group's members do not subscribe to.
 func (c *Coordinator) OffsetDelete(ctx context.Context, req *kmsg.OffsetDeleteRequest) *kmsg.OffsetDeleteResponse {
 	resp := kmsg.NewPtrOffsetDeleteResponse()
-	if req.Group == "" {
+	if PlainID(req.Group) == "" {
 		resp.ErrorCode = code(kerr.InvalidGroupID)
 		return resp
 	}

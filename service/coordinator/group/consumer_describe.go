@@ -52,7 +52,7 @@ func (c *Coordinator) ConsumerGroupDescribe(ctx context.Context, r *kmsg.Consume
 
 // verifiedShard returns the shard from which a group can be described.
 func (c *Coordinator) verifiedShard(ctx context.Context, id string) (*shard, error) {
-	if id == "" {
+	if PlainID(id) == "" {
 		return nil, refuse(kerr.InvalidGroupID, "The group id is empty.")
 	}
 	s, err := c.lead(id)

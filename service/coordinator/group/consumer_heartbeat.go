@@ -77,7 +77,7 @@ func (d *draft) handleHeartbeats(all []*heartbeat) {
 func checkSender(r *kmsg.ConsumerGroupHeartbeatRequest) error {
 	empty := func(s *string) bool { return s != nil && strings.TrimSpace(*s) == "" }
 	switch {
-	case strings.TrimSpace(r.Group) == "":
+	case strings.TrimSpace(PlainID(r.Group)) == "":
 		return refuse(kerr.InvalidRequest, "GroupId can't be empty.")
 	case empty(r.InstanceID):
 		return refuse(kerr.InvalidRequest, "InstanceId can't be empty.")

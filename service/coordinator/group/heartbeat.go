@@ -16,7 +16,7 @@ func (c *Coordinator) Heartbeat(ctx context.Context, req *kmsg.HeartbeatRequest)
 }
 
 func (c *Coordinator) heartbeat(ctx context.Context, req *kmsg.HeartbeatRequest) error {
-	if req.Group == "" {
+	if PlainID(req.Group) == "" {
 		return kerr.InvalidGroupID
 	}
 	s, err := c.lead(req.Group)

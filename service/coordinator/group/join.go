@@ -37,7 +37,7 @@ func (c *Coordinator) JoinGroup(ctx context.Context, client Client, req *kmsg.Jo
 	b := c.config()
 	session := millis(req.SessionTimeoutMillis)
 	switch {
-	case req.Group == "":
+	case PlainID(req.Group) == "":
 		return joinError(req.MemberID, kerr.InvalidGroupID)
 	case session < b.GroupMinSessionTimeout() || session > b.GroupMaxSessionTimeout():
 		return joinError(req.MemberID, kerr.InvalidSessionTimeout)

@@ -14,7 +14,7 @@ func (c *Coordinator) LeaveGroup(ctx context.Context, req *kmsg.LeaveGroupReques
 		req.Members = []kmsg.LeaveGroupRequestMember{{MemberID: req.MemberID}}
 	}
 	err := error(nil)
-	if req.Group == "" {
+	if PlainID(req.Group) == "" {
 		err = kerr.InvalidGroupID
 	}
 	var s *shard

@@ -50,7 +50,7 @@ func (c *Coordinator) shareShard(id string) (*shard, error) {
 	if err := share.Enabled(c.image()); err != nil {
 		return nil, refuse(kerr.UnsupportedVersion, "%v.", err)
 	}
-	if id == "" {
+	if PlainID(id) == "" {
 		return nil, refuse(kerr.InvalidGroupID, "The group id is empty.")
 	}
 	return c.lead(id)
@@ -132,7 +132,7 @@ func (c *Coordinator) ShareGroupHeartbeat(ctx context.Context, client Client, r 
 
 func checkShareHeartbeat(r *kmsg.ShareGroupHeartbeatRequest, img *meta.Image) error {
 	switch {
-	case strings.TrimSpace(r.GroupID) == "":
+	case strings.TrimSpace(PlainID(r.GroupID)) == "":
 		return refuse(kerr.InvalidRequest, "GroupId can't be empty.")
 	case strings.TrimSpace(r.MemberID) == "":
 		return refuse(kerr.InvalidRequest, "MemberId can't be empty.")

@@ -12,7 +12,7 @@ import (
 // SyncGroup (versions 0-5) returns a member's assignment, which the group leader supplies in its own SyncGroup. It
 // waits until the assignment is available. The coordinator takes ownership of req.
 func (c *Coordinator) SyncGroup(ctx context.Context, req *kmsg.SyncGroupRequest) *kmsg.SyncGroupResponse {
-	if req.Group == "" {
+	if PlainID(req.Group) == "" {
 		return syncError(kerr.InvalidGroupID)
 	}
 	s, err := c.lead(req.Group)

@@ -71,7 +71,7 @@ func (c *Coordinator) TxnOffsetCommit(ctx context.Context, req *kmsg.TxnOffsetCo
 // commitTxn appends the offset records for the given partitions as part of the transaction.
 func (c *Coordinator) commitTxn(ctx context.Context, req *kmsg.TxnOffsetCommitRequest, records []Record, partitions []topicPartition) error {
 	switch {
-	case req.Group == "":
+	case PlainID(req.Group) == "":
 		return kerr.InvalidGroupID
 	case req.TransactionalID == "":
 		return kerr.InvalidRequest
