@@ -149,7 +149,7 @@ alerts: build ## check the alert rules with promtool, and fire each alert by cau
 	cd integration/alerts && $(GO) vet ./... && BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) test -count=1 -timeout 20m .
 
 ##@ Tests with client libraries
-.PHONY: clients runtimes streams rocketmq kgo kgo-share watermill amqp091 watermill-amqp rabbit-hole rabbitmq-amqp
+.PHONY: clients runtimes streams kafka-tools teams rocketmq kgo kgo-share watermill amqp091 watermill-amqp rabbit-hole rabbitmq-amqp
 
 clients: build ## test common Kafka and RabbitMQ client libraries (docs/ecosystem.md)
 	$(CHECK) $@ -- $(CLIENTS)
@@ -160,6 +160,12 @@ runtimes: build ## test the Java, Node.js, AMQP 1.0 and ZeroMQ clients and examp
 
 streams: build ## test a Kafka Streams application under kills, and its group tool (STREAMS=-peer: against Apache Kafka)
 	$(CHECK) $@ -- $(STREAMS)
+
+kafka-tools: build ## test Kafka Connect and Kafka's command-line tools, also as the administrator of a team (needs mvn)
+	$(CHECK) $@ -- $(KAFKA_TOOLS)
+
+teams: build ## run the suites of clients as two teams of one cluster, which a third must not see (ten minutes; TEAMS=-short: CI's part)
+	$(CHECK) $@ -- -short=false -timeout=90m $(TEAMS)
 
 # The tests run in a network namespace. They skip and say so if they cannot create one, or if Java or Maven is missing.
 rocketmq: build ## test RocketMQ's Java, Spring, Go and Python clients, also under faults (ROCKETMQ=-peer: against Apache RocketMQ)

@@ -2,7 +2,6 @@ package clients
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
 	"flag"
 	"fmt"
@@ -150,7 +149,8 @@ func admin(t *testing.T) *kadm.Client {
 // unique makes a name that no other test has.
 func unique(t *testing.T) string {
 	t.Helper()
-	return strings.ToLower(strings.NewReplacer("/", "-", "=", "-").Replace(t.Name())) + "-" + rand.Text()[:6]
+	name := strings.ToLower(strings.NewReplacer("/", "-", "=", "-").Replace(t.Name()))
+	return name + "-" + harness.UniqueSuffix(t.Name())[:6]
 }
 
 // topic creates a topic that is deleted after the test.

@@ -49,6 +49,7 @@ type Options struct {
 type Cluster struct {
 	Nodes []*Node
 	o     Options
+	team  *Team // set if the cluster is a team of another process's brokers
 
 	mu     sync.Mutex
 	moved  map[string]*Node // brokers by their former Kafka addresses
@@ -89,6 +90,9 @@ func New(o Options) (*Cluster, error) {
 			return nil, err
 		}
 		o.Binary = bin
+	}
+	if InTeam() && !o.secured { // A secured cluster can be prepared in a team, but not started.
+		return nextTeam(o)
 	}
 	c := &Cluster{o: o, moved: map[string]*Node{}, dialer: net.Dialer{Timeout: time.Second}}
 	for i := range o.Nodes {
@@ -264,15 +268,15 @@ func (c *Cluster) dial(ctx context.Context, network, addr string) (net.Conn, err
 
 // Start starts every broker and waits until all are ready.
 func (c *Cluster) Start(ctx context.Context) error {
+	if c.team != nil {
+		return nil
+	}
 	for _, n := range c.Nodes {
 		if err := n.Start(); err != nil {
 			return err
 		}
 	}
-	if err := c.WaitReady(ctx); err != nil {
-		return err
-	}
-	return c.createTeam(ctx)
+	return c.WaitReady(ctx)
 }
 
 // WaitReady waits until every running broker is ready.

@@ -19,6 +19,9 @@ import (
 
 // Start starts the broker's process and returns at once.
 func (n *Node) Start() error {
+	if InTeam() {
+		return errInTeam
+	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.cmd != nil {
@@ -34,7 +37,7 @@ func (n *Node) Start() error {
 		"--gossip-listen", n.GossipAddr, "--http-listen", n.HTTPAddr,
 	}
 	args = append(args, n.args...)
-	fromEnvironment := append(strings.Fields(os.Getenv("BALSA_SET")), teamSettings()...)
+	fromEnvironment := strings.Fields(os.Getenv("BALSA_SET"))
 	for _, s := range slices.Concat(fromEnvironment, n.rocketMQSettings(), n.c.o.Set, n.Set) {
 		args = append(args, "--set", s)
 	}

@@ -2,7 +2,6 @@ package queues
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
 	"strings"
 	"testing"
@@ -10,6 +9,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/balsa-broker/balsa/integration/harness"
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
@@ -55,7 +55,8 @@ func open(t testing.TB, conn *amqp.Connection, ended chan *amqp.Error) *client {
 
 // unique makes a name that no other test has.
 func unique(t testing.TB) string {
-	return strings.NewReplacer("/", "-", " ", "-", "#", "", "*", "").Replace(t.Name()) + "-" + rand.Text()[:6]
+	name := strings.NewReplacer("/", "-", " ", "-", "#", "", "*", "").Replace(t.Name())
+	return name + "-" + harness.UniqueSuffix(t.Name())[:6]
 }
 
 // queue declares a durable queue that is deleted after the test.

@@ -166,6 +166,9 @@ func TestTopicIsStream(t *testing.T) {
 		if string(d.Body) != want || d.Headers["x-stream-offset"] != int64(offset) {
 			t.Errorf("%q with %v, want %s at %d", d.Body, d.Headers, want, offset)
 		}
+		if d.RoutingKey != topic {
+			t.Errorf("%q has the routing key %q, want %q", d.Body, d.RoutingKey, topic)
+		}
 		testkit.Must(t, d.Ack(false))
 	}
 }

@@ -12,7 +12,8 @@ import (
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
-// proxy is a way to a server whose connections can be cut. When the tests run against one other server, it stands for a broker that can be killed.
+// proxy is a way to a server whose connections can be cut. It stands for a broker where the tests cannot kill one:
+// against another server, and in a team.
 type proxy struct {
 	listener net.Listener
 	to       string

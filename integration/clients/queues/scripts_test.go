@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/balsa-broker/balsa/integration/harness"
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
@@ -35,9 +36,9 @@ func debian(t *testing.T, pkg string, command ...string) {
 func trio(t *testing.T) (addresses []string, kill func(port string)) {
 	t.Helper()
 	byPort := map[string]func(){}
-	if *otherServer != "" {
+	if *otherServer != "" || harness.InTeam() {
 		for range 3 {
-			p := newProxy(t, *otherServer)
+			p := newProxy(t, server(t))
 			addresses = append(addresses, p.listener.Addr().String())
 			byPort[port(addresses)] = p.kill
 		}

@@ -94,8 +94,8 @@ func (c *target) tryCommand(t *testing.T, args ...string) (string, error) {
 	if c.secure {
 		return c.balsa.AsAdmin(deadline(t), "", args...)
 	}
-	args = append(args, "--brokers", strings.Join(c.balsa.Bootstrap(), ","))
-	return output(exec.CommandContext(deadline(t), c.balsa.Binary(), args...))
+	command := c.balsa.CommandLine(args...)
+	return output(exec.CommandContext(deadline(t), command[0], command[1:]...))
 }
 
 // query runs a balsa command, and decodes its JSON output.

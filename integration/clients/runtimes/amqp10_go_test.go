@@ -58,7 +58,7 @@ type goScenario struct {
 }
 
 func testGoScenarios(t *testing.T, publishTo, consumeFrom string) {
-	prefix := uniquePrefix()
+	prefix := uniquePrefix(t)
 	for name, scenario := range map[string]func(goScenario){
 		"management": goScenario.management, "outcomes": goScenario.outcomes, "annotations": goScenario.annotations,
 		"large": goScenario.large, "request": goScenario.request, "stream": goScenario.stream,

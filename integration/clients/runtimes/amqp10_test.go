@@ -1,7 +1,6 @@
 package runtimes
 
 import (
-	"crypto/rand"
 	"flag"
 	"net/url"
 	"os/exec"
@@ -71,10 +70,10 @@ func amqp10Brokers(t *testing.T) (urls []string) {
 }
 
 // uniquePrefix keeps the queues of programs apart, also those of several runs against the same server.
-func uniquePrefix() string { return rand.Text()[:8] + "-" }
+func uniquePrefix(t *testing.T) string { return harness.UniqueSuffix(t.Name()) + "-" }
 
 func runScenarios(t *testing.T, command []string, publishTo, consumeFrom string, scenarios []string) {
-	prefix, admin := uniquePrefix(), dialAMQP10(t, publishTo, nil)
+	prefix, admin := uniquePrefix(t), dialAMQP10(t, publishTo, nil)
 	for _, scenario := range scenarios {
 		prepareScenario(t, admin, prefix, scenario)
 	}

@@ -128,7 +128,7 @@ func (c *cluster) pipe(t *testing.T, input string, args ...string) string {
 		testkit.Must(t, err)
 		return out
 	}
-	return pipe(t, input, append(append([]string{c.Binary()}, args...), "--brokers", c.addresses())...)
+	return pipe(t, input, c.CommandLine(args...)...)
 }
 
 func (c *cluster) tlsConfig(t *testing.T) *tls.Config {

@@ -29,7 +29,8 @@ var (
 // TestZeroMQ runs every pattern with every library. Only the addresses differ between zmq.proxy and Balsa.
 func TestZeroMQ(t *testing.T) {
 	t.Parallel()
-	plain, secure := startZeroMQCluster(t, false), startZeroMQCluster(t, true)
+	plain, secure := newZeroMQCluster(t, false), newZeroMQCluster(t, true)
+	plain.start(t)
 	patterns := []zeroMQPattern{requestReply, publishSubscribe, pushPull, routerDealer}
 	for _, client := range zeroMQClients {
 		t.Run(client.name, func(t *testing.T) {
@@ -45,11 +46,13 @@ func TestZeroMQ(t *testing.T) {
 				})
 			}
 			t.Run("login", func(t *testing.T) {
+				secure.startOnce(t)
 				front, back := requestReply.bind(t, secure, client.name)
 				requestReply.run(t, command, front, back, "TEST_USER="+user, "TEST_PASSWORD="+password)
 			})
 			for _, p := range patterns {
 				t.Run(p.name+"/curve", func(t *testing.T) {
+					secure.startOnce(t)
 					front, back := p.bind(t, secure, client.name+"-curve-"+p.name)
 					p.run(t, command, front, back, curveKeys(t, secure)...)
 				})
@@ -78,8 +81,15 @@ func testZeroMQConnect(t *testing.T, c *cluster, socketType string, p zeroMQPatt
 	c.balsa(t, "zeromq", "remove", source)
 }
 
-// startZeroMQCluster starts brokers that serve each endpoint on consecutive ports.
-func startZeroMQCluster(t *testing.T, secure bool) *cluster {
+// startOnce starts the brokers for the first subtest that needs them.
+func (c *cluster) startOnce(t *testing.T) {
+	if !c.Nodes[0].Running() {
+		c.start(t)
+	}
+}
+
+// newZeroMQCluster prepares brokers that serve each endpoint on consecutive ports.
+func newZeroMQCluster(t *testing.T, secure bool) *cluster {
 	c := newCluster(t, secure)
 	for i, n := range c.Nodes {
 		n.Set = []string{
@@ -88,7 +98,6 @@ func startZeroMQCluster(t *testing.T, secure bool) *cluster {
 			"balsa.zeromq.connect.hosts=127.0.0.1",
 		}
 	}
-	c.start(t)
 	return c
 }
 

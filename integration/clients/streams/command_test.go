@@ -47,9 +47,12 @@ func testGroupCommand(t *testing.T, c *cluster) {
 	in := a.start("only")
 	a.awaitExactCounts()
 	const all = `0:\[0,1,2,3\]; 1:\[0,1,2,3\];`
+	found := a.admin.FindGroupCoordinators(deadline(t), a.id)[a.id]
+	testkit.Must(t, found.Err)
+	coordinator := fmt.Sprintf(`tool \S+ \(%d\) `, found.NodeID)
 	expect("--list", "tool")
 	expect("--list --state Stable", "tool Stable")
-	expect("--describe --group tool --state --verbose", `tool \S+ \(1\) sticky Stable [1-9]\d* [1-9]\d* 1`)
+	expect("--describe --group tool --state --verbose", coordinator+`sticky Stable [1-9]\d* [1-9]\d* 1`)
 	expect("--describe --group tool --members --verbose",
 		`tool [1-9]\d* 0 \S+ streams [1-9]\d* \S+ only-StreamThread-1-consumer ACTIVE: `+all+" TARGET-ACTIVE: "+all)
 	ends, err := a.admin.ListEndOffsets(deadline(t), a.topic("orders"))
@@ -72,7 +75,7 @@ func testGroupCommand(t *testing.T, c *cluster) {
 
 	// An empty group can. It still has its topology, from which the command learns the internal topics.
 	a.stop(in)
-	expect("--describe --group tool --state", `tool \S+ \(1\) .*Empty 0`)
+	expect("--describe --group tool --state", coordinator+`.*Empty 0`)
 	expect(reset, "tool tool.orders 0 2", "tool tool.orders 3 2")
 	expectCommitted("after the reset", "orders", 2*partitions)
 	expect(deleteOffsets, "tool.orders 0 Successful", "tool.orders 3 Successful")

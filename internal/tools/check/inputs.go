@@ -37,6 +37,8 @@ var subjects = map[string]string{
 	"integration/clients/streams":  kafka,
 	"integration/clients/rocketmq": "server/rocketmq",
 
+	"integration/clients/kafkatools": kafka,
+
 	"integration/browser":     "server/console server/amqpconn",
 	"integration/mirrors":     "service/mirror cli/mirror",
 	"integration/objectstore": "service/backup service/storemaint cli/backup",
@@ -88,6 +90,7 @@ var reads = map[string]string{
 	"integration/clients/streams":   "docs/ecosystem.md",
 	"integration/clients/rocketmq":  "examples/java/rocketmq integration/clients/rocketmq/tagged",
 
+	"integration/clients/teams":          "integration/clients docs/openapi.json",
 	"integration/clients/rocketmq/image": imageFiles,
 	"internal/tools/dist":                "deploy/package deploy/systemd LICENSE NOTICES README.md CHANGELOG.md",
 	"deploy/compose":                     "docs README.md .ci/publish deploy/kubernetes/pods/node.sh " + containerFiles,

@@ -55,7 +55,7 @@ var (
 		"integration", "integration/objectstore", "integration/mirrors", "integration/world", "integration/overload",
 		"integration/smoke", "integration/clients/rocketmq", "integration/clients/runtimes", "deploy/kubernetes",
 		"integration/rules", "integration/bystander", "integration/planned", "integration/clients/streams",
-		"integration/parity", "integration/doors", "deploy/kubernetes/pods",
+		"integration/parity", "integration/doors", "deploy/kubernetes/pods", "integration/clients/kafkatools",
 	}
 )
 
@@ -126,6 +126,14 @@ func suites(bin string, seed uint64) []suite {
 		{
 			name: "streams", module: clients, packages: "./streams", env: broker, flags: flags("-parallel=4"),
 			load: 150, binary: true,
+		},
+		{
+			name: "kafka-tools", module: clients, packages: "./kafkatools", env: broker, flags: flags("-parallel=2"),
+			load: 150, binary: true,
+		},
+		{
+			name: "teams", module: clients, packages: "./teams", env: broker, flags: flags("-short"),
+			load: 200, binary: true,
 		},
 		{
 			name: "rocketmq", module: clients + "/rocketmq", packages: ".", env: broker, flags: flags("-parallel=4"),
