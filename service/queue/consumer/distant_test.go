@@ -181,3 +181,30 @@ func TestDistantConsumerOfAStreamGetsLargeAnswers(t *testing.T) {
 		}
 	})
 }
+
+// The gateway has no replica. The client needs as long for an answer as the network does.
+func TestNextAnswerOfAStreamTravelsWhileTheClientWorks(t *testing.T) {
+	testbed.Simulate(t, func(t *testing.T) {
+		const messages, step, stepTime = 3 * distantMessages, 10, 2 * time.Millisecond
+		brokers := Cluster(t, 2)
+		s := newStream(t, brokers[0].Service, brokers[1].Service, "events", 1)
+		for range messages / 50 {
+			s.store(0, 50, distantMessageBytes)
+		}
+		moveAway(t, brokers[1], brokers[0], brokers)
+		c := s.subscribe(Consume{Prefetch: messages})
+		c.read(distantMessages) // The answers grow meanwhile.
+
+		began, working := time.Now(), time.Duration(0)
+		for range (messages - distantMessages) / step {
+			c.read(step)
+			time.Sleep(stepTime)
+			working += stepTime
+		}
+		took := time.Since(began)
+		t.Logf("the client worked for %v of %v", working, took)
+		if took > working*9/8 {
+			t.Errorf("the client worked for %v of %v, want eight ninths of the time", working, took)
+		}
+	})
+}
