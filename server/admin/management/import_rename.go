@@ -116,6 +116,14 @@ func (n Renaming) Apply(d Definitions, vhost string) (_ Definitions, skipped []s
 			return nil, nil, fmt.Errorf("the file has no virtual host %.300q to rename", old)
 		}
 	}
+
+	// Another virtual host of the file is not the team's, and its name may be that of another team here.
+	for _, old := range slices.Sorted(maps.Keys(r.named)) {
+		if n.MembersOf != "" && old != n.MembersOf && n.VHosts[old] == "" {
+			return nil, nil, fmt.Errorf("the file also has the virtual host %.300q. Rename it too; renaming it to "+
+				"its own name imports into the virtual host of that name here", old)
+		}
+	}
 	r.declareVHosts(d)
 	return d, r.skipped, nil
 }
@@ -188,7 +196,7 @@ func encodeText(text string) json.RawMessage {
 }
 
 // CollidingLists names the lists whose entries can find their names taken.
-var CollidingLists = []string{"users", "policies", "exchanges", "queues"}
+var CollidingLists = []string{"vhosts", "users", "policies", "exchanges", "queues"}
 
 // collisions returns a line for each entry whose name is in use. It changes nothing.
 func (i *importer) collisions() (lines []string) {
@@ -213,6 +221,8 @@ func collision(img *meta.Image, list string, name meta.QueueName) string {
 	const shared = "it exists, so both would use the same one; the import fails if they differ"
 	login := meta.PlainName(name.Name)
 	switch {
+	case list == "vhosts" && name.Name != meta.DefaultVHost && img.HasVHost(name.Name):
+		return "it exists, and would get the file's entries in addition to its own"
 	case list == "users" && img.User(name.Name) != nil:
 		return "it exists, so both would be the same user"
 	case list == "users" && img.User(img.StoredUser(login)) != nil:
@@ -220,9 +230,13 @@ func collision(img *meta.Image, list string, name meta.QueueName) string {
 	case list == "policies" && img.Policies.Get(name) != nil:
 		return "it exists, and would be replaced"
 	case name.Name == "" || strings.HasPrefix(name.Name, "amq."):
+	case list == "queues" && isPlainTopic(img.Queue(name.VHost, name.Name)):
+		return "a topic has this name, so the import fails unless the entry is a stream"
 	case list == "exchanges" && img.Exchange(name.VHost, name.Name) != nil,
 		list == "queues" && img.Queue(name.VHost, name.Name) != nil:
 		return shared
 	}
 	return ""
 }
+
+func isPlainTopic(t *meta.Topic) bool { return t != nil && t.Queue == nil }

@@ -17,7 +17,7 @@ const secondRabbitMQ = ` {"vhosts": [{"name": "/"}, {"name": "staging"}],
 	"queues": [{"name": "orders", "VHost": "/", "durable": true}, {"name": "mails", "durable": true}],
 	"bindings": [{"vhost": "/", "source": "amq.fanout", "destination": "orders"}]}`
 
-const asTeam = `?rename-vhost=%2F%3Dteam-b&user-prefix=b-&members-of=team-b`
+const asTeam = `?rename-vhost=%2F%3Dteam-b&rename-vhost=staging%3Dstaging&user-prefix=b-&members-of=team-b`
 
 func TestDefinitionsAreImportedAsATeam(t *testing.T) {
 	server, n := startNode(t, nil)
@@ -27,8 +27,8 @@ func TestDefinitionsAreImportedAsATeam(t *testing.T) {
 
 	// The review names the collisions that remain after a renaming.
 	for query, want := range map[string]string{
-		``:                   `["users app: it exists, so both would be the same user", "queues orders: it exists`,
-		`&members-of=team-b`: `["users @team-b@app: its login is taken`,
+		``: `["users app: it exists, so both would be the same user", "queues orders: it exists`,
+		`&members-of=team-b&rename-vhost=/=a&rename-vhost=staging=s`: `["users @team-b@app: its login is taken`,
 	} {
 		_, answer := expect(t, server, `POST `+ReviewPath+`?collisions=true`+query+secondRabbitMQ, 200, ``)
 		if !strings.Contains(strings.ReplaceAll(answer, `","`, `", "`), want) {
@@ -40,7 +40,9 @@ func TestDefinitionsAreImportedAsATeam(t *testing.T) {
 		t.Errorf("the review of the renamed file answers %s, want no collisions", answer)
 	}
 	expect(t, server, `POST /api/definitions?rename-vhost=typo%3Dteam-b`+secondRabbitMQ, 400, ``)
+	expect(t, server, `POST /api/definitions?rename-vhost=%2F%3Dteam-b&members-of=team-b`+secondRabbitMQ, 400, ``)
 	expect(t, server, `GET /api/vhosts/team-b`, 404, ``)
+	expect(t, server, `GET /api/vhosts/staging`, 404, ``)
 
 	expect(t, server, `POST /api/definitions`+asTeam+secondRabbitMQ, 204, ``)
 	j.permits("@team-b@b-app read team-b orders", "@team-b@b-app !read / orders", "@team-b@b-app !read staging q",
