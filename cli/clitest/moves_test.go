@@ -3,6 +3,7 @@ package clitest
 import (
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/balsa-broker/balsa/cli/base"
@@ -44,4 +45,30 @@ func TestTeamArrivesAndIsRestored(t *testing.T) {
 	c.must("backup restore --vhost b --dry-run", "would restore virtual host b", "streams: mails")
 	c.must("backup restore --vhost b --wait", "restored virtual host b")
 	c.must("queue list --vhost b", "mails")
+}
+
+func TestMirrorIntoATeamNamesItsGroupsAndKeepsItFromDeletion(t *testing.T) {
+	t.Parallel()
+	source, c := twoClusters(t)
+	source.must("topic create orders -p 1")
+	source.produce("orders", 0, 5)
+	source.must("consume orders --group billing")
+	c.must("vhost create a")
+	c.must("mirror create old --wait --into-vhost a --from " + source.addr + quickRounds)
+	c.must("mirror status old --wait --group billing --group @a@billing", "@a@billing ready")
+
+	// A queue cannot take the name of a topic.
+	file := writeFile(t, `{"queues": [{"name": "orders", "vhost": "/", "durable": true}]}`)
+	c.must("definitions import "+file+" --rename-vhost /=a --dry-run", "vhosts a: it exists", "a topic has this name")
+
+	// The mirror would fill the next team of that name.
+	for _, flag := range []string{"--dry-run", "--yes"} {
+		code, _, stderr := c.run("vhost delete a --everything " + flag)
+		if code != base.ExitFailed || !strings.Contains(stderr, "the mirror old copies into") {
+			t.Errorf("the deletion with %s exits with %d and prints %s, want a refusal", flag, code, stderr)
+		}
+	}
+	c.must("mirror promote old --wait")
+	c.must("mirror delete old --yes")
+	c.must("vhost delete a --everything --yes")
 }

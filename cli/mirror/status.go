@@ -14,6 +14,7 @@ import (
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/client/operations"
 	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/humanize"
 )
@@ -94,7 +95,9 @@ func caughtUp(c *cli.Context) func(*api.Mirror) (bool, error) {
 			return false, err
 		}
 		for _, name := range c.StringSlice("group") {
-			i := slices.IndexFunc(m.Groups, func(g api.MirrorGroup) bool { return g.Name == name })
+			// A group in a team has two names: the source's, and the stored one.
+			stored := meta.Qualify(config.ResolveMirror(m.Settings).VHost, name)
+			i := slices.IndexFunc(m.Groups, func(g api.MirrorGroup) bool { return g.Name == name || g.Name == stored })
 			if i < 0 {
 				return false, base.Errorf(base.ExitNotFound, "the mirror copies no offsets of a group %s", name)
 			}

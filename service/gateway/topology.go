@@ -8,9 +8,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/service/auth"
 	"github.com/balsa-broker/balsa/service/queue"
 	"github.com/balsa-broker/balsa/service/queue/options"
+	"github.com/balsa-broker/balsa/service/queue/refusal"
 )
 
 // This file has the changes of queues, exchanges and bindings. The log names each request by its AMQP 0-9-1 method.
@@ -181,7 +183,16 @@ func (s *Session) vhostDeletion(name string) *change {
 		vhost: name, partitions: s.g.o.Image().QueueCountIn(name), audit: "deleted everything",
 	}
 	x.check = func() error {
-		for t := range s.g.o.Image().TopicsIn(name) {
+		// A mirror would fill a later virtual host of the same name with this one's records, rules and schemas.
+		img := s.g.o.Image()
+		for _, mirror := range img.MirrorNames() {
+			if m := config.ResolveMirror(img.Mirror(mirror).Settings); m.Renames() && m.VHost == name {
+				return refusal.Errorf(refusal.Invalid, "the mirror %s copies into vhost '%s'; delete it first with "+
+					"`balsa mirror delete`", mirror, name)
+			}
+		}
+
+		for t := range img.TopicsIn(name) {
 			if !t.HasLedger() && !s.g.o.Config().DeleteTopics() {
 				return ErrDeletionDisabled
 			}
