@@ -97,8 +97,10 @@ func (s suite) flags() []string {
 		run = s.short
 	}
 
+	// The first pattern that matches a test decides, even if it skips only subtests. The deeper ones must come last.
+	byDepth := func(a, b string) int { return strings.Count(a, "/") - strings.Count(b, "/") }
 	skip := []string{"^TestPrerequisites$"} // It has run before.
-	for _, test := range slices.Sorted(maps.Keys(s.omitted)) {
+	for _, test := range slices.SortedFunc(maps.Keys(s.omitted), byDepth) {
 		skip = append(skip, "^"+strings.NewReplacer("/", "$/^", "*", ".*").Replace(test)+"$")
 	}
 	return []string{"-test.run=" + run, "-test.skip=" + strings.Join(skip, "|")}
