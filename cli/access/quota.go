@@ -131,7 +131,7 @@ func quotaSetCommand() *cli.Command {
   connection_creation_rate  connections per second, for addresses only
 
 With only --vhost, it sets the limits of that virtual host for the whole cluster: storage, partitions, connections,
-producer_byte_rate and consumer_byte_rate.
+producer_byte_rate, consumer_byte_rate, and those on its metadata, such as users and acls.
 
 Examples:
   balsa quota set producer_byte_rate=10MB --client billing

@@ -244,3 +244,16 @@ func TestTeamKeepsItsTopicsWhileDeletionIsDisabled(t *testing.T) {
 	c.must("topic create orders --vhost shop" + root)
 	c.fails("vhost delete shop --everything --yes"+root, base.ExitFailed, "delete.topic.enable")
 }
+
+func TestOperatorSetsALimitOnMetadata(t *testing.T) {
+	t.Parallel()
+	c, root := startTeamCluster(t, nil)
+	create := "user create third" + c.password + c.as("shop-lead", "right")
+	c.must("quota set users=2 metadata-bytes=1MiB --vhost shop" + root)
+	c.must("quota list --vhost shop"+root, "users 2", "metadata-bytes 1.0 MiB")
+	c.must("usage --vhost shop"+root, "users")
+	c.fails(create, base.ExitFailed, "max-users")
+
+	c.must("quota remove users --vhost shop --yes" + root)
+	c.must(create)
+}

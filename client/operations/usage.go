@@ -17,18 +17,26 @@ import (
 
 // TeamLimit is one kind of limit of a virtual host.
 type TeamLimit struct {
-	Name      string // in the commands
-	Parameter string // in the HTTP API
-	use       func(*api.UsageNow) int64
+	Name      string                    // in the commands
+	Parameter string                    // in the HTTP API
+	use       func(*api.UsageNow) int64 // nil if the usage report lacks the amount
 }
 
 // TeamLimits lists the limits that apply to all protocols.
-var TeamLimits = []TeamLimit{
+var TeamLimits = append([]TeamLimit{
 	{"storage", meta.MaxStorageLimit, func(n *api.UsageNow) int64 { return n.StoredBytes }},
 	{"partitions", meta.MaxPartitionsLimit, func(n *api.UsageNow) int64 { return n.Partitions }},
 	{"connections", meta.MaxConnectionsLimit, func(n *api.UsageNow) int64 { return n.Connections }},
 	{meta.QuotaProducerRate, meta.MaxProducerRateLimit, nil},
 	{meta.QuotaConsumerRate, meta.MaxConsumerRateLimit, nil},
+}, metadataLimits()...)
+
+// metadataLimits have defaults, and are rarely set.
+func metadataLimits() (all []TeamLimit) {
+	for _, parameter := range meta.MetadataLimits() {
+		all = append(all, TeamLimit{Name: strings.TrimPrefix(parameter, "max-"), Parameter: parameter})
+	}
+	return all
 }
 
 // TeamLimitNamed finds a limit by either of its names.
@@ -43,9 +51,9 @@ func TeamLimitNamed(name string) (TeamLimit, error) {
 	return TeamLimit{}, fmt.Errorf("a virtual host has the limits %s, and not %q", strings.Join(names, ", "), name)
 }
 
-func (l TeamLimit) isRate() bool { return l.use == nil }
+func (l TeamLimit) isRate() bool { return strings.HasSuffix(l.Parameter, "-rate") }
 
-func (l TeamLimit) isBytes() bool { return l.isRate() || l.Parameter == meta.MaxStorageLimit }
+func (l TeamLimit) isBytes() bool { return strings.Contains(l.Parameter, "-byte") }
 
 // Parse reads a value of the limit. One in bytes may be a size such as 500GB.
 func (l TeamLimit) Parse(text string) (n int64, err error) {
@@ -125,17 +133,19 @@ func (u LimitUse) Percent() string {
 	return fmt.Sprintf("%.0f %%", 100*float64(*u.Used)/float64(*u.Limit))
 }
 
-// UseAgainstLimits returns an entry for each of TeamLimits.
+// UseAgainstLimits returns an entry for each of TeamLimits, but for a limit on metadata only if it is set.
 func UseAgainstLimits(v api.VHostUsage) (all []LimitUse) {
 	for _, l := range TeamLimits {
 		u := LimitUse{TeamLimit: l}
-		if v.Now != nil && !l.isRate() {
+		if v.Now != nil && l.use != nil {
 			u.Used = new(l.use(v.Now))
 		}
 		if limit, isSet := v.Limits[l.Parameter]; isSet {
 			u.Limit = &limit
 		}
-		all = append(all, u)
+		if l.use != nil || l.isRate() || u.Limit != nil {
+			all = append(all, u)
+		}
 	}
 	return all
 }

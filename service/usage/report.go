@@ -283,5 +283,10 @@ func limitsByName(img *meta.Image, vhost string) map[string]int64 {
 		meta.MaxProducerRateLimit: l.ProducerRate, meta.MaxConsumerRateLimit: l.ConsumerRate,
 	}
 	maps.DeleteFunc(all, func(_ string, value int64) bool { return value == meta.NoLimit })
+	for _, name := range meta.MetadataLimits() {
+		if value, isSet := img.VHostLimit(vhost, name); isSet {
+			all[name] = int64(value)
+		}
+	}
 	return all
 }
