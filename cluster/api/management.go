@@ -33,11 +33,6 @@ type VHost struct {
 	Held  int64  `json:"messages_unacknowledged"`
 }
 
-// VHosts lists the virtual hosts.
-func (c Client) VHosts(ctx context.Context) ([]VHost, error) {
-	return get[[]VHost](ctx, c, Path("vhosts"))
-}
-
 // VHost returns a virtual host.
 func (c Client) VHost(ctx context.Context, name string) (VHost, error) {
 	return get[VHost](ctx, c, Path("vhosts", name))
