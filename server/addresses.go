@@ -48,6 +48,10 @@ func kafkaListeners(b *config.Broker) ([]Listener, error) {
 		}
 		advertised[name] = address
 	}
+	if n := len(b.Listeners()); n > meta.MaxListeners {
+		problem := fmt.Sprintf("there are %d listeners, and a broker can have %d", n, meta.MaxListeners)
+		return nil, &SettingError{Flag: "kafka-listen", Problem: problem}
+	}
 	var out []Listener
 	for _, l := range b.Listeners() {
 		name, address, _ := strings.Cut(l, "://")

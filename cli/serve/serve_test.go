@@ -2,6 +2,7 @@ package serve
 
 import (
 	"bytes"
+	"fmt"
 	"strings"
 	"testing"
 
@@ -98,6 +99,11 @@ func listenersOf(t *testing.T, listen, advertise string) ([]server.Listener, err
 }
 
 func TestListeners(t *testing.T) {
+	var many []string
+	for i := range 33 {
+		many = append(many, fmt.Sprintf("L%d://h:%d", i, 9000+i))
+	}
+
 	for _, c := range []struct {
 		name, listen, advertise string
 		want                    []server.Listener
@@ -122,6 +128,7 @@ func TestListeners(t *testing.T) {
 		{name: "empty host", listen: ":9092", refused: "add --kafka-advertise"},
 		{name: "advertised wildcard", listen: "0.0.0.0:9092", advertise: "0.0.0.0:9092", refused: "wildcard"},
 		{name: "advertised port 0", listen: "0.0.0.0:9092", advertise: "h:0", refused: "port 0"},
+		{name: "too many", listen: strings.Join(many, ","), refused: "33 listeners"},
 		{name: "several without names", listen: "a:1,b:2", refused: "needs a name"},
 		{name: "name twice", listen: "A://a:1,A://b:2", refused: "twice"},
 		{name: "no such listener", listen: "A://a:1", advertise: "B://b:2", refused: "no listener called B"},

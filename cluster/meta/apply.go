@@ -20,7 +20,7 @@ const (
 	MaxConfigs                = 256
 	maxConfigLength           = 32 << 10
 	maxStringLength           = 1024
-	maxListeners              = 32
+	MaxListeners              = 32
 	maxBrokers                = 10_000
 )
 

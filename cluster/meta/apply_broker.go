@@ -62,7 +62,7 @@ func checkBroker(b *Broker) error {
 	if len(b.Features) > maxFeatures {
 		return refuse(kerr.InvalidRequest, "broker %d supports %d features, the limit is %d", b.ID, len(b.Features), maxFeatures)
 	}
-	if len(b.Listeners) > maxListeners || len(b.Rack) > maxStringLength || len(b.Version) > maxStringLength || len(b.ClusterAddr) > maxStringLength {
+	if len(b.Listeners) > MaxListeners || max(len(b.Rack), len(b.Version), len(b.ClusterAddr)) > maxStringLength {
 		return refuse(kerr.InvalidRequest, "the registration of broker %d is too large", b.ID)
 	}
 	for _, l := range b.Listeners {
