@@ -76,6 +76,11 @@ func (c company) publishUntilRefused(ch *amqp.Channel, queue string, size int) (
 	return 0, nil
 }
 
+// throttleHook is set once a response has had a throttle time.
+type throttleHook struct{ atomic.Bool }
+
+func (h *throttleHook) OnBrokerThrottle(kgo.BrokerMetadata, time.Duration, bool) { h.Store(true) }
+
 func TestAFullTeamIsRefusedAndLosesNothing(t *testing.T) {
 	t.Parallel()
 	const limit, size = 2 << 20, 50_000
@@ -106,9 +111,11 @@ func TestAFullTeamIsRefusedAndLosesNothing(t *testing.T) {
 	// The other protocols get their own retriable errors.
 	large := &kgo.Record{Topic: "orders", Value: make([]byte, 2*size)}
 	plain := kgo.ProducerBatchCompression(kgo.NoCompression())
-	err = c.as("shop-lead", plain, kgo.RecordRetries(1)).ProduceSync(c.context(), large).FirstErr()
-	if !errors.Is(err, kerr.NotEnoughReplicas) {
-		t.Errorf("a Kafka producer got %v, want NOT_ENOUGH_REPLICAS", err)
+	var throttled throttleHook
+	producer := c.as("shop-lead", plain, kgo.RecordRetries(1), kgo.WithHooks(&throttled))
+	err = producer.ProduceSync(c.context(), large).FirstErr()
+	if !errors.Is(err, kerr.NotEnoughReplicas) || !throttled.Load() {
+		t.Errorf("a Kafka producer got %v (throttled: %v), want NOT_ENOUGH_REPLICAS and a pause", err, throttled.Load())
 	}
 	body := map[string]any{"routing_key": "jobs", "payload": strings.Repeat("x", 2*size)}
 	path := api.Path("exchanges", "shop", "amq.default", "publish")

@@ -75,6 +75,7 @@ type rateAccount struct {
 	direction usage.Direction
 	pause     atomic.Pointer[teamPause] // the result of the last charge, or nil before the first
 	pace      usage.Pace                // only for writes
+	foundFull atomic.Bool               // a storage limit has refused a write; see ChargeProducedFor
 }
 
 // teamPause applies only while the team has the same rate. It is fixed when the client is charged, so that the team's
@@ -166,6 +167,7 @@ func (w *Writer) storeWithinLimit(ctx context.Context, p payload, to []router.Ta
 	bytes := storedSize(p, to) + w.storage.checked
 	if err := w.takeStorage(ctx, team, p, bytes); err != nil {
 		if IsStorageFull(err) {
+			w.s.produced.foundFull.Store(true)
 			return refusal.Wrap(refusal.Full, err)
 		}
 		return err

@@ -18,12 +18,19 @@ func (s *Session) quotaClientFor(clientID string) quota.Client {
 // Metered reports whether any quota is set. If not, the front end need not measure its requests.
 func (s *Session) Metered() bool {
 	return !s.g.o.Quotas.None() || s.team.Rate(usage.Produced) != meta.NoLimit ||
-		s.team.Rate(usage.Consumed) != meta.NoLimit || s.team.MayPause()
+		s.team.Rate(usage.Consumed) != meta.NoLimit || s.team.MayPause() || s.team.LimitsStorage()
 }
+
+// fullTeamPause follows a write that a storage limit has refused. Producers resend whole batches until there is room,
+// which would otherwise take the broker's time from other teams.
+const fullTeamPause = 2 * time.Second
 
 // ChargeProducedFor counts a request that writes, whether or not it was refused.
 func (s *Session) ChargeProducedFor(clientID string, bytes int) time.Duration {
 	pause := s.g.o.Quotas.Record(meta.QuotaProducerRate, s.quotaClientFor(clientID), float64(bytes))
+	if full := &s.produced.foundFull; full.Load() && full.Swap(false) {
+		pause = max(pause, fullTeamPause)
+	}
 	return max(pause, s.team.Charge(usage.Produced, bytes), s.produced.pace.Charge(s.team, bytes+usage.RequestLoad))
 }
 
