@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/service/queue/message"
 	"github.com/balsa-broker/balsa/service/queue/options"
 	"github.com/balsa-broker/balsa/service/queue/router"
@@ -28,11 +29,29 @@ type Publisher struct {
 // Check reports whether a client may publish a message, and logs a denial. After a denial, refused is the Write
 // permission on the exchange or queue that the client named.
 func (p *Publisher) Check(g *Guard, id Identity, api, vhost string, m *message.Message) (refused Right, ok bool) {
-	if !g.Checks(id) {
+	if p.needsNoDecision(g, m) || !g.Checks(id) {
 		return Right{}, true
 	}
 	refused, v := p.decide(g, id, vhost, m)
 	return refused, g.enforce(id, api, refused, v)
+}
+
+// needsNoDecision is true for most messages: the cached decision applies, and no rule depends on anything else.
+func (p *Publisher) needsNoDecision(g *Guard, m *message.Message) bool {
+	if !p.known || p.limitsKeys || p.restricted || !p.isFor(g.o.Image(), g.o.Config(), m) {
+		return false
+	}
+	if m.Exchange != "" {
+		return true
+	}
+	more, _ := router.MoreKeys(m.Properties)
+	return len(more) == 0
+}
+
+// isFor reports whether the cached decision is about the exchange or queue that a message names.
+func (p *Publisher) isFor(img *meta.Image, settings *config.Broker, m *message.Message) bool {
+	return p.known && p.version == img.Version && p.exchange == m.Exchange &&
+		(m.Exchange != "" || p.key == m.RoutingKey) && p.rules == rulesOf(img, settings)
 }
 
 // MayPublish is like Publisher.Check, but logs and counts no denial.
@@ -59,22 +78,15 @@ func (p *Publisher) decide(g *Guard, id Identity, vhost string, m *message.Messa
 		entrance = directly(vhost, m.RoutingKey)
 	}
 	v := verdict{ground: allowedByRule}
-	now := Publisher{
-		known: true, rules: rulesOf(img, settings), version: img.Version, exchange: m.Exchange,
-		restricted: p.restricted, keys: p.keys, limitsKeys: p.limitsKeys,
-	}
-	if m.Exchange == "" {
-		now.key = m.RoutingKey
-	}
-	if *p != now {
+	if !p.isFor(img, settings, m) {
 		if v = decide(entrance); !v.allows() {
 			return entrance, v
 		}
-		now.restricted = q.restricted(vhost)
 		topic, applies := q.topicPermission(vhost, m.Exchange)
-		now.keys = topic.write
-		now.limitsKeys = applies
-		*p = now
+		*p = Publisher{
+			known: true, rules: rulesOf(img, settings), version: img.Version, exchange: m.Exchange, key: m.RoutingKey,
+			restricted: q.restricted(vhost), keys: topic.write, limitsKeys: applies,
+		}
 	}
 	if p.limitsKeys {
 		more, _ := router.MoreKeys(m.Properties)
