@@ -130,7 +130,7 @@ func teamOverhead(c teamCluster) error {
 			"-s", 100, "-n", 20_000, "--clients", 8, "--window", 4, "--linger", 0,
 		})},
 		{"Consume", "consume", []any{"-t", "read", "--fetch-bytes", 100_000}},
-		{"Publish with confirms", "publish", []any{"-n", 200_000, "--delete"}},
+		{"Publish with confirms", "publish", []any{"-q", "jobs", "-n", 200_000, "--delete", "--yes"}},
 	} {
 		var rates, cpu []float64
 		for pair := range c.rounds(21, 2) {
@@ -165,7 +165,7 @@ func teamNeighbors(c teamCluster) error {
 			"--create", "-p", 6, "-c", "retention.bytes=50000000", "-c", "segment.bytes=50000000", "--linger", 0,
 			"--window", 100,
 		}},
-		{"AMQP", "publish", []any{"-s", 1024, "--window", 100}},
+		{"AMQP", "publish", []any{"-q", "jobs", "-s", 1024, "--window", 100}},
 	}
 	for _, load := range loads {
 		// rateBeside returns the bystander's rate beside a number of clients.

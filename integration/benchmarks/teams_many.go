@@ -32,7 +32,7 @@ func manyTeams(r *Run) error {
 			"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
 			"super.users=User:ANONYMOUS",
 			"sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256", "balsa.http.security=plaintext",
-			"balsa.cluster.security=plaintext", "group.initial.rebalance.delay.ms=0",
+			"balsa.cluster.security=plaintext", "group.initial.rebalance.delay.ms=0", profiling,
 		},
 	})
 	if err != nil {
