@@ -285,7 +285,7 @@ func (n *neighbours) outside() string {
 	lines := []string{fmt.Sprint(img.ClusterConfig, img.BrokerConfig, img.Features, img.VHosts, *img.Brokers[1])}
 	add := func(owner string, what ...any) {
 		if owner != "a" {
-			lines = append(lines, fmt.Sprintf("%q", fmt.Sprint(what)))
+			lines = append(lines, fmt.Sprintf("%q", fmt.Sprintf("%v", what)))
 		}
 	}
 	n.describeLogs(img, add)

@@ -92,7 +92,7 @@ func (c teamCluster) beside(step func() error, command string, args ...any) erro
 		return errors.Join(err, fmt.Errorf("the load of the other team has ended early: %w", early))
 	default:
 		stop()
-		<-ended
+		<-ended //nolint:errcheck // The load was killed.
 		return err
 	}
 }
