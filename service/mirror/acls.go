@@ -111,6 +111,10 @@ func (w *worker) copyACLs(ctx context.Context, r *round) error {
 	if r.acls == nil || m == nil || m.Paused || !m.Phase.Copies() {
 		return nil
 	}
+	if err := renamingOf(r.config).check(img); err != nil {
+		return err // The virtual host was deleted during this round.
+	}
+
 	p := planACLs(img, m, r)
 	if err := w.setOwned(ctx, p.own, true); err != nil {
 		return err
