@@ -100,7 +100,7 @@ var sections = slices.Concat(figureSections, []section{
 	check("slowdisk", "A leader whose every fsync takes 2 s longer", 120, slowDisk),
 	check("queues", "Throughput of a queue with `balsa bench`", 70, queues),
 	check("tls", "The cost of TLS for clients", 135, tlsCost),
-	check("team-overhead", "A team's clients, compared with those of the default virtual host", 150,
+	check("team-overhead", "A team's clients, compared with those of the default virtual host", 200,
 		withTeams(teamOverhead)),
 	check("team-neighbors", "A team beside one with 100 times as many clients", 120, withTeams(teamNeighbors)),
 	check("team-kills", "The usage report and the storage limit while brokers are killed", 80, withTeams(teamKills)),
