@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/integration/benchmarks/report"
+	"github.com/balsa-broker/balsa/integration/emulate"
 	"github.com/balsa-broker/balsa/integration/harness"
 	"github.com/balsa-broker/balsa/integration/peers"
 )
@@ -64,6 +65,7 @@ var figureSections = []section{
 	table("moves", "Reassignment, compared with Apache Kafka", 220, compareMoves).withKafka(3),
 	table("pause", "Failover, compared with Apache Kafka", 100, comparePause).withKafka(0),
 	table("declare", "Many queues, compared with RabbitMQ", 170, compareDeclarations),
+	table("minimum", "Each operation's latency beside its minimum", 60, besideMinimum),
 }
 
 var sections = slices.Concat(figureSections, []section{
@@ -87,6 +89,7 @@ var sections = slices.Concat(figureSections, []section{
 	check("sweep", "Search for conditions under which a load collapses", 1500, sweepConditions),
 	check("unequal-disks", "One busy partition on disks of unequal speed", 260, unequalDisks),
 	check("other-broker", "A queue's clients at another broker than its leader", 100, otherBroker),
+	check("trips", "The round trips and syncs that each operation takes", 60, countTrips),
 	check("sleeping", "A cluster with 100,000 sleeping partitions", 40, sleepingPartitions),
 	check("overload", "One record each to 20,000 sleeping partitions at once", 60, overload),
 	check("fleet", "100,000 queues, 2,000 of them busy, while a broker is killed, drained and replaced", 2700, fleet),
@@ -272,10 +275,10 @@ func verify(o options) error {
 	return errors.Join(failure, runSections(ctx, o, others, results, nil))
 }
 
-// runSections writes the pages after each section, so that a failure loses no earlier figure. The launcher, which may
+// runSections writes the pages after each section, so that a failure loses no earlier figure. The emulator, which may
 // be nil, starts the brokers of the comparisons.
 func runSections(
-	ctx context.Context, o options, selected []section, results *report.Results, launcher harness.Launcher,
+	ctx context.Context, o options, selected []section, results *report.Results, cloud *emulate.Emulator,
 ) error {
 	var layout []string
 	for _, s := range figureSections {
@@ -289,7 +292,9 @@ func runSections(
 			kafka.close()
 		}
 		r := &Run{ctx: ctx, options: o, kafka: &kafka, stored: results, published: results.Published(layout)}
-		r.launcher = launcher
+		if cloud != nil {
+			r.cloud, r.launcher = cloud, cloud.Launch
+		}
 		left := o.within - time.Since(started)
 		r.warmUp = warmUpTime(selected[i:], left)
 		if o.figures && s.published {

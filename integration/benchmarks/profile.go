@@ -114,6 +114,6 @@ func emulateCloud(ctx context.Context, o options, selected []section) error {
 	}
 
 	selected = slices.DeleteFunc(slices.Clone(selected), func(s section) bool { return !s.published })
-	failure := runSections(ctx, o, selected, results, emulator.Launch)
+	failure := runSections(ctx, o, selected, results, emulator)
 	return errors.Join(failure, results.Store(o.dir))
 }

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/integration/benchmarks/report"
+	"github.com/balsa-broker/balsa/integration/emulate"
 	"github.com/balsa-broker/balsa/integration/harness"
 )
 
@@ -25,7 +26,8 @@ type Run struct {
 	dir    string
 	result report.Result
 
-	launcher  harness.Launcher // starts the brokers of a comparison under the cloud profile; nil for plain loopback
+	launcher  harness.Launcher  // starts the brokers of a comparison under the cloud profile; nil for plain loopback
+	cloud     *emulate.Emulator // the owner of launcher
 	kafka     *sharedKafka
 	warmUp    time.Duration // the time that is left for warming up JVMs
 	stored    *report.Results

@@ -55,57 +55,82 @@ func (p *probe) allOffsets(at int64) kadm.Offsets {
 	return offsets
 }
 
-// commit lets each client commit the offsets of all partitions, one request at a time. Each group has at least one
-// client.
+// commit lets each client commit the offsets of all partitions, one request at a time.
 func (p *probe) commit() (float64, error) {
-	if err := p.emptyTopic(); err != nil {
+	clients, commit, err := p.committers()
+	if err != nil {
 		return 0, err
+	}
+	return p.closedLoop(clients, func(i int) (int, error) { return 1, commit(i) })
+}
+
+// committers connects at least one client for each group. With the result, a client commits new offsets once.
+func (p *probe) committers() (count int, commit func(client int) error, err error) {
+	if err := p.emptyTopic(); err != nil {
+		return 0, nil, err
 	}
 	groups, err := p.coordinatedNames(p.groups, p.admin.FindGroupCoordinators)
 	if err != nil {
-		return 0, err
+		return 0, nil, err
 	}
 	clients, err := p.connect(max(p.clients, p.groups), func(int) []kgo.Opt { return nil })
+
+	var offset atomic.Int64
+	return len(clients), func(i int) error {
+		return kadm.NewClient(clients[i]).CommitAllOffsets(p.ctx, groups[i%p.groups], p.allOffsets(offset.Add(1)))
+	}, err
+}
+
+// transaction lets each client commit one transaction after another.
+func (p *probe) transaction() (float64, error) {
+	transact, err := p.transactors()
 	if err != nil {
 		return 0, err
 	}
-
-	var offset atomic.Int64
-	return p.closedLoop(len(clients), func(i int) (int, error) {
-		return 1, kadm.NewClient(clients[i]).CommitAllOffsets(p.ctx, groups[i%p.groups], p.allOffsets(offset.Add(1)))
-	})
+	return p.closedLoop(p.clients, func(i int) (int, error) { return 1, transact(i) })
 }
 
-// transaction lets each client commit transactions that have one small record in every partition. The broker that the
-// clients use is their coordinator.
-func (p *probe) transaction() (float64, error) {
+// transactors connects the clients, whose coordinator is the broker that they use. With the result, a client commits a
+// transaction that has one small record in every partition.
+func (p *probe) transactors() (transact func(client int) error, err error) {
 	if err := p.emptyTopic(); err != nil {
-		return 0, err
+		return nil, err
 	}
 	ids, err := p.coordinatedNames(p.clients, p.admin.FindTxnCoordinators)
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
 	clients, err := p.connect(p.clients, func(i int) []kgo.Opt {
 		return append(p.producing(), kgo.TransactionalID(ids[i]))
 	})
-	if err != nil {
-		return 0, err
-	}
 
 	value := make([]byte, 100)
-	return p.closedLoop(p.clients, func(i int) (int, error) {
+	return func(i int) error {
 		records := make([]*kgo.Record, p.partitions)
 		for partition := range records {
 			records[partition] = &kgo.Record{Partition: int32(partition), Value: value}
 		}
 		if err := clients[i].BeginTransaction(); err != nil {
-			return 0, err
+			return err
 		}
 		if err := clients[i].ProduceSync(p.ctx, records...).FirstErr(); err != nil {
-			return 0, err
+			return err
 		}
-		return 1, clients[i].EndTransaction(p.ctx, kgo.TryCommit)
+		return clients[i].EndTransaction(p.ctx, kgo.TryCommit)
+	}, err
+}
+
+// shareGroups returns new share groups that begin at the start of the topic.
+func (p *probe) shareGroups() ([]string, error) {
+	groups, err := p.coordinatedNames(p.groups, p.admin.FindGroupCoordinators)
+	if err != nil {
+		return nil, err
+	}
+	return groups, inParallel(p.groups, p.groups, func(i, _ int) error {
+		return harness.Until(p.ctx, 50*time.Millisecond, "let a share group begin at offset 0", func() error {
+			altered, err := p.admin.AlterShareGroupOffsets(p.ctx, groups[i], p.allOffsets(0))
+			return errors.Join(err, altered.Error())
+		})
 	})
 }
 
@@ -114,16 +139,7 @@ func (p *probe) share() (float64, error) {
 	if err := p.filledTopic(); err != nil {
 		return 0, err
 	}
-	groups, err := p.coordinatedNames(p.groups, p.admin.FindGroupCoordinators)
-	if err != nil {
-		return 0, err
-	}
-	err = inParallel(p.groups, p.groups, func(i, _ int) error {
-		return harness.Until(p.ctx, 50*time.Millisecond, "let a share group begin at offset 0", func() error {
-			altered, err := p.admin.AlterShareGroupOffsets(p.ctx, groups[i], p.allOffsets(0))
-			return errors.Join(err, altered.Error())
-		})
-	})
+	groups, err := p.shareGroups()
 	if err != nil {
 		return 0, err
 	}
@@ -172,11 +188,9 @@ func (p *probe) metadata() (float64, error) {
 	if err := p.emptyTopic(); err != nil {
 		return 0, err
 	}
-	controller, err := p.brokers.Controller(p.ctx)
-	if err != nil {
+	if err := p.locateController(); err != nil {
 		return 0, err
 	}
-	p.leader = int(controller) - 1
 	clients, err := p.connect(p.clients, func(int) []kgo.Opt { return nil })
 	if err != nil {
 		return 0, err

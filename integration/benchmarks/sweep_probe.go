@@ -31,6 +31,13 @@ func (p *probe) locate(name string) error {
 	return err
 }
 
+// locateController takes the controller as the leader.
+func (p *probe) locateController() error {
+	id, err := p.brokers.Controller(p.ctx)
+	p.leader = int(id) - 1
+	return err
+}
+
 // impose applies the conditions of the disks and of the network. The leader must be known.
 func (p *probe) impose() { p.emulator.Set(p.profile(p.leader)) }
 

@@ -35,11 +35,11 @@ func (r *Run) onTestbed(section string, measure func(*testbed) error) error {
 	if !harness.Isolated() {
 		return r.repeatInNamespace(section)
 	}
-	emulator, err := emulate.New(emulate.Profile{})
+	emulator, release, err := r.idleEmulator()
 	if err != nil {
 		return err
 	}
-	defer func() { _ = emulator.Close() }()
+	defer release()
 
 	// The leaders must stay where a probe has found them.
 	brokers, err := r.start(harness.Options{
@@ -60,6 +60,17 @@ func (r *Run) onTestbed(section string, measure func(*testbed) error) error {
 		Run: r, brokers: brokers, emulator: emulator, admin: kadm.NewClient(client),
 		length: time.Duration(r.rounds(1500, 400)) * time.Millisecond,
 	})
+}
+
+// idleEmulator returns an emulator that adds no delay. A namespace can have only one, so a section under the cloud
+// profile borrows that profile's emulator until it calls release.
+func (r *Run) idleEmulator() (e *emulate.Emulator, release func(), err error) {
+	if r.cloud != nil {
+		r.cloud.Set(emulate.Profile{})
+		return r.cloud, func() { r.cloud.Set(emulate.Cloud()) }, nil
+	}
+	e, err = emulate.New(emulate.Profile{})
+	return e, func() { _ = e.Close() }, err
 }
 
 // repeatInNamespace runs a section in a child process with the same flags, and adopts its figures.

@@ -33,6 +33,9 @@ func (f Figure) Text() string {
 	if f.cold() {
 		remarks = append(remarks, fmt.Sprintf("JIT %.1f %%", math.Floor(*f.JIT*10)/10), "**not warm**")
 	}
+	if f.Minimum != nil {
+		remarks = append(remarks, f.timesMinimum()+" times its minimum")
+	}
 	if f.Note != "" {
 		remarks = append(remarks, f.Note)
 	}

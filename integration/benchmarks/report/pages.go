@@ -75,6 +75,7 @@ func (r *Results) Published(sections []string) (figures []Figure) {
 func (r *Results) render(name string, sections []string) (string, error) {
 	t, err := template.New(name).Funcs(template.FuncMap{
 		"table":      r.sectionTable,
+		"minimums":   r.minimumTable,
 		"chart":      r.chartLink,
 		"setup":      func() string { return r.setup(sections) },
 		"losses":     func() string { return r.lossTable(sections) },

@@ -28,6 +28,8 @@ type Figure struct {
 	Seconds  float64  `json:"seconds,omitempty"`     // for a rate, the length of its shortest run
 	Headline bool     `json:"headline,omitempty"`    // the README shows the figure
 
+	Minimum *Minimum `json:"minimum,omitempty"` // set for the latency of a single operation
+
 	// A figure with an X is a point in the chart of its section.
 	X float64 `json:"x,omitempty"`
 
