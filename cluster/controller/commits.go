@@ -93,8 +93,16 @@ func (p *commitPipeline) AppendEntries(
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	q.LeaderCommitIndex = max(q.LeaderCommitIndex, p.commits.in(q.Term))
+	known := p.next.LeaderCommitIndex
 	p.next = following(q)
-	return p.AppendPipeline.AppendEntries(q, resp)
+	future, err := p.AppendPipeline.AppendEntries(q, resp)
+
+	// If the entries were sent early, this request is not sent, and neither is its commit index.
+	if err == nil && len(q.Entries) > 0 {
+		p.next.LeaderCommitIndex = min(p.next.LeaderCommitIndex, known)
+		p.sendCommitLocked()
+	}
+	return future, err
 }
 
 // follow calls sendCommit after each change of the image, until the pipeline is closed.
@@ -114,6 +122,10 @@ func (p *commitPipeline) follow(changed func() <-chan struct{}) {
 func (p *commitPipeline) sendCommit() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	p.sendCommitLocked()
+}
+
+func (p *commitPipeline) sendCommitLocked() {
 	commit := min(p.commits.in(p.next.Term), p.next.PrevLogEntry)
 	if commit <= p.next.LeaderCommitIndex {
 		return

@@ -77,7 +77,8 @@ func TestRule4PipelineSendsOnlyCommitsOfItsOwnTerm(t *testing.T) {
 	commit(8, 3) // the next leader has committed other entries at the indexes 7 and 8
 	send(8)
 	want := []string{
-		"1 entries after 4/2, commit 4", "0 entries after 5/2, commit 5", "1 entries after 5/2, commit 6",
+		"1 entries after 4/2, commit 4", "0 entries after 5/2, commit 4", "0 entries after 5/2, commit 5",
+		"1 entries after 5/2, commit 6", "0 entries after 6/2, commit 6",
 		"1 entries after 6/2, commit 6", "1 entries after 7/2, commit 4",
 	}
 	if !slices.Equal(out.sent, want) {

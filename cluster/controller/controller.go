@@ -116,7 +116,7 @@ func (c *Controller) openDir() (err error) {
 	}
 	c.store.first, c.snapshots.first = c.mark, c.mark
 	c.store.snapshot, c.store.stop, c.store.onStore = c.snapshots.newest, c.fail, c.o.OnStore
-	c.store.onVote = c.o.OnVote
+	c.store.onVote, c.store.sendEarly = c.o.OnVote, c.sendEarly
 	c.store.leads = func() bool { r := c.raft.Load(); return r != nil && r.State() == raft.Leader }
 	c.snapshots.leads, c.snapshots.stop = c.store.leads, c.fail
 

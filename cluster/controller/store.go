@@ -35,6 +35,8 @@ type store struct {
 	snapshot func() *raft.SnapshotMeta
 	// onStore, if set, is called before each write to the log, and onVote before each write of the term and the vote.
 	onStore, onVote func()
+	// sendEarly, if set, receives the entries of each append before they are written.
+	sendEarly func([]*raft.Log)
 	// leads reports whether this member is the Raft leader.
 	leads func() bool
 	// stop stops the member after an error that Raft cannot handle (safety rule 7).
@@ -186,6 +188,9 @@ func (s *store) StoreLogs(logs []*raft.Log) error {
 	defer s.storing.End()
 	s.writing.Lock()
 	defer s.writing.Unlock()
+	if s.sendEarly != nil {
+		s.sendEarly(logs)
+	}
 	if s.onStore != nil {
 		s.onStore()
 	}

@@ -34,8 +34,10 @@ func (m *mergedAppend) add(it *inbound, q *raft.AppendEntriesRequest, maxBytes i
 	first, last := m.requests[0], m.q.Entries[len(m.q.Entries)-1]
 	sameLeader := it.c == first.c && it.route == first.route && q.Term == m.q.Term
 	continues := q.PrevLogEntry == last.Index && q.PrevLogTerm == last.Term
+	// Entries that were sent early can precede an empty request that names an earlier entry. A heartbeat names none.
+	isOvertaken := len(q.Entries) == 0 && q.PrevLogEntry > 0 && q.PrevLogEntry < last.Index
 	fits := len(m.requests) < maxMergedRequests && int64(m.bytes+len(it.entries)) <= maxBytes
-	if !sameLeader || !continues || !fits {
+	if !sameLeader || (!continues && !isOvertaken) || !fits {
 		return false
 	}
 
@@ -82,10 +84,24 @@ func (e *Endpoint) deliverWaitingLocked() {
 		return
 	}
 
+	if e.replica&ControllerBit != 0 {
+		e.commitFirst(m.waiting.q)
+	}
 	a := &pendingAnswer{merged: m.waiting.requests}
 	e.submit(a, m.waiting.q)
 	m.waiting = nil
 	m.storing++
+}
+
+// commitFirst lets Raft apply the earlier entries that a request commits before it stores the request's own. A change
+// of the metadata waits until every broker has applied it, and would otherwise wait for the next change's syncs too.
+func (e *Endpoint) commitFirst(q *raft.AppendEntriesRequest) {
+	empty := *q
+	empty.Entries = nil
+	empty.LeaderCommitIndex = min(q.LeaderCommitIndex, q.PrevLogEntry) // safety rule 4
+	if empty.LeaderCommitIndex > e.group.Committed() {
+		e.submit(&pendingAnswer{after: func(raft.RPCResponse) {}}, &empty)
+	}
 }
 
 // stored records that Raft has answered a merged request, and keeps Raft busy with the next one.

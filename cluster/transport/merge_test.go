@@ -97,9 +97,13 @@ func TestWaitingRequestsShareASync(t *testing.T) {
 			[]*raft.AppendEntriesRequest{appendReq(4, 1, "c"), appendReq(5, 1, "d")},
 			[]string{"3..3 commit 0", "5..6 commit 0"},
 		},
-		"empty request that does not continue": {
-			[]*raft.AppendEntriesRequest{appendReq(2, 1)},
-			[]string{"3..3 commit 0", "3..2 commit 0"},
+		"empty request that entries have overtaken": {
+			[]*raft.AppendEntriesRequest{committing(appendReq(2, 1), 9), appendReq(3, 1, "b")},
+			[]string{"3..4 commit 2"},
+		},
+		"empty request after a gap": {
+			[]*raft.AppendEntriesRequest{appendReq(4, 1)},
+			[]string{"3..3 commit 0", "5..4 commit 0"},
 		},
 		"too large": {
 			[]*raft.AppendEntriesRequest{appendReq(3, 1, string(make([]byte, 1000)))},
