@@ -283,39 +283,6 @@ func (l *Lead) open() (open []*Txn) {
 	return open
 }
 
-// end starts writing the markers of a prepared transaction and completing it. It does not wait.
-func (l *Lead) end(t *Txn) {
-	e := &ending{lead: l, txn: t, left: len(t.Partitions), done: make(chan struct{})}
-	l.mu.Lock()
-	l.endings[t.ID] = e
-	l.mu.Unlock()
-	l.c.sender.add(e)
-}
-
-func (l *Lead) ended(e *ending) {
-	l.mu.Lock()
-	if l.endings[e.txn.ID] == e {
-		delete(l.endings, e.txn.ID)
-	}
-	l.mu.Unlock()
-	close(e.done)
-}
-
-// await waits until the id's prepared transaction is complete or ctx ends.
-func (l *Lead) await(ctx context.Context, id string) {
-	l.mu.Lock()
-	e := l.endings[id]
-	l.mu.Unlock()
-	if e == nil {
-		return
-	}
-	select {
-	case <-e.done:
-	case <-ctx.Done():
-	case <-l.Context().Done():
-	}
-}
-
 const (
 	// endWait is how long a request waits for the previous transaction to complete before it gets
 	// CONCURRENT_TRANSACTIONS.
@@ -351,7 +318,7 @@ func (c *Coordinator) decide(ctx context.Context, id string, f func(t *Txn, fres
 				return refuse(protocol.CoordinatorNotAvailable)
 			}
 		case d.wait && wait.Err() == nil:
-			l.await(wait, id)
+			l.awaitMarkers(wait, id)
 			if wait.Err() != nil {
 				return d
 			}
@@ -366,11 +333,12 @@ func (l *Lead) decide(ctx context.Context, id string, fresh int64, f func(t *Txn
 	d := new(decision)
 	err := l.Decide(ctx, id, func() error {
 		t := l.get(id)
-		*d = f(t, fresh, l.c.median())
+		completed := l.completion(t)
+		*d = f(cmp.Or(completed, t), fresh, l.c.median())
 		if d.next == nil {
-			return nil
+			return l.log(completed)
 		}
-		return l.append(t, d)
+		return l.append(t, completed, d)
 	})
 	if err != nil && ctx.Err() != nil {
 		err = coordinator.ErrNotAvailable // clients of all versions retry this code
@@ -379,7 +347,7 @@ func (l *Lead) decide(ctx context.Context, id string, fresh int64, f func(t *Txn
 		return decision{}, err
 	}
 	if d.next == nil && !d.needID {
-		// Nothing was appended, so check that no other broker has become the coordinator.
+		// The decision was not appended, so check that no other broker has become the coordinator.
 		if err := l.Verify(ctx); err != nil {
 			return decision{}, err
 		}
@@ -396,13 +364,12 @@ func (c *Coordinator) median() int64 {
 
 var errTooLarge = errors.New("txn: the record is too large")
 
-// append logs a decision about an id whose previous state was t. If the decision prepares a commit or abort, append
-// also starts writing the markers.
-func (l *Lead) append(t *Txn, d *decision) error {
+// append logs a decision about an id whose previous state was t. The completion of t precedes it, unless that is nil.
+// If the decision prepares a commit or abort, append also starts writing the markers.
+func (l *Lead) append(t, completed *Txn, d *decision) error {
 	d.next.Updated = max(d.next.Updated, coordinator.Stamp(l.c.now(), l.c.node.Clock).UnixMilli())
-	value := d.next.encode()
 	// Records that prepare a commit or abort are exempt, because an open transaction must be able to end.
-	if d.next.Status == Ongoing && len(value) > maxTxnBytes {
+	if d.next.Status == Ongoing && len(d.next.encode()) > maxTxnBytes {
 		l.c.log.Warn("A transaction has too many partitions", "transactional_id", d.next.ID, "partitions", len(d.next.Partitions))
 		return errTooLarge
 	}
@@ -420,7 +387,7 @@ func (l *Lead) append(t *Txn, d *decision) error {
 			return nil //nolint:nilerr // the decision carries the refusal
 		}
 	}
-	if err := l.Append(coordinator.Record{Key: encodeKey(d.next.ID), Value: value}); err != nil {
+	if err := l.log(completed, d.next); err != nil {
 		return err
 	}
 	switch {

@@ -9,16 +9,7 @@ import (
 
 	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/protocol"
-	"github.com/balsa-broker/balsa/service/coordinator"
 )
-
-// ending is a prepared transaction whose markers are being written.
-type ending struct {
-	lead *Lead
-	txn  *Txn
-	left int // markers not yet written; guarded by markerSender.mu
-	done chan struct{}
-}
 
 // markerSender sends markers to the partition leaders, batched by broker. It retries each marker until the marker is
 // written or its topic is deleted. If this broker stops being the coordinator, the next coordinator writes the
@@ -222,39 +213,12 @@ func (s *markerSender) doneLocked(m marker) {
 	}
 }
 
-// completeLocked logs in the background that the transaction is complete.
+// completeLocked completes a transaction whose markers are all written, in the background.
 func (s *markerSender) completeLocked(e *ending) {
-	if s.stopped {
-		return
+	close(e.marked)
+	if !s.stopped {
+		s.c.wg.Go(e.complete)
 	}
-	s.c.wg.Go(func() {
-		l := e.lead
-		ctx, cancel := context.WithCancel(l.Context())
-		defer cancel()
-		defer context.AfterFunc(s.c.ctx, cancel)() // otherwise a log that cannot commit would block shutdown
-		for ctx.Err() == nil {
-			err := l.Decide(ctx, e.txn.ID, func() error {
-				t := l.get(e.txn.ID)
-				if t == nil || t.Status != e.txn.Status || t.Producer != e.txn.Producer {
-					return nil
-				}
-				next := t.complete(s.c.now().UnixMilli())
-				return l.Append(coordinator.Record{Key: encodeKey(next.ID), Value: next.encode()})
-			})
-			if err == nil {
-				if l.ended(e); e.txn.Committed() {
-					s.c.commits.Add(1)
-				} else {
-					s.c.aborts.Add(1)
-				}
-				return
-			}
-			s.c.log.Debug("Completing a transaction", "transactional_id", e.txn.ID, "err", err)
-			if retry.Sleep(s.c.ctx, markerPause) != nil {
-				return
-			}
-		}
-	})
 }
 
 // Pending returns the number of unwritten markers, and how many of them have failed at least once.

@@ -47,7 +47,7 @@ func (c *Coordinator) abortOverdue() {
 		c.log.Info("Aborting a transaction that timed out", "transactional_id", t.ID, "producer_id", t.Producer.ID,
 			"epoch", t.Producer.Epoch, "timeout_ms", t.TimeoutMillis)
 		c.timeouts.Add(1)
-		return l.append(t, &decision{next: t.fence(c.median(), true)})
+		return l.append(t, nil, &decision{next: t.fence(c.median(), true)})
 	})
 }
 
