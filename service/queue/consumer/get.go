@@ -65,7 +65,7 @@ func (s *Consumers) GetUpTo(ctx context.Context, vhost, queue, owner string, mos
 
 		// First check whether a message is ready, because a status request writes nothing to the log.
 		if !s.expectsMessage(key) {
-			st, err := s.rpc.Status(ctx, key)
+			st, err := s.rpc.Ledger(ctx, key, rpc.OpStatus, rpc.UnlessReady)
 			if err != nil {
 				return rpc.Explain(err, queue)
 			}
@@ -220,7 +220,8 @@ func (x *session) pollsInLoop() bool { return time.Since(x.gotSettled) < gatherA
 
 // expectsMessage reports whether a get should attach without first asking for the status of the queue. That is so if
 // this broker has uncommitted commands: the client may have just requeued the message that it now asks for, and the get
-// can share their commit. It is also so in a polling loop whose last get has left messages in the queue.
+// can share their commit. It is also so if the leader's last answer reported ready messages. If they are gone, the get
+// logs one entry in vain, and its answer corrects the number.
 func (s *Consumers) expectsMessage(key meta.PartitionKey) bool {
 	x := s.knownSession(key)
 	if x == nil {
@@ -228,5 +229,5 @@ func (s *Consumers) expectsMessage(key meta.PartitionKey) bool {
 	}
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	return len(x.commands) > 0 || len(x.settling) > 0 || (x.ready > 0 && x.pollsInLoop())
+	return len(x.commands) > 0 || len(x.settling) > 0 || x.ready > 0
 }

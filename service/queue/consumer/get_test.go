@@ -11,6 +11,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/service/queue"
 	. "github.com/balsa-broker/balsa/service/queue/queuetest"
+	"github.com/balsa-broker/balsa/service/queue/rpc"
 )
 
 // The acknowledgement of the last get of a polling loop is committed although no get follows it.
@@ -115,4 +116,40 @@ func TestFailedGetRequeuesOnlyWhatItHasNotPassedOn(t *testing.T) {
 		}
 		AwaitDrained(t, s, "work")
 	})
+}
+
+// The gateway is far from the other brokers, so a commit takes a round trip only if the gateway leads.
+func TestGetTakesNoSpareRoundTrip(t *testing.T) {
+	for name, c := range map[string]struct {
+		leader int
+		trips  [3]int // for each of three messages
+	}{
+		"at the leader":     {0, [3]int{1, 1, 1}},
+		"at another broker": {1, [3]int{2, 1, 1}},
+	} {
+		testbed.SimulateCase(t, name, func(t *testing.T) {
+			brokers := Cluster(t, 3)
+			gateway := brokers[0]
+			key := NewQueue(t, gateway, "work")
+			PublishAll(t, gateway, key, []byte("first"))
+			MoveLeader(t, brokers, key, brokers[c.leader])
+
+			// The first get opens the session, whose last answer then reports an empty queue.
+			getUpTo(t, gateway.Service, 1, 1)
+			time.Sleep(rpc.PollTime / 10)
+			PublishAll(t, gateway, key, []byte("a"), []byte("b"), []byte("c"))
+			Separate(t, gateway, brokers, distantRoundTrip)
+
+			var trips [3]int
+			for i := range trips {
+				time.Sleep(rpc.PollTime * 2 / 5) // The acknowledgement is committed, and the long poll still waits.
+				began := time.Now()
+				getUpTo(t, gateway.Service, 1, int64(3-i))
+				trips[i] = int(time.Since(began) / distantRoundTrip)
+			}
+			if trips != c.trips {
+				t.Errorf("the gets took %v round trips, want %v", trips, c.trips)
+			}
+		})
+	}
 }

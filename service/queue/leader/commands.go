@@ -54,6 +54,15 @@ func (s *Leaders) serveLedger(ctx context.Context, from int32, payload []byte) (
 			l.schedule(0)
 			return nil, rpc.ErrNotLeader // the gateway retries until it learns that the queue is deleted
 		}
+		if len(r.Rest) > 0 && r.Byte() == rpc.UnlessReady {
+			// The commit of the get that follows will confirm the leader.
+			l.expireNow(ctx)
+			l.View(func(state *ledger.Ledger) { st.Ready = state.Ready() })
+			if st.Ready > 0 {
+				l.markUsed()
+				return st.Append(nil), nil
+			}
+		}
 		if err = l.verify(ctx); err == nil {
 			l.markUsed()
 			l.AwaitAdmitted(ctx)

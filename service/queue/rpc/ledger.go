@@ -32,6 +32,10 @@ const (
 	OpReread = 8
 )
 
+// UnlessReady is an optional argument of OpStatus. If messages are ready, the leader reports only their number, and no
+// majority confirms it. Older leaders ignore the argument.
+const UnlessReady = 1
+
 // Status is the state of a partition's ledger, as its leader reports it.
 type Status struct {
 	Session     uint64 // the latest session of the requesting gateway
