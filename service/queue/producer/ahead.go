@@ -63,9 +63,10 @@ func (p *producer) awaitAhead(out *batch) (final bool, err error) {
 	// The attempt has the batch's final numbers if all earlier batches were stored under the same ID.
 	follows := a.producerID == p.producerID && a.sequence == p.sequence
 	if follows {
-		p.sendAhead(out)
+		p.lead(out)
 	}
 	p.awaitAttempt(out, a)
+	p.stopLeading()
 	if a.answered(rpc.AppendStored) {
 		p.stored(out, a.answer[1:])
 		return true, nil
@@ -112,26 +113,47 @@ func (p *producer) settleAhead(out *batch) {
 	}
 }
 
-// sendAhead begins the attempts of the closed batches behind the one in flight. A batch gets only one such attempt.
-func (p *producer) sendAhead(inFlight *batch) {
+// lead lets batches be sent ahead behind the one in flight, until stopLeading is called.
+func (p *producer) lead(inFlight *batch) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	p.leading = inFlight.count
+	p.pace.declined = false
+	p.sendAheadLocked()
+	p.paceLocked()
+}
+
+// stopLeading must be called before the outcome of the batch in flight is handled.
+func (p *producer) stopLeading() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.leading = 0
+}
+
+// sendAheadLocked begins the attempts of the closed batches behind the one in flight. A batch gets only one such
+// attempt.
+func (p *producer) sendAheadLocked() {
 	if len(p.full) == 0 || !p.maySendAhead() {
 		return
 	}
 
 	var previous <-chan struct{}
-	sequence := nextSequence(p.sequence, inFlight.count)
+	sequence := nextSequence(p.sequence, p.leading)
 	for i := range min(len(p.full), maxAhead) {
 		o := &p.full[i]
 		if o.ahead == nil {
-			if len(o.data) == 0 || len(o.data) > rpc.BatchBytes*2 || o.flags&rpc.FlagDelayed != 0 {
-				return // The batch is shared, is in a file, is one large message, or counts towards x-max-delayed.
+			if !o.mayGoAhead() {
+				return
 			}
 			previous = p.beginAheadLocked(o, sequence, previous)
 		}
 		sequence = nextSequence(sequence, o.count)
 	}
+}
+
+// mayGoAhead reports false if the batch is shared, is in a file, is one large message, or counts towards x-max-delayed.
+func (o *batch) mayGoAhead() bool {
+	return len(o.data) > 0 && len(o.data) <= rpc.BatchBytes*2 && o.flags&rpc.FlagDelayed == 0
 }
 
 // maySendAhead reports whether several batches may be in flight. A leader compares a queue's length with its limit
@@ -152,6 +174,7 @@ func (p *producer) maySendAhead() bool {
 func (p *producer) beginAheadLocked(o *batch, sequence int32, previous <-chan struct{}) <-chan struct{} {
 	a := &aheadAttempt{producerID: p.producerID, sequence: sequence, done: make(chan struct{})}
 	o.ahead = a
+	p.pace.sent = time.Now()
 	flags := o.flags | rpc.FlagSplittable | rpc.FlagAhead
 	head := requestHeader{flags: flags, count: o.count, id: a.producerID, sequence: sequence}
 

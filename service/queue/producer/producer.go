@@ -31,8 +31,8 @@ const confirmBytes = 64
 
 // producer appends the messages of all this broker's publishers to one partition. It is an idempotent producer that
 // finishes one batch at a time, and messages that arrive meanwhile form the next batch. Messages therefore keep their
-// order, a retry after a failover stores nothing twice (rule Q7), and many small messages share one log entry. Only
-// full batches are sent ahead of their turn: see ahead.go.
+// order, a retry after a failover stores nothing twice (rule Q7), and many small messages share one log entry. Some
+// batches are sent ahead of their turn: see ahead.go and ahead_open.go.
 type producer struct {
 	s         *Producers
 	key       meta.PartitionKey
@@ -49,9 +49,11 @@ type producer struct {
 	waiters    []chan struct{} // closed when the batch in flight is finished
 	since      time.Time       // when the batch in flight was first sent
 	retired    bool
+	leading    int32 // the number of messages in flight while batches may be sent ahead of them, or 0
+	pace       pacing
 	batchLimit batchLimit
 
-	// Only the goroutine that has the batch in flight uses the fields below.
+	// Only the goroutine that has the batch in flight changes the fields below, and only while leading is 0.
 	producerID int64 // -1 until an ID is assigned
 	sequence   int32
 	aheadFrom  time.Time // no batch is sent ahead before this time
@@ -187,6 +189,7 @@ func (p *producer) add(key []byte, m *message.Message, c message.Confirmer, tag 
 		p.next = p.emptyLocked()
 	}
 	p.countLocked()
+	p.paceLocked()
 	start := !p.running
 	p.running = true
 	p.mu.Unlock()
@@ -287,6 +290,9 @@ func (p *producer) take() (out batch, ok bool) {
 		return out, false
 	}
 	p.sending, p.since, p.waiters = out.count, time.Now(), out.waiters
+	if out.ahead == nil {
+		p.pace.sent = p.since
+	}
 	return out, true
 }
 
@@ -422,10 +428,11 @@ type requestHeader struct {
 func (p *producer) attempt(watch *stallWatch, size int, flags byte) ([]byte, error) {
 	out := watch.out
 	head := requestHeader{flags: flags, count: out.count, id: p.producerID, sequence: p.sequence}
+	defer p.stopLeading()
 	return p.ask(head, size, watch.appendTo, func() {
 		if out.leads {
 			out.leads = false
-			p.sendAhead(out)
+			p.lead(out)
 		}
 	})
 }
@@ -438,6 +445,8 @@ func (p *producer) ask(
 ) ([]byte, error) {
 	built = sync.OnceFunc(built)
 	defer built()
+	began := time.Now()
+	defer func() { p.pace.took.Store(int64(time.Since(began))) }()
 
 	return p.s.rpc.AskWith(p.key, clusterwire.KindAppend, requestHead+size, func(dst []byte) ([]byte, error) {
 		prefix := append(rpc.AppendKey(dst, p.key), head.flags)

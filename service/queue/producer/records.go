@@ -51,6 +51,7 @@ func (p *producer) addRecords(r Records, c message.OffsetConfirmer, tag uint64) 
 	}
 	p.next.addRecords(r, c, tag)
 	p.countLocked()
+	p.paceLocked()
 	start := !p.running
 	p.running = true
 	p.mu.Unlock()
