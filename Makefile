@@ -290,6 +290,10 @@ bystander-benchmarks: build ## measure how troubles slow down other clients, als
 	BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) run -tags benchmarks ./integration/benchmarks -page docs/benchmarks/isolation.md \
 	  -only bystanders,bystanders-kafka,bystanders-rabbitmq $(BENCHMARKS)
 
+.PHONY: interface-benchmarks
+interface-benchmarks: build ## time every feature through each of its interfaces, and rank the gaps (ten minutes; WAYS='^peek/open/')
+	BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) run -tags benchmarks ./integration/benchmarks -only interfaces -ways '$(WAYS)' $(BENCHMARKS)
+
 .PHONY: sweep
 sweep: build ## search for disks, networks and clients with which a load collapses (25 minutes; SWEEP="-seed 2")
 	BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) run -tags benchmarks ./integration/benchmarks -only sweep $(SWEEP)

@@ -18,6 +18,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/balsa-broker/balsa/integration/benchmarks/interfaces"
 	"github.com/balsa-broker/balsa/integration/benchmarks/report"
 	"github.com/balsa-broker/balsa/integration/emulate"
 	"github.com/balsa-broker/balsa/integration/harness"
@@ -87,6 +88,7 @@ var sections = slices.Concat(figureSections, []section{
 	check("mirror", "A move from Apache Kafka, compared with MirrorMaker 2", 300, compareMirrors),
 	check("standby", "A standby cluster: distance, idle cost and failover", 110, standby),
 	check("sweep", "Search for conditions under which a load collapses", 1500, sweepConditions),
+	check("interfaces", "Every feature through each of its interfaces", 400, compareInterfaces),
 	check("unequal-disks", "One busy partition on disks of unequal speed", 260, unequalDisks),
 	check("other-broker", "A queue's clients at another broker than its leader", 100, otherBroker),
 	check("trips", "The round trips and syncs that each operation takes", 60, countTrips),
@@ -142,6 +144,7 @@ type options struct {
 	historyMiB     int // for the sections of tiered topics; 0 selects their defaults
 	movedMiB       int // for the section move; 0 selects its default
 	sweep          sweepOptions
+	interfaces     interfaces.Options
 }
 
 func main() {
@@ -171,6 +174,7 @@ func main() {
 	flag.IntVar(&o.historyMiB, "tiered-mib", 0, "MiB to write in the sections tiered-upload, tiered-read and tiered-move")
 	flag.StringVar(&o.resultFile, "result", "", "for internal use: the file for the figures of a section that runs in a namespace")
 	o.sweep.defineFlags()
+	defineInterfaceFlags(&o.interfaces)
 	list := flag.Bool("list", false, "list the sections")
 	flag.Parse()
 	if *list {
