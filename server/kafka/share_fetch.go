@@ -8,7 +8,7 @@ package kafka
 //
 // Deviations from Kafka: MinBytes is ignored. A client over its quota still gets its records, which are already locked
 // for it, and is throttled afterwards. In record_limit mode, a fetch returns empty if records are ready for the member
-// on another broker.
+// on another broker. A fetch also returns early if the limit of locks stops it soon after a delivery.
 
 import (
 	"cmp"
@@ -35,6 +35,8 @@ const (
 	// errorWait is how long a fetch still waits for records when it has a non-urgent error to report. Without the wait,
 	// a client would spin on a persistent error.
 	errorWait = 500 * time.Millisecond
+	// minLockWait is the shortest wait of a fetch at the limit of locks.
+	minLockWait = 2 * time.Millisecond
 	// recordLimitMode is the ShareAcquireMode in which MaxRecords is a strict limit, even within a batch (KIP-1206).
 	recordLimitMode = 1
 )
@@ -236,9 +238,16 @@ func (c *shareFetchCall) acquire(w *waiter) (answer bool) {
 			answer, left.MinOne = true, false
 			left.Records -= d.Records
 			left.Bytes -= d.Bytes
+			c.session.delivered.Store(new(time.Now()))
 		case p.err == nil:
 			w.add(d.Changed[0])
 			w.add(d.Changed[1])
+
+			// A client that prefetches sends its acknowledgements only after this response, so the fetch may be
+			// waiting for them. The waits double, so that a slow consumer does not spin.
+			if last := c.session.delivered.Load(); d.AtLockLimit && last != nil {
+				w.shorten(max(time.Since(*last), minLockWait))
+			}
 		case shareCode(p.err) == protocol.NotLeaderOrFollower && c.ledElsewhere(p.key):
 			answer = true
 		default:

@@ -4,6 +4,8 @@ import (
 	"math"
 	"slices"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/protocol"
@@ -20,6 +22,8 @@ const maxSharePartitions = 10_000
 type shareSession struct {
 	*gateway.ShareMember
 	owner *conn
+
+	delivered atomic.Pointer[time.Time] // when a fetch last acquired records; nil before the first
 
 	// Guarded by shareSessions.mu.
 	epoch      int32

@@ -79,6 +79,25 @@ func TestShareAcknowledgements(t *testing.T) {
 	w.is(m.only(m.fetch(m.request())).ErrorCode, protocol.UnknownTopicOrPartition)
 }
 
+// A client that prefetches cannot acknowledge its records while its next fetch waits.
+func TestShareFetchDoesNotWaitForItsOwnLocks(t *testing.T) {
+	t.Parallel()
+	w := newShareStage(t, nil)
+	w.is(w.set("share.partition.max.record.locks", "100"), 0)
+	w.produceN(150)
+	m := w.join("a")
+	fetch := func(want string) {
+		t.Helper()
+		req := m.request()
+		req.MaxWaitMillis = 300_000
+		m.brings(m.conn.ask(req, 2).(*kmsg.ShareFetchResponse), want)
+	}
+	fetch("0-99/1")
+	fetch("")
+	w.is(m.acknowledge(false, acks(0, 99, accept)), 0)
+	fetch("100-149/1")
+}
+
 // A fetch that waits wakes for new records, and for those that another member releases or loses with its connection.
 func TestShareFetchWakes(t *testing.T) {
 	t.Parallel()

@@ -35,6 +35,8 @@ type Delivery struct {
 
 	// If there are no records, one of these channels is closed when another attempt may find some.
 	Changed [2]<-chan struct{}
+	// AtLockLimit is set if there are no records, and new ones must wait for an acknowledgement.
+	AtLockLimit bool
 
 	batches partition.BatchIterator
 	sent    int64 // the offset after the last batch in Batches
@@ -110,6 +112,7 @@ func (b *sharePartition) acquire(c *Session, limits Limits) (Delivery, error) {
 	}
 	if a.Records == 0 {
 		a.Release()
+		a.AtLockLimit = b.ledger.unsettled >= set.MaxLocks
 		return a.Delivery, err
 	}
 	c.s.count(acquiredRecords, a.Records)
