@@ -68,17 +68,6 @@ func (s *Session) traced(ctx context.Context) context.Context {
 	return queue.WithClient(ctx, info)
 }
 
-// Get takes one message from a queue, or returns a nil delivery. The consumer only serves to settle that message.
-func (s *Session) Get(
-	ctx context.Context, request, vhost, name string,
-) (d *queue.Delivery, c queue.Consumer, ready int64, err error) {
-	err = s.GetUpTo(ctx, request, vhost, name, 1, func(got queue.Got) error {
-		d, c, ready = &got.List[0], got.From, got.Ready
-		return nil
-	})
-	return d, c, ready, err
-}
-
 // GetUpTo takes messages from a queue, as queue.Service.GetUpTo does. Each part passes the rules, so the function
 // `each` should return only when the client is ready for the next one.
 func (s *Session) GetUpTo(

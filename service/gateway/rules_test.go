@@ -41,7 +41,7 @@ func TestRuleA1NothingPassesWithoutTheLease(t *testing.T) {
 		w.isolated.Store(true)
 		w.want("a publish without the lease", w.publish(writer, 1, plain), refusal.Isolated)
 		w.want("a read from the socket", s.Received(w.Context()), refusal.Isolated)
-		_, _, _, err := s.Get(w.Context(), "test", "/", "q")
+		err := s.GetUpTo(w.Context(), "test", "/", "q", 1, func(queue.Got) error { return nil })
 		w.want("a get without the lease", err, refusal.Isolated)
 		if n := len(c.Take(1)); n > 0 {
 			w.Fatalf("a consumer took %d messages without the lease, want none", n)
@@ -188,7 +188,7 @@ func TestRuleA6ConsumerQuota(t *testing.T) {
 		c, woken, _ := w.consume()
 		queuetest.TakeOne(w.T, c, woken)
 
-		_, _, _, err := w.open(gateway.HTTP).Get(w.Context(), "test", "/", "q")
+		err := w.open(gateway.HTTP).GetUpTo(w.Context(), "test", "/", "q", 1, func(queue.Got) error { return nil })
 		w.want("a get on a new connection", err, refusal.Throttled)
 		w.wantPaused("the second delivery", func() error {
 			for len(c.Take(1)) == 0 {

@@ -3,17 +3,12 @@ package management
 import (
 	"context"
 	"encoding/base64"
-	"encoding/json"
 	"errors"
-	"fmt"
 	"net/http"
-	"slices"
 	"time"
 	"unicode/utf8"
 
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
-	"github.com/balsa-broker/balsa/service/auth"
-	"github.com/balsa-broker/balsa/service/queue"
 	"github.com/balsa-broker/balsa/service/queue/message"
 	"github.com/balsa-broker/balsa/service/queue/rpc"
 )
@@ -134,80 +129,6 @@ func (a *handlers) publish(r *http.Request) (any, error) {
 		return nil, err
 	}
 	return object{"routed": routed}, nil
-}
-
-// The limits of one get request. A request stops fetching messages once their sizes add up to maxGetBytes.
-const (
-	maxGet      = 10_000
-	maxGetBytes = 16 << 20
-)
-
-// ackModes maps each ackmode of a get request to the way its messages are settled.
-var ackModes = map[string]queue.Outcome{
-	"ack_requeue_true": queue.Released, "reject_requeue_true": queue.Released, "ack_requeue_false": queue.Acked, "reject_requeue_false": queue.Rejected,
-}
-
-func (a *handlers) getMessages(r *http.Request) (any, error) {
-	var body struct {
-		Count    json.Number `json:"count"`
-		AckMode  string      `json:"ackmode"`
-		Encoding string      `json:"encoding"`
-		Truncate int         `json:"truncate"`
-	}
-	if err := decodeBody(r, &body); err != nil {
-		return nil, err
-	}
-	count, err := body.Count.Int64()
-	outcome, known := ackModes[body.AckMode]
-	if err != nil || count < 0 || count > maxGet || !known || !slices.Contains([]string{"auto", "base64"}, body.Encoding) {
-		return nil, badRequest("count must be a number up to 10000, ackmode a mode such as ack_requeue_true, and encoding auto or base64")
-	}
-
-	session := sessionOf(r.Context())
-	list, taken := []object{}, 0
-	for range count {
-		if taken >= maxGetBytes || (len(list) > 0 && session.ReadPause() > 0) {
-			break
-		}
-
-		// After a later error, the client must still get the messages that this request removes.
-		d, consumer, left, err := session.Get(r.Context(), requestName(r), pathValue(r, "vhost"), pathValue(r, "name"))
-		if err != nil && len(list) == 0 {
-			return nil, err
-		}
-		if d == nil {
-			break
-		}
-		if len(list) == 0 && outcome != queue.Released {
-			what := fmt.Sprintf("removed messages from queue %s (count=%d, ackmode=%s)",
-				pathValue(r, "name"), count, body.AckMode)
-			a.Guard.Changed(auth.IdentityOfRequest(r), requestName(r), what)
-		}
-		// Settle at the end, because a message that is requeued earlier would be fetched again.
-		defer func() { consumer.Settle(outcome, d.Number); consumer.Close() }()
-		p, err := checkProperties(d.Message.Properties)
-		if err != nil {
-			return nil, err
-		}
-		payload := d.Message.Body
-		size := len(payload)
-		if taken <= smallResponse && taken+d.Message.Size() > smallResponse {
-			if err := a.reserveResponse(r); err != nil {
-				outcome = queue.Released
-				return nil, err
-			}
-		}
-		taken += d.Message.Size()
-		if body.Truncate > 0 && size > body.Truncate {
-			payload = payload[:body.Truncate]
-		}
-		text, encoding := encodeBytes(payload, body.Encoding == "base64")
-		list = append(list, object{
-			"exchange": d.Message.Exchange, "routing_key": d.Message.RoutingKey, "redelivered": d.Count > 1, "message_count": left, "properties": p,
-			"payload": text, "payload_encoding": encoding, "payload_bytes": size,
-		})
-	}
-	return streamed{list}, nil
 }
 
 // encodeBytes returns bytes as text for JSON, and the name of the encoding.
