@@ -94,7 +94,8 @@ func (m *foundEntry) body() []byte {
 func (v *visit) searchBodies(path string, query url.Values, d *foundDecoder) (all findResponse, err error) {
 	match := containing(v.query.Get("contains"))
 	query.Del("truncate")
-	if !strings.HasSuffix(path, "/trace") { // tracing is expensive, so its batches stay small
+	query.Set("may-contain", v.query.Get("contains")) // The leader skips most messages, but cannot decode any.
+	if !strings.HasSuffix(path, "/trace") {           // tracing is expensive, so its batches stay small
 		query.Set("count", fmt.Sprint(searchBatch))
 	}
 	deadline, read := time.Now().Add(readTime), 0

@@ -133,9 +133,11 @@ type (
 
 	Search    = inspect.Search
 	Selection = inspect.Selection
-	Found     = inspect.Found
-	Searched  = inspect.Searched
-	Redrive   = inspect.Redrive
+	// BodySearch is the part of a Selection that examines the body.
+	BodySearch = inspect.BodySearch
+	Found      = inspect.Found
+	Searched   = inspect.Searched
+	Redrive    = inspect.Redrive
 )
 
 // The outcomes of a delivery. See consumer.Outcome.

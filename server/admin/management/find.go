@@ -9,6 +9,7 @@ import (
 	"strconv"
 
 	"github.com/balsa-broker/balsa/service/queue"
+	"github.com/balsa-broker/balsa/service/schema/frame"
 )
 
 // The most messages that one request can find or trace.
@@ -55,6 +56,7 @@ func (a *handlers) search(r *http.Request, trace bool, limit int64) (any, error)
 
 var searchParameters = []string{
 	"key", "message-id", "where", "since", "until", "partition", "offset", "count", "truncate", "cursor", "uncommitted",
+	"may-contain",
 }
 
 func readSearch(query url.Values, limit int64) (o queue.Search, err error) {
@@ -79,6 +81,11 @@ func readSearch(query url.Values, limit int64) (o queue.Search, err error) {
 	}
 	if query.Has("key") {
 		o.Selection.Key = []byte(query.Get("key"))
+	}
+	if text := query.Get("may-contain"); text != "" {
+		o.Selection.Body = &queue.BodySearch{
+			Text: text, FirstBytes: frame.FirstBytes(), Header: []byte(frame.ValueHeader),
+		}
 	}
 	o.Uncommitted = query.Get("uncommitted") == "true"
 	if query.Has("partition") {

@@ -4,6 +4,9 @@ import (
 	"testing"
 
 	"github.com/balsa-broker/balsa/service/auth/authtest"
+	"github.com/balsa-broker/balsa/service/queue"
+	"github.com/balsa-broker/balsa/service/queue/queuetest"
+	"github.com/balsa-broker/balsa/service/schema/frame"
 )
 
 func TestFindAndTrace(t *testing.T) {
@@ -27,4 +30,17 @@ func TestFindAndTrace(t *testing.T) {
 		{reader, trace + "?offset=0", "", 200, `"connection_name":"management API"`},
 		{[]string{"read topic none"}, "GET /api/queues/%2F/none/find", "", 404, "Not Found"},
 	})
+}
+
+// The console searches bodies with this parameter, so each message that it returns in vain costs the page time.
+func TestFindReturnsOnlyTheBodiesThatMayContainAText(t *testing.T) {
+	queues := queue.New(queue.Options{})
+	server, _ := startQueues(t, queues, nil)
+	expect(t, server, `PUT /api/queues/%2F/q {}`, 201, ``)
+	queuetest.PublishBodies(t, queues, "q", "", "hay", "a NEEDLE", "", "\x00\x00\x00\x00\x07encoded", "straw")
+	expect(t, server, `POST /api/exchanges/%2F/amq.default/publish {"routing_key": "q", "payload": "encoded", `+
+		`"properties": {"headers": {"`+frame.ValueHeader+`": "7"}}}`, 200, ``)
+
+	expect(t, server, `GET /api/queues/%2F/q/find?may-contain=neeDle`, 200,
+		`{"read": 6, "messages": [{"offset": 1}, {"offset": 3}, {"offset": 5}]}`)
 }

@@ -27,6 +27,22 @@ type Selection struct {
 	Condition  string   `json:"sql,omitempty"`   // in the syntax of x-filter-sql
 	Since      int64    `json:"since,omitempty"` // the earliest record time in Unix ms
 	Until      int64    `json:"until,omitempty"` // the exclusive end of the time range; 0 for none
+
+	Body *BodySearch `json:"body,omitempty"` // An older leader ignores it.
+}
+
+// BodySearch selects the messages whose body contains a text, ignoring case. It also selects the messages that the
+// caller must decode before it can search them.
+type BodySearch struct {
+	Text string `json:"text"`
+	// A message may be encoded if its body begins with one of FirstBytes, or if its properties mention Header.
+	FirstBytes []byte `json:"first_bytes,omitempty"`
+	Header     []byte `json:"header,omitempty"`
+}
+
+func (b *BodySearch) mayBeEncoded(m *message.Message) bool {
+	return (len(m.Body) > 0 && slices.Contains(b.FirstBytes, m.Body[0])) ||
+		(len(b.Header) > 0 && bytes.Contains(m.Properties, b.Header))
 }
 
 // terms returns the key or the IDs by which a key index can narrow the search.
@@ -48,6 +64,7 @@ type selector struct {
 	*Selection
 	ids    map[string]bool
 	filter *router.Filter
+	text   []byte // of Body, in lower case
 }
 
 // compile returns a *refusal.Error if the selection is invalid.
@@ -58,6 +75,9 @@ func (s *Selection) compile() (x *selector, err error) {
 	x = &selector{Selection: s, ids: map[string]bool{}}
 	for _, id := range s.MessageIDs {
 		x.ids[id] = true
+	}
+	if s.Body != nil {
+		x.text = bytes.ToLower([]byte(s.Body.Text))
 	}
 	if s.Condition != "" {
 		if x.filter, err = router.NewFilter(fieldtable.Table{router.SQLArgument: s.Condition}); err != nil {
@@ -76,7 +96,11 @@ func (x *selector) matchesRecord(r *record.Record) bool {
 }
 
 func (x *selector) matches(m *message.Message) bool {
-	return (len(x.ids) == 0 || x.hasID(m)) && (x.filter == nil || x.filter.Match(m))
+	return (len(x.ids) == 0 || x.hasID(m)) && (x.filter == nil || x.filter.Match(m)) && x.matchesBody(m)
+}
+
+func (x *selector) matchesBody(m *message.Message) bool {
+	return x.Body == nil || x.Body.mayBeEncoded(m) || bytes.Contains(bytes.ToLower(m.Body), x.text)
 }
 
 func (x *selector) hasID(m *message.Message) bool {

@@ -26,6 +26,9 @@ const (
 	magicGUID = 1
 )
 
+// FirstBytes lists the bytes with which a prefixed payload can begin.
+func FirstBytes() []byte { return []byte{magicID, magicGUID} }
+
 // Ref names a schema by its GUID, or by its ID if the GUID is zero.
 type Ref struct {
 	ID   int32
