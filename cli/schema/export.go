@@ -49,9 +49,44 @@ func readArchive(ctx context.Context, registry *sr.Client, scopes ...string) (*a
 	if err != nil {
 		return nil, err
 	}
-	scopes = slices.Concat(scopes, subjects, []string{""})
-	for _, subject := range subjects {
-		if prefix := serde.ContextOf(subject); prefix != "" {
+	return a, a.readSettings(ctx, registry, slices.Concat(scopes, subjects))
+}
+
+// readOwnArchive is readArchive for Balsa's registry, which usually needs no request for each subject.
+func readOwnArchive(ctx context.Context, registry *sr.Client, scopes ...string) (*archive, error) {
+	versions, err := readAll(ctx, registry, sr.ShowDeleted)
+	if err != nil {
+		return readArchive(ctx, registry, scopes...)
+	}
+
+	// An older broker ignores the parameter withSettingsOnly, and lists all subjects.
+	withSettingsOnly := sr.RawParams(url.Values{"withSettingsOnly": {"true"}})
+	configured, err := registry.Subjects(sr.WithParams(ctx, sr.ShowDeleted, allContexts, withSettingsOnly))
+	if err != nil {
+		return nil, err
+	}
+	listed := map[string]bool{}
+	for _, v := range versions {
+		listed[v.Subject] = true
+	}
+	unlisted := slices.DeleteFunc(slices.Clone(scopes), func(scope string) bool { return listed[scope] })
+	a := &archive{Format: archiveFormat, Versions: versions}
+	if err := a.readSettings(ctx, registry, slices.Concat(unlisted, configured)); err != nil {
+		return nil, err
+	}
+
+	// An alias hides its own versions from other requests, which readArchive reports.
+	if slices.ContainsFunc(a.Settings, func(s settings) bool { return listed[s.Subject] && s.Config["alias"] != nil }) {
+		return readArchive(ctx, registry, scopes...)
+	}
+	return a, nil
+}
+
+// readSettings adds the settings of the scopes, of the contexts of the archive's versions, and of the registry.
+func (a *archive) readSettings(ctx context.Context, registry *sr.Client, scopes []string) (err error) {
+	scopes = append(scopes, "")
+	for _, v := range a.Versions {
+		if prefix := serde.ContextOf(v.Subject); prefix != "" {
 			scopes = append(scopes, prefix, globalContext)
 		}
 	}
@@ -63,7 +98,7 @@ func readArchive(ctx context.Context, registry *sr.Client, scopes ...string) (*a
 		}
 		return []settings{s}, err
 	})
-	return a, err
+	return err
 }
 
 func exportCommand() *cli.Command {
@@ -110,7 +145,11 @@ func export(c *cli.Context) error {
 }
 
 func printArchive(c *cli.Context, registry *sr.Client) error {
-	a, err := readArchive(c.Context, registry)
+	read := readOwnArchive
+	if c.IsSet("from") {
+		read = readArchive
+	}
+	a, err := read(c.Context, registry)
 	if err != nil {
 		return err
 	}

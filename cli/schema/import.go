@@ -92,7 +92,7 @@ func (m *importer) plan() (*plan, error) {
 	for _, v := range m.wanted.Versions {
 		scopes = append(scopes, v.Subject)
 	}
-	present, err := readArchive(m.c.Context, m.registry, scopes...)
+	present, err := readOwnArchive(m.c.Context, m.registry, scopes...)
 	if err != nil {
 		return nil, err
 	}

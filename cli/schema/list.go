@@ -52,14 +52,25 @@ type summary struct {
 
 func (v version) summary() summary { return summary{v.Subject, v.Version, v.ID, v.Type, v.Deleted} }
 
-func list(c *cli.Context, registry *sr.Client) (err error) {
+// readSummaries reads the versions that the command lists.
+func readSummaries(c *cli.Context, registry *sr.Client) (all []summary, err error) {
 	subjects, wanted := c.Args().Slice(), selection{deleted: c.Bool("deleted"), latestOnly: c.NArg() == 0}
-	if wanted.latestOnly {
-		if subjects, err = readSubjects(c.Context, registry, wanted.deleted); err != nil {
-			return err
+	if wanted.latestOnly && !wanted.deleted {
+		if latest, err := readAll(c.Context, registry, sr.LatestOnly); err == nil {
+			all = make([]summary, len(latest))
+			for i, v := range latest {
+				all[i] = v.summary()
+			}
+			return all, nil
 		}
 	}
-	all, err := collect(c.Context, subjects, func(ctx context.Context, subject string) (out []summary, _ error) {
+
+	if wanted.latestOnly {
+		if subjects, err = readSubjects(c.Context, registry, wanted.deleted); err != nil {
+			return nil, err
+		}
+	}
+	return collect(c.Context, subjects, func(ctx context.Context, subject string) (out []summary, _ error) {
 		versions, err := wanted.read(ctx, registry, subject)
 		if wanted.latestOnly && serde.NotFound(err) {
 			return nil, nil // It was deleted just now.
@@ -69,6 +80,10 @@ func list(c *cli.Context, registry *sr.Client) (err error) {
 		}
 		return out, err
 	})
+}
+
+func list(c *cli.Context, registry *sr.Client) error {
+	all, err := readSummaries(c, registry)
 	if err != nil {
 		return err
 	}

@@ -21,6 +21,9 @@ import (
 
 const parallelRequests = 8
 
+// allContexts extends a list to the subjects of all contexts.
+var allContexts = sr.SubjectPrefix(":*:")
+
 // version is a version of a subject, as the REST API and exports spell it. Unlike the client's type, it keeps all
 // members of the metadata and of the rule set.
 type version struct {
@@ -69,7 +72,7 @@ func withDeleted(ctx context.Context, deleted bool) context.Context {
 // readSubjects lists the subjects of all contexts.
 func readSubjects(ctx context.Context, registry *sr.Client, deleted bool) ([]string, error) {
 	ctx = withDeleted(ctx, deleted)
-	subjects, err := registry.Subjects(sr.WithParams(ctx, sr.SubjectPrefix(":*:")))
+	subjects, err := registry.Subjects(sr.WithParams(ctx, allContexts))
 	if err == nil && len(subjects) == 0 { // A registry without contexts may take the wildcard literally.
 		subjects, err = registry.Subjects(ctx)
 	}
@@ -124,6 +127,18 @@ func (s selection) read(ctx context.Context, registry *sr.Client, subject string
 		versions[i].Deleted = !isLive
 	}
 	return versions, nil
+}
+
+// readAll reads the versions of all subjects of Balsa's own registry with one request. It fails if the response would
+// be too large, and the caller must then read each subject.
+func readAll(ctx context.Context, registry *sr.Client, which sr.Param) ([]version, error) {
+	versions := []version{}
+	err := registry.Do(sr.WithParams(ctx, which, allContexts), http.MethodGet, "/schemas", nil, &versions)
+	for i := range versions {
+		versions[i].Type = cmp.Or(versions[i].Type, format.Avro)
+	}
+	slices.SortStableFunc(versions, func(a, b version) int { return strings.Compare(a.Subject, b.Subject) })
+	return versions, err
 }
 
 // collect calls read for several subjects at a time, and joins the results in the order of the subjects.

@@ -10,7 +10,13 @@ import (
 func listSubjects(s *registry.Session, r *Request) (any, error) {
 	f := r.filter(true)
 	f.LatestOnly = true
-	return each(page(r, s.List(f)), subjectOf), nil
+	latest := s.List(f)
+	if r.flag("withSettingsOnly") {
+		latest = slices.DeleteFunc(latest, func(v *store.Version) bool {
+			return s.State.Config(v.Subject) == nil && s.State.Mode(v.Subject) == ""
+		})
+	}
+	return each(page(r, latest), subjectOf), nil
 }
 
 func listVersions(s *registry.Session, r *Request) (any, error) {
