@@ -65,10 +65,11 @@ func WithKafkaOrHTTP(c *cli.Context, overKafka func(*kgo.Client) error, overHTTP
 		}
 		return explainRefusal(overHTTP(client))
 	}
-	cl, err := a.Dial(c.Context, api.Timeout)
+	cl, err := a.idle.take(func() (*kgo.Client, error) { return a.Dial(c.Context, api.Timeout) })
 	if err == nil {
-		defer cl.Close()
-		return explainRefusal(overKafka(cl))
+		err := overKafka(cl)
+		a.idle.put(cl, err != nil)
+		return explainRefusal(err)
 	}
 	if client, ok := FallbackAPI(c.Context, c); ok && overHTTP != nil {
 		return explainRefusal(overHTTP(client))

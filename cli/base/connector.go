@@ -28,6 +28,7 @@ type Connector struct {
 	warnings io.Writer // may be nil
 	warned   sync.Once
 	contacts contacts
+	idle     idleClients
 }
 
 // connectFlag marks a flag from ConnectFlags. Some commands define their own flag with the same name and another

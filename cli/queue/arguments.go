@@ -71,14 +71,11 @@ func eachNamed(c *cli.Context, do func(name string) (done string, err error)) er
 		Status string `json:"status"`
 	}
 	results := []result{}
-	var failures []error
-	for _, name := range c.Args().Slice() {
-		done, err := do(name)
-		if err != nil {
-			failures = append(failures, err)
-			continue
+	done, failures := base.EachName(c, base.AnyOrder, do)
+	for i, name := range c.Args().Slice() {
+		if failures[i] == nil {
+			results = append(results, result{name, done[i]})
 		}
-		results = append(results, result{name, done})
 	}
 	return errors.Join(append(failures, base.ShowLines(c, results, func(r result) string { return r.Name + ": " + r.Status }))...)
 }

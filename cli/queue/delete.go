@@ -30,7 +30,7 @@ Examples:
 		Action: func(c *cli.Context) error {
 			only := api.Conditions{IfEmpty: c.Bool("if-empty"), IfUnused: c.Bool("if-unused")}
 			return removal{
-				noun: "queue", done: "deleted", kind: api.DeletableQueue,
+				noun: "queue", done: "deleted", kind: api.DeletableQueue, order: base.AnyOrder,
 				inspect: func(name string) (base.Contents, error) { return queueContents(c, name) },
 				remove: func(name string) (base.Contents, error) {
 					n, err := base.CallAPI(c, func(client api.Client) (*int64, error) {
@@ -91,7 +91,7 @@ Examples:
 		Flags: managementFlags(base.RemovalFlags()...),
 		Action: func(c *cli.Context) error {
 			return removal{
-				noun: "queue", done: "purged", kind: api.DeletableContents,
+				noun: "queue", done: "purged", kind: api.DeletableContents, order: base.AnyOrder,
 				inspect: func(name string) (base.Contents, error) {
 					q, err := readQueue(c, name)
 					if err != nil {
@@ -139,6 +139,8 @@ type removal struct {
 	remove func(name string) (base.Contents, error)
 	// alwaysConfirm makes the command ask for confirmation even if there is no terminal.
 	alwaysConfirm bool
+	// order is base.AnyOrder if no removal depends on another.
+	order base.Order
 }
 
 type removed struct {
@@ -165,10 +167,11 @@ func (r removal) run(c *cli.Context) error {
 	}
 	results := []removed{}
 	var failures []error
-	for _, name := range names {
-		switch n, err := do(name); {
+	contents, errs := base.EachName(c, r.order, do)
+	for i, name := range names {
+		switch err := errs[i]; {
 		case err == nil:
-			results = append(results, removed{name, status, n})
+			results = append(results, removed{name, status, contents[i]})
 		case base.ExitCode(err) == base.ExitNotFound && c.Bool("if-exists"):
 			results = append(results, removed{Name: name, Status: "not there"})
 		default:

@@ -110,7 +110,7 @@ Examples:
 		Action: func(c *cli.Context) error {
 			look := func(name string) (base.Contents, error) { return exchangeContents(c, name) }
 			return removal{
-				noun: "exchange", done: "deleted", inspect: look, kind: api.DeletableExchange,
+				noun: "exchange", done: "deleted", inspect: look, kind: api.DeletableExchange, order: exchangeOrder(c),
 				remove: func(name string) (base.Contents, error) {
 					n, _ := look(name) // Ignore the error; the deletion below reports it.
 					only := api.Conditions{IfUnused: c.Bool("if-unused")}
@@ -122,6 +122,14 @@ Examples:
 			}.run(c)
 		},
 	}
+}
+
+// exchangeOrder keeps the order of the arguments if one deletion can make a later exchange unused.
+func exchangeOrder(c *cli.Context) base.Order {
+	if c.Bool("if-unused") {
+		return base.InOrder
+	}
+	return base.AnyOrder
 }
 
 // exchangeContents counts the bindings from and to an exchange.

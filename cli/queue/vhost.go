@@ -92,7 +92,7 @@ Examples:
 			noteRemainingTopics(c)
 			noteRemainingSubjects(c)
 			return removal{
-				noun: "virtual host", done: "deleted", alwaysConfirm: true,
+				noun: "virtual host", done: "deleted", alwaysConfirm: true, order: base.AnyOrder,
 				inspect: func(name string) (base.Contents, error) { return inspectVHost(c, name) },
 				effects: func() base.Preview { return vhostLosses(c) },
 				remove: func(name string) (base.Contents, error) {
