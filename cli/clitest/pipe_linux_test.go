@@ -75,3 +75,20 @@ func TestBacklogInAPipeIsCommittedExactly(t *testing.T) {
 			first, code, rest, taken, records-taken)
 	}
 }
+
+// Each message becomes ready only when the one before it is acknowledged.
+func TestPipeGetsAllMessagesOfAKey(t *testing.T) {
+	t.Parallel()
+	c := commands{t, testBroker(t, nil)}
+	c.must("queue declare jobs --order-by-key")
+	c.feed("produce jobs --key k", "a\nb\nc\n")
+
+	got := make(chan []byte, 1)
+	code := c.piped("get jobs --ack --all", func(r io.Reader) {
+		all, _ := io.ReadAll(r)
+		got <- all
+	})
+	if all := <-got; code != 0 || string(all) != "a\nb\nc\n" {
+		t.Errorf("get --all | cat exited with %d and printed %q, want 0 and all three", code, all)
+	}
+}

@@ -303,7 +303,7 @@ func followQueue(c *cli.Context, queue string, output *messageOutput) (closed bo
 	}
 	prefetch := min(c.Int("prefetch"), f.left)
 	if !c.IsSet("prefetch") && base.OutputPipe(c) != nil {
-		prefetch = min(pipeAckWindow, f.left)
+		prefetch = min(pipePrefetch, f.left)
 	}
 	switch {
 	case c.Bool("all"):

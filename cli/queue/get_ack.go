@@ -14,8 +14,8 @@ const (
 	// pipeAckDelay is how long the acknowledgements of messages in a pipe are gathered, because each must wait for
 	// the pipe's reader.
 	pipeAckDelay = 100 * time.Millisecond
-	// pipeAckWindow is the most messages that wait for that, unless there is a prefetch.
-	pipeAckWindow = 1000
+	// pipePrefetch is the default prefetch for a pipe. It limits the messages that share one such wait.
+	pipePrefetch = 1000
 )
 
 // acknowledger acknowledges the messages that balsa get has written. If they went into a pipe, it waits until the
@@ -48,6 +48,13 @@ func (a *acknowledger) wrote(tag uint64) error {
 		a.timer = time.AfterFunc(pipeAckDelay, func() { _, _ = a.settle() }) // The error is kept.
 	}
 	return a.err
+}
+
+// acknowledged returns the last tag that is acknowledged.
+func (a *acknowledger) acknowledged() uint64 {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.acked
 }
 
 // settle acknowledges what was written, if it may. It returns the last tag that is acknowledged.

@@ -3,6 +3,7 @@ package queue
 import (
 	"cmp"
 	"context"
+	"math"
 
 	"github.com/urfave/cli/v2"
 
@@ -28,7 +29,7 @@ func pollQueue(c *cli.Context, queue string, output *messageOutput) (closed bool
 		return false, err
 	}
 
-	p := &queuePoller{c: c, client: cl, queue: queue, output: output, acks: newAcknowledger(c, cl, pipeAckWindow)}
+	p := &queuePoller{c: c, client: cl, queue: queue, output: output, acks: newAcknowledger(c, cl, math.MaxInt)}
 	err = p.run()
 	err = cmp.Or(err, p.finish())
 	if p.got == 0 && err == nil {
@@ -61,7 +62,19 @@ func (p *queuePoller) run() error {
 			return err
 		}
 		before := p.got
-		if err := p.round(); err != nil || p.got == before {
+		acked := p.acks.acknowledged()
+		if err := p.round(); err != nil {
+			return err
+		}
+		if p.got > before {
+			continue
+		}
+
+		// The acknowledgements for a pipe are gathered, and may not have been sent before the empty round.
+		if !p.c.Bool("ack") || acked == uint64(p.got) {
+			return nil
+		}
+		if _, err := p.acks.settle(); err != nil {
 			return err
 		}
 	}

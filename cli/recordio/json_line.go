@@ -18,12 +18,23 @@ import (
 type JSONLine struct {
 	b   []byte // the unfinished object
 	err error  // the first value that could not be encoded
+
+	// The last schema that was described, and its JSON. The next record usually has the same one.
+	schema     schemaUse
+	schemaJSON []byte
+}
+
+// schemaUse determines a serde.Origin that has neither warnings nor a payload.
+type schemaUse struct {
+	serde.Info
+	message string
 }
 
 // End finishes the object and writes it. The next field begins a new one.
 func (l *JSONLine) End(w io.Writer) error {
 	line, err := append(l.b, '}', '\n'), l.err
-	*l = JSONLine{b: line[:0]}
+	l.b = line[:0]
+	l.err = nil
 	if err == nil {
 		_, err = w.Write(line)
 	}
@@ -96,14 +107,44 @@ func (l *JSONLine) Bytes(name string, b []byte) {
 // could not be decoded, the field NAME_error has the reason.
 func (l *JSONLine) Decoded(name string, raw []byte, d serde.Decoded) {
 	if d.JSON != nil {
-		l.Any(name, json.RawMessage(d.JSON))
-		l.Any(name+"_schema", d.Origin(name == "key"))
+		l.field(name, "")
+		l.compact(d.JSON)
+		l.field(name, "_schema")
+		l.origin(d, name == "key")
 		return
 	}
 	l.Bytes(name, raw)
 	if d.Err != nil {
 		l.Text(name+"_error", d.Err.Error())
 	}
+}
+
+// compact appends a JSON value without its white space.
+func (l *JSONLine) compact(value []byte) {
+	out := bytes.NewBuffer(l.b)
+	if err := json.Compact(out, value); err != nil && l.err == nil {
+		l.err = err
+	}
+	l.b = out.Bytes()
+}
+
+// origin appends the description of a decoded key or value.
+func (l *JSONLine) origin(d serde.Decoded, key bool) {
+	origin := d.Origin(key)
+	if origin.Warnings != nil || origin.Payload != nil {
+		l.encode(origin)
+		return
+	}
+
+	use := schemaUse{d.Info, d.Message}
+	if l.schemaJSON != nil && l.schema == use {
+		l.b = append(l.b, l.schemaJSON...)
+		return
+	}
+	start := len(l.b)
+	l.encode(origin)
+	l.schema = use
+	l.schemaJSON = bytes.Clone(l.b[start:])
 }
 
 // objects adds an array of objects. The function fill adds the fields of each.

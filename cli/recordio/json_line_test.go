@@ -80,3 +80,35 @@ func TestRecordAsJSONAllocatesNothing(t *testing.T) {
 		t.Errorf("printing a record allocates %v times, want 0", got)
 	}
 }
+
+func TestDecodedValuesShareOnlyTheDescriptionOfTheSameSchema(t *testing.T) {
+	decoded := func(id int32, message string, warnings ...string) (d serde.Decoded) {
+		d.JSON = []byte(`{ "a": "<" }`)
+		d.Ref.ID = id
+		d.Message = message
+		d.Warnings = warnings
+		return d
+	}
+	var l JSONLine
+	for _, d := range []serde.Decoded{
+		decoded(1, "A"), decoded(1, "A"), decoded(2, "A"), decoded(2, "B"), decoded(2, "B", "doubt"), decoded(2, "B"),
+	} {
+		var got strings.Builder
+		l.Decoded("value", nil, d)
+		testkit.Must(t, l.End(&got))
+		origin, err := json.Marshal(d.Origin(false))
+		testkit.Must(t, err)
+		if want := `{"value":{"a":"<"},"value_schema":` + string(origin) + "}\n"; got.String() != want {
+			t.Errorf("a decoded value is written as %s, want %s", got.String(), want)
+		}
+	}
+
+	// The description is encoded once, so a change of the stored text shows in the next line.
+	var got strings.Builder
+	l.schemaJSON = []byte(`"kept"`)
+	l.Decoded("value", nil, decoded(2, "B"))
+	testkit.Must(t, l.End(&got))
+	if !strings.Contains(got.String(), `"kept"`) {
+		t.Errorf("the same schema was described again as %s, want the kept description", got.String())
+	}
+}

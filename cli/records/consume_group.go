@@ -72,10 +72,11 @@ func printAssigned(
 	committed := time.Now()
 	for {
 		asked := time.Now()
-		records, err := pollMember(c, cl, c.String("group"))
+		fetches, err := pollMember(c, cl, c.String("group"))
 		if err != nil {
 			return mayRepeat(err, printed)
 		}
+		records := fetches.Records()
 		for _, r := range records {
 			if remaining == 0 {
 				break
@@ -89,8 +90,10 @@ func printAssigned(
 			}
 		}
 
+		mayBeDone := !c.Bool("follow") && reachedEnds(fetches)
+
 		// A commit waits for the reader of a pipe, so the polls of a backlog share one.
-		if remaining != 0 && time.Since(committed) < pipeCommitPause && isBacklogInPipe(c, records) {
+		if remaining != 0 && time.Since(committed) < pipeCommitPause && isBacklogInPipe(c, records) && !mayBeDone {
 			if err := out.Flush(); err != nil {
 				return mayRepeat(err, printed)
 			}
@@ -104,6 +107,9 @@ func printAssigned(
 		}
 		printed = nil
 		committed = time.Now()
+		if len(records) > 0 {
+			idle = 0
+		}
 
 		switch {
 		case c.Context.Err() != nil && c.Bool("follow"):
@@ -112,9 +118,7 @@ func printAssigned(
 			return resumable(context.Cause(c.Context))
 		case remaining == 0:
 			return nil
-		case len(records) > 0:
-			idle = 0
-		case !c.Bool("follow"):
+		case mayBeDone:
 			settled, left, err := RemainingRecords(c, cl, topics, start.pending, looked)
 			if err != nil {
 				return resumable(cmp.Or(context.Cause(c.Context), operations.GroupError(c.String("group"), err, "")))
@@ -122,7 +126,8 @@ func printAssigned(
 			if settled && left == "" {
 				return nil
 			}
-			if idle += min(time.Since(asked), 2*recordio.PollTime); !settled { // No record can arrive while the member is joining.
+			idle += min(time.Since(asked), 2*recordio.PollTime)
+			if !settled || len(records) > 0 { // No record can arrive while the member is joining.
 				idle = 0
 			}
 			if idle > c.Duration("timeout") {
@@ -132,6 +137,17 @@ func printAssigned(
 		}
 		cl.AllowRebalance()
 	}
+}
+
+// reachedEnds reports whether a poll has read each of its partitions to the end. That is also true of an empty poll.
+func reachedEnds(fetches kgo.Fetches) bool {
+	reached := true
+	fetches.EachPartition(func(p kgo.FetchTopicPartition) {
+		if n := len(p.Records); n > 0 && p.Records[n-1].Offset+1 < p.HighWatermark {
+			reached = false
+		}
+	})
+	return reached
 }
 
 func resumable(err error) error {
@@ -192,7 +208,7 @@ func unreadTopics(ctx context.Context, c *cli.Context, adm operations.Client, gr
 }
 
 // pollMember polls for at most recordio.PollTime, so that the caller can notice the end of a topic.
-func pollMember(c *cli.Context, cl *kgo.Client, group string) ([]*kgo.Record, error) {
+func pollMember(c *cli.Context, cl *kgo.Client, group string) (kgo.Fetches, error) {
 	ctx, cancel := context.WithTimeout(c.Context, recordio.PollTime)
 	defer cancel()
 	fetches := cl.PollFetches(ctx)
@@ -209,7 +225,7 @@ func pollMember(c *cli.Context, cl *kgo.Client, group string) ([]*kgo.Record, er
 		}
 		return nil, operations.GroupError(group, e.Err, "")
 	}
-	return fetches.Records(), nil
+	return fetches, nil
 }
 
 // RemainingRecords checks whether records remain to be read in this member's partitions. The result `settled` is false

@@ -17,8 +17,13 @@ import (
 	"github.com/balsa-broker/balsa/client/operations"
 )
 
-// maxShareRecords is the maximum number of records that balsa consume --share-group acquires with one fetch.
-const maxShareRecords = 500
+const (
+	// maxShareRecords limits the records of one fetch with --count. It is the default of
+	// share.partition.max.record.locks, because each fetch waits once for the reader of a pipe.
+	maxShareRecords = 2000
+	// fullSharePoll is the number of records from which a poll suggests that more will follow.
+	fullSharePoll = 500
+)
 
 // consumeShared runs balsa consume --share-group. It acknowledges records after it has printed them. Without --follow,
 // it stops when the group has no unsettled records left in the topics.
@@ -41,9 +46,15 @@ func consumeShared(c *cli.Context, names *operations.TopicSelector, from recordi
 	if err := beginShareGroup(c, group, topics, from); err != nil {
 		return err
 	}
+
+	// The last acknowledgements are sent only after a waiting fetch has returned.
+	fetchWait := 50 * time.Millisecond
+	if c.Bool("follow") {
+		fetchWait = 500 * time.Millisecond
+	}
 	remaining := int64(-1)
 	opts := []kgo.Opt{
-		kgo.ShareGroup(group), kgo.ConsumeTopics(topics...), kgo.FetchMaxWait(500 * time.Millisecond),
+		kgo.ShareGroup(group), kgo.ConsumeTopics(topics...), kgo.FetchMaxWait(fetchWait),
 		kgo.ShareAckCallback(func(_ *kgo.Client, results kgo.ShareAckResults) {
 			for _, r := range results {
 				if r.Err != nil {
@@ -57,7 +68,7 @@ func consumeShared(c *cli.Context, names *operations.TopicSelector, from recordi
 	// delivery.
 	if c.IsSet("count") {
 		remaining = c.Int64("count")
-		opts = append(opts, kgo.ShareMaxRecords(int32(min(remaining, maxShareRecords))), kgo.ShareMaxRecordsStrict())
+		opts = append(opts, kgo.ShareMaxRecords(shareFetchSize(remaining)), kgo.ShareMaxRecordsStrict())
 	}
 	defer base.HandleClosedOutput(c)()
 	cl, err := base.Connect(c, opts...)
@@ -72,7 +83,7 @@ func consumeShared(c *cli.Context, names *operations.TopicSelector, from recordi
 		})
 	}
 	for last := time.Now(); ; {
-		records, err := pollMember(c, cl, group)
+		fetches, err := pollMember(c, cl, group)
 		if errors.Is(err, kerr.InvalidRequest) { // The client drops the broker's error message.
 			return fmt.Errorf("group %s cannot read these topics. A share group cannot read internal topics. It can "+
 				"read a queue's topic only if the queue has no filter, and after `balsa config set --group %[1]s "+
@@ -81,6 +92,7 @@ func consumeShared(c *cli.Context, names *operations.TopicSelector, from recordi
 		if err != nil {
 			return err
 		}
+		records := fetches.Records()
 		if remaining >= 0 && int64(len(records)) > remaining {
 			cl.MarkAcks(kgo.AckRelease, records[remaining:]...)
 			records = records[:remaining]
@@ -89,14 +101,15 @@ func consumeShared(c *cli.Context, names *operations.TopicSelector, from recordi
 			return err
 		}
 		remaining -= int64(len(records))
+		if len(records) > 0 {
+			last = time.Now()
+		}
 		switch {
 		case c.Context.Err() != nil && !c.Bool("follow"):
 			return context.Cause(c.Context)
 		case c.Context.Err() != nil || remaining == 0:
 			return nil
-		case len(records) > 0:
-			last = time.Now()
-		case !c.Bool("follow"):
+		case !c.Bool("follow") && len(records) < fullSharePoll:
 			left, err := unsettledPartition(c, cl, group, topics)
 			if err != nil || left == "" {
 				return err
@@ -107,6 +120,12 @@ func consumeShared(c *cli.Context, names *operations.TopicSelector, from recordi
 			}
 		}
 	}
+}
+
+// shareFetchSize divides a count into equal fetches, so that the last one acquires few records that are not printed.
+func shareFetchSize(count int64) int32 {
+	fetches := (count-1)/maxShareRecords + 1
+	return int32((count-1)/fetches + 1)
 }
 
 // printShared prints records and acknowledges them, even if the command has been interrupted. If printing fails, it
