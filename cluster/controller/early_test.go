@@ -84,7 +84,7 @@ func TestRule26CommandWaitsForTheLeadersOwnDisk(t *testing.T) {
 // Followers that are always writing learn of a commit together with further entries.
 func TestBusyFollowerAppliesACommitBeforeItStoresMore(t *testing.T) {
 	testbed.Simulate(t, func(t *testing.T) {
-		const storeTime, commands = 40 * time.Millisecond, 100
+		const storeTime, commands = 40 * time.Millisecond, 400
 		leader, followers := startPipelined(t, func(leads bool) {
 			if !leads {
 				time.Sleep(storeTime)
@@ -102,7 +102,7 @@ func TestBusyFollowerAppliesACommitBeforeItStoresMore(t *testing.T) {
 				}
 				lag.Add(int64(time.Since(committed)))
 			})
-			time.Sleep(storeTime / 4)
+			time.Sleep(time.Millisecond / 2) // less than a round trip, so that entries wait when a commit arrives
 		}
 		proposals.Wait()
 
