@@ -5,11 +5,14 @@ package main
 import (
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"time"
 
 	"github.com/balsa-broker/balsa/integration/benchmarks/report"
 	"github.com/balsa-broker/balsa/integration/emulate"
+	"github.com/balsa-broker/balsa/internal/vfs"
 )
 
 // leanOperation is an operation with the fewest round trips between brokers, and syncs, that it needs in a row.
@@ -74,7 +77,7 @@ func besideMinimum(r *Run) error {
 
 	return r.onTestbed("minimum", func(b *testbed) error {
 		b.emulator.Set(profile)
-		delays, err := probeEmulation(profile, b.emulator.Launch, b.dir)
+		delays, err := probeDelays(profile, b.emulator.Launch, func() (float64, error) { return cheapestSync(b.dir) })
 		if err != nil {
 			return err
 		}
@@ -102,6 +105,29 @@ func besideMinimum(r *Run) error {
 		}
 		return errors.Join(problems...)
 	})
+}
+
+// cheapestSync returns the median seconds in which a block is overwritten and synced. An append would also change the
+// file's metadata, which a broker can avoid.
+func cheapestSync(dir string) (float64, error) {
+	f, err := vfs.OS().OpenFile(filepath.Join(dir, "block"), os.O_RDWR|os.O_CREATE, 0o600)
+	if err != nil {
+		return 0, err
+	}
+	defer func() { _ = f.Close() }()
+
+	block, seconds := make([]byte, 4<<10), make([]float64, probeCount)
+	for i := range seconds {
+		began := time.Now()
+		if _, err := f.WriteAt(block, 0); err != nil {
+			return 0, err
+		}
+		if err := f.Sync(); err != nil {
+			return 0, err
+		}
+		seconds[i] = time.Since(began).Seconds()
+	}
+	return median(seconds), nil
 }
 
 // countTrips raises each delay in turn. The slope of an operation's latency is the number of those delays in a row.

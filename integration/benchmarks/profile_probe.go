@@ -18,6 +18,11 @@ const probeCount = 300
 
 // probeEmulation measures the conditions that the launcher gives to brokers, as evidence for the page.
 func probeEmulation(p emulate.Profile, launch harness.Launcher, dir string) (*report.Emulation, error) {
+	return probeDelays(p, launch, func() (float64, error) { return syncedWrite(dir, 4<<10, probeCount) })
+}
+
+// probeDelays is probeEmulation with any function that returns the seconds of a sync.
+func probeDelays(p emulate.Profile, launch harness.Launcher, sync func() (float64, error)) (*report.Emulation, error) {
 	ports, err := harness.FreePorts(2)
 	if err != nil {
 		return nil, err
@@ -29,7 +34,7 @@ func probeEmulation(p emulate.Profile, launch harness.Launcher, dir string) (*re
 	for i, delay := range p.SyncDelays {
 		var seconds float64
 		err := launch(i+1, []string{clusterAddr}, func() (err error) {
-			seconds, err = syncedWrite(dir, 4<<10, probeCount)
+			seconds, err = sync()
 			return err
 		})
 		if err != nil {
