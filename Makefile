@@ -291,7 +291,7 @@ bystander-benchmarks: build ## measure how troubles slow down other clients, als
 	  -only bystanders,bystanders-kafka,bystanders-rabbitmq $(BENCHMARKS)
 
 .PHONY: interface-benchmarks
-interface-benchmarks: build ## time every feature through each of its interfaces, and rank the gaps (ten minutes; WAYS='^peek/open/')
+interface-benchmarks: build ## time every feature through each of its interfaces, and rank the gaps (five minutes; WAYS='^peek/open/')
 	BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) run -tags benchmarks ./integration/benchmarks -only interfaces -ways '$(WAYS)' $(BENCHMARKS)
 
 .PHONY: sweep

@@ -88,7 +88,7 @@ var sections = slices.Concat(figureSections, []section{
 	check("mirror", "A move from Apache Kafka, compared with MirrorMaker 2", 300, compareMirrors),
 	check("standby", "A standby cluster: distance, idle cost and failover", 110, standby),
 	check("sweep", "Search for conditions under which a load collapses", 1500, sweepConditions),
-	check("interfaces", "Every feature through each of its interfaces", 400, compareInterfaces),
+	check("interfaces", "Every feature through each of its interfaces", 300, compareInterfaces),
 	check("unequal-disks", "One busy partition on disks of unequal speed", 260, unequalDisks),
 	check("other-broker", "A queue's clients at another broker than its leader", 100, otherBroker),
 	check("trips", "The round trips and syncs that each operation takes", 60, countTrips),
