@@ -5,7 +5,9 @@ import java.io.OutputStream;
 import java.io.PrintStream;
 import java.lang.reflect.InvocationTargetException;
 import java.nio.charset.StandardCharsets;
+import java.util.ArrayList;
 import java.util.Arrays;
+import java.util.List;
 import org.apache.kafka.common.utils.internals.Exit;
 
 /**
@@ -18,10 +20,11 @@ import org.apache.kafka.common.utils.internals.Exit;
 public class Tools {
     private static final class Exited extends Error {}
 
+    private static final List<Runnable> hooks = new ArrayList<>();
     private static Integer status;
 
     public static void main(String[] arguments) throws Exception {
-        Exit.setShutdownHookAdder((name, hook) -> {});
+        Exit.setShutdownHookAdder((name, hook) -> hooks.add(hook));
         Exit.setExitProcedure((code, message) -> {
             if (status == null) { // A tool may catch Exited, report it, and exit again.
                 status = code;
@@ -47,6 +50,10 @@ public class Tools {
                 e.getCause().printStackTrace();
                 return 1;
             }
+        } finally {
+            // A client that stayed open would write its errors into the output of later tools.
+            hooks.forEach(Runnable::run);
+            hooks.clear();
         }
         return status == null ? 0 : status;
     }
