@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -27,11 +28,14 @@ func TestFiveBrokers(t *testing.T) {
 		return map[string]string{"balsa.http.listen": loopback.Any(t)}
 	})[0]
 	stage := func(t *testing.T) moveStage { return moveStage{commands{t, first.Address}, first.HTTPAddress()} }
-	t.Run("a rebalance evens out a skewed load", func(t *testing.T) { stage(t).skewedLoad() })
+	t.Run("a rebalance evens out a skewed load", func(t *testing.T) { stage(t).evenOutSkew() })
 	t.Run("two brokers leave with one plan", func(t *testing.T) { stage(t).twoLeave() })
 }
 
-// skewedSize returns the bytes that a partition gets in each round. Broker 1 leads all the busy partitions at first.
+// roundPause separates the rounds of the skewed load.
+const roundPause = 30 * time.Millisecond
+
+// skewedSize returns the size of a partition's records. Broker 1 leads all the busy partitions at first.
 func skewedSize(partition int32) int {
 	if partition%5 == 0 {
 		return 16 << 10
@@ -39,36 +43,52 @@ func skewedSize(partition int32) int {
 	return 256
 }
 
-// runSkewedLoad writes and reads topic t. It writes in rounds, so the ratios do not depend on the machine's speed.
-func (s moveStage) runSkewedLoad(partitions int32) (stop func()) {
+// skewedLoad writes and reads topic t. It writes in rounds, so the ratios do not depend on the machine's speed.
+type skewedLoad struct {
+	began  time.Time
+	rounds atomic.Int64
+	stop   func()
+}
+
+// window returns a period of measurement in which one incomplete round hardly matters.
+func (l *skewedLoad) window() time.Duration {
+	return max(2*time.Second, 25*time.Since(l.began)/time.Duration(l.rounds.Load())).Round(time.Second)
+}
+
+func (s moveStage) startSkewedLoad(partitions int32) *skewedLoad {
 	cl := s.client(kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ConsumeTopics("t"),
 		kgo.MetadataMinAge(50*time.Millisecond), kgo.FetchMaxWait(100*time.Millisecond))
 	ctx, cancel := context.WithCancel(s.t.Context())
-	round := func() error {
+	round := func(recordsEach int) error {
 		var records []*kgo.Record
 		for p := range partitions {
-			records = append(records, &kgo.Record{Topic: "t", Partition: p, Value: make([]byte, skewedSize(p))})
+			for range recordsEach {
+				records = append(records, &kgo.Record{Topic: "t", Partition: p, Value: make([]byte, skewedSize(p))})
+			}
 		}
 		return cl.ProduceSync(ctx, records...).FirstErr()
 	}
-	testkit.Must(s.t, round())
-	var load sync.WaitGroup
-	load.Go(func() {
-		for retry.Sleep(ctx, 30*time.Millisecond) == nil {
-			if err := round(); err != nil && ctx.Err() == nil {
+	testkit.Must(s.t, round(1))
+
+	// A slow machine gets larger rounds, because no plan moves a partition for a low rate.
+	var running sync.WaitGroup
+	load := &skewedLoad{began: time.Now(), stop: func() { cancel(); running.Wait() }}
+	load.rounds.Store(1)
+	running.Go(func() {
+		for last := time.Now(); retry.Sleep(ctx, roundPause) == nil; load.rounds.Add(1) {
+			recordsEach := min(1+int(time.Since(last)/(2*roundPause)), 24)
+			last = time.Now()
+			if err := round(recordsEach); err != nil && ctx.Err() == nil {
 				s.t.Error(err)
 			}
 		}
 	})
-	load.Go(func() {
+	running.Go(func() {
 		for ctx.Err() == nil {
 			cl.PollFetches(ctx)
 		}
 	})
-	return func() {
-		cancel()
-		load.Wait()
-	}
+	return load
 }
 
 // skew returns the highest ratio of a broker's load to the mean, from the actual leaders and replicas.
@@ -88,25 +108,27 @@ func (s moveStage) skew() float64 {
 	return max(slices.Max(led[:]), slices.Max(stored[:])) / (total / 5)
 }
 
-func (s moveStage) skewedLoad() {
+func (s moveStage) evenOutSkew() {
 	const partitions = 25
 	var lists []string
 	for p := range partitions {
 		lists = append(lists, fmt.Sprintf("%d:%d:%d", p%5+1, (p+1)%5+1, (p+2)%5+1))
 	}
 	s.must("topic create t --replica-assignment "+strings.Join(lists, ","), "25 partitions, replication factor 3")
-	defer s.runSkewedLoad(partitions)()
+	load := s.startSkewedLoad(partitions)
+	defer load.stop()
 	s.must("cluster plan --measure 0", "the cluster is balanced", "unknown unknown")
 	s.awaitsPage("/v1/console/plan?measure=0", `"traffic":null`)
 	s.awaitsPage("/console/plan?measure=1", `badge">traffic`)
 
+	rebalance := func() string { return fmt.Sprintf("cluster rebalance --measure %v --yes --wait", load.window()) }
 	var made plan.Plan
-	testkit.Must(s.t, json.Unmarshal([]byte(s.must("cluster rebalance --measure 2s --yes --wait -o json")), &made))
+	testkit.Must(s.t, json.Unmarshal([]byte(s.must(rebalance()+" -o json")), &made))
 	before, after := made.Before[0].Traffic, made.After[0].Traffic
 	if before.Clients <= before.Writes || after.Clients >= before.Clients/2 {
 		s.t.Errorf("the preview omits the reads of broker 1, or does not relieve it: %+v, then %+v", before, after)
 	}
-	s.must("cluster rebalance --measure 2s --yes --wait", "nothing needs to move")
+	s.must(rebalance(), "nothing needs to move")
 	testkit.UntilOK(s.t, "every broker is within 20 % of the mean", func() error {
 		if ratio := s.skew(); ratio > 1.2 {
 			return fmt.Errorf("the busiest has %.2f times the mean", ratio)
