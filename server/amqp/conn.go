@@ -99,6 +99,9 @@ func (c *conn) FrameSize(b []byte) int { return wire.FrameSize(b) }
 
 // next returns the next frame, which is valid until the next call.
 func (c *conn) next() (wire.Frame, error) {
+	if err := c.TrimInput(); err != nil {
+		return wire.Frame{}, err
+	}
 	for {
 		// frame-max includes the frame overhead. Some clients ignore that, and RabbitMQ tolerates it.
 		f, size, err := wire.ReadFrame(c.Input(), c.FrameMax+wire.FrameOverhead)

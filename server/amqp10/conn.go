@@ -148,6 +148,9 @@ func (c *conn) read() (err error) {
 
 // next returns the next frame that is not empty. It is valid until the next call.
 func (c *conn) next() (wire.Frame, error) {
+	if err := c.TrimInput(); err != nil {
+		return wire.Frame{}, err
+	}
 	for {
 		f, size, err := wire.ReadFrame(c.Input(), frameMax)
 		if err == nil && size == 0 {

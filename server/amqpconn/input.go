@@ -2,6 +2,7 @@ package amqpconn
 
 import (
 	"errors"
+	"math/bits"
 	"os"
 	"sync/atomic"
 	"time"
@@ -29,7 +30,7 @@ type input struct {
 	reading, midFrame atomic.Bool
 }
 
-// Input returns the bytes that are read and not yet handled. They are valid until the next Fill.
+// Input returns the bytes that are read and not yet handled. They are valid until the next Fill or TrimInput.
 func (c *Conn) Input() []byte { return c.in[c.start:c.end] }
 
 // Skip marks n bytes of Input as handled.
@@ -135,10 +136,22 @@ func (c *Conn) inputSize() int {
 		return 2 * size
 	case size < share && c.filled:
 		return min(2*size, share)
-	case size > share && unhandled < share && !c.InBody:
-		return share
+	case size > share && !c.InBody:
+		return min(size, max(share, 1<<bits.Len(uint(unhandled))))
 	}
 	return size
+}
+
+// TrimInput gives back what the buffer has taken for a large message that is now complete. The next message may wait
+// long for its turn, and would hold up the input of other connections. Front ends call it between frames.
+func (c *Conn) TrimInput() error {
+	if c.inCharged == 0 {
+		return nil
+	}
+	if size := c.inputSize(); size < len(c.in) {
+		return c.resizeInput(size)
+	}
+	return nil
 }
 
 // readLimit returns the position in the buffer up to which the next read may fill it. Beyond the connection's share,

@@ -101,6 +101,7 @@ type Account struct {
 	ofHost  *int64        // the account's entry in b.byHost; valid while charged is not 0
 	gained  int64         // bytes added to a.charged since the last increase that counted as progress
 	waiter  *waiter
+	queued  time.Time // when the current input first had to wait, or zero
 	closed  bool
 	evict   func()
 }
@@ -159,7 +160,7 @@ func (a *Account) request() (*waiter, error) {
 	w := &waiter{account: a, needs: needs, since: time.Now(), done: make(chan struct{})}
 	at, _ := slices.BinarySearchFunc(b.waiters, needs+1, func(w *waiter, n int64) int { return cmp.Compare(w.needs, n) })
 	b.waiters = slices.Insert(b.waiters, at, w)
-	a.waiter = w
+	a.waiter, a.queued = w, cmp.Or(a.queued, w.since)
 	b.grant()
 	if b.timer == nil && len(b.waiters) > 0 {
 		b.timer = time.AfterFunc(arbitrationInterval, b.arbitrate)
@@ -258,6 +259,9 @@ func (b *budget) charge(a *Account, to int64) {
 	a.charged = to
 	b.pool.Add(change)
 	a.gain(change)
+	if change < 0 && a.waiter == nil {
+		a.queued = time.Time{}
+	}
 	if a == b.passing && change < 0 {
 		b.passing = nil
 	}

@@ -104,6 +104,56 @@ func TestMediumInputDoesNotStarve(t *testing.T) {
 	})
 }
 
+// A message takes its memory in several steps. If each began at the end of the line, the waits would add up.
+func TestInputKeepsItsPlaceInTheLine(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBudget(memory.NewPool(8*mib), func() int64 { return 100 * mib })
+		pooled, overflow := hold(t, b, 8*mib), hold(t, b, 8*mib)
+		pooled.Pause(true)
+		overflow.Pause(true)
+		served := make(chan string, 2)
+		send := func(name string, steps ...int) {
+			a := b.open("", nil)
+			for _, step := range steps {
+				if a.Take(t.Context(), step) != nil {
+					return
+				}
+			}
+			a.Pause(true)
+			served <- name
+		}
+
+		// The older input gets room for its first step while the newer one waits.
+		go send("the older input", mib, 2*mib)
+		time.Sleep(time.Second)
+		go send("the newer input", 2*mib)
+		time.Sleep(congestedTimeout)
+		pooled.Release(mib)
+		synctest.Wait()
+
+		overflow.Close()
+		if first := <-served; first != "the older input" {
+			t.Errorf("%s was served first, want the older input", first)
+		}
+	})
+}
+
+// The limit follows the measured memory, so a full pool is often slightly above it.
+func TestInputPassesAnotherProtocolsInAPoolThatHasShrunk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBudget(memory.NewPool(8*mib), func() int64 { return 100 * mib })
+		hold(t, b, 8*mib).Pause(true)
+		hold(t, b, 8*mib).Pause(true)
+		b.pool.SetCeiling(7 * mib)
+
+		producer := hold(t, b, 0)
+		producer.Feeds(memory.NewPool(mib))
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		testkit.Must(t, producer.Take(ctx, mib))
+	})
+}
+
 // Publishers fill the budget and the overflow, and wait for a slow pool. Kafka requests need not wait for that pool.
 func TestInputDoesNotWaitForAnotherProtocolsPool(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

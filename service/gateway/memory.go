@@ -104,6 +104,7 @@ type reservation struct {
 	owner *memory.Owner
 	bytes atomic.Int64 // 0 once it has ended
 	timer *time.Timer  // may be nil
+	asked time.Time    // when the writer began to wait for it; set only in Writer.ahead
 }
 
 // end may be called more than once, and on nil.
@@ -155,11 +156,13 @@ func (w *Writer) reserve(ctx context.Context, p payload) (*reservation, error) {
 		return nil, nil
 	}
 
-	// A message passes the window only once, because that can stay closed while a slow queue stores its backlog.
-	if ahead == nil {
-		if err := w.AwaitWindow(ctx); err != nil {
-			return nil, err
-		}
+	// A message keeps its place in the line. It passes the window only once, because that can stay closed while a slow
+	// queue stores its backlog.
+	var asked time.Time
+	if ahead != nil {
+		asked = ahead.asked
+	} else if err := w.AwaitWindow(ctx); err != nil {
+		return nil, err
 	}
 	if !w.needsReservation(size) {
 		return nil, nil
@@ -177,16 +180,22 @@ func (w *Writer) reserve(ctx context.Context, p payload) (*reservation, error) {
 	// A large message that the front end has read is in the way of other input, so it is better kept in a file.
 	traits := &w.s.traits
 	due := w.commits || traits.grantsCredit || (size > memory.Small && traits.memoryPatience == 0)
-	return w.reserveIn(ctx, to, size, due)
+	return w.reserveIn(ctx, to, size, precedence{asked: asked, due: due})
+}
+
+// precedence is what lets a message pass others in a wait for memory.
+type precedence struct {
+	// asked is when the message first began to wait, or zero. It is served before those that began later.
+	asked time.Time
+	// due lets the message pass even if its topic has stalled. It then moves to a file, unless it is shared.
+	due bool
 }
 
 // reserveIn waits for each target in turn, and keeps the bytes only in the last one, because the targets of a large
 // fanout share one copy.
-//
-// A message that is due passes even if its topic has stalled. It then moves to a file, unless it is shared.
-func (w *Writer) reserveIn(ctx context.Context, to []router.Target, size int, due bool) (r *reservation, _ error) {
+func (w *Writer) reserveIn(ctx context.Context, to []router.Target, size int, p precedence) (r *reservation, _ error) {
 	pool := &w.s.g.o.Memory.Publishes
-	due = due && len(to) < queue.FanoutTargets
+	p.due = p.due && len(to) < queue.FanoutTargets
 	if len(to) == 0 {
 		to = []router.Target{{}}
 	} else if !pool.Crowded() {
@@ -201,7 +210,7 @@ func (w *Writer) reserveIn(ctx context.Context, to []router.Target, size int, du
 
 		r.end()
 		if !owner.TryAcquire(bytes) {
-			if err := w.awaitShare(ctx, to[i].Topic, owner, bytes, due); err != nil {
+			if err := w.awaitShare(ctx, to[i].Topic, owner, bytes, p); err != nil {
 				return nil, err
 			}
 		}
@@ -255,7 +264,10 @@ func (w *Writer) reserveNext(ctx context.Context, to []router.Target, size int) 
 	if err := w.AwaitWindow(ctx); err != nil || !w.needsReservation(size) {
 		return err
 	}
-	w.ahead, err = w.reserveIn(ctx, to, size, w.s.traits.grantsCredit)
+	asked := time.Now()
+	if w.ahead, err = w.reserveIn(ctx, to, size, precedence{due: w.s.traits.grantsCredit}); w.ahead != nil {
+		w.ahead.asked = asked
+	}
 	return err
 }
 

@@ -217,6 +217,39 @@ func TestLateMessageDoesNotWaitForASecondTurn(t *testing.T) {
 	}
 }
 
+// If the pool is too full to let a late message pass, it waits only for the next room, and not for the whole line.
+func TestLateMessageWaitsAtTheHeadOfTheLine(t *testing.T) {
+	for _, size := range []int{1 << 20, 8 << 20} {
+		synctest.Test(t, func(t *testing.T) {
+			g, pool := smallGateway()
+			late := writerOf(g, AMQP)
+			testkit.Must(t, late.AwaitRoomIn(t.Context(), healthyTopic, size))
+
+			// While the body arrives, the reservation expires, the pool fills, and a newcomer begins to wait.
+			time.Sleep(2 * memory.Patience)
+			pool.Add(pool.Limit())
+			served := make(chan string, 2)
+			go func() {
+				if writerOf(g, AMQP).AwaitRoomIn(t.Context(), healthyTopic, size) == nil {
+					served <- "the newcomer"
+				}
+			}()
+			time.Sleep(time.Second)
+			go func() {
+				if _, err := late.reserve(t.Context(), sized{bytes: size}); err == nil {
+					served <- "the late message"
+				}
+			}()
+			synctest.Wait()
+
+			pool.Release(1) // This is room for one message.
+			if first := <-served; first != "the late message" {
+				t.Errorf("%s was served first, want the late message of %d bytes", first, size)
+			}
+		})
+	}
+}
+
 // The session's earlier messages may be far back in a slow queue. The listener would take a complete message that waits
 // for them for one whose destination is stuck, and evict its client.
 func TestMessageWaitsForItsWindowOnlyBeforeItIsRead(t *testing.T) {

@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync"
@@ -38,10 +39,12 @@ var errPublishesFull = refusal.Errorf(refusal.Unavailable,
 // errExcused ends a wait after which the caller continues without room.
 var errExcused = errors.New("gateway: the wait is excused")
 
-// awaitShare takes bytes from the owner of t, which may be nil. For due, see reserveIn.
-func (w *Writer) awaitShare(ctx context.Context, t *meta.Topic, owner *memory.Owner, bytes int64, due bool) error {
-	excused := func() bool { return due && owner.StalledFor() >= waitCheck && w.spare() > 0 }
-	acquire := func(ctx context.Context) error { return owner.AcquireAgain(ctx, bytes, w.refusedSince) }
+// awaitShare takes bytes from the owner of t, which may be nil.
+func (w *Writer) awaitShare(ctx context.Context, t *meta.Topic, owner *memory.Owner, bytes int64, p precedence) error {
+	excused := func() bool { return p.due && owner.StalledFor() >= waitCheck && w.spare() > 0 }
+	acquire := func(ctx context.Context) error {
+		return owner.AcquireAgain(ctx, bytes, cmp.Or(w.refusedSince, p.asked))
+	}
 	began := time.Now()
 	err := w.await(ctx, t, &owner.Progress, acquire, excused)
 	if errors.Is(err, errExcused) {
