@@ -7,8 +7,8 @@ import (
 
 // This file decides which connections continue when the budget is full. Its methods require that the caller holds b.mu.
 
-// nextOverflow chooses the waiter that continues outside the pool. The largest frees the most room. However, the smallest
-// get that room, so under lasting overload the others would starve unless a long wait came first. A message
+// nextOverflow chooses the waiter that continues outside the pool. The largest frees the most room. However, the
+// smallest get that room, so under lasting overload the others would starve unless a long wait came first. A message
 // takes its memory in several steps, so the wait counts from the first.
 func (b *budget) nextOverflow() *Account {
 	oldest := slices.MinFunc(b.waiters, func(x, y *waiter) int { return x.account.queued.Compare(y.account.queued) })

@@ -94,8 +94,8 @@ func (p *partitionConsumer) copyBufferLocked() {
 	p.watch.copied = p.buffer[len(p.buffer)-1].Number
 }
 
-// presentLocked returns how many of the first n buffered deliveries have their messages. If the very first one has
-// none, it starts to read them again.
+// presentLocked returns how many of the first n buffered deliveries have their messages. It starts to read the others
+// again, because a consumer that gets fewer than it has asked for waits until it is woken.
 func (p *partitionConsumer) presentLocked(n int) int {
 	for i := range n {
 		if !isFreed(&p.buffer[i]) {
@@ -103,10 +103,10 @@ func (p *partitionConsumer) presentLocked(n int) int {
 		}
 
 		// One partition at a time is enough, and the client may take only one message.
-		if i == 0 && !p.consumer.rereading.Swap(true) {
+		if !p.consumer.rereading.Swap(true) {
 			x := p.session
 			request := rpc.Reread{
-				Session: x.number, Consumer: p.id, First: p.ledgerNumber(0), Last: p.ledgerNumber(n - 1),
+				Session: x.number, Consumer: p.id, First: p.ledgerNumber(i), Last: p.ledgerNumber(n - 1),
 				MaxBytes: uint64(max(x.s.window(), 1)),
 			}
 			reserve := int64(request.MaxBytes) + int64(p.watch.largest)

@@ -104,6 +104,35 @@ func pauseAtRandom(t *testing.T, seed uint64) {
 	testkit.Until(t, "all is settled", IsEmpty(t, gateway, key))
 }
 
+// Freed messages return in parts. A consumer that gets fewer than it has asked for waits until it is woken.
+func TestConsumerIsWokenForTheRestOfItsFreedMessages(t *testing.T) {
+	testbed.Simulate(t, func(t *testing.T) {
+		b := Cluster(t, 1)[0]
+		key := NewQueue(t, b, "test")
+		bodies := numbered(8, func() int { return 100_000 })
+		PublishAll(t, b, key, bodies...)
+		c, wake := Subscribe(t, b, key, 100)
+		time.Sleep(time.Second)
+
+		// The pool becomes crowded, and has room to read only one message at a time.
+		pool := &b.Memory.Deliveries
+		pool.Add(pool.Free() - 1)
+		time.Sleep(5 * time.Second)
+
+		for taken := 0; taken < len(bodies); {
+			select {
+			case <-wake:
+			case <-time.After(time.Minute):
+				t.Fatalf("the consumer was not woken after %d of %d messages", taken, len(bodies))
+			}
+			for _, d := range c.Take(100) {
+				wantFirstDelivery(t, d, bodies[taken])
+				taken++
+			}
+		}
+	})
+}
+
 func TestClosingAConsumerRequeuesItsFreedMessages(t *testing.T) {
 	testbed.Simulate(t, func(t *testing.T) {
 		b := Cluster(t, 1)[0]
