@@ -30,6 +30,8 @@ const (
 	parallelSleepBatches = 3
 	// roundTimeout is how long a broker that does not answer holds up the other moves of a batch.
 	roundTimeout = 4 * time.Second
+	// contactTimeout is how long the moves wait for the first contact with a broker that has just registered.
+	contactTimeout = time.Second
 )
 
 // SleepMover changes the members of the sleeping partitions for which this broker stands in, many at a time and without
@@ -77,7 +79,21 @@ func (m *SleepMover) Run(ctx context.Context) {
 			return
 		case <-m.Queue.Pending:
 		}
-		m.moveInBatches(ctx, m.Queue.Take())
+		waiting := m.Queue.Take()
+		m.awaitContact(ctx)
+		m.moveInBatches(ctx, waiting)
+	}
+}
+
+// awaitContact waits briefly until this broker sees all brokers that the controller sees. The metadata that gives a new
+// disk its replicas can arrive before the connection to that broker exists, and all their groups would then wake.
+func (m *SleepMover) awaitContact(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, contactTimeout)
+	defer cancel()
+	for id, b := range m.Metadata.Image().Brokers {
+		for !b.Fenced && !m.Peers.Alive(id) && retry.Sleep(ctx, contactTimeout/100) == nil {
+			continue
+		}
 	}
 }
 
