@@ -7,7 +7,7 @@ const (
 	// grows until its logs have that many appends on average, which also limits the records that a replay must write.
 	appendsPerFlush = 16
 	// fewLogs is the number of logs whose syncs are never worth a larger file.
-	fewLogs = 100
+	fewLogs = 32
 	// journalGrowth is how many times its initial size a file may have.
 	journalGrowth = 4
 	// shrinkSteps divides the initial size into the most that one batch frees, because its appends wait meanwhile.

@@ -92,65 +92,91 @@ func TestRule10CrashAtEverySync(t *testing.T) {
 // Many logs append concurrently while the journal keeps switching files, and the power fails at some sync. Every log
 // opens with its acknowledged entries, in order.
 func TestRule10ManyLogs(t *testing.T) {
-	for run := range 30 {
-		rnd := rand.New(rand.NewPCG(uint64(run), 10))
-		fs := crashfs.New(uint64(run))
-		o := Options{FS: fs, Logger: quiet(), BootID: "boot-1", Config: func() Config {
-			return Config{Fsync: true, SegmentBytes: 20_000, IndexIntervalBytes: 500}
-		}}
-		j, err := testJournal(&o, 16<<10)
-		testkit.Must(t, err)
-		fs.CrashAt(1 + rnd.IntN(400))
-		const logs = 12
-		var acked [logs]uint64
-		var wg sync.WaitGroup
-		for i := range logs {
-			o := o
-			o.Dir = fmt.Sprintf("/log-%d", i)
-			seed := rnd.Uint64()
-			wg.Go(func() {
-				rnd := rand.New(rand.NewPCG(seed, 1))
-				l, err := Open(o)
-				for n := uint64(1); err == nil && n <= 60; n++ {
-					if err = l.Append([]NewEntry{{Index: n, Term: 1, Type: Noop, Data: payloadOf(n, rnd.IntN(600))}}); err == nil {
-						acked[i] = n
-					}
-				}
-				if err != nil && !fs.Crashed() {
-					t.Error(err)
-				}
-			})
-		}
-		wg.Wait()
-		st := o.Sync.Stats()
-		if !fs.Crashed() && (st.Journaled == 0 || j.gen < 2) {
-			t.Fatalf("nothing was journaled: %+v", st)
-		}
-		fs = fs.Crash()
-		o.FS, o.BootID = fs, "boot-2"
-		_, err = testJournal(&o, 16<<10)
-		testkit.Must(t, err)
-		for i := range logs {
-			o := o
-			o.Dir = fmt.Sprintf("/log-%d", i)
+	const medium, most = smallAppend, mediumAppend - 1<<10
+	for name, load := range map[string]manyLogs{
+		"small":       {runs: 30, entries: 60, most: 600, journal: 16 << 10, syncs: 400},
+		"medium":      {runs: 6, entries: 8, least: medium, most: most, journal: 512 << 10, syncs: 120},
+		"a full disk": {runs: 6, entries: 8, least: medium, most: most, journal: 512 << 10, syncs: 120, space: 3 << 20},
+	} {
+		t.Run(name, func(t *testing.T) {
+			for run := range load.runs {
+				load.crash(t, run)
+			}
+		})
+	}
+}
+
+// manyLogs describes a load. The power fails at one of the first syncs.
+type manyLogs struct {
+	runs, syncs    int
+	entries        uint64 // for each log
+	least, most    int    // the sizes of the entries
+	journal, space int64  // the sizes of a journal's file and of the disk; a space of 0 is unlimited
+}
+
+func (load manyLogs) crash(t *testing.T, run int) {
+	rnd := rand.New(rand.NewPCG(uint64(run), 10))
+	fs := crashfs.New(uint64(run))
+	o := Options{FS: fs, Logger: quiet(), BootID: "boot-1", Config: func() Config {
+		return Config{Fsync: true, SegmentBytes: load.journal * 5 / 4, IndexIntervalBytes: 500}
+	}}
+	j, err := testJournal(&o, load.journal)
+	testkit.Must(t, err)
+	if load.space > 0 {
+		fs.SetSpace(load.space)
+	}
+	fs.CrashAt(1 + rnd.IntN(load.syncs))
+	const logs = 12
+	var acked [logs]uint64
+	var wg sync.WaitGroup
+	for i := range logs {
+		o := o
+		o.Dir = fmt.Sprintf("/log-%d", i)
+		seed := rnd.Uint64()
+		wg.Go(func() {
+			rnd := rand.New(rand.NewPCG(seed, 1))
 			l, err := Open(o)
-			testkit.Must(t, err)
-			if l.LastIndex() < acked[i] {
-				t.Errorf("run %d: %s ends at %d, %d were acknowledged", run, o.Dir, l.LastIndex(), acked[i])
-			}
-			for n := uint64(1); n <= l.LastIndex(); n++ {
-				e, err := l.Entry(n)
-				testkit.Must(t, err)
-				if e.Index != n || !bytes.Equal(e.Payload, payloadOf(n, len(e.Payload))) {
-					t.Fatalf("entry %d: %+v", n, e)
+			for n := uint64(1); err == nil && n <= load.entries; n++ {
+				size := load.least + rnd.IntN(load.most-load.least)
+				if err = l.Append([]NewEntry{{Index: n, Term: 1, Type: Noop, Data: payloadOf(n, size)}}); err == nil {
+					acked[i] = n
 				}
 			}
-			testkit.Must(t, l.Close())
+			if err != nil && !fs.Crashed() && (load.space == 0 || !isFull(err)) {
+				t.Error(err)
+			}
+		})
+	}
+	wg.Wait()
+	st := o.Sync.Stats()
+	if !fs.Crashed() && (st.Journaled == 0 || j.gen < 2) {
+		t.Fatalf("nothing was journaled: %+v", st)
+	}
+	fs = fs.Crash()
+	fs.SetSpace(1 << 30)
+	o.FS, o.BootID = fs, "boot-2"
+	_, err = testJournal(&o, load.journal)
+	testkit.Must(t, err)
+	for i := range logs {
+		o := o
+		o.Dir = fmt.Sprintf("/log-%d", i)
+		l, err := Open(o)
+		testkit.Must(t, err)
+		if l.LastIndex() < acked[i] {
+			t.Errorf("run %d: %s ends at %d, %d were acknowledged", run, o.Dir, l.LastIndex(), acked[i])
 		}
-		testkit.Must(t, o.Sync.journal.Close())
-		if names, err := fs.ReadDir("/journal"); err != nil || len(names) > 0 {
-			t.Fatalf("after Close: %v, %v", names, err)
+		for n := uint64(1); n <= l.LastIndex(); n++ {
+			e, err := l.Entry(n)
+			testkit.Must(t, err)
+			if e.Index != n || !bytes.Equal(e.Payload, payloadOf(n, len(e.Payload))) {
+				t.Fatalf("entry %d: %+v", n, e)
+			}
 		}
+		testkit.Must(t, l.Close())
+	}
+	testkit.Must(t, o.Sync.journal.Close())
+	if names, err := fs.ReadDir("/journal"); err != nil || len(names) > 0 {
+		t.Fatalf("after Close: %v, %v", names, err)
 	}
 }
 

@@ -10,9 +10,13 @@ import (
 const (
 	// smallAppend is the size up to which writing an append twice costs less than a sync of its own file.
 	smallAppend = 32 << 10
-	// mediumAppend is that size for a disk that is short of operations. A segment's sync needs three to five, and a
-	// common cloud disk allows one operation for each 42 kB of its bandwidth.
+	// mediumAppend is that size for a disk that has bandwidth to spare, or is short of operations. A segment's sync
+	// needs three to five, and a common cloud disk allows one operation for each 42 kB of its bandwidth.
 	mediumAppend = 96 << 10
+	// lightRate is the rate of appends, in bytes per second, that a common cloud disk can easily write twice.
+	lightRate = 40 << 20
+	// heavyFor is how long the load counts as heavy after it has exceeded lightRate.
+	heavyFor = 2 * time.Second
 	// slowSync is the average duration from which syncs count as waiting for the disk.
 	slowSync = 5 * time.Millisecond
 	// Such a disk gets this many syncs of medium appends per second, so that both its operations and its bandwidth are
@@ -26,10 +30,12 @@ const (
 type syncPressure struct {
 	average atomic.Int64 // of the segments' syncs
 	medium  *rate.Limiter
+	bytes   *rate.Limiter             // allows lightRate
+	heavyAt atomic.Pointer[time.Time] // when the appends last exceeded lightRate
 }
 
 func newSyncPressure() *syncPressure {
-	return &syncPressure{medium: rate.NewLimiter(mediumRate, mediumBurst)}
+	return &syncPressure{medium: rate.NewLimiter(mediumRate, mediumBurst), bytes: rate.NewLimiter(lightRate, lightRate/2)}
 }
 
 // observe records the duration of a segment's sync.
@@ -38,9 +44,26 @@ func (p *syncPressure) observe(took time.Duration) {
 }
 
 // prefersJournal reports whether an append of this size should share the journal's sync. If not, it counts a sync.
-func (p *syncPressure) prefersJournal(size int) bool {
+// The argument crowded tells whether other appends are waiting for the disk too.
+func (p *syncPressure) prefersJournal(size int, crowded bool) bool {
 	if size <= smallAppend {
 		return true
 	}
-	return size <= mediumAppend && p.average.Load() > int64(slowSync) && !p.medium.Allow()
+
+	// Under a light load, CPU time matters most, and a sync costs more of it than a second write.
+	light := p.isLight(size)
+	if size > mediumAppend {
+		return false
+	}
+	return (light && crowded) || (p.average.Load() > int64(slowSync) && !p.medium.Allow())
+}
+
+// isLight counts an append that is not small, and reports whether those stay below lightRate.
+func (p *syncPressure) isLight(size int) bool {
+	now := time.Now()
+	if !p.bytes.AllowN(now, size) {
+		p.heavyAt.Store(new(now))
+	}
+	heavyAt := p.heavyAt.Load()
+	return heavyAt == nil || now.Sub(*heavyAt) > heavyFor
 }

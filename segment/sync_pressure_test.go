@@ -6,23 +6,26 @@ import (
 	"time"
 )
 
-func TestMediumAppendsUseTheJournalOnlyIfManySyncsWaitForTheDisk(t *testing.T) {
+func TestMediumAppendsUseTheJournalOnlyIfThatSavesManySyncs(t *testing.T) {
 	const appends = 4000
 	for name, c := range map[string]struct {
 		size, perSecond int
 		sync            time.Duration
+		crowded         bool
 		wantPercent     int
 	}{
-		"small":                  {smallAppend, 100, 0, 100},
-		"a fast disk":            {mediumAppend, 10 * mediumRate, 2 * time.Millisecond, 0},
-		"a slow disk, few syncs": {mediumAppend, mediumRate / 2, 20 * time.Millisecond, 0},
-		"a saturated disk":       {mediumAppend, 4 * mediumRate, 20 * time.Millisecond, 73},
-		"large":                  {mediumAppend + 1, 4 * mediumRate, 20 * time.Millisecond, 0},
+		"small":                  {smallAppend, 100, 0, false, 100},
+		"a fast disk":            {mediumAppend, 10 * mediumRate, 2 * time.Millisecond, false, 0},
+		"a light load":           {mediumAppend, mediumRate, 2 * time.Millisecond, true, 100},
+		"a heavy load":           {mediumAppend, 10 * mediumRate, 2 * time.Millisecond, true, 5},
+		"a slow disk, few syncs": {mediumAppend, mediumRate / 2, 20 * time.Millisecond, false, 0},
+		"a saturated disk":       {mediumAppend, 4 * mediumRate, 20 * time.Millisecond, false, 73},
+		"large":                  {mediumAppend + 1, 4 * mediumRate, 2 * time.Millisecond, true, 0},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			p, journaled := newSyncPressure(), 0
 			for range appends {
-				if p.prefersJournal(c.size) {
+				if p.prefersJournal(c.size, c.crowded) {
 					journaled++
 				} else {
 					p.observe(c.sync)
@@ -44,7 +47,7 @@ func TestMediumAppendsLeaveTheJournalWhenTheDiskRecovers(t *testing.T) {
 			p.observe(time.Millisecond)
 		}
 		for range 2 * mediumBurst {
-			if p.prefersJournal(mediumAppend) {
+			if p.prefersJournal(mediumAppend, false) {
 				t.Fatal("an append was journaled although the syncs are quick")
 			}
 		}

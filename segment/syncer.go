@@ -95,10 +95,10 @@ func (s *Syncer) syncAppend(a *activeFile, pos int64, data [][]byte, size int, w
 	}
 
 	// Use the journal if the load is worth it. If the journal rejects the append, the file is synced after all.
-	waiting := s.waiting.Add(1)
+	crowded := s.waiting.Add(1) >= s.journalFrom
 	defer s.waiting.Add(-1)
-	cheaper := whole && s.pressure.prefersJournal(size)
-	if cheaper && (waiting >= s.journalFrom || s.journal.inUse() || s.steady(a.env, size)) {
+	cheaper := whole && s.pressure.prefersJournal(size, crowded)
+	if cheaper && (crowded || s.journal.inUse() || s.steady(a.env, size)) {
 		if err := s.journal.append(a.journalRecord(pos, data, size)); err == nil {
 			return nil
 		}
