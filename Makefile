@@ -279,7 +279,7 @@ fuzz: ## fuzz every decoder for FUZZTIME (60s) each
 bench: ## run the Go benchmarks of all packages (`balsa bench` measures a running cluster)
 	$(GO) test -run '^$$' -bench . -benchmem ./...
 
-benchmarks: build ## compare Balsa with Kafka, RabbitMQ and RocketMQ in at most WITHIN (75m), and write docs/benchmarks.md (ONLY=disk: repeat one section)
+benchmarks: build ## compare Balsa with Kafka, RabbitMQ and RocketMQ in at most WITHIN (90m), and write docs/benchmarks.md (ONLY=disk: repeat one section)
 	BALSA_BIN=$(CURDIR)/$(BALSA) $(GO) run -tags benchmarks ./integration/benchmarks -figures -out docs $(WITHIN:%=-within %) $(ONLY:%=-only %) $(BENCHMARKS)
 
 # Both need Linux. Kafka and RocketMQ need java and mvn, and RabbitMQ needs micromamba; a product that cannot be installed is skipped.

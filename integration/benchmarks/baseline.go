@@ -145,11 +145,11 @@ func overloaded(c *keyedComparison) error {
 	if c.product != report.Balsa {
 		return nil
 	}
-	err := c.measure(1.25*c.highest, func(r *keyedload.Result, _ float64) { c.highest = max(c.highest, r.Rate()) })
+	err := c.measure(1.25*c.highest, func(r *keyedload.Result, _ cpuUse) { c.highest = max(c.highest, r.Rate()) })
 	if err != nil {
 		return err
 	}
-	return c.measure(3*c.highest, func(r *keyedload.Result, _ float64) {
+	return c.measure(3*c.highest, func(r *keyedload.Result, _ cpuUse) {
 		c.add(overloadRate, "%", 100*r.Rate()/c.highest)
 	})
 }

@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -45,10 +46,19 @@ func comparePartitions(r *Run) error {
 	return r.alternate(r.balsaAndKafka(), keyed(100, highestRate), keyed(1000, highestRate), keyed(16, highestRate))
 }
 
+// keyedClients describes the producers of a keyed load. Zero values select the defaults.
+type keyedClients struct {
+	producers, window int
+	linger            time.Duration
+	hooks             []kgo.Hook
+}
+
 // keyedComparison measures a product with the load of `balsa bench keyed`.
 type keyedComparison struct {
 	*topicComparison
 	partitions int
+	clients    keyedClients
+	seconds    int // the length of a run; 0 selects report.RunSeconds
 	topic      string
 	load       *keyedload.Load
 	records    int64   // in the topic
@@ -76,6 +86,9 @@ func (c *keyedComparison) disconnect() {
 	}
 }
 
+// usedPartitions returns the size of the topic, which is smaller in a trial run.
+func (c *keyedComparison) usedPartitions() int { return c.rounds(c.partitions, c.partitions/50+3) }
+
 // replaceTopic deletes the previous topic, if there is one, and connects the load to a new one.
 func (c *keyedComparison) replaceTopic() (err error) {
 	if c.load != nil {
@@ -85,18 +98,21 @@ func (c *keyedComparison) replaceTopic() (err error) {
 		}
 	}
 	c.topic, c.records = newTopicName(), 0
-	partitions := c.rounds(c.partitions, c.partitions/50+3)
+	partitions := c.usedPartitions()
 	if err := c.createTopic(c.topic, int32(partitions)); err != nil {
 		return err
 	}
 	payload := make([]byte, 1<<20)
 	_, _ = rand.Read(payload)
+	clients := c.clients
 	c.load, err = keyedload.Start(c.ctx, keyedload.Options{
-		Topic: c.topic, Partitions: partitions, Producers: keyedload.DefaultProducers,
-		Window: c.rounds(keyedload.DefaultWindow, 256), Payload: payload, RecordSize: 1024, Timeout: 3 * time.Minute,
+		Topic: c.topic, Partitions: partitions, Producers: cmp.Or(clients.producers, keyedload.DefaultProducers),
+		Window:  cmp.Or(clients.window, c.rounds(keyedload.DefaultWindow, 256)),
+		Payload: payload, RecordSize: 1024, Timeout: 3 * time.Minute,
 		Connect: func(opts ...kgo.Opt) (*kgo.Client, error) {
-			return kgo.NewClient(append(opts, kgo.SeedBrokers(c.brokers.Bootstrap()...),
-				kgo.ProducerLinger(keyedload.DefaultLinger), kgo.ProducerBatchCompression(kgo.NoCompression()))...)
+			return kgo.NewClient(append(opts, kgo.SeedBrokers(c.brokers.Bootstrap()...), kgo.WithHooks(clients.hooks...),
+				kgo.ProducerLinger(cmp.Or(clients.linger, keyedload.DefaultLinger)),
+				kgo.ProducerBatchCompression(kgo.NoCompression()))...)
 		},
 	})
 	return err
@@ -117,8 +133,11 @@ func (c *keyedComparison) prepare(rate float64) error {
 	return nil
 }
 
-// measure runs the load until the product is warm. It calls add with each result and the cores that the brokers used.
-func (c *keyedComparison) measure(rate float64, add func(*keyedload.Result, float64)) error {
+// cpuUse is the brokers' CPU time during a run, and the number of cores that this is on average.
+type cpuUse struct{ seconds, cores float64 }
+
+// measure runs the load until the product is warm. It calls add with each result.
+func (c *keyedComparison) measure(rate float64, add func(*keyedload.Result, cpuUse)) error {
 	if err := c.prepare(rate); err != nil { // The first topic does not count as warm-up time.
 		return err
 	}
@@ -127,16 +146,16 @@ func (c *keyedComparison) measure(rate float64, add func(*keyedload.Result, floa
 			return err
 		}
 		syscall.Sync()
-		result, cores, err := c.run(rate)
+		result, cost, err := c.run(rate)
 		if result.Acknowledged > 0 && c.ctx.Err() == nil {
-			add(result, cores)
+			add(result, cost)
 		}
 		return err
 	})
 }
 
 // run runs the load once. A run at the highest rate ends early if the disk has no room.
-func (c *keyedComparison) run(rate float64) (result *keyedload.Result, cores float64, err error) {
+func (c *keyedComparison) run(rate float64) (result *keyedload.Result, cost cpuUse, err error) {
 	ctx := c.ctx
 	if rate == 0 {
 		var cancel context.CancelFunc
@@ -144,8 +163,9 @@ func (c *keyedComparison) run(rate float64) (result *keyedload.Result, cores flo
 		defer cancel()
 	}
 	stop, start := c.observe(), time.Now()
-	result = c.load.Run(ctx, rate, c.length(report.RunSeconds))
-	cores = stop() / time.Since(start).Seconds()
+	result = c.load.Run(ctx, rate, c.length(cmp.Or(c.seconds, report.RunSeconds)))
+	cost.seconds = stop()
+	cost.cores = cost.seconds / time.Since(start).Seconds()
 	c.records += result.Acknowledged
 	switch {
 	case ctx.Err() != nil:
@@ -156,7 +176,7 @@ func (c *keyedComparison) run(rate float64) (result *keyedload.Result, cores flo
 	case c.product == report.Balsa && result.Failed+result.Unread > 0:
 		err = errors.Join(errors.New(shortfall(result, rate)), result.WriteError, result.ReadError)
 	}
-	return result, cores, err
+	return result, cost, err
 }
 
 // shortfall describes what a run has left undone, or returns "".
@@ -171,7 +191,7 @@ func shortfall(result *keyedload.Result, rate float64) string {
 }
 
 func highestRate(c *keyedComparison) error {
-	return c.measure(0, func(result *keyedload.Result, _ float64) {
+	return c.measure(0, func(result *keyedload.Result, _ cpuUse) {
 		c.highest = result.Rate()
 		c.addFigure(report.Figure{
 			Name: highestRateName(c.partitions), Unit: "records/s", Value: c.highest, Note: shortfall(result, 0),
@@ -181,8 +201,8 @@ func highestRate(c *keyedComparison) error {
 }
 
 func atLightRate(c *keyedComparison) error {
-	return c.measure(lightRate, func(result *keyedload.Result, cores float64) {
-		c.addLight(result, usedCores, "cores", cores)
+	return c.measure(lightRate, func(result *keyedload.Result, cost cpuUse) {
+		c.addLight(result, usedCores, "cores", cost.cores)
 		c.addLight(result, tailLatency, "ms", result.Ack.Quantile(0.99).Seconds()*1e3)
 		c.addLight(result, medianLatency, "ms", result.Ack.Quantile(0.5).Seconds()*1e3)
 	})

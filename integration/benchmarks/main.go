@@ -60,6 +60,7 @@ var figureSections = []section{
 	table("rabbitmq", "One queue, compared with RabbitMQ", 380, compareQueues),
 	table("rocketmq", "Compared with Apache RocketMQ", 340, rocketMQ("rocketmq", false)).withJVM(4),
 	table("partitions", "Rate of keyed records, compared with Apache Kafka", 560, comparePartitions).withKafka(8),
+	table("cpu", "CPU time at equal rates, compared with Apache Kafka", 700, compareCPUTime).withKafka(3),
 	table("disk", "Sustained writes and a cold backlog, compared with Apache Kafka", 580, compareDisk).withKafka(3),
 	table("batches", "Large batches, compared with Apache Kafka", 150, compareBatches).withKafka(1),
 	table("single", "Single records, compared with Apache Kafka", 110, compareSingle).withKafka(1),
@@ -152,7 +153,7 @@ func main() {
 	flag.StringVar(&o.out, "out", "", "the docs directory for the results (default: only print the figures)")
 	flag.StringVar(&o.only, "only", "", "comma-separated sections to run (default: all)")
 	flag.StringVar(&o.dir, "dir", "", "directory for the brokers' data (default: a temporary one)")
-	flag.DurationVar(&o.within, "within", 75*time.Minute,
+	flag.DurationVar(&o.within, "within", 90*time.Minute,
 		"planned duration of the comparisons, and their limit with -figures; JVMs warm up in the time that is left")
 	flag.BoolVar(&o.figures, "figures", false, "without -only, run only the sections of make benchmarks")
 	flag.StringVar(&o.baseline, "baseline", "",
