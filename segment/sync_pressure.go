@@ -35,7 +35,9 @@ type syncPressure struct {
 }
 
 func newSyncPressure() *syncPressure {
-	return &syncPressure{medium: rate.NewLimiter(mediumRate, mediumBurst), bytes: rate.NewLimiter(lightRate, lightRate/2)}
+	return &syncPressure{
+		medium: rate.NewLimiter(mediumRate, mediumBurst), bytes: rate.NewLimiter(lightRate, lightRate/2),
+	}
 }
 
 // observe records the duration of a segment's sync.

@@ -15,8 +15,8 @@ import (
 	"github.com/balsa-broker/balsa/internal/keyedload"
 )
 
-// A broker that has CPU time left answers sooner, and its clients then send smaller batches, until it fills the machine.
-// CPU time is therefore compared at a fixed rate, and with a linger that fixes the size of the batches.
+// A broker that has CPU time left answers sooner, and its clients then send smaller batches, until it fills the
+// machine. CPU time is therefore compared at a fixed rate, and with a linger that fixes the size of the batches.
 const (
 	// equalRate is that rate in records per second, unless it would need more than maxBatchRate batches per second.
 	equalRate, maxBatchRate = 20_000, 1500

@@ -110,8 +110,8 @@ func (c *keyedComparison) replaceTopic() (err error) {
 		Window:  cmp.Or(clients.window, c.rounds(keyedload.DefaultWindow, 256)),
 		Payload: payload, RecordSize: 1024, Timeout: 3 * time.Minute,
 		Connect: func(opts ...kgo.Opt) (*kgo.Client, error) {
-			return kgo.NewClient(append(opts, kgo.SeedBrokers(c.brokers.Bootstrap()...), kgo.WithHooks(clients.hooks...),
-				kgo.ProducerLinger(cmp.Or(clients.linger, keyedload.DefaultLinger)),
+			return kgo.NewClient(append(opts, kgo.SeedBrokers(c.brokers.Bootstrap()...),
+				kgo.WithHooks(clients.hooks...), kgo.ProducerLinger(cmp.Or(clients.linger, keyedload.DefaultLinger)),
 				kgo.ProducerBatchCompression(kgo.NoCompression()))...)
 		},
 	})
