@@ -45,7 +45,7 @@ func TestJournalPacesItsFlush(t *testing.T) {
 			t.Errorf("%d flushes at once under a steady load", burst)
 		}
 		wantJournalSize(t, j, 0, journalGrowth*size)
-		run(3, fewLogs)
+		run(3, fewLogs-2)
 		wantJournalSize(t, j, 0, size)
 		wantJournalSize(t, j, 1, size)
 		run(1, 300)
