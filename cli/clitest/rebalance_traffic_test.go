@@ -32,8 +32,13 @@ func TestFiveBrokers(t *testing.T) {
 	t.Run("two brokers leave with one plan", func(t *testing.T) { stage(t).twoLeave() })
 }
 
-// roundPause separates the rounds of the skewed load.
-const roundPause = 30 * time.Millisecond
+const (
+	// roundPause separates the rounds of the skewed load.
+	roundPause = 30 * time.Millisecond
+	// A round has one more record for each slowRound that the previous one took, up to maxRecordsEach. That keeps the
+	// busy partitions at twice the rate that justifies a move. A higher rate would slow the machine down further.
+	slowRound, maxRecordsEach = 250 * time.Millisecond, 6
+)
 
 // skewedSize returns the size of a partition's records. Broker 1 leads all the busy partitions at first.
 func skewedSize(partition int32) int {
@@ -52,7 +57,7 @@ type skewedLoad struct {
 
 // window returns a period of measurement in which one incomplete round hardly matters.
 func (l *skewedLoad) window() time.Duration {
-	return max(2*time.Second, 25*time.Since(l.began)/time.Duration(l.rounds.Load())).Round(time.Second)
+	return max(2*time.Second, 16*time.Since(l.began)/time.Duration(l.rounds.Load())).Round(time.Second)
 }
 
 func (s moveStage) startSkewedLoad(partitions int32) *skewedLoad {
@@ -76,7 +81,7 @@ func (s moveStage) startSkewedLoad(partitions int32) *skewedLoad {
 	load.rounds.Store(1)
 	running.Go(func() {
 		for last := time.Now(); retry.Sleep(ctx, roundPause) == nil; load.rounds.Add(1) {
-			recordsEach := min(1+int(time.Since(last)/(2*roundPause)), 24)
+			recordsEach := min(1+int(time.Since(last)/slowRound), maxRecordsEach)
 			last = time.Now()
 			if err := round(recordsEach); err != nil && ctx.Err() == nil {
 				s.t.Error(err)
