@@ -75,6 +75,9 @@ func TestPreviewOfADeclarationRunsItsValidation(t *testing.T) {
 
 	// A valid preview changes nothing, although a declaration as a stream would lift the topic's retention.
 	b.act("create-topic", "", "topic", "events")
+	testkit.Until(t, "the broker has reserved producer IDs for its queues", func() bool {
+		return b.server.Services().Node.Image().NextProducerID > 0
+	})
 	before := b.server.Services().Node.Image().Version
 	b.act("declare-queue?preview=true", "", "queue", "q")
 	b.act("declare-queue?preview=true", "", "queue", "events", "type", "stream")

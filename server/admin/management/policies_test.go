@@ -9,6 +9,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/service/auth"
 )
 
@@ -154,6 +155,9 @@ func startProtected(t *testing.T) (*httptest.Server, *cluster.Node) {
 
 func TestImportSetsAllPoliciesWithOneChange(t *testing.T) {
 	server, node := startProtected(t)
+	testkit.Until(t, "the broker has reserved producer IDs for its queues", func() bool {
+		return node.Image().NextProducerID > 0
+	})
 	before := node.Image().Version
 	expect(t, server, `POST /api/definitions {"policies": [
 		{"name": "keep", "pattern": "^invoices", "priority": 5, "definition": {"max-length": 100}},
