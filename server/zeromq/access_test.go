@@ -69,7 +69,7 @@ func TestPortStopsServingAsADeletedUser(t *testing.T) {
 	e := b.bind("--queue q --as alice")
 	sender := e.dial("PUSH")
 	e.run("user delete alice --yes")
-	sender.AwaitEnd()
+	e.awaitGone(sender)
 	e.refuses(zmtptest.Options{Type: "PULL"}, "must log in")
 }
 
@@ -132,7 +132,7 @@ func TestDeadLetterRouteCannotReachADeniedQueue(t *testing.T) {
 
 	testkit.Must(t, b.channel().QueueBind("secret", "", "amq.fanout", false, nil))
 	sender.Send("denied")
-	sender.AwaitEnd()
+	e.awaitGone(sender)
 	e.refuses(asAlice("REQ"), `"REQ" socket: user "alice" lacks`)
 	b.awaitQueue("q", 1, 0)
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -158,6 +159,18 @@ func (e endpoint) await(what string, condition func(api.Endpoint) bool) {
 func (e endpoint) awaitRefused(reason string) {
 	e.t.Helper()
 	e.await("refused: "+reason, func(s api.Endpoint) bool { return strings.Contains(s.Refused.Reason, reason) })
+}
+
+// awaitGone waits until the broker has finished with its only peer. It records a refusal after it has closed the
+// socket, and keeps only the last one, so that record could otherwise replace the next peer's.
+func (e endpoint) awaitGone(peer *zmtptest.Peer) {
+	e.t.Helper()
+	peer.AwaitEnd()
+	testkit.Until(e.t, "the connection is no longer listed", func() bool {
+		all, err := operations.ListConnections(e.t.Context(), e.admin)
+		isZeroMQ := func(c api.Connection) bool { return c.Protocol == api.ProtocolZeroMQ }
+		return err == nil && !slices.ContainsFunc(all, isZeroMQ)
+	})
 }
 
 func (e endpoint) awaitDropped(count int64, reason string) {

@@ -67,6 +67,6 @@ func TestPortStopsServingAsADeletedMember(t *testing.T) {
 	done, err := b.admin.AlterUserSCRAMs(t.Context(),
 		[]kadm.DeleteSCRAM{{User: "@shop@shop", Mechanism: kadm.ScramSha256}}, nil)
 	testkit.Must(t, errors.Join(err, done.Error()))
-	sender.AwaitEnd()
+	e.awaitGone(sender)
 	e.refuses(zmtptest.Options{Type: "SUB"}, "must log in")
 }
