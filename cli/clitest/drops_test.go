@@ -112,6 +112,12 @@ func TestLookingAtAMessageIsNoFailedDelivery(t *testing.T) {
 	c.must("get once --fail --follow --count 1", "a")
 	c.awaits("queue list", "%DLQ%once") // The first dead-lettered message creates it.
 	c.awaits("queue peek %DLQ%once", "a")
+
+	// Without retries, a failure still counts toward the delivery limit.
+	c.must("queue declare limited -a x-queue-type=quorum -a x-delivery-limit=0")
+	c.feed("publish --queue limited", "a\nb\nc\n")
+	c.must("get limited --fail -n 2", "a b")
+	c.printsExactly("get limited --ack --all", "c\n", "")
 }
 
 func TestDeclaringATopicAsAStreamLiftsOnlyAnInheritedRetention(t *testing.T) {

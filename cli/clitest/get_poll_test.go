@@ -30,7 +30,8 @@ func TestGetTakesExactlyItsCountInFewRounds(t *testing.T) {
 	if writes := math.MaxInt - out.left; code != base.ExitOK || writes > 20 {
 		t.Errorf("2000 messages end with exit code %d after %d writes, want 0 and at most 20", code, writes)
 	}
-	c.printsExactly("get jobs --ack -n 1500", lines(2001, 3500), "")
+	c.printsExactly("get jobs --ack -n 1000", lines(2001, 3000), "")
+	c.printsExactly("get jobs --ack --all -n 500", lines(3001, 3500), "")
 
 	// Only the messages that were printed are marked as redelivered.
 	c.printsExactly("get jobs -n 700", lines(3501, 4200), "")

@@ -43,7 +43,7 @@ Examples:
 			&cli.BoolFlag{Name: "ack", Usage: "remove the messages from the queue"},
 			&cli.BoolFlag{Name: "fail", Usage: "return the messages as a worker that has failed does"},
 			&cli.IntFlag{Name: "count", Aliases: []string{"n"}, Value: 1, Usage: "get up to `N` messages"},
-			&cli.BoolFlag{Name: "all", Usage: "get messages until the queue is empty"},
+			&cli.BoolFlag{Name: "all", Usage: "get messages until the queue is empty, or up to --count"},
 			&cli.BoolFlag{
 				Name: "follow", Aliases: []string{"f"},
 				Usage: "consume messages as they arrive, until interrupted or up to --count",
@@ -126,11 +126,13 @@ func (o *messageOutput) flush() error {
 	return err
 }
 
-// requeue returns all unacknowledged messages to their queue. Unlike basic.nack, basic.recover never counts as a failed
-// delivery, so only --fail sends the former, for the messages up to the tag printed.
+// requeue returns all unacknowledged messages to their queue. basic.reject always counts as a failed delivery, and
+// basic.recover never does. So only --fail sends the former, for the messages up to the tag printed.
 func requeue(c *cli.Context, cl *amqpclient.Client, printed uint64) {
-	if c.Bool("fail") && printed > 0 {
-		cl.Nack(printed, true)
+	if c.Bool("fail") {
+		for tag := range printed {
+			cl.Cast(&wire.BasicReject{DeliveryTag: tag + 1, Requeue: true})
+		}
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(c.Context), c.Duration("timeout"))
 	defer cancel()

@@ -56,7 +56,7 @@ type queuePoller struct {
 // run prints messages until the count is reached or a round finds none. A round that is only partly filled is not the
 // end, because its acknowledgements may release further messages of their keys.
 func (p *queuePoller) run() error {
-	for p.c.Bool("all") || p.got < p.c.Int("count") {
+	for p.left() > 0 {
 		// A round is not interrupted, because that would end the connection and lose earlier acknowledgements.
 		if err := context.Cause(p.c.Context); err != nil {
 			return err
@@ -84,11 +84,15 @@ func (p *queuePoller) run() error {
 // roundSize returns how many messages to ask for. Rounds begin small, so that an output that fails early leaves few
 // messages marked as redelivered.
 func (p *queuePoller) roundSize() int {
-	size := min(p.got, p.ready, roundMessages, roundBytes/max(p.largest, 1))
-	if !p.c.Bool("all") {
-		size = min(size, p.c.Int("count")-p.got)
+	return max(min(p.got, p.ready, p.left(), roundMessages, roundBytes/max(p.largest, 1)), 1)
+}
+
+// left returns how many more messages the command may take. --all lifts only the default of --count.
+func (p *queuePoller) left() int {
+	if p.c.Bool("all") && !p.c.IsSet("count") {
+		return math.MaxInt
 	}
-	return max(size, 1)
+	return p.c.Int("count") - p.got
 }
 
 func (p *queuePoller) round() error {
