@@ -1,10 +1,13 @@
 package clitest
 
 import (
+	"context"
 	"fmt"
+	"io"
 	"strings"
 	"testing"
 
+	"github.com/balsa-broker/balsa/cli"
 	"github.com/balsa-broker/balsa/cli/base"
 )
 
@@ -42,9 +45,24 @@ func TestManyNamesShareConnectionsAndKeepTheirOrder(t *testing.T) {
 		}
 	}
 
+	c.fails("queue declare x --vhost missing", base.ExitNotFound, "there is no virtual host missing")
+
 	// A failure stops no other name, and a repeated name sees its first use.
-	c.fails("exchange declare amq.reserved"+all, base.ExitFailed, "amq.reserved")
+	c.fails("exchange declare amq.reserved"+all, base.ExitFailed, "amq.reserved: ")
 	if got := c.must("exchange delete --if-exists n48" + all); strings.Count(got, "deleted") != count {
 		t.Errorf("deleting %d exchanges, one of them twice, printed\n%swant each deleted once", count, got)
+	}
+}
+
+func TestInterruptedCommandNamesWhatItHasLeft(t *testing.T) {
+	t.Parallel()
+	ctx, interrupt := context.WithCancelCause(t.Context())
+	interrupt(base.ErrInterrupted)
+
+	var stderr strings.Builder
+	code := cli.Run(ctx, strings.Fields("balsa queue declare a b c -b "+testBroker(t, nil)), nil, io.Discard, &stderr)
+	if want := "the outcome is unknown for a, b, c"; code != base.ExitInterrupted ||
+		strings.Count(stderr.String(), "\n") != 1 || !strings.Contains(stderr.String(), want) {
+		t.Errorf("the command exits with %d and %q, want %d and %q", code, stderr.String(), base.ExitInterrupted, want)
 	}
 }

@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -72,10 +73,21 @@ func eachNamed(c *cli.Context, do func(name string) (done string, err error)) er
 	}
 	results := []result{}
 	done, failures := base.EachName(c, base.AnyOrder, do)
+	var unknown []string
 	for i, name := range c.Args().Slice() {
-		if failures[i] == nil {
+		switch {
+		case failures[i] == nil:
 			results = append(results, result{name, done[i]})
+		case c.Context.Err() != nil:
+			unknown, failures[i] = append(unknown, name), nil
+		case c.NArg() > 1:
+			failures[i] = fmt.Errorf("%s: %w", name, failures[i])
 		}
 	}
+	if len(unknown) > 0 {
+		failures = append(failures,
+			fmt.Errorf("%w; the outcome is unknown for %s", context.Cause(c.Context), base.ShortList(unknown)))
+	}
+
 	return errors.Join(append(failures, base.ShowLines(c, results, func(r result) string { return r.Name + ": " + r.Status }))...)
 }

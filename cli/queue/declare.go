@@ -3,6 +3,7 @@ package queue
 import (
 	"bufio"
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"net/url"
@@ -88,9 +89,9 @@ Examples:
 			}
 			warnOfUnknown(c, arguments, meta.QueueArgumentNames())
 			return eachNamed(c, func(name string) (string, error) {
-				return declareStatus(base.InVHost(c, api.Client.DeclareQueue, api.Declaration{
+				return declareObject(c, api.Client.DeclareQueue, api.Declaration{
 					Name: name, Durable: !c.Bool("transient"), AutoDelete: c.Bool("auto-delete"), Arguments: arguments,
-				}))
+				})
 			})
 		},
 	}
@@ -121,6 +122,14 @@ func queueArguments(c *cli.Context) (map[string]any, error) {
 		}
 	}
 	return arguments, nil
+}
+
+// declareObject declares a queue or an exchange in the virtual host that --vhost names.
+func declareObject(
+	c *cli.Context, method func(api.Client, context.Context, string, api.Declaration) (bool, error), d api.Declaration,
+) (string, error) {
+	created, err := base.InVHost(c, method, d)
+	return declareStatus(created, base.ReplaceNotFound(err, noVHost(c.String("vhost"))))
 }
 
 // declareStatus returns the status text for the result of a declaration.

@@ -86,10 +86,10 @@ Examples:
 			}
 			warnOfUnknown(c, arguments, meta.ExchangeArgumentNames())
 			return eachNamed(c, func(name string) (string, error) {
-				return declareStatus(base.InVHost(c, api.Client.DeclareExchange, api.Declaration{
+				return declareObject(c, api.Client.DeclareExchange, api.Declaration{
 					Name: name, Type: c.String("type"), Durable: true, AutoDelete: c.Bool("auto-delete"),
 					Internal: c.Bool("internal"), Arguments: arguments,
-				}))
+				})
 			})
 		},
 	}
