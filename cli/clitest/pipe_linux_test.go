@@ -92,3 +92,19 @@ func TestPipeGetsAllMessagesOfAKey(t *testing.T) {
 		t.Errorf("get --all | cat exited with %d and printed %q, want 0 and all three", code, all)
 	}
 }
+
+func TestClosedPipeOfAShareGroupIsReported(t *testing.T) {
+	t.Parallel()
+	c := commands{t, testBroker(t, nil)}
+	c.feed("produce t", "a\nb\nc\n")
+	r, w, err := os.Pipe()
+	testkit.Must(t, err)
+	defer w.Close()
+	testkit.Must(t, r.Close())
+
+	var stderr strings.Builder
+	code := cli.Run(t.Context(), strings.Fields("balsa consume t --share-group g --brokers "+c.addr), nil, w, &stderr)
+	if code != base.ExitPipeClosed || !strings.Contains(stderr.String(), "counts as a failed delivery") {
+		t.Errorf("the command exits with %d and %q, want %d and a warning", code, stderr.String(), base.ExitPipeClosed)
+	}
+}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"syscall"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -15,6 +16,7 @@ import (
 	"github.com/balsa-broker/balsa/cli/base"
 	"github.com/balsa-broker/balsa/cli/recordio"
 	"github.com/balsa-broker/balsa/client/operations"
+	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
 const (
@@ -142,8 +144,13 @@ func printShared(c *cli.Context, cl *kgo.Client, records []*kgo.Record, show fun
 	}
 	if err != nil {
 		cl.MarkAcks(kgo.AckRelease)
-		return mayRepeat(fmt.Errorf("%w; this counts as a failed delivery, and a record is not delivered again after "+
-			"the group's share.delivery.count.limit", err), records)
+		const consequence = "this counts as a failed delivery, and a record is not delivered again after " +
+			"the group's share.delivery.count.limit"
+		if errors.Is(err, syscall.EPIPE) { // That error is not printed.
+			base.Notef(c, "warning: the output was closed, and %s released; %s. Use --count instead of head",
+				humanize.Plural(len(records), "record"), consequence)
+		}
+		return mayRepeat(fmt.Errorf("%w; %s", err, consequence), records)
 	}
 	cl.MarkAcks(kgo.AckAccept)
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(c.Context), c.Duration("timeout"))
