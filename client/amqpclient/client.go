@@ -1,5 +1,5 @@
-// Package amqpclient is a small AMQP 0-9-1 client for Balsa's own commands and benchmarks. It has one channel per
-// connection, and writes many messages with one system call.
+// Package amqpclient is a small AMQP 0-9-1 client for Balsa's own commands, links and benchmarks. It has one channel
+// per connection, writes many messages with one system call, and leaves the properties of messages encoded.
 package amqpclient
 
 import (
@@ -20,6 +20,10 @@ const (
 	maxOut = 1 << 20
 	// defaultFrameMax is used if the server names no limit.
 	defaultFrameMax = 128 << 10
+	// largestFrame bounds the limit that a server names.
+	largestFrame = 1 << 20
+	// A buffer grows from idleBuffer to busyBuffer with the traffic, and shrinks again.
+	idleBuffer, busyBuffer = 4 << 10, 256 << 10
 )
 
 // Options configures a connection. The callbacks may be nil. They run one at a time on the goroutine that reads the
@@ -28,7 +32,12 @@ type Options struct {
 	VHost          string // the default is "/"
 	User, Password string // the default for both is "guest"
 	Name           string // shown in the broker's list of connections
+	External       bool   // authenticates with the TLS certificate instead of a password
+	// Heartbeat is the period of heartbeats, in whole seconds. With 0, there are none, and a server may be silent.
+	Heartbeat time.Duration
 
+	// Admit is called with the size of a message's body before that is read. An error ends the connection.
+	Admit     func(bytes uint64) error
 	Delivered func(*Delivery)
 	Confirmed func(tag uint64, ok bool)        // called once for each message published after Client.Confirm
 	Returned  func(reason string, m *Delivery) // called for an unroutable mandatory message
@@ -55,6 +64,8 @@ type Client struct {
 	options Options
 	replies chan any      // the server's responses to Call
 	ended   chan struct{} // closed after err is set
+
+	server wire.Table // the server's properties; written during the handshake
 
 	calling sync.Mutex  // serializes calls, because AMQP responses carry no request ID
 	getting atomic.Bool // GetEach awaits several responses
@@ -99,16 +110,24 @@ func (c *Client) open(ctx context.Context) error {
 		vhost = "/"
 	}
 	c.send(func(b []byte) []byte { return append(b, wire.Preamble...) })
-	if _, err := reply[*wire.ConnectionStart](ctx, c); err != nil {
+	start, err := reply[*wire.ConnectionStart](ctx, c)
+	if err != nil {
 		return err
 	}
+	c.server = start.ServerProperties
+
+	mechanism, response := "PLAIN", "\x00"+user+"\x00"+password
+	if c.options.External {
+		mechanism, response = "EXTERNAL", ""
+	}
 	c.method(0, &wire.ConnectionStartOk{
-		Mechanism: "PLAIN", Response: []byte("\x00" + user + "\x00" + password), Locale: "en_US",
+		Mechanism: mechanism, Response: []byte(response), Locale: "en_US",
 		ClientProperties: wire.Table{
 			"product": "balsa", "connection_name": c.options.Name,
 			"capabilities": wire.Table{
 				"basic.nack": true, "consumer_cancel_notify": true, "publisher_confirms": true,
 				"authentication_failure_close": true, // Otherwise a failed login only closes the socket.
+				"connection.blocked":           c.options.Blocked != nil,
 			},
 		},
 	})
@@ -116,7 +135,11 @@ func (c *Client) open(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	c.method(0, &wire.ConnectionTuneOk{ChannelMax: 1, FrameMax: tune.FrameMax})
+	heartbeat := uint16(c.options.Heartbeat / time.Second)
+	c.method(0, &wire.ConnectionTuneOk{ChannelMax: 1, FrameMax: tune.FrameMax, Heartbeat: heartbeat})
+	if heartbeat > 0 {
+		go c.beat()
+	}
 	c.method(0, &wire.ConnectionOpen{VirtualHost: vhost})
 	if _, err = reply[*wire.ConnectionOpenOk](ctx, c); err != nil {
 		return err
@@ -124,6 +147,15 @@ func (c *Client) open(ctx context.Context) error {
 	_, err = Call[*wire.ChannelOpenOk](ctx, c, &wire.ChannelOpen{})
 	return err
 }
+
+// ClusterName returns the name that the server has given for its cluster, or "".
+func (c *Client) ClusterName() string {
+	name, _ := c.server["cluster_name"].(string)
+	return name
+}
+
+// Cast sends a method that has NoWait set. The next Call reports its failure.
+func (c *Client) Cast(method any) { c.method(channel, method) }
 
 // Call sends a method and waits for its answer, which must have the type M.
 func Call[M any](ctx context.Context, c *Client, method any) (M, error) {
@@ -227,6 +259,9 @@ func (c *Client) Close(ctx context.Context) error {
 	return err
 }
 
+// Abort closes the connection without a handshake.
+func (c *Client) Abort() { c.fail(net.ErrClosed) }
+
 // Ended returns a channel that is closed when the connection has ended. Err then returns the reason.
 func (c *Client) Ended() <-chan struct{} { return c.ended }
 
@@ -281,6 +316,11 @@ func (c *Client) write() {
 		if _, err := c.conn.Write(b); err != nil {
 			c.fail(err)
 			return
+		}
+
+		// Keep no buffer of a large message, and none while only heartbeats are sent.
+		if cap(b) > 4*maxOut || len(b) == wire.FrameOverhead {
+			b = nil
 		}
 	}
 }

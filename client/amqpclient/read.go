@@ -17,7 +17,7 @@ type content struct {
 }
 
 func (c *Client) read() {
-	buf, from, end := make([]byte, 256<<10), 0, 0
+	buf, from, end := make([]byte, idleBuffer), 0, 0
 	var content content
 	for {
 		f, size, err := wire.ReadFrame(buf[from:end], c.frameMax)
@@ -32,13 +32,11 @@ func (c *Client) read() {
 				c.options.Read()
 			}
 			content.keep()
-			end = copy(buf, buf[from:end])
-			from = 0
-			if end == len(buf) {
-				buf = append(buf, make([]byte, len(buf))...)
-			}
+			next := nextBuffer(buf, from, end)
+			end = copy(next, buf[from:end])
+			buf, from = next, 0
 			var n int
-			n, err = c.conn.Read(buf[end:])
+			n, err = c.readSocket(buf[end:])
 			end += n
 			if n > 0 {
 				continue
@@ -49,6 +47,18 @@ func (c *Client) read() {
 	}
 }
 
+// nextBuffer returns the buffer for the next read. The previous read has filled buf up to end, and the bytes before
+// from are handled.
+func nextBuffer(buf []byte, from, end int) []byte {
+	switch {
+	case end == len(buf) && (len(buf) < busyBuffer || from == 0):
+		return make([]byte, 2*len(buf))
+	case end == wire.FrameOverhead && from == end && len(buf) > idleBuffer: // a heartbeat, so the connection is idle
+		return make([]byte, idleBuffer)
+	}
+	return buf
+}
+
 func (c *Client) frame(f wire.Frame, m *content) (err error) {
 	switch f.Kind {
 	case wire.FrameHeader:
@@ -57,6 +67,11 @@ func (c *Client) frame(f wire.Frame, m *content) (err error) {
 		}
 		if m.size, m.delivery.Properties, err = wire.ReadHeader(f.Payload); err != nil {
 			return err
+		}
+		if c.options.Admit != nil {
+			if err := c.options.Admit(m.size); err != nil {
+				return err
+			}
 		}
 		m.header, m.body = true, m.body[:0]
 		if m.size == 0 {
@@ -72,6 +87,9 @@ func (c *Client) frame(f wire.Frame, m *content) (err error) {
 		}
 		if m.body = append(m.body, f.Payload...); uint64(len(m.body)) == m.size {
 			m.done(m.body)
+			if cap(m.body) > largestFrame {
+				m.body = nil
+			}
 		}
 	case wire.FrameMethod:
 		if m.then != nil {

@@ -60,6 +60,7 @@ func (c *Client) receive(f wire.Frame, m *content) error {
 		if method.FrameMax == 0 { // no limit
 			method.FrameMax = defaultFrameMax
 		}
+		method.FrameMax = min(max(method.FrameMax, wire.FrameMin), largestFrame)
 		c.mu.Lock()
 		c.frameMax = int(method.FrameMax)
 		c.mu.Unlock()
