@@ -22,10 +22,12 @@ var layers = map[string]string{
 		"recordio profile > base > container",
 	"server":          "servertest > . > console > kafka amqp amqp10 rocketmq zeromq admin > amqpconn > listener",
 	"server/rocketmq": ". > members offsets traffic rocketmqtest",
-	"service":         "gateway > rocketmq > schema > mirror backup storemaint > coordinator auth quota usage > queue",
+	"service": "gateway > rocketmq > schema > mirror backup storemaint link > " +
+		"coordinator auth quota usage > queue",
 	// The producer, the consumer and the leader communicate only through rpc and small interfaces.
 	"service/queue": "share queuetest > . > inspect > producer consumer leader > topology > options wake > rpc > " +
 		"rules > deadletter host keyindex router > ledger message refusal",
+	"service/link":     ". > definition",
 	"service/gateway":  "gatewaytest > .",
 	"service/rocketmq": "search > reader > records",
 	"service/schema":   ". > rest > registry > topiclog > validate > store serde > parser > format frame",

@@ -135,6 +135,7 @@ func NewApp(stdin io.Reader, stdout, stderr io.Writer) *cli.App {
 			topic.Command(), records.ProduceCommand(), records.ConsumeCommand(), schema.Command(),
 			queue.Command(), queue.ExchangeCommand(), queue.VHostCommand(), queue.PolicyCommand(),
 			queue.PublishCommand(), queue.GetCommand(), queue.RequestCommand(), queue.DefinitionsCommand(),
+			queue.LinkCommand(),
 			zeromq.Command(), cluster.ConnectionCommand(), records.GroupCommand(), records.TxnCommand(),
 			cluster.Command(), cluster.PartitionCommand(), cluster.ConfigCommand(serve.ConfigCommands()...),
 			backup.Command(), backup.RemoteCommand(),

@@ -17,7 +17,7 @@ import (
 type Environment struct {
 	// Listen opens all TCP ports except that of gossip. If it is set, the broker has no local socket.
 	Listen func(address string) (net.Listener, error)
-	// Dial connects to other brokers, to the sources of mirrors, and to ZeroMQ peers.
+	// Dial connects to other brokers, to the sources of mirrors, to the ends of links, and to ZeroMQ peers.
 	Dial            func(ctx context.Context, address string) (net.Conn, error)
 	GossipTransport memberlist.Transport
 	// FS holds the partitions and the broker's identity. The votes and the controller's log are always real files.

@@ -23,6 +23,7 @@ func (s *Server) serveManagement(node *cluster.Node) error {
 			clients := s.amqpClients()
 			return clients != nil && clients.CloseConnection(name, reason)
 		},
+		Links:  s.links.Load(),
 		Groups: teamGroups{s}, TeamSubjects: s.schemas.Load().SubjectsIn,
 		Peer: s.peer, Subjects: s.schemas.Load().SubjectsOf,
 	})

@@ -41,6 +41,7 @@ import (
 	"github.com/balsa-broker/balsa/service/coordinator/lock"
 	"github.com/balsa-broker/balsa/service/coordinator/txn"
 	"github.com/balsa-broker/balsa/service/gateway"
+	"github.com/balsa-broker/balsa/service/link"
 	"github.com/balsa-broker/balsa/service/mirror"
 	"github.com/balsa-broker/balsa/service/queue"
 	"github.com/balsa-broker/balsa/service/queue/share"
@@ -102,6 +103,7 @@ type Server struct {
 	queues           *queue.Service
 	shares           *share.Service
 	mirrors          atomic.Pointer[mirror.Service]     // nil until the node has started
+	links            atomic.Pointer[link.Service]       // nil until the node has started
 	bucket           *s3.Store                          // nil unless the object store is a bucket
 	storeMaintenance atomic.Pointer[storemaint.Service] // nil until the node has started
 	backups          atomic.Pointer[backup.Service]     // nil until the node has started
@@ -321,6 +323,7 @@ func (s *Server) startNode(ctx context.Context, advertised []meta.Listener) erro
 	if err := s.openGateway(node); err != nil {
 		return err
 	}
+	s.openLinks(node)
 	if err := s.serveManagement(node); err != nil {
 		return err
 	}
@@ -421,6 +424,7 @@ func (s *Server) serveClients(objects startupObjects) (err error) {
 	s.kafkaPorts = nil
 	s.serveLocal()
 	close(s.kafkaStarted)
+	s.links.Load().Start()
 	go s.keepHistory(node)
 	go s.watchPublishedPorts(node)
 	return nil
@@ -553,6 +557,7 @@ func (s *Server) stop(ctx context.Context) error {
 	s.mu.Unlock()
 	node := s.node.Load()
 	var errs []error
+	s.closeLinks(ctx)
 	s.handOver(ctx)
 	for _, p := range ports {
 		p.Close()

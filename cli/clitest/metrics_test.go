@@ -114,6 +114,7 @@ func exercised(t *testing.T) string {
 	c.must("consume orders --group next --group-protocol consumer")
 	c.must("queue declare %DLQ%billing")
 	c.must("mirror create old --wait --from " + testBroker(t, nil))
+	c.must("link set s src-uri=amqp:// src-queue=a dest-uri=amqp:// dest-queue=b")
 	c.must("vhost create shop")
 	c.must("quota set storage=1GB --vhost shop")
 	c.must("usage")
@@ -161,7 +162,7 @@ func TestMetricsPage(t *testing.T) {
 		{"Schemas", "balsa_schema_"},
 		{"Kafka clients", "balsa_kafka_"},
 		{"Groups and transactions", "balsa_(group|share|txn)_"},
-		{"Queues", "balsa_(queue|dropped)_"},
+		{"Queues", "balsa_(queue|dropped|link)_"},
 		{"Virtual hosts", "balsa_vhost_"},
 		{"AMQP, RocketMQ and ZeroMQ clients", "balsa_(amqp|rocketmq|zeromq)_"},
 		{"Other metrics", "balsa_"},

@@ -31,7 +31,7 @@ func definitionsExportCommand() *cli.Command {
 	return &cli.Command{
 		Name: "export", Usage: "print definitions in RabbitMQ's JSON format",
 		Description: `The export contains no messages, and no exclusive queues, because those belong to a connection.
-Users are exported with their permissions but without their passwords.
+Users are exported with their permissions but without their passwords, and links with theirs hidden.
 
 Examples:
   balsa definitions export > definitions.json
@@ -58,7 +58,8 @@ func definitionsImportCommand() *cli.Command {
 		Name: "import", Usage: "create everything in a definitions file", ArgsUsage: "FILE",
 		Description: `FILE is the JSON output of rabbitmqctl export_definitions or balsa definitions export, or - for
 standard input. Existing queues and exchanges are left unchanged, while users, policies and permissions are replaced.
-If an entry cannot be imported, the command reports it, imports the rest, and exits with 1.
+Shovels and federation links start at once. If an entry cannot be imported, the command reports it, imports the rest,
+and exits with 1.
 
 Users keep their RabbitMQ passwords for the PLAIN mechanism, and their permissions still apply. If the file would
 replace the password of an existing user, give that user more access, or delete messages through a policy, the command
@@ -196,6 +197,12 @@ func (i *definitionsImport) run(ctx context.Context, parts management.Definition
 		}
 	}
 
+	// Links come last, because they would declare the queues that they miss.
+	parts = maps.Clone(parts)
+	var links json.RawMessage
+	parts["parameters"], links = management.SplitLinks(parts["parameters"])
+	links = management.MoveLinks(links, cmp.Or(original, i.vhost), i.vhost)
+
 	// The broker applies the policies of one request together. Operator policies are among the parameters.
 	together := policiesFitTogether(parts)
 	for _, list := range management.DefinitionLists {
@@ -211,7 +218,7 @@ func (i *definitionsImport) run(ctx context.Context, parts management.Definition
 			return err
 		}
 	}
-	return nil
+	return i.sendList(ctx, "parameters", links)
 }
 
 // policiesFitTogether reports whether one request can carry all policies and operator policies of a file.

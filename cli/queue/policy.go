@@ -93,7 +93,8 @@ of queue, such as max-age for streams. A new definition replaces the whole previ
 
 The arguments are those of queues without the prefix x-, such as max-length, max-length-bytes, overflow, message-ttl,
 expires, delivery-limit, dead-letter-exchange and dead-letter-routing-key, and alternate-exchange for exchanges. Times
-are in milliseconds. The definition may also be one JSON object, as for rabbitmqctl set_policy.
+are in milliseconds. federation-upstream and federation-upstream-set federate queues and exchanges; see balsa link.
+The definition may also be one JSON object, as for rabbitmqctl set_policy.
 
 Examples:
   balsa policy set short --pattern '^jobs' max-length=1000 overflow=reject-publish

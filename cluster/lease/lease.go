@@ -56,6 +56,7 @@ type Lease struct {
 	holders  leaseHolders
 	onChange atomic.Pointer[func(context.Context)]
 	until    atomic.Pointer[leaseEnd] // nil before the first renewal
+	tenure   atomic.Uint64            // see Tenure
 
 	mu       sync.Mutex // guards isolated and changed
 	isolated bool
@@ -88,6 +89,9 @@ func (l *Lease) valid() bool {
 func (l *Lease) extend(until leaseEnd) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if !l.valid() {
+		l.tenure.Add(1)
+	}
 	if old := l.until.Load(); old == nil || until.monotonic.After(old.monotonic) {
 		l.until.Store(&until)
 	}
@@ -130,6 +134,15 @@ func (l *Lease) Isolated() (isolated bool, changed <-chan struct{}) {
 // complete before the call. It takes no lock.
 func (l *Lease) Leased() bool {
 	return l.valid()
+}
+
+// Tenure returns a number that stays the same for as long as the lease is held without interruption, or 0 if it is not
+// held. It takes no lock.
+func (l *Lease) Tenure() uint64 {
+	if !l.valid() {
+		return 0
+	}
+	return l.tenure.Load()
 }
 
 // AwaitLease waits until Leased is true. Once the broker has been without a lease for a few seconds, AwaitLease returns

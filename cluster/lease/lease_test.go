@@ -41,3 +41,22 @@ func TestForgottenBrokerDelaysNoChange(t *testing.T) {
 		t.Errorf("the forgotten broker may have renewed its lease at %v; want the zero time", last)
 	}
 }
+
+func TestTenureChangesWithEveryInterruption(t *testing.T) {
+	now := time.Now()
+	l := New(t.Context(), Options{Now: func() time.Time { return now }})
+	l.extend(l.endAfter(time.Hour))
+	first := l.Tenure()
+	l.extend(l.endAfter(2 * time.Hour))
+	if first == 0 || l.Tenure() != first {
+		t.Fatalf("a renewal changes the tenure from %d to %d", first, l.Tenure())
+	}
+
+	now = now.Add(3 * time.Hour)
+	expired := l.Tenure()
+	l.extend(l.endAfter(4 * time.Hour))
+	if next := l.Tenure(); expired != 0 || next == 0 || next == first {
+		t.Errorf("the tenure %d becomes %d without a lease, and %d with the next; want 0 and a new one",
+			first, expired, next)
+	}
+}

@@ -50,13 +50,6 @@ func (i *Image) CurveSecret() (secret [32]byte, exists bool) {
 	return [32]byte(b), true
 }
 
-// WithoutCurveSecret returns the image as it may be stored outside the cluster.
-func (i *Image) WithoutCurveSecret() *Image {
-	stored := *i
-	stored.Parameters = i.Parameters.without(func(k ParameterKey) bool { return k.Component == curveSecretComponent })
-	return &stored
-}
-
 // importsCurveParameter reports whether a restore may copy a parameter to the cluster with this image. A user who
 // exists there keeps their own keys, so that a key that was removed stays removed.
 func (i *Image) importsCurveParameter(key ParameterKey) bool {

@@ -19,7 +19,7 @@ func TestCurveSecretIsSetOnceAndStaysInTheCluster(t *testing.T) {
 		t.Errorf("after two proposals, the secret is %q, want the first", secret)
 	}
 
-	copies := EncodeImage(img.WithoutCurveSecret())
+	copies := EncodeImage(img.WithoutOwnSecrets())
 	for _, c := range slices.Concat(img.Definitions(NewImage(), "")...) {
 		copies = append(copies, EncodeCommand(c)...)
 	}

@@ -41,11 +41,12 @@ const (
 	//	19 see ClosedLevel
 	//	20 see TeamsLevel
 	//	21 see BoundsLevel
+	//	22 see LinksLevel
 	FeatureBalsa = "balsa.version"
 )
 
 // BalsaLevel is the balsa.version of this version of Balsa.
-const BalsaLevel = 21
+const BalsaLevel = 22
 
 // KeptLevel is the balsa.version from which a cluster keeps the messages that older brokers drop by default.
 const KeptLevel = 19

@@ -79,6 +79,7 @@ func (i *Image) updates(c Command) bool {
 var clientComponents = []string{
 	GlobalParameter, VHostMetadata, PermissionComponent, TopicPermissionComponent, curveKeyComponent,
 	roleComponent, roleMemberComponent, offerComponent, takenComponent, takenByIDComponent,
+	ShovelComponent, UpstreamComponent, UpstreamSetComponent,
 }
 
 func (i *Image) parameterGrows(p Parameter) bool {

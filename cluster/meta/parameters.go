@@ -40,6 +40,7 @@ type Parameters struct {
 	bytes      int // the sum of Parameter.size
 	ownFactors int // the number of parameters in ownFactorComponent
 	offers     int // the same for offerComponent
+	links      int // the same for LinkComponents
 	tally      tally
 }
 
@@ -48,7 +49,7 @@ func (p *Parameters) fork() *Parameters {
 	if p == nil {
 		return &Parameters{}
 	}
-	return &Parameters{p.values.Fork(), p.bytes, p.ownFactors, p.offers, p.tally.fork()}
+	return &Parameters{p.values.Fork(), p.bytes, p.ownFactors, p.offers, p.links, p.tally.fork()}
 }
 
 // set sets a parameter, or deletes it if its value is empty. The parameters must not have been published.
@@ -72,6 +73,8 @@ func (p *Parameters) count(one Parameter, by int) {
 		p.ownFactors += by
 	case offerComponent:
 		p.offers += by
+	case ShovelComponent, UpstreamComponent, UpstreamSetComponent:
+		p.links += by
 	}
 }
 
@@ -150,7 +153,9 @@ func (c SetParameters) apply(e *edit) (any, error) {
 				return nil, err
 			}
 		}
-		next.set(p)
+		if err := next.change(p); err != nil {
+			return nil, err
+		}
 	}
 	if err := img.checkRoomForParameters(next, c.Changes); err != nil {
 		return nil, err

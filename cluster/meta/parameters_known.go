@@ -63,3 +63,12 @@ func (i *Image) ClusterName() string {
 	}
 	return name
 }
+
+// WithoutOwnSecrets returns the image as it may be stored outside the cluster.
+func (i *Image) WithoutOwnSecrets() *Image {
+	stored := *i
+	stored.Parameters = i.Parameters.without(func(k ParameterKey) bool {
+		return k.Component == curveSecretComponent || k.IsLinkState()
+	})
+	return &stored
+}

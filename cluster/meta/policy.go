@@ -119,7 +119,7 @@ func (p *QueuePolicy) Check() error {
 		if slices.Contains(ignoredPolicyKeys, name) {
 			continue
 		}
-		check, known := text, name == AlternateArgument
+		check, known := text, name == AlternateArgument || slices.Contains(federationKeys, name)
 		if a := arguments["x-"+name]; a.policy {
 			check, known = a.check, true
 		}
@@ -133,11 +133,14 @@ func (p *QueuePolicy) Check() error {
 			return no("a policy cannot set %s to %v: %v", name, fmt.Sprint(values[name]), err)
 		}
 	}
-	return nil
+	return checkFederation(values)
 }
 
 // CheckLevel refuses a policy that an older broker would store without applying it.
 func (p *QueuePolicy) CheckLevel(img *Image) error {
+	if values, _ := definition(p.Definition); federationIn(values).Key != "" {
+		return img.NeedsLevel(LinksLevel, "Policies for federation")
+	}
 	if excluded, _ := splitLookaheads(p.Pattern); len(excluded) > 0 {
 		return img.NeedsLevel(KeptLevel, "patterns with a lookahead")
 	}

@@ -43,7 +43,7 @@ func TestPolicies(t *testing.T) {
 		{Pattern: "a", ApplyTo: "topics", Definition: `{"max-length":1}`},
 		{Pattern: "a", ApplyTo: "all", Definition: `{}`},
 		{Pattern: "a", ApplyTo: "all", Definition: `[1]`},
-		{Pattern: "a", ApplyTo: "all", Definition: `{"federation-upstream-set":"all"}`},
+		{Pattern: "a", ApplyTo: "all", Definition: `{"key-of-a-plugin":"all"}`},
 		{Pattern: "(?:a?a?a?a?){1000}", ApplyTo: "all", Definition: `{"max-length":1}`},
 		{Pattern: "a", ApplyTo: "all", Definition: `{"queue-type":"quorum"}`},
 		{Pattern: "a", ApplyTo: "all", Definition: `{"max-length":"1"}`},

@@ -75,6 +75,9 @@ const (
 // KindMirror calls a method of the receiver's mirror service. It needs balsa.version 11.
 const KindMirror Kind = 110
 
+// KindLink asks the receiver about its shovels and federation links. It needs balsa.version 22.
+const KindLink Kind = 111
+
 // The calls of backups and restores.
 const (
 	KindBackupStep    Kind = 125 // take one step of a backup on the partitions that the receiver leads

@@ -47,6 +47,17 @@ var fixtures = map[string]fixture{
 		},
 		after: []string{"balsa mirror status primary --wait --check --brokers west-1:9092"},
 	},
+	"links.md": {
+		other: "old-1:9092",
+		setup: []string{
+			"balsa queue declare orders --brokers old-1:9092",
+			"echo tea | balsa publish --queue orders --brokers old-1:9092",
+		},
+		before: map[string]string{
+			"link list --check": `until balsa link list --check && balsa queue peek orders | grep -q tea; ` +
+				`do sleep 0.1; done`,
+		},
+	},
 	"local.md": {other: "127.0.0.1:10092"},
 	"management-api.md": {setup: []string{
 		`echo '{"queues": [{"name": "jobs", "vhost": "/", "durable": true}]}' > b.json`,

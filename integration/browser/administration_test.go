@@ -55,6 +55,7 @@ func (v *tour) declarations() {
 	v.c.shows("balsa queue list", `tasks +quorum +0 `)
 
 	v.policies()
+	v.links()
 	v.connections()
 
 	v.section("Queues", "tasks", "Unbind")
@@ -82,6 +83,19 @@ func (v *tour) policies() {
 	v.shows("#preview tbody", `^tasks\s+quorum\s+–$`)
 	v.act()
 	v.c.lacks("balsa queue describe tasks", "limits")
+}
+
+func (v *tour) links() {
+	v.section("Queues", "Links", "Set a shovel or an upstream")
+	v.act("link", "relay", "definition", "src-uri=amqp://\nsrc-queue=tasks\ndest-uri=amqp://\ndest-queue=invoices")
+	v.shows("#links tbody", `^relay shovel\s+running\s+queue tasks`)
+	v.page("links")
+	v.click("Pause")
+	v.act()
+	v.c.shows("balsa link list", "relay +shovel +paused")
+	v.click("Delete")
+	v.act()
+	v.c.lacks("balsa link list", "relay")
 }
 
 func (v *tour) connections() {

@@ -127,6 +127,9 @@ var others = map[string]creator{
 		return coded(resp.Topics[0].ErrorCode, nil)
 	}},
 	"TxnOffsetCommit": {codeOnly: true, create: commitInTransaction},
+	"PUT /api/parameters/{component}/{vhost}/{name}": {create: func(c *client, name string) error {
+		return c.put("/api/parameters/federation-upstream/%2F/"+name, fields{"value": fields{"uri": "amqp://"}})
+	}},
 	"StreamsGroupHeartbeat": {create: func(c *client, name string) error {
 		join := streamstest.New(c.t, c.kafka, name, "member", baseTopic).Join
 		join.Topology.Subtopologies = []streamstest.Subtopology{{SubtopologyID: "0", SourceTopics: []string{baseTopic}}}

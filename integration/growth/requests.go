@@ -117,7 +117,8 @@ var Management = Requests{
 		VHosts:    "PUT /api/vhosts/{vhost}",
 		Users:     "PUT /api/users/{user}",
 		Parameters: `PUT /api/global-parameters/{name}, PUT /api/permissions/{vhost}/{user},
-			PUT /api/topic-permissions/{vhost}/{user}, POST /api/vhosts/{vhost}/deletion/protection`,
+			PUT /api/topic-permissions/{vhost}/{user}, POST /api/vhosts/{vhost}/deletion/protection,
+			PUT /api/parameters/{component}/{vhost}/{name}`,
 	},
 	Bounded: `POST /api/exchanges/{vhost}/{name}/publish, POST /api/queues/{vhost}/{name}/redrive,
 		PUT /api/vhost-limits/{vhost}/{name}, PUT /api/user-limits/{user}/{name}, PUT /api/cluster-name,
@@ -127,7 +128,9 @@ var Management = Requests{
 		POST /api/acl-check, PUT /api/whoami/password,
 		POST /api/queues/{vhost}/{name}/check, POST /api/exchanges/{vhost}/{name}/check,
 		POST /api/bindings/{vhost}/e/{source}/{kind}/{target}/check,
-		PUT /api/parameters/{component}/{vhost}/{name}`,
+		POST /api/parameters/{component}/{vhost}/{name}/check, POST /api/parameters/{component}/{vhost}/{name}/pause,
+		POST /api/parameters/{component}/{vhost}/{name}/resume,
+		POST /api/parameters/{component}/{vhost}/{name}/restart`,
 }
 
 // Registry classifies the routes of the schema registry.

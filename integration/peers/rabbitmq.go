@@ -23,6 +23,7 @@ type RabbitMQOptions struct {
 	Dir        string   // the parent of the data directories and logs
 	Nodes      int      // 0 means three
 	Management bool     // the nodes also run the management plugin
+	Plugins    []string // further plugins
 	Settings   []string // further lines for each node's configuration file
 	// Launcher, if set, starts each node. Its cluster address is the port of Erlang's distribution.
 	Launcher harness.Launcher
@@ -85,10 +86,11 @@ func (r *RabbitMQ) prepare(ctx context.Context, bin string) error {
 	if err != nil {
 		return err
 	}
-	plugins := "[].\n"
+	enabled := slices.Clone(r.o.Plugins)
 	if r.o.Management {
-		plugins = "[rabbitmq_management].\n"
+		enabled = append(enabled, "rabbitmq_management")
 	}
+	plugins := "[" + strings.Join(enabled, ",") + "].\n"
 	for name, text := range map[string]string{"plugins": plugins, ".erlang.cookie": rand.Text()} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
 			return err

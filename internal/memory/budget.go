@@ -52,7 +52,7 @@ type Budget struct {
 	Responses Pool // HTTP responses with messages
 	Caches    Pool // batches that consumers are likely to read next
 	Temporary Pool // the logs of temporary queues
-	Copies    Pool // what mirrors and restores have downloaded
+	Copies    Pool // what mirrors, restores and links have downloaded
 
 	// Holdups has the queues and clients that are held back, for memory or for another reason.
 	Holdups holdup.Board

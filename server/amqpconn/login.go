@@ -10,6 +10,7 @@ import (
 
 	"github.com/balsa-broker/balsa/config"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/server/listener"
 	"github.com/balsa-broker/balsa/service/auth"
 	"github.com/balsa-broker/balsa/service/gateway"
 )
@@ -106,8 +107,12 @@ func (c *Conn) Login(mechanism string, response []byte) error {
 
 // openSession ends the authentication. The login name applies only to a client that has no verified name.
 func (c *Conn) openSession(login string, revoked func(error)) {
+	login = cmp.Or(login, anonymousUser)
+	if c.Net.Listener == listener.Link { // It copies messages, so the rules for user_id are those of a mirroring tool.
+		login = ""
+	}
 	c.Session = c.s.o.Gateway.Open(gateway.Client{
-		FrontEnd: c.front.Name(), Identity: c.identity, Login: cmp.Or(login, anonymousUser), Revoked: revoked,
+		FrontEnd: c.front.Name(), Identity: c.identity, Login: login, Revoked: revoked,
 		Connection: c.name(), Owner: c.Owner, Input: c.Net.Memory, Probe: c.probe,
 	})
 }

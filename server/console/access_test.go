@@ -210,7 +210,9 @@ func TestRightsAreThoseOfClients(t *testing.T) {
 		"connection": b.connect("bystander").Name,
 
 		"vhost": "web", "owner": "/", "taker": "web", "role": "readers", "member": "User:ann", "limit": "partitions",
+		"link": "jobs",
 	}
+	b.call("PUT", object{"value": object{"uri": "amqp://"}}, "parameters", "federation-upstream", "/", "jobs")
 	b.call("PUT", object{"limits": object{"max-partitions": 9}}, "vhosts", "web")
 	client := operations.NewClient(b.kafka).API()
 	_, err := client.CreateRole(t.Context(), "/", "readers")
@@ -230,6 +232,7 @@ func TestRightsAreThoseOfClients(t *testing.T) {
 		"set-quota": {"client", "c"}, "remove-quota": {"client", "c"}, "create-topic": {"topic", "more"},
 		"add-partitions": {"partitions", "3"}, "create-user": {"user", "more", "password", "p"}, "set-password": {"password", "p"}, "add-acl": {"name", "*"},
 		"reassign":     {"to", "1"},
+		"control-link": {"kind", "upstream"}, "delete-link": {"kind", "upstream"},
 		"create-vhost": {"vhost", "more"}, "create-role": {"role", "more"}, "take-share": {"vhost", "web"},
 		"remove-acl": {"permission", "allow", "operation", "describe", "resource", "topic", "name", "orders", "host", "127.0.0.1"},
 	}

@@ -51,6 +51,7 @@ type field struct {
 	choices           []string // the allowed values, if any; the first is the default
 	descending        []string // for the parameter sort: the choices that sort in descending order
 	required          bool
+	mayBeEmpty        bool // for a secret, which the confirmation page otherwise requires
 	isName            bool // a form ignores white space around the value; see field.typed
 }
 
@@ -108,7 +109,7 @@ func actions() []*action {
 		topicActions(), partitionActions(), groupActions(), queueActions(), declareActions(), bindingActions(), policyActions(),
 		connectionActions(), userActions(), aclActions(), clusterActions(), settingActions(),
 		backupActions(), restoreActions(), mirrorActions(), copyActions(), schemaActions(),
-		shareActions(), roleActions(), vhostActions(),
+		shareActions(), roleActions(), vhostActions(), linkActions(),
 	)
 }
 

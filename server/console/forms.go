@@ -52,7 +52,7 @@ func (a *action) form(in url.Values) *form {
 		value := in.Get(x.name)
 		switch {
 		case x.kind == secret:
-			f.Secrets = append(f.Secrets, input{Name: x.name, Label: x.label})
+			f.Secrets = append(f.Secrets, input{Name: x.name, Label: x.label, Required: !x.mayBeEmpty})
 			continue
 		case x.kind != fixed:
 			f.Editable = true

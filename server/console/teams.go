@@ -24,6 +24,7 @@ var teamPages = []string{
 	"users", "do/create-user", "do/set-password", "do/delete-user",
 	"acls", "do/add-acl", "do/remove-acl",
 	"policies", "do/set-policy", "do/delete-policy",
+	"links", "do/set-link", "do/control-link", "do/delete-link",
 	"usage", "quotas", "do/set-quota", "do/remove-quota",
 }
 

@@ -43,6 +43,7 @@ func TestAdministratorOfATeamIsAStrangerOutsideIt(t *testing.T) {
 	b, lead := startTeam(t)
 	values := map[string]string{
 		"topic": "orders", "group": "billing", "queue": "jobs", "exchange": "jobs", "policy": "jobs", "user": "shop",
+		"link":      "jobs",
 		"partition": "0", "offset": "0", "broker": "1", "connection": b.connect("hidden").Name,
 	}
 	valueOf := func(f console.Field) string {
@@ -53,7 +54,7 @@ func TestAdministratorOfATeamIsAStrangerOutsideIt(t *testing.T) {
 	}
 
 	// Only these pages work without an object of the team. A new page about the cluster must be refused.
-	lists := strings.Fields(`topics groups queues exchanges policies connections users acls search subjects usage
+	lists := strings.Fields(`topics groups queues exchanges policies links connections users acls search subjects usage
 		shares roles quotas`)
 	creations := strings.Fields(`create-topic declare-queue declare-exchange register-schema create-role`)
 	for _, view := range console.Views() {

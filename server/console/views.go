@@ -125,6 +125,11 @@ func views() []*view {
 			params: policySorting.params(vhostParam, filterParam, pageParam),
 		},
 		{
+			name: "links", section: "queues", title: "Links", maxPause: slow, reader: reads(readLinks),
+			about:  "The shovels and federation links of a virtual host, and their definitions.",
+			params: []field{vhostParam, filterParam, pageParam},
+		},
+		{
 			name: "connections", section: "clients", title: "Connections", about: "The connections of clients to all brokers.",
 			maxPause: slow, reader: reads(readConnections), params: connectionParams,
 		},

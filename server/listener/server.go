@@ -23,6 +23,10 @@ import (
 // mode of its socket decides who may connect. The colon keeps the name from colliding with a configured listener.
 const Local = ":local"
 
+// Link is the listener's name for the connections of the broker's own shovels and federation links. They have the
+// identity of the link's owner, and need no login.
+const Link = ":link"
+
 // Options of a Server. Guard is required. The other zero values apply the default limits, without quotas.
 type Options struct {
 	Config func() *config.Broker // the configuration in force

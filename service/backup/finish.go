@@ -94,7 +94,7 @@ func (m *manifest) countTopics(img *meta.Image) *meta.Image {
 			m.Partitions += len(t.Partitions)
 		}
 	}
-	stored := img.WithoutTopics(temporary...).WithoutCurveSecret() // a private copy
+	stored := img.WithoutTopics(temporary...).WithoutOwnSecrets() // a private copy
 	stored.Version = 0
 	return stored
 }

@@ -23,9 +23,12 @@ func (a *Admin) permitParameters(list []meta.Parameter) error {
 	return a.permitTeamAdministrator()
 }
 
-// ownerOfParameter returns the virtual host whose administrators may change a parameter. A team has only the tags of
-// its members and their permissions at home. Everything else, such as its limits, belongs to the cluster.
+// ownerOfParameter returns the virtual host whose administrators may change a parameter. A team has only its links,
+// the tags of its members and their permissions at home. Everything else, such as its limits, belongs to the cluster.
 func ownerOfParameter(p meta.Parameter) string {
+	if p.DefinesLinks() || p.IsLinkState() {
+		return p.VHost
+	}
 	if p.ParameterKey == auth.TagsKey(p.User) {
 		return meta.QualifierOf(p.User)
 	}

@@ -87,8 +87,9 @@ func define(c meta.Command, topic string) (d definition, ok bool) {
 		if p.Component == meta.RevokedCertificate { // a failover must not readmit a certificate
 			return d, true
 		}
-		// Global parameters describe one cluster, and RocketMQ's secrets never leave it.
-		return d, (p.VHost != "" || p.User != "") && p.Component != meta.SigningParameter("", nil).Component
+		// Global parameters describe one cluster, and secrets never leave it.
+		isSecret := p.Component == meta.SigningParameter("", nil).Component || p.IsLinkState()
+		return d, (p.VHost != "" || p.User != "") && !isSecret
 	case meta.Bind:
 		identify("binding", c.Source.VHost, c.Source.Name, c.Binding.Exchange, topic, c.Binding.Key, c.Binding.Arguments)
 		d.stage, d.topic, d.remove = stageBindings, topic, meta.Unbind(c)

@@ -104,6 +104,17 @@ func (s *Service) NewOffsetConsumer(
 	return s.AttachAtLeader(ctx, l, key, tag, wake)
 }
 
+// HasDemand reports whether a queue has no ready message, although a consumer could take one. Consumers with a negative
+// priority do not count, because federation links have one.
+func (s *Service) HasDemand(ctx context.Context, t *meta.Topic) (bool, error) {
+	ready, idle := int64(0), false
+	err := s.RPC.EachLedger(ctx, t, func(st rpc.Status) {
+		ready += st.Ready
+		idle = idle || st.Open
+	}, rpc.OpDemand)
+	return err == nil && ready == 0 && idle, err
+}
+
 // Aliases for the types in the Service's API, so that a front end need not know which subpackage defines them.
 type (
 	Error     = refusal.Error

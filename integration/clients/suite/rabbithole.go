@@ -25,16 +25,9 @@ var rabbitHole = suite{
 	},
 	prepare: prepareRabbitHole,
 	specs: &ginkgoSuite{omitted: []omission{
-		{`/api/parameters/federation-upstream.* when (there are upstreams|the upstream exists|the upstream definition is bad)`, noFederation},
-		{`PUT /api/parameters/federation-upstream.* creates the upstream`, noFederation},
-		{`GET /api/federation-links/\{vhost\} when there are links`, noFederation},
-		{`PUT /api/parameters/\{component\}|when there are runtime parameters`, noFederation},
-		{`PUT /parameters/shovel/|GET /shovels/`, "Balsa does not have the shovel plugin"},
 		{`topic-permissions`, "an ACL applies to an exchange as a whole, so a pattern for routing keys is refused"},
 	}},
 }
-
-const noFederation = "Balsa does not have the federation plugin"
 
 // prepareRabbitHole creates the users, virtual host and permissions that the suite's own script,
 // bin/ci/before_build.sh, creates with rabbitmqctl.

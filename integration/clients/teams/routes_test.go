@@ -170,6 +170,7 @@ var otherPaths = strings.Fields(`
 	/api/operator-policies /api/connections /api/channels /api/consumers /api/consumers/VHOST /api/definitions
 	/api/definitions/VHOST /api/users /api/users/without-permissions /api/permissions /api/topic-permissions
 	/api/vhost-limits /api/user-limits /api/global-parameters /api/parameters /api/shares /api/whoami
+	/api/links /api/links/VHOST /api/shovels /api/federation-links
 	/api/health/checks/alarms /api/health/checks/node-is-quorum-critical /api/health/checks/port-listener/1
 	/registry/subjects /registry/schemas /registry/contexts /registry/schemas/ids/1 /registry/schemas/ids/1/subjects
 	/registry/subjects/canary-value/versions/1 /registry/vhosts/VHOST/subjects /registry/vhosts/VHOST/schemas/ids/1`)

@@ -12,10 +12,10 @@ import (
 var pages = []string{
 	"docs/design/safety.md", "docs/design/queues.md", "docs/design/share.md", "docs/design/sleep.md",
 	"docs/design/rocketmq.md", "docs/design/tiered.md", "docs/design/backup.md", "docs/design/object-store.md",
-	"docs/design/mirror.md", "docs/design/schemas.md", "docs/design/gateway.md",
+	"docs/design/mirror.md", "docs/design/schemas.md", "docs/design/gateway.md", "docs/design/links.md",
 }
 
-var ruleRow = regexp.MustCompile(`(?m)^\| ([QSLRMTEGA]?[0-9]+) \|`)
+var ruleRow = regexp.MustCompile(`(?m)^\| ([QSLRMTEGAK]?[0-9]+) \|`)
 
 // documented returns the rules that the design pages state.
 func documented(root string) ([]rule, error) {

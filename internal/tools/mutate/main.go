@@ -44,7 +44,7 @@ type removal struct {
 
 // rule is the number of a rule. The rules of queues are offset by q, those of share groups by sh, those of
 // sleeping partitions by sl, those of RocketMQ by rq, those of mirrors by mi, those of object storage by ti, those
-// of leader epochs by ep, those of the schema registry by sg, and those of the gateway by ac.
+// of leader epochs by ep, those of the schema registry by sg, those of the gateway by ac, and those of links by lk.
 type rule int
 
 const (
@@ -57,10 +57,11 @@ const (
 	ep rule = 700
 	sg rule = 800
 	ac rule = 900
+	lk rule = 1000
 )
 
 // prefixes has the letter of each hundred of rules.
-var prefixes = []string{"", "Q", "S", "L", "R", "M", "T", "E", "G", "A"}
+var prefixes = []string{"", "Q", "S", "L", "R", "M", "T", "E", "G", "A", "K"}
 
 func (r rule) String() string { return prefixes[r/q] + strconv.Itoa(int(r%q)) }
 
@@ -70,7 +71,7 @@ func (r *rule) Set(s string) error {
 	hundred := slices.Index(prefixes, strings.TrimSuffix(s, digits))
 	n, err := strconv.ParseUint(digits, 10, 8)
 	if err != nil || hundred < 0 || n == 0 || rule(n) >= q {
-		return errors.New("want a number such as 15, Q1, S1, L1, R1, M1, T1, E1, G1 or A1")
+		return errors.New("want a number such as 15, Q1, S1, L1, R1, M1, T1, E1, G1, A1 or K1")
 	}
 	*r = rule(hundred)*q + rule(n)
 	return nil

@@ -6,7 +6,7 @@ import "slices"
 var removals = slices.SortedStableFunc(slices.Values(slices.Concat(
 	ofLiveness, ofStopping, ofDisks, ofEarlySends, ofOutcomes,
 	ofLogs, ofQueues, ofShares, ofSleep, ofRocketMQ, ofMirrors, ofTiering, ofBackups, ofObjectStore, ofEpochs, ofSchemas,
-	ofGateway, ofMerging, ofSendingAhead, ofWitnesses,
+	ofGateway, ofMerging, ofSendingAhead, ofWitnesses, ofLinks,
 )), func(a, b removal) int { return int(a.rule - b.rule) })
 
 // ofLogs holds the patches that disable the rules in docs/design/safety.md.

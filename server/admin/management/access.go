@@ -131,6 +131,7 @@ var routePermissions = func() map[string]permissionFunc {
 			all[pattern] = onHome(describe)
 		}
 	}
+	all["POST "+parameterPath+checkSuffix] = onHome(alter)
 	return all
 }()
 

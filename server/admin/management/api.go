@@ -40,6 +40,7 @@ type Options struct {
 	Node    *cluster.Node
 	Gateway *gateway.Gateway
 	Queues  Queues
+	Links   Links
 	// Connections lists the AMQP connections of this broker. Close closes one of them, and reports whether it existed.
 	Connections func() []Connection
 	Close       func(name, reason string) bool

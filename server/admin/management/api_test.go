@@ -22,6 +22,7 @@ import (
 	"github.com/balsa-broker/balsa/service/auth"
 	"github.com/balsa-broker/balsa/service/gateway"
 	"github.com/balsa-broker/balsa/service/gateway/gatewaytest"
+	"github.com/balsa-broker/balsa/service/link"
 	"github.com/balsa-broker/balsa/service/queue"
 )
 
@@ -56,7 +57,7 @@ func startQueues(t *testing.T, queues *queue.Service, guard *auth.Guard) (*httpt
 		Channels: 1, ChannelDetails: []Channel{{Number: 1, Consumers: 2, Consuming: []Consumer{{Tag: "a", Queue: "q", Prefetch: 5}, {Tag: "b", Queue: "orders"}}}},
 	}}
 	handler, err := New(Options{
-		Node: n, Queues: queues, Version: "test",
+		Node: n, Queues: queues, Version: "test", Links: link.New(link.Options{Node: n}),
 		Subjects:    func(context.Context, []string) ([]string, error) { return nil, nil },
 		Gateway:     gatewaytest.New(gateway.Options{Guard: guard, Queues: queues}),
 		Listeners:   func() []Listener { return []Listener{{"amqp", "127.0.0.1", 5672}} },
@@ -284,9 +285,11 @@ func TestDefinitions(t *testing.T) {
 	if !contains(after["vhosts"], []any{map[string]any{"name": "/"}, map[string]any{"name": "app"}}) {
 		t.Errorf("vhosts: %v", after["vhosts"])
 	}
-	status, body := request(t, server, `POST /api/definitions {"parameters": [{"component": "shovel", "name": "mine"}], "queues": [{"name": "new", "vhost": "/"}, {"name": "bad", "vhost": "none"}], "more": 1}`)
+	status, body := request(t, server, `POST /api/definitions {"parameters": [{"component": "mqtt", "name": "mine"}],
+		"queues": [{"name": "new", "vhost": "/"}, {"name": "bad", "vhost": "none"}], "more": 1}`)
 	if status != http.StatusBadRequest || !contains(decoded(body), map[string]any{"not_taken": []any{
-		"more: Balsa does not have this", "parameters shovel mine: Balsa does not have the plugin that provides the component 'shovel'",
+		"more: Balsa does not have this",
+		"parameters mqtt mine: Balsa does not have the plugin that provides the component 'mqtt'",
 		"queues bad in vhost none: declare queue 'bad' in vhost 'none': there is no vhost 'none'",
 	}}) {
 		t.Errorf("%d %s", status, body)

@@ -11,7 +11,7 @@ import (
 )
 
 // exportDefinitions returns a RabbitMQ definitions file for all virtual hosts or for one. It omits exclusive queues,
-// which belong to a connection, and the passwords of users.
+// which belong to a connection, and the passwords of users and links.
 func (a *handlers) exportDefinitions(r *http.Request, only string) (any, error) {
 	img := a.Node.Image()
 	vhosts, parameters, queues, exchanges := []object{}, []object{}, []object{}, []object{}
@@ -48,6 +48,7 @@ func (a *handlers) exportDefinitions(r *http.Request, only string) (any, error) 
 		value := object{"pattern": p["pattern"], "apply-to": p["apply-to"], "priority": p["priority"], "definition": p["definition"]}
 		parameters = append(parameters, object{"component": operatorPolicyComponent, "vhost": p["vhost"], "name": p["name"], "value": value})
 	}
+	parameters = append(parameters, linkParameters(img, "", only)...)
 	all := object{
 		"rabbit_version": wire.RabbitMQVersion, "rabbitmq_version": wire.RabbitMQVersion, "product_name": "Balsa", "product_version": a.Version,
 		"queues": queues, "exchanges": exchanges, "bindings": bindings, "policies": policies,

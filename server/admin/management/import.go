@@ -16,6 +16,7 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/humanize"
+	"github.com/balsa-broker/balsa/service/link"
 )
 
 // importError lists the definitions that could not be imported. All others were imported.
@@ -132,6 +133,8 @@ type importer struct {
 	r     *http.Request
 	vhost string                     // the default for entries without a virtual host
 	parts map[string]json.RawMessage // the fields that are still to be imported
+	// original is the virtual host from which the file was exported, or "" for the export of a cluster.
+	original string
 	// first is the index that the first entry of each list has in the original file. It is not 0 when a client splits a
 	// large file into several requests.
 	first int
@@ -164,10 +167,14 @@ func (i *importer) run() error {
 	importList(i, "topic_permissions", 1, takeTopicPermission) // first, because they restrict the permissions
 	importList(i, "permissions", 1, takePermission)
 	importList(i, "global_parameters", importConcurrency, i.globalParameter)
+	parameters, links := SplitLinks(i.parts["parameters"])
+	i.parts["parameters"] = parameters
 	i.importPolicies()
 	importList(i, "exchanges", importConcurrency, i.exchange)
 	importList(i, "queues", importConcurrency, i.queue)
 	importList(i, "bindings", importConcurrency, i.binding)
+	i.parts["parameters"] = links
+	importList(i, "parameters", importConcurrency, i.link)
 	i.noteTies()
 	for _, name := range slices.Sorted(maps.Keys(i.parts)) {
 		if !slices.Contains(originFields, name) {
@@ -203,9 +210,8 @@ func (i *importer) checkConfined(named string) error {
 // chooseVHost chooses the default virtual host for entries that do not name one. This is the virtual host in the URL
 // path, or else the virtual host that the file was exported from.
 func (i *importer) chooseVHost() {
-	var original string
-	_ = json.Unmarshal(i.parts["original_vhost_name"], &original) // most files lack this field
-	i.vhost = cmp.Or(i.vhost, original, meta.DefaultVHost)
+	_ = json.Unmarshal(i.parts["original_vhost_name"], &i.original) // most files lack this field
+	i.vhost = cmp.Or(i.vhost, i.original, meta.DefaultVHost)
 }
 
 // ownVHost creates the default virtual host, with the properties that the file gives for it.
@@ -378,8 +384,16 @@ type componentParameter struct {
 	Value     json.RawMessage `json:"value"`
 }
 
-// parameter imports a parameter that is no operator policy.
+// parameter imports a parameter that is no operator policy, and defines no link.
 func (i *importer) parameter(p *componentParameter) error {
+	if p.Component == meta.LinkHostsComponent {
+		key := meta.ParameterKey{Component: p.Component, VHost: i.vhostOf(p.VHost), Name: p.Name}
+		changes, err := link.AllowHosts(i.a.Node.Image(), key, p.Value)
+		if err != nil {
+			return err
+		}
+		return i.a.setParameters(i.r.Context(), changes...)
+	}
 	if p.Component != meta.VHostLimit {
 		return errNoPlugin(p.Component)
 	}

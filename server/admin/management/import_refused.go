@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+
+	"github.com/balsa-broker/balsa/cluster/meta"
 )
 
 // Refused is the set of the users, queues and exchanges that an import could not create as the file describes them.
@@ -22,8 +24,8 @@ func refusedKey(list, vhost, name string) string {
 
 // references holds the fields of an entry that name it, or name other entries.
 type references struct {
-	Name, User, VHost, Source, Destination string
-	DestinationType                        string `json:"destination_type"`
+	Name, User, VHost, Source, Destination, Component string
+	DestinationType                                   string `json:"destination_type"`
 }
 
 func referencesOf(entry json.RawMessage) (r references) {
@@ -50,6 +52,13 @@ func (r Refused) Check(list string, entry json.RawMessage, vhostOf func(named st
 		return cmp.Or(check("users", "user", e.User), check("topic_permissions", "topic permission of", e.User))
 	case list == "topic_permissions":
 		return check("users", "user", e.User)
+	case list == "parameters" && e.Component == meta.ShovelComponent:
+		for _, q := range localQueuesOf(entry) {
+			if r[refusedKey("queues", q.VHost, q.Name)] {
+				return fmt.Errorf("the queue %s was not imported", q.Name)
+			}
+		}
+		return nil
 	case hasPolicies(list):
 		if p := rankOf(list, entry); p.isPolicy && p.limits && r[refusedKey(list, vhostOf(e.VHost), "")] {
 			return errors.New("it could delete messages from the queues of a policy that was not imported")
@@ -85,7 +94,8 @@ func (i *importer) refuse(list string, entry json.RawMessage) {
 }
 
 func (i *importer) checkReferences(list string, entry json.RawMessage) error {
-	if hasPolicies(list) { // Within one request, importPolicies knows which policies overlap.
+	// Within one request, importPolicies knows which policies overlap.
+	if hasPolicies(list) && rankOf(list, entry).isPolicy {
 		return nil
 	}
 	i.mu.Lock()

@@ -14,6 +14,7 @@ import (
 	"strings"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/service/link/definition"
 )
 
 // Renaming says under which names a definitions file is imported. The zero value changes nothing.
@@ -162,6 +163,12 @@ func (r *renamer) entry(list string, entry json.RawMessage) (_ json.RawMessage, 
 		}
 	}
 
+	if list == "parameters" && slices.Contains(meta.LinkComponents, e.Component) && all["value"] != nil {
+		all["value"] = definition.WithRenamedVHosts(all["value"], func(old string) string {
+			r.named[old] = true
+			return r.vhost(old)
+		})
+	}
 	if (list == "permissions" || list == "topic_permissions") && e.User != "" {
 		switch {
 		case r.guest && e.User == "guest":

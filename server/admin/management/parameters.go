@@ -126,11 +126,7 @@ func (a *handlers) putClusterName(r *http.Request) (any, error) {
 	return noBody, a.setGlobalParameter(r.Context(), &globalParameter{clusterNameParameter, body.Name})
 }
 
-// errNoPlugin refuses the parameters of a component such as shovel or federation-upstream.
+// errNoPlugin refuses the parameters of a component that Balsa does not know.
 func errNoPlugin(component string) error {
 	return badRequest("Balsa does not have the plugin that provides the component '" + component + "'")
-}
-
-func (a *handlers) putComponentParameter(r *http.Request) (any, error) {
-	return nil, errNoPlugin(pathValue(r, "component"))
 }

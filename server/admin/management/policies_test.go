@@ -34,7 +34,7 @@ func TestRefusedPolicyHoldsBackTheLimitsThatItMayOverride(t *testing.T) {
 		{"name": "harmless", "pattern": ".*", "priority": 1, "definition": {"dead-letter-exchange": "x"}},
 		{"name": "above", "pattern": "^orders-eu", "priority": 9, "definition": {"max-length": 5}},
 		{"name": "elsewhere", "vhost": "other", "pattern": ".*", "definition": {"max-length": 5}},
-		{"name": "keep", "pattern": "^orders", "priority": 5, "definition": {"federation-upstream-set": "all"}}]}`
+		{"name": "keep", "pattern": "^orders", "priority": 5, "definition": {"key-of-a-plugin": "all"}}]}`
 	_, answer := expect(t, server, `POST /api/definitions `+file, 400, ``)
 	const want = "policies rest: it could delete messages from the queues of the policy keep"
 	if !strings.Contains(answer, want) {
@@ -174,7 +174,7 @@ func TestRefusedPolicyDoesNotExposeAQueueToAnExistingOne(t *testing.T) {
 	server, _ := startProtected(t)
 	_, answer := expect(t, server, `POST /api/definitions {"policies": [
 		{"name": "keep", "pattern": "^invoices", "priority": 5, "definition": {"max-length": 100}},
-		{"name": "next", "pattern": "^orders", "priority": 3, "definition": {"federation-upstream-set": "all"}}]}`,
+		{"name": "next", "pattern": "^orders", "priority": 3, "definition": {"key-of-a-plugin": "all"}}]}`,
 		400, ``)
 	if want := "policies keep: without the policy next"; !strings.Contains(answer, want) {
 		t.Errorf("the import answered %s, want %q", answer, want)

@@ -112,6 +112,9 @@ func (a *handlers) routes(add func(pattern string, f func(*http.Request) (any, e
 	for pattern, f := range a.clusterRoutes() {
 		add(pattern, f)
 	}
+	for pattern, f := range a.linkRoutes() {
+		add(pattern, f)
+	}
 }
 
 // Patterns lists the routes as http.ServeMux patterns.
@@ -174,11 +177,10 @@ func (a *handlers) clusterRoutes() map[string]func(*http.Request) (any, error) {
 		"PUT /api/operator-policies/{vhost}/{name}":    a.putPolicy,
 		"DELETE /api/operator-policies/{vhost}/{name}": a.deletePolicy,
 
-		"GET /api/global-parameters":                     a.listGlobalParameters,
-		"GET /api/global-parameters/{name}":              a.getGlobalParameter,
-		"PUT /api/global-parameters/{name}":              a.putGlobalParameter,
-		"DELETE /api/global-parameters/{name}":           a.deleteGlobalParameter,
-		"PUT /api/parameters/{component}/{vhost}/{name}": a.putComponentParameter,
+		"GET /api/global-parameters":           a.listGlobalParameters,
+		"GET /api/global-parameters/{name}":    a.getGlobalParameter,
+		"PUT /api/global-parameters/{name}":    a.putGlobalParameter,
+		"DELETE /api/global-parameters/{name}": a.deleteGlobalParameter,
 
 		"GET /api/feature-flags":               listFeatureFlags,
 		"PUT /api/feature-flags/{name}/enable": enableFeatureFlag,
@@ -189,14 +191,8 @@ func (a *handlers) clusterRoutes() map[string]func(*http.Request) (any, error) {
 		"GET /api/health/checks/ready-to-serve-clients":                 a.checkReady,
 		"GET /api/health/checks/certificate-expiration/{within}/{unit}": a.checkCertificates,
 	}
-	all["GET /api/parameters/{component}/{vhost}/{name}"] = func(*http.Request) (any, error) { return nil, errNotFound }
-	// Monitoring tools request these lists. Balsa has no such objects, so the lists are empty.
-	for _, path := range []string{
-		"extensions", "parameters", "parameters/{component}", "parameters/{component}/{vhost}", "federation-links",
-		"federation-links/{vhost}", "shovels", "shovels/{vhost}",
-	} {
-		all["GET /api/"+path] = func(*http.Request) (any, error) { return []object{}, nil }
-	}
+	// Monitoring tools request this list. Balsa has no plugins, so it is empty.
+	all["GET /api/extensions"] = func(*http.Request) (any, error) { return []object{}, nil }
 	return all
 }
 

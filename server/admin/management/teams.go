@@ -46,6 +46,9 @@ var teamRoutes = func() map[string]string {
 	add("DELETE", "", replaceable)
 	add("DELETE", "", "topic-permissions/{vhost}/{user}/{exchange} connections/{name} connections/username/{user}")
 	add("POST", "", "users/bulk-delete")
+	for pattern := range new(handlers).linkRoutes() {
+		all[pattern] = ""
+	}
 	return all
 }()
 

@@ -68,6 +68,9 @@ func (s *Leaders) serveLedger(ctx context.Context, from int32, payload []byte) (
 			l.AwaitAdmitted(ctx)
 			l.expireNow(ctx)
 		}
+	case rpc.OpDemand:
+		l.View(func(state *ledger.Ledger) { st.Ready, st.Open = state.Ready(), state.HasIdleConsumer(0) })
+		return st.Append(nil), nil
 	case rpc.OpPurge:
 		st.Removed, err = l.purge(ctx)
 	case rpc.OpClose, rpc.OpReopen:

@@ -189,6 +189,12 @@ func (l *Ledger) wants(c *consumer) bool {
 	return c.until > c.last || c.prefetch > c.unacked.n && (!l.single || c == l.active && c == l.attached.first())
 }
 
+// HasIdleConsumer reports whether a consumer of at least the given priority has room for a record.
+func (l *Ledger) HasIdleConsumer(priority int32) bool {
+	first := l.waiting.first()
+	return first != nil && first.priority >= priority
+}
+
 // chooseActive selects the active consumer for SingleActive: the first attached consumer with the highest priority. The
 // previous active consumer stays active until it has settled all its records, so that two consumers never work at the
 // same time.

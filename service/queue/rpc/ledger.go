@@ -30,6 +30,9 @@ const (
 	OpGrantCredit = 6
 	// OpReread has an answer of its own: see Reread.
 	OpReread = 8
+	// OpDemand reports only Ready, and in Open whether a consumer without a negative priority has room. No majority
+	// confirms it, and it does not count as a use of the queue. It needs meta.LinksLevel.
+	OpDemand = 9
 )
 
 // UnlessReady is an optional argument of OpStatus. If messages are ready, the leader reports only their number, and no

@@ -29,9 +29,17 @@ var exchangeTypes = []string{"direct", "fanout", "topic", "headers", meta.HashEx
 
 const alternateExchange = meta.AlternateArgument
 
+// federationUpstream is the type of the internal exchange that RabbitMQ's federation declares at its upstream. It is a
+// fanout that also filters by hops, which the link does again.
+const federationUpstream = "x-federation-upstream"
+
 // DeclareExchange creates an exchange, or checks that the existing exchange is equivalent. It returns when every broker
 // knows the exchange.
 func (s *Topology) DeclareExchange(ctx context.Context, x Exchange) error {
+	if x.Type == federationUpstream && x.Internal {
+		x.Type = "fanout"
+	}
+
 	img := s.Node.Image()
 	if old := img.Exchange(x.VHost, x.Name); old != nil && (x.Name != "" || x.Passive) {
 		return s.redeclareExchange(ctx, old, &x)

@@ -138,8 +138,8 @@ func TestSetPolicy(t *testing.T) {
 	if got := s.Policies("/"); len(got) != 1 || got[0].ApplyTo != "all" || got[0].Definition["max-length"] != int64(5) {
 		t.Errorf("%+v", got)
 	}
-	p.Definition = map[string]any{"federation-upstream": "east"}
-	WantRefusal(t, s.SetPolicy(ctx, p), refusal.Invalid, "federation-upstream")
+	p.Definition = map[string]any{"key-of-a-plugin": "east"}
+	WantRefusal(t, s.SetPolicy(ctx, p), refusal.Invalid, "key-of-a-plugin")
 	if err := s.DeletePolicy(ctx, "/", "short"); err != nil {
 		t.Fatal(err)
 	}
@@ -231,4 +231,15 @@ func TestStoredExpensiveFilterCanBeDeclaredAgain(t *testing.T) {
 	Succeeds(t, s.Bind(ctx, b, ""))
 	b.Key = "new"
 	WantRefusal(t, s.Bind(ctx, b, ""), refusal.Invalid, "too expensive")
+}
+
+func TestRabbitMQsFederationGetsAFanout(t *testing.T) {
+	t.Parallel()
+	s := OneBroker(t, meta.BalsaLevel)
+	for _, kind := range []string{"x-federation-upstream", "x-federation-upstream", "fanout"} {
+		x := Exchange{VHost: "/", Name: "federation: x", Type: kind, Internal: true}
+		if err := s.DeclareExchange(t.Context(), x); err != nil {
+			t.Errorf("declaring the exchange as %s has failed: %v", kind, err)
+		}
+	}
 }
