@@ -248,9 +248,13 @@ func (r *run) admit(ctx context.Context, bodyBytes uint64) error {
 		return r.window.admit(ctx, int64(bodyBytes))
 	}
 
-	// The failure requeues all unacknowledged messages, so finish the earlier ones first.
+	// The failure requeues all unacknowledged messages, so finish the earlier ones first. The source cannot confirm
+	// their acknowledgements, because its answer would wait behind this message.
 	if err := r.window.await(ctx, r.window.isEmpty); err != nil {
 		return err
+	}
+	if retry.Sleep(ctx, drainTime) != nil {
+		return context.Cause(ctx)
 	}
 	return tooLarge(limit)
 }
