@@ -154,7 +154,7 @@ func (c *Client) ClusterName() string {
 	return name
 }
 
-// Cast sends a method that has NoWait set. The next Call reports its failure.
+// Cast sends a method that gets no answer, such as one with NoWait. The next Call reports its failure.
 func (c *Client) Cast(method any) { c.method(channel, method) }
 
 // Call sends a method and waits for its answer, which must have the type M.
