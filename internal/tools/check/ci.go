@@ -19,9 +19,12 @@ const (
 // reserve is the end of the time limit, in which no step should run any more.
 const reserve = time.Minute
 
-// repeatLimit is the time after which a run for a change starts no job that only repeats other tests. Only a run of
-// nearly everything reaches it. The next run makes up for these jobs.
-const repeatLimit = time.Hour
+// After these times, a run for a change starts no job that only repeats other tests, and then no job other than those
+// that always run. Only a run of nearly everything reaches them. The next run makes up for these jobs.
+const (
+	repeatLimit = time.Hour
+	changeLimit = 70 * time.Minute
+)
 
 // ciOptions has the flags that apply only to the runs of CI.
 type ciOptions struct {
@@ -57,7 +60,7 @@ func (e *execution) runCI(ctx context.Context, kind string, o ciOptions) (ok boo
 		return true, nil
 	}
 	passed := e.execute(ctx, required, func(s *step) bool {
-		return kind == everything || !s.repeats || time.Since(e.began) < repeatLimit
+		return kind == everything || s.limit == 0 || time.Since(e.began) < s.limit
 	})
 	late := e.deferred(required)
 

@@ -15,6 +15,7 @@ type sandbox struct {
 	*testing.T
 	outside string
 	repeats string        // the suite that counts as a repetition of other tests, if any
+	always  string        // the suite that runs for every change, if any
 	elapsed time.Duration // the time that each run has already taken when it begins
 }
 
@@ -54,7 +55,7 @@ func (s sandbox) expect(kind string, o ciOptions, wantOK bool, wantSuites ...str
 	for _, name := range []string{"a", "b"} {
 		all = append(all, suite{
 			name: name, program: name, command: "sh suite.sh " + name, env: []string{"RAN=" + ran},
-			repeats: name == s.repeats,
+			repeats: name == s.repeats, always: name == s.always,
 		})
 	}
 
@@ -162,4 +163,16 @@ func TestNextRunMakesUpForDeferredRepetitions(t *testing.T) {
 	// A run of everything defers nothing.
 	s.elapsed = repeatLimit
 	s.expect(everything, ciOptions{}, true, "a", "b")
+}
+
+func TestLongRunDefersAllButTheSuitesThatAlwaysRun(t *testing.T) {
+	s := newSandbox(t)
+	s.always, s.elapsed = "a", changeLimit
+	s.expect(change, ciOptions{}, true, "a")
+
+	// The next run makes up for the other suite.
+	s.elapsed = 0
+	s.commit("a/data", "1")
+	s.expect(change, ciOptions{}, true, "a", "b")
+	s.expect(change, ciOptions{}, true, "a")
 }

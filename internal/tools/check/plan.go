@@ -43,7 +43,7 @@ func (p *planner) plan(jobs []job) {
 func (p *planner) add(s suite, name string, after *step, args ...string) *step {
 	added := &step{
 		suite: s.name, name: name, dir: s.module, env: s.env, args: args, after: after, lane: compiling, load: core,
-		repeats: s.repeats,
+		limit: s.limit(),
 	}
 	added.again = func(string) string { return added.shell(added.args) }
 	p.steps = append(p.steps, added)

@@ -27,10 +27,11 @@ type step struct {
 	scratch     string // replaces TMPDIR, unless it is empty
 	after       *step  // must pass first; may be nil
 	last        bool   // it completes a job, whereas other steps prepare one
-	repeats     bool   // its suite repeats the tests of another
 	lane        lane
 	load        int  // the expected CPU use, in percent of one core
 	alone       bool // no other step runs beside it, in any lane
+	// limit is the time after which a run for a change does not start the step, or 0.
+	limit time.Duration
 	// again returns a shell command that repeats a test of the step, or the whole step if test is empty.
 	again func(test string) string
 

@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+	"time"
 )
 
 // A suite is either the tests of some packages of one module, or a command. Suites with the same name run together.
@@ -32,6 +33,17 @@ type suite struct {
 	program string // the directory of the package that command runs
 	prepare string // a command that compiles what command needs
 	lane    lane
+}
+
+// limit returns the time after which a run for a change defers the suite, or 0 if it never does.
+func (s suite) limit() time.Duration {
+	switch {
+	case s.always:
+		return 0
+	case s.repeats:
+		return repeatLimit
+	}
+	return changeLimit
 }
 
 var (
@@ -112,6 +124,10 @@ func suites(bin string, seed uint64) []suite {
 			name: "mirrors", packages: "./integration/mirrors", build: "-tags=integration", env: broker,
 			flags: flags("-parallel=3 -short"), load: 100, binary: true,
 		},
+		// These are never deferred, so they must not come last. The suites above keep the timed lane busy meanwhile.
+		{name: "lint", command: "make lint", lane: compiling, load: core, always: true},
+		{name: "vet", command: "make vet", lane: compiling, load: core, always: true},
+		{name: "cross", command: "make cross", lane: compiling, load: core, always: true},
 		library("amqp091", "amqp091", 25),
 		library("rabbitmq-amqp", "rabbitmq-amqp -timeout=6m", 25),
 		library("rabbitmq-amqp-sasl", "rabbitmq-amqp-sasl -timeout=3m", 25),
@@ -170,9 +186,6 @@ func suites(bin string, seed uint64) []suite {
 		},
 		{name: "deploy-check", module: "deploy/compose", packages: ".", env: broker, load: 50, binary: true},
 		{name: "deploy-check", module: clients + "/rocketmq", packages: "./image", env: broker, load: 50, binary: true},
-		{name: "lint", command: "make lint", lane: compiling, load: core, always: true},
-		{name: "vet", command: "make vet", lane: compiling, load: core, always: true},
-		{name: "cross", command: "make cross", lane: compiling, load: core, always: true},
 		{
 			// It comes last, because a run that takes too long defers it.
 			name: "race", partOf: "race-all", packages: "./...", only: concurrent, tests: raceTests, build: "-race",
