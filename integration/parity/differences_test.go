@@ -56,13 +56,15 @@ func (s *scene) expect(why difference, fromKafka, fromBalsa string) {
 
 const unknownError = "UNKNOWN_SERVER_ERROR"
 
-// withoutCounts removes the partition counts of the internal topics from a description (see liveCounts). They are
-// compared by wantState, in a stable group.
-func withoutCounts(g description) {
+// unconfigure removes from a description what Kafka shows only once it has configured the topology, which it does at
+// no fixed time (see liveCounts): the partition counts of the internal topics, and that a source is named only once.
+// The counts are compared by wantState, in a stable group.
+func unconfigure(g description) {
 	if g.Topology == nil {
 		return
 	}
-	for _, sub := range g.Topology.Subtopologies {
+	for i, sub := range g.Topology.Subtopologies {
+		g.Topology.Subtopologies[i].SourceTopics = slices.Compact(sub.SourceTopics)
 		for _, topics := range [][]kmsg.TopicInfo{sub.RepartitionSourceTopics, sub.StateChangelogTopics} {
 			for i := range topics {
 				topics[i].NumPartitions = 0

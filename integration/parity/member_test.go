@@ -169,7 +169,7 @@ func (s *scene) heartbeat(kind string, m *member, options []option) *response {
 		responses[i] = d.call(exchanges[i].request).(*response)
 		if !exchanges[i].unobserved {
 			groups[i] = d.describe(s.group)
-			withoutCounts(groups[i])
+			unconfigure(groups[i])
 		}
 		creates := func(status kmsg.StreamsGroupHeartbeatResponseStatus) bool {
 			return status.StatusCode == missingInternalTopics
@@ -327,8 +327,8 @@ func (s *scene) wantState(state string) {
 	s.Helper()
 	groups := s.describeBoth()
 	if state != "Stable" {
-		withoutCounts(groups[kafka])
-		withoutCounts(groups[balsa])
+		unconfigure(groups[kafka])
+		unconfigure(groups[balsa])
 	}
 	s.compareGroups("the group", groups)
 	if got := groups[kafka].State; got != state {
