@@ -7,7 +7,7 @@
 // Those of sleeping partitions have an L, those of RocketMQ an R, those of mirrors an M, and those of backups and
 // tiered storage a T. Those of the schema registry have a G.
 //
-// The source files are not modified: go test receives the changed file through -overlay. A removal passes if its tests
+// The source files are not modified: build.go passes the changed file to the compiler. A removal passes if its tests
 // succeed with the rule and fail without it. A build failure, a missing test or a timeout proves nothing. The exit
 // status is 1 if a removal does not pass, or if a rule is unknown or has no removal.
 package main
@@ -130,43 +130,31 @@ func printTables(w io.Writer, only rule) error {
 	return out.Flush()
 }
 
-// without runs the tests on the mutated source and returns those that fail.
-func without(ctx context.Context, root string, r *removal, timeout time.Duration) ([]string, error) {
-	src, err := r.mutate(root)
-	if err != nil {
-		return nil, err
-	}
+// runTests runs the tests of a removal with a changed file, which may be nil. It returns the names of the failed tests,
+// or an error if the run is inconclusive.
+func runTests(
+	ctx context.Context, b *testBuild, r *removal, change *patched, timeout time.Duration,
+) (failed []string, err error) {
 	tmp, err := os.MkdirTemp("", "rules")
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = os.RemoveAll(tmp) }()
-	changed := filepath.Join(tmp, filepath.Base(src.file))
-	overlay := filepath.Join(tmp, "overlay.json")
-	doc, err := json.Marshal(map[string]any{"Replace": map[string]string{src.file: changed}})
+	binary, err := b.binary(ctx, tmp, change)
 	if err != nil {
 		return nil, err
 	}
-	if err := errors.Join(os.WriteFile(changed, []byte(src.source), 0o600), os.WriteFile(overlay, doc, 0o600)); err != nil {
-		return nil, err
-	}
-	return runTests(ctx, root, r, overlay, timeout)
-}
 
-// runTests returns the names of the failed tests, or an error if the run is inconclusive.
-func runTests(ctx context.Context, root string, r *removal, overlay string, timeout time.Duration) (failed []string, err error) {
-	args := []string{"test", "-json", "-count=1", "-vet=off", "-timeout", timeout.String(), "-run", "^(" + r.run + ")$"}
-	// Compiling takes most of the time. Without optimizations, and with less garbage collection, it takes about half.
-	args = append(args, "-gcflags=./...=-N -l -dwarf=false", "-toolexec=env GOGC=400")
-	if overlay != "" {
-		args = append(args, "-overlay", overlay)
+	dir := filepath.Join(b.root, r.pkg)
+	args := []string{
+		"tool", "test2json", binary, "-test.v=test2json", "-test.paniconexit0", "-test.timeout=" + timeout.String(),
+		"-test.run=^(" + r.run + ")$",
 	}
-	args = append(args, "./"+r.pkg)
-	if usesRapid(filepath.Join(root, r.pkg)) {
+	if usesRapid(dir) {
 		args = append(args, "-rapid.nofailfile") // The failures are expected.
 	}
 	cmd := exec.CommandContext(ctx, "go", args...)
-	cmd.Dir = root
+	cmd.Dir = dir
 	// A test that waits for a condition must give up before go test ends the whole run.
 	cmd.Env = append(os.Environ(), "BALSA_TEST_TIMEOUT="+(timeout/3).String())
 	out, runErr := cmd.Output()
@@ -176,17 +164,12 @@ func runTests(ctx context.Context, root string, r *removal, overlay string, time
 	}
 	passed, late, panicked := 0, false, false
 	running := map[string]bool{}
-	var build []string
 	for line := range bytes.Lines(out) {
 		var e struct{ Action, Test, Output string }
 		if json.Unmarshal(line, &e) != nil {
 			continue
 		}
 		switch {
-		case e.Action == "build-output":
-			build = append(build, strings.TrimSpace(e.Output))
-		case e.Action == "build-fail":
-			return nil, fmt.Errorf("does not build: %s", strings.Join(build, "; "))
 		case strings.HasPrefix(e.Output, "panic: test timed out"):
 			late = true
 		case strings.HasPrefix(e.Output, "panic: "):
